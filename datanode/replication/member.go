@@ -149,7 +149,7 @@ func NewMember(c Config) *Member {
 	})
 	m.lost = lost.NewManager(lost.Config{
 		FS: c.FS, Dir: c.Dir, NodeID: c.NodeID, ClusterID: c.ClusterID, Views: c.Views, Options: c.Options,
-		Store: m.Store, Primary: m.dialPrimary, Saves: m.saves, Values: c.Lost, Now: c.Now, Logger: c.Logger,
+		Store: m.Store, Primary: m.dialPrimary, Conn: c.Conn, Saves: m.saves, Values: c.Lost, Now: c.Now, Logger: c.Logger,
 	})
 	return m
 }

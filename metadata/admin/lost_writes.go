@@ -98,6 +98,7 @@ func (a *api) askLost(ctx context.Context, id, namespace, field string, r *atoll
 		r.NamespaceId = ns.Id
 	}
 	r.ClusterId, r.ToNodeId, r.WireVersion, r.TokenId = state.Cluster().GetClusterId(), id, rpc.WireVersion, callerOf(ctx).tokenID
+	r.Revision = state.Revision()
 	conn, err := a.DataConn(n.ClusterAddr)
 	if err != nil {
 		return nil, a.problem(err)

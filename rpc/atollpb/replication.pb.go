@@ -3341,6 +3341,7 @@ type PutBackRequest struct {
 	AfterIndex    uint64                 `protobuf:"varint,5,opt,name=after_index,json=afterIndex,proto3" json:"after_index,omitempty"`    // the sender knows that the keys are unchanged up to this entry
 	AfterSum      uint32                 `protobuf:"fixed32,6,opt,name=after_sum,json=afterSum,proto3" json:"after_sum,omitempty"`         // CRC-32C of the body of that entry
 	Keys          []*LostValue           `protobuf:"bytes,7,rep,name=keys,proto3" json:"keys,omitempty"`
+	Revision      uint64                 `protobuf:"varint,8,opt,name=revision,proto3" json:"revision,omitempty"` // of the sender's view; the receiver's view must have reached it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3424,17 +3425,25 @@ func (x *PutBackRequest) GetKeys() []*LostValue {
 	return nil
 }
 
+func (x *PutBackRequest) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
 type LostValue struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NamespaceId   uint64                 `protobuf:"varint,1,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"`
 	Db            uint32                 `protobuf:"varint,2,opt,name=db,proto3" json:"db,omitempty"`
 	Key           []byte                 `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
-	Removed       bool                   `protobuf:"varint,4,opt,name=removed,proto3" json:"removed,omitempty"`                   // the lost write deleted the key
-	Dump          []byte                 `protobuf:"bytes,5,opt,name=dump,proto3" json:"dump,omitempty"`                          // the value as serialized by DUMP
-	ExpireMs      int64                  `protobuf:"varint,6,opt,name=expire_ms,json=expireMs,proto3" json:"expire_ms,omitempty"` // Unix milliseconds; 0: none
-	Overwrite     bool                   `protobuf:"varint,7,opt,name=overwrite,proto3" json:"overwrite,omitempty"`               // write it even if the key has changed since
-	Changed       bool                   `protobuf:"varint,8,opt,name=changed,proto3" json:"changed,omitempty"`                   // the sender knows that the key has changed: only check whether the value is the same
-	IfAbsent      bool                   `protobuf:"varint,9,opt,name=if_absent,json=ifAbsent,proto3" json:"if_absent,omitempty"` // a copy into another namespace: the key counts as changed if it exists. Format version 3
+	Removed       bool                   `protobuf:"varint,4,opt,name=removed,proto3" json:"removed,omitempty"`                    // the lost write deleted the key
+	Dump          []byte                 `protobuf:"bytes,5,opt,name=dump,proto3" json:"dump,omitempty"`                           // the value as serialized by DUMP
+	ExpireMs      int64                  `protobuf:"varint,6,opt,name=expire_ms,json=expireMs,proto3" json:"expire_ms,omitempty"`  // Unix milliseconds; 0: none
+	Overwrite     bool                   `protobuf:"varint,7,opt,name=overwrite,proto3" json:"overwrite,omitempty"`                // write it even if the key has changed since
+	Changed       bool                   `protobuf:"varint,8,opt,name=changed,proto3" json:"changed,omitempty"`                    // the sender knows that the key has changed: only check whether the value is the same
+	IfAbsent      bool                   `protobuf:"varint,9,opt,name=if_absent,json=ifAbsent,proto3" json:"if_absent,omitempty"`  // a copy into another namespace: the key counts as changed if it exists. Format version 3
+	PlacedBy      uint64                 `protobuf:"varint,10,opt,name=placed_by,json=placedBy,proto3" json:"placed_by,omitempty"` // the namespace's Placement.placed_by when the write was lost
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3530,6 +3539,13 @@ func (x *LostValue) GetIfAbsent() bool {
 		return x.IfAbsent
 	}
 	return false
+}
+
+func (x *LostValue) GetPlacedBy() uint64 {
+	if x != nil {
+		return x.PlacedBy
+	}
+	return 0
 }
 
 type PutBackResponse struct {
@@ -3870,6 +3886,7 @@ type LostRequest struct {
 	TokenId         string                 `protobuf:"bytes,9,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`                             // of the operator, for the log
 	IntoNamespaceId uint64                 `protobuf:"varint,10,opt,name=into_namespace_id,json=intoNamespaceId,proto3" json:"into_namespace_id,omitempty"` // destination of LOST_OP_COPY
 	Values          bool                   `protobuf:"varint,11,opt,name=values,proto3" json:"values,omitempty"`                                            // list the keys with their values
+	Revision        uint64                 `protobuf:"varint,12,opt,name=revision,proto3" json:"revision,omitempty"`                                        // of the metadata when the operator asked; the receiver's view must have reached it
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -3979,6 +3996,13 @@ func (x *LostRequest) GetValues() bool {
 		return x.Values
 	}
 	return false
+}
+
+func (x *LostRequest) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
 }
 
 type LostResponse struct {
@@ -4420,20 +4444,23 @@ func (x *Restored) GetOnly() string {
 }
 
 type RestoreRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	ToNodeId      string                 `protobuf:"bytes,2,opt,name=to_node_id,json=toNodeId,proto3" json:"to_node_id,omitempty"`
-	WireVersion   uint32                 `protobuf:"varint,3,opt,name=wire_version,json=wireVersion,proto3" json:"wire_version,omitempty"` // must equal rpc.WireVersion
-	Op            RestoreOp              `protobuf:"varint,4,opt,name=op,proto3,enum=atoll.v1.RestoreOp" json:"op,omitempty"`
-	Source        string                 `protobuf:"bytes,5,opt,name=source,proto3" json:"source,omitempty"`                             // the name that the source namespace had at that time
-	AtMs          int64                  `protobuf:"varint,6,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`                    // Unix milliseconds; 0: now
-	TargetId      uint64                 `protobuf:"varint,7,opt,name=target_id,json=targetId,proto3" json:"target_id,omitempty"`        // the namespace that receives the data
-	Copy          bool                   `protobuf:"varint,8,opt,name=copy,proto3" json:"copy,omitempty"`                                // the target must be empty, and receives the functions too
-	Only          string                 `protobuf:"bytes,9,opt,name=only,proto3" json:"only,omitempty"`                                 // restore only keys that match this pattern, over the current ones; empty: replace the whole namespace
-	TokenId       string                 `protobuf:"bytes,10,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`           // of the operator, for the log
-	Revision      uint64                 `protobuf:"varint,11,opt,name=revision,proto3" json:"revision,omitempty"`                       // of a view that has the target
-	Id            string                 `protobuf:"bytes,12,opt,name=id,proto3" json:"id,omitempty"`                                    // for RESTORE_OP_STOP
-	GroupNamed    bool                   `protobuf:"varint,13,opt,name=group_named,json=groupNamed,proto3" json:"group_named,omitempty"` // the operator has said that the source was in this node's group at that time
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId   string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	ToNodeId    string                 `protobuf:"bytes,2,opt,name=to_node_id,json=toNodeId,proto3" json:"to_node_id,omitempty"`
+	WireVersion uint32                 `protobuf:"varint,3,opt,name=wire_version,json=wireVersion,proto3" json:"wire_version,omitempty"` // must equal rpc.WireVersion
+	Op          RestoreOp              `protobuf:"varint,4,opt,name=op,proto3,enum=atoll.v1.RestoreOp" json:"op,omitempty"`
+	Source      string                 `protobuf:"bytes,5,opt,name=source,proto3" json:"source,omitempty"`                             // the name that the source namespace had at that time
+	AtMs        int64                  `protobuf:"varint,6,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`                    // Unix milliseconds; 0: now
+	TargetId    uint64                 `protobuf:"varint,7,opt,name=target_id,json=targetId,proto3" json:"target_id,omitempty"`        // the namespace that receives the data
+	Copy        bool                   `protobuf:"varint,8,opt,name=copy,proto3" json:"copy,omitempty"`                                // the target must be empty, and receives the functions too
+	Only        string                 `protobuf:"bytes,9,opt,name=only,proto3" json:"only,omitempty"`                                 // restore only keys that match this pattern, over the current ones; empty: replace the whole namespace
+	TokenId     string                 `protobuf:"bytes,10,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`           // of the operator, for the log
+	Revision    uint64                 `protobuf:"varint,11,opt,name=revision,proto3" json:"revision,omitempty"`                       // of a view that has the target
+	Id          string                 `protobuf:"bytes,12,opt,name=id,proto3" json:"id,omitempty"`                                    // for RESTORE_OP_STOP
+	GroupNamed  bool                   `protobuf:"varint,13,opt,name=group_named,json=groupNamed,proto3" json:"group_named,omitempty"` // the operator has said that the source was in this node's group at that time
+	// The following fields are set only if the source was in another group than the target is. Since format version 4.
+	SourceGroup   uint32 `protobuf:"varint,14,opt,name=source_group,json=sourceGroup,proto3" json:"source_group,omitempty"`       // the group that had the source at that time
+	SourceBackups bool   `protobuf:"varint,15,opt,name=source_backups,json=sourceBackups,proto3" json:"source_backups,omitempty"` // that group can't be asked, so the target's primary reads its backups
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4559,6 +4586,271 @@ func (x *RestoreRequest) GetGroupNamed() bool {
 	return false
 }
 
+func (x *RestoreRequest) GetSourceGroup() uint32 {
+	if x != nil {
+		return x.SourceGroup
+	}
+	return 0
+}
+
+func (x *RestoreRequest) GetSourceBackups() bool {
+	if x != nil {
+		return x.SourceBackups
+	}
+	return false
+}
+
+// PastFrame is a part of a ReadPast stream: frames with progress, then one with a header, then frames with rows.
+type PastFrame struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Progress      *RestoreResponse       `protobuf:"bytes,1,opt,name=progress,proto3" json:"progress,omitempty"` // has only step, done and most
+	Header        *PastHeader            `protobuf:"bytes,2,opt,name=header,proto3" json:"header,omitempty"`
+	Rows          []*PastRow             `protobuf:"bytes,3,rep,name=rows,proto3" json:"rows,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PastFrame) Reset() {
+	*x = PastFrame{}
+	mi := &file_atoll_v1_replication_proto_msgTypes[48]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PastFrame) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PastFrame) ProtoMessage() {}
+
+func (x *PastFrame) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_replication_proto_msgTypes[48]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PastFrame.ProtoReflect.Descriptor instead.
+func (*PastFrame) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{48}
+}
+
+func (x *PastFrame) GetProgress() *RestoreResponse {
+	if x != nil {
+		return x.Progress
+	}
+	return nil
+}
+
+func (x *PastFrame) GetHeader() *PastHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+func (x *PastFrame) GetRows() []*PastRow {
+	if x != nil {
+		return x.Rows
+	}
+	return nil
+}
+
+type PastHeader struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	NamespaceId   uint64                 `protobuf:"varint,1,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"`
+	Keys          uint64                 `protobuf:"varint,2,opt,name=keys,proto3" json:"keys,omitempty"` // of the whole namespace, also if the request has a pattern
+	Bytes         uint64                 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Versions      uint64                 `protobuf:"varint,4,opt,name=versions,proto3" json:"versions,omitempty"` // the highest version number in any row
+	Functions     []*PastFunction        `protobuf:"bytes,5,rep,name=functions,proto3" json:"functions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PastHeader) Reset() {
+	*x = PastHeader{}
+	mi := &file_atoll_v1_replication_proto_msgTypes[49]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PastHeader) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PastHeader) ProtoMessage() {}
+
+func (x *PastHeader) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_replication_proto_msgTypes[49]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PastHeader.ProtoReflect.Descriptor instead.
+func (*PastHeader) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{49}
+}
+
+func (x *PastHeader) GetNamespaceId() uint64 {
+	if x != nil {
+		return x.NamespaceId
+	}
+	return 0
+}
+
+func (x *PastHeader) GetKeys() uint64 {
+	if x != nil {
+		return x.Keys
+	}
+	return 0
+}
+
+func (x *PastHeader) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *PastHeader) GetVersions() uint64 {
+	if x != nil {
+		return x.Versions
+	}
+	return 0
+}
+
+func (x *PastHeader) GetFunctions() []*PastFunction {
+	if x != nil {
+		return x.Functions
+	}
+	return nil
+}
+
+// PastRow is a row of a database, as the store encodes it.
+type PastRow struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Db            uint32                 `protobuf:"varint,1,opt,name=db,proto3" json:"db,omitempty"`
+	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"` // without the prefix of the namespace and the keyspace
+	Value         []byte                 `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PastRow) Reset() {
+	*x = PastRow{}
+	mi := &file_atoll_v1_replication_proto_msgTypes[50]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PastRow) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PastRow) ProtoMessage() {}
+
+func (x *PastRow) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_replication_proto_msgTypes[50]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PastRow.ProtoReflect.Descriptor instead.
+func (*PastRow) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{50}
+}
+
+func (x *PastRow) GetDb() uint32 {
+	if x != nil {
+		return x.Db
+	}
+	return 0
+}
+
+func (x *PastRow) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *PastRow) GetValue() []byte {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
+// PastFunction is a library of Redis functions.
+type PastFunction struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          []byte                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Data          []byte                 `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PastFunction) Reset() {
+	*x = PastFunction{}
+	mi := &file_atoll_v1_replication_proto_msgTypes[51]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PastFunction) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PastFunction) ProtoMessage() {}
+
+func (x *PastFunction) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_replication_proto_msgTypes[51]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PastFunction.ProtoReflect.Descriptor instead.
+func (*PastFunction) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{51}
+}
+
+func (x *PastFunction) GetName() []byte {
+	if x != nil {
+		return x.Name
+	}
+	return nil
+}
+
+func (x *PastFunction) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
 type RestoreResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -4581,7 +4873,7 @@ type RestoreResponse struct {
 
 func (x *RestoreResponse) Reset() {
 	*x = RestoreResponse{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[48]
+	mi := &file_atoll_v1_replication_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4593,7 +4885,7 @@ func (x *RestoreResponse) String() string {
 func (*RestoreResponse) ProtoMessage() {}
 
 func (x *RestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[48]
+	mi := &file_atoll_v1_replication_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4606,7 +4898,7 @@ func (x *RestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreResponse.ProtoReflect.Descriptor instead.
 func (*RestoreResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{48}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *RestoreResponse) GetId() string {
@@ -4723,7 +5015,7 @@ type BackupsRequest struct {
 
 func (x *BackupsRequest) Reset() {
 	*x = BackupsRequest{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[49]
+	mi := &file_atoll_v1_replication_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4735,7 +5027,7 @@ func (x *BackupsRequest) String() string {
 func (*BackupsRequest) ProtoMessage() {}
 
 func (x *BackupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[49]
+	mi := &file_atoll_v1_replication_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4748,7 +5040,7 @@ func (x *BackupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupsRequest.ProtoReflect.Descriptor instead.
 func (*BackupsRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{49}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *BackupsRequest) GetClusterId() string {
@@ -4823,7 +5115,7 @@ type BackupsResponse struct {
 
 func (x *BackupsResponse) Reset() {
 	*x = BackupsResponse{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[50]
+	mi := &file_atoll_v1_replication_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4835,7 +5127,7 @@ func (x *BackupsResponse) String() string {
 func (*BackupsResponse) ProtoMessage() {}
 
 func (x *BackupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[50]
+	mi := &file_atoll_v1_replication_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4848,7 +5140,7 @@ func (x *BackupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupsResponse.ProtoReflect.Descriptor instead.
 func (*BackupsResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{50}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *BackupsResponse) GetState() *BackupState {
@@ -4918,7 +5210,7 @@ type BackupProgress struct {
 
 func (x *BackupProgress) Reset() {
 	*x = BackupProgress{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[51]
+	mi := &file_atoll_v1_replication_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4930,7 +5222,7 @@ func (x *BackupProgress) String() string {
 func (*BackupProgress) ProtoMessage() {}
 
 func (x *BackupProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[51]
+	mi := &file_atoll_v1_replication_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4943,7 +5235,7 @@ func (x *BackupProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupProgress.ProtoReflect.Descriptor instead.
 func (*BackupProgress) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{51}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *BackupProgress) GetDone() uint64 {
@@ -4979,7 +5271,7 @@ type StoredBackup struct {
 
 func (x *StoredBackup) Reset() {
 	*x = StoredBackup{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[52]
+	mi := &file_atoll_v1_replication_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4991,7 +5283,7 @@ func (x *StoredBackup) String() string {
 func (*StoredBackup) ProtoMessage() {}
 
 func (x *StoredBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[52]
+	mi := &file_atoll_v1_replication_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5004,7 +5296,7 @@ func (x *StoredBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredBackup.ProtoReflect.Descriptor instead.
 func (*StoredBackup) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{52}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *StoredBackup) GetName() string {
@@ -5083,7 +5375,7 @@ type StoredLog struct {
 
 func (x *StoredLog) Reset() {
 	*x = StoredLog{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[53]
+	mi := &file_atoll_v1_replication_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5095,7 +5387,7 @@ func (x *StoredLog) String() string {
 func (*StoredLog) ProtoMessage() {}
 
 func (x *StoredLog) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[53]
+	mi := &file_atoll_v1_replication_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5108,7 +5400,7 @@ func (x *StoredLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredLog.ProtoReflect.Descriptor instead.
 func (*StoredLog) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{53}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *StoredLog) GetFirst() uint64 {
@@ -5156,7 +5448,7 @@ type MoveHello struct {
 
 func (x *MoveHello) Reset() {
 	*x = MoveHello{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[54]
+	mi := &file_atoll_v1_replication_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5168,7 +5460,7 @@ func (x *MoveHello) String() string {
 func (*MoveHello) ProtoMessage() {}
 
 func (x *MoveHello) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[54]
+	mi := &file_atoll_v1_replication_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5181,7 +5473,7 @@ func (x *MoveHello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveHello.ProtoReflect.Descriptor instead.
 func (*MoveHello) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{54}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *MoveHello) GetClusterId() string {
@@ -5257,7 +5549,7 @@ type MoveFrame struct {
 
 func (x *MoveFrame) Reset() {
 	*x = MoveFrame{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[55]
+	mi := &file_atoll_v1_replication_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5269,7 +5561,7 @@ func (x *MoveFrame) String() string {
 func (*MoveFrame) ProtoMessage() {}
 
 func (x *MoveFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[55]
+	mi := &file_atoll_v1_replication_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5282,7 +5574,7 @@ func (x *MoveFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveFrame.ProtoReflect.Descriptor instead.
 func (*MoveFrame) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{55}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *MoveFrame) GetKind() isMoveFrame_Kind {
@@ -5372,7 +5664,7 @@ type MoveAck struct {
 
 func (x *MoveAck) Reset() {
 	*x = MoveAck{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[56]
+	mi := &file_atoll_v1_replication_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5384,7 +5676,7 @@ func (x *MoveAck) String() string {
 func (*MoveAck) ProtoMessage() {}
 
 func (x *MoveAck) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[56]
+	mi := &file_atoll_v1_replication_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5397,7 +5689,7 @@ func (x *MoveAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveAck.ProtoReflect.Descriptor instead.
 func (*MoveAck) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{56}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *MoveAck) GetBatchesWritten() uint64 {
@@ -5670,7 +5962,7 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\x06to_sum\x18\x05 \x01(\aR\x05toSum\"C\n" +
 	"\x0eEditedDatabase\x12!\n" +
 	"\fnamespace_id\x18\x01 \x01(\x04R\vnamespaceId\x12\x0e\n" +
-	"\x02db\x18\x02 \x01(\rR\x02db\"\xf0\x01\n" +
+	"\x02db\x18\x02 \x01(\rR\x02db\"\x8c\x02\n" +
 	"\x0ePutBackRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -5681,7 +5973,8 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\vafter_index\x18\x05 \x01(\x04R\n" +
 	"afterIndex\x12\x1b\n" +
 	"\tafter_sum\x18\x06 \x01(\aR\bafterSum\x12'\n" +
-	"\x04keys\x18\a \x03(\v2\x13.atoll.v1.LostValueR\x04keys\"\xf0\x01\n" +
+	"\x04keys\x18\a \x03(\v2\x13.atoll.v1.LostValueR\x04keys\x12\x1a\n" +
+	"\brevision\x18\b \x01(\x04R\brevision\"\x8d\x02\n" +
 	"\tLostValue\x12!\n" +
 	"\fnamespace_id\x18\x01 \x01(\x04R\vnamespaceId\x12\x0e\n" +
 	"\x02db\x18\x02 \x01(\rR\x02db\x12\x10\n" +
@@ -5691,7 +5984,9 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\texpire_ms\x18\x06 \x01(\x03R\bexpireMs\x12\x1c\n" +
 	"\toverwrite\x18\a \x01(\bR\toverwrite\x12\x18\n" +
 	"\achanged\x18\b \x01(\bR\achanged\x12\x1b\n" +
-	"\tif_absent\x18\t \x01(\bR\bifAbsent\"\xed\x01\n" +
+	"\tif_absent\x18\t \x01(\bR\bifAbsent\x12\x1b\n" +
+	"\tplaced_by\x18\n" +
+	" \x01(\x04R\bplacedBy\"\xed\x01\n" +
 	"\x0fPutBackResponse\x121\n" +
 	"\aresults\x18\x01 \x03(\x0e2\x17.atoll.v1.PutBackResultR\aresults\x12C\n" +
 	"\brefusals\x18\x02 \x03(\v2'.atoll.v1.PutBackResponse.RefusalsEntryR\brefusals\x12%\n" +
@@ -5719,7 +6014,7 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\x0fFlushedDatabase\x12\x0e\n" +
 	"\x02db\x18\x01 \x01(\rR\x02db\x12\x12\n" +
 	"\x04keys\x18\x02 \x01(\x04R\x04keys\x12\x14\n" +
-	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\"\xdb\x02\n" +
+	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\"\xf7\x02\n" +
 	"\vLostRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1c\n" +
@@ -5734,7 +6029,8 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\btoken_id\x18\t \x01(\tR\atokenId\x12*\n" +
 	"\x11into_namespace_id\x18\n" +
 	" \x01(\x04R\x0fintoNamespaceId\x12\x16\n" +
-	"\x06values\x18\v \x01(\bR\x06values\"\xe4\x01\n" +
+	"\x06values\x18\v \x01(\bR\x06values\x12\x1a\n" +
+	"\brevision\x18\f \x01(\x04R\brevision\"\xe4\x01\n" +
 	"\fLostResponse\x12(\n" +
 	"\x05lists\x18\x01 \x03(\v2\x12.atoll.v1.LostListR\x05lists\x12%\n" +
 	"\x04keys\x18\x02 \x03(\v2\x11.atoll.v1.LostKeyR\x04keys\x12\x12\n" +
@@ -5775,7 +6071,7 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\bRestored\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12\x13\n" +
 	"\x05at_ms\x18\x02 \x01(\x03R\x04atMs\x12\x12\n" +
-	"\x04only\x18\x03 \x01(\tR\x04only\"\xef\x02\n" +
+	"\x04only\x18\x03 \x01(\tR\x04only\"\xb9\x03\n" +
 	"\x0eRestoreRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1c\n" +
@@ -5793,7 +6089,27 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\brevision\x18\v \x01(\x04R\brevision\x12\x0e\n" +
 	"\x02id\x18\f \x01(\tR\x02id\x12\x1f\n" +
 	"\vgroup_named\x18\r \x01(\bR\n" +
-	"groupNamed\"\xdf\x02\n" +
+	"groupNamed\x12!\n" +
+	"\fsource_group\x18\x0e \x01(\rR\vsourceGroup\x12%\n" +
+	"\x0esource_backups\x18\x0f \x01(\bR\rsourceBackups\"\x97\x01\n" +
+	"\tPastFrame\x125\n" +
+	"\bprogress\x18\x01 \x01(\v2\x19.atoll.v1.RestoreResponseR\bprogress\x12,\n" +
+	"\x06header\x18\x02 \x01(\v2\x14.atoll.v1.PastHeaderR\x06header\x12%\n" +
+	"\x04rows\x18\x03 \x03(\v2\x11.atoll.v1.PastRowR\x04rows\"\xab\x01\n" +
+	"\n" +
+	"PastHeader\x12!\n" +
+	"\fnamespace_id\x18\x01 \x01(\x04R\vnamespaceId\x12\x12\n" +
+	"\x04keys\x18\x02 \x01(\x04R\x04keys\x12\x14\n" +
+	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\x12\x1a\n" +
+	"\bversions\x18\x04 \x01(\x04R\bversions\x124\n" +
+	"\tfunctions\x18\x05 \x03(\v2\x16.atoll.v1.PastFunctionR\tfunctions\"A\n" +
+	"\aPastRow\x12\x0e\n" +
+	"\x02db\x18\x01 \x01(\rR\x02db\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +
+	"\x05value\x18\x03 \x01(\fR\x05value\"6\n" +
+	"\fPastFunction\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\fR\x04name\x12\x12\n" +
+	"\x04data\x18\x02 \x01(\fR\x04data\"\xdf\x02\n" +
 	"\x0fRestoreResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12,\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x16.atoll.v1.RestoreStateR\x05state\x12\x16\n" +
@@ -5919,7 +6235,7 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\x11BACKUPS_OP_VERIFY\x10\x05\x12\x14\n" +
 	"\x10BACKUPS_OP_PROBE\x10\x06\x12\x14\n" +
 	"\x10BACKUPS_OP_CLAIM\x10\a\x12\x16\n" +
-	"\x12BACKUPS_OP_UNCLAIM\x10\b2\xc9\x06\n" +
+	"\x12BACKUPS_OP_UNCLAIM\x10\b2\x86\a\n" +
 	"\vReplication\x12<\n" +
 	"\x06Follow\x12\x15.atoll.v1.SinkMessage\x1a\x17.atoll.v1.SourceMessage(\x010\x01\x12@\n" +
 	"\bSnapshot\x12\x19.atoll.v1.SnapshotRequest\x1a\x17.atoll.v1.SnapshotFrame0\x01\x12B\n" +
@@ -5932,7 +6248,8 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\aPutBack\x12\x18.atoll.v1.PutBackRequest\x1a\x19.atoll.v1.PutBackResponse\x125\n" +
 	"\x04Lost\x12\x15.atoll.v1.LostRequest\x1a\x16.atoll.v1.LostResponse\x12>\n" +
 	"\aUnflush\x12\x18.atoll.v1.UnflushRequest\x1a\x19.atoll.v1.UnflushResponse\x12>\n" +
-	"\aRestore\x12\x18.atoll.v1.RestoreRequest\x1a\x19.atoll.v1.RestoreResponse\x12>\n" +
+	"\aRestore\x12\x18.atoll.v1.RestoreRequest\x1a\x19.atoll.v1.RestoreResponse\x12;\n" +
+	"\bReadPast\x12\x18.atoll.v1.RestoreRequest\x1a\x13.atoll.v1.PastFrame0\x01\x12>\n" +
 	"\aBackups\x12\x18.atoll.v1.BackupsRequest\x1a\x19.atoll.v1.BackupsResponse2>\n" +
 	"\bTransfer\x122\n" +
 	"\x04Move\x12\x13.atoll.v1.MoveFrame\x1a\x11.atoll.v1.MoveAck(\x010\x01B.Z,github.com/atolldb/atoll/rpc/atollpb;atollpbb\x06proto3"
@@ -5950,7 +6267,7 @@ func file_atoll_v1_replication_proto_rawDescGZIP() []byte {
 }
 
 var file_atoll_v1_replication_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_atoll_v1_replication_proto_msgTypes = make([]protoimpl.MessageInfo, 58)
+var file_atoll_v1_replication_proto_msgTypes = make([]protoimpl.MessageInfo, 62)
 var file_atoll_v1_replication_proto_goTypes = []any{
 	(FollowAction)(0),        // 0: atoll.v1.FollowAction
 	(SessionUnblock)(0),      // 1: atoll.v1.SessionUnblock
@@ -6008,46 +6325,50 @@ var file_atoll_v1_replication_proto_goTypes = []any{
 	(*LostKey)(nil),          // 53: atoll.v1.LostKey
 	(*Restored)(nil),         // 54: atoll.v1.Restored
 	(*RestoreRequest)(nil),   // 55: atoll.v1.RestoreRequest
-	(*RestoreResponse)(nil),  // 56: atoll.v1.RestoreResponse
-	(*BackupsRequest)(nil),   // 57: atoll.v1.BackupsRequest
-	(*BackupsResponse)(nil),  // 58: atoll.v1.BackupsResponse
-	(*BackupProgress)(nil),   // 59: atoll.v1.BackupProgress
-	(*StoredBackup)(nil),     // 60: atoll.v1.StoredBackup
-	(*StoredLog)(nil),        // 61: atoll.v1.StoredLog
-	(*MoveHello)(nil),        // 62: atoll.v1.MoveHello
-	(*MoveFrame)(nil),        // 63: atoll.v1.MoveFrame
-	(*MoveAck)(nil),          // 64: atoll.v1.MoveAck
-	nil,                      // 65: atoll.v1.PutBackResponse.RefusalsEntry
-	(*Position)(nil),         // 66: atoll.v1.Position
-	(*Member)(nil),           // 67: atoll.v1.Member
-	(*EpochStart)(nil),       // 68: atoll.v1.EpochStart
-	(*ViewFrame)(nil),        // 69: atoll.v1.ViewFrame
-	(*BackupState)(nil),      // 70: atoll.v1.BackupState
+	(*PastFrame)(nil),        // 56: atoll.v1.PastFrame
+	(*PastHeader)(nil),       // 57: atoll.v1.PastHeader
+	(*PastRow)(nil),          // 58: atoll.v1.PastRow
+	(*PastFunction)(nil),     // 59: atoll.v1.PastFunction
+	(*RestoreResponse)(nil),  // 60: atoll.v1.RestoreResponse
+	(*BackupsRequest)(nil),   // 61: atoll.v1.BackupsRequest
+	(*BackupsResponse)(nil),  // 62: atoll.v1.BackupsResponse
+	(*BackupProgress)(nil),   // 63: atoll.v1.BackupProgress
+	(*StoredBackup)(nil),     // 64: atoll.v1.StoredBackup
+	(*StoredLog)(nil),        // 65: atoll.v1.StoredLog
+	(*MoveHello)(nil),        // 66: atoll.v1.MoveHello
+	(*MoveFrame)(nil),        // 67: atoll.v1.MoveFrame
+	(*MoveAck)(nil),          // 68: atoll.v1.MoveAck
+	nil,                      // 69: atoll.v1.PutBackResponse.RefusalsEntry
+	(*Position)(nil),         // 70: atoll.v1.Position
+	(*Member)(nil),           // 71: atoll.v1.Member
+	(*EpochStart)(nil),       // 72: atoll.v1.EpochStart
+	(*ViewFrame)(nil),        // 73: atoll.v1.ViewFrame
+	(*BackupState)(nil),      // 74: atoll.v1.BackupState
 }
 var file_atoll_v1_replication_proto_depIdxs = []int32{
-	66, // 0: atoll.v1.SinkHello.written:type_name -> atoll.v1.Position
-	67, // 1: atoll.v1.SinkHello.member:type_name -> atoll.v1.Member
-	68, // 2: atoll.v1.SinkHello.epochs:type_name -> atoll.v1.EpochStart
+	70, // 0: atoll.v1.SinkHello.written:type_name -> atoll.v1.Position
+	71, // 1: atoll.v1.SinkHello.member:type_name -> atoll.v1.Member
+	72, // 2: atoll.v1.SinkHello.epochs:type_name -> atoll.v1.EpochStart
 	8,  // 3: atoll.v1.SinkMessage.hello:type_name -> atoll.v1.SinkHello
 	9,  // 4: atoll.v1.SinkMessage.ack:type_name -> atoll.v1.SinkAck
 	0,  // 5: atoll.v1.FollowDecision.action:type_name -> atoll.v1.FollowAction
-	67, // 6: atoll.v1.FollowDecision.source:type_name -> atoll.v1.Member
+	71, // 6: atoll.v1.FollowDecision.source:type_name -> atoll.v1.Member
 	15, // 7: atoll.v1.SourceHeartbeat.compare:type_name -> atoll.v1.Comparison
 	16, // 8: atoll.v1.SourceHeartbeat.compared:type_name -> atoll.v1.Compared
 	14, // 9: atoll.v1.SourceHeartbeat.roster:type_name -> atoll.v1.RosterEntry
 	11, // 10: atoll.v1.SourceMessage.decision:type_name -> atoll.v1.FollowDecision
 	12, // 11: atoll.v1.SourceMessage.log:type_name -> atoll.v1.LogChunk
 	13, // 12: atoll.v1.SourceMessage.heartbeat:type_name -> atoll.v1.SourceHeartbeat
-	69, // 13: atoll.v1.SourceMessage.view:type_name -> atoll.v1.ViewFrame
-	66, // 14: atoll.v1.PromiseRequest.reach:type_name -> atoll.v1.Position
-	67, // 15: atoll.v1.PromiseResponse.member:type_name -> atoll.v1.Member
-	68, // 16: atoll.v1.PromiseResponse.epochs:type_name -> atoll.v1.EpochStart
-	67, // 17: atoll.v1.AttendResponse.member:type_name -> atoll.v1.Member
-	66, // 18: atoll.v1.AttendResponse.written:type_name -> atoll.v1.Position
-	66, // 19: atoll.v1.SnapshotHeader.from:type_name -> atoll.v1.Position
+	73, // 13: atoll.v1.SourceMessage.view:type_name -> atoll.v1.ViewFrame
+	70, // 14: atoll.v1.PromiseRequest.reach:type_name -> atoll.v1.Position
+	71, // 15: atoll.v1.PromiseResponse.member:type_name -> atoll.v1.Member
+	72, // 16: atoll.v1.PromiseResponse.epochs:type_name -> atoll.v1.EpochStart
+	71, // 17: atoll.v1.AttendResponse.member:type_name -> atoll.v1.Member
+	70, // 18: atoll.v1.AttendResponse.written:type_name -> atoll.v1.Position
+	70, // 19: atoll.v1.SnapshotHeader.from:type_name -> atoll.v1.Position
 	23, // 20: atoll.v1.SnapshotHeader.files:type_name -> atoll.v1.SnapshotFile
 	24, // 21: atoll.v1.SnapshotFrame.header:type_name -> atoll.v1.SnapshotHeader
-	69, // 22: atoll.v1.SnapshotFrame.view:type_name -> atoll.v1.ViewFrame
+	73, // 22: atoll.v1.SnapshotFrame.view:type_name -> atoll.v1.ViewFrame
 	25, // 23: atoll.v1.SnapshotFrame.chunk:type_name -> atoll.v1.FileChunk
 	26, // 24: atoll.v1.SnapshotFrame.end:type_name -> atoll.v1.SnapshotEnd
 	29, // 25: atoll.v1.ForwardRequest.client:type_name -> atoll.v1.ForwardClient
@@ -6063,7 +6384,7 @@ var file_atoll_v1_replication_proto_depIdxs = []int32{
 	41, // 35: atoll.v1.EditsResponse.databases:type_name -> atoll.v1.EditedDatabase
 	43, // 36: atoll.v1.PutBackRequest.keys:type_name -> atoll.v1.LostValue
 	3,  // 37: atoll.v1.PutBackResponse.results:type_name -> atoll.v1.PutBackResult
-	65, // 38: atoll.v1.PutBackResponse.refusals:type_name -> atoll.v1.PutBackResponse.RefusalsEntry
+	69, // 38: atoll.v1.PutBackResponse.refusals:type_name -> atoll.v1.PutBackResponse.RefusalsEntry
 	2,  // 39: atoll.v1.PutBackResponse.known:type_name -> atoll.v1.Known
 	47, // 40: atoll.v1.UnflushResponse.flushed:type_name -> atoll.v1.Flushed
 	48, // 41: atoll.v1.Flushed.databases:type_name -> atoll.v1.FlushedDatabase
@@ -6073,47 +6394,53 @@ var file_atoll_v1_replication_proto_depIdxs = []int32{
 	52, // 45: atoll.v1.LostResponse.written_back:type_name -> atoll.v1.LostCount
 	52, // 46: atoll.v1.LostList.namespaces:type_name -> atoll.v1.LostCount
 	5,  // 47: atoll.v1.RestoreRequest.op:type_name -> atoll.v1.RestoreOp
-	6,  // 48: atoll.v1.RestoreResponse.state:type_name -> atoll.v1.RestoreState
-	7,  // 49: atoll.v1.BackupsRequest.op:type_name -> atoll.v1.BackupsOp
-	70, // 50: atoll.v1.BackupsResponse.state:type_name -> atoll.v1.BackupState
-	60, // 51: atoll.v1.BackupsResponse.backups:type_name -> atoll.v1.StoredBackup
-	61, // 52: atoll.v1.BackupsResponse.log:type_name -> atoll.v1.StoredLog
-	59, // 53: atoll.v1.BackupsResponse.run:type_name -> atoll.v1.BackupProgress
-	59, // 54: atoll.v1.BackupsResponse.verify:type_name -> atoll.v1.BackupProgress
-	62, // 55: atoll.v1.MoveFrame.hello:type_name -> atoll.v1.MoveHello
-	10, // 56: atoll.v1.Replication.Follow:input_type -> atoll.v1.SinkMessage
-	22, // 57: atoll.v1.Replication.Snapshot:input_type -> atoll.v1.SnapshotRequest
-	28, // 58: atoll.v1.Replication.Forward:input_type -> atoll.v1.ForwardRequest
-	18, // 59: atoll.v1.Replication.Promise:input_type -> atoll.v1.PromiseRequest
-	20, // 60: atoll.v1.Replication.Attend:input_type -> atoll.v1.AttendRequest
-	33, // 61: atoll.v1.Replication.Session:input_type -> atoll.v1.SessionRequest
-	37, // 62: atoll.v1.Replication.Publish:input_type -> atoll.v1.PublishRequest
-	39, // 63: atoll.v1.Replication.Edits:input_type -> atoll.v1.EditsRequest
-	42, // 64: atoll.v1.Replication.PutBack:input_type -> atoll.v1.PutBackRequest
-	49, // 65: atoll.v1.Replication.Lost:input_type -> atoll.v1.LostRequest
-	45, // 66: atoll.v1.Replication.Unflush:input_type -> atoll.v1.UnflushRequest
-	55, // 67: atoll.v1.Replication.Restore:input_type -> atoll.v1.RestoreRequest
-	57, // 68: atoll.v1.Replication.Backups:input_type -> atoll.v1.BackupsRequest
-	63, // 69: atoll.v1.Transfer.Move:input_type -> atoll.v1.MoveFrame
-	17, // 70: atoll.v1.Replication.Follow:output_type -> atoll.v1.SourceMessage
-	27, // 71: atoll.v1.Replication.Snapshot:output_type -> atoll.v1.SnapshotFrame
-	35, // 72: atoll.v1.Replication.Forward:output_type -> atoll.v1.ForwardResponse
-	19, // 73: atoll.v1.Replication.Promise:output_type -> atoll.v1.PromiseResponse
-	21, // 74: atoll.v1.Replication.Attend:output_type -> atoll.v1.AttendResponse
-	34, // 75: atoll.v1.Replication.Session:output_type -> atoll.v1.SessionResponse
-	38, // 76: atoll.v1.Replication.Publish:output_type -> atoll.v1.PublishResponse
-	40, // 77: atoll.v1.Replication.Edits:output_type -> atoll.v1.EditsResponse
-	44, // 78: atoll.v1.Replication.PutBack:output_type -> atoll.v1.PutBackResponse
-	50, // 79: atoll.v1.Replication.Lost:output_type -> atoll.v1.LostResponse
-	46, // 80: atoll.v1.Replication.Unflush:output_type -> atoll.v1.UnflushResponse
-	56, // 81: atoll.v1.Replication.Restore:output_type -> atoll.v1.RestoreResponse
-	58, // 82: atoll.v1.Replication.Backups:output_type -> atoll.v1.BackupsResponse
-	64, // 83: atoll.v1.Transfer.Move:output_type -> atoll.v1.MoveAck
-	70, // [70:84] is the sub-list for method output_type
-	56, // [56:70] is the sub-list for method input_type
-	56, // [56:56] is the sub-list for extension type_name
-	56, // [56:56] is the sub-list for extension extendee
-	0,  // [0:56] is the sub-list for field type_name
+	60, // 48: atoll.v1.PastFrame.progress:type_name -> atoll.v1.RestoreResponse
+	57, // 49: atoll.v1.PastFrame.header:type_name -> atoll.v1.PastHeader
+	58, // 50: atoll.v1.PastFrame.rows:type_name -> atoll.v1.PastRow
+	59, // 51: atoll.v1.PastHeader.functions:type_name -> atoll.v1.PastFunction
+	6,  // 52: atoll.v1.RestoreResponse.state:type_name -> atoll.v1.RestoreState
+	7,  // 53: atoll.v1.BackupsRequest.op:type_name -> atoll.v1.BackupsOp
+	74, // 54: atoll.v1.BackupsResponse.state:type_name -> atoll.v1.BackupState
+	64, // 55: atoll.v1.BackupsResponse.backups:type_name -> atoll.v1.StoredBackup
+	65, // 56: atoll.v1.BackupsResponse.log:type_name -> atoll.v1.StoredLog
+	63, // 57: atoll.v1.BackupsResponse.run:type_name -> atoll.v1.BackupProgress
+	63, // 58: atoll.v1.BackupsResponse.verify:type_name -> atoll.v1.BackupProgress
+	66, // 59: atoll.v1.MoveFrame.hello:type_name -> atoll.v1.MoveHello
+	10, // 60: atoll.v1.Replication.Follow:input_type -> atoll.v1.SinkMessage
+	22, // 61: atoll.v1.Replication.Snapshot:input_type -> atoll.v1.SnapshotRequest
+	28, // 62: atoll.v1.Replication.Forward:input_type -> atoll.v1.ForwardRequest
+	18, // 63: atoll.v1.Replication.Promise:input_type -> atoll.v1.PromiseRequest
+	20, // 64: atoll.v1.Replication.Attend:input_type -> atoll.v1.AttendRequest
+	33, // 65: atoll.v1.Replication.Session:input_type -> atoll.v1.SessionRequest
+	37, // 66: atoll.v1.Replication.Publish:input_type -> atoll.v1.PublishRequest
+	39, // 67: atoll.v1.Replication.Edits:input_type -> atoll.v1.EditsRequest
+	42, // 68: atoll.v1.Replication.PutBack:input_type -> atoll.v1.PutBackRequest
+	49, // 69: atoll.v1.Replication.Lost:input_type -> atoll.v1.LostRequest
+	45, // 70: atoll.v1.Replication.Unflush:input_type -> atoll.v1.UnflushRequest
+	55, // 71: atoll.v1.Replication.Restore:input_type -> atoll.v1.RestoreRequest
+	55, // 72: atoll.v1.Replication.ReadPast:input_type -> atoll.v1.RestoreRequest
+	61, // 73: atoll.v1.Replication.Backups:input_type -> atoll.v1.BackupsRequest
+	67, // 74: atoll.v1.Transfer.Move:input_type -> atoll.v1.MoveFrame
+	17, // 75: atoll.v1.Replication.Follow:output_type -> atoll.v1.SourceMessage
+	27, // 76: atoll.v1.Replication.Snapshot:output_type -> atoll.v1.SnapshotFrame
+	35, // 77: atoll.v1.Replication.Forward:output_type -> atoll.v1.ForwardResponse
+	19, // 78: atoll.v1.Replication.Promise:output_type -> atoll.v1.PromiseResponse
+	21, // 79: atoll.v1.Replication.Attend:output_type -> atoll.v1.AttendResponse
+	34, // 80: atoll.v1.Replication.Session:output_type -> atoll.v1.SessionResponse
+	38, // 81: atoll.v1.Replication.Publish:output_type -> atoll.v1.PublishResponse
+	40, // 82: atoll.v1.Replication.Edits:output_type -> atoll.v1.EditsResponse
+	44, // 83: atoll.v1.Replication.PutBack:output_type -> atoll.v1.PutBackResponse
+	50, // 84: atoll.v1.Replication.Lost:output_type -> atoll.v1.LostResponse
+	46, // 85: atoll.v1.Replication.Unflush:output_type -> atoll.v1.UnflushResponse
+	60, // 86: atoll.v1.Replication.Restore:output_type -> atoll.v1.RestoreResponse
+	56, // 87: atoll.v1.Replication.ReadPast:output_type -> atoll.v1.PastFrame
+	62, // 88: atoll.v1.Replication.Backups:output_type -> atoll.v1.BackupsResponse
+	68, // 89: atoll.v1.Transfer.Move:output_type -> atoll.v1.MoveAck
+	75, // [75:90] is the sub-list for method output_type
+	60, // [60:75] is the sub-list for method input_type
+	60, // [60:60] is the sub-list for extension type_name
+	60, // [60:60] is the sub-list for extension extendee
+	0,  // [0:60] is the sub-list for field type_name
 }
 
 func init() { file_atoll_v1_replication_proto_init() }
@@ -6141,7 +6468,7 @@ func file_atoll_v1_replication_proto_init() {
 		(*SnapshotFrame_Chunk)(nil),
 		(*SnapshotFrame_End)(nil),
 	}
-	file_atoll_v1_replication_proto_msgTypes[55].OneofWrappers = []any{
+	file_atoll_v1_replication_proto_msgTypes[59].OneofWrappers = []any{
 		(*MoveFrame_Hello)(nil),
 		(*MoveFrame_Batch)(nil),
 		(*MoveFrame_Sync)(nil),
@@ -6153,7 +6480,7 @@ func file_atoll_v1_replication_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_atoll_v1_replication_proto_rawDesc), len(file_atoll_v1_replication_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   58,
+			NumMessages:   62,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -33,6 +33,7 @@ const (
 	Replication_Lost_FullMethodName     = "/atoll.v1.Replication/Lost"
 	Replication_Unflush_FullMethodName  = "/atoll.v1.Replication/Unflush"
 	Replication_Restore_FullMethodName  = "/atoll.v1.Replication/Restore"
+	Replication_ReadPast_FullMethodName = "/atoll.v1.Replication/ReadPast"
 	Replication_Backups_FullMethodName  = "/atoll.v1.Replication/Backups"
 )
 
@@ -66,6 +67,9 @@ type ReplicationClient interface {
 	Unflush(ctx context.Context, in *UnflushRequest, opts ...grpc.CallOption) (*UnflushResponse, error)
 	// Restore controls a point-in-time restore of a namespace on the primary. Restores run in the background, one at a time.
 	Restore(ctx context.Context, in *RestoreRequest, opts ...grpc.CallOption) (*RestoreResponse, error)
+	// ReadPast streams the data that a namespace had in this primary's group at a point in time. The primary of another group calls it
+	// during a restore. Since format version 4.
+	ReadPast(ctx context.Context, in *RestoreRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[PastFrame], error)
 	// Backups assigns the cluster's backups to the node for a while, or asks about them. The metadata leader assigns them to one node at a time.
 	Backups(ctx context.Context, in *BackupsRequest, opts ...grpc.CallOption) (*BackupsResponse, error)
 }
@@ -237,6 +241,25 @@ func (c *replicationClient) Restore(ctx context.Context, in *RestoreRequest, opt
 	return out, nil
 }
 
+func (c *replicationClient) ReadPast(ctx context.Context, in *RestoreRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[PastFrame], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Replication_ServiceDesc.Streams[7], Replication_ReadPast_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[RestoreRequest, PastFrame]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Replication_ReadPastClient = grpc.ServerStreamingClient[PastFrame]
+
 func (c *replicationClient) Backups(ctx context.Context, in *BackupsRequest, opts ...grpc.CallOption) (*BackupsResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(BackupsResponse)
@@ -277,6 +300,9 @@ type ReplicationServer interface {
 	Unflush(context.Context, *UnflushRequest) (*UnflushResponse, error)
 	// Restore controls a point-in-time restore of a namespace on the primary. Restores run in the background, one at a time.
 	Restore(context.Context, *RestoreRequest) (*RestoreResponse, error)
+	// ReadPast streams the data that a namespace had in this primary's group at a point in time. The primary of another group calls it
+	// during a restore. Since format version 4.
+	ReadPast(*RestoreRequest, grpc.ServerStreamingServer[PastFrame]) error
 	// Backups assigns the cluster's backups to the node for a while, or asks about them. The metadata leader assigns them to one node at a time.
 	Backups(context.Context, *BackupsRequest) (*BackupsResponse, error)
 	mustEmbedUnimplementedReplicationServer()
@@ -324,6 +350,9 @@ func (UnimplementedReplicationServer) Unflush(context.Context, *UnflushRequest) 
 }
 func (UnimplementedReplicationServer) Restore(context.Context, *RestoreRequest) (*RestoreResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Restore not implemented")
+}
+func (UnimplementedReplicationServer) ReadPast(*RestoreRequest, grpc.ServerStreamingServer[PastFrame]) error {
+	return status.Error(codes.Unimplemented, "method ReadPast not implemented")
 }
 func (UnimplementedReplicationServer) Backups(context.Context, *BackupsRequest) (*BackupsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Backups not implemented")
@@ -500,6 +529,17 @@ func _Replication_Restore_Handler(srv interface{}, ctx context.Context, dec func
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Replication_ReadPast_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(RestoreRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(ReplicationServer).ReadPast(m, &grpc.GenericServerStream[RestoreRequest, PastFrame]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Replication_ReadPastServer = grpc.ServerStreamingServer[PastFrame]
+
 func _Replication_Backups_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(BackupsRequest)
 	if err := dec(in); err != nil {
@@ -587,6 +627,11 @@ var Replication_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Edits",
 			Handler:       _Replication_Edits_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "ReadPast",
+			Handler:       _Replication_ReadPast_Handler,
 			ServerStreams: true,
 		},
 	},

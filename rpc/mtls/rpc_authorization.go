@@ -31,7 +31,7 @@ func mayCall(method string) (roles []Role, open, ok bool) {
 		atollpb.Metadata_BeginEpoch_FullMethodName, atollpb.Metadata_Namespaces_FullMethodName, atollpb.MoveControl_ChangeMove_FullMethodName,
 		atollpb.Replication_Follow_FullMethodName, atollpb.Replication_Snapshot_FullMethodName,
 		atollpb.Replication_Forward_FullMethodName, atollpb.Replication_Session_FullMethodName, atollpb.Replication_Publish_FullMethodName,
-		atollpb.Replication_Edits_FullMethodName, atollpb.Replication_PutBack_FullMethodName, atollpb.Transfer_Move_FullMethodName:
+		atollpb.Replication_Edits_FullMethodName, atollpb.Replication_PutBack_FullMethodName, atollpb.Replication_ReadPast_FullMethodName, atollpb.Transfer_Move_FullMethodName:
 		return []Role{Data}, false, true
 	case atollpb.Consensus_Propose_FullMethodName, atollpb.Consensus_ReadIndex_FullMethodName,
 		atollpb.Consensus_AddVoter_FullMethodName, atollpb.Consensus_Reports_FullMethodName,
