@@ -764,6 +764,7 @@ type Placement struct {
 	Past          []*PastOwner           `protobuf:"bytes,6,rep,name=past,proto3" json:"past,omitempty"`                          // oldest first, bounded
 	Assignment    *Assignment            `protobuf:"bytes,7,opt,name=assignment,proto3" json:"assignment,omitempty"`              // set if placed_by is the revision of an operator's assignment, and not of a move
 	Selector      []*Label               `protobuf:"bytes,8,rep,name=selector,proto3" json:"selector,omitempty"`                  // sorted by key; the namespace moves only to groups with all of these labels
+	Restored      *RestoredPlacement     `protobuf:"bytes,9,opt,name=restored,proto3" json:"restored,omitempty"`                  // since format version 4; set in a restored cluster until the groups' copies agree with this record
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -854,6 +855,67 @@ func (x *Placement) GetSelector() []*Label {
 	return nil
 }
 
+func (x *Placement) GetRestored() *RestoredPlacement {
+	if x != nil {
+		return x.Restored
+	}
+	return nil
+}
+
+// RestoredPlacement is what a cluster that was restored from backups remembers of a namespace's moves. The groups' backups end at
+// different times, so any of them may have the newest copy.
+type RestoredPlacement struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Owners        []*PastOwner           `protobuf:"bytes,1,rep,name=owners,proto3" json:"owners,omitempty"`         // oldest first; the last is the owner in the restored metadata
+	Groups        []uint32               `protobuf:"varint,2,rep,packed,name=groups,proto3" json:"groups,omitempty"` // ascending; all groups that may have a copy
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoredPlacement) Reset() {
+	*x = RestoredPlacement{}
+	mi := &file_atoll_v1_types_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoredPlacement) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoredPlacement) ProtoMessage() {}
+
+func (x *RestoredPlacement) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_types_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoredPlacement.ProtoReflect.Descriptor instead.
+func (*RestoredPlacement) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *RestoredPlacement) GetOwners() []*PastOwner {
+	if x != nil {
+		return x.Owners
+	}
+	return nil
+}
+
+func (x *RestoredPlacement) GetGroups() []uint32 {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
 // Assignment tells the owner's primary to serve the copy that its group has, whichever move brought or sealed it.
 type Assignment struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -864,7 +926,7 @@ type Assignment struct {
 
 func (x *Assignment) Reset() {
 	*x = Assignment{}
-	mi := &file_atoll_v1_types_proto_msgTypes[5]
+	mi := &file_atoll_v1_types_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -876,7 +938,7 @@ func (x *Assignment) String() string {
 func (*Assignment) ProtoMessage() {}
 
 func (x *Assignment) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[5]
+	mi := &file_atoll_v1_types_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -889,7 +951,7 @@ func (x *Assignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Assignment.ProtoReflect.Descriptor instead.
 func (*Assignment) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{5}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Assignment) GetBeginEmpty() bool {
@@ -913,7 +975,7 @@ type Move struct {
 
 func (x *Move) Reset() {
 	*x = Move{}
-	mi := &file_atoll_v1_types_proto_msgTypes[6]
+	mi := &file_atoll_v1_types_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -925,7 +987,7 @@ func (x *Move) String() string {
 func (*Move) ProtoMessage() {}
 
 func (x *Move) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[6]
+	mi := &file_atoll_v1_types_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -938,7 +1000,7 @@ func (x *Move) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Move.ProtoReflect.Descriptor instead.
 func (*Move) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{6}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Move) GetId() uint64 {
@@ -997,7 +1059,7 @@ type MoveRequest struct {
 
 func (x *MoveRequest) Reset() {
 	*x = MoveRequest{}
-	mi := &file_atoll_v1_types_proto_msgTypes[7]
+	mi := &file_atoll_v1_types_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1009,7 +1071,7 @@ func (x *MoveRequest) String() string {
 func (*MoveRequest) ProtoMessage() {}
 
 func (x *MoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[7]
+	mi := &file_atoll_v1_types_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1022,7 +1084,7 @@ func (x *MoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveRequest.ProtoReflect.Descriptor instead.
 func (*MoveRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{7}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *MoveRequest) GetRevision() uint64 {
@@ -1122,7 +1184,7 @@ type StaleCopy struct {
 
 func (x *StaleCopy) Reset() {
 	*x = StaleCopy{}
-	mi := &file_atoll_v1_types_proto_msgTypes[8]
+	mi := &file_atoll_v1_types_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1134,7 +1196,7 @@ func (x *StaleCopy) String() string {
 func (*StaleCopy) ProtoMessage() {}
 
 func (x *StaleCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[8]
+	mi := &file_atoll_v1_types_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1147,7 +1209,7 @@ func (x *StaleCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StaleCopy.ProtoReflect.Descriptor instead.
 func (*StaleCopy) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{8}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *StaleCopy) GetGroup() uint32 {
@@ -1190,7 +1252,7 @@ type PastOwner struct {
 
 func (x *PastOwner) Reset() {
 	*x = PastOwner{}
-	mi := &file_atoll_v1_types_proto_msgTypes[9]
+	mi := &file_atoll_v1_types_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1202,7 +1264,7 @@ func (x *PastOwner) String() string {
 func (*PastOwner) ProtoMessage() {}
 
 func (x *PastOwner) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[9]
+	mi := &file_atoll_v1_types_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1215,7 +1277,7 @@ func (x *PastOwner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PastOwner.ProtoReflect.Descriptor instead.
 func (*PastOwner) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{9}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PastOwner) GetGroup() uint32 {
@@ -1256,7 +1318,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_atoll_v1_types_proto_msgTypes[10]
+	mi := &file_atoll_v1_types_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1268,7 +1330,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[10]
+	mi := &file_atoll_v1_types_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1281,7 +1343,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{10}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Token) GetId() string {
@@ -1367,7 +1429,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_atoll_v1_types_proto_msgTypes[11]
+	mi := &file_atoll_v1_types_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1379,7 +1441,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[11]
+	mi := &file_atoll_v1_types_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1392,7 +1454,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{11}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Node) GetId() string {
@@ -1483,7 +1545,7 @@ type EpochStart struct {
 
 func (x *EpochStart) Reset() {
 	*x = EpochStart{}
-	mi := &file_atoll_v1_types_proto_msgTypes[12]
+	mi := &file_atoll_v1_types_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1495,7 +1557,7 @@ func (x *EpochStart) String() string {
 func (*EpochStart) ProtoMessage() {}
 
 func (x *EpochStart) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[12]
+	mi := &file_atoll_v1_types_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1508,7 +1570,7 @@ func (x *EpochStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EpochStart.ProtoReflect.Descriptor instead.
 func (*EpochStart) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{12}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *EpochStart) GetEpoch() uint64 {
@@ -1536,7 +1598,7 @@ type Promotion struct {
 
 func (x *Promotion) Reset() {
 	*x = Promotion{}
-	mi := &file_atoll_v1_types_proto_msgTypes[13]
+	mi := &file_atoll_v1_types_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1548,7 +1610,7 @@ func (x *Promotion) String() string {
 func (*Promotion) ProtoMessage() {}
 
 func (x *Promotion) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[13]
+	mi := &file_atoll_v1_types_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1561,7 +1623,7 @@ func (x *Promotion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Promotion.ProtoReflect.Descriptor instead.
 func (*Promotion) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{13}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Promotion) GetTarget() string {
@@ -1597,7 +1659,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_atoll_v1_types_proto_msgTypes[14]
+	mi := &file_atoll_v1_types_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1609,7 +1671,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[14]
+	mi := &file_atoll_v1_types_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1622,7 +1684,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{14}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Member) GetNode() string {
@@ -1658,7 +1720,7 @@ type GroupNode struct {
 
 func (x *GroupNode) Reset() {
 	*x = GroupNode{}
-	mi := &file_atoll_v1_types_proto_msgTypes[15]
+	mi := &file_atoll_v1_types_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1670,7 +1732,7 @@ func (x *GroupNode) String() string {
 func (*GroupNode) ProtoMessage() {}
 
 func (x *GroupNode) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[15]
+	mi := &file_atoll_v1_types_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1683,7 +1745,7 @@ func (x *GroupNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupNode.ProtoReflect.Descriptor instead.
 func (*GroupNode) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{15}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *GroupNode) GetMember() *Member {
@@ -1720,7 +1782,7 @@ type GroupTerm struct {
 
 func (x *GroupTerm) Reset() {
 	*x = GroupTerm{}
-	mi := &file_atoll_v1_types_proto_msgTypes[16]
+	mi := &file_atoll_v1_types_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1732,7 +1794,7 @@ func (x *GroupTerm) String() string {
 func (*GroupTerm) ProtoMessage() {}
 
 func (x *GroupTerm) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[16]
+	mi := &file_atoll_v1_types_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1745,7 +1807,7 @@ func (x *GroupTerm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupTerm.ProtoReflect.Descriptor instead.
 func (*GroupTerm) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{16}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *GroupTerm) GetEpoch() uint64 {
@@ -1794,7 +1856,7 @@ type GroupRecord struct {
 
 func (x *GroupRecord) Reset() {
 	*x = GroupRecord{}
-	mi := &file_atoll_v1_types_proto_msgTypes[17]
+	mi := &file_atoll_v1_types_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1806,7 +1868,7 @@ func (x *GroupRecord) String() string {
 func (*GroupRecord) ProtoMessage() {}
 
 func (x *GroupRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[17]
+	mi := &file_atoll_v1_types_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1819,7 +1881,7 @@ func (x *GroupRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupRecord.ProtoReflect.Descriptor instead.
 func (*GroupRecord) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{17}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *GroupRecord) GetRevision() uint64 {
@@ -1899,17 +1961,18 @@ type Group struct {
 	PrimaryIncarnation string                 `protobuf:"bytes,10,opt,name=primary_incarnation,json=primaryIncarnation,proto3" json:"primary_incarnation,omitempty"` // acknowledgements from another incarnation are ignored
 	PastHistories      []string               `protobuf:"bytes,11,rep,name=past_histories,json=pastHistories,proto3" json:"past_histories,omitempty"`                // histories that a forced promotion ended, newest last, bounded
 	// Since format version 2. Unset: only an operator replaces the primary, and no durability beyond the primary's disk is offered.
-	Record          *GroupRecord `protobuf:"bytes,12,opt,name=record,proto3" json:"record,omitempty"`
-	Labels          []*Label     `protobuf:"bytes,13,rep,name=labels,proto3" json:"labels,omitempty"`                                           // since format version 3, as is the next; sorted by key
-	Draining        bool         `protobuf:"varint,14,opt,name=draining,proto3" json:"draining,omitempty"`                                      // no namespace is placed in the group or moved to it
-	CreatedRevision uint64       `protobuf:"varint,15,opt,name=created_revision,json=createdRevision,proto3" json:"created_revision,omitempty"` // since format version 3; 0 for group 1
+	Record          *GroupRecord   `protobuf:"bytes,12,opt,name=record,proto3" json:"record,omitempty"`
+	Labels          []*Label       `protobuf:"bytes,13,rep,name=labels,proto3" json:"labels,omitempty"`                                           // since format version 3, as is the next; sorted by key
+	Draining        bool           `protobuf:"varint,14,opt,name=draining,proto3" json:"draining,omitempty"`                                      // no namespace is placed in the group or moved to it
+	CreatedRevision uint64         `protobuf:"varint,15,opt,name=created_revision,json=createdRevision,proto3" json:"created_revision,omitempty"` // since format version 3; 0 for group 1
+	Restored        *RestoredGroup `protobuf:"bytes,16,opt,name=restored,proto3" json:"restored,omitempty"`                                       // since format version 4; set if the group is from the backups that the cluster was restored from
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_atoll_v1_types_proto_msgTypes[18]
+	mi := &file_atoll_v1_types_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1921,7 +1984,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[18]
+	mi := &file_atoll_v1_types_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1934,7 +1997,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{18}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Group) GetId() uint32 {
@@ -2042,6 +2105,66 @@ func (x *Group) GetCreatedRevision() uint64 {
 	return 0
 }
 
+func (x *Group) GetRestored() *RestoredGroup {
+	if x != nil {
+		return x.Restored
+	}
+	return nil
+}
+
+// RestoredGroup is what a group's data nodes need to know in a cluster that was restored from backups.
+type RestoredGroup struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Nodes         []string               `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`            // the ids of the group's nodes in the original cluster, sorted
+	AtMs          int64                  `protobuf:"varint,2,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"` // the point in time that the operator chose, in Unix milliseconds; 0: the end of the archive
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoredGroup) Reset() {
+	*x = RestoredGroup{}
+	mi := &file_atoll_v1_types_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoredGroup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoredGroup) ProtoMessage() {}
+
+func (x *RestoredGroup) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_types_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoredGroup.ProtoReflect.Descriptor instead.
+func (*RestoredGroup) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *RestoredGroup) GetNodes() []string {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
+func (x *RestoredGroup) GetAtMs() int64 {
+	if x != nil {
+		return x.AtMs
+	}
+	return 0
+}
+
 type MetadataNode struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -2054,7 +2177,7 @@ type MetadataNode struct {
 
 func (x *MetadataNode) Reset() {
 	*x = MetadataNode{}
-	mi := &file_atoll_v1_types_proto_msgTypes[19]
+	mi := &file_atoll_v1_types_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2066,7 +2189,7 @@ func (x *MetadataNode) String() string {
 func (*MetadataNode) ProtoMessage() {}
 
 func (x *MetadataNode) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[19]
+	mi := &file_atoll_v1_types_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2079,7 +2202,7 @@ func (x *MetadataNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetadataNode.ProtoReflect.Descriptor instead.
 func (*MetadataNode) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{19}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *MetadataNode) GetId() string {
@@ -2140,7 +2263,7 @@ type ClusterInfo struct {
 
 func (x *ClusterInfo) Reset() {
 	*x = ClusterInfo{}
-	mi := &file_atoll_v1_types_proto_msgTypes[20]
+	mi := &file_atoll_v1_types_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2152,7 +2275,7 @@ func (x *ClusterInfo) String() string {
 func (*ClusterInfo) ProtoMessage() {}
 
 func (x *ClusterInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[20]
+	mi := &file_atoll_v1_types_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2165,7 +2288,7 @@ func (x *ClusterInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterInfo.ProtoReflect.Descriptor instead.
 func (*ClusterInfo) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{20}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ClusterInfo) GetClusterId() string {
@@ -2281,7 +2404,7 @@ type BackupSchedule struct {
 
 func (x *BackupSchedule) Reset() {
 	*x = BackupSchedule{}
-	mi := &file_atoll_v1_types_proto_msgTypes[21]
+	mi := &file_atoll_v1_types_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2293,7 +2416,7 @@ func (x *BackupSchedule) String() string {
 func (*BackupSchedule) ProtoMessage() {}
 
 func (x *BackupSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[21]
+	mi := &file_atoll_v1_types_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2306,7 +2429,7 @@ func (x *BackupSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupSchedule.ProtoReflect.Descriptor instead.
 func (*BackupSchedule) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{21}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *BackupSchedule) GetPlace() string {
@@ -2363,7 +2486,7 @@ type Position struct {
 
 func (x *Position) Reset() {
 	*x = Position{}
-	mi := &file_atoll_v1_types_proto_msgTypes[22]
+	mi := &file_atoll_v1_types_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2375,7 +2498,7 @@ func (x *Position) String() string {
 func (*Position) ProtoMessage() {}
 
 func (x *Position) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[22]
+	mi := &file_atoll_v1_types_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2388,7 +2511,7 @@ func (x *Position) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Position.ProtoReflect.Descriptor instead.
 func (*Position) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{22}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Position) GetHistoryId() string {
@@ -2456,7 +2579,7 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\rignore_select\x18\x10 \x01(\bR\fignoreSelect\x124\n" +
 	"\beviction\x18\x11 \x01(\x0e2\x18.atoll.v1.EvictionPolicyR\beviction\x121\n" +
 	"\tplacement\x18\x12 \x01(\v2\x13.atoll.v1.PlacementR\tplacement\x12!\n" +
-	"\fcluster_mode\x18\x13 \x01(\bR\vclusterMode\"\xca\x02\n" +
+	"\fcluster_mode\x18\x13 \x01(\bR\vclusterMode\"\x83\x03\n" +
 	"\tPlacement\x12\x14\n" +
 	"\x05owner\x18\x01 \x01(\rR\x05owner\x12\x1b\n" +
 	"\tplaced_by\x18\x02 \x01(\x04R\bplacedBy\x12/\n" +
@@ -2467,7 +2590,11 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\n" +
 	"assignment\x18\a \x01(\v2\x14.atoll.v1.AssignmentR\n" +
 	"assignment\x12+\n" +
-	"\bselector\x18\b \x03(\v2\x0f.atoll.v1.LabelR\bselector\"-\n" +
+	"\bselector\x18\b \x03(\v2\x0f.atoll.v1.LabelR\bselector\x127\n" +
+	"\brestored\x18\t \x01(\v2\x1b.atoll.v1.RestoredPlacementR\brestored\"X\n" +
+	"\x11RestoredPlacement\x12+\n" +
+	"\x06owners\x18\x01 \x03(\v2\x13.atoll.v1.PastOwnerR\x06owners\x12\x16\n" +
+	"\x06groups\x18\x02 \x03(\rR\x06groups\"-\n" +
 	"\n" +
 	"Assignment\x12\x1f\n" +
 	"\vbegin_empty\x18\x01 \x01(\bR\n" +
@@ -2564,7 +2691,7 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\x0emin_insync_set\x18\x06 \x01(\bR\fminInsyncSet\x12*\n" +
 	"\x11failover_after_ms\x18\a \x01(\x03R\x0ffailoverAfterMs\x12.\n" +
 	"\bfailover\x18\b \x01(\x0e2\x12.atoll.v1.FailoverR\bfailover\x12)\n" +
-	"\x05nodes\x18\t \x03(\v2\x13.atoll.v1.GroupNodeR\x05nodes\"\xa0\x04\n" +
+	"\x05nodes\x18\t \x03(\v2\x13.atoll.v1.GroupNodeR\x05nodes\"\xd5\x04\n" +
 	"\x05Group\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x18\n" +
 	"\aprimary\x18\x02 \x01(\tR\aprimary\x12\x1a\n" +
@@ -2582,7 +2709,11 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\x06record\x18\f \x01(\v2\x15.atoll.v1.GroupRecordR\x06record\x12'\n" +
 	"\x06labels\x18\r \x03(\v2\x0f.atoll.v1.LabelR\x06labels\x12\x1a\n" +
 	"\bdraining\x18\x0e \x01(\bR\bdraining\x12)\n" +
-	"\x10created_revision\x18\x0f \x01(\x04R\x0fcreatedRevision\"\x80\x01\n" +
+	"\x10created_revision\x18\x0f \x01(\x04R\x0fcreatedRevision\x123\n" +
+	"\brestored\x18\x10 \x01(\v2\x17.atoll.v1.RestoredGroupR\brestored\":\n" +
+	"\rRestoredGroup\x12\x14\n" +
+	"\x05nodes\x18\x01 \x03(\tR\x05nodes\x12\x13\n" +
+	"\x05at_ms\x18\x02 \x01(\x03R\x04atMs\"\x80\x01\n" +
 	"\fMetadataNode\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
 	"\fcluster_addr\x18\x02 \x01(\tR\vclusterAddr\x12\x1b\n" +
@@ -2674,37 +2805,39 @@ func file_atoll_v1_types_proto_rawDescGZIP() []byte {
 }
 
 var file_atoll_v1_types_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_atoll_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_atoll_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_atoll_v1_types_proto_goTypes = []any{
-	(NamespaceState)(0),    // 0: atoll.v1.NamespaceState
-	(Durability)(0),        // 1: atoll.v1.Durability
-	(EvictionPolicy)(0),    // 2: atoll.v1.EvictionPolicy
-	(Role)(0),              // 3: atoll.v1.Role
-	(MoveState)(0),         // 4: atoll.v1.MoveState
-	(Failover)(0),          // 5: atoll.v1.Failover
-	(*Limit)(nil),          // 6: atoll.v1.Limit
-	(*Limits)(nil),         // 7: atoll.v1.Limits
-	(*Label)(nil),          // 8: atoll.v1.Label
-	(*Namespace)(nil),      // 9: atoll.v1.Namespace
-	(*Placement)(nil),      // 10: atoll.v1.Placement
-	(*Assignment)(nil),     // 11: atoll.v1.Assignment
-	(*Move)(nil),           // 12: atoll.v1.Move
-	(*MoveRequest)(nil),    // 13: atoll.v1.MoveRequest
-	(*StaleCopy)(nil),      // 14: atoll.v1.StaleCopy
-	(*PastOwner)(nil),      // 15: atoll.v1.PastOwner
-	(*Token)(nil),          // 16: atoll.v1.Token
-	(*Node)(nil),           // 17: atoll.v1.Node
-	(*EpochStart)(nil),     // 18: atoll.v1.EpochStart
-	(*Promotion)(nil),      // 19: atoll.v1.Promotion
-	(*Member)(nil),         // 20: atoll.v1.Member
-	(*GroupNode)(nil),      // 21: atoll.v1.GroupNode
-	(*GroupTerm)(nil),      // 22: atoll.v1.GroupTerm
-	(*GroupRecord)(nil),    // 23: atoll.v1.GroupRecord
-	(*Group)(nil),          // 24: atoll.v1.Group
-	(*MetadataNode)(nil),   // 25: atoll.v1.MetadataNode
-	(*ClusterInfo)(nil),    // 26: atoll.v1.ClusterInfo
-	(*BackupSchedule)(nil), // 27: atoll.v1.BackupSchedule
-	(*Position)(nil),       // 28: atoll.v1.Position
+	(NamespaceState)(0),       // 0: atoll.v1.NamespaceState
+	(Durability)(0),           // 1: atoll.v1.Durability
+	(EvictionPolicy)(0),       // 2: atoll.v1.EvictionPolicy
+	(Role)(0),                 // 3: atoll.v1.Role
+	(MoveState)(0),            // 4: atoll.v1.MoveState
+	(Failover)(0),             // 5: atoll.v1.Failover
+	(*Limit)(nil),             // 6: atoll.v1.Limit
+	(*Limits)(nil),            // 7: atoll.v1.Limits
+	(*Label)(nil),             // 8: atoll.v1.Label
+	(*Namespace)(nil),         // 9: atoll.v1.Namespace
+	(*Placement)(nil),         // 10: atoll.v1.Placement
+	(*RestoredPlacement)(nil), // 11: atoll.v1.RestoredPlacement
+	(*Assignment)(nil),        // 12: atoll.v1.Assignment
+	(*Move)(nil),              // 13: atoll.v1.Move
+	(*MoveRequest)(nil),       // 14: atoll.v1.MoveRequest
+	(*StaleCopy)(nil),         // 15: atoll.v1.StaleCopy
+	(*PastOwner)(nil),         // 16: atoll.v1.PastOwner
+	(*Token)(nil),             // 17: atoll.v1.Token
+	(*Node)(nil),              // 18: atoll.v1.Node
+	(*EpochStart)(nil),        // 19: atoll.v1.EpochStart
+	(*Promotion)(nil),         // 20: atoll.v1.Promotion
+	(*Member)(nil),            // 21: atoll.v1.Member
+	(*GroupNode)(nil),         // 22: atoll.v1.GroupNode
+	(*GroupTerm)(nil),         // 23: atoll.v1.GroupTerm
+	(*GroupRecord)(nil),       // 24: atoll.v1.GroupRecord
+	(*Group)(nil),             // 25: atoll.v1.Group
+	(*RestoredGroup)(nil),     // 26: atoll.v1.RestoredGroup
+	(*MetadataNode)(nil),      // 27: atoll.v1.MetadataNode
+	(*ClusterInfo)(nil),       // 28: atoll.v1.ClusterInfo
+	(*BackupSchedule)(nil),    // 29: atoll.v1.BackupSchedule
+	(*Position)(nil),          // 30: atoll.v1.Position
 }
 var file_atoll_v1_types_proto_depIdxs = []int32{
 	6,  // 0: atoll.v1.Limits.keys:type_name -> atoll.v1.Limit
@@ -2720,33 +2853,36 @@ var file_atoll_v1_types_proto_depIdxs = []int32{
 	7,  // 10: atoll.v1.Namespace.limits:type_name -> atoll.v1.Limits
 	2,  // 11: atoll.v1.Namespace.eviction:type_name -> atoll.v1.EvictionPolicy
 	10, // 12: atoll.v1.Namespace.placement:type_name -> atoll.v1.Placement
-	13, // 13: atoll.v1.Placement.request:type_name -> atoll.v1.MoveRequest
-	12, // 14: atoll.v1.Placement.move:type_name -> atoll.v1.Move
-	14, // 15: atoll.v1.Placement.stale:type_name -> atoll.v1.StaleCopy
-	15, // 16: atoll.v1.Placement.past:type_name -> atoll.v1.PastOwner
-	11, // 17: atoll.v1.Placement.assignment:type_name -> atoll.v1.Assignment
+	14, // 13: atoll.v1.Placement.request:type_name -> atoll.v1.MoveRequest
+	13, // 14: atoll.v1.Placement.move:type_name -> atoll.v1.Move
+	15, // 15: atoll.v1.Placement.stale:type_name -> atoll.v1.StaleCopy
+	16, // 16: atoll.v1.Placement.past:type_name -> atoll.v1.PastOwner
+	12, // 17: atoll.v1.Placement.assignment:type_name -> atoll.v1.Assignment
 	8,  // 18: atoll.v1.Placement.selector:type_name -> atoll.v1.Label
-	4,  // 19: atoll.v1.MoveRequest.state:type_name -> atoll.v1.MoveState
-	3,  // 20: atoll.v1.Token.role:type_name -> atoll.v1.Role
-	20, // 21: atoll.v1.GroupNode.member:type_name -> atoll.v1.Member
-	20, // 22: atoll.v1.GroupTerm.primary:type_name -> atoll.v1.Member
-	20, // 23: atoll.v1.GroupRecord.primary:type_name -> atoll.v1.Member
-	22, // 24: atoll.v1.GroupRecord.before:type_name -> atoll.v1.GroupTerm
-	20, // 25: atoll.v1.GroupRecord.in_sync:type_name -> atoll.v1.Member
-	5,  // 26: atoll.v1.GroupRecord.failover:type_name -> atoll.v1.Failover
-	21, // 27: atoll.v1.GroupRecord.nodes:type_name -> atoll.v1.GroupNode
-	18, // 28: atoll.v1.Group.epochs:type_name -> atoll.v1.EpochStart
-	19, // 29: atoll.v1.Group.promotion:type_name -> atoll.v1.Promotion
-	23, // 30: atoll.v1.Group.record:type_name -> atoll.v1.GroupRecord
-	8,  // 31: atoll.v1.Group.labels:type_name -> atoll.v1.Label
-	25, // 32: atoll.v1.ClusterInfo.metadata_nodes:type_name -> atoll.v1.MetadataNode
-	1,  // 33: atoll.v1.ClusterInfo.default_durability:type_name -> atoll.v1.Durability
-	27, // 34: atoll.v1.ClusterInfo.backups:type_name -> atoll.v1.BackupSchedule
-	35, // [35:35] is the sub-list for method output_type
-	35, // [35:35] is the sub-list for method input_type
-	35, // [35:35] is the sub-list for extension type_name
-	35, // [35:35] is the sub-list for extension extendee
-	0,  // [0:35] is the sub-list for field type_name
+	11, // 19: atoll.v1.Placement.restored:type_name -> atoll.v1.RestoredPlacement
+	16, // 20: atoll.v1.RestoredPlacement.owners:type_name -> atoll.v1.PastOwner
+	4,  // 21: atoll.v1.MoveRequest.state:type_name -> atoll.v1.MoveState
+	3,  // 22: atoll.v1.Token.role:type_name -> atoll.v1.Role
+	21, // 23: atoll.v1.GroupNode.member:type_name -> atoll.v1.Member
+	21, // 24: atoll.v1.GroupTerm.primary:type_name -> atoll.v1.Member
+	21, // 25: atoll.v1.GroupRecord.primary:type_name -> atoll.v1.Member
+	23, // 26: atoll.v1.GroupRecord.before:type_name -> atoll.v1.GroupTerm
+	21, // 27: atoll.v1.GroupRecord.in_sync:type_name -> atoll.v1.Member
+	5,  // 28: atoll.v1.GroupRecord.failover:type_name -> atoll.v1.Failover
+	22, // 29: atoll.v1.GroupRecord.nodes:type_name -> atoll.v1.GroupNode
+	19, // 30: atoll.v1.Group.epochs:type_name -> atoll.v1.EpochStart
+	20, // 31: atoll.v1.Group.promotion:type_name -> atoll.v1.Promotion
+	24, // 32: atoll.v1.Group.record:type_name -> atoll.v1.GroupRecord
+	8,  // 33: atoll.v1.Group.labels:type_name -> atoll.v1.Label
+	26, // 34: atoll.v1.Group.restored:type_name -> atoll.v1.RestoredGroup
+	27, // 35: atoll.v1.ClusterInfo.metadata_nodes:type_name -> atoll.v1.MetadataNode
+	1,  // 36: atoll.v1.ClusterInfo.default_durability:type_name -> atoll.v1.Durability
+	29, // 37: atoll.v1.ClusterInfo.backups:type_name -> atoll.v1.BackupSchedule
+	38, // [38:38] is the sub-list for method output_type
+	38, // [38:38] is the sub-list for method input_type
+	38, // [38:38] is the sub-list for extension type_name
+	38, // [38:38] is the sub-list for extension extendee
+	0,  // [0:38] is the sub-list for field type_name
 }
 
 func init() { file_atoll_v1_types_proto_init() }
@@ -2760,7 +2896,7 @@ func file_atoll_v1_types_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_atoll_v1_types_proto_rawDesc), len(file_atoll_v1_types_proto_rawDesc)),
 			NumEnums:      6,
-			NumMessages:   23,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
