@@ -78,12 +78,24 @@ func ServeEdits(s *store.Store, r *atollpb.EditsRequest, stream grpc.ServerStrea
 // eachEdit calls yield for every key or database that the entries in (after, last] changed. After each entry it calls
 // yield once more with a zero Edit. sum is the checksum of the entry's body.
 func eachEdit(ctx context.Context, s *store.Store, after, last uint64, yield func(e *replog.Entry, sum uint32, edit store.Edit) bool) error {
+	return eachEntry(ctx, s, after, last, func(e *replog.Entry, body []byte) (bool, error) {
+		sum, on := replog.Checksum(body), true
+		err := s.Edits(e, func(edit store.Edit) bool {
+			on = yield(e, sum, edit)
+			return on
+		})
+		return err == nil && on && yield(e, sum, store.Edit{}), err
+	})
+}
+
+// eachEntry calls visit for the entries in (after, last], until it returns false or an error.
+func eachEntry(ctx context.Context, s *store.Store, after, last uint64, visit func(e *replog.Entry, body []byte) (bool, error)) error {
 	r, err := s.Log().NewReader(after + 1)
 	if err != nil {
 		return fmt.Errorf("read the log: %w", err)
 	}
 	var e replog.Entry
-	for e.Index < last && after < last {
+	for on := after < last; on && e.Index < last; {
 		body, err := r.Next()
 		if errors.Is(err, io.EOF) {
 			return nil
@@ -94,22 +106,14 @@ func eachEdit(ctx context.Context, s *store.Store, after, last uint64, yield fun
 		if err = errors.Join(err, ctx.Err()); err != nil {
 			return fmt.Errorf("read the log: %w", err)
 		}
-		sum, on := replog.Checksum(body), true
-		err = s.Edits(&e, func(edit store.Edit) bool {
-			on = yield(&e, sum, edit)
-			return on
-		})
-		if err != nil {
+		if on, err = visit(&e, body); err != nil {
 			return fmt.Errorf("read entry %d: %w", e.Index, err)
-		}
-		if !on || !yield(&e, sum, store.Edit{}) {
-			return nil
 		}
 	}
 	return nil
 }
 
-// primaryClient asks the group's primary about its log.
+// primaryClient is a client of a group's primary.
 type primaryClient struct {
 	m       *Manager
 	client  atollpb.ReplicationClient

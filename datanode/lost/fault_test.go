@@ -69,7 +69,7 @@ func newForkedFixture(t *testing.T, fs vfs.FS) (*fixture, tail) {
 	sum, err := k.Store.Log().Sum(fork)
 	must(t, err)
 	k.Fill(faultCommon, faultCommon+faultLost)
-	found, err := tailOf(t.Context(), k.Store, Position{Index: fork, Sum: *sum})
+	found, err := k.m.tailOf(t.Context(), k.Store, Position{Index: fork, Sum: *sum})
 	must(t, err)
 	return k, found
 }
@@ -182,7 +182,7 @@ func TestLostListOnABadDisk(t *testing.T) {
 				if err == nil {
 					continue
 				}
-				found, err = tailOf(t.Context(), k.Store, found.fork)
+				found, err = k.m.tailOf(t.Context(), k.Store, found.fork)
 				must(t, err)
 				must(t, k.m.preserveTail(t.Context(), k.Store, found, "1-90-0", "for the test"))
 				if listed, saved := k.preservedOn(mem); !listed || saved {

@@ -23,7 +23,7 @@ import (
 //   - The list is built from the save, fsynced, and renamed to its final name. Then the save is removed, because it
 //     would otherwise retain a copy of all data.
 //   - The save stays if the list is incomplete: for functions, for values above valueMax, for more than listKeysMax
-//     keys, and if the fork is unknown.
+//     keys, for a namespace that arrived after the fork, and if the fork is unknown.
 //   - Only then is the log truncated or the full sync started. After a crash in between, the directory names tell the
 //     next process which steps are done.
 //
@@ -51,14 +51,19 @@ type tail struct {
 	last       uint64           // The last index in the log.
 	lastChange map[keyID]uint64 // The index of the last entry that changed each key.
 	truncated  bool             // Whether the list will be incomplete.
+	moves      tailMoves
 }
 
 // tailOf reads the log of s after fork, the last entry shared with the primary, and finds the last change of each key.
-func tailOf(ctx context.Context, s *store.Store, fork Position) (tail, error) {
-	t := tail{fork: fork, last: s.Log().State().Last, lastChange: make(map[keyID]uint64)}
+func (m *Manager) tailOf(ctx context.Context, s *store.Store, fork Position) (t tail, err error) {
+	t = tail{fork: fork, last: s.Log().State().Last, lastChange: make(map[keyID]uint64)}
+	if t.moves, err = movesOf(ctx, s, m.cfg.Views.Current(), fork.Index, t.last); err != nil {
+		return t, err
+	}
+	t.truncated = t.moves.arrived
 	applied := s.Applied().Index
-	err := eachEdit(ctx, s, t.fork.Index, t.last, func(e *replog.Entry, _ uint32, edit store.Edit) bool {
-		if edit.Namespace == 0 {
+	err = eachEdit(ctx, s, t.fork.Index, t.last, func(e *replog.Entry, _ uint32, edit store.Edit) bool {
+		if edit.Namespace == 0 || e.Index < t.moves.deletedAt[edit.Namespace] {
 			return true
 		}
 		if edit.Whole && e.Index > applied {
@@ -105,12 +110,13 @@ func (m *Manager) buildList(ctx context.Context, s *store.Store, t tail, saved, 
 			whole = whole && all
 			return failed == nil
 		})
+		about.PlacedBy = m.placements(from, w.counts)
 		return errors.Join(err, failed)
 	})
 	if err = errors.Join(err, broken); err != nil {
 		return about, false, errors.Join(err, w.Abort())
 	}
-	about = Summary{NodeID: m.cfg.NodeID, MadeMs: m.cfg.Now().UnixMilli(), Reason: reason, Fork: t.fork, LastIndex: t.last}
+	about.NodeID, about.MadeMs, about.Reason, about.Fork, about.LastIndex = m.cfg.NodeID, m.cfg.Now().UnixMilli(), reason, t.fork, t.last
 	if !whole {
 		about.Save = saved
 	}
@@ -169,8 +175,8 @@ func (m *Manager) preserveAsList(ctx context.Context, s *store.Store, suffix, re
 	if err != nil || !ok {
 		return false, err
 	}
-	t, err := tailOf(ctx, s, fork)
-	if err != nil {
+	t, err := m.tailOf(ctx, s, fork)
+	if err != nil || len(t.lastChange) == 0 && t.truncated {
 		return false, err
 	}
 	if len(t.lastChange) == 0 {

@@ -23,7 +23,7 @@ type State uint8
 const (
 	Unchanged State = 0 // No client has changed the key, so it can be written back.
 	Changed   State = 1
-	Unknown   State = 2 // The primary's log no longer reaches back far enough to tell.
+	Unknown   State = 2 // The primary's log no longer reaches back far enough to tell, or the namespace has moved.
 	Restored  State = 3 // The cluster has the listed value again.
 )
 

@@ -76,6 +76,9 @@ type Summary struct {
 	Namespaces []Namespace `json:"namespaces"`
 	Save       string      `json:"save,omitempty"` // If the list is incomplete, the name of the save that has all rows.
 	Checksum   string      `json:"checksum"`       // CRC-32C in hex of the summary with this field empty.
+	// PlacedBy has, by namespace, the move that had brought it to the group when the writes were lost. It omits namespaces
+	// that had never moved. Since cluster format version 4.
+	PlacedBy map[uint64]uint64 `json:"placed_by,omitempty"`
 }
 
 // Namespace is the number of keys that a list has from one namespace.

@@ -68,6 +68,8 @@ type lists struct {
 	mu     sync.Mutex       // Held while a list is read or changed. It also guards counts.
 	counts map[string]int64 // The number of keys that were not written back, by list name.
 	keys   atomic.Int64     // The sum of counts.
+	// The moved namespaces whose listed keys have been marked as Unknown. It is guarded by mu.
+	markedMoved map[listedNamespace]bool
 
 	// When the primary was last asked which listed keys have changed, and the end offset of this node's log at that
 	// time. Only Tidy uses these fields.
@@ -76,7 +78,9 @@ type lists struct {
 }
 
 // NewManager returns a Manager. The caller calls Tidy periodically, and Close at the end.
-func NewManager(c Config) *Manager { return &Manager{cfg: c} }
+func NewManager(c Config) *Manager {
+	return &Manager{cfg: c, lists: lists{markedMoved: make(map[listedNamespace]bool)}}
+}
 
 // Close cancels the background check for listed keys that clients have changed, and waits for it.
 func (m *Manager) Close() { m.refresher.Close() }

@@ -97,7 +97,7 @@ func (m *Manager) openRefreshed(ctx context.Context, name string) (*List, error)
 	if err != nil {
 		return nil, err
 	}
-	if list.Count(Unchanged) > 0 {
+	if err = m.markMoved(name, list); err == nil && list.Count(Unchanged) > 0 {
 		if err = m.refresh(ctx, list); err == nil {
 			err = list.Save()
 		}
@@ -166,6 +166,15 @@ func markChanged(list *List, stream grpc.ServerStreamingClient[atollpb.EditsResp
 
 // markDatabases marks the listed keys of flushed or swapped databases as Changed.
 func markDatabases(list *List, databases []*atollpb.EditedDatabase) error {
+	return markKeys(list, Changed, func(k Key) bool {
+		return slices.ContainsFunc(databases, func(d *atollpb.EditedDatabase) bool {
+			return d.GetNamespaceId() == k.Namespace && int(d.GetDb()) == k.DB
+		})
+	})
+}
+
+// markKeys is like List.Mark, but reads each Unchanged key from disk for the predicate.
+func markKeys(list *List, s State, in func(Key) bool) error {
 	for i := range list.Len() {
 		if list.State(i) != Unchanged {
 			continue
@@ -174,10 +183,8 @@ func markDatabases(list *List, databases []*atollpb.EditedDatabase) error {
 		if err != nil {
 			return err
 		}
-		if slices.ContainsFunc(databases, func(d *atollpb.EditedDatabase) bool {
-			return d.GetNamespaceId() == k.Namespace && int(d.GetDb()) == k.DB
-		}) {
-			list.Set(i, Changed)
+		if in(k) {
+			list.Set(i, s)
 		}
 	}
 	return nil

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 	"strconv"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/internal/recipient"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"google.golang.org/grpc/codes"
@@ -36,12 +38,18 @@ func (m *Manager) Serve(ctx context.Context, r *atollpb.LostRequest) (*atollpb.L
 	if err := recipient.Of(r).Check(m.cfg.ClusterID(), m.cfg.NodeID); err != nil {
 		return nil, err
 	}
+	if err := m.awaitView(ctx, r.GetRevision()); err != nil {
+		return nil, err
+	}
 	l := &m.lists
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	names := m.cfg.Saves.Names(lostPrefix)
 	slices.SortFunc(names, m.newestFirst)
-	w := &listWalk{m: m, ctx: ctx, request: r, out: &atollpb.LostResponse{}, deadline: m.cfg.Now().Add(pageTimeMax), newer: map[uint64]bool{}}
+	w := &listWalk{
+		m: m, ctx: ctx, view: m.cfg.Views.Current(), request: r, out: &atollpb.LostResponse{}, deadline: m.cfg.Now().Add(pageTimeMax),
+		newer: map[uint64]bool{}, batch: map[uint32][]int{},
+	}
 	var err error
 	switch r.GetOp() {
 	case atollpb.LostOp_LOST_OP_REMOVE:
@@ -104,6 +112,7 @@ func (m *Manager) dropSave(name string) error {
 type listWalk struct {
 	m        *Manager
 	ctx      context.Context
+	view     *tenant.View
 	request  *atollpb.LostRequest
 	out      *atollpb.LostResponse
 	size     int // The approximate size of out.Keys in bytes.
@@ -111,7 +120,8 @@ type listWalk struct {
 	newer    map[uint64]bool // The hashes of the keys in all lists that are newer than the current one.
 
 	list  *List
-	batch []int // Positions in list of the keys for the next write-back request.
+	batch map[uint32][]int // Positions in list of the keys for the next write-back requests, by the group that gets them.
+	keys  int              // The number of keys in batch.
 	bytes uint64
 }
 
@@ -246,22 +256,31 @@ func (w *listWalk) restore(i int, k Key) error {
 		w.report(i, k, "its value is not in the list, but in the save "+w.list.About.Save)
 		return nil
 	}
-	w.batch = append(w.batch, i)
-	if w.bytes += k.Bytes; len(w.batch) < batchKeys && w.bytes < batchBytes {
+	group := tenant.GroupID(w.view.GroupOf(w.destination(k)))
+	w.batch[group] = append(w.batch[group], i)
+	if w.keys, w.bytes = w.keys+1, w.bytes+k.Bytes; w.keys < batchKeys && w.bytes < batchBytes {
 		return nil
 	}
 	return w.writeBatch()
 }
 
-// writeBatch sends the batched keys to the primary, which writes them.
+// writeBatch sends the batched keys to the primaries of their namespaces, which write them.
 func (w *listWalk) writeBatch() error {
 	batch := w.batch
-	w.batch, w.bytes = nil, 0
-	if len(batch) == 0 {
-		return nil
+	w.batch, w.keys, w.bytes = map[uint32][]int{}, 0, 0
+	for _, group := range slices.Sorted(maps.Keys(batch)) {
+		if err := w.writeKeys(batch[group]); err != nil {
+			return err
+		}
 	}
+	return nil
+}
+
+// writeKeys sends keys whose destinations are in one group to that group's primary.
+func (w *listWalk) writeKeys(batch []int) error {
 	r := &atollpb.PutBackRequest{
 		ClusterId: w.m.cfg.ClusterID(), NodeId: w.m.cfg.NodeID, WireVersion: rpc.WireVersion, AfterIndex: w.list.Seen.Index, AfterSum: w.list.Seen.Sum,
+		Revision: w.view.Revision(),
 	}
 	for _, i := range batch {
 		k, err := w.list.Key(i, true)
@@ -271,9 +290,10 @@ func (w *listWalk) writeBatch() error {
 		r.Keys = append(r.Keys, &atollpb.LostValue{
 			NamespaceId: w.destination(k), Db: uint32(k.DB), Key: k.Name, Removed: k.What == Removed, Dump: k.Value, ExpireMs: k.ExpireMS,
 			Overwrite: w.request.GetOverwrite(), Changed: w.copying() || w.list.State(i) != Unchanged, IfAbsent: w.copying(),
+			PlacedBy: w.list.About.PlacedBy[k.Namespace],
 		})
 	}
-	e, err := w.m.dialPrimary()
+	e, err := w.m.dialOwner(w.view, r.Keys[0].GetNamespaceId())
 	if err != nil {
 		return err
 	}
@@ -314,9 +334,20 @@ func (w *listWalk) recordResults(batch []int, got *atollpb.PutBackResponse) erro
 		if err != nil {
 			return err
 		}
+		if refused == "" && w.list.State(i) == Unknown {
+			refused = w.whyUnknown(k)
+		}
 		w.report(i, k, refused)
 	}
 	return nil
+}
+
+// whyUnknown returns the reason why a key in the state Unknown was not written back.
+func (w *listWalk) whyUnknown(k Key) string {
+	if hasMoved(w.view, &w.list.About, k.Namespace) {
+		return errMoved.Error()
+	}
+	return "the primary's log no longer shows whether the key has changed since the failover: compare it with --into, or use --overwrite"
 }
 
 // count adds a successfully written key to the response's total and to the count of its destination namespace.

@@ -16,6 +16,9 @@ func (m *Manager) WriteBack(ctx context.Context, s *store.Store, r *atollpb.PutB
 	if m.cfg.Values == nil {
 		return nil, status.Error(codes.Unimplemented, "this node doesn't support writing back lost writes")
 	}
+	if err := m.awaitView(ctx, r.GetRevision()); err != nil {
+		return nil, err
+	}
 	out := &atollpb.PutBackResponse{Known: MatchEntry(ctx, s, r.GetAfterIndex(), r.GetAfterSum()), Refusals: make(map[uint32]string)}
 	seen := newChangeTracker(s, r)
 	seen.unknown = out.GetKnown() != atollpb.Known_KNOWN_SAME
@@ -35,18 +38,26 @@ func (m *Manager) WriteBack(ctx context.Context, s *store.Store, r *atollpb.PutB
 	return out, nil
 }
 
+// awaitView waits until the node's view has a revision, which is 0 in the requests of earlier releases. It returns a
+// gRPC status error.
+func (m *Manager) awaitView(ctx context.Context, revision uint64) error {
+	if revision == 0 {
+		return nil
+	}
+	_, err := m.cfg.Views.Wait(ctx, revision)
+	return status.FromContextError(err).Err()
+}
+
 // changeTracker finds out which keys of a write-back request have been changed by log entries after a given index.
 type changeTracker struct {
 	store   *store.Store
 	unknown bool // The log can't tell, so every key counts as changed.
 	upTo    uint64
 	keys    map[uint64]bool // Whether a key or a whole database has changed, by its hash.
-	// The namespaces that a move has touched. Their keys count as changed, because another group may have served them.
-	moved map[uint64]bool
 }
 
 func newChangeTracker(s *store.Store, r *atollpb.PutBackRequest) *changeTracker {
-	n := &changeTracker{store: s, upTo: r.GetAfterIndex(), keys: make(map[uint64]bool), moved: make(map[uint64]bool)}
+	n := &changeTracker{store: s, upTo: r.GetAfterIndex(), keys: make(map[uint64]bool)}
 	for _, v := range r.GetKeys() {
 		key, db := editsOf(v)
 		n.keys[key.Hash()], n.keys[db.Hash()] = false, false
@@ -61,16 +72,16 @@ func editsOf(v *atollpb.LostValue) (key, db store.Edit) {
 }
 
 // changed reports whether v's key has been changed. It first reads the log entries that were appended since the last
-// call.
+// call. It returns errMoved if the log can't tell, because another group may have served the namespace.
 func (n *changeTracker) changed(ctx context.Context, v *atollpb.LostValue) (bool, error) {
+	if n.store.Copy(v.GetNamespaceId()).Move != v.GetPlacedBy() {
+		return true, errMoved
+	}
 	if n.unknown {
 		return true, nil
 	}
 	err := eachEdit(ctx, n.store, n.upTo, n.store.Log().State().Last, func(e *replog.Entry, _ uint32, edit store.Edit) bool {
 		n.upTo = e.Index
-		if e.Subject != 0 {
-			n.moved[e.Subject] = true
-		}
 		if edit.Namespace == 0 {
 			return true
 		}
@@ -83,5 +94,5 @@ func (n *changeTracker) changed(ctx context.Context, v *atollpb.LostValue) (bool
 		return true, nil
 	}
 	key, db := editsOf(v)
-	return n.keys[key.Hash()] || n.keys[db.Hash()] || n.moved[key.Namespace], err
+	return n.keys[key.Hash()] || n.keys[db.Hash()], err
 }

@@ -1,9 +1,11 @@
 package store
 
 import (
+	"bytes"
 	"encoding/binary"
 
 	"github.com/atolldb/atoll/datanode/replog"
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/cespare/xxhash/v2"
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/batchrepr"
@@ -37,7 +39,8 @@ func (e *Edit) Hash() uint64 {
 //
 // The deletion of an expired key is not reported, because no client requested it, and the key expires in the same way
 // on every node. Keys of a database that a later entry has emptied aren't reported either, because that later entry
-// reports the whole database. The entries of a move have no edits, because no client of this group made them.
+// reports the whole database. The entries of a move have no edits, because no client of this group made them. So the
+// edits are a namespace's whole history only while it stays in this group.
 func (s *Store) Edits(e *replog.Entry, yield func(Edit) bool) error {
 	if e.Kind != replog.KindData || e.Subject != 0 || len(e.Payload) <= batchHeader {
 		return nil
@@ -61,6 +64,25 @@ func (s *Store) Edits(e *replog.Entry, yield func(Edit) bool) error {
 		}
 		if !yield(c) {
 			return nil
+		}
+	}
+}
+
+// CopySetBy returns the state that a log entry gives this group's copy of the namespace e.Subject. ok is false if the
+// entry doesn't set that state.
+func CopySetBy(e *replog.Entry) (c placement.Copy, ok bool, err error) {
+	if e.Subject == 0 || len(e.Payload) <= batchHeader {
+		return c, false, nil
+	}
+	row := systemRow(sysCopy, e.Subject)
+	for r := batchrepr.Read(e.Payload); ; {
+		kind, key, value, ok, err := r.Next()
+		if err != nil || !ok {
+			return c, false, err
+		}
+		if kind == pebble.InternalKeyKindSet && bytes.Equal(key, row) {
+			c, err = decodeCopy(value)
+			return c, err == nil, err
 		}
 	}
 }

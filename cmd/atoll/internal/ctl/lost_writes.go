@@ -102,7 +102,7 @@ func lostShow(p *cli.Program) *cobra.Command {
 Each key is listed once, with the time of its last lost write. STATE says what happened to the key since the failover:
   unchanged   no client has modified it, so lost restore writes it back
   changed     a client has modified it
-  unknown     the primary's log no longer reaches back to the failover
+  unknown     the primary's log no longer reaches back to the failover, or the namespace has moved between groups
   restored    it was written back
 
 VALUE has the first 200 bytes of the value, as text. To read whole values, copy them into another namespace with atoll
@@ -191,8 +191,8 @@ since the failover are skipped and listed. It is safe to repeat the command, als
 With --into, all lost values of one namespace, including those of changed keys, are copied into another existing
 namespace, so that the tenant can compare and merge them. The tenant's own namespace is not modified.
 
-The exit code is 5 if a key was rejected: by a limit, because its value was not retained, or because the destination
-has a different value for it.`
+The exit code is 5 if a key was rejected: by a limit, because its value was not retained, because its state is unknown,
+as after a move of the namespace, or because the destination has a different value for it.`
 	c.Flags().StringVar(&in.Into, "into", "", "copy the values into this existing namespace instead; needs --namespace")
 	c.Flags().StringVar(&in.Namespace, "namespace", "", "only keys of this namespace")
 	c.Flags().BoolVar(&in.Overwrite, "overwrite", false, "also overwrite keys that have changed since the failover; their current values are lost")

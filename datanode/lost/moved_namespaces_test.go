@@ -1,0 +1,88 @@
+package lost
+
+import (
+	"testing"
+
+	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// listedID is the namespace that the fixture writes to.
+const listedID = 1
+
+// place installs a view in which a move has placed the fixture's namespace.
+func (k *fixture) place(format, move uint64) {
+	k.T.Helper()
+	var a tenant.Assembler
+	c, err := a.Add(&atollpb.ViewFrame{
+		Full: true, Last: true, Revision: k.Views.Current().Revision() + 1,
+		Cluster:    &atollpb.ClusterInfo{ClusterId: "c", MetadataHistoryId: "m", TokenKey: make([]byte, 32), DefaultNamespaceId: listedID, FormatVersion: format},
+		Namespaces: []*atollpb.Namespace{{Id: listedID, Name: "__namespace", State: atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE, Placement: &atollpb.Placement{PlacedBy: move}}},
+	})
+	must(k.T, err)
+	_, err = k.Views.Install(c)
+	must(k.T, err)
+}
+
+func (k *fixture) setCopy(states ...placement.Copy) {
+	k.T.Helper()
+	for _, c := range states {
+		must(k.T, k.Store.SetCopy(listedID, 1, k.Store.Copy(listedID), c))
+	}
+}
+
+func (k *fixture) arrive(move uint64) {
+	k.T.Helper()
+	k.setCopy(placement.Copy{Phase: placement.Incoming, Move: move}, placement.Copy{Move: move})
+}
+
+// Writes that a move has taken to another group are not lost. Their keys must not be listed as deleted.
+func TestTailWithDroppedCopy(t *testing.T) {
+	k, before := newForkedFixture(t, vfs.NewMem())
+	k.setCopy(placement.Copy{SealedBy: 10}, placement.Copy{Phase: placement.Dropped, Move: 10})
+	after, err := k.m.tailOf(t.Context(), k.Store, before.fork)
+	if must(t, err); len(before.lastChange) != faultLost || len(after.lastChange) != 0 {
+		t.Errorf("%d keys are lost before the drop, and %d after it", len(before.lastChange), len(after.lastChange))
+	}
+}
+
+// A forced promotion may lose the arrival of a namespace. If the move was switched, this node may have the only copy.
+func TestTailWithArrival(t *testing.T) {
+	k, found := newForkedFixture(t, vfs.NewMem())
+	k.arrive(10)
+	for placedBy, wantSave := range map[uint64]bool{0: false, 10: true} {
+		k.place(formatPlacedBy, placedBy)
+		found, err := k.m.tailOf(t.Context(), k.Store, found.fork)
+		if must(t, err); found.truncated != wantSave {
+			t.Errorf("placed by %d: the save is kept: %t", placedBy, found.truncated)
+		}
+	}
+}
+
+// Only a move after the failover makes a key unknown. Below format version 4, a list can't tell an earlier move from a later one.
+func TestMovesMakeKeysUnknown(t *testing.T) {
+	for _, c := range []struct {
+		format, placedBy uint64
+		want             State
+	}{{formatPlacedBy, 10, Unchanged}, {formatPlacedBy, 20, Unknown}, {formatPlacedBy - 1, 10, Unknown}} {
+		k := newFixture(t, vfs.NewMem())
+		k.arrive(10)
+		k.place(c.format, 10)
+		fork := Position{Index: k.Store.Log().State().Last}
+		k.Fill(0, faultLost)
+		found, err := k.m.tailOf(t.Context(), k.Store, fork)
+		must(t, err)
+		must(t, k.m.preserveTail(t.Context(), k.Store, found, "1", "for the test"))
+
+		k.place(c.format, c.placedBy)
+		list, err := Open(k.FS, k.m.cfg.Saves.Path(lostPrefix+"1"))
+		must(t, err)
+		must(t, k.m.markMoved(lostPrefix+"1", list))
+		if got := list.Count(c.want); got != faultLost {
+			t.Errorf("%+v: %d of %d keys have that state", c, got, faultLost)
+		}
+		must(t, list.Close())
+	}
+}
