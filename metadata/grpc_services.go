@@ -26,7 +26,7 @@ import (
 const waitAppliedMax = 10 * time.Second
 
 // errRevoked rejects a client whose token is revoked, has expired, or lacks the required role.
-var errRevoked = errors.New("the session's token is revoked or has expired, or may not do this")
+var errRevoked = &raftfsm.Error{Code: raftfsm.CodeUnauthorized, Message: "the session's token is revoked or has expired, or may not do this"}
 
 // consensusService implements atollpb.ConsensusServer, the gRPC service that metadata nodes call on each other.
 type consensusService struct {
@@ -95,6 +95,15 @@ func (s *metadataService) HandOver(ctx context.Context, r *atollpb.HandOverReque
 	options, err := clientRequestOf(r)
 	if err != nil {
 		return nil, statusError(err)
+	}
+	if options.TokenID != "" { // The data node may not have seen a revocation yet.
+		state, err := s.node.consensus.Read(ctx)
+		if err != nil {
+			return nil, statusError(err)
+		}
+		if refusal := state.CheckToken(options.TokenID, time.Now().UnixMilli()); refusal != nil {
+			return &atollpb.HandOverResponse{Refused: refusal.Message}, nil
+		}
 	}
 	return s.node.control.HandleHandOver(ctx, r, options)
 }
@@ -273,7 +282,7 @@ func clientRequestOf(r clientRequest) (consensus.ProposeOptions, error) {
 	if err := ident.Check(r.GetTokenId()); err != nil {
 		return o, &raftfsm.Error{Code: raftfsm.CodeInvalid, Field: "token_id", Message: "token_id " + err.Error()}
 	}
-	o.Actor = r.GetTokenId() + "@" + r.GetNodeId()
+	o.Actor, o.TokenID = r.GetTokenId()+"@"+r.GetNodeId(), r.GetTokenId()
 	room := max(raftfsm.ActorBytesMax-len(o.Actor)-1, 0) // encoding drops a Source that doesn't fit
 	o.Source = strings.ToValidUTF8(r.GetClientAddr()[:min(len(r.GetClientAddr()), room)], "")
 	return o, nil
@@ -286,10 +295,10 @@ func tokenPermits(state *raftfsm.State, r *atollpb.NamespacesRequest, nowMs int6
 	if r.TokenId == "" {
 		return !state.Cluster().GetRequireToken()
 	}
-	token := state.Token(r.TokenId)
-	if token == nil || token.ExpiresMs != 0 && token.ExpiresMs <= nowMs {
+	if state.CheckToken(r.TokenId, nowMs) != nil {
 		return false
 	}
+	token := state.Token(r.TokenId)
 	admin := token.Role == atollpb.Role_ROLE_ADMIN
 	if r.Op == atollpb.NamespacesOp_NAMESPACES_OP_NOTIFY {
 		return token.NamespaceId == r.NamespaceId && (admin || token.Role == atollpb.Role_ROLE_READ_WRITE)
@@ -368,7 +377,7 @@ func recordFlushes(r *atollpb.NamespacesRequest) *raftfsm.RecordFlushes {
 // isResult reports whether a refusal with this code is returned as a NamespacesResult rather than as a gRPC error.
 func isResult(c raftfsm.Code) bool {
 	switch c {
-	case raftfsm.CodeConflict, raftfsm.CodeRequestReused, raftfsm.CodeUpgradePending:
+	case raftfsm.CodeConflict, raftfsm.CodeRequestReused, raftfsm.CodeUpgradePending, raftfsm.CodeUnauthorized:
 		return false
 	}
 	return true
@@ -394,10 +403,10 @@ func statusError(err error) error {
 	switch {
 	case errors.As(err, &refusal) && (refusal.Code == raftfsm.CodeInvalid || refusal.Code == raftfsm.CodeRequestReused):
 		return status.Error(codes.InvalidArgument, refusal.Message)
+	case errors.Is(err, errRevoked): // It matches every refusal with that code.
+		return status.Error(codes.Unauthenticated, err.Error())
 	case refusal != nil:
 		return status.Error(codes.FailedPrecondition, refusal.Message)
-	case errors.Is(err, errRevoked):
-		return status.Error(codes.Unauthenticated, err.Error())
 	case errors.Is(err, consensus.ErrIndeterminate):
 		return status.Error(codes.DeadlineExceeded, err.Error())
 	case errors.Is(err, consensus.ErrTooMuch):

@@ -59,7 +59,7 @@ func reflected(m proto.Message) protoreflect.Message {
 func (t *txn) audit(n int, p *Proposal) int {
 	r := &audit.Record{
 		Revision: t.index, At: time.UnixMilli(p.TimeMs).UTC(), Actor: p.Actor, Source: p.Source, Action: actionOf(p.Command),
-		Changes: []audit.FieldChange{},
+		Changes: append([]audit.FieldChange{}, t.details...), // first, so that they are never omitted
 	}
 	for i := range t.touched {
 		c, said := &t.touched[i], false

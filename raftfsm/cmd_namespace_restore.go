@@ -18,6 +18,8 @@ type RestoreNamespace struct {
 	AtMs   int64  // Unix milliseconds; 0: now
 	Only   string // Pattern of the keys to restore; empty means all keys.
 	Group  uint32 // The group of the new namespace; 0 means the first. Added in version 2 of the command.
+	// SourceID, unless it is 0, lists the restore in the audit log of that namespace too. Added in version 3.
+	SourceID uint64
 }
 
 func (c *RestoreNamespace) fields(f *fields) {
@@ -28,6 +30,9 @@ func (c *RestoreNamespace) fields(f *fields) {
 	f.str(&c.Only)
 	if f.version >= 2 {
 		enum(f, &c.Group)
+	}
+	if f.version >= 3 {
+		f.u64(&c.SourceID)
 	}
 }
 
@@ -61,6 +66,9 @@ func (c *RestoreNamespace) apply(t *txn) (Result, *Error) {
 		return Result{}, refuse(CodeNotFound, "id", "namespace %d was not found", id)
 	}
 	t.note("restore", number(id), nil, &atollpb.Restored{Source: c.Source, AtMs: c.AtMs, Only: c.Only})
+	if c.SourceID != 0 && c.SourceID != id {
+		t.noteDetail(RequestDetail{Record: "namespace", ID: number(c.SourceID), Field: "copied_to", Value: t.Namespace(id).Name})
+	}
 	return Result{Revision: t.index, NamespaceID: id}, nil
 }
 

@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
@@ -39,6 +40,9 @@ type Proposal struct {
 	TimeMs    int64  // Unix milliseconds of the proposer's clock
 	Actor     string // who asked: a token id, a node id or "control"; without spaces
 	Source    string // network address that the request came from, or empty
+	// TokenID is the token that authorized the request, or empty. The command is refused with CodeUnauthorized if that
+	// token is revoked or has expired.
+	TokenID string
 }
 
 // Digest distinguishes different requests that use the same request id. It covers the caller's request rather than the
@@ -137,7 +141,7 @@ func commandTable() []entry {
 		{37, []uint64{2}, func() Command { return new(ChangeGroup) }},
 		{38, []uint64{2, 3}, func() Command { return new(ConfigureGroup) }},
 		{39, []uint64{2}, func() Command { return new(ConfigureMember) }},
-		{40, []uint64{2, 3}, func() Command { return new(RestoreNamespace) }},
+		{40, []uint64{2, 3, 4}, func() Command { return new(RestoreNamespace) }},
 		{41, []uint64{2}, func() Command { return new(RecordWrittenBack) }},
 		{42, []uint64{2}, func() Command { return new(ScheduleBackups) }},
 		{43, []uint64{3}, func() Command { return new(CreateGroup) }},
@@ -149,6 +153,7 @@ func commandTable() []entry {
 		{51, []uint64{3}, func() Command { return new(ChangeMove) }},
 		{52, []uint64{3}, func() Command { return new(AssignNamespace) }},
 		{53, []uint64{3}, func() Command { return new(RecordAccess) }},
+		{54, []uint64{4}, func() Command { return new(RecordRequest) }},
 	}
 }
 
@@ -169,14 +174,15 @@ func newCodec() *codec {
 
 // Encode encodes a proposal for the Raft log, in a form that every release supporting the cluster's format version can
 // read. It fails for an unknown command type or an oversized envelope field, with CodeUpgradePending if the command
-// needs a later format version, and with ErrCommandTooLarge.
+// needs a later format version, with CodeUnauthorized if the proposal's token is not valid in the local state, and with
+// ErrCommandTooLarge.
 func (f *FSM) Encode(p Proposal) ([]byte, error) {
 	state := f.State()
 	// This command creates the cluster, so there are no older nodes to stay compatible with.
 	if _, ok := p.Command.(beginning); ok {
 		return f.codec.encode(p, rpc.FormatNewest)
 	}
-	if refusal := state.pending(p.Command); refusal != nil {
+	if refusal := cmp.Or(state.CheckToken(p.TokenID, p.TimeMs), state.pending(p.Command)); refusal != nil {
 		return nil, refusal
 	}
 	return f.codec.encode(p, state.Format())
@@ -200,6 +206,9 @@ func (c *codec) encode(p Proposal, format uint64) ([]byte, error) {
 	}
 	if len(p.Actor)+1+len(p.Source) > ActorBytesMax {
 		p.Actor, p.Source = p.Actor[:min(len(p.Actor), ActorBytesMax)], ""
+	}
+	if format < tokenCheckFormat {
+		p.TokenID = ""
 	}
 	version := e.newest(format)
 	f := &fields{version: version}
@@ -272,6 +281,7 @@ type envelope struct {
 }
 
 func (e *envelope) fields(f *fields) {
+	e.tokenPrefix(f)
 	f.u64(&e.id)
 	f.u64(&e.version)
 	f.str(&e.proposal.RequestID)

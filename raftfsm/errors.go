@@ -38,6 +38,8 @@ const (
 	CodeRequestReused Code = 8
 	// CodeUpgradePending means that some nodes run an older release that doesn't support the request.
 	CodeUpgradePending Code = 9
+	// CodeUnauthorized means that the token that made the request was revoked or has expired.
+	CodeUnauthorized Code = 10
 )
 
 var codeNames = map[Code]string{
@@ -50,6 +52,7 @@ var codeNames = map[Code]string{
 	CodePrecondition:   "precondition",
 	CodeRequestReused:  "request_reused",
 	CodeUpgradePending: "upgrade_pending",
+	CodeUnauthorized:   "unauthorized",
 }
 
 // String returns the code's name, as used in error messages and the admin API.

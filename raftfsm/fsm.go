@@ -54,6 +54,10 @@ func (f *FSM) Apply(index uint64, data []byte) (Outcome, error) {
 		f.state.Store(&next)
 		return outcome, nil
 	}
+	if refusal := state.CheckToken(p.TokenID, p.TimeMs); refusal != nil {
+		f.state.Store(&next)
+		return Outcome{Refusal: refusal}, nil
+	}
 	t := state.begin(f.db, index, p.TimeMs)
 	result, refusal := p.Command.apply(t)
 	if refusal != nil || !t.changed() {

@@ -40,7 +40,7 @@ func drawCommand(t *rapid.T, i int) Command {
 	if c := drawEnrolment(t); c != nil {
 		return c
 	}
-	switch rapid.IntRange(1, 29).Draw(t, "command") {
+	switch rapid.IntRange(1, 30).Draw(t, "command") {
 	case 1:
 		return &SetMetadataNodes{Nodes: []MetadataNode{{ID: node.Draw(t, "id"), Incarnation: inc.Draw(t, "incarnation"), ClusterAddr: "x:1"}}, ExpectedRevision: id.Draw(t, "rev")}
 	case 2, 18, 19:
@@ -97,6 +97,8 @@ func drawCommand(t *rapid.T, i int) Command {
 			Place: rapid.SampledFrom([]string{"", "/b", "s3://h/b"}).Draw(t, "place"), EveryMs: rapid.SampledFrom([]int64{0, 60_000, 3_600_000}).Draw(t, "every"),
 			KeepLast: rapid.Uint64Range(0, 2).Draw(t, "last"), KeepDaily: rapid.Uint64Range(0, 2).Draw(t, "daily"),
 		}
+	case 30:
+		return &RecordRequest{Operation: name.Draw(t, "operation"), Details: []RequestDetail{{Record: "node", ID: node.Draw(t, "node"), Field: "field", Value: "value"}}}
 	case 29:
 		return &RecordAccess{NamespaceID: id.Draw(t, "ns"), What: name.Draw(t, "what")}
 	case 25:

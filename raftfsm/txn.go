@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/audit"
 )
 
 // txn is the transaction in which one command is applied. It also collects the command's writes in a delta, which is
@@ -24,6 +25,8 @@ type txn struct {
 	// touched lists the changed records for the audit log, in the order of their first change.
 	touched []touched
 	noted   map[[2]string]int // index into touched by record kind and id; one command can change many tokens
+	// details are further lines for the audit log, which stand for no change of a record.
+	details []audit.FieldChange
 }
 
 // begin starts the transaction of the command at a log index. db must hold the state s.
@@ -35,7 +38,7 @@ func (s *State) begin(db *memdb.MemDB, index uint64, timeMs int64) *txn {
 }
 
 // changed reports whether the command has written anything. Every write to the delta is also noted for the audit log.
-func (t *txn) changed() bool { return len(t.touched) > 0 }
+func (t *txn) changed() bool { return len(t.touched)+len(t.details) > 0 }
 
 // done returns a Result with only the revision set: the command's log index, or the previous revision if nothing
 // changed.

@@ -164,7 +164,7 @@ func (a *api) registerAll(mux *http.ServeMux) *huma.OpenAPI {
 	a.registerBackups(h)
 	a.registerMetadataNodes(h)
 	a.registerStreams(h)
-	registerProfiles(mux)
+	a.registerProfiles(mux)
 	addExamples(h.OpenAPI())
 	return h.OpenAPI()
 }
@@ -267,7 +267,7 @@ func (a *api) proposeOrDryRun(ctx context.Context, c raftfsm.Command, p ChangePa
 
 func (a *api) options(ctx context.Context, p ChangeParams) consensus.ProposeOptions {
 	c := callerOf(ctx)
-	o := consensus.ProposeOptions{Actor: c.tokenID, Source: c.source}
+	o := consensus.ProposeOptions{Actor: c.tokenID, Source: c.source, TokenID: c.tokenID}
 	if p.IdempotencyKey != "" {
 		o.RequestID, o.Digest = requestID(p.IdempotencyKey), c.digest
 	}

@@ -56,7 +56,7 @@ func (f *fake) Propose(_ context.Context, c raftfsm.Command, o consensus.Propose
 	if f.before != nil {
 		return raftfsm.Result{}, f.before
 	}
-	data, err := f.fsm.Encode(raftfsm.Proposal{Command: c, RequestID: o.RequestID, Digest: o.Digest, Actor: o.Actor, Source: o.Source, TimeMs: time.Now().UnixMilli()})
+	data, err := f.fsm.Encode(raftfsm.Proposal{Command: c, RequestID: o.RequestID, Digest: o.Digest, Actor: o.Actor, Source: o.Source, TokenID: o.TokenID, TimeMs: time.Now().UnixMilli()})
 	if err != nil {
 		return raftfsm.Result{}, err
 	}
@@ -182,11 +182,14 @@ func newWorldOf(t *testing.T, format uint64) *world {
 }
 
 // serve starts the API with the given grace period for deleted namespaces.
-func (w *world) serve(grace time.Duration) {
+func (w *world) serve(grace time.Duration) { w.serveWith(w, w, grace) }
+
+// serveWith is like serve, for a test that wraps the fake.
+func (w *world) serveWith(raft Consensus, controller Control, grace time.Duration) {
 	t := w.t
 	t.Helper()
 	handler, err := New(Config{
-		Consensus: w, Control: w, HTTPAddr: "admin.example:8379", Version: "test", Log: slog.New(slog.NewTextHandler(io.Discard, nil)),
+		Consensus: raft, Control: controller, HTTPAddr: "admin.example:8379", Version: "test", Log: slog.New(slog.NewTextHandler(io.Discard, nil)),
 		DeleteGrace: grace, DataConn: func(string) (grpc.ClientConnInterface, error) { return &w.lost, nil },
 	})
 	if err != nil {

@@ -47,11 +47,7 @@ func (a *api) recordAccess(ctx context.Context, n *atollpb.Namespace, what strin
 	if record.err == nil {
 		return nil
 	}
-	p := a.explainUpgradePending(ctx, a.problem(record.err))
-	if p.Code() == adminapi.CodeIndeterminate { // Only the audit record is in doubt. The request itself has had no effect.
-		p = newProblem(adminapi.CodeUnavailable, "the metadata service did not confirm the record: nothing has happened")
-	}
-	return newProblem(p.Code(), "an admin's access to data must be recorded in the audit log first: %s", p.Detail)
+	return unrecorded("an admin's access to data", a.explainUpgradePending(ctx, a.problem(record.err)))
 }
 
 // recentAccesses holds the audit records of data accesses that this node has proposed lately. The zero value is ready.

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"net"
@@ -91,11 +92,26 @@ func (a *api) receive(w http.ResponseWriter, r *http.Request) (caller, *problem)
 	if p != nil {
 		return c, p
 	}
+	if !a.tokenStillValid(c) { // The client decides how long its body takes.
+		return c, newProblem(adminapi.CodeUnauthorized, "%v", errBadToken)
+	}
 	if p := checkIdempotencyKey(r.Header.Get(adminapi.IdempotencyKey)); p != nil {
 		return c, p
 	}
 	c.digest = digestOf(r, body, c.tokenID)
 	return c, nil
+}
+
+// tokenStillValid reports whether the local state still has the token that the caller has authenticated with. A token
+// that was created again under the same id must also have the same secret, role and namespace.
+func (a *api) tokenStillValid(c caller) bool {
+	state := a.Consensus.State()
+	if state.Revision() < c.state.Revision() {
+		return true // the local state is behind and may not have the token yet
+	}
+	was, is := c.state.Token(c.tokenID), state.Token(c.tokenID)
+	return state.CheckToken(c.tokenID, a.Now().UnixMilli()) == nil &&
+		bytes.Equal(is.GetHash(), was.GetHash()) && is.GetRole() == was.GetRole() && is.GetNamespaceId() == was.GetNamespaceId()
 }
 
 // digestOf returns the digest that distinguishes different requests with the same Idempotency-Key. It leaves out the

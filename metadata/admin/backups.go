@@ -114,6 +114,9 @@ func (a *api) listBackups(ctx context.Context, in *BackupGroupParams) (*reply[ad
 }
 
 func (a *api) runBackup(ctx context.Context, in *BackupGroupParams) (*reply[adminapi.BackupState], error) {
+	if _, err := a.recordRequest(ctx, "run-backup", onGroups(ctx, in.Group)); err != nil {
+		return nil, err
+	}
 	answers, err := a.askBackups(ctx, in.Group, atollpb.BackupsOp_BACKUPS_OP_RUN, "")
 	if err != nil {
 		return nil, err
@@ -148,6 +151,9 @@ func (a *api) showBackup(ctx context.Context, in *backupInput) (*reply[adminapi.
 }
 
 func (a *api) verifyBackup(ctx context.Context, in *backupInput) (*reply[adminapi.BackupState], error) {
+	if _, err := a.recordRequest(ctx, "verify-backup", onGroups(ctx, in.Group), onCluster(ctx, "backup", in.Backup)); err != nil {
+		return nil, err
+	}
 	answers, err := a.askBackups(ctx, in.Group, atollpb.BackupsOp_BACKUPS_OP_VERIFY, in.name())
 	if err != nil {
 		return nil, err

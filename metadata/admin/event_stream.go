@@ -138,18 +138,6 @@ func streamEnded(ctx context.Context, evicted <-chan struct{}) bool {
 	}
 }
 
-// tokenStillValid reports whether a stream's token is still valid, with the same role and namespace, according to the
-// local state.
-func (a *api) tokenStillValid(c caller) bool {
-	state := a.Consensus.State()
-	if state.Revision() < c.state.Revision() {
-		return true // the local state is behind and may not have the token yet
-	}
-	was, is := c.state.Token(c.tokenID), state.Token(c.tokenID)
-	return is != nil && was != nil && is.Role == was.Role && is.NamespaceId == was.NamespaceId &&
-		(is.ExpiresMs == 0 || is.ExpiresMs > a.Now().UnixMilli())
-}
-
 func writeEvents(w http.ResponseWriter, control *http.ResponseController, events []event) error {
 	wait := func() error { return control.SetWriteDeadline(time.Now().Add(streamWait)) }
 	if err := wait(); err != nil {

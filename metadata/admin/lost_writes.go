@@ -64,12 +64,14 @@ func (a *api) restoreLost(ctx context.Context, in *restoreLostInput) (*reply[adm
 // recordWrittenBack adds an audit record after the caller has recovered writes that a failover lost. The record has the
 // number of recovered keys per namespace. The keys are already restored, so a failure is only logged.
 func (a *api) recordWrittenBack(ctx context.Context, node string, counts []*atollpb.LostCount) {
+	o := a.options(ctx, ChangeParams{})
+	o.TokenID = "" // The record must be written even if the token has been revoked since.
 	for some := range slices.Chunk(counts, raftfsm.WrittenBackMax) {
 		c := &raftfsm.RecordWrittenBack{NodeID: node}
 		for _, n := range some {
 			c.Namespaces = append(c.Namespaces, raftfsm.WrittenBack{NamespaceID: n.NamespaceId, Keys: n.Keys})
 		}
-		if _, err := a.Consensus.Propose(ctx, c, a.options(ctx, ChangeParams{})); err != nil {
+		if _, err := a.Consensus.Propose(ctx, c, o); err != nil {
 			a.Log.Warn("lost writes were restored, but the audit record could not be written", "token_id", callerOf(ctx).tokenID, "node_id", node, "namespaces", len(counts), "err", err)
 			return
 		}
@@ -103,6 +105,9 @@ func (a *api) askLost(ctx context.Context, id, namespace, field string, r *atoll
 	if err != nil {
 		return nil, a.problem(err)
 	}
+	if err := a.recordLostRequest(ctx, r); err != nil {
+		return nil, err
+	}
 	got, err := atollpb.NewReplicationClient(conn).Lost(ctx, r)
 	if status.Code(err) == codes.Unimplemented { // an earlier release, which doesn't record lost writes
 		got, err = &atollpb.LostResponse{}, nil
@@ -111,7 +116,45 @@ func (a *api) askLost(ctx context.Context, id, namespace, field string, r *atoll
 		return nil, newProblem(adminapi.CodeUnavailable, "ask node %q for its lost writes: %s", id, status.Convert(err).Message())
 	}
 	a.recordWrittenBack(context.WithoutCancel(ctx), id, got.WrittenBack)
+	if r.Op == atollpb.LostOp_LOST_OP_LIST {
+		if err := a.recordLostKeys(ctx, got.Keys, r.Values); err != nil {
+			return nil, err
+		}
+	}
 	return &reply[adminapi.LostWrites]{lostJSON(state, got)}, nil
+}
+
+// recordLostRequest writes the audit record of a request that restores or deletes lost writes.
+func (a *api) recordLostRequest(ctx context.Context, r *atollpb.LostRequest) error {
+	operation, details := "restore-lost-writes", []raftfsm.RequestDetail{onCluster(ctx, "node", r.ToNodeId)}
+	switch r.Op {
+	case atollpb.LostOp_LOST_OP_LIST:
+		return nil
+	case atollpb.LostOp_LOST_OP_REMOVE:
+		operation = "remove-lost-writes"
+	case atollpb.LostOp_LOST_OP_COPY:
+		details = append(details, onNamespace(r.NamespaceId, "copied_to", callerOf(ctx).state.Namespace(r.IntoNamespaceId).GetName()))
+	}
+	_, err := a.recordRequest(ctx, operation, details...)
+	return err
+}
+
+// recordLostKeys records an access to each namespace whose keys a response is about to show.
+func (a *api) recordLostKeys(ctx context.Context, keys []*atollpb.LostKey, values bool) error {
+	if callerOf(ctx).state.Format() < 3 { // The cluster can't store the record, and shows no values.
+		return nil
+	}
+	what := "read lost keys"
+	if values {
+		what = "read lost values"
+	}
+	for _, k := range keys {
+		// The namespace may have been purged, and an admin's access needs only its id.
+		if err := a.recordAccess(ctx, &atollpb.Namespace{Id: k.NamespaceId}, what); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func lostJSON(s *raftfsm.State, r *atollpb.LostResponse) adminapi.LostWrites {

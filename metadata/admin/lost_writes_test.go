@@ -46,7 +46,8 @@ func (n *lostNode) Invoke(_ context.Context, _ string, args, reply any, options 
 		return n.unflush(r, reply)
 	}
 	if r, ok := args.(*atollpb.RestoreRequest); ok && n.restore == nil {
-		proto.Merge(reply.(proto.Message), &atollpb.RestoreResponse{Id: r.Id, State: atollpb.RestoreState_RESTORE_STATE_DONE})
+		// The id is the one that world.prepare puts into paths.
+		proto.Merge(reply.(proto.Message), &atollpb.RestoreResponse{Id: "data-2", State: atollpb.RestoreState_RESTORE_STATE_DONE})
 		return n.err
 	} else if ok {
 		got, err := n.restore(r)

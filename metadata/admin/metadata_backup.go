@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"fmt"
+	"io"
 	"net/http"
 
 	"github.com/danielgtaylor/huma/v2"
@@ -21,13 +22,30 @@ func (a *api) registerBackup(h huma.API) {
 }
 
 func (a *api) getBackup(ctx context.Context, _ *struct{}) (*huma.StreamResponse, error) {
-	state := callerOf(ctx).state
+	state, err := a.recordRequest(ctx, "get-backup", onCluster(ctx, "download", "metadata backup"))
+	if err != nil {
+		return nil, err
+	}
 	return &huma.StreamResponse{Body: func(h huma.Context) {
 		h.SetHeader("Content-Type", "application/octet-stream")
 		h.SetHeader(adminapi.RevisionHeader, fmt.Sprint(state.Revision()))
-		if err := state.WriteSnapshot(h.BodyWriter()); err != nil {
+		if err := state.WriteSnapshot(authorizedWriter{h.BodyWriter(), a, callerOf(ctx)}); err != nil {
 			// The client detects the truncation, because the snapshot's trailer is missing.
 			a.Log.Warn("a backup was not sent completely", "err", err)
 		}
 	}}, nil
+}
+
+// authorizedWriter fails once the caller's token is no longer valid. The client decides how long a download takes.
+type authorizedWriter struct {
+	w      io.Writer
+	api    *api
+	caller caller
+}
+
+func (w authorizedWriter) Write(p []byte) (int, error) {
+	if !w.api.tokenStillValid(w.caller) {
+		return 0, errBadToken
+	}
+	return w.w.Write(p)
 }

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -21,6 +22,9 @@ type removeMetadataNodeInput struct {
 }
 
 func (a *api) removeMetadataNode(ctx context.Context, in *removeMetadataNodeInput) (*reply[adminapi.Change], error) {
+	if _, err := a.recordRequest(ctx, "remove-metadata-node", onCluster(ctx, "metadata_node", in.ID)); err != nil {
+		return nil, err
+	}
 	if err := a.Consensus.RemoveVoter(ctx, in.ID, a.options(ctx, ChangeParams{})); err != nil {
 		return nil, a.changeProblem(err)
 	}
@@ -36,8 +40,12 @@ type transferInput struct {
 }
 
 func (a *api) transferLeadership(ctx context.Context, in *transferInput) (*reply[adminapi.Change], error) {
+	state, err := a.recordRequest(ctx, "transfer-leadership", onCluster(ctx, "target", cmp.Or(in.Body.Target, "any")))
+	if err != nil {
+		return nil, err
+	}
 	if err := a.Consensus.Transfer(ctx, in.Body.Target); err != nil {
 		return nil, a.changeProblem(err)
 	}
-	return &reply[adminapi.Change]{adminapi.Change{Revision: callerOf(ctx).state.Revision()}}, nil
+	return &reply[adminapi.Change]{adminapi.Change{Revision: state.Revision()}}, nil
 }

@@ -32,7 +32,7 @@ func TestMetadataNodes(t *testing.T) {
 		{consensus.ErrNoLeader, adminapi.CodeNoLeader},
 		{consensus.ErrIndeterminate, adminapi.CodeIndeterminate},
 	} {
-		w.before = c.err
+		w.voterErr = c.err
 		if _, err := w.client.RemoveMetadataNode(t.Context(), "m2"); codeOf(err) != c.code {
 			t.Errorf("%v: %v", c.err, err)
 		}

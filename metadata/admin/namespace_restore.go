@@ -61,6 +61,9 @@ func (a *api) restoreNamespace(ctx context.Context, in *restoreNamespaceInput) (
 			return nil, invalidAt("body.at", "at must be after the start of 1970")
 		}
 	}
+	if state.Format() >= raftfsm.RequestAuditFormat {
+		command.SourceID = restoreSourceID(state, command.Source, command.AtMs)
+	}
 	ask := &atollpb.RestoreRequest{
 		Op: atollpb.RestoreOp_RESTORE_OP_CHECK, Source: command.Source, AtMs: command.AtMs, TargetId: command.ID, Copy: in.Body.Into != "" && command.Only == "", Only: command.Only,
 		GroupNamed: in.Body.Group != 0,
@@ -187,20 +190,24 @@ func (a *api) stopRestore(ctx context.Context, in *stopRestoreInput) (*reply[adm
 		if g.Primary == "" {
 			continue
 		}
-		if callerOf(ctx).role != atollpb.Role_ROLE_ADMIN { // only admins may stop a restore of the default namespace
-			of, err := a.askRestore(ctx, g, &atollpb.RestoreRequest{Op: atollpb.RestoreOp_RESTORE_OP_SHOW})
-			if err == nil && of.Id == in.ID && of.TargetId == state.Cluster().GetDefaultNamespaceId() {
-				return nil, newProblem(adminapi.CodeForbidden, "a restore of the default namespace is stopped by a token of the role admin")
-			}
+		running, err := a.askRestore(ctx, g, &atollpb.RestoreRequest{Op: atollpb.RestoreOp_RESTORE_OP_SHOW})
+		if err != nil {
+			unreachable = err
 		}
-		got, err := a.askRestore(ctx, g, &atollpb.RestoreRequest{Op: atollpb.RestoreOp_RESTORE_OP_STOP, Id: in.ID})
-		if isCode(err, adminapi.CodeNotFound) {
+		if err != nil || running.Id != in.ID {
 			continue
 		}
-		if err == nil {
-			return &reply[adminapi.Restore]{restoreJSON(state, g, got)}, nil
+		if callerOf(ctx).role != atollpb.Role_ROLE_ADMIN && running.TargetId == state.Cluster().GetDefaultNamespaceId() {
+			return nil, newProblem(adminapi.CodeForbidden, "a restore of the default namespace is stopped by a token of the role admin")
 		}
-		unreachable = err
+		if _, err := a.recordRequest(ctx, "stop-restore", onNamespace(running.TargetId, "restore", running.Id)); err != nil {
+			return nil, err
+		}
+		got, err := a.askRestore(ctx, g, &atollpb.RestoreRequest{Op: atollpb.RestoreOp_RESTORE_OP_STOP, Id: in.ID})
+		if err != nil {
+			return nil, err
+		}
+		return &reply[adminapi.Restore]{restoreJSON(state, g, got)}, nil
 	}
 	if unreachable != nil {
 		return nil, unreachable

@@ -11,9 +11,9 @@ import (
 
 // registerProfiles serves the Go runtime's profiles to admins, in the format of `go tool pprof`. These endpoints are
 // not part of the OpenAPI document.
-func registerProfiles(mux *http.ServeMux) {
+func (a *api) registerProfiles(mux *http.ServeMux) {
 	for path, h := range map[string]http.HandlerFunc{
-		"cmdline": pprof.Cmdline,
+		"cmdline": a.commandLine,
 		"profile": pprof.Profile,
 		"symbol":  pprof.Symbol,
 		"trace":   pprof.Trace,
@@ -28,6 +28,15 @@ func registerProfiles(mux *http.ServeMux) {
 		}
 		pprof.Handler(name).ServeHTTP(w, r)
 	}))
+}
+
+// commandLine shows the process's arguments, which may contain secrets.
+func (a *api) commandLine(w http.ResponseWriter, r *http.Request) {
+	if _, err := a.recordRequest(r.Context(), "get-profile", onCluster(r.Context(), "download", "command line")); err != nil {
+		writeProblem(w, a.problem(err))
+		return
+	}
+	pprof.Cmdline(w, r)
 }
 
 // adminsOnly rejects callers without the admin role, and profiles longer than profileSecondsMax.

@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"net/http"
+	"strconv"
 	"time"
 
 	"github.com/danielgtaylor/huma/v2"
@@ -50,6 +51,11 @@ func (a *api) askFlushed(ctx context.Context, name string, flush uint64) (*reply
 	conn, err := a.DataConn(primary.ClusterAddr)
 	if err != nil {
 		return nil, a.problem(err)
+	}
+	if flush != 0 {
+		if _, err := a.recordRequest(ctx, "unflush-namespace", onNamespace(n.Id, "flush", strconv.FormatUint(flush, 10))); err != nil {
+			return nil, err
+		}
 	}
 	got, err := atollpb.NewReplicationClient(conn).Unflush(ctx, &atollpb.UnflushRequest{
 		ClusterId: state.Cluster().GetClusterId(), ToNodeId: primary.Id, WireVersion: rpc.WireVersion, NamespaceId: n.Id, Flush: flush, TokenId: callerOf(ctx).tokenID,

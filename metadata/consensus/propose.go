@@ -22,6 +22,7 @@ type ProposeOptions struct {
 	Digest    raftfsm.Digest // digest of the caller's request; a retry must repeat it
 	Actor     string         // the requester: a token id, a node id or "control"
 	Source    string         // the client's network address; empty if there is no client
+	TokenID   string         // the token that must still be valid when the command is applied; empty for none
 }
 
 // errNotHere means that this node could not take the proposal and that nothing has happened.
@@ -38,7 +39,7 @@ func (n *Node) Propose(ctx context.Context, c raftfsm.Command, o ProposeOptions)
 		o.RequestID = newID()
 	}
 	data, err := n.fsm.Encode(raftfsm.Proposal{
-		Command: c, RequestID: o.RequestID, Digest: o.Digest, Actor: o.Actor, Source: o.Source, TimeMs: time.Now().UnixMilli(),
+		Command: c, RequestID: o.RequestID, Digest: o.Digest, Actor: o.Actor, Source: o.Source, TokenID: o.TokenID, TimeMs: time.Now().UnixMilli(),
 	})
 	if err != nil {
 		return raftfsm.Result{}, err

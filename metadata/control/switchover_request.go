@@ -56,6 +56,7 @@ func (c *Controller) HandleHandOver(ctx context.Context, r *atollpb.HandOverRequ
 	if fc.awaitSwitchover(ctx, begun, wait) {
 		return fc.switchoverResponse(target, fc.switchoverFailure(begun), nil)
 	}
+	o.TokenID = "" // The timeout ends the switchover, even if the requester's token is gone by now.
 	_, err = c.node.Propose(context.WithoutCancel(ctx), &raftfsm.AbortPromotion{PromotionRevision: begun}, o)
 	if errors.Is(err, &raftfsm.Error{Code: raftfsm.CodeConflict}) { // The promotion ended just before the abort.
 		err = nil

@@ -1,0 +1,80 @@
+package admin
+
+import (
+	"context"
+	"strconv"
+
+	"github.com/atolldb/atoll/raftfsm"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+// recordRequest must succeed before a handler changes anything outside the state machine, or shows secrets. It commits
+// an audit record with the operation's id as its action, and so also checks the caller's token at that point of the
+// Raft log. It returns a state that includes the record. The error is a problem response.
+//
+// A cluster below raftfsm.RequestAuditFormat can't store the record. The operation must work during an upgrade, so only
+// the token is checked then.
+func (a *api) recordRequest(ctx context.Context, operation string, details ...raftfsm.RequestDetail) (*raftfsm.State, error) {
+	c := callerOf(ctx)
+	if c.state.Format() < raftfsm.RequestAuditFormat {
+		state, err := a.Consensus.Read(ctx)
+		if err != nil {
+			return nil, a.problem(err)
+		}
+		if refusal := state.CheckToken(c.tokenID, a.Now().UnixMilli()); refusal != nil {
+			return nil, a.problem(refusal)
+		}
+		return state, nil
+	}
+	_, state, err := a.proposeAndRead(ctx, &raftfsm.RecordRequest{Operation: operation, Details: details}, ChangeParams{})
+	if err != nil {
+		return nil, unrecorded("the request", a.problem(err))
+	}
+	return state, nil
+}
+
+// unrecorded returns the response to a request that was not carried out, because its audit record failed with p.
+func unrecorded(what string, p *problem) *problem {
+	switch p.Code() {
+	case adminapi.CodeUnauthorized:
+		return p
+	case adminapi.CodeIndeterminate: // Only the audit record is in doubt. The request itself has had no effect.
+		p = newProblem(adminapi.CodeUnavailable, "the metadata service did not confirm the record: nothing has happened")
+	}
+	return newProblem(p.Code(), "%s must be recorded in the audit log first: %s", what, p.Detail)
+}
+
+// onNamespace describes a parameter of a request that concerns a namespace.
+func onNamespace(id uint64, field, value string) raftfsm.RequestDetail {
+	return raftfsm.RequestDetail{Record: "namespace", ID: strconv.FormatUint(id, 10), Field: field, Value: value}
+}
+
+// onCluster describes a parameter of a request that concerns the cluster as a whole.
+func onCluster(ctx context.Context, field, value string) raftfsm.RequestDetail {
+	return raftfsm.RequestDetail{Record: "cluster", ID: callerOf(ctx).state.Cluster().GetClusterId(), Field: field, Value: value}
+}
+
+// onGroups describes the group that a request concerns, where 0 means all.
+func onGroups(ctx context.Context, group uint32) raftfsm.RequestDetail {
+	if group == 0 {
+		return onCluster(ctx, "group", "all")
+	}
+	return onCluster(ctx, "group", strconv.FormatUint(uint64(group), 10))
+}
+
+// restoreSourceID returns the id of the namespace that had a name at a time in Unix milliseconds, where 0 means now. It
+// returns 0 if the namespace has been renamed or purged, and the audit log no longer reaches back to that change.
+func restoreSourceID(state *raftfsm.State, name string, atMs int64) uint64 {
+	if n := namedAt(state, name, atMs); n != nil {
+		return n.Id
+	}
+	for r := range state.Audit(0) {
+		for _, c := range r.Changes {
+			if c.Record == "namespace" && c.Field == "name" && c.Before == name && r.At.UnixMilli() >= atMs {
+				id, _ := strconv.ParseUint(c.ID, 10, 64) // The state machine has formatted it.
+				return id
+			}
+		}
+	}
+	return 0
+}
