@@ -207,8 +207,8 @@ func (n *Node) Register(s grpc.ServiceRegistrar) {
 // startupViewWait is how long a starting node waits for its view to reach the revision at which it joined.
 const startupViewWait = 5 * time.Second
 
-// Run serves until ctx ends, and then drains the client connections. After an error the process should exit.
-func (n *Node) Run(ctx context.Context) error {
+// run starts the node's tasks, and waits until ctx ends or one of them fails.
+func (n *Node) run(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var all sync.WaitGroup
@@ -218,6 +218,12 @@ func (n *Node) Run(ctx context.Context) error {
 				cancel(fmt.Errorf("%s: %w", what, err))
 			}
 		})
+	}
+	if !n.cfg.KeepJoining {
+		start("stay in the cluster", n.meta.AwaitRemoval)
+	}
+	if n.cfg.Identity != nil {
+		start("disconnect removed nodes", unfailing(n.disconnectRemoved))
 	}
 	start("serve RESP", n.server.Run)
 	start("relay", n.relay.Run)

@@ -164,6 +164,7 @@ func (n *Node) Run(ctx context.Context) error {
 		wg.Go(func() { n.runEnrolment(ctx) })
 		wg.Go(func() { n.auditRefusals(ctx) })
 		wg.Go(func() { n.recordProofs(ctx) })
+		wg.Go(func() { n.disconnectRemoved(ctx) })
 	}
 	wg.Go(func() {
 		defer cancel()

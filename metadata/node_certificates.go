@@ -305,6 +305,20 @@ func (n *Node) Enrolled(ctx context.Context, p mtls.Peer) error {
 	return n.enrolledNow(ctx, p) // the local state may be stale
 }
 
+// disconnectRemoved closes this node's connections to each data node that leaves the state, until ctx ends.
+func (n *Node) disconnectRemoved(ctx context.Context) {
+	nodes := mtls.NodeList{Identity: n.config.Identity}
+	for {
+		changed := n.consensus.Feed().Changed()
+		nodes.Update(n.consensus.State().Nodes())
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
 // admit checks that a registering data node has not been removed from the cluster. It uses a linearizable read, because
 // the local state may not show a recent removal. If the node has a valid certificate but never used an invitation,
 // admit also records the node's key.

@@ -23,8 +23,9 @@ type record struct {
 	Incarnation string          `json:"incarnation"` // Changes whenever the data directory starts out empty.
 	ClusterID   string          `json:"cluster_id,omitempty"`
 	HasData     bool            `json:"has_data,omitempty"`
-	Joined      json.RawMessage `json:"joined,omitempty"` // The last JoinResponse.
-	Checksum    string          `json:"checksum"`         // CRC-32C in hex, computed with this field empty.
+	Joined      json.RawMessage `json:"joined,omitempty"`  // The last JoinResponse.
+	Removed     bool            `json:"removed,omitempty"` // The cluster has refused the node since that join.
+	Checksum    string          `json:"checksum"`          // CRC-32C in hex, computed with this field empty.
 }
 
 const identityFormat = 1
@@ -137,12 +138,27 @@ func (i *Identity) NoteJoined(r *atollpb.JoinResponse) error {
 	if i.record.ClusterID != "" && i.record.ClusterID != r.GetClusterId() {
 		return fmt.Errorf("%w: %s, not %s", errCluster, i.record.ClusterID, r.GetClusterId())
 	}
-	i.record.ClusterID, i.record.Joined = r.GetClusterId(), raw
+	i.record.ClusterID, i.record.Joined, i.record.Removed = r.GetClusterId(), raw, false
 	if err := i.record.save(i.dir); err != nil {
 		return err
 	}
 	i.publish()
 	return nil
+}
+
+// Removed reports whether NoteRemoved was called since the node last joined.
+func (i *Identity) Removed() bool {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	return i.record.Removed
+}
+
+// NoteRemoved durably records that the node was removed from the cluster.
+func (i *Identity) NoteRemoved() error {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	i.record.Removed = true
+	return i.record.save(i.dir)
 }
 
 // publish updates the copies of the record that are read without the mutex.

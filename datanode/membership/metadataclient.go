@@ -23,13 +23,15 @@ type Client struct {
 	views *tenant.Views
 	seeds []string
 
-	mu   sync.Mutex
-	last string
+	mu      sync.Mutex
+	last    string
+	removal error         // The first refusal that says that this node was removed. It never changes once it is set.
+	removed chan struct{} // Closed when removal is set.
 }
 
 // NewClient returns a client that calls the metadata nodes listed in the view, and the seed addresses.
 func NewClient(conns *Conns, views *tenant.Views, seeds []string) *Client {
-	return &Client{conns: conns, views: views, seeds: seeds}
+	return &Client{conns: conns, views: views, seeds: seeds, removed: make(chan struct{})}
 }
 
 var errNoMetadata = errors.New("no metadata node answered")
@@ -144,6 +146,9 @@ func (c *Client) tryConn(ctx context.Context, each time.Duration, f func(context
 			c.mu.Unlock()
 			return false, nil
 		}
+		if status.Code(err) == codes.PermissionDenied {
+			c.noteRemoval(err)
+		}
 		maybe = maybe || (*p.reached && !hadNoEffect(err))
 		if noService(err) {
 			err = fmt.Errorf("this is no metadata node: %w", err)
@@ -158,6 +163,34 @@ func (c *Client) tryConn(ctx context.Context, each time.Duration, f func(context
 		}
 	}
 	return maybe, errs
+}
+
+// noteRemoval records that a metadata node has refused this node's certificate. The metadata node has confirmed that with
+// a linearizable read, so one refusal is enough.
+func (c *Client) noteRemoval(refusal error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.removal == nil {
+		c.removal = errors.New(status.Convert(refusal).Message())
+		close(c.removed)
+	}
+}
+
+// Removed reports whether a call has shown that this node was removed from the cluster, or replaced by another.
+func (c *Client) Removed() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.removal != nil
+}
+
+// AwaitRemoval returns the metadata service's refusal once Removed is true, or nil when ctx ends.
+func (c *Client) AwaitRemoval(ctx context.Context) error {
+	select {
+	case <-c.removed:
+		return c.removal
+	case <-ctx.Done():
+		return nil
+	}
 }
 
 // probe is a connection that records whether a call reached the peer.

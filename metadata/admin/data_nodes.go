@@ -91,9 +91,8 @@ func describeNode(s *raftfsm.State, n *atollpb.Node, reports map[string]control.
 	return out
 }
 
-// checkStopped returns an error if the data node to be removed is still running. A removed node that runs would keep
-// serving clients, but metadata changes would no longer wait for it, and it would not be asked to purge deleted
-// namespaces. The state machine itself refuses to remove an unknown node, or a primary that its group needs.
+// checkStopped returns an error if the data node to be removed is still running. A removed node that runs exits, which
+// would cut off its clients. The state machine itself refuses to remove an unknown node, or a primary that its group needs.
 func (a *api) checkStopped(ctx context.Context, id string) error {
 	reports, err := a.reports(ctx)
 	if err != nil {

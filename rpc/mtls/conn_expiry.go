@@ -66,10 +66,15 @@ func (i *Identity) track(conn net.Conn, p Peer) net.Conn {
 
 // cut closes the connections whose peer certificate was signed by one of the given CAs.
 func (c *conns) cut(authorities [][sha256.Size]byte) {
+	c.cutPeers(func(p Peer) bool { return slices.Contains(authorities, p.Authority) })
+}
+
+// cutPeers closes the connections to the peers for which match returns true.
+func (c *conns) cutPeers(match func(Peer) bool) {
 	var gone []*certConn
 	c.mu.Lock()
 	for conn := range c.open {
-		if slices.Contains(authorities, conn.peer.Authority) {
+		if match(conn.peer) {
 			gone = append(gone, conn)
 		}
 	}

@@ -37,6 +37,7 @@ type Identity struct {
 
 	conns     conns
 	redialers redialers
+	lockouts  chan *material // A certificate of this process that the cluster no longer accepts. It holds one.
 
 	mu      sync.Mutex // Held while the files are being changed.
 	current atomic.Pointer[material]
@@ -59,7 +60,7 @@ type material struct {
 }
 
 func newIdentity(dir string) *Identity {
-	i := &Identity{dir: dir, ready: make(chan struct{}), now: time.Now}
+	i := &Identity{dir: dir, ready: make(chan struct{}), lockouts: make(chan *material, 1), now: time.Now}
 	i.redialers.i = i
 	return i
 }

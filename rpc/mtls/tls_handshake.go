@@ -55,7 +55,14 @@ func (i *Identity) check(certs []*x509.Certificate) (Peer, error) {
 	if m == nil {
 		return Peer{}, ErrNoIdentity
 	}
-	return m.check(certs, i.now())
+	p, err := m.check(certs, i.now())
+	if errors.Is(err, ErrReplaced) {
+		select {
+		case i.lockouts <- m:
+		default: // The next handshake reports it again.
+		}
+	}
+	return p, err
 }
 
 // serverConfig builds the TLS configuration per connection, so that a renewed certificate is used at once. A client may

@@ -254,7 +254,7 @@ func (n *node) run(ctx context.Context) error {
 }
 
 // join obtains the node's certificate if it needs one, and then waits for the context to end. It fails if the cluster
-// refuses the node, or if the peers turn out to belong to another cluster.
+// refuses the node or its certificate, or if the peers turn out to belong to another cluster.
 func (n *node) join(ctx context.Context) error {
 	err := n.enroll(ctx)
 	if err == nil {
@@ -266,8 +266,8 @@ func (n *node) join(ctx context.Context) error {
 	if ctx.Err() == nil && err != nil {
 		return err
 	}
-	<-ctx.Done()
-	return nil
+	// A node that is locked out would learn neither of revocations nor of its own removal.
+	return n.identity.AwaitLockout(ctx)
 }
 
 // switchoverWait is how long a primary's shutdown waits for a replica to take over.

@@ -1,0 +1,145 @@
+package integration
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+// A request whose token is revoked between its headers and its body has no effect.
+func TestP3RevokedDuringARequest(t *testing.T) {
+	t.Parallel()
+	s, ctx := cluster.StartServer(t), t.Context()
+	leaked, err := s.Admin().CreateToken(ctx, "default", adminapi.CreateToken{Role: "admin"})
+	cluster.Must(t, err)
+	conn, err := net.Dial("tcp", s.HTTPAddr)
+	cluster.Must(t, err)
+	defer conn.Close()
+	const body = `{"role": "admin", "label": "second"}`
+	_, err = fmt.Fprintf(conn, "POST /v1/namespaces/default/tokens HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer %s\r\n"+
+		"Content-Type: application/json\r\nContent-Length: %d\r\nExpect: 100-continue\r\n\r\n", leaked.Token.Secret, len(body))
+	cluster.Must(t, err)
+	responses := bufio.NewReader(conn)
+	expect := func(status int) {
+		t.Helper()
+		response, err := http.ReadResponse(responses, nil)
+		cluster.Must(t, err)
+		defer response.Body.Close()
+		if response.StatusCode != status {
+			t.Errorf("the status is %d, want %d", response.StatusCode, status)
+		}
+	}
+	expect(http.StatusContinue) // The server has accepted the token, and asks for the body.
+	_, err = s.Admin().RevokeToken(ctx, "default", leaked.Token.ID)
+	cluster.Must(t, err)
+	_, err = fmt.Fprint(conn, body)
+	cluster.Must(t, err)
+	expect(http.StatusUnauthorized)
+	if tokens, err := s.Admin().Tokens(ctx, "default"); err != nil || len(tokens) != 1 {
+		t.Errorf("the default namespace has the tokens %+v, %v", tokens, err)
+	}
+}
+
+// pauseAndRemove removes a data node while its process is paused, which is how the cluster sees a cut-off node.
+func pauseAndRemove(t *testing.T, admin, node *cluster.Process) (id string) {
+	t.Helper()
+	id = admin.IDOf(node)
+	cluster.Must(t, node.Cmd.Process.Signal(syscall.SIGSTOP))
+	admin.Until("removing the node", func(ctx context.Context) error {
+		_, err := admin.Admin().RemoveNode(ctx, id)
+		return err
+	})
+	return id
+}
+
+// A removed node that still runs exits. After a restart it serves nothing, even if no metadata node is there to refuse it.
+func TestP3RemovedNodeStops(t *testing.T) {
+	sizetest.LongOnly(t)
+	t.Parallel()
+	server := cluster.StartServer(t)
+	replica := server.JoinData()
+	replica.WaitReady()
+	secret := server.CreateNamespace("acme")
+	pauseAndRemove(t, server, replica)
+	tokens, err := server.Admin().Tokens(t.Context(), "acme")
+	cluster.Must(t, err)
+	server.MustCLI("token", "revoke", "acme", tokens[0].ID)
+	cluster.Must(t, replica.Cmd.Process.Signal(syscall.SIGCONT))
+	replica.WaitFailure("was removed")
+
+	server.Stop()
+	replica.Start()
+	replica.WaitLog("can't join the cluster yet")
+	client, err := cluster.DialRaw(replica.RESPAddr)
+	cluster.Must(t, err)
+	defer client.Close()
+	cluster.Must(t, client.Send("AUTH", secret))
+	server.Restart()
+	replica.WaitFailure("was removed")
+	if reply, err := client.Reply(); err == nil {
+		t.Errorf("the removed node answered the revoked token with %q", reply)
+	}
+}
+
+// A node that has missed the replacement of the certificate authority can't be told that it was removed, and exits all the same.
+func TestP3LockedOutNodeStops(t *testing.T) {
+	sizetest.LongOnly(t)
+	t.Parallel()
+	server := cluster.StartServer(t)
+	replica := server.JoinData()
+	replica.WaitReady()
+	id := pauseAndRemove(t, server, replica)
+	replica.Kill()
+	for _, step := range []string{"renew", "finish"} {
+		server.Until("tls "+step, func(context.Context) error {
+			_, _, err := server.CLI("tls", step)
+			return err
+		})
+	}
+	server.Stop() // A restart makes sure that the server has dropped the old authority.
+	server.Restart()
+	replica.JoinToken = " "
+	replica.Start()
+	replica.WaitFailure("the cluster has replaced its certificate authority")
+
+	replica.JoinToken = server.Invite(adminapi.CreateInvite{NodeID: id})
+	replica.Restart()
+}
+
+// The primary closes the sessions that a removed node has handed off, without waiting for that node.
+func TestP3SessionsOfARemovedNodeEnd(t *testing.T) {
+	sizetest.LongOnly(t)
+	t.Parallel()
+	// At this scale, missing heartbeats end the connection between the nodes only after 50 seconds.
+	g := cluster.StartBalancedGroup(t, 2, "--timeout-scale", "10")
+	primary := g.AwaitInSync()
+	secret, proxy := g.Meta.CreateNamespace("acme"), g.Nodes[1-primary]
+	client, err := cluster.DialRaw(proxy.BalancerAddr)
+	cluster.Must(t, err)
+	defer client.Close()
+	for _, command := range [][]string{{"AUTH", secret}, {"CLIENT", "SETNAME", "handed-off"}} {
+		_, err := client.Do(command...)
+		cluster.Must(t, err)
+	}
+	listed := func() bool {
+		list, err := g.Nodes[primary].Do(t.Context(), secret, "CLIENT", "LIST")
+		cluster.Must(t, err)
+		return strings.Contains(fmt.Sprint(list), "name=handed-off")
+	}
+	cluster.WaitFor(t, listed)
+	pauseAndRemove(t, g.Meta, proxy)
+	cluster.WaitFor(t, func() bool { return !listed() })
+	g.Nodes[primary].WaitLog("a connection for handoffs has failed")
+	if strings.Contains(g.Nodes[primary].Log(), "the other node doesn't answer") {
+		t.Error("the session lasted until the removed node's heartbeats were missed")
+	}
+}
