@@ -338,6 +338,9 @@ func (s *metadataService) namespaces(ctx context.Context, r *atollpb.NamespacesR
 		if r.Name == raftfsm.DefaultNamespace {
 			return raftfsm.Result{}, &raftfsm.Error{Code: raftfsm.CodeForbidden, Field: "name", Message: "the default namespace can't be added"}
 		}
+		if consensus.IsSecret(state, r.Name) {
+			return raftfsm.Result{}, &raftfsm.Error{Code: raftfsm.CodeInvalid, Field: "name", Message: "name: " + consensus.MisplacedSecret}
+		}
 		command := &raftfsm.CreateNamespace{Name: r.Name, Tokens: []raftfsm.NewToken{token}}
 		group, err := control.ChooseGroup(ctx, state, s.node.control.Reports, command, 0)
 		if err != nil {

@@ -3,6 +3,8 @@ package command
 import (
 	"slices"
 	"strconv"
+
+	"github.com/atolldb/atoll/internal/secrettext"
 )
 
 // redactedWord replaces a secret in the slow log and in MONITOR, as in Redis.
@@ -16,7 +18,9 @@ func secretAt(cmd *command, args [][]byte, i int) bool {
 		return i > 0
 	case "hello":
 		return i > 1 && is(args[i-1], "auth") || i > 2 && is(args[i-2], "auth") // Even if the client omitted the version.
-	case "namespace|add", "namespace|set", "acl|setuser":
+	case "namespace|add", "namespace|set", "namespace|del", "namespace|get": // A token may have been typed in place of the name.
+		return i > 2 || secrettext.Contains(string(args[i]))
+	case "acl|setuser":
 		return i > 2
 	case "config|set": // Atoll refuses these settings, but the attempt still contains a secret.
 		return i > 2 && slices.ContainsFunc(secretSettings[:], func(name string) bool { return is(args[i-1], name) })

@@ -44,6 +44,7 @@ type fake struct {
 	proposed  []consensus.ProposeOptions
 	reads     int
 	voters    []string // the requested changes of voters
+	voterErr  error    // the outcome of RemoveVoter
 	usesOf    []uint64 // namespaces whose usage was requested
 	waitsFor  []control.Behind
 	group     *control.GroupState
@@ -94,7 +95,7 @@ func (f *fake) RemoveVoter(_ context.Context, id string, _ consensus.ProposeOpti
 	if f.readAfter != nil {
 		f.readErr = f.readAfter
 	}
-	return f.before
+	return f.voterErr
 }
 
 func (f *fake) Transfer(_ context.Context, id string) error {
@@ -358,7 +359,7 @@ func TestRefusals(t *testing.T) {
 		{"wait for ever", "DELETE", "/v1/namespaces/acme?wait=applied&wait_ms=60001", "", "", 422, "query.wait_ms"},
 		{"long key", "DELETE", "/v1/namespaces/acme", "", "Idempotency-Key: " + strings.Repeat("k", 129), 400, "16 to 128 bytes"},
 		{"short key", "DELETE", "/v1/namespaces/acme", "", "Idempotency-Key: " + strings.Repeat("k", 15), 400, "16 to 128 bytes"},
-		{"revoke another's token", "DELETE", "/v1/namespaces/acme/tokens/root", "", "", 404, `no token "root"`},
+		{"revoke another's token", "DELETE", "/v1/namespaces/acme/tokens/root", "", "", 404, "no such token"},
 		{"revoke the last admin", "DELETE", "/v1/namespaces/__namespace/tokens/root", "", "", 409, "last admin token"},
 		{"unknown node", "GET", "/v1/nodes/n9", "", "", 404, `"n9" was not found`},
 		{"remove the primary", "DELETE", "/v1/nodes/n1", "", "", 409, "promote another node first"},

@@ -26,7 +26,8 @@ type caller struct {
 	principal
 	state   *raftfsm.State
 	tokenID string
-	source  string         // address that the request came from
+	source  string // address that the request came from
+	body    []byte
 	digest  raftfsm.Digest // Hash of the request, which detects the reuse of an Idempotency-Key for another request.
 	dryRun  *raftfsm.State // in a dry run, the state that the change would produce; otherwise nil
 	slot    *tenantLoad    // counts the request against its tenant's limits; nil for other callers
@@ -98,7 +99,7 @@ func (a *api) receive(w http.ResponseWriter, r *http.Request) (caller, *problem)
 	if p := checkIdempotencyKey(r.Header.Get(adminapi.IdempotencyKey)); p != nil {
 		return c, p
 	}
-	c.digest = digestOf(r, body, c.tokenID)
+	c.body, c.digest = body, digestOf(r, body, c.tokenID)
 	return c, nil
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/atolldb/atoll/internal/secrettext"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
@@ -64,7 +65,7 @@ func newProblem(code, format string, args ...any) *problem {
 	status := statusOf(code)
 	return &problem{adminapi.Problem{
 		Type: adminapi.ProblemPrefix + code, Status: status, Title: http.StatusText(status),
-		Detail: rpc.PlainText(fmt.Sprintf(format, args...)),
+		Detail: secrettext.Hide(rpc.PlainText(fmt.Sprintf(format, args...))),
 	}}
 }
 

@@ -73,7 +73,7 @@ func leastRole(operation string) atollpb.Role {
 		"get-caller", "get-history", "get-slowlog":
 		return atollpb.Role_ROLE_VIEWER
 	case "create-namespace", "update-namespace", "delete-namespace", "undelete-namespace", "purge-namespace", "unflush-namespace", "restore-namespace", "stop-restore",
-		"create-token", "update-token", "rotate-token", "revoke-token":
+		"create-token", "update-token", "rotate-token", "revoke-token", "revoke-secret":
 		return atollpb.Role_ROLE_OPERATOR
 	}
 	return atollpb.Role_ROLE_ADMIN

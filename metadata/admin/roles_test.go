@@ -75,7 +75,7 @@ var (
 	adminReads   = slices.Concat(tenantData, []string{"get-backup", "list-lost-writes"})
 	operatorOnly = []string{
 		"create-namespace", "update-namespace", "delete-namespace", "undelete-namespace", "purge-namespace", "unflush-namespace",
-		"restore-namespace", "stop-restore", "create-token", "update-token", "rotate-token", "revoke-token",
+		"restore-namespace", "stop-restore", "create-token", "update-token", "rotate-token", "revoke-token", "revoke-secret",
 	}
 )
 

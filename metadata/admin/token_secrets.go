@@ -42,7 +42,7 @@ func (a *api) newToken(ctx context.Context, in *adminapi.CreateToken, p ChangePa
 	tokenKey, chosen := c.state.Cluster().TokenKey, in.Secret
 	t := raftfsm.NewToken{ID: in.ID, Role: role, Label: in.Label}
 	if in.ID == "" {
-		t.ID = "tok_" + strings.ToLower(rand.Text())
+		t.ID = adminapi.TokenIDPrefix + strings.ToLower(rand.Text())
 	} else if !isTokenID(in.ID) {
 		return pendingToken{}, invalid("id", "id %q does not have the form of a token id", in.ID)
 	}
@@ -79,7 +79,7 @@ func (a *api) newToken(ctx context.Context, in *adminapi.CreateToken, p ChangePa
 // isTokenID reports whether id has the form of a token id that this API or the NAMESPACE command generates. Other forms
 // are refused, because the audit log could confuse them with node ids.
 func isTokenID(id string) bool {
-	digits, made := strings.CutPrefix(id, "tok_")
+	digits, made := strings.CutPrefix(id, adminapi.TokenIDPrefix)
 	length, letters := 32, "0123456789abcdef"
 	if made {
 		length, letters = 26, "abcdefghijklmnopqrstuvwxyz234567"

@@ -3,8 +3,8 @@ package admin
 import (
 	"context"
 	"errors"
-	"math"
 	"net/http"
+	"strings"
 
 	"github.com/danielgtaylor/huma/v2"
 
@@ -22,6 +22,7 @@ func (a *api) registerTokens(h huma.API) {
 	register(h, http.MethodPatch, one, "update-token", "Change a token's label or expiry", a.updateToken)
 	register(h, http.MethodPost, one+"/rotate", "rotate-token", "Rotate a token; the old one keeps working during an overlap", a.rotateToken)
 	register(h, http.MethodDelete, one, "revoke-token", "Revoke a token", a.revokeToken)
+	register(h, http.MethodPost, all+"/revoke", "revoke-secret", "Revoke a token by its secret", a.revokeSecret)
 }
 
 type createTokenInput struct {
@@ -120,9 +121,17 @@ func (in *TokenInput) find(ctx context.Context) (*atollpb.Namespace, *atollpb.To
 	state := callerOf(ctx).state
 	n, token := lookUp(state, in.Name), state.Token(in.ID)
 	if n == nil || token == nil || token.NamespaceId != n.Id {
-		return n, nil, newProblem(adminapi.CodeNotFound, "namespace %q has no token %q", in.Name, in.ID)
+		return n, nil, in.notFound()
 	}
 	return n, token, nil
+}
+
+// notFound quotes the id only if it can't be a secret.
+func (in *TokenInput) notFound() *problem {
+	if strings.HasPrefix(in.ID, adminapi.TokenIDPrefix) && isTokenID(in.ID) {
+		return newProblem(adminapi.CodeNotFound, "namespace %q has no token %q", in.Name, in.ID)
+	}
+	return newProblem(adminapi.CodeNotFound, "namespace %q has no such token", in.Name)
 }
 
 func (a *api) getToken(ctx context.Context, in *TokenInput) (*tagged[adminapi.Token], error) {
@@ -137,36 +146,15 @@ func (a *api) getToken(ctx context.Context, in *TokenInput) (*tagged[adminapi.To
 	return &tagged[adminapi.Token]{adminapi.ETag(token.ModifiedRevision), uses.describe(token, n.Name)}, nil
 }
 
-type revokeTokenInput struct {
-	TokenInput
-	ChangeParams
-	MatchParams
-}
-
-func (a *api) revokeToken(ctx context.Context, in *revokeTokenInput) (*reply[adminapi.Change], error) {
-	ref, err := in.ref(ctx, in.ChangeParams, in.MatchParams)
-	if err != nil {
-		return nil, err
-	}
-
-	result, err := a.proposeFor(ctx, &in.TokenInput, &raftfsm.RevokeToken{TokenRef: ref}, in.ChangeParams)
-	if err != nil {
-		return nil, err
-	}
-	return &reply[adminapi.Change]{a.change(ctx, result, in.ChangeParams)}, nil
-}
-
-// ref builds the reference to the token for a command. A retry may find the token or its namespace gone, so with an
-// Idempotency-Key that is not an error: the state machine returns the result that it remembers for the key. An unknown
-// namespace gets the id math.MaxUint64, which matches no token.
-func (in *TokenInput) ref(ctx context.Context, p ChangeParams, m MatchParams) (raftfsm.TokenRef, error) {
-	n, _, err := in.find(ctx)
-	if err != nil && p.IdempotencyKey == "" {
-		return raftfsm.TokenRef{}, err
-	}
-	ref := raftfsm.TokenRef{ID: in.ID, NamespaceID: math.MaxUint64}
-	if n != nil {
-		ref.NamespaceID = n.Id
+// tokenRef builds the reference to the token for a command. A retry may find the token or its namespace gone, and the
+// state machine then returns the result that it remembers. The reference is empty in that case, because a text that
+// names no token may be a secret.
+func (a *api) tokenRef(ctx context.Context, in *TokenInput, p ChangeParams, m MatchParams) (ref raftfsm.TokenRef, err error) {
+	n, token, err := in.find(ctx)
+	if err == nil {
+		ref.ID, ref.NamespaceID = token.Id, n.Id
+	} else if !a.isRetry(ctx, p) {
+		return ref, err
 	}
 	ref.ExpectedRevision, err = m.revision()
 	return ref, err
@@ -176,7 +164,7 @@ func (in *TokenInput) ref(ctx context.Context, p ChangeParams, m MatchParams) (r
 func (a *api) proposeFor(ctx context.Context, in *TokenInput, c raftfsm.Command, p ChangeParams) (raftfsm.Result, error) {
 	result, err := a.propose(ctx, c, p)
 	if isCode(err, adminapi.CodeNotFound) {
-		err = newProblem(adminapi.CodeNotFound, "namespace %q has no token %q", in.Name, in.ID)
+		err = in.notFound()
 	}
 	return result, err
 }

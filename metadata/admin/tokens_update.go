@@ -16,7 +16,7 @@ type rotateTokenInput struct {
 }
 
 func (a *api) rotateToken(ctx context.Context, in *rotateTokenInput) (*reply[adminapi.CreatedTokenReply], error) {
-	ref, err := in.ref(ctx, in.ChangeParams, in.MatchParams)
+	ref, err := a.tokenRef(ctx, &in.TokenInput, in.ChangeParams, in.MatchParams)
 	if err != nil {
 		return nil, err
 	}
@@ -41,7 +41,7 @@ type updateTokenInput struct {
 }
 
 func (a *api) updateToken(ctx context.Context, in *updateTokenInput) (*tagged[adminapi.UpdatedToken], error) {
-	ref, err := in.ref(ctx, in.ChangeParams, in.MatchParams)
+	ref, err := a.tokenRef(ctx, &in.TokenInput, in.ChangeParams, in.MatchParams)
 	if err != nil {
 		return nil, err
 	}

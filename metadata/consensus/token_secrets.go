@@ -13,6 +13,8 @@ import (
 	"os"
 	"strings"
 
+	"github.com/atolldb/atoll/internal/secrettext"
+	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atomicfile"
 )
 
@@ -70,6 +72,19 @@ func HashSecret(key []byte, secret string) []byte {
 	h := hmac.New(sha256.New, key)
 	h.Write([]byte(secret))
 	return h.Sum(nil)
+}
+
+// MisplacedSecret is the message for a field that IsSecret has found to hold a secret.
+const MisplacedSecret = "this is a token's secret or a join token, which doesn't belong here: nothing was stored"
+
+// IsSecret reports whether a text that should be a name, an id or a label is a secret: it has the form of a generated
+// secret, or a token has it. A short secret may be an ordinary word, and doesn't count. Neither does a text that already
+// names something, which could otherwise never be changed or deleted.
+func IsSecret(s *raftfsm.State, text string) bool {
+	if len(text) < secretMin || !secrettext.Contains(text) && s.TokenByHash(HashSecret(s.Cluster().GetTokenKey(), text)) == nil {
+		return false
+	}
+	return s.NamespaceByName(text) == nil && s.Token(text) == nil && s.Node(text) == nil && s.Invite(text) == nil && metadataNode(s.Cluster(), text) == nil
 }
 
 // TokenKeyID returns a fingerprint of the cluster's token key, as 8 hexadecimal digits. It doesn't reveal the key.

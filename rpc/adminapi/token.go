@@ -1,6 +1,13 @@
 package adminapi
 
-import "time"
+import (
+	"context"
+	"net/http"
+	"time"
+)
+
+// TokenIDPrefix begins the id of a token that was created through this API. Other tokens have ids without a prefix.
+const TokenIDPrefix = "tok_"
 
 // Token is a credential of a namespace, without its secret.
 type Token struct {
@@ -65,4 +72,21 @@ type UpdateToken struct {
 type UpdatedToken struct {
 	Change
 	Token Token `json:"token"`
+}
+
+// RevokeSecret is a request to revoke a token whose id may be unknown.
+type RevokeSecret struct {
+	Token string `json:"token" minLength:"1" doc:"the token's secret, or its id"`
+}
+
+// RevokedToken is the response to RevokeSecret.
+type RevokedToken struct {
+	Change
+	ID string `json:"id,omitempty" doc:"id of the revoked token; absent in a retry that comes more than 10,000 changes later" example:"tok_2f6n4c5dbu7t3qkzq6m3h4a5wi"`
+}
+
+// RevokeSecret revokes the token of a namespace that has the given secret or id. Unlike RevokeToken, it keeps that text
+// out of the URL.
+func (c *Client) RevokeSecret(ctx context.Context, name string, in RevokeSecret, opts ...Option) (RevokedToken, error) {
+	return call[RevokedToken](ctx, c, http.MethodPost, namespace(name).then("/tokens/revoke"), in, opts...)
 }

@@ -11,19 +11,20 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/internal/secrettext"
 	"github.com/atolldb/atoll/internal/units"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
 // errorText formats a command's error as one line. Admin API errors name JSON request fields, which the user has never
-// seen, so these are replaced by the corresponding flags.
+// seen, so these are replaced by the corresponding flags. A secret that was typed in the wrong place is hidden.
 func errorText(err error, flags *pflag.FlagSet) string {
 	text := err.Error()
 	if p, ok := errors.AsType[*adminapi.Problem](err); ok && len(p.Errors) > 0 {
 		text = strings.Replace(text, p.Error(), problemText(p, flags), 1)
 	}
-	return strings.ReplaceAll(strings.TrimSpace(rpc.PlainText(text)), "\n", "; ")
+	return strings.ReplaceAll(strings.TrimSpace(secrettext.Hide(rpc.PlainText(text))), "\n", "; ")
 }
 
 func problemText(p *adminapi.Problem, flags *pflag.FlagSet) string {

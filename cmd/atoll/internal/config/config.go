@@ -20,6 +20,8 @@ import (
 	"github.com/knadh/koanf/providers/env/v2"
 	"github.com/knadh/koanf/v2"
 	"github.com/spf13/pflag"
+
+	"github.com/atolldb/atoll/internal/secrettext"
 )
 
 const envPrefix = "ATOLL_"
@@ -93,6 +95,10 @@ func Load(flags *pflag.FlagSet, environ []string) (*Config, error) {
 	}
 
 	for _, k := range table {
+		// Other settings are logged, and some are stored in the cluster's metadata.
+		if !k.secret && secrettext.Hide(strings.TrimSpace(merged.String(k.Name))) == secrettext.Hidden {
+			return nil, c.valueError(k.Name, errors.New("this is a token's secret or a join token, which doesn't belong here"))
+		}
 		v, err := k.Parse(merged.Get(k.Name))
 		if err != nil {
 			return nil, c.valueError(k.Name, err)

@@ -12,6 +12,7 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/internal/units"
 	"github.com/atolldb/atoll/rpc/adminapi"
+	"github.com/atolldb/atoll/rpc/mtls"
 )
 
 func nodeInvite(p *cli.Program) *cobra.Command {
@@ -65,13 +66,17 @@ func nodeInvites(p *cli.Program) *cobra.Command {
 }
 
 func nodeUninvite(p *cli.Program) *cobra.Command {
-	return adminCommand(p, "uninvite ID", "Revoke an invitation; nodes that have already joined stay", cobra.ExactArgs(1), nil,
+	return adminCommand(p, "uninvite ID|JOIN_TOKEN", "Revoke an invitation; nodes that have already joined stay", cobra.ExactArgs(1), nil,
 		func(ctx context.Context, a *adminCall, args []string) error {
-			out, err := a.client.DeleteInvite(ctx, args[0], cli.WithNewKey())
+			id := args[0]
+			if token, err := mtls.ParseJoinToken(id); err == nil {
+				id = token.InviteID
+			}
+			out, err := a.client.DeleteInvite(ctx, id, cli.WithNewKey())
 			if err != nil {
 				return err
 			}
-			t := cli.Row([]string{"DELETED", "REVISION"}, args[0], out.Revision)
+			t := cli.Row([]string{"DELETED", "REVISION"}, id, out.Revision)
 			return a.print(out, t)
 		})
 }

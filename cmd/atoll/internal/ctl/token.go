@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -132,14 +133,14 @@ func tokenRotate(p *cli.Program) *cobra.Command {
 }
 
 func tokenRevoke(p *cli.Program) *cobra.Command {
-	c := adminCommand(p, "revoke NAMESPACE ID", "Revoke a token and close its sessions", cobra.ExactArgs(2), []string{"wait"},
+	c := adminCommand(p, "revoke NAMESPACE ID|SECRET", "Revoke a token and close its sessions", cobra.ExactArgs(2), []string{"wait"},
 		func(ctx context.Context, a *adminCall, args []string) error {
-			out, err := a.client.RevokeToken(ctx, args[0], args[1], a.options()...)
+			out, err := a.revoke(ctx, args[0], args[1])
 			if err != nil {
 				return err
 			}
-			a.warnLagging(out)
-			t := cli.Row([]string{"REVOKED", "REVISION"}, args[1], out.Revision)
+			a.warnLagging(out.Change)
+			t := cli.Row([]string{"REVOKED", "REVISION"}, out.ID, out.Revision)
 			if err := a.print(out, t); err != nil {
 				return err
 			}
@@ -150,8 +151,38 @@ func tokenRevoke(p *cli.Program) *cobra.Command {
 		})
 	c.Long = c.Short + `.
 
+The token is given by its id or by its secret. A dash reads either from stdin, which keeps a secret out of the shell's history.
+
 A data node that has not received the revocation keeps accepting the token until it reaches the metadata service again,
 or until its view-stale-max has passed, if that is set. The exit code is 0 if every data node has applied the revocation
 within --wait. It is 4 if some node has not, including one that is down; the revocation is committed in either case.`
 	return c
+}
+
+// revoke revokes a token by its id or its secret, or by the line on stdin if token is "-". It puts the text into a URL
+// only if that is known to be an id.
+func (a *adminCall) revoke(ctx context.Context, namespace, token string) (out adminapi.RevokedToken, err error) {
+	if token == "-" {
+		if token, err = readSecret("stdin", a.Stdin); err != nil {
+			return out, err
+		}
+	}
+	options := a.options()
+	out, err = a.client.RevokeSecret(ctx, namespace, adminapi.RevokeSecret{Token: token}, options...)
+	if !cli.HasCode(err, adminapi.CodeMethod) {
+		return out, err
+	}
+	// The metadata node runs an earlier release, which revokes only by id.
+	if !strings.HasPrefix(token, adminapi.TokenIDPrefix) {
+		tokens, err := a.client.Tokens(ctx, namespace)
+		if err != nil {
+			return out, err
+		}
+		if !slices.ContainsFunc(tokens, func(t adminapi.Token) bool { return t.ID == token }) {
+			return out, fmt.Errorf("namespace %q has no token with this id, and the metadata node must be upgraded before it can revoke by secret", namespace)
+		}
+	}
+	out.ID = token
+	out.Change, err = a.client.RevokeToken(ctx, namespace, out.ID, options...)
+	return out, err
 }

@@ -1,0 +1,17 @@
+// Package secrettext recognizes the secrets that Atoll generates by their form, so that a secret that was typed in the
+// wrong place can be refused or hidden. A secret that a user has chosen has no such form.
+package secrettext
+
+import "regexp"
+
+// Hidden replaces a secret in a message.
+const Hidden = "(redacted)"
+
+// generated matches a token's secret, or a join token, even one that has lost its end.
+var generated = regexp.MustCompile(`atoll_[0-9A-Za-z]{40}|atollj_[\w-]{32,}`)
+
+// Contains reports whether text contains a generated secret.
+func Contains(text string) bool { return generated.MatchString(text) }
+
+// Hide replaces the generated secrets in text with Hidden.
+func Hide(text string) string { return generated.ReplaceAllLiteralString(text, Hidden) }

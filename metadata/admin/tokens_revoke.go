@@ -1,0 +1,69 @@
+package admin
+
+import (
+	"context"
+
+	"github.com/atolldb/atoll/raftfsm"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+type revokeTokenInput struct {
+	TokenInput
+	ChangeParams
+	MatchParams
+}
+
+func (a *api) revokeToken(ctx context.Context, in *revokeTokenInput) (*reply[adminapi.Change], error) {
+	result, err := a.revoke(ctx, in.TokenInput, in.ChangeParams, in.MatchParams)
+	if err != nil {
+		return nil, err
+	}
+	return &reply[adminapi.Change]{a.change(ctx, result, in.ChangeParams)}, nil
+}
+
+type revokeSecretInput struct {
+	NamespaceInput
+	ChangeParams
+	Body adminapi.RevokeSecret
+}
+
+// revokeSecret takes the token from the body, because proxies log paths.
+func (a *api) revokeSecret(ctx context.Context, in *revokeSecretInput) (*reply[adminapi.RevokedToken], error) {
+	result, err := a.revoke(ctx, TokenInput{in.NamespaceInput, in.Body.Token}, in.ChangeParams, MatchParams{})
+	if err != nil {
+		return nil, err
+	}
+	state, err := a.stateAt(ctx, result.Revision)
+	if err != nil {
+		return nil, err
+	}
+	return &reply[adminapi.RevokedToken]{adminapi.RevokedToken{Change: a.change(ctx, result, in.ChangeParams), ID: revokedAt(state, result.Revision)}}, nil
+}
+
+// revoke revokes the token whose id or secret is in.ID. Only the token's id is proposed.
+func (a *api) revoke(ctx context.Context, in TokenInput, p ChangeParams, m MatchParams) (raftfsm.Result, error) {
+	state := callerOf(ctx).state
+	if token := findToken(state, in.ID); token != nil && state.Token(in.ID) == nil {
+		if owner := state.Namespace(token.NamespaceId).GetName(); owner != fullName(in.Name) {
+			return raftfsm.Result{}, newProblem(adminapi.CodeNotFound, "this is the secret of token %s of namespace %q, not of %q: nothing was revoked", token.Id, owner, in.Name)
+		}
+		in.ID = token.Id
+	}
+	ref, err := a.tokenRef(ctx, &in, p, m)
+	if err != nil {
+		return raftfsm.Result{}, err
+	}
+	return a.proposeFor(ctx, &in, &raftfsm.RevokeToken{TokenRef: ref}, p)
+}
+
+// revokedAt returns the id of the token that was revoked at a revision, or "" if the audit log no longer has the record.
+// A retry can't find the token by its secret any more.
+func revokedAt(state *raftfsm.State, revision uint64) string {
+	for r := range state.Audit(revision - 1) {
+		if r.Revision == revision && len(r.Changes) > 0 {
+			return r.Changes[0].ID
+		}
+		break
+	}
+	return ""
+}
