@@ -99,8 +99,9 @@ func examples() map[string]example {
 			adminapi.UpdateToken{Label: new("dashboards"), ExpiresAt: "2100-01-01T00:00:00Z"},
 			adminapi.UpdatedToken{Change: change, Token: r.created.Token},
 		},
-		"rotate-token": {adminapi.RotateToken{OverlapMs: 3600000, Label: "dashboards"}, adminapi.CreatedTokenReply{Change: change, Token: r.created}},
-		"revoke-token": {nil, late},
+		"rotate-token":  {adminapi.RotateToken{OverlapMs: 3600000, Label: "dashboards"}, adminapi.CreatedTokenReply{Change: change, Token: r.created}},
+		"revoke-token":  {nil, late},
+		"revoke-secret": {adminapi.RevokeSecret{Token: r.token.ID}, adminapi.RevokedToken{Change: change, ID: r.token.ID}},
 
 		"list-nodes":  {nil, adminapi.NodeList{Revision: 57, Nodes: []adminapi.Node{r.node}}},
 		"get-node":    {nil, r.node},

@@ -432,7 +432,7 @@ func TestOpenAPI(t *testing.T) {
 	for _, methods := range doc.Paths {
 		operations += len(methods)
 	}
-	if want := 74; operations != want {
+	if want := 75; operations != want {
 		t.Errorf("%d operations are described, want %d", operations, want)
 	}
 }
@@ -444,7 +444,7 @@ func TestActor(t *testing.T) {
 		t.Fatal(err)
 	}
 	got := w.proposed[len(w.proposed)-1]
-	want := consensus.ProposeOptions{RequestID: "http:c61a2ef32425f74cd3ea594dcb0ced3c4cdf402ef1b7c4728902788151bdaccb", Actor: "root", Digest: raftfsm.DigestOf("POST", "/v1/namespaces", `{"name":"a"}`, "root")}
+	want := consensus.ProposeOptions{RequestID: "http:c61a2ef32425f74cd3ea594dcb0ced3c4cdf402ef1b7c4728902788151bdaccb", Actor: "root", TokenID: "root", Digest: raftfsm.DigestOf("POST", "/v1/namespaces", `{"name":"a"}`, "root")}
 	if !strings.HasPrefix(got.Source, "127.0.0.1:") {
 		t.Errorf("proposed from %q", got.Source)
 	}
