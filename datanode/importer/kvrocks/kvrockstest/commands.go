@@ -103,7 +103,11 @@ func (s *Server) auth(c *client, args []string) {
 
 // selectDB changes nothing, unless redis-databases is set. Kvrocks 2.15 then keeps each database in a hidden namespace.
 func (s *Server) selectDB(c *client, args []string) {
-	if s.setting("redis-databases") != "" {
+	if count := number(s.setting("redis-databases")); count > 0 {
+		if db := number(args[1]); db < 0 || db >= count {
+			c.fail("ERR DB number is out of range")
+			return
+		}
 		name := strings.Replace("db"+args[1], "db0", Default, 1)
 		if !slices.ContainsFunc(s.namespaces, func(n *namespace) bool { return n.name == name }) {
 			s.namespaces = append(s.namespaces, &namespace{name: name, rows: map[string]row{}})
@@ -118,11 +122,19 @@ func (s *Server) info(c *client, _ []string) {
 	for _, n := range s.namespaces {
 		keys += len(n.keys)
 	}
-	c.bulk(fmt.Sprintf("# Server\r\nversion:%s\r\nkvrocks_version:%[1]s\r\nredis_version:4.0.0\r\nredis_mode:standalone\r\nprocess_id:%d\r\nuptime_in_seconds:%d\r\n\r\n"+
-		"# Persistence\r\nloading:0\r\nis_compacting:no\r\n\r\n# Replication\r\nrole:master\r\nconnected_slaves:0\r\n\r\n"+
-		"# CommandStats\r\ncmdstat_publish:calls=%d,usec=0,usec_per_call=0\r\n\r\n# Cluster\r\ncluster_enabled:0\r\n\r\n"+
+	mode, clustered := "standalone", 0
+	if s.setting("cluster-enabled") == "yes" {
+		mode, clustered = "cluster", 1
+	}
+	process, role := s.process, "master"
+	if c.replica {
+		process, role = replicaProcess, "slave\r\nmaster_link_status:up"
+	}
+	c.bulk(fmt.Sprintf("# Server\r\nversion:%s\r\nkvrocks_version:%[1]s\r\nredis_version:4.0.0\r\nredis_mode:%s\r\nprocess_id:%d\r\nuptime_in_seconds:%d\r\n\r\n"+
+		"# Persistence\r\nloading:0\r\nis_compacting:no\r\n\r\n# Replication\r\nrole:%s\r\nconnected_slaves:0\r\n\r\n"+
+		"# CommandStats\r\ncmdstat_publish:calls=%d,usec=0,usec_per_call=0\r\n\r\n# Cluster\r\ncluster_enabled:%d\r\n\r\n"+
 		"# Keyspace\r\nlast_dbsize_scan_timestamp:0\r\ndb0:keys=0,expires=0,avg_ttl=0,expired=0\r\nsequence:%d\r\n\r\n# RocksDB\r\nestimate_keys[metadata]:%d\r\n",
-		s.versionText(), s.process, int(time.Since(s.started).Seconds()), s.commands["publish"], s.sequence, keys))
+		s.versionText(), mode, process, int(time.Since(s.started).Seconds()), role, s.commands["publish"], clustered, s.sequence, keys))
 }
 
 // setting returns a value of the configuration, or "" if Kvrocks has no such key.
@@ -338,7 +350,7 @@ func (s *Server) streamInfo(c *client, args []string) {
 	}
 	switch st := r.value.stream; strings.ToLower(args[1]) {
 	case "stream":
-		st.info(c.writer)
+		st.info(c.writer, args)
 	case "groups":
 		st.groups(c.writer)
 	default:

@@ -3,6 +3,7 @@ package kvrockstest_test
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -37,6 +38,8 @@ AUTH t4
 NAMESPACE GET *
 POLLUPDATES 0
 SELECT 3
+SELECT -1
+FCALL
 SET g-last 2
 DEL g-last
 FLUSHDB
@@ -45,11 +48,13 @@ AUTH admin
 INFO all
 POLLUPDATES 0 MAX 1000 STRICT FORMAT RAW
 POLLUPDATES 1 MAX 1 STRICT FORMAT RAW
+POLLUPDATES 1 MAX 2 FORMAT RAW
 POLLUPDATES 99 MAX 1 STRICT FORMAT RAW
 FLUSHMEMTABLE
 POLLUPDATES 1 MAX 1 STRICT FORMAT RAW
 SET a 007
 POLLUPDATES 1 MAX 1 STRICT FORMAT RAW
+POLLUPDATES 1 MAX 1 FORMAT RAW
 SET b 0612345678
 SET c -0
 SET d +5
@@ -161,6 +166,23 @@ XRANGE st - + COUNT 1
 XRANGE st 1-2 + COUNT 100
 XINFO STREAM st
 XINFO STREAM nobody
+XINFO STREAM st FULL COUNT 1
+XINFO STREAM nobody FULL COUNT 1
+XACK st g1 2-1 2-1
+XINFO GROUPS st | "lag" [^\]]*
+XINFO CONSUMERS st g1 | "(idle|inactive)" \d+
+XPENDING st g1 - + 10
+XGROUP DESTROY st g1
+XINFO STREAM st
+XINFO STREAM st FULL COUNT 1
+XINFO GROUPS st
+XRANGE st - +
+XADD st 9-1 f v
+XGROUP CREATE st g 0
+XINFO STREAM st
+XGROUP DESTROY st g
+XRANGE st - +
+XINFO STREAM st
 DUMP st
 FUNCTION LIST WITHCODE
 FUNCTION LOAD #!lua~
@@ -182,6 +204,29 @@ func TestConformance(t *testing.T) {
 		if got, want := standIn.ask(request), original.ask(request); free.ReplaceAllString(got, "") != free.ReplaceAllString(want, "") {
 			t.Errorf("%s:\nthe stand-in answers %s\nand Kvrocks answers  %s", request, got, want)
 		}
+	}
+}
+
+// INFO tells that a server is a cluster node or a replica, also where CONFIG is switched off.
+func TestConformanceOfRoles(t *testing.T) {
+	replies := func(start func(testing.TB, kvrockstest.Options) *kvrockstest.Instance) (all []string) {
+		node := start(t, kvrockstest.Options{Without: []string{"CONFIG"}, Config: map[string]string{"cluster-enabled": "yes"}})
+		primary := start(t, kvrockstest.Options{})
+		primary.Lines("", "SET a 1")
+		replica, restore := primary.StartReplica(), primary.Backup()
+		primary.Lines("", "SET b 1", "SET c 1")
+		replica.AwaitSync()
+		restore()
+		replica.AwaitSync()
+		primary.Lines("", "SET d 1")
+		replica.AwaitSync()
+		for _, c := range []*client{connect(t, node), connect(t, replica)} {
+			all = append(all, c.ask("CONFIG GET cluster-enabled"), c.ask("INFO all"), c.ask("POLLUPDATES 1 MAX 9 STRICT FORMAT RAW"))
+		}
+		return all
+	}
+	if want, got := replies(kvrockstest.StartReal), replies(kvrockstest.StartStandIn); !slices.Equal(got, want) {
+		t.Errorf("the stand-in answers %q\nand Kvrocks answers  %q", got, want)
 	}
 }
 

@@ -51,6 +51,7 @@ type Server struct {
 type Fault struct {
 	Error string // an error reply, code first
 	Cut   bool
+	Raw   string // bytes to send instead of the reply
 }
 
 type namespace struct {
@@ -83,7 +84,7 @@ func New(tb testing.TB) *Server {
 	}
 	s := &Server{listener: l, conns: map[net.Conn]bool{}, process: 1000, started: time.Now(), cursor: 1 << 63, commands: map[string]int{}, table: commands()}
 	s.namespaces = []*namespace{{name: Default, rows: map[string]row{}}}
-	s.work.Go(s.accept)
+	s.work.Go(func() { s.accept(l) })
 	tb.Cleanup(func() {
 		_ = l.Close()
 		s.Cut()
@@ -206,9 +207,9 @@ func (s *Server) Replace(sequence uint64) {
 	s.sequence, s.log, s.cursors = sequence, nil, [cursorsMax]cursor{}
 }
 
-func (s *Server) accept() {
+func (s *Server) accept(l net.Listener) {
 	for {
-		c, err := s.listener.Accept()
+		c, err := l.Accept()
 		if err != nil {
 			return
 		}
@@ -216,7 +217,7 @@ func (s *Server) accept() {
 		s.conns[c] = true
 		s.mu.Unlock()
 		s.work.Go(func() {
-			s.serve(c)
+			s.serve(c, l != s.listener)
 			_ = c.Close()
 			s.mu.Lock()
 			delete(s.conns, c)
@@ -228,13 +229,14 @@ func (s *Server) accept() {
 // client is one connection.
 type client struct {
 	*writer
-	in    *namespace // the client's namespace; nil before it has logged in
-	admin bool
+	in      *namespace // the client's namespace; nil before it has logged in
+	admin   bool
+	replica bool // The client has connected to the address of the server's replica.
 }
 
-func (s *Server) serve(conn net.Conn) {
+func (s *Server) serve(conn net.Conn, replica bool) {
 	r := bufio.NewReaderSize(conn, 64<<10)
-	c := &client{writer: &writer{bufio.NewWriterSize(conn, 64<<10)}}
+	c := &client{writer: &writer{bufio.NewWriterSize(conn, 64<<10)}, replica: replica}
 	s.mu.Lock()
 	if s.Password == "" {
 		c.in, c.admin = s.namespaces[0], true
@@ -258,6 +260,9 @@ func (s *Server) serve(conn net.Conn) {
 				return
 			case f.Error != "":
 				c.fail(f.Error)
+				continue
+			case f.Raw != "":
+				_, _ = c.WriteString(f.Raw) // The next Flush reports errors.
 				continue
 			}
 		}

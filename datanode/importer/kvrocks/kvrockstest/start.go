@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"os"
 	"os/exec"
@@ -34,6 +35,7 @@ type Instance struct {
 	dir     string
 	options Options
 	stop    func()
+	primary *Instance // nil unless the server is a replica
 }
 
 // Start starts the real server if ATOLL_KVROCKS names its program, and the stand-in otherwise.
@@ -52,10 +54,13 @@ func StartStandIn(tb testing.TB, o Options) *Instance {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.Password, s.settings = o.Password, o.Config
+	if o.Config["hash-encoding-mode"] != "" {
+		maps.Copy(s.table, fieldExpiryCommands())
+	}
 	for _, name := range o.Without {
 		delete(s.table, strings.ToLower(name))
 	}
-	return &Instance{tb: tb, addr: s.Addr(), standIn: s}
+	return &Instance{tb: tb, addr: s.Addr(), standIn: s, options: o}
 }
 
 func required() bool {

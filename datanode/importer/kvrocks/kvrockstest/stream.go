@@ -23,6 +23,8 @@ type Stream struct {
 	MaxDeleted ID
 	Added      uint64
 	Groups     []Group // by name
+
+	destroyed []ID // Entries that XGROUP DESTROY has deleted. The stream's metadata still counts them.
 }
 
 // Entry is a stream entry. Fields alternates names and values.
@@ -38,6 +40,8 @@ type Group struct {
 	Read      int64 // entries-read; -1 if unknown
 	Consumers []Consumer
 	Pending   []Pending // by id
+
+	repeatedAcks map[string]int // By consumer: how often XACK has subtracted an entry from the pending counters again.
 }
 
 // Consumer is a member of a consumer group.
@@ -94,19 +98,38 @@ func (s *Stream) entries(w *writer, start string, most int) (found []Entry) {
 	return found
 }
 
-func (s *Stream) info(w *writer) {
-	w.array(14)
+// info answers XINFO STREAM key [FULL COUNT n]. Without FULL, it fails if the first or the last entry was destroyed.
+func (s *Stream) info(w *writer, args []string) {
+	ids := slices.Clone(s.destroyed)
+	for _, e := range s.Entries {
+		ids = append(ids, e.ID)
+	}
+	var first, last ID
+	if len(ids) > 0 {
+		first, last = slices.MinFunc(ids, ID.compare), slices.MaxFunc(ids, ID.compare)
+	}
+	full := len(args) == 6
+	switch {
+	case full:
+		w.array(12)
+	case slices.Contains(s.destroyed, first), slices.Contains(s.destroyed, last):
+		w.fail("ERR no such key")
+		return
+	default:
+		w.array(14)
+	}
 	w.bulk("length")
-	w.integer(int64(len(s.Entries)))
+	w.integer(int64(len(ids)))
 	w.bulks2("last-generated-id", s.Last.String())
 	w.bulks2("max-deleted-entry-id", s.MaxDeleted.String())
 	w.bulk("entries-added")
 	w.integer(int64(s.Added))
-	first := ID{}
-	if len(s.Entries) > 0 {
-		first = s.Entries[0].ID
-	}
 	w.bulks2("recorded-first-entry-id", first.String())
+	if full {
+		w.bulk("entries")
+		s.entries(w, "-", int(number(args[5])))
+		return
+	}
 	for i, name := range []string{"first-entry", "last-entry"} {
 		if w.bulk(name); len(s.Entries) == 0 {
 			w.null()
@@ -127,7 +150,11 @@ func (s *Stream) groups(w *writer) {
 		w.bulk("consumers")
 		w.integer(int64(len(g.Consumers)))
 		w.bulk("pending")
-		w.integer(int64(len(g.Pending)))
+		count := len(g.Pending)
+		for _, n := range g.repeatedAcks {
+			count -= n
+		}
+		w.unsigned(uint64(count))
 		w.bulks2("last-delivered-id", g.Last.String())
 		if w.bulk("entries-read"); g.Read < 0 {
 			w.null()
@@ -166,13 +193,13 @@ func (g *Group) consumers(w *writer) {
 		w.array(8)
 		w.bulks2("name", c.Name)
 		w.bulk("pending")
-		n := int64(0)
+		n := -g.repeatedAcks[c.Name]
 		for _, p := range g.Pending {
 			if p.Consumer == c.Name {
 				n++
 			}
 		}
-		w.integer(n)
+		w.unsigned(uint64(n))
 		w.bulk("idle")
 		w.integer(c.Idle)
 		w.bulk("inactive")

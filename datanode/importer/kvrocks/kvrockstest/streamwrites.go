@@ -2,6 +2,7 @@ package kvrockstest
 
 import (
 	"cmp"
+	"encoding/binary"
 	"slices"
 	"strings"
 	"time"
@@ -36,13 +37,37 @@ func streamDelete(c *client, v *Value, args []string) {
 	c.integer(int64(before - len(s.Entries)))
 }
 
-// streamAck is XACK key group id.
+// streamAck is XACK key group id ... Like Kvrocks, it subtracts a repeated id from the pending counters again.
 func streamAck(c *client, v *Value, args []string) {
-	g := v.stream.group(args[2])
-	id, _ := rangeStart(args[3])
-	before := len(g.Pending)
-	g.Pending = slices.DeleteFunc(g.Pending, func(p Pending) bool { return p.ID == id })
-	c.integer(int64(before - len(g.Pending)))
+	g, acknowledged := v.stream.group(args[2]), int64(0)
+	before := slices.Clone(g.Pending)
+	for _, text := range args[3:] {
+		id, _ := rangeStart(text)
+		matches := func(p Pending) bool { return p.ID == id }
+		i := slices.IndexFunc(before, matches)
+		if i < 0 {
+			continue
+		}
+		if acknowledged++; !slices.ContainsFunc(g.Pending, matches) {
+			g.repeatedAcks[before[i].Consumer]++
+		}
+		g.Pending = slices.DeleteFunc(g.Pending, matches)
+	}
+	c.integer(acknowledged)
+}
+
+// destroyGroup does what Kvrocks' XGROUP DESTROY does. It deletes every row of the stream that sorts after the length
+// and the name of the group: all groups, and the entries with a greater ID.
+func (s *Stream) destroyGroup(name string) {
+	from := string(binary.BigEndian.AppendUint64(nil, uint64(len(name)))) + name
+	s.Groups = nil
+	s.Entries = slices.DeleteFunc(s.Entries, func(e Entry) bool {
+		if string(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, e.ID.MS), e.ID.Seq)) < from {
+			return false
+		}
+		s.destroyed = append(s.destroyed, e.ID)
+		return true
+	})
 }
 
 // compareShortlex orders by length first. That is the order of decimal numbers, and Kvrocks' order of groups and
@@ -51,8 +76,8 @@ func compareShortlex(a, b string) int {
 	return cmp.Or(cmp.Compare(len(a), len(b)), strings.Compare(a, b))
 }
 
-// streamGroup implements "XGROUP CREATE key group id" and "XGROUP CREATECONSUMER key group consumer". The keyAt adapter
-// has inserted the key as args[1].
+// streamGroup implements "XGROUP CREATE key group id", "XGROUP CREATECONSUMER key group consumer" and "XGROUP DESTROY
+// key group". The keyAt adapter has inserted the key as args[1].
 func streamGroup(c *client, v *Value, args []string) {
 	s := v.stream
 	if strings.EqualFold(args[2], "createconsumer") {
@@ -60,11 +85,16 @@ func streamGroup(c *client, v *Value, args []string) {
 		c.integer(1)
 		return
 	}
+	if strings.EqualFold(args[2], "destroy") {
+		s.destroyGroup(args[4])
+		c.integer(1)
+		return
+	}
 	last, _ := rangeStart(args[5])
 	if args[5] == "$" {
 		last = s.Last
 	}
-	s.Groups = append(s.Groups, Group{Name: args[4], Last: last, Read: -1})
+	s.Groups = append(s.Groups, Group{Name: args[4], Last: last, Read: -1, repeatedAcks: map[string]int{}})
 	slices.SortFunc(s.Groups, func(a, b Group) int { return compareShortlex(a.Name, b.Name) })
 	c.simple("OK")
 }

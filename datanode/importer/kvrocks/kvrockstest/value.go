@@ -21,6 +21,8 @@ type Value struct {
 	items  []string // for a collection; a hash alternates fields and values
 	scores []float64
 	stream *Stream
+
+	fieldExpiries map[string]int64 // of a hash, in Unix milliseconds
 }
 
 // Text returns a string value.

@@ -34,9 +34,12 @@ func writeCommands() map[string]command {
 		"xadd":           {5, false, 0, update("stream", streamAdd)},
 		"xdel":           {3, false, 0, update("stream", streamDelete)},
 		"xack":           {4, false, 0, update("stream", streamAck)},
-		"xgroup":         {5, false, 0, keyAt(2, update("stream", streamGroup))},
+		"xgroup":         {4, false, 0, keyAt(2, update("stream", streamGroup))},
 		"xreadgroup":     {9, false, 0, keyAt(7, update("stream", streamRead))},
-		"function":       {2, false, 0, (*Server).function},
+		"fcall": {3, false, 0, func(_ *Server, c *client, _ []string) {
+			c.fail("ERR No such function name found in storage: NotFound: ")
+		}},
+		"function": {2, false, 0, (*Server).function},
 		"ft.create": {2, false, 0, func(_ *Server, c *client, args []string) {
 			c.in.indexes = append(c.in.indexes, args[1])
 			c.simple("OK")
