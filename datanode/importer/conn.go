@@ -95,6 +95,10 @@ func replyValue(kind byte, text []byte, items []any) (any, error) {
 		if n, err := strconv.ParseInt(string(text), 10, 64); err == nil {
 			return n, nil
 		}
+		// Kvrocks prints counters that have dropped below 0 as unsigned numbers.
+		if n, err := strconv.ParseUint(string(text), 10, 64); err == nil {
+			return int64(n), nil
+		}
 	case '_':
 		return nil, nil
 	case '$':

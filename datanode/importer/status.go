@@ -133,22 +133,22 @@ func (l *Live) ask(ctx context.Context) error {
 	}
 	defer func() { _ = c.Close() }()
 	info, err := infoOf(ctx, c)
-	if _, refused := errors.AsType[ReplyError](err); refused && Permanent(err) {
-		if l.Finish {
-			return fmt.Errorf("--finish needs the source's INFO, and its user the right +info: %w", err)
-		}
-		l.oldSource = true
-		return nil
-	}
-	if err != nil {
+	switch {
+	case Refused(err) && l.Finish:
+		return fmt.Errorf("--finish needs the source's INFO, and its user the right +info: %w", err)
+	case err != nil && !Refused(err):
 		return err
+	case info["kvrocks_version"] != "":
+		return fmt.Errorf("%w: it is Kvrocks", errRefused)
 	}
 	l.oldSource = beforeRedis7(info["redis_version"])
 	l.countKeys(info)
-	switch {
-	case info["kvrocks_version"] != "":
-		return fmt.Errorf("%w: it is Kvrocks", errRefused)
-	case info["cluster_enabled"] == "1" && !l.Shard:
+	switch clustered, err := InCluster(ctx, c, info); {
+	case errors.Is(err, ErrUnknown) && !l.Finish: // This run can't finish the import, and the one that does asks again.
+		l.Log.Warn("only this server is followed, although it may be a node of a cluster", "err", err)
+	case err != nil:
+		return err
+	case clustered && !l.Shard:
 		return errCluster
 	}
 	return nil

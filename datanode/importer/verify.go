@@ -26,7 +26,7 @@ type Difference struct {
 // Verified is the result of Verify.
 type Verified struct {
 	Keys, Different int64
-	// LibrariesSkipped is set if the source's user may not list the function libraries.
+	// LibrariesSkipped is set if the source refuses to list its function libraries.
 	LibrariesSkipped bool
 }
 
@@ -55,6 +55,10 @@ func (l *Live) Verify(ctx context.Context, tell func(Difference)) (Verified, err
 		return c.sum, fmt.Errorf("the source: %w", err)
 	}
 	l.countKeys(info)
+	clustered, err := InCluster(ctx, c.source.conn, info)
+	if err != nil {
+		return c.sum, err
+	}
 	for i, t := range l.Routes.Targets {
 		if c.target, err = c.connect(t.Dial); err != nil {
 			return c.sum, err
@@ -63,7 +67,7 @@ func (l *Live) Verify(ctx context.Context, tell func(Difference)) (Verified, err
 		if err := c.compareLibraries(); err != nil {
 			return c.sum, err
 		}
-		if info["cluster_enabled"] == "1" {
+		if clustered {
 			err = c.compareShards()
 			return c.sum, err
 		}
@@ -113,15 +117,15 @@ const (
 )
 
 func (c *comparison) compareLibraries() error {
-	want, err := c.source.libraries(c.ctx)
-	if isReply(err, "NOPERM") {
+	want, err := ListLibraries(c.ctx, c.source.conn)
+	if errors.Is(err, ErrUnknown) {
 		c.sum.LibrariesSkipped = true
 		return nil
 	}
 	if err != nil {
 		return fmt.Errorf("read the source's functions: %w", err)
 	}
-	got, err := c.target.libraries(c.ctx)
+	got, err := ListLibraries(c.ctx, c.target.conn)
 	if err != nil {
 		return fmt.Errorf("read the namespace's functions: %w", err)
 	}

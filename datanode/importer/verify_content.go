@@ -42,15 +42,14 @@ type request struct {
 }
 
 func newInspector(ctx context.Context, c *Conn, seed maphash.Seed) (*inspector, error) {
-	in := &inspector{conn: c, seed: seed}
-	for has, args := range map[*bool][]string{&in.expireTime: {"PEXPIRETIME", ""}, &in.fieldTimes: {"HPEXPIRETIME", "", "FIELDS", "1", ""}} {
-		_, err := c.Do(ctx, args...)
-		if _, answered := errors.AsType[ReplyError](err); err != nil && !answered {
-			return nil, err
-		}
-		*has = !isReply(err, "ERR", "NOPERM")
+	_, err := c.Do(ctx, "PEXPIRETIME", "")
+	if _, answered := errors.AsType[ReplyError](err); err != nil && !answered {
+		return nil, err
 	}
-	return in, nil
+	in := &inspector{conn: c, seed: seed, expireTime: !isReply(err, "ERR", "NOPERM")}
+	// If the server then refuses HPEXPIRETIME, the comparison fails at the first hash.
+	in.fieldTimes, err = HasFieldExpiries(ctx, c)
+	return in, err
 }
 
 func (in *inspector) ask(take func(reply any), args ...string) {
@@ -288,18 +287,4 @@ func (in *inspector) pending(c *content, key, group, from string) {
 			in.pending(c, key, group, next)
 		}
 	}, "XPENDING", key, group, from, "+", strconv.Itoa(count))
-}
-
-// libraries returns the code of each function library by its name. A server without functions has none.
-func (in *inspector) libraries(ctx context.Context) (map[string]string, error) {
-	v, err := in.conn.Do(ctx, "FUNCTION", "LIST", "WITHCODE")
-	if isReply(err, "ERR unknown command") {
-		err = nil
-	}
-	all := make(map[string]string)
-	for _, library := range listOf(v) {
-		fields := fieldsOf(library)
-		all[string(textOf(fields["library_name"]))] = string(textOf(fields["library_code"]))
-	}
-	return all, err
 }

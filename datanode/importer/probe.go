@@ -1,0 +1,112 @@
+package importer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+)
+
+// An operator can rename a command of the source, or deny it to the import's user. A refusal therefore says nothing about
+// what the source has. The functions in this file ask in a second way, and otherwise return that the answer is unknown.
+
+// ErrUnknown means that the source refuses every command that would answer a question.
+var ErrUnknown = errors.New("the source doesn't tell")
+
+// Refused reports whether err is a server's permanent refusal of a command.
+func Refused(err error) bool {
+	_, replied := errors.AsType[ReplyError](err)
+	return replied && Permanent(err)
+}
+
+// UnknownCommand reports whether err says that the server has no command of that name.
+func UnknownCommand(err error) bool {
+	e, ok := errors.AsType[ReplyError](err)
+	return ok && strings.HasPrefix(strings.ToLower(string(e)), "err unknown command")
+}
+
+// InCluster reports whether the server at c is a node of a cluster. info holds the fields of its INFO, and is nil if it
+// refuses that command.
+func InCluster(ctx context.Context, c *Conn, info map[string]string) (bool, error) {
+	if enabled, mode := info["cluster_enabled"], info["redis_mode"]+info["server_mode"]; enabled != "" || mode != "" {
+		return enabled == "1" || mode == "cluster", nil
+	}
+	_, err := c.Do(ctx, "EXISTS", "a", "b") // No node of a cluster accepts keys of two slots.
+	if inCluster := isReply(err, "CROSSSLOT", "MOVED", "CLUSTERDOWN"); inCluster || err == nil {
+		return inCluster, nil
+	}
+	if Refused(err) {
+		_, err = c.Do(ctx, "CLUSTER", "NODES")
+	}
+	switch {
+	case !Refused(err):
+		return err == nil, err
+	case strings.Contains(err.Error(), "cluster support disabled"):
+		return false, nil
+	}
+	return false, fmt.Errorf("%w whether it is a node of a cluster, by INFO, EXISTS or CLUSTER NODES: %w", ErrUnknown, err)
+}
+
+// HasCommand reports whether the server has any of the commands, even if the user may not run it. Each command must need
+// arguments, since it is sent without any.
+func HasCommand(ctx context.Context, c *Conn, names ...string) (bool, error) {
+	for _, name := range names {
+		switch _, err := c.Do(ctx, name); {
+		case UnknownCommand(err):
+		case err == nil || Refused(err):
+			return true, nil
+		default:
+			return false, fmt.Errorf("%s: %w", name, err)
+		}
+	}
+	return false, nil
+}
+
+// HasFieldExpiries reports whether the fields of the server's hashes can expire.
+func HasFieldExpiries(ctx context.Context, c *Conn) (bool, error) {
+	return HasCommand(ctx, c, "HPEXPIRETIME", "HEXPIRE", "HPEXPIREAT")
+}
+
+// ListLibraries returns the code of the server's function libraries by their names. The error is ErrUnknown if the server
+// refuses to list them, and may have some.
+func ListLibraries(ctx context.Context, c *Conn) (map[string]string, error) {
+	v, refusal := c.Do(ctx, "FUNCTION", "LIST", "WITHCODE")
+	if UnknownCommand(refusal) {
+		switch info, err := infoOf(ctx, c); { // Redis counts its libraries, and Kvrocks doesn't.
+		case err != nil, info["number_of_libraries"] == "0":
+			return nil, err
+		case info["number_of_libraries"] != "":
+			return nil, fmt.Errorf("%w: %w", ErrUnknown, refusal)
+		}
+	}
+	all := make(map[string]string)
+	for _, library := range listOf(v) {
+		fields := fieldsOf(library)
+		all[string(textOf(fields["library_name"]))] = string(textOf(fields["library_code"]))
+	}
+	return all, unlessAbsent(ctx, c, refusal, "FCALL")
+}
+
+// ListIndexes returns the names of the server's search indexes. The error is ErrUnknown if the server refuses to list them,
+// and may have some.
+func ListIndexes(ctx context.Context, c *Conn) (names []string, err error) {
+	v, err := c.Do(ctx, "FT._LIST")
+	for _, name := range listOf(v) {
+		names = append(names, fmt.Sprintf("%s", name))
+	}
+	return names, unlessAbsent(ctx, c, err, "FT.CREATE")
+}
+
+// unlessAbsent turns the refusal of an optional feature's command into ErrUnknown, or into nil if the server lacks the
+// feature. An unknown command may just be renamed, so sibling, another command of the feature, must be unknown too.
+func unlessAbsent(ctx context.Context, c *Conn, refusal error, sibling string) error {
+	if !Refused(refusal) {
+		return refusal
+	}
+	if UnknownCommand(refusal) {
+		if has, err := HasCommand(ctx, c, sibling); !has {
+			return err
+		}
+	}
+	return fmt.Errorf("%w: %w", ErrUnknown, refusal)
+}
