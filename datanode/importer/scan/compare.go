@@ -4,6 +4,7 @@ import (
 	"context"
 	"hash/maphash"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/importer"
@@ -19,6 +20,8 @@ type Comparison struct {
 	// IgnoreUnreadable ignores keys that the source has no command to read, because the import has already reported
 	// them as left out.
 	IgnoreUnreadable bool
+
+	garbled map[dbKey]string // See Reader.garbled. It outlasts a failed Add, which the caller repeats.
 }
 
 const (
@@ -37,6 +40,7 @@ type digest struct {
 	form               byte
 	sum                uint64
 	expireMS           int64
+	reason             string // why a key is unreadable, unless it is because of its type
 }
 
 // side is either the source or the target of a comparison. It receives the values that its Reader reads, and stores
@@ -50,8 +54,8 @@ type side struct {
 func newSide(c *importer.Conn, seed maphash.Seed, modules bool) *side {
 	s := &side{seed: seed}
 	s.Reader = Reader{Conn: c, Target: s, Modules: modules, Now: time.Now, canonical: true, Left: func(l Left) error {
-		if l.As == "" && l.Type != pendingEntries {
-			s.digests[l.Key] = digest{unreadable: true}
+		if l.As == "" && l.Type != pendingEntries && l.Type != fieldExpiriesLeft {
+			s.digests[l.Key] = digest{unreadable: true, reason: l.Reason}
 		}
 		return nil
 	}}
@@ -92,8 +96,12 @@ func (c *Comparison) Add(ctx context.Context, source *importer.Conn, db int, t *
 		return err
 	}
 	seed := maphash.MakeSeed()
+	if c.garbled == nil {
+		c.garbled = map[dbKey]string{}
+	}
 	result := *c // Work on a copy, so that c is unchanged after an error and the caller can retry.
 	x := &comparer{Comparison: &result, db: db, source: newSide(source, seed, modules), target: newSide(target, seed, modules)}
+	x.source.DB, x.source.garbled, x.target.strict = db, c.garbled, true
 	err = x.source.walk(ctx, func(keys []string) error {
 		err := x.compare(ctx, keys)
 		x.Keys += int64(len(x.source.digests))
@@ -158,6 +166,8 @@ func (x *comparer) compare(ctx context.Context, keys []string) error {
 // describe says how two digests differ, with %s for the namespace's name.
 func describe(want, got digest) string {
 	switch {
+	case want.reason != "":
+		return "it can't be read for %s: " + strings.ReplaceAll(want.reason, "%", "%%")
 	case want.unreadable:
 		return "its type can't be imported into %s"
 	case !got.exists:

@@ -28,7 +28,7 @@ func (s *Source) follow(ctx context.Context) error {
 	}
 	for since, last := s.Now(), ""; ; {
 		for _, n := range s.nodes {
-			if changed, err := n.changes(ctx); err != nil {
+			if changed, err := n.changes(ctx, false); err != nil {
 				return err
 			} else if changed > 0 {
 				since = s.Now()
@@ -99,16 +99,12 @@ func (s *Source) complete(ctx context.Context) error {
 			return errLayout
 		}
 	}
-	var extras Extras
-	err := s.nodes[0].in(ctx, 0, func(c *importer.Conn) (err error) {
-		extras, err = ReadExtras(ctx, c)
-		return err
-	})
+	extras, err := s.extras(ctx)
 	for _, t := range s.Targets {
 		if err == nil {
 			err = extras.Give(ctx, t)
 		}
-		extras.indexes, extras.hidden = nil, "" // Report these only for the first target.
+		extras.notes = nil // Report these only for the first target.
 	}
 	for _, t := range s.Targets {
 		if err == nil && t.Check != nil {

@@ -2,6 +2,7 @@ package scan
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -10,7 +11,7 @@ import (
 	"github.com/atolldb/atoll/datanode/importer"
 )
 
-// Info holds the fields of a server's INFO.
+// Info holds the fields of a server's INFO. The title of a section, such as "# Keyspace", is a field without a value.
 type Info map[string]string
 
 // ReadInfo asks a server for all sections of INFO.
@@ -22,7 +23,7 @@ func ReadInfo(ctx context.Context, c *importer.Conn) (Info, error) {
 	text, _ := v.([]byte)
 	info := Info{}
 	for line := range strings.Lines(string(text)) {
-		if name, value, ok := strings.Cut(strings.TrimSpace(line), ":"); ok {
+		if name, value, ok := strings.Cut(strings.TrimSpace(line), ":"); ok || strings.HasPrefix(name, "#") {
 			info[name] = value
 		}
 	}
@@ -44,14 +45,21 @@ func (i Info) Stale() error {
 	return nil
 }
 
-// cluster reports whether the server is a node of a cluster.
-func (i Info) cluster() bool { return i["cluster_enabled"] == "1" || i["redis_mode"] == "cluster" }
-
 // calls returns how often a command has been called.
 func (i Info) calls(command string) uint64 {
 	text, _, _ := strings.Cut(strings.TrimPrefix(i["cmdstat_"+command], "calls="), ",")
 	n, _ := strconv.ParseUint(text, 10, 64)
 	return n
+}
+
+// countsCalls reports whether the server shows statistics of commands. The import's own commands ensure that there are some.
+func (i Info) countsCalls() bool {
+	for name := range i {
+		if strings.HasPrefix(name, "cmdstat_") {
+			return true
+		}
+	}
+	return false
 }
 
 // Writes returns a text that changes with every write, and with a restart. It is empty if the server shows no counter of writes.
@@ -110,14 +118,56 @@ func (i Info) silentWrites(jsonEvents bool) string {
 	return fmt.Sprint(i["run_id"], i["role"], " ", calls)
 }
 
-// Setting returns a value of the server's configuration. It is empty if the server has no such key, or refuses CONFIG.
+// Setting returns a value of the server's configuration. It is empty if the server has no such key. If the server refuses
+// CONFIG, the error is importer.ErrUnknown.
 func Setting(ctx context.Context, c *importer.Conn, name string) (string, error) {
 	v, err := c.Do(ctx, "CONFIG", "GET", name)
-	if err != nil && !forbidden(err) {
+	if importer.Refused(err) {
+		return "", fmt.Errorf("%w its setting %s: %w", importer.ErrUnknown, name, err)
+	}
+	if err != nil {
 		return "", fmt.Errorf("CONFIG GET: %w", err)
 	}
 	if pair, err := texts(v); err == nil && len(pair) == 2 {
 		return pair[1], nil
 	}
 	return "", nil
+}
+
+// KvrocksDatabases returns how many numbered databases a Kvrocks has, or 0 if it has namespaces instead. The connection must
+// be in database 0, and is there again afterwards.
+func KvrocksDatabases(ctx context.Context, c *importer.Conn) (int, error) {
+	setting, err := Setting(ctx, c, "redis-databases")
+	if errors.Is(err, importer.ErrUnknown) {
+		return countDatabases(ctx, c)
+	}
+	if err != nil || setting == "" {
+		return 0, err
+	}
+	return strconv.Atoi(setting)
+}
+
+// countDatabases finds the number of databases by selecting one after the other. It returns 0 if the server ignores SELECT.
+func countDatabases(ctx context.Context, c *importer.Conn) (count int, err error) {
+	exists := func(db int) (bool, error) {
+		_, err := c.Do(ctx, "SELECT", strconv.Itoa(db))
+		switch text := fmt.Sprint(err); {
+		case !importer.Refused(err):
+			return err == nil, err
+		case strings.Contains(text, "out of range"), strings.Contains(text, "invalid DB index"), strings.Contains(text, "in cluster mode"):
+			return false, nil
+		}
+		return false, fmt.Errorf("%w which databases it has, and refuses SELECT: %w", importer.ErrUnknown, err)
+	}
+	if ignored, err := exists(-1); ignored || err != nil {
+		return 0, err
+	}
+	for more := true; more; {
+		count++
+		if more, err = exists(count); err != nil {
+			return 0, err
+		}
+	}
+	_, err = exists(0)
+	return count, err
 }

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/atolldb/atoll/datanode/importer"
 )
 
 // Kvrocks' GET and DUMP refuse a bitmap above max-bitmap-to-string-mb (16 by default), and STRLEN and GETRANGE refuse all bitmaps. Such a bitmap is read
@@ -114,7 +116,7 @@ func (r *Reader) appendChunk(ctx context.Context, b []byte, key string) ([]byte,
 		words = append(words, "GET", "u32", strconv.FormatInt(8*int64(at), 10))
 	}
 	v, err := r.ask(ctx, words...)
-	if noCommand(err) { // Kvrocks before 2.8 lacks BITFIELD_RO.
+	if importer.UnknownCommand(err) { // Kvrocks before 2.8 lacks BITFIELD_RO.
 		return nil, errUnreadable
 	}
 	if err != nil {

@@ -35,16 +35,17 @@ func selectDB(ctx context.Context, c *importer.Conn, db int) (err error) {
 
 // absent returns the keys that the source doesn't have. A node of a cluster answers only for its own slots.
 func (r *Reader) absent(ctx context.Context, keys []string) (absent []string, err error) {
+	keys, err = r.withoutGarbled(ctx, keys)
 	for len(keys) > 0 && err == nil {
 		commands := make([][]string, r.batch(keys))
 		for i := range commands {
 			commands[i] = []string{"EXISTS", keys[i]}
 		}
-		err = Pipeline(ctx, r.Conn, commands, func(i int, v any) error {
+		err = r.askKeys(ctx, commands, func(i int, v any) error {
 			if v == int64(0) {
 				absent = append(absent, keys[i])
-			} else if v != int64(1) && !elsewhere(unexpected(v)) {
-				return unexpected(v)
+			} else if v != int64(1) {
+				return r.failed(ctx, "EXISTS", keys[i], unexpected(v))
 			}
 			return nil
 		})

@@ -33,7 +33,7 @@ var plainTypes = map[string]plainType{
 }
 
 // errChanged says that a key was deleted, or got another type, while it was read.
-var errChanged = errors.New("the key changes while it is read")
+var errChanged = errors.New("the source keeps answering that the key is gone or has another type")
 
 // changedMost limits the immediate retries for a key that fails with errChanged.
 const changedMost = 100
@@ -43,10 +43,13 @@ type typed struct{ key, kind string }
 
 // byType reads keys by the commands of their types.
 func (r *Reader) byType(ctx context.Context, keys []string) error {
-	for try := 0; len(keys) > 0; try++ {
-		if try == changedMost {
-			return fmt.Errorf("key %.100q: %w", keys[0], errChanged)
-		}
+	if len(keys) == 0 {
+		return nil
+	}
+	if err := r.probeFieldExpiries(ctx); err != nil {
+		return err
+	}
+	for try := 0; len(keys) > 0 && try < changedMost; try++ {
 		plain, others, err := r.types(ctx, keys)
 		if err != nil {
 			return err
@@ -56,14 +59,18 @@ func (r *Reader) byType(ctx context.Context, keys []string) error {
 			return err
 		}
 		for _, k := range append(others, large...) {
-			switch err := r.readOther(ctx, k); {
-			case errors.Is(err, errChanged):
+			if err := r.readOther(ctx, k); errors.Is(err, errChanged) {
 				changed = append(changed, k.key)
-			case err != nil && !elsewhere(err):
-				return fmt.Errorf("key %.100q: %w", k.key, err)
+			} else if err := r.fail(ctx, k.key, err); err != nil {
+				return err
 			}
 		}
 		keys = changed
+	}
+	for _, key := range keys {
+		if err := r.fail(ctx, key, errChanged); err != nil {
+			return err
+		}
 	}
 	return nil
 }
@@ -75,15 +82,15 @@ func (r *Reader) types(ctx context.Context, keys []string) (plain, others []type
 	for i, key := range keys {
 		commands[i] = []string{"TYPE", key}
 	}
-	err = Pipeline(ctx, r.Conn, commands, func(i int, v any) error {
+	err = r.askKeys(ctx, commands, func(i int, v any) error {
 		kind, ok := v.(string)
 		switch _, isPlain := plainTypes[kind]; {
-		case !ok && elsewhere(unexpected(v)):
 		case !ok:
-			return fmt.Errorf("TYPE %.100q: %w", keys[i], unexpected(v))
+			return r.failed(ctx, "TYPE", keys[i], unexpected(v))
 		case kind == "none":
 			return r.gone(ctx, keys[i])
-		case isPlain && (kind != "hash" || !r.fieldExpiries()):
+		case r.surveying && r.importable(kind):
+		case isPlain:
 			plain = append(plain, typed{keys[i], kind})
 		default:
 			others = append(others, typed{keys[i], kind})
@@ -93,7 +100,8 @@ func (r *Reader) types(ctx context.Context, keys []string) (plain, others []type
 	return plain, others, err
 }
 
-// readPlain reads values and expiries in one pipeline. It returns the keys whose type has changed, and the bitmaps that GET refuses.
+// readPlain reads values and expiries in one pipeline. It returns the keys whose type has changed, and the
+// values that must be read one by one: bitmaps that GET refuses, and hashes that don't fit into the batch.
 func (r *Reader) readPlain(ctx context.Context, keys []typed) (changed []string, large []typed, err error) {
 	commands := make([][]string, 0, 2*len(keys))
 	for _, k := range keys {
@@ -102,43 +110,56 @@ func (r *Reader) readPlain(ctx context.Context, keys []typed) (changed []string,
 	}
 	var items []string
 	var refusal error
+	var hashes []*hash // They wait for the expiries of their fields.
+	held := 0          // bytes of hashes
 	err = pipeline(ctx, r.Conn, commands, func(i int) (err error) {
-		k := keys[i/2]
+		k, t := keys[i/2], plainTypes[keys[i/2].kind]
 		if i%2 == 0 {
-			if items, refusal = readItems(r.Conn); !forbidden(refusal) {
-				return refusal
+			if items, refusal = readItems(r.Conn); refusal != nil && !importer.Refused(refusal) {
+				return r.failed(ctx, t.command, k.key, refusal)
 			}
 			return nil
 		}
 		expiry, err := reply(r.Conn)
-		switch t := plainTypes[k.kind]; {
-		case err != nil, elsewhere(refusal):
-			return err
+		switch {
+		case err != nil:
+			return r.failed(ctx, r.expiryCommand(), k.key, err)
 		case wrongType(refusal):
 			changed = append(changed, k.key)
 		case bitmapTooLarge(refusal):
 			large = append(large, typed{k.key, "bitmap"})
 		case refusal != nil:
-			return fmt.Errorf("%s %.100q: %w", t.command, k.key, refusal)
+			return r.failed(ctx, t.command, k.key, refusal)
 		case len(items) == 0: // A collection can't be empty, so the key was just deleted.
 			return r.gone(ctx, k.key)
 		case k.kind == rdb.ModuleJSON && r.Modules && importer.FitsDocument([]byte(items[0])):
 			return r.load(ctx, k, "", r.document([]byte(items[0])), expiry)
+		case k.kind == "hash" && r.fieldExpiries != noExpiries && held > 2*batchBytes:
+			large = append(large, k)
+		case k.kind == "hash" && r.fieldExpiries != noExpiries:
+			hashes = append(hashes, &hash{key: k.key, items: items, expiry: expiry})
+			for _, item := range items {
+				held += len(item)
+			}
 		default:
 			v, err := r.encode(t.form, items)
 			if err != nil {
-				return fmt.Errorf("%s %.100q: %w", t.command, k.key, err)
+				return r.failed(ctx, t.command, k.key, err)
 			}
 			return r.load(ctx, k, t.as, v, expiry)
 		}
 		return nil
 	})
-	return changed, large, err
+	if err != nil {
+		return nil, nil, err
+	}
+	replaced, err := r.loadHashes(ctx, hashes)
+	return append(changed, replaced...), large, err
 }
 
 // readItems reads a reply that is a string, nil, or an array of strings. Unlike Conn.Reply, it takes an array of any length.
 func readItems(c *importer.Conn) (items []string, err error) {
-	n := 1
+	n, array := 1, false
 	if first, err := c.R.Peek(1); err != nil {
 		return nil, err
 	} else if first[0] == '*' {
@@ -146,12 +167,16 @@ func readItems(c *importer.Conn) (items []string, err error) {
 		if err != nil {
 			return nil, err
 		}
+		array = true
 		if n, err = strconv.Atoi(line[1:]); err != nil {
 			return nil, unexpected(line)
 		}
 	}
 	for range n {
 		v, err := c.Reply()
+		if e, replied := errors.AsType[importer.ReplyError](err); replied && array { // The rest of the array stays unread.
+			return nil, unexpected(string(e))
+		}
 		if err != nil || v == nil && n == 1 {
 			return nil, err
 		}
@@ -171,7 +196,11 @@ func (r *Reader) readOther(ctx context.Context, k typed) error {
 	case "stream":
 		v, err = r.stream(ctx, k.key)
 	case "hash":
-		v, err = r.timedHash(ctx, k.key)
+		changed, _, err := r.readPlain(ctx, []typed{k})
+		if len(changed) > 0 {
+			return errChanged
+		}
+		return err
 	case rdb.ModuleBloom:
 		v, err = r.bloom(ctx, k.key)
 	case "sortedint":
@@ -183,7 +212,7 @@ func (r *Reader) readOther(ctx context.Context, k typed) error {
 		v = importer.Value{Form: rdb.TypeString, Body: append(rdb.AppendLength(nil, uint64(len(b))), b...)}
 	}
 	if errors.Is(err, errUnreadable) {
-		return r.leaveOut(ctx, k)
+		return r.leaveOut(ctx, Left{Key: k.key, Type: k.kind})
 	}
 	if err != nil {
 		return err
@@ -212,7 +241,7 @@ func (r *Reader) bloom(ctx context.Context, key string) (importer.Value, error) 
 	switch {
 	case wrongType(err), err == nil && !complete:
 		return v, errChanged
-	case errors.Is(err, importer.ErrBloom), forbidden(err) && !elsewhere(err):
+	case errors.Is(err, importer.ErrBloom), importer.Refused(err) && !elsewhere(err):
 		return v, errUnreadable
 	}
 	return v, err
@@ -266,7 +295,7 @@ func (r *Reader) encode(form byte, items []string) (importer.Value, error) {
 		width = 2
 	}
 	if len(items)%width != 0 {
-		return v, errors.New("the source answers an odd number of items")
+		return v, fmt.Errorf("%w an odd number of items", errUnexpected)
 	}
 	if form != rdb.TypeString {
 		v.Body = rdb.AppendLength(nil, uint64(len(items)/width))
@@ -282,7 +311,7 @@ func (r *Reader) encode(form byte, items []string) (importer.Value, error) {
 		case rdb.TypeZSet:
 			score, err := strconv.ParseFloat(e[1], 64)
 			if err != nil {
-				return v, err
+				return v, unexpected(e[1])
 			}
 			if r.canonical && score == 0 {
 				score = 0 // -0 is the same score

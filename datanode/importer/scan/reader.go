@@ -54,13 +54,18 @@ type Reader struct {
 	probed  bool
 	kvrocks bool
 	// The source is a Kvrocks server whose clients may have used BITFIELD. This is always assumed for a replica.
-	bitfields       bool
-	noPending       bool // the source has no XPENDING
-	noFieldExpiries bool // the source has no HPEXPIRETIME
+	bitfields     bool
+	noPending     bool // the source has no XPENDING
+	fieldExpiries expirySupport
 	// Encode equal values as equal bytes, for comparisons: elements are sorted, and idle times in streams are dropped.
 	canonical bool
 	large     int // the recent average size of a value, in bytes
 	bytes     int // total size of the values in the current batch
+
+	surveying bool                 // See Survey.
+	strict    bool                 // A key that can't be read is an error, instead of being left out.
+	garbled   map[dbKey]string     // Keys for which the source has sent a malformed reply, with the error.
+	notBefore map[string]time.Time // When large keys are due again.
 }
 
 const (
@@ -93,10 +98,10 @@ func (r *Reader) probe(ctx context.Context) error {
 		return nil
 	}
 	info, err := ReadInfo(ctx, r.Conn)
-	if err != nil && !forbidden(err) {
+	if err != nil { // Without INFO, a Kvrocks would pass for a Redis, and its SCAN and DUMP would be trusted.
 		return err
 	}
-	if _, err = r.Conn.Do(ctx, "PEXPIRETIME", ""); err != nil && !forbidden(err) {
+	if _, err = r.Conn.Do(ctx, "PEXPIRETIME", ""); err != nil && !importer.Refused(err) {
 		return err
 	}
 	r.probed, r.kvrocks, r.Relative = true, info.Kvrocks(), r.Relative || err != nil && !elsewhere(err)
@@ -110,8 +115,13 @@ func (r *Reader) Read(ctx context.Context, keys []string) error {
 	if err := r.probe(ctx); err != nil {
 		return err
 	}
+	keys, err := r.withoutGarbled(ctx, keys)
+	if err != nil {
+		return err
+	}
+	r.forgetDue()
 	read := r.byDump
-	if r.kvrocks || r.canonical {
+	if r.kvrocks || r.canonical || r.surveying {
 		read = r.byType
 	}
 	for len(keys) > 0 {
@@ -124,7 +134,8 @@ func (r *Reader) Read(ctx context.Context, keys []string) error {
 	return nil
 }
 
-// byDump reads keys with DUMP. If the source rejects DUMP for a key, the key is read with the commands of its type.
+// byDump reads keys with DUMP. If the source rejects DUMP for a key, or its reply is damaged, the key is read with the
+// commands of its type.
 func (r *Reader) byDump(ctx context.Context, keys []string) error {
 	commands := make([][]string, 0, 2*len(keys))
 	for _, key := range keys {
@@ -132,7 +143,7 @@ func (r *Reader) byDump(ctx context.Context, keys []string) error {
 	}
 	var refused []string
 	var dump any
-	err := Pipeline(ctx, r.Conn, commands, func(i int, v any) error {
+	err := r.askKeys(ctx, commands, func(i int, v any) error {
 		if i%2 == 0 {
 			dump = v
 			return nil
@@ -144,17 +155,18 @@ func (r *Reader) byDump(ctx context.Context, keys []string) error {
 		case []byte:
 			value, err := openDump(key, dump)
 			if err != nil {
-				return fmt.Errorf("key %.100q: %w", key, err)
+				break
 			}
 			if value.Form == rdb.TypeModule {
 				if id := rdb.ModuleOf(value.Body); id.DataType() == 0 || !r.Modules {
-					return r.leaveOut(ctx, typed{key, id.String()})
+					return r.leaveOut(ctx, Left{Key: key, Type: id.String()})
 				}
 			}
 			return r.load(ctx, typed{key: key}, "", value, v)
-		}
-		if err := unexpected(dump); !forbidden(err) {
-			return fmt.Errorf("DUMP %.100q: %w", key, err)
+		case importer.ReplyError:
+			if !importer.Refused(dump) {
+				return r.failed(ctx, "DUMP", key, dump)
+			}
 		}
 		refused = append(refused, key)
 		return nil
@@ -191,35 +203,34 @@ func (r *Reader) load(ctx context.Context, k typed, as string, v importer.Value,
 	}
 	at, gone, err := r.expiry(expiry)
 	switch {
-	case elsewhere(err):
-		return nil
 	case err != nil:
-		return fmt.Errorf("%s %.100q: %w", r.expiryCommand(), k.key, err)
+		return r.failed(ctx, r.expiryCommand(), k.key, err)
 	case gone:
 		return r.gone(ctx, k.key)
 	case as != "":
-		if err := r.left(k, as); err != nil {
+		if err := r.left(Left{Key: k.key, Type: k.kind, As: as}); err != nil {
 			return err
 		}
 	}
 	r.bytes += len(v.Body)
+	r.noteSize(k.key, len(v.Body))
 	v.DB, v.Key, v.ExpireMS = r.DB, []byte(k.key), at
 	return targetError(r.Target.Load(ctx, &v))
 }
 
 // leaveOut reports a key as left out. It also deletes the key from the target, which may have an earlier value.
-func (r *Reader) leaveOut(ctx context.Context, k typed) error {
-	if err := r.gone(ctx, k.key); err != nil {
+func (r *Reader) leaveOut(ctx context.Context, l Left) error {
+	if err := r.gone(ctx, l.Key); err != nil {
 		return err
 	}
-	return r.left(k, "")
+	return r.left(l)
 }
 
-func (r *Reader) left(k typed, as string) error {
-	if r.Left == nil {
+func (r *Reader) left(l Left) error {
+	if l.DB = r.DB; r.Left == nil {
 		return nil
 	}
-	return targetError(r.Left(Left{r.DB, k.key, k.kind, as}))
+	return targetError(r.Left(l))
 }
 
 func (r *Reader) expiryCommand() string {
@@ -250,10 +261,11 @@ func unexpected(v any) error {
 	if e, ok := v.(importer.ReplyError); ok {
 		return e
 	}
-	return fmt.Errorf("the source answers %.100q", fmt.Sprint(v))
+	return fmt.Errorf("%w %.100q", errUnexpected, fmt.Sprint(v))
 }
 
 func (r *Reader) gone(ctx context.Context, key string) error {
+	r.noteSize(key, 0)
 	return targetError(r.Target.Apply(ctx, false, importer.Command{DB: r.DB, Args: [][]byte{[]byte("DEL"), []byte(key)}}))
 }
 

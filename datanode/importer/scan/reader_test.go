@@ -159,14 +159,18 @@ func TestDocumentsAsStrings(t *testing.T) {
 	to.expect([][2]string{{"GET json", `{"a":1}`}})
 }
 
-// A document beyond Atoll's limits arrives as a string, as all documents did in earlier releases. Without INFO and DUMP,
-// the source passes for a Redis that forbids DUMP.
+// A document beyond Atoll's limits arrives as a string, as all documents did in earlier releases. Without DUMP and its
+// name in INFO, the source passes for a Redis that forbids DUMP.
 func TestDeepDocumentAsString(t *testing.T) {
-	for _, without := range [][]string{nil, {"INFO", "DUMP"}} {
+	for _, without := range [][]string{nil, {"DUMP"}} {
 		k, to := kvrockstest.Start(t, kvrockstest.Options{Without: without}), newRestorer(t)
 		deep := strings.Repeat("[", 128) + strings.Repeat("]", 128)
 		k.Lines("", "JSON.SET deep $ "+deep, "JSON.SET flat $ 1")
-		if left := to.read(dial(t, k), "deep", "flat"); !maps.Equal(left, map[string]string{"deep": "JSON document as string"}) {
+		c := dial(t, k)
+		if without != nil {
+			c = importer.NewConn(censored{c.Conn, []string{"kvrocks_version"}})
+		}
+		if left := to.read(c, "deep", "flat"); !maps.Equal(left, map[string]string{"deep": "JSON document as string"}) {
 			t.Errorf("without %v: left out or converted: %v", without, left)
 		}
 		to.expect([][2]string{{"GET deep", deep}, {"JSON.GET flat", "1"}})

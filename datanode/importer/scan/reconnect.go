@@ -6,7 +6,6 @@ import (
 	"io"
 	"log/slog"
 	"net"
-	"strings"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/importer"
@@ -34,7 +33,11 @@ func (l *Link) Do(ctx context.Context, fn func(*importer.Conn) error) error {
 				return nil
 			}
 		}
-		if l.Close(); ctx.Err() == nil && !fromConnection(err) {
+		switch l.Close(); {
+		case ctx.Err() != nil:
+		case errors.Is(err, errReconnect):
+			continue
+		case !fromConnection(err):
 			return err
 		}
 		if err := retry.Wait(ctx, err); err != nil {
@@ -70,18 +73,6 @@ func fromConnection(err error) bool {
 	_, replied := errors.AsType[importer.ReplyError](err)
 	_, network := errors.AsType[net.Error](err)
 	return !fromTarget && (replied || network || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.EOF) || errors.Is(err, importer.ErrSilent))
-}
-
-// forbidden reports whether an error is the server's permanent refusal of a command.
-func forbidden(err error) bool {
-	_, refused := errors.AsType[importer.ReplyError](err)
-	return refused && importer.Permanent(err)
-}
-
-// noCommand reports whether the server doesn't know a command.
-func noCommand(err error) bool {
-	e, ok := errors.AsType[importer.ReplyError](err)
-	return ok && strings.HasPrefix(strings.ToLower(string(e)), "err unknown command")
 }
 
 // Wait sleeps for d. If the context ends first, it returns the context's cause.

@@ -2,8 +2,6 @@ package scan
 
 import (
 	"cmp"
-	"context"
-	"fmt"
 	"hash/maphash"
 
 	"github.com/atolldb/atoll/datanode/importer"
@@ -16,6 +14,8 @@ type Left struct {
 	Type string // The type as TYPE returns it, or a description of the part of the value that is missing.
 	// As is the type that the key has in the target. It is empty if the key, or that part of it, was left out.
 	As string
+	// Reason is the error because of which a key was left out, although its type can be imported.
+	Reason string
 }
 
 // typeNames are the plain names of types.
@@ -29,6 +29,9 @@ func (l Left) Kind() string {
 	kind := cmp.Or(typeNames[l.Type], l.Type)
 	if l.As != "" {
 		kind += " as " + l.As
+	}
+	if l.Reason != "" {
+		kind += ": " + l.Reason
 	}
 	return kind
 }
@@ -55,63 +58,15 @@ func (t *Tally) Add(l Left) {
 // Report adds the keys recorded since the last call to the target's report.
 func (t *Tally) Report(target *importer.Target) {
 	for _, l := range t.pending {
-		if l.As == "" {
-			target.NoteLeftOut(l.Kind(), l.Key)
-		} else {
-			target.NoteConverted(l.Kind(), l.Key)
-		}
+		l.report(target)
 	}
 	t.pending = t.pending[:0]
 }
 
-// Extras holds a source's data other than keys: function libraries and search indexes.
-type Extras struct {
-	libraries [][]byte
-	hidden    string // the error with which the source refused FUNCTION LIST
-	indexes   []string
-}
-
-// ReadExtras asks for the function libraries and search indexes that a connection sees.
-func ReadExtras(ctx context.Context, c *importer.Conn) (e Extras, err error) {
-	v, err := c.Do(ctx, "FUNCTION", "LIST", "WITHCODE")
-	switch {
-	case noCommand(err):
-	case forbidden(err):
-		e.hidden = err.Error()
-	case err != nil:
-		return e, fmt.Errorf("FUNCTION LIST: %w", err)
+func (l Left) report(target *importer.Target) {
+	if l.As == "" {
+		target.NoteLeftOut(l.Kind(), l.Key)
+	} else {
+		target.NoteConverted(l.Kind(), l.Key)
 	}
-	libraries, _ := v.([]any)
-	for _, one := range libraries {
-		library, err := tableOf(one)
-		if err != nil {
-			return e, fmt.Errorf("FUNCTION LIST: %w", err)
-		}
-		code, _ := library["library_code"].([]byte)
-		e.libraries = append(e.libraries, code)
-	}
-	if v, err = c.Do(ctx, "FT._LIST"); err != nil && !forbidden(err) {
-		return e, fmt.Errorf("FT._LIST: %w", err)
-	}
-	indexes, _ := v.([]any)
-	for _, name := range indexes {
-		e.indexes = append(e.indexes, fmt.Sprintf("%s", name))
-	}
-	return e, nil
-}
-
-// Give loads the function libraries into a target, and adds to its report what can't be imported.
-func (e Extras) Give(ctx context.Context, t *importer.Target) error {
-	if e.hidden != "" {
-		t.NoteLeftOut("any function libraries, since the source refuses FUNCTION LIST", e.hidden)
-	}
-	for _, name := range e.indexes {
-		t.NoteLeftOut("search index", name)
-	}
-	for _, code := range e.libraries {
-		if err := t.Apply(ctx, false, importer.Command{Args: [][]byte{[]byte("FUNCTION"), []byte("LOAD"), []byte("REPLACE"), code}}); err != nil {
-			return err
-		}
-	}
-	return t.Flush(ctx)
 }

@@ -75,6 +75,9 @@ func (s *Source) Run(ctx context.Context) error {
 	if err := s.connect(ctx); err != nil {
 		return err
 	}
+	if err := s.checkLibraries(ctx); err != nil {
+		return err
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	var listening sync.WaitGroup
 	defer listening.Wait()
@@ -90,7 +93,7 @@ func (s *Source) Run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if !info.Kvrocks() || info.cluster() { // A standalone Kvrocks' count includes other namespaces.
+		if !info.Kvrocks() || s.hosts != nil { // A standalone Kvrocks' count includes other namespaces.
 			s.Total.Add(info.Keys())
 		}
 	}
@@ -124,7 +127,14 @@ func (s *Source) connect(ctx context.Context) error {
 		return fmt.Errorf("connect to the source: %w", err)
 	}
 	info, err := first.info(ctx)
-	if err != nil || !info.cluster() {
+	clustered := false
+	if err == nil {
+		err = first.link.Do(ctx, func(c *importer.Conn) (err error) {
+			clustered, err = importer.InCluster(ctx, c, info)
+			return err
+		})
+	}
+	if err != nil || !clustered {
 		return err
 	}
 	s.close()
@@ -145,6 +155,27 @@ func (s *Source) connect(ctx context.Context) error {
 	}
 	s.Log.Info("the source is a cluster", "primaries", s.hosts)
 	return nil
+}
+
+// checkLibraries calls Left for each function library that Atoll can't load. The libraries are imported last, when the
+// applications are already waiting, so such a library should stop the import at its start.
+func (s *Source) checkLibraries(ctx context.Context) error {
+	if s.Left == nil {
+		return nil
+	}
+	extras, err := s.extras(ctx)
+	if err != nil {
+		return err
+	}
+	return extras.Check(s.Left)
+}
+
+func (s *Source) extras(ctx context.Context) (extras Extras, err error) {
+	err = s.nodes[0].in(ctx, 0, func(c *importer.Conn) error {
+		extras, err = ReadExtras(ctx, c)
+		return err
+	})
+	return extras, err
 }
 
 func hostsOf(list []importer.Address) (hosts []string) {

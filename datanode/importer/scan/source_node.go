@@ -2,6 +2,7 @@ package scan
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -21,13 +22,14 @@ type node struct {
 	readers    map[int]*Reader
 	heard      *events            // nil if the server publishes no events
 	streams    map[dbKey]struct{} // stream keys, whose consumer groups can change without an event
+	postponed  map[dbKey]struct{} // large keys that have changed, and are not due yet
 	silent     string             // The result of silentWrites before the last full pass.
 	jsonEvents bool               // The events include those of modules.
 	lost       bool               // events were lost since the last full pass began
 }
 
 func (s *Source) node(dial func(context.Context) (*importer.Conn, error)) *node {
-	n := &node{Source: s, dial: dial, readers: map[int]*Reader{}, streams: map[dbKey]struct{}{}}
+	n := &node{Source: s, dial: dial, readers: map[int]*Reader{}, streams: map[dbKey]struct{}{}, postponed: map[dbKey]struct{}{}}
 	n.link = Link{Patience: s.Patience, Log: s.Log, Dial: func(ctx context.Context) (*importer.Conn, error) {
 		n.selected = 0
 		return dial(ctx)
@@ -58,17 +60,17 @@ func (n *node) info(ctx context.Context) (info Info, err error) {
 	return info, err
 }
 
-func (n *node) setting(ctx context.Context, name string) (value string, err error) {
-	err = n.link.Do(ctx, func(c *importer.Conn) error {
-		value, err = Setting(ctx, c, name)
-		return err
-	})
-	return value, err
-}
-
 // subscribe subscribes to the server's events, if it publishes them.
 func (n *node) subscribe(ctx context.Context) error {
-	setting, err := n.setting(ctx, "notify-keyspace-events")
+	var setting string
+	err := n.link.Do(ctx, func(c *importer.Conn) (err error) {
+		setting, err = Setting(ctx, c, "notify-keyspace-events")
+		return err
+	})
+	if errors.Is(err, importer.ErrUnknown) {
+		n.Log.Warn("the source may publish no events of its keys, so all is read twice", "err", err)
+		return nil
+	}
 	if err != nil {
 		return err
 	}
@@ -87,7 +89,8 @@ func (n *node) subscribe(ctx context.Context) error {
 // databases returns the databases that have keys, or had some earlier in this import.
 func (n *node) databases(ctx context.Context, info Info) ([]int, error) {
 	dbs := slices.Collect(maps.Keys(n.readers))
-	if !info.Kvrocks() {
+	// Kvrocks' INFO only has the key counts of the last DBSIZE SCAN.
+	if _, listed := info["# Keyspace"]; listed && !info.Kvrocks() {
 		for name := range info {
 			if number, ok := strings.CutPrefix(name, "db"); ok {
 				if db, err := strconv.Atoi(number); err == nil {
@@ -97,9 +100,17 @@ func (n *node) databases(ctx context.Context, info Info) ([]int, error) {
 		}
 		return slices.Compact(slices.Sorted(slices.Values(dbs))), nil
 	}
-	// Kvrocks' INFO only has the key counts of the last DBSIZE SCAN, so check each database directly.
-	setting, err := n.setting(ctx, "redis-databases")
-	count, _ := strconv.Atoi(setting)
+	count := 0
+	err := n.in(ctx, 0, func(c *importer.Conn) (err error) {
+		switch {
+		case n.hosts != nil: // A cluster has one database.
+		case info.Kvrocks():
+			count, err = KvrocksDatabases(ctx, c)
+		default:
+			count, err = countDatabases(ctx, c)
+		}
+		return err
+	})
 	for db := 1; db < count && err == nil; db++ {
 		err = n.in(ctx, db, func(c *importer.Conn) error {
 			some, err := HasKeys(ctx, c)
@@ -194,7 +205,7 @@ func (n *node) all(ctx context.Context, prune bool) error {
 				return r.Next(ctx, &c, batchKeys, func(keys []string) error { return r.Read(ctx, keys) })
 			})
 			if err == nil && n.heard != nil && n.heard.waiting() > changedMax {
-				_, err = n.changes(ctx)
+				_, err = n.changes(ctx, false)
 			}
 			if err != nil {
 				return err
@@ -210,8 +221,9 @@ func (n *node) all(ctx context.Context, prune bool) error {
 	return nil
 }
 
-// changes copies the keys that keyspace events have reported as changed, and returns their number.
-func (n *node) changes(ctx context.Context) (int, error) {
+// changes copies the keys that keyspace events have reported as changed, and returns their number. Unless final
+// is set, it postpones large keys that were read recently.
+func (n *node) changes(ctx context.Context, final bool) (int, error) {
 	if n.heard == nil {
 		return 0, nil
 	}
@@ -220,7 +232,16 @@ func (n *node) changes(ctx context.Context) (int, error) {
 		return 0, err
 	}
 	n.lost = n.lost || missed // Lost events force a full pass at the end.
-	return len(changed), n.keys(ctx, changed)
+	count := len(changed)
+	maps.Copy(changed, n.postponed)
+	clear(n.postponed)
+	for p := range changed {
+		if r := n.readers[p.db]; r != nil && !final && !r.Due(p.key) {
+			n.postponed[p] = struct{}{}
+			delete(changed, p)
+		}
+	}
+	return count, n.keys(ctx, changed)
 }
 
 func (n *node) keys(ctx context.Context, places map[dbKey]struct{}) error {
@@ -246,7 +267,7 @@ func (n *node) finalize(ctx context.Context) (done bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	if n.heard != nil && !n.lost && !info.Replica() && info.silentWrites(n.jsonEvents) == n.silent {
+	if n.heard != nil && !n.lost && !info.Replica() && info.countsCalls() && info.silentWrites(n.jsonEvents) == n.silent {
 		err = n.keys(ctx, maps.Clone(n.streams)) // XACK and XREADGROUP have no events
 	} else {
 		err = n.all(ctx, true)
@@ -258,6 +279,6 @@ func (n *node) finalize(ctx context.Context) (done bool, err error) {
 		n.Log.Warn("the source's events are late", "err", err)
 		return false, nil
 	}
-	changed, err := n.changes(ctx)
+	changed, err := n.changes(ctx, true)
 	return changed == 0 && !n.lost, err
 }

@@ -121,6 +121,7 @@ func TestSourceFails(t *testing.T) {
 				}}))
 				return conn.Load(), err
 			})
+			s.Left = func(l scan.Left) error { return errors.New(l.Kind()) } // as without --leave-out
 			s.Patience = 300 * time.Millisecond
 			if err := s.Run(t.Context()); err == nil || !strings.Contains(err.Error(), tt.want) || tt.dials != 0 && dials != tt.dials {
 				t.Errorf("after %d connections the import ends with %v", dials, err)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"math/bits"
 	"slices"
@@ -51,6 +52,12 @@ func parseID(v any) (id streamID, err error) {
 // stream reads a stream with its consumer groups, and encodes it as DUMP would.
 func (r *Reader) stream(ctx context.Context, key string) (v importer.Value, err error) {
 	reply, err := r.ask(ctx, "XINFO", "STREAM", key)
+	// Kvrocks' XGROUP DESTROY also deletes entries, and leaves them in the stream's metadata. XINFO STREAM then fails
+	// to find the first or the last entry, which the form with FULL doesn't look up.
+	retried := errors.Is(err, errChanged) && r.kvrocks
+	if retried {
+		reply, err = r.ask(ctx, "XINFO", "STREAM", key, "FULL", "COUNT", "1")
+	}
 	if err != nil {
 		return v, err
 	}
@@ -65,6 +72,11 @@ func (r *Reader) stream(ctx context.Context, key string) (v importer.Value, err 
 	nodes, count, first, end, err := r.entries(ctx, key)
 	if err != nil {
 		return v, err
+	}
+	if length, _ := info["length"].(int64); retried && uint64(length) > count {
+		if err := r.left(Left{Key: key, Type: "stream that the source's XGROUP DESTROY has damaged", As: "its remaining entries"}); err != nil {
+			return v, err
+		}
 	}
 	if end.compare(last) > 0 { // Entries were added after XINFO.
 		last = end

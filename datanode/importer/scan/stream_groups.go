@@ -51,8 +51,8 @@ func (r *Reader) group(ctx context.Context, b []byte, key string, g map[string]a
 	if err != nil {
 		return nil, err
 	}
-	if count, _ := g["pending"].(int64); r.noPending && count > 0 {
-		if err := r.left(typed{key, pendingEntries}, ""); err != nil {
+	if count, _ := g["pending"].(int64); r.noPending && count != 0 {
+		if err := r.left(Left{Key: key, Type: pendingEntries}); err != nil {
 			return nil, err
 		}
 	}
@@ -111,7 +111,7 @@ const longAgo = int64(20 * 365 * 24 * time.Hour / time.Millisecond)
 func (r *Reader) pending(ctx context.Context, key, group string) (all []delivered, err error) {
 	for from := "-"; !r.noPending; {
 		list, err := r.array(ctx, "XPENDING", key, group, from, "+", strconv.Itoa(pageSize))
-		if r.noPending = noCommand(err); r.noPending { // Kvrocks before 2.10
+		if r.noPending = importer.UnknownCommand(err); r.noPending { // Kvrocks before 2.10
 			break
 		}
 		if err != nil {

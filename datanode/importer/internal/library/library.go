@@ -1,0 +1,51 @@
+// Package library checks a source's function libraries before they are imported, and converts those that use Kvrocks' form of
+// redis.register_function.
+package library
+
+import (
+	"runtime"
+	"strings"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/script"
+)
+
+// adapter makes redis.register_function take flags as a third argument, as Kvrocks does. It is inserted into a library's
+// code, which then loads in Redis and in every version of Atoll. It has no line break, so line numbers stay the same.
+//
+// It hides the global "redis" behind a local variable. The global is one table while a library loads and another while a
+// function runs, so each function first updates the variable.
+const adapter = `local function global_redis() return redis end ` +
+	`local redis = {log = redis.log, LOG_DEBUG = redis.LOG_DEBUG, LOG_VERBOSE = redis.LOG_VERBOSE, LOG_NOTICE = redis.LOG_NOTICE, LOG_WARNING = redis.LOG_WARNING} ` +
+	`local server = redis ` +
+	`function redis.register_function(name, callback, flags) global_redis().register_function{function_name = name, flags = flags, ` +
+	`callback = function(keys, args) redis = global_redis() server = redis return callback(keys, args) end} end; `
+
+// memoryBytes is the size from which the engine derives the memory limit of a library's top-level code.
+const memoryBytes = 256 << 20
+
+// Prepare returns the code to import for a library: the code itself if Atoll loads it, and otherwise its converted form. If
+// Atoll loads neither, Prepare returns the code itself with the reason.
+func Prepare(code string) (string, error) {
+	engine := script.NewEngine(memoryBytes, runtime.Gosched)
+	load := func(code string) error {
+		_, err := engine.LoadLibrary([]byte(code), &script.Execution{Host: host{}})
+		return err
+	}
+	err := load(code)
+	if err == nil || !strings.Contains(err.Error(), "wrong number of arguments to redis.register_function") {
+		return code, err
+	}
+	header, body, _ := strings.Cut(code, "\n")
+	converted := header + "\n" + adapter + body
+	if err := load(converted); err != nil {
+		return code, err
+	}
+	return converted, nil
+}
+
+// host serves a library's top-level code, which can't call commands.
+type host struct{ script.Host }
+
+func (host) Log(int, string)          {}
+func (host) Goes(time.Duration) error { return nil }

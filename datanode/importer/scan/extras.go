@@ -1,0 +1,78 @@
+package scan
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/atolldb/atoll/datanode/importer"
+	"github.com/atolldb/atoll/datanode/importer/internal/library"
+)
+
+// Extras holds a source's data other than keys: function libraries and search indexes.
+type Extras struct {
+	libraries []string // the code to import
+	refused   []Left   // libraries that Atoll can't load
+	notes     []Left   // everything else that is left out or converted
+}
+
+// ReadExtras asks for the function libraries and search indexes that a connection sees.
+func ReadExtras(ctx context.Context, c *importer.Conn) (e Extras, err error) {
+	libraries, err := importer.ListLibraries(ctx, c)
+	if err := e.noteUnknown("function libraries", "FUNCTION LIST", err); err != nil {
+		return e, err
+	}
+	for _, name := range slices.Sorted(maps.Keys(libraries)) {
+		code, err := library.Prepare(libraries[name])
+		if err != nil {
+			e.refused = append(e.refused, Left{Key: name, Type: "function library", Reason: err.Error()})
+		} else if code != libraries[name] {
+			e.notes = append(e.notes, Left{Key: name, Type: "function library that passes flags to register_function", As: "one that names its arguments"})
+		}
+		e.libraries = append(e.libraries, code)
+	}
+	indexes, err := importer.ListIndexes(ctx, c)
+	for _, name := range indexes {
+		e.notes = append(e.notes, Left{Key: name, Type: "search index"})
+	}
+	return e, e.noteUnknown("search indexes", "FT._LIST", err)
+}
+
+// noteUnknown records that the source refuses to list something. It returns any other error of the command.
+func (e *Extras) noteUnknown(what, command string, err error) error {
+	if errors.Is(err, importer.ErrUnknown) {
+		refusal, _ := errors.AsType[importer.ReplyError](err)
+		e.notes = append(e.notes, Left{Key: string(refusal), Type: fmt.Sprintf("any %s, since the source refuses %s", what, command)})
+	} else if err != nil {
+		return fmt.Errorf("%s: %w", command, err)
+	}
+	return nil
+}
+
+// Check calls left for each function library that Atoll can't load, and returns its first error.
+func (e Extras) Check(left func(Left) error) error {
+	for _, l := range e.refused {
+		if err := left(l); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Notes returns what is left out or converted without stopping an import.
+func (e Extras) Notes() []Left { return e.notes }
+
+// Give loads the function libraries into a target, and adds to its report what can't be imported unchanged.
+func (e Extras) Give(ctx context.Context, t *importer.Target) error {
+	for _, l := range e.notes {
+		l.report(t)
+	}
+	for _, code := range e.libraries {
+		if err := t.Apply(ctx, false, importer.Command{Args: [][]byte{[]byte("FUNCTION"), []byte("LOAD"), []byte("REPLACE"), []byte(code)}}); err != nil {
+			return err
+		}
+	}
+	return t.Flush(ctx)
+}
