@@ -26,12 +26,15 @@ type feed struct {
 	link    scan.Link // logged in as the admin
 	now     func() time.Time
 	follows bool // the source has POLLUPDATES
+	replica bool
 	decoder decoder
+	tail    tail
 	at      process
 	writes  string // The source's write counters at the last poll. Only used if the source lacks POLLUPDATES.
 
 	mu      sync.Mutex
-	seen    uint64 // the sequence number up to which changes are collected
+	seen    uint64      // the sequence number up to which changes are collected
+	history fingerprint // of tail. It is ahead of seen while a resumed import reads older changes.
 	changes map[string]*changes
 }
 
@@ -41,14 +44,14 @@ type changes struct {
 	all  bool // a range of keys was deleted
 }
 
-// take returns and clears a namespace's collected changes, with the sequence number up to which they are complete. The
-// first call for a namespace starts the collection.
-func (f *feed) take(namespace string) (*changes, uint64) {
+// take returns and clears a namespace's collected changes, with the sequence number up to which they are complete and
+// the log's newest fingerprint. The first call for a namespace starts the collection.
+func (f *feed) take(namespace string) (*changes, uint64, fingerprint) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	c := f.changes[namespace]
 	f.changes[namespace] = &changes{keys: map[string]struct{}{}}
-	return c, f.seen
+	return c, f.seen, f.history
 }
 
 // forget stops collecting a namespace's changes.
@@ -95,11 +98,15 @@ func (f *feed) begin(ctx context.Context) error {
 		if info["loading"] == "1" {
 			return importer.ReplyError("LOADING the source is in a full sync")
 		}
-		f.at = processOf(info, f.now())
+		f.at, f.replica = processOf(info, f.now()), info.Replica()
 		if f.seen, err = strconv.ParseUint(info["sequence"], 10, 64); err != nil {
 			return fmt.Errorf("the source's INFO has no sequence: %w", err)
 		}
-		return nil
+		if f.follows {
+			f.tail, err = readTail(ctx, c, f.seen-min(f.seen, tailBatches), f.seen)
+			f.history = f.tail.fingerprint()
+		}
+		return err
 	})
 }
 
@@ -129,9 +136,6 @@ func (f *feed) poll(ctx context.Context) (changed bool, err error) {
 		if err := f.link.Do(ctx, func(c *importer.Conn) (err error) { u, err = f.ask(ctx, c); return loading(err) }); err != nil {
 			return false, err
 		}
-		if err := f.collect(u); err != nil {
-			return false, err
-		}
 		end = cmp.Or(end, u.latest)
 		if u.next >= end || len(u.batches) == 0 {
 			return f.waiting() > 0 || u.next < end, nil
@@ -142,11 +146,11 @@ func (f *feed) poll(ctx context.Context) (changed bool, err error) {
 // updates is a reply to POLLUPDATES.
 type updates struct {
 	next, latest uint64
-	batches      []any
+	batches      [][]byte // hex-encoded
 }
 
-// ask sends one POLLUPDATES, and then checks that the source still has the same process and role. An open connection
-// doesn't prove that, because a replica keeps its connections when it switches to another primary's data.
+// ask sends one POLLUPDATES, and collects its changes if the source still has the same process, role and history. An open
+// connection doesn't prove that, because a replica keeps its connections when it switches to another primary's data.
 func (f *feed) ask(ctx context.Context, c *importer.Conn) (u updates, err error) {
 	v, err := c.Do(ctx, "POLLUPDATES", strconv.FormatUint(f.seen, 10), "MAX", strconv.Itoa(pollBatchesMax), "STRICT", "FORMAT", "RAW")
 	if e, ok := errors.AsType[importer.ReplyError](err); ok && importer.Permanent(e) {
@@ -164,10 +168,15 @@ func (f *feed) ask(ctx context.Context, c *importer.Conn) (u updates, err error)
 	if !f.at.same(processOf(info, f.now())) {
 		return u, fmt.Errorf("the source has been restarted, or has another role: %w", errLogLost)
 	}
-	if err := info.Stale(); err != nil {
+	if u, err = parseUpdates(v); err == nil && len(u.batches) > 0 {
+		err = f.checkHistory(ctx, c)
+	}
+	if err != nil {
 		return u, err
 	}
-	return parseUpdates(v)
+	// Collect even from a replica that has lost its primary: a full sync may follow, and the fingerprint must cover
+	// everything that was read before it.
+	return u, cmp.Or(f.collect(u), info.Stale())
 }
 
 // parseUpdates parses a POLLUPDATES reply. It looks the fields up by name, because their order is not defined.
@@ -184,18 +193,23 @@ func parseUpdates(v any) (updates, error) {
 	if !hasNext || !hasLatest || !hasBatches {
 		return updates{}, errors.New("the reply to POLLUPDATES lacks next_sequence, latest_sequence or updates")
 	}
-	return updates{uint64(next), uint64(latest), batches}, nil
+	u := updates{next: uint64(next), latest: uint64(latest)}
+	for _, one := range batches {
+		digits, _ := one.([]byte)
+		u.batches = append(u.batches, digits)
+	}
+	return u, nil
 }
 
 func (f *feed) collect(u updates) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for _, one := range u.batches {
-		digits, _ := one.([]byte)
+	for _, digits := range u.batches {
 		if err := f.decoder.batch(digits, f.record); err != nil {
 			return err
 		}
+		f.tail.add(digits, u.next)
 	}
-	f.seen = u.next
+	f.seen, f.history = u.next, f.tail.fingerprint()
 	return nil
 }

@@ -18,10 +18,12 @@ type attempt struct {
 	feed        *feed
 	tenants     []*tenant
 	defaultKeys bool // The default namespace had keys when the source's namespaces were last listed.
+	final       bool // The import is about to finish, so large keys are no longer postponed.
 
 	// Namespaces copied so far, and their total, for Source.Status.
 	copied, namespaces atomic.Int64
 	taken              atomic.Int64 // Changed keys that were taken from the change feed, but not yet read from the source.
+	postponed          atomic.Int64 // Large keys that have changed, and are not due yet.
 	// The last time at which the source had the state that the targets have now. nil during the initial copy.
 	current atomic.Pointer[time.Time]
 }
@@ -93,6 +95,19 @@ func (a *attempt) begin(ctx context.Context, fromScratch bool) error {
 	resumes := func(t *tenant) bool {
 		return !fromScratch && t.Version == positionVersion && (!f.follows || t.Process.same(f.at))
 	}
+	checked := map[fingerprint]bool{}
+	for _, t := range a.tenants {
+		if !resumes(t) || !f.follows || checked[t.History] {
+			continue
+		}
+		same, err := f.continues(ctx, t.History)
+		if err != nil {
+			return err
+		}
+		if checked[t.History] = true; !same {
+			return errHistory
+		}
+	}
 	for _, t := range a.tenants {
 		if resumes(t) {
 			f.seen = min(f.seen, t.Seen)
@@ -146,7 +161,7 @@ func (a *attempt) follow(ctx context.Context, began time.Time) error {
 	for since := a.Now(); ; {
 		now := a.Now()
 		changed, err := a.changed(ctx)
-		if err == nil {
+		if a.final = a.Finish && !changed; err == nil {
 			err = each(ctx, a.tenants, (*tenant).catchUp)
 		}
 		if err != nil {
@@ -189,6 +204,10 @@ func (a *attempt) finalize(ctx context.Context) (done bool, err error) {
 		verdict = a.Check(ctx)
 	}
 	if changed, err := a.changed(ctx); changed || err != nil {
+		return false, err
+	}
+	// Another history may end at the same sequence number, and a poll would show nothing of it.
+	if err := a.feed.link.Do(ctx, func(c *importer.Conn) error { return loading(a.feed.checkHistory(ctx, c)) }); err != nil {
 		return false, err
 	}
 	return true, verdict

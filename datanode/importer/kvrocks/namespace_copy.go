@@ -23,10 +23,14 @@ type tenant struct {
 	deleted bool // The namespace was deleted at the source.
 
 	position
-	cursor  scan.Cursor
-	marked  time.Time // when the position was last sent to the target
-	counted int64     // the part of target.Done.Keys that Source.Values includes
-	count   int       // Keys per request. It shrinks after errors, so that a bad connection still makes progress.
+	taken uint64 // The sequence number up to which changes have been taken from the feed.
+	// Large keys that have changed and are not due yet, each with a sequence number from before that change.
+	postponed map[string]uint64
+	lagging   bool // The last call of reread has read keys, and has left Seen before their changes.
+	cursor    scan.Cursor
+	marked    time.Time // when the position was last sent to the target
+	counted   int64     // the part of target.Done.Keys that Source.Values includes
+	count     int       // Keys per request. It shrinks after errors, so that a bad connection still makes progress.
 }
 
 // scanCount is the most keys that are asked for at once.
@@ -52,14 +56,15 @@ func (t *tenant) open(ctx context.Context) error {
 // start empties the target and begins a new copy. seen is a sequence number of the source's log. Later changes are
 // picked up from the log.
 func (t *tenant) start(ctx context.Context, seen uint64) error {
-	t.position = position{Version: positionVersion, Process: t.attempt.feed.at, Seen: seen}
+	t.position = position{Version: positionVersion, Process: t.attempt.feed.at, Seen: seen, History: t.attempt.feed.history}
+	t.taken = seen
 	return t.begin(ctx, importer.Hold)
 }
 
 // resume continues from the stored position. Keys that the target received after that position are sent again, possibly
 // in another order, which is safe.
 func (t *tenant) resume(ctx context.Context) error {
-	if t.Whole {
+	if t.taken = t.Seen; t.Whole {
 		t.attempt.copied.Add(1)
 	}
 	return t.begin(ctx, importer.Beside)
@@ -78,7 +83,8 @@ func (t *tenant) rewind() {
 	if t.Whole {
 		t.attempt.copied.Add(-1)
 	}
-	t.At, t.Last, t.Whole, t.cursor = nil, nil, false, scan.Cursor{}
+	t.attempt.postponed.Add(-int64(len(t.postponed)))
+	t.At, t.Last, t.Whole, t.cursor, t.postponed = nil, nil, false, scan.Cursor{}, nil
 }
 
 // do calls fn with a connection to the source, retries after temporary errors, and adapts the batch size.
@@ -185,17 +191,27 @@ func (t *tenant) catchUp(ctx context.Context) error {
 	return t.copy(ctx) // Copies again if the namespace was flushed; otherwise does nothing.
 }
 
-// reread reads the changed keys again, and reports whether there were any.
+// reread reads the changed keys again, and reports whether the position should be stored.
 func (t *tenant) reread(ctx context.Context) (changed bool, err error) {
-	c, seen := t.attempt.feed.take(t.name)
+	c, seen, history := t.attempt.feed.take(t.name)
+	if t.attempt.feed.follows {
+		t.History = history
+	}
 	if c.all {
 		t.rewind()
-		t.Seen = seen
+		t.Seen, t.taken = seen, seen
 		return true, t.target.Apply(ctx, false, importer.Command{Args: [][]byte{[]byte("FLUSHALL")}})
 	}
 	keys := slices.Sorted(maps.Keys(c.keys))
 	if !t.Whole { // Keys that the scan has not reached yet will be read by the scan.
 		keys = keys[:upTo(keys, t.Last)]
+	}
+	keys = t.due(keys, seen)
+	changed, t.lagging = len(c.keys) > 0 || len(keys) > 0 || t.lagging, len(keys) > 0
+	if len(keys) > 0 { // The target must have the new History no later than the values.
+		if err := t.target.Reached(ctx, t.mark()); err != nil {
+			return false, err
+		}
 	}
 	t.attempt.taken.Add(int64(len(keys)))
 	defer func() { t.attempt.taken.Add(-int64(len(keys))) }()
@@ -211,8 +227,34 @@ func (t *tenant) reread(ctx context.Context) (changed bool, err error) {
 		t.attempt.taken.Add(-int64(n))
 		keys = keys[n:]
 	}
-	t.Seen = max(t.Seen, seen)
-	return len(c.keys) > 0, nil
+	return changed, nil
+}
+
+// due returns the keys to read now, out of the changed ones and those that were postponed before. The changes reach up to the
+// sequence number seen.
+//
+// It advances Seen only to before the changes of these keys, so a resumed import reads them again. A postponed key needs
+// that because the target lacks its change. The others need it because their values may be newer than History, and belong
+// to a history that the source later abandons.
+func (t *tenant) due(changed []string, seen uint64) (keys []string) {
+	since := make(map[string]uint64, len(changed))
+	for _, key := range changed {
+		since[key] = t.taken
+	}
+	maps.Copy(since, t.postponed)
+	t.taken = max(t.taken, seen)
+	t.attempt.postponed.Add(-int64(len(t.postponed)))
+	t.Seen, t.postponed = t.taken, map[string]uint64{}
+	for key, before := range since {
+		if t.Seen = min(t.Seen, before); t.attempt.final || t.reader.Due(key) {
+			keys = append(keys, key)
+		} else {
+			t.postponed[key] = before
+		}
+	}
+	t.attempt.postponed.Add(int64(len(t.postponed)))
+	slices.Sort(keys)
+	return keys
 }
 
 // reached sends the current position to the target. It also reports how many keys were skipped or changed type so far.

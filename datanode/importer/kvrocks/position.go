@@ -15,6 +15,9 @@ type position struct {
 	// Seen is a log sequence number. For the keys up to At, the target has all changes up to that number.
 	Seen uint64 `json:"seen"`
 	At   []byte `json:"at,omitempty"`
+	// History identifies the source's log, at Seen or later. A value that was read from the source after History.End
+	// belongs to a key that a resumed import reads again, unless it was read by the initial copy.
+	History fingerprint `json:"history,omitzero"`
 	// Last is the last key that SCAN has returned. Keys up to it may be in the target.
 	Last  []byte `json:"last,omitempty"`
 	Whole bool   `json:"whole,omitempty"` // all keys are copied

@@ -26,8 +26,8 @@ type Server struct {
 	Namespaces []Namespace // the default one last
 	// Follows reports whether the server has POLLUPDATES, so that its changes can be followed.
 	Follows bool
-	// OwnNamespaces means that the server is a replica without repl-namespace-enabled. It has all keys, but its
-	// namespaces and tokens may differ from its primary's.
+	// OwnNamespaces means that the server is a replica without repl-namespace-enabled, or one that doesn't show that
+	// setting. It has all keys, but its namespaces and tokens may differ from its primary's.
 	OwnNamespaces bool
 	// Keys estimates the keys of all namespaces.
 	Keys int64
@@ -46,11 +46,11 @@ func Look(ctx context.Context, c *importer.Conn) (*Server, error) {
 		return nil, err
 	}
 	const byScan = "import it as redis://HOST:PORT with --scan"
-	if enabled, err := scan.Setting(ctx, c, "cluster-enabled"); err != nil || enabled == "yes" {
+	if clustered, err := importer.InCluster(ctx, c, info); err != nil || clustered {
 		return nil, cmp.Or(err, errors.New("the source is a cluster, which has slots and no namespaces: "+byScan+" --into NAMESPACE, which reads all its nodes"))
 	}
-	if n, err := scan.Setting(ctx, c, "redis-databases"); err != nil || n != "" && n != "0" {
-		return nil, cmp.Or(err, fmt.Errorf("the source has %s numbered databases instead of namespaces (redis-databases): %s, and --into or --map", n, byScan))
+	if n, err := scan.KvrocksDatabases(ctx, c); err != nil || n > 0 {
+		return nil, cmp.Or(err, fmt.Errorf("the source has %d numbered databases instead of namespaces (redis-databases): %s, and --into or --map", n, byScan))
 	}
 	s := &Server{Version: info["kvrocks_version"], Keys: info.Keys()}
 	if s.Namespaces, err = namespacesOf(ctx, c); err != nil {
@@ -58,13 +58,13 @@ func Look(ctx context.Context, c *importer.Conn) (*Server, error) {
 	}
 	if info.Replica() {
 		replicated, err := scan.Setting(ctx, c, "repl-namespace-enabled")
-		if err != nil {
+		if err != nil && !errors.Is(err, importer.ErrUnknown) {
 			return nil, err
 		}
 		s.OwnNamespaces = replicated != "yes"
 	}
 	_, err = c.Do(ctx, "POLLUPDATES", info["sequence"], "MAX", "1", "STRICT", "FORMAT", "RAW")
-	if _, refused := errors.AsType[importer.ReplyError](err); err != nil && (!refused || !importer.Permanent(err)) {
+	if err != nil && !importer.Refused(err) {
 		return nil, fmt.Errorf("POLLUPDATES: %w", err)
 	}
 	s.Follows = err == nil

@@ -150,6 +150,7 @@ func (s *Source) Compare(ctx context.Context, n Namespace, c *scan.Comparison) e
 type Status struct {
 	Copied, Namespaces int64 // namespaces copied so far, and their total
 	Waiting            int64 // changed keys that have to be read again
+	Postponed          int64 // large keys that have changed, and are read later. Waiting and Lag don't include them.
 	Following          bool  // everything has been copied once
 	// Lag is how far the targets are behind the source while the import follows a log. It is 0 without a log.
 	Lag time.Duration
@@ -161,7 +162,7 @@ func (s *Source) Status() Status {
 	if a == nil {
 		return Status{}
 	}
-	status := Status{Copied: a.copied.Load(), Namespaces: a.namespaces.Load(), Waiting: a.feed.waiting() + a.taken.Load()}
+	status := Status{Copied: a.copied.Load(), Namespaces: a.namespaces.Load(), Waiting: a.feed.waiting() + a.taken.Load(), Postponed: a.postponed.Load()}
 	if at := a.current.Load(); at != nil {
 		if status.Following = true; a.feed.follows {
 			status.Lag = s.Now().Sub(*at)

@@ -268,11 +268,16 @@ func TestCopiedMeansStored(t *testing.T) {
 }
 
 // A Kvrocks in cluster mode or with numbered databases has no namespaces, and is rejected. The error suggests --scan, and
-// doesn't ask for a password.
+// doesn't ask for a password. Both are recognized without CONFIG too.
 func TestRefusesOtherLayouts(t *testing.T) {
-	cluster := kvrockstest.Start(t, kvrockstest.Options{Config: map[string]string{"cluster-enabled": "yes"}})
+	refusesOtherLayouts(t, nil)
+	refusesOtherLayouts(t, []string{"CONFIG"})
+}
+
+func refusesOtherLayouts(t *testing.T, without []string) {
+	cluster := kvrockstest.Start(t, kvrockstest.Options{Without: without, Config: map[string]string{"cluster-enabled": "yes"}})
 	// Numbered databases need Kvrocks 2.15 or later.
-	databases := kvrockstest.StartStandIn(t, kvrockstest.Options{Config: map[string]string{"redis-databases": "16"}})
+	databases := kvrockstest.StartStandIn(t, kvrockstest.Options{Without: without, Config: map[string]string{"redis-databases": "16"}})
 	for want, k := range map[string]*kvrockstest.Instance{"slots": cluster, "numbered databases": databases} {
 		c, err := k.Dial(t.Context(), "")
 		if err != nil {

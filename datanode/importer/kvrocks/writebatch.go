@@ -26,6 +26,9 @@ const (
 	tagDeleteRangeDefault = 15
 )
 
+// headerBytes is the size of a write batch's header: its first sequence number, and its number of records.
+const headerBytes = 8 + 4
+
 var errBatch = errors.New("the source's log has a record that isn't known")
 
 // change is the effect of one log record: either a single key changed, or a range of RocksDB keys was deleted.
@@ -43,10 +46,10 @@ type decoder struct {
 // batch decodes a hex-encoded write batch, and calls fn for each change.
 func (d *decoder) batch(text []byte, fn func(change)) error {
 	d.b, d.bad = make([]byte, hex.DecodedLen(len(text))), false
-	if _, err := hex.Decode(d.b, text); err != nil || len(d.b) < 12 {
+	if _, err := hex.Decode(d.b, text); err != nil || len(d.b) < headerBytes {
 		return errBatch
 	}
-	d.b = d.b[12:] // Skip the header: the sequence number and the record count.
+	d.b = d.b[headerBytes:]
 	for len(d.b) > 0 && !d.bad {
 		tag, family := d.b[0], uint64(familyMembers)
 		d.b = d.b[1:]

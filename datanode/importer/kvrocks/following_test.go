@@ -1,0 +1,129 @@
+package kvrocks_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/importer/kvrocks"
+	"github.com/atolldb/atoll/datanode/importer/kvrocks/kvrockstest"
+)
+
+// fromReplica makes a replica the import's source, and returns its primary.
+func fromReplica(t *testing.T) (w *world, primary *kvrockstest.Instance) {
+	w = newWorld(t, kvrockstest.Options{Config: map[string]string{"repl-namespace-enabled": "yes"}})
+	w.fill(3)
+	primary, w.source = w.source, w.source.StartReplica()
+	return w, primary
+}
+
+// interrupt runs an import until all is copied.
+func (w *world) interrupt() {
+	w.t.Helper()
+	ctx, stop := context.WithCancel(w.t.Context())
+	defer stop()
+	if err := w.run(ctx, false, stop); !errors.Is(err, context.Canceled) {
+		w.t.Fatalf("the import ends with %v", err)
+	}
+}
+
+// A full sync gives a replica other writes under the same sequence numbers, between two runs or between two polls. The
+// new history is as long as the old one or longer, and has the same last write.
+func TestOtherHistory(t *testing.T) {
+	for name, tt := range map[string]struct {
+		running bool
+		more    []string
+	}{"interrupted": {}, "running": {running: true}, "running, longer": {running: true, more: []string{"SET k9 new"}}} {
+		t.Run(name, func(t *testing.T) {
+			w, primary := fromReplica(t)
+			restore := primary.Backup()
+			primary.Lines("ta", "SET k1 undone", "SET k7 undone", "SET k8 same")
+			w.source.AwaitSync()
+			rewrite := func() {
+				restore()
+				w.source.AwaitSync()
+				primary.Lines("ta", append([]string{"SET k2 new", "SET k6 new", "SET k8 same"}, tt.more...)...)
+				w.source.AwaitSync()
+			}
+			if !tt.running {
+				w.interrupt()
+				rewrite()
+			}
+			copies := 0
+			err := w.run(t.Context(), true, func() {
+				if copies++; copies == 1 && tt.running {
+					rewrite()
+				}
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+			w.compare()
+		})
+	}
+}
+
+// An import from a replica whose history is unchanged resumes, and copies only what has changed.
+func TestReplicaResumes(t *testing.T) {
+	w, primary := fromReplica(t)
+	primary.Lines("ta", slices.Repeat([]string{"SET k1 " + strings.Repeat("v", 9000)}, 40)...)
+	w.source.AwaitSync()
+	w.interrupt()
+	primary.Lines("ta", slices.Repeat([]string{"SET k2 new"}, 1500)...)
+	w.source.AwaitSync()
+	var src *kvrocks.Source
+	w.adjust = func(s *kvrocks.Source) { src = s }
+	if err := w.run(t.Context(), true, nil); err != nil || src.Values.Load() != 1 {
+		t.Errorf("the second run writes %d values, and ends with %v", src.Values.Load(), err)
+	}
+	w.compare()
+}
+
+// A list of 4 MB gets two pushes in each second of the import's clock. It is read seldom, and its last push is not lost
+// although the import is interrupted before it has read the list again.
+func TestLargeKeyIsReadLessOften(t *testing.T) {
+	const pushes = 12
+	w := newWorld(t, kvrockstest.Options{})
+	w.source.Do("ta", append([]string{"RPUSH", "list"}, slices.Repeat([]string{strings.Repeat("v", 4000)}, 1000)...))
+	w.look(t.Context())
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	var following atomic.Bool
+	var polls, reads atomic.Int64
+	began := time.Now()
+	w.adjust = func(s *kvrocks.Source) {
+		s.Now = func() time.Time { return began.Add(time.Duration(polls.Load()) * time.Second / 2) }
+	}
+	w.before = func(request string) string {
+		if asks(request, "LRANGE") {
+			reads.Add(1)
+		}
+		if asks(request, "POLLUPDATES") && following.Load() {
+			if n := polls.Add(1); n <= pushes {
+				w.source.Lines("ta", fmt.Sprint("RPUSH list ", n), fmt.Sprint("SET k1 ", n))
+			} else if n > pushes+2 {
+				stop()
+			}
+		}
+		return ""
+	}
+	if err := w.run(ctx, false, func() { following.Store(true) }); !errors.Is(err, context.Canceled) {
+		t.Fatalf("the import ends with %v", err)
+	}
+	s := w.node.Session(t, secrets["a"])
+	if got := w.node.Do(t, s, "GET", "k1"); reads.Load() != 1 || !strings.Contains(got, fmt.Sprint(pushes)) {
+		t.Errorf("the list was read %d times, and a small key is %q", reads.Load(), got)
+	}
+	w.before, w.adjust = nil, nil
+	if err := w.run(t.Context(), true, func() { w.source.Lines("ta", "RPUSH list last") }); err != nil {
+		t.Fatal(err)
+	}
+	if got := w.node.Do(t, s, "LLEN", "list"); got != fmt.Sprintf(":%d\r\n", 1000+pushes+1) {
+		t.Errorf("the list has %q elements", got)
+	}
+}
