@@ -38,7 +38,7 @@ func (f *importFlags) add(flags *pflag.FlagSet) {
 	flags.BoolVar(&f.replace, "replace", false, "delete the namespaces' existing keys first")
 	flags.BoolVar(&f.finish, "finish", false, "finish once the import has caught up and the source has had no writes for a second")
 	flags.BoolVar(&f.scan, "scan", false, "read the source with SCAN and DUMP, for servers that don't allow replication")
-	flags.BoolVar(&f.dryRun, "dry-run", false, "kvrocks:// only: print the plan for each namespace, and change nothing")
+	flags.BoolVar(&f.dryRun, "dry-run", false, "kvrocks:// only: print the plan for each namespace and what would stop the import, and change nothing")
 	flags.BoolVar(&f.verify, "verify", false, "compare the source with the namespaces key by key, and list the first differences; with --finish: import first, and make the namespaces writable only if nothing differs")
 	flags.BoolVar(&f.leaveOut, "leave-out", false, "skip values that can't be imported, and list the first of them")
 	flags.StringSliceVar(&f.skip, "skip", nil, "commands to skip in the source's replication stream")
@@ -262,7 +262,7 @@ func verifyImport(ctx context.Context, p *cli.Program, l *importer.Live, names [
 		return errors.New("the source and the namespaces differ")
 	}
 	if v.LibrariesSkipped {
-		return fmt.Errorf("%w: function libraries were not compared, since the source's user lacks the ACL permission +function|list", cli.ErrIncomplete)
+		return fmt.Errorf("%w: function libraries were not compared, since the source has renamed FUNCTION or its user lacks the ACL permission +function|list", cli.ErrIncomplete)
 	}
 	return nil
 }

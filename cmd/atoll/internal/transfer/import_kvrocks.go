@@ -81,7 +81,7 @@ func importKvrocks(ctx context.Context, p *cli.Program, c *config.Config, f *imp
 		return err
 	}
 	if k.source.Server.OwnNamespaces && len(k.only) == 0 {
-		return errors.New("the source is a replica without repl-namespace-enabled, so it may lack namespaces and tokens of its primary: " +
+		return errors.New("the source is a replica without repl-namespace-enabled, or refuses the CONFIG GET that shows it, so it may lack namespaces and tokens of its primary: " +
 			"import from the primary, or give the replica the same tokens and name each namespace with --map NAME=NAME")
 	}
 	if k.migrations, err = k.choose(ctx, k.source.Server); err != nil {
@@ -95,9 +95,18 @@ func importKvrocks(ctx context.Context, p *cli.Program, c *config.Config, f *imp
 		return k.verify(ctx, false)
 	}
 	if err := planMigrations(ctx, k.admin, k.migrations, f.replace); err != nil {
-		return fmt.Errorf("nothing was written, since these namespaces can't be imported:\n%w", err)
+		if err = fmt.Errorf("nothing was written, since these namespaces can't be imported:\n%w", err); f.dryRun {
+			err = errors.Join(err, k.survey(ctx))
+		}
+		return err
 	}
-	if err := printMigrations(p, c, k.migrations); err != nil || f.dryRun {
+	if err := printMigrations(p, c, k.migrations); err != nil {
+		return err
+	}
+	if f.dryRun {
+		return k.survey(ctx)
+	}
+	if err := k.checkLibraries(ctx); err != nil {
 		return err
 	}
 	if err := k.prepare(ctx, k.migrations); err != nil {
@@ -345,5 +354,9 @@ func (k *kvrocksRun) progress() cli.Progress {
 	case s.Lag == 0:
 		return cli.Progress{Text: fmt.Sprintf("copied: %d values written; later changes come with --finish", values)}
 	}
-	return cli.Progress{Text: fmt.Sprintf("following: %d values written, %d changed keys to read, %s behind", values, s.Waiting, s.Lag.Round(100*time.Millisecond))}
+	text := fmt.Sprintf("following: %d values written, %d changed keys to read, %s behind", values, s.Waiting, s.Lag.Round(100*time.Millisecond))
+	if s.Postponed > 0 {
+		text += fmt.Sprintf(", apart from %d large keys that are read less often", s.Postponed)
+	}
+	return cli.Progress{Text: text}
 }

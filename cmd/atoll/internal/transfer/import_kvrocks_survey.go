@@ -1,0 +1,75 @@
+package transfer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/datanode/importer"
+	"github.com/atolldb/atoll/datanode/importer/kvrocks"
+	"github.com/atolldb/atoll/datanode/importer/scan"
+)
+
+// survey is the part of --dry-run that looks at the source's data. It lists what the import would leave out or convert, and
+// fails if the import would stop.
+func (k *kvrocksRun) survey(ctx context.Context) error {
+	var tally scan.Tally
+	var report importer.Target // It is never opened, and only counts.
+	stops := false
+	note := func(l scan.Left) error {
+		stops = stops || k.flags.allowLeft(l) != nil
+		tally.Add(l)
+		tally.Report(&report)
+		return nil
+	}
+	var done atomic.Int64
+	stop := k.LogProgress(ctx, func() cli.Progress {
+		done, total := done.Load(), int64(len(k.migrations))
+		return cli.Progress{Text: fmt.Sprintf("checking the types of keys: %d of %d namespaces", done, total), Done: done, Total: total}
+	})
+	var failures []error
+	for _, m := range k.migrations {
+		extras, err := k.source.Extras(ctx, m.from)
+		if err == nil {
+			for _, l := range extras.Notes() {
+				tally.Add(l)
+			}
+			err = errors.Join(extras.Check(note), k.source.Survey(ctx, m.from, func(l scan.Left) error {
+				l.Key = m.from.Name + ": " + l.Key
+				return note(l)
+			}))
+		}
+		if done.Add(1); err != nil {
+			failures = append(failures, fmt.Errorf("namespace %s: %w", m.from.Name, err))
+			break
+		}
+	}
+	stop()
+	tally.Report(&report)
+	if notes := importer.ReportOf([]*importer.Target{&report}); len(notes) > 0 {
+		fmt.Fprintln(k.Stderr, "The import would report:")
+		for _, n := range notes {
+			fmt.Fprintln(k.Stderr, noteLine(n))
+		}
+	}
+	if stops {
+		failures = append(failures, errors.New("the import would stop at the first key or function library that is listed as left out: remove these at the source, or give --leave-out"))
+	}
+	return errors.Join(failures...)
+}
+
+// checkLibraries stops the import at its start if Atoll can't load a function library. The libraries are imported last, when
+// the applications are already waiting.
+func (k *kvrocksRun) checkLibraries(ctx context.Context) error {
+	if slices.ContainsFunc(k.migrations, func(m *migration) bool { return m.ending }) {
+		return nil
+	}
+	extras, err := k.source.Extras(ctx, kvrocks.Namespace{Name: kvrocks.Default})
+	if err != nil {
+		return err
+	}
+	return extras.Check(k.flags.allowLeft)
+}
