@@ -80,7 +80,8 @@ var layers = []layer{
 	}},
 	{"datanode/lost", []string{"rpc/...", "datanode/internal/recipient", "datanode/internal/save", "datanode/internal/job", "datanode/tenant", "datanode/store", "datanode/replog", "datanode/diskfile"}},
 	{"datanode/importer", []string{"datanode/internal/jsondoc", "datanode/rdb", "datanode/datatype"}}, // a client of both source and target
-	{"datanode/importer/scan", []string{"datanode/importer", "datanode/rdb"}},
+	{"datanode/importer/internal/library", []string{"datanode/script"}},
+	{"datanode/importer/scan", []string{"datanode/importer", "datanode/importer/internal/library", "datanode/rdb"}},
 	{"datanode/importer/kvrocks", []string{"datanode/importer", "datanode/importer/scan"}},
 	{"datanode/replication", []string{
 		"rpc/...", "datanode/internal/recipient", "datanode/lost", "datanode/internal/save", "datanode/internal/generation", "datanode/tenant", "datanode/store", "datanode/replog", "datanode/diskfile",
