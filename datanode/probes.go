@@ -1,8 +1,10 @@
 package datanode
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/atolldb/atoll/datanode/replication"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -30,3 +32,19 @@ func (n *Node) Ready() (primary bool, err error) {
 
 // SafeToStop returns nil if the node's group keeps a primary and min-insync members in sync without this node.
 func (n *Node) SafeToStop() error { return n.member.ProbeState().SafeToStop() }
+
+// SetStopReserved sets whether the group's other nodes count this node as stopping in their SafeToStop.
+func (n *Node) SetStopReserved(reserved bool) { n.member.SetStopReserved(reserved) }
+
+// AwaitStopKnown waits until the primary has confirmed what SetStopReserved has set, for a few seconds at most.
+func (n *Node) AwaitStopKnown(ctx context.Context) error { return n.member.AwaitStopKnown(ctx) }
+
+// IsAdminToken reports whether the node's view has a valid admin token with this secret.
+func (n *Node) IsAdminToken(secret string) bool {
+	v := n.views.Current()
+	if v == nil {
+		return false
+	}
+	grant, err := v.Authenticate("", []byte(secret), time.Now().UnixMilli())
+	return err == nil && grant.Admin()
+}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/metadata/consensus"
+	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
 // quorumProbeWait is how long the other metadata nodes have to answer whether they are running.
@@ -33,6 +34,17 @@ func (n *Node) SafeToStop(ctx context.Context) error {
 
 // AnnounceStop tells the other metadata nodes that this one is about to stop.
 func (n *Node) AnnounceStop() { n.consensus.AnnounceStop() }
+
+// SetStopReserved sets whether the other metadata nodes count this node as stopping in their SafeToStop.
+func (n *Node) SetStopReserved(reserved bool) { n.consensus.SetStopReserved(reserved) }
+
+// IsAdminToken reports whether this node's state has a valid admin token with this secret. It doesn't ask the leader.
+func (n *Node) IsAdminToken(secret string) bool {
+	state := n.consensus.State()
+	token := state.TokenByHash(consensus.HashSecret(state.Cluster().GetTokenKey(), secret))
+	return token.GetRole() == atollpb.Role_ROLE_ADMIN && token.NamespaceId == state.Cluster().GetDefaultNamespaceId() &&
+		(token.ExpiresMs == 0 || token.ExpiresMs > time.Now().UnixMilli())
+}
 
 // Leave prepares a shutdown. If this node is the leader and the others have a quorum without it, it transfers the
 // leadership, so that the service doesn't wait for an election timeout.

@@ -22,7 +22,7 @@ func (m *Member) Roster() []*atollpb.RosterEntry {
 		return nil
 	}
 	now := m.cfg.Now()
-	list := []*atollpb.RosterEntry{{NodeId: m.cfg.NodeID, SentinelAddr: m.cfg.SentinelAddr, Serving: !m.leaseExpired(), Stopping: m.stopping.Err() != nil}}
+	list := []*atollpb.RosterEntry{{NodeId: m.cfg.NodeID, SentinelAddr: m.cfg.SentinelAddr, Serving: !m.leaseExpired(), Stopping: m.mayStop()}}
 	for k := range m.source.followers {
 		k.mu.Lock()
 		serving := !k.ack.GetLoading() && now.Sub(k.heard) < m.cfg.TimeoutScale.Of(downAfter)

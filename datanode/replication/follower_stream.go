@@ -322,7 +322,7 @@ func (in *receiver) acknowledge(ctx context.Context, acks <-chan struct{}) error
 			a.Epoch = in.epoch
 		}
 		a.Loading = in.f.m.Store() == nil || in.f.m.Blocked() != nil
-		a.Stopping = in.f.m.stopping.Err() != nil
+		a.Stopping = in.f.m.mayStop()
 		a.ViewRevision = in.f.m.cfg.Views.Revision()
 		if err := in.stream.Send(&atollpb.SinkMessage{Kind: &atollpb.SinkMessage_Ack{Ack: a}}); err != nil {
 			return fmt.Errorf("acknowledge: %w", err)

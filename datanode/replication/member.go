@@ -105,6 +105,7 @@ type Member struct {
 	roleMu        sync.Mutex                  // Held while a leaderState is being ended.
 	stopping      context.Context             // Canceled by announceStop when the process is about to shut down.
 	announceStop  context.CancelFunc
+	stopReserved  atomic.Bool // The process may be stopped at any moment. Unlike stopping, this starts no switchover.
 	source        *source
 	follow        *follower
 	// The node id of a primary that is connected but has been silent for silentAfter, or nil.

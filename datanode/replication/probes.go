@@ -1,10 +1,12 @@
 package replication
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
 
+	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/group"
 )
@@ -58,17 +60,17 @@ func (s ProbeState) SafeToStop() error {
 		return nil
 	case !s.hearsMetadata:
 		return errors.New("the metadata service doesn't answer, and only it can take this node out of the in-sync set")
-	case !slices.ContainsFunc(s.record.InSync, func(m group.Member) bool { return m.Node == s.self.Node }):
+	case !s.inSync():
 		return nil
 	case !s.hearsPrimary:
 		return errors.New("the primary doesn't answer, and this node may be needed to replace it")
 	}
 	others, successors := 0, 0
 	for _, m := range s.record.InSync {
-		serving := slices.ContainsFunc(s.roster, func(e *atollpb.RosterEntry) bool {
-			return e.GetNodeId() == m.Node && e.GetServing() && !e.GetStopping()
-		})
-		if m.Node == s.self.Node || s.record.Marked(m) || !serving {
+		if m.Node == s.self.Node || s.record.Marked(m) {
+			continue
+		}
+		if serving, stopping := s.rosterState(m.Node); !serving || stopping {
 			continue
 		}
 		others++
@@ -85,10 +87,49 @@ func (s ProbeState) SafeToStop() error {
 	return nil
 }
 
+// inSync reports whether the in-sync set names this node, even if the node has rebooted since.
+func (s ProbeState) inSync() bool {
+	return slices.ContainsFunc(s.record.InSync, func(m group.Member) bool { return m.Node == s.self.Node })
+}
+
+// rosterState returns what the primary reports about a node. A node that has just reconnected may be listed twice.
+func (s ProbeState) rosterState(id string) (serving, stopping bool) {
+	for _, e := range s.roster {
+		if e.GetNodeId() == id && e.GetServing() {
+			serving, stopping = true, stopping || e.GetStopping()
+		}
+	}
+	return serving, stopping
+}
+
 // node returns the registration of one of the group's nodes, or the zero value.
 func (s ProbeState) node(id string) group.Node {
 	if i := slices.IndexFunc(s.record.Nodes, func(n group.Node) bool { return n.Node == id }); i >= 0 {
 		return s.record.Nodes[i]
 	}
 	return group.Node{}
+}
+
+// SetStopReserved sets whether the other members' SafeToStop counts this node as stopping. The flag travels to the
+// primary with the acknowledgements, and from there to all replicas with the roster.
+func (m *Member) SetStopReserved(reserved bool) { m.stopReserved.Store(reserved) }
+
+// mayStop reports whether the process is shutting down, or has reserved a stop.
+func (m *Member) mayStop() bool { return m.stopping.Err() != nil || m.stopReserved.Load() }
+
+// AwaitStopKnown waits until the roster shows what SetStopReserved has set. The primary builds one roster at a time, so
+// that roster also shows every reservation that the primary had reported to another member before.
+func (m *Member) AwaitStopKnown(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, m.cfg.TimeoutScale.Of(downAfter))
+	defer cancel()
+	for {
+		s := m.ProbeState()
+		// No member counts on a node that is out of sync, and such a node may not be connected.
+		if _, stopping := s.rosterState(m.cfg.NodeID); !s.inSync() || stopping == m.mayStop() {
+			return nil
+		}
+		if !retry.Sleep(ctx, heartbeatEvery/10) {
+			return errors.New("the primary has not confirmed that this node is about to stop")
+		}
+	}
 }

@@ -42,6 +42,9 @@ func (n *Node) SafeToStop(ctx context.Context) error {
 // AnnounceStop tells the other voters' SafeToStop not to count on this node any more.
 func (n *Node) AnnounceStop() { n.stopping.Store(true) }
 
+// SetStopReserved is like AnnounceStop, but can be undone.
+func (n *Node) SetStopReserved(reserved bool) { n.stopReserved.Store(reserved) }
+
 // pollVoters asks the other voters whether they are in a term, and counts the responses that agree accepts. It returns
 // as soon as the count is a majority of all voters.
 func (n *Node) pollVoters(ctx context.Context, term uint64, countSelf bool, agree func(*atollpb.FollowsResponse) bool) (yes, voters int) {
@@ -93,5 +96,6 @@ func (n *Node) HandleFollows(_ context.Context, r *atollpb.FollowsRequest) (*ato
 	if r.ClusterId != n.ClusterID() {
 		return nil, status.Error(codes.InvalidArgument, ErrForeign.Error())
 	}
-	return &atollpb.FollowsResponse{Follows: n.stopped() == nil && n.raft.CurrentTerm() == r.Term, Unreliable: n.stopping.Load() || n.store.refused.Load()}, nil
+	unreliable := n.stopping.Load() || n.stopReserved.Load() || n.store.refused.Load()
+	return &atollpb.FollowsResponse{Follows: n.stopped() == nil && n.raft.CurrentTerm() == r.Term, Unreliable: unreliable}, nil
 }

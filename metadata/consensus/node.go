@@ -48,8 +48,9 @@ type Node struct {
 
 	voterMu sync.Mutex // serialises changes to the set of voters
 
-	stopping atomic.Bool // The process is about to shut down.
-	admitted bool        // A leader has accepted this directory as a voter since the node started. Only Run uses it.
+	stopping     atomic.Bool // The process is about to shut down.
+	stopReserved atomic.Bool // The process may be stopped at any moment.
+	admitted     bool        // A leader has accepted this directory as a voter since the node started. Only Run uses it.
 
 	leaderMu      sync.Mutex
 	leaderChanged chan struct{}

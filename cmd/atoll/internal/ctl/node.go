@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/cmd/atoll/internal/probe"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -33,7 +34,7 @@ func NodeCommand(p *cli.Program) *cobra.Command {
 			}
 			return a.print(n, nodeDetails(n))
 		}),
-		nodeUpdate(p), nodeDrain(p), nodeRemove(p), nodeReplaceData(p))
+		nodeUpdate(p), nodeDrain(p), probe.ReserveStopCommand(p), nodeRemove(p), nodeReplaceData(p))
 }
 
 // nodeTable lists nodes. If members is not nil, it adds each node's in-sync state and lag.
