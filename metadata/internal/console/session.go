@@ -76,11 +76,21 @@ func setCookie[T session | notice](r *request, name string, value T, life time.D
 	http.SetCookie(r.w, &http.Cookie{
 		Name: c.namePrefix + name, Value: base64.RawURLEncoding.EncodeToString(c.aead.Seal(nil, nil, plain, []byte(name))),
 		Path: path.Clean(r.console.url()), MaxAge: int(life.Seconds()), HttpOnly: true, SameSite: http.SameSiteLaxMode,
-		// A browser that bypasses the proxy over plain HTTP would ignore a secure cookie. A deletion needn't be secure, and
-		// may answer a GET, which has no Origin.
-		Secure: r.TLS != nil || life > 0 && r.console.external.Scheme == "https" && !strings.HasPrefix(r.Header.Get("Origin"), "http:"),
+		// A deletion needn't be secure, and may answer a GET, which has no Origin.
+		Secure: r.TLS != nil || life > 0 && r.proxiedFromHTTPS(),
 	})
 	return nil
+}
+
+// proxiedFromHTTPS reports whether the browser has sent a plain HTTP request by way of a proxy that terminates TLS. The
+// Origin header decides if there is one, because a browser that bypasses the proxy would ignore a secure cookie. The
+// headers need no trust: a false one affects only its sender's cookie.
+func (r *request) proxiedFromHTTPS() bool {
+	if scheme, _, ok := strings.Cut(r.Header.Get("Origin"), "://"); ok {
+		return scheme == "https"
+	}
+	return r.console.external.Scheme == "https" || strings.HasPrefix(strings.ToLower(r.Header.Get("X-Forwarded-Proto")), "https") ||
+		strings.Contains(strings.ReplaceAll(strings.ToLower(r.Header.Get("Forwarded")), `"`, ""), "proto=https")
 }
 
 // readCookie returns the value that setCookie has stored. ok is false if the cookie is missing or was changed.

@@ -123,6 +123,21 @@ func TestSecureCookie(t *testing.T) {
 	if len(deletions) != 1 || strings.Contains(deletions[0], "Secure") {
 		t.Errorf("over plain HTTP, the notice's cookie is deleted with %q", deletions)
 	}
+	// An ingress that terminates TLS for one of http-hosts needs no console-url.
+	ingress := n.serve(n.console(""))
+	for _, c := range []struct {
+		headers []string
+		want    bool
+	}{
+		{[]string{"Origin", strings.Replace(ingress, "http:", "https:", 1)}, true},
+		{[]string{"X-Forwarded-Proto", "https"}, true},
+		{[]string{"Forwarded", `for=192.0.2.1;proto="https"`}, true},
+		{[]string{"Origin", ingress, "X-Forwarded-Proto", "https"}, false},
+	} {
+		if got := sessionCookieOf(t, webtest.NewClient(t, ingress).Post("/sign-in", form, c.headers...)).Secure; got != c.want {
+			t.Errorf("with the headers %q, Secure is %v", c.headers, got)
+		}
+	}
 	c := n.console("")
 	overTLS := n.serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		r.TLS = &tls.ConnectionState{}
