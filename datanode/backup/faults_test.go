@@ -180,3 +180,14 @@ func TestSilentServer(t *testing.T) {
 		}
 	}
 }
+
+func TestFetchToANewVolume(t *testing.T) {
+	r, into := newRepo(t, t.TempDir(), ""), t.TempDir()
+	_, b := run(t, r, 1, fakeSave(t, 1, 2))
+	if err := errors.Join(os.Mkdir(filepath.Join(into, "lost+found"), 0o700), os.Mkdir(filepath.Join(into, ".snapshot"), 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := r.Fetch(t.Context(), b, into, new(Progress)); err != nil {
+		t.Error(err)
+	}
+}

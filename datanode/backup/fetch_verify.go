@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/atolldb/atoll/internal/volume"
 	"github.com/atolldb/atoll/rpc/atomicfile"
 )
 
@@ -30,9 +31,12 @@ func (r *Repo) Fetch(ctx context.Context, b Backup, dir string, p *Progress) (*M
 		return nil, err
 	}
 	mark := filepath.Join(dir, fetchedFile)
-	if entries, err := os.ReadDir(dir); err != nil {
+	entries, err := os.ReadDir(dir)
+	if err != nil {
 		return nil, err
-	} else if data, err := os.ReadFile(mark); len(entries) > 0 && (err != nil || string(data) != b.Name) {
+	}
+	used := slices.ContainsFunc(entries, func(e os.DirEntry) bool { return !volume.IsSystemEntry(e.Name()) })
+	if data, err := os.ReadFile(mark); used && (err != nil || string(data) != b.Name) {
 		return nil, fmt.Errorf("%s holds something else: give an empty directory", dir)
 	}
 	if err := atomicfile.Write(mark, []byte(b.Name)); err != nil {

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
+
+	"github.com/atolldb/atoll/internal/volume"
 )
 
 // Part is a kind of file in a data node's directory.
@@ -42,11 +44,13 @@ func Measure(ctx context.Context, dir string) (Bytes, error) {
 			info, err = entry.Info()
 		}
 		switch {
-		// Skip files that were just removed, and unreadable directories such as lost+found.
+		// Skip files that were just removed, and unreadable directories.
 		case path != root && (errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission)):
 			return nil
 		case err != nil:
 			return err
+		case entry.IsDir() && volume.IsSystemEntry(entry.Name()):
+			return fs.SkipDir
 		}
 		stat, ok := info.Sys().(*syscall.Stat_t)
 		if !ok {

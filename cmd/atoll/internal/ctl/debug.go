@@ -15,6 +15,7 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/cmd/atoll/internal/datadir"
 	"github.com/atolldb/atoll/datanode"
+	"github.com/atolldb/atoll/internal/volume"
 	"github.com/atolldb/atoll/metadata"
 	"github.com/atolldb/atoll/rpc/mtls"
 )
@@ -124,10 +125,11 @@ func verifyDir(ctx context.Context, path string) (r verifyReport, err error) {
 			r.add(part, -1, "a start with --from was cut short: the directory is incomplete", []string{"*"})
 		case datadir.ProbeDir:
 			r.add(part, -1, "node replace-data was cut short: the node's next start moves its rows back from here", []string{"*"})
-		case datadir.MarkerFile, datadir.LockFile, datadir.AdminTokenFile, datadir.AdminTokenFile + metadata.AskedSuffix, datadir.OriginFile, "lost+found":
+		case datadir.MarkerFile, datadir.LockFile, datadir.AdminTokenFile, datadir.AdminTokenFile + metadata.AskedSuffix, datadir.OriginFile:
 		default:
-			if strings.HasPrefix(e.Name(), datadir.ReplacedPrefix) {
-				continue // This is a separate data directory, left by "atoll node replace-data".
+			// "atoll node replace-data" leaves a separate data directory.
+			if strings.HasPrefix(e.Name(), datadir.ReplacedPrefix) || volume.IsSystemEntry(e.Name()) {
+				continue
 			}
 			r.add(part, -1, "unexpected file or directory", nil)
 		}

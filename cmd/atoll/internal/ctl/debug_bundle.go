@@ -25,6 +25,7 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/cmd/atoll/prompt"
+	"github.com/atolldb/atoll/internal/volume"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -212,6 +213,9 @@ func (b *bundler) version(_ context.Context, w io.Writer) error {
 // files lists the names, sizes and times of the files in the data directory.
 func (b *bundler) files(ctx context.Context, w io.Writer) error {
 	return filepath.WalkDir(b.config.Text("data-dir"), func(path string, e fs.DirEntry, err error) error {
+		if err == nil && e.IsDir() && volume.IsSystemEntry(e.Name()) {
+			return fs.SkipDir
+		}
 		var info fs.FileInfo
 		if err = cmp.Or(err, ctx.Err()); err == nil {
 			info, err = e.Info()

@@ -16,6 +16,7 @@ import (
 	"syscall"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/internal/volume"
 	"github.com/atolldb/atoll/rpc/atomicfile"
 	"github.com/atolldb/atoll/rpc/ident"
 )
@@ -102,9 +103,11 @@ func checkOwned(path string) error {
 		switch name := e.Name(); name {
 		case MarkerFile:
 			return nil
-		case LockFile, MarkerFile + ".tmp", "lost+found": // A new file system has lost+found.
+		case LockFile, MarkerFile + ".tmp":
 		default:
-			foreign = name
+			if !volume.IsSystemEntry(name) {
+				foreign = name
+			}
 		}
 	}
 	if foreign != "" {

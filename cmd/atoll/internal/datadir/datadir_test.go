@@ -90,7 +90,7 @@ func TestDataDirRefusals(t *testing.T) {
 	})
 	t.Run("half-made", func(t *testing.T) {
 		path := t.TempDir()
-		for _, name := range []string{LockFile, MarkerFile + ".tmp", "lost+found"} {
+		for _, name := range []string{LockFile, MarkerFile + ".tmp", "lost+found", ".snapshot", ".zfs"} {
 			if err := os.WriteFile(filepath.Join(path, name), []byte("{"), 0o600); err != nil {
 				t.Fatal(err)
 			}
