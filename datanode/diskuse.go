@@ -76,7 +76,7 @@ func (n *Node) diskMetrics() []prometheus.Collector {
 		}, metric.Of("atoll_disk_used_bytes", "Disk space used by the data directory, by part: data, log, lost_writes, saves or other. A file shared by several parts counts toward the first.",
 			func(bytes uint64) float64 { return float64(bytes) })),
 		metric.New(nil, func(emit func(*atollpb.DiskUse, ...string)) {
-			if u := last(); u != nil {
+			if u := last(); u.GetCapacityBytes() > 0 { // A file system that reports no size would look full.
 				emit(u)
 			}
 		},

@@ -136,7 +136,7 @@ func (m *Manager) dropReplaced(now *store.Store) (dropped bool, err error) {
 // shares its files with the live store, so removing it would free nothing.
 func (m *Manager) FreeSpace(need uint64) (free uint64, enough bool) {
 	fits := func() bool {
-		u, err := m.cfg.FS.GetDiskUsage(m.cfg.Dir)
+		u, err := diskfile.Usage(m.cfg.FS, m.cfg.Dir)
 		free = u.AvailBytes
 		return err != nil || free >= need
 	}

@@ -48,7 +48,7 @@ func (r *replayCanceler) noteError(err error) {
 // trimLogBeforeReplay frees space for the replay if disk space is low. It deletes the log segments that are already
 // flushed to Pebble and are only retained for disconnected replicas.
 func (s *Store) trimLogBeforeReplay() error {
-	u, err := s.opts.FS.GetDiskUsage(s.opts.Dir)
+	u, err := diskfile.Usage(s.opts.FS, s.opts.Dir)
 	if err != nil || s.lsm.offline || s.log == nil || u.AvailBytes >= lowSpaceFactor*s.opts.ReserveBytes {
 		return nil
 	}

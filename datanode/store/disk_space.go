@@ -3,6 +3,8 @@ package store
 import (
 	"sync"
 	"sync/atomic"
+
+	"github.com/atolldb/atoll/datanode/diskfile"
 )
 
 // When free space falls below Options.ReserveBytes, the store accepts only writes that free space and, on a replica,
@@ -36,7 +38,7 @@ func (s *Store) checkSpace() {
 	if s.checkDirs() != nil {
 		return
 	}
-	u, err := s.opts.FS.GetDiskUsage(s.opts.Dir)
+	u, err := diskfile.Usage(s.opts.FS, s.opts.Dir)
 	// If the free space is unknown, as on an in-memory filesystem, assume that there is room. A store that a failed
 	// append has marked as full then tries to write again.
 	full := err == nil && u.AvailBytes < s.opts.ReserveBytes

@@ -19,6 +19,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/diskfile"
 	"github.com/atolldb/atoll/datanode/internal/generation"
 	"github.com/atolldb/atoll/datanode/internal/job"
 	"github.com/atolldb/atoll/datanode/store"
@@ -252,7 +253,7 @@ func (m *Manager) storeToSave() (*store.Store, error) {
 		return nil, fmt.Errorf("%w: %w", store.ErrReadOnly, err)
 	}
 	reserve := m.cfg.Options(m.cfg.Dir).ReserveBytes
-	if u, err := m.cfg.FS.GetDiskUsage(m.cfg.Dir); s.DiskFull() || err == nil && u.AvailBytes < reserve {
+	if u, err := diskfile.Usage(m.cfg.FS, m.cfg.Dir); s.DiskFull() || err == nil && u.AvailBytes < reserve {
 		return nil, fmt.Errorf("%w: %w", store.ErrDiskFull, errSaveSpace)
 	}
 	return s, nil

@@ -351,6 +351,6 @@ func (a *scheduler) updateWindow() {
 // LowOnSpace reports whether the disk is too full for scheduled and temporary saves. It is false if the file system
 // can't tell.
 func (m *Manager) LowOnSpace() bool {
-	u, err := m.cfg.FS.GetDiskUsage(m.cfg.Dir)
+	u, err := diskfile.Usage(m.cfg.FS, m.cfg.Dir)
 	return err == nil && u.AvailBytes < max(lowSpaceReserves*m.cfg.Options(m.cfg.Dir).ReserveBytes, u.TotalBytes/lowSpaceShare)
 }

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/diskfile"
 	"github.com/atolldb/atoll/datanode/internal/generation"
 	"github.com/atolldb/atoll/datanode/store"
 )
@@ -39,7 +40,7 @@ func (a *scheduler) limitSize(list []ScheduledSet, now time.Time) (removed bool,
 	if now.Sub(a.sizeChecked).Abs() < sizeCheckEvery {
 		return false, nil
 	}
-	u, err := a.m.cfg.FS.GetDiskUsage(a.m.cfg.Dir)
+	u, err := diskfile.Usage(a.m.cfg.FS, a.m.cfg.Dir)
 	if err != nil || u.TotalBytes == 0 { // An in-memory file system can't report its usage.
 		return false, nil
 	}

@@ -1,0 +1,31 @@
+package store_test
+
+import (
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/atolldb/atoll/datanode/replog"
+	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/datanode/store/storetest"
+)
+
+// sizelessDisk answers statfs with zeros.
+type sizelessDisk struct{ vfs.FS }
+
+func (sizelessDisk) GetDiskUsage(string) (vfs.DiskUsage, error) { return vfs.DiskUsage{}, nil }
+
+func TestDiskWithoutSizeIsNotFull(t *testing.T) {
+	o := storetest.Options(t, sizelessDisk{vfs.NewMem()}, "data")
+	o.ReserveBytes = 1 << 20
+	s, err := store.Create(o, replog.Start{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if s.CheckSpace(); s.DiskFull() {
+		t.Error("the disk counts as full")
+	}
+	if err := s.Close(); err != nil {
+		t.Fatal(err)
+	}
+}
