@@ -16,6 +16,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
+
 	"github.com/atolldb/atoll/internal/retry"
 )
 
@@ -84,20 +87,29 @@ func (c *Certificates) Reload() (changed bool, err error) {
 }
 
 func (c *Certificates) parse(held [3][]byte) (*tls.Config, error) {
-	pair, err := tls.X509KeyPair(held[0], held[1])
+	pair, err := tls.X509KeyPair(CleanPEM(held[0]), CleanPEM(held[1]))
 	if err != nil {
 		return nil, fmt.Errorf("certificate %s with key %s: %w", c.files.Cert, c.files.Key, err)
 	}
 	config := &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{pair}, ClientAuth: c.files.Clients}
 	if c.files.Clients != tls.NoClientCert {
 		config.ClientCAs = x509.NewCertPool()
-		if !config.ClientCAs.AppendCertsFromPEM(held[2]) {
+		if !config.ClientCAs.AppendCertsFromPEM(CleanPEM(held[2])) {
 			return nil, fmt.Errorf("client CA %s: it holds no certificate", c.files.ClientCA)
 		}
 		// A session ticket would admit a client whose CA has since been replaced.
 		config.SessionTicketsDisabled = true
 	}
 	return config, nil
+}
+
+// CleanPEM converts the content of PEM files that were saved on Windows, and perhaps concatenated, to UTF-8 without
+// byte-order marks. Package pem silently skips a block that follows such a mark.
+func CleanPEM(data []byte) []byte {
+	if decoded, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), data); err == nil {
+		data = decoded
+	}
+	return bytes.ReplaceAll(data, []byte("\ufeff"), nil)
 }
 
 // Watch periodically reloads the certificate files if they have changed, until ctx ends.

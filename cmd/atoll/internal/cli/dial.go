@@ -10,11 +10,11 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"strings"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/internal/respclient"
+	"github.com/atolldb/atoll/rpc/tlsfiles"
 )
 
 // RESPAddress is an address at which a data node accepts Redis clients.
@@ -93,7 +93,7 @@ func DialTrusted(ctx context.Context, c *config.Config) (net.Conn, error) {
 
 // ownCertificate returns the first certificate of a PEM file, or nil if the file can't be read.
 func ownCertificate(path string) []byte {
-	data, err := os.ReadFile(path)
+	data, err := config.ReadText(path)
 	if err != nil {
 		return nil
 	}
@@ -123,7 +123,7 @@ func TrustCAFile(file string) (*tls.Config, error) {
 		return nil, err
 	}
 	tlsConfig := &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: x509.NewCertPool()}
-	if !tlsConfig.RootCAs.AppendCertsFromPEM(data) {
+	if !tlsConfig.RootCAs.AppendCertsFromPEM(tlsfiles.CleanPEM(data)) {
 		return nil, fmt.Errorf("%s holds no certificate", file)
 	}
 	return tlsConfig, nil
