@@ -4,13 +4,9 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"io/fs"
-	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
-	"github.com/atolldb/atoll/cmd/atoll/internal/datadir"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -29,23 +25,6 @@ func ConnectAdmin(c *config.Config) (client *adminapi.Client, token string, err 
 		client, err = NewAdminClient(c, token)
 	}
 	return client, token, err
-}
-
-// AdminToken returns the admin token: the "token" setting, or else the contents of the data directory's admin-token
-// file.
-func AdminToken(c *config.Config) (string, error) {
-	if t := c.Text("token"); t != "" {
-		return t, nil
-	}
-	path := filepath.Join(c.Text("data-dir"), datadir.AdminTokenFile)
-	data, err := config.ReadText(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return "", fmt.Errorf("no admin token: %s does not exist; set --token, %s or --data-dir", path, config.EnvName("token"))
-	}
-	if err != nil {
-		return "", fmt.Errorf("read the admin token: %w", err)
-	}
-	return strings.TrimSpace(string(data)), nil
 }
 
 // WithNewKey gives a request a new idempotency key, so that it is applied once even if the HTTP client resends it.

@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -19,7 +18,6 @@ import (
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
-	"github.com/atolldb/atoll/cmd/atoll/internal/datadir"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -134,7 +132,7 @@ func (a *adminCall) addAdvice(err error) error {
 	case errors.Is(err, adminapi.ErrMaybe) && a.sentKey != "":
 		return fmt.Errorf("%w; repeat the command with --idempotency-key %s to apply the change exactly once and see its result", err, a.sentKey)
 	case cli.HasCode(err, adminapi.CodeUnauthorized) && a.Text("token") == "":
-		return fmt.Errorf("%w; the token was read from %s: use --token or %s to give another", err, filepath.Join(a.Text("data-dir"), datadir.AdminTokenFile), config.EnvName("token"))
+		return fmt.Errorf("%w; the token was read from %s: use --token or %s to give another", err, cli.AdminTokenPath(a.Config), config.EnvName("token"))
 	}
 	return err
 }

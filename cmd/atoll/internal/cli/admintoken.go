@@ -1,0 +1,62 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/cmd/atoll/internal/datadir"
+)
+
+// packageStateDir holds the data directories of the Debian package's services.
+const packageStateDir = "/var/lib/atoll"
+
+// AdminToken returns the admin token: the "token" setting, or else the contents of AdminTokenPath.
+func AdminToken(c *config.Config) (string, error) {
+	if t := c.Text("token"); t != "" {
+		return t, nil
+	}
+	path := AdminTokenPath(c)
+	data, err := config.ReadText(path)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return "", fmt.Errorf("no admin token: %s does not exist; set --token, %s or --data-dir", path, config.EnvName("token"))
+	case errors.Is(err, fs.ErrPermission):
+		return "", fmt.Errorf("read the admin token: %w; use sudo, or set --token or %s", err, config.EnvName("token"))
+	case err != nil:
+		return "", fmt.Errorf("read the admin token: %w", err)
+	}
+	return strings.TrimSpace(string(data)), nil
+}
+
+// AdminTokenPath returns the admin-token file of the data directory. If the default directory has none, it is that of the
+// Debian package's service.
+func AdminTokenPath(c *config.Config) string { return findAdminToken(c, packageStateDir) }
+
+func findAdminToken(c *config.Config, stateDir string) string {
+	path := filepath.Join(c.Text("data-dir"), datadir.AdminTokenFile)
+	// The service's token is not sent to another address than the default, which may be another cluster's.
+	chosen := slices.ContainsFunc([]string{"data-dir", "admin-addr", "resp-addr", "resp-tls-addr", "resp-socket"}, func(key string) bool { return c.Source[key] != "" })
+	if _, err := os.Stat(path); chosen || !errors.Is(err, fs.ErrNotExist) {
+		return path
+	}
+	// Both services may have run on this machine. Each start rewrites the lock file.
+	var latest time.Time
+	for _, service := range []string{"server", "meta"} {
+		token := filepath.Join(stateDir, service, datadir.AdminTokenFile)
+		lock, err := os.Stat(filepath.Join(stateDir, service, datadir.LockFile))
+		if errors.Is(err, fs.ErrPermission) {
+			return token
+		}
+		if err == nil && lock.ModTime().After(latest) {
+			path, latest = token, lock.ModTime()
+		}
+	}
+	return path
+}
