@@ -24,7 +24,10 @@ import (
 	"github.com/atolldb/atoll/internal/secrettext"
 )
 
-const envPrefix = "ATOLL_"
+const (
+	envPrefix  = "ATOLL_"
+	dataDirKey = "data-dir"
+)
 
 // EnvName returns the environment variable of a key.
 func EnvName(name string) string {
@@ -72,7 +75,7 @@ func Load(flags *pflag.FlagSet, environ []string) (*Config, error) {
 		return nil, fmt.Errorf("read configuration: %w", err)
 	}
 	c := &Config{values: map[string]any{}, Source: map[string]string{}, UnknownVars: unknownVariables(environ)}
-	if name := top.String(FileKey); name != "" {
+	if name := TrimLineEnds(top.String(FileKey)); name != "" {
 		k, err := loadFile(name)
 		if err != nil {
 			return nil, err
@@ -95,15 +98,18 @@ func Load(flags *pflag.FlagSet, environ []string) (*Config, error) {
 	}
 
 	for _, k := range table {
+<<<<<<< Updated upstream
 		// Other settings are logged, and some are stored in the cluster's metadata.
 		if !k.secret && secrettext.Hide(strings.TrimSpace(merged.String(k.Name))) == secrettext.Hidden {
 			return nil, c.valueError(k.Name, errors.New("this is a token's secret or a join token, which doesn't belong here"))
 		}
 		v, err := k.Parse(merged.Get(k.Name))
 		if err != nil {
+=======
+		if c.values[k.Name], err = k.parseSaved(merged.Get(k.Name)); err != nil {
+>>>>>>> Stashed changes
 			return nil, c.valueError(k.Name, err)
 		}
-		c.values[k.Name] = v
 	}
 	if err := c.shareMemory(); err != nil {
 		return nil, c.valueError(MemoryKey, err)
@@ -167,7 +173,7 @@ func (configFile) Read() (map[string]any, error) {
 // loadFile reads a config file, and rejects keys that are not in the table.
 func loadFile(name string) (*koanf.Koanf, error) {
 	k := koanf.New(".")
-	if err := k.Load(configFile(name), yaml.Parser()); err != nil {
+	if err := k.Load(configFile(name), fileParser{yaml.Parser()}); err != nil {
 		return nil, fmt.Errorf("config file %s: %w", name, YAMLError(err))
 	}
 	values := map[string]any{}

@@ -32,6 +32,8 @@ func (k Key) Parse(raw any) (any, error) {
 	}
 	switch raw.(type) {
 	case string, bool, int, int64, uint64, float64:
+	case nil:
+		return nil, fmt.Errorf(`it has no value: expected a %s; an empty value is written as ""`, k.Kind)
 	default:
 		return nil, fmt.Errorf("expected a %s", k.Kind)
 	}

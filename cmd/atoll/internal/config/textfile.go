@@ -28,6 +28,26 @@ func ReadText(path string) ([]byte, error) {
 	return io.ReadAll(DecodeText(f))
 }
 
+// TrimLineEnds removes what a value gains when it is saved to a file and read back: a byte-order mark and line ends.
+func TrimLineEnds(s string) string { return strings.Trim(strings.TrimPrefix(s, "\ufeff"), "\r\n") }
+
+// parseSaved is like Parse, for a value that may have been filled in from a file, such as a Kubernetes Secret.
+func (k Key) parseSaved(raw any) (any, error) {
+	text, ok := raw.(string)
+	trimmed := TrimLineEnds(text)
+	switch {
+	case !ok || trimmed == text:
+		return k.Parse(raw)
+	case k.secret && trimmed == "": // Taking it for unset would silently turn a feature off.
+		return nil, errors.New("it is a blank line")
+	case k.Name == dataDirKey:
+		if _, err := os.Stat(text); err == nil { // A node that has its data there must not start empty.
+			return text, nil
+		}
+	}
+	return k.Parse(trimmed)
+}
+
 // StripPath removes the operation and the path from a file error, for callers whose message already names the path.
 func StripPath(err error) error {
 	if e, ok := errors.AsType[*fs.PathError](err); ok {

@@ -134,7 +134,7 @@ func (f *importFlags) source(text string) (a importer.Address, err error) {
 			return a, err
 		}
 	}
-	if password := os.Getenv(sourcePassword); password != "" {
+	if password := config.TrimLineEnds(os.Getenv(sourcePassword)); password != "" {
 		a.Password = password
 	}
 	if f.passwordFile != "" {
