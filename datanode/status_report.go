@@ -161,30 +161,39 @@ func readOnly(s *store.Store) string {
 }
 
 // purgeReport caches the deleted namespaces that this node must report as purged: their rows are gone from its disk,
-// but the view doesn't record that yet.
+// but the view doesn't record that yet. A primary waits until the in-sync set has the purges. Otherwise the tombstone
+// could be removed while a failover can still bring the rows back.
 type purgeReport struct {
 	store *store.Store
 	view  *tenant.View
 	gone  int // Number of namespaces that the store had purged when list was computed.
 	list  []uint64
+	index uint64 // The log has the purges in list at or before this index.
 }
 
 // update returns the ids of the namespaces to report as purged. The list is recomputed only if the store, the number of
 // purged namespaces or the view's deleted namespaces have changed. self is "node id/incarnation".
 func (p *purgeReport) update(s *store.Store, v *tenant.View, self string) []uint64 {
 	gone := s.Purged()
-	if p.store == s && p.gone == len(gone) && v.SameTombstones(p.view) {
-		p.view = v // Don't keep the old view alive.
-		return p.list
+	if p.store != s || p.gone != len(gone) || !v.SameTombstones(p.view) {
+		*p = purgeReport{store: s, gone: len(gone), index: s.Applied().Index, list: unrecordedPurges(v, gone, self)}
 	}
-	*p = purgeReport{store: s, view: v, gone: len(gone)}
+	p.view = v // Don't keep the old view alive.
+	if s.Log().Committed() < p.index {
+		return nil
+	}
+	return p.list
+}
+
+// unrecordedPurges returns the namespaces in gone, which is sorted, whose tombstones don't list the node self yet.
+func unrecordedPurges(v *tenant.View, gone []uint64, self string) (list []uint64) {
 	if len(gone) == 0 {
 		return nil
 	}
 	for ns := range v.Tombstones() {
 		if _, ok := slices.BinarySearch(gone, ns.ID); ok && !slices.Contains(ns.PurgedBy, self) {
-			p.list = append(p.list, ns.ID)
+			list = append(list, ns.ID)
 		}
 	}
-	return p.list
+	return list
 }

@@ -13,8 +13,9 @@ import (
 // entry. The caller must not be between Enter and Leave.
 //
 // A change to the phase Incoming or Dropped deletes all of the namespace's rows. A change that completes a copy returns
-// once every in-sync member has fsynced it. Any other returns after a local fsync, under the primary's lease. All
-// changes are accepted on a nearly full disk. After ErrMaybe the entry is applied, but may not be durable.
+// once every in-sync member has fsynced it. Any other returns after a local fsync, under the primary's lease, but
+// the commit index passes a drop only once every in-sync member has fsynced it. All changes are accepted on a nearly
+// full disk. After ErrMaybe the entry is applied, but may not be durable.
 func (s *Store) SetCopy(namespace, revision uint64, from, to placement.Copy) error {
 	return s.moveTx(namespace, TxOptions{Exclusive: true, Revision: revision, Frees: true}, func(tx *Tx) error {
 		if tx.ns.Copy() != from {
@@ -28,7 +29,11 @@ func (s *Store) SetCopy(namespace, revision uint64, from, to placement.Copy) err
 			tx.durability = Durable
 		}
 		tx.write(systemRow(sysCopy, namespace), encodeCopy(to))
-		return tx.Commit(tx.durability)
+		awaited := tx.durability
+		if to.Phase == placement.Dropped {
+			tx.durability = Durable
+		}
+		return tx.Commit(awaited)
 	})
 }
 

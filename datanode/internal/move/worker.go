@@ -48,6 +48,7 @@ type Worker struct {
 	// Only Run accesses these fields.
 	primary primary         // Its view is the last one whose changes are in pending.
 	pending map[uint64]bool // The namespaces that need another look even if their record doesn't change.
+	drops   map[uint64]uint64 // For each drop that the in-sync set may still lack, an index of the log at or after its entry.
 	sending map[uint64]*sender
 	senders sync.WaitGroup
 
@@ -66,7 +67,7 @@ type Worker struct {
 func NewWorker(c Config) *Worker {
 	return &Worker{
 		cfg: c, pending: make(map[uint64]bool), sending: make(map[uint64]*sender), transferEnded: make(chan struct{}, 1),
-		transfers: make(map[*transfer]bool), strays: make(map[uint64]*atollpb.CopyReport),
+		drops: make(map[uint64]uint64), transfers: make(map[*transfer]bool), strays: make(map[uint64]*atollpb.CopyReport),
 	}
 }
 
@@ -105,17 +106,21 @@ func (w *Worker) Run(ctx context.Context) {
 	defer tick.Stop()
 	for {
 		viewChanged := w.cfg.Views.Changed()
-		var roleChanged <-chan struct{}
+		var roleChanged, committed <-chan struct{}
 		if s := w.cfg.Store(); s != nil {
 			_, roleChanged = s.Duty()
+			committed = s.Log().CommitGrown(s.Log().Committed())
 		}
 		w.followView()
-		w.reconcile(ctx)
+		if w.reconcile(ctx); len(w.drops) == 0 {
+			committed = nil
+		}
 		select {
 		case <-ctx.Done():
 			return
 		case <-viewChanged:
 		case <-roleChanged:
+		case <-committed:
 		case <-w.transferEnded:
 		case <-tick.C:
 		}
@@ -142,6 +147,7 @@ func (w *Worker) followView() {
 			w.stopSending(id)
 		}
 		clear(w.pending)
+		clear(w.drops)
 	}
 	w.mu.Lock()
 	clear(w.strays)
@@ -211,7 +217,8 @@ func (p primary) sealedFirst(ids []uint64) []uint64 {
 // reconcileCopy takes the steps that the view asks of the group's copy of a namespace. again is true if time alone may
 // make another step due.
 func (w *Worker) reconcileCopy(ctx context.Context, id uint64) (again bool, err error) {
-	p := w.primary
+	p, droppedAt := w.primary, w.drops[id]
+	delete(w.drops, id)
 	a, ok := p.admission(id)
 	if !ok {
 		return false, nil
@@ -239,6 +246,15 @@ func (w *Worker) reconcileCopy(ctx context.Context, id uint64) (again bool, err 
 	}
 	if err != nil {
 		return true, err
+	}
+	if next != c || droppedAt == 0 {
+		droppedAt = p.store.Applied().Index
+	}
+	// The report removes the listing, so a successor that lacks the drop would keep the copy for ever. A replica may be
+	// down for long, and the worker must not wait for it.
+	if p.store.Log().Committed() < droppedAt {
+		w.drops[id] = droppedAt
+		return true, nil
 	}
 	return false, w.change(ctx, p, &atollpb.ChangeMoveRequest{NamespaceId: id, MoveId: due.Move, Change: atollpb.MoveChange_MOVE_CHANGE_DROPPED})
 }

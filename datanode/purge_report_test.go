@@ -1,0 +1,46 @@
+package datanode
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+func TestPurgeIsReportedOnceCommitted(t *testing.T) {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	views, err := tenant.OpenViews(vfs.NewMem(), "")
+	must(err)
+	defer func() { must(views.Close()) }()
+	change, err := new(tenant.Assembler).Add(&atollpb.ViewFrame{
+		Full: true, Last: true, Revision: 4, Cluster: &atollpb.ClusterInfo{ClusterId: "c", MetadataHistoryId: "h"},
+		Namespaces: []*atollpb.Namespace{{Id: 2, Name: "a", State: atollpb.NamespaceState_NAMESPACE_STATE_DELETED, DeletedRevision: 4}},
+	})
+	must(err)
+	_, err = views.Install(change)
+	must(err)
+	s := storetest.OpenWith(t, storetest.Options(t, vfs.NewMem(), "data"))
+	must(s.Log().Reign()) // From now on the log waits for replicas.
+	must(s.PurgeNamespace(2, 4))
+	for len(s.Purged()) == 0 {
+		time.Sleep(time.Millisecond)
+	}
+	var report purgeReport
+	if got := report.update(s, views.Current(), "n1/i1"); got != nil {
+		t.Errorf("reported %v, which no replica has", got)
+	}
+	s.Log().Commit(s.Applied().Index)
+	if got := report.update(s, views.Current(), "n1/i1"); !slices.Equal(got, []uint64{2}) {
+		t.Errorf("reported %v, want [2]", got)
+	}
+}
