@@ -31,4 +31,6 @@ const (
 	FormatTLSAddr = 4
 	// FormatClusterPubSub lets data nodes relay the messages of a namespace in cluster mode to other groups.
 	FormatClusterPubSub = 4
+	// FormatMoveResume lets the source of a move continue its copy on a new stream.
+	FormatMoveResume = 4
 )

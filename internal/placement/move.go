@@ -85,6 +85,20 @@ func Request(p *atollpb.Placement, r *atollpb.MoveRequest, at Moment) (*atollpb.
 	return next, nil
 }
 
+// SetRate changes the bound on the rate of a queued or running move. The open attempt continues.
+func SetRate(p *atollpb.Placement, bytesPerSecond uint64) (*atollpb.Placement, error) {
+	if !Moving(p) {
+		return nil, errNotMoving(p)
+	}
+	next := clone(p)
+	next.Request.BytesPerSecond = bytesPerSecond
+	return next, nil
+}
+
+func errNotMoving(p *atollpb.Placement) error {
+	return fmt.Errorf("it is in group %d, and is not moving", Owner(p))
+}
+
 // Open starts the next attempt of a queued move, between the groups' present epochs. A stale copy in the target stays
 // listed, and the listing doesn't cover the rows that the attempt writes.
 func Open(p *atollpb.Placement, sourceEpoch, targetEpoch uint64, at Moment) (*atollpb.Placement, error) {
@@ -170,7 +184,7 @@ func Cancel(p *atollpb.Placement, at Moment) (*atollpb.Placement, error) {
 	case Cancelled:
 		return p, nil
 	default:
-		return nil, fmt.Errorf("it is in group %d, and is not moving", Owner(p))
+		return nil, errNotMoving(p)
 	}
 }
 

@@ -35,7 +35,9 @@ type testCluster struct {
 
 	// onFrame, if set, is called with each frame that a target receives. An error breaks the stream.
 	onFrame      func(context.Context, *atollpb.MoveFrame) error
+	dropAcks     atomic.Bool // A target acknowledges no batch.
 	metadataDown atomic.Bool
+	format       uint64 // Of the next view.
 
 	mu        sync.Mutex
 	revision  uint64
@@ -52,6 +54,7 @@ type testNode struct {
 	conn    *grpc.ClientConn // To this node.
 	worker  atomic.Pointer[Worker]
 	stop    func()
+	dialed  atomic.Pointer[net.Conn] // The latest connection of conn.
 }
 
 type testDisk struct {
@@ -103,7 +106,11 @@ func (c *testCluster) newNode(group uint32) *testNode {
 	atollpb.RegisterTransferServer(server, n)
 	go func() { _ = server.Serve(listener) }()
 	n.conn, err = grpc.NewClient("passthrough:///node", grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return listener.DialContext(ctx) }))
+		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
+			conn, err := listener.DialContext(ctx)
+			n.dialed.Store(&conn)
+			return conn, err
+		}))
 	must(c.t, err)
 	c.t.Cleanup(func() {
 		server.Stop()
@@ -111,6 +118,9 @@ func (c *testCluster) newNode(group uint32) *testNode {
 	})
 	return n
 }
+
+// disconnect breaks the connection to the node.
+func (n *testNode) disconnect() { _ = (*n.dialed.Load()).Close() }
 
 // restart replaces the node's worker, which forgets what a restarted process would.
 func (n *testNode) restart() {
@@ -145,6 +155,13 @@ func (s hookedStream) Recv() (*atollpb.MoveFrame, error) {
 	return f, err
 }
 
+func (s hookedStream) Send(ack *atollpb.MoveAck) error {
+	if ack.BatchesWritten > 0 && s.cluster.dropAcks.Load() {
+		return nil
+	}
+	return s.Transfer_MoveServer.Send(ack)
+}
+
 // put writes a key as a client's command does.
 func (n *testNode) put(key string, size int) error {
 	a, _ := primary{group: n.group, view: n.views.Current()}.admission(acme)
@@ -169,7 +186,7 @@ func (c *testCluster) change(f func(*atollpb.Placement, placement.Moment) (*atol
 	}
 	frame := &atollpb.ViewFrame{
 		Full: c.revision == 0, Last: true, FromRevision: c.revision, Revision: c.revision + 1,
-		Cluster:    &atollpb.ClusterInfo{ClusterId: "cluster", MetadataHistoryId: "history"},
+		Cluster:    &atollpb.ClusterInfo{ClusterId: "cluster", MetadataHistoryId: "history", FormatVersion: c.format},
 		Namespaces: []*atollpb.Namespace{{Id: acme, Name: "acme", Placement: next}},
 		Nodes:      []*atollpb.Node{{Id: "n1"}, {Id: "n2"}},
 		Groups:     []*atollpb.Group{{Id: 1, Primary: "n1"}, {Id: 2, Primary: "n2"}},
@@ -317,11 +334,7 @@ func TestLostSealIsWrittenAgain(t *testing.T) {
 	})
 }
 
-func isEnd(f *atollpb.MoveFrame) bool {
-	_, ok := f.Kind.(*atollpb.MoveFrame_EndPauseMs)
-	return ok
-}
-
+// Below rpc.FormatMoveResume the target may run an earlier release, and no attempt is resumed.
 func TestFaultAtEachFrame(t *testing.T) {
 	for step, at := range map[string]func(*atollpb.MoveFrame) bool{
 		"hello": func(f *atollpb.MoveFrame) bool { return f.GetHello() != nil },

@@ -5,30 +5,25 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/internal/placement"
-	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"golang.org/x/time/rate"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/status"
 )
 
 const (
-	connectTimeout = 5 * time.Second // For the target to answer the first frame.
-	sealTimeout    = 5 * time.Second // From the seal to the switch. Clients wait for up to twice as long.
+	sealTimeout = 5 * time.Second // From the seal to the switch. Clients wait for up to twice as long.
 
 	// The source seals once a round of catching up takes at most roundGoal. If roundsStalled rounds haven't become
-	// shorter, it accepts a round of up to roundMax, and otherwise gives up.
+	// shorter, it accepts a round of up to roundMax.
 	roundGoal     = 50 * time.Millisecond
 	roundMax      = time.Second
 	roundsStalled = 3
-	// behindMax is how long the log may lag while the rows are copied. A namespace that grows faster than its rows are
-	// copied would otherwise be copied for ever.
+	// behindMax is how long the source goes on without gaining on the namespace's writes. It gives an operator the time
+	// to raise the rate before all that has been copied is discarded.
 	behindMax = 5 * time.Minute
 )
 
@@ -42,20 +37,18 @@ var errBehind = errors.New("the target can't catch up (raise the move's rate, or
 // duration of a round predicts the clients' pause, whatever the size of the namespace.
 type sender struct {
 	transfer
+	link    link
 	cancel  context.CancelFunc
-	limiter *rate.Limiter // Nil if the rate isn't bounded.
+	limiter *rate.Limiter
 	export  *store.Export
-	stream  atollpb.Transfer_MoveClient
 }
 
 // startSending starts the open move of a namespace. The sender stays listed until the view shows the end of the move,
 // so that a failed attempt isn't started again.
 func (w *Worker) startSending(ctx context.Context, id uint64, a placement.Admission) {
-	s := &sender{transfer: transfer{worker: w, primary: w.primary, namespace: id, move: a.Placement.Move.Id, history: a.History}}
+	s := &sender{transfer: w.newTransfer(w.primary, id, a.Placement.Move.Id, a.History)}
 	s.expected = uint64(max(w.primary.store.Usage(id).Bytes, 0))
-	if bound := cmp.Or(a.Placement.GetRequest().GetBytesPerSecond(), uint64(w.cfg.BytesPerSecond)); bound > 0 {
-		s.limiter = rate.NewLimiter(rate.Limit(bound), int(min(bound/10+1, math.MaxInt32)))
-	}
+	s.setRate(a.Placement.Request)
 	ctx, s.cancel = context.WithCancel(ctx)
 	w.sending[id] = s
 	w.senders.Go(func() {
@@ -63,7 +56,8 @@ func (w *Worker) startSending(ctx context.Context, id uint64, a placement.Admiss
 		// Close the stream only after the abort. Otherwise the target may report the broken stream as the reason first.
 		attempt, fail := context.WithCancelCause(ctx)
 		defer fail(nil)
-		if err := s.run(attempt, fail, a.Placement.Move.Target); ctx.Err() == nil {
+		s.link = link{transfer: &s.transfer, target: a.Placement.Move.Target, fail: fail}
+		if err := s.run(attempt); ctx.Err() == nil {
 			s.abort(ctx, cmp.Or(context.Cause(attempt), err))
 		}
 	})
@@ -74,19 +68,29 @@ func (w *Worker) stopSending(id uint64) {
 	delete(w.sending, id)
 }
 
-// run transfers the namespace, and waits until ctx ends because the view shows the switch. At a timeout it calls fail,
-// which ends ctx too.
-func (s *sender) run(ctx context.Context, fail context.CancelCauseFunc, target uint32) (err error) {
-	deadline := func(d time.Duration, what string) *time.Timer {
-		d = s.worker.cfg.TimeoutScale.Of(d)
-		return time.AfterFunc(d, func() { fail(fmt.Errorf("%s within %v", what, d)) })
-	}
+// setRate applies the bound of the move's request. A new bound gets its own time to catch up.
+func (s *sender) setRate(r *atollpb.MoveRequest) {
+	s.update(func() {
+		bound := cmp.Or(r.GetBytesPerSecond(), uint64(s.worker.cfg.BytesPerSecond))
+		if bound != s.bytesPerSecond && since(s.behindAt) > 0 {
+			s.behindAt = time.Now()
+		}
+		s.bytesPerSecond = bound
+	})
+}
+
+// bound returns the bound on the rate in bytes per second, or 0 if there is none.
+func (s *sender) bound() (bytesPerSecond uint64) {
+	s.update(func() { bytesPerSecond = s.bytesPerSecond })
+	return bytesPerSecond
+}
+
+// run transfers the namespace, and waits until ctx ends because the view shows the switch. A timeout ends ctx too.
+func (s *sender) run(ctx context.Context) (err error) {
 	if _, _, err := s.decideSeal(); err != nil {
 		return err
 	}
-	connecting := deadline(connectTimeout, fmt.Sprintf("the primary of group %d didn't answer", target))
-	err = s.connect(ctx, target)
-	if connecting.Stop(); err != nil {
+	if err := s.link.connect(ctx); err != nil {
 		return err
 	}
 	var first []byte
@@ -94,7 +98,7 @@ func (s *sender) run(ctx context.Context, fail context.CancelCauseFunc, target u
 		return fmt.Errorf("start the export: %w", err)
 	}
 	defer s.export.Close()
-	s.worker.cfg.Log.Info("sending a namespace to another group", "namespace_id", s.namespace, "move", s.move, "target", target, "bytes", s.expected)
+	s.worker.cfg.Log.Info("sending a namespace to another group", "namespace_id", s.namespace, "move", s.move, "target", s.link.target, "bytes", s.expected)
 	if err := s.copyRows(ctx, first); err != nil {
 		return err
 	}
@@ -104,7 +108,7 @@ func (s *sender) run(ctx context.Context, fail context.CancelCauseFunc, target u
 	if err := s.catchUp(ctx); err != nil {
 		return err
 	}
-	defer deadline(sealTimeout, "the namespace was sealed, but not switched").Stop()
+	defer s.link.deadline(sealTimeout, "the namespace was sealed, but not switched").Stop()
 	if err := s.finish(ctx); err != nil {
 		return err
 	}
@@ -128,30 +132,10 @@ func (s *sender) decideSeal() (c, sealed placement.Copy, err error) {
 	return c, sealed, err
 }
 
-// connect opens the stream to the target's primary, and waits until that has begun an empty copy.
-func (s *sender) connect(ctx context.Context, target uint32) error {
-	v, cfg := s.primary.view, &s.worker.cfg
-	node := v.Node(v.Group(target).GetPrimary())
-	if node == nil {
-		return fmt.Errorf("group %d has no primary", target)
-	}
-	conn, err := cfg.Conn(node.GetClusterAddr())
-	if err == nil {
-		s.stream, err = atollpb.NewTransferClient(conn).Move(ctx, grpc.WaitForReady(true))
-	}
-	if err != nil {
-		return fmt.Errorf("connect to node %s: %w", node.GetId(), err)
-	}
-	return s.call(&atollpb.MoveFrame{Kind: &atollpb.MoveFrame_Hello{Hello: &atollpb.MoveHello{
-		ClusterId: cfg.ClusterID(), ToNodeId: node.GetId(), WireVersion: rpc.WireVersion, MetadataHistoryId: s.history,
-		NamespaceId: s.namespace, MoveId: s.move,
-	}}})
-}
-
 // copyRows sends the first batch and then all rows. It sends the log along with them, so that a long copy doesn't need
 // a long log.
 func (s *sender) copyRows(ctx context.Context, batch []byte) (err error) {
-	for reached := time.Now(); batch != nil; {
+	for batch != nil {
 		if err := s.sendBatch(ctx, batch); err != nil {
 			return err
 		}
@@ -159,15 +143,37 @@ func (s *sender) copyRows(ctx context.Context, batch []byte) (err error) {
 		case err != nil:
 			return err
 		case sent < store.ExportBatchBytes:
-			reached = time.Now()
-		case time.Since(reached) > behindMax:
-			return fmt.Errorf("%w: for %v, changes have taken half of the transfer and still piled up", errBehind, behindMax)
+			s.gain()
+		default:
+			s.fallBehind(time.Now())
 		}
 		if batch, err = s.export.Rows(); err != nil {
 			return fmt.Errorf("read the rows: %w", err)
 		}
 	}
 	return nil
+}
+
+// fallBehind records that the copy doesn't gain on the namespace's writes from the given time on, unless that began earlier.
+func (s *sender) fallBehind(at time.Time) {
+	s.update(func() {
+		if s.behindAt.IsZero() || at.Before(s.behindAt) {
+			s.behindAt = at
+		}
+	})
+}
+
+// gain records that the copy is not behind.
+func (s *sender) gain() { s.update(func() { s.behindAt = time.Time{} }) }
+
+// checkBehind fails once the copy has been behind for behindMax.
+func (s *sender) checkBehind() (err error) {
+	s.update(func() {
+		if since(s.behindAt) > behindMax {
+			err = fmt.Errorf("%w: it has been behind for %v", errBehind, behindMax)
+		}
+	})
+	return err
 }
 
 // sendLog sends the namespace's changes up to the entry that is the last one now, but stops after most bytes.
@@ -189,17 +195,26 @@ func (s *sender) sendLog(ctx context.Context, most int) (sent int, err error) {
 func (s *sender) catchUp(ctx context.Context) error {
 	s.update(func() { s.phase = atollpb.MovePhase_MOVE_PHASE_CATCHING_UP })
 	s.worker.cfg.Log.Info("sent the rows of a namespace; catching up with its log", "namespace_id", s.namespace, "move", s.move)
-	for r := (rounds{longest: s.worker.cfg.TimeoutScale.Of(roundMax)}); ; {
-		began := time.Now()
+	longest := s.worker.cfg.TimeoutScale.Of(roundMax)
+	for r := (rounds{longest: longest}); ; {
+		began, bound := time.Now(), s.bound()
+		s.fallBehind(began.Add(max(r.shortest, longest)))
 		sent, err := s.sendLog(ctx, math.MaxInt)
 		if err == nil {
-			err = s.call(&atollpb.MoveFrame{Kind: &atollpb.MoveFrame_Sync{Sync: true}})
+			err = s.link.call(ctx, &atollpb.MoveFrame{Kind: &atollpb.MoveFrame_Sync{Sync: true}})
 		}
 		if err != nil {
 			return err
 		}
 		s.update(func() { s.lagBytes = uint64(sent) })
-		if seal, err := r.next(sent, time.Since(began)); seal || err != nil {
+		if s.bound() != bound { // Rounds at different rates can't be compared.
+			r = rounds{longest: longest}
+		}
+		seal, gained := r.next(sent, time.Since(began))
+		if seal || gained {
+			s.gain()
+		}
+		if err := s.checkBehind(); seal || err != nil {
 			return err
 		}
 	}
@@ -212,29 +227,23 @@ type rounds struct {
 	stalled  int
 }
 
-// next records a round, and reports whether to seal now. It fails if the target isn't getting closer.
-func (r *rounds) next(sentBytes int, took time.Duration) (seal bool, err error) {
+// next records a round. It reports whether to seal now, and whether the round was shorter than all earlier ones.
+func (r *rounds) next(sentBytes int, took time.Duration) (seal, gained bool) {
 	first := r.shortest == 0
-	if first || took < r.shortest-r.shortest/10 {
+	if gained = took < r.shortest-r.shortest/10; first || gained {
 		r.shortest, r.stalled = took, 0
 	} else {
 		r.stalled++
 	}
 	// The first round also waits for the rows to be fsynced, and clients may have written much in that time.
-	short := took <= roundGoal || !first && sentBytes <= store.ExportBatchBytes && took <= r.longest
-	switch {
-	case short || r.stalled >= roundsStalled && took <= r.longest:
-		return true, nil
-	case r.stalled >= roundsStalled:
-		return false, fmt.Errorf("%w: the last %d bytes of changes took %v", errBehind, sentBytes, took.Round(time.Millisecond))
-	}
-	return false, nil
+	steady := !first && sentBytes <= store.ExportBatchBytes || r.stalled >= roundsStalled
+	return took <= roundGoal || steady && took <= r.longest, gained
 }
 
 // finish seals the copy, sends the rest of the log, and waits until the target has asked for the switch.
 func (s *sender) finish(ctx context.Context) error {
 	began := time.Now()
-	s.limiter = nil // Clients are waiting.
+	s.link.sealed = true
 	c, sealed, err := s.decideSeal()
 	if err = cmp.Or(err, ctx.Err()); err == nil {
 		err = s.primary.store.SetCopy(s.namespace, s.primary.view.Revision(), c, sealed)
@@ -247,7 +256,7 @@ func (s *sender) finish(ctx context.Context) error {
 	if _, err := s.sendLog(ctx, math.MaxInt); err != nil {
 		return err
 	}
-	return s.call(&atollpb.MoveFrame{Kind: &atollpb.MoveFrame_EndPauseMs{EndPauseMs: time.Since(began).Milliseconds()}})
+	return s.link.call(ctx, &atollpb.MoveFrame{Kind: &atollpb.MoveFrame_EndPauseMs{EndPauseMs: time.Since(began).Milliseconds()}})
 }
 
 // sendBatch sends a batch, which may be nil, at the move's rate. The progress advances during the wait, so that a slow
@@ -257,40 +266,26 @@ func (s *sender) sendBatch(ctx context.Context, batch []byte) error {
 		return ctx.Err()
 	}
 	for rest := len(batch); rest > 0; {
-		n := rest
-		if s.limiter != nil {
-			n = min(n, s.limiter.Burst())
-			if err := s.limiter.WaitN(ctx, n); err != nil {
-				return err
-			}
+		n, err := s.awaitRate(ctx, rest)
+		if err = cmp.Or(err, s.checkBehind()); err != nil {
+			return err
 		}
 		s.update(func() { s.copied += uint64(n) })
 		rest -= n
 	}
-	return s.send(&atollpb.MoveFrame{Kind: &atollpb.MoveFrame_Batch{Batch: batch}})
+	return s.link.sendBatch(ctx, batch)
 }
 
-// call sends a frame and waits for its acknowledgement.
-func (s *sender) call(f *atollpb.MoveFrame) error {
-	if err := s.send(f); err != nil {
-		return err
+// awaitRate waits until the rate allows some of the given bytes, and returns their number. The wait is short, so that a
+// new rate takes effect at once. After the seal clients are waiting, and the rate has no bound.
+func (s *sender) awaitRate(ctx context.Context, bytes int) (int, error) {
+	bound := s.bound()
+	if bound == 0 || s.link.sealed {
+		return bytes, nil
 	}
-	_, err := s.stream.Recv()
-	return targetError(err)
-}
-
-func (s *sender) send(f *atollpb.MoveFrame) error {
-	err := s.stream.Send(f)
-	if errors.Is(err, io.EOF) { // The stream has ended, and only Recv says why.
-		_, reason := s.stream.Recv()
-		err = cmp.Or(reason, err)
+	if s.limiter == nil || s.limiter.Limit() != rate.Limit(bound) {
+		s.limiter = rate.NewLimiter(rate.Limit(bound), int(min(bound/10+1, math.MaxInt32)))
 	}
-	return targetError(err)
-}
-
-func targetError(err error) error {
-	if err == nil {
-		return nil
-	}
-	return fmt.Errorf("the target's primary: %s", status.Convert(err).Message())
+	bytes = min(bytes, s.limiter.Burst())
+	return bytes, s.limiter.WaitN(ctx, bytes)
 }

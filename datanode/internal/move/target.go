@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/internal/recipient"
+	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"google.golang.org/grpc/codes"
@@ -16,7 +18,23 @@ import (
 // sourceAbortWait is how long the target waits, after the stream has ended, before it asks for the abort itself.
 const sourceAbortWait = 200 * time.Millisecond
 
-// Receive serves the target's side of a transfer.
+// errBroken marks the end of a stream after which the target knows exactly which batches it has written.
+var errBroken = errors.New("the stream from the source broke")
+
+// receiver is the target's side of a transfer. It outlives its stream if the source may resume.
+type receiver struct {
+	transfer
+	incoming  placement.Copy
+	resumable bool
+
+	// mu is held while a frame is handled. A broken stream may still deliver frames after its successor has begun.
+	mu      sync.Mutex
+	streams int    // The number of the latest stream. Only that one may write.
+	written uint64 // The number of the last batch that was written, if resumable.
+	failed  error  // Set after an error that may have left a batch written or not.
+}
+
+// Receive serves the target's side of one stream of a transfer.
 func (w *Worker) Receive(stream atollpb.Transfer_MoveServer) error {
 	first, err := stream.Recv()
 	if err != nil {
@@ -30,42 +48,68 @@ func (w *Worker) Receive(stream atollpb.Transfer_MoveServer) error {
 	if err := to.Check(w.cfg.ClusterID(), w.cfg.NodeID); err != nil {
 		return err
 	}
-	t, incoming, err := w.begin(stream.Context(), h)
+	find := w.begin
+	if h.GetResume() {
+		find = w.resume
+	}
+	r, err := find(stream.Context(), h)
 	if err != nil {
 		return status.Error(codes.FailedPrecondition, err.Error())
 	}
-	defer w.track(t)()
-	if err := t.receive(stream, incoming); err != nil {
-		// The source asks for the abort too, but it may be dead.
-		if t.open() && !t.awaitEnd(stream.Context()) {
-			ctx, cancel := context.WithTimeout(context.WithoutCancel(stream.Context()), w.cfg.TimeoutScale.Of(sealTimeout))
-			defer cancel()
-			t.abort(ctx, fmt.Errorf("node %s of the target group: %w", w.cfg.NodeID, err))
-		}
-		return status.Error(codes.Aborted, err.Error())
+	defer w.track(&r.transfer)()
+	switch err = r.receive(stream); {
+	case err == nil:
+		return nil
+	case r.resumable && errors.Is(err, errBroken): // If the source is dead, the metadata leader aborts the move.
+		return status.Error(codes.Unavailable, err.Error())
 	}
-	return nil
+	// The source asks for the abort too, but it may be dead.
+	if r.open() && !r.awaitEnd(stream.Context()) {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(stream.Context()), w.cfg.TimeoutScale.Of(sealTimeout))
+		defer cancel()
+		r.abort(ctx, fmt.Errorf("node %s of the target group: %w", w.cfg.NodeID, err))
+	}
+	return status.Error(codes.Aborted, err.Error())
 }
 
 // begin checks that this node is the target of the move, and replaces any older copy by an empty, incoming one.
-func (w *Worker) begin(ctx context.Context, h *atollpb.MoveHello) (t *transfer, incoming placement.Copy, err error) {
+func (w *Worker) begin(ctx context.Context, h *atollpb.MoveHello) (*receiver, error) {
 	v, err := w.cfg.Views.Wait(ctx, h.GetMoveId())
 	if err != nil {
-		return nil, incoming, fmt.Errorf("wait for view %d: %w", h.GetMoveId(), err)
+		return nil, fmt.Errorf("wait for view %d: %w", h.GetMoveId(), err)
 	}
 	p, id := w.asPrimary(v), h.GetNamespaceId()
 	if p.store == nil {
-		return nil, incoming, errors.New("this node is not the primary")
+		return nil, errors.New("this node is not the primary")
 	}
 	a, _ := p.admission(id)
 	if a.History != h.GetMetadataHistoryId() {
-		return nil, incoming, errors.New("the move belongs to another history of the metadata")
+		return nil, errors.New("the move belongs to another history of the metadata")
 	}
 	c := p.store.Copy(id)
-	if incoming, err = placement.Begin(a, p.epoch, h.GetMoveId(), c); err == nil {
+	incoming, err := placement.Begin(a, p.epoch, h.GetMoveId(), c)
+	if err == nil {
 		err = whenConfirmed(ctx, func() error { return p.store.SetCopy(id, a.Revision, c, incoming) })
 	}
-	return &transfer{worker: w, primary: p, namespace: id, move: h.GetMoveId(), history: a.History}, incoming, err
+	if err != nil {
+		return nil, err
+	}
+	r := &receiver{transfer: w.newTransfer(p, id, h.GetMoveId(), a.History), incoming: incoming, resumable: h.GetResumable()}
+	if r.resumable {
+		r.update(func() { w.receiving[id] = r })
+	}
+	return r, nil
+}
+
+// resume returns the transfer that this process has begun for the move.
+func (w *Worker) resume(_ context.Context, h *atollpb.MoveHello) (*receiver, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	r := w.receiving[h.GetNamespaceId()]
+	if r == nil || r.move != h.GetMoveId() || r.history != h.GetMetadataHistoryId() {
+		return nil, errors.New("it has restarted, or the move has ended, so the transfer has to start again")
+	}
+	return r, nil
 }
 
 // open reports whether the node's newest view shows the move as open.
@@ -90,35 +134,74 @@ func (t *transfer) awaitEnd(stream context.Context) bool {
 	return false
 }
 
-// receive acknowledges the first frame, and handles the others until the move is switched.
-func (t *transfer) receive(stream atollpb.Transfer_MoveServer, incoming placement.Copy) error {
-	s, ctx := t.primary.store, stream.Context()
-	for err := stream.Send(&atollpb.MoveAck{}); ; {
-		if err != nil {
-			return err
-		}
+// receive takes over from any earlier stream, acknowledges the first frame, and handles the others until the move is
+// switched.
+func (r *receiver) receive(stream atollpb.Transfer_MoveServer) error {
+	r.mu.Lock()
+	r.streams++
+	number, ack, err := r.streams, &atollpb.MoveAck{BatchesWritten: r.written}, r.failed
+	r.mu.Unlock()
+	for err == nil {
 		var f *atollpb.MoveFrame
-		if f, err = stream.Recv(); err != nil {
-			return fmt.Errorf("the stream from the source broke: %s", status.Convert(err).Message())
+		if ack != nil {
+			err = stream.Send(ack)
 		}
-		switch k := f.GetKind().(type) {
-		case *atollpb.MoveFrame_Batch:
-			err = whenConfirmed(ctx, func() error { return s.WriteBatch(t.namespace, t.move, k.Batch) })
-			t.update(func() { t.copied += uint64(len(k.Batch)) })
-		case *atollpb.MoveFrame_Sync:
-			t.update(func() { t.phase = atollpb.MovePhase_MOVE_PHASE_CATCHING_UP })
-			if err = whenConfirmed(ctx, func() error { return s.SyncBatches(t.namespace, t.move) }); err == nil {
-				err = stream.Send(&atollpb.MoveAck{})
-			}
-		case *atollpb.MoveFrame_EndPauseMs:
-			if err = t.arrive(ctx, incoming, time.Duration(k.EndPauseMs)*time.Millisecond); err == nil {
-				_ = stream.Send(&atollpb.MoveAck{}) // The source may have seen the switch, and closed the stream.
-			}
-			return err
-		default:
-			return errors.New("the source sent an unexpected message")
+		if err == nil {
+			f, err = stream.Recv()
+		}
+		if err != nil {
+			return fmt.Errorf("%w: %s", errBroken, status.Convert(err).Message())
+		}
+		if ack, err = r.handle(stream.Context(), number, f); err == nil && isEnd(f) {
+			_ = stream.Send(ack) // The source may have seen the switch, and closed the stream.
+			return nil
 		}
 	}
+	return err
+}
+
+func isEnd(f *atollpb.MoveFrame) bool {
+	_, ok := f.GetKind().(*atollpb.MoveFrame_EndPauseMs)
+	return ok
+}
+
+// handle carries out a frame of the stream with the given number. It returns the acknowledgement, if one is due.
+func (r *receiver) handle(ctx context.Context, stream int, f *atollpb.MoveFrame) (ack *atollpb.MoveAck, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if stream != r.streams {
+		return nil, fmt.Errorf("%w: another stream has replaced it", errBroken)
+	}
+	switch k := f.GetKind().(type) {
+	case *atollpb.MoveFrame_Batch:
+		if err = r.writeBatch(ctx, f.GetBatchNumber(), k.Batch); err == nil && !r.resumable {
+			return nil, nil
+		}
+	case *atollpb.MoveFrame_Sync:
+		r.update(func() { r.phase = atollpb.MovePhase_MOVE_PHASE_CATCHING_UP })
+		err = whenConfirmed(ctx, func() error { return r.primary.store.SyncBatches(r.namespace, r.move) })
+	case *atollpb.MoveFrame_EndPauseMs:
+		err = r.arrive(ctx, r.incoming, time.Duration(k.EndPauseMs)*time.Millisecond)
+	default:
+		err = errors.New("the source sent an unexpected message")
+	}
+	if errors.Is(err, store.ErrPrimaryUnconfirmed) && ctx.Err() != nil { // The write was still waiting for the lease.
+		return nil, fmt.Errorf("%w: %w", errBroken, ctx.Err())
+	}
+	r.failed = err
+	return &atollpb.MoveAck{BatchesWritten: r.written}, err
+}
+
+func (r *receiver) writeBatch(ctx context.Context, number uint64, batch []byte) error {
+	if r.resumable && number != r.written+1 {
+		return fmt.Errorf("the source sent batch %d after batch %d", number, r.written)
+	}
+	if err := whenConfirmed(ctx, func() error { return r.primary.store.WriteBatch(r.namespace, r.move, batch) }); err != nil {
+		return err
+	}
+	r.written = number
+	r.update(func() { r.copied += uint64(len(batch)) })
+	return nil
 }
 
 // arrive completes the copy durably, and asks for the switch. paused is the time since the source's seal.

@@ -30,14 +30,33 @@ type transfer struct {
 	copied, expected uint64 // In bytes.
 	lagBytes         uint64
 	sealedAt         time.Time
+
+	// Only the source sets these. They are guarded by Worker.mu too.
+	bytesPerSecond uint64    // The bound on the rate, or 0.
+	behindAt       time.Time // Since when the copy hasn't gained on the namespace's writes. It may be zero, or in the future.
+	disconnectedAt time.Time // Zero unless the stream is being replaced.
+}
+
+func (w *Worker) newTransfer(p primary, namespace, move uint64, history string) transfer {
+	return transfer{worker: w, primary: p, namespace: namespace, move: move, history: history, phase: atollpb.MovePhase_MOVE_PHASE_COPYING}
+}
+
+// since returns the time that has passed since t, or 0 if t is zero or in the future.
+func since(t time.Time) time.Duration {
+	if t.IsZero() {
+		return 0
+	}
+	return max(time.Since(t), 0)
 }
 
 // track lists a transfer in the node's reports until the result is called.
 func (w *Worker) track(t *transfer) (untrack func()) {
-	t.update(func() { w.transfers[t], t.phase = true, atollpb.MovePhase_MOVE_PHASE_COPYING })
+	t.update(func() { w.transfers[t]++ })
 	return func() {
 		t.update(func() {
-			delete(w.transfers, t)
+			if w.transfers[t]--; w.transfers[t] == 0 {
+				delete(w.transfers, t)
+			}
 			w.ended = append(w.ended, t.namespace)
 		})
 		select {
@@ -110,13 +129,11 @@ func (w *Worker) Report() (moves []*atollpb.MoveProgress, strays []*atollpb.Copy
 	pending = now.store != nil && (now.store != was.store || now.epoch != was.epoch ||
 		now.view.Cluster().GetMetadataHistoryId() != was.view.Cluster().GetMetadataHistoryId())
 	for t := range w.transfers {
-		m := &atollpb.MoveProgress{
+		moves = append(moves, &atollpb.MoveProgress{
 			NamespaceId: t.namespace, MoveId: t.move, Phase: t.phase, BytesCopied: t.copied, BytesExpected: t.expected, LagBytes: t.lagBytes,
-		}
-		if !t.sealedAt.IsZero() {
-			m.PauseMs = time.Since(t.sealedAt).Milliseconds()
-		}
-		moves = append(moves, m)
+			PauseMs: since(t.sealedAt).Milliseconds(), BytesPerSecond: t.bytesPerSecond,
+			BehindMs: since(t.behindAt).Milliseconds(), DisconnectedMs: since(t.disconnectedAt).Milliseconds(),
+		})
 	}
 	slices.SortFunc(moves, func(a, b *atollpb.MoveProgress) int { return cmp.Compare(a.NamespaceId, b.NamespaceId) })
 	ids := slices.Sorted(maps.Keys(w.strays))

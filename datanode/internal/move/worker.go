@@ -46,8 +46,8 @@ type Worker struct {
 	cfg Config
 
 	// Only Run accesses these fields.
-	primary primary         // Its view is the last one whose changes are in pending.
-	pending map[uint64]bool // The namespaces that need another look even if their record doesn't change.
+	primary primary           // Its view is the last one whose changes are in pending.
+	pending map[uint64]bool   // The namespaces that need another look even if their record doesn't change.
 	drops   map[uint64]uint64 // For each drop that the in-sync set may still lack, an index of the log at or after its entry.
 	sending map[uint64]*sender
 	senders sync.WaitGroup
@@ -55,7 +55,8 @@ type Worker struct {
 	transferEnded chan struct{} // Wakes Run.
 
 	mu        sync.Mutex
-	transfers map[*transfer]bool             // Those in progress, in either direction.
+	transfers map[*transfer]int              // Those in progress, in either direction, with the number of their goroutines.
+	receiving map[uint64]*receiver           // The transfers that a source may resume, by namespace.
 	strays    map[uint64]*atollpb.CopyReport // By namespace.
 	checked   primary                        // The store, epoch and view for which all copies have been checked.
 	// The namespaces whose transfer has ended since Run last looked. The transfer may have changed the copy after the
@@ -67,7 +68,8 @@ type Worker struct {
 func NewWorker(c Config) *Worker {
 	return &Worker{
 		cfg: c, pending: make(map[uint64]bool), sending: make(map[uint64]*sender), transferEnded: make(chan struct{}, 1),
-		drops: make(map[uint64]uint64), transfers: make(map[*transfer]bool), strays: make(map[uint64]*atollpb.CopyReport),
+		drops: make(map[uint64]uint64), transfers: make(map[*transfer]int), receiving: make(map[uint64]*receiver),
+		strays: make(map[uint64]*atollpb.CopyReport),
 	}
 }
 
@@ -135,6 +137,7 @@ func (w *Worker) followView() {
 	w.primary = now
 	w.mu.Lock()
 	touched, w.ended = append(touched, w.ended...), nil
+	maps.DeleteFunc(w.receiving, func(_ uint64, r *receiver) bool { return !r.open() })
 	w.mu.Unlock()
 	if now.store == was.store && now.epoch == was.epoch && known && now.store != nil {
 		for _, id := range touched {
@@ -178,7 +181,9 @@ func (w *Worker) reconcile(ctx context.Context) {
 		if s := w.sending[id]; s != nil && (s.move != m.GetId() || s.history != a.History) {
 			w.stopSending(id)
 		}
-		if m != nil && w.sending[id] == nil {
+		if s := w.sending[id]; s != nil {
+			s.setRate(a.Placement.Request)
+		} else if m != nil {
 			w.startSending(ctx, id, a)
 		}
 	}
