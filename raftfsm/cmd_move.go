@@ -122,8 +122,8 @@ func (c *RequestMoves) apply(t *txn) (Result, *Error) {
 	if len(c.Moves) > MovesMax {
 		return Result{}, refuse(CodeInvalid, "moves", "moves has %d elements: it takes at most %d", len(c.Moves), MovesMax)
 	}
-	if c.BytesPerSecond != 0 && c.BytesPerSecond < MoveRateMin {
-		return Result{}, refuse(CodeInvalid, "bytes_per_second", "bytes_per_second is %d: it takes at least %d, or 0 for the default", c.BytesPerSecond, MoveRateMin)
+	if refusal := validateMoveRate(c.BytesPerSecond); refusal != nil {
+		return Result{}, refusal
 	}
 	if c.Drain != 0 {
 		if _, err := (&ConfigureGroup{GroupID: c.Drain, Draining: On}).apply(t); err != nil {
@@ -191,6 +191,39 @@ func (t *txn) checkMove(n *atollpb.Namespace, r *atollpb.MoveRequest) *Error {
 
 func cannotMove(n *atollpb.Namespace, err error) *Error {
 	return refuse(CodePrecondition, "namespace", "namespace %q: %v", n.Name, err)
+}
+
+func validateMoveRate(bytesPerSecond uint64) *Error {
+	if bytesPerSecond != 0 && bytesPerSecond < MoveRateMin {
+		return refuse(CodeInvalid, "bytes_per_second", "bytes_per_second is %d: it takes at least %d, or 0 for the default", bytesPerSecond, MoveRateMin)
+	}
+	return nil
+}
+
+// SetMoveRate changes the bound on the rate of a queued or running move.
+type SetMoveRate struct {
+	NamespaceID    uint64
+	BytesPerSecond uint64 // 0: the source node's default
+}
+
+func (c *SetMoveRate) fields(f *fields) {
+	f.u64(&c.NamespaceID)
+	f.u64(&c.BytesPerSecond)
+}
+
+func (c *SetMoveRate) apply(t *txn) (Result, *Error) {
+	n, refusal := t.activeNamespace(c.NamespaceID, 0)
+	if refusal = cmp.Or(refusal, validateMoveRate(c.BytesPerSecond)); refusal != nil {
+		return Result{}, refusal
+	}
+	next, err := placement.SetRate(n.Placement, c.BytesPerSecond)
+	if err != nil {
+		return Result{}, cannotMove(n, err)
+	}
+	t.putPlacement(n, next)
+	result := t.done()
+	result.NamespaceID = n.Id
+	return result, nil
 }
 
 // CancelMoves withdraws queued, running or failed moves. It is refused if one of the namespaces has no such move, which

@@ -123,6 +123,7 @@ func drawMove(t *rapid.T, s *State) Command {
 	commands := []Command{
 		&RequestMoves{Moves: []MoveOrder{{NamespaceID: n.Id, Target: id, Reason: "r"}}, BytesPerSecond: MoveRateMin, Force: true},
 		&CancelMoves{NamespaceIDs: []uint64{n.Id}},
+		&SetMoveRate{NamespaceID: n.Id, BytesPerSecond: uint64(id) * MoveRateMin},
 		&OpenMove{MoveRefOf(n)},
 		&AbortMove{MoveRef: MoveRefOf(n), Final: id == 1, Reason: "r"},
 		&AssignNamespace{ID: n.Id, Group: id, BeginEmpty: true, Discard: []uint32{3 - id}, DropAtMs: 7},

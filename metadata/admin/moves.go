@@ -25,6 +25,7 @@ func (a *api) registerMoves(h huma.API) {
 	const one = "/v1/namespaces/{name}"
 	register(h, http.MethodPost, one+"/move", "move-namespace", "Move a namespace to another group", a.moveNamespace)
 	register(h, http.MethodGet, one+"/move", "get-move", "Show a namespace's latest move", a.getMove)
+	register(h, http.MethodPatch, one+"/move", "update-move", "Change the rate of a queued or running move", a.updateMove)
 	register(h, http.MethodDelete, one+"/move", "cancel-move", "Cancel a namespace's move", a.cancelMove)
 	register(h, http.MethodGet, "/v1/moves", "list-moves", "List the moves that are queued, running or have failed", a.listMoves)
 	register(h, http.MethodPost, one+"/assign", "assign-namespace", "Assign a namespace that no group serves to a group", a.assignNamespace)
@@ -115,6 +116,25 @@ func (a *api) moveReply(ctx context.Context, out adminapi.MoveReply, id uint64, 
 	return &reply[adminapi.MoveReply]{out}, nil
 }
 
+type updateMoveInput struct {
+	NamespaceInput
+	ChangeParams
+	TrialParams
+	Body adminapi.UpdateMove
+}
+
+func (a *api) updateMove(ctx context.Context, in *updateMoveInput) (*reply[adminapi.MoveReply], error) {
+	id, err := namespaceToChange(ctx, in.Name, in.ChangeParams)
+	if err != nil {
+		return nil, err
+	}
+	changed, result, err := a.proposeOrDryRun(ctx, &raftfsm.SetMoveRate{NamespaceID: id, BytesPerSecond: in.Body.BytesPerSecond}, in.ChangeParams, in.TrialParams)
+	if err != nil {
+		return nil, withNamespaceName(ctx, in.Name, err)
+	}
+	return a.moveReply(changed, adminapi.MoveReply{}, result.NamespaceID, result, in.ChangeParams)
+}
+
 type cancelMoveInput struct {
 	NamespaceInput
 	ChangeParams
@@ -138,15 +158,28 @@ func (a *api) getMove(ctx context.Context, in *NamespaceInput) (*reply[adminapi.
 	if err != nil {
 		return nil, err
 	}
-	reports, err := a.Control.Reports(ctx)
+	if n.GetPlacement().GetRequest() == nil {
+		return nil, newProblem(adminapi.CodeNotFound, "namespace %q has never been asked to move", n.Name)
+	}
+	describe, err := a.moveDescriber(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return &reply[adminapi.Move]{describe(n)}, nil
+}
+
+// moveDescriber returns a function that describes a namespace's latest move, which must exist, with its progress and delay.
+func (a *api) moveDescriber(ctx context.Context) (func(*atollpb.Namespace) adminapi.Move, error) {
+	delays := control.NewMoveDelays(callerOf(ctx).state)
+	reports, err := a.Control.UsesOf(ctx, delays.Watched())
 	if err != nil {
 		return nil, a.problem(err)
 	}
-	move := moveJSON(n, reports)
-	if move == nil {
-		return nil, newProblem(adminapi.CodeNotFound, "namespace %q has never been asked to move", n.Name)
-	}
-	return &reply[adminapi.Move]{*move}, nil
+	return func(n *atollpb.Namespace) adminapi.Move {
+		move := *moveJSON(n, reports)
+		move.Delay, _ = delays.Of(n, reports)
+		return move
+	}, nil
 }
 
 type listMovesInput struct {
@@ -159,9 +192,9 @@ func (a *api) listMoves(ctx context.Context, in *listMovesInput) (*reply[adminap
 	if err != nil {
 		return nil, err
 	}
-	reports, err := a.Control.Reports(ctx)
+	describe, err := a.moveDescriber(ctx)
 	if err != nil {
-		return nil, a.problem(err)
+		return nil, err
 	}
 	state := callerOf(ctx).state
 	found := slices.AppendSeq(slices.Collect(state.Moving()), state.MovesIn(placement.Failed))
@@ -174,7 +207,7 @@ func (a *api) listMoves(ctx context.Context, in *listMovesInput) (*reply[adminap
 	slices.SortFunc(found, func(a, b *atollpb.Namespace) int { return cmp.Compare(a.Id, b.Id) })
 	out := adminapi.MoveList{Revision: state.Revision()}
 	out.Moves, out.Next = paginate(slices.Values(found), in.Limit,
-		func(n *atollpb.Namespace) (adminapi.Move, bool) { return *moveJSON(n, reports), true },
+		func(n *atollpb.Namespace) (adminapi.Move, bool) { return describe(n), true },
 		func(m adminapi.Move) string { return strconv.FormatUint(m.NamespaceID, 10) })
 	return &reply[adminapi.MoveList]{out}, nil
 }

@@ -87,6 +87,27 @@ func TestMoveRefusals(t *testing.T) {
 	w.refusedWith("already moving from group 1 to group 2", move("acme", forced))
 }
 
+func TestUpdateMove(t *testing.T) {
+	w := newWorld(t)
+	id := w.must(&raftfsm.CreateNamespace{Name: "acme"}).NamespaceID
+	w.addMoveTarget()
+	update := func(name string, rate uint64, opts ...adminapi.Option) func() error {
+		return func() error {
+			_, err := w.client.UpdateMove(t.Context(), name, adminapi.UpdateMove{BytesPerSecond: rate}, opts...)
+			return err
+		}
+	}
+	w.refusedWith("is not moving", update("acme", 1<<20))
+	w.refusedWith(`"nobody" was not found`, update("nobody", 1<<20, adminapi.WithIdempotencyKey("the-key-of-nobody")))
+	w.must(&raftfsm.RequestMoves{Moves: []raftfsm.MoveOrder{{NamespaceID: id, Target: 2}}, Force: true})
+	opened := w.must(&raftfsm.OpenMove{MoveRef: raftfsm.MoveRefOf(w.State().Namespace(id))})
+	w.refusedWith("at least 65536", update("acme", 5))
+	err := errors.Join(update("acme", 1<<20)(), update("acme", 2<<20, adminapi.DryRun())())
+	if p := w.State().Namespace(id).Placement; err != nil || p.Request.BytesPerSecond != 1<<20 || p.Move.GetId() != opened.Revision {
+		t.Errorf("%v: %v", err, p)
+	}
+}
+
 func TestMovesAreListedAndCancelled(t *testing.T) {
 	w := newWorld(t)
 	request := &raftfsm.RequestMoves{}

@@ -83,7 +83,7 @@ func (s *moveScheduler) step(state *raftfsm.State, reports func(ids []uint64) []
 	s.previous, s.timers = s.timers, map[moveStage]moveTimer{}
 	var running []*atollpb.Namespace
 	var latest []Report
-	busy, examined := map[uint32]int{}, 0
+	examined := 0
 	for n := range state.Moving() {
 		request := n.Placement.Request
 		if request.State == placement.Running {
@@ -97,7 +97,7 @@ func (s *moveScheduler) step(state *raftfsm.State, reports func(ids []uint64) []
 			if len(running) >= movesRunningMax || examined == raftfsm.MovesMax {
 				break
 			}
-			if max(busy[request.Source], busy[request.Target]) >= movesPerGroupMax {
+			if busyGroup(running, request) != 0 {
 				continue
 			}
 			examined++
@@ -110,8 +110,6 @@ func (s *moveScheduler) step(state *raftfsm.State, reports func(ids []uint64) []
 			}
 		}
 		running = append(running, n)
-		busy[request.Source]++
-		busy[request.Target]++
 	}
 	return commands
 }
@@ -158,12 +156,7 @@ func (s *moveScheduler) next(state *raftfsm.State, reports func([]uint64) []Repo
 	if request.Attempts > 0 && now.Sub(t.since) < min(moveBackoffMin<<(request.Attempts-1), moveBackoffMax) {
 		return nil
 	}
-	arriving := []uint64{n.Id}
-	for _, other := range running {
-		if other.Placement.Request.Target == request.Target {
-			arriving = append(arriving, other.Id)
-		}
-	}
+	arriving := arrivingWith(n, running)
 	err := CheckMove(state, reports(arriving), n, request, arriving)
 	if err == nil {
 		t.blocked = time.Time{}

@@ -2,6 +2,8 @@ package adminapi
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"net/http"
 	"time"
 )
@@ -25,6 +27,7 @@ type Move struct {
 	State          string        `json:"state" enum:"queued,running,done,failed,cancelled" doc:"queued: waiting for its first or next attempt; in every state but done, the source still owns the namespace"`
 	Attempts       uint32        `json:"attempts" doc:"number of attempts that have begun"`
 	Error          string        `json:"error,omitempty" doc:"why the last attempt was aborted, or why the move has ended"`
+	Delay          string        `json:"delay,omitempty" doc:"why the move stays queued, or doesn't advance; set only when moves are listed or shown"`
 	Reason         string        `json:"reason,omitempty" doc:"why the move was planned"`
 	BytesPerSecond uint64        `json:"bytes_per_second,omitempty" doc:"the bound on the copy's rate; absent for the source node's default"`
 	Force          bool          `json:"force,omitempty"`
@@ -52,7 +55,12 @@ type MoveNamespace struct {
 	Force          bool   `json:"force,omitempty" doc:"accept a target with fewer in-sync members than the source's min_insync"`
 }
 
-// MoveReply is the response to MoveNamespace and to a cancellation.
+// UpdateMove changes a queued or running move.
+type UpdateMove struct {
+	BytesPerSecond uint64 `json:"bytes_per_second" maximum:"9223372036854775807" doc:"the bound on the copy's rate, at least 65536, or 0 for the source node's default" example:"52428800"`
+}
+
+// MoveReply is the response to MoveNamespace, to UpdateMove and to a cancellation.
 type MoveReply struct {
 	Change
 	Move  Move   `json:"move"`
@@ -87,6 +95,11 @@ func (c *Client) MoveNamespace(ctx context.Context, name string, in MoveNamespac
 	return call[MoveReply](ctx, c, http.MethodPost, namespace(name).then("/move"), in, opts...)
 }
 
+// UpdateMove changes the rate of a namespace's queued or running move, which keeps what it has copied.
+func (c *Client) UpdateMove(ctx context.Context, name string, in UpdateMove, opts ...Option) (MoveReply, error) {
+	return call[MoveReply](ctx, c, http.MethodPatch, namespace(name).then("/move"), in, opts...)
+}
+
 // CancelMove withdraws a namespace's queued, running or failed move. It fails if the move is done.
 func (c *Client) CancelMove(ctx context.Context, name string, opts ...Option) (MoveReply, error) {
 	return call[MoveReply](ctx, c, http.MethodDelete, namespace(name).then("/move"), nil, opts...)
@@ -95,6 +108,20 @@ func (c *Client) CancelMove(ctx context.Context, name string, opts ...Option) (M
 // Move returns a namespace's latest move.
 func (c *Client) Move(ctx context.Context, name string) (Move, error) {
 	return call[Move](ctx, c, http.MethodGet, namespace(name).then("/move"), nil)
+}
+
+// LatestMove returns the latest move of the namespace that m belongs to, even if that has been renamed since. ok is false if
+// the namespace has been deleted.
+func (c *Client) LatestMove(ctx context.Context, m Move) (latest Move, ok bool, err error) {
+	latest, err = c.Move(ctx, m.Namespace)
+	if p, refused := errors.AsType[*Problem](err); err == nil && latest.NamespaceID != m.NamespaceID || refused && p.Code() == CodeNotFound {
+		var page MoveList
+		page, err = call[MoveList](ctx, c, http.MethodGet, at(fmt.Sprintf("/v1/moves?all=true&limit=1&after=%d", m.NamespaceID-1)), nil)
+		if latest = (Move{}); len(page.Moves) > 0 {
+			latest = page.Moves[0]
+		}
+	}
+	return latest, err == nil && latest.NamespaceID == m.NamespaceID, err
 }
 
 // AllMoves includes the moves that are done or cancelled in a list.

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -38,9 +40,9 @@ The data is copied in the background. Clients then see one short pause, and cont
 failure interrupts is repeated.
 
 The command waits, and fails unless the namespace has moved. The move continues if the command is interrupted: ns moves
-shows its progress.`
+shows its progress. --rate without --to changes the rate of a move that is queued or running, and doesn't wait.`
 	c.Flags().Uint32Var(&f.to, "to", 0, "id of the target group")
-	c.Flags().StringVar(&f.rate, "rate", "", "most bytes to copy per second, such as 20MiB; at least 64KiB (default: the source node's)")
+	c.Flags().StringVar(&f.rate, "rate", "", "most bytes to copy per second, such as 20MiB; at least 64KiB, or 0 for the default, which is the source node's")
 	c.Flags().BoolVar(&f.force, "force", false, "accept a target with fewer in-sync members than the source's min-insync")
 	c.Flags().BoolVar(&f.noWait, "no-wait", false, "return once the move is queued")
 	c.Flags().BoolVar(&f.dryRun, "dry-run", false, "check the request and change nothing")
@@ -52,7 +54,7 @@ func (f moveFlags) request() (in adminapi.MoveNamespace, err error) {
 	switch {
 	case f.cancel && (f.to != 0 || f.rate != "" || f.force || f.noWait):
 		return in, errors.New("--cancel can't be combined with --to, --rate, --force or --no-wait")
-	case !f.cancel && f.to == 0:
+	case !f.cancel && f.to == 0 && (f.rate == "" || f.force):
 		return in, errors.New("--to is missing: give the id of the target group, as atoll group list shows it")
 	}
 	in.To, in.Force = f.to, f.force
@@ -76,8 +78,11 @@ func (a *adminCall) move(ctx context.Context, name string, f moveFlags) error {
 		options = []adminapi.Option{adminapi.DryRun()}
 	}
 	out, err := callWithTimeout(ctx, a, func(ctx context.Context) (adminapi.MoveReply, error) {
-		if f.cancel {
+		switch {
+		case f.cancel:
 			return a.client.CancelMove(ctx, name, options...)
+		case f.to == 0:
+			return a.client.UpdateMove(ctx, name, adminapi.UpdateMove{BytesPerSecond: in.BytesPerSecond}, options...)
 		}
 		return a.client.MoveNamespace(ctx, name, in, options...)
 	})
@@ -88,6 +93,8 @@ func (a *adminCall) move(ctx context.Context, name string, f moveFlags) error {
 		return err
 	case f.dryRun && f.cancel:
 		return a.print(out, cli.Row([]string{"NAMESPACE", "WOULD STAY IN"}, out.Move.Namespace, out.Move.From))
+	case f.to == 0 && !f.cancel:
+		return a.print(out, rateTable(out.Move, f.dryRun))
 	case f.dryRun:
 		return a.print(out, cli.Row([]string{"NAMESPACE", "FROM", "WOULD MOVE TO", "SIZE"}, out.Move.Namespace, out.Move.From, out.Move.To, units.FormatSize(int64(out.Bytes))))
 	case f.cancel || f.noWait:
@@ -97,6 +104,17 @@ func (a *adminCall) move(ctx context.Context, name string, f moveFlags) error {
 	err = a.awaitMoves(ctx, moves)
 	out.Move = moves[0]
 	return errors.Join(err, a.print(out, moveTable(out.Move)))
+}
+
+func rateTable(m adminapi.Move, dryRun bool) *cli.Table {
+	column, rate := "RATE", "the source node's default"
+	if dryRun {
+		column = "WOULD HAVE THE RATE"
+	}
+	if m.BytesPerSecond != 0 {
+		rate = units.FormatSize(int64(m.BytesPerSecond)) + "/s"
+	}
+	return cli.Row([]string{"NAMESPACE", "FROM", "TO", "STATE", column}, m.Namespace, m.From, m.To, m.State, rate)
 }
 
 // awaitMoves waits until the moves have ended, and updates them in place. It fails unless all of them are done.
@@ -116,10 +134,12 @@ func (a *adminCall) awaitMoves(ctx context.Context, moves []adminapi.Move) error
 			if !retry.Sleep(ctx, pause) {
 				return fmt.Errorf("the move continues in the background: see atoll ns moves: %w", ctx.Err())
 			}
-			now, err := callWithTimeout(ctx, a, func(ctx context.Context) (adminapi.Move, error) { return a.client.Move(ctx, m.Namespace) })
+			call, cancel := a.withTimeout(ctx)
+			now, exists, err := a.client.LatestMove(call, *m)
+			cancel()
 			switch {
-			case cli.HasCode(err, adminapi.CodeNotFound), err == nil && now.Revision != m.Revision:
-				m.State, m.Error = "unknown", "the namespace was deleted, renamed or asked to move again: see atoll ns moves --all"
+			case err == nil && (!exists || now.Revision != m.Revision):
+				m.State, m.Error = "unknown", "the namespace was deleted or asked to move again: see atoll ns moves --all"
 			case err == nil:
 				*m, read = now, time.Now()
 			case time.Since(read) > moveUnreadableMax:
@@ -146,6 +166,9 @@ func moveProgress(m adminapi.Move) cli.Progress {
 	if m.Progress != nil {
 		p = cli.Progress{Text: m.Progress.Phase, Done: int64(min(m.Progress.BytesCopied, m.Progress.BytesExpected)), Total: int64(m.Progress.BytesExpected)}
 	}
+	if m.Delay != "" {
+		p.Text += ", " + m.Delay
+	}
 	if m.Error != "" {
 		p.Text += " (retrying: " + m.Error + ")"
 	}
@@ -155,14 +178,41 @@ func moveProgress(m adminapi.Move) cli.Progress {
 func moveTable(moves ...adminapi.Move) *cli.Table {
 	t := &cli.Table{Header: []string{"NAMESPACE", "FROM", "TO", "STATE", "ATTEMPTS", "DETAIL"}}
 	for _, m := range moves {
-		detail := m.Error
+		var parts []string
 		switch p := m.Progress; {
 		case p != nil:
-			detail = fmt.Sprintf("%s: %s of about %s", p.Phase, units.FormatSize(int64(p.BytesCopied)), units.FormatSize(int64(p.BytesExpected)))
+			parts = []string{fmt.Sprintf("%s: %s of about %s", p.Phase, units.FormatSize(int64(p.BytesCopied)), units.FormatSize(int64(p.BytesExpected))), m.Delay}
 		case m.State == adminapi.MoveDone:
-			detail = fmt.Sprintf("took %v", m.ChangedAt.Sub(m.RequestedAt))
+			parts = []string{fmt.Sprintf("took %v", m.ChangedAt.Sub(m.RequestedAt))}
+		default:
+			parts = []string{m.Delay}
 		}
+		if m.Error != "" && !m.Ended() {
+			m.Error = "the last attempt was aborted: " + m.Error
+		}
+		detail := strings.Join(slices.DeleteFunc(append(parts, m.Error), func(part string) bool { return part == "" }), "; ")
 		t.Add(m.Namespace, m.From, m.To, m.State, m.Attempts, detail)
+	}
+	return t
+}
+
+// statusMovesMax bounds the queued moves that atoll status prints.
+const statusMovesMax = 10
+
+// currentMovesTable lists the running moves, and the first queued ones.
+func currentMovesTable(moves []adminapi.Move) *cli.Table {
+	var running, queued []adminapi.Move
+	for _, m := range moves {
+		if m.State == adminapi.MoveRunning {
+			running = append(running, m)
+		} else {
+			queued = append(queued, m)
+		}
+	}
+	t := moveTable(append(running, queued[:min(len(queued), statusMovesMax)]...)...)
+	t.Header[0] = "MOVE"
+	if more := len(queued) - statusMovesMax; more > 0 {
+		t.Add(fmt.Sprintf("%d more", more), "", "", adminapi.MoveQueued, "", "atoll ns moves lists all")
 	}
 	return t
 }

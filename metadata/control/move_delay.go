@@ -1,0 +1,132 @@
+package control
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/units"
+	"github.com/atolldb/atoll/raftfsm"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// A running move counts as delayed once it has been behind or disconnected for this long. Bursts of writes and brief
+// outages are shorter.
+const (
+	moveBehindMin       = 10 * time.Second
+	moveDisconnectedMin = 3 * time.Second
+)
+
+// MoveDelayKind says whether a delayed move needs an operator.
+type MoveDelayKind int
+
+// The kinds of delays.
+const (
+	MoveWaits   MoveDelayKind = iota // It goes on by itself.
+	MoveBlocked                      // A group isn't ready or can't be reached.
+	MoveBehind                       // The namespace changes faster than it is copied.
+)
+
+// MoveDelays explains why moves stay queued or don't advance.
+type MoveDelays struct {
+	state   *raftfsm.State
+	running []*atollpb.Namespace
+}
+
+// NewMoveDelays returns the MoveDelays of a state.
+func NewMoveDelays(state *raftfsm.State) MoveDelays {
+	return MoveDelays{state, slices.Collect(state.MovesIn(placement.Running))}
+}
+
+// Watched returns the namespaces whose usage Of needs in the reports.
+func (d MoveDelays) Watched() (ids []uint64) {
+	for n := range d.state.MovesIn(placement.Queued) {
+		if len(ids) < raftfsm.MovesMax && len(d.running) < movesRunningMax && busyGroup(d.running, n.Placement.Request) == 0 {
+			ids = append(ids, arrivingWith(n, d.running)...)
+		}
+	}
+	slices.Sort(ids)
+	return slices.Compact(ids)
+}
+
+// Of returns why a namespace's move is delayed, as a sentence without a subject, or "" if it isn't.
+func (d MoveDelays) Of(n *atollpb.Namespace, reports []Report) (why string, kind MoveDelayKind) {
+	switch n.GetPlacement().GetRequest().GetState() {
+	case placement.Queued:
+		return d.ofQueued(n, reports)
+	case placement.Running:
+		source := primaryReport(d.state.GroupWith(n), reports)
+		for _, p := range source.GetMoves() {
+			if source.Live && p.NamespaceId == n.Id && p.MoveId == n.Placement.Move.Id {
+				return delayOfRunning(p, n.Placement.Move.Target)
+			}
+		}
+	}
+	return "", MoveWaits
+}
+
+// ofQueued makes the checks of moveScheduler.step.
+func (d MoveDelays) ofQueued(n *atollpb.Namespace, reports []Report) (string, MoveDelayKind) {
+	request := n.Placement.Request
+	if len(d.running) >= movesRunningMax {
+		return fmt.Sprintf("waits for its turn: %d moves are running in the cluster", len(d.running)), MoveWaits
+	}
+	if g := busyGroup(d.running, request); g != 0 {
+		return fmt.Sprintf("waits for its turn: %d moves are running from or to group %d", movesPerGroupMax, g), MoveWaits
+	}
+	arriving := arrivingWith(n, d.running)
+	switch err := CheckMove(d.state, reports, n, request, arriving); {
+	case errors.Is(err, errFull) && len(arriving) > 1:
+		return fmt.Sprintf("waits until the other move to group %d has ended, because %v", request.Target, err), MoveWaits
+	case err != nil:
+		return fmt.Sprintf("can't start, because %v", err), MoveBlocked
+	case request.Attempts > 0:
+		return "waits for its next attempt", MoveWaits
+	}
+	return "", MoveWaits
+}
+
+func delayOfRunning(p *atollpb.MoveProgress, target uint32) (string, MoveDelayKind) {
+	if d := time.Duration(p.DisconnectedMs) * time.Millisecond; d >= moveDisconnectedMin {
+		return fmt.Sprintf("has had no connection to the primary of group %d for %v", target, d.Round(time.Second)), MoveBlocked
+	}
+	behind := time.Duration(p.BehindMs) * time.Millisecond
+	if behind < moveBehindMin {
+		return "", MoveWaits
+	}
+	rate := "without a bound on its rate"
+	if p.BytesPerSecond > 0 {
+		rate = "at up to " + units.FormatSize(int64(min(p.BytesPerSecond, math.MaxInt64))) + " per second"
+	}
+	return fmt.Sprintf("can't catch up: %s, it has been behind the namespace's writes for %v", rate, behind.Round(time.Second)), MoveBehind
+}
+
+// busyGroup returns the source or target of a request if that takes part in movesPerGroupMax running moves, or else 0.
+func busyGroup(running []*atollpb.Namespace, r *atollpb.MoveRequest) uint32 {
+	for _, group := range []uint32{r.Source, r.Target} {
+		count := 0
+		for _, n := range running {
+			if other := n.Placement.Request; other.Source == group || other.Target == group {
+				count++
+			}
+		}
+		if count >= movesPerGroupMax {
+			return group
+		}
+	}
+	return 0
+}
+
+// arrivingWith returns the ids of a queued namespace and of the running ones with the same target.
+func arrivingWith(n *atollpb.Namespace, running []*atollpb.Namespace) []uint64 {
+	ids := []uint64{n.Id}
+	for _, other := range running {
+		if other.Placement.Request.Target == n.Placement.Request.Target {
+			ids = append(ids, other.Id)
+		}
+	}
+	return ids
+}
