@@ -72,7 +72,8 @@ func (n *Node) reportsWithUses(ctx context.Context, state *raftfsm.State) ([]con
 		return nil, err
 	}
 	uses := map[string][]*atollpb.NamespaceUse{}
-	for ids := range slices.Chunk(diagnosis.Watched(atLimit, reports), usesPerRequest) {
+	watched := diagnosis.Watched(slices.Concat(atLimit, control.NewMoveDelays(state).Watched()), reports)
+	for ids := range slices.Chunk(watched, usesPerRequest) {
 		if reports, err = n.control.UsesOf(ctx, ids); err != nil {
 			return nil, err
 		}

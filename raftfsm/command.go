@@ -154,6 +154,7 @@ func commandTable() []entry {
 		{52, []uint64{3}, func() Command { return new(AssignNamespace) }},
 		{53, []uint64{3}, func() Command { return new(RecordAccess) }},
 		{54, []uint64{4}, func() Command { return new(RecordRequest) }},
+		{55, []uint64{4}, func() Command { return new(SetMoveRate) }},
 	}
 }
 

@@ -34,7 +34,7 @@ func examples() map[string]string {
 		"ns clone":      "atoll ns clone shop shop-test",
 		"ns restore":    "atoll ns restore shop --at 2026-12-22T09:30:00Z --into shop-then\natoll ns restore shop --at 15m --only 'user:*'\natoll ns restore shop --at 15m --yes",
 		"ns end-import": "atoll ns end-import acme",
-		"ns move":       "atoll ns move acme --to 2\natoll ns move acme --to 2 --rate 20MiB --no-wait\natoll ns move acme --cancel",
+		"ns move":       "atoll ns move acme --to 2\natoll ns move acme --to 2 --rate 20MiB --no-wait\natoll ns move acme --rate 100MiB\natoll ns move acme --cancel",
 		"ns moves":      "atoll ns moves\natoll ns moves --all",
 		"ns assign":     "atoll ns assign acme --to 2",
 		"ns restores":   "atoll ns restores",

@@ -87,6 +87,7 @@ func examples() map[string]example {
 
 		"move-namespace":   {adminapi.MoveNamespace{To: 2, BytesPerSecond: move.BytesPerSecond, Force: true}, adminapi.MoveReply{Change: change, Move: move, Bytes: 48 << 20}},
 		"get-move":         {nil, move},
+		"update-move":      {adminapi.UpdateMove{BytesPerSecond: move.BytesPerSecond}, adminapi.MoveReply{Change: change, Move: move}},
 		"cancel-move":      {nil, adminapi.MoveReply{Change: change, Move: cancelled}},
 		"list-moves":       {nil, adminapi.MoveList{Revision: 57, Moves: []adminapi.Move{move}}},
 		"assign-namespace": {adminapi.AssignNamespace{To: 1, BeginEmpty: true, Force: true}, adminapi.AssignedNamespace{Change: change, Group: 1}},

@@ -66,6 +66,7 @@ func Find(in Input) []adminapi.ClusterProblem {
 	f.checkBackups()
 	f.checkNamespaces()
 	f.checkMoves()
+	f.checkMoveDelays()
 
 	order := map[string]int{}
 	for i, k := range Kinds() {

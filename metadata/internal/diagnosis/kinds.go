@@ -40,6 +40,8 @@ var (
 	namespaceAtLimit   = Kind{"namespace_at_limit", adminapi.SeverityWarning}
 	importStalled      = Kind{"import_stalled", adminapi.SeverityWarning}
 	moveFailed         = Kind{"move_failed", adminapi.SeverityWarning}
+	moveBehind         = Kind{"move_behind", adminapi.SeverityWarning}
+	moveBlocked        = Kind{"move_blocked", adminapi.SeverityWarning}
 	strayCopy          = Kind{"stray_copy", adminapi.SeverityWarning}
 	certificateExpires = Kind{"certificate_expires", adminapi.SeverityWarning}
 	authorityRotation  = Kind{"authority_rotation_open", adminapi.SeverityWarning}
@@ -54,6 +56,6 @@ func Kinds() []Kind {
 		notReported,
 		nodeDown, nodeNotServing, nodeUnreachable, metadataNodeDown, tooFewInSync, replicaNotInSync, minInSyncLow, failoverOff, nodeDraining, lostWrites,
 		diskLow, viewBehind, clockSkew, backupFailing, backupOverdue, backupDamaged, backupUnprunable, namespaceAtLimit, importStalled,
-		moveFailed, strayCopy, certificateExpires, authorityRotation, twoMetadataNodes, upgradePending,
+		moveFailed, moveBehind, moveBlocked, strayCopy, certificateExpires, authorityRotation, twoMetadataNodes, upgradePending,
 	}
 }

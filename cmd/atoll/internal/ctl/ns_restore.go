@@ -126,7 +126,7 @@ func (a *adminCall) restore(ctx context.Context, name string, in adminapi.Restor
 	}
 	out := restoreResult{Restore: done}
 	if in.Into != "" && token != nil {
-		if out.Token, err = a.tokenOfCopy(ctx, in.Into, *token); err != nil {
+		if out.Token, err = a.tokenOfCopy(ctx, done.Into, *token); err != nil { // It may have been renamed.
 			return fmt.Errorf("the data was restored, but the namespace has no token yet: %w", err)
 		}
 	}

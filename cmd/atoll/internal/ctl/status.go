@@ -25,6 +25,7 @@ type statusResult struct {
 	Nodes   []adminapi.Node  `json:"nodes"`
 
 	Importing []adminapi.Namespace `json:"importing,omitempty"`
+	Moves     []adminapi.Move      `json:"moves,omitempty"` // queued or running
 }
 
 // StatusCommand builds the "atoll status" command.
@@ -75,6 +76,12 @@ func (a *adminCall) readStatus(ctx context.Context) (s statusResult, err error) 
 		if s.Importing, err = a.client.Namespaces(ctx, adminapi.WithState(adminapi.StateImporting)); err != nil {
 			return s, err
 		}
+	}
+	if len(s.Groups) > 1 {
+		if s.Moves, err = a.client.Moves(ctx); err != nil {
+			return s, err
+		}
+		s.Moves = slices.DeleteFunc(s.Moves, adminapi.Move.Ended)
 	}
 	s.Diagnosis, err = a.client.Problems(ctx)
 	refusal, refused := errors.AsType[*adminapi.Problem](err)
@@ -146,6 +153,9 @@ func (a *adminCall) printStatus(s statusResult) error {
 	}
 	if len(s.Importing) > 0 {
 		tables = append(tables, importingTable(s.Importing))
+	}
+	if len(s.Moves) > 0 {
+		tables = append(tables, currentMovesTable(s.Moves))
 	}
 	if len(s.Nodes) > 0 {
 		tables = append(tables, diskTable(s.Nodes))

@@ -63,7 +63,7 @@ func carryEviction(ctx context.Context, out io.Writer, f *importFlags, source *i
 	if err := m.apply(ctx, f, to); err != nil {
 		fmt.Fprintf(out, "%s are not carried over: %v. To set them: atoll ns update %s --eviction %s --limit bytes=%s\n", settings, err, name, m.policy.Name(), size)
 	} else {
-		fmt.Fprintf(out, "%s are carried over: %s now deletes keys at that limit. To undo that: atoll ns update %[2]s --eviction noeviction --limit bytes=none\n", settings, name)
+		fmt.Fprintf(out, "%s are carried over: %s now deletes keys at that limit. To undo that: atoll ns update %[2]s --eviction noeviction --limit bytes=none\n", settings, to[0].namespace)
 	}
 	fmt.Fprintln(out, "The limit on bytes counts keys and values, while maxmemory also counts Redis' overhead, so the same size usually holds more keys here.")
 }
@@ -80,6 +80,9 @@ func (m memorySettings) apply(ctx context.Context, f *importFlags, to []*destina
 		return errors.New("with --replace a namespace keeps its settings")
 	}
 	d := to[0]
+	if err := d.followRename(ctx); err != nil {
+		return err
+	}
 	n, err := d.admin.Namespace(ctx, d.namespace)
 	if err != nil {
 		return fmt.Errorf("read the namespace's settings: %w", err)

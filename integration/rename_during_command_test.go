@@ -1,0 +1,42 @@
+package integration
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
+)
+
+// An import connects again after its namespace was renamed, and after another namespace has taken the name. Its data,
+// its settings and the revocation of its token must all go to the first namespace.
+func TestRenameDuringImport(t *testing.T) {
+	sizetest.LongOnly(t)
+	cluster.NeedProgram(t, "redis-server")
+	t.Parallel()
+	addr, _ := cluster.StartRedis(t, "redis-server", "--repl-diskless-sync-delay", "600", "--dir", t.TempDir(),
+		"--maxmemory", "64mb", "--maxmemory-policy", "allkeys-lru")
+	source, server := redisAt(t, addr), cluster.StartServer(t)
+	mustDo(t, source, "SET key value")
+	token := server.CreateNamespace("acme")
+	run := &importRun{server: server, args: []string{"import", addr, "--into", "acme", "--finish"}}
+	run.start()
+	defer run.kill()
+	cluster.WaitFor(t, func() bool {
+		return strings.Contains(source.Info(t.Context(), "replication").Val(), "connected_slaves:1")
+	})
+
+	server.MustCLI("ns", "rename", "acme", "renamed")
+	other := server.CreateNamespace("acme")
+	server.Kill()
+	server.Restart()
+	mustDo(t, source, "CONFIG SET repl-diskless-sync-delay 0")
+	run.ends(0, "are carried over: renamed now deletes keys")
+	untilValue(server, token, "key", "value")
+	if keys, err := server.Do(t.Context(), other, "DBSIZE"); err != nil || keys != int64(0) {
+		t.Errorf("the namespace that took the name has %v keys: %v", keys, err)
+	}
+	if tokens := server.MustCLI("token", "list", "renamed"); strings.Contains(tokens, "atoll import") {
+		t.Errorf("the temporary token is still valid:\n%s", tokens)
+	}
+}
