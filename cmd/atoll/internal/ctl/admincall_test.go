@@ -3,9 +3,12 @@ package ctl
 import (
 	"bytes"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
 // exitNotApplied is the documented exit code of a revocation that some data node has not applied.
@@ -29,10 +32,28 @@ func TestP3LateNodesAreNamed(t *testing.T) {
 		// A node that is down may restart without reaching the metadata service, and still accept the token.
 		{`{"revision":9,"lagging_nodes":["n2"],"unreachable_nodes":["n2"]}`, exitNotApplied},
 	} {
-		a := newAPI(t, answer(200, c.answer))
+		a := newAPI(t, answer(200, `{"id":"tok_1",`+c.answer[1:]))
 		stdout, stderr, code := a.cli("", "token", "revoke", "acme", "tok_1")
 		if code != c.code || !strings.Contains(stdout, "tok_1") || code != 0 && !strings.Contains(stderr, "n2 may accept it") {
 			t.Errorf("%s: exit code %d, stdout %q, stderr %q", c.answer, code, stdout, stderr)
+		}
+	}
+}
+
+// A metadata node of an earlier release revokes only by id, and would store a secret that it got in place of one.
+func TestRevokeAtAnEarlierRelease(t *testing.T) {
+	for token, wantCode := range map[string]int{"0123abcd": 0, "a-secret": 1} {
+		a := newAPI(t, func(w http.ResponseWriter, r *http.Request) {
+			if r.Method == http.MethodPost {
+				answer(405, `{"status":405,"type":"`+adminapi.ProblemPrefix+adminapi.CodeMethod+`"}`)(w, r)
+				return
+			}
+			answer(200, `{"revision":9,"tokens":[{"id":"0123abcd"}]}`)(w, r)
+		})
+		stdout, stderr, code := a.cli(token+"\n", "token", "revoke", "acme", "-")
+		deleted := slices.Contains(a.bodies, "DELETE /v1/namespaces/acme/tokens/"+token+" ")
+		if code != wantCode || deleted != (wantCode == 0) || strings.Contains(stdout+stderr, token) != deleted {
+			t.Errorf("%s: exit code %d, stdout %q, stderr %q, sent %q", token, code, stdout, stderr, a.bodies)
 		}
 	}
 }
@@ -162,7 +183,7 @@ func TestMistypedVariableIsNamed(t *testing.T) {
 
 func TestDottedArguments(t *testing.T) {
 	a := newAPI(t, answer(200, `{}`))
-	_, stderr, code := a.cli("", "token", "revoke", "acme", "..")
+	_, stderr, code := a.cli("", "token", "rotate", "acme", "..")
 	if code != 1 || !strings.Contains(stderr, `token id ".."`) || len(a.bodies) != 0 {
 		t.Errorf("exit code %d, stderr %q, sent %q", code, stderr, a.bodies)
 	}
