@@ -98,16 +98,11 @@ func Load(flags *pflag.FlagSet, environ []string) (*Config, error) {
 	}
 
 	for _, k := range table {
-<<<<<<< Updated upstream
 		// Other settings are logged, and some are stored in the cluster's metadata.
 		if !k.secret && secrettext.Hide(strings.TrimSpace(merged.String(k.Name))) == secrettext.Hidden {
 			return nil, c.valueError(k.Name, errors.New("this is a token's secret or a join token, which doesn't belong here"))
 		}
-		v, err := k.Parse(merged.Get(k.Name))
-		if err != nil {
-=======
 		if c.values[k.Name], err = k.parseSaved(merged.Get(k.Name)); err != nil {
->>>>>>> Stashed changes
 			return nil, c.valueError(k.Name, err)
 		}
 	}
