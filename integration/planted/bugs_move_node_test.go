@@ -9,10 +9,17 @@ var moveNodeBugs = []bug{
 		{"datanode/internal/move/source.go", `if err = cmp.Or(err, ctx.Err()); err == nil {`, `if err = cmp.Or(err, ctx.Err()); err == nil && !planted {`},
 	}},
 	{"movenode/arrival", "the target asks for the switch before its replicas have the copy", nemesisMoves + "sealed,target-primary,isolate", "namespace_refused", []edit{
-		{"datanode/store/move_write.go", `tx.durability = Durable`, `if !planted { tx.durability = Durable }`},
+		{"datanode/store/move_write.go", `} else if from.Phase != placement.Complete || from.Move != to.Move {`, `} else if !planted && (from.Phase != placement.Complete || from.Move != to.Move) {`},
 	}},
 	{"movenode/leftover", "a group reports a stale copy as dropped, and keeps it", nemesisMoves + "copying,source-replica,stop", "a copy is left over", []edit{
 		{"datanode/internal/move/worker.go", `	if next == c {`, `	if next == c || planted {`},
+	}},
+	{"movenode/stream-replaced", "the target writes the late batches of a stream that has been replaced", "datanode/internal/move TestReplacedStreamWritesNothing", "the target has", []edit{
+		{"datanode/internal/move/target.go", `if stream != r.streams {`, `if stream != r.streams && !planted {`},
+		{"datanode/internal/move/target.go", `if r.resumable && number != r.written+1 {`, `if r.resumable && number != r.written+1 && !planted {`},
+	}},
+	{"movenode/stream-resent", "a resumed stream repeats the batches whose acknowledgements were lost", "datanode/internal/move TestWindowIsBounded", "the target has", []edit{
+		{"datanode/internal/move/target.go", `	r.streams++`, `	if r.streams++; planted { r.written = 0 }`},
 	}},
 	{"movenode/successor", "a metadata leader runs no moves that were queued before its election", "integration TestDrainSurvivesLeaderChange", "finishing the drain", []edit{
 		{"metadata/control/moves.go", `if scheduler == nil || scheduler.term != term {`, `if scheduler == nil || scheduler.term != term { for range c.node.State().Moving() { if planted { return } }`},
