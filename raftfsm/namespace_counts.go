@@ -10,8 +10,8 @@ import (
 // namespaceCounts counts the active namespaces. It is derived from their records and is not in snapshots. A State's
 // counts are immutable.
 type namespaceCounts struct {
-	active     int
-	replicated map[uint32]int // by the group that owns them
+	active            int
+	owned, replicated map[uint32]int // by the group that owns them
 }
 
 // NamespaceCount returns the number of namespaces that are not deleted.
@@ -19,6 +19,12 @@ func (s *State) NamespaceCount() int { return s.counts.active }
 
 // ReplicatedCount returns the number of active namespaces for which ReplicatedIn returns this group.
 func (s *State) ReplicatedCount(group uint32) int { return s.counts.replicated[group] }
+
+// Drained reports whether a group is draining and owns no active namespace, so that no client depends on it. The first
+// group never is, because it owns the default namespace.
+func (s *State) Drained(group uint32) bool {
+	return s.Group(group).GetDraining() && s.counts.owned[group] == 0
+}
 
 // ReplicatedIn returns the group that owns a namespace with durability replicated or durable, whose writes wait for
 // replicas. It returns 0 for other namespaces.
@@ -31,7 +37,7 @@ func ReplicatedIn(n *atollpb.Namespace) uint32 {
 
 // countNamespaces counts the namespaces of a state that was loaded, and not built by commands.
 func countNamespaces(r reader) *namespaceCounts {
-	c := &namespaceCounts{replicated: map[uint32]int{}}
+	c := &namespaceCounts{owned: map[uint32]int{}, replicated: map[uint32]int{}}
 	for n := range r.Namespaces("") {
 		c.add(n, 1)
 	}
@@ -40,7 +46,7 @@ func countNamespaces(r reader) *namespaceCounts {
 
 // replace returns the counts after a namespace's record has changed. old is nil for a new namespace.
 func (c *namespaceCounts) replace(old, n *atollpb.Namespace) *namespaceCounts {
-	next := &namespaceCounts{c.active, maps.Clone(c.replicated)}
+	next := &namespaceCounts{c.active, maps.Clone(c.owned), maps.Clone(c.replicated)}
 	next.add(old, -1)
 	next.add(n, 1)
 	return next
@@ -51,6 +57,7 @@ func (c *namespaceCounts) add(n *atollpb.Namespace, by int) {
 		return
 	}
 	c.active += by
+	c.owned[placement.Owner(n.Placement)] += by
 	if group := ReplicatedIn(n); group != 0 {
 		c.replicated[group] += by
 	}

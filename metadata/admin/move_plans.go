@@ -194,6 +194,11 @@ func (a *api) queueMoves(ctx context.Context, plan *movePlan, in *PlanInput) (*r
 			out.Moves = append(out.Moves, adminapi.PlannedMove{Move: *moveJSON(n, nil), Bytes: usage.Bytes, CommandsPerSecond: usage.Load})
 		}
 	}
+	for n := range state.InGrace(0) {
+		if placement.Owner(n.Placement) == plan.command.Drain {
+			out.Deleted = append(out.Deleted, deletedJSON(state, n))
+		}
+	}
 	out.Change = a.change(ctx, result, in.ChangeParams)
 	return &reply[adminapi.MovePlan]{out}, nil
 }

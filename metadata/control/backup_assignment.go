@@ -38,6 +38,12 @@ func BackupGroups(state *raftfsm.State) (ids []uint32) {
 	return ids
 }
 
+// BackupsStopped reports whether a group needs no more backups, because it is drained and its nodes were stopped.
+// reports are that group's.
+func BackupsStopped(state *raftfsm.State, group uint32, reports []Report) bool {
+	return state.Drained(group) && BackupNode(state, reports) == nil
+}
+
 // ReportsByGroup splits reports by the ID of their node's group, and keeps their order. It drops the reports of nodes
 // that are in no group.
 func ReportsByGroup(state *raftfsm.State, reports []Report) map[uint32][]Report {
@@ -170,6 +176,9 @@ func (c *Controller) backupReadings() map[uint32]backupReading {
 	}
 	readings, reports := map[uint32]backupReading{}, ReportsByGroup(state, c.localReports(&atollpb.ReportsRequest{}))
 	for _, id := range BackupGroups(state) {
+		if BackupsStopped(state, id, reports[id]) {
+			continue
+		}
 		_, s := BackupState(reports[id])
 		age, overdue := BackupAge(plan, s, time.Now())
 		readings[id] = backupReading{age, time.Since(time.UnixMilli(max(s.LogMs, plan.SetMs))), overdue, len(s.Damaged)}

@@ -15,14 +15,14 @@ import (
 // reading holds the counts of data nodes and groups for one scrape of the leader's metrics.
 type reading struct {
 	registered, live, serving int
-	groups, withPrimary       int // Number of groups, and number of groups whose primary is live and serving.
+	groups, withPrimary       int // Number of groups that need a primary, and number of those whose primary is live and serving.
 }
 
 // Metrics returns this package's Prometheus collectors. They call controller at each scrape. Except for the count of
 // failovers, only the leader reports values.
 func Metrics(controller func() *Controller) []prometheus.Collector {
 	of := metric.Of[reading]
-	return []prometheus.Collector{clocks(controller), groups(controller), groupSizes(controller), inSync(controller), failovers(controller), moves(controller), backups(controller), groupBackups(controller), metric.New(nil, func(emit func(reading, ...string)) {
+	return []prometheus.Collector{clocks(controller), groups(controller), groupSizes(controller), groupPrimaries(controller), drainedGroups(controller), inSync(controller), failovers(controller), moves(controller), backups(controller), groupBackups(controller), metric.New(nil, func(emit func(reading, ...string)) {
 		c := controller()
 		if _, ok := c.lead(); !ok {
 			return
@@ -30,7 +30,7 @@ func Metrics(controller func() *Controller) []prometheus.Collector {
 		var r reading
 		state := c.node.State()
 		for g := range state.Groups() {
-			if !raftfsm.Vacant(g) {
+			if !raftfsm.Vacant(g) && !state.Drained(g.Id) {
 				r.groups++
 			}
 		}
@@ -40,7 +40,8 @@ func Metrics(controller func() *Controller) []prometheus.Collector {
 				r.live++
 				if report.State == atollpb.NodeState_NODE_STATE_SERVING {
 					r.serving++
-					r.withPrimary += int(metric.Bool(report.NodeId == state.GroupOf(report.NodeId).GetPrimary()))
+					g := state.GroupOf(report.NodeId)
+					r.withPrimary += int(metric.Bool(report.NodeId == g.GetPrimary() && !state.Drained(g.Id)))
 				}
 			}
 		}
@@ -49,7 +50,7 @@ func Metrics(controller func() *Controller) []prometheus.Collector {
 		of("atoll_control_nodes", "Registered data nodes. Reported by the metadata leader.", func(r reading) float64 { return float64(r.registered) }),
 		of("atoll_control_live_nodes", "Data nodes that reported in the last 3 s. Reported by the metadata leader.", func(r reading) float64 { return float64(r.live) }),
 		of("atoll_control_serving_nodes", "Live data nodes that are serving and that accept or forward writes. Reported by the metadata leader.", func(r reading) float64 { return float64(r.serving) }),
-		of("atoll_control_primary_serving", "1 while the primary of every group with nodes is live and serving, whether or not it is scraped. Reported by the metadata leader.", func(r reading) float64 { return metric.Bool(r.groups > 0 && r.withPrimary == r.groups) }),
+		of("atoll_control_primary_serving", "1 while the primary of every group with nodes is live and serving, whether or not it is scraped. Drained groups don't count. Reported by the metadata leader.", func(r reading) float64 { return metric.Bool(r.groups > 0 && r.withPrimary == r.groups) }),
 	)}
 }
 
@@ -75,13 +76,14 @@ func groups(controller func() *Controller) prometheus.Collector {
 		if _, ok := c.lead(); !ok {
 			return
 		}
-		for g := range c.node.State().Groups() {
-			if g.Record != nil {
+		state := c.node.State()
+		for g := range state.Groups() {
+			if g.Record != nil && !state.Drained(g.Id) {
 				emit(c.localGroupState(g.Id), strconv.FormatUint(uint64(g.Id), 10))
 			}
 		}
 	},
-		metric.Of("atoll_group_stuck", "1 while the group has no responding primary and no other node can replace it. Reported by the metadata leader.", func(s *GroupState) float64 { return metric.Bool(s.Stuck != "") }),
+		metric.Of("atoll_group_stuck", "1 while the group has no responding primary and no other node can replace it. A drained group has no series. Reported by the metadata leader.", func(s *GroupState) float64 { return metric.Bool(s.Stuck != "") }),
 		metric.Of("atoll_group_failover_seconds", "Time from detecting the need for the last failover to deciding it. 0 if there has been none under this metadata leader.", func(s *GroupState) float64 {
 			return (time.Duration(s.GetLast().GetDecidedUs()) * time.Microsecond).Seconds()
 		}),
@@ -112,11 +114,39 @@ func groupSizes(controller func() *Controller) prometheus.Collector {
 			}
 		}
 	},
-		metric.Of("atoll_group_primary_serving", "1 while the group's primary is live and serving. A group without nodes has no series. Reported by the metadata leader.", func(s groupSize) float64 { return metric.Bool(s.Serving) }),
 		metric.Of("atoll_group_namespaces", "Namespaces that the group owns. Reported by the metadata leader.", func(s groupSize) float64 { return float64(s.namespaces) }),
 		metric.Of("atoll_group_free_bytes", "The least free disk space among the group's live members. Reported by the metadata leader.", func(s groupSize) float64 { return float64(s.FreeBytes) }),
 		metric.Of("atoll_group_draining", "1 while the group takes no new namespaces. Reported by the metadata leader.", func(s groupSize) float64 { return metric.Bool(s.draining) }),
 	)
+}
+
+// groupPrimaries leaves out a drained group that was stopped, so that no alert fires for it.
+func groupPrimaries(controller func() *Controller) prometheus.Collector {
+	return metric.New([]string{"group"}, func(emit func(bool, ...string)) {
+		c := controller()
+		if _, ok := c.lead(); !ok {
+			return
+		}
+		state, reports := c.node.State(), c.localReports(&atollpb.ReportsRequest{})
+		for g := range state.Groups() {
+			if serving := RoomOf(g, reports).Serving; serving || !raftfsm.Vacant(g) && !state.Drained(g.Id) {
+				emit(serving, strconv.FormatUint(uint64(g.Id), 10))
+			}
+		}
+	}, metric.Of("atoll_group_primary_serving", "1 while the group's primary is live and serving. A group without nodes has no series, nor has a drained group that was stopped. Reported by the metadata leader.", metric.Bool))
+}
+
+func drainedGroups(controller func() *Controller) prometheus.Collector {
+	return metric.New([]string{"group"}, func(emit func(bool, ...string)) {
+		c := controller()
+		if _, ok := c.lead(); !ok {
+			return
+		}
+		state := c.node.State()
+		for g := range state.Groups() {
+			emit(state.Drained(g.Id), strconv.FormatUint(uint64(g.Id), 10))
+		}
+	}, metric.Of("atoll_group_drained", "1 while the group is draining and owns no active namespace, so that its nodes may be stopped. Reported by the metadata leader.", metric.Bool))
 }
 
 // inSyncReading holds the number of live members in a group's in-sync set, and the minimum that replicated writes need.

@@ -20,6 +20,9 @@ func (f *finder) checkBackups() {
 	reports := control.ReportsByGroup(f.State, slices.DeleteFunc(slices.Clone(f.Reports), func(r control.Report) bool { return !f.current(r.NodeId) }))
 	groups := control.BackupGroups(f.State)
 	for _, id := range groups {
+		if control.BackupsStopped(f.State, id, reports[id]) {
+			continue
+		}
 		subject := "backups"
 		if len(groups) > 1 {
 			subject = fmt.Sprintf("backups of group %d", id)

@@ -13,7 +13,7 @@ import (
 const namesMax = 3 // the most namespace names in one message
 
 func (f *finder) checkGroup(g *atollpb.Group) {
-	if raftfsm.Vacant(g) { // It owns nothing, so no client is affected.
+	if raftfsm.Vacant(g) || f.State.Drained(g.Id) { // It owns nothing, so no client is affected.
 		return
 	}
 	subject := fmt.Sprintf("group %d", g.Id)

@@ -64,7 +64,11 @@ func (f *finder) checkNode(id string) {
 		} else if !f.reported(id) {
 			summary = "has not reported since the metadata leader was elected, " + rounded(r.Age) + " ago"
 		}
-		f.add(nodeDown, subject, summary, "start it, or check its network; if it is gone for good: atoll node remove "+id)
+		action := "start it, or check its network; if it is gone for good: atoll node remove " + id
+		if f.State.Drained(g.GetId()) {
+			action = fmt.Sprintf("group %d is drained, so remove its nodes, the primary last: atoll node remove %s", g.Id, id)
+		}
+		f.add(nodeDown, subject, summary, action)
 		return
 	case !f.reported(id):
 		f.add(notReported, subject, "has not reported to this metadata leader yet", "try again in a few seconds")

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
 // withBackupGroup adds the flag that limits a backup command to one group.
@@ -26,7 +27,7 @@ func (a *adminCall) backupGroups(ctx context.Context, only uint32, names []strin
 	all, err := callWithTimeout(ctx, a, a.client.Groups)
 	var ids []uint32
 	for _, g := range all.Groups {
-		if g.HistoryID != "" { // Otherwise no node has joined the group yet, so it has no data.
+		if g.HistoryID != "" && !a.skipsBackups(ctx, g) { // Without a history, no node has joined the group yet.
 			ids = append(ids, g.ID)
 		}
 	}
@@ -34,6 +35,18 @@ func (a *adminCall) backupGroups(ctx context.Context, only uint32, names []strin
 		ids = []uint32{0}
 	}
 	return ids, err
+}
+
+// skipsBackups reports whether a group is drained and stopped, and tells the operator if it is.
+func (a *adminCall) skipsBackups(ctx context.Context, g adminapi.Group) bool {
+	if !g.Draining {
+		return false
+	}
+	if _, err := callWithTimeout(ctx, a, a.client.GroupBackups(g.ID).List); !cli.HasCode(err, adminapi.CodeNotFound) {
+		return false
+	}
+	fmt.Fprintf(a.Stderr, "atoll: group %d is left out: it is drained, and its nodes are stopped\n", g.ID)
+	return true
 }
 
 // eachBackupGroup calls f for every group, also after one has failed. It returns the results of the calls that have

@@ -67,7 +67,8 @@ func groupDrain(p *cli.Program) *cobra.Command {
 	c.Long = c.Short + `.
 
 The largest namespace goes first, each to the least used group that has room. The default namespace stays in group 1,
-and deleted namespaces stay where they are until they are purged.
+and deleted namespaces stay where they are until they are purged. The command names them, because they block the removal
+of the group.
 
 ` + planHelp
 	f.add(c.Flags(), "move only to groups")
@@ -127,7 +128,22 @@ func (a *adminCall) runPlan(ctx context.Context, f planFlags, send func(context.
 	if a.StructuredOutput() {
 		err = errors.Join(err, a.print(plan, nil))
 	}
+	a.warnDeleted(plan.Deleted)
 	return errors.Join(err, skippedError(plan.Skipped))
+}
+
+// namedMax is the most namespaces or groups that one kind of message about a plan names.
+const namedMax = 10
+
+// warnDeleted names the deleted namespaces that block the removal of a drained group.
+func (a *adminCall) warnDeleted(deleted []adminapi.DeletedNamespace) {
+	for _, d := range deleted[:min(len(deleted), namedMax)] {
+		fmt.Fprintf(a.Stderr, "atoll: the deleted namespace %q blocks the removal of the group until %s: purge it (atoll ns purge %d), or undelete it and drain again\n",
+			d.Name, units.FormatTime(*d.PurgeAt), d.ID)
+	}
+	if len(deleted) > namedMax {
+		fmt.Fprintf(a.Stderr, "atoll: %d more deleted namespaces block it: -o json lists all\n", len(deleted)-namedMax)
+	}
 }
 
 func (a *adminCall) printPlan(plan adminapi.MovePlan) error {
@@ -144,7 +160,6 @@ func (a *adminCall) printPlan(plan adminapi.MovePlan) error {
 
 // skippedError names the first few namespaces or groups that a plan has left out. It returns nil if there are none.
 func skippedError(skipped []adminapi.Skipped) error {
-	const namedMax = 10
 	var all []error
 	for _, s := range skipped[:min(len(skipped), namedMax)] {
 		if s.Namespace == "" {
