@@ -37,7 +37,7 @@ func OpenSave(ctx context.Context, dir string) (*Save, error) {
 	if err := saved.Verify(ctx, options, datatype.CheckRow); err != nil {
 		return nil, err
 	}
-	group, err := groupOfSave(saved)
+	group, err := groupOfHistory(saved.View(), saved.History())
 	if err != nil {
 		return nil, err
 	}

@@ -5,21 +5,21 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/atolldb/atoll/datanode/internal/save"
+	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/placement"
 )
 
-// groupOfSave returns the id of the group whose data a save holds.
-func groupOfSave(saved *save.Saved) (uint32, error) {
+// groupOfHistory returns the id of the group whose log has the given history id.
+func groupOfHistory(v *tenant.View, history string) (uint32, error) {
 	several := false
-	for g := range saved.View().Groups() {
-		if g.HistoryId == saved.History() || slices.Contains(g.PastHistories, saved.History()) {
+	for g := range v.Groups() {
+		if g.HistoryId == history || slices.Contains(g.PastHistories, history) {
 			return g.Id, nil
 		}
 		several = several || g.Id != placement.FirstGroup
 	}
 	if several {
-		return 0, fmt.Errorf("the saved metadata doesn't say which group has the log history %s: restore an earlier point in time", saved.History())
+		return 0, fmt.Errorf("the saved metadata doesn't say which group has the log history %s: restore an earlier point in time", history)
 	}
 	return placement.FirstGroup, nil
 }

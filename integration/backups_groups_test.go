@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -97,12 +98,19 @@ func (c *backedUpGroups) copies(group uint32, want string, args ...string) {
 // archived waits until both groups have archived everything so far, and returns a copy of the destination.
 func (c *backedUpGroups) archived() string {
 	c.t.Helper()
+	return c.archivedBy(2)
+}
+
+// archivedBy is like archived, for any number of groups.
+func (c *backedUpGroups) archivedBy(groups int) string {
+	c.t.Helper()
 	admin := c.meta.Admin()
 	for range 2 { // An upload that ends after the first moment may have begun before it.
 		now := time.Now()
 		c.meta.Until("archiving the logs", func(ctx context.Context) error {
 			all, err := admin.Backups(ctx)
-			if err == nil && (len(all.Groups) != 2 || !all.Groups[0].LogAt.After(now) || !all.Groups[1].LogAt.After(now)) {
+			behind := func(s adminapi.BackupState) bool { return !s.LogAt.After(now) }
+			if err == nil && (len(all.Groups) != groups || slices.ContainsFunc(all.Groups, behind)) {
 				err = fmt.Errorf("the groups are %+v", all.Groups)
 			}
 			return err

@@ -1,8 +1,6 @@
 package integration
 
 import (
-	"context"
-	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
@@ -59,14 +57,5 @@ func TestRestoreAcrossMove(t *testing.T) {
 	p = c.restoreFirstGroup(place)
 	node := p.JoinData("--group", "2", "--from", place)
 	c.serves(node, "two", "two")
-	c.refuses(node, "mover")
-	node.WaitReady()
-	p.Until("assigning the namespace", func(context.Context) error { // The leader needs a report from each primary.
-		_, stderr, err := p.CLI("ns", "assign", "mover", "--to", "1")
-		if err != nil {
-			err = fmt.Errorf("%w: %s", err, stderr)
-		}
-		return err
-	})
 	c.serves(p, "mover", "before the move")
 }

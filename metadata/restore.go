@@ -38,7 +38,7 @@ func Restore(c RestoreConfig) (Restored, error) {
 	})
 }
 
-// SaveConfig configures RestoreSave. Every field but DataNodeID is required.
+// SaveConfig configures RestoreSave. Every field but DataNodeID and At is required.
 type SaveConfig struct {
 	Dir            string // must exist and be empty
 	NodeID         string
@@ -50,6 +50,7 @@ type SaveConfig struct {
 	Floor          uint64                       // At least the highest revision in the saved snapshot.
 	Incarnation    string                       // Id of the data node's data directory.
 	DataHistoryID  string                       // Identifies the lineage of the saved replication log.
+	At             time.Time                    // The point in time that the operator chose, which the other groups' data nodes restore too.
 	Log            *slog.Logger
 }
 
@@ -60,7 +61,7 @@ func RestoreSave(c SaveConfig) (Restored, error) {
 		Config: consensus.Config{
 			Dir: c.Dir, NodeID: c.NodeID, ClusterAddr: c.ClusterAddr, HTTPAddr: c.HTTPAddr, AdminTokenFile: c.AdminTokenFile, Log: c.Log,
 		},
-		View: c.View, Floor: c.Floor, DataNodeID: c.DataNodeID, Incarnation: c.Incarnation, DataHistoryID: c.DataHistoryID,
+		View: c.View, Floor: c.Floor, DataNodeID: c.DataNodeID, Incarnation: c.Incarnation, DataHistoryID: c.DataHistoryID, At: c.At,
 	})
 }
 

@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"iter"
@@ -13,9 +14,9 @@ import (
 var ErrView = errors.New("not a whole view of the metadata")
 
 // FromView builds a state from a view: the part of the metadata that data nodes receive and store in their saved
-// snapshots. The state has the view's namespaces, tokens and cluster settings, and its groups other than the
-// first. Nodes belong to the original cluster and are left out. The caller must apply BeginFromSave next, which creates
-// the first group.
+// snapshots. The state has the view's namespaces, tokens and cluster settings, and its groups. Nodes
+// belong to the original cluster and are left out. The caller must apply BeginFromSave next, which gives the first group
+// its primary.
 func FromView(frames iter.Seq[*atollpb.ViewFrame]) (*FSM, error) {
 	f, err := New()
 	if err != nil {
@@ -39,9 +40,7 @@ func FromView(frames iter.Seq[*atollpb.ViewFrame]) (*FSM, error) {
 			t.insert(tableTokens, k)
 		}
 		for _, g := range frame.Groups {
-			if g.Id != firstGroup {
-				t.insert(tableGroups, withoutNodes(g))
-			}
+			t.insert(tableGroups, withoutNodes(g))
 		}
 	}
 	c := t.Cluster()
@@ -77,6 +76,8 @@ type BeginFromSave struct {
 	// The new cluster's format version, unless the saved metadata has a higher version. Added in version 3 of the
 	// command.
 	FormatVersion uint64
+	// The point in time that the operator chose, in Unix milliseconds, or 0. Added in version 4 of the command.
+	AtMs int64
 }
 
 func (*BeginFromSave) begins() {}
@@ -95,6 +96,9 @@ func (c *BeginFromSave) fields(f *fields) {
 	}
 	if f.version >= 3 {
 		f.u64(&c.FormatVersion)
+	}
+	if f.version >= 4 {
+		f.i64(&c.AtMs)
 	}
 }
 
@@ -121,7 +125,7 @@ func (c *BeginFromSave) apply(t *txn) (Result, *Error) {
 	switch {
 	case cluster == nil:
 		return Result{}, notInitialised()
-	case t.Group(firstGroup) != nil: // only a state from FromView lacks the first group
+	case t.Group(firstGroup) != nil && (!t.Restored() || t.Group(firstGroup).Primary != ""): // not a state from FromView
 		return Result{}, refuse(CodePrecondition, "", "the state is a cluster's, not that of a save")
 	}
 	if err := c.validate(); err != nil {
@@ -145,14 +149,18 @@ func (c *BeginFromSave) apply(t *txn) (Result, *Error) {
 	cluster.Backups = nil
 	cluster.Authorities = nil // the new cluster creates its own authority
 	t.putCluster(cluster)
-	t.regroup(c.DataHistoryID)
+	saved := t.regroup(c.DataHistoryID, c.AtMs)
 	// As after a forced promotion, the primary keeps its data, and its log gets a new history id. The primary is named
 	// here so that no other node can become primary by registering first.
-	t.putGroup(&atollpb.Group{
+	first := &atollpb.Group{
 		Id: firstGroup, Primary: c.NodeID, PrimaryIncarnation: c.Incarnation, InSync: []string{c.NodeID},
 		HistoryId: c.NewHistoryID, Epoch: t.index, Epochs: []*atollpb.EpochStart{{Epoch: t.index, StartIndex: 1}},
 		PastHistories: []string{c.DataHistoryID},
-	})
+	}
+	if t.Format() >= RestoredFormat {
+		first.Labels, first.Restored = saved.GetLabels(), cmp.Or(saved.GetRestored(), &atollpb.RestoredGroup{})
+	}
+	t.putGroup(first)
 	t.extendGraces(c.GraceUntilMs)
 	return t.done(), nil
 }

@@ -11,30 +11,40 @@ import (
 // cluster. Every other group keeps its id and its namespaces, and waits for a node that was restored from that group's
 // own backup. An empty node must not become its primary, because it would serve those namespaces as empty.
 
-// awaitsData reports whether a group of a restored cluster still waits for a node with its data. Group.Epoch is then
+// AwaitsData reports whether a group of a restored cluster still waits for a node with its data. Group.Epoch is then
 // the revision at which the restored cluster began.
-func awaitsData(g *atollpb.Group) bool { return g.GetPrimary() == "" && g.GetHistoryId() != "" }
+func AwaitsData(g *atollpb.Group) bool { return g.GetPrimary() == "" && g.GetHistoryId() != "" }
 
 // withoutNodes returns what a restored cluster retains of a saved group's record.
 func withoutNodes(g *atollpb.Group) *atollpb.Group {
+	nodes := g.Restored.GetNodes() // The group may still have been waiting after an earlier restore.
+	if g.Primary != "" {
+		nodes = slices.Sorted(slices.Values(append([]string{g.Primary}, g.Replicas...)))
+	}
 	return &atollpb.Group{
 		Id: g.Id, Labels: g.Labels, Draining: g.Draining, CreatedRevision: g.CreatedRevision, ModifiedRevision: g.ModifiedRevision,
-		HistoryId: g.HistoryId, PastHistories: g.PastHistories,
+		HistoryId: g.HistoryId, PastHistories: g.PastHistories, Restored: &atollpb.RestoredGroup{Nodes: nodes},
 	}
 }
 
 // regroup adapts the groups and placements from a save to the new cluster. history identifies the saved data's log.
-// The caller creates group 1.
-func (t *txn) regroup(history string) {
+// It returns the record of the group that had this log, from which the caller creates group 1.
+func (t *txn) regroup(history string, atMs int64) (source *atollpb.Group) {
+	if source = t.Group(firstGroup); source != nil {
+		t.delete(tableGroups, source)
+	}
 	saved := uint32(firstGroup)
 	for _, g := range slices.Collect(t.Groups()) {
 		if knowsHistory(g, history) {
-			saved = g.Id
+			saved, source = g.Id, g
 			t.removeGroup(g)
 			continue
 		}
 		g = clone(g)
-		g.Epoch = t.index
+		g.Epoch, g.Restored.AtMs = t.index, atMs
+		if !AwaitsData(g) || t.Format() < RestoredFormat {
+			g.Restored = nil
+		}
 		t.putGroup(g)
 	}
 	for _, n := range slices.Collect(t.AllNamespaces()) {
@@ -48,23 +58,28 @@ func (t *txn) regroup(history string) {
 		case p.Owner == firstGroup: // The new group 1 has another group's rows. No copy has arrived by this revision.
 			p.PlacedBy = t.index
 		}
+		// Without the original group 1, the newest copy can't be determined.
+		if saved == firstGroup && !isTombstone(n) && t.Format() >= RestoredFormat {
+			p.Restored = placement.AfterRestore(n.Placement)
+		}
 		n = clone(n)
 		n.Placement = p
 		t.putNamespace(n)
 	}
+	return source
 }
 
 // validateRestoredData refuses a node that would become the primary of a waiting group without that group's data.
 func (c *RegisterNode) validateRestoredData(group *atollpb.Group) *Error {
 	switch {
-	case !awaitsData(group), c.HasData && knowsHistory(group, c.DataHistoryID), !c.HasData && c.BeginEmpty:
+	case !AwaitsData(group), c.HasData && knowsHistory(group, c.DataHistoryID), !c.HasData && c.BeginEmpty:
 		return nil
 	case c.HasData:
 		return refuse(CodePrecondition, "data_history_id",
 			"group %d waits for its data after a restore, and node %q has the data of another group or cluster, or of a later time than the metadata", group.Id, c.NodeID)
 	}
 	return refuse(CodePrecondition, "group",
-		"group %d waits for its data after a restore, and node %q is empty: start the group's first node with --from PLACE --group %[1]d, or with --begin-empty to go on without that data", group.Id, c.NodeID)
+		"group %d waits for its data after a restore, and node %q is empty: start the group's first node with --from PLACE, or with --begin-empty to go on without that data", group.Id, c.NodeID)
 }
 
 // CheckRestoredData returns an error if a node brings the data of a waiting group, and that data refers to a revision
@@ -72,7 +87,7 @@ func (c *RegisterNode) validateRestoredData(group *atollpb.Group) *Error {
 // and moves.
 func (r reader) CheckRestoredData(history string, revision uint64) *Error {
 	for g := range r.Groups() {
-		if awaitsData(g) && knowsHistory(g, history) && revision >= g.Epoch {
+		if AwaitsData(g) && knowsHistory(g, history) && revision >= g.Epoch {
 			return refuse(CodePrecondition, "data_revision",
 				"the data of group %d is of revision %d, and the cluster was restored from revision %d: restore the group into an empty directory, with --from-at set to the cluster's point in time",
 				g.Id, revision, g.Epoch-1)

@@ -87,7 +87,7 @@ func (c *Config) checkDirUnused() error {
 	return nil
 }
 
-// SaveConfig configures RestoreSave. Every field but DataNodeID is required.
+// SaveConfig configures RestoreSave. Every field but DataNodeID and At is required.
 type SaveConfig struct {
 	Config
 	// View is the metadata (namespaces, tokens and settings) that a data node stored in its saved snapshot.
@@ -97,6 +97,8 @@ type SaveConfig struct {
 	// DataNodeID is the data node that holds the saved data; empty means NodeID. Incarnation is the id of that node's
 	// data directory, and DataHistoryID identifies the lineage of the saved replication log.
 	DataNodeID, Incarnation, DataHistoryID string
+	// At is the point in time that the operator chose, which the other groups' data nodes restore too.
+	At time.Time
 }
 
 // RestoreSave is like Restore, but builds a new cluster with the namespaces and tokens from a data node's saved
@@ -119,7 +121,7 @@ func RestoreSave(c SaveConfig) (Restored, error) {
 		return &raftfsm.BeginFromSave{
 			ClusterID: id, MetadataHistoryID: newID(), MetadataNode: node, AdminToken: admin,
 			NodeID: cmp.Or(c.DataNodeID, c.NodeID), Incarnation: c.Incarnation, DataHistoryID: c.DataHistoryID, NewHistoryID: newID(),
-			GraceUntilMs: time.Now().Add(graceMin).UnixMilli(), FormatVersion: rpc.FormatNewest,
+			GraceUntilMs: time.Now().Add(graceMin).UnixMilli(), FormatVersion: rpc.FormatNewest, AtMs: max(c.At.UnixMilli(), 0),
 		}
 	})
 }

@@ -19,6 +19,34 @@ type Copies struct {
 	ByGroup  map[uint32]placement.Copy // the owner's copy, the stray ones that may be newer, and the listed ones that a switch left behind
 	Stray    []uint32                  // the groups other than the owner that have a stray copy
 	Unknown  []uint32                  // the groups with nodes whose primary has not reported on the namespace's present record
+	Awaited  []uint32                  // the groups of a restored cluster that no node with their data has joined yet
+}
+
+// unmovedHistory marks the copy of the group in which a namespace was created, if it has keys although no move has
+// touched it. That group reports the zero Copy, which doesn't count as complete.
+const unmovedHistory = "unmoved"
+
+// Missing returns the groups that may have a copy of the namespace, and have not reported on it, in ascending order.
+func (c Copies) Missing(p *atollpb.Placement) []uint32 {
+	missing := slices.Sorted(slices.Values(slices.Concat(c.Unknown, c.Awaited)))
+	if placement.AsRestored(p) {
+		return slices.DeleteFunc(missing, func(g uint32) bool { return !slices.Contains(p.Restored.Groups, g) })
+	}
+	return missing
+}
+
+// hasCheckedCopies reports whether the report of a group's primary lists the stray copies of its present epoch.
+func hasCheckedCopies(g *atollpb.Group, report Report) bool {
+	return report.Live && report.State >= atollpb.NodeState_NODE_STATE_SERVING && report.ViewRevision >= g.Epoch && !report.StrayCopiesPending
+}
+
+// reportedCopy returns the Copy in a report about a namespace with the record p.
+func reportedCopy(p *atollpb.Placement, r *atollpb.CopyReport) placement.Copy {
+	c := placement.CopyOf(r)
+	if c == (placement.Copy{}) && r.Keys > 0 && p.GetRestored() != nil {
+		c.History = unmovedHistory
+	}
+	return c
 }
 
 // CopiesOf gathers the copies of a namespace.
@@ -28,6 +56,9 @@ func CopiesOf(state *raftfsm.State, reports []Report, n *atollpb.Namespace) Copi
 	for g := range state.Groups() {
 		if state.Node(g.Primary) == nil && len(g.Replicas) == 0 {
 			delete(c.ByGroup, g.Id)
+			if !raftfsm.Vacant(g) {
+				c.Awaited = append(c.Awaited, g.Id)
+			}
 			continue
 		}
 		report := primaryReport(g, reports)
@@ -35,20 +66,29 @@ func CopiesOf(state *raftfsm.State, reports []Report, n *atollpb.Namespace) Copi
 		all := report.StrayCopies
 		cutOff := stray == nil && len(all) >= strayCopiesMax && all[len(all)-1].NamespaceId < n.Id
 		switch {
-		case !report.Live || report.State < atollpb.NodeState_NODE_STATE_SERVING || report.ViewRevision < max(n.ModifiedRevision, g.Epoch) || report.StrayCopiesPending || cutOff:
+		case !hasCheckedCopies(g, report) || report.ViewRevision < n.ModifiedRevision || cutOff:
 			c.Unknown = append(c.Unknown, g.Id)
 		case stray != nil && owns:
-			c.Refused, c.ByGroup[g.Id] = true, placement.CopyOf(stray)
+			c.Refused, c.ByGroup[g.Id] = true, reportedCopy(p, stray)
 			_, _, c.Adopting = placement.Adopt(placement.Admission{Group: g.Id, History: history, Placement: p}, c.ByGroup[g.Id])
+		case stray != nil && placement.Covers(placement.StaleIn(p, g.Id), history, placement.CopyOf(stray)): // The primary hasn't checked the listing yet.
 		case stray != nil:
-			c.Stray, c.ByGroup[g.Id] = append(c.Stray, g.Id), placement.CopyOf(stray)
+			c.Stray, c.ByGroup[g.Id] = append(c.Stray, g.Id), reportedCopy(p, stray)
 		case owns:
 			c.ByGroup[g.Id] = placement.Copy{Move: p.GetPlacedBy(), History: history}
 		}
 	}
-	// The metadata knows how its own moves ended. A copy of theirs that a failover has revived is stale, even if unsealed.
+	if _, known := c.ByGroup[placement.Owner(p)]; !known || c.Refused {
+		return c
+	}
 	for _, g := range c.Stray {
-		if _, known := c.ByGroup[placement.Owner(p)]; known && !c.Refused && c.ByGroup[g].History == history {
+		switch other := c.ByGroup[g]; {
+		// An assignment lists all copies that it knows. It may have gone without the writes in this one, sealed or not.
+		case p.GetAssignment() != nil && (other.History != history || p.Assignment.BeginEmpty):
+			other.SealedBy = 0
+			c.ByGroup[g] = other
+		// The metadata knows how its own moves ended. A copy of theirs that a failover has revived is stale, even if unsealed.
+		case other.History == history:
 			delete(c.ByGroup, g)
 		}
 	}
@@ -86,13 +126,21 @@ func PlanAssignment(state *raftfsm.State, n *atollpb.Namespace, c Copies, to uin
 	case newest != 0 && newest != to && !force:
 		return nil, fmt.Errorf("group %d has a newer copy than group %d, which would be discarded: assign it to group %d, or force the assignment", newest, to, newest)
 	}
-	command := &raftfsm.AssignNamespace{ID: n.Id, ExpectedRevision: n.ModifiedRevision, BeginEmpty: beginEmpty}
+	return c.assignment(n, to, beginEmpty), nil
+}
+
+// assignment returns the command that makes the group `to` the owner, and discards all other reported copies.
+func (c Copies) assignment(n *atollpb.Namespace, to uint32, beginEmpty bool) *raftfsm.AssignNamespace {
+	owner := placement.Owner(n.Placement)
+	_, hasCopy := c.ByGroup[owner]
+	// A primary adopts the zero Copy only with BeginEmpty, and keeps its rows.
+	command := &raftfsm.AssignNamespace{ID: n.Id, ExpectedRevision: n.ModifiedRevision, BeginEmpty: beginEmpty || c.ByGroup[to].History == unmovedHistory}
 	command.Discard = slices.DeleteFunc(slices.Clone(c.Stray), func(g uint32) bool { return g == to })
-	if !serves || to != owner {
+	if !hasCopy || c.Refused || to != owner {
 		command.Group = to
 	}
 	if to != owner && hasCopy {
 		command.Discard = append(command.Discard, owner)
 	}
-	return command, nil
+	return command
 }

@@ -20,6 +20,7 @@ func (c *Controller) Run(ctx context.Context) {
 	wg.Go(func() { c.runFailover(ctx) })
 	wg.Go(func() { c.runBackupAssignment(ctx) })
 	wg.Go(func() { c.runMoves(ctx) })
+	wg.Go(func() { c.runRestoredNamespaces(ctx) })
 	wg.Go(func() { c.runRanking(ctx) })
 	for ctx.Err() == nil {
 		c.mu.Lock()

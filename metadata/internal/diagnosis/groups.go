@@ -59,6 +59,9 @@ func (f *finder) checkPrimary(subject string, g *atollpb.Group) bool {
 		wait = "start the node, or promote a replica: atoll group promote"
 	}
 	switch r := f.reports[g.Primary]; {
+	case raftfsm.AwaitsData(g):
+		f.add(noPrimary, subject, "waits for its data after the restore",
+			fmt.Sprintf("start its data nodes with --from PLACE; only if its backups are lost, start one with --group %d --begin-empty", g.Id))
 	case g.Primary == "":
 		f.add(noPrimary, subject, "no data node has joined", "start one: atoll data --join ADDR, with a token from atoll node invite")
 	case f.Groups[g.Id].GetStuck() != "":

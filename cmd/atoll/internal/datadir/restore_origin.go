@@ -30,6 +30,8 @@ type Origin struct {
 	PointInTime string    `json:"moment,omitempty"` // as the user wrote it
 	ClusterID   string    `json:"cluster_id"`
 	At          time.Time `json:"at"`
+	// AnyTime makes NeedsRestore accept every point in time, for a data node that leaves it to its cluster.
+	AnyTime bool `json:"-"`
 }
 
 // NeedsRestore returns true if dir must be restored from this origin, and false if it already was. It fails if dir
@@ -46,7 +48,7 @@ func (o Origin) NeedsRestore(dir string) (bool, error) {
 			return false, fmt.Errorf("data directory %s: its %s can't be read: start without --from, which takes an empty directory", dir, OriginFile)
 		case was.From != o.From:
 			return false, fmt.Errorf("data directory %s was made from another save, %s: use an empty or new directory", dir, was.From)
-		case was.PointInTime != o.PointInTime:
+		case was.PointInTime != o.PointInTime && !o.AnyTime:
 			return false, fmt.Errorf("data directory %s was restored to another point in time, %s: use an empty or new directory", dir, cmp.Or(was.PointInTime, "the end of the log"))
 		}
 		return false, nil

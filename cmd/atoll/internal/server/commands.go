@@ -25,7 +25,10 @@ BGSAVE writes saves to DATA-DIR/data/saves. The source is verified, and never mo
 
 The new cluster has its own id and no backup schedule, and can run alongside the original. All tokens that were valid at
 the restored time work, even if they were revoked later. A new admin token is written too. Later starts may keep the
-same --from: they continue with the data directory's current contents.`
+same --from: they continue with the data directory's current contents.
+
+If the cluster had several groups, the log begins with a plan for all of them, and this process has group 1. Start every
+other data node with --from too: the cluster gives it a group, and the point in time.`
 	return c
 }
 

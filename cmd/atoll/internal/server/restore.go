@@ -18,24 +18,30 @@ import (
 	"github.com/atolldb/atoll/datanode"
 	"github.com/atolldb/atoll/internal/units"
 	"github.com/atolldb/atoll/metadata"
+	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/atomicfile"
 	"github.com/atolldb/atoll/rpc/place"
 )
 
 // restoreJob builds the data directories of a new cluster's first metadata node and first data node. The source is a
 // save (a local snapshot) or a backup destination. Both directories are built from a single read of the source, so the
-// metadata always matches the data. With group set, it builds only the data directory of that group's first node.
+// metadata always matches the data. With claim set, it builds only the data directory of a node that joins a cluster.
 type restoreJob struct {
 	program    *cli.Program
 	log        *slog.Logger
 	origin     datadir.Origin
-	group      uint32 // The group that is added to a restored cluster, or 0. If it is set, meta is the same as data.
 	acceptLoss bool   // Continue even if part of the backup is missing.
 	lossFlag   string // the flag that sets acceptLoss
 
 	fetch   *datanode.Fetch // The download from a backup destination. nil if the source is a save (a local snapshot).
 	save    *datanode.Save
 	fetched datanode.FetchResult
+	plan    *datanode.RestorePlan // nil unless a cluster of several groups is begun from a backup destination
+
+	// These fields are only for a node that joins a cluster. meta is then the same as data.
+	claim      func(ctx context.Context, requested uint32) (*atollpb.ClaimGroupResponse, error)
+	group      uint32 // The configured group or 0 at first, and then the one that the cluster has named.
+	joinsEmpty bool   // Another node has brought the group's data.
 
 	meta, data            *datadir.Dir // For "atoll server", these are the same directory.
 	clusterAddr, httpAddr string       // The metadata node's addresses. A later start with other addresses updates them.
@@ -60,9 +66,7 @@ func isDestination(path string) bool {
 // verified completely. For a backup destination, only the point in time and the access and encryption keys are checked.
 func (r *restoreJob) open(ctx context.Context, c *config.Config) (err error) {
 	if isDestination(r.origin.From) {
-		if r.fetch, err = newFetch(c, r.origin.From, r.origin.PointInTime); err == nil {
-			r.fetch.Group = r.group
-		}
+		r.fetch, err = newFetch(c, r.origin.From, r.origin.PointInTime)
 		return err
 	}
 	if r.origin.PointInTime != "" {
@@ -128,13 +132,16 @@ func (r *restoreJob) run(ctx context.Context) (restored metadata.Restored, err e
 func (r *restoreJob) fill(ctx context.Context) (restored metadata.Restored, err error) {
 	// Download to the data node's disk, so that the sstables can be hard-linked.
 	fetching := filepath.Join(r.data.Path, datadir.FetchingDir)
+	if r.claim != nil {
+		return restored, errors.Join(r.fillGroup(ctx, fetching), os.RemoveAll(fetching))
+	}
+	var at time.Time
 	if r.fetch != nil {
+		at = r.fetch.At
+		r.logPlan(ctx)
 		if err := r.fetchSave(ctx, fetching); err != nil {
 			return restored, err
 		}
-	}
-	if r.group != 0 {
-		return restored, errors.Join(r.fillGroup(ctx), os.RemoveAll(fetching))
 	}
 	meta, err := r.meta.Sub("meta")
 	if err != nil {
@@ -147,7 +154,7 @@ func (r *restoreJob) fill(ctx context.Context) (restored metadata.Restored, err 
 	restored, err = metadata.RestoreSave(metadata.SaveConfig{
 		Dir: meta, NodeID: r.meta.NodeID, ClusterAddr: r.clusterAddr, HTTPAddr: r.httpAddr,
 		AdminTokenFile: filepath.Join(r.meta.Path, datadir.AdminTokenFile), View: r.save.View(), Floor: r.save.Floor(),
-		DataNodeID: r.data.NodeID, Incarnation: r.save.Incarnation(), DataHistoryID: r.save.History(), Log: r.log.With("part", "metadata"),
+		DataNodeID: r.data.NodeID, Incarnation: r.save.Incarnation(), DataHistoryID: r.save.History(), At: at, Log: r.log.With("part", "metadata"),
 	})
 	if err == nil {
 		err = r.save.Restore(ctx, data, r.data.NodeID, restored.ClusterID)
@@ -170,8 +177,12 @@ func (r *restoreJob) fetchSave(ctx context.Context, dir string) (err error) {
 }
 
 func (r *restoreJob) report(restored metadata.Restored) {
+	if r.joinsEmpty {
+		r.log.Info("another node has restored the group's data, so this node joins empty and syncs from it", "group", r.group)
+		return
+	}
 	defer r.reportUnserved()
-	if r.group != 0 {
+	if r.claim != nil {
 		r.log.Info("restored the data of a group", "from", r.origin.From, "group", r.group)
 		return
 	}

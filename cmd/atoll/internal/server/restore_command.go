@@ -23,10 +23,13 @@ const noScheduleText = "this cluster was restored and has no backup schedule: se
 // BackupRestoreCommand builds the "atoll backup restore" command.
 func BackupRestoreCommand(p *cli.Program) *cobra.Command {
 	var metaDir, metaID, when string
-	var acceptLoss bool
+	var acceptLoss, dryRun bool
 	c := p.Command("restore PLACE|SAVE", "Restore a backup into the data directories of a new cluster's first metadata node and data node", cobra.ExactArgs(1),
 		storageKeys("data-dir", "node-id", "log-level", "log-format"),
 		func(ctx context.Context, c *config.Config, args []string) (err error) {
+			if dryRun {
+				return printPlan(ctx, p, c, args[0], when)
+			}
 			if metaDir == "" {
 				return errors.New("--meta-dir: give the data directory of the metadata node; for one process with both, use atoll server --from")
 			}
@@ -66,13 +69,15 @@ join token, like any later node, and no data is served until it runs.
 
 If the destination is incomplete, nothing is restored and the exit code is 5, unless --accept-loss is given.
 
-If the cluster had several groups, this restores the metadata and group 1. Restore each other group afterwards with
-atoll data --from PLACE --group ID. The exit code is also 5 if a namespace will need atoll ns assign.`
+If the cluster had several groups, this logs a plan for all of them, and restores the metadata and group 1. Then start
+every data node with --from PLACE: the cluster gives it a group, and the point in time. The exit code is also 5 if a
+namespace is in no backup, or will need atoll ns assign.`
 	flags := c.Flags()
 	flags.StringVar(&metaDir, "meta-dir", "", "data directory of the metadata node; --data-dir is the data node's")
 	flags.StringVar(&metaID, "meta-node-id", "", "id of the metadata node; --node-id is the data node's (default: generated)")
 	flags.StringVar(&when, "at", "", atHelp)
 	flags.BoolVar(&acceptLoss, "accept-loss", false, "restore the available data even if the archived log has a gap or ends before --at")
+	flags.BoolVar(&dryRun, "dry-run", false, "print the plan for each group of a backup destination, and restore nothing")
 	return c
 }
 
@@ -121,6 +126,10 @@ func restorePair(ctx context.Context, p *cli.Program, c *config.Config, r *resto
 	unserved := r.save.Unserved()
 	if len(unserved) > 0 {
 		out["unserved_namespaces"] = unserved
+	}
+	if r.plan != nil {
+		out["plan"] = r.plan
+		return errors.Join(p.Print(c, out, t), missingFromPlan(*r.plan))
 	}
 	if err := p.Print(c, out, t); err != nil || !slices.ContainsFunc(unserved, r.needsAssignment) {
 		return err

@@ -1,33 +1,59 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
-	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/datanode"
 	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// groupToRestore returns the group whose data --from restores into a running cluster, or 0 if it starts a new cluster.
-func groupToRestore(c *config.Config, meta bool) (uint32, error) {
-	switch group := uint32(c.Int("group")); {
-	case meta && len(c.List("join")) > 0:
-		return 0, errors.New("--from starts a new cluster, and --join joins an existing one: give one of them")
-	case meta:
-		return 0, nil
-	case group <= placement.FirstGroup:
-		return 0, errors.New("a data node restores one of the groups from 2 on, which --group names; group 1 is restored with the metadata, by atoll server --from or atoll backup restore")
-	default:
-		return group, nil
+// Every data node of a lost cluster is started with --from, and asks the restored cluster for its group. All nodes of a
+// group that waits for its data download it, so that none depends on another. The first to finish becomes the primary,
+// and the others join empty.
+
+// claimGroup asks the cluster which group this node joins. requested is the group that the node needs, or 0.
+func (n *node) claimGroup(ctx context.Context, requested uint32) (*atollpb.ClaimGroupResponse, error) {
+	if err := n.enroll(ctx); err != nil {
+		return nil, err
 	}
+	return datanode.ClaimGroup(ctx, n.identity, n.config.List("join"), &atollpb.ClaimGroupRequest{NodeId: n.dir.NodeID, GroupId: requested}, n.log)
 }
 
-// fillGroup writes the data directory of a group's first node. The node learns the restored cluster's id when it joins.
-func (r *restoreJob) fillGroup(ctx context.Context) error {
+// fillGroup writes the data directory of a node that joins a cluster. It leaves the directory empty if another node has
+// brought the group's data. The node learns the cluster's id when it joins.
+func (r *restoreJob) fillGroup(ctx context.Context, fetching string) error {
+	if r.save != nil {
+		r.group = cmp.Or(r.group, r.save.Group())
+	}
+	claim, err := r.claim(ctx, r.group)
+	if err != nil {
+		return err
+	}
+	if r.group, r.joinsEmpty = claim.GroupId, claim.HasData; r.joinsEmpty {
+		return nil
+	}
+	if r.group <= placement.FirstGroup {
+		return errors.New("a data node restores one of the groups from 2 on, which --group names; group 1 is restored with the metadata, by atoll server --from or atoll backup restore")
+	}
+	if r.fetch != nil {
+		if r.fetch.Group = r.group; r.fetch.At.IsZero() && claim.AtMs != 0 {
+			r.fetch.At = time.UnixMilli(claim.AtMs)
+		}
+		if err := r.fetchSave(ctx, fetching); err != nil {
+			return fmt.Errorf("group %d: %w", r.group, err)
+		}
+	}
 	if got := r.save.Group(); got != r.group {
 		return fmt.Errorf("%s has the data of group %d, and --group is %d", r.origin.From, got, r.group)
+	}
+	if claim, err = r.claim(ctx, r.group); err != nil || claim.HasData {
+		r.joinsEmpty = true
+		return err
 	}
 	data, err := r.data.Sub("data")
 	if err != nil {
@@ -36,21 +62,23 @@ func (r *restoreJob) fillGroup(ctx context.Context) error {
 	return r.save.Restore(ctx, data, r.data.NodeID, "")
 }
 
-// needsAssignment reports whether an unserved namespace stays so after the other groups have been restored. A save of
-// another group takes the place of group 1, whose data can't be added afterwards.
+// needsAssignment reports whether an unserved namespace stays so after the other groups have been restored. That is
+// only the case if a save of another group takes the place of group 1, whose data can't be added afterwards.
 func (r *restoreJob) needsAssignment(n datanode.Unserved) bool {
-	return n.Group == r.save.Group() || n.Group == placement.FirstGroup
+	return r.claim == nil && r.save.Group() != placement.FirstGroup && (n.Group == r.save.Group() || n.Group == placement.FirstGroup)
 }
 
 // reportUnserved logs each namespace that refuses commands after the restore, and what to do about it.
 func (r *restoreJob) reportUnserved() {
 	for _, n := range r.save.Unserved() {
-		action := fmt.Sprintf("restore its group: atoll data --from PLACE --group %d", n.Group)
+		action := "start the other groups' data nodes with --from PLACE"
 		switch {
 		case r.group != 0 && n.Group != r.group:
 			continue
 		case r.needsAssignment(n):
 			action = "restore the other groups, and see atoll status for the newest complete copy; then use atoll ns assign"
+		case n.Group == r.save.Group():
+			action = "once the other groups are back, the one with its newest complete copy serves it"
 		}
 		r.log.Warn("a namespace is not restored, and refuses commands", "namespace", n.Name, "group", n.Group, "reason", n.Reason, "action", action)
 	}

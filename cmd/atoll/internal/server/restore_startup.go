@@ -21,9 +21,8 @@ func (n *node) openSource(ctx context.Context, meta bool) (*restoreJob, error) {
 	if c.Text("from") == "" {
 		return nil, nil
 	}
-	group, err := groupToRestore(c, meta)
-	if err != nil {
-		return nil, config.KeyError("from", err)
+	if meta && len(c.List("join")) > 0 {
+		return nil, config.KeyError("from", errors.New("--from starts a new cluster, and --join joins an existing one: give one of them"))
 	}
 	from, needsRestore, err := n.restoreSource()
 	if err != nil {
@@ -35,7 +34,10 @@ func (n *node) openSource(ctx context.Context, meta bool) (*restoreJob, error) {
 	}
 	r := &restoreJob{
 		program: n.program, log: n.log, origin: datadir.Origin{From: from, PointInTime: c.Text("from-at")},
-		group: group, acceptLoss: c.Bool("from-accept-loss"), lossFlag: "--from-accept-loss",
+		acceptLoss: c.Bool("from-accept-loss"), lossFlag: "--from-accept-loss",
+	}
+	if !meta {
+		r.claim, r.group = n.claimGroup, uint32(c.Int("group"))
 	}
 	if err := r.open(ctx, c); err != nil {
 		return nil, config.KeyError("from", err)
@@ -52,7 +54,9 @@ func (n *node) restoreSource() (path string, needsRestore bool, err error) {
 	if err != nil {
 		return "", false, err
 	}
-	needsRestore, err = datadir.Origin{From: path, PointInTime: n.config.Text("from-at")}.NeedsRestore(dir)
+	origin := datadir.Origin{From: path, PointInTime: n.config.Text("from-at")}
+	origin.AnyTime = origin.PointInTime == "" && len(n.config.List("join")) > 0
+	needsRestore, err = origin.NeedsRestore(dir)
 	return path, needsRestore, err
 }
 

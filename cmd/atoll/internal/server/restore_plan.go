@@ -1,0 +1,108 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/datanode"
+	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/units"
+)
+
+// logPlan logs how a cluster of several groups comes back, before anything is downloaded. An error doesn't end the
+// restore, because the objects that can't be read may belong to a group that the operator does without.
+func (r *restoreJob) logPlan(ctx context.Context) {
+	plan, err := datanode.PlanRestore(ctx, r.fetch)
+	if err != nil {
+		r.log.Warn("can't make a plan for all groups", "err", err)
+	}
+	if err != nil || len(plan.Groups) < 2 {
+		return
+	}
+	r.plan = &plan
+	for _, g := range plan.Groups {
+		args := []any{"group", g.Group, "nodes", strings.Join(g.Nodes, ","), "namespaces", g.Namespaces}
+		if g.Backup != "" {
+			args = append(args, "backup", g.Backup, "until", units.FormatTime(g.Until))
+		}
+		r.log.Info("plan: "+groupStep(g), args...)
+	}
+	for _, m := range plan.Moves {
+		r.log.Info("plan: a namespace was moving at the end of the backups", "namespace", m.Namespace, "from", m.From, "to", m.To, "expected", servedBy(m))
+	}
+	if err := missingFromPlan(plan); err != nil {
+		r.log.Warn(err.Error())
+	}
+}
+
+// groupStep says what brings a group back.
+func groupStep(g datanode.PlannedGroup) string {
+	switch {
+	case g.Group == placement.FirstGroup:
+		return "this command restores the group"
+	case g.Backup == "":
+		return fmt.Sprintf("no backup: start a data node with --group %d --begin-empty", g.Group)
+	}
+	return "start the group's data nodes with --from"
+}
+
+func servedBy(m datanode.PlannedMove) string {
+	if m.ServedBy == 0 {
+		return "in no backup"
+	}
+	return fmt.Sprintf("group %d", m.ServedBy)
+}
+
+// missingFromPlan returns cli.ErrIncomplete if namespaces are in no backup.
+func missingFromPlan(plan datanode.RestorePlan) error {
+	var missing []string
+	for _, g := range plan.Groups {
+		if g.Backup == "" && g.Namespaces > 0 {
+			missing = append(missing, fmt.Sprintf("group %d", g.Group))
+		}
+	}
+	for _, m := range plan.Moves {
+		if m.ServedBy == 0 {
+			missing = append(missing, "namespace "+m.Namespace)
+		}
+	}
+	if len(missing) == 0 {
+		return nil
+	}
+	return fmt.Errorf("%w: the destination has no backup of %s; everything else can be restored", cli.ErrIncomplete, strings.Join(missing, ", "))
+}
+
+// printPlan implements "atoll backup restore --dry-run".
+func printPlan(ctx context.Context, p *cli.Program, c *config.Config, source, when string) error {
+	fetch, err := newFetch(c, source, when)
+	if err != nil {
+		return err
+	}
+	if !isDestination(fetch.Place) {
+		return fmt.Errorf("--dry-run: %s is not a backup destination", fetch.Place)
+	}
+	plan, err := datanode.PlanRestore(ctx, fetch)
+	if err != nil {
+		return err
+	}
+	if len(plan.Groups) == 0 {
+		return errors.New("--dry-run: this is the folder of one group: give the cluster's backup destination")
+	}
+	t := &cli.Table{Header: []string{"GROUP", "NODES", "NAMESPACES", "BACKUP", "UNTIL", "STEP"}}
+	for _, g := range plan.Groups {
+		t.Add(g.Group, g.Nodes, g.Namespaces, g.Backup, g.Until, groupStep(g))
+	}
+	if err := p.Print(c, plan, t); err != nil || c.StructuredOutput() || len(plan.Moves) == 0 {
+		return errors.Join(err, missingFromPlan(plan))
+	}
+	t = &cli.Table{Header: []string{"NAMESPACE", "FROM", "TO", "EXPECTED"}}
+	for _, m := range plan.Moves {
+		t.Add(m.Namespace, m.From, m.To, servedBy(m))
+	}
+	fmt.Fprintln(p.Stdout)
+	return errors.Join(p.Print(c, nil, t), missingFromPlan(plan))
+}

@@ -1,0 +1,97 @@
+package backupjob
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/backup"
+	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/placement"
+)
+
+// Survey is what a backup destination has of a whole cluster.
+type Survey struct {
+	View     *tenant.View       // The metadata that a restore would begin with.
+	History  string             // Identifies the log of the group whose backups are in the destination's root.
+	Archives map[uint32]Archive // By group. A group that has no backup is missing.
+}
+
+// Archive describes what a restore of one group would read.
+type Archive struct {
+	Backup string
+	Until  time.Time // The point in time that the restore reaches, unless objects are damaged or the log has forked.
+}
+
+// Survey lists what Run would restore for each group, without downloading any data.
+func (f *Fetch) Survey(ctx context.Context) (s Survey, err error) {
+	root, err := openRepo(f.Config, f.Place, placement.FirstGroup)
+	if err != nil {
+		return s, err
+	}
+	b, err := f.find(ctx, root)
+	if err != nil {
+		return s, fmt.Errorf("%s: %w", f.Place, err)
+	}
+	manifest, err := root.Manifest(ctx, b)
+	if err != nil {
+		return s, err
+	}
+	search := viewSearch{repo: root, knownMS: b.Made.UnixMilli(), atMS: math.MaxInt64}
+	if !f.At.IsZero() {
+		search.atMS = f.At.UnixMilli()
+	}
+	if search.view, err = viewOf(ctx, root, b); err != nil {
+		return s, err
+	}
+	if err := search.runFromBackup(ctx); err != nil {
+		return s, err
+	}
+	if err := search.catchUpWithGroups(ctx, f, placement.FirstGroup, search.atMS); err != nil {
+		return s, err
+	}
+	s = Survey{View: search.view, History: manifest.History, Archives: map[uint32]Archive{}}
+	for g := range s.View.Groups() {
+		if g.HistoryId == "" {
+			continue
+		}
+		if a, err := f.surveyGroup(ctx, g.Id, search.atMS); err == nil {
+			s.Archives[g.Id] = a
+		} else if !errors.Is(err, backup.ErrNotFound) {
+			return s, fmt.Errorf("group %d: %w", g.Id, err)
+		}
+	}
+	return s, nil
+}
+
+func (f *Fetch) surveyGroup(ctx context.Context, group uint32, toMS int64) (Archive, error) {
+	repo, err := openRepo(f.Config, f.Place, group)
+	if err != nil {
+		return Archive{}, err
+	}
+	b, err := f.find(ctx, repo)
+	if err != nil {
+		return Archive{}, err
+	}
+	spans, err := repo.Spans(ctx)
+	if err != nil {
+		return Archive{}, err
+	}
+	last, untilMS := b.Index, b.Made.UnixMilli()
+	series, err := repo.Metadata(ctx, untilMS)
+	for _, s := range spans {
+		if s.First <= b.Index+1 && s.Last > b.Index {
+			last, untilMS = s.Last, max(untilMS, s.ToMS)
+		}
+	}
+	for _, s := range series { // The group may have been idle after its last entry.
+		for _, end := range s.LogEnds {
+			if end.Index == last {
+				untilMS = max(untilMS, end.AtMS)
+			}
+		}
+	}
+	return Archive{Backup: b.Name, Until: time.UnixMilli(min(untilMS, toMS)).UTC()}, err
+}

@@ -1,0 +1,107 @@
+package control
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/raftfsm"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+const (
+	settleEvery = 500 * time.Millisecond
+	settleMax   = 1024 // namespaces in one SettleNamespaces
+	// restoredGrace is how long a group keeps a copy that the leader has found to be outdated.
+	restoredGrace = 24 * time.Hour
+)
+
+// runRestoredNamespaces gives each namespace of a restored cluster to the group with its newest copy, and lists the
+// other copies as stale, while this node is the Raft leader.
+func (c *Controller) runRestoredNamespaces(ctx context.Context) {
+	var unsettled []uint64 // The namespaces with Placement.restored. Only a restore adds any.
+	var searched uint64    // The Raft term in which unsettled was filled.
+	for range retry.Ticks(ctx, settleEvery) {
+		term, ok := c.lead()
+		state := c.node.State()
+		if !ok || !state.Restored() {
+			continue
+		}
+		if searched != term {
+			searched, unsettled = term, nil
+			for n := range state.AllNamespaces() {
+				unsettled = append(unsettled, n.Id)
+			}
+		}
+		unsettled = slices.DeleteFunc(unsettled, func(id uint64) bool { return state.Namespace(id).GetPlacement().GetRestored() == nil })
+		if len(unsettled) == 0 {
+			continue
+		}
+		for _, command := range settleRestored(state, c.localReports(&atollpb.ReportsRequest{}), unsettled, time.Now()) {
+			if assign, ok := command.(*raftfsm.AssignNamespace); c.propose(ctx, term, command) && ok && assign.Group != 0 {
+				n := state.Namespace(assign.ID)
+				c.log.Warn("assigned a namespace that was moving at the end of the backups to the group with its newest complete copy",
+					"namespace", n.Name, "group", assign.Group, "owner_in_backup", placement.Owner(n.Placement))
+			}
+		}
+	}
+}
+
+// settleRestored returns the commands to propose for the namespaces that have Placement.restored.
+func settleRestored(state *raftfsm.State, reports []Report, unsettled []uint64, now time.Time) (commands []raftfsm.Command) {
+	stray, allKnown := map[uint64]bool{}, true
+	for g := range state.Groups() {
+		report := primaryReport(g, reports)
+		for _, c := range report.StrayCopies {
+			stray[c.NamespaceId] = true
+		}
+		allKnown = allKnown && (raftfsm.Vacant(g) || hasCheckedCopies(g, report) && len(report.StrayCopies) < strayCopiesMax)
+	}
+	var settled []uint64
+	for _, id := range unsettled {
+		switch n := state.Namespace(id); {
+		case n.State != atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE: // Primaries report on it once it is undeleted.
+		case stray[id]:
+			if command := PlanRestored(n, CopiesOf(state, reports, n)); command != nil {
+				command.DropAtMs = now.Add(restoredGrace).UnixMilli()
+				commands = append(commands, command)
+			}
+		// The worker of a primary checks a changed record a moment after the primary reports the view with it.
+		case allKnown && len(settled) < settleMax && (n.ModifiedMs <= state.Cluster().CreatedMs || now.Sub(time.UnixMilli(n.ModifiedMs)) > time.Minute):
+			settled = append(settled, id)
+		}
+	}
+	if len(settled) > 0 {
+		commands = append(commands, &raftfsm.SettleNamespaces{IDs: settled})
+	}
+	return commands
+}
+
+// PlanRestored returns the assignment that the metadata leader makes by itself for a namespace of a restored cluster.
+// It returns nil if there is nothing to do, if a group that may have a newer copy is missing, or if an operator has to
+// decide.
+func PlanRestored(n *atollpb.Namespace, c Copies) *raftfsm.AssignNamespace {
+	p, owner := n.Placement, placement.Owner(n.Placement)
+	if _, known := c.ByGroup[owner]; !known || c.Adopting || p.GetRestored() == nil {
+		return nil
+	}
+	if c.Refused {
+		to := placement.NewestRestored(p.Restored, c.ByGroup)
+		if to == 0 || !placement.AsRestored(p) || len(c.Missing(p)) > 0 {
+			return nil
+		}
+		return c.assignment(n, to, false)
+	}
+	// The owner may have accepted writes since the restore, so it keeps the namespace. A complete copy of a later attempt
+	// may have writes that the owner lacks, which is a conflict.
+	outdated := slices.DeleteFunc(slices.Clone(c.Stray), func(g uint32) bool {
+		other := c.ByGroup[g]
+		return other.IsComplete() && (!placement.AsRestored(p) || other.Move >= p.PlacedBy)
+	})
+	if len(outdated) == 0 {
+		return nil
+	}
+	return &raftfsm.AssignNamespace{ID: n.Id, ExpectedRevision: n.ModifiedRevision, Discard: outdated}
+}
