@@ -109,6 +109,8 @@ func (n *Node) buildReport(purges *purgeReport) *atollpb.NodeReport {
 	}
 	if r.Note == "" && r.LostKeys > 0 {
 		r.Note = fmt.Sprintf("keeps %d keys of writes that the cluster has lost: atoll lost show %s", r.LostKeys, n.cfg.NodeID)
+	} else if keys := n.member.UnacknowledgedKeys(); r.Note == "" && keys > 0 {
+		r.Note = fmt.Sprintf("keeps %d keys of writes that were never acknowledged, so nothing is lost: atoll lost remove %s", keys, n.cfg.NodeID)
 	}
 	v := n.views.Current()
 	if v != nil {

@@ -137,6 +137,7 @@ func (n *Node) Register(s grpc.ServiceRegistrar) {
 	atollpb.RegisterConsensusServer(s, &consensusService{node: n})
 	atollpb.RegisterMetadataServer(s, &metadataService{node: n})
 	atollpb.RegisterMoveControlServer(s, &moveService{node: n})
+	atollpb.RegisterRecoveryServer(s, &recoveryService{node: n})
 	if n.config.Identity != nil {
 		atollpb.RegisterEnrolmentServer(s, &enrolmentService{node: n, lookups: make(chan struct{}, lookupsMax)})
 	}

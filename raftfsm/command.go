@@ -130,7 +130,7 @@ func commandTable() []entry {
 		{26, []uint64{1}, func() Command { return new(UseInvite) }},
 		{27, []uint64{1}, func() Command { return new(DeleteInvite) }},
 		{28, []uint64{1}, func() Command { return new(EnrollNode) }},
-		{29, []uint64{1, 1, 2}, func() Command { return new(BeginFromSave) }},
+		{29, []uint64{1, 1, 2, 4}, func() Command { return new(BeginFromSave) }},
 		{30, []uint64{1}, func() Command { return new(RecordRefusals) }},
 		{31, []uint64{1}, func() Command { return new(BeginAuthority) }},
 		{32, []uint64{1}, func() Command { return new(ProveAuthority) }},
@@ -155,6 +155,8 @@ func commandTable() []entry {
 		{53, []uint64{3}, func() Command { return new(RecordAccess) }},
 		{54, []uint64{4}, func() Command { return new(RecordRequest) }},
 		{55, []uint64{4}, func() Command { return new(SetMoveRate) }},
+		{56, []uint64{4}, func() Command { return new(ClaimGroup) }},
+		{57, []uint64{4}, func() Command { return new(SettleNamespaces) }},
 	}
 }
 

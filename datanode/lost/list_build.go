@@ -120,7 +120,10 @@ func (m *Manager) buildList(ctx context.Context, s *store.Store, t tail, saved, 
 	if !whole {
 		about.Save = saved
 	}
-	if about, err = w.Close(about); err != nil {
+	if about, err = w.Close(about); err == nil {
+		about.unacknowledged, err = m.markUnacknowledged(ctx, s, t, temp)
+	}
+	if err != nil {
 		return about, false, errors.Join(err, m.cfg.FS.RemoveAll(temp))
 	}
 	if err := m.cfg.FS.Rename(temp, m.cfg.Saves.Path(name)); err != nil {
@@ -203,7 +206,11 @@ func (m *Manager) preserveTail(ctx context.Context, s *store.Store, t tail, suff
 		m.cfg.Logger.Error("this node has writes that the cluster lost; they can't be listed, but are preserved in a save", "dir", m.cfg.Saves.Path(saved), "err", err)
 		return nil
 	}
-	m.cfg.Logger.Warn("this node has writes that the cluster lost; they are preserved: see atoll lost list", "keys", about.Keys,
+	log, text := m.cfg.Logger.Warn, "this node has writes that the cluster lost; they are preserved: see atoll lost list"
+	if whole && about.unacknowledged == about.Keys {
+		log, text = m.cfg.Logger.Info, "this node has writes that were never acknowledged, so nothing is lost; they are preserved: see atoll lost list"
+	}
+	log(text, "keys", about.Keys, "unacknowledged", about.unacknowledged,
 		"namespaces", m.formatCounts(about), "entries", t.last-t.fork.Index, "dir", m.cfg.Saves.Path(name), "all_listed", whole, "reason", reason)
 	return m.dropSourceSave(about, saved)
 }

@@ -25,11 +25,13 @@ const (
 	Changed   State = 1
 	Unknown   State = 2 // The primary's log no longer reaches back far enough to tell, or the namespace has moved.
 	Restored  State = 3 // The cluster has the listed value again.
+	// No client was told of the write's success, so it is not lost. Changes of the key are not tracked.
+	Unacknowledged State = 4
 )
 
 // String returns the state's name in the API.
 func (s State) String() string {
-	return [...]string{"unchanged", "changed", "unknown", "restored"}[min(s, Restored)]
+	return [...]string{"unchanged", "changed", "unknown", "restored", "unacknowledged"}[min(s, Unacknowledged)]
 }
 
 // ErrDamage means that a list's files are corrupt.

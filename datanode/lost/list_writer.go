@@ -79,6 +79,8 @@ type Summary struct {
 	// PlacedBy has, by namespace, the move that had brought it to the group when the writes were lost. It omits namespaces
 	// that had never moved. Since cluster format version 4.
 	PlacedBy map[uint64]uint64 `json:"placed_by,omitempty"`
+
+	unacknowledged uint64 // The number of keys in that state. It is not stored, and only set for a new list.
 }
 
 // Namespace is the number of keys that a list has from one namespace.

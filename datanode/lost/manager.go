@@ -65,9 +65,9 @@ type Manager struct {
 
 // lists is the state of a node's lists of lost writes.
 type lists struct {
-	mu     sync.Mutex       // Held while a list is read or changed. It also guards counts.
-	counts map[string]int64 // The number of keys that were not written back, by list name.
-	keys   atomic.Int64     // The sum of counts.
+	mu                   sync.Mutex           // Held while a list is read or changed. It also guards counts.
+	counts               map[string]keyCounts // By list name.
+	keys, unacknowledged atomic.Int64         // The sums of counts.
 	// The moved namespaces whose listed keys have been marked as Unknown. It is guarded by mu.
 	markedMoved map[listedNamespace]bool
 
@@ -76,6 +76,9 @@ type lists struct {
 	refreshed time.Time
 	logEnd    uint64
 }
+
+// keyCounts counts the keys of a list that were not written back.
+type keyCounts struct{ lost, unacknowledged int64 }
 
 // NewManager returns a Manager. The caller calls Tidy periodically, and Close at the end.
 func NewManager(c Config) *Manager {

@@ -20,7 +20,8 @@ const (
 	refreshesPerRetention = 4 // The minimum number of refreshes per log retention period, by age and by size.
 )
 
-// Keys returns the number of keys in this node's lists of lost writes that have not been written back.
+// Keys returns the number of keys in this node's lists of lost writes that have not been written back. Keys whose
+// writes were never acknowledged don't count.
 func (m *Manager) Keys() uint64 { return uint64(m.lists.keys.Load()) }
 
 // countLists updates the number of listed keys, in case a list was built or removed. It does nothing while the lists
@@ -38,7 +39,7 @@ func (m *Manager) countLists() {
 // m.lists.mu.
 func (m *Manager) recount() {
 	l := &m.lists
-	counts, sum := make(map[string]int64), int64(0)
+	counts, sum := make(map[string]keyCounts), keyCounts{}
 	for _, name := range m.cfg.Saves.Names(lostPrefix) {
 		n, counted := l.counts[name]
 		if !counted {
@@ -47,14 +48,16 @@ func (m *Manager) recount() {
 				m.cfg.Logger.Error("a list of lost writes can't be read", "dir", m.cfg.Saves.Path(name), "err", err)
 				continue
 			}
-			n = int64(list.Len() - list.Count(Restored))
+			n.unacknowledged = int64(list.Count(Unacknowledged))
+			n.lost = int64(list.Len()-list.Count(Restored)) - n.unacknowledged
 			_ = list.Close() // The list was only read.
 		}
 		counts[name] = n
-		sum += n
+		sum = keyCounts{sum.lost + n.lost, sum.unacknowledged + n.unacknowledged}
 	}
 	l.counts = counts
-	l.keys.Store(sum)
+	l.keys.Store(sum.lost)
+	l.unacknowledged.Store(sum.unacknowledged)
 }
 
 // refreshIfDue starts a background check of which listed keys clients have changed. The check is due if enough time has

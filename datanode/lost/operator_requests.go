@@ -149,7 +149,9 @@ func (w *listWalk) walk(names []string) error {
 		}
 		if i < len(names)-1 && w.request.GetOp() != atollpb.LostOp_LOST_OP_LIST {
 			for k := range w.list.Len() {
-				w.newer[w.list.Hash(k)] = true
+				if w.list.State(k) != Unacknowledged || w.copying() || w.request.GetOverwrite() { // Otherwise it isn't written.
+					w.newer[w.list.Hash(k)] = true
+				}
 			}
 		}
 	}

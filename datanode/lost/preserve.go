@@ -40,6 +40,7 @@ func (m *Manager) Preserve(ctx context.Context, s *store.Store, d *atollpb.Follo
 		m.cfg.Logger.Error("this node's damaged data can't be kept before it is replaced", "reason", d.GetReason(), "err", err)
 		return nil
 	}
+	m.awaitFailover(ctx, d.GetEpoch())
 	prefix := divergedPrefix
 	if d.GetUnproven() {
 		prefix = replacedPrefix

@@ -16,6 +16,10 @@ const stagedMax = 5 * time.Second
 // has written back.
 func (m *Member) LostKeys() uint64 { return m.lost.Keys() }
 
+// UnacknowledgedKeys returns the number of keys whose writes a failover has dropped before they were acknowledged, and
+// which this node has preserved. LostKeys doesn't count them.
+func (m *Member) UnacknowledgedKeys() uint64 { return m.lost.UnacknowledgedKeys() }
+
 // DivergedSaves returns the number of snapshots that preserve data which only this node had, as after a failover.
 func (m *Member) DivergedSaves() int64 { return m.lost.DivergedSaves() }
 

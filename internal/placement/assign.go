@@ -22,7 +22,7 @@ func Covers(s *atollpb.StaleCopy, history string, c Copy) bool {
 func Stray(a Admission, c Copy) bool {
 	switch err := Check(a, c); {
 	case errors.Is(err, ErrOtherGroup):
-		return c != Copy{} && c.Phase != Dropped && a.Placement.GetMove().GetTarget() != a.Group &&
+		return (c != Copy{} || createdIn(a.Placement, a.Group)) && c.Phase != Dropped && a.Placement.GetMove().GetTarget() != a.Group &&
 			!Covers(StaleIn(a.Placement, a.Group), a.History, c)
 	case errors.Is(err, ErrSealed):
 		return c.History != a.History

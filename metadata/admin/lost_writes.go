@@ -169,6 +169,7 @@ func lostJSON(s *raftfsm.State, r *atollpb.LostResponse) adminapi.LostWrites {
 		list := adminapi.LostList{
 			MadeAt: time.UnixMilli(l.MadeMs).UTC(), Reason: l.Reason, Keys: l.Keys, Bytes: l.Bytes, Unchanged: l.Unchanged, Changed: l.Changed,
 			Unknown: l.Unknown, Restored: l.Restored, Namespaces: []adminapi.LostNamespace{}, Save: l.Save,
+			Unacknowledged: l.Keys - min(l.Keys, l.Unchanged+l.Changed+l.Unknown+l.Restored),
 		}
 		for _, c := range l.Namespaces {
 			list.Namespaces = append(list.Namespaces, adminapi.LostNamespace{Name: name(c.NamespaceId), Keys: c.Keys})

@@ -19,16 +19,17 @@ type LostWrites struct {
 
 // LostList summarizes the unreplicated writes that a node saved when it rejoined its group after one failover.
 type LostList struct {
-	MadeAt     time.Time       `json:"made_at"`
-	Reason     string          `json:"reason" doc:"the primary's explanation of why the node's entries diverge from the cluster's"`
-	Keys       uint64          `json:"keys"`
-	Bytes      uint64          `json:"bytes"`
-	Unchanged  uint64          `json:"unchanged" doc:"number of keys that have not changed since the failover and can be written back"`
-	Changed    uint64          `json:"changed" doc:"number of keys that have changed since the failover"`
-	Unknown    uint64          `json:"unknown" doc:"number of keys whose state can no longer be determined from the primary's log"`
-	Restored   uint64          `json:"restored" doc:"number of keys that the cluster has again"`
-	Namespaces []LostNamespace `json:"namespaces" doc:"the affected namespaces, those with the most keys first"`
-	Save       string          `json:"save,omitempty" doc:"a save on the node that holds all of its rows, if the list is incomplete"`
+	MadeAt         time.Time       `json:"made_at"`
+	Reason         string          `json:"reason" doc:"the primary's explanation of why the node's entries diverge from the cluster's"`
+	Keys           uint64          `json:"keys"`
+	Bytes          uint64          `json:"bytes"`
+	Unchanged      uint64          `json:"unchanged" doc:"number of keys that have not changed since the failover and can be written back"`
+	Changed        uint64          `json:"changed" doc:"number of keys that have changed since the failover"`
+	Unknown        uint64          `json:"unknown" doc:"number of keys whose state can no longer be determined from the primary's log"`
+	Restored       uint64          `json:"restored" doc:"number of keys that the cluster has again"`
+	Unacknowledged uint64          `json:"unacknowledged,omitempty" doc:"number of keys whose writes no client was told had succeeded; they are no loss"`
+	Namespaces     []LostNamespace `json:"namespaces" doc:"the affected namespaces, those with the most keys first"`
+	Save           string          `json:"save,omitempty" doc:"a save on the node that holds all of its rows, if the list is incomplete"`
 }
 
 // LostNamespace counts the keys of one namespace whose writes were lost in a failover.
@@ -46,7 +47,7 @@ type LostKey struct {
 	Type      string    `json:"type,omitempty" doc:"type of the value"`
 	Bytes     uint64    `json:"bytes" doc:"size of the value as serialized by DUMP"`
 	At        time.Time `json:"at" doc:"time of the last lost write"`
-	State     string    `json:"state" enum:"unchanged,changed,unknown,restored"`
+	State     string    `json:"state" enum:"unchanged,changed,unknown,restored,unacknowledged"`
 	Value     string    `json:"value,omitempty" doc:"the first 200 bytes of the value as text, if values were requested; if it can't be shown, the reason in parentheses"`
 	Refused   string    `json:"refused,omitempty" doc:"why the key was not written back"`
 }

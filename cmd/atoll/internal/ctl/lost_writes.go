@@ -47,7 +47,7 @@ func (a *adminCall) listLost(ctx context.Context) error {
 		return err
 	}
 	all, silent := []lostOnNode{}, []string{}
-	t := &cli.Table{Header: []string{"NODE", "CAME BACK", "KEYS", "UNCHANGED", "CHANGED", "UNKNOWN", "RESTORED", "NAMESPACES"}}
+	t := &cli.Table{Header: []string{"NODE", "CAME BACK", "KEYS", "UNCHANGED", "CHANGED", "UNKNOWN", "RESTORED", "NAMESPACES", "UNACKNOWLEDGED"}, TerminalColumns: 1}
 	for _, n := range nodes.Nodes {
 		if !n.Live {
 			silent = append(silent, n.ID)
@@ -59,7 +59,7 @@ func (a *adminCall) listLost(ctx context.Context) error {
 		}
 		for _, l := range lost.Lists {
 			all = append(all, lostOnNode{n.ID, l})
-			t.Add(n.ID, l.MadeAt, l.Keys, l.Unchanged, l.Changed, l.Unknown, l.Restored, namespacesOf(l))
+			t.Add(n.ID, l.MadeAt, l.Keys, l.Unchanged, l.Changed, l.Unknown, l.Restored, namespacesOf(l), l.Unacknowledged)
 		}
 	}
 	if len(silent) > 0 {
@@ -104,6 +104,9 @@ Each key is listed once, with the time of its last lost write. STATE says what h
   changed     a client has modified it
   unknown     the primary's log no longer reaches back to the failover, or the namespace has moved between groups
   restored    it was written back
+
+A replicated or durable write that a failover dropped has the state unacknowledged. No client was told of its success,
+so it is no loss, and lost restore writes it back only with --overwrite or --into.
 
 VALUE has the first 200 bytes of the value, as text. To read whole values, copy them into another namespace with atoll
 lost restore --into.`
