@@ -35,7 +35,7 @@ func (n *Node) newBackupScheduler() *backupjob.Scheduler {
 // newRestoreJobs returns the job runner that restores a single namespace to a point in time.
 func (n *Node) newRestoreJobs() *restore.Jobs {
 	return restore.New(restore.Config{
-		Past: n.member.Past, Stored: n.backups.HasBackupBefore, Download: n.backups.FetchPointInTime,
+		Past: n.member.Past, Backups: n.backups, Empty: n.member.EmptyPast, Conn: n.conns.Get, BytesPerSecond: n.cfg.SyncRateBytes,
 		Views: n.views, Group: n.member.GroupID, Now: time.Now, Logger: n.cfg.Log,
 		Write: func(ctx context.Context, v *atollpb.LostValue) (atollpb.PutBackResult, string) {
 			return n.executor.PutBack(ctx, v, func() (bool, error) { return true, nil })

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/internal/save"
+	"github.com/atolldb/atoll/datanode/store"
 )
 
 // Saves returns the state of the snapshots that SAVE and BGSAVE make.
@@ -28,6 +29,9 @@ func (m *Member) RestoreWindow() time.Time { return m.saves.RestoreWindow() }
 func (m *Member) Past(ctx context.Context, at time.Time) (*save.PointInTime, error) {
 	return m.saves.At(ctx, at)
 }
+
+// EmptyPast returns a temporary store for the rows of a point-in-time restore that another group sends.
+func (m *Member) EmptyPast() (*save.PointInTime, *store.Store, error) { return m.saves.Empty() }
 
 // FetchDir creates an empty directory into which the caller downloads a backup, before calling PastOf.
 func (m *Member) FetchDir() (string, error) { return m.saves.FetchDir() }

@@ -5,7 +5,9 @@
 // over to these keyspaces. So clients see either the old data or all of the restored data. If a crash, a failover or a
 // full disk interrupts the job, the staged rows stay invisible and are deleted in the background.
 //
-// The job runs in the group that served the namespace at that time; placement.go has the checks.
+// The job runs in the group that owns the target. If another group served the source at that time, that group's primary
+// rebuilds the data and sends it (send.go and receive.go). If that group is down or gone, the job reads its backups.
+// placement.go has the checks.
 //
 // A restore of selected keys instead writes the keys one by one, as a client would.
 //

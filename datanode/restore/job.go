@@ -28,7 +28,8 @@ type restoreJob struct {
 
 	pointInTime *save.PointInTime
 	source      uint64 // The ID of the namespace to copy from.
-	placedBy    uint64 // The move that had brought the source to this group at that time, or 0.
+	placedBy    uint64 // The move that had brought the source to its group at that time, or 0.
+	unrecorded  bool   // The metadata can't tell for sure which group that was.
 	target      *tenant.Namespace
 }
 
@@ -37,29 +38,16 @@ func (o *restoreJob) find(ctx context.Context) error {
 	if now := o.jobs.cfg.Now(); o.at.After(now) { // Checked here, because a backup would appear to cover any future time.
 		return refusal(fmt.Errorf("%w: it is in the future: the primary's clock shows %s", save.ErrNotRestorable, now.UTC().Format(time.RFC3339)))
 	}
-	// Without a target id, the request only checks a restore into a namespace that will be created afterwards.
-	if o.request.GetTargetId() != 0 {
-		if o.target = o.view.Namespace(o.request.GetTargetId()); o.target == nil || !o.target.Active() {
-			return status.Error(codes.NotFound, "the target namespace is deleted")
-		}
-		if err := o.checkTarget(o.target); err != nil {
-			return err
-		}
-		// A namespace that is importing from Redis would refuse the restore, but only after all rows are copied.
-		if o.store.Namespace(o.target.ID).Held() {
-			return status.Errorf(codes.FailedPrecondition, "namespace %s is importing: finish the import, or give it up with atoll ns end-import %[1]s", o.target.Name)
-		}
-		if c := o.store.Namespace(o.target.ID).Counters(); o.request.GetCopy() && c.Keys > 0 {
-			return status.Errorf(codes.AlreadyExists, "namespace %s is there already, and has %d keys: give a new name, or that of an empty one", o.target.Name, c.Keys)
-		}
+	if err := o.findTarget(); err != nil || o.receives() {
+		return err
+	}
+	if o.request.GetSourceBackups() {
+		return o.findBackup(ctx, fmt.Errorf("%w: group %d had the namespace then, but is down or has been removed, and the backup destination has no earlier backup of that group",
+			save.ErrNotRestorable, o.sourceGroup()))
 	}
 	pointInTime, err := o.jobs.cfg.Past(ctx, o.at)
 	if errors.Is(err, save.ErrNotRestorable) {
-		if stored, failed := o.jobs.cfg.Stored(ctx, o.at); failed != nil {
-			return refusal(errors.Join(err, failed))
-		} else if stored { // A backup covers the time. Its download may be slow, so it is left to the background job.
-			return nil
-		}
+		return o.findBackup(ctx, err)
 	}
 	if err != nil {
 		return refusal(err)
@@ -70,7 +58,41 @@ func (o *restoreJob) find(ctx context.Context) error {
 	return nil
 }
 
-// use makes pointInTime the job's source, if the namespace was in this group at that time.
+// findTarget locates the target, and checks that it can take the data.
+func (o *restoreJob) findTarget() error {
+	if o.request.GetTargetId() == 0 { // The request only checks a restore into a namespace that will be created afterwards.
+		return nil
+	}
+	if o.target = o.view.Namespace(o.request.GetTargetId()); o.target == nil || !o.target.Active() {
+		return status.Error(codes.NotFound, "the target namespace is deleted")
+	}
+	if o.sends() {
+		return nil
+	}
+	if err := o.checkTarget(o.target); err != nil {
+		return err
+	}
+	// A namespace that is importing from Redis would refuse the restore, but only after all rows are copied.
+	if o.store.Namespace(o.target.ID).Held() {
+		return status.Errorf(codes.FailedPrecondition, "namespace %s is importing: finish the import, or give it up with atoll ns end-import %[1]s", o.target.Name)
+	}
+	if c := o.store.Namespace(o.target.ID).Counters(); o.request.GetCopy() && c.Keys > 0 {
+		return status.Errorf(codes.AlreadyExists, "namespace %s is there already, and has %d keys: give a new name, or that of an empty one", o.target.Name, c.Keys)
+	}
+	return nil
+}
+
+// findBackup refuses the restore with the given reason, unless a backup covers the time. Its download may be slow, so
+// that is left to the background job.
+func (o *restoreJob) findBackup(ctx context.Context, reason error) error {
+	stored, err := o.jobs.cfg.Backups.HasBackupBefore(ctx, o.sourceGroup(), o.at)
+	if err != nil || !stored {
+		return refusal(errors.Join(reason, err))
+	}
+	return nil
+}
+
+// use makes pointInTime the job's source, if the namespace was in its group at that time.
 func (o *restoreJob) use(pointInTime *save.PointInTime) (err error) {
 	if o.source, err = o.sourceID(pointInTime.View()); err != nil {
 		return err
@@ -84,7 +106,7 @@ func (o *restoreJob) use(pointInTime *save.PointInTime) (err error) {
 // fetch downloads the point in time from a backup.
 func (o *restoreJob) fetch(ctx context.Context) error {
 	o.step("fetch the backup")
-	pointInTime, err := o.jobs.cfg.Download(ctx, o.at, func(done, total uint64) {
+	pointInTime, err := o.jobs.cfg.Backups.FetchPointInTime(ctx, o.sourceGroup(), o.at, func(done, total uint64) {
 		o.jobs.updateStatus(func(r *atollpb.RestoreResponse) { r.Done, r.Most = done, total })
 	})
 	if err != nil {
@@ -115,45 +137,67 @@ func (o *restoreJob) sourceID(then *tenant.View) (uint64, error) {
 	return n.ID, nil
 }
 
-// run performs the restore, and closes the temporary store.
-func (o *restoreJob) run(ctx context.Context) (err error) {
-	if o.pointInTime == nil {
-		if err := o.fetch(ctx); err != nil {
-			return err
-		}
-	}
+// withSource calls use with a temporary store that has the source's data of the requested time, and then closes the job.
+func (o *restoreJob) withSource(ctx context.Context, use func(context.Context, *store.Store) error) (err error) {
 	defer func() {
-		err = errors.Join(err, o.pointInTime.Close())
+		err = errors.Join(err, o.close())
 		if cause := context.Cause(ctx); err != nil && cause != nil && !errors.Is(err, cause) {
 			err = errors.Join(cause, err)
 		}
 	}()
+	open := o.replay
+	if o.receives() {
+		open = o.receive
+	}
+	rows, err := open(ctx)
+	if err != nil {
+		return err
+	}
+	return use(ctx, rows)
+}
+
+// close removes the job's temporary files.
+func (o *restoreJob) close() error {
+	if o.pointInTime == nil {
+		return nil
+	}
+	return o.pointInTime.Close()
+}
+
+// replay returns a temporary store that it rebuilds from a save or a backup, and the log after that.
+func (o *restoreJob) replay(ctx context.Context) (*store.Store, error) {
+	if o.pointInTime == nil {
+		if err := o.fetch(ctx); err != nil {
+			return nil, err
+		}
+	}
 	o.step("bring the save up to the point in time")
 	rows, err := o.pointInTime.Open(ctx, o.source, func(uint64) {
 		o.jobs.updateStatus(func(r *atollpb.RestoreResponse) { r.Done, r.Most = o.pointInTime.Replayed() })
 	})
 	if err != nil {
-		return err
+		return nil, err
 	}
-	if err := o.checkSource(rows); err != nil {
-		return err
+	return rows, o.checkSource(rows)
+}
+
+// recoverTx is deferred by functions that use transactions. Those fail by panicking, and there is no executor here to
+// recover.
+func recoverTx(err *error) {
+	switch r := recover().(type) {
+	case nil:
+	case store.Damage:
+		*err = fmt.Errorf("read rows: %w", r.Err)
+	case store.Refusal:
+		*err = r.Err
+	default:
+		panic(r)
 	}
-	return o.restoreFrom(ctx, rows)
 }
 
 // restoreFrom copies the requested data from the temporary store to the target.
 func (o *restoreJob) restoreFrom(ctx context.Context, rows *store.Store) (err error) {
-	defer func() { // Transactions fail by panicking, and there is no executor here to recover.
-		switch r := recover().(type) {
-		case nil:
-		case store.Damage:
-			err = fmt.Errorf("read rows: %w", r.Err)
-		case store.Refusal:
-			err = r.Err
-		default:
-			panic(r)
-		}
-	}()
+	defer recoverTx(&err)
 	if o.request.GetOnly() != "" {
 		o.step("write the keys")
 		return o.writeKeys(ctx, rows)
@@ -227,6 +271,10 @@ func (o *restoreJob) copyRows(ctx context.Context, rows *store.Store) (*store.St
 // adopt makes the copied rows visible. One log entry switches all databases of the target over to the staged key
 // ranges.
 func (o *restoreJob) adopt(stage *store.Stage, rows *store.Store) error {
+	functions, err := o.functionsToCopy(rows)
+	if err != nil {
+		return err
+	}
 	in := o.store.Enter()
 	if in == nil {
 		return store.ErrClosed
@@ -239,9 +287,7 @@ func (o *restoreJob) adopt(stage *store.Stage, rows *store.Store) error {
 	}
 	defer tx.End()
 	defer tx.ListenForAll()() // Invalidates the caches of clients that use tracking.
-	if o.request.GetCopy() {
-		o.copyFunctions(&tx, rows)
-	}
+	putFunctions(&tx, functions)
 	if err := tx.AdoptStage(stage); err != nil {
 		return err
 	}
@@ -258,15 +304,4 @@ func durabilityOf(n *tenant.Namespace) store.Durability {
 		return store.Durable
 	}
 	return store.Local
-}
-
-// copyFunctions copies the source's function libraries, for a restore into a new namespace. A restore in place keeps
-// today's functions, because they belong to the applications that call them.
-func (o *restoreJob) copyFunctions(to *store.Tx, rows *store.Store) {
-	var tx store.Tx
-	rows.Namespace(o.source).Begin(&tx, store.TxOptions{})
-	defer tx.End()
-	for name, row := range tx.Keys(tx.Functions(), store.KeyBounds{}) {
-		to.Put(to.Functions(), name, row)
-	}
 }

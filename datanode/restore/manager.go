@@ -15,21 +15,31 @@ import (
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 )
 
-// Config holds the dependencies of Jobs. Every field except Fetch and Group must be set.
+// Config holds the dependencies of Jobs. Every field must be set, except Group, BytesPerSecond and the deprecated ones.
 type Config struct {
 	Past func(ctx context.Context, at time.Time) (*save.PointInTime, error)
-	// Stored reports whether a backup covers a time that the node's local snapshots and log don't. Download fetches
-	// that backup, and reports its progress in bytes.
+	// Backups covers the times that the node's local snapshots and log don't.
+	Backups Backups
+	// Empty returns a temporary store for the rows that another group sends.
+	Empty func() (*save.PointInTime, *store.Store, error)
+	// Conn returns a shared connection to a cluster address.
+	Conn func(address string) (grpc.ClientConnInterface, error)
+	// BytesPerSecond bounds the rate at which rows are sent to another group. 0 means no bound.
+	BytesPerSecond int64
+	// Stored and Download are used if Backups is nil.
+	//
+	// Deprecated: They reach only the backups of the node's own group. Set Backups.
 	Stored   func(ctx context.Context, at time.Time) (bool, error)
 	Download func(ctx context.Context, at time.Time, progress func(done, total uint64)) (*save.PointInTime, error)
 	// Fetch is used if Download is nil.
 	//
-	// Deprecated: Fetch can't report the total size. Set Download.
+	// Deprecated: Fetch can't report the total size. Set Backups.
 	Fetch func(ctx context.Context, at time.Time, progress func(bytes uint64)) (*save.PointInTime, error)
 	Views *tenant.Views
 	Group func() uint32 // Returns the ID of the node's group. If nil, that is the first group.
@@ -41,25 +51,32 @@ type Config struct {
 	Logger *slog.Logger
 }
 
+// Backups gives access to the backups of all groups.
+type Backups interface {
+	// HasBackupBefore reports whether a group has a backup from which a restore to the given time can start.
+	HasBackupBefore(ctx context.Context, group uint32, at time.Time) (bool, error)
+	// FetchPointInTime downloads that backup, and reports its progress in bytes.
+	FetchPointInTime(ctx context.Context, group uint32, at time.Time, progress func(done, total uint64)) (*save.PointInTime, error)
+}
+
 // formatNeeded is the first cluster format version in which every node can replace a namespace's data atomically.
 const formatNeeded = 2
 
 // Jobs runs a node's restores, one at a time.
 type Jobs struct {
-	cfg    Config
-	runner job.Runner               // Its mutex also guards last.
-	last   *atollpb.RestoreResponse // Never nil. It is replaced, never modified.
+	cfg     Config
+	runner  job.Runner               // Its mutex also guards the fields below.
+	last    *atollpb.RestoreResponse // Never nil. It is replaced, never modified.
+	running string                   // The source of the runner's latest job, which may be one that sends rows to another group.
 }
 
 // New returns the jobs of a node. Close ends them.
 func New(c Config) *Jobs {
-	if c.Download == nil {
-		c.Download = func(ctx context.Context, at time.Time, progress func(done, total uint64)) (*save.PointInTime, error) {
-			return c.Fetch(ctx, at, func(bytes uint64) { progress(bytes, 0) })
-		}
-	}
 	if c.Group == nil {
 		c.Group = func() uint32 { return placement.FirstGroup }
+	}
+	if c.Backups == nil {
+		c.Backups = ownBackups{c}
 	}
 	return &Jobs{cfg: c, last: new(atollpb.RestoreResponse)}
 }
@@ -80,55 +97,72 @@ func (j *Jobs) Call(ctx context.Context, s *store.Store, r *atollpb.RestoreReque
 		if r.GetId() == "" || r.GetId() != j.last.GetId() {
 			return nil, status.Error(codes.NotFound, "this node knows of no such restore")
 		}
-		j.runner.Cancel(errStopped)
+		if j.last.GetState() == atollpb.RestoreState_RESTORE_STATE_RUNNING {
+			j.runner.Cancel(errStopped)
+		}
 		return j.last, nil
 	case atollpb.RestoreOp_RESTORE_OP_BEGIN, atollpb.RestoreOp_RESTORE_OP_CHECK:
 		return j.begin(ctx, s, r)
 	default:
 		return nil, status.Error(codes.InvalidArgument, "op is unknown")
 	}
+	return j.status(), nil
+}
+
+func (j *Jobs) status() *atollpb.RestoreResponse {
 	j.runner.Lock()
 	defer j.runner.Unlock()
-	return j.last, nil
+	return j.last
 }
 
 // begin validates a request, and starts the job unless the request is only a check.
 func (j *Jobs) begin(ctx context.Context, s *store.Store, r *atollpb.RestoreRequest) (*atollpb.RestoreResponse, error) {
+	out := new(atollpb.RestoreResponse)
+	err := j.prepare(ctx, s, r, func(o *restoreJob) error {
+		if r.GetOp() == atollpb.RestoreOp_RESTORE_OP_CHECK {
+			return o.close()
+		}
+		out = &atollpb.RestoreResponse{
+			Id: rand.Text(), State: atollpb.RestoreState_RESTORE_STATE_RUNNING, Source: r.GetSource(), TargetId: r.GetTargetId(), AtMs: r.GetAtMs(),
+			Only: r.GetOnly(), Step: "begin", BeganMs: j.cfg.Now().UnixMilli(),
+		}
+		j.last, j.running = out, r.GetSource()
+		j.cfg.Logger.Info("restore began", "id", out.GetId(), "namespace", r.GetSource(), "at", o.at.UTC(), "source_group", o.sourceGroup(), "into_id", r.GetTargetId(),
+			"only", r.GetOnly(), "token_id", r.GetTokenId())
+		j.runner.Start(func(ctx context.Context) error { return o.withSource(ctx, o.restoreFrom) }, j.end)
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// prepare validates a request, and then calls use with the runner locked and ready. use must start or close the job.
+func (j *Jobs) prepare(ctx context.Context, s *store.Store, r *atollpb.RestoreRequest, use func(*restoreJob) error) error {
 	view, err := j.cfg.Views.Wait(ctx, r.GetRevision())
 	if err != nil {
-		return nil, status.FromContextError(err).Err()
+		return status.FromContextError(err).Err()
 	}
 	if view.Format() < formatNeeded {
-		return nil, status.Error(codes.FailedPrecondition, "nodes of an earlier release are in the cluster: upgrade them first")
+		return status.Error(codes.FailedPrecondition, "nodes of an earlier release are in the cluster: upgrade them first")
 	}
 	j.runner.Lock()
 	defer j.runner.Unlock()
 	switch err := j.runner.Ready(); {
 	case errors.Is(err, job.ErrClosed):
-		return nil, status.Error(codes.Unavailable, "the node is shutting down")
+		return status.Error(codes.Unavailable, "the node is shutting down")
 	case err != nil:
-		return nil, status.Errorf(codes.Aborted, "another restore is under way, of %s: there is one at a time", j.last.GetSource())
+		return status.Errorf(codes.Aborted, "another restore is under way, of %s: there is one at a time", j.running)
 	}
 	o := &restoreJob{jobs: j, store: s, group: j.cfg.Group(), view: view, request: r}
 	if r.GetAtMs() != 0 {
 		o.at = time.UnixMilli(r.GetAtMs())
 	}
 	if err := o.find(ctx); err != nil {
-		return nil, err
+		return err
 	}
-	if r.GetOp() == atollpb.RestoreOp_RESTORE_OP_CHECK {
-		if o.pointInTime != nil {
-			err = o.pointInTime.Close()
-		}
-		return new(atollpb.RestoreResponse), err
-	}
-	j.last = &atollpb.RestoreResponse{
-		Id: rand.Text(), State: atollpb.RestoreState_RESTORE_STATE_RUNNING, Source: r.GetSource(), TargetId: r.GetTargetId(), AtMs: r.GetAtMs(),
-		Only: r.GetOnly(), Step: "begin", BeganMs: j.cfg.Now().UnixMilli(),
-	}
-	j.cfg.Logger.Info("restore began", "id", j.last.GetId(), "namespace", r.GetSource(), "at", o.at.UTC(), "into_id", r.GetTargetId(), "only", r.GetOnly(), "token_id", r.GetTokenId())
-	j.runner.Start(o.run, j.end)
-	return j.last, nil
+	return use(o)
 }
 
 // updateStatus replaces the job's status with a copy that f has modified.

@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"time"
@@ -13,15 +14,28 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// A restore reads this group's past, and writes to this group's store. In a group that didn't serve the source at the
+// A restore reads one group's past, and writes to this group's store. In a group that didn't serve the source at the
 // requested time, the source simply has no rows, or outdated ones, so the restore would succeed with the wrong data.
 // The metadata therefore says which group to expect, and the group's own record of its copy at that time must agree.
+
+// sourceGroup returns the group whose past the job reads.
+func (o *restoreJob) sourceGroup() uint32 { return cmp.Or(o.request.GetSourceGroup(), o.group) }
+
+// sends reports whether this node only provides the source, for a target in another group.
+func (o *restoreJob) sends() bool {
+	return o.request.GetSourceGroup() == o.group && o.request.GetOp() == atollpb.RestoreOp_RESTORE_OP_CHECK
+}
+
+// receives reports whether the primary of another group provides the source.
+func (o *restoreJob) receives() bool {
+	return o.sourceGroup() != o.group && !o.request.GetSourceBackups()
+}
 
 // checkTarget returns a gRPC status error unless this group owns the target, and no move of the target is under way.
 func (o *restoreJob) checkTarget(n *tenant.Namespace) error {
 	switch {
 	case n.Owner() != o.group:
-		return status.Errorf(codes.FailedPrecondition, "namespace %s is in group %d, and the data to restore is in group %d: restore into a new namespace (--into)", n.Name, n.Owner(), o.group)
+		return status.Errorf(codes.FailedPrecondition, "namespace %s is in group %d now, not in group %d: repeat the command", n.Name, n.Owner(), o.group)
 	case placement.Moving(n.Placement):
 		return status.Errorf(codes.FailedPrecondition, "namespace %s is being moved from group %d to group %d: wait for the move or cancel it, or restore into a new namespace (--into)",
 			n.Name, o.group, n.Placement.GetRequest().GetTarget())
@@ -37,40 +51,51 @@ func (o *restoreJob) admission(n *tenant.Namespace) placement.Admission {
 	return placement.Admission{Group: n.Owner(), Revision: o.view.Revision(), History: o.view.Cluster().GetMetadataHistoryId(), Placement: n.Placement}
 }
 
-// locateSource returns a gRPC status error unless the metadata says that this group owned the source at the requested
-// time. then is a view from before that time. It is used if the source has been purged since.
+// locateSource returns a gRPC status error unless the metadata says that the source's group owned it at the requested
+// time. then is a view from before that time. It is used if the present record doesn't reach back to that time.
 func (o *restoreJob) locateSource(then *tenant.View) error {
 	n := o.view.Namespace(o.source)
-	if n == nil {
+	o.unrecorded = n == nil || mayBeForgotten(n.Placement, o.request.GetAtMs())
+	if n == nil || o.trustsOperator() {
 		n = then.Namespace(o.source)
+	}
+	if n == nil { // It was created after the save.
+		return nil
 	}
 	group, placedBy := placement.OwnerAt(n.Placement, o.request.GetAtMs())
 	switch {
-	case group != o.group && o.mayHaveMovedHere():
+	case group != o.sourceGroup() && o.trustsOperator():
 		placedBy++ // The copy must be from a later move.
-	case group != o.group:
-		return status.Errorf(codes.FailedPrecondition, "namespace %s was in group %d %s, not in group %d: repeat the command with --group %[2]d", o.request.GetSource(), group, o.when(), o.group)
-	case o.target != nil && o.target.ID == o.source && placedBy != n.Placement.GetPlacedBy():
-		return status.Errorf(codes.FailedPrecondition, "namespace %s has left group %d and returned since that time, so it can't be restored in place: restore into a new namespace (--into)", n.Name, group)
+	case group != o.sourceGroup():
+		return status.Errorf(codes.FailedPrecondition, "namespace %s was in group %d %s, not in group %d: repeat the command with --group %[2]d", o.request.GetSource(), group, o.when(), o.sourceGroup())
 	}
 	o.placedBy = placedBy
 	return nil
 }
 
-// mayHaveMovedHere reports whether a later move than the record shows may have brought the source to this group. The
-// record of a purged source is that of the last save, so the operator's word and the group's own data decide.
-func (o *restoreJob) mayHaveMovedHere() bool {
-	return o.request.GetGroupNamed() && o.view.Namespace(o.source) == nil
+// mayBeForgotten reports whether a time may be that of an owner that has dropped out of the bounded list of past owners.
+// A complete list begins with the group in which the namespace was created.
+func mayBeForgotten(p *atollpb.Placement, atMs int64) bool {
+	past := p.GetPast()
+	return len(past) > 0 && past[0].GetPlacedBy() != 0 && atMs != 0 && atMs < past[0].GetUntilMs()
 }
 
-// checkSource fails unless rows, the group's data at the requested time, has the copy of the source that was served
-// then.
+// trustsOperator reports whether a move that no record shows may have brought the source to its group. The record is then
+// that of the last save, so the operator's word and the group's own data decide.
+func (o *restoreJob) trustsOperator() bool { return o.unrecorded && o.request.GetGroupNamed() }
+
+// checkSource fails unless rows, the data of the source's group at the requested time, has the copy of the source that
+// was served then.
 func (o *restoreJob) checkSource(rows *store.Store) error {
-	c, placedBy := rows.Copy(o.source), o.placedBy
-	if o.mayHaveMovedHere() {
+	c, group, placedBy := rows.Copy(o.source), o.sourceGroup(), o.placedBy
+	if o.trustsOperator() {
 		placedBy = max(placedBy, c.Move)
 	}
-	err := placement.Check(placement.Admission{Group: o.group, Placement: &atollpb.Placement{Owner: o.group, PlacedBy: placedBy}}, c)
+	err := placement.Check(placement.Admission{Group: group, Placement: &atollpb.Placement{Owner: group, PlacedBy: placedBy}}, c)
+	// The zero Copy also stands for a group that has never seen the namespace. Without a record, only keys tell them apart.
+	if o.trustsOperator() && c == (placement.Copy{}) && rows.Usage(o.source).Keys == 0 && o.view.Namespace(o.source) != nil {
+		err = placement.ErrNotArrived
+	}
 	if err == nil {
 		return nil
 	}
@@ -78,10 +103,10 @@ func (o *restoreJob) checkSource(rows *store.Store) error {
 	if errors.Is(err, placement.ErrSealed) {
 		reason = "it was being switched to another group; choose a time a few seconds earlier or later"
 	}
-	if o.view.Namespace(o.source) == nil && !o.request.GetGroupNamed() {
-		reason = "the record of its moves was purged with it; find its group at that time in the audit log (switch-move), and repeat the command with --group"
+	if o.unrecorded && !o.request.GetGroupNamed() {
+		reason = "its moves of that time are no longer on record; find its group in the audit log (switch-move), and repeat the command with --group"
 	}
-	return fmt.Errorf("group %d wasn't serving namespace %s %s: %s", o.group, o.request.GetSource(), o.when(), reason)
+	return fmt.Errorf("group %d wasn't serving namespace %s %s: %s", group, o.request.GetSource(), o.when(), reason)
 }
 
 // when describes the requested time.

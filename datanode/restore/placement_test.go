@@ -32,7 +32,7 @@ func TestSourceMustHaveBeenServed(t *testing.T) {
 		{"between the moves", 2, 1500, false, placement.Copy{Move: 10}, ""},
 		{"in place after the last move", 1, 2500, true, placement.Copy{Move: 20}, ""},
 		{"in another group", 1, 1500, false, placement.Copy{}, "shop was in group 2"},
-		{"in place across moves", 1, 500, true, placement.Copy{}, "--into"},
+		{"in place across moves", 1, 500, true, placement.Copy{}, ""},
 		{"sealed", 1, 999, false, placement.Copy{SealedBy: 10, History: "m"}, "group 1 wasn't serving namespace shop"},
 		{"still arriving", 2, 1001, false, placement.Copy{Phase: placement.Incoming, Move: 10}, "no complete copy"},
 		{"never arrived", 2, 1001, false, placement.Copy{}, "no complete copy"},
@@ -79,6 +79,42 @@ func TestPurgedSourceThatMovedAfterTheSave(t *testing.T) {
 			err = o.checkSource(rows)
 		}
 		if (err == nil) != c.ok {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+// The list of past owners no longer reaches back to the time. The namespace was created after the last save.
+func TestSourceWithForgottenOwners(t *testing.T) {
+	view := viewOf(t, &atollpb.Namespace{Id: source, Name: "shop", Placement: &atollpb.Placement{
+		Owner: 1, PlacedBy: 40, Past: []*atollpb.PastOwner{{Group: 2, PlacedBy: 30, UntilMs: 1000}},
+	}})
+	for name, c := range map[string]struct {
+		group       uint32
+		named, keys bool
+		rows        placement.Copy
+		refusal     string
+	}{
+		"the oldest owner on record": {2, false, true, placement.Copy{Move: 30}, ""},
+		"the group isn't named":      {2, false, true, placement.Copy{Move: 10}, "--group"},
+		"an earlier owner":           {3, true, true, placement.Copy{Move: 20}, ""},
+		"created there":              {3, true, true, placement.Copy{}, ""},
+		"never there":                {3, true, false, placement.Copy{}, "no complete copy"},
+		"left before":                {3, true, true, placement.Copy{Move: 10, SealedBy: 20}, "wasn't serving"},
+	} {
+		rows := storetest.Open(t)
+		if c.keys {
+			write(t, rows, source, 0, 100)
+		}
+		if c.rows != (placement.Copy{}) {
+			setCopy(t, rows, source, c.rows)
+		}
+		o := &restoreJob{group: c.group, view: view, source: source, request: &atollpb.RestoreRequest{Source: "shop", AtMs: 500, GroupNamed: c.named}}
+		err := o.locateSource(viewOf(t))
+		if err == nil {
+			err = o.checkSource(rows)
+		}
+		if (err == nil) != (c.refusal == "") || err != nil && !strings.Contains(err.Error(), c.refusal) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -37,8 +37,7 @@ func (o *restoreJob) writeKeys(ctx context.Context, rows *store.Store) error {
 			if err := ctx.Err(); err != nil {
 				return err
 			}
-			steps := math.MaxInt
-			if match, _ := datatype.Glob(pattern, key, &steps); !match {
+			if !matches(pattern, key) {
 				continue
 			}
 			if err := o.writeKey(ctx, n, db, key); err != nil {
@@ -48,6 +47,12 @@ func (o *restoreJob) writeKeys(ctx context.Context, rows *store.Store) error {
 		o.jobs.updateStatus(func(r *atollpb.RestoreResponse) { r.Done += uint64(len(keys)) })
 	}
 	return nil
+}
+
+func matches(pattern, key []byte) bool {
+	steps := math.MaxInt
+	match, _ := datatype.Glob(pattern, key, &steps)
+	return match
 }
 
 // countKeys returns how many keys of a namespace begin with a prefix.

@@ -35,6 +35,9 @@ func (g *Stage) Add(db int, row, value []byte) error {
 	if db < 0 || db >= Databases {
 		return fmt.Errorf("stage rows: database %d, the highest is %d", db, Databases-1)
 	}
+	if len(row) == 0 {
+		return fmt.Errorf("stage rows: %w: a row has no key", ErrDamage)
+	}
 	ks := g.spaces[db]
 	if ks == nil {
 		number := uint64(Databases) + g.ns.store.versions.Add(1)
@@ -137,6 +140,16 @@ func (s *Store) EachRow(ctx context.Context, namespace uint64, yield func(db int
 		}
 	}
 	return s.applied.Load().Versions, nil
+}
+
+// KeyOfRow returns the Redis key that a row from EachRow belongs to. The result aliases row.
+func KeyOfRow(row []byte) []byte {
+	k := rowKey{kind: row[0], rest: row[1:]}
+	if k.kind == kindExpiry {
+		return k.rest[min(8, len(k.rest)):]
+	}
+	key, _ := k.userKey()
+	return key
 }
 
 func (s *Store) eachRowOf(ctx context.Context, ks *keyspace, yield func(row, value []byte) error) error {

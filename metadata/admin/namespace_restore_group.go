@@ -2,6 +2,7 @@ package admin
 
 import (
 	"cmp"
+	"context"
 
 	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/raftfsm"
@@ -9,28 +10,67 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// restoreGroup returns the group that carries out a restore: the one that owned the source at the requested time,
-// unless the request names a group. If no record has the source's name, as after a rename or a purge, it returns the
-// target's group or the first. The group's primary checks the choice against its own past, and names the right group.
-func restoreGroup(state *raftfsm.State, c *raftfsm.RestoreNamespace, requested uint32) (*atollpb.Group, error) {
-	target := state.Namespace(c.ID)
-	id := placement.Owner(target.GetPlacement())
-	if source := namedAt(state, c.Source, c.AtMs); source != nil {
-		id, _ = placement.OwnerAt(source.Placement, c.AtMs)
+// restoreAcrossGroupsFormat is the first format version in which a primary can restore from another group's past.
+const restoreAcrossGroupsFormat = 4
+
+// checkRestore asks the primaries concerned whether the restore is possible, before the command creates a namespace.
+// The owner of the target carries the restore out, and gets the data from the group that had the source at that time.
+// checkRestore sets the command's group, and the request's fields about the source's group.
+func (a *api) checkRestore(ctx context.Context, c *raftfsm.RestoreNamespace, ask *atollpb.RestoreRequest, requested uint32) error {
+	state := callerOf(ctx).state
+	from, to, err := restoreGroups(state, c, requested)
+	if err != nil {
+		return err
 	}
-	id = cmp.Or(requested, id)
-	g := state.Group(id)
-	switch owner := placement.Owner(target.GetPlacement()); {
-	case g == nil && requested != 0:
-		return nil, invalidAt("body.group", "group %d doesn't exist", id)
-	case g == nil:
-		return nil, newProblem(adminapi.CodePrecondition,
-			"namespace %s was in group %d at that time, and that group has been removed: start a separate server from that group's backups (atoll server --from), and export the namespace from it", c.Source, id)
-	case target != nil && owner != id:
-		return nil, newProblem(adminapi.CodePrecondition,
-			"the data of namespace %s at that time is in group %d, and namespace %s is in group %d now: restore into a new namespace (--into), which is created in group %[2]d", c.Source, id, target.Name, owner)
+	ask.Revision = state.Revision()
+	across := state.Format() >= restoreAcrossGroupsFormat
+	if c.ID != 0 && from != to {
+		if !across {
+			return newProblem(adminapi.CodePrecondition,
+				"the data of namespace %s at that time is in group %d, and the target is in group %d now: upgrade all nodes, or restore into a new namespace (--into)", c.Source, from, to)
+		}
+		ask.SourceGroup = from
 	}
-	return g, nil
+	source := state.Group(from)
+	if source == nil {
+		err = newProblem(adminapi.CodePrecondition,
+			"namespace %s was in group %d at that time, and that group has been removed: start a separate server from that group's backups (atoll server --from), and export the namespace from it", c.Source, from)
+	} else {
+		_, err = a.askRestore(ctx, source, ask)
+	}
+	switch gone := source == nil || isCode(err, adminapi.CodeUnavailable); {
+	case gone && across && from != to && c.AtMs != 0 && state.Cluster().GetBackups() != nil:
+		ask.SourceGroup, ask.SourceBackups = from, true
+	case err != nil:
+		return err
+	case c.ID == 0: // A new namespace is created where the data is.
+		to = from
+	}
+	if to != placement.FirstGroup { // Leaving it 0 keeps the command readable for earlier releases.
+		c.Group = to
+	}
+	if to == from {
+		return nil
+	}
+	_, err = a.askRestore(ctx, state.Group(to), ask)
+	return err
+}
+
+// restoreGroups returns the groups of a restore. from owned the source at the requested time, unless the request names a
+// group. to owns the target, or the source if the target is yet to be created.
+//
+// If no record has the source's name, as after a rename or a purge, from is the target's group or the first. That group's
+// primary checks the choice against its own past, and names the right group.
+func restoreGroups(state *raftfsm.State, c *raftfsm.RestoreNamespace, requested uint32) (from, to uint32, err error) {
+	if requested > max(state.Cluster().GetLastGroupId(), placement.FirstGroup) && state.Group(requested) == nil {
+		return 0, 0, invalidAt("body.group", "group %d doesn't exist", requested)
+	}
+	source := namedAt(state, c.Source, c.AtMs)
+	to = placement.Owner(cmp.Or(state.Namespace(c.ID), source).GetPlacement())
+	if from = to; source != nil {
+		from, _ = placement.OwnerAt(source.Placement, c.AtMs)
+	}
+	return cmp.Or(requested, from), to, nil
 }
 
 // namedAt returns the namespace with this name that existed at a time in Unix milliseconds, where 0 means now, or nil.

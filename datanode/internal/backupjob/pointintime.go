@@ -11,14 +11,19 @@ import (
 	"github.com/atolldb/atoll/internal/retry"
 )
 
-// backupBefore returns the newest backup that was made no later than the given time. repo is nil if there is no such
-// backup.
-func (b *Scheduler) backupBefore(ctx context.Context, at time.Time) (repo *backup.Repo, found backup.Backup, err error) {
+// backupBefore returns a group's newest backup that was made no later than the given time. repo is nil if there is no
+// such backup.
+func (b *Scheduler) backupBefore(ctx context.Context, group uint32, at time.Time) (repo *backup.Repo, found backup.Backup, err error) {
 	schedule := b.schedule()
 	if schedule == nil {
 		return nil, found, nil
 	}
-	if repo, err = b.open(schedule); err != nil {
+	if group == b.node.Member.GroupID() {
+		repo, err = b.open(schedule)
+	} else if repo, err = openRepo(b.cfg, schedule.Place, group); err == nil {
+		repo.Cluster = b.node.Identity.ClusterID()
+	}
+	if err != nil {
 		return nil, found, err
 	}
 	found, ok, err := newestBefore(ctx, repo, at)
@@ -39,16 +44,16 @@ func newestBefore(ctx context.Context, repo *backup.Repo, at time.Time) (b backu
 	return b, ok, err
 }
 
-// HasBackupBefore reports whether there is a backup from which a restore to the given time can start.
-func (b *Scheduler) HasBackupBefore(ctx context.Context, at time.Time) (bool, error) {
-	repo, _, err := b.backupBefore(ctx, at)
+// HasBackupBefore reports whether a group has a backup from which a restore to the given time can start.
+func (b *Scheduler) HasBackupBefore(ctx context.Context, group uint32, at time.Time) (bool, error) {
+	repo, _, err := b.backupBefore(ctx, group, at)
 	return repo != nil, err
 }
 
-// FetchPointInTime downloads the newest backup before the given time into the data directory, and prepares to replay
-// the backed-up log up to that time. It calls progress once a second with the bytes downloaded.
-func (b *Scheduler) FetchPointInTime(ctx context.Context, at time.Time, progress func(done, total uint64)) (*save.PointInTime, error) {
-	repo, found, err := b.backupBefore(ctx, at)
+// FetchPointInTime downloads a group's newest backup before the given time into the data directory, and prepares to
+// replay the backed-up log up to that time. It calls progress once a second with the bytes downloaded.
+func (b *Scheduler) FetchPointInTime(ctx context.Context, group uint32, at time.Time, progress func(done, total uint64)) (*save.PointInTime, error) {
+	repo, found, err := b.backupBefore(ctx, group, at)
 	if err != nil {
 		return nil, err
 	}
@@ -66,6 +71,9 @@ func (b *Scheduler) FetchPointInTime(ctx context.Context, at time.Time, progress
 	if err == nil {
 		var pointInTime *save.PointInTime
 		if pointInTime, err = b.node.Member.PastOf(ctx, repo.Read, at); err == nil {
+			if group != b.node.Member.GroupID() {
+				pointInTime.OfOtherGroup()
+			}
 			return pointInTime, nil
 		}
 	}

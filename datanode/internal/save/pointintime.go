@@ -260,13 +260,8 @@ func (p *PointInTime) Open(ctx context.Context, namespace uint64, progress func(
 	} else if err := p.save.copyStore(ctx, dir, vfs.LinkOrCopy); err != nil { // The links need not survive a crash.
 		return nil, fmt.Errorf("link the save: %w", err)
 	}
-	o := p.m.cfg.Options(dir)
-	o.WriteBufferBytes = min(max(o.WriteBufferBytes/restoreBufferShare, restoreBufferMin), restoreBufferMax)
-	o.RowCacheBytes, o.SegmentBytes, o.RetainBytes, o.SyncEvery = restoreRowCache, restoreSegment, restoreSegment, restoreSyncEvery
-	o.Expired, o.Swept, o.Listeners, o.Paused = nil, nil, nil, nil
-	o.Fatal = func(err error) { cancel(err) }
 	var err error
-	if p.store, err = store.Open(o); err != nil {
+	if p.store, err = store.Open(p.m.restoreOptions(dir, cancel)); err != nil {
 		return nil, fmt.Errorf("open the store for a point-in-time restore: %w", err)
 	}
 	if p.save == nil {
@@ -276,6 +271,16 @@ func (p *PointInTime) Open(ctx context.Context, namespace uint64, progress func(
 		return nil, fmt.Errorf("replay the log onto the save: %w", errors.Join(err, context.Cause(ctx)))
 	}
 	return p.store, nil
+}
+
+// restoreOptions returns the options of the second store, whose failure must not end the process.
+func (m *Manager) restoreOptions(dir string, fatal func(error)) store.Options {
+	o := m.cfg.Options(dir)
+	o.WriteBufferBytes = min(max(o.WriteBufferBytes/restoreBufferShare, restoreBufferMin), restoreBufferMax)
+	o.RowCacheBytes, o.SegmentBytes, o.RetainBytes, o.SyncEvery = restoreRowCache, restoreSegment, restoreSegment, restoreSyncEvery
+	o.Expired, o.Swept, o.Listeners, o.Paused = nil, nil, nil, nil
+	o.Fatal = fatal
+	return o
 }
 
 // Replayed returns how far Open has replayed the log, as milliseconds of the span from the save to the target time.

@@ -47,13 +47,16 @@ Without --into, the data of all databases is replaced atomically. The current da
 ns unflush can undo the restore. Tokens, limits and functions are not changed.
 
 With --into, a new namespace gets the settings and functions of NAME, and its own token. It is created in the group
-that had NAME at that time. A namespace that has moved to another group since then can only be restored with --into.
+that had NAME at that time.
+
+If NAME has moved since, the data comes from the group that had it then, or from that group's backups if it is down or
+has been removed.
 
 The restore continues if this command is interrupted: ns restores shows its progress.`
 	flags.add(c)
 	c.Flags().StringVar(&when, "at", "", "point in time to restore: "+units.TimeFormats)
 	c.Flags().StringVar(&into, "into", "", "restore into this new or empty namespace (default: replace the data of NAME)")
-	c.Flags().Uint32Var(&group, "group", 0, "the group that had NAME at that time, if NAME has been renamed or purged since")
+	c.Flags().Uint32Var(&group, "group", 0, "the group that had NAME at that time, if NAME has been renamed, purged or moved more than 16 times since")
 	c.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt before the data of NAME is replaced")
 	before := c.PreRunE
 	c.PreRunE = func(c *cobra.Command, args []string) error {

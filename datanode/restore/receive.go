@@ -1,0 +1,118 @@
+package restore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/rpc/atollpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+)
+
+// If another group had the source at the requested time, that group's primary rebuilds the data, and sends the rows
+// (send.go). They go into a temporary store here, and the restore continues as it does from a local save. Writing them
+// straight into the target would save one copy, but a restore of selected keys has to read whole values, and the other
+// group would have to wait for this group's replicas.
+
+// pastStream is the receiving end of Jobs.Send.
+type pastStream = grpc.ServerStreamingClient[atollpb.PastFrame]
+
+// receive returns a temporary store with the rows that the source's group sends.
+func (o *restoreJob) receive(ctx context.Context) (rows *store.Store, err error) {
+	defer recoverTx(&err)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	stream, err := o.askSourceGroup(ctx)
+	var header *atollpb.PastHeader
+	for err == nil && header == nil {
+		var frame *atollpb.PastFrame
+		frame, err = stream.Recv()
+		header = frame.GetHeader()
+		if p := frame.GetProgress(); p.GetStep() != "" {
+			o.jobs.updateStatus(func(r *atollpb.RestoreResponse) { r.Step, r.Done, r.Most = p.GetStep(), p.GetDone(), p.GetMost() })
+		}
+	}
+	if err != nil {
+		return nil, o.sourceGroupError(err)
+	}
+	o.source = header.GetNamespaceId()
+	if o.pointInTime, rows, err = o.jobs.cfg.Empty(); err != nil {
+		return nil, err
+	}
+	o.step(fmt.Sprintf("receive the rows from group %d", o.sourceGroup()))
+	if o.request.GetOnly() == "" {
+		o.jobs.updateStatus(func(r *atollpb.RestoreResponse) { r.Most = header.GetBytes() })
+		if err := o.pointInTime.Room(header.GetBytes()); err != nil {
+			return nil, err
+		}
+	}
+	return rows, o.load(stream, header, rows)
+}
+
+// askSourceGroup opens the stream from the primary of the source's group.
+func (o *restoreJob) askSourceGroup(ctx context.Context) (pastStream, error) {
+	primary := o.view.Node(o.view.Group(o.sourceGroup()).GetPrimary())
+	if primary == nil {
+		return nil, errors.New("it has no primary")
+	}
+	conn, err := o.jobs.cfg.Conn(primary.GetClusterAddr())
+	if err != nil {
+		return nil, err
+	}
+	r := proto.CloneOf(o.request)
+	r.Op, r.ToNodeId = atollpb.RestoreOp_RESTORE_OP_CHECK, primary.GetId()
+	return atollpb.NewReplicationClient(conn).ReadPast(ctx, r)
+}
+
+func (o *restoreJob) sourceGroupError(err error) error {
+	return fmt.Errorf("get the data from group %d: %s", o.sourceGroup(), status.Convert(err).Message())
+}
+
+// load writes the rest of the stream into the empty store rows.
+func (o *restoreJob) load(stream pastStream, header *atollpb.PastHeader, rows *store.Store) error {
+	stage, received, told := rows.Stage(o.source, header.GetVersions(), 0), uint64(0), uint64(0)
+	for {
+		frame, err := stream.Recv()
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		if err != nil {
+			return o.sourceGroupError(err)
+		}
+		for _, row := range frame.GetRows() {
+			if err := stage.Add(int(row.GetDb()), row.GetKey(), row.GetValue()); err != nil {
+				return err
+			}
+			received += uint64(len(row.GetKey()) + len(row.GetValue()))
+		}
+		if received-told < progressEvery {
+			continue
+		}
+		told = received
+		o.jobs.updateStatus(func(r *atollpb.RestoreResponse) { r.Done = received })
+		if err := o.pointInTime.Room(received); err != nil { // The rows so far will be copied once more.
+			return err
+		}
+	}
+	if err := stage.Flush(); err != nil {
+		return err
+	}
+	var tx store.Tx
+	rows.Namespace(o.source).Begin(&tx, store.TxOptions{Write: true, Exclusive: true, Patient: true})
+	defer tx.End()
+	putFunctions(&tx, header.GetFunctions())
+	if err := tx.AdoptStage(stage); err != nil {
+		return err
+	}
+	if err := tx.Commit(store.Async); err != nil {
+		return err
+	}
+	if keys := uint64(rows.Namespace(o.source).Counters().Keys); o.request.GetOnly() == "" && keys != header.GetKeys() {
+		return fmt.Errorf("group %d has sent %d of %d keys", o.sourceGroup(), keys, header.GetKeys())
+	}
+	return nil
+}

@@ -1,0 +1,105 @@
+package restore
+
+import (
+	"bytes"
+	"context"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/rpc/atollpb"
+	"golang.org/x/time/rate"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+const (
+	frameBytes        = 128 << 10 // A frame exceeds this size by at most one row.
+	sendProgressEvery = 250 * time.Millisecond
+)
+
+// Send streams a namespace's data of a past time to the primary of another group, which is restoring it. s is the store
+// that this node serves as the primary. Send counts as this node's one restore, because it needs the same temporary
+// store. It returns gRPC status errors.
+func (j *Jobs) Send(s *store.Store, r *atollpb.RestoreRequest, stream grpc.ServerStreamingServer[atollpb.PastFrame]) error {
+	if r.GetOp() != atollpb.RestoreOp_RESTORE_OP_CHECK || r.GetSourceGroup() != j.cfg.Group() || r.GetSourceBackups() {
+		return status.Errorf(codes.InvalidArgument, "the request is not for the past of group %d", j.cfg.Group())
+	}
+	// The job hands its frames to this goroutine, so that a receiver that has stopped reading can't block Close.
+	frames, result := make(chan *atollpb.PastFrame), make(chan error, 1)
+	progress := New(j.cfg) // Holds the job's status. The restore is listed by the receiver, and not by this node.
+	err := j.prepare(stream.Context(), s, r, func(o *restoreJob) error {
+		o.jobs, j.running = progress, r.GetSource()
+		j.cfg.Logger.Info("sending a namespace's past to another group", "namespace", r.GetSource(), "at", o.at.UTC(), "into_id", r.GetTargetId(), "token_id", r.GetTokenId())
+		j.runner.Start(func(ctx context.Context) error {
+			ctx, cancel := context.WithCancel(ctx)
+			defer cancel()
+			defer context.AfterFunc(stream.Context(), cancel)()
+			return o.withSource(ctx, func(ctx context.Context, rows *store.Store) error { return o.sendRows(ctx, rows, frames) })
+		}, func(err error) { result <- err })
+		return nil
+	})
+	for tick := time.Tick(sendProgressEvery); err == nil; {
+		select {
+		case f := <-frames:
+			tick, err = nil, stream.Send(f)
+		case <-tick:
+			err = stream.Send(&atollpb.PastFrame{Progress: progress.status()})
+		case err := <-result:
+			if err != nil {
+				return refusal(err)
+			}
+			return nil
+		}
+	}
+	return err
+}
+
+// sendRows sends the header, and then the rows of the requested keys.
+func (o *restoreJob) sendRows(ctx context.Context, rows *store.Store, frames chan<- *atollpb.PastFrame) (err error) {
+	defer recoverTx(&err)
+	functions, err := o.functionsToCopy(rows)
+	if err != nil {
+		return err
+	}
+	had := rows.Namespace(o.source).Counters()
+	frame, size := &atollpb.PastFrame{Header: &atollpb.PastHeader{
+		NamespaceId: o.source, Keys: uint64(had.Keys), Bytes: uint64(had.Bytes), Versions: rows.Applied().Versions, Functions: functions,
+	}}, 0
+	limiter := rate.NewLimiter(rate.Inf, frameBytes)
+	if bound := o.jobs.cfg.BytesPerSecond; bound > 0 {
+		limiter.SetLimit(rate.Limit(bound))
+	}
+	flush := func() error {
+		for ; size > 0; size -= min(size, frameBytes) {
+			if err := limiter.WaitN(ctx, min(size, frameBytes)); err != nil {
+				return err
+			}
+		}
+		select {
+		case frames <- frame:
+			frame = new(atollpb.PastFrame)
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	if err := flush(); err != nil {
+		return err
+	}
+	pattern := []byte(o.request.GetOnly())
+	_, err = rows.EachRow(ctx, o.source, func(db int, row, value []byte) error {
+		if len(pattern) > 0 && !matches(pattern, store.KeyOfRow(row)) {
+			return nil
+		}
+		frame.Rows = append(frame.Rows, &atollpb.PastRow{Db: uint32(db), Key: bytes.Clone(row), Value: bytes.Clone(value)})
+		if size += len(row) + len(value); size < frameBytes {
+			return nil
+		}
+		return flush()
+	})
+	if err != nil {
+		return err
+	}
+	return flush()
+}

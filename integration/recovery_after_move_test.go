@@ -1,0 +1,167 @@
+package integration
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+// Group 1's log doesn't show what clients did in group 2, so no lost write counts as unchanged after a move.
+func TestLostWritesAfterMove(t *testing.T) {
+	sizetest.LongOnly(t)
+	t.Parallel()
+	c := startRecoveryCluster(t, 2, 1)
+	node := c.loseWrites(func(client *redis.Client) {
+		applyWrites(t, client, [][]string{{"SET", "set", "lost"}, {"SET", "deleted", "lost"}})
+	})
+	c.move()
+	applyWrites(t, c.client("acme"), [][]string{{"SET", "set", "newer"}, {"SET", "deleted", "newer"}, {"DEL", "deleted"}})
+	c.move()
+	if got, want := lostShown(c.meta, node), []string{"acme deleted string written unknown", "acme set string written unknown"}; !slices.Equal(got, want) {
+		t.Errorf("lost show lists %q, want %q", got, want)
+	}
+	if code, output := c.run("lost", "restore", node); code != 5 || !strings.Contains(output, "has moved") {
+		t.Errorf("lost restore ends with code %d:\n%s", code, output)
+	}
+	openSession(t, c.groups[0].Primary(), c.tokens["acme"]).expect("GET set", "newer", "EXISTS deleted", "0")
+
+	c.move()
+	c.succeed("lost", "restore", node, "--overwrite")
+	openSession(t, c.groups[1].Primary(), c.tokens["acme"]).expect("GET set", "lost", "GET deleted", "lost")
+}
+
+// A restore finds the data in whichever group had the namespace then: in its saves, and in its backups once it is gone.
+func TestRestoreAfterMove(t *testing.T) {
+	sizetest.LongOnly(t)
+	t.Parallel()
+	c := startRecoveryCluster(t, 1, 1)
+	c.succeed("backup", "schedule", "--to", t.TempDir(), "--every", "24h")
+	c.succeed("backup", "run")
+	write := func(value string) (at string) {
+		applyWrites(t, c.client("acme"), [][]string{{"MSET", "a", value, "b", value}})
+		return cluster.MomentBetween().Format(time.RFC3339Nano)
+	}
+	expect := func(namespace, want string) {
+		t.Helper()
+		if got, err := c.client(namespace).MGet(t.Context(), "a", "b").Result(); err != nil || fmt.Sprint(got) != want {
+			t.Errorf("%s has %v, %v; want %s", namespace, got, err, want)
+		}
+	}
+	library := "#!lua name=long\nredis.register_function('f', function() return 'called' end)\n--" + strings.Repeat("x", 2<<20)
+	cluster.Must(t, c.client("acme").FunctionLoad(t.Context(), library).Err())
+	for _, g := range c.groups { // A long library is stored in several rows.
+		name := fmt.Sprint("clone-", g.ID)
+		c.tokens[name] = g.CreateNamespace(name)
+		c.succeed("ns", "clone", "acme", name)
+		if got, err := c.client(name).FCall(t.Context(), "f", nil).Result(); got != "called" {
+			t.Errorf("the function of %s returns %v, %v", name, got, err)
+		}
+	}
+
+	inFirst := write("first")
+	c.move()
+	inSecond := write("second")
+	c.succeed("ns", "restore", "acme", "--at", inFirst, "--only", "a")
+	expect("acme", "[first second]")
+	c.move()
+	c.succeed("ns", "restore", "acme", "--at", inSecond)
+	expect("acme", "[second second]")
+	c.succeed("ns", "restore", "acme", "--at", inFirst)
+	expect("acme", "[first first]")
+
+	c.awaitArchive(2)
+	c.groups[1].Nodes[0].Kill()
+	c.succeed("ns", "restore", "acme", "--at", inSecond, "--only", "a")
+	expect("acme", "[second first]")
+	late := cluster.MomentBetween().Format(time.RFC3339Nano)
+	if code, output := c.run("ns", "restore", "clone-2", "--at", late, "--into", "acme", "--only", "*"); code == 0 || !strings.Contains(output, "the log ends before it") {
+		t.Errorf("a restore to a time after the end of the archive ends with code %d:\n%s", code, output)
+	}
+	c.removeSecondGroup("clone-2")
+	c.succeed("ns", "restore", "acme", "--at", inSecond)
+	expect("acme", "[second second]")
+	c.succeed("ns", "restore", "acme", "--at", inSecond, "--into", "then", "--no-token")
+	c.tokens["then"] = "the-secret-of-then"
+	c.meta.CreateToken("then", c.tokens["then"])
+	expect("then", "[second second]")
+}
+
+// A transfer between two groups that is stopped or breaks changes nothing, and leaves both free for the next restore.
+func TestRestoreAcrossGroupsInterrupted(t *testing.T) {
+	sizetest.LongOnly(t)
+	t.Parallel()
+	c := startRecoveryCluster(t, 1, 1)
+	applyWrites(t, c.client("acme"), [][]string{{"SET", "k", "then"}, {"SET", "large", strings.Repeat("x", 8<<20)}})
+	at := cluster.MomentBetween()
+	c.move()
+	applyWrites(t, c.client("acme"), [][]string{{"SET", "k", "now"}})
+	source, admin := c.groups[0].Nodes[0], c.meta.Admin()
+	source.Args = append(source.Args, "--sync-rate", "64KiB")
+	source.Kill()
+	source.Restart()
+	await := func(what string, ok func(adminapi.Restore) bool) (last adminapi.Restore) {
+		c.meta.Until(what, func(ctx context.Context) error {
+			list, err := admin.GroupRestores(ctx, 2)
+			if err != nil || len(list.Restores) != 1 || !ok(list.Restores[0]) {
+				return fmt.Errorf("the restores are %+v, %v", list, err)
+			}
+			last = list.Restores[0]
+			return nil
+		})
+		return last
+	}
+	interrupt := func(want string, how func(id string)) {
+		c.meta.Until("beginning the restore", func(ctx context.Context) error {
+			_, err := admin.RestoreNamespace(ctx, "acme", adminapi.RestoreNamespace{At: &at})
+			return err
+		})
+		how(await("receiving", func(r adminapi.Restore) bool { return r.Step == "receive the rows from group 1" }).ID)
+		r := await("ending the restore", func(r adminapi.Restore) bool { return r.State != adminapi.RestoreRunning })
+		if r.State != adminapi.RestoreFailed || !strings.Contains(r.Why, "as it was") || !strings.Contains(r.Why, want) {
+			t.Errorf("the restore is %+v, want a failure with %q", r, want)
+		}
+		openSession(t, c.groups[1].Nodes[0], c.tokens["acme"]).expect("GET k", "now")
+	}
+	interrupt("an operator stopped", func(id string) {
+		_, err := admin.StopRestore(t.Context(), id)
+		cluster.Must(t, err)
+	})
+	interrupt("get the data from group 1", func(string) { source.Kill() })
+}
+
+// awaitArchive waits until a group has archived its log so far.
+func (c *recoveryCluster) awaitArchive(group int) {
+	admin := c.meta.Admin()
+	for range 2 { // An upload that ends after the first moment may have begun before it.
+		now := time.Now()
+		c.meta.Until("archiving the log", func(ctx context.Context) error {
+			all, err := admin.Backups(ctx)
+			if err == nil && (len(all.Groups) < group || !all.Groups[group-1].LogAt.After(now)) {
+				err = fmt.Errorf("the groups are %+v", all.Groups)
+			}
+			return err
+		})
+	}
+}
+
+// removeSecondGroup removes group 2, whose node is down, with the one namespace that it still has.
+func (c *recoveryCluster) removeSecondGroup(namespace string) {
+	n, err := c.meta.Admin().Namespace(c.Context(), namespace)
+	cluster.Must(c.T, err)
+	c.succeed("ns", "delete", namespace, "--yes")
+	c.succeed("ns", "purge", fmt.Sprint(n.ID), "--yes")
+	c.meta.Until("removing the node", func(ctx context.Context) error { // It must have been silent for a while.
+		_, err := c.meta.Admin().RemoveNode(ctx, c.groups[1].IDs[0])
+		return err
+	})
+	c.succeed("group", "remove", "2")
+}

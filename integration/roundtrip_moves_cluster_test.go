@@ -1,0 +1,150 @@
+package integration
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"testing"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+// recoveryCluster has two groups, and the namespace acme, which begins in group 1. Failover is off, so that a primary
+// goes on without its replica, and changes only when the test says so.
+type recoveryCluster struct {
+	*testing.T
+	meta   *cluster.Process
+	groups []*cluster.Group
+	tokens map[string]string
+}
+
+func startRecoveryCluster(t *testing.T, sizes ...int) *recoveryCluster {
+	cluster.TolerateStalls(t)
+	first := cluster.StartGroup(t, 0)
+	c := &recoveryCluster{T: t, meta: first.Meta, groups: []*cluster.Group{first, first.Meta.AddGroup(t, 0, nil)}}
+	for i, g := range c.groups {
+		for range sizes[i] {
+			g.Join("--auto-saves-kept", "100", "--backup-log-every", "1s")
+		}
+		g.Update(adminapi.UpdateGroup{Failover: new(false), MinInSync: 1})
+	}
+	for _, g := range c.groups {
+		for _, node := range g.Nodes {
+			awaitScheduledSaves(node, 1)
+		}
+	}
+	c.tokens = map[string]string{"acme": first.CreateNamespace("acme")}
+	return c
+}
+
+func scheduledSaves(node *cluster.Process) int {
+	saves, _ := filepath.Glob(filepath.Join(node.Dir, "data", "autosaves", "*", "[0-9]*")) // The pattern is valid.
+	return len(saves)
+}
+
+func awaitScheduledSaves(node *cluster.Process, count int) {
+	node.Until("making a scheduled save", func(context.Context) error {
+		if has := scheduledSaves(node); has < count {
+			return fmt.Errorf("it has %d of %d", has, count)
+		}
+		return nil
+	})
+}
+
+func (c *recoveryCluster) owner(namespace string) *cluster.Group {
+	c.Helper()
+	n, err := c.meta.Admin().Namespace(c.Context(), namespace)
+	cluster.Must(c.T, err)
+	return c.groups[n.Group-1]
+}
+
+// other returns the group that doesn't own a namespace.
+func (c *recoveryCluster) other(namespace string) *cluster.Group {
+	return c.groups[2-c.owner(namespace).ID]
+}
+
+// client returns a client of the primary that serves a namespace.
+func (c *recoveryCluster) client(namespace string) *redis.Client {
+	c.Helper()
+	primary := c.owner(namespace).Primary()
+	client := primary.Redis(c.tokens[namespace], func(o *redis.Options) { o.Protocol = 2 })
+	primary.Until("serving "+namespace, func(ctx context.Context) error { return client.Del(ctx, "no such key").Err() })
+	return client
+}
+
+// move moves acme to the other group, and waits until that group serves it.
+func (c *recoveryCluster) move() {
+	c.Helper()
+	c.meta.MustCLI("ns", "move", "acme", "--to", strconv.Itoa(int(c.other("acme").ID)))
+	c.client("acme")
+}
+
+// loseWrites fails acme's group over, and loses exactly what write writes. It returns the id of the former primary,
+// once that has rejoined.
+func (c *recoveryCluster) loseWrites(write func(*redis.Client)) (node string) {
+	c.Helper()
+	g, client := c.owner("acme"), c.client("acme")
+	at := slices.Index(g.Nodes, g.Primary())
+	primary, replica, successor := g.Nodes[at], g.Nodes[1-at], g.IDs[1-at]
+	c.awaitReplica(client, replica)
+	replica.Kill()
+	write(client)
+	primary.Kill()
+	replica.Start()
+	c.meta.Until("led by the replica", func(ctx context.Context) error {
+		if s, err := c.meta.Admin().Group(ctx, g.ID); err != nil || s.Primary == successor {
+			return err
+		}
+		_, err := c.meta.Admin().Promote(ctx, g.ID, adminapi.Promote{Target: successor, AcceptLoss: true})
+		return errors.Join(err, errors.New("it was asked for just now"))
+	})
+	client = c.client("acme")
+	saves := scheduledSaves(primary)
+	primary.Start()
+	c.awaitReplica(client, primary)
+	awaitScheduledSaves(primary, saves+1) // The full sync has begun a new log, which needs a save of its own.
+	return g.IDs[at]
+}
+
+// awaitReplica waits until a replica has all writes so far. The marker is in another database than the test's keys.
+func (c *recoveryCluster) awaitReplica(primary *redis.Client, replica *cluster.Process) {
+	c.Helper()
+	marker := cluster.MomentBetween().String()
+	conn := primary.Conn()
+	defer conn.Close()
+	cluster.Must(c.T, errors.Join(conn.Select(c.Context(), 1).Err(), conn.Set(c.Context(), "marker", marker, 0).Err(), conn.Select(c.Context(), 0).Err()))
+	reader := replica.Redis(c.tokens["acme"], inDatabase(1))
+	replica.Until("following", func(ctx context.Context) error {
+		got, err := reader.Get(ctx, "marker").Result()
+		if err == nil && got != marker {
+			err = fmt.Errorf("the marker is %q", got)
+		}
+		return err
+	})
+}
+
+// run runs a command, and returns its exit code and all that it printed.
+func (c *recoveryCluster) run(args ...string) (code int, output string) {
+	c.Helper()
+	stdout, stderr, err := c.meta.CLI(args...)
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+		return exit.ExitCode(), stdout + stderr
+	}
+	cluster.Must(c.T, err)
+	return 0, stdout + stderr
+}
+
+// succeed runs a command that must end with exit code 0.
+func (c *recoveryCluster) succeed(args ...string) {
+	c.Helper()
+	if code, output := c.run(args...); code != 0 {
+		c.Fatalf("%q ends with code %d:\n%s", args, code, output)
+	}
+}
