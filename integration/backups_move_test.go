@@ -37,7 +37,8 @@ func TestRestoreAcrossMove(t *testing.T) {
 
 	c.copies(1, "before the move", "ns", "restore", "mover", "--at", inFirst, "--into", "then")
 	c.copies(2, "after the move", "ns", "restore", "mover", "--at", inSecond, "--into", "since")
-	c.fails("--into", "ns", "restore", "mover", "--at", inFirst)
+	c.meta.MustCLI("ns", "restore", "mover", "--at", inFirst)
+	c.serves(c.nodes[1], "mover", "before the move")
 	c.fails("mover was in group 1", "ns", "restore", "mover", "--at", inFirst, "--into", "wrong", "--group", "2")
 	c.meta.MustCLI("ns", "restore", "mover", "--at", inSecond)
 	c.serves(c.nodes[1], "mover", "after the move")

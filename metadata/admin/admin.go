@@ -208,6 +208,9 @@ func operation(method, path, id, summary string) huma.Operation {
 	op := huma.Operation{
 		Method: method, Path: path, OperationID: id, Summary: summary,
 		Errors: []int{http.StatusBadRequest, http.StatusUnauthorized, http.StatusServiceUnavailable},
+		// takeBody has read the body by the time Huma would set its deadline. That deadline would then cancel a slow
+		// request, and every later request on its connection.
+		BodyReadTimeout: -1,
 	}
 	if secured(path) {
 		op.Security = []map[string][]string{{"token": {}}}

@@ -11,7 +11,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -94,22 +93,6 @@ func (a *api) restoreNamespace(ctx context.Context, in *restoreNamespaceInput) (
 	out := adminapi.BegunRestore{Restore: restoreJSON(state, group, got)}
 	out.Change = a.change(ctx, result, in.ChangeParams)
 	return &reply[adminapi.BegunRestore]{out}, nil
-}
-
-// checkRestore finds the group that has the data, and asks its primary whether the restore is possible, before the
-// command creates a namespace. It sets the command's group.
-func (a *api) checkRestore(ctx context.Context, c *raftfsm.RestoreNamespace, ask *atollpb.RestoreRequest, requested uint32) error {
-	state := callerOf(ctx).state
-	g, err := restoreGroup(state, c, requested)
-	if err != nil {
-		return err
-	}
-	if g.Id != placement.FirstGroup { // Leaving it 0 keeps the command readable for earlier releases.
-		c.Group = g.Id
-	}
-	ask.Revision = state.Revision()
-	_, err = a.askRestore(ctx, g, ask)
-	return err
 }
 
 // askRestore sends a request about point-in-time restores to a group's primary.
