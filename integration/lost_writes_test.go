@@ -38,6 +38,9 @@ func checkLostValues(t *testing.T, meta, primary *cluster.Process, acme string) 
 			t.Errorf("lost show --values lacks %s:\n%s", want, shown)
 		}
 	}
+	if audit := meta.MustCLI("audit", "list", "--namespace", "acme"); !strings.Contains(audit, "read lost values") {
+		t.Errorf("the audit log doesn't show who has read the values:\n%s", audit)
+	}
 	if plain := meta.MustCLI("lost", "show", "data-1"); strings.Contains(plain, "VALUE") {
 		t.Errorf("lost show has a new column:\n%s", plain)
 	}
