@@ -247,6 +247,7 @@ func (r *Reader) bloom(ctx context.Context, key string) (importer.Value, error) 
 	return v, err
 }
 
+// texts parses an array of strings. A nil stands for the empty string, as in the stream entries of Kvrocks 2.10.
 func texts(v any) ([]string, error) {
 	list, ok := v.([]any)
 	if !ok {
@@ -255,7 +256,7 @@ func texts(v any) ([]string, error) {
 	items := make([]string, len(list))
 	for i, one := range list {
 		b, ok := one.([]byte)
-		if !ok {
+		if !ok && one != nil {
 			return nil, unexpected(one)
 		}
 		items[i] = string(b)

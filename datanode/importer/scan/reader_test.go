@@ -206,6 +206,31 @@ func TestConsumersStayInTheirGroups(t *testing.T) {
 	}
 }
 
+// Kvrocks 2.10 sends nil for an empty field or value of a stream entry.
+func TestEmptyStreamFields(t *testing.T) {
+	k, to := kvrockstest.Start(t, kvrockstest.Options{}), newRestorer(t)
+	k.Do("", []string{"XADD", "s", "1-1", "", "v", "f", ""})
+	old := kvrockstest.New(t)
+	old.Answer = func(_ string, args []string) (f kvrockstest.Fault) {
+		if args[0] == "XRANGE" {
+			f.Raw = "*1\r\n*2\r\n$3\r\n1-1\r\n*4\r\n$-1\r\n$1\r\nv\r\n$1\r\nf\r\n$-1\r\n"
+		}
+		return f
+	}
+	old.Put(kvrockstest.Default, "s", kvrockstest.StreamOf(kvrockstest.Stream{}), 0)
+	for _, addr := range []string{k.Addr(), old.Addr()} {
+		c, err := (&importer.Address{Network: "tcp", Host: addr}).Dial(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		to.read(c, "s")
+		_ = c.Close()
+		if got := to.b.Do(t, to.s, "XRANGE", "s", "-", "+"); !strings.HasSuffix(got, "*4\r\n$0\r\n\r\n$1\r\nv\r\n$1\r\nf\r\n$0\r\n\r\n") {
+			t.Errorf("the stream has %q", got)
+		}
+	}
+}
+
 // hookConn calls before ahead of each write that contains the given command.
 type hookConn struct {
 	net.Conn
