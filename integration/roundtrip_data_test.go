@@ -252,8 +252,14 @@ func filterText(t *testing.T, c *redis.Client, key string) string {
 func streamText(t *testing.T, c *redis.Client, key string) string {
 	t.Helper()
 	ctx := t.Context()
-	entries, err := c.XRange(ctx, key, "-", "+").Result()
+	entries, err := c.Do(ctx, "XRANGE", key, "-", "+").Slice()
 	cluster.Must(t, err)
+	for _, entry := range entries {
+		fields := entry.([]any)[1].([]any)
+		for i, field := range fields {
+			fields[i], _ = field.(string) // Kvrocks 2.10 sends nil for an empty string.
+		}
+	}
 	info, err := c.Do(ctx, "XINFO", "STREAM", key).Slice()
 	cluster.Must(t, err)
 	var text strings.Builder
