@@ -320,7 +320,10 @@ func (r *trip) fromAtoll() {
 	r.writeAfter(source)
 	r.check(source, func(n *tripTenant) *redis.Client {
 		token := other.CreateNamespace(n.name)
-		other.MustCLI("import", filepath.Join(r.export(n), "dump.rdb"), "--into", n.name, "--resp-addr", other.RESPAddr)
+		// Not MustCLI, which fails on the progress that a slow import prints.
+		if r.finish(&importRun{server: other, args: []string{"import", filepath.Join(r.export(n), "dump.rdb"), "--into", n.name}}); r.err != nil {
+			r.Fatalf("the import ends with %v:\n%s", r.err, cluster.Tail(r.output))
+		}
 		return r.client(&redis.Options{Addr: other.RESPAddr, Password: token})
 	})
 	r.check(source, func(n *tripTenant) *redis.Client {
