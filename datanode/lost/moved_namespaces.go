@@ -111,7 +111,7 @@ func wasPlacedBy(n *tenant.Namespace, move uint64) bool {
 func (m *Manager) dialOwner(v *tenant.View, namespace uint64) (*primaryClient, error) {
 	own, err := m.dialPrimary()
 	g := v.GroupOf(namespace)
-	if v.Namespace(namespace) == nil || err == nil && g.GetPrimary() == own.primary {
+	if g == nil || v.Namespace(namespace) == nil || err == nil && g.GetPrimary() == own.primary {
 		return own, err
 	}
 	primary := v.Node(g.GetPrimary())
