@@ -23,6 +23,7 @@ import (
 	"github.com/atolldb/atoll/datanode/restore"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/connlimit"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/tlsfiles"
 	"github.com/cockroachdb/pebble/v2"
@@ -32,8 +33,10 @@ import (
 
 // Node is a data node. Call Open, Register, Run and Close, in this order.
 type Node struct {
-	cfg   Config
-	cache *pebble.Cache
+	cfg    Config
+	cache  *pebble.Cache
+	tables *pebble.FileCache
+	files  connlimit.Budget
 
 	// The node's place in the cluster, and its data.
 	identity *membership.Identity
@@ -81,7 +84,14 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	if joined := id.Joined().GetGroup().GetId(); joined != 0 && c.Group != 0 && joined != c.Group {
 		return nil, fmt.Errorf("group: the data directory %s belongs to group %d, not %d: give that group or none, or an empty data directory", c.Dir, joined, c.Group)
 	}
-	n := &Node{cfg: c, identity: id, conns: membership.NewConns(c.Identity), cache: pebble.NewCache(c.BlockCacheBytes)}
+	files, err := connlimit.Current()
+	if err != nil {
+		return nil, err
+	}
+	n := &Node{
+		cfg: c, identity: id, conns: membership.NewConns(c.Identity), files: files,
+		cache: pebble.NewCache(c.BlockCacheBytes), tables: pebble.NewFileCache(min(runtime.GOMAXPROCS(0), 1+files.Tables/64), files.Tables),
+	}
 	if _, err := backup.ParseKey(c.Backup.Key); err != nil { // Fail now, and not when the first backup is due.
 		return nil, errors.Join(err, n.Close())
 	}
@@ -128,7 +138,7 @@ func (n *Node) openParts() error {
 
 func (n *Node) storeOptions(dir string) store.Options {
 	return store.Options{
-		FS: vfs.Default, Dir: dir, BlockCache: n.cache, RowCacheBytes: n.cfg.RowCacheBytes, WriteBufferBytes: n.cfg.WriteBufferBytes, RunsBytes: n.cfg.RunsBytes,
+		FS: vfs.Default, Dir: dir, BlockCache: n.cache, FileCache: n.tables, RowCacheBytes: n.cfg.RowCacheBytes, WriteBufferBytes: n.cfg.WriteBufferBytes, RunsBytes: n.cfg.RunsBytes,
 		DirectReadsAbove: n.cfg.DirectReadsAbove, SegmentBytes: n.cfg.SegmentBytes, RetainBytes: n.cfg.RetainBytes, RetainAge: n.cfg.RetainAge,
 		ReserveBytes: n.cfg.ReserveBytes, SyncEvery: syncEvery, Now: time.Now, Logger: n.cfg.Log, Fatal: n.cfg.Fatal,
 		Expired: func(namespace uint64, keys, fields int) {
@@ -321,5 +331,6 @@ func (n *Node) Close() error {
 	}
 	err = errors.Join(err, n.conns.Close())
 	n.cache.Unref()
+	n.tables.Unref()
 	return err
 }

@@ -2,10 +2,8 @@ package datanode
 
 import (
 	"cmp"
-	"math"
 	"net"
 	"strconv"
-	"syscall"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command"
@@ -19,10 +17,6 @@ import (
 	"github.com/atolldb/atoll/rpc/tlsfiles"
 )
 
-// reservedFiles is the number of file descriptors that are reserved for the store, the log and connections to other
-// nodes. Most of them are for sstables.
-const reservedFiles = 4096 + 512
-
 // buildServer builds the command executor, the pub/sub relay and the RESP server.
 func (n *Node) buildServer() error {
 	listeners, err := n.respListeners()
@@ -33,14 +27,10 @@ func (n *Node) buildServer() error {
 	if err != nil {
 		return err
 	}
-	var files syscall.Rlimit
-	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err != nil {
-		return err
-	}
 	serverLimits := n.cfg.Edge.WithDefaults()
-	serverLimits.ClientsMost = clientsWithin(files.Cur)
+	serverLimits.ClientsMost = n.files.Clients
 	if most := serverLimits.ClientsMost; serverLimits.MaxClients > most {
-		n.cfg.Log.Warn("max-clients is lowered to fit the limit on open files", "max_clients", most, "asked", serverLimits.MaxClients, "files", files.Cur)
+		n.cfg.Log.Warn("max-clients is lowered to fit the limit on open files", "max_clients", most, "asked", serverLimits.MaxClients, "files", n.files.Files)
 		serverLimits.MaxClients = most
 	}
 	began := time.Now()
@@ -81,13 +71,6 @@ func (n *Node) leadingEpoch() uint64 {
 		return s.Applied().Epoch
 	}
 	return 0
-}
-
-// clientsWithin returns how many clients fit into a limit on open files. Clients must not use up the descriptors that
-// the store needs, because the process ends when the store can't open a file.
-func clientsWithin(files uint64) int {
-	files = min(files, math.MaxInt32) // The limit may be RLIM_INFINITY.
-	return int(max(1, files-min(reservedFiles, files/2)))
 }
 
 func (n *Node) respListeners() (list []resp.Listener, err error) {

@@ -89,7 +89,7 @@ func (c *Ctx) authenticate(name string, secret []byte) bool {
 	if !c.authenticateHere(v, g) {
 		return false
 	}
-	if st := c.ex.namespaceState(g.NamespaceID); !c.ex.joinNamespace(c.Session, st, &g, v.Namespace(g.NamespaceID).ConnectionsMax()) {
+	if st := c.ex.namespaceState(g.NamespaceID); !c.ex.joinNamespace(c.Session, st, &g, c.ex.connectionsMax(v, g.NamespaceID)) {
 		st.counters.limited.Add(1)
 		c.ex.markForUsage(st)
 		c.Fail(errLimitConns)

@@ -117,7 +117,7 @@ func (c *Ctx) authenticateHere(v *tenant.View, g tenant.Grant) bool {
 		return true
 	case stays:
 		c.Fail(errHandoffBound)
-	case c.ex.proxiesAtLimit(v.Namespace(g.NamespaceID)):
+	case c.ex.proxiesAtLimit(v, g.NamespaceID):
 		c.Fail(errLimitConns)
 	default:
 		s.handoff.wanted = g
@@ -127,9 +127,9 @@ func (c *Ctx) authenticateHere(v *tenant.View, g tenant.Grant) bool {
 
 // proxiesAtLimit reports whether this node proxies as many of a namespace's connections as the namespace may have. The
 // owner's check is not enough: a connection whose AUTH the owner has refused stays a proxy here.
-func (e *Executor) proxiesAtLimit(ns *tenant.Namespace) bool {
-	limit := ns.ConnectionsMax()
-	return limit != 0 && uint64(e.namespaceState(ns.ID).proxies.Load()) >= limit
+func (e *Executor) proxiesAtLimit(v *tenant.View, namespace uint64) bool {
+	limit := e.connectionsMax(v, namespace)
+	return limit != 0 && uint64(e.namespaceState(namespace).proxies.Load()) >= limit
 }
 
 // prepareHandoff records the session's state and its unexecuted commands for TakeHandoff. If the session can't travel,

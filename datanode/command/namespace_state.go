@@ -102,6 +102,19 @@ func (e *Executor) markForUsage(st *namespaceState) {
 	e.stats.marks = append(e.stats.marks, st)
 }
 
+// connectionsMax returns how many connections a namespace may have on this node, or 0 if only max-clients limits them.
+// Without a limit of its own, a tenant leaves an eighth of max-clients to the other tenants, if there are any.
+func (e *Executor) connectionsMax(v *tenant.View, namespace uint64) uint64 {
+	if limit := v.Namespace(namespace).ConnectionsMax(); limit != 0 {
+		return limit
+	}
+	if tenants := v.Len() - 1; tenants < 2 || namespace == v.Cluster().GetDefaultNamespaceId() { // Admins are in the default namespace.
+		return 0
+	}
+	all := uint64(e.Edge().MaxClients.Load())
+	return all - all/8
+}
+
 // joinNamespace adds the session to a namespace's connections, and removes it from its previous namespace. It returns
 // false if the namespace already has limit connections; 0 means no limit. Forwarded and internal sessions are not
 // counted.

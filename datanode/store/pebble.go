@@ -63,6 +63,7 @@ func (s *Store) openPebble(fs *logFirstFS) error {
 		FS:         fs,
 		Comparer:   comparer(),
 		Cache:      s.opts.BlockCache,
+		FileCache:  s.opts.FileCache,
 		DisableWAL: true,
 		// Fail if an existing store has lost the file that names its MANIFEST. Pebble would otherwise start an empty
 		// database and delete all sstables.

@@ -28,6 +28,8 @@ type Options struct {
 	Dir string // The directory that holds pebble/, log/ and manifest.synced.
 	// BlockCache is Pebble's block cache. All stores that a node opens share it.
 	BlockCache *pebble.Cache
+	// FileCache holds the open sstables. All stores that a node opens share it. If it is nil, the store has its own.
+	FileCache *pebble.FileCache
 	// DirectReadsAbove is the total size of the sstables, in bytes, above which point reads bypass the kernel's page cache.
 	// If it is 0, they never do.
 	DirectReadsAbove int64

@@ -20,6 +20,7 @@ import (
 	"github.com/danielgtaylor/huma/v2/adapters/humago"
 	"google.golang.org/grpc"
 
+	"github.com/atolldb/atoll/internal/connlimit"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/metadata/internal/nameindex"
@@ -177,6 +178,7 @@ func NewServer(h http.Handler, log *slog.Logger) *http.Server {
 		BaseContext: func(net.Listener) context.Context {
 			return context.WithValue(context.Background(), stoppingKey{}, stop)
 		},
+		ConnContext:       connlimit.ConnContext,
 		ReadHeaderTimeout: headerWait,
 		ReadTimeout:       requestWait,
 		WriteTimeout:      replyWait,

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/atolldb/atoll/internal/connlimit"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -31,6 +32,15 @@ type caller struct {
 	digest  raftfsm.Digest // Hash of the request, which detects the reuse of an Idempotency-Key for another request.
 	dryRun  *raftfsm.State // in a dry run, the state that the change would produce; otherwise nil
 	slot    *tenantLoad    // counts the request against its tenant's limits; nil for other callers
+	unhold  func()         // lets new connections displace the request's connection again; nil before authentication
+}
+
+// release frees what authenticate has acquired for a request.
+func (a *api) release(c caller) {
+	a.tenants.release(c.slot)
+	if c.unhold != nil {
+		c.unhold()
+	}
 }
 
 type callerKey struct{}
@@ -64,7 +74,7 @@ func (a *api) guard(mux *http.ServeMux) http.Handler {
 		}
 		if secured(r.URL.Path) {
 			c, p := a.receive(w, r)
-			defer a.tenants.release(c.slot)
+			defer a.release(c)
 			if p != nil {
 				writeProblem(w, p)
 				return
@@ -80,7 +90,7 @@ func (a *api) guard(mux *http.ServeMux) http.Handler {
 }
 
 // receive authenticates a request under /v1 and then reads its body. Authentication comes first, so that a client
-// without a token can't make this node read a body. The returned caller's slot must be released, also after a problem.
+// without a token can't make this node read a body. The returned caller must be released, also after a problem.
 func (a *api) receive(w http.ResponseWriter, r *http.Request) (caller, *problem) {
 	c, err := a.authenticate(r)
 	if errors.Is(err, errBadToken) {
@@ -152,8 +162,8 @@ func KnowsHost(hostport, advertised string, more ...string) bool {
 
 // authenticate returns the caller of a request under /v1. It checks the token with a linearizable read, so every
 // metadata node rejects a token as soon as its revocation has been acknowledged. That read involves the leader, so a
-// tenant's limits are checked before it, with the local state. The returned caller's slot must be released, also after
-// an error.
+// tenant's limits are checked before it, with the local state. The returned caller must be released, also after an
+// error.
 func (a *api) authenticate(r *http.Request) (c caller, err error) {
 	scheme, secret, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 	if !strings.EqualFold(scheme, "Bearer") || secret == "" || len(secret) > adminapi.SecretBytesMax {
@@ -190,6 +200,14 @@ func (a *api) authenticate(r *http.Request) (c caller, err error) {
 	}
 	c.principal, c.tokenID, c.source = principalOf(c.state, token), token.Id, r.RemoteAddr
 	a.noteUse(c)
+	var tenant uint64
+	if c.slot != nil {
+		tenant = token.NamespaceId
+	}
+	var held bool
+	if c.unhold, held = connlimit.Hold(r.Context(), tenant); !held {
+		return c, newProblem(adminapi.CodeTooMuch, "the server is busy: nothing has happened; retry in a second")
+	}
 	return c, nil
 }
 

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/keepalive"
 
+	"github.com/atolldb/atoll/internal/connlimit"
 	"github.com/atolldb/atoll/metadata"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/mtls"
@@ -25,7 +26,11 @@ func (n *node) setUpClusterPort(data bool) {
 		secret = nil
 	}
 	n.rejections = &rejectionLog{log: n.log}
-	n.mux = rpc.SplitBy(n.lis.cluster, n.identity.AcceptWith(mtls.AcceptOptions{Refused: n.rejections.connection, Secret: secret, Misdirected: n.misdirected}))
+	handshake := n.identity.AcceptWith(mtls.AcceptOptions{Refused: n.rejections.connection, Secret: secret, Misdirected: n.misdirected})
+	n.mux = rpc.SplitBy(connlimit.Listen(n.lis.cluster, n.lis.budget.Handshakes), func(ctx context.Context, raw net.Conn) (net.Conn, rpc.Part, error) {
+		defer connlimit.Exempt(raw) // The peer is then a node, or one of the few without a certificate that package mtls admits.
+		return handshake(ctx, raw)
+	})
 	if !data {
 		_ = n.mux.Handoff().Close() // This never fails.
 	}

@@ -7,6 +7,8 @@ import (
 	"net"
 	"net/http"
 	"time"
+
+	"github.com/atolldb/atoll/internal/connlimit"
 )
 
 // httpDrain is how long shutdown waits for running requests for metrics, probes and profiles.
@@ -15,6 +17,7 @@ const httpDrain = 2 * time.Second
 // serveHTTP runs s on l until the context ends, which also cancels the running requests.
 func (n *node) serveHTTP(ctx context.Context, l net.Listener, s *http.Server) error {
 	s.MaxHeaderBytes = 16 << 10
+	s.ConnContext, s.Handler = connlimit.ConnContext, holdingConnection(s.Handler)
 	s.BaseContext = func(net.Listener) context.Context { return ctx }
 	s.ErrorLog = slog.NewLogLogger(n.log.Handler(), slog.LevelDebug)
 	stopped := make(chan struct{})
@@ -28,10 +31,20 @@ func (n *node) serveHTTP(ctx context.Context, l net.Listener, s *http.Server) er
 			_ = s.Close() // Errors from closing client connections don't matter.
 		}
 	})
-	if err := s.Serve(l); !errors.Is(err, http.ErrServerClosed) {
+	if err := s.Serve(connlimit.Listen(l, n.lis.budget.Monitoring)); !errors.Is(err, http.ErrServerClosed) {
 		stop()
 		return err
 	}
 	<-stopped
 	return nil
+}
+
+// holdingConnection keeps new connections from displacing one whose request h is answering.
+func holdingConnection(h http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if release, ok := connlimit.Hold(r.Context(), 0); ok { // Otherwise the connection is already closed.
+			defer release()
+			h.ServeHTTP(w, r)
+		}
+	})
 }

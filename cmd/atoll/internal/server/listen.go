@@ -12,6 +12,7 @@ import (
 	"syscall"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/internal/connlimit"
 	"github.com/atolldb/atoll/rpc/tlsfiles"
 )
 
@@ -20,6 +21,7 @@ type listeners struct {
 	resp, respTLS, respSocket, sentinel, http, cluster, profiles, metrics, probes net.Listener
 	balancer, balancerTLS                                                         net.Listener
 	advertised                                                                    struct{ resp, respTLS, http, cluster string }
+	budget                                                                        connlimit.Budget
 }
 
 // listen opens the listeners of the roles that the process has.
@@ -29,6 +31,9 @@ func (n *node) listen(ctx context.Context, meta, data bool) (l listeners, err er
 			l.close()
 		}
 	}()
+	if l.budget, err = connlimit.Current(); err != nil {
+		return l, err
+	}
 	if l.cluster, l.advertised.cluster, err = n.listenTCP(ctx, "cluster-addr", true); err != nil {
 		return l, err
 	}
@@ -36,6 +41,7 @@ func (n *node) listen(ctx context.Context, meta, data bool) (l listeners, err er
 		if l.http, l.advertised.http, err = n.listenTCP(ctx, "http-addr", n.config.Text("http-tls-cert") != ""); err != nil {
 			return l, err
 		}
+		l.http = connlimit.Listen(l.http, l.budget.HTTP)
 		if err = n.httpTLS(&l); err != nil {
 			return l, err
 		}

@@ -1,0 +1,171 @@
+package connlimit
+
+import (
+	"container/list"
+	"context"
+	"crypto/tls"
+	"net"
+	"sync"
+)
+
+// tenantConnsMax is the most connections that one tenant keeps on a Listener, if a quarter of the listener's limit isn't
+// less.
+const tenantConnsMax = 64
+
+// Listener bounds the open connections of a net.Listener.
+//
+// A listener that merely stopped accepting at its limit would let anyone lock out all others with idle connections. So
+// a new connection displaces the one that has been idle longest. A connection is idle unless it is held, which a server
+// does while it works on a request whose sender it has authenticated. Only if all are held is the new one closed.
+type Listener struct {
+	net.Listener
+	max int
+
+	mu          sync.Mutex
+	open        int
+	idle        list.List      // Of *conn, the longest idle first.
+	byTenant    map[uint64]int // Open connections by the tenant of their latest request.
+	tenantHolds int            // Holds for tenants' requests.
+}
+
+// conn is a connection of a Listener, whose mutex guards the fields.
+type conn struct {
+	net.Conn
+	listener *Listener
+	counted  bool          // False once it is closed or exempt.
+	entry    *list.Element // In Listener.idle, unless holds is positive.
+	holds    int           // HTTP/2 has several requests at once.
+	tenant   uint64        // 0 unless its latest request was a tenant's.
+}
+
+// Listen returns a listener that has at most max connections of l open.
+func Listen(l net.Listener, max int) *Listener {
+	return &Listener{Listener: l, max: max, byTenant: map[uint64]int{}}
+}
+
+// Accept implements net.Listener.
+func (l *Listener) Accept() (net.Conn, error) {
+	for {
+		socket, err := l.Listener.Accept()
+		if err != nil {
+			return nil, err
+		}
+		if c := l.admit(socket); c != nil {
+			return c, nil
+		}
+		_ = socket.Close() // Nothing was read or written.
+	}
+}
+
+func (l *Listener) admit(socket net.Conn) *conn {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.open >= l.max && !l.closeIdle(func(*conn) bool { return true }) {
+		return nil
+	}
+	c := &conn{Conn: socket, listener: l, counted: true}
+	c.entry = l.idle.PushBack(c)
+	l.open++
+	return c
+}
+
+// closeIdle closes the matching connection that has been idle longest, and reports whether there was one.
+func (l *Listener) closeIdle(match func(*conn) bool) bool {
+	for e := l.idle.Front(); e != nil; e = e.Next() {
+		if c := e.Value.(*conn); match(c) {
+			l.forget(c)
+			_ = c.Conn.Close() // Its server notices, and closes it again.
+			return true
+		}
+	}
+	return false
+}
+
+// forget stops counting c.
+func (l *Listener) forget(c *conn) {
+	if c.counted {
+		c.counted = false
+		l.open--
+		l.idle.Remove(c.entry) // This does nothing if c is held.
+		l.assign(c, 0)
+	}
+}
+
+// assign counts c for a tenant, or for none if that is 0.
+func (l *Listener) assign(c *conn, tenant uint64) {
+	if c.tenant != 0 {
+		if l.byTenant[c.tenant]--; l.byTenant[c.tenant] == 0 {
+			delete(l.byTenant, c.tenant)
+		}
+	}
+	if c.tenant = tenant; tenant != 0 {
+		l.byTenant[tenant]++
+	}
+}
+
+// Close implements net.Conn.
+func (c *conn) Close() error {
+	Exempt(c)
+	return c.Conn.Close()
+}
+
+// CloseWrite shuts down the sending side. net/http does that before it closes a connection with unread input, so that
+// the client still gets the response.
+func (c *conn) CloseWrite() error {
+	if tcp, ok := c.Conn.(*net.TCPConn); ok {
+		return tcp.CloseWrite()
+	}
+	return nil
+}
+
+// Exempt takes a connection out of its Listener's limit for good. It does nothing if nc isn't from a Listener.
+func Exempt(nc net.Conn) {
+	if c, ok := nc.(*conn); ok {
+		c.listener.mu.Lock()
+		defer c.listener.mu.Unlock()
+		c.listener.forget(c)
+	}
+}
+
+type connKey struct{}
+
+// ConnContext is the ConnContext of an http.Server whose handlers call Hold.
+func ConnContext(ctx context.Context, nc net.Conn) context.Context {
+	if secure, ok := nc.(*tls.Conn); ok {
+		nc = secure.NetConn()
+	}
+	return context.WithValue(ctx, connKey{}, nc)
+}
+
+// Hold keeps the connection of an HTTP request from being displaced until release is called. tenant is the id of the
+// sender's namespace, or 0 if the sender is no tenant. A tenant with too many connections loses its own idle ones.
+//
+// The request must be refused if ok is false: its connection has been displaced, or it is a tenant's, and tenants' requests
+// hold half of the listener's connections. Hold does nothing for a request that didn't come through a Listener.
+func Hold(ctx context.Context, tenant uint64) (release func(), ok bool) {
+	c, limited := ctx.Value(connKey{}).(*conn)
+	if !limited {
+		return func() {}, true
+	}
+	l, tenantHold := c.listener, int(min(tenant, 1))
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !c.counted || tenant != 0 && l.tenantHolds >= (l.max+1)/2 {
+		return nil, false
+	}
+	c.holds++
+	l.tenantHolds += tenantHold
+	l.idle.Remove(c.entry)
+	l.assign(c, tenant)
+	if l.byTenant[tenant] > min(tenantConnsMax, l.max/4) {
+		l.closeIdle(func(other *conn) bool { return other.tenant == tenant })
+	}
+	return func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.tenantHolds -= tenantHold
+		if c.holds--; c.holds == 0 && c.counted {
+			c.entry = l.idle.PushBack(c)
+		}
+	}, true
+}
