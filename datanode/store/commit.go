@@ -68,7 +68,8 @@ type committer struct {
 	busy        bool
 	closed      bool
 
-	admission chan struct{} // A semaphore that lets only one large transaction commit at a time.
+	admission    chan struct{} // A semaphore that lets only one large transaction commit at a time.
+	backpressure backpressure
 
 	// Only the current leader accesses the fields below.
 	entry         replog.Entry
@@ -85,6 +86,7 @@ type commitRequest struct {
 	// a large value ahead of the rest of its transaction.
 	deadline      time.Time
 	blockedOthers time.Duration // How long a large transaction kept other namespaces waiting.
+	reservation   reservation
 }
 
 // setRole changes the store's role and wakes the goroutines that watch it. The caller holds c.mu.
@@ -171,6 +173,7 @@ func (s *Store) commit(tx *Tx) error {
 	}
 	tx.queue.err, tx.queue.queued = nil, true
 	c.queue = append(c.queue, tx)
+	c.backpressure.enqueued(tx)
 	if !c.busy && !tx.opts.Gathered && !tx.isLarge() {
 		// Yield once, so that other runnable connections can join this group instead of each paying for a log append.
 		// One of them may become the leader in the meantime.
@@ -257,6 +260,7 @@ func (c *committer) takeGroup() []*Tx {
 	}
 	group := append(c.spare[:0], c.queue[:n]...)
 	c.spare = nil
+	c.backpressure.dequeued(group)
 	c.queue = append(c.queue[:0], c.queue[n:]...)
 	return group
 }

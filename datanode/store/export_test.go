@@ -16,6 +16,7 @@ import (
 // Limits and timeouts, exported for tests.
 const (
 	UnsyncedBytes    = unsyncedBytes
+	QueueBytesMax    = queueBytesMax
 	AdmissionWaitMax = admissionWaitMax
 	HeavyBytes       = heavyBytes
 	CloseFlush       = closeFlush

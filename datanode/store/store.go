@@ -200,6 +200,7 @@ func newStore(opts Options) *Store {
 	s.filter.limit, s.filter.rowsMin, s.filter.full = int64(opts.RowCacheBytes/16), filterRowsMin, newSignal()
 	s.reads.files = diskread.New(opts.FS, opts.Now, opts.Logger)
 	s.reads.pool.init()
+	s.committer.backpressure.init()
 	s.committer.idle.L = &s.committer.mu
 	s.applied.Store(&Applied{})
 	s.flusher.position.Store(&Applied{})

@@ -146,19 +146,24 @@ func (db DB) Index() int { return db.i }
 // Begin returns false, and starts nothing, if a script holds a needed lock and r.Patient is not set. It also does so
 // if this node must not serve the namespace under r.Admission. Tx.Refused tells the two cases apart.
 func (n *Namespace) Begin(tx *Tx, r TxOptions) bool {
+	if b := &n.store.committer.backpressure; r.Write && b.mustWait() {
+		*tx = Tx{} // Free the buffers of the previous transaction, since thousands of writers may be waiting.
+		r.beforeWait()
+		tx.queue.reservation = b.reserve(r.Bytes)
+	}
 	tx.store, tx.ns, tx.opts = n.store, n, r
 	if r.Bytes >= heavyBytes {
 		tx.opts.acquire(n.heavySlots) // Wait for the slot before taking any lock.
 		tx.mem.heavy = true
 	}
 	if !n.lock(&tx.opts) {
-		tx.mem.release(tx.ns)
+		tx.releaseShares()
 		return false
 	}
 	if r.Admission != nil {
 		if tx.opts.refused = placement.Check(*r.Admission, n.Copy()); tx.opts.refused != nil {
 			n.unlock(&tx.opts)
-			tx.mem.release(tx.ns)
+			tx.releaseShares()
 			return false
 		}
 	}
@@ -188,6 +193,14 @@ func (tx *Tx) End() {
 	tx.access = txAccess{rows: tx.access.rows[:0]}
 }
 
+// releaseShares returns what the transaction has taken of its namespace's memory and of the commit queue.
+func (tx *Tx) releaseShares() {
+	tx.mem.release(tx.ns)
+	if tx.queue.reservation.in != nil {
+		tx.store.committer.backpressure.cancel(tx)
+	}
+}
+
 // release releases the locks first, and then the memory.
 func (tx *Tx) release() {
 	tx.reader.close()
@@ -207,7 +220,7 @@ func (tx *Tx) release() {
 	tx.reader.spans, tx.reader.ranks = nil, nil
 	tx.entry.reset()
 	tx.functions, tx.flushID = txFunctions{}, 0
-	tx.mem.release(tx.ns)
+	tx.releaseShares()
 }
 
 // Locks reports whether the transaction holds the exclusive lock of the key with the given HashKey.
