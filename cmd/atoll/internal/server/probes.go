@@ -7,12 +7,8 @@ import (
 	"net/http"
 	"time"
 
-	"golang.org/x/net/netutil"
-
 	"github.com/atolldb/atoll/cmd/atoll/internal/probe"
 )
-
-const probeConnsMax = 1024
 
 // serveProbes answers on probe-addr until the context ends. It starts before the nodes are opened, which can take
 // long, so that a supervisor doesn't take a loading process for a dead one.
@@ -24,7 +20,7 @@ func (n *node) serveProbes(ctx context.Context) {
 	n.background.Go(func() { p.Run(ctx) })
 	s := &http.Server{Handler: p, ReadHeaderTimeout: 2 * time.Second, ReadTimeout: 2 * time.Second}
 	s.SetKeepAlivesEnabled(false)
-	if err := n.serveHTTP(ctx, netutil.LimitListener(n.lis.probes, probeConnsMax), s); err != nil {
+	if err := n.serveHTTP(ctx, n.lis.probes, s); err != nil {
 		n.log.Error("can't serve probes", "err", err)
 	}
 }
