@@ -1,12 +1,12 @@
-# Three metadata nodes and three data nodes on one machine, with HAProxy as the one address for Redis clients. ./up builds
-# the image, starts this file and schedules backups; ../README.md describes the rest. It works with docker-compose 1.29,
-# and uses nothing that compose v2 lacks.
+# Three metadata nodes and three data nodes on one machine, with HAProxy as the one address for Redis clients, the admin
+# API and the console. ./up builds the image, starts this file and schedules backups; ../README.md describes the rest. It
+# works with docker-compose 1.29, and uses nothing that compose v2 lacks.
 #
 # Ports are published on the loopback alone, because clients speak plain text. The nodes speak TLS among themselves.
 
 x-mounts:
   - &secrets secrets:/secrets:ro
-  - &backup-volume backups:/var/backups
+  - &backup-volume backups:/var/backups # for clusters whose backups are scheduled there; `down -v` deletes it
   - &backup-directory ${ATOLL_BACKUP_DIR:-./backups}:/backups
 
 x-atoll: &atoll
@@ -37,6 +37,7 @@ x-meta: &meta
 
 x-data: &data
   <<: *node
+  group_add: ["${HOST_GID:-65532}"] # the group that can read the backups in ./backups; ./up sets it in .env
   healthcheck:
     <<: *health
     test: [CMD, /atoll, health, data]
@@ -55,11 +56,16 @@ x-environment: &environment
 x-meta-environment: &meta-environment
   <<: *environment
   ATOLL_HTTP_ADDR: 0.0.0.0:8379
+  ATOLL_HTTP_HOSTS: haproxy
   ATOLL_ADMIN_TOKEN_FILE: /secrets/admin-token
 
 x-backup-environment: &backup-environment
   <<: *environment
   ATOLL_BACKUP_ACCESS_KEY: ${ATOLL_BACKUP_ACCESS_KEY:-}
+  # ./up copies the files in ./keys to the volume "secrets", and sets these two in .env.
+  ATOLL_BACKUP_SECRET_KEY_FILE: ${CONTAINER_BACKUP_SECRET_KEY_FILE:-}
+  ATOLL_BACKUP_KEY_FILE: ${CONTAINER_BACKUP_KEY_FILE:-}
+  # Keys that an older .env sets still work, but `docker inspect` shows them.
   ATOLL_BACKUP_SECRET_KEY: ${ATOLL_BACKUP_SECRET_KEY:-}
   ATOLL_BACKUP_KEY: ${ATOLL_BACKUP_KEY:-}
 
@@ -83,6 +89,7 @@ services:
     image: ${HAPROXY_IMAGE:-haproxy:2.6}
     restart: unless-stopped
     stop_signal: SIGTERM
+    labels: {atoll.config: "2"} # Raise it when haproxy.cfg changes, so that compose recreates the container.
     networks: [atoll]
     entrypoint: [haproxy, -W, -db, -f, /haproxy.cfg]
     volumes: ["./haproxy.cfg:/haproxy.cfg:ro"]
@@ -177,7 +184,7 @@ services:
     restart: "no"
     entrypoint: [/atoll, backup, restore, --meta-dir, /meta, --meta-node-id, meta-1, --node-id, data-1]
     environment: *backup-environment
-    volumes: ["meta-1:/meta", "data-1:/data", "backups:/var/backups:ro", "${ATOLL_BACKUP_DIR:-./backups}:/backups:ro"]
+    volumes: ["meta-1:/meta", "data-1:/data", *secrets, "backups:/var/backups:ro", "${ATOLL_BACKUP_DIR:-./backups}:/backups:ro"]
 
   prometheus:
     image: ${PROMETHEUS_IMAGE:-prom/prometheus:v3.5.0}

@@ -11,9 +11,66 @@ container() {
 	awk -v service="$1" '$1 == service { print substr($2, 2) }' <<<"$containers"
 }
 
-# image SERVICE prints the image of a service, as the environment and .env set it. $config is the output of `compose config`.
+# settings SERVICE prints a service's part of $config, the output of `compose config`, which has the environment and .env
+# applied.
+settings() {
+	awk -v service="  $1:" '/^ ? ?[^ ]/ { inside = ($0 == service) } inside' <<<"$config"
+}
+
 image() {
-	awk -v service="  $1:" '/^  [^ ]/ { inside = ($0 == service) } inside && $1 == "image:" { print $2 }' <<<"$config"
+	settings "$1" | awk '$1 == "image:" { print $2 }'
+}
+
+# set_variable NAME VALUE adds a variable to .env, where later compose commands find it too.
+set_variable() {
+	[ "$(grep -s "^$1=" .env | tail -n 1)" = "$1=$2" ] || printf '\n%s=%s\n' "$1" "$2" >>.env
+}
+
+# check_ports exits if another program listens on a port that the cluster publishes. Compose would notice that only after
+# it has started some of the containers.
+check_ports() {
+	local own pair service port taken=
+	own=$(for id in $(compose ps -q); do docker port "$id"; done)
+	for pair in haproxy=HAPROXY_PORT meta-1=ATOLL_HTTP_PORT data-1=ATOLL_RESP_PORT_1 data-2=ATOLL_RESP_PORT_2 data-3=ATOLL_RESP_PORT_3; do
+		service=${pair%=*}
+		# docker-compose 1.29 prints "- 127.0.0.1:PORT:6379/tcp", and compose v2 "published: PORT".
+		port=$(settings "$service" | sed -nE 's/^ *(- 127\.0\.0\.1:|(- )?published: "?)([0-9]+).*/\3/p' | head -n 1)
+		if ! grep -q ":$port\$" <<<"$own" && (: <>"/dev/tcp/127.0.0.1/$port") 2>/dev/null; then
+			echo "$0: port $port of $service is in use: stop the program that listens there, or set ${pair#*=} in $PWD/.env" >&2
+			taken=1
+		fi
+	done
+	[ -z "$taken" ] || exit 1
+}
+
+# install_key NAME VARIABLE copies the file keys/NAME, if it exists, to the volume "secrets". Mounting it wouldn't do,
+# because the containers' user can't read a file that only its owner can.
+install_key() {
+	local copy
+	if settings data-1 | grep -qE "^ *ATOLL_$2: ['\"]?[^'\" ]"; then
+		if [ -e "keys/$1" ]; then
+			echo "$0: ATOLL_$2 would override $PWD/keys/$1: remove the variable from .env and the environment" >&2
+			exit 1
+		fi
+		echo "Warning: docker inspect shows ATOLL_$2. Move its value to the file $PWD/keys/$1." >&2
+	fi
+	[ -e "keys/$1" ] || return 0
+	compose up --no-start secrets
+	copy=$(mktemp -d)
+	install -m 644 "keys/$1" "$copy"
+	docker cp "$copy/$1" "$(compose ps -a -q secrets):/data/" >/dev/null
+	rm -r "$copy"
+	set_variable "CONTAINER_$2_FILE" "/secrets/$1"
+}
+
+# prepare does what must be done before any node starts.
+prepare() {
+	config=$(compose config)
+	check_ports
+	build_images
+	set_variable HOST_GID "$(id -g)"
+	install_key backup-key BACKUP_KEY
+	install_key backup-secret-key BACKUP_SECRET_KEY
 }
 
 # haproxy_image TAG makes an image from this machine's HAProxy and its libraries.
@@ -32,8 +89,7 @@ haproxy_image() {
 # configuration, it makes an image from that, so that no registry is needed. It leaves alone what ATOLL_IMAGE and
 # HAPROXY_IMAGE name.
 build_images() {
-	local config haproxy own=atoll-haproxy:local
-	config=$(compose config)
+	local haproxy own=atoll-haproxy:local
 	[ "$(image meta-1)" != atoll:dev ] || ../image atoll:dev >/dev/null
 	haproxy=$(image haproxy)
 	if [[ $haproxy != haproxy:2.6 && $haproxy != "$own" ]] || [ "$(uname)" != Linux ] || docker image inspect "$haproxy" >/dev/null 2>&1 ||
@@ -42,7 +98,7 @@ build_images() {
 	fi
 	echo "Making the image $own from this machine's HAProxy." >&2
 	haproxy_image "$own"
-	[ "$haproxy" = "$own" ] || printf '\nHAPROXY_IMAGE=%s\n' "$own" >>.env
+	[ "$haproxy" = "$own" ] || set_variable HAPROXY_IMAGE "$own"
 }
 
 # await SERVICE COMMAND... repeats an atoll command in a service's container until it succeeds. A full sync may take hours,
@@ -70,7 +126,7 @@ require_running() {
 	done
 }
 
-# start starts all services, and returns once the data nodes take writes and HAProxy reaches them.
+# start starts all services, and returns once the data nodes take writes, and HAProxy reaches them and the admin API.
 start() {
 	local node more
 	compose up -d
@@ -82,5 +138,5 @@ start() {
 	for node in data-1 data-2 data-3 $more; do
 		await "$node" health data --writes
 	done
-	await meta-1 health data --resp-addr haproxy:6379
+	await meta-1 health server --resp-addr haproxy:6379 --http-addr haproxy:6379
 }

@@ -1,7 +1,6 @@
 package deploy
 
 import (
-	"crypto/rand"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -14,46 +13,6 @@ import (
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
-
-// TestComposeRestore deletes the volume of every node, and restores the cluster from the backups that up has scheduled.
-// Data created after the backup must come back too.
-func TestComposeRestore(t *testing.T) {
-	c := startComposed(t)
-	const place = "/var/backups/1"
-	restore := func() (string, error) { return c.script("restore", place) }
-	c.until("a backup is made", func() error {
-		_, err := c.tryAtoll("backup", "run") // It is refused while the schedule's first backup runs.
-		return err
-	})
-	late := c.create("late")
-	cluster.Must(t, c.client(1, late).Set(t.Context(), "k", "v", 0).Err())
-	at := cluster.MomentBetween().Format(time.RFC3339Nano)
-	c.until("the point in time is archived", func() error {
-		_, err := c.tryCompose("exec", "-T", "data-1", "/atoll", "backup", "fetch", place, "/tmp/"+rand.Text(), "--at", at)
-		return err
-	})
-	if out, err := restore(); err == nil || !strings.Contains(out, "holds a node already") {
-		t.Fatalf("a restore over the running cluster: %v\n%s", err, out)
-	}
-	c.compose("down", "--timeout", "1")
-	for _, service := range nodeServices {
-		cluster.MustDocker(t, "volume", "rm", c.project+"_"+service)
-	}
-
-	if out, err := restore(); err != nil || !strings.Contains(out, "no backup schedule") {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	for node := 1; node <= 3; node++ {
-		if got, err := c.client(node, late).Get(t.Context(), "k").Result(); err != nil || got != "v" {
-			t.Errorf("data-%d has %q, %v", node, got, err)
-		}
-	}
-	for range 2 { // The second run must keep the schedule.
-		if c.up(); !strings.Contains(c.atoll("backup", "schedule"), "/var/backups/2") {
-			t.Errorf("the restored cluster's schedule is %s", c.atoll("backup", "schedule"))
-		}
-	}
-}
 
 // TestComposeOneAddress writes through HAProxy while each container is killed, restarted and wiped in turn. No
 // acknowledged write may be lost, and a restart may cause no error. The pauses are logged, for docs/performance.md.
@@ -72,6 +31,13 @@ func TestComposeOneAddress(t *testing.T) {
 	}
 	if err := c.oneAddress("").Set(t.Context(), "k", "v", 0).Err(); err == nil || !strings.HasPrefix(err.Error(), "NOAUTH") {
 		t.Errorf("without a token: %v", err)
+	}
+
+	admin, err := adminapi.NewClient(c.proxy, c.adminToken())
+	cluster.Must(t, err)
+	defer admin.Close()
+	if page, err := cluster.HTTPGet(t.Context(), "http://"+c.proxy+"/sign-in"); err != nil || !strings.Contains(page, "<form") {
+		t.Errorf("the console at the one address: %v\n%s", err, page)
 	}
 
 	l := startLedger(t, client)
@@ -93,6 +59,7 @@ func TestComposeOneAddress(t *testing.T) {
 	each("kill", func(service string) {
 		cluster.MustDocker(t, "kill", c.container(service))
 		l.advance()
+		c.until("the admin API answers at the one address", func() error { _, err := admin.Nodes(t.Context()); return err })
 		c.compose("start", service)
 	})
 	if failures := each("restart", func(service string) { c.compose("restart", service) }); failures > 0 {

@@ -31,6 +31,7 @@ var nodeServices = []string{"data-1", "data-2", "data-3", "meta-1", "meta-2", "m
 type composed struct {
 	t       *testing.T
 	project string
+	dir     string // a copy of deploy/compose, since the scripts write backups and .env there
 	file    string
 	dns     string   // a second compose file, which keeps the containers' DNS queries on this machine
 	ports   []string // loopback RESP ports of data-1 to data-7
@@ -49,7 +50,11 @@ func newComposed(t *testing.T) *composed {
 	cluster.NeedProgram(t, "haproxy")
 	c := &composed{t: t, project: cluster.BuildImage(t), file: "docker-compose.yml", dns: filepath.Join(t.TempDir(), "dns.yml")}
 	c.env = append(os.Environ(), "COMPOSE_PROJECT_NAME="+c.project, "ATOLL_IMAGE="+c.project+":test", "HAPROXY_IMAGE="+c.project+":haproxy",
-		"ATOLL_BACKUP_DIR="+t.TempDir(), "ATOLL_BACKUP_LOG_EVERY=1s")
+		"ATOLL_BACKUP_LOG_EVERY=1s")
+	c.dir = t.TempDir()
+	copying := exec.Command("cp", "-p", "docker-compose.yml", "functions.sh", "haproxy.cfg", "restore", "up", c.dir)
+	copying.Dir = "../../deploy/compose"
+	cluster.Must(t, errors.Join(copying.Run(), os.Mkdir(filepath.Join(c.dir, "backups"), 0o755), os.Mkdir(filepath.Join(c.dir, "keys"), 0o700)))
 	port := func(variable string) string {
 		_, port, err := net.SplitHostPort(porttest.Addr(t))
 		cluster.Must(t, err)
@@ -78,14 +83,14 @@ func newComposed(t *testing.T) *composed {
 	return c
 }
 
-// command prepares a program that runs in deploy/compose, for this project.
+// command prepares a program that runs in the project's directory.
 func (c *composed) command(ctx context.Context, program string, args ...string) *exec.Cmd {
 	files := c.file
 	if !filepath.IsAbs(files) { // A release's file lacks some of the services.
 		files += string(os.PathListSeparator) + c.dns
 	}
 	cmd := exec.CommandContext(ctx, program, args...)
-	cmd.Dir, cmd.Env = "../../deploy/compose", append(slices.Clone(c.env), "COMPOSE_FILE="+files)
+	cmd.Dir, cmd.Env = c.dir, append(slices.Clone(c.env), "COMPOSE_FILE="+files)
 	cmd.WaitDelay = time.Second // A script's children may outlive it, and hold its output open.
 	return cmd
 }
@@ -98,11 +103,14 @@ func (c *composed) script(name string, args ...string) (string, error) {
 	return string(out), err
 }
 
-func (c *composed) up() {
+// up runs the script up, and returns what it printed.
+func (c *composed) up() string {
 	c.t.Helper()
-	if out, err := c.script("up"); err != nil || !strings.Contains(out, "connect to "+c.proxy) {
+	out, err := c.script("up")
+	if err != nil || !strings.Contains(out, "connect to "+c.proxy) {
 		c.t.Fatalf("up: %v\n%s", err, out)
 	}
+	return out
 }
 
 // buildProxyImage makes HAProxy's image from this machine's program, as up does.
@@ -275,15 +283,18 @@ func (c *composed) wipe(service string) {
 	c.compose("up", "-d", service)
 }
 
+func (c *composed) adminToken() string {
+	c.t.Helper()
+	file := filepath.Join(c.t.TempDir(), "admin-token")
+	cluster.MustDocker(c.t, "cp", c.container("meta-1")+":/data/admin-token", file)
+	return strings.TrimSpace(cluster.ReadText(file))
+}
+
 // bundle checks the debug bundle that a data container writes to stdout.
 func (c *composed) bundle() {
 	c.t.Helper()
-	file := filepath.Join(c.t.TempDir(), "admin-token")
-	if out, err := exec.Command("docker", "cp", c.container("meta-1")+":/data/admin-token", file).CombinedOutput(); err != nil {
-		c.t.Fatalf("%v: %s", err, out)
-	}
 	path := filepath.Join(c.t.TempDir(), "bundle.tar.gz")
-	data := c.compose("exec", "-T", "-e", "ATOLL_TOKEN="+strings.TrimSpace(cluster.ReadText(file)), "data-1", "/atoll", "debug", "bundle", "-")
+	data := c.compose("exec", "-T", "-e", "ATOLL_TOKEN="+c.adminToken(), "data-1", "/atoll", "debug", "bundle", "-")
 	if err := os.WriteFile(path, []byte(data), 0o600); err != nil {
 		c.t.Fatal(err)
 	}
