@@ -2,6 +2,11 @@ package deploy
 
 import (
 	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -51,5 +56,29 @@ func TestImage(t *testing.T) {
 	}
 	if log := must("logs", name); !strings.Contains(log, "/atoll ns create NAME") {
 		t.Errorf("the log doesn't say how to get a token:\n%s", log)
+	}
+}
+
+// TestImageHasTheBinarysArchitecture builds an image of a binary for another architecture than this machine's.
+func TestImageHasTheBinarysArchitecture(t *testing.T) {
+	if !*testCompose {
+		t.Skip("images are built with -compose")
+	}
+	arch, dir := "arm64", t.TempDir()
+	if runtime.GOARCH == arch {
+		arch = "amd64"
+	}
+	source, binary, tag := filepath.Join(dir, "main.go"), filepath.Join(dir, "main"), fmt.Sprintf("atoll-arch-%d:test", os.Getpid())
+	cluster.Must(t, os.WriteFile(source, []byte("package main\n\nfunc main() {}\n"), 0o600))
+	build := exec.Command("go", "build", "-o", binary, source)
+	build.Env = append(os.Environ(), "GOOS=linux", "GOARCH="+arch)
+	for _, cmd := range []*exec.Cmd{build, exec.Command("../../deploy/image", tag, binary)} {
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Fatalf("%v: %v\n%s", cmd, err, out)
+		}
+	}
+	defer cluster.MustDocker(t, "rmi", tag)
+	if got := strings.TrimSpace(cluster.MustDocker(t, "inspect", "-f", "{{.Architecture}}", tag)); got != arch {
+		t.Errorf("the image is for %s, and its binary for %s", got, arch)
 	}
 }
