@@ -1,5 +1,5 @@
 # Alerts of Atoll. A summary says what is wrong, an action what to do; docs/incidents.md has a heading with each alert's name, and the commands. The metrics are those of deploy/METRICS.md; the job's
-# name is atoll, as in prometheus.yml.
+# name is atoll, as in prometheus.yml. deploy/prometheus/alerts.yml is the original, and deploy/helm/files/alerts.yml is a copy.
 groups:
   - name: atoll
     rules:
@@ -11,6 +11,14 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} can''t be scraped'
           action: 'Check whether the process runs (systemctl status, docker ps), and read the end of its log. If a data node is down, the group has one copy less; if it was the primary, another node has taken over by now: see atoll group status.'
+      - alert: AtollAbsent
+        expr: 'absent(up{job="atoll"})'
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: 'Prometheus finds no Atoll process to scrape, so no other alert can fire'
+          action: 'Check that the processes or pods exist (kubectl get statefulsets,pods), and that the scrape job is named atoll. With the Helm chart, set metrics.serviceMonitor, and the metrics.labels that your Prometheus selects.'
       - alert: AtollNoPrimary
         expr: 'sum(atoll_replication_primary) == 0 unless on() max(atoll_control_primary_serving) == 1'
         for: 1m

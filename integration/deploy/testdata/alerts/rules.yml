@@ -2,6 +2,16 @@
 rule_files: [../../../../deploy/prometheus/alerts.yml]
 evaluation_interval: 1m
 tests:
+  - name: the last pod is deleted
+    interval: 1m
+    input_series:
+      - {series: 'up{job="atoll",instance="atoll-meta-0"}', values: '1x10 stale'}
+    promql_expr_test:
+      - {expr: 'ALERTS', eval_time: 10m}
+      - expr: 'ALERTS'
+        eval_time: 17m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="AtollAbsent",alertstate="firing",job="atoll",severity="critical"}', value: 1}
   - name: the primary is a node that nobody scrapes
     interval: 1m
     input_series:
@@ -59,6 +69,7 @@ tests:
   - name: problems raise an alert only where no other alert covers them
     interval: 1m
     input_series:
+      - {series: 'up{job="atoll",instance="meta-1:9379"}', values: '1x60'}
       - {series: 'atoll_problems{code="replicated_writes_refused",severity="critical",instance="meta-1:9379"}', values: '1x30'}
       - {series: 'atoll_problems{code="min_insync_low",severity="warning",instance="meta-1:9379"}', values: '1x30'}
       - {series: 'atoll_problems{code="disk_low",severity="warning",instance="meta-1:9379"}', values: '0x30'}
@@ -72,6 +83,7 @@ tests:
   - name: failed moves and refused namespaces raise their own alerts, and running moves none
     interval: 1m
     input_series:
+      - {series: 'up{job="atoll",instance="meta-1:9379"}', values: '1x60'}
       - {series: 'atoll_problems{code="namespace_refused",severity="critical",instance="meta-1:9379"}', values: '0x9 1x20'}
       - {series: 'atoll_control_moves{state="running",instance="meta-1:9379"}', values: '2x30'}
       - {series: 'atoll_control_moves{state="failed",instance="meta-1:9379"}', values: '0x9 1x20'}
