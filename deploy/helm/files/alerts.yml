@@ -365,7 +365,7 @@ groups:
           summary: 'replicated and durable namespaces get NOREPLICAS: too few in-sync members answer'
           action: 'atoll status names the namespaces and the missing nodes. Start them, or accept fewer copies with atoll group update --min-insync.'
       - alert: AtollProblem
-        expr: 'max by (code) (atoll_problems{code=~"not_reported|node_unreachable|metadata_node_down|too_few_in_sync|replica_not_in_sync|min_insync_low|failover_off|node_draining|disk_low|backup_failing|backup_unprunable|namespace_at_limit|import_stalled|stray_copy|authority_rotation_open|upgrade_pending"}) > 0'
+        expr: 'max by (code) (atoll_problems{code=~"not_reported|node_unreachable|metadata_node_down|too_few_in_sync|replica_not_in_sync|min_insync_low|failover_off|node_draining|disk_low|backup_failing|backup_unprunable|namespace_at_limit|import_stalled|move_behind|move_blocked|stray_copy|authority_rotation_open|upgrade_pending"}) > 0'
         for: 15m
         labels:
           severity: warning
