@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/diskfile"
 	"github.com/atolldb/atoll/datanode/internal/generation"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
@@ -384,7 +385,7 @@ func (a *applier) apply(ctx context.Context, e *replog.Entry) (err error) {
 
 // Room returns store.ErrDiskFull if the disk has too little free space to restore the given number of bytes.
 func (p *PointInTime) Room(bytes uint64) error {
-	u, err := p.m.cfg.FS.GetDiskUsage(p.m.cfg.Dir)
+	u, err := diskfile.Usage(p.m.cfg.FS, p.m.cfg.Dir)
 	if need := p.m.cfg.Options(p.m.cfg.Dir).ReserveBytes + restoreSpaceFactor*bytes; err == nil && u.AvailBytes < need {
 		return fmt.Errorf("%w: a copy of %d bytes needs %d bytes free, but the disk has %d", store.ErrDiskFull, bytes, need, u.AvailBytes)
 	}
