@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -20,15 +21,14 @@ const restoreAttemptsMax = 10
 // whether the key was written since the failover. PutBack calls it after WATCH, so that either the callback or WATCH
 // detects every newer write.
 func (e *Executor) PutBack(ctx context.Context, v *atollpb.LostValue, changed func() (bool, error)) (atollpb.PutBackResult, string) {
-	for range restoreAttemptsMax {
+	for try := 1; ; try++ {
 		w := &lostWriteRestorer{internalSession: e.newInternalSession(ctx, int(v.GetDb())), v: v}
 		result, refused, again := w.write(changed)
 		w.s.deauthenticate(e.env.Clock()) // This also ends the WATCH.
-		if !again {
+		if !again || try == restoreAttemptsMax {
 			return result, refused
 		}
 	}
-	return atollpb.PutBackResult_PUT_BACK_RESULT_CHANGED, ""
 }
 
 // lostWriteRestorer restores one lost value through an internal session.
@@ -44,13 +44,17 @@ func (w *lostWriteRestorer) write(changed func() (bool, error)) (result atollpb.
 	if out := w.run(words("WATCH", w.v.GetKey())); !bytes.Equal(out, []byte("+OK\r\n")) {
 		return w.refused(out)
 	}
-	if w.same() {
+	exists, same, err := w.compare()
+	if err != nil {
+		return w.refused([]byte(err.Error()))
+	}
+	if same {
 		return atollpb.PutBackResult_PUT_BACK_RESULT_SAME, "", false
 	}
 	if !w.v.GetOverwrite() {
-		was, err := w.v.GetChanged(), error(nil)
+		was := w.v.GetChanged()
 		if w.v.GetIfAbsent() {
-			was = !w.absent()
+			was = exists
 		} else if !was {
 			was, err = changed()
 		}
@@ -85,22 +89,27 @@ func (w *lostWriteRestorer) write(changed func() (bool, error)) (result atollpb.
 // refused converts an error reply into the results of the write method. The last result asks for a retry if the session
 // was closed. Every new view closes the session, because it has no token to renew.
 func (w *lostWriteRestorer) refused(out []byte) (atollpb.PutBackResult, string, bool) {
-	return atollpb.PutBackResult_PUT_BACK_RESULT_REFUSED, strings.TrimPrefix(refusalText(out), execAborted), w.s.conn.closing
+	reason := cmp.Or(strings.TrimPrefix(refusalText(out), execAborted), "the namespace has changed meanwhile")
+	return atollpb.PutBackResult_PUT_BACK_RESULT_REFUSED, reason, w.s.conn.closing
 }
 
-func (w *lostWriteRestorer) absent() bool {
-	return bytes.Equal(w.run(words("EXISTS", w.v.GetKey())), []byte(":0\r\n"))
-}
-
-// same reports whether the key already has the lost value and expiry time, or is absent if the lost write deleted it.
-func (w *lostWriteRestorer) same() bool {
-	if w.v.GetRemoved() {
-		return w.absent()
+// compare reports whether the key exists, and whether it is as the lost write left it: with the same value and expiry
+// time, or absent if that write deleted it. The error is that of a refused read, which says nothing about the key.
+func (w *lostWriteRestorer) compare() (exists, same bool, err error) {
+	out := w.run(words("PEXPIRETIME", w.v.GetKey()))
+	if !bytes.HasPrefix(out, []byte(":")) {
+		return false, false, errors.New(refusalText(out))
 	}
-	expires := cmp.Or(w.v.GetExpireMs(), -1)
-	if !bytes.Equal(w.run(words("PEXPIRETIME", w.v.GetKey())), fmt.Appendf(nil, ":%d\r\n", expires)) {
-		return false
+	if exists = !bytes.Equal(out, []byte(":-2\r\n")); w.v.GetRemoved() {
+		return exists, !exists, nil
 	}
-	_, dump, _ := bytes.Cut(w.run(words("DUMP", w.v.GetKey())), []byte("\r\n"))
-	return bytes.Equal(bytes.TrimSuffix(dump, []byte("\r\n")), w.v.GetDump())
+	if !bytes.Equal(out, fmt.Appendf(nil, ":%d\r\n", cmp.Or(w.v.GetExpireMs(), -1))) {
+		return exists, false, nil
+	}
+	out = w.run(words("DUMP", w.v.GetKey()))
+	if w.s.conn.closing { // Any other error, as for a value that is too large to dump, leaves the value as different.
+		return false, false, errors.New(refusalText(out))
+	}
+	_, dump, _ := bytes.Cut(out, []byte("\r\n"))
+	return exists, bytes.Equal(bytes.TrimSuffix(dump, []byte("\r\n")), w.v.GetDump()), nil
 }

@@ -1,8 +1,11 @@
 package command_test
 
 import (
+	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/store"
@@ -31,4 +34,27 @@ func TestPutBackSaysWhy(t *testing.T) {
 	refused("TRYAGAIN") // after the hold timeout
 	b.Node.Data.NoteDamage(store.Damage{Err: store.ErrDamage})
 	refused("DAMAGED")
+}
+
+// A new view closes the session that writes a key back. Whichever of its commands that interrupts, the key must not be
+// reported as changed. The view is installed at the n-th reading of the clock, for each n that the write reaches.
+func TestPutBackAcrossANewView(t *testing.T) {
+	var b *commandtest.Bench
+	var readings atomic.Int64
+	b = commandtest.NewClocked(t, func() time.Time {
+		if readings.Add(-1) == 0 {
+			bound(t, b, &atollpb.Limits{})
+		}
+		return time.Now()
+	})
+	s := b.Session(t, commandtest.AWriteSecret)
+	b.Do(t, s, "SET", "k", "v")
+	_, dump, _ := strings.Cut(strings.TrimSuffix(b.Do(t, s, "DUMP", "k"), "\r\n"), "\r\n")
+	for n := int64(1); readings.Swap(n) <= 0; n++ {
+		v := &atollpb.LostValue{NamespaceId: commandtest.AID, Key: fmt.Append(nil, "new", n), Dump: []byte(dump), IfAbsent: true}
+		if got, refused := b.Executor.PutBack(t.Context(), v, nil); got != atollpb.PutBackResult_PUT_BACK_RESULT_DONE {
+			t.Errorf("with a view at reading %d: %v %s", n, got, refused)
+		}
+	}
+	readings.Store(0)
 }
