@@ -157,6 +157,7 @@ services:
     environment:
       <<: *data-environment
       ATOLL_ADVERTISE_RESP_ADDR: ${ATOLL_RESP_ADVERTISE_5:-}
+      ATOLL_FROM: ${ATOLL_FROM:-} # after ./restore, the backup destination
     volumes: ["data-5:/data", *secrets, *backup-volume, *backup-directory]
     ports: ["127.0.0.1:${ATOLL_RESP_PORT_5:-6383}:6379"]
   data-6:
@@ -166,6 +167,7 @@ services:
     environment:
       <<: *data-environment
       ATOLL_ADVERTISE_RESP_ADDR: ${ATOLL_RESP_ADVERTISE_6:-}
+      ATOLL_FROM: ${ATOLL_FROM:-}
     volumes: ["data-6:/data", *secrets, *backup-volume, *backup-directory]
     ports: ["127.0.0.1:${ATOLL_RESP_PORT_6:-6384}:6379"]
   data-7:
@@ -175,6 +177,7 @@ services:
     environment:
       <<: *data-environment
       ATOLL_ADVERTISE_RESP_ADDR: ${ATOLL_RESP_ADVERTISE_7:-}
+      ATOLL_FROM: ${ATOLL_FROM:-}
     volumes: ["data-7:/data", *secrets, *backup-volume, *backup-directory]
     ports: ["127.0.0.1:${ATOLL_RESP_PORT_7:-6385}:6379"]
 

@@ -3,8 +3,9 @@
 groups:
   - name: atoll
     rules:
+      # The data nodes of a drained group may be stopped. A process that is also a metadata node may not.
       - alert: AtollDown
-        expr: 'up{job="atoll"} == 0'
+        expr: 'up{job="atoll"} == 0 unless on(instance) ((count_values by (instance) ("group", last_over_time(atoll_replication_group[1d])) and on(group) last_over_time(atoll_group_drained[1d]) == 1 unless on(group) atoll_group_drained == 0) unless on(instance) last_over_time(atoll_raft_ready[1d]))'
         for: 1m
         labels:
           severity: critical

@@ -94,3 +94,22 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="AtollNamespaceRefused",alertstate="firing",severity="critical"}', value: 1}
           - {labels: 'ALERTS{alertname="AtollMoveFailed",alertstate="firing",severity="warning"}', value: 1}
+  - name: data nodes of the drained group 2 and of group 3 stop, as does a server of group 2; then group 2 is removed
+    interval: 1m
+    input_series:
+      - {series: 'up{job="atoll",instance="b1:9379"}', values: '1x4 0x30'}
+      - {series: 'up{job="atoll",instance="b2:9379"}', values: '1x4 0x30'}
+      - {series: 'up{job="atoll",instance="c1:9379"}', values: '1x4 0x30'}
+      - {series: 'atoll_replication_group{instance="b1:9379"}', values: '2x4 stale'}
+      - {series: 'atoll_replication_group{instance="b2:9379"}', values: '2x4 stale'}
+      - {series: 'atoll_raft_ready{instance="b2:9379"}', values: '1x4 stale'}
+      - {series: 'atoll_replication_group{instance="c1:9379"}', values: '3x4 stale'}
+      - {series: 'atoll_group_drained{group="2",instance="meta-1:9379"}', values: '1x15 stale'}
+      - {series: 'atoll_group_drained{group="3",instance="meta-2:9379"}', values: '1x1 stale'}
+      - {series: 'atoll_group_drained{group="3",instance="meta-1:9379"}', values: '_x2 0x30'}
+    promql_expr_test:
+      - expr: 'ALERTS{alertname="AtollDown"}'
+        eval_time: 30m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="AtollDown",alertstate="firing",instance="b2:9379",job="atoll",severity="critical"}', value: 1}
+          - {labels: 'ALERTS{alertname="AtollDown",alertstate="firing",instance="c1:9379",job="atoll",severity="critical"}', value: 1}
