@@ -133,6 +133,9 @@ func (x *Export) Reached(index uint64) bool {
 	return x.index > index || x.index == index && len(x.pending) == 0
 }
 
+// Backlog returns the number of applied log entries, of all namespaces, that the export hasn't read yet.
+func (x *Export) Backlog() uint64 { return x.ns.store.applied.Load().Index - x.index }
+
 // Log returns a batch with the namespace's next changes in the applied part of the log. The batch is nil if the part
 // that Log has read has none. The error wraps replog.ErrGone if the log has grown beyond what a pin retains.
 func (x *Export) Log() ([]byte, error) {

@@ -35,8 +35,8 @@ func (c *testCluster) wantMoved() {
 	}
 }
 
-// Streams break at random frames and at the first sync, while a client writes. The source has not read the last acknowledgements then, and its
-// later batches are lost.
+// Streams break at random frames and at the first sync, while a client writes. The source has not read the last
+// acknowledgements then, and its later batches are lost.
 func TestBrokenStreamsAreResumed(t *testing.T) {
 	seed := seedtest.Seed(t)
 	runResumable(t, func(t *testing.T, c *testCluster) {
@@ -167,4 +167,55 @@ func TestRaisedRateCatchesUp(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A burst of writes leaves a backlog that takes longer than behindMax to send. The copy gains all that time.
+func TestShrinkingBacklogIsNotAborted(t *testing.T) {
+	runResumable(t, func(t *testing.T, c *testCluster) {
+		const rate = 16 << 10 // The backlog lasts for more than behindMax beside the rows, and again after them.
+		c.open(rate)
+		time.Sleep(time.Second)
+		for range 2 * int(behindMax/time.Second) {
+			must(t, c.nodes[1].put("hot", rate))
+		}
+		for c.record().Move != nil {
+			time.Sleep(10 * time.Second)
+		}
+		c.wantMoved()
+	})
+}
+
+// New rows are sent twice, in the log and as rows. The log keeps up here, but the copy never reaches the last row.
+func TestGrowingNamespaceIsReportedAsBehind(t *testing.T) {
+	runResumable(t, func(t *testing.T, c *testCluster) {
+		c.open(100 << 10)
+		for i := range 600 {
+			must(t, c.nodes[1].put(fmt.Sprintf("{last}%06d", i), 7<<10))
+			time.Sleep(100 * time.Millisecond)
+		}
+		if moves, _, _ := c.nodes[1].worker.Load().Report(); len(moves) != 1 || moves[0].BehindMs < 10_000 {
+			t.Errorf("the source reports %v", moves)
+		}
+		c.wantMoved()
+	})
+}
+
+// Each round sends its backlog at once, but the target's fsyncs are too slow for a seal.
+func TestSlowRoundsAreAborted(t *testing.T) {
+	runResumable(t, func(t *testing.T, c *testCluster) {
+		c.onFrame = func(_ context.Context, f *atollpb.MoveFrame) error {
+			if f.GetSync() {
+				time.Sleep(10 * roundMax)
+			}
+			return nil
+		}
+		c.open(0)
+		for began := time.Now(); c.record().Move != nil && time.Since(began) < 2*behindMax; time.Sleep(time.Second) {
+			must(t, c.nodes[1].put("hot", 30<<10))
+		}
+		if p := c.record(); p.Move != nil {
+			t.Fatalf("the attempt is still open: %v", p)
+		}
+		c.wantAborted("can't catch up")
+	})
 }

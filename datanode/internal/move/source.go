@@ -3,7 +3,6 @@ package move
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"math"
 	"time"
@@ -22,13 +21,7 @@ const (
 	roundGoal     = 50 * time.Millisecond
 	roundMax      = time.Second
 	roundsStalled = 3
-	// behindMax is how long the source goes on without gaining on the namespace's writes. It gives an operator the time
-	// to raise the rate before all that has been copied is discarded.
-	behindMax = 5 * time.Minute
 )
-
-// errBehind means that the namespace changes faster than the move can transfer it.
-var errBehind = errors.New("the target can't catch up (raise the move's rate, or lower the namespace's writes)")
 
 // sender is the source's side of a transfer.
 //
@@ -41,6 +34,8 @@ type sender struct {
 	cancel  context.CancelFunc
 	limiter *rate.Limiter
 	export  *store.Export
+	backlog backlog
+	growth  growthSample
 }
 
 // startSending starts the open move of a namespace. The sender stays listed until the view shows the end of the move,
@@ -72,8 +67,8 @@ func (w *Worker) stopSending(id uint64) {
 func (s *sender) setRate(r *atollpb.MoveRequest) {
 	s.update(func() {
 		bound := cmp.Or(r.GetBytesPerSecond(), uint64(s.worker.cfg.BytesPerSecond))
-		if bound != s.bytesPerSecond && since(s.behindAt) > 0 {
-			s.behindAt = time.Now()
+		if bound != s.bytesPerSecond {
+			s.restartBehind()
 		}
 		s.bytesPerSecond = bound
 	})
@@ -139,6 +134,7 @@ func (s *sender) copyRows(ctx context.Context, batch []byte) (err error) {
 		if err := s.sendBatch(ctx, batch); err != nil {
 			return err
 		}
+		s.watchGrowth(len(batch))
 		switch sent, err := s.sendLog(ctx, store.ExportBatchBytes); {
 		case err != nil:
 			return err
@@ -154,28 +150,6 @@ func (s *sender) copyRows(ctx context.Context, batch []byte) (err error) {
 	return nil
 }
 
-// fallBehind records that the copy doesn't gain on the namespace's writes from the given time on, unless that began earlier.
-func (s *sender) fallBehind(at time.Time) {
-	s.update(func() {
-		if s.behindAt.IsZero() || at.Before(s.behindAt) {
-			s.behindAt = at
-		}
-	})
-}
-
-// gain records that the copy is not behind.
-func (s *sender) gain() { s.update(func() { s.behindAt = time.Time{} }) }
-
-// checkBehind fails once the copy has been behind for behindMax.
-func (s *sender) checkBehind() (err error) {
-	s.update(func() {
-		if since(s.behindAt) > behindMax {
-			err = fmt.Errorf("%w: it has been behind for %v", errBehind, behindMax)
-		}
-	})
-	return err
-}
-
 // sendLog sends the namespace's changes up to the entry that is the last one now, but stops after most bytes.
 func (s *sender) sendLog(ctx context.Context, most int) (sent int, err error) {
 	for last := s.primary.store.Applied().Index; !s.export.Reached(last) && sent < most; {
@@ -187,13 +161,16 @@ func (s *sender) sendLog(ctx context.Context, most int) (sent int, err error) {
 			return sent, err
 		}
 		sent += len(batch)
+		if s.backlog.shrinks(s.export.Backlog()) {
+			s.update(s.restartBehind)
+		}
 	}
 	return sent, nil
 }
 
 // catchUp returns once the target is so close that the source may seal.
 func (s *sender) catchUp(ctx context.Context) error {
-	s.update(func() { s.phase = atollpb.MovePhase_MOVE_PHASE_CATCHING_UP })
+	s.update(func() { s.phase, s.outgrownAt = atollpb.MovePhase_MOVE_PHASE_CATCHING_UP, time.Time{} })
 	s.worker.cfg.Log.Info("sent the rows of a namespace; catching up with its log", "namespace_id", s.namespace, "move", s.move)
 	longest := s.worker.cfg.TimeoutScale.Of(roundMax)
 	for r := (rounds{longest: longest}); ; {

@@ -34,6 +34,7 @@ type transfer struct {
 	// Only the source sets these. They are guarded by Worker.mu too.
 	bytesPerSecond uint64    // The bound on the rate, or 0.
 	behindAt       time.Time // Since when the copy hasn't gained on the namespace's writes. It may be zero, or in the future.
+	outgrownAt     time.Time // Since when the namespace has grown faster than its rows are sent, or zero.
 	disconnectedAt time.Time // Zero unless the stream is being replaced.
 }
 
@@ -132,7 +133,7 @@ func (w *Worker) Report() (moves []*atollpb.MoveProgress, strays []*atollpb.Copy
 		moves = append(moves, &atollpb.MoveProgress{
 			NamespaceId: t.namespace, MoveId: t.move, Phase: t.phase, BytesCopied: t.copied, BytesExpected: t.expected, LagBytes: t.lagBytes,
 			PauseMs: since(t.sealedAt).Milliseconds(), BytesPerSecond: t.bytesPerSecond,
-			BehindMs: since(t.behindAt).Milliseconds(), DisconnectedMs: since(t.disconnectedAt).Milliseconds(),
+			BehindMs: max(since(t.behindAt), since(t.outgrownAt)).Milliseconds(), DisconnectedMs: since(t.disconnectedAt).Milliseconds(),
 		})
 	}
 	slices.SortFunc(moves, func(a, b *atollpb.MoveProgress) int { return cmp.Compare(a.NamespaceId, b.NamespaceId) })

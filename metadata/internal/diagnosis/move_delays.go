@@ -16,7 +16,7 @@ func (f *finder) checkMoveDelays() {
 		switch kind {
 		case control.MoveBehind:
 			f.add(moveBehind, "namespace "+n.Name, summary,
-				fmt.Sprintf("raise the rate with atoll ns move %s --rate RATE, or lower the namespace's writes; otherwise the attempt is aborted after 5 minutes", n.Name))
+				fmt.Sprintf("raise the rate with atoll ns move %s --rate RATE, or lower the namespace's writes; otherwise the attempt may be aborted after 5 minutes", n.Name))
 		case control.MoveBlocked:
 			f.add(moveBlocked, "namespace "+n.Name, summary, fmt.Sprintf("fix the cause, or give the move up with atoll ns move %s --cancel", n.Name))
 		case control.MoveWaits:
