@@ -51,7 +51,7 @@ func TestDropSurvivesFailover(t *testing.T) {
 	old.Kill()
 	replica.Start()
 	untilDrops(replica)
-	old.Start() // It is still in the in-sync set.
+	old.Start()                                                      // It is still in the in-sync set.
 	untilOutput(meta, `(?s)(drop-stale-copy.*){3}`, "audit", "list") // The first was that of the other group.
 	move("arrived", "1")
 	untilValue(replica, tokens["arrived"], "key", "value")

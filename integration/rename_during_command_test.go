@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 
@@ -13,6 +14,12 @@ import (
 func TestRenameDuringImport(t *testing.T) {
 	sizetest.LongOnly(t)
 	cluster.NeedProgram(t, "redis-server")
+	t.Parallel()
+	t.Run("with its token", func(t *testing.T) { renameDuringImport(t, false) })
+	t.Run("after its token was revoked", func(t *testing.T) { renameDuringImport(t, true) })
+}
+
+func renameDuringImport(t *testing.T, revoke bool) {
 	t.Parallel()
 	addr, _ := cluster.StartRedis(t, "redis-server", "--repl-diskless-sync-delay", "600", "--dir", t.TempDir(),
 		"--maxmemory", "64mb", "--maxmemory-policy", "allkeys-lru")
@@ -28,13 +35,19 @@ func TestRenameDuringImport(t *testing.T) {
 
 	server.MustCLI("ns", "rename", "acme", "renamed")
 	other := server.CreateNamespace("acme")
+	if revoke {
+		found := regexp.MustCompile(`(tok_\w+).*atoll import`).FindStringSubmatch(server.MustCLI("token", "list", "renamed"))
+		server.MustCLI("token", "revoke", "renamed", found[1])
+	}
 	server.Kill()
 	server.Restart()
 	mustDo(t, source, "CONFIG SET repl-diskless-sync-delay 0")
 	run.ends(0, "are carried over: renamed now deletes keys")
-	untilValue(server, token, "key", "value")
 	if keys, err := server.Do(t.Context(), other, "DBSIZE"); err != nil || keys != int64(0) {
 		t.Errorf("the namespace that took the name has %v keys: %v", keys, err)
+	}
+	if got, err := server.Do(t.Context(), token, "GET", "key"); err != nil || got != "value" {
+		t.Errorf("the renamed namespace has the value %v: %v", got, err)
 	}
 	if tokens := server.MustCLI("token", "list", "renamed"); strings.Contains(tokens, "atoll import") {
 		t.Errorf("the temporary token is still valid:\n%s", tokens)

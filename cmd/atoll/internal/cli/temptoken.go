@@ -46,19 +46,6 @@ func NewTemporaryToken(ctx context.Context, admin *adminapi.Client, namespace, r
 	return &TemporaryToken{reply.Token, admin}, nil
 }
 
-// CurrentNamespace returns the name that the token's namespace has now. A command may run for hours, and its namespace
-// may be renamed meanwhile. If the token no longer exists, it returns the name at its creation.
-func (t *TemporaryToken) CurrentNamespace(ctx context.Context) (string, error) {
-	if _, err := t.admin.Token(ctx, t.Namespace, t.ID); !HasCode(err, adminapi.CodeNotFound) {
-		return t.Namespace, err
-	}
-	all, err := t.admin.AllTokens(ctx)
-	if i := slices.IndexFunc(all, func(other adminapi.Token) bool { return other.ID == t.ID }); i >= 0 {
-		return all[i].Namespace, nil
-	}
-	return t.Namespace, err
-}
-
 // Revoke revokes the token, even if ctx has ended. It then removes the namespace's expired temporary tokens, which
 // killed CLI commands have left behind.
 func (t *TemporaryToken) Revoke(ctx context.Context) error {
@@ -67,7 +54,11 @@ func (t *TemporaryToken) Revoke(ctx context.Context) error {
 	namespace := t.Namespace
 	_, err := t.admin.RevokeToken(ctx, namespace, t.ID)
 	if HasCode(err, adminapi.CodeNotFound) {
-		if namespace, err = t.CurrentNamespace(ctx); err == nil {
+		// A command may run for hours, and its namespace may have been renamed meanwhile.
+		var all []adminapi.Token
+		all, err = t.admin.AllTokens(ctx)
+		if i := slices.IndexFunc(all, func(other adminapi.Token) bool { return other.ID == t.ID }); i >= 0 {
+			namespace = all[i].Namespace
 			_, err = t.admin.RevokeToken(ctx, namespace, t.ID)
 		}
 	}

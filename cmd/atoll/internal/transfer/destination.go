@@ -4,12 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strconv"
 	"strings"
 	"sync"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/datanode/importer"
+	"github.com/atolldb/atoll/datanode/importer/scan"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -21,9 +24,9 @@ type destination struct {
 	admin     *adminapi.Client
 	mu        sync.Mutex          // The shards of a source connect concurrently.
 	temporary *cli.TemporaryToken // Set if dial has created a token.
-	// tokenChecked is set once token is known to belong to the namespace. From then on the token identifies the
-	// namespace, which may be renamed during the import.
-	tokenChecked bool
+	// id is the namespace's id, or 0 before the first login. An import may run for days, so its namespace may be renamed,
+	// and another one may take the name.
+	id uint64
 }
 
 // connect connects to a data node without authenticating.
@@ -47,13 +50,7 @@ func (d *destination) dial(ctx context.Context) (*importer.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		if d.tokenChecked {
-			_, err = c.Do(ctx, "AUTH", d.token)
-		} else {
-			_, err = c.Do(ctx, "AUTH", d.namespace, d.token)
-		}
-		if err == nil {
-			d.tokenChecked = true
+		if err = d.login(ctx, c); err == nil {
 			return c, nil
 		}
 		_ = c.Close()
@@ -69,9 +66,30 @@ func (d *destination) dial(ctx context.Context) (*importer.Conn, error) {
 	}
 }
 
-func (d *destination) createToken(ctx context.Context) error {
-	if err := d.followRename(ctx); err != nil {
+// login authenticates a connection. The first login checks that the token belongs to the namespace of that name.
+func (d *destination) login(ctx context.Context, c *importer.Conn) error {
+	if d.id != 0 {
+		_, err := c.Do(ctx, "AUTH", d.token)
 		return err
+	}
+	if _, err := c.Do(ctx, "AUTH", d.namespace, d.token); err != nil {
+		return err
+	}
+	info, err := scan.ReadInfo(ctx, c)
+	if err == nil {
+		d.id, err = strconv.ParseUint(info["namespace_id"], 10, 64)
+	}
+	if err != nil {
+		return fmt.Errorf("read the id of the namespace %s: %w", d.namespace, err)
+	}
+	return nil
+}
+
+func (d *destination) createToken(ctx context.Context) error {
+	if d.id != 0 {
+		if _, err := d.lookUp(ctx); err != nil {
+			return err
+		}
 	}
 	token, err := cli.NewTemporaryToken(ctx, d.admin, d.namespace, "", cli.LabelImport, cli.TemporaryTTLMax)
 	if err == nil {
@@ -80,17 +98,23 @@ func (d *destination) createToken(ctx context.Context) error {
 	return err
 }
 
-// followRename updates the namespace's name, before it is used in the admin API. It must not run concurrently with dial.
-func (d *destination) followRename(ctx context.Context) error {
-	if d.temporary == nil {
-		return nil
+// lookUp finds the namespace of the first login in the admin API, and updates its name. It must not run concurrently with
+// dial.
+func (d *destination) lookUp(ctx context.Context) (adminapi.Namespace, error) {
+	n, err := d.admin.Namespace(ctx, d.namespace)
+	if n.ID == d.id || err != nil && !cli.HasCode(err, adminapi.CodeNotFound) {
+		return n, err
 	}
-	name, err := d.temporary.CurrentNamespace(ctx)
+	all, err := d.admin.Namespaces(ctx)
 	if err != nil {
-		return fmt.Errorf("find the namespace %s: %w", d.namespace, err)
+		return n, err
 	}
-	d.namespace = name
-	return nil
+	i := slices.IndexFunc(all, func(n adminapi.Namespace) bool { return n.ID == d.id })
+	if i < 0 {
+		return n, fmt.Errorf("%w: it has been deleted", importer.ErrEntry)
+	}
+	d.namespace = all[i].Name
+	return all[i], nil
 }
 
 func (d *destination) close(ctx context.Context) {

@@ -80,10 +80,7 @@ func (m memorySettings) apply(ctx context.Context, f *importFlags, to []*destina
 		return errors.New("with --replace a namespace keeps its settings")
 	}
 	d := to[0]
-	if err := d.followRename(ctx); err != nil {
-		return err
-	}
-	n, err := d.admin.Namespace(ctx, d.namespace)
+	n, err := d.lookUp(ctx)
 	if err != nil {
 		return fmt.Errorf("read the namespace's settings: %w", err)
 	}
