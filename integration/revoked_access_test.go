@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -69,7 +71,7 @@ func TestP3RemovedNodeStops(t *testing.T) {
 	replica := server.JoinData()
 	replica.WaitReady()
 	secret := server.CreateNamespace("acme")
-	pauseAndRemove(t, server, replica)
+	id := pauseAndRemove(t, server, replica)
 	tokens, err := server.Admin().Tokens(t.Context(), "acme")
 	cluster.Must(t, err)
 	server.MustCLI("token", "revoke", "acme", tokens[0].ID)
@@ -88,6 +90,13 @@ func TestP3RemovedNodeStops(t *testing.T) {
 	if reply, err := client.Reply(); err == nil {
 		t.Errorf("the removed node answered the revoked token with %q", reply)
 	}
+
+	cluster.Must(t, os.Remove(filepath.Join(replica.Dir, "tls", "node.crt")))
+	replica.JoinToken = server.Invite(adminapi.CreateInvite{NodeID: id})
+	replica.Restart()
+	if _, err := replica.Do(t.Context(), secret, "DBSIZE"); err == nil {
+		t.Error("the node has joined again, and accepts the revoked token")
+	}
 }
 
 // A node that has missed the replacement of the certificate authority can't be told that it was removed, and exits all the same.
@@ -99,12 +108,7 @@ func TestP3LockedOutNodeStops(t *testing.T) {
 	replica.WaitReady()
 	id := pauseAndRemove(t, server, replica)
 	replica.Kill()
-	for _, step := range []string{"renew", "finish"} {
-		server.Until("tls "+step, func(context.Context) error {
-			_, _, err := server.CLI("tls", step)
-			return err
-		})
-	}
+	replaceAuthority(server)
 	server.Stop() // A restart makes sure that the server has dropped the old authority.
 	server.Restart()
 	replica.JoinToken = " "
@@ -141,5 +145,44 @@ func TestP3SessionsOfARemovedNodeEnd(t *testing.T) {
 	g.Nodes[primary].WaitLog("a connection for handoffs has failed")
 	if strings.Contains(g.Nodes[primary].Log(), "the other node doesn't answer") {
 		t.Error("the session lasted until the removed node's heartbeats were missed")
+	}
+}
+
+// A metadata backup brings back a replaced certificate authority. A data node that still has the later one must not make
+// the restored metadata node exit as if it were locked out.
+func TestRestoredAuthorityIsNoLockout(t *testing.T) {
+	sizetest.LongOnly(t)
+	t.Parallel()
+	g := cluster.StartGroup(t, 1)
+	backup := filepath.Join(t.TempDir(), "backup")
+	g.Meta.MustCLI("meta", "backup", backup)
+	replaceAuthority(g.Meta)
+	g.Meta.CreateNamespace("later") // This waits until the data node's view has the replacement.
+	g.Meta.Kill()
+
+	restored := cluster.NewProcess(t, "meta")
+	restored.TokenDir = g.Meta.Dir
+	if _, stderr, err := restored.CLI("meta", "restore", backup, "--data-dir", restored.Dir, "--cluster-addr", restored.ClusterAddr,
+		"--http-addr", restored.HTTPAddr, "--floor", "1000"); err != nil {
+		t.Fatalf("meta restore: %v: %s", err, stderr)
+	}
+	restored.Start()
+	restored.Until("calling the data node", func(ctx context.Context) error {
+		if _, err := restored.Admin().LostWrites(ctx, g.IDs[0], "", "", 1); !strings.Contains(fmt.Sprint(err), "has replaced") {
+			return fmt.Errorf("the data node doesn't refuse the old authority: %w", err)
+		}
+		return nil
+	})
+	restored.Invite(adminapi.CreateInvite{NodeID: g.IDs[0]})
+	restored.Stop()
+}
+
+// replaceAuthority replaces the cluster's certificate authority.
+func replaceAuthority(admin *cluster.Process) {
+	for _, step := range []string{"renew", "finish"} {
+		admin.Until("tls "+step, func(context.Context) error {
+			_, _, err := admin.CLI("tls", step)
+			return err
+		})
 	}
 }

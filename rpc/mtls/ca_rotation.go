@@ -132,7 +132,7 @@ func (m *material) checkReplaced(certs []*x509.Certificate, now time.Time, unkno
 	pool.AddCert(next)
 	p, err := verify(certs, pool, now)
 	if err == nil && by.Equal(m.ca) && !presents(certs, m.ca) {
-		return Peer{}, ErrReplaced // The peer no longer trusts this process's CA.
+		return p, ErrReplaced // The peer no longer trusts this process's CA.
 	}
 	return p, err
 }

@@ -55,14 +55,7 @@ func (i *Identity) check(certs []*x509.Certificate) (Peer, error) {
 	if m == nil {
 		return Peer{}, ErrNoIdentity
 	}
-	p, err := m.check(certs, i.now())
-	if errors.Is(err, ErrReplaced) {
-		select {
-		case i.lockouts <- m:
-		default: // The next handshake reports it again.
-		}
-	}
-	return p, err
+	return m.check(certs, i.now())
 }
 
 // serverConfig builds the TLS configuration per connection, so that a renewed certificate is used at once. A client may
@@ -99,6 +92,9 @@ func (i *Identity) clientConfig(ctx context.Context, proto string, ok func(Peer)
 		InsecureSkipVerify: true, // VerifyConnection verifies the peer, ignoring host names.
 		VerifyConnection: func(s tls.ConnectionState) error {
 			p, err := i.check(s.PeerCertificates)
+			if errors.Is(err, ErrReplaced) && p.Has(Meta) {
+				i.noteLockout(m)
+			}
 			if err == nil && ok != nil {
 				err = ok(p)
 			}
