@@ -22,10 +22,10 @@ const (
 // size of their rows. So a writer waits before it begins, when it holds neither locks nor memory. Readers never wait.
 //
 // A writer that has waited reserves its place in the queue. Otherwise all waiting writers would begin as soon as there
-// is room for one.
+// is room for one. The namespaces take turns, so that one with many connections doesn't starve the others (P9).
 type backpressure struct {
 	queued atomic.Int64 // The size of the commit queue.
-	// turn is held by the first waiting writer. The others wait for it, and so begin in the order of their arrival.
+	// turn is held by the first waiting writer. One writer of each namespace waits for it, in the order of their arrival.
 	turn     chan struct{}
 	shrunk   chan struct{} // Tells the holder of turn that the queue or the reservations have shrunk.
 	reserved *atomic.Int64 // The size of the reservations. The holder of turn replaces it to let them expire.
@@ -50,7 +50,9 @@ func (b *backpressure) mustWait() bool { return b.queued.Load() >= queueBytesMax
 
 // reserve waits until there is room for a transaction whose commands have this many bytes. The queue always drains, also
 // while the store closes.
-func (b *backpressure) reserve(bytes int) reservation {
+func (b *backpressure) reserve(ns *Namespace, bytes int) reservation {
+	ns.queueTurn <- struct{}{}
+	defer func() { <-ns.queueTurn }()
 	b.turn <- struct{}{}
 	defer func() { <-b.turn }()
 	for b.queued.Load()+b.reserved.Load() >= queueBytesMax {

@@ -69,3 +69,49 @@ func TestWritersWaitForAFullCommitQueue(t *testing.T) {
 		}
 	})
 }
+
+// A namespace with many waiting writers doesn't keep another namespace's writer behind all of them.
+func TestNamespacesTakeTurnsAtAFullCommitQueue(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		const busy, quiet, writers, size = 1, 2, 400, 32 << 10
+		o := storetest.Options(t, &slowDisk{FS: vfs.NewMem(), large: time.Second}, "data")
+		o.SegmentBytes, o.WriteBufferBytes = 1<<30, 64<<20
+		s := storetest.OpenWith(t, o)
+		var all sync.WaitGroup
+		write := func(ns uint64, options store.TxOptions, f func(*store.Tx)) {
+			all.Go(func() {
+				defer s.Enter().Leave()
+				var tx store.Tx
+				s.Namespace(ns).Begin(&tx, options)
+				defer tx.End()
+				f(&tx)
+				if err := tx.Commit(store.Async); err != nil {
+					t.Error(err)
+				}
+			})
+			time.Sleep(time.Millisecond)
+		}
+		put := func(ns uint64, size int) {
+			write(ns, store.TxOptions{Write: true, Exclusive: true}, func(tx *store.Tx) {
+				tx.Put(tx.DB(0), []byte("k"), str(strings.Repeat("v", size)))
+			})
+		}
+		put(3, 2*size) // The disk takes a second for this one, and the next ones fill the queue.
+		for i := range uint64(store.QueueBytesMax / size) {
+			put(4+i, size)
+		}
+		var ended atomic.Int64
+		for range writers {
+			write(busy, store.TxOptions{Write: true, Bytes: store.HeavyBytes}, func(*store.Tx) {
+				time.Sleep(10 * time.Millisecond)
+				ended.Add(1)
+			})
+		}
+		write(quiet, store.TxOptions{Write: true}, func(*store.Tx) {
+			if n := ended.Load(); n > writers/4 {
+				t.Errorf("a writer has waited for %d of another namespace's %d", n, writers)
+			}
+		})
+		all.Wait()
+	})
+}

@@ -42,6 +42,7 @@ type Namespace struct {
 	heavySlots          chan struct{} // Semaphore for transactions of at least heavyBytes.
 	largeSlots          chan struct{} // Semaphore for transactions that hold at least arena.LargeBytes of rows.
 	hugeSlot            chan struct{} // Semaphore for the one transaction that may hold the most memory.
+	queueTurn           chan struct{} // Semaphore for the one writer that may wait for room in the commit queue.
 	purged              atomic.Bool   // The namespace was permanently deleted, so all further writes fail.
 	due                 dueTime       // When the namespace next has expired keys or garbage to delete.
 	preloadWaste        preloadWaste
@@ -144,7 +145,8 @@ func (s *Store) Namespace(id uint64) *Namespace {
 		return n.(*Namespace)
 	}
 	n := &Namespace{id: id, store: s, stripes: make([]stripe, fewStripes), spaces: make(map[uint64]*keyspace, 1),
-		heavySlots: make(chan struct{}, heavyTxMax()), largeSlots: make(chan struct{}, largeTxMax()), hugeSlot: make(chan struct{}, 1)}
+		heavySlots: make(chan struct{}, heavyTxMax()), largeSlots: make(chan struct{}, largeTxMax()), hugeSlot: make(chan struct{}, 1),
+		queueTurn: make(chan struct{}, 1)}
 	got, _ := s.namespaces.LoadOrStore(id, n)
 	return got.(*Namespace)
 }

@@ -149,7 +149,7 @@ func (n *Namespace) Begin(tx *Tx, r TxOptions) bool {
 	if b := &n.store.committer.backpressure; r.Write && b.mustWait() {
 		*tx = Tx{} // Free the buffers of the previous transaction, since thousands of writers may be waiting.
 		r.beforeWait()
-		tx.queue.reservation = b.reserve(r.Bytes)
+		tx.queue.reservation = b.reserve(n, r.Bytes)
 	}
 	tx.store, tx.ns, tx.opts = n.store, n, r
 	if r.Bytes >= heavyBytes {
