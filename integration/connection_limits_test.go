@@ -14,6 +14,7 @@ import (
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/internal/programtest"
+	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
@@ -107,4 +108,27 @@ func TestTenantLeavesConnectionsToOthers(t *testing.T) {
 			t.Errorf("the neighbour got %s", got)
 		}
 	}
+}
+
+// A viewer opens event streams until it gets no more. An admin can still connect, and revoke the viewer's token.
+func TestStreamsLeaveConnectionsToAdmins(t *testing.T) {
+	const files = 512
+	p := startWithFiles(t, files, "--timeout-scale", fmt.Sprint(cluster.TimeoutScale))
+	viewer, err := p.Admin().CreateToken(t.Context(), "default", adminapi.CreateToken{Role: "viewer"})
+	cluster.Must(t, err)
+	for range files {
+		request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+p.HTTPAddr+"/v1/events", nil)
+		cluster.Must(t, err)
+		request.Header.Set("Authorization", "Bearer "+viewer.Token.Secret)
+		response, err := http.DefaultClient.Do(request)
+		if err != nil {
+			t.Errorf("a stream was refused without a response: %v", err)
+			break
+		}
+		defer response.Body.Close()
+		if response.StatusCode != http.StatusOK {
+			break
+		}
+	}
+	p.MustCLI("token", "revoke", "default", viewer.Token.ID)
 }

@@ -137,20 +137,29 @@ func ConnContext(ctx context.Context, nc net.Conn) context.Context {
 	return context.WithValue(ctx, connKey{}, nc)
 }
 
-// Hold keeps the connection of an HTTP request from being displaced until release is called. tenant is the id of the
-// sender's namespace, or 0 if the sender is no tenant. A tenant with too many connections loses its own idle ones.
+// Sender describes who has sent a request.
+type Sender struct {
+	Tenant     uint64 // The id of the sender's namespace, or 0 if the sender is no tenant.
+	Privileged bool   // The sender may use the last eighth of the connections, which all others must leave free.
+}
+
+// Hold keeps the connection of an HTTP request from being displaced until release is called. A tenant with too many
+// connections loses its own idle ones.
 //
-// The request must be refused if ok is false: its connection has been displaced, or it is a tenant's, and tenants' requests
-// hold half of the listener's connections. Hold does nothing for a request that didn't come through a Listener.
-func Hold(ctx context.Context, tenant uint64) (release func(), ok bool) {
+// The request must be refused if ok is false: its connection has been displaced, or too many are held. Tenants together
+// may hold half of the listener's connections. Hold does nothing for a request that didn't come through a Listener.
+func Hold(ctx context.Context, from Sender) (release func(), ok bool) {
 	c, limited := ctx.Value(connKey{}).(*conn)
 	if !limited {
 		return func() {}, true
 	}
-	l, tenantHold := c.listener, int(min(tenant, 1))
+	l, tenant, tenantHold := c.listener, from.Tenant, int(min(from.Tenant, 1))
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !c.counted || tenant != 0 && l.tenantHolds >= (l.max+1)/2 {
+		return nil, false
+	}
+	if held := l.open - l.idle.Len(); !from.Privileged && c.holds == 0 && held >= l.max-l.max/8 {
 		return nil, false
 	}
 	c.holds++

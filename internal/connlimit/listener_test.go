@@ -53,7 +53,7 @@ func (p *port) dial(n int) int {
 }
 
 func (p *port) tryHold(i int, tenant uint64) (func(), bool) {
-	return Hold(ConnContext(context.Background(), p.accepted[i]), tenant)
+	return Hold(ConnContext(context.Background(), p.accepted[i]), Sender{Tenant: tenant})
 }
 
 func (p *port) hold(i int, tenant uint64) func() {
@@ -137,4 +137,23 @@ func TestTenantsLeaveRoomForOperators(t *testing.T) {
 	p.hold(p.dial(1), 0)
 	release()
 	p.hold(2, 3)
+}
+
+func TestLastEighthIsForPrivilegedSenders(t *testing.T) {
+	p := newPort(t, 8)
+	release := p.hold(p.dial(1), 0)
+	for range 6 {
+		p.hold(p.dial(1), 0)
+	}
+	last := p.dial(1)
+	if _, ok := p.tryHold(last, 0); ok {
+		t.Error("all connections are held without the privilege")
+	}
+	done, ok := Hold(ConnContext(context.Background(), p.accepted[last]), Sender{Privileged: true})
+	if !ok {
+		t.Fatal("a privileged sender is refused")
+	}
+	done()
+	release()
+	p.hold(last, 0)
 }

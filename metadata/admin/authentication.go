@@ -200,12 +200,13 @@ func (a *api) authenticate(r *http.Request) (c caller, err error) {
 	}
 	c.principal, c.tokenID, c.source = principalOf(c.state, token), token.Id, r.RemoteAddr
 	a.noteUse(c)
-	var tenant uint64
+	// An admin must get through to revoke a token whose requests or streams fill the port.
+	sender := connlimit.Sender{Privileged: c.role == atollpb.Role_ROLE_ADMIN}
 	if c.slot != nil {
-		tenant = token.NamespaceId
+		sender.Tenant = token.NamespaceId
 	}
 	var held bool
-	if c.unhold, held = connlimit.Hold(r.Context(), tenant); !held {
+	if c.unhold, held = connlimit.Hold(r.Context(), sender); !held {
 		return c, newProblem(adminapi.CodeTooMuch, "the server is busy: nothing has happened; retry in a second")
 	}
 	return c, nil

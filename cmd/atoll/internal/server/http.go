@@ -42,7 +42,7 @@ func (n *node) serveHTTP(ctx context.Context, l net.Listener, s *http.Server) er
 // holdingConnection keeps new connections from displacing one whose request h is answering.
 func holdingConnection(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if release, ok := connlimit.Hold(r.Context(), 0); ok { // Otherwise the connection is already closed.
+		if release, ok := connlimit.Hold(r.Context(), connlimit.Sender{Privileged: true}); ok { // Otherwise the connection is already closed.
 			defer release()
 			h.ServeHTTP(w, r)
 		}
