@@ -9,7 +9,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/atolldb/atoll/internal/respclient"
 	"github.com/tidwall/redcon"
 )
 
@@ -35,6 +34,7 @@ type batch struct {
 	items     []item // values or commands
 	uncounted int    // The items that don't count as imported: pieces of a value, and failed commands.
 	whole     *batch // The original batch, saved while shortened versions are sent to find the failing commands.
+	reason    string // In a batch that deletes the key of a rejected value, the node's error for that value.
 
 	memoryRetries int
 }
@@ -104,29 +104,18 @@ func (b *batch) word(at int) (word []byte, next int) {
 	return rest[end+2:][:n], at + 1 + end + 2 + n + 2
 }
 
-// refusal returns the Refusal for item i, which the node rejected with the given error text.
-func (b *batch) refusal(i int, text string) *Refusal {
-	r := &Refusal{Text: text}
-	_, at := b.word(b.items[i].start)
-	key, at := b.word(at)
+// item returns the database of item i, and the arguments of the command or the key, expiry and encoding of the value. They
+// are valid until the batch is changed.
+func (b *batch) item(i int) (db int, args [][]byte) {
+	words, at := make([][]byte, b.items[i].words), b.items[i].start
+	for k := range words {
+		words[k], at = b.word(at)
+	}
+	db, _ = strconv.Atoi(string(words[0]))
 	if b.kind == loadRedis || b.kind == loadValkey {
-		r.Key = string(key)
-		return r
+		return db, words[1:]
 	}
-	name, at := b.word(at)
-	if r.Command = string(name); b.items[i].words > 3 {
-		first, _ := b.word(at)
-		r.Command += " " + string(first[:min(len(first), 100)])
-	}
-	if strings.EqualFold(r.Command, "FUNCTION LOAD") { // the first line of the code names the library
-		var code []byte
-		for range b.items[i].words - 3 {
-			code, at = b.word(at)
-		}
-		line, _, _ := bytes.Cut(code[:min(len(code), 100)], []byte("\n"))
-		r.Command += " " + string(line)
-	}
-	return r
+	return db, words[2:]
 }
 
 // end is where an item ends in the body.
@@ -137,16 +126,25 @@ func (b *batch) end(i int) int {
 	return len(b.body)
 }
 
+// replace replaces item i with a command, or removes it if c is nil.
+func (b *batch) replace(i int, c *Command) {
+	var with batch
+	if c != nil {
+		with.addCommand(c)
+		with.items[0].start = b.items[i].start
+	}
+	start, end := b.items[i].start, b.end(i)
+	for k := i + 1; k < len(b.items); k++ {
+		b.items[k].start += len(with.body) - (end - start)
+	}
+	b.body = slices.Replace(b.body, start, end, with.body...)
+	b.words += with.words - b.items[i].words
+	b.items = slices.Replace(b.items, i, i+1, with.items...)
+}
+
 // leaveOut removes a value or a command.
 func (b *batch) leaveOut(i int) {
-	end := b.end(i)
-	gone := end - b.items[i].start
-	b.body = slices.Delete(b.body, b.items[i].start, end)
-	b.words -= b.items[i].words
-	b.items = slices.Delete(b.items, i, i+1)
-	for k := i; k < len(b.items); k++ {
-		b.items[k].start -= gone
-	}
+	b.replace(i, nil)
 	if len(b.items) == 0 { // IMPORT LOAD needs at least one value, so advance the position with an empty IMPORT APPLY.
 		b.kind = apply
 	}
@@ -238,27 +236,6 @@ func (t *Target) done() {
 	t.sent[0], t.sent = nil, t.sent[1:]
 }
 
-// refused handles the node's refusal of item i of the oldest batch. It returns nil if the import continues without that
-// item.
-func (t *Target) refused(i int, text string) error {
-	if len(t.sent) == 0 || i < 0 || i >= len(t.sent[0].items) {
-		return fmt.Errorf("%w: the node refuses item %d with %q", respclient.ErrProtocol, i, text)
-	}
-	b := t.sent[0]
-	r := b.refusal(i, text)
-	// Limit and size errors are specific to Atoll, so the command didn't fail this way at the source.
-	if b.kind == applyLenient && !strings.HasPrefix(text, "LIMIT") && !strings.HasPrefix(text, tooLarge) {
-		t.commandFailed(i, r)
-		return nil
-	}
-	if t.splitting || t.Refused == nil || !t.Refused(r) {
-		return r
-	}
-	b.leaveOut(i)
-	t.noteRefusal(r)
-	return nil
-}
-
 // tooLarge is the prefix of Refusal.Text for an item so large that the node closed the connection.
 const tooLarge = "too large for the node: "
 
@@ -281,11 +258,11 @@ func (t *Target) reconnect(ctx context.Context, cause error) error {
 		if item, cause = strconv.Atoi(at); cause != nil {
 			return reply
 		}
-		if err := t.refused(item, text); err != nil {
+		if err := t.refused(ctx, item, text); err != nil {
 			return err
 		}
 	case oversized:
-		if err := t.refused(item, tooLarge+string(reply)); err != nil {
+		if err := t.refused(ctx, item, tooLarge+string(reply)); err != nil {
 			return err
 		}
 		cause = nil

@@ -89,7 +89,9 @@ func (t *Target) loadInPieces(ctx context.Context, kind batchKind, v *Value, d d
 		t.open, t.sent = nil, nil
 		partial = parsePosition(t.stored).pieces > 0
 		t.noteRefusal(r)
-		err = t.reconnect(ctx, nil)
+		if err = t.reconnect(ctx, nil); t.Replace && !partial {
+			t.deleteFirst(v.DB, r)
+		}
 	} else if err == nil {
 		t.Done.Keys++
 	}
@@ -101,7 +103,7 @@ func (t *Target) loadInPieces(ctx context.Context, kind batchKind, v *Value, d d
 		return err
 	}
 	if partial {
-		b.addCommand(&Command{v.DB, [][]byte{[]byte("DEL"), v.Key}})
+		b.addCommand(deletion(v.DB, string(v.Key)))
 		b.uncounted++
 	}
 	return t.endUnit(ctx, b)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"strings"
 	"time"
 )
 
@@ -42,7 +43,8 @@ type Config struct {
 	// Name distinguishes concurrent imports into one namespace, such as those from the shards of a Redis Cluster. It
 	// has 1 to 128 bytes.
 	Name string
-	// Replace lets Load overwrite existing keys. Otherwise the node rejects them.
+	// Replace lets Load overwrite existing keys. Otherwise the node rejects them. With Replace, a key whose value is
+	// rejected and skipped is deleted.
 	Replace bool
 	// Refused is called for each value or command that the node rejects, and returns true to skip that item. If Refused
 	// is nil or returns false, the import stops.
@@ -80,9 +82,15 @@ type Refusal struct {
 	Key     string // The key, if a value was rejected.
 	Command string // The name and first argument, if a command was rejected.
 	Text    string // The node's error message.
+	// Keys are the keys that a rejected command writes. If the command is skipped, they are deleted and counted as left
+	// out. Keys is empty if that wouldn't make up for the command, or if Config.Refused is nil.
+	Keys []string
 }
 
 func (r *Refusal) Error() string {
+	if len(r.Keys) > 0 && !strings.HasSuffix(r.Command, " "+r.Keys[0]) {
+		return fmt.Sprintf("the command %q for the key %.100q was refused: %s", r.Command, r.Keys[0], r.Text)
+	}
 	if r.Command != "" {
 		return fmt.Sprintf("the command %q was refused: %s", r.Command, r.Text)
 	}

@@ -271,8 +271,8 @@ func verifyImport(ctx context.Context, p *cli.Program, l *importer.Live, names [
 // memory while sending it in pieces.
 const importValueMax = min(16<<30, math.MaxInt/2)
 
-// leftOut implements --leave-out. It decides whether a value that Atoll rejects is skipped, and logs the first few
-// skipped values.
+// leftOut implements --leave-out. It decides whether to skip a value, a function library or a command on certain keys that
+// Atoll rejects, and logs the first few.
 type leftOut struct {
 	log *slog.Logger
 	all bool
@@ -283,13 +283,13 @@ type leftOut struct {
 const leftOutShown = 20
 
 func (l *leftOut) refused(r *importer.Refusal) bool {
-	if !l.all || r.Command != "" && !strings.HasPrefix(strings.ToUpper(r.Command), "FUNCTION LOAD") {
+	if !l.all || r.Command != "" && len(r.Keys) == 0 && !strings.HasPrefix(strings.ToUpper(r.Command), "FUNCTION LOAD") {
 		return false
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.n++; l.n <= leftOutShown {
-		l.log.Warn("left out", "key", cmp.Or(r.Key, r.Command), "reason", r.Text)
+		l.log.Warn("left out", "key", cmp.Or(r.Key, fmt.Sprintf("%.200s", strings.Join(r.Keys, " ")), r.Command), "reason", r.Text)
 	}
 	return true
 }
