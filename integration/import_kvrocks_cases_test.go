@@ -87,7 +87,15 @@ func TestKvrocksNamesAndTokens(t *testing.T) {
 func TestKvrocksReport(t *testing.T) {
 	sizetest.LongOnly(t)
 	k, server, source := withKvrocks(t)
-	lines := []string{"BF.ADD x-bloom a", "PFADD x-hll a", "TDIGEST.CREATE x-digest", "TS.CREATE x-series", "FT.CREATE index ON HASH PREFIX 1 doc: SCHEMA n NUMERIC"}
+	lines := []string{"BF.ADD x-bloom a", "PFADD x-hll a", "FT.CREATE index ON HASH PREFIX 1 doc: SCHEMA n NUMERIC"}
+	report := []string{"Left out: Bloom filter: 1 ", "Left out: HyperLogLog: 1 ", `Left out: search index: 1 ("index")`, "Converted: sorted integers as set: 25 "}
+	missing := 2
+	for command, kind := range map[string]string{"TDIGEST.CREATE": "t-digest", "TS.CREATE": "time series"} {
+		if k.Has(t, command) {
+			lines, report = append(lines, command+" x-created-by-"+command), append(report, "Left out: "+kind+": 1 ")
+			missing++
+		}
+	}
 	for i := range 25 {
 		lines = append(lines, fmt.Sprintf("JSON.SET json%d $ [%d]", i, i), fmt.Sprintf("SIADD ints%d 1", i))
 	}
@@ -99,14 +107,10 @@ func TestKvrocksReport(t *testing.T) {
 	k.Lines("ta", "JSON.SET json0 $ [7]", "SIADD ints0 2", "BF.ADD x-bloom b")
 	first.await("changed keys to read") // This is the line with progress and lag.
 	first.kill()
-	report := []string{
-		"Left out: Bloom filter: 1 ", "Left out: HyperLogLog: 1 ", "Left out: t-digest: 1 ", "Left out: time series: 1 ", `Left out: search index: 1 ("index")`,
-		"Converted: sorted integers as set: 25 ",
-	}
 	startImport(t, server, source, "--leave-out", "--finish", "--verify").expect(5, report...)
 	answers(server, "ta", "FCALL seven 0", "7")
 	answers(server, "ta", "JSON.GET json0", "[7]")
-	startImport(t, server, source, "--verify").expect(1, `"x-bloom" in database 0: its type can't be imported`, "4 differ")
+	startImport(t, server, source, "--verify").expect(1, `"x-bloom" in database 0: its type can't be imported`, fmt.Sprint(missing, " differ"))
 
 	token := server.CreateNamespace("scanned")
 	startImport(t, server, "redis://:ta@"+k.Addr(), "--scan", "--into", "scanned", "--leave-out", "--finish").expect(5, report...)

@@ -302,7 +302,10 @@ func (w *world) dropLog() {
 	}
 	defer func() { _ = c.Close() }()
 	for err == nil {
-		w.source.Lines("admin", "FLUSHMEMTABLE")
+		if _, err := c.Do(w.t.Context(), "FLUSHMEMTABLE"); err != nil {
+			w.t.Error(err)
+			return
+		}
 		_, err = c.Do(w.t.Context(), "POLLUPDATES", "0", "STRICT")
 	}
 }
@@ -318,6 +321,9 @@ func TestCopiesAnew(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t, withoutLogArchive)
+			if strings.Contains(name, "log") && !w.source.Has(t, "FLUSHMEMTABLE") {
+				t.Skip("the log can't be dropped without FLUSHMEMTABLE")
+			}
 			w.fill(300)
 			w.before = func(request string) string {
 				if asks(request, "POLLUPDATES") && loading.CompareAndSwap(true, false) {

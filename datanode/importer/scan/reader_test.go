@@ -100,7 +100,7 @@ func TestReadsEveryType(t *testing.T) {
 	at := time.Now().Add(time.Hour).UnixMilli()
 	lines := []string{
 		"SET string v", "SET long " + long, "RPUSH list b a " + long, "HSET hash f v g " + long, "SADD set 1 2 x", "ZADD zset 0.1 m -0.25 n inf o", "SETBIT bits 9 1",
-		"SIADD ints 7 0 1099511627776", `JSON.SET json $ {"a":1}`, "BF.ADD bloom x", "PFADD hll x", "TDIGEST.CREATE digest", "TS.CREATE series",
+		"SIADD ints 7 0 1099511627776", `JSON.SET json $ {"a":1}`, "BF.ADD bloom x", "PFADD hll x",
 		fmt.Sprint("PEXPIREAT hash ", at), fmt.Sprint("PEXPIREAT json ", at),
 	}
 	for i := range 250 {
@@ -112,6 +112,13 @@ func TestReadsEveryType(t *testing.T) {
 			k, to := kvrockstest.Start(t, kvrockstest.Options{Without: without}), newRestorer(t)
 			k.Lines("", lines...)
 			k.Do("", []string{"SET", "empty", ""})
+			want := map[string]string{"bloom": "Bloom filter", "hll": "HyperLogLog", "ints": "sorted integers as set"}
+			for _, newer := range []struct{ command, key, kind string }{{"TDIGEST.CREATE", "digest", "t-digest"}, {"TS.CREATE", "series", "time series"}} {
+				if k.Has(t, newer.command) {
+					k.Do("", []string{newer.command, newer.key})
+					want[newer.key] = newer.kind
+				}
+			}
 			to.expect([][2]string{{"MSET nobody old bloom old", "+OK"}})
 			left := to.read(dial(t, k), strings.Fields("nobody string empty long list hash set zset bits ints json bloom hll digest series stream")...)
 			to.expect([][2]string{
@@ -132,9 +139,6 @@ func TestReadsEveryType(t *testing.T) {
 				if !strings.Contains(info, want) {
 					t.Errorf("the stream lacks %q: %.400q", want, info)
 				}
-			}
-			want := map[string]string{
-				"bloom": "Bloom filter", "hll": "HyperLogLog", "digest": "t-digest", "series": "time series", "ints": "sorted integers as set",
 			}
 			if without == nil {
 				to.expect([][2]string{{"XPENDING stream g", ":2 1000-5 1000-6 y 2"}, {"XPENDING stream g IDLE 600000 - + 10", ""}})

@@ -14,7 +14,7 @@ import (
 
 // script has one request per line, for a server with the password "admin". In a request, CURSOR stands for the cursor of the
 // last SCAN, and ~ for a library name, a line break and a Lua function. A regular expression after " | " matches the parts of
-// the reply that may differ.
+// the reply that may differ. A request is skipped if the real server lacks the command after " @ ".
 const script = `
 PING
 AUTH wrong
@@ -50,11 +50,11 @@ POLLUPDATES 0 MAX 1000 STRICT FORMAT RAW
 POLLUPDATES 1 MAX 1 STRICT FORMAT RAW
 POLLUPDATES 1 MAX 2 FORMAT RAW
 POLLUPDATES 99 MAX 1 STRICT FORMAT RAW
-FLUSHMEMTABLE
-POLLUPDATES 1 MAX 1 STRICT FORMAT RAW
+FLUSHMEMTABLE @ FLUSHMEMTABLE
+POLLUPDATES 1 MAX 1 STRICT FORMAT RAW @ FLUSHMEMTABLE
 SET a 007
-POLLUPDATES 1 MAX 1 STRICT FORMAT RAW
-POLLUPDATES 1 MAX 1 FORMAT RAW
+POLLUPDATES 1 MAX 1 STRICT FORMAT RAW @ FLUSHMEMTABLE
+POLLUPDATES 1 MAX 1 FORMAT RAW @ FLUSHMEMTABLE
 SET b 0612345678
 SET c -0
 SET d +5
@@ -141,10 +141,10 @@ TYPE bloom
 DUMP bloom
 PFADD hll x
 TYPE hll
-TDIGEST.CREATE digest
-TYPE digest
-TS.CREATE series
-TYPE series
+TDIGEST.CREATE digest @ TDIGEST.CREATE
+TYPE digest @ TDIGEST.CREATE
+TS.CREATE series @ TS.CREATE
+TYPE series @ TS.CREATE
 XADD st 1-1 f 007
 XADD st 2-1 f v
 XADD st 3-1 f v
@@ -194,14 +194,36 @@ FT._LIST
 FUNCTION LIST WITHCODE
 `
 
+// olderReplies lists the requests that older versions of Kvrocks answer in another way than the one that the stand-in imitates.
+var olderReplies = map[string]struct{ prefix, reason string }{
+	"POLLUPDATES 0":         {"[", "allows POLLUPDATES to every namespace"},
+	"DUMP d":                {`"\x00\xc0\x05`, "dumps +5 as the integer 5"},
+	"XPENDING st g1 - + 10": {`[["2-1" "first" 0 0]]`, "stores no time and no count for a first delivery"},
+}
+
 // TestConformance sends the same requests to a real Kvrocks and to the stand-in, and compares the replies.
 func TestConformance(t *testing.T) {
 	o := kvrockstest.Options{Password: "admin", Config: map[string]string{"max-bitmap-to-string-mb": "1", "rocksdb.wal_ttl_seconds": "0", "rocksdb.wal_size_limit_mb": "0"}}
-	original, standIn := connect(t, kvrockstest.StartReal(t, o)), connect(t, kvrockstest.StartStandIn(t, o))
+	k := kvrockstest.StartReal(t, o)
+	has := map[string]bool{"": true}
+	for _, command := range []string{"FLUSHMEMTABLE", "TDIGEST.CREATE", "TS.CREATE"} {
+		has[command] = k.Has(t, command)
+	}
+	original, standIn := connect(t, k), connect(t, kvrockstest.StartStandIn(t, o))
 	for line := range strings.Lines(strings.TrimSpace(script)) {
-		request, pattern, _ := strings.Cut(strings.TrimSpace(line), " | ")
-		free := regexp.MustCompile(pattern)
-		if got, want := standIn.ask(request), original.ask(request); free.ReplaceAllString(got, "") != free.ReplaceAllString(want, "") {
+		line, needs, _ := strings.Cut(strings.TrimSpace(line), " @ ")
+		if present, probed := has[needs]; !probed {
+			t.Fatalf("%s: the test doesn't probe for %s", line, needs)
+		} else if !present {
+			continue
+		}
+		request, pattern, _ := strings.Cut(line, " | ")
+		got, want, free := standIn.ask(request), original.ask(request), regexp.MustCompile(pattern)
+		switch older, listed := olderReplies[request]; {
+		case free.ReplaceAllString(got, "") == free.ReplaceAllString(want, ""):
+		case listed && strings.HasPrefix(want, older.prefix):
+			t.Run(request, func(t *testing.T) { t.Skip("this Kvrocks", older.reason) })
+		default:
 			t.Errorf("%s:\nthe stand-in answers %s\nand Kvrocks answers  %s", request, got, want)
 		}
 	}

@@ -138,6 +138,17 @@ func (k *Instance) Addr() string { return k.addr }
 // Real reports whether the server is a real Kvrocks.
 func (k *Instance) Real() bool { return k.standIn == nil }
 
+// Has reports whether the server has a command, which older versions lack. If not, it records a skipped subtest with the
+// command's name. The command is sent without arguments.
+func (k *Instance) Has(t *testing.T, command string) bool {
+	t.Helper()
+	_, err := k.do(k.options.Password, [][]string{{command}})
+	if importer.UnknownCommand(err) {
+		t.Run(command, func(t *testing.T) { t.Skipf("this Kvrocks has no %s", command) })
+	}
+	return !importer.UnknownCommand(err)
+}
+
 // Restart kills the server, and starts it again with its data.
 func (k *Instance) Restart() {
 	k.tb.Helper()
