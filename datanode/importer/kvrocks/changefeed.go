@@ -32,6 +32,8 @@ type feed struct {
 	at      process
 	writes  string // The source's write counters at the last poll. Only used if the source lacks POLLUPDATES.
 
+	polling sync.Mutex // held by poll, which the tenants call too while they copy
+
 	mu      sync.Mutex
 	seen    uint64      // the sequence number up to which changes are collected
 	history fingerprint // of tail. It is ahead of seen while a resumed import reads older changes.
@@ -121,6 +123,8 @@ func loading(err error) error {
 // poll collects the changes up to the log's end at the time of the call, so it returns even if writers outpace it. It
 // reports whether there are changes to copy.
 func (f *feed) poll(ctx context.Context) (changed bool, err error) {
+	f.polling.Lock()
+	defer f.polling.Unlock()
 	if !f.follows {
 		err := f.link.Do(ctx, func(c *importer.Conn) error {
 			info, err := scan.ReadInfo(ctx, c)

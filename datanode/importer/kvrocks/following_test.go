@@ -68,6 +68,79 @@ func TestOtherHistory(t *testing.T) {
 	}
 }
 
+// killDuringCopy imports namespace a, and kills the import when it asks for its third page of keys. The import's clock
+// advances by tick with each page. before is called with the number of pages so far and each request to the source.
+func (w *world) killDuringCopy(tick time.Duration, before func(ctx context.Context, pages int64, request string)) {
+	w.t.Helper()
+	ctx, kill := context.WithCancel(w.t.Context())
+	defer kill()
+	w.look(ctx)
+	var pages atomic.Int64
+	began := time.Now()
+	w.adjust = func(s *kvrocks.Source) {
+		s.Namespaces = []kvrocks.Namespace{{Name: "a", Token: "ta"}}
+		s.Now = func() time.Time { return began.Add(time.Duration(pages.Load()) * tick) }
+	}
+	w.before = func(request string) string {
+		if asks(request, "SCAN") && pages.Add(1) == 3 {
+			kill()
+		}
+		before(ctx, pages.Load(), request)
+		return ""
+	}
+	if err := w.run(ctx, false, nil); !errors.Is(err, context.Canceled) {
+		w.t.Fatalf("the import ends with %v", err)
+	}
+	w.before, w.adjust = nil, nil
+}
+
+// threePages returns commands that set keysMax keys. A page of them is more than the batches that may be in flight, so the
+// node has a part of each page before the next is read.
+func threePages() []string {
+	lines := make([]string, keysMax)
+	for i := range lines {
+		lines[i] = fmt.Sprintf("SET k%d %0700d", i, i)
+	}
+	return lines
+}
+
+// The import is killed during its initial copy, after it has read writes that no poll has seen. A full sync then undoes only
+// these writes, so the stored fingerprint still matches.
+func TestOtherHistoryAfterKillDuringCopy(t *testing.T) {
+	w, primary := fromReplica(t)
+	primary.Lines("ta", append(threePages(), "DEL k10")...)
+	restore := primary.LaggingCopy()
+	w.killDuringCopy(0, func(ctx context.Context, pages int64, request string) {
+		if asks(request, "STRICT") { // The feed lags, and sees none of the following writes.
+			<-ctx.Done()
+		} else if asks(request, "SCAN") && pages == 1 {
+			primary.Lines("ta", "SET k1 undone", "SET k10 undone", "DEL k100")
+		}
+	})
+	if got := w.node.Do(t, w.node.Session(t, secrets["a"]), "GET", "k10"); !strings.Contains(got, "undone") {
+		t.Fatalf("the first run has left %q", got)
+	}
+	restore()
+	if err := w.run(t.Context(), true, nil); err != nil {
+		t.Fatal(err)
+	}
+	w.compare()
+}
+
+// An initial copy from a replica resumes after the last page that a poll has followed.
+func TestReplicaResumesCopy(t *testing.T) {
+	w, primary := fromReplica(t)
+	primary.Lines("ta", threePages()...)
+	w.source.AwaitSync()
+	w.killDuringCopy(time.Second, func(context.Context, int64, string) {})
+	var src *kvrocks.Source
+	w.adjust = func(s *kvrocks.Source) { src = s }
+	if err := w.run(t.Context(), true, nil); err != nil || src.Values.Load() > keysMax-900 {
+		t.Errorf("the second run writes %d values, and ends with %v", src.Values.Load(), err)
+	}
+	w.compare()
+}
+
 // An import from a replica whose history is unchanged resumes, and copies only what has changed.
 func TestReplicaResumes(t *testing.T) {
 	w, primary := fromReplica(t)

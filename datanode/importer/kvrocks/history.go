@@ -111,10 +111,13 @@ func (p fingerprint) reread(ctx context.Context, c *importer.Conn) (fingerprint,
 	return t.fingerprint(), err
 }
 
-// checkHistory returns errHistory unless a replica still has the newest batches that the feed has seen. A primary can't take
+// mayRollBack reports whether the source may undo writes that the feed has to notice by their fingerprint. A primary can't take
 // a full sync without changing its role.
+func (f *feed) mayRollBack() bool { return f.follows && f.replica }
+
+// checkHistory returns errHistory unless a replica still has the newest batches that the feed has seen.
 func (f *feed) checkHistory(ctx context.Context, c *importer.Conn) error {
-	if !f.follows || !f.replica {
+	if !f.mayRollBack() {
 		return nil
 	}
 	now, err := f.history.reread(ctx, c)

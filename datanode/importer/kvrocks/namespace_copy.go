@@ -28,6 +28,7 @@ type tenant struct {
 	postponed map[string]uint64
 	lagging   bool // The last call of reread has read keys, and has left Seen before their changes.
 	cursor    scan.Cursor
+	copied    []byte    // The last key that the scan has read. It may be ahead of At.
 	marked    time.Time // when the position was last sent to the target
 	counted   int64     // the part of target.Done.Keys that Source.Values includes
 	count     int       // Keys per request. It shrinks after errors, so that a bad connection still makes progress.
@@ -64,10 +65,14 @@ func (t *tenant) start(ctx context.Context, seen uint64) error {
 // resume continues from the stored position. Keys that the target received after that position are sent again, possibly
 // in another order, which is safe.
 func (t *tenant) resume(ctx context.Context) error {
-	if t.taken = t.Seen; t.Whole {
+	if t.taken, t.copied = t.Seen, t.At; t.Whole {
 		t.attempt.copied.Add(1)
 	}
-	return t.begin(ctx, importer.Beside)
+	if err := t.begin(ctx, importer.Beside); err != nil || t.Whole || !t.attempt.feed.mayRollBack() {
+		return err
+	}
+	// The keys after At may come from writes that History doesn't cover, and that a full sync has undone.
+	return scan.DeleteKeys(ctx, t.target, func(key string) bool { return len(t.At) == 0 || key > string(t.At) })
 }
 
 func (t *tenant) begin(ctx context.Context, mode importer.Mode) error {
@@ -84,7 +89,7 @@ func (t *tenant) rewind() {
 		t.attempt.copied.Add(-1)
 	}
 	t.attempt.postponed.Add(-int64(len(t.postponed)))
-	t.At, t.Last, t.Whole, t.cursor, t.postponed = nil, nil, false, scan.Cursor{}, nil
+	t.At, t.copied, t.Last, t.Whole, t.cursor, t.postponed = nil, nil, nil, false, scan.Cursor{}, nil
 }
 
 // do calls fn with a connection to the source, retries after temporary errors, and adapts the batch size.
@@ -117,28 +122,45 @@ func (t *tenant) left(l scan.Left) error {
 
 // copy copies all keys after the position, and rereads changed keys between pages. When it returns nil, the target has
 // all these keys.
+//
+// With a replica as the source, the position only advances after a poll, so that History covers the values read before it.
+// Polls are expensive, so that happens at intervals and at the end, and not after each page.
 func (t *tenant) copy(ctx context.Context) error {
-	for !t.Whole {
+	for advanced := t.attempt.Now(); !t.Whole; {
 		err := t.do(ctx, func() error {
 			return t.reader.Next(ctx, &t.cursor, t.count, func(keys []string) error { return t.page(ctx, keys) })
 		})
 		if err != nil {
 			return err
 		}
-		if t.Whole = t.cursor.Done; t.Whole {
-			t.attempt.copied.Add(1)
+		if !t.cursor.Done && t.attempt.feed.mayRollBack() && t.attempt.Now().Sub(advanced) < pollCopying {
+			continue
 		}
-		if _, err := t.reread(ctx); err != nil {
+		if err := t.advance(ctx); err != nil {
 			return err
 		}
-		if err := t.reached(ctx, t.Whole); err != nil {
-			return err
-		}
+		advanced = t.attempt.Now()
 		if t.Whole {
 			t.attempt.Log.Info("a namespace is copied", "namespace", t.name, "values", t.target.Done.Keys)
 		}
 	}
 	return nil
+}
+
+// advance moves the position to the last key that the scan has read, rereads the changed keys, and stores the position.
+func (t *tenant) advance(ctx context.Context) error {
+	if f := t.attempt.feed; f.mayRollBack() {
+		if _, err := f.poll(ctx); err != nil {
+			return err
+		}
+	}
+	if t.At, t.Whole = t.copied, t.cursor.Done; t.Whole {
+		t.attempt.copied.Add(1)
+	}
+	if _, err := t.reread(ctx); err != nil {
+		return err
+	}
+	return t.reached(ctx, t.Whole)
 }
 
 // upTo returns how many of the sorted keys are not greater than last.
@@ -153,8 +175,8 @@ func upTo(keys []string, last []byte) int {
 // page copies one sorted page of SCAN results. A resumed import scans from the beginning again, so page skips the keys
 // that the target already has.
 func (t *tenant) page(ctx context.Context, keys []string) error {
-	if len(t.At) > 0 {
-		keys = keys[upTo(keys, t.At):]
+	if len(t.copied) > 0 {
+		keys = keys[upTo(keys, t.copied):]
 	}
 	if len(keys) == 0 {
 		return nil
@@ -171,7 +193,7 @@ func (t *tenant) page(ctx context.Context, keys []string) error {
 	if err := t.reader.Read(ctx, keys); err != nil {
 		return err
 	}
-	t.At = last
+	t.copied = last
 	return nil
 }
 

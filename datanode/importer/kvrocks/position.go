@@ -16,7 +16,7 @@ type position struct {
 	Seen uint64 `json:"seen"`
 	At   []byte `json:"at,omitempty"`
 	// History identifies the source's log, at Seen or later. A value that was read from the source after History.End
-	// belongs to a key that a resumed import reads again, unless it was read by the initial copy.
+	// belongs to a key that a resumed import reads again: it has a change after Seen, or sorts after At.
 	History fingerprint `json:"history,omitzero"`
 	// Last is the last key that SCAN has returned. Keys up to it may be in the target.
 	Last  []byte `json:"last,omitempty"`

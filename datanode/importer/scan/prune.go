@@ -2,6 +2,7 @@ package scan
 
 import (
 	"context"
+	"slices"
 	"strconv"
 
 	"github.com/atolldb/atoll/datanode/importer"
@@ -22,6 +23,24 @@ func (r *Reader) Prune(ctx context.Context, there *importer.Conn) error {
 			}
 		}
 		return err
+	})
+}
+
+// DeleteKeys deletes the keys of the target's database 0 for which match returns true.
+func DeleteKeys(ctx context.Context, t *importer.Target, match func(key string) bool) error {
+	there, err := t.Dial(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = there.Close() }()
+	r := Reader{Conn: there, Target: t, probed: true}
+	return r.walk(ctx, func(keys []string) error {
+		for _, key := range slices.DeleteFunc(keys, func(key string) bool { return !match(key) }) {
+			if err := r.gone(ctx, key); err != nil {
+				return err
+			}
+		}
+		return nil
 	})
 }
 

@@ -82,6 +82,26 @@ func (k *Instance) Backup() (restore func()) {
 	return func() { whileStopped(func() error { return errors.Join(os.RemoveAll(db), os.Rename(backup, db)) }) }
 }
 
+// LaggingCopy is like Backup, but restore leaves the log of the writes before the copy. That is what a replica has after a
+// full sync from a lagging server that has taken over its primary's address. The test is skipped with a real server.
+func (k *Instance) LaggingCopy() (restore func()) {
+	k.tb.Helper()
+	if k.Real() {
+		k.tb.Skip("only the stand-in can move a primary's address to another server")
+	}
+	s := k.standIn
+	rollBack := s.backup()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	log := slices.Clone(s.log)
+	return func() {
+		rollBack()
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.log = log
+	}
+}
+
 func (s *Server) backup() (restore func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
