@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -47,16 +48,16 @@ type restoreLostInput struct {
 func (a *api) restoreLost(ctx context.Context, in *restoreLostInput) (*reply[adminapi.LostWrites], error) {
 	r := &atollpb.LostRequest{Op: atollpb.LostOp_LOST_OP_RESTORE, After: in.Body.After, Overwrite: in.Body.Overwrite}
 	if in.Body.Into != "" {
-		into := callerOf(ctx).state.NamespaceByName(in.Body.Into)
+		into := cmp.Or(parseLostCursor(r.After).into, callerOf(ctx).state.NamespaceByName(in.Body.Into).GetId())
 		switch {
 		case in.Body.Namespace == "":
 			return nil, invalidAt("body.namespace", "name the namespace whose lost writes go into %q", in.Body.Into)
 		case in.Body.Namespace == in.Body.Into:
 			return nil, invalidAt("body.into", "%q is the namespace that lost the writes: name another one, or none", in.Body.Into)
-		case into == nil:
+		case into == 0:
 			return nil, invalidAt("body.into", "namespace %q was not found: create it first", in.Body.Into)
 		}
-		r.Op, r.IntoNamespaceId = atollpb.LostOp_LOST_OP_COPY, into.Id
+		r.Op, r.IntoNamespaceId = atollpb.LostOp_LOST_OP_COPY, into
 	}
 	return a.askLost(ctx, in.ID, in.Body.Namespace, "body.namespace", r)
 }
@@ -92,12 +93,12 @@ func (a *api) askLost(ctx context.Context, id, namespace, field string, r *atoll
 	if (r.Values || r.IntoNamespaceId != 0) && state.Format() < 3 {
 		return nil, newProblem(adminapi.CodeUpgradePending, "the values of lost writes can be shown or copied once every node is upgraded")
 	}
+	cursor := parseLostCursor(r.After)
+	r.After = cursor.onNode
 	if namespace != "" {
-		ns := state.NamespaceByName(namespace)
-		if ns == nil {
+		if r.NamespaceId = cmp.Or(cursor.namespace, state.NamespaceByName(namespace).GetId()); r.NamespaceId == 0 {
 			return nil, invalidAt(field, "namespace %q was not found", namespace)
 		}
-		r.NamespaceId = ns.Id
 	}
 	r.ClusterId, r.ToNodeId, r.WireVersion, r.TokenId = state.Cluster().GetClusterId(), id, rpc.WireVersion, callerOf(ctx).tokenID
 	r.Revision = state.Revision()
@@ -121,7 +122,9 @@ func (a *api) askLost(ctx context.Context, id, namespace, field string, r *atoll
 			return nil, err
 		}
 	}
-	return &reply[adminapi.LostWrites]{lostJSON(state, got)}, nil
+	out := lostJSON(state, got)
+	out.Next = nextLostCursor(state, r, got.Next)
+	return &reply[adminapi.LostWrites]{out}, nil
 }
 
 // recordLostRequest writes the audit record of a request that restores or deletes lost writes.
@@ -158,7 +161,7 @@ func (a *api) recordLostKeys(ctx context.Context, keys []*atollpb.LostKey, value
 }
 
 func lostJSON(s *raftfsm.State, r *atollpb.LostResponse) adminapi.LostWrites {
-	out := adminapi.LostWrites{Lists: []adminapi.LostList{}, Keys: []adminapi.LostKey{}, Restored: r.Restored, Next: r.Next}
+	out := adminapi.LostWrites{Lists: []adminapi.LostList{}, Keys: []adminapi.LostKey{}, Restored: r.Restored}
 	name := func(id uint64) string {
 		if ns := s.Namespace(id); ns != nil {
 			return ns.Name
