@@ -40,10 +40,10 @@ func (m *Manager) awaitFailover(ctx context.Context, epoch uint64) {
 }
 
 // markUnacknowledged sets the state of those keys in the new list in dir whose writes in t were all unacknowledged, and
-// returns their number.
+// returns their number. It marks none if the list may lack keys, because those may have acknowledged writes.
 func (m *Manager) markUnacknowledged(ctx context.Context, s *store.Store, t tail, dir string) (count uint64, err error) {
 	v := m.cfg.Views.Current()
-	if v == nil || v.Format() < unacknowledgedFormat {
+	if v == nil || v.Format() < unacknowledgedFormat || t.truncated {
 		return 0, nil
 	}
 	f := failover{view: v, self: m.cfg.NodeID}
@@ -89,16 +89,13 @@ func (f failover) neverAcknowledged(e *replog.Entry, namespace uint64) bool {
 	if next < 0 || f.record.Epochs[next].Index > e.Index { // No failover has dropped the entry.
 		return false
 	}
-	switch f.durabilityAt(e, namespace) {
-	case atollpb.Durability_DURABILITY_DURABLE:
-		return true
-	case atollpb.Durability_DURABILITY_REPLICATED:
-		// A power cut of the whole in-sync set can lose acknowledged writes, which a node outside the set may still have.
-		// The former primary was in the set.
-		before := f.record.Before
-		return before.Epoch == e.Epoch && (before.Primary.Node == f.self || !f.record.Marked(before.Primary))
+	if f.durabilityAt(e, namespace) < atollpb.Durability_DURABILITY_REPLICATED {
+		return false
 	}
-	return false
+	// If the whole in-sync set has rebooted, a power cut or an older disk may have lost acknowledged writes, which a node
+	// outside the set still has. That is ruled out if the former primary has not rebooted, or is this node and so has the entry.
+	before := f.record.Before
+	return before.Epoch == e.Epoch && (before.Primary.Node == f.self || !f.record.Marked(before.Primary))
 }
 
 // durabilityAt returns a namespace's durability when an entry was written, or 0 if it may have changed around or after that

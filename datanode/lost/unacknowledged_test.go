@@ -7,6 +7,7 @@ import (
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/group"
+	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
 // Node a was the primary of epoch 10, and b has succeeded it. Node c asks about an entry that b lacks.
@@ -18,6 +19,7 @@ func TestNeverAcknowledged(t *testing.T) {
 	}
 	const now = 1_000_000
 	powerCut := func(w *world) { w.record.Nodes[0].Boot = "2" }
+	durable := func(w *world) { w.namespace.Durability = atollpb.Durability_DURABILITY_DURABLE }
 	for _, tt := range []struct {
 		name   string
 		change func(*world)
@@ -34,7 +36,8 @@ func TestNeverAcknowledged(t *testing.T) {
 		{"a primary that lost the entry within its epoch", func(w *world) { w.record.Epochs[1].Index = 101 }, false},
 		{"a power cut", powerCut, false},
 		{"a power cut, seen by the former primary", func(w *world) { powerCut(w); w.self = "a" }, true},
-		{"a power cut, and a durable write", func(w *world) { powerCut(w); w.namespace.Durability = atollpb.Durability_DURABILITY_DURABLE }, true},
+		{"a durable write", durable, true},
+		{"a durable write, and a primary that may have come back with an older disk", func(w *world) { durable(w); powerCut(w) }, false},
 		{"a later failover, which hides a power cut", func(w *world) { w.record.Before.Epoch = 19 }, false},
 	} {
 		a := group.Member{Node: "a", Incarnation: "i", Boot: "1"}
@@ -55,6 +58,39 @@ func TestNeverAcknowledged(t *testing.T) {
 		}
 		if got := w.neverAcknowledged(&replog.Entry{Epoch: 10, Index: 100, MinRevision: 15, TimeMS: now}, 5); got != tt.want {
 			t.Errorf("%s: %v, want %v", tt.name, got, tt.want)
+		}
+	}
+}
+
+// An incomplete list may leave out acknowledged writes. Its node must not say that nothing is lost, because "lost remove"
+// deletes the save that has them.
+func TestIncompleteListCountsAsLost(t *testing.T) {
+	for truncated, want := range map[bool]keyCounts{false: {unacknowledged: 1}, true: {lost: 1}} {
+		k := newFixture(t, vfs.NewMem())
+		fork := Position{Index: k.Store.Log().State().Last}
+		must(t, k.Put(0))
+
+		a, b, g := group.Member{Node: "a"}, group.Member{Node: "b"}, &atollpb.Group{Id: 1}
+		group.Record{
+			History: "h", Epoch: 2, Epochs: []group.EpochStart{{Epoch: 1, Index: 1}, {Epoch: 2, Index: fork.Index + 1}}, Before: group.Term{Epoch: 1, Primary: a},
+			Primary: b, InSync: []group.Member{b}, Nodes: []group.Node{{Member: a}, {Member: b}},
+		}.Put(g)
+		change, err := new(tenant.Assembler).Add(&atollpb.ViewFrame{
+			Full: true, Last: true, Revision: 2, Groups: []*atollpb.Group{g},
+			Cluster:    &atollpb.ClusterInfo{ClusterId: "c", MetadataHistoryId: "m", TokenKey: make([]byte, 32), DefaultNamespaceId: listedID, FormatVersion: unacknowledgedFormat},
+			Namespaces: []*atollpb.Namespace{{Id: listedID, Name: "__namespace", State: atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE, Durability: atollpb.Durability_DURABILITY_REPLICATED}},
+		})
+		must(t, err)
+		_, err = k.Views.Install(change)
+		must(t, err)
+
+		found, err := k.m.tailOf(t.Context(), k.Store, fork)
+		must(t, err)
+		found.truncated = truncated
+		must(t, k.m.preserveTail(t.Context(), k.Store, found, "1", "for the test"))
+		k.m.countAll()
+		if got := (keyCounts{int64(k.m.Keys()), int64(k.m.UnacknowledgedKeys())}); got != want {
+			t.Errorf("truncated %t: %+v, want %+v", truncated, got, want)
 		}
 	}
 }
