@@ -73,7 +73,8 @@ func plannedMove(n *tenant.Namespace, archives map[uint32]backupjob.Archive) (m 
 	past, sinceMS := n.Placement.GetPast(), n.CreatedMS
 	m.Namespace = n.Name
 	for _, o := range append(slices.Clone(past), &atollpb.PastOwner{Group: n.Owner()}) {
-		if covers(o.Group, sinceMS) {
+		dropped := o.Group != n.Owner() && covers(o.Group, o.UntilMs) && placement.StaleIn(n.Placement, o.Group) == nil
+		if covers(o.Group, sinceMS) && !dropped {
 			m.ServedBy = o.Group
 		}
 		sinceMS = o.UntilMs

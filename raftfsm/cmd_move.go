@@ -287,6 +287,10 @@ func (c *AssignNamespace) apply(t *txn) (Result, *Error) {
 		return Result{}, refuse(CodeForbidden, "to", "the default namespace stays in group %d", placement.FirstGroup)
 	default:
 		next = placement.Assign(next, c.Group, c.BeginEmpty, t.moment())
+		// The previous owner may still come back with its copy, which it reports only if it is remembered.
+		if t.Restored() && AwaitsData(t.GroupWith(n)) && next.Restored == nil {
+			next.Restored = placement.AfterRestore(next)
+		}
 	}
 	if known := slices.DeleteFunc(slices.Clone(c.Discard), func(g uint32) bool { return t.Group(g) == nil }); len(known) > 0 {
 		next = placement.Discard(next, known, c.DropAtMs, t.moment())

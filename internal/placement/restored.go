@@ -20,8 +20,12 @@ func AfterRestore(p *atollpb.Placement) *atollpb.RestoredPlacement {
 		return nil
 	}
 	r := &atollpb.RestoredPlacement{
-		Owners: slices.Concat(p.Restored.GetOwners(), p.Past, []*atollpb.PastOwner{{Group: Owner(p), PlacedBy: p.PlacedBy}}),
-		Groups: slices.Clone(p.Restored.GetGroups()),
+		Owners: slices.Concat(p.Restored.GetOwners(), p.Past),
+		Groups: append(slices.Clone(p.Restored.GetGroups()), Owner(p)),
+	}
+	// An assignment copies nothing, so an earlier owner may have writes that this one lacks. AsRestored is then false.
+	if p.Assignment == nil {
+		r.Owners = append(r.Owners, &atollpb.PastOwner{Group: Owner(p), PlacedBy: p.PlacedBy})
 	}
 	for _, o := range r.Owners {
 		r.Groups = append(r.Groups, o.Group)
@@ -37,7 +41,8 @@ func AfterRestore(p *atollpb.Placement) *atollpb.RestoredPlacement {
 	return r
 }
 
-// AsRestored reports whether a namespace has Placement.restored, and has been neither moved nor assigned since.
+// AsRestored reports whether Placement.restored ends with the present owner, so that it gives the order of all copies.
+// That ends with the namespace's next move or assignment.
 func AsRestored(p *atollpb.Placement) bool {
 	owners := p.GetRestored().GetOwners()
 	return len(owners) > 0 && owners[len(owners)-1].PlacedBy == p.PlacedBy
@@ -49,15 +54,15 @@ func createdIn(p *atollpb.Placement, group uint32) bool {
 	return slices.ContainsFunc(p.GetRestored().GetOwners(), func(o *atollpb.PastOwner) bool { return o.Group == group && o.PlacedBy == 0 })
 }
 
-// NewestRestored returns the group with the most recent complete copy, or 0 if there is none.
+// NewestRestored returns the group with the most recent complete copy, or 0 if there is none or the order is uncertain.
 //
-// That is the last owner that has its copy. A complete copy of an attempt that was never switched has all writes up to
-// that attempt's seal, and is preferred only if the owner's copy certainly ends before that.
+// That is the last owner that has its copy, unless an attempt that was never switched has left a complete copy. Such a
+// copy has all writes up to the attempt's seal, and an unsealed copy of its source may end before or after that.
 func NewestRestored(r *atollpb.RestoredPlacement, copies map[uint32]Copy) (newest uint32) {
-	endsBy := uint64(0) // The newest copy has no write from after the move with this id.
+	var from, endsBy uint64 // The newest copy ends between the seals of the moves with these ids.
 	for i, o := range r.GetOwners() {
 		if c := copies[o.Group]; c.IsComplete() && c.Move == o.PlacedBy {
-			newest, endsBy = o.Group, math.MaxUint64
+			newest, from, endsBy = o.Group, c.lastMove(), math.MaxUint64
 			if c.SealedBy != 0 {
 				endsBy = c.SealedBy
 			} else if i+1 < len(r.Owners) {
@@ -67,7 +72,12 @@ func NewestRestored(r *atollpb.RestoredPlacement, copies map[uint32]Copy) (newes
 	}
 	for _, g := range slices.Sorted(maps.Keys(copies)) {
 		if c := copies[g]; c.IsComplete() && c.Move > endsBy {
-			newest, endsBy = g, c.Move
+			newest, from, endsBy = g, c.Move, c.Move
+		}
+	}
+	for _, c := range copies {
+		if c.IsComplete() && c.Move > from {
+			return 0
 		}
 	}
 	return newest

@@ -26,7 +26,8 @@ func TestNewestRestored(t *testing.T) {
 		{"two unsealed owners", map[uint32]Copy{1: has(0, 0), 2: has(10, 0)}, 2},
 		{"a sealed source and its arrived target", map[uint32]Copy{3: has(20, 30), 4: has(30, 0)}, 3},
 		{"an attempt after the source's seal", map[uint32]Copy{3: has(20, 25), 4: has(30, 0)}, 4},
-		{"an aborted attempt that the source may have outlived", map[uint32]Copy{2: has(10, 0), 4: has(15, 0)}, 2},
+		{"an aborted attempt that the source may have outlived", map[uint32]Copy{2: has(10, 0), 4: has(15, 0)}, 0},
+		{"an aborted attempt before the source's seal", map[uint32]Copy{2: has(10, 20), 4: has(15, 0)}, 2},
 		{"an aborted attempt of a later owner", map[uint32]Copy{1: has(0, 0), 4: has(15, 0)}, 4},
 		{"only an aborted attempt", map[uint32]Copy{4: has(5, 0)}, 4},
 	} {

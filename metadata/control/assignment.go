@@ -120,6 +120,9 @@ func PlanAssignment(state *raftfsm.State, n *atollpb.Namespace, c Copies, to uin
 		if newest != 0 || conflict != nil {
 			return nil, fmt.Errorf("group %d has no complete copy of it: atoll status names the groups that do", to)
 		}
+		if missing := c.Missing(n.Placement); len(missing) > 0 {
+			return nil, fmt.Errorf("group %d has no complete copy of it, and the groups %v may have one: start or restore them first", to, missing)
+		}
 		return nil, fmt.Errorf("no group has a complete copy of it: begin_empty starts it without keys in group %d", to)
 	case conflict != nil && !force:
 		return nil, fmt.Errorf("any of the groups %v may have its latest writes: force the assignment to keep only the copy of group %d", conflict, to)

@@ -195,7 +195,7 @@ func CheckMove(state *raftfsm.State, reports []Report, n *atollpb.Namespace, r *
 	}
 	// A move would make the owner's copy look newer than a stray one, or would replace that.
 	for _, r := range reports {
-		if c := strayCopy(r, n.Id); r.Live && c != nil && placement.CopyOf(c).IsComplete() {
+		if c := strayCopy(r, n.Id); r.Live && c != nil && reportedCopy(n.Placement, c).IsComplete() {
 			return fmt.Errorf("group %d is %w: it has a copy that the metadata doesn't list, which atoll ns assign keeps or discards", state.GroupOf(r.NodeId).Id, placement.ErrNotReady)
 		}
 	}

@@ -21,7 +21,7 @@ const (
 // runRestoredNamespaces gives each namespace of a restored cluster to the group with its newest copy, and lists the
 // other copies as stale, while this node is the Raft leader.
 func (c *Controller) runRestoredNamespaces(ctx context.Context) {
-	var unsettled []uint64 // The namespaces with Placement.restored. Only a restore adds any.
+	var unsettled []uint64 // The namespaces that had Placement.restored when the term began.
 	var searched uint64    // The Raft term in which unsettled was filled.
 	for range retry.Ticks(ctx, settleEvery) {
 		term, ok := c.lead()
@@ -51,13 +51,18 @@ func (c *Controller) runRestoredNamespaces(ctx context.Context) {
 
 // settleRestored returns the commands to propose for the namespaces that have Placement.restored.
 func settleRestored(state *raftfsm.State, reports []Report, unsettled []uint64, now time.Time) (commands []raftfsm.Command) {
-	stray, allKnown := map[uint64]bool{}, true
+	stray := map[uint64]bool{}
+	known := state.Revision() // All primaries have reported on the records up to this revision.
 	for g := range state.Groups() {
 		report := primaryReport(g, reports)
 		for _, c := range report.StrayCopies {
 			stray[c.NamespaceId] = true
 		}
-		allKnown = allKnown && (raftfsm.Vacant(g) || hasCheckedCopies(g, report) && len(report.StrayCopies) < strayCopiesMax)
+		if hasCheckedCopies(g, report) && len(report.StrayCopies) < strayCopiesMax {
+			known = min(known, report.ViewRevision)
+		} else if !raftfsm.Vacant(g) {
+			known = 0
+		}
 	}
 	var settled []uint64
 	for _, id := range unsettled {
@@ -69,7 +74,7 @@ func settleRestored(state *raftfsm.State, reports []Report, unsettled []uint64, 
 				commands = append(commands, command)
 			}
 		// The worker of a primary checks a changed record a moment after the primary reports the view with it.
-		case allKnown && len(settled) < settleMax && (n.ModifiedMs <= state.Cluster().CreatedMs || now.Sub(time.UnixMilli(n.ModifiedMs)) > time.Minute):
+		case n.ModifiedRevision <= known && len(settled) < settleMax && (n.ModifiedMs <= state.Cluster().CreatedMs || now.Sub(time.UnixMilli(n.ModifiedMs)) > time.Minute):
 			settled = append(settled, id)
 		}
 	}

@@ -866,7 +866,7 @@ func (x *Placement) GetRestored() *RestoredPlacement {
 // different times, so any of them may have the newest copy.
 type RestoredPlacement struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Owners        []*PastOwner           `protobuf:"bytes,1,rep,name=owners,proto3" json:"owners,omitempty"`         // oldest first; the last is the owner in the restored metadata
+	Owners        []*PastOwner           `protobuf:"bytes,1,rep,name=owners,proto3" json:"owners,omitempty"`         // oldest first; the last is the owner in the restored metadata, unless an assignment placed it
 	Groups        []uint32               `protobuf:"varint,2,rep,packed,name=groups,proto3" json:"groups,omitempty"` // ascending; all groups that may have a copy
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
