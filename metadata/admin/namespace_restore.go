@@ -73,9 +73,13 @@ func (a *api) restoreNamespace(ctx context.Context, in *restoreNamespaceInput) (
 			return nil, err
 		}
 	}
+	sourceID := namedAt(state, command.Source, command.AtMs).GetId()
 	result, state, err := a.proposeAndRead(ctx, command, in.ChangeParams)
 	if err != nil {
 		return nil, err
+	}
+	if n := state.Namespace(sourceID); n != nil { // It may have been renamed meanwhile, and another may have taken its name.
+		ask.Source = n.Name
 	}
 	ask.Op, ask.TargetId, ask.Revision = atollpb.RestoreOp_RESTORE_OP_BEGIN, result.NamespaceID, result.Revision
 	if result.Repeated {

@@ -51,3 +51,25 @@ func TestRestoreAcrossGroups(t *testing.T) {
 		}
 	}
 }
+
+// The primary finds the source by its name. If two namespaces swap their names while a restore is being checked, the
+// target must not get the other's data.
+func TestRestoreAcrossRename(t *testing.T) {
+	w := newWorld(t)
+	w.addMoveTarget()
+	w.must(&raftfsm.CreateNamespace{Name: "acme"})
+	w.must(&raftfsm.CreateNamespace{Name: "other"})
+	acme, other := w.State().NamespaceByName("acme"), w.State().NamespaceByName("other")
+	var begun *atollpb.RestoreRequest
+	w.lost.restore = func(r *atollpb.RestoreRequest) (*atollpb.RestoreResponse, error) {
+		if begun = r; r.Op == atollpb.RestoreOp_RESTORE_OP_CHECK {
+			w.must(&raftfsm.UpdateNamespace{ID: acme.Id, Name: "renamed"})
+			w.must(&raftfsm.UpdateNamespace{ID: other.Id, Name: "acme"})
+		}
+		return &atollpb.RestoreResponse{State: atollpb.RestoreState_RESTORE_STATE_RUNNING}, nil
+	}
+	_, err := w.client.RestoreNamespace(t.Context(), "acme", adminapi.RestoreNamespace{At: new(time.UnixMilli(other.CreatedMs + 1))})
+	if err != nil || begun.Source != "renamed" || begun.TargetId != acme.Id {
+		t.Errorf("the restore began with %v, %v", begun, err)
+	}
+}
