@@ -4,7 +4,7 @@
 # `data`, for trials. A release can't change its mode.
 mode: cluster
 
-# No image is published. Build one with deploy/image, and push it to your own registry.
+# No image is published. Build one with deploy/image for your hosts' architecture, and push it to your own registry.
 image:
   repository: atoll
   tag: "" # defaults to the chart's appVersion
@@ -76,6 +76,7 @@ podSecurityContext:
 # The steps of stopping a pod. The grace period is their sum, plus 30 seconds for the switchover and for closing the store.
 shutdown:
   safeWaitSeconds: 60 # longest wait until stopping costs neither a quorum nor min-insync
+  reserve: true # of two pods that are deleted together, the second waits; images without `atoll node reserve-stop` need false
   delaySeconds: 5 # the node keeps serving while Services stop sending it connections
   drainSeconds: 10 # longest wait for running commands
 
@@ -85,7 +86,7 @@ clients:
   port: 6379
   annotations: {}
   followPrimary: true # tenants' sessions run on the primary; if false, each pod serves the connections that it gets; images without balancer-addr need false
-  tlsSecret: "" # a Secret with tls.crt and tls.key; the port then accepts only TLS
+  tlsSecret: "" # a Secret with tls.crt and tls.key; the port then accepts only TLS; docs/kubernetes.md lists the names to cover
 
 # The Service for the admin API and the console.
 api:
@@ -99,7 +100,7 @@ api:
 backup:
   s3Secret: "" # a Secret with the keys access-key and secret-key
   keySecret: "" # a Secret with the key backup-key, from `atoll backup key`; turns on encryption
-  existingClaim: "" # a ReadWriteMany claim, which every data node mounts at /var/backups
+  existingClaim: "" # a ReadWriteMany claim, which every data node mounts at /var/backups; fsGroup may not apply to it: see docs/kubernetes.md
   # Flags of `atoll backup schedule`, which a hook runs: to, every, keep, keep-daily, keep-weekly.
   schedule: {}
 

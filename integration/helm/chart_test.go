@@ -133,11 +133,7 @@ func checkPod(t *testing.T, o objects, pod *corev1.Pod) {
 		t.Errorf("%s: the Service's port %d is not the listener for balancers", pod.Name, port)
 	}
 	if pod.Spec.Subdomain != "" {
-		gets := []*corev1.HTTPGetAction{container.LivenessProbe.HTTPGet, container.ReadinessProbe.HTTPGet}
-		if container.Lifecycle != nil {
-			gets = append(gets, container.Lifecycle.PreStop.HTTPGet)
-		}
-		for _, get := range gets {
+		for _, get := range []*corev1.HTTPGetAction{container.LivenessProbe.HTTPGet, container.ReadinessProbe.HTTPGet} {
 			if port := portOf(pod, get.Port); port != 9380 {
 				t.Errorf("%s: %s goes to port %d", pod.Name, get.Path, port)
 			}
@@ -235,6 +231,20 @@ func TestValuesArrive(t *testing.T) {
 	check(t, yaml.UnmarshalStrict([]byte(readFile(t, "../../deploy/prometheus/alerts.yml")), &alerts))
 	if !reflect.DeepEqual(named[*monitoringv1.PrometheusRule](t, o, "atoll").Spec, alerts) {
 		t.Error("the PrometheusRule differs from deploy/prometheus/alerts.yml")
+	}
+}
+
+func TestPreStopHook(t *testing.T) {
+	t.Parallel()
+	hook := func(values string) *corev1.LifecycleHandler {
+		return named[*appsv1.StatefulSet](t, render(t, "atoll", values), "atoll-meta").Spec.Template.Spec.Containers[0].Lifecycle.PreStop
+	}
+	// helm upgrade --reuse-values leaves out the values that are new.
+	if got := hook("shutdown: {reserve: null}"); got.Exec == nil || strings.Join(got.Exec.Command, " ") != "/atoll node reserve-stop --within=60s" {
+		t.Errorf("the hook is %v", got)
+	}
+	if got := hook("shutdown: {reserve: false}"); got.HTTPGet == nil || got.HTTPGet.Path != "/safe-to-stop?wait=60s" || got.HTTPGet.Port.IntVal != 9380 {
+		t.Errorf("the hook for older images is %v", got)
 	}
 }
 

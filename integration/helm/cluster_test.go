@@ -77,7 +77,7 @@ func (c *cluster) apply(t *testing.T, values string, stop func(*testing.T, *cont
 		}
 		start := time.Now()
 		for _, pod := range added {
-			c.waitReady(t, pod.Name, 0)
+			c.waitReady(t, pod.Name)
 		}
 		if len(added) > 0 {
 			t.Logf("%d new pods were ready %.1fs after the last had started", len(added), time.Since(start).Seconds())
@@ -92,14 +92,14 @@ func (c *cluster) apply(t *testing.T, values string, stop func(*testing.T, *cont
 	concurrently(t, controllers)
 }
 
-// roll replaces a StatefulSet's outdated pods from the highest ordinal down, each when its predecessor is available.
+// roll replaces a StatefulSet's outdated pods from the highest ordinal down, each when its predecessor is ready.
 func (c *cluster) roll(t *testing.T, set *appsv1.StatefulSet, stop func(*testing.T, *container)) {
 	for ordinal := int(*set.Spec.Replicas) - 1; ordinal >= 0; ordinal-- {
 		pod := podOf(set, ordinal)
 		if old := c.pod(pod.Name); old != nil && !reflect.DeepEqual(old.Pod, pod) {
 			stop(t, old)
 			c.create(t, pod)
-			c.waitReady(t, pod.Name, time.Duration(set.Spec.MinReadySeconds)*time.Second)
+			c.waitReady(t, pod.Name)
 		}
 	}
 }
@@ -141,15 +141,14 @@ func (c *cluster) pod(name string) *container {
 	return c.pods[name]
 }
 
-// waitReady waits until a pod has been ready for the given time.
-func (c *cluster) waitReady(t *testing.T, name string, minimum time.Duration) {
+func (c *cluster) waitReady(t *testing.T, name string) {
 	t.Helper()
 	pod := c.pod(name)
 	eventually(t, func() error {
 		if pod.exited.Err() != nil {
 			t.Fatalf("%s has exited", name)
 		}
-		if at := pod.readyAt.Load(); at == nil || time.Since(*at) < minimum {
+		if pod.readyAt.Load() == nil {
 			return fmt.Errorf("%s is not ready", name)
 		}
 		return nil

@@ -88,13 +88,19 @@ func newKubelet(t *testing.T) *kubelet {
 
 func (k *kubelet) claimDir(name string) string { return filepath.Join(k.dir, name) }
 
-// volumeDir prepares a volume with the owners and modes that Kubernetes gives it for an fsGroup.
+// volumeDir prepares a volume with the owners and modes that Kubernetes gives it for an fsGroup. The shared claim
+// "backups" is left as it is, which is the default of CSI drivers for ReadWriteMany.
 func (k *kubelet) volumeDir(t *testing.T, o objects, pod *corev1.Pod, volume corev1.Volume, group int) string {
 	dir, err := os.MkdirTemp(k.dir, volume.Name)
 	check(t, err)
 	if claim := volume.PersistentVolumeClaim; claim != nil {
 		dir = k.claimDir(claim.ClaimName)
-		check(t, os.MkdirAll(filepath.Join(dir, "lost+found"), 0o700)) // A new ext4 volume is not empty.
+		for _, name := range []string{"lost+found", ".snapshot"} { // A new volume is not empty.
+			check(t, os.MkdirAll(filepath.Join(dir, name), 0o700))
+		}
+		if claim.ClaimName == "backups" {
+			return dir
+		}
 	}
 	check(t, os.Chown(dir, 0, group))
 	check(t, os.Chmod(dir, 0o775|os.ModeSetgid))
@@ -233,7 +239,7 @@ func (c *container) stop(t *testing.T) {
 	c.deletedAt.Store(&start)
 	grace := time.Duration(*c.Spec.TerminationGracePeriodSeconds) * time.Second
 	if hooks := c.Spec.Containers[0].Lifecycle; hooks != nil {
-		if err := c.get(hooks.PreStop.HTTPGet, grace); err != nil {
+		if _, err := run("docker", append([]string{"exec", c.id}, hooks.PreStop.Exec.Command...)...); err != nil {
 			t.Errorf("preStop of %s: %v", c.Name, err)
 		}
 	}

@@ -55,13 +55,36 @@ func renderOver(t *testing.T, installed objects, values ...string) (string, erro
 	return helm(t, []string{"template", "atoll", chart, "--kubeconfig", kubeconfig, "--dry-run=server", "--disable-openapi-validation", "--take-ownership"}, values...)
 }
 
-func TestGeneratedSecretIsKept(t *testing.T) {
-	t.Parallel()
-	installed, other := render(t, "atoll"), render(t, "atoll")
+// upgrade returns what an upgrade of the installed objects renders.
+func upgrade(t *testing.T, installed objects) objects {
+	t.Helper()
 	out, err := renderOver(t, installed)
 	check(t, err)
 	upgraded, err := decode(out)
 	check(t, err)
+	return upgraded
+}
+
+// A rollback applies an earlier revision's manifest, which has everything but the hooks.
+func TestRollbackCantChangeTheSecret(t *testing.T) {
+	t.Parallel()
+	installed := render(t, "atoll")
+	if hook := named[*corev1.Secret](t, installed, "atoll").Annotations["helm.sh/hook"]; hook != "pre-install,pre-upgrade" {
+		t.Errorf("the Secret is created by the hooks %q", hook)
+	}
+	if secrets := all[*corev1.Secret](upgrade(t, installed)); len(secrets) > 0 {
+		t.Errorf("an upgrade renders the Secret again: %v", secrets)
+	}
+}
+
+func TestSecretOfEarlierChartIsKept(t *testing.T) {
+	t.Parallel()
+	installed, other := render(t, "atoll"), render(t, "atoll")
+	delete(named[*corev1.Secret](t, installed, "atoll").Annotations, "helm.sh/hook")
+	upgraded := upgrade(t, installed)
+	if hook := named[*corev1.Secret](t, upgraded, "atoll").Annotations["helm.sh/hook"]; hook != "" {
+		t.Errorf("the Secret has left the release, for the hooks %q", hook)
+	}
 	for _, key := range []string{"cluster-secret", "admin-token"} {
 		first := installed.secretValue(t, "atoll", key)
 		if len(first) < 32 || first == other.secretValue(t, "atoll", key) {

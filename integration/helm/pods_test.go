@@ -120,10 +120,13 @@ func testTLS(t *testing.T, c *cluster) {
 	secret, pool := newCertificate(t, "atoll", "atoll-api", "atoll-api."+namespace+".svc", "*.atoll-nodes."+namespace+".svc.cluster.local")
 	backupKey := newSecret("backup", map[string]string{"backup-key": docker(t, "run", "--rm", "--network=none", c.image, "backup", "key")})
 	c.user = append(c.user, secret, backupKey)
+	// The shared volume belongs to root, and has the directory that docs/kubernetes.md asks for.
+	place := filepath.Join(c.claimDir("backups"), "atoll")
+	check(t, errors.Join(os.MkdirAll(place, 0o755), os.Chown(place, 65532, 65532)))
 	c.apply(t, `
 clients: {tlsSecret: tls}
 api: {tlsSecret: tls, port: 443, consoleURL: "https://ops.example/"}
-backup: {existingClaim: backups, keySecret: backup, schedule: {to: /var/backups, every: 1h}}`, nil)
+backup: {existingClaim: backups, keySecret: backup, schedule: {to: /var/backups/atoll, every: 1h}}`, nil)
 
 	client := redis.NewClient(&redis.Options{Password: shopToken, ReadTimeout: time.Minute, Dialer: func(ctx context.Context, network, _ string) (net.Conn, error) {
 		conn, err := c.dial(ctx, network, "atoll:6379")
@@ -150,7 +153,7 @@ backup: {existingClaim: backups, keySecret: backup, schedule: {to: /var/backups,
 	}
 
 	eventually(t, func() error {
-		if manifests, _ := filepath.Glob(c.claimDir("backups") + "/backups/*.age"); len(manifests) == 0 {
+		if manifests, _ := filepath.Glob(place + "/backups/*.age"); len(manifests) == 0 {
 			return errors.New("there is no encrypted backup")
 		}
 		return nil
@@ -188,6 +191,7 @@ func testCluster(t *testing.T, c *cluster) {
 		{"delete each pod", s.deleteEach, false},
 		{"wipe each volume", s.wipeEach, true},
 		{"delete a pod while another is down", s.deleteWhileDown, false},
+		{"delete two pods together", s.deleteTogether, false},
 		{"upgrade", s.upgrade, false},
 		{"add a group", s.addGroup, false},
 		{"upgrade two groups", s.upgrade, false},
@@ -234,7 +238,7 @@ func (s *scenario) shuffledPods() []string {
 func (s *scenario) recreate(t *testing.T, name string) {
 	start := time.Now()
 	s.create(t, s.pod(name).Pod)
-	s.waitReady(t, name, 0)
+	s.waitReady(t, name)
 	t.Logf("%s was ready again after %.1fs", name, time.Since(start).Seconds())
 }
 
@@ -280,6 +284,26 @@ func (s *scenario) deleteWhileDown(t *testing.T) {
 		},
 	})
 	s.recreate(t, second.Name)
+}
+
+// deleteTogether deletes two pods of each StatefulSet at once. One of the two must run until the other is back.
+func (s *scenario) deleteTogether(t *testing.T) {
+	subtests := map[string]func(*testing.T){}
+	for _, set := range []string{"atoll-meta", "atoll-group1"} {
+		var down atomic.Int32
+		for _, name := range []string{set + "-0", set + "-1"} {
+			subtests[name] = func(t *testing.T) {
+				s.pod(name).stop(t)
+				if down.Add(1) > 1 {
+					t.Errorf("two pods of %s are down", set)
+				}
+				time.Sleep(5 * time.Second) // Without a reservation, the other pod would exit meanwhile.
+				down.Add(-1)
+				s.recreate(t, name)
+			}
+		}
+	}
+	concurrently(t, subtests)
 }
 
 func (s *scenario) primary(t *testing.T, group string) string {

@@ -18,7 +18,7 @@ import (
 // implementedFields matches the fields of a StatefulSet's or a Job's spec that the runner implements, as PATH=VALUE.
 // Where it implements only some values of a field, these are listed.
 var implementedFields = anyOf(
-	`(serviceName|replicas|minReadySeconds|backoffLimit)=.*`, `podManagementPolicy="Parallel"`,
+	`(serviceName|replicas|backoffLimit)=.*`, `podManagementPolicy="Parallel"`,
 	`(selector.matchLabels|template.metadata.labels|template.metadata.annotations)\..*`,
 	`volumeClaimTemplates.(apiVersion|kind|metadata.name)=.*`,
 	`POD.(automountServiceAccountToken|enableServiceLinks)=false`, `POD.restartPolicy="Never"`, `POD.terminationGracePeriodSeconds=.*`,
@@ -31,7 +31,7 @@ var implementedFields = anyOf(
 	`POD.containers.env.(name|value|valueFrom.secretKeyRef.(name|key))=.*`,
 	`POD.containers.env.valueFrom.(fieldRef.fieldPath="metadata.name"|resourceFieldRef.(resource="limits.memory"|divisor="1"))`,
 	`POD.containers.(livenessProbe|readinessProbe).(httpGet.path|httpGet.port|periodSeconds|timeoutSeconds|failureThreshold)=.*`,
-	`POD.containers.lifecycle.preStop.httpGet.(path|port)=.*`,
+	`POD.containers.lifecycle.preStop.exec.command=.*`,
 )
 
 // ignoredFields matches the fields that the runner ignores on purpose. They concern scheduling, provisioning volumes,

@@ -44,7 +44,7 @@ spec:
           env:
             - name: ATOLL_ADMIN_ADDR
               value: {{ if $tls }}https{{ else }}http{{ end }}://{{ include "atoll.fullname" .root }}-api.{{ .root.Release.Namespace }}.svc:{{ int .root.Values.api.port }}
-            {{- /* The command reads admin-token there. Unlike ATOLL_TOKEN, the file may end in a newline. */}}
+            {{- /* The command reads admin-token there. */}}
             - {name: ATOLL_DATA_DIR, value: /etc/atoll/secret}
             {{- if $tls }}
             - {name: ATOLL_CA, value: /etc/atoll/api-tls/ca.crt}

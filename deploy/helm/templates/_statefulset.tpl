@@ -26,8 +26,8 @@ spec:
   serviceName: {{ $fullname }}-nodes
   replicas: {{ int .set.replicas }}
   {{- /* No metadata node is ready until the others run, so pods can't start one after the other. */}}
+  {{- /* Kubernetes may ignore minReadySeconds with this policy. Readiness and the preStop hook pace an upgrade instead. */}}
   podManagementPolicy: Parallel
-  minReadySeconds: 5
   selector:
     matchLabels: {{- toYaml $selector | nindent 6 }}
   template:
@@ -86,7 +86,12 @@ spec:
           {{- if ge (int .set.replicas) 3 }}
           lifecycle:
             preStop:
+              {{- /* The kubelet sends an httpGet from outside the pod, so that can't reserve the stop. */}}
+              {{- if dig "reserve" true $stop }}
+              exec: {command: [/atoll, node, reserve-stop, --within={{ int $stop.safeWaitSeconds }}s]}
+              {{- else }}
               httpGet: {path: "/safe-to-stop?wait={{ int $stop.safeWaitSeconds }}s", port: 9380}
+              {{- end }}
           {{- end }}
           {{- $secrets := dict }}
           {{- if and (ne .role "meta") $values.clients.tlsSecret }}
