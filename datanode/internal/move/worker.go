@@ -275,7 +275,7 @@ func (w *Worker) unseal(ctx context.Context, id uint64, a placement.Admission, c
 	return nil
 }
 
-// adopt carries out an operator's assignment of a namespace to this group.
+// adopt carries out an assignment of a namespace to this group, by an operator or after a restore.
 func (w *Worker) adopt(id uint64, a placement.Admission, c, next placement.Copy, wipe bool) error {
 	if wipe && c.Phase != placement.Dropped {
 		dropped := c
@@ -288,7 +288,7 @@ func (w *Worker) adopt(id uint64, a placement.Admission, c, next placement.Copy,
 	if err := w.primary.store.SetCopy(id, a.Revision, c, next); err != nil {
 		return err
 	}
-	w.cfg.Log.Warn("this group now serves a namespace that an operator has assigned to it", "namespace_id", id, "empty", wipe)
+	w.cfg.Log.Warn("this group now serves a namespace that was assigned to it", "namespace_id", id, "empty", wipe)
 	return nil
 }
 
