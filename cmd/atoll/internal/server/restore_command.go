@@ -131,8 +131,8 @@ func restorePair(ctx context.Context, p *cli.Program, c *config.Config, r *resto
 		out["plan"] = r.plan
 		return errors.Join(p.Print(c, out, t), missingFromPlan(*r.plan))
 	}
-	if err := p.Print(c, out, t); err != nil || !slices.ContainsFunc(unserved, r.needsAssignment) {
+	if err := p.Print(c, out, t); err != nil || !slices.ContainsFunc(unserved, r.lacksOwnerCopy) {
 		return err
 	}
-	return fmt.Errorf("%w: the directories are usable, but some namespaces refuse commands until they are assigned to a group; the log names them", cli.ErrIncomplete)
+	return fmt.Errorf("%w: the directories are usable, but some namespaces refuse commands until another group brings their data, or they are assigned to a group; the log names them", cli.ErrIncomplete)
 }

@@ -62,10 +62,16 @@ func (r *restoreJob) fillGroup(ctx context.Context, fetching string) error {
 	return r.save.Restore(ctx, data, r.data.NodeID, "")
 }
 
+// lacksOwnerCopy reports whether an unserved namespace won't come back with its owner's data. Without a plan, it is then
+// unknown whether any group has a copy.
+func (r *restoreJob) lacksOwnerCopy(n datanode.Unserved) bool {
+	return n.Group == r.save.Group() || n.Group == placement.FirstGroup
+}
+
 // needsAssignment reports whether an unserved namespace stays so after the other groups have been restored. That is
 // only the case if a save of another group takes the place of group 1, whose data can't be added afterwards.
 func (r *restoreJob) needsAssignment(n datanode.Unserved) bool {
-	return r.claim == nil && r.save.Group() != placement.FirstGroup && (n.Group == r.save.Group() || n.Group == placement.FirstGroup)
+	return r.claim == nil && r.save.Group() != placement.FirstGroup && r.lacksOwnerCopy(n)
 }
 
 // reportUnserved logs each namespace that refuses commands after the restore, and what to do about it.
