@@ -8,6 +8,8 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+
+	"github.com/atolldb/atoll/internal/connlimit"
 )
 
 func TestProfiles(t *testing.T) {
@@ -21,7 +23,7 @@ func TestProfiles(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() {
-		done <- (&node{log: slog.New(slog.DiscardHandler), lis: listeners{profiles: l}}).serveProfiles(ctx)
+		done <- (&node{log: slog.New(slog.DiscardHandler), lis: listeners{profiles: l, budget: connlimit.Budget{Monitoring: 8}}}).serveProfiles(ctx)
 	}()
 	client := &http.Client{Transport: new(http.Transport)}
 	r, err := client.Get("http://" + l.Addr().String() + "/debug/pprof/heap?debug=1")
