@@ -78,11 +78,14 @@ func (s ProbeState) SafeToStop() error {
 			successors++
 		}
 	}
+	_, primaryStopping := s.rosterState(s.record.Primary.Node)
 	switch {
 	case others < s.record.MinInSync:
 		return fmt.Errorf("without this node, %d would be in sync, and min-insync is %d", others, s.record.MinInSync)
 	case s.Primary && (s.record.Failover == group.Off || successors == 0):
 		return errors.New("this node is the primary, and no other would take over by itself: see atoll group promote")
+	case primaryStopping && successors == 0:
+		return errors.New("the primary is about to stop, and this node may be needed to replace it")
 	}
 	return nil
 }

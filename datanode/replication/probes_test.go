@@ -12,7 +12,7 @@ import (
 func healthyProbeState(node string) ProbeState {
 	s := ProbeState{
 		self: group.Member{Node: node}, hasRecord: true, Primary: node == "a", hearsPrimary: true, hearsMetadata: true,
-		record: group.Record{MinInSync: 2, Failover: group.On},
+		record: group.Record{Primary: group.Member{Node: "a"}, MinInSync: 2, Failover: group.On},
 	}
 	for _, id := range []string{"a", "b", "c"} {
 		s.record.InSync = append(s.record.InSync, group.Member{Node: id})
@@ -44,6 +44,10 @@ func TestProbeState(t *testing.T) {
 		{"draining", "b", func(s *ProbeState) { s.record.Nodes[1].Draining = true }, "draining", ""},
 		{"failover off", "a", func(s *ProbeState) { s.record.Failover = group.Off }, "", "no other would take over"},
 		{"no successor", "a", func(s *ProbeState) { s.record.Nodes[1].Follows, s.record.Nodes[2].Follows = true, true }, "", "no other would take over"},
+		{"successor of a stopping primary", "b", func(s *ProbeState) {
+			s.record.MinInSync, s.roster[0].Stopping, s.record.Nodes[2].Follows = 1, true, true
+		}, "", "needed to replace it"},
+		{"other successor of a stopping primary", "b", func(s *ProbeState) { s.record.MinInSync, s.roster[0].Stopping = 1, true }, "", ""},
 		{"legacy primary", "a", func(s *ProbeState) { s.hasRecord, s.record = false, group.Record{} }, "", "no failover"},
 		{"legacy replica", "b", func(s *ProbeState) { s.hasRecord, s.record = false, group.Record{} }, "", ""},
 	} {
