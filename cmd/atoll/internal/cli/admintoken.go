@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/cmd/atoll/internal/datadir"
@@ -36,7 +35,7 @@ func AdminToken(c *config.Config) (string, error) {
 }
 
 // AdminTokenPath returns the admin-token file of the data directory. If the default directory has none, it is that of the
-// Debian package's service.
+// Debian package's running service.
 func AdminTokenPath(c *config.Config) string { return findAdminToken(c, packageStateDir) }
 
 func findAdminToken(c *config.Config, stateDir string) string {
@@ -46,16 +45,11 @@ func findAdminToken(c *config.Config, stateDir string) string {
 	if _, err := os.Stat(path); chosen || !errors.Is(err, fs.ErrNotExist) {
 		return path
 	}
-	// Both services may have run on this machine. Each start rewrites the lock file.
-	var latest time.Time
+	// Nor is the token of a stopped service sent, because another program may have its ports.
 	for _, service := range []string{"server", "meta"} {
-		token := filepath.Join(stateDir, service, datadir.AdminTokenFile)
-		lock, err := os.Stat(filepath.Join(stateDir, service, datadir.LockFile))
-		if errors.Is(err, fs.ErrPermission) {
-			return token
-		}
-		if err == nil && lock.ModTime().After(latest) {
-			path, latest = token, lock.ModTime()
+		dir := filepath.Join(stateDir, service)
+		if running, err := datadir.InUse(dir); running || errors.Is(err, fs.ErrPermission) {
+			return filepath.Join(dir, datadir.AdminTokenFile)
 		}
 	}
 	return path

@@ -1,23 +1,30 @@
 package cli
 
 import (
-	"errors"
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"github.com/spf13/pflag"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/cmd/atoll/internal/datadir"
 )
 
 func TestTokenOfThePackage(t *testing.T) {
 	t.Chdir(t.TempDir())
-	start := func(dir string, at time.Time) {
-		lock := filepath.Join(dir, "LOCK")
-		if err := errors.Join(os.MkdirAll(dir, 0o700), os.WriteFile(lock, nil, 0o600), os.Chtimes(lock, at, at), os.WriteFile(filepath.Join(dir, "admin-token"), nil, 0o600)); err != nil {
+	start := func(dir string) (stop func()) {
+		d, err := datadir.Open(dir, "")
+		if err == nil {
+			err = os.WriteFile(filepath.Join(dir, "admin-token"), nil, 0o600)
+		}
+		if err != nil {
 			t.Fatal(err)
+		}
+		return func() {
+			if err := d.Close(); err != nil {
+				t.Error(err)
+			}
 		}
 	}
 	want := func(dir string, environ ...string) {
@@ -30,17 +37,19 @@ func TestTokenOfThePackage(t *testing.T) {
 			t.Errorf("with %q the token is %s, want that of %s", environ, got, dir)
 		}
 	}
-	now := time.Now()
 	want("atoll-data")
-	start("state/server", now)
+	stop := start("state/server")
 	want("state/server")
-	start("state/meta", now.Add(time.Hour))
+	stop()
+	want("atoll-data") // Another program may have the ports of a stopped service.
+	stop = start("state/meta")
 	want("state/meta")
-	start("state/server", now.Add(2*time.Hour))
+	stop()
+	defer start("state/server")()
 	want("state/server")
 	want("other", "ATOLL_DATA_DIR=other")
 	want("atoll-data", "ATOLL_ADMIN_ADDR=db.example:8379")
 	want("atoll-data", "ATOLL_RESP_ADDR=db.example:6379")
-	start("atoll-data", now)
+	start("atoll-data")()
 	want("atoll-data")
 }
