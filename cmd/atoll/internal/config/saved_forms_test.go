@@ -41,6 +41,13 @@ func TestBlankSecretIsRefused(t *testing.T) {
 	}
 }
 
+// A node needs its join token only once, so the token's file or Secret may have been emptied since.
+func TestBlankJoinTokenIsUnset(t *testing.T) {
+	if c, err := load(t, "", []string{"ATOLL_JOIN_TOKEN=\n"}); err != nil || c.Text("join-token") != "" {
+		t.Errorf("got %v, %v", c, err)
+	}
+}
+
 func TestExistingDataDirKeepsItsName(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data\r")
 	if err := os.Mkdir(dir, 0o700); err != nil {

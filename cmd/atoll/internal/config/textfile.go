@@ -38,7 +38,8 @@ func (k Key) parseSaved(raw any) (any, error) {
 	switch {
 	case !ok || trimmed == text:
 		return k.Parse(raw)
-	case k.secret && trimmed == "": // Taking it for unset would silently turn a feature off.
+	case k.secret && trimmed == "" && k.Name != "join-token":
+		// Taking it for unset would silently turn a feature off. A node that needs a join token says so itself.
 		return nil, errors.New("it is a blank line")
 	case k.Name == dataDirKey:
 		if _, err := os.Stat(text); err == nil { // A node that has its data there must not start empty.
