@@ -68,15 +68,6 @@ func (s *replicationServer) Restore(ctx context.Context, r *atollpb.RestoreReque
 	return s.n.restores.Call(ctx, store, r)
 }
 
-// ReadPast sends a namespace's data of a past time to the primary of another group.
-func (s *replicationServer) ReadPast(r *atollpb.RestoreRequest, stream grpc.ServerStreamingServer[atollpb.PastFrame]) error {
-	store, err := s.n.member.Serving(r.GetClusterId(), r.GetToNodeId(), r.GetWireVersion())
-	if err != nil {
-		return err
-	}
-	return s.n.restores.Send(store, r, stream)
-}
-
 // Unflush lists a namespace's FLUSHDB and FLUSHALL commands that can still be undone. If the request names such a
 // command, Unflush first undoes that command.
 func (s *replicationServer) Unflush(ctx context.Context, r *atollpb.UnflushRequest) (*atollpb.UnflushResponse, error) {
@@ -110,4 +101,19 @@ func (s tenantDataServer) Access(ctx context.Context, r *atollpb.AccessRequest) 
 		return nil, err
 	}
 	return s.n.executor.Access(ctx, r, resp.SplitInline), nil
+}
+
+// pastDataServer implements atollpb.PastDataServer.
+type pastDataServer struct {
+	atollpb.UnimplementedPastDataServer
+	n *Node
+}
+
+// ReadPast sends a namespace's data of a past time to the primary of another group.
+func (s pastDataServer) ReadPast(r *atollpb.RestoreRequest, stream grpc.ServerStreamingServer[atollpb.PastFrame]) error {
+	store, err := s.n.member.Serving(r.GetClusterId(), r.GetToNodeId(), r.GetWireVersion())
+	if err != nil {
+		return err
+	}
+	return s.n.restores.Send(store, r, stream)
 }

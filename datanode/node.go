@@ -211,6 +211,7 @@ func (n *Node) discardRefused(ctx context.Context) error {
 func (n *Node) Register(s grpc.ServiceRegistrar) {
 	atollpb.RegisterReplicationServer(s, &replicationServer{n: n})
 	atollpb.RegisterTransferServer(s, transferServer{n: n})
+	atollpb.RegisterPastDataServer(s, pastDataServer{n: n})
 	atollpb.RegisterTenantDataServer(s, tenantDataServer{n: n})
 }
 

@@ -65,7 +65,7 @@ func (o *restoreJob) askSourceGroup(ctx context.Context) (pastStream, error) {
 	}
 	r := proto.CloneOf(o.request)
 	r.Op, r.ToNodeId = atollpb.RestoreOp_RESTORE_OP_CHECK, primary.GetId()
-	return atollpb.NewReplicationClient(conn).ReadPast(ctx, r)
+	return atollpb.NewPastDataClient(conn).ReadPast(ctx, r)
 }
 
 func (o *restoreJob) sourceGroupError(err error) error {

@@ -6235,7 +6235,7 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\x11BACKUPS_OP_VERIFY\x10\x05\x12\x14\n" +
 	"\x10BACKUPS_OP_PROBE\x10\x06\x12\x14\n" +
 	"\x10BACKUPS_OP_CLAIM\x10\a\x12\x16\n" +
-	"\x12BACKUPS_OP_UNCLAIM\x10\b2\x86\a\n" +
+	"\x12BACKUPS_OP_UNCLAIM\x10\b2\xc9\x06\n" +
 	"\vReplication\x12<\n" +
 	"\x06Follow\x12\x15.atoll.v1.SinkMessage\x1a\x17.atoll.v1.SourceMessage(\x010\x01\x12@\n" +
 	"\bSnapshot\x12\x19.atoll.v1.SnapshotRequest\x1a\x17.atoll.v1.SnapshotFrame0\x01\x12B\n" +
@@ -6248,11 +6248,12 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\aPutBack\x12\x18.atoll.v1.PutBackRequest\x1a\x19.atoll.v1.PutBackResponse\x125\n" +
 	"\x04Lost\x12\x15.atoll.v1.LostRequest\x1a\x16.atoll.v1.LostResponse\x12>\n" +
 	"\aUnflush\x12\x18.atoll.v1.UnflushRequest\x1a\x19.atoll.v1.UnflushResponse\x12>\n" +
-	"\aRestore\x12\x18.atoll.v1.RestoreRequest\x1a\x19.atoll.v1.RestoreResponse\x12;\n" +
-	"\bReadPast\x12\x18.atoll.v1.RestoreRequest\x1a\x13.atoll.v1.PastFrame0\x01\x12>\n" +
+	"\aRestore\x12\x18.atoll.v1.RestoreRequest\x1a\x19.atoll.v1.RestoreResponse\x12>\n" +
 	"\aBackups\x12\x18.atoll.v1.BackupsRequest\x1a\x19.atoll.v1.BackupsResponse2>\n" +
 	"\bTransfer\x122\n" +
-	"\x04Move\x12\x13.atoll.v1.MoveFrame\x1a\x11.atoll.v1.MoveAck(\x010\x01B.Z,github.com/atolldb/atoll/rpc/atollpb;atollpbb\x06proto3"
+	"\x04Move\x12\x13.atoll.v1.MoveFrame\x1a\x11.atoll.v1.MoveAck(\x010\x012G\n" +
+	"\bPastData\x12;\n" +
+	"\bReadPast\x12\x18.atoll.v1.RestoreRequest\x1a\x13.atoll.v1.PastFrame0\x01B.Z,github.com/atolldb/atoll/rpc/atollpb;atollpbb\x06proto3"
 
 var (
 	file_atoll_v1_replication_proto_rawDescOnce sync.Once
@@ -6418,9 +6419,9 @@ var file_atoll_v1_replication_proto_depIdxs = []int32{
 	49, // 69: atoll.v1.Replication.Lost:input_type -> atoll.v1.LostRequest
 	45, // 70: atoll.v1.Replication.Unflush:input_type -> atoll.v1.UnflushRequest
 	55, // 71: atoll.v1.Replication.Restore:input_type -> atoll.v1.RestoreRequest
-	55, // 72: atoll.v1.Replication.ReadPast:input_type -> atoll.v1.RestoreRequest
-	61, // 73: atoll.v1.Replication.Backups:input_type -> atoll.v1.BackupsRequest
-	67, // 74: atoll.v1.Transfer.Move:input_type -> atoll.v1.MoveFrame
+	61, // 72: atoll.v1.Replication.Backups:input_type -> atoll.v1.BackupsRequest
+	67, // 73: atoll.v1.Transfer.Move:input_type -> atoll.v1.MoveFrame
+	55, // 74: atoll.v1.PastData.ReadPast:input_type -> atoll.v1.RestoreRequest
 	17, // 75: atoll.v1.Replication.Follow:output_type -> atoll.v1.SourceMessage
 	27, // 76: atoll.v1.Replication.Snapshot:output_type -> atoll.v1.SnapshotFrame
 	35, // 77: atoll.v1.Replication.Forward:output_type -> atoll.v1.ForwardResponse
@@ -6433,9 +6434,9 @@ var file_atoll_v1_replication_proto_depIdxs = []int32{
 	50, // 84: atoll.v1.Replication.Lost:output_type -> atoll.v1.LostResponse
 	46, // 85: atoll.v1.Replication.Unflush:output_type -> atoll.v1.UnflushResponse
 	60, // 86: atoll.v1.Replication.Restore:output_type -> atoll.v1.RestoreResponse
-	56, // 87: atoll.v1.Replication.ReadPast:output_type -> atoll.v1.PastFrame
-	62, // 88: atoll.v1.Replication.Backups:output_type -> atoll.v1.BackupsResponse
-	68, // 89: atoll.v1.Transfer.Move:output_type -> atoll.v1.MoveAck
+	62, // 87: atoll.v1.Replication.Backups:output_type -> atoll.v1.BackupsResponse
+	68, // 88: atoll.v1.Transfer.Move:output_type -> atoll.v1.MoveAck
+	56, // 89: atoll.v1.PastData.ReadPast:output_type -> atoll.v1.PastFrame
 	75, // [75:90] is the sub-list for method output_type
 	60, // [60:75] is the sub-list for method input_type
 	60, // [60:60] is the sub-list for extension type_name
@@ -6482,7 +6483,7 @@ func file_atoll_v1_replication_proto_init() {
 			NumEnums:      8,
 			NumMessages:   62,
 			NumExtensions: 0,
-			NumServices:   2,
+			NumServices:   3,
 		},
 		GoTypes:           file_atoll_v1_replication_proto_goTypes,
 		DependencyIndexes: file_atoll_v1_replication_proto_depIdxs,

@@ -33,7 +33,6 @@ const (
 	Replication_Lost_FullMethodName     = "/atoll.v1.Replication/Lost"
 	Replication_Unflush_FullMethodName  = "/atoll.v1.Replication/Unflush"
 	Replication_Restore_FullMethodName  = "/atoll.v1.Replication/Restore"
-	Replication_ReadPast_FullMethodName = "/atoll.v1.Replication/ReadPast"
 	Replication_Backups_FullMethodName  = "/atoll.v1.Replication/Backups"
 )
 
@@ -67,9 +66,6 @@ type ReplicationClient interface {
 	Unflush(ctx context.Context, in *UnflushRequest, opts ...grpc.CallOption) (*UnflushResponse, error)
 	// Restore controls a point-in-time restore of a namespace on the primary. Restores run in the background, one at a time.
 	Restore(ctx context.Context, in *RestoreRequest, opts ...grpc.CallOption) (*RestoreResponse, error)
-	// ReadPast streams the data that a namespace had in this primary's group at a point in time. The primary of another group calls it
-	// during a restore. Since format version 4.
-	ReadPast(ctx context.Context, in *RestoreRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[PastFrame], error)
 	// Backups assigns the cluster's backups to the node for a while, or asks about them. The metadata leader assigns them to one node at a time.
 	Backups(ctx context.Context, in *BackupsRequest, opts ...grpc.CallOption) (*BackupsResponse, error)
 }
@@ -241,25 +237,6 @@ func (c *replicationClient) Restore(ctx context.Context, in *RestoreRequest, opt
 	return out, nil
 }
 
-func (c *replicationClient) ReadPast(ctx context.Context, in *RestoreRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[PastFrame], error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Replication_ServiceDesc.Streams[7], Replication_ReadPast_FullMethodName, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	x := &grpc.GenericClientStream[RestoreRequest, PastFrame]{ClientStream: stream}
-	if err := x.ClientStream.SendMsg(in); err != nil {
-		return nil, err
-	}
-	if err := x.ClientStream.CloseSend(); err != nil {
-		return nil, err
-	}
-	return x, nil
-}
-
-// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type Replication_ReadPastClient = grpc.ServerStreamingClient[PastFrame]
-
 func (c *replicationClient) Backups(ctx context.Context, in *BackupsRequest, opts ...grpc.CallOption) (*BackupsResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(BackupsResponse)
@@ -300,9 +277,6 @@ type ReplicationServer interface {
 	Unflush(context.Context, *UnflushRequest) (*UnflushResponse, error)
 	// Restore controls a point-in-time restore of a namespace on the primary. Restores run in the background, one at a time.
 	Restore(context.Context, *RestoreRequest) (*RestoreResponse, error)
-	// ReadPast streams the data that a namespace had in this primary's group at a point in time. The primary of another group calls it
-	// during a restore. Since format version 4.
-	ReadPast(*RestoreRequest, grpc.ServerStreamingServer[PastFrame]) error
 	// Backups assigns the cluster's backups to the node for a while, or asks about them. The metadata leader assigns them to one node at a time.
 	Backups(context.Context, *BackupsRequest) (*BackupsResponse, error)
 	mustEmbedUnimplementedReplicationServer()
@@ -350,9 +324,6 @@ func (UnimplementedReplicationServer) Unflush(context.Context, *UnflushRequest) 
 }
 func (UnimplementedReplicationServer) Restore(context.Context, *RestoreRequest) (*RestoreResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Restore not implemented")
-}
-func (UnimplementedReplicationServer) ReadPast(*RestoreRequest, grpc.ServerStreamingServer[PastFrame]) error {
-	return status.Error(codes.Unimplemented, "method ReadPast not implemented")
 }
 func (UnimplementedReplicationServer) Backups(context.Context, *BackupsRequest) (*BackupsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Backups not implemented")
@@ -529,17 +500,6 @@ func _Replication_Restore_Handler(srv interface{}, ctx context.Context, dec func
 	return interceptor(ctx, in, info, handler)
 }
 
-func _Replication_ReadPast_Handler(srv interface{}, stream grpc.ServerStream) error {
-	m := new(RestoreRequest)
-	if err := stream.RecvMsg(m); err != nil {
-		return err
-	}
-	return srv.(ReplicationServer).ReadPast(m, &grpc.GenericServerStream[RestoreRequest, PastFrame]{ServerStream: stream})
-}
-
-// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type Replication_ReadPastServer = grpc.ServerStreamingServer[PastFrame]
-
 func _Replication_Backups_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(BackupsRequest)
 	if err := dec(in); err != nil {
@@ -627,11 +587,6 @@ var Replication_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Edits",
 			Handler:       _Replication_Edits_Handler,
-			ServerStreams: true,
-		},
-		{
-			StreamName:    "ReadPast",
-			Handler:       _Replication_ReadPast_Handler,
 			ServerStreams: true,
 		},
 	},
@@ -735,6 +690,117 @@ var Transfer_ServiceDesc = grpc.ServiceDesc{
 			Handler:       _Transfer_Move_Handler,
 			ServerStreams: true,
 			ClientStreams: true,
+		},
+	},
+	Metadata: "atoll/v1/replication.proto",
+}
+
+const (
+	PastData_ReadPast_FullMethodName = "/atoll.v1.PastData/ReadPast"
+)
+
+// PastDataClient is the client API for PastData service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// PastData is the service of the data nodes for restores across groups. Since format version 4.
+type PastDataClient interface {
+	// ReadPast streams the data that a namespace had in this primary's group at a point in time. The primary of another group calls it.
+	ReadPast(ctx context.Context, in *RestoreRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[PastFrame], error)
+}
+
+type pastDataClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewPastDataClient(cc grpc.ClientConnInterface) PastDataClient {
+	return &pastDataClient{cc}
+}
+
+func (c *pastDataClient) ReadPast(ctx context.Context, in *RestoreRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[PastFrame], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &PastData_ServiceDesc.Streams[0], PastData_ReadPast_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[RestoreRequest, PastFrame]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type PastData_ReadPastClient = grpc.ServerStreamingClient[PastFrame]
+
+// PastDataServer is the server API for PastData service.
+// All implementations must embed UnimplementedPastDataServer
+// for forward compatibility.
+//
+// PastData is the service of the data nodes for restores across groups. Since format version 4.
+type PastDataServer interface {
+	// ReadPast streams the data that a namespace had in this primary's group at a point in time. The primary of another group calls it.
+	ReadPast(*RestoreRequest, grpc.ServerStreamingServer[PastFrame]) error
+	mustEmbedUnimplementedPastDataServer()
+}
+
+// UnimplementedPastDataServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedPastDataServer struct{}
+
+func (UnimplementedPastDataServer) ReadPast(*RestoreRequest, grpc.ServerStreamingServer[PastFrame]) error {
+	return status.Error(codes.Unimplemented, "method ReadPast not implemented")
+}
+func (UnimplementedPastDataServer) mustEmbedUnimplementedPastDataServer() {}
+func (UnimplementedPastDataServer) testEmbeddedByValue()                  {}
+
+// UnsafePastDataServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to PastDataServer will
+// result in compilation errors.
+type UnsafePastDataServer interface {
+	mustEmbedUnimplementedPastDataServer()
+}
+
+func RegisterPastDataServer(s grpc.ServiceRegistrar, srv PastDataServer) {
+	// If the following call panics, it indicates UnimplementedPastDataServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&PastData_ServiceDesc, srv)
+}
+
+func _PastData_ReadPast_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(RestoreRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(PastDataServer).ReadPast(m, &grpc.GenericServerStream[RestoreRequest, PastFrame]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type PastData_ReadPastServer = grpc.ServerStreamingServer[PastFrame]
+
+// PastData_ServiceDesc is the grpc.ServiceDesc for PastData service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var PastData_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "atoll.v1.PastData",
+	HandlerType: (*PastDataServer)(nil),
+	Methods:     []grpc.MethodDesc{},
+	Streams: []grpc.StreamDesc{
+		{
+			StreamName:    "ReadPast",
+			Handler:       _PastData_ReadPast_Handler,
+			ServerStreams: true,
 		},
 	},
 	Metadata: "atoll/v1/replication.proto",
