@@ -32,15 +32,15 @@ func (t *Target) refused(ctx context.Context, i int, text string) error {
 	}
 	db, args := b.item(i)
 	if r.Command != "" && !sharedLimit(text) {
-		r.Keys = t.writtenKeys(ctx, args)
+		r.keys = new(t.writtenKeys(ctx, args))
 	}
 	switch {
 	case !t.Refused(r):
 		return r
-	case len(r.Keys) > 0:
-		b.replace(i, deletion(db, r.Keys...))
+	case len(r.Keys()) > 0:
+		b.replace(i, deletion(db, r.Keys()...))
 		b.uncounted++
-		for _, key := range r.Keys {
+		for _, key := range r.Keys() {
 			t.noteRefusal(&Refusal{Key: key, Text: text})
 		}
 		return nil

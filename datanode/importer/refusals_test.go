@@ -142,7 +142,7 @@ func TestKeysOfRefusedCommand(t *testing.T) {
 			c.Args = append(c.Args, []byte(word))
 		}
 		err := errors.Join(target.Apply(ctx, false, c), target.Flush(ctx))
-		if r, _ := errors.AsType[*Refusal](err); r == nil || strings.Join(r.Keys, " ") != tt.keys || tt.keys == "s" && !strings.Contains(r.Error(), `"s"`) {
+		if r, _ := errors.AsType[*Refusal](err); r == nil || strings.Join(r.Keys(), " ") != tt.keys || tt.keys == "s" && !strings.Contains(r.Error(), `"s"`) {
 			t.Errorf("%s is refused with %#v, want the keys %q", tt.command, r, tt.keys)
 		}
 	}

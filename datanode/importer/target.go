@@ -82,14 +82,22 @@ type Refusal struct {
 	Key     string // The key, if a value was rejected.
 	Command string // The name and first argument, if a command was rejected.
 	Text    string // The node's error message.
-	// Keys are the keys that a rejected command writes. If the command is skipped, they are deleted and counted as left
-	// out. Keys is empty if that wouldn't make up for the command, or if Config.Refused is nil.
-	Keys []string
+
+	keys *[]string // A pointer, so that Refusal stays comparable.
+}
+
+// Keys returns the keys that a rejected command writes. If the command is skipped, they are deleted and counted as left
+// out. There are none if that wouldn't make up for the command, or if Config.Refused is nil.
+func (r *Refusal) Keys() []string {
+	if r.keys == nil {
+		return nil
+	}
+	return *r.keys
 }
 
 func (r *Refusal) Error() string {
-	if len(r.Keys) > 0 && !strings.HasSuffix(r.Command, " "+r.Keys[0]) {
-		return fmt.Sprintf("the command %q for the key %.100q was refused: %s", r.Command, r.Keys[0], r.Text)
+	if len(r.Keys()) > 0 && !strings.HasSuffix(r.Command, " "+r.Keys()[0]) {
+		return fmt.Sprintf("the command %q for the key %.100q was refused: %s", r.Command, r.Keys()[0], r.Text)
 	}
 	if r.Command != "" {
 		return fmt.Sprintf("the command %q was refused: %s", r.Command, r.Text)

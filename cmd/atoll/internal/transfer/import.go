@@ -283,13 +283,13 @@ type leftOut struct {
 const leftOutShown = 20
 
 func (l *leftOut) refused(r *importer.Refusal) bool {
-	if !l.all || r.Command != "" && len(r.Keys) == 0 && !strings.HasPrefix(strings.ToUpper(r.Command), "FUNCTION LOAD") {
+	if !l.all || r.Command != "" && len(r.Keys()) == 0 && !strings.HasPrefix(strings.ToUpper(r.Command), "FUNCTION LOAD") {
 		return false
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.n++; l.n <= leftOutShown {
-		l.log.Warn("left out", "key", cmp.Or(r.Key, fmt.Sprintf("%.200s", strings.Join(r.Keys, " ")), r.Command), "reason", r.Text)
+		l.log.Warn("left out", "key", cmp.Or(r.Key, fmt.Sprintf("%.200s", strings.Join(r.Keys(), " ")), r.Command), "reason", r.Text)
 	}
 	return true
 }
