@@ -161,7 +161,12 @@ func (m *mixed) waitsFor(at *cluster.Process, want ...string) {
 			m.t.Errorf("atoll status doesn't name %s:\n%s", id, status)
 		}
 	}
-	m.refusesFormat3(at, want)
+	if _, stderr, err := at.CLI("ns", "move", "tenant", "--rate", "1MiB"); err == nil || !strings.Contains(stderr, "it waits for "+strings.Join(want, ", ")) {
+		m.t.Errorf("what needs format version 4: %v, %q", err, stderr)
+	}
+	if m.format < 3 {
+		m.refusesFormat3(at, want)
+	}
 	if m.format > 1 {
 		return
 	}
