@@ -134,7 +134,7 @@ func once(p *cluster.Process, token string) *redis.Client {
 // ended reports whether err means that the server closed the session.
 func ended(err error) bool {
 	var closed net.Error
-	return errors.Is(err, io.EOF) || errors.As(err, &closed) || err != nil && strings.HasPrefix(err.Error(), "NOAUTH the token or the namespace")
+	return errors.Is(err, io.EOF) || errors.As(err, &closed) || err != nil && strings.HasPrefix(err.Error(), "NOAUTH this connection's token was revoked")
 }
 
 func suspended(err error) bool { return err != nil && strings.Contains(err.Error(), "NSSUSPENDED") }

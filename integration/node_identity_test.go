@@ -248,8 +248,8 @@ func TestReplicaOf(t *testing.T) {
 		{replica, split(server.RESPAddr), "OK Already connected to specified master"},
 		{replica, split(replica.RESPAddr), "ERR this node can't be its own replica"},
 		{replica, []any{"127.0.0.1", "1"}, "ERR 127.0.0.1:1 is not the client address of a registered node"},
-		{replica, []any{"NO", "ONE"}, "ERR REPLICAOF NO ONE is refused: move the primary with `atoll group promote`"},
-		{server, split(replica.RESPAddr), "ERR node beta is not a primary: move the primary with `atoll group promote`"},
+		{replica, []any{"NO", "ONE"}, "ERR REPLICAOF NO ONE is not supported: change the primary with `atoll group promote`"},
+		{server, split(replica.RESPAddr), "ERR node beta is not a primary: change the primary with `atoll group promote`"},
 	} {
 		for _, name := range []any{"REPLICAOF", "SLAVEOF"} {
 			got, err := c.on.Do(t.Context(), admin, append([]any{name}, c.args...)...)

@@ -75,7 +75,7 @@ func runReplies(b *browsed, _ *cluster.Process) {
 		"SUBSCRIBE c", "MONITOR", "MULTI", "WATCH k", "AUTH x", "HELLO 3", "SELECT 1", "SYNC", "CLIENT TRACKING ON", "CLIENT REPLY OFF", "CLIENT PAUSE 1000",
 		"WAIT 5 0", "RESET", "QUIT", "IMPORT BEGIN", "CONFIG SET notify-keyspace-events KEA", "SHUTDOWN", "NAMESPACE GET *",
 	} {
-		if got := showReply(b.run(line)); !strings.HasPrefix(got, "error") || !strings.Contains(got, "is not available here") {
+		if got := showReply(b.run(line)); !strings.HasPrefix(got, "error") || !strings.Contains(got, "is not available in the admin API") {
 			b.Errorf("%s: %s", line, got)
 		}
 	}
@@ -92,7 +92,7 @@ func runReplies(b *browsed, _ *cluster.Process) {
 	if r := b.run("MGET big big big big big big"); len(r.Items) != 4 || r.More != 2 || len(r.Items[0].Value.Text) != 4*16<<10 || r.Items[0].Value.Bytes != 5<<20+1 {
 		b.Errorf("MGET has %d items and %d more", len(r.Items), r.More)
 	}
-	b.expect("MGET big big big big big big big", "error LIMIT reply: it is larger than 32 MiB")
+	b.expect("MGET big big big big big big big", "error LIMIT reply: the reply is larger than 32 MiB")
 	deep := showReply(b.run(`EVAL "local t = {1} for i = 1, 50 do t = {t, 2} end return {t, 'end'}" 0`))
 	if strings.Count(deep, "array") != 17 || !strings.HasSuffix(deep, "(string end)") {
 		b.Errorf("a deep reply is %s", deep)
@@ -108,7 +108,7 @@ func runEveryCommand(b *browsed, p *cluster.Process) {
 	for _, c := range list.Commands {
 		for args := ""; len(args) < 20; args += " 1" {
 			got := showReply(b.run(c.Name + args))
-			if strings.Contains(got, "not available here") || strings.Contains(got, "internal error") {
+			if strings.Contains(got, "not available in the admin API") || strings.Contains(got, "internal error") {
 				b.Errorf("%s%s: %s", c.Name, args, got)
 			}
 			if !strings.HasPrefix(got, "error ERR wrong number") {

@@ -48,14 +48,14 @@ func (a *apiSession) commandOf(args [][]byte) *command {
 // runLine executes the request's command line, or only names its command.
 func (a *apiSession) runLine(split func([]byte) ([]string, bool)) ([]byte, *apiProblem) {
 	if slices.Contains(a.r.GetSubject(), 0) { // The line would silently end there.
-		return nil, &apiProblem{adminapi.CodeInvalid, `command: it contains a zero byte; write "\x00" in double quotes`}
+		return nil, &apiProblem{adminapi.CodeInvalid, `the command contains a zero byte: write "\x00" in double quotes`}
 	}
 	parts, ok := split(a.r.GetSubject())
 	if !ok {
-		return nil, &apiProblem{adminapi.CodeInvalid, "command: a quote isn't closed, or isn't followed by a space"}
+		return nil, &apiProblem{adminapi.CodeInvalid, "the command has a quote that isn't closed, or that isn't followed by a space"}
 	}
 	if len(parts) == 0 {
-		return nil, &apiProblem{adminapi.CodeInvalid, "command: it is empty"}
+		return nil, &apiProblem{adminapi.CodeInvalid, "the command is empty"}
 	}
 	args := make([][]byte, len(parts))
 	for i := range parts {
@@ -80,11 +80,11 @@ func (a *apiSession) runLine(split func([]byte) ([]string, bool)) ([]byte, *apiP
 func apiDenial(cmd *command) string {
 	switch {
 	case cmd.Scope == family.ScopeAdmin:
-		return "ERR " + cmd.displayName() + " is not available here, because it concerns more than this namespace: use atoll cli"
+		return "ERR " + cmd.displayName() + " is not available in the admin API or the console, because it affects more than this namespace: use atoll cli"
 	case cmd.Name == "select":
-		return "ERR SELECT is not available here: choose the database with each command instead"
+		return "ERR SELECT is not available in the admin API or the console: choose the database with each command instead"
 	}
-	return "ERR " + cmd.displayName() + " is not available here, because it needs a connection of its own: use a Redis client, such as atoll cli"
+	return "ERR " + cmd.displayName() + " is not available in the admin API or the console, because it needs a connection of its own: use a Redis client, such as atoll cli"
 }
 
 // listCommands returns the commands that the session may run.

@@ -39,7 +39,7 @@ const (
 type apiProblem struct{ code, text string }
 
 func unavailable(format string, args ...any) *apiProblem {
-	return &apiProblem{adminapi.CodeUnavailable, fmt.Sprintf(format, args...) + ": nothing has happened; try again"}
+	return &apiProblem{adminapi.CodeUnavailable, fmt.Sprintf(format, args...) + ", so the request was not executed: try again"}
 }
 
 // apiSession executes one request.
@@ -76,7 +76,7 @@ func (a *apiSession) serve(split func([]byte) ([]string, bool)) ([]byte, *apiPro
 	}
 	defer requests.Add(-1)
 	if requests.Add(1) > apiRequestsMax && !a.exempt() {
-		return nil, &apiProblem{adminapi.CodeTooMuch, fmt.Sprintf("the namespace already has %d requests in progress: nothing has happened", apiRequestsMax)}
+		return nil, &apiProblem{adminapi.CodeTooMuch, fmt.Sprintf("the namespace already has %d admin API requests in progress, so this one was not executed: try again later", apiRequestsMax)}
 	}
 	switch op := a.r.GetOp(); op {
 	case atollpb.AccessOp_ACCESS_OP_LIST_KEYS, atollpb.AccessOp_ACCESS_OP_GET_KEY, atollpb.AccessOp_ACCESS_OP_LARGEST_KEYS, atollpb.AccessOp_ACCESS_OP_COUNT_KEYS:
@@ -223,15 +223,15 @@ func (a *apiSession) call(args [][]byte) ([]byte, *apiProblem) {
 	}
 	switch text, cmd := Error(refusalText(out)), a.commandOf(args); {
 	case text == errMaybe:
-		return nil, &apiProblem{adminapi.CodeIndeterminate, "the change may or may not have happened: check before you repeat it"}
+		return nil, &apiProblem{adminapi.CodeIndeterminate, "the change may or may not have been applied: check the data before you retry"}
 	case text == errReplyLost:
-		return nil, &apiProblem{adminapi.CodeIndeterminate, "the reply is too large to return, and the command may have been executed: check before you repeat it"}
+		return nil, &apiProblem{adminapi.CodeIndeterminate, "the reply is too large to return, and the command may have been executed: check the data before you retry"}
 	case cmd != nil && cmd.Flags&family.FlagScript != 0: // A script can write and then return any error text (P8).
 	case text == errLimitCalls, text == errLimitIn, text == errLimitOut:
 		rate, _, _ := strings.Cut(strings.TrimPrefix(string(text), "LIMIT "), ":")
-		return nil, &apiProblem{adminapi.CodeTooMuch, "the namespace has reached its limit of " + rate + ": nothing has happened; try again"}
+		return nil, &apiProblem{adminapi.CodeTooMuch, "the namespace has reached its limit of " + rate + ", so the request was not executed: try again"}
 	case text == errReplyLarge:
-		return fmt.Appendf(nil, "-LIMIT reply: it is larger than %d MiB, nothing was written; ask for a part\r\n", apiReplyBytesMax>>20), nil
+		return fmt.Appendf(nil, "-LIMIT reply: the reply is larger than %d MiB, nothing was written; request less data at a time\r\n", apiReplyBytesMax>>20), nil
 	}
 	return out, nil
 }

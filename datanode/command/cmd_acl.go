@@ -23,8 +23,8 @@ func aclSpec() family.Spec {
 	sub := func(name string, arity int, flags family.Flags, since, summary string, run func(*Ctx)) family.Spec {
 		return family.Spec{Name: name, Arity: arity, Flags: flags, Scope: family.ScopeTenant, Since: since, Summary: summary, Run: onSession(run)}
 	}
-	tokens := refuse("ACL changes nothing: users are tokens, which `atoll token` and the admin API create and revoke")
-	noFile := refuse("ACL knows no file: users are tokens, which the metadata service keeps; see `atoll token`")
+	tokens := refuse("ACL can't change users: Atoll's users are tokens, which you create and revoke with `atoll token` or the admin API")
+	noFile := refuse("Atoll has no ACL file: its users are tokens, which are stored in the metadata service; see `atoll token`")
 	return family.Spec{Name: "acl", Arity: -2, Scope: family.ScopeTenant, Group: "server", Since: "6.0.0",
 		Summary: "Subcommands for users, which are tokens in Atoll.", Subs: []family.Spec{
 			sub("cat", -2, plain, "6.0.0", "Lists the command categories, or the commands in one category.", aclCat),

@@ -21,7 +21,7 @@ const (
 	errTrackingMixed       = Error("ERR OPTIN and OPTOUT are not compatible with BCAST")
 	errTrackingBoth        = Error("ERR You can't specify both OPTIN mode and OPTOUT mode")
 	errTrackingSwitch      = Error("ERR You can't switch OPTIN/OPTOUT mode before disabling tracking for this client, and then re-enabling it with a different mode.")
-	errTrackingMany        = Error("LIMIT prefixes: a connection may have 1024 of 4096 bytes, nothing was changed")
+	errTrackingMany        = Error("LIMIT prefixes: a connection may track at most 1024 prefixes of at most 4096 bytes each, nothing was changed")
 	errCachingOff          = Error("ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode enabled")
 	errCachingYes          = Error("ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode.")
 	errCachingNo           = Error("ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode.")

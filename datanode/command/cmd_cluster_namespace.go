@@ -80,7 +80,7 @@ func (c *Ctx) changeNamespace(op NamespaceOp, name string, secret []byte, forbid
 		c.Fail(forbidden)
 		return
 	case name == "" || len(name) > namespaceNameMax:
-		c.Out.Error("ERR the name of a namespace has 1 to 255 bytes")
+		c.Out.Error("ERR the name of a namespace must be 1 to 255 bytes long")
 		return
 	case !utf8.ValidString(name): // A protobuf string must be valid UTF-8.
 		c.Out.Error("ERR name is not valid UTF-8")
@@ -89,7 +89,7 @@ func (c *Ctx) changeNamespace(op NamespaceOp, name string, secret []byte, forbid
 		c.Out.Error("ERR the name of a namespace cannot be '" + name + "'")
 		return
 	case op != NamespaceDel && (len(secret) < c.ex.limits.SecretBytesMin || len(secret) > secretMax):
-		c.Out.Error(fmt.Sprintf("ERR a token has %d to %d bytes", c.ex.limits.SecretBytesMin, secretMax))
+		c.Out.Error(fmt.Sprintf("ERR a token must be %d to %d bytes long", c.ex.limits.SecretBytesMin, secretMax))
 		return
 	}
 	if op != NamespaceDel {
@@ -179,7 +179,7 @@ func namespaceCurrent(c *Ctx) {
 func replicaOf(c *Ctx) {
 	host, port := c.Arg(1), c.Arg(2)
 	if strings.EqualFold(host, "no") && strings.EqualFold(port, "one") {
-		c.Out.Error("ERR REPLICAOF NO ONE is refused: move the primary with `atoll group promote`")
+		c.Out.Error("ERR REPLICAOF NO ONE is not supported: change the primary with `atoll group promote`")
 		return
 	}
 	v, self := c.handle.View(), c.ex.node.Facts().NodeID
@@ -197,7 +197,7 @@ func replicaOf(c *Ctx) {
 	case target.GetId() == self:
 		c.Out.Error("ERR this node can't be its own replica")
 	case target.GetId() != primary:
-		c.Out.Error("ERR node " + target.GetId() + " is not a primary: move the primary with `atoll group promote`")
+		c.Out.Error("ERR node " + target.GetId() + " is not a primary: change the primary with `atoll group promote`")
 	default:
 		c.Out.Simple("OK Already connected to specified master")
 	}

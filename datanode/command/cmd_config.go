@@ -160,7 +160,7 @@ func parseMemory(b []byte) (v int64, refusal string) {
 	const bad = "argument must be a memory or percent value"
 	digits, by := strings.ToLower(string(b)), int64(1)
 	if strings.HasSuffix(digits, "%") {
-		return 0, "there is no maxmemory that a percentage could be of"
+		return 0, "a percentage is not supported, because the node has no maxmemory: give a size in bytes"
 	}
 	for _, u := range [...]struct {
 		name string

@@ -14,7 +14,7 @@ const (
 	errNotBusy      = Error("NOTBUSY No scripts in execution right now.")
 	errNoScript     = Error("NOSCRIPT No matching script.")
 	errFlushMode    = Error("ERR SCRIPT FLUSH only support SYNC|ASYNC option")
-	errDebugger     = Error("ERR there is no debugger for scripts here: run them with redis-cli --eval, and return what you want to see")
+	errDebugger     = Error("ERR Atoll has no script debugger: run the script with redis-cli --eval, and have it return the values that you want to inspect")
 )
 
 // errScriptMayWrite is the reply to EVAL_RO or EVALSHA_RO for a script whose shebang line lacks the no-writes flag.

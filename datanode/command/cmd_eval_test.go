@@ -96,8 +96,8 @@ func TestScriptEnds(t *testing.T) {
 		{"redis.call('LPUSH', KEYS[1], 1)", "-WRONGTYPE ", ":1"},
 		{"while true do end", "-ERR the script has run for longer than script-time", ":0"},
 		{"pcall(function() while true do end end) return 1", "-ERR the script has run for longer than script-time", ":0"},
-		{"local t = {} while true do t[#t + 1] = {} end", "-ERR the script needs more memory", ":0"},
-		{"local x = string.rep('x', 1e9)", "-ERR the script needs more memory", ":0"},
+		{"local t = {} while true do t[#t + 1] = {} end", "-ERR the script exceeds the memory limit", ":0"},
+		{"local x = string.rep('x', 1e9)", "-ERR the script exceeds the memory limit", ":0"},
 	} {
 		b := roomy // only the memory limit can end the script here, however slow the machine is
 		if strings.Contains(c.reply, "script-time") {

@@ -93,7 +93,7 @@ func parseFailover(args [][]byte) (call Switchover, address string, refusal Erro
 	case force && (address == "" || call.Timeout == 0):
 		return call, "", "ERR FAILOVER with force option requires both a timeout and target HOST and IP."
 	case force:
-		return call, "", "ERR FAILOVER never forces a node to lead that lacks writes: see atoll group promote --accept-loss"
+		return call, "", "ERR FAILOVER FORCE is not supported: to promote a replica that lacks some writes, use atoll group promote --accept-loss"
 	}
 	return call, address, ""
 }

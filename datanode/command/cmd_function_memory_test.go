@@ -49,7 +49,7 @@ func TestFunctionChangesRollBack(t *testing.T) {
 	load(t, b, s, library("a", "old", reads, ""))
 	got := b.Pipeline(t, s, []string{"MULTI"}, []string{"FUNCTION", "LOAD", "REPLACE", library("a", "new", reads, "")},
 		[]string{"EVAL", "return ('x'):rep(1e9)", "0"}, []string{"EXEC"})
-	if !strings.Contains(got, "needs more memory") {
+	if !strings.Contains(got, "exceeds the memory limit") {
 		t.Fatalf("the transaction: %q", got)
 	}
 	expect(t, b, s, "FCALL old 1 k", "$-1", "FCALL new 1 k", "-ERR Function not found")

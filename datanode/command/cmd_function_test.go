@@ -173,7 +173,7 @@ func testFunctionLimits(t *testing.T) {
 	}
 	settle(t, b, func(*atollpb.Namespace) {})
 	many := "#!lua name=many\nfor i = 1, %d do redis.register_function('f' .. i, function() end) end"
-	for n, want := range map[int]string{10001: "-ERR Error registering functions: ERR a namespace may have 10000 functions", 10000: "-ERR a namespace may have 10000 functions", 9999: "$4\r\nmany"} {
+	for n, want := range map[int]string{10001: "-ERR Error registering functions: ERR a namespace may have at most 10000 functions", 10000: "-ERR a namespace may have at most 10000 functions", 9999: "$4\r\nmany"} {
 		if got := b.Do(t, s, "FUNCTION", "LOAD", "REPLACE", fmt.Sprintf(many, n)); !strings.HasPrefix(got, want) {
 			t.Errorf("%d functions: %.100q, want %q", n, got, want)
 		}
@@ -184,7 +184,7 @@ func testFunctionLimits(t *testing.T) {
 	v.Cluster.FormatVersion = 1
 	b.Install(t, v)
 	for _, call := range [][]string{{"FUNCTION", "LOAD", library("l", "f", reads, "")}, {"FUNCTION", "RESTORE", dump}} {
-		if got := b.Do(t, s, call...); !strings.HasPrefix(got, "-ERR functions can be loaded once every node") {
+		if got := b.Do(t, s, call...); !strings.HasPrefix(got, "-ERR functions can't be loaded until every node") {
 			t.Errorf("%s in format version 1 answered %.100q", call[1], got)
 		}
 	}

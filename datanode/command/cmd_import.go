@@ -33,14 +33,14 @@ import (
 //     writes are refused until the import ends. Blocked clients are served at that point.
 
 const (
-	errImportName   = Error("ERR the name of an import has 1 to 128 bytes, its position at most 1024")
-	errImportShape  = Error("ERR the import's values or commands are not complete")
-	errImportMoved  = Error("IMPORTPOS the import is at another position, nothing was written")
-	errImportHeld   = Error("IMPORTBUSY another import has this namespace, nothing was written: IMPORT STATE names it, IMPORT END ends it")
-	errImportMany   = Error("ERR the namespace has as many imports as there may be: IMPORT STATE names them, IMPORT END ends one")
-	errImportDB     = Error("ERR the namespace ignores SELECT, so nobody would find what is in another database than 0")
-	errImportFormat = Error("ERR data can be imported once every node of the cluster runs this version of Atoll: atoll status names those that don't")
-	errHeld         = Error("NSREADONLY the namespace is being imported, nothing was written: it takes writes once that has ended; after an import that has failed, run atoll ns end-import NAME")
+	errImportName   = Error("ERR the name of an import must be 1 to 128 bytes long, and its position at most 1024 bytes")
+	errImportShape  = Error("ERR the values or commands in this IMPORT call are incomplete or malformed")
+	errImportMoved  = Error("IMPORTPOS the given position is not the import's stored position, nothing was written: IMPORT STATE shows the stored position")
+	errImportHeld   = Error("IMPORTBUSY another import is in progress in this namespace, nothing was written: IMPORT STATE shows it, and IMPORT END ends it")
+	errImportMany   = Error("ERR the namespace has the maximum number of unfinished imports: IMPORT STATE lists them, and IMPORT END ends one")
+	errImportDB     = Error("ERR only database 0 can be imported, because the namespace ignores SELECT and its clients couldn't reach other databases")
+	errImportFormat = Error("ERR data can't be imported until every node of the cluster runs this version of Atoll: atoll status lists the nodes to upgrade")
+	errHeld         = Error("NSREADONLY the namespace is being imported, nothing was written: it accepts writes when the import ends; if the import has failed, run atoll ns end-import NAME")
 )
 
 // importsMax is the maximum number of imports in a namespace, all of which every node keeps in memory. It allows one
@@ -151,7 +151,7 @@ func importBegin(c *Ctx) {
 	c.Tx.Imports(c.NS.Held())
 	if hold {
 		if n := c.NS.Counters().Keys; n > 0 && !replace && !old.Held {
-			c.Out.Error(fmt.Sprintf("BUSYKEY the namespace has %d keys, nothing was written: REPLACE deletes them", n))
+			c.Out.Error(fmt.Sprintf("BUSYKEY the namespace has %d keys, nothing was written: use REPLACE to delete them before the import", n))
 			return
 		}
 		c.Tx.FlushAll()
@@ -336,7 +336,7 @@ func (a *applier) apply(args [][]byte) (refusal string) {
 	}
 	cmd := cand.cmd
 	if !cmd.usesStore() || strings.HasPrefix(cmd.full, importPrefix) || cmd.Flags&(family.FlagWrite|family.FlagScript|family.FlagNotes) == 0 {
-		return "ERR '" + cmd.full + "' is no command of a source's stream"
+		return "ERR '" + cmd.full + "' is not allowed in an imported command stream"
 	}
 	p := planned{cmd: cmd, flags: cand.flags(c.handle.Store()) | family.FlagWrite | family.FlagExclusive, kind: kindData}
 	if cmd.Flags&family.FlagScript != 0 {

@@ -48,7 +48,7 @@ func TestImportOnce(t *testing.T) {
 		line("IMPORT APPLY i 2 3 STRICT 0 2 INCR a 3 2 INCR b", "-IMPORTAT 1 ERR value is not an integer"),
 		line("IMPORT APPLY i 2 3 STRICT 0 2 IMPORT STATE", "-IMPORTAT 0 ERR"),
 		line("IMPORT APPLY i 2 3 STRICT 0 2 GET a", "-IMPORTAT 0 ERR"),
-		line("IMPORT APPLY i 2 3 STRICT 0 9 GET a", "-IMPORTAT 0 ERR the import's"),
+		line("IMPORT APPLY i 2 3 STRICT 0 9 GET a", "-IMPORTAT 0 ERR the values or commands"),
 		line("GET a", "$1\r\n2"),
 		line("IMPORT APPLY i 2 3 LENIENT 0 2 INCR a 3 2 INCR b", ":2"),
 		line("IMPORT APPLY i 3 4 STRICT", ":0"),
@@ -131,7 +131,7 @@ func TestImportsBounded(t *testing.T) {
 		}
 	}
 	importing(t, b,
-		[]string{"IMPORT", "BEGIN", "one more", "", "0", "-ERR the namespace has as many imports"},
+		[]string{"IMPORT", "BEGIN", "one more", "", "0", "-ERR the namespace has the maximum number of unfinished imports"},
 		[]string{"IMPORT", "BEGIN", "7", "0", "1", "+OK"},
 		[]string{"IMPORT", "END", "8", "+OK"},
 		[]string{"IMPORT", "BEGIN", "one more", "", "0", "+OK"},

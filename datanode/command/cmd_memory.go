@@ -48,8 +48,7 @@ func memoryUsage(c *family.Ctx) {
 }
 
 func memoryDoctor(c *Ctx) {
-	c.Out.Verbatim("txt", "Rows are on disk, and memory holds bounded caches of them: there is nothing to cure here. "+
-		"INFO memory and INFO namespace have the figures.\n")
+	c.Out.Verbatim("txt", "Atoll stores data on disk and uses memory for caches of limited size, so there are no memory problems to report. See INFO memory and INFO namespace for figures.\n")
 }
 
 // memoryStats implements MEMORY STATS with those of Redis' fields that apply to Atoll. A tenant sees the figures of its

@@ -19,7 +19,7 @@ const (
 	errDiscardNoMulti = Error("ERR DISCARD without MULTI")
 	errWatchInMulti   = Error("ERR WATCH inside MULTI is not allowed")
 	errNoMulti        = Error("ERR Command not allowed inside a transaction")
-	errOtherNamespace = Error("ERR the token is of another namespace, where a transaction can't go on")
+	errOtherNamespace = Error("ERR the token belongs to another namespace, and a connection can't change its namespace inside a transaction")
 	execAborted       = "EXECABORT Transaction discarded because of: "
 )
 

@@ -253,7 +253,7 @@ func TestTransactionStaysInItsNamespace(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	expect(t, b, s, "MULTI", "+OK", "AUTH "+commandtest.BWriteSecret, queued, "HELLO 3 AUTH b "+commandtest.BWriteSecret, queued, "SET k a", queued, "AUTH "+commandtest.AReadSecret, queued,
-		"EXEC", "*4\r\n-ERR the token is of another namespace, where a transaction can't go on\r\n-ERR the token is of another")
+		"EXEC", "*4\r\n-ERR the token belongs to another namespace, and a connection can't change its namespace inside a transaction\r\n-ERR the token belongs to another")
 	expect(t, b, b.Session(t, commandtest.BWriteSecret), "EXISTS k", ":0")
 	expect(t, b, b.Session(t, commandtest.AWriteSecret), "GET k", "$1\r\na")
 

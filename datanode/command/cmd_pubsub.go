@@ -14,11 +14,11 @@ import (
 
 const (
 	errShardInMulti           = Error("ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client")
-	errChannelLong            = Error("LIMIT channel: the name of a channel or a pattern may have 4096 bytes")
-	errConnSubscriptions      = Error("LIMIT subscriptions: a connection may have 65536, nothing was subscribed to")
-	errAnonymousSubscriptions = Error("LIMIT subscriptions: a connection without a token may have 64, nothing was subscribed to")
-	errNamespaceSubscriptions = Error("LIMIT subscriptions: a namespace may have 1048576 on a node, nothing was subscribed to")
-	errManyPatterns           = Error("LIMIT patterns: those of a namespace may have 1048576 bytes on a node, nothing was subscribed to")
+	errChannelLong            = Error("LIMIT channel: a channel name or a pattern may be at most 4096 bytes long")
+	errConnSubscriptions      = Error("LIMIT subscriptions: a connection may have at most 65536 subscriptions, none was added")
+	errAnonymousSubscriptions = Error("LIMIT subscriptions: a connection without a token may have at most 64 subscriptions, none was added")
+	errNamespaceSubscriptions = Error("LIMIT subscriptions: a namespace may have at most 1048576 subscriptions on a node, none was added")
+	errManyPatterns           = Error("LIMIT patterns: a namespace's subscribed patterns may total at most 1048576 bytes on a node, no subscription was added")
 )
 
 // publishes is the combination of flags that identifies PUBLISH and SPUBLISH. As in Redis, CLIENT PAUSE WRITE delays

@@ -15,7 +15,7 @@ func processSpecs() []family.Spec {
 		{Name: "shutdown", Arity: -1, Flags: admin | family.FlagSession | family.FlagNoMulti, Scope: family.ScopeAdmin, Group: "server", Since: "1.0.0",
 			Summary: "Stops the process, as a signal would. Its writes are already in the log.", Run: onSession(shutdown)},
 		{Name: "debug", Arity: -2, Flags: admin | family.FlagSession, Scope: family.ScopeAdmin, Group: "server", Since: "1.0.0",
-			Summary: "Refused, except for DEBUG SLEEP.", Run: onSession(refuse("DEBUG is refused, but for DEBUG SLEEP")), Subs: []family.Spec{
+			Summary: "Refused, except for DEBUG SLEEP.", Run: onSession(refuse("DEBUG is not supported, except for DEBUG SLEEP")), Subs: []family.Spec{
 				{Name: "sleep", Arity: 3, Flags: admin | family.FlagNetwork | family.FlagNoMulti, Scope: family.ScopeAdmin, Since: "1.0.0",
 					Summary: "Blocks this connection for the given time.", Run: onSession(debugSleep)},
 			}},
@@ -24,7 +24,8 @@ func processSpecs() []family.Spec {
 		{Name: "save", Arity: 1, Flags: family.FlagAdmin | family.FlagNoScript | family.FlagNetwork | family.FlagNoMulti, Scope: family.ScopeAdmin, Group: "server", Since: "1.0.0",
 			Summary: "Makes a save and waits for it, without blocking other connections.", Run: onSession(save)},
 		{Name: "bgrewriteaof", Arity: 1, Flags: family.FlagAdmin | family.FlagNoScript | family.FlagSession, Scope: family.ScopeAdmin, Group: "server", Since: "1.0.0",
-			Summary: "Refused: the log is trimmed automatically according to log-retain.", Run: onSession(refuse("BGREWRITEAOF is refused: the log is cut by itself, see log-retain and log-retain-age"))},
+			Summary: "Refused: the log is trimmed automatically according to log-retain.", Run: onSession(refuse("BGREWRITEAOF is not supported: " +
+				"Atoll trims its log automatically, see the settings log-retain and log-retain-age"))},
 		{Name: "lastsave", Arity: 1, Flags: family.FlagLoading | family.FlagStale | family.FlagFast | family.FlagSession, Scope: family.ScopeTenant, Group: "server", Since: "1.0.0",
 			Summary: "Returns the time of this node's newest save, or the node's start time if it has none.", Run: onSession(lastSave)},
 	}
@@ -110,7 +111,7 @@ func shutdown(c *Ctx) {
 	case abort:
 		c.Out.Error("ERR No shutdown in progress.")
 	case c.ex.shutdown == nil:
-		c.Out.Error("ERR SHUTDOWN is refused here: stop the process instead")
+		c.Out.Error("ERR SHUTDOWN is not available on this node: stop the process instead")
 	default:
 		c.ex.log.Warn("SHUTDOWN was asked for", "session", c.Session.ID, "remote_addr", c.Session.Peer.Remote, "token", c.Session.auth.grant.TokenID)
 		c.Session.conn.drop = true
@@ -125,7 +126,7 @@ const sleepMax = time.Hour
 func debugSleep(c *Ctx) {
 	seconds, err := strconv.ParseFloat(string(c.Args[2]), 64)
 	if err != nil || math.IsNaN(seconds) || seconds < 0 || seconds > sleepMax.Seconds() {
-		c.Out.Error("ERR the seconds to sleep are not in 0 to " + strconv.Itoa(int(sleepMax.Seconds())))
+		c.Out.Error("ERR the number of seconds to sleep must be between 0 and " + strconv.Itoa(int(sleepMax.Seconds())))
 		return
 	}
 	c.Session.conn.waitFor(c.ctx, time.Duration(seconds*float64(time.Second)), nil, nil)

@@ -18,7 +18,7 @@ func TestIgnoredSelect(t *testing.T) {
 	}
 	b.Install(t, f)
 	const noSuchDB = "-ERR DB index is out of range\r\n"
-	const noImport = "-IMPORTAT 0 ERR the namespace ignores SELECT, so nobody would find what is in another database than 0\r\n"
+	const noImport = "-IMPORTAT 0 ERR only database 0 can be imported, because the namespace ignores SELECT and its clients couldn't reach other databases\r\n"
 	for _, step := range []struct {
 		line []string
 		want string

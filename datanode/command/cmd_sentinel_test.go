@@ -310,7 +310,7 @@ func TestFailover(t *testing.T) {
 		}
 	}
 	expect(t, b, admin, "MULTI", "+OK", "FAILOVER", "+QUEUED", "EXEC", "*1\r\n-ERR Command not allowed inside a transaction",
-		"FAILOVER TO 10.0.0.2 6380 TIMEOUT 1 FORCE", "-ERR FAILOVER never forces")
+		"FAILOVER TO 10.0.0.2 6380 TIMEOUT 1 FORCE", "-ERR FAILOVER FORCE is not supported")
 	for want, answer := range map[string]struct {
 		refused string
 		err     error

@@ -208,8 +208,8 @@ func TestACLShowsTokens(t *testing.T) {
 		{"ACL GETUSER t-b-rw", "$-1\r\n"}, {"ACL GETUSER t-a-rw", "*12\r\n$5\r\nflags\r\n*1\r\n$2\r\non\r\n…"},
 		{"ACL DRYRUN t-a-ro get k", "+OK\r\n"}, {"ACL DRYRUN t-a-ro ssubscribe k", "+OK\r\n"}, {"ACL DRYRUN t-a-ro get", "-ERR wrong number of arguments for 'get' command\r\n"},
 		{"ACL DRYRUN t-a-ro nosuch k", "-ERR Command 'nosuch' not found\r\n"}, {"ACL DRYRUN t-b-rw get k", "-ERR User 't-b-rw' not found\r\n"},
-		{"ACL SETUSER x on", "-ERR ACL changes nothing: users are tokens, which `atoll token` and the admin API create and revoke\r\n"},
-		{"ACL DELUSER x", "-ERR ACL changes nothing…"}, {"ACL SAVE", "-ERR ACL knows no file…"}, {"ACL GENPASS 5", "$2\r\n…"}, {"ACL GENPASS", "$64\r\n…"},
+		{"ACL SETUSER x on", "-ERR ACL can't change users: Atoll's users are tokens, which you create and revoke with `atoll token` or the admin API\r\n"},
+		{"ACL DELUSER x", "-ERR ACL can't change users…"}, {"ACL SAVE", "-ERR Atoll has no ACL file…"}, {"ACL GENPASS 5", "$2\r\n…"}, {"ACL GENPASS", "$64\r\n…"},
 	})
 	if got, want := b.Do(t, s, "ACL", "LIST"), fmt.Sprintf("*2\r\n$%d\r\n%s\r\n$%d\r\n%s\r\n", len(ro), ro, len(rw), rw); got != want {
 		t.Errorf("LIST is %q, want %q", got, want)
@@ -251,8 +251,8 @@ func TestRoleAndMemoryOfATenant(t *testing.T) {
 		{"MEMORY PURGE", "-ERR admin permission…"}, {"MEMORY DOCTOR", "$…"}, {"MEMORY STATS", "*28\r\n$14\r\npeak.allocated\r\n…"},
 	})
 	play(t, b, admin, []exchange{{"MEMORY PURGE", "+OK\r\n"}, {"MEMORY MALLOC-STATS", "$…"}, {"DEBUG SLEEP 0.001", "+OK\r\n"},
-		{"DEBUG SLEEP 3601", "-ERR the seconds to sleep are not in 0 to 3600\r\n"}, {"DEBUG SLEEP nan", "-ERR the seconds…"}, {"DEBUG OBJECT k", "-ERR DEBUG is refused…"},
-		{"SHUTDOWN", "-ERR SHUTDOWN is refused here…"}, {"BGREWRITEAOF", "-ERR BGREWRITEAOF is refused…"}, {"LASTSAVE", ":…"}})
+		{"DEBUG SLEEP 3601", "-ERR the number of seconds to sleep must be between 0 and 3600\r\n"}, {"DEBUG SLEEP nan", "-ERR the number of seconds…"}, {"DEBUG OBJECT k", "-ERR DEBUG is not supported…"},
+		{"SHUTDOWN", "-ERR SHUTDOWN is not available…"}, {"BGREWRITEAOF", "-ERR BGREWRITEAOF is not supported…"}, {"LASTSAVE", ":…"}})
 	b.Node.SetReplica(true)
 	play(t, b, s, []exchange{{"ROLE", "*5\r\n$5\r\nslave\r\n$9\r\n127.0.0.1\r\n:6379\r\n$7\r\nconnect\r\n:-1\r\n"}})
 }

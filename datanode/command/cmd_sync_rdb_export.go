@@ -35,8 +35,8 @@ const (
 )
 
 const (
-	errExporting = Error("ERR this namespace is being exported already; try again when that has ended")
-	errExports   = Error("ERR this node exports as many namespaces as it can at once; try again later, or ask another node")
+	errExporting = Error("ERR an export of this namespace is already running; try again when it has finished")
+	errExports   = Error("ERR this node is running its maximum number of concurrent exports; try again later, or use another node")
 )
 
 var (

@@ -12,7 +12,7 @@ import (
 // writableName names the WRITABLE command, which a health check on the same machine may call without a token.
 const writableName = "writable"
 
-const errTooFewInSync = Error("NOREPLICAS too few in-sync members answer, so replicated and durable namespaces take no writes: see atoll status")
+const errTooFewInSync = Error("NOREPLICAS too few in-sync members of the group are reachable, so replicated and durable namespaces refuse writes: see atoll status")
 
 func writableSpecs() []family.Spec {
 	return []family.Spec{
@@ -97,7 +97,7 @@ func (c *Ctx) probe(from ForwardOrigin, g *atollpb.Group, self string) {
 		err = errors.New("the primary sent no reply")
 	}
 	c.ex.log.Debug("cannot ask the primary whether it accepts writes", "primary", g.GetPrimary(), "err", err)
-	c.Out.Error(fmt.Sprintf("READONLY the primary %q can't be reached from this replica: start it, or make this node the primary with what it has: "+
+	c.Out.Error(fmt.Sprintf("READONLY the primary %q can't be reached from this replica: start it, or promote this node and lose the writes that it hasn't received: "+
 		"atoll group promote %d %s --accept-loss", g.GetPrimary(), g.GetId(), self))
 }
 

@@ -40,7 +40,7 @@ func TestWritable(t *testing.T) {
 	primary.Node.Data.Stop(store.Quiesced)
 	agree("in a promotion", "-TRYAGAIN the group's primary is being moved")
 	primary.Node.Data.NoteDamage(store.Damage{Err: store.ErrDamage})
-	agree("damaged", "-DAMAGED this node holds damaged data")
+	agree("damaged", "-DAMAGED this node has damaged data")
 
 	replica.Node.OnForward = nil
 	expect(t, replica, near, "WRITABLE", "-READONLY the primary \"node-1\" can't be reached from this replica: start it, or")

@@ -19,8 +19,8 @@ func TestDamageRefusesWrites(t *testing.T) {
 	b := commandtest.NewWith(t, append(slices.Clone(command.All()), broken), command.Limits{})
 	s := b.Session(t, commandtest.AWriteSecret)
 	const (
-		read  = "-DAMAGED what the command reads is damaged on this node, nothing was written\r\n"
-		write = "-DAMAGED this node holds damaged data and takes no writes, nothing was written\r\n"
+		read  = "-DAMAGED the data that the command reads is damaged on this node, nothing was written: see atoll status\r\n"
+		write = "-DAMAGED this node has damaged data and refuses writes, nothing was written: see atoll status\r\n"
 	)
 	for _, step := range []struct {
 		args []string

@@ -250,7 +250,7 @@ func TestBloomWaitsForTheFormatVersion(t *testing.T) {
 	view.Cluster.FormatVersion = 2
 	b.Install(t, view)
 	s := b.Session(t, commandtest.AWriteSecret)
-	const want = "-ERR values of the type MBbloom-- can be stored once"
+	const want = "-ERR values of the type MBbloom-- can't be stored until"
 	if got := b.Do(t, s, "BF.LOADCHUNK", "f", "1", string(craftedBloom(1, 8, 1))); !strings.HasPrefix(got, want) {
 		t.Errorf("BF.LOADCHUNK: got %q", got)
 	}

@@ -185,7 +185,7 @@ func TestRestoreModulesIsGated(t *testing.T) {
 	for want, restrict := range map[string]func(*commandtest.Bench){
 		"LIMIT bytes":       func(b *commandtest.Bench) { bound(t, b, &atollpb.Limits{Bytes: hard(10_000)}) },
 		"LIMIT value bytes": func(b *commandtest.Bench) { bound(t, b, &atollpb.Limits{ValueBytes: hard(10_000)}) },
-		"once every node": func(b *commandtest.Bench) {
+		"until every node": func(b *commandtest.Bench) {
 			view := commandtest.FullView(200)
 			view.Cluster.FormatVersion = 2
 			b.Install(t, view)

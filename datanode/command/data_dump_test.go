@@ -174,7 +174,7 @@ func FuzzRestore(f *testing.F) {
 		b.Do(t, s, "DEL", "k", "again")
 		if got := b.Do(t, s, "RESTORE", "k", "0", sealed(10, string(body))); got != "+OK\r\n" {
 			namesLimit := strings.Contains(got, "JSON document") || strings.Contains(got, "Bloom filter")
-			if got != "-ERR Bad data format\r\n" && !strings.HasPrefix(got, "-ERR members of the set expire") && !namesLimit {
+			if got != "-ERR Bad data format\r\n" && !strings.HasPrefix(got, "-ERR the set has members with expiry") && !namesLimit {
 				t.Fatalf("%q answers %q", body, got)
 			}
 			expect(t, b, s, "EXISTS k", ":0")

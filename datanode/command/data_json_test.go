@@ -63,7 +63,7 @@ func TestJSONBounds(t *testing.T) {
 		{"JSON.GET k $[?" + strings.Repeat("(", 129) + "@" + strings.Repeat(")", 129) + "]", path},
 		{"JSON.GET k $[?" + strings.Repeat("!", 129) + "@]", path},
 		{"JSON.GET k $[?@==" + nestedArrays(5000) + "]", path},
-		{"JSON.GET k $[?@=~$.text]", "may have 1024 bytes"},
+		{"JSON.GET k $[?@=~$.text]", "the limit is 1024 bytes"},
 		{"JSON.DEL k $..*..*..*..*..*..*..*", work},
 		{"JSON.DEL k $..*..*..*..*..*..*..nosuch", work},
 		{"JSON.CLEAR k $.list[?$.list[*]>@]", work},
@@ -141,7 +141,7 @@ func TestJSONWaitsForItsFormatVersion(t *testing.T) {
 	view := commandtest.FullView(1000)
 	view.Cluster.FormatVersion = 2
 	b.Install(t, view)
-	const refused = "-ERR values of the type ReJSON-RL can be stored once"
+	const refused = "-ERR values of the type ReJSON-RL can't be stored until"
 	expect(t, b, b.Session(t, commandtest.AWriteSecret), "JSON.SET k $ 1", refused, "JSON.MSET k $ 1", refused, "JSON.MERGE k $ 1", refused, "DBSIZE", ":0")
 }
 

@@ -20,7 +20,7 @@ var (
 	// request had no effect.
 	ErrRevoked = errors.New("the token is revoked")
 	// ErrSaving means that a save is already in progress.
-	ErrSaving = errors.New("a save is being made already")
+	ErrSaving = errors.New("a save is already in progress")
 )
 
 // Error is an error whose text is a complete RESP error message, beginning with the error code.
@@ -36,13 +36,13 @@ const (
 	errWrongPass          = Error("WRONGPASS invalid username-password pair or user is disabled.")
 	errAdmin              = Error("ERR admin permission required to perform the command")
 	errReadOnly           = Error("READONLY You can't write against a read only replica.")
-	errRevoked            = Error("NOAUTH the token or the namespace of this session is gone")
+	errRevoked            = Error("NOAUTH this connection's token was revoked or has expired, or its namespace was deleted")
 	errMaybe              = Error("MAYBE the write may or may not have been done")
-	errReadUnconfirmed    = Error("TRYAGAIN what the command reads may still be lost: the group has too few members that answer")
+	errReadUnconfirmed    = Error("TRYAGAIN the command would read a write that is not yet safely replicated, because too few members of the group are reachable")
 	errNoReplicas         = Error("NOREPLICAS Not enough good replicas to write.")
 	errNotApplied         = Error("ERR this replica has not applied the session's last write yet, try again")
-	errDamage             = Error("DAMAGED what the command reads is damaged on this node, nothing was written")
-	errDamaged            = Error("DAMAGED this node holds damaged data and takes no writes, nothing was written")
+	errDamage             = Error("DAMAGED the data that the command reads is damaged on this node, nothing was written: see atoll status")
+	errDamaged            = Error("DAMAGED this node has damaged data and refuses writes, nothing was written: see atoll status")
 	errUnreadable         = Error("ERR the disk can't be read, nothing was written")
 	errNoCluster          = Error("ERR This instance has cluster support disabled")
 	errPromotion          = Error("TRYAGAIN the group's primary is being moved, nothing was written")
@@ -50,13 +50,13 @@ const (
 	errCutOff             = Error("READONLY this node can't reach its group, which may have another primary by now, nothing was written: connect to another node")
 	errDiskFull           = Error("MISCONF the disk is full, writes are refused")
 	errLost               = Error("MISCONF the node's data directory was removed or replaced, writes are refused")
-	errPurged             = Error("ERR the data of this namespace was deleted for good, nothing was written: delete the namespace and create it again")
-	errClosed             = Error("LOADING the node is changing its data, nothing was written")
+	errPurged             = Error("ERR the data of this namespace was permanently deleted, nothing was written: delete the namespace and create it again")
+	errClosed             = Error("LOADING the node is closing or replacing its data store, nothing was written")
 	errSaving             = Error("ERR Background save already in progress")
-	errReplyLarge         = Error("LIMIT reply: it is larger than output-max or client-memory have room for, the connection ends")
-	errReplyLost          = Error("MAYBE the command may have been executed: its reply is larger than output-max or client-memory have room for, the connection ends")
-	errFailingOver        = Error("TRYAGAIN the primary can't be reached from this replica and has no successor yet, nothing was written: see atoll group status")
-	errNoPrimary          = Error("READONLY the primary can't be reached from this replica, nothing was written: start it, or see atoll group promote")
+	errReplyLarge         = Error("LIMIT reply: the reply exceeds the node's output-max or client-memory limit, the connection ends")
+	errReplyLost          = Error("MAYBE the command may have been executed: its reply exceeds the node's output-max or client-memory limit, the connection ends")
+	errFailingOver        = Error("TRYAGAIN the primary can't be reached from this replica, and no new primary has been chosen yet, nothing was written: see atoll group status")
+	errNoPrimary          = Error("READONLY the primary can't be reached from this replica, nothing was written: start the primary, or promote a replica with atoll group promote")
 )
 
 // failures maps the errors of the store and the node to the error replies that clients see.

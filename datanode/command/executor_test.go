@@ -196,7 +196,7 @@ func TestNamespaceCommands(t *testing.T) {
 	b.Node.OnNamespaces = func(command.NamespaceCall) (command.NamespaceResult, error) {
 		return command.NamespaceResult{}, command.ErrRevoked
 	}
-	const revoked = "-NOAUTH the token or the namespace of this session is gone\r\n"
+	const revoked = "-NOAUTH this connection's token was revoked or has expired, or its namespace was deleted\r\n"
 	play(t, b, s, []exchange{{"NAMESPACE ADD x secret", revoked}, {"CONFIG SET notify-keyspace-events KEA", revoked}})
 	n := len(b.Node.Calls)
 	play(t, b, s, []exchange{
@@ -204,7 +204,7 @@ func TestNamespaceCommands(t *testing.T) {
 		{"NAMESPACE DEL __namespace", "-ERR forbidden to delete the default namespace\r\n"},
 		{"NAMESPACE ADD x", "-ERR wrong number of arguments for 'namespace|add' command\r\n"},
 		{"NAMESPACE FOO", "-ERR unknown subcommand 'FOO'. Try NAMESPACE HELP.\r\n"},
-		{"REPLICAOF NO ONE", "-ERR REPLICAOF NO ONE is refused: move the primary with `atoll group promote`\r\n"},
+		{"REPLICAOF NO ONE", "-ERR REPLICAOF NO ONE is not supported: change the primary with `atoll group promote`\r\n"},
 		{"REPLICAOF 127.0.0.1 1", "-ERR 127.0.0.1:1 is not the client address of a registered node\r\n"},
 		{"SLAVEOF 127.0.0.1 6379", "-ERR this node can't be its own replica\r\n"},
 	})

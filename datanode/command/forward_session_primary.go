@@ -127,7 +127,7 @@ func (f *ForwardedSession) Execute(ctx context.Context, from ForwardOrigin, call
 	}
 	r := ForwardReply{RESP: s.takeReply(), Outcome: s.outcome()}
 	if s.conn.closing {
-		f.last = &ForwardReply{Refused: "the session at the primary has ended"}
+		f.last = &ForwardReply{Refused: "the forwarded session on the primary has ended"}
 	}
 	if handle, err := e.node.Acquire(s.auth.grant.NamespaceID); err == nil {
 		at := handle.Store().Applied() // The last applied entry is at least as new as anything that the reply shows.

@@ -338,7 +338,7 @@ func TestP8ErrorTexts(t *testing.T) {
 	for err, want := range map[error]string{
 		store.ErrNotPrimary: "TRYAGAIN ", store.ErrQuiesced: "TRYAGAIN ", store.ErrDiskFull: "MISCONF ",
 		store.ErrReadOnly: "DAMAGED ", store.ErrDamage: "DAMAGED ", store.ErrUnreadable: "ERR ", store.ErrTooLarge: "ERR ", store.ErrClosed: "LOADING ", store.ErrMaybe: "MAYBE ",
-		store.ErrPurged: "ERR the data of this namespace was deleted",
+		store.ErrPurged: "ERR the data of this namespace was permanently deleted",
 		fmt.Errorf("wrapped: %w", store.ErrMaybe): "MAYBE ",
 	} {
 		if got := command.ErrorText(err); !strings.HasPrefix(got, want) {

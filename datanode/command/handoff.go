@@ -15,9 +15,9 @@ import (
 // which it travels. Package resp moves the connection, and package handoff talks to the other node.
 
 const (
-	errHandoffAdmin = Error("ERR this connection was handed off to another node, and can't return inside a transaction or while it subscribes, tracks or monitors: use a new connection for an admin token")
-	errHandoffBound = Error("ERR the token's namespace is served by another node, where a connection that subscribes, tracks or monitors can't follow: use a new connection")
-	errHandoffEnds  = Error("TRYAGAIN the namespace is served by another node, where this connection can't follow, nothing was executed: connect again")
+	errHandoffAdmin = Error("ERR this connection is proxied to another node, and can't switch to an admin token during MULTI, a subscription, CLIENT TRACKING or MONITOR: use a new connection")
+	errHandoffBound = Error("ERR the token's namespace is served by another node, and a connection with subscriptions, CLIENT TRACKING or MONITOR can't be transferred there: use a new connection")
+	errHandoffEnds  = Error("TRYAGAIN the namespace is served by another node, and this connection can't be transferred there, nothing was executed: reconnect")
 	errExecMoved    = Error(execAborted + "TRYAGAIN the namespace has moved to another group, nothing was executed")
 )
 

@@ -33,7 +33,7 @@ const notifySameWait = time.Second
 
 const (
 	errNotifyClass = "Invalid event class character. Use 'Ag$lshzxeKEtmdn'."
-	errNotifyOften = Error("LIMIT settings: a namespace may change " + settingNotify + " 10 times a second, nothing was changed")
+	errNotifyOften = Error("LIMIT settings: a namespace may change " + settingNotify + " at most 10 times a second, nothing was changed")
 )
 
 // notifySetting describes how CONFIG SET parses notify-keyspace-events.

@@ -15,9 +15,9 @@ import (
 const (
 	errSuspended  = Error("NSSUSPENDED the namespace is suspended")
 	errNSReadOnly = Error("NSREADONLY the namespace is read-only, nothing was written")
-	errViewStale  = Error("STALEVIEW this node has not heard from the metadata service for longer than view-stale-max, and takes no new sessions")
-	errLimitKeys  = Error("LIMIT keys: the namespace may hold no more, nothing was written; delete some or have the limit raised")
-	errLimitConns = Error("LIMIT connections: the namespace has as many on this node as it may; close some or have the limit raised")
+	errViewStale  = Error("STALEVIEW this node has not heard from the metadata service for longer than view-stale-max, and refuses new sessions: try another node")
+	errLimitKeys  = Error("LIMIT keys: the namespace has reached its key limit, nothing was written; delete keys or have the limit raised")
+	errLimitConns = Error("LIMIT connections: the namespace has reached its connection limit on this node; close connections or have the limit raised")
 	errLimitCalls = Error("LIMIT commands per second: the command was not executed; try again later or have the limit raised")
 	errLimitIn    = Error("LIMIT request bytes per second: the command was not executed; try again later or have the limit raised")
 	errLimitOut   = Error("LIMIT reply bytes per second: the command was not executed; try again later or have the limit raised")

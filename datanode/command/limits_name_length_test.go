@@ -28,7 +28,7 @@ func TestLongNames(t *testing.T) {
 			words[i] = strings.ReplaceAll(words[i], "%", long)
 		}
 		got := b.Pipeline(t, s, []string{"INCR", "n"}, words, []string{"DECR", "n"})
-		if want := ":1\r\n-ERR a name is too long, nothing was written: keys, members, fields, groups and consumers may have 1048576 bytes\r\n:0\r\n"; got != want {
+		if want := ":1\r\n-ERR a name is too long, nothing was written: keys, members, fields, groups and consumers may be at most 1048576 bytes long\r\n:0\r\n"; got != want {
 			t.Errorf("%s: %.300q", line, got)
 		}
 	}

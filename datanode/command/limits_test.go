@@ -80,7 +80,7 @@ func TestLimitOfKeysLetsFreeingCommandsPass(t *testing.T) {
 		"DEL z", ":1", "SET e 5", "-LIMIT keys:", "SET d 5", "+OK", "DEL h", ":1", "SET d 5", "+OK", "SET n 1", "+OK", "SET m 1", "-LIMIT keys:", "FLUSHDB", "+OK", "MSET 1 1 2 2", "+OK", "SET 3 3", "-LIMIT keys:", "FLUSHALL", "+OK",
 		"MSET 1 1 2 2 3 3 4 4", "-LIMIT keys:", "MSET 1 1 2 2 3 3", "+OK")
 	got := b.Pipeline(t, s, []string{"DEL", "3"}, []string{"SET", "3", "a"}, []string{"SET", "4", "a"}, []string{"DEL", "1"}, []string{"SET", "4", "a"})
-	if want := ":1\r\n+OK\r\n-LIMIT keys: the namespace may hold no more, nothing was written; delete some or have the limit raised\r\n:1\r\n+OK\r\n"; got != want {
+	if want := ":1\r\n+OK\r\n-LIMIT keys: the namespace has reached its key limit, nothing was written; delete keys or have the limit raised\r\n:1\r\n+OK\r\n"; got != want {
 		t.Errorf("in one run: %q", got)
 	}
 	if got := b.Do(t, s, "INFO", "namespace"); !strings.Contains(got, "namespace_limit_keys:3\r\n") || strings.Contains(got, "namespace_limited_commands:0\r\n") {

@@ -46,7 +46,7 @@ func TestBudgetRefuses(t *testing.T) {
 		"events":             append([]string{"EXISTS"}, repeat(40, large)...),
 		"messages":           {"EVAL", "redis.call('SET', 'new', 1) for i=1,40 do redis.call('PUBLISH', 'c', ARGV[1]) end", "0", large},
 	} {
-		if got := b.Do(t, s, words...); !strings.HasPrefix(got, "-LIMIT memory: the namespace would hold more than the 3145728 bytes") {
+		if got := b.Do(t, s, words...); !strings.HasPrefix(got, "-LIMIT memory: the namespace's commands would use more than the 3145728 bytes") {
 			t.Errorf("%s: %.100q", name, got)
 		}
 		expect(t, b, s, "UNWATCH", "+OK", "SCRIPT FLUSH", "+OK", "DEL new", ":0", "SCARD one", ":1")

@@ -32,7 +32,7 @@ const (
 	// that is allowed for push messages.
 	retainedBytesMax = pushBytesSoft
 
-	errMessagesMissed = Error("TRYAGAIN the namespace has moved to another node, and this connection's subscriptions could not follow it: connect again")
+	errMessagesMissed = Error("TRYAGAIN the namespace has moved to another node, and this connection's subscriptions could not be transferred: reconnect and subscribe again")
 )
 
 // retainedMessages are the messages that a namespace has published since it moved to this node's group, or

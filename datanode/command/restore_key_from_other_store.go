@@ -42,7 +42,7 @@ func (e *Executor) CopyIn(ctx context.Context, namespace uint64, from datatype.S
 		i.s.fixedCommand = &restore
 		if refused = i.enter(namespace); refused == "" {
 			if out := i.run(words("RESTORE", key, []byte("0"), nil)); !bytes.Equal(out, []byte("+OK\r\n")) {
-				refused = cmp.Or(refusalText(out), "the namespace has changed meanwhile")
+				refused = cmp.Or(refusalText(out), "the namespace changed during the operation")
 			}
 		}
 		again := refused != "" && i.s.conn.closing // Retry if a new view has closed the session, which has no token to renew.

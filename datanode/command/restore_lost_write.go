@@ -89,7 +89,7 @@ func (w *lostWriteRestorer) write(changed func() (bool, error)) (result atollpb.
 // refused converts an error reply into the results of the write method. The last result asks for a retry if the session
 // was closed. Every new view closes the session, because it has no token to renew.
 func (w *lostWriteRestorer) refused(out []byte) (atollpb.PutBackResult, string, bool) {
-	reason := cmp.Or(strings.TrimPrefix(refusalText(out), execAborted), "the namespace has changed meanwhile")
+	reason := cmp.Or(strings.TrimPrefix(refusalText(out), execAborted), "the namespace changed during the operation")
 	return atollpb.PutBackResult_PUT_BACK_RESULT_REFUSED, reason, w.s.conn.closing
 }
 

@@ -14,10 +14,10 @@ import (
 )
 
 // errBusy is the reply to a command that needs a lock which a script has held for longer than busy-reply-threshold.
-const errBusy = Error("BUSY Atoll is busy running a script of this namespace, which has locked what the command needs. SCRIPT KILL or FUNCTION KILL ends it.")
+const errBusy = Error("BUSY Atoll is busy running a script of this namespace, which has locked keys that the command needs. SCRIPT KILL or FUNCTION KILL ends it.")
 
 // errClosingSoon is the reply to a command that would have to wait for a script, on a connection that is about to be closed.
-const errClosingSoon = Error("TRYAGAIN this connection is about to be closed, and the command was not executed: connect again")
+const errClosingSoon = Error("TRYAGAIN this connection is about to be closed, and the command was not executed: reconnect")
 
 // longScripts lists a namespace's running scripts that have taken more than a millisecond. A command that needs one of
 // their locks must not block a network worker. Instead its session waits, without holding locks, until the script ends

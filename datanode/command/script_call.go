@@ -28,7 +28,7 @@ const (
 	errScriptTime     = Error("ERR the script has run for longer than script-time allows; nothing was written")
 )
 
-const errScriptAwaited = Error("TRYAGAIN the script was ended, since this node's data waits for it; nothing was written")
+const errScriptAwaited = Error("TRYAGAIN the script was aborted because it was holding up replication, a role change or the shutdown of this node; nothing was written")
 
 // scriptGrace is how long a script may always run. After that, it is aborted if it holds up the store, for example
 // during a promotion or demotion.

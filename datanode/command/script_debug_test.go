@@ -10,7 +10,7 @@ import (
 func TestNoDebugger(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
-	const refusal = "-ERR there is no debugger"
+	const refusal = "-ERR Atoll has no script debugger"
 	expect(t, b, s,
 		"SCRIPT DEBUG YES", "+OK",
 		"EVAL return(redis.call('SET','k','v')) 0", "*1\r\n+<endsession>\r\n"+refusal,

@@ -35,7 +35,7 @@ var (
 	// ErrDumpFooter: a dump's version is unknown, or its checksum wrong.
 	ErrDumpFooter = errors.New("bad footer of a dump")
 	// ErrMemberTimes: a set in a dump has expiring members.
-	ErrMemberTimes = errors.New("members of the set expire, which only fields of hashes do here")
+	ErrMemberTimes = errors.New("the set has members with expiry times, which Atoll supports only for hash fields")
 	// ErrDumpNoFunction: a FUNCTION DUMP payload contains a record that is not a library.
 	ErrDumpNoFunction = errors.New("dump has something that is no function")
 	// ErrDumpEarly: a FUNCTION DUMP payload has the format of a Redis 7.0 release candidate.

@@ -65,7 +65,7 @@ func (s *Stream) Deleter(policy RefPolicy, opened *Group) *Deleter {
 // charge counts one examined group or pending entry.
 func (d *Deleter) charge() {
 	if d.checks++; d.checks > ReferenceChecksMax {
-		panic(store.Refusal{Err: fmt.Errorf("%w: DELREF and ACKED may check %d references of consumer groups in one command", store.ErrTooLarge, ReferenceChecksMax)})
+		panic(store.Refusal{Err: fmt.Errorf("%w: DELREF and ACKED may check at most %d consumer group references in one command", store.ErrTooLarge, ReferenceChecksMax)})
 	}
 }
 

@@ -116,7 +116,7 @@ func TestEvictionWhileReplyGrows(t *testing.T) {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	_, _ = io.WriteString(c, "MGET"+strings.Repeat(" k0 k1 k2 k3 k4 k5", 50)+"\r\n")
-	if got := c.ends(); got != "-LIMIT reply: it is larger than output-max or client-memory have room for, the connection ends\r\n" {
+	if got := c.ends(); got != "-LIMIT reply: the reply exceeds the node's output-max or client-memory limit, the connection ends\r\n" {
 		t.Errorf("got %.100q", got)
 	}
 	runtime.ReadMemStats(&after)

@@ -24,7 +24,7 @@ func TestConfigSetOfServerLimits(t *testing.T) {
 	}
 	set("maxclients 4", failed+"maxclients') - The operating system is not able to handle the specified number of clients, try with 3")
 	set("maxclients 3 maxmemory-clients 65mb", failed+"maxmemory-clients') - argument must be between 16777216 and 67108864 inclusive")
-	set("maxclients 3 maxmemory-clients 50%", failed+"maxmemory-clients') - there is no maxmemory that a percentage could be of")
+	set("maxclients 3 maxmemory-clients 50%", failed+"maxmemory-clients') - a percentage is not supported, because the node has no maxmemory: give a size in bytes")
 	if got := r.dial(t).ends(); got != "-ERR max number of clients reached\r\n" {
 		t.Fatalf("got %q: a part of what was refused holds", got)
 	}

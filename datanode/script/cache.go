@@ -23,8 +23,9 @@ const (
 var (
 	// ErrUnknown is the reply to a call of a script that isn't cached.
 	ErrUnknown = family.Error("NOSCRIPT No matching script. Please use EVAL.")
-	errNoRoom  = family.Error("LIMIT memory: this node has no room to keep the script, and it was not loaded; SCRIPT FLUSH frees the namespace's scripts, and EVAL needs no room")
-	errClosed  = family.Error("ERR the namespace is gone")
+	errNoRoom  = family.Error("LIMIT memory: the script was not loaded, because this node's script cache is full; free the namespace's scripts with SCRIPT FLUSH, " +
+		"or use EVAL, which works without the cache")
+	errClosed = family.Error("ERR the namespace no longer exists")
 )
 
 // Cache holds the compiled scripts, or the compiled libraries, of one namespace on this node. The zero value is empty,

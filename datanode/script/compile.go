@@ -14,8 +14,8 @@ import (
 const SourceMax = 4 << 20
 
 var (
-	errSourceLong  = family.Error("ERR Error compiling script (new function): a script may have 4194304 bytes")
-	errLibraryLong = family.Error("ERR Error compiling function: a library may have 4194304 bytes")
+	errSourceLong  = family.Error("ERR Error compiling script (new function): a script may be at most 4194304 bytes long")
+	errLibraryLong = family.Error("ERR Error compiling function: a library may be at most 4194304 bytes long")
 )
 
 // Code is the large part of a Script: its source and its compiled form. Any number of interpreters can run it

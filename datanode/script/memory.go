@@ -34,7 +34,7 @@ const (
 )
 
 // ErrMemory is the reply to a script whose values exceed the bound for one script.
-var ErrMemory = family.Error("ERR the script needs more memory than one script may have, a sixteenth of client-memory; nothing was written")
+var ErrMemory = family.Error("ERR the script exceeds the memory limit for one script, which is a sixteenth of client-memory; nothing was written")
 
 // Held returns how many bytes are reserved for the Lua values of running scripts. Short scripts with few values reserve none.
 func (e *Engine) Held() int { return int(e.held.Load()) }

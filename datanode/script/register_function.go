@@ -80,7 +80,7 @@ const (
 )
 
 // ErrFunctions is the reply when a namespace would exceed FunctionsMax or FunctionNamesMax.
-var ErrFunctions = family.Error("ERR a namespace may have 10000 functions, with 1 MiB of names and descriptions together")
+var ErrFunctions = family.Error("ERR a namespace may have at most 10000 functions, whose names and descriptions may total at most 1 MiB")
 
 // register is redis.register_function.
 func (s *state) register(c *lua.Call) error {

@@ -101,7 +101,7 @@ func (s *Script) name() string {
 // line into words takes many times its size in memory.
 const headerMax = 16 << 10
 
-var errHeaderLong = family.Error("ERR the line that begins with #! may have 16384 bytes")
+var errHeaderLong = family.Error("ERR the #! line of a script may be at most 16384 bytes long")
 
 // header parses an optional shebang line, such as "#!lua flags=no-writes", and returns the offset of the Lua code. The
 // offset is that of the line's newline, so that line numbers in errors match the source.

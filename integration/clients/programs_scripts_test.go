@@ -147,7 +147,7 @@ func useCLIScripts(t *testing.T, o *redis.Options) {
 		return
 	}
 	out := client(t, "", env, "redis-cli", "-h", host, "-p", port, "--ldb", "--eval", name)
-	if want := "Eval debugging session can't start:\n(error) ERR there is no debugger for scripts here"; !strings.Contains(out, want) {
+	if want := "Eval debugging session can't start:\n(error) ERR Atoll has no script debugger"; !strings.Contains(out, want) {
 		t.Errorf("--ldb: want %q in\n%s", want, out)
 	}
 }

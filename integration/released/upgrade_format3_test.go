@@ -42,7 +42,7 @@ func (m *mixed) refusesFormat3(at *cluster.Process, waitsFor []string) {
 				_, err = d.Do(m.t.Context(), m.token, write...)
 				return !betweenPrimaries(err)
 			})
-			if err == nil || !strings.Contains(err.Error(), "once every node of the cluster runs this version") && !strings.HasPrefix(err.Error(), "ERR unknown command") {
+			if err == nil || !strings.Contains(err.Error(), "every node of the cluster runs this version") && !strings.HasPrefix(err.Error(), "ERR unknown command") {
 				m.t.Errorf("%s on data-%d, before all nodes know the type: %v", write[0], i, err)
 			}
 		}

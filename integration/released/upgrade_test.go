@@ -180,7 +180,7 @@ func (m *mixed) waitsFor(at *cluster.Process, want ...string) {
 			_, err = d.Do(m.t.Context(), m.token, "FUNCTION", "LOAD", functionsCode)
 			return !betweenPrimaries(err)
 		})
-		if err == nil || !strings.Contains(err.Error(), "once every node of the cluster runs this version") && !strings.HasPrefix(err.Error(), "ERR unknown command") {
+		if err == nil || !strings.Contains(err.Error(), "every node of the cluster runs this version") && !strings.HasPrefix(err.Error(), "ERR unknown command") {
 			m.t.Errorf("functions that not all nodes know, on data-%d: %v", i, err)
 		}
 	}

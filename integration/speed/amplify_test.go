@@ -157,7 +157,7 @@ func (n *cappedNode) exchange(token string, request []byte) (errs string, err er
 
 // refusesMemory reports whether errs says that a command was refused for lack of memory.
 func refusesMemory(errs string) bool {
-	return slices.ContainsFunc([]string{"LIMIT memory", "LIMIT reply", "LIMIT client-memory", "too large", "more memory"}, func(s string) bool { return strings.Contains(errs, s) })
+	return slices.ContainsFunc([]string{"LIMIT memory", "LIMIT reply", "LIMIT client-memory", "too large", "exceeds the memory limit"}, func(s string) bool { return strings.Contains(errs, s) })
 }
 
 // stored returns the tenant's MEMORY STATS, as a fingerprint of its data.

@@ -16,7 +16,7 @@ import (
 func (n *lostNode) unflush(r *atollpb.UnflushRequest, reply any) error {
 	out := &atollpb.UnflushResponse{}
 	if r.Flush != 0 && r.Flush != 7 && r.Flush != 8812 {
-		out.Refused = "ERR no flush with this number is kept"
+		out.Refused = "ERR no flush with this number can be undone"
 	}
 	out.Flushed = []*atollpb.Flushed{{Flush: 7, AtMs: 1000, UntilMs: 2000, Databases: []*atollpb.FlushedDatabase{{Db: 3, Keys: 5, Bytes: 60}}}}
 	proto.Merge(reply.(proto.Message), out)

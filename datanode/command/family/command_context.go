@@ -122,8 +122,7 @@ func (c *Ctx) Fail(err error) {
 // it creates such a value, and must fail with the error.
 func (c *Ctx) MayStore(t store.Type) error {
 	if c.Format < t.Format() {
-		c.Out.refusal = Error("ERR values of the type " + t.Name() + " can be stored once every node of the cluster runs this version of Atoll: " +
-			"atoll status names those that don't")
+		c.Out.refusal = Error("ERR values of the type " + t.Name() + " can't be stored until every node of the cluster runs this version of Atoll: atoll status lists the nodes to upgrade")
 		return c.Out.refusal
 	}
 	return nil

@@ -21,9 +21,9 @@ const (
 	ErrSyntax     = Error("ERR syntax error")
 	ErrNotInteger = Error("ERR value is not an integer or out of range")
 	ErrDBIndex    = Error("ERR DB index is out of range")
-	ErrPattern    = Error("LIMIT pattern: it takes too long to match; make it shorter")
-	ErrLimitBytes = Error("LIMIT bytes: the namespace may hold no more, nothing was written; delete some or have the limit raised")
-	ErrLimitValue = Error("LIMIT value bytes: an argument, or the string that would come of it, is larger than the namespace allows; nothing was written")
+	ErrPattern    = Error("LIMIT pattern: matching the pattern takes too long; use a shorter pattern")
+	ErrLimitBytes = Error("LIMIT bytes: the namespace has reached its size limit, nothing was written; delete data or have the limit raised")
+	ErrLimitValue = Error("LIMIT value bytes: an argument or the resulting string is larger than the namespace allows; nothing was written")
 	ErrInternal   = Error("ERR internal error, nothing was written")
 )
 
@@ -53,9 +53,9 @@ const (
 	errBusyKey       = Error("BUSYKEY Target key name already exists.")
 )
 
-var errLongName = Error(fmt.Sprintf("ERR a name is too long, nothing was written: keys, members, fields, groups and consumers may have %d bytes", datatype.NameMax))
+var errLongName = Error(fmt.Sprintf("ERR a name is too long, nothing was written: keys, members, fields, groups and consumers may be at most %d bytes long", datatype.NameMax))
 
-var errJSONWork = Error(fmt.Sprintf("LIMIT JSON work: the command takes too long, nothing was written; it may take %d steps and %d more for each "+
+var errJSONWork = Error(fmt.Sprintf("LIMIT JSON work: the command takes too long, nothing was written; the limit is %d steps plus %d for each "+
 	"byte of its arguments and documents, up to %d", jsondoc.StepsBase, jsondoc.StepsPerByte, jsondoc.StepsMax))
 
 // failures maps the errors of package datatype to error replies.
@@ -81,7 +81,7 @@ var failures = [...]struct {
 	{jsondoc.ErrWork, errJSONWork},
 	{datatype.ErrDump, "ERR Bad data format"},
 	{datatype.ErrDumpFooter, "ERR DUMP payload version or checksum are wrong"},
-	{datatype.ErrMemberTimes, "ERR members of the set expire, which only fields of hashes do here; nothing was written"},
+	{datatype.ErrMemberTimes, "ERR the set has members with expiry times, which Atoll supports only for hash fields; nothing was written"},
 }
 
 // ErrorText returns the error reply for err. An Error is its own reply, and known errors have fixed texts. Any other

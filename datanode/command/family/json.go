@@ -97,9 +97,9 @@ func jsonError(err error) error {
 	case errors.Is(err, jsondoc.ErrEncoding):
 		return errJSONEncoding
 	case errors.Is(err, jsonpath.ErrLength):
-		return reply("ERR the path is too long: it may have %d bytes and %d levels of nesting", jsonpath.BytesMax, jsonpath.NestingMax)
+		return reply("ERR the path is too long: the limit is %d bytes and %d levels of nesting", jsonpath.BytesMax, jsonpath.NestingMax)
 	case errors.Is(err, jsonpath.ErrPattern):
-		return reply("ERR a regular expression in the path is too long: it may have %d bytes", jsonpath.PatternBytesMax)
+		return reply("ERR a regular expression in the path is too long: the limit is %d bytes", jsonpath.PatternBytesMax)
 	}
 	return err
 }

@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	errNotFlushed = Error("ERR nothing that was flushed is kept")
-	errFlushGone  = Error("ERR no flush with this number is kept: UNFLUSH LIST has those that are")
+	errNotFlushed = Error("ERR there is no flush to undo: no flushed data is retained")
+	errFlushGone  = Error("ERR no flush with this number can be undone: UNFLUSH LIST shows the flushes that can")
 )
 
 // unflushCommand implements UNFLUSH, which undoes a FLUSHDB or FLUSHALL. UNFLUSH LIST replies with an array for each

@@ -40,7 +40,7 @@ func (e *Error) Error() string {
 	if e.Max == 0 {
 		return "LIMIT memory: the node has no memory left for this command at the moment, nothing was written"
 	}
-	return fmt.Sprintf("LIMIT memory: the namespace would hold more than the %d bytes that this node allows it, nothing was written", e.Max)
+	return fmt.Sprintf("LIMIT memory: the namespace's commands would use more than the %d bytes of memory that this node allows them, nothing was written", e.Max)
 }
 
 // pool is a number of bytes that namespaces share.

@@ -29,7 +29,7 @@ import (
 
 var (
 	// ErrBusy is returned while another save is being made.
-	ErrBusy = errors.New("a save is being made already")
+	ErrBusy = errors.New("a save is already in progress")
 	// errSaveSpace refuses a save on a disk that is too full for writes.
 	errSaveSpace = errors.New("the disk's free space is below its reserve")
 	// errNotServing refuses a save of data that the node must not serve.
