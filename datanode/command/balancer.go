@@ -96,7 +96,7 @@ func (e *Executor) FollowPrimaries(v *tenant.View, all bool) {
 			if w := s.block.waiter.Load(); w != nil && !here {
 				w.end(errMoved, false)
 			}
-			s.push.notify()
+			s.push.Notify()
 		}
 	}
 }

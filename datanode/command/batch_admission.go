@@ -78,7 +78,7 @@ func (e *Executor) admit(
 	if wait != nil {
 		handle.Release()
 		s.flushBeforeWait()
-		s.push.release()
+		s.push.Release()
 		wait(ctx)
 		return nil
 	}

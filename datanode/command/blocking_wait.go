@@ -33,7 +33,7 @@ func (e *Executor) awaitServed(ctx context.Context, s *Session) int {
 	wake := make(chan struct{})
 	s.conn.wake.Store(&wake)
 	defer s.conn.wake.Store(nil)
-	s.push.release() // Out-of-band messages must still be delivered while the client is blocked.
+	s.push.Release() // Out-of-band messages must still be delivered while the client is blocked.
 	if s.block.onWait != nil {
 		defer s.block.onWait()()
 	}

@@ -257,7 +257,7 @@ func (s *Session) capabilities() string {
 
 // flags returns the flags field of the session's line in CLIENT LIST. The caller must hold s.info.mu.
 func (s *Session) flags() (flags string) {
-	if s.push.monitoring.Load() {
+	if s.monitoring.Load() {
 		flags = "O"
 	}
 	if s.Subscribed() {

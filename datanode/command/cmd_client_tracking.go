@@ -53,7 +53,7 @@ func clientTracking(c *Ctx) {
 		c.Fail(refusal)
 		return
 	}
-	c.pushesFor()
+	c.openPushes()
 	c.ex.switchTrackedStore(c.handle) // Note the current store first. Doing so later would invalidate the newly tracked keys.
 	s.track(mode)
 	c.Out.OK()

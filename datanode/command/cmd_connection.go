@@ -200,9 +200,7 @@ func (s *Session) setProto(v int) {
 	s.info.mu.Lock()
 	s.info.proto = v
 	s.info.mu.Unlock()
-	if p := s.Pushes(); p != nil { // Another goroutine may create the queue later, and then reads s.info.proto.
-		p.proto.Store(int32(v))
-	}
+	s.push.SetProto(v)
 }
 
 func (s *Session) selectDB(i int) {
@@ -297,9 +295,7 @@ func reset(c *Ctx) {
 	s := c.Session
 	c.ex.stopMonitoring(s)
 	s.deauthenticate(c.Env.Clock())
-	if p := s.Pushes(); p != nil {
-		p.drop() // Discard the messages queued for the former subscriptions.
-	}
+	s.push.Drop()                  // Discard the messages queued for the former subscriptions.
 	if s.output.mode == replyOff { // As in Redis, CLIENT REPLY SKIP still suppresses the reply to RESET.
 		s.output.mode = replyOn
 	}

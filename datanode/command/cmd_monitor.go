@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/push"
+	"github.com/atolldb/atoll/datanode/command/internal/redact"
 	"github.com/atolldb/atoll/datanode/tenant"
 )
 
@@ -16,7 +18,7 @@ import (
 const monitorsMax = 16
 
 // monitorShown limits the number and length of the arguments that MONITOR shows. Redis has no limit.
-var monitorShown = shownArgs{count: 256, bytes: 4096}
+var monitorShown = redact.Limits{Count: 256, Bytes: 4096}
 
 // monitorLineMax is the length of a MONITOR line, in bytes, after which the remaining arguments are omitted. It keeps a
 // single command from filling a monitor's queue.
@@ -71,27 +73,27 @@ func monitor(c *Ctx) {
 		c.Out.Error("ERR MONITOR isn't allowed for DENY BLOCKING client")
 		return
 	}
-	c.pushesFor()
+	c.openPushes()
 	if !c.ex.sessions.monitors.add(s) {
 		c.Out.Error("ERR too many connections monitor this namespace: at most " + strconv.Itoa(monitorsMax))
 		return
 	}
-	s.push.monitoring.Store(true)
+	s.monitoring.Store(true)
 	c.Out.OK()
 }
 
 // stopMonitoring ends MONITOR mode for RESET, and discards the lines that are still queued.
 func (e *Executor) stopMonitoring(s *Session) {
-	if s.push.monitoring.Load() {
-		s.push.monitoring.Store(false)
+	if s.monitoring.Load() {
+		s.monitoring.Store(false)
 		e.sessions.monitors.remove(s)
-		s.Pushes().drop()
+		s.push.Drop()
 	}
 }
 
 // checkMonitor is a precheck that refuses data commands from a session in MONITOR mode, as Redis does.
 func checkMonitor(c *candidate) string {
-	if c.cmd.Flags&(family.FlagWrite|family.FlagReadOnly) != 0 && c.session.push.monitoring.Load() {
+	if c.cmd.Flags&(family.FlagWrite|family.FlagReadOnly) != 0 && c.session.monitoring.Load() {
 		return "ERR Replica can't interact with the keyspace"
 	}
 	return ""
@@ -112,7 +114,7 @@ func (e *Executor) monitored(s *Session, cmd *command, args [][]byte) (m monitor
 	}
 	m = monitored{at: e.env.Clock(), db: s.DB, scripted: s.script.running}
 	n := 0
-	for a := range monitorShown.of(cmd, args) {
+	for a := range monitorShown.Args(cmd.full, args) {
 		if len(m.args) > monitorLineMax {
 			m.args = fmt.Appendf(m.args, ` "... (%d more arguments)"`, len(args)-n)
 			break
@@ -165,7 +167,7 @@ type scriptTrace struct {
 func (t *scriptTrace) add(c *Ctx, cmd *command, args [][]byte) {
 	if m, shown := c.ex.monitored(c.Session, cmd, args); shown {
 		t.lines = append(t.lines, m)
-		t.bytes += len(m.args) + messageOverhead
+		t.bytes += len(m.args) + push.MessageOverhead
 	}
 	if t.bytes > monitorLineMax {
 		t.flush(c)
@@ -182,8 +184,8 @@ func (t *scriptTrace) flush(c *Ctx) {
 // sendToMonitors sends a session's command to the MONITOR clients that may see it. It must not log anything, because
 // the caller may hold a batch's key locks.
 func (e *Executor) sendToMonitors(s *Session, cmd *monitored) {
-	var lines messageForms // The line for tenants, and the line with the namespace's name for admins.
-	defer lines.release()
+	var lines push.Forms // The line for tenants, and the line with the namespace's name for admins.
+	defer lines.Release()
 	m := &e.sessions.monitors
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -192,13 +194,7 @@ func (e *Executor) sendToMonitors(s *Session, cmd *monitored) {
 		if !s.visibleTo(&g) {
 			continue
 		}
-		text := &lines[bit(g.Admin())]
-		if *text == nil {
-			*text = newMessage(to.Pushes().of.Load(), monitorLine(s, &g, cmd))
-		}
-		if !to.Pushes().add(*text, monitorBytesMax) {
-			e.disconnectSlow(to)
-		}
+		to.push.Send(lines.Get(g.Admin(), to.push.Account(), func() []byte { return monitorLine(s, &g, cmd) }), monitorBytesMax)
 	}
 }
 

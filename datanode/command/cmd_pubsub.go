@@ -68,12 +68,12 @@ func subscribing(kind int) func(*Ctx) {
 		if areSentinelEvents(names) {
 			c.Session.pubsub.sentinelEvents.Store(true)
 		}
-		p := c.pushesFor()
+		c.openPushes()
 		for _, name := range names {
-			if c.Session.subscribe(h, p, kind, name) {
+			if c.Session.subscribe(h, kind, name) {
 				c.Session.multi.noteSubscription(kind, name, true)
 			}
-			c.confirm(p, kind, 0, name)
+			c.confirm(kind, 0, name)
 		}
 	}
 }
@@ -117,7 +117,7 @@ func (c *Ctx) refuseSubscriptions(h *hub, kind int, names [][]byte) Error {
 
 // confirm sends the confirmation of a subscribe (end is 0) or an unsubscribe (end is 1). As in Redis, CLIENT REPLY OFF
 // and SKIP don't suppress it, so in those modes it is sent as an out-of-band message.
-func (c *Ctx) confirm(p *Pushes, kind, end int, name []byte) {
+func (c *Ctx) confirm(kind, end int, name []byte) {
 	n := c.Session.pubsub.count()
 	if kind == toShard {
 		n = c.Session.pubsub.counts[toShard].Load()
@@ -126,13 +126,13 @@ func (c *Ctx) confirm(p *Pushes, kind, end int, name []byte) {
 		writeConfirmation(c.Out, subscribeWords[kind][end], name, n)
 		return
 	}
-	if p == nil {
-		p = c.pushesFor()
+	if c.Session.Pushes() == nil {
+		c.openPushes()
 	}
 	r := family.NewReply(0)
 	r.SetProto(c.Out.Proto())
 	writeConfirmation(r, subscribeWords[kind][end], name, n)
-	c.ex.push(c.Session, p, r.Bytes())
+	c.Session.push.SendBytes(r.Bytes())
 }
 
 func writeConfirmation(r *Reply, word, name []byte, n int64) {
@@ -153,7 +153,7 @@ func unsubscribing(kind int) func(*Ctx) {
 			names = c.Session.pubsub.subs.names(kind)
 		}
 		if len(names) == 0 {
-			c.confirm(c.Session.Pushes(), kind, 1, nil)
+			c.confirm(kind, 1, nil)
 			return
 		}
 		c.unsubscribe(kind, names)
@@ -170,13 +170,13 @@ func (s *subscriptions) names(kind int) (names [][]byte) {
 
 // unsubscribe ends subscriptions. Each confirmation follows the messages that were published before it.
 func (c *Ctx) unsubscribe(kind int, names [][]byte) {
-	s, p := c.Session, c.Session.Pushes()
+	s := c.Session
 	for _, name := range names {
 		if s.unsubscribe(kind, name) {
 			s.multi.noteSubscription(kind, name, false)
 		}
 		c.takePushes()
-		c.confirm(p, kind, 1, name)
+		c.confirm(kind, 1, name)
 	}
 }
 
@@ -187,7 +187,7 @@ func (c *Ctx) takePushes() {
 	switch p := c.Session.Pushes(); {
 	case p == nil || c.Session.output.mode != replyOn:
 	case !c.Session.multi.running:
-		p.hold(c.Out)
+		c.Session.push.Hold(c.Out)
 	case !c.Session.Subscribed():
 		c.Session.dropMessages()
 	}
@@ -214,7 +214,7 @@ func (s *Session) restoreSubscriptions() {
 			s.unsubscribe(l.kind, []byte(l.name))
 		} else {
 			s.pubsub.subs.hub.live.Add(1)
-			s.subscribe(s.pubsub.subs.hub, s.Pushes(), l.kind, []byte(l.name))
+			s.subscribe(s.pubsub.subs.hub, l.kind, []byte(l.name))
 		}
 	}
 	if len(s.multi.subscriptionChanges) > 0 && !s.Subscribed() {
@@ -226,7 +226,7 @@ func (s *Session) restoreSubscriptions() {
 // client with CLIENT TRACKING on: it needs the queued invalidations, and it can tell messages from replies.
 func (s *Session) dropMessages() {
 	if s.tracking.mode() == nil || s.Out.Proto() < 3 {
-		s.Pushes().drop()
+		s.push.Drop()
 	}
 }
 

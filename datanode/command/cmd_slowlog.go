@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/redact"
 	"github.com/atolldb/atoll/datanode/datatype"
 )
 
@@ -19,7 +20,7 @@ const (
 )
 
 // slowShown limits the number and length of the arguments in a slow log entry, as in Redis.
-var slowShown = shownArgs{count: 32, bytes: 128}
+var slowShown = redact.Limits{Count: 32, Bytes: 128}
 
 type slowEntry struct {
 	id, nodeID int64 // The id that the tenant sees, and the node-wide id that admins see.
@@ -186,7 +187,7 @@ func (e *Executor) recordSlow(s *Session, cmd *command, args [][]byte, took time
 	now := e.env.Clock()
 	if us, keep := e.tunables.slowMicros.Load(), e.tunables.slowLen.Load(); us >= 0 && keep > 0 && took.Microseconds() >= us {
 		entry := slowEntry{namespace: s.auth.grant.NamespaceID, at: now, took: took, cmd: cmd, addr: s.shownAddr(), name: s.Name()}
-		for a := range slowShown.of(cmd, args) {
+		for a := range slowShown.Args(cmd.full, args) {
 			entry.args = append(entry.args, string(a))
 		}
 		e.slow.add(s.scopeID(), entry, keep)

@@ -18,7 +18,7 @@ func (e *Executor) runWithoutBatch(
 ) (n int, handled bool) {
 	first := &plan[0]
 	if (first.kind == kindStandalone || first.kind == kindPrimarySession) && first.cmd.Flags&family.FlagBlocking != 0 {
-		s.push.release()
+		s.push.Release()
 	}
 	var moving error
 	if first.kind == kindStandalone {

@@ -165,6 +165,7 @@ func NewExecutor(c Config) *Executor {
 		e.publishQueues[i].ready = make(chan struct{}, 1)
 	}
 	e.tunables.begin()
+	e.sessions.pushed.Init(&e.tunables.connLimits.MemoryBytes, c.Env.Clock)
 	e.tunables.tracked = &e.sessions.tracked.keysMax
 	e.sessions.tracked.keysMax.Store(trackedKeysMaxDefault)
 	e.sessions.tracked.memory = &e.tunables.connLimits.MemoryBytes
@@ -200,5 +201,4 @@ type stats struct {
 	published, delivered  atomic.Uint64 // Messages published on this node, and copies delivered to its clients.
 	patternBudgetExceeded atomic.Uint64 // Messages that took too long to match against all PSUBSCRIBE patterns.
 	droppedMessages       atomic.Uint64 // Messages dropped because their write wasn't committed or the queue was full.
-	slowClients           atomic.Uint64 // Sessions closed because they didn't read their messages.
 }

@@ -81,7 +81,7 @@ func (e *Executor) namespaceState(id uint64) *namespaceState {
 	}
 	made := &namespaceState{id: id, memory: e.budget.NewAccount()}
 	made.notify.busy = make(chan struct{}, 1)
-	made.hub.account.node = &e.sessions.pushed
+	made.hub.account.Init(&e.sessions.pushed)
 	e.initScripts(made)
 	s, _ := e.stats.namespaces.LoadOrStore(id, made)
 	return s.(*namespaceState)

@@ -132,7 +132,7 @@ func (e *Executor) prepareArrival(st *namespaceState, ns *tenant.Namespace) {
 func (s *Session) boundToNode(clusterMode bool) bool {
 	tracks := s.tracking.mode() != nil && !clusterMode
 	listens := s.Subscribed() && (s.tracking.isRedirectTarget.Load() || s.pubsub.sentinelEvents.Load())
-	return !s.Peer.Sentinel && (tracks || listens || s.push.monitoring.Load() || s.place.exporting.Load())
+	return !s.Peer.Sentinel && (tracks || listens || s.monitoring.Load() || s.place.exporting.Load())
 }
 
 // checkOwner refuses a command that needs the data or the channels of a namespace that this node doesn't serve.
@@ -252,7 +252,7 @@ func (e *Executor) awaitMove(ctx context.Context, s *Session) {
 		return
 	}
 	s.flushBeforeWait()
-	s.push.release()
+	s.push.Release()
 	defer e.countAsWaiting(s)()
 	if s.block.onWait != nil && !t.blockedSince.IsZero() { // A blocked client that has gone must not take an element.
 		defer s.block.onWait()()
@@ -322,7 +322,7 @@ func (e *Executor) followMove(v *tenant.View, st *namespaceState) {
 			w.end(errMoved, false)
 		case s.subscribesAtOwner(ns):
 			s.handoff.mustRelocate.Store(true)
-			s.push.notify()
+			s.push.Notify()
 		}
 	}
 }

@@ -171,7 +171,7 @@ func (e *Executor) awaitRetry(ctx context.Context, s *Session) {
 	}
 	e.stopWaiting(s)
 	s.flushBeforeWait()
-	s.push.release()
+	s.push.Release()
 	defer e.countAsWaiting(s)()
 	if s.block.onWait != nil {
 		defer s.block.onWait()()

@@ -5,8 +5,8 @@ import (
 	"strconv"
 	"sync"
 	"sync/atomic"
-	"time"
 
+	"github.com/atolldb/atoll/datanode/command/internal/push"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/tidwall/redcon"
 )
@@ -55,7 +55,7 @@ type Message struct {
 // The lock order is retainedMessages.mu, hub.order, topic.mu, Pushes.mu. hub.mu is never held together with one of the
 // last three.
 type hub struct {
-	account   pushAccount
+	account   push.Account
 	live      atomic.Int64 // The number of subscriptions.
 	listeners atomic.Int64 // The number of sessions with at least one subscription.
 	// order is held while a message is queued for its subscribers, so that all subscribers on this node receive
@@ -82,7 +82,6 @@ type topic struct {
 // subscription connects one session to one topic.
 type subscription struct {
 	session *Session
-	pushes  *Pushes
 	topic   *topic
 	at      int // The index in topic.subs.
 }
@@ -197,7 +196,7 @@ func (t *topic) count() int {
 
 // subscribe subscribes the session to a topic, and reports whether the subscription is new. The caller has already
 // counted the subscription in h.live.
-func (s *Session) subscribe(h *hub, p *Pushes, kind int, name []byte) bool {
+func (s *Session) subscribe(h *hub, kind int, name []byte) bool {
 	if s.pubsub.subs == nil {
 		s.pubsub.subs = &subscriptions{hub: h}
 	}
@@ -205,7 +204,7 @@ func (s *Session) subscribe(h *hub, p *Pushes, kind int, name []byte) bool {
 		h.live.Add(-1)
 		return false
 	}
-	sub := &subscription{session: s, pushes: p}
+	sub := &subscription{session: s}
 	for {
 		t := h.find(kind, name, true)
 		if t.add(sub) {
@@ -273,30 +272,23 @@ func (s *Session) Subscribed() bool {
 // encodedMessage is a message for the subscribers of one topic. It is encoded on demand, at most once for each RESP
 // version.
 type encodedMessage struct {
-	of    *pushAccount
+	of    *push.Account
 	parts [4][]byte
 	n     int // The number of parts in use.
-	resp  messageForms
+	resp  push.Forms
 	only  func(*Session) bool // If set, it chooses the subscribers that get the message.
 }
 
-// in returns the message encoded for RESP version proto.
-func (o *encodedMessage) in(proto int32) *message {
-	i := bit(proto >= 3)
-	if o.resp[i] == nil {
-		sizeMax := 16 + argumentsSize(o.parts[:o.n], partOverhead)
-		o.resp[i] = newMessage(o.of, appendPush(make([]byte, 0, sizeMax), proto, o.parts[:o.n]...))
-	}
-	return o.resp[i]
+func (o *encodedMessage) in(resp3 bool) *push.Message {
+	return o.resp.Get(resp3, o.of, func() []byte {
+		return appendPush(make([]byte, 0, 16+argumentsSize(o.parts[:o.n], push.BulkOverhead)), resp3, o.parts[:o.n]...)
+	})
 }
 
-// partOverhead is an upper bound for the RESP framing of one bulk string, in bytes.
-const partOverhead = 32
-
 // appendPush appends an out-of-band message that consists of bulk strings: a push in RESP3, and an array in RESP2.
-func appendPush(dst []byte, proto int32, parts ...[]byte) []byte {
+func appendPush(dst []byte, resp3 bool, parts ...[]byte) []byte {
 	kind := byte('*')
-	if proto >= 3 {
+	if resp3 {
 		kind = '>'
 	}
 	dst = append(strconv.AppendInt(append(dst, kind), int64(len(parts)), 10), '\r', '\n')
@@ -308,8 +300,8 @@ func appendPush(dst []byte, proto int32, parts ...[]byte) []byte {
 
 // send queues a message for each of the topic's subscribers, and calls disconnect for those whose queues overflow. It
 // returns the number of subscribers and the bytes queued.
-func (t *topic) send(o *encodedMessage, disconnect func(*Session)) (receivers, bytes int) {
-	defer o.resp.release()
+func (t *topic) send(o *encodedMessage) (receivers, bytes int) {
+	defer o.resp.Release()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, sub := range t.subs {
@@ -317,19 +309,18 @@ func (t *topic) send(o *encodedMessage, disconnect func(*Session)) (receivers, b
 			continue
 		}
 		receivers++
-		if sub.session.push.tooSlow.Load() { // The session is being closed. Don't encode a copy for each of its patterns.
+		if sub.session.push.Disconnected() { // The session is being closed. Don't encode a copy for each of its patterns.
 			continue
 		}
-		if len(o.parts[o.n-1]) > pushBytesHard {
-			disconnect(sub.session)
+		if len(o.parts[o.n-1]) > push.HardBytesMax {
+			sub.session.push.Disconnect()
 			continue
 		}
-		m := o.in(sub.pushes.proto.Load())
-		if !sub.pushes.add(m, pushBytesHard) {
-			disconnect(sub.session)
+		m := o.in(sub.session.push.RESP3())
+		if !sub.session.push.Send(m, push.HardBytesMax) {
 			continue
 		}
-		bytes += len(m.resp)
+		bytes += m.Len()
 	}
 	return receivers, bytes
 }
@@ -343,7 +334,7 @@ var (
 // send queues a message for the subscribers of its channel and, unless it is a shard message, of all matching patterns.
 // It returns the number of subscriptions matched and the bytes queued. It never waits for a client. only may be nil, or
 // chooses among the subscribers.
-func (h *hub) send(m *Message, only func(*Session) bool, disconnect func(*Session)) (receivers, bytes int) {
+func (h *hub) send(m *Message, only func(*Session) bool) (receivers, bytes int) {
 	word := wordMessage
 	if m.Shard {
 		word = wordShardMessage
@@ -358,10 +349,10 @@ func (h *hub) send(m *Message, only func(*Session) bool, disconnect func(*Sessio
 	h.order.Lock()
 	defer h.order.Unlock()
 	if exact != nil {
-		receivers, bytes = exact.send(&encodedMessage{of: &h.account, parts: [4][]byte{word, m.Channel, m.Payload}, n: 3, only: only}, disconnect)
+		receivers, bytes = exact.send(&encodedMessage{of: &h.account, parts: [4][]byte{word, m.Channel, m.Payload}, n: 3, only: only})
 	}
 	for _, t := range patterns {
-		n, size := t.send(&encodedMessage{of: &h.account, parts: [4][]byte{wordPatternMessage, []byte(t.name), m.Channel, m.Payload}, n: 4, only: only}, disconnect)
+		n, size := t.send(&encodedMessage{of: &h.account, parts: [4][]byte{wordPatternMessage, []byte(t.name), m.Channel, m.Payload}, n: 4, only: only})
 		receivers, bytes = receivers+n, bytes+size
 	}
 	return receivers, bytes
@@ -435,7 +426,7 @@ func (e *Executor) Deliver(m *Message) int {
 	if m.Relayed && m.FromPrimary { // Subscribers that follow the primary get the message on that node.
 		only = func(s *Session) bool { return s.place.epoch.Load() == 0 }
 	}
-	receivers, bytes := st.hub.send(m, only, e.disconnectSlow)
+	receivers, bytes := st.hub.send(m, only)
 	if n := st.hub.patternBudgetExceeded.Swap(0); n > 0 {
 		e.stats.patternBudgetExceeded.Add(n)
 	}
@@ -453,33 +444,5 @@ func (e *Executor) countPushed(st *namespaceState, bytes int) {
 	e.markForUsage(st)
 	if r := st.rules.Load(); r != nil && r.limits.OutBytes.Hard != 0 {
 		st.rates.outBytes.charge(bytes, r.limits.OutBytes.Hard, e.env.Clock().UnixNano())
-	}
-}
-
-// CutLate closes a session whose message queue has exceeded the soft limit for too long, and reports whether it did.
-// Any goroutine may call it.
-func (e *Executor) CutLate(s *Session, now time.Time) bool {
-	p := s.Pushes()
-	if p == nil || !p.late(now) {
-		return false
-	}
-	e.disconnectSlow(s)
-	return true
-}
-
-// push adds an encoded message to p, the queue of session s. It closes the session if the queue overflows.
-func (e *Executor) push(s *Session, p *Pushes, resp []byte) {
-	m := newMessage(p.of.Load(), resp)
-	defer m.release()
-	if !p.add(m, pushBytesHard) {
-		e.disconnectSlow(s)
-	}
-}
-
-// disconnectSlow closes a session that doesn't read its messages fast enough. The caller may hold locks.
-func (e *Executor) disconnectSlow(s *Session) {
-	if !s.push.tooSlow.Swap(true) {
-		e.stats.slowClients.Add(1)
-		s.Close()
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/command/internal/push"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -30,7 +31,7 @@ const (
 	followedSubscriptionBytesMax = 384 << 10
 	// retainedBytesMax limits one namespace's retained messages. Those of all namespaces may use half of the memory
 	// that is allowed for push messages.
-	retainedBytesMax = pushBytesSoft
+	retainedBytesMax = push.SoftBytesMax
 
 	errMessagesMissed = Error("TRYAGAIN the namespace has moved to another node, and this connection's subscriptions could not be transferred: reconnect and subscribe again")
 )
@@ -91,18 +92,18 @@ func (e *Executor) retain(h *hub, m *Message) {
 	if r.forEpoch() && m.Relayed { // Subscribers may have got it on the former primary.
 		return
 	}
-	if !r.active.Load() || r.bytes+size > retainedBytesMax || int64(e.sessions.Pushed()+size) > e.Edge().MemoryBytes.Load()/pushShare/2 {
+	if !r.active.Load() || r.bytes+size > retainedBytesMax || int64(e.sessions.Pushed()+size) > e.sessions.pushed.BytesMax()/2 {
 		h.dropRetained()
 		return
 	}
 	r.messages, r.bytes = append(r.messages, m.clone()), r.bytes+size
-	h.account.addBytes(size)
+	h.account.Charge(size)
 }
 
 // dropRetained ends the retention of messages. The caller holds their lock.
 func (h *hub) dropRetained() {
 	r := &h.retained
-	h.account.addBytes(-r.bytes)
+	h.account.Charge(-r.bytes)
 	r.messages, r.bytes, r.expires = nil, 0, time.Time{}
 	r.active.Store(false)
 }
@@ -192,13 +193,13 @@ func (e *Executor) resumeSubscriptions(s *Session, v *tenant.View, list *atollpb
 // subscribeAll subscribes a session without confirmations. It returns false if that exceeds a limit.
 func (e *Executor) subscribeAll(s *Session, list *atollpb.HandoffSubscriptions) bool {
 	c, h := Ctx{Session: s, ex: e}, &s.ns.state.hub
-	p := c.pushesFor()
+	c.openPushes()
 	for kind, names := range [subscriptionKinds][][]byte{toChannel: list.GetChannels(), toPattern: list.GetPatterns(), toShard: list.GetShardChannels()} {
 		if c.refuseSubscriptions(h, kind, names) != "" {
 			return false
 		}
 		for _, name := range names {
-			s.subscribe(h, p, kind, name)
+			s.subscribe(h, kind, name)
 		}
 	}
 	return true
@@ -209,8 +210,8 @@ func (e *Executor) replay(s *Session, messages []*Message) bool {
 	if s.pubsub.subs == nil {
 		return true
 	}
-	p, by, steps := s.Pushes(), &s.pubsub.subs.by, matchStepsMax
-	send := func(parts ...[]byte) { e.push(s, p, appendPush(nil, p.proto.Load(), parts...)) }
+	by, steps := &s.pubsub.subs.by, matchStepsMax
+	send := func(parts ...[]byte) { s.push.SendBytes(appendPush(nil, s.push.RESP3(), parts...)) }
 	for _, m := range messages {
 		if m.Shard {
 			if by[toShard][string(m.Channel)] != nil {

@@ -99,9 +99,7 @@ func (e *Executor) runBatch(ctx context.Context, s *Session, cmds []redcon.Comma
 	if handle == nil {
 		return refused
 	}
-	if p := s.Pushes(); p != nil {
-		p.hold(s.Out) // Messages that have already arrived go before the replies.
-	}
+	s.push.Hold(s.Out) // Messages that have already arrived go before the replies.
 	plan := e.planSession(&s.scratch, s, handle, cmds)
 	if plan = e.admit(ctx, s, handle, cmds, plan); plan == nil {
 		return 0

@@ -92,10 +92,10 @@ func (e *Executor) anonymousHostOf(s *Session) *anonymousHost {
 		return found
 	}
 	made := new(anonymousHost)
-	made.hub.account.node = &e.sessions.pushed
+	made.hub.account.Init(&e.sessions.pushed)
 	if len(k.hosts) >= hostsMax {
 		maps.DeleteFunc(k.hosts, func(_ string, h *anonymousHost) bool {
-			return h.hub.live.Load() == 0 && h.hub.account.queues.Load() == 0
+			return h.hub.live.Load() == 0 && h.hub.account.Queues() == 0
 		})
 	}
 	if k.hosts == nil {
@@ -304,7 +304,7 @@ func (e *Executor) announceTopology(h *hub, names []string, old, now *topology) 
 		for _, name := range names {
 			for _, ev := range now.since(old, name) {
 				m := &Message{Channel: []byte(ev.channel), Payload: []byte(ev.text)}
-				receivers, _ := h.send(m, func(s *Session) bool { return s.Peer.TLS == tls }, e.disconnectSlow)
+				receivers, _ := h.send(m, func(s *Session) bool { return s.Peer.TLS == tls })
 				e.stats.delivered.Add(uint64(receivers))
 			}
 		}

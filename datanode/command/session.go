@@ -7,6 +7,7 @@ import (
 	"time"
 	"unsafe"
 
+	"github.com/atolldb/atoll/datanode/command/internal/push"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -35,11 +36,12 @@ type Session struct {
 	block             blockState
 	script            scriptState
 	room              roomState
-	push              pushState
+	push              push.Client
 	pubsub            pubsubState
 	tracking          trackingState
 	replconf          replconfOptions
 	replicaReads      bool        // In cluster mode, the client has sent READONLY.
+	monitoring        atomic.Bool // The client has sent MONITOR.
 	clusterSubscriber atomic.Bool // The client has subscribed in cluster mode (cmd_cluster_pubsub.go).
 	askedSentinel     atomic.Bool // The client has asked the Sentinel interface for the primary.
 	noTouch           atomic.Bool // CLIENT NO-TOUCH is on: no command but TOUCH counts as an access for eviction.

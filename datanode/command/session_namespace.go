@@ -114,7 +114,7 @@ func (e *Executor) applyGrant(s *Session, v *tenant.View, g tenant.Grant) {
 // mode, the lines that it was allowed to see so far are sent before the current command's reply. All later lines are
 // filtered by the new permissions.
 func (e *Executor) publishGrant(s *Session, g tenant.Grant, namespace string) {
-	monitors := s.push.monitoring.Load()
+	monitors := s.monitoring.Load()
 	if monitors {
 		e.sessions.monitors.mu.Lock() // Wait until lines that were filtered by the old permissions are queued.
 	}
@@ -124,8 +124,8 @@ func (e *Executor) publishGrant(s *Session, g tenant.Grant, namespace string) {
 	s.info.mu.Unlock()
 	if monitors {
 		e.sessions.monitors.mu.Unlock()
-		if p := s.Pushes(); entered && p != nil {
-			p.hold(s.Out)
+		if entered {
+			s.push.Hold(s.Out)
 		}
 	}
 	if entered && s.auth.onEnter != nil {

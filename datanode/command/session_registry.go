@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/push"
 )
 
 // Registry holds the sessions of a node.
@@ -21,7 +22,7 @@ type Registry struct {
 	evicted  atomic.Uint64
 	stuck    atomic.Uint64
 	monitors monitors
-	pushed   pushAccount
+	pushed   push.Node
 	tracked  trackingAccount
 }
 
@@ -41,6 +42,7 @@ func (r *Registry) OpenWithID(id int64, p Peer, outputBytes int, now time.Time, 
 	s.output.bytesMax, s.conn.closer, s.activity.created = outputBytes, closer, now
 	s.info.proto, s.info.anonymousSince = 2, now
 	s.Touch(now)
+	sessionHandle{s}.attach()
 	r.total.Add(1)
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -66,13 +68,11 @@ func (r *Registry) Remove(s *Session) {
 		delete(r.sessions, s.ID)
 	}
 	r.mu.Unlock()
-	if p := s.Pushes(); p != nil {
-		p.Close() // Another session may have created the queue at the last moment.
-	}
+	s.push.Close()
 }
 
 // Pushed returns the size of all sessions' queued out-of-band messages, in bytes.
-func (r *Registry) Pushed() int { return int(r.pushed.bytes.Load()) }
+func (r *Registry) Pushed() int { return r.pushed.Bytes() }
 
 // Aside returns the memory that sessions use outside their own buffers, in bytes: queued out-of-band messages, tracked
 // keys and deferred invalidations.

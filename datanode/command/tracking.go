@@ -293,7 +293,7 @@ func (e *Executor) trackCommand(sc *scratch, c *Ctx, cmd *command) {
 		} else {
 			e.invalidateExpired(s.ns.state, ch)
 			if c.waiter == nil && !s.script.running && s.tracking.tracker.Load() != nil {
-				s.tracking.expiredPushes = s.Pushes().count()
+				s.tracking.expiredPushes = s.push.Len()
 			}
 		}
 	}
@@ -360,7 +360,7 @@ func (s *Session) resetCaching(cmd *command) {
 }
 
 // Watches reports whether the session is a subscriber or a monitor. Any goroutine may call it.
-func (s *Session) Watches() bool { return s.Subscribed() || s.push.monitoring.Load() }
+func (s *Session) Watches() bool { return s.Subscribed() || s.monitoring.Load() }
 
 // takeInvalidations moves the queued messages of a session with CLIENT TRACKING into its reply buffer. The caller holds
 // the locks of the keys that the session's commands read, so these keys can't change any more. first is true before the
@@ -374,7 +374,7 @@ func (s *Session) takeInvalidations(first bool) {
 		t.inline = t.inline[:0]
 	}
 	if from := s.Out.Len(); (first || p.Held() > 0) && s.output.mode == replyOn {
-		if p.hold(s.Out); !first {
+		if s.push.Hold(s.Out); !first {
 			t.inline = append(t.inline, [2]int{from, s.Out.Len()})
 		}
 	}
@@ -386,7 +386,7 @@ func (s *Session) takeInvalidations(first bool) {
 func (s *Session) takeOwnInvalidations(at int) {
 	if s.tracking.expiredPushes > 0 && s.output.mode == replyOn {
 		end := s.Out.Len()
-		s.Pushes().write(s.Out, s.tracking.expiredPushes)
+		s.push.HoldAfter(s.Out, s.tracking.expiredPushes)
 		s.Out.PutBefore(at, end)
 		if t := s.tracking.tracker.Load(); t != nil {
 			t.inline = append(t.inline, [2]int{at, at + s.Out.Len() - end})

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/atolldb/atoll/datanode/command/internal/push"
 	"github.com/tidwall/redcon"
 )
 
@@ -15,19 +16,15 @@ const invalidationChannel = "__redis__:invalidate"
 // invalidation is a message that invalidates some keys or, if keys is nil, all keys. It is encoded at most once for
 // each RESP version.
 type invalidation struct {
-	of    *pushAccount
+	of    *push.Account
 	keys  [][]byte
 	index uint64 // The log entry that changed the keys if a replica is applying it; otherwise 0.
-	resp  messageForms
+	resp  push.Forms
 }
 
-func (n *invalidation) in(proto int32) *message {
-	i := bit(proto >= 3)
-	if n.resp[i] != nil {
-		return n.resp[i]
-	}
-	b := make([]byte, 0, 64+argumentsSize(n.keys, partOverhead))
-	if proto >= 3 {
+func (n *invalidation) encode(resp3 bool) []byte {
+	b := make([]byte, 0, 64+argumentsSize(n.keys, push.BulkOverhead))
+	if resp3 {
 		b = redcon.AppendBulkString(append(b, ">2\r\n"...), "invalidate")
 	} else {
 		b = redcon.AppendBulkString(redcon.AppendBulkString(append(b, "*3\r\n"...), "message"), invalidationChannel)
@@ -38,13 +35,12 @@ func (n *invalidation) in(proto int32) *message {
 		for _, k := range n.keys {
 			b = redcon.AppendBulk(b, k)
 		}
-	case proto >= 3:
+	case resp3:
 		b = append(b, "_\r\n"...)
 	default:
 		b = append(b, "$-1\r\n"...)
 	}
-	n.resp[i] = newMessage(n.of, b)
-	return n.resp[i]
+	return b
 }
 
 // invalidateChanges sends invalidations for changed keys to the clients that track them. by is the session that changed
@@ -121,7 +117,7 @@ func (e *Executor) invalidateAll(st *namespaceState) {
 // invalidate queues an invalidation for each tracker's session, or for the session that the tracker redirects to. It
 // never waits for a client.
 func (e *Executor) invalidate(to []*tracker, n *invalidation) {
-	defer n.resp.release()
+	defer n.resp.Release()
 	size := 0
 	for _, t := range to {
 		mode := t.mode.Load()
@@ -134,22 +130,20 @@ func (e *Executor) invalidate(to []*tracker, n *invalidation) {
 				continue
 			}
 		}
-		p := target.Pushes()
-		if p == nil && mode.redirect != 0 {
-			p = e.forcePushes(target, n.of)
-		}
-		if p == nil || p.proto.Load() < 3 && (mode.redirect == 0 || !target.Subscribed()) {
+		p := &target.push
+		open := p.Queue() != nil || mode.redirect != 0 && p.OpenFromOutside(n.of)
+		resp3 := p.RESP3()
+		if !open || !resp3 && (mode.redirect == 0 || !target.Subscribed()) {
 			continue // As in Redis: in RESP2, only a subscriber can tell a message from a reply.
 		}
-		m := n.in(p.proto.Load())
-		if !p.add(m, pushBytesHard) {
-			e.disconnectSlow(target)
+		m := n.resp.Get(resp3, n.of, func() []byte { return n.encode(resp3) })
+		if !p.Send(m, push.HardBytesMax) {
 			continue
 		}
-		if mode.redirect != 0 && target.isEnding() { // The target began to close after redirectTarget checked.
+		if mode.redirect != 0 && target.push.Closing() { // The target began to close after redirectTarget checked.
 			e.redirectBroke(t, mode)
 		}
-		size += len(m.resp)
+		size += m.Len()
 		e.sessions.tracked.sent.Add(1)
 	}
 	if size > 0 && len(to) > 0 {
@@ -161,7 +155,7 @@ func (e *Executor) invalidate(to []*tracker, n *invalidation) {
 // in another namespace, it notifies the tracker's client and returns nil.
 func (e *Executor) redirectTarget(t *tracker, mode *trackingMode) *Session {
 	target := e.sessions.find(mode.redirect)
-	if target == nil || target.isEnding() || target.sharedGrant().NamespaceID != t.of.id {
+	if target == nil || target.push.Closing() || target.sharedGrant().NamespaceID != t.of.id {
 		e.redirectBroke(t, mode)
 		return nil
 	}
@@ -169,15 +163,11 @@ func (e *Executor) redirectTarget(t *tracker, mode *trackingMode) *Session {
 	return target
 }
 
-// isEnding reports whether the connection is closing, so that messages queued now may never be sent. Any goroutine may
-// call it.
-func (s *Session) isEnding() bool { return s.push.ending.Load() || s.conn.closed.Load() }
-
 // BeginClose must be called as soon as a connection is certain to close, before its last reply is sent, because the
 // session stays registered for a while. Clients that redirect their invalidations to the session are told that the
 // redirection is broken: at once if messages are still undelivered, and otherwise at their next invalidation.
 func (e *Executor) BeginClose(s *Session) {
-	if s.push.ending.Swap(true) || !s.tracking.isRedirectTarget.Load() || s.ns.state == nil || s.Pushes() == nil || !s.Pushes().undelivered() {
+	if !s.push.BeginClose() || !s.tracking.isRedirectTarget.Load() || s.ns.state == nil || !s.push.Undelivered() {
 		return
 	}
 	tr := &s.ns.state.tracking
@@ -190,19 +180,12 @@ func (e *Executor) BeginClose(s *Session) {
 	}
 }
 
-// undelivered reports whether messages are waiting, or were dropped because too many were.
-func (p *Pushes) undelivered() bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.overflow || len(p.waiting) > 0
-}
-
 // redirectBroke tells a tracking session that an invalidation could not be sent to the session which it redirects to.
 func (e *Executor) redirectBroke(t *tracker, mode *trackingMode) {
 	t.broken.Store(true)
-	if p := t.session.Pushes(); p != nil && p.proto.Load() >= 3 {
+	if p := &t.session.push; p.Queue() != nil && p.RESP3() {
 		b := redcon.AppendBulkString([]byte(">2\r\n"), "tracking-redir-broken")
-		e.push(t.session, p, redcon.AppendInt(b, mode.redirect))
+		p.SendBytes(redcon.AppendInt(b, mode.redirect))
 	}
 }
 

@@ -91,8 +91,16 @@ var layers = []layer{
 	{"datanode/command/family", []string{"datanode/internal/budget", "datanode/internal/jsondoc", "datanode/internal/jsonpath", "datanode/datatype", "datanode/store"}},
 	{"datanode/command/internal/reference", []string{"datanode/command/family"}},
 	{"datanode/command/internal/browse", []string{"rpc/adminapi", "datanode/internal/jsondoc", "datanode/datatype", "datanode/store"}},
+	// The parts that send out-of-band messages know neither sessions nor the executor.
+	{"datanode/command/internal/push", []string{"datanode/command/family"}},
+	{"datanode/command/internal/redact", nil},
+	{"datanode/command/internal/monitor", []string{"datanode/command/internal/push", "datanode/command/internal/redact", "datanode/tenant"}},
+	{"datanode/command/internal/pubsub", []string{
+		"rpc/...", "datanode/command/internal/push", "datanode/command/family", "datanode/internal/budget", "datanode/tenant", "datanode/datatype", "datanode/store",
+	}},
+	{"datanode/command/internal/tracking", []string{"rpc/atollpb", "datanode/command/internal/push", "datanode/command/family", "datanode/store"}},
 	{"datanode/command", []string{
-		"datanode/command/internal/browse",
+		"datanode/command/internal/...",
 		"rpc/...", "datanode/internal/budget", "datanode/internal/evict", "datanode/rdb", "datanode/command/family", "datanode/command/internal/reference", "datanode/script",
 		"datanode/tenant", "datanode/datatype", "datanode/store", "datanode/replog",
 	}},

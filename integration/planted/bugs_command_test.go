@@ -73,8 +73,8 @@ var commandBugs = []bug{
 	}`},
 	}},
 	{"command/earlymessage", "a message may overtake the confirmation of its subscription", "datanode/command TestMessageBehindItsConfirmation", "", []edit{
-		{"datanode/command/push_queue.go", `held: true}`, `held: !planted}`},
-		{"datanode/command/push_queue.go", `p.held = true`, `p.held = !planted`},
+		{"datanode/command/internal/push/queue.go", `held: true}`, `held: !planted}`},
+		{"datanode/command/internal/push/queue.go", `q.held = true`, `q.held = !planted`},
 	}},
 	{"command/tellearly", "events of keys are told before their run is committed", "datanode/command TestFailedBatchPublishesNoEvents", "", []edit{
 		{"datanode/command/run.go", `if err := sc.tx.Commit(store.Later); err != nil {`, `if planted {
@@ -121,7 +121,7 @@ var commandBugs = []bug{
 	}},
 	{"tracking/early", "a key that was read and has made room is told in front of its value", "datanode/command TestTrackedKeysAreBounded", "", []edit{
 		{"datanode/command/tracking.go", `if s.tracking.expiredPushes > 0 && s.output.mode == replyOn {`, `if planted && s.Pushes() != nil {
-			s.tracking.expiredPushes = s.Pushes().count()
+			s.tracking.expiredPushes = s.push.Len()
 		}
 		if s.tracking.expiredPushes > 0 && s.output.mode == replyOn {`},
 	}},

@@ -1,8 +1,12 @@
-package command
+// Package redact prepares a command's arguments for other clients to see, as in the slow log and in MONITOR. No token or
+// password may be shown, even if it was sent in the wrong place or the command was refused.
+package redact
 
 import (
+	"iter"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/atolldb/atoll/internal/secrettext"
 )
@@ -12,8 +16,8 @@ const redactedWord = "(redacted)"
 
 // secretAt reports whether argument i of a command must be hidden from other clients, because it is a token or the user
 // name that accompanies a token.
-func secretAt(cmd *command, args [][]byte, i int) bool {
-	switch cmd.full {
+func secretAt(name string, args [][]byte, i int) bool {
+	switch name {
 	case "auth":
 		return i > 0
 	case "hello":
@@ -23,7 +27,7 @@ func secretAt(cmd *command, args [][]byte, i int) bool {
 	case "acl|setuser":
 		return i > 2
 	case "config|set": // Atoll refuses these settings, but the attempt still contains a secret.
-		return i > 2 && slices.ContainsFunc(secretSettings[:], func(name string) bool { return is(args[i-1], name) })
+		return i > 2 && slices.ContainsFunc(secretSettings[:], func(setting string) bool { return is(args[i-1], setting) })
 	}
 	return false
 }
@@ -31,23 +35,24 @@ func secretAt(cmd *command, args [][]byte, i int) bool {
 // secretSettings are the settings of Redis whose values its slow log and MONITOR don't show.
 var secretSettings = [...]string{"masteruser", "masterauth", "requirepass", "tls-key-file-pass", "tls-client-key-file-pass"}
 
-// shownArgs limits how much of a command is shown to other clients: the number of arguments, and the bytes of each.
-type shownArgs struct{ count, bytes int }
+// Limits limits how much of a command is shown to other clients: the number of arguments, and the bytes of each.
+type Limits struct{ Count, Bytes int }
 
-// of yields a command's arguments for display. Secrets are redacted, and long arguments are truncated as in Redis' slow
-// log. Each slice is valid until the next slice is yielded.
-func (m shownArgs) of(cmd *command, args [][]byte) func(yield func([]byte) bool) {
+// Args yields a command's arguments for display. Secrets are redacted, and long arguments are truncated as in Redis' slow
+// log. Each slice is valid until the next slice is yielded. name is the command's name in lower case, with its
+// subcommand if it has one, as in "config|set".
+func (l Limits) Args(name string, args [][]byte) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		shown := len(args)
-		if shown > m.count {
-			shown = m.count - 1
+		if shown > l.Count {
+			shown = l.Count - 1
 		}
 		for i, a := range args[:shown] {
 			switch {
-			case secretAt(cmd, args, i):
+			case secretAt(name, args, i):
 				a = []byte(redactedWord)
-			case len(a) > m.bytes:
-				a = append(append(make([]byte, 0, m.bytes+40), a[:m.bytes]...), "... ("+strconv.Itoa(len(a)-m.bytes)+" more bytes)"...)
+			case len(a) > l.Bytes:
+				a = append(append(make([]byte, 0, l.Bytes+40), a[:l.Bytes]...), "... ("+strconv.Itoa(len(a)-l.Bytes)+" more bytes)"...)
 			}
 			if !yield(a) {
 				return
@@ -58,3 +63,6 @@ func (m shownArgs) of(cmd *command, args [][]byte) func(yield func([]byte) bool)
 		}
 	}
 }
+
+// is reports whether b is word, ignoring case.
+func is(b []byte, word string) bool { return len(b) == len(word) && strings.EqualFold(string(b), word) }

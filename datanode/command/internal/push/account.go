@@ -1,0 +1,71 @@
+package push
+
+import (
+	"sync/atomic"
+	"time"
+)
+
+// memoryShare limits the queues of all clients together to 1/memoryShare of the client-memory setting. Beyond that, a
+// client is disconnected if it uses more than the average allowance per client, and its account uses more than the
+// average allowance per account.
+const memoryShare = 4
+
+// Node holds the totals and the limit of all accounts of a node.
+type Node struct {
+	memory *atomic.Int64
+	clock  func() time.Time
+
+	bytes        atomic.Int64
+	queues       atomic.Int64
+	accounts     atomic.Int64 // The number of accounts that have queues.
+	disconnected atomic.Uint64
+}
+
+// Init must be called before a client gets a queue. memory points to the client-memory setting, in bytes.
+func (n *Node) Init(memory *atomic.Int64, clock func() time.Time) { n.memory, n.clock = memory, clock }
+
+// Bytes returns the memory that is charged to all accounts.
+func (n *Node) Bytes() int { return int(n.bytes.Load()) }
+
+// BytesMax returns the memory that all accounts together may use.
+func (n *Node) BytesMax() int64 { return n.memory.Load() / memoryShare }
+
+// Disconnected returns how many clients were disconnected because they didn't read their messages.
+func (n *Node) Disconnected() uint64 { return n.disconnected.Load() }
+
+// Account counts the messages and the queues of one namespace.
+type Account struct {
+	node   *Node
+	bytes  atomic.Int64 // The size of the messages. A message in several queues counts once.
+	queues atomic.Int64
+}
+
+// Init must be called before the account is used.
+func (a *Account) Init(node *Node) { a.node = node }
+
+// Charge adds bytes, which may be negative, to the account and its node.
+func (a *Account) Charge(bytes int) {
+	a.bytes.Add(int64(bytes))
+	a.node.bytes.Add(int64(bytes))
+}
+
+// Queues returns the number of open queues that count in the account.
+func (a *Account) Queues() int { return int(a.queues.Load()) }
+
+// join counts a new queue if by is 1, and a removed queue if by is -1.
+func (a *Account) join(by int64) {
+	n := a.queues.Add(by)
+	a.node.queues.Add(by)
+	switch {
+	case by > 0 && n == 1:
+		a.node.accounts.Add(1)
+	case by < 0 && n == 0:
+		a.node.accounts.Add(-1)
+	}
+}
+
+// exceedsShare reports whether a queue of the given size in this account has more than its share of a full node.
+func (a *Account) exceedsShare(queueBytes int64) bool {
+	n, limit := a.node, a.node.BytesMax()
+	return n.bytes.Load() > limit && a.bytes.Load() > limit/max(1, n.accounts.Load()) && queueBytes > limit/max(1, n.queues.Load())
+}
