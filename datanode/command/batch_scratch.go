@@ -1,6 +1,7 @@
 package command
 
 import (
+	"github.com/atolldb/atoll/datanode/command/internal/eviction"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/internal/placement"
@@ -39,8 +40,8 @@ type scratch struct {
 	nowNS       int64          // Start of the batch in Unix nanoseconds. It is only set if a session has limits.
 	reserved    quotaReservation
 	margin      marginUse
-	refill      *cache      // The cache in which the event loop evicts after the batch, if it is short of room.
-	script      *scriptCall // State of the last script call, reused by the next call.
+	refill      *eviction.Cache // The cache in which the event loop evicts after the batch, if it is short of room.
+	script      *scriptCall     // State of the last script call, reused by the next call.
 }
 
 // batchPart holds one session's commands in a batch, including commands that will only get an error reply.

@@ -492,7 +492,7 @@ func (e *Executor) executeShared(sc *scratch, parts []batchPart, handle StoreHan
 			n++
 		}
 		e.transact(sc, parts[:n], handle, true)
-		e.refillInLoop(sc, handle)
+		sc.refillInLoop(handle)
 		for len(parts) > 0 && n > 0 && parts[0].done == len(parts[0].plan) {
 			parts, n = parts[1:], n-1
 		}
@@ -502,7 +502,7 @@ func (e *Executor) executeShared(sc *scratch, parts []batchPart, handle StoreHan
 			part.cmds, part.plan = part.cmds[part.done:], part.plan[part.done:]
 			s := part.session
 			if s.room.wanted && !busy {
-				busy = e.evictInLoop(sc, s, handle)
+				busy = sc.evictInLoop(s, handle)
 			}
 			ends := s.conn.closing || s.conn.drop || s.Out.Overflowed()
 			if len(part.cmds) > 0 && (ends || s.script.needsOwnBatch || s.retry.pending || s.room.wanted || s.Out.Len() > e.limits.RunBytes/16) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/eviction"
 	"github.com/atolldb/atoll/datanode/store"
 )
 
@@ -105,12 +106,12 @@ func (c *Ctx) Room() int64 {
 	if r.limits.Bytes.Hard == 0 {
 		return math.MaxInt64
 	}
-	limit := r.hardLimits().bytes
+	limit := r.hard.Max().Bytes
 	switch {
 	case c.scratch != nil && c.scratch.margin >= marginOpened:
-		limit = r.ceiling(c.Session.ns.state, c.NS.Counters()).bytes
+		limit = r.ceiling(c.Session.ns.state, c.NS.Counters()).Bytes
 	case r.evicts:
-		limit += limit / spareShare
+		limit += limit / eviction.SpareShare
 	}
 	return limit - c.NS.Counters().Bytes - c.Tx.Growth().Bytes
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"sync/atomic"
 
+	"github.com/atolldb/atoll/datanode/command/internal/eviction"
 	"github.com/atolldb/atoll/datanode/store"
 )
 
@@ -46,17 +47,17 @@ func (e *Executor) expireStep(s *Session, progress *atomic.Int64) (fits, more bo
 	st := s.ns.state
 	handle, err := e.node.Acquire(st.id)
 	if err != nil {
-		return false, false, errNotEvicting
+		return false, false, eviction.ErrNotEvicting
 	}
 	defer handle.Release()
 	if !handle.Primary() {
-		return false, false, errNotEvicting
+		return false, false, eviction.ErrNotEvicting
 	}
 	data := handle.Store().Namespace(st.id)
 	freed, more, err := data.DeleteExpired(nil)
 	if freed.Keys > 0 || freed.Bytes > 0 {
 		progress.Add(1)
 	}
-	total := st.reserved().plus(s.room.need) // Before the counters, as in rules.reserve.
-	return !s.ns.rules.lacks(data.Counters(), s.room.need, total), more, err
+	total := st.reserved().Plus(s.room.need) // Before the counters, as in rules.reserve.
+	return !s.ns.rules.hard.Lacks(data.Counters(), s.room.need, total), more, err
 }

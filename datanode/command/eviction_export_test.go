@@ -1,17 +1,23 @@
 package command
 
+import (
+	"context"
+
+	"github.com/atolldb/atoll/datanode/store"
+)
+
 // EvictionBytes returns the memory that the node's trackers hold.
-func (e *Executor) EvictionBytes() int64 { return e.eviction.pool.Used() }
+func (e *Executor) EvictionBytes() int64 { return e.eviction.Pool().Used() }
 
 // StallEviction keeps everybody from evicting in the session's namespace until resume is called.
 func (s *Session) StallEviction() (resume func()) {
 	c := s.ns.state.cache.Load()
-	c.evictLock <- struct{}{}
-	return func() { <-c.evictLock }
+	_ = c.Lock(context.Background())
+	return c.Unlock
 }
 
 // StaleBatch returns a function that opens the session's cache with today's view, as a delayed batch would.
-func (e *Executor) StaleBatch(s *Session) func() {
-	st, data, ns := s.ns.state, s.ns.state.cache.Load().data, s.ns.rules.of
-	return func() { e.cacheOf(st, data, ns) }
+func (e *Executor) StaleBatch(s *Session, data *store.Store) func() {
+	st, ns := s.ns.state, s.ns.rules.of
+	return func() { e.eviction.Cache(&st.cache, data.Namespace(ns.ID), ns) }
 }

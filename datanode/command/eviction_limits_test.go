@@ -153,7 +153,7 @@ func TestEvictionClosesCacheOfStaleBatch(t *testing.T) {
 		b, s := newCache(t, "allkeys-lru", 10, 0)
 		runEviction(t, b)
 		expect(t, b, s, "SET a 1", "+OK")
-		stale := b.Executor.StaleBatch(s)
+		stale := b.Executor.StaleBatch(s, b.Node.Data)
 		settle(t, b, func(*atollpb.Namespace) {})
 		time.Sleep(3 * time.Second)
 		stale()

@@ -8,11 +8,12 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/eviction"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/internal/placement"
 )
 
-// This file has the path of a write that finds its cache full. eviction.go gives the overview.
+// This file has the path of a write that finds its cache full. The comment of package eviction gives the overview.
 //
 // The batch ends before the command, and commits the earlier ones. The session then releases its locks and its store
 // handle, reserves the quota that the command needs, and evicts until the reservation fits. Since other writes can't
@@ -80,12 +81,12 @@ func (sc *scratch) atLimit(s *Session, cmd *command, refusal Error) Error {
 		return refusal
 	case s.room.reserved.stats == nil:
 		refusal = sc.wantRoom(s, sc.reserved.refused)
-		if refusal == noRefusal && s.room.need.bytes > s.ns.rules.spareMax().bytes {
+		if refusal == noRefusal && s.room.need.Bytes > s.ns.rules.hard.SpareMax().Bytes {
 			s.room.measure, s.room.need = true, usage{}
 		}
 		return refusal
 	}
-	sc.reserved.add(sc.reserved.refused.keys, sc.reserved.refused.bytes)
+	sc.reserved.add(sc.reserved.refused.Keys, sc.reserved.refused.Bytes)
 	return noRefusal
 }
 
@@ -104,12 +105,12 @@ func (sc *scratch) wantRoom(s *Session, need usage) Error {
 // exceedsCache returns an error if a write wouldn't fit even if all keys were evicted.
 func (sc *scratch) exceedsCache(s *Session, need usage) Error {
 	const format = "OOM the write needs %d %s, and the namespace's limit on %[2]s leaves room for at most %d; nothing was written or evicted"
-	limit := s.ns.rules.hardLimits()
-	if need.keys > limit.keys {
-		return Error(fmt.Sprintf(format, need.keys, "keys", limit.keys))
+	limit := s.ns.rules.hard.Max()
+	if need.Keys > limit.Keys {
+		return Error(fmt.Sprintf(format, need.Keys, "keys", limit.Keys))
 	}
-	if room := limit.bytes - sc.ctx.NS.FunctionBytes(); need.bytes > room {
-		return Error(fmt.Sprintf(format, need.bytes, "bytes", max(room, 0)))
+	if room := limit.Bytes - sc.ctx.NS.FunctionBytes(); need.Bytes > room {
+		return Error(fmt.Sprintf(format, need.Bytes, "bytes", max(room, 0)))
 	}
 	return noRefusal
 }
@@ -122,12 +123,12 @@ func (sc *scratch) checkOverdraft(s *Session) error {
 	}
 	sc.reserved.overdrawn = false
 	st, grown := s.ns.state, sc.tx.Growth()
-	need := usage{max(grown.Keys, 0), max(grown.Bytes, 0)}
-	sc.reserved.add(max(need.keys-sc.reserved.keys, 0), max(need.bytes-sc.reserved.bytes, 0))
-	others := st.reserved().plus(usage{-sc.reserved.keys, -sc.reserved.bytes})
+	need := usage{Keys: max(grown.Keys, 0), Bytes: max(grown.Bytes, 0)}
+	sc.reserved.add(max(need.Keys-sc.reserved.keys, 0), max(need.Bytes-sc.reserved.bytes, 0))
+	others := st.reserved().Plus(usage{Keys: -sc.reserved.keys, Bytes: -sc.reserved.bytes})
 	refusal := noRefusal
 	switch {
-	case !s.ns.rules.lacks(sc.ctx.NS.Counters(), need, others.plus(need)):
+	case !s.ns.rules.hard.Lacks(sc.ctx.NS.Counters(), need, others.Plus(need)):
 	case sc.ctx.shared && !s.room.measure: // The growth includes other commands' writes, so run the script by itself first.
 		return errRestartBatch
 	case !s.ns.rules.evicts, sc.reserved.exchanged: // UNFLUSH evicts nothing, as in atLimit.
@@ -135,7 +136,7 @@ func (sc *scratch) checkOverdraft(s *Session) error {
 			return errRestartBatch
 		}
 		refusal = family.ErrLimitBytes
-		if s.ns.rules.lacks(sc.ctx.NS.Counters(), usage{keys: need.keys}, others.plus(need)) {
+		if s.ns.rules.hard.Lacks(sc.ctx.NS.Counters(), usage{Keys: need.Keys}, others.Plus(need)) {
 			refusal = errLimitKeys
 		}
 	case s.room.reserved.stats != nil: // The second attempt may need a little more, which the worker then evicts.
@@ -145,7 +146,7 @@ func (sc *scratch) checkOverdraft(s *Session) error {
 			return errRestartBatch
 		}
 	}
-	if refusal != noRefusal && !sc.fitsMargin(s, need, others.plus(need)) {
+	if refusal != noRefusal && !sc.fitsMargin(s, need, others.Plus(need)) {
 		st.counters.limited.Add(1)
 		return refusal
 	}
@@ -153,24 +154,23 @@ func (sc *scratch) checkOverdraft(s *Session) error {
 	return nil
 }
 
-// lacks reports whether adding total would exceed a limit that matters to a write, which adds need.
-func (r *rules) lacks(now store.Counters, need, total usage) bool {
-	over := r.excess(now, total)
-	return need.keys > 0 && over.keys > 0 || need.bytes > 0 && over.bytes > 0
-}
-
-// noteFull marks the cache as full if its data leaves no room for total, which includes the need of one write and may
-// include that of other waiting writers. A write that was refused only because of the estimates of running batches
-// doesn't count, since a full cache evicts to keep room free.
-func (c *cache) noteFull(r *rules, need, total usage) {
-	if r.lacks(c.data.Counters(), need, total) {
-		c.full.Store(true)
+// evictInLoop is called between two cross-connection batches if a session has found its cache full. That happens again
+// and again under a heavy load, and each writer would leave the event loop, which halves the throughput. So the loop
+// makes room itself, and keeps the session if that has worked. busy reports that another goroutine is evicting, so that
+// the batch's other sessions need not try.
+func (sc *scratch) evictInLoop(s *Session, handle StoreHandle) (busy bool) {
+	c, need := s.ns.state.cache.Load(), s.room.need
+	if c == nil || s.room.measure || s.room.expiry {
+		return false
 	}
+	ok, busy := c.EvictInLoop(handle, need, sc.onWait)
+	s.room.wanted = !ok || s.ns.rules.hard.Lacks(c.Counters(), need, s.ns.state.reserved().Plus(need))
+	return busy
 }
 
 // reserved returns the quota that batches and waiting writers have reserved.
 func (st *namespaceState) reserved() usage {
-	return usage{st.reservedKeys.Load(), st.reservedBytes.Load()}
+	return usage{Keys: st.reservedKeys.Load(), Bytes: st.reservedBytes.Load()}
 }
 
 // makeRoom deletes keys until the session's next command fits. The next attempt at the command finds the result in
@@ -184,19 +184,19 @@ func (e *Executor) makeRoom(ctx context.Context, s *Session) {
 		var progress atomic.Int64
 		err = e.whileFreeing(ctx, s, &progress, func(ctx context.Context) error { return e.expireFor(ctx, s, &progress) })
 	} else if c != nil && !s.room.needUnknown() {
-		err = e.whileFreeing(ctx, s, &c.progress, func(ctx context.Context) error { return e.evictFor(ctx, s, c) })
+		err = e.whileFreeing(ctx, s, &c.Progress, func(ctx context.Context) error { return e.evictFor(ctx, s, c) })
 	}
 	if err == nil {
 		return
 	}
 	s.room.reserved.release()
 	switch {
-	case errors.Is(err, errNotEvicting) && !s.room.declined:
+	case errors.Is(err, eviction.ErrNotEvicting) && !s.room.declined:
 		s.room.declined = true
 	case isPrimaryChange(err) && e.scheduleRetry(s, s.group()):
 	case errors.Is(err, placement.ErrSealed) || errors.Is(err, placement.ErrNotArrived):
 		s.holdForMove(err)
-	case errors.Is(err, store.ErrNoVictim) || errors.Is(err, errNotEvicting) || errors.Is(err, errNoProgress):
+	case errors.Is(err, store.ErrNoVictim) || errors.Is(err, eviction.ErrNotEvicting) || errors.Is(err, errNoProgress):
 		s.room.refusal = errOOM
 	default:
 		s.room.refusal = Error(ErrorText(err))
@@ -227,45 +227,43 @@ func (e *Executor) whileFreeing(ctx context.Context, s *Session, progress *atomi
 }
 
 // evictFor reserves the room that a session needs, and evicts until the reservation fits.
-func (e *Executor) evictFor(ctx context.Context, s *Session, c *cache) error {
-	select {
-	case c.evictLock <- struct{}{}:
-	case <-ctx.Done():
-		return ctx.Err()
+func (e *Executor) evictFor(ctx context.Context, s *Session, c *eviction.Cache) error {
+	if err := c.Lock(ctx); err != nil {
+		return err
 	}
-	defer func() { <-c.evictLock }()
-	st, need := c.state, s.room.need
+	defer c.Unlock()
+	st, need := s.ns.state, s.room.need
 	if s.room.reserved.stats == nil {
 		s.room.reserved.stats, s.room.reserved.waiting = st, true
-		s.room.reserved.add(need.keys, need.bytes)
+		s.room.reserved.add(need.Keys, need.Bytes)
 	}
 	// After a limit was lowered, the worker may need minutes to reach it. Until then a write evicts only as much as
 	// it adds.
-	lowered := s.ns.rules.excess(c.data.Counters(), usage{}).positive()
+	lowered := s.ns.rules.hard.Exceeded(c.Counters(), usage{})
 	var freed usage
 	for forOthers := false; ctx.Err() == nil; {
-		r, reserved := st.rules.Load(), st.reserved() // evictStep updates the rules.
-		if !r.lacks(c.data.Counters(), need, reserved) || lowered && freed.keys >= need.keys && freed.bytes >= need.bytes {
+		reserved := st.reserved()
+		if !c.Limits().Lacks(c.Counters(), need, reserved) || lowered && freed.Keys >= need.Keys && freed.Bytes >= need.Bytes {
 			return nil
 		}
 		more := need
 		if forOthers {
-			more = usage{st.waitingKeys.Load(), st.waitingBytes.Load()}
+			more = usage{Keys: st.waitingKeys.Load(), Bytes: st.waitingBytes.Load()}
 		}
-		c.noteFull(r, need, more)
-		step, needed, err := e.evictStep(c, more)
-		freed = freed.plus(step)
+		c.NoteFull(need, more)
+		step, needed, err := c.Step(more)
+		freed = freed.Plus(step)
 		switch {
 		case err == nil && needed:
 			continue
 		case err == nil, errors.Is(err, store.ErrLocked):
 		case errors.Is(err, store.ErrNoVictim) && reserved != need && !forOthers: // Other writes may bring victims.
-		case errors.Is(err, errNotEvicting) && e.Paused(st.id) && !e.pauses.sessionPaused(s, e.env.NowMS()):
+		case errors.Is(err, eviction.ErrNotEvicting) && e.Paused(st.id) && !e.pauses.sessionPaused(s, e.env.NowMS()):
 			// CLIENT PAUSE stops eviction but not an admin's session, so the write waits here for the pause to end.
 		default:
 			return err
 		}
-		forOthers = !awaitSignal(ctx, c.released, releaseWait) || forOthers
+		forOthers = !awaitSignal(ctx, c.Released(), releaseWait) || forOthers
 	}
 	return ctx.Err()
 }

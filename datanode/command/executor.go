@@ -10,6 +10,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/browse"
+	"github.com/atolldb/atoll/datanode/command/internal/eviction"
 	"github.com/atolldb/atoll/datanode/internal/budget"
 	"github.com/atolldb/atoll/datanode/internal/evict"
 	"github.com/atolldb/atoll/datanode/script"
@@ -45,7 +46,7 @@ type Executor struct {
 	budget            *budget.Node
 	cursors           cursorTables
 	longCursors       browse.Cursors
-	eviction          evictionState
+	eviction          *eviction.Worker
 	blocked           atomic.Int64  // The number of sessions that are blocked on keys.
 	firstRevision     atomic.Uint64 // The revision of the first view that FollowMoves has seen.
 	outage            writeOutage
@@ -148,8 +149,6 @@ func NewExecutor(c Config) *Executor {
 		log: c.Log, version: c.Version, shutdown: c.Shutdown, started: c.Env.Clock(), budget: budget.New(l.BudgetBytes),
 	}
 	e.prechecks, e.guard, e.flushes = prechecks(), guess.NewGuard(), newFlushes()
-	e.eviction.pool, e.eviction.wake = evict.NewPool(int64(l.EvictionBytes)), make(chan struct{}, 1)
-	e.eviction.opened = make(chan struct{}, 1)
 	e.nodeID = sync.OnceValue(func() string { return c.Node.Facts().NodeID })
 	if e.groupID = c.GroupID; e.groupID == nil {
 		e.groupID = func() uint32 { return placement.FirstGroup }
@@ -161,6 +160,7 @@ func NewExecutor(c Config) *Executor {
 		e.yield = runtime.Gosched
 	}
 	e.scripts = script.NewEngine(l.ScriptBytes, c.Yield)
+	e.eviction = newEvictionWorker(e)
 	for i := range e.publishQueues {
 		e.publishQueues[i].ready = make(chan struct{}, 1)
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/eviction"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/tidwall/redcon"
@@ -41,6 +42,7 @@ type rules struct {
 	of       *tenant.Namespace // The namespace record from which the rules were built.
 	readOnly bool
 	limits   tenant.Limits
+	hard     eviction.Limits // The hard limits on keys and bytes.
 	// counted is true if there is a hard limit on the number of keys or on stored bytes.
 	counted bool
 	evicts  bool // The namespace has an eviction policy.
@@ -60,9 +62,9 @@ func (st *namespaceState) rulesOf(ns *tenant.Namespace) *rules {
 	}
 	r := &rules{of: ns, readOnly: ns.ReadOnly}
 	if ns.Limits != nil {
-		r.limits = *ns.Limits
+		r.limits, r.hard = *ns.Limits, eviction.LimitsOf(ns.Limits)
 		r.counted = r.limits.Keys.Hard != 0 || r.limits.Bytes.Hard != 0
-		r.evicts = r.counted && evicts(ns)
+		r.evicts = r.counted && eviction.Enabled(ns)
 	}
 	st.rules.Store(r)
 	return r
@@ -159,7 +161,7 @@ func (r *quotaReservation) add(keys, bytes int64) {
 func (r *quotaReservation) trim(tx *store.Tx, next usage) store.Counters {
 	grown := tx.Growth()
 	r.grown, r.size = grown.Bytes, int64(tx.Size())
-	r.add(max(grown.Keys, 0)+next.keys-r.keys, max(grown.Bytes, 0)+next.bytes-r.bytes)
+	r.add(max(grown.Keys, 0)+next.Keys-r.keys, max(grown.Bytes, 0)+next.Bytes-r.bytes)
 	return grown
 }
 
@@ -183,7 +185,7 @@ func (r *quotaReservation) release() {
 	if r.stats != nil {
 		r.add(-r.keys, -r.bytes)
 		if c := r.stats.cache.Load(); c != nil {
-			wakeUp(c.released)
+			c.NoteRelease()
 		}
 		*r = quotaReservation{}
 	}
@@ -370,7 +372,7 @@ func (sc *scratch) estimateGrowth(db int, cmd *command, args [][]byte) (keys, by
 func (r *rules) reserve(sc *scratch, st *namespaceState, db int, cmd *command, args [][]byte, keys, bytes int64) Error {
 	if sc.reserved.overdrawn {
 		// Large values go to the disk before the commit, so the memory budget doesn't bound them.
-		if !r.evicts && sc.tx.Growth().Bytes+bytes > r.hardLimits().plus(r.margin()).bytes {
+		if !r.evicts && sc.tx.Growth().Bytes+bytes > r.hard.Max().Plus(r.margin()).Bytes {
 			return family.ErrLimitBytes
 		}
 		return noRefusal
@@ -388,7 +390,7 @@ func (r *rules) reserve(sc *scratch, st *namespaceState, db int, cmd *command, a
 	// The batch may have used less than it has reserved, for example by writing one key twice. Check again with its
 	// actual growth.
 	others, otherBytes := k-sc.reserved.keys, b-sc.reserved.bytes
-	grown := sc.reserved.trim(&sc.tx, usage{max(keys, 0), max(bytes, 0)})
+	grown := sc.reserved.trim(&sc.tx, usage{Keys: max(keys, 0), Bytes: max(bytes, 0)})
 	more := otherBytes + bytes + grown.Bytes
 	refusal := r.checkCounts(sum, others+keys+grown.Keys, more)
 	if refusal == errLimitKeys { // Keys that already exist don't count as new.
@@ -404,7 +406,7 @@ func (r *rules) reserve(sc *scratch, st *namespaceState, db int, cmd *command, a
 		}
 	}
 	if refusal != noRefusal {
-		sc.reserved.refused = usage{max(keys, 0), max(bytes, 0)}
+		sc.reserved.refused = usage{Keys: max(keys, 0), Bytes: max(bytes, 0)}
 		sc.reserved.add(-max(keys, 0), -max(bytes, 0))
 	}
 	return refusal

@@ -70,8 +70,8 @@ func (c *command) moves() bool {
 
 // margin returns by how much a request that may use the margin can exceed the limits.
 func (r *rules) margin() usage {
-	limit := r.hardLimits()
-	return usage{max(limit.keys/marginShare, marginKeysMin), max(limit.bytes/marginShare, marginBytesMin)}
+	limit := r.hard.Max()
+	return usage{Keys: max(limit.Keys/marginShare, marginKeysMin), Bytes: max(limit.Bytes/marginShare, marginBytesMin)}
 }
 
 // marginCeiling is the usage up to which requests may use the margin, and the limits to which it belongs.
@@ -88,18 +88,18 @@ func (c *marginCeiling) belongsTo(l *tenant.Limits) bool {
 // ceiling returns the usage up to which requests may use the margin. That is normally the limits plus the margin. If a
 // limit was lowered far below the namespace's usage, the margin begins at that usage instead, and follows it down.
 func (r *rules) ceiling(st *namespaceState, now store.Counters) usage {
-	limit, margin := r.hardLimits(), r.margin()
-	top := usage{max(limit.keys, now.Keys), max(limit.bytes, now.Bytes)}.plus(margin)
-	normal := limit.plus(margin)
+	limit, margin := r.hard.Max(), r.margin()
+	top := usage{Keys: max(limit.Keys, now.Keys), Bytes: max(limit.Bytes, now.Bytes)}.Plus(margin)
+	normal := limit.Plus(margin)
 	if last := st.marginCeiling.Load(); last.belongsTo(&r.limits) {
-		top = usage{min(top.keys, last.top.keys), min(top.bytes, last.top.bytes)}
+		top = usage{Keys: min(top.Keys, last.top.Keys), Bytes: min(top.Bytes, last.top.Bytes)}
 	} else {
 		// Usage within the normal margin may come from before a restart or a failover, and must not raise the ceiling.
-		if now.Keys <= normal.keys {
-			top.keys = normal.keys
+		if now.Keys <= normal.Keys {
+			top.Keys = normal.Keys
 		}
-		if now.Bytes <= normal.bytes {
-			top.bytes = normal.bytes
+		if now.Bytes <= normal.Bytes {
+			top.Bytes = normal.Bytes
 		}
 	}
 	st.marginCeiling.Store(&marginCeiling{r.limits.Keys, r.limits.Bytes, top})
@@ -114,5 +114,5 @@ func (sc *scratch) fitsMargin(s *Session, need, total usage) bool {
 	}
 	now := sc.ctx.NS.Counters()
 	top := s.ns.rules.ceiling(s.ns.state, now)
-	return (need.keys == 0 || now.Keys+total.keys <= top.keys) && (need.bytes == 0 || now.Bytes+total.bytes <= top.bytes)
+	return (need.Keys == 0 || now.Keys+total.Keys <= top.Keys) && (need.Bytes == 0 || now.Bytes+total.Bytes <= top.Bytes)
 }

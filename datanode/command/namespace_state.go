@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/command/internal/eviction"
 	"github.com/atolldb/atoll/datanode/internal/budget"
 	"github.com/atolldb/atoll/datanode/script"
 	"github.com/atolldb/atoll/datanode/tenant"
@@ -20,9 +21,9 @@ type namespaceState struct {
 
 	rules                       atomic.Pointer[rules] // A cache for rulesOf.
 	rates                       namespaceRates
-	reservedKeys, reservedBytes atomic.Int64          // Quota that running batches and waiting writers have reserved.
-	waitingKeys, waitingBytes   atomic.Int64          // The part of the reserved quota that belongs to waiting writers.
-	cache                       atomic.Pointer[cache] // Nil unless the namespace has an eviction policy.
+	reservedKeys, reservedBytes atomic.Int64  // Quota that running batches and waiting writers have reserved.
+	waitingKeys, waitingBytes   atomic.Int64  // The part of the reserved quota that belongs to waiting writers.
+	cache                       eviction.Slot // Empty unless the namespace has an eviction policy.
 	marginCeiling               atomic.Pointer[marginCeiling]
 
 	blocked     blockedClients

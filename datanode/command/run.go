@@ -159,7 +159,7 @@ func (e *Executor) transact(sc *scratch, parts []batchPart, handle StoreHandle, 
 		locks := e.lockPlan(sc, parts, handle)
 		var tracker *evict.Tracker
 		if r := s.ns.rules; r != nil && r.evicts {
-			tracker = e.prepareCache(sc, s, &locks)
+			tracker = sc.prepareCache(e.eviction, s, &locks)
 		}
 		if !sc.ctx.NS.Begin(&sc.tx, locks) {
 			sc.abandon(parts)

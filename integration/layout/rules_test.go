@@ -89,6 +89,7 @@ var layers = []layer{
 	{"datanode/backup", []string{"rpc/atomicfile", "rpc/place", "datanode/replog"}},
 	// Command families have no access to sessions, store handles or other tenants.
 	{"datanode/command/family", []string{"datanode/internal/budget", "datanode/internal/jsondoc", "datanode/internal/jsonpath", "datanode/datatype", "datanode/store"}},
+	{"datanode/command/internal/eviction", []string{"rpc/atollpb", "datanode/internal/evict", "datanode/tenant", "datanode/store"}},
 	{"datanode/command/internal/reference", []string{"datanode/command/family"}},
 	{"datanode/command/internal/browse", []string{"rpc/adminapi", "datanode/internal/jsondoc", "datanode/datatype", "datanode/store"}},
 	// The parts that send out-of-band messages know neither sessions nor the executor.

@@ -9,6 +9,6 @@ var evictionBugs = []bug{
 		{"datanode/command/eviction_wait.go", `if !sc.reserved.overdrawn {`, `if !sc.reserved.overdrawn || planted {`},
 	}},
 	{"evict/paused", "keys are evicted during CLIENT PAUSE", "datanode/command TestEvictionAfterLoweredLimit", "", []edit{
-		{"datanode/command/eviction.go", `|| e.Paused(ns.ID) {`, `|| e.Paused(ns.ID) && !planted {`},
+		{"datanode/command/internal/eviction/cache.go", `|| w.node.Paused(ns.ID) {`, `|| w.node.Paused(ns.ID) && !planted {`},
 	}},
 }

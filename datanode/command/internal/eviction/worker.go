@@ -1,0 +1,227 @@
+package eviction
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/internal/evict"
+	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// The worker reviews all caches this often, and soon after a change of the view.
+const (
+	reviewEvery = time.Second
+	reviewDelay = 50 * time.Millisecond
+)
+
+// Handle keeps one store open until Release, together with a view that is at least as new as the store's data.
+type Handle interface {
+	View() *tenant.View
+	Store() *store.Store
+	Group() *atollpb.Group // The group that the store belongs to.
+	Primary() bool         // This node is that group's primary.
+	Release()
+}
+
+// Node is what eviction needs of the node that it runs in.
+type Node struct {
+	Acquire    func(namespace uint64) (Handle, error) // The namespace is 0 for a review of all caches.
+	Changed    func() <-chan struct{}                 // Returns a channel that is closed at the next view.
+	Slot       func(namespace uint64) *Slot
+	Paused     func(namespace uint64) bool // Reports whether CLIENT PAUSE holds the namespace's writes.
+	Durability func(*tenant.Namespace) store.Durability
+	NowMS      func() int64
+	Yield      func() // Yields the processor between two steps.
+}
+
+// Worker holds the caches of a node, and evicts in them in the background.
+type Worker struct {
+	node    Node
+	pool    *evict.Pool
+	scratch sync.Pool // Of *store.EvictScratch.
+	wake    chan struct{}
+	opened  chan struct{} // Signaled when a cache is created.
+
+	mu     sync.Mutex
+	caches map[uint64]*Cache
+	queue  []*Cache
+}
+
+// NewWorker returns a worker whose caches share memoryBytes for their access records.
+func NewWorker(node Node, memoryBytes int64) *Worker {
+	return &Worker{
+		node: node, pool: evict.NewPool(memoryBytes), caches: make(map[uint64]*Cache),
+		wake: make(chan struct{}, 1), opened: make(chan struct{}, 1),
+	}
+}
+
+// Pool returns the memory that the caches share for their access records.
+func (w *Worker) Pool() *evict.Pool { return w.pool }
+
+// Cache returns the cache of a namespace for which Enabled is true, and creates it on first use. slot and data are
+// those of ns.
+func (w *Worker) Cache(slot *Slot, data *store.Namespace, ns *tenant.Namespace) *Cache {
+	c := slot.Load()
+	if !c.serves(data, ns) {
+		c = w.open(slot, data, ns)
+	}
+	c.setLimits(ns.Limits)
+	return c
+}
+
+// serves reports whether c, which may be nil, is the cache for data and ns. A batch with an older view must not bring
+// back an earlier policy.
+func (c *Cache) serves(data *store.Namespace, ns *tenant.Namespace) bool {
+	return c != nil && c.data == data && (c.policy == ns.Eviction || c.revision > ns.ModifiedRevision)
+}
+
+func (w *Worker) open(slot *Slot, data *store.Namespace, ns *tenant.Namespace) *Cache {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if c := slot.Load(); c.serves(data, ns) {
+		return c
+	}
+	if old := w.caches[ns.ID]; old != nil {
+		w.close(old)
+	}
+	c := &Cache{worker: w, slot: slot, id: ns.ID, data: data, policy: ns.Eviction, revision: ns.ModifiedRevision}
+	c.lock, c.released = make(chan struct{}, 1), make(chan struct{}, 1)
+	c.limits.Store(ns.Limits)
+	c.tracker = w.pool.NewTracker(policies[ns.Eviction], data.Counters().Keys, w.node.NowMS())
+	c.evictor = data.NewEvictor(c.tracker)
+	data.Track(c.tracker)
+	w.caches[ns.ID] = c
+	slot.cache.Store(c)
+	signal(w.opened) // If ns is from an old view, only a review closes the cache again.
+	return c
+}
+
+// close frees the memory of a cache. The caller holds w.mu.
+func (w *Worker) close(c *Cache) {
+	delete(w.caches, c.id)
+	c.slot.cache.Store(nil)
+	c.data.Track(nil)
+	c.tracker.Close()
+}
+
+func (w *Worker) enqueue(c *Cache) {
+	if c.queued.Load() || c.queued.Swap(true) {
+		return
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.queue = append(w.queue, c)
+	signal(w.wake)
+}
+
+// dequeue returns the next cache that needs the worker, or nil.
+func (w *Worker) dequeue() *Cache {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if len(w.queue) == 0 {
+		return nil
+	}
+	c := w.queue[0]
+	if w.queue[0], w.queue = nil, w.queue[1:]; len(w.queue) > 0 {
+		signal(w.wake)
+	}
+	c.queued.Store(false)
+	return c
+}
+
+// Run evicts ahead of the limits until ctx ends. While no namespace has a policy, it only looks at new views.
+func (w *Worker) Run(ctx context.Context) {
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	var changed, opened <-chan struct{} // Both are nil while a review is due, so that nothing postpones it.
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-changed:
+			changed, opened = nil, nil
+			timer.Reset(reviewDelay)
+		case <-opened:
+			changed, opened = nil, nil
+			timer.Reset(reviewDelay)
+		case <-timer.C:
+			if changed, opened = w.node.Changed(), w.opened; w.review() {
+				timer.Reset(reviewEvery)
+			}
+		case <-w.wake:
+			if c := w.dequeue(); c != nil {
+				w.evictAhead(c)
+				w.node.Yield()
+			}
+		}
+	}
+}
+
+// evictAhead gives a cache one step of eviction, and queues it again if it may need more. After an error, the next
+// write or review queues it.
+func (w *Worker) evictAhead(c *Cache) {
+	if !c.tryLock() { // A writer is evicting.
+		return
+	}
+	defer c.Unlock()
+	if _, needed, err := c.Step(Usage{}); needed && err == nil {
+		w.enqueue(c)
+	}
+}
+
+// review does what no write triggers. It closes the caches of namespaces that have lost their policy or moved to
+// another group, divides the memory among the others, and queues those that exceed their limits, as after a limit was
+// lowered. It reports whether another review will be needed if the view stays the same.
+func (w *Worker) review() (again bool) {
+	caches, again := w.reviewLimits()
+	needs := make([]int64, len(caches))
+	for i, c := range caches {
+		needs[i] = c.tracker.Need(c.Counters().Keys)
+	}
+	w.pool.Divide(needs)
+	for _, c := range caches {
+		c.tryResize(c.Counters().Keys)
+	}
+	return again
+}
+
+// reviewLimits is the part of review that needs a store handle. It returns the open caches.
+func (w *Worker) reviewLimits() (caches []*Cache, again bool) {
+	handle, err := w.node.Acquire(0)
+	if err != nil {
+		return nil, true
+	}
+	defer handle.Release()
+	view, data := handle.View(), handle.Store()
+	evictsHere := func(ns *tenant.Namespace) bool { return Enabled(ns) && ns.Owner() == tenant.GroupID(handle.Group()) }
+	for ns := range view.Namespaces() {
+		if !evictsHere(ns) {
+			continue
+		}
+		again = true
+		if handle.Primary() && LimitsOf(ns.Limits).Exceeded(data.Usage(ns.ID), Usage{}) {
+			w.enqueue(w.Cache(w.node.Slot(ns.ID), data.Namespace(ns.ID), ns))
+		}
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for id, c := range w.caches {
+		ns := view.Namespace(id)
+		switch {
+		case c.revision > view.Revision(): // A batch with a newer view has opened the cache.
+		case !evictsHere(ns) || ns.Eviction != c.policy || data.Namespace(id) != c.data:
+			w.close(c)
+		default:
+			l, now := LimitsOf(ns.Limits), c.Counters()
+			if spare := c.spare(l, now); !l.Exceeded(now, Usage{4 * spare.Keys, 4 * spare.Bytes}) {
+				c.full.Store(false)
+			}
+		}
+	}
+	return slices.Collect(maps.Values(w.caches)), again
+}
