@@ -293,9 +293,11 @@ func quit(c *Ctx) {
 // reset implements RESET, which returns the session to the state of a new connection.
 func reset(c *Ctx) {
 	s := c.Session
-	c.ex.stopMonitoring(s)
+	if s.monitoring.Swap(false) {
+		c.ex.sessions.monitors.Remove(&s.push)
+	}
 	s.deauthenticate(c.Env.Clock())
-	s.push.Drop()                  // Discard the messages queued for the former subscriptions.
+	s.push.Drop()                  // Discard the messages queued for the former subscriptions or for MONITOR.
 	if s.output.mode == replyOff { // As in Redis, CLIENT REPLY SKIP still suppresses the reply to RESET.
 		s.output.mode = replyOn
 	}

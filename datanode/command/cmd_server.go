@@ -34,7 +34,7 @@ func serverSpecs() []family.Spec {
 			}},
 		aclSpec(),
 		{Name: "monitor", Arity: 1, Flags: family.FlagAdmin | family.FlagNoScript | family.FlagLoading | family.FlagStale | family.FlagSession, Scope: family.ScopeTenant,
-			Group: "server", Since: "1.0.0", Summary: "Shows the commands of the namespace as they are executed.", Run: onSession(monitor)},
+			Group: "server", Since: "1.0.0", Summary: "Shows the commands of the namespace as they are executed.", Run: onSession(monitorCommand)},
 		slowlogSpec(),
 		latencySpec(),
 		memorySpec(),

@@ -110,7 +110,7 @@ func (e *Executor) executeOnPrimary(ctx context.Context, s *Session, cmds []redc
 		s.closePrimarySession()
 	}
 	p.end = s.Out.Len()
-	if e.sessions.monitors.active.Load() {
+	if e.sessions.monitors.Active() {
 		e.feedMonitors(s, p.cmd, cmds[0].Args)
 	}
 	e.recordPart(&part, took)

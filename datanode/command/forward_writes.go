@@ -90,7 +90,7 @@ func (e *Executor) forward(ctx context.Context, s *Session, cmds []redcon.Comman
 	if len(cmds) == 0 {
 		return 0
 	}
-	if e.sessions.monitors.active.Load() {
+	if e.sessions.monitors.Active() {
 		for i := range cmds {
 			e.feedMonitors(s, plan[i].cmd, cmds[i].Args)
 		}

@@ -368,7 +368,7 @@ func (e *Executor) invoke(sc *scratch, c *Ctx, p *planned, args [][]byte) (refus
 	if c.Tx != nil && c.Flags&family.FlagWrite != 0 && s.ns.state.blocked.total.Load() > 0 && !c.importing() {
 		s.ns.state.blocked.noteWrite(sc, c, p.cmd)
 	}
-	if !c.Waited && !p.monitored && e.sessions.monitors.active.Load() { // MONITOR showed a blocked command when it arrived.
+	if !c.Waited && !p.monitored && e.sessions.monitors.Active() { // MONITOR showed a blocked command when it arrived.
 		e.feedMonitors(s, p.cmd, c.Args)
 	}
 	return refusal

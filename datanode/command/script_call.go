@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/monitor"
 	"github.com/atolldb/atoll/datanode/script"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/tidwall/redcon"
@@ -90,7 +91,7 @@ type scriptCall struct {
 	restart   bool // The script needs other locks or its own batch, and must be restarted.
 	long      longScript
 	cost      ScriptCost // The script's share of the rate limits. Counted only if the namespace has limits.
-	trace     scriptTrace
+	trace     monitor.Trace
 	stats     scriptStats
 }
 
@@ -111,8 +112,8 @@ func (c *Ctx) runScript(x *script.Execution) {
 	if c.shared {
 		x.Steps = sharedSteps
 	}
-	if c.planned.monitored = c.ex.sessions.monitors.watching(c.Session); c.planned.monitored {
-		h.trace.add(c, c.planned.cmd, c.Args)
+	if c.planned.monitored = c.ex.sessions.monitors.Watching(&c.Session.auth.grant); c.planned.monitored {
+		h.traceCommand(c, c.planned.cmd, c.Args)
 	}
 	outermost := !c.Session.multi.running
 	if x.Script.Flags&script.AllowOOM != 0 {
@@ -136,7 +137,7 @@ func (c *Ctx) runScript(x *script.Execution) {
 	}
 	// If the script will be retried, only the retry is shown in MONITOR and counts against rate limits.
 	if !again && !isPrimaryChange(err) {
-		h.trace.flush(c)
+		h.trace.Flush(&c.ex.sessions.monitors)
 		if c.Session.ns.rules != nil {
 			c.chargeScript(h.cost, c.Out.Len()-from)
 		}
@@ -215,7 +216,7 @@ func (h *scriptCall) Call(args [][]byte, out *family.Reply) (err error) {
 	}
 	h.stats.add(c, p, c.since-began)
 	if h.outer.planned.monitored {
-		h.trace.add(c, p.cmd, args)
+		h.traceCommand(c, p.cmd, args)
 	}
 	if s.ns.rules != nil {
 		c.scratch.noteMarginUse(s.ns.rules, p, out.Bytes()[min(from, out.Len()):])
@@ -363,7 +364,7 @@ func (h *scriptCall) Goes(on time.Duration) error {
 	}
 	h.stats.flush(c)
 	if on > scriptGrace {
-		h.trace.flush(c) // An operator who looks for an endless script must see it in MONITOR.
+		h.trace.Flush(&c.ex.sessions.monitors) // An operator who looks for an endless script must see it in MONITOR.
 	}
 	switch {
 	case h.long.killed.Load() && h.long.isFunction():

@@ -114,16 +114,12 @@ func (e *Executor) applyGrant(s *Session, v *tenant.View, g tenant.Grant) {
 // mode, the lines that it was allowed to see so far are sent before the current command's reply. All later lines are
 // filtered by the new permissions.
 func (e *Executor) publishGrant(s *Session, g tenant.Grant, namespace string) {
-	monitors := s.monitoring.Load()
-	if monitors {
-		e.sessions.monitors.mu.Lock() // Wait until lines that were filtered by the old permissions are queued.
-	}
 	s.info.mu.Lock()
 	entered := s.info.grant.NamespaceID != g.NamespaceID
 	s.info.grant, s.info.namespace, s.info.admission = g, namespace, s.place.admission
 	s.info.mu.Unlock()
-	if monitors {
-		e.sessions.monitors.mu.Unlock()
+	if s.monitoring.Load() {
+		e.sessions.monitors.SetGrant(&s.push, g)
 		if entered {
 			s.push.Hold(s.Out)
 		}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/monitor"
 	"github.com/atolldb/atoll/datanode/command/internal/push"
 )
 
@@ -21,7 +22,7 @@ type Registry struct {
 	rejected atomic.Uint64
 	evicted  atomic.Uint64
 	stuck    atomic.Uint64
-	monitors monitors
+	monitors monitor.Set
 	pushed   push.Node
 	tracked  trackingAccount
 }
@@ -62,7 +63,7 @@ func (r *Registry) Remove(s *Session) {
 	s.endTracking()
 	s.leaveNamespace()
 	s.discardMulti()
-	r.monitors.remove(s)
+	r.monitors.Remove(&s.push)
 	r.mu.Lock()
 	if r.sessions[s.ID] == s { // A session that was handed off may have come back under its ID.
 		delete(r.sessions, s.ID)

@@ -1,0 +1,134 @@
+// Package monitor sends the commands that a node executes to the clients that have sent MONITOR.
+//
+// What must hold:
+//
+//   - A tenant's monitor sees only the commands of its own namespace, and none of an admin. An admin's monitor sees all.
+//   - Secrets are redacted.
+//   - Without monitors, a command costs one atomic load (Set.Active).
+//   - Nothing here waits for a client or logs, because the caller may hold a batch's key locks. A monitor that doesn't
+//     read its lines is disconnected.
+package monitor
+
+import (
+	"sync"
+	"sync/atomic"
+
+	"github.com/atolldb/atoll/datanode/command/internal/push"
+	"github.com/atolldb/atoll/datanode/tenant"
+)
+
+// ClientsMax is the maximum number of monitors per namespace. Each of them slows down all of the namespace's commands.
+const ClientsMax = 16
+
+// queueBytesMax is the maximum size of a monitor's queue of unsent lines. A monitor that exceeds it is disconnected.
+const queueBytesMax = 1 << 20
+
+// Set holds the monitors of a node. The zero value is an empty set, and any goroutine may call its methods.
+type Set struct {
+	active atomic.Bool
+	mu     sync.RWMutex
+	grants map[*push.Client]tenant.Grant
+}
+
+// Active reports whether there is any monitor.
+func (s *Set) Active() bool { return s.active.Load() }
+
+// Add makes c a monitor with the permissions g. c must have a queue. Add returns false if the namespace already has
+// ClientsMax other monitors. Admins are counted separately.
+func (s *Set) Add(c *push.Client, g tenant.Grant) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	n := 0
+	for other, has := range s.grants {
+		if other != c && has.NamespaceID == g.NamespaceID && has.Admin() == g.Admin() {
+			n++
+		}
+	}
+	if n >= ClientsMax {
+		return false
+	}
+	if s.grants == nil {
+		s.grants = make(map[*push.Client]tenant.Grant)
+	}
+	s.grants[c] = g
+	s.active.Store(true)
+	return true
+}
+
+// SetGrant changes the permissions of c, if it is a monitor. When SetGrant returns, all lines that the former
+// permissions allowed have been queued.
+func (s *Set) SetGrant(c *push.Client, g tenant.Grant) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if _, ok := s.grants[c]; ok {
+		s.grants[c] = g
+	}
+}
+
+// Remove stops sending lines to c, if it is a monitor.
+func (s *Set) Remove(c *push.Client) {
+	if !s.Active() {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.grants, c)
+	s.active.Store(len(s.grants) > 0)
+}
+
+// Watching reports whether any monitor may see the commands of a session with the permissions caller.
+func (s *Set) Watching(caller *tenant.Grant) bool {
+	if !s.Active() {
+		return false
+	}
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	for _, g := range s.grants {
+		if maySee(&g, caller) {
+			return true
+		}
+	}
+	return false
+}
+
+// maySee reports whether a monitor may see a caller's commands. A tenant sees the same sessions as in CLIENT LIST.
+func maySee(monitor, caller *tenant.Grant) bool {
+	return monitor.Admin() || monitor.Valid() && monitor.NamespaceID == caller.NamespaceID && !caller.Admin()
+}
+
+// Send sends a line to the monitors that may see it.
+func (s *Set) Send(l *Line) {
+	var forms push.Forms // The line for tenants, and the line for admins.
+	defer forms.Release()
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	for c, g := range s.grants {
+		if admin := g.Admin(); maySee(&g, &l.Grant) {
+			c.Send(forms.Get(admin, c.Account(), func() []byte { return l.encode(admin) }), queueBytesMax)
+		}
+	}
+}
+
+// Trace buffers the lines of a script and its commands, so that monitors don't see an attempt that is abandoned and
+// repeated. The buffer is flushed when it exceeds lineBytesMax. A script with more output is therefore shown while it
+// runs, and shown again if it is restarted.
+type Trace struct {
+	lines []*Line
+	bytes int
+}
+
+// Add buffers a line for the monitors in s.
+func (t *Trace) Add(s *Set, l *Line) {
+	t.lines = append(t.lines, l)
+	if t.bytes += len(l.args) + push.MessageOverhead; t.bytes > lineBytesMax {
+		t.Flush(s)
+	}
+}
+
+// Flush sends the buffered lines to the monitors in s.
+func (t *Trace) Flush(s *Set) {
+	for _, l := range t.lines {
+		s.Send(l)
+	}
+	*t = Trace{}
+}

@@ -1,0 +1,77 @@
+package monitor
+
+import (
+	"bytes"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/push"
+	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+func newClient() *push.Client {
+	node, account, memory, c := new(push.Node), new(push.Account), new(atomic.Int64), new(push.Client)
+	memory.Store(1 << 30)
+	node.Init(memory, time.Now)
+	account.Init(node)
+	c.Open(account)
+	return c
+}
+
+func received(c *push.Client) string {
+	out := family.NewReply(0)
+	c.Hold(out)
+	return string(out.Bytes())
+}
+
+func lineOf(g tenant.Grant, args ...[]byte) *Line {
+	return NewLine(Caller{Grant: g, Namespace: "shop", Addr: "host:1"}, time.Unix(5, 0), "get", args)
+}
+
+func TestVisibility(t *testing.T) {
+	a, b := tenant.Grant{NamespaceID: 1}, tenant.Grant{NamespaceID: 2}
+	admin := tenant.Grant{NamespaceID: 1, Role: atollpb.Role_ROLE_ADMIN}
+	const plain, named = `+5.000000 [0 host:1] "a\n\xff"` + "\r\n", `+5.000000 [0 shop host:1] "a\n\xff"` + "\r\n"
+	var s Set
+	c := newClient()
+	s.Add(c, a)
+	for _, row := range []struct {
+		monitor, caller tenant.Grant
+		want            string
+	}{{a, a, plain}, {a, b, ""}, {b, b, plain}, {a, admin, ""}, {admin, b, named}, {admin, admin, named}, {tenant.Grant{}, tenant.Grant{}, ""}} {
+		s.SetGrant(c, row.monitor)
+		s.Send(lineOf(row.caller, []byte("a\n\xff")))
+		if got := received(c); got != row.want || s.Watching(&row.caller) != (got != "") {
+			t.Errorf("%+v sees %q of %+v, want %q", row.monitor, got, row.caller, row.want)
+		}
+	}
+	s.Remove(c)
+	s.SetGrant(c, a)
+	if s.Send(lineOf(a)); s.Active() || received(c) != "" {
+		t.Error("a removed monitor is still there")
+	}
+}
+
+func TestTraceIsBounded(t *testing.T) {
+	var s Set
+	var trace Trace
+	c, g := newClient(), tenant.Grant{NamespaceID: 1}
+	s.Add(c, g)
+	long := lineOf(g, bytes.Repeat([]byte("x"), argBytesMax))
+	if trace.Add(&s, long); c.Len() != 0 {
+		t.Error("the first line was sent before Flush")
+	}
+	const more = lineBytesMax / argBytesMax
+	for range more {
+		trace.Add(&s, long)
+	}
+	if c.Len() == 0 {
+		t.Error("a full buffer was not sent")
+	}
+	if trace.Flush(&s); c.Len() != 1+more {
+		t.Errorf("%d lines were sent, want %d", c.Len(), 1+more)
+	}
+}
