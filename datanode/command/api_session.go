@@ -53,7 +53,7 @@ func (e *Executor) Access(ctx context.Context, r *atollpb.AccessRequest, split f
 	ctx, cancel := context.WithTimeout(ctx, e.limits.TimeoutScale.Of(apiWait))
 	defer cancel()
 	a := &apiSession{e.newInternalSession(ctx, int(r.GetDb())), r}
-	a.s.isAPI, a.s.Peer.Remote, a.s.Out = true, r.GetSource(), family.NewReply(apiReplyBytesMax)
+	a.s.kind, a.s.Peer.Remote, a.s.Out = sessionAPI, r.GetSource(), family.NewReply(apiReplyBytesMax)
 	defer func() {
 		a.s.Out.ChargeTo(nil)
 		a.s.deauthenticate(e.env.Clock())
@@ -152,13 +152,13 @@ func (a *apiSession) open() *apiProblem {
 // apiInClusterMode reports whether the session serves the admin API in a namespace that is in cluster mode. Such a
 // session is never redirected, but has only database 0.
 func (s *Session) apiInClusterMode() bool {
-	return s.isAPI && s.auth.view.Namespace(s.auth.grant.NamespaceID).ClusterMode
+	return s.kind == sessionAPI && s.auth.view.Namespace(s.auth.grant.NamespaceID).ClusterMode
 }
 
 // shownAddr returns the client's address for the slow log and MONITOR. Tenants read both, and must not learn the
 // address of an admin who uses the API.
 func (s *Session) shownAddr() string {
-	if s.isAPI {
+	if s.kind == sessionAPI {
 		return "api:0"
 	}
 	return s.Peer.Remote

@@ -14,14 +14,14 @@ func (e *Executor) acquireHandle(s *Session, cmds []redcon.Command, nowMS int64)
 	handle, err := e.node.Acquire(namespace)
 	// A session that a replica has forwarded can only run on the primary. That replica will look for the new primary
 	// and retry there.
-	if s.isForwarded && (err != nil || !handle.Primary()) {
+	if s.kind == sessionForwarded && (err != nil || !handle.Primary()) {
 		if err == nil {
 			handle.Release()
 		}
 		s.retry.pending = true
 		return nil, 0
 	}
-	if s.isAPI {
+	if s.kind == sessionAPI {
 		return e.admitAPI(s, handle, err), 0
 	}
 	if err != nil {

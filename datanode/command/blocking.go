@@ -159,7 +159,7 @@ func (c *Ctx) Block(on family.On) {
 	switch {
 	case c.waiter != nil:
 		c.waiterNotServed = true
-	case s.multi.running || s.registry == nil && !s.isForwarded:
+	case s.multi.running || !s.kind.mayBlock():
 		on.None(c.Out)
 	case !c.handle.Primary():
 		c.Fail(errReadOnly)

@@ -72,7 +72,7 @@ func (e *Executor) awaitServed(ctx context.Context, s *Session) int {
 			e.stopWaiting(s)
 			return 0
 		case state == stateEnded && w.refusal == errUnblocked && e.reachesPrimary(s):
-			s.retry.args, s.retry.pending = w.args, s.isForwarded
+			s.retry.args, s.retry.pending = w.args, s.kind == sessionForwarded
 			e.stopWaiting(s)
 			return 0
 		case state == stateEnded:
@@ -138,7 +138,7 @@ func (e *Executor) answerUnserved(ctx context.Context, s *Session, w *waiter) {
 	switch {
 	case w.refusal != "":
 		s.Out.Error(string(w.refusal))
-	case s.isForwarded && (s.conn.hurried.Load() || ctx.Err() != nil):
+	case s.kind == sessionForwarded && (s.conn.hurried.Load() || ctx.Err() != nil):
 		s.retry.args, s.retry.pending = w.args, true // The client's replica retries on the next primary.
 	case s.conn.hurried.Load() || ctx.Err() != nil:
 		s.conn.drop = true // The client has to reconnect and send the command again.

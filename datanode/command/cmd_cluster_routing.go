@@ -45,7 +45,7 @@ func (s *Session) staysOnNode() bool { return s.ns.clusterMode || s.Peer.Sentine
 // usesClusterMode reports whether the session sees ns as a Redis Cluster. Admins work with individual nodes, and
 // forwarded and internal sessions have no client that could follow a redirection.
 func (s *Session) usesClusterMode(ns *tenant.Namespace) bool {
-	return ns.ClusterMode && !s.auth.grant.Admin() && !s.Peer.Sentinel && s.registry != nil
+	return ns.ClusterMode && !s.auth.grant.Admin() && !s.Peer.Sentinel && s.kind == sessionClient
 }
 
 // outsideShard reports whether the session is in cluster mode, and the handle's group doesn't own its namespace.

@@ -55,7 +55,7 @@ func (f *forwardedSessions) remove(s *Session) {
 
 // Guest opens a forwarded session for a client of a replica. The caller must Close it.
 func (e *Executor) Guest() *ForwardedSession {
-	f := &ForwardedSession{ex: e, s: &Session{Out: family.NewReply(0), isForwarded: true}}
+	f := &ForwardedSession{ex: e, s: &Session{kind: sessionForwarded, Out: family.NewReply(0)}}
 	e.forwardedSessions.add(f.s)
 	return f
 }

@@ -25,7 +25,7 @@ type Forwarder struct {
 
 // NewForwarder returns a Forwarder that executes commands with e.
 func NewForwarder(e *Executor) *Forwarder {
-	return &Forwarder{ex: e, pool: sync.Pool{New: func() any { return &Session{Out: family.NewReply(0)} }}}
+	return &Forwarder{ex: e, pool: sync.Pool{New: func() any { return &Session{kind: sessionForwardedWrite, Out: family.NewReply(0)} }}}
 }
 
 // Execute runs one write for a client of a replica. It refuses, without executing anything, a command that is not a

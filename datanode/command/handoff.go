@@ -89,7 +89,7 @@ func (e *Executor) leavesFor(s *Session, v *tenant.View, g *tenant.Grant) bool {
 // prepares that. AUTH and the like are executed here, because they may send the session elsewhere.
 func (e *Executor) leaveBefore(s *Session, args [][]byte) bool {
 	switch {
-	case s.isForwarded:
+	case s.kind == sessionForwarded:
 		s.holdForMove(nil)
 	case is(args[0], "quit"), !s.multi.open && isAuthCommand(args):
 		return false

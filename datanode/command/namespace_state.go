@@ -121,7 +121,7 @@ func (e *Executor) connectionsMax(v *tenant.View, namespace uint64) uint64 {
 // counted.
 func (e *Executor) joinNamespace(s *Session, st *namespaceState, g *tenant.Grant, limit uint64) bool {
 	as := membership{g.TokenID, g.Admin()}
-	if s.registry == nil || (s.member.of == st && s.member.as == as) {
+	if s.kind != sessionClient || (s.member.of == st && s.member.as == as) {
 		return true
 	}
 	if !st.add(s, as, limit) {

@@ -22,7 +22,7 @@ type internalSession struct {
 
 // newInternalSession returns a session with database db selected. The caller must end it with Session.deauthenticate.
 func (e *Executor) newInternalSession(ctx context.Context, db int) internalSession {
-	i := internalSession{e, ctx, &Session{Out: family.NewReply(0), DB: db, isInternal: true}}
+	i := internalSession{e, ctx, &Session{kind: sessionInternal, Out: family.NewReply(0), DB: db}}
 	i.s.Out.SetProto(2)
 	return i
 }

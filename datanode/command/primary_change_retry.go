@@ -102,14 +102,14 @@ func isPrimaryChange(err error) bool {
 
 // reachesPrimary reports whether the session's commands can continue on the next primary if this node steps down.
 func (e *Executor) reachesPrimary(s *Session) bool {
-	return s.isForwarded || e.limits.ForwardWrites || s.followsPrimary(&s.auth.grant)
+	return s.kind == sessionForwarded || e.limits.ForwardWrites || s.followsPrimary(&s.auth.grant)
 }
 
 // scheduleRetry records that the primary of g has refused the session's command, and reports whether the command will
 // be retried.
 func (e *Executor) scheduleRetry(s *Session, g *atollpb.Group) bool {
 	now, limit, at := e.env.Clock(), e.limits.HoldTimeout, primaryTermOf(g)
-	if s.registry == nil && !s.isInternal { // For a forwarded command, the replica does the waiting.
+	if s.kind.forwarded() { // For a forwarded command, the replica does the waiting.
 		s.retry.pending = true
 		return true
 	}

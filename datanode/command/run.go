@@ -58,7 +58,7 @@ func (e *Executor) Execute(ctx context.Context, s *Session, cmds []redcon.Comman
 	s.output.flush, s.output.flushed, s.pubsub.synced = flush, 0, false
 	defer e.stopWaiting(s)
 	defer s.room.end()
-	for len(cmds) > 0 && !s.conn.closing && !s.conn.drop && !(s.isForwarded && s.retry.pending) {
+	for len(cmds) > 0 && !s.conn.closing && !s.conn.drop && !(s.kind == sessionForwarded && s.retry.pending) {
 		n := e.runBatch(ctx, s, cmds, now)
 		e.finishAttempt(ctx, s, cmds, n)
 		if cmds = cmds[n:]; len(cmds) == 0 {

@@ -83,7 +83,7 @@ func (c *candidate) checkCutOff() string {
 	// command for forwarding keeps it out of that batch.
 	case s.batcher.planning:
 		c.forward = true
-	case c.cmd.usesStore() && s.registry != nil:
+	case c.cmd.usesStore() && s.kind == sessionClient:
 		c.ex.sentinel.announcer.role.closeSoon(s, c.ex.env.Clock())
 		return string(errCutOff)
 	}

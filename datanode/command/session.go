@@ -22,7 +22,8 @@ type Session struct {
 	Peer Peer
 
 	// The connection and its identity.
-	registry *Registry // Nil in forwarded and internal sessions, which have no connection.
+	kind     sessionKind
+	registry *Registry // Only a client's session has one.
 	conn     connState
 	output   outputState
 	auth     authState
@@ -52,16 +53,13 @@ type Session struct {
 	unconfirmed *unconfirmedBatch   // Nil unless the last batch's replies wait for the next epoch.
 	primary     primarySessionState // On a replica, the client's session on the primary.
 	forwarded   forwardedState      // On the primary, for the client of a replica.
-	isForwarded bool                // The session belongs to a ForwardedSession.
 
 	// Groups.
 	place   placeState
 	handoff handoffState
 
 	// Execution.
-	isInternal   bool        // The session belongs to an internalSession.
 	fixedCommand *command    // If set, an internal session executes this command whatever args[0] names.
-	isAPI        bool        // The internal session executes a request of the admin API (api_session.go).
 	prepaid      bool        // The session's commands have already been charged to the namespace's rates.
 	apiRefusal   *apiProblem // Why admitAPI has ended the session.
 	batcher      batcherState
@@ -154,9 +152,6 @@ func (s *Session) Name() string {
 	defer s.info.mu.Unlock()
 	return s.info.name
 }
-
-// metered reports whether this node counts the session's commands towards the namespace's usage and rates.
-func (s *Session) metered() bool { return s.registry != nil || s.isAPI }
 
 // Grant returns the session's rights as of its last batch.
 func (s *Session) Grant() *tenant.Grant { return &s.auth.grant }

@@ -213,7 +213,7 @@ func (s *Session) mustWaitNext(handle StoreHandle) bool {
 // the view includes any failover before the reply. For a command that a replica has forwarded, the replica makes this
 // check.
 func (e *Executor) checkWaitReply(s *Session, p *planned, start int) {
-	if p.cmd.Name != "wait" && p.cmd.Name != "waitaof" || s.isForwarded || p.failed || s.Out.Len() == start {
+	if p.cmd.Name != "wait" && p.cmd.Name != "waitaof" || s.kind == sessionForwarded || p.failed || s.Out.Len() == start {
 		return
 	}
 	g := s.group()

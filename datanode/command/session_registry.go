@@ -39,7 +39,7 @@ func (r *Registry) Open(p Peer, outputBytes int, now time.Time, closer func()) *
 // OpenWithID is like Open, for a client that already has an ID from another node. The session gets a new ID if id is 0
 // or in use.
 func (r *Registry) OpenWithID(id int64, p Peer, outputBytes int, now time.Time, closer func()) *Session {
-	s := &Session{registry: r, Peer: p, Out: family.NewReply(outputBytes)}
+	s := &Session{kind: sessionClient, registry: r, Peer: p, Out: family.NewReply(outputBytes)}
 	s.output.bytesMax, s.conn.closer, s.activity.created = outputBytes, closer, now
 	s.info.proto, s.info.anonymousSince = 2, now
 	s.Touch(now)

@@ -1,0 +1,27 @@
+package command
+
+// sessionKind says on whose behalf a session executes commands.
+type sessionKind uint8
+
+const (
+	// sessionInternal executes an operator's request, such as undoing a flush (operator_request_session.go).
+	sessionInternal sessionKind = iota
+	// sessionAPI executes a request of the admin API for a namespace's data (api_session.go).
+	sessionAPI
+	// sessionClient belongs to a connection. It is the only kind that is in a Registry.
+	sessionClient
+	// sessionForwarded keeps the watched keys or the blocked command of a replica's client (forward_session_primary.go).
+	sessionForwarded
+	// sessionForwardedWrite executes a single write of a replica's client (forward_writes_primary.go).
+	sessionForwardedWrite
+)
+
+// forwarded reports whether the session executes commands for a client of a replica. The replica then applies the rate
+// limits, and waits for a new primary or a move.
+func (k sessionKind) forwarded() bool { return k == sessionForwarded || k == sessionForwardedWrite }
+
+// mayBlock reports whether a command such as BLPOP may wait for keys. If not, it replies at once, as inside MULTI.
+func (k sessionKind) mayBlock() bool { return k == sessionClient || k == sessionForwarded }
+
+// metered reports whether this node counts the session's commands towards the namespace's usage and rates.
+func (s *Session) metered() bool { return s.kind == sessionClient || s.kind == sessionAPI }
