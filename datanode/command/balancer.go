@@ -59,13 +59,10 @@ func isPreviousEpoch(g *atollpb.Group, epoch uint64) bool {
 // holdForPrimary makes a command wait until the store has the role that the view gives this node, and a lease. It returns
 // false if the command has waited for too long. It is then refused, unless it only concerns the connection.
 func (e *Executor) holdForPrimary(s *Session) bool {
-	if s.retry.gaveUp == "" && !e.scheduleRetry(s, s.group()) {
-		s.retry.gaveUp = errPromotion
+	if s.request.gaveUp == "" && !e.scheduleRetry(s, s.group()) {
+		s.request.gaveUp = errPromotion
 	}
-	if w := s.block.waiter.Load(); w != nil {
-		s.retry.args = w.args
-	}
-	return s.retry.pending
+	return s.stopped()
 }
 
 // FollowPrimaries wakes the sessions that follow a primary and have not noticed that it has changed in view v. Unless all

@@ -14,11 +14,11 @@ func (e *Executor) acquireHandle(s *Session, cmds []redcon.Command, nowMS int64)
 	handle, err := e.node.Acquire(namespace)
 	// A session that a replica has forwarded can only run on the primary. That replica will look for the new primary
 	// and retry there.
-	if s.kind == sessionForwarded && (err != nil || !handle.Primary()) {
+	if s.kind.forwarded() && (err != nil || !handle.Primary()) {
 		if err == nil {
 			handle.Release()
 		}
-		s.retry.pending = true
+		s.stop(waitPrimary)
 		return nil, 0
 	}
 	if s.kind == sessionAPI {
@@ -32,7 +32,7 @@ func (e *Executor) acquireHandle(s *Session, cmds []redcon.Command, nowMS int64)
 		for i := range cmds {
 			e.answerWhileLoading(s, cmds[i].Args, err)
 		}
-		e.applyReplyMode(s, start)
+		s.applyReplyMode(start)
 		return nil, len(cmds)
 	}
 	e.trackGeneration(handle)
@@ -59,12 +59,16 @@ func (e *Executor) acquireHandle(s *Session, cmds []redcon.Command, nowMS int64)
 func (e *Executor) admit(
 	ctx context.Context, s *Session, handle StoreHandle, cmds []redcon.Command, plan []planned,
 ) []planned {
+	if s.kind == sessionForwardedWrite && !e.admitForwardedWrite(s, handle, &plan[0]) {
+		handle.Release()
+		return nil
+	}
 	n := len(plan)
 	var wait func(context.Context)
 	if e.pauses.active.Load() {
 		n, wait = e.checkPause(s, plan)
 	}
-	if st := s.ns.state; n > 0 && st != nil && (st.long.count.Load() > 0 || s.script.lockFreed != nil) {
+	if st := s.ns.state; n > 0 && st != nil && (st.long.count.Load() > 0 || s.request.lockFreed != nil) {
 		n, wait = e.checkBusyScripts(s, plan[:n], cmds)
 	}
 	if n > 0 {
@@ -91,18 +95,17 @@ func (e *Executor) admit(
 	return plan
 }
 
-// finishAttempt updates the session after runBatch has answered n of the commands. If n is 0, the first command will be
-// tried again.
-func (e *Executor) finishAttempt(ctx context.Context, s *Session, cmds []redcon.Command, n int) {
-	if s.retry.args != nil {
-		cmds[0].Args = s.retry.args
-	}
-	if n > 0 {
+// finishStep updates the session after an attempt or a wait has answered n of the commands. If n is 0, the first command
+// will be tried again.
+func (e *Executor) finishStep(ctx context.Context, s *Session, cmds []redcon.Command, n int) {
+	switch {
+	case n > 0:
 		e.stopWaiting(s)
-		s.script.needsOwnBatch, s.script.lockFreed, s.retry = false, nil, retryState{}
-	}
-	if n > 0 && !s.room.wanted {
-		s.room.end()
+		if s.request = (requestState{}); s.outcome.reason != waitRoom {
+			s.room.end()
+		}
+	case s.request.args != nil:
+		cmds[0].Args = s.request.args
 	}
 	e.countErrors(s)
 	if s.auth.penalty > 0 {

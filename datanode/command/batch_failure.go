@@ -44,7 +44,7 @@ func (e *Executor) rerunPreceding(sc *scratch, parts []batchPart, handle StoreHa
 	part := &parts[0]
 	before := part.done - 1
 	part.undo()
-	part.done, part.session.script.needsOwnBatch = 0, true
+	part.done, part.session.request.ownBatch = 0, true
 	if before > 0 && !part.isMulti {
 		part.callsMax = before
 		e.transact(sc, parts, handle, data)
@@ -56,8 +56,9 @@ func (e *Executor) rerunPreceding(sc *scratch, parts []batchPart, handle StoreHa
 // script in Executor.admit, without holding a store handle or occupying a network worker.
 func (sc *scratch) yieldToScript(parts []batchPart) {
 	for i := range parts {
-		script := &parts[i].session.script
-		script.needsOwnBatch, script.lockFreed = true, sc.tx.Freed()
+		s := parts[i].session
+		s.request.ownBatch, s.request.lockFreed = true, sc.tx.Freed()
+		s.stop(replan)
 	}
 	sc.ctx = Ctx{}
 }
@@ -66,7 +67,7 @@ func (sc *scratch) yieldToScript(parts []batchPart) {
 func (e *Executor) failBatch(sc *scratch, parts []batchPart, err error) {
 	for i := range parts {
 		part, s := &parts[i], parts[i].session
-		s.block.waiting = false // The error is the blocking command's reply.
+		s.cancelStop(waitKeys) // The error is the blocking command's reply.
 		s.multi.published = nil
 		s.makeRoomForError()
 		if part.isMulti {

@@ -71,7 +71,7 @@ func (e *Executor) plan(dst []planned, c *candidate, s *Session, handle StoreHan
 	for i := range cmds {
 		*c = candidate{ex: e, session: s, args: cmds[i].Args, store: handle.Store(), handle: handle, primary: primary, writeRefusal: writeRefusal}
 		p := c.planned()
-		alone := p.kind == kindStandalone || p.kind == kindPrimarySession || p.kind == kindData && (p.flags&family.FlagExclusive != 0 || p.script != nil && s.script.needsOwnBatch)
+		alone := p.kind == kindStandalone || p.kind == kindPrimarySession || p.kind == kindData && (p.flags&family.FlagExclusive != 0 || p.script != nil && s.request.ownBatch)
 		if s.isExec(&p) && (s.multi.writes || e.pauses.active.Load() && c.queuedMayWrite()) {
 			p.flags |= family.FlagWrite // CLIENT PAUSE WRITE must delay this EXEC.
 		}

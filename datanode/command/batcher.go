@@ -267,11 +267,7 @@ func (b *Batcher) Preload(done func()) {
 
 // offer implements Offer. round is the number of preloads that were started for the commands.
 func (b *Batcher) offer(s *Session, cmds []redcon.Command, round int) Verdict {
-	// A newer view may have revoked a token before these commands were sent, so they must not run under the older view.
-	if b.handle.Newest() != b.handle.View() || s.output.mode != replyOn || s.script.needsOwnBatch || s.room.active ||
-		s.conn.closed.Load() || !b.ex.renewGrant(s, b.handle.View(), b.nowMS) ||
-		!s.auth.grant.Valid() || s.misplaced(b.handle) || s.conn.closing || s.handoff.requeue > 0 || s.mustWaitNext(b.handle) ||
-		s.ns.state.long.count.Load() > 0 || b.ex.pauses.active.Load() && b.ex.pauses.sessionPaused(s, b.nowMS) {
+	if !b.mayShareBatch(s) {
 		return Refused
 	}
 	n := len(b.groups)
@@ -317,6 +313,22 @@ func (b *Batcher) offer(s *Session, cmds []redcon.Command, round int) Verdict {
 	g.level = max(g.level, s.ns.durability)
 	b.added++
 	return Added
+}
+
+// mayShareBatch reports whether the session's next commands may run in a batch with other connections' commands, as far as
+// that depends on the session. If not, Executor.Execute must take them.
+func (b *Batcher) mayShareBatch(s *Session) bool {
+	switch {
+	case b.handle.Newest() != b.handle.View(): // The newer view may have revoked the token before the commands were sent.
+		return false
+	case !b.ex.renewGrant(s, b.handle.View(), b.nowMS) || !s.auth.grant.Valid() || s.misplaced(b.handle):
+		return false
+	case s.conn.ending() || s.conn.closed.Load():
+		return false
+	case s.mustWaitNext(b.handle) || s.ns.state.long.count.Load() > 0 || b.ex.pauses.active.Load() && b.ex.pauses.sessionPaused(s, b.nowMS):
+		return false
+	}
+	return !s.stopped() && !s.request.ownBatch && s.handoff.requeue == 0 && !s.Silenced()
 }
 
 // trimPlan frees the memory of a plan that is too large to retain.
@@ -402,7 +414,7 @@ func (g *batchGroup) rangeEnd(from int) int {
 // executeRange executes g.parts[from:to].
 func (b *Batcher) executeRange(sc *BatchScratch, g *batchGroup, from, to int, waits func()) BatchResult {
 	sc.diskReads, sc.awaitIndex, sc.hadNoWrite, sc.onWait = 0, &g.awaitIndex, false, waits
-	b.ex.executeSharedRecovering(&sc.scratch, g.parts[from:to], b.handle)
+	b.executeSharedRecovering(&sc.scratch, g.parts[from:to])
 	commands := 0
 	for k := from; k < to; k++ {
 		part := &g.parts[k]
@@ -464,10 +476,10 @@ func (b *Batcher) End() {
 // executeSharedRecovering calls executeShared and recovers from a panic outside of any command, so that the process and
 // the worker's other connections survive. It is unknown how far the batch got, so its connections are dropped without
 // replies.
-func (e *Executor) executeSharedRecovering(sc *scratch, parts []batchPart, handle StoreHandle) {
+func (b *Batcher) executeSharedRecovering(sc *scratch, parts []batchPart) {
 	defer func() {
 		if r := recover(); r != nil {
-			e.log.Error("batch panicked", "panic", fmt.Sprint(r), "stack", string(debug.Stack()))
+			b.ex.log.Error("batch panicked", "panic", fmt.Sprint(r), "stack", string(debug.Stack()))
 			for i := range parts {
 				parts[i].session.conn.drop = true
 			}
@@ -475,12 +487,13 @@ func (e *Executor) executeSharedRecovering(sc *scratch, parts []batchPart, handl
 			*sc = scratch{}
 		}
 	}()
-	e.executeShared(sc, parts, handle)
+	b.executeShared(sc, parts)
 }
 
 // executeShared executes the commands of several sessions, in as many batches as the size limits require. Commands that
 // must run on their connection's own goroutine are left in batchPart.rest.
-func (e *Executor) executeShared(sc *scratch, parts []batchPart, handle StoreHandle) {
+func (b *Batcher) executeShared(sc *scratch, parts []batchPart) {
+	e, handle := b.ex, b.handle
 	for len(parts) > 0 {
 		n, commands, bytes := 0, 0, 0
 		for n < len(parts) && commands < sharedBatchCommandsMax && bytes < min(sharedBatchBytesMax, e.limits.RunBytes) {
@@ -501,11 +514,11 @@ func (e *Executor) executeShared(sc *scratch, parts []batchPart, handle StoreHan
 			part := &parts[i]
 			part.cmds, part.plan = part.cmds[part.done:], part.plan[part.done:]
 			s := part.session
-			if s.room.wanted && !busy {
+			if s.outcome.reason == waitRoom && !busy {
 				busy = sc.evictInLoop(s, handle)
 			}
-			ends := s.conn.closing || s.conn.drop || s.Out.Overflowed()
-			if len(part.cmds) > 0 && (ends || s.script.needsOwnBatch || s.retry.pending || s.room.wanted || s.Out.Len() > e.limits.RunBytes/16) {
+			ends := s.conn.ending() || s.Out.Overflowed()
+			if len(part.cmds) > 0 && (ends || !b.mayShareBatch(s) || s.Out.Len() > e.limits.RunBytes/16) {
 				if !ends {
 					part.rest = part.cmds
 				}

@@ -164,7 +164,7 @@ func (c *Ctx) Block(on family.On) {
 	case !c.handle.Primary():
 		c.Fail(errReadOnly)
 	case s.block.waiter.Load() != nil:
-		s.block.waiting = true
+		s.stop(waitKeys)
 		s.block.waiter.Load().resumeWaiting(on.Retry)
 	default:
 		c.Tx.Use(len(on.Keys) * waiterOverhead) // During the wait, this memory counts as the session's buffers.
@@ -187,13 +187,13 @@ func (c *Ctx) Block(on family.On) {
 		for _, key := range on.Also {
 			w.destinations = append(w.destinations, dbKey{s.DB, string(key)})
 		}
-		if s.retry.blockedSince.IsZero() {
-			s.retry.blockedSince = c.Env.Clock()
+		if s.request.blockedSince.IsZero() {
+			s.request.blockedSince = c.Env.Clock()
 		}
 		if on.Timeout > 0 {
-			w.deadline = s.retry.blockedSince.Add(on.Timeout)
+			w.deadline = s.request.blockedSince.Add(on.Timeout)
 		}
-		s.block.waiting = true
+		s.stop(waitKeys)
 		s.block.waiter.Store(w)
 		w.in.enqueue(w)
 		c.ex.blocked.Add(1)

@@ -15,7 +15,6 @@ import (
 
 // blockState is the state of a session whose command waits.
 type blockState struct {
-	waiting   bool                    // The command has found nothing, so the session must wait for its keys.
 	waiter    atomic.Pointer[waiter]  // Set while the session waits for keys.
 	acks      atomic.Pointer[ackWait] // Set during WAIT and WAITAOF.
 	delayed   atomic.Bool             // The command waits for anything other than keys, such as the end of a pause.
@@ -64,20 +63,8 @@ func (e *Executor) awaitServed(ctx context.Context, s *Session) int {
 		}
 		b.mu.Unlock()
 		switch {
-		case state == stateServed:
-			e.answerServed(ctx, s, w)
-			return 1
-		case state == stateEnded && w.refusal == errMoved:
-			s.retry.args = w.args
-			e.stopWaiting(s)
-			return 0
-		case state == stateEnded && w.refusal == errUnblocked && e.reachesPrimary(s):
-			s.retry.args, s.retry.pending = w.args, s.kind == sessionForwarded
-			e.stopWaiting(s)
-			return 0
-		case state == stateEnded:
-			e.answerUnserved(ctx, s, w)
-			return int(bit(!s.retry.pending))
+		case state == stateServed || state == stateEnded:
+			return e.answerBlocked(ctx, s, w, state == stateServed)
 		case state == stateWaiting && retry:
 			return 0
 		}
@@ -98,6 +85,32 @@ func (e *Executor) awaitServed(ctx context.Context, s *Session) int {
 			w.end(noRefusal, true)
 		}
 	}
+}
+
+// answerBlocked replies to a blocked command whose wait is over, and returns 1. It returns 0 if the command must be
+// executed again, because the namespace or the primary has moved.
+func (e *Executor) answerBlocked(ctx context.Context, s *Session, w *waiter, served bool) int {
+	start, interrupted := s.Out.Len(), s.conn.hurried.Load() || ctx.Err() != nil
+	switch {
+	case served:
+		e.answerServed(ctx, s, w)
+	case s.kind.forwarded() && (w.refusal == errUnblocked || w.refusal == noRefusal && interrupted):
+		s.stop(waitPrimary) // The client's replica retries on the next primary.
+	case w.refusal == errMoved, w.refusal == errUnblocked && e.reachesPrimary(s):
+		s.stop(replan)
+	case w.refusal != noRefusal:
+		s.Out.Error(string(w.refusal))
+	case interrupted:
+		s.conn.drop = true // The client has to reconnect and send the command again.
+	default:
+		s.Out.NullArray()
+	}
+	if s.stopped() {
+		e.stopWaiting(s)
+		return 0
+	}
+	s.finishReplies(start, w.cmd.Flags)
+	return 1
 }
 
 // answerServed writes the reply to a blocked command that another session's batch has executed. It first waits until
@@ -121,30 +134,16 @@ func (e *Executor) answerServed(ctx context.Context, s *Session, w *waiter) {
 // workTime returns a command's total execution time for the slow log. took is the duration of the latest attempt. If
 // the command is still blocked, workTime saves the time and returns -1, because only answered commands enter the slow
 // log.
-func (b *blockState) workTime(took time.Duration) time.Duration {
-	w := b.waiter.Load()
+func (s *Session) workTime(took time.Duration) time.Duration {
+	w := s.block.waiter.Load()
 	switch {
 	case w == nil:
 		return took
-	case b.waiting:
+	case s.outcome.reason == waitKeys:
 		w.spent += took
 		return -1
 	}
 	return took + w.spent
-}
-
-// answerUnserved replies to a blocked command whose wait has ended without it being served.
-func (e *Executor) answerUnserved(ctx context.Context, s *Session, w *waiter) {
-	switch {
-	case w.refusal != "":
-		s.Out.Error(string(w.refusal))
-	case s.kind == sessionForwarded && (s.conn.hurried.Load() || ctx.Err() != nil):
-		s.retry.args, s.retry.pending = w.args, true // The client's replica retries on the next primary.
-	case s.conn.hurried.Load() || ctx.Err() != nil:
-		s.conn.drop = true // The client has to reconnect and send the command again.
-	default:
-		s.Out.NullArray()
-	}
 }
 
 // stopWaiting removes the session's waiter, if any, after its command was answered or abandoned. If a batch is serving
@@ -156,6 +155,7 @@ func (e *Executor) stopWaiting(s *Session) {
 	}
 	w.withdraw()
 	w.releaseReply()
+	s.request.args = w.args
 	s.block.waiter.Store(nil)
 	e.blocked.Add(-1)
 }
@@ -166,12 +166,12 @@ func (e *Executor) stopWaiting(s *Session) {
 // has happened. answered is the number of commands that this session's batch has answered.
 func (s *Session) servedMeanwhile(answered int) bool {
 	w := s.block.waiter.Load()
-	if w == nil || answered == 0 && !s.retry.pending || !w.withdraw() {
+	if w == nil || answered == 0 && s.outcome.reason != waitPrimary || !w.withdraw() {
 		return false
 	}
 	s.Out.Truncate(s.scratch.parts[0].replyStart)
 	s.Out.Forget()
-	s.retry.pending = false
+	s.stop(waitKeys) // The wait finds the reply at once.
 	return true
 }
 
@@ -228,7 +228,9 @@ func (s *Session) OnDelay(begin func() (end func())) { s.block.onDelay = begin }
 
 // Blocked reports whether the current command is one that waits without a bound of the server's, such as BLPOP or WAIT, and
 // has begun to do so.
-func (s *Session) Blocked() bool { return !s.retry.blockedSince.IsZero() || s.block.acks.Load() != nil }
+func (s *Session) Blocked() bool {
+	return !s.request.blockedSince.IsZero() || s.block.acks.Load() != nil
+}
 
 // held returns the memory that the waiter uses, in bytes. w may be nil.
 func (w *waiter) held() int {

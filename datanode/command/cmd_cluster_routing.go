@@ -179,10 +179,10 @@ func (e *Executor) delayRedirect(s *Session, handle StoreHandle, plan []planned)
 		return nil
 	}
 	now := e.env.Clock()
-	if s.retry.since.IsZero() {
-		s.retry.since = now
+	if s.request.since.IsZero() {
+		s.request.since = now
 	}
-	left := s.retry.since.Add(e.limits.TimeoutScale.Of(redirectDelay)).Sub(now)
+	left := s.request.since.Add(e.limits.TimeoutScale.Of(redirectDelay)).Sub(now)
 	if left <= 0 || s.conn.closed.Load() || s.conn.hurried.Load() {
 		return nil
 	}

@@ -68,7 +68,7 @@ func (c *candidate) prepare(p *planned) {
 	if !c.primary && c.namesScript() && c.scriptWrites() {
 		p.refusal = string(script.ErrUnknown)
 	}
-	p.flags |= c.session.retry.scriptFlags
+	p.flags |= c.session.request.scriptFlags
 	if s.Undeclared.Load() {
 		p.flags |= family.FlagExclusive
 	}

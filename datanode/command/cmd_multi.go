@@ -249,7 +249,7 @@ func exec(c *Ctx) {
 		return
 	}
 	defer func() {
-		if s.retry.pending || s.room.wanted { // EXEC will be retried, so the queued commands must stay.
+		if s.stopped() { // EXEC will be retried, so the queued commands must stay.
 			s.multi.running = false
 			return
 		}
@@ -281,28 +281,20 @@ func (e *Executor) saveScheduled() {
 	}
 }
 
-// executeMulti executes a session's queued commands as one batch. If a script among them abandons the batch, or a long
-// script holds the locks, nothing is committed, and all commands are planned and executed again.
+// executeMulti executes a session's queued commands as one batch. If a script among them abandons the batch, nothing is
+// committed, and all commands are planned and executed again.
 func (e *Executor) executeMulti(s *Session, handle StoreHandle) {
-	for !e.tryMulti(s, handle) {
-		if s.script.lockFreed != nil {
-			<-s.script.lockFreed
-			s.script.lockFreed = nil
-		}
-	}
-}
-
-func (e *Executor) tryMulti(s *Session, handle StoreHandle) (done bool) {
 	t := &s.multi
-	s.script.needsOwnBatch = false
-	part := [1]batchPart{{session: s, cmds: t.cmds, isMulti: true, replyStart: s.Out.Len()}}
-	if refusal := e.planMulti(&part[0], handle); refusal != noRefusal {
-		part[0].failMulti(refusal)
-		return true
+	for again := true; again; again = s.request.ownBatch && !s.stopped() {
+		s.request.ownBatch = false
+		part := [1]batchPart{{session: s, cmds: t.cmds, isMulti: true, replyStart: s.Out.Len()}}
+		if refusal := e.planMulti(&part[0], handle); refusal != noRefusal {
+			part[0].failMulti(refusal)
+			return
+		}
+		e.transact(&s.scratch, part[:], handle, t.watched.Len() > 0 || usesData(part[0].plan))
+		s.scratch.tx.PaceExpiry(nil)
 	}
-	e.transact(&s.scratch, part[:], handle, t.watched.Len() > 0 || usesData(part[0].plan))
-	s.scratch.tx.PaceExpiry(nil)
-	return !s.script.needsOwnBatch || s.room.wanted
 }
 
 // planMulti plans the queued commands, and so decides whether the server admits the transaction. It returns the first

@@ -102,10 +102,10 @@ func (c *Ctx) await(acks Acks, ms int64, enough func(*Acks) bool) (_ Acks, ok bo
 	if by := s.block.unblocked.Load(); by != nil {
 		w.end(*by)
 	}
-	began := s.retry.blockedSince
+	began := s.request.blockedSince
 	if began.IsZero() {
 		began = c.Env.Clock()
-		s.retry.blockedSince = began
+		s.request.blockedSince = began
 	}
 	for acks.Primary && !enough(&acks) {
 		over := left - c.Env.Clock().Sub(began)
@@ -121,7 +121,7 @@ func (c *Ctx) await(acks Acks, ms int64, enough func(*Acks) bool) (_ Acks, ok bo
 	case w.refusal != noRefusal:
 		c.Fail(w.refusal)
 	case !acks.Primary && c.ex.reachesPrimary(s):
-		s.retry.pending = true // The command is retried on the next primary.
+		s.stop(waitPrimary) // The command is retried on the next primary.
 	case !acks.Primary:
 		c.Fail(errUnblocked)
 	default:

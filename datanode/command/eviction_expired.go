@@ -20,7 +20,8 @@ func (sc *scratch) wantExpiry(s *Session, need usage) bool {
 		return false
 	}
 	s.room.reserved.release()
-	s.room = roomState{active: true, wanted: true, expiry: true, need: need, declined: s.room.declined}
+	s.room = roomState{active: true, expiry: true, need: need, declined: s.room.declined}
+	s.stop(waitRoom)
 	return true
 }
 

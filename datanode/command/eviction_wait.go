@@ -38,7 +38,6 @@ const releaseWait = 10 * time.Millisecond
 // roomState is the state of a session whose next command has found the cache full.
 type roomState struct {
 	active   bool // The command has been tried before. All other fields are zero otherwise.
-	wanted   bool // makeRoom must be called before the next attempt.
 	need     usage
 	reserved quotaReservation // Set if makeRoom has made room.
 	refusal  Error            // Set if makeRoom has failed.
@@ -64,7 +63,7 @@ func isQuotaError(refusal Error) bool {
 }
 
 // atLimit decides about a command for which there is too little quota. It returns noRefusal if the command may run,
-// or if keys must be evicted or expired first, which s.room.wanted then says. Imports and UNFLUSH evict nothing, because
+// or if keys must be evicted or expired first, which s.outcome then says. Imports and UNFLUSH evict nothing, because
 // their users expect all of the data to be there afterwards.
 func (sc *scratch) atLimit(s *Session, cmd *command, refusal Error) Error {
 	switch {
@@ -98,7 +97,8 @@ func (sc *scratch) wantRoom(s *Session, need usage) Error {
 	if s.room.refusal != noRefusal {
 		return s.room.refusal
 	}
-	s.room = roomState{active: true, wanted: true, need: need, measure: s.room.measure, declined: s.room.declined}
+	s.room = roomState{active: true, need: need, measure: s.room.measure, declined: s.room.declined}
+	s.stop(waitRoom)
 	return noRefusal
 }
 
@@ -164,7 +164,9 @@ func (sc *scratch) evictInLoop(s *Session, handle StoreHandle) (busy bool) {
 		return false
 	}
 	ok, busy := c.EvictInLoop(handle, need, sc.onWait)
-	s.room.wanted = !ok || s.ns.rules.hard.Lacks(c.Counters(), need, s.ns.state.reserved().Plus(need))
+	if ok && !s.ns.rules.hard.Lacks(c.Counters(), need, s.ns.state.reserved().Plus(need)) {
+		s.stop(proceed)
+	}
 	return busy
 }
 
@@ -178,7 +180,6 @@ func (st *namespaceState) reserved() usage {
 // that attempt comes here again, as an admin's write to a suspended namespace does, the command gets OOM. The caller must
 // hold no lock and no store handle.
 func (e *Executor) makeRoom(ctx context.Context, s *Session) {
-	s.room.wanted = false
 	var err error
 	if c := s.ns.state.cache.Load(); s.room.expiry {
 		var progress atomic.Int64

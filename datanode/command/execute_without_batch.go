@@ -33,8 +33,8 @@ func (e *Executor) runWithoutBatch(
 		return e.awaitForwardedWrites(ctx, s, plan), true
 	case moving != nil:
 		handle.Release()
-		if s.retry.gaveUp != "" {
-			s.Out.Error(string(s.retry.gaveUp))
+		if s.request.gaveUp != "" {
+			s.Out.Error(string(s.request.gaveUp))
 			return 1, true
 		}
 		s.holdForMove(moving)
@@ -44,11 +44,11 @@ func (e *Executor) runWithoutBatch(
 		if e.holdForPrimary(s) {
 			return 0, true
 		}
-		s.refuse(&planned{cmd: first.cmd, refusal: string(s.retry.gaveUp)})
+		s.refuse(&planned{cmd: first.cmd, refusal: string(s.request.gaveUp)})
 		return 1, true
 	case first.kind == kindStandalone:
 		e.executeStandalone(ctx, s, handle, cmds[:1], plan[:1])
-		return 1, true
+		return int(bit(!s.stopped())), true
 	case first.kind == kindForward:
 		handle.Release()
 		n = e.forward(ctx, s, cmds[:len(plan)])

@@ -97,7 +97,7 @@ func (e *Executor) executeOnPrimary(ctx context.Context, s *Session, cmds []redc
 		}
 		tracked.beforeReply(ctx, part.replyStart)
 		if e.shouldRetryCall(s, p, cmds[0].Args, group, &r, err) {
-			s.retry.args = r.Args
+			s.request.args = r.Args
 			return 0
 		}
 		e.chargeScriptCost(s, r.scriptCost())
@@ -137,12 +137,12 @@ func (e *Executor) callPrimary(ctx context.Context, s *Session, p *planned, args
 	o := PrimaryCallOptions{MinRevision: s.auth.view.Revision(), LastWrite: s.writes.last.index, SilenceMax: e.limits.ForwardTimeout, Client: client}
 	if p.cmd.Blocks(args) {
 		now := e.env.Clock()
-		if s.retry.blockedSince.IsZero() {
-			s.retry.blockedSince = now
+		if s.request.blockedSince.IsZero() {
+			s.request.blockedSince = now
 		}
 		// A blocking command may wait indefinitely, so the primary's silence is not an error. The call fails only if
 		// the connection to the primary breaks, or at a failover.
-		o.Waited, o.SilenceMax = now.Sub(s.retry.blockedSince), 0
+		o.Waited, o.SilenceMax = now.Sub(s.request.blockedSince), 0
 		defer e.countAsWaiting(s)()
 		if s.block.onWait != nil {
 			defer s.block.onWait()()

@@ -9,7 +9,6 @@ import (
 	"sync"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/tidwall/redcon"
 )
 
 // ForwardedSession is the session in which the primary executes commands for one client of a replica. It works like any
@@ -101,17 +100,17 @@ func (f *ForwardedSession) Execute(ctx context.Context, from ForwardOrigin, call
 			return r
 		}
 	}
-	s.retry, s.writes.last = retryState{}, logPosition{index: o.LastWrite}
+	s.request, s.writes.last = requestState{}, logPosition{index: o.LastWrite}
 	s.block.unblocked.Store(nil)
 	if o.Waited > 0 {
-		s.retry.blockedSince = e.env.Clock().Add(-o.Waited)
+		s.request.blockedSince = e.env.Clock().Add(-o.Waited)
 	}
-	waits := s.retry.blockedSince
+	waits := s.request.blockedSince
 	for i, args := range calls {
 		s.Out.Reset(replyRetainBytes)
 		s.adoptClientState(o.Client)
 		if i == len(calls)-1 {
-			s.retry.blockedSince = waits
+			s.request.blockedSince = waits
 		}
 		if f.applyPreamble(args) || !f.charge(args) {
 			continue
@@ -125,7 +124,7 @@ func (f *ForwardedSession) Execute(ctx context.Context, from ForwardOrigin, call
 			f.refusal = Error(bytes.TrimSpace(reply[1:]))
 		}
 	}
-	r := ForwardReply{RESP: s.takeReply(), Outcome: s.outcome()}
+	r := ForwardReply{RESP: s.takeReply(), Outcome: s.forwardOutcome()}
 	if s.conn.closing {
 		f.last = &ForwardReply{Refused: "the forwarded session on the primary has ended"}
 	}
@@ -190,27 +189,14 @@ func (f *ForwardedSession) charge(args [][]byte) bool {
 // execute executes one call. If ok is false, the remaining calls must be skipped, and r is the reply to the whole
 // request.
 func (f *ForwardedSession) execute(ctx context.Context, args [][]byte) (r ForwardReply, ok bool) {
-	e, s := f.ex, f.s
-	cmds := []redcon.Command{{Args: args}}
-	for {
-		if err := e.Execute(ctx, s, cmds, func() error { return nil }); err != nil || s.conn.drop {
-			return errorReply(errMaybe), false
-		}
-		if s.conn.closing && s.auth.view == nil { // The token was revoked.
-			f.last = new(errorReply(errRevoked))
-			return *f.last, false
-		}
-		if !s.retry.pending {
-			return r, true
-		}
-		if s.retry.holding != "" {
-			return s.moveRefusal(), false
-		}
-		if s.conn.hurried.Load() || !e.awaitPromotion(ctx, s) {
-			return ForwardReply{Refused: refusedPrimaryChange, Args: s.retry.args}, false
-		}
-		s.retry.pending = false
+	r, ok = f.ex.executeForwarded(ctx, f.s, args)
+	switch {
+	case f.s.conn.drop:
+		return errorReply(errMaybe), false
+	case f.s.revoked():
+		f.last = &r
 	}
+	return r, ok
 }
 
 // authenticate gives the session the rights that the client's token has in this node's view.

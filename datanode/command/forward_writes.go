@@ -21,6 +21,7 @@ const (
 	refusedBatchFull     = "the replies of the batch are large"
 	refusedMoving        = "the namespace is being moved to another group"
 	refusedNotArrived    = "the namespace's data has not arrived on the primary"
+	refusedPaused        = "the primary's clients are paused"
 	refusedAbandoned     = "the replica has stopped waiting"
 )
 
@@ -80,7 +81,9 @@ func (e *Executor) forward(ctx context.Context, s *Session, cmds []redcon.Comman
 		e.outage.end()
 	}
 	if rest > 0 && f.answered+rest == len(calls) && (f.answered > 0 && f.full() || len(f.refused) > 0 && s.holdIfMoving(f.refused[0].Refused) || e.scheduleRetry(s, f.group)) {
-		s.retry.pending = f.answered == 0 // If some commands were answered, the rest start a new batch without waiting.
+		if f.answered > 0 { // The rest start a new batch without waiting.
+			s.stop(proceed)
+		}
 		cmds, f.plan = cmds[:f.answered], f.plan[:f.answered]
 	} else {
 		e.failUnanswered(f, err)

@@ -2,6 +2,7 @@ package command
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"math"
 	"sync"
@@ -49,10 +50,7 @@ func (f *Forwarder) ExecuteHeld(ctx context.Context, from ForwardOrigin, args []
 	}
 	s := f.pool.Get().(*Session)
 	s.reset(from)
-	for done := false; !done; {
-		reply, done = f.ex.executeForwarded(ctx, s, from, args)
-	}
-	s.room.end()
+	reply = f.execute(ctx, s, from, args)
 	s.forwarded.memory.Reset(nil)
 	return reply, func() {
 		s.Out.ChargeTo(nil)
@@ -63,7 +61,8 @@ func (f *Forwarder) ExecuteHeld(ctx context.Context, from ForwardOrigin, args []
 // reset prepares a pooled session to execute a command for the client described by from.
 func (s *Session) reset(from ForwardOrigin) {
 	s.deauthenticate(time.Time{}) // The time is unused, because the session has no authentication timeout.
-	s.conn.closing, s.conn.drop, s.script.needsOwnBatch, s.script.lockFreed, s.retry, s.DB = false, false, false, nil, retryState{}, from.DB
+	s.conn.closing, s.conn.drop, s.request, s.DB = false, false, requestState{}, from.DB
+	s.forwarded.refused, s.scratch.dependsOn = "", 0
 	s.Out.Reset(replyRetainBytes)
 	s.Out.SetProto(max(2, min(from.Proto, 3)))
 	s.adoptClientState(from.Client)
@@ -72,58 +71,67 @@ func (s *Session) reset(from ForwardOrigin) {
 // replyRetainBytes is the largest reply buffer that a session without a connection keeps for its next command, in bytes.
 const replyRetainBytes = 64 << 10
 
-// executeForwarded makes one attempt to execute a forwarded write. The caller repeats it until done is true.
-func (e *Executor) executeForwarded(ctx context.Context, s *Session, from ForwardOrigin, args [][]byte) (reply ForwardReply, done bool) {
-	handle, err := e.node.Acquire(from.NamespaceID)
-	if err != nil {
-		return ForwardReply{Refused: refusedLoading}, true
+// execute runs a forwarded write in the pooled session s.
+func (f *Forwarder) execute(ctx context.Context, s *Session, from ForwardOrigin, args [][]byte) ForwardReply {
+	if reply, ok := f.authenticate(s, from, args); !ok {
+		return reply
 	}
-	if reply, ok := e.admitForwarded(s, handle, from, args); !ok {
-		handle.Release()
-		return reply, true
+	if reply, ok := f.ex.executeForwarded(ctx, s, args); !ok {
+		return reply
 	}
-	cmds := []redcon.Command{{Args: args}}
-	sc := &s.scratch
-	p := &e.planSession(sc, s, handle, cmds)[0]
-	if p.kind == kindStandalone || p.kind == kindPlain || (p.kind == kindData && p.cmd.Flags&(family.FlagWrite|family.FlagScript) == 0) {
-		handle.Release()
-		return ForwardReply{Refused: refusedNotWrite}, true
+	if s.conn.drop {
+		return ForwardReply{Refused: cmp.Or(s.forwarded.refused, refusedAbandoned)}
 	}
-	if s.ns.state.long.count.Load() > 0 || s.script.lockFreed != nil {
-		if n, wait := e.checkBusyScripts(s, sc.parts[0].plan, cmds); n == 0 {
-			handle.Release()
-			wait(ctx)
-			return ForwardReply{Refused: refusedAbandoned}, s.conn.drop
-		}
-	}
-	epoch := handle.Store().Applied().Epoch
-	n := e.executeBatch(s, handle, cmds, p.kind == kindData)
-	e.resolveUnconfirmed(ctx, s)
-	if s.room.wanted {
-		e.makeRoom(ctx, s)
-	}
-	switch {
-	case s.retry.holding != "":
-		return s.moveRefusal(), true
-	case s.retry.pending && e.awaitPromotion(ctx, s):
-		s.retry = retryState{}
-		return reply, false
-	case s.retry.pending:
-		return ForwardReply{Refused: refusedPrimaryChange}, true
-	case n == 0: // The cache was full, a script must be restarted, or a script holds a lock that the command needs.
-		return reply, false
-	}
-	s.script.needsOwnBatch = false
-	reply = ForwardReply{RESP: s.takeReply(), Epoch: epoch, Outcome: s.outcome()}
-	if p.kind == kindData {
-		reply.Index = sc.dependsOn // Set even if the write changed nothing, since the client may next read what the write saw.
-	}
-	return reply, true
+	// The index is set even if the write changed nothing, since the client may next read what the write saw.
+	return ForwardReply{RESP: s.takeReply(), Index: s.scratch.dependsOn, Epoch: s.forwarded.epoch, Outcome: s.forwardOutcome()}
 }
 
-// admitForwarded gives a pooled session the rights of the client's token, and charges the arguments to the namespace's
+// executeForwarded executes one command of a replica's client, and leaves the reply in s.Out. If ok is false, the command
+// was not executed, and refusal tells the replica why.
+func (e *Executor) executeForwarded(ctx context.Context, s *Session, args [][]byte) (refusal ForwardReply, ok bool) {
+	for cmds := []redcon.Command{{Args: args}}; ; {
+		_ = e.Execute(ctx, s, cmds, func() error { return nil }) // It only returns the callback's error.
+		reason := s.outcome.reason
+		s.stop(proceed)
+		switch {
+		case s.revoked():
+			return errorReply(errRevoked), false
+		case reason == waitSeal:
+			return ForwardReply{Refused: refusedMoving, Args: s.request.args}, false
+		case reason == waitArrival:
+			return ForwardReply{Refused: refusedNotArrived, Args: s.request.args}, false
+		case reason != waitPrimary:
+			return ForwardReply{}, true
+		case s.conn.hurried.Load() || ctx.Err() != nil || !e.awaitPromotion(ctx, s):
+			return ForwardReply{Refused: refusedPrimaryChange, Args: s.request.args}, false
+		}
+	}
+}
+
+// admitForwardedWrite reports whether a pooled session may execute the planned command. If not, it ends the session.
+func (e *Executor) admitForwardedWrite(s *Session, handle StoreHandle, p *planned) bool {
+	switch {
+	case p.kind == kindStandalone || p.kind == kindPlain || p.kind == kindData && p.cmd.Flags&(family.FlagWrite|family.FlagScript) == 0:
+		s.forwarded.refused = refusedNotWrite
+	case e.pauses.active.Load() && e.pauses.sessionPaused(s, e.env.NowMS()):
+		s.forwarded.refused = refusedPaused
+	default:
+		s.forwarded.epoch = handle.Store().Applied().Epoch
+		return true
+	}
+	s.conn.drop = true
+	return false
+}
+
+// authenticate gives a pooled session the rights of the client's token, and charges the arguments to the namespace's
 // memory budget. If the command must not run, ok is false and reply is the refusal.
-func (e *Executor) admitForwarded(s *Session, handle StoreHandle, from ForwardOrigin, args [][]byte) (reply ForwardReply, ok bool) {
+func (f *Forwarder) authenticate(s *Session, from ForwardOrigin, args [][]byte) (reply ForwardReply, ok bool) {
+	e := f.ex
+	handle, err := e.node.Acquire(from.NamespaceID)
+	if err != nil {
+		return ForwardReply{Refused: refusedLoading}, false
+	}
+	defer handle.Release()
 	v := handle.View()
 	g, ok := e.grantOf(v, from)
 	switch {
@@ -132,12 +140,7 @@ func (e *Executor) admitForwarded(s *Session, handle StoreHandle, from ForwardOr
 	case !handle.Primary() || v.Revision() < from.MinRevision:
 		return ForwardReply{Refused: refusedNotPrimary}, false
 	}
-	if e.applyGrant(s, v, g); s.place.foreign {
-		return s.moveRefusal(), false
-	}
-	if e.pauses.active.Load() && e.pauses.sessionPaused(s, e.env.NowMS()) {
-		return ForwardReply{Refused: "the primary's clients are paused"}, false
-	}
+	e.applyGrant(s, v, g)
 	s.chargeNamespace()
 	if err := s.forwarded.memory.Reach(argumentsSize(args, queuedArgOverhead)); err != nil {
 		return errorReply(err), false
@@ -166,6 +169,8 @@ type forwardedState struct {
 	took       time.Duration // The execution time of the last command, excluding waits.
 	memory     budget.Meter  // Charged for arguments, the MULTI queue and watched keys.
 	scriptCost ScriptCost    // The cost of the last command's scripts, to be sent to the replica.
+	epoch      uint64        // The epoch in which a forwarded write was executed.
+	refused    string        // Why admitForwardedWrite has ended the session.
 }
 
 // adoptClientState copies the client's address, name, settings and tracking requests into the session for the next
@@ -205,9 +210,9 @@ func (s *Session) takeReply() []byte {
 // largeReply is the size, in bytes, above which a reply's buffer doesn't come from a pool.
 const largeReply = 256 << 10
 
-// outcome returns the last command's execution time, accessed keys and script cost, which the replica gets with the
+// forwardOutcome returns the last command's execution time, accessed keys and script cost, which the replica gets with the
 // reply.
-func (s *Session) outcome() *atollpb.ForwardOutcome {
+func (s *Session) forwardOutcome() *atollpb.ForwardOutcome {
 	sc := &s.scratch
 	o := &atollpb.ForwardOutcome{
 		TookNs: int64(s.forwarded.took), Keys: sc.changes.report.message(&sc.tx),

@@ -39,9 +39,8 @@ func (h *Handoff) Release() { h.namespace.proxies.Add(-1) }
 
 // handoffState is a session's part in handoffs.
 type handoffState struct {
-	allowed  bool         // The network layer can hand this session off.
-	balanced bool         // The client has connected to a listener for balancers, on this node or on its proxy.
-	wanted   tenant.Grant // If valid, the session must go to the owner of this grant's namespace.
+	allowed  bool // The network layer can hand this session off.
+	balanced bool // The client has connected to a listener for balancers, on this node or on its proxy.
 	ready    *Handoff
 	requeue  uint32 // The number of coming commands that the previous node has already answered with QUEUED.
 	// proxyToken is the ID of the token that the session's proxy checks. It is empty if the client has connected to this node.
@@ -89,12 +88,12 @@ func (e *Executor) leavesFor(s *Session, v *tenant.View, g *tenant.Grant) bool {
 // prepares that. AUTH and the like are executed here, because they may send the session elsewhere.
 func (e *Executor) leaveBefore(s *Session, args [][]byte) bool {
 	switch {
-	case s.kind == sessionForwarded:
+	case s.kind.forwarded():
 		s.holdForMove(nil)
 	case is(args[0], "quit"), !s.multi.open && isAuthCommand(args):
 		return false
 	case e.leavesFor(s, s.auth.view, &s.auth.grant):
-		s.handoff.wanted = s.auth.grant
+		s.handOffTo(s.auth.grant)
 	default:
 		return s.followsPrimary(&s.auth.grant) && e.holdForPrimary(s)
 	}
@@ -110,7 +109,7 @@ func (c *Ctx) authenticateHere(v *tenant.View, g tenant.Grant) bool {
 	stays := s.multi.running || s.Subscribed() || s.boundToNode(false)
 	switch {
 	case s.handoff.proxied() && !stays && g.TokenID != s.handoff.proxyToken:
-		s.handoff.wanted = g
+		s.handOffTo(g)
 	case s.handoff.proxied() && g.Admin():
 		c.Fail(errHandoffAdmin)
 	case s.multi.running || !c.ex.leavesFor(s, v, &g):
@@ -120,7 +119,7 @@ func (c *Ctx) authenticateHere(v *tenant.View, g tenant.Grant) bool {
 	case c.ex.proxiesAtLimit(v, g.NamespaceID):
 		c.Fail(errLimitConns)
 	default:
-		s.handoff.wanted = g
+		s.handOffTo(g)
 	}
 	return false
 }
@@ -133,10 +132,9 @@ func (e *Executor) proxiesAtLimit(v *tenant.View, namespace uint64) bool {
 }
 
 // prepareHandoff records the session's state and its unexecuted commands for TakeHandoff. If the session can't travel,
-// its connection is closed instead. partial is true if earlier commands of the pipeline have been answered.
-func (e *Executor) prepareHandoff(s *Session, cmds []redcon.Command, partial bool) {
-	grant := s.handoff.wanted
-	s.handoff.wanted = tenant.Grant{}
+// its connection is closed instead. grant names the namespace whose owner takes the session. partial is true if earlier
+// commands of the pipeline have been answered.
+func (e *Executor) prepareHandoff(s *Session, grant tenant.Grant, cmds []redcon.Command, partial bool) {
 	if w := s.block.waiter.Load(); w != nil {
 		cmds[0].Args = w.args
 	}
@@ -155,8 +153,8 @@ func (e *Executor) prepareHandoff(s *Session, cmds []redcon.Command, partial boo
 	if state.Subscriptions = s.takeSubscriptions(); !s.handoff.proxied() {
 		state.ProxyTokenId = grant.TokenID
 	}
-	if !s.retry.blockedSince.IsZero() {
-		state.BlockedNs = int64(e.env.Clock().Sub(s.retry.blockedSince))
+	if !s.request.blockedSince.IsZero() {
+		state.BlockedNs = int64(e.env.Clock().Sub(s.request.blockedSince))
 	}
 	if state.Multi == atollpb.HandoffMulti_HANDOFF_MULTI_QUEUED {
 		state.Queued = uint32(len(s.multi.cmds)) + s.handoff.requeue
@@ -190,7 +188,7 @@ func (s *Session) travelState() *atollpb.HandoffSession {
 	case t.aborted:
 		state.Multi = atollpb.HandoffMulti_HANDOFF_MULTI_ABORTED
 	// An EXEC that was sent before a move ended is held and passed on like any other command.
-	case s.retry.held || t.resent || s.handoff.balanced:
+	case s.request.held || t.resent || s.handoff.balanced:
 		state.Multi = atollpb.HandoffMulti_HANDOFF_MULTI_QUEUED
 	default:
 		state.Multi = atollpb.HandoffMulti_HANDOFF_MULTI_LOST
@@ -267,7 +265,7 @@ func (e *Executor) Resume(s *Session, v *tenant.View, state *atollpb.HandoffSess
 	s.info.mu.Unlock()
 	s.output.mode, s.handoff.proxyToken, s.place.watchLost = replyMode(state.GetReplyMode()), state.GetProxyTokenId(), state.GetWatchLost()
 	if blocked := time.Duration(state.GetBlockedNs()); blocked > 0 {
-		s.retry.blockedSince = e.env.Clock().Add(-blocked)
+		s.request.blockedSince = e.env.Clock().Add(-blocked)
 	}
 	if multi := state.GetMulti(); multi != atollpb.HandoffMulti_HANDOFF_MULTI_UNSPECIFIED && s.auth.grant.Valid() {
 		s.beginMulti()

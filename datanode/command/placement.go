@@ -140,8 +140,8 @@ func (c *candidate) checkOwner() string {
 	s := c.session
 	needsOwner := c.cmd.usesStore() || c.cmd.Flags&(family.FlagBlocking|family.FlagStreams) != 0
 	switch {
-	case s.retry.gaveUp != "" && (needsOwner || c.cmd.Name == "exec"):
-		return string(s.retry.gaveUp)
+	case s.request.gaveUp != "" && (needsOwner || c.cmd.Name == "exec"):
+		return string(s.request.gaveUp)
 	case s.place.foreign && !s.staysOnNode() && (needsOwner || c.needsChannels()):
 		return otherGroupError(s.auth.view, s.auth.grant.NamespaceID, s.Peer.TLS)
 	}
@@ -201,22 +201,10 @@ func (s *Session) checkCopy(handle StoreHandle, p *planned) error {
 
 // holdForMove schedules another attempt at the session's command, which was refused because of a move.
 func (s *Session) holdForMove(err error) {
-	t := &s.retry
-	t.pending, t.held, t.holding = true, true, errSealed
-	if errors.Is(err, placement.ErrNotArrived) {
-		t.holding = errNotArrived
+	s.request.held = true
+	if s.stop(waitSeal); errors.Is(err, placement.ErrNotArrived) {
+		s.stop(waitArrival)
 	}
-	if w := s.block.waiter.Load(); w != nil {
-		t.args = w.args
-	}
-}
-
-// moveRefusal returns the primary's answer to a forwarded command that was refused because of a move.
-func (s *Session) moveRefusal() ForwardReply {
-	if s.retry.holding == errNotArrived {
-		return ForwardReply{Refused: refusedNotArrived, Args: s.retry.args}
-	}
-	return ForwardReply{Refused: refusedMoving, Args: s.retry.args}
 }
 
 // holdIfMoving schedules another attempt at a command that the primary has refused because of a move. It returns false
@@ -235,10 +223,12 @@ func (s *Session) holdIfMoving(refused string) bool {
 
 // awaitMove waits for a new view or a short time, after which a held command is planned again. After HoldTimeout it
 // makes that attempt fail instead. The caller must hold no lock.
-func (e *Executor) awaitMove(ctx context.Context, s *Session) {
-	t, p, now := &s.retry, &s.place, e.env.Clock()
-	refusal := t.holding
-	t.pending, t.holding = false, ""
+func (e *Executor) awaitMove(ctx context.Context, s *Session, reason stopReason) {
+	t, p, now := &s.request, &s.place, e.env.Clock()
+	refusal := errSealed
+	if reason == waitArrival {
+		refusal = errNotArrived
+	}
 	e.stopWaiting(s)
 	if now.Sub(p.holdEnded) > holdGap {
 		p.holdBegan = now

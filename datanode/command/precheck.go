@@ -150,7 +150,7 @@ func checkRole(c *candidate) string {
 }
 
 func checkPrimary(c *candidate) string {
-	if s := c.session; s.place.foreign || s.retry.gaveUp != "" {
+	if s := c.session; s.place.foreign || s.request.gaveUp != "" {
 		if refusal := c.checkOwner(); refusal != "" {
 			return refusal
 		}

@@ -7,9 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/store"
-	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -29,26 +27,6 @@ import (
 //   - No command waits longer than Limits.HoldTimeout, and the timeout doesn't restart for each command. Once the group
 //     has refused writes for that long, commands fail at once, until a write succeeds or the primary changes.
 //   - If a client disconnects, its held commands are discarded.
-
-// retryState is the state that a session keeps between attempts at one command, usually during a change of the primary.
-// It is reset when the command is answered.
-type retryState struct {
-	pending   bool        // The last attempt had no effect, and the command must be retried.
-	refusedBy primaryTerm // The primary that refused the last attempt.
-	since     time.Time   // When the command was first refused.
-	backoff   retry.Backoff
-	// blockedSince is when a blocking command began to wait. args are its arguments, with XREAD's $ replaced by the ID
-	// that it stood for at that time.
-	blockedSince time.Time
-	args         [][]byte
-	// scriptFlags are the flags that a restarted script turned out to need. The cached Script records them too, but may
-	// be evicted before the next attempt.
-	scriptFlags family.Flags
-	// held is true if the command has had to wait for a move. holding is set while such a wait is pending, and is the
-	// error reply in case of a timeout. gaveUp is that reply once the timeout has passed.
-	held            bool
-	holding, gaveUp Error
-}
 
 // primaryTerm identifies a group's primary and its epoch in a view.
 type primaryTerm struct {
@@ -108,23 +86,29 @@ func (e *Executor) reachesPrimary(s *Session) bool {
 // scheduleRetry records that the primary of g has refused the session's command, and reports whether the command will
 // be retried.
 func (e *Executor) scheduleRetry(s *Session, g *atollpb.Group) bool {
-	now, limit, at := e.env.Clock(), e.limits.HoldTimeout, primaryTermOf(g)
-	if s.kind.forwarded() { // For a forwarded command, the replica does the waiting.
-		s.retry.pending = true
-		return true
-	}
-	since := e.outage.begin(at, now, limit)
-	if s.retry.since.IsZero() {
-		s.retry.since = now
-	}
-	if !s.retry.blockedSince.IsZero() { // A blocked command may have outlasted earlier outages, and only this one counts.
-		s.retry.since = since
-	}
-	if s.conn.hurried.Load() || now.Sub(since) >= limit || now.Sub(s.retry.since) >= limit {
+	if !e.mayRetry(s, g) {
 		return false
 	}
-	s.retry.pending, s.retry.refusedBy = true, at
+	s.stop(waitPrimary)
 	return true
+}
+
+// mayRetry records that the primary of g has refused the session's command, and reports whether the command may wait for
+// the next primary.
+func (e *Executor) mayRetry(s *Session, g *atollpb.Group) bool {
+	if s.kind.forwarded() { // The client's replica decides.
+		return true
+	}
+	now, limit, r := e.env.Clock(), e.limits.HoldTimeout, &s.request
+	r.refusedBy = primaryTermOf(g)
+	since := e.outage.begin(r.refusedBy, now, limit)
+	if r.since.IsZero() {
+		r.since = now
+	}
+	if !r.blockedSince.IsZero() { // A blocked command may have outlasted earlier outages, and only this one counts.
+		r.since = since
+	}
+	return !s.conn.hurried.Load() && max(now.Sub(since), now.Sub(r.since)) < limit
 }
 
 // noPrimary returns the error for a command that has waited for group g's primary in vain. READONLY makes clients try
@@ -141,9 +125,9 @@ func (e *Executor) noPrimary(g *atollpb.Group) Error {
 // already waited too long.
 func (e *Executor) retryBatch(parts []batchPart, handle StoreHandle) bool {
 	for i := range parts {
-		if !e.scheduleRetry(parts[i].session, handle.Group()) {
+		if !e.mayRetry(parts[i].session, handle.Group()) {
 			for i := range parts {
-				parts[i].session.retry = retryState{}
+				parts[i].session.request = requestState{}
 			}
 			return false
 		}
@@ -151,7 +135,8 @@ func (e *Executor) retryBatch(parts []batchPart, handle StoreHandle) bool {
 	for i := range parts {
 		parts[i].undo()
 		s := parts[i].session
-		parts[i].done, s.block.waiting = 0, false
+		parts[i].done = 0
+		s.stop(waitPrimary)
 		if mode := s.tracking.mode(); mode != nil {
 			// The failed batch may have used up a CLIENT CACHING YES. Assume so, since tracking an extra key is
 			// harmless.
@@ -164,8 +149,7 @@ func (e *Executor) retryBatch(parts []batchPart, handle StoreHandle) bool {
 // awaitRetry waits until the session's command may be retried, or until HoldTimeout expires. The caller must hold no
 // lock.
 func (e *Executor) awaitRetry(ctx context.Context, s *Session) {
-	t := &s.retry
-	t.pending = false
+	t := &s.request
 	if t.since.IsZero() {
 		t.since = e.env.Clock()
 	}
@@ -203,7 +187,7 @@ func (e *Executor) canRetry(s *Session, again time.Time) (yes bool, other <-chan
 	if handle.Primary() {
 		return !isPrimaryChange(handle.Store().Writable()) && !handle.Store().Gathers(s.ns.durability), other
 	}
-	return primaryTermOf(handle.Group()) != s.retry.refusedBy || !e.env.Clock().Before(again), other
+	return primaryTermOf(handle.Group()) != s.request.refusedBy || !e.env.Clock().Before(again), other
 }
 
 // promotionWait is how long a forwarded command waits on a new primary that doesn't accept writes yet. The view names a

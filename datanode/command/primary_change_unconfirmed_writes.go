@@ -101,7 +101,7 @@ type unconfirmedBatch struct {
 // place of its later reply.
 func (e *Executor) deferUnconfirmed(sc *scratch, parts []batchPart, handle StoreHandle, err error) bool {
 	s := parts[0].session
-	if sc != &s.scratch || s.block.waiting && s.block.waiter.Load() != nil || !endedByEpochChange(handle, err) || sc.tx.Index() == 0 {
+	if sc != &s.scratch || s.outcome.reason == waitKeys || !endedByEpochChange(handle, err) || sc.tx.Index() == 0 {
 		return false
 	}
 	s.unconfirmed = &unconfirmedBatch{

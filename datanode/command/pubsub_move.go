@@ -128,8 +128,7 @@ func (e *Executor) Relocate(s *Session, v *tenant.View) {
 	switch passing := s.handoff.subscriptions != nil; {
 	case s.conn.closing:
 	case (passing || s.Subscribed() || s.followsPrimary(&s.auth.grant)) && e.leavesFor(s, v, &s.auth.grant):
-		s.handoff.wanted = s.auth.grant
-		e.prepareHandoff(s, nil, false)
+		e.prepareHandoff(s, s.auth.grant, nil, false)
 	case passing: // The namespace has moved again, so the session has missed a placement.
 		e.stats.handoffs.closed.Add(1)
 		s.conn.closing = true

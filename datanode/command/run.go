@@ -17,7 +17,7 @@ import (
 // locks, one store transaction and one commit. The functions below are in the order in which a SET passes them:
 //
 //  1. Execute cuts the pipeline that package resp has read into batches.
-//  2. runBatch acquires a store handle, renews the session's grant, and plans the batch: it looks up each command and
+//  2. attempt acquires a store handle, renews the session's grant, and plans the batch: it looks up each command and
 //     runs its prechecks (batch_plan.go, precheck.go).
 //  3. transact preloads the rows that are on disk (batch_preload.go), locks the keys of all planned commands, and opens
 //     the transaction.
@@ -38,7 +38,7 @@ import (
 //     that view, so a revoked token fails at the next batch.
 //   - Every path releases the handle exactly once, and before it waits for a client, a pause or a new primary. A change
 //     of the node's role waits for all handles.
-//   - A command is only tried again if it has certainly changed nothing. runBatch then returns 0.
+//   - A command is only tried again if it has certainly changed nothing. Its session's outcome says why (outcome.go).
 //
 // The side cases are in other files. batch_admission.go has a loading node, a revoked token and commands that must wait
 // before they start. execute_without_batch.go has commands without a transaction, forward_*.go has writes on a
@@ -48,54 +48,61 @@ import (
 // Execute runs the commands of one pipeline in order and writes their replies to s.Out. It calls flush between two
 // batches if many bytes are buffered, and returns flush's error.
 func (e *Executor) Execute(ctx context.Context, s *Session, cmds []redcon.Command, flush func() error) error {
-	now, all := e.env.NowMS(), len(cmds)
-	defer func() {
-		if s.Touch(e.env.Clock()); s.conn.closing || s.conn.drop {
-			e.BeginClose(s)
-		}
-	}()
-	s.activity.commands.Add(uint64(len(cmds)))
+	all := len(cmds)
+	s.activity.commands.Add(uint64(all))
 	s.output.flush, s.output.flushed, s.pubsub.synced = flush, 0, false
-	defer e.stopWaiting(s)
-	defer s.room.end()
-	for len(cmds) > 0 && !s.conn.closing && !s.conn.drop && !(s.kind == sessionForwarded && s.retry.pending) {
-		n := e.runBatch(ctx, s, cmds, now)
-		e.finishAttempt(ctx, s, cmds, n)
-		if cmds = cmds[n:]; len(cmds) == 0 {
-			break
+	defer e.endPipeline(s)
+	for len(cmds) > 0 && !s.conn.ending() {
+		last, answered := s.outcome, 0
+		s.stop(proceed)
+		switch last.reason {
+		case proceed, replan:
+			answered = e.attempt(ctx, s, cmds)
+		case handOff:
+			e.prepareHandoff(s, *last.owner, cmds, len(cmds) < all)
+			return nil
+		case waitPrimary, waitSeal, waitArrival:
+			if s.kind.forwarded() { // The client's replica does the waiting.
+				s.outcome = last
+				return nil
+			}
+			if last.reason == waitPrimary {
+				e.awaitRetry(ctx, s)
+			} else {
+				e.awaitMove(ctx, s, last.reason)
+			}
+		case waitRoom:
+			e.makeRoom(ctx, s)
+		case waitKeys:
+			answered = e.awaitServed(ctx, s)
 		}
-		if s.handoff.wanted.Valid() {
-			e.prepareHandoff(s, cmds, len(cmds) < all)
-			break
-		}
-		if s.Out.Len() > e.limits.RunBytes/16 {
+		e.finishStep(ctx, s, cmds, answered)
+		if cmds = cmds[answered:]; len(cmds) > 0 && s.Out.Len() > e.limits.RunBytes/16 {
 			if err := flush(); err != nil {
 				return err
 			}
 		}
-		now = e.env.NowMS() // The token may have expired while the batch waited.
 	}
 	return nil
 }
 
-// runBatch executes the longest prefix of cmds that forms one batch, and returns the number of commands answered. It
-// returns 0 if the commands must be planned again, usually after it has waited for something.
-func (e *Executor) runBatch(ctx context.Context, s *Session, cmds []redcon.Command, nowMS int64) int {
-	switch {
-	case s.retry.pending && s.retry.holding != "":
-		e.awaitMove(ctx, s)
-		return 0
-	case s.handoff.requeue > 0:
+// endPipeline releases what an unanswered command holds when Execute returns.
+func (e *Executor) endPipeline(s *Session) {
+	s.room.end()
+	e.stopWaiting(s)
+	if s.Touch(e.env.Clock()); s.conn.ending() {
+		e.BeginClose(s)
+	}
+}
+
+// attempt executes the longest prefix of cmds that forms one batch, and returns the number of commands answered. If it
+// stops before a command, s.outcome says why.
+func (e *Executor) attempt(ctx context.Context, s *Session, cmds []redcon.Command) int {
+	if s.handoff.requeue > 0 {
 		e.requeue(s, &cmds[0])
 		return 1
-	case s.retry.pending:
-		e.awaitRetry(ctx, s)
-		return 0
-	case s.room.wanted:
-		e.makeRoom(ctx, s)
-		return 0
 	}
-	handle, refused := e.acquireHandle(s, cmds, nowMS)
+	handle, refused := e.acquireHandle(s, cmds, e.env.NowMS())
 	if handle == nil {
 		return refused
 	}
@@ -108,21 +115,15 @@ func (e *Executor) runBatch(ctx context.Context, s *Session, cmds []redcon.Comma
 	start, data := s.Out.Len(), usesData(plan)
 	n, handled := e.runWithoutBatch(ctx, s, handle, cmds, plan, data)
 	if !handled {
-		s.block.waiting = false
 		n = e.executeBatch(s, handle, cmds[:len(plan)], data)
-		if s.block.waiting || s.servedMeanwhile(n) {
-			n = e.awaitServed(ctx, s)
+		if s.outcome.reason == waitKeys || s.servedMeanwhile(n) {
+			return 0
 		}
 	}
-
 	e.resolveUnconfirmed(ctx, s)
-	if n == 0 || s.retry.pending || s.handoff.wanted.Valid() || s.room.wanted && handled { // In the last case, EXEC has found the cache full.
-		return 0
+	if n > 0 {
+		s.finishReplies(start, plan[0].flags)
 	}
-	if s.Out.Overflowed() {
-		s.refuseReply(start, plan[0].flags)
-	}
-	e.applyReplyMode(s, start)
 	return n
 }
 
@@ -226,7 +227,7 @@ func (e *Executor) callAll(sc *scratch, parts []batchPart) (err error) {
 func (e *Executor) callPart(sc *scratch, part *batchPart, room int, others bool) (more bool, err error) {
 	c, s := &sc.ctx, part.session
 	c.bindSession(s)
-	if s.room.wanted { // A batch that has failed is being executed again, from an earlier command.
+	if s.cancelStop(waitRoom) { // A batch that has failed is being executed again, from an earlier command.
 		s.room.end()
 	}
 	if c.changes != nil {
@@ -245,7 +246,7 @@ func (e *Executor) callPart(sc *scratch, part *batchPart, room int, others bool)
 		}
 		p := &part.plan[i]
 		if s.ns.rules != nil && p.kind != kindRefused {
-			if e.checkLimits(sc, s, p, &part.cmds[i]); s.room.wanted {
+			if e.checkLimits(sc, s, p, &part.cmds[i]); s.stopped() {
 				return false, nil
 			}
 			if part.isMulti && p.kind == kindRefused {

@@ -143,19 +143,19 @@ func (e *Executor) checkBusyScripts(s *Session, plan []planned, cmds []redcon.Co
 		return 0, e.waitFunc(s, left, changed)
 	}
 	select {
-	case <-s.script.lockFreed:
-		s.script.lockFreed = nil
+	case <-s.request.lockFreed:
+		s.request.lockFreed = nil
 	default:
 	}
 	switch {
-	case s.script.lockFreed == nil:
+	case s.request.lockFreed == nil:
 		return n, nil
 	case e.elapsed()-s.ns.state.long.oldest(e.elapsed()) >= e.busyAfter():
 		return refuseFirst(plan, errBusy), nil
 	case ends:
 		return refuseFirst(plan, errClosingSoon), nil
 	}
-	return 0, e.waitFunc(s, lockRetryInterval, s.script.lockFreed)
+	return 0, e.waitFunc(s, lockRetryInterval, s.request.lockFreed)
 }
 
 // busyAfter returns the busy-reply-threshold setting.

@@ -71,11 +71,8 @@ var errRestartBatch = errors.New("the command must be restarted in a new batch")
 
 // scriptState is what a session remembers about its scripts.
 type scriptState struct {
-	running       bool // A script is calling commands.
-	needsOwnBatch bool // The last batch was abandoned, so the next script must not share its batch.
-	// lockFreed is set when a batch gives up waiting for a lock that a script holds. It is closed once the lock is free.
-	lockFreed <-chan struct{}
-	debug     bool // SCRIPT DEBUG asked for the debugger for the next script.
+	running bool // A script is calling commands.
+	debug   bool // SCRIPT DEBUG asked for the debugger for the next script.
 }
 
 // scriptCall is the state of one running script. It implements script.Host.
@@ -288,12 +285,12 @@ func (h *scriptCall) mustRestart(args [][]byte) bool {
 	switch {
 	case !h.holdsLocks(args):
 		h.script.Undeclared.Store(true)
-		outer.Session.retry.scriptFlags |= family.FlagExclusive
+		outer.Session.request.scriptFlags |= family.FlagExclusive
 	case outer.crossConnection && p.kind == kindData && p.flags&family.FlagShort == 0:
 		h.script.SetAlone()
 	case p.flags&publishes == publishes && outer.Flags&publishes != publishes && !outer.Session.multi.open:
 		h.script.Publishes.Store(true)
-		outer.Session.retry.scriptFlags |= publishes
+		outer.Session.request.scriptFlags |= publishes
 	default:
 		return false
 	}

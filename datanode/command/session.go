@@ -49,7 +49,6 @@ type Session struct {
 
 	// Replication.
 	writes      sessionWrites
-	retry       retryState
 	unconfirmed *unconfirmedBatch   // Nil unless the last batch's replies wait for the next epoch.
 	primary     primarySessionState // On a replica, the client's session on the primary.
 	forwarded   forwardedState      // On the primary, for the client of a replica.
@@ -59,6 +58,8 @@ type Session struct {
 	handoff handoffState
 
 	// Execution.
+	outcome      outcome
+	request      requestState
 	fixedCommand *command    // If set, an internal session executes this command whatever args[0] names.
 	prepaid      bool        // The session's commands have already been charged to the namespace's rates.
 	apiRefusal   *apiProblem // Why admitAPI has ended the session.

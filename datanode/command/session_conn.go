@@ -20,7 +20,10 @@ type connState struct {
 
 // Closing reports whether the connection must be closed. If drop is also true, its buffered replies must be discarded
 // instead of being sent first.
-func (s *Session) Closing() (closing, drop bool) { return s.conn.closing || s.conn.drop, s.conn.drop }
+func (s *Session) Closing() (closing, drop bool) { return s.conn.ending(), s.conn.drop }
+
+// ending reports whether the session must execute no more commands.
+func (c *connState) ending() bool { return c.closing || c.drop }
 
 // Close closes the connection. A command that is executing runs to its end, but waits for other nodes are cancelled,
 // and replies may be lost. Any goroutine may call it.

@@ -87,6 +87,9 @@ func (e *Executor) renewGrant(s *Session, v *tenant.View, nowMS int64) bool {
 	return true
 }
 
+// revoked reports whether the session is ending because renewGrant has found its token invalid.
+func (s *Session) revoked() bool { return s.conn.closing && s.auth.view == nil }
+
 // applyGrant gives the session the namespace and role in g, which comes from view v. If the namespace changes, the
 // session leaves its old namespace first.
 func (e *Executor) applyGrant(s *Session, v *tenant.View, g tenant.Grant) {

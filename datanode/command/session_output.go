@@ -28,8 +28,17 @@ const (
 // Silenced reports whether CLIENT REPLY currently suppresses replies.
 func (s *Session) Silenced() bool { return s.output.mode != replyOn }
 
+// finishReplies is called when commands have been answered, with the offset of their replies and the flags of the first
+// command. It replaces replies that were too large, and applies CLIENT REPLY.
+func (s *Session) finishReplies(start int, flags family.Flags) {
+	if s.Out.Overflowed() {
+		s.refuseReply(start, flags)
+	}
+	s.applyReplyMode(start)
+}
+
 // applyReplyMode discards the replies after offset start if CLIENT REPLY suppresses them, and advances the SKIP mode.
-func (e *Executor) applyReplyMode(s *Session, start int) {
+func (s *Session) applyReplyMode(start int) {
 	switch s.output.mode {
 	case replyOff:
 		s.Out.Truncate(start)

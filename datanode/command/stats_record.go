@@ -209,7 +209,7 @@ func (e *Executor) recordDuration(c *Ctx, p *planned) {
 	case p.kind == kindStandalone && (p.flags&family.FlagBlocking != 0 || p.cmd.Name == "exec"):
 		// Waiting doesn't count as slow, and the commands of EXEC are recorded individually.
 	default:
-		if took = c.Session.block.workTime(took); int64(took) >= c.slowThreshold {
+		if took = c.Session.workTime(took); int64(took) >= c.slowThreshold {
 			e.recordSlow(c.Session, p.cmd, c.Args, took)
 		}
 	}

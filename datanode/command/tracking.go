@@ -354,7 +354,7 @@ func (c *changes) expired(key []byte) bool {
 
 // resetCaching clears the effect of CLIENT CACHING after the command or transaction that it applied to.
 func (s *Session) resetCaching(cmd *command) {
-	if s.tracking.caching && !s.multi.open && !s.block.waiting && !s.retry.pending && (cmd == nil || !strings.HasPrefix(cmd.full, "client|")) {
+	if s.tracking.caching && !s.multi.open && !s.stopped() && (cmd == nil || !strings.HasPrefix(cmd.full, "client|")) {
 		s.tracking.caching = false
 	}
 }
