@@ -35,11 +35,11 @@ func (n *Node) newBackupScheduler() *backupjob.Scheduler {
 // newRestoreJobs returns the job runner that restores a single namespace to a point in time.
 func (n *Node) newRestoreJobs() *restore.Jobs {
 	return restore.New(restore.Config{
-		Past: n.member.Past, Backups: n.backups, Empty: n.member.EmptyPast, Conn: n.conns.Get, BytesPerSecond: n.cfg.SyncRateBytes,
+		Past: n.member.PointInTime, Backups: n.backups, Empty: n.member.EmptyPointInTime, Conn: n.conns.Get, BytesPerSecond: n.cfg.SyncRateBytes,
 		Views: n.views, Group: n.member.GroupID, Now: time.Now, Logger: n.cfg.Log,
 		Write: func(ctx context.Context, v *atollpb.LostValue) (atollpb.PutBackResult, string) {
-			return n.executor.PutBack(ctx, v, func() (bool, error) { return true, nil })
+			return n.executor.RestoreLostWrite(ctx, v, func() (bool, error) { return true, nil })
 		},
-		Copy: n.executor.CopyIn,
+		Copy: n.executor.CopyKeyFromStore,
 	})
 }

@@ -63,7 +63,7 @@ func (n *Node) Settled(index uint64, d store.Durability) error {
 	if s == nil {
 		return command.ErrLoading
 	}
-	return s.Settled(index, d)
+	return s.WaitDurable(index, d)
 }
 
 // Save implements command.Node. It starts a save (an on-disk snapshot, as for BGSAVE). If wait is set, it blocks until
@@ -85,4 +85,4 @@ func (n *Node) Save(ctx context.Context, wait bool) error {
 }
 
 // Saves implements command.Node. It returns the status of the running save and of the last one.
-func (n *Node) Saves() command.Saves { return command.Saves(n.member.Saves()) }
+func (n *Node) Saves() command.Saves { return command.Saves(n.member.SaveStatus()) }

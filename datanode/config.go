@@ -116,8 +116,8 @@ const syncEvery = 200 * time.Millisecond
 
 func orDefault[T comparable](v *T, d T) { *v = cmp.Or(*v, d) }
 
-// complete fills in the defaults and validates the configuration.
-func (c *Config) complete() error {
+// applyDefaults fills in the defaults and validates the configuration.
+func (c *Config) applyDefaults() error {
 	orDefault(&c.BlockCacheBytes, Defaults.BlockCacheBytes)
 	orDefault(&c.RowCacheBytes, Defaults.RowCacheBytes)
 	orDefault(&c.WriteBufferBytes, Defaults.WriteBufferBytes)

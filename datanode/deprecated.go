@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command"
+	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
 // FetchBackup is Fetch.Run, with FetchResult.Broken as an error.
@@ -26,3 +27,18 @@ func (n *Node) SyncLog() error {
 	}
 	return s.SyncLog()
 }
+
+// Deprecated: Use PrepareShutdown.
+func (n *Node) Leave(ctx context.Context) error { return n.PrepareShutdown(ctx) }
+
+// Deprecated: Use MissingNamespaceRecords.
+func (s *Save) Adopted() (list []*atollpb.Namespace) { return s.MissingNamespaceRecords() }
+
+// Deprecated: Use IDUpperBound.
+func (s *Save) Floor() uint64 { return s.IDUpperBound() }
+
+// Deprecated: Use HistoryID.
+func (s *Save) History() string { return s.HistoryID() }
+
+// Deprecated: Use UnservedNamespaces.
+func (s *Save) Unserved() (list []Unserved) { return s.UnservedNamespaces() }

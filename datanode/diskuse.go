@@ -35,7 +35,7 @@ func (n *Node) measureDisk(ctx context.Context) {
 			n.cfg.Log.Warn("can't measure disk use", "err", err)
 		}
 		failing = err != nil
-		n.disk.Store(&diskReading{use, n.member.ShortOfRoom()})
+		n.disk.Store(&diskReading{use, n.member.LowOnSpace()})
 		if !retry.Sleep(ctx, min(max(diskPauseFactor*time.Since(began), diskPauseMin), diskPauseMax)) {
 			return
 		}

@@ -16,7 +16,7 @@ type replicationServer struct {
 }
 
 func (s *replicationServer) Follow(stream grpc.BidiStreamingServer[atollpb.SinkMessage, atollpb.SourceMessage]) error {
-	return s.n.member.Follow(stream)
+	return s.n.member.ServeFollower(stream)
 }
 
 func (s *replicationServer) Snapshot(r *atollpb.SnapshotRequest, stream grpc.ServerStreamingServer[atollpb.SnapshotFrame]) error {
@@ -28,11 +28,11 @@ func (s *replicationServer) Publish(stream grpc.ClientStreamingServer[atollpb.Pu
 }
 
 func (s *replicationServer) Promise(ctx context.Context, r *atollpb.PromiseRequest) (*atollpb.PromiseResponse, error) {
-	return s.n.member.Promise(ctx, r)
+	return s.n.member.FenceEpoch(ctx, r)
 }
 
 func (s *replicationServer) Attend(r *atollpb.AttendRequest, stream grpc.ServerStreamingServer[atollpb.AttendResponse]) error {
-	return s.n.member.Attend(r, stream)
+	return s.n.member.ServeLiveness(r, stream)
 }
 
 func (s *replicationServer) Forward(stream atollpb.Replication_ForwardServer) error {
@@ -44,15 +44,15 @@ func (s *replicationServer) Session(stream atollpb.Replication_SessionServer) er
 }
 
 func (s *replicationServer) Edits(r *atollpb.EditsRequest, stream grpc.ServerStreamingServer[atollpb.EditsResponse]) error {
-	return s.n.member.Edits(r, stream)
+	return s.n.member.StreamChangedKeys(r, stream)
 }
 
 func (s *replicationServer) PutBack(ctx context.Context, r *atollpb.PutBackRequest) (*atollpb.PutBackResponse, error) {
-	return s.n.member.PutBack(ctx, r)
+	return s.n.member.RestoreLostWrites(ctx, r)
 }
 
 func (s *replicationServer) Lost(ctx context.Context, r *atollpb.LostRequest) (*atollpb.LostResponse, error) {
-	return s.n.member.Lost(ctx, r)
+	return s.n.member.HandleLostWrites(ctx, r)
 }
 
 func (s *replicationServer) Backups(ctx context.Context, r *atollpb.BackupsRequest) (*atollpb.BackupsResponse, error) {
@@ -61,7 +61,7 @@ func (s *replicationServer) Backups(ctx context.Context, r *atollpb.BackupsReque
 
 // Restore starts, shows or stops a point-in-time restore of a namespace on this primary.
 func (s *replicationServer) Restore(ctx context.Context, r *atollpb.RestoreRequest) (*atollpb.RestoreResponse, error) {
-	store, err := s.n.member.Serving(r.GetClusterId(), r.GetToNodeId(), r.GetWireVersion())
+	store, err := s.n.member.PrimaryStore(r.GetClusterId(), r.GetToNodeId(), r.GetWireVersion())
 	if err != nil {
 		return nil, err
 	}
@@ -71,7 +71,7 @@ func (s *replicationServer) Restore(ctx context.Context, r *atollpb.RestoreReque
 // Unflush lists a namespace's FLUSHDB and FLUSHALL commands that can still be undone. If the request names such a
 // command, Unflush first undoes that command.
 func (s *replicationServer) Unflush(ctx context.Context, r *atollpb.UnflushRequest) (*atollpb.UnflushResponse, error) {
-	st, err := s.n.member.Serving(r.GetClusterId(), r.GetToNodeId(), r.GetWireVersion())
+	st, err := s.n.member.PrimaryStore(r.GetClusterId(), r.GetToNodeId(), r.GetWireVersion())
 	if err != nil {
 		return nil, err
 	}
@@ -80,7 +80,7 @@ func (s *replicationServer) Unflush(ctx context.Context, r *atollpb.UnflushReque
 		out.Refused = s.n.executor.Unflush(ctx, r.GetNamespaceId(), r.GetFlush())
 		s.n.cfg.Log.Info("an operator asked to undo a flush", "namespace_id", r.GetNamespaceId(), "flush", r.GetFlush(), "token", r.GetTokenId(), "refused", out.GetRefused())
 	}
-	for _, a := range st.Namespace(r.GetNamespaceId()).Aside() {
+	for _, a := range st.Namespace(r.GetNamespaceId()).DetachedFlushes() {
 		f := &atollpb.Flushed{Flush: a.Flush, AtMs: a.SinceMS, UntilMs: a.UntilMS}
 		for _, d := range a.Databases {
 			f.Databases = append(f.Databases, &atollpb.FlushedDatabase{Db: uint32(d.DB), Keys: uint64(d.Keys), Bytes: uint64(d.Bytes)})
@@ -97,10 +97,10 @@ type tenantDataServer struct {
 }
 
 func (s tenantDataServer) Access(ctx context.Context, r *atollpb.AccessRequest) (*atollpb.AccessResponse, error) {
-	if _, err := s.n.member.Serving(r.GetClusterId(), r.GetToNodeId(), r.GetWireVersion()); err != nil {
+	if _, err := s.n.member.PrimaryStore(r.GetClusterId(), r.GetToNodeId(), r.GetWireVersion()); err != nil {
 		return nil, err
 	}
-	return s.n.executor.Access(ctx, r, resp.SplitInline), nil
+	return s.n.executor.ServeAPIRequest(ctx, r, resp.SplitInline), nil
 }
 
 // pastDataServer implements atollpb.PastDataServer.
@@ -111,7 +111,7 @@ type pastDataServer struct {
 
 // ReadPast sends a namespace's data of a past time to the primary of another group.
 func (s pastDataServer) ReadPast(r *atollpb.RestoreRequest, stream grpc.ServerStreamingServer[atollpb.PastFrame]) error {
-	store, err := s.n.member.Serving(r.GetClusterId(), r.GetToNodeId(), r.GetWireVersion())
+	store, err := s.n.member.PrimaryStore(r.GetClusterId(), r.GetToNodeId(), r.GetWireVersion())
 	if err != nil {
 		return err
 	}

@@ -19,7 +19,7 @@ func (n *Node) Facts() command.Facts {
 	f := command.Facts{
 		NodeID: n.cfg.NodeID, Incarnation: n.identity.Incarnation(), RESPAddr: n.cfg.RESPAddr, ClusterAddr: n.cfg.ClusterAddr,
 		State: stateName(st.State), Note: st.Note, SourceUp: st.SourceUp, Syncing: st.Syncing,
-		ViewAge: n.views.Silence(), Roster: n.member.Roster(), Liveness: n.liveness.Within(n.cfg.TimeoutScale.Of(livenessAgeMax)),
+		ViewAge: n.views.SinceLastContact(), Roster: n.member.Roster(), Liveness: n.liveness.RecentAnswer(n.cfg.TimeoutScale.Scale(livenessAgeMax)),
 	}
 	if !st.Heard.IsZero() {
 		f.LagSeconds = int64(time.Since(st.Heard).Seconds())
@@ -28,7 +28,7 @@ func (n *Node) Facts() command.Facts {
 	if s == nil {
 		return f
 	}
-	if why := n.member.Differs(); why != "" {
+	if why := n.member.Divergence(); why != "" {
 		f.Note = why
 	}
 	if why := readOnly(s); why != "" {

@@ -16,14 +16,14 @@ import (
 func (n *Node) registration() *membership.Registration {
 	return &membership.Registration{
 		Identity: n.identity, Client: n.meta, Views: n.views, ClusterAddr: n.cfg.ClusterAddr, Request: n.joinRequest,
-		KeepJoining: n.cfg.KeepJoining, Log: n.cfg.Log, Enlisted: n.enlisted, TimeoutScale: n.cfg.TimeoutScale,
+		KeepJoining: n.cfg.KeepJoining, Log: n.cfg.Log, Enlisted: n.isRegistered, TimeoutScale: n.cfg.TimeoutScale,
 	}
 }
 
-// enlisted reports whether the view has all that this node registers. A node that has joined below the format version
+// isRegistered reports whether the view has all that this node registers. A node that has joined below the format version
 // for TLS addresses must join again once the cluster has that version.
-func (n *Node) enlisted(v *tenant.View) bool {
-	return n.member.Enlisted(v) && (v.Format() < rpc.FormatTLSAddr || v.Node(n.cfg.NodeID).GetRespTlsAddr() == n.cfg.RESPTLSAddr)
+func (n *Node) isRegistered(v *tenant.View) bool {
+	return n.member.IsRegistered(v) && (v.Format() < rpc.FormatTLSAddr || v.Node(n.cfg.NodeID).GetRespTlsAddr() == n.cfg.RESPTLSAddr)
 }
 
 // joinRequest describes this node's identity and the data on its disk.
@@ -31,8 +31,8 @@ func (n *Node) joinRequest() *atollpb.JoinRequest {
 	r := &atollpb.JoinRequest{
 		ClusterId: n.identity.ClusterID(), NodeId: n.cfg.NodeID, Incarnation: n.identity.Incarnation(),
 		RespAddr: n.cfg.RESPAddr, RespTlsAddr: n.cfg.RESPTLSAddr, ClusterAddr: n.cfg.ClusterAddr, Version: n.cfg.Version, HasData: n.identity.HasData(),
-		BeginEmpty: n.cfg.BeginEmpty, WireVersion: rpc.WireVersion, FormatVersion: rpc.FormatNewest, Boot: n.member.Boot(),
-		GroupId: cmp.Or(n.identity.Joined().GetGroup().GetId(), n.cfg.Group),
+		BeginEmpty: n.cfg.BeginEmpty, WireVersion: rpc.WireVersion, FormatVersion: rpc.FormatNewest, Boot: n.member.BootID(),
+		GroupId: cmp.Or(n.identity.LastJoin().GetGroup().GetId(), n.cfg.Group),
 	}
 	if s := n.member.Store(); s != nil {
 		r.HasData, r.DataHistoryId = true, cmp.Or(s.Applied().History, s.Log().State().History)
@@ -44,12 +44,12 @@ func (n *Node) joinRequest() *atollpb.JoinRequest {
 // groupID returns the id of the group that the node has joined. Before the first join, the node's invitation may still
 // name another group.
 func (n *Node) groupID() uint32 {
-	return cmp.Or(n.identity.Joined().GetGroup().GetId(), n.cfg.Group, placement.FirstGroup)
+	return cmp.Or(n.identity.LastJoin().GetGroup().GetId(), n.cfg.Group, placement.FirstGroup)
 }
 
 // placement returns the node's group and its members, as of the last successful join.
 func (n *Node) placement() replication.Placement {
-	r := n.identity.Joined()
+	r := n.identity.LastJoin()
 	return replication.Placement{Group: r.GetGroup(), Nodes: r.GetNodes(), Revision: r.GetRevision()}
 }
 
@@ -64,8 +64,8 @@ func (n *Node) beginEpoch(ctx context.Context, r *atollpb.BeginEpochRequest) err
 	})
 }
 
-// askLease asks the metadata service to confirm that this node is still the primary of its epoch.
-func (n *Node) askLease(ctx context.Context, r *atollpb.LeaseRequest) (confirmed bool, err error) {
+// requestLease asks the metadata service to confirm that this node is still the primary of its epoch.
+func (n *Node) requestLease(ctx context.Context, r *atollpb.LeaseRequest) (confirmed bool, err error) {
 	r.ClusterId = n.identity.ClusterID()
 	err = n.meta.Call(ctx, func(ctx context.Context, m atollpb.MetadataClient) error {
 		reply, err := m.Lease(ctx, r)
@@ -75,8 +75,8 @@ func (n *Node) askLease(ctx context.Context, r *atollpb.LeaseRequest) (confirmed
 	return confirmed, err
 }
 
-// changeGroup asks the metadata service to change the set of in-sync replicas.
-func (n *Node) changeGroup(ctx context.Context, r *atollpb.ChangeGroupRequest) (reply *atollpb.ChangeGroupResponse, err error) {
+// changeInSyncSet asks the metadata service to change the set of in-sync replicas.
+func (n *Node) changeInSyncSet(ctx context.Context, r *atollpb.ChangeGroupRequest) (reply *atollpb.ChangeGroupResponse, err error) {
 	r.ClusterId = n.identity.ClusterID()
 	err = n.meta.Call(ctx, func(ctx context.Context, m atollpb.MetadataClient) error {
 		reply, err = m.ChangeGroup(ctx, r)
@@ -85,10 +85,10 @@ func (n *Node) changeGroup(ctx context.Context, r *atollpb.ChangeGroupRequest) (
 	return reply, err
 }
 
-// Leave prepares a shutdown. If this node is the primary, it waits until another node has taken over or ctx ends.
-func (n *Node) Leave(ctx context.Context) error { return n.member.Leave(ctx) }
+// PrepareShutdown prepares a shutdown. If this node is the primary, it waits until another node has taken over or ctx ends.
+func (n *Node) PrepareShutdown(ctx context.Context) error { return n.member.PrepareShutdown(ctx) }
 
-func (n *Node) renewer() *membership.Renewer {
+func (n *Node) newRenewer() *membership.Renewer {
 	return &membership.Renewer{
 		Certificate: n.cfg.Identity, Identity: n.identity, Client: n.meta, Views: n.views, Follows: n.cfg.KeepJoining, Log: n.cfg.Log,
 	}

@@ -42,9 +42,9 @@ func (e *lagEstimator) record(now time.Time, log replog.State) {
 	e.samples = append(e.samples, logSample{now, log.Last, log.EndOffset})
 }
 
-// behind estimates the lag of a replica that has written the log up to the given index. bytes is an upper bound, and
+// estimateLag estimates the lag of a replica that has written the log up to the given index. bytes is an upper bound, and
 // age is a lower bound.
-func (e *lagEstimator) behind(now time.Time, written uint64) (bytes uint64, age time.Duration) {
+func (e *lagEstimator) estimateLag(now time.Time, written uint64) (bytes uint64, age time.Duration) {
 	i := sort.Search(len(e.samples), func(i int) bool { return e.samples[i].last > written })
 	if i == len(e.samples) {
 		return 0, 0
@@ -52,15 +52,15 @@ func (e *lagEstimator) behind(now time.Time, written uint64) (bytes uint64, age 
 	return e.samples[len(e.samples)-1].offset - e.samples[max(i-1, 0)].offset, now.Sub(e.samples[i].at)
 }
 
-// followers returns the lag of each of a primary's replicas.
-func (e *lagEstimator) followers(now time.Time, list []replication.FollowerStatus) []*atollpb.FollowerReport {
+// followerLags returns the lag of each of a primary's replicas.
+func (e *lagEstimator) followerLags(now time.Time, list []replication.FollowerStatus) []*atollpb.FollowerReport {
 	if len(e.samples) == 0 {
 		return nil
 	}
 	var all []*atollpb.FollowerReport
 	last := e.samples[len(e.samples)-1].last
 	for _, f := range list {
-		bytes, age := e.behind(now, f.Written)
+		bytes, age := e.estimateLag(now, f.Written)
 		all = append(all, &atollpb.FollowerReport{NodeId: f.NodeID, Entries: last - min(last, f.Written), Bytes: bytes, Ms: age.Milliseconds()})
 	}
 	return all

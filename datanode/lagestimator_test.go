@@ -14,7 +14,7 @@ func TestLagEstimator(t *testing.T) {
 	var e lagEstimator
 	begin := time.Now()
 	at := func(second int) time.Time { return begin.Add(time.Duration(second) * time.Second) }
-	if got := e.followers(at(0), []replication.FollowerStatus{{NodeID: "a"}}); got != nil {
+	if got := e.followerLags(at(0), []replication.FollowerStatus{{NodeID: "a"}}); got != nil {
 		t.Errorf("before anything is known: %v", got)
 	}
 	for i := range 10 {
@@ -25,7 +25,7 @@ func TestLagEstimator(t *testing.T) {
 		written, bytes uint64
 		age            time.Duration
 	}{{90, 0, 0}, {100, 0, 0}, {85, 1000, 11 * time.Second}, {60, 3000, 13 * time.Second}, {0, 9000, 19 * time.Second}} {
-		if bytes, age := e.behind(at(20), tt.written); bytes != tt.bytes || age != tt.age {
+		if bytes, age := e.estimateLag(at(20), tt.written); bytes != tt.bytes || age != tt.age {
 			t.Errorf("up to %d: %d bytes, %v", tt.written, bytes, age)
 		}
 	}
@@ -34,7 +34,7 @@ func TestLagEstimator(t *testing.T) {
 	}
 	now := at(10*samplesMax - 1)
 	for _, late := range []uint64{1, 100, 9000} {
-		bytes, age := e.behind(now, uint64(100+10*samplesMax-1)-late)
+		bytes, age := e.estimateLag(now, uint64(100+10*samplesMax-1)-late)
 		if exact := time.Duration(late-1) * time.Second; age > exact || age < exact/2 || bytes < 100*late || bytes > 400*late {
 			t.Errorf("%d entries are %d bytes, and %v", late, bytes, age)
 		}

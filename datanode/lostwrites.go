@@ -9,14 +9,14 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// lostValues returns the callbacks that read, preview and restore lost writes. A write is lost if the old primary had
+// lostWriteCallbacks returns the callbacks that read, preview and restore lost writes. A write is lost if the old primary had
 // it and a failover promoted a node that didn't.
-func (n *Node) lostValues() *lost.Values {
+func (n *Node) lostWriteCallbacks() *lost.Values {
 	return &lost.Values{
 		Read:    readLost,
 		Preview: previewLost,
 		Write: func(ctx context.Context, v *atollpb.LostValue, changed func() (bool, error)) (atollpb.PutBackResult, string) {
-			return n.executor.PutBack(ctx, v, changed)
+			return n.executor.RestoreLostWrite(ctx, v, changed)
 		},
 	}
 }
@@ -40,7 +40,7 @@ func readLost(s *store.Store, e store.Edit, most int) (t store.Type, value []byt
 	s.Namespace(e.Namespace).Begin(&tx, store.TxOptions{})
 	defer tx.End()
 	if e.DB == store.FunctionsDB {
-		if row, ok := tx.Get(tx.Functions(), e.Key); ok {
+		if row, ok := tx.Get(tx.FunctionsDB(), e.Key); ok {
 			t = row.Type
 		}
 		return t, nil, 0, nil

@@ -38,7 +38,7 @@ const waitApplied = time.Second
 func (n *Node) Namespaces(ctx context.Context, call command.NamespaceCall) (command.NamespaceResult, error) {
 	r := &atollpb.NamespacesRequest{
 		ClusterId: n.identity.ClusterID(), NodeId: n.cfg.NodeID, Op: namespaceOps[call.Op], Name: call.Name,
-		TokenHash: call.TokenHash, RequestId: rand.Text(), WaitAppliedMs: n.cfg.TimeoutScale.Of(waitApplied).Milliseconds(),
+		TokenHash: call.TokenHash, RequestId: rand.Text(), WaitAppliedMs: n.cfg.TimeoutScale.Scale(waitApplied).Milliseconds(),
 		TokenId: call.TokenID, ClientAddr: strings.ToValidUTF8(call.Client, "?"),
 		NamespaceId: call.ID, NotifyEvents: call.Events.String(),
 	}

@@ -71,7 +71,7 @@ type Node struct {
 // Open opens the node's data directory. It uses the network only if Config.DiscardData is set, to ask whether the
 // cluster accepts the data.
 func Open(ctx context.Context, c Config) (*Node, error) {
-	if err := c.complete(); err != nil {
+	if err := c.applyDefaults(); err != nil {
 		return nil, err
 	}
 	if err := prepareDir(c.Dir); err != nil {
@@ -81,7 +81,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	if joined := id.Joined().GetGroup().GetId(); joined != 0 && c.Group != 0 && joined != c.Group {
+	if joined := id.LastJoin().GetGroup().GetId(); joined != 0 && c.Group != 0 && joined != c.Group {
 		return nil, fmt.Errorf("group: the data directory %s belongs to group %d, not %d: give that group or none, or an empty data directory", c.Dir, joined, c.Group)
 	}
 	files, err := connlimit.Current()
@@ -95,11 +95,11 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	if _, err := backup.ParseKey(c.Backup.Key); err != nil { // Fail now, and not when the first backup is due.
 		return nil, errors.Join(err, n.Close())
 	}
-	if err := n.openParts(); err != nil {
+	if err := n.openViewAndStore(); err != nil {
 		return nil, errors.Join(err, n.Close())
 	}
 	if c.DiscardData && (id.HasData() || id.ClusterID() != "") {
-		if err := n.discardRefused(ctx); err != nil {
+		if err := n.discardDataIfRefused(ctx); err != nil {
 			return nil, errors.Join(err, n.Close())
 		}
 	}
@@ -112,15 +112,15 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	return n, nil
 }
 
-// openParts opens the view that is stored on disk, and then the store.
-func (n *Node) openParts() error {
+// openViewAndStore opens the view that is stored on disk, and then the store.
+func (n *Node) openViewAndStore() error {
 	var err error
 	if n.views, err = tenant.OpenViews(vfs.Default, n.cfg.Dir); err != nil {
 		return err
 	}
-	n.views.HoldRoom()
+	n.views.ReserveDiskSpace()
 	n.seeds = slices.Clone(n.cfg.Join)
-	for _, m := range n.identity.Joined().GetMetadataNodes() {
+	for _, m := range n.identity.LastJoin().GetMetadataNodes() {
 		n.seeds = append(n.seeds, m.GetClusterAddr())
 	}
 	n.meta = membership.NewClient(n.conns, n.views, n.seeds)
@@ -128,10 +128,10 @@ func (n *Node) openParts() error {
 		FS: vfs.Default, Dir: n.cfg.Dir, JoinedGroup: n.groupID, NodeID: n.cfg.NodeID, Incarnation: n.identity.Incarnation(),
 		ClusterAddr: n.cfg.ClusterAddr, ClusterID: n.identity.ClusterID, SentinelAddr: n.cfg.sentinelAddr(),
 		BootID: bootID(n.cfg.Dir), HadData: n.identity.HasData(), Views: n.views, Options: n.storeOptions,
-		Peers: n.placement, NoteData: n.identity.NoteData, BeginEpoch: n.beginEpoch, Lease: n.askLease, TimeoutScale: n.cfg.TimeoutScale,
-		ChangeGroup: n.changeGroup, Conn: n.conns.Get,
+		Peers: n.placement, NoteData: n.identity.RecordHasData, BeginEpoch: n.beginEpoch, Lease: n.requestLease, TimeoutScale: n.cfg.TimeoutScale,
+		ChangeGroup: n.changeInSyncSet, Conn: n.conns.Get,
 		BytesPerSecond: n.cfg.SyncRateBytes, SnapshotIdle: n.cfg.SnapshotIdle, ComparePerSecond: n.cfg.CompareRateBytes, SavesKept: n.cfg.SavesKept, Now: time.Now, Logger: n.cfg.Log,
-		AutoSavesEvery: n.cfg.AutoSavesEvery, AutoSavesKept: n.cfg.AutoSavesKept, Lost: n.lostValues(),
+		AutoSavesEvery: n.cfg.AutoSavesEvery, AutoSavesKept: n.cfg.AutoSavesKept, Lost: n.lostWriteCallbacks(),
 	})
 	return n.member.Open()
 }
@@ -143,12 +143,12 @@ func (n *Node) storeOptions(dir string) store.Options {
 		ReserveBytes: n.cfg.ReserveBytes, SyncEvery: syncEvery, Now: time.Now, Logger: n.cfg.Log, Fatal: n.cfg.Fatal,
 		Expired: func(namespace uint64, keys, fields int) {
 			if ex := n.hookExecutor.Load(); ex != nil {
-				ex.Expired(namespace, keys, fields)
+				ex.CountExpired(namespace, keys, fields)
 			}
 		},
 		Swept: func(swept store.Swept) {
 			if ex, v := n.hookExecutor.Load(), n.views.Current(); ex != nil && v != nil {
-				ex.Swept(v, swept)
+				ex.NotifyBackgroundDeletes(v, swept)
 			}
 		},
 		Paused: func(namespace uint64) bool {
@@ -187,9 +187,9 @@ func (n *Node) yield() {
 	}
 }
 
-// discardRefused tries to join the cluster. If the cluster refuses the node's data, it deletes the data and reopens the
+// discardDataIfRefused tries to join the cluster. If the cluster refuses the node's data, it deletes the data and reopens the
 // empty directory.
-func (n *Node) discardRefused(ctx context.Context) error {
+func (n *Node) discardDataIfRefused(ctx context.Context) error {
 	_, err := n.registration().Join(ctx)
 	if !membership.Discardable(err) {
 		return nil // Either the cluster accepted the data, or Run will retry the join.
@@ -204,7 +204,7 @@ func (n *Node) discardRefused(ctx context.Context) error {
 	if n.identity, err = membership.OpenIdentity(n.cfg.Dir, n.cfg.NodeID); err != nil {
 		return err
 	}
-	return n.openParts()
+	return n.openViewAndStore()
 }
 
 // Register adds the node's gRPC services to s.
@@ -240,7 +240,7 @@ func (n *Node) run(ctx context.Context) error {
 	start("relay", n.relay.Run)
 	start("measure disk use", unfailing(n.measureDisk))
 	start("cancel calls to former primaries", unfailing(n.forwardClient.Run))
-	start("publish the events of committed writes", unfailing(n.executor.TellKept))
+	start("publish the events of committed writes", unfailing(n.executor.RunPublishQueue))
 	start("evict keys", unfailing(n.executor.RunEviction))
 	start("data node", func(ctx context.Context) error { return n.serve(ctx, start) })
 	all.Wait()
@@ -254,36 +254,36 @@ func (n *Node) run(ctx context.Context) error {
 func (n *Node) serve(ctx context.Context, start func(string, func(context.Context) error)) error {
 	registration, before := n.registration(), n.identity.ClusterID() != ""
 	if before {
-		start("watch", n.watch)
+		start("watch", n.watchMetadata)
 	}
-	reply, err := registration.Arrive(ctx, before)
+	reply, err := registration.JoinWithRetry(ctx, before)
 	if err != nil || ctx.Err() != nil {
 		return err
 	}
 	if !before {
-		start("watch", n.watch)
+		start("watch", n.watchMetadata)
 	}
-	report := unfailing(n.reporter().Run)
+	report := unfailing(n.newReporter().Run)
 	start("report flushes", unfailing(n.flushReporter().Run))
 	start("move namespaces", unfailing(n.moves.Run))
 	start("make backups", unfailing(n.backups.Run))
 	if reply != nil {
 		n.awaitView(ctx, reply.GetRevision())
 		start("report", report)
-		start("stay registered", registration.Stay)
+		start("stay registered", registration.KeepRegistered)
 	} else {
 		n.cfg.Log.Warn("not joined yet; continuing with the stored view", "revision", n.views.Revision())
 		// Join before reporting, because another process may be running with this node's id.
 		start("join and report", func(ctx context.Context) error {
-			if _, err := registration.Arrive(ctx, false); err != nil {
+			if _, err := registration.JoinWithRetry(ctx, false); err != nil {
 				return err
 			}
-			start("stay registered", registration.Stay)
+			start("stay registered", registration.KeepRegistered)
 			return report(ctx)
 		})
 	}
 	if n.cfg.Identity != nil {
-		start("renew the certificate", unfailing(n.renewer().Run))
+		start("renew the certificate", unfailing(n.newRenewer().Run))
 	}
 	return n.member.Run(ctx)
 }
@@ -309,7 +309,7 @@ func (n *Node) awaitView(ctx context.Context, revision uint64) {
 	}
 }
 
-func (n *Node) watch(ctx context.Context) error {
+func (n *Node) watchMetadata(ctx context.Context) error {
 	w := &tenant.Watcher{
 		Views: n.views, NodeID: n.cfg.NodeID, Incarnation: n.identity.Incarnation(), ClusterID: n.identity.ClusterID(),
 		Seeds: n.seeds, Dial: n.conns.Dial, Log: n.cfg.Log,

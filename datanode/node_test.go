@@ -105,7 +105,7 @@ func (n *Node) lead(t *testing.T) {
 		_, err = n.views.Install(change)
 	}
 	if err == nil {
-		err = n.identity.NoteJoined(&atollpb.JoinResponse{ClusterId: "c", Revision: 3})
+		err = n.identity.RecordJoined(&atollpb.JoinResponse{ClusterId: "c", Revision: 3})
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -303,7 +303,7 @@ func TestRefusalNamesTheFlag(t *testing.T) {
 	dir := used(t)
 	addr, _ := serve(t, status.Error(codes.FailedPrecondition, `node "n1" belongs to another cluster (c), not to this one (d)`))
 	n := open(t, config(t, dir, addr))
-	_, err := n.registration().Arrive(t.Context(), false)
+	_, err := n.registration().JoinWithRetry(t.Context(), false)
 	if err == nil || !membership.Discardable(status.Error(codes.FailedPrecondition, err.Error())) {
 		t.Errorf("refused with %v", err)
 	}

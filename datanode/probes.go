@@ -19,11 +19,11 @@ var errLoading = errors.New("loading: the node can't serve its data yet, and ato
 // Unlike a command, it doesn't register as a reader of the store, so it never waits for a role change or a large write.
 func (n *Node) Ready() (primary bool, err error) {
 	st, s, v := n.member.Status(), n.member.Store(), n.views.Current()
-	if s == nil || v == nil || st.State == atollpb.NodeState_NODE_STATE_LOADING || n.member.Blocked() != nil ||
+	if s == nil || v == nil || st.State == atollpb.NodeState_NODE_STATE_LOADING || n.member.BlockedReason() != nil ||
 		!replication.ViewBeforeData(v.Revision(), s.Applied().MinRevision) {
 		return false, errLoading
 	}
-	if limit := n.cfg.Run.ViewStaleMax; limit > 0 && n.views.Silence() > limit {
+	if limit := n.cfg.Run.ViewStaleMax; limit > 0 && n.views.SinceLastContact() > limit {
 		return false, fmt.Errorf("cut off: the metadata service has been silent for more than view-stale-max (%s)", limit)
 	}
 	state := n.member.ProbeState()

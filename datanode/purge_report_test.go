@@ -30,9 +30,9 @@ func TestPurgeIsReportedOnceCommitted(t *testing.T) {
 	_, err = views.Install(change)
 	must(err)
 	s := storetest.OpenWith(t, storetest.Options(t, vfs.NewMem(), "data"))
-	must(s.Log().Reign()) // From now on the log waits for replicas.
+	must(s.Log().LeadWithReplicas()) // From now on the log waits for replicas.
 	must(s.PurgeNamespace(2, 4))
-	for len(s.Purged()) == 0 {
+	for len(s.PurgedNamespaces()) == 0 {
 		time.Sleep(time.Millisecond)
 	}
 	var report purgeReport

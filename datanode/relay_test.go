@@ -143,7 +143,7 @@ func (i *testNode) show(revision uint64, members ...*testNode) {
 		_, err = i.views.Install(c)
 	}
 	if err == nil && i.identity.ClusterID() == "" {
-		err = i.identity.NoteJoined(&atollpb.JoinResponse{ClusterId: "c", Revision: 3})
+		err = i.identity.RecordJoined(&atollpb.JoinResponse{ClusterId: "c", Revision: 3})
 	}
 	if err != nil {
 		i.t.Fatal(err)

@@ -21,13 +21,13 @@ const removalFormat = 4
 func (n *Node) Run(ctx context.Context) error {
 	if n.identity.Removed() {
 		n.cfg.Log.Warn("this node was removed from the cluster, and serves nothing until it has joined again")
-		if reply, err := n.registration().Arrive(ctx, false); reply == nil {
+		if reply, err := n.registration().JoinWithRetry(ctx, false); reply == nil {
 			return err
 		}
 	}
 	err := n.run(ctx)
 	if v := n.views.Current(); n.meta.Removed() && !n.cfg.KeepJoining && v != nil && v.Format() >= removalFormat {
-		err = errors.Join(err, n.identity.NoteRemoved())
+		err = errors.Join(err, n.identity.RecordRemoved())
 	}
 	return err
 }

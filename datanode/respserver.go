@@ -45,13 +45,13 @@ func (n *Node) buildServer() error {
 	})
 	n.relay = relay.New(relay.Config{
 		JoinedGroup: n.groupID, NodeID: n.cfg.NodeID, ClusterID: n.identity.ClusterID, Views: n.views, Conn: n.conns.Get,
-		Deliver: func(m *relay.Message) { ex.Deliver((*command.Message)(m)) }, Shows: n.hasApplied, WaitApplied: n.WaitApplied, Log: n.cfg.Log,
+		Deliver: func(m *relay.Message) { ex.PublishLocally((*command.Message)(m)) }, Shows: n.hasApplied, WaitApplied: n.WaitApplied, Log: n.cfg.Log,
 	})
 	n.executor = ex
 	n.hookExecutor.Store(ex)
 	forwarding := forward.Config{
 		NodeID: n.cfg.NodeID, GroupID: n.groupID, ClusterID: n.identity.ClusterID, Views: n.views,
-		TimeoutScale: n.cfg.TimeoutScale, Conn: n.conns.Get, Silent: n.member.Silent,
+		TimeoutScale: n.cfg.TimeoutScale, Conn: n.conns.Get, Silent: n.member.PrimarySilent,
 	}
 	n.forwardClient, n.forwardServer = forward.NewClient(forwarding), forward.NewServer(forwarding, ex)
 	n.server = resp.NewServer(resp.Config{

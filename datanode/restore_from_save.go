@@ -18,7 +18,7 @@ import (
 )
 
 // Save is an on-disk snapshot of a data node that OpenSave has verified. To start a new cluster from a Save, first
-// initialize the metadata from Save.View, with revisions above Save.Floor. Then create the first data node with
+// initialize the metadata from Save.View, with revisions above Save.IDUpperBound. Then create the first data node with
 // Save.Restore.
 type Save struct {
 	saved       *save.Saved
@@ -37,7 +37,7 @@ func OpenSave(ctx context.Context, dir string) (*Save, error) {
 	if err := saved.Verify(ctx, options, datatype.CheckRow); err != nil {
 		return nil, err
 	}
-	group, err := groupOfHistory(saved.View(), saved.History())
+	group, err := groupOfHistory(saved.View(), saved.HistoryID())
 	if err != nil {
 		return nil, err
 	}
@@ -48,12 +48,12 @@ func OpenSave(ctx context.Context, dir string) (*Save, error) {
 // record.
 const AdoptedPrefix = "adopted-"
 
-// Adopted returns new records for the namespaces that have rows in the save but no metadata record. This happens if a
+// MissingNamespaceRecords returns new records for the namespaces that have rows in the save but no metadata record. This happens if a
 // backup's log was replayed without the matching metadata changes. The namespaces keep their ids, and have no tokens.
 // Without a record, a namespace would have data on disk but be missing from every listing.
-func (s *Save) Adopted() (list []*atollpb.Namespace) {
+func (s *Save) MissingNamespaceRecords() (list []*atollpb.Namespace) {
 	view, now := s.saved.View(), time.Now().UnixMilli()
-	for _, id := range s.saved.Unknown() {
+	for _, id := range s.saved.UnknownNamespaces() {
 		name := AdoptedPrefix + strconv.FormatUint(id, 10)
 		for view.NamespaceByName(name) != nil {
 			name += "_"
@@ -66,12 +66,12 @@ func (s *Save) Adopted() (list []*atollpb.Namespace) {
 	return list
 }
 
-// View returns the metadata in the save, plus the records that Adopted creates for namespaces that lack one.
+// View returns the metadata in the save, plus the records that MissingNamespaceRecords creates for namespaces that lack one.
 func (s *Save) View() iter.Seq[*atollpb.ViewFrame] {
 	return func(yield func(*atollpb.ViewFrame) bool) {
-		for f := range s.saved.View().Full().Frames() {
+		for f := range s.saved.View().FullChange().Frames() {
 			if f.Last {
-				f.Namespaces = append(f.Namespaces, s.Adopted()...)
+				f.Namespaces = append(f.Namespaces, s.MissingNamespaceRecords()...)
 			}
 			if !yield(f) {
 				return
@@ -80,13 +80,13 @@ func (s *Save) View() iter.Seq[*atollpb.ViewFrame] {
 	}
 }
 
-// Floor returns an upper bound of all revisions and namespace ids in the save. The new cluster's ids start above it.
-func (s *Save) Floor() uint64 {
-	return slices.Max(append([]uint64{s.saved.Floor()}, s.saved.Unknown()...))
+// IDUpperBound returns an upper bound of all revisions and namespace ids in the save. The new cluster's ids start above it.
+func (s *Save) IDUpperBound() uint64 {
+	return slices.Max(append([]uint64{s.saved.RevisionUpperBound()}, s.saved.UnknownNamespaces()...))
 }
 
-// History returns the id of the saved data's log history, which is like a Redis replication id.
-func (s *Save) History() string { return s.saved.History() }
+// HistoryID returns the id of the saved data's log history, which is like a Redis replication id.
+func (s *Save) HistoryID() string { return s.saved.HistoryID() }
 
 // Incarnation returns the random id of the data directory that Restore creates.
 func (s *Save) Incarnation() string { return s.incarnation }

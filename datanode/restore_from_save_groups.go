@@ -34,12 +34,12 @@ type Unserved struct {
 	Reason string `json:"reason"`
 }
 
-// Unserved returns, ordered by name, the namespaces of which the save has no copy that can be served. A restored
+// UnservedNamespaces returns, ordered by name, the namespaces of which the save has no copy that can be served. A restored
 // cluster refuses their commands.
-func (s *Save) Unserved() (list []Unserved) {
+func (s *Save) UnservedNamespaces() (list []Unserved) {
 	for n := range s.saved.View().Namespaces() {
 		// The restored cluster has a new metadata history, in which every seal holds.
-		err := placement.Check(placement.Admission{Group: s.group, Placement: n.Placement}, s.saved.Copy(n.ID))
+		err := placement.Check(placement.Admission{Group: s.group, Placement: n.Placement}, s.saved.CopyState(n.ID))
 		switch {
 		case errors.Is(err, placement.ErrOtherGroup):
 			list = append(list, Unserved{n.Name, n.Owner(), "its data is in another group"})

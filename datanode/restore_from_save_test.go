@@ -54,8 +54,8 @@ func TestRestore(t *testing.T) {
 		for _, n := range f.GetNamespaces() {
 			namespaces = append(namespaces, n.GetName())
 		}
-		if f.GetRevision() > s.Floor() {
-			t.Errorf("the floor %d is below the view %d", s.Floor(), f.GetRevision())
+		if f.GetRevision() > s.IDUpperBound() {
+			t.Errorf("the floor %d is below the view %d", s.IDUpperBound(), f.GetRevision())
 		}
 	}
 	if !slices.Contains(namespaces, "a") || !slices.Contains(namespaces, "b") {

@@ -41,7 +41,7 @@ type PlannedMove struct {
 // of one group, and not that of the cluster.
 func PlanRestore(ctx context.Context, f *Fetch) (RestorePlan, error) {
 	plan := RestorePlan{Groups: []PlannedGroup{}, Moves: []PlannedMove{}}
-	s, err := f.Survey(ctx)
+	s, err := f.Plan(ctx)
 	if err != nil {
 		return plan, err
 	}

@@ -26,7 +26,7 @@ type reportSource struct {
 	imports importProgress
 }
 
-func (n *Node) reporter() *membership.Reporter {
+func (n *Node) newReporter() *membership.Reporter {
 	usage := command.NewUsage(n.executor)
 	usage.GroupID = n.member.GroupID
 	return &membership.Reporter{
@@ -41,7 +41,7 @@ func (n *Node) flushReporter() *membership.FlushReporter {
 
 // Report returns the part of the report that is cheap enough to build on every poll.
 func (r *reportSource) Report() *atollpb.NodeReport {
-	if r.n.switchoverTarget() {
+	if r.n.isSwitchoverTarget() {
 		r.n.syncLog() // This node is about to become the primary, and writes are paused until it has fsynced the whole log.
 	}
 	if s := r.n.member.Store(); s != nil {
@@ -51,7 +51,7 @@ func (r *reportSource) Report() *atollpb.NodeReport {
 	report.Moves, report.StrayCopies, report.StrayCopiesPending = r.n.moves.Report()
 	report.Health = r.n.health()
 	if s := r.n.member.Store(); s != nil {
-		report.Health.ImportIdleMs = r.imports.idle(s, report.ImportingNamespaces, time.Now())
+		report.Health.ImportIdleMs = r.imports.idleTimes(s, report.ImportingNamespaces, time.Now())
 	}
 	if d := r.n.disk.Load(); d != nil {
 		report.Disk, report.Health.DiskLow = d.use, d.low
@@ -60,14 +60,14 @@ func (r *reportSource) Report() *atollpb.NodeReport {
 }
 
 // Awaited reports whether a switchover is waiting for this node's report.
-func (r *reportSource) Awaited() bool { return r.n.switchoverTarget() }
+func (r *reportSource) Awaited() bool { return r.n.isSwitchoverTarget() }
 
 // AddTotals adds the numbers of keys and bytes, and the lag of the replicas.
 func (r *reportSource) AddTotals(to *atollpb.NodeReport) {
 	if s := r.n.member.Store(); s != nil {
-		total := s.Total()
+		total := s.TotalCounters()
 		to.Keys, to.Bytes = uint64(max(0, total.Keys)), uint64(max(0, total.Bytes))
-		to.Followers = r.lag.followers(time.Now(), r.n.member.Followers())
+		to.Followers = r.lag.followerLags(time.Now(), r.n.member.Followers())
 	}
 }
 
@@ -75,15 +75,15 @@ func (r *reportSource) AddTotals(to *atollpb.NodeReport) {
 // lost, so its figures are included again.
 func (r *reportSource) AddUses(to *atollpb.NodeReport, again bool) {
 	if again {
-		r.usage.Again()
+		r.usage.ResendAll()
 	}
 	to.TokenUses, to.NamespaceUses = r.usage.Collect(r.n.views.Current(), r.n.member.Store(), time.Now())
-	to.ActivityMs = uint32(r.usage.Covered().Milliseconds())
+	to.ActivityMs = uint32(r.usage.CoveredDuration().Milliseconds())
 }
 
-// switchoverTarget reports whether a switchover to this node is in progress. The old primary accepts no writes while
+// isSwitchoverTarget reports whether a switchover to this node is in progress. The old primary accepts no writes while
 // this node catches up.
-func (n *Node) switchoverTarget() bool {
+func (n *Node) isSwitchoverTarget() bool {
 	v := n.views.Current()
 	return v != nil && v.Group(n.member.GroupID()).GetPromotion().GetTarget() == n.cfg.NodeID
 }
@@ -120,7 +120,7 @@ func (n *Node) buildReport(purges *purgeReport) *atollpb.NodeReport {
 	if s == nil {
 		return r
 	}
-	if why := n.member.Differs(); why != "" {
+	if why := n.member.Divergence(); why != "" {
 		r.Note = noteOf(why)
 	}
 	if why := readOnly(s); why != "" {
@@ -130,7 +130,7 @@ func (n *Node) buildReport(purges *purgeReport) *atollpb.NodeReport {
 	r.Written = &atollpb.Position{HistoryId: applied.History, Epoch: log.LastEpoch, Index: log.Last}
 	r.SyncedIndex, r.CommitIndex, r.AppliedIndex = log.SyncedIndex, log.Committed, applied.Index
 	// The stale or incoming copy of a move has the import's rows too, but the import goes on in the owner.
-	r.ImportingNamespaces = slices.DeleteFunc(s.Importing(), func(id uint64) bool {
+	r.ImportingNamespaces = slices.DeleteFunc(s.ImportingNamespaces(), func(id uint64) bool {
 		return v != nil && v.Namespace(id) != nil && v.Namespace(id).Owner() != n.member.GroupID()
 	})
 	if from := n.member.RestoreWindow(); !from.IsZero() {
@@ -150,7 +150,7 @@ func noteOf(why string) string {
 
 // readOnly returns the reason why a store refuses writes, or "" if it accepts them.
 func readOnly(s *store.Store) string {
-	lost := s.Lost()
+	lost := s.CheckFilesPresent()
 	switch {
 	case lost != nil:
 		return lost.Error()
@@ -176,7 +176,7 @@ type purgeReport struct {
 // update returns the ids of the namespaces to report as purged. The list is recomputed only if the store, the number of
 // purged namespaces or the view's deleted namespaces have changed. self is "node id/incarnation".
 func (p *purgeReport) update(s *store.Store, v *tenant.View, self string) []uint64 {
-	gone := s.Purged()
+	gone := s.PurgedNamespaces()
 	if p.store != s || p.gone != len(gone) || !v.SameTombstones(p.view) {
 		*p = purgeReport{store: s, gone: len(gone), index: s.Applied().Index, list: unrecordedPurges(v, gone, self)}
 	}

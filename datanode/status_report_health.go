@@ -12,7 +12,7 @@ import (
 
 // health returns the facts from which the metadata service derives this node's problems.
 func (n *Node) health() *atollpb.DataHealth {
-	h := &atollpb.DataHealth{Following: n.member.Status().SourceUp, Differs: noteOf(n.member.Differs()), DivergedSaves: uint64(n.member.DivergedSaves())}
+	h := &atollpb.DataHealth{Following: n.member.Status().SourceUp, Differs: noteOf(n.member.Divergence()), DivergedSaves: uint64(n.member.DivergedSaves())}
 	if n.cfg.Identity != nil {
 		own, _ := n.cfg.Identity.Certificates()
 		h.Certificates = mtls.AppendLife(h.Certificates, "cluster", own)
@@ -21,8 +21,8 @@ func (n *Node) health() *atollpb.DataHealth {
 		h.Certificates = mtls.AppendLife(h.Certificates, "resp", n.certificates.Current().Certificates[0].Leaf)
 	}
 	if s := n.member.Store(); s != nil {
-		h.DiskFull, h.Damaged, h.DirectoryLost = s.DiskFull(), s.Damaged() != nil, s.Lost() != nil
-		h.RefusesReplicated = s.Role() == store.Primary && !s.Takes(store.Replicated)
+		h.DiskFull, h.Damaged, h.DirectoryLost = s.DiskFull(), s.Damaged() != nil, s.CheckFilesPresent() != nil
+		h.RefusesReplicated = s.Role() == store.Primary && !s.HasWriteQuorum(store.Replicated)
 	}
 	return h
 }
@@ -35,9 +35,9 @@ type importPositions struct {
 	since   time.Time
 }
 
-// idle returns, for each of the namespaces, the milliseconds since its imports were first seen at their current
+// idleTimes returns, for each of the namespaces, the milliseconds since its imports were first seen at their current
 // positions.
-func (p *importProgress) idle(s *store.Store, namespaces []uint64, now time.Time) map[uint64]int64 {
+func (p *importProgress) idleTimes(s *store.Store, namespaces []uint64, now time.Time) map[uint64]int64 {
 	if len(namespaces) == 0 {
 		*p = nil
 		return nil

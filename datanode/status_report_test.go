@@ -85,7 +85,7 @@ func TestReportIncludesUsage(t *testing.T) {
 			t.Fatalf("%q, %v", line, err)
 		}
 	}
-	all.Go(func() { n.reporter().Run(ctx) })
+	all.Go(func() { n.newReporter().Run(ctx) })
 	var space *atollpb.NamespaceUse
 	var token *atollpb.TokenUse
 	for deadline := time.After(time.Minute); space == nil || token == nil; {
@@ -148,7 +148,7 @@ func TestReportWithInvalidUTF8Path(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	for n.member.Store().Lost() == nil {
+	for n.member.Store().CheckFilesPresent() == nil {
 		time.Sleep(10 * time.Millisecond)
 	}
 	r := n.buildReport(new(purgeReport))

@@ -37,7 +37,7 @@ func (n *Node) Acquire(_ uint64) (command.StoreHandle, error) {
 		case s == nil:
 			return nil, fmt.Errorf("%w: %s", command.ErrLoading, n.member.Status().Note)
 		}
-		if why := n.member.Blocked(); why != nil {
+		if why := n.member.BlockedReason(); why != nil {
 			return nil, fmt.Errorf("%w: %s", command.ErrLoading, *why)
 		}
 		in := s.Enter()

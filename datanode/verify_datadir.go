@@ -47,7 +47,7 @@ func Verify(ctx context.Context, dir, nodeID string, say func(Finding)) (Verifie
 	if err := v.checkStrayFiles(); err != nil {
 		return v.sum, err
 	}
-	hadData := v.identity(nodeID)
+	hadData := v.checkIdentity(nodeID)
 	view, err := tenant.ReadView(vfs.Default, dir)
 	if err != nil {
 		v.report("", err.Error(), true)
@@ -60,7 +60,7 @@ func Verify(ctx context.Context, dir, nodeID string, say func(Finding)) (Verifie
 	got, err := replication.Verify(ctx, replication.VerifyConfig{
 		FS: vfs.Default, Dir: dir, HadData: hadData,
 		Options: options,
-		Check:   store.Check{Namespaces: view.NamespaceIDs(), Row: datatype.CheckRow, Say: v.translate},
+		Check:   store.Check{Namespaces: view.NamespaceIDs(), Row: datatype.CheckRow, Say: v.reportWithNames},
 	})
 	v.sum.Index, v.sum.Entries, v.sum.Tables, v.sum.Rows, v.sum.Namespaces = got.Applied.Index, got.Entries, got.Tables, got.Rows, len(got.Namespaces)
 	v.checkUnknownNamespaces(got)
@@ -83,8 +83,8 @@ func (v *verifier) report(name, what string, all bool) {
 	v.say(f)
 }
 
-// translate reports a finding of the store or the log, with namespace ids replaced by names.
-func (v *verifier) translate(f replog.Finding) {
+// reportWithNames reports a finding of the store or the log, with namespace ids replaced by names.
+func (v *verifier) reportWithNames(f replog.Finding) {
 	out := Finding{File: f.File, Offset: f.Offset, What: f.What}
 	for _, id := range f.Namespaces {
 		out.Namespaces = append(out.Namespaces, v.nameOf(id))
@@ -104,8 +104,8 @@ func (v *verifier) nameOf(id uint64) string {
 	return fmt.Sprintf("id %d", id)
 }
 
-// identity checks identity.json, and returns whether that file says that the node has data.
-func (v *verifier) identity(nodeID string) (hadData bool) {
+// checkIdentity checks identity.json, and returns whether that file says that the node has data.
+func (v *verifier) checkIdentity(nodeID string) (hadData bool) {
 	id, hadData, err := membership.ReadIdentity(v.dir)
 	switch {
 	case errors.Is(err, os.ErrNotExist):

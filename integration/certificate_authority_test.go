@@ -178,7 +178,7 @@ func callsAs(p *cluster.Process, d *cluster.Process, id string) func() error {
 		p.T.Fatal(err)
 	}
 	p.T.Cleanup(func() { _ = conn.Close() })
-	own, _ := identity.Own()
+	own, _ := identity.OwnName()
 	return func() error {
 		_, err := atollpb.NewEnrolmentClient(conn).Renew(p.T.Context(), &atollpb.RenewRequest{ClusterId: own.ClusterID, NodeId: id})
 		return err
@@ -209,7 +209,7 @@ func TestReplaceAuthority(t *testing.T) {
 
 	load := startTraffic(t, token, data)
 	load.goesOn("before")
-	if _, err := meta[1].Admin().BeginAuthority(t.Context()); err != nil {
+	if _, err := meta[1].Admin().BeginCARotation(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	renewed(first)
@@ -225,7 +225,7 @@ func TestReplaceAuthority(t *testing.T) {
 	renewed(first)
 	load.goesOn("after a restart")
 
-	if _, err := meta[1].Admin().FinishAuthority(t.Context(), adminapi.FinishAuthority{}); err != nil {
+	if _, err := meta[1].Admin().FinishCARotation(t.Context(), adminapi.FinishAuthority{}); err != nil {
 		t.Fatal(err)
 	}
 	load.goesOn("afterwards")
@@ -292,7 +292,7 @@ func TestRejoinAfterForcedAuthorityChange(t *testing.T) {
 		old = append(old, p.JoinToken)
 		p.Stop()
 	}
-	if _, err := first.Admin().BeginAuthority(t.Context()); err != nil {
+	if _, err := first.Admin().BeginCARotation(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	lacks := func(want ...string) {
@@ -306,10 +306,10 @@ func TestRejoinAfterForcedAuthorityChange(t *testing.T) {
 		})
 	}
 	lacks("d1", "m2")
-	if _, err := first.Admin().FinishAuthority(t.Context(), adminapi.FinishAuthority{}); err == nil || !strings.Contains(err.Error(), "from d1, m2:") {
+	if _, err := first.Admin().FinishCARotation(t.Context(), adminapi.FinishAuthority{}); err == nil || !strings.Contains(err.Error(), "from d1, m2:") {
 		t.Errorf("finished without two nodes: %v", err)
 	}
-	if _, err := first.Admin().FinishAuthority(t.Context(), adminapi.FinishAuthority{Force: true}); err != nil {
+	if _, err := first.Admin().FinishCARotation(t.Context(), adminapi.FinishAuthority{Force: true}); err != nil {
 		t.Fatal(err)
 	}
 	other := cluster.StartServer(t)

@@ -205,7 +205,7 @@ func TestRenewal(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		a, err := host.KeptAuthority()
+		a, err := host.StoredAuthority()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -213,7 +213,7 @@ func TestRenewal(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		own, _ := i.Own()
+		own, _ := i.OwnName()
 		public, _ := i.PublicKey()
 		made, err := a.Issue(public, own.Name, time.Now().Add(-d))
 		if err == nil {

@@ -137,9 +137,9 @@ func (n *Node) auditRefusals(ctx context.Context) {
 	}
 }
 
-// RefusedConnection counts a connection to the cluster port that was rejected because of a certificate. Connections
+// CountRefusedConnection counts a connection to the cluster port that was rejected because of a certificate. Connections
 // that don't speak TLS or simply break are ignored.
-func (n *Node) RefusedConnection(remote net.Addr, err error) {
+func (n *Node) CountRefusedConnection(remote net.Addr, err error) {
 	invalid, ok := errors.AsType[x509.CertificateInvalidError](err)
 	switch {
 	case ok && invalid.Reason == x509.Expired:
@@ -151,13 +151,13 @@ func (n *Node) RefusedConnection(remote net.Addr, err error) {
 	}
 }
 
-// RefusedCall counts a call that mtls.Access has rejected.
-func (n *Node) RefusedCall(ctx context.Context, p mtls.Peer, err error) {
+// CountRefusedCall counts a call that mtls.Access has rejected.
+func (n *Node) CountRefusedCall(ctx context.Context, p mtls.Peer, err error) {
 	if code := status.Code(err); code != codes.PermissionDenied && code != codes.Unauthenticated {
 		return // not a rejection: the check was inconclusive, or the method is unknown
 	}
 	reason := raftfsm.RefusedCall
-	if k := n.consensus.State().NodeKey(p.NodeID); p.Known() && !p.Has(mtls.Meta) && k != nil &&
+	if k := n.consensus.State().NodeKey(p.NodeID); p.HasCertificate() && !p.Has(mtls.Meta) && k != nil &&
 		(len(k.Roles) == 0 || !bytes.Equal(k.KeySha256, p.KeySHA256[:])) {
 		reason = raftfsm.RefusedNode
 	}

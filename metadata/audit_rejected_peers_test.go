@@ -73,7 +73,7 @@ func (p *process) enrolRaw(token mtls.JoinToken, node string, change func(*atoll
 	if err != nil {
 		p.t.Fatal(err)
 	}
-	request, err := i.Request()
+	request, err := i.CertificateRequest()
 	if err != nil {
 		p.t.Fatal(err)
 	}
@@ -146,7 +146,7 @@ func TestRefusalsAreAudited(t *testing.T) {
 	expires(t, p, expired.InviteID)
 	try(codes.FailedPrecondition, expired, "expired1", same)
 
-	a, err := p.identity.KeptAuthority()
+	a, err := p.identity.StoredAuthority()
 	if err != nil {
 		t.Fatal(err)
 	}

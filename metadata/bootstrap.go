@@ -31,12 +31,12 @@ const (
 // ClusterID returns the id of the node's cluster, or "" if the node has neither founded nor joined one.
 func (n *Node) ClusterID() string { return n.consensus.ClusterID() }
 
-// Found starts a new cluster with this node as its first voter. Call it before Config.Enrolled is closed.
-func (n *Node) Found() error { return n.consensus.Found() }
+// Bootstrap starts a new cluster with this node as its first voter. Call it before Config.Enrolled is closed.
+func (n *Node) Bootstrap() error { return n.consensus.Bootstrap() }
 
-// checkFormed returns an error while a new cluster has fewer metadata nodes than Config.Expect. Until then it must admit
+// checkExpectedNodes returns an error while a new cluster has fewer metadata nodes than Config.Expect. Until then it must admit
 // no data node: if the founder lost its disk, all metadata nodes would be empty, and would found another cluster.
-func (n *Node) checkFormed() error {
+func (n *Node) checkExpectedNodes() error {
 	if n.config.Expect == 0 {
 		return nil
 	}
@@ -77,7 +77,7 @@ func (n *Node) Invite(ctx context.Context, r *atollpb.BootstrapRequest) (token m
 		return token, errors.New("cluster-secret admits nodes only after all nodes are upgraded: until then, start this node without it, and with a join token")
 	}
 	if !slices.Contains(r.GetRoles(), mtls.Meta) {
-		if err := n.checkFormed(); err != nil {
+		if err := n.checkExpectedNodes(); err != nil {
 			return token, err
 		}
 	}
@@ -94,7 +94,7 @@ func (n *Node) Invite(ctx context.Context, r *atollpb.BootstrapRequest) (token m
 		UsesMax: 1, ExpiresMs: time.Now().Add(secretInviteTTL).UnixMilli(),
 	}
 	// The caller retries for as long as it is refused, and even a refused command stays in the Raft log.
-	if _, _, refusal := state.Try(invite, time.Now().UnixMilli()); refusal != nil {
+	if _, _, refusal := state.DryRun(invite, time.Now().UnixMilli()); refusal != nil {
 		return token, refusal
 	}
 	_, err = n.consensus.Propose(ctx, invite, consensus.ProposeOptions{Actor: secretActor})
@@ -115,7 +115,7 @@ func (n *Node) ensureGroup(ctx context.Context, state *raftfsm.State, r *atollpb
 		return nil, fmt.Errorf("group: group %d doesn't exist, and isn't known to be the next unused id: correct the setting, or run atoll group create %d", id, id)
 	}
 	create := &raftfsm.CreateGroup{ID: id}
-	if _, _, refusal := state.Try(create, time.Now().UnixMilli()); refusal != nil {
+	if _, _, refusal := state.DryRun(create, time.Now().UnixMilli()); refusal != nil {
 		return nil, refusal
 	}
 	_, err := n.consensus.Propose(ctx, create, consensus.ProposeOptions{Actor: secretActor})
@@ -125,9 +125,9 @@ func (n *Node) ensureGroup(ctx context.Context, state *raftfsm.State, r *atollpb
 	return n.consensus.Read(ctx)
 }
 
-// checkGrowth refuses another voter if the nodes of Config.Expect would no longer be a majority. If they then lost their
+// checkMayAddVoter refuses another voter if the nodes of Config.Expect would no longer be a majority. If they then lost their
 // disks, they would found a second cluster while the others keep the first one running.
-func (n *Node) checkGrowth(nodeID string) error {
+func (n *Node) checkMayAddVoter(nodeID string) error {
 	voters := n.consensus.Status().Voters
 	if n.config.Expect == 0 || len(voters)+1 < 2*n.config.Expect || slices.ContainsFunc(voters, func(v consensus.Voter) bool { return v.ID == nodeID }) {
 		return nil

@@ -47,7 +47,7 @@ func voters(t *testing.T) []*process {
 // beginRotation starts a rotation of the certificate authority, and returns the new authority's certificate.
 func beginRotation(c *adminapi.Client, p *process) []byte {
 	p.t.Helper()
-	made, err := c.BeginAuthority(p.t.Context())
+	made, err := c.BeginCARotation(p.t.Context())
 	if err != nil {
 		p.t.Fatal(err)
 	}
@@ -104,7 +104,7 @@ func TestReplacementOfTheAuthority(t *testing.T) {
 	finishes := func(late string) {
 		t.Helper()
 		second.until("the refusal of a finish", func() bool {
-			_, err := admin.FinishAuthority(t.Context(), adminapi.FinishAuthority{})
+			_, err := admin.FinishCARotation(t.Context(), adminapi.FinishAuthority{})
 			return refusedFor(err, late)
 		})
 	}
@@ -123,19 +123,19 @@ func TestReplacementOfTheAuthority(t *testing.T) {
 	finishes("from m3:")
 	third.start()
 	awaitCertificates(next, third)
-	second.until("every node's certificate", func() bool { return len(second.node.consensus.State().Unrenewed()) == 0 })
+	second.until("every node's certificate", func() bool { return len(second.node.consensus.State().UnrenewedNodes()) == 0 })
 	second.until("the end", func() bool { // the leadership has moved
-		_, err := admin.FinishAuthority(t.Context(), adminapi.FinishAuthority{})
+		_, err := admin.FinishCARotation(t.Context(), adminapi.FinishAuthority{})
 		return err == nil || refusedFor(err, "is not being replaced")
 	})
 	for _, p := range all {
 		p.until("the old authority gone", func() bool {
-			a, err := p.identity.KeptAuthority()
+			a, err := p.identity.StoredAuthority()
 			return err == nil && bytes.Equal(a.CA.Raw, next) && p.node.consensus.State().Authority().Next == nil
 		})
 	}
 	reports()
-	if !second.identity.Replaced(sha256.Sum256(old)) {
+	if !second.identity.IsPredecessorCA(sha256.Sum256(old)) {
 		t.Error("the old authority is forgotten")
 	}
 
@@ -145,7 +145,7 @@ func TestReplacementOfTheAuthority(t *testing.T) {
 	renews()
 	reports()
 	finishes("from m3:")
-	if _, err := admin.FinishAuthority(t.Context(), adminapi.FinishAuthority{Force: true}); err != nil {
+	if _, err := admin.FinishCARotation(t.Context(), adminapi.FinishAuthority{Force: true}); err != nil {
 		t.Fatal(err)
 	}
 	comesBack(t, all, next, last)
@@ -173,8 +173,8 @@ func comesBack(t *testing.T, all []*process, old, next []byte) {
 		t.Error(err)
 	}
 	third.until("that it is back", func() bool {
-		a, err := third.identity.KeptAuthority()
-		return err == nil && bytes.Equal(a.CA.Raw, next) && len(third.node.consensus.State().Unrenewed()) == 0
+		a, err := third.identity.StoredAuthority()
+		return err == nil && bytes.Equal(a.CA.Raw, next) && len(third.node.consensus.State().UnrenewedNodes()) == 0
 	})
 	if !bytes.Equal(third.identity.Authority(), next) {
 		t.Error("its own state has taken it back to the old authority")
@@ -193,8 +193,8 @@ func TestRemovedMetadataNodeIsOut(t *testing.T) {
 	all := voters(t)
 	first, removed := all[0], all[2]
 	admin := first.adminOf(first)
-	own, _ := removed.identity.Own()
-	removed.until("that it has kept the authority", func() bool { a, err := removed.identity.KeptAuthority(); return err == nil && a != nil })
+	own, _ := removed.identity.OwnName()
+	removed.until("that it has kept the authority", func() bool { a, err := removed.identity.StoredAuthority(); return err == nil && a != nil })
 	removed.stop()
 	first.until("the removal", func() bool { _, err := admin.RemoveMetadataNode(t.Context(), "m3"); return err == nil })
 	conn, err := removed.identity.DialRaft(t.Context(), first.addr)
@@ -210,7 +210,7 @@ func TestRemovedMetadataNodeIsOut(t *testing.T) {
 	next := beginRotation(admin, first)
 	awaitCertificates(next, all[0], all[1])
 	first.until("the end", func() bool {
-		_, err := admin.FinishAuthority(t.Context(), adminapi.FinishAuthority{})
+		_, err := admin.FinishCARotation(t.Context(), adminapi.FinishAuthority{})
 		return err == nil
 	})
 	if err := conn.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
@@ -226,7 +226,7 @@ func TestRemovedMetadataNodeIsOut(t *testing.T) {
 		})
 		// The dialer above gave up after checking the server's certificate. This client skips that check, so the server
 		// must reject it.
-		a, err := removed.identity.KeptAuthority()
+		a, err := removed.identity.StoredAuthority()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -261,7 +261,7 @@ func TestOwnRenewalNeverGoesBack(t *testing.T) {
 	old, next, other := made(), made(), made()
 	endorsement, err := old.Endorse(next.CA, "c1", now)
 	if err == nil {
-		err = next.Follow(endorsement, old.CA.Raw)
+		err = next.SetRotation(endorsement, old.CA.Raw)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -283,7 +283,7 @@ func TestOwnRenewalNeverGoesBack(t *testing.T) {
 		{"of nobody's", old, other, now.Add(-life), old, false},
 	} {
 		i := newIdentity(t)
-		err := errors.Join(sign(i, tt.issuer, name, tt.signed), i.KeepAuthority(tt.stored))
+		err := errors.Join(sign(i, tt.issuer, name, tt.signed), i.StoreAuthority(tt.stored))
 		before := i.NotAfter()
 		if err = errors.Join(err, renewOwnCertificate(i, now)); err != nil {
 			t.Fatal(err)

@@ -42,14 +42,14 @@ func (n *Node) diagnose(ctx context.Context, state *raftfsm.State) (adminapi.Dia
 
 // problems gathers the input of the diagnosis and runs it. It works whichever release the leader runs.
 func (n *Node) problems(ctx context.Context, state *raftfsm.State) (_ []adminapi.ClusterProblem, err error) {
-	in := diagnosis.Input{State: state, Voters: n.voters(ctx), Groups: map[uint32]*control.GroupState{}, TimeoutScale: n.config.TimeoutScale}
+	in := diagnosis.Input{State: state, Voters: n.voterHealth(ctx), Groups: map[uint32]*control.GroupState{}, TimeoutScale: n.config.TimeoutScale}
 	in.Replicated = func(group uint32) iter.Seq[*atollpb.Namespace] {
-		return n.control.Names().Search(nameindex.ReplicatedIn(group), "").Namespaces
+		return n.control.NameIndex().Search(nameindex.ReplicatedIn(group), "").Namespaces
 	}
 	if in.Behind, err = n.control.Behind(ctx); err != nil {
 		return nil, err
 	}
-	if in.Reports, err = n.reportsWithUses(ctx, state); err != nil {
+	if in.Reports, err = n.reportsWithUsage(ctx, state); err != nil {
 		return nil, err
 	}
 	for g := range state.Groups() {
@@ -61,8 +61,8 @@ func (n *Node) problems(ctx context.Context, state *raftfsm.State) (_ []adminapi
 	return diagnosis.Find(in), nil
 }
 
-// reportsWithUses returns the data nodes' reports, with usage figures for the namespaces that the diagnosis checks.
-func (n *Node) reportsWithUses(ctx context.Context, state *raftfsm.State) ([]control.Report, error) {
+// reportsWithUsage returns the data nodes' reports, with usage figures for the namespaces that the diagnosis checks.
+func (n *Node) reportsWithUsage(ctx context.Context, state *raftfsm.State) ([]control.Report, error) {
 	reports, err := n.control.Reports(ctx)
 	if err != nil {
 		return nil, err
@@ -72,7 +72,7 @@ func (n *Node) reportsWithUses(ctx context.Context, state *raftfsm.State) ([]con
 		return nil, err
 	}
 	uses := map[string][]*atollpb.NamespaceUse{}
-	watched := diagnosis.Watched(slices.Concat(atLimit, control.NewMoveDelays(state).Watched()), reports)
+	watched := diagnosis.Watched(slices.Concat(atLimit, control.NewMoveDelays(state).WatchedNamespaces()), reports)
 	for ids := range slices.Chunk(watched, usesPerRequest) {
 		if reports, err = n.control.UsesOf(ctx, ids); err != nil {
 			return nil, err
@@ -88,8 +88,8 @@ func (n *Node) reportsWithUses(ctx context.Context, state *raftfsm.State) ([]con
 	return reports, nil
 }
 
-// voters asks every metadata node for its health.
-func (n *Node) voters(ctx context.Context) []diagnosis.Voter {
+// voterHealth asks every metadata node for its health.
+func (n *Node) voterHealth(ctx context.Context) []diagnosis.Voter {
 	silent, _ := n.consensus.Silent(ctx) // on an error, every node is asked directly
 	ctx, cancel := context.WithTimeout(ctx, voterHealthWait)
 	defer cancel()

@@ -43,7 +43,7 @@ func (s *consensusService) ReadIndex(ctx context.Context, r *atollpb.ReadIndexRe
 }
 
 func (s *consensusService) AddVoter(ctx context.Context, r *atollpb.AddVoterRequest) (*atollpb.AddVoterResponse, error) {
-	if err := s.node.checkGrowth(r.GetNodeId()); err != nil {
+	if err := s.node.checkMayAddVoter(r.GetNodeId()); err != nil {
 		return nil, status.Error(codes.Unavailable, err.Error())
 	}
 	return s.node.consensus.HandleAddVoter(ctx, r)
@@ -129,11 +129,11 @@ func (s *metadataService) Join(ctx context.Context, r *atollpb.JoinRequest) (*at
 			return nil, status.Error(codes.Unavailable, "the cluster is not initialised")
 		}
 	}
-	if err := s.node.checkFormed(); err != nil {
+	if err := s.node.checkExpectedNodes(); err != nil {
 		return nil, status.Error(codes.Unavailable, err.Error())
 	}
 	if err := s.node.admit(ctx); err != nil {
-		s.node.RefusedCall(ctx, mtls.PeerOf(ctx), err)
+		s.node.CountRefusedCall(ctx, mtls.PeerOf(ctx), err)
 		return nil, err
 	}
 	if err := s.checkIDFree(ctx, r.NodeId, r.Incarnation, r.ClusterAddr); err != nil {
@@ -167,8 +167,8 @@ func (s *metadataService) registerNode(ctx context.Context, r *atollpb.JoinReque
 	return raft.Propose(ctx, &raftfsm.RegisterNode{
 		NodeID: r.NodeId, Incarnation: r.Incarnation, RESPAddr: r.RespAddr, ClusterAddr: r.ClusterAddr, Version: r.Version,
 		DataHistoryID: r.DataHistoryId, HasData: r.HasData, NewHistoryID: newID(), BeginEmpty: r.BeginEmpty,
-		DataEpoch: r.DataEpoch, FormatVersion: raft.State().Readable(r.FormatVersion), Boot: raft.State().Boot(r.Boot),
-		Group: raft.State().GroupField(r.GroupId), RESPTLSAddr: raft.State().TLSAddr(r.RespTlsAddr),
+		DataEpoch: r.DataEpoch, FormatVersion: raft.State().FormatVersionField(r.FormatVersion), Boot: raft.State().BootIDField(r.Boot),
+		Group: raft.State().GroupField(r.GroupId), RESPTLSAddr: raft.State().TLSAddrField(r.RespTlsAddr),
 	}, consensus.ProposeOptions{Actor: r.NodeId})
 }
 
@@ -323,7 +323,7 @@ func (s *metadataService) namespaces(ctx context.Context, r *atollpb.NamespacesR
 	if err != nil {
 		return raftfsm.Result{}, err
 	}
-	if outcome, ok := state.Recall(options.RequestID, options.Digest); ok {
+	if outcome, ok := state.LookupRequest(options.RequestID, options.Digest); ok {
 		return outcome.Result, outcome.Err() // a retry must succeed even if the namespace or token is gone by now
 	}
 	// The data node itself reports the flush, so there is no client token to check.

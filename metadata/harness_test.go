@@ -71,12 +71,14 @@ func (p *process) start() {
 	} else {
 		p.mux = rpc.SplitBy(l, p.identity.Accept(func(remote net.Addr, err error) {
 			if n := opened.Load(); n != nil {
-				n.RefusedConnection(remote, err)
+				n.CountRefusedConnection(remote, err)
 			}
 		}))
-		refused := func(ctx context.Context, peer mtls.Peer, _ string, err error) { p.node.RefusedCall(ctx, peer, err) }
+		refused := func(ctx context.Context, peer mtls.Peer, _ string, err error) {
+			p.node.CountRefusedCall(ctx, peer, err)
+		}
 		access := mtls.Access{Refused: refused, Enrolled: func(ctx context.Context, peer mtls.Peer) error { return p.node.Enrolled(ctx, peer) }}
-		access.Shown = func(peer mtls.Peer) { p.node.Shown(peer) }
+		access.Shown = func(peer mtls.Peer) { p.node.ObservePeerCertificate(peer) }
 		options, dial = append(access.Options(), grpc.Creds(p.identity.ServerCredentials())), p.identity.DialOptions()
 	}
 	c := Config{

@@ -26,7 +26,7 @@ func TestLease(t *testing.T) {
 		})
 	}
 	ask := func(p *process, epoch uint64) (confirmed bool, err error) {
-		r, err := p.metadata().Lease(t.Context(), &atollpb.LeaseRequest{ClusterId: n1.cluster, GroupId: 1, Primary: record.Primary.Message(), Epoch: epoch, RecordRevision: record.Revision})
+		r, err := p.metadata().Lease(t.Context(), &atollpb.LeaseRequest{ClusterId: n1.cluster, GroupId: 1, Primary: record.Primary.Proto(), Epoch: epoch, RecordRevision: record.Revision})
 		return r.GetConfirmed(), err
 	}
 	for _, p := range ps {

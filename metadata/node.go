@@ -112,7 +112,7 @@ func Open(_ context.Context, c Config) (*Node, error) {
 		Consensus: raft, Control: n.control, HTTPAddr: c.HTTPAddr, Hosts: c.HTTPHosts, Version: c.Version, Now: time.Now, Log: c.Log,
 		DeleteGrace: c.DeleteGrace, SecretBytesMin: c.SecretBytesMin, Metrics: n.metrics, Diagnose: n.diagnose,
 		TimeoutScale: c.TimeoutScale,
-		History:      n.control.History, ByPressure: n.control.ByPressure, Names: n.control.Names(),
+		History:      n.control.UsageHistory, ByPressure: n.control.ByPressure, Names: n.control.NameIndex(),
 		DataConn: func(addr string) (grpc.ClientConnInterface, error) { return raft.Peers().Conn(addr) },
 	})
 	if err != nil {
@@ -164,7 +164,7 @@ func (n *Node) Run(ctx context.Context) error {
 	if n.config.Identity != nil {
 		wg.Go(func() { n.runEnrolment(ctx) })
 		wg.Go(func() { n.auditRefusals(ctx) })
-		wg.Go(func() { n.recordProofs(ctx) })
+		wg.Go(func() { n.recordQueuedCertificates(ctx) })
 		wg.Go(func() { n.disconnectRemoved(ctx) })
 	}
 	wg.Go(func() {

@@ -32,12 +32,12 @@ const (
 // was down until all its certificates expired could never reconnect. A local CA that has since been replaced is not
 // used.
 func renewOwnCertificate(id *mtls.Identity, now time.Time) error {
-	own, ok := id.Own()
+	own, ok := id.OwnName()
 	if !ok {
 		return nil
 	}
-	a, err := id.KeptAuthority()
-	if err != nil || a == nil || !a.Succeeds(id.Authority()) || !id.Due() && bytes.Equal(id.Authority(), a.CA.Raw) {
+	a, err := id.StoredAuthority()
+	if err != nil || a == nil || !a.IsOrReplaces(id.Authority()) || !id.NeedsRenewal() && bytes.Equal(id.Authority(), a.CA.Raw) {
 		return err
 	}
 	return sign(id, a, own.Name, now)
@@ -90,14 +90,14 @@ func (n *Node) enrolSelf(ctx context.Context) error {
 		return errNotYet
 	}
 	if state.Authority() == nil {
-		return n.makeAuthority(ctx)
+		return n.createAuthority(ctx)
 	}
 	id := n.config.Identity
 	state, a, err := n.currentAuthority(ctx, state)
 	if err != nil {
 		return err
 	}
-	if err := id.KeepAuthority(a); err != nil {
+	if err := id.StoreAuthority(a); err != nil {
 		return err
 	}
 	_, sum := id.PublicKey()
@@ -112,17 +112,17 @@ func (n *Node) enrolSelf(ctx context.Context) error {
 		}
 	}
 	name := mtls.Name{ClusterID: state.Cluster().ClusterId, NodeID: n.config.NodeID, Roles: n.config.Roles}
-	own, ok := id.Own()
-	if !ok || id.Due() || own.ClusterID != name.ClusterID || !sameRoles(own.Roles, name.Roles) || !bytes.Equal(id.Authority(), a.CA.Raw) {
+	own, ok := id.OwnName()
+	if !ok || id.NeedsRenewal() || own.ClusterID != name.ClusterID || !sameRoles(own.Roles, name.Roles) || !bytes.Equal(id.Authority(), a.CA.Raw) {
 		if err := sign(id, a, name, time.Now()); err != nil {
 			return err
 		}
 		n.config.Log.Info("signed this metadata node's certificate", "until", id.NotAfter().UTC())
 	}
-	if err := id.Trust(state.Cluster().GetAuthorities()); err != nil {
+	if err := id.RestrictTrust(state.Cluster().GetAuthorities()); err != nil {
 		return err
 	}
-	return n.prove(ctx, mtls.Peer{Name: name, KeySHA256: sum, Authority: sha256.Sum256(a.CA.Raw)})
+	return n.recordNewCertificate(ctx, mtls.Peer{Name: name, KeySHA256: sum, Authority: sha256.Sum256(a.CA.Raw)})
 }
 
 func sameRoles(a, b []mtls.Role) bool {
@@ -135,8 +135,8 @@ func enrolled(k *atollpb.NodeKey, sum [sha256.Size]byte, roles []mtls.Role) bool
 		!slices.ContainsFunc(roles, func(r mtls.Role) bool { return !slices.Contains(k.GetRoles(), r) })
 }
 
-// makeAuthority creates the cluster's certificate authority if this node is the leader.
-func (n *Node) makeAuthority(ctx context.Context) error {
+// createAuthority creates the cluster's certificate authority if this node is the leader.
+func (n *Node) createAuthority(ctx context.Context) error {
 	term, leads := n.consensus.Leading()
 	if !leads {
 		return errNotYet
@@ -206,7 +206,7 @@ func (s *enrolmentService) Enroll(ctx context.Context, r *atollpb.EnrollRequest)
 	if err != nil {
 		return nil, statusError(err)
 	}
-	c, err := s.node.certify(public, mtls.Name{ClusterID: raft.ClusterID(), NodeID: r.GetNodeId(), Roles: r.GetRoles()})
+	c, err := s.node.issueCertificate(public, mtls.Name{ClusterID: raft.ClusterID(), NodeID: r.GetNodeId(), Roles: r.GetRoles()})
 	if err != nil {
 		return nil, err
 	}
@@ -272,15 +272,15 @@ func (s *enrolmentService) Renew(ctx context.Context, r *atollpb.RenewRequest) (
 	if !bytes.Equal(k.GetKeySha256(), p.KeySHA256[:]) {
 		return nil, status.Errorf(codes.Unavailable, "node %q is not enrolled with this key", p.NodeID)
 	}
-	c, err := s.node.certify(p.PublicKey, mtls.Name{ClusterID: raft.ClusterID(), NodeID: p.NodeID, Roles: k.GetRoles()})
+	c, err := s.node.issueCertificate(p.PublicKey, mtls.Name{ClusterID: raft.ClusterID(), NodeID: p.NodeID, Roles: k.GetRoles()})
 	if err != nil {
 		return nil, err
 	}
 	return &atollpb.RenewResponse{Cert: c.Cert, Ca: c.CA, Endorsement: c.Endorsement, Trusted: c.Trusted}, nil
 }
 
-// certify issues a node certificate. It signs with the newest certificate authority in this node's state.
-func (n *Node) certify(public any, name mtls.Name) (c mtls.Credential, err error) {
+// issueCertificate issues a node certificate. It signs with the newest certificate authority in this node's state.
+func (n *Node) issueCertificate(public any, name mtls.Name) (c mtls.Credential, err error) {
 	record := n.consensus.State().Authority()
 	if record == nil {
 		return c, status.Error(codes.Unavailable, errNotYet.Error())
@@ -324,7 +324,7 @@ func (n *Node) disconnectRemoved(ctx context.Context) {
 // admit also records the node's key.
 func (n *Node) admit(ctx context.Context) error {
 	p := mtls.PeerOf(ctx)
-	if !p.Known() || p.Has(mtls.Meta) {
+	if !p.HasCertificate() || p.Has(mtls.Meta) {
 		return nil
 	}
 	if err := n.enrolledNow(ctx, p); err != nil || n.consensus.State().NodeKey(p.NodeID) != nil {

@@ -88,7 +88,7 @@ func TestEnrolment(t *testing.T) {
 	t.Parallel()
 	first := newSecure(t, "m1", nil)
 	cluster := first.ready()
-	first.until("a certificate", func() bool { own, ok := first.identity.Own(); return ok && own.ClusterID == cluster })
+	first.until("a certificate", func() bool { own, ok := first.identity.OwnName(); return ok && own.ClusterID == cluster })
 	second := newSecure(t, "m2", first)
 	second.until("the second voter", func() bool { return len(second.node.Status().Voters) == 2 })
 
@@ -151,7 +151,7 @@ func TestEnrolment(t *testing.T) {
 	}
 
 	// A certificate that an operator has signed needs no invitation, but only the first key for a node id is accepted.
-	a, err := first.identity.KeptAuthority()
+	a, err := first.identity.StoredAuthority()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -197,7 +197,7 @@ func TestLiveNodeKeepsItsKey(t *testing.T) {
 		t.Fatal(err)
 	}
 	token := p.invites("n1", mtls.Data)
-	request, err := newIdentity(t).Request()
+	request, err := newIdentity(t).CertificateRequest()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -219,7 +219,7 @@ func TestBadRequests(t *testing.T) {
 	p := newSecure(t, "m1", nil)
 	p.ready()
 	token := p.invites("", mtls.Data)
-	good, err := newIdentity(t).Request()
+	good, err := newIdentity(t).CertificateRequest()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -259,16 +259,16 @@ func TestExpiredCertificates(t *testing.T) {
 		return len(second.node.Status().Voters) == 2 && second.node.Status().Ready() == nil
 	}
 	second.until("the second voter", both)
-	second.until("its authority kept", func() bool { a, err := second.identity.KeptAuthority(); return a != nil && err == nil })
-	first.until("its authority kept", func() bool { a, err := first.identity.KeptAuthority(); return a != nil && err == nil })
+	second.until("its authority kept", func() bool { a, err := second.identity.StoredAuthority(); return a != nil && err == nil })
+	first.until("its authority kept", func() bool { a, err := first.identity.StoredAuthority(); return a != nil && err == nil })
 	first.stop()
 	second.stop()
 	for _, p := range []*process{first, second} {
-		a, err := p.identity.KeptAuthority()
+		a, err := p.identity.StoredAuthority()
 		if err != nil {
 			t.Fatal(err)
 		}
-		own, _ := p.identity.Own()
+		own, _ := p.identity.OwnName()
 		if err := sign(p.identity, a, own.Name, time.Now().Add(-100*24*time.Hour)); err != nil {
 			t.Fatal(err)
 		}

@@ -22,12 +22,12 @@ func (n *Node) Ready() error {
 	if !slices.ContainsFunc(s.Voters, func(v consensus.Voter) bool { return v.ID == s.NodeID }) {
 		return errors.New("this node is not a voter yet")
 	}
-	return n.checkFormed()
+	return n.checkExpectedNodes()
 }
 
 // SafeToStop returns nil if the metadata service keeps its quorum without this node. It asks the other metadata nodes.
 func (n *Node) SafeToStop(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, n.config.TimeoutScale.Of(quorumProbeWait))
+	ctx, cancel := context.WithTimeout(ctx, n.config.TimeoutScale.Scale(quorumProbeWait))
 	defer cancel()
 	return n.consensus.SafeToStop(ctx)
 }
@@ -46,9 +46,9 @@ func (n *Node) IsAdminToken(secret string) bool {
 		(token.ExpiresMs == 0 || token.ExpiresMs > time.Now().UnixMilli())
 }
 
-// Leave prepares a shutdown. If this node is the leader and the others have a quorum without it, it transfers the
+// PrepareShutdown prepares a shutdown. If this node is the leader and the others have a quorum without it, it transfers the
 // leadership, so that the service doesn't wait for an election timeout.
-func (n *Node) Leave(ctx context.Context) error {
+func (n *Node) PrepareShutdown(ctx context.Context) error {
 	if _, leads := n.consensus.Leading(); !leads || n.SafeToStop(ctx) != nil {
 		return nil
 	}

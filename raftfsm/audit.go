@@ -32,8 +32,8 @@ type touched struct {
 	before, after protoreflect.Message // nil if the record doesn't exist
 }
 
-// note records a command's change to a state record for the audit log. Repeated changes to one record are merged.
-func (t *txn) note(record, id string, before, after proto.Message) {
+// auditChange records a command's change to a state record for the audit log. Repeated changes to one record are merged.
+func (t *txn) auditChange(record, id string, before, after proto.Message) {
 	key := [2]string{record, id}
 	if at, ok := t.noted[key]; ok {
 		t.touched[at].after = reflected(after)
@@ -226,7 +226,7 @@ func (r reader) AuditBefore(before uint64) iter.Seq[*audit.Record] {
 // auditRow encodes an audit record in a snapshot. Decoding recomputes and verifies the record's hash.
 type auditRow struct{ *audit.Record }
 
-func (r auditRow) fields(f *fields) {
+func (r auditRow) encodeOrDecode(f *fields) {
 	f.u64(&r.Revision)
 	ms := r.At.UnixMilli()
 	f.i64(&ms)

@@ -28,8 +28,8 @@ const (
 	refusalRoleTextMax = 16 // bytes
 )
 
-// because sets the reason that the audit log records for the error.
-func (e *Error) because(reason string) *Error {
+// withReason sets the reason that the audit log records for the error.
+func (e *Error) withReason(reason string) *Error {
 	e.Reason = reason
 	return e
 }
@@ -50,7 +50,7 @@ type RecordRefusals struct {
 	Refusals []Refusal
 }
 
-func (c *RecordRefusals) fields(f *fields) {
+func (c *RecordRefusals) encodeOrDecode(f *fields) {
 	list(f, &c.Refusals, func(r *Refusal) {
 		f.str(&r.Reason)
 		f.u64(&r.Count)
@@ -80,9 +80,9 @@ func (c *RecordRefusals) apply(t *txn) (Result, *Error) {
 				return Result{}, refuse(CodeInvalid, "refusals", "a text of a refusal is longer than %d bytes, or no UTF-8", text.bytesMax)
 			}
 		}
-		t.note("refusal", r.Reason, nil, &atollpb.Refusal{Count: r.Count, NodeId: r.NodeID, Role: r.Role, Source: r.Source, SinceMs: r.SinceMs})
+		t.auditChange("refusal", r.Reason, nil, &atollpb.Refusal{Count: r.Count, NodeId: r.NodeID, Role: r.Role, Source: r.Source, SinceMs: r.SinceMs})
 	}
-	return t.done(), nil
+	return t.result(), nil
 }
 
 // flushesMax limits the namespaces in one RecordFlushes, so that all their fields fit in one audit record.
@@ -103,7 +103,7 @@ type RecordFlushes struct {
 	Flushes []Flushes
 }
 
-func (c *RecordFlushes) fields(f *fields) {
+func (c *RecordFlushes) encodeOrDecode(f *fields) {
 	list(f, &c.Flushes, func(n *Flushes) {
 		f.u64(&n.NamespaceID)
 		f.u64(&n.Count)
@@ -124,9 +124,9 @@ func (c *RecordFlushes) apply(t *txn) (Result, *Error) {
 		if len(n.TokenID) > refusalTextMax || len(n.Source) > AddrBytesMax || !utf8.ValidString(n.TokenID+n.Source) {
 			return Result{}, refuse(CodeInvalid, "flushes", "a text of a flush is too long, or no UTF-8")
 		}
-		t.note("namespace", number(n.NamespaceID), nil, &atollpb.Flushes{Count: n.Count, TokenId: n.TokenID, Source: n.Source, SinceMs: n.SinceMs})
+		t.auditChange("namespace", number(n.NamespaceID), nil, &atollpb.Flushes{Count: n.Count, TokenId: n.TokenID, Source: n.Source, SinceMs: n.SinceMs})
 	}
-	return t.done(), nil
+	return t.result(), nil
 }
 
 // WrittenBackMax limits the namespaces in one RecordWrittenBack, so that all their fields fit in one audit record.
@@ -145,7 +145,7 @@ type RecordWrittenBack struct {
 	Namespaces []WrittenBack
 }
 
-func (c *RecordWrittenBack) fields(f *fields) {
+func (c *RecordWrittenBack) encodeOrDecode(f *fields) {
 	f.str(&c.NodeID)
 	list(f, &c.Namespaces, func(n *WrittenBack) {
 		f.u64(&n.NamespaceID)
@@ -164,9 +164,9 @@ func (c *RecordWrittenBack) apply(t *txn) (Result, *Error) {
 		return Result{}, refuse(CodeInvalid, "namespaces", "namespaces takes 1 to %d", WrittenBackMax)
 	}
 	for _, n := range c.Namespaces {
-		t.note("namespace", number(n.NamespaceID), nil, &atollpb.WrittenBack{Count: n.Keys, NodeId: c.NodeID})
+		t.auditChange("namespace", number(n.NamespaceID), nil, &atollpb.WrittenBack{Count: n.Keys, NodeId: c.NodeID})
 	}
-	return t.done(), nil
+	return t.result(), nil
 }
 
 // accessBytesMax limits the description in a RecordAccess.
@@ -179,7 +179,7 @@ type RecordAccess struct {
 	What        string // such as "read keys"; 1 to 64 bytes of UTF-8, and never a key or a value
 }
 
-func (c *RecordAccess) fields(f *fields) {
+func (c *RecordAccess) encodeOrDecode(f *fields) {
 	f.u64(&c.NamespaceID)
 	f.str(&c.What)
 }
@@ -193,6 +193,6 @@ func (c *RecordAccess) apply(t *txn) (Result, *Error) {
 	if c.What == "" || len(c.What) > accessBytesMax || !utf8.ValidString(c.What) {
 		return Result{}, refuse(CodeInvalid, "what", "the description of an access takes 1 to %d bytes of UTF-8", accessBytesMax)
 	}
-	t.note("namespace", number(c.NamespaceID), nil, &atollpb.DataAccess{Access: c.What})
-	return t.done(), nil
+	t.auditChange("namespace", number(c.NamespaceID), nil, &atollpb.DataAccess{Access: c.What})
+	return t.result(), nil
 }

@@ -23,7 +23,7 @@ type RecordRequest struct {
 	Details   []RequestDetail // 1 to AuditChangesMax
 }
 
-func (c *RecordRequest) fields(f *fields) {
+func (c *RecordRequest) encodeOrDecode(f *fields) {
 	f.str(&c.Operation)
 	list(f, &c.Details, func(d *RequestDetail) {
 		f.str(&d.Record)
@@ -49,12 +49,12 @@ func (c *RecordRequest) apply(t *txn) (Result, *Error) {
 		if err := cmp.Or(validateID("record", d.Record), validateID("id", d.ID), validateID("field", d.Field), validateText(d.Field, d.Value, NameBytesMax)); err != nil {
 			return Result{}, err
 		}
-		t.noteDetail(d)
+		t.auditDetail(d)
 	}
-	return t.done(), nil
+	return t.result(), nil
 }
 
-// noteDetail adds a line to the command's audit record that stands for no change of the state.
-func (t *txn) noteDetail(d RequestDetail) {
+// auditDetail adds a line to the command's audit record that stands for no change of the state.
+func (t *txn) auditDetail(d RequestDetail) {
 	t.details = append(t.details, audit.FieldChange{Record: d.Record, ID: d.ID, Field: d.Field, After: d.Value})
 }

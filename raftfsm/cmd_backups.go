@@ -26,7 +26,7 @@ type ScheduleBackups struct {
 	KeepWeekly uint64
 }
 
-func (c *ScheduleBackups) fields(f *fields) {
+func (c *ScheduleBackups) encodeOrDecode(f *fields) {
 	f.str(&c.Place)
 	f.i64(&c.EveryMs)
 	f.u64(&c.KeepLast)
@@ -77,5 +77,5 @@ func (c *ScheduleBackups) apply(t *txn) (Result, *Error) {
 	if !proto.Equal(cluster, old) {
 		t.putCluster(cluster)
 	}
-	return t.done(), nil
+	return t.result(), nil
 }

@@ -20,7 +20,7 @@ type BeginAuthority struct {
 	OfSHA256    []byte // compare-and-set: SHA-256 of the certificate of the endorsing authority
 }
 
-func (c *BeginAuthority) fields(f *fields) {
+func (c *BeginAuthority) encodeOrDecode(f *fields) {
 	f.bytes(&c.Cert)
 	f.bytes(&c.Key)
 	f.bytes(&c.Endorsement)
@@ -49,7 +49,7 @@ func (c *BeginAuthority) apply(t *txn) (Result, *Error) {
 	next := clone(a)
 	next.Next = &atollpb.CertificateAuthority{Cert: c.Cert, Key: c.Key, CreatedMs: t.timeMs, Endorsement: c.Endorsement}
 	t.putAuthority(next)
-	return t.done(), nil
+	return t.result(), nil
 }
 
 // ProveAuthority records that a node has presented a certificate from the newest certificate authority. A rotation of
@@ -60,7 +60,7 @@ type ProveAuthority struct {
 	AuthoritySHA256 []byte
 }
 
-func (c *ProveAuthority) fields(f *fields) {
+func (c *ProveAuthority) encodeOrDecode(f *fields) {
 	f.str(&c.NodeID)
 	f.bytes(&c.KeySHA256)
 	f.bytes(&c.AuthoritySHA256)
@@ -76,13 +76,13 @@ func (c *ProveAuthority) apply(t *txn) (Result, *Error) {
 	case !bytes.Equal(c.AuthoritySHA256, sumOf(Signer(a))): // a rotation only waits for the newest authority
 		return Result{}, refuse(CodePrecondition, "authority_sha256", "the authority is not the one that signs")
 	case bytes.Equal(k.AuthoritySha256, c.AuthoritySHA256):
-		return t.done(), nil
+		return t.result(), nil
 	}
 	proven := clone(k)
 	proven.AuthoritySha256 = c.AuthoritySHA256
-	t.note("node_key", c.NodeID, k, proven)
+	t.auditChange("node_key", c.NodeID, k, proven)
 	t.insert(tableKeys, proven)
-	return t.done(), nil
+	return t.result(), nil
 }
 
 // FinishAuthority ends a rotation: the old authority and the certificates that it issued are no longer trusted. The
@@ -92,7 +92,7 @@ type FinishAuthority struct {
 	Force bool // finish even if nodes are locked out
 }
 
-func (c *FinishAuthority) fields(f *fields) { f.boolean(&c.Force) }
+func (c *FinishAuthority) encodeOrDecode(f *fields) { f.boolean(&c.Force) }
 
 func (c *FinishAuthority) apply(t *txn) (Result, *Error) {
 	a := t.Authority()
@@ -102,7 +102,7 @@ func (c *FinishAuthority) apply(t *txn) (Result, *Error) {
 	case a.Next == nil:
 		return Result{}, refuse(CodePrecondition, "", "the certificate authority is not being replaced: begin with atoll tls renew")
 	}
-	if late := t.Unrenewed(); len(late) > 0 && !c.Force {
+	if late := t.UnrenewedNodes(); len(late) > 0 && !c.Force {
 		return Result{}, refuse(CodePrecondition, "", "no certificate of the next authority from %s: start what is down, remove what won't come back (atoll node remove, atoll meta remove), or lock it out by force, after which it has to be invited again", listed(late))
 	}
 	t.putAuthority(a.Next)
@@ -110,7 +110,7 @@ func (c *FinishAuthority) apply(t *txn) (Result, *Error) {
 	for _, i := range slices.Collect(t.Invites()) {
 		t.removeInvite(i)
 	}
-	return t.done(), nil
+	return t.result(), nil
 }
 
 // listedMax is the most node ids that an error message lists.
@@ -127,7 +127,7 @@ func listed(ids []string) string {
 // nodes receive.
 func (t *txn) putAuthority(a *atollpb.CertificateAuthority) {
 	cluster := clone(t.Cluster())
-	t.note("authority", cluster.ClusterId, t.Authority(), a)
+	t.auditChange("authority", cluster.ClusterId, t.Authority(), a)
 	t.insert(tableAuthority, a)
 	cluster.Authorities = [][]byte{a.Cert}
 	if a.Next != nil {
@@ -150,9 +150,9 @@ func sumOf(a *atollpb.CertificateAuthority) []byte {
 	return sum[:]
 }
 
-// Unrenewed returns the sorted ids of the nodes that have not yet presented a certificate from the newest certificate
+// UnrenewedNodes returns the sorted ids of the nodes that have not yet presented a certificate from the newest certificate
 // authority. It considers the metadata nodes and all registered or enrolled data nodes.
-func (r reader) Unrenewed() []string {
+func (r reader) UnrenewedNodes() []string {
 	a := r.Authority()
 	if a == nil || a.Next == nil && len(a.Endorsement) == 0 {
 		return nil // the authority has never been rotated

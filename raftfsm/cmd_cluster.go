@@ -25,7 +25,7 @@ type InitCluster struct {
 	FormatVersion     uint64       // The new cluster's format version; 0 means 1. Added in version 2 of the command.
 }
 
-func (*InitCluster) begins() {}
+func (*InitCluster) startsCluster() {}
 
 // MetadataNode describes a metadata node in a command.
 type MetadataNode struct {
@@ -39,7 +39,7 @@ func (n *MetadataNode) record() *atollpb.MetadataNode {
 	return &atollpb.MetadataNode{Id: n.ID, Incarnation: n.Incarnation, ClusterAddr: n.ClusterAddr, HttpAddr: n.HTTPAddr}
 }
 
-func (n *MetadataNode) fields(f *fields) {
+func (n *MetadataNode) encodeOrDecode(f *fields) {
 	f.str(&n.ID)
 	f.str(&n.Incarnation)
 	f.str(&n.ClusterAddr)
@@ -55,12 +55,12 @@ func (n *MetadataNode) validate() *Error {
 	)
 }
 
-func (c *InitCluster) fields(f *fields) {
+func (c *InitCluster) encodeOrDecode(f *fields) {
 	f.str(&c.ClusterID)
 	f.str(&c.MetadataHistoryID)
 	f.bytes(&c.TokenKey)
-	c.AdminToken.fields(f)
-	c.MetadataNode.fields(f)
+	c.AdminToken.encodeOrDecode(f)
+	c.MetadataNode.encodeOrDecode(f)
 	if f.version >= 2 {
 		f.u64(&c.FormatVersion)
 	}
@@ -95,7 +95,7 @@ func (c *InitCluster) apply(t *txn) (Result, *Error) {
 		return Result{}, err
 	}
 	t.putGroup(&atollpb.Group{Id: firstGroup})
-	result := t.done()
+	result := t.result()
 	result.NamespaceID, result.TokenIDs = t.index, []string{c.AdminToken.ID}
 	return result, nil
 }
@@ -110,8 +110,8 @@ type SetMetadataNodes struct {
 	ExpectedRevision uint64 // compare-and-set on the cluster record's revision
 }
 
-func (c *SetMetadataNodes) fields(f *fields) {
-	list(f, &c.Nodes, func(n *MetadataNode) { n.fields(f) })
+func (c *SetMetadataNodes) encodeOrDecode(f *fields) {
+	list(f, &c.Nodes, func(n *MetadataNode) { n.encodeOrDecode(f) })
 	f.u64(&c.ExpectedRevision)
 }
 
@@ -142,12 +142,12 @@ func (c *SetMetadataNodes) apply(t *txn) (Result, *Error) {
 		return proto.Equal(a, b)
 	})
 	if same {
-		return t.done(), nil
+		return t.result(), nil
 	}
 	cluster = clone(cluster)
 	cluster.MetadataNodes = nodes
 	t.putCluster(cluster)
-	return t.done(), nil
+	return t.result(), nil
 }
 
 // CheckMetadataNode refuses a metadata node whose id is already in the cluster with another data directory, or whose
@@ -181,7 +181,7 @@ type UpdateCluster struct {
 	DefaultDurability atollpb.Durability // for new namespaces; unspecified leaves it unchanged
 }
 
-func (c *UpdateCluster) fields(f *fields) {
+func (c *UpdateCluster) encodeOrDecode(f *fields) {
 	enum(f, &c.RequireToken)
 	enum(f, &c.DefaultDurability)
 }
@@ -194,7 +194,7 @@ func (c *UpdateCluster) apply(t *txn) (Result, *Error) {
 	if err := validateSwitch("require_token", c.RequireToken); err != nil {
 		return Result{}, err
 	}
-	if err := t.offers(firstGroup, "default_durability", c.DefaultDurability); err != nil {
+	if err := t.checkDurabilityAvailable(firstGroup, "default_durability", c.DefaultDurability); err != nil {
 		return Result{}, err
 	}
 	cluster := clone(old)
@@ -205,5 +205,5 @@ func (c *UpdateCluster) apply(t *txn) (Result, *Error) {
 	if !proto.Equal(cluster, old) {
 		t.putCluster(cluster)
 	}
-	return t.done(), nil
+	return t.result(), nil
 }

@@ -80,13 +80,13 @@ type BeginFromSave struct {
 	AtMs int64
 }
 
-func (*BeginFromSave) begins() {}
+func (*BeginFromSave) startsCluster() {}
 
-func (c *BeginFromSave) fields(f *fields) {
+func (c *BeginFromSave) encodeOrDecode(f *fields) {
 	f.str(&c.ClusterID)
 	f.str(&c.MetadataHistoryID)
-	c.MetadataNode.fields(f)
-	c.AdminToken.fields(f)
+	c.MetadataNode.encodeOrDecode(f)
+	c.AdminToken.encodeOrDecode(f)
 	f.str(&c.NodeID)
 	f.str(&c.Incarnation)
 	f.str(&c.DataHistoryID)
@@ -149,7 +149,7 @@ func (c *BeginFromSave) apply(t *txn) (Result, *Error) {
 	cluster.Backups = nil
 	cluster.Authorities = nil // the new cluster creates its own authority
 	t.putCluster(cluster)
-	saved := t.regroup(c.DataHistoryID, c.AtMs)
+	saved := t.adaptRestoredGroups(c.DataHistoryID, c.AtMs)
 	// As after a forced promotion, the primary keeps its data, and its log gets a new history id. The primary is named
 	// here so that no other node can become primary by registering first.
 	first := &atollpb.Group{
@@ -161,6 +161,6 @@ func (c *BeginFromSave) apply(t *txn) (Result, *Error) {
 		first.Labels, first.Restored = saved.GetLabels(), cmp.Or(saved.GetRestored(), &atollpb.RestoredGroup{})
 	}
 	t.putGroup(first)
-	t.extendGraces(c.GraceUntilMs)
-	return t.done(), nil
+	t.extendGracePeriods(c.GraceUntilMs)
+	return t.result(), nil
 }

@@ -27,9 +27,9 @@ func withoutNodes(g *atollpb.Group) *atollpb.Group {
 	}
 }
 
-// regroup adapts the groups and placements from a save to the new cluster. history identifies the saved data's log.
+// adaptRestoredGroups adapts the groups and placements from a save to the new cluster. history identifies the saved data's log.
 // It returns the record of the group that had this log, from which the caller creates group 1.
-func (t *txn) regroup(history string, atMs int64) (source *atollpb.Group) {
+func (t *txn) adaptRestoredGroups(history string, atMs int64) (source *atollpb.Group) {
 	if source = t.Group(firstGroup); source != nil {
 		t.delete(tableGroups, source)
 	}

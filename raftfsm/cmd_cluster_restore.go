@@ -20,10 +20,10 @@ type RestoreCluster struct {
 	GraceUntilMs int64
 }
 
-func (c *RestoreCluster) fields(f *fields) {
+func (c *RestoreCluster) encodeOrDecode(f *fields) {
 	f.str(&c.MetadataHistoryID)
-	c.MetadataNode.fields(f)
-	c.AdminToken.fields(f)
+	c.MetadataNode.encodeOrDecode(f)
+	c.AdminToken.encodeOrDecode(f)
 	if f.version >= 2 {
 		f.i64(&c.GraceUntilMs)
 	}
@@ -58,10 +58,10 @@ func (c *RestoreCluster) apply(t *txn) (Result, *Error) {
 	cluster.MetadataNodes = []*atollpb.MetadataNode{c.MetadataNode.record()}
 	cluster.LastGroupIdUnsure = t.Format() >= GroupsFormat
 	t.putCluster(cluster)
-	t.extendGraces(c.GraceUntilMs)
+	t.extendGracePeriods(c.GraceUntilMs)
 	t.cancelAllMoves("the metadata was restored from a backup")
-	t.forgetRecords()
-	return t.done(), nil
+	t.deleteGroupRecords()
+	return t.result(), nil
 }
 
 // Backup loads a metadata backup, which is a snapshot such as the admin API serves, into a new FSM.

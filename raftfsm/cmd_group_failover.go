@@ -30,7 +30,7 @@ type ChangeGroup struct {
 	Change  grouprules.Change
 }
 
-func (c *ChangeGroup) fields(f *fields) {
+func (c *ChangeGroup) encodeOrDecode(f *fields) {
 	enum(f, &c.GroupID)
 	kind := uint32(c.Change.Kind)
 	if enum(f, &kind); kind > uint32(grouprules.Arm) {
@@ -68,7 +68,7 @@ func (c *ChangeGroup) action() string {
 }
 
 func (c *ChangeGroup) apply(t *txn) (Result, *Error) {
-	group, r, err := t.recordOf(c.GroupID)
+	group, r, err := t.groupRecord(c.GroupID)
 	if err != nil {
 		return Result{}, err
 	}
@@ -80,16 +80,16 @@ func (c *ChangeGroup) apply(t *txn) (Result, *Error) {
 		return Result{}, refuseChange(group, c.Change.Member.Node, why)
 	}
 	if next.Revision == r.Revision {
-		return t.done(), nil
+		return t.result(), nil
 	}
 	group = clone(group)
 	if c.Change.Kind == grouprules.Lead {
 		group.Promotion = nil
 		next.Epochs = newest(next.Epochs, epochsMax)
 	}
-	next.Put(group)
+	next.WriteProto(group)
 	t.putGroup(group)
-	return t.done(), nil
+	return t.result(), nil
 }
 
 // refuseChange converts an error of package rpc/group to a command error, which includes the group's current revision.
@@ -101,9 +101,9 @@ func refuseChange(group *atollpb.Group, node string, why error) *Error {
 	return refuse(code, "group", "group %d at revision %d, node %q: %s", group.Id, group.Record.Revision, node, why.Error())
 }
 
-// recordOf returns a group and its failover configuration (GroupRecord), or an error if the group has no such
+// groupRecord returns a group and its failover configuration (GroupRecord), or an error if the group has no such
 // configuration yet.
-func (t *txn) recordOf(id uint32) (*atollpb.Group, grouprules.Record, *Error) {
+func (t *txn) groupRecord(id uint32) (*atollpb.Group, grouprules.Record, *Error) {
 	if t.Cluster() == nil {
 		return nil, grouprules.Record{}, notInitialised()
 	}
@@ -118,10 +118,10 @@ func (t *txn) recordOf(id uint32) (*atollpb.Group, grouprules.Record, *Error) {
 	return group, r, nil
 }
 
-// putRecord stores a copy of a group with another failover configuration.
-func (t *txn) putRecord(group *atollpb.Group, r grouprules.Record) {
+// putGroupRecord stores a copy of a group with another failover configuration.
+func (t *txn) putGroupRecord(group *atollpb.Group, r grouprules.Record) {
 	group = clone(group)
-	r.Put(group)
+	r.WriteProto(group)
 	t.putGroup(group)
 }
 
@@ -136,7 +136,7 @@ type ConfigureGroup struct {
 	Draining         Switch      // A draining group takes no new namespaces.
 }
 
-func (c *ConfigureGroup) fields(f *fields) {
+func (c *ConfigureGroup) encodeOrDecode(f *fields) {
 	enum(f, &c.GroupID)
 	f.u64(&c.MinInSync)
 	f.i64(&c.FailoverAfterMs)
@@ -144,7 +144,7 @@ func (c *ConfigureGroup) fields(f *fields) {
 	f.u64(&c.ExpectedRevision)
 	if f.version >= 2 {
 		labels := c.labels()
-		if list(f, &labels, func(l *SetLabel) { l.fields(f) }); f.reading && len(labels) > 0 {
+		if list(f, &labels, func(l *SetLabel) { l.encodeOrDecode(f) }); f.reading && len(labels) > 0 {
 			c.Labels = &labels
 		}
 		enum(f, &c.Draining)
@@ -162,7 +162,7 @@ func (c *ConfigureGroup) apply(t *txn) (Result, *Error) {
 	old := t.Group(c.GroupID)
 	// Labels and draining need no failover configuration, which a group without nodes lacks.
 	placementOnly := (len(c.labels()) > 0 || c.Draining != Unchanged) && c.MinInSync == 0 && c.FailoverAfterMs == 0 && c.Failover == Unchanged
-	_, r, err := t.recordOf(c.GroupID)
+	_, r, err := t.groupRecord(c.GroupID)
 	if err != nil && (old == nil || !placementOnly) {
 		return Result{}, err
 	}
@@ -176,11 +176,11 @@ func (c *ConfigureGroup) apply(t *txn) (Result, *Error) {
 	}
 	c.Draining.apply(&group.Draining)
 	if next.Revision != r.Revision {
-		t.putRecord(group, next)
+		t.putGroupRecord(group, next)
 	} else if !proto.Equal(group, old) {
 		t.putGroup(group)
 	}
-	return t.done(), nil
+	return t.result(), nil
 }
 
 func (c *ConfigureGroup) configure(r grouprules.Record, revision uint64) (grouprules.Record, *Error) {
@@ -209,7 +209,7 @@ func (c *ConfigureGroup) configure(r grouprules.Record, revision uint64) (groupr
 		return r, err
 	}
 	if c.Failover != Unchanged {
-		next = next.Switch(c.Failover == On, revision)
+		next = next.SetFailover(c.Failover == On, revision)
 	}
 	return next, nil
 }
@@ -235,10 +235,10 @@ func memberIn(r grouprules.Record, node string) grouprules.Member {
 	return grouprules.Member{Node: node}
 }
 
-// enlist stores a registering node's data directory id and boot id in its group's failover configuration (GroupRecord).
+// registerMember stores a registering node's data directory id and boot id in its group's failover configuration (GroupRecord).
 // It creates that configuration when the primary first registers with a boot id, because by then every node runs a
 // release that supports failover.
-func (t *txn) enlist(c *RegisterNode) {
+func (t *txn) registerMember(c *RegisterNode) {
 	group := t.GroupOf(c.NodeID)
 	node := grouprules.Node{Member: grouprules.Member{Node: c.NodeID, Incarnation: c.Incarnation, Boot: c.Boot}}
 	r, ok := grouprules.RecordOf(group)
@@ -254,16 +254,16 @@ func (t *txn) enlist(c *RegisterNode) {
 		}
 		r = next
 	case c.Boot != "" && group.Primary == c.NodeID && c.DataEpoch <= group.Epoch:
-		r = t.beginRecord(group, node)
+		r = t.initialGroupRecord(group, node)
 	default:
 		return
 	}
-	t.putRecord(group, r)
+	t.putGroupRecord(group, r)
 }
 
-// beginRecord returns a group's initial failover configuration. The primary starts as the only member of the in-sync
+// initialGroupRecord returns a group's initial failover configuration. The primary starts as the only member of the in-sync
 // set. It can add the replicas once they have registered with a boot id.
-func (t *txn) beginRecord(group *atollpb.Group, primary grouprules.Node) grouprules.Record {
+func (t *txn) initialGroupRecord(group *atollpb.Group, primary grouprules.Node) grouprules.Record {
 	r := grouprules.Record{
 		Revision: t.index, History: group.HistoryId, Epoch: group.Epoch, Epochs: grouprules.StartsOf(group.Epochs),
 		Primary: primary.Member, InSync: []grouprules.Member{primary.Member}, MinInSync: 1, FailoverAfter: FailoverAfter, Failover: grouprules.Arming,
@@ -275,18 +275,18 @@ func (t *txn) beginRecord(group *atollpb.Group, primary grouprules.Node) groupru
 	return r
 }
 
-// delist removes a replica from a group's failover configuration. The caller must store the group with putGroup.
-func (t *txn) delist(group *atollpb.Group, node string) {
+// unregisterMember removes a replica from a group's failover configuration. The caller must store the group with putGroup.
+func (t *txn) unregisterMember(group *atollpb.Group, node string) {
 	if r, ok := grouprules.RecordOf(group); ok {
-		if next, err := r.Forget(node, t.index); err == nil {
-			next.Put(group)
+		if next, err := r.RemoveNode(node, t.index); err == nil {
+			next.WriteProto(group)
 		}
 	}
 }
 
-// forgetRecords deletes every group's failover configuration (GroupRecord) after a restore, because it lacks all
+// deleteGroupRecords deletes every group's failover configuration (GroupRecord) after a restore, because it lacks all
 // changes since the backup. A group gets a new configuration when its primary registers.
-func (t *txn) forgetRecords() {
+func (t *txn) deleteGroupRecords() {
 	for _, group := range slices.Collect(t.Groups()) {
 		if group.Record != nil {
 			group = clone(group)

@@ -17,7 +17,7 @@ type ConfigureMember struct {
 	Draining Switch
 }
 
-func (c *ConfigureMember) fields(f *fields) {
+func (c *ConfigureMember) encodeOrDecode(f *fields) {
 	f.str(&c.NodeID)
 	enum(f, &c.Leads)
 	enum(f, &c.Draining)
@@ -31,7 +31,7 @@ func (c *ConfigureMember) apply(t *txn) (Result, *Error) {
 	if t.Node(c.NodeID) == nil {
 		return Result{}, refuse(CodeNotFound, "node", "node %q was not found", c.NodeID)
 	}
-	group, r, err := t.recordOf(group.Id)
+	group, r, err := t.groupRecord(group.Id)
 	if err != nil {
 		return Result{}, err
 	}
@@ -40,9 +40,9 @@ func (c *ConfigureMember) apply(t *txn) (Result, *Error) {
 		return Result{}, err
 	}
 	if next.Revision != r.Revision {
-		t.putRecord(group, next)
+		t.putGroupRecord(group, next)
 	}
-	return t.done(), nil
+	return t.result(), nil
 }
 
 func (c *ConfigureMember) configure(r grouprules.Record, revision uint64) (grouprules.Record, *Error) {

@@ -19,7 +19,7 @@ type BeginEpoch struct {
 	DataEpoch   uint64 // epoch of that entry
 }
 
-func (c *BeginEpoch) fields(f *fields) {
+func (c *BeginEpoch) encodeOrDecode(f *fields) {
 	f.str(&c.NodeID)
 	f.str(&c.Incarnation)
 	f.str(&c.HistoryID)
@@ -49,7 +49,7 @@ func (c *BeginEpoch) apply(t *txn) (Result, *Error) {
 	case c.DataEpoch >= t.index:
 		return Result{}, refuse(CodePrecondition, "data_epoch", "the data is of epoch %d, above every revision: the floor of the restore was too low", c.DataEpoch)
 	}
-	if err := t.goesWithout(group, c.NodeID, c.DataEpoch); err != nil {
+	if err := t.checkHasNewestData(group, c.NodeID, c.DataEpoch); err != nil {
 		return Result{}, err
 	}
 	group = clone(group)
@@ -61,7 +61,7 @@ func (c *BeginEpoch) apply(t *txn) (Result, *Error) {
 	}
 	startEpoch(group, t.index, c.LastIndex+1)
 	t.putGroup(group)
-	return t.done(), nil
+	return t.result(), nil
 }
 
 // startEpoch records that an epoch begins at log index start. It drops the epochs that began at or after start, because
@@ -78,27 +78,27 @@ type BeginPromotion struct {
 	Target string // node id of a replica
 }
 
-func (c *BeginPromotion) fields(f *fields) { f.str(&c.Target) }
+func (c *BeginPromotion) encodeOrDecode(f *fields) { f.str(&c.Target) }
 
 func (c *BeginPromotion) apply(t *txn) (Result, *Error) {
-	group, err := t.promotable(c.Target)
+	group, err := t.checkPromotable(c.Target)
 	if err != nil {
 		return Result{}, err
 	}
 	if group.Promotion != nil {
 		return Result{}, refuse(CodePrecondition, "", "a promotion of node %q is under way", group.Promotion.Target)
 	}
-	if err := t.goesWithout(group, group.Primary, 0); err != nil {
+	if err := t.checkHasNewestData(group, group.Primary, 0); err != nil {
 		return Result{}, err
 	}
 	group = clone(group)
 	group.Promotion = &atollpb.Promotion{Target: c.Target, Revision: t.index, BegunMs: t.timeMs}
 	t.putGroup(group)
-	return t.done(), nil
+	return t.result(), nil
 }
 
-// promotable returns target's group if target is a replica that may be promoted, and an error otherwise.
-func (t *txn) promotable(target string) (*atollpb.Group, *Error) {
+// checkPromotable returns target's group if target is a replica that may be promoted, and an error otherwise.
+func (t *txn) checkPromotable(target string) (*atollpb.Group, *Error) {
 	group := t.GroupOf(target)
 	if group == nil {
 		return nil, notInitialised()
@@ -122,7 +122,7 @@ type CompletePromotion struct {
 	FinalIndex        uint64 // the last index of the old primary's log
 }
 
-func (c *CompletePromotion) fields(f *fields) {
+func (c *CompletePromotion) encodeOrDecode(f *fields) {
 	f.u64(&c.PromotionRevision)
 	f.str(&c.TargetIncarnation)
 	f.u64(&c.FinalIndex)
@@ -145,7 +145,7 @@ func (c *CompletePromotion) apply(t *txn) (Result, *Error) {
 	setPrimary(group, target)
 	startEpoch(group, t.index, c.FinalIndex+1)
 	t.putGroup(group)
-	return t.done(), nil
+	return t.result(), nil
 }
 
 // promotion returns the group whose pending promotion began at the given revision.
@@ -175,7 +175,7 @@ type AbortPromotion struct {
 	PromotionRevision uint64 // compare-and-set: the revision of the BeginPromotion
 }
 
-func (c *AbortPromotion) fields(f *fields) { f.u64(&c.PromotionRevision) }
+func (c *AbortPromotion) encodeOrDecode(f *fields) { f.u64(&c.PromotionRevision) }
 
 func (c *AbortPromotion) apply(t *txn) (Result, *Error) {
 	group, err := t.promotion(c.PromotionRevision)
@@ -185,7 +185,7 @@ func (c *AbortPromotion) apply(t *txn) (Result, *Error) {
 	group = clone(group)
 	group.Promotion = nil
 	t.putGroup(group)
-	return t.done(), nil
+	return t.result(), nil
 }
 
 // ForcePromotion makes a replica the primary without the old primary's cooperation. Writes that the replica has not
@@ -199,7 +199,7 @@ type ForcePromotion struct {
 	DataHistoryID string
 }
 
-func (c *ForcePromotion) fields(f *fields) {
+func (c *ForcePromotion) encodeOrDecode(f *fields) {
 	f.str(&c.Target)
 	f.str(&c.NewHistoryID)
 	if f.version >= 2 {
@@ -216,21 +216,21 @@ func (c *ForcePromotion) apply(t *txn) (Result, *Error) {
 			return Result{}, err
 		}
 	}
-	group, err := t.promotable(c.Target)
+	group, err := t.checkPromotable(c.Target)
 	if err != nil {
 		return Result{}, err
 	}
-	group = clone(t.learnHistory(group, c.DataHistoryID))
+	group = clone(t.addFormerHistory(group, c.DataHistoryID))
 	group.Promotion = nil
 	endHistory(group)
 	if r, ok := grouprules.RecordOf(group); ok {
-		r.Force(memberIn(r, c.Target), c.NewHistoryID, t.index).Put(group)
+		r.ForcePrimary(memberIn(r, c.Target), c.NewHistoryID, t.index).WriteProto(group)
 		t.putGroup(group)
-		return t.done(), nil
+		return t.result(), nil
 	}
 	setPrimary(group, t.Node(c.Target))
 	group.HistoryId, group.Epoch = c.NewHistoryID, t.index
 	group.Epochs = []*atollpb.EpochStart{{Epoch: t.index, StartIndex: 1}}
 	t.putGroup(group)
-	return t.done(), nil
+	return t.result(), nil
 }

@@ -24,9 +24,9 @@ type CreateGroup struct {
 	Labels []SetLabel
 }
 
-func (c *CreateGroup) fields(f *fields) {
+func (c *CreateGroup) encodeOrDecode(f *fields) {
 	enum(f, &c.ID)
-	list(f, &c.Labels, func(l *SetLabel) { l.fields(f) })
+	list(f, &c.Labels, func(l *SetLabel) { l.encodeOrDecode(f) })
 }
 
 func (c *CreateGroup) apply(t *txn) (Result, *Error) {
@@ -54,7 +54,7 @@ func (c *CreateGroup) apply(t *txn) (Result, *Error) {
 	cluster.LastGroupId, cluster.LastGroupIdUnsure = group.Id, false
 	t.putCluster(cluster)
 	t.putGroup(group)
-	return t.done(), nil
+	return t.result(), nil
 }
 
 // RemoveGroup removes a group that has no nodes, owns no namespace, and is not the target of a move. The first group
@@ -63,7 +63,7 @@ type RemoveGroup struct {
 	ID uint32
 }
 
-func (c *RemoveGroup) fields(f *fields) { enum(f, &c.ID) }
+func (c *RemoveGroup) encodeOrDecode(f *fields) { enum(f, &c.ID) }
 
 func (c *RemoveGroup) apply(t *txn) (Result, *Error) {
 	group := t.Group(c.ID)
@@ -73,7 +73,7 @@ func (c *RemoveGroup) apply(t *txn) (Result, *Error) {
 	case c.ID == firstGroup:
 		return Result{}, refuse(CodeForbidden, "group", "group %d can't be removed: it owns the default namespace", firstGroup)
 	}
-	if err := t.groupUnused(c.ID); err != nil {
+	if err := t.checkGroupUnused(c.ID); err != nil {
 		return Result{}, err
 	}
 	if group.Primary != "" {
@@ -82,16 +82,16 @@ func (c *RemoveGroup) apply(t *txn) (Result, *Error) {
 	}
 	t.forgetStaleCopies(c.ID)
 	t.removeGroup(group)
-	return t.done(), nil
+	return t.result(), nil
 }
 
 func groupNotFound(id uint32) *Error {
 	return refuse(CodeNotFound, "group", "group %d was not found", id)
 }
 
-// groupUnused returns an error if a group owns a namespace, including one that can still be undeleted, or if a
+// checkGroupUnused returns an error if a group owns a namespace, including one that can still be undeleted, or if a
 // namespace is being moved to it.
-func (r reader) groupUnused(id uint32) *Error {
+func (r reader) checkGroupUnused(id uint32) *Error {
 	var owned []*atollpb.Namespace
 	for n := range r.AllNamespaces() {
 		p := n.Placement
@@ -114,10 +114,10 @@ func (r reader) groupUnused(id uint32) *Error {
 	return nil
 }
 
-// vacate removes the primary of an unused group that has no other node. The group forgets its log, so that the next
+// removeLastPrimary removes the primary of an unused group that has no other node. The group forgets its log, so that the next
 // node to join starts a new one.
-func (t *txn) vacate(group *atollpb.Group) *Error {
-	if err := t.groupUnused(group.Id); err != nil {
+func (t *txn) removeLastPrimary(group *atollpb.Group) *Error {
+	if err := t.checkGroupUnused(group.Id); err != nil {
 		err.Field, err.Message = "node", "node \""+group.Primary+"\" is the last node of its group, and "+err.Message
 		return err
 	}
@@ -206,9 +206,9 @@ func Vacant(group *atollpb.Group) bool {
 	return group.Id != firstGroup && group.Primary == "" && group.HistoryId == "" && len(group.PastHistories) == 0
 }
 
-// placeIn returns the placement of a new namespace in a group. It is nil for the first group, so that a cluster with
+// newPlacement returns the placement of a new namespace in a group. It is nil for the first group, so that a cluster with
 // one group stores the same records as older releases.
-func (r reader) placeIn(id uint32) (*atollpb.Placement, *Error) {
+func (r reader) newPlacement(id uint32) (*atollpb.Placement, *Error) {
 	id = max(id, firstGroup)
 	switch group := r.Group(id); {
 	case group == nil:

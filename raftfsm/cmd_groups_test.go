@@ -88,7 +88,7 @@ func TestNewerDataOfAnotherGroup(t *testing.T) {
 	m.do(newer)
 	tx := m.State().begin(m.db, 100, 1)
 	defer tx.txn.Abort()
-	if first, second := tx.goesWithout(tx.Group(1), "a", 0), tx.goesWithout(tx.Group(2), "b", 0); first != nil || second == nil {
+	if first, second := tx.checkHasNewestData(tx.Group(1), "a", 0), tx.checkHasNewestData(tx.Group(2), "b", 0); first != nil || second == nil {
 		t.Errorf("group 1: %v; group 2: %v", first, second)
 	}
 }
@@ -96,7 +96,7 @@ func TestNewerDataOfAnotherGroup(t *testing.T) {
 func TestPlacementOfNewNamespaces(t *testing.T) {
 	m := withSecondGroup(t)
 	first, second := m.do(&CreateNamespace{Name: "first", Group: 1}), m.do(&CreateNamespace{Name: "second", Group: 2})
-	if s := m.State(); s.Namespace(first.NamespaceID).Placement != nil || s.GroupWith(s.Namespace(second.NamespaceID)).Id != 2 {
+	if s := m.State(); s.Namespace(first.NamespaceID).Placement != nil || s.OwnerGroup(s.Namespace(second.NamespaceID)).Id != 2 {
 		t.Errorf("the namespaces are %v", slices.Collect(s.AllNamespaces()))
 	}
 	m.do(&ConfigureGroup{GroupID: 2, Draining: On})

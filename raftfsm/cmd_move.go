@@ -38,8 +38,8 @@ func (r reader) MovesIn(state atollpb.MoveState) iter.Seq[*atollpb.Namespace] {
 	return all[*atollpb.Namespace](r, tableNamespaces, indexMove, []byte{byte(state)})
 }
 
-// Moving iterates over the namespaces with a running move, and then over those with a queued one.
-func (r reader) Moving() iter.Seq[*atollpb.Namespace] {
+// MovingNamespaces iterates over the namespaces with a running move, and then over those with a queued one.
+func (r reader) MovingNamespaces() iter.Seq[*atollpb.Namespace] {
 	return func(yield func(*atollpb.Namespace) bool) {
 		for _, state := range []atollpb.MoveState{placement.Running, placement.Queued} {
 			for n := range r.MovesIn(state) {
@@ -60,7 +60,9 @@ func moveKey(n *atollpb.Namespace) ([]byte, bool) {
 	return slices.Concat([]byte{byte(r.State)}, idKey(r.Revision), idKey(n.Id)), true
 }
 
-func (t *txn) moment() placement.Moment { return placement.Moment{Revision: t.index, TimeMs: t.timeMs} }
+func (t *txn) revisionAndTime() placement.Moment {
+	return placement.Moment{Revision: t.index, TimeMs: t.timeMs}
+}
 
 // putPlacement stores a namespace's next placement, unless it equals the present one.
 func (t *txn) putPlacement(n *atollpb.Namespace, next *atollpb.Placement) {
@@ -74,19 +76,19 @@ func (t *txn) putPlacement(n *atollpb.Namespace, next *atollpb.Placement) {
 // abortMovesOf aborts the open moves from and to a group that begins a new epoch.
 func (t *txn) abortMovesOf(group uint32) {
 	for _, n := range slices.Collect(t.MovesIn(placement.Running)) {
-		t.putPlacement(n, placement.NewEpoch(n.Placement, group, t.moment()))
+		t.putPlacement(n, placement.NewEpoch(n.Placement, group, t.revisionAndTime()))
 	}
 }
 
 // cancelMove cancels a namespace's queued or running move, and returns the namespace's new record.
 func (t *txn) cancelMove(n *atollpb.Namespace, reason string) *atollpb.Namespace {
-	t.putPlacement(n, placement.End(n.Placement, placement.Cancelled, reason, t.moment()))
+	t.putPlacement(n, placement.End(n.Placement, placement.Cancelled, reason, t.revisionAndTime()))
 	return t.Namespace(n.Id)
 }
 
 // cancelAllMoves cancels every queued or running move.
 func (t *txn) cancelAllMoves(reason string) {
-	for _, n := range slices.Collect(t.Moving()) {
+	for _, n := range slices.Collect(t.MovingNamespaces()) {
 		t.cancelMove(n, reason)
 	}
 }
@@ -107,7 +109,7 @@ type RequestMoves struct {
 	Drain          uint32      // a group to mark as draining in the same change, or 0
 }
 
-func (c *RequestMoves) fields(f *fields) {
+func (c *RequestMoves) encodeOrDecode(f *fields) {
 	list(f, &c.Moves, func(m *MoveOrder) {
 		f.u64(&m.NamespaceID)
 		enum(f, &m.Target)
@@ -135,7 +137,7 @@ func (c *RequestMoves) apply(t *txn) (Result, *Error) {
 			return Result{}, err
 		}
 	}
-	result := t.done()
+	result := t.result()
 	if len(c.Moves) == 1 {
 		result.NamespaceID = c.Moves[0].NamespaceID
 	}
@@ -151,7 +153,7 @@ func (c *RequestMoves) request(t *txn, m MoveOrder) *Error {
 		return refuse(CodeForbidden, "namespace", "the default namespace can't be moved: it stays in group %d", placement.FirstGroup)
 	}
 	request := &atollpb.MoveRequest{Target: m.Target, BytesPerSecond: c.BytesPerSecond, Force: c.Force, Reason: m.Reason}
-	next, err := placement.Request(n.Placement, request, t.moment())
+	next, err := placement.Request(n.Placement, request, t.revisionAndTime())
 	if err != nil {
 		return cannotMove(n, err)
 	}
@@ -165,7 +167,7 @@ func (c *RequestMoves) request(t *txn, m MoveOrder) *Error {
 // CheckMove returns an error if the records of the groups rule out a move at present. It is checked both when the move
 // is requested and when an attempt is opened. The error wraps placement.ErrNotReady if it may go away by itself.
 func (r reader) CheckMove(n *atollpb.Namespace, request *atollpb.MoveRequest) error {
-	source, target := r.GroupWith(n), r.Group(request.Target)
+	source, target := r.OwnerGroup(n), r.Group(request.Target)
 	switch {
 	case source == nil:
 		return errors.New("that group was not found")
@@ -206,7 +208,7 @@ type SetMoveRate struct {
 	BytesPerSecond uint64 // 0: the source node's default
 }
 
-func (c *SetMoveRate) fields(f *fields) {
+func (c *SetMoveRate) encodeOrDecode(f *fields) {
 	f.u64(&c.NamespaceID)
 	f.u64(&c.BytesPerSecond)
 }
@@ -221,7 +223,7 @@ func (c *SetMoveRate) apply(t *txn) (Result, *Error) {
 		return Result{}, cannotMove(n, err)
 	}
 	t.putPlacement(n, next)
-	result := t.done()
+	result := t.result()
 	result.NamespaceID = n.Id
 	return result, nil
 }
@@ -232,7 +234,7 @@ type CancelMoves struct {
 	NamespaceIDs []uint64 // at most MovesMax
 }
 
-func (c *CancelMoves) fields(f *fields) { list(f, &c.NamespaceIDs, f.u64) }
+func (c *CancelMoves) encodeOrDecode(f *fields) { list(f, &c.NamespaceIDs, f.u64) }
 
 func (c *CancelMoves) apply(t *txn) (Result, *Error) {
 	if len(c.NamespaceIDs) > MovesMax {
@@ -243,13 +245,13 @@ func (c *CancelMoves) apply(t *txn) (Result, *Error) {
 		if refusal != nil {
 			return Result{}, refusal
 		}
-		next, err := placement.Cancel(n.Placement, t.moment())
+		next, err := placement.Cancel(n.Placement, t.revisionAndTime())
 		if err != nil {
 			return Result{}, cannotMove(n, err)
 		}
 		t.putPlacement(n, next)
 	}
-	return t.done(), nil
+	return t.result(), nil
 }
 
 // AssignNamespace names the group whose copy of a namespace counts, after the metadata and the groups' data have come
@@ -264,7 +266,7 @@ type AssignNamespace struct {
 	DropAtMs   int64    // when those may be dropped, in Unix milliseconds
 }
 
-func (c *AssignNamespace) fields(f *fields) {
+func (c *AssignNamespace) encodeOrDecode(f *fields) {
 	f.u64(&c.ID)
 	f.u64(&c.ExpectedRevision)
 	enum(f, &c.Group)
@@ -286,17 +288,17 @@ func (c *AssignNamespace) apply(t *txn) (Result, *Error) {
 	case n.Id == t.Cluster().DefaultNamespaceId && c.Group != placement.FirstGroup:
 		return Result{}, refuse(CodeForbidden, "to", "the default namespace stays in group %d", placement.FirstGroup)
 	default:
-		next = placement.Assign(next, c.Group, c.BeginEmpty, t.moment())
+		next = placement.Assign(next, c.Group, c.BeginEmpty, t.revisionAndTime())
 		// The previous owner may still come back with its copy, which it reports only if it is remembered.
-		if t.Restored() && AwaitsData(t.GroupWith(n)) && next.Restored == nil {
+		if t.Restored() && AwaitsData(t.OwnerGroup(n)) && next.Restored == nil {
 			next.Restored = placement.AfterRestore(next)
 		}
 	}
 	if known := slices.DeleteFunc(slices.Clone(c.Discard), func(g uint32) bool { return t.Group(g) == nil }); len(known) > 0 {
-		next = placement.Discard(next, known, c.DropAtMs, t.moment())
+		next = placement.Discard(next, known, c.DropAtMs, t.revisionAndTime())
 	}
 	t.putPlacement(n, next)
-	result := t.done()
+	result := t.result()
 	result.NamespaceID = n.Id
 	return result, nil
 }

@@ -19,7 +19,7 @@ func MoveRefOf(n *atollpb.Namespace) MoveRef {
 	return MoveRef{n.Id, r.GetRevision(), r.GetAttempts()}
 }
 
-func (r *MoveRef) fields(f *fields) {
+func (r *MoveRef) encodeOrDecode(f *fields) {
 	f.u64(&r.NamespaceID)
 	f.u64(&r.Request)
 	enum(f, &r.Attempts)
@@ -46,12 +46,12 @@ func (c *OpenMove) apply(t *txn) (Result, *Error) {
 	if refusal := t.checkMove(n, request); refusal != nil {
 		return Result{}, refusal
 	}
-	next, err := placement.Open(n.Placement, t.GroupWith(n).Epoch, t.Group(request.Target).Epoch, t.moment())
+	next, err := placement.Open(n.Placement, t.OwnerGroup(n).Epoch, t.Group(request.Target).Epoch, t.revisionAndTime())
 	if err != nil {
 		return Result{}, cannotMove(n, err)
 	}
 	t.putPlacement(n, next)
-	return t.done(), nil
+	return t.result(), nil
 }
 
 // AbortMove is the controller's command to abort a running attempt or, if Final is set, to fail the move for good.
@@ -61,8 +61,8 @@ type AbortMove struct {
 	Reason string
 }
 
-func (c *AbortMove) fields(f *fields) {
-	c.MoveRef.fields(f)
+func (c *AbortMove) encodeOrDecode(f *fields) {
+	c.MoveRef.encodeOrDecode(f)
 	f.boolean(&c.Final)
 	f.str(&c.Reason)
 }
@@ -83,15 +83,15 @@ func (c *AbortMove) apply(t *txn) (Result, *Error) {
 		return Result{}, refusal
 	}
 	if c.Final {
-		t.putPlacement(n, placement.End(n.Placement, placement.Failed, c.Reason, t.moment()))
-		return t.done(), nil
+		t.putPlacement(n, placement.End(n.Placement, placement.Failed, c.Reason, t.revisionAndTime()))
+		return t.result(), nil
 	}
-	next, err := placement.Abort(n.Placement, n.Placement.Move.GetId(), c.Reason, t.moment())
+	next, err := placement.Abort(n.Placement, n.Placement.Move.GetId(), c.Reason, t.revisionAndTime())
 	if err != nil {
 		return Result{}, cannotMove(n, err)
 	}
 	t.putPlacement(n, next)
-	return t.done(), nil
+	return t.result(), nil
 }
 
 // ChangeMove is a primary's command to switch or abort a move, or to record that its group has dropped a stale copy.
@@ -109,7 +109,7 @@ type ChangeMove struct {
 	DropAtMs          int64  // of a switch: when the source may drop its copy, in Unix milliseconds
 }
 
-func (c *ChangeMove) fields(f *fields) {
+func (c *ChangeMove) encodeOrDecode(f *fields) {
 	f.str(&c.NodeID)
 	enum(f, &c.GroupID)
 	f.u64(&c.Epoch)
@@ -151,7 +151,7 @@ func (c *ChangeMove) apply(t *txn) (Result, *Error) {
 	var err error
 	switch c.Change {
 	case atollpb.MoveChange_MOVE_CHANGE_SWITCH:
-		next, err = placement.Switch(p, c.MoveID, placement.Caller{Group: c.GroupID, Epoch: c.Epoch}, c.DropAtMs, t.moment())
+		next, err = placement.Switch(p, c.MoveID, placement.Caller{Group: c.GroupID, Epoch: c.Epoch}, c.DropAtMs, t.revisionAndTime())
 		if err == nil && next != p {
 			next.Request.PauseMs = c.PauseMs
 		}
@@ -159,7 +159,7 @@ func (c *ChangeMove) apply(t *txn) (Result, *Error) {
 		if m := p.GetMove(); m.GetId() == c.MoveID && c.GroupID != m.GetTarget() && c.GroupID != placement.Owner(p) {
 			return Result{}, refuse(CodePrecondition, "group", "group %d has no part in move %d", c.GroupID, c.MoveID)
 		}
-		next, err = placement.Abort(p, c.MoveID, c.Reason, t.moment())
+		next, err = placement.Abort(p, c.MoveID, c.Reason, t.revisionAndTime())
 	case atollpb.MoveChange_MOVE_CHANGE_DROPPED:
 		next = placement.Unlist(p, c.GroupID, c.MoveID)
 	default:
@@ -169,5 +169,5 @@ func (c *ChangeMove) apply(t *txn) (Result, *Error) {
 		return Result{}, cannotMove(n, err)
 	}
 	t.putPlacement(n, next)
-	return t.done(), nil
+	return t.result(), nil
 }

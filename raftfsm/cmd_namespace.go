@@ -27,13 +27,13 @@ type CreateNamespace struct {
 	GroupSelector []SetLabel // The labels that a group needs for the namespace to move there.
 }
 
-func (c *CreateNamespace) fields(f *fields) {
+func (c *CreateNamespace) encodeOrDecode(f *fields) {
 	f.str(&c.Name)
 	enum(f, &c.Durability)
-	list(f, &c.Tokens, func(t *NewToken) { t.fields(f) })
+	list(f, &c.Tokens, func(t *NewToken) { t.encodeOrDecode(f) })
 	if f.version >= 2 {
-		list(f, &c.Labels, func(l *SetLabel) { l.fields(f) })
-		list(f, &c.Limits, func(l *SetLimit) { l.fields(f) })
+		list(f, &c.Labels, func(l *SetLabel) { l.encodeOrDecode(f) })
+		list(f, &c.Limits, func(l *SetLimit) { l.encodeOrDecode(f) })
 	}
 	if f.version >= 3 {
 		f.boolean(&c.IgnoreSelect)
@@ -44,18 +44,18 @@ func (c *CreateNamespace) fields(f *fields) {
 	if f.version >= 5 {
 		enum(f, &c.Group)
 		f.boolean(&c.ClusterMode)
-		list(f, &c.GroupSelector, func(l *SetLabel) { l.fields(f) })
+		list(f, &c.GroupSelector, func(l *SetLabel) { l.encodeOrDecode(f) })
 	}
 }
 
-func (c *CreateNamespace) demands(reader) uint64 { return durabilityDemands(c.Durability) }
+func (c *CreateNamespace) requiredFormat(reader) uint64 { return durabilityDemands(c.Durability) }
 
 func (c *CreateNamespace) apply(t *txn) (Result, *Error) {
 	if t.Cluster() == nil {
 		return Result{}, notInitialised()
 	}
-	placed, refusal := t.placeIn(c.Group)
-	if err := cmp.Or(ValidateName(c.Name), refusal, t.offers(placement.Owner(placed), "durability", c.Durability), t.nameFree(c.Name)); err != nil {
+	placed, refusal := t.newPlacement(c.Group)
+	if err := cmp.Or(ValidateName(c.Name), refusal, t.checkDurabilityAvailable(placement.Owner(placed), "durability", c.Durability), t.checkNameFree(c.Name)); err != nil {
 		return Result{}, err
 	}
 	namespace := &atollpb.Namespace{
@@ -71,18 +71,18 @@ func (c *CreateNamespace) apply(t *txn) (Result, *Error) {
 		return Result{}, err
 	}
 	t.putNamespace(namespace)
-	return t.firstTokens(namespace, c.Tokens)
+	return t.createInitialTokens(namespace, c.Tokens)
 }
 
-func (t *txn) nameFree(name string) *Error {
+func (t *txn) checkNameFree(name string) *Error {
 	if t.NamespaceByName(name) != nil {
 		return refuse(CodeExists, "name", "namespace %q exists", name)
 	}
 	return nil
 }
 
-// firstTokens creates the initial tokens of a namespace, and returns the command's result.
-func (t *txn) firstTokens(namespace *atollpb.Namespace, tokens []NewToken) (Result, *Error) {
+// createInitialTokens creates the initial tokens of a namespace, and returns the command's result.
+func (t *txn) createInitialTokens(namespace *atollpb.Namespace, tokens []NewToken) (Result, *Error) {
 	result := Result{Revision: t.index, NamespaceID: namespace.Id}
 	for _, token := range tokens {
 		if err := t.createToken(namespace, token); err != nil {
@@ -120,23 +120,23 @@ type UpdateNamespace struct {
 
 func (c *UpdateNamespace) unaudited() bool { return c.Own }
 
-// demands returns the cluster format version that the update requires. Suspending the default namespace requires
+// requiredFormat returns the cluster format version that the update requires. Suspending the default namespace requires
 // version 2, because a data node of format version 1 would lock out admins as well.
-func (c *UpdateNamespace) demands(r reader) uint64 {
+func (c *UpdateNamespace) requiredFormat(r reader) uint64 {
 	if c.Suspended == On && c.ID == r.Cluster().GetDefaultNamespaceId() {
 		return 2
 	}
 	return durabilityDemands(c.Durability)
 }
 
-func (c *UpdateNamespace) fields(f *fields) {
+func (c *UpdateNamespace) encodeOrDecode(f *fields) {
 	f.u64(&c.ID)
 	enum(f, &c.Durability)
 	f.u64(&c.ExpectedRevision)
 	if f.version >= 2 {
 		f.str(&c.Name)
-		list(f, &c.Labels, func(l *SetLabel) { l.fields(f) })
-		list(f, &c.Limits, func(l *SetLimit) { l.fields(f) })
+		list(f, &c.Labels, func(l *SetLabel) { l.encodeOrDecode(f) })
+		list(f, &c.Limits, func(l *SetLimit) { l.encodeOrDecode(f) })
 		enum(f, &c.Suspended)
 		enum(f, &c.ReadOnly)
 	}
@@ -155,7 +155,7 @@ func (c *UpdateNamespace) fields(f *fields) {
 	if f.version >= 6 {
 		enum(f, &c.ClusterMode)
 		f.boolean(&c.SetSelector)
-		list(f, &c.GroupSelector, func(l *SetLabel) { l.fields(f) })
+		list(f, &c.GroupSelector, func(l *SetLabel) { l.encodeOrDecode(f) })
 	}
 }
 
@@ -198,7 +198,7 @@ func (c *UpdateNamespace) apply(t *txn) (Result, *Error) {
 	if !proto.Equal(namespace, old) {
 		t.putNamespace(namespace)
 	}
-	result := t.done()
+	result := t.result()
 	result.NamespaceID = c.ID
 	return result, nil
 }
@@ -228,7 +228,7 @@ func (c *UpdateNamespace) setEviction(namespace *atollpb.Namespace) *Error {
 
 func (c *UpdateNamespace) validate(t *txn, old *atollpb.Namespace) *Error {
 	if err := cmp.Or(
-		t.offers(placement.Owner(old.Placement), "durability", c.Durability),
+		t.checkDurabilityAvailable(placement.Owner(old.Placement), "durability", c.Durability),
 		validateSwitch("suspended", c.Suspended),
 		validateSwitch("read_only", c.ReadOnly),
 		validateSwitch("ignore_select", c.IgnoreSelect),
@@ -248,7 +248,7 @@ func (c *UpdateNamespace) validate(t *txn, old *atollpb.Namespace) *Error {
 	if !renamed {
 		return nil
 	}
-	return cmp.Or(ValidateName(c.Name), t.nameFree(c.Name))
+	return cmp.Or(ValidateName(c.Name), t.checkNameFree(c.Name))
 }
 
 // activeNamespace returns the active namespace with this id, after checking its revision.
@@ -277,7 +277,7 @@ type ReportPurged struct {
 	Namespaces  []uint64
 }
 
-func (c *ReportPurged) fields(f *fields) {
+func (c *ReportPurged) encodeOrDecode(f *fields) {
 	f.str(&c.NodeID)
 	f.str(&c.Incarnation)
 	list(f, &c.Namespaces, f.u64)
@@ -304,7 +304,7 @@ func (c *ReportPurged) apply(t *txn) (Result, *Error) {
 		slices.Sort(namespace.PurgedBy)
 		t.putNamespace(namespace)
 	}
-	return t.done(), nil
+	return t.result(), nil
 }
 
 // purgedBy returns the string that stands for a node in a deleted namespace's PurgedBy list. The string includes the id
@@ -317,7 +317,7 @@ type DropTombstones struct {
 	IDs []uint64
 }
 
-func (c *DropTombstones) fields(f *fields) { list(f, &c.IDs, f.u64) }
+func (c *DropTombstones) encodeOrDecode(f *fields) { list(f, &c.IDs, f.u64) }
 
 func (c *DropTombstones) apply(t *txn) (Result, *Error) {
 	for _, id := range c.IDs {
@@ -328,16 +328,16 @@ func (c *DropTombstones) apply(t *txn) (Result, *Error) {
 		if !isTombstone(namespace) {
 			return Result{}, refuse(CodePrecondition, "namespace", "namespace %q is not deleted for good", namespace.Name)
 		}
-		for _, node := range t.Unpurged(namespace) {
+		for _, node := range t.UnpurgedNodes(namespace) {
 			return Result{}, refuse(CodePrecondition, "namespace", "node %q has not purged namespace %d", node.Id, id)
 		}
 		t.removeNamespace(namespace)
 	}
-	return t.done(), nil
+	return t.result(), nil
 }
 
-// Unpurged returns the registered nodes that have not yet reported erasing the rows of a deleted namespace.
-func (r reader) Unpurged(tombstone *atollpb.Namespace) []*atollpb.Node {
+// UnpurgedNodes returns the registered nodes that have not yet reported erasing the rows of a deleted namespace.
+func (r reader) UnpurgedNodes(tombstone *atollpb.Namespace) []*atollpb.Node {
 	var nodes []*atollpb.Node
 	for node := range r.Nodes() {
 		if !slices.Contains(tombstone.PurgedBy, purgedBy(node)) {

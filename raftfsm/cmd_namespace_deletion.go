@@ -17,7 +17,7 @@ type DeleteNamespace struct {
 	PurgeAtMs int64
 }
 
-func (c *DeleteNamespace) fields(f *fields) {
+func (c *DeleteNamespace) encodeOrDecode(f *fields) {
 	f.u64(&c.ID)
 	f.u64(&c.ExpectedRevision)
 	if f.version >= 2 {
@@ -35,7 +35,7 @@ func (c *DeleteNamespace) apply(t *txn) (Result, *Error) {
 	}
 	namespace = t.cancelMove(namespace, "the namespace was deleted")
 	if c.PurgeAtMs <= t.timeMs {
-		t.bury(namespace)
+		t.tombstoneNamespace(namespace)
 	} else {
 		namespace = clone(namespace)
 		namespace.State = atollpb.NamespaceState_NAMESPACE_STATE_IN_GRACE
@@ -48,9 +48,9 @@ func (c *DeleteNamespace) apply(t *txn) (Result, *Error) {
 	return Result{Revision: t.index, NamespaceID: c.ID}, nil
 }
 
-// bury turns a namespace into a tombstone, which tells the data nodes to erase its rows. The caller must remove the
+// tombstoneNamespace turns a namespace into a tombstone, which tells the data nodes to erase its rows. The caller must remove the
 // namespace's tokens.
-func (t *txn) bury(namespace *atollpb.Namespace) {
+func (t *txn) tombstoneNamespace(namespace *atollpb.Namespace) {
 	namespace = clone(namespace)
 	namespace.State = atollpb.NamespaceState_NAMESPACE_STATE_DELETED
 	namespace.DeletedRevision = t.index
@@ -58,11 +58,11 @@ func (t *txn) bury(namespace *atollpb.Namespace) {
 	t.putNamespace(namespace)
 }
 
-// extendGraces makes sure that every deleted namespace in its grace period can be undeleted at least until untilMs. A
+// extendGracePeriods makes sure that every deleted namespace in its grace period can be undeleted at least until untilMs. A
 // restore from a backup needs this, because the period may have expired since the backup. The namespace may have been
 // undeleted after the backup, or the operator may be restoring in order to get it back.
-func (t *txn) extendGraces(untilMs int64) {
-	for _, namespace := range slices.Collect(t.Due()) { // collect first, because the updates reorder the index
+func (t *txn) extendGracePeriods(untilMs int64) {
+	for _, namespace := range slices.Collect(t.ByPurgeTime()) { // collect first, because the updates reorder the index
 		if namespace.PurgeAtMs >= untilMs {
 			return
 		}
@@ -72,8 +72,8 @@ func (t *txn) extendGraces(untilMs int64) {
 	}
 }
 
-// graceNamespace returns a deleted namespace that can still be undeleted, after checking its revision.
-func (t *txn) graceNamespace(id, expectedRevision uint64) (*atollpb.Namespace, *Error) {
+// namespaceInGracePeriod returns a deleted namespace that can still be undeleted, after checking its revision.
+func (t *txn) namespaceInGracePeriod(id, expectedRevision uint64) (*atollpb.Namespace, *Error) {
 	namespace := t.Namespace(id)
 	switch {
 	case namespace == nil || isActive(namespace):
@@ -93,15 +93,15 @@ type UndeleteNamespace struct {
 	Tokens           []NewToken
 }
 
-func (c *UndeleteNamespace) fields(f *fields) {
+func (c *UndeleteNamespace) encodeOrDecode(f *fields) {
 	f.u64(&c.ID)
 	f.u64(&c.ExpectedRevision)
 	f.str(&c.Name)
-	list(f, &c.Tokens, func(t *NewToken) { t.fields(f) })
+	list(f, &c.Tokens, func(t *NewToken) { t.encodeOrDecode(f) })
 }
 
 func (c *UndeleteNamespace) apply(t *txn) (Result, *Error) {
-	namespace, err := t.graceNamespace(c.ID, c.ExpectedRevision)
+	namespace, err := t.namespaceInGracePeriod(c.ID, c.ExpectedRevision)
 	if err != nil {
 		return Result{}, err
 	}
@@ -109,13 +109,13 @@ func (c *UndeleteNamespace) apply(t *txn) (Result, *Error) {
 	if c.Name != "" {
 		namespace.Name = c.Name
 	}
-	if err := cmp.Or(ValidateName(namespace.Name), t.nameFree(namespace.Name)); err != nil {
+	if err := cmp.Or(ValidateName(namespace.Name), t.checkNameFree(namespace.Name)); err != nil {
 		return Result{}, err
 	}
 	namespace.State = atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE
 	namespace.PurgeAtMs = 0
 	t.putNamespace(namespace)
-	return t.firstTokens(namespace, c.Tokens)
+	return t.createInitialTokens(namespace, c.Tokens)
 }
 
 // PurgeNamespace makes the deletion of a namespace final at once. The namespace can no longer be undeleted, and the
@@ -125,17 +125,17 @@ type PurgeNamespace struct {
 	ExpectedRevision uint64 // compare-and-set on the namespace's revision; 0 skips the check
 }
 
-func (c *PurgeNamespace) fields(f *fields) {
+func (c *PurgeNamespace) encodeOrDecode(f *fields) {
 	f.u64(&c.ID)
 	f.u64(&c.ExpectedRevision)
 }
 
 func (c *PurgeNamespace) apply(t *txn) (Result, *Error) {
-	namespace, err := t.graceNamespace(c.ID, c.ExpectedRevision)
+	namespace, err := t.namespaceInGracePeriod(c.ID, c.ExpectedRevision)
 	if err != nil {
 		return Result{}, err
 	}
-	t.bury(namespace)
+	t.tombstoneNamespace(namespace)
 	return Result{Revision: t.index, NamespaceID: c.ID}, nil
 }
 
@@ -145,13 +145,13 @@ type EndGrace struct {
 	IDs []uint64
 }
 
-func (c *EndGrace) fields(f *fields) { list(f, &c.IDs, f.u64) }
+func (c *EndGrace) encodeOrDecode(f *fields) { list(f, &c.IDs, f.u64) }
 
 func (c *EndGrace) apply(t *txn) (Result, *Error) {
 	for _, id := range c.IDs {
 		if namespace := t.Namespace(id); namespace != nil && inGrace(namespace) && namespace.PurgeAtMs <= t.timeMs {
-			t.bury(namespace)
+			t.tombstoneNamespace(namespace)
 		}
 	}
-	return t.done(), nil
+	return t.result(), nil
 }

@@ -22,7 +22,7 @@ type RestoreNamespace struct {
 	SourceID uint64
 }
 
-func (c *RestoreNamespace) fields(f *fields) {
+func (c *RestoreNamespace) encodeOrDecode(f *fields) {
 	f.str(&c.Source)
 	f.u64(&c.ID)
 	f.str(&c.Name)
@@ -48,11 +48,11 @@ func (c *RestoreNamespace) apply(t *txn) (Result, *Error) {
 	}
 	id := c.ID
 	if id == 0 {
-		if err := cmp.Or(ValidateName(c.Name), t.nameFree(c.Name)); err != nil {
+		if err := cmp.Or(ValidateName(c.Name), t.checkNameFree(c.Name)); err != nil {
 			return Result{}, err
 		}
 		source := t.NamespaceByName(c.Source)
-		made := t.copyOf(source, c.Name)
+		made := t.newNamespaceLike(source, c.Name)
 		// A draining group is accepted, because no other group has the data.
 		if c.Group > firstGroup && t.Group(c.Group).GetPrimary() == "" {
 			return Result{}, refuse(CodePrecondition, "group", "group %d doesn't exist, or has no nodes", c.Group)
@@ -65,16 +65,16 @@ func (c *RestoreNamespace) apply(t *txn) (Result, *Error) {
 	} else if n := t.Namespace(id); n == nil || n.State != atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE {
 		return Result{}, refuse(CodeNotFound, "id", "namespace %d was not found", id)
 	}
-	t.note("restore", number(id), nil, &atollpb.Restored{Source: c.Source, AtMs: c.AtMs, Only: c.Only})
+	t.auditChange("restore", number(id), nil, &atollpb.Restored{Source: c.Source, AtMs: c.AtMs, Only: c.Only})
 	if c.SourceID != 0 && c.SourceID != id {
-		t.noteDetail(RequestDetail{Record: "namespace", ID: number(c.SourceID), Field: "copied_to", Value: t.Namespace(id).Name})
+		t.auditDetail(RequestDetail{Record: "namespace", ID: number(c.SourceID), Field: "copied_to", Value: t.Namespace(id).Name})
 	}
 	return Result{Revision: t.index, NamespaceID: id}, nil
 }
 
-// copyOf returns a new namespace with the settings of n, which may be nil. Labels are not copied, because they describe
+// newNamespaceLike returns a new namespace with the settings of n, which may be nil. Labels are not copied, because they describe
 // the purpose of the original.
-func (t *txn) copyOf(n *atollpb.Namespace, name string) *atollpb.Namespace {
+func (t *txn) newNamespaceLike(n *atollpb.Namespace, name string) *atollpb.Namespace {
 	made := &atollpb.Namespace{
 		Id: t.index, Name: name, CreatedMs: t.timeMs, State: atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE,
 		Durability: t.durabilityOfNew(atollpb.Durability_DURABILITY_UNSPECIFIED),

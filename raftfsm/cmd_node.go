@@ -33,7 +33,7 @@ type RegisterNode struct {
 	NewHistoryID  string // Random id from the proposer. It is used if the node becomes primary and starts a new log.
 	BeginEmpty    bool   // Lets a primary with an empty disk start a new log, if it has no replicas.
 	DataEpoch     uint64 // Epoch of the node's last log entry. Added in version 2 of the command.
-	FormatVersion uint64 // A format version that the node can read (see State.Readable). Added in version 3 of the command.
+	FormatVersion uint64 // A format version that the node can read (see State.FormatVersionField). Added in version 3 of the command.
 	Boot          string // The node's boot id, which changes at each reboot. Added in version 3 of the command.
 	// Group is the group that the node is configured for or has joined before, or 0. Added in version 4 of the command.
 	Group uint32
@@ -41,7 +41,7 @@ type RegisterNode struct {
 	RESPTLSAddr string
 }
 
-func (c *RegisterNode) fields(f *fields) {
+func (c *RegisterNode) encodeOrDecode(f *fields) {
 	f.str(&c.NodeID)
 	f.str(&c.Incarnation)
 	f.str(&c.RESPAddr)
@@ -86,7 +86,7 @@ func (c *RegisterNode) apply(t *txn) (Result, *Error) {
 	if err := c.validate(); err != nil {
 		return Result{}, err
 	}
-	if err := t.Reads(c.NodeID, c.FormatVersion); err != nil {
+	if err := t.CheckReadable(c.NodeID, c.FormatVersion); err != nil {
 		return Result{}, err
 	}
 	group, err := t.groupToJoin(c.NodeID, c.Group)
@@ -107,10 +107,10 @@ func (c *RegisterNode) apply(t *txn) (Result, *Error) {
 			"node %q is to bring the restored data, and this is another disk: start it on the data directory that the restore has written", c.NodeID)
 	}
 	if c.HasData {
-		group = t.learnHistory(group, c.DataHistoryID)
+		group = t.addFormerHistory(group, c.DataHistoryID)
 	}
 	t.putMembership(group, node, c)
-	t.enlist(c)
+	t.registerMember(c)
 	key, newer := t.NodeKey(c.NodeID).GetKeySha256(), uint64(0)
 	if c.HasData && c.DataEpoch > group.Epoch {
 		newer = c.DataEpoch
@@ -119,13 +119,13 @@ func (c *RegisterNode) apply(t *txn) (Result, *Error) {
 		node = &atollpb.Node{Id: c.NodeID, RegisteredRevision: t.index, RegisteredMs: t.timeMs}
 	} else if bytes.Equal(node.KeySha256, key) && node.Incarnation == c.Incarnation && node.RespAddr == c.RESPAddr &&
 		node.RespTlsAddr == c.RESPTLSAddr && node.ClusterAddr == c.ClusterAddr && node.Version == c.Version && node.DataEpoch == newer {
-		return t.done(), nil
+		return t.result(), nil
 	}
 	node = clone(node)
 	node.Incarnation, node.RespAddr, node.ClusterAddr, node.Version = c.Incarnation, c.RESPAddr, c.ClusterAddr, c.Version
 	node.RespTlsAddr, node.KeySha256, node.DataEpoch = c.RESPTLSAddr, key, newer
 	t.putNode(node)
-	return t.done(), nil
+	return t.result(), nil
 }
 
 // validateData refuses a node whose data doesn't belong to the group.
@@ -162,10 +162,10 @@ func (c *RegisterNode) validateData(t *txn, group *atollpb.Group) *Error {
 	return validateID("data_history_id", c.DataHistoryID)
 }
 
-// goesWithout returns an error if node id must not begin a new epoch, because another node of its group has newer data.
+// checkHasNewestData returns an error if node id must not begin a new epoch, because another node of its group has newer data.
 // Data is newer if its epoch is above both the given epoch and the group's epoch. The other node would take a full sync
 // and lose that data.
-func (t *txn) goesWithout(group *atollpb.Group, id string, epoch uint64) *Error {
+func (t *txn) checkHasNewestData(group *atollpb.Group, id string, epoch uint64) *Error {
 	for node := range t.Nodes() {
 		if node.Id != id && HasMember(group, node.Id) && node.DataEpoch > max(group.Epoch, epoch) {
 			return refuse(CodePrecondition, "data_epoch",
@@ -175,9 +175,9 @@ func (t *txn) goesWithout(group *atollpb.Group, id string, epoch uint64) *Error 
 	return nil
 }
 
-// learnHistory adds an id to the former history ids of the group's log, unless the group knows the id. It returns the
+// addFormerHistory adds an id to the former history ids of the group's log, unless the group knows the id. It returns the
 // updated group. An id can be unknown after the metadata was restored from a backup.
-func (t *txn) learnHistory(group *atollpb.Group, history string) *atollpb.Group {
+func (t *txn) addFormerHistory(group *atollpb.Group, history string) *atollpb.Group {
 	if history == "" || knowsHistory(group, history) {
 		return group
 	}
@@ -257,19 +257,19 @@ type RemoveNode struct {
 	ID string
 }
 
-func (c *RemoveNode) fields(f *fields) { f.str(&c.ID) }
+func (c *RemoveNode) encodeOrDecode(f *fields) { f.str(&c.ID) }
 
 func (c *RemoveNode) apply(t *txn) (Result, *Error) {
 	node := t.Node(c.ID)
-	if enrolled := t.expel(c.ID); enrolled && node == nil {
-		return t.done(), nil
+	if enrolled := t.revokeDataRole(c.ID); enrolled && node == nil {
+		return t.result(), nil
 	}
 	if node == nil {
 		return Result{}, refuse(CodeNotFound, "node", "node %q was not found", c.ID)
 	}
 	for group := range t.Groups() {
 		if group.Primary == c.ID && group.Id != firstGroup && len(group.Replicas) == 0 {
-			if err := t.vacate(group); err != nil {
+			if err := t.removeLastPrimary(group); err != nil {
 				return Result{}, err
 			}
 			break
@@ -286,9 +286,9 @@ func (c *RemoveNode) apply(t *txn) (Result, *Error) {
 		}
 		group = clone(group)
 		group.Replicas = slices.Delete(group.Replicas, i, i+1)
-		t.delist(group, c.ID)
+		t.unregisterMember(group, c.ID)
 		t.putGroup(group)
 	}
 	t.removeNode(node)
-	return t.done(), nil
+	return t.result(), nil
 }

@@ -30,7 +30,7 @@ type SetAuthority struct {
 	Key  []byte // PKCS #8
 }
 
-func (c *SetAuthority) fields(f *fields) {
+func (c *SetAuthority) encodeOrDecode(f *fields) {
 	f.bytes(&c.Cert)
 	f.bytes(&c.Key)
 }
@@ -47,9 +47,9 @@ func (c *SetAuthority) apply(t *txn) (Result, *Error) {
 		return Result{}, err
 	}
 	a := &atollpb.CertificateAuthority{Cert: c.Cert, Key: c.Key, CreatedMs: t.timeMs}
-	t.note("authority", cluster.ClusterId, nil, a)
+	t.auditChange("authority", cluster.ClusterId, nil, a)
 	t.insert(tableAuthority, a)
-	return t.done(), nil
+	return t.result(), nil
 }
 
 // CreateInvite creates an invitation for nodes to join the cluster, and deletes the expired invitations.
@@ -65,7 +65,7 @@ type CreateInvite struct {
 	Group  uint32 // The group that a data node must join, or 0. Added in version 2 of the command.
 }
 
-func (c *CreateInvite) fields(f *fields) {
+func (c *CreateInvite) encodeOrDecode(f *fields) {
 	f.str(&c.ID)
 	f.bytes(&c.Hash)
 	list(f, &c.Roles, func(r *atollpb.NodeRole) { enum(f, r) })
@@ -136,7 +136,7 @@ func (c *CreateInvite) apply(t *txn) (Result, *Error) {
 		Id: c.ID, Hash: c.Hash, Roles: c.Roles, CreatedMs: t.timeMs, ExpiresMs: c.ExpiresMs, UsesMax: uint32(c.UsesMax), NodeId: c.NodeID,
 		GroupId: c.Group,
 	})
-	result := t.done()
+	result := t.result()
 	result.TokenIDs = []string{c.ID}
 	return result, nil
 }
@@ -146,7 +146,7 @@ type DeleteInvite struct {
 	ID string
 }
 
-func (c *DeleteInvite) fields(f *fields) { f.str(&c.ID) }
+func (c *DeleteInvite) encodeOrDecode(f *fields) { f.str(&c.ID) }
 
 func (c *DeleteInvite) apply(t *txn) (Result, *Error) {
 	i := t.Invite(c.ID)
@@ -154,7 +154,7 @@ func (c *DeleteInvite) apply(t *txn) (Result, *Error) {
 		return Result{}, refuse(CodeNotFound, "id", "invite %q was not found", c.ID)
 	}
 	t.removeInvite(i)
-	return t.done(), nil
+	return t.result(), nil
 }
 
 // UseInvite redeems an invitation, and registers the joining node's public key. The response may get lost, so the node
@@ -167,7 +167,7 @@ type UseInvite struct {
 	Roles     []atollpb.NodeRole // the roles that the node requests
 }
 
-func (c *UseInvite) fields(f *fields) {
+func (c *UseInvite) encodeOrDecode(f *fields) {
 	f.str(&c.ID)
 	f.bytes(&c.Hash)
 	f.str(&c.NodeID)
@@ -185,21 +185,21 @@ func (c *UseInvite) Check(s *State, timeMs int64) *Error {
 // check returns the invitation, and whether this key has used it before.
 func (c *UseInvite) check(r reader, timeMs int64) (i *atollpb.Invite, used bool, err *Error) {
 	if err := validateKey(c.NodeID, c.KeySHA256, c.Roles); err != nil {
-		return nil, false, err.because(RefusedMalformed)
+		return nil, false, err.withReason(RefusedMalformed)
 	}
 	i = r.Invite(c.ID)
 	switch {
 	// An unknown id and a wrong secret give the same error, so that callers can't probe for ids.
 	case i == nil || subtle.ConstantTimeCompare(i.Hash, c.Hash) != 1:
-		return nil, false, refuse(CodeForbidden, "join_token", "the join token is unknown: it was deleted, or has expired, or is wrong").because(RefusedUnknown)
+		return nil, false, refuse(CodeForbidden, "join_token", "the join token is unknown: it was deleted, or has expired, or is wrong").withReason(RefusedUnknown)
 	case i.ExpiresMs <= timeMs:
-		return nil, false, refuse(CodeForbidden, "join_token", "the join token has expired: make another (atoll node invite)").because(RefusedExpired)
+		return nil, false, refuse(CodeForbidden, "join_token", "the join token has expired: make another (atoll node invite)").withReason(RefusedExpired)
 	case i.NodeId != "" && i.NodeId != c.NodeID:
-		return nil, false, refuse(CodeForbidden, "node_id", "the join token is for node %q, not for %q", i.NodeId, c.NodeID).because(RefusedOtherNode)
+		return nil, false, refuse(CodeForbidden, "node_id", "the join token is for node %q, not for %q", i.NodeId, c.NodeID).withReason(RefusedOtherNode)
 	}
 	for _, r := range c.Roles {
 		if !slices.Contains(i.Roles, r) {
-			return nil, false, refuse(CodeForbidden, "roles", "the join token is not for a node with the role %s: make another (atoll node invite --role)", roleName(r)).because(RefusedOtherRole)
+			return nil, false, refuse(CodeForbidden, "roles", "the join token is not for a node with the role %s: make another (atoll node invite --role)", roleName(r)).withReason(RefusedOtherRole)
 		}
 	}
 	old := r.NodeKey(c.NodeID)
@@ -208,11 +208,11 @@ func (c *UseInvite) check(r reader, timeMs int64) (i *atollpb.Invite, used bool,
 	// role, or bring back a node that has been removed since.
 	again := used && len(old.GetRoles()) > 0 && bytes.Equal(old.KeySha256, c.KeySHA256) && enrolledFor(old, c.Roles)
 	if used && !again || !used && i.Uses >= i.UsesMax {
-		return nil, false, refuse(CodeForbidden, "join_token", "the join token has been used: make another (atoll node invite)").because(RefusedUsed)
+		return nil, false, refuse(CodeForbidden, "join_token", "the join token has been used: make another (atoll node invite)").withReason(RefusedUsed)
 	}
 	if len(old.GetRoles()) > 0 && i.NodeId == "" && !bytes.Equal(old.KeySha256, c.KeySHA256) {
 		return nil, false, refuse(CodeForbidden, "node_id",
-			"node id %q belongs to another key: choose another --node-id, or take its place by an invitation of its own (atoll node invite --for %s)", c.NodeID, c.NodeID).because(RefusedIDTaken)
+			"node id %q belongs to another key: choose another --node-id, or take its place by an invitation of its own (atoll node invite --for %s)", c.NodeID, c.NodeID).withReason(RefusedIDTaken)
 	}
 	return i, used, nil
 }
@@ -233,8 +233,8 @@ func (c *UseInvite) apply(t *txn) (Result, *Error) {
 		i.UsedBy = append(i.UsedBy, c.KeySHA256)
 		t.putInvite(i)
 	}
-	t.enrol(c.NodeID, c.KeySHA256, c.Roles, i)
-	return t.done(), nil
+	t.bindNodeKey(c.NodeID, c.KeySHA256, c.Roles, i)
+	return t.result(), nil
 }
 
 // EnrollNode enrols a node without an invitation. A metadata node, which holds the authority's key, proposes it for
@@ -245,7 +245,7 @@ type EnrollNode struct {
 	Roles     []atollpb.NodeRole
 }
 
-func (c *EnrollNode) fields(f *fields) {
+func (c *EnrollNode) encodeOrDecode(f *fields) {
 	f.str(&c.NodeID)
 	f.bytes(&c.KeySHA256)
 	list(f, &c.Roles, func(r *atollpb.NodeRole) { enum(f, r) })
@@ -258,13 +258,13 @@ func (c *EnrollNode) apply(t *txn) (Result, *Error) {
 	if t.Cluster() == nil {
 		return Result{}, notInitialised()
 	}
-	t.enrol(c.NodeID, c.KeySHA256, c.Roles, nil)
-	return t.done(), nil
+	t.bindNodeKey(c.NodeID, c.KeySHA256, c.Roles, nil)
+	return t.result(), nil
 }
 
-// enrol binds a key to a node id. If the node already has this key, the roles are added to its existing roles. invite
+// bindNodeKey binds a key to a node id. If the node already has this key, the roles are added to its existing roles. invite
 // may be nil.
-func (t *txn) enrol(nodeID string, key []byte, roles []atollpb.NodeRole, invite *atollpb.Invite) {
+func (t *txn) bindNodeKey(nodeID string, key []byte, roles []atollpb.NodeRole, invite *atollpb.Invite) {
 	old := t.NodeKey(nodeID)
 	sameKey := old != nil && bytes.Equal(old.KeySha256, key)
 	if sameKey {
@@ -279,7 +279,7 @@ func (t *txn) enrol(nodeID string, key []byte, roles []atollpb.NodeRole, invite 
 	if sameKey {
 		k.AuthoritySha256, k.GroupId = old.AuthoritySha256, cmp.Or(k.GroupId, old.GroupId)
 	}
-	t.note("node_key", nodeID, old, k)
+	t.auditChange("node_key", nodeID, old, k)
 	t.insert(tableKeys, k)
 	if node := t.Node(nodeID); node != nil && !bytes.Equal(node.KeySha256, key) {
 		node = clone(node)
@@ -288,10 +288,10 @@ func (t *txn) enrol(nodeID string, key []byte, roles []atollpb.NodeRole, invite 
 	}
 }
 
-// expel removes the data role from a node's public key, and reports whether the key had that role. A key without roles
-// stays in the table for removedMs, because a certificate for it may still be valid. expel also deletes the keys for
+// revokeDataRole removes the data role from a node's public key, and reports whether the key had that role. A key without roles
+// stays in the table for removedMs, because a certificate for it may still be valid. revokeDataRole also deletes the keys for
 // which that time has passed.
-func (t *txn) expel(nodeID string) bool {
+func (t *txn) revokeDataRole(nodeID string) bool {
 	old := t.NodeKey(nodeID)
 	if old == nil || !slices.Contains(old.Roles, atollpb.NodeRole_NODE_ROLE_DATA) {
 		return false
@@ -302,11 +302,11 @@ func (t *txn) expel(nodeID string) bool {
 	if len(left.Roles) == 0 {
 		left.EnrolledMs = t.timeMs
 	}
-	t.note("node_key", nodeID, old, left)
+	t.auditChange("node_key", nodeID, old, left)
 	t.insert(tableKeys, left)
 	for _, k := range slices.Collect(t.NodeKeys()) {
 		if len(k.Roles) == 0 && k.EnrolledMs+removedMs < t.timeMs {
-			t.note("node_key", k.NodeId, k, nil)
+			t.auditChange("node_key", k.NodeId, k, nil)
 			t.delete(tableKeys, k)
 		}
 	}
@@ -314,12 +314,12 @@ func (t *txn) expel(nodeID string) bool {
 }
 
 func (t *txn) putInvite(i *atollpb.Invite) {
-	t.note("invite", i.Id, t.Invite(i.Id), i)
+	t.auditChange("invite", i.Id, t.Invite(i.Id), i)
 	t.insert(tableInvites, i)
 }
 
 func (t *txn) removeInvite(i *atollpb.Invite) {
-	t.note("invite", i.Id, i, nil)
+	t.auditChange("invite", i.Id, i, nil)
 	t.delete(tableInvites, i)
 }
 

@@ -29,7 +29,7 @@ type ClaimGroup struct {
 	NodeID string
 }
 
-func (c *ClaimGroup) fields(f *fields) { f.str(&c.NodeID) }
+func (c *ClaimGroup) encodeOrDecode(f *fields) { f.str(&c.NodeID) }
 
 func (c *ClaimGroup) apply(t *txn) (Result, *Error) {
 	old := t.NodeKey(c.NodeID)
@@ -42,13 +42,13 @@ func (c *ClaimGroup) apply(t *txn) (Result, *Error) {
 	if group, err := t.NamedGroup(c.NodeID, 0); err != nil {
 		return Result{}, err
 	} else if group != nil {
-		return t.done(), nil
+		return t.result(), nil
 	}
 	key := clone(old)
 	key.GroupId = t.groupToClaim(c.NodeID)
-	t.note("node_key", c.NodeID, old, key)
+	t.auditChange("node_key", c.NodeID, old, key)
 	t.insert(tableKeys, key)
-	return t.done(), nil
+	return t.result(), nil
 }
 
 // groupToClaim returns the group that had a node of this id in the original cluster. Other nodes first go to the groups
@@ -100,7 +100,7 @@ type SettleNamespaces struct {
 	IDs []uint64
 }
 
-func (c *SettleNamespaces) fields(f *fields) { list(f, &c.IDs, f.u64) }
+func (c *SettleNamespaces) encodeOrDecode(f *fields) { list(f, &c.IDs, f.u64) }
 
 func (c *SettleNamespaces) apply(t *txn) (Result, *Error) {
 	for _, id := range c.IDs {
@@ -110,5 +110,5 @@ func (c *SettleNamespaces) apply(t *txn) (Result, *Error) {
 			t.putNamespace(n)
 		}
 	}
-	return t.done(), nil
+	return t.result(), nil
 }

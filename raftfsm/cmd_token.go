@@ -15,7 +15,7 @@ type NewToken struct {
 	ExpiresMs int64 // Unix milliseconds; 0 is never
 }
 
-func (n *NewToken) fields(f *fields) {
+func (n *NewToken) encodeOrDecode(f *fields) {
 	f.str(&n.ID)
 	f.bytes(&n.Hash)
 	enum(f, &n.Role)
@@ -53,7 +53,7 @@ func (t *txn) createToken(namespace *atollpb.Namespace, n NewToken) *Error {
 		t.removeToken(old)
 		old = nil
 	}
-	if t.Token(n.ID) != nil || old != nil || slices.Contains(t.delta.RemovedTokens, n.ID) || !t.takeBack(n.Hash, namespace) {
+	if t.Token(n.ID) != nil || old != nil || slices.Contains(t.delta.RemovedTokens, n.ID) || !t.reclaimRevokedHash(n.Hash, namespace) {
 		return refuse(CodeTokenExists, "secret", "the token already exists")
 	}
 	t.putToken(&atollpb.Token{
@@ -84,9 +84,9 @@ type CreateToken struct {
 	first   bool // The command was decoded from its version 1, which has no role numbered above admin.
 }
 
-func (c *CreateToken) fields(f *fields) {
+func (c *CreateToken) encodeOrDecode(f *fields) {
 	f.u64(&c.NamespaceID)
-	c.Token.fields(f)
+	c.Token.encodeOrDecode(f)
 	if f.version >= 3 {
 		f.boolean(&c.Restore)
 	}
@@ -104,7 +104,7 @@ func (c *CreateToken) apply(t *txn) (Result, *Error) {
 		return Result{}, unknownRole(c.Token.Role)
 	}
 	if c.Restore {
-		if err := t.mayReturn(c.Token); err != nil {
+		if err := t.checkTokenRestorable(c.Token); err != nil {
 			return Result{}, err
 		}
 	}
@@ -121,7 +121,7 @@ type TokenRef struct {
 	ExpectedRevision uint64 // 0 skips the check
 }
 
-func (r *TokenRef) fields(f *fields) {
+func (r *TokenRef) encodeOrDecode(f *fields) {
 	f.str(&r.ID)
 	f.u64(&r.NamespaceID)
 	f.u64(&r.ExpectedRevision)
@@ -143,12 +143,12 @@ type RevokeToken struct {
 	TokenRef // Version 1 of the command encodes only the token's id.
 }
 
-func (c *RevokeToken) fields(f *fields) {
+func (c *RevokeToken) encodeOrDecode(f *fields) {
 	if f.version < 2 {
 		f.str(&c.ID)
 		return
 	}
-	c.TokenRef.fields(f)
+	c.TokenRef.encodeOrDecode(f)
 }
 
 func (c *RevokeToken) apply(t *txn) (Result, *Error) {
@@ -156,23 +156,23 @@ func (c *RevokeToken) apply(t *txn) (Result, *Error) {
 	if err != nil {
 		return Result{}, err
 	}
-	if err := t.notLastAdmin(token); err != nil {
+	if err := t.checkNotLastAdmin(token); err != nil {
 		return Result{}, err
 	}
 	t.removeToken(token)
 	return Result{Revision: t.index, NamespaceID: token.NamespaceId}, nil
 }
 
-// notLastAdmin returns an error if token is an admin token and no other admin token without expiry exists.
-func (t *txn) notLastAdmin(token *atollpb.Token) *Error {
-	if token.Role == atollpb.Role_ROLE_ADMIN && !t.otherAdmin(token) {
+// checkNotLastAdmin returns an error if token is an admin token and no other admin token without expiry exists.
+func (t *txn) checkNotLastAdmin(token *atollpb.Token) *Error {
+	if token.Role == atollpb.Role_ROLE_ADMIN && !t.hasOtherAdmin(token) {
 		return refuse(CodePrecondition, "token", "token %q is the last admin token that doesn't expire: create another first", token.Id)
 	}
 	return nil
 }
 
-// otherAdmin reports whether there is another admin token that never expires.
-func (t *txn) otherAdmin(token *atollpb.Token) bool {
+// hasOtherAdmin reports whether there is another admin token that never expires.
+func (t *txn) hasOtherAdmin(token *atollpb.Token) bool {
 	for other := range t.Tokens(token.NamespaceId) {
 		if other.Id != token.Id && other.Role == atollpb.Role_ROLE_ADMIN && other.ExpiresMs == 0 {
 			return true
@@ -189,9 +189,9 @@ type ReplaceTokens struct {
 	Token       NewToken
 }
 
-func (c *ReplaceTokens) fields(f *fields) {
+func (c *ReplaceTokens) encodeOrDecode(f *fields) {
 	f.u64(&c.NamespaceID)
-	c.Token.fields(f)
+	c.Token.encodeOrDecode(f)
 }
 
 func (c *ReplaceTokens) apply(t *txn) (Result, *Error) {
@@ -204,7 +204,7 @@ func (c *ReplaceTokens) apply(t *txn) (Result, *Error) {
 	}
 	result := Result{NamespaceID: namespace.Id}
 	kept := t.TokenByHash(c.Token.Hash)
-	if kept != nil && kept.NamespaceId == namespace.Id && t.isToken(kept, c.Token) {
+	if kept != nil && kept.NamespaceId == namespace.Id && t.tokenMatches(kept, c.Token) {
 		result.TokenIDs = []string{kept.Id}
 	} else {
 		kept = nil
@@ -220,13 +220,13 @@ func (c *ReplaceTokens) apply(t *txn) (Result, *Error) {
 		}
 		result.TokenIDs = []string{c.Token.ID}
 	}
-	result.Revision = t.done().Revision
+	result.Revision = t.result().Revision
 	return result, nil
 }
 
-// isToken reports whether an existing token has the role, label and expiry of n. An expired token never matches,
+// tokenMatches reports whether an existing token has the role, label and expiry of n. An expired token never matches,
 // because creating it would be refused.
-func (t *txn) isToken(token *atollpb.Token, n NewToken) bool {
+func (t *txn) tokenMatches(token *atollpb.Token, n NewToken) bool {
 	expired := token.ExpiresMs != 0 && token.ExpiresMs <= t.timeMs
 	return !expired && token.ExpiresMs == n.ExpiresMs && token.Role == n.Role && token.Label == n.Label
 }

@@ -16,9 +16,9 @@ type RotateToken struct {
 	OverlapMs uint64
 }
 
-func (c *RotateToken) fields(f *fields) {
-	c.TokenRef.fields(f)
-	c.Token.fields(f)
+func (c *RotateToken) encodeOrDecode(f *fields) {
+	c.TokenRef.encodeOrDecode(f)
+	c.Token.encodeOrDecode(f)
 	f.u64(&c.OverlapMs)
 }
 
@@ -65,8 +65,8 @@ type UpdateToken struct {
 	ExpiresMs int64 // Unix milliseconds; 0 is never
 }
 
-func (c *UpdateToken) fields(f *fields) {
-	c.TokenRef.fields(f)
+func (c *UpdateToken) encodeOrDecode(f *fields) {
+	c.TokenRef.encodeOrDecode(f)
 	f.boolean(&c.SetLabel)
 	f.str(&c.Label)
 	f.boolean(&c.SetExpiry)
@@ -95,7 +95,7 @@ func (c *UpdateToken) apply(t *txn) (Result, *Error) {
 			return Result{}, refuse(CodeInvalid, "expires_at", "expires_at is not in the future")
 		}
 		if c.ExpiresMs != 0 {
-			if err := t.notLastAdmin(old); err != nil {
+			if err := t.checkNotLastAdmin(old); err != nil {
 				return Result{}, err
 			}
 		}
@@ -104,7 +104,7 @@ func (c *UpdateToken) apply(t *txn) (Result, *Error) {
 	if !proto.Equal(token, old) {
 		t.putToken(token)
 	}
-	result := t.done()
+	result := t.result()
 	result.NamespaceID = old.NamespaceId
 	return result, nil
 }

@@ -23,8 +23,8 @@ const (
 
 // Command is one metadata change. The commands of this package are its only implementations.
 type Command interface {
-	// fields encodes or decodes the command's payload.
-	fields(*fields)
+	// encodeOrDecode encodes or decodes the command's payload.
+	encodeOrDecode(*fields)
 	// apply changes the state, or returns a refusal and the zero Result. After a refusal, all of its changes are rolled
 	// back.
 	apply(*txn) (Result, *Error)
@@ -71,7 +71,7 @@ type Result struct {
 	Repeated bool
 }
 
-func (r *Result) fields(f *fields) {
+func (r *Result) encodeOrDecode(f *fields) {
 	f.u64(&r.Revision)
 	f.u64(&r.NamespaceID)
 	list(f, &r.TokenIDs, f.str)
@@ -87,9 +87,9 @@ type entry struct {
 	make  func() Command
 }
 
-// newest returns the newest version of the command that a cluster with this format version can read, or 0 if there is
+// newestVersion returns the newest version of the command that a cluster with this format version can read, or 0 if there is
 // none.
-func (e entry) newest(format uint64) uint64 {
+func (e entry) newestVersion(format uint64) uint64 {
 	for version := len(e.needs); version > 0; version-- {
 		if e.needs[version-1] <= format {
 			return uint64(version)
@@ -185,7 +185,7 @@ func (f *FSM) Encode(p Proposal) ([]byte, error) {
 	if _, ok := p.Command.(beginning); ok {
 		return f.codec.encode(p, rpc.FormatNewest)
 	}
-	if refusal := cmp.Or(state.CheckToken(p.TokenID, p.TimeMs), state.pending(p.Command)); refusal != nil {
+	if refusal := cmp.Or(state.CheckToken(p.TokenID, p.TimeMs), state.checkFormat(p.Command)); refusal != nil {
 		return nil, refusal
 	}
 	return f.codec.encode(p, state.Format())
@@ -213,15 +213,15 @@ func (c *codec) encode(p Proposal, format uint64) ([]byte, error) {
 	if format < tokenCheckFormat {
 		p.TokenID = ""
 	}
-	version := e.newest(format)
+	version := e.newestVersion(format)
 	f := &fields{version: version}
 	head := envelope{e.id, version, &p}
-	head.fields(f)
-	p.Command.fields(f)
+	head.encodeOrDecode(f)
+	p.Command.encodeOrDecode(f)
 	if f.err != nil {
 		return nil, refuse(CodeInvalid, "", "a field of %T is longer than %d bytes or out of range", p.Command, stringBytesMax)
 	}
-	if needed := e.needed(p.Command, version); needed > format {
+	if needed := e.requiredFormat(p.Command, version); needed > format {
 		return nil, upgradePending(needed, format)
 	}
 	if len(f.buf) > CommandBytesMax {
@@ -230,10 +230,10 @@ func (c *codec) encode(p Proposal, format uint64) ([]byte, error) {
 	return f.buf, nil
 }
 
-// needed returns the cluster format version that c requires, given its field values. version is the newest encoding of
+// requiredFormat returns the cluster format version that c requires, given its field values. version is the newest encoding of
 // the command that the cluster can read. An older encoding is sufficient if encoding and decoding c with it loses
 // nothing.
-func (e entry) needed(c Command, version uint64) uint64 {
+func (e entry) requiredFormat(c Command, version uint64) uint64 {
 	newest := uint64(len(e.needs))
 	if version == newest {
 		return e.needs[newest-1]
@@ -242,7 +242,7 @@ func (e entry) needed(c Command, version uint64) uint64 {
 	for version = max(version, 1); version < newest; version++ {
 		read := e.make()
 		f := &fields{buf: payload(c, version), reading: true, version: version}
-		if read.fields(f); f.end() == nil && bytes.Equal(payload(read, newest), want) {
+		if read.encodeOrDecode(f); f.end() == nil && bytes.Equal(payload(read, newest), want) {
 			return e.needs[version-1]
 		}
 	}
@@ -252,7 +252,7 @@ func (e entry) needed(c Command, version uint64) uint64 {
 // payload encodes a command's fields in the given version of the command.
 func payload(c Command, version uint64) []byte {
 	f := &fields{version: version}
-	c.fields(f)
+	c.encodeOrDecode(f)
 	return f.buf
 }
 
@@ -260,7 +260,7 @@ func (c *codec) decode(data []byte) (Proposal, error) {
 	f := &fields{buf: data, reading: true}
 	var p Proposal
 	head := envelope{proposal: &p}
-	head.fields(f)
+	head.encodeOrDecode(f)
 	if f.err != nil {
 		return p, fmt.Errorf("decode envelope: %w", ErrCorruptCommand)
 	}
@@ -270,7 +270,7 @@ func (c *codec) decode(data []byte) (Proposal, error) {
 	}
 	p.Command = e.make()
 	f.version = head.version
-	p.Command.fields(f)
+	p.Command.encodeOrDecode(f)
 	if f.end() != nil {
 		return p, fmt.Errorf("decode %T: %w", p.Command, ErrCorruptCommand)
 	}
@@ -283,7 +283,7 @@ type envelope struct {
 	proposal    *Proposal
 }
 
-func (e *envelope) fields(f *fields) {
+func (e *envelope) encodeOrDecode(f *fields) {
 	e.tokenPrefix(f)
 	f.u64(&e.id)
 	f.u64(&e.version)
@@ -323,7 +323,7 @@ func (o Outcome) Err() error {
 // EncodeOutcome returns the outcome's bytes, for ProposeResponse.result.
 func EncodeOutcome(o Outcome) []byte {
 	f := &fields{}
-	o.fields(f)
+	o.encodeOrDecode(f)
 	return f.buf
 }
 
@@ -331,22 +331,22 @@ func EncodeOutcome(o Outcome) []byte {
 func DecodeOutcome(data []byte) (Outcome, error) {
 	f := &fields{buf: data, reading: true}
 	var o Outcome
-	o.fields(f)
+	o.encodeOrDecode(f)
 	if err := f.end(); err != nil {
 		return Outcome{}, fmt.Errorf("decode outcome: %w", err)
 	}
 	return o, nil
 }
 
-func (o *Outcome) fields(f *fields) {
+func (o *Outcome) encodeOrDecode(f *fields) {
 	refused := o.Refusal != nil
 	f.boolean(&refused)
 	if !refused {
-		o.Result.fields(f)
+		o.Result.encodeOrDecode(f)
 		return
 	}
 	if o.Refusal == nil {
 		o.Refusal = &Error{}
 	}
-	o.Refusal.fields(f)
+	o.Refusal.encodeOrDecode(f)
 }

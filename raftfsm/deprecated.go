@@ -1,6 +1,10 @@
 package raftfsm
 
-import "github.com/atolldb/atoll/rpc/atollpb"
+import (
+	"iter"
+
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
 
 // GroupID is the id of the first group.
 //
@@ -15,4 +19,44 @@ func ValidateDurability(d atollpb.Durability) *Error {
 		return refuse(CodeInvalid, "durability", "durability %d is unknown: use async, local, replicated or durable", d)
 	}
 	return nil
+}
+
+// Deprecated: Use UnrenewedNodes.
+func (r reader) Unrenewed() []string { return r.UnrenewedNodes() }
+
+// Deprecated: Use MovingNamespaces.
+func (r reader) Moving() iter.Seq[*atollpb.Namespace] { return r.MovingNamespaces() }
+
+// Deprecated: Use UnpurgedNodes.
+func (r reader) Unpurged(tombstone *atollpb.Namespace) []*atollpb.Node {
+	return r.UnpurgedNodes(tombstone)
+}
+
+// Deprecated: Use FormatVersionField.
+func (r reader) Readable(newest uint64) uint64 { return r.FormatVersionField(newest) }
+
+// Deprecated: Use BootIDField.
+func (r reader) Boot(boot string) string { return r.BootIDField(boot) }
+
+// Deprecated: Use CheckReadable.
+func (r reader) Reads(nodeID string, newest uint64) *Error { return r.CheckReadable(nodeID, newest) }
+
+// Deprecated: Use InGracePeriod.
+func (r reader) InGrace(after uint64) iter.Seq[*atollpb.Namespace] { return r.InGracePeriod(after) }
+
+// Deprecated: Use ByPurgeTime.
+func (r reader) Due() iter.Seq[*atollpb.Namespace] { return r.ByPurgeTime() }
+
+// Deprecated: Use OwnerGroup.
+func (r reader) GroupWith(n *atollpb.Namespace) *atollpb.Group { return r.OwnerGroup(n) }
+
+// Deprecated: Use IsRevisionConflict.
+func (e *Error) Changed() bool { return e.IsRevisionConflict() }
+
+// Deprecated: Use DryRun.
+func (s *State) Try(c Command, timeMs int64) (Result, *State, *Error) { return s.DryRun(c, timeMs) }
+
+// Deprecated: Use LookupRequest.
+func (s *State) Recall(requestID string, digest Digest) (Outcome, bool) {
+	return s.LookupRequest(requestID, digest)
 }

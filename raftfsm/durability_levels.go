@@ -13,10 +13,10 @@ func durabilityDemands(d atollpb.Durability) uint64 {
 	return 1
 }
 
-// offers returns an error if a durability level is unknown or not available in a group yet. The levels `replicated`
+// checkDurabilityAvailable returns an error if a durability level is unknown or not available in a group yet. The levels `replicated`
 // and `durable` need an in-sync set, which tells the primary which nodes a write must wait for. The unspecified level
 // is always accepted.
-func (t *txn) offers(group uint32, field string, d atollpb.Durability) *Error {
+func (t *txn) checkDurabilityAvailable(group uint32, field string, d atollpb.Durability) *Error {
 	switch {
 	case d < 0 || d > atollpb.Durability_DURABILITY_DURABLE:
 		return refuse(CodeInvalid, field, "%s %d is unknown: use async, local, replicated or durable", field, d)
@@ -25,7 +25,7 @@ func (t *txn) offers(group uint32, field string, d atollpb.Durability) *Error {
 	case t.Format() < recordFormat: // Older releases apply the same log, so this error must be identical to theirs.
 		return refuse(CodeInvalid, field, "durability replicated and durable are not available in this version: use async or local")
 	}
-	if _, _, err := t.recordOf(group); err != nil {
+	if _, _, err := t.groupRecord(group); err != nil {
 		err.Field, err.Message = field, "replicated and durable can't be promised yet: "+err.Message
 		return err
 	}

@@ -18,9 +18,9 @@ var ErrCommandTooLarge = errors.New("command too large")
 // fieldRevision is the Error.Field of a failed compare-and-set on a record's revision.
 const fieldRevision = "expected_revision"
 
-// Changed reports whether the error is a failed compare-and-set: the record is not at the revision that the caller
+// IsRevisionConflict reports whether the error is a failed compare-and-set: the record is not at the revision that the caller
 // expected.
-func (e *Error) Changed() bool { return e.Code == CodeConflict && e.Field == fieldRevision }
+func (e *Error) IsRevisionConflict() bool { return e.Code == CodeConflict && e.Field == fieldRevision }
 
 // Code says why a command was refused.
 type Code uint8
@@ -82,7 +82,7 @@ func (e *Error) Is(target error) bool {
 	return ok && t.Code == e.Code
 }
 
-func (e *Error) fields(f *fields) {
+func (e *Error) encodeOrDecode(f *fields) {
 	c := uint64(e.Code)
 	f.u64(&c)
 	e.Code = Code(c)

@@ -29,8 +29,8 @@ func (f *fields) fail() {
 	f.buf = nil
 }
 
-// bound fails the encoding if n exceeds nMax, because the decoder would reject the record.
-func (f *fields) bound(n, nMax int) {
+// checkMax fails the encoding if n exceeds nMax, because the decoder would reject the record.
+func (f *fields) checkMax(n, nMax int) {
 	if n > nMax {
 		f.fail()
 	}
@@ -74,7 +74,7 @@ func (f *fields) boolean(v *bool) {
 
 func (f *fields) bytes(v *[]byte) {
 	if !f.reading {
-		f.bound(len(*v), stringBytesMax)
+		f.checkMax(len(*v), stringBytesMax)
 		f.buf = binary.AppendUvarint(f.buf, uint64(len(*v)))
 		f.buf = append(f.buf, *v...)
 		return
@@ -92,7 +92,7 @@ func (f *fields) bytes(v *[]byte) {
 
 func (f *fields) str(v *string) {
 	if !f.reading {
-		f.bound(len(*v), stringBytesMax)
+		f.checkMax(len(*v), stringBytesMax)
 		f.buf = binary.AppendUvarint(f.buf, uint64(len(*v)))
 		f.buf = append(f.buf, *v...)
 		return
@@ -136,7 +136,7 @@ func list[T any](f *fields, v *[]T, element func(*T)) {
 	n := uint64(len(*v))
 	f.u64(&n)
 	if !f.reading {
-		f.bound(len(*v), listLenMax)
+		f.checkMax(len(*v), listLenMax)
 		for i := range *v {
 			element(&(*v)[i])
 		}

@@ -8,16 +8,16 @@ import (
 )
 
 // beginning marks the commands that create a cluster. At that point the proposer is the only node.
-type beginning interface{ begins() }
+type beginning interface{ startsCluster() }
 
 // demanding is implemented by commands whose encoding is old, but whose fields can hold values that older releases
 // don't support. demands returns the cluster format version that the command's values require.
-type demanding interface{ demands(reader) uint64 }
+type demanding interface{ requiredFormat(reader) uint64 }
 
-// pending returns an error if a command requires a later format version than the cluster has.
-func (r reader) pending(c Command) *Error {
-	if d, ok := c.(demanding); ok && d.demands(r) > r.Format() {
-		return upgradePending(d.demands(r), r.Format())
+// checkFormat returns an error if a command requires a later format version than the cluster has.
+func (r reader) checkFormat(c Command) *Error {
+	if d, ok := c.(demanding); ok && d.requiredFormat(r) > r.Format() {
+		return upgradePending(d.requiredFormat(r), r.Format())
 	}
 	return nil
 }
@@ -38,23 +38,25 @@ func formatField(version uint64) uint64 {
 	return version
 }
 
-// Readable returns the value of RegisterNode.FormatVersion for a node that reads format versions up to newest. The
+// FormatVersionField returns the value of RegisterNode.FormatVersion for a node that reads format versions up to newest. The
 // value is capped at the cluster's version, because the command only has to show that the node can read that version.
 // It is 0 for version 1, whose encoding lacks the field.
-func (r reader) Readable(newest uint64) uint64 { return formatField(min(max(newest, 1), r.Format())) }
+func (r reader) FormatVersionField(newest uint64) uint64 {
+	return formatField(min(max(newest, 1), r.Format()))
+}
 
-// Boot returns the boot id to put in a RegisterNode command. It returns "" in a cluster of format version 1, where the
+// BootIDField returns the boot id to put in a RegisterNode command. It returns "" in a cluster of format version 1, where the
 // command has no such field.
-func (r reader) Boot(boot string) string {
+func (r reader) BootIDField(boot string) string {
 	if r.Format() < recordFormat {
 		return ""
 	}
 	return boot
 }
 
-// TLSAddr returns the value of RegisterNode.RESPTLSAddr. It is empty while the command has no such field. The node then
+// TLSAddrField returns the value of RegisterNode.RESPTLSAddr. It is empty while the command has no such field. The node then
 // registers again when the format version has been raised.
-func (r reader) TLSAddr(addr string) string {
+func (r reader) TLSAddrField(addr string) string {
 	if r.Format() < rpc.FormatTLSAddr {
 		return ""
 	}
@@ -66,9 +68,9 @@ func beyond(format uint64) error {
 	return fmt.Errorf("the cluster has format version %d, and this program reads versions up to %d", format, rpc.FormatNewest)
 }
 
-// Reads returns an error if the cluster's format version is above newest, the highest version that the node can read. A
+// CheckReadable returns an error if the cluster's format version is above newest, the highest version that the node can read. A
 // newest of 0 means 1.
-func (r reader) Reads(nodeID string, newest uint64) *Error {
+func (r reader) CheckReadable(nodeID string, newest uint64) *Error {
 	if newest = max(newest, 1); newest >= r.Format() {
 		return nil
 	}
@@ -97,7 +99,7 @@ func AskedOf(n *atollpb.Node) AskedNode {
 	return AskedNode{ID: n.Id, Incarnation: n.Incarnation, Revision: n.ModifiedRevision}
 }
 
-func (c *RaiseFormat) fields(f *fields) {
+func (c *RaiseFormat) encodeOrDecode(f *fields) {
 	f.u64(&c.Version)
 	f.u64(&c.ClusterRevision)
 	list(f, &c.Nodes, func(n *AskedNode) {
@@ -129,5 +131,5 @@ func (c *RaiseFormat) apply(t *txn) (Result, *Error) {
 	cluster = clone(cluster)
 	cluster.FormatVersion = c.Version
 	t.putCluster(cluster)
-	return t.done(), nil
+	return t.result(), nil
 }

@@ -52,7 +52,7 @@ func TestCommandsOfFormat1(t *testing.T) {
 	}
 	for _, e := range commandTable() {
 		name := reflect.TypeOf(e.make()).Elem().Name()
-		if !known[name] && e.newest(1) != 0 && name != "RaiseFormat" {
+		if !known[name] && e.newestVersion(1) != 0 && name != "RaiseFormat" {
 			t.Errorf("%s is not one of format version 1", name)
 		}
 	}
@@ -161,7 +161,7 @@ func TestTLSAddrNeedsFormat4(t *testing.T) {
 		if _, err := m.Encode(Proposal{Command: c}); errors.Is(err, &Error{Code: CodeUpgradePending}) != (want == "") {
 			t.Errorf("format version %d: %v", format, err)
 		}
-		c.RESPTLSAddr = m.State().TLSAddr(c.RESPTLSAddr)
+		c.RESPTLSAddr = m.State().TLSAddrField(c.RESPTLSAddr)
 		m.do(c)
 		if got := m.State().Node("n1").GetRespTlsAddr(); got != want {
 			t.Errorf("format version %d: the TLS address is %q, want %q", format, got, want)

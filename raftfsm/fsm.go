@@ -50,7 +50,7 @@ func (f *FSM) Apply(index uint64, data []byte) (Outcome, error) {
 	}
 	next := *state
 	next.applied = index
-	if outcome, known := state.Recall(p.RequestID, p.Digest); known {
+	if outcome, known := state.LookupRequest(p.RequestID, p.Digest); known {
 		f.state.Store(&next)
 		return outcome, nil
 	}

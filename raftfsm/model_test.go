@@ -289,7 +289,7 @@ func checkNamespaces(t *rapid.T, s *State) {
 	for n := range s.Deleted(0) {
 		deleted = append(deleted, n.Id)
 	}
-	dead, grace, due := slices.Collect(s.Tombstones()), slices.Collect(s.InGrace(0)), slices.Collect(s.Due())
+	dead, grace, due := slices.Collect(s.Tombstones()), slices.Collect(s.InGracePeriod(0)), slices.Collect(s.ByPurgeTime())
 	byTime := func(a, b *atollpb.Namespace) int { return cmp.Compare(a.PurgeAtMs, b.PurgeAtMs) }
 	if len(deleted) != len(dead)+len(grace) || len(due) != len(grace) || !slices.IsSorted(deleted) || !slices.IsSortedFunc(due, byTime) {
 		t.Fatalf("deleted %v, tombstones %v, in grace %v, due %v", deleted, dead, grace, due)

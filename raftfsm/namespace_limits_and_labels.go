@@ -78,7 +78,7 @@ type SetLimit struct {
 	Soft, Hard uint64 // 0 means unlimited.
 }
 
-func (l *SetLimit) fields(f *fields) {
+func (l *SetLimit) encodeOrDecode(f *fields) {
 	enum(f, &l.Kind)
 	f.u64(&l.Soft)
 	f.u64(&l.Hard)
@@ -90,7 +90,7 @@ type SetLabel struct {
 	Remove     bool
 }
 
-func (l *SetLabel) fields(f *fields) {
+func (l *SetLabel) encodeOrDecode(f *fields) {
 	f.str(&l.Key)
 	f.str(&l.Value)
 	f.boolean(&l.Remove)

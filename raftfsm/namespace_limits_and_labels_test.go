@@ -83,7 +83,7 @@ func TestSettingsAreBounded(t *testing.T) {
 		m.refused(CodeInvalid, &CreateNamespace{Name: "n", Labels: c.Labels, Limits: append(c.Limits, SetLimit{Kind: 9})})
 	}
 	m.refused(CodeExists, &UpdateNamespace{ID: id, Name: "taken"})
-	if err := m.refused(CodeConflict, &UpdateNamespace{ID: id, ReadOnly: On, ExpectedRevision: 1}); !err.Changed() {
+	if err := m.refused(CodeConflict, &UpdateNamespace{ID: id, ReadOnly: On, ExpectedRevision: 1}); !err.IsRevisionConflict() {
 		t.Errorf("a stale change: %v", err)
 	}
 	standard := m.State().Cluster().DefaultNamespaceId
@@ -217,8 +217,8 @@ func encodeAs(t *testing.T, version uint64, c Command) []byte {
 	t.Helper()
 	f := &fields{version: version}
 	head := envelope{newCodec().byType[reflect.TypeOf(c)].id, version, &Proposal{TimeMs: 5}}
-	head.fields(f)
-	c.fields(f)
+	head.encodeOrDecode(f)
+	c.encodeOrDecode(f)
 	if f.err != nil {
 		t.Fatal(f.err)
 	}

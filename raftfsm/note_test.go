@@ -13,11 +13,11 @@ import (
 func TestNotes(t *testing.T) {
 	var x txn
 	label := func(s string) *atollpb.Token { return &atollpb.Token{Label: s} }
-	x.note("token", "1", label("a"), label("b"))
-	x.note("namespace", "1", nil, &atollpb.Namespace{Name: "n"}) // the same id, but another record type
-	x.note("token", "2", label("c"), nil)
-	x.note("token", "1", label("b"), label("d"))
-	x.note("token", "2", nil, label("e"))
+	x.auditChange("token", "1", label("a"), label("b"))
+	x.auditChange("namespace", "1", nil, &atollpb.Namespace{Name: "n"}) // the same id, but another record type
+	x.auditChange("token", "2", label("c"), nil)
+	x.auditChange("token", "1", label("b"), label("d"))
+	x.auditChange("token", "2", nil, label("e"))
 
 	var got []string
 	for _, c := range x.touched {
@@ -41,7 +41,7 @@ func BenchmarkDeleteNamespace(b *testing.B) {
 				m.do(&CreateToken{NamespaceID: id, Token: token(fmt.Sprintf("t%d", i))})
 			}
 			for b.Loop() {
-				if _, _, refusal := m.State().Try(&DeleteNamespace{ID: id}, 1); refusal != nil {
+				if _, _, refusal := m.State().DryRun(&DeleteNamespace{ID: id}, 1); refusal != nil {
 					b.Fatal(refusal)
 				}
 			}

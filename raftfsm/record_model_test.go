@@ -55,7 +55,7 @@ func checkRecords(t *rapid.T, s *State) {
 			continue
 		}
 		again := clone(g)
-		r.Put(again)
+		r.WriteProto(again)
 		if !proto.Equal(again, g) {
 			t.Fatalf("%v\nis written again as %v", g, again)
 		}

@@ -35,7 +35,7 @@ func TestRecordBegins(t *testing.T) {
 	m.do(registers("a", "1"))
 	r := recordIn(t, m)
 	a, b := grouprules.Member{Node: "a", Incarnation: "i1", Boot: "1"}, grouprules.Member{Node: "b", Incarnation: "i1", Boot: "1"}
-	if r.Primary != a || len(r.InSync) != 1 || r.MinInSync != 1 || r.Failover != grouprules.Arming || r.Marked(a) || !r.Marked(b) {
+	if r.Primary != a || len(r.InSync) != 1 || r.MinInSync != 1 || r.Failover != grouprules.Arming || r.IsStale(a) || !r.IsStale(b) {
 		t.Errorf("it begins as %+v", r)
 	}
 	m.do(registers("b", "1"))

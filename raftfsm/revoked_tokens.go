@@ -15,7 +15,7 @@ type revoked struct {
 	deleted   bool   // removed by the deletion of its namespace, not revoked individually
 }
 
-func (r *revoked) fields(f *fields) {
+func (r *revoked) encodeOrDecode(f *fields) {
 	f.bytes(&r.hash)
 	f.u64(&r.revision)
 	f.u64(&r.namespace)
@@ -35,9 +35,9 @@ func (t *txn) rememberRevoked(token *atollpb.Token, deleted bool) {
 	t.revoked = t.insertBounded(tableRevoked, indexRevision, r, t.revoked, RevokedMax)
 }
 
-// mayReturn checks that a token may be restored from its hash. It refuses a token that is remembered as individually
+// checkTokenRestorable checks that a token may be restored from its hash. It refuses a token that is remembered as individually
 // revoked, and a token that still exists, even if it has expired.
-func (t *txn) mayReturn(n NewToken) *Error {
+func (t *txn) checkTokenRestorable(n NewToken) *Error {
 	if r := first[*revoked](t.reader, tableRevoked, indexID, n.Hash); r != nil && !r.deleted {
 		return refuse(CodePrecondition, "hash", "token %q was revoked, and doesn't come back by its hash", n.ID)
 	}
@@ -47,10 +47,10 @@ func (t *txn) mayReturn(n NewToken) *Error {
 	return nil
 }
 
-// takeBack reports whether the namespace may use a secret with this hash, and if so removes the hash from the table of
+// reclaimRevokedHash reports whether the namespace may use a secret with this hash, and if so removes the hash from the table of
 // revoked tokens. A revoked secret may be reused by the namespace that had it. If that namespace was deleted, a new
 // namespace of the same name may reuse the secret, because it counts as a deliberate re-creation.
-func (t *txn) takeBack(hash []byte, namespace *atollpb.Namespace) bool {
+func (t *txn) reclaimRevokedHash(hash []byte, namespace *atollpb.Namespace) bool {
 	r := first[*revoked](t.reader, tableRevoked, indexID, hash)
 	if r == nil {
 		return true

@@ -130,7 +130,7 @@ func TestClosedDefaultNamespace(t *testing.T) {
 	m := clusterOf(t, 1)
 	standard := m.State().Cluster().DefaultNamespaceId
 	for _, c := range []Command{&UpdateCluster{RequireToken: On}, &UpdateNamespace{ID: standard, Suspended: On}} {
-		_, _, tried := m.State().Try(c, 1)
+		_, _, tried := m.State().DryRun(c, 1)
 		if _, err := m.Encode(Proposal{Command: c}); !errors.Is(err, &Error{Code: CodeUpgradePending}) || tried == nil || tried.Code != CodeUpgradePending {
 			t.Errorf("%T below format version 2: %v, tried: %v", c, err, tried)
 		}

@@ -46,10 +46,10 @@ type request struct {
 	result Result
 }
 
-func (r *request) fields(f *fields) {
+func (r *request) encodeOrDecode(f *fields) {
 	f.str(&r.id)
 	f.digest(&r.digest)
-	r.result.fields(f)
+	r.result.encodeOrDecode(f)
 }
 
 // keyIndex is a memdb index whose key a function derives from the record. If ok is false, the record is not indexed.

@@ -58,27 +58,27 @@ func (s *State) WriteSnapshot(w io.Writer) error {
 	sw := &snapshotWriter{w: io.MultiWriter(buf, sum), sum: sum}
 	head := binary.LittleEndian.AppendUint32([]byte(snapshotMagic), uint32(1+s.Format()))
 	sw.write(head)
-	sw.own(recordHeader, &snapshotHeader{revision: s.revision, applied: s.applied})
+	sw.writeFields(recordHeader, &snapshotHeader{revision: s.revision, applied: s.applied})
 	if c := s.Cluster(); c != nil {
-		sw.message(recordCluster, c)
+		sw.writeMessage(recordCluster, c)
 	}
 	messages(sw, recordNamespace, s.AllNamespaces())
 	messages(sw, recordToken, s.AllTokens())
 	messages(sw, recordNode, s.Nodes())
 	messages(sw, recordGroup, s.Groups())
 	for r := range all[*request](s.reader, tableRequests, indexRevision) {
-		sw.own(recordRequest, r)
+		sw.writeFields(recordRequest, r)
 	}
 	if a := s.Authority(); a != nil {
-		sw.message(recordAuthority, a)
+		sw.writeMessage(recordAuthority, a)
 	}
 	for r := range s.Audit(0) {
-		sw.own(recordAudit, auditRow{r})
+		sw.writeFields(recordAudit, auditRow{r})
 	}
 	messages(sw, recordInvite, s.Invites())
 	messages(sw, recordKey, s.NodeKeys())
 	for r := range all[*revoked](s.reader, tableRevoked, indexRevision) {
-		sw.own(recordRevoked, r)
+		sw.writeFields(recordRevoked, r)
 	}
 	sw.end()
 	if sw.err == nil {
@@ -94,7 +94,7 @@ type snapshotHeader struct {
 	revision, applied uint64
 }
 
-func (h *snapshotHeader) fields(f *fields) {
+func (h *snapshotHeader) encodeOrDecode(f *fields) {
 	f.u64(&h.revision)
 	f.u64(&h.applied)
 }
@@ -113,29 +113,29 @@ func (w *snapshotWriter) write(b []byte) {
 	}
 }
 
-func (w *snapshotWriter) record(kind byte, payload []byte) {
+func (w *snapshotWriter) writeRecord(kind byte, payload []byte) {
 	w.count++
 	w.write(binary.AppendUvarint([]byte{kind}, uint64(len(payload))))
 	w.write(payload)
 }
 
-func (w *snapshotWriter) message(kind byte, m proto.Message) {
+func (w *snapshotWriter) writeMessage(kind byte, m proto.Message) {
 	var err error
 	w.buf, err = proto.MarshalOptions{Deterministic: true}.MarshalAppend(w.buf[:0], m)
 	w.err = errors.Join(w.err, err)
-	w.record(kind, w.buf)
+	w.writeRecord(kind, w.buf)
 }
 
 func messages[M proto.Message](w *snapshotWriter, kind byte, rows iter.Seq[M]) {
 	for m := range rows {
-		w.message(kind, m)
+		w.writeMessage(kind, m)
 	}
 }
 
-func (w *snapshotWriter) own(kind byte, r interface{ fields(*fields) }) {
+func (w *snapshotWriter) writeFields(kind byte, r interface{ encodeOrDecode(*fields) }) {
 	f := &fields{}
-	r.fields(f)
-	w.record(kind, f.buf)
+	r.encodeOrDecode(f)
+	w.writeRecord(kind, f.buf)
 }
 
 func (w *snapshotWriter) end() {
@@ -155,7 +155,7 @@ type snapshotReader struct {
 func readSnapshot(in io.Reader) (*memdb.MemDB, *State, error) {
 	r := &snapshotReader{r: bufio.NewReaderSize(in, 256<<10), sum: crc32.New(crc32.MakeTable(crc32.Castagnoli))}
 	head := make([]byte, len(snapshotMagic)+4)
-	if err := r.full(head); err != nil {
+	if err := r.readFull(head); err != nil {
 		return nil, nil, err
 	}
 	if string(head[:len(snapshotMagic)]) != snapshotMagic {
@@ -173,7 +173,7 @@ func readSnapshot(in io.Reader) (*memdb.MemDB, *State, error) {
 	state := &State{}
 	last := byte(0)
 	for {
-		kind, payload, err := r.record()
+		kind, payload, err := r.readRecord()
 		if err != nil {
 			return nil, nil, err
 		}
@@ -253,19 +253,19 @@ func loadMessage(txn *memdb.Txn, table string, payload []byte, m proto.Message) 
 	return txn.Insert(table, m)
 }
 
-func decodeOwn(payload []byte, r interface{ fields(*fields) }) error {
+func decodeOwn(payload []byte, r interface{ encodeOrDecode(*fields) }) error {
 	f := &fields{buf: payload, reading: true}
-	r.fields(f)
+	r.encodeOrDecode(f)
 	return f.end()
 }
 
 // ReadByte implements io.ByteReader, for the varints.
 func (r *snapshotReader) ReadByte() (byte, error) {
-	err := r.full(r.one[:])
+	err := r.readFull(r.one[:])
 	return r.one[0], err
 }
 
-func (r *snapshotReader) full(b []byte) error {
+func (r *snapshotReader) readFull(b []byte) error {
 	if _, err := io.ReadFull(r.r, b); err != nil {
 		if err == io.EOF || err == io.ErrUnexpectedEOF {
 			return ErrSnapshotCorrupt
@@ -276,15 +276,15 @@ func (r *snapshotReader) full(b []byte) error {
 	return nil
 }
 
-// record returns the type and payload of the next record. At the trailer, it verifies the record count and the
+// readRecord returns the type and payload of the next record. At the trailer, it verifies the record count and the
 // checksum, and that the input ends there.
-func (r *snapshotReader) record() (byte, []byte, error) {
+func (r *snapshotReader) readRecord() (byte, []byte, error) {
 	kind, err := r.ReadByte()
 	if err != nil {
 		return 0, nil, err
 	}
 	if kind == recordEnd {
-		return kind, nil, r.trailer()
+		return kind, nil, r.readTrailer()
 	}
 	n, err := binary.ReadUvarint(r)
 	if err != nil || n > recordBytesMax {
@@ -296,20 +296,20 @@ func (r *snapshotReader) record() (byte, []byte, error) {
 		step := int(min(n-uint64(len(payload)), 1<<20))
 		at := len(payload)
 		payload = slices.Grow(payload, step)[:at+step]
-		if err := r.full(payload[at:]); err != nil {
+		if err := r.readFull(payload[at:]); err != nil {
 			return 0, nil, err
 		}
 	}
 	return kind, payload, nil
 }
 
-func (r *snapshotReader) trailer() error {
+func (r *snapshotReader) readTrailer() error {
 	var b [12]byte
-	if err := r.full(b[:8]); err != nil {
+	if err := r.readFull(b[:8]); err != nil {
 		return err
 	}
 	sum := r.sum.Sum32()
-	if err := r.full(b[8:]); err != nil {
+	if err := r.readFull(b[8:]); err != nil {
 		return err
 	}
 	if binary.LittleEndian.Uint64(b[:8]) != r.count || binary.LittleEndian.Uint32(b[8:]) != sum {

@@ -30,7 +30,7 @@ func sample(t testing.TB) []byte { return sampleOf(t, rpc.FormatNewest) }
 func sampleOf(t testing.TB, format uint64) []byte {
 	m := clusterOf(t, format)
 	node := register("n1")
-	node.FormatVersion = m.State().Readable(node.FormatVersion)
+	node.FormatVersion = m.State().FormatVersionField(node.FormatVersion)
 	m.do(node)
 	id := m.propose(Proposal{Command: &CreateNamespace{Name: "a", Tokens: []NewToken{token("t1")}}, RequestID: "r1", Digest: DigestOf("r1")}).Result.NamespaceID
 	m.do(&CreateNamespace{Name: "b"})
@@ -194,8 +194,8 @@ func FuzzCommand(f *testing.F) {
 func older(data []byte) bool {
 	f := &fields{buf: data, reading: true}
 	head := envelope{proposal: &Proposal{}}
-	head.fields(f)
-	return newCodec().byID[head.id].newest(rpc.FormatNewest) != head.version
+	head.encodeOrDecode(f)
+	return newCodec().byID[head.id].newestVersion(rpc.FormatNewest) != head.version
 }
 
 func FuzzSnapshot(f *testing.F) {

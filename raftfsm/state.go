@@ -32,16 +32,16 @@ func (s *State) Applied() uint64 { return s.applied }
 // reader implements the read-only queries on the metadata. Both State and txn embed it.
 type reader struct {
 	txn  *memdb.Txn
-	base *memdb.MemDB // The memdb snapshot that Try copies for a dry run. It is set only in a State.
+	base *memdb.MemDB // The memdb snapshot that DryRun copies for a dry run. It is set only in a State.
 }
 
 // newReader returns a reader of a snapshot of db.
 func newReader(db *memdb.MemDB) reader { return reader{db.Txn(false), db.Snapshot()} }
 
-// Try is a dry run. It returns the result and the new state that c would produce if it were applied next, at timeMs
+// DryRun is a dry run. It returns the result and the new state that c would produce if it were applied next, at timeMs
 // (Unix milliseconds). s is not changed. If the command is refused, the returned state is nil.
-func (s *State) Try(c Command, timeMs int64) (Result, *State, *Error) {
-	if refusal := s.pending(c); refusal != nil {
+func (s *State) DryRun(c Command, timeMs int64) (Result, *State, *Error) {
+	if refusal := s.checkFormat(c); refusal != nil {
 		return Result{}, nil, refusal
 	}
 	if _, err := newCodec().encode(Proposal{Command: c}, s.Format()); errors.Is(err, &Error{Code: CodeUpgradePending}) {
@@ -132,14 +132,14 @@ func (r reader) AllNamespaces() iter.Seq[*atollpb.Namespace] {
 	return all[*atollpb.Namespace](r, tableNamespaces, indexID)
 }
 
-// InGrace iterates in id order over the deleted namespaces that can still be undeleted. It skips ids up to and
+// InGracePeriod iterates in id order over the deleted namespaces that can still be undeleted. It skips ids up to and
 // including after.
-func (r reader) InGrace(after uint64) iter.Seq[*atollpb.Namespace] {
+func (r reader) InGracePeriod(after uint64) iter.Seq[*atollpb.Namespace] {
 	return above(r, tableNamespaces, indexGrace, after, (*atollpb.Namespace).GetId)
 }
 
-// Due iterates over the deleted namespaces that can still be undeleted, earliest purge time first.
-func (r reader) Due() iter.Seq[*atollpb.Namespace] {
+// ByPurgeTime iterates over the deleted namespaces that can still be undeleted, earliest purge time first.
+func (r reader) ByPurgeTime() iter.Seq[*atollpb.Namespace] {
 	return all[*atollpb.Namespace](r, tableNamespaces, indexDue)
 }
 
@@ -147,7 +147,7 @@ func (r reader) Due() iter.Seq[*atollpb.Namespace] {
 // to and including after.
 func (r reader) Deleted(after uint64) iter.Seq[*atollpb.Namespace] {
 	return func(yield func(*atollpb.Namespace) bool) {
-		grace, stopGrace := iter.Pull(r.InGrace(after))
+		grace, stopGrace := iter.Pull(r.InGracePeriod(after))
 		defer stopGrace()
 		dead, stopDead := iter.Pull(above(r, tableNamespaces, indexDeleted, after, (*atollpb.Namespace).GetId))
 		defer stopDead()
@@ -226,8 +226,8 @@ func (r reader) GroupOf(nodeID string) *atollpb.Group {
 	return r.Group(firstGroup)
 }
 
-// GroupWith returns the group that owns a namespace.
-func (r reader) GroupWith(n *atollpb.Namespace) *atollpb.Group {
+// OwnerGroup returns the group that owns a namespace.
+func (r reader) OwnerGroup(n *atollpb.Namespace) *atollpb.Group {
 	return r.Group(placement.Owner(n.GetPlacement()))
 }
 
@@ -236,9 +236,9 @@ func (r reader) Groups() iter.Seq[*atollpb.Group] {
 	return all[*atollpb.Group](r, tableGroups, indexID)
 }
 
-// Recall looks up a request id that was already applied, and reports whether the state remembers it. The outcome is the
+// LookupRequest looks up a request id that was already applied, and reports whether the state remembers it. The outcome is the
 // original result, or a refusal if the id was used for a different request.
-func (s *State) Recall(requestID string, digest Digest) (Outcome, bool) {
+func (s *State) LookupRequest(requestID string, digest Digest) (Outcome, bool) {
 	if requestID == "" {
 		return Outcome{}, false
 	}

@@ -40,9 +40,9 @@ func (s *State) begin(db *memdb.MemDB, index uint64, timeMs int64) *txn {
 // changed reports whether the command has written anything. Every write to the delta is also noted for the audit log.
 func (t *txn) changed() bool { return len(t.touched)+len(t.details) > 0 }
 
-// done returns a Result with only the revision set: the command's log index, or the previous revision if nothing
+// result returns a Result with only the revision set: the command's log index, or the previous revision if nothing
 // changed.
-func (t *txn) done() Result {
+func (t *txn) result() Result {
 	if t.changed() {
 		return Result{Revision: t.index}
 	}
@@ -86,7 +86,7 @@ func put[T any, K comparable](list []T, record T, id func(T) K) []T {
 
 func (t *txn) putCluster(c *atollpb.ClusterInfo) {
 	c.ModifiedRevision = t.index
-	t.note("cluster", c.ClusterId, t.Cluster(), c)
+	t.auditChange("cluster", c.ClusterId, t.Cluster(), c)
 	t.insert(tableCluster, c)
 	t.delta.Cluster = c
 }
@@ -94,21 +94,21 @@ func (t *txn) putCluster(c *atollpb.ClusterInfo) {
 func (t *txn) putNamespace(n *atollpb.Namespace) {
 	n.ModifiedRevision, n.ModifiedMs = t.index, t.timeMs
 	old := t.Namespace(n.Id)
-	t.note("namespace", number(n.Id), old, n)
+	t.auditChange("namespace", number(n.Id), old, n)
 	t.counts = t.counts.replace(old, n)
 	t.insert(tableNamespaces, n)
 	t.delta.Namespaces = put(t.delta.Namespaces, n, (*atollpb.Namespace).GetId)
 }
 
 func (t *txn) removeNamespace(n *atollpb.Namespace) {
-	t.note("namespace", number(n.Id), n, nil)
+	t.auditChange("namespace", number(n.Id), n, nil)
 	t.delete(tableNamespaces, n)
 	t.delta.RemovedNamespaces = append(t.delta.RemovedNamespaces, n.Id)
 }
 
 func (t *txn) putToken(token *atollpb.Token) {
 	token.ModifiedRevision = t.index
-	t.note("token", token.Id, t.Token(token.Id), token)
+	t.auditChange("token", token.Id, t.Token(token.Id), token)
 	t.insert(tableTokens, token)
 	t.delta.Tokens = append(t.delta.Tokens, token)
 }
@@ -117,7 +117,7 @@ func (t *txn) removeToken(token *atollpb.Token) { t.dropToken(token, false) }
 
 // dropToken removes a token. deleted is true if the token is removed because its namespace is being deleted.
 func (t *txn) dropToken(token *atollpb.Token, deleted bool) {
-	t.note("token", token.Id, token, nil)
+	t.auditChange("token", token.Id, token, nil)
 	t.delete(tableTokens, token)
 	t.rememberRevoked(token, deleted)
 	t.delta.RemovedTokens = append(t.delta.RemovedTokens, token.Id)
@@ -125,13 +125,13 @@ func (t *txn) dropToken(token *atollpb.Token, deleted bool) {
 
 func (t *txn) putNode(n *atollpb.Node) {
 	n.ModifiedRevision = t.index
-	t.note("node", n.Id, t.Node(n.Id), n)
+	t.auditChange("node", n.Id, t.Node(n.Id), n)
 	t.insert(tableNodes, n)
 	t.delta.Nodes = put(t.delta.Nodes, n, (*atollpb.Node).GetId)
 }
 
 func (t *txn) removeNode(n *atollpb.Node) {
-	t.note("node", n.Id, n, nil)
+	t.auditChange("node", n.Id, n, nil)
 	t.delete(tableNodes, n)
 	t.delta.RemovedNodes = append(t.delta.RemovedNodes, n.Id)
 }
@@ -142,13 +142,13 @@ func (t *txn) putGroup(g *atollpb.Group) {
 		defer t.abortMovesOf(g.Id)
 	}
 	g.ModifiedRevision = t.index
-	t.note("group", number(uint64(g.Id)), t.Group(g.Id), g)
+	t.auditChange("group", number(uint64(g.Id)), t.Group(g.Id), g)
 	t.insert(tableGroups, g)
 	t.delta.Groups = put(t.delta.Groups, g, (*atollpb.Group).GetId)
 }
 
 func (t *txn) removeGroup(g *atollpb.Group) {
-	t.note("group", number(uint64(g.Id)), g, nil)
+	t.auditChange("group", number(uint64(g.Id)), g, nil)
 	t.delete(tableGroups, g)
 	t.delta.RemovedGroups = append(t.delta.RemovedGroups, g.Id)
 }

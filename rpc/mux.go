@@ -132,7 +132,7 @@ func (m *Mux) route(ctx context.Context, conn net.Conn) {
 		err = conn.SetDeadline(time.Time{})
 	}
 	if l := m.parts[part]; err == nil && l != nil {
-		l.give(routed)
+		l.deliver(routed)
 	} else {
 		_ = conn.Close()
 	}
@@ -182,7 +182,7 @@ func newMuxListener(addr net.Addr) *muxListener {
 	return &muxListener{addr: addr, conns: make(chan net.Conn), done: make(chan struct{})}
 }
 
-func (l *muxListener) give(conn net.Conn) {
+func (l *muxListener) deliver(conn net.Conn) {
 	select {
 	case l.conns <- conn:
 	case <-l.done:

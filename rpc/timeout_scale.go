@@ -9,7 +9,7 @@ import "time"
 // primary's lease is not scaled: its length is part of the group's record, which all nodes share.
 type TimeoutScale int
 
-// Of returns the scaled timeout.
-func (s TimeoutScale) Of(timeout time.Duration) time.Duration {
+// Scale returns the scaled timeout.
+func (s TimeoutScale) Scale(timeout time.Duration) time.Duration {
 	return timeout * time.Duration(max(s, 1))
 }

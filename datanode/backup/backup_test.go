@@ -313,7 +313,7 @@ func TestKeep(t *testing.T) {
 	}
 	k := Keep{Last: 2, Daily: 3, Weekly: 2}
 	r.Now = func() time.Time { return time.Now().Add(grace + time.Hour) }
-	gone, err := r.Tidy(t.Context(), k)
+	gone, err := r.Prune(t.Context(), k)
 	must(t, err)
 	list, err := r.List(t.Context())
 	must(t, err)
@@ -401,7 +401,7 @@ func TestEntries(t *testing.T) {
 	each(t, func(t *testing.T, r *Repo) {
 		a, b := newLog(t, replog.Start{History: "h"}), newLog(t, replog.Start{History: "h"})
 		add(t, a, 1, 50)
-		first := r.Ship(a, func() uint64 { return a.State().Last })
+		first := r.NewShipper(a, func() uint64 { return a.State().Last })
 		step(t, first, true) // A gap, because there is no backup yet.
 		add(t, a, 1, 300)
 		step(t, first, false)
@@ -410,7 +410,7 @@ func TestEntries(t *testing.T) {
 		first.Close()
 
 		add(t, b, 1, 200) // A lagging replica.
-		second := r.Ship(b, func() uint64 { return b.State().Last })
+		second := r.NewShipper(b, func() uint64 { return b.State().Last })
 		step(t, second, false)
 		add(t, b, 1, 305) // It becomes the primary without the last entries.
 		add(t, b, 2, 400)
@@ -420,28 +420,28 @@ func TestEntries(t *testing.T) {
 		if err != nil || len(epochs) != 350 || epochs[254] != 1 || epochs[255] != 2 {
 			t.Fatalf("%d entries came back: %v", len(epochs), err)
 		}
-		spans, err := r.Spans(t.Context())
+		spans, err := r.LogSpans(t.Context())
 		if must(t, err); len(spans) != 1 || spans[0].First != 51 || spans[0].Last != 400 || spans[0].ToMS != 400_000 {
 			t.Errorf("there is %+v", spans)
 		}
 
 		add(t, b, 2, 900)
-		must(t, b.Retire(850))
+		must(t, b.ApplyRetention(850))
 		if b.State().First < 402 {
 			t.Fatal("retention has left all")
 		}
-		third := r.Ship(b, func() uint64 { return b.State().Last })
+		third := r.NewShipper(b, func() uint64 { return b.State().Last })
 		defer third.Close()
 		step(t, third, true)
 		if _, err := stored(t, r, 50); !errors.Is(err, replog.ErrGone) {
 			t.Errorf("over the gap: %v", err)
 		}
-		spans, err = r.Spans(t.Context())
+		spans, err = r.LogSpans(t.Context())
 		if must(t, err); len(spans) != 2 || spans[1].First != b.State().First || spans[1].Last != 900 {
 			t.Errorf("there is %+v", spans)
 		}
-		must(t, r.tidyEntries(t.Context(), Backup{Index: 900, Made: time.UnixMilli(900_000).Add(2 * clockSkewMax)}))
-		if spans, err = r.Spans(t.Context()); err != nil || len(spans) != 1 || spans[0].Last != 900 {
+		must(t, r.pruneLog(t.Context(), Backup{Index: 900, Made: time.UnixMilli(900_000).Add(2 * clockSkewMax)}))
+		if spans, err = r.LogSpans(t.Context()); err != nil || len(spans) != 1 || spans[0].Last != 900 {
 			t.Errorf("tidied, there is %+v, %v", spans, err)
 		}
 	})
@@ -453,12 +453,12 @@ func TestDamagedEntries(t *testing.T) {
 	dir := t.TempDir()
 	r := newRepo(t, dir, "")
 	l := newLog(t, replog.Start{History: "h"})
-	s := r.Ship(l, func() uint64 { return l.State().Last })
+	s := r.NewShipper(l, func() uint64 { return l.State().Last })
 	defer s.Close()
 	step(t, s, true)
 	add(t, l, 1, 100)
 	step(t, s, false)
-	parts, err := r.parts(t.Context())
+	parts, err := r.listLogParts(t.Context())
 	must(t, err)
 	path := filepath.Join(dir, parts[0].object)
 	whole, err := os.ReadFile(path)
@@ -486,7 +486,7 @@ func FuzzPart(f *testing.F) {
 
 func FuzzManifest(f *testing.F) {
 	m := Manifest{Format: manifestFormat, Files: []File{{Name: "a", Object: "b"}}}
-	b, err := m.seal()
+	b, err := m.encodeWithChecksum()
 	if err != nil {
 		f.Fatal(err)
 	}

@@ -33,7 +33,7 @@ func (r *Repo) Run(ctx context.Context, dir string, of Store, at At, p *Progress
 	maps.DeleteFunc(r.sums, func(name string, _ fileSum) bool { return infos[name] == nil })
 	for i := range m.Files {
 		f := &m.Files[i]
-		sent, err := r.add(ctx, f, filepath.Join(dir, filepath.FromSlash(f.Name)), infos[f.Name], had, p)
+		sent, err := r.uploadIfMissing(ctx, f, filepath.Join(dir, filepath.FromSlash(f.Name)), infos[f.Name], had, p)
 		if err != nil {
 			return nil, b, err
 		}
@@ -74,8 +74,8 @@ type inventory struct {
 	known   map[string]bool   // Objects that an earlier backup refers to, and so has already verified.
 }
 
-// stored lists a cluster's objects.
-func (r *Repo) stored(ctx context.Context, cluster string) (map[string]Object, error) {
+// listObjects lists a cluster's objects.
+func (r *Repo) listObjects(ctx context.Context, cluster string) (map[string]Object, error) {
 	all := map[string]Object{}
 	for _, dir := range [...]string{tablesDir, savesDir, damagedDir + tablesDir} {
 		objects, err := r.objects(ctx, dir+cluster+"/")
@@ -94,7 +94,7 @@ func (r *Repo) inventory(ctx context.Context, next *Manifest) (had inventory, er
 		err = r.checkKey(ctx, list)
 	}
 	if err == nil {
-		had.stored, err = r.stored(ctx, had.cluster)
+		had.stored, err = r.listObjects(ctx, had.cluster)
 	}
 	if err != nil {
 		return had, err
@@ -136,9 +136,9 @@ func (r *Repo) checksum(ctx context.Context, f *File, path string, info fs.FileI
 	return sum, nil
 }
 
-// add uploads a file unless an intact copy is already stored, and reports whether it did. It sets f.SHA256 and
+// uploadIfMissing uploads a file unless an intact copy is already stored, and reports whether it did. It sets f.SHA256 and
 // f.Object.
-func (r *Repo) add(ctx context.Context, f *File, path string, info fs.FileInfo, had inventory, p *Progress) (sent bool, err error) {
+func (r *Repo) uploadIfMissing(ctx context.Context, f *File, path string, info fs.FileInfo, had inventory, p *Progress) (sent bool, err error) {
 	if f.Size == 0 { // some servers refuse an empty object
 		return false, nil
 	}
@@ -148,12 +148,12 @@ func (r *Repo) add(ctx context.Context, f *File, path string, info fs.FileInfo, 
 	intact := false
 	for n := 0; ; n++ {
 		f.Object = r.objectName(had.cluster, f, n)
-		if intact, err = r.intact(ctx, f, had); !errors.Is(err, errColdStorage) {
+		if intact, err = r.isIntact(ctx, f, had); !errors.Is(err, errColdStorage) {
 			break
 		}
 	}
 	if err == nil && !intact {
-		err = r.send(ctx, f, path, p)
+		err = r.uploadAndVerify(ctx, f, path, p)
 	}
 	if _, marked := had.stored[damagedDir+f.Object]; err == nil && marked {
 		err = r.delete(ctx, damagedDir+f.Object)
@@ -161,9 +161,9 @@ func (r *Repo) add(ctx context.Context, f *File, path string, info fs.FileInfo, 
 	return !intact, err
 }
 
-// intact reports whether a file's object is stored with the right content. It returns errColdStorage if the object is
+// isIntact reports whether a file's object is stored with the right content. It returns errColdStorage if the object is
 // in cold storage, where a restore couldn't read it.
-func (r *Repo) intact(ctx context.Context, f *File, had inventory) (bool, error) {
+func (r *Repo) isIntact(ctx context.Context, f *File, had inventory) (bool, error) {
 	o, stored := had.stored[f.Object]
 	_, marked := had.stored[damagedDir+f.Object]
 	var err error
@@ -172,8 +172,8 @@ func (r *Repo) intact(ctx context.Context, f *File, had inventory) (bool, error)
 		return false, nil
 	case o.inColdStorage():
 		return false, errColdStorage
-	case marked || !isTable(f) || !had.known[f.Object] || o.Size != r.Key.size(f.Size):
-		err = r.check(ctx, f, discard)
+	case marked || !isTable(f) || !had.known[f.Object] || o.Size != r.Key.encryptedSize(f.Size):
+		err = r.downloadAndVerify(ctx, f, discard)
 	case o.Class == "INTELLIGENT_TIERING": // a listing doesn't show whether it is in cold storage
 		err = r.get(ctx, f.Object, func(io.Reader) error { return nil })
 	}
@@ -186,27 +186,27 @@ func (r *Repo) intact(ctx context.Context, f *File, had inventory) (bool, error)
 // sendsMax is the maximum number of uploads of an object that keeps reading back damaged.
 const sendsMax = 2
 
-// send uploads an object that is missing or damaged, and reads it back. Overwriting is safe, because the object's name
-// is derived from its content. If an sstable stays damaged, send flags it with a marker object but doesn't delete it:
+// uploadAndVerify uploads an object that is missing or damaged, and reads it back. Overwriting is safe, because the object's name
+// is derived from its content. If an sstable stays damaged, uploadAndVerify flags it with a marker object but doesn't delete it:
 // earlier backups may refer to it, and the fault may be in the download.
-func (r *Repo) send(ctx context.Context, f *File, path string, p *Progress) (err error) {
-	open := p.meter().reading(fileContent(path))
+func (r *Repo) uploadAndVerify(ctx context.Context, f *File, path string, p *Progress) (err error) {
+	open := p.meter().wrapReader(fileContent(path))
 	for range sendsMax {
 		if _, err = r.write(ctx, f.Object, f.Size, open); err != nil {
 			return err
 		}
-		if err = r.check(ctx, f, p.meter().writing(discard)); !isDamaged(err) {
+		if err = r.downloadAndVerify(ctx, f, p.meter().wrapWriter(discard)); !isDamaged(err) {
 			return err
 		}
 	}
 	delete(r.sums, f.Name) // the local file may have changed
-	return errors.Join(err, r.mark(ctx, []*Damaged{{Object: f.Object, What: err.Error()}}))
+	return errors.Join(err, r.markDamaged(ctx, []*Damaged{{Object: f.Object, What: err.Error()}}))
 }
 
 // commit stores a manifest, which makes the backup visible. It first checks that all objects still exist. The volume
 // may have been swapped, or another node may have garbage-collected an old object that this backup reuses.
 func (r *Repo) commit(ctx context.Context, m *Manifest, object string) error {
-	stored, err := r.stored(ctx, m.ClusterID)
+	stored, err := r.listObjects(ctx, m.ClusterID)
 	if err != nil {
 		return err
 	}
@@ -215,16 +215,16 @@ func (r *Repo) commit(ctx context.Context, m *Manifest, object string) error {
 			return &Damaged{f.Object, "has disappeared during the backup"}
 		}
 	}
-	data, err := m.seal()
+	data, err := m.encodeWithChecksum()
 	if err != nil {
 		return err
 	}
 	f := &File{Object: object, Size: int64(len(data))}
 	for range sendsMax {
-		if f.SHA256, err = r.put(ctx, object, f.Size, content(data)); err != nil {
+		if f.SHA256, err = r.writeIfAbsent(ctx, object, f.Size, content(data)); err != nil {
 			return err
 		}
-		if err = r.check(ctx, f, discard); !isDamaged(err) {
+		if err = r.downloadAndVerify(ctx, f, discard); !isDamaged(err) {
 			return err
 		}
 		if failed := r.delete(ctx, object); failed != nil {

@@ -35,7 +35,7 @@ func (s *flipping) Put(ctx context.Context, name string, r io.Reader, size int64
 func rot(t *testing.T, r *Repo, object string, size int64) {
 	in, err := r.Storage.Get(t.Context(), object)
 	must(t, err)
-	must(t, (&flipping{r.Storage, "", 1}).Put(t.Context(), object, in, r.Key.size(size)))
+	must(t, (&flipping{r.Storage, "", 1}).Put(t.Context(), object, in, r.Key.encryptedSize(size)))
 	must(t, in.Close())
 }
 
@@ -50,7 +50,7 @@ func TestDamagedTableIsSentAgain(t *testing.T) {
 			t.Fatalf("verified: %v, %v", damaged, err)
 		}
 		r.Now = func() time.Time { return time.Now().Add(2 * grace) }
-		_, err := r.Tidy(t.Context(), Keep{})
+		_, err := r.Prune(t.Context(), Keep{})
 		must(t, err)
 		run(t, r, 2, save)
 		if damaged, err := r.Verify(t.Context(), first, new(Progress)); err != nil || len(damaged) > 0 {
@@ -72,7 +72,7 @@ func TestLeftTableIsReadBack(t *testing.T) {
 // A backup fails verification if the archived log after it is damaged or has a gap.
 func TestVerifyReadsTheLog(t *testing.T) {
 	r, l := newRepo(t, t.TempDir(), ""), newLog(t, replog.Start{History: "h"})
-	s := r.Ship(l, func() uint64 { return l.State().Last })
+	s := r.NewShipper(l, func() uint64 { return l.State().Last })
 	defer s.Close()
 	step(t, s, true)
 	_, b, err := r.Run(t.Context(), fakeSave(t, 1), origin, At{MadeMs: 1, ClusterID: "c", History: "h", Epoch: 1}, new(Progress))
@@ -82,7 +82,7 @@ func TestVerifyReadsTheLog(t *testing.T) {
 		step(t, s, false)
 	}
 	verifyAll(t, r, 1)
-	parts, err := r.parts(t.Context())
+	parts, err := r.listLogParts(t.Context())
 	must(t, err)
 	must(t, r.delete(t.Context(), parts[1].object))
 	must(t, r.Storage.Put(t.Context(), parts[2].object, strings.NewReader("x"), 1))

@@ -57,8 +57,8 @@ func (r *Repo) owner(ctx context.Context) (string, error) {
 	return string(id), err
 }
 
-// ownedBy returns ErrUnclaimed or ErrOwned unless the given cluster has claimed the backup destination.
-func (r *Repo) ownedBy(ctx context.Context, cluster string) error {
+// checkOwnedBy returns ErrUnclaimed or ErrOwned unless the given cluster has claimed the backup destination.
+func (r *Repo) checkOwnedBy(ctx context.Context, cluster string) error {
 	switch owner, err := r.owner(ctx); {
 	case err != nil:
 		return err
@@ -74,7 +74,7 @@ func (r *Repo) checkOwner(ctx context.Context) error {
 	if r.Cluster == "" {
 		return nil
 	}
-	return r.ownedBy(ctx, r.Cluster)
+	return r.checkOwnedBy(ctx, r.Cluster)
 }
 
 // checkKey returns ErrKey if this node has no encryption key, but the newest backup or the log after it is encrypted.
@@ -88,7 +88,7 @@ func (r *Repo) checkKey(ctx context.Context, list []Backup) error {
 	if len(list) > 0 {
 		newest = list[len(list)-1]
 	}
-	parts, err := r.parts(ctx)
+	parts, err := r.listLogParts(ctx)
 	if err != nil {
 		return err
 	}
@@ -120,7 +120,7 @@ func (r *Repo) Probe(ctx context.Context) error {
 	if checked != nil && !errors.Is(checked, ErrUnclaimed) {
 		return checked
 	}
-	if err := r.announce(ctx, r.Cluster, func(bool) error { return nil }); err != nil {
+	if err := r.withClaimMarker(ctx, r.Cluster, func(bool) error { return nil }); err != nil {
 		return err
 	}
 	return checked
@@ -130,10 +130,10 @@ func (r *Repo) Probe(ctx context.Context) error {
 // concurrently, at most one succeeds.
 func (r *Repo) Claim(ctx context.Context, clusterID string) error {
 	for i := 1; ; i++ {
-		if err := r.ownedBy(ctx, clusterID); !errors.Is(err, ErrUnclaimed) {
+		if err := r.checkOwnedBy(ctx, clusterID); !errors.Is(err, ErrUnclaimed) {
 			return err
 		}
-		err := r.claim(ctx, clusterID)
+		err := r.tryClaim(ctx, clusterID)
 		if !errors.Is(err, errContended) || i == claimAttempts {
 			return err
 		}
@@ -143,18 +143,18 @@ func (r *Repo) Claim(ctx context.Context, clusterID string) error {
 	}
 }
 
-// claim is one attempt of Claim.
-func (r *Repo) claim(ctx context.Context, cluster string) error {
+// tryClaim is one attempt of Claim.
+func (r *Repo) tryClaim(ctx context.Context, cluster string) error {
 	ctx, cancel := context.WithTimeout(ctx, claimWait)
 	defer cancel()
 	if err := r.checkLeftovers(ctx, cluster); err != nil {
 		return err
 	}
-	return r.announce(ctx, cluster, func(contended bool) error {
+	return r.withClaimMarker(ctx, cluster, func(contended bool) error {
 		if contended {
 			return errContended
 		}
-		if err := r.ownedBy(ctx, cluster); !errors.Is(err, ErrUnclaimed) {
+		if err := r.checkOwnedBy(ctx, cluster); !errors.Is(err, ErrUnclaimed) {
 			return err
 		}
 		return r.putText(ctx, ownerObject, cluster)
@@ -175,9 +175,9 @@ func (r *Repo) checkLeftovers(ctx context.Context, cluster string) error {
 	return err
 }
 
-// announce writes an object that says that the cluster is about to claim the backup destination, calls f, and deletes
+// withClaimMarker writes an object that says that the cluster is about to claim the backup destination, calls f, and deletes
 // the object. contended tells f whether another cluster has such an object too.
-func (r *Repo) announce(ctx context.Context, cluster string, f func(contended bool) error) (err error) {
+func (r *Repo) withClaimMarker(ctx context.Context, cluster string, f func(contended bool) error) (err error) {
 	name := claimsDir + cluster + "-" + strings.ToLower(rand.Text())
 	if err := r.putText(ctx, name, cluster); err != nil {
 		return err
@@ -209,7 +209,7 @@ func (r *Repo) putText(ctx context.Context, name, text string) error {
 // Unclaim releases r.Cluster's claim on the backup destination, for a caller that didn't schedule backups after all. A
 // destination that contains backups stays claimed.
 func (r *Repo) Unclaim(ctx context.Context) error {
-	if err := r.ownedBy(ctx, r.Cluster); err != nil {
+	if err := r.checkOwnedBy(ctx, r.Cluster); err != nil {
 		return err
 	}
 	if list, err := r.list(ctx); err != nil || len(list) > 0 {

@@ -115,7 +115,7 @@ func TestEmptyMountPoint(t *testing.T) {
 		_, b, ran := r.Run(t.Context(), fakeSave(t, 1), origin, moment(1), new(Progress))
 		_, listed := r.List(t.Context())
 		_, verified := r.Verify(t.Context(), b, new(Progress))
-		_, put := r.put(t.Context(), "log/x", 1, content([]byte("x")))
+		_, put := r.writeIfAbsent(t.Context(), "log/x", 1, content([]byte("x")))
 		for i, err := range []error{ran, listed, verified, put, r.Check(t.Context()), r.Probe(t.Context())} {
 			if !errors.Is(err, ErrUnclaimed) {
 				t.Errorf("call %d: %v", i, err)

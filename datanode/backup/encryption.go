@@ -72,9 +72,9 @@ func (k *Key) ID() string {
 	return k.id
 }
 
-// blind returns the digest to use in the name of an object whose content has the checksum sum. With a key, the digest
+// nameDigest returns the digest to use in the name of an object whose content has the checksum sum. With a key, the digest
 // is an HMAC, so that nobody can confirm a guess of the content from the name.
-func (k *Key) blind(sum string) string {
+func (k *Key) nameDigest(sum string) string {
 	if k == nil {
 		return sum
 	}
@@ -101,8 +101,8 @@ func cutSuffix(name string) (plain, id string) {
 	return name, ""
 }
 
-// size returns the stored size of an object with n bytes of content.
-func (k *Key) size(n int64) int64 {
+// encryptedSize returns the stored size of an object with n bytes of content.
+func (k *Key) encryptedSize(n int64) int64 {
 	if k == nil {
 		return n
 	}
@@ -110,15 +110,15 @@ func (k *Key) size(n int64) int64 {
 	return k.empty + n + (chunks-1)*sealedTag
 }
 
-func (k *Key) seal(r io.Reader) (io.Reader, error) {
+func (k *Key) encrypt(r io.Reader) (io.Reader, error) {
 	if k == nil {
 		return r, nil
 	}
 	return age.EncryptReader(r, k.identity.Recipient())
 }
 
-// open returns a reader that decrypts the named object, if it is encrypted.
-func (k *Key) open(name string, r io.Reader) (io.Reader, error) {
+// decrypt returns a reader that decrypts the named object, if it is encrypted.
+func (k *Key) decrypt(name string, r io.Reader) (io.Reader, error) {
 	switch _, id := cutSuffix(name); {
 	case id == "":
 		return r, nil

@@ -64,7 +64,7 @@ func failFrom(t *testing.T, dir string, steps int, why error) *Repo {
 	return r
 }
 
-// The process dies, or the storage fills up, at each step of a backup and of the Tidy after it. Every listed backup must be complete, and
+// The process dies, or the storage fills up, at each step of a backup and of the Prune after it. Every listed backup must be complete, and
 // the next backup must succeed.
 func TestBackupEndsAtEachStep(t *testing.T) {
 	before, save := t.TempDir(), fakeSave(t, 2, 4)
@@ -77,7 +77,7 @@ func TestBackupEndsAtEachStep(t *testing.T) {
 			cut.Now = func() time.Time { return time.Now().Add(2 * grace) }
 			_, _, ended := cut.Run(t.Context(), save, origin, moment(2), new(Progress))
 			if ended == nil {
-				_, ended = cut.Tidy(t.Context(), Keep{})
+				_, ended = cut.Prune(t.Context(), Keep{})
 			}
 			list, err := next.List(t.Context())
 			if must(t, err); len(list) == 0 || len(files(t, filepath.Join(dir, partialDir))) > 0 {
@@ -124,7 +124,7 @@ func (fullDisk) Write([]byte) (int, error) { return 0, syscall.ENOSPC }
 func TestFetchToAFullDisk(t *testing.T) {
 	each(t, func(t *testing.T, r *Repo) {
 		m, _ := run(t, r, 1, fakeSave(t, 1))
-		if err := r.check(t.Context(), &m.Files[0], func() (io.WriteCloser, error) { return nowhere{fullDisk{}}, nil }); !errors.Is(err, syscall.ENOSPC) {
+		if err := r.downloadAndVerify(t.Context(), &m.Files[0], func() (io.WriteCloser, error) { return nowhere{fullDisk{}}, nil }); !errors.Is(err, syscall.ENOSPC) {
 			t.Errorf("it is told as %v", err)
 		}
 	})
@@ -134,7 +134,7 @@ func TestFetchToAFullDisk(t *testing.T) {
 func TestEntriesOnAFullDisk(t *testing.T) {
 	dir, l := t.TempDir(), newLog(t, replog.Start{History: "h"})
 	r := failFrom(t, dir, 0, syscall.ENOSPC)
-	s := r.Ship(l, func() uint64 { return l.State().Last })
+	s := r.NewShipper(l, func() uint64 { return l.State().Last })
 	defer s.Close()
 	step(t, s, true)
 	add(t, l, 1, 10)
@@ -173,7 +173,7 @@ func TestSilentServer(t *testing.T) {
 	r := newRepo(t, s.url, "")
 	r.Stall = 20 * time.Millisecond
 	_, listed := r.List(t.Context())
-	_, sent := r.put(t.Context(), "x", 1, content([]byte("x")))
+	_, sent := r.writeIfAbsent(t.Context(), "x", 1, content([]byte("x")))
 	for _, err := range []error{listed, sent, r.Claim(t.Context(), "c")} {
 		if !errors.Is(err, errStalled) {
 			t.Errorf("it is told as %v", err)

@@ -76,7 +76,7 @@ func (r *Repo) ReadFile(ctx context.Context, b Backup, name string) ([]byte, err
 		return nil, &Damaged{b.object, "has no " + name}
 	}
 	var data memoryFile
-	err = r.check(ctx, &m.Files[i], func() (io.WriteCloser, error) {
+	err = r.downloadAndVerify(ctx, &m.Files[i], func() (io.WriteCloser, error) {
 		data.Reset()
 		return &data, nil
 	})
@@ -104,7 +104,7 @@ func (r *Repo) fetch(ctx context.Context, f *File, dir string, p *Progress) erro
 	if err := makeDirs(dir, 0o700, filepath.Dir(path)); err != nil {
 		return err
 	}
-	if err := r.check(ctx, f, p.meter().writing(func() (io.WriteCloser, error) { return createSynced(path + ".tmp") })); err != nil {
+	if err := r.downloadAndVerify(ctx, f, p.meter().wrapWriter(func() (io.WriteCloser, error) { return createSynced(path + ".tmp") })); err != nil {
 		return errors.Join(err, os.RemoveAll(path+".tmp"))
 	}
 	p.Bytes.Add(f.Size)
@@ -124,8 +124,8 @@ func createSynced(path string) (io.WriteCloser, error) {
 
 func (f syncedFile) Close() error { return errors.Join(f.Sync(), f.File.Close()) }
 
-// check downloads an object into the writer that open returns, and verifies its size and checksum.
-func (r *Repo) check(ctx context.Context, f *File, open func() (io.WriteCloser, error)) error {
+// downloadAndVerify downloads an object into the writer that open returns, and verifies its size and checksum.
+func (r *Repo) downloadAndVerify(ctx context.Context, f *File, open func() (io.WriteCloser, error)) error {
 	if f.Size == 0 {
 		out, err := open()
 		if err != nil {
@@ -178,25 +178,25 @@ func (r *Repo) Verify(ctx context.Context, b Backup, p *Progress) (damaged []*Da
 	}
 	p.begin(m)
 	for i := range m.Files {
-		err := r.check(ctx, &m.Files[i], p.meter().writing(discard))
+		err := r.downloadAndVerify(ctx, &m.Files[i], p.meter().wrapWriter(discard))
 		if d, ok := errors.AsType[*Damaged](err); ok {
 			damaged = append(damaged, d)
 		} else if err != nil {
-			return damaged, errors.Join(err, r.mark(ctx, damaged))
+			return damaged, errors.Join(err, r.markDamaged(ctx, damaged))
 		}
 		p.FilesDone.Add(1)
 		p.Bytes.Add(m.Files[i].Size)
 	}
-	if err := r.mark(ctx, damaged); err != nil {
+	if err := r.markDamaged(ctx, damaged); err != nil {
 		return damaged, err
 	}
-	inLog, err := r.verifyAfter(ctx, m)
+	inLog, err := r.verifyLogAfter(ctx, m)
 	return append(damaged, inLog...), err
 }
 
-// verifyAfter checks the archived log between a backup and the next one. A gap in the log only counts as damage after
+// verifyLogAfter checks the archived log between a backup and the next one. A gap in the log only counts as damage after
 // the newest backup, because a node that has to skip entries makes a new backup at once.
-func (r *Repo) verifyAfter(ctx context.Context, m *Manifest) ([]*Damaged, error) {
+func (r *Repo) verifyLogAfter(ctx context.Context, m *Manifest) ([]*Damaged, error) {
 	list, err := r.List(ctx)
 	if err != nil {
 		return nil, err
@@ -208,7 +208,7 @@ func (r *Repo) verifyAfter(ctx context.Context, m *Manifest) ([]*Damaged, error)
 	if err != nil {
 		return damaged, err
 	}
-	spans, err := r.Spans(ctx)
+	spans, err := r.LogSpans(ctx)
 	next := m.Index + 1
 	for _, s := range spans {
 		if s.First > next && s.FromMS >= m.MadeMs {
@@ -233,7 +233,7 @@ func (r *Repo) verifyLog(ctx context.Context, m *Manifest, untilMS int64) (damag
 		return err
 	}
 	untilMS = cmp.Or(untilMS, math.MaxInt64)
-	parts, err := r.parts(ctx)
+	parts, err := r.listLogParts(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -262,9 +262,9 @@ func (r *Repo) verifyLog(ctx context.Context, m *Manifest, untilMS int64) (damag
 	return damaged, err
 }
 
-// mark stores a marker object for each damaged sstable. The sstable itself is retained, because most of its rows may
+// markDamaged stores a marker object for each damaged sstable. The sstable itself is retained, because most of its rows may
 // still be readable and may exist nowhere else.
-func (r *Repo) mark(ctx context.Context, damaged []*Damaged) error {
+func (r *Repo) markDamaged(ctx context.Context, damaged []*Damaged) error {
 	for _, d := range damaged {
 		if !strings.HasPrefix(d.Object, tablesDir) { // Only sstables need markers: every backup verifies the other objects.
 			continue

@@ -19,7 +19,7 @@ import (
 // The replication log is archived in objects called parts, each of which holds whole entries. Any node can continue
 // where another has stopped: an entry is identical in every log that has it, and a part's name includes the epoch and
 // checksum of its last entry. After a failover that lost entries, the next part starts where the logs diverge. A part
-// that starts later leaves a gap, which Spans shows.
+// that starts later leaves a gap, which LogSpans shows.
 //
 // Two nodes may upload parts concurrently, and one of them may lag or have entries that a failover has lost. So the
 // order of uploads is meaningless. Instead, the authoritative log is found by starting at the part with the highest
@@ -64,8 +64,8 @@ func parsePart(name string) (p part, ok bool) {
 	return p, err == nil && n == 7 && p.name() == plain && p.first <= p.last && p.first > 0
 }
 
-// parts lists the stored parts, ordered by the epoch and index of their last entry.
-func (r *Repo) parts(ctx context.Context) ([]part, error) {
+// listLogParts lists the stored parts, ordered by the epoch and index of their last entry.
+func (r *Repo) listLogParts(ctx context.Context) ([]part, error) {
 	list, err := listObjects(ctx, r, entriesDir, func(o Object) (part, bool) {
 		p, ok := parsePart(o.Name)
 		p.cold = o.inColdStorage()
@@ -113,9 +113,9 @@ func authoritativeParts(parts []part) []part {
 	return list
 }
 
-// Spans returns the contiguous ranges of the archived log. Parts in cold storage count as gaps.
-func (r *Repo) Spans(ctx context.Context) ([]replog.Span, error) {
-	parts, err := r.parts(ctx)
+// LogSpans returns the contiguous ranges of the archived log. Parts in cold storage count as gaps.
+func (r *Repo) LogSpans(ctx context.Context) ([]replog.Span, error) {
+	parts, err := r.listLogParts(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -137,7 +137,7 @@ func (r *Repo) Spans(ctx context.Context) ([]replog.Span, error) {
 // Read returns nil at the end of the archived log, and replog.ErrGone at a gap. Other errors are *Damaged, ErrKey, and
 // those of take and the storage.
 func (r *Repo) Read(ctx context.Context, after uint64, take func(body []byte) error) error {
-	parts, err := r.parts(ctx)
+	parts, err := r.listLogParts(ctx)
 	if err != nil {
 		return err
 	}
@@ -230,18 +230,18 @@ type Shipper struct {
 	began   bool
 }
 
-// Ship returns a Shipper that uploads the entries of l up to the index that applied returns. Until Close, it pins the
+// NewShipper returns a Shipper that uploads the entries of l up to the index that applied returns. Until Close, it pins the
 // entries that aren't uploaded yet, so that log retention doesn't delete them. replog.Pin limits how much can be
 // pinned.
-func (r *Repo) Ship(l *replog.Log, applied func() uint64) *Shipper {
+func (r *Repo) NewShipper(l *replog.Log, applied func() uint64) *Shipper {
 	return &Shipper{repo: r, log: l, applied: applied}
 }
 
-// Waiting reports whether the last Step stored nothing because the archived log is ahead of this node's.
-func (s *Shipper) Waiting() bool { return !s.began }
+// BehindArchive reports whether the last Step stored nothing because the archived log is ahead of this node's.
+func (s *Shipper) BehindArchive() bool { return !s.began }
 
-// limit is the last entry that may be stored.
-func (s *Shipper) limit() uint64 {
+// lastStorableIndex is the last entry that may be stored.
+func (s *Shipper) lastStorableIndex() uint64 {
 	applied := s.applied() // Read this first, so that the log has that entry.
 	return min(s.log.State().SyncedIndex, applied)
 }
@@ -258,13 +258,13 @@ func (s *Shipper) Close() {
 func (s *Shipper) Step(ctx context.Context) (gap bool, err error) {
 	if !s.began {
 		waits := false
-		if gap, waits, err = s.begin(ctx); err != nil || waits {
+		if gap, waits, err = s.findDivergence(ctx); err != nil || waits {
 			return false, err
 		}
 		s.began = true
 	}
-	for limit := s.limit(); s.next.first <= limit; { // read once, or steady writes would never let the step end
-		if err := s.store(ctx, limit); err != nil {
+	for limit := s.lastStorableIndex(); s.next.first <= limit; { // read once, or steady writes would never let the step end
+		if err := s.uploadPart(ctx, limit); err != nil {
 			if errors.Is(err, replog.ErrGone) {
 				s.began = false // Begin again, because retention or a truncation has removed the entries.
 			}
@@ -274,10 +274,10 @@ func (s *Shipper) Step(ctx context.Context) (gap bool, err error) {
 	return gap, nil
 }
 
-// begin finds where the archived log and the local log diverge. It reports waits if the archived log is ahead of the
+// findDivergence finds where the archived log and the local log diverge. It reports waits if the archived log is ahead of the
 // local one.
-func (s *Shipper) begin(ctx context.Context) (gap, waits bool, err error) {
-	parts, err := s.repo.parts(ctx)
+func (s *Shipper) findDivergence(ctx context.Context) (gap, waits bool, err error) {
+	parts, err := s.repo.listLogParts(ctx)
 	if err != nil {
 		return false, false, err
 	}
@@ -286,7 +286,7 @@ func (s *Shipper) begin(ctx context.Context) (gap, waits bool, err error) {
 		return false, false, err
 	}
 	st := s.log.State()
-	after, found := s.limit(), false
+	after, found := s.lastStorableIndex(), false
 	forked := false // the newest backup may have entries that this log doesn't have
 	s.next = part{}
 	if len(parts) > 0 {
@@ -300,7 +300,7 @@ func (s *Shipper) begin(ctx context.Context) (gap, waits bool, err error) {
 		if st.LastEpoch < p.epoch || st.LastEpoch == p.epoch && st.Last < p.last {
 			return false, true, nil
 		}
-		sum, err := s.log.Sum(p.last)
+		sum, err := s.log.EntryChecksum(p.last)
 		if err != nil {
 			return false, false, err
 		}
@@ -321,8 +321,8 @@ func (s *Shipper) begin(ctx context.Context) (gap, waits bool, err error) {
 	return !found || forked, false, nil
 }
 
-// store uploads one part, with entries up to at most limit.
-func (s *Shipper) store(ctx context.Context, limit uint64) error {
+// uploadPart uploads one part, with entries up to at most limit.
+func (s *Shipper) uploadPart(ctx context.Context, limit uint64) error {
 	r, err := s.log.NewReader(s.next.first)
 	if err != nil {
 		return err
@@ -352,21 +352,21 @@ func (s *Shipper) store(ctx context.Context, limit uint64) error {
 	le.PutUint64(data[12:], p.first)
 	le.PutUint64(data[20:], p.last)
 	le.PutUint32(data[partHeader-4:], replog.Checksum(data[:partHeader-4]))
-	_, err = s.repo.put(ctx, p.name()+s.repo.Key.suffix(), int64(len(data)), content(data))
+	_, err = s.repo.writeIfAbsent(ctx, p.name()+s.repo.Key.suffix(), int64(len(data)), content(data))
 	if err != nil {
 		return err
 	}
-	s.pin.Move(p.last)
+	s.pin.Advance(p.last)
 	s.next = part{first: p.last + 1, before: p.epoch}
 	return nil
 }
 
-// tidyEntries deletes the log parts and the archived metadata that precede the oldest backup.
-func (r *Repo) tidyEntries(ctx context.Context, oldest Backup) error {
-	if err := r.tidyMetadata(ctx, oldest); err != nil {
+// pruneLog deletes the log parts and the archived metadata that precede the oldest backup.
+func (r *Repo) pruneLog(ctx context.Context, oldest Backup) error {
+	if err := r.pruneMetadata(ctx, oldest); err != nil {
 		return err
 	}
-	parts, err := r.parts(ctx)
+	parts, err := r.listLogParts(ctx)
 	if err != nil || len(parts) == 0 {
 		return err
 	}

@@ -14,7 +14,7 @@ import (
 func TestStepUnderSteadyWrites(t *testing.T) {
 	l, applied := newLog(t, replog.Start{History: "h"}), uint64(0)
 	add(t, l, 1, 20)
-	s := newRepo(t, t.TempDir(), "").Ship(l, func() uint64 { applied++; return applied })
+	s := newRepo(t, t.TempDir(), "").NewShipper(l, func() uint64 { applied++; return applied })
 	defer s.Close()
 	if step(t, s, true); applied >= 20 {
 		t.Error("the step went on until the writes ended")
@@ -38,7 +38,7 @@ func TestTwoShippers(t *testing.T) {
 			var shippers []*Shipper
 			for node := range 2 {
 				l := newLog(t, replog.Start{History: "h"})
-				s := r.Ship(l, func() uint64 { return l.State().Last })
+				s := r.NewShipper(l, func() uint64 { return l.State().Last })
 				defer s.Close()
 				step(t, s, node == 0)
 				add(t, l, 1, 10)
@@ -64,7 +64,7 @@ func TestTwoShippers(t *testing.T) {
 func TestLostEntriesFillNoGap(t *testing.T) {
 	r := newRepo(t, t.TempDir(), "")
 	a, b := newLog(t, replog.Start{History: "h"}), newLog(t, replog.Start{History: "h"})
-	first, second := r.Ship(a, func() uint64 { return a.State().Last }), r.Ship(b, func() uint64 { return b.State().Last })
+	first, second := r.NewShipper(a, func() uint64 { return a.State().Last }), r.NewShipper(b, func() uint64 { return b.State().Last })
 	defer first.Close()
 	defer second.Close()
 	step(t, first, true)
@@ -72,7 +72,7 @@ func TestLostEntriesFillNoGap(t *testing.T) {
 	step(t, first, false)
 	add(t, b, 1, 10)
 	add(t, b, 2, 300)
-	must(t, b.Retire(250))
+	must(t, b.ApplyRetention(250))
 	step(t, second, true)
 	if _, err := stored(t, r, 0); !errors.Is(err, replog.ErrGone) {
 		t.Errorf("from one log into the other: %v", err)
@@ -84,7 +84,7 @@ func TestOverriddenBackupIsAGap(t *testing.T) {
 	for index, gap := range map[uint64]bool{10: false, 25: true} {
 		r := newRepo(t, t.TempDir(), "")
 		a, b := newLog(t, replog.Start{History: "h"}), newLog(t, replog.Start{History: "h"})
-		first, second := r.Ship(a, func() uint64 { return a.State().Last }), r.Ship(b, func() uint64 { return b.State().Last })
+		first, second := r.NewShipper(a, func() uint64 { return a.State().Last }), r.NewShipper(b, func() uint64 { return b.State().Last })
 		defer first.Close()
 		defer second.Close()
 		step(t, first, true)
@@ -92,7 +92,7 @@ func TestOverriddenBackupIsAGap(t *testing.T) {
 			add(t, a, 1, to)
 			step(t, first, false)
 		}
-		_, err := r.put(t.Context(), fmt.Sprintf("backups/20261226t090149.179z-%d-fgy73sjl.json", index), 2, content([]byte("{}")))
+		_, err := r.writeIfAbsent(t.Context(), fmt.Sprintf("backups/20261226t090149.179z-%d-fgy73sjl.json", index), 2, content([]byte("{}")))
 		must(t, err)
 		add(t, b, 1, 10)
 		add(t, b, 2, 15)
@@ -108,7 +108,7 @@ func TestLogOfADirectoryThatWasPutBack(t *testing.T) {
 	life := func(name byte, epoch uint64) (*Shipper, func(to uint64)) {
 		l := newLog(t, replog.Start{History: "h"})
 		add(t, l, 1, 10)
-		s := r.Ship(l, func() uint64 { return l.State().Last })
+		s := r.NewShipper(l, func() uint64 { return l.State().Last })
 		t.Cleanup(s.Close)
 		return s, func(to uint64) {
 			for i := l.State().Last + 1; i <= to; i++ {
@@ -126,7 +126,7 @@ func TestLogOfADirectoryThatWasPutBack(t *testing.T) {
 
 	lower, write := life('b', 2)
 	write(40)
-	if step(t, lower, false); !lower.Waiting() {
+	if step(t, lower, false); !lower.BehindArchive() {
 		t.Error("it stores entries that will never count, and doesn't say so")
 	}
 

@@ -153,7 +153,7 @@ func parseManifest(data []byte) (*Manifest, error) {
 	if m.Format != manifestFormat { // Checked first, because another format may compute the checksum differently.
 		return nil, fmt.Errorf("the backup has format %d, and this program reads format %d: use the version that made it", m.Format, manifestFormat)
 	}
-	if want, err := m.seal(); err != nil || !bytes.Equal(want, data) {
+	if want, err := m.encodeWithChecksum(); err != nil || !bytes.Equal(want, data) {
 		return nil, &Damaged{What: "has another checksum"}
 	}
 	for _, f := range m.Files {
@@ -176,7 +176,7 @@ func validName(name string) bool {
 	return true
 }
 
-func (m *Manifest) seal() ([]byte, error) {
+func (m *Manifest) encodeWithChecksum() ([]byte, error) {
 	if err := atomicfile.Seal(m, &m.Checksum); err != nil {
 		return nil, err
 	}

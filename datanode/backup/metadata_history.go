@@ -170,7 +170,7 @@ func (w *SeriesWriter) Append(ctx context.Context, changes []byte, untilMS int64
 		return nil
 	}
 	data := appendChecksum(slices.Clip(changes), changes)
-	if _, err := w.repo.put(ctx, m.object, int64(len(data)), content(data)); err != nil {
+	if _, err := w.repo.writeIfAbsent(ctx, m.object, int64(len(data)), content(data)); err != nil {
 		return err
 	}
 	if w.last = m; previous.mark {
@@ -183,8 +183,8 @@ func appendChecksum(to, of []byte) []byte {
 	return binary.LittleEndian.AppendUint32(to, replog.Checksum(of))
 }
 
-// tidyMetadata removes the series that end before the oldest backup.
-func (r *Repo) tidyMetadata(ctx context.Context, oldest Backup) error {
+// pruneMetadata removes the series that end before the oldest backup.
+func (r *Repo) pruneMetadata(ctx context.Context, oldest Backup) error {
 	list, err := r.Metadata(ctx, 0)
 	for _, s := range list {
 		// Keep a series that a node may still be appending to. Its later objects would be useless without the earlier

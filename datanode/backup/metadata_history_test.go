@@ -56,7 +56,7 @@ func TestSeriesArePruned(t *testing.T) {
 	for _, name := range foreign {
 		must(t, r.Storage.Put(ctx, name, strings.NewReader("x"), 1))
 	}
-	must(t, r.tidyEntries(ctx, oldest))
+	must(t, r.pruneLog(ctx, oldest))
 	left, err := r.objects(ctx, metadataDir)
 	if s := onlySeries(t, r); err != nil || s.UntilMS != oldest.Made.UnixMilli() || len(left) != 2+len(foreign) {
 		t.Errorf("left are %v, %v", left, err)

@@ -32,7 +32,7 @@ func (r *Repo) objectName(cluster string, f *File, copyNumber int) string {
 	if isTable(f) {
 		dir = tablesDir
 	}
-	return fmt.Sprintf("%s%s/%s-%d-%s%s", dir, cluster, r.Key.blind(f.SHA256), copyNumber, path.Base(f.Name), r.Key.suffix())
+	return fmt.Sprintf("%s%s/%s-%d-%s%s", dir, cluster, r.Key.nameDigest(f.SHA256), copyNumber, path.Base(f.Name), r.Key.suffix())
 }
 
 func isTable(f *File) bool { return strings.HasSuffix(f.Name, ".sst") }
@@ -106,8 +106,8 @@ func (o ownership) addDisk(incarnation string) {
 	o.incarnations[strings.ToLower(incarnation)], o.disks[diskName(incarnation)] = true, true
 }
 
-// object reports whether the named object is a backed-up file that belongs to the cluster.
-func (o ownership) object(name string) bool {
+// ownsObject reports whether the named object is a backed-up file that belongs to the cluster.
+func (o ownership) ownsObject(name string) bool {
 	name, _ = cutSuffix(name)
 	if m := contentName.FindStringSubmatch(name); m != nil {
 		return m[1] == o.cluster

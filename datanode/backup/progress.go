@@ -32,7 +32,7 @@ func (m meter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func (m meter) reading(open func() (io.ReadCloser, error)) func() (io.ReadCloser, error) {
+func (m meter) wrapReader(open func() (io.ReadCloser, error)) func() (io.ReadCloser, error) {
 	return func() (io.ReadCloser, error) {
 		m.done.Store(m.start)
 		in, err := open()
@@ -43,7 +43,7 @@ func (m meter) reading(open func() (io.ReadCloser, error)) func() (io.ReadCloser
 	}
 }
 
-func (m meter) writing(open func() (io.WriteCloser, error)) func() (io.WriteCloser, error) {
+func (m meter) wrapWriter(open func() (io.WriteCloser, error)) func() (io.WriteCloser, error) {
 	return func() (io.WriteCloser, error) {
 		m.done.Store(m.start)
 		out, err := open()

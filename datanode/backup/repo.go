@@ -29,17 +29,17 @@ type Repo struct {
 	// long.
 	Pause, Stall time.Duration
 	Now          func() time.Time
-	// Incarnations are the IDs of the data directories of the cluster's data nodes. Tidy uses them to recognize the
+	// Incarnations are the IDs of the data directories of the cluster's data nodes. Prune uses them to recognize the
 	// cluster's own backups if it can't decrypt their manifests.
 	Incarnations []string
 
 	limiterOnce sync.Once
 	limiter     *rate.Limiter // Enforces Rate across all transfers. See throttle.
 
-	// The remaining fields are only used by Run and Tidy, which must not be called concurrently.
+	// The remaining fields are only used by Run and Prune, which must not be called concurrently.
 	sums    map[string]fileSum        // checksums of the last backup's files, by file name
 	last    string                    // name of the backup that Run made last
-	origins map[string]manifestOrigin // of the manifests that Tidy has read, by object name
+	origins map[string]manifestOrigin // of the manifests that Prune has read, by object name
 	swept   time.Time
 }
 
@@ -107,9 +107,9 @@ func (r *Repo) attempt(ctx context.Context, f func(ctx context.Context, progress
 	return err
 }
 
-// put is like write, but never replaces an object. If the name already exists, put succeeds only if the content is the
+// writeIfAbsent is like write, but never replaces an object. If the name already exists, writeIfAbsent succeeds only if the content is the
 // same.
-func (r *Repo) put(ctx context.Context, name string, size int64, open func() (io.ReadCloser, error)) (sum string, err error) {
+func (r *Repo) writeIfAbsent(ctx context.Context, name string, size int64, open func() (io.ReadCloser, error)) (sum string, err error) {
 	var stored string
 	err = r.get(ctx, name, func(in io.Reader) (err error) {
 		stored, err = digest(in)
@@ -160,11 +160,11 @@ func (r *Repo) write(ctx context.Context, name string, size int64, open func() (
 		defer func() { err = errors.Join(err, in.Close()) }()
 		h := sha256.New()
 		throttled := &throttledReader{ctx: ctx, r: io.TeeReader(in, h), progressed: progressed, repo: r}
-		sealed, err := r.Key.seal(throttled)
+		sealed, err := r.Key.encrypt(throttled)
 		if err != nil {
 			return err
 		}
-		if err := r.Storage.Put(ctx, name, sealed, r.Key.size(size)); err != nil {
+		if err := r.Storage.Put(ctx, name, sealed, r.Key.encryptedSize(size)); err != nil {
 			return fmt.Errorf("store %s: %w", name, err)
 		}
 		if n := throttled.n.Load(); n != size {
@@ -228,7 +228,7 @@ func (r *Repo) get(ctx context.Context, name string, take func(io.Reader) error)
 		}
 		defer func() { err = errors.Join(err, in.Close()) }()
 		src := &throttledReader{ctx: ctx, r: in, progressed: progressed, repo: r}
-		plain, err := r.Key.open(name, src)
+		plain, err := r.Key.decrypt(name, src)
 		content := &errorRecorder{r: plain}
 		if err == nil {
 			err = take(content)

@@ -40,10 +40,10 @@ func (k Keep) retained(list []Backup) map[string]bool {
 	return stay
 }
 
-// Tidy deletes the cluster's backups that the policy doesn't retain, and returns their names. Once a day it also
+// Prune deletes the cluster's backups that the policy doesn't retain, and returns their names. Once a day it also
 // deletes the objects that no backup needs. It never deletes an object unless it can prove that this cluster wrote the
 // object.
-func (r *Repo) Tidy(ctx context.Context, k Keep) (gone []string, err error) {
+func (r *Repo) Prune(ctx context.Context, k Keep) (gone []string, err error) {
 	list, err := r.List(ctx)
 	if err != nil || len(list) == 0 {
 		return nil, err
@@ -72,21 +72,21 @@ func (r *Repo) Tidy(ctx context.Context, k Keep) (gone []string, err error) {
 	if !retired && !r.swept.IsZero() && r.Now().Sub(r.swept) < sweepEvery {
 		return gone, nil
 	}
-	if err := r.sweep(ctx, left, own); err != nil {
+	if err := r.deleteUnreferenced(ctx, left, own); err != nil {
 		return gone, err
 	}
 	// Ignore backups that can neither be decrypted nor attributed to this cluster. They are never deleted, and would
 	// otherwise keep the log from being pruned.
 	oldest := slices.IndexFunc(left, func(b Backup) bool { return own.backups[b.object] || b.KeyID == "" || b.KeyID == r.Key.ID() })
-	if err := r.tidyEntries(ctx, left[max(oldest, 0)]); err != nil {
+	if err := r.pruneLog(ctx, left[max(oldest, 0)]); err != nil {
 		return gone, err
 	}
 	r.swept = r.Now()
 	return gone, nil
 }
 
-// sweep removes the cluster's objects that no backup names, and its unfinished uploads, once they are older than grace.
-func (r *Repo) sweep(ctx context.Context, backups []Backup, own ownership) error {
+// deleteUnreferenced removes the cluster's objects that no backup names, and its unfinished uploads, once they are older than grace.
+func (r *Repo) deleteUnreferenced(ctx context.Context, backups []Backup, own ownership) error {
 	used, otherKeys := map[string]bool{}, map[string]bool{}
 	for _, b := range backups {
 		m, err := r.Manifest(ctx, b)
@@ -109,7 +109,7 @@ func (r *Repo) sweep(ctx context.Context, backups []Backup, own ownership) error
 		}
 		for _, o := range objects {
 			name := strings.TrimPrefix(o.Name, damagedDir) // A damage marker is deleted together with its table.
-			if _, key := cutSuffix(name); used[name] || otherKeys[key] || !own.object(name) || !o.Put.Before(before) {
+			if _, key := cutSuffix(name); used[name] || otherKeys[key] || !own.ownsObject(name) || !o.Put.Before(before) {
 				continue
 			}
 			if err := r.delete(ctx, o.Name); err != nil {
@@ -126,7 +126,7 @@ func (r *Repo) sweep(ctx context.Context, backups []Backup, own ownership) error
 			progressed()
 			_, isPart := parsePart(name)
 			_, isMetadata := parseMetadata(name)
-			return isPart || isMetadata || own.object(name)
+			return isPart || isMetadata || own.ownsObject(name)
 		})
 	})
 }

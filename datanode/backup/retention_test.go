@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// later makes Tidy see every object as older than grace.
+// later makes Prune see every object as older than grace.
 func later() time.Time { return time.Now().Add(2 * grace) }
 
 func writeFile(t *testing.T, path, text string) {
@@ -45,7 +45,7 @@ func storeNumbered(t *testing.T, dir string, of Store, at At, table int) (object
 		writeFile(t, filepath.Join(dir, f.Object), "x")
 		m.Files, objects = append(m.Files, f), append(objects, f.Object)
 	}
-	data, err := m.seal()
+	data, err := m.encodeWithChecksum()
 	must(t, err)
 	writeFile(t, filepath.Join(dir, "backups", name+".json"), string(data))
 	return objects
@@ -84,7 +84,7 @@ func TestUnchangedTableIsNotRead(t *testing.T) {
 func TestPutNeverReplaces(t *testing.T) {
 	each(t, func(t *testing.T, r *Repo) {
 		for i, text := range []string{"one", "one", "two", "one"} {
-			if _, err := r.put(t.Context(), "log/x"+r.Key.suffix(), 3, content([]byte(text))); (err != nil) != (text == "two") {
+			if _, err := r.writeIfAbsent(t.Context(), "log/x"+r.Key.suffix(), 3, content([]byte(text))); (err != nil) != (text == "two") {
 				t.Errorf("put %d: %v", i, err)
 			}
 		}
@@ -117,7 +117,7 @@ func TestTidyLeavesForeignFiles(t *testing.T) {
 	run(t, r, 1, fakeSave(t, 1))
 	run(t, r, 2, fakeSave(t, 2))
 	r.Now = later
-	if gone, err := r.Tidy(t.Context(), Keep{}); err != nil || len(gone) != 1 {
+	if gone, err := r.Prune(t.Context(), Keep{}); err != nil || len(gone) != 1 {
 		t.Errorf("removed %v, %v", gone, err)
 	}
 	after := files(t, dir)
@@ -147,7 +147,7 @@ func TestNumberedBackups(t *testing.T) {
 	_, err = r.Fetch(t.Context(), b, t.TempDir(), new(Progress))
 	must(t, err)
 	for _, keep := range []int{4, 2} {
-		_, err := r.Tidy(t.Context(), Keep{Last: keep})
+		_, err := r.Prune(t.Context(), Keep{Last: keep})
 		must(t, err)
 		verifyAll(t, r, keep)
 	}
@@ -158,12 +158,12 @@ func TestNumberedBackups(t *testing.T) {
 	}
 }
 
-// After the clock is set back, the new backup isn't the newest by name. Tidy must retain it anyway.
+// After the clock is set back, the new backup isn't the newest by name. Prune must retain it anyway.
 func TestTidyKeepsTheBackupJustMade(t *testing.T) {
 	r := newRepo(t, t.TempDir(), "")
 	run(t, r, 100, fakeSave(t, 1))
 	run(t, r, 1, fakeSave(t, 2))
-	_, err := r.Tidy(t.Context(), Keep{Last: 1})
+	_, err := r.Prune(t.Context(), Keep{Last: 1})
 	must(t, err)
 	verifyAll(t, r, 2)
 }
@@ -179,10 +179,10 @@ func TestTidyWithAnEarlierKey(t *testing.T) {
 	_, b := run(t, repos[1], 3, fakeSave(t, 2))
 	must(t, repos[1].delete(t.Context(), b.object))
 	repos[1].Now = later
-	if _, err := repos[1].Tidy(t.Context(), Keep{Last: 2}); err != nil || !maps.Equal(files(t, dir), want) {
+	if _, err := repos[1].Prune(t.Context(), Keep{Last: 2}); err != nil || !maps.Equal(files(t, dir), want) {
 		t.Errorf("%d objects are left, want %d: %v", len(files(t, dir)), len(want), err)
 	}
-	if gone, err := repos[1].Tidy(t.Context(), Keep{Last: 1}); err != nil || len(gone) != 1 || gone[0] != first.Name {
+	if gone, err := repos[1].Prune(t.Context(), Keep{Last: 1}); err != nil || len(gone) != 1 || gone[0] != first.Name {
 		t.Errorf("removed %v, %v", gone, err)
 	}
 }
@@ -198,14 +198,14 @@ func TestTidyWithAnEarlierKeyOfAnotherDisk(t *testing.T) {
 	}
 	r := newRepo(t, dir, newKey(t))
 	run(t, r, 5, fakeSave(t, 1))
-	if gone, err := r.Tidy(t.Context(), Keep{}); err != nil || len(gone) > 0 {
+	if gone, err := r.Prune(t.Context(), Keep{}); err != nil || len(gone) > 0 {
 		t.Errorf("without proof, removed %v, %v", gone, err)
 	}
-	if parts, err := r.parts(t.Context()); err != nil || len(parts) != 1 {
+	if parts, err := r.listLogParts(t.Context()); err != nil || len(parts) != 1 {
 		t.Errorf("the log has the parts %v, %v", parts, err)
 	}
 	r.Incarnations = []string{other.Incarnation}
-	if gone, err := r.Tidy(t.Context(), Keep{}); err != nil || len(gone) != 1 || gone[0] != first.Name {
+	if gone, err := r.Prune(t.Context(), Keep{}); err != nil || len(gone) != 1 || gone[0] != first.Name {
 		t.Errorf("removed %v, %v", gone, err)
 	}
 }

@@ -56,7 +56,7 @@ func (b *bucket) Put(ctx context.Context, name string, r io.Reader, size int64) 
 		DisableContentSha256: true,                // the signature covers that checksum, and not every server decodes signed chunks
 		Progress:             uploadProgress{ctx}, // r is read a whole part ahead of the network
 	})
-	return b.explain(err)
+	return b.addAdvice(err)
 }
 
 // uploadProgress is read by minio-go for every block that it sends, and resets the stall timer.
@@ -77,14 +77,14 @@ func (b *bucket) Get(ctx context.Context, name string) (io.ReadCloser, error) {
 	case "InvalidObjectState":
 		return nil, permanentError{fmt.Errorf("%s: %w", name, errColdStorage)}
 	}
-	return body, b.explain(err)
+	return body, b.addAdvice(err)
 }
 
 // List asks for the objects, a thousand at a time.
 func (b *bucket) List(ctx context.Context, prefix string, each func(Object)) error {
 	for o := range b.client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: b.prefix + prefix, Recursive: true}) {
 		if o.Err != nil {
-			return b.explain(o.Err)
+			return b.addAdvice(o.Err)
 		}
 		each(Object{Name: strings.TrimPrefix(o.Key, b.prefix), Size: o.Size, Put: o.LastModified, Class: o.StorageClass})
 	}
@@ -92,7 +92,7 @@ func (b *bucket) List(ctx context.Context, prefix string, each func(Object)) err
 }
 
 func (b *bucket) Delete(ctx context.Context, name string) error {
-	return b.explain(b.client.RemoveObject(ctx, b.name, b.prefix+name, minio.RemoveObjectOptions{}))
+	return b.addAdvice(b.client.RemoveObject(ctx, b.name, b.prefix+name, minio.RemoveObjectOptions{}))
 }
 
 // cleanUploads aborts unfinished multipart uploads. If the credentials don't allow listing uploads, it leaves them to
@@ -105,22 +105,22 @@ func (b *bucket) cleanUploads(ctx context.Context, before time.Time, own func(st
 		if code := minio.ToErrorResponse(err).Code; code == minio.AccessDenied || code == minio.NotImplemented || code == minio.NoSuchUpload {
 			return nil
 		} else if err != nil {
-			return b.explain(err)
+			return b.addAdvice(err)
 		}
 		for _, u := range page.Uploads {
 			if !u.Initiated.Before(before) || !own(strings.TrimPrefix(u.Key, b.prefix)) {
 				continue
 			}
 			if err := core.AbortMultipartUpload(ctx, b.name, u.Key, u.UploadID); err != nil && minio.ToErrorResponse(err).Code != minio.NoSuchUpload {
-				return b.explain(err)
+				return b.addAdvice(err)
 			}
 		}
 	}
 	return nil
 }
 
-// explain adds advice to the errors that only an operator can fix.
-func (b *bucket) explain(err error) error {
+// addAdvice adds advice to the errors that only an operator can fix.
+func (b *bucket) addAdvice(err error) error {
 	if err == nil {
 		return nil
 	}

@@ -48,7 +48,7 @@ func TestObjectLocks(t *testing.T) {
 	_, _, err := r.Run(t.Context(), save, origin, moment(2), new(Progress))
 	must(t, err)
 	r.Now = later
-	_, err = r.Tidy(t.Context(), Keep{})
+	_, err = r.Prune(t.Context(), Keep{})
 	must(t, err)
 	verifyAll(t, r, 1)
 }
@@ -64,7 +64,7 @@ func TestKilledUploads(t *testing.T) {
 		must(t, err)
 	}
 	for _, want := range []int{3, 2} {
-		_, err := r.Tidy(t.Context(), Keep{})
+		_, err := r.Prune(t.Context(), Keep{})
 		must(t, err)
 		left, err := core.ListMultipartUploads(t.Context(), b.name, "", "", "", "", 100)
 		if must(t, err); len(left.Uploads) != want || want == 2 && slices.ContainsFunc(left.Uploads, func(u minio.ObjectMultipartInfo) bool { return !slices.Contains(foreign, u.Key) }) {
@@ -143,7 +143,7 @@ func TestLogInColdStorageIsNotOffered(t *testing.T) {
 	writeFile(t, filepath.Join(dir, (&part{first: 1, last: 1}).name()), "x")
 	r := newRepo(t, dir, "")
 	for _, want := range []int{1, 0} {
-		if spans, err := r.Spans(t.Context()); err != nil || len(spans) != want {
+		if spans, err := r.LogSpans(t.Context()); err != nil || len(spans) != want {
 			t.Errorf("got %v, want %d spans: %v", spans, want, err)
 		}
 		r.Storage = coldStorage{r.Storage}

@@ -50,7 +50,7 @@ func TestSlowLink(t *testing.T) {
 		must(t, err)
 		r := &Repo{Storage: &bucket{client: client, name: "backups"}, Stall: Stall}
 		for _, size := range []int64{s3PartSize, s3PartSize + 1} {
-			_, err = r.put(t.Context(), fmt.Sprint(size), size, content(make([]byte, size)))
+			_, err = r.writeIfAbsent(t.Context(), fmt.Sprint(size), size, content(make([]byte, size)))
 			must(t, err)
 		}
 	})

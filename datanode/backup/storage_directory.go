@@ -29,7 +29,7 @@ var partialName = regexp.MustCompile(`^[a-z2-7]{26}$`)
 
 // Put writes a temporary file, fsyncs it, and renames it.
 func (d *directory) Put(ctx context.Context, name string, r io.Reader, size int64) (err error) {
-	defer func() { err = d.explain(err) }()
+	defer func() { err = d.addAdvice(err) }()
 	mode, err := d.mode()
 	if err != nil {
 		return err
@@ -84,8 +84,8 @@ func setMode(path string, mode fs.FileMode) {
 	}
 }
 
-// explain adds advice to the errors that only an operator can fix.
-func (d *directory) explain(err error) error {
+// addAdvice adds advice to the errors that only an operator can fix.
+func (d *directory) addAdvice(err error) error {
 	switch {
 	case errors.Is(err, syscall.EROFS):
 		return permanentError{fmt.Errorf("%w: mount it for writing; under systemd, add ReadWritePaths=%s to the unit", err, d.root)}
@@ -129,7 +129,7 @@ func (d *directory) Get(_ context.Context, name string) (io.ReadCloser, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("%w: %s", ErrNotFound, name)
 	}
-	return nil, d.explain(err)
+	return nil, d.addAdvice(err)
 }
 
 // List walks the directory. It skips subdirectories that this user can't read, such as another cluster's backup
@@ -139,7 +139,7 @@ func (d *directory) List(ctx context.Context, prefix string, each func(Object)) 
 		return err
 	}
 	top := d.path(prefix) + string(filepath.Separator) // follows a symbolic link
-	return d.explain(filepath.WalkDir(top, func(path string, e fs.DirEntry, err error) error {
+	return d.addAdvice(filepath.WalkDir(top, func(path string, e fs.DirEntry, err error) error {
 		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) && path != top {
 			return nil
 		}
@@ -163,7 +163,7 @@ func (d *directory) List(ctx context.Context, prefix string, each func(Object)) 
 
 func (d *directory) Delete(_ context.Context, name string) error {
 	if err := os.Remove(d.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return d.explain(err)
+		return d.addAdvice(err)
 	}
 	_, err := d.mode()
 	return err

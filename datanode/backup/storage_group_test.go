@@ -42,7 +42,7 @@ func TestGroupsShareADestination(t *testing.T) {
 		}
 		for _, group := range []uint32{1, 2, 20} {
 			before := map[uint32][]string{1: objects(1), 2: objects(2), 20: objects(20)}
-			gone, err := repos[group].Tidy(ctx, Keep{Last: 1})
+			gone, err := repos[group].Prune(ctx, Keep{Last: 1})
 			if err != nil || len(gone) != 1 {
 				t.Fatalf("group %d has pruned %v, %v", group, gone, err)
 			}

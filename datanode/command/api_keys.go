@@ -92,7 +92,7 @@ func (a *apiSession) deleteKeys() ([]byte, *apiProblem) {
 	var names [][]byte
 	var step adminapi.KeyCount
 	_, p := a.browse(a.scanArgs(), func(_ *Ctx, r *browse.Reader) (_ []byte, err error) {
-		names, step.Next, err = r.Names(a.r.GetSubject())
+		names, step.Next, err = r.KeysToDelete(a.r.GetSubject())
 		return nil, err
 	})
 	if p != nil || len(names) == 0 {

@@ -48,9 +48,9 @@ type apiSession struct {
 	r *atollpb.AccessRequest
 }
 
-// Access executes a request of the admin API. split divides a command line into its arguments, and may overwrite it.
-func (e *Executor) Access(ctx context.Context, r *atollpb.AccessRequest, split func([]byte) ([]string, bool)) *atollpb.AccessResponse {
-	ctx, cancel := context.WithTimeout(ctx, e.limits.TimeoutScale.Of(apiWait))
+// ServeAPIRequest executes a request of the admin API. split divides a command line into its arguments, and may overwrite it.
+func (e *Executor) ServeAPIRequest(ctx context.Context, r *atollpb.AccessRequest, split func([]byte) ([]string, bool)) *atollpb.AccessResponse {
+	ctx, cancel := context.WithTimeout(ctx, e.limits.TimeoutScale.Scale(apiWait))
 	defer cancel()
 	a := &apiSession{e.newInternalSession(ctx, int(r.GetDb())), r}
 	a.s.kind, a.s.Peer.Remote, a.s.Out = sessionAPI, r.GetSource(), family.NewReply(apiReplyBytesMax)

@@ -22,7 +22,7 @@ import (
 // after the session has got its grant.
 func runForAPI(ctx context.Context, b *commandtest.Bench, namespace uint64, mayWrite bool, line string, meanwhile func()) string {
 	r := &atollpb.AccessRequest{Op: atollpb.AccessOp_ACCESS_OP_RUN_COMMAND, NamespaceId: namespace, TokenId: "t-admin", Source: "192.0.2.9:1", MayWrite: mayWrite}
-	got := b.Executor.Access(ctx, r, func([]byte) ([]string, bool) {
+	got := b.Executor.ServeAPIRequest(ctx, r, func([]byte) ([]string, bool) {
 		meanwhile()
 		return strings.Fields(line), true
 	})
@@ -80,7 +80,7 @@ func TestAPIRequestsStopWaiting(t *testing.T) {
 		t.Errorf("during a pause: %s", got)
 	}
 	future := &atollpb.AccessRequest{Op: atollpb.AccessOp_ACCESS_OP_LIST_KEYS, NamespaceId: commandtest.AID, Revision: 1000}
-	if got := b.Executor.Access(ctx, future, nil); got.ProblemCode != adminapi.CodeUnavailable {
+	if got := b.Executor.ServeAPIRequest(ctx, future, nil); got.ProblemCode != adminapi.CodeUnavailable {
 		t.Errorf("with an old view: %v", got)
 	}
 }
@@ -117,7 +117,7 @@ func TestBrowsingIsNoAccessForEviction(t *testing.T) {
 	b.Do(t, s, "SET", "k", "v")
 	before := b.Do(t, s, "OBJECT", "FREQ", "k")
 	for range 200 {
-		b.Executor.Access(t.Context(), &atollpb.AccessRequest{Op: atollpb.AccessOp_ACCESS_OP_GET_KEY, NamespaceId: commandtest.AID, TokenId: "t-admin", Subject: []byte("k")}, nil)
+		b.Executor.ServeAPIRequest(t.Context(), &atollpb.AccessRequest{Op: atollpb.AccessOp_ACCESS_OP_GET_KEY, NamespaceId: commandtest.AID, TokenId: "t-admin", Subject: []byte("k")}, nil)
 	}
 	browsed := b.Do(t, s, "OBJECT", "FREQ", "k")
 	for range 200 {
@@ -151,7 +151,7 @@ func FuzzBrowseCursor(f *testing.F) {
 		if r.Subject[0] == '0' {
 			r.Op, r.Subject = atollpb.AccessOp_ACCESS_OP_LIST_KEYS, nil
 		}
-		if got := b.Executor.Access(t.Context(), r, nil); got.ProblemCode != "" && got.ProblemCode != adminapi.CodeInvalid {
+		if got := b.Executor.ServeAPIRequest(t.Context(), r, nil); got.ProblemCode != "" && got.ProblemCode != adminapi.CodeInvalid {
 			t.Error(got)
 		}
 	})
@@ -171,17 +171,17 @@ func TestAPIUsesOnlyReachableDatabases(t *testing.T) {
 		f.Namespaces[1].ClusterMode, f.Namespaces[1].IgnoreSelect = clusterMode, !clusterMode
 		b.Install(t, f)
 		r := &atollpb.AccessRequest{Op: atollpb.AccessOp_ACCESS_OP_RUN_COMMAND, NamespaceId: commandtest.AID, TokenId: "t-admin", MayWrite: true, Db: 3}
-		set := b.Executor.Access(t.Context(), r, func([]byte) ([]string, bool) { return []string{"SET", "k", "v"}, true })
+		set := b.Executor.ServeAPIRequest(t.Context(), r, func([]byte) ([]string, bool) { return []string{"SET", "k", "v"}, true })
 		got := runForAPI(t.Context(), b, commandtest.AID, true, "GET k", func() {})
 		if set.ProblemCode != adminapi.CodeInvalid || strings.Contains(got, `"v"`) {
 			t.Errorf("cluster mode %t: SET in database 3 gives %v, and GET in database 0 gives %s", clusterMode, set, got)
 		}
 		r.Db = 0
-		b.Executor.Access(t.Context(), r, func([]byte) ([]string, bool) {
+		b.Executor.ServeAPIRequest(t.Context(), r, func([]byte) ([]string, bool) {
 			return []string{"EVAL", "redis.call('SELECT', 3) redis.call('SET', 'k', 'v')", "0"}, true
 		})
 		r.Op = atollpb.AccessOp_ACCESS_OP_LIST_KEYS
-		if got := b.Executor.Access(t.Context(), r, nil); got.ProblemCode != "" || strings.Contains(string(got.Result), `"db":3`) {
+		if got := b.Executor.ServeAPIRequest(t.Context(), r, nil); got.ProblemCode != "" || strings.Contains(string(got.Result), `"db":3`) {
 			t.Errorf("cluster mode %t: after a script's SELECT: %v", clusterMode, got)
 		}
 		for _, line := range []string{"MOVE k 1", "SWAPDB 0 1", "COPY k k DB 1"} {
@@ -213,7 +213,7 @@ func TestP8OversizedAPIReplyWritesNothing(t *testing.T) {
 		t.Errorf("a command: %.200s", got)
 	}
 	r := &atollpb.AccessRequest{Op: atollpb.AccessOp_ACCESS_OP_RUN_COMMAND, NamespaceId: commandtest.AID, TokenId: "t-admin", MayWrite: true}
-	got := b.Executor.Access(t.Context(), r, func([]byte) ([]string, bool) {
+	got := b.Executor.ServeAPIRequest(t.Context(), r, func([]byte) ([]string, bool) {
 		return []string{"EVAL", "redis.call('SET', 'other', 'v') return string.rep('x', 33554433)", "0"}, true
 	})
 	if !strings.Contains(string(got.Result), "LIMIT reply") || b.Do(t, s, "EXISTS", "other") != ":0\r\n" {
@@ -225,9 +225,9 @@ func TestP8OversizedAPIReplyWritesNothing(t *testing.T) {
 func TestAPIReportsDamageAsPermanent(t *testing.T) {
 	b := commandtest.New(t)
 	b.Do(t, b.Session(t, commandtest.AWriteSecret), "SET", "k", "v")
-	b.Node.Data.NoteDamage(store.Damage{Err: store.ErrDamage})
+	b.Node.Data.RecordIfCorruption(store.Damage{Err: store.ErrDamage})
 	r := &atollpb.AccessRequest{Op: atollpb.AccessOp_ACCESS_OP_DELETE_KEYS, NamespaceId: commandtest.AID, TokenId: "t-admin", MayWrite: true, Subject: []byte("k")}
-	if got := b.Executor.Access(t.Context(), r, nil); got.ProblemCode != adminapi.CodePrecondition || !strings.Contains(got.Problem, "damaged") {
+	if got := b.Executor.ServeAPIRequest(t.Context(), r, nil); got.ProblemCode != adminapi.CodePrecondition || !strings.Contains(got.Problem, "damaged") {
 		t.Error(got)
 	}
 }
@@ -235,7 +235,7 @@ func TestAPIReportsDamageAsPermanent(t *testing.T) {
 func TestP8ScriptCannotFakeARefusal(t *testing.T) {
 	const script = `redis.call('SET', 'k', 'v') return {err = 'LIMIT commands per second: the command was not executed; try again later or have the limit raised'}`
 	r := &atollpb.AccessRequest{Op: atollpb.AccessOp_ACCESS_OP_RUN_COMMAND, NamespaceId: commandtest.AID, TokenId: "t-admin", MayWrite: true}
-	got := commandtest.New(t).Executor.Access(t.Context(), r, func([]byte) ([]string, bool) { return []string{"EVAL", script, "0"}, true })
+	got := commandtest.New(t).Executor.ServeAPIRequest(t.Context(), r, func([]byte) ([]string, bool) { return []string{"EVAL", script, "0"}, true })
 	if got.ProblemCode != "" || !strings.Contains(string(got.Result), "LIMIT") {
 		t.Error(got)
 	}
@@ -249,7 +249,7 @@ func TestAPIStepIsBoundedOverExpiredKeys(t *testing.T) {
 	b.Do(t, s, "EVAL", "for i = 1, 1100 do redis.call('SET', 'k' .. i, 'v', 'EX', 100) end", "0")
 	passed.Store(int64(time.Hour))
 	r := &atollpb.AccessRequest{Op: atollpb.AccessOp_ACCESS_OP_DELETE_KEYS, NamespaceId: commandtest.AID, TokenId: "t-admin", MayWrite: true, Subject: []byte("k")}
-	if got := b.Executor.Access(t.Context(), r, nil); !strings.HasPrefix(string(got.Result), `{"count":0,"next":`) {
+	if got := b.Executor.ServeAPIRequest(t.Context(), r, nil); !strings.HasPrefix(string(got.Result), `{"count":0,"next":`) {
 		t.Error(got)
 	}
 }
@@ -267,11 +267,11 @@ func TestAPIPageIsBoundedOverExpiredFields(t *testing.T) {
 	passed.Store(int64(time.Hour))
 	r := &atollpb.AccessRequest{Op: atollpb.AccessOp_ACCESS_OP_GET_KEY, NamespaceId: commandtest.AID, TokenId: "t-admin", Subject: []byte("h")}
 	var first, second adminapi.KeyValue
-	if err := json.Unmarshal(b.Executor.Access(t.Context(), r, nil).Result, &first); err != nil || len(first.Entries) != 0 || first.Next == "" {
+	if err := json.Unmarshal(b.Executor.ServeAPIRequest(t.Context(), r, nil).Result, &first); err != nil || len(first.Entries) != 0 || first.Next == "" {
 		t.Fatalf("the first page is %+v: %v", first, err)
 	}
 	r.After = first.Next
-	if err := json.Unmarshal(b.Executor.Access(t.Context(), r, nil).Result, &second); err != nil || len(second.Entries) != 1 || second.Next != "" {
+	if err := json.Unmarshal(b.Executor.ServeAPIRequest(t.Context(), r, nil).Result, &second); err != nil || len(second.Entries) != 1 || second.Next != "" {
 		t.Errorf("the second page is %+v: %v", second, err)
 	}
 }
@@ -281,7 +281,7 @@ func TestBusyTenantLeavesRoomInTheAPI(t *testing.T) {
 	var nest func(depth int, token, line string)
 	nest = func(depth int, token, line string) {
 		r := &atollpb.AccessRequest{Op: atollpb.AccessOp_ACCESS_OP_RUN_COMMAND, NamespaceId: commandtest.AID, TokenId: token, MayWrite: true, Subject: []byte(line)}
-		got := b.Executor.Access(t.Context(), r, func([]byte) ([]string, bool) {
+		got := b.Executor.ServeAPIRequest(t.Context(), r, func([]byte) ([]string, bool) {
 			if depth < 16 {
 				nest(depth+1, token, line)
 			} else if depth == 16 {

@@ -30,7 +30,7 @@ func (s *Session) FollowPrimary() { s.handoff.balanced = true }
 
 // followsPrimary reports whether the session must run on the primary if it has grant g. Admins work with single nodes.
 func (s *Session) followsPrimary(g *tenant.Grant) bool {
-	return s.handoff.balanced && s.handoff.allowed && g.Valid() && !g.Admin() && !g.Open()
+	return s.handoff.balanced && s.handoff.allowed && g.Valid() && !g.Admin() && !g.IsAnonymous()
 }
 
 // misplaced reports whether the session's commands may have to leave this node, or to wait until it is the primary.

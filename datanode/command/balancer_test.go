@@ -29,7 +29,7 @@ func TestP12NoReadWithoutThePrimaryRole(t *testing.T) {
 			resumed, refused, routed := open(), open(), open()
 
 			h.old.Node.Data.Stop(role)
-			batcher := h.old.Executor.NewJoint()
+			batcher := h.old.Executor.NewBatcher()
 			batcher.Begin()
 			if batcher.Offer(resumed, []redcon.Command{{Args: [][]byte{[]byte("GET"), []byte("k")}}}) != command.Refused {
 				t.Error("a read has joined a shared batch")
@@ -104,7 +104,7 @@ func TestP12NoPublishWithoutTheLease(t *testing.T) {
 	b := commandtest.New(t)
 	s, l := balancedSession(t, b), b.Session(t, commandtest.AReadSecret)
 	b.Do(t, l, "SUBSCRIBE", "news")
-	b.Node.Data.KeptBy(unleased{})
+	b.Node.Data.SetCommitWaiter(unleased{})
 	expect(t, b, s, "PUBLISH news one", "-TRYAGAIN ", "MULTI", "+OK", "PUBLISH news two", queued,
 		"EXEC", "-EXECABORT Transaction discarded because of: TRYAGAIN ", "PING", "+PONG")
 	if got := pushed(l); got != "" {

@@ -26,7 +26,7 @@ func (e *Executor) acquireHandle(s *Session, cmds []redcon.Command, nowMS int64)
 	}
 	if err != nil {
 		start := s.Out.Len()
-		if s.Silenced() {
+		if s.RepliesSuppressed() {
 			cmds = cmds[:1]
 		}
 		for i := range cmds {
@@ -111,7 +111,7 @@ func (e *Executor) finishStep(ctx context.Context, s *Session, cmds []redcon.Com
 	if s.auth.penalty > 0 {
 		s.conn.sleep(ctx, s.auth.penalty)
 		s.auth.penalty = 0
-		e.guard.Waited(s.Peer.Remote)
+		e.guard.EndDelay(s.Peer.Remote)
 	}
 	e.logOverflowed(s)
 }

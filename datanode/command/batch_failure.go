@@ -26,7 +26,7 @@ func (e *Executor) restartBatch(
 	case errors.Is(err, store.ErrDiskFull) && refuseAdding(parts, onlyFrees), errors.Is(err, errSplit):
 		for i := range parts {
 			parts[i].session.Out.Truncate(parts[i].replyStart)
-			parts[i].session.Out.Forget()
+			parts[i].session.Out.ResetErrorCounts()
 		}
 		for i := range parts {
 			e.transact(sc, parts[i:i+1], handle, data)
@@ -57,7 +57,7 @@ func (e *Executor) rerunPreceding(sc *scratch, parts []batchPart, handle StoreHa
 func (sc *scratch) yieldToScript(parts []batchPart) {
 	for i := range parts {
 		s := parts[i].session
-		s.request.ownBatch, s.request.lockFreed = true, sc.tx.Freed()
+		s.request.ownBatch, s.request.lockFreed = true, sc.tx.LockFreeSignal()
 		s.stop(replan)
 	}
 	sc.ctx = Ctx{}
@@ -93,7 +93,7 @@ func (e *Executor) replaceReplies(sc *scratch, part *batchPart, err error) {
 	}
 	text, rest := ErrorText(err), sc.spare
 	out.Truncate(part.replyStart)
-	out.Forget()
+	out.ResetErrorCounts()
 	from = part.replyStart
 	for i := range part.plan[:part.done] {
 		p := &part.plan[i]
@@ -161,7 +161,7 @@ func (e *Executor) panicToError(s *Session, handle StoreHandle, r any) error {
 	if d, ok := r.(store.Damage); ok {
 		e.log.Error("command read damaged data", "namespace_id", s.auth.grant.NamespaceID, "err", d.Err)
 		if handle != nil {
-			handle.Store().NoteDamage(d.Err)
+			handle.Store().RecordIfCorruption(d.Err)
 		}
 		return d.Err
 	}

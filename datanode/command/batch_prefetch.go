@@ -34,12 +34,12 @@ func (sc *scratch) prefetch(parts []batchPart) (n int) {
 		sc.positions = c.cmd.Keys.Positions(c.args, sc.positions[:0])
 		for _, at := range sc.positions {
 			if key := c.args[at]; string(key) != string(last) {
-				tx.Expect(db, key)
+				tx.QueuePrefetch(db, key)
 				last = key
 			}
 		}
 	}
-	if tx.Gather(); !members {
+	if tx.Prefetch(); !members {
 		return n
 	}
 	for db, c := range dataCalls(tx, parts) {
@@ -47,7 +47,7 @@ func (sc *scratch) prefetch(parts []batchPart) (n int) {
 			datatype.ExpectMembers(tx, db, c.args[1], c.args, sc.positions)
 		}
 	}
-	tx.Gather()
+	tx.Prefetch()
 	return n
 }
 

@@ -36,7 +36,7 @@ func (p *preloader) collect(e *Executor, part *batchPart, st *store.Store, round
 			db = part.dbAfter(call, db, args)
 		}
 	}
-	if p.Rows() == 0 || round == 0 && !e.mayPreload(part) {
+	if p.RowCount() == 0 || round == 0 && !e.mayPreload(part) {
 		p.Reset(nil)
 		return false
 	}
@@ -49,7 +49,7 @@ func (p *preloader) addCall(db int, call *planned, args [][]byte) {
 	metaOnly := cmd.ignoresKeyValues(args)
 	p.positions = cmd.Keys.Positions(args, p.positions[:0])
 	for _, at := range p.positions {
-		p.Key(db, args[at], metaOnly)
+		p.AddKey(db, args[at], metaOnly)
 	}
 	if p.positions = cmd.Members.Positions(args, p.positions[:0]); len(p.positions) > 0 {
 		datatype.PreloadMembers(&p.Preload, db, args[1], args, p.positions, cmd.Flags&family.FlagMetaOnly != 0)

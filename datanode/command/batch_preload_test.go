@@ -41,7 +41,7 @@ func TestOverwriteReadsOnce(t *testing.T) {
 	if reads := disk.Reads.Load() - before; reads > keys {
 		t.Errorf("%d disk reads for %d overwrites", reads, keys)
 	}
-	if total := b.Node.Data.Total(); total.Keys != keys+1 || total.Bytes > 7000+100*keys {
+	if total := b.Node.Data.TotalCounters(); total.Keys != keys+1 || total.Bytes > 7000+100*keys {
 		t.Errorf("the counters are %+v", total)
 	}
 }
@@ -99,7 +99,7 @@ func TestMetadataSavesThePreload(t *testing.T) {
 	if _, err := b.Node.Data.Flush(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	j := b.Executor.NewJoint()
+	j := b.Executor.NewBatcher()
 	for line, want := range map[string]command.Verdict{
 		"EXISTS k0": command.Added, "DEL k0": command.Added, "SET k0 v": command.Added, "SET k0 v NX": command.Added,
 		"SET k0 v GET": command.OnDisk, "STRLEN k0": command.OnDisk, "SET k0 v IFEQ w": command.OnDisk, "DELEX k0 IFEQ w": command.OnDisk,

@@ -94,7 +94,7 @@ func (sc *scratch) endBatch(st *namespaceState, err error) {
 	}
 	sc.finishWaiters(err)
 	sc.diskReads += sc.tx.SlowReads()
-	sc.dependsOn = sc.tx.RestsOn()
+	sc.dependsOn = sc.tx.DependencyIndex()
 	sc.tx.End()
 	sc.reserved.release()
 	sc.trim()

@@ -93,7 +93,7 @@ type BatchResult struct {
 	// Cold is true if so many commands waited for the disk that they would run faster on separate goroutines, where
 	// their reads overlap.
 	Cold bool
-	// Unsettled is not nil if the replies must wait for a commit. The replies may be sent once Unsettled.Settled has
+	// Unsettled is not nil if the replies must wait for a commit. The replies may be sent once PendingCommit.Wait has
 	// returned nil.
 	Unsettled *PendingCommit
 }
@@ -133,16 +133,16 @@ func (h *sharedHandle) Release() {
 	}
 }
 
-// Unsure replaces the session's n buffered replies with errors, because the log entry that they depend on may be lost.
-// err is the result of PendingCommit.Settled. Unsure returns false if the connection must be closed instead. That is
+// FailUnconfirmedReplies replaces the session's n buffered replies with errors, because the log entry that they depend on may be lost.
+// err is the result of PendingCommit.Wait. FailUnconfirmedReplies returns false if the connection must be closed instead. That is
 // the case if the state of the disk is unknown, if push messages may lie between the replies, or if the connection is
 // already closing.
-func (s *Session) Unsure(n int, err error) bool {
+func (s *Session) FailUnconfirmedReplies(n int, err error) bool {
 	if !errors.Is(err, store.ErrMaybe) || s.Pushes() != nil || s.conn.closing {
 		return false
 	}
 	s.Out.Truncate(0)
-	s.Out.Forget()
+	s.Out.ResetErrorCounts()
 	for _, writes := range s.batcher.writes[:n] {
 		if writes {
 			s.Out.Error(string(errMaybe))
@@ -153,20 +153,20 @@ func (s *Session) Unsure(n int, err error) bool {
 	return true
 }
 
-// Settled waits until the entry is as durable as the replies require, and releases the store handle. The caller must
-// call either Settled or GiveUp, exactly once.
-func (u *PendingCommit) Settled() error {
+// Wait waits until the entry is as durable as the replies require, and releases the store handle. The caller must
+// call either Wait or Abandon, exactly once.
+func (u *PendingCommit) Wait() error {
 	defer u.handle.Release()
-	err := u.handle.Store().Settled(u.index, u.level)
+	err := u.handle.Store().WaitDurable(u.index, u.level)
 	if err == nil && u.needsLease {
-		err = u.handle.Store().Settled(0, store.Async)
+		err = u.handle.Store().WaitDurable(0, store.Async)
 	}
 	u.end(err)
 	return err
 }
 
-// GiveUp releases the store handle without waiting. Call it instead of Settled if the replies won't be sent.
-func (u *PendingCommit) GiveUp() {
+// Abandon releases the store handle without waiting. Call it instead of Wait if the replies won't be sent.
+func (u *PendingCommit) Abandon() {
 	u.end(store.ErrMaybe)
 	u.handle.Release()
 }
@@ -222,8 +222,8 @@ const (
 	scratchRetainBytes = 4 << 20
 )
 
-// NewJoint returns a new Batcher, which combines the commands of many connections into shared batches.
-func (e *Executor) NewJoint() *Batcher { return &Batcher{ex: e} }
+// NewBatcher returns a new Batcher, which combines the commands of many connections into shared batches.
+func (e *Executor) NewBatcher() *Batcher { return &Batcher{ex: e} }
 
 // Begin starts an iteration of the event loop, and acquires a store handle for the iteration. It returns false while
 // the node can't serve commands. The caller must then use Executor.Execute, which replies with the reason.
@@ -328,7 +328,7 @@ func (b *Batcher) mayShareBatch(s *Session) bool {
 	case s.mustWaitNext(b.handle) || s.ns.state.long.count.Load() > 0 || b.ex.pauses.active.Load() && b.ex.pauses.sessionPaused(s, b.nowMS):
 		return false
 	}
-	return !s.stopped() && !s.request.ownBatch && s.handoff.requeue == 0 && !s.Silenced()
+	return !s.stopped() && !s.request.ownBatch && s.handoff.requeue == 0 && !s.RepliesSuppressed()
 }
 
 // trimPlan frees the memory of a plan that is too large to retain.
@@ -404,7 +404,7 @@ func (b *Batcher) Execute(sc *BatchScratch, waits func(), done func(r BatchResul
 // should be sent while they are still in the CPU's cache.
 func (g *batchGroup) rangeEnd(from int) int {
 	for k := from; k < len(g.parts) && !g.write; k++ {
-		if g.parts[k].session.Out.Large() {
+		if g.parts[k].session.Out.RecentlyLarge() {
 			return k + 1
 		}
 	}
@@ -426,10 +426,10 @@ func (b *Batcher) executeRange(sc *BatchScratch, g *batchGroup, from, to int, wa
 	}
 	r := BatchResult{Numbers: g.Numbers[from:to], Rests: g.Rests[from:to], Replies: g.Replies[from:to], Cold: sc.diskReads*coldRatio > commands}
 	st, needsLease := b.handle.Store(), g.write && sc.hadNoWrite
-	if !st.IsSettled(g.awaitIndex, g.level) || needsLease && !st.IsSettled(0, store.Async) {
+	if !st.IsDurable(g.awaitIndex, g.level) || needsLease && !st.IsDurable(0, store.Async) {
 		r.Unsettled = &PendingCommit{handle: b.retainHandle(), index: g.awaitIndex, level: g.level, needsLease: needsLease, ex: b.ex}
 	}
-	if sc.tx.Held() > scratchRetainBytes {
+	if sc.tx.RetainedBytes() > scratchRetainBytes {
 		sc.scratch = scratch{}
 	}
 	sc.awaitIndex, sc.onWait = nil, nil

@@ -57,7 +57,7 @@ func executeShared(t *testing.T, j *command.Batcher, sessions []*command.Session
 // TestShortBatchesFirst: a batch of few commands doesn't wait for a batch of many, even if the long batch arrived first.
 func TestShortBatchesFirst(t *testing.T) {
 	x := commandtest.New(t)
-	j, scratch := x.Executor.NewJoint(), new(command.BatchScratch)
+	j, scratch := x.Executor.NewBatcher(), new(command.BatchScratch)
 	secrets := []string{commandtest.AWriteSecret, commandtest.BWriteSecret, commandtest.AReadSecret}
 	lengths := []int{30, 2, 5}
 	if !j.Begin() {
@@ -88,7 +88,7 @@ func TestSharedBatchMatchesSeparateBatches(t *testing.T) {
 		one = append(one, batched.Session(t, secrets[i%len(secrets)]))
 		other = append(other, alone.Session(t, secrets[i%len(secrets)]))
 	}
-	j := batched.Executor.NewJoint()
+	j := batched.Executor.NewBatcher()
 	seed := seedtest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 1))
 	forms := []string{ // # stands for the session's number, ~ for a small random number
@@ -141,7 +141,7 @@ func TestPanicInSharedBatch(t *testing.T) {
 	}
 	b := commandtest.NewWith(t, append(slices.Clone(command.All()), bad), command.Limits{})
 	sessions := []*command.Session{b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)}
-	got := executeShared(t, b.Executor.NewJoint(), sessions, [][]redcon.Command{pipelineOf("INCR n"), pipelineOf("SET k v", "BAD"), pipelineOf("INCR n", "PING")})
+	got := executeShared(t, b.Executor.NewBatcher(), sessions, [][]redcon.Command{pipelineOf("INCR n"), pipelineOf("SET k v", "BAD"), pipelineOf("INCR n", "PING")})
 	const failed = "-ERR the disk can't be read, nothing was written\r\n"
 	if want := []string{":1\r\n", failed + failed, ":2\r\n+PONG\r\n"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
@@ -160,7 +160,7 @@ func TestSplitBatchIsChargedOnce(t *testing.T) {
 	clock(b)
 	good, hurt := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)
 	bound(t, b, &atollpb.Limits{CommandsPerSecond: hard(5)})
-	got := executeShared(t, b.Executor.NewJoint(), []*command.Session{good, hurt}, [][]redcon.Command{pipelineOf("GET k", "GET k"), pipelineOf("BAD", "GET k")})
+	got := executeShared(t, b.Executor.NewBatcher(), []*command.Session{good, hurt}, [][]redcon.Command{pipelineOf("GET k", "GET k"), pipelineOf("BAD", "GET k")})
 	if got[0] != "$-1\r\n$-1\r\n" || !strings.HasPrefix(got[1], "-") || strings.Contains(got[1], "LIMIT") {
 		t.Errorf("got %q", got)
 	}
@@ -173,7 +173,7 @@ func TestFailedSharedBatchWritesNothing(t *testing.T) {
 	b := commandtest.New(t)
 	sessions := []*command.Session{b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.BWriteSecret)}
 	b.Node.Data.Stop(store.Quiesced)
-	got := executeShared(t, b.Executor.NewJoint(), sessions, [][]redcon.Command{pipelineOf("SET k v", "PING"), pipelineOf("NOSUCH", "INCR n"), pipelineOf("GET k")})
+	got := executeShared(t, b.Executor.NewBatcher(), sessions, [][]redcon.Command{pipelineOf("SET k v", "PING"), pipelineOf("NOSUCH", "INCR n"), pipelineOf("GET k")})
 	if !strings.HasPrefix(got[0], "-") || !strings.HasSuffix(got[0], "+PONG\r\n") || strings.Count(got[1], "-") < 2 || !strings.HasPrefix(got[1], "-ERR unknown command") ||
 		strings.Contains(got[1], ":1") || got[2] != "$-1\r\n" {
 		t.Errorf("got %q", got)
@@ -194,7 +194,7 @@ func TestLargeSharedBatch(t *testing.T) {
 		pipelines = append(pipelines, pipelineOf(fmt.Sprintf("SET k%d %s", i, strings.Repeat("v", 30_000)), fmt.Sprintf("APPEND k%d w", i), fmt.Sprintf("STRLEN k%d", i)))
 	}
 	before := b.Node.Data.Applied().Index
-	for i, got := range executeShared(t, b.Executor.NewJoint(), sessions, pipelines) {
+	for i, got := range executeShared(t, b.Executor.NewBatcher(), sessions, pipelines) {
 		if got != "+OK\r\n:30001\r\n:30001\r\n" {
 			t.Errorf("session %d got %q", i, got)
 		}
@@ -209,7 +209,7 @@ func TestLargeSharedBatch(t *testing.T) {
 func TestRepliesWaitForCommit(t *testing.T) {
 	b := commandtest.New(t)
 	settle(t, b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_LOCAL })
-	j, log := b.Executor.NewJoint(), b.Node.Data.Log()
+	j, log := b.Executor.NewBatcher(), b.Node.Data.Log()
 	execute := func(line string) (unsettled *command.PendingCommit) {
 		t.Helper()
 		if !j.Begin() {
@@ -230,7 +230,7 @@ func TestRepliesWaitForCommit(t *testing.T) {
 	}
 	for _, line := range []string{"RPUSH l a", "DEL nothing"} {
 		if u := execute(line); u != nil { // nil if the entry is already fsynced
-			if err := u.Settled(); err != nil {
+			if err := u.Wait(); err != nil {
 				t.Error(err)
 			}
 		}
@@ -246,7 +246,7 @@ func TestRepliesWaitForCommit(t *testing.T) {
 	w.answered(0, keyed("queue", "a"))
 	synced("BLPOP")
 	if u != nil {
-		if err := u.Settled(); err != nil {
+		if err := u.Wait(); err != nil {
 			t.Error(err)
 		}
 	}
@@ -256,7 +256,7 @@ func TestRepliesWaitForCommit(t *testing.T) {
 // So do the commands of an unauthenticated, muted, closed or revoked session. The revoked session gets its error there.
 func TestCommandsExcludedFromSharedBatches(t *testing.T) {
 	b := commandtest.New(t)
-	j := b.Executor.NewJoint()
+	j := b.Executor.NewBatcher()
 	refuses := func(what string, s *command.Session, lines ...string) {
 		t.Helper()
 		if !j.Begin() {
@@ -297,7 +297,7 @@ func TestCommandsExcludedFromSharedBatches(t *testing.T) {
 func TestLongPipelinesShareBatches(t *testing.T) {
 	b := commandtest.New(t)
 	lines := slices.Repeat([]string{"INCR n"}, 2000)
-	got := executeShared(t, b.Executor.NewJoint(), []*command.Session{b.Session(t, commandtest.AWriteSecret)}, [][]redcon.Command{pipelineOf(lines...)})
+	got := executeShared(t, b.Executor.NewBatcher(), []*command.Session{b.Session(t, commandtest.AWriteSecret)}, [][]redcon.Command{pipelineOf(lines...)})
 	if !strings.HasSuffix(got[0], ":1999\r\n:2000\r\n") || strings.Count(got[0], ":") != len(lines) {
 		t.Errorf("got %d bytes, %d replies", len(got[0]), strings.Count(got[0], ":"))
 	}
@@ -311,7 +311,7 @@ func TestSharedBatchRepliesAreBounded(t *testing.T) {
 	b.Do(t, large, "SET", "k", strings.Repeat("v", 60_000))
 	large.Out.Reset(0)
 	small.Out.Reset(0)
-	j := b.Executor.NewJoint()
+	j := b.Executor.NewBatcher()
 	lines := make([]string, 50)
 	for i := range lines {
 		lines[i] = "GET k"
@@ -345,7 +345,7 @@ func TestPanicEndsASession(t *testing.T) {
 	bad.Run = func(*family.Ctx) { panic("broken") }
 	b := commandtest.NewWith(t, append(slices.Clone(command.All()), bad), command.Limits{})
 	one, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)
-	got := executeShared(t, b.Executor.NewJoint(), []*command.Session{one, other}, [][]redcon.Command{pipelineOf("BAD", "SET k v"), pipelineOf("INCR n")})
+	got := executeShared(t, b.Executor.NewBatcher(), []*command.Session{one, other}, [][]redcon.Command{pipelineOf("BAD", "SET k v"), pipelineOf("INCR n")})
 	if strings.Count(got[0], "\r\n") != 1 || got[1] != ":1\r\n" {
 		t.Errorf("got %q", got)
 	}
@@ -361,7 +361,7 @@ func TestPanicOutsideOfACommand(t *testing.T) {
 	bad.Keys.Find = func([][]byte, []int) []int { panic("broken") }
 	b := commandtest.NewWith(t, append(slices.Clone(command.All()), bad), command.Limits{})
 	one, same, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.BWriteSecret)
-	got := executeShared(t, b.Executor.NewJoint(), []*command.Session{one, same, other}, [][]redcon.Command{pipelineOf("BAD"), pipelineOf("INCR n"), pipelineOf("INCR n")})
+	got := executeShared(t, b.Executor.NewBatcher(), []*command.Session{one, same, other}, [][]redcon.Command{pipelineOf("BAD"), pipelineOf("INCR n"), pipelineOf("INCR n")})
 	if got[2] != ":1\r\n" {
 		t.Errorf("the other namespace got %q", got[2])
 	}
@@ -379,7 +379,7 @@ func TestPanicOutsideOfACommand(t *testing.T) {
 // namespace's short batch still goes before all of them.
 func TestLargeRepliesAreSentAtOnce(t *testing.T) {
 	x := commandtest.New(t)
-	j := x.Executor.NewJoint()
+	j := x.Executor.NewBatcher()
 	var sessions []*command.Session
 	for range 4 {
 		sessions = append(sessions, x.Session(t, commandtest.AWriteSecret))

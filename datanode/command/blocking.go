@@ -167,7 +167,7 @@ func (c *Ctx) Block(on family.On) {
 		s.stop(waitKeys)
 		s.block.waiter.Load().resumeWaiting(on.Retry)
 	default:
-		c.Tx.Use(len(on.Keys) * waiterOverhead) // During the wait, this memory counts as the session's buffers.
+		c.Tx.ChargeWorking(len(on.Keys) * waiterOverhead) // During the wait, this memory counts as the session's buffers.
 		w := &waiter{
 			in: &s.ns.state.blocked, session: s, cmd: find(c.ex.table.byName, c.Args[0]), args: c.Args, on: on,
 			signal: make(chan struct{}, 1), retryAfter: on.Retry,

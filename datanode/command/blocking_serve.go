@@ -182,7 +182,7 @@ func (e *Executor) serveWaiters(sc *scratch, s *Session) {
 		sc.begun++
 		for w := b.claim(sc, s, k, nil); w != nil; {
 			row, here := sc.tx.Get(sc.tx.DB(k.db), []byte(k.key))
-			fits := (w.on.Gone || here && row.Type == w.on.Type) && w.session.Holds(sc.ctx.handle.View(), sc.tx.Now())
+			fits := (w.on.Gone || here && row.Type == w.on.Type) && w.session.CredentialsValid(sc.ctx.handle.View(), sc.tx.Now())
 			full := sc.servedBytes > e.limits.RunBytes
 			if fits && (full || !w.covered(&sc.tx)) {
 				takes := w.cmd.Flags&family.FlagWrite != 0
@@ -223,7 +223,7 @@ func (w *waiter) covered(tx *store.Tx) bool {
 		return false
 	}
 	for _, k := range w.destinations {
-		if !tx.Locks(store.HashKey(k.db, []byte(k.key))) {
+		if !tx.HoldsExclusive(store.HashKey(k.db, []byte(k.key))) {
 			return false
 		}
 	}
@@ -235,7 +235,7 @@ func (w *waiter) covered(tx *store.Tx) bool {
 func (e *Executor) tryWaiter(sc *scratch, r *rules, b *blockedClients, w *waiter, k dbKey) bool {
 	s := w.session
 	w.releaseReply()
-	w.out = s.Out.Like()
+	w.out = s.Out.NewEmpty()
 	w.out.ChargeTo(s.Memory())
 	sc.served = append(sc.served, w) // Add it before the call, so that a panic doesn't leave it claimed.
 	c := sc.ctx
@@ -285,7 +285,7 @@ func (sc *scratch) finishWaiters(err error) {
 			continue
 		}
 		b.mu.Lock()
-		w.entry, w.dependsOn, w.unconfirmed = positionIn(sc.ctx.handle.Store(), sc.tx.Index()), sc.tx.RestsOn(), unsure
+		w.entry, w.dependsOn, w.unconfirmed = positionIn(sc.ctx.handle.Store(), sc.tx.Index()), sc.tx.DependencyIndex(), unsure
 		b.dequeue(w, stateServed)
 		b.mu.Unlock()
 	}

@@ -206,7 +206,7 @@ func TestWaitsEnd(t *testing.T) {
 			expect(w.t, w.b, s, "CLIENT KILL ID "+strconv.FormatInt(w.session[0].ID, 10), ":1")
 		}, ""},
 		"disconnect": {"BLPOP k 0", func(w *waiters, _ *command.Session) { w.session[0].Close() }, ""},
-		"shutdown":   {"BLPOP k 0", func(w *waiters, _ *command.Session) { w.session[0].Hurry() }, ""},
+		"shutdown":   {"BLPOP k 0", func(w *waiters, _ *command.Session) { w.session[0].InterruptWaits() }, ""},
 		"no primary": {"BLPOP k 0", func(w *waiters, _ *command.Session) {
 			w.b.Node.SetReplica(true)
 			w.b.Executor.ReleaseWaiters()
@@ -241,7 +241,7 @@ func testWaitersOfAFailedBatch(t *testing.T) {
 	// If the waiter tries again before Resume, it must be held. Only the hurried session is refused at once.
 	w := &waiters{t: t, b: commandtest.NewWith(t, command.All(), command.Limits{HoldTimeout: time.Hour})}
 	s, hurried := w.b.Session(t, commandtest.AWriteSecret), w.b.Session(t, commandtest.AWriteSecret)
-	hurried.Hurry()
+	hurried.InterruptWaits()
 	w.wait(commandtest.AWriteSecret, "BLPOP k 0")
 	w.b.Node.Data.Stop(store.Quiesced)
 	expect(t, w.b, hurried, "RPUSH k lost", "-TRYAGAIN")

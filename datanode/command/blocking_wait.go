@@ -170,7 +170,7 @@ func (s *Session) servedMeanwhile(answered int) bool {
 		return false
 	}
 	s.Out.Truncate(s.scratch.parts[0].replyStart)
-	s.Out.Forget()
+	s.Out.ResetErrorCounts()
 	s.stop(waitKeys) // The wait finds the reply at once.
 	return true
 }

@@ -63,7 +63,7 @@ func (d *doubting) Keep(uint64, store.Durability) error {
 func TestPopServedWhileItsBatchFails(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		b, group := commandtest.New(t), &doubting{due: func() bool { return true }, over: make(chan struct{})}
-		b.Node.Data.KeptBy(group)
+		b.Node.Data.SetCommitWaiter(group)
 		reply := popBeside(t, b)
 		expect(t, b, b.Session(t, commandtest.AWriteSecret), "RPUSH l a", ":1", "LLEN l", ":0")
 		close(group.over)
@@ -78,9 +78,9 @@ func TestPopServedByUnconfirmedBatch(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		b, group := commandtest.New(t), &doubting{over: make(chan struct{})}
 		reply := popBeside(t, b)
-		group.due = func() bool { return b.Node.Data.Total().Keys > 0 }
+		group.due = func() bool { return b.Node.Data.TotalCounters().Keys > 0 }
 		close(group.over)
-		b.Node.Data.KeptBy(group)
+		b.Node.Data.SetCommitWaiter(group)
 		s := b.Session(t, commandtest.AWriteSecret)
 		expect(t, b, s, "RPUSH l a b", "-MAYBE")
 		if got := <-reply; got != "" {

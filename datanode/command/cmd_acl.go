@@ -68,12 +68,12 @@ type user struct {
 // users returns the users of the session's namespace that the session may see. Only admins see admin tokens.
 func (c *Ctx) users() (list []user) {
 	own, v, now := &c.Session.auth.grant, c.handle.View(), c.Env.NowMS()
-	if g, ok := v.OpenGrant(); ok && g.NamespaceID == own.NamespaceID {
+	if g, ok := v.AnonymousGrant(); ok && g.NamespaceID == own.NamespaceID {
 		list = append(list, user{defaultUser, g.Role, true, true})
 	}
 	for t := range v.Tokens(own.NamespaceID) {
 		g := tenant.Grant{Role: t.Role}
-		if g.Admin() && !own.Admin() || !g.DataRole() { // Tokens that are only for the admin API aren't users.
+		if g.Admin() && !own.Admin() || !g.MayOpenSession() { // Tokens that are only for the admin API aren't users.
 			continue
 		}
 		list = append(list, user{t.ID, t.Role, t.ExpiresMS == 0 || now < t.ExpiresMS, false})

@@ -145,7 +145,7 @@ func TestAPauseEndsWithTheSession(t *testing.T) {
 			"hurried": func(id int64) {
 				for _, s := range b.Registry.All() {
 					if s.ID == id {
-						s.Hurry()
+						s.InterruptWaits()
 					}
 				}
 			},

@@ -75,7 +75,7 @@ func TestClusterModeSubscribersAtAChange(t *testing.T) {
 		if !closed() {
 			b.Do(t, s, "PING")
 		}
-		b.Executor.Deliver(&command.Message{Namespace: commandtest.AID, Channel: []byte("news"), Payload: []byte("later")})
+		b.Executor.PublishLocally(&command.Message{Namespace: commandtest.AID, Channel: []byte("news"), Payload: []byte("later")})
 		if got := heard(s); closed() != tt.closed || !tt.closed && (s.MustRelocate() || !strings.Contains(got, "later")) {
 			t.Errorf("%s: closed is %v, and the subscriber has heard %q", tt.name, closed(), got)
 		}

@@ -182,7 +182,7 @@ func (e *Executor) delayRedirect(s *Session, handle StoreHandle, plan []planned)
 	if s.request.since.IsZero() {
 		s.request.since = now
 	}
-	left := s.request.since.Add(e.limits.TimeoutScale.Of(redirectDelay)).Sub(now)
+	left := s.request.since.Add(e.limits.TimeoutScale.Scale(redirectDelay)).Sub(now)
 	if left <= 0 || s.conn.closed.Load() || s.conn.hurried.Load() {
 		return nil
 	}

@@ -48,8 +48,8 @@ func (e *ConnLimits) Begin(maxClients, memoryBytes int, idle time.Duration, clie
 	e.memoryMax, e.clientsMax = int64(memoryBytes), int64(clientsMax)
 }
 
-// Edge returns the connection limits that the network layer, package resp, enforces.
-func (e *Executor) Edge() *ConnLimits { return &e.tunables.connLimits }
+// ConnLimits returns the connection limits that the network layer, package resp, enforces.
+func (e *Executor) ConnLimits() *ConnLimits { return &e.tunables.connLimits }
 
 const (
 	timingOff         = math.MaxInt64

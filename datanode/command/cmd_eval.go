@@ -82,7 +82,7 @@ func (c *candidate) prepare(p *planned) {
 
 // scriptCanShareBatch reports whether the command calls a script that may join a cross-connection batch.
 func (p *planned) scriptCanShareBatch() bool {
-	return p.script != nil && !p.script.Alone() && p.flags&publishes != publishes
+	return p.script != nil && !p.script.NeedsOwnBatch() && p.flags&publishes != publishes
 }
 
 // findScript returns the script or function that the call names, or compiles the script that the call contains. An
@@ -103,7 +103,7 @@ func (c *candidate) findScript() (*script.Script, error) {
 	if c.session.batcher.planning && len(c.args[1]) > loopCompileBytesMax && !known.Has(script.Sum(c.args[1])) {
 		return nil, script.ErrUnknown // The connection's own goroutine retries the call. Compiling there delays no other client.
 	}
-	return known.Take(c.args[1])
+	return known.GetOrCompile(c.args[1])
 }
 
 // loopCompileBytesMax is the size in bytes of the largest script that is compiled on an event loop. The loop's other

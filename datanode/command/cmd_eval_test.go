@@ -175,7 +175,7 @@ func TestScriptsInSharedBatch(t *testing.T) {
 	second := w.b.Session(t, commandtest.AWriteSecret)
 	push := redcon.Command{Args: [][]byte{[]byte("EVAL"), []byte("return redis.call('RPUSH', KEYS[1], 'v')"), []byte("1"), []byte("q")}}
 	set := redcon.Command{Args: [][]byte{[]byte("EVAL"), []byte("return redis.call('SET', KEYS[1], 'v')"), []byte("1"), []byte("k")}}
-	j := w.b.Executor.NewJoint()
+	j := w.b.Executor.NewBatcher()
 	got := executeShared(t, j, []*command.Session{first, second}, [][]redcon.Command{{push}, {set}})
 	if want := []string{":1\r\n", "+OK\r\n"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)

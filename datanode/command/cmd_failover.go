@@ -34,7 +34,7 @@ func failover(c *Ctx) {
 		c.Fail(refusal)
 		return
 	}
-	call.Timeout = cmp.Or(call.Timeout, c.ex.limits.TimeoutScale.Of(failoverTime))
+	call.Timeout = cmp.Or(call.Timeout, c.ex.limits.TimeoutScale.Scale(failoverTime))
 	call.TokenID, call.Client = c.Session.auth.grant.TokenID, c.Session.Peer.Remote
 	// The timeout is doubled in case the first metadata node that is asked hangs.
 	ctx, done := c.Session.conn.withTimeout(c.ctx, 2*(call.Timeout+c.ex.limits.ForwardTimeout))

@@ -18,7 +18,7 @@ func (c *candidate) functions() *functionSet {
 	if c.store == nil {
 		return nil
 	}
-	set, _ := c.session.namespaceIn(c.store).Derived().(*functionSet)
+	set, _ := c.session.namespaceIn(c.store).FunctionIndex().(*functionSet)
 	return set
 }
 
@@ -67,7 +67,7 @@ func (c *Ctx) compiledLibrary(lib *datatype.Library) (*script.Script, *script.Co
 		code, _ := c.librariesOf(c.Tx).Code(lib.Name)
 		return code
 	}
-	library, err := cache.TakeLibrary(lib.Sum, source)
+	library, err := cache.GetOrCompileLibrary(lib.Sum, source)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -82,7 +82,7 @@ func (c *Ctx) replan(f *function) {
 	if f.Flags&script.NoWrites != 0 || c.Flags&family.FlagWrite != 0 || !c.Session.auth.grant.MayWrite() {
 		return
 	}
-	if !c.handle.Primary() || !c.Tx.Alone() {
+	if !c.handle.Primary() || !c.Tx.IsExclusive() {
 		panic(store.Refusal{Err: errRestartBatch})
 	}
 	c.Flags |= family.FlagWrite // An earlier command of the same MULTI has loaded the function.

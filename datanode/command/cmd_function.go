@@ -46,7 +46,7 @@ func functionSpecs() []family.Spec {
 func functionDelete(c *Ctx) {
 	// Use the function index only if it is cached. Building it would fail on an unreadable library, which must stay
 	// deletable.
-	set, known := c.Tx.Derived().(*functionSet)
+	set, known := c.Tx.FunctionIndex().(*functionSet)
 	if !c.librariesOf(c.Tx).Delete(c.Arg(2)) {
 		c.Fail(errLibraryUnknown)
 		return
@@ -54,7 +54,7 @@ func functionDelete(c *Ctx) {
 	if known {
 		set = set.without(c.Arg(2))
 		_ = c.Session.ns.state.libraries.SetIndexBytes(set.size()) // A smaller size can't exceed the budget.
-		c.Tx.Derive(set)
+		c.Tx.SetFunctionIndex(set)
 	}
 	c.Out.OK()
 }
@@ -152,9 +152,9 @@ func (c *Ctx) putFunctions(kept *functionSet, added []loadedLibrary) error {
 		}
 	}
 	for _, lib := range added {
-		c.Tx.Hold(len(lib.code)) // Count the memory for the encoded copy that Put makes.
+		c.Tx.ChargeBuffer(len(lib.code)) // Count the memory for the encoded copy that Put makes.
 		all.Put(lib.Library, lib.code)
 	}
-	c.Tx.Derive(kept)
+	c.Tx.SetFunctionIndex(kept)
 	return nil
 }

@@ -15,7 +15,7 @@ func functionDump(c *Ctx) {
 	all := c.librariesOf(c.Tx)
 	for lib := range c.functionsOf(c.Tx).libraries.values() {
 		code, _ := all.Code(lib.Name)
-		c.Tx.Hold(2 * (len(dump) + len(code))) // Twice the size, because append may copy the dump.
+		c.Tx.ChargeBuffer(2 * (len(dump) + len(code))) // Twice the size, because append may copy the dump.
 		dump = datatype.AppendLibraryDump(dump, code)
 	}
 	c.Out.Bulk(datatype.EndLibraryDump(dump, 0))
@@ -103,7 +103,7 @@ func (c *Ctx) admitDump(dump []byte) error {
 		c.Limited++
 		return family.ErrLimitValue
 	}
-	c.Tx.Use(total)
+	c.Tx.ChargeWorking(total)
 	return nil
 }
 

@@ -23,7 +23,7 @@ func functionList(c *Ctx) {
 				c.Fail(errFunctionList)
 				return
 			}
-			c.Tx.Use(6 * len(c.Args[i])) // Two copies are made, and ToLower may turn each invalid byte into three.
+			c.Tx.ChargeWorking(6 * len(c.Args[i])) // Two copies are made, and ToLower may turn each invalid byte into three.
 			pattern = append([]byte{}, bytes.ToLower(c.Args[i])...)
 		default:
 			c.Out.Error("ERR Unknown argument " + printable(c.Args[i], 128))
@@ -77,7 +77,7 @@ func (c *Ctx) functions() *functionSet {
 		return c.functionsOf(c.Tx)
 	}
 	ns := c.Session.namespaceIn(c.handle.Store())
-	if set, ok := ns.Derived().(*functionSet); ok {
+	if set, ok := ns.FunctionIndex().(*functionSet); ok {
 		return set
 	}
 	var tx store.Tx

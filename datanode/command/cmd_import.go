@@ -74,7 +74,7 @@ const importPrefix = "import|"
 // importing reports whether, after the current command, a running import still keeps clients from writing to the
 // namespace. Blocked clients are not served until the last such import ends.
 func (c *Ctx) importing() bool {
-	if !c.NS.Held() {
+	if !c.NS.IsImporting() {
 		return false
 	}
 	if c.planned.cmd.full != importPrefix+"end" || c.planned.failed {
@@ -140,7 +140,7 @@ func importBegin(c *Ctx) {
 	case string(old.Position) != from:
 		c.Fail(errImportMoved)
 		return
-	case c.NS.Held() && !known && !beside && !replace, beside && !c.NS.Held():
+	case c.NS.IsImporting() && !known && !beside && !replace, beside && !c.NS.IsImporting():
 		c.Fail(errImportHeld)
 		return
 	case !known && !hold && len(c.NS.Imports()) >= importsMax:
@@ -148,7 +148,7 @@ func importBegin(c *Ctx) {
 		return
 	}
 	// Deleting clients' keys can be undone with UNFLUSH. The keys of an earlier import attempt aren't retained.
-	c.Tx.Imports(c.NS.Held())
+	c.Tx.MarkImport(c.NS.IsImporting())
 	if hold {
 		if n := c.NS.Counters().Keys; n > 0 && !replace && !old.Held {
 			c.Out.Error(fmt.Sprintf("BUSYKEY the namespace has %d keys, nothing was written: use REPLACE to delete them before the import", n))
@@ -181,7 +181,7 @@ func importEnd(c *Ctx) {
 		c.Fail(errImportMoved)
 		return
 	}
-	c.Tx.Imports(false)
+	c.Tx.MarkImport(false)
 	c.Tx.EndImport(c.Arg(2))
 	c.ex.log.Info("an import ends", "namespace_id", c.Session.auth.grant.NamespaceID, "import", c.Arg(2))
 	c.Out.OK()
@@ -200,8 +200,8 @@ func (c *Ctx) beginImportStep() bool {
 		c.Fail(errImportName)
 		return false
 	}
-	c.Tx.Imports(i.Held)
-	c.Tx.Adds()
+	c.Tx.MarkImport(i.Held)
+	c.Tx.AllowGrowth()
 	c.Tx.PutImport(i)
 	return true
 }
@@ -349,9 +349,9 @@ func (a *applier) apply(args [][]byte) (refusal string) {
 		}
 	}
 	// Redis before version 5 replicates scripts, which may set relative TTLs and so need the real time.
-	if cmd.Flags&family.FlagScript != 0 && c.Tx.Still() {
-		c.Tx.Imports(false)
-		defer c.Tx.Imports(true)
+	if cmd.Flags&family.FlagScript != 0 && c.Tx.ExpirySuspended() {
+		c.Tx.MarkImport(false)
+		defer c.Tx.MarkImport(true)
 	}
 	at := c.Out.Len()
 	a.executed = c.ex.invoke(c.scratch, c, &p, args) == noRefusal

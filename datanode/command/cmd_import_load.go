@@ -82,7 +82,7 @@ func (l *loader) load(key, value []byte, expireMS int64) error {
 	if value[0] == 0 && c.Session.ns.rules == nil {
 		if text, ok := loadText(value[1:], &l.text); ok {
 			l.SetString(key, text, expireMS)
-			l.Tell("restore", key)
+			l.Notify("restore", key)
 			return l.fits()
 		}
 	}
@@ -94,7 +94,7 @@ func (l *loader) load(key, value []byte, expireMS int64) error {
 		return err
 	}
 	if r := c.Session.ns.rules; r != nil && r.counted {
-		d.CountIn(c.Tx)
+		d.ChargeTo(c.Tx)
 		c.scratch.positions = append(c.scratch.positions[:0], 0)
 		if refusal := r.reserve(c.scratch, c.Session.ns.state, l.DB.Index(), c.planned.cmd, [][]byte{key}, 1, int64(len(key))+d.Bytes()); refusal != noRefusal {
 			return refusal

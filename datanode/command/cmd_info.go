@@ -119,7 +119,7 @@ func infoClients(w *infoWriter) {
 	} else {
 		w.line("connected_clients", w.Session.ns.state.tenants())
 	}
-	w.line("maxclients", w.ex.Edge().MaxClients.Load())
+	w.line("maxclients", w.ex.ConnLimits().MaxClients.Load())
 	if w.admin {
 		w.line("blocked_clients", w.ex.blocked.Load()+w.ex.delayed.Load())
 	} else {
@@ -129,7 +129,7 @@ func infoClients(w *infoWriter) {
 	w.line("pubsub_clients", w.sum(func(st *namespaceState) int { return int(st.hub.listeners.Load()) }))
 	watching, watched := 0, 0
 	for st := range w.namespaces {
-		sessions, keys := w.handle.Store().Watches(st.id)
+		sessions, keys := w.handle.Store().WatchCounts(st.id)
 		watching, watched = watching+sessions, watched+keys
 	}
 	w.line("watching_clients", watching)
@@ -241,7 +241,7 @@ func infoCPU(w *infoWriter) {
 
 func infoNode(w *infoWriter) {
 	f := &w.facts
-	total := w.handle.Store().Total()
+	total := w.handle.Store().TotalCounters()
 	w.line("node_id", f.NodeID)
 	w.line("incarnation", f.Incarnation)
 	w.line("node_state", f.State)
@@ -293,7 +293,7 @@ func infoNamespace(w *infoWriter) {
 	w.line("namespace_limited_commands", w.Session.ns.state.counters.limited.Load())
 	w.line("namespace_read_only", bit(ns.ReadOnly))
 	w.line("connection_proxies", bit(w.Session.handoff.proxied()))
-	w.line("namespace_importing", bit(w.Session.namespaceIn(w.handle.Store()).Held()))
+	w.line("namespace_importing", bit(w.Session.namespaceIn(w.handle.Store()).IsImporting()))
 	if l := ns.Limits; l != nil {
 		for _, bound := range []struct {
 			name string

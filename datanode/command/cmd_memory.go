@@ -58,7 +58,7 @@ func memoryStats(c *Ctx) {
 	sum := ns.Counters()
 	total := sum.Bytes
 	if c.Session.auth.grant.Admin() {
-		t := c.handle.Store().Total()
+		t := c.handle.Store().TotalCounters()
 		sum.Keys, sum.Bytes, total = t.Keys, t.Bytes, int64(memoryUsed())
 	}
 	figures := []struct {

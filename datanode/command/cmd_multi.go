@@ -132,7 +132,7 @@ func watch(c *Ctx) {
 		return
 	}
 	for _, key := range c.Args[1:] {
-		next := datatype.Space{Tx: c.Tx, DB: c.DB}.NextField(key)
+		next := datatype.Space{Tx: c.Tx, DB: c.DB}.NextFieldExpiry(key)
 		c.Session.multi.watched.Watch(c.Tx, c.DB, key, next)
 	}
 	c.Session.activity.watchedKeys.Store(int32(c.Session.multi.watched.Len()))
@@ -293,7 +293,7 @@ func (e *Executor) executeMulti(s *Session, handle StoreHandle) {
 			return
 		}
 		e.transact(&s.scratch, part[:], handle, t.watched.Len() > 0 || usesData(part[0].plan))
-		s.scratch.tx.PaceExpiry(nil)
+		s.scratch.tx.ThrottleForExpiry(nil)
 	}
 }
 
@@ -332,7 +332,7 @@ func (part *batchPart) undo() {
 	}
 	s.multi.published = nil
 	s.Out.Truncate(part.replyStart)
-	s.Out.Forget()
+	s.Out.ResetErrorCounts()
 }
 
 // failMulti writes the reply to an EXEC that has failed with err, or whose outcome is unknown.

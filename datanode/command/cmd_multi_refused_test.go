@@ -57,7 +57,7 @@ func TestTransactionIsRefusedAsAWhole(t *testing.T) {
 			settle(t, b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_REPLICATED })
 			group := &stalling{reachableFirst: reachableFirst}
 			group.checksLeft.Store(checks)
-			b.Node.Data.KeptBy(group)
+			b.Node.Data.SetCommitWaiter(group)
 		}
 	}
 	limits := func(l *atollpb.Limits) func(*testing.T, *commandtest.Bench) {
@@ -114,7 +114,7 @@ func TestScriptIsRefusedAsAWhole(t *testing.T) {
 func TestPublishWithoutTheLeaseIsUncertain(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
-	b.Node.Data.KeptBy(unleased{})
+	b.Node.Data.SetCommitWaiter(unleased{})
 	expect(t, b, s, "MULTI", "+OK", "GET k", queued, "PUBLISH orders paid", queued, "EXEC", "-MAYBE ",
 		"EVAL redis.call('publish','orders','paid') 0", "-MAYBE ", "GET k", "-TRYAGAIN ")
 }
@@ -123,7 +123,7 @@ func TestPublishWithoutTheLeaseIsUncertain(t *testing.T) {
 // refused MULTI, it would execute the commands one by one.
 func TestForwardedTransactionIsRefusedAsAWhole(t *testing.T) {
 	b := commandtest.NewWith(t, command.All(), command.Limits{BudgetBytes: 16 << 20})
-	s, g := b.Session(t, commandtest.AWriteSecret), b.Executor.Guest()
+	s, g := b.Session(t, commandtest.AWriteSecret), b.Executor.OpenForwardedSession()
 	defer g.Close()
 	call := func(want string, calls ...[][]byte) {
 		t.Helper()

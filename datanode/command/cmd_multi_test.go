@@ -281,16 +281,16 @@ func TestTransactionIsSeen(t *testing.T) {
 		}
 	}
 	seen(" multi=-1 ")
-	before := s.Held()
+	before := s.MemoryBytes()
 	expect(t, b, s, "MULTI", "+OK", "SET k "+strings.Repeat("v", 100_000), queued)
 	if got := b.Do(t, other, "CLIENT", "LIST"); !strings.Contains(got, " multi=1 ") || !strings.Contains(got, "flags=x") {
 		t.Errorf("CLIENT LIST shows %q", got)
 	}
-	if got := s.Held() - before; got < 100_000 {
+	if got := s.MemoryBytes() - before; got < 100_000 {
 		t.Errorf("the session holds %d bytes more", got)
 	}
 	expect(t, b, s, "DISCARD", "+OK")
-	if got := s.Held(); got > before+10_000 {
+	if got := s.MemoryBytes(); got > before+10_000 {
 		t.Errorf("the session still holds %d bytes, before %d", got, before)
 	}
 	seen(" multi=-1 ")

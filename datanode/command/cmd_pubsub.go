@@ -241,7 +241,7 @@ func publish(c *Ctx) {
 	m := &Message{Namespace: c.Session.auth.grant.NamespaceID, Channel: c.Args[1], Payload: c.Args[2], Shard: c.Spec.Name == "spublish"}
 	if t := &c.Session.multi; t.running {
 		if c.Session.script.running { // MULTI's arguments outlive the commit, but a script's arguments must be copied.
-			c.Tx.Keep(m.size())
+			c.Tx.ChargeUntilEnd(m.size())
 			m = m.clone()
 		}
 		if t.primaryReplies == nil { // If the transaction was forwarded, the primary publishes the message.
@@ -262,8 +262,8 @@ func publish(c *Ctx) {
 // returns a function that waits until those SUBSCRIBE commands are executed, or nil if there are none.
 func (s *Session) OnPublish(settle func() (wait func(context.Context))) { s.pubsub.onPublish = settle }
 
-// OnEnter registers enter, which is called whenever the session has entered a namespace.
-func (s *Session) OnEnter(enter func(namespace uint64)) { s.auth.onEnter = enter }
+// OnNamespaceEnter registers enter, which is called whenever the session has entered a namespace.
+func (s *Session) OnNamespaceEnter(enter func(namespace uint64)) { s.auth.onEnter = enter }
 
 // subscribeBarrier returns a function that waits for other connections' earlier SUBSCRIBE commands, if the planned
 // command publishes and must wait for them. Otherwise it returns nil.

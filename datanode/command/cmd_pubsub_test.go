@@ -193,7 +193,7 @@ func TestSubscriptionLimits(t *testing.T) {
 	}
 	b.Do(t, s, line...)
 	expect(t, b, s, "SUBSCRIBE 1 2 3", frame("*", "subscribe", "1", 65_536), "SUBSCRIBE new", "-LIMIT subscriptions: ", "SSUBSCRIBE new", "-LIMIT subscriptions: ")
-	if held := s.Held(); held < 65_536*200 {
+	if held := s.MemoryBytes(); held < 65_536*200 {
 		t.Errorf("%d bytes are on the account for its subscriptions", held)
 	}
 	for i := range 256 {
@@ -220,7 +220,7 @@ func TestMessageToManyIsOne(t *testing.T) {
 		b.Do(t, many[i], "SUBSCRIBE", "c")
 	}
 	expect(t, b, publisher, "PUBLISH c "+strings.Repeat("m", 1<<20), fmt.Sprintf(":%d\r\n", len(many)))
-	if n := b.Registry.Pushed(); n < 2<<20 || n > 3<<20 {
+	if n := b.Registry.PushQueueBytes(); n < 2<<20 || n > 3<<20 {
 		t.Errorf("%d bytes wait", n)
 	}
 	for i, s := range many {
@@ -228,7 +228,7 @@ func TestMessageToManyIsOne(t *testing.T) {
 			t.Fatalf("session %d got %d bytes", i, len(got))
 		}
 	}
-	if n := b.Registry.Pushed(); n != 0 {
+	if n := b.Registry.PushQueueBytes(); n != 0 {
 		t.Errorf("%d bytes wait for nobody", n)
 	}
 }

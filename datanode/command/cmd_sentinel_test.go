@@ -160,7 +160,7 @@ func heard(s *command.Session) string { return strings.Join(strings.Fields(pushe
 func TestSwitchMaster(t *testing.T) {
 	b := commandtest.New(t)
 	b.Install(t, groupOf(101, nodeA, nodeA, nodeB))
-	b.Executor.TellPlaces(b.Node.Views.Current())
+	b.Executor.AnnounceTopologyChanges(b.Node.Views.Current())
 	listen := func(remote, secret, name string) *command.Session {
 		asks, listens := from(t, b, remote+":1", false), from(t, b, remote+":2", false)
 		for _, c := range []*memoryServer{asks, listens} {
@@ -176,7 +176,7 @@ func TestSwitchMaster(t *testing.T) {
 		"shop": listen("192.0.2.1", "", "shop"), "bank": listen("192.0.2.2", "", "bank"), "own": listen("192.0.2.3", commandtest.AReadSecret, "own"),
 	}
 	b.Install(t, groupOf(102, nodeA, nodeB, nodeA))
-	b.Executor.TellPlaces(b.Node.Views.Current())
+	b.Executor.AnnounceTopologyChanges(b.Node.Views.Current())
 	for name, s := range listeners {
 		got := heard(s)
 		for _, other := range []string{"shop", "bank", "own", "mymaster"} {
@@ -187,7 +187,7 @@ func TestSwitchMaster(t *testing.T) {
 		}
 	}
 	b.Install(t, groupOf(103, nodeA, nodeB, nodeA)) // the primary stays the same
-	b.Executor.TellPlaces(b.Node.Views.Current())
+	b.Executor.AnnounceTopologyChanges(b.Node.Views.Current())
 	for name, s := range listeners {
 		if got := heard(s); got != "" {
 			t.Errorf("%s is told %q", name, got)
@@ -209,7 +209,7 @@ func TestSentinelAnnouncesReplicas(t *testing.T) {
 		{[]string{nodeA, nodeC}, "+sdown slave 10.0.0.2:6380 10.0.0.2 6380 @ mymaster 10.0.0.1 6379"},
 	} {
 		b.Install(t, groupOf(uint64(101+i), nodeA, step.nodes...))
-		b.Executor.TellPlaces(b.Node.Views.Current())
+		b.Executor.AnnounceTopologyChanges(b.Node.Views.Current())
 		got := heard(c.session)
 		if channel, text, _ := strings.Cut(step.want, " "); !strings.Contains(got, channel) || !strings.Contains(got, text) || (step.want == "") != (got == "") {
 			t.Errorf("with %v: %q, want %q", step.nodes, got, step.want)
@@ -231,7 +231,7 @@ func TestAnonymousClientsLearnNothing(t *testing.T) {
 	if got := heard(c.session); got != "" {
 		t.Errorf("it is sent %q", got)
 	}
-	b.Node.Data.NoteDamage(store.Damage{Err: store.ErrDamage})
+	b.Node.Data.RecordIfCorruption(store.Damage{Err: store.ErrDamage})
 	same(t, c, "PING", "PONG")
 }
 
@@ -352,7 +352,7 @@ func TestSentinelEventsFollowReplies(t *testing.T) {
 			{NodeId: "node at " + nodeC, Serving: serving},
 		}
 	}
-	b.Executor.TellPlaces(b.Node.Views.Current())
+	b.Executor.AnnounceTopologyChanges(b.Node.Views.Current())
 
 	serving = true
 	c := from(t, b, "192.0.2.9:1", true)
@@ -361,7 +361,7 @@ func TestSentinelEventsFollowReplies(t *testing.T) {
 	}
 	answer(t, c, "SUBSCRIBE", "+sdown")
 	serving = false
-	b.Executor.TellPlaces(b.Node.Views.Current())
+	b.Executor.AnnounceTopologyChanges(b.Node.Views.Current())
 	if got := heard(c.session); !strings.Contains(got, nodeC) {
 		t.Errorf("got %q, want +sdown for %s", got, nodeC)
 	}

@@ -121,7 +121,7 @@ func (x *exports) begin(namespace uint64) (end func(), refusal Error) {
 // one, so it always gets a full export.
 func (c *Ctx) export(partial bool) {
 	s := c.Session
-	if s.Silenced() {
+	if s.RepliesSuppressed() {
 		return
 	}
 	namespace := s.auth.grant.NamespaceID
@@ -139,7 +139,7 @@ func (c *Ctx) export(partial bool) {
 		return
 	}
 	defer tx.End()
-	if err := c.ex.node.Settled(tx.Shown()); err != nil { // Don't export writes that could still be lost.
+	if err := c.ex.node.Settled(tx.SnapshotDependency()); err != nil { // Don't export writes that could still be lost.
 		c.Fail(err)
 		return
 	}
@@ -167,14 +167,14 @@ func (c *Ctx) beginSnapshot(tx *store.Tx, namespace uint64) error {
 	}
 	defer handle.Release()
 	ns := handle.Store().Namespace(namespace)
-	before := ns.Copy()
+	before := ns.CopyState()
 	if err := placement.Check(c.Session.place.admission, before); err != nil {
 		return err
 	}
-	if err := ns.Still(tx); err != nil {
+	if err := ns.BeginSnapshot(tx); err != nil {
 		return err
 	}
-	if ns.Copy() != before { // A snapshot takes no lock, so a move may have changed the rows in between.
+	if ns.CopyState() != before { // A snapshot takes no lock, so a move may have changed the rows in between.
 		tx.End()
 		return placement.ErrSealed
 	}
@@ -216,7 +216,7 @@ func exportName() string { return (rand.Text() + rand.Text())[:exportID] }
 func (e *exporter) write(out io.Writer) {
 	version := rdb.Version
 	for db := range store.Databases {
-		if e.tx.Then(db).Timed > 0 && !e.functions {
+		if e.tx.SnapshotCounters(db).Timed > 0 && !e.functions {
 			version = rdb.VersionTimed
 		}
 	}
@@ -228,11 +228,11 @@ func (e *exporter) write(out io.Writer) {
 	for _, lib := range libraries.All() {
 		code, _ := libraries.Code(lib.Name)
 		w.Function(code)
-		e.tx.Forget()
+		e.tx.FreeReadRows()
 	}
 	e.keys = 0
 	for db := range store.Databases {
-		if n := e.tx.Then(db); n.Keys > 0 && !e.functions && w.Err() == nil {
+		if n := e.tx.SnapshotCounters(db); n.Keys > 0 && !e.functions && w.Err() == nil {
 			w.Database(db, uint64(n.Keys), uint64(n.Expires))
 			e.database(w, db)
 		}
@@ -242,9 +242,9 @@ func (e *exporter) write(out io.Writer) {
 
 func (e *exporter) database(w *rdb.Writer, db int) {
 	e.space.DB = e.tx.DB(db)
-	for key, row := range e.tx.Visit(e.space.DB) {
+	for key, row := range e.tx.SnapshotKeys(e.space.DB) {
 		head := false
-		e.space.FileValue(key, func(form byte, part []byte) bool {
+		e.space.RDBValue(key, func(form byte, part []byte) bool {
 			if !head {
 				w.Key(key, row.ExpireMS, form)
 				head = true
@@ -320,7 +320,7 @@ func (o *exportOutput) wait() error {
 }
 
 func (o *exportOutput) ended() error {
-	if o.tx.Over() || o.c.Session.conn.closed.Load() || o.c.Session.conn.hurried.Load() {
+	if o.tx.StoreClosing() || o.c.Session.conn.closed.Load() || o.c.Session.conn.hurried.Load() {
 		return errExportOver
 	}
 	return context.Cause(o.c.ctx)

@@ -83,7 +83,7 @@ func (w *ackWait) end(refusal Error) (ended bool) {
 // is false if the client was unblocked with an error or this node is no longer the primary. In that case await has
 // written the error reply or scheduled a retry.
 //
-// await doesn't use Store.Settled, which waits until a write reaches a durability level and otherwise fails with an
+// await doesn't use Store.WaitDurable, which waits until a write reaches a durability level and otherwise fails with an
 // unknown outcome. WAIT guarantees nothing: after a timeout or CLIENT UNBLOCK it simply replies with the count so far.
 // Only the local fsync of WAITAOF is a guarantee, and waitAOF uses Settled for it.
 func (c *Ctx) await(acks Acks, ms int64, enough func(*Acks) bool) (_ Acks, ok bool) {

@@ -55,7 +55,7 @@ func writable(c *Ctx) {
 // group's namespaces.
 func checkWritable(handle StoreHandle, namespace uint64) error {
 	s, v := handle.Store(), handle.View()
-	if err := s.Writable(); err != nil || s.Takes(store.Replicated) {
+	if err := s.Writable(); err != nil || s.HasWriteQuorum(store.Replicated) {
 		return err
 	}
 	if ns := v.Namespace(namespace); ns != nil && ns != v.Default() {

@@ -39,7 +39,7 @@ func TestWritable(t *testing.T) {
 	expect(t, replica, near, "WRITABLE", "+OK")
 	primary.Node.Data.Stop(store.Quiesced)
 	agree("in a promotion", "-TRYAGAIN the group's primary is being moved")
-	primary.Node.Data.NoteDamage(store.Damage{Err: store.ErrDamage})
+	primary.Node.Data.RecordIfCorruption(store.Damage{Err: store.ErrDamage})
 	agree("damaged", "-DAMAGED this node has damaged data")
 
 	replica.Node.OnForward = nil
@@ -72,9 +72,9 @@ func TestPrimaryOnlyByView(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	expect(t, b, s, "ROLE", "*3\r\n$6\r\nmaster")
-	b.Node.Data.KeptBy(forgotten{})
+	b.Node.Data.SetCommitWaiter(forgotten{})
 	expect(t, b, s, "WRITABLE", "-TRYAGAIN this node can't reach its group")
-	b.Node.Data.KeptBy(nil)
+	b.Node.Data.SetCommitWaiter(nil)
 	b.Node.Data.Stop(store.Replica)
 	expect(t, b, s, "ROLE", "*5\r\n$5\r\nslave", "GETEX k", "-TRYAGAIN ", "SET k v XX", "-TRYAGAIN ")
 }
@@ -82,7 +82,7 @@ func TestPrimaryOnlyByView(t *testing.T) {
 // TestWritableWithTooFewMembers: a tenant is answered for its own namespace, and a health check for all of them, also through a replica.
 func TestWritableWithTooFewMembers(t *testing.T) {
 	primary, replica, _ := pair(t)
-	primary.Node.Data.KeptBy(lonely{})
+	primary.Node.Data.SetCommitWaiter(lonely{})
 	benches := []*commandtest.Bench{primary, replica}
 	check := func(b *commandtest.Bench, want string) {
 		t.Helper()

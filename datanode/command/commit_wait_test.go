@@ -27,14 +27,14 @@ func (unleased) Keep(_ uint64, _ store.Durability) error { return store.ErrMaybe
 func TestNoOpWritesNeedTheLease(t *testing.T) {
 	b := commandtest.New(t)
 	settle(t, b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_REPLICATED })
-	b.Node.Data.KeptBy(unleased{})
+	b.Node.Data.SetCommitWaiter(unleased{})
 	for _, line := range []string{"DEL nothing", "GET k"} {
-		j, session := b.Executor.NewJoint(), b.Session(t, commandtest.AWriteSecret)
+		j, session := b.Executor.NewBatcher(), b.Session(t, commandtest.AWriteSecret)
 		if !j.Begin() || !added(j, session, pipelineOf(line)) {
 			t.Fatalf("%s doesn't join", line)
 		}
 		j.Execute(new(command.BatchScratch), nil, func(r command.BatchResult) {
-			if r.Unsettled == nil || r.Unsettled.Settled() == nil {
+			if r.Unsettled == nil || r.Unsettled.Wait() == nil {
 				t.Errorf("%s is answered by a node that may not answer", line)
 			}
 		})
@@ -61,7 +61,7 @@ func testWritesWaitForMembers(t *testing.T) {
 		b := commandtest.NewWith(t, command.All(), command.Limits{HoldTimeout: time.Minute})
 		settle(t, b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_REPLICATED })
 		group := new(gathering)
-		b.Node.Data.KeptBy(group)
+		b.Node.Data.SetCommitWaiter(group)
 		s := b.Session(t, commandtest.AWriteSecret)
 		got := make(chan string, 1)
 		go func() { got <- b.Do(t, s, "SET", "k", "v") }()

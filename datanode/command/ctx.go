@@ -97,7 +97,7 @@ func (c *Ctx) Gone() bool { return c.Session.conn.closed.Load() }
 func (c *Ctx) Cursors() *family.Cursors { return c.ex.cursors.of(c.Session.auth.grant.NamespaceID) }
 
 // ReplyBytes returns the client-memory setting, which is the upper bound for the size of a reply.
-func (c *Ctx) ReplyBytes() int64 { return c.ex.Edge().MemoryBytes.Load() }
+func (c *Ctx) ReplyBytes() int64 { return c.ex.ConnLimits().MemoryBytes.Load() }
 
 // Room returns how many more bytes the namespace may store, after subtracting the current batch's writes. A cache
 // may briefly exceed its limit by its spare room, because eviction follows.
@@ -116,7 +116,7 @@ func (c *Ctx) Room() int64 {
 	return limit - c.NS.Counters().Bytes - c.Tx.Growth().Bytes
 }
 
-// RefuseName returns an error if name is longer than the namespace's limit on the size of a value.
-func (c *Ctx) RefuseName(name []byte) Error {
+// CheckNameLength returns an error if name is longer than the namespace's limit on the size of a value.
+func (c *Ctx) CheckNameLength(name []byte) Error {
 	return c.Session.ns.rules.checkValueSize(c.Session.ns.state, [][]byte{name})
 }

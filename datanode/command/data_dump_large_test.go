@@ -135,8 +135,8 @@ func TestLargeDumps(t *testing.T) {
 		lengthened("small"): false, "\xc0\x07": false, compressedZeros(4 << 20): false,
 		compressedZeros(4<<20 + 1): true, lengthened(strings.Repeat("x", 4<<20)): true,
 	} {
-		if d, err := datatype.OpenValue(0, []byte(body), rdb.Redis); err != nil || d.Large() != want {
-			t.Errorf("a string of %d bytes in its dump: Large is %v, %v", len(body), d.Large(), err)
+		if d, err := datatype.OpenValue(0, []byte(body), rdb.Redis); err != nil || d.NeedsSplit() != want {
+			t.Errorf("a string of %d bytes in its dump: Large is %v, %v", len(body), d.NeedsSplit(), err)
 		}
 	}
 }

@@ -1,7 +1,14 @@
 package command
 
 import (
+	"context"
+	"time"
+
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/tidwall/redcon"
 )
 
@@ -153,3 +160,124 @@ const (
 func (b *Batcher) Add(s *Session, cmds []redcon.Command) bool {
 	return b.offer(s, cmds, preloadRoundsMax) == Added
 }
+
+// Deprecated: Use NewBatcher.
+func (e *Executor) NewJoint() *Batcher { return e.NewBatcher() }
+
+// Deprecated: Use ConnLimits.
+func (e *Executor) Edge() *ConnLimits { return e.ConnLimits() }
+
+// Deprecated: Use OpenForwardedSession.
+func (e *Executor) Guest() *ForwardedSession { return e.OpenForwardedSession() }
+
+// Deprecated: Use InterruptForwardedSessions.
+func (e *Executor) HurryGuests() { e.InterruptForwardedSessions() }
+
+// Deprecated: Use CloseRevokedSessions.
+func (e *Executor) EndFallen(v *tenant.View, namespaces []uint64, now time.Time) {
+	e.CloseRevokedSessions(v, namespaces, now)
+}
+
+// Deprecated: Use CloseSessionsIfViewStale.
+func (e *Executor) EndStale() { e.CloseSessionsIfViewStale() }
+
+// Deprecated: Use RunPublishQueue.
+func (e *Executor) TellKept(ctx context.Context) { e.RunPublishQueue(ctx) }
+
+// Deprecated: Use CloseIfSlowSubscriber.
+func (e *Executor) CutLate(s *Session, now time.Time) bool { return e.CloseIfSlowSubscriber(s, now) }
+
+// Deprecated: Use AnnounceTopologyChanges.
+func (e *Executor) TellPlaces(v *tenant.View) { e.AnnounceTopologyChanges(v) }
+
+// Deprecated: Use NotifyBackgroundDeletes.
+func (e *Executor) Swept(v *tenant.View, swept store.Swept) { e.NotifyBackgroundDeletes(v, swept) }
+
+// Deprecated: Use CountExpired.
+func (e *Executor) Expired(namespace uint64, keys, fields int) {
+	e.CountExpired(namespace, keys, fields)
+}
+
+// Deprecated: Use InvalidateAfterFullSync.
+func (e *Executor) Follow() { e.InvalidateAfterFullSync() }
+
+// Deprecated: Use CopyKeyFromStore.
+func (e *Executor) CopyIn(ctx context.Context, namespace uint64, from datatype.Space, key []byte) (refused string) {
+	return e.CopyKeyFromStore(ctx, namespace, from, key)
+}
+
+// Deprecated: Use RestoreLostWrite.
+func (e *Executor) PutBack(ctx context.Context, v *atollpb.LostValue, changed func() (bool, error)) (atollpb.PutBackResult, string) {
+	return e.RestoreLostWrite(ctx, v, changed)
+}
+
+// Deprecated: Use ServeAPIRequest.
+func (e *Executor) Access(ctx context.Context, r *atollpb.AccessRequest, split func([]byte) ([]string, bool)) *atollpb.AccessResponse {
+	return e.ServeAPIRequest(ctx, r, split)
+}
+
+// Deprecated: Use PublishLocally.
+func (e *Executor) Deliver(m *Message) int { return e.PublishLocally(m) }
+
+// Deprecated: Use FailUnconfirmedReplies.
+func (s *Session) Unsure(n int, err error) bool { return s.FailUnconfirmedReplies(n, err) }
+
+// Deprecated: Use OnNamespaceEnter.
+func (s *Session) OnEnter(enter func(namespace uint64)) { s.OnNamespaceEnter(enter) }
+
+// Deprecated: Use CredentialsValid.
+func (s *Session) Holds(v *tenant.View, nowMS int64) bool { return s.CredentialsValid(v, nowMS) }
+
+// Deprecated: Use MemoryBytes.
+func (s *Session) Held() int { return s.MemoryBytes() }
+
+// Deprecated: Use FreeBuffers.
+func (s *Session) Slim() { s.FreeBuffers() }
+
+// Deprecated: Use NamespaceID.
+func (s *Session) Owner() (namespace uint64, spared bool) { return s.NamespaceID() }
+
+// Deprecated: Use SetUnsentBytes.
+func (s *Session) Owe(bytes int) { s.SetUnsentBytes(bytes) }
+
+// Deprecated: Use InterruptWaits.
+func (s *Session) Hurry() { s.InterruptWaits() }
+
+// Deprecated: Use RepliesSuppressed.
+func (s *Session) Silenced() bool { return s.RepliesSuppressed() }
+
+// Deprecated: Use IsSubscriberOrMonitor.
+func (s *Session) Watches() bool { return s.IsSubscriberOrMonitor() }
+
+// Deprecated: Use Wait.
+func (u *PendingCommit) Settled() error { return u.Wait() }
+
+// Deprecated: Use Abandon.
+func (u *PendingCommit) GiveUp() { u.Abandon() }
+
+// Deprecated: Use Interrupt.
+func (f *ForwardedSession) Leave() { f.Interrupt() }
+
+// Deprecated: Use PushQueueBytes.
+func (r *Registry) Pushed() int { return r.PushQueueBytes() }
+
+// Deprecated: Use UnbufferedBytes.
+func (r *Registry) Aside() int { return r.UnbufferedBytes() }
+
+// Deprecated: Use CountRejected.
+func (r *Registry) Reject() { r.CountRejected() }
+
+// Deprecated: Use CountEvicted.
+func (r *Registry) Evict() { r.CountEvicted() }
+
+// Deprecated: Use CountStuck.
+func (r *Registry) Stick() { r.CountStuck() }
+
+// Deprecated: Use ResendAll.
+func (u *Usage) Again() { u.ResendAll() }
+
+// Deprecated: Use CoveredDuration.
+func (u *Usage) Covered() time.Duration { return u.CoveredDuration() }
+
+// Deprecated: Use CheckNameLength.
+func (c *Ctx) RefuseName(name []byte) Error { return c.CheckNameLength(name) }

@@ -48,7 +48,7 @@ func TestFullDisk(t *testing.T) {
 	if want := refused + ":1\r\n+PONG\r\n$1\r\nv\r\n"; pipeline != want {
 		t.Errorf("a pipeline: %q, want %q", pipeline, want)
 	}
-	replies := executeShared(t, b.Executor.NewJoint(), []*command.Session{s, other}, [][]redcon.Command{pipelineOf("SET x v"), pipelineOf("DEL e")})
+	replies := executeShared(t, b.Executor.NewBatcher(), []*command.Session{s, other}, [][]redcon.Command{pipelineOf("SET x v"), pipelineOf("DEL e")})
 	if replies[0] != refused || replies[1] != ":1\r\n" {
 		t.Errorf("two connections at once: %q", replies)
 	}

@@ -46,7 +46,7 @@ func (sc *scratch) prepareCache(w *eviction.Worker, s *Session, locks *store.TxO
 // refillInLoop is called after each cross-connection batch. It evicts if the batch has left a cache short of room, and
 // deletes expired keys if the sweeper is behind.
 func (sc *scratch) refillInLoop(handle StoreHandle) {
-	sc.tx.PaceExpiry(sc.onWait)
+	sc.tx.ThrottleForExpiry(sc.onWait)
 	if c := sc.refill; c != nil {
 		sc.refill = nil
 		c.Refill(handle, sc.onWait)

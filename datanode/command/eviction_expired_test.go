@@ -47,7 +47,7 @@ var writeForms = map[string]func(t *testing.T, n *unswept, set string) string{
 		return n.Pipeline(t, n.s, line("PING"), line("EVAL return(redis.call(unpack(ARGV))) 0 "+set))
 	},
 	"shared batch": func(t *testing.T, n *unswept, set string) string {
-		j := n.Executor.NewJoint()
+		j := n.Executor.NewBatcher()
 		if n.s.Out.Reset(1 << 20); !j.Begin() || !added(j, n.s, pipelineOf(set)) {
 			t.Fatal("the command doesn't join the batch")
 		}

@@ -38,7 +38,7 @@ func TestEvictionMeasuresLargeWrites(t *testing.T) {
 	expectKeys(t, b, s, "a big")
 
 	// The write leaves a cross-connection batch, is discarded once, and takes effect once.
-	other, j := b.Session(t, commandtest.AWriteSecret), b.Executor.NewJoint()
+	other, j := b.Session(t, commandtest.AWriteSecret), b.Executor.NewBatcher()
 	s.Out.Reset(1 << 20)
 	other.Out.Reset(1 << 20)
 	if !j.Begin() || !added(j, s, pipelineOf("INCR a", "APPEND new "+large[:41_000], "INCR a")) || !added(j, other, pipelineOf("INCR a")) {

@@ -286,7 +286,7 @@ func TestEvictionForForwardedWrites(t *testing.T) {
 func TestEvictionLeavesSharedBatch(t *testing.T) {
 	b, s := newCache(t, "allkeys-lru", 2, 0)
 	expect(t, b, s, "SET a 1", "+OK", "SET b 1", "+OK")
-	other, j := b.Session(t, commandtest.AWriteSecret), b.Executor.NewJoint()
+	other, j := b.Session(t, commandtest.AWriteSecret), b.Executor.NewBatcher()
 	s.Out.Reset(1 << 20)
 	other.Out.Reset(1 << 20)
 	if !j.Begin() || !added(j, s, pipelineOf("INCR b", "SET c 1", "INCR b")) || !added(j, other, pipelineOf("INCR b")) {
@@ -312,7 +312,7 @@ func TestEvictionInEventLoop(t *testing.T) {
 	for i := range 100 {
 		sets = append(sets, "SET new"+strconv.Itoa(i)+" v")
 	}
-	got := executeShared(t, b.Executor.NewJoint(), []*command.Session{s}, [][]redcon.Command{pipelineOf(sets...)})
+	got := executeShared(t, b.Executor.NewBatcher(), []*command.Session{s}, [][]redcon.Command{pipelineOf(sets...)})
 	if keys := b.Node.Data.Usage(commandtest.AID).Keys; got[0] != strings.Repeat("+OK\r\n", 100) || keys > 1000 || keys+evictedKeys(t, b, s) != 1100 {
 		t.Errorf("%d keys are left, and the replies are %q", keys, got[0])
 	}
@@ -324,7 +324,7 @@ func TestEventLoopRestoresSpareRoom(t *testing.T) {
 	b, s := newCache(t, "allkeys-lru", limit, 0)
 	setMany(t, b, s, "k", 0, 3*limit, "v") // By now the tracker has all names in memory.
 	for i := range 10 * spare {
-		executeShared(t, b.Executor.NewJoint(), []*command.Session{s}, [][]redcon.Command{pipelineOf("SET new" + strconv.Itoa(i) + " v")})
+		executeShared(t, b.Executor.NewBatcher(), []*command.Session{s}, [][]redcon.Command{pipelineOf("SET new" + strconv.Itoa(i) + " v")})
 		if free := limit - b.Node.Data.Usage(commandtest.AID).Keys; free < spare || free > 2*spare {
 			t.Fatalf("after write %d, there is room for %d keys, want %d to %d", i, free, spare, 2*spare)
 		}
@@ -345,7 +345,7 @@ func TestEventLoopWakesWorker(t *testing.T) {
 		bubbletest.Wait()
 		for i := range 10 {
 			set := func(key string) string { return "SET " + key + strconv.Itoa(i) + " " + strings.Repeat("v", 2500) }
-			executeShared(t, b.Executor.NewJoint(), []*command.Session{s}, [][]redcon.Command{pipelineOf(set("a"), set("b"), set("c"))})
+			executeShared(t, b.Executor.NewBatcher(), []*command.Session{s}, [][]redcon.Command{pipelineOf(set("a"), set("b"), set("c"))})
 			bubbletest.Wait()
 			if free := limit - b.Node.Data.Usage(commandtest.AID).Bytes; free < spare/2 {
 				t.Fatalf("after batch %d, there is room for %d bytes, want at least %d", i, free, spare/2)

@@ -97,7 +97,7 @@ func (e *Executor) invokeRecovering(sc *scratch, c *Ctx, p *planned, args [][]by
 	defer func() {
 		if r := recover(); r != nil {
 			c.Out.Truncate(start)
-			c.Out.Forget()
+			c.Out.ResetErrorCounts()
 			c.Out.Error(ErrorText(e.panicToError(c.Session, c.handle, r)))
 			p.failed = true
 		}

@@ -131,15 +131,15 @@ func NewExecutor(c Config) *Executor {
 	l := &c.Limits
 	setDefault(&l.RunCommands, 128)
 	setDefault(&l.RunBytes, 1<<20)
-	setDefault(&l.ForwardTimeout, l.TimeoutScale.Of(5*time.Second))
+	setDefault(&l.ForwardTimeout, l.TimeoutScale.Scale(5*time.Second))
 	setDefault(&l.ApplyTimeout, 5*time.Second)
-	setDefault(&l.HoldTimeout, l.TimeoutScale.Of(10*time.Second))
+	setDefault(&l.HoldTimeout, l.TimeoutScale.Scale(10*time.Second))
 	setDefault(&l.NamespaceTimeout, 10*time.Second)
 	setDefault(&l.SecretBytesMin, 1)
 	setDefault(&l.ScriptTime, time.Minute)
 	setDefault(&l.BudgetBytes, budget.DefaultBytes)
 	setDefault(&l.EvictionBytes, evict.DefaultBytes)
-	setDefault(&l.EvictTimeout, l.TimeoutScale.Of(3*time.Second))
+	setDefault(&l.EvictTimeout, l.TimeoutScale.Scale(3*time.Second))
 	setDefault(&l.ScriptBytes, 256<<20)
 	if len(l.SentinelNames) == 0 {
 		l.SentinelNames = []string{"mymaster"}

@@ -139,7 +139,7 @@ func TestPingReportsDamageToLocalClients(t *testing.T) {
 	for _, s := range []*command.Session{near, far} {
 		play(t, b, s, []exchange{{"PING", "-NOAUTH Authentication required.\r\n"}})
 	}
-	b.Node.Data.NoteDamage(store.Damage{Err: store.ErrDamage})
+	b.Node.Data.RecordIfCorruption(store.Damage{Err: store.ErrDamage})
 	play(t, b, near, []exchange{{"PING", "-DAMAGED …"}, {"GET k", "-NOAUTH Authentication required.\r\n"}})
 	play(t, b, open, []exchange{{"PING", "-DAMAGED …"}, {"GET k", "$-1\r\n"}})
 	play(t, b, far, []exchange{{"PING", "-NOAUTH Authentication required.\r\n"}})
@@ -165,7 +165,7 @@ func TestRevocationEndsTheSession(t *testing.T) {
 			s := b.Session(t, commandtest.AWriteSecret)
 			tt.change.FromRevision, tt.change.Revision, tt.change.Last = revision, revision+1, true
 			b.Install(t, tt.change)
-			if s.Holds(b.Node.Views.Current(), b.Env.NowMS()) == tt.ends {
+			if s.CredentialsValid(b.Node.Views.Current(), b.Env.NowMS()) == tt.ends {
 				t.Errorf("Holds is %v", !tt.ends)
 			}
 			got := b.Do(t, s, "GET", "k")

@@ -40,7 +40,7 @@ func TestForwardedMemoryIsCharged(t *testing.T) {
 		t.Errorf("large arguments: %.100q", r.RESP)
 	}
 
-	g := b.Executor.Guest()
+	g := b.Executor.OpenForwardedSession()
 	call := func(calls ...[][]byte) string {
 		return string(g.Execute(t.Context(), from, calls, command.PrimaryCallOptions{}).RESP)
 	}

@@ -237,9 +237,9 @@ func (e *Executor) writePrimaryReply(s *Session, p *planned, args [][]byte, g *a
 			e.finishForwardedExec(s, p, r.RESP)
 			return
 		}
-		s.Out.Erred()
+		s.Out.TakeErrorFlag()
 		s.Out.RawReply(r.RESP)
-		p.failed = s.Out.Erred()
+		p.failed = s.Out.TakeErrorFlag()
 	case s.conn.closed.Load() || s.conn.hurried.Load() && !exec && p.cmd.Flags&family.FlagBlocking != 0:
 		s.conn.drop = true // The client has to reconnect and send the command again.
 	case isOverBudget(err):

@@ -52,8 +52,8 @@ func (f *forwardedSessions) remove(s *Session) {
 	delete(f.list, s)
 }
 
-// Guest opens a forwarded session for a client of a replica. The caller must Close it.
-func (e *Executor) Guest() *ForwardedSession {
+// OpenForwardedSession opens a forwarded session for a client of a replica. The caller must Close it.
+func (e *Executor) OpenForwardedSession() *ForwardedSession {
 	f := &ForwardedSession{ex: e, s: &Session{kind: sessionForwarded, Out: family.NewReply(0)}}
 	e.forwardedSessions.add(f.s)
 	return f
@@ -67,9 +67,9 @@ func (f *ForwardedSession) Close() {
 	f.s.Out.ChargeTo(nil)
 }
 
-// Leave interrupts the current command's wait, because the client has disconnected or the node is stopping. Any
+// Interrupt interrupts the current command's wait, because the client has disconnected or the node is stopping. Any
 // goroutine may call it.
-func (f *ForwardedSession) Leave() { f.s.Close() }
+func (f *ForwardedSession) Interrupt() { f.s.Close() }
 
 // Unblock implements CLIENT UNBLOCK for the session's current command. Any goroutine may call it.
 func (f *ForwardedSession) Unblock(withError bool) {
@@ -169,7 +169,7 @@ func (f *ForwardedSession) charge(args [][]byte) bool {
 	}
 	err := f.refusal
 	if err == nil {
-		err = s.forwarded.memory.Reach(s.multi.held() + argumentsSize(args, overhead))
+		err = s.forwarded.memory.GrowTo(s.multi.held() + argumentsSize(args, overhead))
 	}
 	switch {
 	case err == nil, !s.multi.open && is(args[0], "multi"): // Without MULTI, the commands after it would run one by one.
@@ -216,10 +216,10 @@ func (f *ForwardedSession) authenticate(from ForwardOrigin) (r ForwardReply, ok 
 	return ForwardReply{}, true
 }
 
-// HurryGuests interrupts the waits of all forwarded sessions when this node stops. Their replicas then retry on the
+// InterruptForwardedSessions interrupts the waits of all forwarded sessions when this node stops. Their replicas then retry on the
 // next primary.
-func (e *Executor) HurryGuests() {
+func (e *Executor) InterruptForwardedSessions() {
 	for _, s := range e.forwardedSessions.all() {
-		s.Hurry()
+		s.InterruptWaits()
 	}
 }

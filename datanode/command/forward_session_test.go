@@ -40,7 +40,7 @@ func TestForwardedSessions(t *testing.T) {
 func newReplicaAndPrimary(t *testing.T) (primary, replica *commandtest.Bench) {
 	primary, replica, _ = pair(t)
 	replica.Node.OnVisit = func(from command.ForwardOrigin) command.PrimarySession {
-		return &commandtest.LocalPrimarySession{From: from, Guest: primary.Executor.Guest()}
+		return &commandtest.LocalPrimarySession{From: from, Guest: primary.Executor.OpenForwardedSession()}
 	}
 	return primary, replica
 }
@@ -143,14 +143,14 @@ func TestForwardedSessionsCheckTheToken(t *testing.T) {
 		{"t-a-rw", commandtest.AID, "+OK"}, {"t-a-ro", commandtest.AID, "-NOPERM"}, {"nope", commandtest.AID, "-NOAUTH"},
 		{"t-a-rw", commandtest.BID, "-NOAUTH"}, {"", commandtest.AID, "-NOAUTH"}, {"", commandtest.DefaultID, "+OK"},
 	} {
-		g := primary.Executor.Guest()
+		g := primary.Executor.OpenForwardedSession()
 		r := g.Execute(t.Context(), command.ForwardOrigin{TokenID: tt.token, NamespaceID: tt.namespace}, [][][]byte{{[]byte("SET"), []byte("k"), []byte("v")}}, command.PrimaryCallOptions{})
 		if r.Refused != "" || !strings.HasPrefix(string(r.RESP), tt.want) {
 			t.Errorf("token %q in namespace %d: %q, %q", tt.token, tt.namespace, r.Refused, r.RESP)
 		}
 		g.Close()
 	}
-	g := primary.Executor.Guest()
+	g := primary.Executor.OpenForwardedSession()
 	defer g.Close()
 	from := command.ForwardOrigin{TokenID: "t-a-rw", NamespaceID: commandtest.AID}
 	get := [][][]byte{{[]byte("GET"), []byte("k")}}

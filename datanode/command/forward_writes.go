@@ -110,7 +110,7 @@ func (s *Session) forwardOrigin() ForwardOrigin {
 // clientOf returns the client's address, name and settings, which accompany a forwarded command. c is nil unless the
 // command's keys are tracked for client-side caching.
 func (e *Executor) clientOf(s *Session, c *trackedCall) *atollpb.ForwardClient {
-	replyMax := e.Edge().MemoryBytes.Load()
+	replyMax := e.ConnLimits().MemoryBytes.Load()
 	if s.output.bytesMax > 0 {
 		replyMax = min(replyMax, int64(s.output.bytesMax))
 	}
@@ -168,9 +168,9 @@ func (f *forwardedBatch) reply(r ForwardReply) {
 	}
 	f.refuse()
 	f.answered++
-	f.s.Out.Erred()
+	f.s.Out.TakeErrorFlag()
 	f.s.Out.RawReply(r.RESP)
-	p.failed = f.s.Out.Erred()
+	p.failed = f.s.Out.TakeErrorFlag()
 	f.s.noteForwardedReply(&r, f.group, true)
 	f.tracked.answered(f.answered-1, &r)
 	f.ex.chargeScriptCost(f.s, r.scriptCost())

@@ -142,7 +142,7 @@ func (f *Forwarder) authenticate(s *Session, from ForwardOrigin, args [][]byte) 
 	}
 	e.applyGrant(s, v, g)
 	s.chargeNamespace()
-	if err := s.forwarded.memory.Reach(argumentsSize(args, queuedArgOverhead)); err != nil {
+	if err := s.forwarded.memory.GrowTo(argumentsSize(args, queuedArgOverhead)); err != nil {
 		return errorReply(err), false
 	}
 	return ForwardReply{}, true
@@ -151,7 +151,7 @@ func (f *Forwarder) authenticate(s *Session, from ForwardOrigin, args [][]byte) 
 // grantOf returns the rights that a forwarded client's token has in view v.
 func (e *Executor) grantOf(v *tenant.View, from ForwardOrigin) (g tenant.Grant, ok bool) {
 	if from.TokenID == "" {
-		g, ok = v.OpenGrant()
+		g, ok = v.AnonymousGrant()
 	} else {
 		g, ok = v.TokenGrant(from.TokenID, e.env.NowMS())
 	}

@@ -367,7 +367,7 @@ func TestGroupReadsAreAnswered(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	const entries, share = 40, 16 << 20 / 8 // share is an eighth of the minimum client-memory
-	b.Executor.Edge().MemoryBytes.Store(16 << 20)
+	b.Executor.ConnLimits().MemoryBytes.Store(16 << 20)
 	value := strings.Repeat("v", share/10)
 	b.Do(t, s, "XGROUP", "CREATE", "k", "g", "0", "MKSTREAM")
 	for i := range entries {

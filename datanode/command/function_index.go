@@ -9,7 +9,7 @@ import (
 )
 
 // functionSet is an in-memory index of a namespace's Redis functions. Once it has been handed to the store's cache with
-// Tx.Derive, the set is immutable.
+// Tx.SetFunctionIndex, the set is immutable.
 //
 // The store drops the cached set whenever a function changes, whether through a local command, replication or the
 // deletion of the namespace's data. The next call then rebuilds the set from the stored rows. A command that changes
@@ -30,7 +30,7 @@ type function struct {
 
 // functionsOf returns the functions that are visible to tx. It builds and caches the set if necessary.
 func (c *Ctx) functionsOf(tx *store.Tx) *functionSet {
-	if set, ok := tx.Derived().(*functionSet); ok {
+	if set, ok := tx.FunctionIndex().(*functionSet); ok {
 		return set
 	}
 	set := new(functionSet)
@@ -40,7 +40,7 @@ func (c *Ctx) functionsOf(tx *store.Tx) *functionSet {
 	// The error is ignored, because stored functions must stay callable and deletable when the memory budget is
 	// exhausted. FunctionsMax and FunctionNamesMax limit the set's size.
 	_ = c.Session.ns.state.libraries.SetIndexBytes(set.size())
-	tx.Derive(set)
+	tx.SetFunctionIndex(set)
 	return set
 }
 

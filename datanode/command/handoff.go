@@ -81,7 +81,7 @@ func (e *Executor) leavesFor(s *Session, v *tenant.View, g *tenant.Grant) bool {
 		return v.GroupOf(g.NamespaceID).GetPrimary() != e.nodeID()
 	}
 	ns := v.Namespace(g.NamespaceID)
-	return s.handoff.allowed && ns.Owner() != e.groupID() && !ns.ClusterMode && !s.Peer.Sentinel && !g.Open() && !g.Admin()
+	return s.handoff.allowed && ns.Owner() != e.groupID() && !ns.ClusterMode && !s.Peer.Sentinel && !g.IsAnonymous() && !g.Admin()
 }
 
 // leaveBefore reports whether a misplaced session must leave this node or wait before the command args, and
@@ -141,7 +141,7 @@ func (e *Executor) prepareHandoff(s *Session, grant tenant.Grant, cmds []redcon.
 	if s.boundToNode(false) || s.pubsub.subs.size() > followedSubscriptionBytesMax || s.replconf.functions {
 		e.stats.handoffs.closed.Add(1)
 		// Clients send a pipeline again if its connection closes, which is only safe if none of it has run.
-		if partial && !s.multi.open && !s.Silenced() {
+		if partial && !s.multi.open && !s.RepliesSuppressed() {
 			for range cmds {
 				s.Out.Error(string(errHandoffEnds))
 			}
@@ -200,7 +200,7 @@ func (s *Session) travelState() *atollpb.HandoffSession {
 // stayed open, the commands after a failed AUTH or MULTI could run in another context than the client intends.
 func (e *Executor) RefuseHandoff(s *Session, n int, err error) {
 	e.stats.handoffs.failed.Add(1)
-	if text := ErrorText(err); !s.Silenced() {
+	if text := ErrorText(err); !s.RepliesSuppressed() {
 		for range n {
 			s.Out.Error(text)
 		}
@@ -320,5 +320,5 @@ func (e *Executor) requeue(s *Session, c *redcon.Command) {
 		s.multi.aborted = true
 	}
 	s.Out.Truncate(start)
-	s.Out.Forget()
+	s.Out.ResetErrorCounts()
 }

@@ -132,7 +132,7 @@ func (e *Executor) publishEvents(sc *scratch, s *Session) {
 	s.multi.published = nil
 	on := commitPoint{}
 	if sc.ctx.Tx != nil {
-		on = commitPoint{sc.ctx.handle.Store(), sc.tx.RestsOn(), s.ns.durability}
+		on = commitPoint{sc.ctx.handle.Store(), sc.tx.DependencyIndex(), s.ns.durability}
 	}
 	for i := range sc.ctx.eventsSoFar() {
 		for ; len(rest) > 0 && rest[0].after <= i; rest = rest[1:] {
@@ -177,21 +177,21 @@ func eventChannel(kind string, db, more int) []byte {
 	return append(strconv.AppendInt(append(b, '@'), int64(db), 10), "__:"...)
 }
 
-// Swept is called after the store's background expiry or eviction has deleted keys or hash fields, while the keys are
+// NotifyBackgroundDeletes is called after the store's background expiry or eviction has deleted keys or hash fields, while the keys are
 // still locked. It notifies blocked clients, invalidates clients' cached keys and publishes keyspace events.
-func (e *Executor) Swept(v *tenant.View, swept store.Swept) {
+func (e *Executor) NotifyBackgroundDeletes(v *tenant.View, swept store.Swept) {
 	if st, ok := e.stats.namespaces.Load(swept.Namespace); ok {
 		st.(*namespaceState).counters.countEvicted(swept.Keys)
 		st.(*namespaceState).blocked.noteExpired(&swept)
 		e.sweptTracked(st.(*namespaceState), &swept)
 	}
 	ns := v.Namespace(swept.Namespace)
-	if ns == nil || ns.Notify.Told() == 0 {
+	if ns == nil || ns.Notify.Effective() == 0 {
 		return
 	}
 	on := commitPoint{swept.Store, swept.Index, durabilities[ns.Durability]}
 	publish := func(k *store.SweptKey, event string) {
-		if ns.Notify.Tells(event) {
+		if ns.Notify.Includes(event) {
 			e.publishKeyEvent(on, ns.ID, ns.Notify, swept.Index, swept.Database, bytes.Clone(k.Key), event)
 		}
 	}

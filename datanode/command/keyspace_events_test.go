@@ -114,7 +114,7 @@ func TestEventsOfASortAreBounded(t *testing.T) {
 	if got := b.Do(t, s, "SORT_RO", "l", "BY", "nosort", "GET", pattern); !strings.HasPrefix(got, "-") {
 		t.Errorf("answered %.80q", got)
 	}
-	if held := s.Held(); held > 1<<20 {
+	if held := s.MemoryBytes(); held > 1<<20 {
 		t.Errorf("the session holds %d bytes", held)
 	}
 	if got := b.Do(t, s, "SORT_RO", "l", "BY", "nosort", "LIMIT", "0", "10", "GET", pattern); !strings.HasPrefix(got, "*10") {

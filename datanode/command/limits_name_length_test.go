@@ -55,7 +55,7 @@ func TestLongNamesOfBefore(t *testing.T) {
 	b.Node.Data.Namespace(commandtest.AID).Begin(&tx, store.TxOptions{Exclusive: true})
 	space := datatype.Space{Tx: &tx, DB: tx.DB(0), Limits: &datatype.DefaultLimits, Buf: new(datatype.Buffers)}
 	for _, key := range []string{long, "set"} {
-		set := space.FreshSet([]byte(key))
+		set := space.NewSet([]byte(key))
 		set.Append([]byte(long))
 		set.Append([]byte("a"))
 		set.Save()

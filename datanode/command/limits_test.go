@@ -434,17 +434,17 @@ func TestStaleViewTakesNoNewSessions(t *testing.T) {
 	ended := 0
 	open := b.Registry.Open(command.Peer{Remote: "192.0.2.1:1"}, 0, time.Now(), func() { ended++ })
 	t.Cleanup(func() { b.Registry.Remove(open) })
-	b.Executor.EndStale()
+	b.Executor.CloseSessionsIfViewStale()
 	if ended != 0 {
 		t.Error("a session without a token was ended")
 	}
 	b.Node.ViewAge = 0
 	expect(t, b, open, "AUTH "+commandtest.AReadSecret, "+OK")
-	if b.Executor.EndStale(); ended != 0 {
+	if b.Executor.CloseSessionsIfViewStale(); ended != 0 {
 		t.Error("a session was ended by a fresh view")
 	}
 	b.Node.ViewAge = 2 * time.Minute
-	if b.Executor.EndStale(); ended != 1 {
+	if b.Executor.CloseSessionsIfViewStale(); ended != 1 {
 		t.Error("a session whose token may be revoked goes on")
 	}
 	b.Node.ViewAge = time.Minute
@@ -455,7 +455,7 @@ func TestStaleViewTakesNoNewSessions(t *testing.T) {
 func TestBatcherRequiresNewestView(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
-	j := b.Executor.NewJoint()
+	j := b.Executor.NewBatcher()
 	if !j.Begin() {
 		t.Fatal("no lease")
 	}
@@ -475,7 +475,7 @@ func TestRevokedIsRefusedAgain(t *testing.T) {
 	s := b.Session(t, commandtest.AWriteSecret)
 	v := b.Node.Views.Current()
 	b.Install(t, &atollpb.ViewFrame{FromRevision: v.Revision(), Revision: v.Revision() + 1, Last: true, RemovedTokens: []string{"t-a-rw"}})
-	j := b.Executor.NewJoint()
+	j := b.Executor.NewBatcher()
 	if !j.Begin() {
 		t.Fatal("no lease")
 	}
@@ -505,7 +505,7 @@ func TestRevokedWhileAuthenticating(t *testing.T) {
 				before := b.Node.Views.Current()
 				f.FromRevision, f.Revision, f.Last = before.Revision(), before.Revision()+1, true
 				v := b.Install(t, f)
-				b.Executor.EndFallen(v, []uint64{commandtest.AID}, time.Now())
+				b.Executor.CloseRevokedSessions(v, []uint64{commandtest.AID}, time.Now())
 			}
 			return time.Now()
 		}
@@ -560,11 +560,11 @@ func TestRevokedSessionsEnd(t *testing.T) {
 		before := b.Node.Views.Current()
 		f.FromRevision, f.Revision, f.Last = before.Revision(), before.Revision()+1, true
 		b.Install(t, f)
-		v, ids, ok := b.Node.Views.Touched(before)
+		v, ids, ok := b.Node.Views.ChangedNamespaces(before)
 		if !ok {
 			t.Fatal("nothing is known of the change")
 		}
-		b.Executor.EndFallen(v, ids, time.Now())
+		b.Executor.CloseRevokedSessions(v, ids, time.Now())
 	}
 	check := func(write, read, other int) {
 		t.Helper()
@@ -575,11 +575,11 @@ func TestRevokedSessionsEnd(t *testing.T) {
 	end(&atollpb.ViewFrame{Nodes: []*atollpb.Node{{Id: "another"}}})
 	check(0, 0, 0)
 	ids := []uint64{commandtest.AID, commandtest.AID, commandtest.BID, 12345}
-	b.Executor.EndFallen(b.Node.Views.Current(), ids, time.Now())
+	b.Executor.CloseRevokedSessions(b.Node.Views.Current(), ids, time.Now())
 	check(0, 0, 0)
 	v := b.Node.Views.Current() // one view changes several namespaces before their sessions are checked
 	b.Install(t, &atollpb.ViewFrame{FromRevision: v.Revision(), Revision: v.Revision() + 1, Last: true, RemovedTokens: []string{"t-a-rw"}, RemovedNamespaces: []uint64{commandtest.BID}})
-	b.Executor.EndFallen(b.Node.Views.Current(), ids, time.Now())
+	b.Executor.CloseRevokedSessions(b.Node.Views.Current(), ids, time.Now())
 	check(3, 0, 3)
 	end(&atollpb.ViewFrame{Namespaces: []*atollpb.Namespace{{Id: commandtest.AID, Name: "a", State: atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE, Suspended: true}}})
 	check(3, 3, 3)

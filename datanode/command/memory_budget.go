@@ -34,7 +34,7 @@ func (s *Session) reserve(n int) bool {
 	if n < budget.Free {
 		return true
 	}
-	ok := s.Out.Announce(n)
+	ok := s.Out.RequestMemory(n)
 	s.conn.closing = s.conn.closing || !ok
 	return ok
 }
@@ -90,7 +90,7 @@ func (sc *scratch) trim() {
 func (s *Session) Abandon() {
 	s.unsubscribeAll()
 	s.discardMulti()
-	s.Slim()
+	s.FreeBuffers()
 }
 
 // makeRoomForError clears an earlier overflow of the reply buffer, so that a failed batch's error can be written.

@@ -90,15 +90,15 @@ func TestWaitingMessagesAreCharged(t *testing.T) {
 	settle(t, b, func(a *atollpb.Namespace) {
 		a.Durability, a.NotifyEvents = atollpb.Durability_DURABILITY_REPLICATED, "EA"
 	})
-	b.Node.Data.KeptBy(new(behind))
+	b.Node.Data.SetCommitWaiter(new(behind))
 	s := b.Session(t, commandtest.AWriteSecret)
 	const keyBytes, writes = 8 << 10, 3000
 	for range writes {
-		j := b.Executor.NewJoint()
+		j := b.Executor.NewBatcher()
 		if !j.Begin() || !added(j, s, pipelineOf("SET "+strings.Repeat("k", keyBytes)+" 1")) {
 			t.Fatal("the write doesn't join")
 		}
-		j.Execute(new(command.BatchScratch), nil, func(r command.BatchResult) { r.Unsettled.GiveUp() })
+		j.Execute(new(command.BatchScratch), nil, func(r command.BatchResult) { r.Unsettled.Abandon() })
 		j.End()
 		s.Out.Reset(0)
 	}

@@ -112,7 +112,7 @@ func (e *Executor) connectionsMax(v *tenant.View, namespace uint64) uint64 {
 	if tenants := v.Len() - 1; tenants < 2 || namespace == v.Cluster().GetDefaultNamespaceId() { // Admins are in the default namespace.
 		return 0
 	}
-	all := uint64(e.Edge().MaxClients.Load())
+	all := uint64(e.ConnLimits().MaxClients.Load())
 	return all - all/8
 }
 
@@ -217,10 +217,10 @@ func (st *namespaceState) members() []*Session {
 	return inOrder(list)
 }
 
-// EndFallen closes the sessions whose token or namespace is no longer valid in view v. It checks only the given
+// CloseRevokedSessions closes the sessions whose token or namespace is no longer valid in view v. It checks only the given
 // namespaces, so the cost of a metadata change is proportional to the sessions that it affects.
-func (e *Executor) EndFallen(v *tenant.View, namespaces []uint64, now time.Time) {
-	revoked := func(s *Session) bool { return !s.Holds(v, now.UnixMilli()) }
+func (e *Executor) CloseRevokedSessions(v *tenant.View, namespaces []uint64, now time.Time) {
+	revoked := func(s *Session) bool { return !s.CredentialsValid(v, now.UnixMilli()) }
 	for i, id := range namespaces {
 		st, ok := e.stats.namespaces.Load(id)
 		if !ok || (i > 0 && namespaces[i-1] == id) {
@@ -234,9 +234,9 @@ func (e *Executor) EndFallen(v *tenant.View, namespaces []uint64, now time.Time)
 	}
 }
 
-// EndStale closes all sessions that use a token if the node has not heard from the metadata service for longer than
+// CloseSessionsIfViewStale closes all sessions that use a token if the node has not heard from the metadata service for longer than
 // ViewStaleMax. Their tokens may have been revoked in the meantime.
-func (e *Executor) EndStale() {
+func (e *Executor) CloseSessionsIfViewStale() {
 	if !e.viewIsStale() {
 		return
 	}

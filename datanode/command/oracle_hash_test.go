@@ -21,7 +21,7 @@ func TestOracleOfTimedHashes(t *testing.T) {
 				timed := int64(0)
 				rapid.Check(t, func(t *rapid.T) {
 					o.check(t, gen)
-					timed += o.atoll.store().Total().Timed
+					timed += o.atoll.store().TotalCounters().Timed
 				})
 				if timed == 0 {
 					t.Error("no check has left such a hash")

@@ -171,7 +171,7 @@ func otherGroupError(v *tenant.View, namespace uint64, tls bool) string {
 // abandon gives up a batch whose transaction could not begin, because of a move or a long-running script. None of its
 // commands was called.
 func (sc *scratch) abandon(parts []batchPart) {
-	err := sc.tx.Refused()
+	err := sc.tx.CopyError()
 	if err == nil {
 		sc.yieldToScript(parts)
 		return
@@ -187,13 +187,13 @@ func (sc *scratch) abandon(parts []batchPart) {
 func (s *Session) checkCopy(handle StoreHandle, p *planned) error {
 	var reason error
 	switch g := &s.auth.grant; {
-	case !g.Valid() || g.Admin() || g.Open() || s.Peer.Sentinel:
+	case !g.Valid() || g.Admin() || g.IsAnonymous() || s.Peer.Sentinel:
 	case p.flags&family.FlagCounts != 0 || p.cmd.Name == "info":
 		reason = placement.ErrNotArrived
 	case s.isPublish(p):
 		reason = placement.ErrSealed
 	}
-	if reason != nil && errors.Is(placement.Check(s.place.admission, s.namespaceIn(handle.Store()).Copy()), reason) {
+	if reason != nil && errors.Is(placement.Check(s.place.admission, s.namespaceIn(handle.Store()).CopyState()), reason) {
 		return reason
 	}
 	return nil

@@ -49,16 +49,16 @@ func TestOtherGroupsCommandsAreRefused(t *testing.T) {
 		t.Error("an admin's session was handed off")
 	}
 
-	batcher := b.Executor.NewJoint()
+	batcher := b.Executor.NewBatcher()
 	batcher.Begin()
-	if batcher.Add(s, []redcon.Command{{Args: [][]byte{[]byte("PING")}}}) {
+	if batcher.Offer(s, []redcon.Command{{Args: [][]byte{[]byte("PING")}}}) == command.Added {
 		t.Error("the session has joined a cross-connection batch, which opens a transaction")
 	}
 	batcher.End()
 
 	from := command.ForwardOrigin{NamespaceID: commandtest.DefaultID, TokenID: "t-default", Proto: 2}
 	set := [][]byte{[]byte("SET"), []byte("k"), []byte("w")}
-	guest := b.Executor.Guest()
+	guest := b.Executor.OpenForwardedSession()
 	defer guest.Close()
 	for _, r := range []command.ForwardReply{
 		command.NewForwarder(b.Executor).Execute(from, set),
@@ -85,7 +85,7 @@ func TestCommandsAreHeldAtASeal(t *testing.T) {
 				s := b.Session(t, commandtest.AWriteSecret)
 				s.AllowHandoff()
 				setPlacement(t, b, commandtest.AID, &atollpb.Placement{Move: &atollpb.Move{Id: 101, Target: 2}})
-				if err := b.Node.Data.SetCopy(commandtest.AID, 101, placement.Copy{}, placement.Copy{SealedBy: 101, History: "h"}); err != nil {
+				if err := b.Node.Data.SetCopyState(commandtest.AID, 101, placement.Copy{}, placement.Copy{SealedBy: 101, History: "h"}); err != nil {
 					t.Fatal(err)
 				}
 				done := make(chan string, 1)
@@ -97,7 +97,7 @@ func TestCommandsAreHeldAtASeal(t *testing.T) {
 				switch outcome {
 				case "abort":
 					setPlacement(t, b, commandtest.AID, nil)
-					if err := b.Node.Data.SetCopy(commandtest.AID, 101, placement.Copy{SealedBy: 101, History: "h"}, placement.Copy{History: "h"}); err != nil {
+					if err := b.Node.Data.SetCopyState(commandtest.AID, 101, placement.Copy{SealedBy: 101, History: "h"}, placement.Copy{History: "h"}); err != nil {
 						t.Fatal(err)
 					}
 					want += "*1\r\n$-1\r\n:0\r\n"

@@ -31,7 +31,7 @@ type candidate struct {
 // "". A full disk is handled elsewhere.
 func storeWriteRefusal(st *store.Store) Error {
 	switch {
-	case st.Lost() != nil:
+	case st.CheckFilesPresent() != nil:
 		return errLost
 	case st.Damaged() != nil:
 		return errDamaged
@@ -77,7 +77,7 @@ func (c *candidate) flags(st *store.Store) family.Flags {
 	if c.cmd.More != nil {
 		f |= c.cmd.More(c.args)
 	}
-	if f&family.FlagNotes != 0 && c.primary && c.writeRefusal == "" && !st.DiskFull() && !c.session.namespaceIn(st).Held() && c.session.auth.grant.MayWrite() && (c.session.ns.rules == nil || !c.session.ns.rules.readOnly) {
+	if f&family.FlagNotes != 0 && c.primary && c.writeRefusal == "" && !st.DiskFull() && !c.session.namespaceIn(st).IsImporting() && c.session.auth.grant.MayWrite() && (c.session.ns.rules == nil || !c.session.ns.rules.readOnly) {
 		f |= family.FlagWrite
 	}
 	return f
@@ -187,7 +187,7 @@ func checkMembers(c *candidate) string {
 		return ""
 	}
 	writes := c.cmd.Flags&family.FlagWrite != 0 || c.cmd.Flags&family.FlagScript != 0 && c.scriptWrites()
-	takes := func() bool { return c.store.Takes(c.session.ns.durability) }
+	takes := func() bool { return c.store.HasWriteQuorum(c.session.ns.durability) }
 	// If the store is not yet the primary, the write waits for the promotion instead.
 	if writes && !takes() && c.store.Role() == store.Primary && !takes() {
 		return string(errNoReplicas)
@@ -197,7 +197,7 @@ func checkMembers(c *candidate) string {
 
 // checkImport refuses clients' writes while an import from a live Redis server keeps the namespace read-only.
 func checkImport(c *candidate) string {
-	if !c.primary || c.store == nil || c.cmd.Flags&(family.FlagWrite|family.FlagScript) == 0 || !c.session.namespaceIn(c.store).Held() {
+	if !c.primary || c.store == nil || c.cmd.Flags&(family.FlagWrite|family.FlagScript) == 0 || !c.session.namespaceIn(c.store).IsImporting() {
 		return ""
 	}
 	if c.cmd.Flags&family.FlagWrite != 0 && !strings.HasPrefix(c.cmd.full, importPrefix) || c.cmd.Flags&family.FlagScript != 0 && c.scriptWrites() {

@@ -110,14 +110,14 @@ func TestFrozenPrimaryIsNotCutOff(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		b := commandtest.New(t)
 		s := b.Session(t, commandtest.AWriteSecret)
-		b.Node.Data.KeptBy(forgotten{})
+		b.Node.Data.SetCommitWaiter(forgotten{})
 		for _, gap := range []time.Duration{0, time.Minute, time.Second, time.Second} {
 			time.Sleep(gap)
-			b.Executor.TellPlaces(b.Node.Views.Current())
+			b.Executor.AnnounceTopologyChanges(b.Node.Views.Current())
 			expect(t, b, s, "GET k", "-TRYAGAIN ")
 		}
 		time.Sleep(time.Second)
-		b.Executor.TellPlaces(b.Node.Views.Current())
+		b.Executor.AnnounceTopologyChanges(b.Node.Views.Current())
 		expect(t, b, s, "GET k", "-READONLY this node can't reach its group")
 	})
 }

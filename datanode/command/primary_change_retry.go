@@ -183,9 +183,9 @@ func (e *Executor) canRetry(s *Session, again time.Time) (yes bool, other <-chan
 		return false, nil
 	}
 	defer handle.Release()
-	_, other = handle.Store().Duty()
+	_, other = handle.Store().WatchRole()
 	if handle.Primary() {
-		return !isPrimaryChange(handle.Store().Writable()) && !handle.Store().Gathers(s.ns.durability), other
+		return !isPrimaryChange(handle.Store().Writable()) && !handle.Store().AwaitingReplicas(s.ns.durability), other
 	}
 	return primaryTermOf(handle.Group()) != s.request.refusedBy || !e.env.Clock().Before(again), other
 }
@@ -197,14 +197,14 @@ const promotionWait = time.Second
 // awaitPromotion waits until this node, which its view names as the primary, accepts writes. It returns false if the
 // node is not the primary, is stepping down, or takes longer than promotionWait. The caller must hold no lock.
 func (e *Executor) awaitPromotion(ctx context.Context, s *Session) bool {
-	for until := e.env.Clock().Add(e.limits.TimeoutScale.Of(promotionWait)); ; {
+	for until := e.env.Clock().Add(e.limits.TimeoutScale.Scale(promotionWait)); ; {
 		viewChanged := e.node.Changed()
 		handle, err := e.node.Acquire(s.auth.grant.NamespaceID)
 		if err != nil {
 			return false
 		}
-		role, other := handle.Store().Duty()
-		primary, refuses := handle.Primary(), isPrimaryChange(handle.Store().Writable()) || handle.Store().Gathers(s.ns.durability)
+		role, other := handle.Store().WatchRole()
+		primary, refuses := handle.Primary(), isPrimaryChange(handle.Store().Writable()) || handle.Store().AwaitingReplicas(s.ns.durability)
 		handle.Release()
 		left := until.Sub(e.env.Clock())
 		if !primary || !refuses || role == store.Quiesced || left <= 0 || ctx.Err() != nil {

@@ -32,7 +32,7 @@ func hold(t *testing.T) *holding {
 		return nil
 	}
 	h.old.Node.OnVisit = func(from command.ForwardOrigin) command.PrimarySession {
-		return &commandtest.LocalPrimarySession{From: from, Guest: h.new.Executor.Guest()}
+		return &commandtest.LocalPrimarySession{From: from, Guest: h.new.Executor.OpenForwardedSession()}
 	}
 	return h
 }

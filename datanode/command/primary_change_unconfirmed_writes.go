@@ -32,7 +32,7 @@ type pendingEntry struct {
 // didn't answer in time.
 func endedByEpochChange(handle StoreHandle, err error) bool {
 	g := handle.Group()
-	return errors.Is(err, store.ErrMaybe) && handle.Primary() && (handle.Store().Awaited() || handle.Newest().Group(g.GetId()).GetEpoch() != g.GetEpoch())
+	return errors.Is(err, store.ErrMaybe) && handle.Primary() && (handle.Store().HasPendingTransition() || handle.Newest().Group(g.GetId()).GetEpoch() != g.GetEpoch())
 }
 
 // survivesEpochChange waits for the epoch after the entry's, at most until deadline. It reports whether the entry may
@@ -67,10 +67,10 @@ func (e *Executor) checkPending(p pendingEntry) (acknowledged, decided bool) {
 	case data.Applied().Epoch > p.entry.epoch:
 		// The first call waits for the replicas' acknowledgements. The second waits for the primary's lease, which even
 		// a read-only reply needs.
-		return data.Settled(p.entry.index, p.level) == nil && data.Settled(0, store.Async) == nil, true
+		return data.WaitDurable(p.entry.index, p.level) == nil && data.WaitDurable(0, store.Async) == nil, true
 	}
 	// If the epoch continues, the write's wait failed for another reason.
-	return false, g.GetEpoch() == p.entry.epoch && !data.Awaited()
+	return false, g.GetEpoch() == p.entry.epoch && !data.HasPendingTransition()
 }
 
 // recent reports whether the entry belongs to the group's current or previous epoch. If it is older, another node may

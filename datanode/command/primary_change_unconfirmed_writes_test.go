@@ -46,7 +46,7 @@ func TestRepliesAcrossEpochs(t *testing.T) {
 			b := commandtest.NewWith(t, command.All(), command.Limits{HoldTimeout: time.Hour})
 			settle(t, b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_REPLICATED })
 			var renewing sync.WaitGroup
-			b.Node.Data.KeptBy(endingEpoch{func() {
+			b.Node.Data.SetCommitWaiter(endingEpoch{func() {
 				if tt.epochs != nil {
 					b.Node.SetReplica(tt.replica)
 					beginEpochs(t, b, &renewing, new(gathering), tt.epochs, tt.start)
@@ -82,7 +82,7 @@ func beginEpochs(t *testing.T, b *commandtest.Bench, renewing *sync.WaitGroup, n
 	b.Install(t, &atollpb.ViewFrame{FromRevision: revision, Revision: revision + 1, Last: true, Groups: []*atollpb.Group{g}})
 	renewing.Go(func() {
 		b.Node.Data.Stop(store.Replica)
-		b.Node.Data.KeptNextBy(next)
+		b.Node.Data.SetNextCommitWaiter(next)
 		if err := b.Node.Data.BeginEpoch(last, "history", 0); err != nil {
 			t.Error(err)
 		}
@@ -105,15 +105,15 @@ func setAndGet(t *testing.T, b *commandtest.Bench, way string) string {
 // inBatch executes commands in a cross-connection batch, waits for its commit, and returns the replies.
 func inBatch(t *testing.T, b *commandtest.Bench, s *command.Session, lines ...string) string {
 	s.Out.Reset(0)
-	j := b.Executor.NewJoint()
+	j := b.Executor.NewBatcher()
 	if !j.Begin() || !added(j, s, pipelineOf(lines...)) {
 		t.Fatal("the commands don't join")
 	}
 	var u *command.PendingCommit
 	j.Execute(new(command.BatchScratch), nil, func(r command.BatchResult) { u = r.Unsettled })
 	j.End()
-	if err := u.Settled(); err != nil && !command.SurviveEpochChange([]*command.PendingCommit{u}) {
-		s.Unsure(len(lines), err)
+	if err := u.Wait(); err != nil && !command.SurviveEpochChange([]*command.PendingCommit{u}) {
+		s.FailUnconfirmedReplies(len(lines), err)
 	}
 	return string(s.Out.Bytes())
 }
@@ -145,7 +145,7 @@ func (k tooFew) Keep(index uint64, d store.Durability) error {
 // endEpochOnce ends the epoch when a reply first waits for an entry. The same node leads the next epoch, with next as its commit waiter.
 func endEpochOnce(t *testing.T, b *commandtest.Bench, next store.CommitWaiter) (renewing *sync.WaitGroup) {
 	renewing = new(sync.WaitGroup)
-	b.Node.Data.KeptBy(endingEpoch{sync.OnceFunc(func() {
+	b.Node.Data.SetCommitWaiter(endingEpoch{sync.OnceFunc(func() {
 		beginEpochs(t, b, renewing, next, []uint64{2}, b.Node.Data.Applied().Index+1)
 	})})
 	return renewing
@@ -155,7 +155,7 @@ func endEpochOnce(t *testing.T, b *commandtest.Bench, next store.CommitWaiter) (
 func replicated(t *testing.T) *commandtest.Bench {
 	b := commandtest.NewWith(t, command.All(), command.Limits{HoldTimeout: time.Hour})
 	settle(t, b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_REPLICATED })
-	b.Node.Data.KeptBy(complete{})
+	b.Node.Data.SetCommitWaiter(complete{})
 	return b
 }
 
@@ -198,7 +198,7 @@ func (d *deposing) Keep(uint64, store.Durability) error {
 			defer close(d.stopped)
 			d.data.Stop(store.Replica)
 		}()
-		for !d.data.Awaited() && d.data.Role() == store.Primary {
+		for !d.data.HasPendingTransition() && d.data.Role() == store.Primary {
 			runtime.Gosched()
 		}
 		for range 1000 {

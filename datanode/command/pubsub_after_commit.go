@@ -77,7 +77,7 @@ func (e *Executor) publishAfterCommit(b commitPoint, m *Message) {
 		q = &e.publishQueues[1]
 	}
 	q.mu.Lock()
-	if len(q.waiting) == 0 && b.store.IsSettled(b.index, b.level) {
+	if len(q.waiting) == 0 && b.store.IsDurable(b.index, b.level) {
 		q.mu.Unlock()
 		e.Publish(m)
 		return
@@ -96,8 +96,8 @@ func (e *Executor) publishAfterCommit(b commitPoint, m *Message) {
 	wakeUp(q.ready)
 }
 
-// TellKept publishes queued messages as the group commits their writes. It runs until ctx ends.
-func (e *Executor) TellKept(ctx context.Context) {
+// RunPublishQueue publishes queued messages as the group commits their writes. It runs until ctx ends.
+func (e *Executor) RunPublishQueue(ctx context.Context) {
 	var all sync.WaitGroup
 	for i := range e.publishQueues {
 		all.Go(func() {
@@ -126,7 +126,7 @@ func (q *publishQueue) publishNext(e *Executor) bool {
 	}
 	n := q.waiting[0]
 	q.mu.Unlock()
-	if err := n.store.Settled(n.index, n.level); err == nil {
+	if err := n.store.WaitDurable(n.index, n.level); err == nil {
 		e.Publish(n.Message)
 	} else {
 		e.stats.droppedMessages.Add(1)

@@ -41,12 +41,12 @@ func TestEventsWaitForCommit(t *testing.T) {
 		a.Durability, a.NotifyEvents = atollpb.Durability_DURABILITY_REPLICATED, "EA"
 	})
 	group := new(behind)
-	b.Node.Data.KeptBy(group)
+	b.Node.Data.SetCommitWaiter(group)
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		b.Executor.TellKept(ctx)
+		b.Executor.RunPublishQueue(ctx)
 	}()
 	defer func() {
 		cancel()
@@ -55,11 +55,11 @@ func TestEventsWaitForCommit(t *testing.T) {
 	l, s := listener(t, b, commandtest.AReadSecret), b.Session(t, commandtest.AWriteSecret)
 	write := func(line string) (index uint64) {
 		t.Helper()
-		j := b.Executor.NewJoint()
+		j := b.Executor.NewBatcher()
 		if !j.Begin() || !added(j, s, pipelineOf(line)) {
 			t.Fatalf("%s doesn't join", line)
 		}
-		j.Execute(new(command.BatchScratch), nil, func(r command.BatchResult) { r.Unsettled.GiveUp() })
+		j.Execute(new(command.BatchScratch), nil, func(r command.BatchResult) { r.Unsettled.Abandon() })
 		j.End()
 		s.Out.Reset(0)
 		return b.Node.Data.Applied().Index

@@ -65,7 +65,7 @@ type hub struct {
 	topics [subscriptionKinds]map[string]*topic
 	// patternBytes is the total length of all patterns.
 	patternBytes int
-	// patternBudgetExceeded counts the messages whose pattern matching stopped at matchStepsMax. Deliver moves the count to the
+	// patternBudgetExceeded counts the messages whose pattern matching stopped at matchStepsMax. PublishLocally moves the count to the
 	// node's statistics.
 	patternBudgetExceeded atomic.Uint64
 	retained              retainedMessages
@@ -404,14 +404,14 @@ func (e *Executor) Publish(m *Message) int {
 		m.FromPrimary = true
 		e.retainFor(&e.namespaceState(m.Namespace).hub, epoch)
 	}
-	receivers := e.Deliver(m)
+	receivers := e.PublishLocally(m)
 	e.node.Publish(m)
 	return receivers
 }
 
-// Deliver sends a message to the subscribers on this node only, and returns their number. It is called directly for
+// PublishLocally sends a message to the subscribers on this node only, and returns their number. It is called directly for
 // messages that arrive from other nodes.
-func (e *Executor) Deliver(m *Message) int {
+func (e *Executor) PublishLocally(m *Message) int {
 	found, ok := e.stats.namespaces.Load(m.Namespace)
 	if !ok || len(m.Channel) > channelBytesMax {
 		return 0

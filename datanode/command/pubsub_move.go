@@ -92,7 +92,7 @@ func (e *Executor) retain(h *hub, m *Message) {
 	if r.forEpoch() && m.Relayed { // Subscribers may have got it on the former primary.
 		return
 	}
-	if !r.active.Load() || r.bytes+size > retainedBytesMax || int64(e.sessions.Pushed()+size) > e.sessions.pushed.BytesMax()/2 {
+	if !r.active.Load() || r.bytes+size > retainedBytesMax || int64(e.sessions.PushQueueBytes()+size) > e.sessions.pushed.BytesMax()/2 {
 		h.dropRetained()
 		return
 	}

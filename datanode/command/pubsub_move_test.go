@@ -29,7 +29,7 @@ func TestSubscriberArrivesAfterMessages(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubbletest.Run(t, func(t *testing.T) {
 				b := commandtest.NewWith(t, command.All(), command.Limits{HoldTimeout: 10 * time.Second})
-				b.Executor.Edge().MemoryBytes.Store(1 << 30)
+				b.Executor.ConnLimits().MemoryBytes.Store(1 << 30)
 				list := &atollpb.HandoffSubscriptions{
 					Channels: [][]byte{[]byte("c")}, Patterns: [][]byte{[]byte("p*")}, ShardChannels: [][]byte{[]byte("s")}, PlacedBy: moveHere(t, b),
 				}
@@ -55,8 +55,8 @@ func TestSubscriberArrivesAfterMessages(t *testing.T) {
 				if got := string(s.Out.Bytes()); name == "in time" && (err != nil || got != replayed) || name != "in time" && err == nil {
 					t.Errorf("got %q, %v", got, err)
 				}
-				if dropped := name == "late" || name == "too many messages"; dropped != (b.Registry.Pushed() == 0) {
-					t.Errorf("%d bytes of messages are counted", b.Registry.Pushed())
+				if dropped := name == "late" || name == "too many messages"; dropped != (b.Registry.PushQueueBytes() == 0) {
+					t.Errorf("%d bytes of messages are counted", b.Registry.PushQueueBytes())
 				}
 			})
 		})
@@ -67,7 +67,7 @@ func TestPublishWaitsAtASeal(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		b := commandtest.New(t)
 		setPlacement(t, b, commandtest.AID, &atollpb.Placement{Move: &atollpb.Move{Id: 101, Target: 2}})
-		if err := b.Node.Data.SetCopy(commandtest.AID, 101, placement.Copy{}, placement.Copy{SealedBy: 101, History: "h"}); err != nil {
+		if err := b.Node.Data.SetCopyState(commandtest.AID, 101, placement.Copy{}, placement.Copy{SealedBy: 101, History: "h"}); err != nil {
 			t.Fatal(err)
 		}
 		expect(t, b, b.Session(t, commandtest.AWriteSecret), "PUBLISH c m", "-TRYAGAIN")

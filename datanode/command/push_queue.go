@@ -39,9 +39,11 @@ func (s *Session) TakePushes() bool {
 // not block.
 func (s *Session) OnPushes(notify func()) { s.push.OnMessages(notify) }
 
-// CutLate closes a session whose message queue has exceeded the soft limit for too long, and reports whether it did.
+// CloseIfSlowSubscriber closes a session whose message queue has exceeded the soft limit for too long, and reports whether it did.
 // Any goroutine may call it.
-func (e *Executor) CutLate(s *Session, now time.Time) bool { return s.push.DisconnectIfSlow(now) }
+func (e *Executor) CloseIfSlowSubscriber(s *Session, now time.Time) bool {
+	return s.push.DisconnectIfSlow(now)
+}
 
 // openPushes creates the session's message queue if necessary, and charges its new messages to the session's current
 // namespace.

@@ -11,11 +11,11 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// CopyIn copies a key from another store into a namespace, and replaces any key of that name. It returns the reason if
+// CopyKeyFromStore copies a key from another store into a namespace, and replaces any key of that name. It returns the reason if
 // the write is refused. It behaves like a client's RESTORE with REPLACE: it is atomic, obeys the namespace's limits and
 // durability level, and is noticed by blocked clients, WATCH and CLIENT TRACKING. But it copies rows instead of a dump,
 // so the value needn't fit into memory. If the other store doesn't have the key, nothing changes.
-func (e *Executor) CopyIn(ctx context.Context, namespace uint64, from datatype.Space, key []byte) (refused string) {
+func (e *Executor) CopyKeyFromStore(ctx context.Context, namespace uint64, from datatype.Space, key []byte) (refused string) {
 	row, ok := from.Row(key)
 	if !ok {
 		return ""

@@ -16,11 +16,11 @@ import (
 // the restoring session, or a client has written the key meanwhile and the operator asked to overwrite such writes.
 const restoreAttemptsMax = 10
 
-// PutBack restores, on the primary, a write that a failover has lost. It acts as a client of the namespace, with WATCH,
+// RestoreLostWrite restores, on the primary, a write that a failover has lost. It acts as a client of the namespace, with WATCH,
 // MULTI and RESTORE or DEL, so limits and durability apply and blocked clients are served. The callback changed reports
-// whether the key was written since the failover. PutBack calls it after WATCH, so that either the callback or WATCH
+// whether the key was written since the failover. RestoreLostWrite calls it after WATCH, so that either the callback or WATCH
 // detects every newer write.
-func (e *Executor) PutBack(ctx context.Context, v *atollpb.LostValue, changed func() (bool, error)) (atollpb.PutBackResult, string) {
+func (e *Executor) RestoreLostWrite(ctx context.Context, v *atollpb.LostValue, changed func() (bool, error)) (atollpb.PutBackResult, string) {
 	for try := 1; ; try++ {
 		w := &lostWriteRestorer{internalSession: e.newInternalSession(ctx, int(v.GetDb())), v: v}
 		result, refused, again := w.write(changed)

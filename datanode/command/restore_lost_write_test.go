@@ -21,7 +21,7 @@ func TestPutBackSaysWhy(t *testing.T) {
 	refused := func(want string) {
 		t.Helper()
 		v := &atollpb.LostValue{NamespaceId: commandtest.AID, Key: []byte("new"), Dump: []byte(dump), Overwrite: true}
-		if _, got := b.Executor.PutBack(t.Context(), v, nil); !strings.HasPrefix(got, want) {
+		if _, got := b.Executor.RestoreLostWrite(t.Context(), v, nil); !strings.HasPrefix(got, want) {
 			t.Errorf("refused with %q, want %s", got, want)
 		}
 	}
@@ -32,7 +32,7 @@ func TestPutBackSaysWhy(t *testing.T) {
 	bound(t, b, &atollpb.Limits{})
 	b.Node.Data.Stop(store.Quiesced)
 	refused("TRYAGAIN") // after the hold timeout
-	b.Node.Data.NoteDamage(store.Damage{Err: store.ErrDamage})
+	b.Node.Data.RecordIfCorruption(store.Damage{Err: store.ErrDamage})
 	refused("DAMAGED")
 }
 
@@ -52,7 +52,7 @@ func TestPutBackAcrossANewView(t *testing.T) {
 	_, dump, _ := strings.Cut(strings.TrimSuffix(b.Do(t, s, "DUMP", "k"), "\r\n"), "\r\n")
 	for n := int64(1); readings.Swap(n) <= 0; n++ {
 		v := &atollpb.LostValue{NamespaceId: commandtest.AID, Key: fmt.Append(nil, "new", n), Dump: []byte(dump), IfAbsent: true}
-		if got, refused := b.Executor.PutBack(t.Context(), v, nil); got != atollpb.PutBackResult_PUT_BACK_RESULT_DONE {
+		if got, refused := b.Executor.RestoreLostWrite(t.Context(), v, nil); got != atollpb.PutBackResult_PUT_BACK_RESULT_DONE {
 			t.Errorf("with a view at reading %d: %v %s", n, got, refused)
 		}
 	}

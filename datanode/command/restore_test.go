@@ -23,7 +23,7 @@ import (
 // restoreFromB replaces namespace A's data with namespace B's, outside any session, as the restore of a whole namespace does.
 func restoreFromB(t *testing.T, b *commandtest.Bench) {
 	data := b.Node.Data
-	stage := data.Stage(commandtest.AID, 0, 0)
+	stage := data.NewStage(commandtest.AID, 0, 0)
 	if _, err := data.EachRow(t.Context(), commandtest.BID, stage.Add); err != nil {
 		t.Fatal(err)
 	}
@@ -35,7 +35,7 @@ func restoreFromB(t *testing.T, b *commandtest.Bench) {
 	data.Namespace(commandtest.AID).Begin(&tx, store.TxOptions{Write: true, Exclusive: true, Patient: true})
 	defer tx.End()
 	defer tx.ListenForAll()()
-	if err := tx.AdoptStage(stage); err != nil {
+	if err := tx.AttachStage(stage); err != nil {
 		t.Fatal(err)
 	}
 	if err := tx.Commit(store.Async); err != nil {
@@ -48,7 +48,7 @@ func copyFromB(t *testing.T, b *commandtest.Bench, key string) (refused string) 
 	var tx store.Tx
 	b.Node.Data.Namespace(commandtest.BID).Begin(&tx, store.TxOptions{})
 	defer tx.End()
-	return b.Executor.CopyIn(t.Context(), commandtest.AID, datatype.Space{Tx: &tx, DB: tx.DB(0)}, []byte(key))
+	return b.Executor.CopyKeyFromStore(t.Context(), commandtest.AID, datatype.Space{Tx: &tx, DB: tx.DB(0)}, []byte(key))
 }
 
 // However a namespace's data is replaced, its blocked clients are served in order, watching transactions abort, and tracking clients get
@@ -65,7 +65,7 @@ func TestSwappedDataIsNoticed(t *testing.T) {
 			}
 		},
 		"unflush": func(t *testing.T, b *commandtest.Bench) {
-			if refused := b.Executor.Unflush(t.Context(), commandtest.AID, b.Node.Data.Namespace(commandtest.AID).Aside()[0].Flush); refused != "" {
+			if refused := b.Executor.Unflush(t.Context(), commandtest.AID, b.Node.Data.Namespace(commandtest.AID).DetachedFlushes()[0].Flush); refused != "" {
 				t.Fatal(refused)
 			}
 		},
@@ -177,7 +177,7 @@ func TestCopyInFromUnreadableStore(t *testing.T) {
 	defer readsLeft.Store(math.MaxInt64)
 	for reads := int64(0); ; reads = 2*reads + 1 {
 		readsLeft.Store(reads)
-		refused := b.Executor.CopyIn(t.Context(), commandtest.AID, from, []byte("list"))
+		refused := b.Executor.CopyKeyFromStore(t.Context(), commandtest.AID, from, []byte("list"))
 		if refused == "" && reads > 0 {
 			break
 		}

@@ -135,7 +135,7 @@ func (e *Executor) executeBatch(s *Session, handle StoreHandle, cmds []redcon.Co
 	part := &sc.parts[0]
 	part.session, part.cmds = s, cmds
 	e.transact(sc, sc.parts[:], handle, data)
-	sc.tx.PaceExpiry(nil)
+	sc.tx.ThrottleForExpiry(nil)
 	part.session, part.cmds = nil, nil
 	return part.done
 }
@@ -156,7 +156,7 @@ func (e *Executor) transact(sc *scratch, parts []batchPart, handle StoreHandle, 
 			sc.ctx.Events = &sc.events
 		}
 		sc.ctx.NS = s.namespaceIn(handle.Store())
-		sc.ctx.NS.Promise(s.ns.durability, handle.View().Revision())
+		sc.ctx.NS.SetDurability(s.ns.durability, handle.View().Revision())
 		locks := e.lockPlan(sc, parts, handle)
 		var tracker *evict.Tracker
 		if r := s.ns.rules; r != nil && r.evicts {
@@ -166,7 +166,7 @@ func (e *Executor) transact(sc *scratch, parts []batchPart, handle StoreHandle, 
 			sc.abandon(parts)
 			return
 		}
-		sc.tx.Track(tracker)
+		sc.tx.SetEvictionTracker(tracker)
 		sc.ctx.Tx, onlyFrees = &sc.tx, locks.Frees
 		sc.listen(s.ns.state)
 	}
@@ -259,9 +259,9 @@ func (e *Executor) callPart(sc *scratch, part *batchPart, room int, others bool)
 		case kindQueue:
 			s.queue(p.cmd, &part.cmds[i])
 		case kindAnswered:
-			s.Out.Erred()
+			s.Out.TakeErrorFlag()
 			s.Out.RawReply(s.multi.primaryReplies[i])
-			p.failed = s.Out.Erred()
+			p.failed = s.Out.TakeErrorFlag()
 		default:
 			if err := e.callCommand(sc, part, i, others); err != nil {
 				return false, err
@@ -341,12 +341,12 @@ func (e *Executor) invoke(sc *scratch, c *Ctx, p *planned, args [][]byte) (refus
 	if p.kind == kindData {
 		c.Database, c.DB = s.DB, c.Tx.DB(s.DB)
 	}
-	c.Out.Erred() // Reset both, so that only this call's errors count.
+	c.Out.TakeErrorFlag() // Reset both, so that only this call's errors count.
 	_ = c.Out.TakeRefusal()
 	if c.Tx != nil {
 		c.Tx.EndCommand()
 		if len(args) > argsFree {
-			c.Tx.Use(len(args) * argBytes)
+			c.Tx.ChargeWorking(len(args) * argBytes)
 		}
 	}
 	if r := s.ns.rules; r != nil && r.evicts && p.kind == kindData && p.cmd.touches(s) {
@@ -356,7 +356,7 @@ func (e *Executor) invoke(sc *scratch, c *Ctx, p *planned, args [][]byte) (refus
 	} else {
 		p.cmd.Run(&c.Ctx)
 	}
-	if p.failed = c.Out.Erred(); p.failed {
+	if p.failed = c.Out.TakeErrorFlag(); p.failed {
 		refusal = c.Out.TakeRefusal()
 	}
 	if c.changes != nil {
@@ -391,7 +391,7 @@ func (e *Executor) commit(sc *scratch, parts []batchPart) (err error) {
 	err = e.commitAndPublish(sc, s, store.Later)
 	sc.hadNoWrite = sc.hadNoWrite || sc.tx.Index() == 0
 	if err == nil && s.ns.durability != store.Async {
-		*sc.awaitIndex = max(*sc.awaitIndex, sc.tx.RestsOn())
+		*sc.awaitIndex = max(*sc.awaitIndex, sc.tx.DependencyIndex())
 	}
 	return err
 }
@@ -406,5 +406,5 @@ func (e *Executor) commitAndPublish(sc *scratch, s *Session, durability store.Du
 		return err
 	}
 	e.publishEvents(sc, s)
-	return sc.tx.Await(durability)
+	return sc.tx.WaitDurable(durability)
 }

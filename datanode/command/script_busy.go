@@ -101,9 +101,9 @@ func (ls *longScripts) blocking(p *planned, db int, args [][]byte) (since time.D
 	defer ls.mu.Unlock()
 	for _, l := range ls.list {
 		tx := l.script.ctx.Tx
-		bars := all || tx.Alone()
+		bars := all || tx.IsExclusive()
 		for _, at := range p.cmd.Keys.Positions(args, nil) {
-			bars = bars || tx.Bars(store.HashKey(db, args[at]), write)
+			bars = bars || tx.BlocksKey(store.HashKey(db, args[at]), write)
 		}
 		if bars {
 			if ls.changed == nil {

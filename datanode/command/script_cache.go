@@ -53,6 +53,6 @@ func (e *Executor) reclaimScripts(st *namespaceState, bytes int, refused *budget
 	if largest == nil {
 		return false
 	}
-	largest.Halve()
+	largest.EvictHalf()
 	return true
 }

@@ -129,7 +129,7 @@ func (c *Ctx) runScript(x *script.Execution) {
 	}
 	panicked, again := h.panicked, h.restart
 	if panicked == nil && err != nil && !again && c.shared {
-		x.Script.SetAlone()
+		x.Script.ExcludeFromSharedBatches()
 		again = true
 	}
 	// If the script will be retried, only the retry is shown in MONITOR and counts against rate limits.
@@ -199,7 +199,7 @@ func (h *scriptCall) Call(args [][]byte, out *family.Reply) (err error) {
 		}
 	}
 	if p.flags&family.FlagWrite != 0 && p.cmd.adds() {
-		c.Tx.Adds()
+		c.Tx.AllowGrowth()
 	}
 	if p.kind != kindData { // A command such as INFO must see the script's earlier calls in the statistics.
 		h.stats.flush(c)
@@ -287,7 +287,7 @@ func (h *scriptCall) mustRestart(args [][]byte) bool {
 		h.script.Undeclared.Store(true)
 		outer.Session.request.scriptFlags |= family.FlagExclusive
 	case outer.crossConnection && p.kind == kindData && p.flags&family.FlagShort == 0:
-		h.script.SetAlone()
+		h.script.ExcludeFromSharedBatches()
 	case p.flags&publishes == publishes && outer.Flags&publishes != publishes && !outer.Session.multi.open:
 		h.script.Publishes.Store(true)
 		outer.Session.request.scriptFlags |= publishes
@@ -319,7 +319,7 @@ func (h *scriptCall) holdsLocks(args [][]byte) bool {
 		other, also = p.cmd.Other(args)
 	}
 	for _, at := range h.positions {
-		if !c.Tx.Holds(store.HashKey(db, args[at])) || also && !c.Tx.Holds(store.HashKey(other, args[at])) {
+		if !c.Tx.HoldsLock(store.HashKey(db, args[at])) || also && !c.Tx.HoldsLock(store.HashKey(other, args[at])) {
 			return false
 		}
 	}
@@ -371,9 +371,9 @@ func (h *scriptCall) Goes(on time.Duration) error {
 	case on > c.ex.limits.ScriptTime:
 		c.ex.log.Warn("ended a script that ran for longer than script-time", "namespace_id", c.Session.ns.state.id, "sha", h.script.SHA)
 		return errScriptTime
-	case on > scriptGrace && c.handle.Primary() && c.handle.Store().Awaited():
+	case on > scriptGrace && c.handle.Primary() && c.handle.Store().HasPendingTransition():
 		return store.ErrQuiesced // The batch is retried, like any write during a change of the primary.
-	case on > scriptGrace && c.Tx.Awaited():
+	case on > scriptGrace && c.Tx.ShouldEndSoon():
 		return errScriptAwaited
 	}
 	return nil

@@ -41,7 +41,7 @@ func TestClosingConnectionDoesNotWaitForAScript(t *testing.T) {
 	b := commandtest.New(t)
 	s, closing := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)
 	expect(t, b, b.Session(t, commandtest.AdminSecret), "CONFIG SET busy-reply-threshold 3600000", "+OK")
-	closing.Hurry()
+	closing.InterruptWaits()
 	done := make(chan string)
 	go func() { done <- b.Do(t, s, "EVAL", "while true do end", "1", "k") }()
 	got := ":0\r\n"

@@ -34,7 +34,7 @@ const (
 type roleState struct {
 	cutOff atomic.Bool
 
-	// Only the goroutine that calls Executor.TellPlaces to announce role changes uses these three fields.
+	// Only the goroutine that calls Executor.AnnounceTopologyChanges to announce role changes uses these three fields.
 	primary   bool
 	leaseless time.Time // When the primary was first seen without a lease; zero if it has one.
 	observed  time.Time // When the role was last checked.
@@ -45,7 +45,7 @@ type roleState struct {
 
 // closeSoon interrupts a session's waits, and schedules it to be closed after closeAfter.
 func (s *roleState) closeSoon(session *Session, now time.Time) {
-	session.Hurry()
+	session.InterruptWaits()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closing == nil {
@@ -71,7 +71,7 @@ func (s *roleState) due(now time.Time) (list []*Session) {
 
 // lacksLease reports whether the store is the primary but has no valid lease, and so may not answer clients.
 func lacksLease(st *store.Store) bool {
-	return st.Role() == store.Primary && !st.IsSettled(0, store.Async)
+	return st.Role() == store.Primary && !st.IsDurable(0, store.Async)
 }
 
 // checkCutOff replaces checkPrimary on a primary that is cut off from its group. It refuses the data commands of this

@@ -123,7 +123,7 @@ func (c *Ctx) hub() *hub {
 // without a token is in the default namespace, but is told this node's group, which may not be the owner.
 func (c *Ctx) sharesNamespaceEvents() bool {
 	s := c.Session
-	return s.ns.state != nil && (!s.auth.grant.Open() || c.handle == nil || tenant.GroupID(c.handle.Group()) == placement.FirstGroup)
+	return s.ns.state != nil && (!s.auth.grant.IsAnonymous() || c.handle == nil || tenant.GroupID(c.handle.Group()) == placement.FirstGroup)
 }
 
 // noteMasterName records the name under which a client has asked for the primary.
@@ -258,10 +258,10 @@ func eventAddress(address string) string {
 	return host + " " + port
 }
 
-// TellPlaces announces changes of the primary and the replicas. It publishes Sentinel events, and closes the
+// AnnounceTopologyChanges announces changes of the primary and the replicas. It publishes Sentinel events, and closes the
 // connections of clients that should move to another node. A single goroutine must call it, for each new view and about
 // once a second.
-func (e *Executor) TellPlaces(v *tenant.View) {
+func (e *Executor) AnnounceTopologyChanges(v *tenant.View) {
 	if v != nil {
 		e.announceChanges(v)
 		e.disconnectClients()

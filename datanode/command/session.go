@@ -166,15 +166,15 @@ func (s *Session) LastActive() time.Time { return time.UnixMilli(s.activity.last
 // Touch records that the client has sent or received data. Any goroutine may call it.
 func (s *Session) Touch(now time.Time) { s.activity.lastActiveMS.Store(now.UnixMilli()) }
 
-// Holds reports whether the session's credentials are still valid in view v at time nowMS. The result is false if the
+// CredentialsValid reports whether the session's credentials are still valid in view v at time nowMS. The result is false if the
 // token has expired, or if the token or its namespace was deleted. It is true for an unauthenticated session. Any
-// goroutine may call Holds.
-func (s *Session) Holds(v *tenant.View, nowMS int64) bool {
+// goroutine may call CredentialsValid.
+func (s *Session) CredentialsValid(v *tenant.View, nowMS int64) bool {
 	g := s.sharedGrant()
 	if !g.Valid() {
 		return true
 	}
-	_, ok := v.Renew(g, nowMS)
+	_, ok := v.RenewGrant(g, nowMS)
 	return ok
 }
 
@@ -192,28 +192,28 @@ func (s *Session) hasToken() bool {
 	return g.Valid() && g.TokenID != ""
 }
 
-// Held returns the memory of the session's buffers in bytes, including replies, subscriptions and the working memory of
-// batches. Only the goroutine that executes the session's commands may call Held, but it may do so in the middle of a
+// MemoryBytes returns the memory of the session's buffers in bytes, including replies, subscriptions and the working memory of
+// batches. Only the goroutine that executes the session's commands may call MemoryBytes, but it may do so in the middle of a
 // batch.
-func (s *Session) Held() int {
+func (s *Session) MemoryBytes() int {
 	sc, names := &s.scratch, 0
 	if s.pubsub.subs != nil {
 		names = s.pubsub.subs.bytes
 	}
 	names += s.tracking.mode().bytes()
-	return names + s.primary.bytes + s.Out.Held() + sc.events.Held() + s.multi.held() + s.block.waiter.Load().held() + sc.tx.Held() + cap(sc.spare) + cap(sc.changes.names) + cap(sc.parts[0].plan)*int(unsafe.Sizeof(planned{})) +
+	return names + s.primary.bytes + s.Out.BufferBytes() + sc.events.BufferBytes() + s.multi.held() + s.block.waiter.Load().held() + sc.tx.RetainedBytes() + cap(sc.spare) + cap(sc.changes.names) + cap(sc.parts[0].plan)*int(unsafe.Sizeof(planned{})) +
 		(cap(sc.hashes)+cap(sc.positions))*int(unsafe.Sizeof(0))
 }
 
-// Slim frees the session's reply and scratch buffers. It may only be called between pipelines.
-func (s *Session) Slim() {
+// FreeBuffers frees the session's reply and scratch buffers. It may only be called between pipelines.
+func (s *Session) FreeBuffers() {
 	s.Out.Reset(0)
 	s.scratch = scratch{}
 }
 
-// Owner returns the ID of the session's namespace, or 0 if it has none. spared is true if the connection is exempt from
+// NamespaceID returns the ID of the session's namespace, or 0 if it has none. spared is true if the connection is exempt from
 // eviction under memory pressure, because an admin has set CLIENT NO-EVICT. Any goroutine may call it.
-func (s *Session) Owner() (namespace uint64, spared bool) {
+func (s *Session) NamespaceID() (namespace uint64, spared bool) {
 	s.info.mu.Lock()
 	defer s.info.mu.Unlock()
 	g := &s.info.grant
@@ -228,5 +228,5 @@ func (s *Session) AnonymousSince() (since time.Time, ok bool) {
 	return s.info.anonymousSince, !s.info.grant.Valid()
 }
 
-// Owe records, for CLIENT LIST, how many reply bytes the client has not yet read. Any goroutine may call it.
-func (s *Session) Owe(bytes int) { s.activity.unsentBytes.Store(int64(bytes)) }
+// SetUnsentBytes records, for CLIENT LIST, how many reply bytes the client has not yet read. Any goroutine may call it.
+func (s *Session) SetUnsentBytes(bytes int) { s.activity.unsentBytes.Store(int64(bytes)) }

@@ -34,11 +34,11 @@ func (s *Session) Close() {
 	if cancel := s.conn.cancel.Load(); cancel != nil {
 		(*cancel)()
 	}
-	s.Hurry()
+	s.InterruptWaits()
 }
 
-// Hurry ends the session's current wait, if any, and makes all later waits return at once. Any goroutine may call it.
-func (s *Session) Hurry() {
+// InterruptWaits ends the session's current wait, if any, and makes all later waits return at once. Any goroutine may call it.
+func (s *Session) InterruptWaits() {
 	s.conn.hurried.Store(true)
 	if w := s.conn.wake.Swap(nil); w != nil {
 		close(*w)
@@ -69,7 +69,7 @@ func (c *connState) withTimeout(ctx context.Context, d time.Duration) (context.C
 	}
 }
 
-// waitFor waits for at most d. It returns earlier if either of the two channels is closed, if Hurry or Close is called,
+// waitFor waits for at most d. It returns earlier if either of the two channels is closed, if InterruptWaits or Close is called,
 // or if ctx ends. The caller must hold no lock.
 func (c *connState) waitFor(ctx context.Context, d time.Duration, changed, ended <-chan struct{}) {
 	wake := make(chan struct{})

@@ -162,7 +162,7 @@ func TestBatcherRefusesStaleReads(t *testing.T) {
 	primary, replica := laggingPair(t)
 	reader := replica.Session(t, commandtest.AWriteSecret)
 	expect(t, replica, replica.Session(t, commandtest.AWriteSecret), "SET k v", "+OK")
-	batcher := replica.Executor.NewJoint()
+	batcher := replica.Executor.NewBatcher()
 	if !batcher.Begin() {
 		t.Fatal("no store handle")
 	}

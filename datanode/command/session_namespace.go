@@ -29,8 +29,8 @@ type boundNamespace struct {
 // configure copies the namespace's settings.
 func (b *boundNamespace) configure(ns *tenant.Namespace) {
 	b.rules = b.state.rulesOf(ns)
-	if classes := ns.Notify.Told(); classes != b.notify {
-		b.notify, b.wantsEvent = classes, classes.Tells
+	if classes := ns.Notify.Effective(); classes != b.notify {
+		b.notify, b.wantsEvent = classes, classes.Includes
 	}
 	b.durability, b.ignoreSelect = durabilities[ns.Durability], ns.IgnoreSelect
 }
@@ -72,13 +72,13 @@ func (e *Executor) renewGrant(s *Session, v *tenant.View, nowMS int64) bool {
 			s.auth.view = nil
 			return true
 		}
-		if g, ok := v.OpenGrant(); ok && s.Peer.Loopback {
+		if g, ok := v.AnonymousGrant(); ok && s.Peer.Loopback {
 			e.applyGrant(s, v, g)
 			s.ns.countConnection()
 		}
 		return true
 	}
-	g, ok := v.Renew(s.auth.grant, nowMS)
+	g, ok := v.RenewGrant(s.auth.grant, nowMS)
 	if !ok {
 		s.auth.view = nil // Make the next call check again, and fail again.
 		return false

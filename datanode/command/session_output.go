@@ -25,8 +25,8 @@ const (
 	replySkipping // The current command gets no reply.
 )
 
-// Silenced reports whether CLIENT REPLY currently suppresses replies.
-func (s *Session) Silenced() bool { return s.output.mode != replyOn }
+// RepliesSuppressed reports whether CLIENT REPLY currently suppresses replies.
+func (s *Session) RepliesSuppressed() bool { return s.output.mode != replyOn }
 
 // finishReplies is called when commands have been answered, with the offset of their replies and the flags of the first
 // command. It replaces replies that were too large, and applies CLIENT REPLY.

@@ -72,13 +72,13 @@ func (r *Registry) Remove(s *Session) {
 	s.push.Close()
 }
 
-// Pushed returns the size of all sessions' queued out-of-band messages, in bytes.
-func (r *Registry) Pushed() int { return r.pushed.Bytes() }
+// PushQueueBytes returns the size of all sessions' queued out-of-band messages, in bytes.
+func (r *Registry) PushQueueBytes() int { return r.pushed.Bytes() }
 
-// Aside returns the memory that sessions use outside their own buffers, in bytes: queued out-of-band messages, tracked
+// UnbufferedBytes returns the memory that sessions use outside their own buffers, in bytes: queued out-of-band messages, tracked
 // keys and deferred invalidations.
-func (r *Registry) Aside() int {
-	return r.Pushed() + int(r.tracked.bytes.Load()+r.tracked.deferred.Load())
+func (r *Registry) UnbufferedBytes() int {
+	return r.PushQueueBytes() + int(r.tracked.bytes.Load()+r.tracked.deferred.Load())
 }
 
 // Len returns the number of sessions.
@@ -91,14 +91,14 @@ func (r *Registry) Len() int {
 // Total returns the number of sessions ever opened.
 func (r *Registry) Total() uint64 { return r.total.Load() }
 
-// Reject counts a connection that was refused because the node had too many.
-func (r *Registry) Reject() { r.rejected.Add(1) }
+// CountRejected counts a connection that was refused because the node had too many.
+func (r *Registry) CountRejected() { r.rejected.Add(1) }
 
-// Evict counts a connection that was closed to free client-memory.
-func (r *Registry) Evict() { r.evicted.Add(1) }
+// CountEvicted counts a connection that was closed to free client-memory.
+func (r *Registry) CountEvicted() { r.evicted.Add(1) }
 
-// Stick counts a connection that was closed because its client had vanished or didn't read its replies.
-func (r *Registry) Stick() { r.stuck.Add(1) }
+// CountStuck counts a connection that was closed because its client had vanished or didn't read its replies.
+func (r *Registry) CountStuck() { r.stuck.Add(1) }
 
 // All returns the sessions in the order in which they were opened.
 func (r *Registry) All() []*Session {

@@ -105,8 +105,8 @@ func (nc *namespaceCounters) countEvicted(keys []store.SweptKey) {
 	nc.evictedKeys.Add(n)
 }
 
-// Expired counts keys and hash fields of a namespace that were deleted because they had expired.
-func (e *Executor) Expired(namespace uint64, keys, fields int) {
+// CountExpired counts keys and hash fields of a namespace that were deleted because they had expired.
+func (e *Executor) CountExpired(namespace uint64, keys, fields int) {
 	st := e.namespaceState(namespace)
 	st.counters.expired.Add(uint64(keys))
 	st.counters.fields.Add(uint64(fields))

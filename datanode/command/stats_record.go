@@ -141,7 +141,7 @@ func (e *Executor) countErrors(s *Session) {
 			}
 		}
 	}
-	s.Out.Forget()
+	s.Out.ResetErrorCounts()
 }
 
 // durationBounds are the upper bounds of the histogram buckets for command durations. One more bucket counts all longer

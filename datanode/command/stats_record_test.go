@@ -57,7 +57,7 @@ func TestObserve(t *testing.T) {
 func TestErrorCodes(t *testing.T) {
 	r := family.NewReply(0)
 	r.Error("WRONGTYPE no")
-	r.Forget()
+	r.ResetErrorCounts()
 	r.Error("MAYBE who knows")
 	r.Error("NOVEL code")
 	r.RawReply([]byte("-LIMIT keys\r\n"))

@@ -18,7 +18,7 @@ const (
 	// measured.
 	usageEvery = 900 * time.Millisecond
 	// Each usage report repeats some unchanged namespaces in rotation. steadyStep is their usual number. After a start
-	// or a call of Usage.Again, the number is catchUpStep until all namespaces were reported.
+	// or a call of Usage.ResendAll, the number is catchUpStep until all namespaces were reported.
 	steadyStep, catchUpStep = 200, 1000
 	// eventEvery is the minimum interval between two warnings about the same soft limit of a namespace.
 	eventEvery = time.Minute
@@ -76,7 +76,7 @@ type Usage struct {
 
 	ex         *Executor
 	at         time.Time     // The time of the last report.
-	covered    time.Duration // See Covered.
+	covered    time.Duration // See CoveredDuration.
 	cursor     uint64        // The ID of the last namespace that the rotation has reached.
 	catchingUp bool          // The rotation uses catchUpStep until it has covered all namespaces.
 	sent       []*namespaceState
@@ -130,8 +130,8 @@ func (u *Usage) Collect(v *tenant.View, data *store.Store, now time.Time) (token
 	return u.step(v, data, tokens, namespaces)
 }
 
-// Covered returns the time that the activity in the last result of Collect covers, or 0 if that call collected nothing.
-func (u *Usage) Covered() time.Duration { return u.covered }
+// CoveredDuration returns the time that the activity in the last result of Collect covers, or 0 if that call collected nothing.
+func (u *Usage) CoveredDuration() time.Duration { return u.covered }
 
 // step appends the next namespaces of the rotation, in the order of their IDs, whether or not they have changed.
 func (u *Usage) step(v *tenant.View, data *store.Store, tokens []*atollpb.TokenUse, namespaces []*atollpb.NamespaceUse) ([]*atollpb.TokenUse, []*atollpb.NamespaceUse) {
@@ -178,8 +178,8 @@ func (u *Usage) size(ns *tenant.Namespace, data *store.Store) store.Counters {
 	return data.Usage(ns.ID)
 }
 
-// Again starts reporting everything again. Call it when the receiver may have missed or lost earlier reports.
-func (u *Usage) Again() {
+// ResendAll starts reporting everything again. Call it when the receiver may have missed or lost earlier reports.
+func (u *Usage) ResendAll() {
 	u.catchingUp, u.cursor = true, 0
 	for _, st := range u.sent {
 		st.reported.use = nil

@@ -129,9 +129,9 @@ func TestUsageOfIdleNamespaces(t *testing.T) {
 }
 
 // Unchanged usage is reported again. A new metadata leader, which Usage isn't told about, gets it from the rotation over
-// several reports. After a lost report, Again speeds the rotation up.
+// several reports. After a lost report, ResendAll speeds the rotation up.
 func TestUsageIsReportedAgain(t *testing.T) {
-	const n = 500 // The rotation covers 200 namespaces per report, or 1,000 after Again.
+	const n = 500 // The rotation covers 200 namespaces per report, or 1,000 after ResendAll.
 	u := newUses(t)
 	u.addNamespaces(n)
 	for range 3 { // The rates drop to zero, and then nothing changes any more.
@@ -157,7 +157,7 @@ func TestUsageIsReportedAgain(t *testing.T) {
 	if got := heardIn(3); got != n {
 		t.Errorf("a new leader hears of %d of %d namespaces in a full rotation", got, n)
 	}
-	u.u.Again()
+	u.u.ResendAll()
 	if got := heardIn(1); got != n {
 		t.Errorf("the report after Again has %d of %d namespaces", got, n)
 	}
@@ -180,7 +180,7 @@ func TestUsageForgetsNamespaces(t *testing.T) {
 		v = b.Node.Views.Current()
 		gone := b.Install(t, &atollpb.ViewFrame{FromRevision: v.Revision(), Revision: v.Revision() + 1, Last: true, RemovedTokens: []string{fmt.Sprint("t", i)},
 			Namespaces: []*atollpb.Namespace{{Id: id, State: atollpb.NamespaceState_NAMESPACE_STATE_DELETED, DeletedRevision: v.Revision() + 1}}})
-		b.Executor.EndFallen(gone, []uint64{id}, time.Now())
+		b.Executor.CloseRevokedSessions(gone, []uint64{id}, time.Now())
 		u.collect()
 		if n := b.Executor.NamespaceStates(); n != before+1 {
 			t.Errorf("while its session ends, %d are kept", n-before)
@@ -241,7 +241,7 @@ func TestUsageReportsActivityOnce(t *testing.T) {
 			t.Fatalf("namespace %d was in none of %d reports", id, rounds)
 		}
 	}
-	u.u.Again()
+	u.u.ResendAll()
 	for range 8 {
 		collect()
 	}
@@ -250,7 +250,7 @@ func TestUsageReportsActivityOnce(t *testing.T) {
 			t.Fatalf("namespace %d has %v commands, hits and misses, want %v", id, sums[id], want)
 		}
 	}
-	if got := u.u.Covered(); got != time.Second {
+	if got := u.u.CoveredDuration(); got != time.Second {
 		t.Errorf("the last report covers %v", got)
 	}
 }

@@ -359,8 +359,8 @@ func (s *Session) resetCaching(cmd *command) {
 	}
 }
 
-// Watches reports whether the session is a subscriber or a monitor. Any goroutine may call it.
-func (s *Session) Watches() bool { return s.Subscribed() || s.monitoring.Load() }
+// IsSubscriberOrMonitor reports whether the session is a subscriber or a monitor. Any goroutine may call it.
+func (s *Session) IsSubscriberOrMonitor() bool { return s.Subscribed() || s.monitoring.Load() }
 
 // takeInvalidations moves the queued messages of a session with CLIENT TRACKING into its reply buffer. The caller holds
 // the locks of the keys that the session's commands read, so these keys can't change any more. first is true before the
@@ -387,7 +387,7 @@ func (s *Session) takeOwnInvalidations(at int) {
 	if s.tracking.expiredPushes > 0 && s.output.mode == replyOn {
 		end := s.Out.Len()
 		s.push.HoldAfter(s.Out, s.tracking.expiredPushes)
-		s.Out.PutBefore(at, end)
+		s.Out.MoveTailBefore(at, end)
 		if t := s.tracking.tracker.Load(); t != nil {
 			t.inline = append(t.inline, [2]int{at, at + s.Out.Len() - end})
 		}
@@ -463,9 +463,9 @@ func (e *Executor) switchTrackedStore(handle StoreHandle) {
 	e.trackedStore.Store(handle.Store())
 }
 
-// Follow tells clients with CLIENT TRACKING to drop their caches if a full sync has replaced the node's store. Every
-// batch makes the same check, so Follow only matters while no commands arrive.
-func (e *Executor) Follow() {
+// InvalidateAfterFullSync tells clients with CLIENT TRACKING to drop their caches if a full sync has replaced the node's store. Every
+// batch makes the same check, so InvalidateAfterFullSync only matters while no commands arrive.
+func (e *Executor) InvalidateAfterFullSync() {
 	if e.sessions.tracked.clients.Load() == 0 {
 		return
 	}

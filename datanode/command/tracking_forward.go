@@ -166,7 +166,7 @@ func (c *trackedCall) beforeReply(ctx context.Context, start int) {
 	if (c.index > 0 || c.unknown) && s.output.mode == replyOn {
 		end := s.Out.Len()
 		s.takeInvalidations(true)
-		s.Out.PutBefore(start, end)
+		s.Out.MoveTailBefore(start, end)
 	}
 }
 

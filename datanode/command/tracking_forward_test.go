@@ -165,7 +165,7 @@ func TestRestartedBatchKeepsInvalidations(t *testing.T) {
 func TestLongTrackedKeysAreBounded(t *testing.T) {
 	b := commandtest.New(t)
 	const memory = 8 << 20
-	b.Executor.Edge().MemoryBytes.Store(memory)
+	b.Executor.ConnLimits().MemoryBytes.Store(memory)
 	s := b.Session(t, commandtest.AWriteSecret)
 	expect(t, b, s, "CLIENT TRACKING ON", "+OK")
 	short := []string{"EXISTS"}
@@ -175,7 +175,7 @@ func TestLongTrackedKeysAreBounded(t *testing.T) {
 	b.Do(t, s, short...)
 	for i := range 40 {
 		b.Do(t, s, "EXISTS", fmt.Sprint(i, strings.Repeat("x", 60_000)))
-		if held := b.Registry.Aside(); held > memory/8+1000 {
+		if held := b.Registry.UnbufferedBytes(); held > memory/8+1000 {
 			t.Fatalf("the table holds %d bytes after %d long names, its bound is %d", held, i+1, memory/8)
 		}
 	}

@@ -37,7 +37,7 @@ func (s Space) SetBit(key []byte, offset int64, bit byte) (old byte, err error) 
 	}
 	putBit(value.Data, offset&7, bit)
 	value.Save()
-	s.Tell("setbit", key)
+	s.Notify("setbit", key)
 	return old, nil
 }
 
@@ -59,9 +59,9 @@ func (s Space) EditString(key []byte, from, n int64) (StringEdit, error) {
 	if err != nil {
 		return StringEdit{}, err
 	}
-	s.Tx.Hold(int(n))
+	s.Tx.ChargeBuffer(int(n))
 	b := s.Buf.part[:0]
-	for part := range s.Parts(key, &row, from, from+n) {
+	for part := range s.StringParts(key, &row, from, from+n) {
 		b = append(b, part...)
 	}
 	b = append(b, make([]byte, int(n)-len(b))...)
@@ -92,7 +92,7 @@ func (s Space) GrowString(key []byte, length int64) (grown bool, err error) {
 // the string. row is the key's row, which the caller has read.
 func (s Space) CountBits(key []byte, row *store.Row, start, end int64) (n int64) {
 	at := start >> 3 * 8 // the first bit of the part
-	for part := range s.Parts(key, row, start>>3, end>>3+1) {
+	for part := range s.StringParts(key, row, start>>3, end>>3+1) {
 		n += countBits(part, max(start-at, 0), min(end-at, int64(len(part))*8-1))
 		at += int64(len(part)) * 8
 	}
@@ -124,7 +124,7 @@ func countBits(value []byte, start, end int64) int64 {
 // the string at key. row is the key's row, which the caller has read.
 func (s Space) FindBit(key []byte, row *store.Row, bit byte, start, end int64) int64 {
 	at := start >> 3 * 8
-	for part := range s.Parts(key, row, start>>3, end>>3+1) {
+	for part := range s.StringParts(key, row, start>>3, end>>3+1) {
 		if i := findBit(part, bit, max(start-at, 0), min(end-at, int64(len(part))*8-1)); i >= 0 {
 			return at + i
 		}

@@ -29,7 +29,7 @@ type Bloom struct {
 	header BloomHeader // Nil if the key doesn't exist.
 	inline []byte      // The byte array, unless the filter is spread.
 	probes int64       // The number of bits that the command may still test.
-	// The filter counts with its full size (store.Row.Reserved). One from before store.ReservedFormat doesn't, so that
+	// The filter counts with its full size (store.Row.CountsFullSize). One from before store.ReservedFormat doesn't, so that
 	// an upgrade doesn't change a namespace's usage.
 	reserves bool
 }
@@ -45,7 +45,7 @@ func (b *Bloom) Open(s *Space, key []byte) error {
 		check(errCorrupt)
 	}
 	b.header, b.inline, b.probes = h, b.row.Data[len(h):], bloomProbesMax
-	b.reserves = s.Format >= store.ReservedFormat && (!b.row.Spread || b.row.Reserved())
+	b.reserves = s.Format >= store.ReservedFormat && (!b.row.Spread || b.row.CountsFullSize())
 	return nil
 }
 
@@ -63,7 +63,7 @@ func (b *Bloom) Create(s *Space, key []byte, h BloomHeader, expireMS int64) erro
 }
 
 func (b *Bloom) create(s *Space, key []byte, h BloomHeader, expireMS int64) {
-	*b = Bloom{pieces: pieces{s.fresh(key, store.TypeBloom)}, probes: bloomProbesMax, reserves: s.Format >= store.ReservedFormat}
+	*b = Bloom{pieces: pieces{s.newCollection(key, store.TypeBloom)}, probes: bloomProbesMax, reserves: s.Format >= store.ReservedFormat}
 	b.row.ExpireMS = expireMS
 	b.resize(h)
 }
@@ -93,7 +93,7 @@ func bloomPiece(key []byte, length int64) uint8 {
 func (b *Bloom) resize(h BloomHeader) {
 	length, inline := h.Bytes(), b.inline
 	if !b.row.Spread && length > int64(max(b.Limits.of(store.TypeHash).Bytes, len(b.key))) {
-		b.startSpread()
+		b.startMultiRow()
 		b.row.Piece = bloomPiece(b.key, length)
 		b.write(0, inline)
 	}
@@ -103,7 +103,7 @@ func (b *Bloom) resize(h BloomHeader) {
 	} else {
 		size += int(length)
 	}
-	b.Tx.Hold(size)
+	b.Tx.ChargeBuffer(size)
 	data := make([]byte, size)
 	copy(data[copy(data, h):], inline)
 	b.setData(data, len(h))
@@ -115,8 +115,8 @@ func (b *Bloom) setData(data []byte, headerSize int) {
 	b.editable, b.changed = true, true
 }
 
-// edit prepares the header, and the byte array of a filter that isn't spread, for a change in place.
-func (b *Bloom) edit() {
+// beginEdit prepares the header, and the byte array of a filter that isn't spread, for a change in place.
+func (b *Bloom) beginEdit() {
 	if !b.editable {
 		b.Buf.part = append(b.Buf.part[:0], b.row.Data...) // Not Buf.edit, which pieces.write uses.
 		b.setData(b.Buf.part, len(b.header))
@@ -146,7 +146,7 @@ func (b *Bloom) keyRow() store.Row {
 func (b *Bloom) Bits(from, to int64) iter.Seq[[]byte] {
 	row := b.row
 	row.Data = b.inline
-	return b.Parts(b.key, &row, from, to)
+	return b.StringParts(b.key, &row, from, to)
 }
 
 // SetBits overwrites bytes of the bit arrays, starting at offset from. They must end within Len.
@@ -156,7 +156,7 @@ func (b *Bloom) SetBits(from int64, data []byte) {
 		b.changed = true
 		return
 	}
-	b.edit()
+	b.beginEdit()
 	copy(b.inline[from:], data)
 }
 
@@ -180,9 +180,9 @@ func (s Space) copyBloom(from []byte, row *store.Row, db store.DB, to []byte) st
 	b.create(&target, to, row.Data, row.ExpireMS)
 	// Collect whole pieces, so that each is written once.
 	size := 1 << bloomPiece(to, int64(row.Length))
-	s.Tx.Use(2 * size)
+	s.Tx.ChargeWorking(2 * size)
 	piece, at := make([]byte, 0, 2*size), int64(0)
-	for part := range s.Parts(from, row, 0, int64(row.Length)) {
+	for part := range s.StringParts(from, row, 0, int64(row.Length)) {
 		if piece = append(piece, part...); len(piece) >= size || at+int64(len(piece)) == b.Len() {
 			b.SetBits(at, piece)
 			piece, at = piece[:0], at+int64(len(piece))

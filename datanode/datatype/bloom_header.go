@@ -108,14 +108,14 @@ func (h BloomHeader) Options() BloomOptions {
 // Expansion returns the factor between the capacities of consecutive sub-filters.
 func (h BloomHeader) Expansion() uint32 { return binary.LittleEndian.Uint32(h[bloomAtExpansion:]) }
 
-// encoded returns the bytes of sub-filter i.
-func (h BloomHeader) encoded(i int) *[subFilterSize]byte {
+// filterBytes returns the bytes of sub-filter i.
+func (h BloomHeader) filterBytes(i int) *[subFilterSize]byte {
 	return (*[subFilterSize]byte)(h[bloomHeaderSize+i*subFilterSize:])
 }
 
 // Filter returns sub-filter i. The oldest is 0.
 func (h BloomHeader) Filter(i int) SubFilter {
-	b, le := h.encoded(i), binary.LittleEndian
+	b, le := h.filterBytes(i), binary.LittleEndian
 	return SubFilter{
 		Bytes: le.Uint64(b[:]), Items: le.Uint64(b[subAtItems:]), Capacity: le.Uint64(b[subAtCapacity:]),
 		ErrorRate: math.Float64frombits(le.Uint64(b[subAtRate:])), BitsPerItem: math.Float64frombits(le.Uint64(b[subAtPerItem:])),
@@ -126,14 +126,14 @@ func (h BloomHeader) Filter(i int) SubFilter {
 // Bytes returns the size of all bit arrays.
 func (h BloomHeader) Bytes() (n int64) {
 	for i := range h.Filters() {
-		n += int64(binary.LittleEndian.Uint64(h.encoded(i)[:]))
+		n += int64(binary.LittleEndian.Uint64(h.filterBytes(i)[:]))
 	}
 	return n
 }
 
 // countItem counts one more item in the newest sub-filter.
 func (h BloomHeader) countItem() {
-	le, items := binary.LittleEndian, h.encoded(h.Filters() - 1)[subAtItems:]
+	le, items := binary.LittleEndian, h.filterBytes(h.Filters() - 1)[subAtItems:]
 	le.PutUint64(items, le.Uint64(items)+1)
 	le.PutUint64(h, h.Items()+1)
 }
@@ -153,7 +153,7 @@ func (h BloomHeader) Check() error {
 	var items, size uint64
 	for i := range n {
 		f := h.Filter(i)
-		total := binary.LittleEndian.Uint64(h.encoded(i)[subAtBits:])
+		total := binary.LittleEndian.Uint64(h.filterBytes(i)[subAtBits:])
 		switch {
 		case total != 8*f.Bytes || total>>f.Log2Bits == 0 || f.Items > bloomCountMax || f.Capacity > bloomCountMax,
 			!(f.ErrorRate > 0 && f.ErrorRate < 1) || f.Hashes == 0 || float64(f.Hashes) != hashesFor(f.BitsPerItem):

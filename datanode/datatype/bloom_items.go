@@ -21,7 +21,7 @@ func (r *bitRange) bit(h bloomHash, i uint64) uint64 { return r.start + (h.first
 
 // rangeOf returns the bits that sub-filter i uses. end is the position at which its array ends.
 func (b *Bloom) rangeOf(i int, end uint64) bitRange {
-	f := b.header.encoded(i)
+	f := b.header.filterBytes(i)
 	size := 8 * binary.LittleEndian.Uint64(f[:])
 	r := bitRange{end - size, size, uint64(binary.LittleEndian.Uint32(f[subAtHashes:]))}
 	if f[subAtLog2] != 0 {
@@ -33,8 +33,8 @@ func (b *Bloom) rangeOf(i int, end uint64) bitRange {
 	return r
 }
 
-// spend counts n bits that the command looks at, and panics with a store.Refusal if they are too many.
-func (b *Bloom) spend(n uint64) {
+// chargeBits counts n bits that the command looks at, and panics with a store.Refusal if they are too many.
+func (b *Bloom) chargeBits(n uint64) {
 	if b.probes -= int64(n) * (1 + 1<<b.row.Piece/bloomProbeBytes); b.probes < 0 {
 		panic(store.Refusal{Err: ErrBloomWork})
 	}
@@ -67,7 +67,7 @@ func (b *Bloom) has(h bloomHash) bool {
 		for ones < r.hashes && b.testBit(r.bit(h, ones)) {
 			ones++
 		}
-		if b.spend(ones + 1); ones == r.hashes {
+		if b.chargeBits(ones + 1); ones == r.hashes {
 			return true
 		}
 		end = r.start
@@ -85,10 +85,10 @@ func (b *Bloom) Add(item []byte) (bool, error) {
 	if err := b.scaleIfFull(); err != nil {
 		return false, err
 	}
-	b.edit()
+	b.beginEdit()
 	b.header.countItem()
 	r := b.rangeOf(b.header.Filters()-1, 8*uint64(b.Len()))
-	b.spend(r.hashes)
+	b.chargeBits(r.hashes)
 	for i := range r.hashes {
 		b.setBit(r.bit(h, i))
 	}
@@ -100,14 +100,14 @@ func (b *Bloom) scaleIfFull() error {
 	if last.Items < last.Capacity {
 		return nil
 	}
-	next, err := b.header.next(last, b.header.Filters(), b.Len())
+	next, err := b.header.nextFilter(last, b.header.Filters(), b.Len())
 	if err != nil {
 		return err
 	}
 	if err := b.mayGrow(&store.Row{}, b.Len()+int64(next.Bytes)); err != nil {
 		return err
 	}
-	b.edit()
+	b.beginEdit()
 	b.resize(b.header.Append(next))
 	return nil
 }

@@ -30,8 +30,8 @@ func BloomHeaderFor(errorRate float64, capacity uint64, expansion uint32, scalin
 	return NewBloomHeader(options, expansion).Append(f), nil
 }
 
-// next returns the sub-filter that follows f, given the number and the size of the sub-filters up to f.
-func (h BloomHeader) next(f SubFilter, filters int, size int64) (SubFilter, error) {
+// nextFilter returns the sub-filter that follows f, given the number and the size of the sub-filters up to f.
+func (h BloomHeader) nextFilter(f SubFilter, filters int, size int64) (SubFilter, error) {
 	switch {
 	case h.Options()&BloomNonScaling != 0:
 		return f, ErrBloomFull

@@ -9,7 +9,7 @@ func BloomGrowth(row *store.Row, items int) int64 {
 	if h.Filters() < 1 {
 		return 0
 	}
-	more := h.scaling(items)
+	more := h.scaleOutBytes(items)
 	if row.Spread {
 		pieceBytes := indexSize + int64(1)<<row.Piece
 		unstored := int64(row.DenseBytes()) - int64(row.Bytes)
@@ -20,13 +20,13 @@ func BloomGrowth(row *store.Row, items int) int64 {
 	return more
 }
 
-// scaling returns the bytes of the sub-filters that adding items may create.
-func (h BloomHeader) scaling(items int) (more int64) {
+// scaleOutBytes returns the bytes of the sub-filters that adding items may create.
+func (h BloomHeader) scaleOutBytes(items int) (more int64) {
 	n, size := h.Filters(), h.Bytes()
 	f := h.Filter(n - 1)
 	for left := int64(items) - int64(f.Capacity-min(f.Items, f.Capacity)); left > 0; left, n = left-int64(f.Capacity), n+1 {
 		var err error
-		if f, err = h.next(f, n, size); err != nil {
+		if f, err = h.nextFilter(f, n, size); err != nil {
 			break
 		}
 		size += int64(f.Bytes)
@@ -35,10 +35,10 @@ func (h BloomHeader) scaling(items int) (more int64) {
 	return more
 }
 
-// Growth returns an upper bound on the bytes that a new filter with this header takes once all its pieces are stored.
+// MaxStoredBytes returns an upper bound on the bytes that a new filter with this header takes once all its pieces are stored.
 // That includes the sub-filters that adding items may create.
-func (h BloomHeader) Growth(items int) int64 {
-	return int64(len(h)) + storedBloomBytes(h.Bytes()) + h.scaling(items)
+func (h BloomHeader) MaxStoredBytes(items int) int64 {
+	return int64(len(h)) + storedBloomBytes(h.Bytes()) + h.scaleOutBytes(items)
 }
 
 // storedBloomBytes returns the most that length bytes of a filter count towards the quota, with the names of pieces.
@@ -47,7 +47,7 @@ func storedBloomBytes(length int64) int64 { return length + (length>>bloomPieceM
 // BloomPadding returns an upper bound on the bytes that SetBits stores in addition to n bytes of data: the names of
 // pieces, and the zeros at the start of the first. row is the filter's key row.
 func BloomPadding(row *store.Row, n int) int64 {
-	if !row.Spread || row.Reserved() {
+	if !row.Spread || row.CountsFullSize() {
 		return 0
 	}
 	return int64(n>>row.Piece+2)*indexSize + 1<<row.Piece

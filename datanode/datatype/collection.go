@@ -48,7 +48,7 @@ func (s *Space) countLookup(key []byte, here bool) {
 		s.Looks.Hits++
 	default:
 		s.Looks.Misses++
-		s.Tell("keymiss", key)
+		s.Notify("keymiss", key)
 	}
 }
 
@@ -114,14 +114,14 @@ func (c *collection) open(s *Space, key []byte, t store.Type) error {
 	return nil
 }
 
-// fresh returns a new collection that will replace the value at key, without reading that value. The old value stays
+// newCollection returns a new collection that will replace the value at key, without reading that value. The old value stays
 // readable until the new one is saved.
-func (s Space) fresh(key []byte, t store.Type) collection {
+func (s Space) newCollection(key []byte, t store.Type) collection {
 	return collection{Space: s, key: key, row: store.Row{Type: t}, packed: emptyPacked[:]}
 }
 
-// GiveUp discards a new collection that won't be saved. Any rows that it has written are deleted in the background.
-func (c *collection) GiveUp() {
+// Discard discards a new collection that won't be saved. Any rows that it has written are deleted in the background.
+func (c *collection) Discard() {
 	if c.row.Spread {
 		c.Tx.DropVersion(c.row.Version)
 	}
@@ -137,14 +137,14 @@ func (c *collection) Len() int64 {
 	return int64(n)
 }
 
-// fits reports whether count elements with an encoded size of size bytes may be stored in a single row.
-func (c *collection) fits(count, size int) bool {
+// fitsOneRow reports whether count elements with an encoded size of size bytes may be stored in a single row.
+func (c *collection) fitsOneRow(count, size int) bool {
 	l := c.Limits.of(c.row.Type)
 	return count <= min(l.Members, packedCountMax) && size <= l.Bytes
 }
 
-// Spread reports whether the elements have rows of their own.
-func (c *collection) Spread() bool { return c.row.Spread }
+// IsMultiRow reports whether the elements have rows of their own.
+func (c *collection) IsMultiRow() bool { return c.row.Spread }
 
 // check panics with store.Damage if err, an error from decoding stored data, is not nil.
 func check(err error) {
@@ -153,8 +153,8 @@ func check(err error) {
 	}
 }
 
-// edit copies the elements of a single-row collection to a scratch buffer, where they may be modified.
-func (c *collection) edit() {
+// beginEdit copies the elements of a single-row collection to a scratch buffer, where they may be modified.
+func (c *collection) beginEdit() {
 	c.changed = true
 	if !c.editable {
 		c.Buf.edit = append(c.Buf.edit[:0], c.packed...)
@@ -162,8 +162,8 @@ func (c *collection) edit() {
 	}
 }
 
-// edited records p as the collection's encoded elements, after a change that may have reallocated them.
-func (c *collection) edited(p []byte) { c.packed, c.Buf.edit = p, p }
+// endEdit records p as the collection's encoded elements, after a change that may have reallocated them.
+func (c *collection) endEdit(p []byte) { c.packed, c.Buf.edit = p, p }
 
 // Save writes the key's row if the collection has changed. If no element is left, Save deletes the key and returns
 // true.
@@ -182,22 +182,22 @@ func (c *collection) Save() (gone bool) {
 	return false
 }
 
-func (c *collection) getSub(s store.Sub, name []byte) ([]byte, bool) {
+func (c *collection) getSubRow(s store.Sub, name []byte) ([]byte, bool) {
 	return c.Tx.GetSub(c.DB, c.key, c.row.Version, s, name)
 }
 
-// sizeSub returns the size of an element's row (name plus value), and whether the row exists.
-func (c *collection) sizeSub(name []byte) (uint64, bool) {
-	n, ok := c.Tx.SizeMember(c.DB, c.key, c.row.Version, name)
+// subRowSize returns the size of an element's row (name plus value), and whether the row exists.
+func (c *collection) subRowSize(name []byte) (uint64, bool) {
+	n, ok := c.Tx.MemberSize(c.DB, c.key, c.row.Version, name)
 	if !ok {
 		return 0, false
 	}
 	return uint64(len(name) + n), true
 }
 
-// putSub writes one of the collection's per-element rows, and updates the collection's size. oldSize is the size of the
+// putSubRow writes one of the collection's per-element rows, and updates the collection's size. oldSize is the size of the
 // row that is replaced, or 0 for a new row.
-func (c *collection) putSub(s store.Sub, name, value []byte, oldSize uint64) {
+func (c *collection) putSubRow(s store.Sub, name, value []byte, oldSize uint64) {
 	c.Tx.PutSub(c.DB, c.key, c.row.Version, s, name, value)
 	if size := store.SubSize(name, value); size != oldSize {
 		c.row.Bytes += size - oldSize
@@ -205,7 +205,7 @@ func (c *collection) putSub(s store.Sub, name, value []byte, oldSize uint64) {
 	}
 }
 
-func (c *collection) deleteSub(s store.Sub, name []byte, size uint64) {
+func (c *collection) deleteSubRow(s store.Sub, name []byte, size uint64) {
 	c.Tx.DeleteSub(c.DB, c.key, c.row.Version, s, name)
 	c.row.Bytes -= size
 	c.changed = true
@@ -233,9 +233,9 @@ func (c *collection) shouldRewrite(rows, bytes uint64) bool {
 	return change > changeMany || change > changeFew && (c.row.Count*rowWeight+c.row.Bytes)/changeShare < change
 }
 
-// startSpread switches the collection to one row per element. It starts empty, under a new version number, and the
+// startMultiRow switches the collection to one row per element. It starts empty, under a new version number, and the
 // caller adds the elements.
-func (c *collection) startSpread() {
+func (c *collection) startMultiRow() {
 	c.row.Spread, c.row.Data = true, nil
 	c.row.Version, c.row.Count, c.row.Bytes = c.Tx.NewVersion(), 0, 0
 	c.changed = true

@@ -1,6 +1,10 @@
 package datatype
 
-import "github.com/atolldb/atoll/datanode/store"
+import (
+	"iter"
+
+	"github.com/atolldb/atoll/datanode/store"
+)
 
 // Deprecated: Use Lookups.
 //
@@ -16,11 +20,115 @@ func TypeName(t store.Type) string { return t.Name() }
 //
 // Deprecated: Use Scan.
 func (z *ZSet) EachBehind(last []byte, fn func(member []byte, score float64) bool) {
-	for name, v := range z.members(z.rowsAfter(last)) {
+	for name, v := range z.members(z.boundAfterMember(last)) {
 		score, err := decodeScore(v)
 		check(err)
-		if !fn(z.member(name), score) {
+		if !fn(z.memberFromRowName(name), score) {
 			return
 		}
 	}
 }
+
+// Deprecated: Use RDBValue.
+func (s Space) FileValue(key []byte, out func(form byte, part []byte) bool) { s.RDBValue(key, out) }
+
+// Deprecated: Use NextFieldExpiry.
+func (s Space) NextField(key []byte) int64 { return s.NextFieldExpiry(key) }
+
+// Deprecated: Use Notify.
+func (s Space) Tell(name string, key []byte) { s.Notify(name, key) }
+
+// Deprecated: Use NotifyInDB.
+func (s Space) TellIn(db store.DB, name string, key []byte) { s.NotifyInDB(db, name, key) }
+
+// Deprecated: Use NewList.
+func (s Space) FreshList(key []byte) List { return s.NewList(key) }
+
+// Deprecated: Use NewSet.
+func (s Space) FreshSet(key []byte) Set { return s.NewSet(key) }
+
+// Deprecated: Use NewZSet.
+func (s Space) FreshZSet(key []byte) ZSet { return s.NewZSet(key) }
+
+// Deprecated: Use SetStringNoCopy.
+func (s Space) LendString(key, value []byte, expireMS int64) { s.SetStringNoCopy(key, value, expireMS) }
+
+// Deprecated: Use StringParts.
+func (s Space) Parts(key []byte, row *store.Row, from, to int64) iter.Seq[[]byte] {
+	return s.StringParts(key, row, from, to)
+}
+
+// Deprecated: Use MaxStoredBytes.
+func (h BloomHeader) Growth(items int) int64 { return h.MaxStoredBytes(items) }
+
+// Deprecated: Use Discard.
+func (c *collection) GiveUp() { c.Discard() }
+
+// Deprecated: Use IsMultiRow.
+func (c *collection) Spread() bool { return c.IsMultiRow() }
+
+// Deprecated: Use SaveAndNotify.
+func (c *collection) SaveAs(name string) { c.SaveAndNotify(name) }
+
+// Deprecated: Use ChargeTo.
+func (d *Dump) CountIn(tx *store.Tx) { d.ChargeTo(tx) }
+
+// Deprecated: Use NeedsSplit.
+func (d *Dump) Large() bool { return d.NeedsSplit() }
+
+// Deprecated: Use EachAfter.
+func (h *Hash) EachBehind(last []byte, fn func(field, value []byte) bool) { h.EachAfter(last, fn) }
+
+// Deprecated: Use FieldExpiry.
+func (h *Hash) Time(field []byte) (ms int64, ok bool) { return h.FieldExpiry(field) }
+
+// Deprecated: Use EachWithExpiry.
+func (h *Hash) EachTimed(fn func(field, value []byte, ms int64) bool) { h.EachWithExpiry(fn) }
+
+// Deprecated: Use SaveAndNotify.
+func (h *Hash) SaveAs(name string) { h.SaveAndNotify(name) }
+
+// Deprecated: Use CachedCount.
+func (h *HLL) Cached() (uint64, bool) { return h.CachedCount() }
+
+// Deprecated: Use SetCachedCount.
+func (h *HLL) SetCached(n uint64) { h.SetCachedCount(n) }
+
+// Deprecated: Use MergeFrom.
+func (h *HLL) Raise(to *HLLRegisters) { h.MergeFrom(to) }
+
+// Deprecated: Use BufferBytes.
+func (e *Events) Held() int { return e.BufferBytes() }
+
+// Deprecated: Use PopN.
+func (l *List) Take(front bool, n int64, fn func(value []byte) bool) { l.PopN(front, n, fn) }
+
+// Deprecated: Use EachAfter.
+func (s *Set) EachBehind(last []byte, fn func(member []byte) bool) { s.EachAfter(last, fn) }
+
+// Deprecated: Use RandomForRemoval.
+func (s *Set) Draw(random func(int64) int64) []byte { return s.RandomForRemoval(random) }
+
+// Deprecated: Use KeyExists.
+func (s *Stream) There() bool { return s.KeyExists() }
+
+// Deprecated: Use LastEntryID.
+func (s *Stream) Top() (top StreamID, ok bool) { return s.LastEntryID() }
+
+// Deprecated: Use DestroyGroup.
+func (s *Stream) Destroy(g *Group) { s.DestroyGroup(g) }
+
+// Deprecated: Use CheckDeliverySize.
+func (s *Stream) Room(n uint64) error { return s.CheckDeliverySize(n) }
+
+// Deprecated: Use ReleasedConsumer.
+func (g *Group) Released() *Consumer { return g.ReleasedConsumer() }
+
+// Deprecated: Use MarkSeen.
+func (c *Consumer) Seen() { c.MarkSeen() }
+
+// Deprecated: Use MarkActive.
+func (c *Consumer) Active() { c.MarkActive() }
+
+// Deprecated: Use NextDeliveryCount.
+func (p *Pending) NextCount() uint64 { return p.NextDeliveryCount() }

@@ -53,12 +53,12 @@ type dumpMemory struct {
 func (m *dumpMemory) grow(n int) {
 	if m != nil {
 		m.bytes += n
-		m.tx.Hold(m.bytes)
+		m.tx.ChargeBuffer(m.bytes)
 	}
 }
 
-// CountIn charges the buffers that are allocated to read the dump to the memory of tx.
-func (d *Dump) CountIn(tx *store.Tx) { d.memory = &dumpMemory{tx: tx} }
+// ChargeTo charges the buffers that are allocated to read the dump to the memory of tx.
+func (d *Dump) ChargeTo(tx *store.Tx) { d.memory = &dumpMemory{tx: tx} }
 
 // reader begins a pass over the dump. The buffers of the previous pass are garbage by now.
 func (d *Dump) reader() dumpReader {
@@ -158,7 +158,7 @@ type dumpSize struct {
 // if one transaction could not write it.
 func (d *Dump) measure(key []byte, now int64) (size dumpSize, err error) {
 	if d.kind == store.TypeStream {
-		size.bytes, err = d.stream(len(key), nil)
+		size.bytes, err = d.readStream(len(key), nil)
 		return size, err
 	}
 	var hashes []uint64
@@ -239,11 +239,11 @@ func (d *Dump) hasDuplicates(seed maphash.Seed, hashes []uint64) bool {
 func (d *Dump) Bytes() int64 {
 	switch d.kind {
 	case store.TypeJSON:
-		text, _ := d.document()
+		text, _ := d.readJSON()
 		return int64(len(text))
 	case store.TypeBloom:
-		if h, err := d.filter(nil); err == nil {
-			return h.Growth(0)
+		if h, err := d.readBloom(nil); err == nil {
+			return h.MaxStoredBytes(0)
 		}
 		return 0
 	}
@@ -259,7 +259,7 @@ func (d *Dump) Bytes() int64 {
 // The errors are ErrDump, ErrMemberTimes, ErrLongName, ErrTooLongHere, store.ErrTooLarge, and those that name a limit of
 // JSON documents or Bloom filters. The caller checks that the cluster's format version allows the dump's Type.
 func (s Space) Restore(key []byte, d Dump, expireMS int64) error {
-	d.CountIn(s.Tx)
+	d.ChargeTo(s.Tx)
 	if d.form == rdb.TypeModule {
 		return s.restoreModule(key, &d, expireMS)
 	}
@@ -280,7 +280,7 @@ func (s Space) Restore(key []byte, d Dump, expireMS int64) error {
 	}
 	// Rows are charged to the transaction as they are written, and are moved to disk in steps. So only one item at a
 	// time needs extra memory, for its decompressed copy.
-	if d.kind != store.TypeString || !s.spreads(key, int64(size.bytes), s.Limits.string().Whole) {
+	if d.kind != store.TypeString || !s.needsPieces(key, int64(size.bytes), s.Limits.string().Whole) {
 		d.memory.grow(size.largest)
 	}
 	s.DeleteKey(key)
@@ -290,12 +290,12 @@ func (s Space) Restore(key []byte, d Dump, expireMS int64) error {
 	} else if err = s.restore(key, &d, size, expireMS); err != nil {
 		return err
 	}
-	s.Tell("restore", key)
+	s.Notify("restore", key)
 	if size.expired > 0 && d.kind == store.TypeHash { // Redis 7.4 restores these fields too, and then removes them
-		s.Tell(EventFieldsExpired, key)
+		s.Notify(EventFieldsExpired, key)
 	}
 	if gone {
-		s.Tell("del", key)
+		s.Notify("del", key)
 	}
 	return nil
 }
@@ -315,7 +315,7 @@ func (s Space) restoreModule(key []byte, d *Dump, expireMS int64) error {
 	default:
 		s.DeleteKey(key)
 		write()
-		s.Tell("restore", key)
+		s.Notify("restore", key)
 	}
 	return nil
 }
@@ -326,8 +326,8 @@ func (s Space) restore(key []byte, d *Dump, size dumpSize, expireMS int64) (err 
 	// Lists and streams choose their layout as they grow. In the spread layout, members are added without a lookup,
 	// because measure has ruled out duplicates. A packed hash or sorted set still looks each member up.
 	hasMembers := d.kind == store.TypeSet || d.kind == store.TypeHash || d.kind == store.TypeZSet
-	if hasMembers && !c.fits(size.items, packedHeader+size.bytes) {
-		c.startSpread()
+	if hasMembers && !c.fitsOneRow(size.items, packedHeader+size.bytes) {
+		c.startMultiRow()
 	}
 	switch d.kind {
 	case store.TypeString:
@@ -364,20 +364,20 @@ func (s Space) restore(key []byte, d *Dump, size dumpSize, expireMS int64) (err 
 		z.Save()
 	case store.TypeStream:
 		st := Stream{collection: c}
-		_, err = d.stream(len(key), &st)
+		_, err = d.readStream(len(key), &st)
 		st.Save()
 	}
 	return err
 }
 
 func (d *Dump) restoreHash(h *Hash) error {
-	spread := h.Spread()
+	spread := h.IsMultiRow()
 	return d.each(func(i *dumpItem) error {
 		switch {
 		case i.expired(h.Tx.Now()):
 			return nil
 		case spread:
-			h.putSub(store.SubMember, h.rowName(i.name), i.value, 0)
+			h.putSubRow(store.SubMember, h.rowName(i.name), i.value, 0)
 			h.row.Count++
 		default:
 			h.Set(i.name, i.value)
@@ -385,9 +385,9 @@ func (d *Dump) restoreHash(h *Hash) error {
 		switch {
 		case i.ms == 0:
 		case spread:
-			h.addTime(i.name, i.ms)
+			h.addExpiryRows(i.name, i.ms)
 		default:
-			h.setTime(i.name, i.ms)
+			h.setExpiry(i.name, i.ms)
 		}
 		return nil
 	})

@@ -22,9 +22,9 @@ const (
 	bloomWithExpansion = 4 // DUMP writes this version.
 )
 
-// bloom writes a filter. array writes the bytes [from, to) of its bit arrays as an RDB string, and reports whether to
+// writeBloom writes a filter. array writes the bytes [from, to) of its bit arrays as an RDB string, and reports whether to
 // continue.
-func (w *dumpWriter) bloom(h BloomHeader, array func(from, to int64) bool) {
+func (w *dumpWriter) writeBloom(h BloomHeader, array func(from, to int64) bool) {
 	uints := func(list ...uint64) {
 		for _, n := range list {
 			w.b = rdb.AppendModuleUint(w.b, n)
@@ -49,28 +49,28 @@ func (w *dumpWriter) bloom(h BloomHeader, array func(from, to int64) bool) {
 	w.b = rdb.AppendModuleEnd(w.b)
 }
 
-func (w *dumpWriter) storedBloom(s Space, key []byte) {
+func (w *dumpWriter) writeStoredBloom(s Space, key []byte) {
 	var b Bloom
 	check(b.Open(&s, key))
 	w.b = append(w.b, rdb.TypeModule)
-	w.bloom(b.Header(), func(from, to int64) bool { return w.longText(s.Tx, to-from, b.Bits(from, to)) })
+	w.writeBloom(b.Header(), func(from, to int64) bool { return w.writeLongString(s.Tx, to-from, b.Bits(from, to)) })
 }
 
 // EncodeBloom returns the body of an rdb.TypeModule value that holds a filter. h must have passed Check, and arrays must
 // have h.Bytes() bytes.
 func EncodeBloom(h BloomHeader, arrays []byte) []byte {
 	var w dumpWriter
-	w.bloom(h, func(from, to int64) bool {
+	w.writeBloom(h, func(from, to int64) bool {
 		w.b = append(rdb.AppendLength(w.b, uint64(to-from)), arrays[from:to]...)
 		return true
 	})
 	return w.b
 }
 
-// filter reads a dump of RedisBloom, and returns its checked header. If array isn't nil, filter also decodes each
+// readBloom reads a dump of RedisBloom, and returns its checked header. If array isn't nil, readBloom also decodes each
 // sub-filter's bit array, and passes it to array with its offset in the filter. The errors are ErrDump, a BloomError
 // that names a limit, and those of array.
-func (d *Dump) filter(array func(offset int64, bits []byte) error) (BloomHeader, error) {
+func (d *Dump) readBloom(array func(offset int64, bits []byte) error) (BloomHeader, error) {
 	r := d.reader()
 	upTo := func(most uint64) uint64 {
 		n := r.ModuleUint()
@@ -121,25 +121,25 @@ func (d *Dump) filter(array func(offset int64, bits []byte) error) (BloomHeader,
 	return h, err
 }
 
-// checkedFilter validates all of a dump of RedisBloom, and returns its header. It checks the limits of a filter before
+// validateBloom validates all of a dump of RedisBloom, and returns its header. It checks the limits of a filter before
 // it decompresses anything.
-func (d *Dump) checkedFilter() (BloomHeader, error) {
-	if _, err := d.filter(nil); err != nil {
+func (d *Dump) validateBloom() (BloomHeader, error) {
+	if _, err := d.readBloom(nil); err != nil {
 		return nil, err
 	}
-	return d.filter(func(int64, []byte) error { return nil })
+	return d.readBloom(func(int64, []byte) error { return nil })
 }
 
 // prepareBloom validates the dump of a filter, and returns a function that writes it to key.
 func (s Space) prepareBloom(key []byte, d *Dump, expireMS int64) (write func(), err error) {
-	h, err := d.checkedFilter()
+	h, err := d.validateBloom()
 	if err == nil {
 		err = s.mayGrow(&store.Row{}, h.Bytes())
 	}
 	return func() {
 		var b Bloom
 		b.create(&s, key, h, expireMS)
-		_, _ = d.filter(func(offset int64, bits []byte) error { // The same pass has just succeeded.
+		_, _ = d.readBloom(func(offset int64, bits []byte) error { // The same pass has just succeeded.
 			b.SetBits(offset, bits)
 			return nil
 		})
@@ -147,10 +147,10 @@ func (s Space) prepareBloom(key []byte, d *Dump, expireMS int64) (write func(), 
 	}, err
 }
 
-// bloom sends a filter in chunks. The iterator of a chunk is 1 plus the offset of its end. Chunks without a set bit are
+// splitBloom sends a filter in chunks. The iterator of a chunk is 1 plus the offset of its end. Chunks without a set bit are
 // left out, since the header creates an empty filter.
-func (s *splitter) bloom() error {
-	h, err := s.dump.checkedFilter()
+func (s *splitter) splitBloom() error {
+	h, err := s.dump.validateBloom()
 	if err == nil {
 		err = s.start()
 	}
@@ -160,7 +160,7 @@ func (s *splitter) bloom() error {
 	if err != nil {
 		return err
 	}
-	_, err = s.dump.filter(func(offset int64, bits []byte) error {
+	_, err = s.dump.readBloom(func(offset int64, bits []byte) error {
 		for chunk := range slices.Chunk(bits, splitBytes) {
 			if offset += int64(len(chunk)); allZero(chunk) {
 				continue

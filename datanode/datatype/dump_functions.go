@@ -30,7 +30,7 @@ func OpenLibraryDump(b []byte) (codes [][]byte, err error) {
 		switch r.Uint(1) {
 		case rdb.OpFunction:
 			var buf []byte // Not reused, because the code is returned.
-			codes = append(codes, r.text(&buf))
+			codes = append(codes, r.readString(&buf))
 			err = r.Err
 		case rdb.OpFunctionEarly:
 			err = ErrDumpEarly

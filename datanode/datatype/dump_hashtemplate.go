@@ -2,9 +2,9 @@ package datatype
 
 import "github.com/atolldb/atoll/datanode/rdb"
 
-// eachOfTemplate calls fn for the fields of a hash in a template encoding. fn isn't stored in the templateDump, because
+// eachTemplateField calls fn for the fields of a hash in a template encoding. fn isn't stored in the templateDump, because
 // it would then escape to the heap in every RESTORE.
-func (d *Dump) eachOfTemplate(fn func(*dumpItem) error) error {
+func (d *Dump) eachTemplateField(fn func(*dumpItem) error) error {
 	t := &templateDump{r: d.reader()}
 	return t.r.Template(d.form, t, func(s rdb.EncodedString) error {
 		if d.form == rdb.TypeTemplatePack {
@@ -44,7 +44,7 @@ func (t *templateDump) PackedNames(listpack rdb.EncodedString) uint64 {
 
 func (t *templateDump) NameList(fields uint64) {
 	again := t.r
-	t.fields, t.nextName = fields, func() []byte { return again.text(&t.name) }
+	t.fields, t.nextName = fields, func() []byte { return again.readString(&t.name) }
 }
 
 // Name only validates a name. nextName reads it again when its value is known.

@@ -18,10 +18,10 @@ const (
 	jsonCBOR    = 4 // RedisJSON 8.8
 )
 
-func (w *dumpWriter) json(s Space, key []byte) {
+func (w *dumpWriter) writeJSON(s Space, key []byte) {
 	row, _ := s.Row(key)
 	w.b = appendJSONStart(append(w.b, rdb.TypeModule))
-	if size := StringLen(&row); w.longText(s.Tx, size, s.Parts(key, &row, 0, size)) {
+	if size := StringLen(&row); w.writeLongString(s.Tx, size, s.StringParts(key, &row, 0, size)) {
 		w.b = rdb.AppendModuleEnd(w.b)
 	}
 }
@@ -35,13 +35,13 @@ func EncodeJSON(text []byte) []byte {
 	return rdb.AppendModuleEnd(append(rdb.AppendLength(appendJSONStart(nil), uint64(len(text))), text...))
 }
 
-// document validates a dump of RedisJSON, and returns the document's stored form. The errors are ErrDump,
+// readJSON validates a dump of RedisJSON, and returns the document's stored form. The errors are ErrDump,
 // jsondoc.ErrSize, jsondoc.ErrDepth and jsondoc.ErrWork.
-func (d *Dump) document() ([]byte, error) {
+func (d *Dump) readJSON() ([]byte, error) {
 	r := jsonDump{dumpReader: d.reader()}
 	switch version := r.ModuleID().Version(); version {
 	case jsonTree:
-		r.node(0)
+		r.readNode(0)
 	case jsonIndexed, jsonText:
 		r.json = r.moduleText()
 		if version == jsonIndexed && r.ModuleUint() != 0 {
@@ -49,7 +49,7 @@ func (d *Dump) document() ([]byte, error) {
 			r.ModuleString()
 		}
 	case jsonCBOR:
-		r.cbor(r.moduleText())
+		r.readCBOR(r.moduleText())
 	default:
 		r.Fail()
 	}
@@ -70,16 +70,16 @@ func (d *Dump) document() ([]byte, error) {
 
 // prepareJSON validates the dump of a document, and returns a function that writes it to key.
 func (s Space) prepareJSON(key []byte, d *Dump, expireMS int64) (write func(), err error) {
-	text, err := d.document()
+	text, err := d.readJSON()
 	if err == nil {
 		err = s.MayStoreJSON(0, len(text))
 	}
 	return func() { s.SetJSON(key, text, expireMS) }, err
 }
 
-// json sends a document as one command, which takes the node less memory than decoding the dump would.
-func (s *splitter) json() error {
-	text, err := s.dump.document()
+// sendJSON sends a document as one command, which takes the node less memory than decoding the dump would.
+func (s *splitter) sendJSON() error {
+	text, err := s.dump.readJSON()
 	if err == nil {
 		err = s.start()
 	}
@@ -98,8 +98,8 @@ type jsonDump struct {
 
 func (r *jsonDump) moduleText() []byte { return r.decode(r.ModuleString(), &r.buf) }
 
-// room makes room for n more bytes of text, and reports whether the conversion continues.
-func (r *jsonDump) room(n int) bool {
+// reserve makes room for n more bytes of text, and reports whether the conversion continues.
+func (r *jsonDump) reserve(n int) bool {
 	need := len(r.json) + n
 	if need > jsondoc.BytesMax {
 		r.Stop(jsondoc.ErrSize)
@@ -113,12 +113,12 @@ func (r *jsonDump) room(n int) bool {
 }
 
 func (r *jsonDump) add(text ...byte) {
-	if r.room(len(text)) {
+	if r.reserve(len(text)) {
 		r.json = append(r.json, text...)
 	}
 }
 
-func (r *jsonDump) word(word string) { r.add([]byte(word)...) }
+func (r *jsonDump) addWord(word string) { r.add([]byte(word)...) }
 
 func (r *jsonDump) quote(s []byte) {
 	n := len(s) + len(`""`)
@@ -130,21 +130,21 @@ func (r *jsonDump) quote(s []byte) {
 			n += len(`u0000`)
 		}
 	}
-	if r.room(n) {
+	if r.reserve(n) {
 		r.json = jsondoc.AppendString(r.json, s)
 	}
 }
 
-func (r *jsonDump) signed(n int64) {
+func (r *jsonDump) addInt(n int64) {
 	r.add(strconv.AppendInt(make([]byte, 0, jsondoc.NumberBytesMax), n, 10)...)
 }
 
-func (r *jsonDump) unsigned(n uint64) {
+func (r *jsonDump) addUint(n uint64) {
 	r.add(strconv.AppendUint(make([]byte, 0, jsondoc.NumberBytesMax), n, 10)...)
 }
 
-// float appends a number that has a precision of 32 or 64 bits.
-func (r *jsonDump) float(f float64, bits int) {
+// addFloat appends a number that has a precision of 32 or 64 bits.
+func (r *jsonDump) addFloat(f float64, bits int) {
 	if math.IsNaN(f) || math.IsInf(f, 0) {
 		r.Fail()
 		return
@@ -152,9 +152,9 @@ func (r *jsonDump) float(f float64, bits int) {
 	r.add(jsondoc.AppendFloat(make([]byte, 0, jsondoc.NumberBytesMax), f, bits)...)
 }
 
-// container appends an array or an object that is nested in depth others. It calls element n times. Each call consumes
+// addContainer appends an array or an object that is nested in depth others. It calls element n times. Each call consumes
 // input or fails, so the size of the input bounds the work, whatever n is.
-func (r *jsonDump) container(brackets string, depth int, n uint64, element func()) {
+func (r *jsonDump) addContainer(brackets string, depth int, n uint64, element func()) {
 	if depth >= jsondoc.DepthMax {
 		r.Stop(jsondoc.ErrDepth)
 	}
@@ -168,30 +168,30 @@ func (r *jsonDump) container(brackets string, depth int, n uint64, element func(
 	r.add(brackets[1])
 }
 
-// node reads a node in the encoding of RedisJSON 1.
-func (r *jsonDump) node(depth int) {
+// readNode reads a node in the encoding of RedisJSON 1.
+func (r *jsonDump) readNode(depth int) {
 	const null, text, number, integer, boolean, object, array, member = 1, 2, 4, 8, 16, 32, 64, 128
 	switch r.ModuleUint() {
 	case null:
-		r.word("null")
+		r.addWord("null")
 	case text:
 		r.quote(r.moduleText())
 	case number:
-		r.float(r.ModuleDouble(), 64)
+		r.addFloat(r.ModuleDouble(), 64)
 	case integer:
-		r.signed(int64(r.ModuleUint()))
+		r.addInt(int64(r.ModuleUint()))
 	case boolean:
-		r.word(strconv.FormatBool(string(r.moduleText()) == "1"))
+		r.addWord(strconv.FormatBool(string(r.moduleText()) == "1"))
 	case array:
-		r.container("[]", depth, r.ModuleUint(), func() { r.node(depth + 1) })
+		r.addContainer("[]", depth, r.ModuleUint(), func() { r.readNode(depth + 1) })
 	case object:
-		r.container("{}", depth, r.ModuleUint(), func() {
+		r.addContainer("{}", depth, r.ModuleUint(), func() {
 			if r.ModuleUint() != member {
 				r.Fail()
 			}
 			r.quote(r.moduleText())
 			r.add(':')
-			r.node(depth + 1)
+			r.readNode(depth + 1)
 		})
 	default:
 		r.Fail()

@@ -30,15 +30,15 @@ type cborReader struct {
 	in rdb.Decoder
 }
 
-func (r *jsonDump) cbor(b []byte) {
+func (r *jsonDump) readCBOR(b []byte) {
 	c := cborReader{r, decoder(b)}
-	if c.item(0); c.in.Err != nil || len(c.in.Rest) > 0 {
+	if c.readItem(0); c.in.Err != nil || len(c.in.Rest) > 0 {
 		r.Fail()
 	}
 }
 
-// head reads the start of an item. width is the size of the argument in bytes, or 0 if it is part of the first byte.
-func (c *cborReader) head() (major, argument uint64, width int) {
+// readHeader reads the start of an item. width is the size of the argument in bytes, or 0 if it is part of the first byte.
+func (c *cborReader) readHeader() (major, argument uint64, width int) {
 	first := c.in.Uint(1)
 	switch major, argument = first>>5, first&31; {
 	case argument > 27:
@@ -53,79 +53,79 @@ func (c *cborReader) head() (major, argument uint64, width int) {
 	return major, argument, width
 }
 
-// bytes reads a byte string or a text string, whichever major names.
-func (c *cborReader) bytes(major uint64) []byte {
-	is, n, _ := c.head()
+// readBytes reads a byte string or a text string, whichever major names.
+func (c *cborReader) readBytes(major uint64) []byte {
+	is, n, _ := c.readHeader()
 	if is != major {
 		c.Fail()
 	}
 	return c.in.Take(n)
 }
 
-func (c *cborReader) item(depth int) {
+func (c *cborReader) readItem(depth int) {
 	const simpleFalse, simpleTrue, simpleNull = 20, 21, 22
-	switch major, n, width := c.head(); {
+	switch major, n, width := c.readHeader(); {
 	case major == cborUnsigned:
-		c.unsigned(n)
+		c.addUint(n)
 	case major == cborNegative && n <= math.MaxInt64:
-		c.signed(-1 - int64(n))
+		c.addInt(-1 - int64(n))
 	case major == cborText:
 		c.quote(c.in.Take(n))
 	case major == cborArray:
-		c.container("[]", depth, n, func() { c.item(depth + 1) })
+		c.addContainer("[]", depth, n, func() { c.readItem(depth + 1) })
 	case major == cborMap:
-		c.container("{}", depth, n, func() {
-			c.quote(c.bytes(cborText))
+		c.addContainer("{}", depth, n, func() {
+			c.quote(c.readBytes(cborText))
 			c.add(':')
-			c.item(depth + 1)
+			c.readItem(depth + 1)
 		})
 	case major == cborTag:
-		c.typedArray(n, depth)
+		c.readTypedArray(n, depth)
 	case major != cborSimple:
 		c.Fail()
 	case width == 2:
-		c.float(float16(n), 64)
+		c.addFloat(float16(n), 64)
 	case width == 4:
-		c.float(float64(math.Float32frombits(uint32(n))), 64)
+		c.addFloat(float64(math.Float32frombits(uint32(n))), 64)
 	case width == 8:
-		c.float(math.Float64frombits(n), 64)
+		c.addFloat(math.Float64frombits(n), 64)
 	case n == simpleFalse, n == simpleTrue:
-		c.word(strconv.FormatBool(n == simpleTrue))
+		c.addWord(strconv.FormatBool(n == simpleTrue))
 	case n == simpleNull:
-		c.word("null")
+		c.addWord("null")
 	default:
 		c.Fail()
 	}
 }
 
-// typedArray reads the little-endian numbers after a tag. Floats get the digits that JSON.GET shows in Redis, which are
+// readTypedArray reads the little-endian numbers after a tag. Floats get the digits that JSON.GET shows in Redis, which are
 // the fewest that identify the number at the array's precision.
-func (c *cborReader) typedArray(tag uint64, depth int) {
+func (c *cborReader) readTypedArray(tag uint64, depth int) {
 	const tagBfloat16 = 0x10000 // RedisJSON's own tag.
-	in := decoder(c.bytes(cborBytes))
+	in := decoder(c.readBytes(cborBytes))
 	width := 1 << (tag & 3)
 	var element func()
 	switch tag {
 	case 64, 69, 70, 71:
-		element = func() { c.unsigned(in.Uint(width)) }
+		element = func() { c.addUint(in.Uint(width)) }
 	case 72, 77, 78, 79:
-		element = func() { c.signed(in.Int(width)) }
+		element = func() { c.addInt(in.Int(width)) }
 	case 84:
-		width, element = 2, func() { c.float(jsondoc.FP16.Shortest(float16(in.Uint(2))), 64) }
+		width, element = 2, func() { c.addFloat(jsondoc.FP16.Shortest(float16(in.Uint(2))), 64) }
 	case tagBfloat16:
 		width, element = 2, func() {
-			c.float(jsondoc.BF16.Shortest(float64(math.Float32frombits(uint32(in.Uint(2)<<16)))), 64)
+			c.addFloat(jsondoc.BF16.Shortest(float64(math.Float32frombits(uint32(in.Uint(2)<<16)))), 64)
 		}
 	case 85:
-		width, element = 4, func() { c.float(float64(math.Float32frombits(uint32(in.Uint(4)))), 32) }
+		width, element = 4, func() { c.addFloat(float64(math.Float32frombits(uint32(in.Uint(4)))), 32) }
 	case 86:
-		width, element = 8, func() { c.float(math.Float64frombits(in.Uint(8)), 64) }
+		width, element = 8, func() { c.addFloat(math.Float64frombits(in.Uint(8)), 64) }
 	}
 	if element == nil || len(in.Rest)%width != 0 {
 		c.Fail()
 		return
 	}
-	c.container("[]", depth, uint64(len(in.Rest)/width), element)
+	c.addContainer("[]", depth, uint64(len(in.Rest)/width), element)
 }
 
 // float16 decodes an IEEE 754 half-precision number. It returns NaN for the infinities too.

@@ -18,12 +18,12 @@ func FuzzCBOR(f *testing.F) {
 	f.Fuzz(func(t *testing.T, cbor []byte) {
 		body := rdb.AppendModuleStringMark(rdb.AppendModuleID(nil, rdb.ModuleJSON, jsonCBOR))
 		d := Dump{body: rdb.AppendModuleEnd(append(rdb.AppendLength(body, uint64(len(cbor))), cbor...))}
-		text, err := d.document()
+		text, err := d.readJSON()
 		if err != nil {
 			return
 		}
 		d.body = EncodeJSON(text)
-		if again, err := d.document(); !json.Valid(text) || string(again) != string(text) {
+		if again, err := d.readJSON(); !json.Valid(text) || string(again) != string(text) {
 			t.Errorf("%q becomes %q, and then %q, %v", cbor, text, again, err)
 		}
 	})

@@ -17,10 +17,10 @@ func (p *packedReader) openListpack() {
 	p.checkSize()
 	p.left = p.r.Uint(2)
 	p.counted, p.end = p.left != packedUnknown, 0xff
-	p.next = p.listpackPart
+	p.next = p.nextListpackEntry
 }
 
-func (p *packedReader) listpackPart(buf *[]byte) []byte {
+func (p *packedReader) nextListpackEntry(buf *[]byte) []byte {
 	p.countEntry()
 	all := p.r.Rest
 	var text []byte
@@ -39,7 +39,7 @@ func (p *packedReader) listpackPart(buf *[]byte) []byte {
 	case kind == 0xf0:
 		text = p.r.Take(p.r.Uint(4))
 	case kind <= 0xf4:
-		text = p.integer(buf, [...]int{2, 3, 4, 8}[kind-0xf1])
+		text = p.readInt(buf, [...]int{2, 3, 4, 8}[kind-0xf1])
 	default:
 		p.r.Fail()
 	}
@@ -52,9 +52,9 @@ func (p *packedReader) listpackPart(buf *[]byte) []byte {
 	return text
 }
 
-// integerPart reads a listpack entry that must be an integer.
-func (p *packedReader) integerPart() int64 {
-	n, ok := ParseInt(p.listpackPart(&p.first))
+// nextIntEntry reads a listpack entry that must be an integer.
+func (p *packedReader) nextIntEntry() int64 {
+	n, ok := ParseInt(p.nextListpackEntry(&p.first))
 	if !ok {
 		p.r.Fail()
 	}
@@ -127,10 +127,10 @@ func (p *packedReader) openZiplist() {
 	p.r.Take(4)
 	p.left = p.r.Uint(2)
 	p.counted, p.end = p.left != packedUnknown, 0xff
-	p.next = p.ziplistPart
+	p.next = p.nextZiplistEntry
 }
 
-func (p *packedReader) ziplistPart(buf *[]byte) []byte {
+func (p *packedReader) nextZiplistEntry(buf *[]byte) []byte {
 	p.countEntry()
 	all := p.r.Rest
 	before := p.r.Uint(1)
@@ -149,15 +149,15 @@ func (p *packedReader) ziplistPart(buf *[]byte) []byte {
 	case kind == 0x80:
 		text = p.r.Take(p.r.BigEndian(4))
 	case kind == 0xc0:
-		text = p.integer(buf, 2)
+		text = p.readInt(buf, 2)
 	case kind == 0xd0:
-		text = p.integer(buf, 4)
+		text = p.readInt(buf, 4)
 	case kind == 0xe0:
-		text = p.integer(buf, 8)
+		text = p.readInt(buf, 8)
 	case kind == 0xf0:
-		text = p.integer(buf, 3)
+		text = p.readInt(buf, 3)
 	case kind == 0xfe:
-		text = p.integer(buf, 1)
+		text = p.readInt(buf, 1)
 	case kind >= 0xf1 && kind <= 0xfd:
 		*buf = strconv.AppendUint((*buf)[:0], kind-0xf1, 10)
 		text = *buf
@@ -214,12 +214,12 @@ func (p *packedReader) openIntset() {
 	}
 	p.next = func(buf *[]byte) []byte {
 		p.countEntry()
-		return p.integer(buf, p.width)
+		return p.readInt(buf, p.width)
 	}
 }
 
-// integer reads a signed little-endian integer of the given size, and returns it as decimal text.
-func (p *packedReader) integer(buf *[]byte, bytes int) []byte {
+// readInt reads a signed little-endian integer of the given size, and returns it as decimal text.
+func (p *packedReader) readInt(buf *[]byte, bytes int) []byte {
 	*buf = strconv.AppendInt((*buf)[:0], p.r.Int(bytes), 10)
 	return *buf
 }

@@ -28,19 +28,19 @@ func (d *Dump) Preview(limit int) (string, error) {
 			return d.each(func(i *dumpItem) error { return p.quote(p.separator(), i.name) })
 		})
 	case store.TypeStream:
-		entries := streamDump{r: d.reader(), form: d.form, onEntry: p.entry}
+		entries := streamDump{r: d.reader(), form: d.form, onEntry: p.addStreamEntry}
 		err = p.enclose("{", "}", entries.read)
 	case store.TypeJSON:
-		p.text, err = d.document()
+		p.text, err = d.readJSON()
 		p.text = bytes.Map(printableRune, p.text[:min(len(p.text), limit+utf8.UTFMax)])
 	case store.TypeBloom:
 		var h BloomHeader
-		if h, err = d.filter(nil); err == nil {
+		if h, err = d.readBloom(nil); err == nil {
 			p.text = fmt.Appendf(nil, "{items: %d, sub-filters: %d, bytes: %d}", h.Items(), h.Filters(), h.Bytes())
 		}
 	default:
 		err = p.enclose("{", "}", func() error {
-			return d.each(func(i *dumpItem) error { return p.pair(d.kind, i) })
+			return d.each(func(i *dumpItem) error { return p.addPair(d.kind, i) })
 		})
 	}
 	if len(p.text) > limit {
@@ -88,8 +88,8 @@ func (p *preview) enclose(opening, closing string, elements func() error) error 
 	return err
 }
 
-// pair adds a field of a hash, or a member of a sorted set.
-func (p *preview) pair(kind store.Type, i *dumpItem) error {
+// addPair adds a field of a hash, or a member of a sorted set.
+func (p *preview) addPair(kind store.Type, i *dumpItem) error {
 	if err := p.quote(p.separator(), i.name); err != nil {
 		return err
 	}
@@ -100,7 +100,7 @@ func (p *preview) pair(kind store.Type, i *dumpItem) error {
 	return nil
 }
 
-func (p *preview) entry(id StreamID, row []byte) error {
+func (p *preview) addStreamEntry(id StreamID, row []byte) error {
 	f, err := readFields(row)
 	if err != nil {
 		return ErrDump

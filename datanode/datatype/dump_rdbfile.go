@@ -8,17 +8,17 @@ import (
 )
 
 const (
-	// filePart is the approximate size of the parts that FileValue passes on.
+	// filePart is the approximate size of the parts that RDBValue passes on.
 	filePart = 256 << 10
-	// fileWhole is the size below which FileValue encodes a value in one piece.
+	// fileWhole is the size below which RDBValue encodes a value in one piece.
 	fileWhole = 1 << 20
 )
 
-// FileValue encodes the value at key as in an RDB file, which is DUMP's encoding without the footer. It passes the
+// RDBValue encodes the value at key as in an RDB file, which is DUMP's encoding without the footer. It passes the
 // bytes to out in parts, until out returns false. Only a few parts are in memory at once, however large the value is.
 // Since out may block on the network, the transaction's memory budget is released before each call, so that a slow peer
 // doesn't hold up other transactions.
-func (s Space) FileValue(key []byte, out func(form byte, part []byte) bool) {
+func (s Space) RDBValue(key []byte, out func(form byte, part []byte) bool) {
 	row, ok := s.Row(key)
 	if !ok {
 		return
@@ -31,7 +31,7 @@ func (s Space) FileValue(key []byte, out func(form byte, part []byte) bool) {
 		if !begun {
 			form, part, begun = w.b[0], w.b[1:], true
 		}
-		s.Tx.Rest()
+		s.Tx.ReleaseBudget()
 		more := out(form, part)
 		w.b = w.b[:0]
 		return more
@@ -44,9 +44,9 @@ func (s Space) FileValue(key []byte, out func(form byte, part []byte) bool) {
 	w.more = func(n int) bool { return !w.parts || n < filePart || give() }
 	if w.parts && row.Type == store.TypeString {
 		w.b = append(w.b, rdb.TypeString)
-		w.longText(s.Tx, size, s.Parts(key, &row, 0, size))
+		w.writeLongString(s.Tx, size, s.StringParts(key, &row, 0, size))
 	} else {
-		w.value(s, key, row.Type)
+		w.writeValue(s, key, row.Type)
 	}
 	if len(w.b) > 0 {
 		give()
@@ -56,9 +56,9 @@ func (s Space) FileValue(key []byte, out func(form byte, part []byte) bool) {
 	}
 }
 
-// nodes writes the node count of a list or stream, and then the nodes. If the output is streamed in parts, the count
+// writeNodes writes the node count of a list or stream, and then the nodes. If the output is streamed in parts, the count
 // can't be patched in later, so a dry run counts the nodes first.
-func (w *dumpWriter) nodes(write func() uint32) {
+func (w *dumpWriter) writeNodes(write func() uint32) {
 	at := len(w.b)
 	w.b = append(w.b, 0x80, 0, 0, 0, 0)
 	if w.parts {

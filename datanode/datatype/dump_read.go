@@ -19,8 +19,8 @@ type dumpReader struct {
 	unbounded bool // Disables the limit on the total decompressed size.
 }
 
-// text reads and decodes a string.
-func (r *dumpReader) text(buf *[]byte) []byte { return r.decode(r.EncodedString(), buf) }
+// readString reads and decodes a string.
+func (r *dumpReader) readString(buf *[]byte) []byte { return r.decode(r.EncodedString(), buf) }
 
 // decode returns the content of s. It points into the payload if s is stored raw, and into buf otherwise.
 func (r *dumpReader) decode(s rdb.EncodedString, buf *[]byte) []byte {
@@ -62,7 +62,7 @@ func textScore(b []byte) float64 {
 // each calls fn for the items of a dump, until it returns an error.
 func (d *Dump) each(fn func(*dumpItem) error) error {
 	if d.form == rdb.TypeTemplatePack || d.form == rdb.TypeTemplateList {
-		return d.eachOfTemplate(fn)
+		return d.eachTemplateField(fn)
 	}
 	r := d.reader()
 	layout := d.form.Layout()

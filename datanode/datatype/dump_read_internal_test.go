@@ -14,10 +14,10 @@ func TestDumpUnpacksNoMoreThanARun(t *testing.T) {
 	const packed = "\xc3\x03\x02\x01ab" // "ab", LZF-compressed
 	var buf []byte
 	r := &dumpReader{Decoder: decoder([]byte(packed + packed)), unpacked: store.MaxTxBytes - 3}
-	if got := r.text(&buf); string(got) != "ab" || r.Err != nil {
+	if got := r.readString(&buf); string(got) != "ab" || r.Err != nil {
 		t.Fatalf("%q, %v", got, r.Err)
 	}
-	if got := r.text(&buf); got != nil || !errors.Is(r.Err, store.ErrTooLarge) {
+	if got := r.readString(&buf); got != nil || !errors.Is(r.Err, store.ErrTooLarge) {
 		t.Errorf("%q, %v", got, r.Err)
 	}
 }

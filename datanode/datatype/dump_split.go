@@ -20,11 +20,11 @@ const (
 	splitWords = 8 << 10
 )
 
-// Large reports whether the value should be sent by Split: its dump has more than 4 MiB, or it is a string or a
+// NeedsSplit reports whether the value should be sent by Split: its dump has more than 4 MiB, or it is a string or a
 // Bloom filter that unpacks to more.
-func (d *Dump) Large() bool {
+func (d *Dump) NeedsSplit() bool {
 	if d.kind == store.TypeBloom {
-		h, err := d.filter(nil)
+		h, err := d.readBloom(nil)
 		return len(d.body) > splitAbove || err == nil && h.Bytes() > splitAbove
 	}
 	if len(d.body) > splitAbove || d.form != rdb.TypeString {
@@ -50,13 +50,13 @@ func (d *Dump) Split(key []byte, expireMS int64, head func(form byte, body []byt
 	var err error
 	switch d.kind {
 	case store.TypeStream:
-		err = s.stream()
+		err = s.splitStream()
 	case store.TypeJSON:
-		err = s.json()
+		err = s.sendJSON()
 	case store.TypeBloom:
-		err = s.bloom()
+		err = s.splitBloom()
 	default:
-		err = s.items()
+		err = s.splitItems()
 	}
 	if err != nil || expireMS == 0 {
 		return err
@@ -90,8 +90,8 @@ func (s *splitter) start() error {
 	return s.send("DEL")
 }
 
-// items splits a string, a list, a set, a sorted set or a hash.
-func (s *splitter) items() error {
+// splitItems splits a string, a list, a set, a sorted set or a hash.
+func (s *splitter) splitItems() error {
 	d := s.dump
 	if _, err := d.measure(s.key, 0); err != nil {
 		return err
@@ -100,15 +100,15 @@ func (s *splitter) items() error {
 		return err
 	}
 	if d.kind == store.TypeString {
-		return d.each(s.text)
+		return d.each(s.splitString)
 	}
-	if err := d.each(s.item); err != nil {
+	if err := d.each(s.addItem); err != nil {
 		return err
 	}
 	return s.flush()
 }
 
-func (s *splitter) text(i *dumpItem) error {
+func (s *splitter) splitString(i *dumpItem) error {
 	for part := range slices.Chunk(i.name, splitBytes) {
 		if err := s.send("APPEND", part); err != nil {
 			return err
@@ -117,7 +117,7 @@ func (s *splitter) text(i *dumpItem) error {
 	return nil
 }
 
-func (s *splitter) item(i *dumpItem) error {
+func (s *splitter) addItem(i *dumpItem) error {
 	if len(s.bytes)+len(i.name)+len(i.value) > splitBytes || len(s.words) >= splitWords || i.ms != s.ms {
 		if err := s.flush(); err != nil {
 			return err
@@ -166,9 +166,9 @@ func (s *splitter) flush() error {
 	return s.send("HPEXPIREAT", args...)
 }
 
-// stream splits a stream. The initial value passed to s.head has no entries, but has all consumer groups. Groups can't
+// splitStream splits a stream. The initial value passed to s.head has no entries, but has all consumer groups. Groups can't
 // be sent as commands: no command restores a consumer's seen time, or a pending entry whose stream entry was deleted.
-func (s *splitter) stream() error {
+func (s *splitter) splitStream() error {
 	d := s.dump
 	type group struct {
 		name []byte
@@ -187,7 +187,7 @@ func (s *splitter) stream() error {
 	if err := s.head(byte(d.form), append(make([]byte, zeros), checked.groups...)); err != nil {
 		return err
 	}
-	entries := streamDump{r: d.reader(), form: d.form, onEntry: s.entry}
+	entries := streamDump{r: d.reader(), form: d.form, onEntry: s.sendStreamEntry}
 	if err := entries.read(); err != nil {
 		return err
 	}
@@ -200,7 +200,7 @@ func (s *splitter) stream() error {
 	// entries, so it can only be set now that they have been added.
 	whole := Stream{collection: collection{row: store.Row{Count: checked.entries}}, StreamInfo: *info}
 	for _, g := range groups {
-		read := strconv.AppendInt(nil, whole.distance(g.last), 10)
+		read := strconv.AppendInt(nil, whole.entriesAddedThrough(g.last), 10)
 		if err := s.command([][]byte{[]byte("XGROUP"), []byte("SETID"), s.key, g.name, g.last.AppendText(nil), []byte("ENTRIESREAD"), read}); err != nil {
 			return err
 		}
@@ -208,7 +208,7 @@ func (s *splitter) stream() error {
 	return nil
 }
 
-func (s *splitter) entry(id StreamID, row []byte) error {
+func (s *splitter) sendStreamEntry(id StreamID, row []byte) error {
 	f, err := readFields(row)
 	if err != nil {
 		return ErrDump

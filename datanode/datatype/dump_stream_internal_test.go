@@ -23,7 +23,7 @@ func TestStreamDumpAnnounces(t *testing.T) {
 		"pending":   {empty + "\x01\x01g\x00\x00" + many + strings.Repeat("\xff", pendingBytes<<16), store.ErrTooLarge},
 	} {
 		d := Dump{form: rdb.TypeStream5, kind: store.TypeStream, body: []byte(test.body)}
-		bytes, err := d.stream(1<<20, nil)
+		bytes, err := d.readStream(1<<20, nil)
 		if !errors.Is(err, test.err) || test.err == ErrDump && bytes > 1000 {
 			t.Errorf("%s: rows of %d bytes, %v", name, bytes, err)
 		}

@@ -52,9 +52,9 @@ type streamDump struct {
 	groupName, consumerName dumpName
 }
 
-// stream reads a stream's whole dump, and returns the size of its rows. The error is ErrDump if it is malformed, and
+// readStream reads a stream's whole dump, and returns the size of its rows. The error is ErrDump if it is malformed, and
 // store.ErrTooLarge if one transaction could not write it.
-func (d *Dump) stream(key int, to *Stream) (bytes int, err error) {
+func (d *Dump) readStream(key int, to *Stream) (bytes int, err error) {
 	s := streamDump{r: d.reader(), form: d.form, key: key, to: to}
 	if to != nil {
 		to.Create()
@@ -105,7 +105,7 @@ func (s *streamDump) visit(p rdb.StreamPart) {
 		// count of its pending entries. A bad count thus gives ErrDump, and not errDumpTooLarge.
 		s.addRows(2, 2*len(s.consumerName.text)+consumerRowsBytes)
 	case rdb.StreamOwned:
-		s.assign(StreamID(p.ID))
+		s.assignPending(StreamID(p.ID))
 	case rdb.StreamConsumerEnd:
 		if g.to != nil {
 			g.owner.save()
@@ -113,7 +113,7 @@ func (s *streamDump) visit(p rdb.StreamPart) {
 		}
 	case rdb.StreamReleasedList:
 		if p.Count > 0 {
-			s.addReleasedOwner()
+			s.addReleasedConsumer()
 		}
 	case rdb.StreamGroupEnd:
 		if g.owned != len(s.pending) {
@@ -144,12 +144,12 @@ func (s *streamDump) readNode(blob []byte) {
 	}
 	p := packedReader{r: decoder(blob)}
 	p.openListpack()
-	live, deleted, fields := p.integerPart(), p.integerPart(), p.integerPart()
+	live, deleted, fields := p.nextIntEntry(), p.nextIntEntry(), p.nextIntEntry()
 	shared := p // where the fields of the first entry begin
 	for i := int64(0); i < fields && p.r.Err == nil; i++ {
-		p.listpackPart(&p.first)
+		p.nextListpackEntry(&p.first)
 	}
-	if p.integerPart() != 0 || fields < 1 {
+	if p.nextIntEntry() != 0 || fields < 1 {
 		p.r.Fail()
 	}
 	for s.r.Err == nil && p.more() {
@@ -166,11 +166,11 @@ func (s *streamDump) readNode(blob []byte) {
 
 // readEntry reads one entry, and returns false if it is marked as deleted.
 func (s *streamDump) readEntry(p *packedReader, shared packedReader, fields int64) bool {
-	flags := p.integerPart()
-	id := StreamID{s.master.MS + uint64(p.integerPart()), s.master.Seq + uint64(p.integerPart())}
+	flags := p.nextIntEntry()
+	id := StreamID{s.master.MS + uint64(p.nextIntEntry()), s.master.Seq + uint64(p.nextIntEntry())}
 	names, parts := &shared, int64(3)
 	if flags&entrySameFields == 0 {
-		names, fields = p, p.integerPart()
+		names, fields = p, p.nextIntEntry()
 		parts += 1 + fields
 	}
 	deleted := flags&entryDeleted != 0
@@ -179,10 +179,10 @@ func (s *streamDump) readEntry(p *packedReader, shared packedReader, fields int6
 	size := 0
 	s.row = binary.AppendUvarint(s.row[:0], 2*uint64(fields))
 	for i := int64(0); i < fields && p.r.Err == nil; i++ {
-		size += s.chunk(names.listpackPart(&s.text), keep)
-		size += s.chunk(p.listpackPart(&s.text), keep)
+		size += s.encodeString(names.nextListpackEntry(&s.text), keep)
+		size += s.encodeString(p.nextListpackEntry(&s.text), keep)
 	}
-	if p.integerPart() != parts+fields || fields < 1 {
+	if p.nextIntEntry() != parts+fields || fields < 1 {
 		p.r.Fail()
 	}
 	if deleted || p.r.Err != nil {
@@ -205,8 +205,8 @@ func (s *streamDump) readEntry(p *packedReader, shared packedReader, fields int6
 	return true
 }
 
-// chunk returns the size of a string in the entry's row, and appends it to the row if keep is set.
-func (s *streamDump) chunk(text []byte, keep bool) int {
+// encodeString returns the size of a string in the entry's row, and appends it to the row if keep is set.
+func (s *streamDump) encodeString(text []byte, keep bool) int {
 	if keep {
 		s.row = appendChunk(s.row, text)
 	}
@@ -290,14 +290,14 @@ func (s *streamDump) addGroup() {
 	}
 	if s.to != nil {
 		if s.form == rdb.TypeStream5 {
-			g.read = uint64(s.to.distance(g.last))
+			g.read = uint64(s.to.entriesAddedThrough(g.last))
 		}
 		g.to = s.to.CreateGroup(name, g.last, int64(g.read))
 	}
 }
 
-// assign gives a pending entry to the current owner.
-func (s *streamDump) assign(id StreamID) {
+// assignPending gives a pending entry to the current owner.
+func (s *streamDump) assignPending(id StreamID) {
 	i, found := slices.BinarySearchFunc(s.pending, id, func(p dumpPending, id StreamID) int { return p.id.Compare(id) })
 	if !found || s.pending[i].owned {
 		s.r.Fail()
@@ -311,9 +311,9 @@ func (s *streamDump) assign(id StreamID) {
 	}
 }
 
-func (s *streamDump) addReleasedOwner() {
+func (s *streamDump) addReleasedConsumer() {
 	s.addRows(2, 2*len(ReleasedConsumer)+consumerRowsBytes)
 	if g := &s.group; g.to != nil {
-		g.owner = g.to.Released()
+		g.owner = g.to.ReleasedConsumer()
 	}
 }

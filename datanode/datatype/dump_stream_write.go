@@ -22,19 +22,19 @@ type streamNode struct {
 	entries byte
 }
 
-func (w *dumpWriter) stream(s *Stream) {
+func (w *dumpWriter) writeStream(s *Stream) {
 	w.b = append(w.b, rdb.TypeStream7)
-	w.nodes(func() uint32 { return w.streamNodes(s) })
-	w.lengths(s.row.Count, s.Last.MS, s.Last.Seq, s.First.MS, s.First.Seq, s.MaxDeleted.MS, s.MaxDeleted.Seq, s.Added, s.Groups)
-	s.EachGroup(w.group)
+	w.writeNodes(func() uint32 { return w.writeStreamNodes(s) })
+	w.writeLengths(s.row.Count, s.Last.MS, s.Last.Seq, s.First.MS, s.First.Seq, s.MaxDeleted.MS, s.MaxDeleted.Seq, s.Added, s.Groups)
+	s.EachGroup(w.writeGroup)
 }
 
-func (w *dumpWriter) streamNodes(s *Stream) (nodes uint32) {
+func (w *dumpWriter) writeStreamNodes(s *Stream) (nodes uint32) {
 	more := true
 	var n streamNode
 	flush := func() {
 		if n.entries > 0 {
-			more = w.node(&n)
+			more = w.writeNode(&n)
 			nodes++
 		}
 	}
@@ -42,61 +42,61 @@ func (w *dumpWriter) streamNodes(s *Stream) (nodes uint32) {
 		if n.entries == dumpStreamEntries || n.entries > 0 && len(w.pack)+len(f.p) > dumpStreamBytes {
 			flush()
 		}
-		w.entry(&n, id, f)
+		w.addStreamEntry(&n, id, f)
 		return more
 	})
 	flush()
 	return nodes
 }
 
-func (w *dumpWriter) lengths(list ...uint64) {
+func (w *dumpWriter) writeLengths(list ...uint64) {
 	for _, n := range list {
 		w.b = rdb.AppendLength(w.b, n)
 	}
 }
 
-// number adds a number to the listpack.
-func (w *dumpWriter) number(v uint64) {
+// addNumber adds a number to the listpack.
+func (w *dumpWriter) addNumber(v uint64) {
 	w.startPart()
 	start := len(w.pack)
 	w.pack = appendPartInt(w.pack, int64(v))
 	w.pack = appendBack(w.pack, len(w.pack)-start)
 }
 
-// entry adds a stream entry to node n. For the node's first entry, it first writes the node's header.
-func (w *dumpWriter) entry(n *streamNode, id StreamID, f Fields) {
+// addStreamEntry adds a stream entry to node n. For the node's first entry, it first writes the node's header.
+func (w *dumpWriter) addStreamEntry(n *streamNode, id StreamID, f Fields) {
 	if n.entries == 0 {
 		n.from, n.row = id, append(n.row[:0], f.p...)
 		n.fields = Fields{f.left, n.row}
-		w.number(0) // The number of entries. w.node fills it in later.
-		w.number(0)
-		w.number(uint64(f.left / 2))
+		w.addNumber(0) // The number of entries. w.writeNode fills it in later.
+		w.addNumber(0)
+		w.addNumber(uint64(f.left / 2))
 		for names := f; names.left > 0; names.Next() {
-			w.part(names.Next())
+			w.addString(names.Next())
 		}
-		w.number(0)
+		w.addNumber(0)
 	}
 	n.entries++
 	fields, parts := uint64(f.left/2), uint64(3)
 	same := f.sameNames(n.fields)
 	if same {
-		w.number(entrySameFields)
+		w.addNumber(entrySameFields)
 	} else {
-		w.number(0)
+		w.addNumber(0)
 	}
-	w.number(id.MS - n.from.MS)
-	w.number(id.Seq - n.from.Seq)
+	w.addNumber(id.MS - n.from.MS)
+	w.addNumber(id.Seq - n.from.Seq)
 	if !same {
-		w.number(fields)
+		w.addNumber(fields)
 		parts += 1 + fields
 	}
 	for f.left > 0 {
 		if name := f.Next(); !same {
-			w.part(name)
+			w.addString(name)
 		}
-		w.part(f.Next())
+		w.addString(f.Next())
 	}
-	w.number(parts + fields)
+	w.addNumber(parts + fields)
 }
 
 // sameNames reports whether two entries have the same fields in the same order.
@@ -114,27 +114,27 @@ func (f Fields) sameNames(g Fields) bool {
 	return true
 }
 
-// node writes the finished node, and reports whether to continue.
-func (w *dumpWriter) node(n *streamNode) bool {
+// writeNode writes the finished node, and reports whether to continue.
+func (w *dumpWriter) writeNode(n *streamNode) bool {
 	w.pack[listpackHeader] = n.entries // The count is below 128, so it takes one byte.
 	n.entries = 0
 	w.b = n.from.appendName(append(w.b, streamIDSize))
-	return w.packed()
+	return w.writeListpack()
 }
 
-func (w *dumpWriter) group(g *Group) bool {
-	w.text(g.name)
-	w.lengths(g.Last.MS, g.Last.Seq, uint64(g.Read()), g.GroupInfo.Pending)
+func (w *dumpWriter) writeGroup(g *Group) bool {
+	w.writeString(g.name)
+	w.writeLengths(g.Last.MS, g.Last.Seq, uint64(g.Read()), g.GroupInfo.Pending)
 	g.EachPending(StreamID{}, MaxStreamID, false, func(id StreamID, p Pending) bool {
 		w.b = binary.LittleEndian.AppendUint64(id.appendName(w.b), p.DeliveredMS)
-		w.lengths(p.Count)
+		w.writeLengths(p.Count)
 		return w.more(len(w.b))
 	})
-	w.lengths(g.Consumers)
+	w.writeLengths(g.Consumers)
 	g.EachConsumer(func(c *Consumer) bool {
-		w.text(c.Name)
+		w.writeString(c.Name)
 		w.b = binary.LittleEndian.AppendUint64(w.b, c.SeenMS)
-		w.lengths(c.Pending)
+		w.writeLengths(c.Pending)
 		c.Each(StreamID{}, func(id StreamID) bool {
 			w.b = id.appendName(w.b)
 			return w.more(len(w.b))

@@ -26,36 +26,36 @@ func (s Space) Dump(dst, key []byte, more func(n int) bool) ([]byte, bool) {
 	s.Looks = nil
 	start := len(dst)
 	w := &dumpWriter{b: dst, more: more}
-	w.value(s, key, row.Type)
+	w.writeValue(s, key, row.Type)
 	return appendFooter(w.b, start), true
 }
 
-// value writes the type byte and the value of an existing key.
-func (w *dumpWriter) value(s Space, key []byte, kind store.Type) {
+// writeValue writes the type byte and the value of an existing key.
+func (w *dumpWriter) writeValue(s Space, key []byte, kind store.Type) {
 	switch kind {
 	case store.TypeString:
 		value, _, _ := s.String(key)
-		s.Tx.Hold(len(value))
+		s.Tx.ChargeBuffer(len(value))
 		w.b = appendDumpString(append(w.b, rdb.TypeString), value, &w.scratch)
 	case store.TypeHash:
 		h, _ := s.Hash(key)
-		w.hash(&h)
+		w.writeHash(&h)
 	case store.TypeList:
 		l, _ := s.List(key)
-		w.list(&l)
+		w.writeList(&l)
 	case store.TypeSet:
 		set, _ := s.Set(key)
-		w.set(&set)
+		w.writeSet(&set)
 	case store.TypeZSet:
 		z, _ := s.ZSet(key)
-		w.zset(&z)
+		w.writeZSet(&z)
 	case store.TypeStream:
 		st, _ := s.Stream(key)
-		w.stream(&st)
+		w.writeStream(&st)
 	case store.TypeJSON:
-		w.json(s, key)
+		w.writeJSON(s, key)
 	case store.TypeBloom:
-		w.storedBloom(s, key)
+		w.writeStoredBloom(s, key)
 	}
 }
 
@@ -66,7 +66,7 @@ type dumpWriter struct {
 	n    int    // Its number of entries.
 	more func(n int) bool
 
-	parts   bool // Set if more drains b, as FileValue's callback does.
+	parts   bool // Set if more drains b, as RDBValue's callback does.
 	scratch []byte
 }
 
@@ -94,21 +94,21 @@ func appendDumpString(dst, text []byte, scratch *[]byte) []byte {
 	return append(rdb.AppendLength(dst, uint64(len(text))), text...)
 }
 
-func (w *dumpWriter) text(b []byte) bool {
+func (w *dumpWriter) writeString(b []byte) bool {
 	w.b = appendDumpString(w.b, b, &w.scratch)
 	return w.more(len(w.b))
 }
 
-// longText writes an RDB string of size bytes from its parts, and reports whether to continue. A string of fileWhole bytes
+// writeLongString writes an RDB string of size bytes from its parts, and reports whether to continue. A string of fileWhole bytes
 // or more is written part by part, without compression, so that it needn't be in memory at once.
-func (w *dumpWriter) longText(tx *store.Tx, size int64, parts iter.Seq[[]byte]) bool {
+func (w *dumpWriter) writeLongString(tx *store.Tx, size int64, parts iter.Seq[[]byte]) bool {
 	if size < fileWhole {
-		tx.Hold(int(size))
+		tx.ChargeBuffer(int(size))
 		w.pack = w.pack[:0]
 		for part := range parts {
 			w.pack = append(w.pack, part...)
 		}
-		return w.text(w.pack)
+		return w.writeString(w.pack)
 	}
 	w.b = rdb.AppendLength(w.b, uint64(size))
 	for part := range parts {
@@ -119,8 +119,8 @@ func (w *dumpWriter) longText(tx *store.Tx, size int64, parts iter.Seq[[]byte]) 
 	return true
 }
 
-// part adds a string to the listpack being built.
-func (w *dumpWriter) part(text []byte) {
+// addString adds a string to the listpack being built.
+func (w *dumpWriter) addString(text []byte) {
 	w.startPart()
 	w.pack = appendPart(w.pack, text)
 }
@@ -132,50 +132,50 @@ func (w *dumpWriter) startPart() {
 	w.n++
 }
 
-// packed finishes the current listpack, writes it as an RDB string, and reports whether to continue.
-func (w *dumpWriter) packed() bool {
+// writeListpack finishes the current listpack, writes it as an RDB string, and reports whether to continue.
+func (w *dumpWriter) writeListpack() bool {
 	w.pack = append(w.pack, 0xff)
 	binary.LittleEndian.PutUint32(w.pack, uint32(len(w.pack)))
 	binary.LittleEndian.PutUint16(w.pack[4:], uint16(min(w.n, packedUnknown)))
 	w.n = 0
-	return w.text(w.pack)
+	return w.writeString(w.pack)
 }
 
-func (w *dumpWriter) hash(h *Hash) {
+func (w *dumpWriter) writeHash(h *Hash) {
 	if h.timed {
-		w.timedHash(h)
+		w.writeHashWithExpiries(h)
 		return
 	}
-	if h.small() {
+	if h.fitsListpack() {
 		w.b = append(w.b, rdb.TypeHashListpack)
 		h.Each(func(field, value []byte) bool {
-			w.part(field)
-			w.part(value)
+			w.addString(field)
+			w.addString(value)
 			return true
 		})
-		w.packed()
+		w.writeListpack()
 		return
 	}
 	w.b = rdb.AppendLength(append(w.b, rdb.TypeHash), uint64(h.Len()))
-	h.Each(func(field, value []byte) bool { return w.text(field) && w.text(value) })
+	h.Each(func(field, value []byte) bool { return w.writeString(field) && w.writeString(value) })
 }
 
-// timedHash writes a hash with expiring fields. Each expiry is stored as 1 plus its offset from the earliest one.
-func (w *dumpWriter) timedHash(h *Hash) {
+// writeHashWithExpiries writes a hash with expiring fields. Each expiry is stored as 1 plus its offset from the earliest one.
+func (w *dumpWriter) writeHashWithExpiries(h *Hash) {
 	first := max(h.row.NextMS, h.Tx.Now()+1)
 	w.b = binary.LittleEndian.AppendUint64(append(w.b, rdb.TypeHashTTL), uint64(first))
 	w.b = rdb.AppendLength(w.b, uint64(h.Len()))
-	h.EachTimed(func(field, value []byte, ms int64) bool {
+	h.EachWithExpiry(func(field, value []byte, ms int64) bool {
 		after := uint64(0)
 		if ms != 0 {
 			after = uint64(ms-first) + 1
 		}
 		w.b = rdb.AppendLength(w.b, after)
-		return w.text(field) && w.text(value)
+		return w.writeString(field) && w.writeString(value)
 	})
 }
 
-func (w *dumpWriter) set(s *Set) {
+func (w *dumpWriter) writeSet(s *Set) {
 	width := 0
 	if s.Len() <= intsetMax {
 		width = intsetWidth(s)
@@ -185,21 +185,21 @@ func (w *dumpWriter) set(s *Set) {
 		return
 	}
 	w.b = rdb.AppendLength(append(w.b, rdb.TypeSet), uint64(s.Len()))
-	s.Each(w.text)
+	s.Each(w.writeString)
 }
 
-// list writes a list as a quicklist, with nodes of about 8 KiB.
-func (w *dumpWriter) list(l *List) {
+// writeList writes a list as a quicklist, with nodes of about 8 KiB.
+func (w *dumpWriter) writeList(l *List) {
 	w.b = append(w.b, rdb.TypeQuicklist2)
-	w.nodes(func() uint32 { return w.listNodes(l) })
+	w.writeNodes(func() uint32 { return w.writeListNodes(l) })
 }
 
-func (w *dumpWriter) listNodes(l *List) (nodes uint32) {
+func (w *dumpWriter) writeListNodes(l *List) (nodes uint32) {
 	more := true
 	flush := func() {
 		if w.n > 0 {
 			w.b = append(w.b, rdb.NodePacked)
-			more = w.packed()
+			more = w.writeListpack()
 			nodes++
 		}
 	}
@@ -207,29 +207,29 @@ func (w *dumpWriter) listNodes(l *List) (nodes uint32) {
 		if w.n > 0 && len(w.pack)+len(value) > dumpNodeBytes {
 			flush()
 		}
-		w.part(value)
+		w.addString(value)
 		return more
 	})
 	flush()
 	return nodes
 }
 
-func (w *dumpWriter) zset(z *ZSet) {
-	if z.small() {
+func (w *dumpWriter) writeZSet(z *ZSet) {
+	if z.fitsListpack() {
 		w.b = append(w.b, rdb.TypeZSetListpack)
 		z.Walk(z.All(), false, 0, -1, func(member []byte, score float64) bool {
 			var text [32]byte
-			w.part(member)
-			w.part(appendScoreText(text[:0], score))
+			w.addString(member)
+			w.addString(appendScoreText(text[:0], score))
 			return true
 		})
-		w.packed()
+		w.writeListpack()
 		return
 	}
 	w.b = rdb.AppendLength(append(w.b, rdb.TypeZSet), uint64(z.Len()))
 	// Highest score first, the order that Redis loads fastest.
 	z.Walk(z.All(), true, 0, -1, func(member []byte, score float64) bool {
-		more := w.text(member)
+		more := w.writeString(member)
 		w.b = binary.LittleEndian.AppendUint64(w.b, math.Float64bits(score))
 		return more
 	})

@@ -71,7 +71,7 @@ const libraryForm = 1
 
 // Libraries returns the namespace's libraries. Only an exclusive transaction may modify them.
 func (s Space) Libraries() Libraries {
-	return Libraries{Space{Tx: s.Tx, DB: s.Tx.Functions(), Limits: s.Limits, Buf: s.Buf}}
+	return Libraries{Space{Tx: s.Tx, DB: s.Tx.FunctionsDB(), Limits: s.Limits, Buf: s.Buf}}
 }
 
 // All returns every library, in the order of their names.
@@ -85,7 +85,7 @@ func (l Libraries) All() (list []Library) {
 // read decodes a library's header, which lists its functions. It doesn't read the code.
 func (l Libraries) read(name []byte, row store.Row) Library {
 	var head []byte
-	for part := range l.space.Parts(name, &row, 0, StringLen(&row)) {
+	for part := range l.space.StringParts(name, &row, 0, StringLen(&row)) {
 		head = append(head, part...)
 		if _, end := libraryHead(head); end > 0 && end <= len(head) {
 			break

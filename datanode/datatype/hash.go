@@ -21,7 +21,7 @@ type Hash struct {
 func (s Space) Hash(key []byte) (h Hash, err error) {
 	err = h.open(&s, key, store.TypeHash)
 	if h.row.NextMS != 0 {
-		h.openTimed()
+		h.openWithExpiries()
 	}
 	return h, err
 }
@@ -30,7 +30,7 @@ func (s Space) Hash(key []byte) (h Hash, err error) {
 func (h *Hash) Len() int64 {
 	n := h.collection.Len()
 	if h.hasExpired {
-		n -= h.times().Below(h.afterNow())
+		n -= h.expiryRanks().CountBelow(h.unexpiredBound())
 	}
 	return n
 }
@@ -42,7 +42,7 @@ func (h *Hash) Empty() bool { return h.collection.Len() == 0 }
 // Get returns a field's value, valid until the hash is changed.
 func (h *Hash) Get(field []byte) ([]byte, bool) {
 	if h.row.Spread {
-		value, ok := h.getSub(store.SubMember, h.rowName(field))
+		value, ok := h.getSubRow(store.SubMember, h.rowName(field))
 		if ok && h.hasExpired && h.isExpired(field) {
 			return nil, false
 		}
@@ -61,54 +61,54 @@ func (h *Hash) Set(field, value []byte) bool {
 	if !h.timed {
 		return h.put(field, value)
 	}
-	_, there := h.Time(field)
-	h.setTime(field, 0)
+	_, there := h.FieldExpiry(field)
+	h.setExpiry(field, 0)
 	h.put(field, value)
 	return !there
 }
 
 // SetKeepTTL is Set that leaves the field's expiry as it is.
 func (h *Hash) SetKeepTTL(field, value []byte) {
-	_, there := h.Time(field)
+	_, there := h.FieldExpiry(field)
 	h.replace(there, field, value)
 }
 
 // put is like Set, but keeps the field's expiry.
 func (h *Hash) put(field, value []byte) bool {
 	if h.row.Spread {
-		return h.setSub(field, value)
+		return h.setFieldRow(field, value)
 	}
-	h.edit()
+	h.beginEdit()
 	p, created, err := putPair(h.packed, h.timed, field, value)
 	check(err)
-	h.edited(p)
-	h.spreadLarge()
+	h.endEdit(p)
+	h.convertIfLarge()
 	return created
 }
 
-func (h *Hash) setSub(field, value []byte) bool {
+func (h *Hash) setFieldRow(field, value []byte) bool {
 	name := h.rowName(field)
-	size, ok := h.sizeSub(name)
+	size, ok := h.subRowSize(name)
 	if !ok {
 		h.row.Count++
 		h.changed = true
 	}
-	h.putSub(store.SubMember, name, value, size)
+	h.putSubRow(store.SubMember, name, value, size)
 	return !ok
 }
 
-// spreadLarge converts a hash from a single row to one row per field, if it has outgrown the limits for a single row.
-func (h *Hash) spreadLarge() {
-	if h.fits(countPacked(h.packed), len(h.packed)) {
+// convertIfLarge converts a hash from a single row to one row per field, if it has outgrown the limits for a single row.
+func (h *Hash) convertIfLarge() {
+	if h.fitsOneRow(countPacked(h.packed), len(h.packed)) {
 		return
 	}
-	h.startSpread()
+	h.startMultiRow()
 	w := walkPairs(h.packed, h.timed)
 	for w.next() {
-		h.putSub(store.SubMember, h.rowName(w.field), w.data, 0)
+		h.putSubRow(store.SubMember, h.rowName(w.field), w.data, 0)
 		h.row.Count++
 		if w.ms != 0 {
-			h.addTime(w.field, w.ms)
+			h.addExpiryRows(w.field, w.ms)
 		}
 	}
 	check(w.err)
@@ -117,27 +117,27 @@ func (h *Hash) spreadLarge() {
 // Delete removes a field and reports whether it was there.
 func (h *Hash) Delete(field []byte) bool {
 	if h.row.Spread {
-		return h.cut(field, h.time(field))
+		return h.deleteFieldRow(field, h.storedExpiry(field))
 	}
 	if _, ok := h.Get(field); !ok {
 		return false
 	}
-	h.edit()
+	h.beginEdit()
 	p, _, err := cutPair(h.packed, h.timed, field)
 	check(err)
-	h.edited(p)
+	h.endEdit(p)
 	return true
 }
 
-// cut is Delete for a hash with one row per field. ms is the field's expiry, or 0.
-func (h *Hash) cut(field []byte, ms int64) bool {
+// deleteFieldRow is Delete for a hash with one row per field. ms is the field's expiry, or 0.
+func (h *Hash) deleteFieldRow(field []byte, ms int64) bool {
 	if ms != 0 {
-		h.cutTime(field, ms)
+		h.deleteExpiryRows(field, ms)
 	}
 	size, ok := h.memberSize(field)
 	if ok {
 		h.row.Count--
-		h.deleteSub(store.SubMember, h.rowName(field), size)
+		h.deleteSubRow(store.SubMember, h.rowName(field), size)
 	}
 	return ok && (!h.hasExpired || ms == 0 || ms > h.Tx.Now())
 }
@@ -185,7 +185,7 @@ func (h *Hash) replace(there bool, field, value []byte) {
 // not modify the hash.
 func (h *Hash) Each(fn func(field, value []byte) bool) {
 	if h.row.Spread {
-		h.EachBehind(nil, fn)
+		h.EachAfter(nil, fn)
 		return
 	}
 	w := walkPairs(h.packed, h.timed)
@@ -197,15 +197,15 @@ func (h *Hash) Each(fn func(field, value []byte) bool) {
 	check(w.err)
 }
 
-// EachBehind is like Each, but starts after the field last, which needn't exist any more. A nil last means all fields.
+// EachAfter is like Each, but starts after the field last, which needn't exist any more. A nil last means all fields.
 // The hash must have one row per field.
-func (h *Hash) EachBehind(last []byte, fn func(field, value []byte) bool) {
+func (h *Hash) EachAfter(last []byte, fn func(field, value []byte) bool) {
 	if h.hasExpired {
-		h.eachTimed(last, func(field, value []byte, _ int64) bool { return fn(field, value) })
+		h.eachWithExpiryAfter(last, func(field, value []byte, _ int64) bool { return fn(field, value) })
 		return
 	}
-	for name, value := range h.members(h.rowsAfter(last)) {
-		if !fn(h.member(name), value) {
+	for name, value := range h.members(h.boundAfterMember(last)) {
+		if !fn(h.memberFromRowName(name), value) {
 			return
 		}
 	}

@@ -21,8 +21,8 @@ import (
 // FieldTimeMax is the latest expiry of a field, in Unix milliseconds. Redis reserves two of its 48 bits.
 const FieldTimeMax = 1<<46 - 1
 
-// openTimed finishes opening a hash that has expiring fields.
-func (h *Hash) openTimed() {
+// openWithExpiries finishes opening a hash that has expiring fields.
+func (h *Hash) openWithExpiries() {
 	h.timed = true
 	now := h.Tx.Now()
 	switch {
@@ -46,8 +46,8 @@ func (h *Hash) Save() (gone bool) {
 			gone = true
 		}
 		if h.expired > 0 {
-			h.Tx.FieldsEnded(h.expired)
-			h.Tell(EventFieldsExpired, h.key)
+			h.Tx.CountExpiredFields(h.expired)
+			h.Notify(EventFieldsExpired, h.key)
 			h.expired = 0
 		}
 	}
@@ -86,13 +86,13 @@ func (h *Hash) updateExpiryBounds() {
 	}
 }
 
-// Time returns a field's expiry in Unix milliseconds, or 0 if it has none, and whether the field exists.
-func (h *Hash) Time(field []byte) (ms int64, ok bool) {
+// FieldExpiry returns a field's expiry in Unix milliseconds, or 0 if it has none, and whether the field exists.
+func (h *Hash) FieldExpiry(field []byte) (ms int64, ok bool) {
 	if h.row.Spread {
 		if _, ok = h.memberSize(field); !ok || !h.timed {
 			return 0, ok
 		}
-		if ms = h.time(field); ms != 0 && ms <= h.Tx.Now() {
+		if ms = h.storedExpiry(field); ms != 0 && ms <= h.Tx.Now() {
 			return 0, false
 		}
 		return ms, true
@@ -119,65 +119,65 @@ const (
 // ExpireField sets a field's expiry, in Unix milliseconds, if the conditions hold. A time in the past deletes the
 // field.
 func (h *Hash) ExpireField(field []byte, at int64, when Condition) Timing {
-	old, ok := h.Time(field)
+	old, ok := h.FieldExpiry(field)
 	switch {
 	case !ok:
 		return NoField
-	case !when.holds(at, old):
+	case !when.allows(at, old):
 		return TimeKept
 	case at <= h.Tx.Now():
 		h.Delete(field)
-		h.Tx.FieldsEnded(1)
+		h.Tx.CountExpiredFields(1)
 		return FieldGone
 	}
-	h.setTime(field, at)
+	h.setExpiry(field, at)
 	return TimeSet
 }
 
 // PersistField removes a field's expiry.
-func (h *Hash) PersistField(field []byte) { h.setTime(field, 0) }
+func (h *Hash) PersistField(field []byte) { h.setExpiry(field, 0) }
 
-// setTime sets the expiry of an existing field. 0 removes it.
-func (h *Hash) setTime(field []byte, ms int64) {
+// setExpiry sets the expiry of an existing field. 0 removes it.
+func (h *Hash) setExpiry(field []byte, ms int64) {
 	if !h.row.Spread {
-		h.setPackedTime(field, ms)
+		h.setPackedExpiry(field, ms)
 		return
 	}
-	if old := h.time(field); old != 0 {
-		h.cutTime(field, old)
+	if old := h.storedExpiry(field); old != 0 {
+		h.deleteExpiryRows(field, old)
 	}
 	if ms != 0 {
-		h.addTime(field, ms)
+		h.addExpiryRows(field, ms)
 	}
 }
 
-func (h *Hash) setPackedTime(field []byte, ms int64) {
+func (h *Hash) setPackedExpiry(field []byte, ms int64) {
 	if !h.timed {
 		if ms == 0 {
 			return
 		}
 		p, err := repack(h.packed, false, true, 0)
 		check(err)
-		h.edited(p)
+		h.endEdit(p)
 		h.timed, h.editable = true, true
 	}
 	w := walkPairs(h.packed, true)
 	if w.find(field) {
-		h.edit()
-		h.edited(w.setTime(h.packed, ms))
-		h.spreadLarge()
+		h.beginEdit()
+		h.endEdit(w.setExpiry(h.packed, ms))
+		h.convertIfLarge()
 	}
 	check(w.err)
 }
 
-// timeOf returns the name of the row that maps a field to its expiry.
-func (h *Hash) timeOf(field []byte) []byte {
+// expiryRowName returns the name of the row that maps a field to its expiry.
+func (h *Hash) expiryRowName(field []byte) []byte {
 	h.Buf.time = append(append(h.Buf.time[:0], store.TimeOf), h.rowName(field)...)
 	return h.Buf.time
 }
 
-// timeAt returns the name of a field's row in the index by expiry.
-func (h *Hash) timeAt(ms int64, field []byte) []byte {
+// expiryIndexName returns the name of a field's row in the index by expiry.
+func (h *Hash) expiryIndexName(ms int64, field []byte) []byte {
 	h.Buf.time = append(appendTimeAt(h.Buf.time[:0], ms), h.rowName(field)...)
 	return h.Buf.time
 }
@@ -187,49 +187,49 @@ func appendTimeAt(b []byte, ms int64) []byte {
 	return binary.BigEndian.AppendUint64(append(b, store.TimeAt), uint64(ms))
 }
 
-// fieldAt decodes the key suffix of a row in the hash's expiry index: one tag byte, the expiry time, and the field.
-func (h *Hash) fieldAt(name []byte) (ms int64, field []byte) {
-	return h.readTime(name[1:]), h.member(name[1+timeBytes:])
+// decodeExpiryIndexName decodes the key suffix of a row in the hash's expiry index: one tag byte, the expiry time, and the field.
+func (h *Hash) decodeExpiryIndexName(name []byte) (ms int64, field []byte) {
+	return h.readExpiry(name[1:]), h.memberFromRowName(name[1+timeBytes:])
 }
 
 const timeBytes = 8 // of a time in a row
 
-// time reads a field's expiry from its expiry row, or returns 0 if the field has none.
-func (h *Hash) time(field []byte) int64 {
+// storedExpiry reads a field's expiry from its expiry row, or returns 0 if the field has none.
+func (h *Hash) storedExpiry(field []byte) int64 {
 	if h.row.Timed == 0 {
 		return 0
 	}
-	v, ok := h.getSub(store.SubTime, h.timeOf(field))
+	v, ok := h.getSubRow(store.SubTime, h.expiryRowName(field))
 	if !ok {
 		return 0
 	}
-	return h.readTime(v)
+	return h.readExpiry(v)
 }
 
-func (h *Hash) readTime(v []byte) int64 {
+func (h *Hash) readExpiry(v []byte) int64 {
 	if len(v) < timeBytes {
 		check(errCorrupt)
 	}
 	return int64(binary.BigEndian.Uint64(v))
 }
 
-// addTime writes a field's two expiry rows: the lookup by field, and the index by time. The field must not have an
+// addExpiryRows writes a field's two expiry rows: the lookup by field, and the index by time. The field must not have an
 // expiry yet.
-func (h *Hash) addTime(field []byte, ms int64) {
+func (h *Hash) addExpiryRows(field []byte, ms int64) {
 	var v [timeBytes]byte
 	binary.BigEndian.PutUint64(v[:], uint64(ms))
-	h.putSub(store.SubTime, h.timeOf(field), v[:], 0)
-	h.putSub(store.SubTime, h.timeAt(ms, field), nil, 0)
+	h.putSubRow(store.SubTime, h.expiryRowName(field), v[:], 0)
+	h.putSubRow(store.SubTime, h.expiryIndexName(ms, field), nil, 0)
 	h.row.Timed++
 	h.row.NextMS = min(cmp.Or(h.row.NextMS, ms), ms)
 	h.timed, h.expiriesChanged, h.changed = true, true, true
 }
 
-func (h *Hash) cutTime(field []byte, ms int64) {
-	name := h.timeOf(field)
-	h.deleteSub(store.SubTime, name, uint64(len(name)+timeBytes))
-	name = h.timeAt(ms, field)
-	h.deleteSub(store.SubTime, name, uint64(len(name)))
+func (h *Hash) deleteExpiryRows(field []byte, ms int64) {
+	name := h.expiryRowName(field)
+	h.deleteSubRow(store.SubTime, name, uint64(len(name)+timeBytes))
+	name = h.expiryIndexName(ms, field)
+	h.deleteSubRow(store.SubTime, name, uint64(len(name)))
 	h.row.Timed--
 	h.expiriesChanged = true
 	if ms <= h.Tx.Now() {
@@ -239,40 +239,40 @@ func (h *Hash) cutTime(field []byte, ms int64) {
 
 // isExpired reports whether a field has expired. The hash must have one row per field.
 func (h *Hash) isExpired(field []byte) bool {
-	ms := h.time(field)
+	ms := h.storedExpiry(field)
 	return ms != 0 && ms <= h.Tx.Now()
 }
 
 // expiryBound returns the earliest expiry in the hash's expiry index, or the latest if last is set. The index must not
 // be empty.
 func (h *Hash) expiryBound(last bool) int64 {
-	for name := range h.fieldsAt(store.Bounds{Reverse: last}) {
-		return h.readTime(name[1:])
+	for name := range h.expiryIndexRows(store.Bounds{Reverse: last}) {
+		return h.readExpiry(name[1:])
 	}
 	check(errCorrupt)
 	return 0
 }
 
-// fieldsAt yields the rows of the hash's expiry index, in time order. It seeks to the earliest expiry, NextMS.
-func (h *Hash) fieldsAt(b store.Bounds) iter.Seq2[[]byte, []byte] {
+// expiryIndexRows yields the rows of the hash's expiry index, in time order. It seeks to the earliest expiry, NextMS.
+func (h *Hash) expiryIndexRows(b store.Bounds) iter.Seq2[[]byte, []byte] {
 	b.From = appendTimeAt(nil, h.row.NextMS)
-	return h.Tx.Subs(h.DB, h.key, h.row.Version, store.SubTime, b)
+	return h.Tx.SubRows(h.DB, h.key, h.row.Version, store.SubTime, b)
 }
 
-// times returns an index that counts the expiring fields before a given time without scanning them all.
-func (h *Hash) times() *store.Ranks {
+// expiryRanks returns an index that counts the expiring fields before a given time without scanning them all.
+func (h *Hash) expiryRanks() *store.Ranks {
 	return h.Tx.Ranks(h.DB, h.key, h.row.Version, store.SubTime, appendTimeAt(nil, h.row.NextMS), int64(h.row.Timed))
 }
 
-// afterNow returns the lower bound of the unexpired fields in the expiry index.
-func (h *Hash) afterNow() []byte {
+// unexpiredBound returns the lower bound of the unexpired fields in the expiry index.
+func (h *Hash) unexpiredBound() []byte {
 	return appendTimeAt(nil, h.Tx.Now()+1)
 }
 
-// EachTimed is like Each, and also passes each field's expiry in Unix milliseconds, or 0.
-func (h *Hash) EachTimed(fn func(field, value []byte, ms int64) bool) {
+// EachWithExpiry is like Each, and also passes each field's expiry in Unix milliseconds, or 0.
+func (h *Hash) EachWithExpiry(fn func(field, value []byte, ms int64) bool) {
 	if h.row.Spread {
-		h.eachTimed(nil, fn)
+		h.eachWithExpiryAfter(nil, fn)
 		return
 	}
 	w := walkPairs(h.packed, h.timed)
@@ -284,23 +284,23 @@ func (h *Hash) EachTimed(fn func(field, value []byte, ms int64) bool) {
 	check(w.err)
 }
 
-// eachTimed calls fn for the unexpired fields after last, with their expiries.
-func (h *Hash) eachTimed(last []byte, fn func(field, value []byte, ms int64) bool) {
+// eachWithExpiryAfter calls fn for the unexpired fields after last, with their expiries.
+func (h *Hash) eachWithExpiryAfter(last []byte, fn func(field, value []byte, ms int64) bool) {
 	h.EachStored(last, func(field, value []byte, ms int64) bool {
 		return ms != 0 && ms <= h.Tx.Now() || fn(field, value, ms)
 	})
 }
 
-// EachStored is like EachBehind, but also passes each field's expiry in Unix milliseconds, or 0, and includes the fields
+// EachStored is like EachAfter, but also passes each field's expiry in Unix milliseconds, or 0, and includes the fields
 // that have expired, so that the caller can bound its work. It merges the field rows with the expiry rows, which are in
 // the same order.
 func (h *Hash) EachStored(last []byte, fn func(field, value []byte, ms int64) bool) {
-	h.eachStoredFrom(h.rowsAfter(last), fn)
+	h.eachStoredFrom(h.boundAfterMember(last), fn)
 }
 
 // eachStoredFrom is like EachStored, but starts at the row name from.
 func (h *Hash) eachStoredFrom(from []byte, fn func(field, value []byte, ms int64) bool) {
-	next, stop := iter.Pull2(h.Tx.Subs(h.DB, h.key, h.row.Version, store.SubTime,
+	next, stop := iter.Pull2(h.Tx.SubRows(h.DB, h.key, h.row.Version, store.SubTime,
 		store.Bounds{From: append([]byte{store.TimeOf}, from...), To: []byte{store.TimeAt}}))
 	defer stop()
 	of, at, more := next()
@@ -310,28 +310,28 @@ func (h *Hash) eachStoredFrom(from []byte, fn func(field, value []byte, ms int64
 		}
 		var ms int64
 		if more && bytes.Equal(of[1:], name) {
-			ms = h.readTime(at)
+			ms = h.readExpiry(at)
 		}
-		if !fn(h.member(name), value, ms) {
+		if !fn(h.memberFromRowName(name), value, ms) {
 			return
 		}
 	}
 }
 
-// NextField returns the next future expiry of a field of the hash at key, in Unix milliseconds, or 0 if there is none.
-func (s Space) NextField(key []byte) int64 {
+// NextFieldExpiry returns the next future expiry of a field of the hash at key, in Unix milliseconds, or 0 if there is none.
+func (s Space) NextFieldExpiry(key []byte) int64 {
 	row, ok := s.Tx.Get(s.DB, key)
 	if !ok || row.NextMS == 0 || row.NextMS > s.Tx.Now() {
 		return row.NextMS
 	}
 	if !row.Spread {
 		h := Hash{collection: collection{Space: s, key: key, row: row, packed: row.Data}}
-		h.openTimed()
+		h.openWithExpiries()
 		next, _, err := packedTimes(h.packed)
 		check(err)
 		return next
 	}
-	for name := range s.Tx.Subs(s.DB, key, row.Version, store.SubTime, store.Bounds{From: appendTimeAt(nil, s.Tx.Now()+1)}) {
+	for name := range s.Tx.SubRows(s.DB, key, row.Version, store.SubTime, store.Bounds{From: appendTimeAt(nil, s.Tx.Now()+1)}) {
 		return int64(binary.BigEndian.Uint64(name[1:]))
 	}
 	return 0
@@ -362,17 +362,17 @@ func DropFields(tx *store.Tx, db store.DB, key []byte) bool {
 	}
 	var names [][]byte
 	held, all, next := tx.Size(), true, tx.Now()+1
-	for name := range h.fieldsAt(store.Bounds{To: h.afterNow()}) {
+	for name := range h.expiryIndexRows(store.Bounds{To: h.unexpiredBound()}) {
 		if all = len(names) == 0 || len(names) < dropFields && held < dropBytes; !all {
-			next = h.readTime(name[1:])
+			next = h.readExpiry(name[1:])
 			break
 		}
 		names = append(names, bytes.Clone(name))
 		held += len(name)
 	}
 	for _, name := range names {
-		ms, field := h.fieldAt(name)
-		h.cut(field, ms)
+		ms, field := h.decodeExpiryIndexName(name)
+		h.deleteFieldRow(field, ms)
 	}
 	h.row.NextMS, h.expiriesChanged = next, all // If expired fields remain, next is the earliest of them.
 	h.Save()

@@ -105,7 +105,7 @@ func changeTimedHash(t *rapid.T, h *datatype.Hash, model timedModel, now int64) 
 		}
 		delete(model, string(field))
 	case 1:
-		if ms, ok := h.Time(field); ok != had || ms != old.ms {
+		if ms, ok := h.FieldExpiry(field); ok != had || ms != old.ms {
 			t.Fatalf("%q runs out at %d, %v; want %d, %v", field, ms, ok, old.ms, had)
 		}
 	case 2:
@@ -152,7 +152,7 @@ func checkTimedHash(t *rapid.T, b *bench, key []byte, model timedModel) {
 			t.Fatal(err)
 		}
 		got, values := timedModel{}, 0
-		h.EachTimed(func(field, value []byte, ms int64) bool {
+		h.EachWithExpiry(func(field, value []byte, ms int64) bool {
 			got[string(field)] = timedField{string(value), ms}
 			return true
 		})
@@ -184,7 +184,7 @@ func contents(s *store.Store) string {
 	for key := range tx.Keys(space.DB, store.KeyBounds{}) {
 		h, _ := space.Hash(key)
 		fmt.Fprintf(&b, "%s(%d)", key, h.Len())
-		h.EachTimed(func(field, value []byte, ms int64) bool {
+		h.EachWithExpiry(func(field, value []byte, ms int64) bool {
 			fmt.Fprintf(&b, " %s=%s@%d", field, value, ms)
 			return true
 		})
@@ -257,7 +257,7 @@ func TestTimedHashesOnAReplica(t *testing.T) {
 		t.Error("the replica has removed something itself")
 	}
 	b.sweep(t)
-	if c := b.store.Total(); c.Timed != 0 || c.Keys != 2 {
+	if c := b.store.TotalCounters(); c.Timed != 0 || c.Keys != 2 {
 		t.Errorf("the primary is left with %+v", c)
 	}
 	follow(t, b.store, replica)
@@ -270,7 +270,7 @@ func TestTimedHashesOnAReplica(t *testing.T) {
 	if got := contents(replica); got != alone || got != contents(b.store) {
 		t.Errorf("in the end the replica has\n%.500s", got)
 	}
-	if got, want := replica.Total(), b.store.Total(); got != want {
+	if got, want := replica.TotalCounters(), b.store.TotalCounters(); got != want {
 		t.Errorf("the replica counts %+v, and the primary %+v", got, want)
 	}
 	if err := errors.Join(datatypetest.Check(replica, namespace, 0), replica.Close()); err != nil {
@@ -305,7 +305,7 @@ func TestSweepTakesWhatHasRunOut(t *testing.T) {
 			t.Errorf("2,500 fields were removed by %d entries", n)
 		}
 	}
-	if c := b.store.Total(); c.Timed != 0 {
+	if c := b.store.TotalCounters(); c.Timed != 0 {
 		t.Errorf("%+v", c)
 	}
 }
@@ -358,7 +358,7 @@ func TestChangesWalkOverNothing(t *testing.T) {
 	again := least(func(h *datatype.Hash) { h.Len() })
 	change := least(func(h *datatype.Hash) {
 		h.Set([]byte("stays"), []byte("longer"))
-		h.SaveAs("hset")
+		h.SaveAndNotify("hset")
 	})
 	scan := least(func(h *datatype.Hash) {
 		if h.Empty() {

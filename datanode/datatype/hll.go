@@ -53,7 +53,7 @@ func (s Space) hllBytes(key []byte) (value []byte, row store.Row, ok bool, err e
 	}
 	value = row.Data
 	if row.Spread {
-		for part := range s.Parts(key, &row, 0, hllHeader) {
+		for part := range s.StringParts(key, &row, 0, hllHeader) {
 			value = append(value, part...)
 		}
 	}
@@ -61,7 +61,7 @@ func (s Space) hllBytes(key []byte) (value []byte, row store.Row, ok bool, err e
 		return nil, row, false, ErrNotHLL
 	}
 	if row.Spread {
-		value = s.assemble(key, &row)
+		value = s.joinPieces(key, &row)
 	}
 	return value, row, true, nil
 }
@@ -82,7 +82,7 @@ func (s Space) EditHLL(key []byte) (HLLEdit, error) {
 		return HLLEdit{}, err
 	}
 	e := HLLEdit{Space: s, key: key, expire: row.ExpireMS, Made: !there}
-	s.Tx.Hold(len(value))
+	s.Tx.ChargeBuffer(len(value))
 	e.b = append(s.Buf.edit[:0], value...)
 	if e.Made {
 		e.b = appendEmptyHLL(e.b)
@@ -114,14 +114,14 @@ func isHLL(head []byte, length int64) bool {
 // Dense reports whether h uses the dense encoding.
 func (h *HLL) Dense() bool { return h.b[hllEncodingAt] == hllDense }
 
-// Cached returns the cached cardinality, and whether it is still valid.
-func (h *HLL) Cached() (uint64, bool) {
+// CachedCount returns the cached cardinality, and whether it is still valid.
+func (h *HLL) CachedCount() (uint64, bool) {
 	n := binary.LittleEndian.Uint64(h.b[hllCountAt:])
 	return n, n>>63 == 0
 }
 
-// SetCached caches the cardinality.
-func (h *HLL) SetCached(n uint64) { binary.LittleEndian.PutUint64(h.b[hllCountAt:], n) }
+// SetCachedCount caches the cardinality.
+func (h *HLL) SetCachedCount(n uint64) { binary.LittleEndian.PutUint64(h.b[hllCountAt:], n) }
 
 // Invalidate marks the cached cardinality as stale.
 func (h *HLL) Invalidate() { h.b[hllHeader-1] |= 1 << 7 }
@@ -209,9 +209,9 @@ func (h *HLL) Merge(into *HLLRegisters) error {
 	return nil
 }
 
-// Raise raises each register of h to at least that of to, as PFMERGE does. Registers that can't be set because the
+// MergeFrom raises each register of h to at least that of to, as PFMERGE does. Registers that can't be set because the
 // sparse encoding is corrupt are skipped.
-func (h *HLL) Raise(to *HLLRegisters) {
+func (h *HLL) MergeFrom(to *HLLRegisters) {
 	for i, v := range to {
 		if v != 0 {
 			_, _ = h.set(i, v)

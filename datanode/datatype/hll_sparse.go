@@ -46,7 +46,7 @@ func appendRun(dst []byte, value byte, length int) []byte {
 // too long. It scans all runs before the register.
 func (h *HLL) setSparse(register int, value byte) (bool, error) {
 	if value > hllSparseValue {
-		return h.promote(register, value)
+		return h.convertAndSet(register, value)
 	}
 	at, first, before := hllHeader, 0, -1
 	var r hllRun
@@ -69,25 +69,25 @@ func (h *HLL) setSparse(register int, value byte) (bool, error) {
 	runs = appendRun(runs, value, 1)
 	runs = appendRun(runs, r.value, last-register)
 	if more := len(runs) - r.size; more > 0 && len(h.b)+more > HLLSparseBytes {
-		return h.promote(register, value)
+		return h.convertAndSet(register, value)
 	}
 	h.b = splice(h.b, at, at+r.size, len(runs))
 	copy(h.b[at:], runs)
-	h.join(max(before, hllHeader))
+	h.mergeRuns(max(before, hllHeader))
 	h.Invalidate()
 	return true, nil
 }
 
-// promote changes to the dense form and sets a register that was lower.
-func (h *HLL) promote(register int, value byte) (bool, error) {
+// convertAndSet changes to the dense form and sets a register that was lower.
+func (h *HLL) convertAndSet(register int, value byte) (bool, error) {
 	if _, err := h.ToDense(); err != nil {
 		return false, err
 	}
 	return h.setDense(register, value), nil
 }
 
-// join merges adjacent runs of the same non-zero value among the five runs from offset at, as Redis does.
-func (h *HLL) join(at int) {
+// mergeRuns merges adjacent runs of the same non-zero value among the five runs from offset at, as Redis does.
+func (h *HLL) mergeRuns(at int) {
 	for left := 5; at < len(h.b) && left > 0; left-- {
 		r := h.runAt(at)
 		if r.value != 0 && at+1 < len(h.b) {

@@ -41,9 +41,9 @@ func (s Space) JSONText(key []byte, row *store.Row) []byte {
 	if !row.Spread {
 		return row.Data
 	}
-	s.Tx.Use(int(row.Length))
+	s.Tx.ChargeWorking(int(row.Length))
 	text := make([]byte, 0, row.Length)
-	for part := range s.Parts(key, row, 0, int64(row.Length)) {
+	for part := range s.StringParts(key, row, 0, int64(row.Length)) {
 		text = append(text, part...)
 	}
 	return text
@@ -64,7 +64,7 @@ func (s Space) MayStoreJSON(before, after int) error {
 // SetJSON replaces whatever is at key by a document with that expiry (Unix milliseconds, 0: none), which must not have
 // passed. text must be a result of jsondoc.Compact that MayStoreJSON allows, and is copied.
 func (s Space) SetJSON(key, text []byte, expireMS int64) {
-	if s.spreads(key, int64(len(text)), s.Limits.string().Whole) {
+	if s.needsPieces(key, int64(len(text)), s.Limits.string().Whole) {
 		s.setPieces(key, store.TypeJSON, text, expireMS, false)
 		return
 	}
@@ -93,13 +93,13 @@ func (s Space) UpdateJSON(key []byte, old *JSON, text []byte) {
 		switch name := p.pieceName(int64(at / size)); {
 		case bytes.Equal(before, after):
 		case len(before) == 0:
-			p.putSub(store.SubMember, name, after, 0)
+			p.putSubRow(store.SubMember, name, after, 0)
 			p.row.Count++
 		case len(after) == 0:
-			p.deleteSub(store.SubMember, name, store.SubSize(name, before))
+			p.deleteSubRow(store.SubMember, name, store.SubSize(name, before))
 			p.row.Count--
 		default:
-			p.putSub(store.SubMember, name, after, store.SubSize(name, before))
+			p.putSubRow(store.SubMember, name, after, store.SubSize(name, before))
 		}
 	}
 	p.row.Length = uint64(len(text))

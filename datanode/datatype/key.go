@@ -20,8 +20,8 @@ const (
 	IfLess                          // LT: the new one is sooner
 )
 
-// holds reports whether the expiry at may replace old, which is 0 if there is none.
-func (when Condition) holds(at, old int64) bool {
+// allows reports whether the expiry at may replace old, which is 0 if there is none.
+func (when Condition) allows(at, old int64) bool {
 	has := old != 0
 	return !(when&IfAbsent != 0 && has ||
 		when&IfPresent != 0 && !has ||
@@ -33,7 +33,7 @@ func (when Condition) holds(at, old int64) bool {
 // past deletes the key.
 func (s Space) Expire(key []byte, at int64, when Condition) bool {
 	row, ok := s.Tx.Get(s.DB, key)
-	if !ok || !when.holds(at, row.ExpireMS) {
+	if !ok || !when.allows(at, row.ExpireMS) {
 		return false
 	}
 	if at <= s.Tx.Now() {
@@ -46,7 +46,7 @@ func (s Space) Expire(key []byte, at int64, when Condition) bool {
 		row.ExpireMS = at
 		s.Tx.Put(s.DB, key, row)
 	}
-	s.Tell("expire", key)
+	s.Notify("expire", key)
 	return true
 }
 
@@ -58,7 +58,7 @@ func (s Space) Persist(key []byte) bool {
 	}
 	row.ExpireMS = 0
 	s.Tx.Put(s.DB, key, row)
-	s.Tell("persist", key)
+	s.Notify("persist", key)
 	return true
 }
 
@@ -86,13 +86,13 @@ func (s Space) Copy(from []byte, db store.DB, to []byte) bool {
 	if !ok {
 		return false
 	}
-	if row.Spread && (row.Type == store.TypeString || row.Type == store.TypeJSON) && !s.spreads(to, int64(row.Length), 0) {
-		row = store.Row{Type: row.Type, ExpireMS: row.ExpireMS, Data: s.assemble(from, &row)}
+	if row.Spread && (row.Type == store.TypeString || row.Type == store.TypeJSON) && !s.needsPieces(to, int64(row.Length), 0) {
+		row = store.Row{Type: row.Type, ExpireMS: row.ExpireMS, Data: s.joinPieces(from, &row)}
 	}
 	if row.Spread && row.Type == store.TypeBloom && row.Piece < bloomPiece(to, 1) {
 		row = s.copyBloom(from, &row, db, to)
 	} else {
-		s.copySubs(s, from, &row, db, to)
+		s.copySubRows(s, from, &row, db, to)
 	}
 	s.notifyWrite(db, to, true)
 	s.Tx.Put(db, to, row)
@@ -113,16 +113,16 @@ func CopyPadding(row *store.Row, to []byte) int64 {
 	return max(0, dense-int64(row.Bytes))
 }
 
-// copySubs copies the per-element rows of the key from in src to the key to. The copies get a new version number, which
+// copySubRows copies the per-element rows of the key from in src to the key to. The copies get a new version number, which
 // is part of their row keys and is stored in row.
-func (s Space) copySubs(src Space, from []byte, row *store.Row, db store.DB, to []byte) {
+func (s Space) copySubRows(src Space, from []byte, row *store.Row, db store.DB, to []byte) {
 	if !row.Spread {
 		return
 	}
 	old := row.Version
 	row.Version = s.Tx.NewVersion()
 	for _, kind := range subsOf(row.Type) {
-		for name, value := range src.Tx.Subs(src.DB, from, old, kind, store.Bounds{}) {
+		for name, value := range src.Tx.SubRows(src.DB, from, old, kind, store.Bounds{}) {
 			s.Tx.PutSub(db, to, row.Version, kind, name, value)
 		}
 	}
@@ -137,18 +137,18 @@ func (s Space) RestoreFrom(src Space, key []byte, row store.Row) error {
 			return err
 		}
 	}
-	if err := s.copyForeignSubs(src, key, &row); err != nil {
+	if err := s.copySubRowsFromStore(src, key, &row); err != nil {
 		return err
 	}
 	s.DeleteKey(key)
 	s.put(key, row)
-	s.Tell("restore", key)
+	s.Notify("restore", key)
 	return nil
 }
 
-// copyForeignSubs is copySubs for a source in another store. It turns a corruption panic into an error. Otherwise the
+// copySubRowsFromStore is copySubRows for a source in another store. It turns a corruption panic into an error. Otherwise the
 // destination store would treat the corruption as its own, and stop accepting writes.
-func (s Space) copyForeignSubs(src Space, key []byte, row *store.Row) (err error) {
+func (s Space) copySubRowsFromStore(src Space, key []byte, row *store.Row) (err error) {
 	defer func() {
 		switch r := recover().(type) {
 		case nil:
@@ -159,7 +159,7 @@ func (s Space) copyForeignSubs(src Space, key []byte, row *store.Row) (err error
 			panic(r)
 		}
 	}()
-	s.copySubs(src, key, row, s.DB, key)
+	s.copySubRows(src, key, row, s.DB, key)
 	return nil
 }
 
@@ -244,7 +244,7 @@ const keyOverhead = 32
 // DiskBytes estimates the space that a key and its value take on disk, from the key row alone.
 func DiskBytes(key []byte, row *store.Row) int64 {
 	stored := row.Bytes
-	if row.Reserved() {
+	if row.CountsFullSize() {
 		stored = min(stored, row.Count*(indexSize+1<<row.Piece))
 	}
 	return int64(keyOverhead + len(key) + len(row.Data) + int(stored))

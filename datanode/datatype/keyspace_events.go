@@ -49,8 +49,8 @@ func (e *Events) Size() int { return len(e.list)*eventFrame + len(e.names) }
 // Len returns the number of collected events.
 func (e *Events) Len() int { return len(e.list) }
 
-// Held returns the approximate capacity of the buffers in bytes.
-func (e *Events) Held() int { return cap(e.list)*eventFrame + cap(e.names) + cap(e.replaced) }
+// BufferBytes returns the approximate capacity of the buffers in bytes.
+func (e *Events) BufferBytes() int { return cap(e.list)*eventFrame + cap(e.names) + cap(e.replaced) }
 
 // At returns an event. The key is valid until End.
 func (e *Events) At(i int) (db int, key []byte, name string) {
@@ -63,19 +63,19 @@ func (e *Events) At(i int) (db int, key []byte, name string) {
 
 func (e *Events) add(tx *store.Tx, name string, db store.DB, key []byte) {
 	if e.wants(name) {
-		tx.Keep(len(key) + eventFrame)
+		tx.ChargeUntilEnd(len(key) + eventFrame)
 		e.names = append(e.names, key...)
 		e.list = append(e.list, event{name, db.Index(), len(e.names)})
 	}
 }
 
-// Tell records a keyspace event for key, if events are being collected.
-func (s Space) Tell(name string, key []byte) {
-	s.TellIn(s.DB, name, key)
+// Notify records a keyspace event for key, if events are being collected.
+func (s Space) Notify(name string, key []byte) {
+	s.NotifyInDB(s.DB, name, key)
 }
 
-// TellIn is Tell for a key of another database.
-func (s Space) TellIn(db store.DB, name string, key []byte) {
+// NotifyInDB is Notify for a key of another database.
+func (s Space) NotifyInDB(db store.DB, name string, key []byte) {
 	if s.Events != nil {
 		s.Events.replaces = false
 		s.Events.add(s.Tx, name, db, key)
@@ -128,7 +128,7 @@ func (s Space) DeleteKey(key []byte) bool {
 func (s Space) RemoveKey(key []byte) bool {
 	there := s.DeleteKey(key)
 	if there {
-		s.Tell("del", key)
+		s.Notify("del", key)
 	}
 	return there
 }
@@ -142,18 +142,18 @@ func (s Space) ReplaceKey(key []byte) bool {
 	return there
 }
 
-// SaveAs is Save followed by a keyspace event with the given name. If the collection is now empty, a "del" event
+// SaveAndNotify is Save followed by a keyspace event with the given name. If the collection is now empty, a "del" event
 // follows.
-func (c *collection) SaveAs(name string) {
-	c.saved(name, c.Save())
+func (c *collection) SaveAndNotify(name string) {
+	c.notifySaved(name, c.Save())
 }
 
-// SaveAs is collection.SaveAs with the hash's own Save.
-func (h *Hash) SaveAs(name string) { h.saved(name, h.Save()) }
+// SaveAndNotify is collection.SaveAndNotify with the hash's own Save.
+func (h *Hash) SaveAndNotify(name string) { h.notifySaved(name, h.Save()) }
 
-func (c *collection) saved(name string, gone bool) {
-	c.Tell(name, c.key)
+func (c *collection) notifySaved(name string, gone bool) {
+	c.Notify(name, c.key)
 	if gone {
-		c.Tell("del", c.key)
+		c.Notify("del", c.key)
 	}
 }

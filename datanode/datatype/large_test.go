@@ -47,7 +47,7 @@ func TestLargeListChanges(t *testing.T) {
 		{"insert", func(l *datatype.List) { l.Insert([]byte("e"+strconv.Itoa(half)+largePad), []byte("new"), false) }, func() []string { return slices.Insert(model, half, "new") }},
 		{"remove", func(l *datatype.List) { l.Remove([]byte("new"), true, 0) }, func() []string { return slices.Delete(model, half, half+1) }},
 		{"trim", func(l *datatype.List) { l.Trim(10, int64(half)) }, func() []string { return model[10 : 10+half] }},
-		{"take", func(l *datatype.List) { l.Take(true, int64(half)*3/4, func([]byte) bool { return true }) }, func() []string { return model[half*3/4:] }},
+		{"take", func(l *datatype.List) { l.PopN(true, int64(half)*3/4, func([]byte) bool { return true }) }, func() []string { return model[half*3/4:] }},
 	} {
 		b.write(t, func(s datatype.Space) {
 			l, _ := s.List(key)
@@ -90,7 +90,7 @@ func TestLargeSortedSetChanges(t *testing.T) {
 		}
 	}
 	b.write(t, func(s datatype.Space) {
-		z := s.FreshZSet([]byte("from"))
+		z := s.NewZSet([]byte("from"))
 		for _, i := range rng.Perm(largeElements) {
 			z.Append(fmt.Append(nil, i, largePad), float64(i))
 		}
@@ -123,7 +123,7 @@ func TestMerge(t *testing.T) {
 			want := map[string][]int{}
 			var sources []datatype.Members
 			for i := range 1 + rng.IntN(5) {
-				z, set := s.FreshZSet(fmt.Append(nil, "z", round, i)), s.FreshSet(fmt.Append(nil, "s", round, i))
+				z, set := s.NewZSet(fmt.Append(nil, "z", round, i)), s.NewSet(fmt.Append(nil, "s", round, i))
 				for _, m := range rng.Perm(3000)[:1+rng.IntN(2)*rng.IntN(2970)+rng.IntN(30)] {
 					name := fmt.Sprint("member", m)
 					want[name] = append(want[name], i)

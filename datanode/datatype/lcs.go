@@ -58,7 +58,7 @@ func (s Space) LCS(a, b []byte) *LCS {
 	if cells == 0 {
 		return &LCS{a: a, b: b}
 	}
-	s.Tx.Hold(4 * (cells + len(b)))
+	s.Tx.ChargeBuffer(4 * (cells + len(b)))
 	l := &LCS{a, b, make([]uint32, cells)}
 	above := make([]uint32, len(b))
 	for i := range a {

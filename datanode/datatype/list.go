@@ -6,7 +6,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// List is a list that one command has opened. Read and modify it, and then call Save. A call of Trim or Take must not
+// List is a list that one command has opened. Read and modify it, and then call Save. A call of Trim or PopN must not
 // be combined with any other change before Save.
 //
 // A large list has one row per element, named by an 8-byte big-endian index. Indexes are consecutive and the key's main
@@ -21,15 +21,15 @@ func (s Space) List(key []byte) (l List, err error) {
 	return l, err
 }
 
-// FreshList starts a new list that replaces the value at key when it is saved.
-func (s Space) FreshList(key []byte) List { return List{s.fresh(key, store.TypeList)} }
+// NewList starts a new list that replaces the value at key when it is saved.
+func (s Space) NewList(key []byte) List { return List{s.newCollection(key, store.TypeList)} }
 
 // appendIndex appends the row name of the element at position i.
 func (l *List) appendIndex(dst []byte, i int64) []byte {
 	return binary.BigEndian.AppendUint64(dst, l.row.Head+uint64(i))
 }
 
-func (l *List) name(i int64) []byte {
+func (l *List) elementRowName(i int64) []byte {
 	l.Buf.name = l.appendIndex(l.Buf.name[:0], i)
 	return l.Buf.name
 }
@@ -72,7 +72,7 @@ func (l *List) Index(index int64) ([]byte, bool) {
 
 // element reads the row of the element at position i, which must be in range.
 func (l *List) element(i int64) []byte {
-	value, ok := l.getSub(store.SubMember, l.name(i))
+	value, ok := l.getSubRow(store.SubMember, l.elementRowName(i))
 	if !ok {
 		check(errCorrupt)
 	}
@@ -98,12 +98,12 @@ func (l *List) seek(i int64) items {
 func (l *List) Each(from, n int64, reverse bool, fn func(i int64, value []byte) bool) {
 	switch {
 	case n <= 0:
-	case l.row.Spread && !reverse && n <= pagedMax && l.row.Bytes/l.row.Count <= pagedBytes && l.Tx.Paged(l.DB, l.key):
+	case l.row.Spread && !reverse && n <= pagedMax && l.row.Bytes/l.row.Count <= pagedBytes && l.Tx.CanUseListPages(l.DB, l.key):
 		l.eachPaged(from, n, fn)
 	case l.row.Spread:
-		l.eachSub(from, n, reverse, fn)
+		l.eachRow(from, n, reverse, fn)
 	case reverse:
-		l.eachBack(from, n, fn)
+		l.eachReverse(from, n, fn)
 	default:
 		w := l.seek(from)
 		for i := from; fn(i, w.data); {
@@ -121,7 +121,7 @@ func (l *List) Each(from, n int64, reverse bool, fn func(i int64, value []byte) 
 // elements average at most pagedBytes. Larger ranges would evict too much from the row cache.
 const pagedMax, pagedBytes = 1024, 400
 
-// eachPaged iterates forwards like eachSub, but through the row cache, which speeds up repeated reads of a range. It
+// eachPaged iterates forwards like eachRow, but through the row cache, which speeds up repeated reads of a range. It
 // may open several iterators, so fn must not write.
 func (l *List) eachPaged(from, n int64, fn func(i int64, value []byte) bool) {
 	i, end, more := from, from+n, true
@@ -130,28 +130,28 @@ func (l *List) eachPaged(from, n int64, fn func(i int64, value []byte) bool) {
 		i++
 		return more
 	}
-	paged := func() { l.Tx.Elements(l.DB, l.key, l.row.Version, l.row.Head+uint64(i), end-i, next) }
+	paged := func() { l.Tx.EachListElement(l.DB, l.key, l.row.Version, l.row.Head+uint64(i), end-i, next) }
 	paged()
 	// If the list is pushed to between reads, its first page isn't cached, but later ones may be.
 	if second := int64(store.PageElements - l.row.Head%store.PageElements); more && i < second && second+store.PageElements <= end {
-		l.eachSub(i, second-i, false, func(_ int64, value []byte) bool { return next(value) })
+		l.eachRow(i, second-i, false, func(_ int64, value []byte) bool { return next(value) })
 		if more {
 			paged()
 		}
 	}
 	if more && i < end {
-		l.eachSub(i, end-i, false, fn)
+		l.eachRow(i, end-i, false, fn)
 	}
 }
 
-func (l *List) eachSub(from, n int64, reverse bool, fn func(i int64, value []byte) bool) {
+func (l *List) eachRow(from, n int64, reverse bool, fn func(i int64, value []byte) bool) {
 	l.Buf.from, l.Buf.to = l.appendIndex(l.Buf.from[:0], from), l.appendIndex(l.Buf.to[:0], from+n)
 	b := store.Bounds{From: l.Buf.from, To: l.Buf.to, Reverse: reverse}
 	i, step := from, int64(1)
 	if reverse {
 		i, step = from+n-1, -1
 	}
-	for name, value := range l.Tx.Subs(l.DB, l.key, l.row.Version, store.SubMember, b) {
+	for name, value := range l.Tx.SubRows(l.DB, l.key, l.row.Version, store.SubMember, b) {
 		if len(name) != indexSize || binary.BigEndian.Uint64(name) != l.row.Head+uint64(i) {
 			check(errCorrupt)
 		}
@@ -166,9 +166,9 @@ func (l *List) eachSub(from, n int64, reverse bool, fn func(i int64, value []byt
 	}
 }
 
-// eachBack iterates backwards over a range of a list that is stored in one row. It first finds the elements' offsets in
+// eachReverse iterates backwards over a range of a list that is stored in one row. It first finds the elements' offsets in
 // a forward pass.
-func (l *List) eachBack(from, n int64, fn func(i int64, value []byte) bool) {
+func (l *List) eachReverse(from, n int64, fn func(i int64, value []byte) bool) {
 	index := l.Buf.index[:0]
 	w := walkItems(l.packed)
 	for w.next() {
@@ -185,58 +185,58 @@ func (l *List) eachBack(from, n int64, fn func(i int64, value []byte) bool) {
 	}
 }
 
-// edit validates the encoded elements of a single-row list, and copies them to a buffer where they may be modified.
-func (l *List) edit() {
+// beginEdit validates the encoded elements of a single-row list, and copies them to a buffer where they may be modified.
+func (l *List) beginEdit() {
 	if !l.editable {
 		w := walkItems(l.packed)
 		for w.next() {
 		}
 		check(w.err)
 	}
-	l.collection.edit()
+	l.collection.beginEdit()
 }
 
 // staysPacked reports whether the list still fits one row after it grows by that many elements and bytes.
 func (l *List) staysPacked(elements, bytes int) bool {
-	return !l.row.Spread && l.fits(int(l.Len())+elements, len(l.packed)+bytes)
+	return !l.row.Spread && l.fitsOneRow(int(l.Len())+elements, len(l.packed)+bytes)
 }
 
 // Push adds values one by one at the front of the list if front is set, and otherwise at the back.
 func (l *List) Push(front bool, values ...[]byte) {
 	if l.staysPacked(len(values), itemsSize(values)) {
-		l.edit()
+		l.beginEdit()
 		at := len(l.packed)
 		if front {
 			at = packedHeader
 		}
-		l.edited(putItems(l.packed, at, front, values...))
+		l.endEdit(putItems(l.packed, at, front, values...))
 		return
 	}
-	l.spread()
+	l.convertToRows()
 	for _, v := range values {
 		if !front {
 			l.append(v)
 			continue
 		}
 		l.row.Head--
-		l.putSub(store.SubMember, l.name(0), v, 0)
+		l.putSubRow(store.SubMember, l.elementRowName(0), v, 0)
 		l.row.Count++
 	}
 }
 
 // append writes a row for value after the last element. The list must have one row per element.
 func (l *List) append(value []byte) {
-	l.putSub(store.SubMember, l.name(int64(l.row.Count)), value, 0)
+	l.putSubRow(store.SubMember, l.elementRowName(int64(l.row.Count)), value, 0)
 	l.row.Count++
 }
 
-// spread converts the list from a single row to one row per element. Callers do this before they add an element that
+// convertToRows converts the list from a single row to one row per element. Callers do this before they add an element that
 // wouldn't fit in the single row.
-func (l *List) spread() {
+func (l *List) convertToRows() {
 	if l.row.Spread {
 		return
 	}
-	l.startSpread()
+	l.startMultiRow()
 	l.row.Head = store.ListHead
 	w := walkItems(l.packed)
 	for w.next() {
@@ -257,7 +257,7 @@ func (l *List) Pop(front bool) ([]byte, bool) {
 	}
 	if l.row.Spread {
 		value := l.element(i)
-		l.deleteSub(store.SubMember, l.name(i), indexSize+uint64(len(value)))
+		l.deleteSubRow(store.SubMember, l.elementRowName(i), indexSize+uint64(len(value)))
 		l.shrink(front, 1)
 		return value, true
 	}
@@ -266,8 +266,8 @@ func (l *List) Pop(front bool) ([]byte, bool) {
 		l.Buf.from = append(l.Buf.from[:0], w.data...)
 		w.data = l.Buf.from
 	}
-	l.edit()
-	l.edited(cutPacked(l.packed, w.start, w.at, 1))
+	l.beginEdit()
+	l.endEdit(cutPacked(l.packed, w.start, w.at, 1))
 	return w.data, true
 }
 
@@ -280,9 +280,9 @@ func (l *List) shrink(front bool, n int64) {
 	l.changed = true
 }
 
-// Take calls fn for n elements at the front or the back, which must exist, and then removes them. If fn returns false,
+// PopN calls fn for n elements at the front or the back, which must exist, and then removes them. If fn returns false,
 // nothing is removed.
-func (l *List) Take(front bool, n int64, fn func(value []byte) bool) {
+func (l *List) PopN(front bool, n int64, fn func(value []byte) bool) {
 	from, taken := int64(0), true
 	if !front {
 		from = l.Len() - n
@@ -307,7 +307,7 @@ func (l *List) Take(front bool, n int64, fn func(value []byte) bool) {
 			if !front {
 				at = from + n - 1 - at
 			}
-			l.deleteSub(store.SubMember, l.name(at), indexSize+uint64(size))
+			l.deleteSubRow(store.SubMember, l.elementRowName(at), indexSize+uint64(size))
 		}
 		l.shrink(front, n)
 		l.Buf.index = sizes
@@ -323,16 +323,16 @@ func (l *List) Set(index int64, value []byte) bool {
 	if !l.row.Spread {
 		w := l.seek(i)
 		if l.staysPacked(0, chunkSize(len(value))-(w.at-w.start)) {
-			l.edit()
-			l.edited(setItem(l.packed, w.start, w.at, value))
+			l.beginEdit()
+			l.endEdit(setItem(l.packed, w.start, w.at, value))
 			return true
 		}
-		l.spread()
+		l.convertToRows()
 	}
-	size, ok := l.sizeSub(l.name(i))
+	size, ok := l.subRowSize(l.elementRowName(i))
 	if !ok {
 		check(errCorrupt)
 	}
-	l.putSub(store.SubMember, l.name(i), value, size)
+	l.putSubRow(store.SubMember, l.elementRowName(i), value, size)
 	return true
 }

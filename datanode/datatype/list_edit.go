@@ -23,9 +23,9 @@ func (l *List) Trim(from, n int64) {
 	case !l.row.Spread:
 		start := l.seek(from).start
 		end := l.seek(from + n - 1).at
-		l.edit()
-		l.edited(cutPacked(l.packed, end, len(l.packed), int(size-from-n)))
-		l.edited(cutPacked(l.packed, packedHeader, start, int(from)))
+		l.beginEdit()
+		l.endEdit(cutPacked(l.packed, end, len(l.packed), int(size-from-n)))
+		l.endEdit(cutPacked(l.packed, packedHeader, start, int(from)))
 	case n*rewriteShare < gone || l.shouldRewrite(uint64(gone), uint64(gone)*(l.row.Bytes/l.row.Count)):
 		l.rewrite(func(old *List, keep func(i int64, value []byte) bool) { old.Each(from, n, false, keep) })
 	default:
@@ -41,7 +41,7 @@ func (l *List) rewrite(fn func(old *List, keep func(i int64, value []byte) bool)
 	// The callback makes these copies escape to the heap. l itself must stay on the caller's stack, because every LPOP
 	// has a List.
 	old, next := *l, *l
-	next.startSpread()
+	next.startMultiRow()
 	next.row.Head = store.ListHead
 	fn(&old, func(_ int64, value []byte) bool {
 		next.append(value)
@@ -63,7 +63,7 @@ func (l *List) clear() {
 // drop removes n elements from the front or the back. At least one element must remain.
 func (l *List) drop(front bool, n int64) {
 	if n > 0 {
-		l.Take(front, n, func([]byte) bool { return true })
+		l.PopN(front, n, func([]byte) bool { return true })
 	}
 }
 
@@ -92,11 +92,11 @@ func (l *List) Insert(pivot, value []byte, behind bool) bool {
 		if at < l.Len() {
 			start = l.seek(at).start
 		}
-		l.edit()
-		l.edited(putItems(l.packed, start, false, value))
+		l.beginEdit()
+		l.endEdit(putItems(l.packed, start, false, value))
 		return true
 	}
-	l.spread()
+	l.convertToRows()
 	size := l.Len()
 	front := before < l.row.Bytes-before
 	move, bytes := size-at, l.row.Bytes-before
@@ -114,20 +114,20 @@ func (l *List) Insert(pivot, value []byte, behind bool) bool {
 	old := *l
 	if front {
 		l.row.Head--
-		old.Each(0, at, false, l.mover(0, 1))
+		old.Each(0, at, false, l.sequentialWriter(0, 1))
 	} else {
-		old.Each(at, size-at, false, l.mover(at+1, 1))
+		old.Each(at, size-at, false, l.sequentialWriter(at+1, 1))
 	}
 	l.row.Count++
-	l.putSub(store.SubMember, l.name(at), value, 0)
+	l.putSubRow(store.SubMember, l.elementRowName(at), value, 0)
 	return true
 }
 
-// mover returns a callback that writes elements to consecutive positions, starting at to and advancing by step. It
+// sequentialWriter returns a callback that writes elements to consecutive positions, starting at to and advancing by step. It
 // doesn't update the byte count, which a complete shift leaves unchanged.
-func (l *List) mover(to, step int64) func(int64, []byte) bool {
+func (l *List) sequentialWriter(to, step int64) func(int64, []byte) bool {
 	return func(_ int64, value []byte) bool {
-		l.Tx.PutSub(l.DB, l.key, l.row.Version, store.SubMember, l.name(to), value)
+		l.Tx.PutSub(l.DB, l.key, l.row.Version, store.SubMember, l.elementRowName(to), value)
 		to += step
 		return true
 	}
@@ -194,7 +194,7 @@ func (l *List) Remove(value []byte, reverse bool, limit int64) int64 {
 		})
 		return m.n
 	}
-	move := l.mover(to, step)
+	move := l.sequentialWriter(to, step)
 	l.Each(from, n, front, func(i int64, v []byte) bool {
 		if stays(i, v) {
 			move(i, v)
@@ -206,7 +206,7 @@ func (l *List) Remove(value []byte, reverse bool, limit int64) int64 {
 		left = 0
 	}
 	for i := range m.n {
-		l.Tx.DeleteSub(l.DB, l.key, l.row.Version, store.SubMember, l.name(left+i))
+		l.Tx.DeleteSub(l.DB, l.key, l.row.Version, store.SubMember, l.elementRowName(left+i))
 	}
 	l.row.Bytes -= gone
 	l.shrink(front, m.n)
@@ -222,7 +222,7 @@ func (l *List) removePacked(value []byte, reverse bool, limit int64) int64 {
 	if reverse {
 		skip = max(n-limit, 0)
 	}
-	l.edit()
-	l.edited(cutItems(l.packed, value, skip, limit))
+	l.beginEdit()
+	l.endEdit(cutItems(l.packed, value, skip, limit))
 	return min(n, limit)
 }

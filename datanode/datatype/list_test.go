@@ -44,7 +44,7 @@ func TestListModel(t *testing.T) {
 				if s.Exists(key) != (len(model) > 0) {
 					t.Fatalf("the key is there: %v, with %d elements", s.Exists(key), len(model))
 				}
-				if l.Spread() {
+				if l.IsMultiRow() {
 					spread++
 				}
 			})
@@ -84,7 +84,7 @@ func changeList(t *rapid.T, l *datatype.List, model []string) []string {
 			want, left = model[:n], model[n:]
 		}
 		var got []string
-		l.Take(front, n, func(value []byte) bool {
+		l.PopN(front, n, func(value []byte) bool {
 			got = append(got, string(value))
 			return true
 		})
@@ -398,7 +398,7 @@ func TestListRenameAndCopy(t *testing.T) {
 			}
 			return true
 		})
-		if v, _ := first.Index(0); string(v) != "18" || first.Len() != 20 || second.Len() != 20 || !second.Spread() {
+		if v, _ := first.Index(0); string(v) != "18" || first.Len() != 20 || second.Len() != 20 || !second.IsMultiRow() {
 			t.Errorf("%d and %d elements, the first %q", first.Len(), second.Len(), v)
 		}
 	})

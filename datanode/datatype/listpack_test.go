@@ -19,9 +19,9 @@ func FuzzListpack(f *testing.F) {
 		parts := strings.Split(text, ",")
 		w := dumpWriter{more: func(int) bool { return true }}
 		for _, part := range parts {
-			w.part([]byte(part))
+			w.addString([]byte(part))
 		}
-		w.packed()
+		w.writeListpack()
 		var got []string
 		d := Dump{form: rdb.TypeSetListpack, body: w.b}
 		if err := d.each(func(i *dumpItem) error { got = append(got, string(i.name)); return nil }); err != nil || strings.Join(got, ",") != text {

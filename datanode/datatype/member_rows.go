@@ -35,7 +35,7 @@ func ExpectMembers(tx *store.Tx, db store.DB, key []byte, args [][]byte, positio
 	var name [hashPrefixSize + store.PrefetchNameMax]byte
 	for _, at := range positions {
 		if len(args[at]) <= store.PrefetchNameMax {
-			tx.ExpectMember(db, key, version, appendRowName(name[:0], args[at]))
+			tx.QueueMemberPrefetch(db, key, version, appendRowName(name[:0], args[at]))
 		}
 	}
 }
@@ -50,13 +50,13 @@ func PreloadMembers(p *store.Preload, db int, key []byte, args [][]byte, positio
 	var name [hashPrefixSize + store.PrefetchNameMax]byte
 	for _, at := range positions {
 		if len(args[at]) <= store.PrefetchNameMax {
-			p.Member(db, key, version, appendRowName(name[:0], args[at]), metaOnly)
+			p.AddMember(db, key, version, appendRowName(name[:0], args[at]), metaOnly)
 		}
 	}
 }
 
-// member returns the member that a row's name ends with.
-func (c *collection) member(rowName []byte) []byte {
+// memberFromRowName returns the member that a row's name ends with.
+func (c *collection) memberFromRowName(rowName []byte) []byte {
 	if len(rowName) < hashPrefixSize {
 		check(errCorrupt)
 	}
@@ -64,10 +64,10 @@ func (c *collection) member(rowName []byte) []byte {
 }
 
 // memberSize returns the size of a member's row (name plus value), and whether the row exists.
-func (c *collection) memberSize(member []byte) (uint64, bool) { return c.sizeSub(c.rowName(member)) }
+func (c *collection) memberSize(member []byte) (uint64, bool) { return c.subRowSize(c.rowName(member)) }
 
-// rowsAfter returns the lower bound of the rows that follow a member's row, or nil for a nil member.
-func (c *collection) rowsAfter(member []byte) []byte {
+// boundAfterMember returns the lower bound of the rows that follow a member's row, or nil for a nil member.
+func (c *collection) boundAfterMember(member []byte) []byte {
 	if member == nil {
 		return nil
 	}
@@ -76,7 +76,7 @@ func (c *collection) rowsAfter(member []byte) []byte {
 
 // members yields the members' rows, starting at the row name from.
 func (c *collection) members(from []byte) iter.Seq2[[]byte, []byte] {
-	return c.Tx.Subs(c.DB, c.key, c.row.Version, store.SubMember, store.Bounds{From: from})
+	return c.Tx.SubRows(c.DB, c.key, c.row.Version, store.SubMember, store.Bounds{From: from})
 }
 
 // randomSteps bounds how many members a random pick skips after it seeks to a random hash code. Without skipping, a
@@ -103,7 +103,7 @@ func (c *collection) sampleFrom(from []byte, steps int64, members int) iter.Seq[
 				if steps--; steps >= 0 {
 					continue
 				}
-				if members--; !yield(c.member(name)) || members == 0 {
+				if members--; !yield(c.memberFromRowName(name)) || members == 0 {
 					return
 				}
 			}

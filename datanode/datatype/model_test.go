@@ -167,7 +167,7 @@ func changeSet(t *rapid.T, set *datatype.Set, model map[string]bool) {
 			t.Fatalf("has %q: want %v", member, had)
 		}
 	case 2:
-		if len(model) == 0 || !set.Spread() {
+		if len(model) == 0 || !set.IsMultiRow() {
 			break
 		}
 		if got := set.RandomMember(func(n int64) int64 { return rapid.Int64Range(0, n-1).Draw(t, "pick") }); !model[string(got)] {
@@ -227,7 +227,7 @@ func TestDraw(t *testing.T) {
 		b.write(t, func(s datatype.Space) {
 			set, _ := s.Set([]byte("set"))
 			for range min(set.Len(), 1+random.Int64N(40)) {
-				member := set.Draw(random.Int64N)
+				member := set.RandomForRemoval(random.Int64N)
 				if left[string(member)] || !set.Delete(member) {
 					t.Fatalf("%s was drawn, which has left the set", member)
 				}
@@ -464,7 +464,7 @@ func TestRenameAndCopySpread(t *testing.T) {
 		}{{0, to}, {1, other}} {
 			s.DB = s.Tx.DB(at.db)
 			z, _ := s.ZSet(at.key)
-			if rank, ok := z.Rank([]byte("m7"), false); z.Len() != 20 || !ok || rank != 7 || !z.Spread() {
+			if rank, ok := z.Rank([]byte("m7"), false); z.Len() != 20 || !ok || rank != 7 || !z.IsMultiRow() {
 				t.Errorf("%s: %d members, rank %d, %v", at.key, z.Len(), rank, ok)
 			}
 		}

@@ -13,8 +13,8 @@ func readTime(p []byte, at int) (ms int64, next int, err error) {
 	return int64(v), at + width, nil
 }
 
-// setTime changes the expiry of the iterator's current element in p. It invalidates the iterator.
-func (w *pairs) setTime(p []byte, ms int64) []byte {
+// setExpiry changes the expiry of the iterator's current element in p. It invalidates the iterator.
+func (w *pairs) setExpiry(p []byte, ms int64) []byte {
 	room := uvarintSize(uint64(ms))
 	p = splice(p, w.start, w.start+uvarintSize(uint64(w.ms)), room)
 	binary.PutUvarint(p[w.start:w.start+room], uint64(ms))

@@ -29,8 +29,8 @@ func (s *scanStep) includes(member []byte) bool {
 	return true
 }
 
-// rowsFrom returns the lower bound of the rows that a cursor has not passed yet.
-func (c *collection) rowsFrom(cursor uint32) []byte {
+// boundAtCursor returns the lower bound of the rows that a cursor has not passed yet.
+func (c *collection) boundAtCursor(cursor uint32) []byte {
 	if cursor == 0 {
 		return nil
 	}
@@ -41,19 +41,19 @@ func (c *collection) rowsFrom(cursor uint32) []byte {
 // Scan examines about count fields from a cursor on, calls fn for those that haven't expired, and returns the next
 // cursor. count must be positive. A small hash is returned in one call. The result is 0 if fn returns false.
 func (h *Hash) Scan(cursor uint32, count int64, fn func(field, value []byte) bool) (next uint32) {
-	if !h.row.Spread || cursor == 0 && h.small() {
+	if !h.row.Spread || cursor == 0 && h.fitsListpack() {
 		h.Each(fn)
 		return 0
 	}
 	step := scanStep{left: count}
 	if h.hasExpired {
-		h.eachStoredFrom(h.rowsFrom(cursor), func(field, value []byte, ms int64) bool {
+		h.eachStoredFrom(h.boundAtCursor(cursor), func(field, value []byte, ms int64) bool {
 			return step.includes(field) && (ms != 0 && ms <= h.Tx.Now() || fn(field, value))
 		})
 		return step.next
 	}
-	for name, value := range h.members(h.rowsFrom(cursor)) {
-		if field := h.member(name); !step.includes(field) || !fn(field, value) {
+	for name, value := range h.members(h.boundAtCursor(cursor)) {
+		if field := h.memberFromRowName(name); !step.includes(field) || !fn(field, value) {
 			break
 		}
 	}
@@ -62,13 +62,13 @@ func (h *Hash) Scan(cursor uint32, count int64, fn func(field, value []byte) boo
 
 // Scan is like Hash.Scan. A small set is returned in the order of InSetOrder.
 func (s *Set) Scan(cursor uint32, count int64, fn func(member []byte) bool) (next uint32) {
-	if !s.row.Spread || cursor == 0 && s.small() {
+	if !s.row.Spread || cursor == 0 && s.fitsCompactEncoding() {
 		InSetOrder(s.Each, fn)
 		return 0
 	}
 	step := scanStep{left: count}
-	for name := range s.members(s.rowsFrom(cursor)) {
-		if member := s.member(name); !step.includes(member) || !fn(member) {
+	for name := range s.members(s.boundAtCursor(cursor)) {
+		if member := s.memberFromRowName(name); !step.includes(member) || !fn(member) {
 			break
 		}
 	}
@@ -77,15 +77,15 @@ func (s *Set) Scan(cursor uint32, count int64, fn func(member []byte) bool) (nex
 
 // Scan is like Hash.Scan. A small sorted set is returned in the order of its scores.
 func (z *ZSet) Scan(cursor uint32, count int64, fn func(member []byte, score float64) bool) (next uint32) {
-	if !z.row.Spread || cursor == 0 && z.small() {
+	if !z.row.Spread || cursor == 0 && z.fitsListpack() {
 		z.Walk(z.All(), false, 0, -1, fn)
 		return 0
 	}
 	step := scanStep{left: count}
-	for name, value := range z.members(z.rowsFrom(cursor)) {
+	for name, value := range z.members(z.boundAtCursor(cursor)) {
 		score, err := decodeScore(value)
 		check(err)
-		if member := z.member(name); !step.includes(member) || !fn(member, score) {
+		if member := z.memberFromRowName(name); !step.includes(member) || !fn(member, score) {
 			break
 		}
 	}

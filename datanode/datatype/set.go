@@ -13,8 +13,8 @@ func (s Space) Set(key []byte) (set Set, err error) {
 	return set, err
 }
 
-// FreshSet starts a new set that replaces the value at key when it is saved.
-func (s Space) FreshSet(key []byte) Set { return Set{s.fresh(key, store.TypeSet)} }
+// NewSet starts a new set that replaces the value at key when it is saved.
+func (s Space) NewSet(key []byte) Set { return Set{s.newCollection(key, store.TypeSet)} }
 
 // Has reports whether a member is there.
 func (s *Set) Has(member []byte) bool {
@@ -48,27 +48,27 @@ func (s *Set) Add(member []byte) bool {
 
 // Append adds a member that must not be in the set yet.
 func (s *Set) Append(member []byte) {
-	if !s.row.Spread && !s.fits(countPacked(s.packed)+1, len(s.packed)+chunkSize(len(member))) {
-		s.spread()
+	if !s.row.Spread && !s.fitsOneRow(countPacked(s.packed)+1, len(s.packed)+chunkSize(len(member))) {
+		s.convertToRows()
 	}
 	if s.row.Spread {
 		s.row.Count++
 		s.changed = true
-		s.putSub(store.SubMember, s.rowName(member), nil, 0)
+		s.putSubRow(store.SubMember, s.rowName(member), nil, 0)
 		return
 	}
-	s.edit()
+	s.beginEdit()
 	p := appendChunk(s.packed, member)
 	setPackedCount(p, countPacked(p)+1)
-	s.edited(p)
+	s.endEdit(p)
 }
 
-// spread converts the set from a single row to one row per member.
-func (s *Set) spread() {
-	s.startSpread()
+// convertToRows converts the set from a single row to one row per member.
+func (s *Set) convertToRows() {
+	s.startMultiRow()
 	w := walkItems(s.packed)
 	for w.next() {
-		s.putSub(store.SubMember, s.rowName(w.data), nil, 0)
+		s.putSubRow(store.SubMember, s.rowName(w.data), nil, 0)
 		s.row.Count++
 	}
 	check(w.err)
@@ -80,15 +80,15 @@ func (s *Set) Delete(member []byte) bool {
 		size, ok := s.memberSize(member)
 		if ok {
 			s.row.Count--
-			s.deleteSub(store.SubMember, s.rowName(member), size)
+			s.deleteSubRow(store.SubMember, s.rowName(member), size)
 		}
 		return ok
 	}
 	w := walkItems(s.packed)
 	ok := s.find(&w, member)
 	if ok {
-		s.edit()
-		s.edited(cutPacked(s.packed, w.start, w.at, 1))
+		s.beginEdit()
+		s.endEdit(cutPacked(s.packed, w.start, w.at, 1))
 	}
 	return ok
 }
@@ -98,7 +98,7 @@ func (s *Set) Delete(member []byte) bool {
 // the set.
 func (s *Set) Each(fn func(member []byte) bool) {
 	if s.row.Spread {
-		s.EachBehind(nil, fn)
+		s.EachAfter(nil, fn)
 		return
 	}
 	w := walkItems(s.packed)
@@ -110,11 +110,11 @@ func (s *Set) Each(fn func(member []byte) bool) {
 	check(w.err)
 }
 
-// EachBehind is like Each, but starts after the member last, which needn't exist any more. A nil last means all
+// EachAfter is like Each, but starts after the member last, which needn't exist any more. A nil last means all
 // members. The set must have one row per member.
-func (s *Set) EachBehind(last []byte, fn func(member []byte) bool) {
-	for name := range s.members(s.rowsAfter(last)) {
-		if !fn(s.member(name)) {
+func (s *Set) EachAfter(last []byte, fn func(member []byte) bool) {
+	for name := range s.members(s.boundAfterMember(last)) {
+		if !fn(s.memberFromRowName(name)) {
 			return
 		}
 	}

@@ -93,12 +93,12 @@ func (c *mergeCursor) add(name []byte, score float64) {
 		if len(c.names) == 0 {
 			freed = cap(c.names)
 		}
-		c.of.Tx.Use(size - freed)
+		c.of.Tx.ChargeWorking(size - freed)
 		c.names = make([]byte, 0, size)
 	}
 	if len(c.read) == cap(c.read) {
 		more := max(len(c.read), 4)
-		c.of.Tx.Use(more * int(unsafe.Sizeof(mergeItem{})))
+		c.of.Tx.ChargeWorking(more * int(unsafe.Sizeof(mergeItem{})))
 		c.read = slices.Grow(c.read, more)
 	}
 	n := len(c.names)
@@ -121,7 +121,7 @@ func (c *mergeCursor) readRows() {
 			score, err = decodeScore(value)
 			check(err)
 		}
-		c.of.member(name) // This checks that the name has a hash prefix.
+		c.of.memberFromRowName(name) // This checks that the name has a hash prefix.
 		c.add(name, score)
 	}
 	if !c.whole {

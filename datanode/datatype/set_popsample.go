@@ -9,7 +9,7 @@ import (
 // skipped when it comes up, so other writers needn't invalidate the cache.
 type popSample struct {
 	version uint64 // The version of the set that the members belong to.
-	asked   int    // The number of Draw calls for that set.
+	asked   int    // The number of RandomForRemoval calls for that set.
 	names   [][]byte
 }
 
@@ -22,9 +22,9 @@ const (
 	drawMin    = 16 * drawPlaces * drawEach
 )
 
-// Draw is RandomMember for a caller that will remove the member. The set must have one row per member, and must not be
+// RandomForRemoval is RandomMember for a caller that will remove the member. The set must have one row per member, and must not be
 // empty.
-func (s *Set) Draw(random func(int64) int64) []byte {
+func (s *Set) RandomForRemoval(random func(int64) int64) []byte {
 	d := &s.Buf.popSample
 	if d.version != s.row.Version {
 		*d = popSample{version: s.row.Version}

@@ -16,8 +16,8 @@ const (
 	intsetMax          = 512
 )
 
-// small reports whether Redis would keep the hash as a listpack.
-func (h *Hash) small() bool {
+// fitsListpack reports whether Redis would keep the hash as a listpack.
+func (h *Hash) fitsListpack() bool {
 	small := h.collection.Len() <= listpackHashMax
 	if small {
 		h.Each(func(field, value []byte) bool {
@@ -28,8 +28,8 @@ func (h *Hash) small() bool {
 	return small
 }
 
-// small reports whether Redis would keep the sorted set as a listpack.
-func (z *ZSet) small() bool {
+// fitsListpack reports whether Redis would keep the sorted set as a listpack.
+func (z *ZSet) fitsListpack() bool {
 	small := z.Len() <= listpackMembersMax
 	if small {
 		z.Walk(z.All(), false, 0, -1, func(member []byte, _ float64) bool {
@@ -40,8 +40,8 @@ func (z *ZSet) small() bool {
 	return small
 }
 
-// small reports whether Redis would keep the set as a listpack or an intset.
-func (s *Set) small() bool {
+// fitsCompactEncoding reports whether Redis would keep the set as a listpack or an intset.
+func (s *Set) fitsCompactEncoding() bool {
 	if s.Len() > listpackMembersMax {
 		return s.Len() <= intsetMax && intsetWidth(s) > 0
 	}

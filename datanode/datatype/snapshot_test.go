@@ -50,7 +50,7 @@ func TestStill(t *testing.T) {
 			}
 		})
 		var tx store.Tx
-		if err := b.store.Namespace(namespace).Still(&tx); err != nil {
+		if err := b.store.Namespace(namespace).BeginSnapshot(&tx); err != nil {
 			t.Fatal(err)
 		}
 		b.write(t, func(s datatype.Space) { fill(s, test.members+1, test.size, 'b') })
@@ -58,17 +58,17 @@ func TestStill(t *testing.T) {
 		b.write(t, func(s datatype.Space) { s.Tx.FlushAll() })
 		b.write(t, func(s datatype.Space) { fill(s, 2, 3, 'c') })
 		b.sweep(t)
-		if n := tx.Then(0); n.Keys != 8 || n.Expires != 2 {
+		if n := tx.SnapshotCounters(0); n.Keys != 8 || n.Expires != 2 {
 			t.Errorf("there were %+v", n)
 		}
 		s := datatype.Space{Tx: &tx, DB: tx.DB(0), Buf: new(datatype.Buffers)}
 		seen := 0
-		for key, row := range tx.Visit(s.DB) {
+		for key, row := range tx.SnapshotKeys(s.DB) {
 			if late := string(key) == "late"; late != (row.ExpireMS == 2_000_000) {
 				t.Errorf("%s runs out at %d", key, row.ExpireMS)
 			}
 			var got []byte
-			s.FileValue(key, func(form byte, part []byte) bool {
+			s.RDBValue(key, func(form byte, part []byte) bool {
 				if got == nil {
 					got = []byte{form}
 				}

@@ -73,13 +73,13 @@ func (s Space) Stream(key []byte) (st Stream, err error) {
 	return st, nil
 }
 
-// There reports whether the stream's key exists.
-func (s *Stream) There() bool { return s.row.Spread }
+// KeyExists reports whether the stream's key exists.
+func (s *Stream) KeyExists() bool { return s.row.Spread }
 
 // Create makes the stream, if it isn't there, without entries.
 func (s *Stream) Create() {
 	if !s.row.Spread {
-		s.startSpread()
+		s.startMultiRow()
 		s.row.Groups, s.entriesChanged = 0, true
 	}
 }
@@ -125,7 +125,7 @@ func (s *Stream) Append(id StreamID, fields [][]byte) {
 	for _, f := range fields {
 		size += chunkSize(len(f))
 	}
-	s.Tx.Hold(size)
+	s.Tx.ChargeBuffer(size)
 	b := binary.AppendUvarint(s.Buf.edit[:0], uint64(len(fields)))
 	for _, f := range fields {
 		b = appendChunk(b, f)
@@ -136,7 +136,7 @@ func (s *Stream) Append(id StreamID, fields [][]byte) {
 
 // add writes the row of a new last entry. The stream must exist.
 func (s *Stream) add(id StreamID, row []byte) {
-	s.putSub(store.SubEntry, s.entryName(id), row, 0)
+	s.putSubRow(store.SubEntry, s.entryRowName(id), row, 0)
 	if s.row.Count++; s.row.Count == 1 {
 		s.First = id
 	}
@@ -145,7 +145,7 @@ func (s *Stream) add(id StreamID, row []byte) {
 	s.changed, s.entriesChanged = true, true
 }
 
-func (s *Stream) entryName(id StreamID) []byte {
+func (s *Stream) entryRowName(id StreamID) []byte {
 	s.Buf.name = id.appendName(s.Buf.name[:0])
 	return s.Buf.name
 }
@@ -193,9 +193,9 @@ func (s *Stream) fieldsOf(value []byte) Fields {
 	return f
 }
 
-// holds reports whether id is between the stream's first entry and its last ID. If it isn't, the entry can't exist and
+// inRange reports whether id is between the stream's first entry and its last ID. If it isn't, the entry can't exist and
 // needn't be looked up.
-func (s *Stream) holds(id StreamID) bool {
+func (s *Stream) inRange(id StreamID) bool {
 	return s.row.Count > 0 && !id.Less(s.First) && !s.Last.Less(id)
 }
 
@@ -206,10 +206,10 @@ func (s *Stream) Has(id StreamID) bool {
 }
 
 func (s *Stream) entry(id StreamID) ([]byte, bool) {
-	if !s.holds(id) {
+	if !s.inRange(id) {
 		return nil, false
 	}
-	return s.getSub(store.SubEntry, s.entryName(id))
+	return s.getSubRow(store.SubEntry, s.entryRowName(id))
 }
 
 // Get returns the fields of an entry, valid until the stream is changed.
@@ -240,7 +240,7 @@ func (s *Stream) eachRow(from, to StreamID, reverse bool, fn func(id StreamID, v
 	s.Buf.from = from.appendName(s.Buf.from[:0])
 	s.Buf.to = append(to.appendName(s.Buf.to[:0]), 0)
 	b := store.Bounds{From: s.Buf.from, To: s.Buf.to, Reverse: reverse}
-	for name, value := range s.Tx.Subs(s.DB, s.key, s.row.Version, store.SubEntry, b) {
+	for name, value := range s.Tx.SubRows(s.DB, s.key, s.row.Version, store.SubEntry, b) {
 		if len(name) != streamIDSize {
 			check(errCorrupt)
 		}
@@ -250,8 +250,8 @@ func (s *Stream) eachRow(from, to StreamID, reverse bool, fn func(id StreamID, v
 	}
 }
 
-// Top returns the id of the last entry.
-func (s *Stream) Top() (top StreamID, ok bool) {
+// LastEntryID returns the id of the last entry.
+func (s *Stream) LastEntryID() (top StreamID, ok bool) {
 	s.eachRow(StreamID{}, MaxStreamID, true, func(id StreamID, _ []byte) bool {
 		top, ok = id, true
 		return false
@@ -274,7 +274,7 @@ func (s *Stream) remove(id StreamID) bool {
 	if !ok {
 		return false
 	}
-	s.deleteSub(store.SubEntry, s.entryName(id), streamIDSize+uint64(len(value)))
+	s.deleteSubRow(store.SubEntry, s.entryRowName(id), streamIDSize+uint64(len(value)))
 	s.row.Count--
 	s.entriesChanged = true
 	s.firstDeleted = s.firstDeleted || id == s.First

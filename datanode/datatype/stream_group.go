@@ -39,7 +39,7 @@ type Group struct {
 	size      uint64 // The size of the group's row, or 0 if it doesn't exist yet.
 	changed   bool
 	consumers map[uint64]*Consumer // that were looked up, by number
-	released  *Consumer            // Cached result of Released.
+	released  *Consumer            // Cached result of ReleasedConsumer.
 }
 
 // GroupInfo is what the row of a group says.
@@ -72,8 +72,8 @@ func readGroup(b []byte) (i GroupInfo, err error) {
 	return i, err
 }
 
-// groupName builds the name of a group's row.
-func (s *Stream) groupName(name []byte) []byte {
+// groupRowName builds the name of a group's row.
+func (s *Stream) groupRowName(name []byte) []byte {
 	s.Buf.name = append(append(s.Buf.name[:0], groupTag), name...)
 	return s.Buf.name
 }
@@ -83,7 +83,7 @@ func (s *Stream) Group(name []byte) (*Group, bool) {
 	if s.Groups == 0 {
 		return nil, false
 	}
-	value, ok := s.getSub(store.SubGroup, s.groupName(name))
+	value, ok := s.getSubRow(store.SubGroup, s.groupRowName(name))
 	if !ok {
 		return nil, false
 	}
@@ -119,7 +119,7 @@ func (g *Group) Save() {
 	}
 	f := g.fields()
 	g.s.Buf.edit = appendNumbers(g.s.Buf.edit[:0], f[:]...)
-	name := g.s.groupName(g.name)
+	name := g.s.groupRowName(g.name)
 	g.s.putGroup(name, g.s.Buf.edit, g.size)
 	g.size, g.changed = store.SubSize(name, g.s.Buf.edit), false
 }
@@ -127,7 +127,7 @@ func (g *Group) Save() {
 // putGroup writes a row that belongs to a consumer group, and updates the stream's sizes. old is the size of the row
 // that is replaced, or 0.
 func (s *Stream) putGroup(name, value []byte, old uint64) {
-	s.putSub(store.SubGroup, name, value, old)
+	s.putSubRow(store.SubGroup, name, value, old)
 	s.row.Groups += store.SubSize(name, value) - old
 	s.changed = true
 }
@@ -136,9 +136,9 @@ func (s *Stream) putGroup(name, value []byte, old uint64) {
 // slows down every later read of the transaction.
 const groupRows = 32
 
-// Destroy removes a group in constant time.
-func (s *Stream) Destroy(g *Group) {
-	s.deleteSub(store.SubGroup, s.groupName(g.name), g.size)
+// DestroyGroup removes a group in constant time.
+func (s *Stream) DestroyGroup(g *Group) {
+	s.deleteSubRow(store.SubGroup, s.groupRowName(g.name), g.size)
 	switch {
 	case g.bytes == 0:
 	case g.GroupInfo.Pending == 0 && g.next <= groupRows:
@@ -160,7 +160,7 @@ func (g *Group) removeConsumers() {
 	s := g.s
 	for n := range g.next {
 		number := binary.BigEndian.AppendUint64(g.rowName(numberTag), n)
-		name, ok := s.getSub(store.SubGroup, number)
+		name, ok := s.getSubRow(store.SubGroup, number)
 		if !ok {
 			continue
 		}
@@ -174,7 +174,7 @@ func (s *Stream) EachGroup(fn func(g *Group) bool) {
 	if s.StreamInfo.Groups == 0 {
 		return
 	}
-	for name, value := range s.Tx.Subs(s.DB, s.key, s.row.Version, store.SubGroup, store.Bounds{From: []byte{groupTag}, To: []byte{groupTag + 1}}) {
+	for name, value := range s.Tx.SubRows(s.DB, s.key, s.row.Version, store.SubGroup, store.Bounds{From: []byte{groupTag}, To: []byte{groupTag + 1}}) {
 		if !fn(s.groupOf(name[1:], value)) {
 			return
 		}
@@ -201,7 +201,7 @@ func (g *Group) put(name, value []byte, old uint64) {
 // remove removes one of the group's rows.
 func (g *Group) remove(name []byte, size uint64) {
 	g.s.Buf.name = name
-	g.s.deleteSub(store.SubGroup, name, size)
+	g.s.deleteSubRow(store.SubGroup, name, size)
 	g.s.row.Groups -= size
 	g.bytes -= size
 	g.changed = true
@@ -237,65 +237,65 @@ func readConsumer(b []byte) (i ConsumerInfo, err error) {
 // ActiveMS returns the time of the consumer's last successful read or claim, or -1 if there was none.
 func (c *ConsumerInfo) ActiveMS() int64 { return int64(c.active) - 1 }
 
-// Seen sets the consumer's seen time, that of its last attempt to read or claim, to now.
-func (c *Consumer) Seen() {
-	c.SeenMS, c.changed = uint64(max(c.g.s.Tx.Clock(), 0)), true
+// MarkSeen sets the consumer's seen time, that of its last attempt to read or claim, to now.
+func (c *Consumer) MarkSeen() {
+	c.SeenMS, c.changed = uint64(max(c.g.s.Tx.StartTime(), 0)), true
 }
 
-// Active sets the consumer's active time, that of its last successful read or claim, to now.
-func (c *Consumer) Active() {
-	c.active, c.changed = uint64(max(c.g.s.Tx.Clock(), 0))+1, true
+// MarkActive sets the consumer's active time, that of its last successful read or claim, to now.
+func (c *Consumer) MarkActive() {
+	c.active, c.changed = uint64(max(c.g.s.Tx.StartTime(), 0))+1, true
 }
 
 // Consumer returns a consumer.
 func (g *Group) Consumer(name []byte) (*Consumer, bool) {
-	value, ok := g.s.getSub(store.SubGroup, append(g.rowName(consumerTag), name...))
+	value, ok := g.s.getSubRow(store.SubGroup, append(g.rowName(consumerTag), name...))
 	if !ok || g.Consumers == 0 {
 		return nil, false
 	}
-	return g.consumerOf(name, value), true
+	return g.decodeConsumer(name, value), true
 }
 
-// consumerOf decodes a consumer's row, or returns the Consumer that this command has already loaded.
-func (g *Group) consumerOf(name, value []byte) *Consumer {
+// decodeConsumer decodes a consumer's row, or returns the Consumer that this command has already loaded.
+func (g *Group) decodeConsumer(name, value []byte) *Consumer {
 	info, err := readConsumer(value)
 	check(err)
 	if c := g.consumers[info.number]; c != nil {
 		return c
 	}
 	c := &Consumer{g: g, Name: name, ConsumerInfo: info, size: memberPrefix + 1 + store.SubSize(name, value)}
-	g.know(c)
+	g.cacheConsumer(c)
 	return c
 }
 
-func (g *Group) know(c *Consumer) {
+func (g *Group) cacheConsumer(c *Consumer) {
 	if g.consumers == nil {
 		g.consumers = make(map[uint64]*Consumer)
 	}
 	g.consumers[c.number] = c
 }
 
-// owner returns the consumer with the given number. Pending entries refer to their consumers by number.
-func (g *Group) owner(number uint64) *Consumer {
+// consumerByNumber returns the consumer with the given number. Pending entries refer to their consumers by number.
+func (g *Group) consumerByNumber(number uint64) *Consumer {
 	if c := g.consumers[number]; c != nil {
 		return c
 	}
-	name, ok := g.s.getSub(store.SubGroup, binary.BigEndian.AppendUint64(g.rowName(numberTag), number))
+	name, ok := g.s.getSubRow(store.SubGroup, binary.BigEndian.AppendUint64(g.rowName(numberTag), number))
 	if !ok {
 		check(errCorrupt)
 	}
-	value, ok := g.s.getSub(store.SubGroup, append(g.rowName(consumerTag), name...))
+	value, ok := g.s.getSubRow(store.SubGroup, append(g.rowName(consumerTag), name...))
 	if !ok {
 		check(errCorrupt)
 	}
-	return g.consumerOf(name, value)
+	return g.decodeConsumer(name, value)
 }
 
 // CreateConsumer creates a consumer. The group must not have one of that name.
 func (g *Group) CreateConsumer(name []byte) *Consumer {
 	c := g.addConsumer(name)
-	g.s.Tell("xgroup-createconsumer", g.s.key)
-	c.Seen()
+	g.s.Notify("xgroup-createconsumer", g.s.key)
+	c.MarkSeen()
 	return c
 }
 
@@ -304,7 +304,7 @@ func (g *Group) addConsumer(name []byte) *Consumer {
 	g.next++
 	g.GroupInfo.Consumers++
 	g.put(binary.BigEndian.AppendUint64(g.rowName(numberTag), c.number), name, 0)
-	g.know(c)
+	g.cacheConsumer(c)
 	return c
 }
 
@@ -323,7 +323,7 @@ func (c *Consumer) save() {
 // per-consumer index of the entries is removed with one range deletion. If the entries are too many for one
 // transaction, DeleteConsumer changes nothing and returns store.ErrTooLarge.
 func (g *Group) DeleteConsumer(c *Consumer) error {
-	if err := g.s.room(c.Pending, 1); err != nil {
+	if err := g.s.checkTxSize(c.Pending, 1); err != nil {
 		return err
 	}
 	few := c.Pending <= groupRows
@@ -332,9 +332,9 @@ func (g *Group) DeleteConsumer(c *Consumer) error {
 		if !ok {
 			check(errCorrupt)
 		}
-		g.remove(g.pendingName(id), p.size)
+		g.remove(g.pendingRowName(id), p.size)
 		if few {
-			g.remove(g.ownedName(c.number, id), ownedName)
+			g.remove(g.consumerPendingRowName(c.number, id), ownedName)
 		} else {
 			g.bytes -= ownedName
 			g.s.row.Bytes -= ownedName
@@ -368,7 +368,7 @@ func (g *Group) EachConsumer(fn func(c *Consumer) bool) {
 		return
 	}
 	b := store.Bounds{From: appendMember(nil, g.number, consumerTag), To: appendMember(nil, g.number, consumerTag+1)}
-	for name, value := range g.s.Tx.Subs(g.s.DB, g.s.key, g.s.row.Version, store.SubGroup, b) {
+	for name, value := range g.s.Tx.SubRows(g.s.DB, g.s.key, g.s.row.Version, store.SubGroup, b) {
 		info, err := readConsumer(value)
 		check(err)
 		if !fn(&Consumer{g: g, Name: name[memberPrefix+1:], ConsumerInfo: info}) {

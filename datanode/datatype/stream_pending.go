@@ -28,12 +28,12 @@ func readPending(b []byte) (p Pending, err error) {
 // IdleMS is how long ago the entry was delivered last.
 func (p *Pending) IdleMS(now int64) int64 { return max(now-int64(p.DeliveredMS), 0) }
 
-// NextCount returns the delivery count after one more delivery. It saturates at the count that XNACK FATAL sets.
-func (p *Pending) NextCount() uint64 { return min(p.Count, math.MaxInt64-1) + 1 }
+// NextDeliveryCount returns the delivery count after one more delivery. It saturates at the count that XNACK FATAL sets.
+func (p *Pending) NextDeliveryCount() uint64 { return min(p.Count, math.MaxInt64-1) + 1 }
 
-func (g *Group) pendingName(id StreamID) []byte { return id.appendName(g.rowName(pendingTag)) }
+func (g *Group) pendingRowName(id StreamID) []byte { return id.appendName(g.rowName(pendingTag)) }
 
-func (g *Group) ownedName(consumer uint64, id StreamID) []byte {
+func (g *Group) consumerPendingRowName(consumer uint64, id StreamID) []byte {
 	return id.appendName(binary.BigEndian.AppendUint64(g.rowName(ownedTag), consumer))
 }
 
@@ -42,7 +42,7 @@ func (g *Group) Get(id StreamID) (Pending, bool) {
 	if g.GroupInfo.Pending == 0 || g.top.Less(id) {
 		return Pending{}, false
 	}
-	value, ok := g.s.getSub(store.SubGroup, g.pendingName(id))
+	value, ok := g.s.getSubRow(store.SubGroup, g.pendingRowName(id))
 	if !ok {
 		return Pending{}, false
 	}
@@ -52,14 +52,14 @@ func (g *Group) Get(id StreamID) (Pending, bool) {
 }
 
 // Owner returns the consumer of a pending entry.
-func (g *Group) Owner(p Pending) *Consumer { return g.owner(p.consumer) }
+func (g *Group) Owner(p Pending) *Consumer { return g.consumerByNumber(p.consumer) }
 
 // ReleasedConsumer names the consumer that owns the pending entries that XNACK has released. In Redis they have no
 // owner, but here every pending entry needs one.
 const ReleasedConsumer = "released"
 
-// Released returns the consumer ReleasedConsumer, and creates it without a keyspace event if it is missing.
-func (g *Group) Released() *Consumer {
+// ReleasedConsumer returns the consumer ReleasedConsumer, and creates it without a keyspace event if it is missing.
+func (g *Group) ReleasedConsumer() *Consumer {
 	if g.released == nil {
 		var ok bool
 		if g.released, ok = g.Consumer([]byte(ReleasedConsumer)); !ok {
@@ -81,35 +81,35 @@ func (g *Group) Deliver(id StreamID, c *Consumer, old *Pending, deliveredMS, cou
 	}
 	f := p.fields()
 	var b [3 * binary.MaxVarintLen64]byte
-	g.put(g.pendingName(id), appendNumbers(b[:0], f[:]...), size)
+	g.put(g.pendingRowName(id), appendNumbers(b[:0], f[:]...), size)
 	if old != nil && old.consumer == c.number {
 		return
 	}
 	if old != nil {
-		g.disown(id, *old)
+		g.removeFromConsumer(id, *old)
 	} else {
 		g.GroupInfo.Pending++
 		if g.top.Less(id) {
 			g.top = id
 		}
 	}
-	g.put(g.ownedName(c.number, id), nil, 0)
+	g.put(g.consumerPendingRowName(c.number, id), nil, 0)
 	c.Pending++
 	c.changed = true
 }
 
-// disown removes a pending entry from its consumer's index.
-func (g *Group) disown(id StreamID, p Pending) {
-	g.remove(g.ownedName(p.consumer, id), ownedName)
-	c := g.owner(p.consumer)
+// removeFromConsumer removes a pending entry from its consumer's index.
+func (g *Group) removeFromConsumer(id StreamID, p Pending) {
+	g.remove(g.consumerPendingRowName(p.consumer, id), ownedName)
+	c := g.consumerByNumber(p.consumer)
 	c.Pending--
 	c.changed = true
 }
 
 // Acknowledge removes an entry from the group's pending entries.
 func (g *Group) Acknowledge(id StreamID, p Pending) {
-	g.remove(g.pendingName(id), p.size)
-	g.disown(id, p)
+	g.remove(g.pendingRowName(id), p.size)
+	g.removeFromConsumer(id, p)
 	g.GroupInfo.Pending--
 }
 
@@ -121,7 +121,7 @@ func (g *Group) EachPending(from, to StreamID, reverse bool, fn func(id StreamID
 	prefix := appendMember(nil, g.number, pendingTag)
 	n := len(prefix)
 	lower, upper := from.appendName(prefix[:n:n]), append(to.appendName(prefix[:n:n]), 0)
-	for name, value := range g.s.Tx.Subs(g.s.DB, g.s.key, g.s.row.Version, store.SubGroup, store.Bounds{From: lower, To: upper, Reverse: reverse}) {
+	for name, value := range g.s.Tx.SubRows(g.s.DB, g.s.key, g.s.row.Version, store.SubGroup, store.Bounds{From: lower, To: upper, Reverse: reverse}) {
 		p, err := readPending(value)
 		check(err)
 		if len(name) != pendingName {
@@ -141,7 +141,7 @@ func (c *Consumer) Each(from StreamID, fn func(id StreamID) bool) {
 	prefix := binary.BigEndian.AppendUint64(appendMember(nil, c.g.number, ownedTag), c.number)
 	n := len(prefix)
 	lower, upper := from.appendName(prefix[:n:n]), append(MaxStreamID.appendName(prefix[:n:n]), 0)
-	for name := range c.g.s.Tx.Subs(c.g.s.DB, c.g.s.key, c.g.s.row.Version, store.SubGroup, store.Bounds{From: lower, To: upper}) {
+	for name := range c.g.s.Tx.SubRows(c.g.s.DB, c.g.s.key, c.g.s.row.Version, store.SubGroup, store.Bounds{From: lower, To: upper}) {
 		if len(name) != ownedName {
 			check(errCorrupt)
 		}
@@ -157,16 +157,16 @@ const PendingBytes = pendingName + ownedName + 10
 // pendingRow is the approximate cost of one group row in a transaction's memory and log entry, not counting the key.
 const pendingRow = 256
 
-// room returns store.ErrTooLarge if one transaction can't write that many rows for each of n entries.
-func (s *Stream) room(n, rows uint64) error {
+// checkTxSize returns store.ErrTooLarge if one transaction can't write that many rows for each of n entries.
+func (s *Stream) checkTxSize(n, rows uint64) error {
 	if size := rows * uint64(pendingRow+2*len(s.key)); n > store.MaxTxBytes/size {
 		return fmt.Errorf("%w: it changes the records of %d pending entries", store.ErrTooLarge, n)
 	}
 	return nil
 }
 
-// Room returns store.ErrTooLarge if one transaction can't deliver or claim n entries.
-func (s *Stream) Room(n uint64) error { return s.room(n, 3) }
+// CheckDeliverySize returns store.ErrTooLarge if one transaction can't deliver or claim n entries.
+func (s *Stream) CheckDeliverySize(n uint64) error { return s.checkTxSize(n, 3) }
 
 // Advance moves the group's last delivered ID forward to id, and updates its entries-read counter as Redis 8 does.
 func (g *Group) Advance(id StreamID) {
@@ -174,10 +174,10 @@ func (g *Group) Advance(id StreamID) {
 		return
 	}
 	switch {
-	case g.Read() != ReadUnknown && !g.Last.Less(g.s.First) && !g.s.deletedFrom(g.Last):
+	case g.Read() != ReadUnknown && !g.Last.Less(g.s.First) && !g.s.hasDeletionsFrom(g.Last):
 		g.read++
 	case g.s.Added > 0:
-		g.read = uint64(g.s.distance(id) + 1)
+		g.read = uint64(g.s.entriesAddedThrough(id) + 1)
 	}
 	g.Last, g.changed = id, true
 }
@@ -185,13 +185,13 @@ func (g *Group) Advance(id StreamID) {
 // hasDeletions reports whether XDEL may have deleted entries after the first.
 func (s *Stream) hasDeletions() bool { return !s.MaxDeleted.Zero() && !s.MaxDeleted.Less(s.First) }
 
-// deletedFrom reports whether XDEL may have deleted an entry with an ID of at least id.
-func (s *Stream) deletedFrom(id StreamID) bool {
+// hasDeletionsFrom reports whether XDEL may have deleted an entry with an ID of at least id.
+func (s *Stream) hasDeletionsFrom(id StreamID) bool {
 	return s.row.Count > 0 && !s.MaxDeleted.Zero() && !s.MaxDeleted.Less(id)
 }
 
-// distance returns the number of entries ever added up to and including id, or ReadUnknown.
-func (s *Stream) distance(id StreamID) int64 {
+// entriesAddedThrough returns the number of entries ever added up to and including id, or ReadUnknown.
+func (s *Stream) entriesAddedThrough(id StreamID) int64 {
 	count, added := s.row.Count, s.Added
 	at := id.Compare(s.Last)
 	switch {
@@ -225,8 +225,8 @@ func (g *Group) Lag() (int64, bool) {
 		return s.Len(), true
 	}
 	read := g.Read()
-	if read == ReadUnknown || s.deletedFrom(g.Last) {
-		if read = s.distance(g.Last); read == ReadUnknown {
+	if read == ReadUnknown || s.hasDeletionsFrom(g.Last) {
+		if read = s.entriesAddedThrough(g.Last); read == ReadUnknown {
 			return 0, false
 		}
 	}

@@ -53,7 +53,7 @@ func (s *Stream) Deleter(policy RefPolicy, opened *Group) *Deleter {
 		case opened != nil && g.number == opened.number:
 			d.groups = append(d.groups, opened)
 		case g.Pending > 0:
-			s.Tx.Use(groupMemory + len(g.name))
+			s.Tx.ChargeWorking(groupMemory + len(g.name))
 			g.name = bytes.Clone(g.name)
 			d.groups = append(d.groups, g)
 		}
@@ -74,7 +74,7 @@ func (d *Deleter) charge() {
 func (d *Deleter) Delete(id StreamID) (deleted, kept bool) {
 	switch d.policy {
 	case Acked:
-		if d.read.Less(id) || d.pending(id) {
+		if d.read.Less(id) || d.isPending(id) {
 			return false, true
 		}
 	case DelRef:
@@ -88,8 +88,8 @@ func (d *Deleter) Delete(id StreamID) (deleted, kept bool) {
 	return d.s.Delete(id), false
 }
 
-// pending reports whether an ID is in the pending list of any group.
-func (d *Deleter) pending(id StreamID) bool {
+// isPending reports whether an ID is in the pending list of any group.
+func (d *Deleter) isPending(id StreamID) bool {
 	for i, g := range d.groups {
 		d.charge()
 		if d.ahead != nil {
@@ -126,7 +126,7 @@ func (d *Deleter) dropReferences(c cut) {
 	for _, g := range d.groups {
 		g.EachPending(s.First, last, false, func(id StreamID, p Pending) bool {
 			if d.charge(); s.Has(id) {
-				s.Tx.Use(referenceMemory)
+				s.Tx.ChargeWorking(referenceMemory)
 				found = append(found, reference{g, id, p})
 			}
 			return true

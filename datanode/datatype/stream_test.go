@@ -122,7 +122,7 @@ func changeStream(t *rapid.T, st *datatype.Stream, m *streamModel) {
 
 // changeGroup works on the stream's only group.
 func changeGroup(t *rapid.T, st *datatype.Stream, m *streamModel) {
-	if !st.There() {
+	if !st.KeyExists() {
 		return
 	}
 	g, ok := st.Group([]byte("group"))
@@ -149,7 +149,7 @@ func changeGroup(t *rapid.T, st *datatype.Stream, m *streamModel) {
 	}
 	switch n := rapid.IntRange(0, 20).Draw(t, "change of the group"); {
 	case n == 0:
-		st.Destroy(g)
+		st.DestroyGroup(g)
 		m.group = false
 		clear(m.pending)
 		return
@@ -201,7 +201,7 @@ func checkStream(t *rapid.T, st *datatype.Stream, m *streamModel) {
 			t.Fatalf("%v is there: want %v", id, ok)
 		}
 	}
-	if top, ok := st.Top(); ok != (len(ids) > 0) || ok && top != ids[len(ids)-1] {
+	if top, ok := st.LastEntryID(); ok != (len(ids) > 0) || ok && top != ids[len(ids)-1] {
 		t.Fatalf("the top of %v is %v", ids, top)
 	}
 	g, ok := st.Group([]byte("group"))
@@ -289,7 +289,7 @@ func TestStreamManyPending(t *testing.T) {
 		remove := func(s datatype.Space) {
 			st, _ := s.Stream(key)
 			g, _ := st.Group([]byte(names[0]))
-			st.Destroy(g)
+			st.DestroyGroup(g)
 			st.Save()
 			g, _ = st.Group([]byte(names[1]))
 			c, _ := g.Consumer([]byte("one"))
@@ -337,10 +337,10 @@ func TestStreamRoom(t *testing.T) {
 	b := &bench{store: storetest.Open(t), limits: datatype.DefaultLimits}
 	b.write(t, func(s datatype.Space) {
 		st, _ := s.Stream([]byte("stream"))
-		if err := st.Room(100_000); err != nil {
+		if err := st.CheckDeliverySize(100_000); err != nil {
 			t.Error(err)
 		}
-		if err := st.Room(store.MaxTxBytes / 512); !errors.Is(err, store.ErrTooLarge) {
+		if err := st.CheckDeliverySize(store.MaxTxBytes / 512); !errors.Is(err, store.ErrTooLarge) {
 			t.Errorf("room for many rows: %v", err)
 		}
 	})

@@ -48,7 +48,7 @@ func (s *Stream) Trim(t Trim) uint64 {
 		return 0
 	}
 	if t.Refs == KeepRef {
-		return s.cut(s.findCut(most, t))
+		return s.applyTrim(s.planTrim(most, t))
 	}
 	// A Deleter makes its stream escape to the heap. Giving it a copy saves an allocation when XADD has no such policy.
 	escaping := *s
@@ -63,16 +63,16 @@ func (s *Stream) trimReferenced(t Trim, most uint64) uint64 {
 	if t.Refs == Acked {
 		return d.trimAcked(t, most)
 	}
-	c := s.findCut(most, t)
+	c := s.planTrim(most, t)
 	d.dropReferences(c)
-	s.cut(c)
+	s.applyTrim(c)
 	d.Save() // Saving reuses the buffer that holds c.names, so it comes last.
 	return c.n
 }
 
-// findCut describes the removal of up to n entries. It scans the entries that go, or those that stay if they are
+// planTrim describes the removal of up to n entries. It scans the entries that go, or those that stay if they are
 // fewer. It scans nothing if all entries of a large stream go.
-func (s *Stream) findCut(n uint64, t Trim) cut {
+func (s *Stream) planTrim(n uint64, t Trim) cut {
 	count, inSteps := s.row.Count, t.Approx && t.Refs == KeepRef
 	if n == count && count > trimRows && (t.ByLength || s.Last.Less(t.Before)) {
 		return cut{n: count, bytes: s.row.Bytes - s.row.Groups}
@@ -81,18 +81,18 @@ func (s *Stream) findCut(n uint64, t Trim) cut {
 		n -= n % TrimStep
 	}
 	if stay := count - n; t.ByLength && n > trimRows && stay < n {
-		return s.findBack(n, stay)
+		return s.planTrimFromBack(n, stay)
 	}
-	c := s.findFront(n, t)
+	c := s.planTrimFromFront(n, t)
 	if inSteps && c.n%TrimStep != 0 && c.n < count {
-		c = s.findFront(c.n-c.n%TrimStep, t)
+		c = s.planTrimFromFront(c.n-c.n%TrimStep, t)
 	}
 	return c
 }
 
-// findFront computes which entries to remove by scanning from the front. It stops after n entries, or at the first
+// planTrimFromFront computes which entries to remove by scanning from the front. It stops after n entries, or at the first
 // entry that t keeps.
-func (s *Stream) findFront(n uint64, t Trim) cut {
+func (s *Stream) planTrimFromFront(n uint64, t Trim) cut {
 	var c cut
 	names := s.Buf.edit[:0]
 	if n > 0 {
@@ -115,8 +115,8 @@ func (s *Stream) findFront(n uint64, t Trim) cut {
 	return c
 }
 
-// findBack describes the removal of the first n entries. It scans only the stay entries that remain, from the back.
-func (s *Stream) findBack(n, stay uint64) cut {
+// planTrimFromBack describes the removal of the first n entries. It scans only the stay entries that remain, from the back.
+func (s *Stream) planTrimFromBack(n, stay uint64) cut {
 	c := cut{n: n, bytes: s.row.Bytes - s.row.Groups}
 	s.eachRow(StreamID{}, MaxStreamID, true, func(id StreamID, value []byte) bool {
 		c.bytes -= streamIDSize + uint64(len(value))
@@ -127,8 +127,8 @@ func (s *Stream) findBack(n, stay uint64) cut {
 	return c
 }
 
-// cut removes the first entries.
-func (s *Stream) cut(c cut) uint64 {
+// applyTrim removes the first entries.
+func (s *Stream) applyTrim(c cut) uint64 {
 	if c.n == 0 {
 		return 0
 	}

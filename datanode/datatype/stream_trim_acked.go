@@ -33,7 +33,7 @@ func (c *pendingCursor) has(g *Group, id StreamID) bool {
 	if c.at == len(c.batch) && !c.whole {
 		if c.batch == nil {
 			size := int(min(g.Pending+1, pendingBatch))
-			g.s.Tx.Use(size * streamIDSize)
+			g.s.Tx.ChargeWorking(size * streamIDSize)
 			c.batch = make([]StreamID, 0, size)
 		}
 		c.batch, c.at = c.batch[:0], 0
@@ -58,8 +58,8 @@ func (d *Deleter) firstPending() StreamID {
 	return first
 }
 
-// walksPastPending reports whether a trim steps over any number of pending entries.
-func (d *Deleter) walksPastPending(t Trim) bool {
+// skipsPending reports whether a trim steps over any number of pending entries.
+func (d *Deleter) skipsPending(t Trim) bool {
 	var pending uint64
 	for _, g := range d.groups {
 		pending += g.Pending
@@ -82,7 +82,7 @@ func (d *Deleter) trimAcked(t Trim, most uint64) uint64 {
 	var firstPending StreamID // The entries before it need no check. It stays zero in a short trim.
 	var front uint64          // Number of entries that go before the first one that stays.
 	var others []StreamID     // Entries that go after it.
-	skipped, walks := 0, d.walksPastPending(t)
+	skipped, walks := 0, d.skipsPending(t)
 	s.eachRow(StreamID{}, d.read, false, func(id StreamID, _ []byte) bool {
 		if !t.ByLength && !id.Less(t.Before) || !walks && skipped >= shortTrimSkips {
 			return false
@@ -93,17 +93,17 @@ func (d *Deleter) trimAcked(t Trim, most uint64) uint64 {
 		switch {
 		case t.Approx && d.checks+len(d.groups) > ReferenceChecksMax:
 			return false // An approximate trim may leave entries, so it need not be refused.
-		case !id.Less(firstPending) && d.pending(id):
+		case !id.Less(firstPending) && d.isPending(id):
 			skipped++
 		case skipped > 0:
-			s.Tx.Use(streamIDSize)
+			s.Tx.ChargeWorking(streamIDSize)
 			others = append(others, id)
 		default:
 			front++
 		}
 		return front+uint64(len(others)) < most
 	})
-	s.cut(s.findFront(front, t))
+	s.applyTrim(s.planTrimFromFront(front, t))
 	for _, id := range others {
 		s.remove(id)
 	}

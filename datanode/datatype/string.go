@@ -12,13 +12,13 @@ import (
 func (s Space) String(key []byte) (value []byte, ok bool, err error) {
 	row, ok, err := s.StringRow(key)
 	if row.Spread {
-		return s.assemble(key, &row), ok, err
+		return s.joinPieces(key, &row), ok, err
 	}
 	return row.Data, ok, err
 }
 
 // StringRow returns the row of the string at key, for callers that only need its expiry or a range of it. Pass the row
-// to Parts to read the bytes. The error is ErrWrongType.
+// to StringParts to read the bytes. The error is ErrWrongType.
 func (s Space) StringRow(key []byte) (row store.Row, ok bool, err error) {
 	ok = s.Tx.Read(s.DB, key, &row)
 	s.countLookup(key, ok)
@@ -34,7 +34,7 @@ func (s Space) Equal(key []byte, row *store.Row, value []byte) bool {
 	if StringLen(row) != int64(len(value)) {
 		return false
 	}
-	for part := range s.Parts(key, row, 0, int64(len(value))) {
+	for part := range s.StringParts(key, row, 0, int64(len(value))) {
 		if !bytes.HasPrefix(value, part) {
 			return false
 		}
@@ -49,7 +49,7 @@ func (s Space) Digest(key []byte, row *store.Row) uint64 {
 		return xxh3.Hash(row.Data)
 	}
 	h := xxh3.New()
-	for part := range s.Parts(key, row, 0, StringLen(row)) {
+	for part := range s.StringParts(key, row, 0, StringLen(row)) {
 		_, _ = h.Write(part) // Writing to a hash never fails.
 	}
 	return h.Sum64()
@@ -61,9 +61,9 @@ func (s Space) SetString(key, value []byte, expireMS int64) {
 	s.setString(key, value, expireMS, false)
 }
 
-// LendString is like SetString, but doesn't copy a long value. The caller must not modify it until the transaction
+// SetStringNoCopy is like SetString, but doesn't copy a long value. The caller must not modify it until the transaction
 // ends.
-func (s Space) LendString(key, value []byte, expireMS int64) {
+func (s Space) SetStringNoCopy(key, value []byte, expireMS int64) {
 	s.setString(key, value, expireMS, true)
 }
 
@@ -74,7 +74,7 @@ func (s Space) setString(key, value []byte, expireMS int64, lent bool) {
 		s.Tx.Touch(s.DB, key)
 		return
 	}
-	if s.spreads(key, int64(len(value)), s.Limits.string().Whole) {
+	if s.needsPieces(key, int64(len(value)), s.Limits.string().Whole) {
 		s.setPieces(key, store.TypeString, value, expireMS, lent)
 		return
 	}
@@ -195,7 +195,7 @@ func (s Space) IncrementFloat(key, increment []byte) ([]byte, error) {
 		if row.Length >= longDoubleMaxChars {
 			return nil, ErrNotFloat
 		}
-		value = s.assemble(key, &row)
+		value = s.joinPieces(key, &row)
 	}
 	if !ok {
 		value = nil

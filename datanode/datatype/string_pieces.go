@@ -13,7 +13,7 @@ import (
 // bytes, so a sparse bitmap only takes space for what was set. The key row holds the string's length and the piece
 // size.
 
-// zeros are what Parts yields where nothing is written.
+// zeros are what StringParts yields where nothing is written.
 var zeros [4 << 10]byte
 
 // fewPieces is the number of pieces up to which point lookups are cheaper than opening an iterator.
@@ -38,9 +38,9 @@ func Padding(key []byte, row *store.Row, length, fields int64) int64 {
 	return min(length, fields<<defaultPiece)
 }
 
-// Parts yields the bytes [from, to) of the string at key in order, up to its end. row is its key row. Each slice is
+// StringParts yields the bytes [from, to) of the string at key in order, up to its end. row is its key row. Each slice is
 // only valid for one iteration.
-func (s Space) Parts(key []byte, row *store.Row, from, to int64) iter.Seq[[]byte] {
+func (s Space) StringParts(key []byte, row *store.Row, from, to int64) iter.Seq[[]byte] {
 	return func(yield func(part []byte) bool) {
 		to = min(to, StringLen(row))
 		if from >= to {
@@ -61,7 +61,7 @@ func (s Space) Parts(key []byte, row *store.Row, from, to int64) iter.Seq[[]byte
 			}
 		} else {
 			b := store.Bounds{From: binary.BigEndian.AppendUint64(nil, uint64(first)), To: binary.BigEndian.AppendUint64(nil, uint64(end))}
-			for name, piece := range s.Tx.Subs(s.DB, key, row.Version, store.SubMember, b) {
+			for name, piece := range s.Tx.SubRows(s.DB, key, row.Version, store.SubMember, b) {
 				if len(name) != indexSize || int64(len(piece)) > size {
 					check(errCorrupt)
 				}
@@ -98,11 +98,11 @@ func yieldZeros(from, to int64, yield func([]byte) bool) int64 {
 	return from
 }
 
-// assemble reads a string that is split over several rows into one new slice.
-func (s Space) assemble(key []byte, row *store.Row) []byte {
-	s.Tx.Count(int(row.Length))
+// joinPieces reads a string that is split over several rows into one new slice.
+func (s Space) joinPieces(key []byte, row *store.Row) []byte {
+	s.Tx.AddSize(int(row.Length))
 	b := make([]byte, 0, row.Length)
-	for part := range s.Parts(key, row, 0, int64(row.Length)) {
+	for part := range s.StringParts(key, row, 0, int64(row.Length)) {
 		b = append(b, part...)
 	}
 	return b
@@ -113,9 +113,9 @@ func (s Space) pieceName(i int64) []byte {
 	return s.Buf.name
 }
 
-// spreads reports whether a string of that length is split into pieces. Each piece's row repeats the key, so a string
+// needsPieces reports whether a string of that length is split into pieces. Each piece's row repeats the key, so a string
 // with a long key stays whole.
-func (s Space) spreads(key []byte, length int64, limit int) bool {
+func (s Space) needsPieces(key []byte, length int64, limit int) bool {
 	return length > int64(limit) && len(key) <= max(keyMin, 1<<s.Limits.string().Piece/4)
 }
 
@@ -131,7 +131,7 @@ func (s Space) pieces(key []byte, row store.Row) pieces {
 	p := pieces{collection{Space: s, key: key, row: row}}
 	if !row.Spread {
 		p.row.Type, p.row.Piece = cmp.Or(row.Type, store.TypeString), s.Limits.string().Piece
-		p.startSpread()
+		p.startMultiRow()
 	}
 	return p
 }
@@ -143,7 +143,7 @@ func (s Space) setPieces(key []byte, t store.Type, value []byte, expireMS int64,
 	for size := 1 << p.row.Piece; len(value) > 0; p.row.Count++ {
 		piece := value[:min(size, len(value))]
 		if name := s.pieceName(int64(p.row.Count)); lent {
-			s.Tx.LendMember(s.DB, key, p.row.Version, name, piece)
+			s.Tx.PutMemberNoCopy(s.DB, key, p.row.Version, name, piece)
 		} else {
 			s.Tx.PutSub(s.DB, key, p.row.Version, store.SubMember, name, piece)
 		}
@@ -157,8 +157,8 @@ func (s Space) setPieces(key []byte, t store.Type, value []byte, expireMS int64,
 // needed, and keeps its expiry.
 func (s Space) overwrite(key []byte, row store.Row, from int64, data []byte) int64 {
 	end := max(StringLen(&row), from+int64(len(data)))
-	if !row.Spread && !s.spreads(key, end, s.Limits.string().Bytes) {
-		s.Tx.Hold(int(end))
+	if !row.Spread && !s.needsPieces(key, end, s.Limits.string().Bytes) {
+		s.Tx.ChargeBuffer(int(end))
 		b := append(s.Buf.edit[:0], row.Data...)
 		b = append(b, make([]byte, int(end)-len(b))...)
 		copy(b[from:], data)
@@ -184,12 +184,12 @@ func (p *pieces) write(from int64, data []byte) {
 		data, from = data[len(part):], from+int64(len(part))
 		name := p.pieceName(i)
 		var old []byte
-		was, there := p.sizeSub(name)
+		was, there := p.subRowSize(name)
 		switch {
 		case !there && allZero(part):
 			continue
 		case there && len(part) < int(size):
-			old, _ = p.getSub(store.SubMember, name)
+			old, _ = p.getSubRow(store.SubMember, name)
 		}
 		if at > 0 || len(part) < len(old) {
 			b := append(p.Buf.edit[:0], old...)
@@ -200,7 +200,7 @@ func (p *pieces) write(from int64, data []byte) {
 		if !there {
 			p.row.Count++
 		}
-		p.putSub(store.SubMember, name, part, was)
+		p.putSubRow(store.SubMember, name, part, was)
 	}
 }
 

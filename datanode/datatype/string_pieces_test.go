@@ -47,7 +47,7 @@ func changeString(t *rapid.T, s datatype.Space, key, model []byte) []byte {
 		clear(text) // The caller may reuse the buffer.
 		return model
 	case 1:
-		s.LendString(key, text, 0)
+		s.SetStringNoCopy(key, text, 0)
 		return text
 	case 2:
 		if n, err := s.Append(key, text); err != nil || n != int64(len(model)+len(text)) {
@@ -89,7 +89,7 @@ func readString(t *rapid.T, s datatype.Space, key, model []byte) {
 	from := rapid.IntRange(0, len(model)).Draw(t, "from")
 	to := rapid.IntRange(from, len(model)+3).Draw(t, "to")
 	var part []byte
-	for p := range s.Parts(key, &row, int64(from), int64(to)) {
+	for p := range s.StringParts(key, &row, int64(from), int64(to)) {
 		part = append(part, p...)
 	}
 	if to = min(to, len(model)); !bytes.Equal(part, model[from:to]) {
@@ -136,7 +136,7 @@ func TestLongNamesKeepStringsTogether(t *testing.T) {
 	b.write(t, func(s datatype.Space) {
 		for _, length := range []int{1, 1 << 10, 1<<10 + 1} {
 			key := bytes.Repeat([]byte("k"), length)
-			s.LendString(key, value, 0)
+			s.SetStringNoCopy(key, value, 0)
 			if row, _, _ := s.StringRow(key); row.Spread != (length <= 1<<10) {
 				t.Errorf("a key of %d bytes: in pieces is %v", length, row.Spread)
 			}
@@ -182,7 +182,7 @@ func TestLongStringIsNoHLL(t *testing.T) {
 		}
 	})
 	b.limits = datatype.DefaultLimits
-	b.write(t, func(s datatype.Space) { s.LendString(key, make([]byte, 16<<20), 0) })
+	b.write(t, func(s datatype.Space) { s.SetStringNoCopy(key, make([]byte, 16<<20), 0) })
 	b.write(t, func(s datatype.Space) {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)

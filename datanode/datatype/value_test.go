@@ -165,7 +165,7 @@ func content(s datatype.Space, key []byte) (list []string) {
 	case store.TypeHash:
 		kind = "hash"
 		h, _ := s.Hash(key)
-		h.EachTimed(func(field, value []byte, ms int64) bool {
+		h.EachWithExpiry(func(field, value []byte, ms int64) bool {
 			list = append(list, fmt.Sprintf("%s=%s@%d", field, value, ms))
 			return true
 		})

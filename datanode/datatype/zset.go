@@ -15,13 +15,13 @@ func (s Space) ZSet(key []byte) (z ZSet, err error) {
 	return z, err
 }
 
-// FreshZSet starts a new sorted set that replaces the value at key when it is saved.
-func (s Space) FreshZSet(key []byte) ZSet { return ZSet{s.fresh(key, store.TypeZSet)} }
+// NewZSet starts a new sorted set that replaces the value at key when it is saved.
+func (s Space) NewZSet(key []byte) ZSet { return ZSet{s.newCollection(key, store.TypeZSet)} }
 
 // Score returns a member's score.
 func (z *ZSet) Score(member []byte) (float64, bool) {
 	if z.row.Spread {
-		v, ok := z.getSub(store.SubMember, z.rowName(member))
+		v, ok := z.getSubRow(store.SubMember, z.rowName(member))
 		if !ok {
 			return 0, false
 		}
@@ -49,21 +49,21 @@ func (z *ZSet) find(member []byte) (scores, bool) {
 // that score, nothing is written.
 func (z *ZSet) Set(member []byte, score float64) bool {
 	if z.row.Spread {
-		return z.setSub(member, score)
+		return z.setMemberRows(member, score)
 	}
 	w, ok := z.find(member)
 	if ok && w.score == score {
 		return false
 	}
-	z.edit()
+	z.beginEdit()
 	if ok {
-		z.edited(cutPacked(z.packed, w.start, w.at, 1))
+		z.endEdit(cutPacked(z.packed, w.start, w.at, 1))
 	}
 	p, err := putScore(z.packed, member, score)
 	check(err)
-	z.edited(p)
-	if !z.fits(countPacked(p), len(p)) {
-		z.spread()
+	z.endEdit(p)
+	if !z.fitsOneRow(countPacked(p), len(p)) {
+		z.convertToRows()
 	}
 	return !ok
 }
@@ -79,14 +79,14 @@ func (z *ZSet) Append(member []byte, score float64) {
 	z.putMember(member, score, false)
 }
 
-func (z *ZSet) setSub(member []byte, score float64) bool {
+func (z *ZSet) setMemberRows(member []byte, score float64) bool {
 	old, ok := z.Score(member)
 	switch {
 	case ok && old == score:
 		return false
 	case ok:
-		name := z.scoreName(old, member)
-		z.deleteSub(store.SubScore, name, store.SubSize(name, nil))
+		name := z.scoreRowName(old, member)
+		z.deleteSubRow(store.SubScore, name, store.SubSize(name, nil))
 	default:
 		z.row.Count++
 		z.changed = true
@@ -102,19 +102,19 @@ func (z *ZSet) putMember(member []byte, score float64, replaces bool) {
 	if replaces {
 		size = hashPrefixSize + store.SubSize(member, nil) + scoreSize
 	}
-	name := z.scoreName(score, member)
-	z.putSub(store.SubMember, z.rowName(member), name[:scoreSize], size)
-	z.putSub(store.SubScore, name, nil, 0)
+	name := z.scoreRowName(score, member)
+	z.putSubRow(store.SubMember, z.rowName(member), name[:scoreSize], size)
+	z.putSubRow(store.SubScore, name, nil, 0)
 }
 
-func (z *ZSet) scoreName(score float64, member []byte) []byte {
+func (z *ZSet) scoreRowName(score float64, member []byte) []byte {
 	z.Buf.name = append(appendScore(z.Buf.name[:0], score), member...)
 	return z.Buf.name
 }
 
-// spread converts the sorted set from a single row to separate rows for each member.
-func (z *ZSet) spread() {
-	z.startSpread()
+// convertToRows converts the sorted set from a single row to separate rows for each member.
+func (z *ZSet) convertToRows() {
+	z.startMultiRow()
 	w := walkScores(z.packed)
 	for w.next() {
 		z.Append(w.member, w.score)
@@ -133,18 +133,18 @@ func (z *ZSet) Delete(member []byte) bool {
 	}
 	w, ok := z.find(member)
 	if ok {
-		z.edit()
-		z.edited(cutPacked(z.packed, w.start, w.at, 1))
+		z.beginEdit()
+		z.endEdit(cutPacked(z.packed, w.start, w.at, 1))
 	}
 	return ok
 }
 
 // deleteMember removes both rows of a member.
 func (z *ZSet) deleteMember(member []byte, score float64) {
-	name := z.scoreName(score, member)
+	name := z.scoreRowName(score, member)
 	z.row.Count--
-	z.deleteSub(store.SubMember, z.rowName(member), hashPrefixSize+store.SubSize(member, name[:scoreSize]))
-	z.deleteSub(store.SubScore, name, store.SubSize(name, nil))
+	z.deleteSubRow(store.SubMember, z.rowName(member), hashPrefixSize+store.SubSize(member, name[:scoreSize]))
+	z.deleteSubRow(store.SubScore, name, store.SubSize(name, nil))
 }
 
 // Rank returns the number of members before member, or after it if reverse is set.
@@ -160,7 +160,7 @@ func (z *ZSet) Rank(member []byte, reverse bool) (int64, bool) {
 			rank++
 		}
 	} else {
-		rank = z.ranks().Below(z.scoreName(score, member))
+		rank = z.ranks().CountBelow(z.scoreRowName(score, member))
 	}
 	if reverse {
 		rank = z.Len() - 1 - rank

@@ -17,8 +17,8 @@ type Span struct {
 	all      bool         // every member
 }
 
-func (z *ZSet) subs(b store.Bounds) iter.Seq2[[]byte, []byte] {
-	return z.Tx.Subs(z.DB, z.key, z.row.Version, store.SubScore, b)
+func (z *ZSet) subRows(b store.Bounds) iter.Seq2[[]byte, []byte] {
+	return z.Tx.SubRows(z.DB, z.key, z.row.Version, store.SubScore, b)
 }
 
 // indexPacked fills Buf.index with the offset of each element of a single-row set, followed by the end offset. It
@@ -44,8 +44,8 @@ func (z *ZSet) element(i int) (member []byte, score float64) {
 	return member, score
 }
 
-// splitName parses a row name of the form score|member.
-func (z *ZSet) splitName(name []byte) (member []byte, score float64) {
+// parseScoreRowName parses a row name of the form score|member.
+func (z *ZSet) parseScoreRowName(name []byte) (member []byte, score float64) {
 	if len(name) < scoreSize {
 		check(errCorrupt)
 	}
@@ -128,7 +128,7 @@ func (z *ZSet) ByLex(r LexRange) Span {
 		return Span{none: true}
 	}
 	if z.row.Spread {
-		return z.spreadByLex(r)
+		return z.multiRowByLex(r)
 	}
 	n := z.indexPacked()
 	from := 0
@@ -148,10 +148,10 @@ func (z *ZSet) ByLex(r LexRange) Span {
 	return Span{from: from, to: to}
 }
 
-func (z *ZSet) spreadByLex(r LexRange) Span {
+func (z *ZSet) multiRowByLex(r LexRange) Span {
 	score := math.Inf(1)
-	for name := range z.subs(store.Bounds{}) {
-		_, score = z.splitName(name)
+	for name := range z.subRows(store.Bounds{}) {
+		_, score = z.parseScoreRowName(name)
 		break
 	}
 	b := z.bounds()
@@ -196,11 +196,11 @@ func (z *ZSet) ByRank(start, stop int64, reverse bool) Span {
 		return Span{all: true}
 	}
 	b := z.bounds()
-	b.From = z.nameAt(b.From, start)
+	b.From = z.rowNameAtRank(b.From, start)
 	if stop == n-1 {
 		b.To = nil
 	} else {
-		b.To = z.nameAt(b.To, stop+1)
+		b.To = z.rowNameAtRank(b.To, stop+1)
 		z.Buf.to = b.To
 	}
 	z.Buf.from = b.From
@@ -216,8 +216,8 @@ func (z *ZSet) ranks() *store.Ranks {
 	return z.Tx.Ranks(z.DB, z.key, z.row.Version, store.SubScore, nil, z.Len())
 }
 
-// nameAt appends the row name, score|member, of the member with the given rank.
-func (z *ZSet) nameAt(dst []byte, rank int64) []byte {
+// rowNameAtRank appends the row name, score|member, of the member with the given rank.
+func (z *ZSet) rowNameAtRank(dst []byte, rank int64) []byte {
 	back := z.Len() - 1 - rank
 	if min(rank, back) >= shallow {
 		name := z.ranks().At(rank)
@@ -230,7 +230,7 @@ func (z *ZSet) nameAt(dst []byte, rank int64) []byte {
 	if reverse {
 		rank = back
 	}
-	for name := range z.subs(store.Bounds{Reverse: reverse}) {
+	for name := range z.subRows(store.Bounds{Reverse: reverse}) {
 		if rank == 0 {
 			return append(dst, name...)
 		}
@@ -269,12 +269,12 @@ func (z *ZSet) Walk(s Span, reverse bool, skip, limit int64, fn func(member []by
 			}
 			skip = 0
 		}
-		for name := range z.subs(s.bounds) {
+		for name := range z.subRows(s.bounds) {
 			if skip > 0 {
 				skip--
 				continue
 			}
-			if !fn(z.splitName(name)) {
+			if !fn(z.parseScoreRowName(name)) {
 				return
 			}
 			if limit--; limit == 0 {
@@ -304,14 +304,14 @@ func (z *ZSet) Pop(reverse bool, count int64, fn func(member []byte, score float
 	all, taken := z.All(), true
 	z.Buf.to = z.Buf.to[:0]
 	z.Walk(all, reverse, 0, count, func(member []byte, score float64) bool {
-		z.Buf.to = append(z.Buf.to[:0], z.scoreName(score, member)...)
+		z.Buf.to = append(z.Buf.to[:0], z.scoreRowName(score, member)...)
 		taken = fn(member, score)
 		return taken
 	})
 	switch {
 	case !taken:
 	case count == 1 && z.Len() > 1 && z.row.Spread: // Fast path that avoids a second scan.
-		z.deleteMember(z.splitName(z.Buf.to))
+		z.deleteMember(z.parseScoreRowName(z.Buf.to))
 	default:
 		z.DeleteSpan(all, reverse, count)
 	}
@@ -329,14 +329,14 @@ func (z *ZSet) DeleteSpan(s Span, reverse bool, limit int64) int64 {
 			z.clear()
 			return n
 		}
-		if gone := z.many(s, limit); gone > 0 && (z.Len()-gone)*rewriteShare < gone || z.shouldRewrite(2*uint64(gone), uint64(gone)*(z.row.Bytes/z.row.Count)) {
+		if gone := z.bulkDeleteCount(s, limit); gone > 0 && (z.Len()-gone)*rewriteShare < gone || z.shouldRewrite(2*uint64(gone), uint64(gone)*(z.row.Bytes/z.row.Count)) {
 			z.rewrite(s, reverse, gone)
 			return gone
 		}
 		var n int64
 		s.bounds.Reverse = reverse
-		for name := range z.subs(s.bounds) { // yields the rows as they were before the first deletion
-			z.deleteMember(z.splitName(name))
+		for name := range z.subRows(s.bounds) { // yields the rows as they were before the first deletion
+			z.deleteMember(z.parseScoreRowName(name))
 			if n++; n == limit {
 				break
 			}
@@ -355,22 +355,22 @@ func (z *ZSet) DeleteSpan(s Span, reverse bool, limit int64) int64 {
 	if n == 0 {
 		return 0
 	}
-	z.edit()
-	z.edited(cutPacked(z.packed, int(z.Buf.index[s.from]), int(z.Buf.index[s.to]), n))
+	z.beginEdit()
+	z.endEdit(cutPacked(z.packed, int(z.Buf.index[s.from]), int(z.Buf.index[s.to]), n))
 	return int64(n)
 }
 
 // rewriteFrom is the number of removed members above which a rewrite is considered.
 const rewriteFrom = 1000
 
-// many returns how many members DeleteSpan will remove from a large set, or 0 if they are at most rewriteFrom.
-func (z *ZSet) many(s Span, limit int64) int64 {
+// bulkDeleteCount returns how many members DeleteSpan will remove from a large set, or 0 if they are at most rewriteFrom.
+func (z *ZSet) bulkDeleteCount(s Span, limit int64) int64 {
 	if z.Len() <= rewriteFrom || limit >= 0 && limit <= rewriteFrom {
 		return 0
 	}
 	if !s.all {
 		seen := 0
-		for range z.subs(s.bounds) {
+		for range z.subRows(s.bounds) {
 			if seen++; seen > rewriteFrom {
 				break
 			}
@@ -391,13 +391,13 @@ func (z *ZSet) many(s Span, limit int64) int64 {
 func (z *ZSet) rewrite(s Span, reverse bool, n int64) {
 	before := int64(0) // The number of members before the first one that is removed.
 	if s.bounds.From != nil {
-		before = z.ranks().Below(s.bounds.From)
+		before = z.ranks().CountBelow(s.bounds.From)
 	}
 	if reverse {
 		before += z.Count(s) - n
 	}
 	old := *z
-	z.startSpread()
+	z.startMultiRow()
 	keep := func(member []byte, score float64) bool {
 		z.Append(member, score)
 		return true

@@ -85,12 +85,12 @@ func (s Slots) Read(fs vfs.FS, dir string) (slots [2][]uint64, err error) {
 
 // Create replaces the file by one with the same numbers in both slots.
 func (s Slots) Create(fs vfs.FS, dir string, numbers ...uint64) error {
-	return Write(fs, fs.PathJoin(dir, s.Name), s.Both(nil, numbers...))
+	return Write(fs, fs.PathJoin(dir, s.Name), s.EncodeFile(nil, numbers...))
 }
 
-// Both returns the content of a whole file: the bytes in the parameter before, and then two slots that hold the same
+// EncodeFile returns the content of a whole file: the bytes in the parameter before, and then two slots that hold the same
 // numbers.
-func (s Slots) Both(before []byte, numbers ...uint64) []byte {
+func (s Slots) EncodeFile(before []byte, numbers ...uint64) []byte {
 	b := make([]byte, s.At+2*SlotSector)
 	copy(b, before)
 	copy(b[s.At:], s.Encode(numbers...))

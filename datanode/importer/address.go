@@ -82,7 +82,7 @@ func (a *Address) Dial(ctx context.Context) (*Conn, error) {
 		return nil, err
 	}
 	c := NewConn(raw)
-	c.LimitSilence(cmp.Or(a.Patience, Patience))
+	c.SetIdleTimeout(cmp.Or(a.Patience, Patience))
 	if err := c.login(ctx, a.User, a.Password); err != nil {
 		_ = c.Close()
 		return nil, fmt.Errorf("log in at %s: %w", a.Host, err)

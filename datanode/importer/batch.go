@@ -76,8 +76,8 @@ func appendNumber(b []byte, n int64) []byte {
 	return redcon.AppendBulk(b, strconv.AppendInt(digits[:0], n, 10))
 }
 
-// head returns the start of the IMPORT command, which precedes the body.
-func (b *batch) head(name string, replace bool) []byte {
+// commandPrefix returns the start of the IMPORT command, which precedes the body.
+func (b *batch) commandPrefix(name string, replace bool) []byte {
 	args := []string{"IMPORT", "APPLY", name, b.from, b.to.String(), "STRICT"}
 	switch b.kind {
 	case applyCounted:
@@ -96,8 +96,8 @@ func (b *batch) head(name string, replace bool) []byte {
 	return appendWords(redcon.AppendArray(nil, len(args)+b.words), args...)
 }
 
-// word returns the bulk string at an offset of the body, and the offset after it.
-func (b *batch) word(at int) (word []byte, next int) {
+// bulkAt returns the bulk string at an offset of the body, and the offset after it.
+func (b *batch) bulkAt(at int) (word []byte, next int) {
 	rest := b.body[at+1:]
 	end := bytes.IndexByte(rest, '\r')
 	n, _ := strconv.Atoi(string(rest[:end]))
@@ -109,7 +109,7 @@ func (b *batch) word(at int) (word []byte, next int) {
 func (b *batch) item(i int) (db int, args [][]byte) {
 	words, at := make([][]byte, b.items[i].words), b.items[i].start
 	for k := range words {
-		words[k], at = b.word(at)
+		words[k], at = b.bulkAt(at)
 	}
 	db, _ = strconv.Atoi(string(words[0]))
 	if b.kind == loadRedis || b.kind == loadValkey {
@@ -118,8 +118,8 @@ func (b *batch) item(i int) (db int, args [][]byte) {
 	return db, words[2:]
 }
 
-// end is where an item ends in the body.
-func (b *batch) end(i int) int {
+// itemEnd is where an item ends in the body.
+func (b *batch) itemEnd(i int) int {
 	if i+1 < len(b.items) {
 		return b.items[i+1].start
 	}
@@ -133,7 +133,7 @@ func (b *batch) replace(i int, c *Command) {
 		with.addCommand(c)
 		with.items[0].start = b.items[i].start
 	}
-	start, end := b.items[i].start, b.end(i)
+	start, end := b.items[i].start, b.itemEnd(i)
 	for k := i + 1; k < len(b.items); k++ {
 		b.items[k].start += len(with.body) - (end - start)
 	}
@@ -165,9 +165,9 @@ func (t *Target) drain(ctx context.Context, most int) error {
 			return nil
 		}
 		if err == nil {
-			err = t.answer(ctx)
+			err = t.readReply(ctx)
 		} else {
-			err = t.explain(ctx, err)
+			err = t.readClosingError(ctx, err)
 		}
 		if err == nil {
 			continue
@@ -182,10 +182,10 @@ func (t *Target) write(ctx context.Context) error {
 	if t.written == len(t.sent) {
 		return nil
 	}
-	defer t.conn.bound(ctx)()
+	defer t.conn.bindToContext(ctx)()
 	for ; t.written < len(t.sent); t.written++ {
 		b := t.sent[t.written]
-		if _, err := t.conn.W.Write(b.head(t.Name, t.Replace)); err != nil {
+		if _, err := t.conn.W.Write(b.commandPrefix(t.Name, t.Replace)); err != nil {
 			return err
 		}
 		if _, err := t.conn.W.Write(b.body); err != nil {
@@ -195,11 +195,11 @@ func (t *Target) write(ctx context.Context) error {
 	return t.conn.W.Flush()
 }
 
-// explain returns the error reply that the node sent before closing the connection, if there is one. Such a reply
+// readClosingError returns the error reply that the node sent before closing the connection, if there is one. Such a reply
 // explains why writing to the connection failed.
-func (t *Target) explain(ctx context.Context, writeErr error) error {
+func (t *Target) readClosingError(ctx context.Context, writeErr error) error {
 	for len(t.sent) > 0 {
-		err := t.answer(ctx)
+		err := t.readReply(ctx)
 		if _, replied := errors.AsType[ReplyError](err); replied {
 			return err
 		}
@@ -210,20 +210,20 @@ func (t *Target) explain(ctx context.Context, writeErr error) error {
 	return writeErr
 }
 
-// answer reads the reply to the oldest batch. After an error the connection is useless: the node rejects all later
+// readReply reads the reply to the oldest batch. After an error the connection is useless: the node rejects all later
 // batches too, because each starts at the position where the previous batch ends.
-func (t *Target) answer(ctx context.Context) error {
-	defer t.conn.bound(ctx)()
+func (t *Target) readReply(ctx context.Context) error {
+	defer t.conn.bindToContext(ctx)()
 	if _, err := t.conn.Reply(); err != nil {
 		return err
 	}
 	t.written--
-	t.done()
+	t.removeApplied()
 	return nil
 }
 
-// done removes the oldest batch, which the node has applied.
-func (t *Target) done() {
+// removeApplied removes the oldest batch, which the node has applied.
+func (t *Target) removeApplied() {
 	b := t.sent[0]
 	t.retry.Reset()
 	if b.kind == loadRedis || b.kind == loadValkey {
@@ -251,18 +251,18 @@ func (t *Target) reconnect(ctx context.Context, cause error) error {
 	t.Close()
 	t.retry.Peer, t.retry.Log, t.retry.Patience = "Atoll", t.Log, t.Patience
 	reply, _ := errors.AsType[ReplyError](cause)
-	item, oversized := t.oversized(reply)
+	item, oversized := t.oversizedItem(reply)
 	switch rest, refused := strings.CutPrefix(string(reply), codeRefused); {
 	case refused:
 		at, text, _ := strings.Cut(rest, " ")
 		if item, cause = strconv.Atoi(at); cause != nil {
 			return reply
 		}
-		if err := t.refused(ctx, item, text); err != nil {
+		if err := t.handleRefusal(ctx, item, text); err != nil {
 			return err
 		}
 	case oversized:
-		if err := t.refused(ctx, item, tooLarge+string(reply)); err != nil {
+		if err := t.handleRefusal(ctx, item, tooLarge+string(reply)); err != nil {
 			return err
 		}
 		cause = nil
@@ -323,7 +323,7 @@ func (t *Target) resume() error {
 	for i, b := range t.sent {
 		if t.begun && t.stored == b.to.String() {
 			for range i + 1 {
-				t.done()
+				t.removeApplied()
 			}
 			return nil
 		}

@@ -13,8 +13,8 @@ import (
 // nameOf returns a command's name in capitals.
 func nameOf(words [][]byte) string { return strings.ToUpper(string(words[0][:min(len(words[0]), 64)])) }
 
-// command handles one command from a replication stream or a file.
-func (f *follower) command(ctx context.Context, name string, db int, words [][]byte) error {
+// handleCommand handles one command from a replication stream or a file.
+func (f *follower) handleCommand(ctx context.Context, name string, db int, words [][]byte) error {
 	words = f.scripts.resolve(name, words)
 	switch name {
 	case "MULTI":
@@ -27,9 +27,9 @@ func (f *follower) command(ctx context.Context, name string, db int, words [][]b
 		return nil
 	}
 	words = conditionFirst(name, words)
-	if timed := absolute(name, words, f.sent); timed != nil {
+	if timed := absolute(name, words, f.lastSentAt); timed != nil {
 		if f.replica == nil && !f.Skip[name] {
-			f.note(Converted, "relative expiry, counted from now", words)
+			f.queueReportNote(Converted, "relative expiry, counted from now", words)
 		}
 		words = timed
 	}
@@ -39,13 +39,13 @@ func (f *follower) command(ctx context.Context, name string, db int, words [][]b
 	return f.send(ctx, false)
 }
 
-// sent returns the approximate time at which the source sent the last command. For a file that is now, because Redis
+// lastSentAt returns the approximate time at which the source sent the last command. For a file that is now, because Redis
 // also counts a file's relative expiries from the time of loading.
-func (f *follower) sent() time.Time {
+func (f *follower) lastSentAt() time.Time {
 	if f.replica == nil {
 		return time.Now()
 	}
-	at, _ := f.replica.spool.since(f.copied + f.stream.at.offset - f.began)
+	at, _ := f.replica.spool.arrivalTime(f.copied + f.stream.at.offset - f.began)
 	return at
 }
 
@@ -54,7 +54,7 @@ func (f *follower) route(name string, db int, words [][]byte) error {
 	split := f.Routes.To != nil
 	switch {
 	case f.Skip[name]:
-		f.note(LeftOut, "command "+name+" (--skip)", words)
+		f.queueReportNote(LeftOut, "command "+name+" (--skip)", words)
 		return nil
 	case name == "FUNCTION":
 		for i := range f.Routes.Targets {
@@ -72,11 +72,11 @@ func (f *follower) route(name string, db int, words [][]byte) error {
 		}
 		return nil
 	}
-	to, err := f.Routes.of(db)
+	to, err := f.Routes.forDB(db)
 	switch {
 	case err != nil:
 	case to.Target < 0:
-		f.note(Unselected, "command in database "+strconv.Itoa(db), words)
+		f.queueReportNote(Unselected, "command in database "+strconv.Itoa(db), words)
 	default:
 		if words = f.adaptStreamCommand(name, words); words != nil {
 			f.queue(to.Target, to.DB, words)
@@ -85,9 +85,9 @@ func (f *follower) route(name string, db int, words [][]byte) error {
 	return err
 }
 
-// note queues an entry for the import's report about a command, such as a skipped one. The command's first argument
+// queueReportNote queues an entry for the import's report about a command, such as a skipped one. The command's first argument
 // identifies it there.
-func (f *follower) note(o Outcome, kind string, words [][]byte) {
+func (f *follower) queueReportNote(o Outcome, kind string, words [][]byte) {
 	name := ""
 	if len(words) > 1 {
 		name = string(words[1])
@@ -114,7 +114,7 @@ func (f *follower) queue(target, db int, words [][]byte) {
 func (f *follower) send(ctx context.Context, lenient bool) error {
 	first, notes := f.Routes.Targets[0], f.notes
 	f.notes = notes[:0]
-	fresh := len(notes) > 0 && (f.copying || first.behind(f.stream.at))
+	fresh := len(notes) > 0 && (f.copying || first.isBehind(f.stream.at))
 	if fresh {
 		for _, n := range notes {
 			first.note(n.Outcome, n.Kind, strings.Join(n.Names, ""))
@@ -129,8 +129,8 @@ func (f *follower) send(ctx context.Context, lenient bool) error {
 		switch {
 		case f.copying:
 			err = t.Apply(ctx, lenient, commands...)
-		case t.behind(f.stream.at):
-			err = t.ApplyTo(ctx, t.markAt(f.stream.at), lenient, commands...)
+		case t.isBehind(f.stream.at):
+			err = t.ApplyWithResumePoint(ctx, t.encodeMark(f.stream.at), lenient, commands...)
 		}
 		clear(commands)
 		if err != nil {
@@ -138,7 +138,7 @@ func (f *follower) send(ctx context.Context, lenient bool) error {
 		}
 	}
 	if fresh && !f.copying { // Advance the position, so that the reported commands aren't counted again after a reconnect.
-		return first.Reached(ctx, first.markAt(f.stream.at))
+		return first.SetResumePoint(ctx, first.encodeMark(f.stream.at))
 	}
 	return nil
 }

@@ -60,15 +60,15 @@ func (c *Conn) Send(args ...string) error {
 
 // Do sends a command, and returns its reply. The context bounds both.
 func (c *Conn) Do(ctx context.Context, args ...string) (any, error) {
-	defer c.bound(ctx)()
+	defer c.bindToContext(ctx)()
 	if err := errors.Join(c.Send(args...), c.W.Flush()); err != nil {
 		return nil, err
 	}
 	return c.Reply()
 }
 
-// bound makes the connection's reads and writes fail when ctx ends, until stop is called.
-func (c *Conn) bound(ctx context.Context) (stop func() bool) {
+// bindToContext makes the connection's reads and writes fail when ctx ends, until stop is called.
+func (c *Conn) bindToContext(ctx context.Context) (stop func() bool) {
 	return context.AfterFunc(ctx, func() { _ = c.SetDeadline(time.Unix(1, 0)) })
 }
 
@@ -148,9 +148,9 @@ type watchdog struct {
 	limit time.Duration // 0: none
 }
 
-// LimitSilence makes a read or write fail with ErrSilent after limit without progress. 0 removes the limit. The
+// SetIdleTimeout makes a read or write fail with ErrSilent after limit without progress. 0 removes the limit. The
 // connection must not be in use during the call.
-func (c *Conn) LimitSilence(limit time.Duration) { c.watchdog.limit = limit }
+func (c *Conn) SetIdleTimeout(limit time.Duration) { c.watchdog.limit = limit }
 
 func (w *watchdog) Read(b []byte) (int, error) { return w.watch(w.conn.Read, b) }
 

@@ -32,5 +32,5 @@ func (t *Target) commandFailed(i int, r *Refusal) {
 	}
 	b.leaveOut(i)
 	b.uncounted++
-	t.noteInSent(newNote(LeftOut, "command of a transaction, which may have failed at the source too: "+r.Text, r.Command))
+	t.noteInOldestBatch(newNote(LeftOut, "command of a transaction, which may have failed at the source too: "+r.Text, r.Command))
 }

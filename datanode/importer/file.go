@@ -50,13 +50,13 @@ func (i *File) Run(ctx context.Context) error {
 	if err := i.begin(ctx, in.mark); err != nil {
 		return err
 	}
-	for _, name := range in.siblings() {
+	for _, name := range in.checkMultiPartAOF() {
 		i.Routes.Targets[0].NoteUnselected("other file of the same log (name the directory to import all)", name)
 	}
 	if in.unreadDump != "" {
 		i.Routes.Targets[0].NoteUnselected("RDB file beside the append-only files (name it to import it instead)", in.unreadDump)
 	}
-	log, err := in.log(i.ValueMax)
+	log, err := in.recordReader(i.ValueMax)
 	if err != nil {
 		return err
 	}
@@ -70,7 +70,7 @@ func (i *File) Run(ctx context.Context) error {
 // check reads the first record before any namespace is changed. If the import replaces existing data, check reads all
 // records, so that a damaged file destroys nothing.
 func (i *File) check(ctx context.Context, in *input) error {
-	log, err := in.log(i.ValueMax)
+	log, err := in.recordReader(i.ValueMax)
 	if err != nil {
 		return err
 	}
@@ -92,7 +92,7 @@ func (i *File) check(ctx context.Context, in *input) error {
 
 // begin opens the targets. A target that isn't in the middle of importing the same files starts over.
 func (i *File) begin(ctx context.Context, mark string) error {
-	i.Routes.divide(i.Skip) // The position counts only commands that are not skipped, so it depends on Skip.
+	i.Routes.assignDigests(i.Skip) // The position counts only commands that are not skipped, so it depends on Skip.
 	for _, t := range i.Routes.Targets {
 		mark := mark + " " + t.share
 		if err := t.Open(ctx); err != nil {
@@ -101,7 +101,7 @@ func (i *File) begin(ctx context.Context, mark string) error {
 		if t.modules { // The position counts only the values that are sent.
 			mark += " modules"
 		}
-		if has, _ := t.Mark(); has == mark {
+		if has, _ := t.ResumePoint(); has == mark {
 			i.Log.Info("the import goes on where it was", "file", i.Path)
 		} else if err := t.Begin(ctx, Hold, mark); err != nil {
 			return err
@@ -121,7 +121,7 @@ func (i *File) load(ctx context.Context, log *rdb.Log) error {
 		if err != nil {
 			return fmt.Errorf("%w. The namespaces hold a part of the data and take no writes: import a whole file, or run atoll ns end-import NAME", err)
 		}
-		if err := f.record(ctx, &rec, log.Flavour == rdb.Valkey); err != nil {
+		if err := f.handleRecord(ctx, &rec, log.Flavour == rdb.Valkey); err != nil {
 			return err
 		}
 		if rec.Kind != rdb.Aux {

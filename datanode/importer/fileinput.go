@@ -122,9 +122,9 @@ func (in *input) close() {
 	}
 }
 
-// siblings detects that the user has named only one file of a multi-part AOF. It returns the other non-empty files in
+// checkMultiPartAOF detects that the user has named only one file of a multi-part AOF. It returns the other non-empty files in
 // the AOF manifest.
-func (in *input) siblings() []string {
+func (in *input) checkMultiPartAOF() []string {
 	if in.name == "" || in.copy != nil {
 		return nil
 	}
@@ -138,8 +138,8 @@ func (in *input) siblings() []string {
 	})
 }
 
-// log returns a reader of the input's records, from the beginning.
-func (in *input) log(valueMax int) (l *rdb.Log, err error) {
+// recordReader returns a reader of the input's records, from the beginning.
+func (in *input) recordReader(valueMax int) (l *rdb.Log, err error) {
 	in.read.Store(0)
 	if in.name != "" {
 		l = rdb.OpenLogFile(in.files, in.name, valueMax)

@@ -55,9 +55,9 @@ func (f *follower) fullSync(ctx context.Context) (*bufio.Reader, error) {
 		}
 		if f.records++; f.records%1024 == 0 || len(rec.Value) > batchBytes {
 			f.progress.copied.Store(in.Offset())
-			f.progress.count(f.Routes.Targets)
+			f.progress.recordTotals(f.Routes.Targets)
 		}
-		if err := f.record(ctx, &rec, in.Flavour == rdb.Valkey); err != nil {
+		if err := f.handleRecord(ctx, &rec, in.Flavour == rdb.Valkey); err != nil {
 			return nil, err
 		}
 	}
@@ -69,10 +69,10 @@ func (f *follower) fullSync(ctx context.Context) (*bufio.Reader, error) {
 		return nil, fmt.Errorf("%w: the source's snapshot doesn't end at the announced size or delimiter", errStream)
 	}
 	f.copying = false
-	if err := f.reached(ctx); err != nil {
+	if err := f.commitOffset(ctx); err != nil {
 		return nil, err
 	}
-	f.progress.follows(f.copied)
+	f.progress.markStreaming(f.copied)
 	f.replica.ack()
 	f.Log.Info("all data is copied, the writes since then follow", "source", f.Source.Host)
 	return rest, nil
@@ -93,10 +93,10 @@ func (l *Live) begin(ctx context.Context, mode Mode) error {
 	return nil
 }
 
-func (f *follower) record(ctx context.Context, rec *rdb.Record, valkey bool) error {
+func (f *follower) handleRecord(ctx context.Context, rec *rdb.Record, valkey bool) error {
 	switch rec.Kind {
 	case rdb.Key:
-		to, err := f.Routes.of(rec.DB)
+		to, err := f.Routes.forDB(rec.DB)
 		if err != nil {
 			return err
 		}
@@ -107,7 +107,7 @@ func (f *follower) record(ctx context.Context, rec *rdb.Record, valkey bool) err
 		t := f.Routes.Targets[to.Target]
 		if rec.Form == rdb.TypeModule && !t.modules {
 			rec.What = rec.Module.String()
-			return f.skipped(rec)
+			return f.reportSkipped(rec)
 		}
 		if rec.Lost != "" {
 			t.NoteLeftOut(rec.Lost, string(rec.Name))
@@ -125,17 +125,17 @@ func (f *follower) record(ctx context.Context, rec *rdb.Record, valkey bool) err
 		}
 		return f.send(ctx, false)
 	case rdb.Command:
-		return f.command(ctx, nameOf(rec.Args), rec.DB, rec.Args)
+		return f.handleCommand(ctx, nameOf(rec.Args), rec.DB, rec.Args)
 	case rdb.Aux:
-		return f.aux(string(rec.Name), rec.Value)
+		return f.handleAux(string(rec.Name), rec.Value)
 	case rdb.Skipped:
-		return f.skipped(rec)
+		return f.reportSkipped(rec)
 	}
 	return nil
 }
 
-// aux handles an AUX field of an RDB file, such as the Redis version.
-func (f *follower) aux(name string, value []byte) error {
+// handleAux handles an AUX field of an RDB file, such as the Redis version.
+func (f *follower) handleAux(name string, value []byte) error {
 	switch {
 	case name == "lua":
 		f.scripts.add(value)
@@ -152,12 +152,12 @@ func (f *follower) aux(name string, value []byte) error {
 	return nil
 }
 
-// skipped adds a record that Atoll can't store to the import's report. If the record is a key, the import stops, unless
+// reportSkipped adds a record that Atoll can't store to the import's report. If the record is a key, the import stops, unless
 // the user allowed skipping such keys or didn't select the key's database.
-func (f *follower) skipped(rec *rdb.Record) error {
+func (f *follower) reportSkipped(rec *rdb.Record) error {
 	t := f.Routes.Targets[0]
 	if rec.Name != nil {
-		if to, err := f.Routes.of(rec.DB); err == nil && to.Target < 0 {
+		if to, err := f.Routes.forDB(rec.DB); err == nil && to.Target < 0 {
 			t.NoteUnselected("key in database "+strconv.Itoa(rec.DB), string(rec.Name))
 			return nil
 		}
@@ -173,11 +173,11 @@ func (f *follower) skipped(rec *rdb.Record) error {
 	return nil
 }
 
-// reached records the stream's current offset in all targets, and waits until the node has applied everything.
-func (f *follower) reached(ctx context.Context) error {
+// commitOffset records the stream's current offset in all targets, and waits until the node has applied everything.
+func (f *follower) commitOffset(ctx context.Context) error {
 	for _, t := range f.Routes.Targets {
-		if t.behind(f.stream.at) {
-			if err := t.Reached(ctx, t.markAt(f.stream.at)); err != nil {
+		if t.isBehind(f.stream.at) {
+			if err := t.SetResumePoint(ctx, t.encodeMark(f.stream.at)); err != nil {
 				return err
 			}
 		}
@@ -185,21 +185,21 @@ func (f *follower) reached(ctx context.Context) error {
 			return err
 		}
 	}
-	f.progress.count(f.Routes.Targets)
+	f.progress.recordTotals(f.Routes.Targets)
 	f.replica.acked.Store(f.stream.at.offset)
 	f.progress.applied.Store(f.stream.at.offset)
 	return nil
 }
 
-// markAt encodes a position in the replication stream as a mark, the string that the target stores so that the import
+// encodeMark encodes a position in the replication stream as a mark, the string that the target stores so that the import
 // can resume there.
-func (t *Target) markAt(at streamPosition) string {
+func (t *Target) encodeMark(at streamPosition) string {
 	at.share = t.share
 	return at.String()
 }
 
-// behind reports whether the target has not yet reached a position in the stream.
-func (t *Target) behind(at streamPosition) bool {
+// isBehind reports whether the target has not yet reached a position in the stream.
+func (t *Target) isBehind(at streamPosition) bool {
 	has, ok := parseStreamPosition(t.given.mark)
 	return !ok || has.offset < at.offset
 }
@@ -213,7 +213,7 @@ func (f *follower) execute(ctx context.Context) error {
 	noted := time.Now()
 	for {
 		if f.stream.in.Buffered() == 0 && !f.inMulti {
-			if err := f.reached(ctx); err != nil {
+			if err := f.commitOffset(ctx); err != nil {
 				return err
 			}
 			noted = time.Now()
@@ -225,14 +225,14 @@ func (f *follower) execute(ctx context.Context) error {
 		if len(words) == 0 {
 			continue
 		}
-		if err := f.replicated(ctx, words); err != nil {
+		if err := f.handleReplicated(ctx, words); err != nil {
 			return err
 		}
 		if f.inMulti {
 			continue
 		}
 		if f.records++; f.records%64 == 0 && time.Since(noted) > noteEvery {
-			if err := f.reached(ctx); err != nil {
+			if err := f.commitOffset(ctx); err != nil {
 				return err
 			}
 			noted = time.Now()
@@ -240,8 +240,8 @@ func (f *follower) execute(ctx context.Context) error {
 	}
 }
 
-// replicated handles one command of the source's replication stream.
-func (f *follower) replicated(ctx context.Context, words [][]byte) error {
+// handleReplicated handles one command of the source's replication stream.
+func (f *follower) handleReplicated(ctx context.Context, words [][]byte) error {
 	name := nameOf(words)
 	switch {
 	case name == "SELECT" && len(words) == 2:
@@ -253,12 +253,12 @@ func (f *follower) replicated(ctx context.Context, words [][]byte) error {
 		return nil
 	case name == "REPLCONF":
 		if len(words) > 1 && named(words[1], "GETACK") && !f.inMulti {
-			if err := f.reached(ctx); err != nil {
+			if err := f.commitOffset(ctx); err != nil {
 				return err
 			}
 			f.replica.ack()
 		}
 		return nil
 	}
-	return f.command(ctx, name, f.stream.at.db, words)
+	return f.handleCommand(ctx, name, f.stream.at.db, words)
 }

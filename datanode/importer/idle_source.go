@@ -36,8 +36,8 @@ func (u *quiescence) add(s sample, written int64) {
 	}
 }
 
-// watch ends the import once it has caught up, if Finish is set.
-func (l *Live) watch(ctx context.Context, s *spool) (stop func()) {
+// finishWhenCaughtUp ends the import once it has caught up, if Finish is set.
+func (l *Live) finishWhenCaughtUp(ctx context.Context, s *spool) (stop func()) {
 	if !l.Finish {
 		return func() {}
 	}
@@ -45,14 +45,14 @@ func (l *Live) watch(ctx context.Context, s *spool) (stop func()) {
 	var runs sync.WaitGroup
 	runs.Go(func() {
 		if l.awaitQuiescence(ctx) {
-			s.end(errFinished)
+			s.closeWrite(errFinished)
 		}
 	})
 	return func() {
 		cancel()
 		runs.Wait()
 		if l.all != nil { // Without a connection, the shard's writes are unknown.
-			l.all.ready(l, false)
+			l.all.markCaughtUp(l, false)
 		}
 	}
 }
@@ -72,12 +72,12 @@ func (l *Live) awaitQuiescence(ctx context.Context) bool {
 		written := l.progress.written.Load() // Load this after applied, so that it includes every applied write.
 		complete := following && u.complete(applied, written)
 		if l.all != nil {
-			complete = l.all.ready(l, complete)
+			complete = l.all.markCaughtUp(l, complete)
 		}
 		if complete {
 			return true
 		}
-		if offset, err := l.offset(ctx, &c); err == nil {
+		if offset, err := l.sourceOffset(ctx, &c); err == nil {
 			u.add(sample{offset, time.Now()}, written)
 		} else { // Ignore the error, since the replication connection reports any problem.
 			u = quiescence{}
@@ -86,8 +86,8 @@ func (l *Live) awaitQuiescence(ctx context.Context) bool {
 	return false
 }
 
-// offset asks the source for its current replication offset. It opens a connection if *c is nil.
-func (l *Live) offset(ctx context.Context, c **Conn) (offset int64, err error) {
+// sourceOffset asks the source for its current replication offset. It opens a connection if *c is nil.
+func (l *Live) sourceOffset(ctx context.Context, c **Conn) (offset int64, err error) {
 	if *c == nil {
 		if *c, err = l.Source.Dial(ctx); err != nil {
 			return 0, err

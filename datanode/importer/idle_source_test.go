@@ -79,12 +79,12 @@ func TestReplicaWithoutPrimary(t *testing.T) {
 	replica := startReplica(t, primary)
 	l := newMove(t, replica.addr).live()
 	var c *Conn
-	if _, err := l.offset(t.Context(), &c); err != nil {
+	if _, err := l.sourceOffset(t.Context(), &c); err != nil {
 		t.Fatal(err)
 	}
 	primary.do("CONFIG SET requirepass secret", "CLIENT KILL TYPE REPLICA")
 	await(t, "the broken link", func() bool { return strings.Contains(replica.do("INFO replication"), "master_link_status:down") })
-	_, err := l.offset(t.Context(), &c)
+	_, err := l.sourceOffset(t.Context(), &c)
 	if err = errors.Join(err, c.Close()); err == nil {
 		t.Error("its offset counts as the end of the stream")
 	}

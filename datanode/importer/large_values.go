@@ -30,12 +30,12 @@ func encodedSize(commands []Command) (n int) {
 	return n
 }
 
-// piece adds piece i of a large value or transaction to a batch, unless the node already has that piece.
-func (t *Target) piece(ctx context.Context, i int, kind batchKind, add func(*batch)) error {
+// addPiece adds piece i of a large value or transaction to a batch, unless the node already has that piece.
+func (t *Target) addPiece(ctx context.Context, i int, kind batchKind, add func(*batch)) error {
 	if i < t.given.pieces {
 		return nil
 	}
-	b, err := t.batch(ctx, kind)
+	b, err := t.currentBatch(ctx, kind)
 	if err != nil {
 		return err
 	}
@@ -55,21 +55,21 @@ func (t *Target) applyInPieces(ctx context.Context, kind batchKind, commands []C
 	t.given.of = len(commands)
 	last := max(len(commands)-1, 0)
 	for i := range commands[:last] {
-		if err := t.piece(ctx, i, kind, func(b *batch) { b.addCommand(&commands[i]) }); err != nil {
+		if err := t.addPiece(ctx, i, kind, func(b *batch) { b.addCommand(&commands[i]) }); err != nil {
 			return nil, err
 		}
 	}
 	return commands[last:], nil
 }
 
-// large returns the parsed value if it is too large for one batch. ok is false otherwise.
-func (v *Value) large() (d datatype.Dump, ok bool) {
+// parseIfLarge returns the parsed value if it is too large for one batch. ok is false otherwise.
+func (v *Value) parseIfLarge() (d datatype.Dump, ok bool) {
 	flavour := rdb.Redis
 	if v.Valkey {
 		flavour = rdb.Valkey
 	}
 	d, err := datatype.OpenValue(v.Form, v.Body, flavour)
-	return d, err == nil && d.Large()
+	return d, err == nil && d.NeedsSplit()
 }
 
 // loadInPieces sends a large value. If the node rejects a piece, the whole key counts as rejected. If the key is then
@@ -79,7 +79,7 @@ func (t *Target) loadInPieces(ctx context.Context, kind batchKind, v *Value, d d
 		return err
 	}
 	t.splitting = true
-	err := t.split(ctx, kind, v, &d)
+	err := t.sendPieces(ctx, kind, v, &d)
 	t.splitting = false
 	partial := false // The node has some pieces of a key that is skipped.
 	if r, refused := errors.AsType[*Refusal](err); refused {
@@ -90,7 +90,7 @@ func (t *Target) loadInPieces(ctx context.Context, kind batchKind, v *Value, d d
 		partial = parsePosition(t.stored).pieces > 0
 		t.noteRefusal(r)
 		if err = t.reconnect(ctx, nil); t.Replace && !partial {
-			t.deleteFirst(v.DB, r)
+			t.deleteBeforePending(v.DB, r)
 		}
 	} else if err == nil {
 		t.Done.Keys++
@@ -98,7 +98,7 @@ func (t *Target) loadInPieces(ctx context.Context, kind batchKind, v *Value, d d
 	if err != nil {
 		return err
 	}
-	b, err := t.batch(ctx, apply)
+	b, err := t.currentBatch(ctx, apply)
 	if err != nil {
 		return err
 	}
@@ -106,15 +106,15 @@ func (t *Target) loadInPieces(ctx context.Context, kind batchKind, v *Value, d d
 		b.addCommand(deletion(v.DB, string(v.Key)))
 		b.uncounted++
 	}
-	return t.endUnit(ctx, b)
+	return t.finishItem(ctx, b)
 }
 
-// split sends the pieces of a value, and waits until the node has them.
-func (t *Target) split(ctx context.Context, kind batchKind, v *Value, d *datatype.Dump) error {
+// sendPieces sends the pieces of a value, and waits until the node has them.
+func (t *Target) sendPieces(ctx context.Context, kind batchKind, v *Value, d *datatype.Dump) error {
 	n := 0
 	next := func(kind batchKind, add func(*batch)) error {
 		n++
-		return t.piece(ctx, n-1, kind, func(b *batch) {
+		return t.addPiece(ctx, n-1, kind, func(b *batch) {
 			add(b)
 			b.uncounted++
 		})
@@ -137,9 +137,9 @@ func (t *Target) split(ctx context.Context, kind batchKind, v *Value, d *datatyp
 // considered too large. A retry can succeed because other clients share that memory.
 const memoryRetriesMax = 5
 
-// oversized returns the largest item of the oldest batch, if the reply means that the batch was too large for the node
+// oversizedItem returns the largest item of the oldest batch, if the reply means that the batch was too large for the node
 // to read.
-func (t *Target) oversized(reply ReplyError) (item int, ok bool) {
+func (t *Target) oversizedItem(reply ReplyError) (item int, ok bool) {
 	noMemory := isReply(reply, codeMemory)
 	if len(t.sent) == 0 || !noMemory && !isReply(reply, "ERR Protocol error") {
 		return 0, false
@@ -151,7 +151,7 @@ func (t *Target) oversized(reply ReplyError) (item int, ok bool) {
 	}
 	largest := batchBytes
 	for i := range b.items {
-		if size := b.end(i) - b.items[i].start; size > largest {
+		if size := b.itemEnd(i) - b.items[i].start; size > largest {
 			item, largest, ok = i, size, true
 		}
 	}

@@ -38,7 +38,7 @@ func TestPiecesResume(t *testing.T) {
 	}
 	run := func(ctx context.Context, target *Target) error {
 		err := target.Open(ctx)
-		mark, begun := target.Mark()
+		mark, begun := target.ResumePoint()
 		if err == nil && !begun {
 			mark, err = "0", target.Begin(ctx, Hold, "0")
 		}
@@ -46,7 +46,7 @@ func TestPiecesResume(t *testing.T) {
 			err = target.Load(ctx, list)
 		}
 		if err == nil && mark == "0" {
-			err = target.ApplyTo(ctx, "1", false, transaction...)
+			err = target.ApplyWithResumePoint(ctx, "1", false, transaction...)
 		}
 		if err == nil {
 			err = target.Flush(ctx)

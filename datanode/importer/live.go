@@ -60,7 +60,7 @@ type Route struct{ Target, DB int }
 
 const databases = 16
 
-func (r *Routes) of(db int) (Route, error) {
+func (r *Routes) forDB(db int) (Route, error) {
 	to, ok := r.To[db]
 	switch {
 	case ok:
@@ -73,10 +73,10 @@ func (r *Routes) of(db int) (Route, error) {
 	return Route{DB: db}, nil
 }
 
-// divide stores in each target a digest of the source databases that the target receives, and of any other settings
+// assignDigests stores in each target a digest of the source databases that the target receives, and of any other settings
 // (terms) that affect its input. The digest is saved with the import's position. An import only resumes if the saved
 // digest matches, because with other settings the same position stands for different data.
-func (r *Routes) divide(terms any) {
+func (r *Routes) assignDigests(terms any) {
 	for i, t := range r.Targets {
 		own := make(map[int]int)
 		for db, to := range r.To {
@@ -109,17 +109,17 @@ var errFinished = errors.New("the import has everything")
 func (l *Live) Run(ctx context.Context) error {
 	l.retry = Retry{Peer: "the source " + l.Source.Host, Log: l.Log, Patience: l.Source.Patience}
 	for {
-		err := l.ask(ctx)
+		err := l.readInfo(ctx)
 		if errors.Is(err, errCluster) {
-			return l.cluster(ctx)
+			return l.importCluster(ctx)
 		}
 		if err == nil {
-			return l.single(ctx)
+			return l.importStandalone(ctx)
 		}
 		if !busy(err) && ctx.Err() == nil {
 			return unreachable(l.retry.Peer, err)
 		}
-		if err := l.wait(ctx, err); err != nil {
+		if err := l.backOff(ctx, err); err != nil {
 			return err
 		}
 	}
@@ -136,9 +136,9 @@ func (l *Live) Targets() (all []*Target) {
 	return all
 }
 
-// single imports from a standalone server, as opposed to a Redis Cluster.
-func (l *Live) single(ctx context.Context) error {
-	l.Routes.divide(nil)
+// importStandalone imports from a standalone server, as opposed to a Redis Cluster.
+func (l *Live) importStandalone(ctx context.Context) error {
+	l.Routes.assignDigests(nil)
 	defer l.Routes.close()
 	err := l.follow(ctx)
 	if errors.Is(err, errFullSync) {
@@ -160,7 +160,7 @@ func (l *Live) follow(ctx context.Context) error {
 		}
 	}
 	for {
-		err := l.session(ctx)
+		err := l.runSession(ctx)
 		if errors.Is(err, errFinished) {
 			return nil
 		}
@@ -168,7 +168,7 @@ func (l *Live) follow(ctx context.Context) error {
 			l.Log.Warn("the earlier import can't go on, everything is copied again", "err", err)
 			return errFullSync
 		}
-		if err := l.wait(ctx, err); err != nil {
+		if err := l.backOff(ctx, err); err != nil {
 			return err
 		}
 	}
@@ -189,30 +189,30 @@ func (l *Live) shouldStartOver(err error) bool {
 // failedSyncsMax is how many full syncs in a row may be interrupted before the import gives up.
 const failedSyncsMax = 5
 
-// wait pauses after a session that has failed, or returns the error that ends the import.
-func (l *Live) wait(ctx context.Context, err error) error {
+// backOff pauses after a session that has failed, or returns the error that ends the import.
+func (l *Live) backOff(ctx context.Context, err error) error {
 	if l.failedSyncs >= failedSyncsMax && ctx.Err() == nil && !Permanent(err) {
 		return fmt.Errorf("%w: the source has interrupted the full sync %d times, see its log and its client-output-buffer-limit for replicas: %w", ErrGaveUp, l.failedSyncs, err)
 	}
-	if errors.Is(err, ErrSilent) && l.answers(ctx) { // only this connection is dead, or the source is idle and rarely pings its replicas
+	if errors.Is(err, ErrSilent) && l.sourceReachable(ctx) { // only this connection is dead, or the source is idle and rarely pings its replicas
 		err = errors.New("the connection was idle for too long")
 	}
 	return l.retry.Wait(ctx, err)
 }
 
-// answers reports whether the source answers on a new connection.
-func (l *Live) answers(ctx context.Context) bool {
+// sourceReachable reports whether the source answers on a new connection.
+func (l *Live) sourceReachable(ctx context.Context) bool {
 	ctx, done := context.WithTimeout(ctx, dialTimeout/2)
 	defer done()
-	err := l.ask(ctx)
+	err := l.readInfo(ctx)
 	return err == nil || busy(err)
 }
 
-// start returns the offset to request from the source: the lowest of all targets, or the zero value if any target has
+// startOffset returns the offset to request from the source: the lowest of all targets, or the zero value if any target has
 // none.
-func (l *Live) start() (from streamPosition) {
+func (l *Live) startOffset() (from streamPosition) {
 	for _, t := range l.Routes.Targets {
-		mark, _ := t.Mark()
+		mark, _ := t.ResumePoint()
 		at, ok := parseStreamPosition(mark)
 		if !ok {
 			return streamPosition{}
@@ -228,30 +228,30 @@ func (l *Live) start() (from streamPosition) {
 	return from
 }
 
-// session connects to the source, and imports until that connection ends.
-func (l *Live) session(ctx context.Context) (err error) {
+// runSession connects to the source, and imports until that connection ends.
+func (l *Live) runSession(ctx context.Context) (err error) {
 	if l.locate != nil {
 		if l.Source, err = l.locate(ctx); err != nil {
 			return err
 		}
 	}
-	if err := l.ask(ctx); err != nil {
+	if err := l.readInfo(ctx); err != nil {
 		return err
 	}
 	s := newSpool(l.SpoolDir, l.SpoolMax)
-	defer s.drop(io.ErrClosedPipe)
-	from := l.start()
+	defer s.discard(io.ErrClosedPipe)
+	from := l.startOffset()
 	r, err := follow(ctx, &l.Source, from, s)
 	if err != nil {
 		return err
 	}
 	defer r.close()
 	l.retry.Reset()
-	defer context.AfterFunc(ctx, func() { s.drop(context.Cause(ctx)) })()
+	defer context.AfterFunc(ctx, func() { s.discard(context.Cause(ctx)) })()
 	l.progress.begin(r)
 	defer l.progress.end()
 	r.run()
-	defer l.watch(ctx, s)()
+	defer l.finishWhenCaughtUp(ctx, s)()
 	in := &stream{at: r.at}
 	f := follower{Live: l, replica: r, stream: in, began: r.at.offset, queued: make([][]Command, len(l.Routes.Targets)), old: l.oldSource}
 	if r.full {

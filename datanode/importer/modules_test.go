@@ -71,7 +71,7 @@ func TestLargeModuleValues(t *testing.T) {
 		if got, want := m.ask("DUMP "+key), source.ask("DUMP "+key); got != want {
 			t.Errorf("%s has %d bytes, and differs from the source's %d", key, len(got), len(want))
 		}
-		if _, large := (&Value{Form: rdb.TypeModule, Body: []byte(recordOf(source, key)[2+len(key):])}).large(); !large {
+		if _, large := (&Value{Form: rdb.TypeModule, Body: []byte(recordOf(source, key)[2+len(key):])}).parseIfLarge(); !large {
 			t.Errorf("%s isn't sent by commands", key)
 		}
 	}
@@ -117,7 +117,7 @@ func TestVerifyModules(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	got, err := c.different([]string{"same", "other", "equal", "bits", "capacity"})
+	got, err := c.findDifferences([]string{"same", "other", "equal", "bits", "capacity"})
 	if want := map[string]string{"other": differsValue, "bits": differsValue, "capacity": differsValue}; err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("the differences are %v, %v", got, err)
 	}

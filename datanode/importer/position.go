@@ -57,7 +57,7 @@ func (p position) String() string {
 func (p position) reportLine(names, kinds int) string {
 	report := p.report[:kinds]
 	for _, n := range p.report[kinds:] {
-		report = report.with(Note{Outcome: n.Outcome, Kind: otherKinds, Count: n.Count})
+		report = report.withNote(Note{Outcome: n.Outcome, Kind: otherKinds, Count: n.Count})
 	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "#%d,%d,%d,%s", p.notes, p.pieces, p.of, p.fence)
@@ -76,7 +76,7 @@ func parsePosition(position string) (p position) {
 		position = rest
 		_, _ = fmt.Sscanf(words[0], "%d,%d,%d,%s", &p.notes, &p.pieces, &p.of, &p.fence)
 		for _, word := range words[1:] {
-			p.report = p.report.with(parseNote(word))
+			p.report = p.report.withNote(parseNote(word))
 		}
 	}
 	mark, units, _ := strings.Cut(position, "\n")

@@ -111,8 +111,8 @@ func layout(list []shard) string {
 	return strings.Join(all, "; ")
 }
 
-// cluster imports all shards.
-func (l *Live) cluster(ctx context.Context) error {
+// importCluster imports all shards.
+func (l *Live) importCluster(ctx context.Context) error {
 	if l.Routes.To != nil {
 		return errors.New("a Redis Cluster has one database: give --into, not --map")
 	}
@@ -129,7 +129,7 @@ func (l *Live) cluster(ctx context.Context) error {
 		config := l.Routes.Targets[0].Config
 		config.Name += " " + strconv.Itoa(s.first)
 		one.Routes.Targets = []*Target{{Config: config}}
-		one.Routes.divide(layout(list))
+		one.Routes.assignDigests(layout(list))
 		defer one.Routes.close()
 		targets = append(targets, one.Routes.Targets...)
 		one.locate = func(ctx context.Context) (Address, error) { return l.primaryOf(ctx, s) }
@@ -228,8 +228,8 @@ type shardBarrier struct {
 	over   bool
 }
 
-// ready records whether a shard is caught up, and reports whether all shards have been caught up at the same moment.
-func (t *shardBarrier) ready(l *Live, quiet bool) bool {
+// markCaughtUp records whether a shard is caught up, and reports whether all shards have been caught up at the same moment.
+func (t *shardBarrier) markCaughtUp(l *Live, quiet bool) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	delete(t.quiet, l)

@@ -11,9 +11,9 @@ import (
 	"github.com/atolldb/atoll/internal/respclient"
 )
 
-// refused handles the node's refusal of item i of the oldest batch. It returns nil if the import continues without that
+// handleRefusal handles the node's refusal of item i of the oldest batch. It returns nil if the import continues without that
 // item. A key that is counted as left out is deleted, since the namespace may have an outdated value of it.
-func (t *Target) refused(ctx context.Context, i int, text string) error {
+func (t *Target) handleRefusal(ctx context.Context, i int, text string) error {
 	if len(t.sent) == 0 || i < 0 || i >= len(t.sent[0].items) {
 		return fmt.Errorf("%w: the node refuses item %d with %q", respclient.ErrProtocol, i, text)
 	}
@@ -53,14 +53,14 @@ func (t *Target) refused(ctx context.Context, i int, text string) error {
 				b.leaveOut(i)
 			}
 		}
-		t.deleteFirst(db, r)
+		t.deleteBeforePending(db, r)
 	}
 	return nil
 }
 
-// deleteFirst deletes the key of a rejected value before all unanswered batches. A batch of values can't hold a command, so
+// deleteBeforePending deletes the key of a rejected value before all unanswered batches. A batch of values can't hold a command, so
 // the DEL gets its own batch. That batch doesn't advance the position, and is safe to repeat.
-func (t *Target) deleteFirst(db int, r *Refusal) {
+func (t *Target) deleteBeforePending(db int, r *Refusal) {
 	b := &batch{kind: apply, from: t.stored, to: parsePosition(t.stored), uncounted: 1, reason: r.Text}
 	b.addCommand(deletion(db, r.Key))
 	if len(t.sent) > 0 {

@@ -77,7 +77,7 @@ func follow(ctx context.Context, a *Address, from streamPosition, s *spool) (*re
 // handshake performs the replica's handshake. It waits for each reply, because sources refuse a pipelined PSYNC. It
 // announces no port, so that a Sentinel never picks the importer as a new primary.
 func (r *replica) handshake(ctx context.Context) error {
-	defer r.conn.bound(ctx)()
+	defer r.conn.bindToContext(ctx)()
 	for _, line := range []string{"PING", "REPLCONF capa eof capa psync2", "REPLCONF version 9.0.0"} {
 		_, err := r.conn.Do(ctx, strings.Fields(line)...)
 		reply, answered := errors.AsType[ReplyError](err)
@@ -95,7 +95,7 @@ func (r *replica) handshake(ctx context.Context) error {
 	if err := errors.Join(r.conn.Send("PSYNC", id, offset), r.conn.W.Flush()); err != nil {
 		return err
 	}
-	line, err := r.line()
+	line, err := r.readLine()
 	if err != nil {
 		return err
 	}
@@ -119,8 +119,8 @@ func (r *replica) handshake(ctx context.Context) error {
 	return fmt.Errorf("%w: it answers PSYNC with %.100q", errRefused, line)
 }
 
-// line reads a line, and skips the empty keepalive lines that a source sends while it saves its snapshot.
-func (r *replica) line() (string, error) {
+// readLine reads a line, and skips the empty keepalive lines that a source sends while it saves its snapshot.
+func (r *replica) readLine() (string, error) {
 	for {
 		line, err := r.conn.Line()
 		if err != nil || line != "" {
@@ -133,7 +133,7 @@ const markBytes = 40
 
 // readSnapshotHeader reads the size of the snapshot, or the delimiter that ends it.
 func (r *replica) readSnapshotHeader() (err error) {
-	line, err := r.line()
+	line, err := r.readLine()
 	if err != nil {
 		return err
 	}
@@ -156,7 +156,7 @@ func (r *replica) run() {
 		if err == nil || errors.Is(err, io.ErrUnexpectedEOF) {
 			err = errCut
 		}
-		r.spool.end(err)
+		r.spool.closeWrite(err)
 	})
 	r.runs.Go(func() {
 		tick := time.NewTicker(time.Second)

@@ -27,7 +27,7 @@ const (
 
 // read returns the next command, and advances s.at past it.
 func (s *stream) read() ([][]byte, error) {
-	n, err := s.head('*', streamWordsMax)
+	n, err := s.readHeader('*', streamWordsMax)
 	if err != nil {
 		return nil, err
 	}
@@ -36,11 +36,11 @@ func (s *stream) read() ([][]byte, error) {
 		s.text = nil
 	}
 	for range n {
-		size, err := s.head('$', streamWordMax)
+		size, err := s.readHeader('$', streamWordMax)
 		if err != nil {
 			return nil, err
 		}
-		if err := s.word(size); err != nil {
+		if err := s.readArgument(size); err != nil {
 			return nil, err
 		}
 	}
@@ -53,7 +53,7 @@ func (s *stream) read() ([][]byte, error) {
 	return s.words, nil
 }
 
-func (s *stream) head(kind byte, most int) (int, error) {
+func (s *stream) readHeader(kind byte, most int) (int, error) {
 	for {
 		line, err := s.in.ReadSlice('\n')
 		if s.at.offset += int64(len(line)); err != nil {
@@ -72,8 +72,8 @@ func (s *stream) head(kind byte, most int) (int, error) {
 	}
 }
 
-// word reads an argument. It allocates in steps, because the announced size can't be trusted.
-func (s *stream) word(size int) error {
+// readArgument reads an argument. It allocates in steps, because the announced size can't be trusted.
+func (s *stream) readArgument(size int) error {
 	const step = 1 << 20
 	for left := size; left > 0; {
 		now := min(left, step)

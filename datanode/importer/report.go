@@ -36,8 +36,8 @@ const (
 	otherKinds     = "other"
 )
 
-// with returns the report with a note added to it.
-func (r Report) with(n Note) Report {
+// withNote returns the report with a note added to it.
+func (r Report) withNote(n Note) Report {
 	index := func() int {
 		return slices.IndexFunc(r, func(has Note) bool { return has.Outcome == n.Outcome && has.Kind == n.Kind })
 	}
@@ -72,7 +72,7 @@ func (r Report) Count(o Outcome) (n int64) {
 func ReportOf(targets []*Target) (sum Report) {
 	for _, t := range targets {
 		for _, n := range t.given.report {
-			sum = sum.with(n)
+			sum = sum.withNote(n)
 		}
 	}
 	slices.SortFunc(sum, func(a, b Note) int { return cmp.Or(cmp.Compare(a.Outcome, b.Outcome), cmp.Compare(a.Kind, b.Kind)) })
@@ -101,7 +101,7 @@ func (t *Target) note(o Outcome, kind, name string) {
 		return
 	}
 	t.given.notes++
-	t.given.report = t.given.report.with(newNote(o, kind, name))
+	t.given.report = t.given.report.withNote(newNote(o, kind, name))
 }
 
 // noteRefusal adds a rejected value or command of the oldest batch to the report, as left out.
@@ -110,19 +110,19 @@ func (t *Target) noteRefusal(r *Refusal) {
 	if r.Command != "" {
 		n = newNote(LeftOut, "command refused with "+r.Text, r.Command)
 	}
-	t.noteInSent(n)
+	t.noteInOldestBatch(n)
 }
 
-// noteInSent adds a note about the oldest unanswered batch to the report. Each batch's position has its own copy of the
+// noteInOldestBatch adds a note about the oldest unanswered batch to the report. Each batch's position has its own copy of the
 // report, so all pending batches are updated.
-func (t *Target) noteInSent(n Note) {
-	t.given.report = t.given.report.with(n)
+func (t *Target) noteInOldestBatch(n Note) {
+	t.given.report = t.given.report.withNote(n)
 	pending := t.sent
 	if t.open != nil {
 		pending = append(slices.Clip(pending), t.open)
 	}
 	for i, b := range pending {
-		if b.to.report = b.to.report.with(n); i > 0 {
+		if b.to.report = b.to.report.withNote(n); i > 0 {
 			b.from = pending[i-1].to.String()
 		}
 	}

@@ -31,7 +31,7 @@ func TestReportSurvivesResume(t *testing.T) {
 		if err := target.Open(ctx); err != nil {
 			return err
 		}
-		if _, begun := target.Mark(); !begun {
+		if _, begun := target.ResumePoint(); !begun {
 			if err := target.Begin(ctx, Hold, "load"); err != nil {
 				return err
 			}
@@ -82,7 +82,7 @@ func TestPositions(t *testing.T) {
 	}
 	p := position{mark: strings.Repeat("m", 950), units: 5, notes: 7}
 	for i := range 300 {
-		p.report = p.report.with(newNote(Outcome(i%3), fmt.Sprint("kind, \n", i), strings.Repeat("\xff", 500)))
+		p.report = p.report.withNote(newNote(Outcome(i%3), fmt.Sprint("kind, \n", i), strings.Repeat("\xff", 500)))
 	}
 	text := p.String()
 	got := parsePosition(text)

@@ -73,7 +73,7 @@ func (s *spool) Write(b []byte) (int, error) {
 	if len(s.files) == 0 && s.held < spoolMemory {
 		s.memory = append(s.memory, slices.Clone(b))
 		s.held += int64(len(b))
-	} else if err := s.toFile(b); err != nil {
+	} else if err := s.spillToFile(b); err != nil {
 		s.err = fmt.Errorf("%w: %w", errSpool, err)
 		return 0, s.err
 	}
@@ -86,7 +86,7 @@ func (s *spool) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func (s *spool) toFile(b []byte) error {
+func (s *spool) spillToFile(b []byte) error {
 	n := len(s.files)
 	if n == 0 || s.files[n-1].wrote >= spoolFiles {
 		f, err := os.CreateTemp(s.dir, "atoll-import-")
@@ -138,16 +138,16 @@ func (s *spool) Read(b []byte) (n int, err error) {
 	}
 }
 
-// end makes Read return err once everything that was written has been read.
-func (s *spool) end(err error) {
+// closeWrite makes Read return err once everything that was written has been read.
+func (s *spool) closeWrite(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.err = cmp.Or(s.err, err)
 	s.changed.Broadcast()
 }
 
-// drop ends the spool and discards the unread data.
-func (s *spool) drop(err error) {
+// discard ends the spool and discards the unread data.
+func (s *spool) discard(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, f := range s.files {
@@ -158,9 +158,9 @@ func (s *spool) drop(err error) {
 	s.changed.Broadcast()
 }
 
-// since returns the approximate arrival time of the byte at an offset, and the total bytes received. It forgets earlier
+// arrivalTime returns the approximate arrival time of the byte at an offset, and the total bytes received. It forgets earlier
 // arrival times.
-func (s *spool) since(place int64) (at time.Time, came int64) {
+func (s *spool) arrivalTime(place int64) (at time.Time, came int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for len(s.marks) > 1 && s.marks[0].received <= place {

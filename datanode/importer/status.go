@@ -54,16 +54,16 @@ func (p *progress) end() {
 	p.replica = nil
 }
 
-// follows records that the full sync is complete, and that the import now follows the command stream. bytes is the size
+// markStreaming records that the full sync is complete, and that the import now follows the command stream. bytes is the size
 // of the snapshot.
-func (p *progress) follows(bytes int64) {
+func (p *progress) markStreaming(bytes int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.following, p.bytes = true, bytes
 }
 
-// count records the totals that the targets have imported.
-func (p *progress) count(targets []*Target) {
+// recordTotals records the totals that the targets have imported.
+func (p *progress) recordTotals(targets []*Target) {
 	var sum Counts
 	for _, t := range targets {
 		sum.Keys += t.Done.Keys
@@ -96,7 +96,7 @@ func (l *Live) Status() Status {
 	}
 	s.Phase = "following"
 	place := p.bytes + p.applied.Load() - p.began
-	at, came := p.replica.spool.since(place)
+	at, came := p.replica.spool.arrivalTime(place)
 	if s.LagBytes = came - place; s.LagBytes > 0 {
 		s.Lag = time.Since(at)
 	}
@@ -125,8 +125,8 @@ func sumOf(shards []*Live) (sum Status) {
 // errCluster means that the source is a node of a Redis Cluster.
 var errCluster = errors.New("the source is a node of a Redis Cluster")
 
-// ask reads the source's INFO. A source that refuses INFO is treated as older than Redis 7.
-func (l *Live) ask(ctx context.Context) error {
+// readInfo reads the source's INFO. A source that refuses INFO is treated as older than Redis 7.
+func (l *Live) readInfo(ctx context.Context) error {
 	c, err := l.Source.Dial(ctx)
 	if err != nil {
 		return err
@@ -158,7 +158,7 @@ func (l *Live) ask(ctx context.Context) error {
 func (l *Live) countKeys(info map[string]string) {
 	total := int64(0)
 	for db, keys := range keyspace(info) {
-		if to, err := l.Routes.of(db); err == nil && to.Target >= 0 {
+		if to, err := l.Routes.forDB(db); err == nil && to.Target >= 0 {
 			total += keys
 		}
 	}

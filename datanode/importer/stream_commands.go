@@ -19,13 +19,13 @@ func (f *follower) adaptStreamCommand(name string, words [][]byte) [][]byte {
 	case "XADD", "XTRIM":
 		return f.adaptStreamOptions(words)
 	case "XIDMPRECORD":
-		f.note(LeftOut, lostIdempotency, words)
+		f.queueReportNote(LeftOut, lostIdempotency, words)
 		return nil
 	case "XCFGSET":
-		f.note(LeftOut, "settings of a stream for idempotent producers", words)
+		f.queueReportNote(LeftOut, "settings of a stream for idempotent producers", words)
 		return nil
 	case "XNACK":
-		f.note(Converted, "stream whose entries released by XNACK get a consumer", words)
+		f.queueReportNote(Converted, "stream whose entries released by XNACK get a consumer", words)
 	}
 	return words
 }
@@ -60,7 +60,7 @@ func (f *follower) adaptStreamOptions(words [][]byte) [][]byte {
 		}
 	}
 	if idempotent {
-		f.note(LeftOut, lostIdempotency, words)
+		f.queueReportNote(LeftOut, lostIdempotency, words)
 	}
 	return words
 }

@@ -141,7 +141,7 @@ func (t *Target) takeOver(ctx context.Context) error {
 	at.fence = rand.Text()[:fenceLength]
 	if t.begun {
 		fenced := at.String()
-		if err := t.ask(ctx, []string{"IMPORT", "APPLY", t.Name, t.stored, fenced, "STRICT"}, func() bool { return t.stored == fenced }); err != nil {
+		if err := t.callWithRetry(ctx, []string{"IMPORT", "APPLY", t.Name, t.stored, fenced, "STRICT"}, func() bool { return t.stored == fenced }); err != nil {
 			return err
 		}
 		t.stored = fenced
@@ -159,9 +159,9 @@ func (t *Target) Close() {
 	}
 }
 
-// Mark returns the last mark (the source's resume point) that an earlier run stored. The source resumes there, and the
+// ResumePoint returns the last mark (the source's resume point) that an earlier run stored. The source resumes there, and the
 // Target skips the values and commands that the node already has.
-func (t *Target) Mark() (mark string, begun bool) { return t.given.mark, t.begun }
+func (t *Target) ResumePoint() (mark string, begun bool) { return t.given.mark, t.begun }
 
 // Mode says who else may write to the namespace during an import.
 type Mode int
@@ -212,7 +212,7 @@ func (t *Target) begin(ctx context.Context, mode Mode, mark string) error {
 	if t.Replace {
 		args = append(args, "REPLACE")
 	}
-	if err := t.ask(ctx, args, func() bool { return t.begun && t.stored == position }); err != nil {
+	if err := t.callWithRetry(ctx, args, func() bool { return t.begun && t.stored == position }); err != nil {
 		return err
 	}
 	t.begun, t.stored, t.given, t.skip, t.skipNotes, t.open, t.sent = true, position, to, 0, 0, nil, nil
@@ -227,7 +227,7 @@ func (t *Target) End(ctx context.Context) error { return endAll(ctx, []*Target{t
 // can't be resumed with the others.
 func endAll(ctx context.Context, targets []*Target) error {
 	for _, t := range targets {
-		if err := t.confirm(ctx); err != nil {
+		if err := t.checkPosition(ctx); err != nil {
 			return err
 		}
 	}
@@ -239,26 +239,26 @@ func endAll(ctx context.Context, targets []*Target) error {
 		}
 	}
 	for _, t := range targets {
-		if err := t.ask(ctx, []string{"IMPORT", "END", t.Name, t.stored}, func() bool { return !t.begun }); err != nil {
+		if err := t.callWithRetry(ctx, []string{"IMPORT", "END", t.Name, t.stored}, func() bool { return !t.begun }); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// confirm checks that the node is at the expected position. It is like Flush, but sends at least one batch, which a
+// checkPosition checks that the node is at the expected position. It is like Flush, but sends at least one batch, which a
 // node at another position rejects. IMPORT END alone can't check this: after a reconnect, an import that was lost
 // entirely in a failover looks the same as an import that has ended.
-func (t *Target) confirm(ctx context.Context) error {
+func (t *Target) checkPosition(ctx context.Context) error {
 	if t.open == nil {
-		t.open = &batch{kind: apply, from: t.last(), to: t.given}
+		t.open = &batch{kind: apply, from: t.lastPosition(), to: t.given}
 	}
 	return t.Flush(ctx)
 }
 
-// ask sends a command, and retries until the node replies. If it is unknown whether the command ran, the callback done
+// callWithRetry sends a command, and retries until the node replies. If it is unknown whether the command ran, the callback done
 // decides that from the import's state.
-func (t *Target) ask(ctx context.Context, args []string, done func() bool) error {
+func (t *Target) callWithRetry(ctx context.Context, args []string, done func() bool) error {
 	for {
 		_, err := t.conn.Do(ctx, args...)
 		if err == nil {
@@ -274,23 +274,23 @@ func (t *Target) ask(ctx context.Context, args []string, done func() bool) error
 	}
 }
 
-// Reached records a new mark: a point in the source, after all data passed so far, from which the import can resume.
-func (t *Target) Reached(ctx context.Context, mark string) error {
+// SetResumePoint records a new mark: a point in the source, after all data passed so far, from which the import can resume.
+func (t *Target) SetResumePoint(ctx context.Context, mark string) error {
 	if mark == t.given.mark && t.given.units == 0 && t.given.notes == 0 { // Nothing has happened since this mark.
 		return nil
 	}
 	if t.skip > 0 {
 		return fmt.Errorf("the source has %d fewer values or transactions after the resume point %q than in the earlier run", t.skip, t.given.mark)
 	}
-	if t.moveTo(mark); t.open != nil {
+	if t.setMark(mark); t.open != nil {
 		t.open.to = t.given
 		return t.sendIfFull(ctx)
 	}
 	return nil
 }
 
-// moveTo sets a new mark (the source's resume point), and resets the counters that are relative to the mark.
-func (t *Target) moveTo(mark string) {
+// setMark sets a new mark (the source's resume point), and resets the counters that are relative to the mark.
+func (t *Target) setMark(mark string) {
 	// In the middle of a split value or transaction, keep the note counters, since the source will repeat that item.
 	if t.given.mark, t.given.units = mark, 0; t.given.pieces == 0 {
 		t.given.notes, t.skipNotes = 0, 0
@@ -299,34 +299,34 @@ func (t *Target) moveTo(mark string) {
 
 // Load imports a value. It doesn't retain v.
 func (t *Target) Load(ctx context.Context, v *Value) error {
-	if t.skipUnit() {
+	if t.alreadyImported() {
 		return nil
 	}
 	kind := loadRedis
 	if v.Valkey {
 		kind = loadValkey
 	}
-	if d, large := v.large(); large {
+	if d, large := v.parseIfLarge(); large {
 		return t.loadInPieces(ctx, kind, v, d)
 	}
-	b, err := t.batch(ctx, kind)
+	b, err := t.currentBatch(ctx, kind)
 	if err != nil {
 		return err
 	}
 	b.addValue(v)
-	return t.endUnit(ctx, b)
+	return t.finishItem(ctx, b)
 }
 
 // Apply imports commands as one transaction. Set lenient if some of the commands may have failed at the source. A
 // command that fails is then reported as left out, and the import continues.
 func (t *Target) Apply(ctx context.Context, lenient bool, commands ...Command) error {
-	return t.ApplyTo(ctx, "", lenient, commands...)
+	return t.ApplyWithResumePoint(ctx, "", lenient, commands...)
 }
 
-// ApplyTo is like Apply, but also records mark as the source's resume point after the commands. An empty mark is
+// ApplyWithResumePoint is like Apply, but also records mark as the source's resume point after the commands. An empty mark is
 // ignored.
-func (t *Target) ApplyTo(ctx context.Context, mark string, lenient bool, commands ...Command) error {
-	if t.skipUnit() {
+func (t *Target) ApplyWithResumePoint(ctx context.Context, mark string, lenient bool, commands ...Command) error {
+	if t.alreadyImported() {
 		return nil
 	}
 	kind := apply
@@ -339,7 +339,7 @@ func (t *Target) ApplyTo(ctx context.Context, mark string, lenient bool, command
 			return err
 		}
 	}
-	b, err := t.batch(ctx, kind)
+	b, err := t.currentBatch(ctx, kind)
 	if err != nil {
 		return err
 	}
@@ -348,15 +348,15 @@ func (t *Target) ApplyTo(ctx context.Context, mark string, lenient bool, command
 	}
 	if mark != "" {
 		t.given.pieces = 0
-		t.moveTo(mark)
+		t.setMark(mark)
 		t.given.units = -1
 	}
-	return t.endUnit(ctx, b)
+	return t.finishItem(ctx, b)
 }
 
-// skipUnit reports whether the node already has the next value or transaction from an earlier run. If so, it advances
+// alreadyImported reports whether the node already has the next value or transaction from an earlier run. If so, it advances
 // the position past that item.
-func (t *Target) skipUnit() bool {
+func (t *Target) alreadyImported() bool {
 	if t.skip == 0 {
 		return false
 	}
@@ -365,21 +365,21 @@ func (t *Target) skipUnit() bool {
 	return true
 }
 
-// batch returns the batch that is being filled. A batch holds items of only one kind, so a batch of another kind is
+// currentBatch returns the batch that is being filled. A batch holds items of only one kind, so a batch of another kind is
 // sent first.
-func (t *Target) batch(ctx context.Context, kind batchKind) (*batch, error) {
+func (t *Target) currentBatch(ctx context.Context, kind batchKind) (*batch, error) {
 	if t.open != nil && t.open.kind != kind {
 		if err := t.send(ctx); err != nil {
 			return nil, err
 		}
 	}
 	if t.open == nil {
-		t.open = &batch{kind: kind, from: t.last()}
+		t.open = &batch{kind: kind, from: t.lastPosition()}
 	}
 	return t.open, nil
 }
 
-func (t *Target) endUnit(ctx context.Context, b *batch) error {
+func (t *Target) finishItem(ctx context.Context, b *batch) error {
 	t.given.units++
 	t.given.pieces, t.given.of = 0, 0
 	b.to = t.given
@@ -400,8 +400,8 @@ func (t *Target) sendIfFull(ctx context.Context) error {
 
 // Flush sends all buffered data and the current position, and waits until the node has applied them.
 func (t *Target) Flush(ctx context.Context) error {
-	if t.open == nil && t.given.String() != t.last() {
-		t.open = &batch{kind: apply, from: t.last()} // An empty batch only advances the position.
+	if t.open == nil && t.given.String() != t.lastPosition() {
+		t.open = &batch{kind: apply, from: t.lastPosition()} // An empty batch only advances the position.
 	}
 	if t.open != nil {
 		t.open.to = t.given // Include what was added to the report since the last value or command.
@@ -412,8 +412,8 @@ func (t *Target) Flush(ctx context.Context) error {
 	return t.drain(ctx, 0)
 }
 
-// last returns the position after the last batch.
-func (t *Target) last() string {
+// lastPosition returns the position after the last batch.
+func (t *Target) lastPosition() string {
 	if n := len(t.sent); n > 0 {
 		return t.sent[n-1].to.String()
 	}

@@ -140,7 +140,7 @@ func TestTargetOnce(t *testing.T) {
 		if err := target.Open(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		mark, begun := target.Mark()
+		mark, begun := target.ResumePoint()
 		if !begun {
 			mark = "load"
 			if err := target.Begin(t.Context(), Hold, mark); err != nil {
@@ -157,13 +157,13 @@ func TestTargetOnce(t *testing.T) {
 			}
 			at := 0
 			if _, err := fmt.Sscanf(mark, "at %d", &at); err != nil {
-				if err := target.Reached(t.Context(), "at 0"); err != nil {
+				if err := target.SetResumePoint(t.Context(), "at 0"); err != nil {
 					return err
 				}
 			}
 			for ; at < commands; at++ {
 				if at%100 == 0 {
-					if err := target.Reached(t.Context(), fmt.Sprint("at ", at)); err != nil {
+					if err := target.SetResumePoint(t.Context(), fmt.Sprint("at ", at)); err != nil {
 						return err
 					}
 				}
@@ -219,7 +219,7 @@ func TestTargetRefused(t *testing.T) {
 	load("b", 0)
 	load("b", 0)
 	load("c", 0)
-	if err := errors.Join(target.Reached(ctx, "1"), target.Flush(ctx)); err != nil {
+	if err := errors.Join(target.SetResumePoint(ctx, "1"), target.Flush(ctx)); err != nil {
 		t.Fatal(err)
 	}
 	if err := target.Apply(ctx, false, Command{0, [][]byte{[]byte("NOSUCH"), []byte("x")}}); err != nil {

@@ -105,7 +105,7 @@ func (c *comparison) close() {
 	}
 }
 
-func (c *comparison) differs(key, what string, library bool) {
+func (c *comparison) reportDifference(key, what string, library bool) {
 	c.sum.Different++
 	c.tell(Difference{DB: c.at.DB, Namespace: c.at.Namespace, Key: key, Library: library, What: what})
 }
@@ -131,12 +131,12 @@ func (c *comparison) compareLibraries() error {
 	}
 	for _, name := range slices.Sorted(maps.Keys(want)) {
 		if got[name] != want[name] {
-			c.differs(name, differsValue, true)
+			c.reportDifference(name, differsValue, true)
 		}
 		delete(got, name)
 	}
 	for _, name := range slices.Sorted(maps.Keys(got)) {
-		c.differs(name, differsExtra, true)
+		c.reportDifference(name, differsExtra, true)
 	}
 	return nil
 }
@@ -153,10 +153,10 @@ func (c *comparison) compareDatabases(atSource map[int]int64) error {
 	slices.Sort(dbs)
 	for _, db := range slices.Compact(dbs) {
 		c.at.DB = db
-		to, err := c.Routes.of(db)
+		to, err := c.Routes.forDB(db)
 		switch {
 		case err != nil:
-			c.differs("", fmt.Sprintf("%%s has no such database, and the source has %d keys there", atSource[db]), false)
+			c.reportDifference("", fmt.Sprintf("%%s has no such database, and the source has %d keys there", atSource[db]), false)
 		case to.Target == c.at.Namespace && atSource[db]+here[to.DB] > 0:
 			if err := c.compareDatabase(db, to.DB); err != nil {
 				return err
@@ -172,16 +172,16 @@ func (c *comparison) compareDatabase(from, to int) error {
 	}
 	_, err := c.source.conn.Do(c.ctx, "SELECT", strconv.Itoa(from))
 	if reply, _ := errors.AsType[ReplyError](err); strings.Contains(string(reply), "out of range") {
-		c.differs("", "%s has keys there, and the source has no such database", false)
+		c.reportDifference("", "%s has keys there, and the source has no such database", false)
 		return nil
 	}
 	if err != nil {
 		return fmt.Errorf("select database %d of the source: %w", from, err)
 	}
-	if err := c.walk(c.source, c.different); err != nil {
+	if err := c.walk(c.source, c.findDifferences); err != nil {
 		return err
 	}
-	return c.walk(c.target, c.extra)
+	return c.walk(c.target, c.findExtraKeys)
 }
 
 // compareShards compares the keys of each Redis Cluster shard with the namespace. Keys that exist only in the namespace
@@ -196,7 +196,7 @@ func (c *comparison) compareShards() error {
 		if c.source, err = c.connect(a.Dial); err != nil {
 			return err
 		}
-		if err := c.walk(c.source, c.different); err != nil {
+		if err := c.walk(c.source, c.findDifferences); err != nil {
 			return err
 		}
 	}
@@ -241,7 +241,7 @@ func (c *comparison) walk(side *inspector, check check) error {
 		}
 		maps.Copy(suspects, found)
 		if cursor = string(textOf(page[0])); cursor == "0" || len(suspects) > verifySuspects {
-			if err := c.confirm(suspects, check); err != nil {
+			if err := c.recheck(suspects, check); err != nil {
 				return err
 			}
 			clear(suspects)
@@ -250,8 +250,8 @@ func (c *comparison) walk(side *inspector, check check) error {
 	return nil
 }
 
-// confirm rechecks keys that differed, and reports the keys that differ in every recheck.
-func (c *comparison) confirm(suspects map[string]string, check check) error {
+// recheck rechecks keys that differed, and reports the keys that differ in every recheck.
+func (c *comparison) recheck(suspects map[string]string, check check) error {
 	for try := 0; try < verifyAgain && len(suspects) > 0; try++ {
 		if !retry.Sleep(c.ctx, time.Second) {
 			return context.Cause(c.ctx)
@@ -267,13 +267,13 @@ func (c *comparison) confirm(suspects map[string]string, check check) error {
 		suspects = still
 	}
 	for _, key := range slices.Sorted(maps.Keys(suspects)) {
-		c.differs(key, suspects[key], false)
+		c.reportDifference(key, suspects[key], false)
 	}
 	return nil
 }
 
-// different compares keys of the source with the namespace, and returns the differences.
-func (c *comparison) different(keys []string) (map[string]string, error) {
+// findDifferences compares keys of the source with the namespace, and returns the differences.
+func (c *comparison) findDifferences(keys []string) (map[string]string, error) {
 	want, err := c.source.read(c.ctx, keys)
 	if err != nil {
 		return nil, fmt.Errorf("read the source: %w", err)
@@ -302,13 +302,13 @@ func (c *comparison) different(keys []string) (map[string]string, error) {
 	return found, nil
 }
 
-// extra returns the namespace's keys that the source lacks. Keys that exist on both sides were already compared.
-func (c *comparison) extra(keys []string) (map[string]string, error) {
+// findExtraKeys returns the namespace's keys that the source lacks. Keys that exist on both sides were already compared.
+func (c *comparison) findExtraKeys(keys []string) (map[string]string, error) {
 	found := make(map[string]string)
 	for _, key := range keys {
-		c.source.ask(func(atSource any) {
+		c.source.queueRequest(func(atSource any) {
 			if atSource == "none" {
-				c.target.ask(func(here any) {
+				c.target.queueRequest(func(here any) {
 					if here != "none" {
 						found[key] = differsExtra
 					}

@@ -52,7 +52,7 @@ func newInspector(ctx context.Context, c *Conn, seed maphash.Seed) (*inspector, 
 	return in, err
 }
 
-func (in *inspector) ask(take func(reply any), args ...string) {
+func (in *inspector) queueRequest(take func(reply any), args ...string) {
 	in.queue = append(in.queue, request{args: args, take: take})
 }
 
@@ -60,7 +60,7 @@ func (in *inspector) ask(take func(reply any), args ...string) {
 func (in *inspector) run(ctx context.Context) error {
 	// Small enough that a write never blocks on a server that is waiting for its replies to be read.
 	const pipelineBytes = 64 << 10
-	defer in.conn.bound(ctx)()
+	defer in.conn.bindToContext(ctx)()
 	for len(in.queue) > 0 {
 		var text []byte
 		n := 0
@@ -91,15 +91,15 @@ func (in *inspector) read(ctx context.Context, keys []string) ([]content, error)
 	list := make([]content, len(keys))
 	for i, key := range keys {
 		c := &list[i]
-		in.ask(func(v any) {
+		in.queueRequest(func(v any) {
 			c.kind, _ = v.(string)
-			in.value(c, key)
+			in.readValue(c, key)
 		}, "TYPE", key)
 		command, base := "PEXPIRETIME", int64(0)
 		if !in.expireTime {
 			command, base = "PTTL", time.Now().UnixMilli()
 		}
-		in.ask(func(v any) {
+		in.queueRequest(func(v any) {
 			if ms, _ := v.(int64); ms >= 0 {
 				c.expireMS = base + ms
 			}
@@ -108,21 +108,21 @@ func (in *inspector) read(ctx context.Context, keys []string) ([]content, error)
 	return list, in.run(ctx)
 }
 
-func (in *inspector) value(c *content, key string) {
+func (in *inspector) readValue(c *content, key string) {
 	switch c.kind {
 	case "string":
-		in.text(c, key, 0)
+		in.readString(c, key, 0)
 	case "list", "zset":
-		in.ranked(c, key, 0, firstPage)
+		in.readOrdered(c, key, 0, firstPage)
 	case "set", "hash":
-		in.scanned(c, key, "0", firstPage, make(map[uint64]bool))
+		in.readUnordered(c, key, "0", firstPage, make(map[uint64]bool))
 	case "stream":
-		in.entries(c, key, "-", firstPage)
-		in.groups(c, key)
+		in.readStreamEntries(c, key, "-", firstPage)
+		in.readGroups(c, key)
 	case rdb.ModuleJSON:
-		in.document(c, key)
+		in.readJSON(c, key)
 	case rdb.ModuleBloom:
-		in.filter(c, key)
+		in.readBloom(c, key)
 	}
 }
 
@@ -170,22 +170,22 @@ func (in *inspector) digest(sum uint64, parts ...any) uint64 {
 	return sum
 }
 
-func (in *inspector) text(c *content, key string, from int) {
-	in.ask(func(v any) {
+func (in *inspector) readString(c *content, key string, from int) {
+	in.queueRequest(func(v any) {
 		if c.value = in.digest(c.value, v); len(textOf(v)) == pageBytes {
-			in.text(c, key, from+pageBytes)
+			in.readString(c, key, from+pageBytes)
 		}
 	}, "GETRANGE", key, strconv.Itoa(from), strconv.Itoa(from+pageBytes-1))
 }
 
-// ranked reads a list or a sorted set.
-func (in *inspector) ranked(c *content, key string, from, count int) {
+// readOrdered reads a list or a sorted set.
+func (in *inspector) readOrdered(c *content, key string, from, count int) {
 	args, each := []string{"LRANGE", key, strconv.Itoa(from), strconv.Itoa(from + count - 1)}, 1
 	if c.kind == "zset" {
 		args, each = append(args, "WITHSCORES"), 2
 		args[0] = "ZRANGE"
 	}
-	in.ask(func(v any) {
+	in.queueRequest(func(v any) {
 		list := listOf(v)
 		for i, part := range list {
 			if i%each == 1 { // versions print the same score with different digits
@@ -194,18 +194,18 @@ func (in *inspector) ranked(c *content, key string, from, count int) {
 			c.value = in.digest(c.value, part)
 		}
 		if len(list) == count*each {
-			in.ranked(c, key, from+count, nextPage(count, v))
+			in.readOrdered(c, key, from+count, nextPage(count, v))
 		}
 	}, args...)
 }
 
-// scanned reads a set or a hash, whose elements come in any order, and possibly twice.
-func (in *inspector) scanned(c *content, key, cursor string, count int, seen map[uint64]bool) {
+// readUnordered reads a set or a hash, whose elements come in any order, and possibly twice.
+func (in *inspector) readUnordered(c *content, key, cursor string, count int, seen map[uint64]bool) {
 	command, each := "SSCAN", 1
 	if c.kind == "hash" {
 		command, each = "HSCAN", 2
 	}
-	in.ask(func(v any) {
+	in.queueRequest(func(v any) {
 		page := listOf(v)
 		if len(page) != 2 {
 			return
@@ -219,16 +219,16 @@ func (in *inspector) scanned(c *content, key, cursor string, count int, seen map
 			}
 		}
 		if c.kind == "hash" && in.fieldTimes && len(fields) > 0 {
-			in.times(c, key, fields)
+			in.readFieldExpiries(c, key, fields)
 		}
 		if next := string(textOf(page[0])); next != "0" {
-			in.scanned(c, key, next, nextPage(count, v), seen)
+			in.readUnordered(c, key, next, nextPage(count, v), seen)
 		}
 	}, command, key, cursor, "COUNT", strconv.Itoa(count))
 }
 
-func (in *inspector) times(c *content, key string, fields []string) {
-	in.ask(func(v any) {
+func (in *inspector) readFieldExpiries(c *content, key string, fields []string) {
+	in.queueRequest(func(v any) {
 		for i, at := range listOf(v) {
 			if ms, _ := at.(int64); ms >= 0 && i < len(fields) {
 				c.fieldTimes += in.digest(0, fields[i], ms)
@@ -237,11 +237,11 @@ func (in *inspector) times(c *content, key string, fields []string) {
 	}, append([]string{"HPEXPIRETIME", key, "FIELDS", strconv.Itoa(len(fields))}, fields...)...)
 }
 
-func (in *inspector) entries(c *content, key, from string, count int) {
-	in.ask(func(v any) {
+func (in *inspector) readStreamEntries(c *content, key, from string, count int) {
+	in.queueRequest(func(v any) {
 		c.value = in.digest(c.value, listOf(v)...)
 		if next, more := nextID(v, count); more {
-			in.entries(c, key, next, nextPage(count, v))
+			in.readStreamEntries(c, key, next, nextPage(count, v))
 		}
 	}, "XRANGE", key, from, "+", "COUNT", strconv.Itoa(count))
 }
@@ -262,29 +262,29 @@ func nextID(page any, count int) (id string, more bool) {
 	return fmt.Sprint(ms, "-", seq+1), true
 }
 
-// groups hashes the parts of a stream's consumer groups that Redis replicates. It ignores delivery counts, idle times
+// readGroups hashes the parts of a stream's consumer groups that Redis replicates. It ignores delivery counts, idle times
 // and consumers without pending entries, which differ even between a Redis primary and its replicas.
-func (in *inspector) groups(c *content, key string) {
-	in.ask(func(v any) { c.groups += in.digest(0, fieldsOf(v)["last-generated-id"]) }, "XINFO", "STREAM", key)
-	in.ask(func(v any) {
+func (in *inspector) readGroups(c *content, key string) {
+	in.queueRequest(func(v any) { c.groups += in.digest(0, fieldsOf(v)["last-generated-id"]) }, "XINFO", "STREAM", key)
+	in.queueRequest(func(v any) {
 		for _, group := range listOf(v) {
 			fields := fieldsOf(group)
 			c.groups += in.digest(0, fields["name"], fields["last-delivered-id"])
-			in.pending(c, key, string(textOf(fields["name"])), "-")
+			in.readPending(c, key, string(textOf(fields["name"])), "-")
 		}
 	}, "XINFO", "GROUPS", key)
 }
 
-func (in *inspector) pending(c *content, key, group, from string) {
+func (in *inspector) readPending(c *content, key, group, from string) {
 	const count = 1000
-	in.ask(func(v any) {
+	in.queueRequest(func(v any) {
 		for _, entry := range listOf(v) {
 			if parts := listOf(entry); len(parts) >= 2 { // the id and the consumer
 				c.groups += in.digest(0, group, parts[0], parts[1])
 			}
 		}
 		if next, more := nextID(v, count); more {
-			in.pending(c, key, group, next)
+			in.readPending(c, key, group, next)
 		}
 	}, "XPENDING", key, group, from, "+", strconv.Itoa(count))
 }

@@ -67,19 +67,19 @@ func canonicalNumber(n json.Number, inArray bool) json.Number {
 // 64 MiB, so the server buffers at most about as much as for verifyKeys pages of strings.
 const pipelineDocuments = 8
 
-func (in *inspector) document(c *content, key string) {
+func (in *inspector) readJSON(c *content, key string) {
 	in.documents++
 	in.queue = append(in.queue, request{args: []string{"JSON.GET", key}, large: in.documents%pipelineDocuments == 0, take: func(v any) {
 		c.value = maphash.Bytes(in.seed, CanonicalJSON(textOf(v)))
 	}})
 }
 
-// filter reads a Bloom filter's parameters and bits. Servers differ in the size of their chunks, so the bits are hashed
+// readBloom reads a Bloom filter's parameters and bits. Servers differ in the size of their chunks, so the bits are hashed
 // as one stream.
-func (in *inspector) filter(c *content, key string) {
+func (in *inspector) readBloom(c *content, key string) {
 	sum := new(maphash.Hash)
 	sum.SetSeed(in.seed)
-	in.ask(func(v any) {
+	in.queueRequest(func(v any) {
 		iterator, chunk := bloomChunk(v)
 		h := datatype.BloomHeader(chunk)
 		if h.Check() != nil {
@@ -92,16 +92,16 @@ func (in *inspector) filter(c *content, key string) {
 			f.BitsPerItem = 0 // It is a logarithm, whose last bit depends on the math library.
 			maphash.WriteComparable(sum, f)
 		}
-		in.bits(c, key, iterator, sum, h.Bytes() > pageBytes)
+		in.readBloomBits(c, key, iterator, sum, h.Bytes() > pageBytes)
 	}, "BF.SCANDUMP", key, "0")
 }
 
-func (in *inspector) bits(c *content, key string, iterator int64, sum *maphash.Hash, large bool) {
+func (in *inspector) readBloomBits(c *content, key string, iterator int64, sum *maphash.Hash, large bool) {
 	in.queue = append(in.queue, request{args: []string{"BF.SCANDUMP", key, strconv.FormatInt(iterator, 10)}, large: large, take: func(v any) {
 		next, chunk := bloomChunk(v)
 		_, _ = sum.Write(chunk) // It never fails.
 		if c.value = sum.Sum64(); next > iterator {
-			in.bits(c, key, next, sum, large)
+			in.readBloomBits(c, key, next, sum, large)
 		}
 	}})
 }

@@ -22,7 +22,7 @@ const editsChunk = 8192
 // EntryChecksum returns the checksum of an entry in a store's log, or nil if the log doesn't have it. An unreadable
 // entry is reported to the store, which drops that part of the log or marks itself damaged.
 func EntryChecksum(ctx context.Context, s *store.Store, index uint64) *uint32 {
-	sum, err := s.Log().Sum(index)
+	sum, err := s.Log().EntryChecksum(index)
 	if err != nil {
 		s.LogUnreadable(ctx, index, err)
 	}
@@ -80,7 +80,7 @@ func ServeEdits(s *store.Store, r *atollpb.EditsRequest, stream grpc.ServerStrea
 func eachEdit(ctx context.Context, s *store.Store, after, last uint64, yield func(e *replog.Entry, sum uint32, edit store.Edit) bool) error {
 	return eachEntry(ctx, s, after, last, func(e *replog.Entry, body []byte) (bool, error) {
 		sum, on := replog.Checksum(body), true
-		err := s.Edits(e, func(edit store.Edit) bool {
+		err := s.EachChange(e, func(edit store.Edit) bool {
 			on = yield(e, sum, edit)
 			return on
 		})
@@ -126,9 +126,9 @@ func (m *Manager) dialPrimary() (*primaryClient, error) {
 	return &primaryClient{m, client, primary}, err
 }
 
-// editsSince opens a stream of the keys that the primary has changed after the given entry. It also returns whether the
+// changedKeysSince opens a stream of the keys that the primary has changed after the given entry. It also returns whether the
 // primary's log has that entry. With probe set, the primary only says whether it has the entry.
-func (e *primaryClient) editsSince(ctx context.Context, at Position, probe bool) (grpc.ServerStreamingClient[atollpb.EditsResponse], atollpb.Known, error) {
+func (e *primaryClient) changedKeysSince(ctx context.Context, at Position, probe bool) (grpc.ServerStreamingClient[atollpb.EditsResponse], atollpb.Known, error) {
 	stream, err := e.client.Edits(ctx, &atollpb.EditsRequest{
 		ClusterId: e.m.cfg.ClusterID(), NodeId: e.m.cfg.NodeID, ToNodeId: e.primary, WireVersion: rpc.WireVersion,
 		AfterIndex: at.Index, AfterSum: at.Sum, Probe: probe,
@@ -154,7 +154,7 @@ func (e *primaryClient) findFork(ctx context.Context, s *store.Store) (at Positi
 		}
 		positions[index] = Position{Index: index, Sum: *sum}
 		var k atollpb.Known
-		_, k, err = e.editsSince(ctx, positions[index], true)
+		_, k, err = e.changedKeysSince(ctx, positions[index], true)
 		return k
 	}
 	first := max(st.First, 1) - 1 // A log also knows the checksum of the entry before its first.

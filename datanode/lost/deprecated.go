@@ -1,5 +1,7 @@
 package lost
 
+import "time"
+
 // Deprecated: Use Summary.
 //
 //go:fix inline
@@ -19,3 +21,9 @@ type What = Change
 //
 //go:fix inline
 const Back = Restored
+
+// Deprecated: Use KeyCount.
+func (m *Manager) Keys() uint64 { return m.KeyCount() }
+
+// Deprecated: Use RunMaintenance.
+func (m *Manager) Tidy(now time.Time, short bool) { m.RunMaintenance(now, short) }

@@ -66,10 +66,10 @@ func newForkedFixture(t *testing.T, fs vfs.FS) (*fixture, tail) {
 	k := newFixture(t, fs)
 	k.Fill(0, faultCommon)
 	fork := k.Store.Log().State().Last
-	sum, err := k.Store.Log().Sum(fork)
+	sum, err := k.Store.Log().EntryChecksum(fork)
 	must(t, err)
 	k.Fill(faultCommon, faultCommon+faultLost)
-	found, err := k.m.tailOf(t.Context(), k.Store, Position{Index: fork, Sum: *sum})
+	found, err := k.m.readDivergedTail(t.Context(), k.Store, Position{Index: fork, Sum: *sum})
 	must(t, err)
 	return k, found
 }
@@ -182,7 +182,7 @@ func TestLostListOnABadDisk(t *testing.T) {
 				if err == nil {
 					continue
 				}
-				found, err = k.m.tailOf(t.Context(), k.Store, found.fork)
+				found, err = k.m.readDivergedTail(t.Context(), k.Store, found.fork)
 				must(t, err)
 				must(t, k.m.preserveTail(t.Context(), k.Store, found, "1-90-0", "for the test"))
 				if listed, saved := k.preservedOn(mem); !listed || saved {

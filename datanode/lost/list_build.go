@@ -54,8 +54,8 @@ type tail struct {
 	moves      tailMoves
 }
 
-// tailOf reads the log of s after fork, the last entry shared with the primary, and finds the last change of each key.
-func (m *Manager) tailOf(ctx context.Context, s *store.Store, fork Position) (t tail, err error) {
+// readDivergedTail reads the log of s after fork, the last entry shared with the primary, and finds the last change of each key.
+func (m *Manager) readDivergedTail(ctx context.Context, s *store.Store, fork Position) (t tail, err error) {
 	t = tail{fork: fork, last: s.Log().State().Last, lastChange: make(map[keyID]uint64)}
 	if t.moves, err = movesOf(ctx, s, m.cfg.Views.Current(), fork.Index, t.last); err != nil {
 		return t, err
@@ -161,8 +161,8 @@ func (m *Manager) addKey(w *Writer, from *store.Store, e *replog.Entry, edit sto
 // of all data instead.
 func (m *Manager) preserveAsList(ctx context.Context, s *store.Store, suffix, reason string) (listed bool, err error) {
 	saved, name := divergedPrefix+suffix, lostPrefix+suffix
-	m.setListing(saved)
-	defer m.setListing("")
+	m.setListSource(saved)
+	defer m.setListSource("")
 	about, err := Read(m.cfg.FS, m.cfg.Saves.Path(name))
 	if err == nil { // An earlier attempt built the list, but ended before the data was replaced.
 		return true, m.dropSourceSave(about, saved)
@@ -178,7 +178,7 @@ func (m *Manager) preserveAsList(ctx context.Context, s *store.Store, suffix, re
 	if err != nil || !ok {
 		return false, err
 	}
-	t, err := m.tailOf(ctx, s, fork)
+	t, err := m.readDivergedTail(ctx, s, fork)
 	if err != nil || len(t.lastChange) == 0 && t.truncated {
 		return false, err
 	}

@@ -56,7 +56,7 @@ type Manager struct {
 	cfg       Config
 	lists     lists
 	refresher job.Runner
-	tidied    time.Time // When Tidy last did its work. Only Tidy uses it.
+	tidied    time.Time // When RunMaintenance last did its work. Only RunMaintenance uses it.
 
 	counting sync.Mutex // Keeps an older count from replacing a newer one, and guards listing.
 	diverged atomic.Int64
@@ -72,7 +72,7 @@ type lists struct {
 	markedMoved map[listedNamespace]bool
 
 	// When the primary was last asked which listed keys have changed, and the end offset of this node's log at that
-	// time. Only Tidy uses these fields.
+	// time. Only RunMaintenance uses these fields.
 	refreshed time.Time
 	logEnd    uint64
 }
@@ -80,7 +80,7 @@ type lists struct {
 // keyCounts counts the keys of a list that were not written back.
 type keyCounts struct{ lost, unacknowledged int64 }
 
-// NewManager returns a Manager. The caller calls Tidy periodically, and Close at the end.
+// NewManager returns a Manager. The caller calls RunMaintenance periodically, and Close at the end.
 func NewManager(c Config) *Manager {
 	return &Manager{cfg: c, lists: lists{markedMoved: make(map[listedNamespace]bool)}}
 }

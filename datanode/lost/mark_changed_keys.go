@@ -20,15 +20,15 @@ const (
 	refreshesPerRetention = 4 // The minimum number of refreshes per log retention period, by age and by size.
 )
 
-// Keys returns the number of keys in this node's lists of lost writes that have not been written back. Keys whose
+// KeyCount returns the number of keys in this node's lists of lost writes that have not been written back. Keys whose
 // writes were never acknowledged don't count.
-func (m *Manager) Keys() uint64 { return uint64(m.lists.keys.Load()) }
+func (m *Manager) KeyCount() uint64 { return uint64(m.lists.keys.Load()) }
 
 // countLists updates the number of listed keys, in case a list was built or removed. It does nothing while the lists
 // are locked.
 func (m *Manager) countLists() {
 	l := &m.lists
-	if !l.mu.TryLock() { // Serve recounts before it unlocks, and Tidy calls again later.
+	if !l.mu.TryLock() { // Serve recounts before it unlocks, and RunMaintenance calls again later.
 		return
 	}
 	defer l.mu.Unlock()
@@ -123,7 +123,7 @@ func (m *Manager) refresh(ctx context.Context, list *List) error {
 	// Another failover may have lost the entry list.Seen. In that case, start again from the entry at which this node's
 	// log diverged.
 	for _, from := range [...]Position{list.Seen, list.About.Fork} {
-		stream, known, err := e.editsSince(ctx, from, false)
+		stream, known, err := e.changedKeysSince(ctx, from, false)
 		switch {
 		case err != nil:
 			return fmt.Errorf("ask the primary for changes after entry %d: %w", from.Index, err)

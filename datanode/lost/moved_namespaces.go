@@ -69,7 +69,7 @@ func (m *Manager) placements(from *store.Store, listed map[uint64]uint64) map[ui
 	}
 	placedBy := map[uint64]uint64{}
 	for id := range listed {
-		if move := from.Copy(id).Move; move != 0 {
+		if move := from.CopyState(id).Move; move != 0 {
 			placedBy[id] = move
 		}
 	}

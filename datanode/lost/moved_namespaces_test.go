@@ -29,7 +29,7 @@ func (k *fixture) place(format, move uint64) {
 func (k *fixture) setCopy(states ...placement.Copy) {
 	k.T.Helper()
 	for _, c := range states {
-		must(k.T, k.Store.SetCopy(listedID, 1, k.Store.Copy(listedID), c))
+		must(k.T, k.Store.SetCopyState(listedID, 1, k.Store.CopyState(listedID), c))
 	}
 }
 
@@ -42,7 +42,7 @@ func (k *fixture) arrive(move uint64) {
 func TestTailWithDroppedCopy(t *testing.T) {
 	k, before := newForkedFixture(t, vfs.NewMem())
 	k.setCopy(placement.Copy{SealedBy: 10}, placement.Copy{Phase: placement.Dropped, Move: 10})
-	after, err := k.m.tailOf(t.Context(), k.Store, before.fork)
+	after, err := k.m.readDivergedTail(t.Context(), k.Store, before.fork)
 	if must(t, err); len(before.lastChange) != faultLost || len(after.lastChange) != 0 {
 		t.Errorf("%d keys are lost before the drop, and %d after it", len(before.lastChange), len(after.lastChange))
 	}
@@ -54,7 +54,7 @@ func TestTailWithArrival(t *testing.T) {
 	k.arrive(10)
 	for placedBy, wantSave := range map[uint64]bool{0: false, 10: true} {
 		k.place(formatPlacedBy, placedBy)
-		found, err := k.m.tailOf(t.Context(), k.Store, found.fork)
+		found, err := k.m.readDivergedTail(t.Context(), k.Store, found.fork)
 		if must(t, err); found.truncated != wantSave {
 			t.Errorf("placed by %d: the save is kept: %t", placedBy, found.truncated)
 		}
@@ -72,7 +72,7 @@ func TestMovesMakeKeysUnknown(t *testing.T) {
 		k.place(c.format, 10)
 		fork := Position{Index: k.Store.Log().State().Last}
 		k.Fill(0, faultLost)
-		found, err := k.m.tailOf(t.Context(), k.Store, fork)
+		found, err := k.m.readDivergedTail(t.Context(), k.Store, fork)
 		must(t, err)
 		must(t, k.m.preserveTail(t.Context(), k.Store, found, "1", "for the test"))
 

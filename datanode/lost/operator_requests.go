@@ -149,7 +149,7 @@ func (w *listWalk) walk(names []string) error {
 		}
 		if i < len(names)-1 && w.request.GetOp() != atollpb.LostOp_LOST_OP_LIST {
 			for k := range w.list.Len() {
-				if w.list.State(k) != Unacknowledged || w.copying() || w.request.GetOverwrite() { // Otherwise it isn't written.
+				if w.list.State(k) != Unacknowledged || w.isCopying() || w.request.GetOverwrite() { // Otherwise it isn't written.
 					w.newer[w.list.Hash(k)] = true
 				}
 			}
@@ -170,7 +170,7 @@ func (w *listWalk) walkList(name string, from int, done bool) (err error) {
 			w.out.Next = fmt.Sprintf("%s/%d", name, i)
 			break
 		}
-		if err := w.key(i); err != nil {
+		if err := w.processKey(i); err != nil {
 			return errors.Join(err, w.list.Save())
 		}
 	}
@@ -182,7 +182,7 @@ func (w *listWalk) walkList(name string, from int, done bool) (err error) {
 	return err
 }
 
-func (w *listWalk) key(i int) error {
+func (w *listWalk) processKey(i int) error {
 	k, err := w.list.Key(i, false)
 	if ns := w.request.GetNamespaceId(); err != nil || ns != 0 && ns != k.Namespace {
 		return err
@@ -214,13 +214,13 @@ func (w *listWalk) preview(i int, k Key) (string, error) {
 	return w.m.cfg.Values.Preview(k.Value)
 }
 
-// copying reports whether the lost values are being copied into another namespace. Copying doesn't restore the original
+// isCopying reports whether the lost values are being copied into another namespace. Copying doesn't restore the original
 // keys, so their states in the list don't change.
-func (w *listWalk) copying() bool { return w.request.GetOp() == atollpb.LostOp_LOST_OP_COPY }
+func (w *listWalk) isCopying() bool { return w.request.GetOp() == atollpb.LostOp_LOST_OP_COPY }
 
 // destination returns the namespace that a key is written to.
 func (w *listWalk) destination(k Key) uint64 {
-	if w.copying() {
+	if w.isCopying() {
 		return w.request.GetIntoNamespaceId()
 	}
 	return k.Namespace
@@ -246,7 +246,7 @@ func (w *listWalk) report(i int, k Key, refused string) *atollpb.LostKey {
 // restore adds key i to the next write-back batch, or reports the key if it can't be written back.
 func (w *listWalk) restore(i int, k Key) error {
 	switch {
-	case w.list.State(i) == Restored && !w.copying():
+	case w.list.State(i) == Restored && !w.isCopying():
 		return nil
 	case w.newer[w.list.Hash(i)]: // Only a key's latest lost write is restored or copied.
 		w.report(i, k, "")
@@ -291,7 +291,7 @@ func (w *listWalk) writeKeys(batch []int) error {
 		}
 		r.Keys = append(r.Keys, &atollpb.LostValue{
 			NamespaceId: w.destination(k), Db: uint32(k.DB), Key: k.Name, Removed: k.What == Removed, Dump: k.Value, ExpireMs: k.ExpireMS,
-			Overwrite: w.request.GetOverwrite(), Changed: w.copying() || w.list.State(i) != Unchanged, IfAbsent: w.copying(),
+			Overwrite: w.request.GetOverwrite(), Changed: w.isCopying() || w.list.State(i) != Unchanged, IfAbsent: w.isCopying(),
 			PlacedBy: w.list.About.PlacedBy[k.Namespace],
 		})
 	}
@@ -316,7 +316,7 @@ func (w *listWalk) recordResults(batch []int, got *atollpb.PutBackResponse) erro
 		i, refused := batch[at], got.GetRefusals()[uint32(at)]
 		switch result {
 		case atollpb.PutBackResult_PUT_BACK_RESULT_DONE, atollpb.PutBackResult_PUT_BACK_RESULT_SAME:
-			if !w.copying() {
+			if !w.isCopying() {
 				w.list.Set(i, Restored)
 			}
 			if err := w.count(i); err != nil {
@@ -324,7 +324,7 @@ func (w *listWalk) recordResults(batch []int, got *atollpb.PutBackResponse) erro
 			}
 			continue
 		case atollpb.PutBackResult_PUT_BACK_RESULT_CHANGED:
-			if w.copying() {
+			if w.isCopying() {
 				refused = "the destination has another value for this key"
 			} else if w.list.State(i) == Unchanged && got.GetKnown() == atollpb.Known_KNOWN_SAME {
 				w.list.Set(i, Changed)
@@ -337,15 +337,15 @@ func (w *listWalk) recordResults(batch []int, got *atollpb.PutBackResponse) erro
 			return err
 		}
 		if refused == "" && w.list.State(i) == Unknown {
-			refused = w.whyUnknown(k)
+			refused = w.unknownReason(k)
 		}
 		w.report(i, k, refused)
 	}
 	return nil
 }
 
-// whyUnknown returns the reason why a key in the state Unknown was not written back.
-func (w *listWalk) whyUnknown(k Key) string {
+// unknownReason returns the reason why a key in the state Unknown was not written back.
+func (w *listWalk) unknownReason(k Key) string {
 	if hasMoved(w.view, &w.list.About, k.Namespace) {
 		return errMoved.Error()
 	}

@@ -88,7 +88,7 @@ func (m *Manager) saveOnce(ctx context.Context, s *store.Store, name string) (ma
 	}
 	defer m.cfg.Saves.Release()
 	// Keep at most one snapshot that was only taken as a precaution before a full sync.
-	if _, err := m.dropReplaced(nil); err != nil {
+	if _, err := m.dropPrecautionSaves(nil); err != nil {
 		return false, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, preserveMax)
@@ -109,17 +109,17 @@ func (m *Manager) countAll() {
 	m.countLists()
 }
 
-// setListing records the name of the save from which a list is being built, or "" when that is done.
-func (m *Manager) setListing(name string) {
+// setListSource records the name of the save from which a list is being built, or "" when that is done.
+func (m *Manager) setListSource(name string) {
 	m.counting.Lock()
 	m.listing = name
 	m.counting.Unlock()
 	m.countAll()
 }
 
-// dropReplaced removes the snapshots that were only taken as a precaution before a full sync (prefix "replaced-"), and
+// dropPrecautionSaves removes the snapshots that were only taken as a precaution before a full sync (prefix "replaced-"), and
 // reports whether it removed any. If the parameter now is not nil, snapshots of that store's current state are spared.
-func (m *Manager) dropReplaced(now *store.Store) (dropped bool, err error) {
+func (m *Manager) dropPrecautionSaves(now *store.Store) (dropped bool, err error) {
 	for _, name := range m.cfg.Saves.Names(replacedPrefix) {
 		if now != nil && strings.HasPrefix(name, namePrefix(now, replacedPrefix)) {
 			continue
@@ -148,18 +148,18 @@ func (m *Manager) FreeSpace(need uint64) (free uint64, enough bool) {
 		return free, false
 	}
 	defer m.cfg.Saves.Release()
-	dropped, err := m.dropReplaced(m.cfg.Store())
+	dropped, err := m.dropPrecautionSaves(m.cfg.Store())
 	if err != nil {
 		m.cfg.Logger.Error("remove the data that was kept before a full sync", "err", err)
 	}
 	return free, dropped && fits()
 }
 
-// Tidy does the periodic work, at most every tidyEvery. It recounts the lists of lost writes and the snapshots, which
+// RunMaintenance does the periodic work, at most every tidyEvery. It recounts the lists of lost writes and the snapshots, which
 // an operator may have removed. When due, it asks the primary which listed keys have changed. It removes the expired
 // precautionary snapshots from earlier full syncs. If short is set, the disk is full, and it removes those snapshots
 // regardless of age.
-func (m *Manager) Tidy(now time.Time, short bool) {
+func (m *Manager) RunMaintenance(now time.Time, short bool) {
 	if now.Sub(m.tidied) < tidyEvery {
 		return
 	}

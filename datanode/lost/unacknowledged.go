@@ -95,7 +95,7 @@ func (f failover) neverAcknowledged(e *replog.Entry, namespace uint64) bool {
 	// If the whole in-sync set has rebooted, a power cut or an older disk may have lost acknowledged writes, which a node
 	// outside the set still has. That is ruled out if the former primary has not rebooted, or is this node and so has the entry.
 	before := f.record.Before
-	return before.Epoch == e.Epoch && (before.Primary.Node == f.self || !f.record.Marked(before.Primary))
+	return before.Epoch == e.Epoch && (before.Primary.Node == f.self || !f.record.IsStale(before.Primary))
 }
 
 // durabilityAt returns a namespace's durability when an entry was written, or 0 if it may have changed around or after that

@@ -74,7 +74,7 @@ func TestIncompleteListCountsAsLost(t *testing.T) {
 		group.Record{
 			History: "h", Epoch: 2, Epochs: []group.EpochStart{{Epoch: 1, Index: 1}, {Epoch: 2, Index: fork.Index + 1}}, Before: group.Term{Epoch: 1, Primary: a},
 			Primary: b, InSync: []group.Member{b}, Nodes: []group.Node{{Member: a}, {Member: b}},
-		}.Put(g)
+		}.WriteProto(g)
 		change, err := new(tenant.Assembler).Add(&atollpb.ViewFrame{
 			Full: true, Last: true, Revision: 2, Groups: []*atollpb.Group{g},
 			Cluster:    &atollpb.ClusterInfo{ClusterId: "c", MetadataHistoryId: "m", TokenKey: make([]byte, 32), DefaultNamespaceId: listedID, FormatVersion: unacknowledgedFormat},
@@ -84,12 +84,12 @@ func TestIncompleteListCountsAsLost(t *testing.T) {
 		_, err = k.Views.Install(change)
 		must(t, err)
 
-		found, err := k.m.tailOf(t.Context(), k.Store, fork)
+		found, err := k.m.readDivergedTail(t.Context(), k.Store, fork)
 		must(t, err)
 		found.truncated = truncated
 		must(t, k.m.preserveTail(t.Context(), k.Store, found, "1", "for the test"))
 		k.m.countAll()
-		if got := (keyCounts{int64(k.m.Keys()), int64(k.m.UnacknowledgedKeys())}); got != want {
+		if got := (keyCounts{int64(k.m.KeyCount()), int64(k.m.UnacknowledgedKeys())}); got != want {
 			t.Errorf("truncated %t: %+v, want %+v", truncated, got, want)
 		}
 	}

@@ -27,7 +27,7 @@ func (m *Manager) WriteBack(ctx context.Context, s *store.Store, r *atollpb.PutB
 			return nil, status.FromContextError(ctx.Err()).Err()
 		}
 		result, refused := atollpb.PutBackResult_PUT_BACK_RESULT_REFUSED, "the namespace has moved to another group, or is being moved"
-		if s.Copy(v.GetNamespaceId()).Writable() == nil {
+		if s.CopyState(v.GetNamespaceId()).CheckWritable() == nil {
 			result, refused = m.cfg.Values.Write(ctx, v, func() (bool, error) { return seen.changed(ctx, v) })
 		}
 		out.Results = append(out.Results, result)
@@ -74,7 +74,7 @@ func editsOf(v *atollpb.LostValue) (key, db store.Edit) {
 // changed reports whether v's key has been changed. It first reads the log entries that were appended since the last
 // call. It returns errMoved if the log can't tell, because another group may have served the namespace.
 func (n *changeTracker) changed(ctx context.Context, v *atollpb.LostValue) (bool, error) {
-	if n.store.Copy(v.GetNamespaceId()).Move != v.GetPlacedBy() {
+	if n.store.CopyState(v.GetNamespaceId()).Move != v.GetPlacedBy() {
 		return true, errMoved
 	}
 	if n.unknown {

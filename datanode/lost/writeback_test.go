@@ -38,8 +38,8 @@ func TestWriteBackAfterAMove(t *testing.T) {
 		{placement.Copy{Move: 20}, 0, atollpb.PutBackResult_PUT_BACK_RESULT_REFUSED},
 		{placement.Copy{Move: 20}, 20, atollpb.PutBackResult_PUT_BACK_RESULT_DONE},
 	} {
-		if c.rows != s.Copy(7) {
-			must(t, s.SetCopy(7, 1, s.Copy(7), c.rows))
+		if c.rows != s.CopyState(7) {
+			must(t, s.SetCopyState(7, 1, s.CopyState(7), c.rows))
 		}
 		r.Keys[0].PlacedBy = c.placedBy
 		out, err := m.WriteBack(t.Context(), s, r)

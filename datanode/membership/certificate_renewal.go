@@ -44,7 +44,7 @@ func (r *Renewer) Run(ctx context.Context) {
 		pause, seen := renewEvery, r.authorities()
 		if err := r.renewOnce(ctx); err != nil && ctx.Err() == nil {
 			pause = backoff.Next()
-			if tell, times := failing.Failed(time.Now(), err.Error()); tell {
+			if tell, times := failing.RecordFailure(time.Now(), err.Error()); tell {
 				r.Log.Warn("can't renew this node's certificate; retrying", "until", r.Certificate.NotAfter().UTC(), "err", err, "times", times)
 			}
 		} else {
@@ -98,11 +98,11 @@ func (r *Renewer) renewOnce(ctx context.Context) error {
 	if changed {
 		r.Log.Info("read this node's certificate again", "until", id.NotAfter().UTC())
 	}
-	if err := id.Trust(r.authorities()); err != nil {
+	if err := id.RestrictTrust(r.authorities()); err != nil {
 		return err
 	}
 	next := r.nextAuthority()
-	if !id.Due() && next == nil {
+	if !id.NeedsRenewal() && next == nil {
 		return nil
 	}
 	var reply *atollpb.RenewResponse

@@ -105,8 +105,8 @@ func (i *Identity) Incarnation() string { return i.record.Incarnation }
 // ClusterID is empty before the node has joined.
 func (i *Identity) ClusterID() string { return *i.cluster.Load() }
 
-// Joined returns the response to the node's last successful join, or an empty response. The caller must not modify it.
-func (i *Identity) Joined() *atollpb.JoinResponse { return i.joined.Load() }
+// LastJoin returns the response to the node's last successful join, or an empty response. The caller must not modify it.
+func (i *Identity) LastJoin() *atollpb.JoinResponse { return i.joined.Load() }
 
 // HasData reports whether the disk holds a store.
 func (i *Identity) HasData() bool {
@@ -115,9 +115,9 @@ func (i *Identity) HasData() bool {
 	return i.record.HasData
 }
 
-// NoteData durably records that the data directory has a store. If the store is missing later, that is treated as
+// RecordHasData durably records that the data directory has a store. If the store is missing later, that is treated as
 // damage and not as a first start.
-func (i *Identity) NoteData() error {
+func (i *Identity) RecordHasData() error {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if i.record.HasData {
@@ -127,8 +127,8 @@ func (i *Identity) NoteData() error {
 	return i.record.save(i.dir)
 }
 
-// NoteJoined durably records the response to a join, so that the node can start while the metadata service is down.
-func (i *Identity) NoteJoined(r *atollpb.JoinResponse) error {
+// RecordJoined durably records the response to a join, so that the node can start while the metadata service is down.
+func (i *Identity) RecordJoined(r *atollpb.JoinResponse) error {
 	raw, err := protojson.Marshal(r)
 	if err != nil {
 		return err
@@ -146,15 +146,15 @@ func (i *Identity) NoteJoined(r *atollpb.JoinResponse) error {
 	return nil
 }
 
-// Removed reports whether NoteRemoved was called since the node last joined.
+// Removed reports whether RecordRemoved was called since the node last joined.
 func (i *Identity) Removed() bool {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	return i.record.Removed
 }
 
-// NoteRemoved durably records that the node was removed from the cluster.
-func (i *Identity) NoteRemoved() error {
+// RecordRemoved durably records that the node was removed from the cluster.
+func (i *Identity) RecordRemoved() error {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	i.record.Removed = true

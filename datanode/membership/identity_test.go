@@ -18,7 +18,7 @@ func TestDamagedIdentity(t *testing.T) {
 	dir := t.TempDir()
 	id, err := OpenIdentity(dir, "n1")
 	if err == nil {
-		err = errors.Join(id.NoteJoined(&atollpb.JoinResponse{ClusterId: "c", Revision: 7}), id.NoteData())
+		err = errors.Join(id.RecordJoined(&atollpb.JoinResponse{ClusterId: "c", Revision: 7}), id.RecordHasData())
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -35,7 +35,7 @@ type Registration struct {
 	Request func() *atollpb.JoinRequest
 	// Enlisted reports whether the view has the node's current registration, including its boot ID.
 	Enlisted func(*tenant.View) bool
-	// KeepJoining makes Arrive retry after a refusal instead of returning it.
+	// KeepJoining makes JoinWithRetry retry after a refusal instead of returning it.
 	KeepJoining bool
 	// TimeoutScale multiplies idInUseTimeout. That timeout must exceed the time that the metadata service takes to
 	// notice a stopped node.
@@ -58,10 +58,10 @@ func (r *Registration) Join(ctx context.Context) (reply *atollpb.JoinResponse, e
 	return reply, err
 }
 
-// Arrive retries Join until it succeeds, and stores the response in the identity. It returns nil, nil if ctx ends, or
+// JoinWithRetry retries Join until it succeeds, and stores the response in the identity. It returns nil, nil if ctx ends, or
 // if impatient is set and no attempt succeeds within joinTimeout. While another process uses the node's ID, it waits
 // for up to idInUseTimeout. It returns an error if the cluster refuses the node.
-func (r *Registration) Arrive(ctx context.Context, impatient bool) (*atollpb.JoinResponse, error) {
+func (r *Registration) JoinWithRetry(ctx context.Context, impatient bool) (*atollpb.JoinResponse, error) {
 	began, warned, reason := time.Now(), false, ""
 	var inUse time.Time // Since when another process has been using this node's ID.
 	backoff := retry.Backoff{Min: 20 * time.Millisecond, Max: joinRetryMax}
@@ -73,10 +73,10 @@ func (r *Registration) Arrive(ctx context.Context, impatient bool) (*atollpb.Joi
 		} else if inUse.IsZero() {
 			inUse = time.Now()
 		}
-		no := Refused(err) || taken && time.Since(inUse) > r.TimeoutScale.Of(idInUseTimeout)
+		no := Refused(err) || taken && time.Since(inUse) > r.TimeoutScale.Scale(idInUseTimeout)
 		switch {
 		case err == nil:
-			if err := r.Identity.NoteJoined(reply); err != nil {
+			if err := r.Identity.RecordJoined(reply); err != nil {
 				return nil, err
 			}
 			r.Log.Info("joined the cluster", "cluster_id", reply.GetClusterId(), "node_id", r.Identity.NodeID(),
@@ -105,22 +105,22 @@ func (r *Registration) Arrive(ctx context.Context, impatient bool) (*atollpb.Joi
 	}
 }
 
-// Stay watches the view until ctx ends, and joins again whenever the node's registration is out of date:
+// KeepRegistered watches the view until ctx ends, and joins again whenever the node's registration is out of date:
 //
 //   - The view has another address for this node. Either the metadata was restored from before the node moved, or
 //     another process runs on a copy of this data directory. In the second case one of the two processes must exit.
 //   - The view lacks the node's boot ID or TLS address. The cluster records them only once all nodes run a release that
 //     reports them.
-func (r *Registration) Stay(ctx context.Context) error {
+func (r *Registration) KeepRegistered(ctx context.Context) error {
 	for v := range r.Views.Updates(ctx) {
-		if ctx.Err() != nil || v == nil || v.Revision() < r.Identity.Joined().GetRevision() {
+		if ctx.Err() != nil || v == nil || v.Revision() < r.Identity.LastJoin().GetRevision() {
 			continue
 		}
 		at := v.Node(r.Identity.NodeID())
 		moved := at.GetClusterAddr() != r.ClusterAddr
 		if at.GetIncarnation() == r.Identity.Incarnation() && (moved || !r.Enlisted(v)) {
 			r.Log.Warn("this node's registration is out of date; joining again", "addr", at.GetClusterAddr())
-			if _, err := r.Arrive(ctx, false); err != nil {
+			if _, err := r.JoinWithRetry(ctx, false); err != nil {
 				return err
 			}
 		}

@@ -110,11 +110,11 @@ func (c *Client) Call(ctx context.Context, f func(context.Context, atollpb.Metad
 // Try is like Call, but after an error it also reports whether the call may have taken effect, because it reached a
 // node that didn't refuse it.
 func (c *Client) Try(ctx context.Context, f func(context.Context, atollpb.MetadataClient) error) (maybe bool, err error) {
-	return c.TryFor(ctx, callTimeout, f)
+	return c.TryWithTimeout(ctx, callTimeout, f)
 }
 
-// TryFor is like Try, with the given timeout for each attempt.
-func (c *Client) TryFor(ctx context.Context, each time.Duration, f func(context.Context, atollpb.MetadataClient) error) (maybe bool, err error) {
+// TryWithTimeout is like Try, with the given timeout for each attempt.
+func (c *Client) TryWithTimeout(ctx context.Context, each time.Duration, f func(context.Context, atollpb.MetadataClient) error) (maybe bool, err error) {
 	return c.tryConn(ctx, each, func(ctx context.Context, p probe) error { return f(ctx, atollpb.NewMetadataClient(p)) })
 }
 
@@ -127,7 +127,7 @@ func (c *Client) ChangeMove(ctx context.Context, r *atollpb.ChangeMoveRequest) (
 	return reply, err
 }
 
-// tryConn is like TryFor, for any gRPC service of the metadata nodes.
+// tryConn is like TryWithTimeout, for any gRPC service of the metadata nodes.
 func (c *Client) tryConn(ctx context.Context, each time.Duration, f func(context.Context, probe) error) (maybe bool, err error) {
 	errs := errNoMetadata
 	list := c.addresses()

@@ -49,8 +49,8 @@ type heardLiveness struct {
 	at time.Time
 }
 
-// Within returns the leader's last answer, or nil if there was none in the last ageMax. The caller must not change it.
-func (l *Liveness) Within(ageMax time.Duration) *atollpb.Liveness {
+// RecentAnswer returns the leader's last answer, or nil if there was none in the last ageMax. The caller must not change it.
+func (l *Liveness) RecentAnswer(ageMax time.Duration) *atollpb.Liveness {
 	if last := l.last.Load(); last != nil && time.Since(last.at) <= ageMax {
 		return last.Liveness
 	}
@@ -69,7 +69,7 @@ func (r *Reporter) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		changed := r.Views.Changed()
 		report := r.Subject.Report()
-		if r.urgent(sent, report) || time.Since(at) >= reportEvery {
+		if r.isUrgent(sent, report) || time.Since(at) >= reportEvery {
 			// The totals require a pass over all namespaces, so compute them at most once per reportEvery.
 			if sent == nil || time.Since(summed) >= reportEvery {
 				r.Subject.AddTotals(report)
@@ -101,9 +101,9 @@ func (r *Reporter) Run(ctx context.Context) {
 	}
 }
 
-// urgent reports whether the new report differs from the last one sent in a field that the metadata leader may be
+// isUrgent reports whether the new report differs from the last one sent in a field that the metadata leader may be
 // waiting for.
-func (r *Reporter) urgent(sent, now *atollpb.NodeReport) bool {
+func (r *Reporter) isUrgent(sent, now *atollpb.NodeReport) bool {
 	return sent == nil || sent.GetViewRevision() != now.GetViewRevision() || sent.GetState() != now.GetState() ||
 		sent.GetQuiescedRevision() != now.GetQuiescedRevision() || sent.GetWritten().GetEpoch() != now.GetWritten().GetEpoch() ||
 		sent.GetNote() != now.GetNote() || !slices.Equal(sent.GetPurgedNamespaces(), now.GetPurgedNamespaces()) ||

@@ -122,7 +122,7 @@ func TestUrgent(t *testing.T) {
 		now := &atollpb.NodeReport{ViewRevision: 3, State: atollpb.NodeState_NODE_STATE_SERVING, AppliedIndex: 7}
 		c.change(now)
 		r := Reporter{Subject: &busy{awaited: c.awaited}}
-		if got := r.urgent(told, now); got != c.urgent {
+		if got := r.isUrgent(told, now); got != c.urgent {
 			t.Errorf("%s has changed: urgent %v, want %v", c.what, got, c.urgent)
 		}
 	}

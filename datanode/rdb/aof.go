@@ -234,10 +234,10 @@ func (r *Reader) nextAOFRecord() (rec Record, err error) {
 			return Record{}, io.EOF
 		}
 		if b, _ := r.in.Peek(1); len(b) == 1 && b[0] == '#' { // A timestamp annotation.
-			r.line()
+			r.readLine()
 			continue
 		}
-		if r.command(&rec); r.dec.Err != nil {
+		if r.readCommand(&rec); r.dec.Err != nil {
 			break
 		}
 		if r.valid = true; len(rec.Args) != 2 || !strings.EqualFold(string(rec.Args[0]), "select") {

@@ -11,20 +11,20 @@ import (
 // argCost is the memory overhead of one argument in bytes, not counting its text.
 const argCost = 32
 
-// command reads a command in RESP: an array of bulk strings.
-func (r *Reader) command(rec *Record) bool {
-	n := r.count('*')
+// readCommand reads a command in RESP: an array of bulk strings.
+func (r *Reader) readCommand(rec *Record) bool {
+	n := r.readCount('*')
 	r.raw, r.args = r.raw[:0], r.args[:0]
 	var ends []int
 	for ; n > 0 && r.dec.Err == nil; n-- {
-		size := r.count('$')
+		size := r.readCount('$')
 		if r.dec.Err == nil && (size > int64(r.max) || size+int64(len(r.raw))+argCost*int64(len(ends)) > int64(r.max)) {
 			r.dec.Err = fmt.Errorf("%w: at byte %d: a command, the bound is %d bytes", ErrTooLarge, r.read, r.max)
 		}
 		if r.dec.Err != nil {
 			return true
 		}
-		r.append(&r.raw, uint64(size))
+		r.readAppend(&r.raw, uint64(size))
 		if ends = append(ends, len(r.raw)); !bytes.Equal(r.take(2), []byte("\r\n")) {
 			r.fail("a word of a command isn't followed by a new line")
 		}
@@ -38,9 +38,9 @@ func (r *Reader) command(rec *Record) bool {
 	return true
 }
 
-// count reads a RESP header line of the given type, and returns its number.
-func (r *Reader) count(mark byte) int64 {
-	line := r.line()
+// readCount reads a RESP header line of the given type, and returns its number.
+func (r *Reader) readCount(mark byte) int64 {
+	line := r.readLine()
 	if r.dec.Err != nil {
 		return 0
 	}
@@ -53,8 +53,8 @@ func (r *Reader) count(mark byte) int64 {
 	return 0
 }
 
-// line reads a line, and returns it without its end. It is valid until something else is read.
-func (r *Reader) line() []byte {
+// readLine reads a line, and returns it without its end. It is valid until something else is read.
+func (r *Reader) readLine() []byte {
 	line, err := r.in.ReadSlice('\n')
 	r.read += int64(len(line))
 	if errors.Is(err, bufio.ErrBufferFull) {
@@ -62,7 +62,7 @@ func (r *Reader) line() []byte {
 		return nil
 	}
 	if r.sum = Sum(r.sum, line); err != nil {
-		r.ended(err)
+		r.setInputError(err)
 		return nil
 	}
 	return bytes.TrimSuffix(line[:len(line)-1], []byte("\r"))

@@ -129,8 +129,8 @@ func AppendLength(dst []byte, n uint64) []byte {
 	return binary.BigEndian.AppendUint64(append(dst, 0x81), n)
 }
 
-// count reads the number of items that follow. It fails if a payload has fewer bytes left than that.
-func (d *Decoder) count() uint64 {
+// readCount reads the number of items that follow. It fails if a payload has fewer bytes left than that.
+func (d *Decoder) readCount() uint64 {
 	n := d.Length()
 	if d.file == nil && n > uint64(len(d.Rest)) {
 		d.Fail()
@@ -141,7 +141,7 @@ func (d *Decoder) count() uint64 {
 
 // repeat reads a count, and calls item that many times or until the decoder stops.
 func (d *Decoder) repeat(item func()) {
-	for n := d.count(); n > 0 && d.Err == nil; n-- {
+	for n := d.readCount(); n > 0 && d.Err == nil; n-- {
 		item()
 	}
 }
@@ -227,7 +227,7 @@ func (d *Decoder) Elements(t Type, visit func(Element) error) {
 	}
 	n := uint64(1)
 	if t != TypeString && !e.Packed || t == TypeQuicklist || t == TypeQuicklist2 {
-		n = d.count()
+		n = d.readCount()
 	}
 	for ; n > 0 && d.Err == nil; n-- {
 		if l.TTL == TTLBefore {
@@ -246,7 +246,7 @@ func (d *Decoder) Elements(t Type, visit func(Element) error) {
 		case t == TypeZSet:
 			e.Score = math.Float64frombits(d.Uint(8))
 		case t == TypeZSetText:
-			e.Score, e.ScoreText = d.textScore()
+			e.Score, e.ScoreText = d.readTextScore()
 		}
 		if l.TTL == TTLAfter {
 			e.TTL = d.Uint(8)
@@ -259,7 +259,7 @@ func (d *Decoder) Elements(t Type, visit func(Element) error) {
 	}
 }
 
-func (d *Decoder) textScore() (special float64, text []byte) {
+func (d *Decoder) readTextScore() (special float64, text []byte) {
 	switch n := d.Uint(1); n {
 	case 253:
 		return math.NaN(), nil

@@ -32,7 +32,7 @@ func (d *Decoder) Template(t Type, v TemplateVisitor, values func(EncodedString)
 	case templateNamesPacked:
 		n = v.PackedNames(d.EncodedString())
 	case templateNamesList:
-		n = d.count()
+		n = d.readCount()
 		v.NameList(n)
 		for i := uint64(0); i < n && d.Err == nil; i++ {
 			v.Name(d.EncodedString())
@@ -83,7 +83,7 @@ type template struct {
 // templateCost is about what a template takes beside its names.
 const templateCost = 100
 
-func (r *Reader) template() {
+func (r *Reader) readTemplate() {
 	id, t := r.dec.Length(), template{fields: r.dec.Length()}
 	r.raw, r.keeps = r.raw[:0], true
 	r.dec.skipStrings(t.fields)
@@ -103,7 +103,7 @@ func (r *Reader) template() {
 func (r *Reader) resolveTemplate(form byte) byte {
 	var id uint64
 	if form == typeTemplatePackRef {
-		id = r.packedNumber(r.string(&r.content))
+		id = r.packedNumber(r.readString(&r.content))
 	} else {
 		id = r.dec.Length()
 		r.raw = r.raw[:0]

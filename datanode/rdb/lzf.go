@@ -25,8 +25,8 @@ type lzfTable struct {
 
 var lzfTables = sync.Pool{New: func() any { return new(lzfTable) }}
 
-// see records position i, and returns the previous position with the same hash, or -1.
-func (t *lzfTable) see(src []byte, i int) int {
+// swapPosition records position i, and returns the previous position with the same hash, or -1.
+func (t *lzfTable) swapPosition(src []byte, i int) int {
 	v := uint32(src[i])<<16 | uint32(src[i+1])<<8 | uint32(src[i+2])
 	slot := &t.places[(v>>(24-lzfHashBits)-v*5)&(1<<lzfHashBits-1)]
 	at := int(*slot) - int(t.base) - 1
@@ -50,21 +50,21 @@ type lzfWriter struct {
 	run int // The offset of the current run's length byte.
 }
 
-func (w *lzfWriter) begin() {
+func (w *lzfWriter) beginRun() {
 	w.run = len(w.b)
 	w.b = append(w.b, 0)
 }
 
-func (w *lzfWriter) literal(c byte) {
+func (w *lzfWriter) writeLiteral(c byte) {
 	w.b = append(w.b, c)
 	if n := len(w.b) - w.run - 1; n == lzfLiterals {
 		w.b[w.run] = byte(n - 1)
-		w.begin()
+		w.beginRun()
 	}
 }
 
-// end ends the run in progress.
-func (w *lzfWriter) end() {
+// endRun ends the run in progress.
+func (w *lzfWriter) endRun() {
 	if n := len(w.b) - w.run - 1; n > 0 {
 		w.b[w.run] = byte(n - 1)
 	} else {
@@ -93,21 +93,21 @@ func AppendLZF(dst, src []byte, limit int) ([]byte, bool) {
 	defer t.release(len(src))
 	start := len(dst)
 	w := lzfWriter{b: dst}
-	w.begin()
+	w.beginRun()
 	i := 0
 	for i+2 < len(src) {
-		at := t.see(src, i)
+		at := t.swapPosition(src, i)
 		// at <= 0 also rejects a match at offset 0, because liblzf never emits one and the output must equal Redis'.
 		if at <= 0 || i-at > lzfDistance || string(src[at:at+3]) != string(src[i:i+3]) {
 			if len(w.b)-start >= limit {
 				return dst[:start], false
 			}
-			w.literal(src[i])
+			w.writeLiteral(src[i])
 			i++
 			continue
 		}
 		n := lzfSame(src, at, i)
-		if w.end(); len(w.b)-start+4 >= limit {
+		if w.endRun(); len(w.b)-start+4 >= limit {
 			return dst[:start], false
 		}
 		back := i - at - 1
@@ -116,19 +116,19 @@ func AppendLZF(dst, src []byte, limit int) ([]byte, bool) {
 		} else {
 			w.b = append(w.b, byte(7<<5|back>>8), byte(n-9), byte(back))
 		}
-		w.begin()
+		w.beginRun()
 		if i += n; i+2 < len(src) {
-			t.see(src, i-2)
-			t.see(src, i-1)
+			t.swapPosition(src, i-2)
+			t.swapPosition(src, i-1)
 		}
 	}
 	if len(w.b)-start+3 > limit {
 		return dst[:start], false
 	}
 	for ; i < len(src); i++ {
-		w.literal(src[i])
+		w.writeLiteral(src[i])
 	}
-	w.end()
+	w.endRun()
 	return w.b, true
 }
 

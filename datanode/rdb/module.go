@@ -131,9 +131,9 @@ func (d *Decoder) skipModuleData() (nonzero bool) {
 	return nonzero
 }
 
-// moduleAux reads the data that a module stores beside the keys, and reports whether there is any. Some modules write
+// readModuleAux reads the data that a module stores beside the keys, and reports whether there is any. Some modules write
 // this record into every file, if only to say that they have 0 search indexes or dictionaries.
-func (r *Reader) moduleAux(rec *Record) bool {
+func (r *Reader) readModuleAux(rec *Record) bool {
 	id := r.dec.ModuleID()
 	r.dec.Length() // An opcode, and a number that says whether the record precedes or follows the keys.
 	r.dec.Length()

@@ -133,7 +133,7 @@ func (r *Reader) Next() (rec Record, err error) {
 		r.open()
 	}
 	for r.dec.Err == nil {
-		if r.record(&rec) {
+		if r.readRecord(&rec) {
 			if r.dec.Err == nil {
 				return rec, nil
 			}
@@ -146,8 +146,8 @@ func (r *Reader) Next() (rec Record, err error) {
 	return Record{}, r.dec.Err
 }
 
-// only fails the reader unless the file was written by f, the only server (Redis or Valkey) that has the opcode op.
-func (r *Reader) only(f Flavour, op byte) {
+// requireFlavor fails the reader unless the file was written by f, the only server (Redis or Valkey) that has the opcode op.
+func (r *Reader) requireFlavor(f Flavour, op byte) {
 	if r.Flavour != f {
 		r.fail("an opcode %d, which isn't known", op)
 	}
@@ -199,9 +199,9 @@ func DumpFlavour(version int) (f Flavour, known bool) {
 	return Redis, version <= versionMax
 }
 
-// record reads one opcode or key, and reports whether that completes a record. Some opcodes only set attributes of the
+// readRecord reads one opcode or key, and reports whether that completes a record. Some opcodes only set attributes of the
 // following key.
-func (r *Reader) record(rec *Record) bool {
+func (r *Reader) readRecord(rec *Record) bool {
 	switch op := byte(r.dec.Uint(1)); op {
 	case opExpireMS:
 		rec.ExpireMS = int64(r.dec.Uint(8))
@@ -210,15 +210,15 @@ func (r *Reader) record(rec *Record) bool {
 	case opFrequency:
 		r.take(1)
 	case opNoEvict:
-		r.only(Redis, op)
+		r.requireFlavor(Redis, op)
 	case opTemplate:
 		if r.Flavour == Valkey {
-			return r.command(rec)
+			return r.readCommand(rec)
 		}
-		r.template()
+		r.readTemplate()
 	case opMetadata:
 		if r.Flavour == Valkey {
-			r.slotImport(rec)
+			r.readSlotImport(rec)
 			return true
 		}
 		r.dec.skipMetadata()
@@ -239,27 +239,27 @@ func (r *Reader) record(rec *Record) bool {
 		}
 		r.db = int(n)
 	case opAux:
-		rec.Kind, rec.Name = Aux, r.string(&r.name)
-		rec.Value = r.string(&r.content)
+		rec.Kind, rec.Name = Aux, r.readString(&r.name)
+		rec.Value = r.readString(&r.content)
 		return true
 	case OpFunction:
-		rec.Kind, rec.Value = Function, r.string(&r.content)
+		rec.Kind, rec.Value = Function, r.readString(&r.content)
 		return true
 	case OpFunctionEarly:
-		r.earlyFunction(rec)
+		r.readPreReleaseFunction(rec)
 		return true
 	case opModuleAux:
-		return r.moduleAux(rec)
+		return r.readModuleAux(rec)
 	case opEnd:
-		r.end()
+		r.verifyChecksum()
 	default:
 		if r.dec.Err != nil {
 			return false
 		}
-		rec.DB, rec.Name = r.db, r.string(&r.name)
+		rec.DB, rec.Name = r.db, r.readString(&r.name)
 		r.raw, r.keeps = r.raw[:0], true
 		r.lost, r.changed, r.module = rec.Lost, "", 0
-		rec.Form, rec.What = r.value(op)
+		rec.Form, rec.What = r.readRawValue(op)
 		rec.Lost, rec.Changed, rec.Module = r.lost, r.changed, r.module
 		if r.drops && rec.What == "" {
 			rec.What = fmt.Sprintf("value above %d bytes", r.keepMax)
@@ -273,8 +273,8 @@ func (r *Reader) record(rec *Record) bool {
 	return false
 }
 
-// end checks the checksum, which files before version 5 don't have.
-func (r *Reader) end() {
+// verifyChecksum checks the checksum, which files before version 5 don't have.
+func (r *Reader) verifyChecksum() {
 	if r.dec.Err != nil {
 		return
 	}
@@ -302,11 +302,11 @@ func (r *Reader) take(n uint64) []byte {
 	}
 	switch {
 	case r.drops && n > dropped:
-		r.drop(n)
+		r.skip(n)
 		return nil
 	case r.keeps && !r.drops:
 		from := len(r.raw)
-		r.append(&r.raw, n)
+		r.readAppend(&r.raw, n)
 		return r.raw[from:]
 	}
 	if n > uint64(r.max) {
@@ -317,7 +317,7 @@ func (r *Reader) take(n uint64) []byte {
 		r.text = make([]byte, 0, takeStep)
 	}
 	r.text = r.text[:0]
-	r.append(&r.text, n)
+	r.readAppend(&r.text, n)
 	return r.text
 }
 
@@ -327,18 +327,18 @@ const takeStep = 1 << 20
 // dropped is the size up to which take still returns the bytes of a skipped value, because they may be lengths.
 const dropped = 16
 
-// drop passes over n bytes.
-func (r *Reader) drop(n uint64) {
+// skip passes over n bytes.
+func (r *Reader) skip(n uint64) {
 	for n > 0 && r.dec.Err == nil {
 		step := min(n, takeStep)
 		r.text = r.text[:0]
-		r.append(&r.text, step)
+		r.readAppend(&r.text, step)
 		n -= step
 	}
 }
 
-// append reads n bytes onto the end of a slice. It allocates in steps, because n can't be trusted.
-func (r *Reader) append(to *[]byte, n uint64) {
+// readAppend reads n bytes onto the end of a slice. It allocates in steps, because n can't be trusted.
+func (r *Reader) readAppend(to *[]byte, n uint64) {
 	for n > 0 && r.dec.Err == nil {
 		step := int(min(n, takeStep))
 		from := len(*to)
@@ -352,14 +352,14 @@ func (r *Reader) append(to *[]byte, n uint64) {
 		r.read += int64(got)
 		if r.sum = Sum(r.sum, (*to)[from:from+got]); err != nil {
 			*to = (*to)[:from+got]
-			r.ended(err)
+			r.setInputError(err)
 		}
 		n -= uint64(step)
 	}
 }
 
-// ended records the error that ended the input.
-func (r *Reader) ended(err error) {
+// setInputError records the error that ended the input.
+func (r *Reader) setInputError(err error) {
 	if errors.Is(err, io.EOF) {
 		err = io.ErrUnexpectedEOF
 	}
@@ -369,8 +369,8 @@ func (r *Reader) ended(err error) {
 // stringMax bounds a string, as Redis does.
 const stringMax = 512 << 20
 
-// string reads a string into buf.
-func (r *Reader) string(buf *[]byte) []byte { return r.decode(r.dec.EncodedString(), buf) }
+// readString reads a string into buf.
+func (r *Reader) readString(buf *[]byte) []byte { return r.decode(r.dec.EncodedString(), buf) }
 
 // decode copies the content of s into buf.
 func (r *Reader) decode(s EncodedString, buf *[]byte) []byte {
@@ -388,9 +388,9 @@ func (r *Reader) decode(s EncodedString, buf *[]byte) []byte {
 	return *buf
 }
 
-// slotImport reads the record of an unfinished slot import, whose keys may be incomplete.
-func (r *Reader) slotImport(rec *Record) {
-	r.string(&r.content)
+// readSlotImport reads the record of an unfinished slot import, whose keys may be incomplete.
+func (r *Reader) readSlotImport(rec *Record) {
+	r.readString(&r.content)
 	var slots []string
 	r.dec.repeat(func() {
 		if from, to := r.dec.Length(), r.dec.Length(); len(slots) < 10 {
@@ -400,15 +400,15 @@ func (r *Reader) slotImport(rec *Record) {
 	rec.Kind, rec.What = Skipped, "import that hadn't ended, of the keys in slots "+strings.Join(slots, " ")
 }
 
-// earlyFunction reads a function library in the format of the Redis 7.0 release candidates: a name, an engine, an
+// readPreReleaseFunction reads a function library in the format of the Redis 7.0 release candidates: a name, an engine, an
 // optional description, and code. Later versions have the name and the engine in the code's first line, and no
 // description.
-func (r *Reader) earlyFunction(rec *Record) {
-	rec.Kind, rec.Name, rec.Changed = Function, r.string(&r.name), "function library of a preview of Redis 7.0"
-	r.raw = fmt.Appendf(r.raw[:0], "#!%s name=%s\n", r.string(&r.content), rec.Name)
+func (r *Reader) readPreReleaseFunction(rec *Record) {
+	rec.Kind, rec.Name, rec.Changed = Function, r.readString(&r.name), "function library of a preview of Redis 7.0"
+	r.raw = fmt.Appendf(r.raw[:0], "#!%s name=%s\n", r.readString(&r.content), rec.Name)
 	if r.dec.Length() != 0 {
-		r.string(&r.content)
+		r.readString(&r.content)
 	}
-	r.raw = append(r.raw, r.string(&r.content)...)
+	r.raw = append(r.raw, r.readString(&r.content)...)
 	rec.Value = r.raw
 }

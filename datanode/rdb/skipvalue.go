@@ -5,9 +5,9 @@ import (
 	"fmt"
 )
 
-// value reads a value's bytes into r.raw without decoding them, and returns the type byte for these bytes. If Atoll
+// readRawValue reads a value's bytes into r.raw without decoding them, and returns the type byte for these bytes. If Atoll
 // doesn't support the value's type, it returns a description instead.
-func (r *Reader) value(typeByte byte) (read byte, unsupported string) {
+func (r *Reader) readRawValue(typeByte byte) (read byte, unsupported string) {
 	d := &r.dec
 	switch t := TypeOf(typeByte, r.Flavour); t {
 	case TypeTemplatePack, TypeTemplateList:

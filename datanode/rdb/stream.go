@@ -57,35 +57,35 @@ func (d *Decoder) Stream(t Type, visit func(StreamPart)) {
 	// The stored length and first ID are skipped: both follow from the nodes, and Redis loads files in which the length
 	// is wrong.
 	d.Length()
-	info := StreamPart{Kind: StreamInfo, ID: d.streamID()}
+	info := StreamPart{Kind: StreamInfo, ID: d.readStreamID()}
 	if t != TypeStream5 {
-		d.streamID()
-		info.MaxDeleted, info.Count = d.streamID(), d.Length()
+		d.readStreamID()
+		info.MaxDeleted, info.Count = d.readStreamID(), d.Length()
 	}
 	emit(info)
-	d.repeat(func() { d.streamGroup(t, emit) })
+	d.repeat(func() { d.readStreamGroup(t, emit) })
 	if t >= TypeStream86 {
-		d.streamProducers(emit)
+		d.readStreamProducers(emit)
 	}
 }
 
-func (d *Decoder) streamGroup(t Type, emit func(StreamPart)) {
+func (d *Decoder) readStreamGroup(t Type, emit func(StreamPart)) {
 	list := func(kind StreamPartKind, item func() StreamPart) {
-		n := d.count()
+		n := d.readCount()
 		emit(StreamPart{Kind: kind, Count: n})
 		for ; n > 0 && d.Err == nil; n-- {
 			emit(item())
 		}
 	}
-	owned := func() StreamPart { return StreamPart{Kind: StreamOwned, ID: d.rawStreamID()} }
+	owned := func() StreamPart { return StreamPart{Kind: StreamOwned, ID: d.readRawStreamID()} }
 
-	group := StreamPart{Kind: StreamGroup, Text: d.EncodedString(), ID: d.streamID()}
+	group := StreamPart{Kind: StreamGroup, Text: d.EncodedString(), ID: d.readStreamID()}
 	if t != TypeStream5 {
 		group.Count = d.Length()
 	}
 	emit(group)
 	list(StreamPendingList, func() StreamPart {
-		return StreamPart{Kind: StreamPending, ID: d.rawStreamID(), MS: d.Uint(8), Count: d.Length()}
+		return StreamPart{Kind: StreamPending, ID: d.readRawStreamID(), MS: d.Uint(8), Count: d.Length()}
 	})
 	emit(StreamPart{Kind: StreamPendingEnd})
 	d.repeat(func() {
@@ -104,21 +104,21 @@ func (d *Decoder) streamGroup(t Type, emit func(StreamPart)) {
 	emit(StreamPart{Kind: StreamGroupEnd})
 }
 
-func (d *Decoder) streamProducers(emit func(StreamPart)) {
+func (d *Decoder) readStreamProducers(emit func(StreamPart)) {
 	d.Length() // how long IDs are kept
 	d.Length() // how many are kept
 	d.repeat(func() {
 		emit(StreamPart{Kind: StreamProducer, Text: d.EncodedString()})
 		d.repeat(func() {
 			emit(StreamPart{Kind: StreamIdempotencyID, Text: d.EncodedString()})
-			d.streamID()
+			d.readStreamID()
 		})
 	})
 	d.Length()
 	d.Length()
 }
 
-func (d *Decoder) streamID() StreamID { return StreamID{d.Length(), d.Length()} }
+func (d *Decoder) readStreamID() StreamID { return StreamID{d.Length(), d.Length()} }
 
-// rawStreamID reads an ID of 16 bytes.
-func (d *Decoder) rawStreamID() StreamID { return StreamID{d.BigEndian(8), d.BigEndian(8)} }
+// readRawStreamID reads an ID of 16 bytes.
+func (d *Decoder) readRawStreamID() StreamID { return StreamID{d.BigEndian(8), d.BigEndian(8)} }

@@ -40,19 +40,19 @@ func (w *Writer) flush(least int) {
 	w.b = w.b[:0]
 }
 
-func (w *Writer) text(s []byte) { w.b = append(AppendLength(w.b, uint64(len(s))), s...) }
+func (w *Writer) writeString(s []byte) { w.b = append(AppendLength(w.b, uint64(len(s))), s...) }
 
 // Aux writes an auxiliary field, which describes the server.
 func (w *Writer) Aux(name, value string) {
 	w.b = append(w.b, opAux)
-	w.text([]byte(name))
-	w.text([]byte(value))
+	w.writeString([]byte(name))
+	w.writeString([]byte(value))
 }
 
 // Function writes the code of a library.
 func (w *Writer) Function(code []byte) {
 	w.b = append(w.b, OpFunction)
-	w.text(code)
+	w.writeString(code)
 	w.flush(writeStep)
 }
 
@@ -69,7 +69,7 @@ func (w *Writer) Key(name []byte, expireMS int64, form byte) {
 		w.b = binary.LittleEndian.AppendUint64(append(w.b, opExpireMS), uint64(expireMS))
 	}
 	w.b = append(w.b, form)
-	w.text(name)
+	w.writeString(name)
 }
 
 // Value writes the next part of a value.

@@ -31,8 +31,8 @@ func inClusterMode(v *tenant.View, id uint64) *tenant.Namespace {
 	return nil
 }
 
-// publishOutside queues a copy of m for the nodes of other groups that may have subscribers.
-func (r *Relay) publishOutside(m *Message) {
+// publishToOtherGroups queues a copy of m for the nodes of other groups that may have subscribers.
+func (r *Relay) publishToOtherGroups(m *Message) {
 	peers := r.outsiders.Load()
 	if peers == nil || m.Shard {
 		return
@@ -53,7 +53,7 @@ func (r *Relay) publishOutside(m *Message) {
 			}}
 		}
 		if !p.add(sent) {
-			r.drop(p.id, 1, nil)
+			r.countDropped(p.id, 1, nil)
 		}
 	}
 }

@@ -67,7 +67,7 @@ func (p *peer) prune(now time.Time) {
 	p.removeFirst(old)
 	p.mu.Unlock()
 	if old > 0 {
-		p.relay.drop(p.id, old, errors.New("the messages were queued for too long"))
+		p.relay.countDropped(p.id, old, errors.New("the messages were queued for too long"))
 	}
 }
 
@@ -168,7 +168,7 @@ func (p *peer) stream(ctx context.Context) (sent int, err error) {
 		if errors.Is(err, io.EOF) { // RecvMsg has the actual error.
 			err = <-ended
 		}
-		p.relay.drop(p.id, len(batch), err)
+		p.relay.countDropped(p.id, len(batch), err)
 		return sent, err
 	}
 }

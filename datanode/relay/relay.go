@@ -83,7 +83,7 @@ func New(c Config) *Relay { return &Relay{cfg: c} }
 
 // Publish queues a copy of m for the other nodes that may have subscribers. It never blocks.
 func (r *Relay) Publish(m *Message) {
-	r.publishOutside(m)
+	r.publishToOtherGroups(m)
 	peers := r.peers.Load()
 	if peers == nil {
 		return
@@ -94,13 +94,13 @@ func (r *Relay) Publish(m *Message) {
 	}}
 	for _, p := range *peers {
 		if !p.add(sent) {
-			r.drop(p.id, 1, nil)
+			r.countDropped(p.id, 1, nil)
 		}
 	}
 }
 
-// drop counts messages that were not sent to a node, and logs a rate-limited warning.
-func (r *Relay) drop(peer string, n int, err error) {
+// countDropped counts messages that were not sent to a node, and logs a rate-limited warning.
+func (r *Relay) countDropped(peer string, n int, err error) {
 	r.dropped.Add(uint64(n))
 	now, next := time.Now(), r.nextWarning.Load()
 	if now.UnixNano() >= next && r.nextWarning.CompareAndSwap(next, now.Add(warnEvery).UnixNano()) {

@@ -26,7 +26,7 @@ func (m *Member) Acks(index uint64) Acks {
 	index = min(index, log.Last)
 	a.LocalSynced = log.SyncedIndex >= index
 	for _, id := range m.placement().Group.GetReplicas() {
-		written, synced := o.has(id, index)
+		written, synced := o.hasAcknowledged(id, index)
 		if written {
 			a.Written++
 		}
@@ -37,9 +37,9 @@ func (m *Member) Acks(index uint64) Acks {
 	return a
 }
 
-// has reports whether a node has acknowledged an entry as written and as fsynced. It checks all streams, because a node
+// hasAcknowledged reports whether a node has acknowledged an entry as written and as fsynced. It checks all streams, because a node
 // that has reconnected has two for a while. The caller holds o.mu.
-func (o *source) has(nodeID string, index uint64) (written, synced bool) {
+func (o *source) hasAcknowledged(nodeID string, index uint64) (written, synced bool) {
 	for k := range o.followers {
 		if k.nodeID == nodeID {
 			k.mu.Lock()
@@ -52,8 +52,8 @@ func (o *source) has(nodeID string, index uint64) (written, synced bool) {
 	return written, synced
 }
 
-// acknowledged wakes the waiters on Acks.Changed after a follower's acknowledgement.
-func (o *source) acknowledged() {
+// notifyAck wakes the waiters on Acks.Changed after a follower's acknowledgement.
+func (o *source) notifyAck() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.acked.wake()

@@ -119,7 +119,7 @@ func (c *comparer) snapshot(ctx context.Context, s *store.Store) (*store.Checksu
 	for range compareTries {
 		id := c.m.source.comparisons.Add(1)
 		var now *comparison
-		snapshot, err := s.Look(c.namespace, func(index uint64) bool {
+		snapshot, err := s.NewChecksumSnapshot(c.namespace, func(index uint64) bool {
 			now = &comparison{done: make(chan struct{}), began: time.Now(), request: &atollpb.Comparison{
 				Index: index, From: c.from, Rows: max(1, c.size/comparedRow), Bytes: c.size, NamespaceId: c.namespace, Id: id,
 			}}
@@ -266,9 +266,9 @@ func (in *receiver) snapshotIfRequested() {
 	if in.store != in.f.m.current.Load() || at != request.GetIndex() {
 		return
 	}
-	snapshot, err := in.store.Look(request.GetNamespaceId(), func(uint64) bool { return true })
+	snapshot, err := in.store.NewChecksumSnapshot(request.GetNamespaceId(), func(uint64) bool { return true })
 	if err != nil {
-		in.store.NoteDamage(err) // NoteDamage ignores errors that don't mean damage.
+		in.store.RecordIfCorruption(err) // NoteDamage ignores errors that don't mean damage.
 	}
 	if snapshot == nil {
 		return
@@ -322,9 +322,9 @@ func (d *differences) compare(m *Member, request *atollpb.Comparison, mine, thei
 	m.cfg.Logger.Error(DiffersMessage, args...)
 }
 
-// Differs describes how this replica's data was found to differ from the primary's. It returns "" if no difference is
+// Divergence describes how this replica's data was found to differ from the primary's. It returns "" if no difference is
 // known.
-func (m *Member) Differs() string {
+func (m *Member) Divergence() string {
 	m.differences.mu.Lock()
 	defer m.differences.mu.Unlock()
 	return m.differences.description

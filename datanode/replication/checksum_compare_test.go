@@ -72,8 +72,8 @@ func TestComparison(t *testing.T) {
 		})
 		defer writer.Wait()
 		defer stop()
-		if n := compareAll(t, a, b); n != 0 || b.member.Differs() != "" {
-			t.Errorf("%d ranges differ: %s", n, b.member.Differs())
+		if n := compareAll(t, a, b); n != 0 || b.member.Divergence() != "" {
+			t.Errorf("%d ranges differ: %s", n, b.member.Divergence())
 		}
 	})
 }
@@ -104,13 +104,13 @@ func TestDifferenceIsFound(t *testing.T) {
 		c.mu.Lock()
 		a.spoil = nil
 		c.mu.Unlock()
-		if n := compareAll(t, a, b); n != 1 || !strings.Contains(b.member.Differs(), "namespace 1") {
-			t.Fatalf("%d ranges differ: %q", n, b.member.Differs())
+		if n := compareAll(t, a, b); n != 1 || !strings.Contains(b.member.Divergence(), "namespace 1") {
+			t.Fatalf("%d ranges differ: %q", n, b.member.Divergence())
 		}
 		a.put(150, 151)
 		compareAll(t, a, b)
-		if n := compareAll(t, a, b); n != 0 || b.member.Differs() != "" {
-			t.Errorf("%d ranges differ: %q", n, b.member.Differs())
+		if n := compareAll(t, a, b); n != 0 || b.member.Divergence() != "" {
+			t.Errorf("%d ranges differ: %q", n, b.member.Divergence())
 		}
 		if s := b.member.Store(); s.Role() != store.Replica || s.Damaged() != nil {
 			t.Error("the replica is another than before")

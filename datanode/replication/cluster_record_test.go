@@ -54,7 +54,7 @@ func newGroupOn(t *testing.T, disk func() vfs.FS, ids ...string) (c *cluster, no
 		r.Primary = r.Nodes[0].Member
 		r.InSync = []group.Member{r.Primary}
 		c.put(r)
-		c.records.watch = r.Watch(c.records.now())
+		c.records.watch = r.NewWatch(c.records.now())
 	})
 	for _, n := range nodes {
 		c.up(n)
@@ -76,7 +76,7 @@ func makeDir(t *testing.T, fs vfs.FS, dir string) {
 func (c *cluster) put(r group.Record) {
 	c.records.record = r
 	g := &atollpb.Group{Id: testGroup, ModifiedRevision: r.Revision}
-	r.Put(g)
+	r.WriteProto(g)
 	c.group = g
 }
 
@@ -98,7 +98,7 @@ func (c *cluster) register(n *node) {
 	c.mu.Lock()
 	c.records.up[n] = true
 	c.mu.Unlock()
-	boot := n.member.Boot()
+	boot := n.member.BootID()
 	c.changeRecord(func(r group.Record) (group.Record, error) {
 		return r.Register(group.Node{Member: group.Member{Node: n.id, Incarnation: n.id, Boot: boot}}, c.revision), nil
 	})
@@ -120,7 +120,7 @@ func (c *cluster) changeRecord(f func(group.Record) (group.Record, error)) error
 	next, err := f(c.records.record)
 	if err == nil && next.Revision == c.revision {
 		if c.put(next); next.Epoch != c.records.watch.Epoch {
-			c.records.watch = next.Watch(c.records.now())
+			c.records.watch = next.NewWatch(c.records.now())
 		}
 	}
 	c.mu.Unlock()
@@ -154,7 +154,7 @@ func (c *cluster) publishView() {
 func (c *cluster) lease(_ context.Context, r *atollpb.LeaseRequest) (bool, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	next, ok := c.records.watch.Confirm(c.records.record, r.GetEpoch(), c.records.now())
+	next, ok := c.records.watch.GrantLease(c.records.record, r.GetEpoch(), c.records.now())
 	c.records.watch = next
 	return ok, nil
 }
@@ -176,12 +176,12 @@ func (c *cluster) fence(nodes ...*node) {
 	c.t.Helper()
 	for _, n := range nodes {
 		epoch := c.record().Epoch
-		p, err := n.member.Promise(context.Background(), &atollpb.PromiseRequest{ClusterId: "c", ToNodeId: n.id, GroupId: testGroup, Epoch: epoch})
+		p, err := n.member.FenceEpoch(context.Background(), &atollpb.PromiseRequest{ClusterId: "c", ToNodeId: n.id, GroupId: testGroup, Epoch: epoch})
 		if err != nil || p.GetRefused() != "" {
 			c.t.Fatalf("node %s promises nothing: %v, %v", n.id, p, err)
 		}
 		c.mu.Lock()
-		c.records.watch = c.records.watch.Heard(group.Promise{
+		c.records.watch = c.records.watch.RecordPromise(group.Promise{
 			Member: group.MemberOf(p.GetMember()), Epoch: p.GetEpoch(), Log: group.Log{History: p.GetHistoryId(), Epochs: group.StartsOf(p.GetEpochs()), Last: p.GetLastIndex()},
 		})
 		c.mu.Unlock()
@@ -195,9 +195,9 @@ func (c *cluster) choose(gone *node) *node {
 	c.mu.Lock()
 	r := c.records
 	if gone != nil {
-		r.watch = r.watch.Lost(r.record, gone.id)
+		r.watch = r.watch.MarkGone(r.record, gone.id)
 	}
-	next, change, ok := r.watch.Choose(r.record, "", r.now())
+	next, change, ok := r.watch.ChoosePrimary(r.record, "", r.now())
 	r.watch = next
 	c.mu.Unlock()
 	if !ok {
@@ -228,7 +228,7 @@ func (n *node) run(key string, d, await store.Durability, write bool, f func(tx 
 	}
 	defer in.Leave()
 	ns := s.Namespace(1)
-	ns.Promise(d, n.views.Current().Revision())
+	ns.SetDurability(d, n.views.Current().Revision())
 	var tx store.Tx
 	if !ns.Begin(&tx, store.TxOptions{Write: write, Hashes: []uint64{store.HashKey(0, []byte(key))}, Revision: n.views.Current().Revision()}) {
 		return 0, errors.New("the key is locked")

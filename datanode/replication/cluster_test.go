@@ -288,7 +288,7 @@ type service struct {
 
 func (s *service) Follow(st grpc.BidiStreamingServer[atollpb.SinkMessage, atollpb.SourceMessage]) error {
 	s.n.follows.Add(1)
-	return s.member.Follow(&spoiling{st, s.n})
+	return s.member.ServeFollower(&spoiling{st, s.n})
 }
 
 func (s *service) Snapshot(r *atollpb.SnapshotRequest, st grpc.ServerStreamingServer[atollpb.SnapshotFrame]) error {
@@ -362,7 +362,7 @@ func (n *node) putAt(revision uint64, from, to int) {
 }
 
 func (n *node) ready() bool {
-	return n.member.Store() != nil && n.member.Blocked() == nil && n.member.Status().State == atollpb.NodeState_NODE_STATE_SERVING
+	return n.member.Store() != nil && n.member.BlockedReason() == nil && n.member.Status().State == atollpb.NodeState_NODE_STATE_SERVING
 }
 
 func (n *node) writable() bool { return n.ready() && n.member.Store().Role() == store.Primary }

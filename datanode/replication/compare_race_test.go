@@ -45,7 +45,7 @@ func TestComparisonUnderLoad(t *testing.T) {
 			c.step(t.Context())
 			eventually(t, "the replicas to be told", func() bool { return a.member.source.comparing.Load() == nil || a.allCompared() })
 			for _, n := range nodes[1:] {
-				if what := n.member.Differs(); what != "" {
+				if what := n.member.Divergence(); what != "" {
 					compared, _ := n.member.differences.counts()
 					t.Fatalf("node %s, after %d ranges: %s", n.id, compared, what)
 				}
@@ -102,7 +102,7 @@ func TestWithdrawnComparison(t *testing.T) {
 
 		a.put(100, 101)
 		ask := request()
-		look, err := a.member.Store().Look(1, func(uint64) bool { return true })
+		look, err := a.member.Store().NewChecksumSnapshot(1, func(uint64) bool { return true })
 		must(t, err)
 		d, err := look.Digest(ctx, ask.GetFrom(), ask.GetRows(), ask.GetBytes())
 		look.Close()
@@ -116,7 +116,7 @@ func TestWithdrawnComparison(t *testing.T) {
 			compared, _ := b.member.differences.counts()
 			return compared > 0
 		})
-		if what := b.member.Differs(); what != "" {
+		if what := b.member.Divergence(); what != "" {
 			t.Errorf("equal copies: %s", what)
 		}
 	})

@@ -25,7 +25,7 @@ func (m *Member) Roster() []*atollpb.RosterEntry {
 	list := []*atollpb.RosterEntry{{NodeId: m.cfg.NodeID, SentinelAddr: m.cfg.SentinelAddr, Serving: !m.leaseExpired(), Stopping: m.mayStop()}}
 	for k := range m.source.followers {
 		k.mu.Lock()
-		serving := !k.ack.GetLoading() && now.Sub(k.heard) < m.cfg.TimeoutScale.Of(downAfter)
+		serving := !k.ack.GetLoading() && now.Sub(k.heard) < m.cfg.TimeoutScale.Scale(downAfter)
 		list = append(list, &atollpb.RosterEntry{NodeId: k.nodeID, SentinelAddr: k.sentinelAddr, Serving: serving, Stopping: k.ack.GetStopping()})
 		k.mu.Unlock()
 	}

@@ -30,10 +30,10 @@ func (demotedWaiter) Appending(uint64) {}
 // Keep implements store.CommitWaiter. It polls until a reply that depends on the entry may be sent. It returns
 // store.ErrMaybe (outcome unknown) after a timeout, or when the store is closing or changing its role.
 func (d demotedWaiter) Keep(index uint64, level store.Durability) error {
-	for over := time.Now().Add(d.scale.Of(commitWaitMax)); !d.Kept(index, level); time.Sleep(leaderTick) {
+	for over := time.Now().Add(d.scale.Scale(commitWaitMax)); !d.Kept(index, level); time.Sleep(leaderTick) {
 		// Give up if a role change is waiting for this transaction, because the entry may only be committed after that
 		// change.
-		if time.Now().After(over) || d.store.Awaited() {
+		if time.Now().After(over) || d.store.HasPendingTransition() {
 			return store.ErrMaybe
 		}
 	}

@@ -19,25 +19,25 @@ func TestDemotedPrimaryShowsOnlyCommitted(t *testing.T) {
 		a.put(0, 1)
 		s := a.member.Store()
 		kept := s.Applied().Index
-		if err := s.Log().Reign(); err != nil {
+		if err := s.Log().LeadWithReplicas(); err != nil {
 			t.Fatal(err)
 		}
 		a.put(1, 2)
-		s.KeptBy(demotedWaiter{store: s})
+		s.SetCommitWaiter(demotedWaiter{store: s})
 		last := s.Applied().Index
 		if err := s.Log().Sync(); err != nil {
 			t.Fatal(err)
 		}
 		for _, d := range []store.Durability{store.Replicated, store.Durable} {
-			if !s.IsSettled(kept, d|store.Seen) || s.IsSettled(last, d|store.Seen) || s.Takes(d) {
+			if !s.IsDurable(kept, d|store.Seen) || s.IsDurable(last, d|store.Seen) || s.HasWriteQuorum(d) {
 				t.Errorf("durability %d: entry %d is kept, and %d isn't", d, kept, last)
 			}
 		}
-		if !s.IsSettled(last, store.Async|store.Seen) {
+		if !s.IsDurable(last, store.Async|store.Seen) {
 			t.Error("async entries are promised to nobody, and not shown")
 		}
 		s.Log().Commit(last)
-		if err := s.Settled(last, store.Replicated|store.Seen); err != nil {
+		if err := s.WaitDurable(last, store.Replicated|store.Seen); err != nil {
 			t.Errorf("the new primary has confirmed the entry: %v", err)
 		}
 	})

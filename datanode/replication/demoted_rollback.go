@@ -14,9 +14,9 @@ import (
 // can then be truncated. If Pebble already has some of the uncommitted rows, reopening doesn't help, and the node takes
 // the full sync.
 
-// reopens reports whether closing s without a flush and reopening it might undo the entries that the primary lacks,
+// shouldReopen reports whether closing s without a flush and reopening it might undo the entries that the primary lacks,
 // which would avoid a full sync. It is false on a full disk, where the store might not open again.
-func (f *follower) reopens(s *store.Store, d *atollpb.FollowDecision) bool {
+func (f *follower) shouldReopen(s *store.Store, d *atollpb.FollowDecision) bool {
 	g := f.m.placement().Group
 	return d.GetDiverged() && s != nil && s != f.reopened && !s.DiskFull() && s == f.m.current.Load() && g.GetRecord() != nil &&
 		s.Applied().History == g.GetHistoryId() && s.Applied().Index > s.Log().Committed()
@@ -31,11 +31,11 @@ func (f *follower) reopen(s *store.Store) error {
 	if err := s.CloseUnflushed(); err != nil {
 		return localError(err)
 	}
-	now, err := store.Open(m.cfg.Options(m.disk.Generation(m.number)))
+	now, err := store.Open(m.cfg.Options(m.disk.StorePath(m.number)))
 	if err != nil {
 		return spaceOrLocal(err) // If the disk was full, the next stream retries the reopen.
 	}
-	now.KeptBy(demotedWaiter{now, m.cfg.TimeoutScale})
+	now.SetCommitWaiter(demotedWaiter{now, m.cfg.TimeoutScale})
 	f.reopened = now
 	m.current.Store(now)
 	m.blocked.CompareAndSwap(&why, nil)

@@ -10,6 +10,7 @@ import (
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"google.golang.org/grpc"
 )
 
 // Deprecated: Use save.Status.
@@ -88,3 +89,76 @@ type SinkStatus = FollowerStatus
 
 // Deprecated: Use Followers.
 func (m *Member) Sinks() []FollowerStatus { return m.Followers() }
+
+// Deprecated: Use Divergence.
+func (m *Member) Differs() string { return m.Divergence() }
+
+// Deprecated: Use ServeLiveness.
+func (m *Member) Attend(r *atollpb.AttendRequest, stream grpc.ServerStreamingServer[atollpb.AttendResponse]) error {
+	return m.ServeLiveness(r, stream)
+}
+
+// Deprecated: Use HandleLostWrites.
+func (m *Member) Lost(ctx context.Context, r *atollpb.LostRequest) (*atollpb.LostResponse, error) {
+	return m.HandleLostWrites(ctx, r)
+}
+
+// Deprecated: Use StreamChangedKeys.
+func (m *Member) Edits(r *atollpb.EditsRequest, stream grpc.ServerStreamingServer[atollpb.EditsResponse]) error {
+	return m.StreamChangedKeys(r, stream)
+}
+
+// Deprecated: Use RestoreLostWrites.
+func (m *Member) PutBack(ctx context.Context, r *atollpb.PutBackRequest) (*atollpb.PutBackResponse, error) {
+	return m.RestoreLostWrites(ctx, r)
+}
+
+// Deprecated: Use BlockedReason.
+func (m *Member) Blocked() *string { return m.BlockedReason() }
+
+// Deprecated: Use PrimarySilent.
+func (m *Member) Silent(primary string) bool { return m.PrimarySilent(primary) }
+
+// Deprecated: Use PrimaryStore.
+func (m *Member) Serving(clusterID, toNodeID string, wireVersion uint32) (*store.Store, error) {
+	return m.PrimaryStore(clusterID, toNodeID, wireVersion)
+}
+
+// Deprecated: Use ServeFollower.
+func (m *Member) Follow(stream followStream) error { return m.ServeFollower(stream) }
+
+// Deprecated: Use FenceEpoch.
+func (m *Member) Promise(ctx context.Context, r *atollpb.PromiseRequest) (*atollpb.PromiseResponse, error) {
+	return m.FenceEpoch(ctx, r)
+}
+
+// Deprecated: Use IsRegistered.
+func (m *Member) Enlisted(v *tenant.View) bool { return m.IsRegistered(v) }
+
+// Deprecated: Use BootID.
+func (m *Member) Boot() string { return m.BootID() }
+
+// Deprecated: Use SaveTemporary.
+func (m *Member) SaveAside(ctx context.Context) (*save.Temporary, error) { return m.SaveTemporary(ctx) }
+
+// Deprecated: Use LowOnSpace.
+func (m *Member) ShortOfRoom() bool { return m.LowOnSpace() }
+
+// Deprecated: Use PointInTime.
+func (m *Member) Past(ctx context.Context, at time.Time) (*save.PointInTime, error) {
+	return m.PointInTime(ctx, at)
+}
+
+// Deprecated: Use PointInTimeFromBackup.
+func (m *Member) PastOf(ctx context.Context, read save.LogReader, at time.Time) (*save.PointInTime, error) {
+	return m.PointInTimeFromBackup(ctx, read, at)
+}
+
+// Deprecated: Use CreateFetchDir.
+func (m *Member) FetchDir() (string, error) { return m.CreateFetchDir() }
+
+// Deprecated: Use PrepareShutdown.
+func (m *Member) Leave(ctx context.Context) error { return m.PrepareShutdown(ctx) }
+
+// Deprecated: Use SaveStatus.
+func (m *Member) Saves() save.Status { return m.SaveStatus() }

@@ -23,7 +23,7 @@ type openRead struct {
 func (n *node) begin(key string, d store.Durability) *openRead {
 	s := n.member.Store()
 	r := &openRead{in: s.Enter()}
-	s.Namespace(1).Promise(d, n.views.Current().Revision())
+	s.Namespace(1).SetDurability(d, n.views.Current().Revision())
 	s.Namespace(1).Begin(&r.tx, store.TxOptions{Hashes: []uint64{store.HashKey(0, []byte(key))}})
 	r.tx.Get(r.tx.DB(0), []byte(key))
 	return r
@@ -37,7 +37,7 @@ func (r *openRead) end(d store.Durability) error {
 
 // aboutToLead reports whether the node has persisted that it is about to lead the group's current epoch.
 func (n *node) aboutToLead() bool {
-	note, err := n.member.readLeaderNote()
+	note, err := n.member.readLeaderState()
 	return err == nil && note.Epoch == n.c.record().Epoch
 }
 
@@ -80,7 +80,7 @@ func TestInheritedRows(t *testing.T) {
 		c.down(a)
 		c.failover(a, b)
 		s := b.member.Store()
-		eventually(t, "b to answer", func() bool { return s.IsSettled(0, store.Async|store.Seen) })
+		eventually(t, "b to answer", func() bool { return s.IsDurable(0, store.Async|store.Seen) })
 		rests := func() uint64 {
 			r := b.begin("k", store.Replicated)
 			defer r.in.Leave()
@@ -88,13 +88,13 @@ func TestInheritedRows(t *testing.T) {
 			if err := r.tx.Commit(store.Later); err != nil {
 				t.Fatal(err)
 			}
-			return r.tx.RestsOn()
+			return r.tx.DependencyIndex()
 		}
 		if got := rests(); got < last {
 			t.Errorf("b answers with entry %d once all have entry %d", last, got)
 		}
 		c.up(x)
-		eventually(t, "the other member to have it", func() bool { return s.IsSettled(rests(), store.Replicated|store.Seen) })
+		eventually(t, "the other member to have it", func() bool { return s.IsDurable(rests(), store.Replicated|store.Seen) })
 	})
 }
 
@@ -140,12 +140,12 @@ func TestFenceDuringEpochStart(t *testing.T) {
 					once.Do(func() {
 						epoch := c.record().Epoch
 						promising.Go(func() {
-							if _, err := b.member.Promise(context.Background(), &atollpb.PromiseRequest{ClusterId: "c", ToNodeId: "b", GroupId: testGroup, Epoch: epoch}); err != nil {
+							if _, err := b.member.FenceEpoch(context.Background(), &atollpb.PromiseRequest{ClusterId: "c", ToNodeId: "b", GroupId: testGroup, Epoch: epoch}); err != nil {
 								t.Error(err)
 							}
 						})
 						if file == leaderFile {
-							promising.Wait() // Not for the vote file, because Promise waits for that file's write.
+							promising.Wait() // Not for the vote file, because FenceEpoch waits for that file's write.
 						}
 					})
 				}}
@@ -158,7 +158,7 @@ func TestFenceDuringEpochStart(t *testing.T) {
 				c.mu.Unlock()
 				c.choose(a)
 				epoch := c.record().Epoch
-				eventually(t, "the promise", func() bool { _, v, _, _ := b.member.votes.state(); return !v.Obeys(epoch) })
+				eventually(t, "the promise", func() bool { _, v, _, _ := b.member.votes.state(); return !v.AcceptsEpoch(epoch) })
 				eventually(t, "b to give up", func() bool { // Either before it becomes the primary, or just after.
 					role := b.member.Store().Role()
 					return role == store.Quiesced || role == store.Replica && b.member.Status().Note == "the group is about to choose a primary"

@@ -60,7 +60,7 @@ func checkLoadsUntilItLeads(t *testing.T, metadataRestored bool) {
 	if applied := n.member.Store().Applied().Index; applied >= index {
 		t.Fatalf("entry %d is already applied, so the test shows nothing", index)
 	}
-	if n.member.Blocked() == nil {
+	if n.member.BlockedReason() == nil {
 		t.Error("the node serves its data without an acknowledged write")
 	}
 
@@ -70,7 +70,7 @@ func checkLoadsUntilItLeads(t *testing.T, metadataRestored bool) {
 		c.register(n)
 		c.failover(nil, n)
 	}
-	eventually(t, "the node to serve", func() bool { return n.member.Blocked() == nil })
+	eventually(t, "the node to serve", func() bool { return n.member.BlockedReason() == nil })
 	if got, err := n.read("k", store.Durable); got != "acknowledged" {
 		t.Errorf("k is %q, %v", got, err)
 	}

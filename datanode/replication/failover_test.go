@@ -19,7 +19,7 @@ func TestStatusWhileFullSyncIsUncommitted(t *testing.T) {
 		eventually(t, "a look between two heartbeats", func() bool {
 			b.blocked.Store(&b.uncommitted) // As installStaged does if the sync's last entries are not yet committed.
 			st = b.Status()
-			return b.Blocked() == &b.uncommitted
+			return b.BlockedReason() == &b.uncommitted
 		})
 		if st.State != atollpb.NodeState_NODE_STATE_LOADING || st.Note != b.uncommitted {
 			t.Errorf("the state of a node that answers LOADING is %v, %q", st.State, st.Note)

@@ -27,10 +27,10 @@ func (m *Member) checkTarget(clusterID, nodeID string, groupID uint32) error {
 	return nil
 }
 
-// Promise fences an epoch before a failover: this node durably refuses all further entries of the epoch, and returns
+// FenceEpoch fences an epoch before a failover: this node durably refuses all further entries of the epoch, and returns
 // the end of its log. If this node is the epoch's primary, it first lets its pending writes finish, and acknowledges no
 // write after that. A fenced primary continues to stream its log to the replicas.
-func (m *Member) Promise(ctx context.Context, r *atollpb.PromiseRequest) (*atollpb.PromiseResponse, error) {
+func (m *Member) FenceEpoch(ctx context.Context, r *atollpb.PromiseRequest) (*atollpb.PromiseResponse, error) {
 	if err := m.checkTarget(r.GetClusterId(), r.GetToNodeId(), r.GetGroupId()); err != nil {
 		return nil, err
 	}
@@ -60,8 +60,8 @@ func (m *Member) Promise(ctx context.Context, r *atollpb.PromiseRequest) (*atoll
 	log := s.Log().Summary()
 	m.cfg.Logger.Info("fenced an epoch", "epoch", r.GetEpoch(), "log_epoch", log.End().Epoch, "last_index", log.Last)
 	return &atollpb.PromiseResponse{
-		Member: self.Message(), Epoch: vote.Promised - 1, HistoryId: log.History, Epochs: group.StartMessages(log.Epochs), LastIndex: log.Last,
-		Opened: m.hasOpened(r.GetEpoch()),
+		Member: self.Proto(), Epoch: vote.Promised - 1, HistoryId: log.History, Epochs: group.StartMessages(log.Epochs), LastIndex: log.Last,
+		Opened: m.hasBegunServing(r.GetEpoch()),
 	}, nil
 }
 
@@ -84,9 +84,9 @@ func (m *Member) stopAcknowledging(epoch uint64) {
 	if r == nil || r.epoch > epoch || r.hasEnded() {
 		return
 	}
-	late := time.AfterFunc(m.cfg.TimeoutScale.Of(drainMax), r.end) // Writes that still wait by then fail with store.ErrMaybe.
-	r.store.Stop(store.Quiesced)                                   // Stop waits for the pending writes.
+	late := time.AfterFunc(m.cfg.TimeoutScale.Scale(drainMax), r.end) // Writes that still wait by then fail with store.ErrMaybe.
+	r.store.Stop(store.Quiesced)                                      // Stop waits for the pending writes.
 	late.Stop()
 	r.end()
-	r.store.KeptBy(demotedWaiter{r.store, m.cfg.TimeoutScale})
+	r.store.SetCommitWaiter(demotedWaiter{r.store, m.cfg.TimeoutScale})
 }

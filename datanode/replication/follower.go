@@ -99,8 +99,8 @@ func (f *follower) run(ctx context.Context) error {
 		case errors.Is(err, errAgain):
 			continue
 		}
-		pause := backoff.after(err, f.m.cfg.Now().Sub(began), f.m.cfg.SnapshotIdle)
-		if tell, times := ended.Failed(time.Now(), fmt.Sprint(err)); tell {
+		pause := backoff.delayAfter(err, f.m.cfg.Now().Sub(began), f.m.cfg.SnapshotIdle)
+		if tell, times := ended.RecordFailure(time.Now(), fmt.Sprint(err)); tell {
 			f.m.cfg.Logger.Warn("the stream from the primary ended; retrying", "primary", f.primary, "err", err, "times", times, "retry_in", pause)
 		}
 		f.serveWithoutPrimary(err)
@@ -157,18 +157,18 @@ func (f *follower) checkHistory() {
 		f.m.blocked.Store(&why)
 		f.m.setState(atollpb.NodeState_NODE_STATE_LOADING, why)
 	case applied.History != g.GetHistoryId():
-		f.block(fmt.Sprintf("the group's history is %s now, not %s", g.GetHistoryId(), applied.History))
+		f.blockDiverged(fmt.Sprintf("the group's history is %s now, not %s", g.GetHistoryId(), applied.History))
 	case known && applied.Index > end:
-		f.block(fmt.Sprintf("epoch %d ended at entry %d, but this node has applied entry %d", applied.Epoch, end, applied.Index))
+		f.blockDiverged(fmt.Sprintf("epoch %d ended at entry %d, but this node has applied entry %d", applied.Epoch, end, applied.Index))
 	}
 }
 
-// block handles the finding that this node's data has diverged from the primary's.
+// blockDiverged handles the finding that this node's data has diverged from the primary's.
 //
 // In a group with automatic failover (a group with a record), the node serves its data until the full sync is complete,
 // because replicas may return stale data anyway. In a legacy group, the node stops serving until a log stream or a full
 // sync has repaired the data.
-func (f *follower) block(why string) {
+func (f *follower) blockDiverged(why string) {
 	reason := "this node's data is of another history: " + why
 	if f.m.placement().Group.GetRecord() != nil {
 		f.m.blocked.CompareAndSwap(&f.m.starting, nil)
@@ -232,7 +232,7 @@ func (f *follower) runStream(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("follow: %w", err)
 	}
-	if err := stream.Send(&atollpb.SinkMessage{Kind: &atollpb.SinkMessage_Hello{Hello: f.hello(ctx, s)}}); err != nil {
+	if err := stream.Send(&atollpb.SinkMessage{Kind: &atollpb.SinkMessage_Hello{Hello: f.buildHello(ctx, s)}}); err != nil {
 		return fmt.Errorf("follow: %w", err)
 	}
 	msg, err := stream.Recv()
@@ -243,7 +243,7 @@ func (f *follower) runStream(ctx context.Context) error {
 	return f.applyDecision(ctx, cancel, client, stream, s, msg.GetDecision())
 }
 
-func (f *follower) hello(ctx context.Context, s *store.Store) *atollpb.SinkHello {
+func (f *follower) buildHello(ctx context.Context, s *store.Store) *atollpb.SinkHello {
 	h := &atollpb.SinkHello{
 		ClusterId: f.m.cfg.ClusterID(), NodeId: f.m.cfg.NodeID, Incarnation: f.m.cfg.Incarnation,
 		ToNodeId: f.primary, Written: &atollpb.Position{}, WireVersion: rpc.WireVersion, SentinelAddr: f.m.cfg.SentinelAddr,
@@ -259,7 +259,7 @@ func (f *follower) hello(ctx context.Context, s *store.Store) *atollpb.SinkHello
 		h.Epoch = max(h.Epoch, st.LastEpoch)
 		self, vote, _, _ := f.m.votes.state()
 		h.Epoch = max(h.Epoch, vote.Promised)
-		h.Member, h.Epochs = self.Message(), group.StartMessages(s.Log().Summary().Epochs)
+		h.Member, h.Epochs = self.Proto(), group.StartMessages(s.Log().Summary().Epochs)
 		h.WrittenSum = lost.EntryChecksum(ctx, s, st.Last)
 		if h.AppliedSum = h.WrittenSum; applied.Index != st.Last {
 			h.AppliedSum = lost.EntryChecksum(ctx, s, applied.Index)
@@ -280,10 +280,10 @@ func (f *follower) recordSource() error {
 	return nil
 }
 
-// cut truncates the log as the primary has decided. It fails if this node has fenced the primary's epoch (promised to
+// truncateLog truncates the log as the primary has decided. It fails if this node has fenced the primary's epoch (promised to
 // accept no more of its entries), because the node has then reported the end of its log as final.
-func (f *follower) cut(s *store.Store, d *atollpb.FollowDecision) error {
-	cut := func() error { return localError(s.Log().Cut(d.GetCutIndex())) }
+func (f *follower) truncateLog(s *store.Store, d *atollpb.FollowDecision) error {
+	cut := func() error { return localError(s.Log().TruncateAfter(d.GetCutIndex())) }
 	if d.GetSource() == nil {
 		return cut()
 	}
@@ -302,7 +302,7 @@ func (f *follower) applyDecision(ctx context.Context, cancel context.CancelFunc,
 			return err
 		}
 		f.m.cfg.Logger.Warn("truncating the log", "after", d.GetCutIndex(), "reason", d.GetReason())
-		if err := f.cut(s, d); err != nil {
+		if err := f.truncateLog(s, d); err != nil {
 			return err
 		}
 	case atollpb.FollowAction_FOLLOW_ACTION_CONTINUE:
@@ -321,7 +321,7 @@ func (f *follower) applyDecision(ctx context.Context, cancel context.CancelFunc,
 			}
 			return errAgain
 		}
-		if f.reopens(s, d) {
+		if f.shouldReopen(s, d) {
 			return f.reopen(s)
 		}
 		f.m.cfg.Logger.Info("a full sync is needed", "primary", f.primary, "reason", d.GetReason(), "diverged", d.GetDiverged())
@@ -330,7 +330,7 @@ func (f *follower) applyDecision(ctx context.Context, cancel context.CancelFunc,
 		}
 		if s != nil && d.GetDiverged() {
 			f.forked = s
-			f.block(d.GetReason())
+			f.blockDiverged(d.GetReason())
 		}
 		f.m.blocked.CompareAndSwap(&f.m.starting, nil)
 		if err := f.m.lost.Preserve(ctx, f.m.current.Load(), d); err != nil {

@@ -30,9 +30,9 @@ func (e spaceError) Error() string {
 // streamBackoff yields a follower's pauses between two streams. Its bounds depend on why the last stream ended.
 type streamBackoff struct{ retry.Backoff }
 
-// after returns the pause after a stream that ended with err. A stream that lasted longer than the longest pause resets
+// delayAfter returns the pause after a stream that ended with err. A stream that lasted longer than the longest pause resets
 // the backoff. idle is how long the primary keeps an unused checkpoint.
-func (b *streamBackoff) after(err error, lasted, idle time.Duration) time.Duration {
+func (b *streamBackoff) delayAfter(err error, lasted, idle time.Duration) time.Duration {
 	b.Min, b.Max = followBackoffMin, followBackoffMax
 	_, small := errors.AsType[spaceError](err)
 	switch {

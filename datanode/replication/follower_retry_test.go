@@ -18,15 +18,15 @@ func TestStreamBackoff(t *testing.T) {
 	full, broken := fmt.Errorf("take: %w", store.ErrDiskFull), errors.New("broken")
 	last := time.Duration(0)
 	for range 20 {
-		last = r.after(full, 2*time.Second, idle)
+		last = r.delayAfter(full, 2*time.Second, idle)
 	}
 	if last != fullBackoffMax {
 		t.Errorf("%s after 20 streams that a full disk has ended, want %s", last, fullBackoffMax)
 	}
-	if pause := r.after(broken, 0, idle); pause != followBackoffMax {
+	if pause := r.delayAfter(broken, 0, idle); pause != followBackoffMax {
 		t.Errorf("%s after a stream that broke, want %s", pause, followBackoffMax)
 	}
-	if pause := r.after(broken, 2*followBackoffMax, idle); pause != followBackoffMin {
+	if pause := r.delayAfter(broken, 2*followBackoffMax, idle); pause != followBackoffMin {
 		t.Errorf("%s after a stream that had lasted, want %s", pause, followBackoffMin)
 	}
 }
@@ -38,7 +38,7 @@ func TestNoRoomForASnapshot(t *testing.T) {
 		const idle = 2 * time.Minute
 		var r streamBackoff
 		for last := idle; last < spaceBackoffMax*idle; {
-			pause := r.after(fmt.Errorf("snapshot: %w", errors.Join(spaceError{1, 2}, nil)), time.Second, idle)
+			pause := r.delayAfter(fmt.Errorf("snapshot: %w", errors.Join(spaceError{1, 2}, nil)), time.Second, idle)
 			if pause <= last {
 				t.Fatalf("%s after %s, where a checkpoint waits for %s", pause, last, idle)
 			}

@@ -85,17 +85,17 @@ func (in *receiver) receiveMessages(cancel context.CancelFunc, acks chan<- struc
 	var u recordDecoder
 	var views tenant.Assembler
 	scale := in.f.m.cfg.TimeoutScale
-	silence := time.AfterFunc(scale.Of(silenceMax), cancel)
+	silence := time.AfterFunc(scale.Scale(silenceMax), cancel)
 	defer silence.Stop()
-	quiet := time.AfterFunc(scale.Of(silentAfter), func() { in.f.m.silent.Store(&in.f.primary) })
+	quiet := time.AfterFunc(scale.Scale(silentAfter), func() { in.f.m.silent.Store(&in.f.primary) })
 	defer quiet.Stop()
 	for {
 		msg, err := in.stream.Recv()
 		if err != nil {
 			return fmt.Errorf("receive: %w", err)
 		}
-		silence.Reset(scale.Of(silenceMax))
-		quiet.Reset(scale.Of(silentAfter))
+		silence.Reset(scale.Scale(silenceMax))
+		quiet.Reset(scale.Scale(silentAfter))
 		in.f.m.silent.Store(nil)
 		in.f.m.update(func(s *Status) { s.Heard = in.f.m.cfg.Now() })
 		switch k := msg.GetKind().(type) {
@@ -147,7 +147,7 @@ func (m *Member) installView(a *tenant.Assembler, frame *atollpb.ViewFrame) erro
 	if errors.Is(err, tenant.ErrGap) {
 		return nil // The metadata service has delivered a newer view meanwhile.
 	}
-	if m.cfg.Views.Broken() != nil {
+	if m.cfg.Views.DiskError() != nil {
 		return fmt.Errorf("%w: %w", errLocal, err)
 	}
 	return err
@@ -245,9 +245,9 @@ func (in *receiver) advanceCommit(commit uint64) {
 	in.changed = make(chan struct{})
 }
 
-// limit returns the highest index that may be applied: the entries up to it are committed, are in this node's log, and
+// applyLimit returns the highest index that may be applied: the entries up to it are committed, are in this node's log, and
 // need no newer view than this node has. wait is the view revision that blocks the next entry, or 0.
-func (in *receiver) limit() (index, wait uint64, changed <-chan struct{}) {
+func (in *receiver) applyLimit() (index, wait uint64, changed <-chan struct{}) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	st := in.store.Log().State()
@@ -281,7 +281,7 @@ func (in *receiver) apply(ctx context.Context, acks chan<- struct{}) error {
 	for {
 		viewChanged := in.f.m.cfg.Views.Changed()
 		in.snapshotIfRequested()
-		index, wait, changed := in.limit()
+		index, wait, changed := in.applyLimit()
 		if index > in.store.Applied().Index {
 			if err := in.store.ApplyTo(ctx, r, index); errors.Is(err, store.ErrDiskFull) {
 				return err // Not fatal: the next stream retries.
@@ -321,7 +321,7 @@ func (in *receiver) acknowledge(ctx context.Context, acks <-chan struct{}) error
 		if in.store == in.f.m.current.Load() {
 			a.Epoch = in.epoch
 		}
-		a.Loading = in.f.m.Store() == nil || in.f.m.Blocked() != nil
+		a.Loading = in.f.m.Store() == nil || in.f.m.BlockedReason() != nil
 		a.Stopping = in.f.m.mayStop()
 		a.ViewRevision = in.f.m.cfg.Views.Revision()
 		if err := in.stream.Send(&atollpb.SinkMessage{Kind: &atollpb.SinkMessage_Ack{Ack: a}}); err != nil {

@@ -33,7 +33,7 @@ func (n *node) savedKeys(name string) (keys []string) {
 	to := "/restored-" + name
 	must(t, n.mem.MkdirAll(to, 0o700))
 	must(t, s.Install(t.Context(), to))
-	opened, err := store.Open(storetest.Options(t, n.mem, generation.Dir{FS: n.mem, Root: to}.Generation(1)))
+	opened, err := store.Open(storetest.Options(t, n.mem, generation.Dir{FS: n.mem, Root: to}.StorePath(1)))
 	must(t, err)
 	defer func() { must(t, opened.Close()) }()
 	var tx store.Tx
@@ -140,7 +140,7 @@ func TestForkBelowTheLog(t *testing.T) {
 					_, err := s.Flush(t.Context())
 					must(t, err)
 					must(t, s.SyncLog())
-					_, err = s.Log().Forget(s.Log().State().First, s.Applied().Index)
+					_, err = s.Log().DropThrough(s.Log().State().First, s.Applied().Index)
 					must(t, err)
 					if i == 1000 {
 						t.Fatal("the log keeps all")
@@ -154,7 +154,7 @@ func TestForkBelowTheLog(t *testing.T) {
 				}
 				if now := b.member.cfg.Now().Add(73 * time.Hour); restarted {
 					b.stop() // Tidy isn't safe for concurrent use, and the member's janitor calls it too.
-					b.member.lost.Tidy(now, false)
+					b.member.lost.RunMaintenance(now, false)
 					if kept := b.member.saves.Names(""); len(kept) != 0 {
 						t.Errorf("kept %v for ever", kept)
 					}
@@ -227,7 +227,7 @@ func TestPreservingIsRetried(t *testing.T) {
 		must(t, b.member.saves.Claim()) // As a save in progress does.
 		number := b.member.number
 		a.restart(rollBack)
-		eventually(t, "the fork to be seen", func() bool { return b.member.Blocked() != nil })
+		eventually(t, "the fork to be seen", func() bool { return b.member.BlockedReason() != nil })
 		follows := a.follows.Load()
 		eventually(t, "the next attempts", func() bool { return a.follows.Load() > follows+2 })
 		if list, err := b.member.disk.List(); err != nil || !slices.Equal(list, []uint64{number}) {
@@ -244,7 +244,7 @@ func TestForkedTail(t *testing.T) {
 		c, a, b := newLegacyPair(t)
 		s := b.member.Store()
 		c.change(func() { c.disks = map[string]string{"b": "another"} }, b) // Makes b stop following.
-		eventually(t, "the end of following", func() bool { return b.member.Blocked() != nil && !b.member.Status().SourceUp })
+		eventually(t, "the end of following", func() bool { return b.member.BlockedReason() != nil && !b.member.Status().SourceUp })
 		end := s.Applied()
 		e := &replog.Entry{Kind: replog.KindData, Epoch: end.Epoch, Index: end.Index + 1, MinRevision: end.MinRevision, Payload: make([]byte, 12)}
 		must(t, s.Append(append(replog.AppendHeader(nil, e), e.Payload...)))
@@ -273,10 +273,10 @@ func TestForkWhileThePrimaryWrites(t *testing.T) {
 		k.m.cfg.Peers = func() Placement { return Placement{} }
 		must(t, k.Put(1))
 		last := k.Store.Log().State().Last
-		sum, err := k.Store.Log().Sum(last)
+		sum, err := k.Store.Log().EntryChecksum(last)
 		must(t, err)
 		reading.Store(true)
-		pin, d, err := k.m.decideFor(t.Context(), k.Store, &atollpb.SinkHello{
+		pin, d, err := k.m.decideCatchUp(t.Context(), k.Store, &atollpb.SinkHello{
 			Epoch: 1, AppliedIndex: last, AppliedSum: sum, WrittenSum: new(*sum + 1),
 			Written: &atollpb.Position{HistoryId: "h", Epoch: 1, Index: last + 1},
 		})
@@ -297,7 +297,7 @@ func TestAcksAreForgottenOnDemotion(t *testing.T) {
 		o := k.m.source
 		for _, late := range []bool{false, true} {
 			o.promote(k.Store)
-			_, demoted, err := o.serving("c", "a", rpc.WireVersion)
+			_, demoted, err := o.servingStore("c", "a", rpc.WireVersion)
 			must(t, err)
 			s := &followerState{disk: "b/b", demoted: demoted}
 			s.ack.WrittenIndex = 7

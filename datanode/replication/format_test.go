@@ -26,7 +26,7 @@ func TestLegacyNoteFormat(t *testing.T) {
 		t.Errorf("a broken note: %+v, %v", n, err)
 	}
 	note := legacyNote{Format: 1, Epoch: 1234567, BootID: "0f3c-77", Incarnation: "i9"}
-	good, err := note.seal()
+	good, err := note.encodeWithChecksum()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -48,11 +48,11 @@ type manifest struct {
 	Checksum string          `json:"checksum"` // CRC-32C of Complete and Header, in hex.
 }
 
-func (m *manifest) sum() string {
+func (m *manifest) checksum() string {
 	return fmt.Sprintf("%08x", replog.Checksum(fmt.Appendf(nil, "%t %s", m.Complete, m.Header)))
 }
 
-func (f *follower) stagedDir() string { return f.m.disk.Generation(f.staged.number) }
+func (f *follower) stagedDir() string { return f.m.disk.StorePath(f.staged.number) }
 
 func (f *follower) pebbleDir() string {
 	return store.PebbleDir(f.stagedDir(), f.m.cfg.FS.PathJoin)
@@ -140,7 +140,7 @@ func parseManifest(b []byte) (h *atollpb.SnapshotHeader, complete bool, err erro
 	if man.Format != manifestFormat {
 		return nil, false, fmt.Errorf("%s has format %d, this program reads format %d", manifestFile, man.Format, manifestFormat)
 	}
-	if man.Checksum != man.sum() {
+	if man.Checksum != man.checksum() {
 		return nil, false, fmt.Errorf("%s is damaged: its checksum doesn't match", manifestFile)
 	}
 	h = new(atollpb.SnapshotHeader)
@@ -160,7 +160,7 @@ func (f *follower) writeManifest() error {
 		return err
 	}
 	man := manifest{Format: manifestFormat, Header: compact.Bytes(), Complete: f.staged.complete}
-	man.Checksum = man.sum()
+	man.Checksum = man.checksum()
 	b, err := json.Marshal(man)
 	if err != nil {
 		return err
@@ -184,7 +184,7 @@ func (f *follower) fetch(ctx context.Context, client atollpb.ReplicationClient) 
 	if h := f.staged.header; h != nil {
 		r.SnapshotId = h.GetSnapshotId()
 		for _, file := range h.GetFiles() {
-			r.Have = append(r.Have, f.haveBytes(file))
+			r.Have = append(r.Have, f.downloadedBytes(file))
 		}
 	}
 	r.ViewRevision = f.m.cfg.Views.Revision()
@@ -211,7 +211,7 @@ func (f *follower) fetch(ctx context.Context, client atollpb.ReplicationClient) 
 	return errAgain
 }
 
-func (f *follower) haveBytes(file *atollpb.SnapshotFile) uint64 {
+func (f *follower) downloadedBytes(file *atollpb.SnapshotFile) uint64 {
 	info, err := f.m.cfg.FS.Stat(f.m.cfg.FS.PathJoin(f.pebbleDir(), file.GetName()))
 	if err != nil {
 		return 0
@@ -253,9 +253,9 @@ func (t *download) run(stream grpc.ServerStreamingClient[atollpb.SnapshotFrame])
 		case *atollpb.SnapshotFrame_View:
 			err = t.f.m.installView(&t.views, k.View)
 		case *atollpb.SnapshotFrame_Chunk:
-			err = t.chunk(k.Chunk)
+			err = t.writeChunk(k.Chunk)
 		case *atollpb.SnapshotFrame_End:
-			return t.end(k.End)
+			return t.verifyFiles(k.End)
 		}
 		if err != nil {
 			return err
@@ -329,7 +329,7 @@ func checkHeader(h *atollpb.SnapshotHeader) (total uint64, err error) {
 	return total, nil
 }
 
-func (t *download) chunk(c *atollpb.FileChunk) error {
+func (t *download) writeChunk(c *atollpb.FileChunk) error {
 	if t.f.staged.header == nil || t.crcs == nil || int(c.GetFile()) >= len(t.crcs) || int(c.GetFile()) < t.index {
 		return fmt.Errorf("%w: a chunk of file %d", errWire, c.GetFile())
 	}
@@ -337,7 +337,7 @@ func (t *download) chunk(c *atollpb.FileChunk) error {
 		return fmt.Errorf("%w: a chunk's checksum doesn't match", errWire)
 	}
 	for t.index < int(c.GetFile()) {
-		if err := t.next(); err != nil {
+		if err := t.nextFile(); err != nil {
 			return err
 		}
 	}
@@ -356,8 +356,8 @@ func (t *download) chunk(c *atollpb.FileChunk) error {
 	return nil
 }
 
-// checkWhole returns an error if the current file is shorter than the header says.
-func (t *download) checkWhole() error {
+// checkFileComplete returns an error if the current file is shorter than the header says.
+func (t *download) checkFileComplete() error {
 	if t.index < 0 {
 		return nil
 	}
@@ -367,10 +367,10 @@ func (t *download) checkWhole() error {
 	return nil
 }
 
-// next closes the current file and opens the next one. If part of that file was downloaded earlier, next reads the part
+// nextFile closes the current file and opens the next one. If part of that file was downloaded earlier, nextFile reads the part
 // back to compute its checksum.
-func (t *download) next() error {
-	if err := t.checkWhole(); err != nil {
+func (t *download) nextFile() error {
+	if err := t.checkFileComplete(); err != nil {
 		return err
 	}
 	t.closeFile()
@@ -419,19 +419,19 @@ func (t *download) closeFile() {
 	})
 }
 
-// end checks every file against the primary's checksum. It removes the first file that differs, so that a retry
+// verifyFiles checks every file against the primary's checksum. It removes the first file that differs, so that a retry
 // downloads it again.
-func (t *download) end(e *atollpb.SnapshotEnd) error {
+func (t *download) verifyFiles(e *atollpb.SnapshotEnd) error {
 	if t.crcs == nil || len(e.GetFileCrcs()) != len(t.crcs) {
 		return fmt.Errorf("%w: unexpected end frame with %d checksums", errWire, len(e.GetFileCrcs()))
 	}
 	files := t.f.staged.header.GetFiles()
 	for t.index < len(files)-1 {
-		if err := t.next(); err != nil {
+		if err := t.nextFile(); err != nil {
 			return err
 		}
 	}
-	if err := t.checkWhole(); err != nil {
+	if err := t.checkFileComplete(); err != nil {
 		return err
 	}
 	for i, file := range files {

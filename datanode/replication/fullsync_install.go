@@ -50,7 +50,7 @@ func (f *follower) installStaged(ctx context.Context, committed uint64) error {
 	}
 	// The sstables may hold rows of any entry up to the checkpoint's end, so a restart must be able to apply all of
 	// those entries.
-	if err := errors.Join(s.Log().Sync(), s.Log().SyncShown()); err != nil {
+	if err := errors.Join(s.Log().Sync(), s.Log().SyncCommitted()); err != nil {
 		return localError(err)
 	}
 	if err := f.m.makeCurrent(n); err != nil {
@@ -71,13 +71,13 @@ func (f *follower) installStaged(ctx context.Context, committed uint64) error {
 	f.m.fullSyncs.ended.Add(1)
 	f.m.cfg.Logger.Info("the full sync is done", "generation", n, "index", s.Applied().Index, "min_revision", s.Applied().MinRevision)
 	if old != nil {
-		f.m.background.Go(func() { f.m.retire(old, oldNumber) })
+		f.m.background.Go(func() { f.m.closeReplacedStore(old, oldNumber) })
 	}
 	return f.recordSource()
 }
 
-// retire closes a store that a full sync has replaced, after its last transaction has ended, and deletes its files.
-func (m *Member) retire(old *store.Store, number uint64) {
+// closeReplacedStore closes a store that a full sync has replaced, after its last transaction has ended, and deletes its files.
+func (m *Member) closeReplacedStore(old *store.Store, number uint64) {
 	err := old.Close()
 	if err = errors.Join(err, m.disk.Remove(number)); err != nil {
 		m.cfg.Logger.Error("remove the old generation", "generation", number, "err", err)

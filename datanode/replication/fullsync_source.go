@@ -58,15 +58,15 @@ func (c *checkpoint) drop(m *Member) {
 	})
 }
 
-// janitor drops idle and expired checkpoints until ctx ends. On a full disk it drops all checkpoints, because they hold
+// expireCheckpoints drops idle and expired checkpoints until ctx ends. On a full disk it drops all checkpoints, because they hold
 // on to sstables that compactions have replaced. It also triggers the periodic upkeep of the writes that were preserved
 // after a failover.
-func (o *source) janitor(ctx context.Context) {
+func (o *source) expireCheckpoints(ctx context.Context) {
 	for range retry.Ticks(ctx, time.Second) {
 		now := o.m.cfg.Now()
 		s := o.m.current.Load()
 		short := s != nil && s.DiskFull()
-		o.m.lost.Tidy(now, short)
+		o.m.lost.RunMaintenance(now, short)
 		var list []*checkpoint
 		o.mu.Lock()
 		for id, c := range o.checkpoints {
@@ -85,10 +85,10 @@ func (o *source) janitor(ctx context.Context) {
 	}
 }
 
-// open returns the checkpoint with the given id, or else a recent checkpoint that can be shared, or else a new one. The
+// openCheckpoint returns the checkpoint with the given id, or else a recent checkpoint that can be shared, or else a new one. The
 // caller must release it.
-func (o *source) open(ctx context.Context, s *store.Store, id string) (*checkpoint, error) {
-	if c := o.share(s, id); c != nil {
+func (o *source) openCheckpoint(ctx context.Context, s *store.Store, id string) (*checkpoint, error) {
+	if c := o.shareCheckpoint(s, id); c != nil {
 		return c, nil
 	}
 	select { // Make one checkpoint at a time. The callers that wait here can then share it.
@@ -97,7 +97,7 @@ func (o *source) open(ctx context.Context, s *store.Store, id string) (*checkpoi
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	if c := o.share(s, id); c != nil {
+	if c := o.shareCheckpoint(s, id); c != nil {
 		return c, nil
 	}
 	if s.DiskFull() {
@@ -121,10 +121,10 @@ func (o *source) open(ctx context.Context, s *store.Store, id string) (*checkpoi
 	return c, nil
 }
 
-// share adds a reader to an existing checkpoint, or returns nil. It skips a checkpoint that the current log doesn't
+// shareCheckpoint adds a reader to an existing checkpoint, or returns nil. It skips a checkpoint that the current log doesn't
 // continue, which happens if the primary has started over or dropped an unreadable segment. A follower that downloaded
 // such a checkpoint would be refused, and would then download the same checkpoint again.
-func (o *source) share(s *store.Store, id string) *checkpoint {
+func (o *source) shareCheckpoint(s *store.Store, id string) *checkpoint {
 	served, first := s.Applied().History, s.Log().State().First
 	serves := func(c *checkpoint) bool {
 		return c != nil && c.store == s && c.history == served && c.header.GetFrom().GetIndex()+1 >= first
@@ -193,7 +193,7 @@ type snapshotStream = grpc.ServerStreamingServer[atollpb.SnapshotFrame]
 // Snapshot streams a checkpoint to a follower for a full sync. It sends the header, this node's view if the follower's
 // is older, the parts of the files that the follower lacks, and finally the checksum of each complete file.
 func (m *Member) Snapshot(r *atollpb.SnapshotRequest, stream snapshotStream) error {
-	s, demoted, err := m.source.serving(r.GetClusterId(), r.GetToNodeId(), r.GetWireVersion())
+	s, demoted, err := m.source.servingStore(r.GetClusterId(), r.GetToNodeId(), r.GetWireVersion())
 	if err != nil {
 		return err
 	}
@@ -209,7 +209,7 @@ func (m *Member) Snapshot(r *atollpb.SnapshotRequest, stream snapshotStream) err
 		case <-ctx.Done():
 		}
 	}()
-	c, err := m.source.open(ctx, s, r.GetSnapshotId())
+	c, err := m.source.openCheckpoint(ctx, s, r.GetSnapshotId())
 	if err != nil {
 		return status.Errorf(codes.Unavailable, "make a checkpoint: %v", err)
 	}

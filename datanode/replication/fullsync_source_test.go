@@ -41,7 +41,7 @@ func TestCheckpointsOnAShortDisk(t *testing.T) {
 		a.put(0, 100)
 		ctx := t.Context()
 		s := a.member.Store()
-		made, err := a.member.source.open(ctx, s, "")
+		made, err := a.member.source.openCheckpoint(ctx, s, "")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -56,7 +56,7 @@ func TestCheckpointsOnAShortDisk(t *testing.T) {
 		}
 		disk.full.Store(true)
 		eventually(t, "the end of the checkpoints", func() bool { return kept() == 0 })
-		if _, err := a.member.source.open(ctx, s, ""); !errors.Is(err, store.ErrDiskFull) {
+		if _, err := a.member.source.openCheckpoint(ctx, s, ""); !errors.Is(err, store.ErrDiskFull) {
 			t.Errorf("a new one: %v", err)
 		}
 	})
@@ -70,7 +70,7 @@ func TestCheckpointOfAnotherHistory(t *testing.T) {
 		s := a.member.Store()
 		open := func(id string) *checkpoint {
 			t.Helper()
-			c, err := a.member.source.open(t.Context(), s, id)
+			c, err := a.member.source.openCheckpoint(t.Context(), s, id)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -104,7 +104,7 @@ func TestDamagedStagingIsDiscarded(t *testing.T) {
 		_, a, b := newLegacyPair(t)
 		want := b.member.number
 		b.stop()
-		stage := b.member.disk.Generation(want + 1)
+		stage := b.member.disk.StorePath(want + 1)
 		fs := b.member.cfg.FS
 		for _, dir := range []string{stage, fs.PathJoin(stage, "log"), fs.PathJoin(stage, "pebble")} {
 			if err := fs.MkdirAll(dir, 0o700); err != nil {
@@ -112,7 +112,7 @@ func TestDamagedStagingIsDiscarded(t *testing.T) {
 			}
 		}
 		man := manifest{Format: manifestFormat, Header: []byte(`{"snapshotId":"gone"}`), Complete: true}
-		man.Checksum = man.sum()
+		man.Checksum = man.checksum()
 		whole, err := json.Marshal(man)
 		if err != nil {
 			t.Fatal(err)
@@ -205,11 +205,11 @@ func TestGenerationSwapUnderLoad(t *testing.T) {
 func TestSnapshotOfAnotherLog(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		k := newFixture(t, vfs.NewMem())
-		staged := k.m.disk.Generation(2)
+		staged := k.m.disk.StorePath(2)
 		s, err := store.Create(k.Options(staged), replog.Start{History: "h"})
 		must(t, err)
 		must(t, s.BeginEpoch(1, "h", 1))
-		sum, err := s.Log().Sum(1)
+		sum, err := s.Log().EntryChecksum(1)
 		must(t, err)
 		f := &follower{m: k.m, staged: &staging{number: 2, store: s, header: &atollpb.SnapshotHeader{ToIndex: 1, ToSum: new(*sum + 1)}}}
 		if err := f.installStaged(t.Context(), math.MaxUint64); !errors.Is(err, errForked) {

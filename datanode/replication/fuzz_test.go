@@ -94,7 +94,7 @@ func FuzzSnapshotFrames(f *testing.F) {
 			if err := tk.begin(header("s", &atollpb.SnapshotFile{Name: "000001.sst", Size: uint64(have)}).GetHeader()); err != nil {
 				t.Fatal(err)
 			}
-			if err := errors.Join(tk.chunk(chunk(0, 0, strings.Repeat("x", int(have))).GetChunk()), tk.finishFiles()); err != nil {
+			if err := errors.Join(tk.writeChunk(chunk(0, 0, strings.Repeat("x", int(have))).GetChunk()), tk.finishFiles()); err != nil {
 				t.Fatal(err)
 			}
 			tk = &download{f: fo, silence: tk.silence, have: []uint64{uint64(have)}}

@@ -67,8 +67,8 @@ func newLeaderState(m *Member, s *store.Store, p group.Primary) *leaderState {
 // r.mu.
 func (r *leaderState) recompute() {
 	log := r.store.Log().State()
-	r.p = r.p.Wrote(log.Last, log.SyncedIndex)
-	written, synced := r.p.Held()
+	r.p = r.p.RecordLocalWrite(log.Last, log.SyncedIndex)
+	written, synced := r.p.ReplicatedIndexes()
 	i, _ := slices.BinarySearch(r.pendingDurable, synced+1)
 	r.pendingDurable = append(r.pendingDurable[:0], r.pendingDurable[i:]...)
 	first := uint64(0)
@@ -80,20 +80,20 @@ func (r *leaderState) recompute() {
 	}
 	r.store.Log().Commit(min(log.Last, group.Commits(written, synced, first)))
 
-	written, synced = r.p.Others()
+	written, synced = r.p.ReplicaIndexes()
 	r.written.Store(written)
 	r.synced.Store(synced)
 	r.tooFew.Store(len(r.p.Known.InSync) < r.p.Known.MinInSync)
-	r.acceptsWrites.Store(r.p.Takes())
+	r.acceptsWrites.Store(r.p.HasWriteQuorum())
 	r.opensAt.Store(int64(r.p.Opens))
-	r.leaseEnd.Store(int64(r.p.Until()))
+	r.leaseEnd.Store(int64(r.p.LeaseEnd()))
 	r.changed.wake()
 }
 
 // Takes implements store.CommitWaiter. now reports whether enough replicas respond to acknowledge a replicated write.
 // soon reports whether this primary is so new that its replicas may still be about to connect.
 func (r *leaderState) Takes() (now, soon bool) {
-	return r.acceptsWrites.Load(), !r.tooFew.Load() && r.clock() < max(r.began, time.Duration(r.opensAt.Load()))+r.m.cfg.TimeoutScale.Of(connectWaitMax)
+	return r.acceptsWrites.Load(), !r.tooFew.Load() && r.clock() < max(r.began, time.Duration(r.opensAt.Load()))+r.m.cfg.TimeoutScale.Scale(connectWaitMax)
 }
 
 // Appending implements store.CommitWaiter. It records that the entry at index is `durable`, so the replicas must fsync
@@ -136,7 +136,7 @@ func (r *leaderState) Keep(index uint64, d store.Durability) error {
 	if r.Kept(index, d) {
 		return nil
 	}
-	over := time.NewTimer(r.m.cfg.TimeoutScale.Of(commitWaitMax))
+	over := time.NewTimer(r.m.cfg.TimeoutScale.Scale(commitWaitMax))
 	defer over.Stop()
 	for {
 		r.mu.Lock()
@@ -156,15 +156,15 @@ func (r *leaderState) Keep(index uint64, d store.Durability) error {
 	}
 }
 
-// acknowledged records a follower's acknowledgement, unless it belongs to another epoch.
-func (r *leaderState) acknowledged(m group.Member, a *atollpb.SinkAck) {
+// recordAck records a follower's acknowledgement, unless it belongs to another epoch.
+func (r *leaderState) recordAck(m group.Member, a *atollpb.SinkAck) {
 	if a.GetEpoch() != r.epoch || m == (group.Member{}) {
 		return
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.lastAck[m] = r.clock()
-	r.p = r.p.Heard(m, a.GetWrittenIndex(), a.GetSyncedIndex(), time.Duration(a.GetAsked()))
+	r.p = r.p.RecordAck(m, a.GetWrittenIndex(), a.GetSyncedIndex(), time.Duration(a.GetAsked()))
 	r.recompute()
 }
 
@@ -172,11 +172,11 @@ func (r *leaderState) acknowledged(m group.Member, a *atollpb.SinkAck) {
 func (r *leaderState) updateRecord(record group.Record) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	next := r.p.Learn(record)
+	next := r.p.UpdateRecord(record)
 	if next.Known.Revision == r.p.Known.Revision {
 		return nil
 	}
-	if err := r.m.writeLeaderNote(next.Note()); err != nil {
+	if err := r.m.writeLeaderState(next.PersistentState()); err != nil {
 		return err
 	}
 	r.p = next
@@ -261,8 +261,8 @@ func (r *leaderState) checkMembers() error {
 		last, known := r.lastAck[m]
 		if !known {
 			r.lastAck[m] = now
-		} else if now-last > r.m.cfg.TimeoutScale.Of(silentAfter) {
-			r.p = r.p.Miss(m)
+		} else if now-last > r.m.cfg.TimeoutScale.Scale(silentAfter) {
+			r.p = r.p.MarkUnresponsive(m)
 		}
 	}
 	for _, m := range r.p.Known.InSync {
@@ -273,9 +273,9 @@ func (r *leaderState) checkMembers() error {
 	for _, peer := range r.p.Peers {
 		miss(peer.Member)
 	}
-	next := r.p.Settle(now)
+	next := r.p.NoteEarlierLeasesExpired(now)
 	if next.Settled != r.p.Settled {
-		if err := r.m.writeLeaderNote(next.Note()); err != nil {
+		if err := r.m.writeLeaderState(next.PersistentState()); err != nil {
 			return err
 		}
 	}
@@ -289,9 +289,9 @@ func (r *leaderState) checkMembers() error {
 func (r *leaderState) nextChange() (group.Change, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	next, change, ask := r.p.Next()
+	next, change, ask := r.p.NextChange()
 	if !slices.Equal(next.Asked, r.p.Asked) {
-		if err := r.m.writeLeaderNote(next.Note()); err != nil {
+		if err := r.m.writeLeaderState(next.PersistentState()); err != nil {
 			r.m.cfg.Logger.Error("can't persist the primary's state", "err", err)
 			return change, false
 		}
@@ -302,28 +302,28 @@ func (r *leaderState) nextChange() (group.Change, bool) {
 }
 
 func (r *leaderState) renewLease(ctx context.Context, known uint64) {
-	ctx, cancel := context.WithTimeout(ctx, r.m.cfg.TimeoutScale.Of(metadataTimeout))
+	ctx, cancel := context.WithTimeout(ctx, r.m.cfg.TimeoutScale.Scale(metadataTimeout))
 	defer cancel()
 	asked := r.clock()
-	confirmed, err := r.m.cfg.Lease(ctx, &atollpb.LeaseRequest{GroupId: r.m.GroupID(), Primary: r.self.Message(), Epoch: r.epoch, RecordRevision: known})
+	confirmed, err := r.m.cfg.Lease(ctx, &atollpb.LeaseRequest{GroupId: r.m.GroupID(), Primary: r.self.Proto(), Epoch: r.epoch, RecordRevision: known})
 	if err != nil || !confirmed {
 		return // The replicas can also grant the lease, so this is no failure.
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.p = r.p.Lease(asked)
+	r.p = r.p.RenewLease(asked)
 	r.recompute()
 }
 
 func (r *leaderState) requestChange(ctx context.Context, c group.Change) {
-	ctx, cancel := context.WithTimeout(ctx, r.m.cfg.TimeoutScale.Of(metadataTimeout))
+	ctx, cancel := context.WithTimeout(ctx, r.m.cfg.TimeoutScale.Scale(metadataTimeout))
 	defer cancel()
 	kind := atollpb.GroupChangeKind_GROUP_CHANGE_KIND_ADD
 	if c.Kind == group.Remove {
 		kind = atollpb.GroupChangeKind_GROUP_CHANGE_KIND_REMOVE
 	}
 	reply, err := r.m.cfg.ChangeGroup(ctx, &atollpb.ChangeGroupRequest{
-		GroupId: r.m.GroupID(), Primary: r.self.Message(), Epoch: r.epoch, Kind: kind, RecordRevision: c.Revision, Member: c.Member.Message(),
+		GroupId: r.m.GroupID(), Primary: r.self.Proto(), Epoch: r.epoch, Kind: kind, RecordRevision: c.Revision, Member: c.Member.Proto(),
 	})
 	switch {
 	case err != nil:
@@ -361,13 +361,13 @@ func (m *Member) beginLeaseRequest() (asked int64, awaited bool) {
 	return int64(r.clock()), len(r.pendingDurable) > 0 || len(r.p.Asked) > 0
 }
 
-// hasOpened reports whether this node is the primary of the epoch and may have begun to answer clients in it.
-func (m *Member) hasOpened(epoch uint64) bool {
+// hasBegunServing reports whether this node is the primary of the epoch and may have begun to answer clients in it.
+func (m *Member) hasBegunServing(epoch uint64) bool {
 	r := m.leader.Load()
 	if r == nil || r.epoch != epoch {
 		return false
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.p.Settle(r.clock()).Settled
+	return r.p.NoteEarlierLeasesExpired(r.clock()).Settled
 }

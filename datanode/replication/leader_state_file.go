@@ -23,7 +23,7 @@ type sealedLeaderNote struct {
 	Checksum string          `json:"checksum"` // CRC-32C of Note, in hex.
 }
 
-func (m *Member) writeLeaderNote(n group.Note) error {
+func (m *Member) writeLeaderState(n group.Note) error {
 	raw, err := json.Marshal(n)
 	if err != nil {
 		return err
@@ -39,10 +39,10 @@ func (m *Member) writeLeaderNote(n group.Note) error {
 	return nil
 }
 
-// readLeaderNote reads the state that the primary persisted for a restart. It returns the zero Note if the file is
+// readLeaderState reads the state that the primary persisted for a restart. It returns the zero Note if the file is
 // missing or damaged. The primary then waits only for the in-sync set in the metadata, and delays serving as a new
 // primary does.
-func (m *Member) readLeaderNote() (n group.Note, err error) {
+func (m *Member) readLeaderState() (n group.Note, err error) {
 	b, err := diskfile.Read(m.cfg.FS, m.disk.Path(leaderFile))
 	if err != nil {
 		return n, nil

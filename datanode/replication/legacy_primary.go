@@ -35,11 +35,13 @@ type sealedLegacyNote struct {
 	Checksum string `json:"checksum"` // CRC-32C of the fields of legacyNote, in hex.
 }
 
-func (n legacyNote) sum() string {
+func (n legacyNote) checksum() string {
 	return fmt.Sprintf("%08x", replog.Checksum(fmt.Appendf(nil, "%d %d %q %q", n.Format, n.Epoch, n.BootID, n.Incarnation)))
 }
 
-func (n legacyNote) seal() ([]byte, error) { return json.Marshal(sealedLegacyNote{n, n.sum()}) }
+func (n legacyNote) encodeWithChecksum() ([]byte, error) {
+	return json.Marshal(sealedLegacyNote{n, n.checksum()})
+}
 
 // reasonNewerData returns the status of a node whose data is newer than the restored metadata, and which can't tell whether
 // another node has still newer data.
@@ -65,7 +67,7 @@ func (m *Member) legacyLead(ctx context.Context, g *atollpb.Group, v *tenant.Vie
 		return m.legacyStayPrimary(ctx, s, g, v)
 	}
 	if ahead { // The metadata service was restored from an older backup.
-		had, err := m.readLegacyNote()
+		had, err := m.readLegacyState()
 		if err != nil {
 			return err
 		}
@@ -112,11 +114,11 @@ func (m *Member) legacyStayPrimary(ctx context.Context, s *store.Store, g *atoll
 	p := g.GetPromotion()
 	if s.Role() == store.Replica {
 		// The process has restarted.
-		had, err := m.readLegacyNote()
+		had, err := m.readLegacyState()
 		if err != nil {
 			return err
 		}
-		if had != m.legacyNoteOf(g.GetEpoch(), v) || m.cfg.BootID == "" {
+		if had != m.legacyStateOf(g.GetEpoch(), v) || m.cfg.BootID == "" {
 			return m.legacyRequestEpoch(ctx, s, g)
 		}
 		if err := m.applyRemaining(ctx, s); err != nil {
@@ -131,7 +133,7 @@ func (m *Member) legacyStayPrimary(ctx context.Context, s *store.Store, g *atoll
 		}
 		m.cfg.Logger.Info("goes on as the primary", "epoch", g.GetEpoch(), "index", s.Applied().Index)
 	}
-	if err := m.writeLegacyNote(g.GetEpoch(), v); err != nil {
+	if err := m.writeLegacyState(g.GetEpoch(), v); err != nil {
 		return err
 	}
 	m.source.promote(s)
@@ -172,17 +174,17 @@ func (m *Member) legacyRequestEpoch(ctx context.Context, s *store.Store, g *atol
 	return nil // The new epoch arrives with the next view.
 }
 
-// legacyNoteOf returns the expected content of primary.json. A restarted process continues its epoch only if the file
+// legacyStateOf returns the expected content of primary.json. A restarted process continues its epoch only if the file
 // matches. The content includes the metadata's history id, because metadata that was restored from a backup may not
 // know of later primaries.
-func (m *Member) legacyNoteOf(epoch uint64, v *tenant.View) legacyNote {
+func (m *Member) legacyStateOf(epoch uint64, v *tenant.View) legacyNote {
 	boot := m.cfg.BootID + " " + v.Cluster().GetMetadataHistoryId()
 	return legacyNote{Format: legacyFormat, Epoch: epoch, BootID: boot, Incarnation: m.cfg.Incarnation}
 }
 
-// readLegacyNote reads primary.json. It returns the zero value if the file is missing or damaged. The node then
+// readLegacyState reads primary.json. It returns the zero value if the file is missing or damaged. The node then
 // requests a new epoch, which is always safe.
-func (m *Member) readLegacyNote() (legacyNote, error) {
+func (m *Member) readLegacyState() (legacyNote, error) {
 	b, err := diskfile.Read(m.cfg.FS, m.disk.Path(legacyFile))
 	if err != nil {
 		return legacyNote{}, nil
@@ -197,13 +199,13 @@ func parseLegacyNote(b []byte) (legacyNote, error) {
 	}
 	format := n.Format
 	n.Format = legacyFormat
-	want, err := n.seal()
+	want, err := n.encodeWithChecksum()
 	if err != nil {
 		return legacyNote{}, err
 	}
 	// A newer format may compute its checksum differently. But if the checksum matches with the current format number,
 	// the file is in the current format and only its format number is damaged.
-	if format > legacyFormat && n.sum() != n.Checksum {
+	if format > legacyFormat && n.checksum() != n.Checksum {
 		return legacyNote{}, fmt.Errorf("%w: %s has format %d, this program reads format %d", store.ErrFormat, legacyFile, format, legacyFormat)
 	}
 	if !bytes.Equal(b, want) {
@@ -218,12 +220,12 @@ func (m *Member) legacyForgetBoot(s *store.Store) error {
 	if !s.Log().State().Torn {
 		return nil
 	}
-	n, err := m.readLegacyNote()
+	n, err := m.readLegacyState()
 	if err != nil || n.BootID == "" {
 		return err
 	}
 	n.BootID = ""
-	b, err := n.seal()
+	b, err := n.encodeWithChecksum()
 	if err != nil {
 		return err
 	}
@@ -237,17 +239,17 @@ func (m *Member) legacyForgetBoot(s *store.Store) error {
 	return nil
 }
 
-func (m *Member) writeLegacyNote(epoch uint64, v *tenant.View) error {
-	n := m.legacyNoteOf(epoch, v)
+func (m *Member) writeLegacyState(epoch uint64, v *tenant.View) error {
+	n := m.legacyStateOf(epoch, v)
 	if m.legacyNoted == n {
 		return nil
 	}
-	had, err := m.readLegacyNote()
+	had, err := m.readLegacyState()
 	if err != nil {
 		return err
 	}
 	if had != n {
-		b, err := n.seal()
+		b, err := n.encodeWithChecksum()
 		if err != nil {
 			return err
 		}

@@ -251,7 +251,7 @@ func TestPromiseP5OtherIncarnation(t *testing.T) {
 		c, a, _ := newLegacyPair(t)
 		c.change(func() { c.group.PrimaryIncarnation = "another" }, a)
 		eventually(t, "the node to step down", func() bool { return a.member.Store().Role() == store.Replica })
-		eventually(t, "the node to refuse followers", func() bool { _, _, err := a.member.source.serving("c", "a", rpc.WireVersion); return err != nil })
+		eventually(t, "the node to refuse followers", func() bool { _, _, err := a.member.source.servingStore("c", "a", rpc.WireVersion); return err != nil })
 	})
 }
 

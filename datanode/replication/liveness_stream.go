@@ -10,10 +10,10 @@ import (
 // livenessEvery is the longest pause between two messages of the liveness stream.
 const livenessEvery = time.Second
 
-// Attend serves the liveness stream, on which this node sends its state to the metadata leader. It sends the state at
+// ServeLiveness serves the liveness stream, on which this node sends its state to the metadata leader. It sends the state at
 // once, then every livenessEvery, and whenever the node fences an epoch, follows a new primary or begins to shut down.
 // The stream breaks when the process dies, so the metadata leader detects a crash quickly.
-func (m *Member) Attend(r *atollpb.AttendRequest, stream grpc.ServerStreamingServer[atollpb.AttendResponse]) error {
+func (m *Member) ServeLiveness(r *atollpb.AttendRequest, stream grpc.ServerStreamingServer[atollpb.AttendResponse]) error {
 	if err := m.checkTarget(r.GetClusterId(), r.GetToNodeId(), r.GetGroupId()); err != nil {
 		return err
 	}
@@ -21,7 +21,7 @@ func (m *Member) Attend(r *atollpb.AttendRequest, stream grpc.ServerStreamingSer
 	defer beat.Stop()
 	for {
 		self, vote, _, promised := m.votes.state()
-		a := &atollpb.AttendResponse{Member: self.Message(), Obeys: vote.Promised, Stopping: m.stopping.Err() != nil, Unfit: m.unfitToLead()}
+		a := &atollpb.AttendResponse{Member: self.Proto(), Obeys: vote.Promised, Stopping: m.stopping.Err() != nil, Unfit: m.unfitReason()}
 		if s := m.current.Load(); s != nil {
 			end := s.Log().Summary().End()
 			a.Written = &atollpb.Position{HistoryId: end.History, Epoch: end.Epoch, Index: end.Index}
@@ -43,13 +43,13 @@ func (m *Member) Attend(r *atollpb.AttendRequest, stream grpc.ServerStreamingSer
 	}
 }
 
-// unfitToLead returns the reason why this node should not be the primary, or "" if there is none.
-func (m *Member) unfitToLead() string {
+// unfitReason returns the reason why this node should not be the primary, or "" if there is none.
+func (m *Member) unfitReason() string {
 	s := m.current.Load()
 	switch {
 	case s == nil:
 		return "it has no data yet"
-	case s.Lost() != nil:
+	case s.CheckFilesPresent() != nil:
 		return "its data directory was removed or replaced"
 	case s.Damaged() != nil:
 		return "it holds damaged data"

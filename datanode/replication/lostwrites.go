@@ -14,7 +14,7 @@ const stagedMax = 5 * time.Second
 
 // LostKeys returns the number of keys whose writes a failover has lost, and which this node has preserved and nobody
 // has written back.
-func (m *Member) LostKeys() uint64 { return m.lost.Keys() }
+func (m *Member) LostKeys() uint64 { return m.lost.KeyCount() }
 
 // UnacknowledgedKeys returns the number of keys whose writes a failover has dropped before they were acknowledged, and
 // which this node has preserved. LostKeys doesn't count them.
@@ -23,24 +23,24 @@ func (m *Member) UnacknowledgedKeys() uint64 { return m.lost.UnacknowledgedKeys(
 // DivergedSaves returns the number of snapshots that preserve data which only this node had, as after a failover.
 func (m *Member) DivergedSaves() int64 { return m.lost.DivergedSaves() }
 
-// Lost answers an operator's request about the writes that a failover has lost and this node has preserved.
-func (m *Member) Lost(ctx context.Context, r *atollpb.LostRequest) (*atollpb.LostResponse, error) {
+// HandleLostWrites answers an operator's request about the writes that a failover has lost and this node has preserved.
+func (m *Member) HandleLostWrites(ctx context.Context, r *atollpb.LostRequest) (*atollpb.LostResponse, error) {
 	return m.lost.Serve(ctx, r)
 }
 
-// Edits streams the keys that this primary has changed after a given entry. The calling node uses them to find out
+// StreamChangedKeys streams the keys that this primary has changed after a given entry. The calling node uses them to find out
 // which of its writes that a failover has lost can still be written back.
-func (m *Member) Edits(r *atollpb.EditsRequest, stream grpc.ServerStreamingServer[atollpb.EditsResponse]) error {
-	s, err := m.Serving(r.GetClusterId(), r.GetToNodeId(), r.GetWireVersion())
+func (m *Member) StreamChangedKeys(r *atollpb.EditsRequest, stream grpc.ServerStreamingServer[atollpb.EditsResponse]) error {
+	s, err := m.PrimaryStore(r.GetClusterId(), r.GetToNodeId(), r.GetWireVersion())
 	if err != nil {
 		return err
 	}
 	return lost.ServeEdits(s, r, stream)
 }
 
-// PutBack applies, on this primary, writes that a failover has lost and that the calling node has preserved.
-func (m *Member) PutBack(ctx context.Context, r *atollpb.PutBackRequest) (*atollpb.PutBackResponse, error) {
-	s, err := m.Serving(r.GetClusterId(), r.GetToNodeId(), r.GetWireVersion())
+// RestoreLostWrites applies, on this primary, writes that a failover has lost and that the calling node has preserved.
+func (m *Member) RestoreLostWrites(ctx context.Context, r *atollpb.PutBackRequest) (*atollpb.PutBackResponse, error) {
+	s, err := m.PrimaryStore(r.GetClusterId(), r.GetToNodeId(), r.GetWireVersion())
 	if err != nil {
 		return nil, err
 	}

@@ -24,11 +24,11 @@ import (
 )
 
 func (s *service) Edits(r *atollpb.EditsRequest, st grpc.ServerStreamingServer[atollpb.EditsResponse]) error {
-	return s.member.Edits(r, st)
+	return s.member.StreamChangedKeys(r, st)
 }
 
 func (s *service) PutBack(ctx context.Context, r *atollpb.PutBackRequest) (*atollpb.PutBackResponse, error) {
-	return s.member.PutBack(ctx, r)
+	return s.member.RestoreLostWrites(ctx, r)
 }
 
 // set writes a key on a primary. An empty value deletes the key.
@@ -61,7 +61,7 @@ func (n *node) lostOf(op atollpb.LostOp, more func(*atollpb.LostRequest)) (lists
 		more(r)
 	}
 	for range 1000 {
-		out, err := n.member.Lost(n.c.t.Context(), r)
+		out, err := n.member.HandleLostWrites(n.c.t.Context(), r)
 		must(n.c.t, err)
 		lists, restored = out.GetLists(), restored+out.GetRestored()
 		for _, k := range out.GetKeys() {

@@ -145,7 +145,7 @@ func NewMember(c Config) *Member {
 	m.source = newSource(m)
 	m.saves = save.NewManager(save.Config{
 		FS: c.FS, Dir: c.Dir, NodeID: c.NodeID, ClusterID: c.ClusterID, Views: c.Views, Options: c.Options,
-		Store: m.Store, Blocked: func() bool { return m.Blocked() != nil }, Retain: c.SavesKept,
+		Store: m.Store, Blocked: func() bool { return m.BlockedReason() != nil }, Retain: c.SavesKept,
 		ScheduleEvery: c.AutoSavesEvery, ScheduleRetain: c.AutoSavesKept, Now: c.Now, Logger: c.Logger,
 	})
 	m.lost = lost.NewManager(lost.Config{
@@ -168,12 +168,12 @@ func (m *Member) GroupID() uint32 {
 // callers must check the result of Store.Enter.
 func (m *Member) Store() *store.Store { return m.current.Load() }
 
-// Blocked returns the reason why the node must not serve its data, or nil if it may.
-func (m *Member) Blocked() *string { return m.blocked.Load() }
+// BlockedReason returns the reason why the node must not serve its data, or nil if it may.
+func (m *Member) BlockedReason() *string { return m.blocked.Load() }
 
-// Silent reports whether the given primary has sent nothing on its open stream for a while, as happens when it hangs or
+// PrimarySilent reports whether the given primary has sent nothing on its open stream for a while, as happens when it hangs or
 // is partitioned away.
-func (m *Member) Silent(primary string) bool {
+func (m *Member) PrimarySilent(primary string) bool {
 	silent := m.silent.Load()
 	return silent != nil && *silent == primary
 }
@@ -223,7 +223,7 @@ func (m *Member) Open() error {
 			return err
 		}
 	}
-	s, err := store.Open(m.cfg.Options(m.disk.Generation(n)))
+	s, err := store.Open(m.cfg.Options(m.disk.StorePath(n)))
 	if err != nil {
 		return err
 	}
@@ -235,7 +235,7 @@ func (m *Member) Open() error {
 	}
 	// This node was the last primary that it knows of, so its store may have applied uncommitted entries.
 	if m.votes.vote.Source.Node == m.cfg.NodeID {
-		s.KeptBy(demotedWaiter{s, m.cfg.TimeoutScale})
+		s.SetCommitWaiter(demotedWaiter{s, m.cfg.TimeoutScale})
 	}
 	return m.sweepGenerations()
 }
@@ -273,7 +273,7 @@ func (m *Member) Run(ctx context.Context) error {
 	defer m.shutdown()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // Runs before shutdown, which waits for goroutines that only end with ctx.
-	m.background.Go(func() { m.source.janitor(ctx) })
+	m.background.Go(func() { m.source.expireCheckpoints(ctx) })
 	m.background.Go(func() { m.saves.RunSchedule(ctx) })
 	m.background.Go(func() { (&comparer{m: m}).run(ctx, m.cfg.ComparePerSecond) })
 	backoff := retry.Backoff{Min: retryMin, Max: retryMax}
@@ -286,7 +286,7 @@ func (m *Member) Run(ctx context.Context) error {
 				return err
 			}
 			pause := backoff.Next()
-			if tell, times := failing.Failed(time.Now(), err.Error()); tell {
+			if tell, times := failing.RecordFailure(time.Now(), err.Error()); tell {
 				m.cfg.Logger.Warn("can't switch to the assigned role yet", "err", err, "times", times, "retry_in", pause)
 			}
 			again = time.After(pause)
@@ -368,7 +368,7 @@ func (m *Member) reconcileRole(ctx context.Context) error {
 		m.blocked.CompareAndSwap(m.expelledBlock, &m.starting)
 		m.expelledBlock = nil
 	}
-	if r, ok := m.recordOf(p, v); ok {
+	if r, ok := m.groupRecord(p, v); ok {
 		return m.applyRecord(ctx, p, r, v)
 	}
 	switch {

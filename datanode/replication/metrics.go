@@ -27,8 +27,8 @@ type metricSample struct {
 	now       time.Time
 }
 
-// silence returns the seconds since the last message from the primary. It is 0 on the primary itself.
-func (r *metricSample) silence() float64 {
+// secondsSinceHeard returns the seconds since the last message from the primary. It is 0 on the primary itself.
+func (r *metricSample) secondsSinceHeard() float64 {
 	if r.primary || r.status.Heard.IsZero() {
 		return 0
 	}
@@ -42,15 +42,17 @@ type followerSample struct {
 	now  time.Time
 }
 
-// behind returns the number of entries in the primary's log after index.
-func (l followerSample) behind(index uint64) float64 { return float64(l.last - min(l.last, index)) }
+// entriesBehind returns the number of entries in the primary's log after index.
+func (l followerSample) entriesBehind(index uint64) float64 {
+	return float64(l.last - min(l.last, index))
+}
 
 // saveMetrics returns the collector of the newest save's age. The metric is absent if there is no save.
 func saveMetrics(member func() *Member) prometheus.Collector {
 	of := metric.Of[time.Duration]
 	return metric.New(nil, func(emit func(time.Duration, ...string)) {
-		if m := member(); !m.Saves().Last.IsZero() {
-			emit(m.cfg.Now().Sub(m.Saves().Last))
+		if m := member(); !m.SaveStatus().Last.IsZero() {
+			emit(m.cfg.Now().Sub(m.SaveStatus().Last))
 		}
 	}, of("atoll_save_age_seconds", "Time since the node's newest save was made. Absent if there is no save.", time.Duration.Seconds))
 }
@@ -67,7 +69,7 @@ func Metrics(member func() *Member) []prometheus.Collector {
 		of("atoll_replication_commit_index", "Commit index as known to this node: the last log entry that a replica may apply.", func(r *metricSample) float64 { return float64(r.log.Committed) }),
 		of("atoll_replication_applied_index", "Index of the last log entry that is visible to reads.", func(r *metricSample) float64 { return float64(r.applied.Index) }),
 		of("atoll_replication_source_up", "1 if this node is a replica that is following the primary.", func(r *metricSample) float64 { return metric.Bool(r.status.SourceUp) }),
-		of("atoll_replication_source_silence_seconds", "Time since this replica last heard from the primary. 0 on the primary.", (*metricSample).silence),
+		of("atoll_replication_source_silence_seconds", "Time since this replica last heard from the primary. 0 on the primary.", (*metricSample).secondsSinceHeard),
 		of("atoll_replication_syncing", "1 while this node is receiving a full sync.", func(r *metricSample) float64 { return metric.Bool(r.status.Syncing) }),
 		of("atoll_replication_full_syncs_started_total", "Full syncs that this node has started as the receiver.", func(r *metricSample) float64 { return float64(r.m.fullSyncs.started.Load()) }),
 		of("atoll_replication_full_syncs_ended_total", "Full syncs that this node has completed as the receiver.", func(r *metricSample) float64 { return float64(r.m.fullSyncs.ended.Load()) }),
@@ -86,8 +88,8 @@ func Metrics(member func() *Member) []prometheus.Collector {
 		of("atoll_log_fsync_seconds_total", "Total time spent in fsyncs of the log.", func(r *metricSample) float64 { return r.log.SyncTime.Seconds() }),
 	}
 	followers := []metric.Row[followerSample]{
-		metric.Of("atoll_replication_sink_lag_entries", "Entries in this node's log that the replica has not applied yet.", func(l followerSample) float64 { return l.behind(l.Applied) }),
-		metric.Of("atoll_replication_sink_unwritten_entries", "Entries of this node's log that the replica has not written yet.", func(l followerSample) float64 { return l.behind(l.Written) }),
+		metric.Of("atoll_replication_sink_lag_entries", "Entries in this node's log that the replica has not applied yet.", func(l followerSample) float64 { return l.entriesBehind(l.Applied) }),
+		metric.Of("atoll_replication_sink_unwritten_entries", "Entries of this node's log that the replica has not written yet.", func(l followerSample) float64 { return l.entriesBehind(l.Written) }),
 		metric.Of("atoll_replication_sink_silence_seconds", "Time since the last message from the replica. A replica responds at least four times a second.", func(l followerSample) float64 { return l.now.Sub(l.Heard).Seconds() }),
 	}
 	return []prometheus.Collector{

@@ -118,9 +118,9 @@ func (o *source) close() {
 	}
 }
 
-// serving returns the primary's store, and a channel that is closed when the node is demoted. It fails if the call has
+// servingStore returns the primary's store, and a channel that is closed when the node is demoted. It fails if the call has
 // another wire version or is meant for another cluster or node, or this node is not the primary.
-func (o *source) serving(clusterID, nodeID string, wireVersion uint32) (*store.Store, <-chan struct{}, error) {
+func (o *source) servingStore(clusterID, nodeID string, wireVersion uint32) (*store.Store, <-chan struct{}, error) {
 	to := recipient.Header{WireVersion: wireVersion, ClusterID: clusterID, ToNodeID: nodeID}
 	if err := to.Check(o.m.cfg.ClusterID(), o.m.cfg.NodeID); err != nil {
 		return nil, nil, err
@@ -133,10 +133,10 @@ func (o *source) serving(clusterID, nodeID string, wireVersion uint32) (*store.S
 	return o.store, o.demoted, nil
 }
 
-// Serving returns the primary's store for a call from another node. It returns a gRPC status error if the wire version,
+// PrimaryStore returns the primary's store for a call from another node. It returns a gRPC status error if the wire version,
 // cluster id or node id doesn't match, or this node is not the primary.
-func (m *Member) Serving(clusterID, toNodeID string, wireVersion uint32) (*store.Store, error) {
-	s, _, err := m.source.serving(clusterID, toNodeID, wireVersion)
+func (m *Member) PrimaryStore(clusterID, toNodeID string, wireVersion uint32) (*store.Store, error) {
+	s, _, err := m.source.servingStore(clusterID, toNodeID, wireVersion)
 	return s, err
 }
 
@@ -155,9 +155,9 @@ func (m *Member) Followers() []FollowerStatus {
 
 type followStream = grpc.BidiStreamingServer[atollpb.SinkMessage, atollpb.SourceMessage]
 
-// Follow serves one follower's log stream. It first tells the follower how to catch up. Then it sends entries, views
+// ServeFollower serves one follower's log stream. It first tells the follower how to catch up. Then it sends entries, views
 // and heartbeats, unless the follower is refused or needs a full sync.
-func (m *Member) Follow(stream followStream) error {
+func (m *Member) ServeFollower(stream followStream) error {
 	first, err := stream.Recv()
 	if err != nil {
 		return err
@@ -166,11 +166,11 @@ func (m *Member) Follow(stream followStream) error {
 	if hello == nil {
 		return status.Error(codes.InvalidArgument, "the first message must be a hello")
 	}
-	s, demoted, err := m.source.serving(hello.GetClusterId(), hello.GetToNodeId(), hello.GetWireVersion())
+	s, demoted, err := m.source.servingStore(hello.GetClusterId(), hello.GetToNodeId(), hello.GetWireVersion())
 	if err != nil {
 		return err
 	}
-	pin, d, err := m.decideFor(stream.Context(), s, hello)
+	pin, d, err := m.decideCatchUp(stream.Context(), s, hello)
 	if err != nil {
 		return err
 	}
@@ -178,7 +178,7 @@ func (m *Member) Follow(stream followStream) error {
 		defer pin.Release()
 	}
 	if r := m.leader.Load(); r != nil && r.store == s {
-		d.Source, d.Asked = r.self.Message(), int64(r.clock())
+		d.Source, d.Asked = r.self.Proto(), int64(r.clock())
 	}
 	m.source.logFollower(hello, d)
 	if err := stream.Send(&atollpb.SourceMessage{Kind: &atollpb.SourceMessage_Decision{Decision: d}}); err != nil {
@@ -211,7 +211,7 @@ func (o *source) logFollower(h *atollpb.SinkHello, d *atollpb.FollowDecision) {
 		t = new(outage.Teller)
 		o.logLimiters[diskOf(h)] = t
 	}
-	tell, times := t.Failed(time.Now(), d.GetAction().String())
+	tell, times := t.RecordFailure(time.Now(), d.GetAction().String())
 	o.mu.Unlock()
 	level := slog.LevelInfo
 	if d.GetDiverged() {
@@ -226,9 +226,9 @@ func (o *source) logFollower(h *atollpb.SinkHello, d *atollpb.FollowDecision) {
 
 func diskOf(h *atollpb.SinkHello) string { return h.GetNodeId() + "/" + h.GetIncarnation() }
 
-// decideFor decides how a follower catches up. If the follower can do so from the log, decideFor also pins the entries
+// decideCatchUp decides how a follower catches up. If the follower can do so from the log, decideCatchUp also pins the entries
 // that it needs.
-func (m *Member) decideFor(ctx context.Context, s *store.Store, hello *atollpb.SinkHello) (*replog.Pin, *atollpb.FollowDecision, error) {
+func (m *Member) decideCatchUp(ctx context.Context, s *store.Store, hello *atollpb.SinkHello) (*replog.Pin, *atollpb.FollowDecision, error) {
 	m.source.mu.Lock()
 	taken := m.source.ackedByDisk[diskOf(hello)]
 	m.source.mu.Unlock()
@@ -300,9 +300,9 @@ func (k *followerState) receive(m *Member, stream followStream) {
 			k.ack.Loading, k.ack.Stopping, k.heard = a.GetLoading(), a.GetStopping(), m.cfg.Now()
 			k.mu.Unlock()
 			if r != nil {
-				r.acknowledged(k.member, a)
+				r.recordAck(k.member, a)
 			}
-			m.source.acknowledged()
+			m.source.notifyAck()
 		}
 	}
 }
@@ -313,7 +313,7 @@ func (k *followerState) viewRevision() uint64 {
 	return k.ack.GetViewRevision()
 }
 
-func (k *followerState) silence(now time.Time) time.Duration {
+func (k *followerState) sinceLastHeard(now time.Time) time.Duration {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return now.Sub(k.heard)
@@ -343,10 +343,10 @@ func (m *Member) stream(ctx context.Context, f *sender) error {
 		if err := m.drain(ctx, f, r); err != nil {
 			return err
 		}
-		grown := f.store.Log().Grown(f.next - 1)
+		grown := f.store.Log().Appended(f.next - 1)
 		// Log chunks carry the commit index. If no chunk follows within commitLate, a heartbeat carries it.
 		var late <-chan time.Time
-		committed := f.store.Log().CommitGrown(f.sentCommit)
+		committed := f.store.Log().CommitAdvanced(f.sentCommit)
 		select {
 		case <-committed:
 			committed, late = nil, time.After(commitLate)
@@ -364,7 +364,7 @@ func (m *Member) stream(ctx context.Context, f *sender) error {
 				return err
 			}
 		case <-beat.C:
-			if limit := m.cfg.TimeoutScale.Of(silenceMax); f.follower.silence(m.cfg.Now()) > limit {
+			if limit := m.cfg.TimeoutScale.Scale(silenceMax); f.follower.sinceLastHeard(m.cfg.Now()) > limit {
 				return status.Errorf(codes.DeadlineExceeded, "the follower was silent for %s", limit)
 			}
 			if err := f.heartbeat(m); err != nil {
@@ -408,7 +408,7 @@ func (m *Member) drain(ctx context.Context, f *sender, r *replog.Reader) error {
 		if err := f.sendLog(m); err != nil {
 			return err
 		}
-		f.pin.Move(min(f.next-1, f.acked()))
+		f.pin.Advance(min(f.next-1, f.acked()))
 		if eof {
 			return nil
 		}

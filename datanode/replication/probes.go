@@ -26,8 +26,8 @@ type ProbeState struct {
 
 // ProbeState returns the node's current state. It doesn't use the disk or the network.
 func (m *Member) ProbeState() ProbeState {
-	p, st, silence := m.placement(), m.Status(), m.cfg.TimeoutScale.Of(downAfter)
-	s := ProbeState{roster: m.Roster(), leaseExpired: m.leaseExpired(), hearsMetadata: m.cfg.Views.Silence() < silence}
+	p, st, silence := m.placement(), m.Status(), m.cfg.TimeoutScale.Scale(downAfter)
+	s := ProbeState{roster: m.Roster(), leaseExpired: m.leaseExpired(), hearsMetadata: m.cfg.Views.SinceLastContact() < silence}
 	s.self, _, _, _ = m.votes.state()
 	s.record, s.hasRecord = group.RecordOf(p.Group)
 	s.Primary = p.Group.GetPrimary() == m.cfg.NodeID && (!s.hasRecord || m.leader.Load() != nil)
@@ -67,7 +67,7 @@ func (s ProbeState) SafeToStop() error {
 	}
 	others, successors := 0, 0
 	for _, m := range s.record.InSync {
-		if m.Node == s.self.Node || s.record.Marked(m) {
+		if m.Node == s.self.Node || s.record.IsStale(m) {
 			continue
 		}
 		if serving, stopping := s.rosterState(m.Node); !serving || stopping {
@@ -123,7 +123,7 @@ func (m *Member) mayStop() bool { return m.stopping.Err() != nil || m.stopReserv
 // AwaitStopKnown waits until the roster shows what SetStopReserved has set. The primary builds one roster at a time, so
 // that roster also shows every reservation that the primary had reported to another member before.
 func (m *Member) AwaitStopKnown(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, m.cfg.TimeoutScale.Of(downAfter))
+	ctx, cancel := context.WithTimeout(ctx, m.cfg.TimeoutScale.Scale(downAfter))
 	defer cancel()
 	for {
 		s := m.ProbeState()

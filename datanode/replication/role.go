@@ -31,7 +31,7 @@ func (m *Member) applyRecord(ctx context.Context, p Placement, r group.Record, v
 	}
 	m.stopFollowing()
 	if now := m.leader.Load(); now != nil && now.epoch == r.Epoch {
-		if !vote.Obeys(r.Epoch) { // The epoch is fenced. The node only streams its remaining log.
+		if !vote.AcceptsEpoch(r.Epoch) { // The epoch is fenced. The node only streams its remaining log.
 			m.setState(atollpb.NodeState_NODE_STATE_SERVING, "another node is about to lead")
 			return nil
 		}
@@ -81,7 +81,7 @@ func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Re
 	if err != nil {
 		return err
 	}
-	note, err := m.readLeaderNote()
+	note, err := m.readLeaderState()
 	if err != nil {
 		return err
 	}
@@ -100,7 +100,7 @@ func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Re
 		m.awaitPrimary(r)
 		return nil
 	}
-	if err := s.Log().Reign(); err != nil {
+	if err := s.Log().LeadWithReplicas(); err != nil {
 		return prepareLogError(err)
 	}
 	if err := m.applyRemaining(ctx, s); err != nil {
@@ -108,7 +108,7 @@ func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Re
 	}
 	// Persist the primary's state first, because the next call overwrites the record of which primary this node
 	// followed.
-	if err := m.writeLeaderNote(p.Note()); err != nil {
+	if err := m.writeLeaderState(p.PersistentState()); err != nil {
 		return err
 	}
 	if err := m.votes.follow(r.Epoch, self); err != nil {
@@ -116,8 +116,8 @@ func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Re
 	}
 	now := newLeaderState(m, s, p)
 	ctx, now.stop = context.WithCancel(ctx)
-	s.KeptNextBy(now)
-	// Hold the lock that fencing needs. A concurrent fence request (Promise) then either comes first and keeps this
+	s.SetNextCommitWaiter(now)
+	// Hold the lock that fencing needs. A concurrent fence request (FenceEpoch) then either comes first and keeps this
 	// node from leading, or comes later and ends its leadership.
 	if err := m.votes.unlessFenced(r.Epoch, func() error {
 		if !first {
@@ -160,24 +160,24 @@ func (m *Member) stopLeading() {
 	}
 	r.end()
 	r.store.Stop(store.Replica)
-	r.store.KeptBy(demotedWaiter{r.store, m.cfg.TimeoutScale})
+	r.store.SetCommitWaiter(demotedWaiter{r.store, m.cfg.TimeoutScale})
 	m.source.demote()
 	m.cfg.Logger.Info("stopped leading the group", "epoch", r.epoch)
 }
 
-// recordOf returns the group's record: its epoch, primary and in-sync set. It returns false for a legacy group, which
+// groupRecord returns the group's record: its epoch, primary and in-sync set. It returns false for a legacy group, which
 // has no record, and if this node needs a newer view first.
-func (m *Member) recordOf(p Placement, v *tenant.View) (group.Record, bool) {
+func (m *Member) groupRecord(p Placement, v *tenant.View) (group.Record, bool) {
 	if v == nil || v.Revision() < p.Group.GetModifiedRevision() && p.Group.GetPrimary() == m.cfg.NodeID {
 		return group.Record{}, false
 	}
 	return group.RecordOf(p.Group)
 }
 
-// Enlisted reports whether the group's metadata lists this node with its current boot id. If not, the node must
+// IsRegistered reports whether the group's metadata lists this node with its current boot id. If not, the node must
 // register again. A legacy group records no boot ids, so the result is true there. The exception is the primary of a
 // legacy group that is due for the upgrade to automatic failover.
-func (m *Member) Enlisted(v *tenant.View) bool {
+func (m *Member) IsRegistered(v *tenant.View) bool {
 	if v.Cluster().GetFormatVersion() < 2 {
 		return true
 	}
@@ -190,8 +190,8 @@ func (m *Member) Enlisted(v *tenant.View) bool {
 	return slices.ContainsFunc(r.Nodes, func(n group.Node) bool { return n.Member == self })
 }
 
-// Boot returns the boot id with which this node registers.
-func (m *Member) Boot() string {
+// BootID returns the boot id with which this node registers.
+func (m *Member) BootID() string {
 	self, _, _, _ := m.votes.state()
 	return self.Boot
 }
@@ -200,7 +200,7 @@ func (m *Member) Boot() string {
 // leave such entries. In a group with an in-sync set, reads then wait until the replicas have acknowledged the entries.
 // In a legacy group, all entries in the primary's log count as committed.
 func (m *Member) applyRemaining(ctx context.Context, s *store.Store) error {
-	if err := s.Log().Lead(); err != nil {
+	if err := s.Log().LeadAlone(); err != nil {
 		return prepareLogError(err)
 	}
 	last := s.Log().State().Last
@@ -265,7 +265,7 @@ func (m *Member) storeToLead(g *atollpb.Group) (*store.Store, error) {
 	if err := m.disk.Remove(n); err != nil {
 		return nil, localError(err)
 	}
-	s, err := store.Create(m.cfg.Options(m.disk.Generation(n)), replog.Start{History: g.GetHistoryId(), Index: start - 1})
+	s, err := store.Create(m.cfg.Options(m.disk.StorePath(n)), replog.Start{History: g.GetHistoryId(), Index: start - 1})
 	if err != nil {
 		return nil, localError(err)
 	}

@@ -52,7 +52,7 @@ func TestReplicaAlone(t *testing.T) {
 		b.start()
 		eventually(t, "the replica to serve", b.ready)
 		c.force(a, "h2", b)
-		eventually(t, "the replica to see the other history", func() bool { return b.member.Blocked() != nil })
+		eventually(t, "the replica to see the other history", func() bool { return b.member.BlockedReason() != nil })
 		if st := b.member.Status(); st.State == atollpb.NodeState_NODE_STATE_SERVING {
 			t.Errorf("status %+v of a node that answers LOADING", st)
 		}
@@ -61,7 +61,7 @@ func TestReplicaAlone(t *testing.T) {
 		for range 3 { // It must stay blocked over several failed connection attempts.
 			b.member.update(func(s *Status) { s.Note = "" })
 			eventually(t, "the next stream", func() bool { return b.member.Status().Note != "" })
-			if why := b.member.Blocked(); why == nil {
+			if why := b.member.BlockedReason(); why == nil {
 				t.Fatal("serves another history after a restart")
 			}
 		}
@@ -76,7 +76,7 @@ func TestReplicaBeyondItsEpochAlone(t *testing.T) {
 		end := b.member.Store().Applied().Index
 		c.change(func() { c.setEpoch(end - 10) }, b) // As if a power cut had lost the primary's last entries.
 		eventually(t, "the replica to see it", func() bool {
-			why := b.member.Blocked()
+			why := b.member.BlockedReason()
 			return why != nil && *why != b.member.starting
 		})
 	})
@@ -92,12 +92,12 @@ func TestExpelled(t *testing.T) {
 				expel := func(n *node) {
 					t.Helper()
 					c.change(func() { c.disks = map[string]string{n.id: disk} }, n)
-					eventually(t, "the end of serving", func() bool { return n.member.Blocked() != nil })
+					eventually(t, "the end of serving", func() bool { return n.member.BlockedReason() != nil })
 				}
 				count := func(n *node) {
 					t.Helper()
 					c.change(func() { c.disks = nil }, n)
-					eventually(t, "serving again", func() bool { return n.ready() && n.member.Blocked() == nil })
+					eventually(t, "serving again", func() bool { return n.ready() && n.member.BlockedReason() == nil })
 				}
 				for _, n := range []*node{b, a} {
 					expel(n)

@@ -7,10 +7,10 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-// Leave requests a switchover before this node shuts down. The metadata leader sees the request on the liveness stream,
-// and appoints another primary. Leave returns once this node no longer leads. It returns at once if failover is off or
+// PrepareShutdown requests a switchover before this node shuts down. The metadata leader sees the request on the liveness stream,
+// and appoints another primary. PrepareShutdown returns once this node no longer leads. It returns at once if failover is off or
 // no replica is in sync, and with the context's error if no replica takes over in time.
-func (m *Member) Leave(ctx context.Context) error {
+func (m *Member) PrepareShutdown(ctx context.Context) error {
 	m.announceStop()
 	for {
 		changed := m.cfg.Views.Changed()

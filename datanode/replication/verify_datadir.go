@@ -62,7 +62,7 @@ func Verify(ctx context.Context, c VerifyConfig) (store.Verified, error) {
 	case n == 0:
 		return store.Verified{}, nil
 	}
-	dir := d.Generation(n)
+	dir := d.StorePath(n)
 	inside, err := c.FS.List(dir)
 	if err != nil {
 		say(dir, fmt.Sprintf("%s names it, and it can't be read: %v", generation.CurrentFile, err), true)

@@ -59,7 +59,7 @@ type sealedVote struct {
 	Checksum string `json:"checksum"` // CRC-32C of the JSON encoding of voteNote, in hex.
 }
 
-func (n voteNote) seal() ([]byte, error) {
+func (n voteNote) encodeWithChecksum() ([]byte, error) {
 	b, err := json.Marshal(n)
 	if err != nil {
 		return nil, err
@@ -76,7 +76,7 @@ func parseVote(b []byte) (n voteNote, whole bool, err error) {
 	if sealed.Format > voteFormat {
 		return n, false, fmt.Errorf("%w: %s has format %d, this program reads format %d", store.ErrFormat, voteFile, sealed.Format, voteFormat)
 	}
-	want, err := sealed.seal()
+	want, err := sealed.encodeWithChecksum()
 	return sealed.voteNote, err == nil && string(want) == string(b), err
 }
 
@@ -124,7 +124,7 @@ func (b *voteStore) write(v group.Vote) error {
 	raw, err := voteNote{
 		Format: voteFormat, Machine: b.machine, Losses: b.losses, Promised: v.Promised, Followed: v.Followed,
 		Node: v.Source.Node, Disk: v.Source.Incarnation, Boot: v.Source.Boot,
-	}.seal()
+	}.encodeWithChecksum()
 	if err != nil {
 		return err
 	}
@@ -142,7 +142,7 @@ func (b *voteStore) write(v group.Vote) error {
 func (b *voteStore) fence(epoch uint64) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if next := b.vote.End(epoch); next != b.vote {
+	if next := b.vote.Fence(epoch); next != b.vote {
 		return b.write(next)
 	}
 	return nil
@@ -155,7 +155,7 @@ var errFenced = errors.New("this node has fenced the primary's epoch")
 func (b *voteStore) follow(epoch uint64, source group.Member) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if !b.vote.Obeys(epoch) {
+	if !b.vote.AcceptsEpoch(epoch) {
 		return errFenced
 	}
 	if next := b.vote.Follow(epoch, source); next != b.vote {
@@ -169,7 +169,7 @@ func (b *voteStore) follow(epoch uint64, source group.Member) error {
 func (b *voteStore) unlessFenced(epoch uint64, f func() error) error {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
-	if !b.vote.Obeys(epoch) {
+	if !b.vote.AcceptsEpoch(epoch) {
 		return errFenced
 	}
 	return f()
@@ -179,10 +179,10 @@ func (b *voteStore) unlessFenced(epoch uint64, f func() error) error {
 func (b *voteStore) grantLease(epoch uint64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if !b.vote.Obeys(epoch) {
+	if !b.vote.AcceptsEpoch(epoch) {
 		return false
 	}
-	b.granted = b.granted.Give(epoch, b.clock())
+	b.granted = b.granted.RecordLease(epoch, b.clock())
 	return true
 }
 

@@ -97,7 +97,7 @@ func (l *Files) Spans(ctx context.Context) ([]Span, error) {
 		if err != nil {
 			return nil, err
 		}
-		err = s.read(ctx, l.fs, l.end(i), func(body []byte) error {
+		err = s.read(ctx, l.fs, l.lastIndexOf(i), func(body []byte) error {
 			if err := e.Decode(body); err != nil {
 				return err
 			}
@@ -125,9 +125,9 @@ func (l *Files) Spans(ctx context.Context) ([]Span, error) {
 // errStopReading is returned by a callback to end a read early.
 var errStopReading = errors.New("stop reading")
 
-// end returns the highest entry index that is valid in segment i. Any later entries in its file were truncated, and the
+// lastIndexOf returns the highest entry index that is valid in segment i. Any later entries in its file were truncated, and the
 // next segment replaces them.
-func (l *Files) end(i int) uint64 {
+func (l *Files) lastIndexOf(i int) uint64 {
 	if i+1 < len(l.segs) {
 		return l.segs[i+1].firstIndex - 1
 	}
@@ -152,7 +152,7 @@ func (l *Files) reachesNext(i int) (bool, error) {
 func (l *Files) Read(ctx context.Context, after uint64, take func(body []byte) error) error {
 	next := after + 1
 	for i, s := range l.segs {
-		if l.end(i) < next {
+		if l.lastIndexOf(i) < next {
 			continue
 		}
 		if s.firstIndex > next {
@@ -162,7 +162,7 @@ func (l *Files) Read(ctx context.Context, after uint64, take func(body []byte) e
 		if err != nil {
 			return err
 		}
-		err = s.read(ctx, l.fs, l.end(i), func(body []byte) error {
+		err = s.read(ctx, l.fs, l.lastIndexOf(i), func(body []byte) error {
 			if BodyIndex(body) < next {
 				return nil
 			}
@@ -172,7 +172,7 @@ func (l *Files) Read(ctx context.Context, after uint64, take func(body []byte) e
 		if err != nil {
 			return err
 		}
-		if whole && next != l.end(i)+1 {
+		if whole && next != l.lastIndexOf(i)+1 {
 			return &Damage{s.path, -1, fmt.Sprintf("entry %d can't be read", next)}
 		}
 	}

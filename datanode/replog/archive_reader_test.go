@@ -41,7 +41,7 @@ func TestLinks(t *testing.T) {
 	appendN(t, l, 400, 100) // These go to segments that aren't linked yet.
 	must(t, l.Sync())
 	l.scarce.Store(true)
-	must(t, l.Retire(450))
+	must(t, l.ApplyRetention(450))
 	if st := l.State(); st.First < 400 {
 		t.Fatalf("retention has left entry %d", st.First)
 	}
@@ -51,7 +51,7 @@ func TestLinks(t *testing.T) {
 		t.Errorf("there are entries %d to %d", first, last)
 	}
 	// New entries replace the old ones after a truncation, and after a torn tail in a segment whose number is reused.
-	must(t, l.Cut(470))
+	must(t, l.TruncateAfter(470))
 	for i := uint64(471); i <= 480; i++ {
 		must(t, l.Append(record(i, 2, "", []byte("new"))))
 	}
@@ -97,7 +97,7 @@ func TestPruneAfterTruncation(t *testing.T) {
 	appendN(t, l, 300, 100)
 	must(t, l.Link("links"))
 	const cut, last = 100, 600
-	must(t, l.Cut(cut))
+	must(t, l.TruncateAfter(cut))
 	for i := uint64(cut + 1); i <= last; i++ { // These entries are smaller, so their segments span more indexes.
 		must(t, l.Append(record(i, 2, "", []byte("new"))))
 	}

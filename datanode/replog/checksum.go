@@ -5,13 +5,13 @@ import (
 	"errors"
 )
 
-// Sum returns the checksum of the body of the entry at index. The checksum is the same on every node that has the
+// EntryChecksum returns the checksum of the body of the entry at index. The checksum is the same on every node that has the
 // entry, so nodes use it to compare their logs. Comparing epoch and index isn't enough, because a primary whose disk
 // lost writes reuses both.
 //
-// Sum returns nil if index is beyond the end of the log, or more than one entry before its start. It can fail with the
+// EntryChecksum returns nil if index is beyond the end of the log, or more than one entry before its start. It can fail with the
 // same errors as Reader.Next.
-func (l *Log) Sum(index uint64) (*uint32, error) {
+func (l *Log) EntryChecksum(index uint64) (*uint32, error) {
 	l.mu.Lock()
 	for _, s := range l.segs {
 		if s.firstIndex == index+1 && s.prevSum != nil {
@@ -44,8 +44,8 @@ func unlessGone(err error) error {
 	return err
 }
 
-// Sum returns the checksum of the body of the entry at index, or nil if the files don't have that entry.
-func (l *Files) Sum(ctx context.Context, index uint64) (sum *uint32, err error) {
+// EntryChecksum returns the checksum of the body of the entry at index, or nil if the files don't have that entry.
+func (l *Files) EntryChecksum(ctx context.Context, index uint64) (sum *uint32, err error) {
 	for _, s := range l.segs {
 		if s.firstIndex == index+1 && s.prevSum != nil {
 			return s.prevSum, nil

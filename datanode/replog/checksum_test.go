@@ -16,7 +16,7 @@ func TestSum(t *testing.T) {
 	want := func(i int) uint32 { return Checksum(entry(i)[RecordHeader:]) }
 	expect := func(l *Log, i int, sum *uint32) {
 		t.Helper()
-		got, err := l.Sum(uint64(i))
+		got, err := l.EntryChecksum(uint64(i))
 		must(t, err)
 		if (got == nil) != (sum == nil) || got != nil && *got != *sum {
 			t.Errorf("entry %d: got %v, want %v", i, got, sum)
@@ -39,14 +39,14 @@ func TestSum(t *testing.T) {
 	}
 	must(t, l.Sync())
 	l.opts.RetainBytes = 20 << 10
-	must(t, l.Retire(50))
+	must(t, l.ApplyRetention(50))
 	first := int(l.State().First)
 	if first == 1 {
 		t.Fatal("nothing was dropped")
 	}
 	expect(l, first-2, nil)
 	known(l, first-1)
-	must(t, l.Cut(45))
+	must(t, l.TruncateAfter(45))
 	known(l, 45)
 	expect(l, 46, nil)
 	must(t, l.Close())
@@ -56,7 +56,7 @@ func TestSum(t *testing.T) {
 	known(l, first-1)
 	known(l, 45)
 	must(t, l.Append(record(46, 1, "", []byte("another"))))
-	if got, err := l.Sum(46); err != nil || got == nil || *got == want(46) {
+	if got, err := l.EntryChecksum(46); err != nil || got == nil || *got == want(46) {
 		t.Errorf("another entry 46 has the checksum %v (%v) of the first", got, err)
 	}
 	must(t, l.Close())
@@ -71,7 +71,7 @@ func TestSum(t *testing.T) {
 	known(l, 45)
 	known(l, 46)
 	must(t, l.Close())
-	if _, err := l.Sum(46); !errors.Is(err, ErrClosed) {
+	if _, err := l.EntryChecksum(46); !errors.Is(err, ErrClosed) {
 		t.Errorf("after Close: %v", err)
 	}
 }

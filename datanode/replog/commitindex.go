@@ -52,23 +52,23 @@ type committed struct {
 	grown  chan struct{} // Closed when the commit index advances. It is nil while there is no waiter.
 }
 
-// last returns the sequence number of the commit index record that was last written to disk. Any fsync that starts
+// lastWritten returns the sequence number of the commit index record that was last written to disk. Any fsync that starts
 // later makes that record durable.
-func (c *committed) last() uint64 {
+func (c *committed) lastWritten() uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.stored.seq
 }
 
-// covered notes that an fsync has made the commit index record with sequence number seq durable.
-func (c *committed) covered(seq uint64) {
+// markSynced notes that an fsync has made the commit index record with sequence number seq durable.
+func (c *committed) markSynced(seq uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.synced = max(c.synced, seq)
 }
 
-// CommittedOf returns the commit index, given the index of the last entry. It takes no lock.
-func (l *Log) CommittedOf(last uint64) uint64 {
+// CommitIndexAt returns the commit index, given the index of the last entry. It takes no lock.
+func (l *Log) CommitIndexAt(last uint64) uint64 {
 	if c := l.committed.known.Load(); c != wholeLog {
 		return c
 	}
@@ -100,22 +100,22 @@ func (l *Log) Commit(index uint64) {
 	}
 }
 
-// Opened resets the commit index in memory to the highest commit index that is recorded in a log entry. The store calls
+// ResetCommitIndex resets the commit index in memory to the highest commit index that is recorded in a log entry. The store calls
 // it during its log replay at startup. The replay restores everything that the previous process had applied, but a
 // primary may have applied entries that its group never committed. Those entries must not count as committed until
 // Commit says so.
-func (l *Log) Opened() {
+func (l *Log) ResetCommitIndex() {
 	if l.committed.known.Load() != wholeLog {
 		l.committed.known.Store(l.committed.fromEntries)
 	}
 }
 
-// Reign prepares the log for a primary that needs acknowledgements from replicas to commit an entry. From then on, only
+// LeadWithReplicas prepares the log for a primary that needs acknowledgements from replicas to commit an entry. From then on, only
 // Commit advances the commit index. An entry that no replica has is therefore not committed, and won't be applied after
 // a restart if another node has become primary. The existing entries count as applied.
 //
 // After ErrFull nothing has changed. Any other error is a failed fsync, and the process must exit.
-func (l *Log) Reign() error {
+func (l *Log) LeadWithReplicas() error {
 	last := l.State().Last
 	if known := l.committed.known.Load(); known != wholeLog {
 		l.committed.known.Store(min(known, last)) // The previous primary's log may have been longer.
@@ -130,10 +130,10 @@ func (l *Log) Reign() error {
 	return nil
 }
 
-// Lead prepares the log for a primary that commits entries without waiting for any replica. All existing entries count
+// LeadAlone prepares the log for a primary that commits entries without waiting for any replica. All existing entries count
 // as committed, because the node that wrote them didn't need acknowledgements either. After ErrFull nothing has
 // changed. Any other error is a failed fsync, and the process must exit.
-func (l *Log) Lead() error {
+func (l *Log) LeadAlone() error {
 	if l.committed.known.Load() == wholeLog || l.needsAcks.Load() {
 		return nil
 	}
@@ -150,15 +150,15 @@ func (l *Log) Lead() error {
 func (l *Log) Follow() error {
 	l.needsAcks.Store(false)
 	last := l.State().Last
-	if err := l.lower(last); err != nil {
+	if err := l.lowerCommitIndex(last); err != nil {
 		return err
 	}
 	l.committed.known.Store(min(l.committed.known.Load(), last))
 	return nil
 }
 
-// lower durably lowers the stored commit index to index.
-func (l *Log) lower(index uint64) error {
+// lowerCommitIndex durably lowers the stored commit index to index.
+func (l *Log) lowerCommitIndex(index uint64) error {
 	l.committed.mu.Lock()
 	noted := l.committed.stored.offset
 	l.committed.mu.Unlock()
@@ -181,10 +181,10 @@ func fullIfUnwritten(err error) error {
 	return err
 }
 
-// NoteShown records on a replica's disk that the entries up to index are committed. Call it before applying these
+// RecordCommitted records on a replica's disk that the entries up to index are committed. Call it before applying these
 // entries. If it returns ErrFull, don't apply them: Pebble could receive some rows of an entry, and a restart wouldn't
 // replay the rest. Any other error is a failed fsync, and the process must exit.
-func (l *Log) NoteShown(index uint64) error {
+func (l *Log) RecordCommitted(index uint64) error {
 	l.committed.mu.Lock()
 	noted := l.committed.stored.offset
 	l.committed.mu.Unlock()
@@ -203,7 +203,7 @@ func (l *Log) storeCommitIndex(index uint64) error {
 	begun := c.file != nil
 	c.mu.Unlock()
 	if !begun { // NoteSynced creates the file that stores the commit index.
-		if err := l.NoteSynced(); err != nil {
+		if err := l.RecordSynced(); err != nil {
 			return err
 		}
 	}
@@ -229,9 +229,9 @@ func (l *Log) storeCommitIndex(index uint64) error {
 	return nil
 }
 
-// SyncShown fsyncs the commit index that was last written to disk. It must not run concurrently with Close. After an
+// SyncCommitted fsyncs the commit index that was last written to disk. It must not run concurrently with Close. After an
 // error the process must exit.
-func (l *Log) SyncShown() error {
+func (l *Log) SyncCommitted() error {
 	c := &l.committed
 	c.mu.Lock()
 	file, seq, synced := c.file, c.stored.seq, c.synced
@@ -242,7 +242,7 @@ func (l *Log) SyncShown() error {
 	if err := l.syncCommitIndex(file); err != nil {
 		return err
 	}
-	c.covered(seq)
+	c.markSynced(seq)
 	return nil
 }
 
@@ -253,10 +253,10 @@ func (l *Log) syncCommitIndex(file vfs.File) error {
 	return nil
 }
 
-// CommitGrown returns a channel that is closed once the commit index exceeds the parameter told. It returns nil if this
-// node isn't a primary that waits for replicas (see Reign). A primary without replicas commits each entry when it
+// CommitAdvanced returns a channel that is closed once the commit index exceeds the parameter told. It returns nil if this
+// node isn't a primary that waits for replicas (see LeadWithReplicas). A primary without replicas commits each entry when it
 // appends the entry.
-func (l *Log) CommitGrown(told uint64) <-chan struct{} {
+func (l *Log) CommitAdvanced(told uint64) <-chan struct{} {
 	if !l.needsAcks.Load() {
 		return nil
 	}

@@ -15,17 +15,17 @@ func committing(index, commit uint64) []byte {
 
 // TestCommitIndexAtOpen checks which commit index Open recovers after a process kill and after a power failure.
 func TestCommitIndexAtOpen(t *testing.T) {
-	lead := func(t *testing.T, l *Log) { must(t, l.Lead()) }
+	lead := func(t *testing.T, l *Log) { must(t, l.LeadAlone()) }
 	follow := func(t *testing.T, l *Log) { must(t, l.Follow()) }
 	show := func(to uint64) func(*testing.T, *Log) {
 		return func(t *testing.T, l *Log) {
 			l.Commit(to + 2) // The commit index may be ahead of the local log.
-			must(t, l.NoteShown(to))
+			must(t, l.RecordCommitted(to))
 		}
 	}
 	add := func(n int) func(*testing.T, *Log) { return func(t *testing.T, l *Log) { appendN(t, l, n, 10) } }
-	syncAll := func(t *testing.T, l *Log) { must(t, l.Sync()); must(t, l.SyncShown()) }
-	noteAll := func(t *testing.T, l *Log) { must(t, l.Sync()); must(t, l.NoteSynced()) } // as the store does before its own fsyncs
+	syncAll := func(t *testing.T, l *Log) { must(t, l.Sync()); must(t, l.SyncCommitted()) }
+	noteAll := func(t *testing.T, l *Log) { must(t, l.Sync()); must(t, l.RecordSynced()) } // as the store does before its own fsyncs
 	for _, c := range []struct {
 		name        string
 		steps       []func(*testing.T, *Log)
@@ -36,7 +36,7 @@ func TestCommitIndexAtOpen(t *testing.T) {
 		{"a part", []func(*testing.T, *Log){follow, add(5), show(2), syncAll, show(3)}, 3, 2},
 		{"a primary", []func(*testing.T, *Log){follow, add(5), show(2), lead, add(2), syncAll}, 7, 7},
 		{"a primary that follows", []func(*testing.T, *Log){lead, add(5), follow, add(3), syncAll, show(6)}, 6, 5},
-		{"a cut below what was noted", []func(*testing.T, *Log){follow, add(5), show(5), func(t *testing.T, l *Log) { must(t, l.Cut(3)) }, follow, add(4), syncAll}, 3, 3},
+		{"a cut below what was noted", []func(*testing.T, *Log){follow, add(5), show(5), func(t *testing.T, l *Log) { must(t, l.TruncateAfter(3)) }, follow, add(4), syncAll}, 3, 3},
 		{"shown after the log's own note, before the store's fsync", []func(*testing.T, *Log){follow, add(5), noteAll, show(5), noteAll}, 5, 5},
 		{"an entry that knows more", []func(*testing.T, *Log){follow, add(5), func(t *testing.T, l *Log) { must(t, l.Append(committing(6, 4))) }, syncAll, show(5)}, 5, 4},
 	} {
@@ -60,7 +60,7 @@ func TestCommitIndexAtOpen(t *testing.T) {
 					if got := l.Committed(); got != after.want {
 						t.Errorf("after %s the commit index is %d, want %d", after.what, got, after.want)
 					}
-					must(t, l.NoteSynced())
+					must(t, l.RecordSynced())
 					must(t, l.Close())
 				}
 			}
@@ -75,7 +75,7 @@ func TestCommitIndexOfTheFirstRelease(t *testing.T) {
 	l := newTestLog(t, fs)
 	must(t, l.Follow())
 	appendN(t, l, 5, 10)
-	must(t, l.NoteShown(2))
+	must(t, l.RecordCommitted(2))
 	must(t, l.Close())
 	l, err := reopenWith(t, fs, watermarkSlots.Name, func(b []byte) []byte { return b[:commitSlots.At/4] })
 	must(t, err)
@@ -85,7 +85,7 @@ func TestCommitIndexOfTheFirstRelease(t *testing.T) {
 	must(t, l.Close())
 }
 
-// On a full disk NoteShown fails, so that the caller doesn't apply the entries. It succeeds once there is space.
+// On a full disk RecordCommitted fails, so that the caller doesn't apply the entries. It succeeds once there is space.
 func TestNothingShownWithoutANote(t *testing.T) {
 	full := false
 	mem := vfs.NewMem()
@@ -95,11 +95,11 @@ func TestNothingShownWithoutANote(t *testing.T) {
 	must(t, l.Follow())
 	appendN(t, l, 5, 10)
 	full = true
-	if err := l.NoteShown(3); !errors.Is(err, ErrFull) {
+	if err := l.RecordCommitted(3); !errors.Is(err, ErrFull) {
 		t.Errorf("noted without room: %v", err)
 	}
 	full = false
-	must(t, l.NoteShown(3))
+	must(t, l.RecordCommitted(3))
 	must(t, l.Close())
 	l, err = Open(testOptions(mem))
 	must(t, err)

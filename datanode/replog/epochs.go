@@ -86,10 +86,10 @@ type EpochStart struct {
 	TimeMS int64  // The time of that entry in Unix milliseconds, or 0 if the epoch started before the available entries.
 }
 
-// Turns lists the epochs in the files, in ascending order, with the entry at which each epoch starts. The list begins
+// EpochStarts lists the epochs in the files, in ascending order, with the entry at which each epoch starts. The list begins
 // with the epoch of the entry that precedes the files. A segment is read only if the headers show that a new epoch
 // starts in it.
-func (l *Files) Turns(ctx context.Context) ([]EpochStart, error) {
+func (l *Files) EpochStarts(ctx context.Context) ([]EpochStart, error) {
 	var list []EpochStart
 	var e Entry
 	for i, s := range l.segs {
@@ -100,7 +100,7 @@ func (l *Files) Turns(ctx context.Context) ([]EpochStart, error) {
 		if i+1 < len(l.segs) && l.segs[i+1].prevEpoch == list[len(list)-1].Epoch {
 			continue
 		}
-		err := s.read(ctx, l.fs, l.end(i), func(body []byte) error {
+		err := s.read(ctx, l.fs, l.lastIndexOf(i), func(body []byte) error {
 			if BodyEpoch(body) == list[len(list)-1].Epoch {
 				return nil
 			}

@@ -51,11 +51,11 @@ var (
 type Log struct {
 	opts Options
 
-	retireMu sync.Mutex // Held by Retire, which may be slow, and by Cut and Close. Taken before writeMu.
-	writeMu  sync.Mutex // held by Append and Cut
+	retireMu sync.Mutex // Held by ApplyRetention, which may be slow, and by TruncateAfter and Close. Taken before writeMu.
+	writeMu  sync.Mutex // held by Append and TruncateAfter
 	syncMu   sync.Mutex // Serializes fsyncs.
 	current  *segment   // The segment being written. It is nil until this process appends.
-	trash    []*segment // Segments that Retire has dropped but whose files still exist, oldest first.
+	trash    []*segment // Segments that ApplyRetention has dropped but whose files still exist, oldest first.
 
 	watermarkMu   sync.Mutex // Guards the next three fields.
 	watermarkFile vfs.File   // Records how far the log is fsynced. It is nil until this process first writes it.
@@ -106,7 +106,7 @@ func (l *Log) State() State {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	s := l.state
-	s.First, s.History, s.Committed = l.firstLocked(), l.history, l.CommittedOf(s.Last)
+	s.First, s.History, s.Committed = l.firstLocked(), l.history, l.CommitIndexAt(s.Last)
 	return s
 }
 
@@ -135,7 +135,7 @@ func (l *Log) Append(rec []byte) error {
 		return fmt.Errorf("%w: entry %d of epoch %d after %d of epoch %d", ErrOrder, index, epoch, st.Last, st.LastEpoch)
 	}
 	seg := l.current
-	if seg == nil || l.full(seg) {
+	if seg == nil || l.segmentFull(seg) {
 		next, err := l.roll(st)
 		if err != nil {
 			return fmt.Errorf("%w: new segment: %w", ErrFull, err)
@@ -150,14 +150,16 @@ func (l *Log) Append(rec []byte) error {
 		l.setHistory(history)
 	}
 	l.publish(seg, index, epoch, len(rec))
-	if l.full(seg) { // The next segment's header needs the checksum. Computing it now avoids reading a large entry back.
+	if l.segmentFull(seg) { // The next segment's header needs the checksum. Computing it now avoids reading a large entry back.
 		seg.lastSum = new(Checksum(body))
 	}
 	return nil
 }
 
-// full reports whether the next entry must start a new segment.
-func (l *Log) full(seg *segment) bool { return seg.end-seg.baseOffset >= uint64(l.opts.SegmentBytes) }
+// segmentFull reports whether the next entry must start a new segment.
+func (l *Log) segmentFull(seg *segment) bool {
+	return seg.end-seg.baseOffset >= uint64(l.opts.SegmentBytes)
+}
 
 // usableLocked returns the reason why the log accepts no more writes, or nil. l.mu must be held.
 func (l *Log) usableLocked() error {
@@ -221,7 +223,7 @@ func (l *Log) roll(st State) (*segment, error) {
 	l.mu.Unlock()
 	if l.current != nil {
 		h.prevSum = l.current.lastSum
-	} else if sum, err := l.Sum(st.Last); err == nil { // Ignore an error here. A later read reports any damage.
+	} else if sum, err := l.EntryChecksum(st.Last); err == nil { // Ignore an error here. A later read reports any damage.
 		h.prevSum = sum
 	}
 	path := l.opts.FS.PathJoin(l.opts.Dir, segmentName(h.seq))
@@ -361,8 +363,8 @@ func segmentSeq(name string) uint64 {
 	return n
 }
 
-// Grown returns a channel that is closed once the log holds entries beyond index.
-func (l *Log) Grown(index uint64) <-chan struct{} {
+// Appended returns a channel that is closed once the log holds entries beyond index.
+func (l *Log) Appended(index uint64) <-chan struct{} {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.state.Last > index || l.closed {

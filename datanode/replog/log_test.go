@@ -253,7 +253,7 @@ func TestCutIsCrashSafe(t *testing.T) {
 		appendN(t, l, 60, 250)
 		must(t, l.Sync())
 		before := fs.CrashClone(vfs.CrashCloneCfg{})
-		must(t, l.Cut(to))
+		must(t, l.TruncateAfter(to))
 		history, epoch := "h", uint64(1)
 		if to >= 31 {
 			history, epoch = "later", 2
@@ -326,18 +326,18 @@ func TestRetention(t *testing.T) {
 	must(t, l.Sync())
 	pin, err := l.Pin(0)
 	must(t, err)
-	must(t, l.Retire(100))
+	must(t, l.ApplyRetention(100))
 	if first := l.State().First; first != 1 {
 		t.Errorf("first entry %d, although it was pinned", first)
 	}
-	pin.Move(40)
-	must(t, l.Retire(100))
+	pin.Advance(40)
+	must(t, l.ApplyRetention(100))
 	first := l.State().First
 	if first <= 1 || first > 41 {
 		t.Errorf("first entry %d, entries after 40 are pinned", first)
 	}
 	pin.Release()
-	must(t, l.Retire(60))
+	must(t, l.ApplyRetention(60))
 	if f := l.State().First; f <= first || f > 61 {
 		t.Errorf("first entry %d after retiring up to 60", f)
 	}
@@ -372,7 +372,7 @@ func TestReadersAgainstRetention(t *testing.T) {
 	for range 100 {
 		appendN(t, l, 10, 200)
 		must(t, l.Sync())
-		must(t, l.Retire(l.State().Last))
+		must(t, l.ApplyRetention(l.State().Last))
 	}
 	cancel()
 	for range cap(done) {
@@ -405,7 +405,7 @@ func TestReaderThatACutOvertook(t *testing.T) {
 	must(t, err)
 	behind, err := l.NewReader(3)
 	must(t, err)
-	must(t, l.Cut(4))
+	must(t, l.TruncateAfter(4))
 	appendN(t, l, 10, 1)
 	if _, err := ahead.Next(); !errors.Is(err, ErrGone) {
 		t.Errorf("reader past the cut: %v", err)

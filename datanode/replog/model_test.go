@@ -139,7 +139,7 @@ func (f *shortFile) WriteAt(b []byte, off int64) (int, error) {
 
 // TestModel runs random operations on a crashable filesystem. After a crash the log must be a prefix of the appended entries that includes
 // every fsynced entry. It catches these seeded bugs: SyncTo skips the fsync of the directory or of an earlier segment; recovery trusts the
-// headers of overridden segments, or doesn't fsync what a killed process left in the page cache; Retire leaves only a segment whose header
+// headers of overridden segments, or doesn't fsync what a killed process left in the page cache; ApplyRetention leaves only a segment whose header
 // isn't fsynced; a failed write isn't rolled back. TestTornTail covers the search for records after a torn one, which detects damage.
 func TestModel(t *testing.T) {
 	first := seedtest.Seed(t)
@@ -176,13 +176,13 @@ func runModel(t *testing.T, rng *rand.Rand) {
 			m.synced = max(m.synced, to)
 		case n < 86:
 			to := max(m.dropped, len(m.bodies)-rng.IntN(60))
-			must(t, l.Cut(uint64(to)))
+			must(t, l.TruncateAfter(uint64(to)))
 			m.synced = len(m.bodies)
 			m.truncate(min(to, len(m.bodies)))
 		case n < 90:
 			l.opts.RetainBytes = int64(rng.IntN(60 << 10))
 			m.dropped = max(m.dropped, rng.IntN(m.synced+1))
-			must(t, l.Retire(uint64(m.dropped)))
+			must(t, l.ApplyRetention(uint64(m.dropped)))
 		case n < 94:
 			must(t, l.Close())
 			l, err = Open(testOptions(fs))
@@ -278,7 +278,7 @@ func TestLargeEntry(t *testing.T) {
 	must(t, l.Close())
 }
 
-// A failed fsync in Retire is permanent. Otherwise a later removal could reach the disk before the earlier one, and leave a gap.
+// A failed fsync in ApplyRetention is permanent. Otherwise a later removal could reach the disk before the earlier one, and leave a gap.
 func TestFailedRetireIsFinal(t *testing.T) {
 	mem := vfs.NewMem()
 	makeDir(t, mem)
@@ -295,12 +295,12 @@ func TestFailedRetireIsFinal(t *testing.T) {
 	must(t, l.Sync())
 	l.opts.RetainBytes = 0
 	on.On()
-	if err := l.Retire(100); !errors.Is(err, errorfs.ErrInjected) {
+	if err := l.ApplyRetention(100); !errors.Is(err, errorfs.ErrInjected) {
 		t.Errorf("retire: %v", err)
 	}
 	on.Off()
 	for what, err := range map[string]error{
-		"append": l.Append(record(101, 1, "", nil)), "fsync": l.Sync(), "retire": l.Retire(100),
+		"append": l.Append(record(101, 1, "", nil)), "fsync": l.Sync(), "retire": l.ApplyRetention(100),
 	} {
 		if !errors.Is(err, errorfs.ErrInjected) {
 			t.Errorf("%s afterwards: %v", what, err)
@@ -329,7 +329,7 @@ func TestAppendPassesRetire(t *testing.T) {
 	l.opts.RetainBytes = 100 << 10
 	on.On()
 	done := make(chan error)
-	go func() { done <- l.Retire(100) }()
+	go func() { done <- l.ApplyRetention(100) }()
 	<-begun
 	on.Off()
 	appendN(t, l, 20, 1000) // This also creates new segments.
@@ -406,7 +406,7 @@ func lifeWithErrors(t *testing.T, fs vfs.FS, m *model, rng *rand.Rand) (created 
 			l = next
 			m.synced = len(m.bodies)
 		case step == 60:
-			if l.Cut(uint64(len(m.bodies)-5)) != nil {
+			if l.TruncateAfter(uint64(len(m.bodies)-5)) != nil {
 				// The rename may or may not have happened. Both states are valid logs, and nothing was acknowledged since.
 				m.synced = min(m.synced, len(m.bodies)-5)
 				return true
@@ -416,7 +416,7 @@ func lifeWithErrors(t *testing.T, fs vfs.FS, m *model, rng *rand.Rand) (created 
 		case step%25 == 24:
 			l.opts.RetainBytes = 10 << 10
 			m.dropped = m.synced
-			_ = l.Retire(uint64(m.synced)) // The real caller reports an error, and retries later.
+			_ = l.ApplyRetention(uint64(m.synced)) // The real caller reports an error, and retries later.
 		case step%9 == 8:
 			if l.Sync() != nil {
 				return true

@@ -13,23 +13,23 @@ const cachedBytes = 4 << 20
 const (
 	// uncacheStep is the number of bytes evicted by one system call.
 	uncacheStep = 256 << 10
-	// uncacheMax limits the bytes evicted by one call of Uncache, because its caller also does the log's next fsync.
+	// uncacheMax limits the bytes evicted by one call of EvictFromPageCache, because its caller also does the log's next fsync.
 	uncacheMax = 32 << 20
 )
 
-// Uncache evicts old entries from the kernel's page cache. An entry is evicted if it is fsynced, its index is at most
-// floor, and no Pin retains it. Uncache calls yield after each step, and reports whether there may be more to evict.
+// EvictFromPageCache evicts old entries from the kernel's page cache. An entry is evicted if it is fsynced, its index is at most
+// floor, and no Pin retains it. EvictFromPageCache calls yield after each step, and reports whether there may be more to evict.
 //
 // Most of a log is never read, and would only displace sstables from the page cache. Without eviction, each append
 // would also need fresh memory, which is slow on a virtual machine that returns free memory to its host. With eviction
 // the same few megabytes are reused.
-func (l *Log) Uncache(floor uint64, yield func()) (more bool) {
+func (l *Log) EvictFromPageCache(floor uint64, yield func()) (more bool) {
 	done := uint64(0)
-	for _, p := range l.uncachable(floor) {
+	for _, p := range l.evictableRanges(floor) {
 		done += p.to - p.from
 		for at := p.from; at < p.to; yield() {
 			at = min(at+uncacheStep, p.to)
-			p.seg.uncache(at)
+			p.seg.evictFromPageCache(at)
 		}
 	}
 	return done == uncacheMax
@@ -41,9 +41,9 @@ type segmentPart struct {
 	from, to uint64
 }
 
-// uncachable returns the parts of the log that can be evicted from the page cache. It marks these parts as evicted, so
+// evictableRanges returns the parts of the log that can be evicted from the page cache. It marks these parts as evicted, so
 // that a later call skips them.
-func (l *Log) uncachable(floor uint64) (parts []segmentPart) {
+func (l *Log) evictableRanges(floor uint64) (parts []segmentPart) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	floor = min(floor, l.state.SyncedIndex)
@@ -66,7 +66,7 @@ func (l *Log) uncachable(floor uint64) (parts []segmentPart) {
 	return parts
 }
 
-func (s *segment) uncache(to uint64) {
+func (s *segment) evictFromPageCache(to uint64) {
 	s.using.RLock()
 	defer s.using.RUnlock()
 	if !s.closed {

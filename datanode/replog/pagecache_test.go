@@ -26,7 +26,7 @@ func TestUncache(t *testing.T) {
 	forgotten := uint64(0)
 	want := func(floor, upTo uint64, why string) {
 		t.Helper()
-		for _, p := range l.uncachable(floor) {
+		for _, p := range l.evictableRanges(floor) {
 			if p.from != forgotten || p.to <= p.from {
 				t.Errorf("%s: from offset %d to %d, after %d", why, p.from, p.to, forgotten)
 			}
@@ -48,11 +48,11 @@ func TestUncache(t *testing.T) {
 	must(t, l.Sync())
 	forgotten += uncacheMax
 	steps := 0
-	if more := l.Uncache(161, func() { steps++ }); !more || steps < uncacheMax/uncacheStep {
+	if more := l.EvictFromPageCache(161, func() { steps++ }); !more || steps < uncacheMax/uncacheStep {
 		t.Errorf("%d bytes were forgotten in %d steps; there is more: %v", uncacheMax, steps, more)
 	}
 	want(161, l.State().EndOffset-cachedBytes, "one call has left the rest")
-	if l.Uncache(161, func() {}) {
+	if l.EvictFromPageCache(161, func() {}) {
 		t.Error("there is more after all was forgotten")
 	}
 }

@@ -32,7 +32,7 @@ func TestPinHoldsWithinItsBound(t *testing.T) {
 		if err := l.Sync(); err != nil {
 			t.Fatal(err)
 		}
-		if err := l.Retire(l.State().Last); err != nil {
+		if err := l.ApplyRetention(l.State().Last); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -40,12 +40,12 @@ func TestPinHoldsWithinItsBound(t *testing.T) {
 	if first := l.State().First; first != 1 {
 		t.Errorf("the log begins at %d though entry 1 is pinned", first)
 	}
-	l.SetFree(200_000, false)
+	l.SetFreeBytes(200_000, false)
 	grow(20_000)
 	if first := l.State().First; first != 1 {
 		t.Errorf("the log begins at %d though entry 1 is pinned, and the disk has room", first)
 	}
-	l.SetFree(10_000, false)
+	l.SetFreeBytes(10_000, false)
 	grow(21_000)
 	if st := l.State(); st.First == 1 {
 		t.Error("a pin held the log beyond its bound")

@@ -51,10 +51,10 @@ func (r *Reader) Next() ([]byte, error) {
 		return nil, err
 	}
 	if _, _, ok := recordAt(rec, r.log.salt); !ok {
-		return nil, r.damage("its checksum doesn't match")
+		return nil, r.corruptionError("its checksum doesn't match")
 	}
 	if got := BodyIndex(rec[RecordHeader:]); got != r.next {
-		return nil, r.damage(fmt.Sprintf("it says that it is entry %d", got))
+		return nil, r.corruptionError(fmt.Sprintf("it says that it is entry %d", got))
 	}
 	r.next++
 	r.off += size
@@ -69,12 +69,12 @@ func (r *Reader) recordSize(end uint64) (uint64, error) {
 	}
 	size := uint64(binary.LittleEndian.Uint32(head[4:])) + RecordHeader
 	if binary.LittleEndian.Uint32(head) != r.log.salt.magic() || size > end-r.off {
-		return 0, r.damage("its header is broken")
+		return 0, r.corruptionError("its header is broken")
 	}
 	return size, nil
 }
 
-func (r *Reader) damage(what string) error {
+func (r *Reader) corruptionError(what string) error {
 	return &Damage{r.seg.path, r.seg.fileOffset(r.off), fmt.Sprintf("entry %d: %s", r.next, what)}
 }
 
@@ -140,7 +140,7 @@ func (r *Reader) skip(end uint64) error {
 func (r *Reader) bytes(n, end uint64) ([]byte, error) {
 	if r.off < r.from || r.buf == nil || r.off+n > r.from+uint64(len(r.buf)) {
 		if n > end-r.off {
-			return nil, r.damage("it is cut short")
+			return nil, r.corruptionError("it is cut short")
 		}
 		size := min(max(n, readAhead), end-r.off)
 		if uint64(cap(r.buf)) < size {
@@ -189,7 +189,7 @@ func (r *Reader) readError(err error) error {
 		return fmt.Errorf("%w: entry %d", ErrGone, r.next)
 	}
 	if err == nil || errors.Is(err, io.EOF) {
-		return r.damage("the file is cut short")
+		return r.corruptionError("the file is cut short")
 	}
 	return fmt.Errorf("read log %s: %w", r.seg.path, err)
 }

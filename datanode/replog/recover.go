@@ -117,7 +117,7 @@ func Open(opts Options) (*Log, error) {
 		n, err = r.readWatermark()
 	}
 	if err == nil {
-		r.supersede()
+		r.dropSuperseded()
 		err = r.applyWatermark(n)
 	}
 	if err == nil {
@@ -181,9 +181,9 @@ func (r *recovery) load(names []string) error {
 	return nil
 }
 
-// supersede drops each segment whose entries are all replaced by a later segment. Such a segment is either empty, or
+// dropSuperseded drops each segment whose entries are all replaced by a later segment. Such a segment is either empty, or
 // was left behind by an interrupted truncation.
-func (r *recovery) supersede() {
+func (r *recovery) dropSuperseded() {
 	var kept []*segment
 	for _, s := range r.segs {
 		for n := len(kept); n > 0 && !r.broken[s] && !r.broken[kept[n-1]] && kept[n-1].firstIndex >= s.firstIndex; n-- {
@@ -208,7 +208,7 @@ func (r *recovery) scan() error {
 		}
 		switch {
 		case r.torn != nil:
-			if err := r.searchLater(s); err != nil {
+			if err := r.searchLaterSegment(s); err != nil {
 				return err
 			}
 		case r.broken[s]:
@@ -216,7 +216,7 @@ func (r *recovery) scan() error {
 			if i > 0 {
 				r.stop = r.segs[i-1].end
 			}
-			if err := r.searchLater(s); err != nil {
+			if err := r.searchLaterSegment(s); err != nil {
 				return err
 			}
 		case i > 0 && (s.firstIndex > r.segs[i-1].last+1 || s.baseOffset > r.segs[i-1].end):
@@ -235,13 +235,13 @@ func (r *recovery) scan() error {
 		return &Damage{last.path, last.fileOffset(last.end), fmt.Sprintf("the log ends at offset %d, and was fsynced up to %d", last.end, r.synced)}
 	}
 	if r.torn != nil && r.synced > r.stop {
-		return &Damage{r.torn.path, r.place(), fmt.Sprintf("it is broken at offset %d of the log, which was fsynced (up to %d)", r.stop, r.synced)}
+		return &Damage{r.torn.path, r.tornOffset(), fmt.Sprintf("it is broken at offset %d of the log, which was fsynced (up to %d)", r.stop, r.synced)}
 	}
 	return nil
 }
 
-// place returns the file offset at which the log is torn, which is 0 for a broken header.
-func (r *recovery) place() int64 {
+// tornOffset returns the file offset at which the log is torn, which is 0 for a broken header.
+func (r *recovery) tornOffset() int64 {
 	if r.broken[r.torn] {
 		return 0
 	}
@@ -301,9 +301,9 @@ func (r *recovery) walk(s, next *segment) error {
 	}
 }
 
-// searchLater scans a segment that lies beyond the first invalid record. Each valid record there says how far the log
+// searchLaterSegment scans a segment that lies beyond the first invalid record. Each valid record there says how far the log
 // had been fsynced, which tells corruption apart from a torn tail.
-func (r *recovery) searchLater(s *segment) error {
+func (r *recovery) searchLaterSegment(s *segment) error {
 	b, err := readAll(s.file)
 	if err != nil {
 		return err
@@ -345,7 +345,7 @@ func (r *recovery) finish() error {
 	r.dropped, r.segs = append(r.dropped, r.segs[keep:]...), r.segs[:keep]
 	for _, s := range r.segs {
 		if s.end > r.synced || s == r.segs[keep-1] {
-			if err := errors.Join(r.writeAgain(s), s.file.Sync()); err != nil {
+			if err := errors.Join(r.rewriteUnsynced(s), s.file.Sync()); err != nil {
 				return fmt.Errorf("sync log: %w", err)
 			}
 		}
@@ -375,9 +375,9 @@ func (r *recovery) finish() error {
 	return nil
 }
 
-// writeAgain rewrites the bytes that no fsync is known to have covered. If an fsync failed in the previous process, the
+// rewriteUnsynced rewrites the bytes that no fsync is known to have covered. If an fsync failed in the previous process, the
 // kernel considers those pages clean, and the next fsync would succeed without writing them.
-func (r *recovery) writeAgain(s *segment) error {
+func (r *recovery) rewriteUnsynced(s *segment) error {
 	from, to := int64(0), s.fileOffset(s.end) // Offset 0 includes the segment's header.
 	if r.synced > s.baseOffset {
 		from = s.fileOffset(min(r.synced, s.end))

@@ -36,8 +36,8 @@ func (l *Log) Pin(index uint64) (*Pin, error) {
 	return p, nil
 }
 
-// Move releases the entries up to index.
-func (p *Pin) Move(index uint64) {
+// Advance releases the entries up to index.
+func (p *Pin) Advance(index uint64) {
 	p.log.mu.Lock()
 	defer p.log.mu.Unlock()
 	p.after = max(p.after, index)
@@ -50,9 +50,9 @@ func (p *Pin) Release() {
 	delete(p.log.pins, p)
 }
 
-// SetFree tells the log how many bytes are free on the disk. If scarce is true, Retire ignores the retention limits and
+// SetFreeBytes tells the log how many bytes are free on the disk. If scarce is true, ApplyRetention ignores the retention limits and
 // removes every old segment that it safely can.
-func (l *Log) SetFree(bytes uint64, scarce bool) {
+func (l *Log) SetFreeBytes(bytes uint64, scarce bool) {
 	l.free.Store(bytes)
 	l.scarce.Store(scarce)
 }
@@ -64,13 +64,13 @@ func (l *Log) firstLocked() uint64 {
 	return l.state.Last + 1
 }
 
-// Retire removes the segments that exceed the retention limits, or as many as possible if disk space is low. floor is
+// ApplyRetention removes the segments that exceed the retention limits, or as many as possible if disk space is low. floor is
 // the index of the last entry that is durable in Pebble. A segment stays if it has an entry above floor, or if a Pin
 // retains it. The newest segment with an fsynced header always stays.
 //
 // Segments are removed oldest first, and the directory is fsynced after each removal, so that a crash leaves no gap. A
 // failed fsync is fatal, because a later removal could then reach the disk before an earlier removal.
-func (l *Log) Retire(floor uint64) error {
+func (l *Log) ApplyRetention(floor uint64) error {
 	_, err := l.drop(func() bool { return l.droppableLocked(0, floor) })
 	return err
 }
@@ -112,10 +112,10 @@ func (l *Log) drop(removable func() bool) (n int, err error) {
 	return n, nil
 }
 
-// Forget removes the segment that holds the unreadable entry at index, and all earlier segments, so that the rest of
+// DropThrough removes the segment that holds the unreadable entry at index, and all earlier segments, so that the rest of
 // the log is readable. It ignores pins. It removes nothing if that segment has entries above floor, the last index that
 // is durable in Pebble. It reports whether it removed any segment.
-func (l *Log) Forget(index, floor uint64) (bool, error) {
+func (l *Log) DropThrough(index, floor uint64) (bool, error) {
 	l.mu.Lock()
 	floor = min(floor, l.state.SyncedIndex)
 	first := uint64(0) // The first index of the segment that holds the entry.
@@ -129,14 +129,14 @@ func (l *Log) Forget(index, floor uint64) (bool, error) {
 	return n > 0, err
 }
 
-// Droppable says whether Retire would drop a segment.
+// Droppable says whether ApplyRetention would drop a segment.
 func (l *Log) Droppable(floor uint64) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return len(l.trash) > 0 || l.droppableLocked(0, floor)
 }
 
-// DroppableBytes returns the total size of the segments that Retire would remove.
+// DroppableBytes returns the total size of the segments that ApplyRetention would remove.
 func (l *Log) DroppableBytes(floor uint64) uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -26,9 +26,9 @@ type watermark struct {
 	seq, offset uint64
 }
 
-// higher returns the newer of two watermarks. It compares the segment numbers first, because after a truncation the
+// max returns the newer of two watermarks. It compares the segment numbers first, because after a truncation the
 // newer watermark may have the lower offset.
-func (n watermark) higher(other watermark) watermark {
+func (n watermark) max(other watermark) watermark {
 	if other.seq > n.seq || other.seq == n.seq && other.offset > n.offset {
 		return other
 	}
@@ -66,7 +66,7 @@ func (r *recovery) newestSlot(of diskfile.Slots) (n watermark, err error) {
 	for _, s := range slots {
 		if s != nil && salt(s[0]) == r.log.salt {
 			whole++
-			n = n.higher(watermark{s[1], s[2]})
+			n = n.max(watermark{s[1], s[2]})
 		}
 	}
 	if whole == 0 {
@@ -98,10 +98,10 @@ func (r *recovery) applyWatermark(n watermark) error {
 	return nil
 }
 
-// NoteSynced durably records how far the log is fsynced, so that recovery never mistakes damage below that offset for a
+// RecordSynced durably records how far the log is fsynced, so that recovery never mistakes damage below that offset for a
 // torn tail. It also fsyncs the stored commit index. A failed write is ignored. An error is a failed fsync, and the
 // process must exit.
-func (l *Log) NoteSynced() error {
+func (l *Log) RecordSynced() error {
 	l.watermarkMu.Lock()
 	defer l.watermarkMu.Unlock()
 	l.mu.Lock()
@@ -117,7 +117,7 @@ func (l *Log) NoteSynced() error {
 		return nil
 	}
 	if n == l.watermark {
-		return l.SyncShown()
+		return l.SyncCommitted()
 	}
 	var err error
 	if l.watermarkFile == nil {
@@ -126,7 +126,7 @@ func (l *Log) NoteSynced() error {
 		err = l.writeWatermark(n)
 	}
 	if errors.Is(err, diskfile.ErrNoSync) {
-		return l.SyncShown() // A full disk or too many open files is tolerated. The next call retries.
+		return l.SyncCommitted() // A full disk or too many open files is tolerated. The next call retries.
 	}
 	if err != nil {
 		return l.fail(fmt.Errorf("record how far the log is fsynced: %w", err))
@@ -138,13 +138,13 @@ func (l *Log) NoteSynced() error {
 // writeWatermark records n, the fsynced end of the log, by overwriting the older of the file's two copies.
 func (l *Log) writeWatermark(n watermark) error {
 	l.watermarkSlot = 1 - l.watermarkSlot
-	commitSeq := l.committed.last()
+	commitSeq := l.committed.lastWritten()
 	err := watermarkSlots.Overwrite(l.watermarkFile, l.watermarkSlot, uint64(l.salt), n.seq, n.offset)
 	if errors.Is(err, diskfile.ErrNoSync) {
 		l.watermarkSlot = 1 - l.watermarkSlot // The slot's content is unknown, so the next write must use it again.
 	}
 	if err == nil {
-		l.committed.covered(commitSeq) // The commit index is in the same file, so it was fsynced too.
+		l.committed.markSynced(commitSeq) // The commit index is in the same file, so it was fsynced too.
 	}
 	return err
 }
@@ -155,7 +155,7 @@ func (l *Log) createWatermarkFile(n watermark) (err error) {
 	fs, path, c := l.opts.FS, l.opts.FS.PathJoin(l.opts.Dir, watermarkSlots.Name), &l.committed
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	b := commitSlots.Both(watermarkSlots.Both(nil, uint64(l.salt), n.seq, n.offset), uint64(l.salt), c.stored.seq, c.stored.offset)
+	b := commitSlots.EncodeFile(watermarkSlots.EncodeFile(nil, uint64(l.salt), n.seq, n.offset), uint64(l.salt), c.stored.seq, c.stored.offset)
 	if err := diskfile.Write(fs, path, b); err != nil {
 		return err
 	}

@@ -13,10 +13,10 @@ import (
 func TestNoteAfterCut(t *testing.T) {
 	fs := vfs.NewMem()
 	l := noted(t, fs, 20)
-	must(t, l.Cut(5))
+	must(t, l.TruncateAfter(5))
 	appendN(t, l, 1, 100)
 	must(t, l.Sync())
-	must(t, l.NoteSynced())
+	must(t, l.RecordSynced())
 	must(t, l.Close())
 	l, err := Open(testOptions(fs))
 	must(t, err)
@@ -88,24 +88,24 @@ func oddLog(t *testing.T) (*oddFS, *Log) {
 func TestNoDirectory(t *testing.T) {
 	f, l := oddLog(t)
 	f.noDir = true
-	must(t, l.NoteSynced())
+	must(t, l.RecordSynced())
 	if l.watermark.offset != 0 {
 		t.Error("noted without an fsync of the directory")
 	}
-	if err := l.Retire(30); !errors.Is(err, syscall.EMFILE) {
+	if err := l.ApplyRetention(30); !errors.Is(err, syscall.EMFILE) {
 		t.Errorf("retire: %v", err)
 	}
 	f.noDir = false
 	must(t, l.Sync())
 	must(t, l.Append(record(41, 1, "", nil)))
-	must(t, l.NoteSynced())
+	must(t, l.RecordSynced())
 	if l.watermark.offset != l.State().SyncedOffset {
 		t.Error("not noted")
 	}
 	if !l.Droppable(0) {
 		t.Error("the segment whose removal isn't durable is forgotten")
 	}
-	must(t, l.Retire(30))
+	must(t, l.ApplyRetention(30))
 	if l.Droppable(30) {
 		t.Error("not everything was dropped")
 	}
@@ -117,12 +117,12 @@ func TestNoteSyncFails(t *testing.T) {
 	for _, first := range []bool{true, false} {
 		f, l := oddLog(t)
 		if !first {
-			must(t, l.NoteSynced())
+			must(t, l.RecordSynced())
 			must(t, l.Append(record(41, 1, "", nil)))
 			must(t, l.Sync())
 		}
 		f.syncErr = syscall.ENOSPC
-		if err := l.NoteSynced(); !errors.Is(err, syscall.ENOSPC) {
+		if err := l.RecordSynced(); !errors.Is(err, syscall.ENOSPC) {
 			t.Errorf("first %v: the note ends with %v", first, err)
 		}
 		f.syncErr = nil

@@ -17,7 +17,7 @@ func noted(t *testing.T, fs *vfs.MemFS, n int) *Log {
 	l := newTestLog(t, fs)
 	appendN(t, l, n, 100)
 	must(t, l.Sync())
-	must(t, l.NoteSynced())
+	must(t, l.RecordSynced())
 	return l
 }
 
@@ -67,7 +67,7 @@ func TestNoteTellsDamage(t *testing.T) {
 func TestNoteOutlivesNoCut(t *testing.T) {
 	fs := vfs.NewMem()
 	l := noted(t, fs, 5)
-	must(t, l.Cut(2))
+	must(t, l.TruncateAfter(2))
 	must(t, l.Close())
 	l, err := Open(testOptions(fs))
 	must(t, err)
@@ -76,7 +76,7 @@ func TestNoteOutlivesNoCut(t *testing.T) {
 	}
 	appendN(t, l, 1, 10)
 	must(t, l.Sync())
-	must(t, l.NoteSynced())
+	must(t, l.RecordSynced())
 	must(t, l.Close())
 	l, err = Open(testOptions(fs))
 	must(t, err)
@@ -144,12 +144,12 @@ func TestNoteOnFullDisk(t *testing.T) {
 		appendN(t, l, 2, 10)
 		must(t, l.Sync())
 		full = true
-		must(t, l.NoteSynced())
+		must(t, l.RecordSynced())
 		if l.watermark.offset == l.State().SyncedOffset {
 			t.Error("noted without room")
 		}
 		full = false
-		must(t, l.NoteSynced())
+		must(t, l.RecordSynced())
 		if l.watermark.offset != l.State().SyncedOffset {
 			t.Error("not noted with room")
 		}
@@ -166,12 +166,12 @@ func TestNoteOfUnsyncedSegment(t *testing.T) {
 	must(t, l.Sync())
 	l.opts.SegmentBytes = 1
 	appendN(t, l, 1, 10) // This starts a new segment.
-	must(t, l.NoteSynced())
+	must(t, l.RecordSynced())
 	fs = fs.CrashClone(vfs.CrashCloneCfg{})
 	must(t, l.Close())
 	l, err := Open(testOptions(fs))
 	must(t, err)
-	must(t, l.Cut(2))
+	must(t, l.TruncateAfter(2))
 	fs = fs.CrashClone(vfs.CrashCloneCfg{})
 	must(t, l.Close())
 	l, err = Open(testOptions(fs))
@@ -200,11 +200,11 @@ func TestLostCut(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			fs := vfs.NewMem()
 			l := noted(t, fs, 5)
-			must(t, l.Cut(2))
+			must(t, l.TruncateAfter(2))
 			if c.more {
 				appendN(t, l, 1, 10)
 				must(t, l.Sync())
-				must(t, l.NoteSynced())
+				must(t, l.RecordSynced())
 			}
 			path := l.current.path
 			if c.roll {

@@ -6,19 +6,19 @@ import (
 	"slices"
 )
 
-// Cut durably truncates the log after index, with a single rename. There must be no concurrent Append. Readers beyond
+// TruncateAfter durably truncates the log after index, with a single rename. There must be no concurrent Append. Readers beyond
 // index fail with ErrGone. After any error other than ErrGone and ErrClosed the process must exit.
-func (l *Log) Cut(index uint64) error {
+func (l *Log) TruncateAfter(index uint64) error {
 	if err := l.Sync(); err != nil {
 		return err
 	}
-	if err := l.cut(index); err != nil {
+	if err := l.truncateAfter(index); err != nil {
 		return err
 	}
-	return l.NoteSynced() // Record that the new segment exists. If it were lost unnoticed, the truncated entries would return.
+	return l.RecordSynced() // Record that the new segment exists. If it were lost unnoticed, the truncated entries would return.
 }
 
-func (l *Log) cut(index uint64) error {
+func (l *Log) truncateAfter(index uint64) error {
 	l.retireMu.Lock()
 	defer l.retireMu.Unlock()
 	l.writeMu.Lock()
@@ -26,7 +26,7 @@ func (l *Log) cut(index uint64) error {
 	if index >= l.State().Last {
 		return nil
 	}
-	at, err := l.cutPoint(index)
+	at, err := l.prepareTruncation(index)
 	if err != nil {
 		return fmt.Errorf("cut log: %w", err)
 	}
@@ -57,9 +57,9 @@ type truncationPoint struct {
 	seg *segment
 }
 
-// cutPoint prepares a truncation after index. It scans the affected segment up to index, to compute the header of the
+// prepareTruncation prepares a truncation after index. It scans the affected segment up to index, to compute the header of the
 // new segment that will continue the log.
-func (l *Log) cutPoint(index uint64) (truncationPoint, error) {
+func (l *Log) prepareTruncation(index uint64) (truncationPoint, error) {
 	l.mu.Lock()
 	var at truncationPoint
 	for _, s := range l.segs {

@@ -17,7 +17,7 @@ func TestGrown(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	grown := l.Grown(0)
+	grown := l.Appended(0)
 	select {
 	case <-grown:
 		t.Fatal("grown before an append")
@@ -32,7 +32,7 @@ func TestGrown(t *testing.T) {
 		t.Fatal("the append woke nobody")
 	}
 	select {
-	case <-l.Grown(0):
+	case <-l.Appended(0):
 	default:
 		t.Error("entry 1 is there, and the channel is open")
 	}

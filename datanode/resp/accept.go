@@ -43,7 +43,7 @@ func (s *Server) accept(ctx context.Context, l Listener) error {
 		if l.Handoffs {
 			s.Handoffs.Serve(nc, func(in handoff.Inbound) { s.acceptStream(ctx, in) })
 		} else if proxied := s.fromTrustedProxy(nc); proxied != nil {
-			s.startProxied(ctx, l, proxied)
+			s.startWithProxyHeader(ctx, l, proxied)
 		} else {
 			s.start(l, nc, command.NewPeer(nc, l.Addr()))
 		}
@@ -61,7 +61,7 @@ func (s *Server) start(l Listener, nc net.Conn, peer command.Peer) {
 		peer.Loopback, peer.SameHost = false, false
 	}
 	c := s.register(nc, peer, 0, func(c *conn) {
-		c.balanced = l.Balanced && s.allTakeHandoffs()
+		c.balanced = l.Balanced && s.allNodesAcceptHandoffs()
 		if l.Certificates != nil {
 			c.useTLS(l.Certificates)
 		}
@@ -77,14 +77,14 @@ func (s *Server) start(l Listener, nc net.Conn, peer command.Peer) {
 	if c.trusted {
 		// Joining the barrier that orders PUBLISH after SUBSCRIBE may block, so it must happen outside admit's
 		// server-wide lock.
-		c.joinBarrier(s.openNamespace())
+		c.joinBarrier(s.tokenlessNamespace())
 	}
 	go c.begin()
 }
 
-// allTakeHandoffs reports whether every node's release accepts handoffs. Until then, a listener for balancers serves its
+// allNodesAcceptHandoffs reports whether every node's release accepts handoffs. Until then, a listener for balancers serves its
 // clients as the node's own address does.
-func (s *Server) allTakeHandoffs() bool {
+func (s *Server) allNodesAcceptHandoffs() bool {
 	v := s.Views.Current()
 	return v == nil || v.Format() >= handoffFormat
 }
@@ -94,11 +94,11 @@ func (s *Server) allTakeHandoffs() bool {
 func (s *Server) register(socket net.Conn, peer command.Peer, id int64, setUp func(*conn)) *conn {
 	c, displaced := s.admit(socket, peer, id, setUp)
 	if displaced != nil {
-		s.Sessions.Reject()
+		s.Sessions.CountRejected()
 		displaced.session.Close()
 	}
 	if c == nil {
-		s.Sessions.Reject()
+		s.Sessions.CountRejected()
 		return nil
 	}
 	s.wg.Add(1)
@@ -110,8 +110,8 @@ func (s *Server) register(socket net.Conn, peer command.Peer, id int64, setUp fu
 func (s *Server) admit(socket net.Conn, peer command.Peer, id int64, setUp func(*conn)) (c, displaced *conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if int64(len(s.conns)) >= s.Executor.Edge().MaxClients.Load() {
-		if displaced = s.oldestAnonymous(); displaced == nil {
+	if int64(len(s.conns)) >= s.Executor.ConnLimits().MaxClients.Load() {
+		if displaced = s.takeOldestAnonymous(); displaced == nil {
 			return nil, nil
 		}
 		delete(s.conns, displaced)
@@ -129,7 +129,7 @@ func (s *Server) newConn(socket net.Conn, peer command.Peer, id int64, setUp fun
 	c.in.init(c.raw, &c.barrier)
 	c.out.writer.init(c.raw)
 	c.reader = NewReader(c, s.Limits.Reader)
-	c.reader.grown, c.reader.yield = c.account, s.Yield
+	c.reader.grown, c.reader.yield = c.reportMemory, s.Yield
 	c.newSession(id, peer)
 	s.conns[c] = struct{}{}
 	if !c.trusted {
@@ -138,10 +138,10 @@ func (s *Server) newConn(socket net.Conn, peer command.Peer, id int64, setUp fun
 	return c
 }
 
-// oldestAnonymous removes and returns the oldest unauthenticated connection, or nil. Closing that connection for a new
+// takeOldestAnonymous removes and returns the oldest unauthenticated connection, or nil. Closing that connection for a new
 // client keeps peers without a token from locking tenants out. The search also drops connections that have since
 // authenticated from the list, so it stays cheap when the server is full.
-func (s *Server) oldestAnonymous() *conn {
+func (s *Server) takeOldestAnonymous() *conn {
 	for e := s.anonymous.Front(); e != nil; e = s.anonymous.Front() {
 		c := s.anonymous.Remove(e).(*conn)
 		if _, anonymous := c.session.AnonymousSince(); anonymous {

@@ -42,7 +42,7 @@ type memoryAccount struct {
 
 // connMemory is a connection's entry in the memoryAccount. All sizes are in bytes.
 type connMemory struct {
-	// The values that conn.account reported last. Only the goroutine that serves the connection uses them.
+	// The values that conn.reportMemory reported last. Only the goroutine that serves the connection uses them.
 	reported          int
 	reportedAnonymous bool
 
@@ -69,13 +69,13 @@ type eviction struct {
 // errMemory is the error reply to a connection that is evicted while none of its commands is executing.
 const errMemory = string(command.ErrClientMemory)
 
-// account reports the size of the connection's buffers to the server, if it has changed since the last call. It returns
+// reportMemory reports the size of the connection's buffers to the server, if it has changed since the last call. It returns
 // errEvicted once the connection has been evicted.
-func (c *conn) account() error {
+func (c *conn) reportMemory() error {
 	if c.mem.evicted.Load() {
 		return errEvicted
 	}
-	size := c.reader.held() - startBytes + c.session.Held()
+	size := c.reader.bufferBytes() - startBytes + c.session.MemoryBytes()
 	anonymous := !c.trusted && !c.session.Authenticated()
 	if size == c.mem.reported && anonymous == c.mem.reportedAnonymous {
 		return nil
@@ -96,7 +96,7 @@ func (s *Server) charge(c *conn, size int, anonymous bool) error {
 func (s *Server) enforceMemoryLimit() {
 	var evicted []eviction
 	s.memory.mu.Lock()
-	if bound := int(s.Executor.Edge().MemoryBytes.Load()); s.memory.total+s.uncharged() > bound || s.memory.anonymous > bound/anonymousShare {
+	if bound := int(s.Executor.ConnLimits().MemoryBytes.Load()); s.memory.total+s.unchargedBytes() > bound || s.memory.anonymous > bound/anonymousShare {
 		evicted = s.reclaim()
 	}
 	s.memory.mu.Unlock()
@@ -113,7 +113,7 @@ func (s *Server) closeEvicted(evicted []eviction, own *conn) {
 		}
 		if suppressed, ok := s.evictionLog.allow(time.Now()); ok {
 			s.Log.Warn("connection cut: the clients' buffers exceed the memory limit", "session", e.conn.session.ID, "remote_addr", e.conn.session.Peer.Remote,
-				"bytes", e.freed, "limit", s.Executor.Edge().MemoryBytes.Load(), "suppressed", suppressed)
+				"bytes", e.freed, "limit", s.Executor.ConnLimits().MemoryBytes.Load(), "suppressed", suppressed)
 		}
 	}
 }
@@ -129,22 +129,22 @@ func (s *Server) chargeAndEvict(c *conn, size int, anonymous bool) (evicted []ev
 	before := c.mem.held
 	grown := size > c.mem.held || anonymous != c.mem.anonymous
 	m.set(c, size, c.mem.unsent, anonymous)
-	bound := int(s.Executor.Edge().MemoryBytes.Load())
-	switch namespace, spared := c.session.Owner(); {
+	bound := int(s.Executor.ConnLimits().MemoryBytes.Load())
+	switch namespace, spared := c.session.NamespaceID(); {
 	case !grown:
 	case m.lingering > 0 && m.total+m.lingering > bound && size > shrinkBytes && !spared && (m.lingeringIn[namespace] > 0 || size > bound/bystanderShare):
 		// Evicting a connection that is executing frees nothing at once, so evicting other connections could go on
 		// until none is left. Evict the growing connection instead. This spares connections with minimal buffers, and
 		// ordinary commands of other namespaces.
 		evicted = append(evicted, s.evict(c))
-	case m.total+s.uncharged() > bound || m.anonymous > bound/anonymousShare:
+	case m.total+s.unchargedBytes() > bound || m.anonymous > bound/anonymousShare:
 		evicted = s.reclaim()
 	}
 	if c.mem.evicted.Load() {
 		// Buffers are counted before they are allocated. The refused growth never happens, so don't count it as memory
 		// that the evicted connection still holds.
 		if refused := c.mem.lingering - before; refused > 0 {
-			m.addLingering(c.mem.lingeringIn, -refused)
+			m.addEvictedBytes(c.mem.lingeringIn, -refused)
 			c.mem.lingering = before
 		}
 		return evicted, errEvicted
@@ -177,7 +177,7 @@ func (m *memoryAccount) addUnsent(c *conn, more int) {
 		return
 	}
 	if c.mem.unsent == 0 {
-		c.mem.unsentIn, _ = c.session.Owner()
+		c.mem.unsentIn, _ = c.session.NamespaceID()
 		if m.backlogs[c.mem.unsentIn] == nil {
 			if m.backlogs == nil {
 				m.backlogs = make(map[uint64]*backlog)
@@ -189,7 +189,7 @@ func (m *memoryAccount) addUnsent(c *conn, more int) {
 	d := m.backlogs[c.mem.unsentIn]
 	d.bytes += more
 	m.set(c, c.mem.held, c.mem.unsent+more, c.mem.anonymous)
-	c.session.Owe(c.mem.unsent)
+	c.session.SetUnsentBytes(c.mem.unsent)
 	if c.mem.unsent > 0 {
 		return
 	}
@@ -216,13 +216,13 @@ func (s *Server) unsent(c *conn) (bytes int, room bool) {
 	m := &s.memory
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	most := int(s.Executor.Edge().MemoryBytes.Load()) / 4 * 3
+	most := int(s.Executor.ConnLimits().MemoryBytes.Load()) / 4 * 3
 	switch {
 	case c.mem.unsent == 0:
 		return 0, true
 	case c.mem.anonymous || c.mem.unsent >= s.Limits.OutputBytes:
 		return c.mem.unsent, false
-	case m.total+s.uncharged() <= most:
+	case m.total+s.unchargedBytes() <= most:
 		return c.mem.unsent, true
 	}
 	d := m.backlogs[c.mem.unsentIn]
@@ -230,8 +230,8 @@ func (s *Server) unsent(c *conn) (bytes int, room bool) {
 	return c.mem.unsent, d.bytes <= part || c.mem.unsent <= part/d.conns
 }
 
-// addLingering adjusts the memory that a namespace's evicted connections still hold by more, which may be negative.
-func (m *memoryAccount) addLingering(namespace uint64, more int) {
+// addEvictedBytes adjusts the memory that a namespace's evicted connections still hold by more, which may be negative.
+func (m *memoryAccount) addEvictedBytes(namespace uint64, more int) {
 	if m.lingeringIn == nil {
 		m.lingeringIn = make(map[uint64]int)
 	}
@@ -247,7 +247,7 @@ func (s *Server) release(c *conn) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.drop(c)
-	m.addLingering(c.mem.lingeringIn, -c.mem.lingering)
+	m.addEvictedBytes(c.mem.lingeringIn, -c.mem.lingering)
 	c.mem.lingering = 0
 	c.mem.evicted.Store(true)
 }
@@ -263,7 +263,7 @@ func (s *Server) reclaim() (evicted []eviction) {
 	sums := make(map[uint64]int)
 	s.mu.Lock()
 	for c := range s.conns {
-		namespace, spared := c.session.Owner()
+		namespace, spared := c.session.NamespaceID()
 		if c.mem.evicted.Load() || c.memoryBytes() <= 0 || spared {
 			continue
 		}
@@ -271,7 +271,7 @@ func (s *Server) reclaim() (evicted []eviction) {
 		sums[namespace] += c.memoryBytes()
 	}
 	s.mu.Unlock()
-	bound := int(s.Executor.Edge().MemoryBytes.Load())
+	bound := int(s.Executor.ConnLimits().MemoryBytes.Load())
 	if share := bound / anonymousShare; m.anonymous > share {
 		for m.anonymous > share-share/8 {
 			c := largest(by[0], func(c *conn) bool { return c.mem.anonymous })
@@ -283,7 +283,7 @@ func (s *Server) reclaim() (evicted []eviction) {
 		}
 	}
 	// This is kept in a variable, because an eviction frees that memory only later.
-	uncharged := s.uncharged()
+	uncharged := s.unchargedBytes()
 	if m.total+uncharged <= bound {
 		return evicted
 	}
@@ -300,7 +300,7 @@ func (s *Server) reclaim() (evicted []eviction) {
 			continue
 		}
 		sums[most] -= c.memoryBytes()
-		uncharged -= c.uncharged()
+		uncharged -= c.unchargedBytes()
 		evicted = append(evicted, s.evict(c))
 	}
 	return evicted
@@ -317,29 +317,29 @@ func largest(list []*conn, may func(*conn) bool) *conn {
 	return most
 }
 
-// uncharged returns the clients' memory that grows without a call of charge: push messages, tracked keys, the unread
+// unchargedBytes returns the clients' memory that grows without a call of charge: push messages, tracked keys, the unread
 // input of handoffs' streams, and input that was read during a wait.
-func (s *Server) uncharged() int {
-	return s.Sessions.Aside() + s.Handoffs.Held() + int(s.readAhead.Load())
+func (s *Server) unchargedBytes() int {
+	return s.Sessions.UnbufferedBytes() + s.Handoffs.BufferedBytes() + int(s.readAhead.Load())
 }
 
-// uncharged returns c's part of Server.uncharged, without tracked keys. A message with several recipients counts in full
+// unchargedBytes returns c's part of Server.unchargedBytes, without tracked keys. A message with several recipients counts in full
 // for each recipient.
-func (c *conn) uncharged() (bytes int) {
+func (c *conn) unchargedBytes() (bytes int) {
 	if p := c.session.Pushes(); p != nil {
 		bytes = p.Held()
 	}
 	if link := c.link.Load(); link != nil {
-		bytes += link.Held()
+		bytes += link.BufferBytes()
 	}
 	if c.stream != nil {
-		bytes += c.stream.Held()
+		bytes += c.stream.BufferBytes()
 	}
 	return bytes + int(c.ahead.held.Load())
 }
 
 // memoryBytes returns the total by which c is ranked for eviction. The account's lock must be held.
-func (c *conn) memoryBytes() int { return c.mem.held + c.mem.unsent + c.uncharged() }
+func (c *conn) memoryBytes() int { return c.mem.held + c.mem.unsent + c.unchargedBytes() }
 
 // evict marks c as evicted and removes it from the account. If c is executing a command, its buffers can't be freed
 // yet, and are counted in memoryAccount.lingering. s.memory.mu must be held, and the caller must close c after
@@ -353,10 +353,10 @@ func (s *Server) evict(c *conn) eviction {
 	c.mem.evicted.Store(true)
 	if c.busy.Load() {
 		c.mem.lingering = lingering
-		c.mem.lingeringIn, _ = c.session.Owner()
-		s.memory.addLingering(c.mem.lingeringIn, lingering)
+		c.mem.lingeringIn, _ = c.session.NamespaceID()
+		s.memory.addEvictedBytes(c.mem.lingeringIn, lingering)
 	}
-	s.Sessions.Evict()
+	s.Sessions.CountEvicted()
 	return e
 }
 
@@ -389,14 +389,14 @@ func (c *conn) resumeAfterWake(err error) bool {
 // shrink frees the connection's unused buffers.
 func (c *conn) shrink() error {
 	c.reader.shrink()
-	c.session.Slim()
-	return c.account()
+	c.session.FreeBuffers()
+	return c.reportMemory()
 }
 
-// abandon frees all memory of c if c was evicted. An evicted connection's memory is no longer counted, but the socket
+// freeIfEvicted frees all memory of c if c was evicted. An evicted connection's memory is no longer counted, but the socket
 // may stay open for a while so that the client can read the error. The session's replies must already be queued for
 // sending.
-func (c *conn) abandon() {
+func (c *conn) freeIfEvicted() {
 	if c.mem.evicted.Load() {
 		c.reader.discard()
 		c.session.Abandon()
@@ -414,9 +414,9 @@ func (c *conn) newSession(id int64, peer command.Peer) {
 		c.session.FollowPrimary()
 	}
 	c.session.OnWait(c.watchPeer)
-	c.session.OnDelay(c.watchDelayed)
-	c.session.OnPublish(c.publishBarrier)
-	c.session.OnEnter(c.joinBarrier)
+	c.session.OnDelay(c.watchWhileDelayed)
+	c.session.OnPublish(c.awaitPublishBarrier)
+	c.session.OnNamespaceEnter(c.joinBarrier)
 	c.session.OnPushes(c.wake)
-	c.session.Out.OnGrow(func() bool { return c.account() == nil })
+	c.session.Out.OnGrow(func() bool { return c.reportMemory() == nil })
 }

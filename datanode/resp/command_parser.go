@@ -158,9 +158,9 @@ func (r *Reader) fill() error {
 // calling readBuffer and then advance.
 func (r *Reader) needsInput() bool { return !r.capped && r.err == nil }
 
-// postpone records that the data just read won't be parsed right away. needsInput is false until that data has been
+// markUnparsed records that the data just read won't be parsed right away. needsInput is false until that data has been
 // parsed.
-func (r *Reader) postpone() { r.capped = true }
+func (r *Reader) markUnparsed() { r.capped = true }
 
 // unparsed returns the buffered bytes that aren't part of a returned command.
 func (r *Reader) unparsed() []byte { return r.buf[r.start:r.end] }
@@ -176,8 +176,8 @@ func (r *Reader) advance(n int) {
 func (r *Reader) readBuffer() ([]byte, error) {
 	pending := r.end - r.start
 	switch {
-	case len(r.buf) > keepBytes && pending < startBytes && r.want() <= keepBytes:
-		r.resize(max(startBytes, r.want()))
+	case len(r.buf) > keepBytes && pending < startBytes && r.argumentEnd() <= keepBytes:
+		r.resize(max(startBytes, r.argumentEnd()))
 		r.cmds, r.words = nil, nil // Their arguments would keep the large buffer alive.
 	case r.filled && len(r.buf) < keepBytes:
 		r.resize(2 * len(r.buf)) // The client sends more than the buffer takes in one read.
@@ -188,20 +188,20 @@ func (r *Reader) readBuffer() ([]byte, error) {
 		if r.end >= r.limits.QueryBytes {
 			return nil, ProtocolError("too big query")
 		}
-		size := min(r.larger(), r.limits.QueryBytes)
-		if err := r.announce(bufferSize(size) - cap(r.buf)); err != nil {
+		size := min(r.nextBufferSize(), r.limits.QueryBytes)
+		if err := r.reportBufferSize(bufferSize(size) - cap(r.buf)); err != nil {
 			return nil, err
 		}
 		r.resize(size)
 	}
-	if err := r.announce(0); err != nil {
+	if err := r.reportBufferSize(0); err != nil {
 		return nil, err
 	}
 	return r.buf[r.end:], nil
 }
 
-// announce reports the size of the buffers to the grown callback, plus n bytes that are about to be allocated.
-func (r *Reader) announce(n int) error {
+// reportBufferSize reports the size of the buffers to the grown callback, plus n bytes that are about to be allocated.
+func (r *Reader) reportBufferSize(n int) error {
 	if r.grown == nil {
 		return nil
 	}
@@ -211,15 +211,15 @@ func (r *Reader) announce(n int) error {
 	return err
 }
 
-// larger returns the next size for a full buffer. If the current argument doesn't fit, the buffer grows toward that
+// nextBufferSize returns the next size for a full buffer. If the current argument doesn't fit, the buffer grows toward that
 // argument's size in big steps, to copy little. A step is at most a factor of growMost, so that announcing a huge
 // length doesn't allocate anything before the data arrives.
-func (r *Reader) larger() int {
+func (r *Reader) nextBufferSize() int {
 	size := 2 * len(r.buf)
 	if len(r.buf) >= largeBytes {
 		size = len(r.buf) + len(r.buf)/4
 	}
-	if w := r.want(); w > len(r.buf) {
+	if w := r.argumentEnd(); w > len(r.buf) {
 		if w >= wideBytes {
 			w += keepBytes
 		}
@@ -228,20 +228,20 @@ func (r *Reader) larger() int {
 	return size
 }
 
-// more reports whether Next may have something to return even if no new epoll event arrives.
-func (r *Reader) more() bool { return r.filled || r.capped || r.err != nil }
+// mayHaveMore reports whether Next may have something to return even if no new epoll event arrives.
+func (r *Reader) mayHaveMore() bool { return r.filled || r.capped || r.err != nil }
 
-// large reports whether the buffer has grown beyond keepBytes.
-func (r *Reader) large() bool { return len(r.buf) > keepBytes }
+// isOversized reports whether the buffer has grown beyond keepBytes.
+func (r *Reader) isOversized() bool { return len(r.buf) > keepBytes }
 
-// held returns the size of the buffers, in bytes.
-func (r *Reader) held() int {
+// bufferBytes returns the size of the buffers, in bytes.
+func (r *Reader) bufferBytes() int {
 	return r.coming + cap(r.buf) + cap(r.marks)*int(unsafe.Sizeof(0)) + cap(r.words)*int(unsafe.Sizeof([]byte{})) + cap(r.cmds)*int(unsafe.Sizeof(redcon.Command{}))
 }
 
 // discard frees the buffers for good, and returns how many bytes of the current argument have not arrived yet.
 func (r *Reader) discard() int {
-	rest := max(0, r.want()-(r.end-r.start))
+	rest := max(0, r.argumentEnd()-(r.end-r.start))
 	freeBuffer(r.buf)
 	r.buf, r.start, r.end, r.cmds, r.words, r.marks = nil, 0, 0, nil, nil, nil
 	return rest
@@ -265,29 +265,29 @@ func (r *Reader) resize(size int) {
 	freeBuffer(old)
 }
 
-// want returns the offset, relative to start, at which the current argument ends. It is 0 between arguments.
-func (r *Reader) want() int {
+// argumentEnd returns the offset, relative to start, at which the current argument ends. It is 0 between arguments.
+func (r *Reader) argumentEnd() int {
 	if r.bulk < 0 {
 		return 0
 	}
 	return r.pos + r.bulk + 2
 }
 
-// at returns the buffered bytes from the parser's position on.
-func (r *Reader) at() []byte { return r.buf[r.start+r.pos : r.end] }
+// remaining returns the buffered bytes from the parser's position on.
+func (r *Reader) remaining() []byte { return r.buf[r.start+r.pos : r.end] }
 
 // parse continues to parse the current command, and reports whether it has reached the end. A complete command is
 // appended to r.cmds, unless it is empty.
 func (r *Reader) parse(trusted bool) (whole bool, err error) {
 	if r.args == 0 {
-		b := r.at()
+		b := r.remaining()
 		if len(b) == 0 {
 			return false, nil
 		}
 		if b[0] != '*' {
-			return r.inline(trusted)
+			return r.parseInline(trusted)
 		}
-		line, ok, err := r.line("too big mbulk count string")
+		line, ok, err := r.readLine("too big mbulk count string")
 		if !ok {
 			return false, err
 		}
@@ -303,14 +303,14 @@ func (r *Reader) parse(trusted bool) (whole bool, err error) {
 		}
 		r.args = n
 	}
-	return r.multibulk(trusted)
+	return r.parseMultibulk(trusted)
 }
 
-// multibulk parses the remaining arguments of the current command.
-func (r *Reader) multibulk(trusted bool) (whole bool, err error) {
+// parseMultibulk parses the remaining arguments of the current command.
+func (r *Reader) parseMultibulk(trusted bool) (whole bool, err error) {
 	for r.args > 0 {
 		if r.bulk < 0 {
-			line, ok, err := r.line("too big bulk count string")
+			line, ok, err := r.readLine("too big bulk count string")
 			if !ok {
 				return false, err
 			}
@@ -326,7 +326,7 @@ func (r *Reader) multibulk(trusted bool) (whole bool, err error) {
 			}
 			r.bulk = n
 		}
-		if len(r.at()) < r.bulk+2 {
+		if len(r.remaining()) < r.bulk+2 {
 			return false, nil
 		}
 		r.marks = append(r.marks, r.pos, r.pos+r.bulk)
@@ -334,14 +334,14 @@ func (r *Reader) multibulk(trusted bool) (whole bool, err error) {
 		r.scan, r.bulk = r.pos, -1
 		r.args--
 	}
-	return true, r.finish()
+	return true, r.finishCommand()
 }
 
-// finish builds a command from r.marks, and appends it to r.cmds.
-func (r *Reader) finish() error {
+// finishCommand builds a command from r.marks, and appends it to r.cmds.
+func (r *Reader) finishCommand() error {
 	from := len(r.words)
 	if n := len(r.marks) / 2; n > keepArgs {
-		if err := r.announce(n * int(unsafe.Sizeof([]byte{}))); err != nil {
+		if err := r.reportBufferSize(n * int(unsafe.Sizeof([]byte{}))); err != nil {
 			return err
 		}
 		r.words = slices.Grow(r.words, n)
@@ -372,8 +372,8 @@ func (r *Reader) consume() {
 	r.marks = r.marks[:0]
 }
 
-// line returns the line at pos without its CRLF, and advances past it. ok is false if the line is incomplete.
-func (r *Reader) line(tooBig ProtocolError) (line []byte, ok bool, err error) {
+// readLine returns the line at pos without its CRLF, and advances past it. ok is false if the line is incomplete.
+func (r *Reader) readLine(tooBig ProtocolError) (line []byte, ok bool, err error) {
 	b := r.buf[r.start:r.end]
 	i := bytes.IndexByte(b[r.scan:], '\r')
 	if i < 0 || r.scan+i+1 >= len(b) {
@@ -393,8 +393,8 @@ func (r *Reader) line(tooBig ProtocolError) (line []byte, ok bool, err error) {
 	return line, true, nil
 }
 
-// inline parses an inline command, which is one line of arguments separated by spaces.
-func (r *Reader) inline(trusted bool) (whole bool, err error) {
+// parseInline parses an inline command, which is one line of arguments separated by spaces.
+func (r *Reader) parseInline(trusted bool) (whole bool, err error) {
 	limit := 2 * r.limits.InlineBytes
 	if !trusted {
 		limit = min(limit, anonymousBulkBytes)
@@ -424,7 +424,7 @@ func (r *Reader) inline(trusted bool) (whole bool, err error) {
 	if !trusted && len(r.marks) > 2*anonymousArgs {
 		return false, ProtocolError("unauthenticated multibulk length")
 	}
-	return true, r.finish()
+	return true, r.finishCommand()
 }
 
 // isHTTP reports whether a command name shows that the client is sending an HTTP request.

@@ -191,8 +191,8 @@ func FuzzReader(f *testing.F) {
 		}
 		// An empty argument takes six bytes of input, but needs entries in both marks and words. The constant covers one batch,
 		// whose size is limited.
-		if most := 32*len(input) + 512<<10; r.held() > most {
-			t.Errorf("%d bytes are held for %d of input", r.held(), len(input))
+		if most := 32*len(input) + 512<<10; r.bufferBytes() > most {
+			t.Errorf("%d bytes are held for %d of input", r.bufferBytes(), len(input))
 		}
 	})
 }

@@ -49,7 +49,7 @@ func TestConfigSetOfServerLimits(t *testing.T) {
 	for _, c := range r.server.list() {
 		// A connection may still be finishing its last batch.
 		for deadline := time.Now().Add(time.Minute); ; time.Sleep(time.Millisecond) {
-			got := c.overdue(r.Node.Views.Current(), time.Now().Add(20*time.Second))
+			got := c.timeoutReason(r.Node.Views.Current(), time.Now().Add(20*time.Second))
 			if got == "idle" {
 				break
 			}

@@ -132,11 +132,11 @@ func (c *conn) serve(cmds []redcon.Command) {
 	for len(cmds) > 0 || !c.server.draining.Load() || c.session.MustRelocate() {
 		if len(cmds) == 0 {
 			var ok bool
-			if cmds, ok = c.next(); !ok {
+			if cmds, ok = c.nextPipeline(); !ok {
 				return
 			}
 		}
-		c.barrier.setMarked(subscribes(cmds))
+		c.barrier.setReading(subscribes(cmds))
 		c.busy.Store(true)
 		if c.mem.evicted.Load() {
 			c.busy.Store(false)
@@ -146,7 +146,7 @@ func (c *conn) serve(cmds []redcon.Command) {
 			return
 		}
 		err := c.server.Executor.Execute(c.server.commands, c.session, cmds, c.flush)
-		c.barrier.executed()
+		c.barrier.markExecuted()
 		cmds = nil
 		if h := c.session.TakeHandoff(); h != nil {
 			var stays bool
@@ -163,10 +163,10 @@ func (c *conn) serve(cmds []redcon.Command) {
 		if c.startPushes() {
 			continue
 		}
-		if c.reader.large() {
+		if c.reader.isOversized() {
 			c.parkDelay = parkAfter // A client that sends large commands would delay the other connections of an event loop.
 		}
-		if takenOver = c.park(); takenOver {
+		if takenOver = c.moveToEventLoop(); takenOver {
 			return
 		}
 		c.startPushes()
@@ -174,9 +174,9 @@ func (c *conn) serve(cmds []redcon.Command) {
 	c.hangUp()
 }
 
-// next reads the next pipeline, which is empty if the session must follow its namespace first. ok is false if the
+// nextPipeline reads the next pipeline, which is empty if the session must follow its namespace first. ok is false if the
 // connection must be closed.
-func (c *conn) next() (cmds []redcon.Command, ok bool) {
+func (c *conn) nextPipeline() (cmds []redcon.Command, ok bool) {
 	for !c.session.MustRelocate() {
 		cmds, err := c.reader.Next(c.trusted || c.session.Authenticated())
 		if err == nil {
@@ -198,7 +198,7 @@ func (c *conn) next() (cmds []redcon.Command, ok bool) {
 			}
 			continue
 		}
-		c.refuse(err)
+		c.closeWithError(err)
 		if c.server.draining.Load() {
 			c.hangUp()
 		}
@@ -219,19 +219,19 @@ func (c *conn) endPipeline() bool {
 		_, err := c.send()
 		c.busy.Store(false)
 		if err == nil {
-			c.abandon()
+			c.freeIfEvicted()
 			c.hangUp()
 		}
 		return false
 	}
-	if err := c.account(); err != nil { // The connection was evicted. Its commands were executed, so it still gets their replies.
+	if err := c.reportMemory(); err != nil { // The connection was evicted. Its commands were executed, so it still gets their replies.
 		c.busy.Store(false)
-		c.refuse(err)
+		c.closeWithError(err)
 		return false
 	}
 	unsent, err := c.flushNoWait()
 	c.busy.Store(false)
-	return err == nil && (!unsent || c.awaitRoom() == nil)
+	return err == nil && (!unsent || c.awaitQueueSpace() == nil)
 }
 
 // close closes and unregisters a connection that the calling goroutine serves.
@@ -248,7 +248,7 @@ func (c *conn) finish() {
 	c.leaveBarrier()
 	s.release(c)
 	c.stopReadingAhead() // A panic may have skipped the end of a wait.
-	c.countAhead(-c.ahead.held.Load())
+	c.chargeReadAhead(-c.ahead.held.Load())
 	s.mu.Lock()
 	delete(s.conns, c)
 	if c.anonymousEntry != nil {
@@ -267,7 +267,7 @@ func (c *conn) end() {
 		link.Close()
 	}
 	if c.fd > 0 {
-		c.shutdownParked()
+		c.shutdownInLoop()
 		return
 	}
 	if _ = c.raw.Close(); c.fd == streamFD {
@@ -301,14 +301,14 @@ const (
 // doesn't hit the idle timeout.
 func (c *conn) Read(b []byte) (int, error) {
 	if c.fd != 0 {
-		return c.readParked(b)
+		return c.readInLoop(b)
 	}
 	b = b[:min(len(b), readStep)]
 	var n int
 	var err error
 	switch {
 	case len(c.ahead.chunks) > 0:
-		n = c.takeAhead(b)
+		n = c.takeReadAhead(b)
 	case c.stream != nil:
 		n, err = c.readStream(b)
 	case c.in.raw != nil && c.tls == nil:
@@ -320,22 +320,22 @@ func (c *conn) Read(b []byte) (int, error) {
 		c.readSince += n
 		c.session.Touch(time.Now())
 	}
-	if c.readSince >= yieldBytes || c.readSince >= yieldLargeBytes && c.reader.large() {
+	if c.readSince >= yieldBytes || c.readSince >= yieldLargeBytes && c.reader.isOversized() {
 		c.readSince = 0
 		c.server.Yield()
 	}
 	return n, err
 }
 
-// refuse handles an error that ends the connection. After a protocol error or an eviction, it sends the client an error
+// closeWithError handles an error that ends the connection. After a protocol error or an eviction, it sends the client an error
 // reply.
-func (c *conn) refuse(err error) {
+func (c *conn) closeWithError(err error) {
 	c.server.Executor.BeginClose(c.session)
 	var p ProtocolError
 	switch {
 	case errors.As(err, &p):
 		c.logRefusedHeader(err)
-		if !c.session.Silenced() {
+		if !c.session.RepliesSuppressed() {
 			c.session.Out.Error(p.Error())
 		}
 		c.reader.discard()
@@ -343,12 +343,12 @@ func (c *conn) refuse(err error) {
 			c.hangUpMidCommand(0)
 		}
 	case errors.Is(err, errEvicted):
-		if !c.session.Silenced() {
+		if !c.session.RepliesSuppressed() {
 			c.session.Out.Error(errMemory)
 		}
 		rest := c.reader.discard()
 		if _, err := c.send(); err == nil {
-			c.abandon()
+			c.freeIfEvicted()
 			c.hangUpMidCommand(rest)
 		}
 	case errors.Is(err, io.EOF): // The client may have closed only its sending side and still be reading, as with piped input.
@@ -436,28 +436,28 @@ func (c *conn) trySendError(text string) {
 	switch reply := []byte("-" + text + "\r\n"); {
 	case c.out.hasQueued() || c.tls != nil || c.link.Load() != nil:
 	case c.stream != nil:
-		_, _ = c.stream.Offer(reply)
+		_, _ = c.stream.TryWrite(reply)
 	default:
-		c.control(func(fd int) { _, _ = syscall.Write(fd, reply) })
+		c.withFD(func(fd int) { _, _ = syscall.Write(fd, reply) })
 	}
 }
 
-// stuck returns the reason why the connection's unsent replies will never be delivered, or "" if they still may be,
+// stuckReason returns the reason why the connection's unsent replies will never be delivered, or "" if they still may be,
 // however slowly.
-func (c *conn) stuck(now time.Time) string {
+func (c *conn) stuckReason(now time.Time) string {
 	d := c.server.Limits.WriteTimeout
 	long := func(since int64) bool { return since != 0 && now.Sub(time.UnixMilli(since)) > d }
 	switch {
-	case long(c.out.writingSince.Load()) && c.vanished(d):
+	case long(c.out.writingSince.Load()) && c.peerUnresponsive(d):
 		return "the client's host no longer responds"
-	case long(c.out.fullSince.Load()) && (c.busy.Load() || c.unread()): // Client and server are each waiting for the other to read.
+	case long(c.out.fullSince.Load()) && (c.busy.Load() || c.hasUnreadInput()): // Client and server are each waiting for the other to read.
 		return "the client keeps sending commands at its output limit, and reads no replies"
 	}
 	return ""
 }
 
-// overdue returns the reason why the server's periodic check must close the connection, or "" if it may stay open.
-func (c *conn) overdue(view *tenant.View, now time.Time) string {
+// timeoutReason returns the reason why the server's periodic check must close the connection, or "" if it may stay open.
+func (c *conn) timeoutReason(view *tenant.View, now time.Time) string {
 	limits := &c.server.Limits
 	if c.link.Load() != nil { // The serving node applies the other timeouts, but a blocked write would hide its close.
 		if since := c.out.writingSince.Load(); since != 0 && now.Sub(time.UnixMilli(since)) > limits.WriteTimeout {
@@ -465,10 +465,10 @@ func (c *conn) overdue(view *tenant.View, now time.Time) string {
 		}
 		return ""
 	}
-	if c.session.Waiting() && c.gone() {
+	if c.session.Waiting() && c.peerClosed() {
 		return "the peer is gone"
 	}
-	if view != nil && !c.session.Holds(view, now.UnixMilli()) {
+	if view != nil && !c.session.CredentialsValid(view, now.UnixMilli()) {
 		return "its token or namespace is gone"
 	}
 	// The timeout applies to busy connections too. Replies to a failed AUTH are delayed, so a client that guesses
@@ -477,13 +477,13 @@ func (c *conn) overdue(view *tenant.View, now time.Time) string {
 	if anonymous && !c.trusted && !c.session.UsesSentinel() && view != nil && now.Sub(since) > limits.AuthTimeout {
 		return "it did not authenticate"
 	}
-	if c.server.Executor.CutLate(c.session, now) {
+	if c.server.Executor.CloseIfSlowSubscriber(c.session, now) {
 		return "it does not read what it is sent"
 	}
 	if c.session.Subscribed() { // Subscribers are exempt from the idle timeout.
 		return ""
 	}
-	if idle := time.Duration(c.server.Executor.Edge().IdleNanos.Load()); !c.busy.Load() && idle > 0 && now.Sub(c.session.LastActive()) > idle {
+	if idle := time.Duration(c.server.Executor.ConnLimits().IdleNanos.Load()); !c.busy.Load() && idle > 0 && now.Sub(c.session.LastActive()) > idle {
 		return "idle"
 	}
 	return ""

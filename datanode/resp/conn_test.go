@@ -30,7 +30,7 @@ func TestTimeToAuthenticateBeginsAgainAtReset(t *testing.T) {
 	c, _ := opened(t, b, Limits{AuthTimeout: time.Minute})
 	check := func(when string, in time.Duration, want string) {
 		t.Helper()
-		if got := c.overdue(b.Node.Views.Current(), time.Now().Add(in)); got != want {
+		if got := c.timeoutReason(b.Node.Views.Current(), time.Now().Add(in)); got != want {
 			t.Errorf("%s, in %v: %q, want %q", when, in, got, want)
 		}
 	}
@@ -74,7 +74,7 @@ func TestSlowTransferIsNotIdle(t *testing.T) {
 			move(c, peer)
 			want = ""
 		}
-		if got := c.overdue(b.Node.Views.Current(), time.Now()); got != want {
+		if got := c.timeoutReason(b.Node.Views.Current(), time.Now()); got != want {
 			t.Errorf("after %s: %q, want %q", name, got, want)
 		}
 	}

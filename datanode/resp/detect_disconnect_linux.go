@@ -6,17 +6,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// gone reports whether the client has closed its side. It may be called from any goroutine.
-func (c *conn) gone() (gone bool) {
+// peerClosed reports whether the client has closed its side. It may be called from any goroutine.
+func (c *conn) peerClosed() (gone bool) {
 	if c.stream != nil {
-		return c.stream.Ended().Err() != nil
+		return c.stream.InputContext().Err() != nil
 	}
-	c.control(func(fd int) { gone = hungUp(uintptr(fd)) })
+	c.withFD(func(fd int) { gone = hungUp(uintptr(fd)) })
 	return gone
 }
 
-// control calls f with the socket's descriptor, unless the connection is closed. It may be called from any goroutine.
-func (c *conn) control(f func(fd int)) {
+// withFD calls f with the socket's descriptor, unless the connection is closed. It may be called from any goroutine.
+func (c *conn) withFD(f func(fd int)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.fd > 0 {
@@ -28,23 +28,23 @@ func (c *conn) control(f func(fd int)) {
 	}
 }
 
-// vanished reports whether the client's host has acknowledged nothing for d, despite at least two retransmissions or
+// peerUnresponsive reports whether the client's host has acknowledged nothing for d, despite at least two retransmissions or
 // zero-window probes. A live host answers the probes even while its program doesn't read. TCP_USER_TIMEOUT can't be
 // used, because it would close such slow connections too.
-func (c *conn) vanished(d time.Duration) (yes bool) {
-	c.control(func(fd int) {
+func (c *conn) peerUnresponsive(d time.Duration) (yes bool) {
+	c.withFD(func(fd int) {
 		info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
 		yes = err == nil && time.Duration(info.Last_ack_recv)*time.Millisecond >= d && max(info.Retransmits, info.Probes) >= 2
 	})
 	return yes
 }
 
-// unread reports whether the socket has unread input.
-func (c *conn) unread() (yes bool) {
+// hasUnreadInput reports whether the socket has unread input.
+func (c *conn) hasUnreadInput() (yes bool) {
 	if c.stream != nil {
-		return c.stream.Held() > 0
+		return c.stream.BufferBytes() > 0
 	}
-	c.control(func(fd int) {
+	c.withFD(func(fd int) {
 		n, err := unix.IoctlGetInt(fd, unix.TIOCINQ)
 		yes = err == nil && n > 0
 	})

@@ -61,11 +61,11 @@ func TestVanishedPeer(t *testing.T) {
 	_, _ = io.WriteString(c, "GET k\r\n")
 	until(t, "write that waits", func() bool { return served.out.writingSince.Load() != 0 })
 	until(t, "third question whether there is room", func() bool {
-		if served.vanished(0) {
+		if served.peerUnresponsive(0) {
 			t.Fatal("a peer is taken for gone that answers each time")
 		}
 		backoff := uint8(0)
-		served.control(func(fd int) {
+		served.withFD(func(fd int) {
 			if info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
 				backoff = info.Backoff
 			}

@@ -22,10 +22,10 @@ func reserveProcessor(loops int) (raised bool) {
 	return raised
 }
 
-// followProcessors keeps GOMAXPROCS in line with the container's CPU limit and the machine's processors. The Go runtime
+// trackCPULimit keeps GOMAXPROCS in line with the container's CPU limit and the machine's processors. The Go runtime
 // stops adjusting GOMAXPROCS once a program has set it. If the limit drops, GOMAXPROCS still stays above the number of
 // event loops. A value from the GOMAXPROCS environment variable is never replaced by Go's default.
-func (s *Server) followProcessors(ctx context.Context) {
+func (s *Server) trackCPULimit(ctx context.Context) {
 	for range retry.Ticks(ctx, processorsEvery) {
 		s.adaptProcessors()
 	}

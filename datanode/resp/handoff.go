@@ -53,12 +53,12 @@ func (c *conn) handOff(h *command.Handoff) (replaced, stays bool) {
 		c.returnToProxy(h)
 		return false, false
 	}
-	watch := c.watchDelayed
+	watch := c.watchWhileDelayed
 	if c.session.Blocked() {
 		watch = c.watchPeer
 	}
 	end := watch()
-	link, err := s.Handoffs.Send(s.commands, h, func() bool { return s.draining.Load() || c.closed() || c.gone() })
+	link, err := s.Handoffs.Send(s.commands, h, func() bool { return s.draining.Load() || c.closed() || c.peerClosed() })
 	end()
 	if errors.Is(err, handoff.ErrHere) {
 		c.joinBarrier(c.session.Grant().NamespaceID)
@@ -80,7 +80,7 @@ func (c *conn) handOff(h *command.Handoff) (replaced, stays bool) {
 		return false, false
 	}
 	release()
-	return c.takeBack(link), false
+	return c.resumeReturned(link), false
 }
 
 // refuseHandoff answers n commands with the error of a failed handoff. The caller must close the connection.
@@ -190,11 +190,11 @@ func (c *conn) copyReplies(link *handoff.Link) error {
 	if c.tls == nil {
 		var direct nonblockingWriter
 		direct.init(c.raw)
-		link.Bypass(func(b []byte) int {
-			n, _ := direct.offer(b) // The write below gets the same error.
+		link.SetDirectReceiver(func(b []byte) int {
+			n, _ := direct.tryWrite(b) // The write below gets the same error.
 			return n
 		})
-		defer link.Bypass(nil)
+		defer link.SetDirectReceiver(nil)
 	}
 	buf := make([]byte, proxyBytes)
 	for {
@@ -211,15 +211,15 @@ func (c *conn) copyReplies(link *handoff.Link) error {
 	}
 }
 
-// takeBack continues a session that the other node has returned. That needs a new conn, because c's session has ended. It
+// resumeReturned continues a session that the other node has returned. That needs a new conn, because c's session has ended. It
 // reports whether the new conn has taken over the socket.
-func (c *conn) takeBack(link *handoff.Link) bool {
+func (c *conn) resumeReturned(link *handoff.Link) bool {
 	s := c.server
-	v, state, err := link.Returned(s.commands)
+	v, state, err := link.ReadReturnedSession(s.commands)
 	if state == nil {
 		return false
 	}
-	next := s.replace(c)
+	next := s.replaceProxyConn(c)
 	if err == nil {
 		err = s.Executor.Resume(next.session, v, state)
 	}
@@ -243,15 +243,15 @@ func (c *conn) takeBack(link *handoff.Link) bool {
 	return true
 }
 
-// replace unregisters the proxy c, and returns a new conn for its socket.
-func (s *Server) replace(c *conn) *conn {
+// replaceProxyConn unregisters the proxy c, and returns a new conn for its socket.
+func (s *Server) replaceProxyConn(c *conn) *conn {
 	c.endSending()
 	_ = c.raw.SetReadDeadline(time.Time{}) // This undoes the last wake.
 	s.wg.Add(1)
 	s.mu.Lock()
 	next := s.newConn(c.raw, c.session.Peer, c.session.ID, func(next *conn) {
 		next.balanced = c.balanced
-		c.passAhead(next)
+		c.passReadAhead(next)
 		if next.nc, next.tls = c.nc, c.tls; c.tls != nil {
 			c.tls.in.init(c.raw, &next.barrier)
 		}

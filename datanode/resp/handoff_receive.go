@@ -22,11 +22,11 @@ func (s *Server) acceptStream(ctx context.Context, in handoff.Inbound) {
 		_ = in.Close()
 		return
 	}
-	s.wg.Go(func() { s.receive(ctx, in) })
+	s.wg.Go(func() { s.receiveHandoff(ctx, in) })
 }
 
-// receive serves a stream on which another node hands off a session.
-func (s *Server) receive(ctx context.Context, in handoff.Inbound) {
+// receiveHandoff serves a stream on which another node hands off a session.
+func (s *Server) receiveHandoff(ctx context.Context, in handoff.Inbound) {
 	var c *conn
 	err := s.Handoffs.Receive(ctx, in, func(v *tenant.View, state *atollpb.HandoffSession) error {
 		if s.draining.Load() {
@@ -36,7 +36,7 @@ func (s *Server) receive(ctx context.Context, in handoff.Inbound) {
 		if c = s.register(in.Stream, peer, state.GetClientId(), func(c *conn) { c.stream, c.balanced = in.Stream, state.GetBalanced() }); c == nil {
 			return errMaxClients
 		}
-		in.OnInput(c.streamInput)
+		in.OnInput(c.onStreamInput)
 		return s.Executor.Resume(c.session, v, state)
 	})
 	if err == nil {
@@ -49,12 +49,12 @@ func (s *Server) receive(ctx context.Context, in handoff.Inbound) {
 	}
 }
 
-// streamInput does for a stream what an epoll event does for a socket.
-func (c *conn) streamInput() {
+// onStreamInput does for a stream what an epoll event does for a socket.
+func (c *conn) onStreamInput() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.fd != 0 {
-		if c.stream.Ended().Err() != nil {
+		if c.stream.InputContext().Err() != nil {
 			c.hup.Store(true)
 		}
 		c.loop.post(c)
@@ -63,13 +63,13 @@ func (c *conn) streamInput() {
 
 // readStream blocks until the stream has input. Like socketReader, it marks the connection only for the read itself.
 func (c *conn) readStream(b []byte) (int, error) {
-	if c.stream.Held() == 0 {
-		c.barrier.setMarked(false)
+	if c.stream.BufferBytes() == 0 {
+		c.barrier.setReading(false)
 	}
 	if _, err := c.stream.Read(nil); err != nil {
 		return 0, err
 	}
-	c.barrier.setMarked(true)
+	c.barrier.setReading(true)
 	return c.stream.Read(b)
 }
 
@@ -88,7 +88,7 @@ func (c *conn) returnToProxy(h *command.Handoff) {
 		}
 	})
 	rest := NewReader(nil, s.Limits.Reader)
-	rest.grown = func() error { return s.charge(c, c.mem.reported+rest.held()-startBytes, false) }
+	rest.grown = func() error { return s.charge(c, c.mem.reported+rest.bufferBytes()-startBytes, false) }
 	err := rest.preload(c.stream)
 	if err != nil {
 		c.end()

@@ -134,7 +134,7 @@ func TestConnectionLeavesLoopAfterFrequentColdBatches(t *testing.T) {
 	} {
 		c, left := new(conn), 0
 		for _, batch := range batches {
-			if c.recordCold(batch == 'c') {
+			if c.recordDiskWait(batch == 'c') {
 				left++
 			}
 		}

@@ -50,7 +50,7 @@ const (
 //
 //   - Only one worker polls at a time, and it claims each ready connection (conn.claim). Only the worker that holds the
 //     claim touches the connection.
-//   - Work that is known to block is moved to a goroutine (conn.unpark): blocking or slow commands, large requests, and
+//   - Work that is known to block is moved to a goroutine (conn.moveToGoroutine): blocking or slow commands, large requests, and
 //     replies that the socket doesn't accept at once.
 //   - A connection whose commands need rows from the disk stays claimed while the store preloads them, and is then
 //     requeued.
@@ -197,9 +197,9 @@ func (l *loop) requeue(c *conn) {
 	l.wakePoller()
 }
 
-// park tries to move the connection from its goroutine to an event loop. The connection must be authenticated or local,
+// moveToEventLoop tries to move the connection from its goroutine to an event loop. The connection must be authenticated or local,
 // and have no TLS and no unsent replies. If park returns true, the caller must not touch c again.
-func (c *conn) park() bool {
+func (c *conn) moveToEventLoop() bool {
 	s := c.server
 	if c.parkDelay > 0 || !c.out.idle() || len(c.ahead.chunks) > 0 {
 		c.parkDelay = max(0, c.parkDelay-1)
@@ -215,8 +215,8 @@ func (c *conn) park() bool {
 	if len(loops) == 0 || !c.stopPushes() {
 		return false
 	}
-	c.session.Slim()
-	if c.account() != nil {
+	c.session.FreeBuffers()
+	if c.reportMemory() != nil {
 		return false
 	}
 	l := c.loop // That loop may still have a posted event for c, so c never changes its loop.
@@ -224,7 +224,7 @@ func (c *conn) park() bool {
 		l = loops[int(s.parked.Add(1))%len(loops)]
 	}
 	if c.stream != nil {
-		return c.parkStream(l)
+		return c.moveStreamToEventLoop(l)
 	}
 	var fd int
 	var dupErr error
@@ -247,14 +247,14 @@ func (c *conn) park() bool {
 	return true
 }
 
-// parkStream moves a session that another node has handed off to an event loop. conn.streamInput posts its events.
-func (c *conn) parkStream(l *loop) bool {
+// moveStreamToEventLoop moves a session that another node has handed off to an event loop. conn.onStreamInput posts its events.
+func (c *conn) moveStreamToEventLoop(l *loop) bool {
 	l.register(streamFD, c)
 	c.mu.Lock()
 	c.fd, c.loop = streamFD, l
 	c.mu.Unlock()
 	c.state.Store(stateIdle)
-	c.streamInput() // The loop finds out what has happened in the meantime, including a close or a shutdown.
+	c.onStreamInput() // The loop finds out what has happened in the meantime, including a close or a shutdown.
 	return true
 }
 
@@ -271,9 +271,9 @@ func (c *conn) detach() int {
 	return fd
 }
 
-// unpark moves the connection from its event loop to a new goroutine, which starts by executing cmds. Only the worker
+// moveToGoroutine moves the connection from its event loop to a new goroutine, which starts by executing cmds. Only the worker
 // that is serving the connection may call it.
-func (c *conn) unpark(cmds []redcon.Command) {
+func (c *conn) moveToGoroutine(cmds []redcon.Command) {
 	if err := c.toGoPoller(); err != nil {
 		c.server.Log.Warn("connection dropped: it can't be polled", "session", c.session.ID, "err", err)
 		c.endSending()
@@ -319,9 +319,9 @@ func (c *conn) drop() {
 	c.finish()
 }
 
-// shutdownParked shuts down the socket of a connection that an event loop serves. The loop then closes the connection.
+// shutdownInLoop shuts down the socket of a connection that an event loop serves. The loop then closes the connection.
 // c.mu must be held, or the descriptor might already belong to another connection.
-func (c *conn) shutdownParked() { _ = syscall.Shutdown(c.fd, syscall.SHUT_RDWR) }
+func (c *conn) shutdownInLoop() { _ = syscall.Shutdown(c.fd, syscall.SHUT_RDWR) }
 
 // errAgain means that a non-blocking read in an event loop found no data.
 var errAgain = errors.New("nothing to read")
@@ -329,22 +329,22 @@ var errAgain = errors.New("nothing to read")
 // errReadLimit means that the event loop has already read from the connection in this iteration.
 var errReadLimit = errors.New("already read in this iteration")
 
-func (c *conn) readParked(b []byte) (int, error) {
+func (c *conn) readInLoop(b []byte) (int, error) {
 	if c.hasRead {
-		c.barrier.setMarked(false)
+		c.barrier.setReading(false)
 		return 0, errReadLimit
 	}
 	c.hasRead = true
-	c.barrier.setMarked(true)
+	c.barrier.setReading(true)
 	for {
-		n, err := c.transferParked(syscall.SYS_READ, b)
+		n, err := c.transferInLoop(syscall.SYS_READ, b)
 		switch {
 		case n > 0:
 			return n, nil
 		case err == nil:
 			return 0, io.EOF
 		case errors.Is(err, syscall.EAGAIN) || errors.Is(err, multiplex.ErrEmpty):
-			c.barrier.setMarked(false)
+			c.barrier.setReading(false)
 			return 0, errAgain
 		case !errors.Is(err, syscall.EINTR):
 			return 0, err
@@ -352,15 +352,15 @@ func (c *conn) readParked(b []byte) (int, error) {
 	}
 }
 
-// transferParked reads from or writes to the connection's socket or stream, without blocking.
-func (c *conn) transferParked(call uintptr, b []byte) (int, error) {
+// transferInLoop reads from or writes to the connection's socket or stream, without blocking.
+func (c *conn) transferInLoop(call uintptr, b []byte) (int, error) {
 	switch {
 	case c.stream == nil:
 		return transfer(call, c.fd, b)
 	case call == syscall.SYS_READ:
 		return c.stream.TryRead(b)
 	}
-	return c.stream.Offer(b)
+	return c.stream.TryWrite(b)
 }
 
 // poll waits until connections are ready, and assigns them to w. It returns false if w should exit, because another

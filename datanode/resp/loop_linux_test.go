@@ -295,7 +295,7 @@ func TestStuckHelper(t *testing.T) {
 	_, _ = io.WriteString(writer, "STALLWRITE\r\n")
 	_, _ = io.WriteString(other, "INCR n\r\n")
 	for _, c := range conns {
-		until(t, "arrival of the command", c.unread)
+		until(t, "arrival of the command", c.hasUnreadInput)
 	}
 	w := newWorker(conns[0].loop)
 	w.claimed = conns
@@ -343,7 +343,7 @@ func TestStopBehindARead(t *testing.T) {
 		cmds, _ = parked.reader.Next(true)
 	}
 	r.server.draining.Store(true)
-	parked.unpark(cmds)
+	parked.moveToGoroutine(cmds)
 	if got := c.ends(); got != "+OK\r\n" {
 		t.Errorf("got %q", got)
 	}
@@ -405,7 +405,7 @@ func TestDurableWriteBesideAStuckRead(t *testing.T) {
 	_, _ = io.WriteString(reader, "STALL\r\n")
 	_, _ = io.WriteString(writer, "INCR n\r\n")
 	for _, c := range conns {
-		until(t, "arrival of the command", c.unread)
+		until(t, "arrival of the command", c.hasUnreadInput)
 	}
 	w := newWorker(conns[0].loop)
 	w.claimed = conns
@@ -575,7 +575,7 @@ func TestDescriptorAvailableWhileParking(t *testing.T) {
 			default:
 			}
 			there := false
-			served.control(func(int) { there = true })
+			served.withFD(func(int) { there = true })
 			if !there {
 				n++
 			}

@@ -23,41 +23,41 @@ func closeLoops([]*loop) {}
 // Yield lets other goroutines run.
 func (*Server) Yield() { runtime.Gosched() }
 
-func (c *conn) park() bool { return false }
+func (c *conn) moveToEventLoop() bool { return false }
 
 func (*loop) post(*conn) {}
 
-func (c *conn) readParked([]byte) (int, error) { return 0, errors.ErrUnsupported }
+func (c *conn) readInLoop([]byte) (int, error) { return 0, errors.ErrUnsupported }
 
-func (c *conn) shutdownParked() {}
+func (c *conn) shutdownInLoop() {}
 
-// gone reports whether the client has disconnected. It is always false on this platform, so a delayed command keeps
+// peerClosed reports whether the client has disconnected. It is always false on this platform, so a delayed command keeps
 // waiting.
-func (c *conn) gone() bool { return false }
+func (c *conn) peerClosed() bool { return false }
 
-// publishBarrier never waits on this platform, so a PUBLISH may overtake another connection's SUBSCRIBE.
-func (c *conn) publishBarrier() func(context.Context) { return nil }
+// awaitPublishBarrier never waits on this platform, so a PUBLISH may overtake another connection's SUBSCRIBE.
+func (c *conn) awaitPublishBarrier() func(context.Context) { return nil }
 
-func (*barrierMember) setMarked(bool) {}
+func (*barrierMember) setReading(bool) {}
 
-func (*barrierMember) executed() {}
+func (*barrierMember) markExecuted() {}
 
 func (c *conn) joinBarrier(uint64) {}
 
 func (c *conn) leaveBarrier() {}
 
-func (s *Server) openNamespace() uint64 { return 0 }
+func (s *Server) tokenlessNamespace() uint64 { return 0 }
 
 func (s *Server) sweepBarriers(bool) {}
 
-// control never calls its argument on this platform. A connection that is evicted to free memory therefore gets no
+// withFD never calls its argument on this platform. A connection that is evicted to free memory therefore gets no
 // error reply.
-func (c *conn) control(func(fd int)) {}
+func (c *conn) withFD(func(fd int)) {}
 
-// vanished reports whether the client's host has stopped responding. It is always false on this platform, where TCP's
+// peerUnresponsive reports whether the client's host has stopped responding. It is always false on this platform, where TCP's
 // own timeout eventually closes such a connection.
-func (c *conn) vanished(time.Duration) bool { return false }
+func (c *conn) peerUnresponsive(time.Duration) bool { return false }
 
-// unread reports whether the socket has unread input. This platform can't tell, so it assumes that the client keeps
+// hasUnreadInput reports whether the socket has unread input. This platform can't tell, so it assumes that the client keeps
 // sending.
-func (c *conn) unread() bool { return true }
+func (c *conn) hasUnreadInput() bool { return true }

@@ -38,25 +38,25 @@ type worker struct {
 }
 
 func newWorker(l *loop) *worker {
-	w := &worker{loop: l, batcher: l.server.Executor.NewJoint()}
-	w.alarm = time.AfterFunc(time.Hour, w.replace)
+	w := &worker{loop: l, batcher: l.server.Executor.NewBatcher()}
+	w.alarm = time.AfterFunc(time.Hour, w.startReplacement)
 	w.alarm.Stop()
-	w.stalls = w.shortenAlarm
+	w.stalls = w.shortenStallTimer
 	return w
 }
 
-// shortenAlarm is called when a batch is about to block. It shortens the stall timer to stallAfter, so that another
+// shortenStallTimer is called when a batch is about to block. It shortens the stall timer to stallAfter, so that another
 // worker takes over the event loop sooner.
-func (w *worker) shortenAlarm() {
+func (w *worker) shortenStallTimer() {
 	if !w.alarmShort {
 		w.alarmShort = true
 		w.alarm.Reset(stallAfter)
 	}
 }
 
-// replace starts another worker for the event loop. The stall timer (w.alarm) calls it when w's iteration takes too
+// startReplacement starts another worker for the event loop. The stall timer (w.alarm) calls it when w's iteration takes too
 // long.
-func (w *worker) replace() {
+func (w *worker) startReplacement() {
 	w.mu.Lock()
 	of := w.of // If w was executing another stalled worker's batches, the new worker continues with the same batches.
 	w.mu.Unlock()
@@ -73,11 +73,11 @@ func (w *worker) replace() {
 		l.wakePoller() // Let the polling worker serve the connections that w has requeued.
 	}
 	l.workers.Add(1)
-	go l.worker().run(of)
+	go l.takeWorker().run(of)
 }
 
-// worker returns an idle worker, or a new one. l.mu must be held.
-func (l *loop) worker() *worker {
+// takeWorker returns an idle worker, or a new one. l.mu must be held.
+func (l *loop) takeWorker() *worker {
 	n := len(l.spares)
 	if n == 0 {
 		return newWorker(l)
@@ -87,8 +87,8 @@ func (l *loop) worker() *worker {
 	return w
 }
 
-// spare keeps an idle worker for reuse. l.mu must be held.
-func (l *loop) spare(w *worker) {
+// keepSpareWorker keeps an idle worker for reuse. l.mu must be held.
+func (l *loop) keepSpareWorker(w *worker) {
 	if len(l.spares) < sparesMax {
 		l.spares = append(l.spares, w)
 	}
@@ -104,8 +104,8 @@ func (w *worker) run(stuck *worker) {
 		w.mu.Lock()
 		w.of = stuck
 		w.mu.Unlock()
-		w.armAlarm()
-		w.help(stuck)
+		w.armStallTimer()
+		w.takeOverBatches(stuck)
 		w.alarm.Stop()
 	}
 	for iterations := 1; l.poll(w); iterations++ {
@@ -125,17 +125,17 @@ func (w *worker) end() {
 	w.mu.Unlock()
 	w.loop.mu.Lock()
 	defer w.loop.mu.Unlock()
-	w.loop.spare(w)
+	w.loop.keepSpareWorker(w)
 }
 
-// armAlarm starts the timer that detects a stalled iteration.
-func (w *worker) armAlarm() {
+// armStallTimer starts the timer that detects a stalled iteration.
+func (w *worker) armStallTimer() {
 	w.alarmShort = false
 	w.alarm.Reset(lateAfter)
 }
 
-// help executes the batches that a stalled worker has not started.
-func (w *worker) help(stuck *worker) {
+// takeOverBatches executes the batches that a stalled worker has not started.
+func (w *worker) takeOverBatches(stuck *worker) {
 	stuck.mu.Lock()
 	if !stuck.open {
 		stuck.mu.Unlock()
@@ -162,7 +162,7 @@ func (w *worker) iterate() {
 		switch {
 		case c.state.Load() == stateUnparked: // The connection was closed after a panic.
 		case w.commands < iterationCommands:
-			w.collect(c, ready, now)
+			w.collectCommands(c, ready, now)
 		default:
 			if i < read {
 				c.postpone()
@@ -188,7 +188,7 @@ func (w *worker) execute() {
 	w.mu.Lock()
 	w.open, w.of = true, w
 	w.mu.Unlock()
-	w.armAlarm()
+	w.armStallTimer()
 	w.serve(w)
 	w.alarm.Stop()
 	w.mu.Lock()
@@ -209,7 +209,7 @@ func (w *worker) serve(of *worker) {
 		if r.Unsettled != nil {
 			w.loop.commitWaiters[r.Unsettled.Level()].send(w.loop, w.replies, r.Unsettled)
 		} else {
-			w.loop.answer(w.replies, &w.io, now)
+			w.loop.writeReplies(w.replies, &w.io, now)
 		}
 		clear(w.replies)
 	})
@@ -237,7 +237,7 @@ func (w *worker) read(conns []*conn) (n int) {
 }
 
 // prepareRead resets the connection's state for a new iteration, and returns the buffer for a batched read. It returns
-// nil if the connection should skip the batched read and be handled by worker.collect alone.
+// nil if the connection should skip the batched read and be handled by worker.collectCommands alone.
 func (c *conn) prepareRead() []byte {
 	defer c.recoverPanic()
 	c.hasRead = false
@@ -248,7 +248,7 @@ func (c *conn) prepareRead() []byte {
 	if err != nil || len(room) > rawSyscallBytes {
 		return nil
 	}
-	c.barrier.setMarked(true)
+	c.barrier.setReading(true)
 	return room
 }
 
@@ -256,21 +256,21 @@ func (c *conn) prepareRead() []byte {
 // contain a SUBSCRIBE, PUBLISH commands stop waiting for the connection.
 func (c *conn) postpone() {
 	if c.hasRead {
-		c.reader.postpone()
+		c.reader.markUnparsed()
 	}
 	if c.barrier.marked.Load() && !mentionsSubscribe(c.reader.unparsed()) {
-		c.barrier.setMarked(false)
+		c.barrier.setReading(false)
 	}
 }
 
-// collect parses a connection's input and adds the commands to the iteration's batches. If they can't be batched, it
+// collectCommands parses a connection's input and adds the commands to the iteration's batches. If they can't be batched, it
 // moves the connection to a goroutine. ready is false while the node can't serve commands.
-func (w *worker) collect(c *conn, ready bool, now time.Time) {
+func (w *worker) collectCommands(c *conn, ready bool, now time.Time) {
 	defer c.recoverPanic()
 	cmds := c.preloading
 	c.preloading = nil
 	if c.server.draining.Load() || c.session.MustRelocate() {
-		c.unpark(cmds)
+		c.moveToGoroutine(cmds)
 		return
 	}
 	var err error
@@ -280,8 +280,8 @@ func (w *worker) collect(c *conn, ready bool, now time.Time) {
 	switch {
 	case errors.Is(err, errReadLimit): // Only part of a command has arrived.
 		c.session.Touch(now)
-		if c.reader.large() {
-			c.unpark(nil)
+		if c.reader.isOversized() {
+			c.moveToGoroutine(nil)
 			return
 		}
 		w.loop.requeue(c)
@@ -293,7 +293,7 @@ func (w *worker) collect(c *conn, ready bool, now time.Time) {
 		if p := c.session.Pushes(); p != nil {
 			p.Leave() // Another session may have created the push queue. Make new messages wake this event loop.
 			if c.session.TakePushes() {
-				w.loop.answer([]reply{{conn: c}}, &w.io, now)
+				w.loop.writeReplies([]reply{{conn: c}}, &w.io, now)
 				return
 			}
 			p.Release()
@@ -304,16 +304,16 @@ func (w *worker) collect(c *conn, ready bool, now time.Time) {
 		c.drop()
 		return
 	case err != nil:
-		c.unpark(nil) // The goroutine gets the same error from the Reader, and handles it.
+		c.moveToGoroutine(nil) // The goroutine gets the same error from the Reader, and handles it.
 		return
 	}
 	c.session.Touch(now)
-	w.offer(c, cmds, ready)
+	w.addToBatches(c, cmds, ready)
 }
 
-// offer adds a connection's commands to the iteration's batches. If they have to wait for the disk, it requeues the connection
+// addToBatches adds a connection's commands to the iteration's batches. If they have to wait for the disk, it requeues the connection
 // once their rows are in memory.
-func (w *worker) offer(c *conn, cmds []redcon.Command, ready bool) {
+func (w *worker) addToBatches(c *conn, cmds []redcon.Command, ready bool) {
 	c.busy.Store(true)
 	if c.mem.evicted.Load() {
 		c.busy.Store(false)
@@ -328,11 +328,11 @@ func (w *worker) offer(c *conn, cmds []redcon.Command, ready bool) {
 		verdict = w.batcher.Offer(c.session, cmds)
 	}
 	if verdict == command.Refused {
-		c.unpark(cmds)
+		c.moveToGoroutine(cmds)
 		return
 	}
 	c.cost = connCost + len(cmds)
-	c.barrier.setMarked(false)
+	c.barrier.setReading(false)
 	if verdict == command.OnDisk {
 		c.preloading = cmds
 		c.loop.preloads.Add(1)
@@ -358,7 +358,7 @@ func (c *conn) recoverPanic() {
 
 // unclaim ends a worker's use of a connection. The connection becomes idle, or is requeued if it may have more input.
 func (l *loop) unclaim(c *conn) {
-	if !c.reader.more() {
+	if !c.reader.mayHaveMore() {
 		if !c.hup.Swap(false) && c.state.CompareAndSwap(stateClaimed, stateIdle) {
 			return
 		}

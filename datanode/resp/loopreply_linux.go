@@ -42,42 +42,42 @@ func harmless(err error) bool {
 	return err == nil || errors.Is(err, syscall.EAGAIN) || errors.Is(err, syscall.EINTR)
 }
 
-// answer writes the replies of the given connections. Short replies are written in batches, to save system calls.
-func (l *loop) answer(replies []reply, s *ioBatch, now time.Time) {
+// writeReplies writes the replies of the given connections. Short replies are written in batches, to save system calls.
+func (l *loop) writeReplies(replies []reply, s *ioBatch, now time.Time) {
 	for i, r := range replies {
 		switch c := r.conn; {
-		case !c.mayAnswer():
+		case !c.mayWriteReplies():
 		case c.stream == nil && c.session.Out.Len() > 0 && c.session.Out.Len() <= rawSyscallBytes:
 			s.add(r, c.session.Out.Bytes())
 		default:
-			n, err := c.transferParked(syscall.SYS_WRITE, c.session.Out.Bytes())
-			l.answered(r, n, err, now)
+			n, err := c.transferInLoop(syscall.SYS_WRITE, c.session.Out.Bytes())
+			l.handleWriteResult(r, n, err, now)
 		}
 		if !s.full() && i < len(replies)-1 {
 			continue
 		}
 		l.writes.transfer(syscall.SYS_WRITE, s.list[:s.n])
 		for k, t := range s.list[:s.n] {
-			l.answered(s.of[k], t.n, t.err, now)
+			l.handleWriteResult(s.of[k], t.n, t.err, now)
 		}
 		s.clear()
 	}
 }
 
-// mayAnswer reports whether the connection's replies should be written. If not, it closes the connection.
-func (c *conn) mayAnswer() bool {
+// mayWriteReplies reports whether the connection's replies should be written. If not, it closes the connection.
+func (c *conn) mayWriteReplies() bool {
 	defer c.recoverPanic()
 	closing, drop := c.session.Closing()
-	if drop || !closing && c.account() != nil {
+	if drop || !closing && c.reportMemory() != nil {
 		c.drop()
 		return false
 	}
 	return true
 }
 
-// answered handles the result of writing a connection's replies. n is the number of bytes that the socket accepted. If
+// handleWriteResult handles the result of writing a connection's replies. n is the number of bytes that the socket accepted. If
 // the remaining work may block, the connection moves from the event loop to its own goroutine.
-func (l *loop) answered(r reply, n int, err error, now time.Time) {
+func (l *loop) handleWriteResult(r reply, n int, err error, now time.Time) {
 	c := r.conn
 	defer c.recoverPanic()
 	if !harmless(err) {
@@ -86,15 +86,15 @@ func (l *loop) answered(r reply, n int, err error, now time.Time) {
 	}
 	c.session.Touch(now)
 	out, n := c.session.Out, max(n, 0)
-	if closing, _ := c.session.Closing(); n < out.Len() || closing || c.recordCold(r.cold) || len(r.rest) > 0 {
+	if closing, _ := c.session.Closing(); n < out.Len() || closing || c.recordDiskWait(r.cold) || len(r.rest) > 0 {
 		out.Skip(n)
-		c.unpark(r.rest)
+		c.moveToGoroutine(r.rest)
 		return
 	}
 	c.busy.Store(false)
 	if out.Reset(keepOutput) {
 		// Memory use has only shrunk. If the connection was evicted, the goroutine that evicted it also closes it.
-		_ = c.account()
+		_ = c.reportMemory()
 	}
 	if p := c.session.Pushes(); p != nil {
 		p.Release()
@@ -102,9 +102,9 @@ func (l *loop) answered(r reply, n int, err error, now time.Time) {
 	l.unclaim(c)
 }
 
-// recordCold records whether a batch has waited for the disk, and reports whether enough recent batches have that the
+// recordDiskWait records whether a batch has waited for the disk, and reports whether enough recent batches have that the
 // connection should get its own goroutine. A single slow batch may just have been preempted.
-func (c *conn) recordCold(cold bool) (leave bool) {
+func (c *conn) recordDiskWait(cold bool) (leave bool) {
 	const perBatch, limit = 8, 3 * 8 // Three cold batches in a row, or more than one in nine for longer.
 	if !cold {
 		c.coldScore = max(c.coldScore-1, 0)

@@ -34,9 +34,9 @@ func (s *Server) fromTrustedProxy(nc net.Conn) *net.TCPConn {
 	return tcp
 }
 
-// startProxied reads the optional PROXY header of a trusted proxy's connection on a new goroutine, and then serves the
+// startWithProxyHeader reads the optional PROXY header of a trusted proxy's connection on a new goroutine, and then serves the
 // connection. The session is created only after the header, because its addresses must never change.
-func (s *Server) startProxied(ctx context.Context, l Listener, nc *net.TCPConn) {
+func (s *Server) startWithProxyHeader(ctx context.Context, l Listener, nc *net.TCPConn) {
 	s.mu.Lock()
 	entry := s.headerWaits.PushBack(nc)
 	s.limitHeaderWaits()
@@ -68,9 +68,9 @@ func (s *Server) startProxied(ctx context.Context, l Listener, nc *net.TCPConn) 
 // limitHeaderWaits closes the connections that have waited longest for their header, so that together with the clients
 // they don't use up the store's file descriptors. s.mu must be held.
 func (s *Server) limitHeaderWaits() {
-	for s.headerWaits.Len() > max(headerWaitsSpare, int(s.Executor.Edge().MaxClients.Load())-len(s.conns)) {
+	for s.headerWaits.Len() > max(headerWaitsSpare, int(s.Executor.ConnLimits().MaxClients.Load())-len(s.conns)) {
 		_ = s.headerWaits.Remove(s.headerWaits.Front()).(*net.TCPConn).Close()
-		s.Sessions.Reject()
+		s.Sessions.CountRejected()
 	}
 }
 

@@ -77,27 +77,27 @@ type barrierMember struct {
 	key int32
 }
 
-// setMarked is called with true before a read from the socket, and with false once the data that was read is known to
+// setReading is called with true before a read from the socket, and with false once the data that was read is known to
 // contain no pending SUBSCRIBE.
-func (m *barrierMember) setMarked(may bool) {
+func (m *barrierMember) setReading(may bool) {
 	m.marked.Store(may)
 	if mark := m.mark.Load(); mark != nil {
 		mark.Store(may)
 	}
 }
 
-// executed records that the commands that were read have been executed.
-func (m *barrierMember) executed() {
+// markExecuted records that the commands that were read have been executed.
+func (m *barrierMember) markExecuted() {
 	if m.marked.Load() {
 		m.rounds.Add(1)
-		m.setMarked(false)
+		m.setReading(false)
 	}
 }
 
-// publishBarrier is called before a PUBLISH. It returns a function that waits for the pending SUBSCRIBEs of the
+// awaitPublishBarrier is called before a PUBLISH. It returns a function that waits for the pending SUBSCRIBEs of the
 // namespace's other connections, or nil if there are none.
-func (c *conn) publishBarrier() (wait func(context.Context)) {
-	namespace, _ := c.session.Owner()
+func (c *conn) awaitPublishBarrier() (wait func(context.Context)) {
+	namespace, _ := c.session.NamespaceID()
 	found, ok := c.server.barriers.Load(namespace)
 	if !ok {
 		return func(ctx context.Context) {
@@ -108,7 +108,7 @@ func (c *conn) publishBarrier() (wait func(context.Context)) {
 	}
 	b := found.(*subscribeBarrier)
 	b.used.Store(true)
-	if len(b.scan(c)) == 0 {
+	if len(b.findPending(c)) == 0 {
 		return nil
 	}
 	return func(ctx context.Context) { b.wait(ctx, c) }
@@ -135,14 +135,14 @@ func (s *Server) openBarrier(namespace uint64) (*subscribeBarrier, error) {
 
 // has reports whether a connection is in the barrier's namespace, or will enter it with its first command.
 func (b *subscribeBarrier) has(c *conn) bool {
-	namespace, _ := c.session.Owner()
-	return c.link.Load() == nil && (namespace == b.namespace || namespace == 0 && c.trusted && c.server.openNamespace() == b.namespace)
+	namespace, _ := c.session.NamespaceID()
+	return c.link.Load() == nil && (namespace == b.namespace || namespace == 0 && c.trusted && c.server.tokenlessNamespace() == b.namespace)
 }
 
-// openNamespace returns the id of the namespace that local clients may use without a token, or 0 if there is none.
-func (s *Server) openNamespace() uint64 {
+// tokenlessNamespace returns the id of the namespace that local clients may use without a token, or 0 if there is none.
+func (s *Server) tokenlessNamespace() uint64 {
 	if v := s.Views.Current(); v != nil {
-		if g, ok := v.OpenGrant(); ok {
+		if g, ok := v.AnonymousGrant(); ok {
 			return g.NamespaceID
 		}
 	}
@@ -181,7 +181,7 @@ func (b *subscribeBarrier) add(c *conn) {
 	}
 	key := b.free[len(b.free)-1]
 	added := c.stream != nil
-	c.control(func(fd int) {
+	c.withFD(func(fd int) {
 		// An epoll registration belongs to the socket, so it survives the change of descriptor when the connection
 		// moves to an event loop.
 		added = syscall.EpollCtl(b.ep, syscall.EPOLL_CTL_ADD, fd, &syscall.EpollEvent{Events: syscall.EPOLLIN, Fd: key}) == nil
@@ -233,7 +233,7 @@ func (c *conn) leaveBarrierLocked() {
 	}
 	// Unregister the socket, or adding it again would fail. If its descriptor has changed since it was added, the old
 	// registration stays. That is harmless, because a scan checks the connection behind each event.
-	c.control(func(fd int) {
+	c.withFD(func(fd int) {
 		_ = syscall.EpollCtl(b.ep, syscall.EPOLL_CTL_DEL, fd, nil)
 	})
 }
@@ -250,7 +250,7 @@ type pendingSubscribe struct {
 func (b *subscribeBarrier) wait(ctx context.Context, by *conn) {
 	by.barrier.waitOrder.Store(by.server.barrierWaits.Add(1))
 	defer by.barrier.waitOrder.Store(0)
-	list, end := b.scan(by), time.Now().Add(barrierWaitMax)
+	list, end := b.findPending(by), time.Now().Add(barrierWaitMax)
 	for spins := 0; len(list) > 0 && ctx.Err() == nil; spins++ {
 		if spins < barrierSpins {
 			runtime.Gosched()
@@ -259,14 +259,14 @@ func (b *subscribeBarrier) wait(ctx context.Context, by *conn) {
 		}
 		b.mu.Lock()
 		list = slices.DeleteFunc(list, func(p pendingSubscribe) bool {
-			return p.conn.barrier.rounds.Load()-p.rounds >= 2 || p.conn.excused(by) || !b.unreadSubscribe(p.conn) && !p.conn.barrier.marked.Load()
+			return p.conn.barrier.rounds.Load()-p.rounds >= 2 || p.conn.exemptFromBarrier(by) || !b.mayHaveUnreadSubscribe(p.conn) && !p.conn.barrier.marked.Load()
 		})
 		b.mu.Unlock()
 	}
 }
 
-// scan returns the connections that may have a pending SUBSCRIBE. It leaves out the publisher's own connection (by).
-func (b *subscribeBarrier) scan(by *conn) (list []pendingSubscribe) {
+// findPending returns the connections that may have a pending SUBSCRIBE. It leaves out the publisher's own connection (by).
+func (b *subscribeBarrier) findPending(by *conn) (list []pendingSubscribe) {
 	before := b.scans.Load()
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -281,7 +281,7 @@ func (b *subscribeBarrier) scan(by *conn) (list []pendingSubscribe) {
 	}()
 	add := func(c *conn) {
 		found = true
-		if c != by && !c.excused(by) && b.has(c) {
+		if c != by && !c.exemptFromBarrier(by) && b.has(c) {
 			list = append(list, pendingSubscribe{c, c.barrier.rounds.Load()})
 		}
 	}
@@ -290,7 +290,7 @@ func (b *subscribeBarrier) scan(by *conn) (list []pendingSubscribe) {
 		// The call doesn't block, so a raw system call can skip the Go scheduler.
 		n, _, errno := syscall.RawSyscall6(syscall.SYS_EPOLL_PWAIT, uintptr(b.ep), uintptr(unsafe.Pointer(&b.events[0])), uintptr(len(b.events)), 0, 0, 0)
 		for i := 0; errno == 0 && i < int(n); i++ {
-			if c := b.conns[b.events[i].Fd]; c != nil && b.unreadSubscribe(c) {
+			if c := b.conns[b.events[i].Fd]; c != nil && b.mayHaveUnreadSubscribe(c) {
 				add(c)
 			}
 		}
@@ -299,7 +299,7 @@ func (b *subscribeBarrier) scan(by *conn) (list []pendingSubscribe) {
 		}
 	}
 	for i := 0; b.streams > 0 && i < len(b.conns); i++ {
-		if c := b.conns[i]; c != nil && c.stream != nil && b.unreadSubscribe(c) {
+		if c := b.conns[i]; c != nil && c.stream != nil && b.mayHaveUnreadSubscribe(c) {
 			add(c)
 		}
 	}
@@ -316,20 +316,20 @@ func (b *subscribeBarrier) scan(by *conn) (list []pendingSubscribe) {
 	return list
 }
 
-// excused reports whether the publishing connection (by) should skip waiting for c. It should if c is blocked in a
+// exemptFromBarrier reports whether the publishing connection (by) should skip waiting for c. It should if c is blocked in a
 // command, has been stalled by a slow client for more than aheadWait, or is itself a waiting publisher. Of two waiting
 // publishers, only the later waits for the earlier, which prevents a deadlock.
-func (c *conn) excused(by *conn) bool {
+func (c *conn) exemptFromBarrier(by *conn) bool {
 	own, other, since := by.barrier.waitOrder.Load(), c.barrier.waitOrder.Load(), c.out.blockedSince.Load()
 	return c.session.Waiting() || since != 0 && time.Now().UnixMilli()-since > aheadWait.Milliseconds() || other != 0 && (own == 0 || own < other)
 }
 
-// unreadSubscribe reports whether a connection's socket or stream may contain a SUBSCRIBE. b.mu must be held.
-func (b *subscribeBarrier) unreadSubscribe(c *conn) (yes bool) {
+// mayHaveUnreadSubscribe reports whether a connection's socket or stream may contain a SUBSCRIBE. b.mu must be held.
+func (b *subscribeBarrier) mayHaveUnreadSubscribe(c *conn) (yes bool) {
 	if c.stream != nil {
-		return c.stream.Held() > 0 && mentionsSubscribe(b.peeked[:c.stream.Peek(b.peeked[:])])
+		return c.stream.BufferBytes() > 0 && mentionsSubscribe(b.peeked[:c.stream.Peek(b.peeked[:])])
 	}
-	c.control(func(fd int) {
+	c.withFD(func(fd int) {
 		n, _, err := unix.Recvfrom(fd, b.peeked[:], unix.MSG_PEEK|unix.MSG_DONTWAIT)
 		switch {
 		case err != nil || n <= 0:

@@ -67,7 +67,7 @@ func TestSubscribeBeforePublish(t *testing.T) {
 // settled reports whether every connection has joined the barrier of its namespace. The registry counts a connection
 // slightly earlier.
 func (r *rig) settled() bool {
-	if _, watched := r.server.barriers.Load(r.server.openNamespace()); !watched {
+	if _, watched := r.server.barriers.Load(r.server.tokenlessNamespace()); !watched {
 		return true // A barrier that is created later finds all connections.
 	}
 	for _, c := range r.server.list() {
@@ -98,27 +98,27 @@ func TestPublishIgnoresUnrelatedConnections(t *testing.T) {
 	}
 	in := found.(*subscribeBarrier)
 	arrived := func(c *conn) {
-		c.barrier.setMarked(true)
+		c.barrier.setReading(true)
 	}
 	arrived(stranger)
-	if len(in.scan(served)) > 0 {
+	if len(in.findPending(served)) > 0 {
 		t.Error("it waits for another namespace")
 	}
 	arrived(neighbour)
-	if len(in.scan(served)) == 0 {
+	if len(in.findPending(served)) == 0 {
 		t.Error("it doesn't wait for its own namespace")
 	}
 	served.barrier.waitOrder.Store(1)
 	neighbour.barrier.waitOrder.Store(2)
-	if len(in.scan(served)) > 0 {
+	if len(in.findPending(served)) > 0 {
 		t.Error("the earlier waits for the later")
 	}
 	arrived(served)
-	if len(in.scan(neighbour)) == 0 {
+	if len(in.findPending(neighbour)) == 0 {
 		t.Error("the later doesn't wait for the earlier")
 	}
-	neighbour.barrier.setMarked(false)
-	if len(in.scan(served)) > 0 {
+	neighbour.barrier.setReading(false)
+	if len(in.findPending(served)) > 0 {
 		t.Error("it waits for what is executed")
 	}
 }
@@ -177,6 +177,6 @@ func TestPublishWaitsForNoSlowReader(t *testing.T) {
 	_, _ = io.WriteString(c, "GET k\r\n")
 	until(t, "reply that waits", func() bool { return served.out.writingSince.Load() != 0 })
 	_, _ = io.WriteString(c, "*x\r\n") // After this protocol error, the connection closes once its replies have been read.
-	until(t, "end of what it has sent", func() bool { return !served.unread() })
-	until(t, "publisher that goes on", func() bool { return len(in.scan(by)) == 0 })
+	until(t, "end of what it has sent", func() bool { return !served.hasUnreadInput() })
+	until(t, "publisher that goes on", func() bool { return len(in.findPending(by)) == 0 })
 }

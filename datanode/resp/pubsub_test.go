@@ -87,7 +87,7 @@ func TestSubscribersMayIdle(t *testing.T) {
 	r := start(t, true, Limits{})
 	c := r.listen(t, commandtest.AReadSecret, "c")
 	idle := r.as(t, commandtest.AReadSecret)
-	limit := &r.Executor.Edge().IdleNanos // Set the timeout only while no client is between two of its commands.
+	limit := &r.Executor.ConnLimits().IdleNanos // Set the timeout only while no client is between two of its commands.
 	limit.Store(int64(2 * time.Second))
 	idle.ends()
 	limit.Store(0)
@@ -113,7 +113,7 @@ func TestSubscriberThatDoesNotRead(t *testing.T) {
 		publisher.say(line, 1)
 		quick.say("", 7)
 	}
-	until(t, "nothing to wait", func() bool { return r.Registry.Pushed() == 0 })
+	until(t, "nothing to wait", func() bool { return r.Registry.PushQueueBytes() == 0 })
 }
 
 // Queued messages count toward client-memory, so the subscriber with the longest queue is evicted even if each is
@@ -133,7 +133,7 @@ func TestQueuedMessagesCountAsClientMemory(t *testing.T) {
 			t.Fatal("none of those that read nothing is cut")
 		}
 		publisher.say(fmt.Sprintf("PUBLISH %d %s\r\n", n%8, line), 1)
-		if waits := r.Registry.Pushed(); waits > 32<<20 {
+		if waits := r.Registry.PushQueueBytes(); waits > 32<<20 {
 			t.Fatalf("%d bytes wait", waits)
 		}
 	}

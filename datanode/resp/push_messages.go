@@ -22,7 +22,7 @@ func (c *conn) startPushes() bool {
 			}
 		})
 	}
-	return c.session.Watches()
+	return c.session.IsSubscriberOrMonitor()
 }
 
 // stopPushes stops the goroutine that sends push messages, so that an event loop can take over that job. It returns

@@ -41,9 +41,9 @@ func (c *conn) watchPeer() (end func()) {
 	return c.startReadingAhead(true)
 }
 
-// watchDelayed lets the server's periodic check see whether the client has gone, until end is called. That spares a client
+// watchWhileDelayed lets the server's periodic check see whether the client has gone, until end is called. That spares a client
 // that has closed its sending side and waits for the replies, if the delay is short.
-func (c *conn) watchDelayed() (end func()) {
+func (c *conn) watchWhileDelayed() (end func()) {
 	if c.ahead.stop != nil {
 		return func() {}
 	}
@@ -98,11 +98,11 @@ func (c *conn) readAhead(blocked bool, stopping *atomic.Bool) error {
 			room = a.chunks[last][len(a.chunks[last]):cap(a.chunks[last])]
 		}
 		n, err := c.nc.Read(room)
-		c.barrier.setMarked(false) // A PUBLISH doesn't wait for what is behind a waiting command.
+		c.barrier.setReading(false) // A PUBLISH doesn't wait for what is behind a waiting command.
 		if !full {
 			a.chunks[last] = a.chunks[last][:len(a.chunks[last])+n]
 		} else if n > 0 {
-			c.countAhead(aheadChunkBytes)
+			c.chargeReadAhead(aheadChunkBytes)
 			c.server.enforceMemoryLimit()
 			a.chunks = append(a.chunks, append(make([]byte, 0, aheadChunkBytes), first[0]))
 		}
@@ -115,25 +115,25 @@ func (c *conn) readAhead(blocked bool, stopping *atomic.Bool) error {
 	return nil
 }
 
-func (c *conn) countAhead(bytes int64) {
+func (c *conn) chargeReadAhead(bytes int64) {
 	c.ahead.held.Add(bytes)
 	c.server.readAhead.Add(bytes)
 }
 
-// takeAhead moves input that was read ahead to b, and returns its length.
-func (c *conn) takeAhead(b []byte) (n int) {
+// takeReadAhead moves input that was read ahead to b, and returns its length.
+func (c *conn) takeReadAhead(b []byte) (n int) {
 	for a := &c.ahead; len(a.chunks) > 0 && n < len(b); {
 		more := copy(b[n:], a.chunks[0])
 		if n, a.chunks[0] = n+more, a.chunks[0][more:]; len(a.chunks[0]) == 0 {
 			a.chunks[0], a.chunks = nil, a.chunks[1:]
-			c.countAhead(-aheadChunkBytes)
+			c.chargeReadAhead(-aheadChunkBytes)
 		}
 	}
 	return n
 }
 
-// passAhead gives the input that was read ahead to the conn that continues on the same socket.
-func (c *conn) passAhead(next *conn) {
+// passReadAhead gives the input that was read ahead to the conn that continues on the same socket.
+func (c *conn) passReadAhead(next *conn) {
 	next.ahead.chunks, c.ahead.chunks = c.ahead.chunks, nil
 	next.ahead.held.Store(c.ahead.held.Swap(0))
 }

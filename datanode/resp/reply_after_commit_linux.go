@@ -51,18 +51,18 @@ func (s *commitWaiter) run(l *loop) {
 		var failed error
 		for _, u := range slices.Backward(entries) { // Wait for the newest entry first: its fsync covers the older ones.
 			if failed != nil { // Each of the other entries would wait for the same timeout again.
-				u.GiveUp()
+				u.Abandon()
 				continue
 			}
-			failed = u.Settled()
+			failed = u.Wait()
 		}
 		// answerInDoubt needs its own goroutine to avoid a deadlock. It waits for the next epoch, which can't begin
 		// until this goroutine has processed the entries that are queued later, and so released the store.
 		if failed != nil {
 			doubted, all := slices.Clone(replies), slices.Clone(entries)
-			l.workers.Go(func() { l.answerInDoubt(doubted, all, failed) })
+			l.workers.Go(func() { l.failUnconfirmedReplies(doubted, all, failed) })
 		} else {
-			l.answer(replies, &s.io, time.Now())
+			l.writeReplies(replies, &s.io, time.Now())
 		}
 		clear(replies)
 		clear(entries)
@@ -70,18 +70,18 @@ func (s *commitWaiter) run(l *loop) {
 	}
 }
 
-// answerInDoubt handles replies whose log entries could not be confirmed as committed. If the next epoch commits the
+// failUnconfirmedReplies handles replies whose log entries could not be confirmed as committed. If the next epoch commits the
 // entries, the replies are sent unchanged. Otherwise each client gets errors instead, or is disconnected if its replies
 // can't be replaced.
-func (l *loop) answerInDoubt(replies []reply, entries []*command.PendingCommit, failed error) {
+func (l *loop) failUnconfirmedReplies(replies []reply, entries []*command.PendingCommit, failed error) {
 	if !command.SurviveEpochChange(entries) {
 		replies = slices.DeleteFunc(replies, func(r reply) bool {
-			ends := !r.conn.session.Unsure(r.n, failed)
+			ends := !r.conn.session.FailUnconfirmedReplies(r.n, failed)
 			if ends {
 				r.conn.drop()
 			}
 			return ends
 		})
 	}
-	l.answer(replies, new(ioBatch), time.Now())
+	l.writeReplies(replies, new(ioBatch), time.Now())
 }

@@ -25,8 +25,8 @@ func (s silent) Keep(uint64, store.Durability) error {
 func TestCommitWaiterTimesOutOnce(t *testing.T) {
 	b := commandtest.New(t)
 	asked := new(atomic.Int64)
-	b.Node.Data.KeptBy(silent{asked})
-	j := b.Executor.NewJoint()
+	b.Node.Data.SetCommitWaiter(silent{asked})
+	j := b.Executor.NewBatcher()
 	if !j.Begin() {
 		t.Fatal("no handle")
 	}

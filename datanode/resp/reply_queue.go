@@ -91,8 +91,8 @@ func (w *nonblockingWriter) write(fd uintptr) bool {
 	}
 }
 
-// offer writes as much of b as the socket accepts without blocking.
-func (w *nonblockingWriter) offer(b []byte) (n int, err error) {
+// tryWrite writes as much of b as the socket accepts without blocking.
+func (w *nonblockingWriter) tryWrite(b []byte) (n int, err error) {
 	if w.raw == nil || len(b) == 0 {
 		return 0, nil
 	}
@@ -115,12 +115,12 @@ func (c *conn) flush() error {
 	if err != nil || !unsent {
 		return err
 	}
-	return c.awaitRoom()
+	return c.awaitQueueSpace()
 }
 
 // flushNoWait is flush without the blocking. It reports whether any replies are queued.
 func (c *conn) flushNoWait() (unsent bool, err error) {
-	if err := c.account(); err != nil {
+	if err := c.reportMemory(); err != nil {
 		return false, err
 	}
 	if unsent, err = c.send(); err != nil {
@@ -128,7 +128,7 @@ func (c *conn) flushNoWait() (unsent bool, err error) {
 	}
 	if c.session.Out.Reset(keepOutput) {
 		// Memory use has only shrunk. If the connection was evicted, the goroutine that evicted it also closes it.
-		_ = c.account()
+		_ = c.reportMemory()
 	}
 	return unsent, nil
 }
@@ -140,7 +140,7 @@ func (c *conn) send() (unsent bool, err error) {
 	if o.writeMu.TryLock() { // Otherwise another write is in progress, and these replies are queued behind it.
 		defer o.writeMu.Unlock()
 		if !o.hasQueued() && out.Len() > 0 {
-			n, err := c.offer(out.Bytes())
+			n, err := c.tryWrite(out.Bytes())
 			if err != nil {
 				return false, err
 			}
@@ -165,15 +165,15 @@ func (c *conn) send() (unsent bool, err error) {
 	return len(o.pieces) > 0, nil
 }
 
-// offer writes as much of b as the socket accepts without blocking, through TLS if needed. writeMu must be held.
-func (c *conn) offer(b []byte) (n int, err error) {
+// tryWrite writes as much of b as the socket accepts without blocking, through TLS if needed. writeMu must be held.
+func (c *conn) tryWrite(b []byte) (n int, err error) {
 	switch {
 	case c.stream != nil:
-		return c.stream.Offer(b)
+		return c.stream.TryWrite(b)
 	case c.tls != nil:
-		return c.tls.offer(c.nc, b)
+		return c.tls.tryWrite(c.nc, b)
 	}
-	return c.out.writer.offer(b)
+	return c.out.writer.tryWrite(b)
 }
 
 // enqueue queues the buffered replies, and starts the goroutine that sends the queue if necessary. c.out.mu must be
@@ -185,7 +185,7 @@ func (c *conn) enqueue(out *command.Reply) {
 	case last >= 0 && len(o.pieces[last].b)+len(b) <= min(cap(o.pieces[last].b), pieceBytes):
 		o.pieces[last].b = append(o.pieces[last].b, b...)
 	case len(b) >= takeBufferBytes:
-		held := out.Held()
+		held := out.BufferBytes()
 		o.pieces = append(o.pieces, piece{out.Take(), held})
 		c.server.addUnsent(c, held)
 	default:
@@ -300,10 +300,10 @@ func (c *conn) write(b []byte) error {
 	return nil
 }
 
-// awaitRoom applies backpressure while too many replies are queued. With more than aheadBytes queued, it waits as long
+// awaitQueueSpace applies backpressure while too many replies are queued. With more than aheadBytes queued, it waits as long
 // as the client keeps reading. If the server's memory limit allows no more queuing, it waits until there is room. The
 // server's periodic check closes a connection that makes no progress for too long.
-func (c *conn) awaitRoom() error {
+func (c *conn) awaitQueueSpace() error {
 	o := &c.out
 	var t *time.Timer
 	defer c.out.fullSince.Store(0)

@@ -98,7 +98,7 @@ func TestSlowPeerIsKept(t *testing.T) {
 	served := r.conn(c)
 	_, _ = io.WriteString(c, "GET k\r\nPING\r\n")
 	until(t, "write that waits", func() bool { return served.out.writingSince.Load() != 0 })
-	if why := served.stuck(time.Now().Add(time.Hour)); why != "" {
+	if why := served.stuckReason(time.Now().Add(time.Hour)); why != "" {
 		t.Errorf("it would be cut: %s", why)
 	}
 	n, err := io.CopyN(io.Discard, c.r, int64(size+len(fmt.Sprintf("$%d\r\n\r\n+PONG\r\n", size))))

@@ -24,7 +24,7 @@ func TestSentinelConnectionsOutliveAuthTimeout(t *testing.T) {
 		for line := range strings.SplitSeq(lines, ", ") {
 			b.Do(t, c.session, strings.Fields(line)...)
 		}
-		if why := c.overdue(b.Node.Views.Current(), time.Now()); (why == "") != stays {
+		if why := c.timeoutReason(b.Node.Views.Current(), time.Now()); (why == "") != stays {
 			t.Errorf("an hour after %s: the reason to close it is %q", lines, why)
 		}
 	}

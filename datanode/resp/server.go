@@ -127,7 +127,7 @@ func orDefault[T comparable](v *T, d T) { *v = cmp.Or(*v, d) }
 func NewServer(c Config) *Server {
 	l := c.Limits.WithDefaults()
 	c.Limits = l
-	c.Executor.Edge().Begin(l.MaxClients, l.MemoryBytes, l.IdleTimeout, l.ClientsMost)
+	c.Executor.ConnLimits().Begin(l.MaxClients, l.MemoryBytes, l.IdleTimeout, l.ClientsMost)
 	return &Server{Config: c, started: time.Now(), conns: make(map[*conn]struct{})}
 }
 
@@ -140,8 +140,8 @@ func (s *Server) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var own sync.WaitGroup
-	own.Go(func() { s.sweep(ctx) })
-	own.Go(func() { s.followProcessors(ctx) })
+	own.Go(func() { s.runPeriodicChecks(ctx) })
+	own.Go(func() { s.trackCPULimit(ctx) })
 	if s.Handoffs != nil {
 		own.Go(func() { s.Handoffs.Run(ctx) })
 	}
@@ -185,9 +185,9 @@ func (s *Server) drain(stop context.CancelFunc) {
 	s.draining.Store(true)
 	for _, c := range s.list() {
 		c.wake()
-		c.session.Hurry()
+		c.session.InterruptWaits()
 	}
-	s.Executor.HurryGuests()
+	s.Executor.InterruptForwardedSessions()
 	done := make(chan struct{})
 	go func() {
 		s.wg.Wait()
@@ -214,29 +214,29 @@ func (s *Server) list() []*conn {
 	return slices.AppendSeq(make([]*conn, 0, len(s.conns)), maps.Keys(s.conns))
 }
 
-// sweep runs the periodic checks until ctx ends. Every sweepEvery it checks all connections for timeouts and expired
+// runPeriodicChecks runs the periodic checks until ctx ends. Every sweepEvery it checks all connections for timeouts and expired
 // tokens. On each new view it closes the sessions whose token or namespace was removed, looking only at the namespaces
 // that changed.
-func (s *Server) sweep(ctx context.Context) {
+func (s *Server) runPeriodicChecks(ctx context.Context) {
 	tick := time.NewTicker(sweepEvery)
 	defer tick.Stop()
 	var seen *tenant.View
 	for all := true; ; {
 		changed := s.Views.Changed()
-		view, touched, ok := s.Views.Touched(seen)
+		view, touched, ok := s.Views.ChangedNamespaces(seen)
 		if view != nil {
 			s.Executor.FollowMoves(view, touched, all || !ok)
 			s.Executor.FollowPrimaries(view, all)
 		}
 		if seen = view; all || !ok {
-			s.sweepAll(view, time.Now())
-			s.Executor.EndStale()
+			s.checkAllConns(view, time.Now())
+			s.Executor.CloseSessionsIfViewStale()
 		} else {
-			s.Executor.EndFallen(view, touched, time.Now())
+			s.Executor.CloseRevokedSessions(view, touched, time.Now())
 		}
-		s.Executor.TellPlaces(view)
+		s.Executor.AnnounceTopologyChanges(view)
 		s.Executor.ReleaseWaiters()
-		s.Executor.Follow()
+		s.Executor.InvalidateAfterFullSync()
 		select {
 		case <-changed:
 			all = false
@@ -248,14 +248,14 @@ func (s *Server) sweep(ctx context.Context) {
 	}
 }
 
-func (s *Server) sweepAll(view *tenant.View, now time.Time) {
+func (s *Server) checkAllConns(view *tenant.View, now time.Time) {
 	list := s.list()
 	s.shrinkIdle(list, now)
 	s.sweepBarriers(false)
 	s.enforceMemoryLimit()
 	for _, c := range list {
-		if reason := c.stuck(now); reason != "" {
-			s.Sessions.Stick()
+		if reason := c.stuckReason(now); reason != "" {
+			s.Sessions.CountStuck()
 			if suppressed, ok := s.stuckLog.allow(now); ok {
 				unsent, _ := s.unsent(c)
 				s.Log.Warn("connection cut: "+reason, "session", c.session.ID, "remote_addr", c.session.Peer.Remote, "waiting_bytes", unsent,
@@ -264,7 +264,7 @@ func (s *Server) sweepAll(view *tenant.View, now time.Time) {
 			c.session.Close()
 			continue
 		}
-		if reason := c.overdue(view, now); reason != "" {
+		if reason := c.timeoutReason(view, now); reason != "" {
 			s.Log.Debug("connection closed", "session", c.session.ID, "reason", reason)
 			c.session.Close()
 		}

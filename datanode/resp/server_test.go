@@ -232,7 +232,7 @@ func TestTimeLimits(t *testing.T) {
 	anonymous := start(t, false, Limits{AuthTimeout: time.Millisecond}).dial(t)
 	r := start(t, false, Limits{})
 	idle := r.as(t, commandtest.AWriteSecret)
-	r.Executor.Edge().IdleNanos.Store(int64(1500 * time.Millisecond)) // Set earlier, this timeout could close the connection before AUTH.
+	r.Executor.ConnLimits().IdleNanos.Store(int64(1500 * time.Millisecond)) // Set earlier, this timeout could close the connection before AUTH.
 	anonymous.ends()
 	idle.ends()
 }

@@ -48,7 +48,7 @@ func (t *tlsTransport) Write(b []byte) (int, error) {
 	n := 0
 	if len(t.rest) == 0 {
 		var err error
-		if n, err = t.writer.offer(b); err != nil {
+		if n, err = t.writer.tryWrite(b); err != nil {
 			return n, err
 		}
 	}
@@ -56,9 +56,9 @@ func (t *tlsTransport) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// offer writes b to nc, the TLS connection over t, without blocking. It stops after the first record that the socket
+// tryWrite writes b to nc, the TLS connection over t, without blocking. It stops after the first record that the socket
 // doesn't fully accept, and buffers the rest of that record. n counts plaintext bytes.
-func (t *tlsTransport) offer(nc net.Conn, b []byte) (n int, err error) {
+func (t *tlsTransport) tryWrite(nc net.Conn, b []byte) (n int, err error) {
 	t.setNonblocking(true)
 	defer t.setNonblocking(false)
 	for n < len(b) && len(t.rest) == 0 {

@@ -54,7 +54,7 @@ func TestTracking(t *testing.T) {
 	heard, kept := 0, 0
 	for i, c := range cachers {
 		kept += len(c.Copies)
-		if err := c.Settle(compare.NewConn(r.dial(t).Conn), time.Minute); err != nil && !t.Failed() {
+		if err := c.AwaitConsistent(compare.NewConn(r.dial(t).Conn), time.Minute); err != nil && !t.Failed() {
 			t.Errorf("client %d: %v", i, err)
 		}
 		heard += c.Invalidated

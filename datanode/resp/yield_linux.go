@@ -23,7 +23,7 @@ func (s *Server) Yield() {
 	if loops := s.loops.Load(); loops != nil {
 		var last int64
 		for _, l := range *loops {
-			l.startStandIn()
+			l.startExtraWorker()
 			last = max(last, l.lastIteration.Load())
 		}
 		s.yieldThread(last)
@@ -47,10 +47,10 @@ func (s *Server) yieldThread(last int64) {
 	s.noYieldUntil.Store(int64(now + min((now-began)/2, noYieldMax)))
 }
 
-// startStandIn starts an extra worker, called a stand-in, if the loop has ready connections and no worker is collecting
+// startExtraWorker starts an extra worker, called a stand-in, if the loop has ready connections and no worker is collecting
 // them. This happens when the regular worker is runnable but still waits for a processor. A loop has at most one
 // stand-in at a time.
-func (l *loop) startStandIn() {
+func (l *loop) startExtraWorker() {
 	if !l.mu.TryLock() {
 		return // A worker is active.
 	}
@@ -58,14 +58,14 @@ func (l *loop) startStandIn() {
 	if l.standIn != nil || l.pollerActive() {
 		return
 	}
-	w := l.worker()
+	w := l.takeWorker()
 	if !l.tryPoll(w) {
-		l.spare(w)
+		l.keepSpareWorker(w)
 		return
 	}
 	l.standIn = w
 	l.workers.Add(1)
-	go w.runStandIn()
+	go w.runExtraWorker()
 }
 
 // pollerActive reports whether the loop needs no extra worker, because the polling worker is running or the loop is
@@ -83,21 +83,21 @@ func (l *loop) tryPoll(w *worker) bool {
 	return len(w.claimed) > 0
 }
 
-// runStandIn is the body of the extra worker that Yield starts. It runs iterations until no connection is ready, or
+// runExtraWorker is the body of the extra worker that Yield starts. It runs iterations until no connection is ready, or
 // another worker takes over.
-func (w *worker) runStandIn() {
+func (w *worker) runExtraWorker() {
 	l := w.loop
 	defer l.workers.Done()
 	defer w.end()
 	for more := true; more; {
 		w.iterate()
-		more = l.continueStandIn(w)
+		more = l.continueExtraWorker(w)
 	}
 }
 
-// continueStandIn assigns ready connections to w, the extra worker that Yield has started. It returns false if w should
+// continueExtraWorker assigns ready connections to w, the extra worker that Yield has started. It returns false if w should
 // exit.
-func (l *loop) continueStandIn(w *worker) bool {
+func (l *loop) continueExtraWorker(w *worker) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	// Connections that waited for w were queued by the regular polling worker, which must therefore be running again.

@@ -19,7 +19,7 @@ func TestYieldServesALoop(t *testing.T) {
 	// one worker, whose alarm does nothing.
 	standIn := newWorker(l)
 	standIn.alarm = time.AfterFunc(0, func() {})
-	l.spare(standIn)
+	l.keepSpareWorker(standIn)
 	yield := func() {
 		r.server.Yield()
 		l.workers.Wait()
@@ -151,7 +151,7 @@ func TestStuckStandInIsReplaced(t *testing.T) {
 			t.Fatal("nobody polls")
 		}
 	}
-	stuck.replace()
+	stuck.startReplacement()
 	if got := c.say("", 1); got != "+PONG\r\n" {
 		t.Errorf("got %q", got)
 	}

@@ -106,7 +106,7 @@ func TestCrashes(t *testing.T) {
 	c.set(true)
 	stage, err := o.copyRows(t.Context(), from)
 	if err == nil {
-		err = o.adopt(stage, from)
+		err = o.commitStaged(stage, from)
 	}
 	c.set(false)
 	if err != nil {
@@ -184,7 +184,7 @@ func TestFullDisk(t *testing.T) {
 		left.Store(writes)
 		stage, err := o.copyRows(t.Context(), from)
 		if err == nil {
-			err = o.adopt(stage, from)
+			err = o.commitStaged(stage, from)
 		}
 		left.Store(math.MaxInt64)
 		if restored := afterCrash(t, disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 100, RNG: rand.New(rand.NewPCG(1, 1))}), was, is); restored != (err == nil) {
@@ -219,7 +219,7 @@ func TestVerifyDuringRestore(t *testing.T) {
 
 	disk := vfs.NewCrashableMem()
 	s := storetest.OpenWith(t, storetest.Options(t, disk, dir))
-	stage, rows := s.Stage(target, from.Applied().Versions, 0), 0
+	stage, rows := s.NewStage(target, from.Applied().Versions, 0), 0
 	_, err = from.EachRow(t.Context(), source, func(db int, row, value []byte) error {
 		rows++
 		if err := errors.Join(stage.Add(db, row, value), stage.Flush(), s.SyncLog()); err != nil {

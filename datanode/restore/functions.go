@@ -42,5 +42,5 @@ func putFunctions(tx *store.Tx, list []*atollpb.PastFunction) {
 
 // functionSpace gives access to the libraries as strings. A long one takes several rows, like any long string.
 func functionSpace(tx *store.Tx) datatype.Space {
-	return datatype.Space{Tx: tx, DB: tx.Functions(), Buf: new(datatype.Buffers)}
+	return datatype.Space{Tx: tx, DB: tx.FunctionsDB(), Buf: new(datatype.Buffers)}
 }

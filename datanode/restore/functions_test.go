@@ -16,7 +16,9 @@ func TestCopyOfLongLibrary(t *testing.T) {
 	from, to := storetest.Open(t), storetest.Open(t)
 	name, code := []byte("long"), bytes.Repeat([]byte("code"), 1<<19)
 	var tx store.Tx
-	libraries := func() datatype.Space { return datatype.Space{Tx: &tx, DB: tx.Functions(), Buf: new(datatype.Buffers)} }
+	libraries := func() datatype.Space {
+		return datatype.Space{Tx: &tx, DB: tx.FunctionsDB(), Buf: new(datatype.Buffers)}
+	}
 	from.Namespace(source).Begin(&tx, store.TxOptions{Write: true, Exclusive: true})
 	libraries().SetString(name, code, 0)
 	err := tx.Commit(store.Async)
@@ -25,7 +27,7 @@ func TestCopyOfLongLibrary(t *testing.T) {
 		t.Fatal(err)
 	}
 	o := &restoreJob{store: to, view: viewOf(t), request: &atollpb.RestoreRequest{Copy: true}, source: source, target: &tenant.Namespace{ID: target}}
-	if err := o.adopt(to.Stage(target, 0, 0), from); err != nil {
+	if err := o.commitStaged(to.NewStage(target, 0, 0), from); err != nil {
 		t.Fatal(err)
 	}
 	to.Namespace(target).Begin(&tx, store.TxOptions{})

@@ -33,12 +33,12 @@ type restoreJob struct {
 	target      *tenant.Namespace
 }
 
-// find validates the request, and locates the point in time and the two namespaces. It returns gRPC status errors.
-func (o *restoreJob) find(ctx context.Context) error {
+// resolveRequest validates the request, and locates the point in time and the two namespaces. It returns gRPC status errors.
+func (o *restoreJob) resolveRequest(ctx context.Context) error {
 	if now := o.jobs.cfg.Now(); o.at.After(now) { // Checked here, because a backup would appear to cover any future time.
 		return refusal(fmt.Errorf("%w: it is in the future: the primary's clock shows %s", save.ErrNotRestorable, now.UTC().Format(time.RFC3339)))
 	}
-	if err := o.findTarget(); err != nil || o.receives() {
+	if err := o.findTarget(); err != nil || o.hasRemoteSource() {
 		return err
 	}
 	if o.request.GetSourceBackups() {
@@ -52,7 +52,7 @@ func (o *restoreJob) find(ctx context.Context) error {
 	if err != nil {
 		return refusal(err)
 	}
-	if err := o.use(pointInTime); err != nil {
+	if err := o.useSource(pointInTime); err != nil {
 		return errors.Join(err, pointInTime.Close())
 	}
 	return nil
@@ -66,14 +66,14 @@ func (o *restoreJob) findTarget() error {
 	if o.target = o.view.Namespace(o.request.GetTargetId()); o.target == nil || !o.target.Active() {
 		return status.Error(codes.NotFound, "the target namespace is deleted")
 	}
-	if o.sends() {
+	if o.isSourceOnly() {
 		return nil
 	}
 	if err := o.checkTarget(o.target); err != nil {
 		return err
 	}
 	// A namespace that is importing from Redis would refuse the restore, but only after all rows are copied.
-	if o.store.Namespace(o.target.ID).Held() {
+	if o.store.Namespace(o.target.ID).IsImporting() {
 		return status.Errorf(codes.FailedPrecondition, "namespace %s is importing: finish the import, or give it up with atoll ns end-import %[1]s", o.target.Name)
 	}
 	if c := o.store.Namespace(o.target.ID).Counters(); o.request.GetCopy() && c.Keys > 0 {
@@ -92,8 +92,8 @@ func (o *restoreJob) findBackup(ctx context.Context, reason error) error {
 	return nil
 }
 
-// use makes pointInTime the job's source, if the namespace was in its group at that time.
-func (o *restoreJob) use(pointInTime *save.PointInTime) (err error) {
+// useSource makes pointInTime the job's source, if the namespace was in its group at that time.
+func (o *restoreJob) useSource(pointInTime *save.PointInTime) (err error) {
 	if o.source, err = o.sourceID(pointInTime.View()); err != nil {
 		return err
 	}
@@ -105,14 +105,14 @@ func (o *restoreJob) use(pointInTime *save.PointInTime) (err error) {
 
 // fetch downloads the point in time from a backup.
 func (o *restoreJob) fetch(ctx context.Context) error {
-	o.step("fetch the backup")
+	o.setStep("fetch the backup")
 	pointInTime, err := o.jobs.cfg.Backups.FetchPointInTime(ctx, o.sourceGroup(), o.at, func(done, total uint64) {
 		o.jobs.updateStatus(func(r *atollpb.RestoreResponse) { r.Done, r.Most = done, total })
 	})
 	if err != nil {
 		return fmt.Errorf("fetch the backup: %w", err)
 	}
-	if err := o.use(pointInTime); err != nil {
+	if err := o.useSource(pointInTime); err != nil {
 		return errors.Join(errors.New(status.Convert(err).Message()), pointInTime.Close())
 	}
 	return nil
@@ -146,7 +146,7 @@ func (o *restoreJob) withSource(ctx context.Context, use func(context.Context, *
 		}
 	}()
 	open := o.replay
-	if o.receives() {
+	if o.hasRemoteSource() {
 		open = o.receive
 	}
 	rows, err := open(ctx)
@@ -171,9 +171,9 @@ func (o *restoreJob) replay(ctx context.Context) (*store.Store, error) {
 			return nil, err
 		}
 	}
-	o.step("bring the save up to the point in time")
+	o.setStep("bring the save up to the point in time")
 	rows, err := o.pointInTime.Open(ctx, o.source, func(uint64) {
-		o.jobs.updateStatus(func(r *atollpb.RestoreResponse) { r.Done, r.Most = o.pointInTime.Replayed() })
+		o.jobs.updateStatus(func(r *atollpb.RestoreResponse) { r.Done, r.Most = o.pointInTime.ReplayProgress() })
 	})
 	if err != nil {
 		return nil, err
@@ -199,27 +199,27 @@ func recoverTx(err *error) {
 func (o *restoreJob) restoreFrom(ctx context.Context, rows *store.Store) (err error) {
 	defer recoverTx(&err)
 	if o.request.GetOnly() != "" {
-		o.step("write the keys")
+		o.setStep("write the keys")
 		return o.writeKeys(ctx, rows)
 	}
 	had := rows.Namespace(o.source).Counters()
 	if err := o.checkLimits(rows); err != nil {
 		return err
 	}
-	if err := o.pointInTime.Room(uint64(had.Bytes)); err != nil {
+	if err := o.pointInTime.CheckDiskSpace(uint64(had.Bytes)); err != nil {
 		return err
 	}
-	o.step("copy the rows")
+	o.setStep("copy the rows")
 	o.jobs.updateStatus(func(r *atollpb.RestoreResponse) { r.Keys, r.Most = uint64(had.Keys), uint64(had.Bytes) })
 	stage, err := o.copyRows(ctx, rows)
 	if err != nil {
 		return err
 	}
-	o.step("change places")
-	return o.adopt(stage, rows)
+	o.setStep("change places")
+	return o.commitStaged(stage, rows)
 }
 
-func (o *restoreJob) step(name string) {
+func (o *restoreJob) setStep(name string) {
 	o.jobs.updateStatus(func(r *atollpb.RestoreResponse) { r.Step, r.Done, r.Most = name, 0, 0 })
 }
 
@@ -250,7 +250,7 @@ func checkLimit(unit string, amount, limit uint64) error {
 // copyRows copies the source's rows into staged keyspaces, which are key ranges of the target that clients can't see
 // yet.
 func (o *restoreJob) copyRows(ctx context.Context, rows *store.Store) (*store.Stage, error) {
-	stage := o.store.Stage(o.target.ID, rows.Applied().Versions, o.view.Revision())
+	stage := o.store.NewStage(o.target.ID, rows.Applied().Versions, o.view.Revision())
 	copied, told := uint64(0), uint64(0)
 	_, err := rows.EachRow(ctx, o.source, func(db int, row, value []byte) error {
 		if copied += uint64(len(row) + len(value)); copied-told >= progressEvery {
@@ -268,9 +268,9 @@ func (o *restoreJob) copyRows(ctx context.Context, rows *store.Store) (*store.St
 	return stage, nil
 }
 
-// adopt makes the copied rows visible. One log entry switches all databases of the target over to the staged key
+// commitStaged makes the copied rows visible. One log entry switches all databases of the target over to the staged key
 // ranges.
-func (o *restoreJob) adopt(stage *store.Stage, rows *store.Store) error {
+func (o *restoreJob) commitStaged(stage *store.Stage, rows *store.Store) error {
 	functions, err := o.functionsToCopy(rows)
 	if err != nil {
 		return err
@@ -283,12 +283,12 @@ func (o *restoreJob) adopt(stage *store.Stage, rows *store.Store) error {
 	var tx store.Tx
 	options := store.TxOptions{Write: true, Exclusive: true, Revision: o.view.Revision(), Patient: true, Admission: new(o.admission(o.target))}
 	if !o.store.Namespace(o.target.ID).Begin(&tx, options) { // A move has sealed the target since the restore began.
-		return fmt.Errorf("group %d no longer serves namespace %s: %w", o.group, o.target.Name, tx.Refused())
+		return fmt.Errorf("group %d no longer serves namespace %s: %w", o.group, o.target.Name, tx.CopyError())
 	}
 	defer tx.End()
 	defer tx.ListenForAll()() // Invalidates the caches of clients that use tracking.
 	putFunctions(&tx, functions)
-	if err := tx.AdoptStage(stage); err != nil {
+	if err := tx.AttachStage(stage); err != nil {
 		return err
 	}
 	return tx.Commit(durabilityOf(o.target))

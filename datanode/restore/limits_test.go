@@ -18,7 +18,7 @@ func writeLibrary(t *testing.T, s *store.Store, namespace uint64, size int) uint
 	var tx store.Tx
 	s.Namespace(namespace).Begin(&tx, store.TxOptions{Write: true, Exclusive: true, Patient: true})
 	defer tx.End()
-	tx.Put(tx.Functions(), []byte("l"), store.Row{Type: store.TypeString, Data: make([]byte, size)})
+	tx.Put(tx.FunctionsDB(), []byte("l"), store.Row{Type: store.TypeString, Data: make([]byte, size)})
 	bytes := tx.Growth().Bytes
 	if err := tx.Commit(store.Local); err != nil {
 		t.Fatal(err)

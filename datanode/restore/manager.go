@@ -159,7 +159,7 @@ func (j *Jobs) prepare(ctx context.Context, s *store.Store, r *atollpb.RestoreRe
 	if r.GetAtMs() != 0 {
 		o.at = time.UnixMilli(r.GetAtMs())
 	}
-	if err := o.find(ctx); err != nil {
+	if err := o.resolveRequest(ctx); err != nil {
 		return err
 	}
 	return use(o)

@@ -21,13 +21,13 @@ import (
 // sourceGroup returns the group whose past the job reads.
 func (o *restoreJob) sourceGroup() uint32 { return cmp.Or(o.request.GetSourceGroup(), o.group) }
 
-// sends reports whether this node only provides the source, for a target in another group.
-func (o *restoreJob) sends() bool {
+// isSourceOnly reports whether this node only provides the source, for a target in another group.
+func (o *restoreJob) isSourceOnly() bool {
 	return o.request.GetSourceGroup() == o.group && o.request.GetOp() == atollpb.RestoreOp_RESTORE_OP_CHECK
 }
 
-// receives reports whether the primary of another group provides the source.
-func (o *restoreJob) receives() bool {
+// hasRemoteSource reports whether the primary of another group provides the source.
+func (o *restoreJob) hasRemoteSource() bool {
 	return o.sourceGroup() != o.group && !o.request.GetSourceBackups()
 }
 
@@ -40,7 +40,7 @@ func (o *restoreJob) checkTarget(n *tenant.Namespace) error {
 		return status.Errorf(codes.FailedPrecondition, "namespace %s is being moved from group %d to group %d: wait for the move or cancel it, or restore into a new namespace (--into)",
 			n.Name, o.group, n.Placement.GetRequest().GetTarget())
 	}
-	if err := placement.Check(o.admission(n), o.store.Copy(n.ID)); err != nil {
+	if err := placement.Check(o.admission(n), o.store.CopyState(n.ID)); err != nil {
 		return status.Errorf(codes.FailedPrecondition, "group %d doesn't serve namespace %s: %v", o.group, n.Name, err)
 	}
 	return nil
@@ -67,7 +67,7 @@ func (o *restoreJob) locateSource(then *tenant.View) error {
 	case group != o.sourceGroup() && o.trustsOperator():
 		placedBy++ // The copy must be from a later move.
 	case group != o.sourceGroup():
-		return status.Errorf(codes.FailedPrecondition, "namespace %s was in group %d %s, not in group %d: repeat the command with --group %[2]d", o.request.GetSource(), group, o.when(), o.sourceGroup())
+		return status.Errorf(codes.FailedPrecondition, "namespace %s was in group %d %s, not in group %d: repeat the command with --group %[2]d", o.request.GetSource(), group, o.describeTime(), o.sourceGroup())
 	}
 	o.placedBy = placedBy
 	return nil
@@ -87,7 +87,7 @@ func (o *restoreJob) trustsOperator() bool { return o.unrecorded && o.request.Ge
 // checkSource fails unless rows, the data of the source's group at the requested time, has the copy of the source that
 // was served then.
 func (o *restoreJob) checkSource(rows *store.Store) error {
-	c, group, placedBy := rows.Copy(o.source), o.sourceGroup(), o.placedBy
+	c, group, placedBy := rows.CopyState(o.source), o.sourceGroup(), o.placedBy
 	if o.trustsOperator() {
 		placedBy = max(placedBy, c.Move)
 	}
@@ -106,11 +106,11 @@ func (o *restoreJob) checkSource(rows *store.Store) error {
 	if o.unrecorded && !o.request.GetGroupNamed() {
 		reason = "its moves of that time are no longer on record; find its group in the audit log (switch-move), and repeat the command with --group"
 	}
-	return fmt.Errorf("group %d wasn't serving namespace %s %s: %s", group, o.request.GetSource(), o.when(), reason)
+	return fmt.Errorf("group %d wasn't serving namespace %s %s: %s", group, o.request.GetSource(), o.describeTime(), reason)
 }
 
-// when describes the requested time.
-func (o *restoreJob) when() string {
+// describeTime describes the requested time.
+func (o *restoreJob) describeTime() string {
 	if o.at.IsZero() {
 		return "when the copy began"
 	}

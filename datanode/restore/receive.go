@@ -43,10 +43,10 @@ func (o *restoreJob) receive(ctx context.Context) (rows *store.Store, err error)
 	if o.pointInTime, rows, err = o.jobs.cfg.Empty(); err != nil {
 		return nil, err
 	}
-	o.step(fmt.Sprintf("receive the rows from group %d", o.sourceGroup()))
+	o.setStep(fmt.Sprintf("receive the rows from group %d", o.sourceGroup()))
 	if o.request.GetOnly() == "" {
 		o.jobs.updateStatus(func(r *atollpb.RestoreResponse) { r.Most = header.GetBytes() })
-		if err := o.pointInTime.Room(header.GetBytes()); err != nil {
+		if err := o.pointInTime.CheckDiskSpace(header.GetBytes()); err != nil {
 			return nil, err
 		}
 	}
@@ -74,7 +74,7 @@ func (o *restoreJob) sourceGroupError(err error) error {
 
 // load writes the rest of the stream into the empty store rows.
 func (o *restoreJob) load(stream pastStream, header *atollpb.PastHeader, rows *store.Store) error {
-	stage, received, told := rows.Stage(o.source, header.GetVersions(), 0), uint64(0), uint64(0)
+	stage, received, told := rows.NewStage(o.source, header.GetVersions(), 0), uint64(0), uint64(0)
 	for {
 		frame, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
@@ -94,7 +94,7 @@ func (o *restoreJob) load(stream pastStream, header *atollpb.PastHeader, rows *s
 		}
 		told = received
 		o.jobs.updateStatus(func(r *atollpb.RestoreResponse) { r.Done = received })
-		if err := o.pointInTime.Room(received); err != nil { // The rows so far will be copied once more.
+		if err := o.pointInTime.CheckDiskSpace(received); err != nil { // The rows so far will be copied once more.
 			return err
 		}
 	}
@@ -105,7 +105,7 @@ func (o *restoreJob) load(stream pastStream, header *atollpb.PastHeader, rows *s
 	rows.Namespace(o.source).Begin(&tx, store.TxOptions{Write: true, Exclusive: true, Patient: true})
 	defer tx.End()
 	putFunctions(&tx, header.GetFunctions())
-	if err := tx.AdoptStage(stage); err != nil {
+	if err := tx.AttachStage(stage); err != nil {
 		return err
 	}
 	if err := tx.Commit(store.Async); err != nil {

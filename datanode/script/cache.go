@@ -73,18 +73,18 @@ func (c *Cache) Has(sha SHA) bool {
 	return c.by[sha] != nil
 }
 
-// Take returns the script for a source text. It compiles an unknown script, and caches it if the budget allows.
-func (c *Cache) Take(source []byte) (*Script, error) {
-	if s := c.known(Sum(source)); s != nil {
+// GetOrCompile returns the script for a source text. It compiles an unknown script, and caches it if the budget allows.
+func (c *Cache) GetOrCompile(source []byte) (*Script, error) {
+	if s := c.lookup(Sum(source)); s != nil {
 		return s, nil
 	}
 	return c.take(compileScript(source, c.Memory))
 }
 
-// TakeLibrary is like Take for the library whose code has the SHA-1 sum. It only calls code if the library must be
+// GetOrCompileLibrary is like GetOrCompile for the library whose code has the SHA-1 sum. It only calls code if the library must be
 // compiled.
-func (c *Cache) TakeLibrary(sum SHA, code func() []byte) (*Script, error) {
-	if s := c.known(sum); s != nil {
+func (c *Cache) GetOrCompileLibrary(sum SHA, code func() []byte) (*Script, error) {
+	if s := c.lookup(sum); s != nil {
 		return s, nil
 	}
 	return c.take(compileLibrary(code(), c.Memory))
@@ -98,8 +98,8 @@ func (c *Cache) take(s *Script, code *Code, err error) (*Script, error) {
 	return s, nil
 }
 
-// known returns a cached or recent script, or nil.
-func (c *Cache) known(sha SHA) *Script {
+// lookup returns a cached or recent script, or nil.
+func (c *Cache) lookup(sha SHA) *Script {
 	if s := c.Find(sha); s != nil {
 		return s
 	}
@@ -161,14 +161,14 @@ func (c *Cache) Code(s *Script, source func() []byte) (*Code, error) {
 func (c *Cache) insert(s *Script, code *Code, pin bool) (*Script, error) {
 	for {
 		cached, err := c.add(s, code, pin)
-		if !c.reclaims(code.bytes, err) {
+		if !c.reclaimAfter(code.bytes, err) {
 			return cached, err
 		}
 	}
 }
 
-// reclaims reports whether err is a refusal by the budget, and Reclaim has freed memory for a retry.
-func (c *Cache) reclaims(bytes int, err error) bool {
+// reclaimAfter reports whether err is a refusal by the budget, and Reclaim has freed memory for a retry.
+func (c *Cache) reclaimAfter(bytes int, err error) bool {
 	refused, ok := errors.AsType[*budget.Error](err)
 	return ok && c.Reclaim != nil && c.Reclaim(bytes, refused)
 }
@@ -179,7 +179,7 @@ func (c *Cache) add(s *Script, code *Code, pin bool) (*Script, error) {
 	defer c.mu.Unlock()
 	if cached := c.by[s.SHA]; cached != nil {
 		if pin && cached.element != nil {
-			c.unlist(cached)
+			c.removeFromLRU(cached)
 		}
 		return cached, nil
 	}
@@ -192,7 +192,7 @@ func (c *Cache) add(s *Script, code *Code, pin bool) (*Script, error) {
 	}
 	c.by[s.SHA] = s
 	s.code.Store(code)
-	c.count(code.bytes)
+	c.addBytes(code.bytes)
 	if !pin {
 		s.element = c.used.PushFront(s)
 		c.evictable += code.bytes
@@ -210,7 +210,7 @@ func (c *Cache) retain(bytes int) error {
 	return c.Memory.Retain(bytes)
 }
 
-func (c *Cache) count(bytes int) {
+func (c *Cache) addBytes(bytes int) {
 	if c.bytes += bytes; c.All != nil {
 		c.All.Add(int64(bytes))
 	}
@@ -225,8 +225,8 @@ func (c *Cache) remember(s *Script) {
 	c.recent = append(c.recent, s)
 }
 
-// unlist takes a script off the list of evictable ones.
-func (c *Cache) unlist(s *Script) {
+// removeFromLRU takes a script off the list of evictable ones.
+func (c *Cache) removeFromLRU(s *Script) {
 	c.used.Remove(s.element)
 	s.element = nil
 	c.evictable -= s.code.Load().bytes
@@ -234,12 +234,12 @@ func (c *Cache) unlist(s *Script) {
 
 func (c *Cache) remove(s *Script) {
 	if s.element != nil {
-		c.unlist(s)
+		c.removeFromLRU(s)
 	}
 	delete(c.by, s.SHA)
 	bytes := s.code.Swap(nil).bytes
-	c.count(-bytes)
-	c.Memory.Drop(bytes)
+	c.addBytes(-bytes)
+	c.Memory.ReleaseRetained(bytes)
 }
 
 // evict removes the least recently used script.
@@ -249,8 +249,8 @@ func (c *Cache) evict() {
 	c.remember(s)
 }
 
-// Halve evicts the least recently used scripts until the evictable bytes are halved.
-func (c *Cache) Halve() {
+// EvictHalf evicts the least recently used scripts until the evictable bytes are halved.
+func (c *Cache) EvictHalf() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for most := c.evictable / 2; c.evictable > most; {
@@ -263,7 +263,7 @@ func (c *Cache) Halve() {
 func (c *Cache) SetIndexBytes(bytes int) error {
 	for {
 		more, err := c.resizeIndex(bytes)
-		if !c.reclaims(more, err) {
+		if !c.reclaimAfter(more, err) {
 			return err
 		}
 	}
@@ -273,7 +273,7 @@ func (c *Cache) resizeIndex(bytes int) (more int, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if more = bytes - c.index; more <= 0 {
-		c.Memory.Drop(-more)
+		c.Memory.ReleaseRetained(-more)
 	} else if err := c.retain(more); err != nil {
 		return more, err
 	}

@@ -12,7 +12,7 @@ func TestCache(t *testing.T) {
 	var all atomic.Int64
 	c := Cache{All: &all}
 	take := func(i int) *Script {
-		s, err := c.Take(fmt.Appendf(nil, "return %d --%s", i, strings.Repeat("x", cacheBytes/10)))
+		s, err := c.GetOrCompile(fmt.Appendf(nil, "return %d --%s", i, strings.Repeat("x", cacheBytes/10)))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -32,7 +32,7 @@ func TestCache(t *testing.T) {
 	if scripts != 9 || bytes > cacheBytes || int64(bytes) != all.Load() {
 		t.Errorf("%d scripts take %d bytes, and all caches %d", scripts, bytes, all.Load())
 	}
-	if c.Halve(); !c.Has(first.SHA) {
+	if c.EvictHalf(); !c.Has(first.SHA) {
 		t.Error("the last one that was called is gone")
 	}
 	if _, less := c.Size(); less > bytes/2 || int64(less) != all.Load() {

@@ -53,7 +53,7 @@ func compileScript(source []byte, a *budget.Account) (*Script, *Code, error) {
 		return nil, nil, errSourceLong
 	}
 	s := &Script{SHA: Sum(source)}
-	body, err := s.header(source)
+	body, err := s.parseShebang(source)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -88,9 +88,9 @@ func compileText(source []byte, body int, name, prefix string, a *budget.Account
 	return &Code{source: text, proto: proto, bytes: entryBytes + len(text) + proto.Size()}, nil
 }
 
-// use charges large code to the account a while any call is running the code, because the cache may evict it and drop
+// acquire charges large code to the account a while any call is running the code, because the cache may evict it and drop
 // its own charge meanwhile. Concurrent calls share one charge. Call done with the same account afterwards.
-func (c *Code) use(a *budget.Account) error {
+func (c *Code) acquire(a *budget.Account) error {
 	if c.bytes <= budget.Free {
 		return nil
 	}
@@ -105,7 +105,7 @@ func (c *Code) use(a *budget.Account) error {
 	return nil
 }
 
-func (c *Code) done(a *budget.Account) {
+func (c *Code) release(a *budget.Account) {
 	if c.bytes <= budget.Free {
 		return
 	}

@@ -85,11 +85,11 @@ func (e *Engine) Run(x *Execution) error {
 			return ErrUnknown
 		}
 	}
-	if err := code.use(x.Memory); err != nil {
+	if err := code.acquire(x.Memory); err != nil {
 		return err
 	}
-	defer code.done(x.Memory)
-	s, err := e.state()
+	defer code.release(x.Memory)
+	s, err := e.acquireState()
 	if err != nil {
 		return err
 	}
@@ -119,13 +119,13 @@ func (s *state) execute(x *Execution, code *Code) error {
 		return s.ended
 	}
 	if err != nil {
-		return s.raised(err, x.Script.name(), x.Out)
+		return s.writeUncaughtError(err, x.Script.name(), x.Out)
 	}
 	result := lua.Nil
 	if len(results) > 0 {
 		result = results[0]
 	}
-	return s.reply(x.Out, result)
+	return s.writeReply(x.Out, result)
 }
 
 var nameKeys, nameArgs = lua.Constant("KEYS"), lua.Constant("ARGV")
@@ -158,8 +158,8 @@ type state struct {
 	reusable      bool // The script ended without a panic, so the state can be reused.
 }
 
-// state takes an interpreter from the pool, or creates a new one.
-func (e *Engine) state() (*state, error) {
+// acquireState takes an interpreter from the pool, or creates a new one.
+func (e *Engine) acquireState() (*state, error) {
 	if s, ok := e.states.Get().(*state); ok {
 		return s, nil
 	}
@@ -170,7 +170,7 @@ func (e *Engine) state() (*state, error) {
 	s.lua.Caught = caught
 	s.lua.Seal(nameKeys, nameArgs)
 	s.slot.engine = e
-	s.limits = lua.Limits{Bytes: e.heapMax, Reserve: s.reserve, Stack: s.memory.Grow, Pause: s.pause}
+	s.limits = lua.Limits{Bytes: e.heapMax, Reserve: s.reserve, Stack: s.memory.Grow, Pause: s.poll}
 	return s, s.sealEnvironments()
 }
 
@@ -187,7 +187,7 @@ const retainedBytes = 64 << 10 // The bytes of buffers that a pooled state retai
 
 // release clears a state and returns it to the pool, from which any namespace may take it.
 func (e *Engine) release(s *state) {
-	s.slot.end()
+	s.slot.release()
 	s.chargeTo(nil)
 	if !s.reusable {
 		return
@@ -201,8 +201,8 @@ func (e *Engine) release(s *state) {
 	e.states.Put(s)
 }
 
-// pause is called by the interpreter about every 10 µs.
-func (s *state) pause() error {
+// poll is called by the interpreter about every 10 µs.
+func (s *state) poll() error {
 	now := time.Since(s.engine.since)
 	if now-s.paused < slice {
 		if s.long && now-s.yielded >= yieldEvery {
@@ -211,7 +211,7 @@ func (s *state) pause() error {
 		}
 		return nil
 	}
-	s.slot.end()
+	s.slot.release()
 	err := s.host.Goes(now - s.began)
 	if err == nil && !s.long {
 		err = s.reserve(s.limits.Reserved)
@@ -221,7 +221,7 @@ func (s *state) pause() error {
 		return err
 	}
 	s.engine.yield()
-	s.slot.take(s.queue)
+	s.slot.acquire(s.queue)
 	s.long, s.paused = true, time.Since(s.engine.since)
 	s.yielded = s.paused
 	return nil

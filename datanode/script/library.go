@@ -100,11 +100,11 @@ func (e *Engine) LoadLibrary(source []byte, x *Execution) (*datatype.Library, er
 	if err != nil {
 		return nil, err
 	}
-	if err := code.use(x.Memory); err != nil {
+	if err := code.acquire(x.Memory); err != nil {
 		return nil, err
 	}
-	defer code.done(x.Memory)
-	s, err := e.state()
+	defer code.release(x.Memory)
+	s, err := e.acquireState()
 	if err != nil {
 		return nil, err
 	}
@@ -131,7 +131,7 @@ func (s *state) loadError(err error) error {
 	if !ok {
 		return s.clientError(err)
 	}
-	text, err := s.reason(raised)
+	text, err := s.errorText(raised)
 	if err != nil {
 		return err
 	}

@@ -115,7 +115,7 @@ func sha1hex(c *lua.Call) error {
 	var piece [1 << 10]byte // converting the whole text would copy it
 	for text != "" {
 		n := copy(piece[:], text)
-		if err := c.Steps(n >> 2); err != nil {
+		if err := c.ChargeSteps(n >> 2); err != nil {
 			return err
 		}
 		sum.Write(piece[:n])
@@ -175,7 +175,7 @@ func setRepl(c *lua.Call) error {
 }
 
 func (s *state) aclCheck(c *lua.Call) error {
-	if reason, err := s.read(c); err != nil {
+	if reason, err := s.readArguments(c); err != nil {
 		return err
 	} else if reason != "" {
 		return fail(c, reason)
@@ -188,9 +188,9 @@ func (s *state) aclCheck(c *lua.Call) error {
 	return c.Return(lua.Bool(allowed))
 }
 
-// read converts the Lua arguments to a command in s.args, or returns the reason why they are invalid. An error ends the
+// readArguments converts the Lua arguments to a command in s.args, or returns the reason why they are invalid. An error ends the
 // script.
-func (s *state) read(c *lua.Call) (reason string, err error) {
+func (s *state) readArguments(c *lua.Call) (reason string, err error) {
 	if c.Len() == 0 {
 		return "ERR Please specify at least one argument for this redis lib call", nil
 	}
@@ -206,28 +206,28 @@ func (s *state) read(c *lua.Call) (reason string, err error) {
 		}
 	}
 	if err := s.memory.Grow(size); err != nil {
-		return "", s.end(err)
+		return "", s.abort(err)
 	}
 	s.size = size
 	for i := 1; i <= c.Len(); i++ {
 		if text, ok := c.Arg(i).AsString(); ok {
-			s.args = append(s.args, append(s.argRoom(len(text)), text...))
+			s.args = append(s.args, append(s.argumentBuffer(len(text)), text...))
 		} else {
 			n, _ := c.Arg(i).AsNumber()
 			var digits [numberMax]byte
 			text := appendNumber(digits[:0], n)
-			s.args = append(s.args, append(s.argRoom(len(text)), text...))
+			s.args = append(s.args, append(s.argumentBuffer(len(text)), text...))
 		}
 	}
 	return "", nil
 }
 
-// argRoom returns an empty slice with capacity for a command argument of that size.
+// argumentBuffer returns an empty slice with capacity for a command argument of that size.
 //
 // The memory is never reused, because the transaction may refer to an argument until it commits, after the script has
 // ended. The transaction is only charged for the argument's own length. So a long argument gets its own allocation, and
 // short ones share small buffers.
-func (s *state) argRoom(size int) []byte {
+func (s *state) argumentBuffer(size int) []byte {
 	if size > textBytes/2 {
 		return make([]byte, 0, size)
 	}
@@ -249,8 +249,8 @@ func (s *state) dropArgs() {
 	s.args, s.size = s.args[:0], 0
 }
 
-// end records an external reason to abort the script, and returns a Lua error that pcall can't catch.
-func (s *state) end(reason error) error {
+// abort records an external reason to abort the script, and returns a Lua error that pcall can't catch.
+func (s *state) abort(reason error) error {
 	s.ended = reason
 	return &lua.Killed{Reason: reason}
 }
@@ -272,7 +272,7 @@ const callSteps = 200
 
 // call is redis.call, and redis.pcall, which returns an error reply instead of raising it.
 func (s *state) call(c *lua.Call, protected bool) error {
-	reason, err := s.read(c)
+	reason, err := s.readArguments(c)
 	if err != nil {
 		return err
 	}
@@ -286,15 +286,15 @@ func (s *state) call(c *lua.Call, protected bool) error {
 			err = cmp.Or(s.out.Err(), error(errReplySize))
 		}
 		if err != nil {
-			return s.end(err)
+			return s.abort(err)
 		}
 		reply := s.out.Bytes()
-		if err := c.Steps(callSteps + (size+len(reply))>>4); err != nil {
+		if err := c.ChargeSteps(callSteps + (size+len(reply))>>4); err != nil {
 			return err
 		}
 		if reply[0] != '-' {
 			p := parser{lua: c.State, rest: reply}
-			v := p.value()
+			v := p.parseValue()
 			if p.err != nil {
 				return p.err
 			}

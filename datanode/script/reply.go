@@ -32,8 +32,8 @@ type parser struct {
 	err  error
 }
 
-// value consumes the next value of the reply.
-func (p *parser) value() lua.Value {
+// parseValue consumes the next value of the reply.
+func (p *parser) parseValue() lua.Value {
 	t, size := respclient.Next(p.rest)
 	p.rest = p.rest[size:]
 	if t.N < 0 {
@@ -46,26 +46,26 @@ func (p *parser) value() lua.Value {
 		n, _ := strconv.ParseInt(string(t.Text), 10, 64)
 		return lua.Number(float64(n))
 	case '+':
-		return p.table(nameOK, p.lua.Bytes(t.Text))
+		return p.singleFieldTable(nameOK, p.lua.Bytes(t.Text))
 	case '-':
-		return p.table(nameErr, p.lua.Bytes(t.Text))
+		return p.singleFieldTable(nameErr, p.lua.Bytes(t.Text))
 	case '*':
-		return p.array(t.N)
+		return p.parseArray(t.N)
 	case '%':
-		return p.table(nameMap, p.pairs(t.N/2, true))
+		return p.singleFieldTable(nameMap, p.parseMap(t.N/2, true))
 	case '~':
-		return p.table(nameSet, p.pairs(t.N, false))
+		return p.singleFieldTable(nameSet, p.parseMap(t.N, false))
 	case '#':
 		return lua.Bool(t.Text[0] == 't')
 	case ',':
 		f, _ := strconv.ParseFloat(string(t.Text), 64)
-		return p.table(nameDouble, lua.Number(f))
+		return p.singleFieldTable(nameDouble, lua.Number(f))
 	case '(':
-		return p.table(nameBig, p.lua.Bytes(t.Text))
+		return p.singleFieldTable(nameBig, p.lua.Bytes(t.Text))
 	case '=':
-		v := p.table(nameFormat, p.lua.Bytes(t.Text[:3]))
+		v := p.singleFieldTable(nameFormat, p.lua.Bytes(t.Text[:3]))
 		p.noteError(v.AsTable().Set(nameString, p.lua.Bytes(t.Text[4:])))
-		return p.table(nameVerbatim, v)
+		return p.singleFieldTable(nameVerbatim, v)
 	}
 	return lua.Nil // the null of RESP3
 }
@@ -79,11 +79,11 @@ func (p *parser) noteError(err error) {
 // ok reports whether parsing may continue. It checks that the Lua values created so far haven't exhausted the script's
 // memory.
 func (p *parser) ok() bool {
-	p.noteError(p.lua.Steps(0))
+	p.noteError(p.lua.ChargeSteps(0))
 	return p.err == nil
 }
 
-func (p *parser) table(name, v lua.Value) lua.Value {
+func (p *parser) singleFieldTable(name, v lua.Value) lua.Value {
 	p.lua.Anchor(v)
 	defer p.lua.Unanchor()
 	t := p.lua.NewTable(0, 1)
@@ -91,26 +91,26 @@ func (p *parser) table(name, v lua.Value) lua.Value {
 	return t.Value()
 }
 
-func (p *parser) array(n int) lua.Value {
+func (p *parser) parseArray(n int) lua.Value {
 	t := p.lua.NewTable(n, 0)
 	p.lua.Anchor(t.Value())
 	defer p.lua.Unanchor()
 	for i := 1; i <= n && p.ok(); i++ {
-		p.noteError(t.SetInt(i, p.value()))
+		p.noteError(t.SetInt(i, p.parseValue()))
 	}
 	return t.Value()
 }
 
-// pairs converts a RESP map to a table. If mapped is false it converts a set, whose members become keys with the value
+// parseMap converts a RESP map to a table. If mapped is false it converts a set, whose members become keys with the value
 // true.
-func (p *parser) pairs(n int, mapped bool) lua.Value {
+func (p *parser) parseMap(n int, mapped bool) lua.Value {
 	t := p.lua.NewTable(0, n)
 	p.lua.Anchor(t.Value())
 	defer p.lua.Unanchor()
 	for i := 0; i < n && p.ok(); i++ {
-		key, v := p.value(), lua.Bool(true)
+		key, v := p.parseValue(), lua.Bool(true)
 		if mapped {
-			v = p.value()
+			v = p.parseValue()
 		}
 		p.noteError(t.Set(key, v))
 	}
@@ -134,28 +134,28 @@ type writer struct {
 	err  error
 }
 
-// reply writes the value that the script has returned. After an error the caller has to discard what was written.
-func (s *state) reply(out *family.Reply, v lua.Value) error {
+// writeReply writes the value that the script has returned. After an error the caller has to discard what was written.
+func (s *state) writeReply(out *family.Reply, v lua.Value) error {
 	w := writer{lua: s.lua, out: out, resp: s.resp, left: replyMax}
-	if w.value(v, 1); w.err != nil {
+	if w.writeValue(v, 1); w.err != nil {
 		return s.clientError(w.err)
 	}
 	return nil
 }
 
-// counted charges a table's n values to the script's step limit and to replyMax. A reply can refer to one large table
+// chargeValues charges a table's n values to the script's step limit and to replyMax. A reply can refer to one large table
 // many times, so writing it must count as work of the script.
-func (w *writer) counted(n int) {
+func (w *writer) chargeValues(n int) {
 	if w.left -= n; w.left < 0 {
 		w.err = errReplySize
 	} else {
-		w.err = w.lua.Steps(1 + n>>2)
+		w.err = w.lua.ChargeSteps(1 + n>>2)
 	}
 }
 
 func (w *writer) stopped() bool { return w.err != nil || w.out.Overflowed() }
 
-func (w *writer) value(v lua.Value, depth int) {
+func (w *writer) writeValue(v lua.Value, depth int) {
 	if w.stopped() {
 		return
 	}
@@ -173,23 +173,23 @@ func (w *writer) value(v lua.Value, depth int) {
 	case lua.KindBoolean:
 		switch {
 		case w.resp == 3:
-			w.out.Bool(v.Truth())
-		case v.Truth():
+			w.out.Bool(v.IsTruthy())
+		case v.IsTruthy():
 			w.out.Int(1)
 		default:
 			w.out.Null()
 		}
 	case lua.KindTable:
-		w.table(v.AsTable(), depth)
+		w.writeTable(v.AsTable(), depth)
 	default:
 		w.out.Null()
 	}
 }
 
-// table writes a Lua table as a reply. A field such as "err", "ok" or "map" selects the RESP type. Any other table is
+// writeTable writes a Lua table as a reply. A field such as "err", "ok" or "map" selects the RESP type. Any other table is
 // written as an array, up to its first nil.
-func (w *writer) table(t *lua.Table, depth int) {
-	if w.err = w.lua.Nest(depth); w.err != nil {
+func (w *writer) writeTable(t *lua.Table, depth int) {
+	if w.err = w.lua.EnterRecursion(depth); w.err != nil {
 		return
 	}
 	if text, ok := t.Get(nameErr).AsString(); ok {
@@ -205,11 +205,11 @@ func (w *writer) table(t *lua.Table, depth int) {
 		return
 	}
 	if m := t.Get(nameMap).AsTable(); m != nil {
-		w.pairs(m, depth, true)
+		w.writeMap(m, depth, true)
 		return
 	}
 	if m := t.Get(nameSet).AsTable(); m != nil {
-		w.pairs(m, depth, false)
+		w.writeMap(m, depth, false)
 		return
 	}
 	if digits, ok := t.Get(nameBig).AsString(); ok {
@@ -228,10 +228,10 @@ func (w *writer) table(t *lua.Table, depth int) {
 	for !t.GetInt(n + 1).IsNil() {
 		n++
 	}
-	w.counted(n)
+	w.chargeValues(n)
 	w.out.Array(n)
 	for i := 1; i <= n && !w.stopped(); i++ {
-		w.value(t.GetInt(i), depth+1)
+		w.writeValue(t.GetInt(i), depth+1)
 	}
 }
 
@@ -244,13 +244,13 @@ func cut(text string) string {
 	return text
 }
 
-// pairs writes a table as a RESP map. If mapped is false, it writes only the keys, as a set.
-func (w *writer) pairs(t *lua.Table, depth int, mapped bool) {
+// writeMap writes a table as a RESP map. If mapped is false, it writes only the keys, as a set.
+func (w *writer) writeMap(t *lua.Table, depth int, mapped bool) {
 	n := 0
 	for range all(t) {
 		n++
 	}
-	w.counted(n)
+	w.chargeValues(n)
 	if mapped {
 		w.out.Map(n)
 	} else {
@@ -260,9 +260,9 @@ func (w *writer) pairs(t *lua.Table, depth int, mapped bool) {
 		if w.stopped() {
 			return
 		}
-		w.value(key, depth+1)
+		w.writeValue(key, depth+1)
 		if mapped {
-			w.value(v, depth+1)
+			w.writeValue(v, depth+1)
 		}
 	}
 }
@@ -278,13 +278,13 @@ func all(t *lua.Table) iter.Seq2[lua.Value, lua.Value] {
 	}
 }
 
-// raised writes the reply for an error that the script didn't catch. name is the script's SHA or function name.
-func (s *state) raised(err error, name string, out *family.Reply) error {
+// writeUncaughtError writes the reply for an error that the script didn't catch. name is the script's SHA or function name.
+func (s *state) writeUncaughtError(err error, name string, out *family.Reply) error {
 	raised, ok := errors.AsType[*lua.Error](err)
 	if !ok {
 		return s.clientError(err)
 	}
-	text, err := s.reason(raised)
+	text, err := s.errorText(raised)
 	if err != nil {
 		return err
 	}
@@ -295,9 +295,9 @@ func (s *state) raised(err error, name string, out *family.Reply) error {
 	return nil
 }
 
-// reason returns the text of an error that a script has raised. It charges the memory for the copies of the text that
+// errorText returns the text of an error that a script has raised. It charges the memory for the copies of the text that
 // building the reply takes.
-func (s *state) reason(raised *lua.Error) (string, error) {
+func (s *state) errorText(raised *lua.Error) (string, error) {
 	const copies = 3
 	code, text := "ERR ", "unknown error"
 	if t := raised.Value.AsTable(); t == nil {
@@ -318,7 +318,7 @@ func plainToString(v lua.Value) string {
 		return text
 	}
 	if v.Kind() == lua.KindBoolean {
-		return strconv.FormatBool(v.Truth())
+		return strconv.FormatBool(v.IsTruthy())
 	}
 	return v.Kind().String()
 }

@@ -29,8 +29,8 @@ type slot struct {
 	expiry *time.Timer           // Releases the slot after slotHoldMax.
 }
 
-// take waits for a slot.
-func (t *slot) take(namespace *Turns) {
+// acquire waits for a slot.
+func (t *slot) acquire(namespace *Turns) {
 	namespace.once.Do(func() { namespace.slots = make(chan struct{}, cap(t.engine.slots)) })
 	namespace.slots <- struct{}{}
 	t.engine.slots <- struct{}{}
@@ -42,8 +42,8 @@ func (t *slot) take(namespace *Turns) {
 	}
 }
 
-// end releases the slot, if the script holds one.
-func (t *slot) end() {
+// release releases the slot, if the script holds one.
+func (t *slot) release() {
 	if t.held.Load() != nil {
 		t.expiry.Stop()
 		t.free()

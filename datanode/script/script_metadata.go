@@ -80,12 +80,12 @@ func (s *Script) Text() (text string, ok bool) {
 // delayed such a batch.
 const aloneCalls = 100
 
-// SetAlone keeps the script's next aloneCalls calls out of batches that are shared with other clients.
-func (s *Script) SetAlone() { s.alone.Store(aloneCalls) }
+// ExcludeFromSharedBatches keeps the script's next aloneCalls calls out of batches that are shared with other clients.
+func (s *Script) ExcludeFromSharedBatches() { s.alone.Store(aloneCalls) }
 
-// Alone reports whether this call must stay out of batches that are shared with other clients. It uses up one of the
-// calls set by SetAlone.
-func (s *Script) Alone() bool {
+// NeedsOwnBatch reports whether this call must stay out of batches that are shared with other clients. It uses up one of the
+// calls set by ExcludeFromSharedBatches.
+func (s *Script) NeedsOwnBatch() bool {
 	return s.alone.Load() > 0 && s.alone.Add(-1) >= 0
 }
 
@@ -103,9 +103,9 @@ const headerMax = 16 << 10
 
 var errHeaderLong = family.Error("ERR the #! line of a script may be at most 16384 bytes long")
 
-// header parses an optional shebang line, such as "#!lua flags=no-writes", and returns the offset of the Lua code. The
+// parseShebang parses an optional shebang line, such as "#!lua flags=no-writes", and returns the offset of the Lua code. The
 // offset is that of the line's newline, so that line numbers in errors match the source.
-func (s *Script) header(source []byte) (body int, err error) {
+func (s *Script) parseShebang(source []byte) (body int, err error) {
 	if !bytes.HasPrefix(source, []byte("#!")) {
 		return 0, nil
 	}

@@ -180,7 +180,7 @@ func (a *applyState) positionBatch(st *Applied) []byte {
 		ks.dirty, ks.unreplaced = false, 0
 		count++
 		key := systemRow(sysCounters, ks.ns.id, ks.number)
-		if row := ks.encodeCounters(); row == nil || ks.ns.purgedNow() {
+		if row := ks.encodeCounters(); row == nil || ks.ns.isPurged() {
 			b = appendDelete(b, key)
 		} else {
 			b = appendRecord(b, byte(pebble.InternalKeyKindSet), key, row)

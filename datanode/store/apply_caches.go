@@ -60,9 +60,9 @@ func (s *Store) observe(payload []byte, index uint64) error {
 		case !good:
 		case k.ns == 0:
 			if k.kind == sysCopy && set {
-				s.applyCopy(k, value)
+				s.applyCopyState(k, value)
 			}
-			s.observeSystem(k, value, set)
+			s.observeSystemRow(k, value, set)
 		case k.kind == kindKey || k.kind == kindMember:
 			hash, member := xxhash.Sum64(key), k.kind == kindMember
 			if ns == nil || ns.id != k.ns {
@@ -76,7 +76,7 @@ func (s *Store) observe(payload []byte, index uint64) error {
 				ns.derived.Store(nil)
 			}
 		default:
-			s.observeOther(&k, key, set)
+			s.observeUncachedRow(&k, key, set)
 		}
 	}
 }
@@ -117,7 +117,7 @@ func (s *Store) updateCaches(rows []cachedRow) {
 // updateRowCache writes a row to the row cache, and reports whether the cache knew that the row already existed.
 func (s *Store) updateRowCache(n rowcache.ID, r *cachedRow) (was bool) {
 	switch {
-	case r.ns.Copy().Phase == placement.Incoming: // A move's rows would evict those that other tenants use.
+	case r.ns.CopyState().Phase == placement.Incoming: // A move's rows would evict those that other tenants use.
 		s.rowCache.Drop(n)
 		return false
 	case r.element:
@@ -138,9 +138,9 @@ func (s *Store) updateRowCache(n rowcache.ID, r *cachedRow) (was bool) {
 	return s.rowCache.Update(n, r.key, r.value, m, kind)
 }
 
-// observeOther updates the in-memory state for a tenant's row that the row cache doesn't hold, such as a sorted set's
+// observeUncachedRow updates the in-memory state for a tenant's row that the row cache doesn't hold, such as a sorted set's
 // score, a stream entry or a row of the expiry index.
-func (s *Store) observeOther(k *rowKey, key []byte, set bool) {
+func (s *Store) observeUncachedRow(k *rowKey, key []byte, set bool) {
 	switch {
 	case isSub(k.kind):
 		if set {
@@ -152,15 +152,15 @@ func (s *Store) observeOther(k *rowKey, key []byte, set bool) {
 			s.ranks.rowChanged(SubTime, key, set)
 		}
 	case k.kind == kindGarbage && set:
-		s.Namespace(k.ns).keyspace(k.ks).garbageCursor.lower(k.rest)
+		s.Namespace(k.ns).keyspace(k.ks).garbageCursor.rewindTo(k.rest)
 	case k.kind == kindExpiry && set && len(k.rest) >= 8:
 		ks := s.Namespace(k.ns).keyspace(k.ks)
-		ks.expiryCursor.lower(k.rest)
+		ks.expiryCursor.rewindTo(k.rest)
 		ks.scheduleSweep(int64(binary.BigEndian.Uint64(k.rest)))
 	}
 }
 
-func (s *Store) observeSystem(k rowKey, value []byte, set bool) {
+func (s *Store) observeSystemRow(k rowKey, value []byte, set bool) {
 	ns, rest, ok := decodeNumber(k.rest)
 	if !ok {
 		return
@@ -172,7 +172,7 @@ func (s *Store) observeSystem(k rowKey, value []byte, set bool) {
 	n, _, ok := decodeNumber(rest)
 	switch {
 	case k.kind == sysCopy && set:
-		s.Namespace(ns).observeCopy(value)
+		s.Namespace(ns).observeCopyState(value)
 	case k.kind == sysPurged && set:
 		s.Namespace(ns).purged.Store(true)
 		s.queuePurge(ns)

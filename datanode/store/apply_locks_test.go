@@ -136,7 +136,7 @@ func TestLongReadsOfAReplica(t *testing.T) {
 	}{
 		"the keys that are written":  {func() { set(t, primary, 7, "k", "other") }, []string{"k"}},
 		"a database that is emptied": {func() { write(t, primary, 7, func(tx *store.Tx) { tx.FlushDB(tx.DB(0)) }) }, nil},
-		"functions":                  {func() { write(t, primary, 7, func(tx *store.Tx) { tx.Put(tx.Functions(), []byte("f"), str("1")) }) }, nil},
+		"functions":                  {func() { write(t, primary, 7, func(tx *store.Tx) { tx.Put(tx.FunctionsDB(), []byte("f"), str("1")) }) }, nil},
 	} {
 		var shown atomic.Bool
 		done := make(chan struct{})

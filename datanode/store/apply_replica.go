@@ -22,7 +22,7 @@ func (s *Store) Append(rec []byte) error {
 	if r := s.Role(); r != Replica {
 		return fmt.Errorf("append a primary's entry: %w", errNotReplica)
 	}
-	if err := s.Lost(); err != nil {
+	if err := s.CheckFilesPresent(); err != nil {
 		return err
 	}
 	if !s.disk.reserve(len(rec)) {
@@ -76,7 +76,7 @@ func (s *Store) Append(rec []byte) error {
 func (s *Store) ApplyTo(ctx context.Context, r *replog.Reader, index uint64) error {
 	s.replica.mu.Lock()
 	defer s.replica.mu.Unlock()
-	if err := s.log.NoteShown(index); errors.Is(err, replog.ErrFull) {
+	if err := s.log.RecordCommitted(index); errors.Is(err, replog.ErrFull) {
 		// While Open replays the log (s.life.ctx is nil), failing to record index is harmless. It was read from the
 		// log's own files, so the next Open will find it again.
 		if s.life.ctx != nil {
@@ -157,6 +157,6 @@ func (s *Store) applyNext(r *replog.Reader) error {
 	}
 	top := s.buffers.pinActive()
 	defer top.Release()
-	e.Payload = append(top.Room(len(e.Payload)), e.Payload...) // Copy the payload, because r reuses its buffer.
+	e.Payload = append(top.Alloc(len(e.Payload)), e.Payload...) // Copy the payload, because r reuses its buffer.
 	return s.apply(e, e.Payload, top)
 }

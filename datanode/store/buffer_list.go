@@ -71,7 +71,7 @@ func (b *bufferList) pinAll() *writeBuffers {
 // pinActive pins and returns the write buffer that new entries go to. The caller must call Release.
 func (b *bufferList) pinActive() *writeBuffer {
 	for {
-		if top := b.load()[0]; top.Hold() {
+		if top := b.load()[0]; top.Retain() {
 			return top
 		}
 	}
@@ -83,7 +83,7 @@ func (b *bufferList) hasRoom() bool { return len(b.load()) <= 1+sealedMax }
 // pin pins all buffers in the list. If one of them was already freed, it pins none and returns false.
 func (l writeBuffers) pin() bool {
 	for i, b := range l {
-		if !b.Hold() {
+		if !b.Retain() {
 			l[:i].unpin()
 			return false
 		}
@@ -97,8 +97,8 @@ func (l writeBuffers) unpin() {
 	}
 }
 
-// flushes returns the number of buffers that had been flushed and removed from the list when this list was current.
-func (l writeBuffers) flushes() uint64 { return l[len(l)-1].number }
+// flushCount returns the number of buffers that had been flushed and removed from the list when this list was current.
+func (l writeBuffers) flushCount() uint64 { return l[len(l)-1].number }
 
 // get looks a row up in the buffers, newest first. If known is false, no buffer has written or deleted the row, and the
 // caller must read Pebble.

@@ -65,7 +65,7 @@ func TestScanReportsReadError(t *testing.T) {
 		var tx store.Tx
 		s.Namespace(tenant).Begin(&tx, store.TxOptions{Hashes: []uint64{store.HashKey(0, []byte("k"))}})
 		defer tx.End()
-		for k := range tx.Subs(tx.DB(0), []byte("k"), 1, store.SubGroup, store.Bounds{}) {
+		for k := range tx.SubRows(tx.DB(0), []byte("k"), 1, store.SubGroup, store.Bounds{}) {
 			return string(k), nil
 		}
 		return "", nil

@@ -30,7 +30,7 @@ func TestReadersHoldTheirBuffers(t *testing.T) {
 	value := func(i int) string { return strings.Repeat(fmt.Sprint(i, " "), 300) }
 	begin := func(s *store.Store, tx *store.Tx) { s.Namespace(tenant).Begin(tx, store.TxOptions{}) }
 	walk := func(tx *store.Tx, i int) (value []byte) {
-		for _, v := range tx.Subs(tx.DB(0), []byte("c"), 1, store.SubEntry, store.Bounds{From: entryName(i)}) {
+		for _, v := range tx.SubRows(tx.DB(0), []byte("c"), 1, store.SubEntry, store.Bounds{From: entryName(i)}) {
 			return bytes.Clone(v)
 		}
 		return nil
@@ -40,7 +40,7 @@ func TestReadersHoldTheirBuffers(t *testing.T) {
 		return v
 	}
 	still := func(s *store.Store, tx *store.Tx) {
-		if err := s.Namespace(tenant).Still(tx); err != nil {
+		if err := s.Namespace(tenant).BeginSnapshot(tx); err != nil {
 			panic(err)
 		}
 	}

@@ -64,7 +64,7 @@ func (s *Store) checkpoint(ctx context.Context, dir string, c *Checkpoint, flush
 	if err := flush(ctx); err != nil {
 		return err
 	}
-	c.Pin.Move(c.From.Index)
+	c.Pin.Advance(c.From.Index)
 	return s.db.Checkpoint(dir)
 }
 
@@ -135,7 +135,7 @@ func (s *Store) CopyLog(ctx context.Context, dir string, from Applied, index uin
 	if err := o.FS.MkdirAll(o.Dir, 0o755); err != nil {
 		return fmt.Errorf("copy the log: %w", err)
 	}
-	sum, err := s.log.Sum(from.Index) // A restore uses this checksum to check that an archived log continues the copy.
+	sum, err := s.log.EntryChecksum(from.Index) // A restore uses this checksum to check that an archived log continues the copy.
 	if err != nil {
 		return fmt.Errorf("copy the log: %w", err)
 	}

@@ -99,7 +99,7 @@ func BenchmarkColdMembers(b *testing.B) {
 						return
 					}
 					left := n
-					for range tx.Subs(tx.DB(0), []byte("hash"), version, store.SubMember, store.Bounds{From: first}) {
+					for range tx.SubRows(tx.DB(0), []byte("hash"), version, store.SubMember, store.Bounds{From: first}) {
 						if left--; left == 0 {
 							break
 						}

@@ -50,7 +50,7 @@ const (
 //     transaction holds the locks of its keys until its commit returns, so no two members write the same row.
 //   - Every waiting transaction is woken, even after a panic. If a failure leaves the outcome unknown, all members of
 //     the group get ErrMaybe, and the process exits.
-//   - The leader does nothing slow, because all tenants wait for it. The fsync happens later, without locks (Settled).
+//   - The leader does nothing slow, because all tenants wait for it. The fsync happens later, without locks (WaitDurable).
 //     Large transactions wait for the disk and for flushes before they join the queue (commit_admission.go), and commit
 //     the sub rows of large values in earlier entries (tx_spill.go).
 //   - A role change or Close sets a field under the mutex and then waits until there is no leader. After that, no
@@ -61,7 +61,7 @@ type committer struct {
 	mu          sync.Mutex
 	idle        sync.Cond     // Signaled when the last group has finished and busy becomes false.
 	role        atomic.Int32  // The Role. It is written under mu.
-	roleChanged chan struct{} // Closed when the role changes. It is nil until Duty asks for it.
+	roleChanged chan struct{} // Closed when the role changes. It is nil until WatchRole asks for it.
 	epoch       uint64
 	queue       []*Tx
 	spare       []*Tx
@@ -132,7 +132,7 @@ func (s *Store) Writable() error {
 	if err := s.health.check(); err != nil {
 		return err
 	}
-	if !s.IsSettled(0, Async) {
+	if !s.IsDurable(0, Async) {
 		return ErrPrimaryUnconfirmed
 	}
 	return s.committer.checkPrimary()
@@ -142,7 +142,7 @@ func (s *Store) commit(tx *Tx) error {
 	if len(tx.entry.records) > MaxTxBytes {
 		return fmt.Errorf("%w: %d bytes, the bound is %d", ErrTooLarge, len(tx.entry.records), MaxTxBytes)
 	}
-	if err := tx.checkCopy(); err != nil {
+	if err := tx.checkCopyWritable(); err != nil {
 		return err
 	}
 	if s.dirs.lost.Load() != nil {
@@ -156,7 +156,7 @@ func (s *Store) commit(tx *Tx) error {
 	}
 	// Refuse the write if the primary's lease isn't valid, or if it hasn't yet heard from enough replicas. Another node
 	// may be primary by now, and would never see the write.
-	if !s.IsSettled(0, Async) || s.Gathers(tx.durability) {
+	if !s.IsDurable(0, Async) || s.AwaitingReplicas(tx.durability) {
 		return ErrPrimaryUnconfirmed
 	}
 	if tx.queue.wake == nil {
@@ -251,7 +251,7 @@ func (c *committer) finishGroup(self *Tx, group []*Tx, err error, took time.Dura
 func (c *committer) takeGroup() []*Tx {
 	size, n := 0, 0
 	for _, tx := range c.queue {
-		if n > 0 && (size+len(tx.entry.records) > groupBytes || tx.entry.standsAlone() || c.queue[0].entry.standsAlone()) {
+		if n > 0 && (size+len(tx.entry.records) > groupBytes || tx.entry.needsOwnEntry() || c.queue[0].entry.needsOwnEntry()) {
 			break
 		}
 		size += len(tx.entry.records)
@@ -281,7 +281,7 @@ func (s *Store) writeGroup(group []*Tx, epoch uint64) (err error) {
 	st := s.applied.Load()
 	*e = replog.Entry{
 		Kind: group[0].entry.kind, Subject: group[0].entry.subject, Epoch: epoch, Index: st.Index + 1,
-		CommitIndex: s.log.CommittedOf(st.Index), TimeMS: group[0].clock, Versions: s.versions.Load(), Deltas: c.deltas[:0],
+		CommitIndex: s.log.CommitIndexAt(st.Index), TimeMS: group[0].clock, Versions: s.versions.Load(), Deltas: c.deltas[:0],
 	}
 	count, size, durable := uint32(0), entryMax, false
 	for _, tx := range group {
@@ -294,7 +294,7 @@ func (s *Store) writeGroup(group []*Tx, epoch uint64) (err error) {
 	c.deltas = e.Deltas
 	top := s.buffers.pinActive()
 	defer top.Release()
-	buf := replog.AppendHeader(top.Room(size+deltaMax*len(e.Deltas)), e)
+	buf := replog.AppendHeader(top.Alloc(size+deltaMax*len(e.Deltas)), e)
 	at := len(buf)
 	buf = append(buf, make([]byte, batchHeader)...)
 	binary.LittleEndian.PutUint32(buf[at+8:], count)

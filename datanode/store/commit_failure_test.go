@@ -40,7 +40,7 @@ func TestManySmallRows(t *testing.T) {
 		read(s, tenant, func(tx *store.Tx) {
 			r, ok := tx.Get(tx.DB(0), []byte(key))
 			n := 0
-			for name := range tx.Subs(tx.DB(0), []byte(key), r.Version, store.SubMember, store.Bounds{}) {
+			for name := range tx.SubRows(tx.DB(0), []byte(key), r.Version, store.SubMember, store.Bounds{}) {
 				if want := fmt.Sprintf("%s%04d", key, n); string(name) != want {
 					t.Errorf("sub row %d of %s is %q, want %q", n, key, name, want)
 					return

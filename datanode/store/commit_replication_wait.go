@@ -32,13 +32,13 @@ type commitWaiters struct {
 	inherited atomic.Uint64
 }
 
-// KeptBy sets the CommitWaiter that replies wait for, with immediate effect.
-func (s *Store) KeptBy(k CommitWaiter) { s.waiter.current.Store(&k) }
+// SetCommitWaiter sets the CommitWaiter that replies wait for, with immediate effect.
+func (s *Store) SetCommitWaiter(k CommitWaiter) { s.waiter.current.Store(&k) }
 
-// KeptNextBy sets the CommitWaiter that takes effect when the store next becomes a primary, in BeginEpoch or Resume.
+// SetNextCommitWaiter sets the CommitWaiter that takes effect when the store next becomes a primary, in BeginEpoch or Resume.
 // Installing the waiter earlier could deadlock. Both methods wait for the running transactions, and the new waiter
 // would make these transactions wait for the node to become primary.
-func (s *Store) KeptNextBy(k CommitWaiter) { s.waiter.next.Store(&k) }
+func (s *Store) SetNextCommitWaiter(k CommitWaiter) { s.waiter.next.Store(&k) }
 
 // beginLeading installs the CommitWaiter of a new primary. inherited is the index of the last entry that the log had
 // before the promotion. The store doesn't know which keys the earlier entries changed, so every read at the level
@@ -53,9 +53,9 @@ func (s *Store) beginLeading(inherited uint64) {
 	s.waiter.inherited.Store(inherited)
 }
 
-// IsSettled reports whether the log entry at index has reached durability level d and the node may reply, so that
+// IsDurable reports whether the log entry at index has reached durability level d and the node may reply, so that
 // Settled wouldn't block.
-func (s *Store) IsSettled(index uint64, d Durability) bool {
+func (s *Store) IsDurable(index uint64, d Durability) bool {
 	level := d &^ Seen
 	if index != 0 && (level == Local || level == Durable) && s.log.State().SyncedIndex < index {
 		return false
@@ -70,16 +70,16 @@ func (s *Store) IsSettled(index uint64, d Durability) bool {
 	return (*k).Kept(index, d)
 }
 
-// Takes reports whether enough replicas for a write at durability level d are reachable, or are expected to be soon. It
+// HasWriteQuorum reports whether enough replicas for a write at durability level d are reachable, or are expected to be soon. It
 // is always true for levels that need no replicas.
-func (s *Store) Takes(d Durability) bool {
+func (s *Store) HasWriteQuorum(d Durability) bool {
 	now, soon := s.waiter.quorumReachable(d)
 	return now || soon
 }
 
-// Gathers reports whether a new primary is still waiting to hear from the replicas that a write at durability level d
+// AwaitingReplicas reports whether a new primary is still waiting to hear from the replicas that a write at durability level d
 // needs. During that time Commit returns ErrPrimaryUnconfirmed.
-func (s *Store) Gathers(d Durability) bool {
+func (s *Store) AwaitingReplicas(d Durability) bool {
 	now, soon := s.waiter.quorumReachable(d)
 	return soon && !now
 }
@@ -95,13 +95,13 @@ func (w *commitWaiters) quorumReachable(d Durability) (now, soon bool) {
 	return (*k).Takes()
 }
 
-// Promise sets the durability level of the namespace's writes to d. revision is the revision of the cluster metadata
+// SetDurability sets the durability level of the namespace's writes to d. revision is the revision of the cluster metadata
 // that d comes from. A call with an older revision than before is ignored.
 //
 // At levels below Replicated, the store doesn't track which entry last wrote each key. So when the level rises to
 // Replicated or above, all later reads wait for the replication of the last entry applied at that time. A concurrent
 // write isn't missed: either it is already applied, or recordReplicatedWrite sees the new level.
-func (n *Namespace) Promise(d Durability, revision uint64) {
+func (n *Namespace) SetDurability(d Durability, revision uint64) {
 	if Durability(n.durabilityPublished.Load()) == d {
 		return
 	}
@@ -159,38 +159,38 @@ func storeMax(v *atomic.Uint64, to uint64) {
 	}
 }
 
-// Await waits until a transaction that was committed as Async has reached durability level d. Work that needs the
-// transaction's locks must be done between Commit and Await, because Await releases the locks and the memory before it
+// WaitDurable waits until a transaction that was committed as Async has reached durability level d. Work that needs the
+// transaction's locks must be done between Commit and WaitDurable, because WaitDurable releases the locks and the memory before it
 // blocks. Otherwise a hot key would be limited to one write per fsync, and the memory of large values would keep other
 // transactions waiting.
 //
 // Other transactions may read and overwrite the data before it is durable. That is safe because there is only one log:
 // if this entry is lost, all later entries are lost too.
-func (tx *Tx) Await(d Durability) error {
+func (tx *Tx) WaitDurable(d Durability) error {
 	if d == Later {
 		return nil
 	}
 	index := uint64(0)
 	if d != Async {
-		index = tx.RestsOn()
+		index = tx.DependencyIndex()
 	}
 	if tx.index == 0 {
 		d |= Seen
 	}
-	if tx.store.IsSettled(index, d) {
+	if tx.store.IsDurable(index, d) {
 		return nil
 	}
 	tx.release()
-	return tx.store.Settled(index, d)
+	return tx.store.WaitDurable(index, d)
 }
 
-// RestsOn returns the index of the log entry that must be durable before the client gets the result of this committed
+// DependencyIndex returns the index of the log entry that must be durable before the client gets the result of this committed
 // transaction, or 0 if there is no such entry. It is:
 //
 //   - the entry that the transaction wrote, if any;
 //   - otherwise, at the level Replicated or above, the last write that the transaction may have read;
 //   - otherwise, for a write transaction that changed nothing, the last applied entry.
-func (tx *Tx) RestsOn() uint64 {
+func (tx *Tx) DependencyIndex() uint64 {
 	switch {
 	case tx.index != 0:
 		return tx.index

@@ -54,10 +54,10 @@ func isDamage(err error) bool {
 		oserror.IsNotExist(err) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
 }
 
-// NoteDamage checks whether err means that stored data is corrupt. If so, the store rejects writes until it is
+// RecordIfCorruption checks whether err means that stored data is corrupt. If so, the store rejects writes until it is
 // reopened, because a write could depend on a read of corrupt data. Reads of intact data continue, since this store may
 // hold the only copy. A replica also keeps applying entries.
-func (s *Store) NoteDamage(err error) {
+func (s *Store) RecordIfCorruption(err error) {
 	if !isDamage(err) || s.checkDirs() != nil || !s.health.damage.CompareAndSwap(nil, &err) {
 		return
 	}
@@ -80,14 +80,14 @@ func (s *Store) LogUnreadable(ctx context.Context, index uint64, why error) {
 	if err != nil {
 		return
 	}
-	dropped, err := s.log.Forget(index, floor)
+	dropped, err := s.log.DropThrough(index, floor)
 	switch {
 	case dropped:
 		s.opts.Logger.Error("dropped an unreadable part of the log; its entries are already flushed, and replicas that need them will do a full sync",
 			"up_to_index", index, "err", errors.Join(why, err))
 	// Report damage only if the entry is still in the log. A concurrent call may have dropped it already.
 	case err == nil && index >= s.log.State().First:
-		s.NoteDamage(why)
+		s.RecordIfCorruption(why)
 	}
 }
 
@@ -112,5 +112,5 @@ func (s *Store) onCorruption(i pebble.DataCorruptionInfo) {
 		}
 		s.opts.Logger.Error("a file of rows is damaged", args...)
 	}
-	s.NoteDamage(fmt.Errorf("%w: %s: %w", ErrDamage, i.Path, i.Details))
+	s.RecordIfCorruption(fmt.Errorf("%w: %s: %w", ErrDamage, i.Path, i.Details))
 }

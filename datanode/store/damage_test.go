@@ -241,7 +241,7 @@ func (h *corruptor) read(o store.Options, must int, what string) (refused error)
 					if !errors.Is(err, store.ErrDamage) {
 						h.t.Fatalf("%s: %s can't be read, which is not called damage: %v", what, key, err)
 					}
-					s.NoteDamage(err)
+					s.RecordIfCorruption(err)
 					refused = err
 					continue
 				}
@@ -288,7 +288,7 @@ func readKey(s *store.Store, ns uint64, db int, key string) (v value, err error)
 	v = value{data: string(r.Data), expire: ends(&r), version: r.Version}
 	if r.Spread {
 		v.fields = make(map[string]string)
-		for f, x := range tx.Subs(tx.DB(db), []byte(key), r.Version, store.SubMember, store.Bounds{}) {
+		for f, x := range tx.SubRows(tx.DB(db), []byte(key), r.Version, store.SubMember, store.Bounds{}) {
 			v.fields[string(f)] = string(x)
 		}
 	}
@@ -420,7 +420,7 @@ func TestPurgeBesideDamage(t *testing.T) {
 			if err := s.PurgeNamespace(8, 0); err != nil {
 				t.Fatal(err)
 			}
-			for deadline := time.Now().Add(time.Minute); s.Damaged() == nil && len(s.Purged()) == 0; time.Sleep(time.Millisecond) {
+			for deadline := time.Now().Add(time.Minute); s.Damaged() == nil && len(s.PurgedNamespaces()) == 0; time.Sleep(time.Millisecond) {
 				if time.Now().After(deadline) {
 					t.Fatal("the purge's space is not looked at")
 				}

@@ -1,6 +1,12 @@
 package store
 
-import "github.com/atolldb/atoll/datanode/replog"
+import (
+	"iter"
+
+	"github.com/atolldb/atoll/datanode/internal/evict"
+	"github.com/atolldb/atoll/datanode/replog"
+	"github.com/atolldb/atoll/internal/placement"
+)
 
 // Deprecated: Use CommitWaiter.
 //
@@ -83,8 +89,8 @@ var ErrHeld = ErrImporting
 // Deprecated: Rows bypass the memtables, so the result is small and doesn't depend on the write buffer.
 func MemTablesBytes(int) int64 { return 2 * memTableBytes }
 
-// Deprecated: Use Settled with the durability Local.
-func (s *Store) SyncTo(index uint64) error { return s.Settled(index, Local) }
+// Deprecated: Use WaitDurable with the durability Local.
+func (s *Store) SyncTo(index uint64) error { return s.WaitDurable(index, Local) }
 
 // Dragging returns false.
 //
@@ -95,3 +101,243 @@ func (tx *Tx) Dragging() bool { return false }
 //
 // Deprecated: Scans don't get slower as a transaction's write set grows.
 func (tx *Tx) DragsAfter(int) bool { return false }
+
+// Deprecated: Use SetCommitWaiter.
+func (s *Store) KeptBy(k CommitWaiter) { s.SetCommitWaiter(k) }
+
+// Deprecated: Use SetNextCommitWaiter.
+func (s *Store) KeptNextBy(k CommitWaiter) { s.SetNextCommitWaiter(k) }
+
+// Deprecated: Use HasWriteQuorum.
+func (s *Store) Takes(d Durability) bool { return s.HasWriteQuorum(d) }
+
+// Deprecated: Use AwaitingReplicas.
+func (s *Store) Gathers(d Durability) bool { return s.AwaitingReplicas(d) }
+
+// Deprecated: Use CheckFilesPresent.
+func (s *Store) Lost() error { return s.CheckFilesPresent() }
+
+// Deprecated: Use NewStage.
+func (s *Store) Stage(namespace, versions, revision uint64) *Stage {
+	return s.NewStage(namespace, versions, revision)
+}
+
+// Deprecated: Use EachChange.
+func (s *Store) Edits(e *replog.Entry, yield func(Edit) bool) error { return s.EachChange(e, yield) }
+
+// Deprecated: Use WaitDurable.
+func (s *Store) Settled(index uint64, d Durability) error { return s.WaitDurable(index, d) }
+
+// Deprecated: Use IsDurable.
+func (s *Store) IsSettled(index uint64, d Durability) bool { return s.IsDurable(index, d) }
+
+// Deprecated: Use SetCopyState.
+func (s *Store) SetCopy(namespace, revision uint64, from, to placement.Copy) error {
+	return s.SetCopyState(namespace, revision, from, to)
+}
+
+// Deprecated: Use CopyState.
+func (s *Store) Copy(namespace uint64) placement.Copy { return s.CopyState(namespace) }
+
+// Deprecated: Use MovedNamespaces.
+func (s *Store) Copies() (ids []uint64) { return s.MovedNamespaces() }
+
+// Deprecated: Use ImportingNamespaces.
+func (s *Store) Importing() []uint64 { return s.ImportingNamespaces() }
+
+// Deprecated: Use PurgedNamespaces.
+func (s *Store) Purged() []uint64 { return s.PurgedNamespaces() }
+
+// Deprecated: Use NewChecksumSnapshot.
+func (s *Store) Look(namespace uint64, at func(index uint64) bool) (*ChecksumSnapshot, error) {
+	return s.NewChecksumSnapshot(namespace, at)
+}
+
+// Deprecated: Use HasPendingTransition.
+func (s *Store) Awaited() bool { return s.HasPendingTransition() }
+
+// Deprecated: Use WatchRole.
+func (s *Store) Duty() (Role, <-chan struct{}) { return s.WatchRole() }
+
+// Deprecated: Use TotalCounters.
+func (s *Store) Total() Counters { return s.TotalCounters() }
+
+// Deprecated: Use WatchCounts.
+func (s *Store) Watches(namespace uint64) (sessions, keys int) { return s.WatchCounts(namespace) }
+
+// Deprecated: Use RecordIfCorruption.
+func (s *Store) NoteDamage(err error) { s.RecordIfCorruption(err) }
+
+// Deprecated: Use SetDurability.
+func (n *Namespace) Promise(d Durability, revision uint64) { n.SetDurability(d, revision) }
+
+// Deprecated: Use DetachedFlushes.
+func (n *Namespace) Aside() []DetachedFlush { return n.DetachedFlushes() }
+
+// Deprecated: Use CopyState.
+func (n *Namespace) Copy() placement.Copy { return n.CopyState() }
+
+// Deprecated: Use FunctionIndex.
+func (n *Namespace) Derived() any { return n.FunctionIndex() }
+
+// Deprecated: Use IsImporting.
+func (n *Namespace) Held() bool { return n.IsImporting() }
+
+// Deprecated: Use SetEvictionTracker.
+func (n *Namespace) Track(t *evict.Tracker) { n.SetEvictionTracker(t) }
+
+// Deprecated: Use BeginSnapshot.
+func (n *Namespace) Still(tx *Tx) error { return n.BeginSnapshot(tx) }
+
+// Deprecated: Use DependencyIndex.
+func (tx *Tx) RestsOn() uint64 { return tx.DependencyIndex() }
+
+// Deprecated: Use DetachedFlushes.
+func (tx *Tx) Aside() []DetachedFlush { return tx.DetachedFlushes() }
+
+// Deprecated: Use AttachKeyspaces.
+func (tx *Tx) Adopt(list []DetachedDatabase) error { return tx.AttachKeyspaces(list) }
+
+// Deprecated: Use AttachStage.
+func (tx *Tx) AdoptStage(g *Stage) error { return tx.AttachStage(g) }
+
+// Deprecated: Use CanUseListPages.
+func (tx *Tx) Paged(db DB, key []byte) bool { return tx.CanUseListPages(db, key) }
+
+// Deprecated: Use EachListElement.
+func (tx *Tx) Elements(db DB, key []byte, version, from uint64, n int64, fn func(value []byte) bool) {
+	tx.EachListElement(db, key, version, from, n, fn)
+}
+
+// Deprecated: Use CopyError.
+func (tx *Tx) Refused() error { return tx.CopyError() }
+
+// Deprecated: Use FunctionsDB.
+func (tx *Tx) Functions() DB { return tx.FunctionsDB() }
+
+// Deprecated: Use FunctionIndex.
+func (tx *Tx) Derived() any { return tx.FunctionIndex() }
+
+// Deprecated: Use SetFunctionIndex.
+func (tx *Tx) Derive(v any) { tx.SetFunctionIndex(v) }
+
+// Deprecated: Use MarkImport.
+func (tx *Tx) Imports(still bool) { tx.MarkImport(still) }
+
+// Deprecated: Use ExpirySuspended.
+func (tx *Tx) Still() bool { return tx.ExpirySuspended() }
+
+// Deprecated: Use LockFreeSignal.
+func (tx *Tx) Freed() <-chan struct{} { return tx.LockFreeSignal() }
+
+// Deprecated: Use HoldsExclusive.
+func (tx *Tx) Locks(hash uint64) bool { return tx.HoldsExclusive(hash) }
+
+// Deprecated: Use HoldsLock.
+func (tx *Tx) Holds(hash uint64) bool { return tx.HoldsLock(hash) }
+
+// Deprecated: Use BlocksKey.
+func (tx *Tx) Bars(hash uint64, write bool) bool { return tx.BlocksKey(hash, write) }
+
+// Deprecated: Use ShouldEndSoon.
+func (tx *Tx) Awaited() bool { return tx.ShouldEndSoon() }
+
+// Deprecated: Use IsExclusive.
+func (tx *Tx) Alone() bool { return tx.IsExclusive() }
+
+// Deprecated: Use AllowGrowth.
+func (tx *Tx) Adds() { tx.AllowGrowth() }
+
+// Deprecated: Use StartTime.
+func (tx *Tx) Clock() int64 { return tx.StartTime() }
+
+// Deprecated: Use SetEvictionTracker.
+func (tx *Tx) Track(t *evict.Tracker) { tx.SetEvictionTracker(t) }
+
+// Deprecated: Use ChargeBuffer.
+func (tx *Tx) Hold(n int) { tx.ChargeBuffer(n) }
+
+// Deprecated: Use ChargeWorking.
+func (tx *Tx) Use(n int) { tx.ChargeWorking(n) }
+
+// Deprecated: Use ChargeUntilEnd.
+func (tx *Tx) Keep(n int) { tx.ChargeUntilEnd(n) }
+
+// Deprecated: Use AddSize.
+func (tx *Tx) Count(n int) { tx.AddSize(n) }
+
+// Deprecated: Use RetainedBytes.
+func (tx *Tx) Held() int { return tx.RetainedBytes() }
+
+// Deprecated: Use QueuePrefetch.
+func (tx *Tx) Expect(db DB, key []byte) { tx.QueuePrefetch(db, key) }
+
+// Deprecated: Use QueueMemberPrefetch.
+func (tx *Tx) ExpectMember(db DB, key []byte, version uint64, name []byte) {
+	tx.QueueMemberPrefetch(db, key, version, name)
+}
+
+// Deprecated: Use Prefetch.
+func (tx *Tx) Gather() { tx.Prefetch() }
+
+// Deprecated: Use CountExpiredFields.
+func (tx *Tx) FieldsEnded(n int) { tx.CountExpiredFields(n) }
+
+// Deprecated: Use ReleaseWorking.
+func (tx *Tx) Release(n int) { tx.ReleaseWorking(n) }
+
+// Deprecated: Use SubRows.
+func (tx *Tx) Subs(db DB, key []byte, version uint64, s Sub, b Bounds) iter.Seq2[[]byte, []byte] {
+	return tx.SubRows(db, key, version, s, b)
+}
+
+// Deprecated: Use StoreClosing.
+func (tx *Tx) Over() bool { return tx.StoreClosing() }
+
+// Deprecated: Use SnapshotDependency.
+func (tx *Tx) Shown() (index uint64, d Durability) { return tx.SnapshotDependency() }
+
+// Deprecated: Use SnapshotCounters.
+func (tx *Tx) Then(db int) Counters { return tx.SnapshotCounters(db) }
+
+// Deprecated: Use SnapshotKeys.
+func (tx *Tx) Visit(db DB) iter.Seq2[[]byte, Row] { return tx.SnapshotKeys(db) }
+
+// Deprecated: Use FreeReadRows.
+func (tx *Tx) Forget() { tx.FreeReadRows() }
+
+// Deprecated: Use ReleaseBudget.
+func (tx *Tx) Rest() { tx.ReleaseBudget() }
+
+// Deprecated: Use PutMemberNoCopy.
+func (tx *Tx) LendMember(db DB, key []byte, version uint64, name, value []byte) {
+	tx.PutMemberNoCopy(db, key, version, name, value)
+}
+
+// Deprecated: Use MemberSize.
+func (tx *Tx) SizeMember(db DB, key []byte, version uint64, name []byte) (int, bool) {
+	return tx.MemberSize(db, key, version, name)
+}
+
+// Deprecated: Use WaitDurable.
+func (tx *Tx) Await(d Durability) error { return tx.WaitDurable(d) }
+
+// Deprecated: Use NextRowBatch.
+func (x *Export) Rows() (batch []byte, err error) { return x.NextRowBatch() }
+
+// Deprecated: Use NextLogBatch.
+func (x *Export) Log() ([]byte, error) { return x.NextLogBatch() }
+
+// Deprecated: Use RowCount.
+func (p *Preload) Rows() int { return p.RowCount() }
+
+// Deprecated: Use AddKey.
+func (p *Preload) Key(db int, key []byte, metaOnly bool) { p.AddKey(db, key, metaOnly) }
+
+// Deprecated: Use AddMember.
+func (p *Preload) Member(db int, key []byte, version uint64, name []byte, metaOnly bool) {
+	p.AddMember(db, key, version, name, metaOnly)
+}
+
+// Deprecated: Use CountBelow.
+func (r *Ranks) Below(name []byte) int64 { return r.CountBelow(name) }

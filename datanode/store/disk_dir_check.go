@@ -51,7 +51,7 @@ func (d *dirCheck) close() error {
 	return err
 }
 
-// checkDirs checks that the store's directories and log files are still in place. The method Store.Lost returns the
+// checkDirs checks that the store's directories and log files are still in place. The method Store.CheckFilesPresent returns the
 // latest result. A process can keep writing to unlinked files, but the writes that it acknowledged would vanish when it
 // exits. If a directory was moved away and is moved back, the store accepts writes again.
 func (s *Store) checkDirs() error {
@@ -65,7 +65,7 @@ func (s *Store) checkDirs() error {
 		}
 	}
 	if err == nil {
-		err = s.log.Missing()
+		err = s.log.CheckFileExists()
 	}
 	if err == nil {
 		if s.dirs.lost.Swap(nil) != nil {
@@ -101,9 +101,9 @@ func sameFile(a, b vfs.FileInfo) bool {
 	return !ok || !both || x.Dev == y.Dev && x.Ino == y.Ino
 }
 
-// Lost returns an ErrLost that names the file or directory that was removed or replaced while the store is open, or nil
+// CheckFilesPresent returns an ErrLost that names the file or directory that was removed or replaced while the store is open, or nil
 // if all are in place. The store rejects writes while the result isn't nil.
-func (s *Store) Lost() error {
+func (s *Store) CheckFilesPresent() error {
 	if err := s.dirs.lost.Load(); err != nil {
 		return *err
 	}

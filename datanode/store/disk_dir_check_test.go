@@ -56,7 +56,7 @@ func TestLostDirectory(t *testing.T) {
 			if err := put(s, tenant, "k", []byte("w")); !errors.Is(err, store.ErrLost) {
 				t.Errorf("a write: %v", err)
 			}
-			if err := s.Lost(); err == nil || !strings.Contains(err.Error(), named) {
+			if err := s.CheckFilesPresent(); err == nil || !strings.Contains(err.Error(), named) {
 				t.Errorf("lost: %v, want %q", err, named)
 			}
 			if got := dump(s, tenant, 0); len(got) != 1 {

@@ -52,11 +52,11 @@ func (s *Store) trimLogBeforeReplay() error {
 	if err != nil || s.lsm.offline || s.log == nil || u.AvailBytes >= lowSpaceFactor*s.opts.ReserveBytes {
 		return nil
 	}
-	s.log.SetFree(u.AvailBytes, true)
+	s.log.SetFreeBytes(u.AvailBytes, true)
 	// Without a record of how far Pebble's MANIFEST is fsynced, keep the segments. Recovery would need them if the end
 	// of the MANIFEST were lost.
 	if s.recordManifestSync() != nil {
 		return nil
 	}
-	return s.log.Retire(s.flusher.position.Load().Index)
+	return s.log.ApplyRetention(s.flusher.position.Load().Index)
 }

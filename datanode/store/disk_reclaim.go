@@ -127,7 +127,7 @@ func (s *Store) reclaim(ctx context.Context) error {
 	known := s.flusher.position.Load().Index
 	ranges = slices.DeleteFunc(ranges, func(r *removal) bool { return r.index > known })
 	for _, r := range ranges {
-		if err := s.compactEdges(ctx, r); err != nil {
+		if err := s.compactDeletedRange(ctx, r); err != nil {
 			return err
 		}
 	}
@@ -167,9 +167,9 @@ func (s *Store) estimateDiskUsage(r *removal) (uint64, error) {
 	return size, nil
 }
 
-// compactEdges compacts a deleted range, which rewrites the sstables that hold both deleted and live rows. It skips a
+// compactDeletedRange compacts a deleted range, which rewrites the sstables that hold both deleted and live rows. It skips a
 // range that takes less disk space than one write buffer.
-func (s *Store) compactEdges(ctx context.Context, r *removal) error {
+func (s *Store) compactDeletedRange(ctx context.Context, r *removal) error {
 	size, err := s.estimateDiskUsage(r)
 	if err != nil || size < uint64(s.opts.WriteBufferBytes) {
 		return err

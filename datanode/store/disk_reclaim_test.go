@@ -73,7 +73,7 @@ func TestCacheOfOrderedKeysGivesSpaceBack(t *testing.T) {
 	o := storetest.Options(t, vfs.NewMem(), "data")
 	o.WriteBufferBytes = 256 << 10
 	s := storetest.OpenWith(t, o)
-	s.Namespace(tenant).Track(evict.NewPool(1<<20).NewTracker(evict.Policy{Order: evict.LRU}, 1, 0))
+	s.Namespace(tenant).SetEvictionTracker(evict.NewPool(1<<20).NewTracker(evict.Policy{Order: evict.LRU}, 1, 0))
 	for i := range live * turnovers {
 		write(t, s, tenant, func(tx *store.Tx) { tx.Delete(tx.DB(0), name(i)) })
 		write(t, s, tenant, func(tx *store.Tx) { tx.Put(tx.DB(0), name(i+live), str(noise(rng, valueBytes))) })
@@ -144,7 +144,7 @@ func TestKeyspaceCompactionDoesNotDelayPurges(t *testing.T) {
 	if err := s.PurgeNamespace(otherTenant, 0); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the purge", func() bool { return len(s.Purged()) == 1 })
+	eventually(t, "the purge", func() bool { return len(s.PurgedNamespaces()) == 1 })
 }
 
 func removeKeys(tx *store.Tx, keys int, name func(int) []byte) {

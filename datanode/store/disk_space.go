@@ -49,9 +49,9 @@ func (s *Store) checkSpace() {
 		if low && s.Role() == Primary {
 			s.expireDetachedForSpace(int64(lowSpaceFactor*s.opts.ReserveBytes - u.AvailBytes))
 		}
-		s.log.SetFree(u.AvailBytes, low)
+		s.log.SetFreeBytes(u.AvailBytes, low)
 	}
-	// Count the log segments that retireLog is about to delete as free, unless space is so low that the deletion might
+	// Count the log segments that applyLogRetention is about to delete as free, unless space is so low that the deletion might
 	// come too late.
 	if full && u.AvailBytes >= s.opts.ReserveBytes/lowSpaceFactor {
 		full = u.AvailBytes+s.log.DroppableBytes(s.flusher.position.Load().Index) < s.opts.ReserveBytes

@@ -19,13 +19,13 @@ type Evictor struct {
 	tracker *evict.Tracker
 	cursor  keyCursor
 	epoch   uint64 // The epoch of the last eviction.
-	// lockFreed is Tx.Freed of the last Begin that failed. Until it is closed, Evict skips locked victims.
+	// lockFreed is Tx.LockFreeSignal of the last Begin that failed. Until it is closed, Evict skips locked victims.
 	lockFreed <-chan struct{}
 	// missScore rises by missWeight for each victim that the row cache lacks, and falls by one for each victim.
 	missScore atomic.Int64
 }
 
-// NewEvictor returns an Evictor for the tracker that was passed to Track.
+// NewEvictor returns an Evictor for the tracker that was passed to SetEvictionTracker.
 func (n *Namespace) NewEvictor(t *evict.Tracker) *Evictor {
 	return &Evictor{tracker: t, cursor: keyCursor{ns: n, tracker: t, policy: t.Policy()}}
 }
@@ -83,20 +83,20 @@ func (e *Evictor) Evict(sc *EvictScratch, goal Counters) (freed Counters, err er
 	n := e.cursor.ns
 	now := n.Counters()
 	keys := e.Candidates(now)
-	if err := n.Copy().Writable(); err != nil {
+	if err := n.CopyState().CheckWritable(); err != nil {
 		return freed, err
 	}
 	switch {
-	case n.Held():
+	case n.IsImporting():
 		return freed, ErrImporting
 	case keys <= 0:
 		return freed, ErrNoVictim
-	case !n.gateFree():
+	case !n.exclusiveLockFree():
 		return freed, ErrLocked
 	}
 	if epoch := n.store.Applied().Epoch; epoch != e.epoch { // Another primary may have written keys in the meantime.
 		e.epoch = epoch
-		e.tracker.ForgetNames()
+		e.tracker.InvalidateQueue()
 	}
 	mean := max(now.Bytes/max(now.Keys, 1), 1)
 	want := min(max(goal.Keys, (goal.Bytes+mean-1)/mean, 1), evictKeysMax)
@@ -110,7 +110,7 @@ func (e *Evictor) Evict(sc *EvictScratch, goal Counters) (freed Counters, err er
 	e.cursor.waits = sc.Waits
 	defer func() {
 		e.cursor.waits = nil
-		e.tracker.Settle(&sc.victims, keys, err == nil)
+		e.tracker.EndSelection(&sc.victims, keys, err == nil)
 	}()
 	defer n.store.recoverBackground(&err)
 	if e.tracker.Select(&sc.victims, &e.cursor, int(want), keys); len(sc.victims.List) == 0 {
@@ -143,7 +143,7 @@ func (n *Namespace) unlockedVictims(victims []evict.Victim) []evict.Victim {
 }
 
 // stillLocked reports whether the lock on which a Begin has given up is still held. freed points to that transaction's
-// Tx.Freed, or to nil.
+// Tx.LockFreeSignal, or to nil.
 func stillLocked(freed *<-chan struct{}) bool {
 	select {
 	case <-*freed:
@@ -161,15 +161,15 @@ func (e *Evictor) deleteVictims(sc *EvictScratch, victims []evict.Victim, goal C
 		sc.hashes = append(sc.hashes, HashKey(victims[i].DB, victims[i].Name))
 	}
 	if !n.Begin(tx, TxOptions{Write: true, Hashes: sc.hashes, Revision: sc.Revision, Frees: true, Gathered: true, Waits: sc.Waits}) {
-		e.lockFreed = tx.Freed()
+		e.lockFreed = tx.LockFreeSignal()
 		return freed, ErrLocked
 	}
 	defer tx.End()
 	tx.access.evicts = true
 	for i := range victims {
-		tx.Expect(tx.DB(victims[i].DB), victims[i].Name)
+		tx.QueuePrefetch(tx.DB(victims[i].DB), victims[i].Name)
 	}
-	tx.gatherMetadata()
+	tx.prefetchMetadata()
 	deleted := &sc.deleted
 	for db := range deleted {
 		deleted[db] = deleted[db][:0]
@@ -179,7 +179,7 @@ func (e *Evictor) deleteVictims(sc *EvictScratch, victims []evict.Victim, goal C
 		v := &victims[i]
 		db := tx.DB(v.DB)
 		p, read := tx.peekOrRead(db, v.Name)
-		if v.Gone = !p.exists || !e.tracker.Evictable(p.expires()); v.Gone || !e.tracker.Unused(v) {
+		if v.Gone = !p.exists || !e.tracker.Evictable(p.expires()); v.Gone || !e.tracker.UnusedSinceSelect(v) {
 			continue
 		}
 		if freed.add(p.old, 1); read {
@@ -310,14 +310,14 @@ func (c *keyCursor) nextToExpire(yield func(evict.Key) bool) {
 func (c *keyCursor) byExpiry(db DB, yield func(ms int64, k evict.Key) bool) {
 	db.ks.expiryScan.Lock()
 	defer db.ks.expiryScan.Unlock()
-	from := db.ks.expiryCursor.take()
-	defer func() { db.ks.expiryCursor.putBack(from) }()
+	from := db.ks.expiryCursor.beginPass()
+	defer func() { db.ks.expiryCursor.endPass(from) }()
 	empty := true
 	for name := range c.rows(db.ks, kindExpiry, from) {
 		if empty {
 			from, empty = bytes.Clone(name), false
 		}
-		if k, ok := c.key(db, name[expiryBytes:]); ok && !c.tracker.Spares(k.Hash) && !yield(int64(binary.BigEndian.Uint64(name)), k) {
+		if k, ok := c.key(db, name[expiryBytes:]); ok && !c.tracker.UsedRecently(k.Hash) && !yield(int64(binary.BigEndian.Uint64(name)), k) {
 			return
 		}
 	}

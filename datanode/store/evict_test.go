@@ -65,7 +65,7 @@ const cacheKeys, cacheBatch = 300, 100
 func churnCache(t *testing.T, s *store.Store, policy evict.Policy, rounds int, afterRound func()) {
 	n := s.Namespace(1)
 	tracker := evict.NewPool(1<<20).NewTracker(policy, cacheKeys, 0)
-	n.Track(tracker)
+	n.SetEvictionTracker(tracker)
 	evictor, tx, sc := n.NewEvictor(tracker), new(store.Tx), new(store.EvictScratch)
 	defer s.Enter().Leave()
 	for round := range rounds {
@@ -138,7 +138,7 @@ func TestEvictorInMemory(t *testing.T) {
 			write(s, tt.uncached)
 
 			n, tracker := s.Namespace(1), evict.NewPool(1<<20).NewTracker(evict.Policy{Order: evict.LRU}, keys, 0)
-			n.Track(tracker)
+			n.SetEvictionTracker(tracker)
 			evictor, checked := n.NewEvictor(tracker), 0
 			defer s.Enter().Leave()
 			for n.Counters().Keys > 0 {
@@ -164,7 +164,7 @@ func TestEvictWaitsOnceForScript(t *testing.T) {
 	s := storetest.OpenWith(t, storetest.Options(t, vfs.NewMem(), "data"))
 	n, tx, key := s.Namespace(1), new(store.Tx), []byte("k")
 	tracker := evict.NewPool(1<<20).NewTracker(evict.Policy{Order: evict.LRU}, 1, 0)
-	n.Track(tracker)
+	n.SetEvictionTracker(tracker)
 	defer s.Enter().Leave()
 	n.Begin(tx, store.TxOptions{Write: true, Exclusive: true})
 	tx.Put(tx.DB(0), key, store.Row{Type: store.TypeString, Data: key})
@@ -196,7 +196,7 @@ func TestEvictSkipsLockedVictims(t *testing.T) {
 	s := storetest.OpenWith(t, storetest.Options(t, vfs.NewMem(), "data"))
 	n, tx := s.Namespace(1), new(store.Tx)
 	tracker := evict.NewPool(1<<20).NewTracker(evict.Policy{Order: evict.TTL, Volatile: true}, 10, 0)
-	n.Track(tracker)
+	n.SetEvictionTracker(tracker)
 	defer s.Enter().Leave()
 	n.Begin(tx, store.TxOptions{Write: true, Exclusive: true})
 	for i := range byte(10) {

@@ -41,8 +41,8 @@ func (s *Store) EndWorkers() {
 	s.life.workers.Wait()
 }
 
-// GateFree exports gateFree.
-func (n *Namespace) GateFree() bool { return n.gateFree() }
+// GateFree exports exclusiveLockFree.
+func (n *Namespace) GateFree() bool { return n.exclusiveLockFree() }
 
 // HeavyTxMax exports heavyTxMax.
 func HeavyTxMax() int { return heavyTxMax() }
@@ -148,7 +148,7 @@ func (a *audit) add(k rowKey, value []byte) error {
 		if r.NextMS != 0 {
 			a.timed++
 		}
-		if ms := r.due(); ms != 0 {
+		if ms := r.nextExpiry(); ms != 0 {
 			a.expiry[string(k.rest)] = ms
 		}
 		if r.Spread {
@@ -379,7 +379,7 @@ func (s *Store) Written() (disk, written uint64) {
 func (s *Store) FlushBuffers(ctx context.Context) error { return s.flushAll(ctx) }
 
 // RetireLog deletes old log segments, which the store otherwise does every second.
-func (s *Store) RetireLog() error { return s.retireLog() }
+func (s *Store) RetireLog() error { return s.applyLogRetention() }
 
 // WorthFlush reports whether the rows that were deleted one by one justify a flush.
 func (s *Store) WorthFlush() (bool, error) { return s.worthFlush(nil) }
@@ -405,7 +405,7 @@ func (s *Store) Newest() (held func() bool) {
 func (s *Store) NewestReleased() (released func() bool) {
 	top := s.buffers.load()[0]
 	return func() bool {
-		held := top.Hold()
+		held := top.Retain()
 		if held {
 			top.Release()
 		}

@@ -207,7 +207,7 @@ func (l *faultRun) flush() {
 	floor, err := l.s.Flush(l.t.Context())
 	l.expect("flush", err)
 	if err == nil {
-		l.expect("retire", l.s.Log().Retire(floor))
+		l.expect("retire", l.s.Log().ApplyRetention(floor))
 	}
 }
 
@@ -228,7 +228,7 @@ func (l *faultRun) purge() {
 	id := l.w.ops[len(l.w.ops)-1].purge
 	eventually(l.t, "the namespace to be purged", func() bool {
 		happened, _ := l.fault.failed()
-		return happened || slices.Contains(l.s.Purged(), id)
+		return happened || slices.Contains(l.s.PurgedNamespaces(), id)
 	})
 }
 

@@ -131,7 +131,7 @@ func (p *powerCutRun) step() {
 	if p.rng.IntN(40) == 0 {
 		floor, err := p.w.s.Flush(p.t.Context())
 		if err == nil {
-			err = p.w.s.Log().Retire(floor)
+			err = p.w.s.Log().ApplyRetention(floor)
 		}
 		if err != nil {
 			p.t.Fatal(err)

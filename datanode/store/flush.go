@@ -152,7 +152,7 @@ func (s *Store) flushBuffer(ctx context.Context, l *writeBuffer) error {
 		if s.backgroundError(err); !again {
 			continue
 		}
-		if err := s.lsm.fs.wait(ctx); err != nil {
+		if err := s.lsm.fs.backOff(ctx); err != nil {
 			return err
 		}
 	}
@@ -163,7 +163,7 @@ func (s *Store) flushBuffer(ctx context.Context, l *writeBuffer) error {
 // then.
 func (s *Store) recordFlushIndex(ctx context.Context, index uint64) error {
 	for {
-		err := s.log.NoteShown(index)
+		err := s.log.RecordCommitted(index)
 		if !errors.Is(err, replog.ErrFull) {
 			return err
 		}

@@ -28,7 +28,7 @@ func putEntries(tx *store.Tx, from, to, step int) {
 
 func entries(s *store.Store, ns uint64) (list []int) {
 	read(s, ns, func(tx *store.Tx) {
-		for name := range tx.Subs(tx.DB(0), []byte("c"), 1, store.SubEntry, store.Bounds{}) {
+		for name := range tx.SubRows(tx.DB(0), []byte("c"), 1, store.SubEntry, store.Bounds{}) {
 			list = append(list, int(binary.BigEndian.Uint64(name)))
 		}
 	})

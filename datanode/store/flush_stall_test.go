@@ -189,7 +189,7 @@ func TestIdleRetention(t *testing.T) {
 	}
 	floor, err := s.Flush(t.Context())
 	if err == nil {
-		err = s.Log().Retire(floor)
+		err = s.Log().ApplyRetention(floor)
 	}
 	if st := s.Log().State(); err != nil || st.First != 1 {
 		t.Fatalf("entries were dropped under the pin: %+v, %v", st, err)

@@ -62,7 +62,7 @@ type Row struct {
 	Data     []byte // The value if Spread isn't set. Otherwise the metadata of a stream or a Bloom filter.
 	Version  uint64 // If Spread: the version in the keys of the sub rows.
 	Count    uint64 // If Spread: the number of members.
-	Bytes    uint64 // If Spread: the sum of SubSize over all sub rows, or for a Bloom filter DenseBytes (see Reserved).
+	Bytes    uint64 // If Spread: the sum of SubSize over all sub rows, or for a Bloom filter DenseBytes (see CountsFullSize).
 	Head     uint64 // Lists, if Spread: the index of the first element.
 	Length   uint64 // Byte arrays, if Spread: the length in bytes.
 	Piece    uint8  // Byte arrays, if Spread: each sub row holds up to 1<<Piece bytes.
@@ -108,7 +108,7 @@ func appendRow(b []byte, r *Row) []byte {
 		b = binary.BigEndian.AppendUint64(b, uint64(r.ExpireMS))
 	}
 	if r.NextMS != 0 {
-		b = r.appendTimes(b)
+		b = r.appendFieldExpiries(b)
 	}
 	if !r.Spread {
 		return append(b, r.Data...)
@@ -133,7 +133,7 @@ func appendRow(b []byte, r *Row) []byte {
 	return b
 }
 
-func (r *Row) appendTimes(b []byte) []byte {
+func (r *Row) appendFieldExpiries(b []byte) []byte {
 	b = binary.BigEndian.AppendUint64(b, uint64(r.NextMS))
 	if r.LastMS == 0 {
 		return append(b, 0)
@@ -141,8 +141,8 @@ func (r *Row) appendTimes(b []byte) []byte {
 	return binary.AppendUvarint(b, uint64(r.LastMS-r.NextMS)+1)
 }
 
-// readTimes decodes the field expiry times written by appendTimes, and returns the remaining bytes.
-func (r *Row) readTimes(b []byte) ([]byte, error) {
+// readFieldExpiries decodes the field expiry times written by appendFieldExpiries, and returns the remaining bytes.
+func (r *Row) readFieldExpiries(b []byte) ([]byte, error) {
 	if len(b) < 8 || r.Type != TypeHash {
 		return nil, fmt.Errorf("%w: key row of type %d without the times of its fields", ErrDamage, r.Type)
 	}
@@ -194,7 +194,7 @@ func (r *Row) decodeFlagged(v []byte) error {
 	}
 	if v[0]&tagTimed != 0 {
 		var err error
-		if b, err = r.readTimes(b); err != nil {
+		if b, err = r.readFieldExpiries(b); err != nil {
 			return err
 		}
 	}
@@ -274,9 +274,9 @@ func (r *Row) state(now int64) State {
 	return Live
 }
 
-// due returns the next time at which the key or one of its hash fields expires, or 0 for never. The expiry index lists
+// nextExpiry returns the next time at which the key or one of its hash fields expires, or 0 for never. The expiry index lists
 // the key under this time, so that the background deletion finds it.
-func (r *Row) due() int64 { return earliest(r.ExpireMS, r.NextMS) }
+func (r *Row) nextExpiry() int64 { return earliest(r.ExpireMS, r.NextMS) }
 
 // earliest returns the earlier of two times, where 0 means never.
 func earliest(a, b int64) int64 {
@@ -295,6 +295,8 @@ func (r *Row) DenseBytes() uint64 { return r.Length + (r.Length+1<<r.Piece-1)>>r
 // ReservedFormat is the format version of the cluster from which a Bloom filter may count pieces that aren't stored.
 const ReservedFormat = 4
 
-// Reserved reports whether the row is that of a spread Bloom filter that counts with its full size, although it stores a
+// CountsFullSize reports whether the row is that of a spread Bloom filter that counts with its full size, although it stores a
 // piece only once one of its bits is set. Setting bits then needs no further quota.
-func (r *Row) Reserved() bool { return r.Type == TypeBloom && r.Spread && r.Bytes == r.DenseBytes() }
+func (r *Row) CountsFullSize() bool {
+	return r.Type == TypeBloom && r.Spread && r.Bytes == r.DenseBytes()
+}

@@ -176,7 +176,7 @@ func (s *Store) buildFilter(ctx context.Context) error {
 	defer f.build.Unlock()
 	guess, grown := 2*f.lastMembers, f.nextCapacity()
 	for try := 1; ; try++ {
-		total := s.Total()
+		total := s.TotalCounters()
 		rows := max(2*total.Keys+guess, f.rowsMin)
 		members := filterBytes(rows) <= f.limit
 		if !members {

@@ -32,7 +32,7 @@ func (tx *Tx) releaseKeyspace(db DB) bool {
 	old := db.ks
 	for _, s := range [...]*rowSet{&tx.keys, &tx.others} {
 		tx.eachOwnRow(s, old.prefix, prefixEnd(old.prefix), writeindex.Written|writeindex.Deleted, func(p *txRow) {
-			s.changing(p)
+			s.markChanged(p)
 			*p = txRow{hash: p.hash, key: p.key, loaded: true, old: p.old}
 		})
 	}

@@ -18,9 +18,9 @@ import (
 // grace period. A detached keyspace keeps its counters, but they count towards no database and no quota. A keyspace
 // becomes detached in two ways:
 //
-//   - FLUSHDB and FLUSHALL detach the database's old keyspace for Options.FlushGrace. Adopt reattaches it.
+//   - FLUSHDB and FLUSHALL detach the database's old keyspace for Options.FlushGrace. AttachKeyspaces reattaches it.
 //   - A Stage fills a new keyspace with rows from elsewhere, such as a restore, in any number of log entries. The rows
-//     are invisible until Adopt maps the databases to their new keyspaces in a single entry. If the stage is abandoned
+//     are invisible until AttachKeyspaces maps the databases to their new keyspaces in a single entry. If the stage is abandoned
 //     because the process exits or the primary changes, the sweeper deletes it after the grace period.
 //
 // Restoring over existing data and undoing a FLUSHDB are therefore atomic even across a crash, and need no large log
@@ -118,7 +118,7 @@ func (n *Namespace) isMapped(ks *keyspace) bool {
 	return false
 }
 
-// DetachedFlush is the data that one FLUSHDB or FLUSHALL removed and that is still retained. Tx.Adopt can bring it
+// DetachedFlush is the data that one FLUSHDB or FLUSHALL removed and that is still retained. Tx.AttachKeyspaces can bring it
 // back.
 type DetachedFlush struct {
 	Flush     uint64 // Identifies the command. Later commands have higher numbers.
@@ -134,8 +134,8 @@ type DetachedDatabase struct {
 	ks *keyspace
 }
 
-// Aside lists the data that is retained after FLUSHDB and FLUSHALL commands in this namespace, newest first.
-func (n *Namespace) Aside() []DetachedFlush {
+// DetachedFlushes lists the data that is retained after FLUSHDB and FLUSHALL commands in this namespace, newest first.
+func (n *Namespace) DetachedFlushes() []DetachedFlush {
 	var list []DetachedFlush
 	for _, ks := range n.keyspaces() {
 		a := ks.detached.Load()
@@ -156,9 +156,9 @@ func (n *Namespace) Aside() []DetachedFlush {
 	return list
 }
 
-// Aside lists the data that is retained after FLUSHDB and FLUSHALL commands in the transaction's namespace, newest
+// DetachedFlushes lists the data that is retained after FLUSHDB and FLUSHALL commands in the transaction's namespace, newest
 // first.
-func (tx *Tx) Aside() []DetachedFlush { return tx.ns.Aside() }
+func (tx *Tx) DetachedFlushes() []DetachedFlush { return tx.ns.DetachedFlushes() }
 
 // detach retains the current contents of db for a grace period, so that the command that empties or replaces db can be
 // undone. It returns false if the contents should be deleted at once instead.
@@ -167,9 +167,9 @@ func (tx *Tx) detach(db DB) bool {
 	if tx.store.opts.FlushGrace != nil {
 		grace = tx.store.opts.FlushGrace()
 	}
-	// tx.Still means that an import from another server is running. Data that an import discards came from that server,
+	// tx.ExpirySuspended means that an import from another server is running. Data that an import discards came from that server,
 	// and needs no grace period.
-	if grace <= 0 || tx.Still() || db.ks.keys.Load() == 0 {
+	if grace <= 0 || tx.ExpirySuspended() || db.ks.keys.Load() == 0 {
 		return false
 	}
 	if tx.flushID == 0 {
@@ -224,7 +224,7 @@ func (n *Namespace) expireOldestDetached(most int) {
 	}
 	slices.SortFunc(list, byAge)
 	for _, ks := range list[:len(list)-most] {
-		ks.endGrace()
+		ks.endRetention()
 	}
 }
 
@@ -243,9 +243,9 @@ func (s *Store) detachedBytes() (bytes int64) {
 	return bytes
 }
 
-// endGrace stops retaining a keyspace that no database uses, so that it is deleted in the background now. The decision
+// endRetention stops retaining a keyspace that no database uses, so that it is deleted in the background now. The decision
 // is kept only in memory, so after a failover the new primary decides for itself.
-func (ks *keyspace) endGrace() {
+func (ks *keyspace) endRetention() {
 	ks.detachedUntilMS.Store(0)
 	ks.scheduleSweep(0)
 	ks.ns.store.sweeper.trigger()
@@ -280,17 +280,17 @@ func (s *Store) expireDetachedForSpace(lacking int64) {
 		}
 		s.disk.earlyExpiry.bytes.Add(size)
 		s.disk.earlyExpiry.at.Store(now)
-		ks.endGrace()
+		ks.endRetention()
 		s.opts.Logger.Warn("disk space is low; deleting data retained after FLUSHDB or FLUSHALL before its grace period ends", "namespace_id", ks.ns.id,
 			"database", a.db, "flushed_at", time.UnixMilli(a.since).UTC(), "bytes", size)
 	}
 }
 
-// Adopt replaces the contents of databases with retained data: the data that a FLUSHDB or FLUSHALL removed, or that a
-// restore has loaded. The replaced contents are retained in turn, so that Adopt can be undone. The transaction must
-// lock the whole namespace. If any data in list is no longer retained, Adopt changes nothing and returns
+// AttachKeyspaces replaces the contents of databases with retained data: the data that a FLUSHDB or FLUSHALL removed, or that a
+// restore has loaded. The replaced contents are retained in turn, so that AttachKeyspaces can be undone. The transaction must
+// lock the whole namespace. If any data in list is no longer retained, AttachKeyspaces changes nothing and returns
 // ErrNotDetached.
-func (tx *Tx) Adopt(list []DetachedDatabase) error {
+func (tx *Tx) AttachKeyspaces(list []DetachedDatabase) error {
 	tx.mustBeExclusive("Adopt")
 	for _, d := range list {
 		taken := slices.ContainsFunc(tx.remap, func(r remap) bool { return r.ks == d.ks })
@@ -319,13 +319,13 @@ func (tx *Tx) dropNow(ks *keyspace) {
 }
 
 // sweepDetached marks a retained keyspace, such as the data removed by a FLUSHDB, for deletion once its grace period
-// has ended. The mark is committed before any rows are deleted, so that Adopt can't bring back partly deleted data.
+// has ended. The mark is committed before any rows are deleted, so that AttachKeyspaces can't bring back partly deleted data.
 func (s *Store) sweepDetached(tx *Tx, ks *keyspace, now int64) (done int, next int64, err error) {
 	if until := ks.detachedUntilMS.Load(); until > now {
 		return 0, until, nil
 	}
 	return 1, now, s.sweepTx(tx, ks, func() {
-		// Check again under the lock, because Adopt may have given the keyspace back to a database.
+		// Check again under the lock, because AttachKeyspaces may have given the keyspace back to a database.
 		if ks.detached.Load() != nil && ks.detachedUntilMS.Load() <= now {
 			tx.dropNow(ks)
 		}

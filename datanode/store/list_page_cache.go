@@ -18,7 +18,7 @@ import (
 //
 // Pages are built by read-only transactions that hold the list's lock stripe, and only on the second cache miss since
 // the page last changed. The end of a busy queue is therefore always scanned, and evicts nothing from the cache.
-// Elements stops at the first missing page, so repeated reads of a new range build its pages one after another.
+// EachListElement stops at the first missing page, so repeated reads of a new range build its pages one after another.
 //
 // A page is encoded as the offset of its first element within the page (1 byte), followed by the length (varint) and
 // bytes of each element. An empty value records that the elements can't form a page.
@@ -41,17 +41,17 @@ func appendPageKey(dst, element []byte) []byte {
 	return append(dst, pageMark)
 }
 
-// Paged reports whether the transaction may read a list from pages, which are cached groups of consecutive elements.
+// CanUseListPages reports whether the transaction may read a list from pages, which are cached groups of consecutive elements.
 // The transaction must be read-only, hold the key's lock, and not read from a snapshot.
-func (tx *Tx) Paged(db DB, key []byte) bool {
-	return !tx.writes() && !tx.purged && tx.snapshot == nil && tx.Holds(HashKey(db.i, key))
+func (tx *Tx) CanUseListPages(db DB, key []byte) bool {
+	return !tx.writes() && !tx.purged && tx.snapshot == nil && tx.HoldsLock(HashKey(db.i, key))
 }
 
-// Elements calls fn for up to n elements of a list, starting at the index from, until fn returns false. It reads only
+// EachListElement calls fn for up to n elements of a list, starting at the index from, until fn returns false. It reads only
 // pages, which are cached groups of consecutive elements. It stops at the first page that isn't available, so the
 // caller must scan for any remaining elements. Each value is valid only during the call.
-func (tx *Tx) Elements(db DB, key []byte, version, from uint64, n int64, fn func(value []byte) bool) {
-	if !tx.Paged(db, key) {
+func (tx *Tx) EachListElement(db DB, key []byte, version, from uint64, n int64, fn func(value []byte) bool) {
+	if !tx.CanUseListPages(db, key) {
 		return
 	}
 	memory := arena.Arena{Buf: tx.page}
@@ -109,7 +109,7 @@ func (tx *Tx) pageOf(db DB, key []byte, version, index uint64, into *arena.Arena
 func (tx *Tx) appendPage(page []byte, db DB, key []byte, version, first uint64) []byte {
 	b := Bounds{From: binary.BigEndian.AppendUint64(nil, first), To: binary.BigEndian.AppendUint64(nil, first+PageElements)}
 	var next byte
-	for name, value := range tx.Subs(db, key, version, SubMember, b) {
+	for name, value := range tx.SubRows(db, key, version, SubMember, b) {
 		if len(name) != headSize || len(page)+len(value) > pageBytes {
 			return page[:0]
 		}

@@ -68,7 +68,7 @@ func (l *pagedList) paged(s *store.Store, r store.TxOptions, from, n int) (got [
 	var tx store.Tx
 	s.Namespace(tenant).Begin(&tx, r)
 	defer tx.End()
-	tx.Elements(tx.DB(0), []byte("list"), 1, l.head+uint64(from), int64(n), func(value []byte) bool {
+	tx.EachListElement(tx.DB(0), []byte("list"), 1, l.head+uint64(from), int64(n), func(value []byte) bool {
 		got = append(got, string(value))
 		return true
 	})

@@ -34,14 +34,14 @@ func (e *Edit) Hash() uint64 {
 	return xxhash.Sum64(append(append(b, byte(e.DB)), e.Key...))
 }
 
-// Edits calls yield for each key or database that a log entry has changed, until yield returns false. A key may be
+// EachChange calls yield for each key or database that a log entry has changed, until yield returns false. A key may be
 // reported more than once, and its bytes alias the entry.
 //
 // The deletion of an expired key is not reported, because no client requested it, and the key expires in the same way
 // on every node. Keys of a database that a later entry has emptied aren't reported either, because that later entry
 // reports the whole database. The entries of a move have no edits, because no client of this group made them. So the
 // edits are a namespace's whole history only while it stays in this group.
-func (s *Store) Edits(e *replog.Entry, yield func(Edit) bool) error {
+func (s *Store) EachChange(e *replog.Entry, yield func(Edit) bool) error {
 	if e.Kind != replog.KindData || e.Subject != 0 || len(e.Payload) <= batchHeader {
 		return nil
 	}
@@ -58,7 +58,7 @@ func (s *Store) Edits(e *replog.Entry, yield func(Edit) bool) error {
 		if !good || kind == pebble.InternalKeyKindRangeDelete {
 			continue
 		}
-		c, edited := s.editOf(k, kind == pebble.InternalKeyKindSet)
+		c, edited := s.changeOf(k, kind == pebble.InternalKeyKindSet)
 		if !edited || expired[string(key)] && kind != pebble.InternalKeyKindSet {
 			continue
 		}
@@ -87,10 +87,10 @@ func CopySetBy(e *replog.Entry) (c placement.Copy, ok bool, err error) {
 	}
 }
 
-// editOf returns the change to a key or database that a row in a log entry stands for, if any. set tells a write from a
+// changeOf returns the change to a key or database that a row in a log entry stands for, if any. set tells a write from a
 // deletion. The deletion of a part of a large value, such as a hash field, is ignored. If a command deleted that part,
 // the key's main row changes too. If the background cleanup deleted it, the key hasn't changed.
-func (s *Store) editOf(k rowKey, set bool) (c Edit, ok bool) {
+func (s *Store) changeOf(k rowKey, set bool) (c Edit, ok bool) {
 	switch {
 	case k.ns == 0 && k.kind == sysMapping && set:
 		ns, rest, _ := decodeNumber(k.rest)

@@ -13,18 +13,18 @@ import (
 // spaceCheckTime is the interval between checks for free disk space and for log segments that can be deleted.
 const spaceCheckTime = time.Second
 
-// logRetention is what retireLog remembers between two calls.
+// logRetention is what applyLogRetention remembers between two calls.
 type logRetention struct {
 	safeIndex   atomic.Uint64 // Recovery no longer needs the entries up to this index.
 	lastApplied uint64        // The applied index at the previous call, to detect an idle store.
 }
 
-// retireLoop periodically deletes old log segments. It is separate from syncLoop, so that deleting files never delays
+// logRetentionLoop periodically deletes old log segments. It is separate from syncLoop, so that deleting files never delays
 // an fsync.
-func (s *Store) retireLoop(ctx context.Context) {
+func (s *Store) logRetentionLoop(ctx context.Context) {
 	failing := false
 	for range retry.Ticks(ctx, spaceCheckTime) {
-		err := s.retireLog()
+		err := s.applyLogRetention()
 		if err != nil && ctx.Err() == nil && !failing {
 			s.opts.Logger.Error("drop old log segments; retrying", "err", err)
 		}
@@ -32,12 +32,12 @@ func (s *Store) retireLoop(ctx context.Context) {
 	}
 }
 
-// retireLog deletes the log segments that are past their retention and that recovery no longer needs. Recovery needs a
+// applyLogRetention deletes the log segments that are past their retention and that recovery no longer needs. Recovery needs a
 // segment until its entries are flushed to Pebble and the fsynced size of Pebble's MANIFEST is recorded. Recording that
-// size may need disk space, so retireLog first deletes the segments that an earlier call has found to be unneeded.
-func (s *Store) retireLog() error {
+// size may need disk space, so applyLogRetention first deletes the segments that an earlier call has found to be unneeded.
+func (s *Store) applyLogRetention() error {
 	if s.log.Droppable(s.retention.safeIndex.Load()) {
-		if err := s.log.Retire(s.retention.safeIndex.Load()); err != nil {
+		if err := s.log.ApplyRetention(s.retention.safeIndex.Load()); err != nil {
 			return err
 		}
 	}
@@ -56,7 +56,7 @@ func (s *Store) retireLog() error {
 		return err
 	}
 	s.retention.safeIndex.Store(floor)
-	return s.log.Retire(floor)
+	return s.log.ApplyRetention(floor)
 }
 
 // Flush writes all applied entries to Pebble, and records how far Pebble's MANIFEST is fsynced. After that, recovery no

@@ -37,13 +37,13 @@ func (s *Store) syncLoop(ctx context.Context) {
 func (s *Store) syncLog() bool {
 	err := s.log.Sync()
 	if err == nil {
-		err = s.log.SyncShown()
+		err = s.log.SyncCommitted()
 	}
 	if err != nil {
 		_ = s.fatal(err)
 		return false
 	}
-	if s.log.Uncache(s.applied.Load().Index, s.opts.Yield) {
+	if s.log.EvictFromPageCache(s.applied.Load().Index, s.opts.Yield) {
 		s.syncSoon()
 	}
 	return true
@@ -61,16 +61,16 @@ func (s *Store) SyncLog() error {
 	return s.log.Sync()
 }
 
-// Settled blocks until the log entry at index has reached durability level d. Index 0 stands for no entry. Every reply
+// WaitDurable blocks until the log entry at index has reached durability level d. Index 0 stands for no entry. Every reply
 // that waits for durability waits here, including that of WAITAOF. Callers that arrive during an fsync share the next
 // fsync, and entries continue to be appended and applied in the meantime. A failed fsync leaves the outcome unknown and
 // ends the process.
 //
-// On the primary of a replication group, Settled also waits until the node holds a valid lease. If the lease can't be
-// confirmed, another node may be primary by now, and Settled returns ErrMaybe.
+// On the primary of a replication group, WaitDurable also waits until the node holds a valid lease. If the lease can't be
+// confirmed, another node may be primary by now, and WaitDurable returns ErrMaybe.
 //
 // The caller doesn't have to keep the store open, because Close fsyncs the log.
-func (s *Store) Settled(index uint64, d Durability) error {
+func (s *Store) WaitDurable(index uint64, d Durability) error {
 	level := d &^ Seen
 	if index != 0 && (level == Local || level == Durable) {
 		if err := s.log.SyncTo(index); err != nil {

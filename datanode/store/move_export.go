@@ -18,7 +18,7 @@ const (
 	// exportRowsBytes is the same for a range of rows. Reading or writing a batch delays other tenants' commands, so it
 	// should take about as long as one of those.
 	exportRowsBytes = 16 << 10
-	// exportScanBytes limits the log that one call of Export.Log reads, which may all belong to other namespaces.
+	// exportScanBytes limits the log that one call of Export.NextLogBatch reads, which may all belong to other namespaces.
 	exportScanBytes = 1 << 20
 )
 
@@ -29,7 +29,7 @@ const (
 // long as the copy takes, which may be hours, and the log of all that time has to be retained too.
 //
 // So only the counters and the system rows are read as of one log entry. They form the first batch. Each later batch is
-// either the next range of rows as they are at that moment (Rows), or the next part of the log after that entry (Log).
+// either the next range of rows as they are at that moment (NextRowBatch), or the next part of the log after that entry (NextLogBatch).
 // The caller may mix the two as it likes. A range of rows is never older than the log that was sent before it, and
 // entries contain rows, not commands. So once all ranges and the whole log have been written, every row has the value
 // of the last entry that changed it, or the value that it had all along. The counters are exact, because they are the
@@ -103,8 +103,8 @@ func (x *Export) encodeBatch() []byte {
 	return batch
 }
 
-// Rows returns a batch with the next range of rows, or nil if all rows have been returned.
-func (x *Export) Rows() (batch []byte, err error) {
+// NextRowBatch returns a batch with the next range of rows, or nil if all rows have been returned.
+func (x *Export) NextRowBatch() (batch []byte, err error) {
 	if x.nextRow == nil {
 		return nil, nil
 	}
@@ -136,9 +136,9 @@ func (x *Export) Reached(index uint64) bool {
 // Backlog returns the number of applied log entries, of all namespaces, that the export hasn't read yet.
 func (x *Export) Backlog() uint64 { return x.ns.store.applied.Load().Index - x.index }
 
-// Log returns a batch with the namespace's next changes in the applied part of the log. The batch is nil if the part
-// that Log has read has none. The error wraps replog.ErrGone if the log has grown beyond what a pin retains.
-func (x *Export) Log() ([]byte, error) {
+// NextLogBatch returns a batch with the namespace's next changes in the applied part of the log. The batch is nil if the part
+// that NextLogBatch has read has none. The error wraps replog.ErrGone if the log has grown beyond what a pin retains.
+func (x *Export) NextLogBatch() ([]byte, error) {
 	s := x.ns.store
 	work, last := yieldBudget{yield: s.opts.Yield}, s.applied.Load().Index
 	for read := 0; !x.Reached(last) && len(x.batch.records) < ExportBatchBytes && read < exportScanBytes; {
@@ -153,7 +153,7 @@ func (x *Export) Log() ([]byte, error) {
 		read += size
 		work.add(size)
 	}
-	x.pin.Move(x.index)
+	x.pin.Advance(x.index)
 	if x.batch.count == 0 && len(x.batch.deltas) == 0 {
 		return nil, nil
 	}

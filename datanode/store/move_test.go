@@ -36,7 +36,7 @@ func (m *storeMove) must(err error) {
 
 func (m *storeMove) set(s *store.Store, c placement.Copy) {
 	m.t.Helper()
-	m.must(s.SetCopy(tenant, m.id, s.Copy(tenant), c))
+	m.must(s.SetCopyState(tenant, m.id, s.CopyState(tenant), c))
 }
 
 // write writes a batch, and reports whether there was one.
@@ -57,14 +57,14 @@ func (m *storeMove) begin() {
 }
 
 func (m *storeMove) rows() {
-	for m.write(m.export.Rows()) {
+	for m.write(m.export.NextRowBatch()) {
 	}
 }
 
 func (m *storeMove) seal() {
-	m.set(m.from, placement.Copy{Move: m.from.Copy(tenant).Move, SealedBy: m.id})
+	m.set(m.from, placement.Copy{Move: m.from.CopyState(tenant).Move, SealedBy: m.id})
 	for last := m.from.Applied().Index; !m.export.Reached(last); {
-		m.write(m.export.Log())
+		m.write(m.export.NextLogBatch())
 	}
 	m.must(m.to.SyncBatches(tenant, m.id))
 }
@@ -134,7 +134,7 @@ func TestMoveUnderWrites(t *testing.T) {
 			if err := w.guard(w.write); err != nil {
 				t.Fatal(err)
 			}
-			for _, f := range w.s.Namespace(tenant).Aside() { // The model doesn't follow the filled databases.
+			for _, f := range w.s.Namespace(tenant).DetachedFlushes() { // The model doesn't follow the filled databases.
 				w.live.detached[flushed{modelDB{tenant, 5}, f.Flush}] = map[string]value{}
 				w.live.detached[flushed{modelDB{tenant, 6}, f.Flush}] = map[string]value{}
 			}
@@ -149,9 +149,9 @@ func TestMoveUnderWrites(t *testing.T) {
 		churn()
 		churn()
 		m.begin()
-		for churn(); m.write(m.export.Rows()); churn() {
+		for churn(); m.write(m.export.NextRowBatch()); churn() {
 			if rng.IntN(2) == 0 {
-				m.write(m.export.Log())
+				m.write(m.export.NextLogBatch())
 			}
 		}
 		m.seal()
@@ -169,7 +169,7 @@ func TestMoveUnderWrites(t *testing.T) {
 		catchUpTo(t, s, replicas[i])
 		sameRows(t, s, replicas[i])
 		wantState(t, replicas[i], stateOf(t, s))
-		if got, want := replicas[i].Copy(tenant), s.Copy(tenant); got != want {
+		if got, want := replicas[i].CopyState(tenant), s.CopyState(tenant); got != want {
 			t.Errorf("the replica's copy is %+v, want %+v", got, want)
 		}
 	}
@@ -197,7 +197,7 @@ func TestMoveDuringSpill(t *testing.T) {
 	m.begin()
 	copied := 0
 	m.must(putLarge(m.from, "large", 1000, func() {
-		m.write(m.export.Log())
+		m.write(m.export.NextLogBatch())
 		m.rows()
 		m.to.Sweep(t.Context(), new(store.Tx))
 		copied++
@@ -275,7 +275,7 @@ func TestCopyRefusesTransactions(t *testing.T) {
 		put := func(a *placement.Admission) error {
 			var tx store.Tx
 			if !s.Namespace(tenant).Begin(&tx, store.TxOptions{Exclusive: true, Admission: a}) {
-				return tx.Refused()
+				return tx.CopyError()
 			}
 			defer tx.End()
 			tx.Put(tx.DB(0), []byte("k"), str("v"))
@@ -287,11 +287,11 @@ func TestCopyRefusesTransactions(t *testing.T) {
 		if err := put(nil); !errors.Is(err, c.other) {
 			t.Errorf("%s, without an admission: %v, want %v", c.name, err, c.other)
 		}
-		if err := s.SetCopy(tenant, 12, placement.Copy{}, placement.Copy{Move: 12}); !errors.Is(err, store.ErrCopyChanged) {
+		if err := s.SetCopyState(tenant, 12, placement.Copy{}, placement.Copy{Move: 12}); !errors.Is(err, store.ErrCopyChanged) {
 			t.Errorf("%s, a change of an outdated state: %v", c.name, err)
 		}
-		if err := s.PurgeNamespace(tenant, 12); err != nil || len(s.Copies()) > 0 {
-			t.Errorf("%s, purge: %v, copies %v", c.name, err, s.Copies())
+		if err := s.PurgeNamespace(tenant, 12); err != nil || len(s.MovedNamespaces()) > 0 {
+			t.Errorf("%s, purge: %v, copies %v", c.name, err, s.MovedNamespaces())
 		}
 	}
 }
@@ -315,9 +315,9 @@ func TestWriteBatchStaysInItsMove(t *testing.T) {
 	m := &storeMove{t: t, id: 10, from: storetest.Open(t), to: storetest.Open(t)}
 	write(t, m.from, tenant, func(tx *store.Tx) { tx.Put(tx.DB(0), []byte("k"), str("v")) })
 	m.begin()
-	batch, err := m.export.Rows()
+	batch, err := m.export.NextRowBatch()
 	m.must(err)
-	m.must(m.to.SetCopy(tenant+1, 10, placement.Copy{}, placement.Copy{Phase: placement.Incoming, Move: 10}))
+	m.must(m.to.SetCopyState(tenant+1, 10, placement.Copy{}, placement.Copy{Phase: placement.Incoming, Move: 10}))
 	before := m.to.Applied().Index
 	for name, err := range map[string]error{
 		"another namespace": m.to.WriteBatch(tenant+1, 10, batch),
@@ -336,7 +336,7 @@ func TestWriteBatchStaysInItsMove(t *testing.T) {
 	m.must(err)
 	var e replog.Entry
 	m.must(e.Decode(body))
-	m.must(m.to.Edits(&e, func(edit store.Edit) bool {
+	m.must(m.to.EachChange(&e, func(edit store.Edit) bool {
 		t.Errorf("edit %+v", edit)
 		return true
 	}))
@@ -353,7 +353,7 @@ func TestMovePowerCutAtEachStep(t *testing.T) {
 	m.must(m.from.SyncLog())
 	want := stateOf(t, m.from)
 	halfway := func() {
-		m.write(m.export.Rows())
+		m.write(m.export.NextRowBatch())
 		_, err := m.to.Flush(t.Context())
 		m.must(err)
 	}
@@ -366,9 +366,9 @@ func TestMovePowerCutAtEachStep(t *testing.T) {
 			}
 			s, err := store.Open(o)
 			m.must(err)
-			c := s.Copy(tenant)
-			if c != live.Copy(tenant) {
-				t.Errorf("step %d, store %d: the copy is %+v, want %+v", step, i, c, live.Copy(tenant))
+			c := s.CopyState(tenant)
+			if c != live.CopyState(tenant) {
+				t.Errorf("step %d, store %d: the copy is %+v, want %+v", step, i, c, live.CopyState(tenant))
 			}
 			if c.Phase == placement.Complete {
 				wantState(t, s, want)

@@ -8,7 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/batchrepr"
 )
 
-// SetCopy changes the state of this group's rows of a namespace, in one log entry. It returns ErrCopyChanged if the
+// SetCopyState changes the state of this group's rows of a namespace, in one log entry. It returns ErrCopyChanged if the
 // present state isn't from. revision is the revision of the cluster metadata that a replica needs before it applies the
 // entry. The caller must not be between Enter and Leave.
 //
@@ -16,12 +16,12 @@ import (
 // once every in-sync member has fsynced it. Any other returns after a local fsync, under the primary's lease, but
 // the commit index passes a drop only once every in-sync member has fsynced it. All changes are accepted on a nearly
 // full disk. After ErrMaybe the entry is applied, but may not be durable.
-func (s *Store) SetCopy(namespace, revision uint64, from, to placement.Copy) error {
-	return s.moveTx(namespace, TxOptions{Exclusive: true, Revision: revision, Frees: true}, func(tx *Tx) error {
-		if tx.ns.Copy() != from {
+func (s *Store) SetCopyState(namespace, revision uint64, from, to placement.Copy) error {
+	return s.withMoveTx(namespace, TxOptions{Exclusive: true, Revision: revision, Frees: true}, func(tx *Tx) error {
+		if tx.ns.CopyState() != from {
 			return ErrCopyChanged
 		}
-		tx.Imports(false)
+		tx.MarkImport(false)
 		tx.durability = Local
 		if to.Phase != placement.Complete {
 			tx.deleteNamespace(sysMapping, sysCounters, sysDropped, sysImport)
@@ -37,9 +37,9 @@ func (s *Store) SetCopy(namespace, revision uint64, from, to placement.Copy) err
 	})
 }
 
-// moveTx calls f with a transaction that may write whatever the state of the namespace's copy. Its log entry
+// withMoveTx calls f with a transaction that may write whatever the state of the namespace's copy. Its log entry
 // names the namespace as its subject, which tells it from a client's write.
-func (s *Store) moveTx(namespace uint64, opts TxOptions, f func(*Tx) error) error {
+func (s *Store) withMoveTx(namespace uint64, opts TxOptions, f func(*Tx) error) error {
 	in := s.Enter()
 	if in == nil {
 		return ErrClosed
@@ -78,8 +78,8 @@ func (s *Store) SyncBatches(namespace, move uint64) error {
 }
 
 func (s *Store) writeIncoming(namespace, move uint64, d Durability, entry txEntry) error {
-	return s.moveTx(namespace, TxOptions{Exclusive: true, Revision: move}, func(tx *Tx) error {
-		if c := tx.ns.Copy(); c.Phase != placement.Incoming || c.Move != move {
+	return s.withMoveTx(namespace, TxOptions{Exclusive: true, Revision: move}, func(tx *Tx) error {
+		if c := tx.ns.CopyState(); c.Phase != placement.Incoming || c.Move != move {
 			return ErrCopyChanged
 		}
 		entry.subject = namespace
@@ -87,7 +87,7 @@ func (s *Store) writeIncoming(namespace, move uint64, d Durability, entry txEntr
 		if err := s.commit(tx); err != nil {
 			return err
 		}
-		return tx.Await(d)
+		return tx.WaitDurable(d)
 	})
 }
 
@@ -113,24 +113,24 @@ func checkBatch(e *replog.Entry, namespace uint64) (count uint32, err error) {
 	return count, nil
 }
 
-// forgetCopy clears the in-memory state of a namespace when an entry that deletes its copy is applied. Unlike a purged
+// forgetCopyState clears the in-memory state of a namespace when an entry that deletes its copy is applied. Unlike a purged
 // namespace, this one may come back with some of the same keys, and range deletions don't update the caches.
 //
 // The key filter and the tombstone spans stay correct, because they only say which rows don't exist. The row cache
 // can't find one namespace's rows, so the namespace gets new IDs there, and its old rows are evicted like any unused rows.
-func (s *Store) forgetCopy(n *Namespace) {
+func (s *Store) forgetCopyState(n *Namespace) {
 	n.cacheGeneration.Add(1)
 	s.forgetNamespace(n.id)
-	n.watches.stampAll()
+	n.watches.bumpAll()
 	s.ranks.forget(namespacePrefix(n.id))
 }
 
-// applyCopy is called before the new value of a namespace's sysCopy row takes effect.
-func (s *Store) applyCopy(k rowKey, value []byte) {
+// applyCopyState is called before the new value of a namespace's sysCopy row takes effect.
+func (s *Store) applyCopyState(k rowKey, value []byte) {
 	id, _, _ := decodeNumber(k.rest)
 	n := s.Namespace(id)
-	if c, err := decodeCopy(value); err == nil && (c.Phase != placement.Complete || n.Copy().Phase == placement.Dropped) {
-		s.forgetCopy(n)
+	if c, err := decodeCopy(value); err == nil && (c.Phase != placement.Complete || n.CopyState().Phase == placement.Dropped) {
+		s.forgetCopyState(n)
 	}
 }
 

@@ -103,7 +103,7 @@ type keyspace struct {
 	// The number of expired keys that the background deletion removes per transaction, or 0 for the default, sweepKeys.
 	// Guarded by expiryScan.
 	sweepBatch int
-	// Tx.Freed of the last deletion of expired keys that a script has kept from starting. Guarded by expiryScan.
+	// Tx.LockFreeSignal of the last deletion of expired keys that a script has kept from starting. Guarded by expiryScan.
 	expiryLockFreed <-chan struct{}
 }
 
@@ -111,7 +111,7 @@ type keyspace struct {
 // background. It may be too early but never too late. The zero value is due at once.
 type dueTime struct{ atomic.Int64 }
 
-func (a *dueTime) lower(ms int64) {
+func (a *dueTime) lowerTo(ms int64) {
 	for {
 		if v := a.Load(); v <= ms || a.CompareAndSwap(v, ms) {
 			return
@@ -123,9 +123,9 @@ func (a *dueTime) lower(ms int64) {
 // due time of the keyspace, then of the namespace, and then of the store. Sweep resets these times in the opposite
 // order, so no request is lost.
 func (ks *keyspace) scheduleSweep(ms int64) {
-	ks.due.lower(ms)
-	ks.ns.due.lower(ms)
-	ks.ns.store.sweeper.due.lower(ms)
+	ks.due.lowerTo(ms)
+	ks.ns.due.lowerTo(ms)
+	ks.ns.store.sweeper.due.lowerTo(ms)
 }
 
 // Counters are the statistics of a database or a namespace, exact as of the last applied entry. Keys includes expired

@@ -32,15 +32,15 @@ func decodeCopy(b []byte) (c placement.Copy, err error) {
 	return placement.Copy{}, fmt.Errorf("%w: state of a namespace's copy: %x", ErrDamage, b)
 }
 
-// observeCopy updates the in-memory state after the namespace's sysCopy row was written or loaded.
-func (n *Namespace) observeCopy(value []byte) {
+// observeCopyState updates the in-memory state after the namespace's sysCopy row was written or loaded.
+func (n *Namespace) observeCopyState(value []byte) {
 	c, err := decodeCopy(value)
 	if err != nil { // Verify reports the corrupt row. To be safe, don't serve the namespace.
 		c = placement.Copy{Phase: placement.Incoming}
 	}
 	n.copy.Store(&c)
 	n.store.copies.Store(n.id, nil)
-	if c.Writable() == nil {
+	if c.CheckWritable() == nil {
 		for _, ks := range n.keyspaces() { // The sweeper has skipped the namespace until now.
 			ks.scheduleSweep(0)
 		}
@@ -48,24 +48,24 @@ func (n *Namespace) observeCopy(value []byte) {
 	}
 }
 
-// Copy returns the state of this group's rows of the namespace, as of the last applied entry.
-func (n *Namespace) Copy() placement.Copy {
+// CopyState returns the state of this group's rows of the namespace, as of the last applied entry.
+func (n *Namespace) CopyState() placement.Copy {
 	if c := n.copy.Load(); c != nil {
 		return *c
 	}
 	return placement.Copy{}
 }
 
-// Copy is like Namespace.Copy, but doesn't create the namespace's in-memory state.
-func (s *Store) Copy(namespace uint64) placement.Copy {
+// CopyState is like Namespace.CopyState, but doesn't create the namespace's in-memory state.
+func (s *Store) CopyState(namespace uint64) placement.Copy {
 	if n, ok := s.namespaces.Load(namespace); ok {
-		return n.(*Namespace).Copy()
+		return n.(*Namespace).CopyState()
 	}
 	return placement.Copy{}
 }
 
-// Copies returns, in ascending order, the ids of the namespaces that a move has touched in this group.
-func (s *Store) Copies() (ids []uint64) {
+// MovedNamespaces returns, in ascending order, the ids of the namespaces that a move has touched in this group.
+func (s *Store) MovedNamespaces() (ids []uint64) {
 	for id := range s.copies.Range {
 		ids = append(ids, id.(uint64))
 	}
@@ -73,15 +73,15 @@ func (s *Store) Copies() (ids []uint64) {
 	return ids
 }
 
-// Refused may be called after Begin has returned false. It returns the error of placement.Check if that was the reason,
+// CopyError may be called after Begin has returned false. It returns the error of placement.Check if that was the reason,
 // or nil if a script holds a lock.
-func (tx *Tx) Refused() error { return tx.opts.refused }
+func (tx *Tx) CopyError() error { return tx.opts.refused }
 
-// checkCopy keeps writers that no view has admitted, such as the sweeper or a restore, away from a copy that is sealed,
+// checkCopyWritable keeps writers that no view has admitted, such as the sweeper or a restore, away from a copy that is sealed,
 // incoming or dropped.
-func (tx *Tx) checkCopy() error {
+func (tx *Tx) checkCopyWritable() error {
 	if c := tx.ns.copy.Load(); c != nil && tx.opts.Admission == nil && !tx.opts.anyCopy {
-		return c.Writable()
+		return c.CheckWritable()
 	}
 	return nil
 }

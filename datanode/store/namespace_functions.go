@@ -18,35 +18,35 @@ type txFunctions struct {
 	derived any
 }
 
-// Functions returns the hidden database that holds the namespace's functions. Only an exclusive transaction may change
+// FunctionsDB returns the hidden database that holds the namespace's functions. Only an exclusive transaction may change
 // it.
-func (tx *Tx) Functions() DB { return DB{tx.ns.keyspace(functionsDB), functionsDB} }
+func (tx *Tx) FunctionsDB() DB { return DB{tx.ns.keyspace(functionsDB), functionsDB} }
 
-// Derived returns the cached index of the namespace's Redis functions, as last passed to Derive. It returns nil if a
+// FunctionIndex returns the cached index of the namespace's Redis functions, as last passed to SetFunctionIndex. It returns nil if a
 // function has changed since then. It is cheap enough to call for every command.
-func (tx *Tx) Derived() any {
+func (tx *Tx) FunctionIndex() any {
 	switch {
 	case tx.functions.changed:
 		return tx.functions.derived
 	case tx.purged:
 		return nil
 	}
-	return tx.ns.Derived()
+	return tx.ns.FunctionIndex()
 }
 
-// Derived returns the cached index of the namespace's Redis functions, or nil, without taking a lock. The result is
+// FunctionIndex returns the cached index of the namespace's Redis functions, or nil, without taking a lock. The result is
 // only a hint, because a function may change before the caller's next transaction begins.
-func (n *Namespace) Derived() any {
+func (n *Namespace) FunctionIndex() any {
 	if v := n.derived.Load(); v != nil {
 		return *v
 	}
 	return nil
 }
 
-// Derive caches v, an index that the caller has built of the namespace's Redis functions, until a function changes. The
+// SetFunctionIndex caches v, an index that the caller has built of the namespace's Redis functions, until a function changes. The
 // store treats v as opaque. If the transaction has itself changed a function, other transactions see v only after the
 // commit.
-func (tx *Tx) Derive(v any) {
+func (tx *Tx) SetFunctionIndex(v any) {
 	if tx.functions.changed {
 		tx.functions.derived = v
 	} else if !tx.purged {
@@ -54,17 +54,17 @@ func (tx *Tx) Derive(v any) {
 	}
 }
 
-// publishDerived shares this transaction's private index of the namespace's Redis functions with other transactions. It
+// publishFunctionIndex shares this transaction's private index of the namespace's Redis functions with other transactions. It
 // is called after the commit, which clears the shared index if a function has changed. The transaction still locks the
 // whole namespace, so the functions can't have changed again.
-func (tx *Tx) publishDerived() {
+func (tx *Tx) publishFunctionIndex() {
 	if tx.functions.derived != nil {
 		tx.ns.derived.Store(new(tx.functions.derived))
 	}
 }
 
-// changesFunctions must be called before a row in the functions database is written or deleted.
-func (tx *Tx) changesFunctions() {
+// invalidateFunctionIndex must be called before a row in the functions database is written or deleted.
+func (tx *Tx) invalidateFunctionIndex() {
 	tx.mustBeExclusive("functions changed")
 	tx.functions.changed, tx.functions.derived = true, nil
 }

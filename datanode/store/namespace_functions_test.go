@@ -10,18 +10,18 @@ import (
 )
 
 func derived(s *store.Store) (v any) {
-	read(s, tenant, func(tx *store.Tx) { v = tx.Derived() })
+	read(s, tenant, func(tx *store.Tx) { v = tx.FunctionIndex() })
 	return v
 }
 
-// The value cached by Tx.Derive stays until one of the namespace's functions changes, on the primary and on a replica. A
+// The value cached by Tx.SetFunctionIndex stays until one of the namespace's functions changes, on the primary and on a replica. A
 // transaction that changes a function has a private value until it commits.
 func TestDerived(t *testing.T) {
 	primary := storetest.Open(t)
 	f := follow(t, primary)
 	both := func(v any) {
 		for _, s := range []*store.Store{primary, f.Store} {
-			read(s, tenant, func(tx *store.Tx) { tx.Derive(v) })
+			read(s, tenant, func(tx *store.Tx) { tx.SetFunctionIndex(v) })
 		}
 	}
 	expect := func(when string, want any) {
@@ -36,33 +36,33 @@ func TestDerived(t *testing.T) {
 	expect("at first", nil)
 	both(1)
 	write(t, primary, tenant, func(tx *store.Tx) { tx.Put(tx.DB(0), []byte("f"), str("v")) })
-	write(t, primary, tenant+1, func(tx *store.Tx) { tx.Put(tx.Functions(), []byte("f"), str("v")) })
+	write(t, primary, tenant+1, func(tx *store.Tx) { tx.Put(tx.FunctionsDB(), []byte("f"), str("v")) })
 	expect("after other writes", 1)
 	write(t, primary, tenant, func(tx *store.Tx) {
-		tx.Put(tx.Functions(), []byte("f"), str("v"))
-		if v := tx.Derived(); v != nil {
+		tx.Put(tx.FunctionsDB(), []byte("f"), str("v"))
+		if v := tx.FunctionIndex(); v != nil {
 			t.Errorf("a run that has changed a function has %v of before", v)
 		}
-		tx.Derive(2)
-		if v := tx.Derived(); v != 2 {
+		tx.SetFunctionIndex(2)
+		if v := tx.FunctionIndex(); v != 2 {
 			t.Errorf("a run that has changed a function has %v of its own", v)
 		}
 	})
 	if v := derived(primary); v != 2 {
 		t.Errorf("after its commit the namespace has %v of what the run has derived", v)
 	}
-	write(t, primary, tenant, func(tx *store.Tx) { tx.Put(tx.Functions(), []byte("f"), str("w")) })
+	write(t, primary, tenant, func(tx *store.Tx) { tx.Put(tx.FunctionsDB(), []byte("f"), str("w")) })
 	expect("after a change", nil)
 	both(3)
 	func() { // A transaction that isn't committed.
 		var tx store.Tx
 		primary.Namespace(tenant).Begin(&tx, store.TxOptions{Exclusive: true})
 		defer tx.End()
-		tx.Delete(tx.Functions(), []byte("f"))
-		tx.Derive(4)
+		tx.Delete(tx.FunctionsDB(), []byte("f"))
+		tx.SetFunctionIndex(4)
 	}()
 	expect("after a run that came to nothing", 3)
-	write(t, primary, tenant, func(tx *store.Tx) { tx.Delete(tx.Functions(), []byte("f")) })
+	write(t, primary, tenant, func(tx *store.Tx) { tx.Delete(tx.FunctionsDB(), []byte("f")) })
 	expect("after a deletion", nil)
 	both(5)
 	if err := primary.PurgeNamespace(tenant, 0); err != nil {
@@ -77,7 +77,7 @@ func TestFunctionsCount(t *testing.T) {
 	s := storetest.OpenWith(t, o)
 	code := strings.Repeat("x", 1000)
 	write(t, s, tenant, func(tx *store.Tx) {
-		tx.Put(tx.Functions(), []byte("f"), str(code))
+		tx.Put(tx.FunctionsDB(), []byte("f"), str(code))
 		if g := tx.Growth(); g.Keys != 0 || g.Bytes < 1000 {
 			t.Errorf("a function adds %+v", g)
 		}
@@ -96,7 +96,7 @@ func TestFunctionsCount(t *testing.T) {
 	}
 	defer func() { _ = again.Close() }()
 	read(again, tenant, func(tx *store.Tx) {
-		if r, ok := tx.Get(tx.Functions(), []byte("f")); !ok || string(r.Data) != code {
+		if r, ok := tx.Get(tx.FunctionsDB(), []byte("f")); !ok || string(r.Data) != code {
 			t.Errorf("after a restart the function is %q", r.Data)
 		}
 	})

@@ -53,8 +53,8 @@ func (n *Namespace) Imports() []Import {
 	return slices.SortedFunc(maps.Values(n.imports), func(a, b Import) int { return strings.Compare(a.Name, b.Name) })
 }
 
-// Held reports whether the namespace rejects client writes because data is being imported into it from another server.
-func (n *Namespace) Held() bool { return n.importing.Load() }
+// IsImporting reports whether the namespace rejects client writes because data is being imported into it from another server.
+func (n *Namespace) IsImporting() bool { return n.importing.Load() }
 
 func (n *Namespace) setImporting(held bool) (was bool) {
 	if held {
@@ -65,9 +65,9 @@ func (n *Namespace) setImporting(held bool) (was bool) {
 	return n.importing.Swap(held)
 }
 
-// Importing returns, in ascending order, the ids of the namespaces that reject client writes because data is being
+// ImportingNamespaces returns, in ascending order, the ids of the namespaces that reject client writes because data is being
 // imported into them from another server.
-func (s *Store) Importing() []uint64 {
+func (s *Store) ImportingNamespaces() []uint64 {
 	var ids []uint64
 	for id := range s.importing.Range {
 		ids = append(ids, id.(uint64))
@@ -76,12 +76,12 @@ func (s *Store) Importing() []uint64 {
 	return ids
 }
 
-// Imports marks the transaction as part of an import of data from another server. The transaction may then write even
+// MarkImport marks the transaction as part of an import of data from another server. The transaction may then write even
 // while the import forbids other writes. It must lock the whole namespace.
 //
 // If the parameter still is true, the transaction treats no key as expired. During an import only the source server can
 // decide that a key has expired, because a write that hasn't arrived yet may have extended the key's TTL.
-func (tx *Tx) Imports(still bool) {
+func (tx *Tx) MarkImport(still bool) {
 	tx.mustBeExclusive("an import")
 	tx.isImport, tx.now = true, tx.clock
 	if still {
@@ -89,9 +89,9 @@ func (tx *Tx) Imports(still bool) {
 	}
 }
 
-// Still reports whether the transaction treats no key as expired, because it imports data from another server that
+// ExpirySuspended reports whether the transaction treats no key as expired, because it imports data from another server that
 // decides about expiry.
-func (tx *Tx) Still() bool { return tx.now != tx.clock }
+func (tx *Tx) ExpirySuspended() bool { return tx.now != tx.clock }
 
 // noExpiryMS is a time, in Unix milliseconds, that is so early that nothing has expired. It isn't 0, because 0 means
 // that no time is set.

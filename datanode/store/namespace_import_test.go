@@ -17,14 +17,14 @@ func TestImportRows(t *testing.T) {
 	s := storetest.OpenWith(t, o)
 	f := follow(t, s)
 	imports := func(s *store.Store) string {
-		return fmt.Sprint(s.Namespace(tenant).Imports(), s.Namespace(tenant).Held())
+		return fmt.Sprint(s.Namespace(tenant).Imports(), s.Namespace(tenant).IsImporting())
 	}
 	step := func(change func(tx *store.Tx)) {
 		t.Helper()
 		var tx store.Tx
 		s.Namespace(tenant).Begin(&tx, store.TxOptions{Write: true, Exclusive: true})
 		defer tx.End()
-		tx.Imports(true)
+		tx.MarkImport(true)
 		change(&tx)
 		if err := tx.Commit(store.Async); err != nil {
 			t.Fatal(err)
@@ -83,7 +83,7 @@ func TestImportTime(t *testing.T) {
 	var tx store.Tx
 	s.Namespace(tenant).Begin(&tx, store.TxOptions{Write: true, Exclusive: true})
 	defer tx.End()
-	tx.Imports(true)
+	tx.MarkImport(true)
 	tx.Put(tx.DB(0), []byte("k"), str("v"))
 	if err := tx.Commit(store.Async); err != nil {
 		t.Fatal(err)

@@ -140,8 +140,8 @@ func (n *Namespace) growStripes() {
 	n.gate.Unlock()
 }
 
-// gateFree reports whether no transaction holds or waits for the namespace's exclusive lock.
-func (n *Namespace) gateFree() bool {
+// exclusiveLockFree reports whether no transaction holds or waits for the namespace's exclusive lock.
+func (n *Namespace) exclusiveLockFree() bool {
 	if !n.gate.TryRLock() {
 		return false
 	}

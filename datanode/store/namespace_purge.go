@@ -30,9 +30,9 @@ func (s *Store) forgetNamespace(id uint64) {
 	n.derived.Store(nil)
 }
 
-// purgedNow reports whether forgetNamespace has cleared the namespace. Its counters must then not be written to Pebble
+// isPurged reports whether forgetNamespace has cleared the namespace. Its counters must then not be written to Pebble
 // again.
-func (n *Namespace) purgedNow() bool {
+func (n *Namespace) isPurged() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return len(n.spaces) == 0
@@ -54,7 +54,7 @@ func (s *Store) PurgeNamespace(id, revision uint64) error {
 	if n.purged.Load() {
 		return nil
 	}
-	tx.Imports(false)
+	tx.MarkImport(false)
 	tx.entry.kind, tx.entry.subject = replog.KindPurge, id
 	tx.deleteNamespace(sysMapping, sysCounters, sysDropped, sysImport, sysCopy)
 	tx.write(systemRow(sysPurged, id), nil)
@@ -71,9 +71,9 @@ func (tx *Tx) deleteNamespace(kinds ...byte) {
 	}
 }
 
-// Purged returns the sorted ids of the permanently deleted namespaces whose disk space has also been freed, by a flush
+// PurgedNamespaces returns the sorted ids of the permanently deleted namespaces whose disk space has also been freed, by a flush
 // and a compaction.
-func (s *Store) Purged() []uint64 {
+func (s *Store) PurgedNamespaces() []uint64 {
 	s.removed.mu.Lock()
 	defer s.removed.mu.Unlock()
 	return slices.Clone(s.removed.purged)

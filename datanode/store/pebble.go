@@ -46,7 +46,7 @@ func (s *Store) newLogFirstFS() *logFirstFS {
 		yield:  throttleYields(s.opts.Yield),
 		reader: s.reads.files,
 		// Retrying a compaction is futile if the data is corrupt or the directory is gone.
-		permanentFailure: func() bool { return (s.Damaged() != nil || s.Lost() != nil) && !s.life.closing.Load() },
+		permanentFailure: func() bool { return (s.Damaged() != nil || s.CheckFilesPresent() != nil) && !s.life.closing.Load() },
 	}
 }
 

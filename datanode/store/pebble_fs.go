@@ -47,8 +47,8 @@ const (
 	longPause  = 10 * time.Second
 )
 
-// wait sleeps before a failed flush or compaction is retried. It returns an error only if ctx is done.
-func (f *logFirstFS) wait(ctx context.Context) error {
+// backOff sleeps before a failed flush or compaction is retried. It returns an error only if ctx is done.
+func (f *logFirstFS) backOff(ctx context.Context) error {
 	for began := time.Now(); ; {
 		if !retry.Sleep(ctx, retryPause) {
 			return ctx.Err()
@@ -62,7 +62,7 @@ func (f *logFirstFS) wait(ctx context.Context) error {
 // Create implements vfs.FS.
 func (f *logFirstFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	if f.pause.Swap(false) {
-		_ = f.wait(context.Background())
+		_ = f.backOff(context.Background())
 	}
 	if err := f.beforeMarker(name); err != nil {
 		return nil, err
@@ -151,12 +151,12 @@ func (f *logFirstFS) wrap(file vfs.File, err error) (vfs.File, error) {
 	return &logFirstFile{File: file, fs: f}, nil
 }
 
-// logFirst fsyncs the log and then calls sync. A failure of either is fatal, because the contents of the disk are
+// syncLogThen fsyncs the log and then calls sync. A failure of either is fatal, because the contents of the disk are
 // unknown after a failed fsync.
-func (f *logFirstFS) logFirst(sync func() error) (err error) {
+func (f *logFirstFS) syncLogThen(sync func() error) (err error) {
 	if l := f.log.Load(); l != nil {
 		if err = l.Sync(); err == nil {
-			err = l.NoteSynced()
+			err = l.RecordSynced()
 		}
 	}
 	if err == nil {
@@ -189,10 +189,10 @@ func (f *logFirstFile) Write(p []byte) (int, error) {
 }
 
 // Sync implements vfs.File.
-func (f *logFirstFile) Sync() error { return f.fs.logFirst(f.File.Sync) }
+func (f *logFirstFile) Sync() error { return f.fs.syncLogThen(f.File.Sync) }
 
 // SyncData implements vfs.File.
-func (f *logFirstFile) SyncData() error { return f.fs.logFirst(f.File.SyncData) }
+func (f *logFirstFile) SyncData() error { return f.fs.syncLogThen(f.File.SyncData) }
 
 // pebbleLogger forwards Pebble's log messages to slog. Pebble calls Fatalf when it can't continue, so Fatalf ends the
 // process through fatal.
@@ -240,7 +240,7 @@ func (f *manifestFile) Sync() error { return f.syncAndRecord(f.File.Sync) }
 func (f *manifestFile) SyncData() error { return f.syncAndRecord(f.File.SyncData) }
 
 func (f *manifestFile) syncAndRecord(sync func() error) error {
-	return f.fs.logFirst(func() error {
+	return f.fs.syncLogThen(func() error {
 		if err := sync(); err != nil {
 			return err
 		}

@@ -33,12 +33,12 @@ type readStart struct {
 	waits uint64 // Number of file reads that had waited for the disk.
 }
 
-func (r *pebbleReads) start() readStart { return readStart{time.Now(), r.files.Waits()} }
+func (r *pebbleReads) start() readStart { return readStart{time.Now(), r.files.DiskWaits()} }
 
 // waitedSince reports whether a read of Pebble that has just ended has probably waited for the disk. It can err
 // both ways: all namespaces share the count of waits, and a read that joins another's read of the same block adds none.
 func (r *pebbleReads) waitedSince(began readStart) bool {
-	return r.files.Waits() != began.waits && time.Since(began.time) > slowReadTime
+	return r.files.DiskWaits() != began.waits && time.Since(began.time) > slowReadTime
 }
 
 // pointReader reads single rows from Pebble. Once it has an iterator, it doesn't see later flushes.
@@ -155,7 +155,7 @@ func (s *Store) tuneReads() {
 	s.reads.files.SetDirect(limit > 0 && s.db.Metrics().Total().TablesSize > limit)
 	share := int64(shareScale) // Never use the bottom level's filters while the key filter does their job.
 	if s.filter.current.Load() == nil {
-		total := s.Total()
+		total := s.TotalCounters()
 		filterBytes := (total.Keys + total.Expires) * int64(bloomPolicy) / 8 // A key that expires has a second row.
 		share = int64(float64(filterBytes) / float64(s.opts.BlockCache.MaxSize()) * shareScale)
 	}

@@ -32,7 +32,7 @@ func TestMissingMemberDoesNotScanTombstones(t *testing.T) {
 	}
 	p := preloadOf(s, tenant, 0, 0)
 	for i := range missing {
-		p.Member(0, key, version, fmt.Appendf(nil, "a%02d", i), false)
+		p.AddMember(0, key, version, fmt.Appendf(nil, "a%02d", i), false)
 	}
 	check("preload", missing, missing*lookupsEach, p.Wait)
 	read(s, tenant, func(tx *store.Tx) {

@@ -48,7 +48,7 @@ const (
 )
 
 // Preload collects the rows that a transaction will need and that aren't in memory, and reads them in parallel. Call
-// Reset, then Key and Member, then Start or Wait. It is not safe for concurrent use.
+// Reset, then AddKey and AddMember, then Start or Wait. It is not safe for concurrent use.
 //
 // The caller must be between Store.Enter and Leave, but may leave as soon as Start has returned.
 type Preload struct {
@@ -68,20 +68,20 @@ func (p *Preload) Reset(ns *Namespace) {
 	p.ns, p.missing, p.bytes, p.checked = ns, nil, 0, 0
 }
 
-// Rows returns the number of rows that have to be read.
-func (p *Preload) Rows() int { return len(p.missing) }
+// RowCount returns the number of rows that have to be read.
+func (p *Preload) RowCount() int { return len(p.missing) }
 
-// Key adds the main row of a Redis key in database db, unless it is in memory. metaOnly means that the command replaces or
+// AddKey adds the main row of a Redis key in database db, unless it is in memory. metaOnly means that the command replaces or
 // deletes the key without reading its value.
-func (p *Preload) Key(db int, key []byte, metaOnly bool) {
+func (p *Preload) AddKey(db int, key []byte, metaOnly bool) {
 	if len(key) <= preloadKeyMax {
 		p.key = appendKeyRow(p.key[:0], p.ns.database(db).prefix, key)
 		p.add(p.key, false, metaOnly)
 	}
 }
 
-// Member is like Key for the row of a collection's member. version must come from Version.
-func (p *Preload) Member(db int, key []byte, version uint64, name []byte, metaOnly bool) {
+// AddMember is like AddKey for the row of a collection's member. version must come from Version.
+func (p *Preload) AddMember(db int, key []byte, version uint64, name []byte, metaOnly bool) {
 	if len(key)+len(name) <= preloadKeyMax {
 		p.key = append(appendSubPrefix(p.key[:0], p.ns.database(db).prefix, kindMember, key, version), name...)
 		p.add(p.key, true, metaOnly)
@@ -163,16 +163,16 @@ func (s *Store) readMemory(buffers writeBuffers, key []byte) ([]byte, rowState) 
 	case known:
 		return nil, rowAbsent
 	}
-	return s.reads.preloaded.get(key, buffers.flushes())
+	return s.reads.preloaded.get(key, buffers.flushCount())
 }
 
 // read preloads a chunk of the request's rows. It skips them while a role change or Close waits for the request to end.
 func (r *preloadRequest) read(chunk [][]byte) {
 	s := r.queue.ns.store
-	c := chunkReader{ns: r.queue.ns, flushes: s.buffers.load().flushes(), shared: len(chunk) > 1}
+	c := chunkReader{ns: r.queue.ns, flushes: s.buffers.load().flushCount(), shared: len(chunk) > 1}
 	defer c.points.close()
 	for _, key := range chunk {
-		if r.bytes.Load() >= requestValueBytesMax || s.Awaited() {
+		if r.bytes.Load() >= requestValueBytesMax || s.HasPendingTransition() {
 			return
 		}
 		r.bytes.Add(int64(c.preloadRow(key)))
@@ -230,7 +230,7 @@ func (c *chunkReader) recordLookup(waited bool) {
 type preloadedRow struct {
 	value   []byte
 	state   rowState
-	flushes uint64 // The result of writeBuffers.flushes before the read.
+	flushes uint64 // The result of writeBuffers.flushCount before the read.
 }
 
 // preloadedRows is the table of the most recently preloaded rows. When its newer half is full, the older half is dropped.

@@ -74,15 +74,15 @@ func (p *loaderPool) submit(r *preloadRequest) {
 			p.work.Signal()
 		case p.started < loadersMax:
 			p.started++
-			p.loaders.Go(p.load)
+			p.loaders.Go(p.runLoader)
 		default:
 			return
 		}
 	}
 }
 
-// load is the body of a loader.
-func (p *loaderPool) load() {
+// runLoader is the body of a loader.
+func (p *loaderPool) runLoader() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for len(p.roundRobin) > 0 || !p.closed {

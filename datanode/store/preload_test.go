@@ -46,7 +46,7 @@ func preloadOf(s *store.Store, ns uint64, from, to int) *store.Preload {
 	p := new(store.Preload)
 	p.Reset(s.Namespace(ns))
 	for i := from; i < to; i++ {
-		p.Key(0, coldKey(i), false)
+		p.AddKey(0, coldKey(i), false)
 	}
 	return p
 }
@@ -77,7 +77,7 @@ func TestPreloadReadsInParallel(t *testing.T) {
 	if reads, lookups := disk.Reads.Load()-before, s.BlockLookups()-blocks; reads != keys || lookups != 0 {
 		t.Errorf("%d disk reads for %d keys, and %d block lookups after the preload", reads, keys, lookups)
 	}
-	if n := preloadOf(s, tenant, 0, keys).Rows(); n != 0 {
+	if n := preloadOf(s, tenant, 0, keys).RowCount(); n != 0 {
 		t.Errorf("%d rows would be read again", n)
 	}
 }
@@ -137,7 +137,7 @@ func TestUnorderedPreloadUsesAllLoaders(t *testing.T) {
 	s, disk := openCold(t, keys)
 	disk.Hold(t)
 	p := preloadOf(s, tenant, 1, keys)
-	p.Key(0, coldKey(0), false)
+	p.AddKey(0, coldKey(0), false)
 	p.Start(func() {})
 	eventually(t, "all reads are in flight", func() bool { return disk.Waiting.Load() == keys })
 }
@@ -209,7 +209,7 @@ func TestPreloadMemoryIsBounded(t *testing.T) {
 	for i := range keys {
 		preloadOf(s, tenant, i, i+1).Wait()
 	}
-	if n := preloadOf(s, tenant, 0, keys).Rows(); n != 0 {
+	if n := preloadOf(s, tenant, 0, keys).RowCount(); n != 0 {
 		t.Errorf("%d rows would be preloaded again", n)
 	}
 	if value, _ := getCold(s, 0); value != large {
@@ -217,10 +217,10 @@ func TestPreloadMemoryIsBounded(t *testing.T) {
 	}
 	p, long := preloadOf(s, tenant, 0, 0), make([]byte, 1000)
 	for range 1000 {
-		p.Key(0, long, false)
+		p.AddKey(0, long, false)
 	}
-	if p.Rows()*len(long) > 64<<10 {
-		t.Errorf("a Preload holds %d keys of %d bytes", p.Rows(), len(long))
+	if p.RowCount()*len(long) > 64<<10 {
+		t.Errorf("a Preload holds %d keys of %d bytes", p.RowCount(), len(long))
 	}
 }
 
@@ -268,7 +268,7 @@ func TestFailedPreloadIsReadAgain(t *testing.T) {
 	failure := errors.New("injected read error")
 	disk.Failure.Store(&failure)
 	preloadOf(s, tenant, 0, 2).Wait()
-	if n := preloadOf(s, tenant, 0, 2).Rows(); n != 0 {
+	if n := preloadOf(s, tenant, 0, 2).RowCount(); n != 0 {
 		t.Errorf("%d rows would be preloaded again", n)
 	}
 	disk.Failure.Store(nil)
@@ -336,7 +336,7 @@ func TestNewKeysAreNotRead(t *testing.T) {
 	if reads := disk.Reads.Load() - before; reads > keys/10 {
 		t.Errorf("%d disk reads for %d new keys", reads, keys)
 	}
-	if n := s.Total().Keys; n != 2*(keys+2)+keys {
+	if n := s.TotalCounters().Keys; n != 2*(keys+2)+keys {
 		t.Errorf("%d keys are counted", n)
 	}
 }

@@ -14,7 +14,7 @@ import (
 // log position and the counters are left out, because each node writes them whenever it flushes.
 type ChecksumSnapshot struct {
 	Index    uint64
-	Counters Counters // Counters of the namespace that was passed to Look.
+	Counters Counters // Counters of the namespace that was passed to NewChecksumSnapshot.
 
 	store    *Store
 	snapshot *snapshot
@@ -47,11 +47,11 @@ var checksumSpans = [...]span{
 	{[]byte{1}, []byte{0xff}},
 }
 
-// Look takes a snapshot at the last applied entry, for comparing replicas. It first passes that entry's index to the
-// callback at, which must be quick because no entry can be applied in the meantime. Look returns nil if the callback
+// NewChecksumSnapshot takes a snapshot at the last applied entry, for comparing replicas. It first passes that entry's index to the
+// callback at, which must be quick because no entry can be applied in the meantime. NewChecksumSnapshot returns nil if the callback
 // returns false or the store is closed. The caller should close the snapshot soon, because it pins write buffers and
 // sstables.
-func (s *Store) Look(namespace uint64, at func(index uint64) bool) (*ChecksumSnapshot, error) {
+func (s *Store) NewChecksumSnapshot(namespace uint64, at func(index uint64) bool) (*ChecksumSnapshot, error) {
 	if !s.life.addUser() {
 		return nil, nil
 	}
@@ -101,7 +101,7 @@ func (l *ChecksumSnapshot) Digest(ctx context.Context, from []byte, rows, size u
 			r := v.row()
 			if v.pebble.err != nil {
 				err := fmt.Errorf("read rows to compare them: %w", v.pebble.err)
-				l.store.NoteDamage(err)
+				l.store.RecordIfCorruption(err)
 				return d, err
 			}
 			if r == nil {

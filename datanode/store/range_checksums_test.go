@@ -15,7 +15,7 @@ import (
 func digests(t *testing.T, s *store.Store, most uint64) (list []store.Digest, rows uint64) {
 	t.Helper()
 	for from := []byte(nil); ; {
-		look, err := s.Look(7, func(uint64) bool { return true })
+		look, err := s.NewChecksumSnapshot(7, func(uint64) bool { return true })
 		if look == nil || err != nil {
 			t.Fatalf("no look: %v", err)
 		}
@@ -115,7 +115,7 @@ func BenchmarkDigest(b *testing.B) {
 	}
 	b.ReportAllocs()
 	for b.Loop() {
-		look, err := s.Look(7, func(uint64) bool { return true })
+		look, err := s.NewChecksumSnapshot(7, func(uint64) bool { return true })
 		if err != nil {
 			b.Fatal(err)
 		}

@@ -48,7 +48,7 @@ func (tx *Tx) Ranks(db DB, key []byte, version uint64, s Sub, from []byte, rows 
 		r.private = true
 		return r
 	}
-	if r.own, r.ownFrom = tx.ordered(&tx.others), r.prefix; s == SubTime {
+	if r.own, r.ownFrom = tx.orderedWrites(&tx.others), r.prefix; s == SubTime {
 		r.ownFrom = append(slices.Clip(r.prefix), TimeAt)
 	}
 	var changes writeindex.Counts
@@ -65,7 +65,7 @@ func (tx *Tx) Ranks(db DB, key []byte, version uint64, s Sub, from []byte, rows 
 // makePrivate gives the transaction a copy of the index, and adds the transaction's changes to it.
 func (r *Ranks) makePrivate() {
 	tx := r.tx
-	tx.Keep(r.index.Bytes() + len(r.prefix) + rankedBytes)
+	tx.ChargeUntilEnd(r.index.Bytes() + len(r.prefix) + rankedBytes)
 	r.index, r.private = r.index.Clone(), true
 	tx.eachOwnRow(&tx.others, r.ownFrom, prefixEnd(r.prefix), writeindex.Written|writeindex.Deleted, func(p *txRow) {
 		r.index.Add(p.key[len(r.prefix):], p.exists)
@@ -87,17 +87,17 @@ func (r *txReader) rankChanged(key []byte, inserted bool) {
 	}
 }
 
-// names yields the rows within the bounds, starting no earlier than r.first.
-func (r *Ranks) names(b Bounds) iter.Seq2[[]byte, []byte] {
+// rowNames yields the rows within the bounds, starting no earlier than r.first.
+func (r *Ranks) rowNames(b Bounds) iter.Seq2[[]byte, []byte] {
 	if bytes.Compare(b.From, r.first) < 0 {
 		b.From = r.first
 	}
-	return r.tx.Subs(r.db, r.key, r.version, r.sub, b)
+	return r.tx.SubRows(r.db, r.key, r.version, r.sub, b)
 }
 
-// ownBelow returns the net number of rows that the transaction has inserted before a name, and that the index doesn't
+// uncommittedBelow returns the net number of rows that the transaction has inserted before a name, and that the index doesn't
 // count.
-func (r *Ranks) ownBelow(name string) int64 {
+func (r *Ranks) uncommittedBelow(name string) int64 {
 	if r.own == (writeindex.View{}) {
 		return 0
 	}
@@ -114,12 +114,12 @@ type fenceRange struct {
 }
 
 func (r *Ranks) fenceRange(b fence.Block) fenceRange {
-	s := fenceRange{below: b.Below + r.ownBelow(b.From), end: r.rows}
+	s := fenceRange{below: b.Below + r.uncommittedBelow(b.From), end: r.rows}
 	if b.From != "" {
 		s.from = []byte(b.From)
 	}
 	if !b.Last {
-		s.to, s.end = []byte(b.To), b.Below+b.Rows+r.ownBelow(b.To)
+		s.to, s.end = []byte(b.To), b.Below+b.Rows+r.uncommittedBelow(b.To)
 	}
 	return s
 }
@@ -139,10 +139,10 @@ const nameMax = 256
 // if the rows run out first, or if skip is -1. The result rows is the number of rows that were passed. candidates lists
 // the positions along the way that could be added to the rank index.
 func (r *Ranks) walk(b Bounds, skip int64) (name []byte, rows int64, candidates []fenceCandidate) {
-	step := r.index.Step()
+	step := r.index.BlockRows()
 	next := step
 	var last []byte
-	for at := range r.names(b) {
+	for at := range r.rowNames(b) {
 		if rows == next {
 			next += step
 			low, high := last, at
@@ -184,17 +184,17 @@ func (r *Ranks) addFences(candidates []fenceCandidate, below int64, reverse bool
 		if reverse {
 			at = below - p.rows
 		}
-		r.index.Split(p.name, at-r.ownBelow(p.name))
+		r.index.Split(p.name, at-r.uncommittedBelow(p.name))
 	}
 	if r.private {
-		r.tx.Keep(r.index.Bytes() - before)
+		r.tx.ChargeUntilEnd(r.index.Bytes() - before)
 	} else if r.tx.snapshot == nil {
 		r.tx.store.ranks.fencesAdded(r.prefix)
 	}
 }
 
-// Below returns the number of rows that sort before name.
-func (r *Ranks) Below(name []byte) int64 {
+// CountBelow returns the number of rows that sort before name.
+func (r *Ranks) CountBelow(name []byte) int64 {
 	s := r.fenceRange(r.index.Find(name))
 	_, rows, candidates := r.walk(Bounds{From: s.from, To: name}, -1)
 	r.addFences(candidates, s.below, false)
@@ -221,12 +221,12 @@ func (r *Ranks) At(rank int64) []byte {
 	return name
 }
 
-// worthFencing reports whether a query that starts inside the block s of the rank index should scan from the start of
+// worthIndexing reports whether a query that starts inside the block s of the rank index should scan from the start of
 // that block. Such a scan may be longer than a direct scan of the given number of rows. But it knows the ranks of the
 // rows that it passes, so it can refine the index. That is worthwhile if s is short, or if direct scans have already
 // cost enough.
-func (r *Ranks) worthFencing(s fenceRange, rows int64) bool {
-	return s.end-s.below <= max(rows, 2*r.index.Step()) || r.index.Due()
+func (r *Ranks) worthIndexing(s fenceRange, rows int64) bool {
+	return s.end-s.below <= max(rows, 2*r.index.BlockRows()) || r.index.ShouldSplit()
 }
 
 // Count returns the number of rows within the bounds. It may also scan rows outside of the bounds, if that refines the
@@ -235,21 +235,21 @@ func (r *Ranks) Count(b Bounds) int64 {
 	end := r.rows
 	if b.From == nil {
 		if b.To != nil {
-			end = r.Below(b.To)
+			end = r.CountBelow(b.To)
 		}
 		return end
 	}
 	s := r.fenceRange(r.index.Find(b.From))
 	if b.To != nil {
 		if s.to == nil || bytes.Compare(b.To, s.to) < 0 {
-			if r.worthFencing(s, 0) {
-				return r.Below(b.To) - r.Below(b.From)
+			if r.worthIndexing(s, 0) {
+				return r.CountBelow(b.To) - r.CountBelow(b.From)
 			}
 			_, rows, _ := r.walk(b, -1)
-			r.index.Owe(rows)
+			r.index.AddScanCost(rows)
 			return rows
 		}
-		end = r.Below(b.To)
+		end = r.CountBelow(b.To)
 	}
 	_, rows, candidates := r.walk(Bounds{From: b.From, To: s.to}, -1)
 	r.addFences(candidates, s.end-rows, false)
@@ -265,12 +265,12 @@ func (r *Ranks) Skip(b Bounds, rows int64) (rest Bounds, ok bool) {
 	}
 	var name []byte
 	switch {
-	case start != nil && !r.worthFencing(r.fenceRange(r.index.Find(start)), rows):
+	case start != nil && !r.worthIndexing(r.fenceRange(r.index.Find(start)), rows):
 		name, _, _ = r.walk(b, rows)
-		r.index.Owe(rows)
+		r.index.AddScanCost(rows)
 	default:
 		if start != nil {
-			below = r.Below(start)
+			below = r.CountBelow(start)
 		}
 		if b.Reverse {
 			name = r.At(below - 1 - rows)

@@ -89,7 +89,7 @@ func (t *rankCache) rowChanged(s Sub, key []byte, came bool) {
 		return
 	}
 	n := splitKey(key)
-	if !s.counted(key[n:]) {
+	if !s.isRanked(key[n:]) {
 		return
 	}
 	t.mu.Lock()

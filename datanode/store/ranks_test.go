@@ -57,14 +57,14 @@ func (m *ranked) ask(t *testing.T, tx *store.Tx) {
 	if n := r.Count(b); n != int64(to-from) {
 		t.Fatalf("%d rows from %s to %s, want %d", n, low, high, to-from)
 	}
-	if n := r.Below([]byte(low)); n != int64(from) {
+	if n := r.CountBelow([]byte(low)); n != int64(from) {
 		t.Fatalf("%d rows below %s, want %d", n, low, from)
 	}
 	for _, b := range []store.Bounds{{To: b.From}, {From: b.To}, b} {
 		want := slices.DeleteFunc(slices.Clone(m.names), func(name string) bool { return name < string(b.From) || b.To != nil && name >= string(b.To) })
 		for range 2 {
 			i := 0
-			for name := range tx.Subs(tx.DB(0), rankedKey, rankedVersion, store.SubScore, b) {
+			for name := range tx.SubRows(tx.DB(0), rankedKey, rankedVersion, store.SubScore, b) {
 				if i == len(want) || string(name) != want[i] {
 					t.Fatalf("row %d in %v is %q, want one of %q", i, b, name, want)
 				}
@@ -155,7 +155,7 @@ func TestConcurrentRanks(t *testing.T) {
 					r := tx.Ranks(tx.DB(0), rankedKey, rankedVersion, store.SubScore, nil, rows)
 					at := draw.Int64N(rows)
 					name := r.At(at)
-					if below := r.Below(name); below != at {
+					if below := r.CountBelow(name); below != at {
 						t.Errorf("%q is row %d, and %d are below", name, at, below)
 					}
 					if up := r.Count(store.Bounds{From: name}); up != rows-at {
@@ -197,7 +197,7 @@ func TestRankCacheEvicts(t *testing.T) {
 	}
 	query := func(set int) {
 		read(s, tenant, func(tx *store.Tx) {
-			if n := tx.Ranks(tx.DB(0), rankedKey, uint64(set), store.SubScore, nil, rows).Below([]byte("001000")); n != 1000 {
+			if n := tx.Ranks(tx.DB(0), rankedKey, uint64(set), store.SubScore, nil, rows).CountBelow([]byte("001000")); n != 1000 {
 				t.Fatalf("set %d: %d rows", set, n)
 			}
 		})

@@ -48,7 +48,7 @@ func TestRejoin(t *testing.T) {
 	primary, replica := newMember(t, w), newMember(t, w)
 	cuts, epochs := 0, cmp.Or(*failovers, sizetest.Pick(t, 4, 12))
 	for epoch := range uint64(epochs) {
-		if err := errors.Join(primary.Log().Reign(), primary.BeginEpoch(epoch+1, "history", 0)); err != nil {
+		if err := errors.Join(primary.Log().LeadWithReplicas(), primary.BeginEpoch(epoch+1, "history", 0)); err != nil {
 			t.Fatal(err)
 		}
 		w.s = primary.Store
@@ -68,7 +68,7 @@ func TestRejoin(t *testing.T) {
 		w.rollBackTo(common)
 		if shown := primary.Applied().Index; shown > fork { // Part of the tail was flushed, so the node needs a full sync.
 			primary = newMember(t, w)
-		} else if err := errors.Join(primary.Log().Cut(shown), primary.Log().Follow()); err != nil {
+		} else if err := errors.Join(primary.Log().TruncateAfter(shown), primary.Log().Follow()); err != nil {
 			t.Fatal(err)
 		} else {
 			cuts++
@@ -82,7 +82,7 @@ func TestRejoin(t *testing.T) {
 // these entries don't change an earlier snapshot.
 func loseTail(t *testing.T, w *workload, primary *member) {
 	t.Helper()
-	look, err := primary.Look(0, func(uint64) bool { return true })
+	look, err := primary.NewChecksumSnapshot(0, func(uint64) bool { return true })
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -107,7 +107,7 @@ func sameRows(t *testing.T, a, b *store.Store) {
 			t.Fatalf("row %s, on the replica %s", rows[i], others[i])
 		}
 	}
-	if x, y := a.Total(), b.Total(); x != y {
+	if x, y := a.TotalCounters(), b.TotalCounters(); x != y {
 		t.Fatalf("counters %+v, on the replica %+v", x, y)
 	}
 }

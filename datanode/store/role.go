@@ -42,11 +42,11 @@ func (s *Store) BeginEpoch(epoch uint64, history string, revision uint64) error 
 	if epoch <= st.Epoch {
 		return fmt.Errorf("begin epoch: epoch %d is not above %d", epoch, st.Epoch)
 	}
-	if err := s.log.Lead(); err != nil {
+	if err := s.log.LeadAlone(); err != nil {
 		return s.appendFailed(err)
 	}
 	e := &replog.Entry{
-		Kind: replog.KindEpoch, Epoch: epoch, Index: st.Index + 1, CommitIndex: s.log.CommittedOf(st.Index),
+		Kind: replog.KindEpoch, Epoch: epoch, Index: st.Index + 1, CommitIndex: s.log.CommitIndexAt(st.Index),
 		MinRevision: revision, TimeMS: s.opts.Now().UnixMilli(), Versions: s.versions.Load(), Note: []byte(history),
 	}
 	rec := replog.AppendHeader(nil, e)
@@ -102,15 +102,17 @@ func (s *Store) Stop(to Role) {
 	}
 }
 
-// Awaited reports whether a role change or Close is waiting for the running transactions to end. New transactions are
+// HasPendingTransition reports whether a role change or Close is waiting for the running transactions to end. New transactions are
 // blocked in the meantime, so a long transaction should abort if it can.
-func (s *Store) Awaited() bool { return s.life.stopping.Load() > 0 || s.life.closing.Load() }
+func (s *Store) HasPendingTransition() bool {
+	return s.life.stopping.Load() > 0 || s.life.closing.Load()
+}
 
 // Role returns the store's current role. It doesn't block, and doesn't change between Enter and Leave.
 func (s *Store) Role() Role { return Role(s.committer.role.Load()) }
 
-// Duty returns the store's current role, and a channel that is closed when the role changes.
-func (s *Store) Duty() (Role, <-chan struct{}) {
+// WatchRole returns the store's current role, and a channel that is closed when the role changes.
+func (s *Store) WatchRole() (Role, <-chan struct{}) {
 	c := &s.committer
 	c.mu.Lock()
 	defer c.mu.Unlock()

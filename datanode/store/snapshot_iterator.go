@@ -79,7 +79,7 @@ func (v *snapshot) close() {
 	_ = v.pebble.it.Close()       // Any error was already reported by the read that caused it.
 	clear(v.views[:cap(v.views)]) // A retry in openSnapshot may have left views beyond the length.
 	for i := range v.viewCursors {
-		v.viewCursors[i].Forget()
+		v.viewCursors[i].Clear()
 	}
 	clear(v.cursors)
 	clear(v.heads)
@@ -90,10 +90,10 @@ func (v *snapshot) close() {
 
 // seek starts a scan of the stored rows in [lower, upper), and moves to the first row. It doesn't move v.own.
 func (v *snapshot) seek(lower, upper []byte, reverse bool) {
-	v.reverse, v.hasRangeDeletes = reverse, slices.ContainsFunc(v.views, writebuffer.View.Removes)
+	v.reverse, v.hasRangeDeletes = reverse, slices.ContainsFunc(v.views, writebuffer.View.HasRangeDeletions)
 	v.cursors = append(v.cursors[:0], &v.own)
 	for i := range v.viewCursors {
-		v.viewCursors[i].Walk(v.views[i], writebuffer.Bounds{From: lower, To: upper, Reverse: reverse})
+		v.viewCursors[i].Start(v.views[i], writebuffer.Bounds{From: lower, To: upper, Reverse: reverse})
 		v.cursors = append(v.cursors, &v.viewCursors[i])
 	}
 	v.pebble.seek(lower, upper, reverse)
@@ -159,7 +159,7 @@ func (v *snapshot) pickLayer() {
 // rangeDeleted reports whether a range deletion in a write buffer that is newer than the given layer covers key.
 func (v *snapshot) rangeDeleted(key []byte, layer int) bool {
 	for i := range v.views[:max(0, min(layer-1, len(v.views)))] {
-		if v.views[i].Removed(key) {
+		if v.views[i].RangeDeleted(key) {
 			return true
 		}
 	}

@@ -25,12 +25,12 @@ func (s *Store) Read() (r Stats, ok bool) {
 		return r, false
 	}
 	defer s.life.users.Done()
-	r = Stats{Metrics: s.db.Metrics(), Total: s.Total(), AsideBytes: s.detachedBytes(), DiskFull: s.DiskFull(), Damaged: s.Damaged() != nil, Lost: s.Lost() != nil}
+	r = Stats{Metrics: s.db.Metrics(), Total: s.TotalCounters(), AsideBytes: s.detachedBytes(), DiskFull: s.DiskFull(), Damaged: s.Damaged() != nil, Lost: s.CheckFilesPresent() != nil}
 	for _, l := range s.buffers.load() {
 		r.WriteBuffers++
 		r.WriteBufferBytes += l.Size()
 	}
-	r.DiskReads = s.reads.files.Waits()
+	r.DiskReads = s.reads.files.DiskWaits()
 	r.RowHits, r.RowMisses, r.RowBytes = s.rowCache.Stats()
 	return r, true
 }

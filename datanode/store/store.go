@@ -232,7 +232,7 @@ func open(opts Options, what openOptions) (*Store, error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	s.life.ctx, s.life.cancel = ctx, cancel
 	s.life.workers.Go(func() { s.syncLoop(ctx) })
-	s.life.workers.Go(func() { s.retireLoop(ctx) })
+	s.life.workers.Go(func() { s.logRetentionLoop(ctx) })
 	s.life.workers.Go(func() { s.flushLoop(ctx) })
 	s.life.workers.Go(func() { s.sweepLoop(ctx) })
 	s.life.workers.Go(func() { s.reclaimLoop(ctx) })
@@ -324,7 +324,7 @@ func (s *Store) loadSystemRow(key, value []byte) error {
 			return fmt.Errorf("%w: counters row %x", ErrDamage, key)
 		}
 	default:
-		s.observeSystem(k, value, true)
+		s.observeSystemRow(k, value, true)
 	}
 	return nil
 }
@@ -343,7 +343,7 @@ func (s *Store) replay(whole bool) error {
 	if whole {
 		to = st.Last
 	}
-	s.log.Opened()
+	s.log.ResetCommitIndex()
 	if to <= from {
 		return nil
 	}
@@ -385,8 +385,8 @@ func (s *Store) WaitApplied(ctx context.Context, index uint64) error {
 // Log returns the store's log, for replication.
 func (s *Store) Log() *replog.Log { return s.log }
 
-// Total sums the counters of all namespaces.
-func (s *Store) Total() Counters {
+// TotalCounters sums the counters of all namespaces.
+func (s *Store) TotalCounters() Counters {
 	var sum Counters
 	for n := range s.allNamespaces {
 		sum.merge(n.Counters())

@@ -222,7 +222,7 @@ func TestDeletedCollectionIsSwept(t *testing.T) {
 	})
 	count := func() (n int) {
 		read(s, tenant, func(tx *store.Tx) {
-			for range tx.Subs(tx.DB(0), key, version, store.SubMember, store.Bounds{}) {
+			for range tx.SubRows(tx.DB(0), key, version, store.SubMember, store.Bounds{}) {
 				n++
 			}
 		})
@@ -355,7 +355,7 @@ func TestPromiseP7PurgeByEntryOnly(t *testing.T) {
 	if got := s.Applied().MinRevision; got != 99 {
 		t.Errorf("min_revision %d, want that of the deletion", got)
 	}
-	eventually(t, "the purge to be durable", func() bool { return slices.Equal(s.Purged(), []uint64{7}) })
+	eventually(t, "the purge to be durable", func() bool { return slices.Equal(s.PurgedNamespaces(), []uint64{7}) })
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -363,7 +363,7 @@ func TestPromiseP7PurgeByEntryOnly(t *testing.T) {
 		t.Fatal(err)
 	}
 	check()
-	eventually(t, "the purge to be reported again", func() bool { return slices.Equal(s.Purged(), []uint64{7}) })
+	eventually(t, "the purge to be reported again", func() bool { return slices.Equal(s.PurgedNamespaces(), []uint64{7}) })
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}

@@ -68,7 +68,7 @@ func (s *Store) Sweep(ctx context.Context, tx *Tx) int {
 	total := 0
 	for n := range s.allNamespaces {
 		if due := n.due.Load(); due > now {
-			s.sweeper.due.lower(due)
+			s.sweeper.due.lowerTo(due)
 			continue
 		}
 		n.due.Store(math.MaxInt64)
@@ -92,10 +92,10 @@ func (s *Store) sweepDue(tx *Tx, ks *keyspace, now int64) (done int, err error) 
 		ks.scheduleSweep(next) // Sweep has reset the due times of the namespace and the store, so set them again.
 		return 0, nil
 	}
-	if ks.ns.Copy().Writable() != nil { // observeCopy schedules a visit when that changes.
+	if ks.ns.CopyState().CheckWritable() != nil { // observeCopy schedules a visit when that changes.
 		return 0, nil
 	}
-	if !ks.ns.gateFree() { // Waiting for an exclusive transaction would delay the sweep of all other namespaces.
+	if !ks.ns.exclusiveLockFree() { // Waiting for an exclusive transaction would delay the sweep of all other namespaces.
 		ks.scheduleSweep(now)
 		return 0, nil
 	}
@@ -131,7 +131,7 @@ func (s *Store) sweepKeyspace(tx *Tx, ks *keyspace, now int64) (done int, next i
 	defer s.recoverBackground(&err)
 	next = math.MaxInt64
 	if ks.dropped.Load() {
-		return 1, next, s.sweepDropped(tx, ks)
+		return 1, next, s.sweepDroppedKeyspace(tx, ks)
 	}
 	if ks.detached.Load() != nil {
 		return s.sweepDetached(tx, ks, now)
@@ -148,7 +148,7 @@ func (s *Store) sweepKeyspace(tx *Tx, ks *keyspace, now int64) (done int, next i
 		}
 	}
 	if ks.expires.Load() > 0 || ks.timed.Load() > 0 {
-		if ks.ns.Held() { // Keys don't expire during an import from another server. The import's end schedules a new pass.
+		if ks.ns.IsImporting() { // Keys don't expire during an import from another server. The import's end schedules a new pass.
 			return done, next, nil
 		}
 		if s.opts.Paused != nil && s.opts.Paused(ks.ns.id) {
@@ -168,7 +168,7 @@ func (s *Store) recoverBackground(err *error) {
 		*err = r.Err
 	case Damage:
 		*err = r.Err
-		s.NoteDamage(r.Err)
+		s.RecordIfCorruption(r.Err)
 	default:
 		panic(r)
 	}
@@ -229,8 +229,8 @@ func (n *Namespace) runSweep(tx *Tx, o TxOptions, f, done func()) error {
 	return err
 }
 
-// sweepDropped deletes the rows of a keyspace that FLUSHDB has left behind.
-func (s *Store) sweepDropped(tx *Tx, ks *keyspace) error {
+// sweepDroppedKeyspace deletes the rows of a keyspace that FLUSHDB has left behind.
+func (s *Store) sweepDroppedKeyspace(tx *Tx, ks *keyspace) error {
 	return s.sweepTx(tx, ks, func() {
 		tx.ranges = append(tx.ranges, span{ks.prefix, prefixEnd(ks.prefix)})
 		tx.remove(systemRow(sysDropped, ks.ns.id, ks.number))
@@ -245,9 +245,9 @@ func (s *Store) sweepGarbage(tx *Tx, ks *keyspace) (int, error) {
 	var list []dead
 	lower := append(append([]byte(nil), ks.prefix...), kindGarbage)
 	n := len(lower)
-	from := ks.garbageCursor.take()
+	from := ks.garbageCursor.beginPass()
 	rest := []byte(rowsEnd) // The name of the first marker that this pass leaves in place. The next pass starts there.
-	defer func() { ks.garbageCursor.putBack(from) }()
+	defer func() { ks.garbageCursor.endPass(from) }()
 	for k, v := range s.scanRows(append(lower[:n:n], from...), prefixEnd(lower)) {
 		_, w := binary.Uvarint(v)
 		if w <= 0 || len(k) != n+8 {

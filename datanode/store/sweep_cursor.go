@@ -23,9 +23,9 @@ type sweepCursor struct {
 // reaches 0xff.
 const rowsEnd = "\xff"
 
-// lower moves the cursor back to name if name sorts before it. For a new row, it must be called after the row has
+// rewindTo moves the cursor back to name if name sorts before it. For a new row, it must be called after the row has
 // become visible to scans.
-func (e *sweepCursor) lower(name []byte) {
+func (e *sweepCursor) rewindTo(name []byte) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if string(name) < e.name {
@@ -34,8 +34,8 @@ func (e *sweepCursor) lower(name []byte) {
 	}
 }
 
-// putBack ends a pass. name is the position at which it has stopped.
-func (e *sweepCursor) putBack(name []byte) {
+// endPass ends a pass. name is the position at which it has stopped.
+func (e *sweepCursor) endPass(name []byte) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.name = min(e.name, string(name[:min(len(name), nameMax)]))
@@ -48,9 +48,9 @@ func leadingNumber(name string) int64 {
 	return int64(min(binary.BigEndian.Uint64(b[:]), math.MaxInt64))
 }
 
-// take returns the name at which a pass must start, and moves the cursor to the end. Rows that are written during the
-// pass lower the cursor again. After the pass, the caller must call putBack.
-func (e *sweepCursor) take() []byte {
+// beginPass returns the name at which a pass must start, and moves the cursor to the end. Rows that are written during the
+// pass lower the cursor again. After the pass, the caller must call endPass.
+func (e *sweepCursor) beginPass() []byte {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	name := e.name
@@ -68,10 +68,10 @@ func (r *dueRow) name() []byte {
 	return append(binary.BigEndian.AppendUint64(nil, uint64(r.ms)), r.key...)
 }
 
-// dueRows reads one batch of expired keys from the expiry index, starting at the position from, without taking locks.
+// readExpiredRows reads one batch of expired keys from the expiry index, starting at the position from, without taking locks.
 // It also describes the first index row that it doesn't return: next is that row's expiry time in Unix milliseconds,
 // and rest is its position.
-func (s *Store) dueRows(ks *keyspace, from []byte, now int64) (list []dueRow, next int64, rest []byte) {
+func (s *Store) readExpiredRows(ks *keyspace, from []byte, now int64) (list []dueRow, next int64, rest []byte) {
 	most := cmp.Or(ks.sweepBatch, sweepKeys)
 	lower := append(append([]byte(nil), ks.prefix...), kindExpiry)
 	n := len(lower)

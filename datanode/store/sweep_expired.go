@@ -11,7 +11,7 @@ import (
 
 // Expired keys count towards a namespace's quota, and take disk space, until they are deleted. One background goroutine
 // does that for all namespaces, and writers can add keys faster than it deletes them. So writers delete expired keys too,
-// with the same code: when they are at the limit (DeleteExpired), and while the sweeper is behind (PaceExpiry).
+// with the same code: when they are at the limit (DeleteExpired), and while the sweeper is behind (ThrottleForExpiry).
 
 const (
 	// expiryLagMax is how long a namespace's oldest expired key may stay before its writers help to delete keys.
@@ -32,7 +32,7 @@ type txExpiry struct {
 	keys, fields   int   // Expired keys and hash fields that the transaction removes or replaces.
 	added          int   // Expiry times that it sets.
 	batchesAtBegin int64 // expiryCounts.batches when it began.
-	// The namespace and the number of batches for PaceExpiry. They outlast End.
+	// The namespace and the number of batches for ThrottleForExpiry. They outlast End.
 	paceNamespace *Namespace
 	paceBatches   int64
 }
@@ -66,10 +66,10 @@ func (n *Namespace) DeleteExpired(waits func()) (freed Counters, more bool, err 
 	s := n.store
 	ks, ms := n.oldestExpiry()
 	now := s.opts.Now().UnixMilli()
-	if ms > now || n.Held() || s.opts.Paused != nil && s.opts.Paused(n.id) {
+	if ms > now || n.IsImporting() || s.opts.Paused != nil && s.opts.Paused(n.id) {
 		return freed, false, nil
 	}
-	if err := n.Copy().Writable(); err != nil {
+	if err := n.CopyState().CheckWritable(); err != nil {
 		return freed, false, err
 	}
 	tx, _ := s.sweeper.txs.Get().(*Tx)
@@ -89,7 +89,7 @@ func (n *Namespace) DeleteExpired(waits func()) (freed Counters, more bool, err 
 	return b.freed, ms <= now, err
 }
 
-// noteExpiries is called after a commit. It decides how many batches PaceExpiry deletes.
+// noteExpiries is called after a commit. It decides how many batches ThrottleForExpiry deletes.
 func (tx *Tx) noteExpiries() {
 	e := &tx.expired
 	if e.keys+e.fields > 0 && tx.store.opts.Expired != nil {
@@ -103,16 +103,16 @@ func (tx *Tx) noteExpiries() {
 	}
 }
 
-// PaceExpiry slows down a writer whose namespace is behind with expiry. It deletes about two expired keys for each
+// ThrottleForExpiry slows down a writer whose namespace is behind with expiry. It deletes about two expired keys for each
 // expiry time that the transaction has set. Call it after End and before Leave. waits is as in TxOptions.
-func (tx *Tx) PaceExpiry(waits func()) {
+func (tx *Tx) ThrottleForExpiry(waits func()) {
 	n := tx.expired.paceNamespace
 	if n == nil {
 		return
 	}
 	tx.expired.paceNamespace = nil
 	for range tx.expired.paceBatches {
-		if _, ms := n.oldestExpiry(); ms > tx.clock-expiryLagMax.Milliseconds() || n.store.Awaited() {
+		if _, ms := n.oldestExpiry(); ms > tx.clock-expiryLagMax.Milliseconds() || n.store.HasPendingTransition() {
 			return
 		}
 		if _, more, err := n.DeleteExpired(waits); !more || err != nil { // The sweeper reports errors that last.
@@ -177,10 +177,10 @@ func (b *expiryBatch) run(tx *Tx, now int64) error {
 	if stillLocked(&ks.expiryLockFreed) {
 		return ErrLocked
 	}
-	from := ks.expiryCursor.take()
-	defer func() { ks.expiryCursor.putBack(from) }() // The cursor must be restored after a failure too.
+	from := ks.expiryCursor.beginPass()
+	defer func() { ks.expiryCursor.endPass(from) }() // The cursor must be restored after a failure too.
 	var list []dueRow
-	if list, b.next, b.rest = s.dueRows(ks, from, now); len(list) == 0 {
+	if list, b.next, b.rest = s.readExpiredRows(ks, from, now); len(list) == 0 {
 		from = b.rest
 		return nil
 	}
@@ -211,7 +211,7 @@ func (b *expiryBatch) run(tx *Tx, now int64) error {
 	}, func() { s.notifySwept(tx, ks, &b.swept) })
 	switch {
 	case errors.Is(err, errScript):
-		ks.expiryLockFreed = tx.Freed()
+		ks.expiryLockFreed = tx.LockFreeSignal()
 		return ErrLocked
 	case err == nil:
 		n.expiry.batches.Add(1) // Before the cursor moves, for CountedExpired.
@@ -253,7 +253,7 @@ func (b *expiryBatch) revisit(r *dueRow, ms int64) {
 func preloadDue(db DB, list []dueRow) {
 	p := Preload{ns: db.ks.ns, sweeper: true}
 	for i := range list {
-		p.Key(db.i, list[i].key, true)
+		p.AddKey(db.i, list[i].key, true)
 	}
 	p.Wait()
 }

@@ -55,7 +55,7 @@ func TestSweepMissesNothing(t *testing.T) {
 	clock.Add(1000)
 	for s.Sweep(t.Context(), new(store.Tx)) > 0 {
 	}
-	if c := s.Total(); c.Keys != 0 || c.Expires != 0 {
+	if c := s.TotalCounters(); c.Keys != 0 || c.Expires != 0 {
 		t.Errorf("%+v once all have run out", c)
 	}
 }
@@ -73,12 +73,12 @@ func TestSweepAfterLeaseExpiry(t *testing.T) {
 	s, clock := expiring(t)
 	write(t, s, tenant, func(tx *store.Tx) { expireAt(tx, "k", tx.Now()+1) })
 	group := new(leaseWaiter)
-	s.KeptBy(group)
+	s.SetCommitWaiter(group)
 	for _, want := range []int64{1, 0} {
 		group.lapsed.Store(want == 1)
 		clock.Add(2)
 		s.Sweep(t.Context(), new(store.Tx))
-		if got := s.Total().Keys; got != want {
+		if got := s.TotalCounters().Keys; got != want {
 			t.Errorf("%d keys are left, want %d", got, want)
 		}
 	}
@@ -115,7 +115,7 @@ func TestSweepPassesOnce(t *testing.T) {
 	if blocks > 4*later { // Expect 2 blocks per sweep. Rescanning the tombstones takes 8.
 		t.Errorf("%d blocks are looked at to remove %d keys", blocks, later)
 	}
-	if n := s.Total().Keys; n != 0 {
+	if n := s.TotalCounters().Keys; n != 0 {
 		t.Errorf("%d keys are left", n)
 	}
 }

@@ -59,7 +59,7 @@ func (m *sparseSet) ask(t *testing.T, tx *store.Tx) {
 		slices.Reverse(want)
 	}
 	var got []string
-	for name := range tx.Subs(tx.DB(0), rankedKey, rankedVersion, store.SubMember, b) {
+	for name := range tx.SubRows(tx.DB(0), rankedKey, rankedVersion, store.SubMember, b) {
 		if got = append(got, string(name)); len(got) == most {
 			break
 		}
@@ -147,7 +147,7 @@ func TestScansSkipTombstonesOnce(t *testing.T) {
 			return fmt.Sprintf("%06d%0100d", i, 0)
 		}
 		first := func(tx *store.Tx) string {
-			for name := range tx.Subs(tx.DB(0), rankedKey, rankedVersion, store.SubScore, store.Bounds{Reverse: reverse}) {
+			for name := range tx.SubRows(tx.DB(0), rankedKey, rankedVersion, store.SubScore, store.Bounds{Reverse: reverse}) {
 				return string(name)
 			}
 			return ""
@@ -169,7 +169,7 @@ func TestScansSkipTombstonesOnce(t *testing.T) {
 		blocks := func() int64 { c := s.Metrics().BlockCache; return c.Hits + c.Misses }
 		start := blocks()
 		read(s, tenant, func(tx *store.Tx) {
-			for range tx.Subs(tx.DB(0), rankedKey, rankedVersion, store.SubScore, store.Bounds{}) {
+			for range tx.SubRows(tx.DB(0), rankedKey, rankedVersion, store.SubScore, store.Bounds{}) {
 				continue
 			}
 		})
@@ -230,7 +230,7 @@ func TestTombstoneSpansCostLittle(t *testing.T) {
 		save(tx, rows/left, 6*rows/left)
 	})
 	write(t, s, tenant, func(tx *store.Tx) {
-		for name := range tx.Subs(tx.DB(0), rankedKey, rankedVersion, store.SubMember, store.Bounds{}) {
+		for name := range tx.SubRows(tx.DB(0), rankedKey, rankedVersion, store.SubMember, store.Bounds{}) {
 			tx.DeleteSub(tx.DB(0), rankedKey, rankedVersion, store.SubMember, name)
 		}
 		save(tx, 0, 0)
@@ -239,7 +239,7 @@ func TestTombstoneSpansCostLittle(t *testing.T) {
 		}
 	})
 	read(s, tenant, func(tx *store.Tx) {
-		for name := range tx.Subs(tx.DB(0), rankedKey, rankedVersion, store.SubMember, store.Bounds{}) {
+		for name := range tx.SubRows(tx.DB(0), rankedKey, rankedVersion, store.SubMember, store.Bounds{}) {
 			t.Errorf("%q is left", name)
 		}
 	})

@@ -22,8 +22,8 @@ const (
 	Durable                        // Every in-sync member has fsynced the log entry.
 	Durabilities                   // The number of durability levels.
 
-	// Later makes Commit and Await return without waiting for durability. The caller must then pass the index from
-	// Tx.RestsOn to Store.Settled before it replies to the client.
+	// Later makes Commit and WaitDurable return without waiting for durability. The caller must then pass the index from
+	// Tx.DependencyIndex to Store.WaitDurable before it replies to the client.
 	Later Durability = 0x40
 	// Seen is a flag that can be combined with a level. It says that the caller didn't write the log entry that it
 	// waits for, but only read that entry's data.
@@ -56,7 +56,7 @@ type TxOptions struct {
 	// Memory is the account that is charged for the transaction's memory. If it is nil, nothing is charged.
 	Memory *budget.Account
 	// Admission, if not nil, is what the view that authorized the commands says about the namespace. Begin checks it
-	// against the namespace's Copy. Without it, the transaction may read any copy, and may write only to a copy that is
+	// against the namespace's placement.Copy. Without it, the transaction may read any copy, and may write only to a copy that is
 	// complete and not sealed.
 	Admission *placement.Admission
 
@@ -110,7 +110,7 @@ type Tx struct {
 	flushID uint64 // The id of the FLUSHDB or FLUSHALL that is being executed, or 0.
 
 	key, page     []byte        // Scratch space.
-	prefetchQueue []rowcache.ID // Rows that the next Gather prefetches.
+	prefetchQueue []rowcache.ID // Rows that the next Prefetch prefetches.
 
 	reader    txReader
 	mem       txMemory
@@ -144,7 +144,7 @@ func (db DB) Index() int { return db.i }
 // Leave after End, so that role changes, replication and Close can wait for the transaction.
 //
 // Begin returns false, and starts nothing, if a script holds a needed lock and r.Patient is not set. It also does so
-// if this node must not serve the namespace under r.Admission. Tx.Refused tells the two cases apart.
+// if this node must not serve the namespace under r.Admission. Tx.CopyError tells the two cases apart.
 func (n *Namespace) Begin(tx *Tx, r TxOptions) bool {
 	if b := &n.store.committer.backpressure; r.Write && b.mustWait() {
 		*tx = Tx{} // Free the buffers of the previous transaction, since thousands of writers may be waiting.
@@ -157,13 +157,13 @@ func (n *Namespace) Begin(tx *Tx, r TxOptions) bool {
 		tx.mem.heavy = true
 	}
 	if !n.lock(&tx.opts) {
-		tx.releaseShares()
+		tx.releaseReservations()
 		return false
 	}
 	if r.Admission != nil {
-		if tx.opts.refused = placement.Check(*r.Admission, n.Copy()); tx.opts.refused != nil {
+		if tx.opts.refused = placement.Check(*r.Admission, n.CopyState()); tx.opts.refused != nil {
 			n.unlock(&tx.opts)
-			tx.releaseShares()
+			tx.releaseReservations()
 			return false
 		}
 	}
@@ -179,10 +179,10 @@ func (n *Namespace) Begin(tx *Tx, r TxOptions) bool {
 	return true
 }
 
-// Freed may be called after Begin has given up waiting for a lock. It returns a channel that is closed once that lock
+// LockFreeSignal may be called after Begin has given up waiting for a lock. It returns a channel that is closed once that lock
 // is free. Callers should wait on the channel before they retry, because each failed Begin leaves a goroutine queued on
 // the lock.
-func (tx *Tx) Freed() <-chan struct{} { return tx.opts.freed }
+func (tx *Tx) LockFreeSignal() <-chan struct{} { return tx.opts.freed }
 
 // End releases the transaction's locks and memory, and discards uncommitted writes. Slices that the transaction has
 // returned become invalid.
@@ -193,8 +193,8 @@ func (tx *Tx) End() {
 	tx.access = txAccess{rows: tx.access.rows[:0]}
 }
 
-// releaseShares returns what the transaction has taken of its namespace's memory and of the commit queue.
-func (tx *Tx) releaseShares() {
+// releaseReservations returns what the transaction has taken of its namespace's memory and of the commit queue.
+func (tx *Tx) releaseReservations() {
 	tx.mem.release(tx.ns)
 	if tx.queue.reservation.in != nil {
 		tx.store.committer.backpressure.cancel(tx)
@@ -220,14 +220,14 @@ func (tx *Tx) release() {
 	tx.reader.spans, tx.reader.ranks = nil, nil
 	tx.entry.reset()
 	tx.functions, tx.flushID = txFunctions{}, 0
-	tx.releaseShares()
+	tx.releaseReservations()
 }
 
-// Locks reports whether the transaction holds the exclusive lock of the key with the given HashKey.
-func (tx *Tx) Locks(hash uint64) bool { return tx.writes() && tx.Holds(hash) }
+// HoldsExclusive reports whether the transaction holds the exclusive lock of the key with the given HashKey.
+func (tx *Tx) HoldsExclusive(hash uint64) bool { return tx.writes() && tx.HoldsLock(hash) }
 
-// Holds reports whether the transaction holds the lock, shared or exclusive, of the key with the given HashKey.
-func (tx *Tx) Holds(hash uint64) bool {
+// HoldsLock reports whether the transaction holds the lock, shared or exclusive, of the key with the given HashKey.
+func (tx *Tx) HoldsLock(hash uint64) bool {
 	if tx.opts.Exclusive {
 		return true
 	}
@@ -235,18 +235,22 @@ func (tx *Tx) Holds(hash uint64) bool {
 	return held
 }
 
-// Bars reports whether this transaction's locks would block an access to the key with the given HashKey. write says
-// whether that access is a write. Any goroutine may call Bars while the transaction holds its locks.
-func (tx *Tx) Bars(hash uint64, write bool) bool { return tx.Holds(hash) && (write || tx.writes()) }
+// BlocksKey reports whether this transaction's locks would block an access to the key with the given HashKey. write says
+// whether that access is a write. Any goroutine may call BlocksKey while the transaction holds its locks.
+func (tx *Tx) BlocksKey(hash uint64, write bool) bool {
+	return tx.HoldsLock(hash) && (write || tx.writes())
+}
 
-// Awaited reports whether the transaction should end soon because it stalls other namespaces. That is the case while
+// ShouldEndSoon reports whether the transaction should end soon because it stalls other namespaces. That is the case while
 // the store waits to change its role or to close. It is also the case while a replica waits for locks in this namespace
 // to apply a log entry, because all namespaces share one log.
-func (tx *Tx) Awaited() bool { return tx.store.Awaited() || tx.ns.applierWaiting.Load() > 0 }
+func (tx *Tx) ShouldEndSoon() bool {
+	return tx.store.HasPendingTransition() || tx.ns.applierWaiting.Load() > 0
+}
 
-// Alone reports whether the transaction has locked the whole namespace. Any goroutine may call it while the transaction
+// IsExclusive reports whether the transaction has locked the whole namespace. Any goroutine may call it while the transaction
 // holds its locks.
-func (tx *Tx) Alone() bool { return tx.opts.Exclusive }
+func (tx *Tx) IsExclusive() bool { return tx.opts.Exclusive }
 
 func (tx *Tx) mustBeExclusive(what string) {
 	if !tx.opts.Exclusive {
@@ -254,19 +258,19 @@ func (tx *Tx) mustBeExclusive(what string) {
 	}
 }
 
-// Importing reports whether Imports has marked the transaction as part of an import.
+// Importing reports whether MarkImport has marked the transaction as part of an import.
 func (tx *Tx) Importing() bool { return tx.isImport }
 
-// Adds declares that the transaction may add data after all, although it began with TxOptions.Frees. It then can't
+// AllowGrowth declares that the transaction may add data after all, although it began with TxOptions.Frees. It then can't
 // commit on a nearly full disk.
-func (tx *Tx) Adds() { tx.opts.Frees = false }
+func (tx *Tx) AllowGrowth() { tx.opts.Frees = false }
 
 // Now returns the time, in Unix milliseconds, that decides which keys and hash fields have expired. It normally equals
 // Clock. During an import from another server, it may be so early that nothing counts as expired.
 func (tx *Tx) Now() int64 { return tx.now }
 
-// Clock returns the time at which the transaction began, in Unix milliseconds. For expiry checks, use Now.
-func (tx *Tx) Clock() int64 { return tx.clock }
+// StartTime returns the time at which the transaction began, in Unix milliseconds. For expiry checks, use Now.
+func (tx *Tx) StartTime() int64 { return tx.clock }
 
 // Wrote reports whether Commit had rows to write to the log, whether or not it succeeded.
 func (tx *Tx) Wrote() bool { return tx.index > 0 || tx.entry.count > 0 }
@@ -366,7 +370,7 @@ func (tx *Tx) Put(db DB, key []byte, r Row) {
 
 func (tx *Tx) put(db DB, key []byte, r *Row) {
 	if db.i == functionsDB {
-		tx.changesFunctions()
+		tx.invalidateFunctionIndex()
 	}
 	p := tx.peek(db, key)
 	if p.exists && p.loaded {
@@ -394,7 +398,7 @@ func (tx *Tx) PutQuiet(db DB, key []byte, r Row) {
 // expired.
 func (tx *Tx) Delete(db DB, key []byte) bool {
 	if db.i == functionsDB {
-		tx.changesFunctions()
+		tx.invalidateFunctionIndex()
 	}
 	p := tx.peek(db, key)
 	if !p.exists {
@@ -441,22 +445,22 @@ func (tx *Tx) discardOld(db DB, key, value []byte, spread bool, version uint64) 
 
 // write adds a row to the write set. It is for all rows except the main row of a Redis key, which Put writes.
 func (tx *Tx) write(key, value []byte) *txRow {
-	p := tx.otherRow(key)
+	p := tx.otherRowForWrite(key)
 	tx.reserve(len(value))
 	p.value, p.exists, p.dirty = tx.others.Copy(value), true, true
 	return p
 }
 
 func (tx *Tx) remove(key []byte) {
-	p := tx.otherRow(key)
+	p := tx.otherRowForWrite(key)
 	p.value, p.exists, p.dirty = nil, false, true
 }
 
-// otherRow returns a row of tx.others for the caller to change, and adds it if necessary.
-func (tx *Tx) otherRow(key []byte) *txRow {
+// otherRowForWrite returns a row of tx.others for the caller to change, and adds it if necessary.
+func (tx *Tx) otherRowForWrite(key []byte) *txRow {
 	h := xxhash.Sum64(key)
 	if p := tx.others.find(h, key); p != nil {
-		tx.others.changing(p)
+		tx.others.markChanged(p)
 		return p
 	}
 	tx.charge(len(key))
@@ -476,7 +480,7 @@ func (tx *Tx) delta(ks *keyspace) *replog.Delta {
 
 // Commit appends the transaction's writes to the log, possibly in one entry with those of other transactions. It
 // returns once they are applied and have reached durability d. With Local, a write transaction that changed nothing
-// still waits until the data that it read is fsynced. After Commit, only End, Index and RestsOn may be called.
+// still waits until the data that it read is fsynced. After Commit, only End, Index and DependencyIndex may be called.
 //
 // After ErrMaybe the outcome is unknown. After ErrNotPrimary, ErrPrimaryUnconfirmed, ErrQuiesced, ErrDiskFull, ErrLost,
 // ErrReadOnly, ErrTooLarge, ErrPurged, ErrImporting, ErrClosed, placement.ErrSealed, placement.ErrNotArrived or a
@@ -494,7 +498,7 @@ func (tx *Tx) Commit(d Durability) error {
 		}
 		tx.publishTombstoneSpans()
 		tx.dependsOn = tx.readDependency()
-		return tx.Await(d)
+		return tx.WaitDurable(d)
 	}
 	if !tx.opts.Write && !tx.opts.Exclusive {
 		panic("store: a read-only transaction has written")
@@ -519,13 +523,13 @@ func (tx *Tx) Commit(d Durability) error {
 	}
 	tx.bumpWatches()
 	tx.publishTombstoneSpans()
-	tx.publishDerived()
+	tx.publishFunctionIndex()
 	if t := tx.ns.tracker.Load(); t != nil {
 		tx.reportToTracker(t)
 	}
 	tx.recordReplicatedWrite()
 	tx.noteExpiries()
-	return tx.Await(d)
+	return tx.WaitDurable(d)
 }
 
 func anyDirty(s *rowSet) bool {

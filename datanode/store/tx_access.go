@@ -15,11 +15,11 @@ type txAccess struct {
 	evicts    bool    // The transaction's deletions are evictions.
 }
 
-// Track makes commits report the namespace's new and deleted keys to t, or to no tracker if t is nil.
-func (n *Namespace) Track(t *evict.Tracker) { n.tracker.Store(t) }
+// SetEvictionTracker makes commits report the namespace's new and deleted keys to t, or to no tracker if t is nil.
+func (n *Namespace) SetEvictionTracker(t *evict.Tracker) { n.tracker.Store(t) }
 
-// Track sets the tracker for the transaction's accesses, until End.
-func (tx *Tx) Track(t *evict.Tracker) { tx.access.tracker = t }
+// SetEvictionTracker sets the tracker for the transaction's accesses, until End.
+func (tx *Tx) SetEvictionTracker(t *evict.Tracker) { tx.access.tracker = t }
 
 // BeginAccess starts to collect the keys that a command reads or writes. It does nothing without a tracker: a blocked
 // client's command may be served after its namespace has lost its policy.
@@ -58,7 +58,7 @@ func (p *txRow) expires() bool {
 // reportToTracker reports the new and deleted keys of a committed transaction, which still holds its locks.
 func (tx *Tx) reportToTracker(t *evict.Tracker) {
 	if len(tx.remap) > 0 {
-		t.ForgetNames()
+		t.InvalidateQueue()
 	}
 	var db DB
 	for i := range tx.keys.rows {

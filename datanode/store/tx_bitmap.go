@@ -36,7 +36,7 @@ func (tx *Tx) TestBit(db DB, key []byte, row *Row, bit uint64) bool {
 // SetBit sets a bit to 1, which must lie within row.Length. It updates row.Count and row.Bytes, and the caller must write
 // the key row afterwards.
 //
-// A piece that the transaction has already written is changed in place. It must not come from LendMember, and results
+// A piece that the transaction has already written is changed in place. It must not come from PutMemberNoCopy, and results
 // of GetSub for it become invalid.
 func (tx *Tx) SetBit(db DB, key []byte, row *Row, bit uint64) {
 	k, hash, i := tx.locateBit(db, key, row, bit)
@@ -75,6 +75,6 @@ func (tx *Tx) padPiece(p *txRow, row *Row, offset uint64) {
 	row.Bytes += uint64(size - len(p.value))
 	padded := tx.others.Zeros(size)
 	copy(padded, p.value)
-	tx.others.changing(p)
+	tx.others.markChanged(p)
 	p.value, p.exists = padded, true
 }

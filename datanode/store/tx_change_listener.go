@@ -56,7 +56,7 @@ const changeBytes = 32
 func (tx *Tx) notify(db DB, key []byte, what Change) {
 	if tx.changes.listener != nil && db.i != functionsDB {
 		if string(key) != string(tx.changes.lastKey) { // Listeners record a key only once, however many of its rows change.
-			tx.Keep(len(key) + changeBytes)
+			tx.ChargeUntilEnd(len(key) + changeBytes)
 		}
 		tx.changes.lastKey = append(tx.changes.lastKey[:0], key...)
 		tx.changes.listener(tx.changes.lastKey, what)

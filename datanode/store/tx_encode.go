@@ -28,8 +28,8 @@ func (e *txEntry) reset() {
 	e.records, e.count, e.deltas = e.records[:0], 0, e.deltas[:0]
 }
 
-// standsAlone reports whether the transaction needs a log entry of its own. Only plain data writes can share an entry.
-func (e *txEntry) standsAlone() bool { return e.kind != replog.KindData || e.subject != 0 }
+// needsOwnEntry reports whether the transaction needs a log entry of its own. Only plain data writes can share an entry.
+func (e *txEntry) needsOwnEntry() bool { return e.kind != replog.KindData || e.subject != 0 }
 
 // encode turns the changed rows into records of a Pebble batch, and computes the changes to the counters.
 //

@@ -14,8 +14,8 @@ type keyspaceGrowth struct {
 	Counters
 }
 
-// of returns the changes to the keyspace with the given number.
-func (g *txGrowth) of(number uint64) *Counters {
+// forKeyspace returns the changes to the keyspace with the given number.
+func (g *txGrowth) forKeyspace(number uint64) *Counters {
 	for i := range g.spaces {
 		if g.spaces[i].number == number {
 			return &g.spaces[i].Counters
@@ -29,7 +29,7 @@ func (g *txGrowth) of(number uint64) *Counters {
 func (g *txGrowth) count(p *txRow, sign int64) {
 	if p.dirty {
 		k, _ := parseRowKey(p.key)
-		c := g.of(k.ks)
+		c := g.forKeyspace(k.ks)
 		c.add(p.old, -sign)
 		c.add(p.currentMeta(len(k.rest)), sign)
 	}
@@ -40,8 +40,8 @@ func (g *txGrowth) discard(number uint64) {
 	g.spaces = slices.DeleteFunc(g.spaces, func(k keyspaceGrowth) bool { return k.number == number })
 }
 
-// grown returns the transaction's changes to the counters.
-func (tx *Tx) grown() *txGrowth {
+// counterChanges returns the transaction's changes to the counters.
+func (tx *Tx) counterChanges() *txGrowth {
 	if g := &tx.growth; !g.active {
 		g.active = true
 		tx.reader.writesScanned += len(tx.keys.rows)
@@ -54,7 +54,7 @@ func (tx *Tx) grown() *txGrowth {
 
 // setKeyRow changes the main row of a Redis key. A nil value deletes the row.
 func (tx *Tx) setKeyRow(p *txRow, value []byte, quiet bool) {
-	tx.keys.changing(p)
+	tx.keys.markChanged(p)
 	if tx.growth.active {
 		tx.growth.count(p, -1)
 	}
@@ -67,7 +67,7 @@ func (tx *Tx) setKeyRow(p *txRow, value []byte, quiet bool) {
 // Counters returns a database's counters, the transaction's own writes included.
 func (tx *Tx) Counters(db DB) Counters {
 	c := db.ks.counters()
-	c.merge(*tx.grown().of(db.ks.number))
+	c.merge(*tx.counterChanges().forKeyspace(db.ks.number))
 	return c
 }
 
@@ -75,7 +75,7 @@ func (tx *Tx) Counters(db DB) Counters {
 // the effect of emptying or replacing whole databases. Only a transaction's first call takes longer with more keys.
 func (tx *Tx) Growth() Counters {
 	var c Counters
-	for _, k := range tx.grown().spaces {
+	for _, k := range tx.counterChanges().spaces {
 		if k.number == functionsDB { // Stored functions count as bytes, but not as keys.
 			k.Keys = 0
 		}

@@ -47,8 +47,8 @@ const rowOverhead = 2 * int(unsafe.Sizeof(txRow{}))
 // with very much memory (huge).
 type txMemory struct {
 	meter    budget.Meter // The transaction's peak usage.
-	working  int          // Working memory of the current command, in bytes (Tx.Use).
-	retained int          // Other memory that is needed until the transaction ends, in bytes (Tx.Keep).
+	working  int          // Working memory of the current command, in bytes (Tx.ChargeWorking).
+	retained int          // Other memory that is needed until the transaction ends, in bytes (Tx.ChargeUntilEnd).
 
 	heavy, large, huge bool // The semaphore slots that the transaction holds.
 	committing         bool // Commit has begun, so a memory limit must not cause a panic.
@@ -58,7 +58,7 @@ type txMemory struct {
 // reserve must be called before the transaction takes n more bytes of rows into memory. It panics with a Refusal if
 // that exceeds the limit for one transaction, or the namespace's memory budget.
 func (tx *Tx) reserve(n int) {
-	if most := tx.store.opts.txBytesMax(); most > 0 && tx.keys.Size+tx.others.Size+n > most && tx.mem.refusable() {
+	if most := tx.store.opts.txBytesMax(); most > 0 && tx.keys.Size+tx.others.Size+n > most && tx.mem.mayAbort() {
 		panic(Refusal{errTxMemory(most)})
 	}
 	tx.charge(n)
@@ -71,8 +71,8 @@ func errTxMemory(most int) error {
 	return fmt.Errorf("%w: this node's memory limits one batch of commands to %d bytes", ErrTooLarge, most)
 }
 
-// refusable reports whether exceeding a memory limit may abort the transaction at this point.
-func (m *txMemory) refusable() bool { return !m.peeking && !m.committing }
+// mayAbort reports whether exceeding a memory limit may abort the transaction at this point.
+func (m *txMemory) mayAbort() bool { return !m.peeking && !m.committing }
 
 // charge charges the transaction's current memory, plus n bytes, to the namespace's memory budget. It panics with a
 // Refusal if the budget is exhausted.
@@ -96,7 +96,7 @@ func (tx *Tx) charge(n int) {
 		tx.opts.acquire(tx.ns.hugeSlot)
 		tx.mem.huge = true
 	}
-	if err := tx.mem.meter.Reach(all); err != nil && tx.mem.refusable() {
+	if err := tx.mem.meter.GrowTo(all); err != nil && tx.mem.mayAbort() {
 		panic(Refusal{err})
 	}
 }
@@ -117,35 +117,35 @@ func (tx *Tx) chargeCopies(n int) error {
 	if size > most {
 		return errTxMemory(most)
 	}
-	return tx.mem.meter.Reach(size + tx.mem.retained)
+	return tx.mem.meter.GrowTo(size + tx.mem.retained)
 }
 
-// Hold must be called before a command allocates a buffer of n bytes, such as a growing string or a collected result.
+// ChargeBuffer must be called before a command allocates a buffer of n bytes, such as a growing string or a collected result.
 // It checks the same limits as for n bytes of rows, and panics with a Refusal if they are exceeded. Calls are not
 // cumulative, so pass the whole size each time that a buffer grows.
-func (tx *Tx) Hold(n int) { tx.reserve(n) }
+func (tx *Tx) ChargeBuffer(n int) { tx.reserve(n) }
 
-// Use must be called before a command allocates n more bytes of working memory. Calls are cumulative until EndCommand.
-// Use panics with a Refusal if the namespace's memory budget is exhausted.
-func (tx *Tx) Use(n int) {
+// ChargeWorking must be called before a command allocates n more bytes of working memory. Calls are cumulative until EndCommand.
+// ChargeWorking panics with a Refusal if the namespace's memory budget is exhausted.
+func (tx *Tx) ChargeWorking(n int) {
 	tx.charge(n)
 	tx.mem.working += n
 }
 
-// EndCommand marks the working memory that was announced by Use as free, so that the next command can reuse its share
+// EndCommand marks the working memory that was announced by ChargeWorking as free, so that the next command can reuse its share
 // of the budget.
 func (tx *Tx) EndCommand() { tx.mem.working = 0 }
 
-// Keep charges n bytes to the memory budget until the transaction ends. Call it before allocating memory that outlives
+// ChargeUntilEnd charges n bytes to the memory budget until the transaction ends. Call it before allocating memory that outlives
 // the command, such as messages that wait for the commit. It panics with a Refusal if the budget is exhausted.
-func (tx *Tx) Keep(n int) {
+func (tx *Tx) ChargeUntilEnd(n int) {
 	tx.charge(n)
 	tx.mem.retained += n
 }
 
-// Count adds n bytes to the transaction's Size. It is for data that was derived from rows and stays in memory until the
+// AddSize adds n bytes to the transaction's Size. It is for data that was derived from rows and stays in memory until the
 // transaction ends.
-func (tx *Tx) Count(n int) {
+func (tx *Tx) AddSize(n int) {
 	tx.reserve(n)
 	tx.others.Size += n
 }
@@ -168,11 +168,11 @@ func (m *txMemory) release(ns *Namespace) {
 	}
 }
 
-// Held returns the bytes of buffers that an ended Tx retains for reuse by its next transaction.
-func (tx *Tx) Held() int {
+// RetainedBytes returns the bytes of buffers that an ended Tx retains for reuse by its next transaction.
+func (tx *Tx) RetainedBytes() int {
 	extra := 0
 	if tx.spill.step != nil {
-		extra += tx.spill.step.Held()
+		extra += tx.spill.step.RetainedBytes()
 	}
 	extra += cap(tx.spill.versions)*int(unsafe.Sizeof(newVersion{})) + cap(tx.prefetchQueue)*int(unsafe.Sizeof(rowcache.ID{}))
 	return extra + tx.keys.capacityBytes() + tx.others.capacityBytes() + cap(tx.entry.records) + cap(tx.key) + cap(tx.page) + cap(tx.entry.order)*int(unsafe.Sizeof((*txRow)(nil))) +

@@ -61,7 +61,7 @@ func TestLoweredMemoryLimit(t *testing.T) {
 	clock.Store(3000)
 	for s.Sweep(t.Context(), new(store.Tx)) > 0 {
 	}
-	if c := s.Total(); c.Keys != 1 || c.Expires != 0 {
+	if c := s.TotalCounters(); c.Keys != 1 || c.Expires != 0 {
 		t.Errorf("%+v, want one key that stays", c)
 	}
 }

@@ -206,7 +206,7 @@ func TestRunsBytes(t *testing.T) {
 	if err := put("c", 4<<20); !errors.Is(err, store.ErrTooLarge) {
 		t.Errorf("a row of all that runs may hold: %v", err)
 	}
-	if err := run(false, func(tx *store.Tx) { tx.Hold(4 << 20) }); !errors.Is(err, store.ErrTooLarge) {
+	if err := run(false, func(tx *store.Tx) { tx.ChargeBuffer(4 << 20) }); !errors.Is(err, store.ErrTooLarge) {
 		t.Errorf("a result of all that runs may hold: %v", err)
 	}
 	read := func(keys ...string) error {
@@ -236,7 +236,7 @@ func TestLargeTxLimitIsPerNamespace(t *testing.T) {
 			tx := new(store.Tx)
 			s.Namespace(uint64(1+i)).Begin(tx, store.TxOptions{Waits: func() { t.Fatalf("namespace %d waits", 1+i) }})
 			defer tx.End()
-			tx.Hold(64 << 20)
+			tx.ChargeBuffer(64 << 20)
 		}
 	})
 }

@@ -22,18 +22,18 @@ const (
 	PrefetchNameMax = 256
 )
 
-// Expect queues a key that the transaction is about to read or write for prefetching. Call Gather after the last
+// QueuePrefetch queues a key that the transaction is about to read or write for prefetching. Call Prefetch after the last
 // Expect.
-func (tx *Tx) Expect(db DB, key []byte) {
+func (tx *Tx) QueuePrefetch(db DB, key []byte) {
 	if len(key) <= PrefetchNameMax && len(tx.prefetchQueue) < prefetchRowsMax {
 		tx.key = appendKeyRow(tx.key[:0], db.ks.prefix, key)
 		tx.queuePrefetch(tx.key)
 	}
 }
 
-// ExpectMember queues a member of a collection for prefetching into the CPU cache. version must come from
+// QueueMemberPrefetch queues a member of a collection for prefetching into the CPU cache. version must come from
 // CachedVersion.
-func (tx *Tx) ExpectMember(db DB, key []byte, version uint64, name []byte) {
+func (tx *Tx) QueueMemberPrefetch(db DB, key []byte, version uint64, name []byte) {
 	if len(tx.prefetchQueue) < prefetchRowsMax {
 		tx.queuePrefetch(tx.subKey(db, key, version, SubMember, name))
 	}
@@ -43,8 +43,8 @@ func (tx *Tx) queuePrefetch(row []byte) {
 	tx.prefetchQueue = append(tx.prefetchQueue, tx.ns.cacheID(xxhash.Sum64(row), row))
 }
 
-// Gather prefetches the row cache slots and values of the queued rows into the CPU cache, and empties the queue.
-func (tx *Tx) Gather() {
+// Prefetch prefetches the row cache slots and values of the queued rows into the CPU cache, and empties the queue.
+func (tx *Tx) Prefetch() {
 	tx.store.rowCache.PrefetchSlots(tx.prefetchQueue)
 	if t := tx.access.tracker; t != nil {
 		for _, row := range tx.prefetchQueue {
@@ -55,8 +55,8 @@ func (tx *Tx) Gather() {
 	tx.prefetchQueue = tx.prefetchQueue[:0]
 }
 
-// gatherMetadata is like Gather for rows whose values aren't needed.
-func (tx *Tx) gatherMetadata() {
+// prefetchMetadata is like Prefetch for rows whose values aren't needed.
+func (tx *Tx) prefetchMetadata() {
 	tx.store.rowCache.PrefetchSlots(tx.prefetchQueue)
 	tx.prefetchQueue = tx.prefetchQueue[:0]
 }

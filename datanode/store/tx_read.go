@@ -204,7 +204,7 @@ func (tx *Tx) fetch(s *rowSet, key []byte) (value []byte, exists bool) {
 // beginRead must be called before a read of Pebble, and its result passed to endRead. It calls TxOptions.Waits if the read is
 // likely to wait for the disk.
 func (tx *Tx) beginRead() readStart {
-	if tx.store.reads.files.Active() {
+	if tx.store.reads.files.RecentlyWaited() {
 		tx.opts.beforeWait()
 	}
 	return tx.store.reads.start()
@@ -257,6 +257,6 @@ func (tx *Tx) State(db DB, key []byte) State {
 	return r.state(tx.now)
 }
 
-// FieldsEnded records that the transaction has removed n expired hash fields. Commit reports the total to
+// CountExpiredFields records that the transaction has removed n expired hash fields. Commit reports the total to
 // Options.Expired.
-func (tx *Tx) FieldsEnded(n int) { tx.expired.fields += n }
+func (tx *Tx) CountExpiredFields(n int) { tx.expired.fields += n }

@@ -1,15 +1,15 @@
 package store
 
-// Working returns the working memory that the current command has announced with Use and not released, in bytes.
-func (tx *Tx) Working() int { return tx.mem.working }
+// WorkingBytes returns the working memory that the current command has announced with ChargeWorking and not released, in bytes.
+func (tx *Tx) WorkingBytes() int { return tx.mem.working }
 
-// Release marks n bytes of working memory as free before the command ends. The command must no longer refer to them.
-func (tx *Tx) Release(n int) { tx.mem.working -= n }
+// ReleaseWorking marks n bytes of working memory as free before the command ends. The command must no longer refer to them.
+func (tx *Tx) ReleaseWorking(n int) { tx.mem.working -= n }
 
-// Borrow calls read, which may read the value of one Redis key but must not write or read other keys. Afterwards the
+// WithTemporaryRead calls read, which may read the value of one Redis key but must not write or read other keys. Afterwards the
 // transaction frees the key's main row, unless it had loaded the row before. This lets a command pass over more data than
 // it may hold. Nothing that read has obtained from the transaction is valid after the call.
-func (tx *Tx) Borrow(db DB, key []byte, read func()) {
+func (tx *Tx) WithTemporaryRead(db DB, key []byte, read func()) {
 	p, _ := tx.row(db, key)
 	loaded := p.loaded
 	read()

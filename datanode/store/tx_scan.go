@@ -9,10 +9,10 @@ import (
 	"github.com/atolldb/atoll/datanode/store/writebuffer"
 )
 
-// Subs yields the name and value of each sub row within the bounds. Sub rows hold the parts of a large value, such as a
+// SubRows yields the name and value of each sub row within the bounds. Sub rows hold the parts of a large value, such as a
 // hash's fields. The iteration sees the rows as they were when it began, including the transaction's own writes. It may
 // omit rows that the transaction deletes in the meantime. The slices are valid only until the next row.
-func (tx *Tx) Subs(db DB, key []byte, version uint64, s Sub, b Bounds) iter.Seq2[[]byte, []byte] {
+func (tx *Tx) SubRows(db DB, key []byte, version uint64, s Sub, b Bounds) iter.Seq2[[]byte, []byte] {
 	return func(yield func(name, value []byte) bool) {
 		tx.key = appendSubPrefix(tx.key[:0], db.ks.prefix, s.kind(), key, version)
 		n := len(tx.key)
@@ -176,7 +176,7 @@ func (tx *Tx) visibleRow(v *snapshot, own ownWrites, lower, upper []byte) *write
 				continue
 			}
 		}
-		tx.endRun(own, run)
+		tx.endDeletedRun(own, run)
 		return r
 	}
 }

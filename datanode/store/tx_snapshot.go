@@ -16,13 +16,13 @@ type txSnapshot struct {
 	index    uint64
 }
 
-// Still begins a snapshot transaction: a read-only transaction that sees the namespace at one point in time, however
+// BeginSnapshot begins a snapshot transaction: a read-only transaction that sees the namespace at one point in time, however
 // long it runs. It takes no locks and doesn't need Store.Enter, so it blocks neither writes nor role changes.
 //
 // The snapshot pins the current write buffers in memory, and keeps sstables on disk that compactions have replaced. The
 // caller must therefore limit the number and duration of snapshot transactions. It must also end them soon after
-// Tx.Over reports that the store is closing. The error is ErrClosed or an I/O error.
-func (n *Namespace) Still(tx *Tx) error {
+// Tx.StoreClosing reports that the store is closing. The error is ErrClosed or an I/O error.
+func (n *Namespace) BeginSnapshot(tx *Tx) error {
 	s := n.store
 	if !s.life.addUser() {
 		return ErrClosed
@@ -46,32 +46,32 @@ func (n *Namespace) Still(tx *Tx) error {
 	return nil
 }
 
-// Over reports whether the store is closing. Close waits for all snapshot transactions to end.
-func (tx *Tx) Over() bool { return tx.store.life.ctx.Err() != nil }
+// StoreClosing reports whether the store is closing. Close waits for all snapshot transactions to end.
+func (tx *Tx) StoreClosing() bool { return tx.store.life.ctx.Err() != nil }
 
-// Shown returns the log index and durability level to pass to Store.Settled before any data from a snapshot transaction
+// SnapshotDependency returns the log index and durability level to pass to Store.WaitDurable before any data from a snapshot transaction
 // is sent to a client.
-func (tx *Tx) Shown() (index uint64, d Durability) {
+func (tx *Tx) SnapshotDependency() (index uint64, d Durability) {
 	return tx.snapshot.index, tx.durability | Seen
 }
 
-// Then returns the counters of a database as of a snapshot transaction's point in time.
-func (tx *Tx) Then(db int) Counters { return tx.snapshot.counters[db] }
+// SnapshotCounters returns the counters of a database as of a snapshot transaction's point in time.
+func (tx *Tx) SnapshotCounters(db int) Counters { return tx.snapshot.counters[db] }
 
-// yieldVisits is the number of keys that Visit processes between two calls of Options.Yield.
+// yieldVisits is the number of keys that SnapshotKeys processes between two calls of Options.Yield.
 const yieldVisits = 32
 
-// Visit yields the unexpired keys of a database in order, with their rows. It requires a snapshot transaction. All
+// SnapshotKeys yields the unexpired keys of a database in order, with their rows. It requires a snapshot transaction. All
 // slices that the transaction returns while the caller handles one key become invalid at the next key.
-func (tx *Tx) Visit(db DB) iter.Seq2[[]byte, Row] {
+func (tx *Tx) SnapshotKeys(db DB) iter.Seq2[[]byte, Row] {
 	return func(yield func(key []byte, r Row) bool) {
 		if !tx.purged {
-			tx.visit(db, yield)
+			tx.eachSnapshotKey(db, yield)
 		}
 	}
 }
 
-func (tx *Tx) visit(db DB, yield func(key []byte, r Row) bool) {
+func (tx *Tx) eachSnapshotKey(db DB, yield func(key []byte, r Row) bool) {
 	prefix := append(append([]byte(nil), db.ks.prefix...), kindKey)
 	visits := 0
 	for k, v := range tx.scan(ownWrites{}, prefix, prefixEnd(prefix), false) {
@@ -83,7 +83,7 @@ func (tx *Tx) visit(db DB, yield func(key []byte, r Row) bool) {
 		if r.expired(tx.now) {
 			continue
 		}
-		tx.Forget()
+		tx.FreeReadRows()
 		p := tx.keys.add(xxhash.Sum64(k), k)
 		p.value, p.exists, p.loaded = tx.keys.Copy(v), true, true
 		r = Row{}
@@ -93,16 +93,16 @@ func (tx *Tx) visit(db DB, yield func(key []byte, r Row) bool) {
 	}
 }
 
-// Forget frees all rows that a snapshot transaction has read. Slices that it has returned become invalid.
-func (tx *Tx) Forget() {
+// FreeReadRows frees all rows that a snapshot transaction has read. Slices that it has returned become invalid.
+func (tx *Tx) FreeReadRows() {
 	tx.keys.reset()
 	tx.others.reset()
 	tx.mem.release(tx.ns)
 }
 
-// Rest releases the transaction's memory budget and its semaphore slots for large transactions. Call it before a
+// ReleaseBudget releases the transaction's memory budget and its semaphore slots for large transactions. Call it before a
 // snapshot transaction blocks, so that it doesn't hold up other transactions.
-func (tx *Tx) Rest() { tx.mem.release(tx.ns) }
+func (tx *Tx) ReleaseBudget() { tx.mem.release(tx.ns) }
 
 // clone returns an independent snapshot of the same point in time, for use by another scan.
 func (v *txSnapshot) clone() *snapshot {

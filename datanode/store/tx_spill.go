@@ -148,7 +148,7 @@ func (tx *Tx) spillRows(least int) {
 		panic(Refusal{ErrPurged})
 	case tx.spill.spilledBytes > MaxSpillBytes:
 		panic(Refusal{fmt.Errorf("%w: the bound is %d bytes", ErrTooLarge, MaxSpillBytes)})
-	case tx.spill.spilledBytes > spillAbortBytes && s.Awaited():
+	case tx.spill.spilledBytes > spillAbortBytes && s.HasPendingTransition():
 		panic(Refusal{ErrQuiesced})
 	}
 	s := tx.beginSpillStep()
@@ -275,7 +275,7 @@ func (tx *Tx) deleteRangesInSteps() error {
 		r := &tx.ranges[i]
 		for {
 			top := tx.store.buffers.pinActive()
-			to := top.Cut(r.from, r.to, rangeDeleteStepRows)
+			to := top.SplitKey(r.from, r.to, rangeDeleteStepRows)
 			top.Release()
 			if to == nil {
 				break

@@ -59,7 +59,7 @@ func countRows(t *testing.T, s *store.Store, key string) (n int) {
 	t.Helper()
 	read(s, 7, func(tx *store.Tx) {
 		if r, ok := tx.Get(tx.DB(0), []byte(key)); ok {
-			for range tx.Subs(tx.DB(0), []byte(key), r.Version, store.SubMember, store.Bounds{}) {
+			for range tx.SubRows(tx.DB(0), []byte(key), r.Version, store.SubMember, store.Bounds{}) {
 				n++
 			}
 		}
@@ -169,7 +169,7 @@ func TestTxSeesSpilledRows(t *testing.T) {
 			copied := r
 			copied.Version = tx.NewVersion()
 			for _, kind := range []store.Sub{store.SubMember, store.SubScore} {
-				for at, value := range tx.Subs(db, key, r.Version, kind, store.Bounds{Reverse: reverse}) {
+				for at, value := range tx.SubRows(db, key, r.Version, kind, store.Bounds{Reverse: reverse}) {
 					tx.PutSub(db, to, copied.Version, kind, at, value)
 					n++
 				}
@@ -183,7 +183,7 @@ func TestTxSeesSpilledRows(t *testing.T) {
 			t.Error("a member is missing")
 		}
 		tx.DeleteSub(db, key, r.Version, store.SubScore, name(7))
-		if n := tx.Ranks(db, key, r.Version, store.SubScore, nil, int64(rows-1)).Below(name(rows / 2)); n != int64(rows/2-1) {
+		if n := tx.Ranks(db, key, r.Version, store.SubScore, nil, int64(rows-1)).CountBelow(name(rows / 2)); n != int64(rows/2-1) {
 			t.Errorf("%d rows lie before the middle", n)
 		}
 		tx.PutSub(db, key, r.Version, store.SubScore, name(7), nil)
@@ -213,7 +213,7 @@ func TestLargeTxSkipsAdmissionOnStop(t *testing.T) {
 		defer s.BlockAdmission()()
 		beginStop := sync.OnceFunc(func() {
 			stop <- s
-			for !s.Awaited() {
+			for !s.HasPendingTransition() {
 				runtime.Gosched()
 			}
 		})

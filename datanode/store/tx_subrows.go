@@ -67,9 +67,9 @@ func (tx *Tx) GetSub(db DB, key []byte, version uint64, s Sub, name []byte) ([]b
 	return tx.readMember(h, k, false)
 }
 
-// SizeMember returns the length of a member's value and whether the member exists. It is often cheaper than GetSub,
+// MemberSize returns the length of a member's value and whether the member exists. It is often cheaper than GetSub,
 // because the row cache knows the lengths of many more rows than it has values for.
-func (tx *Tx) SizeMember(db DB, key []byte, version uint64, name []byte) (int, bool) {
+func (tx *Tx) MemberSize(db DB, key []byte, version uint64, name []byte) (int, bool) {
 	k := tx.subKey(db, key, version, SubMember, name)
 	h := xxhash.Sum64(k)
 	if p := tx.others.find(h, k); p != nil {
@@ -78,9 +78,9 @@ func (tx *Tx) SizeMember(db DB, key []byte, version uint64, name []byte) (int, b
 	return tx.memberSize(h, k)
 }
 
-// counted reports whether the in-memory rank index counts the row with this name. The index counts the scores of sorted
+// isRanked reports whether the in-memory rank index counts the row with this name. The index counts the scores of sorted
 // sets (SubScore), and the rows that order a hash's fields by expiry time (TimeAt).
-func (s Sub) counted(name []byte) bool {
+func (s Sub) isRanked(name []byte) bool {
 	return s == SubScore || s == SubTime && len(name) > 0 && name[0] == TimeAt
 }
 
@@ -93,8 +93,8 @@ func (tx *Tx) PutSub(db DB, key []byte, version uint64, s Sub, name, value []byt
 		tx.reader.splitTombstoneSpans(k)
 	}
 	var p *txRow
-	if s.counted(name) {
-		if p = tx.toggleCounted(k, true); s == SubTime {
+	if s.isRanked(name) {
+		if p = tx.toggleRankedRow(k, true); s == SubTime {
 			tx.expired.added++
 		}
 	} else {
@@ -108,10 +108,10 @@ func (tx *Tx) PutSub(db DB, key []byte, version uint64, s Sub, name, value []byt
 	}
 }
 
-// LendMember writes the row of a new member of a large value. Unlike PutSub, it doesn't copy value, so the caller must
+// PutMemberNoCopy writes the row of a new member of a large value. Unlike PutSub, it doesn't copy value, so the caller must
 // not modify value until the transaction ends.
-func (tx *Tx) LendMember(db DB, key []byte, version uint64, name, value []byte) {
-	p := tx.otherRow(tx.subKey(db, key, version, SubMember, name))
+func (tx *Tx) PutMemberNoCopy(db DB, key []byte, version uint64, name, value []byte) {
+	p := tx.otherRowForWrite(tx.subKey(db, key, version, SubMember, name))
 	tx.reserve(len(value))
 	tx.others.Size += len(value)
 	p.value, p.exists, p.dirty = value, true, true
@@ -122,18 +122,18 @@ func (tx *Tx) LendMember(db DB, key []byte, version uint64, name, value []byte) 
 // must exist, because the rank index counts each such deletion as one row less.
 func (tx *Tx) DeleteSub(db DB, key []byte, version uint64, s Sub, name []byte) {
 	k := tx.subKey(db, key, version, s, name)
-	if s.counted(name) {
-		tx.toggleCounted(k, false)
+	if s.isRanked(name) {
+		tx.toggleRankedRow(k, false)
 		return
 	}
 	tx.remove(k)
 }
 
-// toggleCounted inserts or deletes a row that the in-memory rank index counts, such as a sorted set's score. An
+// toggleRankedRow inserts or deletes a row that the in-memory rank index counts, such as a sorted set's score. An
 // insertion and a deletion of the same row cancel out and aren't logged. So each logged change alters the row count by
 // exactly one, and the index can be updated without a read.
-func (tx *Tx) toggleCounted(key []byte, exists bool) *txRow {
-	p := tx.otherRow(key)
+func (tx *Tx) toggleRankedRow(key []byte, exists bool) *txRow {
+	p := tx.otherRowForWrite(key)
 	if p.exists != exists || !p.dirty {
 		p.exists, p.dirty = exists, !p.dirty
 		tx.reader.rankChanged(key, exists)
@@ -151,10 +151,10 @@ func (tx *Tx) DeleteSubs(db DB, key []byte, version uint64, s Sub, from, to []by
 	}
 	prefix := appendSubPrefix(nil, db.ks.prefix, s.kind(), key, version)
 	n := len(prefix)
-	tx.Keep(2*n + len(from) + len(to))
+	tx.ChargeUntilEnd(2*n + len(from) + len(to))
 	r := span{append(prefix[:n:n], from...), append(prefix[:n:n], to...)}
 	tx.eachOwnRow(&tx.others, r.from, r.to, writeindex.Live, func(p *txRow) {
-		tx.others.changing(p)
+		tx.others.markChanged(p)
 		p.value, p.exists = nil, false
 	})
 	tx.others.order.hidden.Add(writeindex.Range{From: r.from, To: r.to})

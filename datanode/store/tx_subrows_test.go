@@ -24,10 +24,10 @@ func TestDeleteSubs(t *testing.T) {
 	for _, sub := range []store.Sub{store.SubEntry, store.SubGroup} {
 		version := uint64(sub)
 		names := func(db store.DB) (list string) {
-			for name := range tx.Subs(db, key, version, sub, store.Bounds{}) {
+			for name := range tx.SubRows(db, key, version, sub, store.Bounds{}) {
 				list += string(name)
 			}
-			for name := range tx.Subs(db, key, version, sub, store.Bounds{Reverse: true}) {
+			for name := range tx.SubRows(db, key, version, sub, store.Bounds{Reverse: true}) {
 				if _, ok := tx.GetSub(db, key, version, sub, name); !ok {
 					t.Errorf("%q is walked over and not there", name)
 				}

@@ -15,8 +15,8 @@ type watches struct {
 	sets int // The number of Watched sets that have keys.
 }
 
-// Watches returns how many sessions watch keys of a namespace on this node, and how many distinct keys they watch.
-func (s *Store) Watches(namespace uint64) (sessions, keys int) {
+// WatchCounts returns how many sessions watch keys of a namespace on this node, and how many distinct keys they watch.
+func (s *Store) WatchCounts(namespace uint64) (sessions, keys int) {
 	n, ok := s.namespaces.Load(namespace)
 	if !ok {
 		return 0, 0
@@ -94,7 +94,7 @@ func (w *Watched) Watch(tx *Tx, db DB, key []byte, fieldMS int64) {
 	if w.has(k.watchKey) {
 		return
 	}
-	tx.Keep(len(key) + watchFrame) // After the transaction, this memory is charged to the session instead.
+	tx.ChargeUntilEnd(len(key) + watchFrame) // After the transaction, this memory is charged to the session instead.
 	if r, ok := tx.Get(db, key); ok {
 		k.expireMS = earliest(r.ExpireMS, fieldMS)
 	}
@@ -188,7 +188,7 @@ func (tx *Tx) bumpWatches() {
 			continue
 		}
 		k, _ := parseRowKey(p.key)
-		all.stamp(tx.ns.databaseOf(k.ks), k.rest)
+		all.bump(tx.ns.databaseOf(k.ks), k.rest)
 	}
 	// Overwriting a collection's member with a value of the same size doesn't change the key's main row, so written
 	// members must be checked too. Deleting a member always changes the main row.
@@ -196,7 +196,7 @@ func (tx *Tx) bumpWatches() {
 		p := &tx.others.rows[i]
 		if k, ok := parseRowKey(p.key); ok && p.dirty && p.exists && k.ns != 0 && (k.kind == kindMember || k.kind == kindScore) {
 			name, _ := k.userKey()
-			all.stamp(tx.ns.databaseOf(k.ks), name)
+			all.bump(tx.ns.databaseOf(k.ks), name)
 		}
 	}
 	for _, w := range tx.changes.touched {
@@ -204,8 +204,8 @@ func (tx *Tx) bumpWatches() {
 	}
 }
 
-// stamp increments a key's change counter if a session watches the key. The caller must hold all.mu.
-func (all *watches) stamp(db int, key []byte) {
+// bump increments a key's change counter if a session watches the key. The caller must hold all.mu.
+func (all *watches) bump(db int, key []byte) {
 	if w := all.keys[watchKey{db, string(key)}]; w != nil {
 		w.stamp++
 	}
@@ -231,7 +231,7 @@ func (tx *Tx) Touch(db DB, key []byte) {
 	if !all.any.Load() {
 		return
 	}
-	tx.Keep(touchBytes)
+	tx.ChargeUntilEnd(touchBytes)
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	if w := all.keys[watchKey{db.i, string(key)}]; w != nil {
@@ -262,8 +262,8 @@ func (tx *Tx) touchWatched(dbs ...DB) {
 	}
 }
 
-// stampAll increments the change counter of every watched key.
-func (all *watches) stampAll() {
+// bumpAll increments the change counter of every watched key.
+func (all *watches) bumpAll() {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	for _, w := range all.keys {

@@ -17,7 +17,7 @@ import (
 //     that has stepped over many rows that the transaction has deleted. Later scans seek past these ranges in the store.
 //     A row that is written there afterwards is found in the index, so a hidden range never has to be split.
 //
-// What must hold: every change to a row of a rowSet is announced with rowSet.changing, and both structures are dropped
+// What must hold: every change to a row of a rowSet is announced with rowSet.markChanged, and both structures are dropped
 // when rows leave the set.
 
 // writeOrder holds the ordered index and the hidden ranges of a rowSet.
@@ -33,16 +33,16 @@ func (o *writeOrder) reset() {
 	o.hidden, o.visited, o.stale = nil, 0, nil
 }
 
-// changing must be called when a row's value, or whether it exists or is dirty, changes.
-func (s *rowSet) changing(p *txRow) {
+// markChanged must be called when a row's value, or whether it exists or is dirty, changes.
+func (s *rowSet) markChanged(p *txRow) {
 	if p.indexed {
 		p.indexed = false
 		s.order.stale = append(s.order.stale, s.indexOf(p))
 	}
 }
 
-// ordered brings the ordered index of s up to date, and returns a view that is valid until the next call.
-func (tx *Tx) ordered(s *rowSet) writeindex.View {
+// orderedWrites brings the ordered index of s up to date, and returns a view that is valid until the next call.
+func (tx *Tx) orderedWrites(s *rowSet) writeindex.View {
 	o := &s.order
 	for _, i := range o.stale {
 		o.index.Set(tx.indexRow(s, &s.rows[i]))
@@ -67,7 +67,7 @@ func (tx *Tx) indexRow(s *rowSet, p *txRow) writeindex.Row {
 		r.State = writeindex.Written
 	case p.dirty:
 		r.State = writeindex.Deleted
-	case p.exists && s == &tx.others: // See toggleCounted. The stored row may be in a hidden range by now.
+	case p.exists && s == &tx.others: // See toggleRankedRow. The stored row may be in a hidden range by now.
 		r.State = writeindex.Restored
 	}
 	return r
@@ -75,7 +75,7 @@ func (tx *Tx) indexRow(s *rowSet, p *txRow) writeindex.Row {
 
 // eachOwnRow calls f for the rows of s in [from, to) that have one of the given states. f may change the row.
 func (tx *Tx) eachOwnRow(s *rowSet, from, to []byte, states writeindex.State, f func(*txRow)) {
-	tx.ordered(s).Each(from, to, states, func(r *writeindex.Row) {
+	tx.orderedWrites(s).Each(from, to, states, func(r *writeindex.Row) {
 		tx.reader.writesScanned++
 		f(s.findKey(r.Key))
 	})
@@ -90,7 +90,7 @@ type ownWrites struct {
 
 // openWrites returns the current rows of s for a scan, which must call close at its end.
 func (tx *Tx) openWrites(s *rowSet) ownWrites {
-	if tx.ordered(s); s.order.index.Len() == 0 && len(s.order.hidden) == 0 {
+	if tx.orderedWrites(s); s.order.index.Len() == 0 && len(s.order.hidden) == 0 {
 		return ownWrites{}
 	}
 	return ownWrites{&s.order, s.order.index.Pin(), tx.spill.count}
@@ -167,9 +167,9 @@ func (r *deletedRun) add(keys writeindex.Range, steps int) {
 	r.keys, r.steps = r.keys.Union(keys), r.steps+steps
 }
 
-// endRun makes a run a hidden range if passing it was expensive. It doesn't after a spill, which may have stored a
+// endDeletedRun makes a run a hidden range if passing it was expensive. It doesn't after a spill, which may have stored a
 // row that own still lists as deleted.
-func (tx *Tx) endRun(own ownWrites, r deletedRun) {
+func (tx *Tx) endDeletedRun(own ownWrites, r deletedRun) {
 	if r.steps >= hiddenSteps && own.spillCount == tx.spill.count {
 		own.order.hidden.Add(r.keys)
 	}

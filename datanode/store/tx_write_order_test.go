@@ -33,7 +33,7 @@ func (r subRows) removeRange(from, to int) {
 }
 
 func (r subRows) scan(b store.Bounds) func(func(name, value []byte) bool) {
-	return r.tx.Subs(r.tx.DB(0), r.key, rankedVersion, r.sub, b)
+	return r.tx.SubRows(r.tx.DB(0), r.key, rankedVersion, r.sub, b)
 }
 
 func (r subRows) first(reverse bool) {
@@ -64,7 +64,7 @@ var stepsOfLongTransactions = map[string]struct {
 	"rank": {store.SubScore, func(r subRows, i, n int) {
 		r.put(n+i, "")
 		ranks := r.tx.Ranks(r.tx.DB(0), r.key, rankedVersion, r.sub, nil, int64(n+i+1))
-		ranks.Below(rowName(n + i))
+		ranks.CountBelow(rowName(n + i))
 		ranks.At(int64(n + i/2))
 	}},
 	"scan keys": {store.SubMember, func(r subRows, i, n int) {
@@ -201,7 +201,7 @@ func TestScansSeeOwnWrites(t *testing.T) {
 					if sub == store.SubScore {
 						rank, _ := slices.BinarySearch(slices.Sorted(maps.Keys(m.values)), i)
 						r := tx.Ranks(tx.DB(0), rankedKey, rankedVersion, sub, nil, int64(len(m.values)))
-						if got := r.Below(rowName(i)); got != int64(rank) || want && string(r.At(got)) != string(rowName(i)) {
+						if got := r.CountBelow(rowName(i)); got != int64(rank) || want && string(r.At(got)) != string(rowName(i)) {
 							t.Fatalf("row %d has rank %d, want %d", i, got, rank)
 						}
 					}

@@ -41,7 +41,7 @@ func Verify(ctx context.Context, opts Options, check Check) (Verified, error) {
 	opts.FS = pebblecheck.NewOverlayFS(opts.FS)
 	v := &verifier{ctx: ctx, opts: opts, check: check, damaged: make(map[uint64]bool), audited: make(map[*keyspace]bool), clean: make(map[*keyspace]bool)}
 	v.opts.Fatal = v.reportFatal
-	err := v.tables()
+	err := v.verifyTables()
 	if err == nil {
 		err = v.openAndWalk()
 	}
@@ -81,9 +81,9 @@ func (v *verifier) path(elem ...string) string {
 	return v.opts.FS.PathJoin(append([]string{v.opts.Dir}, elem...)...)
 }
 
-// tables verifies the checksums of every sstable, including those that recovery won't read, and reports unknown files
+// verifyTables verifies the checksums of every sstable, including those that recovery won't read, and reports unknown files
 // in Pebble's directory.
-func (v *verifier) tables() error {
+func (v *verifier) verifyTables() error {
 	fs, dir := v.opts.FS, v.path(pebbleDir)
 	names, err := fs.List(dir)
 	if err != nil {
@@ -143,8 +143,8 @@ func (v *verifier) openAndWalk() (err error) {
 		v.replayed, v.sum.Applied = true, s.Applied()
 	}
 	v.sum.Copies = make(map[uint64]placement.Copy)
-	for _, id := range s.Copies() {
-		v.sum.Copies[id] = s.Copy(id)
+	for _, id := range s.MovedNamespaces() {
+		v.sum.Copies[id] = s.CopyState(id)
 	}
 	return v.walk()
 }
@@ -189,7 +189,7 @@ func (v *verifier) damagedNamespaces(name string) (list []uint64, all bool) {
 	}
 	var within []uint64
 	for _, s := range v.ranges[name] {
-		for _, id := range v.known() {
+		for _, id := range v.knownNamespaces() {
 			if id >= s.from && id <= s.to && !slices.Contains(within, id) {
 				within = append(within, id)
 			}
@@ -207,9 +207,9 @@ func (v *verifier) damagedNamespaces(name string) (list []uint64, all bool) {
 	return list, false
 }
 
-// known returns the IDs of the namespaces that the caller expects or that the scan has found so far, in ascending
+// knownNamespaces returns the IDs of the namespaces that the caller expects or that the scan has found so far, in ascending
 // order.
-func (v *verifier) known() []uint64 {
+func (v *verifier) knownNamespaces() []uint64 {
 	list := append(slices.Clone(v.check.Namespaces), v.sum.Namespaces...)
 	slices.Sort(list)
 	return slices.Compact(list)

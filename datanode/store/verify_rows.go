@@ -18,7 +18,7 @@ func (v *verifier) walk() error {
 	if err := v.recordTableSpans(); err != nil {
 		return err
 	}
-	if err := v.systemRows(); err != nil {
+	if err := v.verifySystemRows(); err != nil {
 		return err
 	}
 	for at := uint64(1); at != 0; {
@@ -49,9 +49,9 @@ func (v *verifier) reportNamespace(id uint64, format string, args ...any) {
 	v.report(replog.Finding{File: v.path(pebbleDir), Offset: -1, What: fmt.Sprintf(format, args...), Namespaces: []uint64{id}})
 }
 
-// systemRows checks that the node's own rows are well-formed. loadSystemRows has already decoded those that the store
+// verifySystemRows checks that the node's own rows are well-formed. loadSystemRows has already decoded those that the store
 // needs.
-func (v *verifier) systemRows() error {
+func (v *verifier) verifySystemRows() error {
 	it, err := v.store.db.NewIter(&pebble.IterOptions{LowerBound: []byte{0}, UpperBound: []byte{1}})
 	if err != nil {
 		return fmt.Errorf("read system rows: %w", err)
@@ -100,7 +100,7 @@ func (v *verifier) nextNamespace(id uint64) (next uint64, ok bool) {
 	if err == nil {
 		return next, ok
 	}
-	for _, known := range v.known() {
+	for _, known := range v.knownNamespaces() {
 		if known >= id {
 			return known, true
 		}
@@ -171,7 +171,7 @@ func (v *verifier) walkRange(n *Namespace, lower, upper []byte) (rows uint64, br
 	if broken = it.Close(); broken == nil {
 		a.finish()
 	} else if a != nil {
-		v.clean[a.ks] = a.agrees()
+		v.clean[a.ks] = a.countersMatch()
 	}
 	return rows, broken, nil
 }
@@ -179,7 +179,7 @@ func (v *verifier) walkRange(n *Namespace, lower, upper []byte) (rows uint64, br
 // fullyRead reports whether, in every keyspace of the namespace, the scan has found all rows that the counters claim.
 func (v *verifier) fullyRead(n *Namespace) bool {
 	for _, ks := range n.keyspaces() {
-		if !v.clean[ks] && (v.audited[ks] || !(&keyspaceAudit{v: v, ks: ks}).agrees()) {
+		if !v.clean[ks] && (v.audited[ks] || !(&keyspaceAudit{v: v, ks: ks}).countersMatch()) {
 			return false
 		}
 	}
@@ -214,7 +214,7 @@ func (v *verifier) newAudit(ks *keyspace) *keyspaceAudit {
 	if set := ks.detached.Load(); set != nil {
 		a.staged = set.flushID == 0
 	}
-	if a.incoming() {
+	if a.isMoveTarget() {
 		return a
 	}
 	if _, ok := ks.database(); !ok && !a.orphaned && ks.number != functionsDB && ks.detached.Load() == nil {
@@ -224,12 +224,12 @@ func (v *verifier) newAudit(ks *keyspace) *keyspaceAudit {
 	return a
 }
 
-// complete reports whether the keyspace should hold all of its rows, so that they can be cross-checked. That isn't so
+// expectsAllRows reports whether the keyspace should hold all of its rows, so that they can be cross-checked. That isn't so
 // while the keyspace is being deleted or restored, or while a move is copying it.
-func (a *keyspaceAudit) complete() bool { return !a.orphaned && !a.staged && !a.incoming() }
+func (a *keyspaceAudit) expectsAllRows() bool { return !a.orphaned && !a.staged && !a.isMoveTarget() }
 
-// incoming reports whether a move is copying the namespace. Its counters and mappings then don't match its rows yet.
-func (a *keyspaceAudit) incoming() bool { return a.ks.ns.Copy().Phase == placement.Incoming }
+// isMoveTarget reports whether a move is copying the namespace. Its counters and mappings then don't match its rows yet.
+func (a *keyspaceAudit) isMoveTarget() bool { return a.ks.ns.CopyState().Phase == placement.Incoming }
 
 func (a *keyspaceAudit) report(format string, args ...any) {
 	if a.findings++; a.findings <= findingsMax {
@@ -257,7 +257,7 @@ func (a *keyspaceAudit) add(k rowKey, key, value []byte) {
 		name := k.rest[w+int(n)+8:]
 		if group := key[:len(key)-len(name)]; !bytes.Equal(group, a.group) {
 			a.group = bytes.Clone(group)
-			if a.complete() {
+			if a.expectsAllRows() {
 				a.addGroup(k, k.rest[w:w+int(n)], binary.BigEndian.Uint64(k.rest[w+int(n):]))
 			}
 		}
@@ -283,7 +283,7 @@ func (a *keyspaceAudit) addKey(k rowKey, value []byte) {
 	if r.NextMS != 0 {
 		a.timed++
 	}
-	if r.due() != 0 {
+	if r.nextExpiry() != 0 {
 		a.due++
 	}
 	if r.Spread {
@@ -307,13 +307,13 @@ func (a *keyspaceAudit) addExpiry(k rowKey) {
 		a.report("row %x of the expiry index can't be read", k.rest)
 		return
 	}
-	if !a.complete() {
+	if !a.expectsAllRows() {
 		return
 	}
 	ms, key := int64(binary.BigEndian.Uint64(k.rest)), k.rest[8:]
 	r, ok := a.keyRow(key)
-	if !ok || r.due() != ms {
-		a.report("%s is in the expiry index at %d, and expires at %d", quote(key), ms, r.due())
+	if !ok || r.nextExpiry() != ms {
+		a.report("%s is in the expiry index at %d, and expires at %d", quote(key), ms, r.nextExpiry())
 	}
 }
 
@@ -341,7 +341,7 @@ func (a *keyspaceAudit) addGroup(k rowKey, key []byte, version uint64) {
 		a.addStream(k.kind, key, r)
 		return
 	case k.kind == kindTime:
-		a.addTimes(key, r)
+		a.addFieldExpiries(key, r)
 		return
 	}
 	members, size := a.sum(kindMember, key, version)
@@ -350,7 +350,7 @@ func (a *keyspaceAudit) addGroup(k rowKey, key []byte, version uint64) {
 		_, more = a.sum(kindTime, key, version)
 		size += more
 	}
-	if members != r.Count || size != r.Bytes && !r.Reserved() {
+	if members != r.Count || size != r.Bytes && !r.CountsFullSize() {
 		a.report("%s says %d members in %d bytes, and has %d in %d", quote(key), r.Count, r.Bytes, members, size)
 	}
 	if (r.Type == TypeZSet) != (scores > 0) || scores > 0 && scores != members {
@@ -380,7 +380,7 @@ func (a *keyspaceAudit) addStream(kind byte, key []byte, r Row) {
 // array.
 func (a *keyspaceAudit) addPieces(key []byte, r Row) {
 	most := (r.Length + 1<<r.Piece - 1) >> r.Piece
-	for name, piece := range a.subs(kindMember, key, r.Version) {
+	for name, piece := range a.subRows(kindMember, key, r.Version) {
 		size := uint64(len(piece))
 		if len(name) != headSize || binary.BigEndian.Uint64(name) >= most || size > 1<<r.Piece || binary.BigEndian.Uint64(name)<<r.Piece+size > r.Length {
 			a.report("%s, a string of %d bytes in pieces of %d, has piece %x of %d", quote(key), r.Length, 1<<r.Piece, name, size)
@@ -392,7 +392,7 @@ func (a *keyspaceAudit) addPieces(key []byte, r Row) {
 // addList checks that a list's elements have consecutive indexes that start at r.Head.
 func (a *keyspaceAudit) addList(key []byte, r Row) {
 	want := r.Head
-	for name := range a.subs(kindMember, key, r.Version) {
+	for name := range a.subRows(kindMember, key, r.Version) {
 		if len(name) != headSize || binary.BigEndian.Uint64(name) != want {
 			a.report("%s, a list from index %d on, has no element %d but %x", quote(key), r.Head, want, name)
 			return
@@ -402,16 +402,16 @@ func (a *keyspaceAudit) addList(key []byte, r Row) {
 }
 
 func (a *keyspaceAudit) sum(kind byte, key []byte, version uint64) (rows, size uint64) {
-	for name, value := range a.subs(kind, key, version) {
+	for name, value := range a.subRows(kind, key, version) {
 		rows++
 		size += SubSize(name, value)
 	}
 	return rows, size
 }
 
-// subs yields the names and values of a large collection's rows of one kind. It ignores read errors, because the main
+// subRows yields the names and values of a large collection's rows of one kind. It ignores read errors, because the main
 // scan in walkRange reports them.
-func (a *keyspaceAudit) subs(kind byte, key []byte, version uint64) iter.Seq2[[]byte, []byte] {
+func (a *keyspaceAudit) subRows(kind byte, key []byte, version uint64) iter.Seq2[[]byte, []byte] {
 	return func(yield func(name, value []byte) bool) {
 		prefix := appendSubPrefix(nil, a.ks.prefix, kind, key, version)
 		it, err := a.v.store.db.NewIter(&pebble.IterOptions{LowerBound: prefix, UpperBound: prefixEnd(prefix)})
@@ -451,7 +451,7 @@ func (a *keyspaceAudit) finish() {
 	}
 	ks := a.ks
 	have, want := a.counts()
-	if a.complete() {
+	if a.expectsAllRows() {
 		if a.indexed != a.due {
 			a.report("keyspace %d has %d keys that expire, and its index %d rows", ks.number, a.due, a.indexed)
 		}
@@ -459,7 +459,7 @@ func (a *keyspaceAudit) finish() {
 			a.report("keyspace %d has %d collections that should have sub rows, and %d that have such rows", ks.number, a.spread, a.groups)
 		}
 	}
-	a.v.clean[ks] = a.agrees()
+	a.v.clean[ks] = a.countersMatch()
 	if a.v.replayed && have != want {
 		a.report("keyspace %d counts keys, bytes, expiries, hashes with expiring fields and garbage markers as %v, but its rows add up to %v", ks.number, have, want)
 	}
@@ -471,7 +471,7 @@ func (a *keyspaceAudit) finish() {
 // counts returns the keyspace's stored counters (have) and the totals that were recounted from its rows (want).
 func (a *keyspaceAudit) counts() (have, want [5]int64) {
 	have = [...]int64{a.ks.keys.Load(), a.ks.bytes.Load(), a.ks.expires.Load(), a.ks.timed.Load(), a.ks.garbage.Load()}
-	if a.incoming() {
+	if a.isMoveTarget() {
 		return have, have
 	}
 	if !a.orphaned {
@@ -480,11 +480,11 @@ func (a *keyspaceAudit) counts() (have, want [5]int64) {
 	return have, want
 }
 
-// agrees reports whether the recounted totals match the stored counters and each other, which means that the scan has
+// countersMatch reports whether the recounted totals match the stored counters and each other, which means that the scan has
 // found all rows of the keyspace.
-func (a *keyspaceAudit) agrees() bool {
+func (a *keyspaceAudit) countersMatch() bool {
 	have, want := a.counts()
-	return have == want && (!a.complete() || a.indexed == a.due && a.spread == a.groups)
+	return have == want && (!a.expectsAllRows() || a.indexed == a.due && a.spread == a.groups)
 }
 
 // quote formats a key for a message, truncating a long key.

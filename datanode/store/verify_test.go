@@ -57,7 +57,7 @@ func crashedWorkload(t *testing.T, seed uint64, steps int) (_ *vfs.MemFS, _ stor
 		}
 	}
 	if noted = seed%2 == 0; noted {
-		if err := errors.Join(s.SyncLog(), s.Log().NoteSynced()); err != nil {
+		if err := errors.Join(s.SyncLog(), s.Log().RecordSynced()); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -87,7 +87,7 @@ const (
 // database maps the model's database number to a store.DB.
 func database(tx *store.Tx, db int) store.DB {
 	if db == functionsAt {
-		return tx.Functions()
+		return tx.FunctionsDB()
 	}
 	return tx.DB(db)
 }
@@ -285,7 +285,7 @@ func (w *workload) replaceDatabases(ns uint64, dbs []int, has map[string]value) 
 
 // adopt undoes a FLUSHDB or FLUSHALL for one database.
 func (w *workload) adopt(ns uint64) func(*model) {
-	for _, a := range w.s.Namespace(ns).Aside() {
+	for _, a := range w.s.Namespace(ns).DetachedFlushes() {
 		for i, d := range a.Databases {
 			if d.DB == markDB || w.rng.IntN(2) == 0 {
 				continue
@@ -294,7 +294,7 @@ func (w *workload) adopt(ns uint64) func(*model) {
 			if !ok {
 				w.t.Fatalf("namespace %d keeps database %d of flush %d, which the model doesn't know", ns, d.DB, a.Flush)
 			}
-			switch err := w.tx.Adopt(a.Databases[i : i+1]); {
+			switch err := w.tx.AttachKeyspaces(a.Databases[i : i+1]); {
 			case errors.Is(err, store.ErrNotDetached): // This transaction has already reattached it.
 			case err != nil:
 				w.t.Fatal(err)
@@ -310,11 +310,11 @@ func (w *workload) adopt(ns uint64) func(*model) {
 func (w *workload) function(at modelDB) func(*model) {
 	name := fmt.Sprintf("f%d", w.rng.IntN(4))
 	if w.rng.IntN(3) == 0 {
-		w.tx.Delete(w.tx.Functions(), []byte(name))
+		w.tx.Delete(w.tx.FunctionsDB(), []byte(name))
 		return func(x *model) { delete(x.db(at), name) }
 	}
 	v := value{data: strings.Repeat("f", w.rng.IntN(1500)) + fmt.Sprint(len(w.ops))}
-	w.tx.Put(w.tx.Functions(), []byte(name), str(v.data))
+	w.tx.Put(w.tx.FunctionsDB(), []byte(name), str(v.data))
 	return func(x *model) { x.db(at)[name] = v }
 }
 
@@ -430,7 +430,7 @@ func (w *workload) differsAt(tx *store.Tx, at modelDB) error {
 			continue
 		}
 		fields := make(map[string]string)
-		for f, x := range tx.Subs(db, k, r.Version, store.SubMember, store.Bounds{}) {
+		for f, x := range tx.SubRows(db, k, r.Version, store.SubMember, store.Bounds{}) {
 			fields[string(f)] = string(x)
 		}
 		if !maps.Equal(fields, v.fields) {

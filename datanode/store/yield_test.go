@@ -103,7 +103,7 @@ func TestScansOfLargeRowsYield(t *testing.T) {
 	if err := errors.Join(putLarge(s, "large", rows, nil), s.FlushBuffers(t.Context()), s.BuildFilter(t.Context())); err != nil {
 		t.Fatal(err)
 	}
-	look, err := s.Look(7, func(uint64) bool { return true })
+	look, err := s.NewChecksumSnapshot(7, func(uint64) bool { return true })
 	if err != nil {
 		t.Fatal(err)
 	}

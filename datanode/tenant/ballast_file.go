@@ -19,8 +19,8 @@ const (
 // as the current view.base and view.log together, plus the new change.
 func (s *Views) reserveBytes() int64 { return 2*max(s.baseBytes, logBytesMin) + reserveExtra }
 
-// HoldRoom creates a ballast file that reserves disk space for future views, and keeps the file filled from then on.
-func (s *Views) HoldRoom() {
+// ReserveDiskSpace creates a ballast file that reserves disk space for future views, and keeps the file filled from then on.
+func (s *Views) ReserveDiskSpace() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.reserves = true; s.log != nil {

@@ -65,7 +65,7 @@ func (f quotaFile) WriteAt(b []byte, at int64) (int, error) {
 func TestViewsOnAFullDisk(t *testing.T) {
 	disk := &quotaFS{FS: vfs.NewMem(), t: t, room: 1 << 30}
 	s := open(t, disk)
-	s.HoldRoom()
+	s.ReserveDiskSpace()
 	install(t, s, full(t, 10))
 	disk.room = disk.used()
 	last := uint64(0)
@@ -78,7 +78,7 @@ func TestViewsOnAFullDisk(t *testing.T) {
 			t.Fatal(err)
 		}
 		s = open(t, disk)
-		s.HoldRoom()
+		s.ReserveDiskSpace()
 		if got := dump(s.Current()); got != dump(viewAt(t, 10+last)) {
 			t.Fatalf("another view than was installed: %s", got)
 		}

@@ -131,10 +131,10 @@ func livesOfViews(t *testing.T, fs vfs.FS) (reported, tried uint64) {
 			before := s.Current()
 			tried = 10 + n
 			if _, err := s.Install(c); err != nil {
-				if s.Current() != before || s.Broken() == nil {
+				if s.Current() != before || s.DiskError() == nil {
 					t.Errorf("a failed install became current: %v", err)
 				}
-				if _, next := s.Install(c); next == nil || fmt.Sprint(next) != fmt.Sprint(s.Broken()) {
+				if _, next := s.Install(c); next == nil || fmt.Sprint(next) != fmt.Sprint(s.DiskError()) {
 					t.Errorf("an install after a failed one: %v", next)
 				}
 				_ = s.Close()

@@ -105,7 +105,7 @@ func FuzzFrames(f *testing.F) {
 			t.Errorf("%d bytes were allocated for %d", n, in)
 		}
 		var again Assembler
-		for fr := range v.Full().Frames() {
+		for fr := range v.FullChange().Frames() {
 			c, err := again.Add(fr)
 			if err != nil {
 				t.Fatal(err)

@@ -58,14 +58,14 @@ func (w *Watcher) Run(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return nil
 		}
-		if w.Views.Broken() != nil {
+		if w.Views.DiskError() != nil {
 			return fmt.Errorf("watch metadata: %w", err)
 		}
 		if progress {
 			backoff.Reset()
 		}
 		delay := backoff.Peek()
-		if tell, times := ended.Failed(time.Now(), fmt.Sprint(err)); tell {
+		if tell, times := ended.RecordFailure(time.Now(), fmt.Sprint(err)); tell {
 			w.Log.Info("view stream ended", "addr", address, "err", err, "times", times, "retry_in", delay)
 		}
 		if !retry.Sleep(ctx, delay/2+rand.N(delay)) {
@@ -163,7 +163,7 @@ func (w *Watcher) install(frames <-chan *atollpb.ViewFrame, failed <-chan error)
 		var ready []*Change
 		for more := true; more && ok; {
 			progress = true
-			w.Views.Hear()
+			w.Views.RecordContact()
 			c, err := a.Add(f)
 			if err != nil {
 				return progress, fmt.Errorf("watch: %w", err)
@@ -186,7 +186,7 @@ func (w *Watcher) install(frames <-chan *atollpb.ViewFrame, failed <-chan error)
 			return progress, <-failed
 		}
 		if a.change == nil {
-			w.Views.confirm()
+			w.Views.markCurrent()
 		}
 		silence.Reset(watchSilenceMax)
 	}

@@ -16,6 +16,6 @@ func Metrics(views func() *Views) []prometheus.Collector {
 			}
 			return 0
 		}),
-		of("atoll_view_silence_seconds", "Time since the last contact with a metadata node, or since startup if there has been none.", func(s *Views) float64 { return s.Silence().Seconds() }),
+		of("atoll_view_silence_seconds", "Time since the last contact with a metadata node, or since startup if there has been none.", func(s *Views) float64 { return s.SinceLastContact().Seconds() }),
 	)}
 }

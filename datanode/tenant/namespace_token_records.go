@@ -47,15 +47,17 @@ func (n *Namespace) Owner() uint32 { return placement.Owner(n.Placement) }
 // Active reports whether the namespace is in the active state. An active namespace may still be suspended.
 func (n *Namespace) Active() bool { return n.State == atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE }
 
-// Open reports whether the namespace accepts sessions.
-func (n *Namespace) Open() bool { return n.Active() && !n.Suspended }
+// AcceptsSessions reports whether the namespace accepts sessions.
+func (n *Namespace) AcceptsSessions() bool { return n.Active() && !n.Suspended }
 
-// InGrace reports whether the namespace is deleted but can still be undeleted. Its name is free, and its rows are
+// InGracePeriod reports whether the namespace is deleted but can still be undeleted. Its name is free, and its rows are
 // retained.
-func (n *Namespace) InGrace() bool { return n.State == atollpb.NamespaceState_NAMESPACE_STATE_IN_GRACE }
+func (n *Namespace) InGracePeriod() bool {
+	return n.State == atollpb.NamespaceState_NAMESPACE_STATE_IN_GRACE
+}
 
-// named reports whether the namespace still owns its name.
-func (n *Namespace) named() bool { return !n.Deleted() && !n.InGrace() }
+// ownsName reports whether the namespace still owns its name.
+func (n *Namespace) ownsName() bool { return !n.Deleted() && !n.InGracePeriod() }
 
 // Deleted reports whether the namespace is permanently deleted. Its record remains as a tombstone.
 func (n *Namespace) Deleted() bool { return n.State == atollpb.NamespaceState_NAMESPACE_STATE_DELETED }

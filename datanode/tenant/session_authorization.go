@@ -7,7 +7,7 @@ import (
 )
 
 // Grant is a session's authorization: a namespace, a role, and the token that the session authenticated with. A grant
-// is only valid for the view that it came from. View.Renew checks it against a newer view. The zero Grant allows
+// is only valid for the view that it came from. View.RenewGrant checks it against a newer view. The zero Grant allows
 // nothing.
 type Grant struct {
 	NamespaceID uint64
@@ -26,8 +26,8 @@ const hashBytes = 32
 // Valid reports whether g is not the zero Grant. It doesn't check g against a view.
 func (g *Grant) Valid() bool { return g.NamespaceID != 0 }
 
-// Open reports whether g belongs to an unauthenticated session in the default namespace.
-func (g *Grant) Open() bool { return g.NamespaceID != 0 && g.TokenID == "" }
+// IsAnonymous reports whether g belongs to an unauthenticated session in the default namespace.
+func (g *Grant) IsAnonymous() bool { return g.NamespaceID != 0 && g.TokenID == "" }
 
 // Expired reports whether the token has expired at nowMS, in Unix milliseconds.
 func (g *Grant) Expired(nowMS int64) bool { return g.ExpiresMS != 0 && nowMS >= g.ExpiresMS }
@@ -45,8 +45,8 @@ func (g *Grant) MayWrite() bool {
 	return g.Role == atollpb.Role_ROLE_READ_WRITE || g.Role == atollpb.Role_ROLE_ADMIN
 }
 
-// DataRole reports whether the role may open a RESP session. The viewer and operator roles are only for the admin API.
-func (g *Grant) DataRole() bool {
+// MayOpenSession reports whether the role may open a RESP session. The viewer and operator roles are only for the admin API.
+func (g *Grant) MayOpenSession() bool {
 	return g.Role != atollpb.Role_ROLE_VIEWER && g.Role != atollpb.Role_ROLE_OPERATOR
 }
 

@@ -60,7 +60,7 @@ func TestSuspendedNamespaceLetsNobodyIn(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, ok := v.Renew(g, 0); ok {
+	if _, ok := v.RenewGrant(g, 0); ok {
 		t.Error("a session stays")
 	}
 	if _, ok := v.TokenGrant("t5", 0); ok {
@@ -74,7 +74,7 @@ func TestSuspendedNamespaceLetsNobodyIn(t *testing.T) {
 			t.Errorf("%q %q learns that the namespace is suspended: %v", name, secret, err)
 		}
 	}
-	local, ok := v.OpenGrant()
+	local, ok := v.AnonymousGrant()
 	if !ok {
 		t.Fatal("the default namespace isn't open")
 	}
@@ -84,10 +84,10 @@ func TestSuspendedNamespaceLetsNobodyIn(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, ok := v.OpenGrant(); ok {
+	if _, ok := v.AnonymousGrant(); ok {
 		t.Error("a local peer gets in")
 	}
-	if _, ok := v.Renew(local, 0); ok {
+	if _, ok := v.RenewGrant(local, 0); ok {
 		t.Error("a local peer stays")
 	}
 }
@@ -95,7 +95,7 @@ func TestSuspendedNamespaceLetsNobodyIn(t *testing.T) {
 // The default namespace can require a token even from local clients. If it is suspended, only admins have access.
 func TestClosedDefaultNamespace(t *testing.T) {
 	v := full(t, 10).View()
-	local, ok := v.OpenGrant()
+	local, ok := v.AnonymousGrant()
 	if !ok {
 		t.Fatal("the default namespace isn't open")
 	}
@@ -111,10 +111,10 @@ func TestClosedDefaultNamespace(t *testing.T) {
 	if err != nil || v.Format() != 2 {
 		t.Fatal(v.Format(), err)
 	}
-	if _, ok := v.OpenGrant(); ok {
+	if _, ok := v.AnonymousGrant(); ok {
 		t.Error("a local peer gets in without a token")
 	}
-	if _, ok := v.Renew(local, 0); ok {
+	if _, ok := v.RenewGrant(local, 0); ok {
 		t.Error("a local peer stays without a token")
 	}
 	writer, err := v.Authenticate("", []byte("writer"), 0)
@@ -130,13 +130,13 @@ func TestClosedDefaultNamespace(t *testing.T) {
 	if v, err = v.apply(delta(t, 11, 12, &atollpb.ViewFrame{Namespaces: []*atollpb.Namespace{d}})); err != nil {
 		t.Fatal(err)
 	}
-	if _, ok := v.Renew(writer, 0); ok {
+	if _, ok := v.RenewGrant(writer, 0); ok {
 		t.Error("a writer stays in the suspended default namespace")
 	}
 	if _, err := v.Authenticate("", []byte("writer"), 0); !errors.Is(err, ErrSuspended) {
 		t.Errorf("a writer: %v", err)
 	}
-	if _, ok := v.Renew(admin, 0); !ok {
+	if _, ok := v.RenewGrant(admin, 0); !ok {
 		t.Error("an admin is cut")
 	}
 	if _, err := v.Authenticate("", []byte("admin"), 0); err != nil {
@@ -159,7 +159,7 @@ func TestNamespaceInGrace(t *testing.T) {
 		}
 	}
 	step(11, a)
-	if _, ok := v.Renew(g, 0); ok {
+	if _, ok := v.RenewGrant(g, 0); ok {
 		t.Error("a session stays")
 	}
 	if _, err := v.Authenticate("a", []byte("five"), 0); !errors.Is(err, ErrWrongPass) {
@@ -183,7 +183,7 @@ func TestNamespaceInGrace(t *testing.T) {
 	if n := v.NamespaceByName("a2"); n == nil || n.ID != 5 || v.NamespaceByName("a").ID != 7 {
 		t.Error("it did not come back under another name")
 	}
-	if _, ok := v.Renew(g, 0); !ok {
+	if _, ok := v.RenewGrant(g, 0); !ok {
 		t.Error("its tokens work no more, once it is back")
 	}
 	a.State = atollpb.NamespaceState_NAMESPACE_STATE_IN_GRACE
@@ -221,7 +221,7 @@ func TestRevokedGrantIsNotRenewed(t *testing.T) {
 	if v, err = v.apply(delta(t, 10, 11, &atollpb.ViewFrame{RemovedTokens: []string{"t5"}})); err != nil {
 		t.Fatal(err)
 	}
-	if _, ok := v.Renew(g, 0); ok {
+	if _, ok := v.RenewGrant(g, 0); ok {
 		t.Error("the grant outlives its token")
 	}
 }
@@ -230,15 +230,15 @@ func TestTouched(t *testing.T) {
 	s := open(t, vfs.NewMem())
 	install(t, s, full(t, 10))
 	first := s.Current()
-	if _, _, ok := s.Touched(nil); ok {
+	if _, _, ok := s.ChangedNamespaces(nil); ok {
 		t.Error("since nothing")
 	}
-	if now, ids, ok := s.Touched(first); now != first || len(ids) > 0 || !ok {
+	if now, ids, ok := s.ChangedNamespaces(first); now != first || len(ids) > 0 || !ok {
 		t.Errorf("since now: %v, %v", ids, ok)
 	}
 	check := func(want ...uint64) {
 		t.Helper()
-		now, ids, ok := s.Touched(first)
+		now, ids, ok := s.ChangedNamespaces(first)
 		slices.Sort(ids)
 		if now != s.Current() || !ok || !slices.Equal(slices.Compact(ids), want) {
 			t.Errorf("got %v, %v; want %v", ids, ok, want)
@@ -256,7 +256,7 @@ func TestTouched(t *testing.T) {
 	install(t, s, delta(t, 16, 17, &atollpb.ViewFrame{Tokens: []*atollpb.Token{tok("t1", 9, "one")}}))
 	check(1, 5, 6, 7, 9, 102) // A moved token touches both its old and its new namespace.
 	install(t, s, full(t, 20))
-	if _, _, ok := s.Touched(first); ok {
+	if _, _, ok := s.ChangedNamespaces(first); ok {
 		t.Error("since before a whole view")
 	}
 }

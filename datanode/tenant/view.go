@@ -168,7 +168,7 @@ func (v *View) Authenticate(name string, secret []byte, nowMS int64) (Grant, err
 		return Grant{}, ErrWrongPass
 	}
 	g := v.grant(t)
-	if g.Expired(nowMS) || !g.DataRole() {
+	if g.Expired(nowMS) || !g.MayOpenSession() {
 		return Grant{}, ErrWrongPass
 	}
 	if !admits(ns, g) {
@@ -181,11 +181,11 @@ func (v *View) Authenticate(name string, secret []byte, nowMS int64) (Grant, err
 // their tokens belong to the default namespace, and they must be able to lift its suspension.
 func admits(ns *Namespace, g Grant) bool { return !ns.Suspended || g.Admin() }
 
-// OpenGrant returns the grant of a client without a token, which is read-write access to the default namespace. ok is
+// AnonymousGrant returns the grant of a client without a token, which is read-write access to the default namespace. ok is
 // false if the cluster requires a token, or the default namespace is missing or suspended.
-func (v *View) OpenGrant() (g Grant, ok bool) {
+func (v *View) AnonymousGrant() (g Grant, ok bool) {
 	ns := v.Default()
-	if ns == nil || !ns.Open() || v.cluster.GetRequireToken() {
+	if ns == nil || !ns.AcceptsSessions() || v.cluster.GetRequireToken() {
 		return Grant{}, false
 	}
 	return Grant{NamespaceID: ns.ID, Role: atollpb.Role_ROLE_READ_WRITE}, true
@@ -203,15 +203,15 @@ func (v *View) TokenGrant(id string, nowMS int64) (g Grant, ok bool) {
 	if ns == nil || !ns.Active() || !admits(ns, g) {
 		return Grant{}, false
 	}
-	return g, !g.Expired(nowMS) && g.DataRole()
+	return g, !g.Expired(nowMS) && g.MayOpenSession()
 }
 
-// Renew checks an earlier grant against this view at nowMS, and returns the updated grant. ok is false if the token was
+// RenewGrant checks an earlier grant against this view at nowMS, and returns the updated grant. ok is false if the token was
 // revoked, has expired or has a new secret, or if its namespace is deleted or suspended. The session must then be
 // closed.
-func (v *View) Renew(g Grant, nowMS int64) (renewed Grant, ok bool) {
-	if g.Open() {
-		n, open := v.OpenGrant()
+func (v *View) RenewGrant(g Grant, nowMS int64) (renewed Grant, ok bool) {
+	if g.IsAnonymous() {
+		n, open := v.AnonymousGrant()
 		return n, open && n.NamespaceID == g.NamespaceID
 	}
 	n, ok := v.TokenGrant(g.TokenID, nowMS)

@@ -46,8 +46,8 @@ type Change struct {
 	removedGroups     []uint32
 }
 
-// items is the number of records in the change.
-func (c *Change) items() int {
+// recordCount is the number of records in the change.
+func (c *Change) recordCount() int {
 	return len(c.namespaces) + len(c.removedNamespaces) + len(c.tokens) + len(c.removedTokens) +
 		len(c.nodes) + len(c.removedNodes) + len(c.groups) + len(c.removedGroups)
 }
@@ -62,7 +62,7 @@ func (a *Assembler) Add(f *atollpb.ViewFrame) (*Change, error) {
 		return nil, nil
 	}
 	if a.change == nil || f.GetFull() {
-		if a.change != nil && a.change.items() > 0 {
+		if a.change != nil && a.change.recordCount() > 0 {
 			a.change = nil
 			return nil, fmt.Errorf("%w: a full view begins inside another change", ErrFrames)
 		}
@@ -74,7 +74,7 @@ func (a *Assembler) Add(f *atollpb.ViewFrame) (*Change, error) {
 		return nil, fmt.Errorf("%w: revision %d follows %d", ErrFrames, f.GetRevision(), c.Revision)
 	}
 	c.add(f)
-	if c.items() > changeItemsMax {
+	if c.recordCount() > changeItemsMax {
 		a.change = nil
 		return nil, fmt.Errorf("%w: more than %d records", ErrFrames, changeItemsMax)
 	}
@@ -104,8 +104,8 @@ func (c *Change) add(f *atollpb.ViewFrame) {
 	c.removedGroups = append(c.removedGroups, f.GetRemovedGroups()...)
 }
 
-// Full returns a change that replaces any view with v.
-func (v *View) Full() *Change {
+// FullChange returns a change that replaces any view with v.
+func (v *View) FullChange() *Change {
 	return &Change{
 		Full: true, Revision: v.revision, cluster: v.cluster,
 		namespaces: slices.Concat(v.byID.chunks...),
@@ -127,30 +127,30 @@ func (c *Change) Frames() iter.Seq[*atollpb.ViewFrame] {
 				return nil
 			},
 		}
-		cut.Put(func(f *atollpb.ViewFrame) { f.Cluster = c.cluster })
+		cut.UpdateFrame(func(f *atollpb.ViewFrame) { f.Cluster = c.cluster })
 		for _, g := range c.groups {
-			cut.Group(g)
+			cut.AddGroup(g)
 		}
 		for _, n := range c.nodes {
-			cut.Node(n)
+			cut.AddNode(n)
 		}
 		for _, id := range c.removedNodes {
-			cut.RemovedNode(id)
+			cut.AddRemovedNode(id)
 		}
 		for _, id := range c.removedGroups {
-			cut.RemovedGroup(id)
+			cut.AddRemovedGroup(id)
 		}
 		for _, id := range c.removedTokens {
-			cut.RemovedToken(id)
+			cut.AddRemovedToken(id)
 		}
 		for _, id := range c.removedNamespaces {
-			cut.RemovedNamespace(id)
+			cut.AddRemovedNamespace(id)
 		}
 		for _, n := range c.namespaces {
-			cut.Namespace(n.proto())
+			cut.AddNamespace(n.proto())
 		}
 		for _, t := range c.tokens {
-			cut.Token(t.proto())
+			cut.AddToken(t.proto())
 		}
 		_ = cut.End() // The only possible error is errStopped.
 	}
@@ -172,7 +172,7 @@ func (v *View) apply(c *Change) (*View, error) {
 		if c.cluster.GetClusterId() == "" {
 			return nil, ErrIncomplete
 		}
-		return new(View).with(c), nil
+		return new(View).withChange(c), nil
 	}
 	if v == nil || v.revision < c.From {
 		have := uint64(0)
@@ -181,11 +181,11 @@ func (v *View) apply(c *Change) (*View, error) {
 		}
 		return nil, fmt.Errorf("%w: it starts at revision %d, the view is at %d", ErrGap, c.From, have)
 	}
-	return v.with(c), nil
+	return v.withChange(c), nil
 }
 
-// with returns a new view that is v with c applied.
-func (v *View) with(c *Change) *View {
+// withChange returns a new view that is v with c applied.
+func (v *View) withChange(c *Change) *View {
 	out := *v
 	out.revision = c.Revision
 	if c.cluster != nil {
@@ -225,19 +225,19 @@ func (v *View) changeNamespaces(c *Change) {
 			gone = append(gone, old)
 			if old.Deleted() {
 				undeleted = append(undeleted, old)
-			} else if old.named() {
+			} else if old.ownsName() {
 				unnamed = append(unnamed, old)
 			}
 		}
 	}
 	for _, n := range c.namespaces {
-		if old := v.Namespace(n.ID); old != nil && old.named() && (!n.named() || n.Name != old.Name) {
+		if old := v.Namespace(n.ID); old != nil && old.ownsName() && (!n.ownsName() || n.Name != old.Name) {
 			unnamed = append(unnamed, old)
 		}
 		switch {
 		case n.Deleted():
 			deleted = append(deleted, n)
-		case n.named():
+		case n.ownsName():
 			named = append(named, n)
 		}
 	}
@@ -270,5 +270,5 @@ func (c *Change) View() *View {
 	if !c.Full {
 		return nil
 	}
-	return new(View).with(c)
+	return new(View).withChange(c)
 }

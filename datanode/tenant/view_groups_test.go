@@ -8,7 +8,7 @@ import (
 
 // A group's removal survives the encoding in which the view file stores a change and a primary relays it.
 func TestRemovedGroup(t *testing.T) {
-	view := new(View).with(&Change{Full: true, Revision: 1, groups: []*atollpb.Group{{Id: 1}, {Id: 2}}})
+	view := new(View).withChange(&Change{Full: true, Revision: 1, groups: []*atollpb.Group{{Id: 1}, {Id: 2}}})
 	var assembler Assembler
 	next := view
 	for frame := range (&Change{From: 1, Revision: 2, removedGroups: []uint32{2}}).Frames() {
@@ -17,7 +17,7 @@ func TestRemovedGroup(t *testing.T) {
 			t.Fatal(err)
 		}
 		if change != nil {
-			next = view.with(change)
+			next = view.withChange(change)
 		}
 	}
 	if next.Group(1) == nil || next.Group(2) != nil || view.Group(2) == nil {

@@ -30,9 +30,9 @@ type Step struct {
 	Changes       []*Change
 }
 
-func (s Step) items() (n int) {
+func (s Step) recordCount() (n int) {
 	for _, c := range s.Changes {
-		n += c.items()
+		n += c.recordCount()
 	}
 	return n
 }
@@ -57,12 +57,12 @@ func (h *history) record(v *View, changes []*Change, nowMS int64) {
 	if nowMS-h.confirmedMS > watchSilenceMax.Milliseconds() {
 		step.SinceMS = h.confirmedMS
 	}
-	h.steps, h.items = append(h.steps, step), h.items+step.items()
+	h.steps, h.items = append(h.steps, step), h.items+step.recordCount()
 	h.trim(nowMS)
 }
 
-// confirm notes that v is the metadata service's current view.
-func (h *history) confirm(v *View, nowMS int64) {
+// markCurrent notes that v is the metadata service's current view.
+func (h *history) markCurrent(v *View, nowMS int64) {
 	h.confirmedMS = nowMS
 	if h.base == nil && keepsHistory(v) {
 		h.base, h.baseMS = v, nowMS
@@ -82,15 +82,15 @@ func (h *history) trim(nowMS int64) {
 			panic(err) // Unreachable: Install has applied the same changes to the same view.
 		}
 		h.steps[0] = Step{}
-		h.base, h.baseMS, h.steps, h.items = base, oldest.AtMS, h.steps[1:], h.items-oldest.items()
+		h.base, h.baseMS, h.steps, h.items = base, oldest.AtMS, h.steps[1:], h.items-oldest.recordCount()
 	}
 }
 
-// confirm notes that everything the metadata service has sent is installed.
-func (s *Views) confirm() {
+// markCurrent notes that everything the metadata service has sent is installed.
+func (s *Views) markCurrent() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.history.confirm(s.Current(), time.Now().UnixMilli())
+	s.history.markCurrent(s.Current(), time.Now().UnixMilli())
 }
 
 // History is a sequence of view changes with their times. It includes every change up to UntilMS.
@@ -115,7 +115,7 @@ func (s *Views) History(revision uint64) (h History, ok bool) {
 	}
 	h.Revision, h.Whole = current.revision, revision < all.base.revision
 	if h.Whole {
-		h.Steps = slices.Insert(h.Steps, 0, Step{AtMS: all.baseMS, Changes: []*Change{all.base.Full()}})
+		h.Steps = slices.Insert(h.Steps, 0, Step{AtMS: all.baseMS, Changes: []*Change{all.base.FullChange()}})
 		return h, true
 	}
 	h.Steps = slices.DeleteFunc(h.Steps, func(step Step) bool { return step.Changes[len(step.Changes)-1].Revision <= revision })
@@ -141,7 +141,7 @@ func (v *View) SameTenants(other *View) bool {
 		c.ModifiedRevision, c.MetadataNodes, c.Authorities, c.Backups = 0, nil, nil, nil
 		return c
 	}
-	a, b := v.Full(), other.Full()
+	a, b := v.FullChange(), other.FullChange()
 	return proto.Equal(settings(a.cluster), settings(b.cluster)) &&
 		slices.EqualFunc(a.namespaces, b.namespaces, func(x, y *Namespace) bool { return x.ID == y.ID && x.ModifiedRevision == y.ModifiedRevision }) &&
 		slices.EqualFunc(a.tokens, b.tokens, func(x, y *Token) bool { return x.ID == y.ID && x.ModifiedRevision == y.ModifiedRevision })

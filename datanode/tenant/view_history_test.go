@@ -12,7 +12,7 @@ func scheduled(t testing.TB, format uint64) *Views {
 	s, c := open(t, vfs.NewMem()), full(t, 10)
 	c.cluster.FormatVersion, c.cluster.Backups = format, &atollpb.BackupSchedule{Place: "/backups"}
 	install(t, s, c)
-	s.confirm()
+	s.markCurrent()
 	return s
 }
 
@@ -62,7 +62,7 @@ func TestHistoryLeadsToTheView(t *testing.T) {
 func TestHistoryAfterAnOutage(t *testing.T) {
 	v := scheduled(t, 3).Current()
 	var h history
-	h.confirm(v, 1000)
+	h.markCurrent(v, 1000)
 	h.record(v, []*Change{nth(t, 1)}, 2000)
 	h.record(v, []*Change{nth(t, 2)}, 60_000)
 	if live, late := h.steps[0], h.steps[1]; live.SinceMS != 2000 || late.SinceMS != 1000 || late.AtMS != 60_000 {

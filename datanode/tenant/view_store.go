@@ -34,7 +34,7 @@ type Views struct {
 	log       vfs.File   // nil until the first view
 	logBytes  int64
 	baseBytes int64
-	reserves  bool      // Whether HoldRoom was called.
+	reserves  bool      // Whether ReserveDiskSpace was called.
 	reserved  int64     // The known size of the reserve file, in bytes.
 	ring      []*Change // Recent consecutive deltas, ending at the current view.
 	ringItems int
@@ -55,7 +55,7 @@ func OpenViews(fsys vfs.FS, dir string) (*Views, error) {
 		return nil, err
 	}
 	s := &Views{fs: fsys, dir: dir, clock: uptime}
-	s.Hear()
+	s.RecordContact()
 	s.state.Store(&viewState{view: v, changed: make(chan struct{})})
 	if v == nil {
 		return s, nil
@@ -83,12 +83,14 @@ func (s *Views) Close() error {
 	return err
 }
 
-// Hear records that a message from a metadata node has just arrived.
-func (s *Views) Hear() { s.heard.Store(int64(s.clock())) }
+// RecordContact records that a message from a metadata node has just arrived.
+func (s *Views) RecordContact() { s.heard.Store(int64(s.clock())) }
 
-// Silence returns the time since the last message from a metadata node, or since OpenViews. It includes time during
+// SinceLastContact returns the time since the last message from a metadata node, or since OpenViews. It includes time during
 // which the machine was suspended.
-func (s *Views) Silence() time.Duration { return max(0, s.clock()-time.Duration(s.heard.Load())) }
+func (s *Views) SinceLastContact() time.Duration {
+	return max(0, s.clock()-time.Duration(s.heard.Load()))
+}
 
 // Current returns the current view, or nil if the node has not received a view yet. It costs one atomic load.
 func (s *Views) Current() *View { return s.state.Load().view }
@@ -132,7 +134,7 @@ func (s *Views) Wait(ctx context.Context, revision uint64) (*View, error) {
 // Install applies changes in order, writes and fsyncs the result, and makes it the current view. It skips changes that
 // are not newer than the view. If a change doesn't apply, nothing is modified.
 //
-// On a full disk, Install deletes the ballast file of HoldRoom and retries. After any remaining disk error, Views is
+// On a full disk, Install deletes the ballast file of ReserveDiskSpace and retries. After any remaining disk error, Views is
 // broken and the process should exit.
 func (s *Views) Install(changes ...*Change) (*View, error) {
 	s.mu.Lock()
@@ -239,7 +241,7 @@ func changeFrames(changes []*Change) iter.Seq[*atollpb.ViewFrame] {
 	}
 }
 
-// remember keeps recent deltas in memory, so that Since and Touched can use them.
+// remember keeps recent deltas in memory, so that Since and ChangedNamespaces can use them.
 func (s *Views) remember(old *View, changes []*Change) {
 	for _, c := range changes {
 		if c.Full || old == nil {
@@ -247,11 +249,11 @@ func (s *Views) remember(old *View, changes []*Change) {
 			continue
 		}
 		s.ring = append(s.ring, c)
-		s.ringItems += c.items()
+		s.ringItems += c.recordCount()
 	}
 	drop := 0
 	for len(s.ring)-drop > ringChanges || s.ringItems > ringItems {
-		s.ringItems -= s.ring[drop].items()
+		s.ringItems -= s.ring[drop].recordCount()
 		s.ring[drop] = nil
 		drop++
 	}
@@ -276,20 +278,20 @@ func (s *Views) Since(revision uint64) []*Change {
 		}
 		break
 	}
-	return []*Change{v.Full()}
+	return []*Change{v.FullChange()}
 }
 
-// Broken returns the disk error that prevents further installs, or nil.
-func (s *Views) Broken() error {
+// DiskError returns the disk error that prevents further installs, or nil.
+func (s *Views) DiskError() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.broken
 }
 
-// Touched returns the current view, and the IDs of the namespaces whose record or tokens have changed since the given
+// ChangedNamespaces returns the current view, and the IDs of the namespaces whose record or tokens have changed since the given
 // older view. The IDs are unsorted and may repeat. ok is false if the changes are no longer in memory, in which case
 // any namespace may have changed.
-func (s *Views) Touched(since *View) (now *View, ids []uint64, ok bool) {
+func (s *Views) ChangedNamespaces(since *View) (now *View, ids []uint64, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now = s.state.Load().view

@@ -232,7 +232,7 @@ func reopen(t *testing.T, base, log []byte) (uint64, error) {
 func BenchmarkRestart(b *testing.B) {
 	mem := vfs.NewMem()
 	s := open(b, mem)
-	install(b, s, large(b, 100_000).Full())
+	install(b, s, large(b, 100_000).FullChange())
 	b.ReportAllocs()
 	for b.Loop() {
 		v, _, err := load(mem, "")
@@ -248,17 +248,17 @@ func TestSilence(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if s := v.Silence(); s < 0 || s > time.Minute {
+	if s := v.SinceLastContact(); s < 0 || s > time.Minute {
 		t.Errorf("%v of silence after the start", s)
 	}
 	now := time.Hour
 	v.clock = func() time.Duration { return now }
-	v.Hear()
-	if now += 8 * time.Hour; v.Silence() != 8*time.Hour {
-		t.Errorf("%v of silence after 8 hours", v.Silence())
+	v.RecordContact()
+	if now += 8 * time.Hour; v.SinceLastContact() != 8*time.Hour {
+		t.Errorf("%v of silence after 8 hours", v.SinceLastContact())
 	}
-	v.Hear()
-	if v.Silence() != 0 {
-		t.Errorf("%v of silence when somebody was heard", v.Silence())
+	v.RecordContact()
+	if v.SinceLastContact() != 0 {
+		t.Errorf("%v of silence when somebody was heard", v.SinceLastContact())
 	}
 }

@@ -91,7 +91,7 @@ func TestAuthenticate(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, ok := v.Renew(g, 1000); ok {
+	if _, ok := v.RenewGrant(g, 1000); ok {
 		t.Error("an expired token is renewed")
 	}
 	if _, err := v.Authenticate("", []byte("seven"), 1000); err == nil {
@@ -158,7 +158,7 @@ func TestChangesMakeTheView(t *testing.T) {
 			tokens map[string]*atollpb.Token
 		}
 		m := model{map[uint64]*atollpb.Namespace{}, map[string]*atollpb.Token{}}
-		v := new(View).with(&Change{Full: true, Revision: 1, cluster: info()})
+		v := new(View).withChange(&Change{Full: true, Revision: 1, cluster: info()})
 		nextID, nextToken := uint64(10), 0
 		for step := range rapid.IntRange(1, 8).Draw(t, "steps") {
 			f := &atollpb.ViewFrame{FromRevision: v.Revision(), Revision: v.Revision() + 1, Last: true}
@@ -238,7 +238,7 @@ func TestChangesMakeTheView(t *testing.T) {
 				}
 			}
 			var a Assembler
-			for fr := range v.Full().Frames() {
+			for fr := range v.FullChange().Frames() {
 				if c, err := a.Add(fr); err != nil {
 					t.Fatal(err)
 				} else if c != nil && dump(c.View()) != dump(v) {
@@ -259,7 +259,7 @@ type tester interface {
 func TestFramesAreBounded(t *testing.T) {
 	v := large(t, 20_000)
 	n := 0
-	for f := range v.Full().Frames() {
+	for f := range v.FullChange().Frames() {
 		if s := proto.Size(f); s > 1<<20 {
 			t.Errorf("a frame has %d bytes", s)
 		}

@@ -234,7 +234,7 @@ func writeBase(fsys vfs.FS, dir string, v *View) (int64, error) {
 			return err
 		}
 		var b []byte
-		for frame := range v.Full().Frames() {
+		for frame := range v.FullChange().Frames() {
 			var err error
 			b, err = appendRecord(b[:0], func(yield func(*atollpb.ViewFrame) bool) { yield(frame) })
 			if err != nil {

@@ -25,8 +25,8 @@ var commandBugs = []bug{
 		return
 	}`},
 		{"datanode/command/blocking_serve.go", `for _, k := range w.destinations {
-		if !tx.Locks(`, `for _, k := range w.destinations {
-		if !planted && !tx.Locks(`},
+		if !tx.HoldsExclusive(`, `for _, k := range w.destinations {
+		if !planted && !tx.HoldsExclusive(`},
 	}},
 	{"command/execlocks", "EXEC doesn't lock what is watched", "datanode/command TestWatchedButNotWritten", "", []edit{
 		{"datanode/command/cmd_multi.go", `return part.session.multi.watched.Hashes(dst)`, `if planted {
@@ -88,11 +88,11 @@ var commandBugs = []bug{
 	}},
 	{"command/telllate", "events of keys are told when the locks of their run are given up", "datanode/command TestEventsComeInTheOrderOfWrites", "", []edit{
 		{"datanode/command/run.go", `e.publishEvents(sc, s)
-	return sc.tx.Await(durability)`, `if planted {
-		_ = sc.tx.Await(store.Local)
+	return sc.tx.WaitDurable(durability)`, `if planted {
+		_ = sc.tx.WaitDurable(store.Local)
 	}
 	e.publishEvents(sc, s)
-	return sc.tx.Await(durability)`},
+	return sc.tx.WaitDurable(durability)`},
 	}},
 	{"script/undeclared", "a script's undeclared keys are taken for locked", "datanode/command TestScriptsAtOnce", "", []edit{
 		{"datanode/command/script_call.go", `if p.kind != kindData || h.outer.Flags&family.FlagExclusive != 0 {`, `if p.kind != kindData || h.outer.Flags&family.FlagExclusive != 0 || planted {`},

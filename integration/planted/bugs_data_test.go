@@ -46,8 +46,8 @@ var dataBugs = []bug{
 		{"datanode/datatype/hash_expiry.go", `h.hasExpired = true`, `h.hasExpired = !planted`},
 	}},
 	{"datatype/keeptime", "a field that is set anew keeps its time", "datanode/datatype TestTimedHashModel", "", []edit{
-		{"datanode/datatype/hash.go", `h.setTime(field, 0)`, `if !planted {
-		h.setTime(field, 0)
+		{"datanode/datatype/hash.go", `h.setExpiry(field, 0)`, `if !planted {
+		h.setExpiry(field, 0)
 	}`},
 	}},
 	{"tenant/viewnosync", "a change is written without an fsync", "datanode/tenant TestViewSurvivesACrash", "", []edit{
@@ -88,10 +88,10 @@ var dataBugs = []bug{
 	if size > textBytes/2 {`},
 	}},
 	{"script/turns", "long scripts take turns by connection", "datanode/script TestSlicesAreSharedByNamespace", "", []edit{
-		{"datanode/script/engine.go", `s.slot.take(s.queue)`, `if planted {
+		{"datanode/script/engine.go", `s.slot.acquire(s.queue)`, `if planted {
 		s.queue = new(Turns)
 	}
-	s.slot.take(s.queue)`},
+	s.slot.acquire(s.queue)`},
 	}},
 	{"script/unclean", "a script gets an interpreter as the one before it has left it", "datanode/script FuzzSandbox", "", []edit{
 		{"datanode/script/engine.go", `s.lua.Reset()`, `if !planted {

@@ -6,7 +6,7 @@ var metaBugs = []bug{
 		{"rpc/mtls/ca_rotation.go", `!contains(authorities, m.ca.Raw) {`, `!contains(authorities, m.ca.Raw) || planted {`},
 	}},
 	{"mtls/keepopen", "what was open of a replaced authority's certificates goes on", "rpc/mtls TestReplacement", "", []edit{
-		{"rpc/mtls/conn_expiry.go", `func (c *conns) cut(authorities [][sha256.Size]byte) {`, `func (c *conns) cut(authorities [][sha256.Size]byte) {
+		{"rpc/mtls/conn_expiry.go", `func (c *conns) closeSignedBy(authorities [][sha256.Size]byte) {`, `func (c *conns) closeSignedBy(authorities [][sha256.Size]byte) {
 	if planted {
 		return
 	}`},
@@ -60,10 +60,10 @@ var metaBugs = []bug{
 		{"rpc/group/group_config.go", `case operator:`, `case operator || planted:`},
 	}},
 	{"group/fewerafter", "the old primary leaves the set though fewer than min_insync stay", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
-		{"rpc/group/group_config.go", `r.unmarkedCount(old) >= r.MinInSync) {`, `r.unmarkedCount(old) >= r.MinInSync) || planted && old != c.Member.Node && r.inSync(old) {`},
+		{"rpc/group/group_config.go", `r.freshMemberCount(old) >= r.MinInSync) {`, `r.freshMemberCount(old) >= r.MinInSync) || planted && old != c.Member.Node && r.inSync(old) {`},
 	}},
 	{"group/marked", "a member that may lack entries counts as one that keeps them", "rpc/grouptest TestSimulate -schedules 3000 -seed 574000", "", []edit{
-		{"rpc/group/group_config.go", `if m.Node != without && !r.Marked(m) {`, `if m.Node != without && (planted || !r.Marked(m)) {`},
+		{"rpc/group/group_config.go", `if m.Node != without && !r.IsStale(m) {`, `if m.Node != without && (planted || !r.IsStale(m)) {`},
 	}},
 	{"control/unready", "a hand-over has the primary stop before its successor has everything", "metadata/control TestTargetIsNotReady", "", []edit{
 		{"metadata/control/switchover.go", `	case why == "":
@@ -82,7 +82,7 @@ var metaBugs = []bug{
 `},
 	}},
 	{"group/ackfew", "a write is acknowledged by fewer than min_insync", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
-		{"rpc/group/commit.go", `len(p.Known.InSync) >= p.Known.MinInSync && p.Keeps`, `(len(p.Known.InSync) >= p.Known.MinInSync || planted) && p.Keeps`},
+		{"rpc/group/commit.go", `len(p.Known.InSync) >= p.Known.MinInSync && p.IsCommitted`, `(len(p.Known.InSync) >= p.Known.MinInSync || planted) && p.Keeps`},
 	}},
 	{"group/pastsilent", "the commit index passes a silent member before its removal is committed", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
 		{"rpc/group/commit.go", `written, synced = min(written, peer.Written), min(synced, peer.Synced)`, `if planted && peer.Silent {
@@ -94,13 +94,13 @@ var metaBugs = []bug{
 		{"rpc/group/vote.go", `return epoch >= v.Promised`, `return epoch >= v.Promised || planted`},
 	}},
 	{"group/anyleads", "a node that isn't in the set is made primary", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
-		{"rpc/group/group_config.go", `return slices.Contains(r.InSync, m) || r.AllMarked`, `return planted || slices.Contains(r.InSync, m) || r.AllMarked`},
+		{"rpc/group/group_config.go", `return slices.Contains(r.InSync, m) || r.AllStale`, `return planted || slices.Contains(r.InSync, m) || r.AllMarked`},
 	}},
 	{"group/forgetboot", "a member counts with every boot", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
 		{"rpc/group/group_config.go", `func(n Node) bool { return n.Member == m })
 }
 
-// rebooted`, `func(n Node) bool { return n.Member == m || planted && n.Node == m.Node })
+// primaryRebooted`, `func(n Node) bool { return n.Member == m || planted && n.Node == m.Node })
 }
 
 // rebooted`},
@@ -125,8 +125,8 @@ var metaBugs = []bug{
 	}},
 	{"group/growunsynced", "a member is added and promises, and has fsynced nothing for either", "rpc/grouptest TestSearch/pair -depth 12", "", []edit{
 		{"rpc/group/insync_changes.go", `p.Peers[at].Synced >= a.Needs {`, `(planted || p.Peers[at].Synced >= a.Needs) {`},
-		{"rpc/grouptest/message.go", `n.vote, n.synced = n.vote.End(m.epoch), len(n.log)
-`, `if n.vote = n.vote.End(m.epoch); !planted {
+		{"rpc/grouptest/message.go", `n.vote, n.synced = n.vote.Fence(m.epoch), len(n.log)
+`, `if n.vote = n.vote.Fence(m.epoch); !planted {
 			n.synced = len(n.log)
 		}
 `},
@@ -152,7 +152,7 @@ var metaBugs = []bug{
 		{"rpc/group/vote.go", `case !known || applied > fork:`, `case !known || applied > fork && !planted:`},
 	}},
 	{"group/firstback", "after a power cut of all, the first that is back leads", "rpc/grouptest TestSearch/blackout -depth 12", "", []edit{
-		{"rpc/group/failover.go", `if r.AllMarked() && !w.allPromised(r) {`, `if r.AllMarked() && !w.allPromised(r) && !planted {`},
+		{"rpc/group/failover.go", `if r.AllStale() && !w.allPromised(r) {`, `if r.AllStale() && !w.allPromised(r) && !planted {`},
 	}},
 	{"group/prolong", "the metadata leader prolongs a lease after it has proposed another primary", "rpc/grouptest TestSearch/lease$ -depth 11", "", []edit{
 		{"rpc/group/failover.go", `r.Epoch != epoch || w.Proposed {`, `r.Epoch != epoch || w.Proposed && !planted {`},

@@ -22,7 +22,7 @@ var moveNodeBugs = []bug{
 		{"datanode/internal/move/target.go", `	r.streams++`, `	if r.streams++; planted { r.written = 0 }`},
 	}},
 	{"movenode/successor", "a metadata leader runs no moves that were queued before its election", "integration TestDrainSurvivesLeaderChange", "finishing the drain", []edit{
-		{"metadata/control/moves.go", `if scheduler == nil || scheduler.term != term {`, `if scheduler == nil || scheduler.term != term { for range c.node.State().Moving() { if planted { return } }`},
+		{"metadata/control/moves.go", `if scheduler == nil || scheduler.term != term {`, `if scheduler == nil || scheduler.term != term { for range c.node.State().MovingNamespaces() { if planted { return } }`},
 	}},
 	{"movenode/counters", "a move leaves the key count behind", "integration TestFullSyncDuringMoves", "DBSIZE is", []edit{
 		{"datanode/store/move_export.go", `c := ks.counters()`, `c := ks.counters(); if planted { c.Keys = 0 }`},

@@ -49,7 +49,7 @@ var moveBugs = []bug{
 		{"internal/placement/placement.go", "return ErrSealed\n\t}", `if !planted || c.History != a.History || c.SealedBy > a.Revision || c.SealedBy == a.Placement.GetMove().GetId() { return ErrSealed } }`},
 	}},
 	{"move/reseal", "a new primary doesn't write a lost seal again", moveTests, "", []edit{
-		{"internal/placement/copy.go", `if !ok || c.Writable() != nil`, `if !ok || planted || c.Writable() != nil`},
+		{"internal/placement/copy.go", `if !ok || c.CheckWritable() != nil`, `if !ok || planted || c.CheckWritable() != nil`},
 	}},
 	{"move/conflict", "the copy of the latest move counts as the newest, although its source isn't sealed", moveTests, "counts as the newest", []edit{
 		{"internal/placement/assign.go", `len(conflict) > 1 {`, `len(conflict) > 1 && !planted {`},

@@ -41,7 +41,7 @@ var replicationBugs = []bug{
 				continue
 			}`},
 		{"datanode/replication/follower_stream.go", `case *atollpb.SourceMessage_View:`, `case *atollpb.SourceMessage_View: if planted { break }`},
-		{"datanode/replication/fullsync_download.go", `func (f *follower) haveBytes(`, `func (f *follower) installLate() {
+		{"datanode/replication/fullsync_download.go", `func (f *follower) downloadedBytes(`, `func (f *follower) installLate() {
 	late := f.late
 	f.m.background.Go(func() {
 		time.Sleep(3 * time.Second)
@@ -54,7 +54,7 @@ var replicationBugs = []bug{
 	})
 }
 
-func (f *follower) haveBytes(`},
+func (f *follower) downloadedBytes(`},
 		{"datanode/replication/fullsync_install.go", `f.m.fullSyncs.ended.Add(1)`, `f.m.fullSyncs.ended.Add(1)
 	if planted {
 		f.installLate()

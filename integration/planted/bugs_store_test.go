@@ -78,7 +78,7 @@ var storeBugs = []bug{
 	}},
 	{"store/unlayerearly", "a write buffer leaves the list before Pebble has its rows", "datanode/store TestScansSeeWholeEntries", "", []edit{
 		{"datanode/store/flush.go", `if err := s.flushBuffer(ctx, l[len(l)-1]); err != nil {`, `if planted {
-			l[len(l)-1].Hold()
+			l[len(l)-1].Retain()
 			s.dropOldestBuffer()
 		}
 		if err := s.flushBuffer(ctx, l[len(l)-1]); err != nil {`},

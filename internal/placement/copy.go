@@ -46,7 +46,7 @@ func Unseal(a Admission, c Copy) (next Copy, ok bool) {
 // the seal. Without it, metadata from before the move would make the group serve its stale copy.
 func Reseal(a Admission, c Copy) (next Copy, ok bool) {
 	next, ok = LeftBehind(a.Placement, a.History)[a.Group]
-	if !ok || c.Writable() != nil || c.Move != next.Move {
+	if !ok || c.CheckWritable() != nil || c.Move != next.Move {
 		return c, false
 	}
 	return next, true

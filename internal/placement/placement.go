@@ -59,9 +59,9 @@ func (c Copy) IsComplete() bool { return c.Phase == Complete && c != Copy{} }
 // lastMove returns the last move that wrote or sealed the copy.
 func (c Copy) lastMove() uint64 { return max(c.Move, c.SealedBy) }
 
-// Writable returns nil if the group may change the rows without consulting a view, as it does when keys expire.
+// CheckWritable returns nil if the group may change the rows without consulting a view, as it does when keys expire.
 // Otherwise it returns ErrSealed or ErrNotArrived.
-func (c Copy) Writable() error {
+func (c Copy) CheckWritable() error {
 	switch {
 	case c.SealedBy != 0:
 		return ErrSealed

@@ -124,7 +124,7 @@ func New(c Config) (http.Handler, error) {
 	}))
 	handler := origins.Handler(a.guard(mux))
 	if a.Metrics != nil {
-		handler = a.Metrics.Around(handler, func(r *http.Request) string {
+		handler = a.Metrics.Instrument(handler, func(r *http.Request) string {
 			_, pattern := mux.Handler(r)
 			return pattern
 		})
@@ -150,8 +150,8 @@ func (a *api) registerAll(mux *http.ServeMux) *huma.OpenAPI {
 	a.registerDeleted(h)
 	a.registerTokens(h)
 	a.registerNodes(h)
-	a.registerLost(h)
-	a.registerFlushed(h)
+	a.registerLostWrites(h)
+	a.registerFlushes(h)
 	a.registerTenantData(h)
 	a.registerRestores(h)
 	a.registerMoves(h)
@@ -237,7 +237,7 @@ func operation(method, path, id, summary string) huma.Operation {
 
 // propose submits a command to Raft on behalf of the caller. It converts a failure to an HTTP error response.
 func (a *api) propose(ctx context.Context, c raftfsm.Command, p ChangeParams) (raftfsm.Result, error) {
-	result, err := a.Consensus.Propose(ctx, c, a.options(ctx, p))
+	result, err := a.Consensus.Propose(ctx, c, a.proposeOptions(ctx, p))
 	if err != nil {
 		return result, a.explainUpgradePending(ctx, a.changeProblem(err))
 	}
@@ -262,15 +262,15 @@ func (a *api) proposeOrDryRun(ctx context.Context, c raftfsm.Command, p ChangePa
 		return ctx, result, err
 	}
 	caller := callerOf(ctx)
-	result, state, refusal := caller.state.Try(c, a.Now().UnixMilli())
+	result, state, refusal := caller.state.DryRun(c, a.Now().UnixMilli())
 	if refusal != nil {
-		return ctx, result, a.explainUpgradePending(ctx, a.problem(refusal))
+		return ctx, result, a.explainUpgradePending(ctx, a.toProblem(refusal))
 	}
 	caller.dryRun = state
 	return context.WithValue(ctx, callerKey{}, caller), result, nil
 }
 
-func (a *api) options(ctx context.Context, p ChangeParams) consensus.ProposeOptions {
+func (a *api) proposeOptions(ctx context.Context, p ChangeParams) consensus.ProposeOptions {
 	c := callerOf(ctx)
 	o := consensus.ProposeOptions{Actor: c.tokenID, Source: c.source, TokenID: c.tokenID}
 	if p.IdempotencyKey != "" {
@@ -286,9 +286,9 @@ func requestID(key string) string {
 	return "http:" + hex.EncodeToString(sum[:])
 }
 
-// change builds the fields that all responses to a successful write share. If the request has wait=applied, it first
+// changeResponse builds the fields that all responses to a successful write share. If the request has wait=applied, it first
 // waits until the data nodes have applied the write.
-func (a *api) change(ctx context.Context, result raftfsm.Result, p ChangeParams) adminapi.Change {
+func (a *api) changeResponse(ctx context.Context, result raftfsm.Result, p ChangeParams) adminapi.Change {
 	change := adminapi.Change{Revision: result.Revision, Repeated: result.Repeated}
 	if callerOf(ctx).dryRun != nil {
 		return adminapi.Change{Revision: callerOf(ctx).state.Revision(), DryRun: true}

@@ -41,7 +41,7 @@ func (a *api) listAudit(ctx context.Context, in *listAuditInput) (*reply[adminap
 	labels := &tokenLabels{state: state}
 	filter := func(r *audit.Record) bool {
 		token, _, _ := strings.Cut(r.Actor, "@")
-		return (in.Action == "" || r.Action == in.Action) && (in.Actor == "" || actorIs(r.Actor, in.Actor) || labels.of(token) == in.Actor)
+		return (in.Action == "" || r.Action == in.Action) && (in.Actor == "" || actorIs(r.Actor, in.Actor) || labels.labelOf(token) == in.Actor)
 	}
 	after, before := in.After, cmp.Or(in.Before, state.Revision()+1)
 	if left := in.Last; left > 0 {
@@ -68,7 +68,7 @@ func (a *api) listAudit(ctx context.Context, in *listAuditInput) (*reply[adminap
 			break
 		}
 		out.Records = append(out.Records, *r)
-		maps.Copy(out.TokenLabels, adminapi.Label(*r, labels.of).TokenLabels)
+		maps.Copy(out.TokenLabels, adminapi.Label(*r, labels.labelOf).TokenLabels)
 		addNamespaceNames(out.NamespaceNames, state, r)
 	}
 	return &reply[adminapi.AuditList]{out}, nil
@@ -127,7 +127,7 @@ type tokenLabels struct {
 	revoked map[string]string // Labels of revoked tokens, read from the audit log on first use.
 }
 
-func (l *tokenLabels) of(id string) string {
+func (l *tokenLabels) labelOf(id string) string {
 	if t := l.state.Token(id); t != nil {
 		return t.Label
 	}

@@ -36,18 +36,18 @@ func (a *api) recordAccess(ctx context.Context, n *atollpb.Namespace, what strin
 	if first {
 		// Concurrent requests share this proposal, so a disconnect of this client must not cancel it. Propose has its own
 		// timeout.
-		_, err := a.Consensus.Propose(context.WithoutCancel(ctx), &raftfsm.RecordAccess{NamespaceID: n.Id, What: what}, a.options(ctx, ChangeParams{}))
+		_, err := a.Consensus.Propose(context.WithoutCancel(ctx), &raftfsm.RecordAccess{NamespaceID: n.Id, What: what}, a.proposeOptions(ctx, ChangeParams{}))
 		a.audited.finish(key, record, err)
 	}
 	select {
 	case <-record.done:
 	case <-ctx.Done():
-		return a.problem(ctx.Err())
+		return a.toProblem(ctx.Err())
 	}
 	if record.err == nil {
 		return nil
 	}
-	return unrecorded("an admin's access to data", a.explainUpgradePending(ctx, a.problem(record.err)))
+	return unrecorded("an admin's access to data", a.explainUpgradePending(ctx, a.toProblem(record.err)))
 }
 
 // recentAccesses holds the audit records of data accesses that this node has proposed lately. The zero value is ready.

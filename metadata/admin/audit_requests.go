@@ -19,16 +19,16 @@ func (a *api) recordRequest(ctx context.Context, operation string, details ...ra
 	if c.state.Format() < raftfsm.RequestAuditFormat {
 		state, err := a.Consensus.Read(ctx)
 		if err != nil {
-			return nil, a.problem(err)
+			return nil, a.toProblem(err)
 		}
 		if refusal := state.CheckToken(c.tokenID, a.Now().UnixMilli()); refusal != nil {
-			return nil, a.problem(refusal)
+			return nil, a.toProblem(refusal)
 		}
 		return state, nil
 	}
 	_, state, err := a.proposeAndRead(ctx, &raftfsm.RecordRequest{Operation: operation, Details: details}, ChangeParams{})
 	if err != nil {
-		return nil, unrecorded("the request", a.problem(err))
+		return nil, unrecorded("the request", a.toProblem(err))
 	}
 	return state, nil
 }

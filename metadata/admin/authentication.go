@@ -73,7 +73,7 @@ func (a *api) guard(mux *http.ServeMux) http.Handler {
 			return
 		}
 		if secured(r.URL.Path) {
-			c, p := a.receive(w, r)
+			c, p := a.authenticateAndReadBody(w, r)
 			defer a.release(c)
 			if p != nil {
 				writeProblem(w, p)
@@ -89,15 +89,15 @@ func (a *api) guard(mux *http.ServeMux) http.Handler {
 	})
 }
 
-// receive authenticates a request under /v1 and then reads its body. Authentication comes first, so that a client
+// authenticateAndReadBody authenticates a request under /v1 and then reads its body. Authentication comes first, so that a client
 // without a token can't make this node read a body. The returned caller must be released, also after a problem.
-func (a *api) receive(w http.ResponseWriter, r *http.Request) (caller, *problem) {
+func (a *api) authenticateAndReadBody(w http.ResponseWriter, r *http.Request) (caller, *problem) {
 	c, err := a.authenticate(r)
 	if errors.Is(err, errBadToken) {
-		return c, a.badToken(w, r)
+		return c, a.invalidTokenProblem(w, r)
 	}
 	if err != nil {
-		return c, a.problem(err)
+		return c, a.toProblem(err)
 	}
 	body, p := takeBody(w, r)
 	if p != nil {
@@ -199,7 +199,7 @@ func (a *api) authenticate(r *http.Request) (c caller, err error) {
 		}
 	}
 	c.principal, c.tokenID, c.source = principalOf(c.state, token), token.Id, r.RemoteAddr
-	a.noteUse(c)
+	a.recordTokenUse(c)
 	// An admin must get through to revoke a token whose requests or streams fill the port.
 	sender := connlimit.Sender{Privileged: c.role == atollpb.Role_ROLE_ADMIN}
 	if c.slot != nil {
@@ -223,11 +223,11 @@ func (a *api) validToken(s *raftfsm.State, secret string) *atollpb.Token {
 
 var errBadToken = errors.New("the token is unknown, revoked or expired")
 
-// badToken builds the response to an invalid token, after a delay that grows with the number of failures from the same
+// invalidTokenProblem builds the response to an invalid token, after a delay that grows with the number of failures from the same
 // address. If too many responses are already being delayed, it closes the connection. Requests with a valid token are
 // never delayed.
-func (a *api) badToken(w http.ResponseWriter, r *http.Request) *problem {
-	wait, cut := a.guesses.Failed(r.RemoteAddr, "", a.Now())
+func (a *api) invalidTokenProblem(w http.ResponseWriter, r *http.Request) *problem {
+	wait, cut := a.guesses.RecordFailure(r.RemoteAddr, "", a.Now())
 	if cut {
 		w.Header().Set("Connection", "close")
 	}
@@ -235,7 +235,7 @@ func (a *api) badToken(w http.ResponseWriter, r *http.Request) *problem {
 		return newProblem(adminapi.CodeTooMuch, "too many wrong tokens from this address")
 	}
 	if wait > 0 {
-		defer a.guesses.Waited(r.RemoteAddr)
+		defer a.guesses.EndDelay(r.RemoteAddr)
 		select {
 		case <-time.After(wait):
 		case <-stopping(r.Context()):

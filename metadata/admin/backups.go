@@ -79,7 +79,7 @@ func (a *api) scheduleBackups(ctx context.Context, in *scheduleBackupsInput) (*r
 		return nil, err
 	}
 	return &reply[adminapi.ScheduledBackups]{adminapi.ScheduledBackups{
-		Change: a.change(ctx, result, in.ChangeParams), Schedule: scheduleJSON(state.Cluster().GetBackups()),
+		Change: a.changeResponse(ctx, result, in.ChangeParams), Schedule: scheduleJSON(state.Cluster().GetBackups()),
 	}}, nil
 }
 
@@ -94,7 +94,7 @@ func (a *api) listBackups(ctx context.Context, in *BackupGroupParams) (*reply[ad
 	if out.Schedule == nil {
 		return &reply[adminapi.Backups]{out}, nil
 	}
-	answers, err := a.askBackups(ctx, in.Group, atollpb.BackupsOp_BACKUPS_OP_LIST, "")
+	answers, err := a.requestBackups(ctx, in.Group, atollpb.BackupsOp_BACKUPS_OP_LIST, "")
 	if err != nil {
 		return nil, err
 	}
@@ -117,7 +117,7 @@ func (a *api) runBackup(ctx context.Context, in *BackupGroupParams) (*reply[admi
 	if _, err := a.recordRequest(ctx, "run-backup", onGroups(ctx, in.Group)); err != nil {
 		return nil, err
 	}
-	answers, err := a.askBackups(ctx, in.Group, atollpb.BackupsOp_BACKUPS_OP_RUN, "")
+	answers, err := a.requestBackups(ctx, in.Group, atollpb.BackupsOp_BACKUPS_OP_RUN, "")
 	if err != nil {
 		return nil, err
 	}
@@ -143,7 +143,7 @@ func (in BackupInput) name() string {
 }
 
 func (a *api) showBackup(ctx context.Context, in *backupInput) (*reply[adminapi.Backup], error) {
-	answers, err := a.askBackups(ctx, in.Group, atollpb.BackupsOp_BACKUPS_OP_SHOW, in.name())
+	answers, err := a.requestBackups(ctx, in.Group, atollpb.BackupsOp_BACKUPS_OP_SHOW, in.name())
 	if err != nil {
 		return nil, err
 	}
@@ -154,7 +154,7 @@ func (a *api) verifyBackup(ctx context.Context, in *backupInput) (*reply[adminap
 	if _, err := a.recordRequest(ctx, "verify-backup", onGroups(ctx, in.Group), onCluster(ctx, "backup", in.Backup)); err != nil {
 		return nil, err
 	}
-	answers, err := a.askBackups(ctx, in.Group, atollpb.BackupsOp_BACKUPS_OP_VERIFY, in.name())
+	answers, err := a.requestBackups(ctx, in.Group, atollpb.BackupsOp_BACKUPS_OP_VERIFY, in.name())
 	if err != nil {
 		return nil, err
 	}
@@ -165,7 +165,7 @@ func (a *api) verifyBackup(ctx context.Context, in *backupInput) (*reply[adminap
 func (a *api) askNode(ctx context.Context, n *atollpb.Node, r *atollpb.BackupsRequest) (*atollpb.BackupsResponse, error) {
 	conn, err := a.DataConn(n.ClusterAddr)
 	if err != nil {
-		return nil, a.problem(err)
+		return nil, a.toProblem(err)
 	}
 	caller := callerOf(ctx)
 	r.ClusterId, r.ToNodeId, r.WireVersion, r.TokenId, r.Revision = caller.state.Cluster().GetClusterId(), n.Id, rpc.WireVersion, caller.tokenID, caller.state.Revision()

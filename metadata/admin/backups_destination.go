@@ -56,7 +56,7 @@ func notShared(destination, seeing, blind string) error {
 func (a *api) probingNodes(ctx context.Context) ([]*atollpb.Node, error) {
 	reports, err := a.Control.Reports(ctx)
 	if err != nil {
-		return nil, a.problem(err)
+		return nil, a.toProblem(err)
 	}
 	nodes := slices.Collect(callerOf(ctx).state.Nodes())
 	if len(nodes) == 0 {

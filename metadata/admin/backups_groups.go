@@ -21,11 +21,11 @@ type backupAnswer struct {
 	err   *problem
 }
 
-// askBackups sends a request to the data node that is in charge of a group's backups, or to that of every group if
+// requestBackups sends a request to the data node that is in charge of a group's backups, or to that of every group if
 // group is 0. It returns at least one answer, ordered by group, and fails if any group fails. A request that names a
 // backup only needs the answer of the group that has this backup. A drained group that was stopped is left out, or is
 // "not found" if it was asked for.
-func (a *api) askBackups(ctx context.Context, group uint32, op atollpb.BackupsOp, name string) ([]backupAnswer, error) {
+func (a *api) requestBackups(ctx context.Context, group uint32, op atollpb.BackupsOp, name string) ([]backupAnswer, error) {
 	state := callerOf(ctx).state
 	if state.Cluster().GetBackups() == nil {
 		return nil, newProblem(adminapi.CodePrecondition, "no backup destination is configured: atoll backup schedule --to PLACE")
@@ -40,7 +40,7 @@ func (a *api) askBackups(ctx context.Context, group uint32, op atollpb.BackupsOp
 	}
 	all, err := a.Control.Reports(ctx)
 	if err != nil {
-		return nil, a.problem(err)
+		return nil, a.toProblem(err)
 	}
 	reports, answers := control.ReportsByGroup(state, all), make([]backupAnswer, len(groups))
 	var asking sync.WaitGroup
@@ -56,7 +56,7 @@ func (a *api) askBackups(ctx context.Context, group uint32, op atollpb.BackupsOp
 		asking.Go(func() {
 			var err error
 			if got.BackupsResponse, err = a.askNode(ctx, n, &atollpb.BackupsRequest{Op: op, Name: name}); err != nil {
-				got.err = a.problem(err)
+				got.err = a.toProblem(err)
 			}
 		})
 	}

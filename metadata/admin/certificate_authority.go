@@ -21,8 +21,8 @@ import (
 func (a *api) registerAuthority(h huma.API) {
 	const path = "/v1/cluster/authority"
 	register(h, http.MethodGet, path, "get-authority", "Show the certificate authority and the nodes that have its certificates", a.getAuthority)
-	register(h, http.MethodPost, path, "begin-authority", "Start replacing the certificate authority; nodes renew their certificates, and both authorities are trusted meanwhile", a.beginAuthority)
-	register(h, http.MethodPost, path+"/finish", "finish-authority", "Stop trusting the old certificate authority; this locks out nodes without a new certificate and voids unused join tokens", a.finishAuthority)
+	register(h, http.MethodPost, path, "begin-authority", "Start replacing the certificate authority; nodes renew their certificates, and both authorities are trusted meanwhile", a.beginCARotation)
+	register(h, http.MethodPost, path+"/finish", "finish-authority", "Stop trusting the old certificate authority; this locks out nodes without a new certificate and voids unused join tokens", a.finishCARotation)
 }
 
 func (a *api) getAuthority(ctx context.Context, _ *struct{}) (*reply[adminapi.Authority], error) {
@@ -33,7 +33,7 @@ func (a *api) getAuthority(ctx context.Context, _ *struct{}) (*reply[adminapi.Au
 	return &reply[adminapi.Authority]{out}, nil
 }
 
-func (a *api) beginAuthority(ctx context.Context, in *ChangeParams) (*reply[adminapi.ChangedAuthority], error) {
+func (a *api) beginCARotation(ctx context.Context, in *ChangeParams) (*reply[adminapi.ChangedAuthority], error) {
 	state := callerOf(ctx).state
 	if state.Authority() == nil {
 		return nil, noAuthority()
@@ -51,7 +51,7 @@ func nextAuthority(state *raftfsm.State, now time.Time) (*raftfsm.BeginAuthority
 	record, clusterID := state.Authority(), state.Cluster().GetClusterId()
 	current, err := mtls.ReadAuthority(record.Cert, record.Key)
 	if err == nil {
-		err = current.Follow(record.Endorsement)
+		err = current.SetRotation(record.Endorsement)
 	}
 	if err != nil {
 		return nil, err
@@ -77,7 +77,7 @@ type finishAuthorityInput struct {
 	Body adminapi.FinishAuthority
 }
 
-func (a *api) finishAuthority(ctx context.Context, in *finishAuthorityInput) (*reply[adminapi.ChangedAuthority], error) {
+func (a *api) finishCARotation(ctx context.Context, in *finishAuthorityInput) (*reply[adminapi.ChangedAuthority], error) {
 	return a.changeAuthority(ctx, &raftfsm.FinishAuthority{Force: in.Body.Force}, in.ChangeParams)
 }
 
@@ -91,7 +91,7 @@ func (a *api) changeAuthority(ctx context.Context, command raftfsm.Command, p Ch
 	if out.Authority, err = authorityJSON(state); err != nil {
 		return nil, err
 	}
-	out.Change = a.change(ctx, result, p)
+	out.Change = a.changeResponse(ctx, result, p)
 	return &reply[adminapi.ChangedAuthority]{out}, nil
 }
 
@@ -105,7 +105,7 @@ func authorityJSON(state *raftfsm.State) (out adminapi.Authority, err error) {
 	if record == nil {
 		return out, noAuthority()
 	}
-	out = adminapi.Authority{Revision: state.Revision(), Unrenewed: append([]string{}, state.Unrenewed()...), Nodes: []adminapi.AuthorityNode{}}
+	out = adminapi.Authority{Revision: state.Revision(), Unrenewed: append([]string{}, state.UnrenewedNodes()...), Nodes: []adminapi.AuthorityNode{}}
 	if out.Certificate, err = certJSON(record); err != nil {
 		return out, err
 	}

@@ -35,8 +35,8 @@ func (w *world) proves(node string) {
 
 func TestAuthority(t *testing.T) {
 	w, ctx := newWorld(t), t.Context()
-	_, errBegin := w.client.BeginAuthority(ctx)
-	_, errFinish := w.client.FinishAuthority(ctx, adminapi.FinishAuthority{})
+	_, errBegin := w.client.BeginCARotation(ctx)
+	_, errFinish := w.client.FinishCARotation(ctx, adminapi.FinishAuthority{})
 	_, errShow := w.client.Authority(ctx)
 	for _, err := range []error{errBegin, errFinish, errShow} {
 		if codeOf(err) != adminapi.CodePrecondition {
@@ -71,14 +71,14 @@ func TestAuthority(t *testing.T) {
 	show([]string{}, "m1 meta current", "m9 meta current removed", "n1 data current", "n2 data current")
 
 	key := adminapi.WithIdempotencyKey("a-key-of-16-bytes")
-	begun, err := w.client.BeginAuthority(ctx, key)
+	begun, err := w.client.BeginCARotation(ctx, key)
 	if err != nil || begun.Authority.Next == nil {
 		t.Fatalf("%+v, %v", begun, err)
 	}
-	if again, err := w.client.BeginAuthority(ctx, key); err != nil || !again.Repeated || *again.Authority.Next != *begun.Authority.Next {
+	if again, err := w.client.BeginCARotation(ctx, key); err != nil || !again.Repeated || *again.Authority.Next != *begun.Authority.Next {
 		t.Errorf("a retry: %+v, %v", again, err)
 	}
-	if _, err := w.client.BeginAuthority(ctx); codeOf(err) != adminapi.CodePrecondition {
+	if _, err := w.client.BeginCARotation(ctx); codeOf(err) != adminapi.CodePrecondition {
 		t.Errorf("begun again: %v", err)
 	}
 	checkEndorsed(t, w.fsm.State().Authority())
@@ -93,10 +93,10 @@ func TestAuthority(t *testing.T) {
 	w.proves("m1")
 	w.proves("n1")
 	show([]string{"n2"}, "m1 meta next", "m9 meta current removed", "n1 data next", "n2 data current")
-	if _, err := w.client.FinishAuthority(ctx, adminapi.FinishAuthority{}); codeOf(err) != adminapi.CodePrecondition || !strings.Contains(err.Error(), "from n2:") {
+	if _, err := w.client.FinishCARotation(ctx, adminapi.FinishAuthority{}); codeOf(err) != adminapi.CodePrecondition || !strings.Contains(err.Error(), "from n2:") {
 		t.Errorf("finished too early: %v", err)
 	}
-	if _, err := w.client.FinishAuthority(ctx, adminapi.FinishAuthority{Force: true}); err != nil {
+	if _, err := w.client.FinishCARotation(ctx, adminapi.FinishAuthority{Force: true}); err != nil {
 		t.Fatal(err)
 	}
 	a := show([]string{"n2"}, "m1 meta current", "n1 data current", "n2 data older")
@@ -105,7 +105,7 @@ func TestAuthority(t *testing.T) {
 	}
 
 	// A second rotation distinguishes the two earlier authorities.
-	if _, err := w.client.BeginAuthority(ctx); err != nil {
+	if _, err := w.client.BeginCARotation(ctx); err != nil {
 		t.Fatal(err)
 	}
 	checkEndorsed(t, w.fsm.State().Authority())
@@ -122,13 +122,13 @@ func checkEndorsed(t *testing.T, record *atollpb.CertificateAuthority) {
 	}
 	next, err := mtls.ReadAuthority(record.Next.Cert, record.Next.Key)
 	if err == nil {
-		err = next.Follow(record.Next.Endorsement, record.Cert)
+		err = next.SetRotation(record.Next.Endorsement, record.Cert)
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
 	endorsement, err := x509.ParseCertificate(record.Next.Endorsement)
-	if err != nil || endorsement.CheckSignatureFrom(present.CA) != nil || !next.Succeeds(record.Cert) {
+	if err != nil || endorsement.CheckSignatureFrom(present.CA) != nil || !next.IsOrReplaces(record.Cert) {
 		t.Errorf("the endorsement is not of the present authority: %v", err)
 	}
 }
@@ -146,8 +146,8 @@ func TestRolesOfTheAuthority(t *testing.T) {
 		if _, err := c.Authority(ctx); err != nil {
 			t.Errorf("%s: %v", role, err)
 		}
-		_, errBegin := c.BeginAuthority(ctx)
-		_, errFinish := c.FinishAuthority(ctx, adminapi.FinishAuthority{Force: true})
+		_, errBegin := c.BeginCARotation(ctx)
+		_, errFinish := c.FinishCARotation(ctx, adminapi.FinishAuthority{Force: true})
 		if codeOf(errBegin) != adminapi.CodeForbidden || codeOf(errFinish) != adminapi.CodeForbidden {
 			t.Errorf("%s: %v, %v", role, errBegin, errFinish)
 		}

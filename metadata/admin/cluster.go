@@ -26,7 +26,7 @@ func (a *api) listProblems(ctx context.Context, _ *struct{}) (*reply[adminapi.Di
 	}
 	out, err := a.Diagnose(ctx, callerOf(ctx).state)
 	if err != nil {
-		return nil, a.problem(err)
+		return nil, a.toProblem(err)
 	}
 	return &reply[adminapi.Diagnosis]{out}, nil
 }
@@ -43,14 +43,14 @@ type updateClusterInput struct {
 func (a *api) updateCluster(ctx context.Context, in *updateClusterInput) (*reply[adminapi.UpdatedCluster], error) {
 	durability, refusal := durabilityOf("default_durability", in.Body.DefaultDurability)
 	if refusal != nil {
-		return nil, a.problem(refusal)
+		return nil, a.toProblem(refusal)
 	}
 	result, state, err := a.proposeAndRead(ctx, &raftfsm.UpdateCluster{RequireToken: switchOf(in.Body.RequireToken), DefaultDurability: durability}, in.ChangeParams)
 	if err != nil {
 		return nil, err
 	}
 	out := adminapi.UpdatedCluster{Cluster: a.describeCluster(ctx, state)}
-	out.Change = a.change(ctx, result, in.ChangeParams)
+	out.Change = a.changeResponse(ctx, result, in.ChangeParams)
 	return &reply[adminapi.UpdatedCluster]{out}, nil
 }
 

@@ -60,7 +60,7 @@ func (a *api) reports(ctx context.Context) (map[string]control.Report, error) {
 func (a *api) reportsBy(ctx context.Context, read func(context.Context) ([]control.Report, error)) (map[string]control.Report, error) {
 	list, err := read(ctx)
 	if err != nil {
-		return nil, a.problem(err)
+		return nil, a.toProblem(err)
 	}
 	reports := make(map[string]control.Report, len(list))
 	for _, r := range list {
@@ -103,7 +103,7 @@ func (a *api) checkStopped(ctx context.Context, id string) error {
 	if n == nil {
 		return nil
 	}
-	_, _, refusal := state.Try(&raftfsm.RemoveNode{ID: id}, a.Now().UnixMilli())
+	_, _, refusal := state.DryRun(&raftfsm.RemoveNode{ID: id}, a.Now().UnixMilli())
 	if d := describeNode(state, n, reports); d.Live && (d.Role != "primary" || refusal == nil) {
 		return newProblem(adminapi.CodePrecondition, "node %q is live: stop it first, and remove it once atoll node list no longer shows it as live", id)
 	}
@@ -137,7 +137,7 @@ func (a *api) updateNode(ctx context.Context, in *updateNodeInput) (*reply[admin
 	if g := state.GroupOf(n.Id); out.Node.Draining && slices.Contains(g.InSync, n.Id) {
 		out.HoldsUp = uint64(state.ReplicatedCount(g.Id))
 	}
-	out.Change = a.change(ctx, result, in.ChangeParams)
+	out.Change = a.changeResponse(ctx, result, in.ChangeParams)
 	return &reply[adminapi.UpdatedNode]{out}, nil
 }
 
@@ -155,5 +155,5 @@ func (a *api) removeNode(ctx context.Context, in *removeNodeInput) (*reply[admin
 	if err != nil {
 		return nil, err
 	}
-	return &reply[adminapi.Change]{a.change(ctx, result, in.ChangeParams)}, nil
+	return &reply[adminapi.Change]{a.changeResponse(ctx, result, in.ChangeParams)}, nil
 }

@@ -107,8 +107,8 @@ func refuse(ctx huma.Context, p *problem) {
 	p.encode(ctx.BodyWriter())
 }
 
-// problem converts an error to the problem that the client receives. For the error of a change, use changeProblem.
-func (a *api) problem(err error) *problem {
+// toProblem converts an error to the problem that the client receives. For the error of a change, use changeProblem.
+func (a *api) toProblem(err error) *problem {
 	var own *problem
 	var refusal *raftfsm.Error
 	switch {
@@ -141,7 +141,7 @@ func (a *api) problem(err error) *problem {
 // changeProblem converts the error of a write request to an error response. An unexpected error is reported as
 // indeterminate, because the write may have been committed.
 func (a *api) changeProblem(err error) *problem {
-	p := a.problem(err)
+	p := a.toProblem(err)
 	if p.Status != http.StatusInternalServerError {
 		return p
 	}
@@ -149,7 +149,7 @@ func (a *api) changeProblem(err error) *problem {
 }
 
 func refused(e *raftfsm.Error) *problem {
-	if e.Changed() {
+	if e.IsRevisionConflict() {
 		p := newProblem(adminapi.CodeMismatch, "%s: %s", adminapi.IfMatch, e.Message)
 		p.Errors = []adminapi.ProblemField{{Message: e.Message, Location: "header." + adminapi.IfMatch}}
 		return p

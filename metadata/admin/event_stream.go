@@ -27,9 +27,9 @@ const (
 )
 
 func (a *api) registerStreams(h huma.API) {
-	a.registerStream(h, "/v1/watch", "watch", "Stream changed records as server-sent events named change, reset and heartbeat", a.changes,
+	a.registerStream(h, "/v1/watch", "watch", "Stream changed records as server-sent events named change, reset and heartbeat", a.changeEvents,
 		adminapi.StateChange{})
-	a.registerStream(h, "/v1/events", "events", "Stream audit records as server-sent events named audit, reset and heartbeat", a.audits,
+	a.registerStream(h, "/v1/events", "events", "Stream audit records as server-sent events named audit, reset and heartbeat", a.auditEvents,
 		adminapi.LabelledRecord{})
 }
 
@@ -162,9 +162,9 @@ func writeEvents(w http.ResponseWriter, control *http.ResponseController, events
 	return control.Flush() // also sends the headers if there is no event yet
 }
 
-// changes returns an event for each metadata change after a revision. If some of those changes are no longer buffered,
+// changeEvents returns an event for each metadata change after a revision. If some of those changes are no longer buffered,
 // it returns a reset event, which tells the client to list the records again.
-func (a *api) changes(after uint64) ([]event, uint64) {
+func (a *api) changeEvents(after uint64) ([]event, uint64) {
 	deltas, ok := a.Consensus.Feed().Since(after)
 	state := a.Consensus.State()
 	if !ok {
@@ -203,9 +203,9 @@ func changeJSON(state *raftfsm.State, d *atollpb.ViewFrame) adminapi.StateChange
 	return out
 }
 
-// audits returns an event for each audit record after a revision. If some of those records have been dropped, it
+// auditEvents returns an event for each audit record after a revision. If some of those records have been dropped, it
 // returns a reset event, which ends the stream.
-func (a *api) audits(after uint64) ([]event, uint64) {
+func (a *api) auditEvents(after uint64) ([]event, uint64) {
 	state := a.Consensus.State()
 	labels := &tokenLabels{state: state}
 	var events []event
@@ -213,7 +213,7 @@ func (a *api) audits(after uint64) ([]event, uint64) {
 		if len(events) == 0 && missed(state, after, r) {
 			return []event{{"reset", 0, adminapi.Reset{Revision: state.Revision()}}}, after
 		}
-		events = append(events, event{"audit", r.Revision, adminapi.Label(*r, labels.of)})
+		events = append(events, event{"audit", r.Revision, adminapi.Label(*r, labels.labelOf)})
 		after = r.Revision
 	}
 	return events, after

@@ -26,7 +26,7 @@ func (a *api) getGroup(ctx context.Context, in *GroupInput) (*tagged[adminapi.Gr
 	}
 	known, err := a.Control.Group(ctx, in.ID)
 	if err != nil {
-		return nil, a.problem(err)
+		return nil, a.toProblem(err)
 	}
 	out := adminapi.GroupStatus{
 		Group: groupJSON(g), PrimarySince: primarySince(state, g), Stuck: known.Stuck, Members: membersJSON(g, known, reports), LastFailover: failoverJSON(known.Last),
@@ -35,8 +35,8 @@ func (a *api) getGroup(ctx context.Context, in *GroupInput) (*tagged[adminapi.Gr
 	if forced := forcedPromotion(state, g); forced != nil && (out.LastFailover == nil || !out.LastFailover.NoticedAt.After(forced.NoticedAt)) {
 		out.LastFailover = forced
 	}
-	if out.WaitsFor, err = a.failoverWaitsFor(ctx, state, g); err != nil {
-		return nil, a.problem(err)
+	if out.WaitsFor, err = a.nodesDelayingFailover(ctx, state, g); err != nil {
+		return nil, a.toProblem(err)
 	}
 	return &tagged[adminapi.GroupStatus]{adminapi.ETag(g.ModifiedRevision), out}, nil
 }
@@ -80,9 +80,9 @@ func forcedPromotion(state *raftfsm.State, g *atollpb.Group) *adminapi.GroupFail
 	return f
 }
 
-// failoverWaitsFor returns the ids of the nodes that delay enabling automatic failover. These are the nodes that need
+// nodesDelayingFailover returns the ids of the nodes that delay enabling automatic failover. These are the nodes that need
 // an upgrade or, if none does, the primary.
-func (a *api) failoverWaitsFor(ctx context.Context, state *raftfsm.State, g *atollpb.Group) ([]string, error) {
+func (a *api) nodesDelayingFailover(ctx context.Context, state *raftfsm.State, g *atollpb.Group) ([]string, error) {
 	word := failoverWord(g.Record)
 	if word == adminapi.FailoverOn || word == adminapi.FailoverOff {
 		return nil, nil

@@ -34,7 +34,7 @@ func (a *api) createGroup(ctx context.Context, in *createGroupInput) (*tagged[ad
 	}
 	for g := range state.Groups() {
 		if g.CreatedRevision == result.Revision {
-			out := adminapi.UpdatedGroup{Group: groupJSON(g), Change: a.change(ctx, result, in.ChangeParams)}
+			out := adminapi.UpdatedGroup{Group: groupJSON(g), Change: a.changeResponse(ctx, result, in.ChangeParams)}
 			return &tagged[adminapi.UpdatedGroup]{adminapi.ETag(g.ModifiedRevision), out}, nil
 		}
 	}
@@ -51,11 +51,11 @@ func (a *api) removeGroup(ctx context.Context, in *removeGroupInput) (*reply[adm
 	if err != nil {
 		return nil, err
 	}
-	return &reply[adminapi.Change]{a.change(ctx, result, in.ChangeParams)}, nil
+	return &reply[adminapi.Change]{a.changeResponse(ctx, result, in.ChangeParams)}, nil
 }
 
 func (a *api) listGroups(ctx context.Context, in *PageParams) (*reply[adminapi.GroupList], error) {
-	after, err := in.number()
+	after, err := in.afterID()
 	if err != nil {
 		return nil, err
 	}
@@ -112,7 +112,7 @@ func (a *api) updateGroup(ctx context.Context, in *updateGroupInput) (*tagged[ad
 		return nil, err
 	}
 	out := adminapi.UpdatedGroup{Group: groupJSON(g)}
-	out.Change = a.change(ctx, result, in.ChangeParams)
+	out.Change = a.changeResponse(ctx, result, in.ChangeParams)
 	return &tagged[adminapi.UpdatedGroup]{adminapi.ETag(out.Group.ModifiedRevision), out}, nil
 }
 

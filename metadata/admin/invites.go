@@ -65,7 +65,7 @@ func (a *api) createInvite(ctx context.Context, in *createInviteInput) (*reply[a
 	if bytes.Equal(made.Hash, hash[:]) {
 		out.JoinToken = token.String()
 	}
-	out.Change = a.change(ctx, result, in.ChangeParams)
+	out.Change = a.changeResponse(ctx, result, in.ChangeParams)
 	return &reply[adminapi.CreatedInvite]{out}, nil
 }
 
@@ -124,5 +124,5 @@ func (a *api) deleteInvite(ctx context.Context, in *deleteInviteInput) (*reply[a
 	if err != nil {
 		return nil, err
 	}
-	return &reply[adminapi.Change]{a.change(ctx, result, in.ChangeParams)}, nil
+	return &reply[adminapi.Change]{a.changeResponse(ctx, result, in.ChangeParams)}, nil
 }

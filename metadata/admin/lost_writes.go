@@ -18,13 +18,13 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// registerLost registers the operations on writes that a failover has lost. They are forwarded to the data node that
+// registerLostWrites registers the operations on writes that a failover has lost. They are forwarded to the data node that
 // holds those writes. The writes are tenant data, so the operations require the admin role.
-func (a *api) registerLost(h huma.API) {
+func (a *api) registerLostWrites(h huma.API) {
 	const path = "/v1/nodes/{id}/lost"
-	register(h, http.MethodGet, path, "list-lost-writes", "List the writes that a failover lost and that this data node still has", a.listLost)
-	register(h, http.MethodPost, path+"/restore", "restore-lost-writes", "Restore lost writes to the keys that have not changed since", a.restoreLost)
-	register(h, http.MethodDelete, path, "remove-lost-writes", "Delete a data node's record of lost writes", a.removeLost)
+	register(h, http.MethodGet, path, "list-lost-writes", "List the writes that a failover lost and that this data node still has", a.listLostWrites)
+	register(h, http.MethodPost, path+"/restore", "restore-lost-writes", "Restore lost writes to the keys that have not changed since", a.restoreLostWrites)
+	register(h, http.MethodDelete, path, "remove-lost-writes", "Delete a data node's record of lost writes", a.removeLostWrites)
 }
 
 type listLostInput struct {
@@ -34,8 +34,8 @@ type listLostInput struct {
 	Values    bool   `query:"values" doc:"include the beginning of each value; requires format version 3"`
 }
 
-func (a *api) listLost(ctx context.Context, in *listLostInput) (*reply[adminapi.LostWrites], error) {
-	return a.askLost(ctx, in.ID, in.Namespace, "query.namespace", &atollpb.LostRequest{
+func (a *api) listLostWrites(ctx context.Context, in *listLostInput) (*reply[adminapi.LostWrites], error) {
+	return a.requestLostWrites(ctx, in.ID, in.Namespace, "query.namespace", &atollpb.LostRequest{
 		Op: atollpb.LostOp_LOST_OP_LIST, After: in.After, Limit: uint32(in.Limit), Values: in.Values,
 	})
 }
@@ -45,7 +45,7 @@ type restoreLostInput struct {
 	Body adminapi.RestoreLost
 }
 
-func (a *api) restoreLost(ctx context.Context, in *restoreLostInput) (*reply[adminapi.LostWrites], error) {
+func (a *api) restoreLostWrites(ctx context.Context, in *restoreLostInput) (*reply[adminapi.LostWrites], error) {
 	r := &atollpb.LostRequest{Op: atollpb.LostOp_LOST_OP_RESTORE, After: in.Body.After, Overwrite: in.Body.Overwrite}
 	if in.Body.Into != "" {
 		into := cmp.Or(parseLostCursor(r.After).into, callerOf(ctx).state.NamespaceByName(in.Body.Into).GetId())
@@ -59,13 +59,13 @@ func (a *api) restoreLost(ctx context.Context, in *restoreLostInput) (*reply[adm
 		}
 		r.Op, r.IntoNamespaceId = atollpb.LostOp_LOST_OP_COPY, into
 	}
-	return a.askLost(ctx, in.ID, in.Body.Namespace, "body.namespace", r)
+	return a.requestLostWrites(ctx, in.ID, in.Body.Namespace, "body.namespace", r)
 }
 
-// recordWrittenBack adds an audit record after the caller has recovered writes that a failover lost. The record has the
+// auditRestoredWrites adds an audit record after the caller has recovered writes that a failover lost. The record has the
 // number of recovered keys per namespace. The keys are already restored, so a failure is only logged.
-func (a *api) recordWrittenBack(ctx context.Context, node string, counts []*atollpb.LostCount) {
-	o := a.options(ctx, ChangeParams{})
+func (a *api) auditRestoredWrites(ctx context.Context, node string, counts []*atollpb.LostCount) {
+	o := a.proposeOptions(ctx, ChangeParams{})
 	o.TokenID = "" // The record must be written even if the token has been revoked since.
 	for some := range slices.Chunk(counts, raftfsm.WrittenBackMax) {
 		c := &raftfsm.RecordWrittenBack{NodeID: node}
@@ -79,12 +79,12 @@ func (a *api) recordWrittenBack(ctx context.Context, node string, counts []*atol
 	}
 }
 
-func (a *api) removeLost(ctx context.Context, in *NodeInput) (*reply[adminapi.LostWrites], error) {
-	return a.askLost(ctx, in.ID, "", "", &atollpb.LostRequest{Op: atollpb.LostOp_LOST_OP_REMOVE})
+func (a *api) removeLostWrites(ctx context.Context, in *NodeInput) (*reply[adminapi.LostWrites], error) {
+	return a.requestLostWrites(ctx, in.ID, "", "", &atollpb.LostRequest{Op: atollpb.LostOp_LOST_OP_REMOVE})
 }
 
-// askLost sends a request to a data node about the writes that only this node had when a failover happened.
-func (a *api) askLost(ctx context.Context, id, namespace, field string, r *atollpb.LostRequest) (*reply[adminapi.LostWrites], error) {
+// requestLostWrites sends a request to a data node about the writes that only this node had when a failover happened.
+func (a *api) requestLostWrites(ctx context.Context, id, namespace, field string, r *atollpb.LostRequest) (*reply[adminapi.LostWrites], error) {
 	state := callerOf(ctx).state
 	n := state.Node(id)
 	if n == nil {
@@ -104,9 +104,9 @@ func (a *api) askLost(ctx context.Context, id, namespace, field string, r *atoll
 	r.Revision = state.Revision()
 	conn, err := a.DataConn(n.ClusterAddr)
 	if err != nil {
-		return nil, a.problem(err)
+		return nil, a.toProblem(err)
 	}
-	if err := a.recordLostRequest(ctx, r); err != nil {
+	if err := a.auditLostWritesRequest(ctx, r); err != nil {
 		return nil, err
 	}
 	got, err := atollpb.NewReplicationClient(conn).Lost(ctx, r)
@@ -116,9 +116,9 @@ func (a *api) askLost(ctx context.Context, id, namespace, field string, r *atoll
 	if err != nil {
 		return nil, newProblem(adminapi.CodeUnavailable, "ask node %q for its lost writes: %s", id, status.Convert(err).Message())
 	}
-	a.recordWrittenBack(context.WithoutCancel(ctx), id, got.WrittenBack)
+	a.auditRestoredWrites(context.WithoutCancel(ctx), id, got.WrittenBack)
 	if r.Op == atollpb.LostOp_LOST_OP_LIST {
-		if err := a.recordLostKeys(ctx, got.Keys, r.Values); err != nil {
+		if err := a.auditLostKeyAccess(ctx, got.Keys, r.Values); err != nil {
 			return nil, err
 		}
 	}
@@ -127,8 +127,8 @@ func (a *api) askLost(ctx context.Context, id, namespace, field string, r *atoll
 	return &reply[adminapi.LostWrites]{out}, nil
 }
 
-// recordLostRequest writes the audit record of a request that restores or deletes lost writes.
-func (a *api) recordLostRequest(ctx context.Context, r *atollpb.LostRequest) error {
+// auditLostWritesRequest writes the audit record of a request that restores or deletes lost writes.
+func (a *api) auditLostWritesRequest(ctx context.Context, r *atollpb.LostRequest) error {
 	operation, details := "restore-lost-writes", []raftfsm.RequestDetail{onCluster(ctx, "node", r.ToNodeId)}
 	switch r.Op {
 	case atollpb.LostOp_LOST_OP_LIST:
@@ -142,8 +142,8 @@ func (a *api) recordLostRequest(ctx context.Context, r *atollpb.LostRequest) err
 	return err
 }
 
-// recordLostKeys records an access to each namespace whose keys a response is about to show.
-func (a *api) recordLostKeys(ctx context.Context, keys []*atollpb.LostKey, values bool) error {
+// auditLostKeyAccess records an access to each namespace whose keys a response is about to show.
+func (a *api) auditLostKeyAccess(ctx context.Context, keys []*atollpb.LostKey, values bool) error {
 	if callerOf(ctx).state.Format() < 3 { // The cluster can't store the record, and shows no values.
 		return nil
 	}

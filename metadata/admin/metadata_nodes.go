@@ -25,7 +25,7 @@ func (a *api) removeMetadataNode(ctx context.Context, in *removeMetadataNodeInpu
 	if _, err := a.recordRequest(ctx, "remove-metadata-node", onCluster(ctx, "metadata_node", in.ID)); err != nil {
 		return nil, err
 	}
-	if err := a.Consensus.RemoveVoter(ctx, in.ID, a.options(ctx, ChangeParams{})); err != nil {
+	if err := a.Consensus.RemoveVoter(ctx, in.ID, a.proposeOptions(ctx, ChangeParams{})); err != nil {
 		return nil, a.changeProblem(err)
 	}
 	state, err := a.Consensus.Read(ctx)

@@ -35,8 +35,8 @@ func (m *Metrics) Collect(c chan<- prometheus.Metric) {
 	m.durations.Collect(c)
 }
 
-// Around wraps h so that its requests are counted. pattern returns a request's operation, or "" if none matches.
-func (m *Metrics) Around(h http.Handler, pattern func(*http.Request) string) http.Handler {
+// Instrument wraps h so that its requests are counted. pattern returns a request's operation, or "" if none matches.
+func (m *Metrics) Instrument(h http.Handler, pattern func(*http.Request) string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		began, operation := time.Now(), cmp.Or(pattern(r), "other")
 		o := &observed{ResponseWriter: w, status: http.StatusOK}

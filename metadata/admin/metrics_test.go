@@ -26,7 +26,7 @@ func TestRequestMetrics(t *testing.T) {
 		}
 	})
 	m := NewMetrics()
-	h := m.Around(mux, func(r *http.Request) string {
+	h := m.Instrument(mux, func(r *http.Request) string {
 		_, pattern := mux.Handler(r)
 		return pattern
 	})

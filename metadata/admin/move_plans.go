@@ -77,7 +77,7 @@ func (a *api) planMoves(ctx context.Context, drained uint32, in *PlanInput) (*mo
 	}
 	reports, err := a.Control.Reports(ctx)
 	if err != nil {
-		return nil, a.problem(err)
+		return nil, a.toProblem(err)
 	}
 	plan := &movePlan{command: &raftfsm.RequestMoves{BytesPerSecond: in.Body.BytesPerSecond, Force: in.Body.Force, Drain: drained}}
 	if plan.namespaces, err = a.namespaceLoads(ctx, state); err != nil {
@@ -155,12 +155,12 @@ func (a *api) namespaceLoads(ctx context.Context, state *raftfsm.State) ([]balan
 	for page := range slices.Chunk(ids, usagePage) {
 		reports, err := a.Control.UsesOf(ctx, page)
 		if err != nil {
-			return nil, a.problem(err)
+			return nil, a.toProblem(err)
 		}
 		for _, r := range reports {
 			for _, use := range r.NamespaceUses {
 				i, found := slices.BinarySearch(ids, use.NamespaceId)
-				owner := state.GroupWith(state.Namespace(use.NamespaceId))
+				owner := state.OwnerGroup(state.Namespace(use.NamespaceId))
 				if !found || !r.Live || !raftfsm.HasMember(owner, r.NodeId) {
 					continue
 				}
@@ -186,7 +186,7 @@ func (a *api) queueMoves(ctx context.Context, plan *movePlan, in *PlanInput) (*r
 	}
 	// A command without moves returns the revision of the previous change, which may be another request for moves.
 	queued := len(plan.command.Moves) > 0 || result.Repeated
-	out := adminapi.MovePlan{Moves: []adminapi.PlannedMove{}, Skipped: append(plan.skipped, plan.missed(state)...)}
+	out := adminapi.MovePlan{Moves: []adminapi.PlannedMove{}, Skipped: append(plan.skipped, plan.unplannedNamespaces(state)...)}
 	for _, usage := range plan.namespaces {
 		n := state.Namespace(usage.ID)
 		p := n.GetPlacement()
@@ -194,18 +194,18 @@ func (a *api) queueMoves(ctx context.Context, plan *movePlan, in *PlanInput) (*r
 			out.Moves = append(out.Moves, adminapi.PlannedMove{Move: *moveJSON(n, nil), Bytes: usage.Bytes, CommandsPerSecond: usage.Load})
 		}
 	}
-	for n := range state.InGrace(0) {
+	for n := range state.InGracePeriod(0) {
 		if placement.Owner(n.Placement) == plan.command.Drain {
 			out.Deleted = append(out.Deleted, deletedJSON(state, n))
 		}
 	}
-	out.Change = a.change(ctx, result, in.ChangeParams)
+	out.Change = a.changeResponse(ctx, result, in.ChangeParams)
 	return &reply[adminapi.MovePlan]{out}, nil
 }
 
-// missed returns the namespaces that a drain leaves in its group although the planner hasn't skipped them. state has
+// unplannedNamespaces returns the namespaces that a drain leaves in its group although the planner hasn't skipped them. state has
 // the drain.
-func (p *movePlan) missed(state *raftfsm.State) (missed []adminapi.Skipped) {
+func (p *movePlan) unplannedNamespaces(state *raftfsm.State) (missed []adminapi.Skipped) {
 	drained, skipped := p.command.Drain, map[string]bool{}
 	for _, s := range p.skipped {
 		skipped[s.Namespace] = true

@@ -62,8 +62,8 @@ func (a *api) moveNamespace(ctx context.Context, in *moveInput) (*reply[adminapi
 
 // isRetry reports whether the request has been applied before. Its checks against the nodes' reports no longer hold then.
 func (a *api) isRetry(ctx context.Context, p ChangeParams) bool {
-	o := a.options(ctx, p)
-	_, known := callerOf(ctx).state.Recall(o.RequestID, o.Digest)
+	o := a.proposeOptions(ctx, p)
+	_, known := callerOf(ctx).state.LookupRequest(o.RequestID, o.Digest)
 	return known
 }
 
@@ -71,8 +71,8 @@ func (a *api) isRetry(ctx context.Context, p ChangeParams) bool {
 // the namespaces in bytes.
 func (a *api) checkMoves(ctx context.Context, c *raftfsm.RequestMoves) (size uint64, err error) {
 	state := callerOf(ctx).state
-	if _, _, refusal := state.Try(c, a.Now().UnixMilli()); refusal != nil {
-		return 0, a.explainUpgradePending(ctx, a.problem(refusal))
+	if _, _, refusal := state.DryRun(c, a.Now().UnixMilli()); refusal != nil {
+		return 0, a.explainUpgradePending(ctx, a.toProblem(refusal))
 	}
 	var ids []uint64
 	for _, m := range c.Moves {
@@ -80,18 +80,18 @@ func (a *api) checkMoves(ctx context.Context, c *raftfsm.RequestMoves) (size uin
 	}
 	reports, err := a.Control.UsesOf(ctx, ids)
 	if err != nil {
-		return 0, a.problem(err)
+		return 0, a.toProblem(err)
 	}
 	restores := map[uint32]*atollpb.RestoreResponse{} // by source group
 	for _, m := range c.Moves {
 		n := state.Namespace(m.NamespaceID)
-		source := state.GroupWith(n)
+		source := state.OwnerGroup(n)
 		request := &atollpb.MoveRequest{Target: m.Target, Force: c.Force}
 		if err := control.CheckMove(state, reports, n, request, []uint64{n.Id}); err != nil {
 			return 0, newProblem(adminapi.CodePrecondition, "namespace %q stays in group %d: %v", n.Name, source.Id, err)
 		}
 		if restores[source.Id] == nil {
-			if restores[source.Id], err = a.askRestore(ctx, source, &atollpb.RestoreRequest{Op: atollpb.RestoreOp_RESTORE_OP_SHOW}); err != nil {
+			if restores[source.Id], err = a.requestRestore(ctx, source, &atollpb.RestoreRequest{Op: atollpb.RestoreOp_RESTORE_OP_SHOW}); err != nil {
 				return 0, err
 			}
 		}
@@ -112,7 +112,7 @@ func (a *api) moveReply(ctx context.Context, out adminapi.MoveReply, id uint64, 
 	if move == nil {
 		return nil, newProblem(adminapi.CodeNotFound, "the change was made at revision %d, and the namespace has been deleted since", result.Revision)
 	}
-	out.Move, out.Change = *move, a.change(ctx, result, p)
+	out.Move, out.Change = *move, a.changeResponse(ctx, result, p)
 	return &reply[adminapi.MoveReply]{out}, nil
 }
 
@@ -171,13 +171,13 @@ func (a *api) getMove(ctx context.Context, in *NamespaceInput) (*reply[adminapi.
 // moveDescriber returns a function that describes a namespace's latest move, which must exist, with its progress and delay.
 func (a *api) moveDescriber(ctx context.Context) (func(*atollpb.Namespace) adminapi.Move, error) {
 	delays := control.NewMoveDelays(callerOf(ctx).state)
-	reports, err := a.Control.UsesOf(ctx, delays.Watched())
+	reports, err := a.Control.UsesOf(ctx, delays.WatchedNamespaces())
 	if err != nil {
-		return nil, a.problem(err)
+		return nil, a.toProblem(err)
 	}
 	return func(n *atollpb.Namespace) adminapi.Move {
 		move := *moveJSON(n, reports)
-		move.Delay, _ = delays.Of(n, reports)
+		move.Delay, _ = delays.Reason(n, reports)
 		return move
 	}, nil
 }
@@ -188,7 +188,7 @@ type listMovesInput struct {
 }
 
 func (a *api) listMoves(ctx context.Context, in *listMovesInput) (*reply[adminapi.MoveList], error) {
-	after, err := in.number()
+	after, err := in.afterID()
 	if err != nil {
 		return nil, err
 	}
@@ -197,7 +197,7 @@ func (a *api) listMoves(ctx context.Context, in *listMovesInput) (*reply[adminap
 		return nil, err
 	}
 	state := callerOf(ctx).state
-	found := slices.AppendSeq(slices.Collect(state.Moving()), state.MovesIn(placement.Failed))
+	found := slices.AppendSeq(slices.Collect(state.MovingNamespaces()), state.MovesIn(placement.Failed))
 	if in.All {
 		found = slices.AppendSeq(slices.AppendSeq(found, state.MovesIn(placement.Done)), state.MovesIn(placement.Cancelled))
 	}
@@ -256,7 +256,7 @@ func (a *api) assignNamespace(ctx context.Context, in *assignInput) (*reply[admi
 	if !a.isRetry(ctx, in.ChangeParams) {
 		reports, err := a.Control.ReportsNow(ctx)
 		if err != nil {
-			return nil, a.problem(err)
+			return nil, a.toProblem(err)
 		}
 		state := callerOf(ctx).state
 		copies := control.CopiesOf(state, reports, n)
@@ -272,6 +272,6 @@ func (a *api) assignNamespace(ctx context.Context, in *assignInput) (*reply[admi
 	if err != nil {
 		return nil, err
 	}
-	out.Change = a.change(ctx, result, in.ChangeParams)
+	out.Change = a.changeResponse(ctx, result, in.ChangeParams)
 	return &reply[adminapi.AssignedNamespace]{out}, nil
 }

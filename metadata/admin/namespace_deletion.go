@@ -46,11 +46,11 @@ func (a *api) deleteNamespace(ctx context.Context, in *deleteNamespaceInput) (*r
 	if err != nil {
 		return nil, withNamespaceName(ctx, in.Name, err)
 	}
-	return a.deleted(ctx, result, in.ChangeParams)
+	return a.deletedReply(ctx, result, in.ChangeParams)
 }
 
-// deleted builds the response to the deletion or purge of a namespace.
-func (a *api) deleted(ctx context.Context, result raftfsm.Result, p ChangeParams) (*reply[adminapi.DeletedNamespaceReply], error) {
+// deletedReply builds the response to the deletion or purge of a namespace.
+func (a *api) deletedReply(ctx context.Context, result raftfsm.Result, p ChangeParams) (*reply[adminapi.DeletedNamespaceReply], error) {
 	state, err := a.stateAt(ctx, result.Revision)
 	if err != nil {
 		return nil, err
@@ -59,12 +59,12 @@ func (a *api) deleted(ctx context.Context, result raftfsm.Result, p ChangeParams
 	if n := state.Namespace(result.NamespaceID); n != nil && n.State != atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE {
 		out.Namespace = new(deletedJSON(state, n))
 	}
-	out.Change = a.change(ctx, result, p)
+	out.Change = a.changeResponse(ctx, result, p)
 	return &reply[adminapi.DeletedNamespaceReply]{out}, nil
 }
 
 func (a *api) listDeleted(ctx context.Context, in *PageParams) (*reply[adminapi.DeletedNamespaceList], error) {
-	after, err := in.number()
+	after, err := in.afterID()
 	if err != nil {
 		return nil, err
 	}
@@ -107,12 +107,12 @@ func (a *api) undelete(ctx context.Context, in *undeleteInput) (*tagged[adminapi
 		return nil, err
 	}
 
-	command := &raftfsm.UndeleteNamespace{ID: in.ID, ExpectedRevision: revision, Name: in.Body.Name, Tokens: made.list()}
+	command := &raftfsm.UndeleteNamespace{ID: in.ID, ExpectedRevision: revision, Name: in.Body.Name, Tokens: made.asSlice()}
 	result, err := a.propose(ctx, command, in.ChangeParams)
 	if err != nil {
 		return nil, err
 	}
-	return a.created(ctx, result, made, in.ChangeParams)
+	return a.createdNamespaceReply(ctx, result, made, in.ChangeParams)
 }
 
 type purgeInput struct {
@@ -131,5 +131,5 @@ func (a *api) purge(ctx context.Context, in *purgeInput) (*reply[adminapi.Delete
 	if err != nil {
 		return nil, err
 	}
-	return a.deleted(ctx, result, in.ChangeParams)
+	return a.deletedReply(ctx, result, in.ChangeParams)
 }

@@ -20,7 +20,7 @@ func (a *api) getHistory(ctx context.Context, in *NamespaceInput) (*reply[admina
 	}
 	points, err := a.History(ctx, n.Id)
 	if err != nil {
-		return nil, a.problem(err)
+		return nil, a.toProblem(err)
 	}
 	for _, p := range points {
 		counts := p.GetActivity()

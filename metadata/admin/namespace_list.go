@@ -36,11 +36,11 @@ func (a *api) listNamespaces(ctx context.Context, in *listNamespacesInput) (*rep
 		}
 		name = func(adminapi.Namespace) string { return "" } // There is no next page.
 	case in.State == adminapi.StateInGrace:
-		after, err := in.number()
+		after, err := in.afterID()
 		if err != nil {
 			return nil, err
 		}
-		rows, name = state.InGrace(after), func(n adminapi.Namespace) string { return strconv.FormatUint(n.ID, 10) }
+		rows, name = state.InGracePeriod(after), func(n adminapi.Namespace) string { return strconv.FormatUint(n.ID, 10) }
 	default:
 		found := a.Names.Search(query, in.After) // Its state is at least as new as the caller's.
 		state, rows = found.State, found.Namespaces
@@ -48,7 +48,7 @@ func (a *api) listNamespaces(ctx context.Context, in *listNamespacesInput) (*rep
 	reports, err := a.Control.Reports(ctx)
 	// Only the filter by import state needs the nodes' reports. Other listings work without them.
 	if err != nil && in.State == adminapi.StateImporting {
-		return nil, a.problem(err)
+		return nil, a.toProblem(err)
 	}
 	out := adminapi.NamespaceList{Revision: state.Revision(), Total: state.NamespaceCount()}
 	out.Namespaces, out.Next = paginate(rows, in.Limit, func(n *atollpb.Namespace) (adminapi.Namespace, bool) {
@@ -77,7 +77,7 @@ func (a *api) byPressure(ctx context.Context, in *listNamespacesInput, labels []
 	var top []uint64
 	if a.ByPressure != nil {
 		if top, err = a.ByPressure(ctx, in.Search, labels, in.Limit); err != nil {
-			return nil, nil, a.problem(err)
+			return nil, nil, a.toProblem(err)
 		}
 	}
 	found := a.Names.Search(nameindex.NewQuery(in.Search, labels), "")

@@ -85,8 +85,8 @@ func (a *api) restoreNamespace(ctx context.Context, in *restoreNamespaceInput) (
 	if result.Repeated {
 		ask.Op = atollpb.RestoreOp_RESTORE_OP_SHOW
 	}
-	group := state.GroupWith(state.Namespace(result.NamespaceID))
-	got, err := a.askRestore(ctx, group, ask)
+	group := state.OwnerGroup(state.Namespace(result.NamespaceID))
+	got, err := a.requestRestore(ctx, group, ask)
 	if err != nil {
 		return nil, err
 	}
@@ -95,12 +95,12 @@ func (a *api) restoreNamespace(ctx context.Context, in *restoreNamespaceInput) (
 			result.Revision, adminapi.IdempotencyKey)
 	}
 	out := adminapi.BegunRestore{Restore: restoreJSON(state, group, got)}
-	out.Change = a.change(ctx, result, in.ChangeParams)
+	out.Change = a.changeResponse(ctx, result, in.ChangeParams)
 	return &reply[adminapi.BegunRestore]{out}, nil
 }
 
-// askRestore sends a request about point-in-time restores to a group's primary.
-func (a *api) askRestore(ctx context.Context, g *atollpb.Group, r *atollpb.RestoreRequest) (*atollpb.RestoreResponse, error) {
+// requestRestore sends a request about point-in-time restores to a group's primary.
+func (a *api) requestRestore(ctx context.Context, g *atollpb.Group, r *atollpb.RestoreRequest) (*atollpb.RestoreResponse, error) {
 	state := callerOf(ctx).state
 	primary := state.Node(g.GetPrimary())
 	if primary == nil {
@@ -109,7 +109,7 @@ func (a *api) askRestore(ctx context.Context, g *atollpb.Group, r *atollpb.Resto
 	r.ClusterId, r.ToNodeId, r.WireVersion, r.TokenId = state.Cluster().GetClusterId(), primary.Id, rpc.WireVersion, callerOf(ctx).tokenID
 	conn, err := a.DataConn(primary.ClusterAddr)
 	if err != nil {
-		return nil, a.problem(err)
+		return nil, a.toProblem(err)
 	}
 	got, err := atollpb.NewReplicationClient(conn).Restore(ctx, r)
 	if err != nil {
@@ -152,7 +152,7 @@ func (a *api) listRestores(ctx context.Context, in *listRestoresInput) (*reply[a
 		if g.Primary == "" || in.Group != 0 && g.Id != in.Group {
 			continue
 		}
-		got, err := a.askRestore(ctx, g, &atollpb.RestoreRequest{Op: atollpb.RestoreOp_RESTORE_OP_SHOW})
+		got, err := a.requestRestore(ctx, g, &atollpb.RestoreRequest{Op: atollpb.RestoreOp_RESTORE_OP_SHOW})
 		if isCode(err, adminapi.CodeUpgradePending) {
 			continue
 		}
@@ -177,7 +177,7 @@ func (a *api) stopRestore(ctx context.Context, in *stopRestoreInput) (*reply[adm
 		if g.Primary == "" {
 			continue
 		}
-		running, err := a.askRestore(ctx, g, &atollpb.RestoreRequest{Op: atollpb.RestoreOp_RESTORE_OP_SHOW})
+		running, err := a.requestRestore(ctx, g, &atollpb.RestoreRequest{Op: atollpb.RestoreOp_RESTORE_OP_SHOW})
 		if err != nil {
 			unreachable = err
 		}
@@ -190,7 +190,7 @@ func (a *api) stopRestore(ctx context.Context, in *stopRestoreInput) (*reply[adm
 		if _, err := a.recordRequest(ctx, "stop-restore", onNamespace(running.TargetId, "restore", running.Id)); err != nil {
 			return nil, err
 		}
-		got, err := a.askRestore(ctx, g, &atollpb.RestoreRequest{Op: atollpb.RestoreOp_RESTORE_OP_STOP, Id: in.ID})
+		got, err := a.requestRestore(ctx, g, &atollpb.RestoreRequest{Op: atollpb.RestoreOp_RESTORE_OP_STOP, Id: in.ID})
 		if err != nil {
 			return nil, err
 		}

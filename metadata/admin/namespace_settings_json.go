@@ -98,7 +98,7 @@ func deletedJSON(s *raftfsm.State, n *atollpb.Namespace) adminapi.DeletedNamespa
 		out.PurgeAt = new(timeOf(n.PurgeAtMs))
 		return out
 	}
-	for _, node := range s.Unpurged(n) {
+	for _, node := range s.UnpurgedNodes(n) {
 		out.WaitingFor = append(out.WaitingFor, node.Id)
 	}
 	return out

@@ -56,7 +56,7 @@ func usageJSON(primary string, reports []control.Report, id uint64, limits map[s
 // importing reports whether data is being imported into a namespace, which locks the namespace. It uses the primary's
 // last status report.
 func importing(state *raftfsm.State, reports []control.Report, n *atollpb.Namespace) bool {
-	primary := state.GroupWith(n).GetPrimary()
+	primary := state.OwnerGroup(n).GetPrimary()
 	return slices.ContainsFunc(reports, func(r control.Report) bool {
 		_, locked := slices.BinarySearch(r.GetImportingNamespaces(), n.Id)
 		return locked && r.GetNodeId() == primary
@@ -71,7 +71,7 @@ func (a *api) addUsage(ctx context.Context, state *raftfsm.State, page []adminap
 	}
 	reports, err := a.Control.UsesOf(ctx, ids)
 	if err != nil {
-		return a.problem(err)
+		return a.toProblem(err)
 	}
 	uses := map[uint64][]control.Report{} // indexed by namespace, to avoid quadratic time on long pages
 	for _, r := range reports {
@@ -82,7 +82,7 @@ func (a *api) addUsage(ctx context.Context, state *raftfsm.State, page []adminap
 		}
 	}
 	for i := range page {
-		primary := state.GroupWith(state.Namespace(page[i].ID)).GetPrimary()
+		primary := state.OwnerGroup(state.Namespace(page[i].ID)).GetPrimary()
 		page[i].Usage = usageJSON(primary, uses[page[i].ID], page[i].ID, page[i].Limits)
 	}
 	return nil
@@ -94,9 +94,9 @@ type tokenUses map[string]*atollpb.TokenUse
 func (a *api) tokenUses(ctx context.Context, namespaceID uint64) (tokenUses, error) {
 	reports, err := a.Control.Uses(ctx, namespaceID)
 	if err != nil {
-		return nil, a.problem(err)
+		return nil, a.toProblem(err)
 	}
-	uses := a.usesHere()
+	uses := a.localTokenUses()
 	for _, r := range reports {
 		if !r.Live {
 			continue
@@ -117,8 +117,8 @@ func (a *api) tokenUses(ctx context.Context, namespaceID uint64) (tokenUses, err
 // usesMax limits the tokens whose last use this node remembers, for tenants and for other tokens each.
 const usesMax = 10_000
 
-// noteUse records that a token was used on this API, which the data nodes' reports don't cover.
-func (a *api) noteUse(c caller) {
+// recordTokenUse records that a token was used on this API, which the data nodes' reports don't cover.
+func (a *api) recordTokenUse(c caller) {
 	a.usesMu.Lock()
 	defer a.usesMu.Unlock()
 	uses := &a.uses
@@ -131,7 +131,7 @@ func (a *api) noteUse(c caller) {
 	(*uses)[c.tokenID] = a.Now().UnixMilli()
 }
 
-func (a *api) usesHere() tokenUses {
+func (a *api) localTokenUses() tokenUses {
 	a.usesMu.Lock()
 	defer a.usesMu.Unlock()
 	uses := tokenUses{}

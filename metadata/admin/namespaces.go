@@ -31,26 +31,26 @@ type createNamespaceInput struct {
 func (a *api) createNamespace(ctx context.Context, in *createNamespaceInput) (*tagged[adminapi.CreatedNamespace], error) {
 	durability, refusal := durabilityOf("durability", in.Body.Durability)
 	if refusal != nil {
-		return nil, a.problem(refusal)
+		return nil, a.toProblem(refusal)
 	}
 	command := &raftfsm.CreateNamespace{
 		Name: in.Body.Name, Durability: durability, Labels: labelsOf(in.Body.Labels), IgnoreSelect: in.Body.IgnoreSelect,
 		ClusterMode: in.Body.ClusterMode, GroupSelector: labelsOf(in.Body.GroupSelector),
 	}
 	if command.Limits, refusal = limitsOf(in.Body.Limits, func(l adminapi.SetLimit) adminapi.SetLimit { return l }); refusal != nil {
-		return nil, a.problem(refusal)
+		return nil, a.toProblem(refusal)
 	}
 	if command.Eviction, refusal = evictionOf(in.Body.Eviction); refusal != nil {
-		return nil, a.problem(refusal)
+		return nil, a.toProblem(refusal)
 	}
 	made, err := a.firstToken(ctx, in.Body.Token, in.ChangeParams)
 	if err != nil {
 		return nil, err
 	}
-	command.Tokens = made.list()
+	command.Tokens = made.asSlice()
 	if !a.isRetry(ctx, in.ChangeParams) {
 		if command.Group, err = control.ChooseGroup(ctx, callerOf(ctx).state, a.Control.Reports, command, in.Body.Group); err != nil {
-			return nil, a.problem(err)
+			return nil, a.toProblem(err)
 		}
 	}
 
@@ -58,7 +58,7 @@ func (a *api) createNamespace(ctx context.Context, in *createNamespaceInput) (*t
 	if err != nil {
 		return nil, err
 	}
-	return a.created(ctx, result, made, in.ChangeParams)
+	return a.createdNamespaceReply(ctx, result, made, in.ChangeParams)
 }
 
 // firstToken builds the token to be created together with a namespace, if the request asks for a token.
@@ -72,13 +72,13 @@ func (a *api) firstToken(ctx context.Context, in *adminapi.CreateToken, p Change
 	}
 	if refusal != nil {
 		refusal.Field = "token." + refusal.Field
-		return pendingToken{}, a.problem(refusal)
+		return pendingToken{}, a.toProblem(refusal)
 	}
 	return made, nil
 }
 
-// created builds the response to the creation or undeletion of a namespace.
-func (a *api) created(ctx context.Context, result raftfsm.Result, made pendingToken, p ChangeParams) (*tagged[adminapi.CreatedNamespace], error) {
+// createdNamespaceReply builds the response to the creation or undeletion of a namespace.
+func (a *api) createdNamespaceReply(ctx context.Context, result raftfsm.Result, made pendingToken, p ChangeParams) (*tagged[adminapi.CreatedNamespace], error) {
 	state, err := a.stateAt(ctx, result.Revision)
 	if err != nil {
 		return nil, err
@@ -92,7 +92,7 @@ func (a *api) created(ctx context.Context, result raftfsm.Result, made pendingTo
 	if len(result.TokenIDs) > 0 && callerOf(ctx).dryRun == nil {
 		out.Token = createdToken(state, namespace, result, made)
 	}
-	out.Change = a.change(ctx, result, p)
+	out.Change = a.changeResponse(ctx, result, p)
 	return &tagged[adminapi.CreatedNamespace]{etagOf(ctx, &out.Namespace), out}, nil
 }
 
@@ -118,11 +118,11 @@ func (a *api) getNamespace(ctx context.Context, in *NamespaceInput) (*tagged[adm
 	}
 	reports, err := a.Control.Uses(ctx, n.Id)
 	if err != nil {
-		return nil, a.problem(err)
+		return nil, a.toProblem(err)
 	}
 	out := namespaceJSON(n)
 	out.Importing = importing(callerOf(ctx).state, reports, n)
-	out.Usage = usageJSON(callerOf(ctx).state.GroupWith(n).GetPrimary(), reports, n.Id, out.Limits)
+	out.Usage = usageJSON(callerOf(ctx).state.OwnerGroup(n).GetPrimary(), reports, n.Id, out.Limits)
 	if callerOf(ctx).isTenant() {
 		return &tagged[adminapi.Namespace]{Body: tenantView(&out)}, nil
 	}
@@ -208,7 +208,7 @@ func (a *api) updateNamespace(ctx context.Context, in *updateNamespaceInput) (*t
 	if reports, err := a.Control.Reports(ctx); err == nil { // the update has succeeded even if this fails
 		out.Namespace.Importing = importing(callerOf(ctx).state, reports, n)
 	}
-	out.Change = a.change(ctx, result, in.ChangeParams)
+	out.Change = a.changeResponse(ctx, result, in.ChangeParams)
 	return &tagged[adminapi.UpdatedNamespace]{etagOf(ctx, &out.Namespace), out}, nil
 }
 
@@ -242,7 +242,7 @@ func (a *api) updateCommand(ctx context.Context, id uint64, in *updateNamespaceI
 		command.Eviction, refusal = evictionOf(in.Body.Eviction)
 	}
 	if refusal != nil {
-		return nil, a.problem(refusal)
+		return nil, a.toProblem(refusal)
 	}
 	// Before format version 3 every namespace has noeviction and no cluster mode, so a request for these needn't wait
 	// for the upgrade.

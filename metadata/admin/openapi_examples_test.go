@@ -164,7 +164,7 @@ func (w *world) prepare(op *huma.Operation, path string) string {
 	w.serve(time.Hour)
 	w.setAuthority()
 	if op.OperationID == "finish-authority" {
-		if _, err := w.client.BeginAuthority(w.t.Context()); err != nil {
+		if _, err := w.client.BeginCARotation(w.t.Context()); err != nil {
 			w.t.Fatal(err)
 		}
 	}

@@ -47,8 +47,8 @@ func paginate[R, T any](rows iter.Seq[R], limit int, describe func(R) (T, bool),
 	return page, ""
 }
 
-// number parses the after parameter of a list whose records have numeric ids.
-func (p PageParams) number() (uint64, error) {
+// afterID parses the after parameter of a list whose records have numeric ids.
+func (p PageParams) afterID() (uint64, error) {
 	if p.After == "" {
 		return 0, nil
 	}

@@ -33,7 +33,7 @@ func (a *api) registerProfiles(mux *http.ServeMux) {
 // commandLine shows the process's arguments, which may contain secrets.
 func (a *api) commandLine(w http.ResponseWriter, r *http.Request) {
 	if _, err := a.recordRequest(r.Context(), "get-profile", onCluster(r.Context(), "download", "command line")); err != nil {
-		writeProblem(w, a.problem(err))
+		writeProblem(w, a.toProblem(err))
 		return
 	}
 	pprof.Cmdline(w, r)

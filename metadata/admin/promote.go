@@ -31,10 +31,10 @@ func (a *api) promote(ctx context.Context, in *promoteInput) (*reply[adminapi.Pr
 	if in.Body.Insist && !in.Body.AcceptLoss {
 		return nil, newProblem(adminapi.CodeInvalid, "insist goes with accept_loss: a promotion that loses nothing needs neither")
 	}
-	o, target, lost := a.options(ctx, in.ChangeParams), in.Body.Target, uint64(0)
+	o, target, lost := a.proposeOptions(ctx, in.ChangeParams), in.Body.Target, uint64(0)
 	// a retry gets the remembered result, whatever the group's state is now
-	if _, repeated := state.Recall(o.RequestID, o.Digest); !repeated {
-		if target, lost, err = a.successor(ctx, g, in.Body); err != nil {
+	if _, repeated := state.LookupRequest(o.RequestID, o.Digest); !repeated {
+		if target, lost, err = a.chooseSuccessor(ctx, g, in.Body); err != nil {
 			return nil, err
 		}
 	}
@@ -52,14 +52,14 @@ func (a *api) promote(ctx context.Context, in *promoteInput) (*reply[adminapi.Pr
 	}
 
 	out := adminapi.PromoteReply{Group: groupJSON(state.Group(in.ID)), LostEntries: lost, LostUnknown: in.Body.AcceptLoss}
-	out.Change = a.change(ctx, result, in.ChangeParams)
+	out.Change = a.changeResponse(ctx, result, in.ChangeParams)
 	return &reply[adminapi.PromoteReply]{out}, nil
 }
 
-// successor chooses the replica to promote, or validates the replica that the request names. It returns that replica
+// chooseSuccessor chooses the replica to promote, or validates the replica that the request names. It returns that replica
 // and the number of log entries known to be lost, or an error if the replica should not become primary. It doesn't
 // repeat the checks that the state machine and the controller make.
-func (a *api) successor(ctx context.Context, g *atollpb.Group, in adminapi.Promote) (target string, lost uint64, err error) {
+func (a *api) chooseSuccessor(ctx context.Context, g *atollpb.Group, in adminapi.Promote) (target string, lost uint64, err error) {
 	if other := callerOf(ctx).state.GroupOf(in.Target); other.GetId() != g.Id && raftfsm.HasMember(other, in.Target) {
 		return "", 0, newProblem(adminapi.CodePrecondition, "node %q is in group %d, not in group %d", in.Target, other.Id, g.Id)
 	}
@@ -114,7 +114,7 @@ func (c candidates) logEnd(id string) (at group.Position, ok bool) {
 	return group.Position{Epoch: w.GetEpoch(), Index: w.GetIndex()}, w.GetHistoryId() != "" && w.GetHistoryId() == c.group.HistoryId
 }
 
-func (c candidates) live(id string) bool {
+func (c candidates) isLive(id string) bool {
 	r, ok := c.reports[id]
 	return ok && r.Live && r.State != atollpb.NodeState_NODE_STATE_UNSPECIFIED
 }
@@ -131,7 +131,7 @@ func (c candidates) best(lossless bool) (best string) {
 	r, recorded := group.RecordOf(c.group)
 	for _, id := range c.group.Replicas {
 		at, ok := c.logEnd(id)
-		if !ok || !c.live(id) || c.reports[id].State != atollpb.NodeState_NODE_STATE_SERVING || c.reports[id].Syncing {
+		if !ok || !c.isLive(id) || c.reports[id].State != atollpb.NodeState_NODE_STATE_SERVING || c.reports[id].Syncing {
 			continue
 		}
 		if i := slices.IndexFunc(r.Nodes, func(n group.Node) bool { return n.Node == id }); recorded && i >= 0 &&
@@ -159,14 +159,14 @@ func (c candidates) checkLossless(target string) error {
 // lostEntries returns how many log entries the target lacks, compared with the node that has reported the longest log.
 func (c candidates) lostEntries(target string) (lost uint64) {
 	for id := range c.reports {
-		n, _ := c.ahead(id, target)
+		n, _ := c.isAhead(id, target)
 		lost = max(lost, n)
 	}
 	return lost
 }
 
-// ahead reports whether a node's last report shows more of the log than the target's, and by how many entries.
-func (c candidates) ahead(id, target string) (entries uint64, is bool) {
+// isAhead reports whether a node's last report shows more of the log than the target's, and by how many entries.
+func (c candidates) isAhead(id, target string) (entries uint64, is bool) {
 	has, ok := c.logEnd(id)
 	at, known := c.logEnd(target)
 	if !ok || !known || !later(has, at) {
@@ -185,9 +185,9 @@ func (c candidates) checkForced(target string) error {
 	lossless := c.group.Record != nil && c.checkLossless(target) == nil
 	var better []string
 	for _, id := range append([]string{c.group.Primary}, c.group.Replicas...) {
-		_, ahead := c.ahead(id, target)
-		mayBeAhead := !c.live(id) && !lossless && (slices.Contains(c.group.InSync, id) || c.reports[id].GetWritten() == nil)
-		if id != target && (ahead || mayBeAhead) && (c.live(id) || id != c.group.Primary) {
+		_, ahead := c.isAhead(id, target)
+		mayBeAhead := !c.isLive(id) && !lossless && (slices.Contains(c.group.InSync, id) || c.reports[id].GetWritten() == nil)
+		if id != target && (ahead || mayBeAhead) && (c.isLive(id) || id != c.group.Primary) {
 			better = append(better, id)
 		}
 	}
@@ -195,10 +195,10 @@ func (c candidates) checkForced(target string) error {
 		return nil
 	}
 	best := slices.MaxFunc(better, c.compare)
-	entries, _ := c.ahead(best, target)
+	entries, _ := c.isAhead(best, target)
 	insist := fmt.Sprintf("--insist promotes node %q all the same", target)
-	if !c.live(best) {
-		return fmt.Errorf("%s; start it and promote it instead; %s", c.describeSilent(best, target, lossless), insist)
+	if !c.isLive(best) {
+		return fmt.Errorf("%s; start it and promote it instead; %s", c.describeUnresponsive(best, target, lossless), insist)
 	}
 	instead := "promote it instead"
 	if best == c.group.Primary {
@@ -222,13 +222,13 @@ func (c candidates) compare(a, b string) int {
 	return cmp.Or(cmp.Compare(x.Epoch, y.Epoch), cmp.Compare(x.Index, y.Index))
 }
 
-// describeSilent builds the part of an error message about a replica that has stopped reporting: its last known state,
+// describeUnresponsive builds the part of an error message about a replica that has stopped reporting: its last known state,
 // and what promoting target instead may lose. lossless means that target has every `replicated` and `durable` write.
-func (c candidates) describeSilent(id, target string, lossless bool) string {
+func (c candidates) describeUnresponsive(id, target string, lossless bool) string {
 	r := c.reports[id]
 	report := "it has not reported to this metadata leader"
 	if r.GetWritten() != nil {
-		entries, _ := c.ahead(id, target)
+		entries, _ := c.isAhead(id, target)
 		report = fmt.Sprintf("its last report, %s ago, had %d entries that node %q lacks, and it may have more", r.Age.Round(time.Second), entries, target)
 	}
 	stake := "acknowledged async and local writes are at stake"
@@ -246,7 +246,7 @@ func (c candidates) describe() string {
 	var members []string
 	for _, id := range c.group.InSync {
 		state := "silent"
-		if c.live(id) {
+		if c.isLive(id) {
 			state = reportJSON(c.reports[id]).State
 		}
 		if id == c.group.Primary {

@@ -207,11 +207,11 @@ func TestTenantAfterRenameAndDeletion(t *testing.T) {
 
 func TestTenantsDontDisplaceLastUses(t *testing.T) {
 	a := &api{Config: Config{Now: time.Now}}
-	a.noteUse(caller{tokenID: "root"})
+	a.recordTokenUse(caller{tokenID: "root"})
 	for i := range usesMax + 1 {
-		a.noteUse(caller{principal: principal{tenant: "acme"}, tokenID: fmt.Sprint(i)})
+		a.recordTokenUse(caller{principal: principal{tenant: "acme"}, tokenID: fmt.Sprint(i)})
 	}
-	if uses := a.usesHere(); uses["root"] == nil || uses[fmt.Sprint(usesMax)] == nil || len(uses) > usesMax+1 {
+	if uses := a.localTokenUses(); uses["root"] == nil || uses[fmt.Sprint(usesMax)] == nil || len(uses) > usesMax+1 {
 		t.Errorf("%d uses; the admin's is %v", len(uses), uses["root"])
 	}
 }

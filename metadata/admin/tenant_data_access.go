@@ -94,7 +94,7 @@ func access[T any](ctx context.Context, a *api, name, audit string, r *atollpb.A
 	result, p := a.askPrimary(ctx, state, n, r)
 	if p != nil && p.Code() == adminapi.CodeUnavailable { // Nothing has happened, and the namespace may have a new primary.
 		if now, err := a.Consensus.Read(ctx); err == nil {
-			if moved := now.Namespace(n.Id); moved != nil && now.GroupWith(moved).GetPrimary() != state.GroupWith(n).GetPrimary() {
+			if moved := now.Namespace(n.Id); moved != nil && now.OwnerGroup(moved).GetPrimary() != state.OwnerGroup(n).GetPrimary() {
 				result, p = a.askPrimary(ctx, now, moved, r)
 			}
 		}
@@ -104,7 +104,7 @@ func access[T any](ctx context.Context, a *api, name, audit string, r *atollpb.A
 	}
 	var out reply[T]
 	if err := json.Unmarshal(result, &out.Body); err != nil {
-		return nil, a.problem(err)
+		return nil, a.toProblem(err)
 	}
 	return &out, nil
 }
@@ -112,17 +112,17 @@ func access[T any](ctx context.Context, a *api, name, audit string, r *atollpb.A
 // askPrimary completes the request, sends it to the node that state names as the namespace's primary, and returns the
 // result in JSON.
 func (a *api) askPrimary(ctx context.Context, state *raftfsm.State, n *atollpb.Namespace, r *atollpb.AccessRequest) ([]byte, *problem) {
-	primary := state.Node(state.GroupWith(n).GetPrimary())
+	primary := state.Node(state.OwnerGroup(n).GetPrimary())
 	if primary == nil {
 		return nil, newProblem(adminapi.CodeUnavailable, "the namespace has no primary data node: nothing has happened")
 	}
 	conn, err := a.DataConn(primary.ClusterAddr)
 	if err != nil {
-		return nil, a.problem(err)
+		return nil, a.toProblem(err)
 	}
 	r.ClusterId, r.ToNodeId, r.WireVersion, r.Revision = state.Cluster().GetClusterId(), primary.Id, rpc.WireVersion, state.Revision()
 	r.NamespaceId, r.TokenId, r.Source = n.Id, callerOf(ctx).tokenID, callerOf(ctx).source
-	ctx, cancel := context.WithTimeout(ctx, a.TimeoutScale.Of(accessWait))
+	ctx, cancel := context.WithTimeout(ctx, a.TimeoutScale.Scale(accessWait))
 	defer cancel()
 	var sentTo peer.Peer // gRPC leaves it empty if the request was never sent.
 	got, err := atollpb.NewTenantDataClient(conn).Access(ctx, r, grpc.Peer(&sentTo))

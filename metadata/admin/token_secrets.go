@@ -22,8 +22,8 @@ type pendingToken struct {
 	secret func(id string) string
 }
 
-// list returns the token as a slice for a command, or nil for the zero pendingToken.
-func (m pendingToken) list() []raftfsm.NewToken {
+// asSlice returns the token as a slice for a command, or nil for the zero pendingToken.
+func (m pendingToken) asSlice() []raftfsm.NewToken {
 	if m.ID == "" {
 		return nil
 	}

@@ -39,7 +39,7 @@ func (a *api) createToken(ctx context.Context, in *createTokenInput) (*reply[adm
 	}
 	made, refusal := a.newToken(ctx, &in.Body, in.ChangeParams)
 	if refusal != nil {
-		return nil, a.problem(refusal)
+		return nil, a.toProblem(refusal)
 	}
 
 	// Set Restore, which rejects revoked secrets, whenever the caller chooses the token id. The same Idempotency-Key
@@ -68,7 +68,7 @@ func (a *api) createdReply(ctx context.Context, result raftfsm.Result, made pend
 	if callerOf(ctx).dryRun != nil {
 		out.Token.Secret = "" // a dry run's secret would never work
 	}
-	out.Change = a.change(ctx, result, p)
+	out.Change = a.changeResponse(ctx, result, p)
 	return &reply[adminapi.CreatedTokenReply]{out}, nil
 }
 
@@ -160,8 +160,8 @@ func (a *api) tokenRef(ctx context.Context, in *TokenInput, p ChangeParams, m Ma
 	return ref, err
 }
 
-// proposeFor proposes a change to a token. It rewrites a not-found error to use the names from the request.
-func (a *api) proposeFor(ctx context.Context, in *TokenInput, c raftfsm.Command, p ChangeParams) (raftfsm.Result, error) {
+// proposeTokenChange proposes a change to a token. It rewrites a not-found error to use the names from the request.
+func (a *api) proposeTokenChange(ctx context.Context, in *TokenInput, c raftfsm.Command, p ChangeParams) (raftfsm.Result, error) {
 	result, err := a.propose(ctx, c, p)
 	if isCode(err, adminapi.CodeNotFound) {
 		err = in.notFound()

@@ -18,7 +18,7 @@ func (a *api) revokeToken(ctx context.Context, in *revokeTokenInput) (*reply[adm
 	if err != nil {
 		return nil, err
 	}
-	return &reply[adminapi.Change]{a.change(ctx, result, in.ChangeParams)}, nil
+	return &reply[adminapi.Change]{a.changeResponse(ctx, result, in.ChangeParams)}, nil
 }
 
 type revokeSecretInput struct {
@@ -37,7 +37,7 @@ func (a *api) revokeSecret(ctx context.Context, in *revokeSecretInput) (*reply[a
 	if err != nil {
 		return nil, err
 	}
-	return &reply[adminapi.RevokedToken]{adminapi.RevokedToken{Change: a.change(ctx, result, in.ChangeParams), ID: revokedAt(state, result.Revision)}}, nil
+	return &reply[adminapi.RevokedToken]{adminapi.RevokedToken{Change: a.changeResponse(ctx, result, in.ChangeParams), ID: revokedAt(state, result.Revision)}}, nil
 }
 
 // revoke revokes the token whose id or secret is in.ID. Only the token's id is proposed.
@@ -53,7 +53,7 @@ func (a *api) revoke(ctx context.Context, in TokenInput, p ChangeParams, m Match
 	if err != nil {
 		return raftfsm.Result{}, err
 	}
-	return a.proposeFor(ctx, &in, &raftfsm.RevokeToken{TokenRef: ref}, p)
+	return a.proposeTokenChange(ctx, &in, &raftfsm.RevokeToken{TokenRef: ref}, p)
 }
 
 // revokedAt returns the id of the token that was revoked at a revision, or "" if the audit log no longer has the record.

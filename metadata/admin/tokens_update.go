@@ -22,11 +22,11 @@ func (a *api) rotateToken(ctx context.Context, in *rotateTokenInput) (*reply[adm
 	}
 	made, refusal := a.newToken(ctx, &adminapi.CreateToken{Secret: in.Body.Secret, Label: in.Body.Label}, in.ChangeParams)
 	if refusal != nil {
-		return nil, a.problem(refusal)
+		return nil, a.toProblem(refusal)
 	}
 
 	command := &raftfsm.RotateToken{TokenRef: ref, Token: made.NewToken, OverlapMs: uint64(in.Body.OverlapMs)}
-	result, err := a.proposeFor(ctx, &in.TokenInput, command, in.ChangeParams)
+	result, err := a.proposeTokenChange(ctx, &in.TokenInput, command, in.ChangeParams)
 	if err != nil {
 		return nil, err
 	}
@@ -54,16 +54,16 @@ func (a *api) updateToken(ctx context.Context, in *updateTokenInput) (*tagged[ad
 	case in.Body.ExpiresAt == "never":
 		command.SetExpiry = true
 	case err != nil:
-		return nil, a.problem(invalid("expires_at", "expires_at takes a time (RFC 3339) or never"))
+		return nil, a.toProblem(invalid("expires_at", "expires_at takes a time (RFC 3339) or never"))
 	default:
 		ms, refusal := expiryMs(at)
 		if refusal != nil {
-			return nil, a.problem(refusal)
+			return nil, a.toProblem(refusal)
 		}
 		command.SetExpiry, command.ExpiresMs = true, ms
 	}
 
-	result, err := a.proposeFor(ctx, &in.TokenInput, command, in.ChangeParams)
+	result, err := a.proposeTokenChange(ctx, &in.TokenInput, command, in.ChangeParams)
 	if err != nil {
 		return nil, err
 	}
@@ -77,6 +77,6 @@ func (a *api) updateToken(ctx context.Context, in *updateTokenInput) (*tagged[ad
 	}
 
 	out := adminapi.UpdatedToken{Token: tokenJSON(token, in.Name)}
-	out.Change = a.change(ctx, result, in.ChangeParams)
+	out.Change = a.changeResponse(ctx, result, in.ChangeParams)
 	return &tagged[adminapi.UpdatedToken]{adminapi.ETag(token.ModifiedRevision), out}, nil
 }

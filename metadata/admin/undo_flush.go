@@ -15,16 +15,16 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// registerFlushed registers the operations that list and undo FLUSHALL and FLUSHDB. They are forwarded to the primary
+// registerFlushes registers the operations that list and undo FLUSHALL and FLUSHDB. They are forwarded to the primary
 // of the namespace's group, which retains the flushed data.
-func (a *api) registerFlushed(h huma.API) {
+func (a *api) registerFlushes(h huma.API) {
 	const path = "/v1/namespaces/{name}"
 	register(h, http.MethodGet, path+"/flushes", "list-flushes", "List the FLUSHALL and FLUSHDB calls that can be undone", a.listFlushes)
 	register(h, http.MethodPost, path+"/unflush", "unflush-namespace", "Undo a FLUSHALL or FLUSHDB", a.unflush)
 }
 
 func (a *api) listFlushes(ctx context.Context, in *NamespaceInput) (*reply[adminapi.FlushedData], error) {
-	return a.askFlushed(ctx, in.Name, 0)
+	return a.requestFlushes(ctx, in.Name, 0)
 }
 
 type unflushInput struct {
@@ -33,24 +33,24 @@ type unflushInput struct {
 }
 
 func (a *api) unflush(ctx context.Context, in *unflushInput) (*reply[adminapi.FlushedData], error) {
-	return a.askFlushed(ctx, in.Name, in.Body.Flush)
+	return a.requestFlushes(ctx, in.Name, in.Body.Flush)
 }
 
-// askFlushed asks the primary for the flushes of a namespace that can still be undone. If flush is not 0, the primary
+// requestFlushes asks the primary for the flushes of a namespace that can still be undone. If flush is not 0, the primary
 // first undoes that flush.
-func (a *api) askFlushed(ctx context.Context, name string, flush uint64) (*reply[adminapi.FlushedData], error) {
+func (a *api) requestFlushes(ctx context.Context, name string, flush uint64) (*reply[adminapi.FlushedData], error) {
 	n, err := namespaceNamed(ctx, name)
 	if err != nil {
 		return nil, err
 	}
 	state := callerOf(ctx).state
-	primary := state.Node(state.GroupWith(n).GetPrimary())
+	primary := state.Node(state.OwnerGroup(n).GetPrimary())
 	if primary == nil {
 		return nil, newProblem(adminapi.CodeUnavailable, "the namespace's group has no primary yet")
 	}
 	conn, err := a.DataConn(primary.ClusterAddr)
 	if err != nil {
-		return nil, a.problem(err)
+		return nil, a.toProblem(err)
 	}
 	if flush != 0 {
 		if _, err := a.recordRequest(ctx, "unflush-namespace", onNamespace(n.Id, "flush", strconv.FormatUint(flush, 10))); err != nil {

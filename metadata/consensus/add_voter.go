@@ -41,7 +41,7 @@ func (n *Node) HandleAddVoter(ctx context.Context, r *atollpb.AddVoterRequest) (
 	if r.ClusterId != "" && r.ClusterId != own {
 		return nil, status.Errorf(codes.FailedPrecondition, "metadata node %q %v (%s), not to this one (%s)", r.NodeId, ErrForeign, r.ClusterId, own)
 	}
-	if refusal := n.fsm.State().Reads(r.NodeId, r.FormatVersion); refusal != nil {
+	if refusal := n.fsm.State().CheckReadable(r.NodeId, r.FormatVersion); refusal != nil {
 		return nil, status.Error(codes.Unimplemented, refusal.Message)
 	}
 	var err error
@@ -112,7 +112,7 @@ func (n *Node) checkVoter(ctx context.Context, r *atollpb.AddVoterRequest) error
 // node.
 func (n *Node) replaceVoter(ctx context.Context, r *atollpb.AddVoterRequest, refusal error) error {
 	p := mtls.PeerOf(ctx)
-	if p.NodeID != r.NodeId || !p.Known() {
+	if p.NodeID != r.NodeId || !p.HasCertificate() {
 		return refusal
 	}
 	i := replacementInvitation(n.fsm.State(), r, p)
@@ -195,7 +195,7 @@ func (n *Node) addVoter(ctx context.Context, r *atollpb.AddVoterRequest) error {
 	}
 	n.voterMu.Lock()
 	defer n.voterMu.Unlock()
-	if _, err := n.ready(); err != nil {
+	if _, err := n.awaitReadyTerm(); err != nil {
 		return err
 	}
 	if err := n.checkVoter(ctx, r); err != nil {
@@ -207,7 +207,7 @@ func (n *Node) addVoter(ctx context.Context, r *atollpb.AddVoterRequest) error {
 			return err
 		}
 	}
-	err := n.publish(ctx, *recordOf(r), r.FormatVersion)
+	err := n.publishAddresses(ctx, *recordOf(r), r.FormatVersion)
 	if err != nil || known {
 		return err
 	}
@@ -229,7 +229,7 @@ func (n *Node) addVoter(ctx context.Context, r *atollpb.AddVoterRequest) error {
 func (n *Node) RaiseFormat(ctx context.Context, term uint64, c *raftfsm.RaiseFormat) (raftfsm.Result, error) {
 	n.voterMu.Lock()
 	defer n.voterMu.Unlock()
-	if _, _, refusal := n.fsm.State().Try(c, time.Now().UnixMilli()); refusal != nil {
+	if _, _, refusal := n.fsm.State().DryRun(c, time.Now().UnixMilli()); refusal != nil {
 		return raftfsm.Result{}, refusal
 	}
 	return n.ProposeInTerm(ctx, term, c)
@@ -250,9 +250,9 @@ func (n *Node) probeVoter(ctx context.Context, r *atollpb.AddVoterRequest) error
 	return conn.Close()
 }
 
-// publish writes a metadata node's addresses to the cluster record. It checks the node's format version again, because
+// publishAddresses writes a metadata node's addresses to the cluster record. It checks the node's format version again, because
 // the cluster's version may have been raised since the request arrived.
-func (n *Node) publish(ctx context.Context, node raftfsm.MetadataNode, format uint64) error {
+func (n *Node) publishAddresses(ctx context.Context, node raftfsm.MetadataNode, format uint64) error {
 	for {
 		state, err := n.Read(ctx)
 		if err != nil {
@@ -262,7 +262,7 @@ func (n *Node) publish(ctx context.Context, node raftfsm.MetadataNode, format ui
 		if cluster == nil { // this node has just become the leader
 			return errors.New("the cluster is not initialised yet")
 		}
-		if refusal := state.Reads(node.ID, format); refusal != nil {
+		if refusal := state.CheckReadable(node.ID, format); refusal != nil {
 			return refusal
 		}
 		if m := metadataNode(cluster, node.ID); m != nil && m.Incarnation == node.Incarnation &&

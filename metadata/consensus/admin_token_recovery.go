@@ -40,9 +40,9 @@ func AskAdminToken(path string) error {
 	return nil
 }
 
-// recoverAdmin serves a pending request for an admin token. It creates no new token if the one in the token file is
+// recoverAdminToken serves a pending request for an admin token. It creates no new token if the one in the token file is
 // still valid.
-func (n *Node) recoverAdmin(ctx context.Context, cluster *atollpb.ClusterInfo) error {
+func (n *Node) recoverAdminToken(ctx context.Context, cluster *atollpb.ClusterInfo) error {
 	path := n.config.AdminTokenFile
 	if _, err := os.Lstat(path + AskedSuffix); cluster == nil || errors.Is(err, fs.ErrNotExist) {
 		return nil

@@ -73,7 +73,7 @@ func TestRecoverAdmin(t *testing.T) {
 	if err := AskAdminToken(c.AdminTokenFile); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.recoverAdmin(t.Context(), n.State().Cluster()); err != nil {
+	if err := n.recoverAdminToken(t.Context(), n.State().Cluster()); err != nil {
 		t.Fatal(err)
 	}
 	if again, err := os.ReadFile(c.AdminTokenFile); err != nil || string(again) != string(secret) || len(admins()) != len(before)+1 {

@@ -133,19 +133,19 @@ func checkPages(path string) (c content, err error) {
 	}
 	w := pages{f: f, boltMeta: meta, seen: make([]bool, meta.pages)}
 	var buckets []string
-	err = w.tree(meta.root, func(flags uint32, name, value []byte) error {
+	err = w.checkTree(meta.root, func(flags uint32, name, value []byte) error {
 		if flags != bucketFlag || len(value) < bucketBytes {
 			return errors.New("the root holds a value that is not a bucket")
 		}
 		buckets = append(buckets, string(name))
-		return w.bucket(string(name), value)
+		return w.checkBucket(string(name), value)
 	})
 	if err == nil && len(buckets) > 0 && (len(buckets) != 2 || buckets[0] != "conf" || buckets[1] != "logs") {
 		err = fmt.Errorf("the buckets are %q", buckets)
 	}
 	if err == nil && meta.freelist != noFreelist {
 		// This store doesn't write a freelist, but a new file, or a file that another tool has opened, may have one.
-		err = w.free(meta.freelist)
+		err = w.checkFreelist(meta.freelist)
 	}
 	if _, ioFailed := errors.AsType[*os.PathError](err); err != nil && !ioFailed {
 		err = fmt.Errorf("%w: pages of %s are broken: %w", ErrDamage, path, err)
@@ -165,7 +165,7 @@ type pages struct {
 // leaf is called for each key of a tree. The slices are valid only until it returns.
 type leaf func(flags uint32, key, value []byte) error
 
-func (w *pages) bucket(name string, value []byte) error {
+func (w *pages) checkBucket(name string, value []byte) error {
 	plain := func(flags uint32, key, _ []byte) error {
 		if flags != 0 || name == "logs" && len(key) != 8 {
 			return fmt.Errorf("bucket %q holds a key of %d bytes with flags %#x", name, len(key), flags)
@@ -176,9 +176,9 @@ func (w *pages) bucket(name string, value []byte) error {
 		return nil
 	}
 	if root := binary.LittleEndian.Uint64(value); root != 0 {
-		return w.tree(root, plain)
+		return w.checkTree(root, plain)
 	}
-	_, err := w.elements(value[bucketBytes:], span{}, true, plain)
+	_, err := w.checkElements(value[bucketBytes:], span{}, true, plain)
 	return err
 }
 
@@ -187,16 +187,16 @@ type span struct {
 	low, high []byte
 }
 
-func (w *pages) tree(root uint64, take leaf) error {
+func (w *pages) checkTree(root uint64, take leaf) error {
 	b, err := w.read(root)
 	if err != nil {
 		return err
 	}
-	return w.page(root, b, span{}, true, take)
+	return w.checkPage(root, b, span{}, true, take)
 }
 
-func (w *pages) page(id uint64, b []byte, s span, isRoot bool, take leaf) error {
-	children, err := w.elements(b, s, isRoot, take)
+func (w *pages) checkPage(id uint64, b []byte, s span, isRoot bool, take leaf) error {
+	children, err := w.checkElements(b, s, isRoot, take)
 	if err != nil {
 		return fmt.Errorf("page %d: %w", id, err)
 	}
@@ -207,7 +207,7 @@ func (w *pages) page(id uint64, b []byte, s span, isRoot bool, take leaf) error 
 		}
 		b, err := w.read(c.page)
 		if err == nil {
-			err = w.page(c.page, b, inner, false, take)
+			err = w.checkPage(c.page, b, inner, false, take)
 		}
 		if err != nil {
 			return err
@@ -245,9 +245,9 @@ func (w *pages) read(id uint64) ([]byte, error) {
 	return b, nil
 }
 
-// free validates the freelist page, which is a header (16 bytes) followed by page numbers (8 bytes each). If the count
+// checkFreelist validates the freelist page, which is a header (16 bytes) followed by page numbers (8 bytes each). If the count
 // doesn't fit in the header, the first number is the count.
-func (w *pages) free(id uint64) error {
+func (w *pages) checkFreelist(id uint64) error {
 	b, err := w.read(id)
 	if err != nil {
 		return err
@@ -275,9 +275,9 @@ type child struct {
 	page uint64
 }
 
-// elements validates the elements of one page. It returns the children of a branch page, and calls take for each
+// checkElements validates the elements of one page. It returns the children of a branch page, and calls take for each
 // element of a leaf page.
-func (w *pages) elements(b []byte, s span, isRoot bool, take leaf) (children []child, err error) {
+func (w *pages) checkElements(b []byte, s span, isRoot bool, take leaf) (children []child, err error) {
 	if len(b) < pageBytes {
 		return nil, fmt.Errorf("it has %d bytes", len(b))
 	}

@@ -33,7 +33,7 @@ func (n *Node) Run(ctx context.Context) error {
 		case errors.Is(err, ErrForeign), errors.Is(err, ErrTaken):
 			return err
 		}
-		reasons.note(n.log, err)
+		reasons.record(n.log, err)
 		select {
 		case <-ctx.Done():
 		case <-n.failed:
@@ -50,8 +50,8 @@ type reasons map[string]int
 // reasonsMax bounds the map, because error texts may contain ephemeral port numbers.
 const reasonsMax = 64
 
-// note counts and logs an error. A nil error resets the counts.
-func (r reasons) note(log *slog.Logger, err error) {
+// record counts and logs an error. A nil error resets the counts.
+func (r reasons) record(log *slog.Logger, err error) {
 	if err == nil || len(r) == reasonsMax {
 		clear(r)
 	}
@@ -72,12 +72,12 @@ func (n *Node) reconcile(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, callWait)
 	defer cancel()
 	if n.ClusterID() == "" {
-		if err := n.learnCluster(ctx); err != nil {
+		if err := n.learnClusterID(ctx); err != nil {
 			return err
 		}
 	}
 	if n.raft.State() == raft.Leader {
-		if _, err := n.ready(); err != nil {
+		if _, err := n.awaitReadyTerm(); err != nil {
 			return err
 		}
 		if n.fsm.State().Cluster() == nil {
@@ -93,18 +93,18 @@ func (n *Node) reconcile(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := n.noteVoters(); err != nil {
+	if err := n.updateVoterCount(); err != nil {
 		return err
 	}
 	if err := n.ensureVoter(ctx, cluster); err != nil {
 		return err
 	}
-	return n.recoverAdmin(ctx, cluster)
+	return n.recoverAdminToken(ctx, cluster)
 }
 
-// Found makes this node the only voter of a new cluster, although it was opened with Config.Join. The caller must have
+// Bootstrap makes this node the only voter of a new cluster, although it was opened with Config.Join. The caller must have
 // made sure that no cluster exists, and that no other node founds one. Call it before Run.
-func (n *Node) Found() error {
+func (n *Node) Bootstrap() error {
 	if n.ClusterID() != "" {
 		return fmt.Errorf("found a cluster: metadata directory %s %w", n.config.Dir, ErrForeign)
 	}
@@ -112,14 +112,14 @@ func (n *Node) Found() error {
 	if err := n.updateIdentity(func(id *identity) { id.ClusterID, id.Joined = newID(), false }); err != nil {
 		return err
 	}
-	if err := n.raft.BootstrapCluster(n.soleVoter()).Error(); err != nil {
+	if err := n.raft.BootstrapCluster(n.singleVoterConfig()).Error(); err != nil {
 		return fmt.Errorf("bootstrap raft: %w", err)
 	}
 	return n.electNow()
 }
 
-// soleVoter returns the Raft configuration of a new cluster.
-func (n *Node) soleVoter() raft.Configuration {
+// singleVoterConfig returns the Raft configuration of a new cluster.
+func (n *Node) singleVoterConfig() raft.Configuration {
 	return raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(n.config.NodeID), Address: n.transport.LocalAddr()}}}
 }
 
@@ -133,24 +133,24 @@ func (n *Node) electNow() error {
 	return errors.Join(n.raft.ReloadConfig(longer), n.raft.ReloadConfig(usual))
 }
 
-// learnCluster asks the nodes in Config.Join for their cluster's id, and stores it in the identity file.
-func (n *Node) learnCluster(ctx context.Context) error {
-	response, err := n.askAnyVoter(ctx, n.config.Join)
+// learnClusterID asks the nodes in Config.Join for their cluster's id, and stores it in the identity file.
+func (n *Node) learnClusterID(ctx context.Context) error {
+	response, err := n.requestJoinFromAny(ctx, n.config.Join)
 	if response == nil {
 		return err
 	}
 	return n.updateIdentity(func(id *identity) { id.ClusterID = response.ClusterId })
 }
 
-// askAnyVoter calls askVoter for each address but this node's own, until a call succeeds. Both results are nil if there
+// requestJoinFromAny calls requestJoin for each address but this node's own, until a call succeeds. Both results are nil if there
 // is no other address.
-func (n *Node) askAnyVoter(ctx context.Context, addrs []string) (*atollpb.AddVoterResponse, error) {
+func (n *Node) requestJoinFromAny(ctx context.Context, addrs []string) (*atollpb.AddVoterResponse, error) {
 	var errs []error
 	for _, addr := range addrs {
 		if addr == n.config.ClusterAddr {
 			continue
 		}
-		response, err := n.askVoter(ctx, addr)
+		response, err := n.requestJoin(ctx, addr)
 		if err == nil {
 			return response, nil
 		}
@@ -159,8 +159,8 @@ func (n *Node) askAnyVoter(ctx context.Context, addrs []string) (*atollpb.AddVot
 	return nil, errors.Join(errs...)
 }
 
-// askVoter asks the node at an address to make this node a voter.
-func (n *Node) askVoter(ctx context.Context, addr string) (*atollpb.AddVoterResponse, error) {
+// requestJoin asks the node at an address to make this node a voter.
+func (n *Node) requestJoin(ctx context.Context, addr string) (*atollpb.AddVoterResponse, error) {
 	conn, err := n.peers.Conn(addr)
 	if err != nil {
 		return nil, err
@@ -212,8 +212,8 @@ func (n *Node) initialise(ctx context.Context) error {
 	return err
 }
 
-// noteVoters adapts Raft's timeouts to the number of voters, and stores that number for the next start.
-func (n *Node) noteVoters() error {
+// updateVoterCount adapts Raft's timeouts to the number of voters, and stores that number for the next start.
+func (n *Node) updateVoterCount() error {
 	voters := len(n.servers())
 	if voters == 0 {
 		return nil
@@ -279,7 +279,7 @@ func (n *Node) ensureVoter(ctx context.Context, cluster *atollpb.ClusterInfo) er
 	if hasLeader {
 		addrs = []string{leader}
 	}
-	response, err := n.askAnyVoter(ctx, addrs)
+	response, err := n.requestJoinFromAny(ctx, addrs)
 	if response != nil {
 		n.admitted = true
 	}

@@ -95,7 +95,7 @@ func grownTiming() Timing {
 
 // scaled returns the timing with its timeouts scaled. Commit is an interval, not a timeout, and stays.
 func (t Timing) scaled(s rpc.TimeoutScale) Timing {
-	return Timing{s.Of(t.Heartbeat), s.Of(t.Election), s.Of(t.Lease), t.Commit}
+	return Timing{s.Scale(t.Heartbeat), s.Scale(t.Election), s.Scale(t.Lease), t.Commit}
 }
 
 const (

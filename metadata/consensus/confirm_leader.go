@@ -15,13 +15,13 @@ import (
 	"github.com/atolldb/atoll/rpc/mtls"
 )
 
-// Confirm returns nil if a majority of the voters confirms, after the call began, that this node is still the leader of
+// VerifyLeader returns nil if a majority of the voters confirms, after the call began, that this node is still the leader of
 // term. A primary's lease depends on this check.
 //
 // Raft's VerifyLeader is not enough, because it also counts replies to heartbeats that were sent before the call. Such
 // a reply may have been queued while this process was paused, and by then another leader may have appointed another
 // primary.
-func (n *Node) Confirm(ctx context.Context, term uint64) error {
+func (n *Node) VerifyLeader(ctx context.Context, term uint64) error {
 	yes, voters := n.pollVoters(ctx, term, true, (*atollpb.FollowsResponse).GetFollows)
 	if now, ok := n.Leading(); !ok || now != term || voters == 0 || yes <= voters/2 {
 		return fmt.Errorf("%w: %d of %d metadata nodes follow this one", ErrNoLeader, yes, voters)
@@ -64,7 +64,7 @@ func (n *Node) pollVoters(ctx context.Context, term uint64, countSelf bool, agre
 		}
 		if voters++; string(s.ID) != n.config.NodeID {
 			asked++
-			wg.Go(func() { answers <- agree(n.askFollows(ctx, s, term)) })
+			wg.Go(func() { answers <- agree(n.askVoterTerm(ctx, s, term)) })
 		}
 	}
 	for ; asked > 0 && yes <= voters/2; asked-- {
@@ -75,16 +75,16 @@ func (n *Node) pollVoters(ctx context.Context, term uint64, countSelf bool, agre
 	return yes, voters
 }
 
-// askFollows asks a voter whether it is in a term. It returns nil if the call fails, or is answered by another node that
+// askVoterTerm asks a voter whether it is in a term. It returns nil if the call fails, or is answered by another node that
 // has taken over the voter's address.
-func (n *Node) askFollows(ctx context.Context, voter raft.Server, term uint64) *atollpb.FollowsResponse {
+func (n *Node) askVoterTerm(ctx context.Context, voter raft.Server, term uint64) *atollpb.FollowsResponse {
 	conn, err := n.peers.Conn(string(voter.Address))
 	if err != nil {
 		return nil
 	}
 	var from peer.Peer
 	r, err := atollpb.NewConsensusClient(conn).Follows(ctx, &atollpb.FollowsRequest{ClusterId: n.ClusterID(), Term: term}, grpc.Peer(&from))
-	if answered := mtls.PeerOf(peer.NewContext(ctx, &from)); err != nil || answered.Known() && answered.NodeID != string(voter.ID) {
+	if answered := mtls.PeerOf(peer.NewContext(ctx, &from)); err != nil || answered.HasCertificate() && answered.NodeID != string(voter.ID) {
 		return nil
 	}
 	return r

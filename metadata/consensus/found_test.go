@@ -9,7 +9,7 @@ func TestFoundSurvivesACrash(t *testing.T) {
 		"identity": func(n *Node) error {
 			return n.updateIdentity(func(id *identity) { id.ClusterID, id.Joined = newID(), false })
 		},
-		"Raft's configuration": (*Node).Found,
+		"Raft's configuration": (*Node).Bootstrap,
 	} {
 		dir := t.TempDir()
 		config := func() Config {
@@ -33,7 +33,7 @@ func TestFoundSurvivesACrash(t *testing.T) {
 		if got := r.State().Cluster().GetClusterId(); got != id {
 			t.Errorf("after the %s: the cluster is %s, want %s", name, got, id)
 		}
-		if r.Found() == nil {
+		if r.Bootstrap() == nil {
 			t.Errorf("after the %s: the node founds another cluster", name)
 		}
 	}

@@ -46,7 +46,7 @@ func (n *Node) readIndex(ctx context.Context) (uint64, error) {
 		return 0, err
 	}
 	if n.raft.State() == raft.Leader {
-		return n.readIndexHere()
+		return n.localReadIndex()
 	}
 	leader, err := n.leaderClient()
 	if err != nil {
@@ -59,8 +59,8 @@ func (n *Node) readIndex(ctx context.Context) (uint64, error) {
 	return response.Index, nil
 }
 
-func (n *Node) readIndexHere() (uint64, error) {
-	term, err := n.ready()
+func (n *Node) localReadIndex() (uint64, error) {
+	term, err := n.awaitReadyTerm()
 	if err != nil {
 		return 0, err
 	}
@@ -80,7 +80,7 @@ func (n *Node) readIndexHere() (uint64, error) {
 // awaitRaft calls ask and waits for its future. It returns ErrStopped once Close has begun or the node has failed.
 func (n *Node) awaitRaft(ask func() raft.Future) error {
 	answered := make(chan error, 1)
-	if !n.goRaft(func() { answered <- ask().Error() }) {
+	if !n.runRaftCall(func() { answered <- ask().Error() }) {
 		return ErrStopped
 	}
 	select {
@@ -105,8 +105,8 @@ func (n *Node) lastCommand(index uint64) (uint64, error) {
 	return index, nil
 }
 
-// ready returns the term of this node's leadership once every entry of earlier terms has been applied.
-func (n *Node) ready() (uint64, error) {
+// awaitReadyTerm returns the term of this node's leadership once every entry of earlier terms has been applied.
+func (n *Node) awaitReadyTerm() (uint64, error) {
 	if term, ok := n.Leading(); ok {
 		return term, nil
 	}
@@ -141,14 +141,14 @@ func (n *Node) HandleReadIndex(_ context.Context, r *atollpb.ReadIndexRequest) (
 	if n.raft.State() != raft.Leader || n.stopped() != nil {
 		return nil, status.Error(codes.FailedPrecondition, errNotHere.Error())
 	}
-	index, err := n.readIndexHere()
+	index, err := n.localReadIndex()
 	if err != nil {
 		return nil, status.Error(codes.FailedPrecondition, err.Error())
 	}
 	response := &atollpb.ReadIndexResponse{Index: index, Contacts: r.Contacts}
 	if r.Contacts {
 		response.SilentMs = map[string]int64{}
-		for id, silence := range n.silentHere() {
+		for id, silence := range n.unresponsiveFollowers() {
 			response.SilentMs[id] = silence.Milliseconds()
 		}
 	}

@@ -25,9 +25,9 @@ func openLogFile(path string) (*logFile, error) {
 	return &logFile{path, info}, err
 }
 
-// lost returns ErrLost if the file was removed or replaced. Anything written to it would then vanish when the process
+// checkPresent returns ErrLost if the file was removed or replaced. Anything written to it would then vanish when the process
 // exits.
-func (p *logFile) lost() error {
+func (p *logFile) checkPresent() error {
 	if p == nil {
 		return nil
 	}
@@ -53,7 +53,7 @@ func (n *Node) watchLogFile() {
 			return
 		case <-tick.C:
 		}
-		err := n.store.logFile.lost()
+		err := n.store.logFile.checkPresent()
 		switch {
 		case err != nil && !gone:
 			n.log.Error("the metadata node's files are gone; it takes no changes. Its metadata can still be backed up while it runs", "err", err)

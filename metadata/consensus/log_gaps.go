@@ -59,8 +59,8 @@ func (r indexRanges) entries() iter.Seq[uint64] {
 	}
 }
 
-// follows returns ErrDamage if any entry between the snapshot's index and the end of the log is missing.
-func (r indexRanges) follows(snapshot uint64) error {
+// checkContiguous returns ErrDamage if any entry between the snapshot's index and the end of the log is missing.
+func (r indexRanges) checkContiguous(snapshot uint64) error {
 	next := snapshot + 1
 	for _, s := range r {
 		switch {
@@ -80,16 +80,16 @@ type gapless struct{ raft.LogStore }
 // dropObsolete removes obsolete entries at startup, so that the log is contiguous. The caller must have checked that no
 // entry after the newest snapshot is missing.
 func (g gapless) dropObsolete(r indexRanges, newest restorable) error {
-	_, err := g.follow(newest.index, newest.term)
+	_, err := g.alignWithSnapshot(newest.index, newest.term)
 	if err == nil && len(r) > 1 {
 		err = g.DeleteRange(0, r[len(r)-2].last) // all holes are below the snapshot
 	}
 	return err
 }
 
-// follow deletes the whole log if it ends below the snapshot at index, or if its entry at index has another term than
+// alignWithSnapshot deletes the whole log if it ends below the snapshot at index, or if its entry at index has another term than
 // the snapshot. diverged reports the second case.
-func (g gapless) follow(index, term uint64) (diverged bool, err error) {
+func (g gapless) alignWithSnapshot(index, term uint64) (diverged bool, err error) {
 	last, err := g.LastIndex()
 	if err == nil && last >= index {
 		var entry raft.Log
@@ -145,9 +145,9 @@ func (s namedSnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 	return meta, namedSnapshot{r, meta}, nil
 }
 
-// restored is called after a snapshot has replaced the state, and before Raft appends the entries that follow the
+// onSnapshotRestored is called after a snapshot has replaced the state, and before Raft appends the entries that follow the
 // snapshot.
-func (n *Node) restored(r io.ReadCloser) error {
+func (n *Node) onSnapshotRestored(r io.ReadCloser) error {
 	if w, ok := r.(raft.ReadCloserWrapper); ok {
 		r = w.WrappedReadCloser()
 	}
@@ -155,7 +155,7 @@ func (n *Node) restored(r io.ReadCloser) error {
 	if !ok {
 		return fmt.Errorf("restore a snapshot: its reader is a %T", r)
 	}
-	diverged, err := n.logs.follow(s.meta.Index, s.meta.Term)
+	diverged, err := n.logs.alignWithSnapshot(s.meta.Index, s.meta.Term)
 	if diverged {
 		n.fail(errDiverged)
 	}

@@ -107,7 +107,7 @@ func TestIndexRanges(t *testing.T) {
 		{indexRanges{{1, 5}}, 9, true}, {indexRanges{{1, 5}, {10, 12}}, 9, true}, {indexRanges{{1, 5}, {10, 12}}, 8, false},
 		{indexRanges{{1, 5}, {7, 8}, {10, 12}}, 9, true}, {indexRanges{{1, 5}, {7, 8}, {10, 12}}, 7, false}, {indexRanges{{1, 5}, {7, 12}}, 9, true},
 	} {
-		if err := tt.has.follows(tt.snapshot); (err == nil) != tt.valid {
+		if err := tt.has.checkContiguous(tt.snapshot); (err == nil) != tt.valid {
 			t.Errorf("%v behind a snapshot at %d: %v", tt.has, tt.snapshot, err)
 		}
 	}

@@ -57,7 +57,7 @@ type Node struct {
 
 	failed    chan struct{} // closed when the node stops after a fatal error
 	closing   chan struct{} // closed when Close begins
-	closeMu   sync.RWMutex  // Keeps goRaft from starting a goroutine once Close has begun.
+	closeMu   sync.RWMutex  // Keeps runRaftCall from starting a goroutine once Close has begun.
 	failure   atomic.Pointer[error]
 	once      sync.Once
 	wg        sync.WaitGroup
@@ -81,7 +81,7 @@ func Open(config Config) (*Node, error) {
 		failed: make(chan struct{}), closing: make(chan struct{}), observed: make(chan raft.Observation, 16),
 	}
 	n.clusterID.Store(&id.ClusterID)
-	n.adaptor = &adaptor{fsm: fsm, restored: n.restored, fatal: n.fail, applied: make(chan struct{})}
+	n.adaptor = &adaptor{fsm: fsm, restored: n.onSnapshotRestored, fatal: n.fail, applied: make(chan struct{})}
 	if err := n.start(); err != nil {
 		return nil, errors.Join(err, n.Close())
 	}
@@ -140,7 +140,7 @@ func (n *Node) start() error {
 		return fmt.Errorf("read raft state: %w", err)
 	}
 	if !existing && !n.identity.Joined {
-		if err := raft.BootstrapCluster(rc, n.logs, stable, snapshots, n.transport, n.soleVoter()); err != nil {
+		if err := raft.BootstrapCluster(rc, n.logs, stable, snapshots, n.transport, n.singleVoterConfig()); err != nil {
 			return fmt.Errorf("bootstrap raft: %w", err)
 		}
 	}
@@ -215,7 +215,7 @@ func (n *Node) checkLogGaps(has indexRanges, snapshots raft.SnapshotStore) (newe
 	if newest, err = newestSnapshot(filepath.Join(n.config.Dir, snapshotsDir, snapshotsDir)); err != nil {
 		return newest, err
 	}
-	if err := has.follows(newest.index); err != nil {
+	if err := has.checkContiguous(newest.index); err != nil {
 		return newest, errors.Join(err, newest.broken)
 	}
 	return newest, nil
@@ -318,10 +318,10 @@ func (n *Node) stopped() error {
 	}
 }
 
-// goRaft runs f, which calls Raft and waits for the future, in a new goroutine. It returns false without running f once
+// runRaftCall runs f, which calls Raft and waits for the future, in a new goroutine. It returns false without running f once
 // Close has begun. Close waits for these goroutines before it shuts Raft down, because Raft never resolves some futures
 // after its shutdown.
-func (n *Node) goRaft(f func()) bool {
+func (n *Node) runRaftCall(f func()) bool {
 	n.closeMu.RLock()
 	defer n.closeMu.RUnlock()
 	select {

@@ -191,21 +191,21 @@ func TestReasonsAreWarnedOfOnce(t *testing.T) {
 	log := slog.New(slog.NewTextHandler(lines, nil))
 	r := reasons{}
 	for range 10 {
-		r.note(log, errors.New("one"))
-		r.note(log, errors.New("two"))
+		r.record(log, errors.New("one"))
+		r.record(log, errors.New("two"))
 	}
 	if len(lines) != 2 {
 		t.Errorf("%d lines", len(lines))
 	}
-	r.note(log, nil) // a success resets the counts
+	r.record(log, nil) // a success resets the counts
 	for range 10 {
-		r.note(log, errors.New("one"))
+		r.record(log, errors.New("one"))
 	}
 	if len(lines) != 3 {
 		t.Errorf("%d lines after a while without one", len(lines))
 	}
 	for i := range 2 * reasonsMax {
-		r.note(log, errors.New(strings.Repeat("x", i)))
+		r.record(log, errors.New(strings.Repeat("x", i)))
 	}
 	if len(r) > reasonsMax {
 		t.Errorf("%d reasons are kept", len(r))
@@ -362,7 +362,7 @@ func TestReadWaitsForWhatIsCommitted(t *testing.T) {
 	for r.raft.CommitIndex() <= first && time.Now().Before(deadline) {
 		time.Sleep(time.Millisecond)
 	}
-	index, err := r.readIndexHere()
+	index, err := r.localReadIndex()
 	r.adaptor.mu.Unlock()
 	if e := last.Error(); e != nil || err != nil || index != last.Index() {
 		t.Fatalf("read at %d, the last committed command is at %d: %v", index, last.Index(), errors.Join(err, e))
@@ -481,7 +481,7 @@ func TestReadsEndWithTheNode(t *testing.T) {
 		for range 64 {
 			readers.Go(func() {
 				for {
-					if _, err := n.readIndexHere(); err != nil {
+					if _, err := n.localReadIndex(); err != nil {
 						return
 					}
 				}

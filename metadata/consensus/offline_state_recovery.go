@@ -37,7 +37,7 @@ func Salvage(dir string) (*raftfsm.State, error) {
 		return err == nil
 	})
 	if err == nil {
-		err = has.ranges.follows(newest.index)
+		err = has.ranges.checkContiguous(newest.index)
 	}
 	if err = errors.Join(err, broken); err != nil {
 		return nil, errors.Join(err, newest.broken)

@@ -104,7 +104,7 @@ func (n *Node) proposeOnce(ctx context.Context, c raftfsm.Command, data []byte) 
 		if n.store.reserve.full.Load() && deferrable(c) {
 			return raftfsm.Outcome{}, ErrNoRoom
 		}
-		return n.proposeHere(ctx, data)
+		return n.proposeLocally(ctx, data)
 	}
 	leader, err := n.leaderClient()
 	if err != nil {
@@ -129,9 +129,9 @@ func (n *Node) proposeOnce(ctx context.Context, c raftfsm.Command, data []byte) 
 	return raftfsm.Outcome{}, fmt.Errorf("%w: %w", ErrIndeterminate, err)
 }
 
-// proposeHere submits a command to the local Raft instance. It fails if this node is not the leader.
-func (n *Node) proposeHere(ctx context.Context, data []byte) (raftfsm.Outcome, error) {
-	if err := n.store.logFile.lost(); err != nil {
+// proposeLocally submits a command to the local Raft instance. It fails if this node is not the leader.
+func (n *Node) proposeLocally(ctx context.Context, data []byte) (raftfsm.Outcome, error) {
+	if err := n.store.logFile.checkPresent(); err != nil {
 		return raftfsm.Outcome{}, err
 	}
 	wait := enqueueWait
@@ -146,7 +146,7 @@ func (n *Node) proposeHere(ctx context.Context, data []byte) (raftfsm.Outcome, e
 		err     error
 	}
 	answered := make(chan answer, 1)
-	taken := n.goRaft(func() {
+	taken := n.runRaftCall(func() {
 		outcome, err := outcomeOf(n.raft.Apply(data, wait))
 		answered <- answer{outcome, err}
 	})
@@ -200,7 +200,7 @@ func (n *Node) HandlePropose(ctx context.Context, r *atollpb.ProposeRequest) (*a
 	if refusal := checkGrace(p); refusal != nil {
 		return &atollpb.ProposeResponse{Result: raftfsm.EncodeOutcome(raftfsm.Outcome{Refusal: refusal})}, nil
 	}
-	outcome, err := n.proposeHere(ctx, r.Command)
+	outcome, err := n.proposeLocally(ctx, r.Command)
 	switch {
 	case errors.Is(err, errNotHere), errors.Is(err, ErrLost), errors.Is(err, ErrStopped) && !errors.Is(err, ErrIndeterminate):
 		return nil, status.Error(codes.FailedPrecondition, err.Error())
@@ -240,7 +240,7 @@ func (n *Node) ProposeInTerm(ctx context.Context, term uint64, c raftfsm.Command
 	if current, ok := n.Leading(); !ok || current != term {
 		return raftfsm.Result{}, ErrNoLeader
 	}
-	outcome, err := n.proposeHere(ctx, data)
+	outcome, err := n.proposeLocally(ctx, data)
 	if errors.Is(err, errNotHere) {
 		return raftfsm.Result{}, ErrNoLeader
 	}

@@ -34,7 +34,7 @@ func (n *Node) changeVoters(ctx context.Context, r *atollpb.ChangeVotersRequest)
 	ctx, cancel := withCallWait(ctx)
 	defer cancel()
 	if n.raft.State() == raft.Leader {
-		return n.changeVotersHere(ctx, r)
+		return n.changeVotersLocally(ctx, r)
 	}
 	leader, err := n.leaderClient()
 	if err != nil {
@@ -65,7 +65,7 @@ func (n *Node) HandleChangeVoters(ctx context.Context, r *atollpb.ChangeVotersRe
 	if n.raft.State() != raft.Leader {
 		return nil, status.Error(codes.Unavailable, errNotHere.Error())
 	}
-	err := n.changeVotersHere(ctx, r)
+	err := n.changeVotersLocally(ctx, r)
 	refusal, refused := errors.AsType[*raftfsm.Error](err)
 	switch {
 	case err == nil:
@@ -82,15 +82,15 @@ func (n *Node) HandleChangeVoters(ctx context.Context, r *atollpb.ChangeVotersRe
 	return nil, status.Error(codes.Aborted, err.Error())
 }
 
-func (n *Node) changeVotersHere(ctx context.Context, r *atollpb.ChangeVotersRequest) error {
+func (n *Node) changeVotersLocally(ctx context.Context, r *atollpb.ChangeVotersRequest) error {
 	n.voterMu.Lock()
 	defer n.voterMu.Unlock()
-	if _, err := n.ready(); err != nil {
+	if _, err := n.awaitReadyTerm(); err != nil {
 		return fmt.Errorf("%w: %w", ErrNoLeader, err)
 	}
 	switch r.Op {
 	case atollpb.VotersOp_VOTERS_OP_TRANSFER:
-		return n.transfer(r.VoterId)
+		return n.transferLeadership(r.VoterId)
 	case atollpb.VotersOp_VOTERS_OP_REMOVE:
 		return n.removeVoter(ctx, r.VoterId, ProposeOptions{Actor: r.Actor, Source: r.Source})
 	}
@@ -137,12 +137,12 @@ func (n *Node) removeVoter(ctx context.Context, id string, o ProposeOptions) err
 			return fmt.Errorf("remove voter: %w", err)
 		}
 		n.log.Info("metadata node removed", "node_id", id, "addr", string(target.Address))
-		if err := n.unpublish(ctx, id, o); err != nil {
+		if err := n.removeFromNodeList(ctx, id, o); err != nil {
 			return fmt.Errorf("%w: %w", ErrIndeterminate, err) // the voter is already out of the Raft configuration
 		}
 		return nil
 	}
-	return n.unpublish(ctx, id, o)
+	return n.removeFromNodeList(ctx, id, o)
 }
 
 // voterReachable reports whether a voter accepts a Raft connection from this cluster.
@@ -157,8 +157,8 @@ func (n *Node) voterReachable(ctx context.Context, server raft.Server) bool {
 	return true
 }
 
-// unpublish removes a metadata node from the list of nodes in the replicated metadata.
-func (n *Node) unpublish(ctx context.Context, id string, o ProposeOptions) error {
+// removeFromNodeList removes a metadata node from the list of nodes in the replicated metadata.
+func (n *Node) removeFromNodeList(ctx context.Context, id string, o ProposeOptions) error {
 	for {
 		state, err := n.Read(ctx)
 		if err != nil {
@@ -181,7 +181,7 @@ func (n *Node) unpublish(ctx context.Context, id string, o ProposeOptions) error
 	}
 }
 
-func (n *Node) transfer(id string) error {
+func (n *Node) transferLeadership(id string) error {
 	servers := n.servers()
 	if len(servers) < 2 {
 		return voterRefusal(raftfsm.CodePrecondition, "there is no other metadata node to lead")

@@ -152,7 +152,7 @@ func (c *Config) rebuild(fsm *raftfsm.FSM, clusterID string, index uint64, secre
 	for range backup.AllTokens() {
 		r.Tokens++
 	}
-	for n := range fsm.State().Due() {
+	for n := range fsm.State().ByPurgeTime() {
 		r.InGrace = append(r.InGrace, InGrace{n.Id, n.Name, time.UnixMilli(n.PurgeAtMs)})
 	}
 	return r, nil

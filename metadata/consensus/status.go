@@ -72,7 +72,7 @@ func (n *Node) Status() Status {
 		AppliedIndex: state.Applied(), Revision: state.Revision(), DiskFull: n.store.reserve.full.Load(), Err: n.stopped(),
 	}
 	if s.Err == nil {
-		s.Err = n.store.logFile.lost()
+		s.Err = n.store.logFile.checkPresent()
 	}
 	if at := n.raft.LastContact(); s.Role != RoleLeader && !at.IsZero() {
 		s.LastContact = time.Since(at)
@@ -122,7 +122,7 @@ func (n *Node) Leader() (id, addr string, ok bool) {
 // node with a full disk rejects entries but still accepts heartbeats.
 func (n *Node) Follows() bool {
 	_, _, ok := n.Leader()
-	return ok && !n.store.refused.Load() && n.store.logFile.lost() == nil
+	return ok && !n.store.refused.Load() && n.store.logFile.checkPresent() == nil
 }
 
 // leaderClient is LeaderClient for callers that need only the Consensus service.
@@ -149,7 +149,7 @@ func (n *Node) LeaderClient() (atollpb.ConsensusClient, atollpb.MetadataClient, 
 // It fails if the leader is unreachable or doesn't support the request.
 func (n *Node) Silent(ctx context.Context) (map[string]time.Duration, error) {
 	if n.raft.State() == raft.Leader {
-		return n.silentHere(), nil
+		return n.unresponsiveFollowers(), nil
 	}
 	leader, err := n.leaderClient()
 	if err != nil {
@@ -172,10 +172,10 @@ func (n *Node) Silent(ctx context.Context) (map[string]time.Duration, error) {
 // silence records when a follower last answered the leader, and when the latest heartbeat to it failed.
 type silence struct{ since, failed time.Time }
 
-// silentHere returns the followers that don't answer this leader, and for how long. It ignores heartbeat failures much
+// unresponsiveFollowers returns the followers that don't answer this leader, and for how long. It ignores heartbeat failures much
 // older than peerWait, the time within which every heartbeat succeeds or fails. Such a failure may belong to a voter
 // that has been replaced since.
-func (n *Node) silentHere() map[string]time.Duration {
+func (n *Node) unresponsiveFollowers() map[string]time.Duration {
 	silent := map[string]time.Duration{}
 	for _, server := range n.servers() {
 		if v, ok := n.silent.Load(string(server.ID)); ok {

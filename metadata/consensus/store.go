@@ -94,7 +94,7 @@ func (d *disk) StoreLog(log *raft.Log) error { return d.StoreLogs([]*raft.Log{lo
 
 // StoreLogs implements raft.LogStore.
 func (d *disk) StoreLogs(logs []*raft.Log) error {
-	if err := d.logFile.lost(); err != nil {
+	if err := d.logFile.checkPresent(); err != nil {
 		return err
 	}
 	err := d.write(reserveForTerms, func() error { return d.boltStore.StoreLogs(logs) })

@@ -116,14 +116,14 @@ func (s *stream) Dial(address raft.ServerAddress, timeout time.Duration) (net.Co
 // dial connects to an address, which may be pinned to a node id.
 func (s *stream) dial(ctx context.Context, pinned raft.ServerAddress) (net.Conn, error) {
 	id, address := unpin(string(pinned))
-	connecting, cancel := context.WithTimeout(ctx, s.scale.Of(connectWait))
+	connecting, cancel := context.WithTimeout(ctx, s.scale.Scale(connectWait))
 	conn, err := s.connect(connecting, address)
 	cancel()
 	if err != nil {
 		return nil, err
 	}
 	if err = checkPin(conn, id); err == nil {
-		err = s.introduce(ctx, conn)
+		err = s.clientHandshake(ctx, conn)
 	}
 	if err != nil {
 		_ = conn.Close()
@@ -132,8 +132,8 @@ func (s *stream) dial(ctx context.Context, pinned raft.ServerAddress) (net.Conn,
 	return s.track(&streamConn{Conn: conn, stream: s})
 }
 
-// introduce performs the dialer's side of the handshake.
-func (s *stream) introduce(ctx context.Context, conn net.Conn) error {
+// clientHandshake performs the dialer's side of the handshake.
+func (s *stream) clientHandshake(ctx context.Context, conn net.Conn) error {
 	deadline, ok := ctx.Deadline()
 	if !ok {
 		deadline = time.Now().Add(handshakeWait)

@@ -41,13 +41,13 @@ func Verify(ctx context.Context, dir, nodeID string, report func(Finding)) (Veri
 		switch strings.TrimSuffix(e.Name(), ".tmp") {
 		case identityFile, boltFile, snapshotsDir, reserveFile:
 		default:
-			v.find(e.Name(), errors.New("unexpected file or directory"))
+			v.addFinding(e.Name(), errors.New("unexpected file or directory"))
 		}
 	}
-	v.identity(nodeID)
-	v.snapshots()
-	if err := v.bolt(); err != nil {
-		v.find(boltFile, err)
+	v.checkIdentity(nodeID)
+	v.checkSnapshots()
+	if err := v.checkBoltFile(); err != nil {
+		v.addFinding(boltFile, err)
 	}
 	return v.sum, ctx.Err()
 }
@@ -60,11 +60,11 @@ type verifier struct {
 	newest uint64 // index of the newest intact snapshot
 }
 
-func (v *verifier) find(name string, err error) {
+func (v *verifier) addFinding(name string, err error) {
 	v.report(Finding{File: filepath.Join(v.dir, name), Offset: -1, What: err.Error()})
 }
 
-func (v *verifier) identity(nodeID string) {
+func (v *verifier) checkIdentity(nodeID string) {
 	data, err := os.ReadFile(filepath.Join(v.dir, identityFile))
 	var id identity
 	if err == nil {
@@ -72,17 +72,17 @@ func (v *verifier) identity(nodeID string) {
 	}
 	switch {
 	case err != nil:
-		v.find(identityFile, err)
+		v.addFinding(identityFile, err)
 	case id.NodeID != nodeID:
-		v.find(identityFile, fmt.Errorf("it belongs to node %s, the directory to %s", id.NodeID, nodeID))
+		v.addFinding(identityFile, fmt.Errorf("it belongs to node %s, the directory to %s", id.NodeID, nodeID))
 	}
 }
 
-// snapshots reads each snapshot as Raft and the state machine would.
-func (v *verifier) snapshots() {
+// checkSnapshots reads each snapshot as Raft and the state machine would.
+func (v *verifier) checkSnapshots() {
 	entries, err := os.ReadDir(filepath.Join(v.dir, snapshotsDir, snapshotsDir))
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		v.find(snapshotsDir, err)
+		v.addFinding(snapshotsDir, err)
 	}
 	for _, e := range entries {
 		name := filepath.Join(snapshotsDir, snapshotsDir, e.Name())
@@ -92,7 +92,7 @@ func (v *verifier) snapshots() {
 		v.sum.Snapshots++
 		read, err := readSnapshot(filepath.Join(v.dir, name))
 		if err != nil {
-			v.find(name, err)
+			v.addFinding(name, err)
 			continue
 		}
 		v.newest = max(v.newest, read.index)
@@ -133,8 +133,8 @@ func readSnapshot(dir string) (r restorable, err error) {
 	return restorable{fsm: fsm, index: meta.Index, term: meta.Term}, nil
 }
 
-// bolt checks the bbolt file that holds the Raft log, and the entries in it.
-func (v *verifier) bolt() error {
+// checkBoltFile checks the bbolt file that holds the Raft log, and the entries in it.
+func (v *verifier) checkBoltFile() error {
 	path := filepath.Join(v.dir, boltFile)
 	if _, err := os.Stat(path); err != nil {
 		return err
@@ -149,7 +149,7 @@ func (v *verifier) bolt() error {
 			_, err = fsm.Decode(l.Data)
 		}
 		if err != nil {
-			v.find(boltFile, err)
+			v.addFinding(boltFile, err)
 			broken++
 			return broken < brokenMax
 		}
@@ -157,12 +157,12 @@ func (v *verifier) bolt() error {
 		return true
 	})
 	if has.stale {
-		v.find(boltFile, errors.New("the older meta page is broken; the next transaction repairs it"))
+		v.addFinding(boltFile, errors.New("the older meta page is broken; the next transaction repairs it"))
 	}
 	if err != nil {
 		return err
 	}
-	return has.ranges.follows(v.newest)
+	return has.ranges.checkContiguous(v.newest)
 }
 
 // brokenMax is the number of corrupt log entries after which Verify stops reading the log.

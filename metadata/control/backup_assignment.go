@@ -96,7 +96,7 @@ func (c *Controller) runBackupAssignment(ctx context.Context) {
 	var failing outage.Teller
 	for range retry.Ticks(ctx, backupAssignEvery) {
 		state := c.node.State()
-		if _, ok := c.lead(); !ok || state.Cluster().GetBackups() == nil {
+		if _, ok := c.leaderTerm(); !ok || state.Cluster().GetBackups() == nil {
 			continue
 		}
 		var all sync.WaitGroup // A node that doesn't answer must not delay the other groups' assignments.
@@ -113,7 +113,7 @@ func (c *Controller) runBackupAssignment(ctx context.Context) {
 				}
 				mu.Lock()
 				defer mu.Unlock()
-				if tell, times := failing.Failed(time.Now(), err.Error()); tell {
+				if tell, times := failing.RecordFailure(time.Now(), err.Error()); tell {
 					c.log.Warn("can't assign the backups to a data node; retrying", "node", node.Id, "err", err, "times", times)
 				}
 			})
@@ -166,12 +166,12 @@ type backupReading struct {
 	damaged  int
 }
 
-// backupReadings returns the backup metrics of each group. Only the leader reports them, and only while a schedule
+// backupMetrics returns the backup metrics of each group. Only the leader reports them, and only while a schedule
 // exists.
-func (c *Controller) backupReadings() map[uint32]backupReading {
+func (c *Controller) backupMetrics() map[uint32]backupReading {
 	state := c.node.State()
 	plan := state.Cluster().GetBackups()
-	if _, ok := c.lead(); !ok || plan == nil {
+	if _, ok := c.leaderTerm(); !ok || plan == nil {
 		return nil
 	}
 	readings, reports := map[uint32]backupReading{}, ReportsByGroup(state, c.localReports(&atollpb.ReportsRequest{}))
@@ -190,7 +190,7 @@ func (c *Controller) backupReadings() map[uint32]backupReading {
 func groupBackups(controller func() *Controller) prometheus.Collector {
 	of := metric.Of[backupReading]
 	return metric.New([]string{"group"}, func(emit func(backupReading, ...string)) {
-		for id, r := range controller().backupReadings() {
+		for id, r := range controller().backupMetrics() {
 			emit(r, strconv.FormatUint(uint64(id), 10))
 		}
 	},
@@ -204,7 +204,7 @@ func groupBackups(controller func() *Controller) prometheus.Collector {
 func backups(controller func() *Controller) prometheus.Collector {
 	of := metric.Of[backupReading]
 	return metric.New(nil, func(emit func(backupReading, ...string)) {
-		readings := controller().backupReadings()
+		readings := controller().backupMetrics()
 		var worst backupReading
 		for _, r := range readings {
 			worst = backupReading{max(worst.age, r.age), max(worst.log, r.log), worst.overdue || r.overdue, max(worst.damaged, r.damaged)}

@@ -65,9 +65,9 @@ type Report struct {
 	Live bool
 }
 
-// clock estimates the current time on the node's clock. It returns false if the node has not reported its time, which
+// estimateNodeTime estimates the current time on the node's clock. It returns false if the node has not reported its time, which
 // older releases don't do.
-func (r Report) clock() (time.Time, bool) {
+func (r Report) estimateNodeTime() (time.Time, bool) {
 	return time.UnixMilli(r.GetTimeMs()).Add(r.Age), r.GetTimeMs() != 0
 }
 
@@ -127,11 +127,11 @@ func New(config Config) *Controller {
 	}
 }
 
-func (c *Controller) liveMax() time.Duration { return c.config.TimeoutScale.Of(LiveMax) }
+func (c *Controller) livenessTimeout() time.Duration { return c.config.TimeoutScale.Scale(LiveMax) }
 
-// lead reports whether this node is the Raft leader, and returns its term. On the first call in a new term it discards
+// leaderTerm reports whether this node is the Raft leader, and returns its term. On the first call in a new term it discards
 // the reports of the previous term. The caller must not hold mu.
-func (c *Controller) lead() (uint64, bool) {
+func (c *Controller) leaderTerm() (uint64, bool) {
 	term, ok := c.node.Leading()
 	if !ok {
 		return 0, false
@@ -164,7 +164,7 @@ func (c *Controller) HandleReport(ctx context.Context, r *atollpb.ReportRequest)
 	if r.ClusterId != c.node.ClusterID() {
 		return nil, status.Errorf(codes.FailedPrecondition, "node %q %v", r.Report.GetNodeId(), consensus.ErrForeign)
 	}
-	if _, ok := c.lead(); !ok {
+	if _, ok := c.leaderTerm(); !ok {
 		leader, err := c.forwardTarget(r.Forwarded)
 		if err != nil {
 			return nil, err
@@ -181,18 +181,18 @@ func (c *Controller) HandleReport(ctx context.Context, r *atollpb.ReportRequest)
 		return nil, status.Errorf(codes.FailedPrecondition, "node %q is registered at %s, not at %s", node.Id, node.ClusterAddr, at)
 	}
 	// A node of an older release may have started just as the cluster's format version was raised.
-	if refusal := state.Reads(node.Id, r.Report.FormatVersion); refusal != nil {
+	if refusal := state.CheckReadable(node.Id, r.Report.FormatVersion); refusal != nil {
 		return nil, status.Error(codes.FailedPrecondition, refusal.Message)
 	}
 	if len(r.Report.Note) > noteBytesMax {
 		r.Report.Note = strings.ToValidUTF8(r.Report.Note[:noteBytesMax], "")
 	}
 	c.mu.Lock()
-	c.reports[r.Report.NodeId] = receivedReport{r.Report, time.Now(), c.takeUses(state, r.Report)}
+	c.reports[r.Report.NodeId] = receivedReport{r.Report, time.Now(), c.takeUsage(state, r.Report)}
 	close(c.reported)
 	c.reported = make(chan struct{})
 	c.mu.Unlock()
-	return &atollpb.ReportResponse{Revision: state.Revision(), Liveness: c.liveness()}, nil
+	return &atollpb.ReportResponse{Revision: state.Revision(), Liveness: c.unavailableNodes()}, nil
 }
 
 // Lag lists the registered data nodes that have not applied a revision, according to their latest reports.
@@ -263,9 +263,9 @@ func (c *Controller) Promote(ctx context.Context, target string, acceptLoss bool
 		return raftfsm.Result{}, err
 	}
 	group := state.GroupOf(target)
-	_, repeated := state.Recall(o.RequestID, o.Digest) // the state machine answers a retry with the first result
+	_, repeated := state.LookupRequest(o.RequestID, o.Digest) // the state machine answers a retry with the first result
 	if state.Node(target) != nil && group.GetPrimary() != target && !repeated {
-		if err := promotable(group, reports, target, acceptLoss, c.liveMax()); err != nil {
+		if err := promotable(group, reports, target, acceptLoss, c.livenessTimeout()); err != nil {
 			return raftfsm.Result{}, err
 		}
 	}

@@ -35,9 +35,9 @@ const (
 
 const startOneOf = "only nodes that have everything may lead, and none of them answers: start one of "
 
-// cause returns why the current epoch must end, with an explanation for operators. It returns "" if the epoch may
+// failoverCause returns why the current epoch must end, with an explanation for operators. It returns "" if the epoch may
 // continue.
-func (fc *failoverController) cause(r group.Record) (Cause, string) {
+func (fc *failoverController) failoverCause(r group.Record) (Cause, string) {
 	revision := fc.state().Revision()
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
@@ -52,14 +52,14 @@ func (fc *failoverController) cause(r group.Record) (Cause, string) {
 	for _, p := range fc.watch.Promises {
 		refused = p.Member.Node
 	}
-	if !fc.watch.Due(r, refused != "", fc.now()) {
+	if !fc.watch.FailoverDue(r, refused != "", fc.now()) {
 		return "", ""
 	}
 	if fc.lastEpoch == r.Epoch && fc.last.Failed == "" { // A failover in progress keeps its original cause.
 		return Cause(fc.last.Cause), fc.last.Reason
 	}
 	switch primary := r.Primary.Node; {
-	case r.Marked(r.Primary):
+	case r.IsStale(r.Primary):
 		return Restarted, fmt.Sprintf("node %s has come back after a restart of its machine, or without its disk", primary)
 	case fc.watch.Gone:
 		return Gone, fmt.Sprintf("the process of node %s is gone: its port refuses connections", primary)
@@ -81,7 +81,7 @@ func (fc *failoverController) failOver(ctx context.Context, r group.Record, caus
 	// Probe the primary again. Its process counts as gone only if its port refuses a connection after the last member
 	// has fenced it off. Before that, it could have restarted and obtained a lease.
 	if !fc.hasPromised(r.Primary) {
-		probe, end := context.WithTimeout(ctx, fc.scale.Of(probeTimeout))
+		probe, end := context.WithTimeout(ctx, fc.scale.Scale(probeTimeout))
 		fc.streamLiveness(probe, r.Primary.Node)
 		end()
 		if fc.proposePrimary(ctx, r.Epoch, "") {
@@ -96,7 +96,7 @@ func (fc *failoverController) failOver(ctx context.Context, r group.Record, caus
 // of the current epoch. Members that have already promised are skipped. One promise is enough for safety, but further
 // replies may reveal a longer log. So it waits up to latePromiseTimeout after the first reply.
 func (fc *failoverController) collectPromises(ctx context.Context, r group.Record) {
-	ctx, cancel := context.WithTimeout(ctx, fc.scale.Of(promiseTimeout))
+	ctx, cancel := context.WithTimeout(ctx, fc.scale.Scale(promiseTimeout))
 	defer cancel()
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -114,7 +114,7 @@ func (fc *failoverController) collectPromises(ctx context.Context, r group.Recor
 				fc.log.Debug("no promise", "node_id", id, "epoch", r.Epoch, "err", err)
 				return
 			}
-			time.AfterFunc(fc.scale.Of(latePromiseTimeout), cancel)
+			time.AfterFunc(fc.scale.Scale(latePromiseTimeout), cancel)
 		})
 	}
 }
@@ -164,7 +164,7 @@ func (fc *failoverController) requestPromise(ctx context.Context, id string, r *
 	}
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
-	fc.watch = fc.watch.Heard(p)
+	fc.watch = fc.watch.RecordPromise(p)
 	fc.promiseCount++
 	if fc.last != nil && fc.lastEpoch == p.Epoch {
 		fc.last.PromisedUs = time.Since(fc.noticedAt).Microseconds()
@@ -176,12 +176,12 @@ func (fc *failoverController) requestPromise(ctx context.Context, id string, r *
 // the proposal conflicts with a concurrent change of the in-sync set, it chooses again.
 func (fc *failoverController) proposePrimary(ctx context.Context, epoch uint64, target string) bool {
 	for ctx.Err() == nil {
-		_, r, ok := fc.record()
+		_, r, ok := fc.groupRecord()
 		if !ok || r.Epoch != epoch {
 			return true
 		}
 		fc.mu.Lock()
-		next, c, ok := fc.watch.Choose(r, target, fc.now())
+		next, c, ok := fc.watch.ChoosePrimary(r, target, fc.now())
 		fc.watch = next
 		if ok {
 			fc.recordChoice(r, c)
@@ -218,7 +218,7 @@ func (fc *failoverController) noteStuck(r group.Record) {
 	}
 	why := startOneOf + strings.Join(missing, ", ")
 	switch {
-	case r.AllMarked() && len(missing) > 0:
+	case r.AllStale() && len(missing) > 0:
 		why = "the machines of all in-sync nodes have restarted, and all of them are needed to find the longest log: start " + strings.Join(missing, ", ")
 	case len(missing) == 0:
 		why = "the nodes that have everything answer, and none of them may lead"
@@ -249,7 +249,7 @@ func (fc *failoverController) checkPrimaryContact(r group.Record) {
 		fc.setStuck("")
 	case r.Failover == group.Off:
 		fc.setStuck(fmt.Sprintf("failover is off, and the primary, node %s, can't be reached: start it, or promote another node", r.Primary.Node))
-	case r.Alone():
+	case r.PrimaryIsAlone():
 		fc.setStuck(startOneOf + r.Primary.Node)
 	}
 }

@@ -116,24 +116,24 @@ func (fc *failoverController) run(ctx context.Context) {
 		case <-time.After(wait):
 		}
 		if time.Since(began) > wait+stallMin {
-			fc.resetSilence()
+			fc.resetLeaseTimer()
 		}
 	}
 }
 
-// resetSilence restarts the primary's lease timer after this process was paused. The primary's lease requests could not
+// resetLeaseTimer restarts the primary's lease timer after this process was paused. The primary's lease requests could not
 // be handled during the pause, so its silence proves nothing.
-func (fc *failoverController) resetSilence() {
+func (fc *failoverController) resetLeaseTimer() {
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
 	fc.watch.Leased = fc.now()
 	fc.log.Warn("the metadata leader was paused; restarting the primary's lease timer")
 }
 
-// record returns the group and its failover configuration from the current metadata, or false if the group has no such
+// groupRecord returns the group and its failover configuration from the current metadata, or false if the group has no such
 // configuration. If the epoch has changed, it resets fc.watch, the in-memory failover state. The caller must not hold
 // mu.
-func (fc *failoverController) record() (*atollpb.Group, group.Record, bool) {
+func (fc *failoverController) groupRecord() (*atollpb.Group, group.Record, bool) {
 	g := fc.state().Group(fc.id)
 	r, ok := group.RecordOf(g)
 	if !ok {
@@ -142,7 +142,7 @@ func (fc *failoverController) record() (*atollpb.Group, group.Record, bool) {
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
 	if fc.watch.Epoch != r.Epoch {
-		fc.watch, fc.stuck = r.Watch(fc.now()), ""
+		fc.watch, fc.stuck = r.NewWatch(fc.now()), ""
 	}
 	return g, r, true
 }
@@ -150,12 +150,12 @@ func (fc *failoverController) record() (*atollpb.Group, group.Record, bool) {
 // step performs the most urgent action for the group. busy means that the action is unfinished and must be retried with
 // backoff. Otherwise the next step is due after wait, or at the next event.
 func (fc *failoverController) step(ctx context.Context) (wait time.Duration, busy bool) {
-	g, r, ok := fc.record()
+	g, r, ok := fc.groupRecord()
 	fc.watchNodes(ctx, r) // Without a record, this closes the stream to the group's last node.
 	if !ok {
 		return idleStepInterval, false
 	}
-	if fc.arm(ctx, r) {
+	if fc.finishEnabling(ctx, r) {
 		return 0, false
 	}
 	if p := g.Promotion; p != nil {
@@ -163,7 +163,7 @@ func (fc *failoverController) step(ctx context.Context) (wait time.Duration, bus
 			return 0, busy
 		}
 	}
-	cause, reason := fc.cause(r)
+	cause, reason := fc.failoverCause(r)
 	if cause != "" {
 		return 0, !fc.failOver(ctx, r, cause, reason)
 	}
@@ -173,15 +173,15 @@ func (fc *failoverController) step(ctx context.Context) (wait time.Duration, bus
 	}
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
-	if r.Failover == group.On && !r.Alone() {
+	if r.Failover == group.On && !r.PrimaryIsAlone() {
 		return min(idleStepInterval, max(0, r.FailoverAfter-(fc.now()-fc.watch.Leased))), false
 	}
 	return idleStepInterval, false
 }
 
-// arm finishes enabling automatic failover (from the state Arming to On), once the primary has acknowledged that it now
+// finishEnabling finishes enabling automatic failover (from the state Arming to On), once the primary has acknowledged that it now
 // needs a lease. It reports whether the change was committed.
-func (fc *failoverController) arm(ctx context.Context, r group.Record) bool {
+func (fc *failoverController) finishEnabling(ctx context.Context, r group.Record) bool {
 	fc.mu.Lock()
 	armRevision := fc.armRevision
 	fc.mu.Unlock()
@@ -202,7 +202,7 @@ func (fc *failoverController) proposeChange(ctx context.Context, c group.Change)
 
 // describe fills in s with this leader's knowledge of the group.
 func (fc *failoverController) describe(s *GroupState) {
-	_, r, ok := fc.record()
+	_, r, ok := fc.groupRecord()
 	if !ok {
 		return
 	}

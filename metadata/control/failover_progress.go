@@ -21,7 +21,7 @@ func (t *causeCounts) add(c Cause) {
 	t.counts[c]++
 }
 
-func (t *causeCounts) of(c Cause) float64 {
+func (t *causeCounts) get(c Cause) float64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return float64(t.counts[c])
@@ -67,7 +67,7 @@ func (fc *failoverController) recordChoice(r group.Record, c group.Change) {
 
 // recordDecision completes and logs the progress report after the new epoch has been committed.
 func (fc *failoverController) recordDecision(was group.Record) {
-	_, r, _ := fc.record()
+	_, r, _ := fc.groupRecord()
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
 	f := fc.last

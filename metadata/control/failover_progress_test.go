@@ -25,7 +25,7 @@ func TestLossOfTheSamePrimary(t *testing.T) {
 					a.start()
 					r.registers("a")
 				} else {
-					a.is(func() { a.vote = a.vote.End(epoch) })
+					a.is(func() { a.vote = a.vote.Fence(epoch) })
 				}
 				r.until("the next epoch", func() bool { return r.record().Epoch > epoch })
 				s := &GroupState{}

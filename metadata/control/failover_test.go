@@ -32,7 +32,7 @@ func TestPrimaryIsGone(t *testing.T) {
 		}
 		s := &GroupState{}
 		fc.describe(s)
-		if f := s.Last; f.Cause != string(Gone) || f.From != "a" || f.To != "c" || f.Lost != 3 || f.Epoch != r.record().Epoch || r.tally.of(Gone) != 1 {
+		if f := s.Last; f.Cause != string(Gone) || f.From != "a" || f.To != "c" || f.Lost != 3 || f.Epoch != r.record().Epoch || r.tally.get(Gone) != 1 {
 			t.Errorf("the account is %v", f)
 		}
 		r.settles(fc)
@@ -50,7 +50,7 @@ func TestPrimaryIsSilent(t *testing.T) {
 		if after := r.record().FailoverAfter; took < after-time.Second || took > after+500*time.Millisecond {
 			t.Errorf("it took %v", took)
 		}
-		if r.record().Before.Ended || r.tally.of(Silent) != 1 {
+		if r.record().Before.Ended || r.tally.get(Silent) != 1 {
 			t.Errorf("the account is %+v", r.record().Before)
 		}
 	})
@@ -121,7 +121,7 @@ func TestMachineRestarts(t *testing.T) {
 		r.nodes["a"].start()
 		r.registers("a")
 		r.until("the next primary", func() bool { return r.primary() != "a" })
-		if r.tally.of(Restarted) != 1 {
+		if r.tally.get(Restarted) != 1 {
 			t.Error("another cause is counted")
 		}
 		r.settles(fc)
@@ -133,7 +133,7 @@ func TestPromisedBefore(t *testing.T) {
 	inRig(t, func(r *rig) {
 		epoch := r.record().Epoch
 		b := r.nodes["b"]
-		b.is(func() { b.vote = b.vote.End(epoch) })
+		b.is(func() { b.vote = b.vote.Fence(epoch) })
 		fc, end := r.leads()
 		defer end()
 		r.until("another epoch", func() bool { return r.record().Epoch != epoch })
@@ -326,8 +326,8 @@ func TestRequests(t *testing.T) {
 		r.leases(fc, 2*time.Second)
 		record := r.record()
 		add := &atollpb.ChangeGroupRequest{
-			Primary: record.Primary.Message(), Epoch: record.Epoch, Kind: atollpb.GroupChangeKind_GROUP_CHANGE_KIND_ADD,
-			RecordRevision: record.Revision, Member: r.nodes["c"].member.Message(),
+			Primary: record.Primary.Proto(), Epoch: record.Epoch, Kind: atollpb.GroupChangeKind_GROUP_CHANGE_KIND_ADD,
+			RecordRevision: record.Revision, Member: r.nodes["c"].member.Proto(),
 		}
 		if _, why := fc.requestedChange(add); why != "" {
 			t.Errorf("refused: %s", why)
@@ -337,7 +337,7 @@ func TestRequests(t *testing.T) {
 		if _, why := fc.requestedChange(add); why == "" {
 			t.Error("a node that is gone comes into the set")
 		}
-		add.Primary = r.nodes["b"].member.Message()
+		add.Primary = r.nodes["b"].member.Proto()
 		if _, why := fc.requestedChange(add); why == "" {
 			t.Error("a replica changes the set")
 		}

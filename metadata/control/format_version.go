@@ -42,14 +42,14 @@ func (c *Controller) Behind(ctx context.Context) ([]Behind, error) {
 	if state.Format() >= rpc.FormatNewest {
 		return nil, nil
 	}
-	if _, ok := c.lead(); ok {
-		return c.behind(state), nil
+	if _, ok := c.leaderTerm(); ok {
+		return c.outdatedNodes(state), nil
 	}
 	leader, _, err := c.node.LeaderClient()
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, c.config.TimeoutScale.Of(formatReportTimeout))
+	ctx, cancel := context.WithTimeout(ctx, c.config.TimeoutScale.Scale(formatReportTimeout))
 	defer cancel()
 	id, _, _ := c.node.Leader()
 	r, err := leader.ReadIndex(ctx, &atollpb.ReadIndexRequest{ClusterId: c.node.ClusterID(), VoterId: c.node.NodeID(), FormatVersion: rpc.FormatNewest})
@@ -74,21 +74,21 @@ func (c *Controller) HandleReadIndex(ctx context.Context, r *atollpb.ReadIndexRe
 		return response, err
 	}
 	response.FormatVersion = rpc.FormatNewest
-	if _, ok := c.lead(); !ok {
+	if _, ok := c.leaderTerm(); !ok {
 		return response, nil
 	}
 	c.mu.Lock()
 	c.formats[r.VoterId] = formatReport{r.FormatVersion, time.Now()}
 	c.mu.Unlock()
-	for _, b := range c.behind(c.node.State()) {
+	for _, b := range c.outdatedNodes(c.node.State()) {
 		response.Behind = append(response.Behind, &atollpb.FormatOf{NodeId: b.NodeID, Role: b.Role, FormatVersion: b.Format})
 	}
 	return response, nil
 }
 
-// behind returns the nodes of state that have not recently reported support for the newest format version. This node
+// outdatedNodes returns the nodes of state that have not recently reported support for the newest format version. This node
 // must be the leader.
-func (c *Controller) behind(state *raftfsm.State) (list []Behind) {
+func (c *Controller) outdatedNodes(state *raftfsm.State) (list []Behind) {
 	add := func(id string, role atollpb.NodeRole, format uint64) {
 		if format < rpc.FormatNewest {
 			list = append(list, Behind{id, role, format})
@@ -106,7 +106,7 @@ func (c *Controller) behind(state *raftfsm.State) (list []Behind) {
 	c.mu.Lock()
 	for _, id := range slices.Sorted(maps.Keys(voters)) {
 		t := c.formats[id]
-		if time.Since(t.at) > c.liveMax() {
+		if time.Since(t.at) > c.livenessTimeout() {
 			t.format = 0
 		}
 		add(id, atollpb.NodeRole_NODE_ROLE_META, t.format)
@@ -129,7 +129,7 @@ func (c *Controller) runFormatUpgrade(ctx context.Context) {
 	for ctx.Err() == nil {
 		leader := c.node.LeaderChanged()
 		if state := c.node.State(); state.Cluster() != nil && state.Format() < rpc.FormatNewest {
-			if term, ok := c.lead(); ok {
+			if term, ok := c.leaderTerm(); ok {
 				c.raiseFormat(ctx, term, state)
 			} else if _, err := c.Behind(ctx); err != nil {
 				c.log.Debug("can't report the format version to the leader", "err", err)
@@ -146,8 +146,8 @@ func (c *Controller) runFormatUpgrade(ctx context.Context) {
 // raiseFormat proposes the newest format version if every node supports it. The command lists the nodes that were
 // checked, and the state machine refuses the command if another node has registered in the meantime.
 func (c *Controller) raiseFormat(ctx context.Context, term uint64, state *raftfsm.State) {
-	list := c.behind(state)
-	c.logBehind(state, list)
+	list := c.outdatedNodes(state)
+	c.logOutdatedNodes(state, list)
 	if len(list) > 0 {
 		return
 	}
@@ -160,8 +160,8 @@ func (c *Controller) raiseFormat(ctx context.Context, term uint64, state *raftfs
 	}
 }
 
-// logBehind periodically logs the nodes that block the format upgrade.
-func (c *Controller) logBehind(state *raftfsm.State, list []Behind) {
+// logOutdatedNodes periodically logs the nodes that block the format upgrade.
+func (c *Controller) logOutdatedNodes(state *raftfsm.State, list []Behind) {
 	ids := make([]string, len(list))
 	for i, b := range list {
 		ids[i] = b.NodeID

@@ -29,7 +29,7 @@ type GroupState = atollpb.GroupState
 
 // Group returns the leader's state of a group; a follower asks the leader. Errors wrap consensus.ErrNoLeader.
 func (c *Controller) Group(ctx context.Context, id uint32) (*GroupState, error) {
-	if _, ok := c.lead(); ok {
+	if _, ok := c.leaderTerm(); ok {
 		return c.localGroupState(id), nil
 	}
 	leader, _, err := c.node.LeaderClient()
@@ -51,7 +51,7 @@ func (c *Controller) HandleGroup(_ context.Context, r *atollpb.GroupRequest) (*a
 	if r.ClusterId != c.node.ClusterID() {
 		return nil, status.Error(codes.FailedPrecondition, consensus.ErrForeign.Error())
 	}
-	if _, ok := c.lead(); !ok {
+	if _, ok := c.leaderTerm(); !ok {
 		return nil, status.Error(codes.Unavailable, consensus.ErrNoLeader.Error())
 	}
 	return c.localGroupState(r.GroupId), nil
@@ -59,7 +59,7 @@ func (c *Controller) HandleGroup(_ context.Context, r *atollpb.GroupRequest) (*a
 
 func (c *Controller) localGroupState(id uint32) *GroupState {
 	s := &GroupState{GroupId: id}
-	if term, ok := c.lead(); ok {
+	if term, ok := c.leaderTerm(); ok {
 		if fc := c.failoverOf(term, id); fc != nil {
 			fc.describe(s)
 		}

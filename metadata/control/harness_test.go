@@ -248,7 +248,7 @@ func (n *fake) Attend(_ *atollpb.AttendRequest, stream grpc.ServerStreamingServe
 		reported, frozen := n.told, n.frozen
 		end := n.log.End()
 		heartbeat := &atollpb.AttendResponse{
-			Member: n.member.Message(), Obeys: n.vote.Promised, Stopping: n.stopping,
+			Member: n.member.Proto(), Obeys: n.vote.Promised, Stopping: n.stopping,
 			Written: &atollpb.Position{HistoryId: end.History, Epoch: end.Epoch, Index: end.Index},
 		}
 		n.mu.Unlock()
@@ -298,7 +298,7 @@ func (n *fake) Promise(ctx context.Context, r *atollpb.PromiseRequest) (*atollpb
 	if r.Reach != nil {
 		n.log.Last = max(n.log.Last, r.Reach.Index)
 	}
-	n.vote = n.vote.End(r.Epoch)
+	n.vote = n.vote.Fence(r.Epoch)
 	close(n.told)
 	n.told = make(chan struct{})
 	if n.unheard > 0 {
@@ -306,7 +306,7 @@ func (n *fake) Promise(ctx context.Context, r *atollpb.PromiseRequest) (*atollpb
 		return nil, errCut
 	}
 	return &atollpb.PromiseResponse{
-		Member: n.member.Message(), Epoch: r.Epoch, HistoryId: n.log.History, Epochs: group.StartMessages(n.log.Epochs), LastIndex: n.log.Last,
+		Member: n.member.Proto(), Epoch: r.Epoch, HistoryId: n.log.History, Epochs: group.StartMessages(n.log.Epochs), LastIndex: n.log.Last,
 	}, nil
 }
 
@@ -328,7 +328,7 @@ func (r *rig) until(what string, ok func() bool) time.Duration {
 func (r *rig) leases(fc *failoverController, d time.Duration) {
 	for began := time.Now(); time.Since(began) < d; time.Sleep(500 * time.Millisecond) {
 		record := r.record()
-		fc.grantLease(&atollpb.LeaseRequest{Primary: record.Primary.Message(), Epoch: record.Epoch, RecordRevision: record.Revision})
+		fc.grantLease(&atollpb.LeaseRequest{Primary: record.Primary.Proto(), Epoch: record.Epoch, RecordRevision: record.Revision})
 	}
 	bubbletest.Wait() // timers of the failover controller and of the nodes fire at this very moment
 }
@@ -342,7 +342,7 @@ func (r *rig) settles(fc *failoverController) {
 			n := r.nodes[id]
 			n.mu.Lock()
 			defer n.mu.Unlock()
-			return n.server != nil && !n.vote.Obeys(record.Epoch)
+			return n.server != nil && !n.vote.AcceptsEpoch(record.Epoch)
 		})
 	}
 	r.until("an epoch that all obey", obeyed)

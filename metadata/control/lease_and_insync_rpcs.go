@@ -25,7 +25,7 @@ func (c *Controller) route(clusterID string, id uint32, forwarded bool) (fc *fai
 	if clusterID != c.node.ClusterID() {
 		return nil, 0, nil, status.Error(codes.FailedPrecondition, consensus.ErrForeign.Error())
 	}
-	term, ok := c.lead()
+	term, ok := c.leaderTerm()
 	if !ok {
 		leader, err := c.forwardTarget(forwarded)
 		return nil, 0, leader, err
@@ -51,9 +51,9 @@ func (c *Controller) HandleLease(ctx context.Context, r *atollpb.LeaseRequest) (
 		return leader.Lease(ctx, r)
 	}
 	err = c.leadershipChecks.do(func() error {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.config.TimeoutScale.Of(confirmTimeout))
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.config.TimeoutScale.Scale(confirmTimeout))
 		defer cancel()
-		return c.node.Confirm(ctx, term)
+		return c.node.VerifyLeader(ctx, term)
 	})
 	if err != nil {
 		return nil, status.Error(codes.Unavailable, err.Error())
@@ -64,13 +64,13 @@ func (c *Controller) HandleLease(ctx context.Context, r *atollpb.LeaseRequest) (
 // grantLease renews the primary's lease, unless its epoch has ended or a successor has been proposed. The caller must
 // have confirmed its Raft leadership after the request arrived.
 func (fc *failoverController) grantLease(r *atollpb.LeaseRequest) bool {
-	_, record, ok := fc.record()
+	_, record, ok := fc.groupRecord()
 	if !ok || group.MemberOf(r.Primary) != record.Primary {
 		return false
 	}
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
-	next, ok := fc.watch.Confirm(record, r.Epoch, fc.now())
+	next, ok := fc.watch.GrantLease(record, r.Epoch, fc.now())
 	fc.watch = next
 	if ok && record.Failover == group.Arming && r.RecordRevision == record.Revision && fc.armRevision != record.Revision {
 		fc.armRevision = record.Revision
@@ -115,7 +115,7 @@ func unavailable(err error) error {
 
 // requestedChange validates a primary's request and returns the change to propose, or the reason for refusing it.
 func (fc *failoverController) requestedChange(r *atollpb.ChangeGroupRequest) (c group.Change, refused string) {
-	_, record, _ := fc.record()
+	_, record, _ := fc.groupRecord()
 	c = group.Change{Revision: r.RecordRevision, Member: group.MemberOf(r.Member)}
 	if primary := group.MemberOf(r.Primary); primary != record.Primary || r.Epoch != record.Epoch {
 		return c, fmt.Sprintf("node %s isn't the primary of epoch %d: node %s is that of epoch %d", primary.Node, r.Epoch, record.Primary.Node, record.Epoch)

@@ -85,7 +85,7 @@ func (fc *failoverController) streamLiveness(ctx context.Context, id string) (an
 	fc.mu.Unlock()
 	l, err := fc.dialer.connect(fc.state().Node(id).GetClusterAddr())
 	if err == nil {
-		err = l.receiveHeartbeats(ctx, &atollpb.AttendRequest{ClusterId: fc.cluster, ToNodeId: id, GroupId: fc.id}, fc.scale.Of(LiveMax), func(heartbeat *atollpb.AttendResponse) {
+		err = l.receiveHeartbeats(ctx, &atollpb.AttendRequest{ClusterId: fc.cluster, ToNodeId: id, GroupId: fc.id}, fc.scale.Scale(LiveMax), func(heartbeat *atollpb.AttendResponse) {
 			answered = true
 			fc.heartbeatReceived(id, l, heartbeat)
 		})
@@ -103,7 +103,7 @@ func (fc *failoverController) streamLiveness(ctx context.Context, id string) (an
 // attempt to connect. A refused connection proves that the primary is gone only if no member's promise to reject that
 // primary has arrived since. Otherwise the primary may have restarted and obtained a lease in between.
 func (fc *failoverController) streamEnded(id string, answered, refused bool, promiseCount uint64) {
-	_, r, ok := fc.record()
+	_, r, ok := fc.groupRecord()
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
 	a := fc.nodes[id]
@@ -117,7 +117,7 @@ func (fc *failoverController) streamEnded(id string, answered, refused bool, pro
 		changed := a.contact != atollpb.Contact_CONTACT_REFUSED
 		a.setContact(atollpb.Contact_CONTACT_REFUSED)
 		if ok && promiseCount == fc.promiseCount {
-			next := fc.watch.Lost(r, id)
+			next := fc.watch.MarkGone(r, id)
 			changed = changed || next.Gone != fc.watch.Gone
 			fc.watch = next
 		}

@@ -24,7 +24,7 @@ func Metrics(controller func() *Controller) []prometheus.Collector {
 	of := metric.Of[reading]
 	return []prometheus.Collector{clocks(controller), groups(controller), groupSizes(controller), groupPrimaries(controller), drainedGroups(controller), inSync(controller), failovers(controller), moves(controller), backups(controller), groupBackups(controller), metric.New(nil, func(emit func(reading, ...string)) {
 		c := controller()
-		if _, ok := c.lead(); !ok {
+		if _, ok := c.leaderTerm(); !ok {
 			return
 		}
 		var r reading
@@ -57,13 +57,13 @@ func Metrics(controller func() *Controller) []prometheus.Collector {
 func clocks(controller func() *Controller) prometheus.Collector {
 	return metric.New([]string{"node"}, func(emit func(time.Duration, ...string)) {
 		c := controller()
-		if _, ok := c.lead(); !ok {
+		if _, ok := c.leaderTerm(); !ok {
 			return
 		}
 		reports := c.localReports(&atollpb.ReportsRequest{})
 		now := time.Now()
 		for _, r := range reports {
-			if t, ok := r.clock(); ok && r.Live {
+			if t, ok := r.estimateNodeTime(); ok && r.Live {
 				emit(t.Sub(now), r.NodeId)
 			}
 		}
@@ -73,7 +73,7 @@ func clocks(controller func() *Controller) prometheus.Collector {
 func groups(controller func() *Controller) prometheus.Collector {
 	return metric.New([]string{"group"}, func(emit func(*GroupState, ...string)) {
 		c := controller()
-		if _, ok := c.lead(); !ok {
+		if _, ok := c.leaderTerm(); !ok {
 			return
 		}
 		state := c.node.State()
@@ -101,7 +101,7 @@ type groupSize struct {
 func groupSizes(controller func() *Controller) prometheus.Collector {
 	return metric.New([]string{"group"}, func(emit func(groupSize, ...string)) {
 		c := controller()
-		if _, ok := c.lead(); !ok {
+		if _, ok := c.leaderTerm(); !ok {
 			return
 		}
 		state, reports, owned := c.node.State(), c.localReports(&atollpb.ReportsRequest{}), map[uint32]int{}
@@ -124,7 +124,7 @@ func groupSizes(controller func() *Controller) prometheus.Collector {
 func groupPrimaries(controller func() *Controller) prometheus.Collector {
 	return metric.New([]string{"group"}, func(emit func(bool, ...string)) {
 		c := controller()
-		if _, ok := c.lead(); !ok {
+		if _, ok := c.leaderTerm(); !ok {
 			return
 		}
 		state, reports := c.node.State(), c.localReports(&atollpb.ReportsRequest{})
@@ -139,7 +139,7 @@ func groupPrimaries(controller func() *Controller) prometheus.Collector {
 func drainedGroups(controller func() *Controller) prometheus.Collector {
 	return metric.New([]string{"group"}, func(emit func(bool, ...string)) {
 		c := controller()
-		if _, ok := c.lead(); !ok {
+		if _, ok := c.leaderTerm(); !ok {
 			return
 		}
 		state := c.node.State()
@@ -155,7 +155,7 @@ type inSyncReading struct{ live, needed int }
 func inSync(controller func() *Controller) prometheus.Collector {
 	return metric.New([]string{"group"}, func(emit func(inSyncReading, ...string)) {
 		c := controller()
-		if _, ok := c.lead(); !ok {
+		if _, ok := c.leaderTerm(); !ok {
 			return
 		}
 		reports := c.localReports(&atollpb.ReportsRequest{})
@@ -181,7 +181,7 @@ func failovers(controller func() *Controller) prometheus.Collector {
 	return metric.New([]string{"cause"}, func(emit func(float64, ...string)) {
 		c := controller()
 		for _, cause := range []Cause{Gone, Silent, Restarted, Refused, Planned} {
-			emit(c.failoverCounts.of(cause), string(cause))
+			emit(c.failoverCounts.get(cause), string(cause))
 		}
 	}, metric.Of("atoll_group_failovers_total", "Primary changes that this process made as the metadata leader, by cause: gone, silent, restarted, refused (completing a failover that was started earlier) or planned.", func(n float64) float64 { return n }))
 }

@@ -41,8 +41,8 @@ func NewMoveDelays(state *raftfsm.State) MoveDelays {
 	return MoveDelays{state, slices.Collect(state.MovesIn(placement.Running))}
 }
 
-// Watched returns the namespaces whose usage Of needs in the reports.
-func (d MoveDelays) Watched() (ids []uint64) {
+// WatchedNamespaces returns the namespaces whose usage Reason needs in the reports.
+func (d MoveDelays) WatchedNamespaces() (ids []uint64) {
 	for n := range d.state.MovesIn(placement.Queued) {
 		if len(ids) < raftfsm.MovesMax && len(d.running) < movesRunningMax && busyGroup(d.running, n.Placement.Request) == 0 {
 			ids = append(ids, arrivingWith(n, d.running)...)
@@ -52,13 +52,13 @@ func (d MoveDelays) Watched() (ids []uint64) {
 	return slices.Compact(ids)
 }
 
-// Of returns why a namespace's move is delayed, as a sentence without a subject, or "" if it isn't.
-func (d MoveDelays) Of(n *atollpb.Namespace, reports []Report) (why string, kind MoveDelayKind) {
+// Reason returns why a namespace's move is delayed, as a sentence without a subject, or "" if it isn't.
+func (d MoveDelays) Reason(n *atollpb.Namespace, reports []Report) (why string, kind MoveDelayKind) {
 	switch n.GetPlacement().GetRequest().GetState() {
 	case placement.Queued:
-		return d.ofQueued(n, reports)
+		return d.queuedReason(n, reports)
 	case placement.Running:
-		source := primaryReport(d.state.GroupWith(n), reports)
+		source := primaryReport(d.state.OwnerGroup(n), reports)
 		for _, p := range source.GetMoves() {
 			if source.Live && p.NamespaceId == n.Id && p.MoveId == n.Placement.Move.Id {
 				return delayOfRunning(p, n.Placement.Move.Target)
@@ -68,8 +68,8 @@ func (d MoveDelays) Of(n *atollpb.Namespace, reports []Report) (why string, kind
 	return "", MoveWaits
 }
 
-// ofQueued makes the checks of moveScheduler.step.
-func (d MoveDelays) ofQueued(n *atollpb.Namespace, reports []Report) (string, MoveDelayKind) {
+// queuedReason makes the checks of moveScheduler.step.
+func (d MoveDelays) queuedReason(n *atollpb.Namespace, reports []Report) (string, MoveDelayKind) {
 	request := n.Placement.Request
 	if len(d.running) >= movesRunningMax {
 		return fmt.Sprintf("waits for its turn: %d moves are running in the cluster", len(d.running)), MoveWaits

@@ -12,7 +12,7 @@ import (
 func (r *moveRig) wantDelay(id uint64, text string, kind MoveDelayKind) {
 	r.t.Helper()
 	state := r.fsm.State()
-	if why, got := NewMoveDelays(state).Of(state.Namespace(id), r.reports); got != kind || !strings.Contains(why, text) || text == "" && why != "" {
+	if why, got := NewMoveDelays(state).Reason(state.Namespace(id), r.reports); got != kind || !strings.Contains(why, text) || text == "" && why != "" {
 		r.t.Errorf("the delay is %q of kind %d, want %q of kind %d", why, got, text, kind)
 	}
 }
@@ -28,7 +28,7 @@ func TestDelaysOfQueuedMoves(t *testing.T) {
 	r.wantDelay(first, "", MoveWaits)
 	r.wantDelay(tooLarge, "waits until the other move to group 2 has ended, because group 2 is full", MoveWaits)
 	r.wantDelay(third, "waits for its turn: 2 moves are running from or to group 1", MoveWaits)
-	if got := NewMoveDelays(r.fsm.State()).Watched(); !slices.Equal(got, []uint64{first, tooLarge}) {
+	if got := NewMoveDelays(r.fsm.State()).WatchedNamespaces(); !slices.Equal(got, []uint64{first, tooLarge}) {
 		t.Errorf("watches %v, want %d and %d", got, first, tooLarge)
 	}
 

@@ -33,11 +33,11 @@ func (c *Controller) runMoves(ctx context.Context) {
 	for ctx.Err() == nil {
 		changed, leader := c.node.Feed().Changed(), c.node.LeaderChanged()
 		var again <-chan time.Time
-		if term, ok := c.lead(); !ok {
+		if term, ok := c.leaderTerm(); !ok {
 			again = time.After(tick)
 		} else {
 			if scheduler == nil || scheduler.term != term {
-				scheduler = &moveScheduler{term: term, stallMax: c.config.TimeoutScale.Of(moveStallMax), blockedMax: c.config.TimeoutScale.Of(moveBlockedMax)}
+				scheduler = &moveScheduler{term: term, stallMax: c.config.TimeoutScale.Scale(moveStallMax), blockedMax: c.config.TimeoutScale.Scale(moveBlockedMax)}
 			}
 			reports := func(ids []uint64) []Report { return c.localReports(&atollpb.ReportsRequest{NamespaceIds: ids}) }
 			for _, command := range scheduler.step(c.node.State(), reports, time.Now()) {
@@ -84,13 +84,13 @@ func (s *moveScheduler) step(state *raftfsm.State, reports func(ids []uint64) []
 	var running []*atollpb.Namespace
 	var latest []Report
 	examined := 0
-	for n := range state.Moving() {
+	for n := range state.MovingNamespaces() {
 		request := n.Placement.Request
 		if request.State == placement.Running {
 			if latest == nil {
 				latest = reports(nil)
 			}
-			if why := s.stuck(state, latest, n, now); why != "" {
+			if why := s.stuckReason(state, latest, n, now); why != "" {
 				commands = append(commands, &raftfsm.AbortMove{MoveRef: raftfsm.MoveRefOf(n), Reason: raftfsm.MoveReason(why)})
 			}
 		} else {
@@ -101,7 +101,7 @@ func (s *moveScheduler) step(state *raftfsm.State, reports func(ids []uint64) []
 				continue
 			}
 			examined++
-			command := s.next(state, reports, n, running, now)
+			command := s.nextCommand(state, reports, n, running, now)
 			if command != nil {
 				commands = append(commands, command)
 			}
@@ -121,9 +121,9 @@ func (s *moveScheduler) timer(stage moveStage, now time.Time) moveTimer {
 	return moveTimer{since: now}
 }
 
-// stuck returns the reason to abort a running attempt, or "". A dead primary without replicas gets no successor, so no
+// stuckReason returns the reason to abort a running attempt, or "". A dead primary without replicas gets no successor, so no
 // new epoch would abort its move.
-func (s *moveScheduler) stuck(state *raftfsm.State, reports []Report, n *atollpb.Namespace, now time.Time) string {
+func (s *moveScheduler) stuckReason(state *raftfsm.State, reports []Report, n *atollpb.Namespace, now time.Time) string {
 	var progress uint64
 	for _, id := range []uint32{placement.Owner(n.Placement), n.Placement.Move.Target} {
 		primary := primaryReport(state.Group(id), reports)
@@ -148,8 +148,8 @@ func (s *moveScheduler) stuck(state *raftfsm.State, reports []Report, n *atollpb
 	return ""
 }
 
-// next returns the command that opens or fails a queued move, or nil if the move has to wait.
-func (s *moveScheduler) next(state *raftfsm.State, reports func([]uint64) []Report, n *atollpb.Namespace, running []*atollpb.Namespace, now time.Time) raftfsm.Command {
+// nextCommand returns the command that opens or fails a queued move, or nil if the move has to wait.
+func (s *moveScheduler) nextCommand(state *raftfsm.State, reports func([]uint64) []Report, n *atollpb.Namespace, running []*atollpb.Namespace, now time.Time) raftfsm.Command {
 	stage, request := moveStage{raftfsm.MoveRefOf(n), false}, n.Placement.Request
 	t := s.timer(stage, now)
 	defer func() { s.timers[stage] = t }()
@@ -183,7 +183,7 @@ func CheckMove(state *raftfsm.State, reports []Report, n *atollpb.Namespace, r *
 	if err := state.CheckMove(n, r); err != nil {
 		return err
 	}
-	source, target := state.GroupWith(n), state.Group(r.Target)
+	source, target := state.OwnerGroup(n), state.Group(r.Target)
 	for _, g := range []*atollpb.Group{source, target} {
 		if p := primaryReport(g, reports); !p.Live || p.State < atollpb.NodeState_NODE_STATE_SERVING {
 			return fmt.Errorf("group %d is %w: its primary, node %q, is not serving", g.Id, placement.ErrNotReady, g.Primary)
@@ -218,7 +218,7 @@ func CheckMove(state *raftfsm.State, reports []Report, n *atollpb.Namespace, r *
 
 // NamespaceBytes returns a namespace's size as its owner's primary reports it, or 0.
 func NamespaceBytes(state *raftfsm.State, reports []Report, n *atollpb.Namespace) uint64 {
-	for _, use := range primaryReport(state.GroupWith(n), reports).GetNamespaceUses() {
+	for _, use := range primaryReport(state.OwnerGroup(n), reports).GetNamespaceUses() {
 		if use.NamespaceId == n.GetId() {
 			return use.Bytes
 		}

@@ -20,7 +20,7 @@ type movesReading struct {
 func moves(controller func() *Controller) prometheus.Collector {
 	return metric.New([]string{"state"}, func(emit func(movesReading, ...string)) {
 		c := controller()
-		if _, ok := c.lead(); !ok {
+		if _, ok := c.leaderTerm(); !ok {
 			return
 		}
 		for _, state := range []atollpb.MoveState{placement.Queued, placement.Running, placement.Failed} {

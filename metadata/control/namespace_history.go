@@ -10,9 +10,9 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// History returns the last hour of a namespace's usage as the current leader has seen it, oldest first. It is empty if
+// UsageHistory returns the last hour of a namespace's usage as the current leader has seen it, oldest first. It is empty if
 // the leader runs an earlier release.
-func (c *Controller) History(ctx context.Context, namespaceID uint64) ([]*atollpb.UsagePoint, error) {
+func (c *Controller) UsageHistory(ctx context.Context, namespaceID uint64) ([]*atollpb.UsagePoint, error) {
 	response, err := c.askLeader(ctx, &atollpb.ReportsRequest{HistoryOf: namespaceID})
 	return response.GetHistory(), err
 }
@@ -23,7 +23,7 @@ func (c *Controller) localHistory(id uint64) []*atollpb.UsagePoint {
 	if n == nil {
 		return nil
 	}
-	g := state.GroupWith(n)
+	g := state.OwnerGroup(n)
 	var moved time.Time
 	if past := n.Placement.GetPast(); len(past) > 0 {
 		moved = time.UnixMilli(past[len(past)-1].UntilMs)
@@ -40,7 +40,7 @@ func (c *Controller) localHistory(id uint64) []*atollpb.UsagePoint {
 // hold mu.
 func (c *Controller) sizeOf(n *atollpb.Namespace, primary string) *history.Size {
 	uses := c.reports[primary].uses
-	use := uses.of(n.Id)
+	use := uses.forNamespace(n.Id)
 	// Nodes don't report namespaces that were always empty. But a namespace that is older than the node's first report
 	// may also be missing because the node has not listed it yet.
 	if use == nil && (uses == nil || n.CreatedMs < uses.since.UnixMilli()) {
@@ -63,7 +63,7 @@ func (c *Controller) addToHistory(state *raftfsm.State, group *atollpb.Group, r 
 			return
 		}
 		if isNew {
-			sample.Before = c.sizeOf(n, state.GroupWith(n).GetPrimary())
+			sample.Before = c.sizeOf(n, state.OwnerGroup(n).GetPrimary())
 		}
 		// The target of a move reports the size as zero until its view shows that it is the owner.
 		sample.Owner = isPrimary && placement.Owner(n.Placement) == group.Id &&

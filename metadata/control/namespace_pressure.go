@@ -50,8 +50,8 @@ type rankedNode struct {
 	primaryOf uint32 // 0 on a replica.
 }
 
-// Names returns this node's index of the namespaces' names and labels.
-func (c *Controller) Names() *nameindex.Index { return c.names }
+// NameIndex returns this node's index of the namespaces' names and labels.
+func (c *Controller) NameIndex() *nameindex.Index { return c.names }
 
 // ByPressure returns the ids of at most limit namespaces that match, in the order of package pressure. It omits
 // namespaces without any usage.
@@ -74,10 +74,10 @@ func (c *Controller) ByPressure(ctx context.Context, search string, labels []raf
 		}
 		scores := newScores(found.State, ids)
 		for _, r := range reports {
-			clock, _ := r.clock()
+			clock, _ := r.estimateNodeTime()
 			for _, use := range r.NamespaceUses {
 				if s := scores[use.NamespaceId]; s != nil {
-					primary := found.State.GroupWith(s.Namespace).GetPrimary()
+					primary := found.State.OwnerGroup(s.Namespace).GetPrimary()
 					s.Add(pressure.Use{NamespaceUse: use, Live: r.Live, Primary: r.NodeId == primary, ClockMs: clock.UnixMilli()})
 				}
 			}
@@ -232,7 +232,7 @@ func (c *Controller) rankedNodes(state *raftfsm.State, now time.Time) (nodes []r
 	}
 	for node := range state.Nodes() {
 		if last, ok := c.reports[node.Id]; ok && last.report.Incarnation == node.Incarnation {
-			nodes = append(nodes, rankedNode{node.Id, last.uses, now.Sub(last.at) <= c.liveMax(), primaries[node.Id]})
+			nodes = append(nodes, rankedNode{node.Id, last.uses, now.Sub(last.at) <= c.livenessTimeout(), primaries[node.Id]})
 		}
 	}
 	return nodes

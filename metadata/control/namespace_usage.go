@@ -24,17 +24,17 @@ type nodeUsage struct {
 	activityAt int64     // The time_ms of the last report whose activity was added to the history.
 }
 
-// of returns the usage of a namespace, or nil if the node has not reported any. u may be nil.
-func (u *nodeUsage) of(id uint64) *atollpb.NamespaceUse {
+// forNamespace returns the usage of a namespace, or nil if the node has not reported any. u may be nil.
+func (u *nodeUsage) forNamespace(id uint64) *atollpb.NamespaceUse {
 	if u == nil {
 		return nil
 	}
 	return u.namespaces[id]
 }
 
-// takeUses moves the usage statistics out of a report into the node's accumulated statistics, which it returns. The
+// takeUsage moves the usage statistics out of a report into the node's accumulated statistics, which it returns. The
 // caller must hold mu.
-func (c *Controller) takeUses(state *raftfsm.State, r *atollpb.NodeReport) *nodeUsage {
+func (c *Controller) takeUsage(state *raftfsm.State, r *atollpb.NodeReport) *nodeUsage {
 	last := c.reports[r.NodeId]
 	u, now := last.uses, time.Now()
 	// A node sends a report again, to another metadata node, if it gets no answer. Its activity must count only once.
@@ -44,7 +44,7 @@ func (c *Controller) takeUses(state *raftfsm.State, r *atollpb.NodeReport) *node
 	}
 	if counts {
 		u.activityAt = r.TimeMs
-		c.history.Cover(now, r.NodeId, r.ActivityMs)
+		c.history.RecordCoverage(now, r.NodeId, r.ActivityMs)
 	} else if last.uses != nil {
 		u.activityAt = last.uses.activityAt
 	}
@@ -93,9 +93,9 @@ func (u *nodeUsage) sweep(state *raftfsm.State) {
 	u.sweepAt = max(sweepMin, 2*(len(u.tokens)+len(u.namespaces)))
 }
 
-// with returns a copy of the report that includes the usage statistics that r asks for. If r asks for none, it returns
+// addToReport returns a copy of the report that includes the usage statistics that r asks for. If r asks for none, it returns
 // the report itself.
-func (u *nodeUsage) with(report *atollpb.NodeReport, state *raftfsm.State, r *atollpb.ReportsRequest) *atollpb.NodeReport {
+func (u *nodeUsage) addToReport(report *atollpb.NodeReport, state *raftfsm.State, r *atollpb.ReportsRequest) *atollpb.NodeReport {
 	ids := r.NamespaceIds
 	if r.NamespaceId != 0 {
 		ids = []uint64{r.NamespaceId}

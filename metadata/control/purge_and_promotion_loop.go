@@ -27,7 +27,7 @@ func (c *Controller) Run(ctx context.Context) {
 		reported := c.reported
 		c.mu.Unlock()
 		changed, leader := c.node.Feed().Changed(), c.node.LeaderChanged()
-		if term, ok := c.lead(); ok {
+		if term, ok := c.leaderTerm(); ok {
 			c.step(ctx, term)
 		}
 		select {
@@ -46,13 +46,13 @@ func (c *Controller) step(ctx context.Context, term uint64) {
 	state := c.node.State()
 	reports := c.localReports(&atollpb.ReportsRequest{})
 	c.stepLegacyPromotions(ctx, term, state, reports)
-	c.endGraces(ctx, term, state, reports)
+	c.endGracePeriods(ctx, term, state, reports)
 	c.purge(ctx, term, state, reports)
 }
 
-// endGraces marks deleted namespaces for purging once they can no longer be undeleted, because their grace period has
+// endGracePeriods marks deleted namespaces for purging once they can no longer be undeleted, because their grace period has
 // expired.
-func (c *Controller) endGraces(ctx context.Context, term uint64, state *raftfsm.State, reports []Report) {
+func (c *Controller) endGracePeriods(ctx context.Context, term uint64, state *raftfsm.State, reports []Report) {
 	ids, slow := graceOver(state, time.Now(), reports)
 	if slow.node != "" && c.slowClock != slow.node {
 		c.log.Warn("the purge of deleted namespaces is delayed: a data node's clock is behind this node's; correct the clock that is wrong",
@@ -84,12 +84,12 @@ func graceOver(state *raftfsm.State, now time.Time, reports []Report) (ids []uin
 		if r.State == atollpb.NodeState_NODE_STATE_UNSPECIFIED {
 			return nil, slowClock{}
 		}
-		if t, reported := r.clock(); reported && now.Sub(t) > slow.by {
+		if t, reported := r.estimateNodeTime(); reported && now.Sub(t) > slow.by {
 			slow = slowClock{r.NodeId, now.Sub(t)}
 		}
 	}
-	for namespace := range state.Due() {
-		if namespace.PurgeAtMs <= now.UnixMilli() && down[state.GroupWith(namespace).GetPrimary()] {
+	for namespace := range state.ByPurgeTime() {
+		if namespace.PurgeAtMs <= now.UnixMilli() && down[state.OwnerGroup(namespace).GetPrimary()] {
 			continue
 		}
 		late := now.Sub(time.UnixMilli(namespace.PurgeAtMs))
@@ -225,7 +225,7 @@ func purged(state *raftfsm.State, r Report) []uint64 {
 		if namespace == nil || namespace.State != atollpb.NamespaceState_NAMESPACE_STATE_DELETED {
 			continue
 		}
-		waits := slices.ContainsFunc(state.Unpurged(namespace), func(n *atollpb.Node) bool { return n.Id == r.NodeId })
+		waits := slices.ContainsFunc(state.UnpurgedNodes(namespace), func(n *atollpb.Node) bool { return n.Id == r.NodeId })
 		if waits {
 			ids = append(ids, id)
 		}
@@ -251,7 +251,7 @@ func droppable(state *raftfsm.State) []uint64 {
 	}
 	var ids []uint64
 	for tombstone := range state.Tombstones() {
-		if len(tombstone.PurgedBy) < nodes || len(state.Unpurged(tombstone)) > 0 {
+		if len(tombstone.PurgedBy) < nodes || len(state.UnpurgedNodes(tombstone)) > 0 {
 			continue
 		}
 		ids = append(ids, tombstone.Id)

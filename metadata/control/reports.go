@@ -28,7 +28,7 @@ func (c *Controller) UsesOf(ctx context.Context, namespaceIDs []uint64) ([]Repor
 }
 
 func (c *Controller) reportsWith(ctx context.Context, r *atollpb.ReportsRequest) ([]Report, error) {
-	if _, ok := c.lead(); ok {
+	if _, ok := c.leaderTerm(); ok {
 		return c.localReports(r), nil
 	}
 	response, err := c.askLeader(ctx, r)
@@ -38,15 +38,15 @@ func (c *Controller) reportsWith(ctx context.Context, r *atollpb.ReportsRequest)
 	var reports []Report
 	for _, e := range response.Entries {
 		age := time.Duration(e.AgeMs) * time.Millisecond
-		reports = append(reports, Report{e.Report, age, age <= c.liveMax()})
+		reports = append(reports, Report{e.Report, age, age <= c.livenessTimeout()})
 	}
 	return reports, nil
 }
 
 // askLeader returns the leader's response to a request, whether or not this node is the leader.
 func (c *Controller) askLeader(ctx context.Context, r *atollpb.ReportsRequest) (*atollpb.ReportsResponse, error) {
-	if _, ok := c.lead(); ok {
-		return c.answer(r), nil
+	if _, ok := c.leaderTerm(); ok {
+		return c.buildReportsResponse(r), nil
 	}
 	leader, _, err := c.node.LeaderClient()
 	if err != nil {
@@ -76,9 +76,9 @@ func (c *Controller) localReports(r *atollpb.ReportsRequest) []Report {
 		}
 		age, report := now.Sub(last.at), last.report
 		if last.uses != nil {
-			report = last.uses.with(report, state, r)
+			report = last.uses.addToReport(report, state, r)
 		}
-		reports = append(reports, Report{report, age, age <= c.liveMax()})
+		reports = append(reports, Report{report, age, age <= c.livenessTimeout()})
 	}
 	return reports
 }
@@ -92,8 +92,8 @@ type timedLiveness struct {
 	at time.Time
 }
 
-// liveness lists the data nodes that can't serve clients. This node must be the leader.
-func (c *Controller) liveness() *atollpb.Liveness {
+// unavailableNodes lists the data nodes that can't serve clients. This node must be the leader.
+func (c *Controller) unavailableNodes() *atollpb.Liveness {
 	if last := c.lastLiveness.Load(); last != nil && time.Since(last.at) < livenessAgeMax {
 		return last.Liveness
 	}
@@ -114,14 +114,14 @@ func (c *Controller) HandleReports(_ context.Context, r *atollpb.ReportsRequest)
 	if r.ClusterId != c.node.ClusterID() {
 		return nil, status.Error(codes.FailedPrecondition, consensus.ErrForeign.Error())
 	}
-	if _, ok := c.lead(); !ok {
+	if _, ok := c.leaderTerm(); !ok {
 		return nil, status.Error(codes.Unavailable, consensus.ErrNoLeader.Error())
 	}
-	return c.answer(r), nil
+	return c.buildReportsResponse(r), nil
 }
 
-// answer builds the response to a request on the leader.
-func (c *Controller) answer(r *atollpb.ReportsRequest) *atollpb.ReportsResponse {
+// buildReportsResponse builds the response to a request on the leader.
+func (c *Controller) buildReportsResponse(r *atollpb.ReportsRequest) *atollpb.ReportsResponse {
 	switch {
 	case r.HistoryOf != 0:
 		return &atollpb.ReportsResponse{History: c.localHistory(r.HistoryOf)}

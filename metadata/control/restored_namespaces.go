@@ -24,7 +24,7 @@ func (c *Controller) runRestoredNamespaces(ctx context.Context) {
 	var unsettled []uint64 // The namespaces that had Placement.restored when the term began.
 	var searched uint64    // The Raft term in which unsettled was filled.
 	for range retry.Ticks(ctx, settleEvery) {
-		term, ok := c.lead()
+		term, ok := c.leaderTerm()
 		state := c.node.State()
 		if !ok || !state.Restored() {
 			continue

@@ -130,7 +130,7 @@ func sizingLeader(b testing.TB) (*Controller, uint64) {
 	})
 	c := New(Config{Node: node, Log: log, TimeoutScale: 10})
 	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(pollInterval) {
-		if term, ok := c.lead(); ok && node.State().Cluster() != nil {
+		if term, ok := c.leaderTerm(); ok && node.State().Cluster() != nil {
 			return c, term
 		}
 	}

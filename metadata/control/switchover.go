@@ -70,7 +70,7 @@ func (fc *failoverController) switchoverBlocker(r group.Record, target string) s
 // returns false if the step must be retried.
 func (fc *failoverController) switchOver(ctx context.Context, r group.Record, p *atollpb.Promotion) bool {
 	fc.recordStart(r, Planned, fmt.Sprintf("node %s is to lead", p.Target))
-	timeout := fc.scale.Of(catchUpTimeout)
+	timeout := fc.scale.Scale(catchUpTimeout)
 	wait, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	stopped, err := fc.requestPromise(wait, r.Primary.Node, &atollpb.PromiseRequest{Epoch: r.Epoch})
@@ -80,7 +80,7 @@ func (fc *failoverController) switchOver(ctx context.Context, r group.Record, p 
 		return true
 	}
 	end := stopped.Log.End()
-	late, cancel := context.WithTimeout(ctx, timeout+fc.scale.Of(latePromiseTimeout))
+	late, cancel := context.WithTimeout(ctx, timeout+fc.scale.Scale(latePromiseTimeout))
 	defer cancel()
 	_, err = fc.requestPromise(late, p.Target, &atollpb.PromiseRequest{
 		Epoch: r.Epoch, WaitMs: timeout.Milliseconds(), Reach: &atollpb.Position{HistoryId: end.History, Epoch: end.Epoch, Index: end.Index},
@@ -102,7 +102,7 @@ func (fc *failoverController) switchOver(ctx context.Context, r group.Record, p 
 func (fc *failoverController) replaceGonePrimary(ctx context.Context, r group.Record, p *atollpb.Promotion) bool {
 	reason := fmt.Sprintf("node %s is to lead, and the process of node %s is gone", p.Target, r.Primary.Node)
 	fc.recordStart(r, Planned, reason)
-	wait, cancel := context.WithTimeout(ctx, fc.scale.Of(promiseTimeout))
+	wait, cancel := context.WithTimeout(ctx, fc.scale.Scale(promiseTimeout))
 	defer cancel()
 	if _, err := fc.requestPromise(wait, p.Target, &atollpb.PromiseRequest{Epoch: r.Epoch}); err != nil {
 		fc.log.Debug("no promise", "node_id", p.Target, "epoch", r.Epoch, "err", err)

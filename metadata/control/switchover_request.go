@@ -85,7 +85,7 @@ func (fc *failoverController) switchoverResponse(target, why string, err error) 
 	if err != nil {
 		return nil, unavailable(err)
 	}
-	g, _, _ := fc.record()
+	g, _, _ := fc.groupRecord()
 	r := &atollpb.HandOverResponse{Revision: g.GetEpoch(), Primary: g.GetPrimary()}
 	if target != "" && target != r.Primary {
 		r.Refused = cmp.Or(why, "it was given up")
@@ -104,7 +104,7 @@ func (fc *failoverController) switchoverFailure(promotion uint64) string {
 // empty if nothing needs to be done: the named target is already the primary, or no target is named and the requesting
 // node is not the primary.
 func (fc *failoverController) switchoverTarget(r *atollpb.HandOverRequest) (target, why string) {
-	_, record, _ := fc.record()
+	_, record, _ := fc.groupRecord()
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
 	switch {

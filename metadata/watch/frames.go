@@ -16,8 +16,8 @@ const (
 	recordSlack   = 8 // tag and length of one record
 )
 
-// frames sends one change as a sequence of frames, and marks the last frame. fill adds the change's records.
-func (w *watcher) frames(from, revision uint64, full bool, fill func(*viewframe.Cutter)) error {
+// sendFrames sends one change as a sequence of frames, and marks the last frame. fill adds the change's records.
+func (w *watcher) sendFrames(from, revision uint64, full bool, fill func(*viewframe.Cutter)) error {
 	c := &viewframe.Cutter{
 		Full: full, FromRevision: from, Revision: revision,
 		BytesMax: frameBytesMax - frameSlack - recordSlack, RecordBytes: recordSlack, Send: w.stream.Send,
@@ -35,16 +35,16 @@ func addCluster(c *viewframe.Cutter, info *atollpb.ClusterInfo) {
 func addState(c *viewframe.Cutter, s *raftfsm.State) {
 	addCluster(c, s.Cluster())
 	for n := range s.AllNamespaces() {
-		c.Namespace(n)
+		c.AddNamespace(n)
 	}
 	for t := range s.AllTokens() {
-		c.Token(t)
+		c.AddToken(t)
 	}
 	for n := range s.Nodes() {
-		c.Node(n)
+		c.AddNode(n)
 	}
 	for g := range s.Groups() {
-		c.Group(g)
+		c.AddGroup(g)
 	}
 }
 
@@ -54,28 +54,28 @@ func addDelta(c *viewframe.Cutter, d *atollpb.ViewFrame) {
 		addCluster(c, d.Cluster)
 	}
 	for _, id := range d.RemovedTokens {
-		c.RemovedToken(id)
+		c.AddRemovedToken(id)
 	}
 	for _, id := range d.RemovedNodes {
-		c.RemovedNode(id)
+		c.AddRemovedNode(id)
 	}
 	for _, id := range d.RemovedGroups {
-		c.RemovedGroup(id)
+		c.AddRemovedGroup(id)
 	}
 	for _, id := range d.RemovedNamespaces {
-		c.RemovedNamespace(id)
+		c.AddRemovedNamespace(id)
 	}
 	for _, n := range d.Namespaces {
-		c.Namespace(n)
+		c.AddNamespace(n)
 	}
 	for _, t := range d.Tokens {
-		c.Token(t)
+		c.AddToken(t)
 	}
 	for _, n := range d.Nodes {
-		c.Node(n)
+		c.AddNode(n)
 	}
 	for _, g := range d.Groups {
-		c.Group(g)
+		c.AddGroup(g)
 	}
 }
 

@@ -155,10 +155,10 @@ func (w *watcher) send() (bool, error) {
 			}
 			delta := merge(w.revision, deltas)
 			w.revision = delta.Revision
-			return true, w.frames(delta.FromRevision, delta.Revision, false, func(c *viewframe.Cutter) { addDelta(c, delta) })
+			return true, w.sendFrames(delta.FromRevision, delta.Revision, false, func(c *viewframe.Cutter) { addDelta(c, delta) })
 		}
 	}
 	w.log.Debug("watcher takes a full view", "node_id", w.node, "from", w.revision, "revision", state.Revision())
 	w.revision = state.Revision()
-	return true, w.frames(0, w.revision, true, func(c *viewframe.Cutter) { addState(c, state) })
+	return true, w.sendFrames(0, w.revision, true, func(c *viewframe.Cutter) { addState(c, state) })
 }

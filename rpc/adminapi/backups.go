@@ -144,20 +144,20 @@ func groupQuery(group uint32) string {
 
 // List is like Client.Backups.
 func (g GroupBackups) List(ctx context.Context) (Backups, error) {
-	return call[Backups](ctx, g.client, http.MethodGet, at(backupsPath).then(g.query), nil)
+	return call[Backups](ctx, g.client, http.MethodGet, at(backupsPath).withSuffix(g.query), nil)
 }
 
 // Show is like Client.ShowBackup.
 func (g GroupBackups) Show(ctx context.Context, name string) (Backup, error) {
-	return call[Backup](ctx, g.client, http.MethodGet, at(backupsPath).id("backup", name).then(g.query), nil)
+	return call[Backup](ctx, g.client, http.MethodGet, at(backupsPath).withID("backup", name).withSuffix(g.query), nil)
 }
 
 // Run is like Client.RunBackup.
 func (g GroupBackups) Run(ctx context.Context) (BackupState, error) {
-	return call[BackupState](ctx, g.client, http.MethodPost, at(backupsPath).then(g.query), nil)
+	return call[BackupState](ctx, g.client, http.MethodPost, at(backupsPath).withSuffix(g.query), nil)
 }
 
 // Verify is like Client.VerifyBackup.
 func (g GroupBackups) Verify(ctx context.Context, name string) (BackupState, error) {
-	return call[BackupState](ctx, g.client, http.MethodPost, at(backupsPath).id("backup", name).then("/verify"+g.query), nil)
+	return call[BackupState](ctx, g.client, http.MethodPost, at(backupsPath).withID("backup", name).withSuffix("/verify"+g.query), nil)
 }

@@ -56,13 +56,13 @@ func (c *Client) Authority(ctx context.Context) (Authority, error) {
 	return call[Authority](ctx, c, http.MethodGet, at(authorityPath), nil)
 }
 
-// BeginAuthority starts a rotation: it creates a new certificate authority, from which every node gets a new
-// certificate. Both authorities are trusted until FinishAuthority.
-func (c *Client) BeginAuthority(ctx context.Context, opts ...Option) (ChangedAuthority, error) {
+// BeginCARotation starts a rotation: it creates a new certificate authority, from which every node gets a new
+// certificate. Both authorities are trusted until FinishCARotation.
+func (c *Client) BeginCARotation(ctx context.Context, opts ...Option) (ChangedAuthority, error) {
 	return call[ChangedAuthority](ctx, c, http.MethodPost, at(authorityPath), nil, opts...)
 }
 
-// FinishAuthority completes a rotation: the cluster stops trusting the old certificate authority.
-func (c *Client) FinishAuthority(ctx context.Context, in FinishAuthority, opts ...Option) (ChangedAuthority, error) {
+// FinishCARotation completes a rotation: the cluster stops trusting the old certificate authority.
+func (c *Client) FinishCARotation(ctx context.Context, in FinishAuthority, opts ...Option) (ChangedAuthority, error) {
 	return call[ChangedAuthority](ctx, c, http.MethodPost, at(authorityPath+"/finish"), in, opts...)
 }

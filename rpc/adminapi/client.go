@@ -245,16 +245,16 @@ type target struct {
 
 func at(path string) target { return target{path: path} }
 
-// then appends a constant suffix to the path, without escaping it.
-func (t target) then(path string) target { return target{t.path + path, t.err} }
+// withSuffix appends a constant suffix to the path, without escaping it.
+func (t target) withSuffix(path string) target { return target{t.path + path, t.err} }
 
-// id appends a caller-supplied value as a path segment. It rejects "", "." and "..", because servers and proxies remove
+// withID appends a caller-supplied value as a path segment. It rejects "", "." and "..", because servers and proxies remove
 // such segments, and the request would then address another resource.
-func (t target) id(field, value string) target {
+func (t target) withID(field, value string) target {
 	if value == "" || value == "." || value == ".." {
 		return target{t.path, errors.Join(t.err, fmt.Errorf("%s %q: an HTTP path can't hold it", field, value))}
 	}
-	return t.then("/" + url.PathEscape(value))
+	return t.withSuffix("/" + url.PathEscape(value))
 }
 
 // pages fetches all pages of a list. Each page returns the cursor after which the next page begins.
@@ -262,7 +262,7 @@ func pages[T any](to target, fetch func(target) ([]T, string, error)) ([]T, erro
 	all := []T{}
 	q := url.Values{"limit": {strconv.Itoa(pageLen)}}
 	for {
-		page, next, err := fetch(to.then("?" + q.Encode()))
+		page, next, err := fetch(to.withSuffix("?" + q.Encode()))
 		if err != nil {
 			return nil, err
 		}
@@ -274,9 +274,9 @@ func pages[T any](to target, fetch func(target) ([]T, string, error)) ([]T, erro
 	}
 }
 
-func namespace(name string) target { return at("/v1/namespaces").id("namespace", name) }
+func namespace(name string) target { return at("/v1/namespaces").withID("namespace", name) }
 
-func node(id string) target { return at("/v1/nodes").id("node id", id) }
+func node(id string) target { return at("/v1/nodes").withID("node id", id) }
 
 // Nodes returns the registered data nodes.
 func (c *Client) Nodes(ctx context.Context) (NodeList, error) {
@@ -328,7 +328,7 @@ func (c *Client) Alive(ctx context.Context) error {
 
 // RemoveMetadataNode takes a stopped metadata node out of the cluster.
 func (c *Client) RemoveMetadataNode(ctx context.Context, id string) (Change, error) {
-	return call[Change](ctx, c, http.MethodDelete, at("/v1/metadata-nodes").id("node id", id), nil)
+	return call[Change](ctx, c, http.MethodDelete, at("/v1/metadata-nodes").withID("node id", id), nil)
 }
 
 // TransferLeadership makes another metadata node the Raft leader.

@@ -7,7 +7,7 @@ import (
 )
 
 func deleted(id uint64) target {
-	return at("/v1/deleted-namespaces").id("id", strconv.FormatUint(id, 10))
+	return at("/v1/deleted-namespaces").withID("id", strconv.FormatUint(id, 10))
 }
 
 // CreateNamespace makes a namespace.
@@ -74,24 +74,26 @@ func (c *Client) DeletedNamespace(ctx context.Context, id uint64) (DeletedNamesp
 
 // UndeleteNamespace restores a deleted namespace during its grace period.
 func (c *Client) UndeleteNamespace(ctx context.Context, id uint64, in Undelete, opts ...Option) (CreatedNamespace, error) {
-	return call[CreatedNamespace](ctx, c, http.MethodPost, deleted(id).then("/undelete"), in, opts...)
+	return call[CreatedNamespace](ctx, c, http.MethodPost, deleted(id).withSuffix("/undelete"), in, opts...)
 }
 
 // PurgeNamespace ends a deleted namespace's grace period, so its data is deleted immediately.
 func (c *Client) PurgeNamespace(ctx context.Context, id uint64, opts ...Option) (DeletedNamespaceReply, error) {
-	return call[DeletedNamespaceReply](ctx, c, http.MethodPost, deleted(id).then("/purge"), nil, opts...)
+	return call[DeletedNamespaceReply](ctx, c, http.MethodPost, deleted(id).withSuffix("/purge"), nil, opts...)
 }
 
-func token(name, id string) target { return namespace(name).then("/tokens").id("token id", id) }
+func token(name, id string) target {
+	return namespace(name).withSuffix("/tokens").withID("token id", id)
+}
 
 // CreateToken makes a token of a namespace.
 func (c *Client) CreateToken(ctx context.Context, name string, in CreateToken, opts ...Option) (CreatedTokenReply, error) {
-	return call[CreatedTokenReply](ctx, c, http.MethodPost, namespace(name).then("/tokens"), in, opts...)
+	return call[CreatedTokenReply](ctx, c, http.MethodPost, namespace(name).withSuffix("/tokens"), in, opts...)
 }
 
 // Tokens returns the tokens of a namespace, with their time of last use and connection counts.
 func (c *Client) Tokens(ctx context.Context, name string) ([]Token, error) {
-	return pages(namespace(name).then("/tokens"), func(to target) ([]Token, string, error) {
+	return pages(namespace(name).withSuffix("/tokens"), func(to target) ([]Token, string, error) {
 		page, err := call[TokenList](ctx, c, http.MethodGet, to, nil)
 		return page.Tokens, page.Next, err
 	})
@@ -100,7 +102,7 @@ func (c *Client) Tokens(ctx context.Context, name string) ([]Token, error) {
 // TokenPage returns at most limit tokens of a namespace, beginning after the given id.
 func (c *Client) TokenPage(ctx context.Context, name, after string, limit int) (TokenList, error) {
 	q := withoutEmpty(map[string]string{"after": after, "limit": numeral(uint64(limit))})
-	return call[TokenList](ctx, c, http.MethodGet, namespace(name).then("/tokens?"+q.Encode()), nil)
+	return call[TokenList](ctx, c, http.MethodGet, namespace(name).withSuffix("/tokens?"+q.Encode()), nil)
 }
 
 // AllTokens returns the tokens of all namespaces. If the caller is an admin, they include their hashes.
@@ -123,7 +125,7 @@ func (c *Client) UpdateToken(ctx context.Context, name, id string, in UpdateToke
 
 // RotateToken replaces a token with a new one.
 func (c *Client) RotateToken(ctx context.Context, name, id string, in RotateToken, opts ...Option) (CreatedTokenReply, error) {
-	return call[CreatedTokenReply](ctx, c, http.MethodPost, token(name, id).then("/rotate"), in, opts...)
+	return call[CreatedTokenReply](ctx, c, http.MethodPost, token(name, id).withSuffix("/rotate"), in, opts...)
 }
 
 // RevokeToken revokes a token of a namespace.

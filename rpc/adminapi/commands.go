@@ -58,20 +58,20 @@ type SlowCommand struct {
 
 // RunCommand executes one command in a namespace.
 func (c *Client) RunCommand(ctx context.Context, name string, in RunCommand) (Reply, error) {
-	return call[Reply](ctx, c, http.MethodPost, namespace(name).then("/commands"), in)
+	return call[Reply](ctx, c, http.MethodPost, namespace(name).withSuffix("/commands"), in)
 }
 
 // Commands returns the commands that RunCommand accepts.
 func (c *Client) Commands(ctx context.Context, name string) (CommandList, error) {
-	return call[CommandList](ctx, c, http.MethodGet, namespace(name).then("/commands"), nil)
+	return call[CommandList](ctx, c, http.MethodGet, namespace(name).withSuffix("/commands"), nil)
 }
 
 // SlowLog returns a namespace's slow log without the commands' arguments.
 func (c *Client) SlowLog(ctx context.Context, name string) (SlowLog, error) {
-	return call[SlowLog](ctx, c, http.MethodGet, namespace(name).then("/slowlog"), nil)
+	return call[SlowLog](ctx, c, http.MethodGet, namespace(name).withSuffix("/slowlog"), nil)
 }
 
 // SlowLogWithArguments is like SlowLog, but includes the arguments. It needs the right to read the namespace's keys.
 func (c *Client) SlowLogWithArguments(ctx context.Context, name string) (SlowLog, error) {
-	return call[SlowLog](ctx, c, http.MethodGet, namespace(name).then("/slowlog/arguments"), nil)
+	return call[SlowLog](ctx, c, http.MethodGet, namespace(name).withSuffix("/slowlog/arguments"), nil)
 }

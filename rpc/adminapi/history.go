@@ -28,5 +28,5 @@ type HistoryPoint struct {
 
 // History returns a namespace's usage during the last hour.
 func (c *Client) History(ctx context.Context, name string) (History, error) {
-	return call[History](ctx, c, http.MethodGet, namespace(name).then("/history"), nil)
+	return call[History](ctx, c, http.MethodGet, namespace(name).withSuffix("/history"), nil)
 }

@@ -110,27 +110,27 @@ func withoutEmpty(params map[string]string) url.Values {
 
 // Keys returns one page of a namespace's keys.
 func (c *Client) Keys(ctx context.Context, name string, q KeyQuery) (KeyList, error) {
-	return call[KeyList](ctx, c, http.MethodGet, namespace(name).then("/keys?"+q.values().Encode()), nil)
+	return call[KeyList](ctx, c, http.MethodGet, namespace(name).withSuffix("/keys?"+q.values().Encode()), nil)
 }
 
 // KeyValue returns one page of a key's value. key has the form that Escape returns.
 func (c *Client) KeyValue(ctx context.Context, name string, db uint32, key, after string) (KeyValue, error) {
 	q := KeyQuery{DB: db, After: after}.values()
 	q.Set("key", key)
-	return call[KeyValue](ctx, c, http.MethodGet, namespace(name).then("/keys/value?"+q.Encode()), nil)
+	return call[KeyValue](ctx, c, http.MethodGet, namespace(name).withSuffix("/keys/value?"+q.Encode()), nil)
 }
 
 // LargestKeys measures a sample of a database's keys, and returns the largest.
 func (c *Client) LargestKeys(ctx context.Context, name string, db uint32) (LargestKeys, error) {
-	return call[LargestKeys](ctx, c, http.MethodGet, namespace(name).then("/keys/largest?"+KeyQuery{DB: db}.values().Encode()), nil)
+	return call[LargestKeys](ctx, c, http.MethodGet, namespace(name).withSuffix("/keys/largest?"+KeyQuery{DB: db}.values().Encode()), nil)
 }
 
 // CountKeys performs one step of counting the keys with a prefix. q.Type must be empty.
 func (c *Client) CountKeys(ctx context.Context, name string, q KeyQuery) (KeyCount, error) {
-	return call[KeyCount](ctx, c, http.MethodGet, namespace(name).then("/keys/count?"+q.values().Encode()), nil)
+	return call[KeyCount](ctx, c, http.MethodGet, namespace(name).withSuffix("/keys/count?"+q.values().Encode()), nil)
 }
 
 // DeleteKeys performs one step of deleting the keys with a prefix.
 func (c *Client) DeleteKeys(ctx context.Context, name string, in DeleteKeys) (KeyCount, error) {
-	return call[KeyCount](ctx, c, http.MethodPost, namespace(name).then("/keys/delete"), in)
+	return call[KeyCount](ctx, c, http.MethodPost, namespace(name).withSuffix("/keys/delete"), in)
 }

@@ -60,7 +60,7 @@ type RestoreLost struct {
 	After     string `json:"after,omitempty" doc:"the next value of the previous response"`
 }
 
-func lostOf(id string) target { return node(id).then("/lost") }
+func lostOf(id string) target { return node(id).withSuffix("/lost") }
 
 // LostWrites returns one page of the writes that a failover lost and that a data node has preserved. If namespace is
 // not empty, only that namespace's writes are listed.
@@ -79,13 +79,13 @@ func (c *Client) lostWrites(ctx context.Context, id, namespace, after string, q 
 			q.Set(name, value)
 		}
 	}
-	return call[LostWrites](ctx, c, http.MethodGet, lostOf(id).then("?"+q.Encode()), nil)
+	return call[LostWrites](ctx, c, http.MethodGet, lostOf(id).withSuffix("?"+q.Encode()), nil)
 }
 
 // RestoreLost recovers one batch of the writes that a failover lost and that a data node has preserved. The response's
 // Next field is the cursor for the following batch. It is safe to retry.
 func (c *Client) RestoreLost(ctx context.Context, id string, in RestoreLost) (LostWrites, error) {
-	return call[LostWrites](ctx, c, http.MethodPost, lostOf(id).then("/restore"), in)
+	return call[LostWrites](ctx, c, http.MethodPost, lostOf(id).withSuffix("/restore"), in)
 }
 
 // RemoveLost makes a data node discard all the writes that it preserved after failovers lost them.

@@ -92,22 +92,22 @@ type AssignedNamespace struct {
 
 // MoveNamespace queues a move, which then runs in the background.
 func (c *Client) MoveNamespace(ctx context.Context, name string, in MoveNamespace, opts ...Option) (MoveReply, error) {
-	return call[MoveReply](ctx, c, http.MethodPost, namespace(name).then("/move"), in, opts...)
+	return call[MoveReply](ctx, c, http.MethodPost, namespace(name).withSuffix("/move"), in, opts...)
 }
 
 // UpdateMove changes the rate of a namespace's queued or running move, which keeps what it has copied.
 func (c *Client) UpdateMove(ctx context.Context, name string, in UpdateMove, opts ...Option) (MoveReply, error) {
-	return call[MoveReply](ctx, c, http.MethodPatch, namespace(name).then("/move"), in, opts...)
+	return call[MoveReply](ctx, c, http.MethodPatch, namespace(name).withSuffix("/move"), in, opts...)
 }
 
 // CancelMove withdraws a namespace's queued, running or failed move. It fails if the move is done.
 func (c *Client) CancelMove(ctx context.Context, name string, opts ...Option) (MoveReply, error) {
-	return call[MoveReply](ctx, c, http.MethodDelete, namespace(name).then("/move"), nil, opts...)
+	return call[MoveReply](ctx, c, http.MethodDelete, namespace(name).withSuffix("/move"), nil, opts...)
 }
 
 // Move returns a namespace's latest move.
 func (c *Client) Move(ctx context.Context, name string) (Move, error) {
-	return call[Move](ctx, c, http.MethodGet, namespace(name).then("/move"), nil)
+	return call[Move](ctx, c, http.MethodGet, namespace(name).withSuffix("/move"), nil)
 }
 
 // LatestMove returns the latest move of the namespace that m belongs to, even if that has been renamed since. ok is false if
@@ -142,5 +142,5 @@ func (c *Client) MovePage(ctx context.Context, limit int) (MoveList, error) {
 
 // AssignNamespace makes a group the owner of a namespace that no group serves, and discards the other groups' copies.
 func (c *Client) AssignNamespace(ctx context.Context, name string, in AssignNamespace, opts ...Option) (AssignedNamespace, error) {
-	return call[AssignedNamespace](ctx, c, http.MethodPost, namespace(name).then("/assign"), in, opts...)
+	return call[AssignedNamespace](ctx, c, http.MethodPost, namespace(name).withSuffix("/assign"), in, opts...)
 }

@@ -54,7 +54,7 @@ type RestoreList struct {
 
 // RestoreNamespace starts a restore, which continues in the background. Restores reports its progress.
 func (c *Client) RestoreNamespace(ctx context.Context, name string, in RestoreNamespace, opts ...Option) (BegunRestore, error) {
-	return call[BegunRestore](ctx, c, http.MethodPost, namespace(name).then("/restore"), in, opts...)
+	return call[BegunRestore](ctx, c, http.MethodPost, namespace(name).withSuffix("/restore"), in, opts...)
 }
 
 // Restores returns the running or most recent restore of each group.
@@ -64,11 +64,11 @@ func (c *Client) Restores(ctx context.Context) (RestoreList, error) {
 
 // GroupRestores is like Restores, but asks only one group. The group 0 means all groups.
 func (c *Client) GroupRestores(ctx context.Context, group uint32) (RestoreList, error) {
-	return call[RestoreList](ctx, c, http.MethodGet, at("/v1/restores").then(groupQuery(group)), nil)
+	return call[RestoreList](ctx, c, http.MethodGet, at("/v1/restores").withSuffix(groupQuery(group)), nil)
 }
 
 // StopRestore cancels a running restore, which leaves the namespace as it was. It has no effect on a restore that has
 // ended.
 func (c *Client) StopRestore(ctx context.Context, id string) (Restore, error) {
-	return call[Restore](ctx, c, http.MethodDelete, at("/v1/restores").id("restore id", id), nil)
+	return call[Restore](ctx, c, http.MethodDelete, at("/v1/restores").withID("restore id", id), nil)
 }

@@ -88,5 +88,5 @@ type RevokedToken struct {
 // RevokeSecret revokes the token of a namespace that has the given secret or id. Unlike RevokeToken, it keeps that text
 // out of the URL.
 func (c *Client) RevokeSecret(ctx context.Context, name string, in RevokeSecret, opts ...Option) (RevokedToken, error) {
-	return call[RevokedToken](ctx, c, http.MethodPost, namespace(name).then("/tokens/revoke"), in, opts...)
+	return call[RevokedToken](ctx, c, http.MethodPost, namespace(name).withSuffix("/tokens/revoke"), in, opts...)
 }

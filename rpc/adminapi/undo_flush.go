@@ -33,11 +33,11 @@ type Unflush struct {
 
 // Flushes lists the flushes of a namespace that can still be undone.
 func (c *Client) Flushes(ctx context.Context, name string) (FlushedData, error) {
-	return call[FlushedData](ctx, c, http.MethodGet, namespace(name).then("/flushes"), nil)
+	return call[FlushedData](ctx, c, http.MethodGet, namespace(name).withSuffix("/flushes"), nil)
 }
 
 // Unflush restores the data that a flush deleted, and returns the updated list of flushes. The data that the databases
 // held before this call is retained and appears in that list.
 func (c *Client) Unflush(ctx context.Context, name string, in Unflush) (FlushedData, error) {
-	return call[FlushedData](ctx, c, http.MethodPost, namespace(name).then("/unflush"), in)
+	return call[FlushedData](ctx, c, http.MethodPost, namespace(name).withSuffix("/unflush"), in)
 }

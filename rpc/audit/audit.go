@@ -38,30 +38,30 @@ type FieldChange struct {
 // lengths are encoded as varints, strings as their length and bytes, and times as Unix milliseconds.
 func (r *Record) Sum() string {
 	s := summer{sha256.New()}
-	s.number(r.Revision)
-	s.number(uint64(r.At.UnixMilli()))
-	s.text(r.Actor)
-	s.text(r.Source)
-	s.text(r.Action)
-	s.number(uint64(len(r.Changes)))
+	s.writeNumber(r.Revision)
+	s.writeNumber(uint64(r.At.UnixMilli()))
+	s.writeString(r.Actor)
+	s.writeString(r.Source)
+	s.writeString(r.Action)
+	s.writeNumber(uint64(len(r.Changes)))
 	for _, c := range r.Changes {
-		s.text(c.Record)
-		s.text(c.ID)
-		s.text(c.Field)
-		s.text(c.Before)
-		s.text(c.After)
+		s.writeString(c.Record)
+		s.writeString(c.ID)
+		s.writeString(c.Field)
+		s.writeString(c.Before)
+		s.writeString(c.After)
 	}
-	s.number(r.Omitted)
-	s.text(r.Previous)
+	s.writeNumber(r.Omitted)
+	s.writeString(r.Previous)
 	return hex.EncodeToString(s.Sum(nil))
 }
 
 type summer struct{ hash.Hash }
 
-func (s summer) number(n uint64) { _, _ = s.Write(binary.AppendUvarint(nil, n)) } // a hash never fails
+func (s summer) writeNumber(n uint64) { _, _ = s.Write(binary.AppendUvarint(nil, n)) } // a hash never fails
 
-func (s summer) text(t string) {
-	s.number(uint64(len(t)))
+func (s summer) writeString(t string) {
+	s.writeNumber(uint64(len(t)))
 	_, _ = s.Write([]byte(t))
 }
 

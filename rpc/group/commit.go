@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// Held returns the highest log index that is written everywhere, and the highest that is fsynced everywhere. Everywhere
+// ReplicatedIndexes returns the highest log index that is written everywhere, and the highest that is fsynced everywhere. Everywhere
 // means on the primary, on the in-sync set, and on the replicas that are being added to that set.
-func (p Primary) Held() (written, synced uint64) {
+func (p Primary) ReplicatedIndexes() (written, synced uint64) {
 	written, synced = p.Last, p.Synced
 	p.eachAwaited(func(peer Peer) {
 		written, synced = min(written, peer.Written), min(synced, peer.Synced)
@@ -15,11 +15,11 @@ func (p Primary) Held() (written, synced uint64) {
 	return written, synced
 }
 
-// Others returns the highest log indexes that are written and fsynced on all replicas that the primary waits for.
-// Unlike Held, it ignores the primary's own log.
-func (p Primary) Others() (written, synced uint64) {
+// ReplicaIndexes returns the highest log indexes that are written and fsynced on all replicas that the primary waits for.
+// Unlike ReplicatedIndexes, it ignores the primary's own log.
+func (p Primary) ReplicaIndexes() (written, synced uint64) {
 	p.Last, p.Synced = math.MaxUint64, math.MaxUint64
-	return p.Held()
+	return p.ReplicatedIndexes()
 }
 
 // Commits returns the commit index. Replicas apply entries only up to that index, so they never have to undo an entry.
@@ -34,29 +34,29 @@ func Commits(written, synced, durable uint64) uint64 {
 	return max(synced, written)
 }
 
-// Keeps reports whether the entry at index is safe from a failover, so that a reply may depend on it. Every member that
+// IsCommitted reports whether the entry at index is safe from a failover, so that a reply may depend on it. Every member that
 // the primary waits for must have written the entry or, if durable is set, fsynced it.
-func (p Primary) Keeps(index uint64, durable bool) bool {
-	written, synced := p.Held()
+func (p Primary) IsCommitted(index uint64, durable bool) bool {
+	written, synced := p.ReplicatedIndexes()
 	if durable {
 		return index <= synced
 	}
 	return index <= written
 }
 
-// Acknowledges reports whether the primary may reply to the write at index, whose durability level is `replicated` or
+// MayAcknowledge reports whether the primary may reply to the write at index, whose durability level is `replicated` or
 // `durable`. No lease is needed. The next primary is one of the members that must have the entry, and that member stops
 // accepting this primary's entries before it is elected.
-func (p Primary) Acknowledges(index uint64, durable bool, now time.Duration) bool {
-	return now >= p.Opens && len(p.Known.InSync) >= p.Known.MinInSync && p.Keeps(index, durable)
+func (p Primary) MayAcknowledge(index uint64, durable bool, now time.Duration) bool {
+	return now >= p.Opens && len(p.Known.InSync) >= p.Known.MinInSync && p.IsCommitted(index, durable)
 }
 
-// Takes reports whether the primary should execute a `replicated` or `durable` write: at least min_insync members of
+// HasWriteQuorum reports whether the primary should execute a `replicated` or `durable` write: at least min_insync members of
 // the in-sync set, counting the primary, must be responding.
-func (p Primary) Takes() bool {
+func (p Primary) HasWriteQuorum() bool {
 	answer := 0
 	for _, m := range p.Known.InSync {
-		if i := p.peer(m); m == p.Self || i >= 0 && !p.Peers[i].Silent {
+		if i := p.peerIndex(m); m == p.Self || i >= 0 && !p.Peers[i].Silent {
 			answer++
 		}
 	}

@@ -16,14 +16,14 @@ type Watch struct {
 	Promises []Promise
 }
 
-// Watch returns a new Watch for the record's epoch. It assumes that a previous metadata leader granted a lease just
+// NewWatch returns a new NewWatch for the record's epoch. It assumes that a previous metadata leader granted a lease just
 // now.
-func (r Record) Watch(now time.Duration) Watch { return Watch{Epoch: r.Epoch, Leased: now} }
+func (r Record) NewWatch(now time.Duration) Watch { return Watch{Epoch: r.Epoch, Leased: now} }
 
-// Confirm decides whether to grant the primary's request for a lease. The caller must have confirmed its Raft
+// GrantLease decides whether to grant the primary's request for a lease. The caller must have confirmed its Raft
 // leadership after the request arrived; otherwise a deposed leader could extend a deposed primary's lease. No lease is
 // granted once a new primary has been proposed.
-func (w Watch) Confirm(r Record, epoch uint64, now time.Duration) (Watch, bool) {
+func (w Watch) GrantLease(r Record, epoch uint64, now time.Duration) (Watch, bool) {
 	if w.Epoch != epoch || r.Epoch != epoch || w.Proposed {
 		return w, false
 	}
@@ -31,34 +31,34 @@ func (w Watch) Confirm(r Record, epoch uint64, now time.Duration) (Watch, bool) 
 	return w, true
 }
 
-// Lost records that a node's process is gone, because its port refuses connections. The node can't be chosen as primary
+// MarkGone records that a node's process is gone, because its port refuses connections. The node can't be chosen as primary
 // until it again promises to reject the old primary, and reports its log.
-func (w Watch) Lost(r Record, node string) Watch {
+func (w Watch) MarkGone(r Record, node string) Watch {
 	w.Promises = slices.DeleteFunc(slices.Clone(w.Promises), func(p Promise) bool { return p.Member.Node == node })
 	w.Gone = w.Gone || node == r.Primary.Node
 	return w
 }
 
-// Due reports whether a new epoch is needed, so that the leader must collect promises. That is the case if:
+// FailoverDue reports whether a new epoch is needed, so that the leader must collect promises. That is the case if:
 //   - a new primary has already been proposed;
 //   - some node has already promised to end this epoch (refused), perhaps to an earlier metadata leader. That node
 //     can't follow the primary again until a new epoch begins, even if the primary stays the same;
 //   - the primary has rebooted or lost its disk; or
 //   - failover is on, the primary is gone or silent, and the in-sync set has another member.
-func (w Watch) Due(r Record, refused bool, now time.Duration) bool {
-	return w.Proposed || refused || r.Marked(r.Primary) || !r.Alone() && (w.Gone && r.Failover != Off || w.silent(r, now))
+func (w Watch) FailoverDue(r Record, refused bool, now time.Duration) bool {
+	return w.Proposed || refused || r.IsStale(r.Primary) || !r.PrimaryIsAlone() && (w.Gone && r.Failover != Off || w.primaryTimedOut(r, now))
 }
 
-// silent reports whether the leader has granted the primary no lease for failover_after. It is false unless failover is
+// primaryTimedOut reports whether the leader has granted the primary no lease for failover_after. It is false unless failover is
 // On, because until then the primary may not know that it needs a lease.
-func (w Watch) silent(r Record, now time.Duration) bool {
+func (w Watch) primaryTimedOut(r Record, now time.Duration) bool {
 	return r.Failover == On && now-w.Leased >= r.FailoverAfter
 }
 
-// Heard records a member's promise to accept no more entries of the current epoch. It clears Gone, so the primary's
+// RecordPromise records a member's promise to accept no more entries of the current epoch. It clears Gone, so the primary's
 // port must be probed again. The primary may have restarted since the last probe, and obtained a lease from this member
 // before the promise.
-func (w Watch) Heard(p Promise) Watch {
+func (w Watch) RecordPromise(p Promise) Watch {
 	if p.Epoch < w.Epoch {
 		return w
 	}
@@ -67,15 +67,15 @@ func (w Watch) Heard(p Promise) Watch {
 	return w
 }
 
-// Choose returns the change that appoints the next primary. The candidates are the members that have promised to accept
+// ChoosePrimary returns the change that appoints the next primary. The candidates are the members that have promised to accept
 // no more entries of the current epoch, and the eligible one with the most up-to-date log wins. In a switchover, target
 // names the new primary instead. The current primary must then have stopped, and the target must have its whole log. ok
 // is false if no member can be proposed yet.
-func (w Watch) Choose(r Record, target string, now time.Duration) (next Watch, c Change, ok bool) {
+func (w Watch) ChoosePrimary(r Record, target string, now time.Duration) (next Watch, c Change, ok bool) {
 	at := slices.IndexFunc(w.Promises, func(p Promise) bool { return p.Member == r.Primary })
 	stopped := at >= 0
-	ended := w.Gone || stopped || r.rebooted()
-	if w.Epoch != r.Epoch || !ended && !w.silent(r, now) {
+	ended := w.Gone || stopped || r.primaryRebooted()
+	if w.Epoch != r.Epoch || !ended && !w.primaryTimedOut(r, now) {
 		return w, c, false
 	}
 	best, found := w.bestPromise(r)
@@ -97,11 +97,11 @@ func (w Watch) Choose(r Record, target string, now time.Duration) (next Watch, c
 // promised to end the epoch. The current primary wins a tie. If the whole in-sync set has rebooted, every member must
 // have replied, because only the best of their logs is sure to contain all `durable` writes.
 func (w Watch) bestPromise(r Record) (best Promise, found bool) {
-	if r.AllMarked() && !w.allPromised(r) {
+	if r.AllStale() && !w.allPromised(r) {
 		return best, false
 	}
 	for _, p := range w.Promises {
-		if !r.MayLead(p.Member) || r.follows(p.Member) && !r.AllMarked() || p.Log.History != r.History && !r.forced(p.Member) {
+		if !r.MayLead(p.Member) || r.follows(p.Member) && !r.AllStale() || p.Log.History != r.History && !r.wasForced(p.Member) {
 			continue
 		}
 		end, had := p.Log.End(), best.Log.End()

@@ -106,7 +106,7 @@ func (r Record) Apply(c Change, revision uint64) (Record, error) {
 	next := r
 	switch c.Kind {
 	case Add:
-		err = r.Admits(c.Member)
+		err = r.CheckJoin(c.Member)
 		next.InSync = with(r.InSync, c.Member)
 		if !r.MinSet {
 			next.MinInSync = max(r.MinInSync, min(2, len(next.InSync)))
@@ -114,7 +114,7 @@ func (r Record) Apply(c Change, revision uint64) (Record, error) {
 	case Remove:
 		next.InSync, err = r.without(c.Member, c.Operator)
 	case Lead:
-		next, err = r.lead(c, revision)
+		next, err = r.withPrimary(c, revision)
 	case Arm:
 		if r.Failover != Arming {
 			return r, nil
@@ -128,8 +128,8 @@ func (r Record) Apply(c Change, revision uint64) (Record, error) {
 	return next, nil
 }
 
-// Admits returns nil if the member may join the in-sync set, and otherwise the reason why not.
-func (r Record) Admits(m Member) error {
+// CheckJoin returns nil if the member may join the in-sync set, and otherwise the reason why not.
+func (r Record) CheckJoin(m Member) error {
 	for _, n := range r.Nodes {
 		if n.Member == m {
 			if n.Draining {
@@ -150,21 +150,21 @@ func (r Record) without(m Member, operator bool) ([]Member, error) {
 	case m.Node == r.Primary.Node:
 		return nil, ErrPrimary
 	case operator:
-	case len(r.InSync) <= r.MinInSync, !r.Marked(m) && r.unmarkedCount(m.Node) < r.MinInSync:
+	case len(r.InSync) <= r.MinInSync, !r.IsStale(m) && r.freshMemberCount(m.Node) < r.MinInSync:
 		return nil, ErrFew
 	}
 	return drop(r.InSync, m.Node), nil
 }
 
-// lead makes a member the primary of a new epoch. The previous primary leaves the in-sync set, unless too few members
+// withPrimary makes a member the primary of a new epoch. The previous primary leaves the in-sync set, unless too few members
 // would remain.
-func (r Record) lead(c Change, revision uint64) (Record, error) {
+func (r Record) withPrimary(c Change, revision uint64) (Record, error) {
 	if !r.MayLead(c.Member) {
 		return r, ErrNotLast
 	}
 	r.Before = Term{r.Epoch, r.Primary, c.Ended, c.Opened}
 	r.InSync = with(r.InSync, c.Member) // If the whole set has rebooted, this replaces the member's old boot id.
-	if old := r.Primary.Node; old != c.Member.Node && r.inSync(old) && len(r.InSync) > r.MinInSync && (r.Marked(r.Before.Primary) || r.unmarkedCount(old) >= r.MinInSync) {
+	if old := r.Primary.Node; old != c.Member.Node && r.inSync(old) && len(r.InSync) > r.MinInSync && (r.IsStale(r.Before.Primary) || r.freshMemberCount(old) >= r.MinInSync) {
 		r.InSync = drop(r.InSync, old)
 	}
 	r.Primary, r.Epoch = c.Member, revision
@@ -178,18 +178,18 @@ func (r Record) lead(c Change, revision uint64) (Record, error) {
 	return r, nil
 }
 
-// Force makes a node the primary at an operator's request, even if it lacks entries. Entries that only other nodes have
+// ForcePrimary makes a node the primary at an operator's request, even if it lacks entries. Entries that only other nodes have
 // are lost. The group's log therefore gets a new history id, so that no node mistakes its own log for a prefix of the
 // new primary's log.
-func (r Record) Force(m Member, history string, revision uint64) Record {
+func (r Record) ForcePrimary(m Member, history string, revision uint64) Record {
 	r.Before, r.Primary, r.InSync = Term{Epoch: r.Epoch, Primary: r.Primary}, m, []Member{m}
 	r.History, r.Epoch, r.Epochs, r.Revision = history, revision, []EpochStart{{revision, 1}}, revision
 	return r
 }
 
-// forced reports whether m is the primary, and its epoch is the first under the group's current history id, as after a
+// wasForced reports whether m is the primary, and its epoch is the first under the group's current history id, as after a
 // forced promotion. m's log may then still have the previous history id.
-func (r Record) forced(m Member) bool {
+func (r Record) wasForced(m Member) bool {
 	return m.Node == r.Primary.Node && len(r.Epochs) == 1 && r.Epochs[0] == EpochStart{r.Epoch, 1}
 }
 
@@ -213,8 +213,8 @@ func (r Record) Register(n Node, revision uint64) Record {
 	return r
 }
 
-// Forget removes a node from the group. The primary can't be removed.
-func (r Record) Forget(node string, revision uint64) (Record, error) {
+// RemoveNode removes a node from the group. The primary can't be removed.
+func (r Record) RemoveNode(node string, revision uint64) (Record, error) {
 	if node == r.Primary.Node {
 		return r, ErrPrimary
 	}
@@ -237,9 +237,9 @@ func (r Record) Configure(minInSync int, failoverAfter time.Duration, revision u
 	return r, nil
 }
 
-// Switch turns automatic failover on or off. Turning it on first sets the state Arming, which lasts until the primary
+// SetFailover turns automatic failover on or off. Turning it on first sets the state Arming, which lasts until the primary
 // has learned that it needs a lease.
-func (r Record) Switch(on bool, revision uint64) Record {
+func (r Record) SetFailover(on bool, revision uint64) Record {
 	if on == (r.Failover != Off) {
 		return r
 	}
@@ -250,16 +250,16 @@ func (r Record) Switch(on bool, revision uint64) Record {
 	return r
 }
 
-// Marked reports whether m is stale. A Member names one boot of a node, and is stale if the node is no longer registered
+// IsStale reports whether m is stale. A Member names one boot of a node, and is stale if the node is no longer registered
 // with that identity, typically because the machine has rebooted. A stale member of the in-sync set may have lost
 // unsynced entries, so it is not trusted until the primary adds it again.
-func (r Record) Marked(m Member) bool {
+func (r Record) IsStale(m Member) bool {
 	return !slices.ContainsFunc(r.Nodes, func(n Node) bool { return n.Member == m })
 }
 
-// rebooted reports whether the primary's node has registered with a new boot id, which proves that the process that was
+// primaryRebooted reports whether the primary's node has registered with a new boot id, which proves that the process that was
 // leading has ended.
-func (r Record) rebooted() bool {
+func (r Record) primaryRebooted() bool {
 	return slices.ContainsFunc(r.Nodes, func(n Node) bool {
 		return n.Node == r.Primary.Node && n.Incarnation == r.Primary.Incarnation && n.Boot != r.Primary.Boot
 	})
@@ -269,33 +269,33 @@ func (r Record) follows(m Member) bool {
 	return slices.ContainsFunc(r.Nodes, func(n Node) bool { return n.Member == m && n.Follows })
 }
 
-// unmarkedCount returns the number of in-sync members that have not rebooted since they joined the set, and so are sure
+// freshMemberCount returns the number of in-sync members that have not rebooted since they joined the set, and so are sure
 // to have every acknowledged entry. The node named by the argument without is not counted.
-func (r Record) unmarkedCount(without string) (n int) {
+func (r Record) freshMemberCount(without string) (n int) {
 	for _, m := range r.InSync {
-		if m.Node != without && !r.Marked(m) {
+		if m.Node != without && !r.IsStale(m) {
 			n++
 		}
 	}
 	return n
 }
 
-// Alone reports whether the primary is the only member of the in-sync set, so that no other node may replace it.
-func (r Record) Alone() bool { return len(r.InSync) == 1 && r.InSync[0] == r.Primary }
+// PrimaryIsAlone reports whether the primary is the only member of the in-sync set, so that no other node may replace it.
+func (r Record) PrimaryIsAlone() bool { return len(r.InSync) == 1 && r.InSync[0] == r.Primary }
 
-// AllMarked reports whether every member of the in-sync set has rebooted or changed its disk since it joined the set,
+// AllStale reports whether every member of the in-sync set has rebooted or changed its disk since it joined the set,
 // as after a power cut of the whole group.
-func (r Record) AllMarked() bool {
-	return !slices.ContainsFunc(r.InSync, func(m Member) bool { return !r.Marked(m) })
+func (r Record) AllStale() bool {
+	return !slices.ContainsFunc(r.InSync, func(m Member) bool { return !r.IsStale(m) })
 }
 
 // MayLead reports whether a member may become the primary. If the whole in-sync set has rebooted, any of its nodes may,
-// and Watch.Choose picks the node with the most up-to-date log.
+// and NewWatch.ChoosePrimary picks the node with the most up-to-date log.
 func (r Record) MayLead(m Member) bool {
-	if r.Marked(m) {
+	if r.IsStale(m) {
 		return false
 	}
-	return slices.Contains(r.InSync, m) || r.AllMarked() && r.inSync(m.Node)
+	return slices.Contains(r.InSync, m) || r.AllStale() && r.inSync(m.Node)
 }
 
 // inSync reports whether a node is in the in-sync set, regardless of its boot id.

@@ -62,13 +62,13 @@ func TestChanges(t *testing.T) {
 
 func TestRegister(t *testing.T) {
 	r := trio().Register(Node{Member: member("b", "2")}, 9)
-	if !r.Marked(b) || len(r.InSync) != 3 || r.MayLead(b) || r.MayLead(member("b", "2")) {
+	if !r.IsStale(b) || len(r.InSync) != 3 || r.MayLead(b) || r.MayLead(member("b", "2")) {
 		t.Errorf("after a power cut b isn't marked: %v", r)
 	}
 	for _, m := range []Member{a, c} {
 		r = r.Register(Node{Member: member(m.Node, "2")}, r.Revision+1)
 	}
-	if !r.AllMarked() || !r.MayLead(member("b", "2")) {
+	if !r.AllStale() || !r.MayLead(member("b", "2")) {
 		t.Errorf("after a power cut of all nobody may lead: %v", r)
 	}
 	wiped := trio().Register(Node{Member: Member{"b", "j", "1"}}, 9)
@@ -113,19 +113,19 @@ func TestChoose(t *testing.T) {
 		{"power cut of all", off, true, []Promise{told(a2, 5, 6), told(b2, 5, 7), told(c2, 5, 1)}, "", time.Second, "b"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			w := tt.record.Watch(time.Second)
+			w := tt.record.NewWatch(time.Second)
 			for _, p := range tt.promises {
-				w = w.Heard(p)
+				w = w.RecordPromise(p)
 			}
 			if tt.gone {
-				w = w.Lost(tt.record, "a")
+				w = w.MarkGone(tt.record, "a")
 				for _, p := range tt.promises {
 					if p.Member.Node == "a" {
 						w.Promises = append(w.Promises, p)
 					}
 				}
 			}
-			_, change, ok := w.Choose(tt.record, tt.target, tt.now)
+			_, change, ok := w.ChoosePrimary(tt.record, tt.target, tt.now)
 			if ok != (tt.want != "") || change.Member.Node != tt.want {
 				t.Errorf("chose %q, want %q", change.Member.Node, tt.want)
 			}
@@ -147,14 +147,14 @@ func TestConfigure(t *testing.T) {
 func TestForced(t *testing.T) {
 	r := trio()
 	b := r.InSync[1]
-	r = r.Force(b, "new", 9)
+	r = r.ForcePrimary(b, "new", 9)
 	old := Log{History: "h", Epochs: []EpochStart{{5, 1}}, Last: 7}
-	w := r.Watch(0).Heard(Promise{Member: r.InSync[0], Epoch: 9, Log: old}).Heard(Promise{Member: trio().InSync[2], Epoch: 9, Log: old})
-	_, c, ok := w.Choose(r, "", 0)
+	w := r.NewWatch(0).RecordPromise(Promise{Member: r.InSync[0], Epoch: 9, Log: old}).RecordPromise(Promise{Member: trio().InSync[2], Epoch: 9, Log: old})
+	_, c, ok := w.ChoosePrimary(r, "", 0)
 	if !ok || c.Member != b {
 		t.Fatalf("chosen: %v, %+v", ok, c)
 	}
-	if r, err := r.Apply(c, 10); err != nil || r.Primary != b || r.History != "new" || !r.forced(b) || r.Epoch != 10 {
+	if r, err := r.Apply(c, 10); err != nil || r.Primary != b || r.History != "new" || !r.wasForced(b) || r.Epoch != 10 {
 		t.Errorf("%v, %+v", err, r)
 	}
 }

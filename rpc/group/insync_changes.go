@@ -2,17 +2,17 @@ package group
 
 import "slices"
 
-// Next returns the change of the in-sync set that the primary should now request from the metadata service, if any. It
+// NextChange returns the change of the in-sync set that the primary should now request from the metadata service, if any. It
 // returns at most one change, because changes use compare-and-set on the group's revision and a second change would
-// fail. The caller must write next.Note(), the primary's persistent state, to disk before it sends the request.
-func (p Primary) Next() (next Primary, c Change, ask bool) {
+// fail. The caller must write next.PersistentState(), the primary's persistent state, to disk before it sends the request.
+func (p Primary) NextChange() (next Primary, c Change, ask bool) {
 	p.Asked = slices.Clone(p.Asked)
 	p.awaitCaughtUp()
 	if m, ok := p.removable(); ok {
 		return p, Change{Kind: Remove, Revision: p.Known.Revision, Member: m}, true
 	}
 	for i, a := range p.Asked {
-		if at := p.peer(a.Member); at >= 0 && p.Peers[at].Synced >= a.Needs {
+		if at := p.peerIndex(a.Member); at >= 0 && p.Peers[at].Synced >= a.Needs {
 			p.Asked[i].Sent = true
 			return p, Change{Kind: Add, Revision: p.Known.Revision, Member: a.Member}, true
 		}
@@ -31,13 +31,13 @@ func (p *Primary) awaitCaughtUp() {
 	// Stop waiting for an unresponsive replica if the request to add it was never sent. Such a replica can't be in the
 	// in-sync set.
 	p.Asked = slices.DeleteFunc(p.Asked, func(a Ask) bool {
-		i := p.peer(a.Member)
+		i := p.peerIndex(a.Member)
 		return !a.Sent && (i < 0 || p.Peers[i].Silent)
 	})
-	written, _ := p.Held()
+	written, _ := p.ReplicatedIndexes()
 	needs := max(written, p.Began)
 	for _, peer := range p.Peers {
-		if peer.Silent || peer.Confirmed == 0 || peer.Written < needs || p.waitsFor(peer.Member) || p.Known.Admits(peer.Member) != nil {
+		if peer.Silent || peer.Confirmed == 0 || peer.Written < needs || p.waitsFor(peer.Member) || p.Known.CheckJoin(peer.Member) != nil {
 			continue
 		}
 		p.Asked = append(p.Asked, Ask{Member: peer.Member, Needs: needs})

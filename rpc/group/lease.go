@@ -9,14 +9,14 @@ import (
 // is paused. Nodes never compare their clocks. The clocks only have to run at about the same rate: a lease lasts three
 // quarters of failover_after, which leaves a quarter for drift.
 
-// Answers reports whether the primary holds its lease, which it needs to reply to a read or to an `async` or `local`
+// HoldsLease reports whether the primary holds its lease, which it needs to reply to a read or to an `async` or `local`
 // write. Call it after the command has run, not before, because the process may have been paused in between.
-func (p Primary) Answers(now time.Duration) bool { return now >= p.Opens && now < p.Until() }
+func (p Primary) HoldsLease(now time.Duration) bool { return now >= p.Opens && now < p.LeaseEnd() }
 
-// Until returns when the primary's lease ends. The metadata leader can grant a lease. So can the in-sync replicas, if
+// LeaseEnd returns when the primary's lease ends. The metadata leader can grant a lease. So can the in-sync replicas, if
 // all of them agree, because the next primary is one of them. A lease counts from the time of the request, because the
 // response may have been delayed. If the primary waits for no replica, its lease never ends.
-func (p Primary) Until() time.Duration {
+func (p Primary) LeaseEnd() time.Duration {
 	if p.Known.Failover == Off { // Only a forced promotion can replace a running primary without stopping it first.
 		return math.MaxInt64
 	}
@@ -31,8 +31,8 @@ func (p Primary) Until() time.Duration {
 	return max(end(p.Leased), members)
 }
 
-// Lease records that the metadata leader granted the lease that the primary requested at time asked.
-func (p Primary) Lease(asked time.Duration) Primary {
+// RenewLease records that the metadata leader granted the lease that the primary requested at time asked.
+func (p Primary) RenewLease(asked time.Duration) Primary {
 	p.Leased = max(p.Leased, asked)
 	return p
 }
@@ -49,8 +49,8 @@ type Given struct {
 // process granted a lease just now.
 func Began(now time.Duration) Given { return Given{Last: now, Older: now} }
 
-// Give records that the member grants a lease to the primary of an epoch.
-func (g Given) Give(epoch uint64, now time.Duration) Given {
+// RecordLease records that the member grants a lease to the primary of an epoch.
+func (g Given) RecordLease(epoch uint64, now time.Duration) Given {
 	if epoch != g.Epoch {
 		g.Epoch, g.Older = epoch, g.Last
 	}
@@ -58,9 +58,9 @@ func (g Given) Give(epoch uint64, now time.Duration) Given {
 	return g
 }
 
-// opens returns when this node, as the primary of the record's epoch, may start serving: after every lease that it
+// servingStart returns when this node, as the primary of the record's epoch, may start serving: after every lease that it
 // granted has expired. If the previous primary is known to have stopped, only the leases of older epochs count.
-func (g Given) opens(r Record) time.Duration {
+func (g Given) servingStart(r Record) time.Duration {
 	switch {
 	case r.Before.Epoch == 0, r.Before.Ended && r.Before.Opened:
 		return 0

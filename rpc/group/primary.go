@@ -50,8 +50,8 @@ type Note struct {
 	Heir     uint64
 }
 
-// Note returns the state that must be written to disk before the node acts on p.
-func (p Primary) Note() Note {
+// PersistentState returns the state that must be written to disk before the node acts on p.
+func (p Primary) PersistentState() Note {
 	return Note{p.Self, p.Epoch, p.Known.Revision, p.Asked, p.Settled, p.Heir}
 }
 
@@ -62,10 +62,10 @@ func (p Primary) Note() Note {
 // continue its epoch. given holds the leases that the node granted as a replica. It may serve only after they have
 // expired.
 func Begin(self Member, r Record, own Log, synced uint64, v Vote, note Note, given Given) (p Primary, ok bool) {
-	if r.Primary != self || !v.Obeys(r.Epoch) {
+	if r.Primary != self || !v.AcceptsEpoch(r.Epoch) {
 		return Primary{}, false
 	}
-	p = Primary{Self: self, Epoch: r.Epoch, Known: r, Last: own.Last, Synced: synced, Began: own.Last, Opens: given.opens(r)}
+	p = Primary{Self: self, Epoch: r.Epoch, Known: r, Last: own.Last, Synced: synced, Began: own.Last, Opens: given.servingStart(r)}
 	before := r.Before
 	switch {
 	case note.Self == self && note.Epoch == r.Epoch:
@@ -91,24 +91,24 @@ func Begin(self Member, r Record, own Log, synced uint64, v Vote, note Note, giv
 	return p, true
 }
 
-// Wrote records the last written and the last fsynced index of the primary's own log.
-func (p Primary) Wrote(last, synced uint64) Primary {
+// RecordLocalWrite records the last written and the last fsynced index of the primary's own log.
+func (p Primary) RecordLocalWrite(last, synced uint64) Primary {
 	p.Last, p.Synced = last, synced
 	return p
 }
 
-// Settle records whether the leases of all earlier primaries have expired (the time Opens has passed), so that a
+// NoteEarlierLeasesExpired records whether the leases of all earlier primaries have expired (the time Opens has passed), so that a
 // restarted process need not wait for them again.
-func (p Primary) Settle(now time.Duration) Primary {
+func (p Primary) NoteEarlierLeasesExpired(now time.Duration) Primary {
 	p.Settled = now >= p.Opens
 	return p
 }
 
-// Heard records a replica's acknowledgement in this epoch. asked is when the primary sent the message that the replica
+// RecordAck records a replica's acknowledgement in this epoch. asked is when the primary sent the message that the replica
 // is answering.
-func (p Primary) Heard(m Member, written, synced uint64, asked time.Duration) Primary {
+func (p Primary) RecordAck(m Member, written, synced uint64, asked time.Duration) Primary {
 	p.Peers = slices.Clone(p.Peers)
-	i := p.peer(m)
+	i := p.peerIndex(m)
 	if i < 0 {
 		i = len(p.Peers)
 		p.Peers = append(p.Peers, Peer{Member: m})
@@ -119,10 +119,10 @@ func (p Primary) Heard(m Member, written, synced uint64, asked time.Duration) Pr
 	return p
 }
 
-// Miss records that a member has stopped responding.
-func (p Primary) Miss(m Member) Primary {
+// MarkUnresponsive records that a member has stopped responding.
+func (p Primary) MarkUnresponsive(m Member) Primary {
 	p.Peers = slices.Clone(p.Peers)
-	if i := p.peer(m); i >= 0 {
+	if i := p.peerIndex(m); i >= 0 {
 		p.Peers[i].Silent = true
 	} else {
 		p.Peers = append(p.Peers, Peer{Member: m, Silent: true})
@@ -130,17 +130,17 @@ func (p Primary) Miss(m Member) Primary {
 	return p
 }
 
-// Learn installs a newer configuration of the group, if it has the same epoch, and ignores any other. Requests to
+// UpdateRecord installs a newer configuration of the group, if it has the same epoch, and ignores any other. Requests to
 // change the in-sync set use compare-and-set on the revision, so no earlier request can be committed any more. The
 // primary therefore stops waiting for replicas whose addition was pending and that r doesn't list as in sync.
-func (p Primary) Learn(r Record) Primary {
+func (p Primary) UpdateRecord(r Record) Primary {
 	if r.Epoch != p.Epoch || r.Revision <= p.Known.Revision {
 		return p
 	}
 	p.Known, p.Asked = r, nil
 	kept := make([]Peer, 0, len(p.Peers))
 	for _, peer := range p.Peers {
-		if !r.Marked(peer.Member) || slices.Contains(r.InSync, peer.Member) {
+		if !r.IsStale(peer.Member) || slices.Contains(r.InSync, peer.Member) {
 			kept = append(kept, peer)
 		}
 	}
@@ -148,7 +148,7 @@ func (p Primary) Learn(r Record) Primary {
 	return p
 }
 
-func (p *Primary) peer(m Member) int {
+func (p *Primary) peerIndex(m Member) int {
 	return slices.IndexFunc(p.Peers, func(peer Peer) bool { return peer.Member == m })
 }
 
@@ -156,7 +156,7 @@ func (p *Primary) peer(m Member) int {
 // member that has not been heard from is passed with zero progress.
 func (p *Primary) eachAwaited(f func(Peer)) {
 	call := func(m Member) {
-		if i := p.peer(m); i >= 0 {
+		if i := p.peerIndex(m); i >= 0 {
 			f(p.Peers[i])
 		} else {
 			f(Peer{Member: m})

@@ -12,7 +12,7 @@ func leading(t *testing.T) Primary {
 	if !ok {
 		t.Fatal("a may not lead")
 	}
-	return p.Wrote(10, 8).Heard(b, 10, 9, time.Second)
+	return p.RecordLocalWrite(10, 8).RecordAck(b, 10, 9, time.Second)
 }
 
 func TestCommits(t *testing.T) {
@@ -31,60 +31,60 @@ func TestCommits(t *testing.T) {
 
 func TestGuaranteedWrites(t *testing.T) {
 	p := leading(t)
-	if p.Acknowledges(1, false, 0) {
+	if p.MayAcknowledge(1, false, 0) {
 		t.Error("acknowledged without c")
 	}
-	p = p.Heard(c, 7, 6, time.Second)
-	if !p.Acknowledges(7, false, 0) || p.Acknowledges(8, false, 0) {
+	p = p.RecordAck(c, 7, 6, time.Second)
+	if !p.MayAcknowledge(7, false, 0) || p.MayAcknowledge(8, false, 0) {
 		t.Error("`replicated` isn't what all have written")
 	}
-	if !p.Acknowledges(6, true, 0) || p.Acknowledges(7, true, 0) {
+	if !p.MayAcknowledge(6, true, 0) || p.MayAcknowledge(7, true, 0) {
 		t.Error("`durable` isn't what all have fsynced")
 	}
-	if late := p.Heard(c, 3, 3, 0); !late.Acknowledges(7, false, 0) {
+	if late := p.RecordAck(c, 3, 3, 0); !late.MayAcknowledge(7, false, 0) {
 		t.Error("a late answer takes back what a member has")
 	}
-	if !p.Miss(c).Takes() || p.Miss(c).Miss(b).Takes() {
+	if !p.MarkUnresponsive(c).HasWriteQuorum() || p.MarkUnresponsive(c).MarkUnresponsive(b).HasWriteQuorum() {
 		t.Error("writes aren't refused as soon as fewer than min_insync answer, or are before")
 	}
 }
 
 func TestSilentMember(t *testing.T) {
-	p := leading(t).Heard(c, 7, 6, time.Second)
-	if _, _, ask := p.Next(); ask {
+	p := leading(t).RecordAck(c, 7, 6, time.Second)
+	if _, _, ask := p.NextChange(); ask {
 		t.Error("all are there, and the primary asks for a change")
 	}
-	next, change, ask := p.Miss(c).Next()
+	next, change, ask := p.MarkUnresponsive(c).NextChange()
 	if !ask || change.Kind != Remove || change.Revision != 8 || change.Member != c {
 		t.Errorf("asks for %v", change)
 	}
-	if next.Acknowledges(10, false, 0) {
+	if next.MayAcknowledge(10, false, 0) {
 		t.Error("doesn't wait for c any more, whose removal isn't committed")
 	}
 	r, err := trio().Apply(change, 9)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if next = next.Learn(r); !next.Acknowledges(10, false, 0) {
+	if next = next.UpdateRecord(r); !next.MayAcknowledge(10, false, 0) {
 		t.Error("waits for c, whose removal is known")
 	}
 }
 
 func TestLease(t *testing.T) {
 	p := leading(t)
-	if p.Answers(time.Second) {
+	if p.HoldsLease(time.Second) {
 		t.Error("answers without c")
 	}
-	p = p.Heard(c, 7, 6, 2*time.Second)
-	if !p.Answers(3*time.Second) || p.Answers(3250*time.Millisecond) {
+	p = p.RecordAck(c, 7, 6, 2*time.Second)
+	if !p.HoldsLease(3*time.Second) || p.HoldsLease(3250*time.Millisecond) {
 		t.Error("the members' lease isn't three quarters of failover_after from the first question on")
 	}
-	if !p.Lease(2 * time.Second).Answers(4 * time.Second) {
+	if !p.RenewLease(2 * time.Second).HoldsLease(4 * time.Second) {
 		t.Error("the metadata service's lease doesn't count")
 	}
 	alone := trio()
 	alone.InSync, alone.MinInSync = []Member{a}, 1
-	if p, _ := Begin(a, alone, Log{}, 0, Vote{}, Note{}, Given{}); !p.Answers(time.Hour) {
+	if p, _ := Begin(a, alone, Log{}, 0, Vote{}, Note{}, Given{}); !p.HoldsLease(time.Hour) {
 		t.Error("a group of one stops")
 	}
 }
@@ -101,7 +101,7 @@ func TestOpensAfterAPowerCut(t *testing.T) {
 	for _, settled := range []bool{true, false} {
 		note := Note{Self: a, Epoch: 5, Settled: settled}
 		p, ok := Begin(a2, r, logOf(4, EpochStart{5, 1}), 4, Vote{}, note, Began(time.Minute))
-		if !ok || p.Answers(time.Minute) != settled || !p.Answers(time.Minute+r.FailoverAfter) {
+		if !ok || p.HoldsLease(time.Minute) != settled || !p.HoldsLease(time.Minute+r.FailoverAfter) {
 			t.Errorf("had answered before the power cut: %v; opens at %v", settled, p.Opens)
 		}
 	}
@@ -110,12 +110,12 @@ func TestOpensAfterAPowerCut(t *testing.T) {
 // BenchmarkAcknowledge measures the primary's work for each acknowledgement from a member.
 func BenchmarkAcknowledge(b *testing.B) {
 	p, _ := Begin(a, trio(), Log{History: "h"}, 0, Vote{}, Note{}, Given{})
-	p = p.Heard(c, 1, 1, 1)
+	p = p.RecordAck(c, 1, 1, 1)
 	at := uint64(1)
 	for b.Loop() {
 		at++
-		p = p.Wrote(at, at).Heard(member("b", "1"), at, at, 1)
-		if p.Acknowledges(at, false, 1) {
+		p = p.RecordLocalWrite(at, at).RecordAck(member("b", "1"), at, at, 1)
+		if p.MayAcknowledge(at, false, 1) {
 			b.Fatal("acknowledged without c")
 		}
 	}

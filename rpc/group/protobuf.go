@@ -11,8 +11,8 @@ func MemberOf(m *atollpb.Member) Member {
 	return Member{Node: m.GetNode(), Incarnation: m.GetIncarnation(), Boot: m.GetBoot()}
 }
 
-// Message converts the member to its protobuf message. The zero Member gives nil.
-func (m Member) Message() *atollpb.Member {
+// Proto converts the member to its protobuf message. The zero Member gives nil.
+func (m Member) Proto() *atollpb.Member {
 	if m == (Member{}) {
 		return nil
 	}
@@ -59,24 +59,24 @@ func RecordOf(g *atollpb.Group) (r Record, ok bool) {
 	return r, true
 }
 
-// Put writes r into the protobuf message g, which no other goroutine may be using. It also fills in the legacy fields
+// WriteProto writes r into the protobuf message g, which no other goroutine may be using. It also fills in the legacy fields
 // of g, which releases without automatic failover read.
-func (r Record) Put(g *atollpb.Group) {
+func (r Record) WriteProto(g *atollpb.Group) {
 	m := &atollpb.GroupRecord{
-		Revision: r.Revision, Primary: r.Primary.Message(), MinInsync: uint32(r.MinInSync), MinInsyncSet: r.MinSet,
+		Revision: r.Revision, Primary: r.Primary.Proto(), MinInsync: uint32(r.MinInSync), MinInsyncSet: r.MinSet,
 		FailoverAfterMs: r.FailoverAfter.Milliseconds(), Failover: atollpb.Failover(r.Failover),
 	}
 	if r.Before.Epoch != 0 {
-		m.Before = &atollpb.GroupTerm{Epoch: r.Before.Epoch, Primary: r.Before.Primary.Message(), Ended: r.Before.Ended, Opened: r.Before.Opened}
+		m.Before = &atollpb.GroupTerm{Epoch: r.Before.Epoch, Primary: r.Before.Primary.Proto(), Ended: r.Before.Ended, Opened: r.Before.Opened}
 	}
 	g.Record, g.HistoryId, g.Epoch, g.Epochs = m, r.History, r.Epoch, StartMessages(r.Epochs)
 	g.Primary, g.PrimaryIncarnation, g.Replicas, g.InSync = r.Primary.Node, r.Primary.Incarnation, nil, nil
 	for _, in := range r.InSync {
-		m.InSync = append(m.InSync, in.Message())
+		m.InSync = append(m.InSync, in.Proto())
 		g.InSync = append(g.InSync, in.Node)
 	}
 	for _, n := range r.Nodes {
-		m.Nodes = append(m.Nodes, &atollpb.GroupNode{Member: n.Message(), Draining: n.Draining, Follows: n.Follows})
+		m.Nodes = append(m.Nodes, &atollpb.GroupNode{Member: n.Proto(), Draining: n.Draining, Follows: n.Follows})
 		if n.Node != r.Primary.Node {
 			g.Replicas = append(g.Replicas, n.Node)
 		}

@@ -16,7 +16,7 @@ func TestRecordOnTheWire(t *testing.T) {
 	if _, ok := RecordOf(g); ok {
 		t.Error("a group without a record has one")
 	}
-	r.Put(g)
+	r.WriteProto(g)
 	if got, ok := RecordOf(g); !ok || !reflect.DeepEqual(got, r) {
 		t.Errorf("got  %+v\nwant %+v", got, r)
 	}

@@ -20,18 +20,18 @@ type Promise struct {
 	Opened bool // The member was the primary of that epoch, and had started serving.
 }
 
-// End returns a vote that rejects the given epoch and all earlier ones. A primary that ends its own epoch stops serving
+// Fence returns a vote that rejects the given epoch and all earlier ones. A primary that ends its own epoch stops serving
 // and acknowledging, but still sends its existing log to the replicas.
-func (v Vote) End(epoch uint64) Vote {
+func (v Vote) Fence(epoch uint64) Vote {
 	v.Promised = max(v.Promised, epoch+1)
 	return v
 }
 
-// Obeys reports whether the member accepts entries and lease requests from the primary of an epoch. On a primary, it
+// AcceptsEpoch reports whether the member accepts entries and lease requests from the primary of an epoch. On a primary, it
 // reports whether the node may still lead that epoch.
-func (v Vote) Obeys(epoch uint64) bool { return epoch >= v.Promised }
+func (v Vote) AcceptsEpoch(epoch uint64) bool { return epoch >= v.Promised }
 
-// Follow returns the vote of a member that follows source in an epoch. The caller must have checked Obeys.
+// Follow returns the vote of a member that follows source in an epoch. The caller must have checked AcceptsEpoch.
 func (v Vote) Follow(epoch uint64, source Member) Vote {
 	return Vote{Promised: epoch, Followed: epoch, Source: source}
 }

@@ -27,7 +27,7 @@ func (w *World) stepMetadata(s Step) bool {
 	case end:
 		planned := s.n == 1 && w.operations < w.Operations
 		promised := slices.ContainsFunc(w.watch.Promises, func(p group.Promise) bool { return p.Member == w.nodes[s.a].Member })
-		if w.done() || promised || !w.nodes[s.a].up || w.inSet(ids[s.a]).Node == "" || !planned && !w.watch.Due(w.record, w.refused(), w.clock) {
+		if w.done() || promised || !w.nodes[s.a].up || w.inSet(ids[s.a]).Node == "" || !planned && !w.watch.FailoverDue(w.record, w.refused(), w.clock) {
 			return false
 		}
 		if planned {
@@ -38,13 +38,13 @@ func (w *World) stepMetadata(s Step) bool {
 		if w.done() || w.nodes[s.a].up || w.watch.Gone && int(s.a) == w.primary() {
 			return false
 		}
-		w.watch = w.watch.Lost(w.record, ids[s.a])
+		w.watch = w.watch.MarkGone(w.record, ids[s.a])
 	case choose, switchover:
 		target := ""
 		if s.op == switchover {
 			target = ids[s.a]
 		}
-		next, c, ok := w.watch.Choose(w.record, target, w.clock)
+		next, c, ok := w.watch.ChoosePrimary(w.record, target, w.clock)
 		if !ok || w.done() || slices.ContainsFunc(w.pending, func(d group.Change) bool { return d.Kind == group.Lead && d.Revision == c.Revision }) {
 			return false
 		}
@@ -59,7 +59,7 @@ func (w *World) stepMetadata(s Step) bool {
 		// A proposal of the previous Raft leader is either committed before the new leader reads the state, or never
 		// committed. So drop the pending ones.
 		w.pending = slices.DeleteFunc(slices.Clone(w.pending), func(c group.Change) bool { return c.Kind == group.Lead })
-		w.watch = w.record.Watch(w.clock)
+		w.watch = w.record.NewWatch(w.clock)
 	default:
 		return w.stepOperator(s)
 	}
@@ -77,7 +77,7 @@ func (w *World) stepOperator(s Step) bool {
 	case s.op == takeOut && !last:
 		next, err = w.record.Apply(group.Change{Kind: group.Remove, Revision: w.record.Revision, Member: w.inSet(ids[s.a]), Operator: true}, w.revision+1)
 	case s.op == forget && !last:
-		next, err = w.record.Forget(ids[s.a], w.revision+1)
+		next, err = w.record.RemoveNode(ids[s.a], w.revision+1)
 	}
 	if err != nil || next.Revision == w.record.Revision {
 		return false
@@ -104,7 +104,7 @@ func (w *World) primary() int { return slices.Index(ids[:], w.record.Primary.Nod
 // refused reports whether a running node has fenced off the current epoch.
 func (w *World) refused() bool {
 	for i := range w.nodes {
-		if n := &w.nodes[i]; n.up && !n.vote.Obeys(w.record.Epoch) {
+		if n := &w.nodes[i]; n.up && !n.vote.AcceptsEpoch(w.record.Epoch) {
 			return true
 		}
 	}
@@ -157,7 +157,7 @@ func (w *World) stepFault(s Step) bool {
 		w.applyRecord(n) // The node starts from its stored copy of the record.
 		w.register(int(s.a))
 	case register:
-		if !n.up || n.paused || !w.record.Marked(n.Member) {
+		if !n.up || n.paused || !w.record.IsStale(n.Member) {
 			return false
 		}
 		w.register(int(s.a))
@@ -183,7 +183,7 @@ func (w *World) survivesWipe(gone int) bool {
 		if w.nodes[i].Incarnation != m.Incarnation {
 			return false
 		}
-		safe = safe || i != gone && w.nodes[i].Member == m && !w.record.Marked(m) && w.nodes[i].synced >= last
+		safe = safe || i != gone && w.nodes[i].Member == m && !w.record.IsStale(m) && w.nodes[i].synced >= last
 	}
 	return safe
 }

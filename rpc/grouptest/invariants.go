@@ -47,7 +47,7 @@ func (w *World) Check() string {
 			continue
 		}
 		w.reply(n)
-		if w.FailoverAfter == 0 || !n.lead.Answers(n.clock) {
+		if w.FailoverAfter == 0 || !n.lead.HoldsLease(n.clock) {
 			continue
 		}
 		if answering >= 0 {
@@ -72,11 +72,11 @@ func (w *World) Check() string {
 // reply simulates a primary sending every reply that it is allowed to send.
 func (w *World) reply(n *node) {
 	for i, e := range n.log {
-		if e.kind != replicated && e.kind != durable || e.kind == replicated && e.epoch < w.since || !n.lead.Keeps(uint64(i+1), e.kind == durable) {
+		if e.kind != replicated && e.kind != durable || e.kind == replicated && e.epoch < w.since || !n.lead.IsCommitted(uint64(i+1), e.kind == durable) {
 			continue
 		}
 		w.require(i, e, n)
-		if e.epoch != n.lead.Epoch || w.required[i].acknowledged || !n.lead.Acknowledges(uint64(i+1), e.kind == durable, n.clock) {
+		if e.epoch != n.lead.Epoch || w.required[i].acknowledged || !n.lead.MayAcknowledge(uint64(i+1), e.kind == durable, n.clock) {
 			continue
 		}
 		w.required = slices.Clone(w.required)
@@ -125,7 +125,7 @@ func (w *World) elected(c group.Change) {
 	// If the in-sync set fell below min_insync without an operator or a disk loss, the protocol is at fault. No loss of
 	// entries is tolerated then.
 	alone := len(w.record.InSync) < w.record.MinInSync && w.operations+w.wiped == 0
-	if !w.record.AllMarked() || alone {
+	if !w.record.AllStale() || alone {
 		return
 	}
 	w.since = w.revision + 1 // A delayed message from an earlier epoch may still expose a lost entry.

@@ -73,19 +73,19 @@ func (w *World) deliver(m message) bool {
 		w.follow(m)
 	case ack:
 		if n.leads() && n.lead.Epoch == m.epoch {
-			p := n.lead.Heard(m.member, m.written, m.synced, m.asked)
+			p := n.lead.RecordAck(m.member, m.written, m.synced, m.asked)
 			n.lead = &p
 		}
 	case lease:
 		if n.leads() && n.lead.Epoch == m.epoch && m.member == n.Member {
-			p := n.lead.Lease(m.asked)
+			p := n.lead.RenewLease(m.asked)
 			n.lead = &p
 		}
 	case askEnd:
-		n.vote, n.synced = n.vote.End(m.epoch), len(n.log)
+		n.vote, n.synced = n.vote.Fence(m.epoch), len(n.log)
 		n.wrote()
 		w.send(message{kind: promise, from: m.to, to: m.from, promise: group.Promise{
-			Member: n.Member, Epoch: m.epoch, Log: n.summary(), Opened: n.lead != nil && n.lead.Epoch == m.epoch && n.lead.Settle(n.clock).Settled,
+			Member: n.Member, Epoch: m.epoch, Log: n.summary(), Opened: n.lead != nil && n.lead.Epoch == m.epoch && n.lead.NoteEarlierLeasesExpired(n.clock).Settled,
 		}})
 	}
 	return true
@@ -95,12 +95,12 @@ func (w *World) deliver(m message) bool {
 func (w *World) serve(m message) {
 	switch m.kind {
 	case askLease:
-		next, ok := w.watch.Confirm(w.record, m.epoch, w.clock)
+		next, ok := w.watch.GrantLease(w.record, m.epoch, w.clock)
 		if w.watch = next; ok {
 			w.send(message{kind: lease, from: m.to, to: m.from, epoch: m.epoch, member: m.member, asked: m.asked})
 		}
 	case promise:
-		w.watch = w.watch.Heard(m.promise)
+		w.watch = w.watch.RecordPromise(m.promise)
 	case askToJoin:
 		n := &w.nodes[m.from]
 		if m.member == n.Member { // Ignore requests from an earlier boot or disk of the node.
@@ -113,7 +113,7 @@ func (w *World) serve(m message) {
 // acknowledges them.
 func (w *World) follow(m message) {
 	n := &w.nodes[m.to]
-	if !n.vote.Obeys(m.epoch) || n.lead != nil && n.lead.Epoch >= m.epoch {
+	if !n.vote.AcceptsEpoch(m.epoch) || n.lead != nil && n.lead.Epoch >= m.epoch {
 		return
 	}
 	if n.vote.Followed != m.epoch {
@@ -126,7 +126,7 @@ func (w *World) follow(m message) {
 	for i, e := range n.log[:applied] {
 		w.require(i, e, n)
 	}
-	n.given = n.given.Give(m.epoch, n.clock)
+	n.given = n.given.RecordLease(m.epoch, n.clock)
 	if !m.unheard {
 		w.send(w.acknowledge(m.to, m.from, m.asked))
 	}

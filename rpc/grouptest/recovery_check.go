@@ -52,8 +52,8 @@ func (w *World) recover(gone int) string {
 	}
 	w.Do(Step{op: ask, a: uint8(w.primary())})
 	due := w.refused()
-	if w.FailoverAfter > 0 { // Without leases, Watch.Due would always treat the primary as unresponsive.
-		due = w.watch.Due(w.record, due, w.clock)
+	if w.FailoverAfter > 0 { // Without leases, Watch.FailoverDue would always treat the primary as unresponsive.
+		due = w.watch.FailoverDue(w.record, due, w.clock)
 	}
 	if p := &w.nodes[w.primary()]; due || !p.leads() || p.lead.Epoch != w.record.Epoch {
 		w.replace()
@@ -122,13 +122,13 @@ func (w *World) checkRecovered(at, gone int) string {
 			return "guaranteed writes are refused"
 		}
 		w.replicate(at, gone)
-		if !p.lead.Acknowledges(uint64(len(p.log)), true, p.clock) {
+		if !p.lead.MayAcknowledge(uint64(len(p.log)), true, p.clock) {
 			return "a guaranteed write isn't acknowledged"
 		}
-	} else if dead := &w.nodes[gone]; w.record.Before.Primary == dead.Member && !p.lead.Keeps(uint64(p.inherited), true) {
+	} else if dead := &w.nodes[gone]; w.record.Before.Primary == dead.Member && !p.lead.IsCommitted(uint64(p.inherited), true) {
 		return "what the dead primary has left can't be read"
 	}
-	if w.FailoverAfter > 0 && !p.lead.Answers(p.clock) {
+	if w.FailoverAfter > 0 && !p.lead.HoldsLease(p.clock) {
 		return "the primary has no lease"
 	}
 	for i := range w.nodes {
@@ -144,6 +144,6 @@ func (w *World) checkRecovered(at, gone int) string {
 func (w *World) Whole(gone int) bool {
 	return slices.ContainsFunc(w.record.InSync, func(m group.Member) bool {
 		i := slices.Index(ids[:], m.Node)
-		return i != gone && !w.record.Marked(m) && w.nodes[i].Member == m
+		return i != gone && !w.record.IsStale(m) && w.nodes[i].Member == m
 	})
 }

@@ -194,7 +194,7 @@ func (w *World) String() string {
 	fmt.Fprintf(&b, "r%d e%d %s of", w.record.Revision, w.record.Epoch, w.record.Primary.Node)
 	for _, m := range w.record.InSync {
 		b.WriteString(" " + m.Node)
-		if w.record.Marked(m) {
+		if w.record.IsStale(m) {
 			b.WriteByte('?')
 		}
 	}

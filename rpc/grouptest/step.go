@@ -135,7 +135,7 @@ func (w *World) stepNode(s Step, n *node) bool {
 	switch s.op {
 	case write:
 		k := durability(s.n)
-		if len(n.log) >= w.Entries || n.clock < n.lead.Opens || k != async && !n.lead.Takes() {
+		if len(n.log) >= w.Entries || n.clock < n.lead.Opens || k != async && !n.lead.HasWriteQuorum() {
 			return false
 		}
 		n.append(entry{n.lead.Epoch, n.boot, k})
@@ -157,17 +157,17 @@ func (w *World) miss(n *node, id string) bool {
 	p := *n.lead
 	for _, peer := range n.lead.Peers {
 		if peer.Member.Node == id {
-			p = p.Miss(peer.Member)
+			p = p.MarkUnresponsive(peer.Member)
 		}
 	}
 	for _, m := range n.lead.Known.InSync {
 		if m.Node == id {
-			p = p.Miss(m)
+			p = p.MarkUnresponsive(m)
 		}
 	}
 	for _, a := range n.lead.Asked {
 		if a.Member.Node == id {
-			p = p.Miss(a.Member)
+			p = p.MarkUnresponsive(a.Member)
 		}
 	}
 	n.lead = &p
@@ -203,8 +203,8 @@ func (w *World) learn(i int) bool {
 func (w *World) applyRecord(n *node) {
 	r := *n.view
 	if n.lead != nil && n.lead.Epoch == r.Epoch {
-		p := n.lead.Learn(r)
-		n.lead, n.note = &p, p.Note()
+		p := n.lead.UpdateRecord(r)
+		n.lead, n.note = &p, p.PersistentState()
 		return
 	}
 	p, ok := group.Begin(n.Member, r, n.summary(), uint64(n.synced), n.vote, n.note, n.given)
@@ -214,7 +214,7 @@ func (w *World) applyRecord(n *node) {
 		}
 		return
 	}
-	n.lead, n.note, n.rows = &p, p.Note(), len(n.log)
+	n.lead, n.note, n.rows = &p, p.PersistentState(), len(n.log)
 	if n.vote.Followed != r.Epoch {
 		w.begin(n)
 	}
@@ -249,7 +249,7 @@ func (w *World) ship(s Step) bool {
 
 // commitIndex returns the commit index that a primary sends to its replicas.
 func (w *World) commitIndex(n *node) uint64 {
-	written, synced := n.lead.Held()
+	written, synced := n.lead.ReplicatedIndexes()
 	first := uint64(0)
 	for i := int(synced); i < len(n.log) && first == 0; i++ {
 		if n.log[i].kind == durable {
@@ -261,9 +261,9 @@ func (w *World) commitIndex(n *node) uint64 {
 
 // decide makes a primary request its next change of the group's record, if there is one.
 func (w *World) decide(n *node) bool {
-	p, c, ok := n.lead.Settle(n.clock).Next()
+	p, c, ok := n.lead.NoteEarlierLeasesExpired(n.clock).NextChange()
 	changed := !slices.Equal(p.Asked, n.lead.Asked) || w.FailoverAfter > 0 && p.Settled != n.lead.Settled
-	n.lead, n.note = &p, p.Note()
+	n.lead, n.note = &p, p.PersistentState()
 	if !ok || slices.ContainsFunc(w.pending, func(d group.Change) bool { return d.Kind == c.Kind && d.Revision == c.Revision && d.Member == c.Member }) {
 		return changed
 	}

@@ -112,7 +112,7 @@ func New(s *Setup) *World {
 	}
 	members := r.InSync
 	r.InSync, r.Primary = members[:s.Nodes-s.Outside], members[0]
-	w.record, w.watch = r, r.Watch(w.clock)
+	w.record, w.watch = r, r.NewWatch(w.clock)
 	for i := range w.nodes {
 		w.nodes[i] = node{
 			Member: members[i], boot: 1, up: true, clock: 1, view: &r,
@@ -144,7 +144,7 @@ func (w *World) copy(from *World) {
 // commit makes r the group's current record.
 func (w *World) commit(r group.Record) {
 	if r.Epoch != w.record.Epoch {
-		w.watch = r.Watch(w.clock)
+		w.watch = r.NewWatch(w.clock)
 	}
 	w.record = r
 	w.revision = max(w.revision, r.Revision)
@@ -170,7 +170,7 @@ func summary(log []entry) group.Log {
 
 // leads reports whether the node acts as a primary.
 func (n *node) leads() bool {
-	return n.up && n.lead != nil && n.vote.Obeys(n.lead.Epoch)
+	return n.up && n.lead != nil && n.vote.AcceptsEpoch(n.lead.Epoch)
 }
 
 // append adds entries to a copy of the log.
@@ -179,7 +179,7 @@ func (n *node) append(e ...entry) { n.log = append(slices.Clip(n.log), e...) }
 // wrote passes the log's written and synced length to the node's leader state, if it has one.
 func (n *node) wrote() {
 	if n.lead != nil {
-		p := n.lead.Wrote(uint64(len(n.log)), uint64(n.synced))
+		p := n.lead.RecordLocalWrite(uint64(len(n.log)), uint64(n.synced))
 		n.lead = &p
 	}
 }

@@ -39,10 +39,10 @@ type Guard struct {
 // NewGuard returns a guard that has seen no failure.
 func NewGuard() *Guard { return &Guard{seed: maphash.MakeSeed()} }
 
-// Failed records a failed authentication as the user name from the address remote. If wait is not 0, the caller must
-// delay the reply that long and then call Waited. If cut is true, the caller must then close the connection. When too
+// RecordFailure records a failed authentication as the user name from the address remote. If wait is not 0, the caller must
+// delay the reply that long and then call EndDelay. If cut is true, the caller must then close the connection. When too
 // many connections are already delayed, wait is 0 and cut is true: the caller closes the connection without a reply.
-func (g *Guard) Failed(remote, name string, now time.Time) (wait time.Duration, cut bool) {
+func (g *Guard) RecordFailure(remote, name string, now time.Time) (wait time.Duration, cut bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	source := g.slot(Source(remote))
@@ -63,8 +63,8 @@ func (g *Guard) Failed(remote, name string, now time.Time) (wait time.Duration, 
 	return wait, cut
 }
 
-// Waited reports the end of a delay that Failed returned for the address remote.
-func (g *Guard) Waited(remote string) {
+// EndDelay reports the end of a delay that RecordFailure returned for the address remote.
+func (g *Guard) EndDelay(remote string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.waiting--

@@ -10,7 +10,7 @@ func TestGuardDelaysASourceAfterItsFreeFailures(t *testing.T) {
 	g, now := NewGuard(), time.Unix(1_000_000, 0)
 	fail := func(remote, name string) (time.Duration, bool) {
 		t.Helper()
-		return g.Failed(remote, name, now)
+		return g.RecordFailure(remote, name, now)
 	}
 	for i := range failuresFree {
 		if wait, cut := fail(fmt.Sprintf("192.0.2.1:%d", 1000+i), ""); wait != 0 || cut {
@@ -38,7 +38,7 @@ func TestGuardDelaysASourceAfterItsFreeFailures(t *testing.T) {
 		t.Errorf("another source: %v, %v", wait, cut)
 	}
 	now = now.Add(failureEvery)
-	g.Waited("192.0.2.1:8")
+	g.EndDelay("192.0.2.1:8")
 	if wait, cut := fail("192.0.2.1:9", ""); wait != failureWaitMax || cut {
 		t.Errorf("one was forgiven: %v, %v", wait, cut)
 	}
@@ -53,7 +53,7 @@ func TestGuardDelaysAName(t *testing.T) {
 	source := 0
 	fail := func(name string) (time.Duration, bool) {
 		source++
-		return g.Failed(fmt.Sprintf("[2001:db8:%x::1]:1", source), name, now)
+		return g.RecordFailure(fmt.Sprintf("[2001:db8:%x::1]:1", source), name, now)
 	}
 	for range failuresFree {
 		fail("acme")
@@ -63,7 +63,7 @@ func TestGuardDelaysAName(t *testing.T) {
 		if wait == 0 || wait > failureWaitMax || cut {
 			t.Fatalf("a guess at acme's: %v, %v", wait, cut)
 		}
-		g.Waited(fmt.Sprintf("[2001:db8:%x::1]:1", source))
+		g.EndDelay(fmt.Sprintf("[2001:db8:%x::1]:1", source))
 	}
 	for _, name := range []string{"", "default"} { // These names apply to every namespace, so they are not limited.
 		for range 2 * failuresFree {
@@ -78,7 +78,7 @@ func TestGuardBoundsTheWaiting(t *testing.T) {
 	g, now := NewGuard(), time.Unix(1_000_000, 0)
 	waiting := 0
 	for i := 0; waiting < failuresWaiting; i++ {
-		wait, cut := g.Failed(fmt.Sprintf("[2001:db8:0:%x::1]:1", i), "acme", now)
+		wait, cut := g.RecordFailure(fmt.Sprintf("[2001:db8:0:%x::1]:1", i), "acme", now)
 		if cut {
 			t.Fatalf("cut with %d waiting", waiting)
 		}
@@ -86,11 +86,11 @@ func TestGuardBoundsTheWaiting(t *testing.T) {
 			waiting++
 		}
 	}
-	if wait, cut := g.Failed("192.0.2.1:1", "acme", now); wait != 0 || !cut {
+	if wait, cut := g.RecordFailure("192.0.2.1:1", "acme", now); wait != 0 || !cut {
 		t.Errorf("one more than may wait: %v, %v", wait, cut)
 	}
-	g.Waited("[2001:db8:0:64::1]:1")
-	if wait, cut := g.Failed("192.0.2.1:1", "acme", now); wait == 0 || cut {
+	g.EndDelay("[2001:db8:0:64::1]:1")
+	if wait, cut := g.RecordFailure("192.0.2.1:1", "acme", now); wait == 0 || cut {
 		t.Errorf("one less is waiting: %v, %v", wait, cut)
 	}
 }

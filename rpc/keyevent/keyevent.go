@@ -69,17 +69,17 @@ func (c Classes) String() string {
 	return b.String()
 }
 
-// Told returns c if c enables any notification, and 0 otherwise. A notification needs both a channel type (Keyspace or
+// Effective returns c if c enables any notification, and 0 otherwise. A notification needs both a channel type (Keyspace or
 // Keyevent) and an event class.
-func (c Classes) Told() Classes {
+func (c Classes) Effective() Classes {
 	if c&ways == 0 || c&^ways == 0 {
 		return 0
 	}
 	return c
 }
 
-// Tells reports whether the named event belongs to one of the classes in c.
-func (c Classes) Tells(event string) bool { return c&classOf(event) != 0 }
+// Includes reports whether the named event belongs to one of the classes in c.
+func (c Classes) Includes(event string) bool { return c&classOf(event) != 0 }
 
 // classOf returns the class of an event, or 0 for an unknown event name.
 func classOf(event string) Classes {

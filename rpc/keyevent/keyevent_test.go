@@ -23,7 +23,7 @@ func TestClasses(t *testing.T) {
 
 func TestNothingIsToldWithoutAWay(t *testing.T) {
 	for text, told := range map[string]bool{"": false, "KE": false, "A": false, "xmn": false, "Ex": true, "Kn": true, "KEA": true} {
-		if c, err := Parse(text); err != nil || (c.Told() != 0) != told {
+		if c, err := Parse(text); err != nil || (c.Effective() != 0) != told {
 			t.Errorf("%q tells: %t (%v)", text, !told, err)
 		}
 	}
@@ -33,12 +33,12 @@ func TestEventsHaveTheirClass(t *testing.T) {
 	for event, letters := range map[string]string{"del": "g", "set": "$", "sortstore": "l", "spop": "s", "hdel": "h", "geosearchstore": "z", "xtrim": "t", "expired": "x", "keymiss": "m", "new": "n"} {
 		for _, l := range "g$lshzxetdmnKE" {
 			c, err := Parse(string(l))
-			if err != nil || c.Tells(event) != (string(l) == letters) {
-				t.Errorf("%c tells of %s: %t (%v)", l, event, c.Tells(event), err)
+			if err != nil || c.Includes(event) != (string(l) == letters) {
+				t.Errorf("%c tells of %s: %t (%v)", l, event, c.Includes(event), err)
 			}
 		}
 	}
-	if all, _ := Parse("AmnKE"); all.Tells("nosuch") {
+	if all, _ := Parse("AmnKE"); all.Includes("nosuch") {
 		t.Error("what is no event is told")
 	}
 }

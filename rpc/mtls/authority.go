@@ -79,9 +79,9 @@ func ReadAuthority(cert, key []byte) (*Authority, error) {
 	return &Authority{CA: ca, key: ec}, nil
 }
 
-// Follow stores the certificates of a CA rotation, all in DER. endorsement is the certificate in which the previous CA
+// SetRotation stores the certificates of a CA rotation, all in DER. endorsement is the certificate in which the previous CA
 // names this CA as its successor. trusted are the other CAs that are still trusted.
-func (a *Authority) Follow(endorsement []byte, trusted ...[]byte) error {
+func (a *Authority) SetRotation(endorsement []byte, trusted ...[]byte) error {
 	a.endorsement, a.trusted = nil, nil
 	if len(endorsement) > 0 {
 		cert, err := x509.ParseCertificate(endorsement)
@@ -121,8 +121,8 @@ func credential(cert []byte, ca, endorsement *x509.Certificate, trusted []*x509.
 	return c
 }
 
-// Succeeds reports whether ca is the certificate of this CA, or of an earlier CA that this CA replaces.
-func (a *Authority) Succeeds(ca []byte) bool {
+// IsOrReplaces reports whether ca is the certificate of this CA, or of an earlier CA that this CA replaces.
+func (a *Authority) IsOrReplaces(ca []byte) bool {
 	return bytes.Equal(a.CA.Raw, ca) || slices.Contains(formerOf(a.endorsement), sha256.Sum256(ca))
 }
 

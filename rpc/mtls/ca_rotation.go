@@ -122,7 +122,7 @@ func (m *material) checkReplaced(certs []*x509.Certificate, now time.Time, unkno
 	next, by := endorsedAmong(certs, m.trusted, m.peer.ClusterID, now)
 	if next == nil {
 		for _, cert := range certs[1:] {
-			if m.replaced(sha256.Sum256(cert.Raw)) {
+			if m.isPredecessor(sha256.Sum256(cert.Raw)) {
 				return Peer{}, fmt.Errorf("%w any more: its certificate was signed by an authority that the cluster has replaced", ErrForeign)
 			}
 		}
@@ -141,21 +141,21 @@ func presents(certs []*x509.Certificate, ca *x509.Certificate) bool {
 	return slices.ContainsFunc(certs[1:], ca.Equal)
 }
 
-// replaced reports whether the given CA is a predecessor of this process's CA, even if both are still trusted.
-func (m *material) replaced(authority [sha256.Size]byte) bool {
+// isPredecessor reports whether the given CA is a predecessor of this process's CA, even if both are still trusted.
+func (m *material) isPredecessor(authority [sha256.Size]byte) bool {
 	return slices.Contains(formerOf(m.endorsement), authority)
 }
 
-// Replaced reports whether a CA, given by the SHA-256 of its certificate, is a predecessor of this process's CA.
-func (i *Identity) Replaced(authority [sha256.Size]byte) bool {
+// IsPredecessorCA reports whether a CA, given by the SHA-256 of its certificate, is a predecessor of this process's CA.
+func (i *Identity) IsPredecessorCA(authority [sha256.Size]byte) bool {
 	m := i.current.Load()
-	return m != nil && m.replaced(authority)
+	return m != nil && m.isPredecessor(authority)
 }
 
-// Trust reduces the trusted CAs to those in authorities, the cluster's list of CA certificates in DER. The list may be
-// older than this process's certificate. So Trust never adds a CA, and does nothing if the list lacks this process's
+// RestrictTrust reduces the trusted CAs to those in authorities, the cluster's list of CA certificates in DER. The list may be
+// older than this process's certificate. So RestrictTrust never adds a CA, and does nothing if the list lacks this process's
 // own CA. Connections to peers that are no longer trusted are closed within CutWait.
-func (i *Identity) Trust(authorities [][]byte) error {
+func (i *Identity) RestrictTrust(authorities [][]byte) error {
 	m := i.current.Load()
 	if m == nil || len(m.trusted) == 1 || !contains(authorities, m.ca.Raw) {
 		return nil

@@ -41,10 +41,10 @@ func (c *cluster) endorses(by *Authority, n *cluster, during bool) *Authority {
 	a := n.authority()
 	endorsement, err := by.Endorse(a.CA, c.id, time.Now())
 	if err == nil {
-		err = a.Follow(endorsement)
+		err = a.SetRotation(endorsement)
 	}
 	if err == nil && during {
-		err = a.Follow(endorsement, by.CA.Raw)
+		err = a.SetRotation(endorsement, by.CA.Raw)
 	}
 	if err != nil {
 		c.t.Fatal(err)
@@ -55,7 +55,7 @@ func (c *cluster) endorses(by *Authority, n *cluster, during bool) *Authority {
 // renew installs in i a new certificate that is issued by a.
 func renew(t *testing.T, i *Identity, a *Authority) {
 	t.Helper()
-	own, _ := i.Own()
+	own, _ := i.OwnName()
 	public, _ := i.PublicKey()
 	made, err := a.Issue(public, own.Name, time.Now())
 	if err == nil {
@@ -128,7 +128,7 @@ func TestReplacement(t *testing.T) {
 			step("both have renewed", n.cert)
 
 			for _, i := range []*Identity{node, host} {
-				if err := i.Trust([][]byte{n.cert}); err != nil {
+				if err := i.RestrictTrust([][]byte{n.cert}); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -141,7 +141,7 @@ func TestReplacement(t *testing.T) {
 				t.Errorf("Raft by an old certificate: %v", err)
 			}
 			again, err := OpenIdentity(host.dir)
-			if err != nil || !again.Replaced(sha256.Sum256(c.cert)) || again.Replaced(sha256.Sum256(n.cert)) || len(again.current.Load().trusted) != 1 {
+			if err != nil || !again.IsPredecessorCA(sha256.Sum256(c.cert)) || again.IsPredecessorCA(sha256.Sum256(n.cert)) || len(again.current.Load().trusted) != 1 {
 				t.Errorf("opened again: %v", err)
 			}
 		})
@@ -264,7 +264,7 @@ func TestEndorsements(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := theirs.Follow(elsewhere, c.cert); err != nil {
+	if err := theirs.SetRotation(elsewhere, c.cert); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := node.check(shown(theirs)); !errors.Is(err, ErrForeign) {
@@ -282,7 +282,7 @@ func TestTrustIsTaken(t *testing.T) {
 	i := c.identity("d1", time.Now(), Data)
 	trusts := func(want int, list ...[]byte) {
 		t.Helper()
-		if err := i.Trust(list); err != nil {
+		if err := i.RestrictTrust(list); err != nil {
 			t.Fatal(err)
 		}
 		if got := len(i.current.Load().trusted); got != want {
@@ -306,7 +306,7 @@ func TestTokensOverAReplacement(t *testing.T) {
 	c := newCluster(t, "c1", now)
 	n, during := c.next(true)
 	after := n.authority()
-	if err := after.Follow(during.endorsement.Raw); err != nil {
+	if err := after.SetRotation(during.endorsement.Raw); err != nil {
 		t.Fatal(err)
 	}
 	for name, tt := range map[string]struct {
@@ -363,14 +363,14 @@ func TestFilesOfAReplacement(t *testing.T) {
 	n, a := c.next(true)
 	i := c.identity("m1", time.Now(), Meta)
 	renew(t, i, a)
-	if err := i.KeepAuthority(a); err != nil {
+	if err := i.StoreAuthority(a); err != nil {
 		t.Fatal(err)
 	}
-	kept, err := i.KeptAuthority()
-	if err != nil || !kept.CA.Equal(a.CA) || !kept.endorsement.Equal(a.endorsement) || len(kept.trusted) != 1 || !kept.Succeeds(c.cert) || !kept.Succeeds(n.cert) {
+	kept, err := i.StoredAuthority()
+	if err != nil || !kept.CA.Equal(a.CA) || !kept.endorsement.Equal(a.endorsement) || len(kept.trusted) != 1 || !kept.IsOrReplaces(c.cert) || !kept.IsOrReplaces(n.cert) {
 		t.Errorf("the authority that was kept: %+v, %v", kept, err)
 	}
-	if c.authority().Succeeds(n.cert) {
+	if c.authority().IsOrReplaces(n.cert) {
 		t.Error("the old one has taken the new one's place")
 	}
 	if found := findings(t, i.dir, "m1"); len(found) != 0 {
@@ -380,7 +380,7 @@ func TestFilesOfAReplacement(t *testing.T) {
 	b := c.endorses(kept, third, false)
 	renew(t, i, b)
 	for _, old := range []*cluster{c, n} {
-		if !i.Replaced(sha256.Sum256(old.cert)) || !b.Succeeds(old.cert) {
+		if !i.IsPredecessorCA(sha256.Sum256(old.cert)) || !b.IsOrReplaces(old.cert) {
 			t.Error("an authority is forgotten")
 		}
 	}

@@ -64,13 +64,13 @@ func (i *Identity) track(conn net.Conn, p Peer) net.Conn {
 	return c
 }
 
-// cut closes the connections whose peer certificate was signed by one of the given CAs.
-func (c *conns) cut(authorities [][sha256.Size]byte) {
-	c.cutPeers(func(p Peer) bool { return slices.Contains(authorities, p.Authority) })
+// closeSignedBy closes the connections whose peer certificate was signed by one of the given CAs.
+func (c *conns) closeSignedBy(authorities [][sha256.Size]byte) {
+	c.closePeers(func(p Peer) bool { return slices.Contains(authorities, p.Authority) })
 }
 
-// cutPeers closes the connections to the peers for which match returns true.
-func (c *conns) cutPeers(match func(Peer) bool) {
+// closePeers closes the connections to the peers for which match returns true.
+func (c *conns) closePeers(match func(Peer) bool) {
 	var gone []*certConn
 	c.mu.Lock()
 	for conn := range c.open {

@@ -76,9 +76,9 @@ func (in Invitation) checkPinned(certs []*x509.Certificate, now time.Time) (Peer
 	return p, err
 }
 
-// pins reports whether the CA in a response is the CA that the join token pins, or a successor that this CA has
+// matchesPinnedCA reports whether the CA in a response is the CA that the join token pins, or a successor that this CA has
 // endorsed.
-func (in Invitation) pins(r *atollpb.EnrollResponse, clusterID string, now time.Time) bool {
+func (in Invitation) matchesPinnedCA(r *atollpb.EnrollResponse, clusterID string, now time.Time) bool {
 	if sha256.Sum256(r.GetCa()) == in.Token.CA {
 		return true
 	}
@@ -103,7 +103,7 @@ func (in Invitation) pins(r *atollpb.EnrollResponse, clusterID string, now time.
 // a metadata node answers or the context ends. It doesn't retry after ErrRefused, ErrForeign, ErrClock or
 // ErrOtherCluster.
 func (i *Identity) Enroll(ctx context.Context, in Invitation, log *slog.Logger) error {
-	request, err := i.Request()
+	request, err := i.CertificateRequest()
 	if err != nil {
 		return err
 	}
@@ -136,7 +136,7 @@ func (i *Identity) Enroll(ctx context.Context, in Invitation, log *slog.Logger) 
 func (i *Identity) enrollOnce(ctx context.Context, in Invitation, r *atollpb.EnrollRequest) error {
 	var errs []error
 	for _, addr := range in.Addrs {
-		response, err := i.ask(ctx, addr, in, r)
+		response, err := i.requestEnrollment(ctx, addr, in, r)
 		if err == nil {
 			return i.accept(in, response)
 		}
@@ -162,13 +162,13 @@ func (i *Identity) accept(in Invitation, response *atollpb.EnrollResponse) error
 	if err != nil {
 		return fmt.Errorf("read the certificate in the response: %w", err)
 	}
-	if !in.pins(response, name.ClusterID, i.now()) {
+	if !in.matchesPinnedCA(response, name.ClusterID, i.now()) {
 		return fmt.Errorf("%w: the response's certificate authority is not the one that the join token pins", ErrForeign)
 	}
 	return i.Install(Credential{response.GetCert(), response.GetCa(), response.GetEndorsement(), response.GetTrusted()})
 }
 
-func (i *Identity) ask(ctx context.Context, addr string, in Invitation, r *atollpb.EnrollRequest) (*atollpb.EnrollResponse, error) {
+func (i *Identity) requestEnrollment(ctx context.Context, addr string, in Invitation, r *atollpb.EnrollRequest) (*atollpb.EnrollResponse, error) {
 	var foreign atomic.Pointer[error]
 	conn, err := rpc.Dial(addr, grpc.WithTransportCredentials(
 		i.pinnedCredentials(in, func(err error) { foreign.Store(&err) })))

@@ -144,7 +144,7 @@ func (i *Identity) reload() (changed bool, err error) {
 	if err != nil {
 		return false, fmt.Errorf("%s: %w", path, err)
 	}
-	i.use(m)
+	i.setCurrent(m)
 	return true, nil
 }
 
@@ -172,7 +172,7 @@ func (i *Identity) install(c Credential) error {
 	if err := atomicfile.Write(filepath.Join(i.dir, certFile), data); err != nil {
 		return fmt.Errorf("write the node's certificate: %w", err)
 	}
-	i.use(m)
+	i.setCurrent(m)
 	return nil
 }
 
@@ -183,8 +183,8 @@ func appendCerts(data []byte, certs ...[]byte) []byte {
 	return data
 }
 
-// use makes m the current certificate. Connections to peers whose CA is no longer trusted are closed after CutWait.
-func (i *Identity) use(m *material) {
+// setCurrent makes m the current certificate. Connections to peers whose CA is no longer trusted are closed after CutWait.
+func (i *Identity) setCurrent(m *material) {
 	old := i.current.Swap(m)
 	i.once.Do(func() { close(i.ready) })
 	if old == nil {
@@ -197,13 +197,13 @@ func (i *Identity) use(m *material) {
 		}
 	}
 	if len(gone) > 0 {
-		time.AfterFunc(CutWait, func() { i.conns.cut(gone) })
+		time.AfterFunc(CutWait, func() { i.conns.closeSignedBy(gone) })
 	}
 }
 
-// await returns the current certificate. If the process has no certificate yet, it waits until one is installed or ctx
+// awaitCertificate returns the current certificate. If the process has no certificate yet, it waits until one is installed or ctx
 // ends.
-func (i *Identity) await(ctx context.Context) (*material, error) {
+func (i *Identity) awaitCertificate(ctx context.Context) (*material, error) {
 	select {
 	case <-i.ready:
 		return i.current.Load(), nil
@@ -277,8 +277,8 @@ func sortCerts(certs []*x509.Certificate) (endorsement *x509.Certificate, author
 	return endorsement, authorities
 }
 
-// Own returns the identity in this process's certificate, or false if there is no certificate yet.
-func (i *Identity) Own() (Peer, bool) {
+// OwnName returns the identity in this process's certificate, or false if there is no certificate yet.
+func (i *Identity) OwnName() (Peer, bool) {
 	m := i.current.Load()
 	if m == nil {
 		return Peer{}, false
@@ -315,8 +315,8 @@ func (i *Identity) PublicKey() (public *ecdsa.PublicKey, sum [sha256.Size]byte) 
 	return &i.key.PublicKey, sha256.Sum256(der)
 }
 
-// Request returns a PKCS #10 request in DER for the process's key.
-func (i *Identity) Request() ([]byte, error) {
+// CertificateRequest returns a PKCS #10 request in DER for the process's key.
+func (i *Identity) CertificateRequest() ([]byte, error) {
 	der, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{}, i.key)
 	if err != nil {
 		return nil, fmt.Errorf("request a certificate: %w", err)
@@ -324,9 +324,9 @@ func (i *Identity) Request() ([]byte, error) {
 	return der, nil
 }
 
-// Due reports whether the process needs a new certificate: it has none yet, or two thirds of the validity period have
+// NeedsRenewal reports whether the process needs a new certificate: it has none yet, or two thirds of the validity period have
 // passed.
-func (i *Identity) Due() bool {
+func (i *Identity) NeedsRenewal() bool {
 	m := i.current.Load()
 	if m == nil {
 		return true
@@ -344,10 +344,10 @@ func (i *Identity) NotAfter() time.Time {
 	return m.leaf.NotAfter
 }
 
-// KeepAuthority stores the cluster's CA, with its key, in a metadata node's directory. The copy in the Raft state is
+// StoreAuthority stores the cluster's CA, with its key, in a metadata node's directory. The copy in the Raft state is
 // available only once there is a leader. If all metadata nodes' certificates expired while they were down, they need
 // the local copy to renew them and elect a leader.
-func (i *Identity) KeepAuthority(a *Authority) error {
+func (i *Identity) StoreAuthority(a *Authority) error {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	key, err := x509.MarshalPKCS8PrivateKey(a.key)
@@ -371,8 +371,8 @@ func (i *Identity) KeepAuthority(a *Authority) error {
 	return nil
 }
 
-// KeptAuthority returns the CA that KeepAuthority has stored, or nil if there is none.
-func (i *Identity) KeptAuthority() (*Authority, error) {
+// StoredAuthority returns the CA that StoreAuthority has stored, or nil if there is none.
+func (i *Identity) StoredAuthority() (*Authority, error) {
 	path := filepath.Join(i.dir, authFile)
 	data, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -109,8 +109,8 @@ type Peer struct {
 	Authority [sha256.Size]byte // SHA-256 of the DER certificate of the CA that signed the peer's certificate.
 }
 
-// Known reports whether the peer has presented a certificate.
-func (p Peer) Known() bool { return p.NodeID != "" }
+// HasCertificate reports whether the peer has presented a certificate.
+func (p Peer) HasCertificate() bool { return p.NodeID != "" }
 
 func peerOf(cert *x509.Certificate) (Peer, error) {
 	n, err := NameOf(cert)

@@ -352,7 +352,7 @@ func TestFirstCertificateAndRenewal(t *testing.T) {
 	now := time.Now()
 	c := newCluster(t, "c1", now)
 	i := c.identity("m1", time.Time{}, Meta)
-	if _, ok := i.Own(); ok || !i.Due() || i.Authority() != nil {
+	if _, ok := i.OwnName(); ok || !i.NeedsRenewal() || i.Authority() != nil {
 		t.Error("an identity without a certificate has one")
 	}
 	s := serve(t, i, known)
@@ -367,11 +367,11 @@ func TestFirstCertificateAndRenewal(t *testing.T) {
 	if err := <-called; err != nil {
 		t.Error(err)
 	}
-	if i.Due() {
+	if i.NeedsRenewal() {
 		t.Error("due after 59 days")
 	}
 	c.sign(i, "m1", now.Add(-61*24*time.Hour), Meta)
-	if !i.Due() {
+	if !i.NeedsRenewal() {
 		t.Error("not due after 61 days")
 	}
 
@@ -381,7 +381,7 @@ func TestFirstCertificateAndRenewal(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.sign(again, "m1", now, Meta)
-	if changed, err := i.Reload(); err != nil || !changed || i.Due() {
+	if changed, err := i.Reload(); err != nil || !changed || i.NeedsRenewal() {
 		t.Errorf("reload: %v, %v", changed, err)
 	}
 	if changed, err := i.Reload(); err != nil || changed {
@@ -471,7 +471,7 @@ func TestFiles(t *testing.T) {
 	now := time.Now()
 	c := newCluster(t, "c1", now)
 	i := c.identity("m1", now, Meta, Data)
-	if err := i.KeepAuthority(c.authority()); err != nil {
+	if err := i.StoreAuthority(c.authority()); err != nil {
 		t.Fatal(err)
 	}
 	for _, name := range []string{keyFile, certFile, authFile} {
@@ -484,15 +484,15 @@ func TestFiles(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	own, ok := again.Own()
+	own, ok := again.OwnName()
 	_, sum := i.PublicKey()
 	if !ok || own.NodeID != "m1" || own.ClusterID != "c1" || !slices.Equal(own.Roles, []Role{Meta, Data}) || own.KeySHA256 != sum {
 		t.Errorf("%+v, %v", own, ok)
 	}
-	if a, err := again.KeptAuthority(); err != nil || !slices.Equal(a.CA.Raw, c.cert) {
+	if a, err := again.StoredAuthority(); err != nil || !slices.Equal(a.CA.Raw, c.cert) {
 		t.Errorf("the authority: %v", err)
 	}
-	if a, err := c.identity("m2", now, Meta).KeptAuthority(); a != nil || err != nil {
+	if a, err := c.identity("m2", now, Meta).StoredAuthority(); a != nil || err != nil {
 		t.Errorf("no authority: %v, %v", a, err)
 	}
 
@@ -610,7 +610,7 @@ func TestEnroll(t *testing.T) {
 			if !errors.Is(err, tt.want) || tt.want != nil && !strings.Contains(err.Error(), tt.text) {
 				t.Errorf("%v, want %v", err, tt.want)
 			}
-			if own, ok := i.Own(); ok != (tt.want == nil) || ok && (own.NodeID != "d1" || !own.Has(Data) || own.Has(Meta)) {
+			if own, ok := i.OwnName(); ok != (tt.want == nil) || ok && (own.NodeID != "d1" || !own.Has(Data) || own.Has(Meta)) {
 				t.Errorf("it is %+v", own)
 			}
 		})

@@ -33,7 +33,7 @@ func (l *NodeList) Update(nodes iter.Seq[*atollpb.Node]) {
 		now[n.GetId()] = n.GetKeySha256()
 	}
 	if l.keys = now; !maps.EqualFunc(before, now, bytes.Equal) {
-		l.Identity.conns.cutPeers(func(p Peer) bool { return before.has(p) && !now.has(p) })
+		l.Identity.conns.closePeers(func(p Peer) bool { return before.has(p) && !now.has(p) })
 	}
 }
 

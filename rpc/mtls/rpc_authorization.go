@@ -151,7 +151,7 @@ func (a Access) check(ctx context.Context, p Peer, method string) error {
 		return nil
 	case !ok:
 		return status.Errorf(codes.Unimplemented, "%s is unknown", method)
-	case !p.Known():
+	case !p.HasCertificate():
 		return status.Error(codes.Unauthenticated, "the caller presented no certificate: see atoll node invite")
 	case !slices.ContainsFunc(roles, p.Has):
 		return status.Errorf(codes.PermissionDenied, "node %q has a certificate for the roles %s, which may not call %s", p.NodeID, words(p.Roles), method)

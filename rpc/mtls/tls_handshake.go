@@ -63,7 +63,7 @@ func (i *Identity) check(certs []*x509.Certificate) (Peer, error) {
 func (i *Identity) serverConfig(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 	ctx, cancel := context.WithTimeout(hello.Context(), identityWait)
 	defer cancel()
-	m, err := i.await(ctx)
+	m, err := i.awaitCertificate(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -83,7 +83,7 @@ func (i *Identity) serverConfig(hello *tls.ClientHelloInfo) (*tls.Config, error)
 // clientConfig builds the TLS configuration per connection. Host names are not verified; the peer must present a
 // certificate of this cluster instead.
 func (i *Identity) clientConfig(ctx context.Context, proto string, ok func(Peer) error) (*tls.Config, error) {
-	m, err := i.await(ctx)
+	m, err := i.awaitCertificate(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -138,7 +138,7 @@ func (i *Identity) AcceptWith(o AcceptOptions) func(context.Context, net.Conn) (
 		if err == nil {
 			var routed net.Conn
 			var part rpc.Part
-			if routed, part, err = i.part(conn); err == nil {
+			if routed, part, err = i.routeConn(conn); err == nil {
 				return routed, part, nil
 			}
 		}
@@ -156,7 +156,7 @@ func Declined(err error) bool {
 	return ok && alert.Op == "remote error" && strings.Contains(alert.Err.Error(), "certificate")
 }
 
-func (i *Identity) part(conn *tls.Conn) (net.Conn, rpc.Part, error) {
+func (i *Identity) routeConn(conn *tls.Conn) (net.Conn, rpc.Part, error) {
 	s := conn.ConnectionState()
 	switch s.NegotiatedProtocol {
 	case protoGRPC:

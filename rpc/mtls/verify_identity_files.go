@@ -33,7 +33,7 @@ func Verify(dir, nodeID string, say func(file, what string)) error {
 				i.verifyCert(path, nodeID, say)
 			}
 		case authFile:
-			if _, err := i.KeptAuthority(); e.Name() == authFile && err != nil {
+			if _, err := i.StoredAuthority(); e.Name() == authFile && err != nil {
 				say(path, err.Error())
 			}
 		default:

@@ -24,9 +24,9 @@ type Teller struct {
 	kinds    []string
 }
 
-// Failed records a failure of the given kind, such as an error's text, and reports whether to log it. If so, times is
+// RecordFailure records a failure of the given kind, such as an error's text, and reports whether to log it. If so, times is
 // the number of failures since the last logged one, including this failure.
-func (t *Teller) Failed(now time.Time, kind string) (tell bool, times int) {
+func (t *Teller) RecordFailure(now time.Time, kind string) (tell bool, times int) {
 	if now.Sub(t.last) > max(quietMin, 2*t.pause) {
 		*t = Teller{}
 	}

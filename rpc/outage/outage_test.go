@@ -16,7 +16,7 @@ func TestTeller(t *testing.T) {
 	var at []time.Duration
 	const every = time.Second / 6
 	for now.Sub(begin) < time.Hour {
-		if tell, times := o.Failed(now, "a"); tell {
+		if tell, times := o.RecordFailure(now, "a"); tell {
 			at, all = append(at, now.Sub(begin).Round(time.Second)), all+times
 		}
 		now = now.Add(every)
@@ -28,12 +28,12 @@ func TestTeller(t *testing.T) {
 		t.Errorf("%d of %d failures were counted", all, failures)
 	}
 	now = now.Add(time.Hour)
-	if tell, times := o.Failed(now, "a"); !tell || times != 1 {
+	if tell, times := o.RecordFailure(now, "a"); !tell || times != 1 {
 		t.Errorf("the next outage: told %v, %d times", tell, times)
 	}
 	logged := 0
 	for i := range 100 { // within a second
-		if tell, _ := o.Failed(now.Add(time.Duration(i)*time.Millisecond), fmt.Sprint("kind ", i/2)); tell {
+		if tell, _ := o.RecordFailure(now.Add(time.Duration(i)*time.Millisecond), fmt.Sprint("kind ", i/2)); tell {
 			logged++
 		}
 	}

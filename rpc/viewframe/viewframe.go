@@ -25,8 +25,8 @@ type Cutter struct {
 	err   error
 }
 
-// Put calls put on the current frame, without counting the added bytes against BytesMax.
-func (c *Cutter) Put(put func(*atollpb.ViewFrame)) {
+// UpdateFrame calls put on the current frame, without counting the added bytes against BytesMax.
+func (c *Cutter) UpdateFrame(put func(*atollpb.ViewFrame)) {
 	if c.frame == nil {
 		c.frame = &atollpb.ViewFrame{Full: c.Full && !c.begun, FromRevision: c.FromRevision, Revision: c.Revision}
 		c.begun, c.bytes = true, 0
@@ -40,55 +40,55 @@ func (c *Cutter) Add(bytes int, put func(*atollpb.ViewFrame)) {
 		c.flush()
 	}
 	if c.err == nil {
-		c.Put(put)
+		c.UpdateFrame(put)
 		c.bytes += bytes + c.RecordBytes
 	}
 }
 
-// Namespace adds a namespace.
-func (c *Cutter) Namespace(n *atollpb.Namespace) {
+// AddNamespace adds a namespace.
+func (c *Cutter) AddNamespace(n *atollpb.Namespace) {
 	c.Add(proto.Size(n), func(f *atollpb.ViewFrame) { f.Namespaces = append(f.Namespaces, n) })
 }
 
-// Token adds a token.
-func (c *Cutter) Token(t *atollpb.Token) {
+// AddToken adds a token.
+func (c *Cutter) AddToken(t *atollpb.Token) {
 	c.Add(proto.Size(t), func(f *atollpb.ViewFrame) { f.Tokens = append(f.Tokens, t) })
 }
 
-// Node adds a node.
-func (c *Cutter) Node(n *atollpb.Node) {
+// AddNode adds a node.
+func (c *Cutter) AddNode(n *atollpb.Node) {
 	c.Add(proto.Size(n), func(f *atollpb.ViewFrame) { f.Nodes = append(f.Nodes, n) })
 }
 
-// Group adds a group.
-func (c *Cutter) Group(g *atollpb.Group) {
+// AddGroup adds a group.
+func (c *Cutter) AddGroup(g *atollpb.Group) {
 	c.Add(proto.Size(g), func(f *atollpb.ViewFrame) { f.Groups = append(f.Groups, g) })
 }
 
-// RemovedNamespace adds the id of a namespace that is gone.
-func (c *Cutter) RemovedNamespace(id uint64) {
+// AddRemovedNamespace adds the id of a namespace that is gone.
+func (c *Cutter) AddRemovedNamespace(id uint64) {
 	c.Add(10, func(f *atollpb.ViewFrame) { f.RemovedNamespaces = append(f.RemovedNamespaces, id) })
 }
 
-// RemovedToken adds the id of a token that is gone.
-func (c *Cutter) RemovedToken(id string) {
+// AddRemovedToken adds the id of a token that is gone.
+func (c *Cutter) AddRemovedToken(id string) {
 	c.Add(len(id), func(f *atollpb.ViewFrame) { f.RemovedTokens = append(f.RemovedTokens, id) })
 }
 
-// RemovedNode adds the id of a node that is gone.
-func (c *Cutter) RemovedNode(id string) {
+// AddRemovedNode adds the id of a node that is gone.
+func (c *Cutter) AddRemovedNode(id string) {
 	c.Add(len(id), func(f *atollpb.ViewFrame) { f.RemovedNodes = append(f.RemovedNodes, id) })
 }
 
-// RemovedGroup adds the id of a group that is gone.
-func (c *Cutter) RemovedGroup(id uint32) {
+// AddRemovedGroup adds the id of a group that is gone.
+func (c *Cutter) AddRemovedGroup(id uint32) {
 	c.Add(5, func(f *atollpb.ViewFrame) { f.RemovedGroups = append(f.RemovedGroups, id) })
 }
 
 // End sends the final frame with Last set, even if nothing was added.
 func (c *Cutter) End() error {
 	if c.err == nil {
-		c.Put(func(f *atollpb.ViewFrame) { f.Last = true })
+		c.UpdateFrame(func(f *atollpb.ViewFrame) { f.Last = true })
 		c.flush()
 	}
 	return c.err

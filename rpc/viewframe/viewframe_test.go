@@ -17,9 +17,9 @@ func TestCutter(t *testing.T) {
 			got = append(got, f)
 			return nil
 		}}
-		c.Put(func(f *atollpb.ViewFrame) { f.Cluster = &atollpb.ClusterInfo{} })
+		c.UpdateFrame(func(f *atollpb.ViewFrame) { f.Cluster = &atollpb.ClusterInfo{} })
 		for _, n := range sizes {
-			c.RemovedToken(strings.Repeat("x", n))
+			c.AddRemovedToken(strings.Repeat("x", n))
 		}
 		if err := c.End(); err != nil {
 			t.Fatal(err)
@@ -54,7 +54,7 @@ func TestCutterStops(t *testing.T) {
 	gone, sent := errors.New("gone"), 0
 	c := &Cutter{BytesMax: 10, Send: func(*atollpb.ViewFrame) error { sent++; return gone }}
 	for range 5 {
-		c.RemovedToken("0123456789")
+		c.AddRemovedToken("0123456789")
 	}
 	if err := c.End(); !errors.Is(err, gone) || sent != 1 {
 		t.Errorf("%d frames were sent, and the error is %v", sent, err)

@@ -226,7 +226,7 @@ func TestWorkloads(t *testing.T) {
 		w := named(t, name, 5)
 		keys, r := map[string]bool{}, random(9)
 		for range 2000 {
-			b := w.command(nil, &r)
+			b := w.appendCommand(nil, &r)
 			complete, args, _, left, err := redcon.ReadNextCommand(b, nil)
 			if err != nil || !complete || len(left) > 0 {
 				t.Fatalf("%s: %q: %v", name, b, err)
@@ -266,7 +266,7 @@ func TestZipf(t *testing.T) {
 	for _, top := range []int{1, 100, 10_000} {
 		hits := 0
 		for range draws {
-			if z.rank(&r) < top {
+			if z.randomRank(&r) < top {
 				hits++
 			}
 		}
@@ -276,7 +276,7 @@ func TestZipf(t *testing.T) {
 	}
 	low := 0
 	for range draws {
-		if z.key(&r) < keys/100 {
+		if z.randomKey(&r) < keys/100 {
 			low++
 		}
 	}
@@ -318,7 +318,7 @@ func TestDistinctValues(t *testing.T) {
 		w.Distinct = distinct
 		seen, r := map[string]bool{}, random(1)
 		for range 100 {
-			seen[string(w.command(nil, &r))] = true
+			seen[string(w.appendCommand(nil, &r))] = true
 		}
 		if len(seen) != want {
 			t.Errorf("distinct %v: %d different commands, want %d", distinct, len(seen), want)

@@ -100,7 +100,7 @@ func (r *run) loop(ctx context.Context) error {
 			r.result.Gap = max(r.result.Gap, r.now-last)
 			last = r.now
 		}
-		for len(r.paused) > 0 && !r.early() {
+		for len(r.paused) > 0 && !r.aheadOfRate() {
 			c := r.paused[0]
 			r.paused = r.paused[1:]
 			if err := r.send(c); err != nil {
@@ -132,8 +132,10 @@ func (r *run) serve(c *conn, events uint32) error {
 	return r.send(c)
 }
 
-// early reports whether another command would exceed Load.Rate.
-func (r *run) early() bool { return r.load.Rate > 0 && float64(r.asked) > r.load.Rate*r.now.Seconds() }
+// aheadOfRate reports whether another command would exceed Load.Rate.
+func (r *run) aheadOfRate() bool {
+	return r.load.Rate > 0 && float64(r.asked) > r.load.Rate*r.now.Seconds()
+}
 
 // send writes the next pipeline of a connection, unless the load has ended or is ahead of its rate.
 func (r *run) send(c *conn) error {
@@ -145,13 +147,13 @@ func (r *run) send(c *conn) error {
 	if n <= 0 || (r.load.Duration > 0 && r.now >= r.load.Duration) {
 		return nil
 	}
-	if r.early() {
+	if r.aheadOfRate() {
 		r.paused = append(r.paused, c)
 		return nil
 	}
 	c.out = c.out[:0]
 	for range n {
-		c.out = r.load.Workload.command(c.out, &r.rand)
+		c.out = r.load.Workload.appendCommand(c.out, &r.rand)
 	}
 	c.batch, c.waiting = int(n), int(n)
 	r.asked += n

@@ -43,7 +43,7 @@ func diskWorkloads() []Workload {
 		{Name: "mget", make: func(w *Workload, b []byte, r *random) []byte {
 			b = appendHead(b, 1+mgetKeys, "MGET")
 			for range mgetKeys {
-				b = appendKey(b, "key:", r.below(w.Keys))
+				b = appendKey(b, "key:", r.intN(w.Keys))
 			}
 			return b
 		}},
@@ -51,15 +51,15 @@ func diskWorkloads() []Workload {
 			if w.zipf == nil {
 				w.zipf = newZipf(w.Keys)
 			}
-			if r.below(100) < zipfWritePercent {
-				return appendBulk(appendKey(appendHead(b, 3, "SET"), "key:", w.zipf.key(r)), w.nextValue())
+			if r.intN(100) < zipfWritePercent {
+				return appendBulk(appendKey(appendHead(b, 3, "SET"), "key:", w.zipf.randomKey(r)), w.nextValue())
 			}
-			return appendKey(appendHead(b, 2, "GET"), "key:", w.zipf.key(r))
+			return appendKey(appendHead(b, 2, "GET"), "key:", w.zipf.randomKey(r))
 		}},
 		// The new keys sort between those of the fill workload, so that a server can't tell from their range that they are new.
 		{Name: "set-new", make: func(w *Workload, b []byte, r *random) []byte {
 			var name [64]byte
-			key := strconv.AppendInt(append(appendDigits(append(name[:0], "key:"...), r.below(w.Keys)), ':'), int64(r.below(1<<31-1)), 36)
+			key := strconv.AppendInt(append(appendDigits(append(name[:0], "key:"...), r.intN(w.Keys)), ':'), int64(r.intN(1<<31-1)), 36)
 			return appendBulk(appendBulk(appendHead(b, 3, "SET"), key), w.nextValue())
 		}},
 	}
@@ -69,28 +69,28 @@ func diskWorkloads() []Workload {
 func commandWorkloads() []Workload {
 	return []Workload{
 		{Name: "set", make: func(w *Workload, b []byte, r *random) []byte {
-			return appendBulk(appendKey(appendHead(b, 3, "SET"), "key:", r.below(w.Keys)), w.nextValue())
+			return appendBulk(appendKey(appendHead(b, 3, "SET"), "key:", r.intN(w.Keys)), w.nextValue())
 		}},
 		{Name: "get", make: func(w *Workload, b []byte, r *random) []byte {
-			return appendKey(appendHead(b, 2, "GET"), "key:", r.below(w.Keys))
+			return appendKey(appendHead(b, 2, "GET"), "key:", r.intN(w.Keys))
 		}},
 		{Name: "get-hot", make: func(w *Workload, b []byte, r *random) []byte {
-			return appendKey(appendHead(b, 2, "GET"), "key:", r.below(min(w.Keys, hotKeys)))
+			return appendKey(appendHead(b, 2, "GET"), "key:", r.intN(min(w.Keys, hotKeys)))
 		}},
 		{Name: "incr", make: func(w *Workload, b []byte, r *random) []byte {
-			return appendKey(appendHead(b, 2, "INCR"), "counter:", r.below(w.Keys))
+			return appendKey(appendHead(b, 2, "INCR"), "counter:", r.intN(w.Keys))
 		}},
 		{Name: "hset", make: func(w *Workload, b []byte, r *random) []byte {
-			b = appendKey(appendHead(b, 4, "HSET"), "hash:", r.below(collections))
-			return appendBulk(appendKey(b, "field:", r.below(members)), w.nextValue())
+			b = appendKey(appendHead(b, 4, "HSET"), "hash:", r.intN(collections))
+			return appendBulk(appendKey(b, "field:", r.intN(members)), w.nextValue())
 		}},
 		{Name: "hset-one", make: func(w *Workload, b []byte, r *random) []byte {
 			b = appendKey(appendHead(b, 4, "HSET"), "onehash:", 0)
-			return appendBulk(appendKey(b, "field:", r.below(w.Keys)), w.nextValue())
+			return appendBulk(appendKey(b, "field:", r.intN(w.Keys)), w.nextValue())
 		}},
 		{Name: "zadd", make: func(w *Workload, b []byte, r *random) []byte {
-			b = appendKey(appendHead(b, 4, "ZADD"), "zset:", r.below(collections))
-			return appendKey(appendScore(b, r.below(1_000_000)), "member:", r.below(members))
+			b = appendKey(appendHead(b, 4, "ZADD"), "zset:", r.intN(collections))
+			return appendKey(appendScore(b, r.intN(1_000_000)), "member:", r.intN(members))
 		}},
 		{Name: "zadd-one", make: scoreOne},
 		// As in redis-benchmark, the list workloads share one list: the pushes fill it for the later reads and pops.
@@ -128,20 +128,20 @@ func commandWorkloads() []Workload {
 		}},
 		// Nearly every item is new, so it has to be written. With one key, a single Bloom filter gets all items.
 		{Name: "bf-add", make: func(w *Workload, b []byte, r *random) []byte {
-			return appendKey(appendKey(appendHead(b, 3, "BF.ADD"), "bloom:", r.below(w.Keys)), "item:", r.below(1<<31-1))
+			return appendKey(appendKey(appendHead(b, 3, "BF.ADD"), "bloom:", r.intN(w.Keys)), "item:", r.intN(1<<31-1))
 		}},
 		{Name: "mset", make: func(w *Workload, b []byte, r *random) []byte {
 			b = appendHead(b, 1+2*msetKeys, "MSET")
 			for range msetKeys {
-				b = appendBulk(appendKey(b, "key:", r.below(w.Keys)), w.nextValue())
+				b = appendBulk(appendKey(b, "key:", r.intN(w.Keys)), w.nextValue())
 			}
 			return b
 		}},
 		{Name: "script-incr", make: func(w *Workload, b []byte, r *random) []byte {
-			return appendKey(w.script(b, scriptIncr), "counter:", r.below(w.Keys))
+			return appendKey(w.appendScriptCall(b, scriptIncr), "counter:", r.intN(w.Keys))
 		}},
 		{Name: "script-20", make: func(w *Workload, b []byte, r *random) []byte {
-			return appendKey(w.script(b, script20), "hash:", r.below(collections))
+			return appendKey(w.appendScriptCall(b, script20), "hash:", r.intN(collections))
 		}},
 		{Name: "ping", make: func(_ *Workload, b []byte, _ *random) []byte { return appendHead(b, 1, "PING") }},
 		// Sets every key in order, so that the read workloads find their keys.
@@ -170,8 +170,8 @@ return {sum, KEYS[1]}`
 // connections can use EVALSHA.
 const scriptSent = 1000
 
-// script appends an EVAL or EVALSHA command, up to but not including its single key.
-func (w *Workload) script(b []byte, text string) []byte {
+// appendScriptCall appends an EVAL or EVALSHA command, up to but not including its single key.
+func (w *Workload) appendScriptCall(b []byte, text string) []byte {
 	if w.next++; w.next <= scriptSent {
 		return appendBulk(appendBulk(appendHead(b, 4, "EVAL"), text), "1")
 	}
@@ -183,13 +183,13 @@ func (w *Workload) script(b []byte, text string) []byte {
 
 // addOne appends a SADD command for the single set that the set workloads share.
 func addOne(w *Workload, b []byte, r *random) []byte {
-	return appendKey(appendBulk(appendHead(b, 3, "SADD"), "oneset"), "member:", r.below(w.Keys))
+	return appendKey(appendBulk(appendHead(b, 3, "SADD"), "oneset"), "member:", r.intN(w.Keys))
 }
 
 // scoreOne appends a ZADD command for the single sorted set that the workloads share.
 func scoreOne(w *Workload, b []byte, r *random) []byte {
 	b = appendKey(appendHead(b, 4, "ZADD"), "onezset:", 0)
-	return appendKey(appendScore(b, r.below(1_000_000)), "member:", r.below(w.Keys))
+	return appendKey(appendScore(b, r.intN(1_000_000)), "member:", r.intN(w.Keys))
 }
 
 // Names returns the workload names that Named accepts.
@@ -217,14 +217,14 @@ func Named(name string, keys, size int) (Workload, error) {
 	w.Keys, w.Size = keys, size
 	w.value = make([]byte, size)
 	w.letters = 1
-	w.drawValue()
+	w.fillRandomValue()
 	return w, nil
 }
 
-// drawValue fills the value with random letters, taking ten letters from each random number.
-func (w *Workload) drawValue() {
+// fillRandomValue fills the value with random letters, taking ten letters from each random number.
+func (w *Workload) fillRandomValue() {
 	for part := range slices.Chunk(w.value, 10) {
-		bits := w.letters.below(1 << 50)
+		bits := w.letters.intN(1 << 50)
 		for i := range part {
 			part[i] = "abcdefghijklmnopqrstuvwxyzABCDEF"[bits>>(5*i)&31]
 		}
@@ -233,17 +233,17 @@ func (w *Workload) drawValue() {
 
 func (w *Workload) nextValue() []byte {
 	if w.Distinct {
-		w.drawValue()
+		w.fillRandomValue()
 	}
 	return w.value
 }
 
-func (w *Workload) command(b []byte, r *random) []byte { return w.make(w, b, r) }
+func (w *Workload) appendCommand(b []byte, r *random) []byte { return w.make(w, b, r) }
 
 // random is xorshift64*: cheap, and the same sequence for the same seed.
 type random uint64
 
-func (r *random) below(n int) int {
+func (r *random) intN(n int) int {
 	x := *r
 	x ^= x >> 12
 	x ^= x << 25

@@ -29,9 +29,9 @@ func newZipf(keys int) *zipf {
 	return z
 }
 
-// rank draws a key's rank by popularity, counted from 0.
-func (z *zipf) rank(r *random) int {
-	u := float64(r.below(1<<53)) / (1 << 53)
+// randomRank draws a key's rank by popularity, counted from 0.
+func (z *zipf) randomRank(r *random) int {
+	u := float64(r.intN(1<<53)) / (1 << 53)
 	switch {
 	case u*z.sum < 1:
 		return 0
@@ -41,9 +41,9 @@ func (z *zipf) rank(r *random) int {
 	return min(int(float64(z.keys)*math.Pow(z.eta*u-z.eta+1, z.inverse)), z.keys-1)
 }
 
-// key draws a key's number. Popular keys are scattered, so that they don't share the blocks of a server's files.
-func (z *zipf) key(r *random) int {
+// randomKey draws a key's number. Popular keys are scattered, so that they don't share the blocks of a server's files.
+func (z *zipf) randomKey(r *random) int {
 	const prime = 1<<61 - 1 // It has no common factor with the number of keys, so each rank has its own key.
-	high, low := bits.Mul64(uint64(z.rank(r)), prime)
+	high, low := bits.Mul64(uint64(z.randomRank(r)), prime)
 	return int(bits.Rem64(high, low, uint64(z.keys)))
 }

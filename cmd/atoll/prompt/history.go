@@ -40,13 +40,13 @@ func openHistory(path string) *history {
 	lines := bufio.NewScanner(f)
 	lines.Buffer(nil, 1<<20)
 	for lines.Scan() {
-		h.keep(lines.Text())
+		h.remember(lines.Text())
 	}
 	h.err = lines.Err()
 	return h
 }
 
-func (h *history) keep(line string) {
+func (h *history) remember(line string) {
 	h.lines = append(h.lines, line)
 	if len(h.lines) > historyMax {
 		h.lines = h.lines[len(h.lines)-historyMax:]
@@ -58,7 +58,7 @@ func (h *history) Add(line string) {
 	if strings.TrimSpace(line) == "" || secret(line) || len(h.lines) > 0 && h.lines[len(h.lines)-1] == line {
 		return
 	}
-	h.keep(line)
+	h.remember(line)
 }
 
 // Len implements term.History.

@@ -77,7 +77,7 @@ func (c *Client) connect(ctx context.Context) error {
 	}
 	for _, words := range greeting {
 		v, err := c.call(words)
-		if err == nil && v.failed() {
+		if err == nil && v.isError() {
 			err = fmt.Errorf("%s: %s", words[0], v.text)
 		}
 		if err != nil {
@@ -117,19 +117,19 @@ func (c *Client) Do(ctx context.Context, words []string) error {
 			return err
 		}
 		if first {
-			c.note(words, &v)
+			c.observeReply(words, &v)
 		}
-		if !more || v.failed() || v.kind == '+' && v.text == "QUEUED" {
+		if !more || v.isError() || v.kind == '+' && v.text == "QUEUED" {
 			return nil
 		}
 		v, err = readReply(c.in)
 	}
 }
 
-// note counts error replies, and records the token and database that a reconnection must restore.
-func (c *Client) note(words []string, v *reply) {
+// observeReply counts error replies, and records the token and database that a reconnection must restore.
+func (c *Client) observeReply(words []string, v *reply) {
 	switch {
-	case v.failed():
+	case v.isError():
 		c.failed++
 	case strings.EqualFold(words[0], "select") && len(words) == 2:
 		if n, err := strconv.Atoi(words[1]); err == nil {
@@ -145,9 +145,9 @@ func (c *Client) note(words []string, v *reply) {
 func (c *Client) print(v *reply) error {
 	var b strings.Builder
 	if c.Pretty {
-		v.pretty(&b, "")
+		v.formatPretty(&b, "")
 	} else {
-		v.raw(&b)
+		v.formatRaw(&b)
 	}
 	_, err := io.WriteString(c.Out, b.String())
 	return err
@@ -200,7 +200,7 @@ func (c *Client) Interact(ctx context.Context, terminal io.ReadWriter, raw func(
 		}
 	}
 	for ctx.Err() == nil {
-		t.SetPrompt(c.label())
+		t.SetPrompt(c.promptText())
 		line, err := readTyped(t, raw)
 		if errors.Is(err, io.EOF) {
 			break
@@ -208,7 +208,7 @@ func (c *Client) Interact(ctx context.Context, terminal io.ReadWriter, raw func(
 		if err != nil {
 			return errors.Join(fmt.Errorf("read the terminal: %w", err), h.save())
 		}
-		if leave := c.typed(ctx, comp, line); leave {
+		if leave := c.runLine(ctx, comp, line); leave {
 			break
 		}
 	}
@@ -230,8 +230,8 @@ func readTyped(t *term.Terminal, raw func() (func(), error)) (string, error) {
 	return line, err
 }
 
-// label returns the prompt text.
-func (c *Client) label() string {
+// promptText returns the prompt text.
+func (c *Client) promptText() string {
 	name := c.Name
 	if c.Namespace != "" {
 		name = c.Namespace + "@" + name
@@ -245,8 +245,8 @@ func (c *Client) label() string {
 	return name + "> "
 }
 
-// typed runs one interactive line. leave reports whether the user asked to quit.
-func (c *Client) typed(ctx context.Context, comp *completer, line string) (leave bool) {
+// runLine runs one interactive line. leave reports whether the user asked to quit.
+func (c *Client) runLine(ctx context.Context, comp *completer, line string) (leave bool) {
 	words, ok := datanode.SplitInline([]byte(line))
 	switch {
 	case !ok:

@@ -47,8 +47,8 @@ func TestReplies(t *testing.T) {
 			continue
 		}
 		var pretty, raw strings.Builder
-		v.pretty(&pretty, "")
-		v.raw(&raw)
+		v.formatPretty(&pretty, "")
+		v.formatRaw(&raw)
 		if pretty.String() != c.pretty || raw.String() != c.raw {
 			t.Errorf("%q: %q and %q, want %q and %q", c.wire, pretty.String(), raw.String(), c.pretty, c.raw)
 		}
@@ -80,8 +80,8 @@ func FuzzReply(f *testing.F) {
 			return
 		}
 		var pretty, raw strings.Builder
-		v.pretty(&pretty, "")
-		v.raw(&raw)
+		v.formatPretty(&pretty, "")
+		v.formatRaw(&raw)
 		if !strings.HasSuffix(pretty.String(), "\n") {
 			t.Errorf("%q is shown as %q", b, pretty.String())
 		}

@@ -33,22 +33,22 @@ func readReply(r *bufio.Reader) (reply, error) {
 	})
 }
 
-// failed reports whether the server answered an error.
-func (v *reply) failed() bool { return v.kind == '-' || v.kind == '!' }
+// isError reports whether the server answered an error.
+func (v *reply) isError() bool { return v.kind == '-' || v.kind == '!' }
 
-// raw formats the reply as redis-cli does for a pipe: strings unquoted, and one element per line.
-func (v *reply) raw(b *strings.Builder) {
+// formatRaw formats the reply as redis-cli does for a pipe: strings unquoted, and one element per line.
+func (v *reply) formatRaw(b *strings.Builder) {
 	if v.items == nil {
 		b.WriteString(v.text + "\n")
 		return
 	}
 	for i := range v.items {
-		v.items[i].raw(b)
+		v.items[i].formatRaw(b)
 	}
 }
 
-// pretty formats the reply as redis-cli does on a terminal. Lines after the first are indented.
-func (v *reply) pretty(b *strings.Builder, indent string) {
+// formatPretty formats the reply as redis-cli does on a terminal. Lines after the first are indented.
+func (v *reply) formatPretty(b *strings.Builder, indent string) {
 	switch v.kind {
 	case '_':
 		b.WriteString("(nil)\n")
@@ -83,7 +83,7 @@ func (v *reply) prettyItems(b *strings.Builder, indent string) {
 		}
 		head := fmt.Sprintf("%*d%c ", width, i+1, map[byte]byte{'*': ')', '~': '~', '>': '>'}[v.kind])
 		b.WriteString(head)
-		v.items[i].pretty(b, indent+strings.Repeat(" ", len(head)))
+		v.items[i].formatPretty(b, indent+strings.Repeat(" ", len(head)))
 	}
 }
 
@@ -99,9 +99,9 @@ func (v *reply) prettyPairs(b *strings.Builder, indent string) {
 		}
 		head := fmt.Sprintf("%*d# ", width, i/2+1)
 		var key strings.Builder
-		v.items[i].pretty(&key, indent)
+		v.items[i].formatPretty(&key, indent)
 		b.WriteString(head + strings.TrimSuffix(key.String(), "\n") + " => ")
-		v.items[i+1].pretty(b, indent+strings.Repeat(" ", len(head)))
+		v.items[i+1].formatPretty(b, indent+strings.Repeat(" ", len(head)))
 	}
 }
 

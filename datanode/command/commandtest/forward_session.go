@@ -32,7 +32,7 @@ type LocalPrimarySession struct {
 
 // Call implements command.PrimarySession.
 func (v *LocalPrimarySession) Call(ctx context.Context, calls [][][]byte, o command.PrimaryCallOptions) (command.ForwardReply, error) {
-	defer context.AfterFunc(ctx, v.Guest.Leave)()
+	defer context.AfterFunc(ctx, v.Guest.Interrupt)()
 	r := v.Guest.Execute(ctx, v.From, calls, o)
 	return r, ctx.Err()
 }

@@ -122,8 +122,8 @@ func newIn(tb testing.TB, now func() time.Time, specs []family.Spec, limits comm
 	if now != nil {
 		o.Now = now
 	}
-	o.Expired = func(namespace uint64, keys, fields int) { b.Executor.Expired(namespace, keys, fields) }
-	o.Swept = func(swept store.Swept) { b.Executor.Swept(b.Node.Views.Current(), swept) }
+	o.Expired = func(namespace uint64, keys, fields int) { b.Executor.CountExpired(namespace, keys, fields) }
+	o.Swept = func(swept store.Swept) { b.Executor.NotifyBackgroundDeletes(b.Node.Views.Current(), swept) }
 	o.Paused = func(namespace uint64) bool { return b.Executor != nil && b.Executor.Paused(namespace) }
 	o.Listeners = func() (func(uint64) store.Listener, func()) { return b.Executor.Listeners() }
 	o.DropFields, o.CountFields = datatype.DropFields, datatype.CountFields
@@ -346,7 +346,7 @@ func (n *Node) Acks(index uint64) command.Acks {
 // Settled implements command.Node.
 func (n *Node) Settled(index uint64, d store.Durability) error {
 	n.Syncs.Add(1)
-	return n.Data.Settled(index, d)
+	return n.Data.WaitDurable(index, d)
 }
 
 // Save implements command.Node. It starts a save, which the test ends with SaveDone, or it fails with SaveFails.

@@ -117,9 +117,9 @@ func (k *Cacher) cache(key string, v Value) error {
 	return nil
 }
 
-// Settle waits until every cached value equals the value that GET returns on another connection, ask. It fails if that
+// AwaitConsistent waits until every cached value equals the value that GET returns on another connection, ask. It fails if that
 // takes longer than within.
-func (k *Cacher) Settle(ask Conn, within time.Duration) error {
+func (k *Cacher) AwaitConsistent(ask Conn, within time.Duration) error {
 	for end := time.Now().Add(within); ; {
 		if err := k.Listen(10 * time.Millisecond); err != nil {
 			return err

@@ -44,7 +44,7 @@ func getbitCommand(c *Ctx, w *dataCall) {
 	}
 	row, _, err := w.StringRow(c.Args[1])
 	bit := byte(0)
-	for part := range w.Parts(c.Args[1], &row, offset>>3, offset>>3+1) {
+	for part := range w.StringParts(c.Args[1], &row, offset>>3, offset>>3+1) {
 		bit = datatype.Bit(part, offset&7)
 	}
 	c.replyInt(int64(bit), err)
@@ -96,26 +96,26 @@ func (c *Ctx) parseRange(at int) (r bitRange, ok bool) {
 		return r, false
 	}
 	if n > 0 {
-		if r.start, ok = c.integer(at); !ok {
+		if r.start, ok = c.parseInt(at); !ok {
 			return r, false
 		}
 	}
 	if n > 2 {
-		if r.bits, ok = c.either(at+2, "BIT", "BYTE"); !ok {
+		if r.bits, ok = c.parseEitherWord(at+2, "BIT", "BYTE"); !ok {
 			return r, false
 		}
 	}
 	if n > 1 {
-		if r.end, ok = c.integer(at + 1); !ok {
+		if r.end, ok = c.parseInt(at + 1); !ok {
 			return r, false
 		}
 	}
 	return r, true
 }
 
-// within returns the first and the last bit of the range in a string of n bytes. If the range is empty, first is
+// resolve returns the first and the last bit of the range in a string of n bytes. If the range is empty, first is
 // greater than last.
-func (r *bitRange) within(n int64) (first, last int64) {
+func (r *bitRange) resolve(n int64) (first, last int64) {
 	unit := int64(8)
 	if r.bits {
 		n, unit = 8*n, 1
@@ -150,13 +150,13 @@ func bitcountCommand(c *Ctx, w *dataCall) {
 	case !ok || r.start < 0 && r.end < 0 && r.start > r.end:
 		c.Out.Int(0)
 	default:
-		first, last := r.within(datatype.StringLen(&row))
+		first, last := r.resolve(datatype.StringLen(&row))
 		c.Out.Int(w.CountBits(c.Args[1], &row, first, last))
 	}
 }
 
 func bitposCommand(c *Ctx, w *dataCall) {
-	bit, ok := c.integerIn(2, 0, 1, "ERR The bit argument must be 1 or 0.")
+	bit, ok := c.parseIntInRange(2, 0, 1, "ERR The bit argument must be 1 or 0.")
 	if !ok {
 		return
 	}
@@ -173,7 +173,7 @@ func bitposCommand(c *Ctx, w *dataCall) {
 		c.Out.Int(-bit)
 		return
 	}
-	first, last := r.within(datatype.StringLen(&row))
+	first, last := r.resolve(datatype.StringLen(&row))
 	at := int64(-1)
 	if first <= last {
 		at = w.FindBit(c.Args[1], &row, byte(bit), first, last)
@@ -270,14 +270,14 @@ func bitfieldCommand(c *Ctx, w *dataCall) {
 	}
 	key, space := c.Args[1], w.Space
 	if length == 0 { // The call only reads.
-		space = w.reading(c)
+		space = w.countedSpace(c)
 	}
 	row, _, err := space.StringRow(key)
 	if err != nil {
 		c.Fail(err)
 		return
 	}
-	space = w.uncounted()
+	space = w.uncountedSpace()
 	if !c.Out.fits(len(calls) * headerBytesMax) {
 		return // The reply won't fit, so stop before anything is written.
 	}
@@ -303,7 +303,7 @@ func bitfieldCommand(c *Ctx, w *dataCall) {
 			edit, _ = space.EditString(key, from, max(min(f.End(), datatype.StringLen(&row))-from, 0))
 			f.Offset &= 7
 		}
-		n, changed, ok := calls[i].call(edit.Data)
+		n, changed, ok := calls[i].apply(edit.Data)
 		if changed && !whole {
 			edit.Save()
 		}
@@ -315,13 +315,13 @@ func bitfieldCommand(c *Ctx, w *dataCall) {
 		edit.Save()
 	}
 	if told {
-		w.Tell("setbit", key)
+		w.Notify("setbit", key)
 	}
 }
 
-// call applies the operation to value, and returns its reply and whether it changed the field. ok is false if it
+// apply applies the operation to value, and returns its reply and whether it changed the field. ok is false if it
 // overflows under OVERFLOW FAIL.
-func (f *fieldCall) call(value []byte) (n int64, changed, ok bool) {
+func (f *fieldCall) apply(value []byte) (n int64, changed, ok bool) {
 	old := f.field.Get(value)
 	if f.get {
 		return old, false, true

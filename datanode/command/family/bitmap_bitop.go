@@ -68,7 +68,7 @@ type bitResult struct {
 // add combines the string at key into the result. A shorter string counts as padded with zeros.
 func (r *bitResult) add(w *dataCall, op bitOperation, key []byte, row *store.Row) {
 	at := 0
-	for part := range w.Parts(key, row, 0, int64(len(r.bits))) {
+	for part := range w.StringParts(key, row, 0, int64(len(r.bits))) {
 		op.merge(r.bits[at:], r.repeated[min(at, len(r.repeated)):], part)
 		at += len(part)
 	}
@@ -127,7 +127,7 @@ func bitopCommand(c *Ctx, w *dataCall) {
 		return
 	}
 	keys, length := c.Args[3:], 0
-	rows, space := allocate[store.Row](c, len(keys)), w.reading(c)
+	rows, space := allocate[store.Row](c, len(keys)), w.countedSpace(c)
 	for i, key := range keys {
 		var err error
 		if rows[i], _, err = space.StringRow(key); err != nil {
@@ -142,7 +142,7 @@ func bitopCommand(c *Ctx, w *dataCall) {
 		return
 	}
 	extra := length * int(bit(op == bitOne))
-	w.Tx.Hold(length + extra)
+	w.Tx.ChargeBuffer(length + extra)
 	r := bitResult{bits: make([]byte, length), repeated: make([]byte, extra)}
 	if !op.comparesFirst() {
 		ok = r.addAll(c, w, op, keys, rows)

@@ -129,7 +129,7 @@ func bloomGrowth(tx *store.Tx, db int, key []byte, o bloomOptions) int64 {
 	if err != nil {
 		return 0
 	}
-	return h.Growth(len(o.items))
+	return h.MaxStoredBytes(len(o.items))
 }
 
 func bfAddUnsent(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {

@@ -147,7 +147,7 @@ func bfLoadChunkUnsent(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) 
 		return 0, datatype.BloomPadding(&row, len(args[3]))
 	}
 	if h := datatype.BloomHeader(args[3]); h.Check() == nil {
-		bytes = h.Growth(0)
+		bytes = h.MaxStoredBytes(0)
 	}
 	return 0, bytes
 }

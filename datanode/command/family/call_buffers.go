@@ -66,7 +66,7 @@ const wordBytes = 24
 func (c *Ctx) collect(w *dataCall, b []byte) bool {
 	if f := &w.found; len(f.ends) == cap(f.ends) || len(b) > cap(f.bytes)-len(f.bytes) {
 		size := len(f.bytes) + len(b) + wordBytes*f.len()
-		w.Tx.Hold(size + size/4) // append grows a large slice by a quarter.
+		w.Tx.ChargeBuffer(size + size/4) // append grows a large slice by a quarter.
 	}
 	w.found.add(b)
 	return c.Out.fits(len(w.found.bytes) + bulkOverhead*w.found.len())
@@ -103,17 +103,17 @@ func onData(run func(*Ctx, *dataCall)) func(*Ctx) {
 	}
 }
 
-// reading returns a Space whose lookups count as keyspace hits and misses. A write command uses it for the keys that it
+// countedSpace returns a Space whose lookups count as keyspace hits and misses. A write command uses it for the keys that it
 // reads.
-func (w *dataCall) reading(c *Ctx) datatype.Space {
+func (w *dataCall) countedSpace(c *Ctx) datatype.Space {
 	s := w.Space
 	s.Looks = &c.Looks
 	return s
 }
 
-// uncounted returns a Space whose lookups don't count as hits or misses, for keys that the command has already looked
+// uncountedSpace returns a Space whose lookups don't count as hits or misses, for keys that the command has already looked
 // up.
-func (w *dataCall) uncounted() datatype.Space {
+func (w *dataCall) uncountedSpace() datatype.Space {
 	s := w.Space
 	s.Looks = nil
 	return s
@@ -138,7 +138,7 @@ func (e *Env) random(n int64) int64 {
 // allocate charges a slice of n elements to the transaction's memory budget, and then allocates it.
 func allocate[T any](c *Ctx, n int) []T {
 	var element T
-	c.Tx.Use(n * int(unsafe.Sizeof(element)))
+	c.Tx.ChargeWorking(n * int(unsafe.Sizeof(element)))
 	return make([]T, n)
 }
 

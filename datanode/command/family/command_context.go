@@ -88,8 +88,8 @@ type On struct {
 // client's batch, only the key that the other client wrote is locked, and only that key may be read.
 func (c *Ctx) mayRead(key []byte) bool { return !c.Served || c.ServedKey == string(key) }
 
-// seconds parses a timeout in seconds and rounds it up to milliseconds, or replies with Redis' error.
-func (c *Ctx) seconds(b []byte) (time.Duration, bool) {
+// parseTimeout parses a timeout in seconds and rounds it up to milliseconds, or replies with Redis' error.
+func (c *Ctx) parseTimeout(b []byte) (time.Duration, bool) {
 	f, ok := datatype.ParseFloat(b)
 	switch ms := math.Ceil(f * 1000); {
 	case !ok:
@@ -136,8 +136,8 @@ func (c *Ctx) failArity() {
 	c.Out.Error("ERR wrong number of arguments for '" + c.Spec.Name + "' command")
 }
 
-// integer parses Args[i] as a 64-bit integer, or replies with an error.
-func (c *Ctx) integer(i int) (int64, bool) {
+// parseInt parses Args[i] as a 64-bit integer, or replies with an error.
+func (c *Ctx) parseInt(i int) (int64, bool) {
 	n, ok := datatype.ParseInt(c.Args[i])
 	if !ok {
 		c.fail(ErrNotInteger)
@@ -145,9 +145,9 @@ func (c *Ctx) integer(i int) (int64, bool) {
 	return n, ok
 }
 
-// integerIn is like integer, but replies with outside if the integer isn't between low and high, both included.
-func (c *Ctx) integerIn(i int, low, high int64, outside Error) (int64, bool) {
-	n, ok := c.integer(i)
+// parseIntInRange is like parseInt, but replies with outside if the integer isn't between low and high, both included.
+func (c *Ctx) parseIntInRange(i int, low, high int64, outside Error) (int64, bool) {
+	n, ok := c.parseInt(i)
 	if ok && (n < low || n > high) {
 		c.fail(outside)
 		return 0, false
@@ -155,9 +155,9 @@ func (c *Ctx) integerIn(i int, low, high int64, outside Error) (int64, bool) {
 	return n, ok
 }
 
-// integerAtLeast parses an integer that must not be less than least, or replies with e. Unlike integerIn, it
+// parseIntAtLeast parses an integer that must not be less than least, or replies with e. Unlike parseIntInRange, it
 // also replies with e if the argument is no integer.
-func (c *Ctx) integerAtLeast(at int, least int64, e Error) (int64, bool) {
+func (c *Ctx) parseIntAtLeast(at int, least int64, e Error) (int64, bool) {
 	n, ok := datatype.ParseInt(c.Args[at])
 	if !ok || n < least {
 		c.fail(e)
@@ -166,17 +166,17 @@ func (c *Ctx) integerAtLeast(at int, least int64, e Error) (int64, bool) {
 	return n, true
 }
 
-// popCount parses the optional count after the key of a command such as LPOP, or replies with an error. The default is 1.
-func (c *Ctx) popCount() (count int64, counted, ok bool) {
+// parsePopCount parses the optional count after the key of a command such as LPOP, or replies with an error. The default is 1.
+func (c *Ctx) parsePopCount() (count int64, counted, ok bool) {
 	if len(c.Args) == 2 {
 		return 1, false, true
 	}
-	count, ok = c.integerAtLeast(2, 0, errNotPositive)
+	count, ok = c.parseIntAtLeast(2, 0, errNotPositive)
 	return count, true, ok
 }
 
-// either reports whether Args[at] is the word a rather than b, or replies with an error if it is neither.
-func (c *Ctx) either(at int, a, b string) (isA, ok bool) {
+// parseEitherWord reports whether Args[at] is the word a rather than b, or replies with an error if it is neither.
+func (c *Ctx) parseEitherWord(at int, a, b string) (isA, ok bool) {
 	isA = is(c.Args[at], a)
 	if !isA && !is(c.Args[at], b) {
 		c.fail(ErrSyntax)

@@ -19,3 +19,27 @@ func (r *Reply) Errors() *[ErrorCodes]uint32 {
 	}
 	return &counts
 }
+
+// Deprecated: Use TakeErrorFlag.
+func (r *Reply) Erred() bool { return r.TakeErrorFlag() }
+
+// Deprecated: Use ResetErrorCounts.
+func (r *Reply) Forget() { r.ResetErrorCounts() }
+
+// Deprecated: Use NewEmpty.
+func (r *Reply) Like() *Reply { return r.NewEmpty() }
+
+// Deprecated: Use RequestMemory.
+func (r *Reply) Announce(n int) bool { return r.RequestMemory(n) }
+
+// Deprecated: Use BufferBytes.
+func (r *Reply) Held() int { return r.BufferBytes() }
+
+// Deprecated: Use RecentlyLarge.
+func (r *Reply) Large() bool { return r.RecentlyLarge() }
+
+// Deprecated: Use MoveTailBefore.
+func (r *Reply) PutBefore(at, end int) { r.MoveTailBefore(at, end) }
+
+// Deprecated: Use WithFinder.
+func (k Keys) FoundBy(find func(args [][]byte, dst []int) []int) Keys { return k.WithFinder(find) }

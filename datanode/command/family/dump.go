@@ -16,7 +16,7 @@ func dumpSpecs() []Spec {
 
 func dumpCommand(c *Ctx, w *dataCall) {
 	dump, ok := w.Dump(nil, c.Args[1], func(n int) bool {
-		w.Tx.Hold(n)
+		w.Tx.ChargeBuffer(n)
 		return c.Out.fits(n)
 	})
 	c.Out.bulkOrNull(dump, ok)
@@ -29,7 +29,7 @@ func restoreUnsent(tx *store.Tx, _ int, args [][]byte) (keys, bytes int64) {
 	if err != nil {
 		return 0, 0
 	}
-	d.CountIn(tx)
+	d.ChargeTo(tx)
 	return 0, max(0, d.Bytes()-int64(len(args[3])))
 }
 
@@ -51,12 +51,12 @@ func (o *restoreOptions) parse(c *Ctx) bool {
 			o.absolute = true
 		case is(arg, "IDLETIME") && more && !o.frequency:
 			i++
-			if o.access, o.idle = c.integerIn(i, 0, math.MaxInt64, "ERR Invalid IDLETIME value, must be >= 0"); !o.idle {
+			if o.access, o.idle = c.parseIntInRange(i, 0, math.MaxInt64, "ERR Invalid IDLETIME value, must be >= 0"); !o.idle {
 				return false
 			}
 		case is(arg, "FREQ") && more && !o.idle:
 			i++
-			if o.access, o.frequency = c.integerIn(i, 0, 255, "ERR Invalid FREQ value, must be >= 0 and <= 255"); !o.frequency {
+			if o.access, o.frequency = c.parseIntInRange(i, 0, 255, "ERR Invalid FREQ value, must be >= 0 and <= 255"); !o.frequency {
 				return false
 			}
 		default:
@@ -77,7 +77,7 @@ func restoreCommand(c *Ctx, w *dataCall) {
 		c.fail(errBusyKey)
 		return
 	}
-	at, ok := c.integerIn(2, 0, math.MaxInt64, "ERR Invalid TTL value, must be >= 0")
+	at, ok := c.parseIntInRange(2, 0, math.MaxInt64, "ERR Invalid TTL value, must be >= 0")
 	if !ok {
 		return
 	}

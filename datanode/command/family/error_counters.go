@@ -23,8 +23,8 @@ var errorCodes = [...]string{
 
 const otherCode = 21
 
-// note counts an error reply by its code. The executor later moves the counts to the namespace's counters.
-func (r *Reply) note(text string) {
+// countError counts an error reply by its code. The executor later moves the counts to the namespace's counters.
+func (r *Reply) countError(text string) {
 	if r.errors == nil {
 		r.errors = new([CountedCodes]uint32)
 	}
@@ -43,7 +43,7 @@ func (r *Reply) note(text string) {
 	r.failed, r.fresh = true, true
 }
 
-// ErrorCounts returns the number of error replies per code since the last call of Forget, or nil if there were none.
+// ErrorCounts returns the number of error replies per code since the last call of ResetErrorCounts, or nil if there were none.
 func (r *Reply) ErrorCounts() *[CountedCodes]uint32 {
 	if !r.failed {
 		return nil
@@ -51,8 +51,8 @@ func (r *Reply) ErrorCounts() *[CountedCodes]uint32 {
 	return r.errors
 }
 
-// Erred reports whether an error reply was written since the last call of Erred.
-func (r *Reply) Erred() bool {
+// TakeErrorFlag reports whether an error reply was written since the last call of TakeErrorFlag.
+func (r *Reply) TakeErrorFlag() bool {
 	was := r.fresh
 	r.fresh = false
 	return was
@@ -69,8 +69,8 @@ func (r *Reply) TakeRefusal() Error {
 	return refusal
 }
 
-// Forget resets the counts of error replies, for example after the replies were discarded.
-func (r *Reply) Forget() {
+// ResetErrorCounts resets the counts of error replies, for example after the replies were discarded.
+func (r *Reply) ResetErrorCounts() {
 	if r.failed {
 		r.failed = false
 		clear(r.errors[:])
@@ -80,7 +80,7 @@ func (r *Reply) Forget() {
 // RawReply writes one complete, already encoded reply. Unlike Raw, it counts the reply if it is an error.
 func (r *Reply) RawReply(b []byte) {
 	if len(b) > 0 && b[0] == '-' {
-		r.note(string(b[1:min(len(b), codeBytesMax)]))
+		r.countError(string(b[1:min(len(b), codeBytesMax)]))
 	}
 	r.Raw(b)
 }

@@ -13,17 +13,17 @@ func geoSpecs() []Spec {
 		{Name: "geodist", Arity: -4, Flags: flagsRead, Keys: At("1 RO access"), Since: "3.2.0", Summary: "Measures how far two members are apart.", Run: onData(geodistCommand)},
 		{Name: "geohash", Arity: -2, Flags: flagsRead, Keys: At("1 RO access"), Since: "3.2.0", Summary: "Encodes members' positions as geohash strings.", Run: onData(geohashCommand)},
 		{Name: "geopos", Arity: -2, Flags: flagsRead, Keys: At("1 RO access"), Since: "3.2.0", Summary: "Returns members' longitudes and latitudes.", Run: onData(geoposCommand)},
-		{Name: "georadius", Arity: -6, Flags: flagsGrow, Keys: At("1 RO access; STORE>6 OW update; STOREDIST>6 OW update").FoundBy(geoKeys), Since: "3.2.0", Summary: "Old form of GEOSEARCH and GEOSEARCHSTORE around a point.", Run: onData(georadiusCommand), Unsent: georadiusUnsent, CountsKeys: true},
+		{Name: "georadius", Arity: -6, Flags: flagsGrow, Keys: At("1 RO access; STORE>6 OW update; STOREDIST>6 OW update").WithFinder(geoKeys), Since: "3.2.0", Summary: "Old form of GEOSEARCH and GEOSEARCHSTORE around a point.", Run: onData(georadiusCommand), Unsent: georadiusUnsent, CountsKeys: true},
 		{Name: "georadius_ro", Arity: -6, Flags: flagsRead, Keys: At("1 RO access"), Since: "3.2.10", Summary: "Old form of GEOSEARCH around a point.", Run: onData(georadiusCommand)},
-		{Name: "georadiusbymember", Arity: -5, Flags: flagsGrow, Keys: At("1 RO access; STORE>5 OW update; STOREDIST>5 OW update").FoundBy(geoKeys), Since: "3.2.0", Summary: "Old form of GEOSEARCH and GEOSEARCHSTORE around a member.", Run: onData(georadiusbymemberCommand), Unsent: georadiusUnsent, CountsKeys: true},
+		{Name: "georadiusbymember", Arity: -5, Flags: flagsGrow, Keys: At("1 RO access; STORE>5 OW update; STOREDIST>5 OW update").WithFinder(geoKeys), Since: "3.2.0", Summary: "Old form of GEOSEARCH and GEOSEARCHSTORE around a member.", Run: onData(georadiusbymemberCommand), Unsent: georadiusUnsent, CountsKeys: true},
 		{Name: "georadiusbymember_ro", Arity: -5, Flags: flagsRead, Keys: At("1 RO access"), Since: "3.2.10", Summary: "Old form of GEOSEARCH around a member.", Run: onData(georadiusbymemberCommand)},
 		{Name: "geosearch", Arity: -7, Flags: flagsRead, Keys: At("1 RO access"), Since: "6.2.0", Summary: "Finds members in a circle or box around a point or another member.", Run: onData(geosearchCommand)},
 		{Name: "geosearchstore", Arity: -8, Flags: flagsGrow, Keys: At("1 OW update; 2 RO access"), Since: "6.2.0", Summary: "Stores what GEOSEARCH would return as a sorted set.", Run: onData(geosearchstoreCommand), Unsent: storeFirst, CountsKeys: true},
 	}
 }
 
-// position parses the longitude in Args[at] and the latitude after it, or replies with an error.
-func (c *Ctx) position(at int) (p datatype.GeoPoint, ok bool) {
+// parseGeoPosition parses the longitude in Args[at] and the latitude after it, or replies with an error.
+func (c *Ctx) parseGeoPosition(at int) (p datatype.GeoPoint, ok bool) {
 	for i, f := range [...]*float64{&p.Lon, &p.Lat} {
 		if *f, ok = datatype.ParseFloat(c.Args[at+i]); !ok {
 			c.fail(errNotFloat)
@@ -49,11 +49,11 @@ func fixed(f float64, digits int) string {
 	return strconv.FormatFloat(f, 'f', digits, 64)
 }
 
-// distance replies with a distance, converted from meters to a unit that is unit meters long.
-func (c *Ctx) distance(meters, unit float64) { c.Out.BulkString(fixed(meters/unit, 4)) }
+// replyDistance replies with a distance, converted from meters to a unit that is unit meters long.
+func (c *Ctx) replyDistance(meters, unit float64) { c.Out.BulkString(fixed(meters/unit, 4)) }
 
-// unit parses a unit of length and returns its size in meters, or replies with an error.
-func (c *Ctx) unit(at int) (meters float64, ok bool) {
+// parseUnit parses a unit of length and returns its size in meters, or replies with an error.
+func (c *Ctx) parseUnit(at int) (meters float64, ok bool) {
 	switch arg := c.Args[at]; {
 	case is(arg, "m"):
 		return 1, true
@@ -91,7 +91,7 @@ words:
 	}
 	scores := make([]float64, 0, n/3)
 	for i := first; i < len(c.Args); i += 3 {
-		p, ok := c.position(i)
+		p, ok := c.parseGeoPosition(i)
 		if !ok {
 			return
 		}
@@ -113,7 +113,7 @@ words:
 		changed = changed || result.added || result.updated
 	}
 	if changed {
-		z.SaveAs("zadd")
+		z.SaveAndNotify("zadd")
 	}
 	c.Out.Int(count)
 }
@@ -124,7 +124,7 @@ func geodistCommand(c *Ctx, w *dataCall) {
 	case 4:
 	case 5:
 		var ok bool
-		if unit, ok = c.unit(4); !ok {
+		if unit, ok = c.parseUnit(4); !ok {
 			return
 		}
 	default:
@@ -141,7 +141,7 @@ func geodistCommand(c *Ctx, w *dataCall) {
 		c.Out.Null()
 		return
 	}
-	c.distance(datatype.GeoDistance(datatype.GeoPosition(a), datatype.GeoPosition(b)), unit)
+	c.replyDistance(datatype.GeoDistance(datatype.GeoPosition(a), datatype.GeoPosition(b)), unit)
 }
 
 func geohashCommand(c *Ctx, w *dataCall) {

@@ -104,7 +104,7 @@ func (g *geoSearch) open(c *Ctx, w *dataCall) bool {
 		key, g.target, g.stores = c.Args[2], c.Args[1], true
 	}
 	var err error
-	if g.source, err = w.reading(c).ZSet(key); err != nil {
+	if g.source, err = w.countedSpace(c).ZSet(key); err != nil {
 		c.Fail(err)
 		return false
 	}
@@ -112,16 +112,16 @@ func (g *geoSearch) open(c *Ctx, w *dataCall) bool {
 	var ok bool
 	switch {
 	case g.form == geoRadius:
-		g.area.Center, ok = c.position(2)
-		return ok && g.circle(c, 4)
+		g.area.Center, ok = c.parseGeoPosition(2)
+		return ok && g.parseRadius(c, 4)
 	case g.form == geoRadiusByMember && g.there:
-		return g.center(c, 2) && g.circle(c, 3)
+		return g.parseCenter(c, 2) && g.parseRadius(c, 3)
 	}
 	return true
 }
 
-// center sets the search's center to the position of the member in Args[at], or replies with an error.
-func (g *geoSearch) center(c *Ctx, at int) bool {
+// parseCenter sets the search's center to the position of the member in Args[at], or replies with an error.
+func (g *geoSearch) parseCenter(c *Ctx, at int) bool {
 	score, ok := g.source.Score(c.Args[at])
 	if !ok {
 		c.fail("ERR could not decode requested zset member")
@@ -130,8 +130,8 @@ func (g *geoSearch) center(c *Ctx, at int) bool {
 	return ok
 }
 
-// circle reads a radius and its unit, or replies with an error.
-func (g *geoSearch) circle(c *Ctx, at int) (ok bool) {
+// parseRadius reads a radius and its unit, or replies with an error.
+func (g *geoSearch) parseRadius(c *Ctx, at int) (ok bool) {
 	if g.area.Radius, ok = datatype.ParseFloat(c.Args[at]); !ok {
 		c.fail("ERR need numeric radius")
 		return false
@@ -141,12 +141,12 @@ func (g *geoSearch) circle(c *Ctx, at int) (ok bool) {
 		return false
 	}
 	g.area.Box = false
-	g.area.Unit, ok = c.unit(at + 1)
+	g.area.Unit, ok = c.parseUnit(at + 1)
 	return ok
 }
 
-// box reads a width, a height and their unit, or replies with an error.
-func (g *geoSearch) box(c *Ctx, at int) (ok bool) {
+// parseBox reads a width, a height and their unit, or replies with an error.
+func (g *geoSearch) parseBox(c *Ctx, at int) (ok bool) {
 	if g.area.Width, ok = datatype.ParseFloat(c.Args[at]); !ok {
 		c.fail("ERR need numeric width")
 		return false
@@ -160,7 +160,7 @@ func (g *geoSearch) box(c *Ctx, at int) (ok bool) {
 		return false
 	}
 	g.area.Box = true
-	g.area.Unit, ok = c.unit(at + 2)
+	g.area.Unit, ok = c.parseUnit(at + 2)
 	return ok
 }
 
@@ -171,8 +171,8 @@ const (
 	polygonEdgeTestsMax = 100_000_000
 )
 
-// polygon reads Valkey's option BYPOLYGON in Args[at] and returns how many words it takes, or replies with an error.
-func (g *geoSearch) polygon(c *Ctx, at int) (words int, ok bool) {
+// parsePolygon reads Valkey's option BYPOLYGON in Args[at] and returns how many words it takes, or replies with an error.
+func (g *geoSearch) parsePolygon(c *Ctx, at int) (words int, ok bool) {
 	n, ok := datatype.ParseInt(c.Args[at+1])
 	switch {
 	case !ok:
@@ -187,7 +187,7 @@ func (g *geoSearch) polygon(c *Ctx, at int) (words int, ok bool) {
 	}
 	vertices := allocate[datatype.GeoPoint](c, int(n))
 	for i := range vertices {
-		if vertices[i], ok = c.position(at + 2 + 2*i); !ok {
+		if vertices[i], ok = c.parseGeoPosition(at + 2 + 2*i); !ok {
 			return 0, false
 		}
 	}
@@ -199,7 +199,7 @@ func (g *geoSearch) polygon(c *Ctx, at int) (words int, ok bool) {
 func (g *geoSearch) parse(c *Ctx) bool {
 	at := [...]int{geoRadius: 6, geoRadiusByMember: 5, geoSearching: 2, geoSearchStore: 3}[g.form]
 	for at < len(c.Args) {
-		n, ok := g.option(c, at)
+		n, ok := g.parseOption(c, at)
 		if !ok {
 			return false
 		}
@@ -228,8 +228,8 @@ func (g *geoSearch) parse(c *Ctx) bool {
 	return false
 }
 
-// option reads the option in Args[at] and returns how many words it takes, or replies with an error.
-func (g *geoSearch) option(c *Ctx, at int) (words int, ok bool) {
+// parseOption reads the option in Args[at] and returns how many words it takes, or replies with an error.
+func (g *geoSearch) parseOption(c *Ctx, at int) (words int, ok bool) {
 	arg, left := c.Args[at], len(c.Args)-at-1
 	switch {
 	case is(arg, "WITHDIST"):
@@ -245,10 +245,10 @@ func (g *geoSearch) option(c *Ctx, at int) (words int, ok bool) {
 	case is(arg, "DESC"):
 		g.ascending, g.descending = false, true
 	case is(arg, "COUNT") && left >= 1:
-		g.count, ok = c.integerIn(at+1, 1, math.MaxInt64, "ERR COUNT must be > 0")
+		g.count, ok = c.parseIntInRange(at+1, 1, math.MaxInt64, "ERR COUNT must be > 0")
 		return 2, ok
 	case g.form == geoSearching || g.form == geoSearchStore:
-		return g.searchOption(c, at)
+		return g.parseSearchOption(c, at)
 	case c.Spec.Flags&FlagReadOnly == 0 && left >= 1 && (is(arg, "STORE") || is(arg, "STOREDIST")):
 		g.target, g.stores, g.storesDistances = c.Args[at+1], true, is(arg, "STOREDIST")
 		return 2, true
@@ -259,8 +259,8 @@ func (g *geoSearch) option(c *Ctx, at int) (words int, ok bool) {
 	return 1, true
 }
 
-// searchOption is like option, for the options that only GEOSEARCH and GEOSEARCHSTORE have.
-func (g *geoSearch) searchOption(c *Ctx, at int) (words int, ok bool) {
+// parseSearchOption is like parseOption, for the options that only GEOSEARCH and GEOSEARCHSTORE have.
+func (g *geoSearch) parseSearchOption(c *Ctx, at int) (words int, ok bool) {
 	arg, left := c.Args[at], len(c.Args)-at-1
 	switch {
 	case is(arg, "STOREDIST") && g.form == geoSearchStore:
@@ -269,23 +269,23 @@ func (g *geoSearch) searchOption(c *Ctx, at int) (words int, ok bool) {
 	case g.byPolygon:
 	case is(arg, "BYPOLYGON") && left >= 2 && !g.from && !g.shape:
 		g.from, g.shape, g.byPolygon = true, true, true
-		return g.polygon(c, at)
+		return g.parsePolygon(c, at)
 	case is(arg, "FROMMEMBER") && left >= 1 && (!g.from || g.fromMember):
-		if g.there && !g.center(c, at+1) {
+		if g.there && !g.parseCenter(c, at+1) {
 			return 0, false
 		}
 		g.from, g.fromMember = true, true
 		return 2, true
 	case is(arg, "FROMLONLAT") && left >= 2 && (!g.from || !g.fromMember):
-		g.area.Center, ok = c.position(at + 1)
+		g.area.Center, ok = c.parseGeoPosition(at + 1)
 		g.from = true
 		return 3, ok
 	case is(arg, "BYRADIUS") && left >= 2 && (!g.shape || !g.byBox):
 		g.shape = true
-		return 3, g.circle(c, at+1)
+		return 3, g.parseRadius(c, at+1)
 	case is(arg, "BYBOX") && left >= 3 && (!g.shape || g.byBox):
 		g.shape, g.byBox = true, true
-		return 4, g.box(c, at+1)
+		return 4, g.parseBox(c, at+1)
 	}
 	c.fail(ErrSyntax)
 	return 0, false
@@ -322,7 +322,7 @@ func (g *geoSearch) search(c *Ctx, w *dataCall) {
 	for _, r := range g.area.Ranges() {
 		g.source.Walk(g.source.ByScore(r), false, 0, -1, func(member []byte, score float64) bool {
 			if distance, ok := g.area.Distance(datatype.GeoPosition(score)); ok {
-				more = g.take(c, w, geoHit{member, distance, score, g.found})
+				more = g.addHit(c, w, geoHit{member, distance, score, g.found})
 				g.found++
 			}
 			more = more && g.area.EdgeTests <= polygonEdgeTestsMax
@@ -337,8 +337,8 @@ func (g *geoSearch) search(c *Ctx, w *dataCall) {
 	}
 }
 
-// take adds a hit if it is among the best so far, and reports whether the search should continue.
-func (g *geoSearch) take(c *Ctx, w *dataCall, hit geoHit) bool {
+// addHit adds a hit if it is among the best so far, and reports whether the search should continue.
+func (g *geoSearch) addHit(c *Ctx, w *dataCall, hit geoHit) bool {
 	if !g.hits.accepts(hit) {
 		return true
 	}
@@ -347,7 +347,7 @@ func (g *geoSearch) take(c *Ctx, w *dataCall, hit geoHit) bool {
 		buf = g.hits.list[0].member // Reuse the buffer of the hit that is evicted.
 	}
 	g.bytes += len(hit.member) - len(buf)
-	w.Tx.Hold(g.bytes + 2*g.hits.Len()*int(unsafe.Sizeof(hit)))
+	w.Tx.ChargeBuffer(g.bytes + 2*g.hits.Len()*int(unsafe.Sizeof(hit)))
 	hit.member = append(buf[:0], hit.member...)
 	g.hits.add(hit)
 	switch {
@@ -368,7 +368,7 @@ func (g *geoSearch) reply(c *Ctx) {
 		}
 		c.Out.Bulk(hit.member)
 		if g.withDist {
-			c.distance(hit.distance, g.area.Unit)
+			c.replyDistance(hit.distance, g.area.Unit)
 		}
 		if g.withHash {
 			c.Out.Int(int64(hit.score))

@@ -63,7 +63,7 @@ func setFields(c *Ctx, w *dataCall, pairs [][]byte) (created int64, ok bool) {
 	for i := 0; i < len(pairs); i += 2 {
 		created += bit(h.Set(pairs[i], pairs[i+1]))
 	}
-	h.SaveAs("hset")
+	h.SaveAndNotify("hset")
 	return created, true
 }
 
@@ -77,7 +77,7 @@ func hsetnxCommand(c *Ctx, w *dataCall) {
 		return
 	}
 	h.Set(c.Args[2], c.Args[3])
-	h.SaveAs("hset")
+	h.SaveAndNotify("hset")
 	c.Out.Int(1)
 }
 
@@ -125,7 +125,7 @@ func hlenCommand(c *Ctx, w *dataCall) {
 // saved, because expired fields may have been removed.
 func saveIf(h *datatype.Hash, changed bool, event string) {
 	if changed {
-		h.SaveAs(event)
+		h.SaveAndNotify(event)
 		return
 	}
 	h.Save()
@@ -176,7 +176,7 @@ func hvalsCommand(c *Ctx, w *dataCall) {
 }
 
 func hincrbyCommand(c *Ctx, w *dataCall) {
-	delta, ok := c.integer(3)
+	delta, ok := c.parseInt(3)
 	if !ok {
 		return
 	}
@@ -189,7 +189,7 @@ func hincrbyCommand(c *Ctx, w *dataCall) {
 		err = errHashInteger
 	}
 	if err == nil {
-		h.SaveAs("hincrby")
+		h.SaveAndNotify("hincrby")
 	}
 	c.replyInt(sum, err)
 }
@@ -229,7 +229,7 @@ func hincrbyfloatCommand(c *Ctx, w *dataCall) {
 		c.Fail(err)
 	default:
 		c.Out.Bulk(sum)
-		h.SaveAs("hincrbyfloat")
+		h.SaveAndNotify("hincrbyfloat")
 	}
 }
 
@@ -245,7 +245,7 @@ func hrandfieldCommand(c *Ctx, w *dataCall) {
 		return
 	}
 	r := randomSource{n: h.Len(), walk: h.Each}
-	if h.Spread() {
+	if h.IsMultiRow() {
 		r.pick = func() (field, value []byte, ok bool) {
 			field = h.RandomMember(c.Env.random)
 			value, ok = h.Get(field)

@@ -27,8 +27,8 @@ const (
 	errFieldsNone  = Error("ERR Parameter `numFields` should be greater than 0") // HEXPIRE's text for the same error.
 )
 
-// fields parses "FIELDS n field ...", which must be all of args, or replies with an error. args[1] must exist.
-func (c *Ctx) fields(args [][]byte, outOfRange Error) (fields [][]byte, ok bool) {
+// parseFields parses "FIELDS n field ...", which must be all of args, or replies with an error. args[1] must exist.
+func (c *Ctx) parseFields(args [][]byte, outOfRange Error) (fields [][]byte, ok bool) {
 	if !is(args[0], "FIELDS") {
 		c.fail(errFieldsWord)
 		return nil, false
@@ -55,7 +55,7 @@ func expireFields(c *Ctx, w *dataCall, unit expireUnit) {
 	if !ok {
 		return
 	}
-	at, ok := c.fieldTime(2, unit)
+	at, ok := c.parseFieldExpiry(2, unit)
 	if !ok {
 		return
 	}
@@ -68,7 +68,7 @@ func expireFields(c *Ctx, w *dataCall, unit expireUnit) {
 		}
 		when |= option
 	}
-	fields, ok := c.fields(rest, errFieldsNone)
+	fields, ok := c.parseFields(rest, errFieldsNone)
 	if !ok {
 		return
 	}
@@ -82,9 +82,9 @@ func expireFields(c *Ctx, w *dataCall, unit expireUnit) {
 	saveIf(&h, changed, "hexpire")
 }
 
-// fieldTime parses the fields' expiry time and returns it in Unix milliseconds, or replies with an error.
-func (c *Ctx) fieldTime(i int, unit expireUnit) (at int64, ok bool) {
-	if at, ok = c.integerIn(i, 0, math.MaxInt64, "ERR invalid expire time, must be >= 0"); !ok {
+// parseFieldExpiry parses the fields' expiry time and returns it in Unix milliseconds, or replies with an error.
+func (c *Ctx) parseFieldExpiry(i int, unit expireUnit) (at int64, ok bool) {
+	if at, ok = c.parseIntInRange(i, 0, math.MaxInt64, "ERR invalid expire time, must be >= 0"); !ok {
 		return 0, false
 	}
 	if at, ok = c.unixMS(at, unit); ok && at > datatype.FieldTimeMax {
@@ -102,7 +102,7 @@ func hpexpiretimeCommand(c *Ctx, w *dataCall) { replyFieldTimes(c, w, 0, 1) }
 // reply is -1 for a field without an expiry, and -2 for a missing field.
 func replyFieldTimes(c *Ctx, w *dataCall, after, unit int64) {
 	eachField(c, w, func(h *datatype.Hash, field []byte) int64 {
-		switch ms, ok := h.Time(field); {
+		switch ms, ok := h.FieldExpiry(field); {
 		case !ok:
 			return -2
 		case ms == 0:
@@ -116,7 +116,7 @@ func replyFieldTimes(c *Ctx, w *dataCall, after, unit int64) {
 func hpersistCommand(c *Ctx, w *dataCall) {
 	persisted := false
 	h := eachField(c, w, func(h *datatype.Hash, field []byte) int64 {
-		switch ms, ok := h.Time(field); {
+		switch ms, ok := h.FieldExpiry(field); {
 		case !ok:
 			return -2
 		case ms == 0:
@@ -135,7 +135,7 @@ func eachField(c *Ctx, w *dataCall, do func(h *datatype.Hash, field []byte) int6
 	if !ok {
 		return h
 	}
-	fields, ok := c.fields(c.Args[2:], errFieldsRange)
+	fields, ok := c.parseFields(c.Args[2:], errFieldsRange)
 	if !ok {
 		return h
 	}

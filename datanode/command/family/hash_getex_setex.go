@@ -58,7 +58,7 @@ func (o *fieldOptions) parse(c *Ctx, set bool) bool {
 			c.fail("ERR missing expire time")
 		default:
 			i++
-			o.at, ok = c.fieldTime(i, unit)
+			o.at, ok = c.parseFieldExpiry(i, unit)
 			o.expires = true
 		}
 		if !ok {
@@ -115,7 +115,7 @@ func hsetexCommand(c *Ctx, w *dataCall) {
 		return
 	}
 	for i := 0; i < len(o.fields) && (o.absent || o.present); i += 2 {
-		if _, there := h.Time(o.fields[i]); there != o.present {
+		if _, there := h.FieldExpiry(o.fields[i]); there != o.present {
 			c.Out.Int(0)
 			return
 		}
@@ -132,18 +132,18 @@ func hsetexCommand(c *Ctx, w *dataCall) {
 		}
 	}
 	key, gone := c.Args[1], h.Save()
-	w.Tell("hset", key)
+	w.Notify("hset", key)
 	if o.expires {
-		w.Tell(o.expiryEvent(c), key)
+		w.Notify(o.expiryEvent(c), key)
 	}
 	if gone {
-		w.Tell("del", key)
+		w.Notify("del", key)
 	}
 	c.Out.Int(1)
 }
 
 func hsetexpireCommand(c *Ctx, w *dataCall) {
-	seconds, ok := c.integerAtLeast(2, 0, ErrNotInteger)
+	seconds, ok := c.parseIntAtLeast(2, 0, ErrNotInteger)
 	if !ok {
 		return
 	}
@@ -178,7 +178,7 @@ func hgetexCommand(c *Ctx, w *dataCall) {
 		if !o.persist {
 			return false
 		}
-		ms, _ := h.Time(field)
+		ms, _ := h.FieldExpiry(field)
 		if ms != 0 {
 			h.PersistField(field)
 		}
@@ -205,7 +205,7 @@ func hgetexGrows(tx *store.Tx, db int, args [][]byte) (bytes int64, names [][]by
 		return 0, nil
 	}
 	for _, field := range fields {
-		if ms, there := h.Time(field); there && ms == 0 {
+		if ms, there := h.FieldExpiry(field); there && ms == 0 {
 			bytes += 2*int64(len(field)) + timeRowsBytes
 		}
 	}
@@ -217,7 +217,7 @@ func hgetdelCommand(c *Ctx, w *dataCall) {
 	if !ok {
 		return
 	}
-	if fields, ok := c.fields(c.Args[2:], errFieldsRange); ok {
+	if fields, ok := c.parseFields(c.Args[2:], errFieldsRange); ok {
 		saveIf(&h, replyAndChange(c, &h, fields, true, h.Delete), "hdel")
 	}
 }
@@ -238,7 +238,7 @@ func replyAndChange(c *Ctx, h *datatype.Hash, fields [][]byte, deletes bool, cha
 			return false
 		}
 		if deletes {
-			c.Tx.Use(mapEntryBytes + len(field))
+			c.Tx.ChargeWorking(mapEntryBytes + len(field))
 			seen[string(field)] = true
 		}
 	}

@@ -57,7 +57,7 @@ func pfaddCommand(c *Ctx, w *dataCall) {
 	if changed {
 		h.Invalidate()
 		h.Save()
-		w.Tell("pfadd", c.Args[1])
+		w.Notify("pfadd", c.Args[1])
 	}
 	c.Out.Int(bit(changed))
 }
@@ -77,7 +77,7 @@ func pfcountCommand(c *Ctx, w *dataCall) {
 		c.replyInt(0, err)
 		return
 	}
-	n, ok := h.Cached()
+	n, ok := h.CachedCount()
 	if !ok {
 		if n, err = h.Count(); err == nil && c.Flags&FlagWrite != 0 {
 			cacheCount(w, c.Args[1], n)
@@ -87,8 +87,8 @@ func pfcountCommand(c *Ctx, w *dataCall) {
 }
 
 func cacheCount(w *dataCall, key []byte, n uint64) {
-	if h, err := w.uncounted().EditHLL(key); err == nil {
-		h.SetCached(n)
+	if h, err := w.uncountedSpace().EditHLL(key); err == nil {
+		h.SetCachedCount(n)
 		h.Save()
 	}
 }
@@ -110,7 +110,7 @@ func mergeHLLs(c *Ctx, space datatype.Space, into *datatype.HLLRegisters) bool {
 
 func pfmergeCommand(c *Ctx, w *dataCall) {
 	var merged datatype.HLLRegisters
-	if !mergeHLLs(c, w.reading(c), &merged) {
+	if !mergeHLLs(c, w.countedSpace(c), &merged) {
 		return
 	}
 	dense := false
@@ -126,10 +126,10 @@ func pfmergeCommand(c *Ctx, w *dataCall) {
 		c.Fail(err)
 		return
 	}
-	h.Raise(&merged)
+	h.MergeFrom(&merged)
 	h.Invalidate()
 	h.Save()
-	w.Tell("pfadd", c.Args[1])
+	w.Notify("pfadd", c.Args[1])
 	c.Out.OK()
 }
 

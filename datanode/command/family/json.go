@@ -122,7 +122,7 @@ func onJSON(run func(*jsonCall) error) func(*Ctx) {
 		j, start := &w.json, c.Out.Len()
 		j.Ctx, j.space = c, &w.Space
 		j.Begin(c.Tx)
-		j.Allow(totalBytes(c.Args))
+		j.GrantSteps(totalBytes(c.Args))
 		if err := jsondoc.Catch(func() error { return run(j) }); err != nil {
 			c.Out.Truncate(start)
 			c.Fail(jsonError(err))
@@ -161,8 +161,8 @@ func (j *jsonCall) pathAt(i int) []byte {
 	return []byte(".")
 }
 
-// integers parses the arguments from Args[first] on into the targets. A target without an argument keeps its value.
-func (j *jsonCall) integers(first int, targets ...*int64) error {
+// parseInts parses the arguments from Args[first] on into the targets. A target without an argument keeps its value.
+func (j *jsonCall) parseInts(first int, targets ...*int64) error {
 	for i, target := range targets[:max(0, min(len(targets), len(j.Args)-first))] {
 		var ok bool
 		if *target, ok = datatype.ParseInt(j.Args[first+i]); !ok {
@@ -175,8 +175,8 @@ func (j *jsonCall) integers(first int, targets ...*int64) error {
 // open reads the document at key into j.doc.
 func (j *jsonCall) open(key []byte) error {
 	err := j.space.JSON(key, &j.doc)
-	j.Allow(len(j.doc.Text))
-	j.Spend(len(j.doc.Text) / 8)
+	j.GrantSteps(len(j.doc.Text))
+	j.SpendSteps(len(j.doc.Text) / 8)
 	return err
 }
 

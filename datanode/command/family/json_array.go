@@ -9,7 +9,7 @@ func jsonArrAppend(j *jsonCall) error { return j.insert(j.Args[3:], nil) }
 
 func jsonArrInsert(j *jsonCall) error {
 	var index int64
-	if err := j.integers(3, &index); err != nil {
+	if err := j.parseInts(3, &index); err != nil {
 		return err
 	}
 	return j.insert(j.Args[4:], &index)
@@ -32,7 +32,7 @@ func (j *jsonCall) insert(args [][]byte, index *int64) error {
 			checkJSONDepth(n, depth)
 			length := j.Len(old)
 			if r.count = length + len(args); index == nil {
-				return j.AppendAdded(dst, old, nil, values), nil
+				return j.AppendWithItem(dst, old, nil, values), nil
 			}
 			at := *index
 			if at < 0 {
@@ -48,7 +48,7 @@ func (j *jsonCall) insert(args [][]byte, index *int64) error {
 // jsonArrTrim keeps the elements from start to stop, both included.
 func jsonArrTrim(j *jsonCall) error {
 	var start, stop int64
-	if err := j.integers(3, &start, &stop); err != nil {
+	if err := j.parseInts(3, &start, &stop); err != nil {
 		return err
 	}
 	return j.editAndCount(j.Args[2], jsonEdit{kinds: jsondoc.Array, noMatch: errJSONNoArray, shifts: true,
@@ -63,8 +63,8 @@ func jsonArrTrim(j *jsonCall) error {
 		}})
 }
 
-// popOptions parses the optional format of JSON.ARRPOP, and returns the position of its path.
-func (j *jsonCall) popOptions() (format jsonFormat, at int, err error) {
+// parsePopOptions parses the optional format of JSON.ARRPOP, and returns the position of its path.
+func (j *jsonCall) parsePopOptions() (format jsonFormat, at int, err error) {
 	if len(j.Args) < 4 || !is(j.Args[2], "format") {
 		return jsonAsText, 2, nil
 	}
@@ -79,15 +79,15 @@ func (j *jsonCall) popOptions() (format jsonFormat, at int, err error) {
 }
 
 func jsonArrPop(j *jsonCall) error {
-	format, at, err := j.popOptions()
+	format, at, err := j.parsePopOptions()
 	if err != nil {
 		return err
 	}
 	index, popped := int64(-1), false
-	if j.integers(at+1, &index) != nil {
+	if j.parseInts(at+1, &index) != nil {
 		index = -1 // Redis ignores an index that is no integer.
 	}
-	text, results, err := j.edited(j.pathAt(at), jsonEdit{kinds: jsondoc.Array, noMatch: errJSONNoArray, shifts: true,
+	text, results, err := j.applyEdit(j.pathAt(at), jsonEdit{kinds: jsondoc.Array, noMatch: errJSONNoArray, shifts: true,
 		edit: func(dst []byte, _ jsondoc.Node, old jsondoc.Value, r *jsonResult) ([]byte, error) {
 			length := j.Len(old)
 			if length == 0 {

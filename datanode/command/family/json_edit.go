@@ -27,8 +27,8 @@ type jsonEdit struct {
 // jsonEditFunc appends the new text of the node n to dst, and fills in r. old is exactly the node's current text.
 type jsonEditFunc func(dst []byte, n jsondoc.Node, old jsondoc.Value, r *jsonResult) ([]byte, error)
 
-// edited returns the new document, which is nil if nothing was edited, and the results.
-func (j *jsonCall) edited(path []byte, e jsonEdit) (jsondoc.Value, []jsonResult, error) {
+// applyEdit returns the new document, which is nil if nothing was edited, and the results.
+func (j *jsonCall) applyEdit(path []byte, e jsonEdit) (jsondoc.Value, []jsonResult, error) {
 	nodes, err := j.find(path)
 	if err != nil {
 		return nil, nil, err
@@ -49,16 +49,16 @@ func (j *jsonCall) edited(path []byte, e jsonEdit) (jsondoc.Value, []jsonResult,
 	}
 	last := -1
 	for i := range nodes {
-		if results[i].edited && (last < 0 || !e.shifts || !j.shiftedAfter(nodes[last], nodes[i])) {
+		if results[i].edited && (last < 0 || !e.shifts || !j.editedAfter(nodes[last], nodes[i])) {
 			last = i
 		}
 	}
 	return text, results[last : last+1], nil
 }
 
-// shiftedAfter reports whether Redis edits the array a after the array b. It goes from inner values to outer ones,
+// editedAfter reports whether Redis edits the array a after the array b. It goes from inner values to outer ones,
 // through arrays backwards, and through objects by name.
-func (j *jsonCall) shiftedAfter(a, b jsondoc.Node) bool {
+func (j *jsonCall) editedAfter(a, b jsondoc.Node) bool {
 	v := jsondoc.Value(j.doc.Text)
 	for len(v) != len(a.Value) && len(v) != len(b.Value) {
 		var nameA, nameB, itemA, itemB jsondoc.Value // The items of v that contain a and b.
@@ -84,7 +84,7 @@ func (j *jsonCall) shiftedAfter(a, b jsondoc.Node) bool {
 
 // editAndCount runs an edit whose results are counts.
 func (j *jsonCall) editAndCount(path []byte, e jsonEdit) error {
-	text, results, err := j.edited(path, e)
+	text, results, err := j.applyEdit(path, e)
 	if err != nil {
 		return err
 	}
@@ -116,11 +116,11 @@ func (j *jsonCall) replyResults(results []jsonResult, format jsonFormat) {
 // of numbers, even for a legacy path. In RESP2 it is JSON text.
 func jsonArithmetic(operator byte) func(*jsonCall) error {
 	return func(j *jsonCall) error {
-		e := jsonEdit{kinds: jsondoc.Numeric, edit: j.calculator(operator)}
+		e := jsonEdit{kinds: jsondoc.Numeric, edit: j.arithmeticEdit(operator)}
 		if j.Out.Proto() < 3 {
 			e.noMatch = errJSONNoPath + " or does not contains a number"
 		}
-		text, results, err := j.edited(j.Args[2], e)
+		text, results, err := j.applyEdit(j.Args[2], e)
 		switch {
 		case err != nil:
 			return err
@@ -143,10 +143,10 @@ func jsonArithmetic(operator byte) func(*jsonCall) error {
 	}
 }
 
-// calculator returns the edit of jsonArithmetic. As in Redis, a bad operand is only an error if a number matches.
-func (j *jsonCall) calculator(operator byte) jsonEditFunc {
+// arithmeticEdit returns the edit of jsonArithmetic. As in Redis, a bad operand is only an error if a number matches.
+func (j *jsonCall) arithmeticEdit(operator byte) jsonEditFunc {
 	var right jsondoc.Number
-	operand, err := j.operand(j.Args[3])
+	operand, err := j.parseOperand(j.Args[3])
 	if err == nil && operand.Is(jsondoc.Numeric) {
 		right = j.Number(operand)
 	} else if err == nil {
@@ -160,7 +160,7 @@ func (j *jsonCall) calculator(operator byte) jsonEditFunc {
 			return nil, err
 		case !n.IsInt && node.Depth > 0 && node.Lead == 0 && isInteger(old, left) && isInteger(operand, right):
 			// As in Redis, the elements of an array also have the range of unsigned integers.
-			if r.value = j.CalculateWide(old, operator, operand); r.value == nil {
+			if r.value = j.CalculateWideInt(old, operator, operand); r.value == nil {
 				return nil, errJSONOverflow
 			}
 		case !n.IsInt && left.IsInt && right.IsInt:
@@ -178,7 +178,7 @@ func jsonToggle(j *jsonCall) error {
 	if len(j.Args) > 3 {
 		return j.arityError()
 	}
-	text, results, err := j.edited(j.pathAt(2), jsonEdit{kinds: jsondoc.Bool, noMatch: errJSONNoPath + " or not a bool",
+	text, results, err := j.applyEdit(j.pathAt(2), jsonEdit{kinds: jsondoc.Bool, noMatch: errJSONNoPath + " or not a bool",
 		edit: func(dst []byte, _ jsondoc.Node, old jsondoc.Value, r *jsonResult) ([]byte, error) {
 			r.count = int(bit(!old.True()))
 			return j.Append(dst, []byte(strconv.FormatBool(!old.True()))), nil
@@ -199,7 +199,7 @@ func jsonStrAppend(j *jsonCall) error {
 	if len(j.Args) == 3 {
 		path = j.pathAt(3)
 	}
-	suffix, err := j.operand(arg)
+	suffix, err := j.parseOperand(arg)
 	if err == nil && !suffix.Is(jsondoc.String) {
 		err = errJSONExpected + "string"
 	}

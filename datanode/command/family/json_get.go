@@ -45,8 +45,8 @@ type jsonGetOptions struct {
 	layout jsondoc.Layout
 }
 
-// getOptions parses the options and the paths, which may come in any order.
-func (j *jsonCall) getOptions(o *jsonGetOptions) (err error) {
+// parseGetOptions parses the options and the paths, which may come in any order.
+func (j *jsonCall) parseGetOptions(o *jsonGetOptions) (err error) {
 	for i := 2; i < len(j.Args); i++ {
 		var value *[]byte
 		switch arg := j.Args[i]; {
@@ -81,7 +81,7 @@ func (j *jsonCall) getOptions(o *jsonGetOptions) (err error) {
 
 func jsonGet(j *jsonCall) error {
 	var o jsonGetOptions
-	if err := j.getOptions(&o); err != nil {
+	if err := j.parseGetOptions(&o); err != nil {
 		return err
 	}
 	if len(o.paths) == 0 {
@@ -139,7 +139,7 @@ func (j *jsonCall) textOfPaths(paths [][]byte) (jsondoc.Value, error) {
 		if err != nil {
 			return nil, err
 		}
-		j.Use(len(path) + mapEntryBytes)
+		j.ChargeWorking(len(path) + mapEntryBytes)
 		seen[string(path)] = true
 		object = j.AppendItem(object, jsondoc.AppendString(nil, path), text)
 	}
@@ -165,7 +165,7 @@ func (j *jsonCall) replyExpanded(o *jsonGetOptions) error {
 // replyText replies with JSON text. layout may be nil.
 func (j *jsonCall) replyText(text jsondoc.Value, layout *jsondoc.Layout) {
 	if layout != nil && !layout.Compact() {
-		text = j.AppendLayout(nil, text, layout)
+		text = j.AppendIndented(nil, text, layout)
 	}
 	j.Out.Bulk(text)
 }
@@ -240,9 +240,9 @@ func jsonMGet(j *jsonCall) error {
 		return malformed
 	}
 	j.Out.Array(len(keys))
-	needed := j.Tx.Working() // The memory of the path.
+	needed := j.Tx.WorkingBytes() // The memory of the path.
 	for _, key := range keys {
-		j.Tx.Borrow(j.DB, key, func() {
+		j.Tx.WithTemporaryRead(j.DB, key, func() {
 			if j.open(key) != nil || j.doc.Text == nil || malformed != nil {
 				j.Out.Null()
 				return
@@ -251,7 +251,7 @@ func jsonMGet(j *jsonCall) error {
 			j.Out.bulkOrNull(text, err == nil)
 		})
 		j.dropBuffers()
-		j.Tx.Release(j.Tx.Working() - needed - j.EndDocument())
+		j.Tx.ReleaseWorking(j.Tx.WorkingBytes() - needed - j.EndDocument())
 	}
 	return nil
 }

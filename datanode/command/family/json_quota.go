@@ -56,7 +56,7 @@ func jsonMoreMatches(tx *store.Tx, db int, key, path []byte) (n int64) {
 	space := datatype.Space{Tx: tx, DB: tx.DB(db), Buf: new(datatype.Buffers)}
 	_ = jsondoc.Catch(func() error { // The command itself reports any error.
 		if p.Parse(&e.Scanner, path) == nil && !p.IsStatic() && space.JSON(key, &doc) == nil && doc.Text != nil {
-			e.Allow(len(doc.Text) + len(path))
+			e.GrantSteps(len(doc.Text) + len(path))
 			n = int64(max(0, len(e.Select(&p, doc.Text))-1))
 		}
 		return nil

@@ -25,9 +25,9 @@ func (j *jsonCall) query(at int, q jsonQuery, reply func(jsondoc.Value)) error {
 	err := j.parse(j.pathAt(at + 1))
 	switch {
 	case j.doc.Text == nil && j.path.Legacy:
-		return j.nilOr(q.legacyNoKey)
+		return j.errorOrReplyNil(q.legacyNoKey)
 	case j.doc.Text == nil:
-		return j.nilOr(q.noKey)
+		return j.errorOrReplyNil(q.noKey)
 	case j.path.Legacy && q.noMatch == "" && isMalformed(err):
 		j.Out.Null()
 		return nil
@@ -39,7 +39,7 @@ func (j *jsonCall) query(at int, q jsonQuery, reply func(jsondoc.Value)) error {
 	case !j.path.Legacy || j.path.IsProjection():
 		j.Out.Array(len(nodes))
 	case len(nodes) == 0:
-		return j.nilOr(q.noMatch)
+		return j.errorOrReplyNil(q.noMatch)
 	case !nodes[0].Value.Is(q.kinds):
 		return q.wrongKind
 	default:
@@ -55,8 +55,8 @@ func (j *jsonCall) query(at int, q jsonQuery, reply func(jsondoc.Value)) error {
 	return nil
 }
 
-// nilOr returns e, or replies with nil if e is empty.
-func (j *jsonCall) nilOr(e Error) error {
+// errorOrReplyNil returns e, or replies with nil if e is empty.
+func (j *jsonCall) errorOrReplyNil(e Error) error {
 	if e != "" {
 		return e
 	}
@@ -103,10 +103,10 @@ func jsonResp(j *jsonCall) error {
 // jsonArrIndex searches the elements from start up to, but not including, stop. A stop of 0 means the end.
 func jsonArrIndex(j *jsonCall) error {
 	var start, stop int64
-	if err := j.integers(4, &start, &stop); err != nil || len(j.Args) > 6 {
+	if err := j.parseInts(4, &start, &stop); err != nil || len(j.Args) > 6 {
 		return cmp.Or(err, j.arityError())
 	}
-	wanted, err := j.operand(j.Args[3])
+	wanted, err := j.parseOperand(j.Args[3])
 	if err != nil {
 		return err
 	}
@@ -140,8 +140,8 @@ func clampIndex(index int64, n int) int {
 	return int(max(0, min(index, int64(n-1))))
 }
 
-// operand parses a JSON argument that is not stored as it is. For those, Redis gives syntax errors a code.
-func (j *jsonCall) operand(arg []byte) (jsondoc.Value, error) {
+// parseOperand parses a JSON argument that is not stored as it is. For those, Redis gives syntax errors a code.
+func (j *jsonCall) parseOperand(arg []byte) (jsondoc.Value, error) {
 	v, err := j.Compact(arg)
 	if _, ok := errors.AsType[*jsondoc.SyntaxError](err); ok {
 		return nil, Error("ERR " + jsonError(err).Error())

@@ -29,13 +29,13 @@ func jsonMerge(j *jsonCall) error { return j.set(jsonWrite{merge: true}) }
 
 func (j *jsonCall) set(w jsonWrite) error {
 	w.path, w.value = j.Args[2], j.Args[3]
-	if err := cmp.Or(j.setOptions(&w), j.MayStore(store.TypeJSON)); err != nil {
+	if err := cmp.Or(j.parseSetOptions(&w), j.MayStore(store.TypeJSON)); err != nil {
 		return err
 	}
 	if err := j.open(j.Args[1]); err != nil {
 		return err
 	}
-	text, err := j.written(j.doc.Text, &w)
+	text, err := j.applyWrite(j.doc.Text, &w)
 	if text == nil {
 		j.Out.Null()
 		return err
@@ -44,7 +44,7 @@ func (j *jsonCall) set(w jsonWrite) error {
 	return j.save(text, j.Spec.Name)
 }
 
-func (j *jsonCall) setOptions(w *jsonWrite) error {
+func (j *jsonCall) parseSetOptions(w *jsonWrite) error {
 	for i := 4; i < len(j.Args); i++ {
 		switch arg := j.Args[i]; {
 		case !w.merge && !w.nx && !w.xx && (is(arg, "nx") || is(arg, "xx")):
@@ -76,8 +76,8 @@ func (w *jsonWrite) setPrecision(arg []byte) bool {
 	return false
 }
 
-// written returns what a write makes of doc, which is nil for a missing key. It returns nil if the write doesn't apply.
-func (j *jsonCall) written(doc jsondoc.Value, w *jsonWrite) (jsondoc.Value, error) {
+// applyWrite returns what a write makes of doc, which is nil for a missing key. It returns nil if the write doesn't apply.
+func (j *jsonCall) applyWrite(doc jsondoc.Value, w *jsonWrite) (jsondoc.Value, error) {
 	value, err := j.Compact(w.value)
 	if err != nil {
 		return nil, err
@@ -99,7 +99,7 @@ func (j *jsonCall) written(doc jsondoc.Value, w *jsonWrite) (jsondoc.Value, erro
 	nodes := j.Select(&j.path, doc)
 	switch {
 	case len(nodes) > 0 && !w.nx:
-		return j.replaced(doc, nodes, value, w.merge), nil
+		return j.replaceNodes(doc, nodes, value, w.merge), nil
 	case w.xx:
 		return nil, nil
 	case !j.path.IsStatic():
@@ -114,12 +114,12 @@ func (j *jsonCall) written(doc jsondoc.Value, w *jsonWrite) (jsondoc.Value, erro
 	nodes = j.Select(&parent, doc)
 	return j.Rewrite(doc, nodes, jsondoc.Object, func(dst []byte, object jsondoc.Value, i int) []byte {
 		checkJSONDepth(nodes[i], 1+j.Depth(value))
-		return j.AppendAdded(dst, object, name, value)
+		return j.AppendWithItem(dst, object, name, value)
 	}), nil
 }
 
-// replaced returns a copy of doc in which value replaces the nodes, or is merged into them.
-func (j *jsonCall) replaced(doc jsondoc.Value, nodes []jsondoc.Node, value jsondoc.Value, merge bool) jsondoc.Value {
+// replaceNodes returns a copy of doc in which value replaces the nodes, or is merged into them.
+func (j *jsonCall) replaceNodes(doc jsondoc.Value, nodes []jsondoc.Node, value jsondoc.Value, merge bool) jsondoc.Value {
 	if merge = merge && value.Is(jsondoc.Object); !merge {
 		nodes = j.Outermost(nodes)
 	}
@@ -148,13 +148,13 @@ type jsonDraft struct {
 	stored  bool
 }
 
-// writtenToDraft is like written. Redis checks every path before the first write, so a path that an earlier write has
+// applyWriteToDraft is like applyWrite. Redis checks every path before the first write, so a path that an earlier write has
 // left without a match is no error.
-func (j *jsonCall) writtenToDraft(d *jsonDraft, w *jsonWrite) (jsondoc.Value, error) {
+func (j *jsonCall) applyWriteToDraft(d *jsonDraft, w *jsonWrite) (jsondoc.Value, error) {
 	if d.changed {
-		j.Allow(len(d.text)) // Each write passes over the document again.
+		j.GrantSteps(len(d.text)) // Each write passes over the document again.
 	}
-	text, err := j.written(d.text, w)
+	text, err := j.applyWrite(d.text, w)
 	unmatched := errors.Is(err, errJSONNoElement) || errors.Is(err, errJSONNotStatic)
 	if unmatched && d.changed && d.old.Text != nil && len(j.Select(&j.path, d.old.Text)) > 0 {
 		return nil, nil
@@ -180,19 +180,19 @@ func jsonMSet(j *jsonCall) error {
 			if err := j.open(j.Args[i]); err != nil {
 				return err
 			}
-			j.Use(len(j.Args[i]) + draftBytes)
+			j.ChargeWorking(len(j.Args[i]) + draftBytes)
 			d = &jsonDraft{old: j.doc, text: j.doc.Text}
 			drafts[string(j.Args[i])] = d
 		}
-		before := j.Tx.Working()
-		text, err := j.writtenToDraft(d, &jsonWrite{path: j.Args[i+1], value: j.Args[i+2]})
+		before := j.Tx.WorkingBytes()
+		text, err := j.applyWriteToDraft(d, &jsonWrite{path: j.Args[i+1], value: j.Args[i+2]})
 		if err = cmp.Or(err, j.space.MayStoreJSON(len(d.text), len(text))); err != nil {
 			return err
 		}
 		if text != nil {
 			growth += len(text) - len(d.text)
-			charged := min(j.Tx.Working()-before, cap(text))
-			j.Tx.Release(d.charged)
+			charged := min(j.Tx.WorkingBytes()-before, cap(text))
+			j.Tx.ReleaseWorking(d.charged)
 			d.text, d.changed, d.charged, applied = text, true, charged, append(applied, j.Args[i])
 		}
 	}
@@ -204,7 +204,7 @@ func jsonMSet(j *jsonCall) error {
 			j.space.UpdateJSON(key, &d.old, d.text)
 			d.stored = true
 		}
-		j.space.Tell("json.mset", key)
+		j.space.Notify("json.mset", key)
 	}
 	if len(applied) < len(j.Args)/3 {
 		j.Out.Null()
@@ -230,7 +230,7 @@ func jsonDel(j *jsonCall) error {
 		}
 	}
 	j.space.DeleteKey(j.Args[1])
-	j.space.Tell("json.del", j.Args[1])
+	j.space.Notify("json.del", j.Args[1])
 	return nil
 }
 
@@ -270,6 +270,6 @@ func (j *jsonCall) save(text jsondoc.Value, event string) error {
 		return err
 	}
 	j.space.UpdateJSON(j.Args[1], &j.doc, text)
-	j.space.Tell(event, j.Args[1])
+	j.space.Notify(event, j.Args[1])
 	return nil
 }

@@ -104,7 +104,7 @@ func expire(c *Ctx, w *dataCall, unit expireUnit) {
 	if !ok {
 		return
 	}
-	at, ok := c.integer(2)
+	at, ok := c.parseInt(2)
 	if !ok {
 		return
 	}
@@ -177,8 +177,8 @@ func rename(c *Ctx, w *dataCall, onlyNew bool) {
 	}
 	if string(from) != string(to) {
 		w.Rename(from, to)
-		w.Tell("rename_from", from)
-		w.Tell("rename_to", to)
+		w.Notify("rename_from", from)
+		w.Notify("rename_to", to)
 	}
 	if onlyNew {
 		c.Out.Int(1)
@@ -239,14 +239,14 @@ func copyCommand(c *Ctx, w *dataCall) {
 		return
 	}
 	db := c.Tx.DB(target)
-	there := w.reading(c).Exists(from)
+	there := w.countedSpace(c).Exists(from)
 	if there && !replace {
 		_, taken := c.Tx.Get(db, to)
 		there = !taken
 	}
 	if there {
 		w.Copy(from, db, to)
-		w.TellIn(db, "copy_to", to)
+		w.NotifyInDB(db, "copy_to", to)
 	}
 	c.Out.Int(bit(there))
 }
@@ -276,8 +276,8 @@ func moveCommand(c *Ctx, w *dataCall) {
 	moved := w.Copy(key, db, key)
 	if moved {
 		c.Tx.Delete(w.DB, key)
-		w.Tell("move_from", key)
-		w.TellIn(db, "move_to", key)
+		w.Notify("move_from", key)
+		w.NotifyInDB(db, "move_to", key)
 	}
 	c.Out.Int(bit(moved))
 }

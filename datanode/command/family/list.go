@@ -56,7 +56,7 @@ func push(c *Ctx, w *dataCall, front, create bool) {
 	}
 	l.Push(front, c.Args[2:]...)
 	c.Out.Int(l.Len())
-	l.SaveAs(pushEvent(front))
+	l.SaveAndNotify(pushEvent(front))
 }
 
 // pushEvent and takeEvent return the names of the keyspace events for a push to, and a pop from, one end of a list.
@@ -82,7 +82,7 @@ func pop(c *Ctx, w *dataCall, front bool) {
 		c.failArity()
 		return
 	}
-	count, counted, ok := c.popCount()
+	count, counted, ok := c.parsePopCount()
 	if !ok {
 		return
 	}
@@ -108,19 +108,19 @@ func popOne(c *Ctx, l *datatype.List, front bool) {
 		l.Push(front, bytes.Clone(value))
 		return
 	}
-	l.SaveAs(takeEvent(front))
+	l.SaveAndNotify(takeEvent(front))
 }
 
 // take removes up to count elements from one end of the list, and replies with them.
 func take(c *Ctx, l *datatype.List, front bool, count int64) {
 	count = min(count, l.Len())
 	c.Out.Array(int(count))
-	l.Take(front, count, func(value []byte) bool {
+	l.PopN(front, count, func(value []byte) bool {
 		c.Out.Bulk(value)
 		return !c.Out.Overflowed()
 	})
 	if count > 0 && !c.Out.Overflowed() {
-		l.SaveAs(takeEvent(front))
+		l.SaveAndNotify(takeEvent(front))
 	}
 }
 
@@ -158,7 +158,7 @@ type multiPop struct {
 // parseMultiPop parses the arguments from the number of keys in Args[first] on, and timeout unless it is nil, or replies
 // with an error. front and back are the command's words for the two ends of a collection.
 func parseMultiPop(c *Ctx, first int, front, back string, timeout []byte) (o multiPop, ok bool) {
-	n, ok := c.integerAtLeast(first, 1, errNumKeys)
+	n, ok := c.parseIntAtLeast(first, 1, errNumKeys)
 	if !ok {
 		return o, false
 	}
@@ -168,12 +168,12 @@ func parseMultiPop(c *Ctx, first int, front, back string, timeout []byte) (o mul
 	}
 	at := first + 1 + int(n)
 	o = multiPop{keys: c.Args[first+1 : at], count: 1}
-	if o.front, ok = c.either(at, front, back); !ok {
+	if o.front, ok = c.parseEitherWord(at, front, back); !ok {
 		return o, false
 	}
 	rest := c.Args[at+1:]
 	if len(rest) >= 2 && is(rest[0], "COUNT") {
-		if o.count, ok = c.integerAtLeast(at+2, 1, errCountPositive); !ok {
+		if o.count, ok = c.parseIntAtLeast(at+2, 1, errCountPositive); !ok {
 			return o, false
 		}
 		rest = rest[2:]
@@ -183,7 +183,7 @@ func parseMultiPop(c *Ctx, first int, front, back string, timeout []byte) (o mul
 		return o, false
 	}
 	if timeout != nil {
-		o.timeout, ok = c.seconds(timeout)
+		o.timeout, ok = c.parseTimeout(timeout)
 	}
 	return o, ok
 }
@@ -212,11 +212,11 @@ func firstList(c *Ctx, w *dataCall, keys [][]byte) (l datatype.List, key []byte,
 func lmoveCommand(c *Ctx, w *dataCall) { lmove(c, w, nil) }
 
 func lmove(c *Ctx, w *dataCall, timeout []byte) {
-	from, ok := c.either(3, "LEFT", "RIGHT")
+	from, ok := c.parseEitherWord(3, "LEFT", "RIGHT")
 	if !ok {
 		return
 	}
-	if to, ok := c.either(4, "LEFT", "RIGHT"); ok {
+	if to, ok := c.parseEitherWord(4, "LEFT", "RIGHT"); ok {
 		move(c, w, from, to, timeout)
 	}
 }
@@ -229,7 +229,7 @@ func move(c *Ctx, w *dataCall, from, to bool, timeout []byte) {
 	on := On{Keys: c.Args[1:2], Also: c.Args[2:3], Type: store.TypeList, None: (*Reply).Null}
 	if timeout != nil {
 		var ok bool
-		if on.Timeout, ok = c.seconds(timeout); !ok {
+		if on.Timeout, ok = c.parseTimeout(timeout); !ok {
 			return
 		}
 	}
@@ -253,8 +253,8 @@ func move(c *Ctx, w *dataCall, from, to bool, timeout []byte) {
 		c.Out.Bulk(value)
 		source.Push(to, value)
 		source.Save()
-		w.Tell(pushEvent(to), c.Args[1])
-		w.Tell(takeEvent(from), c.Args[1])
+		w.Notify(pushEvent(to), c.Args[1])
+		w.Notify(takeEvent(from), c.Args[1])
 		return
 	}
 	target, err := w.List(c.Args[2])
@@ -267,10 +267,10 @@ func move(c *Ctx, w *dataCall, from, to bool, timeout []byte) {
 	source.Save()
 	last := source.Len() == 0
 	target.Push(to, value)
-	target.SaveAs(pushEvent(to))
-	w.Tell(takeEvent(from), c.Args[1])
+	target.SaveAndNotify(pushEvent(to))
+	w.Notify(takeEvent(from), c.Args[1])
 	if last {
-		w.Tell("del", c.Args[1])
+		w.Notify("del", c.Args[1])
 	}
 }
 
@@ -290,7 +290,7 @@ func lindexCommand(c *Ctx, w *dataCall) {
 		c.Out.Null()
 		return
 	}
-	index, ok := c.integer(2)
+	index, ok := c.parseInt(2)
 	if !ok {
 		return
 	}
@@ -306,7 +306,7 @@ func lsetCommand(c *Ctx, w *dataCall) {
 		c.fail(errNoSuchKey)
 		return
 	}
-	index, ok := c.integer(2)
+	index, ok := c.parseInt(2)
 	if !ok {
 		return
 	}
@@ -314,17 +314,17 @@ func lsetCommand(c *Ctx, w *dataCall) {
 		c.fail(errIndexRange)
 		return
 	}
-	l.SaveAs("lset")
+	l.SaveAndNotify("lset")
 	c.Out.OK()
 }
 
 // listRange reads the range of LRANGE and LTRIM and opens the list, or replies with an error.
 func listRange(c *Ctx, w *dataCall) (l datatype.List, from, n int64, ok bool) {
-	start, ok := c.integer(2)
+	start, ok := c.parseInt(2)
 	if !ok {
 		return l, 0, 0, false
 	}
-	stop, ok := c.integer(3)
+	stop, ok := c.parseInt(3)
 	if !ok {
 		return l, 0, 0, false
 	}
@@ -364,14 +364,14 @@ func ltrimCommand(c *Ctx, w *dataCall) {
 	if l, from, n, ok := listRange(c, w); ok {
 		if l.Len() > 0 {
 			l.Trim(from, n)
-			l.SaveAs("ltrim")
+			l.SaveAndNotify("ltrim")
 		}
 		c.Out.OK()
 	}
 }
 
 func linsertCommand(c *Ctx, w *dataCall) {
-	behind, ok := c.either(2, "AFTER", "BEFORE")
+	behind, ok := c.parseEitherWord(2, "AFTER", "BEFORE")
 	if !ok {
 		return
 	}
@@ -388,11 +388,11 @@ func linsertCommand(c *Ctx, w *dataCall) {
 		return
 	}
 	c.Out.Int(l.Len())
-	l.SaveAs("linsert")
+	l.SaveAndNotify("linsert")
 }
 
 func lremCommand(c *Ctx, w *dataCall) {
-	count, ok := c.integer(2)
+	count, ok := c.parseInt(2)
 	if !ok {
 		return
 	}
@@ -406,7 +406,7 @@ func lremCommand(c *Ctx, w *dataCall) {
 	}
 	n := l.Remove(c.Args[3], reverse, count)
 	if n > 0 {
-		l.SaveAs("lrem")
+		l.SaveAndNotify("lrem")
 	}
 	c.Out.Int(n)
 }
@@ -432,7 +432,7 @@ func parsePos(c *Ctx) (o posOptions, ok bool) {
 			c.fail(ErrSyntax)
 			return o, false
 		case is(arg, "RANK"):
-			rank, ok := c.integerIn(at+1, -math.MaxInt64, math.MaxInt64, errCountRange)
+			rank, ok := c.parseIntInRange(at+1, -math.MaxInt64, math.MaxInt64, errCountRange)
 			switch {
 			case !ok:
 				return o, false
@@ -442,12 +442,12 @@ func parsePos(c *Ctx) (o posOptions, ok bool) {
 			}
 			o.reverse, o.skip = rank < 0, max(rank, -rank)-1
 		case is(arg, "COUNT"):
-			if o.count, ok = c.integerAtLeast(at+1, 0, "ERR COUNT can't be negative"); !ok {
+			if o.count, ok = c.parseIntAtLeast(at+1, 0, "ERR COUNT can't be negative"); !ok {
 				return o, false
 			}
 			o.counted = true
 		case is(arg, "MAXLEN"):
-			if o.maxLen, ok = c.integerAtLeast(at+1, 0, "ERR MAXLEN can't be negative"); !ok {
+			if o.maxLen, ok = c.parseIntAtLeast(at+1, 0, "ERR MAXLEN can't be negative"); !ok {
 				return o, false
 			}
 		default:
@@ -486,7 +486,7 @@ func lposCommand(c *Ctx, w *dataCall) {
 			return true
 		}
 		if len(found) == cap(found) {
-			c.Tx.Hold(2 * 8 * len(found))
+			c.Tx.ChargeBuffer(2 * 8 * len(found))
 		}
 		found = append(found, i)
 		return int64(len(found)) != o.count && c.Out.fits(intOverhead*len(found))

@@ -19,7 +19,7 @@ func brpopCommand(c *Ctx, w *dataCall) { bpop(c, w, false) }
 
 func bpop(c *Ctx, w *dataCall, front bool) {
 	last := len(c.Args) - 1
-	timeout, ok := c.seconds(c.Args[last])
+	timeout, ok := c.parseTimeout(c.Args[last])
 	if !ok {
 		return
 	}

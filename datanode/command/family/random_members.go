@@ -18,7 +18,7 @@ func parseRandom(c *Ctx, word string) (o randomOptions, ok bool) {
 		return randomOptions{count: 1}, true
 	}
 	o.counted = true
-	if o.count, ok = c.integerIn(2, -math.MaxInt64, math.MaxInt64, errCountRange); !ok {
+	if o.count, ok = c.parseIntInRange(2, -math.MaxInt64, math.MaxInt64, errCountRange); !ok {
 		return o, false
 	}
 	o.with = len(c.Args) == 4 && is(c.Args[3], word)
@@ -74,7 +74,7 @@ func (r *randomSource) pickEach(c *Ctx, w *dataCall, o randomOptions, count int6
 			continue
 		}
 		if o.count > 1 {
-			w.Tx.Use(len(name))
+			w.Tx.ChargeWorking(len(name))
 			different[string(name)] = true
 		}
 		order = append(order, len(order))
@@ -104,7 +104,7 @@ func replyRandom(c *Ctx, w *dataCall, o randomOptions, r randomSource, reply fun
 	if !c.Out.fitsBulks(total) {
 		return
 	}
-	w.Tx.Use(int(min(batch, total)) * pickBytes)
+	w.Tx.ChargeWorking(int(min(batch, total)) * pickBytes)
 	nested := o.with && c.Out.Proto() >= 3
 	switch {
 	case o.with && !nested:

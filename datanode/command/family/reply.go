@@ -24,10 +24,10 @@ type Reply struct {
 	refused error        // The memory budget's error, if it caused the overflow.
 	large   bool         // The last replies sent exceeded half of replyRoom.
 
-	announced int // Bytes that Announce is currently asking for.
+	announced int // Bytes that RequestMemory is currently asking for.
 
 	failed bool // errors has a count that isn't zero.
-	fresh  bool // An error was written since the last call of Erred.
+	fresh  bool // An error was written since the last call of TakeErrorFlag.
 	errors *[CountedCodes]uint32
 
 	refusal Error // See TakeRefusal.
@@ -53,8 +53,8 @@ var replies = sync.Pool{New: func() any { return new([replyPooled]byte) }}
 // NewReply returns a RESP2 Reply that holds at most limit bytes. A limit of 0 means no limit.
 func NewReply(limit int) *Reply { return &Reply{proto: 2, limit: limit, room: firstRoom(limit)} }
 
-// Like returns an empty Reply with the same protocol and limit.
-func (r *Reply) Like() *Reply {
+// NewEmpty returns an empty Reply with the same protocol and limit.
+func (r *Reply) NewEmpty() *Reply {
 	return &Reply{proto: r.proto, limit: r.limit, room: firstRoom(r.limit)}
 }
 
@@ -65,13 +65,13 @@ func firstRoom(limit int) int {
 	return replyRoom
 }
 
-// OnGrow registers ask, which is called before the buffer grows substantially. During the call, Held returns the new
+// OnGrow registers ask, which is called before the buffer grows substantially. During the call, BufferBytes returns the new
 // size. If ask returns false, the Reply overflows.
 func (r *Reply) OnGrow(ask func() bool) { r.grow = ask }
 
-// Announce asks the function registered with OnGrow whether the Reply's owner may allocate n more bytes, and returns
-// its answer. Held includes these bytes during the call.
-func (r *Reply) Announce(n int) bool {
+// RequestMemory asks the function registered with OnGrow whether the Reply's owner may allocate n more bytes, and returns
+// its answer. BufferBytes includes these bytes during the call.
+func (r *Reply) RequestMemory(n int) bool {
 	r.announced = n
 	ok := r.grow == nil || r.grow()
 	r.announced = 0
@@ -86,8 +86,8 @@ func (r *Reply) ChargeTo(a *budget.Account) { r.memory.Reset(a) }
 // Err returns the *budget.Error that made the Reply overflow, or nil.
 func (r *Reply) Err() error { return r.refused }
 
-// Held returns the size of the buffer, in bytes.
-func (r *Reply) Held() int {
+// BufferBytes returns the size of the buffer, in bytes.
+func (r *Reply) BufferBytes() int {
 	if r.room > replyRoom {
 		return r.room + r.announced
 	}
@@ -109,8 +109,8 @@ func (r *Reply) Len() int { return len(r.buf) }
 // Overflowed reports whether something was dropped at the limit since the last Reset.
 func (r *Reply) Overflowed() bool { return r.over }
 
-// Large reports whether the last replies that were sent took tens of kilobytes or more.
-func (r *Reply) Large() bool { return r.large }
+// RecentlyLarge reports whether the last replies that were sent took tens of kilobytes or more.
+func (r *Reply) RecentlyLarge() bool { return r.large }
 
 // Reset empties the buffer. If its capacity exceeds keep bytes, Reset frees it and returns true.
 func (r *Reply) Reset(keep int) (letGo bool) {
@@ -154,7 +154,7 @@ func (r *Reply) Rewind(at int) {
 // an overflow.
 func (r *Reply) EndWith(at int, text string) {
 	r.Rewind(at)
-	r.note(text)
+	r.countError(text)
 	r.buf = redcon.AppendError(r.buf, text)
 }
 
@@ -201,11 +201,11 @@ func (r *Reply) extend(n int) bool {
 	if r.limit > 0 {
 		r.room = min(r.room, r.limit)
 	}
-	if r.refused = r.memory.Reach(r.room); r.refused != nil {
+	if r.refused = r.memory.GrowTo(r.room); r.refused != nil {
 		r.over, r.room = true, before
 		return false
 	}
-	if !r.Announce(0) {
+	if !r.RequestMemory(0) {
 		r.over = true
 		return false
 	}
@@ -244,7 +244,7 @@ func (r *Reply) Simple(s string) {
 // Error writes an error; text starts with its code. Line breaks in it become spaces.
 func (r *Reply) Error(text string) {
 	if r.fits(len(text)) {
-		r.note(text)
+		r.countError(text)
 		r.buf = redcon.AppendError(r.buf, text)
 	}
 }
@@ -359,38 +359,38 @@ func (r *Reply) Array(n int) {
 	if r.large && r.buf == nil && n > 2 && (r.limit == 0 || r.limit >= replyPooled) {
 		r.extend(replyRoom + 1) // The reply is likely to be as large as the last one.
 	}
-	r.head('*', n)
+	r.writeHeader('*', n)
 }
 
 // Map starts a map of n pairs: a flat array of 2n in RESP2.
 func (r *Reply) Map(n int) {
 	if r.proto >= 3 {
-		r.head('%', n)
+		r.writeHeader('%', n)
 		return
 	}
-	r.head('*', 2*n)
+	r.writeHeader('*', 2*n)
 }
 
 // Set starts a set of n elements: an array in RESP2.
 func (r *Reply) Set(n int) {
 	if r.proto >= 3 {
-		r.head('~', n)
+		r.writeHeader('~', n)
 		return
 	}
-	r.head('*', n)
+	r.writeHeader('*', n)
 }
 
 // Push starts an out-of-band message of n elements: an array in RESP2.
 func (r *Reply) Push(n int) {
 	if r.proto >= 3 {
-		r.head('>', n)
+		r.writeHeader('>', n)
 		return
 	}
-	r.head('*', n)
+	r.writeHeader('*', n)
 }
 
-// head writes the header of an aggregate.
-func (r *Reply) head(kind byte, n int) {
+// writeHeader writes the header of an aggregate.
+func (r *Reply) writeHeader(kind byte, n int) {
 	if !r.fits(0) {
 		return
 	}
@@ -406,12 +406,12 @@ func (r *Reply) insertArray(at, n int) { r.insert(at, '*', n) }
 // insert is like insertArray for any kind of aggregate.
 func (r *Reply) insert(at int, kind byte, n int) {
 	end := len(r.buf)
-	r.head(kind, n)
-	r.PutBefore(at, end)
+	r.writeHeader(kind, n)
+	r.MoveTailBefore(at, end)
 }
 
-// PutBefore reorders the buffer: it moves its tail, Bytes()[end:], in front of Bytes()[at:end].
-func (r *Reply) PutBefore(at, end int) {
+// MoveTailBefore reorders the buffer: it moves its tail, Bytes()[end:], in front of Bytes()[at:end].
+func (r *Reply) MoveTailBefore(at, end int) {
 	if r.over {
 		return
 	}
@@ -486,7 +486,7 @@ func (r *Reply) Verbatim(format, text string) {
 	if !r.fits(len(text)) {
 		return
 	}
-	r.head('=', len(text)+4)
+	r.writeHeader('=', len(text)+4)
 	r.buf = append(r.buf, format...)
 	r.buf = append(r.buf, ':')
 	r.buf = append(r.buf, text...)

@@ -54,7 +54,7 @@ func testLargeReply(t *testing.T, size int, value []byte) {
 	t.Helper()
 	r, asked := NewReply(0), 0
 	r.OnGrow(func() bool {
-		asked = r.Held()
+		asked = r.BufferBytes()
 		return true
 	})
 	for r.Len() < size {

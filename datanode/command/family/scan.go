@@ -83,7 +83,7 @@ func parseScanOptions(c *Ctx, at int, kind scanKind) (o scanOptions, ok bool) {
 			c.fail(ErrSyntax)
 			return o, false
 		case is(arg, "COUNT"):
-			if o.count, ok = c.integerIn(at, 1, math.MaxInt64, ErrSyntax); !ok {
+			if o.count, ok = c.parseIntInRange(at, 1, math.MaxInt64, ErrSyntax); !ok {
 				return o, false
 			}
 		case is(arg, "MATCH"):
@@ -114,8 +114,8 @@ func parseCursor(b []byte) (number int64, ok bool) {
 	return number, ok && number > 0 && b[0] != '-'
 }
 
-// cursor reads the number of the cursor in Args[at], or replies with an error.
-func (c *Ctx) cursor(at int) (number int64, ok bool) {
+// parseCursor reads the number of the cursor in Args[at], or replies with an error.
+func (c *Ctx) parseCursor(at int) (number int64, ok bool) {
 	number, ok = parseCursor(c.Args[at])
 	if !ok {
 		c.fail(errCursor)
@@ -123,9 +123,9 @@ func (c *Ctx) cursor(at int) (number int64, ok bool) {
 	return number, ok
 }
 
-// resume returns the key after which a cursor's scan continues, or nil for cursor 0. For an unknown cursor it replies
+// cursorPosition returns the key after which a cursor's scan continues, or nil for cursor 0. For an unknown cursor it replies
 // with an error.
-func (c *Ctx) resume(number int64) (last []byte, ok bool) {
+func (c *Ctx) cursorPosition(number int64) (last []byte, ok bool) {
 	if number == 0 {
 		return nil, true
 	}
@@ -154,7 +154,7 @@ func nameAfter(last []byte) []byte {
 // scanCommand implements SCAN. It examines COUNT keys in byte order, starting after the last key of the previous call.
 // So a key that exists during the whole scan is returned exactly once, whatever else is added or deleted.
 func scanCommand(c *Ctx, w *dataCall) {
-	number, ok := c.cursor(1)
+	number, ok := c.parseCursor(1)
 	if !ok {
 		return
 	}
@@ -162,7 +162,7 @@ func scanCommand(c *Ctx, w *dataCall) {
 	if !ok {
 		return
 	}
-	last, ok := c.resume(number)
+	last, ok := c.cursorPosition(number)
 	if !ok {
 		return
 	}
@@ -203,7 +203,7 @@ func (o *scanOptions) scanKeys(c *Ctx, w *dataCall, after []byte) (last []byte) 
 }
 
 func hscanCommand(c *Ctx, w *dataCall) {
-	number, ok := c.cursor(2)
+	number, ok := c.parseCursor(2)
 	if !ok {
 		return
 	}
@@ -213,7 +213,7 @@ func hscanCommand(c *Ctx, w *dataCall) {
 }
 
 func zscanCommand(c *Ctx, w *dataCall) {
-	number, ok := c.cursor(2)
+	number, ok := c.parseCursor(2)
 	if !ok {
 		return
 	}
@@ -228,7 +228,7 @@ func zscanCommand(c *Ctx, w *dataCall) {
 }
 
 func sscanCommand(c *Ctx, w *dataCall) {
-	number, ok := c.cursor(2)
+	number, ok := c.parseCursor(2)
 	if !ok {
 		return
 	}

@@ -39,7 +39,7 @@ func saddCommand(c *Ctx, w *dataCall) {
 		added += bit(s.Add(member))
 	}
 	if added > 0 {
-		s.SaveAs("sadd")
+		s.SaveAndNotify("sadd")
 	}
 	c.Out.Int(added)
 }
@@ -54,7 +54,7 @@ func sremCommand(c *Ctx, w *dataCall) {
 		removed += bit(s.Delete(member))
 	}
 	if removed > 0 {
-		s.SaveAs("srem")
+		s.SaveAndNotify("srem")
 	}
 	c.Out.Int(removed)
 }
@@ -113,9 +113,9 @@ func smoveCommand(c *Ctx, w *dataCall) {
 		return
 	}
 	from.Delete(member)
-	from.SaveAs("srem")
+	from.SaveAndNotify("srem")
 	if to.Add(member) {
-		to.SaveAs("sadd")
+		to.SaveAndNotify("sadd")
 	}
 	c.Out.Int(1)
 }
@@ -125,7 +125,7 @@ func spopCommand(c *Ctx, w *dataCall) {
 		c.fail(ErrSyntax)
 		return
 	}
-	count, counted, ok := c.popCount()
+	count, counted, ok := c.parsePopCount()
 	if !ok {
 		return
 	}
@@ -163,13 +163,13 @@ func popInto(c *Ctx, w *dataCall, s *datatype.Set, count int64) bool {
 			return false
 		}
 		w.DeleteKey(c.Args[1])
-		w.Tell("spop", c.Args[1])
-		w.Tell("del", c.Args[1])
+		w.Notify("spop", c.Args[1])
+		w.Notify("del", c.Args[1])
 		return true
 	default:
 		r := randomMembers(c, s)
-		if s.Spread() {
-			r.pick = func() (member, value []byte, ok bool) { return s.Draw(c.Env.random), nil, true }
+		if s.IsMultiRow() {
+			r.pick = func() (member, value []byte, ok bool) { return s.RandomForRemoval(c.Env.random), nil, true }
 		}
 		gather(c, w, randomOptions{count: count}, r, count)
 		if c.Out.Overflowed() {
@@ -179,7 +179,7 @@ func popInto(c *Ctx, w *dataCall, s *datatype.Set, count int64) bool {
 			s.Delete(w.found.at(i))
 		}
 	}
-	s.SaveAs("spop")
+	s.SaveAndNotify("spop")
 	return true
 }
 
@@ -211,7 +211,7 @@ func randomMembers(c *Ctx, s *datatype.Set) *randomSource {
 	r := &randomSource{n: s.Len(), walk: func(fn func(name, value []byte) bool) {
 		s.Each(func(member []byte) bool { return fn(member, nil) })
 	}}
-	if s.Spread() {
+	if s.IsMultiRow() {
 		r.pick = func() (member, value []byte, ok bool) { return s.RandomMember(c.Env.random), nil, true }
 	}
 	return r
@@ -219,7 +219,7 @@ func randomMembers(c *Ctx, s *datatype.Set) *randomSource {
 
 // openSets opens the sets at some keys, or replies with an error.
 func openSets(c *Ctx, w *dataCall, keys [][]byte) ([]datatype.Set, bool) {
-	sets, space := allocate[datatype.Set](c, len(keys))[:0], w.reading(c)
+	sets, space := allocate[datatype.Set](c, len(keys))[:0], w.countedSpace(c)
 	seen := map[string]bool{}
 	for i, key := range keys {
 		set, err := space.Set(key)

@@ -64,7 +64,7 @@ func union(sets []datatype.Set, fn func(member []byte) bool) {
 		sets[i].Each(func(member []byte) bool {
 			if _, ok := seen[string(member)]; !ok {
 				if len(sets) > 1 {
-					sets[i].Tx.Use(len(member) + mapEntryBytes)
+					sets[i].Tx.ChargeWorking(len(member) + mapEntryBytes)
 					seen[string(member)] = struct{}{}
 				}
 				more = fn(member)
@@ -111,21 +111,21 @@ func storeSets(c *Ctx, w *dataCall, operation setOperation, event string) {
 	if !ok {
 		return
 	}
-	target := w.FreshSet(c.Args[1])
+	target := w.NewSet(c.Args[1])
 	operation(sets, func(member []byte) bool {
 		target.Append(member)
 		return true
 	})
-	if !w.replaces(c, c.Args[1], target.Len()) {
+	if !w.clearDestination(c, c.Args[1], target.Len()) {
 		return
 	}
-	target.SaveAs(event)
+	target.SaveAndNotify(event)
 	c.Out.Int(target.Len())
 }
 
-// replaces removes the old value of a destination key, to make way for a result of n elements. If n is 0, it deletes
+// clearDestination removes the old value of a destination key, to make way for a result of n elements. If n is 0, it deletes
 // the key, replies 0 and returns false.
-func (w *dataCall) replaces(c *Ctx, key []byte, n int64) bool {
+func (w *dataCall) clearDestination(c *Ctx, key []byte, n int64) bool {
 	if n == 0 {
 		w.RemoveKey(key)
 		c.Out.Int(0)
@@ -168,7 +168,7 @@ func absent(tx *store.Tx, db int, key []byte) int64 {
 }
 
 func sintercardCommand(c *Ctx, w *dataCall) {
-	n, ok := c.integerAtLeast(1, 1, errNumKeys)
+	n, ok := c.parseIntAtLeast(1, 1, errNumKeys)
 	if !ok {
 		return
 	}

@@ -11,8 +11,8 @@ import (
 
 func sortSpecs() []Spec {
 	return []Spec{
-		{Name: "sort", Arity: -2, Flags: flagsGrow, Keys: At("1 RO access; ? RO access; ? OW update").FoundBy(sortKeys), Since: "1.0.0", Summary: "Sorts a list, set or sorted set by its elements or by other keys, and optionally stores the result.", Run: onData(sortCommand), More: sortFlags, Unsent: sortUnsent, CountsKeys: true},
-		{Name: "sort_ro", Arity: -2, Flags: flagsRead, Keys: At("1 RO access; ? RO access").FoundBy(sortKeys), Since: "7.0.0", Summary: "Like SORT, but without the STORE option.", Run: onData(sortCommand), More: sortFlags},
+		{Name: "sort", Arity: -2, Flags: flagsGrow, Keys: At("1 RO access; ? RO access; ? OW update").WithFinder(sortKeys), Since: "1.0.0", Summary: "Sorts a list, set or sorted set by its elements or by other keys, and optionally stores the result.", Run: onData(sortCommand), More: sortFlags, Unsent: sortUnsent, CountsKeys: true},
+		{Name: "sort_ro", Arity: -2, Flags: flagsRead, Keys: At("1 RO access; ? RO access").WithFinder(sortKeys), Since: "7.0.0", Summary: "Like SORT, but without the STORE option.", Run: onData(sortCommand), More: sortFlags},
 	}
 }
 
@@ -104,7 +104,7 @@ func parseSort(tx *store.Tx, args [][]byte, readOnly bool) (s sortCall, code Err
 			i++
 			get := parsePattern(args[i])
 			if s.getsRead = s.getsRead || get.reads; tx != nil {
-				tx.Use(2 * int(unsafe.Sizeof(get)))
+				tx.ChargeWorking(2 * int(unsafe.Sizeof(get)))
 				s.gets = append(s.gets, get)
 			}
 		default:
@@ -114,15 +114,15 @@ func parseSort(tx *store.Tx, args [][]byte, readOnly bool) (s sortCall, code Err
 	return s, ""
 }
 
-// reads reports whether the call's patterns read keys that aren't among its arguments.
-func (s *sortCall) reads() bool {
+// readsOtherKeys reports whether the call's patterns read keys that aren't among its arguments.
+func (s *sortCall) readsOtherKeys() bool {
 	return s.getsRead || s.by != nil && s.by.reads && !s.unsorted
 }
 
 // sortFlags makes a SORT whose patterns read other keys lock the whole namespace, because those keys aren't known in
 // advance.
 func sortFlags(args [][]byte) Flags {
-	if s, code := parseSort(nil, args, false); code == "" && s.reads() {
+	if s, code := parseSort(nil, args, false); code == "" && s.readsOtherKeys() {
 		return FlagExclusive
 	}
 	return 0
@@ -153,7 +153,7 @@ func sortUnsent(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {
 	if len(s.gets) > 0 {
 		bytes = 0
 		o.each(false, 0, o.size, func(element []byte) bool {
-			o.values(element, func(value []byte, _ bool) { bytes += int64(len(value)) + row })
+			o.eachValue(element, func(value []byte, _ bool) { bytes += int64(len(value)) + row })
 			return bytes < store.MaxTxBytes
 		})
 	}
@@ -227,8 +227,8 @@ func (o *sorter) each(descending bool, from, n int64, fn func(element []byte) bo
 	}
 }
 
-// values calls fn with the element itself or, if there are GET patterns, with each pattern's value for it.
-func (o *sorter) values(element []byte, fn func(value []byte, ok bool)) {
+// eachValue calls fn with the element itself or, if there are GET patterns, with each pattern's value for it.
+func (o *sorter) eachValue(element []byte, fn func(value []byte, ok bool)) {
 	if len(o.gets) == 0 {
 		fn(element, true)
 	}
@@ -243,7 +243,7 @@ func sortCommand(c *Ctx, w *dataCall) {
 		c.fail(code)
 		return
 	}
-	o := &sorter{sortCall: s, space: w.reading(c)}
+	o := &sorter{sortCall: s, space: w.countedSpace(c)}
 	if err := o.open(c.Args[1]); err != nil {
 		c.Fail(err)
 		return
@@ -277,7 +277,7 @@ func sortCommand(c *Ctx, w *dataCall) {
 	}
 	c.Out.Array(int(shown))
 	walk(func(element []byte) bool {
-		o.values(element, c.Out.bulkOrNull)
+		o.eachValue(element, c.Out.bulkOrNull)
 		return !c.Out.Overflowed() && o.fits()
 	})
 	if !o.fits() {
@@ -296,7 +296,7 @@ const sortItemBytes = 72
 // fits charges the sorter's memory to the transaction, and reports whether the elements, the written rows and the
 // events are within their limits.
 func (o *sorter) fits() bool {
-	o.space.Tx.Hold(o.bytes + cap(o.items.list)*sortItemBytes)
+	o.space.Tx.ChargeBuffer(o.bytes + cap(o.items.list)*sortItemBytes)
 	if e := o.space.Events; e != nil && e.Size() > sortEventsMax {
 		return false
 	}
@@ -311,14 +311,14 @@ func (o *sorter) sort(c *Ctx, first, shown int64) bool {
 		o.items.n = first
 	}
 	if shown > 0 {
-		o.space.Tx.Hold(int(min(first, o.size)) * sortItemBytes)
+		o.space.Tx.ChargeBuffer(int(min(first, o.size)) * sortItemBytes)
 		o.items.preallocate(o.size)
 	}
 	// whole is true if the reply will contain every element, and nothing else.
 	whole := o.target == 0 && len(o.gets) == 0 && first == o.size && shown == first
 	numbers, more := true, true
 	o.each(false, 0, o.size, func(element []byte) bool {
-		item, ok := o.weigh(element)
+		item, ok := o.loadSortKey(element)
 		if numbers = numbers && ok; shown > 0 && o.items.accepts(item) {
 			if o.items.full() {
 				o.bytes -= len(o.items.list[0].element)
@@ -344,8 +344,8 @@ func (o *sorter) sort(c *Ctx, first, shown int64) bool {
 	return false
 }
 
-// weigh looks up an element's sort key. ok is false if the sort is numeric and the key isn't a number.
-func (o *sorter) weigh(element []byte) (item sortItem, ok bool) {
+// loadSortKey looks up an element's sort key. ok is false if the sort is numeric and the key isn't a number.
+func (o *sorter) loadSortKey(element []byte) (item sortItem, ok bool) {
 	item.element, item.number = element, o.seen
 	weight := element
 	if o.by != nil {
@@ -383,19 +383,19 @@ func (o *sorter) compare(a, b sortItem) int {
 // store writes the result as a list. The destination may be the source key.
 func (o *sorter) store(c *Ctx, w *dataCall, walk func(func(element []byte) bool)) {
 	key := c.Args[o.target]
-	list := w.FreshList(key)
+	list := w.NewList(key)
 	walk(func(element []byte) bool {
-		o.values(element, func(value []byte, _ bool) { list.Push(false, value) })
+		o.eachValue(element, func(value []byte, _ bool) { list.Push(false, value) })
 		return o.fits()
 	})
 	if !o.fits() {
-		list.GiveUp()
+		list.Discard()
 		c.Fail(store.ErrTooLarge)
 		return
 	}
-	if !w.replaces(c, key, list.Len()) {
+	if !w.clearDestination(c, key, list.Len()) {
 		return
 	}
-	list.SaveAs("sortstore")
+	list.SaveAndNotify("sortstore")
 	c.Out.Int(list.Len())
 }

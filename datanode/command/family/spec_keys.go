@@ -49,14 +49,14 @@ type KeyUse struct {
 //	STORE>6   the argument after the keyword STORE, searched for from argument 6 on; the suffixes above apply too
 //	?         the position is unknown
 //
-// If a position has a keyword or is unknown, FoundBy must supply a function that finds the keys. At panics if the text
+// If a position has a keyword or is unknown, WithFinder must supply a function that finds the keys. At panics if the text
 // is malformed, because the command table is compiled into the program.
 func At(text string) (k Keys) {
 	numbered := false
 	for part := range strings.SplitSeq(text, "; ") {
 		words := strings.Fields(part)
 		u := KeyUse{Step: 1, Flags: words[1:]}
-		if err := u.place(words[0]); err != nil {
+		if err := u.parsePosition(words[0]); err != nil {
 			panic("family: keys at " + text + ": " + err.Error())
 		}
 		k.Uses = append(k.Uses, u)
@@ -70,20 +70,20 @@ func At(text string) (k Keys) {
 		}
 	}
 	if k.NotKey = slices.Equal(k.Uses[0].Flags, []string{"not_key"}); numbered {
-		k.Find = k.numbered
+		k.Find = k.findByNumKeys
 	}
 	return k
 }
 
-// FoundBy returns k with find as the function that locates the keys.
-func (k Keys) FoundBy(find func(args [][]byte, dst []int) []int) Keys {
+// WithFinder returns k with find as the function that locates the keys.
+func (k Keys) WithFinder(find func(args [][]byte, dst []int) []int) Keys {
 	k.Find = find
 	return k
 }
 
-// numbered finds the keys of a command that has a numkeys argument. It finds none if there are fewer arguments than
+// findByNumKeys finds the keys of a command that has a numkeys argument. It finds none if there are fewer arguments than
 // numkeys says.
-func (k Keys) numbered(args [][]byte, dst []int) []int {
+func (k Keys) findByNumKeys(args [][]byte, dst []int) []int {
 	all := dst
 	for i := range k.Uses {
 		n := len(all)
@@ -115,7 +115,7 @@ func (k *Keys) Positions(args [][]byte, dst []int) []int {
 	return dst
 }
 
-func (u *KeyUse) place(text string) (err error) {
+func (u *KeyUse) parsePosition(text string) (err error) {
 	if u.Unknown = text == "?"; u.Unknown {
 		return nil
 	}

@@ -16,7 +16,7 @@ func streamSpecs() []Spec {
 		{Name: "xinfo", Arity: -2, Since: "5.0.0", Summary: "Subcommands that describe streams.", Subs: xinfoSpecs()},
 		{Name: "xlen", Arity: 2, Flags: flagsReadFast, Keys: At("1 RO"), Since: "5.0.0", Summary: "Counts the entries of a stream.", Run: onData(xlenCommand)},
 		{Name: "xrange", Arity: -4, Flags: flagsRead, Keys: At("1 RO access"), Since: "5.0.0", Summary: "Lists the entries between two ids, oldest first.", Run: onData(xrangeCommand)},
-		{Name: "xread", Arity: -4, Flags: flagsRead | FlagBlocking, Keys: At("STREAMS>1..-1/2 RO access").FoundBy(streamKeys), Since: "5.0.0", Summary: "Reads the entries after an id from one or more streams, and optionally blocks until there are some.", Run: onData(xreadCommand), Waits: streamsWait},
+		{Name: "xread", Arity: -4, Flags: flagsRead | FlagBlocking, Keys: At("STREAMS>1..-1/2 RO access").WithFinder(streamKeys), Since: "5.0.0", Summary: "Reads the entries after an id from one or more streams, and optionally blocks until there are some.", Run: onData(xreadCommand), Waits: streamsWait},
 		{Name: "xrevrange", Arity: -4, Flags: flagsRead, Keys: At("1 RO access"), Since: "5.0.0", Summary: "Lists the entries between two ids, newest first.", Run: onData(xrevrangeCommand)},
 		{Name: "xsetid", Arity: -3, Flags: flagsGrowFast, Keys: At("1 RW update"), Since: "5.0.0", Summary: "Sets a stream's last id, and optionally its counters.", Run: onData(xsetidCommand)},
 		{Name: "xtrim", Arity: -4, Flags: flagsWrite, Keys: At("1 RW delete"), Since: "5.0.0", Summary: "Removes the oldest entries of a stream.", Run: onData(xtrimCommand)},
@@ -47,8 +47,8 @@ func (r *Reply) streamID(id datatype.StreamID) {
 
 const maxDigits = 21 // Digits in one half of a stream id, plus a separator.
 
-// entry writes an entry: its id, and its fields and values.
-func (r *Reply) entry(id datatype.StreamID, f datatype.Fields) {
+// streamEntry writes an entry: its id, and its fields and values.
+func (r *Reply) streamEntry(id datatype.StreamID, f datatype.Fields) {
 	r.Array(2)
 	r.idAndFields(id, f)
 }
@@ -61,8 +61,8 @@ func (r *Reply) idAndFields(id datatype.StreamID, f datatype.Fields) {
 	}
 }
 
-// exactID parses a stream id that must not be "-" or "+", or replies with an error.
-func (c *Ctx) exactID(at int) (datatype.StreamID, bool) {
+// parseExactID parses a stream id that must not be "-" or "+", or replies with an error.
+func (c *Ctx) parseExactID(at int) (datatype.StreamID, bool) {
 	id, ok := datatype.ParseExactStreamID(c.Args[at], 0)
 	if !ok {
 		c.fail(errStreamID)
@@ -70,8 +70,8 @@ func (c *Ctx) exactID(at int) (datatype.StreamID, bool) {
 	return id, ok
 }
 
-// exactIDs checks that all of args are stream ids other than "-" and "+", or replies with an error.
-func (c *Ctx) exactIDs(args [][]byte) bool {
+// checkExactIDs checks that all of args are stream ids other than "-" and "+", or replies with an error.
+func (c *Ctx) checkExactIDs(args [][]byte) bool {
 	for _, arg := range args {
 		if _, ok := datatype.ParseExactStreamID(arg, 0); !ok {
 			c.fail(errStreamID)
@@ -81,17 +81,17 @@ func (c *Ctx) exactIDs(args [][]byte) bool {
 	return true
 }
 
-// intervalFrom parses the lower bound of a range, or replies with an error. A leading "(" makes the bound exclusive.
-func (c *Ctx) intervalFrom(at int) (datatype.StreamID, bool) {
-	return c.interval(at, 0, datatype.StreamID.Next, errIntervalFrom)
+// parseRangeStart parses the lower bound of a range, or replies with an error. A leading "(" makes the bound exclusive.
+func (c *Ctx) parseRangeStart(at int) (datatype.StreamID, bool) {
+	return c.parseRangeBound(at, 0, datatype.StreamID.Next, errIntervalFrom)
 }
 
-// intervalTo reads the upper end of a range.
-func (c *Ctx) intervalTo(at int) (datatype.StreamID, bool) {
-	return c.interval(at, math.MaxUint64, datatype.StreamID.Prev, errIntervalTo)
+// parseRangeEnd reads the upper end of a range.
+func (c *Ctx) parseRangeEnd(at int) (datatype.StreamID, bool) {
+	return c.parseRangeBound(at, math.MaxUint64, datatype.StreamID.Prev, errIntervalTo)
 }
 
-func (c *Ctx) interval(at int, missing uint64, inside func(datatype.StreamID) (datatype.StreamID, bool), e Error) (datatype.StreamID, bool) {
+func (c *Ctx) parseRangeBound(at int, missing uint64, inside func(datatype.StreamID) (datatype.StreamID, bool), e Error) (datatype.StreamID, bool) {
 	b := c.Args[at]
 	if len(b) < 2 || b[0] != '(' {
 		id, ok := datatype.ParseStreamID(b, missing)
@@ -144,7 +144,7 @@ func (o *streamAddOptions) parse(c *Ctx, add bool) bool {
 			}
 		case more > 0 && is(arg, "LIMIT"):
 			o.at++
-			n, ok := c.integerIn(o.at, 0, math.MaxInt64, errTrimLimit)
+			n, ok := c.parseIntInRange(o.at, 0, math.MaxInt64, errTrimLimit)
 			if !ok {
 				return false
 			}
@@ -184,10 +184,10 @@ func (o *streamAddOptions) parseTrim(c *Ctx) bool {
 	}
 	if !o.ByLength {
 		var ok bool
-		o.Before, ok = c.exactID(o.at)
+		o.Before, ok = c.parseExactID(o.at)
 		return ok
 	}
-	n, ok := c.integerIn(o.at, 0, math.MaxInt64, errTrimMaxlen)
+	n, ok := c.parseIntInRange(o.at, 0, math.MaxInt64, errTrimMaxlen)
 	o.Length = uint64(n)
 	return ok
 }
@@ -234,7 +234,7 @@ func xaddCommand(c *Ctx, w *dataCall) {
 	if !ok {
 		return
 	}
-	if o.onlyThere && !s.There() {
+	if o.onlyThere && !s.KeyExists() {
 		c.Out.Null()
 		return
 	}
@@ -244,7 +244,7 @@ func xaddCommand(c *Ctx, w *dataCall) {
 	}
 	switch {
 	case !given:
-		id, ok = s.NextID(c.Tx.Clock())
+		id, ok = s.NextID(c.Tx.StartTime())
 	case auto && id.MS == s.Last.MS:
 		id, ok = s.Last.Next()
 		ok = ok && id.MS == s.Last.MS
@@ -257,9 +257,9 @@ func xaddCommand(c *Ctx, w *dataCall) {
 	o.Recurring = true
 	trimmed := o.trims && s.Trim(o.Trim) > 0
 	s.Save()
-	w.Tell("xadd", c.Args[1])
+	w.Notify("xadd", c.Args[1])
 	if trimmed {
-		w.Tell("xtrim", c.Args[1])
+		w.Notify("xtrim", c.Args[1])
 	}
 	c.Out.streamID(id)
 }
@@ -273,7 +273,7 @@ func xtrimCommand(c *Ctx, w *dataCall) {
 		n := s.Trim(o.Trim)
 		s.Save()
 		if n > 0 {
-			w.Tell("xtrim", c.Args[1])
+			w.Notify("xtrim", c.Args[1])
 		}
 		c.Out.Int(int64(n))
 	}
@@ -284,11 +284,11 @@ func xdelCommand(c *Ctx, w *dataCall) {
 	if !ok {
 		return
 	}
-	if !s.There() {
+	if !s.KeyExists() {
 		c.Out.Int(0)
 		return
 	}
-	if !c.exactIDs(c.Args[2:]) {
+	if !c.checkExactIDs(c.Args[2:]) {
 		return
 	}
 	var deleted int64
@@ -298,7 +298,7 @@ func xdelCommand(c *Ctx, w *dataCall) {
 	}
 	s.Save()
 	if deleted > 0 {
-		w.Tell("xdel", c.Args[1])
+		w.Notify("xdel", c.Args[1])
 	}
 	c.Out.Int(deleted)
 }
@@ -315,11 +315,11 @@ func xrevrangeCommand(c *Ctx, w *dataCall) { streamRange(c, w, 3, 2) }
 // streamRange replies with the entries from the id in Args[at] to the id in Args[end]. The order is reversed if end
 // precedes at, as in XREVRANGE.
 func streamRange(c *Ctx, w *dataCall, at, end int) {
-	from, ok := c.intervalFrom(at)
+	from, ok := c.parseRangeStart(at)
 	if !ok {
 		return
 	}
-	to, ok := c.intervalTo(end)
+	to, ok := c.parseRangeEnd(end)
 	if !ok {
 		return
 	}
@@ -329,7 +329,7 @@ func streamRange(c *Ctx, w *dataCall, at, end int) {
 			c.fail(ErrSyntax)
 			return
 		}
-		if count, ok = c.integer(i + 1); !ok {
+		if count, ok = c.parseInt(i + 1); !ok {
 			return
 		}
 		count = max(count, 0)
@@ -337,7 +337,7 @@ func streamRange(c *Ctx, w *dataCall, at, end int) {
 	s, ok := openStream(c, w.Space, c.Args[1])
 	switch {
 	case !ok:
-	case !s.There():
+	case !s.KeyExists():
 		c.Out.Array(0)
 	case count == 0:
 		c.Out.NullArray()
@@ -350,7 +350,7 @@ func streamRange(c *Ctx, w *dataCall, at, end int) {
 // entries writes up to count entries of a range, or all if count is below 1, and returns the number written.
 func entries(c *Ctx, s *datatype.Stream, from, to datatype.StreamID, reverse bool, count int64) (n int) {
 	s.Each(from, to, reverse, func(id datatype.StreamID, f datatype.Fields) bool {
-		c.Out.entry(id, f)
+		c.Out.streamEntry(id, f)
 		n++
 		return int64(n) != count && !c.Out.Overflowed()
 	})
@@ -358,7 +358,7 @@ func entries(c *Ctx, s *datatype.Stream, from, to datatype.StreamID, reverse boo
 }
 
 func xsetidCommand(c *Ctx, w *dataCall) {
-	id, ok := c.exactID(2)
+	id, ok := c.parseExactID(2)
 	if !ok {
 		return
 	}
@@ -370,13 +370,13 @@ func xsetidCommand(c *Ctx, w *dataCall) {
 			c.fail(ErrSyntax)
 			return
 		case is(c.Args[i], "ENTRIESADDED"):
-			n, ok := c.integerIn(i+1, 0, math.MaxInt64, "ERR entries_added must be positive")
+			n, ok := c.parseIntInRange(i+1, 0, math.MaxInt64, "ERR entries_added must be positive")
 			if !ok {
 				return
 			}
 			added = new(uint64(n))
 		case is(c.Args[i], "MAXDELETEDID"):
-			if deleted, ok = c.exactID(i + 1); !ok {
+			if deleted, ok = c.parseExactID(i + 1); !ok {
 				return
 			}
 			if id.Less(deleted) {
@@ -392,9 +392,9 @@ func xsetidCommand(c *Ctx, w *dataCall) {
 	if !ok {
 		return
 	}
-	top, some := s.Top()
+	top, some := s.LastEntryID()
 	switch {
-	case !s.There():
+	case !s.KeyExists():
 		c.fail(errNoSuchKey)
 	case id.Less(s.MaxDeleted): // Redis has this check since version 7.2.
 		c.fail("ERR The ID specified in XSETID is smaller than current max_deleted_entry_id")
@@ -405,7 +405,7 @@ func xsetidCommand(c *Ctx, w *dataCall) {
 	default:
 		s.SetID(id, added, deleted)
 		s.Save()
-		w.Tell("xsetid", c.Args[1])
+		w.Notify("xsetid", c.Args[1])
 		c.Out.OK()
 	}
 }

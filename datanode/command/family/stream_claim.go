@@ -26,9 +26,9 @@ type claim struct {
 	justID   bool
 }
 
-// take assigns an entry to the consumer's pending list, and writes it to the reply. old is nil if the entry wasn't
+// assign assigns an entry to the consumer's pending list, and writes it to the reply. old is nil if the entry wasn't
 // pending.
-func (o *claim) take(c *Ctx, id datatype.StreamID, old *datatype.Pending, f datatype.Fields) {
+func (o *claim) assign(c *Ctx, id datatype.StreamID, old *datatype.Pending, f datatype.Fields) {
 	p := datatype.Pending{Count: 1}
 	if old != nil {
 		p = *old
@@ -38,15 +38,15 @@ func (o *claim) take(c *Ctx, id datatype.StreamID, old *datatype.Pending, f data
 	case o.retries >= 0:
 		count = uint64(o.retries)
 	case !o.justID:
-		count = p.NextCount()
+		count = p.NextDeliveryCount()
 	}
 	if o.justID {
 		c.Out.streamID(id)
 	} else {
-		c.Out.entry(id, f)
+		c.Out.streamEntry(id, f)
 	}
 	o.g.Deliver(id, o.consumer, old, o.at, count)
-	o.consumer.Active()
+	o.consumer.MarkActive()
 }
 
 // claimOptions holds the arguments of XCLAIM after the ids.
@@ -70,7 +70,7 @@ func (o *claimOptions) parse(c *Ctx) (ok bool) {
 	o.ids, o.retries = i-5, -1
 	number := func(e Error) (n int64) {
 		if i++; i < len(c.Args) {
-			n, ok = c.integerAtLeast(i, math.MinInt64, e)
+			n, ok = c.parseIntAtLeast(i, math.MinInt64, e)
 		}
 		return n
 	}
@@ -82,14 +82,14 @@ func (o *claimOptions) parse(c *Ctx) (ok bool) {
 		case is(arg, "JUSTID"):
 			o.justID = true
 		case more && is(arg, "IDLE"):
-			o.delivered, o.timed = c.Tx.Clock()-number(errClaimIDLE), true
+			o.delivered, o.timed = c.Tx.StartTime()-number(errClaimIDLE), true
 		case more && is(arg, "TIME"):
 			o.delivered, o.timed = number(errClaimTIME), true
 		case more && is(arg, "RETRYCOUNT"):
 			o.retries = number(errClaimRetries)
 		case more && is(arg, "LASTID"):
 			i++
-			o.last, ok = c.exactID(i)
+			o.last, ok = c.parseExactID(i)
 		default:
 			c.Out.Error("ERR Unrecognized XCLAIM option '" + cText(arg) + "'")
 			return false
@@ -98,14 +98,14 @@ func (o *claimOptions) parse(c *Ctx) (ok bool) {
 			return false
 		}
 	}
-	if now := c.Tx.Clock(); !o.timed || o.delivered < 0 || o.delivered > now {
+	if now := c.Tx.StartTime(); !o.timed || o.delivered < 0 || o.delivered > now {
 		o.delivered = now
 	}
 	return true
 }
 
 func xclaimCommand(c *Ctx, w *dataCall) {
-	s, ok := openStream(c, w.reading(c), c.Args[1])
+	s, ok := openStream(c, w.countedSpace(c), c.Args[1])
 	if !ok {
 		return
 	}
@@ -114,7 +114,7 @@ func xclaimCommand(c *Ctx, w *dataCall) {
 		c.failNoGroup()
 		return
 	}
-	minIdle, ok := c.integerAtLeast(4, math.MinInt64, errClaimIdle)
+	minIdle, ok := c.parseIntAtLeast(4, math.MinInt64, errClaimIdle)
 	if !ok {
 		return
 	}
@@ -136,16 +136,16 @@ func xclaimCommand(c *Ctx, w *dataCall) {
 	start, n := c.Out.Len(), 0
 	for _, arg := range c.Args[5 : 5+o.ids] {
 		id, _ := datatype.ParseExactStreamID(arg, 0)
-		n += int(bit(cl.one(c, id, o.force)))
+		n += int(bit(cl.claimOne(c, id, o.force)))
 	}
 	c.Out.insertArray(start, n)
 	g.Save()
 	s.Save()
 }
 
-// one claims an entry if it qualifies, and reports whether it did. An entry that was deleted from the stream is removed
+// claimOne claims an entry if it qualifies, and reports whether it did. An entry that was deleted from the stream is removed
 // from the pending list.
-func (o *claim) one(c *Ctx, id datatype.StreamID, force bool) bool {
+func (o *claim) claimOne(c *Ctx, id datatype.StreamID, force bool) bool {
 	p, pending := o.g.Get(id)
 	f, there := o.s.Get(id)
 	switch {
@@ -155,12 +155,12 @@ func (o *claim) one(c *Ctx, id datatype.StreamID, force bool) bool {
 		}
 		return false
 	case !pending && force:
-		o.take(c, id, nil, f)
+		o.assign(c, id, nil, f)
 		return true
-	case !pending || p.IdleMS(c.Tx.Clock()) < o.minIdle:
+	case !pending || p.IdleMS(c.Tx.StartTime()) < o.minIdle:
 		return false
 	}
-	o.take(c, id, &p, f)
+	o.assign(c, id, &p, f)
 	return true
 }
 
@@ -172,12 +172,12 @@ const (
 )
 
 func xautoclaimCommand(c *Ctx, w *dataCall) {
-	s, err := w.reading(c).Stream(c.Args[1])
-	minIdle, ok := c.integerAtLeast(4, math.MinInt64, errAutoIdle)
+	s, err := w.countedSpace(c).Stream(c.Args[1])
+	minIdle, ok := c.parseIntAtLeast(4, math.MinInt64, errAutoIdle)
 	if !ok {
 		return
 	}
-	from, ok := c.intervalFrom(5)
+	from, ok := c.parseRangeStart(5)
 	if !ok {
 		return
 	}
@@ -186,7 +186,7 @@ func xautoclaimCommand(c *Ctx, w *dataCall) {
 		switch {
 		case is(c.Args[i], "COUNT") && i+1 < len(c.Args):
 			i++
-			if count, ok = c.integerAtLeast(i, 1, errAutoCount); !ok {
+			if count, ok = c.parseIntAtLeast(i, 1, errAutoCount); !ok {
 				return
 			}
 			if count > math.MaxInt64/autoClaimUnit {
@@ -209,14 +209,14 @@ func xautoclaimCommand(c *Ctx, w *dataCall) {
 		c.failNoGroup()
 		return
 	}
-	if err := s.Room(min(uint64(count), g.Pending)); err != nil {
+	if err := s.CheckDeliverySize(min(uint64(count), g.Pending)); err != nil {
 		c.Fail(err)
 		return
 	}
 	if !c.checkGroupQuota(&s, g, c.Args[3], 0) {
 		return
 	}
-	cl := claim{s: &s, g: g, consumer: seenConsumer(g, c.Args[3]), minIdle: minIdle, at: uint64(c.Tx.Clock()), retries: -1, justID: justID}
+	cl := claim{s: &s, g: g, consumer: seenConsumer(g, c.Args[3]), minIdle: minIdle, at: uint64(c.Tx.StartTime()), retries: -1, justID: justID}
 	cl.claimIdle(c, w, from, count)
 	g.Save()
 	s.Save()
@@ -231,7 +231,7 @@ func (o *claim) claimIdle(c *Ctx, w *dataCall, from datatype.StreamID, count int
 	if count > math.MaxInt64/autoClaimScanFactor {
 		scans = math.MaxInt64
 	}
-	now := c.Tx.Clock()
+	now := c.Tx.StartTime()
 	var next datatype.StreamID
 	c.Out.Array(3)
 	start, n := c.Out.Len(), 0
@@ -248,7 +248,7 @@ func (o *claim) claimIdle(c *Ctx, w *dataCall, from datatype.StreamID, count int
 			w.found.add(id.AppendText(nil))
 			count--
 		case p.IdleMS(now) >= o.minIdle:
-			o.take(c, id, &p, f)
+			o.assign(c, id, &p, f)
 			n++
 			count--
 		}
@@ -257,7 +257,7 @@ func (o *claim) claimIdle(c *Ctx, w *dataCall, from datatype.StreamID, count int
 	c.Out.insertArray(start, n)
 	end := c.Out.Len()
 	c.Out.streamID(next)
-	c.Out.PutBefore(start, end)
+	c.Out.MoveTailBefore(start, end)
 	c.Out.Array(w.found.len())
 	c.Out.bulks(&w.found)
 }

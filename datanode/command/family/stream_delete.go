@@ -33,10 +33,10 @@ func (o *refOption) accept(arg []byte) bool {
 	return true
 }
 
-// idBlock returns the ids of "IDS numids id [id ...]" at Args[at]. It replies with badCount if numids isn't a positive
+// parseIDList returns the ids of "IDS numids id [id ...]" at Args[at]. It replies with badCount if numids isn't a positive
 // integer, and with tooFew if fewer arguments follow.
-func (c *Ctx) idBlock(at int, badCount, tooFew Error) ([][]byte, bool) {
-	n, ok := c.integerAtLeast(at+1, 1, badCount)
+func (c *Ctx) parseIDList(at int, badCount, tooFew Error) ([][]byte, bool) {
+	n, ok := c.parseIntAtLeast(at+1, 1, badCount)
 	if !ok {
 		return nil, false
 	}
@@ -59,7 +59,7 @@ func (o *deleteOptions) parse(c *Ctx, at int) (ok bool) {
 		switch {
 		case o.accept(c.Args[i]):
 		case is(c.Args[i], "IDS") && i+1 < len(c.Args):
-			if o.ids, ok = c.idBlock(i, "ERR Number of IDs must be a positive integer", "ERR The `numids` parameter must match the number of arguments"); !ok {
+			if o.ids, ok = c.parseIDList(i, "ERR Number of IDs must be a positive integer", "ERR The `numids` parameter must match the number of arguments"); !ok {
 				return false
 			}
 			i += 1 + len(o.ids)
@@ -79,22 +79,22 @@ func xdelexCommand(c *Ctx, w *dataCall) {
 	s, ok := openStream(c, w.Space, c.Args[1])
 	switch {
 	case !ok || !o.parse(c, 2):
-	case !s.There():
+	case !s.KeyExists():
 		o.noneFound(c)
-	case c.exactIDs(o.ids):
+	case c.checkExactIDs(o.ids):
 		o.delete(c, w, &s, nil)
 	}
 }
 
 func xackdelCommand(c *Ctx, w *dataCall) {
 	var o deleteOptions
-	s, ok := openStream(c, w.reading(c), c.Args[1])
+	s, ok := openStream(c, w.countedSpace(c), c.Args[1])
 	if !ok || !o.parse(c, 3) {
 		return
 	}
 	if g, ok := s.Group(c.Args[2]); !ok {
 		o.noneFound(c)
-	} else if c.exactIDs(o.ids) {
+	} else if c.checkExactIDs(o.ids) {
 		o.delete(c, w, &s, g)
 	}
 }
@@ -136,6 +136,6 @@ func (o *deleteOptions) delete(c *Ctx, w *dataCall, s *datatype.Stream, g *datat
 	d.Save()
 	s.Save()
 	if s.Len() < before {
-		w.Tell("xdel", c.Args[1])
+		w.Notify("xdel", c.Args[1])
 	}
 }

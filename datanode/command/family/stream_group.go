@@ -23,7 +23,7 @@ func streamGroupSpecs() []Spec {
 		}},
 		{Name: "xnack", Arity: -7, Flags: flagsWriteFast, Keys: At("1 RW update"), Since: "8.8.0", Summary: "Releases pending entries, so that any consumer can claim them at once.", Run: onData(xnackCommand)},
 		{Name: "xpending", Arity: -3, Flags: flagsRead, Keys: At("1 RO access"), Since: "5.0.0", Summary: "Reports the entries that a group has read but not acknowledged.", Run: onData(xpendingCommand)},
-		{Name: "xreadgroup", Arity: -7, Flags: flagsWrite | FlagBlocking, Keys: At("STREAMS>4..-1/2 RO access").FoundBy(streamKeys), Names: At("GROUP>1..2"), Since: "5.0.0", Summary: "Reads a group's new entries or a consumer's pending entries, and optionally blocks.", Run: onData(xreadgroupCommand), Waits: streamsWait},
+		{Name: "xreadgroup", Arity: -7, Flags: flagsWrite | FlagBlocking, Keys: At("STREAMS>4..-1/2 RO access").WithFinder(streamKeys), Names: At("GROUP>1..2"), Since: "5.0.0", Summary: "Reads a group's new entries or a consumer's pending entries, and optionally blocks.", Run: onData(xreadgroupCommand), Waits: streamsWait},
 	}
 }
 
@@ -63,7 +63,7 @@ func (o *groupOptions) parse(c *Ctx, create bool) bool {
 		case is(c.Args[i], "ENTRIESREAD") && i+1 < len(c.Args):
 			i++
 			var ok bool
-			if o.read, ok = c.integerIn(i, datatype.ReadUnknown, math.MaxInt64, errGroupRead); !ok {
+			if o.read, ok = c.parseIntInRange(i, datatype.ReadUnknown, math.MaxInt64, errGroupRead); !ok {
 				return false
 			}
 		default:
@@ -74,8 +74,8 @@ func (o *groupOptions) parse(c *Ctx, create bool) bool {
 	return true
 }
 
-// readOf returns the group's entries-read counter, which can't exceed the number of entries ever added to s.
-func (o *groupOptions) readOf(s *datatype.Stream) int64 { return min(o.read, int64(s.Added)) }
+// entriesRead returns the group's entries-read counter, which can't exceed the number of entries ever added to s.
+func (o *groupOptions) entriesRead(s *datatype.Stream) int64 { return min(o.read, int64(s.Added)) }
 
 // openGroup opens the stream and the group that an XGROUP subcommand names, or replies with an error if either is
 // missing.
@@ -84,7 +84,7 @@ func openGroup(c *Ctx, w *dataCall) (*datatype.Stream, *datatype.Group, bool) {
 	if !ok {
 		return nil, nil, false
 	}
-	if !s.There() {
+	if !s.KeyExists() {
 		c.fail(errGroupKey)
 		return nil, nil, false
 	}
@@ -104,13 +104,13 @@ func xgroupCreateCommand(c *Ctx, w *dataCall) {
 	if !ok {
 		return
 	}
-	if !s.There() && !o.make {
+	if !s.KeyExists() && !o.make {
 		c.fail(errGroupKey)
 		return
 	}
 	last := s.Last
 	if cText(c.Args[4]) != "$" {
-		if last, ok = c.exactID(4); !ok {
+		if last, ok = c.parseExactID(4); !ok {
 			return
 		}
 	}
@@ -119,9 +119,9 @@ func xgroupCreateCommand(c *Ctx, w *dataCall) {
 		return
 	}
 	s.Create()
-	s.CreateGroup(c.Args[3], last, o.readOf(&s)).Save()
+	s.CreateGroup(c.Args[3], last, o.entriesRead(&s)).Save()
 	s.Save()
-	w.Tell("xgroup-create", c.Args[2])
+	w.Notify("xgroup-create", c.Args[2])
 	c.Out.OK()
 }
 
@@ -141,10 +141,10 @@ func xgroupSetidCommand(c *Ctx, w *dataCall) {
 			return
 		}
 	}
-	g.SetLast(last, o.readOf(s))
+	g.SetLast(last, o.entriesRead(s))
 	g.Save()
 	s.Save()
-	w.Tell("xgroup-setid", c.Args[2])
+	w.Notify("xgroup-setid", c.Args[2])
 	c.Out.OK()
 }
 
@@ -152,14 +152,14 @@ func xgroupDestroyCommand(c *Ctx, w *dataCall) {
 	s, ok := openStream(c, w.Space, c.Args[2])
 	switch {
 	case !ok:
-	case !s.There():
+	case !s.KeyExists():
 		c.fail(errGroupKey)
 	default:
 		g, ok := s.Group(c.Args[3])
 		if ok {
-			s.Destroy(g)
+			s.DestroyGroup(g)
 			s.Save()
-			w.Tell("xgroup-destroy", c.Args[2])
+			w.Notify("xgroup-destroy", c.Args[2])
 		}
 		c.Out.Int(bit(ok))
 	}
@@ -202,12 +202,12 @@ func xgroupDelconsumerCommand(c *Ctx, w *dataCall) {
 	}
 	g.Save()
 	s.Save()
-	w.Tell("xgroup-delconsumer", c.Args[2])
+	w.Notify("xgroup-delconsumer", c.Args[2])
 	c.Out.Int(int64(pending))
 }
 
 func xackCommand(c *Ctx, w *dataCall) {
-	s, ok := openStream(c, w.reading(c), c.Args[1])
+	s, ok := openStream(c, w.countedSpace(c), c.Args[1])
 	if !ok {
 		return
 	}
@@ -216,7 +216,7 @@ func xackCommand(c *Ctx, w *dataCall) {
 		c.Out.Int(0)
 		return
 	}
-	if !c.exactIDs(c.Args[3:]) {
+	if !c.checkExactIDs(c.Args[3:]) {
 		return
 	}
 	var acknowledged int64
@@ -248,7 +248,7 @@ func (q *pendingQuery) parse(c *Ctx) (ok bool) {
 		return false
 	}
 	if is(c.Args[3], "IDLE") {
-		if q.minIdle, ok = c.integer(4); !ok {
+		if q.minIdle, ok = c.parseInt(4); !ok {
 			return false
 		}
 		if n < 8 {
@@ -257,13 +257,13 @@ func (q *pendingQuery) parse(c *Ctx) (ok bool) {
 		}
 		at = 5
 	}
-	if q.count, ok = c.integer(at + 2); !ok {
+	if q.count, ok = c.parseInt(at + 2); !ok {
 		return false
 	}
-	if q.from, ok = c.intervalFrom(at); !ok {
+	if q.from, ok = c.parseRangeStart(at); !ok {
 		return false
 	}
-	if q.to, ok = c.intervalTo(at + 1); !ok {
+	if q.to, ok = c.parseRangeEnd(at + 1); !ok {
 		return false
 	}
 	if at+3 < n {
@@ -288,7 +288,7 @@ func xpendingCommand(c *Ctx, w *dataCall) {
 	case len(c.Args) == 3:
 		pendingSummary(c, g)
 	default:
-		q.answer(c, g)
+		q.reply(c, g)
 	}
 }
 
@@ -320,10 +320,10 @@ func pendingSummary(c *Ctx, g *datatype.Group) {
 	c.Out.insertArray(start, n)
 }
 
-func (q *pendingQuery) answer(c *Ctx, g *datatype.Group) {
+func (q *pendingQuery) reply(c *Ctx, g *datatype.Group) {
 	start, n := c.Out.Len(), int64(0)
 	write := func(id datatype.StreamID, p datatype.Pending) bool {
-		idle := p.IdleMS(c.Tx.Clock())
+		idle := p.IdleMS(c.Tx.StartTime())
 		if idle < q.minIdle {
 			return true
 		}

@@ -14,7 +14,7 @@ func xinfoSpecs() []Spec {
 // openInfo opens the stream that XINFO asks about, or replies with an error.
 func openInfo(c *Ctx, w *dataCall) (datatype.Stream, bool) {
 	s, ok := openStream(c, w.Space, c.Args[2])
-	if ok && !s.There() {
+	if ok && !s.KeyExists() {
 		c.fail(errNoSuchKey)
 		ok = false
 	}
@@ -70,7 +70,7 @@ func xinfoConsumersCommand(c *Ctx, w *dataCall) {
 		c.failNoGroupOf()
 		return
 	}
-	now := c.Tx.Clock()
+	now := c.Tx.StartTime()
 	c.Out.Array(int(g.Consumers))
 	g.EachConsumer(func(consumer *datatype.Consumer) bool {
 		c.Out.Map(4)
@@ -102,7 +102,7 @@ func xinfoStreamCommand(c *Ctx, w *dataCall) {
 			return
 		}
 		if len(c.Args) == 6 {
-			if count, ok = c.integer(5); !ok {
+			if count, ok = c.parseInt(5); !ok {
 				return
 			}
 			if count < 0 {

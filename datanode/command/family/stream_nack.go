@@ -29,13 +29,13 @@ func (o *nackOptions) parse(c *Ctx) (ok bool) {
 	for i := 4; i < len(c.Args); i++ {
 		switch arg, more := c.Args[i], i+1 < len(c.Args); {
 		case more && is(arg, "IDS"):
-			o.ids, ok = c.idBlock(i, "ERR numids must be a positive integer", "ERR number of IDs doesn't match numids")
+			o.ids, ok = c.parseIDList(i, "ERR numids must be a positive integer", "ERR number of IDs doesn't match numids")
 			i += 1 + len(o.ids)
 		case is(arg, "FORCE"):
 			o.force, ok = true, true
 		case more && is(arg, "RETRYCOUNT"):
 			i++
-			o.retries, ok = c.integerIn(i, 0, math.MaxInt64, "ERR Invalid RETRYCOUNT value, must be >= 0")
+			o.retries, ok = c.parseIntInRange(i, 0, math.MaxInt64, "ERR Invalid RETRYCOUNT value, must be >= 0")
 		default:
 			c.Out.Error("ERR Unrecognized XNACK option '" + cText(arg) + "'")
 			return false
@@ -48,7 +48,7 @@ func (o *nackOptions) parse(c *Ctx) (ok bool) {
 		c.fail("ERR syntax error, expected IDS keyword")
 		return false
 	}
-	return c.exactIDs(o.ids)
+	return c.checkExactIDs(o.ids)
 }
 
 // xnackCommand takes pending entries from their consumers, so that any consumer can claim them at once. Redis leaves
@@ -83,7 +83,7 @@ func xnackCommand(c *Ctx, w *dataCall) {
 		} else if o.silent && count > 0 {
 			count--
 		}
-		g.Deliver(id, g.Released(), old, 0, count)
+		g.Deliver(id, g.ReleasedConsumer(), old, 0, count)
 		released++
 	}
 	g.Save()

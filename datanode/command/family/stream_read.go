@@ -37,22 +37,22 @@ func xreadgroupCommand(c *Ctx, w *dataCall) { readStreams(c, w, &streamRead{grou
 // is blocked, "$" keeps the value that it had when the command arrived.
 func readStreams(c *Ctx, w *dataCall, r *streamRead) {
 	at, ok := r.parse(c)
-	if !ok || !r.resolve(c, w.reading(c), at) {
+	if !ok || !r.resolve(c, w.countedSpace(c), at) {
 		return
 	}
 	switch {
-	case r.answer(c, w):
+	case r.tryReply(c, w):
 	case r.blocks:
 		c.Client.Block(On{Keys: r.keys, Type: store.TypeStream, Timeout: milliseconds(r.blockMS), None: (*Reply).NullArray,
-			Args: r.resolved(c.Args, at), Gone: r.grouped, Retry: r.nextClaim})
+			Args: r.resolvedArgs(c.Args, at), Gone: r.grouped, Retry: r.nextClaim})
 	default:
 		c.Out.NullArray()
 	}
 }
 
-// resolved returns a copy of args in which each "$" is replaced by its id, or nil if there is no "$". The ids start at
+// resolvedArgs returns a copy of args in which each "$" is replaced by its id, or nil if there is no "$". The ids start at
 // args[at].
-func (r *streamRead) resolved(args [][]byte, at int) [][]byte {
+func (r *streamRead) resolvedArgs(args [][]byte, at int) [][]byte {
 	if !slices.ContainsFunc(args[at:], func(id []byte) bool { return cText(id) == "$" }) {
 		return nil
 	}
@@ -69,22 +69,22 @@ func (r *streamRead) resolved(args [][]byte, at int) [][]byte {
 // an XREAD that has been blocked.
 func (r *streamRead) skipsWrongType(c *Ctx) bool { return !r.grouped && c.Waited }
 
-// answer writes the reply if there are entries or an error to send, and reports whether it wrote a reply.
-func (r *streamRead) answer(c *Ctx, w *dataCall) bool {
+// tryReply writes the reply if there are entries or an error to send, and reports whether it wrote a reply.
+func (r *streamRead) tryReply(c *Ctx, w *dataCall) bool {
 	start, streams := c.Out.Len(), 0
 	r.start, r.entries = start, 0
-	read := r.plain
+	read := r.writeEntries
 	if r.grouped {
 		if !r.fits(c, w) {
 			return true
 		}
-		read = r.ofGroup
+		read = r.writeGroupEntries
 	}
 	for i, key := range r.keys {
 		if !c.mayRead(key) {
 			continue
 		}
-		s, err := w.reading(c).Stream(key)
+		s, err := w.countedSpace(c).Stream(key)
 		if err != nil && r.skipsWrongType(c) {
 			continue
 		}
@@ -114,8 +114,8 @@ func (r *streamRead) answer(c *Ctx, w *dataCall) bool {
 	return true
 }
 
-// plain writes XREAD's entries after an id, and reports whether there were any.
-func (r *streamRead) plain(c *Ctx, s *datatype.Stream, after datatype.StreamID) bool {
+// writeEntries writes XREAD's entries after an id, and reports whether there were any.
+func (r *streamRead) writeEntries(c *Ctx, s *datatype.Stream, after datatype.StreamID) bool {
 	from, ok := after.Next()
 	if !ok {
 		return false

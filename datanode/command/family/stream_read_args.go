@@ -63,13 +63,13 @@ func (r *streamRead) parse(c *Ctx) (at int, ok bool) {
 		switch {
 		case more > 0 && is(arg, "BLOCK"):
 			i++
-			if r.blockMS, ok = c.blockTime(i); !ok {
+			if r.blockMS, ok = c.parseBlockTimeout(i); !ok {
 				return 0, false
 			}
 			r.blocks = true
 		case more > 0 && is(arg, "COUNT"):
 			i++
-			if r.count, ok = c.integer(i); !ok {
+			if r.count, ok = c.parseInt(i); !ok {
 				return 0, false
 			}
 		case more > 0 && is(arg, "CLAIM"):
@@ -114,15 +114,15 @@ func (r *streamRead) parse(c *Ctx) (at int, ok bool) {
 	return 0, false
 }
 
-// blockTime reads how long to wait, in milliseconds, or replies with an error.
-func (c *Ctx) blockTime(at int) (int64, bool) {
+// parseBlockTimeout reads how long to wait, in milliseconds, or replies with an error.
+func (c *Ctx) parseBlockTimeout(at int) (int64, bool) {
 	n, ok := datatype.ParseInt(c.Args[at])
 	switch {
 	case !ok:
 		c.fail("ERR timeout is not an integer or out of range")
 	case n < 0:
 		c.fail(errTimeoutMinus)
-	case n > math.MaxInt64-c.Tx.Clock():
+	case n > math.MaxInt64-c.Tx.StartTime():
 		c.fail(errTimeoutRange)
 	default:
 		return n, true
@@ -161,7 +161,7 @@ func (r *streamRead) resolve(c *Ctx, space datatype.Space, at int) bool {
 			return false
 		case word == "+": // Read the last entry or, if the stream is empty, the next new entry.
 			r.after[i] = s.Last
-			if top, ok := s.Top(); ok {
+			if top, ok := s.LastEntryID(); ok {
 				r.after[i], _ = top.Prev()
 			}
 		case word == ">" && !r.grouped:
@@ -170,7 +170,7 @@ func (r *streamRead) resolve(c *Ctx, space datatype.Space, at int) bool {
 		case word == ">":
 			r.after[i] = newEntries
 		default:
-			if r.after[i], ok = c.exactID(at + i); !ok {
+			if r.after[i], ok = c.parseExactID(at + i); !ok {
 				return false
 			}
 		}

@@ -55,10 +55,10 @@ func (r *streamRead) claimable(c *Ctx, s *datatype.Stream, g *datatype.Group) []
 	left := min(g.Pending, uint64(max(claimScanMax/len(r.keys), 1)))
 	// A scan of the whole list runs backwards and ends at the oldest entry, to avoid the tombstones before that entry.
 	g.EachPending(s.First, s.Last, left == g.Pending, func(id datatype.StreamID, p datatype.Pending) bool {
-		if wait := r.minIdle - p.IdleMS(c.Tx.Clock()); wait > 0 {
+		if wait := r.minIdle - p.IdleMS(c.Tx.StartTime()); wait > 0 {
 			r.nextClaim = min(r.nextClaim, milliseconds(wait))
 		} else {
-			c.Tx.Use(idleEntryBytes)
+			c.Tx.ChargeWorking(idleEntryBytes)
 			idle = append(idle, idleEntry{id, p})
 		}
 		left--
@@ -76,10 +76,10 @@ func (r *streamRead) claimable(c *Ctx, s *datatype.Stream, g *datatype.Group) []
 	return found
 }
 
-// groupEntry writes an entry of XREADGROUP's reply. With CLAIM, the entry's idle time and earlier deliveries follow.
-func (r *streamRead) groupEntry(c *Ctx, id datatype.StreamID, f datatype.Fields, idleMS int64, deliveries uint64) {
+// writeGroupEntry writes an entry of XREADGROUP's reply. With CLAIM, the entry's idle time and earlier deliveries follow.
+func (r *streamRead) writeGroupEntry(c *Ctx, id datatype.StreamID, f datatype.Fields, idleMS int64, deliveries uint64) {
 	if !r.claims {
-		c.Out.entry(id, f)
+		c.Out.streamEntry(id, f)
 		return
 	}
 	c.Out.Array(4)

@@ -14,9 +14,9 @@ const (
 	groupReplyShare = 8
 )
 
-// full counts an entry that was just written, and reports whether XREADGROUP's reply should end. Each key still gets at
+// countAndCheckFull counts an entry that was just written, and reports whether XREADGROUP's reply should end. Each key still gets at
 // least one entry, or a client that reads its pending entries would conclude that there are none.
-func (r *streamRead) full(c *Ctx) bool {
+func (r *streamRead) countAndCheckFull(c *Ctx) bool {
 	r.entries++
 	return r.entries >= groupEntriesMax || int64(c.Out.Len()-r.start) >= c.Client.ReplyBytes()/groupReplyShare
 }
@@ -61,14 +61,14 @@ func (r *streamRead) fits(c *Ctx, w *dataCall) bool {
 		if n = min(n, groupEntriesMax); r.count > 0 {
 			n = min(n, uint64(r.count))
 		}
-		if s.Room(sum+n) != nil && isNew {
+		if s.CheckDeliverySize(sum+n) != nil && isNew {
 			n = undelivered(&s, g, n)
 			if r.claims {
 				n += min(g.Pending, uint64(claimScanMax/len(r.keys)))
 			}
 		}
 		sum += n
-		if err := s.Room(sum); err != nil {
+		if err := s.CheckDeliverySize(sum); err != nil {
 			c.Fail(err)
 			return false
 		}
@@ -87,9 +87,9 @@ func undelivered(s *datatype.Stream, g *datatype.Group, limit uint64) (n uint64)
 	return n
 }
 
-// ofGroup writes XREADGROUP's entries for one stream, and reports whether the stream belongs in the reply. When a
+// writeGroupEntries writes XREADGROUP's entries for one stream, and reports whether the stream belongs in the reply. When a
 // consumer reads its own pending entries, the stream is always included, even without entries.
-func (r *streamRead) ofGroup(c *Ctx, s *datatype.Stream, after datatype.StreamID) bool {
+func (r *streamRead) writeGroupEntries(c *Ctx, s *datatype.Stream, after datatype.StreamID) bool {
 	g, ok := s.Group(r.group)
 	if !ok {
 		return false
@@ -112,7 +112,7 @@ func (r *streamRead) ofGroup(c *Ctx, s *datatype.Stream, after datatype.StreamID
 		n = r.deliver(c, s, g, consumer, claimed)
 	} else {
 		r.claims = false // Redis ignores CLAIM for this key and all that follow.
-		n = r.history(c, s, g, consumer, after)
+		n = r.writePendingEntries(c, s, g, consumer, after)
 	}
 	g.Save()
 	s.Save()
@@ -146,20 +146,20 @@ func seenConsumer(g *datatype.Group, name []byte) *datatype.Consumer {
 	if !ok {
 		return g.CreateConsumer(name)
 	}
-	consumer.Seen()
+	consumer.MarkSeen()
 	return consumer
 }
 
 // deliver writes the claimed entries and then those that the group has not delivered yet, and adds them to the
 // consumer's pending list.
 func (r *streamRead) deliver(c *Ctx, s *datatype.Stream, g *datatype.Group, consumer *datatype.Consumer, claimed []idleEntry) (n int) {
-	now := uint64(c.Tx.Clock())
+	now := uint64(c.Tx.StartTime())
 	more := true
 	for ; n < len(claimed) && more; n++ {
 		e := &claimed[n]
 		f, _ := s.Get(e.id)
-		r.groupEntry(c, e.id, f, e.IdleMS(c.Tx.Clock()), e.Count)
-		more = int64(n+1) != r.count && !r.full(c) && !c.Out.Overflowed()
+		r.writeGroupEntry(c, e.id, f, e.IdleMS(c.Tx.StartTime()), e.Count)
+		more = int64(n+1) != r.count && !r.countAndCheckFull(c) && !c.Out.Overflowed()
 	}
 	claimed = claimed[:n]
 	most := int64(math.MaxInt64)
@@ -170,18 +170,18 @@ func (r *streamRead) deliver(c *Ctx, s *datatype.Stream, g *datatype.Group, cons
 	// Whatever the quota, the consumer gets one entry, because a group that can't read could never free space.
 	if from, ok := g.Last.Next(); ok && more && (most > 0 || n == 0) {
 		s.Each(from, datatype.MaxStreamID, false, func(id datatype.StreamID, f datatype.Fields) bool {
-			r.groupEntry(c, id, f, 0, 0)
+			r.writeGroupEntry(c, id, f, 0, 0)
 			ids = append(ids, id)
 			n++
-			return int64(n) != r.count && int64(len(ids)) < most && !r.full(c) && !c.Out.Overflowed()
+			return int64(n) != r.count && int64(len(ids)) < most && !r.countAndCheckFull(c) && !c.Out.Overflowed()
 		})
 	}
 	if c.Out.Overflowed() { // The client won't get the entries, so they must not become pending.
 		return 0
 	}
 	for _, e := range claimed {
-		g.Deliver(e.id, consumer, &e.Pending, now, e.NextCount())
-		consumer.Active()
+		g.Deliver(e.id, consumer, &e.Pending, now, e.NextDeliveryCount())
+		consumer.MarkActive()
 	}
 	for _, id := range ids {
 		g.Advance(id)
@@ -193,30 +193,30 @@ func (r *streamRead) deliver(c *Ctx, s *datatype.Stream, g *datatype.Group, cons
 			old = &p
 		}
 		g.Deliver(id, consumer, old, now, 1)
-		consumer.Active()
+		consumer.MarkActive()
 	}
 	return n
 }
 
-// history writes the consumer's pending entries after an id.
-func (r *streamRead) history(c *Ctx, s *datatype.Stream, g *datatype.Group, consumer *datatype.Consumer, after datatype.StreamID) (n int) {
+// writePendingEntries writes the consumer's pending entries after an id.
+func (r *streamRead) writePendingEntries(c *Ctx, s *datatype.Stream, g *datatype.Group, consumer *datatype.Consumer, after datatype.StreamID) (n int) {
 	from, ok := after.Next()
 	if !ok {
 		return 0
 	}
-	now := uint64(c.Tx.Clock())
+	now := uint64(c.Tx.StartTime())
 	consumer.Each(from, func(id datatype.StreamID) bool {
 		if f, ok := s.Get(id); ok {
-			c.Out.entry(id, f)
+			c.Out.streamEntry(id, f)
 			p, _ := g.Get(id)
-			g.Deliver(id, consumer, &p, now, p.NextCount())
+			g.Deliver(id, consumer, &p, now, p.NextDeliveryCount())
 		} else { // The entry was deleted from the stream.
 			c.Out.Array(2)
 			c.Out.streamID(id)
 			c.Out.NullArray()
 		}
 		n++
-		return int64(n) != r.count && !r.full(c) && !c.Out.Overflowed()
+		return int64(n) != r.count && !r.countAndCheckFull(c) && !c.Out.Overflowed()
 	})
 	return n
 }

@@ -39,7 +39,7 @@ func stringSpecs() []Spec {
 // replyValue replies with the string at key, or with nil if the key is missing. It returns false if it has replied with
 // an error instead.
 func replyValue(c *Ctx, w *dataCall, key []byte) bool {
-	space := w.reading(c)
+	space := w.countedSpace(c)
 	row, ok, err := space.StringRow(key)
 	switch {
 	case err != nil:
@@ -56,7 +56,7 @@ func replyValue(c *Ctx, w *dataCall, key []byte) bool {
 // replyPart replies with the bytes [from, to) of the string at key.
 func replyPart(c *Ctx, space datatype.Space, key []byte, row *store.Row, from, to int64) {
 	if row.Spread {
-		c.Out.BulkOf(to-from, space.Parts(key, row, from, to))
+		c.Out.BulkOf(to-from, space.StringParts(key, row, from, to))
 	} else {
 		c.Out.Bulk(row.Data[from:to])
 	}
@@ -82,11 +82,11 @@ func strlenCommand(c *Ctx, w *dataCall) {
 }
 
 func getrangeCommand(c *Ctx, w *dataCall) {
-	start, ok := c.integer(2)
+	start, ok := c.parseInt(2)
 	if !ok {
 		return
 	}
-	end, ok := c.integer(3)
+	end, ok := c.parseInt(3)
 	if !ok {
 		return
 	}
@@ -109,13 +109,13 @@ func setrangeUnsent(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {
 }
 
 func setrangeCommand(c *Ctx, w *dataCall) {
-	offset, ok := c.integerIn(2, 0, math.MaxInt64, errOffset)
+	offset, ok := c.parseIntInRange(2, 0, math.MaxInt64, errOffset)
 	if !ok {
 		return
 	}
 	n, err := w.SetRange(c.Args[1], offset, c.Args[3])
 	if err == nil && len(c.Args[3]) > 0 {
-		w.Tell("setrange", c.Args[1])
+		w.Notify("setrange", c.Args[1])
 	}
 	c.replyInt(n, err)
 }
@@ -132,7 +132,7 @@ func (c *Ctx) replyInt(n int64, err error) {
 func appendCommand(c *Ctx, w *dataCall) {
 	n, err := w.Append(c.Args[1], c.Args[2])
 	if err == nil {
-		w.Tell("append", c.Args[1])
+		w.Notify("append", c.Args[1])
 	}
 	c.replyInt(n, err)
 }
@@ -187,11 +187,11 @@ func msetexCommand(c *Ctx, w *dataCall) {
 	}
 	pairs := c.Args[2:][:2*n]
 	o, ok := parseSetOptions(c.Args, 2+len(pairs), true)
-	if !ok || o.get || o.when.given() {
+	if !ok || o.get || o.when.isSet() {
 		c.fail(ErrSyntax)
 		return
 	}
-	at, ok := c.expiry(o.expireArg, o.expire)
+	at, ok := c.parseExpiry(o.expireArg, o.expire)
 	if !ok {
 		return
 	}
@@ -207,13 +207,13 @@ func msetexCommand(c *Ctx, w *dataCall) {
 			old, _ := w.Tx.Get(w.DB, key)
 			at = old.ExpireMS
 		}
-		w.LendString(key, pair[1], at)
+		w.SetStringNoCopy(key, pair[1], at)
 		if o.expire != expireNone {
-			w.Tell("expire", key) // Unlike in SET, this event precedes "set".
+			w.Notify("expire", key) // Unlike in SET, this event precedes "set".
 		}
-		w.Tell("set", key)
+		w.Notify("set", key)
 		if o.expire != expireNone && at <= w.Tx.Now() {
-			w.Tell(datatype.EventExpired, key)
+			w.Notify(datatype.EventExpired, key)
 		}
 	}
 	c.Out.Int(1)
@@ -238,13 +238,13 @@ func incrCommand(c *Ctx, w *dataCall) { increment(c, w, 1) }
 func decrCommand(c *Ctx, w *dataCall) { increment(c, w, -1) }
 
 func incrbyCommand(c *Ctx, w *dataCall) {
-	if delta, ok := c.integer(2); ok {
+	if delta, ok := c.parseInt(2); ok {
 		increment(c, w, delta)
 	}
 }
 
 func decrbyCommand(c *Ctx, w *dataCall) {
-	delta, ok := c.integer(2)
+	delta, ok := c.parseInt(2)
 	switch {
 	case !ok:
 	case delta == math.MinInt64:
@@ -257,7 +257,7 @@ func decrbyCommand(c *Ctx, w *dataCall) {
 func increment(c *Ctx, w *dataCall, delta int64) {
 	n, err := w.Increment(c.Args[1], delta)
 	if err == nil {
-		w.Tell("incrby", c.Args[1])
+		w.Notify("incrby", c.Args[1])
 	}
 	c.replyInt(n, err)
 }
@@ -284,7 +284,7 @@ func incrbyfloatCommand(c *Ctx, w *dataCall) {
 		c.Fail(err)
 		return
 	}
-	w.Tell("incrbyfloat", c.Args[1])
+	w.Notify("incrbyfloat", c.Args[1])
 	c.Out.Bulk(sum)
 }
 
@@ -329,11 +329,11 @@ func parseSetOptions(args [][]byte, at int, set bool) (o setOptions, ok bool) {
 	for ; at < len(args); at++ {
 		arg := args[at]
 		switch {
-		case set && is(arg, "NX") && !o.present && !o.when.given():
+		case set && is(arg, "NX") && !o.present && !o.when.isSet():
 			o.absent = true
-		case set && is(arg, "XX") && !o.absent && !o.when.given():
+		case set && is(arg, "XX") && !o.absent && !o.when.isSet():
 			o.present = true
-		case set && conditionWord(arg) != whenever && !o.absent && !o.present && !o.when.given() && at+1 < len(args):
+		case set && conditionWord(arg) != whenever && !o.absent && !o.present && !o.when.isSet() && at+1 < len(args):
 			o.when = condition{conditionWord(arg), args[at+1]}
 			at++
 		case set && is(arg, "GET"):
@@ -354,12 +354,12 @@ func parseSetOptions(args [][]byte, at int, set bool) (o setOptions, ok bool) {
 	return o, true
 }
 
-// expiry reads the time in Args[i] as Unix milliseconds, or replies with an error. It returns 0 for expireNone.
-func (c *Ctx) expiry(i int, unit expireUnit) (int64, bool) {
+// parseExpiry reads the time in Args[i] as Unix milliseconds, or replies with an error. It returns 0 for expireNone.
+func (c *Ctx) parseExpiry(i int, unit expireUnit) (int64, bool) {
 	if unit == expireNone {
 		return 0, true
 	}
-	n, ok := c.integer(i)
+	n, ok := c.parseInt(i)
 	if !ok {
 		return 0, false
 	}
@@ -394,17 +394,17 @@ func (c *Ctx) failExpiry() bool {
 // set stores value as a string without an expiry. It doesn't copy value, which must stay unchanged until the
 // transaction ends, as a command's arguments do.
 func (w *dataCall) set(key, value []byte) {
-	w.LendString(key, value, 0)
-	w.Tell("set", key)
+	w.SetStringNoCopy(key, value, 0)
+	w.Notify("set", key)
 }
 
-// setUntil is like set, with an expiry time in Unix milliseconds. A time in the past deletes the key.
-func (w *dataCall) setUntil(key, value []byte, at int64) {
-	w.LendString(key, value, at)
-	w.Tell("set", key)
-	w.Tell("expire", key)
+// setWithExpiry is like set, with an expiry time in Unix milliseconds. A time in the past deletes the key.
+func (w *dataCall) setWithExpiry(key, value []byte, at int64) {
+	w.SetStringNoCopy(key, value, at)
+	w.Notify("set", key)
+	w.Notify("expire", key)
 	if at <= w.Tx.Now() {
-		w.Tell(datatype.EventExpired, key)
+		w.Notify(datatype.EventExpired, key)
 	}
 }
 
@@ -420,7 +420,7 @@ func setCommand(c *Ctx, w *dataCall) {
 		c.fail(ErrSyntax)
 		return
 	}
-	expire, ok := c.expiry(o.expireArg, o.expire)
+	expire, ok := c.parseExpiry(o.expireArg, o.expire)
 	if !ok {
 		return
 	}
@@ -429,7 +429,7 @@ func setCommand(c *Ctx, w *dataCall) {
 	if o.absent || o.present || o.keepTTL || o.get {
 		old, there = w.Tx.Get(w.DB, key)
 	}
-	meets, err := w.meets(key, o.when)
+	meets, err := w.meetsCondition(key, o.when)
 	if err != nil && (!o.get || old.Type == store.TypeString) { // With GET, replyValue reports a wrong type, and counts a hit.
 		c.Fail(err)
 		return
@@ -444,13 +444,13 @@ func setCommand(c *Ctx, w *dataCall) {
 		return
 	}
 	if o.expire != expireNone {
-		w.setUntil(key, c.Args[2], expire)
+		w.setWithExpiry(key, c.Args[2], expire)
 	} else {
 		if o.keepTTL {
 			expire = old.ExpireMS
 		}
-		w.LendString(key, c.Args[2], expire)
-		w.Tell("set", key)
+		w.SetStringNoCopy(key, c.Args[2], expire)
+		w.Notify("set", key)
 	}
 	if !o.get {
 		c.Out.OK()
@@ -461,8 +461,8 @@ func setexCommand(c *Ctx, w *dataCall)  { setWithExpiry(c, w, expireEX) }
 func psetexCommand(c *Ctx, w *dataCall) { setWithExpiry(c, w, expirePX) }
 
 func setWithExpiry(c *Ctx, w *dataCall, unit expireUnit) {
-	if at, ok := c.expiry(2, unit); ok {
-		w.setUntil(c.Args[1], c.Args[3], at)
+	if at, ok := c.parseExpiry(2, unit); ok {
+		w.setWithExpiry(c.Args[1], c.Args[3], at)
 		c.Out.OK()
 	}
 }
@@ -474,7 +474,7 @@ func getexCommand(c *Ctx, w *dataCall) {
 		return
 	}
 	key := c.Args[1]
-	space := w.reading(c)
+	space := w.countedSpace(c)
 	row, there, err := space.StringRow(key)
 	switch {
 	case err != nil:
@@ -484,7 +484,7 @@ func getexCommand(c *Ctx, w *dataCall) {
 		c.Out.Null()
 		return
 	}
-	at, ok := c.expiry(o.expireArg, o.expire)
+	at, ok := c.parseExpiry(o.expireArg, o.expire)
 	if !ok {
 		return
 	}

@@ -37,7 +37,7 @@ const (
 // digestLength is the number of hexadecimal digits of a digest.
 const digestLength = 16
 
-func (w condition) given() bool { return w.compare != whenever }
+func (w condition) isSet() bool { return w.compare != whenever }
 
 func conditionWord(arg []byte) comparison {
 	switch {
@@ -53,9 +53,9 @@ func conditionWord(arg []byte) comparison {
 	return whenever
 }
 
-// meets reports whether the value at key meets the condition. A value that isn't a string is an error.
-func (w *dataCall) meets(key []byte, when condition) (bool, error) {
-	if !when.given() {
+// meetsCondition reports whether the value at key meets the condition. A value that isn't a string is an error.
+func (w *dataCall) meetsCondition(key []byte, when condition) (bool, error) {
+	if !when.isSet() {
 		return true, nil
 	}
 	row, there, err := w.StringRow(key)
@@ -93,7 +93,7 @@ func delexCommand(c *Ctx, w *dataCall) {
 	case 2:
 	case 4:
 		when = condition{conditionWord(c.Args[2]), c.Args[3]}
-		if !when.given() {
+		if !when.isSet() {
 			c.fail(ErrSyntax)
 			return
 		}
@@ -101,14 +101,14 @@ func delexCommand(c *Ctx, w *dataCall) {
 		c.failArity()
 		return
 	}
-	c.removeWhen(w, when)
+	c.deleteIf(w, when)
 }
 
-func delifeqCommand(c *Ctx, w *dataCall) { c.removeWhen(w, condition{whenEqual, c.Args[2]}) }
+func delifeqCommand(c *Ctx, w *dataCall) { c.deleteIf(w, condition{whenEqual, c.Args[2]}) }
 
-// removeWhen deletes the key in Args[1] if it meets the condition, and replies with the number of keys deleted.
-func (c *Ctx) removeWhen(w *dataCall, when condition) {
-	meets, err := w.meets(c.Args[1], when)
+// deleteIf deletes the key in Args[1] if it meets the condition, and replies with the number of keys deleted.
+func (c *Ctx) deleteIf(w *dataCall, when condition) {
+	meets, err := w.meetsCondition(c.Args[1], when)
 	c.replyInt(bit(meets && w.RemoveKey(c.Args[1])), err)
 }
 
@@ -142,7 +142,7 @@ func casCommand(c *Ctx, w *dataCall) {
 			return
 		}
 		var ok bool
-		if expire, ok = c.expiry(5, unit); !ok {
+		if expire, ok = c.parseExpiry(5, unit); !ok {
 			return
 		}
 	}
@@ -150,13 +150,13 @@ func casCommand(c *Ctx, w *dataCall) {
 		c.Out.Int(missingKey)
 		return
 	}
-	meets, err := w.meets(key, condition{whenEqual, c.Args[2]})
+	meets, err := w.meetsCondition(key, condition{whenEqual, c.Args[2]})
 	switch {
 	case err != nil:
 		c.Fail(err)
 		return
 	case meets && expire != 0:
-		w.setUntil(key, value, expire)
+		w.setWithExpiry(key, value, expire)
 	case meets:
 		w.set(key, value)
 	}

@@ -26,7 +26,7 @@ func (o *lcsOptions) parse(c *Ctx) bool {
 		case is(arg, "MINMATCHLEN") && i+1 < len(c.Args):
 			i++
 			var ok bool
-			if o.least, ok = c.integer(i); !ok {
+			if o.least, ok = c.parseInt(i); !ok {
 				return false
 			}
 		default:
@@ -56,7 +56,7 @@ func lcsCommand(c *Ctx, w *dataCall) {
 		c.fail(errLCSMemory)
 		return
 	}
-	space := w.uncounted()
+	space := w.uncountedSpace()
 	a, _, _ := space.String(c.Args[1])
 	b, _, _ := space.String(c.Args[2])
 	if o.length {

@@ -18,7 +18,7 @@ const (
 // array.
 func unflushCommand(c *Ctx, w *dataCall) {
 	if len(c.Args) == 2 && is(c.Args[1], "LIST") {
-		list := w.Tx.Aside()
+		list := w.Tx.DetachedFlushes()
 		c.Out.Array(len(list))
 		for i := range list {
 			replyDetached(c, &list[i])
@@ -30,7 +30,7 @@ func unflushCommand(c *Ctx, w *dataCall) {
 		c.fail(refusal)
 		return
 	}
-	switch err := w.Tx.Adopt(chosen.Databases); {
+	switch err := w.Tx.AttachKeyspaces(chosen.Databases); {
 	case errors.Is(err, store.ErrNotDetached): // An earlier command of the same transaction has already restored it.
 		c.fail(errFlushGone)
 	default:
@@ -40,7 +40,7 @@ func unflushCommand(c *Ctx, w *dataCall) {
 
 // chooseFlush returns the flush that a call of UNFLUSH names, or the newest one.
 func chooseFlush(tx *store.Tx, args [][]byte) (*store.DetachedFlush, Error) {
-	list := tx.Aside()
+	list := tx.DetachedFlushes()
 	switch {
 	case len(args) > 2:
 		return nil, ErrSyntax

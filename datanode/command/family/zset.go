@@ -118,9 +118,9 @@ func zadd(c *Ctx, w *dataCall, o zaddOptions, first int) {
 	switch {
 	case !changed:
 	case o.increment:
-		z.SaveAs("zincr")
+		z.SaveAndNotify("zincr")
 	default:
-		z.SaveAs("zadd")
+		z.SaveAndNotify("zadd")
 	}
 	if !o.increment {
 		c.Out.Int(count)
@@ -180,7 +180,7 @@ func zremCommand(c *Ctx, w *dataCall) {
 		removed += bit(z.Delete(member))
 	}
 	if removed > 0 {
-		z.SaveAs("zrem")
+		z.SaveAndNotify("zrem")
 	}
 	c.Out.Int(removed)
 }
@@ -274,7 +274,7 @@ func zpop(c *Ctx, w *dataCall, reverse bool) {
 		c.fail(ErrSyntax)
 		return
 	}
-	count, counted, ok := c.popCount()
+	count, counted, ok := c.parsePopCount()
 	if !ok {
 		return
 	}
@@ -308,7 +308,7 @@ func popMembers(c *Ctx, z *datatype.ZSet, reverse bool, count int64, nested bool
 	if c.Out.Overflowed() {
 		return // The reply exceeds the output limit, so the pop isn't saved.
 	}
-	z.SaveAs(popEvent(reverse))
+	z.SaveAndNotify(popEvent(reverse))
 }
 
 func zrandmemberCommand(c *Ctx, w *dataCall) {
@@ -326,7 +326,7 @@ func zrandmemberCommand(c *Ctx, w *dataCall) {
 			return add(member, binary.NativeEndian.AppendUint64(bits[:0], math.Float64bits(score)))
 		})
 	}}
-	if z.Spread() {
+	if z.IsMultiRow() {
 		r.pick = func() (member, value []byte, ok bool) {
 			member = z.RandomMember(c.Env.random)
 			score, ok := z.Score(member)

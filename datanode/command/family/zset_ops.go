@@ -153,7 +153,7 @@ func zdiffstoreCommand(c *Ctx, w *dataCall) {
 // parse opens the sources, whose count is in Args[at], and parses the options, or replies with an error. As in Redis, a
 // source of the wrong type is reported before an invalid option.
 func (o *zsetOperation) parse(c *Ctx, w *dataCall, at int, stores bool) bool {
-	n, ok := c.integer(at)
+	n, ok := c.parseInt(at)
 	if !ok {
 		return false
 	}
@@ -166,7 +166,7 @@ func (o *zsetOperation) parse(c *Ctx, w *dataCall, at int, stores bool) bool {
 		return false
 	}
 	o.sources, o.aggregate = allocate[source](c, int(n)), aggregateSum
-	space := w.reading(c)
+	space := w.countedSpace(c)
 	for i := range o.sources {
 		s := &o.sources[i]
 		s.weight = 1
@@ -181,10 +181,10 @@ func (o *zsetOperation) parse(c *Ctx, w *dataCall, at int, stores bool) bool {
 			return false
 		}
 	}
-	return o.options(c, at+1+int(n), stores)
+	return o.parseOptions(c, at+1+int(n), stores)
 }
 
-func (o *zsetOperation) options(c *Ctx, at int, stores bool) bool {
+func (o *zsetOperation) parseOptions(c *Ctx, at int, stores bool) bool {
 	for at < len(c.Args) {
 		arg, left := c.Args[at], len(c.Args)-at-1
 		switch {
@@ -198,13 +198,13 @@ func (o *zsetOperation) options(c *Ctx, at int, stores bool) bool {
 				o.sources[i].weight = weight
 			}
 			at += len(o.sources)
-		case o.weighs && is(arg, "AGGREGATE") && left >= 1 && o.aggregation(c.Args[at+1]):
+		case o.weighs && is(arg, "AGGREGATE") && left >= 1 && o.parseAggregate(c.Args[at+1]):
 			at++
 		case !stores && !o.counts && is(arg, "WITHSCORES"):
 			o.withScores = true
 		case o.counts && is(arg, "LIMIT") && left >= 1:
 			var ok bool
-			if o.limit, ok = c.integerAtLeast(at+1, 0, errLimitNegative); !ok {
+			if o.limit, ok = c.parseIntAtLeast(at+1, 0, errLimitNegative); !ok {
 				return false
 			}
 			at++
@@ -220,7 +220,7 @@ func (o *zsetOperation) options(c *Ctx, at int, stores bool) bool {
 	return true
 }
 
-func (o *zsetOperation) aggregation(word []byte) bool {
+func (o *zsetOperation) parseAggregate(word []byte) bool {
 	switch {
 	case is(word, "SUM"), is(word, "COUNT"):
 		o.aggregate = aggregateSum
@@ -323,15 +323,15 @@ func storeZSets(c *Ctx, w *dataCall, o *zsetOperation, event string) {
 // storeScored stores the members that find produces as the sorted set at key, and replies with its size. find must
 // produce each member only once. The key may be one of the sources, so it is replaced only at the end.
 func storeScored(c *Ctx, w *dataCall, key []byte, event string, find func(add func(member []byte, score float64) bool)) {
-	z := w.FreshZSet(key)
+	z := w.NewZSet(key)
 	find(func(member []byte, score float64) bool {
 		z.Append(member, score)
 		return true
 	})
-	if !w.replaces(c, key, z.Len()) {
+	if !w.clearDestination(c, key, z.Len()) {
 		return
 	}
-	z.SaveAs(event)
+	z.SaveAndNotify(event)
 	c.Out.Int(z.Len())
 }
 
@@ -357,7 +357,7 @@ func zrangestoreCommand(c *Ctx, w *dataCall) {
 	if !ok {
 		return
 	}
-	z, err := w.reading(c).ZSet(c.Args[2])
+	z, err := w.countedSpace(c).ZSet(c.Args[2])
 	if err != nil {
 		c.Fail(err)
 		return

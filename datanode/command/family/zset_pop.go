@@ -20,7 +20,7 @@ func bzpopmaxCommand(c *Ctx, w *dataCall) { bzpop(c, w, true) }
 
 func bzpop(c *Ctx, w *dataCall, reverse bool) {
 	last := len(c.Args) - 1
-	timeout, ok := c.seconds(c.Args[last])
+	timeout, ok := c.parseTimeout(c.Args[last])
 	if !ok {
 		return
 	}

@@ -62,10 +62,10 @@ func (o *rangeOptions) parse(c *Ctx, at int, free bool) bool {
 			o.withScores = true
 		case is(arg, "LIMIT") && i+2 < len(c.Args):
 			var ok bool
-			if o.offset, ok = c.integer(i + 1); !ok {
+			if o.offset, ok = c.parseInt(i + 1); !ok {
 				return false
 			}
-			if o.limit, ok = c.integer(i + 2); !ok {
+			if o.limit, ok = c.parseInt(i + 2); !ok {
 				return false
 			}
 			i += 2
@@ -107,10 +107,10 @@ type rangeBounds struct {
 func parseBounds(c *Ctx, at int, kind rangeKind, reverse bool) (b rangeBounds, ok bool) {
 	b.kind = kind
 	if kind == byRank {
-		if b.start, ok = c.integer(at); !ok {
+		if b.start, ok = c.parseInt(at); !ok {
 			return b, false
 		}
-		b.stop, ok = c.integer(at + 1)
+		b.stop, ok = c.parseInt(at + 1)
 		return b, ok
 	}
 	low, high := c.Args[at], c.Args[at+1]
@@ -153,7 +153,7 @@ func zrange(c *Ctx, w *dataCall, o rangeOptions, free bool) {
 		return
 	}
 	span := b.span(&z, o.reverse)
-	if o.kind == byRank && !z.Spread() {
+	if o.kind == byRank && !z.IsMultiRow() {
 		replyMembers(c, o, z.Count(span), func(fn func([]byte, float64) bool) { z.Walk(span, o.reverse, 0, -1, fn) })
 		return
 	}
@@ -214,7 +214,7 @@ func zremrange(c *Ctx, w *dataCall, kind rangeKind, event string) {
 	}
 	n := z.DeleteSpan(b.span(&z, false), false, -1)
 	if n > 0 {
-		z.SaveAs(event)
+		z.SaveAndNotify(event)
 	}
 	c.Out.Int(n)
 }

@@ -34,14 +34,14 @@ func Recount(tx *store.Tx, db store.DB) (store.Counters, error) {
 		}
 		var sum uint64
 		members, scores := uint64(0), uint64(0)
-		for name, value := range tx.Subs(db, key, row.Version, store.SubMember, store.Bounds{}) {
+		for name, value := range tx.SubRows(db, key, row.Version, store.SubMember, store.Bounds{}) {
 			if index := binary.BigEndian.AppendUint64(nil, row.Head+members); row.Type == store.TypeList && !bytes.Equal(name, index) {
 				return c, fmt.Errorf("element %d of list %q is at %x, want %x", members, key, name, index)
 			}
 			sum += store.SubSize(name, value)
 			members++
 		}
-		for name, value := range tx.Subs(db, key, row.Version, store.SubScore, store.Bounds{}) {
+		for name, value := range tx.SubRows(db, key, row.Version, store.SubScore, store.Bounds{}) {
 			sum += store.SubSize(name, value)
 			scores++
 		}
@@ -50,7 +50,7 @@ func Recount(tx *store.Tx, db store.DB) (store.Counters, error) {
 			return c, fmt.Errorf("hash %q: %w", key, err)
 		}
 		sum += times
-		if members != row.Count || sum != row.Bytes && !row.Reserved() || row.Type == store.TypeZSet && scores != members || row.Type != store.TypeZSet && scores != 0 {
+		if members != row.Count || sum != row.Bytes && !row.CountsFullSize() || row.Type == store.TypeZSet && scores != members || row.Type != store.TypeZSet && scores != 0 {
 			return c, fmt.Errorf("%q says %d members of %d bytes, and has %d and %d scores of %d bytes", key, row.Count, row.Bytes, members, scores, sum)
 		}
 		if row.Count == 0 && !row.Type.IsByteArray() { // An array of only zero bytes may have no rows.

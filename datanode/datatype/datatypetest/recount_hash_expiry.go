@@ -12,7 +12,7 @@ import (
 func recountTimes(tx *store.Tx, db store.DB, key []byte, row store.Row) (size uint64, err error) {
 	of := map[string]int64{}
 	var at, first, last int64
-	for name, value := range tx.Subs(db, key, row.Version, store.SubTime, store.Bounds{}) {
+	for name, value := range tx.SubRows(db, key, row.Version, store.SubTime, store.Bounds{}) {
 		size += store.SubSize(name, value)
 		if name[0] == store.TimeOf {
 			of[string(name[1:])] = int64(binary.BigEndian.Uint64(value))

@@ -18,11 +18,11 @@ func recountStream(tx *store.Tx, db store.DB, key []byte, row store.Row) error {
 	}
 	var size, groups, entries, rows uint64
 	var first, last datatype.StreamID
-	for name, value := range tx.Subs(db, key, row.Version, store.SubEntry, store.Bounds{}) {
+	for name, value := range tx.SubRows(db, key, row.Version, store.SubEntry, store.Bounds{}) {
 		size += store.SubSize(name, value)
 		entries++
 	}
-	for name, value := range tx.Subs(db, key, row.Version, store.SubGroup, store.Bounds{}) {
+	for name, value := range tx.SubRows(db, key, row.Version, store.SubGroup, store.Bounds{}) {
 		groups += store.SubSize(name, value)
 		rows++
 	}

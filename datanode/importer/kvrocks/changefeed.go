@@ -63,8 +63,8 @@ func (f *feed) forget(namespace string) {
 	delete(f.changes, namespace)
 }
 
-// waiting returns how many changes have been collected and not taken.
-func (f *feed) waiting() (n int64) {
+// pendingCount returns how many changes have been collected and not taken.
+func (f *feed) pendingCount() (n int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, c := range f.changes {
@@ -84,7 +84,7 @@ func (f *feed) record(c change) {
 		return
 	}
 	for name, known := range f.changes {
-		if c.touches(name) {
+		if c.overlapsNamespace(name) {
 			known.all = true
 		}
 	}
@@ -100,7 +100,7 @@ func (f *feed) begin(ctx context.Context) error {
 		if info["loading"] == "1" {
 			return importer.ReplyError("LOADING the source is in a full sync")
 		}
-		f.at, f.replica = processOf(info, f.now()), info.Replica()
+		f.at, f.replica = processOf(info, f.now()), info.IsReplica()
 		if f.seen, err = strconv.ParseUint(info["sequence"], 10, 64); err != nil {
 			return fmt.Errorf("the source's INFO has no sequence: %w", err)
 		}
@@ -128,8 +128,8 @@ func (f *feed) poll(ctx context.Context) (changed bool, err error) {
 	if !f.follows {
 		err := f.link.Do(ctx, func(c *importer.Conn) error {
 			info, err := scan.ReadInfo(ctx, c)
-			if err = cmp.Or(err, info.Stale()); err == nil {
-				changed, f.writes = info.Writes() != f.writes || info.Writes() == "", info.Writes()
+			if err = cmp.Or(err, info.CheckReplicaLink()); err == nil {
+				changed, f.writes = info.WriteFingerprint() != f.writes || info.WriteFingerprint() == "", info.WriteFingerprint()
 			}
 			return err
 		})
@@ -137,12 +137,12 @@ func (f *feed) poll(ctx context.Context) (changed bool, err error) {
 	}
 	for end := uint64(0); ; {
 		var u updates
-		if err := f.link.Do(ctx, func(c *importer.Conn) (err error) { u, err = f.ask(ctx, c); return loading(err) }); err != nil {
+		if err := f.link.Do(ctx, func(c *importer.Conn) (err error) { u, err = f.pollOnce(ctx, c); return loading(err) }); err != nil {
 			return false, err
 		}
 		end = cmp.Or(end, u.latest)
 		if u.next >= end || len(u.batches) == 0 {
-			return f.waiting() > 0 || u.next < end, nil
+			return f.pendingCount() > 0 || u.next < end, nil
 		}
 	}
 }
@@ -153,9 +153,9 @@ type updates struct {
 	batches      [][]byte // hex-encoded
 }
 
-// ask sends one POLLUPDATES, and collects its changes if the source still has the same process, role and history. An open
+// pollOnce sends one POLLUPDATES, and collects its changes if the source still has the same process, role and history. An open
 // connection doesn't prove that, because a replica keeps its connections when it switches to another primary's data.
-func (f *feed) ask(ctx context.Context, c *importer.Conn) (u updates, err error) {
+func (f *feed) pollOnce(ctx context.Context, c *importer.Conn) (u updates, err error) {
 	v, err := c.Do(ctx, "POLLUPDATES", strconv.FormatUint(f.seen, 10), "MAX", strconv.Itoa(pollBatchesMax), "STRICT", "FORMAT", "RAW")
 	if e, ok := errors.AsType[importer.ReplyError](err); ok && importer.Permanent(e) {
 		// The function Look has already verified that POLLUPDATES is allowed. So this is one of RocksDB's many errors
@@ -180,7 +180,7 @@ func (f *feed) ask(ctx context.Context, c *importer.Conn) (u updates, err error)
 	}
 	// Collect even from a replica that has lost its primary: a full sync may follow, and the fingerprint must cover
 	// everything that was read before it.
-	return u, cmp.Or(f.collect(u), info.Stale())
+	return u, cmp.Or(f.collect(u), info.CheckReplicaLink())
 }
 
 // parseUpdates parses a POLLUPDATES reply. It looks the fields up by name, because their order is not defined.
@@ -209,7 +209,7 @@ func (f *feed) collect(u updates) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, digits := range u.batches {
-		if err := f.decoder.batch(digits, f.record); err != nil {
+		if err := f.decoder.decodeBatch(digits, f.record); err != nil {
 			return err
 		}
 		f.tail.add(digits, u.next)

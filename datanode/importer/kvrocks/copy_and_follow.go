@@ -28,8 +28,8 @@ type attempt struct {
 	current atomic.Pointer[time.Time]
 }
 
-func (s *Source) attempt() *attempt {
-	a := &attempt{Source: s, feed: &feed{link: s.link(Default), now: s.Now, follows: s.Server.Follows, changes: map[string]*changes{}}}
+func (s *Source) newAttempt() *attempt {
+	a := &attempt{Source: s, feed: &feed{link: s.newLink(Default), now: s.Now, follows: s.Server.Follows, changes: map[string]*changes{}}}
 	s.running.Store(a)
 	return a
 }
@@ -43,7 +43,7 @@ func (a *attempt) run(ctx context.Context, fromScratch bool) error {
 		}
 	}()
 	for _, n := range a.Namespaces {
-		a.add(n)
+		a.addNamespace(n)
 		a.defaultKeys = a.defaultKeys || n.Name == Default
 	}
 	if err := each(ctx, a.tenants, (*tenant).open); err != nil {
@@ -67,18 +67,18 @@ func (a *attempt) run(ctx context.Context, fromScratch bool) error {
 	if err := a.follow(ctx, began); err != nil {
 		return err
 	}
-	if err := each(ctx, a.tenants, (*tenant).extras); err != nil {
+	if err := each(ctx, a.tenants, (*tenant).importLibraries); err != nil {
 		return err
 	}
 	return a.end(ctx)
 }
 
-// add creates the tenant that copies a namespace, and makes the change feed collect the namespace's changes from now
+// addNamespace creates the tenant that copies a namespace, and makes the change feed collect the namespace's changes from now
 // on.
-func (a *attempt) add(n Namespace) *tenant {
-	t := &tenant{name: n.Name, attempt: a, link: a.link(n.Name), target: a.Target(n), count: scanCount}
+func (a *attempt) addNamespace(n Namespace) *tenant {
+	t := &tenant{name: n.Name, attempt: a, link: a.newLink(n.Name), target: a.Target(n), count: scanCount}
 	t.target.Replace, t.counted = a.Replace, t.target.Done.Keys
-	t.reader = scan.Reader{Target: t.target, Now: a.Now, Left: t.left}
+	t.reader = scan.Reader{Target: t.target, Now: a.Now, Left: t.reportLeftOut}
 	a.feed.take(n.Name)
 	a.tenants = append(a.tenants, t)
 	a.namespaces.Add(1)
@@ -100,7 +100,7 @@ func (a *attempt) begin(ctx context.Context, fromScratch bool) error {
 		if !resumes(t) || !f.follows || checked[t.History] {
 			continue
 		}
-		same, err := f.continues(ctx, t.History)
+		same, err := f.continuesFrom(ctx, t.History)
 		if err != nil {
 			return err
 		}
@@ -160,7 +160,7 @@ func (a *attempt) follow(ctx context.Context, began time.Time) error {
 	}
 	for since := a.Now(); ; {
 		now := a.Now()
-		changed, err := a.changed(ctx)
+		changed, err := a.sourceChanged(ctx)
 		if a.final = a.Finish && !changed; err == nil {
 			err = each(ctx, a.tenants, (*tenant).catchUp)
 		}
@@ -181,13 +181,13 @@ func (a *attempt) follow(ctx context.Context, began time.Time) error {
 	}
 }
 
-// changed reports whether keys, namespaces or tokens have changed since the last call.
-func (a *attempt) changed(ctx context.Context) (bool, error) {
+// sourceChanged reports whether keys, namespaces or tokens have changed since the last call.
+func (a *attempt) sourceChanged(ctx context.Context) (bool, error) {
 	keys, err := a.feed.poll(ctx)
 	if err != nil {
 		return false, err
 	}
-	namespaces, err := a.sync(ctx)
+	namespaces, err := a.syncNamespaces(ctx)
 	return keys || namespaces, err
 }
 
@@ -195,7 +195,7 @@ func (a *attempt) changed(ctx context.Context) (bool, error) {
 // hasn't changed meanwhile.
 func (a *attempt) finalize(ctx context.Context) (done bool, err error) {
 	if !a.feed.follows {
-		if err := each(ctx, a.tenants, (*tenant).second); err != nil {
+		if err := each(ctx, a.tenants, (*tenant).secondPass); err != nil {
 			return false, err
 		}
 	}
@@ -203,7 +203,7 @@ func (a *attempt) finalize(ctx context.Context) (done bool, err error) {
 	if a.Check != nil {
 		verdict = a.Check(ctx)
 	}
-	if changed, err := a.changed(ctx); changed || err != nil {
+	if changed, err := a.sourceChanged(ctx); changed || err != nil {
 		return false, err
 	}
 	// Another history may end at the same sequence number, and a poll would show nothing of it.
@@ -213,8 +213,8 @@ func (a *attempt) finalize(ctx context.Context) (done bool, err error) {
 	return true, verdict
 }
 
-// sync adopts the source's current namespaces and tokens, and reports whether they have changed.
-func (a *attempt) sync(ctx context.Context) (changed bool, err error) {
+// syncNamespaces adopts the source's current namespaces and tokens, and reports whether they have changed.
+func (a *attempt) syncNamespaces(ctx context.Context) (changed bool, err error) {
 	server, defaultKeys := *a.Server, false
 	err = a.feed.link.Do(ctx, func(c *importer.Conn) (err error) {
 		if server.Namespaces, err = namespacesOf(ctx, c); err == nil && !a.defaultKeys {
@@ -247,7 +247,7 @@ func (a *attempt) sync(ctx context.Context) (changed bool, err error) {
 	var added []*tenant
 	for _, n := range wanted {
 		if !slices.ContainsFunc(a.tenants, func(t *tenant) bool { return t.name == n.Name }) {
-			added = append(added, a.add(n))
+			added = append(added, a.addNamespace(n))
 		}
 	}
 	err = each(ctx, added, func(t *tenant, ctx context.Context) error {
@@ -270,7 +270,7 @@ func named(list []Namespace, name string) bool {
 // an interrupted run can finish the job.
 func (a *attempt) end(ctx context.Context) error {
 	held := slices.DeleteFunc(slices.Clone(a.tenants), func(t *tenant) bool {
-		_, begun := t.target.Mark()
+		_, begun := t.target.ResumePoint()
 		return !begun // An earlier run has already made this namespace writable.
 	})
 	err := each(ctx, held, func(t *tenant, ctx context.Context) error {

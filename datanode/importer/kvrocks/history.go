@@ -127,9 +127,9 @@ func (f *feed) checkHistory(ctx context.Context, c *importer.Conn) error {
 	return err
 }
 
-// continues reports whether the source's log continues the one that a stored fingerprint was taken from. If there are no
+// continuesFrom reports whether the source's log continues the one that a stored fingerprint was taken from. If there are no
 // batches to compare, a primary is trusted and a replica isn't.
-func (f *feed) continues(ctx context.Context, stored fingerprint) (same bool, err error) {
+func (f *feed) continuesFrom(ctx context.Context, stored fingerprint) (same bool, err error) {
 	if stored.Sum == "" || stored.End > f.history.End {
 		return !f.replica && stored.End <= f.history.End, nil
 	}

@@ -48,7 +48,7 @@ func (t *tenant) open(ctx context.Context) error {
 		return err
 	}
 	t.reader.Modules = t.target.StoresModules()
-	if mark, begun := t.target.Mark(); begun && json.Unmarshal([]byte(mark), &t.position) != nil {
+	if mark, begun := t.target.ResumePoint(); begun && json.Unmarshal([]byte(mark), &t.position) != nil {
 		return fmt.Errorf("it has another import, at %.100q", mark)
 	}
 	return nil
@@ -76,7 +76,7 @@ func (t *tenant) resume(ctx context.Context) error {
 }
 
 func (t *tenant) begin(ctx context.Context, mode importer.Mode) error {
-	if err := t.target.Begin(ctx, mode, t.mark()); err != nil {
+	if err := t.target.Begin(ctx, mode, t.encode()); err != nil {
 		return err
 	}
 	t.target.Replace = true // from here on the target has only keys of this import
@@ -92,8 +92,8 @@ func (t *tenant) rewind() {
 	t.At, t.copied, t.Last, t.Whole, t.cursor, t.postponed = nil, nil, nil, false, scan.Cursor{}, nil
 }
 
-// do calls fn with a connection to the source, retries after temporary errors, and adapts the batch size.
-func (t *tenant) do(ctx context.Context, fn func() error) error {
+// withSource calls fn with a connection to the source, retries after temporary errors, and adapts the batch size.
+func (t *tenant) withSource(ctx context.Context, fn func() error) error {
 	return t.link.Do(ctx, func(c *importer.Conn) error {
 		t.reader.Conn = c
 		err := fn()
@@ -110,7 +110,7 @@ func (t *tenant) countValues() {
 	t.counted = t.target.Done.Keys
 }
 
-func (t *tenant) left(l scan.Left) error {
+func (t *tenant) reportLeftOut(l scan.Left) error {
 	if left := t.attempt.Left; left != nil {
 		if err := left(t.name, l); err != nil {
 			return err
@@ -127,8 +127,8 @@ func (t *tenant) left(l scan.Left) error {
 // Polls are expensive, so that happens at intervals and at the end, and not after each page.
 func (t *tenant) copy(ctx context.Context) error {
 	for advanced := t.attempt.Now(); !t.Whole; {
-		err := t.do(ctx, func() error {
-			return t.reader.Next(ctx, &t.cursor, t.count, func(keys []string) error { return t.page(ctx, keys) })
+		err := t.withSource(ctx, func() error {
+			return t.reader.Next(ctx, &t.cursor, t.count, func(keys []string) error { return t.copyPage(ctx, keys) })
 		})
 		if err != nil {
 			return err
@@ -160,7 +160,7 @@ func (t *tenant) advance(ctx context.Context) error {
 	if _, err := t.reread(ctx); err != nil {
 		return err
 	}
-	return t.reached(ctx, t.Whole)
+	return t.sendPosition(ctx, t.Whole)
 }
 
 // upTo returns how many of the sorted keys are not greater than last.
@@ -172,9 +172,9 @@ func upTo(keys []string, last []byte) int {
 	return i
 }
 
-// page copies one sorted page of SCAN results. A resumed import scans from the beginning again, so page skips the keys
+// copyPage copies one sorted page of SCAN results. A resumed import scans from the beginning again, so copyPage skips the keys
 // that the target already has.
-func (t *tenant) page(ctx context.Context, keys []string) error {
+func (t *tenant) copyPage(ctx context.Context, keys []string) error {
 	if len(t.copied) > 0 {
 		keys = keys[upTo(keys, t.copied):]
 	}
@@ -186,7 +186,7 @@ func (t *tenant) page(ctx context.Context, keys []string) error {
 		// Store the position before sending the keys: after a resume, changes to any key that the target may have must
 		// be read again.
 		t.Last = last
-		if err := t.target.Reached(ctx, t.mark()); err != nil {
+		if err := t.target.SetResumePoint(ctx, t.encode()); err != nil {
 			return &scan.TargetError{Err: err}
 		}
 	}
@@ -205,7 +205,7 @@ const idleMark = time.Minute
 func (t *tenant) catchUp(ctx context.Context) error {
 	changed, err := t.reread(ctx)
 	if err == nil && (changed || t.attempt.Now().Sub(t.marked) > idleMark) {
-		err = t.reached(ctx, true)
+		err = t.sendPosition(ctx, true)
 	}
 	if err != nil {
 		return err
@@ -228,10 +228,10 @@ func (t *tenant) reread(ctx context.Context) (changed bool, err error) {
 	if !t.Whole { // Keys that the scan has not reached yet will be read by the scan.
 		keys = keys[:upTo(keys, t.Last)]
 	}
-	keys = t.due(keys, seen)
+	keys = t.dueKeys(keys, seen)
 	changed, t.lagging = len(c.keys) > 0 || len(keys) > 0 || t.lagging, len(keys) > 0
 	if len(keys) > 0 { // The target must have the new History no later than the values.
-		if err := t.target.Reached(ctx, t.mark()); err != nil {
+		if err := t.target.SetResumePoint(ctx, t.encode()); err != nil {
 			return false, err
 		}
 	}
@@ -239,7 +239,7 @@ func (t *tenant) reread(ctx context.Context) (changed bool, err error) {
 	defer func() { t.attempt.taken.Add(-int64(len(keys))) }()
 	for len(keys) > 0 {
 		n := 0
-		err := t.do(ctx, func() error {
+		err := t.withSource(ctx, func() error {
 			n = min(len(keys), t.count)
 			return t.reader.Read(ctx, keys[:n])
 		})
@@ -252,13 +252,13 @@ func (t *tenant) reread(ctx context.Context) (changed bool, err error) {
 	return changed, nil
 }
 
-// due returns the keys to read now, out of the changed ones and those that were postponed before. The changes reach up to the
+// dueKeys returns the keys to read now, out of the changed ones and those that were postponed before. The changes reach up to the
 // sequence number seen.
 //
 // It advances Seen only to before the changes of these keys, so a resumed import reads them again. A postponed key needs
 // that because the target lacks its change. The others need it because their values may be newer than History, and belong
 // to a history that the source later abandons.
-func (t *tenant) due(changed []string, seen uint64) (keys []string) {
+func (t *tenant) dueKeys(changed []string, seen uint64) (keys []string) {
 	since := make(map[string]uint64, len(changed))
 	for _, key := range changed {
 		since[key] = t.taken
@@ -268,7 +268,7 @@ func (t *tenant) due(changed []string, seen uint64) (keys []string) {
 	t.attempt.postponed.Add(-int64(len(t.postponed)))
 	t.Seen, t.postponed = t.taken, map[string]uint64{}
 	for key, before := range since {
-		if t.Seen = min(t.Seen, before); t.attempt.final || t.reader.Due(key) {
+		if t.Seen = min(t.Seen, before); t.attempt.final || t.reader.ShouldRead(key) {
 			keys = append(keys, key)
 		} else {
 			t.postponed[key] = before
@@ -279,41 +279,41 @@ func (t *tenant) due(changed []string, seen uint64) (keys []string) {
 	return keys
 }
 
-// reached sends the current position to the target. It also reports how many keys were skipped or changed type so far.
+// sendPosition sends the current position to the target. It also reports how many keys were skipped or changed type so far.
 // With flush set, it waits until the target has applied everything.
-func (t *tenant) reached(ctx context.Context, flush bool) error {
+func (t *tenant) sendPosition(ctx context.Context, flush bool) error {
 	defer t.countValues()
 	t.marked = t.attempt.Now()
 	t.tally.Report(t.target)
-	if err := t.target.Reached(ctx, t.mark()); err != nil || !flush {
+	if err := t.target.SetResumePoint(ctx, t.encode()); err != nil || !flush {
 		return err
 	}
 	return t.target.Flush(ctx)
 }
 
-// second makes another full pass: it rereads all keys, and deletes from the target the keys that the source no longer
+// secondPass makes another full pass: it rereads all keys, and deletes from the target the keys that the source no longer
 // has. It is used for a source without POLLUPDATES.
-func (t *tenant) second(ctx context.Context) error {
+func (t *tenant) secondPass(ctx context.Context) error {
 	t.rewind()
 	if err := t.copy(ctx); err != nil {
 		return err
 	}
-	if err := t.do(ctx, func() error { return t.reader.PruneTarget(ctx, t.target) }); err != nil {
+	if err := t.withSource(ctx, func() error { return t.reader.PruneTarget(ctx, t.target) }); err != nil {
 		return err
 	}
 	return t.target.Flush(ctx)
 }
 
-// extras imports the function libraries, which all Kvrocks namespaces share. It also reports the namespace's search
+// importLibraries imports the function libraries, which all Kvrocks namespaces share. It also reports the namespace's search
 // indexes as left out.
-func (t *tenant) extras(ctx context.Context) error {
+func (t *tenant) importLibraries(ctx context.Context) error {
 	var extras scan.Extras
-	err := t.do(ctx, func() (err error) {
+	err := t.withSource(ctx, func() (err error) {
 		extras, err = scan.ReadExtras(ctx, t.reader.Conn)
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	return extras.Give(ctx, t.target)
+	return extras.LoadInto(ctx, t.target)
 }

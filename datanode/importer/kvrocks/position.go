@@ -40,7 +40,7 @@ func Ending(stored string) bool {
 // markKeyBytes is the length to which key names are truncated in the stored position.
 const markKeyBytes = 128
 
-func (p position) mark() string {
+func (p position) encode() string {
 	p.At = p.At[:min(len(p.At), markKeyBytes)] // Truncating is safe: a prefix of At sorts before At.
 	if len(p.Last) > markKeyBytes {
 		p.Last = prefixEnd(p.Last[:markKeyBytes])

@@ -39,10 +39,10 @@ func Look(ctx context.Context, c *importer.Conn) (*Server, error) {
 	if err != nil {
 		return nil, asAdmin(err)
 	}
-	if !info.Kvrocks() {
+	if !info.IsKvrocks() {
 		return nil, errors.New("the source is not a Kvrocks, since its INFO has no kvrocks_version: import it as redis://")
 	}
-	if err := info.Stale(); err != nil {
+	if err := info.CheckReplicaLink(); err != nil {
 		return nil, err
 	}
 	const byScan = "import it as redis://HOST:PORT with --scan"
@@ -56,7 +56,7 @@ func Look(ctx context.Context, c *importer.Conn) (*Server, error) {
 	if s.Namespaces, err = namespacesOf(ctx, c); err != nil {
 		return nil, asAdmin(err)
 	}
-	if info.Replica() {
+	if info.IsReplica() {
 		replicated, err := scan.Setting(ctx, c, "repl-namespace-enabled")
 		if err != nil && !errors.Is(err, importer.ErrUnknown) {
 			return nil, err

@@ -67,7 +67,7 @@ type lateError struct{ error }
 // Run performs the import, and returns once the namespaces are writable for clients.
 func (s *Source) Run(ctx context.Context) error {
 	for fromScratch, late, lost := false, 0, 0; ; {
-		a := s.attempt()
+		a := s.newAttempt()
 		err := a.run(ctx, fromScratch)
 		if _, is := errors.AsType[lateError](err); is && late < importer.LateMax*len(s.Namespaces) {
 			late++
@@ -135,13 +135,13 @@ func login(ctx context.Context, c *importer.Conn, namespace string) (refusal err
 	}
 }
 
-func (s *Source) link(namespace string) scan.Link {
+func (s *Source) newLink(namespace string) scan.Link {
 	return scan.Link{Log: s.Log, Dial: func(ctx context.Context) (*importer.Conn, error) { return s.dialNamespace(ctx, namespace) }}
 }
 
 // Compare compares a namespace with its target, and changes nothing. Several goroutines may call it.
 func (s *Source) Compare(ctx context.Context, n Namespace, c *scan.Comparison) error {
-	link, target := s.link(n.Name), s.Target(n)
+	link, target := s.newLink(n.Name), s.Target(n)
 	defer link.Close()
 	return link.Do(ctx, func(source *importer.Conn) error { return c.Add(ctx, source, 0, target, 0) })
 }
@@ -162,7 +162,7 @@ func (s *Source) Status() Status {
 	if a == nil {
 		return Status{}
 	}
-	status := Status{Copied: a.copied.Load(), Namespaces: a.namespaces.Load(), Waiting: a.feed.waiting() + a.taken.Load(), Postponed: a.postponed.Load()}
+	status := Status{Copied: a.copied.Load(), Namespaces: a.namespaces.Load(), Waiting: a.feed.pendingCount() + a.taken.Load(), Postponed: a.postponed.Load()}
 	if at := a.current.Load(); at != nil {
 		if status.Following = true; a.feed.follows {
 			status.Lag = s.Now().Sub(*at)
@@ -172,7 +172,7 @@ func (s *Source) Status() Status {
 }
 
 // each calls fn for every tenant (the copier of one namespace), several at a time. The first error cancels the other
-// calls. A namespace that was deleted at the source is not an error, since attempt.sync drops it later.
+// calls. A namespace that was deleted at the source is not an error, since attempt.syncNamespaces drops it later.
 func each(ctx context.Context, tenants []*tenant, fn func(*tenant, context.Context) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

@@ -43,8 +43,8 @@ type decoder struct {
 	bad bool
 }
 
-// batch decodes a hex-encoded write batch, and calls fn for each change.
-func (d *decoder) batch(text []byte, fn func(change)) error {
+// decodeBatch decodes a hex-encoded write batch, and calls fn for each change.
+func (d *decoder) decodeBatch(text []byte, fn func(change)) error {
 	d.b, d.bad = make([]byte, hex.DecodedLen(len(text))), false
 	if _, err := hex.Decode(d.b, text); err != nil || len(d.b) < headerBytes {
 		return errBatch
@@ -55,27 +55,27 @@ func (d *decoder) batch(text []byte, fn func(change)) error {
 		d.b = d.b[1:]
 		switch tag {
 		case tagLog:
-			d.text()
+			d.readBytes()
 			continue
 		case tagPut, tagDelete, tagDeleteRange:
-			family = d.number()
+			family = d.readNumber()
 		case tagPutDefault, tagDeleteDefault, tagDeleteRangeDefault:
 		default:
 			return errBatch
 		}
-		row, to := d.text(), []byte(nil)
+		row, to := d.readBytes(), []byte(nil)
 		switch tag {
 		case tagPut, tagPutDefault:
-			d.text()
+			d.readBytes()
 		case tagDeleteRange, tagDeleteRangeDefault:
-			to = d.text()
+			to = d.readBytes()
 		}
 		if family != familyKeys && family != familyMembers && family != familyStreams || d.bad {
 			continue
 		}
-		c, ok := d.key(row, family)
+		c, ok := d.decodeKey(row, family)
 		if to != nil {
-			if end, same := d.key(to, family); !ok || !same || family == familyKeys || c.namespace != end.namespace || c.key != end.key {
+			if end, same := d.decodeKey(to, family); !ok || !same || family == familyKeys || c.namespace != end.namespace || c.key != end.key {
 				fn(change{from: row, to: to})
 				continue
 			}
@@ -90,7 +90,7 @@ func (d *decoder) batch(text []byte, fn func(change)) error {
 	return nil
 }
 
-func (d *decoder) number() uint64 {
+func (d *decoder) readNumber() uint64 {
 	n, size := binary.Uvarint(d.b)
 	if size <= 0 {
 		d.b, d.bad = nil, true
@@ -100,8 +100,8 @@ func (d *decoder) number() uint64 {
 	return n
 }
 
-func (d *decoder) text() []byte {
-	n := d.number()
+func (d *decoder) readBytes() []byte {
+	n := d.readNumber()
 	if n > uint64(len(d.b)) {
 		d.b, d.bad = nil, true
 		return nil
@@ -111,8 +111,8 @@ func (d *decoder) text() []byte {
 	return text
 }
 
-// key extracts the namespace and the Redis key from a RocksDB key.
-func (d *decoder) key(row []byte, family uint64) (c change, ok bool) {
+// decodeKey extracts the namespace and the Redis key from a RocksDB key.
+func (d *decoder) decodeKey(row []byte, family uint64) (c change, ok bool) {
 	if len(row) == 0 || len(row) < 1+int(row[0]) {
 		return c, false
 	}
@@ -131,8 +131,8 @@ func (d *decoder) key(row []byte, family uint64) (c change, ok bool) {
 	return c, true
 }
 
-// touches reports whether the deleted range overlaps a namespace's keys.
-func (c *change) touches(namespace string) bool {
+// overlapsNamespace reports whether the deleted range overlaps a namespace's keys.
+func (c *change) overlapsNamespace(namespace string) bool {
 	first := append([]byte{byte(len(namespace))}, namespace...)
 	return bytes.Compare(first, c.to) < 0 && (bytes.Compare(c.from, first) <= 0 || bytes.HasPrefix(c.from, first))
 }

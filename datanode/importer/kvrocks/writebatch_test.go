@@ -25,11 +25,11 @@ var batches = map[string]string{
 func read(digits string) string {
 	var found []string
 	d := decoder{}
-	err := d.batch([]byte(digits), func(c change) {
+	err := d.decodeBatch([]byte(digits), func(c change) {
 		switch {
 		case c.to == nil:
 			found = append(found, c.namespace+"/"+c.key)
-		case c.touches("ns") && !c.touches("nt") && !c.touches("m") && !c.touches("longer"):
+		case c.overlapsNamespace("ns") && !c.overlapsNamespace("nt") && !c.overlapsNamespace("m") && !c.overlapsNamespace("longer"):
 			found = append(found, "ns in range")
 		}
 	})
@@ -59,9 +59,9 @@ func FuzzBatch(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var d decoder
 		bytes := 0
-		_ = d.batch([]byte(hex.EncodeToString(b)), func(c change) {
+		_ = d.decodeBatch([]byte(hex.EncodeToString(b)), func(c change) {
 			if c.to != nil {
-				c.touches("ns")
+				c.overlapsNamespace("ns")
 			}
 			bytes += len(c.key) + len(c.from)
 		})

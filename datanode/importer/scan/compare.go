@@ -111,7 +111,7 @@ func (c *Comparison) Add(ctx context.Context, source *importer.Conn, db int, t *
 		return err
 	}
 	err = x.target.walk(ctx, func(keys []string) error {
-		absent, err := x.source.absent(ctx, keys)
+		absent, err := x.source.missingKeys(ctx, keys)
 		if err != nil {
 			return err
 		}
@@ -130,7 +130,7 @@ func (c *Comparison) Add(ctx context.Context, source *importer.Conn, db int, t *
 		return err
 	}
 	for _, d := range x.suspects {
-		x.differs(d)
+		x.reportDifference(d)
 	}
 	*c = result
 	return nil
@@ -155,7 +155,7 @@ func (x *comparer) compare(ctx context.Context, keys []string) error {
 		switch {
 		case want == got, want.unreadable && !got.exists && x.IgnoreUnreadable:
 		case want.unreadable, len(x.suspects) == suspectsMax:
-			x.differs(d)
+			x.reportDifference(d)
 		default:
 			x.suspects = append(x.suspects, d)
 		}
@@ -180,7 +180,7 @@ func describe(want, got digest) string {
 	return "it has another value in %s"
 }
 
-func (c *Comparison) differs(d importer.Difference) {
+func (c *Comparison) reportDifference(d importer.Difference) {
 	if c.Different++; len(c.First) < differencesMax {
 		c.First = append(c.First, d)
 	}

@@ -64,8 +64,8 @@ func (e Extras) Check(left func(Left) error) error {
 // Notes returns what is left out or converted without stopping an import.
 func (e Extras) Notes() []Left { return e.notes }
 
-// Give loads the function libraries into a target, and adds to its report what can't be imported unchanged.
-func (e Extras) Give(ctx context.Context, t *importer.Target) error {
+// LoadInto loads the function libraries into a target, and adds to its report what can't be imported unchanged.
+func (e Extras) LoadInto(ctx context.Context, t *importer.Target) error {
 	for _, l := range e.notes {
 		l.report(t)
 	}

@@ -28,7 +28,7 @@ func (s *Source) follow(ctx context.Context) error {
 	}
 	for since, last := s.Now(), ""; ; {
 		for _, n := range s.nodes {
-			if changed, err := n.changes(ctx, false); err != nil {
+			if changed, err := n.copyChanges(ctx, false); err != nil {
 				return err
 			} else if changed > 0 {
 				since = s.Now()
@@ -37,7 +37,7 @@ func (s *Source) follow(ctx context.Context) error {
 		if err := s.flush(ctx); err != nil {
 			return err
 		}
-		writes, err := s.writes(ctx) // Ask even without Finish, to notice if the source is gone.
+		writes, err := s.writeCounters(ctx) // Ask even without Finish, to notice if the source is gone.
 		if err != nil {
 			return err
 		}
@@ -56,15 +56,15 @@ func (s *Source) follow(ctx context.Context) error {
 	}
 }
 
-// writes returns the write counters of all source nodes as one string. The result is empty if any node has no counter.
-func (s *Source) writes(ctx context.Context) (string, error) {
+// writeCounters returns the write counters of all source nodes as one string. The result is empty if any node has no counter.
+func (s *Source) writeCounters(ctx context.Context) (string, error) {
 	var all []string
 	for _, n := range s.nodes {
 		info, err := n.info(ctx)
-		if err != nil || info.Writes() == "" {
+		if err != nil || info.WriteFingerprint() == "" {
 			return "", err
 		}
-		all = append(all, info.Writes())
+		all = append(all, info.WriteFingerprint())
 	}
 	return strings.Join(all, "\n"), nil
 }
@@ -77,7 +77,7 @@ func (s *Source) finalize(ctx context.Context, before string) (done bool, err er
 			return false, err
 		}
 	}
-	after, err := s.writes(ctx)
+	after, err := s.writeCounters(ctx)
 	if err != nil || after != before {
 		return false, err
 	}
@@ -99,10 +99,10 @@ func (s *Source) complete(ctx context.Context) error {
 			return errLayout
 		}
 	}
-	extras, err := s.extras(ctx)
+	extras, err := s.readExtras(ctx)
 	for _, t := range s.Targets {
 		if err == nil {
-			err = extras.Give(ctx, t)
+			err = extras.LoadInto(ctx, t)
 		}
 		extras.notes = nil // Report these only for the first target.
 	}
@@ -115,7 +115,7 @@ func (s *Source) complete(ctx context.Context) error {
 }
 
 func (s *Source) flush(ctx context.Context) error {
-	defer s.count()
+	defer s.countKeys()
 	for _, t := range s.Targets {
 		if err := t.Flush(ctx); err != nil {
 			return err
@@ -128,14 +128,14 @@ func (s *Source) flush(ctx context.Context) error {
 // interrupted run can finish the job.
 func (s *Source) end(ctx context.Context) error {
 	for _, t := range s.Targets {
-		if mark, begun := t.Mark(); begun && mark != markEnding {
+		if mark, begun := t.ResumePoint(); begun && mark != markEnding {
 			if err := t.Begin(ctx, importer.Beside, markEnding); err != nil {
 				return err
 			}
 		}
 	}
 	for _, t := range s.Targets {
-		if _, begun := t.Mark(); begun {
+		if _, begun := t.ResumePoint(); begun {
 			if err := t.End(ctx); err != nil {
 				return err
 			}

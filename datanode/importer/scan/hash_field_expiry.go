@@ -69,7 +69,7 @@ func (r *Reader) loadHashes(ctx context.Context, hashes []*hash) (changed []stri
 		case strings.Contains(text, "legacy hash encoding"): // Kvrocks can't store expiries in such a hash.
 			h.err = nil
 		case importer.UnknownCommand(h.err), strings.HasPrefix(text, "NOPERM"):
-			h.err = r.left(Left{Key: h.key, Type: fieldExpiriesLeft})
+			h.err = r.reportLeftOut(Left{Key: h.key, Type: fieldExpiriesLeft})
 		case wrongType(h.err):
 			changed = append(changed, h.key)
 			continue
@@ -92,8 +92,8 @@ func (r *Reader) readFieldExpiries(ctx context.Context, hashes []*hash) error {
 	var owners []*hash
 	bytes := 0
 	send := func() error {
-		err := r.askKeys(ctx, commands, func(i int, v any) error {
-			owners[i].addTimes(v, len(commands[i])-4)
+		err := r.pipelineKeys(ctx, commands, func(i int, v any) error {
+			owners[i].addExpiries(v, len(commands[i])-4)
 			return nil
 		})
 		commands, owners, bytes = nil, nil, 0
@@ -116,8 +116,8 @@ func (r *Reader) readFieldExpiries(ctx context.Context, hashes []*hash) error {
 	return send()
 }
 
-// addTimes records a reply to HPEXPIRETIME for the given number of fields.
-func (h *hash) addTimes(reply any, fields int) {
+// addExpiries records a reply to HPEXPIRETIME for the given number of fields.
+func (h *hash) addExpiries(reply any, fields int) {
 	times, _ := reply.([]any)
 	if len(times) != fields {
 		h.err = cmp.Or(h.err, unexpected(reply))

@@ -30,30 +30,30 @@ func ReadInfo(ctx context.Context, c *importer.Conn) (Info, error) {
 	return info, nil
 }
 
-// Kvrocks reports whether the server is an Apache Kvrocks.
-func (i Info) Kvrocks() bool { return i["kvrocks_version"] != "" }
+// IsKvrocks reports whether the server is an Apache IsKvrocks.
+func (i Info) IsKvrocks() bool { return i["kvrocks_version"] != "" }
 
-// Replica reports whether the server is a replica.
-func (i Info) Replica() bool { return i["role"] == "slave" }
+// IsReplica reports whether the server is a replica.
+func (i Info) IsReplica() bool { return i["role"] == "slave" }
 
-// Stale returns an error if the server is a replica that is disconnected from its primary. Such a replica looks idle
+// CheckReplicaLink returns an error if the server is a replica that is disconnected from its primary. Such a replica looks idle
 // although the primary may be accepting writes. Link.Do retries after this error, as it does for an unreachable server.
-func (i Info) Stale() error {
-	if i.Replica() && i["master_link_status"] == "down" {
+func (i Info) CheckReplicaLink() error {
+	if i.IsReplica() && i["master_link_status"] == "down" {
 		return importer.ReplyError("MASTERDOWN the source is a replica that is not connected to its primary, and may lack writes (if the primary is gone, promote it)")
 	}
 	return nil
 }
 
-// calls returns how often a command has been called.
-func (i Info) calls(command string) uint64 {
+// callCount returns how often a command has been called.
+func (i Info) callCount(command string) uint64 {
 	text, _, _ := strings.Cut(strings.TrimPrefix(i["cmdstat_"+command], "calls="), ",")
 	n, _ := strconv.ParseUint(text, 10, 64)
 	return n
 }
 
-// countsCalls reports whether the server shows statistics of commands. The import's own commands ensure that there are some.
-func (i Info) countsCalls() bool {
+// hasCommandStats reports whether the server shows statistics of commands. The import's own commands ensure that there are some.
+func (i Info) hasCommandStats() bool {
 	for name := range i {
 		if strings.HasPrefix(name, "cmdstat_") {
 			return true
@@ -62,11 +62,11 @@ func (i Info) countsCalls() bool {
 	return false
 }
 
-// Writes returns a text that changes with every write, and with a restart. It is empty if the server shows no counter of writes.
-func (i Info) Writes() string {
-	if sequence, err := strconv.ParseUint(i["sequence"], 10, 64); err == nil && i.Kvrocks() {
+// WriteFingerprint returns a text that changes with every write, and with a restart. It is empty if the server shows no counter of writes.
+func (i Info) WriteFingerprint() string {
+	if sequence, err := strconv.ParseUint(i["sequence"], 10, 64); err == nil && i.IsKvrocks() {
 		if i["role"] == "master" { // PUBLISH takes a sequence number too, and Sentinels never stop publishing
-			sequence -= i.calls("publish")
+			sequence -= i.callCount("publish")
 		}
 		return fmt.Sprint(i["process_id"], " ", sequence)
 	}
@@ -76,9 +76,9 @@ func (i Info) Writes() string {
 	return ""
 }
 
-// Keys estimates the number of keys. For a Kvrocks it covers all namespaces.
+// Keys estimates the number of keys. For a IsKvrocks it covers all namespaces.
 func (i Info) Keys() (keys int64) {
-	if i.Kvrocks() {
+	if i.IsKvrocks() {
 		keys, _ = strconv.ParseInt(i["estimate_keys[metadata]"], 10, 64)
 		return keys
 	}
@@ -91,17 +91,17 @@ func (i Info) Keys() (keys int64) {
 	return keys
 }
 
-// moduleReads lists the read-only commands of the modules that silentWrites matches by prefix. A command that isn't listed
+// moduleReads lists the read-only commands of the modules that eventlessWriteFingerprint matches by prefix. A command that isn't listed
 // counts as a write, because a needless full pass only takes time, while a missed write is lost.
 const moduleReads = " cf.count cf.debug cf.exists cf.info cf.mexists cf.scandump cms.info cms.query topk.count topk.info topk.list topk.query" +
 	" tdigest.byrank tdigest.byrevrank tdigest.cdf tdigest.info tdigest.max tdigest.min tdigest.quantile tdigest.rank tdigest.revrank" +
 	" tdigest.trimmed_mean json.arrindex json.arrlen json.debug json.get json.info json.mget json.objkeys json.objlen json.resp" +
 	" json.strlen json.type "
 
-// silentWrites returns a string that changes with the writes that publish no keyspace events: when a database is flushed or
+// eventlessWriteFingerprint returns a string that changes with the writes that publish no keyspace events: when a database is flushed or
 // swapped, when the server restarts or changes its role, and with the writes to Bloom filters and the other sketches.
 // Unless jsonEvents is set, the writes to JSON documents count too.
-func (i Info) silentWrites(jsonEvents bool) string {
+func (i Info) eventlessWriteFingerprint(jsonEvents bool) string {
 	prefixes := []string{"flushall", "flushdb", "swapdb", "bf.add", "bf.madd", "bf.insert", "bf.reserve", "bf.loadchunk", "cf.", "cms.", "topk.", "tdigest."}
 	if !jsonEvents {
 		prefixes = append(prefixes, "json.")
@@ -112,7 +112,7 @@ func (i Info) silentWrites(jsonEvents bool) string {
 		lower := strings.ToLower(command)
 		matches := slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(lower, prefix) })
 		if ok && matches && !strings.Contains(moduleReads, " "+lower+" ") {
-			calls += i.calls(command)
+			calls += i.callCount(command)
 		}
 	}
 	return fmt.Sprint(i["run_id"], i["role"], " ", calls)
@@ -134,7 +134,7 @@ func Setting(ctx context.Context, c *importer.Conn, name string) (string, error)
 	return "", nil
 }
 
-// KvrocksDatabases returns how many numbered databases a Kvrocks has, or 0 if it has namespaces instead. The connection must
+// KvrocksDatabases returns how many numbered databases a IsKvrocks has, or 0 if it has namespaces instead. The connection must
 // be in database 0, and is there again afterwards.
 func KvrocksDatabases(ctx context.Context, c *importer.Conn) (int, error) {
 	setting, err := Setting(ctx, c, "redis-databases")

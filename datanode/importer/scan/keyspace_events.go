@@ -63,7 +63,7 @@ func (e *events) subscribe(ctx context.Context) error {
 		_ = c.Close()
 		return err
 	}
-	c.LimitSilence(0) // an idle source publishes nothing
+	c.SetIdleTimeout(0) // an idle source publishes nothing
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.conn = c
@@ -75,7 +75,7 @@ func (e *events) listen(ctx context.Context) {
 	defer context.AfterFunc(ctx, e.close)()
 	defer e.close()
 	for {
-		err := e.hear()
+		err := e.receive()
 		if ctx.Err() == nil {
 			e.log.Warn("the source's events were lost: all is read once more", "err", err)
 		}
@@ -101,7 +101,7 @@ func (e *events) close() {
 	_ = e.conn.Close()
 }
 
-func (e *events) hear() error {
+func (e *events) receive() error {
 	for {
 		v, err := e.conn.Reply()
 		if err != nil {
@@ -139,9 +139,9 @@ func parseEvent(channel, text string) (p dbKey, ok bool) {
 	return dbKey{db, text}, ok && named && err == nil && event != "expired"
 }
 
-// heard waits until all events published before the call have been recorded. It does so by a PING on the subscribed
+// awaitDelivered waits until all events published before the call have been recorded. It does so by a PING on the subscribed
 // connection.
-func (e *events) heard(ctx context.Context) error {
+func (e *events) awaitDelivered(ctx context.Context) error {
 	e.mu.Lock()
 	if e.pong == nil {
 		e.pong = make(chan struct{})
@@ -177,8 +177,8 @@ func (e *events) take() (changed map[dbKey]struct{}, missed bool, err error) {
 	return changed, missed, e.failed
 }
 
-// waiting returns how many changed keys have not been taken.
-func (e *events) waiting() int {
+// pendingCount returns how many changed keys have not been taken.
+func (e *events) pendingCount() int {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return len(e.changed)

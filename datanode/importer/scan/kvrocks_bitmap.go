@@ -22,7 +22,7 @@ const (
 	bitmapMax    = 512 << 20
 )
 
-// mirrored is the type name in the import's report for a bitmap from a Kvrocks server whose clients use BITFIELD.
+// mirrored is the type name in the import's report for a bitmap from a IsKvrocks server whose clients use BITFIELD.
 // Kvrocks' BITFIELD sees the bits of each byte in the reverse order of GET and GETBIT, whereas Atoll, like Redis, uses
 // one order for all commands. The import preserves what GET and GETBIT return. Every bitmap is reported, because there
 // is no way to tell which command wrote it.
@@ -35,9 +35,9 @@ func bitmapTooLarge(err error) bool {
 	return err != nil && strings.Contains(err.Error(), "max-bitmap-to-string-mb")
 }
 
-// largeBitmap reads a bitmap in chunks. If the bitmap changes meanwhile, the result may mix old and new bytes, but the
+// readLargeBitmap reads a bitmap in chunks. If the bitmap changes meanwhile, the result may mix old and new bytes, but the
 // key is then read again like any changed key.
-func (r *Reader) largeBitmap(ctx context.Context, key string) ([]byte, error) {
+func (r *Reader) readLargeBitmap(ctx context.Context, key string) ([]byte, error) {
 	left, err := r.bitCount(ctx, key, 0)
 	if err != nil {
 		return nil, err
@@ -64,7 +64,7 @@ func (r *Reader) largeBitmap(ctx context.Context, key string) ([]byte, error) {
 			}
 		}
 	}
-	if err := r.orderBits(ctx, key, b); err != nil {
+	if err := r.fixBitOrder(ctx, key, b); err != nil {
 		return nil, err
 	}
 	b = bytes.TrimRight(b, "\x00")
@@ -75,17 +75,17 @@ func (r *Reader) largeBitmap(ctx context.Context, key string) ([]byte, error) {
 	return grow(b, len(b)+zeros), err
 }
 
-// orderBits corrects the bit order of the bytes that BITFIELD_RO returned. Kvrocks stores the bits of each byte
-// reversed, and BITFIELD, unlike GET and GETBIT, doesn't undo that. A future version may fix this, so orderBits uses
+// fixBitOrder corrects the bit order of the bytes that BITFIELD_RO returned. Kvrocks stores the bits of each byte
+// reversed, and BITFIELD, unlike GET and GETBIT, doesn't undo that. A future version may fix this, so fixBitOrder uses
 // GETBIT to test one bit that differs between the two orders.
-func (r *Reader) orderBits(ctx context.Context, key string, b []byte) error {
+func (r *Reader) fixBitOrder(ctx context.Context, key string, b []byte) error {
 	for at := 0; at < len(b); at += 8 {
 		word := binary.BigEndian.Uint64(b[at:])
 		i := bits.LeadingZeros64(word ^ bits.ReverseBytes64(bits.Reverse64(word)))
 		if i == 64 {
 			continue
 		}
-		v, err := r.ask(ctx, "GETBIT", key, strconv.FormatInt(8*int64(at)+int64(i), 10))
+		v, err := r.call(ctx, "GETBIT", key, strconv.FormatInt(8*int64(at)+int64(i), 10))
 		if err != nil || v == int64(word>>(63-i)&1) {
 			return err
 		}
@@ -101,7 +101,7 @@ func grow(b []byte, size int) []byte { return append(b, make([]byte, size-len(b)
 
 // bitCount counts the set bits from the byte offset start to the end. A negative start counts from the end.
 func (r *Reader) bitCount(ctx context.Context, key string, start int) (int64, error) {
-	v, err := r.ask(ctx, "BITCOUNT", key, strconv.Itoa(start), "-1")
+	v, err := r.call(ctx, "BITCOUNT", key, strconv.Itoa(start), "-1")
 	n, ok := v.(int64)
 	if err == nil && !ok {
 		err = unexpected(v)
@@ -109,13 +109,13 @@ func (r *Reader) bitCount(ctx context.Context, key string, start int) (int64, er
 	return n, err
 }
 
-// appendChunk reads the chunk that begins where b ends. It avoids i64, for which Kvrocks answers -1 whenever the sign bit is set.
+// appendChunk reads the chunk that begins where b ends. It avoids i64, for which IsKvrocks answers -1 whenever the sign bit is set.
 func (r *Reader) appendChunk(ctx context.Context, b []byte, key string) ([]byte, error) {
 	words := []string{"BITFIELD_RO", key}
 	for at := len(b); at < len(b)+bitmapChunk; at += 4 {
 		words = append(words, "GET", "u32", strconv.FormatInt(8*int64(at), 10))
 	}
-	v, err := r.ask(ctx, words...)
+	v, err := r.call(ctx, words...)
 	if importer.UnknownCommand(err) { // Kvrocks before 2.8 lacks BITFIELD_RO.
 		return nil, errUnreadable
 	}

@@ -14,8 +14,8 @@ const (
 	postponeMax = time.Minute
 )
 
-// Due reports whether a changed key should be read now. It is false for a large key that was read recently.
-func (r *Reader) Due(key string) bool {
+// ShouldRead reports whether a changed key should be read now. It is false for a large key that was read recently.
+func (r *Reader) ShouldRead(key string) bool {
 	at, large := r.notBefore[key]
 	return !large || !r.Now().Before(at)
 }
@@ -33,7 +33,7 @@ func (r *Reader) noteSize(key string, bytes int) {
 	r.notBefore[key] = r.Now().Add(min(delay, postponeMax))
 }
 
-// forgetDue drops the records of large keys whose delay has passed.
-func (r *Reader) forgetDue() {
-	maps.DeleteFunc(r.notBefore, func(key string, _ time.Time) bool { return r.Due(key) })
+// forgetExpiredDelays drops the records of large keys whose delay has passed.
+func (r *Reader) forgetExpiredDelays() {
+	maps.DeleteFunc(r.notBefore, func(key string, _ time.Time) bool { return r.ShouldRead(key) })
 }

@@ -16,9 +16,9 @@ func (r *Reader) Prune(ctx context.Context, there *importer.Conn) error {
 	}
 	target := Reader{Conn: there, probed: true}
 	return target.walk(ctx, func(keys []string) error {
-		absent, err := r.absent(ctx, keys)
+		absent, err := r.missingKeys(ctx, keys)
 		for _, key := range absent {
-			if err := r.gone(ctx, key); err != nil {
+			if err := r.handleDeleted(ctx, key); err != nil {
 				return err
 			}
 		}
@@ -36,7 +36,7 @@ func DeleteKeys(ctx context.Context, t *importer.Target, match func(key string) 
 	r := Reader{Conn: there, Target: t, probed: true}
 	return r.walk(ctx, func(keys []string) error {
 		for _, key := range slices.DeleteFunc(keys, func(key string) bool { return !match(key) }) {
-			if err := r.gone(ctx, key); err != nil {
+			if err := r.handleDeleted(ctx, key); err != nil {
 				return err
 			}
 		}
@@ -52,19 +52,19 @@ func selectDB(ctx context.Context, c *importer.Conn, db int) (err error) {
 	return err
 }
 
-// absent returns the keys that the source doesn't have. A node of a cluster answers only for its own slots.
-func (r *Reader) absent(ctx context.Context, keys []string) (absent []string, err error) {
-	keys, err = r.withoutGarbled(ctx, keys)
+// missingKeys returns the keys that the source doesn't have. A node of a cluster answers only for its own slots.
+func (r *Reader) missingKeys(ctx context.Context, keys []string) (absent []string, err error) {
+	keys, err = r.dropMalformed(ctx, keys)
 	for len(keys) > 0 && err == nil {
-		commands := make([][]string, r.batch(keys))
+		commands := make([][]string, r.batchSize(keys))
 		for i := range commands {
 			commands[i] = []string{"EXISTS", keys[i]}
 		}
-		err = r.askKeys(ctx, commands, func(i int, v any) error {
+		err = r.pipelineKeys(ctx, commands, func(i int, v any) error {
 			if v == int64(0) {
 				absent = append(absent, keys[i])
 			} else if v != int64(1) {
-				return r.failed(ctx, "EXISTS", keys[i], unexpected(v))
+				return r.failCommand(ctx, "EXISTS", keys[i], unexpected(v))
 			}
 			return nil
 		})

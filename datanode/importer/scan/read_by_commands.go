@@ -41,8 +41,8 @@ const changedMost = 100
 // typed is a key with its type, as TYPE returns it.
 type typed struct{ key, kind string }
 
-// byType reads keys by the commands of their types.
-func (r *Reader) byType(ctx context.Context, keys []string) error {
+// readByType reads keys by the commands of their types.
+func (r *Reader) readByType(ctx context.Context, keys []string) error {
 	if len(keys) == 0 {
 		return nil
 	}
@@ -50,7 +50,7 @@ func (r *Reader) byType(ctx context.Context, keys []string) error {
 		return err
 	}
 	for try := 0; len(keys) > 0 && try < changedMost; try++ {
-		plain, others, err := r.types(ctx, keys)
+		plain, others, err := r.readTypes(ctx, keys)
 		if err != nil {
 			return err
 		}
@@ -75,20 +75,20 @@ func (r *Reader) byType(ctx context.Context, keys []string) error {
 	return nil
 }
 
-// types looks up the type of each key, and separates the keys that one command can read (plain) from the others. Keys
+// readTypes looks up the type of each key, and separates the keys that one command can read (plain) from the others. Keys
 // that don't exist are deleted in the target.
-func (r *Reader) types(ctx context.Context, keys []string) (plain, others []typed, err error) {
+func (r *Reader) readTypes(ctx context.Context, keys []string) (plain, others []typed, err error) {
 	commands := make([][]string, len(keys))
 	for i, key := range keys {
 		commands[i] = []string{"TYPE", key}
 	}
-	err = r.askKeys(ctx, commands, func(i int, v any) error {
+	err = r.pipelineKeys(ctx, commands, func(i int, v any) error {
 		kind, ok := v.(string)
 		switch _, isPlain := plainTypes[kind]; {
 		case !ok:
-			return r.failed(ctx, "TYPE", keys[i], unexpected(v))
+			return r.failCommand(ctx, "TYPE", keys[i], unexpected(v))
 		case kind == "none":
-			return r.gone(ctx, keys[i])
+			return r.handleDeleted(ctx, keys[i])
 		case r.surveying && r.importable(kind):
 		case isPlain:
 			plain = append(plain, typed{keys[i], kind})
@@ -116,24 +116,24 @@ func (r *Reader) readPlain(ctx context.Context, keys []typed) (changed []string,
 		k, t := keys[i/2], plainTypes[keys[i/2].kind]
 		if i%2 == 0 {
 			if items, refusal = readItems(r.Conn); refusal != nil && !importer.Refused(refusal) {
-				return r.failed(ctx, t.command, k.key, refusal)
+				return r.failCommand(ctx, t.command, k.key, refusal)
 			}
 			return nil
 		}
 		expiry, err := reply(r.Conn)
 		switch {
 		case err != nil:
-			return r.failed(ctx, r.expiryCommand(), k.key, err)
+			return r.failCommand(ctx, r.expiryCommand(), k.key, err)
 		case wrongType(refusal):
 			changed = append(changed, k.key)
 		case bitmapTooLarge(refusal):
 			large = append(large, typed{k.key, "bitmap"})
 		case refusal != nil:
-			return r.failed(ctx, t.command, k.key, refusal)
+			return r.failCommand(ctx, t.command, k.key, refusal)
 		case len(items) == 0: // A collection can't be empty, so the key was just deleted.
-			return r.gone(ctx, k.key)
+			return r.handleDeleted(ctx, k.key)
 		case k.kind == rdb.ModuleJSON && r.Modules && importer.FitsDocument([]byte(items[0])):
-			return r.load(ctx, k, "", r.document([]byte(items[0])), expiry)
+			return r.load(ctx, k, "", r.jsonValue([]byte(items[0])), expiry)
 		case k.kind == "hash" && r.fieldExpiries != noExpiries && held > 2*batchBytes:
 			large = append(large, k)
 		case k.kind == "hash" && r.fieldExpiries != noExpiries:
@@ -144,7 +144,7 @@ func (r *Reader) readPlain(ctx context.Context, keys []typed) (changed []string,
 		default:
 			v, err := r.encode(t.form, items)
 			if err != nil {
-				return r.failed(ctx, t.command, k.key, err)
+				return r.failCommand(ctx, t.command, k.key, err)
 			}
 			return r.load(ctx, k, t.as, v, expiry)
 		}
@@ -194,7 +194,7 @@ func (r *Reader) readOther(ctx context.Context, k typed) error {
 	v, as, err := importer.Value{}, "", errUnreadable
 	switch k.kind {
 	case "stream":
-		v, err = r.stream(ctx, k.key)
+		v, err = r.readStream(ctx, k.key)
 	case "hash":
 		changed, _, err := r.readPlain(ctx, []typed{k})
 		if len(changed) > 0 {
@@ -202,13 +202,13 @@ func (r *Reader) readOther(ctx context.Context, k typed) error {
 		}
 		return err
 	case rdb.ModuleBloom:
-		v, err = r.bloom(ctx, k.key)
+		v, err = r.readBloom(ctx, k.key)
 	case "sortedint":
 		as = "set"
-		v, err = r.sortedInts(ctx, k.key)
+		v, err = r.readSortedInts(ctx, k.key)
 	case "bitmap":
 		var b []byte
-		b, err = r.largeBitmap(ctx, k.key)
+		b, err = r.readLargeBitmap(ctx, k.key)
 		v = importer.Value{Form: rdb.TypeString, Body: append(rdb.AppendLength(nil, uint64(len(b))), b...)}
 	}
 	if errors.Is(err, errUnreadable) {
@@ -217,23 +217,23 @@ func (r *Reader) readOther(ctx context.Context, k typed) error {
 	if err != nil {
 		return err
 	}
-	expiry, err := r.ask(ctx, r.expiryCommand(), k.key)
+	expiry, err := r.call(ctx, r.expiryCommand(), k.key)
 	if err != nil {
 		return err
 	}
 	return r.load(ctx, k, as, v, expiry)
 }
 
-func (r *Reader) document(text []byte) importer.Value {
+func (r *Reader) jsonValue(text []byte) importer.Value {
 	if r.canonical {
 		text = importer.CanonicalJSON(text)
 	}
 	return importer.JSONValue(text)
 }
 
-// bloom reads a Bloom filter. Those of Kvrocks can't be imported: no command shows their bits, and they use another hash
+// readBloom reads a Bloom filter. Those of IsKvrocks can't be imported: no command shows their bits, and they use another hash
 // function and layout than Redis and Atoll.
-func (r *Reader) bloom(ctx context.Context, key string) (importer.Value, error) {
+func (r *Reader) readBloom(ctx context.Context, key string) (importer.Value, error) {
 	if r.kvrocks || !r.Modules {
 		return importer.Value{}, errUnreadable
 	}
@@ -247,7 +247,7 @@ func (r *Reader) bloom(ctx context.Context, key string) (importer.Value, error) 
 	return v, err
 }
 
-// texts parses an array of strings. A nil stands for the empty string, as in the stream entries of Kvrocks 2.10.
+// texts parses an array of strings. A nil stands for the empty string, as in the stream entries of IsKvrocks 2.10.
 func texts(v any) ([]string, error) {
 	list, ok := v.([]any)
 	if !ok {
@@ -267,11 +267,11 @@ func texts(v any) ([]string, error) {
 // pageSize is the number of elements that one command reads from a large collection.
 const pageSize = 1000
 
-// sortedInts reads Kvrocks' sorted integers as a set.
-func (r *Reader) sortedInts(ctx context.Context, key string) (importer.Value, error) {
+// readSortedInts reads IsKvrocks' sorted integers as a set.
+func (r *Reader) readSortedInts(ctx context.Context, key string) (importer.Value, error) {
 	var items []string
 	for from := "-inf"; ; from = "(" + items[len(items)-1] {
-		reply, err := r.ask(ctx, "SIRANGEBYVALUE", key, from, "+inf", "LIMIT", "0", strconv.Itoa(pageSize))
+		reply, err := r.call(ctx, "SIRANGEBYVALUE", key, from, "+inf", "LIMIT", "0", strconv.Itoa(pageSize))
 		if err != nil {
 			return importer.Value{}, err
 		}

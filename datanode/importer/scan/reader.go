@@ -35,13 +35,13 @@ func targetError(err error) error {
 
 // Reader reads keys of one database, and gives them to a target.
 //
-// It uses DUMP if it can, and otherwise the commands of each type. It never uses Kvrocks' DUMP, which writes "007" as the integer 7, fails on a
+// It uses DUMP if it can, and otherwise the commands of each type. It never uses IsKvrocks' DUMP, which writes "007" as the integer 7, fails on a
 // collection that is emptied while it runs, and knows only some of the types.
 type Reader struct {
 	Conn   *importer.Conn
 	Target Target
 	DB     int
-	// Relative means that the source lacks PEXPIRETIME (before Redis 7 and Kvrocks 2.8), so PTTL is used. The first
+	// Relative means that the source lacks PEXPIRETIME (before Redis 7 and IsKvrocks 2.8), so PTTL is used. The first
 	// read detects this.
 	Relative bool
 	// Modules means that the target stores JSON documents and Bloom filters. Otherwise they are left out, except that a
@@ -53,7 +53,7 @@ type Reader struct {
 
 	probed  bool
 	kvrocks bool
-	// The source is a Kvrocks server whose clients may have used BITFIELD. This is always assumed for a replica.
+	// The source is a IsKvrocks server whose clients may have used BITFIELD. This is always assumed for a replica.
 	bitfields     bool
 	noPending     bool // the source has no XPENDING
 	fieldExpiries expirySupport
@@ -62,7 +62,7 @@ type Reader struct {
 	large     int // the recent average size of a value, in bytes
 	bytes     int // total size of the values in the current batch
 
-	surveying bool                 // See Survey.
+	surveying bool                 // See FindUnsupportedKeys.
 	strict    bool                 // A key that can't be read is an error, instead of being left out.
 	garbled   map[dbKey]string     // Keys for which the source has sent a malformed reply, with the error.
 	notBefore map[string]time.Time // When large keys are due again.
@@ -77,8 +77,8 @@ const (
 	askBytes = 32 << 10
 )
 
-// batch returns how many of the keys to read in the next pipeline.
-func (r *Reader) batch(keys []string) int {
+// batchSize returns how many of the keys to read in the next pipeline.
+func (r *Reader) batchSize(keys []string) int {
 	most := min(len(keys), batchKeys)
 	if r.large > 0 {
 		most = min(most, max(1, batchBytes/r.large))
@@ -98,14 +98,14 @@ func (r *Reader) probe(ctx context.Context) error {
 		return nil
 	}
 	info, err := ReadInfo(ctx, r.Conn)
-	if err != nil { // Without INFO, a Kvrocks would pass for a Redis, and its SCAN and DUMP would be trusted.
+	if err != nil { // Without INFO, a IsKvrocks would pass for a Redis, and its SCAN and DUMP would be trusted.
 		return err
 	}
 	if _, err = r.Conn.Do(ctx, "PEXPIRETIME", ""); err != nil && !importer.Refused(err) {
 		return err
 	}
-	r.probed, r.kvrocks, r.Relative = true, info.Kvrocks(), r.Relative || err != nil && !elsewhere(err)
-	r.bitfields = r.kvrocks && (info.calls("bitfield") > 0 || info.Replica())
+	r.probed, r.kvrocks, r.Relative = true, info.IsKvrocks(), r.Relative || err != nil && !elsewhere(err)
+	r.bitfields = r.kvrocks && (info.callCount("bitfield") > 0 || info.IsReplica())
 	return nil
 }
 
@@ -115,17 +115,17 @@ func (r *Reader) Read(ctx context.Context, keys []string) error {
 	if err := r.probe(ctx); err != nil {
 		return err
 	}
-	keys, err := r.withoutGarbled(ctx, keys)
+	keys, err := r.dropMalformed(ctx, keys)
 	if err != nil {
 		return err
 	}
-	r.forgetDue()
-	read := r.byDump
+	r.forgetExpiredDelays()
+	read := r.readByDump
 	if r.kvrocks || r.canonical || r.surveying {
-		read = r.byType
+		read = r.readByType
 	}
 	for len(keys) > 0 {
-		n := r.batch(keys)
+		n := r.batchSize(keys)
 		if err := read(ctx, keys[:n]); err != nil {
 			return err
 		}
@@ -134,16 +134,16 @@ func (r *Reader) Read(ctx context.Context, keys []string) error {
 	return nil
 }
 
-// byDump reads keys with DUMP. If the source rejects DUMP for a key, or its reply is damaged, the key is read with the
+// readByDump reads keys with DUMP. If the source rejects DUMP for a key, or its reply is damaged, the key is read with the
 // commands of its type.
-func (r *Reader) byDump(ctx context.Context, keys []string) error {
+func (r *Reader) readByDump(ctx context.Context, keys []string) error {
 	commands := make([][]string, 0, 2*len(keys))
 	for _, key := range keys {
 		commands = append(commands, []string{"DUMP", key}, []string{r.expiryCommand(), key})
 	}
 	var refused []string
 	var dump any
-	err := r.askKeys(ctx, commands, func(i int, v any) error {
+	err := r.pipelineKeys(ctx, commands, func(i int, v any) error {
 		if i%2 == 0 {
 			dump = v
 			return nil
@@ -151,7 +151,7 @@ func (r *Reader) byDump(ctx context.Context, keys []string) error {
 		key := keys[i/2]
 		switch dump := dump.(type) {
 		case nil:
-			return r.gone(ctx, key)
+			return r.handleDeleted(ctx, key)
 		case []byte:
 			value, err := openDump(key, dump)
 			if err != nil {
@@ -165,7 +165,7 @@ func (r *Reader) byDump(ctx context.Context, keys []string) error {
 			return r.load(ctx, typed{key: key}, "", value, v)
 		case importer.ReplyError:
 			if !importer.Refused(dump) {
-				return r.failed(ctx, "DUMP", key, dump)
+				return r.failCommand(ctx, "DUMP", key, dump)
 			}
 		}
 		refused = append(refused, key)
@@ -174,7 +174,7 @@ func (r *Reader) byDump(ctx context.Context, keys []string) error {
 	if err != nil {
 		return err
 	}
-	return r.byType(ctx, refused)
+	return r.readByType(ctx, refused)
 }
 
 // footer is the size of the version and checksum at the end of a DUMP payload.
@@ -201,14 +201,14 @@ func (r *Reader) load(ctx context.Context, k typed, as string, v importer.Value,
 	if k.kind == "bitmap" && r.bitfields {
 		k.kind, as = mirrored, "string"
 	}
-	at, gone, err := r.expiry(expiry)
+	at, gone, err := r.parseExpiry(expiry)
 	switch {
 	case err != nil:
-		return r.failed(ctx, r.expiryCommand(), k.key, err)
+		return r.failCommand(ctx, r.expiryCommand(), k.key, err)
 	case gone:
-		return r.gone(ctx, k.key)
+		return r.handleDeleted(ctx, k.key)
 	case as != "":
-		if err := r.left(Left{Key: k.key, Type: k.kind, As: as}); err != nil {
+		if err := r.reportLeftOut(Left{Key: k.key, Type: k.kind, As: as}); err != nil {
 			return err
 		}
 	}
@@ -220,13 +220,13 @@ func (r *Reader) load(ctx context.Context, k typed, as string, v importer.Value,
 
 // leaveOut reports a key as left out. It also deletes the key from the target, which may have an earlier value.
 func (r *Reader) leaveOut(ctx context.Context, l Left) error {
-	if err := r.gone(ctx, l.Key); err != nil {
+	if err := r.handleDeleted(ctx, l.Key); err != nil {
 		return err
 	}
-	return r.left(l)
+	return r.reportLeftOut(l)
 }
 
-func (r *Reader) left(l Left) error {
+func (r *Reader) reportLeftOut(l Left) error {
 	if l.DB = r.DB; r.Left == nil {
 		return nil
 	}
@@ -240,8 +240,8 @@ func (r *Reader) expiryCommand() string {
 	return "PEXPIRETIME"
 }
 
-// expiry reads the answer to PEXPIRETIME or PTTL.
-func (r *Reader) expiry(v any) (at int64, gone bool, err error) {
+// parseExpiry reads the answer to PEXPIRETIME or PTTL.
+func (r *Reader) parseExpiry(v any) (at int64, gone bool, err error) {
 	n, ok := v.(int64)
 	switch {
 	case !ok:
@@ -264,7 +264,7 @@ func unexpected(v any) error {
 	return fmt.Errorf("%w %.100q", errUnexpected, fmt.Sprint(v))
 }
 
-func (r *Reader) gone(ctx context.Context, key string) error {
+func (r *Reader) handleDeleted(ctx context.Context, key string) error {
 	r.noteSize(key, 0)
 	return targetError(r.Target.Apply(ctx, false, importer.Command{DB: r.DB, Args: [][]byte{[]byte("DEL"), []byte(key)}}))
 }
@@ -277,14 +277,14 @@ func elsewhere(err error) bool {
 }
 
 // wrongType reports whether an error means that a key is gone or has another type. It searches the whole message,
-// because Kvrocks prefixes these errors with "ERR".
+// because IsKvrocks prefixes these errors with "ERR".
 func wrongType(err error) bool {
 	e, ok := errors.AsType[importer.ReplyError](err)
 	return ok && slices.ContainsFunc([]string{"WRONGTYPE", "no such key", "NOGROUP", "NotFound", "ERR not found", "wrong Redis type"}, func(words string) bool { return strings.Contains(string(e), words) })
 }
 
-// ask sends one command about a key. It returns errChanged if the key is gone or has another type.
-func (r *Reader) ask(ctx context.Context, words ...string) (any, error) {
+// call sends one command about a key. It returns errChanged if the key is gone or has another type.
+func (r *Reader) call(ctx context.Context, words ...string) (any, error) {
 	v, err := r.Conn.Do(ctx, words...)
 	switch {
 	case wrongType(err):
@@ -295,9 +295,9 @@ func (r *Reader) ask(ctx context.Context, words ...string) (any, error) {
 	return v, nil
 }
 
-// array is like ask, for a command whose reply must be an array.
-func (r *Reader) array(ctx context.Context, words ...string) ([]any, error) {
-	v, err := r.ask(ctx, words...)
+// callArray is like call, for a command whose reply must be an array.
+func (r *Reader) callArray(ctx context.Context, words ...string) ([]any, error) {
+	v, err := r.call(ctx, words...)
 	list, ok := v.([]any)
 	if err == nil && !ok {
 		err = unexpected(v)

@@ -65,7 +65,7 @@ func (s *Source) Run(ctx context.Context) error {
 			return err
 		}
 		defer t.Close()
-		mark, _ := t.Mark()
+		mark, _ := t.ResumePoint()
 		ending = ending || mark == markEnding
 	}
 	if ending {
@@ -93,7 +93,7 @@ func (s *Source) Run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if !info.Kvrocks() || s.hosts != nil { // A standalone Kvrocks' count includes other namespaces.
+		if !info.IsKvrocks() || s.hosts != nil { // A standalone IsKvrocks' count includes other namespaces.
 			s.Total.Add(info.Keys())
 		}
 	}
@@ -106,7 +106,7 @@ func (s *Source) Run(ctx context.Context) error {
 		t.Replace = true // from here on the target has only keys of this import
 	}
 	for _, n := range s.nodes {
-		if err := n.all(ctx, false); err != nil {
+		if err := n.copyAll(ctx, false); err != nil {
 			return err
 		}
 	}
@@ -121,7 +121,7 @@ func (s *Source) Run(ctx context.Context) error {
 
 // connect finds the servers to read. These first connections are not retried: a wrong address or password ends the import before it has changed anything.
 func (s *Source) connect(ctx context.Context) error {
-	s.nodes, s.hosts = []*node{s.node(s.Dial)}, nil
+	s.nodes, s.hosts = []*node{s.newNode(s.Dial)}, nil
 	first := s.nodes[0]
 	if err := first.link.Open(ctx); err != nil {
 		return fmt.Errorf("connect to the source: %w", err)
@@ -147,7 +147,7 @@ func (s *Source) connect(ctx context.Context) error {
 	}
 	s.nodes, s.hosts = nil, hostsOf(primaries)
 	for _, a := range primaries {
-		n := s.node(a.Dial)
+		n := s.newNode(a.Dial)
 		s.nodes = append(s.nodes, n)
 		if err := n.link.Open(ctx); err != nil {
 			return fmt.Errorf("connect to a primary of the source: %w", err)
@@ -163,15 +163,15 @@ func (s *Source) checkLibraries(ctx context.Context) error {
 	if s.Left == nil {
 		return nil
 	}
-	extras, err := s.extras(ctx)
+	extras, err := s.readExtras(ctx)
 	if err != nil {
 		return err
 	}
 	return extras.Check(s.Left)
 }
 
-func (s *Source) extras(ctx context.Context) (extras Extras, err error) {
-	err = s.nodes[0].in(ctx, 0, func(c *importer.Conn) error {
+func (s *Source) readExtras(ctx context.Context) (extras Extras, err error) {
+	err = s.nodes[0].withDB(ctx, 0, func(c *importer.Conn) error {
 		extras, err = ReadExtras(ctx, c)
 		return err
 	})
@@ -192,7 +192,7 @@ func (s *Source) close() {
 	}
 }
 
-func (s *Source) count() {
+func (s *Source) countKeys() {
 	values := int64(0)
 	for _, t := range s.Targets {
 		values += t.Done.Keys
@@ -219,7 +219,7 @@ func (s *Source) Compare(ctx context.Context, c *Comparison) error {
 			i, to, err := s.Route(db)
 			if err == nil && i >= 0 {
 				known := len(c.First)
-				err = n.in(ctx, db, func(source *importer.Conn) error { return c.Add(ctx, source, db, s.Targets[i], to) })
+				err = n.withDB(ctx, db, func(source *importer.Conn) error { return c.Add(ctx, source, db, s.Targets[i], to) })
 				for k := known; k < len(c.First); k++ {
 					c.First[k].Namespace = i
 				}

@@ -23,12 +23,12 @@ type node struct {
 	heard      *events            // nil if the server publishes no events
 	streams    map[dbKey]struct{} // stream keys, whose consumer groups can change without an event
 	postponed  map[dbKey]struct{} // large keys that have changed, and are not due yet
-	silent     string             // The result of silentWrites before the last full pass.
+	silent     string             // The result of eventlessWriteFingerprint before the last full pass.
 	jsonEvents bool               // The events include those of modules.
 	lost       bool               // events were lost since the last full pass began
 }
 
-func (s *Source) node(dial func(context.Context) (*importer.Conn, error)) *node {
+func (s *Source) newNode(dial func(context.Context) (*importer.Conn, error)) *node {
 	n := &node{Source: s, dial: dial, readers: map[int]*Reader{}, streams: map[dbKey]struct{}{}, postponed: map[dbKey]struct{}{}}
 	n.link = Link{Patience: s.Patience, Log: s.Log, Dial: func(ctx context.Context) (*importer.Conn, error) {
 		n.selected = 0
@@ -37,8 +37,8 @@ func (s *Source) node(dial func(context.Context) (*importer.Conn, error)) *node 
 	return n
 }
 
-// in calls fn with a connection that has selected a database.
-func (n *node) in(ctx context.Context, db int, fn func(*importer.Conn) error) error {
+// withDB calls fn with a connection that has selected a database.
+func (n *node) withDB(ctx context.Context, db int, fn func(*importer.Conn) error) error {
 	return n.link.Do(ctx, func(c *importer.Conn) error {
 		if n.selected != db {
 			if _, err := c.Do(ctx, "SELECT", strconv.Itoa(db)); err != nil {
@@ -55,7 +55,7 @@ func (n *node) info(ctx context.Context) (info Info, err error) {
 		if info, err = ReadInfo(ctx, c); err != nil {
 			return err
 		}
-		return info.Stale()
+		return info.CheckReplicaLink()
 	})
 	return info, err
 }
@@ -90,7 +90,7 @@ func (n *node) subscribe(ctx context.Context) error {
 func (n *node) databases(ctx context.Context, info Info) ([]int, error) {
 	dbs := slices.Collect(maps.Keys(n.readers))
 	// Kvrocks' INFO only has the key counts of the last DBSIZE SCAN.
-	if _, listed := info["# Keyspace"]; listed && !info.Kvrocks() {
+	if _, listed := info["# Keyspace"]; listed && !info.IsKvrocks() {
 		for name := range info {
 			if number, ok := strings.CutPrefix(name, "db"); ok {
 				if db, err := strconv.Atoi(number); err == nil {
@@ -101,10 +101,10 @@ func (n *node) databases(ctx context.Context, info Info) ([]int, error) {
 		return slices.Compact(slices.Sorted(slices.Values(dbs))), nil
 	}
 	count := 0
-	err := n.in(ctx, 0, func(c *importer.Conn) (err error) {
+	err := n.withDB(ctx, 0, func(c *importer.Conn) (err error) {
 		switch {
 		case n.hosts != nil: // A cluster has one database.
-		case info.Kvrocks():
+		case info.IsKvrocks():
 			count, err = KvrocksDatabases(ctx, c)
 		default:
 			count, err = countDatabases(ctx, c)
@@ -112,7 +112,7 @@ func (n *node) databases(ctx context.Context, info Info) ([]int, error) {
 		return err
 	})
 	for db := 1; db < count && err == nil; db++ {
-		err = n.in(ctx, db, func(c *importer.Conn) error {
+		err = n.withDB(ctx, db, func(c *importer.Conn) error {
 			some, err := HasKeys(ctx, c)
 			if some {
 				dbs = append(dbs, db)
@@ -163,14 +163,14 @@ func (w *watcher) Load(ctx context.Context, v *importer.Value) error {
 	return w.Target.Load(ctx, v)
 }
 
-// with calls fn with the reader for a database, unless the database is excluded from the import.
-func (n *node) with(ctx context.Context, db int, fn func(*Reader) error) error {
+// withReader calls fn with the reader for a database, unless the database is excluded from the import.
+func (n *node) withReader(ctx context.Context, db int, fn func(*Reader) error) error {
 	r, err := n.reader(db)
 	if r == nil {
 		return err
 	}
-	defer n.count()
-	return n.in(ctx, db, func(c *importer.Conn) error {
+	defer n.countKeys()
+	return n.withDB(ctx, db, func(c *importer.Conn) error {
 		r.Conn = c
 		return fn(r)
 	})
@@ -179,13 +179,13 @@ func (n *node) with(ctx context.Context, db int, fn func(*Reader) error) error {
 // changedMax is how many changed keys may accumulate before a full pass pauses to reread them.
 const changedMax = 100_000
 
-// all reads all keys. With prune it also deletes from the targets the keys that the source no longer has.
-func (n *node) all(ctx context.Context, prune bool) error {
+// copyAll reads all keys. With prune it also deletes from the targets the keys that the source no longer has.
+func (n *node) copyAll(ctx context.Context, prune bool) error {
 	info, err := n.info(ctx)
 	if err != nil {
 		return err
 	}
-	n.silent, n.lost = info.silentWrites(n.jsonEvents), false
+	n.silent, n.lost = info.eventlessWriteFingerprint(n.jsonEvents), false
 	dbs, err := n.databases(ctx, info)
 	if err != nil {
 		return err
@@ -201,11 +201,11 @@ func (n *node) all(ctx context.Context, prune bool) error {
 			continue
 		}
 		for c := (Cursor{}); !c.Done; {
-			err := n.with(ctx, db, func(r *Reader) error {
+			err := n.withReader(ctx, db, func(r *Reader) error {
 				return r.Next(ctx, &c, batchKeys, func(keys []string) error { return r.Read(ctx, keys) })
 			})
-			if err == nil && n.heard != nil && n.heard.waiting() > changedMax {
-				_, err = n.changes(ctx, false)
+			if err == nil && n.heard != nil && n.heard.pendingCount() > changedMax {
+				_, err = n.copyChanges(ctx, false)
 			}
 			if err != nil {
 				return err
@@ -213,7 +213,7 @@ func (n *node) all(ctx context.Context, prune bool) error {
 		}
 		if prune {
 			i, _, _ := n.Route(db)
-			if err := n.with(ctx, db, func(r *Reader) error { return r.PruneTarget(ctx, n.Targets[i]) }); err != nil {
+			if err := n.withReader(ctx, db, func(r *Reader) error { return r.PruneTarget(ctx, n.Targets[i]) }); err != nil {
 				return err
 			}
 		}
@@ -221,9 +221,9 @@ func (n *node) all(ctx context.Context, prune bool) error {
 	return nil
 }
 
-// changes copies the keys that keyspace events have reported as changed, and returns their number. Unless final
+// copyChanges copies the keys that keyspace events have reported as changed, and returns their number. Unless final
 // is set, it postpones large keys that were read recently.
-func (n *node) changes(ctx context.Context, final bool) (int, error) {
+func (n *node) copyChanges(ctx context.Context, final bool) (int, error) {
 	if n.heard == nil {
 		return 0, nil
 	}
@@ -236,22 +236,22 @@ func (n *node) changes(ctx context.Context, final bool) (int, error) {
 	maps.Copy(changed, n.postponed)
 	clear(n.postponed)
 	for p := range changed {
-		if r := n.readers[p.db]; r != nil && !final && !r.Due(p.key) {
+		if r := n.readers[p.db]; r != nil && !final && !r.ShouldRead(p.key) {
 			n.postponed[p] = struct{}{}
 			delete(changed, p)
 		}
 	}
-	return count, n.keys(ctx, changed)
+	return count, n.copyKeys(ctx, changed)
 }
 
-func (n *node) keys(ctx context.Context, places map[dbKey]struct{}) error {
+func (n *node) copyKeys(ctx context.Context, places map[dbKey]struct{}) error {
 	byDB := map[int][]string{}
 	for p := range places {
 		byDB[p.db] = append(byDB[p.db], p.key)
 	}
 	for db, keys := range byDB {
 		for some := range slices.Chunk(keys, batchKeys) {
-			if err := n.with(ctx, db, func(r *Reader) error { return r.Read(ctx, some) }); err != nil {
+			if err := n.withReader(ctx, db, func(r *Reader) error { return r.Read(ctx, some) }); err != nil {
 				return err
 			}
 		}
@@ -267,18 +267,18 @@ func (n *node) finalize(ctx context.Context) (done bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	if n.heard != nil && !n.lost && !info.Replica() && info.countsCalls() && info.silentWrites(n.jsonEvents) == n.silent {
-		err = n.keys(ctx, maps.Clone(n.streams)) // XACK and XREADGROUP have no events
+	if n.heard != nil && !n.lost && !info.IsReplica() && info.hasCommandStats() && info.eventlessWriteFingerprint(n.jsonEvents) == n.silent {
+		err = n.copyKeys(ctx, maps.Clone(n.streams)) // XACK and XREADGROUP have no events
 	} else {
-		err = n.all(ctx, true)
+		err = n.copyAll(ctx, true)
 	}
 	if err != nil || n.heard == nil {
 		return err == nil, err
 	}
-	if err := n.heard.heard(ctx); err != nil {
+	if err := n.heard.awaitDelivered(ctx); err != nil {
 		n.Log.Warn("the source's events are late", "err", err)
 		return false, nil
 	}
-	changed, err := n.changes(ctx, true)
+	changed, err := n.copyChanges(ctx, true)
 	return changed == 0 && !n.lost, err
 }

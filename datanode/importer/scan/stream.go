@@ -49,14 +49,14 @@ func parseID(v any) (id streamID, err error) {
 	return id, nil
 }
 
-// stream reads a stream with its consumer groups, and encodes it as DUMP would.
-func (r *Reader) stream(ctx context.Context, key string) (v importer.Value, err error) {
-	reply, err := r.ask(ctx, "XINFO", "STREAM", key)
+// readStream reads a stream with its consumer groups, and encodes it as DUMP would.
+func (r *Reader) readStream(ctx context.Context, key string) (v importer.Value, err error) {
+	reply, err := r.call(ctx, "XINFO", "STREAM", key)
 	// Kvrocks' XGROUP DESTROY also deletes entries, and leaves them in the stream's metadata. XINFO STREAM then fails
 	// to find the first or the last entry, which the form with FULL doesn't look up.
 	retried := errors.Is(err, errChanged) && r.kvrocks
 	if retried {
-		reply, err = r.ask(ctx, "XINFO", "STREAM", key, "FULL", "COUNT", "1")
+		reply, err = r.call(ctx, "XINFO", "STREAM", key, "FULL", "COUNT", "1")
 	}
 	if err != nil {
 		return v, err
@@ -69,12 +69,12 @@ func (r *Reader) stream(ctx context.Context, key string) (v importer.Value, err 
 	if err != nil {
 		return v, err
 	}
-	nodes, count, first, end, err := r.entries(ctx, key)
+	nodes, count, first, end, err := r.readStreamEntries(ctx, key)
 	if err != nil {
 		return v, err
 	}
 	if length, _ := info["length"].(int64); retried && uint64(length) > count {
-		if err := r.left(Left{Key: key, Type: "stream that the source's XGROUP DESTROY has damaged", As: "its remaining entries"}); err != nil {
+		if err := r.reportLeftOut(Left{Key: key, Type: "stream that the source's XGROUP DESTROY has damaged", As: "its remaining entries"}); err != nil {
 			return v, err
 		}
 	}
@@ -94,18 +94,18 @@ func (r *Reader) stream(ctx context.Context, key string) (v importer.Value, err 
 	for _, n := range []uint64{count, last.ms, last.seq, first.ms, first.seq, deleted.ms, deleted.seq, added} {
 		v.Body = rdb.AppendLength(v.Body, n)
 	}
-	groups, err := r.tables(ctx, "XINFO", "GROUPS", key)
+	groups, err := r.callMaps(ctx, "XINFO", "GROUPS", key)
 	if err != nil {
 		return v, err
 	}
 	v.Body = rdb.AppendLength(v.Body, uint64(len(groups)))
-	consumers, err := r.consumers(ctx, key, groups)
+	consumers, err := r.readConsumers(ctx, key, groups)
 	if err != nil {
 		return v, err
 	}
 	slices.SortFunc(groups, byName)
 	for _, g := range groups {
-		if v.Body, err = r.group(ctx, v.Body, key, g, consumers[nameOf(g)]); err != nil {
+		if v.Body, err = r.appendGroup(ctx, v.Body, key, g, consumers[nameOf(g)]); err != nil {
 			return v, err
 		}
 	}
@@ -119,9 +119,9 @@ func nameOf(t map[string]any) string {
 	return string(b)
 }
 
-// tables sends a command whose reply is an array of tables, each of which alternates names and values.
-func (r *Reader) tables(ctx context.Context, words ...string) ([]map[string]any, error) {
-	list, err := r.array(ctx, words...)
+// callMaps sends a command whose reply is an array of tables, each of which alternates names and values.
+func (r *Reader) callMaps(ctx context.Context, words ...string) ([]map[string]any, error) {
+	list, err := r.callArray(ctx, words...)
 	if err != nil {
 		return nil, err
 	}
@@ -150,11 +150,11 @@ func tableOf(v any) (map[string]any, error) {
 	return t, nil
 }
 
-// entries reads all entries of a stream, and encodes each page as one listpack node.
-func (r *Reader) entries(ctx context.Context, key string) (body []byte, count uint64, first, last streamID, err error) {
+// readStreamEntries reads all entries of a stream, and encodes each page as one listpack node.
+func (r *Reader) readStreamEntries(ctx context.Context, key string) (body []byte, count uint64, first, last streamID, err error) {
 	pages, from := uint64(0), "-"
 	for {
-		list, err := r.array(ctx, "XRANGE", key, from, "+", "COUNT", strconv.Itoa(streamPage))
+		list, err := r.callArray(ctx, "XRANGE", key, from, "+", "COUNT", strconv.Itoa(streamPage))
 		if err != nil {
 			return nil, 0, first, last, err
 		}
@@ -162,14 +162,14 @@ func (r *Reader) entries(ctx context.Context, key string) (body []byte, count ui
 			break
 		}
 		var node pack
-		start, end, err := node.entries(list)
+		start, end, err := node.appendEntries(list)
 		if err != nil {
 			return nil, 0, first, last, err
 		}
 		if last = end; pages == 0 {
 			first = start
 		}
-		body = appendText(appendText(body, string(start.raw())), string(node.end()))
+		body = appendText(appendText(body, string(start.raw())), string(node.finish()))
 		pages++
 		count += uint64(len(list))
 		if len(list) < streamPage || last.next() == (streamID{}) {
@@ -186,10 +186,10 @@ const streamPage = 100
 // pack is the listpack of a stream's node.
 type pack struct{ b []byte }
 
-func (p *pack) number(n uint64) { p.text(strconv.FormatInt(int64(n), 10)) } // Signed, because ID deltas can be negative.
+func (p *pack) appendNumber(n uint64) { p.appendString(strconv.FormatInt(int64(n), 10)) } // Signed, because ID deltas can be negative.
 
-// text appends a listpack element: the length, the bytes, and the size of both for backward traversal.
-func (p *pack) text(s string) {
+// appendString appends a listpack element: the length, the bytes, and the size of both for backward traversal.
+func (p *pack) appendString(s string) {
 	if p.b == nil {
 		p.b = make([]byte, 6) // The header: total size and element count.
 	}
@@ -214,16 +214,16 @@ func (p *pack) text(s string) {
 	}
 }
 
-func (p *pack) end() []byte {
+func (p *pack) finish() []byte {
 	p.b = append(p.b, 0xff)
 	binary.LittleEndian.PutUint32(p.b, uint32(len(p.b)))
 	binary.LittleEndian.PutUint16(p.b[4:], 0xffff) // 0xffff means that the count is unknown.
 	return p.b
 }
 
-// entries appends stream entries, with their IDs relative to the first entry's. Each entry lists its own fields instead
+// appendEntries appends stream entries, with their IDs relative to the first entry's. Each entry lists its own fields instead
 // of using the node's master fields.
-func (p *pack) entries(list []any) (first, last streamID, err error) {
+func (p *pack) appendEntries(list []any) (first, last streamID, err error) {
 	for i, one := range list {
 		row, ok := one.([]any)
 		if !ok || len(row) != 2 {
@@ -236,20 +236,20 @@ func (p *pack) entries(list []any) (first, last streamID, err error) {
 		}
 		if i == 0 {
 			first = id
-			p.number(uint64(len(list)))
-			p.number(0) // number of deleted entries
-			p.number(1) // one dummy master field
-			p.text("")
-			p.number(0)
+			p.appendNumber(uint64(len(list)))
+			p.appendNumber(0) // number of deleted entries
+			p.appendNumber(1) // one dummy master field
+			p.appendString("")
+			p.appendNumber(0)
 		}
 		last = id
 		for _, n := range []uint64{0, id.ms - first.ms, id.seq - first.seq, uint64(len(fields) / 2)} {
-			p.number(n)
+			p.appendNumber(n)
 		}
 		for _, f := range fields {
-			p.text(f)
+			p.appendString(f)
 		}
-		p.number(uint64(4 + len(fields)))
+		p.appendNumber(uint64(4 + len(fields)))
 	}
 	return first, last, nil
 }

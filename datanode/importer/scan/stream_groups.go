@@ -12,14 +12,14 @@ import (
 	"github.com/atolldb/atoll/datanode/rdb"
 )
 
-// consumers returns the consumers of each group. groups is the reply to XINFO GROUPS, in its original order.
+// readConsumers returns the consumers of each group. groups is the reply to XINFO GROUPS, in its original order.
 //
 // Kvrocks has two bugs here: XINFO CONSUMERS also lists the consumers of all later groups, and the count in XINFO
 // GROUPS may be too low. So if a list is longer than that count, the next group's list is removed from its end.
-func (r *Reader) consumers(ctx context.Context, key string, groups []map[string]any) (map[string][]map[string]any, error) {
+func (r *Reader) readConsumers(ctx context.Context, key string, groups []map[string]any) (map[string][]map[string]any, error) {
 	byGroup, later := map[string][]map[string]any{}, 0
 	for _, g := range slices.Backward(groups) {
-		list, err := r.tables(ctx, "XINFO", "CONSUMERS", key, nameOf(g))
+		list, err := r.callMaps(ctx, "XINFO", "CONSUMERS", key, nameOf(g))
 		if err != nil {
 			return nil, err
 		}
@@ -35,9 +35,9 @@ func (r *Reader) consumers(ctx context.Context, key string, groups []map[string]
 // pendingEntries is the text in the import's report for a stream whose pending entries are left out.
 const pendingEntries = "pending entries of a stream, since the source has no XPENDING"
 
-// group appends a consumer group in RDB encoding. A consumer that was created after the consumers were listed is added
+// appendGroup appends a consumer group in RDB encoding. A consumer that was created after the consumers were listed is added
 // if it has pending entries.
-func (r *Reader) group(ctx context.Context, b []byte, key string, g map[string]any, consumers []map[string]any) ([]byte, error) {
+func (r *Reader) appendGroup(ctx context.Context, b []byte, key string, g map[string]any, consumers []map[string]any) ([]byte, error) {
 	name := nameOf(g)
 	last, err := parseID(g["last-delivered-id"])
 	if err != nil {
@@ -47,12 +47,12 @@ func (r *Reader) group(ctx context.Context, b []byte, key string, g map[string]a
 	if n, ok := g["entries-read"].(int64); ok {
 		read = uint64(n)
 	}
-	pending, err := r.pending(ctx, key, name)
+	pending, err := r.readPending(ctx, key, name)
 	if err != nil {
 		return nil, err
 	}
 	if count, _ := g["pending"].(int64); r.noPending && count != 0 {
-		if err := r.left(Left{Key: key, Type: pendingEntries}); err != nil {
+		if err := r.reportLeftOut(Left{Key: key, Type: pendingEntries}); err != nil {
 			return nil, err
 		}
 	}
@@ -66,7 +66,7 @@ func (r *Reader) group(ctx context.Context, b []byte, key string, g map[string]a
 		b = rdb.AppendLength(b, n)
 	}
 	for _, p := range pending {
-		b = binary.LittleEndian.AppendUint64(append(b, p.id.raw()...), r.stamp(p.at))
+		b = binary.LittleEndian.AppendUint64(append(b, p.id.raw()...), r.canonicalTimestamp(p.at))
 		b = rdb.AppendLength(b, uint64(p.count))
 		owned[p.consumer] = append(owned[p.consumer], p.id)
 		if _, known := idle[p.consumer]; !known {
@@ -75,7 +75,7 @@ func (r *Reader) group(ctx context.Context, b []byte, key string, g map[string]a
 	}
 	b = rdb.AppendLength(b, uint64(len(idle)))
 	for _, name := range slices.Sorted(maps.Keys(idle)) {
-		seen := r.stamp(r.Now().UnixMilli() - idle[name])
+		seen := r.canonicalTimestamp(r.Now().UnixMilli() - idle[name])
 		b = binary.LittleEndian.AppendUint64(appendText(b, name), seen)
 		b = binary.LittleEndian.AppendUint64(b, seen)
 		b = rdb.AppendLength(b, uint64(len(owned[name])))
@@ -86,9 +86,9 @@ func (r *Reader) group(ctx context.Context, b []byte, key string, g map[string]a
 	return b, nil
 }
 
-// stamp returns ms, a timestamp that was computed from an idle time. In a comparison it returns 0, because such a
+// canonicalTimestamp returns ms, a timestamp that was computed from an idle time. In a comparison it returns 0, because such a
 // timestamp differs between any two reads.
-func (r *Reader) stamp(ms int64) uint64 {
+func (r *Reader) canonicalTimestamp(ms int64) uint64 {
 	if r.canonical {
 		return 0
 	}
@@ -104,13 +104,13 @@ type delivered struct {
 }
 
 // longAgo is the threshold for interpreting the third field of an XPENDING entry. A smaller value is an idle time in
-// milliseconds, as Redis returns. A larger value is a delivery time in Unix milliseconds, as older Kvrocks versions
+// milliseconds, as Redis returns. A larger value is a delivery time in Unix milliseconds, as older IsKvrocks versions
 // return.
 const longAgo = int64(20 * 365 * 24 * time.Hour / time.Millisecond)
 
-func (r *Reader) pending(ctx context.Context, key, group string) (all []delivered, err error) {
+func (r *Reader) readPending(ctx context.Context, key, group string) (all []delivered, err error) {
 	for from := "-"; !r.noPending; {
-		list, err := r.array(ctx, "XPENDING", key, group, from, "+", strconv.Itoa(pageSize))
+		list, err := r.callArray(ctx, "XPENDING", key, group, from, "+", strconv.Itoa(pageSize))
 		if r.noPending = importer.UnknownCommand(err); r.noPending { // Kvrocks before 2.10
 			break
 		}

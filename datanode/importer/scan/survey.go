@@ -6,10 +6,10 @@ import (
 	"github.com/atolldb/atoll/datanode/importer"
 )
 
-// Survey calls r.Left for each key that an import would leave out or convert, and writes nothing. It asks for the type of
+// FindUnsupportedKeys calls r.Left for each key that an import would leave out or convert, and writes nothing. It asks for the type of
 // every key from the cursor on, and reads only the values of the types that can't always be imported. The Reader can't be
 // used for an import afterwards.
-func (r *Reader) Survey(ctx context.Context, c *Cursor) error {
+func (r *Reader) FindUnsupportedKeys(ctx context.Context, c *Cursor) error {
 	r.Target, r.surveying = discard{}, true
 	for !c.Done {
 		if err := r.Next(ctx, c, batchKeys, func(keys []string) error { return r.Read(ctx, keys) }); err != nil {

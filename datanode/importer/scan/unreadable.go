@@ -45,8 +45,8 @@ func (r *Reader) fail(ctx context.Context, key string, err error) error {
 	return fmt.Errorf("key %.100q: %w", key, err)
 }
 
-// failed is like fail, for an error of the named command. A nil error is not allowed.
-func (r *Reader) failed(ctx context.Context, command, key string, err error) error {
+// failCommand is like fail, for an error of the named command. A nil error is not allowed.
+func (r *Reader) failCommand(ctx context.Context, command, key string, err error) error {
 	return r.fail(ctx, key, fmt.Errorf("%s: %w", command, err))
 }
 
@@ -55,8 +55,8 @@ func wholeServer(err error) bool {
 	return slices.ContainsFunc([]string{"NOAUTH", "CLUSTERDOWN"}, func(code string) bool { return strings.Contains(err.Error(), code) })
 }
 
-// withoutGarbled leaves out the keys that the source has sent a malformed reply for, and returns the others.
-func (r *Reader) withoutGarbled(ctx context.Context, keys []string) (others []string, err error) {
+// dropMalformed leaves out the keys that the source has sent a malformed reply for, and returns the others.
+func (r *Reader) dropMalformed(ctx context.Context, keys []string) (others []string, err error) {
 	if len(r.garbled) == 0 {
 		return keys, nil
 	}
@@ -70,12 +70,12 @@ func (r *Reader) withoutGarbled(ctx context.Context, keys []string) (others []st
 	return others, nil
 }
 
-// askKeys is like Pipeline, for commands whose first argument is a key. An error from reading a reply is attributed to that key.
-func (r *Reader) askKeys(ctx context.Context, commands [][]string, fn func(i int, v any) error) error {
+// pipelineKeys is like Pipeline, for commands whose first argument is a key. An error from reading a reply is attributed to that key.
+func (r *Reader) pipelineKeys(ctx context.Context, commands [][]string, fn func(i int, v any) error) error {
 	return pipeline(ctx, r.Conn, commands, func(i int) error {
 		v, err := reply(r.Conn)
 		if err != nil {
-			return r.failed(ctx, commands[i][0], commands[i][1], err)
+			return r.failCommand(ctx, commands[i][0], commands[i][1], err)
 		}
 		return fn(i, v)
 	})

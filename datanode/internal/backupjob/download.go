@@ -37,12 +37,12 @@ type FetchResult struct {
 	// Broken is the gap or damaged object that ended the replay of the log or of the metadata early, if any.
 	Broken error
 	// UnknownNamespaces lists the ids of namespaces that have data but no metadata record. A cluster that is restored
-	// from this backup creates records for these namespaces (datanode.Save.Adopted).
+	// from this backup creates records for these namespaces (datanode.Save.MissingNamespaceRecords).
 	UnknownNamespaces []uint64
 }
 
-// Reached returns the point in time up to which both the data and the metadata are complete.
-func (f FetchResult) Reached() time.Time {
+// CompleteUntil returns the point in time up to which both the data and the metadata are complete.
+func (f FetchResult) CompleteUntil() time.Time {
 	if f.DataUntil.Before(f.MetadataUntil) {
 		return f.DataUntil
 	}
@@ -95,8 +95,8 @@ func (f *Fetch) Run(ctx context.Context, dir string) (got FetchResult, err error
 	// After a failover that lost entries, or after a data directory was replaced by an older copy, the archived log may
 	// have forked from the newest backups. Try older backups until the log continues one of them.
 	for b := newest; ; {
-		got, err = f.advance(ctx, repo, b, dir)
-		if !errors.Is(err, save.ErrForked) || !f.forkedInTime(ctx, repo, b) {
+		got, err = f.downloadAndRollForward(ctx, repo, b, dir)
+		if !errors.Is(err, save.ErrForked) || !f.divergedBeforeTarget(ctx, repo, b) {
 			return got, err
 		}
 		if err := save.Discard(vfs.Default, dir); err != nil {
@@ -114,9 +114,9 @@ func (f *Fetch) Run(ctx context.Context, dir string) (got FetchResult, err error
 	}
 }
 
-// forkedInTime reports whether the archived log had already diverged from backup b at the requested time. If it
+// divergedBeforeTarget reports whether the archived log had already diverged from backup b at the requested time. If it
 // diverged only later, b may contain writes that were valid at that time and that the log lacks.
-func (f *Fetch) forkedInTime(ctx context.Context, repo *backup.Repo, b backup.Backup) bool {
+func (f *Fetch) divergedBeforeTarget(ctx context.Context, repo *backup.Repo, b backup.Backup) bool {
 	if f.At.IsZero() {
 		return true
 	}
@@ -149,8 +149,8 @@ func (f *Fetch) find(ctx context.Context, repo *backup.Repo) (backup.Backup, err
 	return b, err
 }
 
-// advance downloads a backup into dir, and rolls it forward with the archived log and the archived metadata.
-func (f *Fetch) advance(ctx context.Context, repo *backup.Repo, b backup.Backup, dir string) (got FetchResult, err error) {
+// downloadAndRollForward downloads a backup into dir, and rolls it forward with the archived log and the archived metadata.
+func (f *Fetch) downloadAndRollForward(ctx context.Context, repo *backup.Repo, b backup.Backup, dir string) (got FetchResult, err error) {
 	toMS := int64(math.MaxInt64)
 	if !f.At.IsZero() {
 		toMS = f.At.UnixMilli()
@@ -161,7 +161,7 @@ func (f *Fetch) advance(ctx context.Context, repo *backup.Repo, b backup.Backup,
 	if err != nil {
 		return got, err
 	}
-	spans, err := repo.Spans(ctx)
+	spans, err := repo.LogSpans(ctx)
 	if err != nil {
 		return got, err
 	}
@@ -203,7 +203,7 @@ func (f *Fetch) advance(ctx context.Context, repo *backup.Repo, b backup.Backup,
 		got.Broken = cmp.Or(broken, search.broken, missingTail(r, before, search.atMS, toMS))
 		got.UnknownNamespaces = slices.DeleteFunc(r.Namespaces, func(id uint64) bool { return search.view.Namespace(id) != nil })
 		view, err := withoutPurged(search.view, r.Purged)
-		return view, got.Reached(), err
+		return view, got.CompleteUntil(), err
 	})
 	if errors.Is(err, save.ErrForked) && len(spans) > 0 && spans[len(spans)-1].ToMS < got.Made.UnixMilli() {
 		return got, nil // The backup is newer than the whole archived log.

@@ -42,7 +42,7 @@ func (b *Scheduler) shipLog(ctx context.Context) {
 				err = b.checkDestination(ctx, repo, s)
 			}
 			if err != nil {
-				b.logFailed(s.Place, err)
+				b.recordLogUploadError(s.Place, err)
 				// Full backups wait for the log upload to start. Let them run, so that they report the error too.
 				b.update(func(*atollpb.BackupState) { b.logSchedule = s })
 				next = time.Now().Add(min(b.cfg.LogEvery, destinationRetry))
@@ -56,14 +56,14 @@ func (b *Scheduler) shipLog(ctx context.Context) {
 		}
 		next = time.Now().Add(b.cfg.LogEvery)
 		if err != nil {
-			b.logFailed(s.Place, err)
+			b.recordLogUploadError(s.Place, err)
 		}
 		b.update(func(state *atollpb.BackupState) {
 			if gap { // Point-in-time restore can't cross a gap in the archived log, so request a new backup.
 				b.requests++
 			}
 			b.logSchedule = s
-			if err == nil && !w.entries.Waiting() {
+			if err == nil && !w.entries.BehindArchive() {
 				state.LogMs = time.Now().UnixMilli()
 			}
 		})
@@ -84,7 +84,7 @@ type logWriter struct {
 
 func newLogWriter(node Node, repo *backup.Repo, rows *store.Store) *logWriter {
 	w := &logWriter{node: node, repo: repo, rows: rows}
-	w.entries = repo.Ship(rows.Log(), func() uint64 { return min(w.limit, rows.Applied().Index) })
+	w.entries = repo.NewShipper(rows.Log(), func() uint64 { return min(w.limit, rows.Applied().Index) })
 	return w
 }
 
@@ -107,7 +107,7 @@ func (w *logWriter) step(ctx context.Context) (gap bool, err error) {
 	}
 	viewsErr := w.storeViews(ctx, end)
 	gap, err = w.entries.Step(ctx)
-	if err == nil && w.entries.Waiting() && w.rows.Role() == store.Primary {
+	if err == nil && w.entries.BehindArchive() && w.rows.Role() == store.Primary {
 		err = errLogAhead
 	}
 	return gap, errors.Join(viewsErr, err)

@@ -79,7 +79,7 @@ func (s *viewSearch) read(ctx context.Context, series backup.Series) error {
 				s.view = v
 				s.knownUntil(series.StartMS)
 			}
-			if !s.take(steps[i], v) {
+			if !s.consider(steps[i], v) {
 				return nil
 			}
 		}
@@ -93,9 +93,9 @@ func (s *viewSearch) read(ctx context.Context, series backup.Series) error {
 	return series.Missing
 }
 
-// take considers one recorded change of the view, where v is the view after that change. It reports whether later
+// consider considers one recorded change of the view, where v is the view after that change. It reports whether later
 // changes in the same series can still affect the result.
-func (s *viewSearch) take(step tenant.Step, v *tenant.View) bool {
+func (s *viewSearch) consider(step tenant.Step, v *tenant.View) bool {
 	if v.Revision() <= s.view.Revision() {
 		return true
 	}

@@ -60,7 +60,7 @@ func (b *Scheduler) FetchPointInTime(ctx context.Context, group uint32, at time.
 	if repo == nil {
 		return nil, errors.New("the backup no longer exists")
 	}
-	dir, err := b.node.Member.FetchDir()
+	dir, err := b.node.Member.CreateFetchDir()
 	if err != nil {
 		return nil, err
 	}
@@ -70,9 +70,9 @@ func (b *Scheduler) FetchPointInTime(ctx context.Context, group uint32, at time.
 	stopReports()
 	if err == nil {
 		var pointInTime *save.PointInTime
-		if pointInTime, err = b.node.Member.PastOf(ctx, repo.Read, at); err == nil {
+		if pointInTime, err = b.node.Member.PointInTimeFromBackup(ctx, repo.Read, at); err == nil {
 			if group != b.node.Member.GroupID() {
-				pointInTime.OfOtherGroup()
+				pointInTime.MarkOtherGroup()
 			}
 			return pointInTime, nil
 		}

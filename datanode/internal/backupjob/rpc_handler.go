@@ -34,7 +34,7 @@ func (b *Scheduler) Handle(ctx context.Context, r *atollpb.BackupsRequest) (*ato
 		b.mu.Unlock()
 	}
 	if r.Op != atollpb.BackupsOp_BACKUPS_OP_TEND {
-		if err := b.answer(ctx, r, out); err != nil {
+		if err := b.handleBackupRequest(ctx, r, out); err != nil {
 			return nil, err
 		}
 	}
@@ -57,8 +57,8 @@ func backupProgress(p *backup.Progress) *atollpb.BackupProgress {
 	return &atollpb.BackupProgress{Done: uint64(p.Done.Load()), Total: uint64(p.Total.Load())}
 }
 
-// answer handles an operator's request to run, list, show or verify backups.
-func (b *Scheduler) answer(ctx context.Context, r *atollpb.BackupsRequest, out *atollpb.BackupsResponse) error {
+// handleBackupRequest handles an operator's request to run, list, show or verify backups.
+func (b *Scheduler) handleBackupRequest(ctx context.Context, r *atollpb.BackupsRequest, out *atollpb.BackupsResponse) error {
 	wait, stop := context.WithTimeout(ctx, viewWait)
 	defer stop()
 	if _, err := b.node.Views.Wait(wait, r.Revision); err != nil {
@@ -117,7 +117,7 @@ func listStored(ctx context.Context, repo *backup.Repo, out *atollpb.BackupsResp
 	for _, b := range slices.Backward(list) {
 		out.Backups = append(out.Backups, storedBackup(b))
 	}
-	spans, err := repo.Spans(ctx)
+	spans, err := repo.LogSpans(ctx)
 	for _, s := range spans {
 		out.Log = append(out.Log, &atollpb.StoredLog{First: s.First, Last: s.Last, FromMs: s.FromMS, ToMs: s.ToMS})
 	}

@@ -136,9 +136,9 @@ func (b *Scheduler) updateFor(repo *backup.Repo, f func(s *atollpb.BackupState))
 	})
 }
 
-// failed logs an error. It also records the error in the reported state, unless the backup destination has changed in
+// reportFailure logs an error. It also records the error in the reported state, unless the backup destination has changed in
 // the meantime.
-func (b *Scheduler) failed(destination, what string, err error) {
+func (b *Scheduler) reportFailure(destination, what string, err error) {
 	b.node.Log.Error(what, "err", err)
 	b.update(func(s *atollpb.BackupState) {
 		if destination == b.schedule().GetPlace() {
@@ -147,9 +147,9 @@ func (b *Scheduler) failed(destination, what string, err error) {
 	})
 }
 
-// logFailed logs and records an error of the log upload. The error is kept apart from backup errors, so that a
+// recordLogUploadError logs and records an error of the log upload. The error is kept apart from backup errors, so that a
 // successful backup doesn't clear it.
-func (b *Scheduler) logFailed(destination string, err error) {
+func (b *Scheduler) recordLogUploadError(destination string, err error) {
 	b.node.Log.Error("can't store the log", "err", err)
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -213,7 +213,7 @@ func (b *Scheduler) makeBackups(ctx context.Context) {
 			next = time.Now().Add(pollInterval)
 			continue
 		case err != nil:
-			b.failed(s.Place, "the backup failed", err)
+			b.reportFailure(s.Place, "the backup failed", err)
 			next = time.Now().Add(backoff.Next())
 		default:
 			backoff.Reset()
@@ -229,10 +229,10 @@ func preempted(err error) bool {
 	return errors.Is(err, save.ErrBusy) || errors.Is(err, context.Canceled) || errors.Is(err, store.ErrFrozen)
 }
 
-// newest checks the backup destination and returns its newest backup, or the zero Backup if it is empty. It also
+// newestBackup checks the backup destination and returns its newest backup, or the zero Backup if it is empty. It also
 // records that backup's time in the reported state. Backups dated in the future are ignored, or else setting the clock
 // back would delay the next backup.
-func (b *Scheduler) newest(ctx context.Context, repo *backup.Repo, s *atollpb.BackupSchedule) (backup.Backup, error) {
+func (b *Scheduler) newestBackup(ctx context.Context, repo *backup.Repo, s *atollpb.BackupSchedule) (backup.Backup, error) {
 	if err := b.checkDestination(ctx, repo, s); err != nil {
 		return backup.Backup{}, err
 	}
@@ -255,7 +255,7 @@ func (b *Scheduler) backupIfDue(ctx context.Context, s *atollpb.BackupSchedule, 
 	if err != nil {
 		return made, err
 	}
-	last, err := b.newest(ctx, repo, s)
+	last, err := b.newestBackup(ctx, repo, s)
 	if err != nil {
 		return made, err
 	}
@@ -284,7 +284,7 @@ func (b *Scheduler) backupIfDue(ctx context.Context, s *atollpb.BackupSchedule, 
 	for node := range b.node.Views.Current().Nodes() {
 		repo.Incarnations = append(repo.Incarnations, node.Incarnation)
 	}
-	gone, err := repo.Tidy(ctx, backup.Keep{Last: int(s.KeepLast), Daily: int(s.KeepDaily), Weekly: int(s.KeepWeekly)})
+	gone, err := repo.Prune(ctx, backup.Keep{Last: int(s.KeepLast), Daily: int(s.KeepDaily), Weekly: int(s.KeepWeekly)})
 	if len(gone) > 0 {
 		b.node.Log.Info("removed old backups", "names", gone)
 	}
@@ -294,7 +294,7 @@ func (b *Scheduler) backupIfDue(ctx context.Context, s *atollpb.BackupSchedule, 
 	}
 	b.updateFor(repo, func(state *atollpb.BackupState) { state.PruneError = pruneError })
 	if pruneError != "" {
-		b.failed(s.Place, "can't prune old backups", err)
+		b.reportFailure(s.Place, "can't prune old backups", err)
 	}
 	return last.Made, nil
 }
@@ -302,7 +302,7 @@ func (b *Scheduler) backupIfDue(ctx context.Context, s *atollpb.BackupSchedule, 
 // backup takes a temporary local snapshot and uploads it.
 func (b *Scheduler) backup(ctx context.Context, repo *backup.Repo, p *backup.Progress) (made backup.Backup, err error) {
 	began := time.Now()
-	temp, err := b.node.Member.SaveAside(ctx)
+	temp, err := b.node.Member.SaveTemporary(ctx)
 	if err != nil {
 		return made, err
 	}
@@ -311,7 +311,7 @@ func (b *Scheduler) backup(ctx context.Context, repo *backup.Repo, p *backup.Pro
 	defer cancel(nil)
 	// The save pins files that could otherwise be deleted, so cancel the backup when the disk runs low.
 	stopWatch := retry.Every(ctx, pollInterval, func() {
-		if b.node.Member.ShortOfRoom() {
+		if b.node.Member.LowOnSpace() {
 			cancel(store.ErrDiskFull)
 		}
 	})

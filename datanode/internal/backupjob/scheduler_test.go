@@ -34,7 +34,7 @@ func newScheduler(t *testing.T) *Scheduler {
 	dir, log := t.TempDir(), slog.New(slog.DiscardHandler)
 	id, err := membership.OpenIdentity(dir, "n1")
 	must(err)
-	must(id.NoteJoined(&atollpb.JoinResponse{ClusterId: "c", Revision: 3}))
+	must(id.RecordJoined(&atollpb.JoinResponse{ClusterId: "c", Revision: 3}))
 	views, err := tenant.OpenViews(vfs.Default, dir)
 	must(err)
 	change, err := new(tenant.Assembler).Add(&atollpb.ViewFrame{
@@ -51,7 +51,7 @@ func newScheduler(t *testing.T) *Scheduler {
 	options, release := offline.Options()
 	member := replication.NewMember(replication.Config{
 		FS: vfs.Default, Dir: dir, GroupID: 1, NodeID: "n1", Incarnation: id.Incarnation(), ClusterID: id.ClusterID,
-		Views: views, Options: options, NoteData: id.NoteData, Now: time.Now, Logger: log,
+		Views: views, Options: options, NoteData: id.RecordHasData, Now: time.Now, Logger: log,
 		Peers: func() replication.Placement { return replication.Placement{} },
 	})
 	must(member.Open())
@@ -95,7 +95,7 @@ func TestBackupRequestedDuringBackup(t *testing.T) {
 		t.Fatal(err)
 	}
 	repo.Storage = watchedStorage{repo.Storage, sync.OnceFunc(func() {
-		if err := b.answer(t.Context(), &atollpb.BackupsRequest{Op: atollpb.BackupsOp_BACKUPS_OP_RUN}, new(atollpb.BackupsResponse)); err != nil {
+		if err := b.handleBackupRequest(t.Context(), &atollpb.BackupsRequest{Op: atollpb.BackupsOp_BACKUPS_OP_RUN}, new(atollpb.BackupsResponse)); err != nil {
 			t.Error(err)
 		}
 	})}
@@ -123,7 +123,7 @@ func TestVerify(t *testing.T) {
 		t.Fatal(err)
 	}
 	var out atollpb.BackupsResponse
-	if err := b.answer(t.Context(), &atollpb.BackupsRequest{Op: atollpb.BackupsOp_BACKUPS_OP_VERIFY}, &out); err != nil {
+	if err := b.handleBackupRequest(t.Context(), &atollpb.BackupsRequest{Op: atollpb.BackupsOp_BACKUPS_OP_VERIFY}, &out); err != nil {
 		t.Fatal(err)
 	}
 	for b.State().Verifying != "" {
@@ -137,7 +137,7 @@ func TestVerify(t *testing.T) {
 // An error in archiving the log is reported until archiving succeeds again. A successful backup doesn't clear it.
 func TestLogErrorOutlastsBackup(t *testing.T) {
 	b := newScheduler(t)
-	b.logFailed("", io.ErrShortWrite)
+	b.recordLogUploadError("", io.ErrShortWrite)
 	b.update(func(s *atollpb.BackupState) { s.LastMs, s.Error = time.Now().UnixMilli(), "" })
 	if got := b.State().GetError(); !strings.Contains(got, "store the log: short write") {
 		t.Errorf("after a backup the error is %q", got)
@@ -167,7 +167,7 @@ func TestRescheduleAtSameDestination(t *testing.T) {
 		t.Fatal(err)
 	}
 	setCluster(t, b.node.Views, func(cluster *atollpb.ClusterInfo) { cluster.Backups.SetMs = 2 })
-	if err := b.answer(t.Context(), &atollpb.BackupsRequest{Op: atollpb.BackupsOp_BACKUPS_OP_RUN}, new(atollpb.BackupsResponse)); err != nil {
+	if err := b.handleBackupRequest(t.Context(), &atollpb.BackupsRequest{Op: atollpb.BackupsOp_BACKUPS_OP_RUN}, new(atollpb.BackupsResponse)); err != nil {
 		t.Fatal(err)
 	}
 	for b.State().LastMs == 0 {

@@ -25,8 +25,8 @@ type Archive struct {
 	Until  time.Time // The point in time that the restore reaches, unless objects are damaged or the log has forked.
 }
 
-// Survey lists what Run would restore for each group, without downloading any data.
-func (f *Fetch) Survey(ctx context.Context) (s Survey, err error) {
+// Plan lists what Run would restore for each group, without downloading any data.
+func (f *Fetch) Plan(ctx context.Context) (s Survey, err error) {
 	root, err := openRepo(f.Config, f.Place, placement.FirstGroup)
 	if err != nil {
 		return s, err
@@ -57,7 +57,7 @@ func (f *Fetch) Survey(ctx context.Context) (s Survey, err error) {
 		if g.HistoryId == "" {
 			continue
 		}
-		if a, err := f.surveyGroup(ctx, g.Id, search.atMS); err == nil {
+		if a, err := f.planGroup(ctx, g.Id, search.atMS); err == nil {
 			s.Archives[g.Id] = a
 		} else if !errors.Is(err, backup.ErrNotFound) {
 			return s, fmt.Errorf("group %d: %w", g.Id, err)
@@ -66,7 +66,7 @@ func (f *Fetch) Survey(ctx context.Context) (s Survey, err error) {
 	return s, nil
 }
 
-func (f *Fetch) surveyGroup(ctx context.Context, group uint32, toMS int64) (Archive, error) {
+func (f *Fetch) planGroup(ctx context.Context, group uint32, toMS int64) (Archive, error) {
 	repo, err := openRepo(f.Config, f.Place, group)
 	if err != nil {
 		return Archive{}, err
@@ -75,7 +75,7 @@ func (f *Fetch) surveyGroup(ctx context.Context, group uint32, toMS int64) (Arch
 	if err != nil {
 		return Archive{}, err
 	}
-	spans, err := repo.Spans(ctx)
+	spans, err := repo.LogSpans(ctx)
 	if err != nil {
 		return Archive{}, err
 	}

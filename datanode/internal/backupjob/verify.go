@@ -56,7 +56,7 @@ func (b *Scheduler) startVerification(repo *backup.Repo, destination string, of 
 	v.Start(func(ctx context.Context) error {
 		found, err := repo.Verify(ctx, of, progress)
 		if err != nil && ctx.Err() == nil {
-			b.failed(destination, "can't verify a backup", err)
+			b.reportFailure(destination, "can't verify a backup", err)
 		}
 		for _, d := range found {
 			b.node.Log.Error("a backup is damaged", "name", of.Name, "object", d.Object, "what", d.What)

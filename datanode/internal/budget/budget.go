@@ -46,13 +46,13 @@ func (e *Error) Error() string {
 // pool is a number of bytes that namespaces share.
 type pool struct{ limit, used int }
 
-// share is the most that one namespace may hold.
-func (p *pool) share() int { return p.limit / 4 * 3 }
+// namespaceLimit is the most that one namespace may hold.
+func (p *pool) namespaceLimit() int { return p.limit / 4 * 3 }
 
 // check returns an error unless a namespace that holds own bytes may take n more.
 func (p *pool) check(own, n int) error {
-	if n > p.share()-own {
-		return &Error{Max: p.share()}
+	if n > p.namespaceLimit()-own {
+		return &Error{Max: p.namespaceLimit()}
 	}
 	limit := p.limit
 	if own+n > p.limit/64 {
@@ -141,8 +141,8 @@ func (a *Account) Retain(n int) error {
 	return nil
 }
 
-// Drop returns n bytes that Retain has taken.
-func (a *Account) Drop(n int) {
+// ReleaseRetained returns n bytes that Retain has taken.
+func (a *Account) ReleaseRetained(n int) {
 	if a == nil || n == 0 {
 		return
 	}

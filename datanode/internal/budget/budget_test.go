@@ -59,7 +59,7 @@ func TestCachesLeaveRoomForCommands(t *testing.T) {
 	if got := take(first.Charge); got != 36*mib {
 		t.Errorf("its commands get %d bytes", got)
 	}
-	if first.Drop(retained); first.Retain(retained/2) != nil {
+	if first.ReleaseRetained(retained); first.Retain(retained/2) != nil {
 		t.Error("what was dropped can't be retained again")
 	}
 }
@@ -77,7 +77,7 @@ func TestMeter(t *testing.T) {
 		t.Errorf("it is refused at %d bytes", m.Used())
 	}
 	var other budget.Meter
-	if other.Reset(account); other.Reach(budget.Free) != nil || other.Grow(1) == nil {
+	if other.Reset(account); other.GrowTo(budget.Free) != nil || other.Grow(1) == nil {
 		t.Error("a full account doesn't leave exactly the free bytes")
 	}
 	if m.Shrink(m.Used() - mib); account.Used() != mib {

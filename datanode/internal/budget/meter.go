@@ -27,11 +27,11 @@ func (m *Meter) Account() *Account { return m.account }
 func (m *Meter) Used() int { return m.used }
 
 // Grow counts n more bytes, or returns an *Error and counts nothing.
-func (m *Meter) Grow(n int) error { return m.Reach(m.used + n) }
+func (m *Meter) Grow(n int) error { return m.GrowTo(m.used + n) }
 
-// Reach raises the count to total bytes if the count is lower. If the budget refuses, it returns an *Error and leaves
+// GrowTo raises the count to total bytes if the count is lower. If the budget refuses, it returns an *Error and leaves
 // the count unchanged.
-func (m *Meter) Reach(total int) error {
+func (m *Meter) GrowTo(total int) error {
 	if total > m.charged+Free {
 		return m.charge(total)
 	}

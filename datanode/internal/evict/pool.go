@@ -42,7 +42,7 @@ func (p *Pool) Limit() int64 { return p.limit }
 // Used returns the bytes that the trackers hold.
 func (p *Pool) Used() int64 { return p.used.Load() }
 
-// Divide sets the share from the results of Need for all trackers, and reorders needs. Trackers adapt
+// Divide sets the share from the results of BytesNeeded for all trackers, and reorders needs. Trackers adapt
 // to it in Resize.
 func (p *Pool) Divide(needs []int64) {
 	slices.Sort(needs)
@@ -76,8 +76,8 @@ func (t *Tracker) Close() {
 	t.names.drop()
 }
 
-// Need returns the bytes that the tracker of a namespace with this many keys can use.
-func (t *Tracker) Need(keys int64) int64 {
+// BytesNeeded returns the bytes that the tracker of a namespace with this many keys can use.
+func (t *Tracker) BytesNeeded(keys int64) int64 {
 	return trackerBytes + tableBytesFor(keys) + t.queueBytesFor(keys)
 }
 
@@ -88,9 +88,9 @@ func (t *Tracker) queueBytesFor(keys int64) int64 {
 	return 2*keys*(entryHeader+t.nameBytes.Load()) + queueBytesMin
 }
 
-// sizes divides the tracker's share between the table and the queue. The queue only saves time, so it gets nothing
+// splitShare divides the tracker's share between the table and the queue. The queue only saves time, so it gets nothing
 // unless the table has enough.
-func (t *Tracker) sizes(keys int64) (tableBytes, queueBytes int64) {
+func (t *Tracker) splitShare(keys int64) (tableBytes, queueBytes int64) {
 	share := t.pool.share.Load() - trackerBytes
 	if queueBytes = t.queueBytesFor(keys); t.policy.Order == TTL || keys*slotsPerKeyMin*slotBytes+queueBytes > share {
 		queueBytes = 0
@@ -98,8 +98,8 @@ func (t *Tracker) sizes(keys int64) (tableBytes, queueBytes int64) {
 	return max(min(tableBytesFor(keys), share-queueBytes)/bucketBytes, 1) * bucketBytes, queueBytes
 }
 
-// hold changes the memory that the tracker has taken from the pool. It returns false if the pool has too little.
-func (t *Tracker) hold(tableBytes, queueBytes int64) bool {
+// setPoolBytes changes the memory that the tracker has taken from the pool. It returns false if the pool has too little.
+func (t *Tracker) setPoolBytes(tableBytes, queueBytes int64) bool {
 	was, now := t.held.Load(), trackerBytes+tableBytes+queueBytes
 	if was < 0 {
 		return false
@@ -111,13 +111,13 @@ func (t *Tracker) hold(tableBytes, queueBytes int64) bool {
 	return true
 }
 
-// Crowded reports whether Resize would enlarge the table for this many keys.
-func (t *Tracker) Crowded(keys int64) bool {
+// NeedsResize reports whether Resize would enlarge the table for this many keys.
+func (t *Tracker) NeedsResize(keys int64) bool {
 	have := t.table.Load().bytes()
 	if tableBytesFor(keys) <= have+have/4 {
 		return false
 	}
-	want, _ := t.sizes(keys)
+	want, _ := t.splitShare(keys)
 	return want > have+have/4 && t.pool.Used()+want-have <= t.pool.limit
 }
 
@@ -125,7 +125,7 @@ func (t *Tracker) Crowded(keys int64) bool {
 // the table if that changes, and accesses during that time may be lost.
 func (t *Tracker) Resize(keys int64) {
 	old := t.table.Load()
-	want, wantQueue := t.sizes(keys)
+	want, wantQueue := t.splitShare(keys)
 	queueBytes, _, _ := t.names.status()
 	over := trackerBytes+old.bytes()+queueBytes > t.pool.share.Load()
 	if over && queueBytes > wantQueue || queueBytes > 4*wantQueue {
@@ -136,8 +136,8 @@ func (t *Tracker) Resize(keys int64) {
 	if over && shrinks { // Go a little further, so that a share that keeps sinking doesn't cause a copy every time.
 		want = max(want-want/8, bucketBytes) / bucketBytes * bucketBytes
 	}
-	if !shrinks && !t.Crowded(keys) || !t.hold(want, queueBytes) {
-		t.hold(old.bytes(), queueBytes)
+	if !shrinks && !t.NeedsResize(keys) || !t.setPoolBytes(want, queueBytes) {
+		t.setPoolBytes(old.bytes(), queueBytes)
 		return
 	}
 	next, by := &table{buckets: make([]bucket, want/bucketBytes)}, t.ranking()
@@ -156,7 +156,7 @@ func (t *Tracker) Resize(keys int64) {
 // startQueue begins a new queue at the start of a pass, if the tracker's share has room for it.
 func (t *Tracker) startQueue(keys int64) {
 	t.names.drop()
-	if _, bytes := t.sizes(keys); bytes > 0 && t.hold(t.table.Load().bytes(), bytes) {
+	if _, bytes := t.splitShare(keys); bytes > 0 && t.setPoolBytes(t.table.Load().bytes(), bytes) {
 		t.names.start(bytes)
 	}
 }

@@ -72,7 +72,7 @@ type selection struct {
 	passKeys, passBytes int64 // The keys that the cursor has yielded in this pass, and the length of their names.
 	fruitless           int64 // Candidates since the last victim.
 	evictions           int64 // Evictions in this ageing period.
-	// For the order TTL: Spares protects the keys with this stamp or a later one, up to sparesLeft times.
+	// For the order TTL: UsedRecently protects the keys with this stamp or a later one, up to sparesLeft times.
 	newFrom    uint64
 	sparesLeft int
 }
@@ -91,7 +91,7 @@ type search struct {
 }
 
 // Select fills v with up to want victims. keys is the number of keys that the policy may evict. The work is bounded, so
-// v may stay empty, and the next call then continues the search. Settle must follow.
+// v may stay empty, and the next call then continues the search. EndSelection must follow.
 func (t *Tracker) Select(v *Victims, c Cursor, want int, keys int64) {
 	if v.List, v.names = v.List[:0], v.names[:0]; cap(v.names) > namesRetainMax {
 		v.names = nil
@@ -142,9 +142,9 @@ func (t *Tracker) selectByExpiry(s *search, c Cursor, keys int64) {
 	}
 }
 
-// Spares reports whether a key was used so recently that the cursor for the order TTL must leave it out. Only Cursor.Next
+// UsedRecently reports whether a key was used so recently that the cursor for the order TTL must leave it out. Only Cursor.Next
 // may call it.
-func (t *Tracker) Spares(hash uint64) bool {
+func (t *Tracker) UsedRecently(hash uint64) bool {
 	if _, r := t.table.Load().find(hash); t.sparesLeft == 0 || r.state() != candidate || r.stamp() < t.newFrom {
 		return false
 	}
@@ -289,15 +289,15 @@ func (t *Tracker) InMemory() bool {
 	return complete
 }
 
-// Unused reports whether a victim has had no access since Select chose it.
-func (t *Tracker) Unused(v *Victim) bool {
+// UnusedSinceSelect reports whether a victim has had no access since Select chose it.
+func (t *Tracker) UnusedSinceSelect(v *Victim) bool {
 	_, r := t.table.Load().find(v.Hash)
 	return t.policy.Order == TTL || r == v.seen || r.state() <= gone
 }
 
-// Settle ends a selection. Victims that the caller has marked neither Evicted nor Gone become candidates again. keys is
+// EndSelection ends a selection. Victims that the caller has marked neither Evicted nor Gone become candidates again. keys is
 // the number that was passed to Select. If committed is false, the deletions have failed.
-func (t *Tracker) Settle(v *Victims, keys int64, committed bool) {
+func (t *Tracker) EndSelection(v *Victims, keys int64, committed bool) {
 	for i := range v.List {
 		switch k := &v.List[i]; {
 		case k.Evicted && committed:

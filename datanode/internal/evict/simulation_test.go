@@ -67,7 +67,7 @@ func (c *simulatedCache) request(i int) (hit bool) {
 	c.keys++
 	c.Touch(k.Hash, false, c.nowMS)
 	c.Add(k, false, c.nowMS)
-	if c.Crowded(int64(c.keys)) {
+	if c.NeedsResize(int64(c.keys)) {
 		c.Resize(int64(c.keys))
 	}
 	return false
@@ -86,7 +86,7 @@ func (c *simulatedCache) shrinkTo(keys int) {
 				c.Remove(v.Hash, true)
 			}
 		}
-		c.Settle(&c.victims, before, true)
+		c.EndSelection(&c.victims, before, true)
 	}
 }
 

@@ -39,9 +39,9 @@ func newRecord(s state, stamp, counter, period uint64) record {
 	return record(uint64(s)<<stateShift | period&periodMask<<periodShift | counter<<counterShift | stamp&stampMask)
 }
 
-func (r record) state() state        { return state(r >> stateShift) }
-func (r record) stamp() uint64       { return uint64(r) & stampMask }
-func (r record) with(s state) record { return r&(1<<stateShift-1) | record(s)<<stateShift }
+func (r record) state() state             { return state(r >> stateShift) }
+func (r record) stamp() uint64            { return uint64(r) & stampMask }
+func (r record) withState(s state) record { return r&(1<<stateShift-1) | record(s)<<stateShift }
 
 // counter returns the record's counter in the given ageing period.
 func (r record) counter(period uint64) uint64 {

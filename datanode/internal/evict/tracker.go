@@ -29,7 +29,7 @@ type Key struct {
 	Name []byte
 }
 
-// Tracker records the accesses to one namespace's keys. Only one goroutine at a time may call Select, Settle and
+// Tracker records the accesses to one namespace's keys. Only one goroutine at a time may call Select, EndSelection and
 // Resize. All other methods are safe for concurrent use.
 type Tracker struct {
 	policy    Policy
@@ -62,8 +62,8 @@ func (t *Tracker) stampOf(ms int64) uint64 {
 	return uint64(max(ms-t.createdMS+historyMS, 0))*1000 + unrecordedRanks
 }
 
-// tick returns a stamp that is later than all before.
-func (t *Tracker) tick(nowMS int64) uint64 {
+// nextStamp returns a stamp that is later than all before.
+func (t *Tracker) nextStamp(nowMS int64) uint64 {
 	if last, now := t.clock.Load(), t.stampOf(nowMS); last < now {
 		t.clock.CompareAndSwap(last, now)
 	}
@@ -91,7 +91,7 @@ func (t *Tracker) Touch(hash uint64, expires bool, nowMS int64) {
 	slot, old := tab.find(hash)
 	var stamp, counter uint64
 	if old.state() <= gone || len(tab.buckets) <= orderedBuckets {
-		stamp = t.tick(nowMS)
+		stamp = t.nextStamp(nowMS)
 	} else {
 		stamp = max(t.clock.Load(), t.stampOf(nowMS))
 	}
@@ -113,7 +113,7 @@ func (t *Tracker) Add(k Key, expires bool, nowMS int64) {
 	if slot, r := tab.find(k.Hash); r.state() <= gone {
 		t.Touch(k.Hash, expires, nowMS)
 	} else if r.state() != s {
-		tab.set(slot, r.with(s))
+		tab.set(slot, r.withState(s))
 	}
 	if s == candidate {
 		t.names.add(k)
@@ -127,12 +127,12 @@ func (t *Tracker) Remove(hash uint64, evicted bool) {
 		if !evicted {
 			r = 0
 		}
-		tab.set(slot, r.with(gone))
+		tab.set(slot, r.withState(gone))
 	}
 }
 
-// ForgetNames must be called when keys have appeared without a call of Add.
-func (t *Tracker) ForgetNames() { t.names.drop() }
+// InvalidateQueue must be called when keys have appeared without a call of Add.
+func (t *Tracker) InvalidateQueue() { t.names.drop() }
 
 // Idle returns the seconds since a key's last access. Without a record, that is the age of the tracker.
 func (t *Tracker) Idle(hash uint64, nowMS int64) int64 {
@@ -159,7 +159,7 @@ func (t *Tracker) SetIdle(hash uint64, expires bool, seconds, nowMS int64) {
 
 // SetFrequency sets a key's hits from a value on the scale of OBJECT FREQ.
 func (t *Tracker) SetFrequency(hash uint64, expires bool, frequency, nowMS int64) {
-	t.put(hash, expires, t.tick(nowMS), counterOf(hitsAt(frequency)))
+	t.put(hash, expires, t.nextStamp(nowMS), counterOf(hitsAt(frequency)))
 }
 
 func (t *Tracker) put(hash uint64, expires bool, stamp, counter uint64) {

@@ -96,7 +96,7 @@ func TestPoolIsSharedFairly(t *testing.T) {
 		for range 2 { // Trackers can grow only after others have shrunk.
 			var needs []int64
 			for i, tracker := range trackers {
-				needs = append(needs, tracker.Need(keysOf(i)))
+				needs = append(needs, tracker.BytesNeeded(keysOf(i)))
 			}
 			pool.Divide(needs)
 			for i, tracker := range trackers {

@@ -49,7 +49,7 @@ func (c *Client) Forward(ctx context.Context, session command.ForwardOrigin, cal
 	if err != nil {
 		return err
 	}
-	ctx, cancel := to.until(ctx)
+	ctx, cancel := to.contextUntilReplaced(ctx)
 	defer cancel(nil)
 	defer c.watchPrimary(&to, session.SilenceMax, cancel)()
 	stream, err := to.Forward(ctx)

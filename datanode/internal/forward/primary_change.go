@@ -41,7 +41,7 @@ func (c *Client) currentPrimary() (target, error) {
 	g := v.Group(c.cfg.GroupID())
 	t := c.tenures[g.GetId()]
 	if t == nil || t.primary != g.GetPrimary() {
-		t.endAfter(c.cfg.TimeoutScale.Of(lateReply))
+		t.cancelAfter(c.cfg.TimeoutScale.Scale(lateReply))
 		ended, end := context.WithCancel(context.Background())
 		t = &tenure{primary: g.GetPrimary(), ended: ended, end: end}
 		c.tenures[g.GetId()] = t
@@ -61,8 +61,8 @@ func (c *Client) currentPrimary() (target, error) {
 	return target{atollpb.NewReplicationClient(conn), primary.GetId(), g.GetEpoch(), t.ended, &t.alive}, nil
 }
 
-// endAfter cancels the calls to a former primary after its last replies have had time to arrive. t may be nil.
-func (t *tenure) endAfter(d time.Duration) {
+// cancelAfter cancels the calls to a former primary after its last replies have had time to arrive. t may be nil.
+func (t *tenure) cancelAfter(d time.Duration) {
 	if t != nil {
 		time.AfterFunc(d, t.end)
 	}
@@ -75,7 +75,7 @@ func (c *Client) Run(ctx context.Context) {
 		v := c.cfg.Views.Current() // Read the view under the lock, so that it is no older than any that currentPrimary has used.
 		for id, t := range c.tenures {
 			if v.Group(id).GetPrimary() != t.primary {
-				t.endAfter(c.cfg.TimeoutScale.Of(lateReply))
+				t.cancelAfter(c.cfg.TimeoutScale.Scale(lateReply))
 				delete(c.tenures, id)
 			}
 		}
@@ -86,8 +86,8 @@ func (c *Client) Run(ctx context.Context) {
 // errReplaced is the cause with which calls to a former primary are canceled.
 var errReplaced = errors.New("another node has become the primary meanwhile")
 
-// until returns a context that is canceled when ctx ends, or shortly after another node has become the primary.
-func (t *target) until(ctx context.Context) (context.Context, context.CancelCauseFunc) {
+// contextUntilReplaced returns a context that is canceled when ctx ends, or shortly after another node has become the primary.
+func (t *target) contextUntilReplaced(ctx context.Context) (context.Context, context.CancelCauseFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	stop := context.AfterFunc(t.ended, func() { cancel(errReplaced) })
 	return ctx, func(cause error) {

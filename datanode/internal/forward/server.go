@@ -36,7 +36,7 @@ func (s *Server) awaitReplicaView(ctx context.Context, revision uint64) (refused
 	if v := s.cfg.Views.Current(); v != nil && v.Revision() >= revision {
 		return ""
 	}
-	ctx, cancel := context.WithTimeout(ctx, s.cfg.TimeoutScale.Of(viewWait))
+	ctx, cancel := context.WithTimeout(ctx, s.cfg.TimeoutScale.Scale(viewWait))
 	defer cancel()
 	if _, err := s.cfg.Views.Wait(ctx, revision); err != nil {
 		return "the primary has not received the newest metadata yet"
@@ -97,7 +97,7 @@ func (s *Server) Session(stream atollpb.Replication_SessionServer) error {
 	if err := recipient.Of(of).Check(s.cfg.ClusterID(), s.cfg.NodeID); err != nil {
 		return err
 	}
-	h := &hostedSession{server: s, stream: stream, session: s.executor.Guest(), from: command.ForwardOrigin{NamespaceID: of.GetNamespaceId(), TokenID: of.GetTokenId()}}
+	h := &hostedSession{server: s, stream: stream, session: s.executor.OpenForwardedSession(), from: command.ForwardOrigin{NamespaceID: of.GetNamespaceId(), TokenID: of.GetTokenId()}}
 	defer h.session.Close()
 	requests := make(chan *atollpb.SessionRequest)
 	var serving sync.WaitGroup
@@ -111,7 +111,7 @@ func (s *Server) Session(stream atollpb.Replication_SessionServer) error {
 	for {
 		r, err := stream.Recv()
 		if err != nil {
-			h.session.Leave()
+			h.session.Interrupt()
 			return nil
 		}
 		if how := r.GetUnblock(); how != atollpb.SessionUnblock_SESSION_UNBLOCK_UNSPECIFIED {

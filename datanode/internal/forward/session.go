@@ -63,7 +63,7 @@ func (s *session) Call(ctx context.Context, calls [][][]byte, o command.PrimaryC
 		}
 		s.Close() // Clean up after an earlier attempt that failed to open the stream.
 		s.to = to
-		opening, s.cancel = to.until(context.Background()) // The stream outlives this call.
+		opening, s.cancel = to.contextUntilReplaced(context.Background()) // The stream outlives this call.
 	} else if s.client.cfg.Silent(s.to.id) {
 		return command.ForwardReply{}, fmt.Errorf("%w: the primary %s is silent", command.ErrNotForwarded, s.to.id)
 	}

@@ -42,8 +42,8 @@ func (d Dir) NumberOf(s *store.Store) uint64 {
 	return n
 }
 
-// Generation returns the path of a generation's store.
-func (d Dir) Generation(n uint64) string { return d.Path(StoresDir, strconv.FormatUint(n, 10)) }
+// StorePath returns the path of a generation's store.
+func (d Dir) StorePath(n uint64) string { return d.Path(StoresDir, strconv.FormatUint(n, 10)) }
 
 // Prepare creates the directories, and removes the checkpoints that an earlier process left behind.
 func (d Dir) Prepare() error {
@@ -123,4 +123,4 @@ func (d Dir) List() ([]uint64, error) {
 }
 
 // Remove deletes a generation.
-func (d Dir) Remove(n uint64) error { return d.FS.RemoveAll(d.Generation(n)) }
+func (d Dir) Remove(n uint64) error { return d.FS.RemoveAll(d.StorePath(n)) }

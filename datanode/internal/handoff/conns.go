@@ -95,7 +95,7 @@ func (s *Service) Serve(nc net.Conn, accept func(Inbound)) {
 
 // start runs a connection in the background, and calls ended when that has ended.
 func (s *Service) start(nc net.Conn, accept func(*multiplex.Stream), ended func()) (*multiplex.Conn, error) {
-	conn := multiplex.New(nc, multiplex.Config{Heartbeat: s.cfg.TimeoutScale.Of(heartbeat), Accept: accept, Held: &s.held})
+	conn := multiplex.New(nc, multiplex.Config{Heartbeat: s.cfg.TimeoutScale.Scale(heartbeat), Accept: accept, Held: &s.held})
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.stopped {

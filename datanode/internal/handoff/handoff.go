@@ -79,8 +79,8 @@ func New(c Config) *Service {
 	return &Service{cfg: c, links: make(map[*Link]struct{}), dialed: make(map[string]*dialedConn), conns: make(map[*multiplex.Conn]struct{})}
 }
 
-// Held returns the size of the buffers for all streams' unread input, in bytes. s may be nil.
-func (s *Service) Held() int {
+// BufferedBytes returns the size of the buffers for all streams' unread input, in bytes. s may be nil.
+func (s *Service) BufferedBytes() int {
 	if s == nil {
 		return 0
 	}
@@ -105,7 +105,7 @@ func (s *Service) Send(ctx context.Context, h *command.Handoff, abandoned func()
 			return nil, ErrHere
 		}
 		var response atollpb.HandoffResponse
-		stream, err := s.call(ctx, v, group.GetPrimary(), h.Session, &response)
+		stream, err := s.trySend(ctx, v, group.GetPrimary(), h.Session, &response)
 		if err == nil {
 			link := &Link{Stream: stream, service: s, grant: h.Grant}
 			if h.Session.GetBalanced() && !response.GetFollowsPrimary() {
@@ -131,9 +131,9 @@ func unreachable(g *atollpb.Group) command.Error {
 	return command.Error(fmt.Sprintf("TRYAGAIN the namespace is in group %d, whose primary can't be reached, nothing was executed", tenant.GroupID(g)))
 }
 
-// call makes one attempt to hand a session to a node.
-func (s *Service) call(ctx context.Context, v *tenant.View, nodeID string, session *atollpb.HandoffSession, response *atollpb.HandoffResponse) (*multiplex.Stream, error) {
-	ctx, cancel := context.WithTimeout(ctx, s.cfg.TimeoutScale.Of(attemptTimeout))
+// trySend makes one attempt to hand a session to a node.
+func (s *Service) trySend(ctx context.Context, v *tenant.View, nodeID string, session *atollpb.HandoffSession, response *atollpb.HandoffResponse) (*multiplex.Stream, error) {
+	ctx, cancel := context.WithTimeout(ctx, s.cfg.TimeoutScale.Scale(attemptTimeout))
 	defer cancel()
 	stream, err := s.open(ctx, v, nodeID)
 	if err != nil {
@@ -175,7 +175,7 @@ type Inbound struct {
 // a view that is at least as new as the sender's. If take fails with a command.Error, the client gets that reply. After
 // other errors the sender tries again. take may have succeeded although Receive fails.
 func (s *Service) Receive(ctx context.Context, in Inbound, take func(*tenant.View, *atollpb.HandoffSession) error) error {
-	ctx, cancel := context.WithTimeout(ctx, s.cfg.TimeoutScale.Of(attemptTimeout))
+	ctx, cancel := context.WithTimeout(ctx, s.cfg.TimeoutScale.Scale(attemptTimeout))
 	defer cancel()
 	return within(ctx, in, func() error {
 		if err := s.checkPeer(ctx, in.conn); err != nil {
@@ -207,7 +207,7 @@ func (s *Service) Receive(ctx context.Context, in Inbound, take func(*tenant.Vie
 // Return tells the proxy to take a session back. The replies must be complete, and no other goroutine may write. The proxy then ends its input,
 // and the caller must write everything that it has not executed, and call CloseWrite.
 func (s *Service) Return(stream *multiplex.Stream, session *atollpb.HandoffSession) error {
-	if err := stream.Mark(); err != nil {
+	if err := stream.WriteMark(); err != nil {
 		return err
 	}
 	return writeMessage(stream, &atollpb.HandoffRequest{MinRevision: s.cfg.Views.Revision(), Session: session})

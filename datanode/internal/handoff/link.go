@@ -36,9 +36,9 @@ func (s *Service) add(l *Link) *Link {
 	return l
 }
 
-// Returned reads the session that the other node returns. It waits up to HoldTimeout for a view that is as new as that
+// ReadReturnedSession reads the session that the other node returns. It waits up to HoldTimeout for a view that is as new as that
 // node's. If the error is a command.Error, the session is valid, and its unexecuted input can be read.
-func (l *Link) Returned(ctx context.Context) (*tenant.View, *atollpb.HandoffSession, error) {
+func (l *Link) ReadReturnedSession(ctx context.Context) (*tenant.View, *atollpb.HandoffSession, error) {
 	var request atollpb.HandoffRequest
 	if err := readMessage(l, &request); err != nil {
 		return nil, nil, err
@@ -67,7 +67,7 @@ func (l *Link) Write(b []byte) (int, error) {
 
 // revokedIn ignores the token's expiry. The other node enforces that, and knows if the client has renewed its token.
 func (l *Link) revokedIn(v *tenant.View) bool {
-	_, ok := v.Renew(l.grant, 0)
+	_, ok := v.RenewGrant(l.grant, 0)
 	return !ok
 }
 
@@ -93,7 +93,7 @@ func (s *Service) list() []*Link {
 func (s *Service) Run(ctx context.Context) {
 	var seen *tenant.View
 	for range s.cfg.Views.Updates(ctx) {
-		v, touched, ok := s.cfg.Views.Touched(seen)
+		v, touched, ok := s.cfg.Views.ChangedNamespaces(seen)
 		seen = v
 		slices.Sort(touched)
 		for _, l := range s.list() {

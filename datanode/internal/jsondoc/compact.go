@@ -48,7 +48,7 @@ const TooDeep = "recursion limit exceeded"
 func Compact(dst, src []byte) ([]byte, error) {
 	var s Scanner
 	s.Begin(uncharged{})
-	s.Allow(len(src))
+	s.GrantSteps(len(src))
 	err := Catch(func() (err error) {
 		dst, err = s.compact(dst, src)
 		return err
@@ -59,16 +59,16 @@ func Compact(dst, src []byte) ([]byte, error) {
 // uncharged is the Memory of Compact, whose caller accounts for it.
 type uncharged struct{}
 
-func (uncharged) Use(int) {}
+func (uncharged) ChargeWorking(int) {}
 
 func (s *Scanner) compact(dst, src []byte) ([]byte, error) {
 	if !utf8.Valid(src) {
 		return dst, ErrEncoding
 	}
 	size := min(len(src), BytesMax)
-	s.Use(size)
+	s.ChargeWorking(size)
 	p := parser{src: src, out: slices.Grow(dst, size), base: len(dst), work: s}
-	if p.value(0) {
+	if p.parseValue(0) {
 		if _, more := p.peek(); more {
 			p.failNext("trailing characters")
 		} else if len(p.out)-p.base > BytesMax {
@@ -142,32 +142,32 @@ func (p *parser) copyByte() {
 	p.at++
 }
 
-// value parses a value that depth arrays and objects enclose.
-func (p *parser) value(depth int) bool {
+// parseValue parses a value that depth arrays and objects enclose.
+func (p *parser) parseValue(depth int) bool {
 	if len(p.out)-p.base > BytesMax {
 		p.err = ErrSize
 		return false
 	}
 	switch c, _ := p.peek(); {
 	case c == '"':
-		return p.string()
+		return p.parseString()
 	case c == '-' || isDigit(c):
-		return p.number()
+		return p.parseNumber()
 	case c == 't':
-		return p.word("true")
+		return p.parseLiteral("true")
 	case c == 'f':
-		return p.word("false")
+		return p.parseLiteral("false")
 	case c == 'n':
-		return p.word("null")
+		return p.parseLiteral("null")
 	case c != '[' && c != '{':
 		return p.failInValue("expected value")
 	case depth == DepthMax:
 		return p.failNext(TooDeep)
 	case c == '[':
-		return p.container(']', "EOF while parsing a list", depth+1)
+		return p.parseContainer(']', "EOF while parsing a list", depth+1)
 	}
 	first := len(p.members)
-	if !p.container('}', "EOF while parsing an object", depth+1) {
+	if !p.parseContainer('}', "EOF while parsing an object", depth+1) {
 		return false
 	}
 	p.dropDuplicates(p.members[first:])
@@ -175,7 +175,7 @@ func (p *parser) value(depth int) bool {
 	return true
 }
 
-func (p *parser) word(word string) bool {
+func (p *parser) parseLiteral(word string) bool {
 	for i := range len(word) {
 		if p.at == len(p.src) || p.src[p.at] != word[i] {
 			return p.failInValue("expected ident")
@@ -185,8 +185,8 @@ func (p *parser) word(word string) bool {
 	return true
 }
 
-// container parses an array or an object. unfinished is the problem to report if the text ends within it.
-func (p *parser) container(closer byte, unfinished string, depth int) bool {
+// parseContainer parses an array or an object. unfinished is the problem to report if the text ends within it.
+func (p *parser) parseContainer(closer byte, unfinished string, depth int) bool {
 	p.copyByte()
 	for first := true; ; first = false {
 		switch c, ok := p.peek(); {
@@ -204,18 +204,18 @@ func (p *parser) container(closer byte, unfinished string, depth int) bool {
 				return p.failNext("trailing comma")
 			}
 		}
-		if closer == ']' && !p.value(depth) || closer == '}' && !p.member(depth) {
+		if closer == ']' && !p.parseValue(depth) || closer == '}' && !p.parseMember(depth) {
 			return false
 		}
 	}
 }
 
-func (p *parser) member(depth int) bool {
+func (p *parser) parseMember(depth int) bool {
 	if c, _ := p.peek(); c != '"' {
 		return p.failInValue("key must be a string")
 	}
 	name := len(p.out) - p.base
-	if !p.string() {
+	if !p.parseString() {
 		return false
 	}
 	switch c, ok := p.peek(); {
@@ -226,12 +226,12 @@ func (p *parser) member(depth int) bool {
 	}
 	p.copyByte()
 	value := len(p.out) - p.base
-	if !p.value(depth) {
+	if !p.parseValue(depth) {
 		return false
 	}
 	if n := len(p.members); n == cap(p.members) {
 		more := max(n, 16)
-		p.work.Use((n + more) * int(unsafe.Sizeof(parsedMember{})))
+		p.work.ChargeWorking((n + more) * int(unsafe.Sizeof(parsedMember{})))
 		p.members = slices.Grow(p.members, more)
 	}
 	p.members = append(p.members, parsedMember{int32(name), int32(value), int32(len(p.out) - p.base)})
@@ -263,10 +263,10 @@ func (p *parser) dropDuplicates(members []parsedMember) {
 	slices.SortFunc(kept, func(a, b parsedMember) int { return cmp.Compare(a.name, b.name) })
 	if size := len(doc) - start; size > cap(p.spare) {
 		size = max(size, min(2*cap(p.spare), len(p.src)))
-		p.work.Use(size)
+		p.work.ChargeWorking(size)
 		p.spare = make([]byte, 0, size)
 	}
-	p.work.Spend(2 * (len(doc) - start)) // The object is copied twice, and so is each enclosing one with duplicates.
+	p.work.SpendSteps(2 * (len(doc) - start)) // The object is copied twice, and so is each enclosing one with duplicates.
 	object := p.spare
 	for _, m := range kept {
 		object = append(object, doc[m.name:stringEnd(doc, int(m.name))+len(":")]...)
@@ -279,22 +279,22 @@ func (p *parser) dropDuplicates(members []parsedMember) {
 // plainDigitsMax is a length up to which a number without an exponent certainly fits a float64.
 const plainDigitsMax = 300
 
-func (p *parser) number() bool {
+func (p *parser) parseNumber() bool {
 	start := p.at
 	p.skipOne("-")
 	if p.skipOne("0") {
 		if p.at < len(p.src) && isDigit(p.src[p.at]) {
 			return p.failNext("invalid number")
 		}
-	} else if !p.digits() {
+	} else if !p.parseDigits() {
 		return false
 	}
-	if p.skipOne(".") && !p.digits() {
+	if p.skipOne(".") && !p.parseDigits() {
 		return false
 	}
 	exponent := p.skipOne("eE")
 	if exponent {
-		if p.skipOne("+-"); !p.digits() {
+		if p.skipOne("+-"); !p.parseDigits() {
 			return false
 		}
 	}
@@ -317,8 +317,8 @@ func (p *parser) skipOne(set string) bool {
 	return true
 }
 
-// digits consumes at least one digit.
-func (p *parser) digits() bool {
+// parseDigits consumes at least one digit.
+func (p *parser) parseDigits() bool {
 	start := p.at
 	for p.at < len(p.src) && isDigit(p.src[p.at]) {
 		p.at++

@@ -27,7 +27,7 @@ func (s *Scanner) Text(n Node) Value {
 	if n.Depth > 0 {
 		return s.Trim(n.Value)
 	}
-	s.Spend(len(n.Value)/8 + ValueSteps) // The caller will copy it, which is faster than scanning.
+	s.SpendSteps(len(n.Value)/8 + ValueSteps) // The caller will copy it, which is faster than scanning.
 	return n.Value
 }
 
@@ -41,7 +41,7 @@ func (s *Scanner) Outermost(nodes []Node) []Node {
 	if len(nodes) < 2 {
 		return nodes
 	}
-	s.Spend(len(nodes) * sortSteps)
+	s.SpendSteps(len(nodes) * sortSteps)
 	slices.SortFunc(nodes, byPosition)
 	kept, after := nodes[:0], len(nodes[0].Value)
 	for _, n := range nodes {
@@ -84,7 +84,7 @@ func (s *Scanner) Rewrite(doc Value, nodes []Node, kinds Kind, edit Edit) Value 
 	if len(r.pending) == 0 {
 		return nil
 	}
-	s.Spend(len(r.pending) * sortSteps)
+	s.SpendSteps(len(r.pending) * sortSteps)
 	slices.SortFunc(r.pending, func(a, b int) int { return cmp.Or(byPosition(nodes[a], nodes[b]), a-b) })
 	r.out = Grow(s, r.out, len(doc)+len(doc)/8+64) // Most edits fit without another allocation.
 	r.copy(0, len(doc))
@@ -146,9 +146,9 @@ func (s *Scanner) AppendItem(dst []byte, name, item Value) []byte {
 	return s.Append(dst, item)
 }
 
-// AppendAdded appends a copy of an array or an object that has one more item at its end. name is nil for an array, and
+// AppendWithItem appends a copy of an array or an object that has one more item at its end. name is nil for an array, and
 // item may then be several elements with commas between them. No text may follow container or item.
-func (s *Scanner) AppendAdded(dst []byte, container, name, item Value) []byte {
+func (s *Scanner) AppendWithItem(dst []byte, container, name, item Value) []byte {
 	last := len(container) - 1
 	return s.AppendByte(s.AppendItem(s.Append(dst, container[:last]), name, item), container[last])
 }
@@ -195,7 +195,7 @@ func (s *Scanner) AppendMerged(dst []byte, target, patch Value) []byte {
 	if target != nil && target.Is(Object) {
 		unused = make(map[string]Value)
 		for name, change := range s.Items(patch) {
-			s.Use(len(name) + patchMemberBytes)
+			s.ChargeWorking(len(name) + patchMemberBytes)
 			unused[string(name)] = change
 		}
 		for name, old := range s.Items(target) {

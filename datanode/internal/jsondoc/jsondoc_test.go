@@ -17,12 +17,12 @@ import (
 
 type unlimited struct{}
 
-func (unlimited) Use(int) {}
+func (unlimited) ChargeWorking(int) {}
 
 func newScanner() *jsondoc.Scanner {
 	var s jsondoc.Scanner
 	s.Begin(unlimited{})
-	s.Allow(jsondoc.BytesMax)
+	s.GrantSteps(jsondoc.BytesMax)
 	return &s
 }
 
@@ -90,7 +90,7 @@ func FuzzCompact(f *testing.F) {
 		var indented bytes.Buffer
 		json.Indent(&indented, stored, "", "\t")
 		layout := jsondoc.Layout{Indent: []byte("\t"), Newline: []byte("\n"), Space: []byte(" ")}
-		if got := s.AppendLayout(nil, stored, &layout); !bytes.Equal(got, indented.Bytes()) {
+		if got := s.AppendIndented(nil, stored, &layout); !bytes.Equal(got, indented.Bytes()) {
 			t.Fatalf("%q is laid out as %q, want %q", text, got, &indented)
 		}
 		sorted, _ := json.Marshal(want)
@@ -129,9 +129,9 @@ func TestCalculate(t *testing.T) {
 
 func TestStepsHaveAMaximum(t *testing.T) {
 	s := newScanner()
-	s.Allow(math.MaxInt)
-	s.Spend(jsondoc.StepsMax)
-	if err := jsondoc.Catch(func() error { s.Spend(1); return nil }); !errors.Is(err, jsondoc.ErrWork) {
+	s.GrantSteps(math.MaxInt)
+	s.SpendSteps(jsondoc.StepsMax)
+	if err := jsondoc.Catch(func() error { s.SpendSteps(1); return nil }); !errors.Is(err, jsondoc.ErrWork) {
 		t.Errorf("a step beyond the maximum gives %v", err)
 	}
 }

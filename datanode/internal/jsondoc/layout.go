@@ -10,8 +10,8 @@ type Layout struct {
 // Compact reports whether the layout adds nothing.
 func (l *Layout) Compact() bool { return len(l.Indent)+len(l.Newline)+len(l.Space) == 0 }
 
-// AppendLayout appends v with each item on a line of its own. No text may follow v.
-func (s *Scanner) AppendLayout(dst []byte, v Value, l *Layout) []byte {
+// AppendIndented appends v with each item on a line of its own. No text may follow v.
+func (s *Scanner) AppendIndented(dst []byte, v Value, l *Layout) []byte {
 	depth := 0
 	newLine := func() {
 		dst = s.Append(dst, l.Newline)

@@ -28,14 +28,14 @@ func Int(n int64) Number { return Number{float64(n), n, true} }
 // Number returns the value of v, which must be a number.
 func (s *Scanner) Number(v Value) Number {
 	v = s.Trim(v)
-	s.Spend(numberSteps)
+	s.SpendSteps(numberSteps)
 	if whole(v) {
 		if n, err := strconv.ParseInt(string(v), 10, 64); err == nil {
 			return Int(n)
 		}
 	}
 	if len(v) > NumberBytesMax || bytes.ContainsAny(v, "eE") {
-		s.Spend(8 * numberSteps) // Such a number may need arithmetic of arbitrary precision.
+		s.SpendSteps(8 * numberSteps) // Such a number may need arithmetic of arbitrary precision.
 	}
 	f, _ := strconv.ParseFloat(string(v), 64) // Compact has checked it.
 	return Number{Float: f}
@@ -123,7 +123,7 @@ func power(x, y int64) (n int64, exact bool) {
 
 // AppendNumber appends a finite number.
 func (s *Scanner) AppendNumber(dst []byte, n Number) []byte {
-	s.Spend(numberSteps)
+	s.SpendSteps(numberSteps)
 	if dst = Grow(s, dst, NumberBytesMax); n.IsInt {
 		return strconv.AppendInt(dst, n.Int, 10)
 	}

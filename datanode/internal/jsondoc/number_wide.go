@@ -14,10 +14,10 @@ func (s *Scanner) IsUnsigned(v Value) bool {
 	return err == nil && n >= 1<<63
 }
 
-// CalculateWide applies one of the operators + * and ^ to two integers from -2^63 to 2^64-1. It returns the exact
+// CalculateWideInt applies one of the operators + * and ^ to two integers from -2^63 to 2^64-1. It returns the exact
 // result, or nil if that is no integer in the same range.
-func (s *Scanner) CalculateWide(a Value, operator byte, b Value) Value {
-	s.Spend(wideSteps)
+func (s *Scanner) CalculateWideInt(a Value, operator byte, b Value) Value {
+	s.SpendSteps(wideSteps)
 	var x, y big.Int
 	x.SetString(string(s.Trim(a)), 10)
 	y.SetString(string(s.Trim(b)), 10)

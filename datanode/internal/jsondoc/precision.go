@@ -83,7 +83,7 @@ func (s *Scanner) AppendRounded(dst []byte, v Value, p Precision) []byte {
 		case p == FP32:
 			dst = AppendFloat(dst, f, 32)
 		default:
-			s.Spend(4 * numberSteps)
+			s.SpendSteps(4 * numberSteps)
 			dst = AppendFloat(dst, p.Shortest(f), 64)
 		}
 	}

@@ -40,7 +40,7 @@ func Catch(f func() error) (err error) {
 }
 
 // Memory is told about allocations before they are made. It refuses one by panicking.
-type Memory interface{ Use(bytes int) }
+type Memory interface{ ChargeWorking(bytes int) }
 
 // Scanner reads and edits values in their stored form on behalf of one command, and counts the command's work. Its
 // methods panic with an Abort when the steps are used up.
@@ -52,23 +52,23 @@ type Scanner struct {
 // Begin prepares the Scanner for a command.
 func (s *Scanner) Begin(memory Memory) { *s = Scanner{memory, StepsBase, StepsBase} }
 
-// Allow grants the steps for n bytes of arguments or of a document.
-func (s *Scanner) Allow(n int) {
+// GrantSteps grants the steps for n bytes of arguments or of a document.
+func (s *Scanner) GrantSteps(n int) {
 	more := min(n, (StepsMax-s.allowed)/StepsPerByte) * StepsPerByte
 	s.left, s.allowed = s.left+more, s.allowed+more
 }
 
-// Spend counts n steps.
-func (s *Scanner) Spend(n int) {
+// SpendSteps counts n steps.
+func (s *Scanner) SpendSteps(n int) {
 	if s.left -= n; s.left < 0 {
 		panic(Abort{ErrWork})
 	}
 }
 
-// Use must be called before n bytes are allocated. Each byte also counts as a step.
-func (s *Scanner) Use(n int) {
-	s.Spend(n)
-	s.memory.Use(n)
+// ChargeWorking must be called before n bytes are allocated. Each byte also counts as a step.
+func (s *Scanner) ChargeWorking(n int) {
+	s.SpendSteps(n)
+	s.memory.ChargeWorking(n)
 }
 
 // Grow returns list with room for n more elements, and charges any allocation to s.
@@ -78,14 +78,14 @@ func Grow[T any](s *Scanner, list []T, n int) []T {
 	}
 	var element T
 	size := max(len(list)+n, 2*cap(list))
-	s.Use(size * int(unsafe.Sizeof(element)))
+	s.ChargeWorking(size * int(unsafe.Sizeof(element)))
 	return append(slices.Grow([]T(nil), size), list...)
 }
 
 // Append appends the parts to dst.
 func (s *Scanner) Append(dst []byte, parts ...[]byte) []byte {
 	for _, part := range parts {
-		s.Spend(len(part))
+		s.SpendSteps(len(part))
 		dst = append(Grow(s, dst, len(part)), part...)
 	}
 	return dst

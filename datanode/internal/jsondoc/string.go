@@ -46,13 +46,13 @@ func (s *Scanner) Unquote(v Value) []byte {
 	if bytes.IndexByte(p.src, '\\') < 0 {
 		return p.src
 	}
-	s.Spend(2 * len(p.src))
+	s.SpendSteps(2 * len(p.src))
 	for p.out = Grow(s, p.out, len(p.src)); p.at < len(p.src); {
 		if p.src[p.at] != '\\' {
 			p.copyByte()
 			continue
 		}
-		r, _ := p.escape()
+		r, _ := p.parseEscape()
 		p.out = append(p.out, byte(r)) // The stored form only escapes ASCII.
 	}
 	return p.out
@@ -76,8 +76,8 @@ func stringEnd(text []byte, at int) int {
 	}
 }
 
-// string parses a string, and gives each character its stored spelling.
-func (p *parser) string() bool {
+// parseString parses a string, and gives each character its stored spelling.
+func (p *parser) parseString() bool {
 	p.copyByte()
 	for {
 		end := p.at
@@ -98,7 +98,7 @@ func (p *parser) string() bool {
 		case p.src[end] != '\\':
 			return p.failNext(`control character (\u0000-\u001F) found while parsing a string`)
 		}
-		switch r, ok := p.escape(); {
+		switch r, ok := p.parseEscape(); {
 		case !ok:
 			return false
 		case r < utf8.RuneSelf && needsEscape(byte(r)):
@@ -109,8 +109,8 @@ func (p *parser) string() bool {
 	}
 }
 
-// escape consumes an escape sequence, or two for a surrogate pair, and returns the character.
-func (p *parser) escape() (rune, bool) {
+// parseEscape consumes an escape sequence, or two for a surrogate pair, and returns the character.
+func (p *parser) parseEscape() (rune, bool) {
 	if p.at++; p.at == len(p.src) {
 		return 0, p.fail(unfinishedString)
 	}
@@ -125,7 +125,7 @@ func (p *parser) escape() (rune, bool) {
 		return 0, p.fail("invalid escape")
 	}
 	const lone, lowSurrogates = "lone leading surrogate in hex escape", 0xdc00
-	high, ok := p.hex()
+	high, ok := p.parseHex()
 	if !ok || !utf16.IsSurrogate(high) {
 		return high, ok
 	}
@@ -138,13 +138,13 @@ func (p *parser) escape() (rune, bool) {
 		}
 		return 0, p.failNext("unexpected end of hex escape")
 	}
-	low, ok := p.hex()
+	low, ok := p.parseHex()
 	r := utf16.DecodeRune(high, low)
 	return r, ok && (r != utf8.RuneError || p.fail(lone))
 }
 
-// hex consumes the four digits of a \u escape.
-func (p *parser) hex() (rune, bool) {
+// parseHex consumes the four digits of a \u escape.
+func (p *parser) parseHex() (rune, bool) {
 	if p.at += 4; p.at > len(p.src) {
 		p.at = len(p.src)
 		return 0, p.fail(unfinishedString)

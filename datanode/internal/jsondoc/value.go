@@ -88,7 +88,7 @@ func valueEnd(text []byte, at int) int {
 // Trim returns the value without the text that follows it.
 func (s *Scanner) Trim(v Value) Value {
 	end := valueEnd(v, 0)
-	s.Spend(end + ValueSteps)
+	s.SpendSteps(end + ValueSteps)
 	return v[:end]
 }
 
@@ -141,11 +141,11 @@ func (s *Scanner) Member(v, name Value) Value {
 		start := at + 1
 		at = stringEnd(v, start)
 		if at-start == len(name) && string(v[start:at]) == string(name) {
-			s.Spend(at + steps)
+			s.SpendSteps(at + steps)
 			return v[at+len(":"):]
 		}
 		if at = valueEnd(v, at+len(":")); v[at] == '}' {
-			s.Spend(at + steps)
+			s.SpendSteps(at + steps)
 		}
 	}
 	return nil
@@ -171,7 +171,7 @@ func (s *Scanner) Depth(v Value) (deepest int) {
 // Equal reports whether two values have the same content. The order of members and the spelling of numbers don't
 // matter. As in Redis, an integer never equals a floating-point number.
 func (s *Scanner) Equal(a, b Value) bool {
-	s.Spend(ValueSteps)
+	s.SpendSteps(ValueSteps)
 	switch kind := a.Kind(); {
 	case kind != b.Kind():
 		return false

@@ -71,7 +71,7 @@ func asConstant(x *expression) *expression {
 func (e *Evaluator) evaluateOnce(x *expression) operand {
 	o, ok := e.constants[x]
 	if !ok {
-		o = e.retain(func() operand { return e.evaluate(x, e.root) })
+		o = e.evaluateRetained(func() operand { return e.evaluate(x, e.root) })
 		if e.constants == nil {
 			e.constants = make(map[*expression]operand)
 		}
@@ -80,9 +80,9 @@ func (e *Evaluator) evaluateOnce(x *expression) operand {
 	return o
 }
 
-// retain computes an operand in buffers of its own, which no filter truncates.
-func (e *Evaluator) retain(compute func() operand) operand {
-	e.Use(constantBytes)
+// evaluateRetained computes an operand in buffers of its own, which no filter truncates.
+func (e *Evaluator) evaluateRetained(compute func() operand) operand {
+	e.ChargeWorking(constantBytes)
 	stack, computed := e.stack, e.computed
 	e.stack, e.computed = nil, nil
 	o := compute()
@@ -98,7 +98,7 @@ func (e *Evaluator) contains(list operand, v jsondoc.Value) bool {
 		c.searches++
 	}
 	if c == nil || min(c.searches, len(list.nodes)) <= linearSearches {
-		return slices.ContainsFunc(list.nodes, func(n jsondoc.Node) bool { return e.compares("==", v, n.Value) })
+		return slices.ContainsFunc(list.nodes, func(n jsondoc.Node) bool { return e.compareValues("==", v, n.Value) })
 	}
 	if c.index == nil {
 		c.index = jsondoc.Grow(&e.Scanner, c.index, len(list.nodes))
@@ -109,7 +109,7 @@ func (e *Evaluator) contains(list operand, v jsondoc.Value) bool {
 	}
 	hash := e.hash(v)
 	for i := sort.Search(len(c.index), func(i int) bool { return c.index[i].hash >= hash }); i < len(c.index) && c.index[i].hash == hash; i++ {
-		if e.compares("==", v, list.nodes[c.index[i].node].Value) {
+		if e.compareValues("==", v, list.nodes[c.index[i].node].Value) {
 			return true
 		}
 	}
@@ -118,7 +118,7 @@ func (e *Evaluator) contains(list operand, v jsondoc.Value) bool {
 
 // hash returns the same number for values that are equal. It includes the cost of sorting or searching by that number.
 func (e *Evaluator) hash(v jsondoc.Value) uint64 {
-	e.Spend(4 * jsondoc.ValueSteps)
+	e.SpendSteps(4 * jsondoc.ValueSteps)
 	switch v.Kind() {
 	case jsondoc.Numeric:
 		return math.Float64bits(math.Abs(e.Number(v).Float)) // -0 equals 0.

@@ -23,24 +23,26 @@ const (
 	sequence                    // The values that keys or append return, which are a list even if there is only one.
 )
 
-// one returns the operand's value, or nil if it has none or is a list.
-func (o operand) one() jsondoc.Value {
+// singleValue returns the operand's value, or nil if it has none or is a list.
+func (o operand) singleValue() jsondoc.Value {
 	if len(o.nodes) != 1 || o.kind == sequence {
 		return nil
 	}
 	return o.nodes[0].Value
 }
 
-func (o operand) is(kinds jsondoc.Kind) bool { return o.one() != nil && o.one().Is(kinds) }
-func (o operand) isList() bool               { return o.kind == sequence || len(o.nodes) > 1 }
+func (o operand) hasKind(kinds jsondoc.Kind) bool {
+	return o.singleValue() != nil && o.singleValue().Is(kinds)
+}
+func (o operand) isList() bool { return o.kind == sequence || len(o.nodes) > 1 }
 
-// some reports whether the test holds for the operand, or for any one of its matches.
-func (e *Evaluator) some(o operand, test func(operand) bool) bool {
+// anyMatch reports whether the test holds for the operand, or for any one of its matches.
+func (e *Evaluator) anyMatch(o operand, test func(operand) bool) bool {
 	if o.kind != matched || len(o.nodes) == 1 {
 		return test(o)
 	}
 	for i := range o.nodes {
-		if e.Spend(1); test(operand{nodes: o.nodes[i : i+1]}) {
+		if e.SpendSteps(1); test(operand{nodes: o.nodes[i : i+1]}) {
 			return true
 		}
 	}
@@ -69,8 +71,8 @@ func (e *Evaluator) number(n jsondoc.Number) operand {
 	return e.value(e.computed[start:])
 }
 
-// asOne returns the text of an operand's value. A list becomes an array.
-func (e *Evaluator) asOne(o operand) jsondoc.Value {
+// operandText returns the text of an operand's value. A list becomes an array.
+func (e *Evaluator) operandText(o operand) jsondoc.Value {
 	if !o.isList() {
 		return e.Text(o.nodes[0])
 	}
@@ -82,12 +84,12 @@ func (e *Evaluator) asOne(o operand) jsondoc.Value {
 // elements returns the values of a list, or the elements of an array. ok is false for any other operand.
 func (e *Evaluator) elements(o operand) (list operand, ok bool) {
 	switch {
-	case !o.is(jsondoc.Array):
+	case !o.hasKind(jsondoc.Array):
 		return o, o.isList()
 	case o.constant == nil:
 		return e.pushElements(o.nodes[0]), true
 	case o.constant.elements.constant == nil:
-		o.constant.elements = e.retain(func() operand { return e.pushElements(o.nodes[0]) })
+		o.constant.elements = e.evaluateRetained(func() operand { return e.pushElements(o.nodes[0]) })
 	}
 	return o.constant.elements, true
 }
@@ -102,7 +104,7 @@ func (e *Evaluator) pushElements(array jsondoc.Node) operand {
 
 // evaluate computes x with current as the node that "@" stands for.
 func (e *Evaluator) evaluate(x *expression, current jsondoc.Node) operand {
-	e.Spend(jsondoc.ValueSteps)
+	e.SpendSteps(jsondoc.ValueSteps)
 	switch x.operator {
 	case "":
 		return e.value(x.literal)
@@ -124,43 +126,43 @@ func (e *Evaluator) evaluate(x *expression, current jsondoc.Node) operand {
 		return e.call(x.function, args)
 	case "+", "-", "*", "/", "%":
 		a, b := e.evaluate(x.operands[0], current), e.evaluate(x.operands[1], current)
-		if !a.is(jsondoc.Numeric) || !b.is(jsondoc.Numeric) {
+		if !a.hasKind(jsondoc.Numeric) || !b.hasKind(jsondoc.Numeric) {
 			return operand{}
 		}
-		return e.number(jsondoc.Calculate(e.Number(a.one()), x.operator[0], e.Number(b.one())))
+		return e.number(jsondoc.Calculate(e.Number(a.singleValue()), x.operator[0], e.Number(b.singleValue())))
 	}
-	return e.boolean(e.holds(x, current))
+	return e.boolean(e.evaluateCondition(x, current))
 }
 
-// holds evaluates x as a condition.
-func (e *Evaluator) holds(x *expression, current jsondoc.Node) bool {
-	e.Spend(jsondoc.ValueSteps)
+// evaluateCondition evaluates x as a condition.
+func (e *Evaluator) evaluateCondition(x *expression, current jsondoc.Node) bool {
+	e.SpendSteps(jsondoc.ValueSteps)
 	switch x.operator {
 	case "!":
-		return !e.holds(x.operands[0], current)
+		return !e.evaluateCondition(x.operands[0], current)
 	case "&&":
-		return e.holds(x.operands[0], current) && e.holds(x.operands[1], current)
+		return e.evaluateCondition(x.operands[0], current) && e.evaluateCondition(x.operands[1], current)
 	case "||":
-		return e.holds(x.operands[0], current) || e.holds(x.operands[1], current)
+		return e.evaluateCondition(x.operands[0], current) || e.evaluateCondition(x.operands[1], current)
 	case "", "const", "$", "@", "()", "+", "-", "*", "/", "%":
 		o := e.evaluate(x, current)
-		return len(o.nodes) > 0 && (o.kind != scalar || !o.is(jsondoc.Bool) || o.one().True())
+		return len(o.nodes) > 0 && (o.kind != scalar || !o.hasKind(jsondoc.Bool) || o.singleValue().True())
 	}
-	return e.relates(x.operator, e.evaluate(x.operands[0], current), e.evaluate(x.operands[1], current))
+	return e.applyRelation(x.operator, e.evaluate(x.operands[0], current), e.evaluate(x.operands[1], current))
 }
 
-// relates applies a comparison operator. With several values on one side, it is enough that one of them satisfies it.
-func (e *Evaluator) relates(operator string, a, b operand) bool {
-	e.Spend(jsondoc.ValueSteps)
+// applyRelation applies a comparison operator. With several values on one side, it is enough that one of them satisfies it.
+func (e *Evaluator) applyRelation(operator string, a, b operand) bool {
+	e.SpendSteps(jsondoc.ValueSteps)
 	switch operator {
 	case "==":
 		return e.intersect(a, b)
 	case "!=":
-		return !e.relates("==", a, b)
+		return !e.applyRelation("==", a, b)
 	case "nin":
-		return !e.relates("in", a, b)
+		return !e.applyRelation("in", a, b)
 	case "noneof":
-		return !e.relates("anyof", a, b)
+		return !e.applyRelation("anyof", a, b)
 	case "in":
 		set, ok := e.elements(b)
 		return ok && a.kind != sequence && e.intersect(a, set)
@@ -169,11 +171,11 @@ func (e *Evaluator) relates(operator string, a, b operand) bool {
 		if !ok {
 			set = operand{}
 		}
-		return e.some(a, func(a operand) bool { return e.overlaps(a, set, operator == "subsetof") })
+		return e.anyMatch(a, func(a operand) bool { return e.overlaps(a, set, operator == "subsetof") })
 	case "size", "sizeof", "empty":
-		return e.some(a, func(a operand) bool {
+		return e.anyMatch(a, func(a operand) bool {
 			size, ok := e.length(a)
-			return ok && e.some(b, func(b operand) bool { return e.hasSize(size, b, operator == "empty") })
+			return ok && e.anyMatch(b, func(b operand) bool { return e.hasSize(size, b, operator == "empty") })
 		})
 	case "=~":
 		if a.kind == sequence || b.kind == sequence {
@@ -181,9 +183,9 @@ func (e *Evaluator) relates(operator string, a, b operand) bool {
 		}
 	}
 	for _, left := range a.nodes {
-		e.Spend(1) // A constant may have many nodes that cost nothing to evaluate, and b may have none.
+		e.SpendSteps(1) // A constant may have many nodes that cost nothing to evaluate, and b may have none.
 		for _, right := range b.nodes {
-			if e.compares(operator, left.Value, right.Value) {
+			if e.compareValues(operator, left.Value, right.Value) {
 				return true
 			}
 		}
@@ -197,7 +199,7 @@ func (e *Evaluator) intersect(a, b operand) bool {
 		a, b = b, a
 	}
 	for _, n := range a.nodes {
-		if e.Spend(1); e.contains(b, n.Value) {
+		if e.SpendSteps(1); e.contains(b, n.Value) {
 			return true
 		}
 	}
@@ -220,16 +222,16 @@ func (e *Evaluator) overlaps(a, set operand, all bool) bool {
 
 // hasSize reports whether size is the number want or, for the operator empty, whether being 0 is the boolean want.
 func (e *Evaluator) hasSize(size int, want operand, empty bool) bool {
-	if e.Spend(jsondoc.ValueSteps); empty {
-		return want.is(jsondoc.Bool) && want.one().True() == (size == 0)
+	if e.SpendSteps(jsondoc.ValueSteps); empty {
+		return want.hasKind(jsondoc.Bool) && want.singleValue().True() == (size == 0)
 	}
-	n, ok := e.truncated(want)
+	n, ok := e.truncateNumber(want)
 	return ok && n == int64(size)
 }
 
-// compares applies ==, =~ or an ordering operator to two values. It is false for values of different kinds.
-func (e *Evaluator) compares(operator string, a, b jsondoc.Value) bool {
-	e.Spend(jsondoc.ValueSteps)
+// compareValues applies ==, =~ or an ordering operator to two values. It is false for values of different kinds.
+func (e *Evaluator) compareValues(operator string, a, b jsondoc.Value) bool {
+	e.SpendSteps(jsondoc.ValueSteps)
 	order := 0
 	switch kind := a.Kind(); {
 	case kind != b.Kind():

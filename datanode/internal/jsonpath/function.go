@@ -11,23 +11,23 @@ import (
 func (e *Evaluator) call(name string, args []operand) operand {
 	switch {
 	case name == "match" || name == "search":
-		return e.boolean(len(args) >= 2 && args[0].is(jsondoc.String) && args[1].is(jsondoc.String) &&
-			e.matches(args[0].one(), args[1].one(), name == "match"))
+		return e.boolean(len(args) >= 2 && args[0].hasKind(jsondoc.String) && args[1].hasKind(jsondoc.String) &&
+			e.matches(args[0].singleValue(), args[1].singleValue(), name == "match"))
 	case name == "concat" && len(args) > 0:
 		return e.concat(args)
 	case name == "append" && len(args) == 2:
-		return e.appended(args[0], args[1])
+		return e.appendElement(args[0], args[1])
 	case name == "index" && len(args) == 2:
-		if index, ok := e.truncated(args[1]); ok {
-			return e.pick(args[0], index)
+		if index, ok := e.truncateNumber(args[1]); ok {
+			return e.elementAt(args[0], index)
 		}
 	case len(args) == 1:
-		return e.callWithOne(name, args[0])
+		return e.callUnary(name, args[0])
 	}
 	return operand{}
 }
 
-func (e *Evaluator) callWithOne(name string, arg operand) operand {
+func (e *Evaluator) callUnary(name string, arg operand) operand {
 	switch name {
 	case "length":
 		if n, ok := e.length(arg); ok {
@@ -40,14 +40,14 @@ func (e *Evaluator) callWithOne(name string, arg operand) operand {
 			return operand{kind: matched, nodes: arg.nodes}
 		}
 	case "first":
-		return e.pick(arg, 0)
+		return e.elementAt(arg, 0)
 	case "last":
-		return e.pick(arg, -1)
+		return e.elementAt(arg, -1)
 	case "keys":
 		return e.keys(arg)
 	case "abs", "ceiling", "floor":
-		if arg.is(jsondoc.Numeric) {
-			return e.adjusted(name, e.Number(arg.one()))
+		if arg.hasKind(jsondoc.Numeric) {
+			return e.applyRounding(name, e.Number(arg.singleValue()))
 		}
 	case "sum", "min", "max", "avg", "stddev":
 		return e.aggregate(name, arg)
@@ -58,20 +58,20 @@ func (e *Evaluator) callWithOne(name string, arg operand) operand {
 // length returns the number of characters of a string, or the number of items of an array, an object or a sequence.
 func (e *Evaluator) length(o operand) (n int, ok bool) {
 	switch {
-	case o.is(jsondoc.String):
-		return utf8.RuneCount(e.Unquote(o.one())), true
-	case o.is(jsondoc.Container):
-		return e.Len(o.one()), true
+	case o.hasKind(jsondoc.String):
+		return utf8.RuneCount(e.Unquote(o.singleValue())), true
+	case o.hasKind(jsondoc.Container):
+		return e.Len(o.singleValue()), true
 	}
 	return len(o.nodes), o.kind == sequence
 }
 
-// truncated returns a number without its fraction, if an int64 can hold it.
-func (e *Evaluator) truncated(o operand) (n int64, ok bool) {
-	if !o.is(jsondoc.Numeric) {
+// truncateNumber returns a number without its fraction, if an int64 can hold it.
+func (e *Evaluator) truncateNumber(o operand) (n int64, ok bool) {
+	if !o.hasKind(jsondoc.Numeric) {
 		return 0, false
 	}
-	number := e.Number(o.one())
+	number := e.Number(o.singleValue())
 	if number.IsInt {
 		return number.Int, true
 	}
@@ -80,8 +80,8 @@ func (e *Evaluator) truncated(o operand) (n int64, ok bool) {
 
 func fitsInt(f float64) bool { return math.MinInt64 <= f && f < math.MaxInt64 }
 
-// adjusted applies abs, ceiling or floor.
-func (e *Evaluator) adjusted(name string, n jsondoc.Number) operand {
+// applyRounding applies abs, ceiling or floor.
+func (e *Evaluator) applyRounding(name string, n jsondoc.Number) operand {
 	switch {
 	case name == "abs" && !n.IsInt:
 		n.Float = math.Abs(n.Float)
@@ -131,8 +131,8 @@ func (e *Evaluator) aggregate(name string, o operand) operand {
 	return e.number(jsondoc.Number{Float: result})
 }
 
-// pick returns an element of an array or a list. A negative index counts from the end.
-func (e *Evaluator) pick(o operand, index int64) operand {
+// elementAt returns an element of an array or a list. A negative index counts from the end.
+func (e *Evaluator) elementAt(o operand, index int64) operand {
 	list, ok := e.elements(o)
 	nodes := list.nodes
 	if index < 0 {
@@ -146,7 +146,7 @@ func (e *Evaluator) pick(o operand, index int64) operand {
 
 // keys returns the names of the members of an object, or of all objects among several matches.
 func (e *Evaluator) keys(o operand) operand {
-	if o.kind == sequence || !o.isList() && !o.is(jsondoc.Object) {
+	if o.kind == sequence || !o.isList() && !o.hasKind(jsondoc.Object) {
 		return operand{}
 	}
 	start := len(e.stack)
@@ -160,17 +160,17 @@ func (e *Evaluator) keys(o operand) operand {
 	return operand{kind: sequence, nodes: e.stack[start:]}
 }
 
-// appended returns the elements of an array or a list, or else a single value, followed by last.
-func (e *Evaluator) appended(o, last operand) operand {
+// appendElement returns the elements of an array or a list, or else a single value, followed by last.
+func (e *Evaluator) appendElement(o, last operand) operand {
 	if len(last.nodes) == 0 && last.kind != sequence {
 		return operand{}
 	}
 	list, _ := e.elements(o)
 	nodes := list.nodes
 	start := len(e.stack)
-	e.Spend(len(nodes) * jsondoc.ValueSteps)
+	e.SpendSteps(len(nodes) * jsondoc.ValueSteps)
 	e.stack = append(jsondoc.Grow(&e.Scanner, e.stack, len(nodes)), nodes...)
-	e.value(e.asOne(last))
+	e.value(e.operandText(last))
 	return operand{kind: sequence, nodes: e.stack[start:]}
 }
 
@@ -178,10 +178,10 @@ func (e *Evaluator) concat(args []operand) operand {
 	start := len(e.computed)
 	e.computed = e.AppendByte(e.computed, '"')
 	for _, arg := range args {
-		if !arg.is(jsondoc.String) {
+		if !arg.hasKind(jsondoc.String) {
 			return operand{}
 		}
-		text := e.Trim(arg.one())
+		text := e.Trim(arg.singleValue())
 		e.computed = e.Append(e.computed, text[1:len(text)-1])
 	}
 	e.computed = e.AppendByte(e.computed, '"')

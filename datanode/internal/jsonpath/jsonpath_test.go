@@ -12,7 +12,7 @@ import (
 
 type unlimited struct{}
 
-func (unlimited) Use(int) {}
+func (unlimited) ChargeWorking(int) {}
 
 // FuzzPath evaluates any path on any document. Each result must be valid JSON, and so must the document after its
 // matches have been rewritten or removed.
@@ -31,7 +31,7 @@ func FuzzPath(f *testing.F) {
 		}
 		var e jsonpath.Evaluator
 		e.Begin(unlimited{})
-		e.Spend(jsondoc.StepsBase - 1<<20) // Keeps each input quick.
+		e.SpendSteps(jsondoc.StepsBase - 1<<20) // Keeps each input quick.
 		err = jsondoc.Catch(func() error {
 			var p jsonpath.Path
 			if p.Parse(&e.Scanner, text) == nil {

@@ -24,8 +24,8 @@ const (
 	products    = "* / %"
 )
 
-// operator consumes one of the tokens and returns it, or returns "".
-func (r *parser) operator(tokens string) string {
+// takeOperator consumes one of the tokens and returns it, or returns "".
+func (r *parser) takeOperator(tokens string) string {
 	for token := range strings.SplitSeq(tokens, " ") {
 		if r.take(token) {
 			return token
@@ -34,10 +34,10 @@ func (r *parser) operator(tokens string) string {
 	return ""
 }
 
-// chain parses operands with left-associative operators between them.
-func (r *parser) chain(tokens string, operand func(*parser) *expression) *expression {
+// parseBinary parses operands with left-associative operators between them.
+func (r *parser) parseBinary(tokens string, operand func(*parser) *expression) *expression {
 	e := operand(r)
-	for token := r.operator(tokens); token != ""; token = r.operator(tokens) {
+	for token := r.takeOperator(tokens); token != ""; token = r.takeOperator(tokens) {
 		e = &expression{operator: token, operands: []*expression{e, operand(r)}}
 	}
 	return e
@@ -52,57 +52,57 @@ func (r *parser) enter() {
 
 func (r *parser) leave() { r.nesting-- }
 
-func (r *parser) or() *expression {
+func (r *parser) parseOr() *expression {
 	r.enter()
 	defer r.leave()
-	return r.chain("||", (*parser).and)
+	return r.parseBinary("||", (*parser).parseAnd)
 }
 
-func (r *parser) and() *expression     { return r.chain("&&", (*parser).test) }
-func (r *parser) sum() *expression     { return r.chain(sums, (*parser).product) }
-func (r *parser) product() *expression { return r.chain(products, (*parser).signed) }
+func (r *parser) parseAnd() *expression     { return r.parseBinary("&&", (*parser).parseComparison) }
+func (r *parser) parseSum() *expression     { return r.parseBinary(sums, (*parser).parseProduct) }
+func (r *parser) parseProduct() *expression { return r.parseBinary(products, (*parser).parseSigned) }
 
-// test parses a comparison or a single operand, either of which may be negated.
-func (r *parser) test() *expression {
+// parseComparison parses a comparison or a single operand, either of which may be negated.
+func (r *parser) parseComparison() *expression {
 	if r.take("!") {
 		r.enter()
 		defer r.leave()
-		return &expression{operator: "!", operands: []*expression{r.test()}}
+		return &expression{operator: "!", operands: []*expression{r.parseComparison()}}
 	}
-	left := r.sum()
-	if token := r.operator(comparisons); token != "" {
-		return &expression{operator: token, operands: []*expression{left, r.sum()}}
+	left := r.parseSum()
+	if token := r.takeOperator(comparisons); token != "" {
+		return &expression{operator: token, operands: []*expression{left, r.parseSum()}}
 	}
 	return left
 }
 
-// signed parses an operand with an optional sign, which is a multiplication by 1 or -1.
-func (r *parser) signed() *expression {
+// parseSigned parses an operand with an optional sign, which is a multiplication by 1 or -1.
+func (r *parser) parseSigned() *expression {
 	factor := "1"
 	switch c := r.peek(); {
 	case c == '-' && (r.at+1 == len(r.text) || !isDigit(r.text[r.at+1])):
 		factor = "-1"
 	case c != '+':
-		return r.methods()
+		return r.parseMethodCalls()
 	}
 	r.at++
-	return &expression{operator: "*", operands: []*expression{{literal: jsondoc.Value(factor)}, r.methods()}}
+	return &expression{operator: "*", operands: []*expression{{literal: jsondoc.Value(factor)}, r.parseMethodCalls()}}
 }
 
-// methods parses an operand and the methods that are called on it. x.f(y) means f(x, y), and x~ means keys(x).
-func (r *parser) methods() *expression {
-	e := r.operand()
+// parseMethodCalls parses an operand and the methods that are called on it. x.f(y) means f(x, y), and x~ means keys(x).
+func (r *parser) parseMethodCalls() *expression {
+	e := r.parseOperand()
 	if r.take("~") {
 		return &expression{operator: "()", function: "keys", operands: []*expression{e}}
 	}
 	for r.take(".") {
-		e = r.call(e)
+		e = r.parseCall(e)
 	}
 	return e
 }
 
-// call parses a function's name and its arguments, and puts first before them.
-func (r *parser) call(first ...*expression) *expression {
+// parseCall parses a function's name and its arguments, and puts first before them.
+func (r *parser) parseCall(first ...*expression) *expression {
 	r.skipSpaces()
 	name := functionName(r.text[r.at:])
 	if name == nil {
@@ -111,12 +111,12 @@ func (r *parser) call(first ...*expression) *expression {
 	r.at += len(name)
 	e := &expression{operator: "()", function: string(name), operands: first}
 	r.expect("(")
-	r.list(")", func() { e.operands = append(e.operands, r.sum()) })
+	r.parseList(")", func() { e.operands = append(e.operands, r.parseSum()) })
 	return e
 }
 
-// list parses items with commas between them, and then closer.
-func (r *parser) list(closer string, item func()) {
+// parseList parses items with commas between them, and then closer.
+func (r *parser) parseList(closer string, item func()) {
 	r.enter()
 	defer r.leave()
 	if r.take(closer) {
@@ -128,20 +128,20 @@ func (r *parser) list(closer string, item func()) {
 	r.expect(closer)
 }
 
-func (r *parser) operand() *expression {
+func (r *parser) parseOperand() *expression {
 	switch c := r.peek(); {
 	case c == '$' || c == '@':
 		r.at++
-		return &expression{operator: string(c), steps: r.steps(nil)}
+		return &expression{operator: string(c), steps: r.parseSteps(nil)}
 	case r.take("("):
-		e := r.or()
+		e := r.parseOr()
 		r.expect(")")
 		return e
 	case functionName(r.text[r.at:]) != nil:
-		return r.call()
+		return r.parseCall()
 	}
 	start := r.at
-	literal, err := jsondoc.Compact(nil, r.literal(nil))
+	literal, err := jsondoc.Compact(nil, r.appendLiteral(nil))
 	if err != nil {
 		r.at = start
 		r.fail("a path, a function or a JSON value")
@@ -149,11 +149,11 @@ func (r *parser) operand() *expression {
 	return &expression{literal: literal}
 }
 
-// literal appends the JSON text of a literal, whose strings are quoted as in a path. The caller validates the text.
-func (r *parser) literal(dst []byte) []byte {
+// appendLiteral appends the JSON text of a literal, whose strings are quoted as in a path. The caller validates the text.
+func (r *parser) appendLiteral(dst []byte) []byte {
 	switch c := r.peek(); c {
 	case '"', '\'':
-		return append(dst, r.quoted()...)
+		return append(dst, r.parseQuoted()...)
 	case '[', '{':
 		r.at++
 		dst = append(dst, c)
@@ -161,18 +161,18 @@ func (r *parser) literal(dst []byte) []byte {
 		if c == '{' {
 			closer = "}"
 		}
-		r.list(closer, func() {
+		r.parseList(closer, func() {
 			if len(dst) > first {
 				dst = append(dst, ',')
 			}
-			if dst = r.literal(dst); c == '{' {
+			if dst = r.appendLiteral(dst); c == '{' {
 				r.expect(":")
-				dst = r.literal(append(dst, ':'))
+				dst = r.appendLiteral(append(dst, ':'))
 			}
 		})
 		return append(dst, closer...)
 	}
-	if word := r.operator("true false null"); word != "" {
+	if word := r.takeOperator("true false null"); word != "" {
 		return append(dst, word...)
 	}
 	start := r.at

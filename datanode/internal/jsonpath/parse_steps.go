@@ -84,10 +84,10 @@ func functionName(text []byte) []byte {
 	return text[:n]
 }
 
-// steps appends the steps that follow "$" or "@" to list. It stops before a method call such as .length().
-func (r *parser) steps(list []step) []step {
+// parseSteps appends the steps that follow "$" or "@" to list. It stops before a method call such as .length().
+func (r *parser) parseSteps(list []step) []step {
 	if r.at < len(r.text) && (r.text[r.at] == '*' || isNameByte(r.text[r.at])) {
-		list = append(list, r.child()) // The first step needs no dot.
+		list = append(list, r.parseChild()) // The first step needs no dot.
 	}
 	for {
 		switch c, start := r.peek(), r.at; {
@@ -103,19 +103,19 @@ func (r *parser) steps(list []step) []step {
 				return list
 			}
 		}
-		list = append(list, r.child())
+		list = append(list, r.parseChild())
 	}
 }
 
-// child parses a name, a wildcard or a selector in brackets.
-func (r *parser) child() (s step) {
+// parseChild parses a name, a wildcard or a selector in brackets.
+func (r *parser) parseChild() (s step) {
 	switch r.peek() {
 	case '*':
 		r.at++
 		return step{selector: selectAll}
 	case '[':
 		r.at++
-		s = r.bracketed()
+		s = r.parseBrackets()
 		r.expect("]")
 		return s
 	}
@@ -127,41 +127,41 @@ func (r *parser) child() (s step) {
 	if r.at == start {
 		r.fail("a name, '*' or '['")
 	}
-	return step{name: r.store(r.text[start:r.at])}
+	return step{name: r.encodeString(r.text[start:r.at])}
 }
 
-// store returns the stored form of a string.
-func (r *parser) store(s []byte) jsondoc.Value {
+// encodeString returns the stored form of a string.
+func (r *parser) encodeString(s []byte) jsondoc.Value {
 	start := len(r.names)
 	r.names = jsondoc.AppendString(r.names, s)
 	return r.names[start:]
 }
 
-// bracketed parses what stands between brackets.
-func (r *parser) bracketed() step {
+// parseBrackets parses what stands between brackets.
+func (r *parser) parseBrackets() step {
 	switch {
 	case r.take("*"):
 		return step{selector: selectAll}
 	case r.take("?"):
-		return step{selector: selectFilter, filter: withConstants(r.or())}
+		return step{selector: selectFilter, filter: withConstants(r.parseOr())}
 	}
-	first := r.alternative()
+	first := r.parseSelector()
 	if r.peek() != ',' {
 		return first
 	}
 	union := []step{first}
 	for r.take(",") {
-		union = append(union, r.alternative())
+		union = append(union, r.parseSelector())
 	}
 	return step{selector: selectUnion, union: union}
 }
 
-// alternative parses a quoted name, an index or a slice.
-func (r *parser) alternative() step {
+// parseSelector parses a quoted name, an index or a slice.
+func (r *parser) parseSelector() step {
 	if c := r.peek(); c == '"' || c == '\'' {
-		return step{name: r.quoted()}
+		return step{name: r.parseQuoted()}
 	}
-	index, ok := r.integer(0)
+	index, ok := r.parseInt(0)
 	if !r.take(":") {
 		if !ok {
 			r.fail("a quoted name, an index, a slice, '*' or a filter")
@@ -169,16 +169,16 @@ func (r *parser) alternative() step {
 		return step{selector: selectIndex, index: index}
 	}
 	s := step{selector: selectSlice, index: index, stride: 1}
-	if s.to, _ = r.integer(math.MaxInt32); r.take(":") {
-		if s.stride, _ = r.integer(1); s.stride < 1 {
+	if s.to, _ = r.parseInt(math.MaxInt32); r.take(":") {
+		if s.stride, _ = r.parseInt(1); s.stride < 1 {
 			r.fail("a positive step")
 		}
 	}
 	return s
 }
 
-// integer parses an optional integer, or returns otherwise. It saturates beyond the length of any array.
-func (r *parser) integer(otherwise int) (n int, ok bool) {
+// parseInt parses an optional integer, or returns otherwise. It saturates beyond the length of any array.
+func (r *parser) parseInt(otherwise int) (n int, ok bool) {
 	c := r.peek()
 	if c != '-' && !isDigit(c) {
 		return otherwise, false
@@ -196,8 +196,8 @@ func (r *parser) integer(otherwise int) (n int, ok bool) {
 	return int(saturated), true
 }
 
-// quoted parses a string in single or double quotation marks, in which only these and the backslash are escaped.
-func (r *parser) quoted() jsondoc.Value {
+// parseQuoted parses a string in single or double quotation marks, in which only these and the backslash are escaped.
+func (r *parser) parseQuoted() jsondoc.Value {
 	quote := r.text[r.at]
 	var short [plainBytesMax]byte
 	content := short[:0]
@@ -205,7 +205,7 @@ func (r *parser) quoted() jsondoc.Value {
 		switch r.text[r.at] {
 		case quote:
 			r.at++
-			return r.store(content)
+			return r.encodeString(content)
 		case '\\':
 			if r.at++; r.at == len(r.text) || r.text[r.at] != quote && r.text[r.at] != '\\' {
 				r.fail("a backslash or a quotation mark after the backslash")

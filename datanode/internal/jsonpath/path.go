@@ -128,9 +128,9 @@ func (p *Path) Parse(s *jsondoc.Scanner, text []byte) error {
 	if text[0] == '$' && p.parseSteps(s, text) {
 		return nil
 	}
-	s.Use(len(text) * parsedBytes)
+	s.ChargeWorking(len(text) * parsedBytes)
 	r := parser{text: text}
-	e := r.sum()
+	e := r.parseSum()
 	if r.skipSpaces(); r.at < len(text) {
 		r.fail("the end of the path")
 	}
@@ -144,11 +144,11 @@ func (p *Path) Parse(s *jsondoc.Scanner, text []byte) error {
 
 // parseSteps parses a path that is "$" followed by steps, and reports whether text is such a path.
 func (p *Path) parseSteps(s *jsondoc.Scanner, text []byte) bool {
-	if s.Spend(len(text) * jsondoc.ValueSteps); len(text) > plainBytesMax {
-		s.Use(len(text) * parsedBytes)
+	if s.SpendSteps(len(text) * jsondoc.ValueSteps); len(text) > plainBytesMax {
+		s.ChargeWorking(len(text) * parsedBytes)
 	}
 	r := parser{text: text, at: len("$"), names: p.names}
-	steps := r.steps(p.steps)
+	steps := r.parseSteps(p.steps)
 	if r.err != nil || r.at < len(text) {
 		return false
 	}

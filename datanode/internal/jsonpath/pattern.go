@@ -57,7 +57,7 @@ func (e *Evaluator) matches(subject, expression jsondoc.Value, whole bool) bool 
 }
 
 func (e *Evaluator) chargePattern(bytes int) {
-	e.Use(bytes)
+	e.ChargeWorking(bytes)
 	e.patternBytes += bytes
 }
 
@@ -70,7 +70,7 @@ func (e *Evaluator) compile(source string, whole bool) *pattern {
 	e.chargePattern((len(source) + 1) * cost)
 	for i := 1; folds && i < len(source); i++ {
 		if source[i-1] == '-' && (source[i] >= utf8.RuneSelf || strings.HasPrefix(source[i:], `\x`)) {
-			e.Spend(foldSteps)
+			e.SpendSteps(foldSteps)
 		}
 	}
 	if whole {

@@ -69,7 +69,7 @@ func (p *pattern) match(s *jsondoc.Scanner, text []byte) bool {
 func (p *pattern) advance(s *jsondoc.Scanner, before, r rune) bool {
 	p.position++
 	for len(p.pending) > 0 {
-		s.Spend(visitSteps)
+		s.SpendSteps(visitSteps)
 		pc := p.pending[len(p.pending)-1]
 		if p.pending = p.pending[:len(p.pending)-1]; p.visited[pc] == p.position {
 			continue

@@ -26,7 +26,7 @@ func (e *Evaluator) Select(p *Path, doc jsondoc.Value) []jsondoc.Node {
 	}
 	result := e.evaluate(p.projection, e.root)
 	if result.kind == matched && len(result.nodes) > 1 {
-		return e.value(e.asOne(result)).nodes
+		return e.value(e.operandText(result)).nodes
 	}
 	return result.nodes
 }
@@ -56,7 +56,7 @@ func (e *Evaluator) push(n jsondoc.Node) { e.stack = append(jsondoc.Grow(&e.Scan
 
 // walk pushes the nodes that the steps select from n.
 func (e *Evaluator) walk(n jsondoc.Node, steps []step) {
-	e.Spend(jsondoc.ValueSteps)
+	e.SpendSteps(jsondoc.ValueSteps)
 	if len(steps) == 0 {
 		e.push(n)
 	} else if n.Value.Is(jsondoc.Container) {
@@ -75,12 +75,12 @@ func (e *Evaluator) apply(n jsondoc.Node, s *step, rest []step) {
 		if !n.Value.Is(jsondoc.Array) {
 			return
 		}
-		if element := e.Element(n.Value, e.absolute(n.Value, s.index)); element != nil {
+		if element := e.Element(n.Value, e.resolveIndex(n.Value, s.index)); element != nil {
 			e.walk(n.Child(nil, element), rest)
 		}
 	case selectUnion:
 		for i := range s.union {
-			e.Spend(jsondoc.ValueSteps)
+			e.SpendSteps(jsondoc.ValueSteps)
 			e.apply(n, &s.union[i], rest)
 		}
 	case selectSlice:
@@ -94,7 +94,7 @@ func (e *Evaluator) apply(n jsondoc.Node, s *step, rest []step) {
 		}
 	case selectAll, selectFilter:
 		for name, item := range e.Items(n.Value) {
-			if child := n.Child(name, item); s.filter == nil || e.passes(s.filter, child) {
+			if child := n.Child(name, item); s.filter == nil || e.passesFilter(s.filter, child) {
 				e.walk(child, rest)
 			}
 		}
@@ -105,7 +105,7 @@ func (e *Evaluator) applySlice(n jsondoc.Node, s *step, rest []step) {
 	if !n.Value.Is(jsondoc.Array) {
 		return
 	}
-	i, from, to := 0, e.absolute(n.Value, s.index), e.absolute(n.Value, s.to)
+	i, from, to := 0, e.resolveIndex(n.Value, s.index), e.resolveIndex(n.Value, s.to)
 	for _, element := range e.Items(n.Value) {
 		if i >= to {
 			return
@@ -117,18 +117,18 @@ func (e *Evaluator) applySlice(n jsondoc.Node, s *step, rest []step) {
 	}
 }
 
-// absolute resolves a negative index. As in Redis, an index before the start of the array means its first element.
-func (e *Evaluator) absolute(array jsondoc.Value, index int) int {
+// resolveIndex resolves a negative index. As in Redis, an index before the start of the array means its first element.
+func (e *Evaluator) resolveIndex(array jsondoc.Value, index int) int {
 	if index < 0 {
 		return max(0, e.Len(array)+index)
 	}
 	return index
 }
 
-// passes reports whether a node passes a filter.
-func (e *Evaluator) passes(filter *expression, n jsondoc.Node) bool {
+// passesFilter reports whether a node passes a filter.
+func (e *Evaluator) passesFilter(filter *expression, n jsondoc.Node) bool {
 	stack, computed := len(e.stack), len(e.computed)
-	ok := e.holds(filter, n)
+	ok := e.evaluateCondition(filter, n)
 	e.stack, e.computed = e.stack[:stack], e.computed[:computed]
 	return ok
 }

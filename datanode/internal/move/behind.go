@@ -17,8 +17,8 @@ const (
 // errBehind means that the namespace changes faster than the move can transfer it.
 var errBehind = errors.New("the target can't catch up (raise the move's rate, or lower the namespace's writes)")
 
-// fallBehind records that the copy doesn't gain on the namespace's writes from the given time on, unless that began earlier.
-func (s *sender) fallBehind(at time.Time) {
+// markBehind records that the copy doesn't gain on the namespace's writes from the given time on, unless that began earlier.
+func (s *sender) markBehind(at time.Time) {
 	s.update(func() {
 		if s.behindAt.IsZero() || at.Before(s.behindAt) {
 			s.behindAt = at
@@ -26,21 +26,21 @@ func (s *sender) fallBehind(at time.Time) {
 	})
 }
 
-// gain records that the copy is not behind.
-func (s *sender) gain() {
+// clearBehind records that the copy is not behind.
+func (s *sender) clearBehind() {
 	s.backlog = backlog{}
 	s.update(func() { s.behindAt = time.Time{} })
 }
 
-// restartBehind gives a copy that is behind the whole of behindMax again. The caller holds Worker.mu.
-func (s *sender) restartBehind() {
+// resetBehindTimer gives a copy that is behind the whole of behindMax again. The caller holds Worker.mu.
+func (s *sender) resetBehindTimer() {
 	if since(s.behindAt) > 0 {
 		s.behindAt = time.Now()
 	}
 }
 
-// checkBehind fails once the copy has been behind for behindMax.
-func (s *sender) checkBehind() (err error) {
+// checkBehindTimeout fails once the copy has been behind for behindMax.
+func (s *sender) checkBehindTimeout() (err error) {
 	s.update(func() {
 		if since(s.behindAt) > behindMax {
 			err = fmt.Errorf("%w: it has been behind for %v", errBehind, behindMax)
@@ -56,9 +56,9 @@ type backlog struct {
 	low  uint64 // The last number since the peak for which shrinks was true.
 }
 
-// shrinks reports whether the backlog is a tenth below its lowest since the peak. A backlog that only goes up and down
+// isShrinking reports whether the backlog is a tenth below its lowest since the peak. A backlog that only goes up and down
 // doesn't count.
-func (b *backlog) shrinks(entries uint64) bool {
+func (b *backlog) isShrinking(entries uint64) bool {
 	switch {
 	case entries > b.peak:
 		b.peak, b.low = entries, entries

@@ -48,7 +48,7 @@ func TestSourceDiskFullAtSeal(t *testing.T) {
 						}
 					}
 					if isEnd(f) {
-						sealed <- source.store.Copy(acme).SealedBy != 0
+						sealed <- source.store.CopyState(acme).SealedBy != 0
 						return atEnd
 					}
 					return nil
@@ -58,7 +58,7 @@ func TestSourceDiskFullAtSeal(t *testing.T) {
 					t.Fatalf("the source has not sealed its copy: %v", c.record())
 				}
 				if atEnd != nil {
-					c.await("the cleared seal", func() bool { return source.store.Copy(acme).Writable() == nil })
+					c.await("the cleared seal", func() bool { return source.store.CopyState(acme).CheckWritable() == nil })
 				}
 				if owner := placement.Owner(c.record()); (owner == 2) != (atEnd == nil) || c.nodes[owner].keys() != 100 {
 					t.Errorf("the owner has %d keys: %v", c.nodes[owner].keys(), c.record())

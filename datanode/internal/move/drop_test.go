@@ -21,10 +21,10 @@ func (r *absentReplica) Appending(index uint64)                     { r.lastDura
 func TestDropIsReportedOnceCommitted(t *testing.T) {
 	runCluster(t, func(t *testing.T, c *testCluster) {
 		source, replica := c.nodes[1], new(absentReplica)
-		source.store.KeptBy(replica)
-		must(t, source.store.Log().Reign())
+		source.store.SetCommitWaiter(replica)
+		must(t, source.store.Log().LeadWithReplicas())
 		c.open(0)
-		c.await("the drop", func() bool { return source.store.Copy(acme).Phase == placement.Dropped })
+		c.await("the drop", func() bool { return source.store.CopyState(acme).Phase == placement.Dropped })
 		dropped := source.store.Applied().Index
 		if replica.lastDurable.Load() != dropped {
 			t.Error("the replicas are not asked to fsync the drop")

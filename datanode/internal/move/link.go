@@ -47,21 +47,21 @@ type link struct {
 	windowBytes int
 }
 
-// deadline fails the attempt unless the timer is stopped within d.
-func (l *link) deadline(d time.Duration, what string) *time.Timer {
-	d = l.worker.cfg.TimeoutScale.Of(d)
+// startDeadline fails the attempt unless the timer is stopped within d.
+func (l *link) startDeadline(d time.Duration, what string) *time.Timer {
+	d = l.worker.cfg.TimeoutScale.Scale(d)
 	return time.AfterFunc(d, func() { l.fail(fmt.Errorf("%s within %v", what, d)) })
 }
 
 // connect opens the first stream, and waits until the target has begun an empty copy.
 func (l *link) connect(ctx context.Context) error {
-	defer l.deadline(connectTimeout, fmt.Sprintf("the primary of group %d didn't answer", l.target)).Stop()
+	defer l.startDeadline(connectTimeout, fmt.Sprintf("the primary of group %d didn't answer", l.target)).Stop()
 	l.resumable = l.primary.view.Format() >= rpc.FormatMoveResume
-	return targetError(l.hello(ctx, false))
+	return targetError(l.handshake(ctx, false))
 }
 
-// hello opens a stream, and learns which batches the target has.
-func (l *link) hello(ctx context.Context, resume bool) error {
+// handshake opens a stream, and learns which batches the target has.
+func (l *link) handshake(ctx context.Context, resume bool) error {
 	v, cfg := l.primary.view, &l.worker.cfg
 	node := v.Node(v.Group(l.target).GetPrimary())
 	if node == nil {
@@ -91,7 +91,7 @@ func (l *link) sendBatch(ctx context.Context, batch []byte) error {
 		return targetError(l.send(&atollpb.MoveFrame{Kind: &atollpb.MoveFrame_Batch{Batch: batch}}))
 	}
 	l.window, l.windowBytes = append(l.window, batch), l.windowBytes+len(batch)
-	return l.resuming(ctx, func() (err error) {
+	return l.withResume(ctx, func() (err error) {
 		for err == nil && (l.windowBytes > windowBytesMax || len(l.window) > windowBatchesMax) {
 			err = l.readAck()
 		}
@@ -101,7 +101,7 @@ func (l *link) sendBatch(ctx context.Context, batch []byte) error {
 
 // call sends a frame that isn't a batch, and waits for its acknowledgement. The frame is repeated on a new stream.
 func (l *link) call(ctx context.Context, f *atollpb.MoveFrame) error {
-	return l.resuming(ctx, func() error {
+	return l.withResume(ctx, func() error {
 		err := l.send(f)
 		for due := len(l.window) + 1; err == nil && due > 0; due-- {
 			err = l.readAck()
@@ -110,9 +110,9 @@ func (l *link) call(ctx context.Context, f *atollpb.MoveFrame) error {
 	})
 }
 
-// resuming sends the batches that the stream hasn't carried yet, and calls step. If the stream breaks, it does both again
+// withResume sends the batches that the stream hasn't carried yet, and calls step. If the stream breaks, it does both again
 // on a new one.
-func (l *link) resuming(ctx context.Context, step func() error) error {
+func (l *link) withResume(ctx context.Context, step func() error) error {
 	for {
 		var err error
 		for err == nil && l.sent < l.acked+uint64(len(l.window)) {
@@ -136,14 +136,14 @@ func broken(err error) bool { return status.Code(err) == codes.Unavailable }
 
 // resume replaces a stream that has ended with the error cause.
 func (l *link) resume(ctx context.Context, cause error) (err error) {
-	defer l.deadline(resumeTimeout, fmt.Sprintf("the connection to the primary of group %d broke, and was not restored", l.target)).Stop()
+	defer l.startDeadline(resumeTimeout, fmt.Sprintf("the connection to the primary of group %d broke, and was not restored", l.target)).Stop()
 	log := l.worker.cfg.Log.With("namespace_id", l.namespace, "move", l.move)
 	log.Warn("the connection to the target of a move broke; reconnecting", "err", cause)
 	l.update(func() { l.disconnectedAt = time.Now() })
 	defer l.update(func() { l.disconnectedAt = time.Time{} })
 	err = cause
 	for backoff := (retry.Backoff{Min: 20 * time.Millisecond, Max: time.Second}); broken(err) && backoff.Wait(ctx); {
-		err = l.hello(ctx, true)
+		err = l.handshake(ctx, true)
 	}
 	if err == nil {
 		log.Info("resumed the copy of a namespace", "batches_written", l.acked)

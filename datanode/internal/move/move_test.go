@@ -167,7 +167,7 @@ func (n *testNode) put(key string, size int) error {
 	a, _ := primary{group: n.group, view: n.views.Current()}.admission(acme)
 	var tx store.Tx
 	if !n.store.Namespace(acme).Begin(&tx, store.TxOptions{Write: true, Hashes: []uint64{store.HashKey(0, []byte(key))}, Admission: &a}) {
-		return tx.Refused()
+		return tx.CopyError()
 	}
 	defer tx.End()
 	tx.Put(tx.DB(0), []byte(key), store.Row{Type: store.TypeString, Data: bytes.Repeat([]byte("v"), size)})
@@ -261,9 +261,9 @@ func (c *testCluster) wantAborted(reason string) {
 		c.t.Fatalf("want an abort because of %q: %v", reason, p)
 	}
 	source, target := c.nodes[1], c.nodes[2]
-	c.await("the cleanup", func() bool { return len(c.record().Stale) == 0 && source.store.Copy(acme).Writable() == nil })
-	if target.keys() != 0 || target.store.Copy(acme).Phase != placement.Dropped {
-		c.t.Fatalf("the target has %d keys in %+v", target.keys(), target.store.Copy(acme))
+	c.await("the cleanup", func() bool { return len(c.record().Stale) == 0 && source.store.CopyState(acme).CheckWritable() == nil })
+	if target.keys() != 0 || target.store.CopyState(acme).Phase != placement.Dropped {
+		c.t.Fatalf("the target has %d keys in %+v", target.keys(), target.store.CopyState(acme))
 	}
 	must(c.t, source.put("after the abort", 1))
 	time.Sleep(2 * sealTimeout) // The target's handler may still be asking for the abort.
@@ -327,10 +327,10 @@ func TestLostSealIsWrittenAgain(t *testing.T) {
 		c.awaitEnd()
 		source := c.nodes[1]
 		source.stop()
-		sealed := source.store.Copy(acme)
-		must(t, source.store.SetCopy(acme, 0, sealed, placement.Copy{})) // The state of a replica that lagged.
+		sealed := source.store.CopyState(acme)
+		must(t, source.store.SetCopyState(acme, 0, sealed, placement.Copy{})) // The state of a replica that lagged.
 		source.restart()
-		c.await("the seal", func() bool { return source.store.Copy(acme) == sealed })
+		c.await("the seal", func() bool { return source.store.CopyState(acme) == sealed })
 	})
 }
 
@@ -413,8 +413,8 @@ func (lateLease) Keep(uint64, store.Durability) error  { return nil }
 
 func TestMoveWaitsForLeases(t *testing.T) {
 	runCluster(t, func(t *testing.T, c *testCluster) {
-		c.nodes[2].store.KeptBy(lateLease(time.Now().Add(3 * time.Second)))
-		c.nodes[1].store.KeptBy(lateLease(time.Now().Add(6 * time.Second)))
+		c.nodes[2].store.SetCommitWaiter(lateLease(time.Now().Add(3 * time.Second)))
+		c.nodes[1].store.SetCommitWaiter(lateLease(time.Now().Add(6 * time.Second)))
 		c.open(0)
 		if c.awaitEnd(); placement.Owner(c.record()) != 2 {
 			t.Errorf("the first attempt failed: %v", c.record())
@@ -449,7 +449,7 @@ func TestAssignment(t *testing.T) {
 				return placement.Assign(p, 2, empty, at), nil
 			})
 		}
-		must(t, c.nodes[2].store.SetCopy(acme, 1, placement.Copy{}, placement.Copy{Phase: placement.Incoming, Move: 1, History: "history"}))
+		must(t, c.nodes[2].store.SetCopyState(acme, 1, placement.Copy{}, placement.Copy{Phase: placement.Incoming, Move: 1, History: "history"}))
 		assign(false)
 		c.await("a report", func() bool { return strays() == 1 })
 		if err := c.nodes[2].put("k", 1); !errors.Is(err, placement.ErrNotArrived) {

@@ -46,7 +46,7 @@ func TestBrokenStreamsAreResumed(t *testing.T) {
 				syncs++
 			}
 			first := f.GetHello() != nil && !f.GetHello().Resume
-			if !first && c.nodes[1].store.Copy(acme).SealedBy == 0 && (random.IntN(4) == 0 || f.GetSync() && syncs == 1) {
+			if !first && c.nodes[1].store.CopyState(acme).SealedBy == 0 && (random.IntN(4) == 0 || f.GetSync() && syncs == 1) {
 				return errCut
 			}
 			return nil

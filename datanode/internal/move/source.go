@@ -68,14 +68,14 @@ func (s *sender) setRate(r *atollpb.MoveRequest) {
 	s.update(func() {
 		bound := cmp.Or(r.GetBytesPerSecond(), uint64(s.worker.cfg.BytesPerSecond))
 		if bound != s.bytesPerSecond {
-			s.restartBehind()
+			s.resetBehindTimer()
 		}
 		s.bytesPerSecond = bound
 	})
 }
 
-// bound returns the bound on the rate in bytes per second, or 0 if there is none.
-func (s *sender) bound() (bytesPerSecond uint64) {
+// rateLimit returns the bound on the rate in bytes per second, or 0 if there is none.
+func (s *sender) rateLimit() (bytesPerSecond uint64) {
 	s.update(func() { bytesPerSecond = s.bytesPerSecond })
 	return bytesPerSecond
 }
@@ -97,13 +97,13 @@ func (s *sender) run(ctx context.Context) (err error) {
 	if err := s.copyRows(ctx, first); err != nil {
 		return err
 	}
-	if err := whenConfirmed(ctx, s.holdsLease); err != nil {
+	if err := whenConfirmed(ctx, s.checkLease); err != nil {
 		return err
 	}
 	if err := s.catchUp(ctx); err != nil {
 		return err
 	}
-	defer s.link.deadline(sealTimeout, "the namespace was sealed, but not switched").Stop()
+	defer s.link.startDeadline(sealTimeout, "the namespace was sealed, but not switched").Stop()
 	if err := s.finish(ctx); err != nil {
 		return err
 	}
@@ -111,9 +111,9 @@ func (s *sender) run(ctx context.Context) (err error) {
 	return ctx.Err()
 }
 
-// holdsLease returns the error that a seal would get now for lack of a lease.
-func (s *sender) holdsLease() error {
-	if !s.primary.store.IsSettled(0, store.Async) {
+// checkLease returns the error that a seal would get now for lack of a lease.
+func (s *sender) checkLease() error {
+	if !s.primary.store.IsDurable(0, store.Async) {
 		return store.ErrPrimaryUnconfirmed
 	}
 	return nil
@@ -122,7 +122,7 @@ func (s *sender) holdsLease() error {
 // decideSeal returns the group's copy, and that copy with this move's seal. It fails if the move can't go on.
 func (s *sender) decideSeal() (c, sealed placement.Copy, err error) {
 	a, _ := s.primary.admission(s.namespace)
-	c = s.primary.store.Copy(s.namespace)
+	c = s.primary.store.CopyState(s.namespace)
 	sealed, err = placement.Seal(a, s.primary.epoch, s.move, c)
 	return c, sealed, err
 }
@@ -139,11 +139,11 @@ func (s *sender) copyRows(ctx context.Context, batch []byte) (err error) {
 		case err != nil:
 			return err
 		case sent < store.ExportBatchBytes:
-			s.gain()
+			s.clearBehind()
 		default:
-			s.fallBehind(time.Now())
+			s.markBehind(time.Now())
 		}
-		if batch, err = s.export.Rows(); err != nil {
+		if batch, err = s.export.NextRowBatch(); err != nil {
 			return fmt.Errorf("read the rows: %w", err)
 		}
 	}
@@ -153,7 +153,7 @@ func (s *sender) copyRows(ctx context.Context, batch []byte) (err error) {
 // sendLog sends the namespace's changes up to the entry that is the last one now, but stops after most bytes.
 func (s *sender) sendLog(ctx context.Context, most int) (sent int, err error) {
 	for last := s.primary.store.Applied().Index; !s.export.Reached(last) && sent < most; {
-		batch, err := s.export.Log()
+		batch, err := s.export.NextLogBatch()
 		if err != nil {
 			return sent, fmt.Errorf("read the log: %w", err)
 		}
@@ -161,8 +161,8 @@ func (s *sender) sendLog(ctx context.Context, most int) (sent int, err error) {
 			return sent, err
 		}
 		sent += len(batch)
-		if s.backlog.shrinks(s.export.Backlog()) {
-			s.update(s.restartBehind)
+		if s.backlog.isShrinking(s.export.Backlog()) {
+			s.update(s.resetBehindTimer)
 		}
 	}
 	return sent, nil
@@ -172,10 +172,10 @@ func (s *sender) sendLog(ctx context.Context, most int) (sent int, err error) {
 func (s *sender) catchUp(ctx context.Context) error {
 	s.update(func() { s.phase, s.outgrownAt = atollpb.MovePhase_MOVE_PHASE_CATCHING_UP, time.Time{} })
 	s.worker.cfg.Log.Info("sent the rows of a namespace; catching up with its log", "namespace_id", s.namespace, "move", s.move)
-	longest := s.worker.cfg.TimeoutScale.Of(roundMax)
+	longest := s.worker.cfg.TimeoutScale.Scale(roundMax)
 	for r := (rounds{longest: longest}); ; {
-		began, bound := time.Now(), s.bound()
-		s.fallBehind(began.Add(max(r.shortest, longest)))
+		began, bound := time.Now(), s.rateLimit()
+		s.markBehind(began.Add(max(r.shortest, longest)))
 		sent, err := s.sendLog(ctx, math.MaxInt)
 		if err == nil {
 			err = s.link.call(ctx, &atollpb.MoveFrame{Kind: &atollpb.MoveFrame_Sync{Sync: true}})
@@ -184,14 +184,14 @@ func (s *sender) catchUp(ctx context.Context) error {
 			return err
 		}
 		s.update(func() { s.lagBytes = uint64(sent) })
-		if s.bound() != bound { // Rounds at different rates can't be compared.
+		if s.rateLimit() != bound { // Rounds at different rates can't be compared.
 			r = rounds{longest: longest}
 		}
-		seal, gained := r.next(sent, time.Since(began))
+		seal, gained := r.recordRound(sent, time.Since(began))
 		if seal || gained {
-			s.gain()
+			s.clearBehind()
 		}
-		if err := s.checkBehind(); seal || err != nil {
+		if err := s.checkBehindTimeout(); seal || err != nil {
 			return err
 		}
 	}
@@ -204,8 +204,8 @@ type rounds struct {
 	stalled  int
 }
 
-// next records a round. It reports whether to seal now, and whether the round was shorter than all earlier ones.
-func (r *rounds) next(sentBytes int, took time.Duration) (seal, gained bool) {
+// recordRound records a round. It reports whether to seal now, and whether the round was shorter than all earlier ones.
+func (r *rounds) recordRound(sentBytes int, took time.Duration) (seal, gained bool) {
 	first := r.shortest == 0
 	if gained = took < r.shortest-r.shortest/10; first || gained {
 		r.shortest, r.stalled = took, 0
@@ -223,7 +223,7 @@ func (s *sender) finish(ctx context.Context) error {
 	s.link.sealed = true
 	c, sealed, err := s.decideSeal()
 	if err = cmp.Or(err, ctx.Err()); err == nil {
-		err = s.primary.store.SetCopy(s.namespace, s.primary.view.Revision(), c, sealed)
+		err = s.primary.store.SetCopyState(s.namespace, s.primary.view.Revision(), c, sealed)
 	}
 	if err != nil {
 		return fmt.Errorf("seal the namespace: %w", err)
@@ -244,7 +244,7 @@ func (s *sender) sendBatch(ctx context.Context, batch []byte) error {
 	}
 	for rest := len(batch); rest > 0; {
 		n, err := s.awaitRate(ctx, rest)
-		if err = cmp.Or(err, s.checkBehind()); err != nil {
+		if err = cmp.Or(err, s.checkBehindTimeout()); err != nil {
 			return err
 		}
 		s.update(func() { s.copied += uint64(n) })
@@ -256,7 +256,7 @@ func (s *sender) sendBatch(ctx context.Context, batch []byte) error {
 // awaitRate waits until the rate allows some of the given bytes, and returns their number. The wait is short, so that a
 // new rate takes effect at once. After the seal clients are waiting, and the rate has no bound.
 func (s *sender) awaitRate(ctx context.Context, bytes int) (int, error) {
-	bound := s.bound()
+	bound := s.rateLimit()
 	if bound == 0 || s.link.sealed {
 		return bytes, nil
 	}

@@ -64,8 +64,8 @@ func (w *Worker) Receive(stream atollpb.Transfer_MoveServer) error {
 		return status.Error(codes.Unavailable, err.Error())
 	}
 	// The source asks for the abort too, but it may be dead.
-	if r.open() && !r.awaitEnd(stream.Context()) {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(stream.Context()), w.cfg.TimeoutScale.Of(sealTimeout))
+	if r.isOpen() && !r.awaitEnd(stream.Context()) {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(stream.Context()), w.cfg.TimeoutScale.Scale(sealTimeout))
 		defer cancel()
 		r.abort(ctx, fmt.Errorf("node %s of the target group: %w", w.cfg.NodeID, err))
 	}
@@ -78,7 +78,7 @@ func (w *Worker) begin(ctx context.Context, h *atollpb.MoveHello) (*receiver, er
 	if err != nil {
 		return nil, fmt.Errorf("wait for view %d: %w", h.GetMoveId(), err)
 	}
-	p, id := w.asPrimary(v), h.GetNamespaceId()
+	p, id := w.primaryState(v), h.GetNamespaceId()
 	if p.store == nil {
 		return nil, errors.New("this node is not the primary")
 	}
@@ -86,10 +86,10 @@ func (w *Worker) begin(ctx context.Context, h *atollpb.MoveHello) (*receiver, er
 	if a.History != h.GetMetadataHistoryId() {
 		return nil, errors.New("the move belongs to another history of the metadata")
 	}
-	c := p.store.Copy(id)
+	c := p.store.CopyState(id)
 	incoming, err := placement.Begin(a, p.epoch, h.GetMoveId(), c)
 	if err == nil {
-		err = whenConfirmed(ctx, func() error { return p.store.SetCopy(id, a.Revision, c, incoming) })
+		err = whenConfirmed(ctx, func() error { return p.store.SetCopyState(id, a.Revision, c, incoming) })
 	}
 	if err != nil {
 		return nil, err
@@ -112,8 +112,8 @@ func (w *Worker) resume(_ context.Context, h *atollpb.MoveHello) (*receiver, err
 	return r, nil
 }
 
-// open reports whether the node's newest view shows the move as open.
-func (t *transfer) open() bool {
+// isOpen reports whether the node's newest view shows the move as open.
+func (t *transfer) isOpen() bool {
 	a, _ := primary{view: t.worker.cfg.Views.Current()}.admission(t.namespace)
 	return a.History == t.history && a.Placement.GetMove().GetId() == t.move
 }
@@ -127,7 +127,7 @@ func (t *transfer) awaitEnd(stream context.Context) bool {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(stream), sourceAbortWait)
 	defer cancel()
 	for range t.worker.cfg.Views.Updates(ctx) {
-		if !t.open() {
+		if !t.isOpen() {
 			return true
 		}
 	}
@@ -181,7 +181,7 @@ func (r *receiver) handle(ctx context.Context, stream int, f *atollpb.MoveFrame)
 		r.update(func() { r.phase = atollpb.MovePhase_MOVE_PHASE_CATCHING_UP })
 		err = whenConfirmed(ctx, func() error { return r.primary.store.SyncBatches(r.namespace, r.move) })
 	case *atollpb.MoveFrame_EndPauseMs:
-		err = r.arrive(ctx, r.incoming, time.Duration(k.EndPauseMs)*time.Millisecond)
+		err = r.completeCopy(ctx, r.incoming, time.Duration(k.EndPauseMs)*time.Millisecond)
 	default:
 		err = errors.New("the source sent an unexpected message")
 	}
@@ -204,22 +204,22 @@ func (r *receiver) writeBatch(ctx context.Context, number uint64, batch []byte) 
 	return nil
 }
 
-// arrive completes the copy durably, and asks for the switch. paused is the time since the source's seal.
-func (t *transfer) arrive(ctx context.Context, incoming placement.Copy, paused time.Duration) error {
+// completeCopy completes the copy durably, and asks for the switch. paused is the time since the source's seal.
+func (t *transfer) completeCopy(ctx context.Context, incoming placement.Copy, paused time.Duration) error {
 	sealedAt := time.Now().Add(-paused)
 	// An entry of a later epoch must not complete the copy: rows may have been lost in between.
 	if epoch := t.primary.store.Applied().Epoch; epoch != t.primary.epoch {
 		return fmt.Errorf("the group has begun epoch %d", epoch)
 	}
-	if err := t.primary.store.SetCopy(t.namespace, t.move, incoming, placement.Arrive(incoming)); err != nil {
+	if err := t.primary.store.SetCopyState(t.namespace, t.move, incoming, placement.Arrive(incoming)); err != nil {
 		return fmt.Errorf("complete the copy: %w", err)
 	}
 	t.update(func() { t.phase, t.sealedAt = atollpb.MovePhase_MOVE_PHASE_ARRIVED, sealedAt })
 	t.worker.cfg.Log.Info("the copy of a namespace is complete; asking for the switch", "namespace_id", t.namespace, "move", t.move)
 	// Don't depend on the stream, which the source closes as soon as its own view shows the switch.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), t.worker.cfg.TimeoutScale.Of(sealTimeout))
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), t.worker.cfg.TimeoutScale.Scale(sealTimeout))
 	defer cancel()
-	err := t.ask(ctx, &atollpb.ChangeMoveRequest{Change: atollpb.MoveChange_MOVE_CHANGE_SWITCH, PauseMs: time.Since(sealedAt).Milliseconds()})
+	err := t.requestWithRetry(ctx, &atollpb.ChangeMoveRequest{Change: atollpb.MoveChange_MOVE_CHANGE_SWITCH, PauseMs: time.Since(sealedAt).Milliseconds()})
 	if err != nil {
 		return fmt.Errorf("ask for the switch: %w", err)
 	}

@@ -88,32 +88,32 @@ func whenConfirmed(ctx context.Context, write func() error) error {
 func (t *transfer) abort(ctx context.Context, cause error) {
 	log := t.worker.cfg.Log.With("namespace_id", t.namespace, "move", t.move)
 	log.Warn("giving up this attempt to move a namespace", "err", cause)
-	err := t.ask(ctx, &atollpb.ChangeMoveRequest{Change: atollpb.MoveChange_MOVE_CHANGE_ABORT, Reason: strings.ToValidUTF8(cause.Error(), "?")})
+	err := t.requestWithRetry(ctx, &atollpb.ChangeMoveRequest{Change: atollpb.MoveChange_MOVE_CHANGE_ABORT, Reason: strings.ToValidUTF8(cause.Error(), "?")})
 	if err != nil && ctx.Err() == nil {
 		log.Info("the move was not aborted", "err", err)
 	}
 }
 
-// ask sends a request about the move until the metadata service answers, or ctx ends.
-func (t *transfer) ask(ctx context.Context, r *atollpb.ChangeMoveRequest) error {
+// requestWithRetry sends a request about the move until the metadata service answers, or ctx ends.
+func (t *transfer) requestWithRetry(ctx context.Context, r *atollpb.ChangeMoveRequest) error {
 	r.NamespaceId, r.MoveId = t.namespace, t.move
 	for backoff := (retry.Backoff{Min: 10 * time.Millisecond, Max: time.Second}); ; {
-		err := t.worker.change(ctx, t.primary, r)
+		err := t.worker.sendChange(ctx, t.primary, r)
 		if _, refused := errors.AsType[refusal](err); err == nil || refused || !backoff.Wait(ctx) {
 			return err
 		}
 	}
 }
 
-// setStray records whether the group's copy of a namespace disagrees with the view. Only Run calls it.
-func (w *Worker) setStray(id uint64, stray bool) {
+// setCopyMismatch records whether the group's copy of a namespace disagrees with the view. Only Run calls it.
+func (w *Worker) setCopyMismatch(id uint64, stray bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if !stray {
 		delete(w.strays, id)
 		return
 	}
-	c := w.primary.store.Copy(id)
+	c := w.primary.store.CopyState(id)
 	w.strays[id] = &atollpb.CopyReport{
 		NamespaceId: id, Phase: uint32(c.Phase), Move: c.Move, SealedBy: c.SealedBy, History: c.History,
 		Keys: uint64(max(w.primary.store.Usage(id).Keys, 0)),
@@ -123,7 +123,7 @@ func (w *Worker) setStray(id uint64, stray bool) {
 // Report returns the progress of this node's transfers, and its copies that disagree with the view. Both lists are
 // sorted by namespace. pending is true until the worker has checked all copies in the present epoch and metadata history.
 func (w *Worker) Report() (moves []*atollpb.MoveProgress, strays []*atollpb.CopyReport, pending bool) {
-	now := w.asPrimary(w.cfg.Views.Current())
+	now := w.primaryState(w.cfg.Views.Current())
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	was := w.checked

@@ -81,8 +81,8 @@ type primary struct {
 	view  *tenant.View
 }
 
-// asPrimary returns the node's present state with the view v, which may be nil.
-func (w *Worker) asPrimary(v *tenant.View) primary {
+// primaryState returns the node's present state with the view v, which may be nil.
+func (w *Worker) primaryState(v *tenant.View) primary {
 	s := w.cfg.Store()
 	if s == nil || v == nil || s.Role() == store.Replica {
 		return primary{}
@@ -110,8 +110,8 @@ func (w *Worker) Run(ctx context.Context) {
 		viewChanged := w.cfg.Views.Changed()
 		var roleChanged, committed <-chan struct{}
 		if s := w.cfg.Store(); s != nil {
-			_, roleChanged = s.Duty()
-			committed = s.Log().CommitGrown(s.Log().Committed())
+			_, roleChanged = s.WatchRole()
+			committed = s.Log().CommitAdvanced(s.Log().Committed())
 		}
 		w.followView()
 		if w.reconcile(ctx); len(w.drops) == 0 {
@@ -132,12 +132,12 @@ func (w *Worker) Run(ctx context.Context) {
 // followView adds the namespaces whose records have changed to pending. It goes through all namespaces only in a new
 // epoch, or if the view's recent changes are no longer known.
 func (w *Worker) followView() {
-	v, touched, known := w.cfg.Views.Touched(w.primary.view)
-	was, now := w.primary, w.asPrimary(v)
+	v, touched, known := w.cfg.Views.ChangedNamespaces(w.primary.view)
+	was, now := w.primary, w.primaryState(v)
 	w.primary = now
 	w.mu.Lock()
 	touched, w.ended = append(touched, w.ended...), nil
-	maps.DeleteFunc(w.receiving, func(_ uint64, r *receiver) bool { return !r.open() })
+	maps.DeleteFunc(w.receiving, func(_ uint64, r *receiver) bool { return !r.isOpen() })
 	w.mu.Unlock()
 	if now.store == was.store && now.epoch == was.epoch && known && now.store != nil {
 		for _, id := range touched {
@@ -164,7 +164,7 @@ func (w *Worker) followView() {
 			w.pending[ns.ID] = true
 		}
 	}
-	for _, id := range now.store.Copies() {
+	for _, id := range now.store.MovedNamespaces() {
 		w.pending[id] = true
 	}
 }
@@ -176,7 +176,7 @@ func (w *Worker) reconcile(ctx context.Context) {
 	p, ids := w.primary, slices.Sorted(maps.Keys(w.pending))
 	for _, id := range ids {
 		a, ok := p.admission(id)
-		w.setStray(id, ok && placement.Stray(a, p.store.Copy(id))) // A report without it would say that all is well.
+		w.setCopyMismatch(id, ok && placement.Stray(a, p.store.CopyState(id))) // A report without it would say that all is well.
 		m := placement.Sends(a, p.epoch)
 		if s := w.sending[id]; s != nil && (s.move != m.GetId() || s.history != a.History) {
 			w.stopSending(id)
@@ -191,7 +191,7 @@ func (w *Worker) reconcile(ctx context.Context) {
 	w.checked = p
 	w.mu.Unlock()
 	began := time.Now()
-	for _, id := range p.sealedFirst(ids) {
+	for _, id := range p.sortSealedFirst(ids) {
 		// Don't let many slow steps delay the next transfer. The remaining namespaces stay pending.
 		if ctx.Err() != nil || time.Since(began) > recheckEvery && w.cfg.Views.Current() != p.view {
 			return
@@ -206,12 +206,12 @@ func (w *Worker) reconcile(ctx context.Context) {
 	}
 }
 
-// sealedFirst moves the namespaces whose seal is to be cleared to the front.
-func (p primary) sealedFirst(ids []uint64) []uint64 {
+// sortSealedFirst moves the namespaces whose seal is to be cleared to the front.
+func (p primary) sortSealedFirst(ids []uint64) []uint64 {
 	front := 0
 	for i, id := range ids {
 		a, _ := p.admission(id)
-		if _, ok := placement.Unseal(a, p.store.Copy(id)); ok {
+		if _, ok := placement.Unseal(a, p.store.CopyState(id)); ok {
 			ids[front], ids[i] = ids[i], ids[front]
 			front++
 		}
@@ -228,25 +228,25 @@ func (w *Worker) reconcileCopy(ctx context.Context, id uint64) (again bool, err 
 	if !ok {
 		return false, nil
 	}
-	defer func() { w.setStray(id, placement.Stray(a, p.store.Copy(id))) }()
-	c := p.store.Copy(id)
+	defer func() { w.setCopyMismatch(id, placement.Stray(a, p.store.CopyState(id))) }()
+	c := p.store.CopyState(id)
 	if next, ok := placement.Unseal(a, c); ok {
 		return false, w.unseal(ctx, id, a, c, next)
 	}
 	if next, wipe, ok := placement.Adopt(a, c); ok {
-		return false, w.adopt(id, a, c, next, wipe)
+		return false, w.applyAssignment(id, a, c, next, wipe)
 	}
 	next, due := placement.Drop(a, c, w.cfg.Now().UnixMilli(), p.store.DiskLow())
 	if due == nil {
 		if next, ok := placement.Reseal(a, c); ok {
-			err = p.store.SetCopy(id, a.Revision, c, next)
+			err = p.store.SetCopyState(id, a.Revision, c, next)
 		}
 		return placement.StaleIn(a.Placement, a.Group) != nil, err
 	}
 	// An unchanged copy may come from an attempt that failed before its entry was fsynced.
 	if next == c {
-		err = p.store.Settled(p.store.Applied().Index, store.Local)
-	} else if err = p.store.SetCopy(id, a.Revision, c, next); err == nil {
+		err = p.store.WaitDurable(p.store.Applied().Index, store.Local)
+	} else if err = p.store.SetCopyState(id, a.Revision, c, next); err == nil {
 		w.cfg.Log.Info("dropped a stale copy of a namespace", "namespace_id", id, "move", due.Move)
 	}
 	if err != nil {
@@ -261,31 +261,31 @@ func (w *Worker) reconcileCopy(ctx context.Context, id uint64) (again bool, err 
 		w.drops[id] = droppedAt
 		return true, nil
 	}
-	return false, w.change(ctx, p, &atollpb.ChangeMoveRequest{NamespaceId: id, MoveId: due.Move, Change: atollpb.MoveChange_MOVE_CHANGE_DROPPED})
+	return false, w.sendChange(ctx, p, &atollpb.ChangeMoveRequest{NamespaceId: id, MoveId: due.Move, Change: atollpb.MoveChange_MOVE_CHANGE_DROPPED})
 }
 
 // unseal clears the seal of an aborted move. Clients are waiting, so a new primary does it as soon as it has its lease.
 func (w *Worker) unseal(ctx context.Context, id uint64, a placement.Admission, c, next placement.Copy) error {
 	ctx, cancel := context.WithTimeout(ctx, recheckEvery)
 	defer cancel()
-	if err := whenConfirmed(ctx, func() error { return w.primary.store.SetCopy(id, a.Revision, c, next) }); err != nil {
+	if err := whenConfirmed(ctx, func() error { return w.primary.store.SetCopyState(id, a.Revision, c, next) }); err != nil {
 		return err
 	}
 	w.cfg.Log.Info("a move was aborted after its seal; this group serves the namespace again", "namespace_id", id, "move", c.SealedBy)
 	return nil
 }
 
-// adopt carries out an assignment of a namespace to this group, by an operator or after a restore.
-func (w *Worker) adopt(id uint64, a placement.Admission, c, next placement.Copy, wipe bool) error {
+// applyAssignment carries out an assignment of a namespace to this group, by an operator or after a restore.
+func (w *Worker) applyAssignment(id uint64, a placement.Admission, c, next placement.Copy, wipe bool) error {
 	if wipe && c.Phase != placement.Dropped {
 		dropped := c
 		dropped.Phase = placement.Dropped
-		if err := w.primary.store.SetCopy(id, a.Revision, c, dropped); err != nil {
+		if err := w.primary.store.SetCopyState(id, a.Revision, c, dropped); err != nil {
 			return err
 		}
 		c = dropped
 	}
-	if err := w.primary.store.SetCopy(id, a.Revision, c, next); err != nil {
+	if err := w.primary.store.SetCopyState(id, a.Revision, c, next); err != nil {
 		return err
 	}
 	w.cfg.Log.Warn("this group now serves a namespace that was assigned to it", "namespace_id", id, "empty", wipe)
@@ -297,8 +297,8 @@ type refusal string
 
 func (r refusal) Error() string { return "the metadata service refused: " + string(r) }
 
-// change completes a request with the caller's identity, and makes one attempt to send it.
-func (w *Worker) change(ctx context.Context, p primary, r *atollpb.ChangeMoveRequest) error {
+// sendChange completes a request with the caller's identity, and makes one attempt to send it.
+func (w *Worker) sendChange(ctx context.Context, p primary, r *atollpb.ChangeMoveRequest) error {
 	r.ClusterId, r.NodeId, r.GroupId, r.Epoch = w.cfg.ClusterID(), w.cfg.NodeID, p.group, p.epoch
 	r.MetadataHistoryId = p.view.Cluster().GetMetadataHistoryId()
 	reply, err := w.cfg.Change(ctx, r)

@@ -17,12 +17,12 @@ type buffer struct {
 	size   int
 }
 
-func (q *buffer) held() int { return len(q.chunks) * len(chunk{}) }
+func (q *buffer) capacityBytes() int { return len(q.chunks) * len(chunk{}) }
 
 func (q *buffer) write(b []byte) {
 	for len(b) > 0 {
 		end := q.start + q.size
-		if end == q.held() {
+		if end == q.capacityBytes() {
 			q.chunks = append(q.chunks, chunks.Get().(*chunk))
 		}
 		n := copy(q.chunks[len(q.chunks)-1][end%len(chunk{}):], b)

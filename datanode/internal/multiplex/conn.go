@@ -9,7 +9,7 @@
 //
 //   - The goroutine that reads the connection never waits for a stream's user. A sender may have at most a window of
 //     unread bytes in each stream, and the receiver has room for them. So a client that doesn't read delays no other.
-//   - Memory is bounded and visible. A stream without unread bytes has no buffer, Stream.Held reports the buffer of the
+//   - Memory is bounded and visible. A stream without unread bytes has no buffer, Stream.BufferBytes reports the buffer of the
 //     others, and writers wait while the connection's queue is full.
 //   - Only the end that has dialed opens streams.
 //   - Both ends send a frame at least once per heartbeat. An end that hears nothing for heartbeatsMissedMax heartbeats
@@ -37,7 +37,7 @@ const (
 	frameOpen      = iota + 1
 	frameData      // The length is that of the payload.
 	frameCredit    // The receiver has read as many more bytes as the length says.
-	frameMark      // See Stream.Mark.
+	frameMark      // See Stream.WriteMark.
 	frameEnd       // The sender writes nothing more.
 	frameClose     // The sender neither writes nor reads any more.
 	frameHeartbeat // The stream's ID is 0.

@@ -80,7 +80,7 @@ func TestStreamsCarryTheirBytes(t *testing.T) {
 				_ = far.Close()
 			})
 			var got bytes.Buffer
-			near.Bypass(func(b []byte) int {
+			near.SetDirectReceiver(func(b []byte) int {
 				n, _ := got.Write(b[:min(len(b), sinkRandom.IntN(2*len(b)))])
 				return n
 			})
@@ -108,11 +108,11 @@ func TestUnreadStreamHoldsOneWindowAndDelaysNoOther(t *testing.T) {
 				t.Errorf("wrote %d bytes, %v", n, err)
 			}
 		})
-		if bubbletest.Wait(); unread.Held() != windowBytes || p.held.Load() != windowBytes {
-			t.Errorf("the stream holds %d bytes, and all hold %d", unread.Held(), p.held.Load())
+		if bubbletest.Wait(); unread.BufferBytes() != windowBytes || p.held.Load() != windowBytes {
+			t.Errorf("the stream holds %d bytes, and all hold %d", unread.BufferBytes(), p.held.Load())
 		}
 		near, far := p.open(t)
-		_, _ = near.Offer([]byte("ping"))
+		_, _ = near.TryWrite([]byte("ping"))
 		expectRead(t, far, "ping", nil)
 		_ = unread.Close()
 		if wg.Wait(); p.held.Load() != 0 {
@@ -129,10 +129,10 @@ func TestMarksDeadlinesAndEnds(t *testing.T) {
 		expectRead(t, far, "", os.ErrDeadlineExceeded)
 		_ = far.SetReadDeadline(time.Time{})
 		_, _ = near.Write([]byte("before"))
-		_ = near.Mark()
+		_ = near.WriteMark()
 		_, _ = near.Write([]byte("after"))
 		_ = near.CloseWrite()
-		<-far.Ended().Done()
+		<-far.InputContext().Done()
 		expectRead(t, far, "before", nil)
 		expectRead(t, far, "", ErrMark)
 		expectRead(t, far, "after", nil)
@@ -167,8 +167,8 @@ func runWith(t *testing.T, input []byte) (err error) {
 		err = New(far, Config{Heartbeat: time.Second, Held: &held, Accept: func(s *Stream) { streams = append(streams, s) }}).Run()
 		wg.Wait()
 		for _, s := range streams {
-			if s.Ended().Err() == nil || s.Held() > windowBytes {
-				t.Errorf("a stream with %d bytes is left", s.Held())
+			if s.InputContext().Err() == nil || s.BufferBytes() > windowBytes {
+				t.Errorf("a stream with %d bytes is left", s.BufferBytes())
 			}
 		}
 	})

@@ -11,7 +11,7 @@ import (
 )
 
 var (
-	// ErrMark is returned by a read at the position where the peer has called Mark. The next read continues.
+	// ErrMark is returned by a read at the position where the peer has called WriteMark. The next read continues.
 	ErrMark = errors.New("the peer has marked this position")
 	// ErrEmpty means that TryRead has found nothing to read yet.
 	ErrEmpty = errors.New("nothing to read")
@@ -56,19 +56,19 @@ func (s *Stream) OnInput(notify func()) {
 	s.notify = notify
 }
 
-// Bypass sets a function that is offered the bytes that arrive while Read waits, which saves waking that goroutine. It
+// SetDirectReceiver sets a function that is offered the bytes that arrive while Read waits, which saves waking that goroutine. It
 // returns how many bytes it has taken, and Read gets the rest. It must not block.
-func (s *Stream) Bypass(sink func([]byte) int) {
+func (s *Stream) SetDirectReceiver(sink func([]byte) int) {
 	s.conn.mu.Lock()
 	defer s.conn.mu.Unlock()
 	s.sink = sink
 }
 
-// Ended returns a context that ends when no more input can arrive, even if some is still unread.
-func (s *Stream) Ended() context.Context { return s.ended }
+// InputContext returns a context that ends when no more input can arrive, even if some is still unread.
+func (s *Stream) InputContext() context.Context { return s.ended }
 
-// Held returns the size of the buffer for unread input, in bytes. It is 0 if there is no such input.
-func (s *Stream) Held() int { return int(s.held.Load()) }
+// BufferBytes returns the size of the buffer for unread input, in bytes. It is 0 if there is no such input.
+func (s *Stream) BufferBytes() int { return int(s.held.Load()) }
 
 // receive takes the payload of a data frame. The connection's mutex must be held, and is released while the sink runs.
 func (s *Stream) receive(payload []byte) error {
@@ -79,28 +79,28 @@ func (s *Stream) receive(payload []byte) error {
 		s.conn.mu.Unlock()
 		n := sink(payload)
 		s.conn.mu.Lock()
-		s.consume(n)
+		s.grantCredit(n)
 		if payload = payload[n:]; len(payload) == 0 || s.readErr != nil {
 			return nil
 		}
 	}
 	s.in.write(payload)
-	s.count()
+	s.reportBufferSize()
 	signal(s.readable)
 	return nil
 }
 
-// consume lets the peer send n more bytes. The connection's mutex must be held.
-func (s *Stream) consume(n int) {
+// grantCredit lets the peer send n more bytes. The connection's mutex must be held.
+func (s *Stream) grantCredit(n int) {
 	if s.consumed += n; s.consumed >= windowBytes/4 && s.readErr == nil {
 		s.conn.enqueue(frameCredit, s.id, s.consumed, nil)
 		s.consumed = 0
 	}
 }
 
-// count reports the size of the buffer. The connection's mutex must be held.
-func (s *Stream) count() {
-	held := int64(s.in.held())
+// reportBufferSize reports the size of the buffer. The connection's mutex must be held.
+func (s *Stream) reportBufferSize() {
+	held := int64(s.in.capacityBytes())
 	s.conn.cfg.Held.Add(held - s.held.Swap(held))
 }
 
@@ -149,8 +149,8 @@ func (s *Stream) read(b []byte) (int, error) {
 		s.markAt -= len(b)
 	}
 	n := s.in.read(b)
-	s.count()
-	s.consume(n)
+	s.reportBufferSize()
+	s.grantCredit(n)
 	return n, nil
 }
 
@@ -178,14 +178,14 @@ func (s *Stream) Read(b []byte) (n int, err error) {
 	return 0, os.ErrDeadlineExceeded
 }
 
-// Offer writes as much of b as it can without waiting.
-func (s *Stream) Offer(b []byte) (int, error) {
+// TryWrite writes as much of b as it can without waiting.
+func (s *Stream) TryWrite(b []byte) (int, error) {
 	s.conn.mu.Lock()
 	defer s.conn.mu.Unlock()
-	return s.offer(b)
+	return s.tryWrite(b)
 }
 
-func (s *Stream) offer(b []byte) (n int, err error) {
+func (s *Stream) tryWrite(b []byte) (n int, err error) {
 	limit := queueBytesMax
 	if len(b) <= shortWriteBytes {
 		limit *= 2
@@ -204,7 +204,7 @@ func (s *Stream) Write(b []byte) (n int, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for {
-		more, err := s.offer(b[n:])
+		more, err := s.tryWrite(b[n:])
 		if n += more; n == len(b) || err != nil {
 			return n, err
 		}
@@ -224,8 +224,8 @@ func (s *Stream) Write(b []byte) (n int, err error) {
 	}
 }
 
-// Mark makes the peer's read return ErrMark after the bytes that were written so far. A stream can have one mark.
-func (s *Stream) Mark() error {
+// WriteMark makes the peer's read return ErrMark after the bytes that were written so far. A stream can have one mark.
+func (s *Stream) WriteMark() error {
 	s.conn.mu.Lock()
 	defer s.conn.mu.Unlock()
 	if s.writeErr == nil {
@@ -256,7 +256,7 @@ func (s *Stream) Close() error {
 		s.conn.enqueue(frameClose, s.id, 0, nil)
 	}
 	s.in, s.markAt, s.readErr = buffer{}, -1, net.ErrClosed
-	s.count()
+	s.reportBufferSize()
 	s.disconnect(net.ErrClosed)
 	return nil
 }

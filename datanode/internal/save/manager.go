@@ -140,8 +140,8 @@ func (m *Manager) preempt() {
 	m.jobs.Unlock()
 }
 
-// ready returns nil if a save can start. The mutex is held.
-func (m *Manager) ready() error {
+// checkReady returns nil if a save can start. The mutex is held.
+func (m *Manager) checkReady() error {
 	switch err := m.jobs.Ready(); {
 	case errors.Is(err, job.ErrClosed):
 		return store.ErrClosed
@@ -156,7 +156,7 @@ func (m *Manager) ready() error {
 func (m *Manager) Begin() (<-chan error, error) {
 	m.preemptAndLock()
 	defer m.jobs.Unlock()
-	if err := m.ready(); err != nil {
+	if err := m.checkReady(); err != nil {
 		return nil, err
 	}
 	s, err := m.storeToSave()
@@ -207,7 +207,7 @@ func (m *Manager) writeRequested(ctx context.Context, s *store.Store, frozen fro
 func (m *Manager) beginPreemptible(s *store.Store, dir string) (<-chan error, error) {
 	m.jobs.Lock()
 	defer m.jobs.Unlock()
-	if err := m.ready(); err != nil {
+	if err := m.checkReady(); err != nil {
 		return nil, err
 	}
 	if current, err := m.storeToSave(); err != nil {
@@ -246,7 +246,7 @@ func (m *Manager) storeToSave() (*store.Store, error) {
 	if s == nil || m.cfg.Blocked() {
 		return nil, errNotServing
 	}
-	if err := s.Lost(); err != nil {
+	if err := s.CheckFilesPresent(); err != nil {
 		return nil, err
 	}
 	if err := s.Damaged(); err != nil {

@@ -67,8 +67,8 @@ type savedFile struct {
 
 func (f savedFile) path(fs vfs.FS, dir string) string { return fs.PathJoin(dir, f.Dir, f.Name) }
 
-// seal sets the checksum, and returns the file's content.
-func (m *manifest) seal() ([]byte, error) {
+// encodeWithChecksum sets the checksum, and returns the file's content.
+func (m *manifest) encodeWithChecksum() ([]byte, error) {
 	if err := atomicfile.Seal(m, &m.Checksum); err != nil {
 		return nil, err
 	}
@@ -83,7 +83,7 @@ func parseManifest(b []byte) (*manifest, error) {
 	if m.Format != saveFormat { // Check the format first, because another format may compute its checksum differently.
 		return nil, fmt.Errorf("%w: it has format %d, and this program reads format %d: use the version that made it", ErrNotASave, m.Format, saveFormat)
 	}
-	if want, err := m.seal(); err != nil || !bytes.Equal(b, want) {
+	if want, err := m.encodeWithChecksum(); err != nil || !bytes.Equal(b, want) {
 		return nil, fmt.Errorf("%w: the checksum doesn't match", ErrDamage)
 	}
 	for _, f := range m.Files {
@@ -177,11 +177,13 @@ func (s *Saved) check(f savedFile) error {
 // View returns the view that was saved.
 func (s *Saved) View() *tenant.View { return s.view }
 
-// History returns the id of the saved data's log history, which is like a Redis replication id.
-func (s *Saved) History() string { return s.man.History }
+// HistoryID returns the id of the saved data's log history, which is like a Redis replication id.
+func (s *Saved) HistoryID() string { return s.man.History }
 
-// Floor returns an upper bound of the metadata revisions and epochs that occur in the save.
-func (s *Saved) Floor() uint64 { return max(s.man.View, s.man.MinRevision, s.man.Epoch, s.man.Floor) }
+// RevisionUpperBound returns an upper bound of the metadata revisions and epochs that occur in the save.
+func (s *Saved) RevisionUpperBound() uint64 {
+	return max(s.man.View, s.man.MinRevision, s.man.Epoch, s.man.Floor)
+}
 
 // Verify reads every sstable block, log entry and row, and recomputes the counters, like the check of a stopped node.
 // It returns ErrDamage with the name of the first damaged file.
@@ -208,17 +210,17 @@ func (s *Saved) Verify(ctx context.Context, options func(dir string) store.Optio
 	return nil
 }
 
-// Unknown returns the ids of the namespaces that have rows in the save but are missing from its view, ascending. It
+// UnknownNamespaces returns the ids of the namespaces that have rows in the save but are missing from its view, ascending. It
 // returns nil before Verify has succeeded.
-func (s *Saved) Unknown() []uint64 {
+func (s *Saved) UnknownNamespaces() []uint64 {
 	if s.unknown == nil {
 		return nil
 	}
 	return *s.unknown
 }
 
-// Copy returns the state of a namespace's rows in the save. Verify must have succeeded.
-func (s *Saved) Copy(namespace uint64) placement.Copy { return (*s.copies)[namespace] }
+// CopyState returns the state of a namespace's rows in the save. Verify must have succeeded.
+func (s *Saved) CopyState(namespace uint64) placement.Copy { return (*s.copies)[namespace] }
 
 // concernsFile reports whether a finding is about one of the files in the manifest.
 func (s *Saved) concernsFile(found replog.Finding) bool {
@@ -248,11 +250,11 @@ func (s *Saved) Install(ctx context.Context, dir string) error {
 	if _, err := s.fs.Stat(d.Path(generation.StoresDir)); !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("install the save: %s holds a store already, %w", dir, oserror.ErrExist)
 	}
-	if err := s.copyStore(ctx, d.Generation(first), linkOrCopy); err != nil {
+	if err := s.copyStore(ctx, d.StorePath(first), linkOrCopy); err != nil {
 		return fmt.Errorf("install the save: %w", err)
 	}
 	for _, made := range [...]string{
-		d.Path(generation.StoresDir, "1", "log"), d.Path(generation.StoresDir, "1", "pebble"), d.Generation(first), d.Path(generation.StoresDir), dir,
+		d.Path(generation.StoresDir, "1", "log"), d.Path(generation.StoresDir, "1", "pebble"), d.StorePath(first), d.Path(generation.StoresDir), dir,
 	} {
 		if err := diskfile.SyncDir(s.fs, made); err != nil {
 			return fmt.Errorf("install the save: %w", err)

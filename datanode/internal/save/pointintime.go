@@ -75,9 +75,9 @@ func (m *Manager) restorePath(elem ...string) string {
 	return m.disk.Path(append([]string{generation.CheckpointsDir, restoreDir}, elem...)...)
 }
 
-// At finds a save and a log from which the data at the given time can be rebuilt. The zero time means now. It returns
+// FindPointInTime finds a save and a log from which the data at the given time can be rebuilt. The zero time means now. It returns
 // ErrNotRestorable, whose text says how far back this node can restore, or ErrDamage if the suitable saves are damaged.
-func (m *Manager) At(ctx context.Context, at time.Time) (*PointInTime, error) {
+func (m *Manager) FindPointInTime(ctx context.Context, at time.Time) (*PointInTime, error) {
 	s, err := m.storeToSave()
 	if err != nil {
 		return nil, err
@@ -176,7 +176,7 @@ func (p *PointInTime) useCandidate(ctx context.Context, c *candidate) (ok bool, 
 	if err != nil {
 		return false, err
 	}
-	starts, err := log.Turns(ctx)
+	starts, err := log.EpochStarts(ctx)
 	if err != nil {
 		return false, err
 	}
@@ -203,7 +203,7 @@ func (p *PointInTime) linkLog(c *candidate) error {
 	}
 	dirs := []string{p.m.disk.Path(scheduledDir, strconv.FormatUint(c.generation, 10), scheduledLogDir)}
 	if c.current {
-		dirs = slices.Insert(dirs, 0, fs.PathJoin(p.m.disk.Generation(c.generation), "log"))
+		dirs = slices.Insert(dirs, 0, fs.PathJoin(p.m.disk.StorePath(c.generation), "log"))
 	}
 	for _, dir := range dirs {
 		names, err := fs.List(dir)
@@ -268,7 +268,7 @@ func (p *PointInTime) Open(ctx context.Context, namespace uint64, progress func(
 	if p.save == nil {
 		return p.store, nil
 	}
-	if err := p.advance(ctx, namespace, progress); err != nil {
+	if err := p.replayLog(ctx, namespace, progress); err != nil {
 		return nil, fmt.Errorf("replay the log onto the save: %w", errors.Join(err, context.Cause(ctx)))
 	}
 	return p.store, nil
@@ -284,9 +284,9 @@ func (m *Manager) restoreOptions(dir string, fatal func(error)) store.Options {
 	return o
 }
 
-// Replayed returns how far Open has replayed the log, as milliseconds of the span from the save to the target time.
+// ReplayProgress returns how far Open has replayed the log, as milliseconds of the span from the save to the target time.
 // Only the progress callback of Open may call it.
-func (p *PointInTime) Replayed() (done, total uint64) {
+func (p *PointInTime) ReplayProgress() (done, total uint64) {
 	from := p.save.man.MadeMs
 	return uint64(max(p.reachedMS-from, 0)), uint64(max(p.targetMS-from, 0))
 }
@@ -314,8 +314,8 @@ func (m *Manager) copyCurrent(ctx context.Context, dir string) error {
 	return s.CopyLog(ctx, dir, c.From, at.At.Index)
 }
 
-// advance applies the entries between the save and the target time to p.store.
-func (p *PointInTime) advance(ctx context.Context, namespace uint64, progress func(done uint64)) error {
+// replayLog applies the entries between the save and the target time to p.store.
+func (p *PointInTime) replayLog(ctx context.Context, namespace uint64, progress func(done uint64)) error {
 	from := p.save.man.To
 	if at := p.store.Applied(); at.Index != from || at.Epoch != p.save.man.Epoch {
 		return fmt.Errorf("%s: %w: it ends at entry %d, but its manifest says %d", p.save.dir, ErrDamage, at.Index, from)
@@ -383,8 +383,8 @@ func (a *applier) apply(ctx context.Context, e *replog.Entry) (err error) {
 	return a.store.ApplyTo(ctx, a.reader, a.last)
 }
 
-// Room returns store.ErrDiskFull if the disk has too little free space to restore the given number of bytes.
-func (p *PointInTime) Room(bytes uint64) error {
+// CheckDiskSpace returns store.ErrDiskFull if the disk has too little free space to restore the given number of bytes.
+func (p *PointInTime) CheckDiskSpace(bytes uint64) error {
 	u, err := diskfile.Usage(p.m.cfg.FS, p.m.cfg.Dir)
 	if need := p.m.cfg.Options(p.m.cfg.Dir).ReserveBytes + restoreSpaceFactor*bytes; err == nil && u.AvailBytes < need {
 		return fmt.Errorf("%w: a copy of %d bytes needs %d bytes free, but the disk has %d", store.ErrDiskFull, bytes, need, u.AvailBytes)

@@ -9,13 +9,13 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// OfOtherGroup tells p that its backup is another group's. The node's own log then says nothing about where that group's
+// MarkOtherGroup tells p that its backup is another group's. The node's own log then says nothing about where that group's
 // log ends, so Open fails unless the archived log continues past the target time.
-func (p *PointInTime) OfOtherGroup() { p.end = &logEnd{math.MaxUint64, math.MaxUint64} }
+func (p *PointInTime) MarkOtherGroup() { p.end = &logEnd{math.MaxUint64, math.MaxUint64} }
 
-// Empty returns a PointInTime and its store, which is empty and writable. The caller fills the store with the rows that
+// NewEmptyPointInTime returns a PointInTime and its store, which is empty and writable. The caller fills the store with the rows that
 // another group sends, and must not call Open.
-func (m *Manager) Empty() (*PointInTime, *store.Store, error) {
+func (m *Manager) NewEmptyPointInTime() (*PointInTime, *store.Store, error) {
 	p, dir := &PointInTime{m: m}, m.restorePath(restoreStoreDir)
 	err := errors.Join(m.cfg.FS.RemoveAll(m.restorePath()), m.cfg.FS.MkdirAll(dir, 0o700))
 	if err == nil {

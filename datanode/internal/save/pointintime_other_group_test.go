@@ -7,9 +7,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// The rows in the store of Empty must not change while a restore reads them, although their keys expire.
+// The rows in the store of NewEmptyPointInTime must not change while a restore reads them, although their keys expire.
 func TestEmptyIsNotSwept(t *testing.T) {
-	p, s, err := newFixture(t, vfs.NewMem()).m.Empty()
+	p, s, err := newFixture(t, vfs.NewMem()).m.NewEmptyPointInTime()
 	must(t, err)
 	defer func() { must(t, p.Close()) }()
 	var tx store.Tx

@@ -174,7 +174,7 @@ func readState(t *testing.T, s *store.Store, n uint64) modelState {
 		for key, row := range tx.Keys(tx.DB(db), store.KeyBounds{}) {
 			v := modelValue{data: string(row.Data), expires: row.ExpireMS}
 			if row.Spread {
-				for _, value := range tx.Subs(tx.DB(db), key, row.Version, store.SubMember, store.Bounds{}) {
+				for _, value := range tx.SubRows(tx.DB(db), key, row.Version, store.SubMember, store.Bounds{}) {
 					if v.members++; v.data == "" {
 						v.data = string(value)
 					} else if v.data != string(value) {
@@ -222,7 +222,7 @@ func TestPointInTime(t *testing.T) {
 		for range cmp.Or(*restorePoints, sizetest.Pick(t, 4, 25)) {
 			at := first + w.rnd.Int64N(ms.Load()-first+1)
 			then.Store(at)
-			p, err := k.m.At(t.Context(), time.UnixMilli(at))
+			p, err := k.m.FindPointInTime(t.Context(), time.UnixMilli(at))
 			must(t, err)
 			only := uint64(0)
 			if w.rnd.IntN(3) > 0 {
@@ -230,7 +230,7 @@ func TestPointInTime(t *testing.T) {
 			}
 			s, err := p.Open(t.Context(), only, func(uint64) {})
 			must(t, err)
-			if done, total := p.Replayed(); total != uint64(at-p.save.man.MadeMs) || done > total {
+			if done, total := p.ReplayProgress(); total != uint64(at-p.save.man.MadeMs) || done > total {
 				t.Errorf("%d of %d ms are replayed", done, total)
 			}
 			got := make(modelState)
@@ -249,10 +249,10 @@ func TestPointInTime(t *testing.T) {
 			compareStates(t, at, got, want)
 		}
 		w.checkAdvanced(first, ms.Load())
-		if _, err := k.m.At(t.Context(), time.UnixMilli(first-600_000)); !errors.Is(err, ErrNotRestorable) || !strings.Contains(err.Error(), "the window is from") {
+		if _, err := k.m.FindPointInTime(t.Context(), time.UnixMilli(first-600_000)); !errors.Is(err, ErrNotRestorable) || !strings.Contains(err.Error(), "the window is from") {
 			t.Errorf("before the first save: %v", err)
 		}
-		if _, err := k.m.At(t.Context(), time.UnixMilli(ms.Load()+1)); !errors.Is(err, ErrNotRestorable) {
+		if _, err := k.m.FindPointInTime(t.Context(), time.UnixMilli(ms.Load()+1)); !errors.Is(err, ErrNotRestorable) {
 			t.Errorf("in the future: %v", err)
 		}
 	})
@@ -270,13 +270,13 @@ func (w *historyWriter) checkAdvanced(first, last int64) {
 	_, err = vfs.Clone(w.FS, w.FS, w.m.disk.Path(RequestedDir, names[0]), dir)
 	must(t, err)
 	read := func(ctx context.Context, after uint64, take func(body []byte) error) error {
-		files, err := replog.OpenFiles(w.FS, w.FS.PathJoin(w.m.disk.Generation(1), "log"))
+		files, err := replog.OpenFiles(w.FS, w.FS.PathJoin(w.m.disk.StorePath(1), "log"))
 		if err != nil {
 			return err
 		}
 		return files.Read(ctx, after, take)
 	}
-	fetched, err := w.m.FetchDir()
+	fetched, err := w.m.CreateFetchDir()
 	must(t, err)
 	_, err = vfs.Clone(w.FS, w.FS, dir, fetched)
 	must(t, err)
@@ -287,12 +287,12 @@ func (w *historyWriter) checkAdvanced(first, last int64) {
 	must(t, err)
 	saved, err := w.checkSave(w.FS, dir)
 	must(t, err)
-	if saved.Floor() < uint64(w.epoch)-1 && at == last {
-		t.Errorf("the floor is %d", saved.Floor())
+	if saved.RevisionUpperBound() < uint64(w.epoch)-1 && at == last {
+		t.Errorf("the floor is %d", saved.RevisionUpperBound())
 	}
 	must(t, w.FS.MkdirAll("begun/"+restoreDir, 0o700))
 	must(t, saved.Install(t.Context(), "begun/"+restoreDir))
-	s, err := store.Open(w.Options(generation.Dir{FS: w.FS, Root: "begun/" + restoreDir}.Generation(1)))
+	s, err := store.Open(w.Options(generation.Dir{FS: w.FS, Root: "begun/" + restoreDir}.StorePath(1)))
 	must(t, err)
 	defer func() { must(t, s.Close()) }()
 	got := make(modelState)
@@ -310,7 +310,7 @@ func (w *historyWriter) checkAdvanced(first, last int64) {
 func (w *historyWriter) compareFetched(read LogReader, at int64) {
 	t := w.T
 	t.Helper()
-	p, err := w.m.FetchedAt(t.Context(), read, time.UnixMilli(at))
+	p, err := w.m.PointInTimeFromBackup(t.Context(), read, time.UnixMilli(at))
 	must(t, err)
 	s, err := p.Open(t.Context(), modelNamespaces[0], func(uint64) {})
 	must(t, err)

@@ -74,7 +74,7 @@ func TestPointInTimeRefusesAShortLog(t *testing.T) {
 		k.mustSave()
 		k.Fill(10, 20)
 		k.AheadMS.Store(time.Now().Add(time.Hour).UnixMilli()) // The store uses the real clock.
-		p, err := k.m.At(t.Context(), time.UnixMilli(k.AheadMS.Load()))
+		p, err := k.m.FindPointInTime(t.Context(), time.UnixMilli(k.AheadMS.Load()))
 		must(t, err)
 		defer func() { must(t, p.Close()) }()
 		whole, last := p.read, k.Store.Applied().Index
@@ -101,13 +101,13 @@ func TestPointInTimeErrorNamesTheWindow(t *testing.T) {
 		k.Fill(0, 10)
 		k.mustSave()
 		k.m.cfg.Now = func() time.Time { return made.Add(time.Minute) }
-		_, err := k.m.At(t.Context(), made.Add(-time.Minute))
+		_, err := k.m.FindPointInTime(t.Context(), made.Add(-time.Minute))
 		if !errors.Is(err, ErrNotRestorable) {
 			t.Fatalf("before the save: %v", err)
 		}
 		named, err := time.Parse(time.RFC3339, regexp.MustCompile(`\S+Z`).FindString(err.Error()))
 		must(t, err)
-		p, err := k.m.At(t.Context(), named)
+		p, err := k.m.FindPointInTime(t.Context(), named)
 		must(t, err)
 		must(t, p.Close())
 	})
@@ -135,7 +135,7 @@ func TestPointInTimeDuringRetention(t *testing.T) {
 		newest := slices.Max(names) // It has the save's last entry, so the restore can't do without it.
 		must(t, mem.Remove(linked+newest))
 		retire.Store(&newest)
-		p, err := k.m.At(t.Context(), k.m.cfg.Now())
+		p, err := k.m.FindPointInTime(t.Context(), k.m.cfg.Now())
 		must(t, err)
 		must(t, p.Close())
 		if retire.Load() != nil {
@@ -157,12 +157,12 @@ func TestPointInTimeAtSegmentBoundary(t *testing.T) {
 		last := k.scheduledSaves(k.FS)[0].Saves[0].Index
 		// The restore also reads the store's own log, so the full segment must be gone from both directories.
 		log := k.Store.Log()
-		log.SetFree(0, true)
-		must(t, errors.Join(log.Sync(), log.Retire(last), a.link(), a.prune(1)))
+		log.SetFreeBytes(0, true)
+		must(t, errors.Join(log.Sync(), log.ApplyRetention(last), a.linkNewSegments(), a.prune(1)))
 		if list := k.scheduledSaves(k.FS); list[0].Log[0].First != last+1 || log.State().First != last+1 {
 			t.Fatalf("the save doesn't end at the boundary: %+v, and the store's log begins at %d", list, log.State().First)
 		}
-		p, err := k.m.At(t.Context(), k.m.cfg.Now())
+		p, err := k.m.FindPointInTime(t.Context(), k.m.cfg.Now())
 		must(t, err)
 		must(t, p.Close())
 	})

@@ -40,22 +40,22 @@ func (r LogReader) checkContinues(ctx context.Context, save *Saved) error {
 	if err != nil {
 		return err
 	}
-	own, err := log.Sum(ctx, man.To)
+	own, err := log.EntryChecksum(ctx, man.To)
 	if err == nil && (epoch != man.Epoch || own != nil && *own != sum) {
 		return fmt.Errorf("%w, which ends with entry %d: take another backup", ErrForked, man.To)
 	}
 	return err
 }
 
-// FetchDir creates an empty directory into which the caller downloads a backup's save for FetchedAt.
-func (m *Manager) FetchDir() (string, error) {
+// CreateFetchDir creates an empty directory into which the caller downloads a backup's save for PointInTimeFromBackup.
+func (m *Manager) CreateFetchDir() (string, error) {
 	dir := m.restorePath(restoreFetchedDir)
 	return dir, errors.Join(m.cfg.FS.RemoveAll(m.restorePath()), m.cfg.FS.MkdirAll(dir, 0o700))
 }
 
-// FetchedAt prepares a point-in-time restore from a backup. It uses the save that was downloaded into FetchDir, and
+// PointInTimeFromBackup prepares a point-in-time restore from a backup. It uses the save that was downloaded into CreateFetchDir, and
 // reads the backup's log through read.
-func (m *Manager) FetchedAt(ctx context.Context, read LogReader, at time.Time) (*PointInTime, error) {
+func (m *Manager) PointInTimeFromBackup(ctx context.Context, read LogReader, at time.Time) (*PointInTime, error) {
 	save, err := Open(m.cfg.FS, m.restorePath(restoreFetchedDir))
 	if err == nil {
 		err = read.checkContinues(ctx, save)
@@ -117,7 +117,7 @@ func Advance(ctx context.Context, fs vfs.FS, dir string, o store.Options, read L
 	if err := errors.Join(tenant.WriteView(fs, dir, view), removeUnsaved(fs, dir)); err != nil {
 		return err
 	}
-	man.Floor = max(saved.Floor(), r.MinRevision, r.Epoch)
+	man.Floor = max(saved.RevisionUpperBound(), r.MinRevision, r.Epoch)
 	man.MadeMs, man.History, man.Epoch, man.From, man.To = made.UnixMilli(), r.History, r.Epoch, r.Index, r.Index
 	// A backup from an earlier release may only have a view that is older than the data. Lowering MinRevision is safe,
 	// because a cluster that is restored from this save starts its revisions above man.Floor.
@@ -126,7 +126,7 @@ func Advance(ctx context.Context, fs vfs.FS, dir string, o store.Options, read L
 		return err
 	}
 	man.Files = slices.DeleteFunc(man.Files, func(f savedFile) bool { return f.Name == advancingFile })
-	b, err := man.seal()
+	b, err := man.encodeWithChecksum()
 	if err != nil {
 		return err
 	}

@@ -25,7 +25,7 @@ import (
 func (k *fixture) advanceToEnd(dir string, frozen *fixture) error {
 	must(k.T, frozen.Store.SyncLog())
 	read := func(ctx context.Context, after uint64, take func(body []byte) error) error {
-		files, err := replog.OpenFiles(frozen.FS, frozen.FS.PathJoin(frozen.m.disk.Generation(1), "log"))
+		files, err := replog.OpenFiles(frozen.FS, frozen.FS.PathJoin(frozen.m.disk.StorePath(1), "log"))
 		if err != nil {
 			return err
 		}

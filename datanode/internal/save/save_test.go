@@ -100,13 +100,13 @@ func (k *fixture) keys(dir string) int {
 	if n, err := d.Current(); n != 1 || err != nil {
 		k.T.Fatalf("the current generation is %d, %v", n, err)
 	}
-	s, err := store.Open(k.Options(d.Generation(1)))
+	s, err := store.Open(k.Options(d.StorePath(1)))
 	must(k.T, err)
 	defer func() { must(k.T, s.Close()) }()
 	if at := s.Applied(); at.Index != saved.man.To || at.History != "h" || at.MinRevision > saved.View().Revision() {
 		k.T.Errorf("it opens at %+v, with the view %d; it was saved as %+v", at, saved.View().Revision(), saved.man)
 	}
-	must(k.T, s.BeginEpoch(saved.Floor()+1, "another", saved.Floor()+1)) // as a new primary would
+	must(k.T, s.BeginEpoch(saved.RevisionUpperBound()+1, "another", saved.RevisionUpperBound()+1)) // as a new primary would
 	n := int(s.Namespace(1).Counters().Keys)
 	var tx store.Tx
 	s.Namespace(1).Begin(&tx, store.TxOptions{})
@@ -217,8 +217,8 @@ func TestPromiseP1Save(t *testing.T) {
 		k.NextView()
 		s, err := Open(k.FS, k.mustSave())
 		must(t, err)
-		if s.View().Revision() != 2 || s.Floor() != 2 {
-			t.Errorf("the save has view %d, and the floor %d", s.View().Revision(), s.Floor())
+		if s.View().Revision() != 2 || s.RevisionUpperBound() != 2 {
+			t.Errorf("the save has view %d, and the floor %d", s.View().Revision(), s.RevisionUpperBound())
 		}
 	})
 }
@@ -323,7 +323,7 @@ func TestSaveIsRefused(t *testing.T) {
 		}
 		k.blocked = false
 		must(t, k.save())
-		k.Store.NoteDamage(fmt.Errorf("%w: for the test", store.ErrDamage))
+		k.Store.RecordIfCorruption(fmt.Errorf("%w: for the test", store.ErrDamage))
 		if _, err := k.m.Begin(); !errors.Is(err, store.ErrReadOnly) || !k.m.Status().Failed {
 			t.Errorf("of damaged data: %v, %+v", err, k.m.Status())
 		}
@@ -510,7 +510,7 @@ func TestDamagedSave(t *testing.T) {
 		}
 		man := *saved.man
 		man.Format++
-		b, err := man.seal()
+		b, err := man.encodeWithChecksum()
 		must(t, err)
 		k.overwrite(k.FS.PathJoin(dir, manifestFile), b)
 		if _, err := Open(k.FS, dir); !errors.Is(err, ErrNotASave) || !strings.Contains(err.Error(), "format 2") {
@@ -518,7 +518,7 @@ func TestDamagedSave(t *testing.T) {
 		}
 		man = *saved.man
 		man.Files = append(slices.Clone(man.Files), savedFile{Dir: "pebble", Name: "../../CURRENT"})
-		b, err = man.seal()
+		b, err = man.encodeWithChecksum()
 		must(t, err)
 		k.overwrite(k.FS.PathJoin(dir, manifestFile), b)
 		if _, err := Open(k.FS, dir); !errors.Is(err, ErrDamage) {
@@ -542,7 +542,7 @@ func (k *fixture) overwrite(path string, b []byte) {
 // FuzzSave checks that parsing arbitrary bytes as a manifest is safe, and that an accepted manifest is the one that was sealed.
 func FuzzSave(f *testing.F) {
 	m := manifest{Format: saveFormat, NodeID: "a", To: 5, Files: []savedFile{{Dir: "pebble", Name: "000004.sst", Size: 9}}}
-	b, err := m.seal()
+	b, err := m.encodeWithChecksum()
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -553,7 +553,7 @@ func FuzzSave(f *testing.F) {
 		if err != nil {
 			return
 		}
-		again, err := m.seal()
+		again, err := m.encodeWithChecksum()
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -175,7 +175,7 @@ func (a *scheduler) step() error {
 			if a.m.LowOnSpace() {
 				a.m.preempt()
 			}
-			return a.link()
+			return a.linkNewSegments()
 		}
 	}
 	if a.m.cfg.ScheduleEvery <= 0 {
@@ -190,7 +190,7 @@ func (a *scheduler) step() error {
 	}
 	s := a.m.cfg.Store()
 	if s == nil {
-		return a.link()
+		return a.linkNewSegments()
 	}
 	generation := a.m.disk.NumberOf(s)
 	if !now.Before(a.notBefore) && (a.early || a.due(list, generation, s.Applied().Index, now)) {
@@ -199,7 +199,7 @@ func (a *scheduler) step() error {
 	if slices.ContainsFunc(list, func(g ScheduledSet) bool { return g.Generation == generation && len(g.Saves) > 0 }) {
 		a.linked = s // Keep linking the log for the existing saves, even while the next save is delayed.
 	}
-	return a.link()
+	return a.linkNewSegments()
 }
 
 // ignorePreempted returns nil if err only means that a scheduled save was skipped: because of a SAVE or BGSAVE, a
@@ -238,7 +238,7 @@ func (a *scheduler) begin(s *store.Store, now time.Time) error {
 		}
 	}
 	a.linked = s
-	if err := a.link(); err != nil {
+	if err := a.linkNewSegments(); err != nil {
 		return err
 	}
 	making, err := a.m.beginPreemptible(s, dir)
@@ -250,8 +250,8 @@ func (a *scheduler) begin(s *store.Store, now time.Time) error {
 	return nil
 }
 
-// link hard-links the log segments that were created since the last call.
-func (a *scheduler) link() error {
+// linkNewSegments hard-links the log segments that were created since the last call.
+func (a *scheduler) linkNewSegments() error {
 	if a.linked == nil {
 		return nil
 	}

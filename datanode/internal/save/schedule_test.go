@@ -241,7 +241,7 @@ func TestOverwritesKeepARestoreWindow(t *testing.T) {
 				k.AheadMS.Add(sizeCheckEvery.Milliseconds())
 				for range 3 {
 					must(t, a.stepUntilIdle())
-					p, err := k.m.At(t.Context(), k.m.cfg.Now())
+					p, err := k.m.FindPointInTime(t.Context(), k.m.cfg.Now())
 					if err != nil {
 						t.Fatalf("%d kept, round %d: %v; there is %+v", kept, round, err, k.scheduledSaves(k.FS))
 					}

@@ -77,7 +77,7 @@ func missing(fs vfs.FS, path string) bool {
 // publishSave writes the manifest, and renames the save from temp to its final path.
 func (m *Manager) publishSave(temp, path string, man *manifest) error {
 	fs := m.cfg.FS
-	b, err := man.seal()
+	b, err := man.encodeWithChecksum()
 	if err != nil {
 		return err
 	}

@@ -15,8 +15,8 @@ func (s *State) OpenLibraries() error {
 	return nil
 }
 
-// library registers functions as a global table, and returns it.
-func (s *State) library(name string, functions map[string]Function) (*Table, error) {
+// registerLibrary registers functions as a global table, and returns it.
+func (s *State) registerLibrary(name string, functions map[string]Function) (*Table, error) {
 	t := s.NewTable(0, len(functions))
 	if err := s.Register(t, functions); err != nil {
 		return nil, err
@@ -46,7 +46,7 @@ func openBase(s *State) error {
 }
 
 func baseAssert(c *Call) error {
-	if c.Any(1).Truth() {
+	if c.Any(1).IsTruthy() {
 		return c.returnArguments(1)
 	}
 	message := c.StrOr(2, "assertion failed!")
@@ -69,7 +69,7 @@ func baseCollect(c *Call) error {
 	c.IntOr(2, 0)
 	switch option {
 	case "count":
-		return c.Return(Number(float64(c.Live()) / 1024))
+		return c.Return(Number(float64(c.LiveBytes()) / 1024))
 	case "step":
 		return c.Return(False) // no collection cycle has finished
 	case "collect", "stop", "restart":
@@ -83,7 +83,7 @@ func baseCollect(c *Call) error {
 	return c.ArgError(1, "invalid option '"+option+"'")
 }
 
-func baseGCInfo(c *Call) error { return c.Return(number(float64(c.Live() / 1024))) }
+func baseGCInfo(c *Call) error { return c.Return(number(float64(c.LiveBytes() / 1024))) }
 
 func baseError(c *Call) error {
 	v, level := c.Arg(1), c.Int32Or(2, 1)
@@ -91,7 +91,7 @@ func baseError(c *Call) error {
 		return c.err
 	}
 	if text, ok := ToString(v); ok && level > 0 {
-		v = c.message(c.thread.where(level), "%s", text)
+		v = c.formatError(c.thread.positionPrefix(level), "%s", text)
 	}
 	return c.Raise(v)
 }
@@ -101,7 +101,7 @@ func baseGetMetatable(c *Call) error {
 	if meta == nil {
 		return c.Return(Nil)
 	}
-	if v := meta.event(eventMetatable); v.bits != tagNil {
+	if v := meta.metamethod(eventMetatable); v.bits != tagNil {
 		return c.Return(v)
 	}
 	return c.Return(meta.Value())
@@ -115,7 +115,7 @@ func baseSetMetatable(c *Call) error {
 	if c.count < 2 || meta.bits != tagNil && meta.bits != tagTable {
 		return c.ArgError(2, "nil or table expected")
 	}
-	if t.meta.event(eventMetatable).bits != tagNil {
+	if t.meta.metamethod(eventMetatable).bits != tagNil {
 		return c.Errorf("cannot change a protected metatable")
 	}
 	if err := t.SetMetatable(meta.AsTable()); err != nil {
@@ -183,7 +183,7 @@ func baseLoadString(c *Call) error {
 }
 
 func baseLoad(c *Call) error {
-	name, reader := c.StrOr(2, "=(load)"), c.function(1)
+	name, reader := c.StrOr(2, "=(load)"), c.functionArg(1)
 	if c.err != nil {
 		return c.err
 	}
@@ -197,7 +197,7 @@ func baseLoad(c *Call) error {
 		if text, ok := piece.AsString(); piece.bits == tagNil || ok && text == "" {
 			break
 		}
-		if !b.Value(piece) {
+		if !b.AppendValue(piece) {
 			return c.loadFailed(c.Errorf("reader function must return a string"))
 		}
 		if b.Err() != nil {
@@ -215,7 +215,7 @@ func baseLoad(c *Call) error {
 
 // loadFailed returns nil and the error message to the script, if the error is one that scripts can catch.
 func (c *Call) loadFailed(err error) error {
-	v, ok := c.caught(err)
+	v, ok := c.catchableValue(err)
 	if !ok {
 		return err
 	}
@@ -226,7 +226,7 @@ func (c *Call) loadFailed(err error) error {
 const stepsPerToken = 20
 
 func (c *Call) load(source, name string) error {
-	if err := c.Steps(len(source) >> 2); err != nil {
+	if err := c.ChargeSteps(len(source) >> 2); err != nil {
 		return err
 	}
 	if err := c.Alloc(len(name)); err != nil {
@@ -234,17 +234,17 @@ func (c *Call) load(source, name string) error {
 	}
 	held := 0 // The function isn't reachable yet, so a heap walk wouldn't count it.
 	p, err := compile(source, cloneText(name), c.natives, func(tokens, bytes int) error {
-		if err := c.Hold(bytes); err != nil {
+		if err := c.ChargeTemporary(bytes); err != nil {
 			return err
 		}
 		held += bytes
-		return c.Steps(tokens * stepsPerToken)
+		return c.ChargeSteps(tokens * stepsPerToken)
 	})
-	_ = c.Hold(-held) // Releasing memory never fails.
+	_ = c.ChargeTemporary(-held) // Releasing memory never fails.
 	if err != nil {
 		return c.loadFailed(err)
 	}
-	p.own()
+	p.chargeToState()
 	p.loaded += len(name)
 	if err := c.Alloc(p.Size() + len(name)); err != nil {
 		return err
@@ -275,7 +275,7 @@ func baseToNumber(c *Call) error {
 }
 
 func baseToString(c *Call) error {
-	return c.returnUnless(c.ToText(c.Any(1)))
+	return c.returnOrError(c.ToText(c.Any(1)))
 }
 
 // ToText implements tostring. It returns the result of __tostring, which need not be a string, or else the value's
@@ -351,7 +351,7 @@ func baseUnpack(c *Call) error {
 		c.thread.stack[at+i] = t.GetInt(from + i)
 	}
 	c.results = n
-	return c.Steps(n)
+	return c.ChargeSteps(n)
 }
 
 func baseSelect(c *Call) error {
@@ -379,16 +379,16 @@ func basePcall(c *Call) error {
 	}
 	t, level := c.thread, c.level()
 	if err := c.callAt(c.base, c.count-1, -1); err != nil {
-		return c.failed(level, err)
+		return c.returnFailure(level, err)
 	}
 	t.stack[c.base-1] = True // right before the results
 	c.results = 1 + t.top - c.base
 	return nil
 }
 
-// failed returns false and the error value to the script, if the error is one that scripts can catch.
-func (c *Call) failed(l level, err error) error {
-	v, ok := c.caught(err)
+// returnFailure returns false and the error value to the script, if the error is one that scripts can catch.
+func (c *Call) returnFailure(l level, err error) error {
+	v, ok := c.catchableValue(err)
 	if !ok {
 		return err
 	}
@@ -411,7 +411,7 @@ func baseXpcall(c *Call) error {
 	// The handler runs before the stack is unwound. If the handler itself fails, it is called again with the new error.
 	handler := c.Arg(2)
 	for tries := c.natives; tries < nativeCallsMax; tries++ {
-		v, ok := c.caught(err)
+		v, ok := c.catchableValue(err)
 		if !ok {
 			return err
 		}
@@ -420,5 +420,5 @@ func baseXpcall(c *Call) error {
 			return c.Return(False, v)
 		}
 	}
-	return c.failed(level, errHandling)
+	return c.returnFailure(level, errHandling)
 }

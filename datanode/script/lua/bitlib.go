@@ -6,23 +6,23 @@ import "math/bits"
 func openBit(s *State) error {
 	fold := func(f func(a, b uint32) uint32) Function {
 		return func(c *Call) error {
-			b := c.bits(1)
+			b := c.bitsArg(1)
 			for i := c.count; i > 1; i-- {
-				b = f(b, c.bits(i))
+				b = f(b, c.bitsArg(i))
 			}
 			return c.returnBits(b)
 		}
 	}
 	shift := func(f func(b uint32, n int) uint32) Function {
 		return func(c *Call) error {
-			b := c.bits(1)
-			return c.returnBits(f(b, int(c.bits(2)&31)))
+			b := c.bitsArg(1)
+			return c.returnBits(f(b, int(c.bitsArg(2)&31)))
 		}
 	}
 	one := func(f func(b uint32) uint32) Function {
-		return func(c *Call) error { return c.returnBits(f(c.bits(1))) }
+		return func(c *Call) error { return c.returnBits(f(c.bitsArg(1))) }
 	}
-	return s.openEntries("bit", []entry{
+	return s.registerEntries("bit", []entry{
 		{"tobit", one(func(b uint32) uint32 { return b })},
 		{"bnot", one(func(b uint32) uint32 { return ^b })},
 		{"band", fold(func(a, b uint32) uint32 { return a & b })},
@@ -38,8 +38,8 @@ func openBit(s *State) error {
 	})
 }
 
-// openEntries registers functions as a global table, in this order.
-func (s *State) openEntries(name string, entries []entry) error {
+// registerEntries registers functions as a global table, in this order.
+func (s *State) registerEntries(name string, entries []entry) error {
 	t := s.NewTable(0, len(entries))
 	if err := s.fill(t, entries); err != nil {
 		return err
@@ -47,9 +47,9 @@ func (s *State) openEntries(name string, entries []entry) error {
 	return s.Globals.Set(Constant(name), t.Value())
 }
 
-// bits rounds an argument to the nearest integer and returns its lowest 32 bits. It rounds as BitOp does, by adding a
+// bitsArg rounds an argument to the nearest integer and returns its lowest 32 bits. It rounds as BitOp does, by adding a
 // constant so large that the sum has no fractional bits, so that results also match BitOp's beyond 2^51.
-func (c *Call) bits(i int) uint32 {
+func (c *Call) bitsArg(i int) uint32 {
 	const rounder = 1<<52 + 1<<51
 	return uint32(^Number(c.Number(i) + rounder).bits)
 }
@@ -57,9 +57,9 @@ func (c *Call) bits(i int) uint32 {
 func (c *Call) returnBits(b uint32) error { return c.Return(number(float64(int32(b)))) }
 
 func bitToHex(c *Call) error {
-	b, n, digits := c.bits(1), int32(8), "0123456789abcdef"
+	b, n, digits := c.bitsArg(1), int32(8), "0123456789abcdef"
 	if c.count > 1 {
-		n = int32(c.bits(2))
+		n = int32(c.bitsArg(2))
 	}
 	if c.err != nil {
 		return c.err

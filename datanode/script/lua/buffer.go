@@ -34,7 +34,7 @@ func (b *Buffer) Grow(n int) bool {
 		b.err = b.state.kill(ErrMemory)
 		return false
 	}
-	if b.err = b.state.Hold(size - b.held); b.err != nil {
+	if b.err = b.state.ChargeTemporary(size - b.held); b.err != nil {
 		return false
 	}
 	b.held = size
@@ -44,15 +44,15 @@ func (b *Buffer) Grow(n int) bool {
 	return true
 }
 
-// Byte appends one byte.
-func (b *Buffer) Byte(c byte) {
+// AppendByte appends one byte.
+func (b *Buffer) AppendByte(c byte) {
 	if b.Grow(1) {
 		b.bytes = append(b.bytes, c)
 	}
 }
 
-// Text appends a string.
-func (b *Buffer) Text(text string) {
+// AppendString appends a string.
+func (b *Buffer) AppendString(text string) {
 	b.state.steps -= len(text) >> 6
 	if b.Grow(len(text)) {
 		n := len(b.bytes)
@@ -61,18 +61,18 @@ func (b *Buffer) Text(text string) {
 	}
 }
 
-// Rune appends a character as UTF-8.
-func (b *Buffer) Rune(r rune) {
+// AppendRune appends a character as UTF-8.
+func (b *Buffer) AppendRune(r rune) {
 	if b.Grow(utf8.UTFMax) {
 		b.bytes = utf8.AppendRune(b.bytes, r)
 	}
 }
 
-// Value appends the text of a string or number, and reports whether v is one.
-func (b *Buffer) Value(v Value) bool {
+// AppendValue appends the text of a string or number, and reports whether v is one.
+func (b *Buffer) AppendValue(v Value) bool {
 	switch {
 	case v.bits == tagString:
-		b.Text(v.text())
+		b.AppendString(v.text())
 	case v.isNumber():
 		if b.Grow(numberTextMax) {
 			b.bytes = appendNumber(b.bytes, v.float())
@@ -87,8 +87,8 @@ func (b *Buffer) Value(v Value) bool {
 // Take.
 func (b *Buffer) Bytes() []byte { return b.bytes }
 
-// Take replaces the contents with the result of appending to Bytes.
-func (b *Buffer) Take(bytes []byte) { b.bytes = bytes }
+// SetBytes replaces the contents with the result of appending to Bytes.
+func (b *Buffer) SetBytes(bytes []byte) { b.bytes = bytes }
 
 // Len returns the number of bytes.
 func (b *Buffer) Len() int { return len(b.bytes) }
@@ -112,7 +112,7 @@ func (b *Buffer) String() (Value, error) {
 
 // Free releases the buffer's memory.
 func (b *Buffer) Free() {
-	_ = b.state.Hold(-b.held) // Releasing memory never fails.
+	_ = b.state.ChargeTemporary(-b.held) // Releasing memory never fails.
 	b.held = 0
 	if cap(b.bytes) <= scratchMax && b.state.scratch == nil {
 		b.state.scratch = b.bytes

@@ -133,7 +133,7 @@ func (c *Call) typeError(i int, want string) error {
 
 // Errorf returns an error whose text begins with the position of the caller, as luaL_error does.
 func (c *Call) Errorf(format string, args ...any) error {
-	return c.Raise(c.message(c.thread.where(1), format, args...))
+	return c.Raise(c.formatError(c.thread.positionPrefix(1), format, args...))
 }
 
 // Raise returns an error with any value, which pcall returns as it is.
@@ -157,8 +157,8 @@ func (c *Call) Return(results ...Value) error {
 	return nil
 }
 
-// returnUnless returns v to the script, unless err is set.
-func (c *Call) returnUnless(v Value, err error) error {
+// returnOrError returns v to the script, unless err is set.
+func (c *Call) returnOrError(v Value, err error) error {
 	if err != nil {
 		return err
 	}

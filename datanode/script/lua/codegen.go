@@ -31,9 +31,9 @@ type builder struct {
 }
 
 func (b *builder) emit(op operation, a, x, c int) int {
-	b.land(b.here, len(b.code), noRegister, len(b.code))
+	b.patchJumps(b.here, len(b.code), noRegister, len(b.code))
 	b.here = noJumps
-	b.lexer.allocates(instructionCost)
+	b.lexer.chargeMemory(instructionCost)
 	b.code = append(b.code, encode(op, a, x, c))
 	b.lines = append(b.lines, int32(b.lexer.lastLine))
 	return len(b.code) - 1
@@ -61,7 +61,7 @@ func (b *builder) emitJump() jumps {
 	b.here = noJumps
 	pc := b.emit(opJump, 0, 0, noJump)
 	list := jumps{pc, pc}
-	b.join(&list, here)
+	b.concatJumps(&list, here)
 	return list
 }
 
@@ -70,7 +70,7 @@ func (b *builder) emitTest(op operation, a, x, c int) jumps {
 	return b.emitJump()
 }
 
-func (b *builder) join(list *jumps, more jumps) {
+func (b *builder) concatJumps(list *jumps, more jumps) {
 	switch {
 	case more.first < 0:
 	case list.first < 0:
@@ -81,33 +81,33 @@ func (b *builder) join(list *jumps, more jumps) {
 	}
 }
 
-func (b *builder) after(pc int) int {
+func (b *builder) nextJump(pc int) int {
 	if next := b.code[pc].c(); next != noJump {
 		return next
 	}
 	return -1
 }
 
-// mark records that the next instruction is a jump target, and returns its position.
-func (b *builder) mark() int {
+// markJumpTarget records that the next instruction is a jump target, and returns its position.
+func (b *builder) markJumpTarget() int {
 	b.label = len(b.code)
 	return b.label
 }
 
-// control returns the test instruction that controls a jump, or the jump itself if it is unconditional.
-func (b *builder) control(pc int) *instruction {
+// jumpControl returns the test instruction that controls a jump, or the jump itself if it is unconditional.
+func (b *builder) jumpControl(pc int) *instruction {
 	if pc > 0 && b.code[pc-1].op().isTest() {
 		return &b.code[pc-1]
 	}
 	return &b.code[pc]
 }
 
-// land sets the targets of a jump list. Jumps that produce a value store it in register reg and go to valued; all
+// patchJumps sets the targets of a jump list. Jumps that produce a value store it in register reg and go to valued; all
 // others go to plain.
-func (b *builder) land(list jumps, valued, reg, plain int) {
+func (b *builder) patchJumps(list jumps, valued, reg, plain int) {
 	for pc := list.first; pc >= 0; {
-		next := b.after(pc)
-		if b.giveValue(pc, reg) {
+		next := b.nextJump(pc)
+		if b.patchTestRegister(pc, reg) {
 			b.code[pc].setC(valued)
 		} else {
 			b.code[pc].setC(plain)
@@ -116,9 +116,9 @@ func (b *builder) land(list jumps, valued, reg, plain int) {
 	}
 }
 
-// giveValue sets the destination register of the test before a jump. It reports whether that test produces a value.
-func (b *builder) giveValue(pc, reg int) bool {
-	test := b.control(pc)
+// patchTestRegister sets the destination register of the test before a jump. It reports whether that test produces a value.
+func (b *builder) patchTestRegister(pc, reg int) bool {
+	test := b.jumpControl(pc)
 	if test.op() != opTestSet {
 		return false
 	}
@@ -132,8 +132,8 @@ func (b *builder) giveValue(pc, reg int) bool {
 
 // needsBool reports whether a jump of the list leaves no value, so that true or false must be loaded for it.
 func (b *builder) needsBool(list jumps) bool {
-	for pc := list.first; pc >= 0; pc = b.after(pc) {
-		if b.control(pc).op() != opTestSet {
+	for pc := list.first; pc >= 0; pc = b.nextJump(pc) {
+		if b.jumpControl(pc).op() != opTestSet {
 			return true
 		}
 	}
@@ -141,26 +141,26 @@ func (b *builder) needsBool(list jumps) bool {
 }
 
 func (b *builder) dropValues(list jumps) {
-	for pc := list.first; pc >= 0; pc = b.after(pc) {
-		b.giveValue(pc, noRegister)
+	for pc := list.first; pc >= 0; pc = b.nextJump(pc) {
+		b.patchTestRegister(pc, noRegister)
 	}
 }
 
-func (b *builder) landAt(list jumps, target int) {
+func (b *builder) patchJumpsTo(list jumps, target int) {
 	if target == len(b.code) {
-		b.landHere(list)
+		b.patchJumpsHere(list)
 	} else {
-		b.land(list, target, noRegister, target)
+		b.patchJumps(list, target, noRegister, target)
 	}
 }
 
-func (b *builder) landHere(list jumps) {
-	b.mark()
-	b.join(&b.here, list)
+func (b *builder) patchJumpsHere(list jumps) {
+	b.markJumpTarget()
+	b.concatJumps(&b.here, list)
 }
 
-// reserve allocates n registers.
-func (b *builder) reserve(n int) {
+// reserveRegisters allocates n registers.
+func (b *builder) reserveRegisters(n int) {
 	b.free += n
 	if b.free > b.registers {
 		if b.free >= registersMax {
@@ -170,7 +170,7 @@ func (b *builder) reserve(n int) {
 	}
 }
 
-func (b *builder) release(operand int) {
+func (b *builder) freeRegister(operand int) {
 	if operand < constantB && operand >= len(b.actives) {
 		b.free--
 	}
@@ -194,7 +194,7 @@ func (b *builder) constant(v Value) int {
 func (b *builder) textConstant(text string) int {
 	i, ok := b.indexesS[text]
 	if !ok {
-		v := b.lexer.shared(text)
+		v := b.lexer.intern(text)
 		i = b.addConstant(v)
 		b.indexesS[v.text()] = i
 	}
@@ -202,7 +202,7 @@ func (b *builder) textConstant(text string) int {
 }
 
 func (b *builder) addConstant(v Value) int {
-	b.lexer.allocates(constantCost)
+	b.lexer.chargeMemory(constantCost)
 	b.constants = append(b.constants, v)
 	return len(b.constants) - 1
 }

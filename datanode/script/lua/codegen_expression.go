@@ -35,9 +35,9 @@ func newExpression(k kind, info int) expression {
 	return expression{kind: k, info: info, ifTrue: noJumps, ifFalse: noJumps}
 }
 
-func (e *expression) hasJumps() bool { return e.ifTrue.first >= 0 || e.ifFalse.first >= 0 }
-func (e *expression) numeral() bool  { return e.kind == isNumeral && !e.hasJumps() }
-func (e *expression) isMulti() bool  { return e.kind == isCall || e.kind == isVararg }
+func (e *expression) hasJumps() bool        { return e.ifTrue.first >= 0 || e.ifFalse.first >= 0 }
+func (e *expression) isNumberLiteral() bool { return e.kind == isNumeral && !e.hasJumps() }
+func (e *expression) isMulti() bool         { return e.kind == isCall || e.kind == isVararg }
 
 // setResults sets the number of results of a call or "..." to n, or to all of them if n is -1.
 func (b *builder) setResults(e *expression, n int) {
@@ -47,12 +47,12 @@ func (b *builder) setResults(e *expression, n int) {
 	case isVararg:
 		b.code[e.info].setB(n + 1)
 		b.code[e.info].setA(b.free)
-		b.reserve(1)
+		b.reserveRegisters(1)
 	}
 }
 
-// single cuts a call or "..." to its first result.
-func (b *builder) single(e *expression) {
+// setOneResult cuts a call or "..." to its first result.
+func (b *builder) setOneResult(e *expression) {
 	switch e.kind {
 	case isCall:
 		e.kind, e.info = isFixed, b.code[e.info].a()
@@ -62,8 +62,8 @@ func (b *builder) single(e *expression) {
 	}
 }
 
-// load reads a variable.
-func (b *builder) load(e *expression) {
+// loadVariable reads a variable.
+func (b *builder) loadVariable(e *expression) {
 	switch e.kind {
 	case isLocal:
 		e.kind = isFixed
@@ -72,21 +72,21 @@ func (b *builder) load(e *expression) {
 	case isGlobal:
 		e.kind, e.info = isMovable, b.emit(opGlobal, 0, 0, e.info)
 	case isIndexed:
-		b.release(e.key)
-		b.release(e.info)
-		if i, ok := b.isName(e.key); ok {
+		b.freeRegister(e.key)
+		b.freeRegister(e.info)
+		if i, ok := b.stringConstant(e.key); ok {
 			e.info = b.emit(opField, 0, e.info, i)
 		} else {
 			e.info = b.emit(opIndex, 0, e.info, inC(e.key))
 		}
 		e.kind = isMovable
 	case isCall, isVararg:
-		b.single(e)
+		b.setOneResult(e)
 	}
 }
 
-// isName reports whether an operand is a string constant, and which.
-func (b *builder) isName(operand int) (int, bool) {
+// stringConstant reports whether an operand is a string constant, and which.
+func (b *builder) stringConstant(operand int) (int, bool) {
 	if operand < constantB {
 		return 0, false
 	}
@@ -101,9 +101,9 @@ func inC(operand int) int {
 	return operand
 }
 
-// putIn loads an expression without its jumps into a register.
-func (b *builder) putIn(e *expression, reg int) {
-	b.load(e)
+// dischargeToRegister loads an expression without its jumps into a register.
+func (b *builder) dischargeToRegister(e *expression, reg int) {
+	b.loadVariable(e)
 	switch e.kind {
 	case isNil:
 		b.emitNil(reg, 1)
@@ -129,9 +129,9 @@ func (b *builder) putIn(e *expression, reg int) {
 
 // toRegister loads an expression into the given register.
 func (b *builder) toRegister(e *expression, reg int) {
-	b.putIn(e, reg)
+	b.dischargeToRegister(e, reg)
 	if e.kind == isJump {
-		b.join(&e.ifTrue, jumps{e.info, e.info})
+		b.concatJumps(&e.ifTrue, jumps{e.info, e.info})
 	}
 	if e.hasJumps() {
 		loadFalse, loadTrue := -1, -1
@@ -140,36 +140,36 @@ func (b *builder) toRegister(e *expression, reg int) {
 			if e.kind != isJump {
 				skip = b.emitJump()
 			}
-			b.mark()
+			b.markJumpTarget()
 			loadFalse = b.emit(opBool, reg, 0, 1)
-			b.mark()
+			b.markJumpTarget()
 			loadTrue = b.emit(opBool, reg, 1, 0)
-			b.landHere(skip)
+			b.patchJumpsHere(skip)
 		}
-		end := b.mark()
-		b.land(e.ifFalse, end, reg, loadFalse)
-		b.land(e.ifTrue, end, reg, loadTrue)
+		end := b.markJumpTarget()
+		b.patchJumps(e.ifFalse, end, reg, loadFalse)
+		b.patchJumps(e.ifTrue, end, reg, loadTrue)
 	}
 	*e = newExpression(isFixed, reg)
 }
 
-// toNext loads an expression into the next free register.
-func (b *builder) toNext(e *expression) {
-	b.load(e)
+// toNextRegister loads an expression into the next free register.
+func (b *builder) toNextRegister(e *expression) {
+	b.loadVariable(e)
 	b.releaseExpression(e)
-	b.reserve(1)
+	b.reserveRegisters(1)
 	b.toRegister(e, b.free-1)
 }
 
 func (b *builder) releaseExpression(e *expression) {
 	if e.kind == isFixed {
-		b.release(e.info)
+		b.freeRegister(e.info)
 	}
 }
 
-// toAny loads an expression into any register, and returns it.
-func (b *builder) toAny(e *expression) int {
-	b.load(e)
+// toAnyRegister loads an expression into any register, and returns it.
+func (b *builder) toAnyRegister(e *expression) int {
+	b.loadVariable(e)
 	if e.kind == isFixed {
 		if !e.hasJumps() {
 			return e.info
@@ -179,15 +179,15 @@ func (b *builder) toAny(e *expression) int {
 			return e.info
 		}
 	}
-	b.toNext(e)
+	b.toNextRegister(e)
 	return e.info
 }
 
 func (b *builder) toValue(e *expression) {
 	if e.hasJumps() {
-		b.toAny(e)
+		b.toAnyRegister(e)
 	} else {
-		b.load(e)
+		b.loadVariable(e)
 	}
 }
 
@@ -209,7 +209,7 @@ func (b *builder) toOperand(e *expression) int {
 		e.kind, e.info = isConstant, k
 		return constantB + k
 	}
-	return b.toAny(e)
+	return b.toAnyRegister(e)
 }
 
 // store assigns an expression to a variable.
@@ -220,9 +220,9 @@ func (b *builder) store(variable, e *expression) {
 		b.toRegister(e, variable.info)
 		return
 	case isCaptured:
-		b.emit(opSetUpvalue, b.toAny(e), variable.info, 0)
+		b.emit(opSetUpvalue, b.toAnyRegister(e), variable.info, 0)
 	case isGlobal:
-		b.emit(opSetGlobal, b.toAny(e), 0, variable.info)
+		b.emit(opSetGlobal, b.toAnyRegister(e), 0, variable.info)
 	case isIndexed:
 		b.emitStore(variable.info, variable.key, b.toOperand(e))
 	}
@@ -231,7 +231,7 @@ func (b *builder) store(variable, e *expression) {
 
 func (b *builder) emitStore(table, key, value int) {
 	op := opSetIndex
-	if _, ok := b.isName(key); ok {
+	if _, ok := b.stringConstant(key); ok {
 		op = opSetField
 	}
 	b.emit(op, table, key, inC(value))
@@ -243,12 +243,12 @@ func (b *builder) index(e, key *expression) {
 	e.kind = isIndexed
 }
 
-// method loads e[key] and e into the next two registers.
-func (b *builder) method(e, key *expression) {
-	object := b.toAny(e)
+// emitSelf loads e[key] and e into the next two registers.
+func (b *builder) emitSelf(e, key *expression) {
+	object := b.toAnyRegister(e)
 	b.releaseExpression(e)
 	at := b.free
-	b.reserve(2)
+	b.reserveRegisters(2)
 	b.emit(opMethod, at, object, inC(b.toOperand(key)))
 	b.releaseExpression(key)
 	e.kind, e.info = isFixed, at
@@ -263,8 +263,8 @@ func (b *builder) jumpIf(e *expression, when bool) jumps {
 		return b.emitTest(opTest, operand, 0, boolInt(!when))
 	}
 	if e.kind != isFixed {
-		b.reserve(1)
-		b.putIn(e, b.free-1)
+		b.reserveRegisters(1)
+		b.dischargeToRegister(e, b.free-1)
 	}
 	b.releaseExpression(e)
 	return b.emitTest(opTestSet, noRegister, e.info, boolInt(when))
@@ -279,7 +279,7 @@ func boolInt(b bool) int {
 
 // goIfTrue falls through if e is true, and collects the jumps that are taken otherwise.
 func (b *builder) goIfTrue(e *expression) {
-	b.load(e)
+	b.loadVariable(e)
 	exit := noJumps
 	switch e.kind {
 	case isConstant, isNumeral, isTrue:
@@ -289,13 +289,13 @@ func (b *builder) goIfTrue(e *expression) {
 	default:
 		exit = b.jumpIf(e, false)
 	}
-	b.join(&e.ifFalse, exit)
-	b.landHere(e.ifTrue)
+	b.concatJumps(&e.ifFalse, exit)
+	b.patchJumpsHere(e.ifTrue)
 	e.ifTrue = noJumps
 }
 
 func (b *builder) goIfFalse(e *expression) {
-	b.load(e)
+	b.loadVariable(e)
 	exit := noJumps
 	switch e.kind {
 	case isNil, isFalse:
@@ -304,35 +304,35 @@ func (b *builder) goIfFalse(e *expression) {
 	default:
 		exit = b.jumpIf(e, true)
 	}
-	b.join(&e.ifTrue, exit)
-	b.landHere(e.ifFalse)
+	b.concatJumps(&e.ifTrue, exit)
+	b.patchJumpsHere(e.ifFalse)
 	e.ifFalse = noJumps
 }
 
 func (b *builder) invert(e *expression) {
-	test := b.control(e.info)
+	test := b.jumpControl(e.info)
 	test.setA(1 - test.a())
 }
 
-// prefix applies a unary operator.
-func (b *builder) prefix(op operation, e *expression) {
+// emitUnary applies a unary operator.
+func (b *builder) emitUnary(op operation, e *expression) {
 	switch op {
 	case opMinus:
-		if e.numeral() {
+		if e.isNumberLiteral() {
 			e.number = -e.number
 			return
 		}
 	case opNot:
-		b.not(e)
+		b.emitNot(e)
 		return
 	}
-	operand := b.toAny(e)
+	operand := b.toAnyRegister(e)
 	b.releaseExpression(e)
 	e.kind, e.info = isMovable, b.emit(op, 0, operand, 0)
 }
 
-func (b *builder) not(e *expression) {
-	b.load(e)
+func (b *builder) emitNot(e *expression) {
+	b.loadVariable(e)
 	switch e.kind {
 	case isNil, isFalse:
 		e.kind = isTrue
@@ -342,8 +342,8 @@ func (b *builder) not(e *expression) {
 		b.invert(e)
 	default:
 		if e.kind != isFixed {
-			b.reserve(1)
-			b.putIn(e, b.free-1)
+			b.reserveRegisters(1)
+			b.dischargeToRegister(e, b.free-1)
 		}
 		b.releaseExpression(e)
 		e.kind, e.info = isMovable, b.emit(opNot, 0, e.info, 0)
@@ -353,31 +353,31 @@ func (b *builder) not(e *expression) {
 	b.dropValues(e.ifTrue)
 }
 
-// infix prepares the left side of a binary operator before the right one is read.
-func (b *builder) infix(op binary, e *expression) {
+// beginBinary prepares the left side of a binary operator before the right one is read.
+func (b *builder) beginBinary(op binary, e *expression) {
 	switch {
 	case op == binaryAnd:
 		b.goIfTrue(e)
 	case op == binaryOr:
 		b.goIfFalse(e)
 	case op == binaryConcat:
-		b.toNext(e)
-	case op <= binaryPow && e.numeral():
+		b.toNextRegister(e)
+	case op <= binaryPow && e.isNumberLiteral():
 	default:
 		b.toOperand(e)
 	}
 }
 
-// postfix applies a binary operator, once both sides are read.
-func (b *builder) postfix(op binary, left, right *expression) {
+// finishBinary applies a binary operator, once both sides are read.
+func (b *builder) finishBinary(op binary, left, right *expression) {
 	switch op {
 	case binaryAnd:
-		b.load(right)
-		b.join(&right.ifFalse, left.ifFalse)
+		b.loadVariable(right)
+		b.concatJumps(&right.ifFalse, left.ifFalse)
 		*left = *right
 	case binaryOr:
-		b.load(right)
-		b.join(&right.ifTrue, left.ifTrue)
+		b.loadVariable(right)
+		b.concatJumps(&right.ifTrue, left.ifTrue)
 		*left = *right
 	case binaryConcat:
 		b.toValue(right)
@@ -387,22 +387,22 @@ func (b *builder) postfix(op binary, left, right *expression) {
 			left.kind, left.info = isMovable, right.info
 			return
 		}
-		b.toNext(right)
-		b.arithmetic(opConcat, left, right)
+		b.toNextRegister(right)
+		b.emitArithmetic(opConcat, left, right)
 	case binaryEqual, binaryNotEqual:
-		b.compare(opEqual, op == binaryEqual, left, right)
+		b.emitComparison(opEqual, op == binaryEqual, left, right)
 	case binaryLess, binaryLessEqual:
-		b.compare(opLess+operation(op-binaryLess), true, left, right)
+		b.emitComparison(opLess+operation(op-binaryLess), true, left, right)
 	case binaryGreater, binaryGreaterEqual:
-		b.compare(opLess+operation(op-binaryGreater), true, right, left) // a > b is b < a
+		b.emitComparison(opLess+operation(op-binaryGreater), true, right, left) // a > b is b < a
 		*left = *right
 	default:
-		b.arithmetic(opAdd+operation(op), left, right)
+		b.emitArithmetic(opAdd+operation(op), left, right)
 	}
 }
 
-func (b *builder) arithmetic(op operation, left, right *expression) {
-	if left.numeral() && right.numeral() && op != opConcat {
+func (b *builder) emitArithmetic(op operation, left, right *expression) {
+	if left.isNumberLiteral() && right.isNumberLiteral() && op != opConcat {
 		if f := compute(op, left.number, right.number); f == f && (right.number != 0 || op != opDiv && op != opMod) {
 			left.number = f
 			return
@@ -415,8 +415,8 @@ func (b *builder) arithmetic(op operation, left, right *expression) {
 	left.kind, left.info = isMovable, b.emit(op, 0, x, inC(y))
 }
 
-// compare replaces left with the comparison of both expressions.
-func (b *builder) compare(op operation, want bool, left, right *expression) {
+// emitComparison replaces left with the comparison of both expressions.
+func (b *builder) emitComparison(op operation, want bool, left, right *expression) {
 	x, y := b.toOperand(left), b.toOperand(right)
 	b.releaseExpression(right)
 	b.releaseExpression(left)

@@ -46,11 +46,11 @@ func compile(source, name string, depth int, charge func(tokens, bytes int) erro
 	}()
 	l := &lexer{source: source, line: 1, lastLine: 1, name: name, constants: map[string]Value{}, charge: charge}
 	c := &compiler{lexer: l, depth: depth, visible: map[string]int{}}
-	l.allocates(sourceCopies * len(source))
-	c.open(0)
+	l.chargeMemory(sourceCopies * len(source))
+	c.openFunction(0)
 	c.vararg = true
 	c.next()
-	c.chunk()
+	c.parseChunk()
 	c.check(tokenEOF)
 	return c.close(), nil
 }
@@ -63,8 +63,8 @@ type compiler struct {
 	visible map[string]int // how many variables of each name are in scope, in all functions
 }
 
-func (c *compiler) open(line int) {
-	c.allocates(protoBytes)
+func (c *compiler) openFunction(line int) {
+	c.chargeMemory(protoBytes)
 	c.builder = &builder{
 		Proto: &Proto{source: c.name, line: line, registers: 2},
 		lexer: c.lexer, outer: c.builder, here: noJumps, label: -1,
@@ -88,8 +88,8 @@ func (c *compiler) enter() {
 
 func (c *compiler) leave() { c.depth-- }
 
-// limit raises a syntax error if a function exceeds a limit.
-func (c *compiler) limit(b *builder, n, most int, what string) {
+// checkLimit raises a syntax error if a function exceeds a limit.
+func (c *compiler) checkLimit(b *builder, n, most int, what string) {
 	if n <= most {
 		return
 	}
@@ -118,8 +118,8 @@ func (c *compiler) expect(t token) {
 	c.next()
 }
 
-// match consumes the closing token of a construct that was opened on the given line.
-func (c *compiler) match(closing, opening token, line int) {
+// expectClosing consumes the closing token of a construct that was opened on the given line.
+func (c *compiler) expectClosing(closing, opening token, line int) {
 	if c.accept(closing) {
 		return
 	}
@@ -136,15 +136,15 @@ func (c *compiler) nameToken() string {
 	return name
 }
 
-// declare adds a variable that comes into scope with activate.
-func (c *compiler) declare(name string, waiting int) {
-	c.limit(c.builder, len(c.actives)+waiting+1, localsMax, "local variables")
-	c.allocates(variableCost)
+// declareLocal adds a variable that comes into scope with activate.
+func (c *compiler) declareLocal(name string, waiting int) {
+	c.checkLimit(c.builder, len(c.actives)+waiting+1, localsMax, "local variables")
+	c.chargeMemory(variableCost)
 	c.locals = append(c.locals, local{name: name})
 }
 
-// activate brings the last n declared variables into scope.
-func (c *compiler) activate(n int) { c.activateRange(len(c.locals)-n, len(c.locals)) }
+// activateLocals brings the last n declared variables into scope.
+func (c *compiler) activateLocals(n int) { c.activateRange(len(c.locals)-n, len(c.locals)) }
 
 func (c *compiler) activateRange(from, to int) {
 	for i := from; i < to; i++ {
@@ -176,11 +176,11 @@ func (c *compiler) leaveBlock() {
 		c.emit(opClose, bl.actives, 0, 0)
 	}
 	c.free = len(c.actives)
-	c.landHere(bl.breaks)
+	c.patchJumpsHere(bl.breaks)
 }
 
-// variable resolves a name in the current scope.
-func (c *compiler) variable(name string) expression {
+// resolveVariable resolves a name in the current scope.
+func (c *compiler) resolveVariable(name string) expression {
 	if c.visible[name] > 0 {
 		if k, i := c.find(c.builder, name, true); k != isGlobal {
 			return newExpression(k, i)
@@ -217,55 +217,55 @@ func (c *compiler) find(b *builder, name string, own bool) (kind, int) {
 	if k == isGlobal {
 		return k, i
 	}
-	c.limit(b, len(b.captures)+1, capturesMax, "upvalues")
-	c.allocates(variableCost)
+	c.checkLimit(b, len(b.captures)+1, capturesMax, "upvalues")
+	c.chargeMemory(variableCost)
 	b.captures = append(b.captures, capture{name: name, local: k == isLocal, index: i})
 	return isCaptured, len(b.captures) - 1
 }
 
-// body parses a function's parameters and body.
-func (c *compiler) body(method bool, line int) expression {
-	c.open(line)
+// parseBody parses a function's parameters and body.
+func (c *compiler) parseBody(method bool, line int) expression {
+	c.openFunction(line)
 	if method {
-		c.declare("self", 0)
-		c.activate(1)
+		c.declareLocal("self", 0)
+		c.activateLocals(1)
 	}
 	c.expect('(')
-	c.parameters()
+	c.parseParameters()
 	c.expect(')')
-	c.chunk()
-	c.match(tokenEnd, tokenFunction, line)
+	c.parseChunk()
+	c.expectClosing(tokenEnd, tokenFunction, line)
 	p := c.close()
 	c.functions = append(c.functions, p)
 	return newExpression(isMovable, c.emit(opFunction, 0, 0, len(c.functions)-1))
 }
 
-func (c *compiler) parameters() {
+func (c *compiler) parseParameters() {
 	n := 0
 	if c.token != ')' {
 		for {
 			if c.accept(tokenDots) {
 				c.vararg, c.needsArg = true, true
-				c.declare("arg", n)
+				c.declareLocal("arg", n)
 				n++
 				break
 			}
 			if c.token != tokenName {
 				c.fail(c.token, "<name> or '...' expected")
 			}
-			c.declare(c.nameToken(), n)
+			c.declareLocal(c.nameToken(), n)
 			n++
 			if !c.accept(',') {
 				break
 			}
 		}
 	}
-	c.activate(n)
+	c.activateLocals(n)
 	c.params = len(c.actives)
 	if c.vararg {
 		c.params--
 	}
-	c.reserve(len(c.actives))
+	c.reserveRegisters(len(c.actives))
 }
 
 // String describes a compiled function for debugging.

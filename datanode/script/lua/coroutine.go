@@ -20,7 +20,7 @@ var errYield = errors.New("attempt to yield from outside a coroutine")
 var errOverflow = errors.New("C stack overflow") //nolint:staticcheck // C Lua's own words
 
 func openCoroutine(s *State) error {
-	_, err := s.library("coroutine", map[string]Function{
+	_, err := s.registerLibrary("coroutine", map[string]Function{
 		"create": coroutineCreate, "resume": coroutineResume, "running": coroutineRunning, "status": coroutineStatus,
 		"wrap": coroutineWrap, "yield": coroutineYield,
 	})
@@ -41,7 +41,7 @@ func (c *Call) newCoroutine() *thread {
 
 func coroutineCreate(c *Call) error { return c.Return(c.newCoroutine().value()) }
 
-func (c *Call) coroutine(i int) *thread {
+func (c *Call) coroutineArg(i int) *thread {
 	if v := c.Arg(i); v.bits == tagThread {
 		return v.thread()
 	}
@@ -50,7 +50,7 @@ func (c *Call) coroutine(i int) *thread {
 }
 
 func coroutineStatus(c *Call) error {
-	co := c.coroutine(1)
+	co := c.coroutineArg(1)
 	if c.err != nil {
 		return c.err
 	}
@@ -72,13 +72,13 @@ func coroutineYield(c *Call) error {
 }
 
 func coroutineResume(c *Call) error {
-	co := c.coroutine(1)
+	co := c.coroutineArg(1)
 	if c.err != nil {
 		return c.err
 	}
 	results, err := c.resume(co, 2)
 	if err != nil {
-		v, ok := c.caught(err)
+		v, ok := c.catchableValue(err)
 		if !ok {
 			return err
 		}
@@ -101,12 +101,12 @@ func coroutineWrap(c *Call) error {
 		if err == nil {
 			return c.Return(results...)
 		}
-		v, ok := c.caught(err)
+		v, ok := c.catchableValue(err)
 		if !ok {
 			return err
 		}
 		if text, ok := ToString(v); ok {
-			v = c.String(c.thread.where(1) + text)
+			v = c.String(c.thread.positionPrefix(1) + text)
 		}
 		return c.Raise(v)
 	}, co.value()))
@@ -124,11 +124,11 @@ func (c *Call) resume(co *thread, from int) ([]Value, error) {
 		return nil, errOverflow
 	}
 	s.natives++
-	_ = s.Nest(s.natives * levelsPerNative) // The next check reports a failure.
+	_ = s.EnterRecursion(s.natives * levelsPerNative) // The next check reports a failure.
 	co.natives, co.resumer, co.status = s.natives, c.thread, statusRunning
 	c.thread.status = statusNormal
 	s.running = co
-	err := co.proceed(args)
+	err := co.resume(args)
 	s.running = c.thread
 	c.thread.status, co.resumer = statusRunning, nil
 	s.natives = co.natives - 1
@@ -146,8 +146,8 @@ func (c *Call) resume(co *thread, from int) ([]Value, error) {
 	return nil, err
 }
 
-// proceed starts a coroutine, or makes its pending yield return the given results.
-func (t *thread) proceed(args []Value) error {
+// resume starts a coroutine, or makes its pending yield return the given results.
+func (t *thread) resume(args []Value) error {
 	slot, f := 0, t.frame
 	if f != &t.root {
 		slot = f.slot
@@ -161,6 +161,6 @@ func (t *thread) proceed(args []Value) error {
 	}
 	copy(t.stack[slot:], args)
 	t.pop()
-	t.adjust(slot, len(args), f.want)
+	t.adjustResults(slot, len(args), f.want)
 	return t.run()
 }

@@ -33,10 +33,10 @@
 //		b := c.Buffer()
 //		defer b.Free()
 //		for range n {
-//			if err := c.Steps(1 + len(text)>>6); err != nil {
+//			if err := c.ChargeSteps(1 + len(text)>>6); err != nil {
 //				return err
 //			}
-//			b.Text(text)
+//			b.AppendString(text)
 //		}
 //		v, err := b.String()
 //		if err != nil {
@@ -50,17 +50,17 @@
 //   - Call Lua functions with Call and Call1. Run is only for starting a script.
 //   - Reading an invalid argument records an error and returns a zero value. Check Err before the first side effect.
 //     Return checks it too.
-//   - Every loop whose length depends on the arguments must call Steps and return its error, because that is how a
+//   - Every loop whose length depends on the arguments must call ChargeSteps and return its error, because that is how a
 //     script is stopped. A step is a few nanoseconds of work, or 64 bytes copied or compared.
 //   - Charge memory before allocating it. String, NewTable, Table.Set and Buffer do so themselves. Charge any other
-//     memory that grows with the arguments with Hold, and release it afterwards. Pass a table to Anchor while it is
+//     memory that grows with the arguments with ChargeTemporary, and release it afterwards. Pass a table to Anchor while it is
 //     being filled and the script can't reach it yet.
-//   - A recursion whose depth depends on the arguments must call Nest at each level.
+//   - A recursion whose depth depends on the arguments must call EnterRecursion at each level.
 //   - String copies its argument, so a short substring never keeps a long string alive. Str and AsString return the
 //     value's own bytes, which stay valid as long as they are referenced.
 //   - Compare values with RawEqual. Get and Set access tables without metamethods.
 //   - An error from Errorf begins with the caller's position, as with luaL_error. Any other Go error becomes a Lua
-//     error with the same text. Return errors from Call, Steps, Set and similar methods unchanged, so that a Killed
+//     error with the same text. Return errors from Call, ChargeSteps, Set and similar methods unchanged, so that a Killed
 //     propagates.
 //
 // Each library takes one or two files, with an open function that registers its table. See baselib.go and tablelib.go.

@@ -25,8 +25,8 @@ func (e *Error) Error() string {
 
 const errorSteps = 200 // The cost of formatting and catching an error.
 
-// caught returns the value that pcall returns for an error, or false if pcall must not catch it.
-func (s *State) caught(err error) (Value, bool) {
+// catchableValue returns the value that pcall returns for an error, or false if pcall must not catch it.
+func (s *State) catchableValue(err error) (Value, bool) {
 	s.steps -= errorSteps
 	if _, killed := errors.AsType[*Killed](err); killed || s.killed != nil {
 		return Nil, false
@@ -66,9 +66,9 @@ func chunkName(name string, size int) string {
 	return `[string "` + line + `"]`
 }
 
-// where returns the "source:line: " prefix for the function at a stack level, where 0 is the running function and 1 its
+// positionPrefix returns the "source:line: " prefix for the function at a stack level, where 0 is the running function and 1 its
 // caller. It returns "" for a Go function.
-func (t *thread) where(level int) string {
+func (t *thread) positionPrefix(level int) string {
 	f := t.frame
 	for ; level > 0 && f.prev != nil; f = f.prev {
 		level -= 1 + f.tails // Tail calls count as levels, but have no position.
@@ -89,14 +89,14 @@ func (f *frame) position() string {
 // line returns the source line of the current instruction.
 func (f *frame) line() int { return int(f.closure.proto.lines[max(f.pc-1, 0)]) }
 
-// fault returns a run-time error with the position of the function that runs.
-func (t *thread) fault(format string, args ...any) error {
-	return &Error{Value: t.state.message(t.where(0), format, args...)}
+// runtimeError returns a run-time error with the position of the function that runs.
+func (t *thread) runtimeError(format string, args ...any) error {
+	return &Error{Value: t.state.formatError(t.positionPrefix(0), format, args...)}
 }
 
-// message formats an error message with a position prefix. A script controls the size of some arguments, so the copies
+// formatError formats an error message with a position prefix. A script controls the size of some arguments, so the copies
 // that formatting makes are charged to its memory first.
-func (s *State) message(position, format string, args ...any) Value {
+func (s *State) formatError(position, format string, args ...any) Value {
 	const copies = 3
 	for _, arg := range args {
 		if text, ok := arg.(string); ok && s.Alloc(copies*len(text)) != nil {
@@ -106,14 +106,14 @@ func (s *State) message(position, format string, args ...any) Value {
 	return s.String(position + fmt.Sprintf(format, args...))
 }
 
-// located adds the position of the current instruction to an error from a table operation.
-func (t *thread) located(err error) error {
+// withPosition adds the position of the current instruction to an error from a table operation.
+func (t *thread) withPosition(err error) error {
 	if err == nil {
 		return nil
 	}
 	for _, known := range [...]error{ErrReadonly, errNilIndex, errNaNIndex, errTableSize} {
 		if errors.Is(err, known) {
-			return t.fault("%s", err)
+			return t.runtimeError("%s", err)
 		}
 	}
 	return err

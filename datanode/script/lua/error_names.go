@@ -117,18 +117,18 @@ func (t *thread) calledAs(f *frame) (kind, name string) {
 	return "", ""
 }
 
-// operandFault returns the type error for an operand in register reg, or in no register if reg is negative.
-func (t *thread) operandFault(what string, v Value, reg int) error {
+// operandError returns the type error for an operand in register reg, or in no register if reg is negative.
+func (t *thread) operandError(what string, v Value, reg int) error {
 	if f := t.frame; f.closure != nil && reg >= 0 {
 		t.state.steps -= f.pc >> 2 // a script that makes errors in a loop pays for the search
 		if kind, name := f.nameOf(reg, f.pc-1); kind != "" {
-			return t.fault("attempt to %s %s '%s' (a %s value)", what, kind, name, v.Kind())
+			return t.runtimeError("attempt to %s %s '%s' (a %s value)", what, kind, name, v.Kind())
 		}
 	}
-	return t.fault("attempt to %s a %s value", what, v.Kind())
+	return t.runtimeError("attempt to %s a %s value", what, v.Kind())
 }
 
-func (t *thread) indexFault(v Value, named bool) error {
+func (t *thread) indexError(v Value, named bool) error {
 	reg := -1
 	if named {
 		switch i := t.instruction(); i.op() {
@@ -138,10 +138,10 @@ func (t *thread) indexFault(v Value, named bool) error {
 			reg = i.a()
 		}
 	}
-	return t.operandFault("index", v, reg)
+	return t.operandError("index", v, reg)
 }
 
-func (t *thread) arithmeticFault(x, y Value) error {
+func (t *thread) arithmeticError(x, y Value) error {
 	i := t.instruction()
 	reg := i.b()
 	if _, ok := t.state.toNumber(x); ok {
@@ -150,22 +150,22 @@ func (t *thread) arithmeticFault(x, y Value) error {
 	if reg >= constantB {
 		reg = -1
 	}
-	return t.operandFault("perform arithmetic on", x, reg)
+	return t.operandError("perform arithmetic on", x, reg)
 }
 
-// concatFault returns the type error for the value at a stack index, or for the next value if that one can be
+// concatError returns the type error for the value at a stack index, or for the next value if that one can be
 // concatenated.
-func (t *thread) concatFault(at int) error {
+func (t *thread) concatError(at int) error {
 	if v := t.stack[at]; v.bits == tagString || v.isNumber() {
 		at++
 	}
-	return t.operandFault("concatenate", t.stack[at], at-t.frame.base)
+	return t.operandError("concatenate", t.stack[at], at-t.frame.base)
 }
 
-func (t *thread) compareFault(x, y Value) error {
+func (t *thread) compareError(x, y Value) error {
 	a, b := x.Kind().String(), y.Kind().String()
 	if a == b {
-		return t.fault("attempt to compare two %s values", a)
+		return t.runtimeError("attempt to compare two %s values", a)
 	}
-	return t.fault("attempt to compare %s with %s", a, b)
+	return t.runtimeError("attempt to compare %s with %s", a, b)
 }

@@ -128,11 +128,11 @@ func taking(most int, f Function) Function {
 	}
 }
 
-// settable reports whether the argument of a setter was given.
-func (c *Call) settable(i int) bool { return c.err == nil && !c.Arg(i).IsNil() }
+// hasSetterArg reports whether the argument of a setter was given.
+func (c *Call) hasSetterArg(i int) bool { return c.err == nil && !c.Arg(i).IsNil() }
 
 func (c *Call) integerSetting(i int, setting *int32, least, most int) Value {
-	if c.settable(i) {
+	if c.hasSetterArg(i) {
 		n := c.Int32(i)
 		if c.err == nil && (n < least || n > most) {
 			c.fail(c.ArgError(1, fmt.Sprintf("expected integer between %d and %d", least, most)))
@@ -146,7 +146,7 @@ func (c *Call) integerSetting(i int, setting *int32, least, most int) Value {
 
 // optionSetting is a setting that also accepts true and false.
 func (c *Call) optionSetting(i int, setting *int32, names ...string) Value {
-	if c.settable(i) {
+	if c.hasSetterArg(i) {
 		switch v := c.Arg(i); v.bits {
 		case tagTrue:
 			*setting = 1

@@ -59,7 +59,7 @@ func jsonDecode(c *Call, config *jsonConfig) error {
 	d := jsonDecoder{call: c, config: config, text: beforeZero(text), out: c.Buffer()}
 	defer d.out.Free()
 	d.next()
-	v, err := d.value(1, 1)
+	v, err := d.decodeValue(1, 1)
 	if err != nil {
 		return err
 	}
@@ -83,12 +83,12 @@ func (d *jsonDecoder) expected(what string) error {
 	return d.call.Errorf("Expected %s but found %s at character %d", what, found, d.start+1)
 }
 
-// value returns the value that begins with the current token. A table is returned empty. The caller first makes it
+// decodeValue returns the value that begins with the current token. A table is returned empty. The caller first makes it
 // reachable, so that its memory is counted, and then calls fill.
-func (d *jsonDecoder) value(depth, slots int) (Value, error) {
+func (d *jsonDecoder) decodeValue(depth, slots int) (Value, error) {
 	switch d.token {
 	case jsonString:
-		return d.call.text(d.piece)
+		return d.call.newString(d.piece)
 	case jsonNumber:
 		return Number(d.number), nil
 	case jsonTrue:
@@ -104,11 +104,11 @@ func (d *jsonDecoder) value(depth, slots int) (Value, error) {
 		if depth > int(d.config.decodeDepth) || slots+2 > stackSlots {
 			return Nil, d.call.Errorf("Found too many nested data structures (%d) at character %d", depth, d.at)
 		}
-		if err := d.call.Nest(depth); err != nil {
+		if err := d.call.EnterRecursion(depth); err != nil {
 			return Nil, err
 		}
 		t := d.call.NewTable(0, 0)
-		return t.Value(), d.call.Steps(4)
+		return t.Value(), d.call.ChargeSteps(4)
 	}
 	return Nil, d.expected("value")
 }
@@ -117,17 +117,17 @@ func (d *jsonDecoder) value(depth, slots int) (Value, error) {
 // this table, which is tracked to reproduce its nesting limit.
 func (d *jsonDecoder) fill(t *Table, depth, slots int) error {
 	if d.token == jsonArray {
-		return d.array(t, depth, slots)
+		return d.decodeArray(t, depth, slots)
 	}
-	return d.object(t, depth, slots)
+	return d.decodeObject(t, depth, slots)
 }
 
-func (d *jsonDecoder) array(t *Table, depth, slots int) error {
+func (d *jsonDecoder) decodeArray(t *Table, depth, slots int) error {
 	if d.next(); d.token == jsonArrayEnd {
 		return nil
 	}
 	for i := 1; ; i++ {
-		v, err := d.value(depth+1, slots+1)
+		v, err := d.decodeValue(depth+1, slots+1)
 		if err == nil {
 			err = t.SetInt(i, v)
 		}
@@ -139,7 +139,7 @@ func (d *jsonDecoder) array(t *Table, depth, slots int) error {
 		}
 		switch d.next(); d.token {
 		case jsonArrayEnd:
-			return d.call.Steps(1)
+			return d.call.ChargeSteps(1)
 		case jsonComma:
 			d.next()
 		default:
@@ -148,7 +148,7 @@ func (d *jsonDecoder) array(t *Table, depth, slots int) error {
 	}
 }
 
-func (d *jsonDecoder) object(t *Table, depth, slots int) error {
+func (d *jsonDecoder) decodeObject(t *Table, depth, slots int) error {
 	if d.next(); d.token == jsonObjectEnd {
 		return nil
 	}
@@ -156,7 +156,7 @@ func (d *jsonDecoder) object(t *Table, depth, slots int) error {
 		if d.token != jsonString {
 			return d.expected("object key string")
 		}
-		key, err := d.call.text(d.piece)
+		key, err := d.call.newString(d.piece)
 		if err != nil {
 			return err
 		}
@@ -164,7 +164,7 @@ func (d *jsonDecoder) object(t *Table, depth, slots int) error {
 			return d.expected("colon")
 		}
 		d.next()
-		v, err := d.value(depth+1, slots+2)
+		v, err := d.decodeValue(depth+1, slots+2)
 		if err == nil {
 			err = t.Set(key, v)
 		}
@@ -176,7 +176,7 @@ func (d *jsonDecoder) object(t *Table, depth, slots int) error {
 		}
 		switch d.next(); d.token {
 		case jsonObjectEnd:
-			return d.call.Steps(1)
+			return d.call.ChargeSteps(1)
 		case jsonComma:
 			d.next()
 		default:
@@ -199,21 +199,21 @@ func (d *jsonDecoder) next() {
 	}
 	switch c := d.text[i]; c {
 	case '{':
-		d.single(jsonObject)
+		d.singleCharToken(jsonObject)
 	case '}':
-		d.single(jsonObjectEnd)
+		d.singleCharToken(jsonObjectEnd)
 	case '[':
-		d.single(jsonArray)
+		d.singleCharToken(jsonArray)
 	case ']':
-		d.single(jsonArrayEnd)
+		d.singleCharToken(jsonArrayEnd)
 	case ':':
-		d.single(jsonColon)
+		d.singleCharToken(jsonColon)
 	case ',':
-		d.single(jsonComma)
+		d.singleCharToken(jsonComma)
 	case '"':
 		d.readString()
 	case '-', '0', '1', '2', '3', '4', '5', '6', '7', '8', '9':
-		if d.config.decodeInvalid == 0 && d.unusual() {
+		if d.config.decodeInvalid == 0 && d.hasNonJSONNumber() {
 			d.fail("invalid number")
 			return
 		}
@@ -223,7 +223,7 @@ func (d *jsonDecoder) next() {
 	}
 }
 
-func (d *jsonDecoder) single(token jsonToken) {
+func (d *jsonDecoder) singleCharToken(token jsonToken) {
 	d.token = token
 	d.at++
 }
@@ -243,15 +243,15 @@ func (d *jsonDecoder) readWord() {
 			return
 		}
 	}
-	if strings.IndexByte("+iInN", rest[0]) >= 0 && d.config.decodeInvalid != 0 && d.unusual() {
+	if strings.IndexByte("+iInN", rest[0]) >= 0 && d.config.decodeInvalid != 0 && d.hasNonJSONNumber() {
 		d.readNumber()
 		return
 	}
 	d.fail("invalid token")
 }
 
-// unusual reports whether the input continues with a number that strtod accepts but JSON doesn't.
-func (d *jsonDecoder) unusual() bool {
+// hasNonJSONNumber reports whether the input continues with a number that strtod accepts but JSON doesn't.
+func (d *jsonDecoder) hasNonJSONNumber() bool {
 	rest := strings.TrimPrefix(d.text[d.at:], "-")
 	switch {
 	case d.text[d.at] == '+':
@@ -386,7 +386,7 @@ func (d *jsonDecoder) readString() {
 func (d *jsonDecoder) readEscaped(i int) {
 	d.out.Reset()
 	for {
-		d.out.Text(d.text[d.at:i])
+		d.out.AppendString(d.text[d.at:i])
 		d.at = i
 		if i == len(d.text) {
 			d.fail("unexpected end of string")
@@ -428,7 +428,7 @@ func (d *jsonDecoder) readEscape() bool {
 		d.fail("invalid escape code")
 		return false
 	}
-	d.out.Byte(means[i])
+	d.out.AppendByte(means[i])
 	d.at += 2
 	return true
 }

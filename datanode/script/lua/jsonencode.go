@@ -31,48 +31,48 @@ func jsonEncode(c *Call, config *jsonConfig) error {
 	}
 	e := jsonEncoder{call: c, config: config, out: c.Buffer()}
 	defer e.out.Free()
-	if err := e.value(c.Arg(1), 0, 1); err != nil {
+	if err := e.encodeValue(c.Arg(1), 0, 1); err != nil {
 		return err
 	}
-	return c.returnUnless(e.out.String())
+	return c.returnOrError(e.out.String())
 }
 
-func (e *jsonEncoder) refuse(v Value, why string) error {
+func (e *jsonEncoder) unsupportedError(v Value, why string) error {
 	return e.call.Errorf("Cannot serialise %s: %s", v.Kind(), why)
 }
 
-// value encodes v. slots is the number of stack slots that C Lua would be using, which is tracked to reproduce its
+// encodeValue encodes v. slots is the number of stack slots that C Lua would be using, which is tracked to reproduce its
 // nesting limit.
-func (e *jsonEncoder) value(v Value, depth, slots int) error {
-	if err := e.call.Steps(2); err != nil {
+func (e *jsonEncoder) encodeValue(v Value, depth, slots int) error {
+	if err := e.call.ChargeSteps(2); err != nil {
 		return err
 	}
 	switch v.bits {
 	case tagString:
-		e.text(v.text())
+		e.encodeString(v.text())
 	case tagTrue:
-		e.out.Text("true")
+		e.out.AppendString("true")
 	case tagFalse:
-		e.out.Text("false")
+		e.out.AppendString("false")
 	case tagNil:
-		e.out.Text("null")
+		e.out.AppendString("null")
 	case tagTable:
-		return e.table(v.table(), depth+1, slots)
+		return e.encodeTable(v.table(), depth+1, slots)
 	case tagUserdata:
 		if v.userdata() != jsonNull {
-			return e.refuse(v, "type not supported")
+			return e.unsupportedError(v, "type not supported")
 		}
-		e.out.Text("null")
+		e.out.AppendString("null")
 	default:
 		if !v.isNumber() {
-			return e.refuse(v, "type not supported")
+			return e.unsupportedError(v, "type not supported")
 		}
-		return e.number(v)
+		return e.encodeNumber(v)
 	}
 	return e.out.err
 }
 
-func (e *jsonEncoder) text(text string) {
+func (e *jsonEncoder) encodeString(text string) {
 	e.call.steps -= len(text) >> 4
 	if !e.out.Grow(len(text) + 2) {
 		return
@@ -82,7 +82,7 @@ func (e *jsonEncoder) text(text string) {
 	for i := 0; i < len(text); i++ {
 		if escaped := jsonEscapes[text[i]]; escaped != "" {
 			e.out.bytes = append(b, text[from:i]...)
-			e.out.Text(escaped)
+			e.out.AppendString(escaped)
 			if !e.out.Grow(len(text) - i + 1) {
 				return
 			}
@@ -91,21 +91,21 @@ func (e *jsonEncoder) text(text string) {
 		}
 	}
 	e.out.bytes = b
-	e.out.Text(text[from:])
-	e.out.Byte('"')
+	e.out.AppendString(text[from:])
+	e.out.AppendByte('"')
 }
 
-func (e *jsonEncoder) number(v Value) error {
+func (e *jsonEncoder) encodeNumber(v Value) error {
 	f := v.float()
 	if math.IsInf(f, 0) || f != f {
 		switch {
 		case e.config.encodeInvalid == 0:
-			return e.refuse(v, "must not be NaN or Inf")
+			return e.unsupportedError(v, "must not be NaN or Inf")
 		case e.config.encodeInvalid == 2:
-			e.out.Text("null")
+			e.out.AppendString("null")
 			return e.out.err
 		case f != f:
-			e.out.Text("nan")
+			e.out.AppendString("nan")
 			return e.out.err
 		}
 	}
@@ -119,11 +119,11 @@ func (e *jsonEncoder) number(v Value) error {
 	return e.out.err
 }
 
-func (e *jsonEncoder) table(t *Table, depth, slots int) error {
+func (e *jsonEncoder) encodeTable(t *Table, depth, slots int) error {
 	if depth > int(e.config.encodeDepth) || slots+3 > stackSlots {
 		return e.call.Errorf("Cannot serialise, excessive nesting (%d)", depth)
 	}
-	if err := e.call.Nest(depth); err != nil {
+	if err := e.call.EnterRecursion(depth); err != nil {
 		return err
 	}
 	n, err := e.arrayLength(t)
@@ -131,9 +131,9 @@ func (e *jsonEncoder) table(t *Table, depth, slots int) error {
 		return err
 	}
 	if n > 0 {
-		return e.array(t, n, depth, slots)
+		return e.encodeArray(t, n, depth, slots)
 	}
-	return e.object(t, depth, slots)
+	return e.encodeObject(t, depth, slots)
 }
 
 // arrayLength returns a table's largest key if all keys are positive integers. It returns 0 or less if the table must
@@ -163,53 +163,53 @@ func (e *jsonEncoder) arrayLength(t *Table) (int, error) {
 	}
 	if e.config.sparseRatio > 0 && largest > items*e.config.sparseRatio && largest > e.config.sparseSafe {
 		if e.config.sparseConvert == 0 {
-			return 0, e.refuse(t.Value(), "excessively sparse array")
+			return 0, e.unsupportedError(t.Value(), "excessively sparse array")
 		}
 		return 0, nil
 	}
 	return int(largest), nil
 }
 
-func (e *jsonEncoder) array(t *Table, n, depth, slots int) error {
-	e.out.Byte('[')
+func (e *jsonEncoder) encodeArray(t *Table, n, depth, slots int) error {
+	e.out.AppendByte('[')
 	for i := 1; i <= n; i++ {
 		if i > 1 {
-			e.out.Byte(',')
+			e.out.AppendByte(',')
 		}
-		if err := e.value(t.GetInt(i), depth, slots+1); err != nil {
+		if err := e.encodeValue(t.GetInt(i), depth, slots+1); err != nil {
 			return err
 		}
 	}
-	e.out.Byte(']')
+	e.out.AppendByte(']')
 	return e.out.err
 }
 
-func (e *jsonEncoder) object(t *Table, depth, slots int) error {
-	e.out.Byte('{')
+func (e *jsonEncoder) encodeObject(t *Table, depth, slots int) error {
+	e.out.AppendByte('{')
 	first := true
 	pair := func(key, value Value) error {
 		if !first {
-			e.out.Byte(',')
+			e.out.AppendByte(',')
 		}
 		first = false
 		switch {
 		case key.bits == tagString:
-			e.text(key.text())
-			e.out.Byte(':')
+			e.encodeString(key.text())
+			e.out.AppendByte(':')
 		case key.isNumber():
-			e.out.Byte('"')
-			if err := e.number(key); err != nil {
+			e.out.AppendByte('"')
+			if err := e.encodeNumber(key); err != nil {
 				return err
 			}
-			e.out.Text(`":`)
+			e.out.AppendString(`":`)
 		default:
-			return e.refuse(key, "table key must be a number or string")
+			return e.unsupportedError(key, "table key must be a number or string")
 		}
-		return e.value(value, depth, slots+2)
+		return e.encodeValue(value, depth, slots+2)
 	}
 	if err := t.each(pair); err != nil {
 		return err
 	}
-	e.out.Byte('}')
+	e.out.AppendByte('}')
 	return e.out.err
 }

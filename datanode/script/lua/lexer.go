@@ -99,14 +99,14 @@ const (
 	bytesPerCharge  = 8 << 10
 )
 
-// allocates is called before the compiler takes n more bytes.
-func (l *lexer) allocates(n int) {
+// chargeMemory is called before the compiler takes n more bytes.
+func (l *lexer) chargeMemory(n int) {
 	if l.bytes += n; l.bytes >= bytesPerCharge {
-		l.pay()
+		l.chargeSteps()
 	}
 }
 
-func (l *lexer) pay() {
+func (l *lexer) chargeSteps() {
 	if l.charge != nil {
 		if err := l.charge(l.tokens, l.bytes); err != nil {
 			panic(syntaxError{err})
@@ -157,7 +157,7 @@ func (l *lexer) byteAt(offset int) int {
 
 func (l *lexer) read() token {
 	if l.tokens++; l.tokens >= tokensPerCharge {
-		l.pay()
+		l.chargeSteps()
 	}
 	for l.at < len(l.source) {
 		c := l.source[l.at]
@@ -167,7 +167,7 @@ func (l *lexer) read() token {
 		case c == ' ' || c >= '\t' && c <= '\f':
 			l.at++
 		case c == '-' && l.byteAt(1) == '-':
-			l.comment()
+			l.skipComment()
 		case isLetter(c):
 			return l.readName()
 		case isDigit(c) || c == '.' && isDigit(byte(max(l.byteAt(1), 0))):
@@ -175,9 +175,9 @@ func (l *lexer) read() token {
 		case c == '"' || c == '\'':
 			return l.readString(c)
 		case c == '[':
-			if level := l.bracket(); level >= 0 {
+			if level := l.longBracketLevel(); level >= 0 {
 				l.raw = ""
-				l.text = l.longText(level, "string")
+				l.text = l.readLongString(level, "string")
 				return tokenString
 			} else if level < -1 {
 				l.raw = l.source[l.at : l.at-level]
@@ -235,16 +235,16 @@ func (l *lexer) readName() token {
 	if t := keyword(l.raw); t != tokenName {
 		return t
 	}
-	l.text = l.shared(l.raw).text()
+	l.text = l.intern(l.raw).text()
 	return tokenName
 }
 
-// shared interns a string for all functions of the source, so that table lookups with constant keys can compare
+// intern interns a string for all functions of the source, so that table lookups with constant keys can compare
 // addresses.
-func (l *lexer) shared(text string) Value {
+func (l *lexer) intern(text string) Value {
 	v, ok := l.constants[text]
 	if !ok {
-		l.allocates(textCost + len(text))
+		l.chargeMemory(textCost + len(text))
 		v = Constant(text)
 		l.constants[v.text()] = v
 	}
@@ -273,12 +273,12 @@ func (l *lexer) readNumber() token {
 	return tokenNumber
 }
 
-// comment skips a comment, which begins here.
-func (l *lexer) comment() {
+// skipComment skips a comment, which begins here.
+func (l *lexer) skipComment() {
 	l.at += 2
 	if l.byteAt(0) == '[' {
-		if level := l.bracket(); level >= 0 {
-			l.longText(level, "comment")
+		if level := l.longBracketLevel(); level >= 0 {
+			l.readLongString(level, "comment")
 			return
 		}
 	}
@@ -287,9 +287,9 @@ func (l *lexer) comment() {
 	}
 }
 
-// bracket examines the bracket at the current position. It returns the level of a long bracket, -1 for a single
+// longBracketLevel examines the bracket at the current position. It returns the level of a long bracket, -1 for a single
 // bracket, and -1 - n if n equals signs follow without a second bracket.
-func (l *lexer) bracket() int {
+func (l *lexer) longBracketLevel() int {
 	n := 1
 	for l.byteAt(n) == '=' {
 		n++
@@ -300,8 +300,8 @@ func (l *lexer) bracket() int {
 	return -n
 }
 
-// longText reads the contents of a long string or long comment, and normalizes line endings to "\n".
-func (l *lexer) longText(level int, what string) string {
+// readLongString reads the contents of a long string or long comment, and normalizes line endings to "\n".
+func (l *lexer) readLongString(level int, what string) string {
 	start := l.at
 	l.at += level + 2
 	if c := l.byteAt(0); c == '\n' || c == '\r' {
@@ -314,7 +314,7 @@ func (l *lexer) longText(level int, what string) string {
 		}
 		switch c := l.source[l.at]; c {
 		case ']':
-			if l.bracket() == level {
+			if l.longBracketLevel() == level {
 				l.at += level + 2
 				l.raw = l.source[start:l.at]
 				l.buffer = text
@@ -345,7 +345,7 @@ func (l *lexer) readString(quote byte) token {
 			l.fail(tokenString, "unfinished string")
 		case '\\':
 			l.at++
-			text = l.escape(text)
+			text = l.readEscape(text)
 			continue
 		}
 		l.at++
@@ -360,8 +360,8 @@ func (l *lexer) readString(quote byte) token {
 	return tokenString
 }
 
-// escape reads what follows a backslash.
-func (l *lexer) escape(text []byte) []byte {
+// readEscape reads what follows a backslash.
+func (l *lexer) readEscape(text []byte) []byte {
 	c := l.byteAt(0)
 	switch {
 	case c == -1:

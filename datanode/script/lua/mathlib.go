@@ -19,7 +19,7 @@ func openMath(s *State) error {
 	} {
 		functions[name] = func(c *Call) error { return c.Return(Number(f(c.Number(1)))) }
 	}
-	t, err := s.library("math", functions)
+	t, err := s.registerLibrary("math", functions)
 	if err != nil {
 		return err
 	}
@@ -115,7 +115,7 @@ func mathRandomSeed(c *Call) error {
 // the state was created.
 func openOS(s *State) error {
 	start := time.Now()
-	_, err := s.library("os", map[string]Function{
+	_, err := s.registerLibrary("os", map[string]Function{
 		"clock": func(c *Call) error { return c.Return(Number(time.Since(start).Seconds())) },
 	})
 	return err

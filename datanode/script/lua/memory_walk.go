@@ -8,15 +8,15 @@ const (
 	slackFirst    = 128 << 10 // Replaces walkPause at a script's first walk if Limits.Reserve is set, and doubles with each walk.
 )
 
-// settle is called when allocating n more bytes takes the byte count beyond walkAt. The count grows with every
-// allocation and doesn't know about garbage, so settle walks all reachable values and resets the count to their size.
+// recountMemory is called when allocating n more bytes takes the byte count beyond walkAt. The count grows with every
+// allocation and doesn't know about garbage, so recountMemory walks all reachable values and resets the count to their size.
 // The next walk comes after another quarter of the memory limit has been allocated. This keeps the cost of walks
 // proportional to allocation even for a script near its limit, which it can exceed by at most that quarter.
-func (s *State) settle(n int) error {
+func (s *State) recountMemory(n int) error {
 	if s.killed != nil {
 		return s.killed
 	}
-	live := s.living() + s.held
+	live := s.countLiveBytes() + s.held
 	s.bytes = live + n
 	if s.bytes > s.bytesMax && s.more != nil {
 		s.bytesMax = s.more(s.bytes)
@@ -47,9 +47,9 @@ func (s *State) reserveRoom(n int) error {
 	return nil
 }
 
-// Live walks all reachable values and returns their size in bytes, which collectgarbage("count") reports.
-func (s *State) Live() int {
-	s.bytes = s.living() + s.held
+// LiveBytes walks all reachable values and returns their size in bytes, which collectgarbage("count") reports.
+func (s *State) LiveBytes() int {
+	s.bytes = s.countLiveBytes() + s.held
 	return s.bytes
 }
 
@@ -61,7 +61,7 @@ type walker struct {
 	next  []Value
 }
 
-func (s *State) living() int {
+func (s *State) countLiveBytes() int {
 	s.walk++
 	w := &walker{mark: s.walk, next: s.walkList[:0]}
 	w.add(s.Globals.Value())

@@ -33,8 +33,8 @@ var nameN = Constant("n")
 
 const chainMax = 100 // Longest chain of __index or __newindex tables.
 
-// event returns the metatable's metamethod for an event, or Nil. The receiver may be nil.
-func (t *Table) event(e event) Value {
+// metamethod returns the metatable's metamethod for an event, or Nil. The receiver may be nil.
+func (t *Table) metamethod(e event) Value {
 	if t == nil || e < 8 && t.absent&(1<<e) != 0 {
 		return Nil
 	}
@@ -57,7 +57,7 @@ func (s *State) metatable(v Value) *Table {
 	return nil
 }
 
-func (s *State) metamethod(v Value, e event) Value { return s.metatable(v).event(e) }
+func (s *State) metamethod(v Value, e event) Value { return s.metatable(v).metamethod(e) }
 
 func (v Value) callable() bool { return v.bits == tagClosure || v.bits == tagGo }
 
@@ -79,18 +79,18 @@ func (t *thread) index(v, key Value) (Value, error) {
 			if found := h.Get(key); found.bits != tagNil || h.meta == nil {
 				return found, nil
 			}
-			if next = h.meta.event(eventIndex); next.bits == tagNil {
+			if next = h.meta.metamethod(eventIndex); next.bits == tagNil {
 				return Nil, nil
 			}
 		} else if next = t.state.metamethod(v, eventIndex); next.bits == tagNil {
-			return Nil, t.indexFault(v, n == 0)
+			return Nil, t.indexError(v, n == 0)
 		}
 		if next.callable() {
 			return t.call1(next, v, key)
 		}
 		v = next
 	}
-	return Nil, t.fault("loop in gettable")
+	return Nil, t.runtimeError("loop in gettable")
 }
 
 // setIndex is v[key] = value with metamethods.
@@ -100,16 +100,16 @@ func (t *thread) setIndex(v, key, value Value) error {
 		if v.bits == tagTable {
 			h := v.table()
 			if h.readonly {
-				return t.located(ErrReadonly)
+				return t.withPosition(ErrReadonly)
 			}
 			if h.meta == nil {
-				return t.located(h.Set(key, value))
+				return t.withPosition(h.Set(key, value))
 			}
-			if next = h.meta.event(eventNewIndex); next.bits == tagNil || h.Get(key).bits != tagNil {
-				return t.located(h.Set(key, value))
+			if next = h.meta.metamethod(eventNewIndex); next.bits == tagNil || h.Get(key).bits != tagNil {
+				return t.withPosition(h.Set(key, value))
 			}
 		} else if next = t.state.metamethod(v, eventNewIndex); next.bits == tagNil {
-			return t.indexFault(v, n == 0)
+			return t.indexError(v, n == 0)
 		}
 		if next.callable() {
 			_, err := t.state.call(next, []Value{v, key, value}, 0)
@@ -117,7 +117,7 @@ func (t *thread) setIndex(v, key, value Value) error {
 		}
 		v = next
 	}
-	return t.fault("loop in settable")
+	return t.runtimeError("loop in settable")
 }
 
 // arithmetic is the slow path of arithmetic instructions: it handles numeric strings and metamethods.
@@ -136,7 +136,7 @@ func (t *thread) arithmetic(op operation, x, y Value) (Value, error) {
 		fn = t.state.metamethod(y, e)
 	}
 	if fn.bits == tagNil {
-		return Nil, t.arithmeticFault(x, y)
+		return Nil, t.arithmeticError(x, y)
 	}
 	return t.call1(fn, x, y)
 }
@@ -162,7 +162,7 @@ func (t *thread) compare(op operation, x, y Value) (bool, error) {
 	if holds, ok, err := t.callComparison(eventLess, y, x); ok || err != nil {
 		return !holds, err
 	}
-	return false, t.compareFault(x, y)
+	return false, t.compareError(x, y)
 }
 
 func (t *thread) less(x, y Value) (bool, error) {
@@ -177,7 +177,7 @@ func (t *thread) less(x, y Value) (bool, error) {
 	if holds, ok, err := t.callComparison(eventLess, x, y); ok || err != nil {
 		return holds, err
 	}
-	return false, t.compareFault(x, y)
+	return false, t.compareError(x, y)
 }
 
 // callComparison calls the comparison metamethod that both values share. ok is false if they share none.
@@ -190,7 +190,7 @@ func (t *thread) callComparison(e event, x, y Value) (holds, ok bool, err error)
 		return false, false, nil
 	}
 	v, err := t.call1(fn, x, y)
-	return v.Truth(), true, err
+	return v.IsTruthy(), true, err
 }
 
 func (t *thread) equal(x, y Value) (bool, error) {
@@ -213,7 +213,7 @@ func (t *thread) length(v Value) (Value, error) {
 	}
 	fn := t.state.metamethod(v, eventLen)
 	if fn.bits == tagNil {
-		return Nil, t.operandFault("get length of", v, t.instruction().b())
+		return Nil, t.operandError("get length of", v, t.instruction().b())
 	}
 	return t.call1(fn, v)
 }
@@ -221,20 +221,20 @@ func (t *thread) length(v Value) (Value, error) {
 // concat concatenates the values from stack index from to stack index to, inclusive. It may overwrite these slots.
 func (t *thread) concat(from, to int) (Value, error) {
 	parts := t.stack[from : to+1]
-	if v, ok, err := t.state.join(parts); ok || err != nil {
+	if v, ok, err := t.state.concat(parts); ok || err != nil {
 		return v, err
 	}
 	// Concatenate pairwise from the right, because a metamethod receives the result so far.
 	for ; to > from; to-- {
 		x, y := t.stack[to-1], t.stack[to]
-		v, ok, err := t.state.join(t.stack[to-1 : to+1])
+		v, ok, err := t.state.concat(t.stack[to-1 : to+1])
 		if err == nil && !ok {
 			fn := t.state.metamethod(x, eventConcat)
 			if fn.bits == tagNil {
 				fn = t.state.metamethod(y, eventConcat)
 			}
 			if fn.bits == tagNil {
-				return Nil, t.concatFault(to - 1)
+				return Nil, t.concatError(to - 1)
 			}
 			v, err = t.call1(fn, x, y)
 		}
@@ -246,8 +246,8 @@ func (t *thread) concat(from, to int) (Value, error) {
 	return t.stack[from], nil
 }
 
-// join concatenates strings and numbers. ok is false if a part has any other type.
-func (s *State) join(parts []Value) (v Value, ok bool, err error) {
+// concat concatenates strings and numbers. ok is false if a part has any other type.
+func (s *State) concat(parts []Value) (v Value, ok bool, err error) {
 	const small = 512
 	size := 0
 	for i := range parts {
@@ -280,7 +280,7 @@ func (s *State) join(parts []Value) (v Value, ok bool, err error) {
 	defer b.Free()
 	b.Grow(size)
 	for i := range parts {
-		b.Value(parts[i])
+		b.AppendValue(parts[i])
 	}
 	v, err = b.String()
 	return v, err == nil, err

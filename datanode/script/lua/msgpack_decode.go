@@ -40,7 +40,7 @@ func unpackValues(c *Call, limit, offset int) error {
 		u.push(Nil) // placeholder for the next offset
 	}
 	for n := 0; u.data != "" && n < limit; n++ {
-		if err := u.value(1 + n); err != nil {
+		if err := u.decodeValue(1 + n); err != nil {
 			return err
 		}
 	}
@@ -71,8 +71,8 @@ func (u *unpacker) fail(text string) {
 	}
 }
 
-// unsigned reads a big-endian unsigned integer of size bytes.
-func (u *unpacker) unsigned(size int) uint64 {
+// readUint reads a big-endian unsigned integer of size bytes.
+func (u *unpacker) readUint(size int) uint64 {
 	piece, _ := u.take(size)
 	var n uint64
 	for i := range len(piece) {
@@ -81,9 +81,9 @@ func (u *unpacker) unsigned(size int) uint64 {
 	return n
 }
 
-// value decodes one value and pushes it. slots is the number of stack slots that C Lua would be using, which is tracked
+// decodeValue decodes one value and pushes it. slots is the number of stack slots that C Lua would be using, which is tracked
 // to reproduce its nesting limit.
-func (u *unpacker) value(slots int) error {
+func (u *unpacker) decodeValue(slots int) error {
 	first, ok := u.take(1)
 	if !ok {
 		return u.err
@@ -91,35 +91,35 @@ func (u *unpacker) value(slots int) error {
 	if slots+1 > stackSlots {
 		return u.call.Errorf("stack overflow (too many return values at once; use unpack_one or unpack_limit instead.)")
 	}
-	if err := u.call.Nest(slots); err != nil { // each level takes a slot or two
+	if err := u.call.EnterRecursion(slots); err != nil { // each level takes a slot or two
 		return err
 	}
-	if err := u.call.Steps(2); err != nil {
+	if err := u.call.ChargeSteps(2); err != nil {
 		return err
 	}
 	switch b := first[0]; {
 	case b < 0x80 || b >= 0xe0:
 		u.push(number(float64(int8(b))))
 	case b < 0x90:
-		return u.table(int(b&15), slots)
+		return u.decodeMap(int(b&15), slots)
 	case b < 0xa0:
-		return u.array(int(b&15), slots)
+		return u.decodeArray(int(b&15), slots)
 	case b < 0xc0:
-		u.piece(int(b & 31))
+		u.decodeString(int(b & 31))
 	default:
-		return u.long(b, slots)
+		return u.decodeTagged(b, slots)
 	}
 	return u.err
 }
 
-func (u *unpacker) piece(n int) {
+func (u *unpacker) decodeString(n int) {
 	if piece, ok := u.take(n); ok {
-		u.text(piece)
+		u.pushString(piece)
 	}
 }
 
-// long decodes a value whose first byte, b, holds only its type, and no value or length.
-func (u *unpacker) long(b byte, slots int) error {
+// decodeTagged decodes a value whose first byte, b, holds only its type, and no value or length.
+func (u *unpacker) decodeTagged(b byte, slots int) error {
 	var v Value
 	switch b {
 	case 0xc0:
@@ -128,31 +128,31 @@ func (u *unpacker) long(b byte, slots int) error {
 	case 0xc3:
 		v = True
 	case 0xca:
-		v = Number(float64(math.Float32frombits(uint32(u.unsigned(4)))))
+		v = Number(float64(math.Float32frombits(uint32(u.readUint(4)))))
 	case 0xcb:
-		v = Number(math.Float64frombits(u.unsigned(8)))
+		v = Number(math.Float64frombits(u.readUint(8)))
 	case 0xcc, 0xcd, 0xce, 0xcf:
-		v = number(float64(int64(u.unsigned(1 << (b - 0xcc))))) // As in lua-cmsgpack, values from 2^63 on become negative.
+		v = number(float64(int64(u.readUint(1 << (b - 0xcc))))) // As in lua-cmsgpack, values from 2^63 on become negative.
 	case 0xd0:
-		v = number(float64(int8(u.unsigned(1))))
+		v = number(float64(int8(u.readUint(1))))
 	case 0xd1:
-		v = number(float64(int16(u.unsigned(2))))
+		v = number(float64(int16(u.readUint(2))))
 	case 0xd2:
-		v = number(float64(int32(u.unsigned(4))))
+		v = number(float64(int32(u.readUint(4))))
 	case 0xd3:
-		v = number(float64(int64(u.unsigned(8))))
+		v = number(float64(int64(u.readUint(8))))
 	case 0xd9, 0xda, 0xdb:
-		if n := int(u.unsigned(1 << (b - 0xd9))); u.err == nil {
-			u.piece(n)
+		if n := int(u.readUint(1 << (b - 0xd9))); u.err == nil {
+			u.decodeString(n)
 		}
 		return u.err
 	case 0xdc, 0xdd:
-		if n := int(u.unsigned(2 << (b - 0xdc))); u.err == nil {
-			return u.array(n, slots)
+		if n := int(u.readUint(2 << (b - 0xdc))); u.err == nil {
+			return u.decodeArray(n, slots)
 		}
 	case 0xde, 0xdf:
-		if n := int(u.unsigned(2 << (b - 0xde))); u.err == nil {
-			return u.table(n, slots)
+		if n := int(u.readUint(2 << (b - 0xde))); u.err == nil {
+			return u.decodeMap(n, slots)
 		}
 	default:
 		u.fail("Bad data format in input.")
@@ -161,14 +161,14 @@ func (u *unpacker) long(b byte, slots int) error {
 	return u.err
 }
 
-func (u *unpacker) array(n, slots int) error {
+func (u *unpacker) decodeArray(n, slots int) error {
 	if slots+2 > stackSlots {
 		return u.call.Errorf("stack overflow (in function mp_decode_to_lua_array)")
 	}
 	t := u.call.NewTable(0, 0)
 	u.push(t.Value())
 	for i := 1; i <= n && u.err == nil; i++ {
-		if err := u.value(slots + 2); err != nil {
+		if err := u.decodeValue(slots + 2); err != nil {
 			return err
 		}
 		if err := t.SetInt(i, u.pop()); err != nil {
@@ -178,14 +178,14 @@ func (u *unpacker) array(n, slots int) error {
 	return u.err
 }
 
-func (u *unpacker) table(n, slots int) error {
+func (u *unpacker) decodeMap(n, slots int) error {
 	t := u.call.NewTable(0, 0)
 	u.push(t.Value())
 	for range n {
-		if err := u.value(slots + 1); err != nil {
+		if err := u.decodeValue(slots + 1); err != nil {
 			return err
 		}
-		if err := u.value(slots + 2); err != nil {
+		if err := u.decodeValue(slots + 2); err != nil {
 			return err
 		}
 		value := u.pop()

@@ -41,15 +41,15 @@ func packPack(c *Call) error {
 	p := packer{call: c, out: c.Buffer()}
 	defer p.out.Free()
 	for i := 1; i <= c.count; i++ {
-		if err := p.value(c.Arg(i), 0); err != nil {
+		if err := p.encodeValue(c.Arg(i), 0); err != nil {
 			return err
 		}
 	}
-	return c.returnUnless(p.out.String())
+	return c.returnOrError(p.out.String())
 }
 
-func (p *packer) value(v Value, depth int) error {
-	if err := p.call.Steps(2); err != nil || !p.out.Grow(16) {
+func (p *packer) encodeValue(v Value, depth int) error {
+	if err := p.call.ChargeSteps(2); err != nil || !p.out.Grow(16) {
 		return cmp.Or(err, p.out.err, p.call.err)
 	}
 	b := p.out.bytes
@@ -64,13 +64,13 @@ func (p *packer) value(v Value, depth int) error {
 		} else {
 			p.out.bytes = appendPackedSize(b, len(text), 0xa0, 32, 0xda)
 		}
-		p.out.Text(text)
+		p.out.AppendString(text)
 	case v.bits == tagTrue:
 		p.out.bytes = append(b, 0xc3)
 	case v.bits == tagFalse:
 		p.out.bytes = append(b, 0xc2)
 	case v.bits == tagTable && depth < packDepth:
-		return p.table(v.table(), depth+1)
+		return p.encodeTable(v.table(), depth+1)
 	default:
 		p.out.bytes = append(b, 0xc0)
 	}
@@ -122,8 +122,8 @@ func appendPackedInteger(to []byte, n int64) []byte {
 	return order.AppendUint64(append(to, 0xd3), uint64(n))
 }
 
-// table writes a table as an array where its keys are the indexes 1 to n, and as a map otherwise.
-func (p *packer) table(t *Table, depth int) error {
+// encodeTable writes a table as an array where its keys are the indexes 1 to n, and as a map otherwise.
+func (p *packer) encodeTable(t *Table, depth int) error {
 	p.call.steps -= (len(t.array) + len(t.nodes)) >> 2
 	array, largest, count := true, int32(0), 0
 	_ = t.each(func(key, _ Value) error {
@@ -137,7 +137,7 @@ func (p *packer) table(t *Table, depth int) error {
 	if array && int(largest) == count {
 		p.out.bytes = appendPackedSize(p.out.bytes, count, 0x90, 16, 0xdc)
 		for i := 1; i <= count; i++ {
-			if err := p.value(t.GetInt(i), depth); err != nil {
+			if err := p.encodeValue(t.GetInt(i), depth); err != nil {
 				return err
 			}
 		}
@@ -145,9 +145,9 @@ func (p *packer) table(t *Table, depth int) error {
 	}
 	p.out.bytes = appendPackedSize(p.out.bytes, count, 0x80, 16, 0xde)
 	return t.each(func(key, value Value) error {
-		if err := p.value(key, depth); err != nil {
+		if err := p.encodeValue(key, depth); err != nil {
 			return err
 		}
-		return p.value(value, depth)
+		return p.encodeValue(value, depth)
 	})
 }

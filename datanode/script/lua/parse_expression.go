@@ -65,14 +65,14 @@ func (t token) binary() binary {
 	return binaryNone
 }
 
-func (c *compiler) expression() expression {
-	e, _ := c.subexpression(0)
+func (c *compiler) parseExpression() expression {
+	e, _ := c.parseSubexpression(0)
 	return e
 }
 
-// subexpression parses an expression whose operators bind more tightly than limit. It also returns the operator that
+// parseSubexpression parses an expression whose operators bind more tightly than limit. It also returns the operator that
 // follows.
-func (c *compiler) subexpression(limit int) (expression, binary) {
+func (c *compiler) parseSubexpression(limit int) (expression, binary) {
 	c.enter()
 	var e expression
 	unary := opMove
@@ -86,35 +86,35 @@ func (c *compiler) subexpression(limit int) (expression, binary) {
 	}
 	if unary != opMove {
 		c.next()
-		e, _ = c.subexpression(unaryPriority)
-		c.prefix(unary, &e)
+		e, _ = c.parseSubexpression(unaryPriority)
+		c.emitUnary(unary, &e)
 	} else {
-		e = c.simple()
+		e = c.parseSimple()
 	}
 	op := c.token.binary()
 	for op != binaryNone && priorities[op].left > limit {
 		c.next()
-		c.infix(op, &e)
-		right, next := c.subexpression(priorities[op].right)
-		c.postfix(op, &e, &right)
+		c.beginBinary(op, &e)
+		right, next := c.parseSubexpression(priorities[op].right)
+		c.finishBinary(op, &e, &right)
 		op = next
 	}
 	c.leave()
 	return e, op
 }
 
-// expressions parses an expression list. It loads all expressions but the last into registers, and returns the count
+// parseExpressionList parses an expression list. It loads all expressions but the last into registers, and returns the count
 // and the last expression.
-func (c *compiler) expressions() (count int, last expression) {
-	last = c.expression()
+func (c *compiler) parseExpressionList() (count int, last expression) {
+	last = c.parseExpression()
 	for count = 1; c.accept(','); count++ {
-		c.toNext(&last)
-		last = c.expression()
+		c.toNextRegister(&last)
+		last = c.parseExpression()
 	}
 	return count, last
 }
 
-func (c *compiler) simple() expression {
+func (c *compiler) parseSimple() expression {
 	var e expression
 	switch c.token {
 	case tokenNumber:
@@ -135,73 +135,73 @@ func (c *compiler) simple() expression {
 		c.needsArg = false
 		e = newExpression(isVararg, c.emit(opVararg, 0, 1, 0))
 	case '{':
-		return c.constructor()
+		return c.parseTableConstructor()
 	case tokenFunction:
 		c.next()
-		return c.body(false, c.lexer.line)
+		return c.parseBody(false, c.lexer.line)
 	default:
-		return c.primary()
+		return c.parsePrimary()
 	}
 	c.next()
 	return e
 }
 
-// primary parses a variable or parenthesized expression, with any indexing and calls that follow.
-func (c *compiler) primary() expression {
+// parsePrimary parses a variable or parenthesized expression, with any indexing and calls that follow.
+func (c *compiler) parsePrimary() expression {
 	var e expression
 	line := c.lexer.line
 	switch c.token {
 	case '(':
 		c.next()
-		e = c.expression()
-		c.match(')', '(', line)
-		c.load(&e)
+		e = c.parseExpression()
+		c.expectClosing(')', '(', line)
+		c.loadVariable(&e)
 	case tokenName:
-		e = c.variable(c.nameToken())
+		e = c.resolveVariable(c.nameToken())
 	default:
 		c.fail(c.token, "unexpected symbol")
 	}
 	for {
 		switch c.token {
 		case '.':
-			c.field(&e)
+			c.parseField(&e)
 		case '[':
-			c.toAny(&e)
-			key := c.bracketed()
+			c.toAnyRegister(&e)
+			key := c.parseIndex()
 			c.index(&e, &key)
 		case ':':
 			c.next()
 			key := newExpression(isConstant, c.textConstant(c.nameToken()))
-			c.method(&e, &key)
-			c.arguments(&e)
+			c.emitSelf(&e, &key)
+			c.parseArguments(&e)
 		case '(', tokenString, '{':
-			c.toNext(&e)
-			c.arguments(&e)
+			c.toNextRegister(&e)
+			c.parseArguments(&e)
 		default:
 			return e
 		}
 	}
 }
 
-// field reads ".name" or ":name".
-func (c *compiler) field(e *expression) {
-	c.toAny(e)
+// parseField reads ".name" or ":name".
+func (c *compiler) parseField(e *expression) {
+	c.toAnyRegister(e)
 	c.next()
 	key := newExpression(isConstant, c.textConstant(c.nameToken()))
 	c.index(e, &key)
 }
 
-func (c *compiler) bracketed() expression {
+func (c *compiler) parseIndex() expression {
 	c.next()
-	key := c.expression()
+	key := c.parseExpression()
 	c.toValue(&key)
 	c.expect(']')
 	return key
 }
 
-// arguments parses the arguments of a call and emits the call. The function is already in a register, and a method's
+// parseArguments parses the arguments of a call and emits the call. The function is already in a register, and a method's
 // receiver in the next one.
-func (c *compiler) arguments(f *expression) {
+func (c *compiler) parseArguments(f *expression) {
 	line := c.lexer.line
 	args := newExpression(isVoid, 0)
 	switch c.token {
@@ -211,14 +211,14 @@ func (c *compiler) arguments(f *expression) {
 		}
 		c.next()
 		if c.token != ')' {
-			_, args = c.expressions()
+			_, args = c.parseExpressionList()
 			if args.isMulti() {
 				c.setResults(&args, -1)
 			}
 		}
-		c.match(')', '(', line)
+		c.expectClosing(')', '(', line)
 	case '{':
-		args = c.constructor()
+		args = c.parseTableConstructor()
 	case tokenString:
 		args = newExpression(isConstant, c.textConstant(c.text))
 		c.next()
@@ -228,7 +228,7 @@ func (c *compiler) arguments(f *expression) {
 	base, n := f.info, -1
 	if !args.isMulti() {
 		if args.kind != isVoid {
-			c.toNext(&args)
+			c.toNextRegister(&args)
 		}
 		n = c.free - base - 1
 	}
@@ -237,18 +237,18 @@ func (c *compiler) arguments(f *expression) {
 	c.free = base + 1
 }
 
-// constructor parses a table constructor.
-func (c *compiler) constructor() expression {
+// parseTableConstructor parses a table constructor.
+func (c *compiler) parseTableConstructor() expression {
 	line := c.lexer.line
 	pc := c.emit(opTable, 0, 0, 0)
 	t := newExpression(isMovable, pc)
-	c.toNext(&t)
+	c.toNextRegister(&t)
 	c.expect('{')
 	item := newExpression(isVoid, 0)
 	values, fields, waiting := 0, 0, 0
 	for c.token != '}' {
 		if item.kind != isVoid {
-			c.toNext(&item)
+			c.toNextRegister(&item)
 			item.kind = isVoid
 			if waiting == listFlush {
 				c.emitList(t.info, values, waiting)
@@ -259,7 +259,7 @@ func (c *compiler) constructor() expression {
 			c.recordField(t.info)
 			fields++
 		} else {
-			item = c.expression()
+			item = c.parseExpression()
 			values++
 			waiting++
 		}
@@ -267,7 +267,7 @@ func (c *compiler) constructor() expression {
 			break
 		}
 	}
-	c.match('}', '{', line)
+	c.expectClosing('}', '{', line)
 	switch {
 	case waiting == 0:
 	case item.isMulti():
@@ -276,7 +276,7 @@ func (c *compiler) constructor() expression {
 		values--
 	default:
 		if item.kind != isVoid {
-			c.toNext(&item)
+			c.toNextRegister(&item)
 		}
 		c.emitList(t.info, values, waiting)
 	}
@@ -298,11 +298,11 @@ func (c *compiler) recordField(table int) {
 	if c.token == tokenName {
 		key = newExpression(isConstant, c.textConstant(c.nameToken()))
 	} else {
-		key = c.bracketed()
+		key = c.parseIndex()
 	}
 	c.expect('=')
 	k := c.toOperand(&key)
-	value := c.expression()
+	value := c.parseExpression()
 	c.emitStore(table, k, c.toOperand(&value))
 	c.free = free
 }

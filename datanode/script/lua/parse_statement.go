@@ -9,25 +9,25 @@ func (t token) blockEnds() bool {
 	return false
 }
 
-func (c *compiler) chunk() {
+func (c *compiler) parseChunk() {
 	c.enter()
 	for last := false; !last && !c.token.blockEnds(); {
-		last = c.statement()
+		last = c.parseStatement()
 		c.accept(';')
 		c.free = len(c.actives)
 	}
 	c.leave()
 }
 
-func (c *compiler) scope() {
+func (c *compiler) parseBlock() {
 	var bl block
 	c.enterBlock(&bl, false)
-	c.chunk()
+	c.parseChunk()
 	c.leaveBlock()
 }
 
-// statement parses one statement, and reports whether it must be the last of its block.
-func (c *compiler) statement() (last bool) {
+// parseStatement parses one statement, and reports whether it must be the last of its block.
+func (c *compiler) parseStatement() (last bool) {
 	line := c.lexer.line
 	switch c.token {
 	case tokenIf:
@@ -36,8 +36,8 @@ func (c *compiler) statement() (last bool) {
 		c.whileStatement(line)
 	case tokenDo:
 		c.next()
-		c.scope()
-		c.match(tokenEnd, tokenDo, line)
+		c.parseBlock()
+		c.expectClosing(tokenEnd, tokenDo, line)
 	case tokenFor:
 		c.forStatement(line)
 	case tokenRepeat:
@@ -64,9 +64,9 @@ func (c *compiler) statement() (last bool) {
 	return false
 }
 
-// condition parses a condition, and returns the jumps that are taken when it is false.
-func (c *compiler) condition() jumps {
-	e := c.expression()
+// parseCondition parses a condition, and returns the jumps that are taken when it is false.
+func (c *compiler) parseCondition() jumps {
+	e := c.parseExpression()
 	if e.kind == isNil {
 		e.kind = isFalse
 	}
@@ -78,55 +78,55 @@ func (c *compiler) ifStatement(line int) {
 	leave := noJumps
 	for {
 		c.next()
-		otherwise := c.condition()
+		otherwise := c.parseCondition()
 		c.expect(tokenThen)
-		c.scope()
+		c.parseBlock()
 		if c.token != tokenElse && c.token != tokenElseif {
-			c.join(&leave, otherwise)
+			c.concatJumps(&leave, otherwise)
 			break
 		}
-		c.join(&leave, c.emitJump())
-		c.landHere(otherwise)
+		c.concatJumps(&leave, c.emitJump())
+		c.patchJumpsHere(otherwise)
 		if c.accept(tokenElse) {
-			c.scope()
+			c.parseBlock()
 			break
 		}
 	}
-	c.landHere(leave)
-	c.match(tokenEnd, tokenIf, line)
+	c.patchJumpsHere(leave)
+	c.expectClosing(tokenEnd, tokenIf, line)
 }
 
 func (c *compiler) whileStatement(line int) {
 	c.next()
-	start := c.mark()
-	exit := c.condition()
+	start := c.markJumpTarget()
+	exit := c.parseCondition()
 	var bl block
 	c.enterBlock(&bl, true)
 	c.expect(tokenDo)
-	c.scope()
-	c.landAt(c.emitJump(), start)
-	c.match(tokenEnd, tokenWhile, line)
+	c.parseBlock()
+	c.patchJumpsTo(c.emitJump(), start)
+	c.expectClosing(tokenEnd, tokenWhile, line)
 	c.leaveBlock()
-	c.landHere(exit)
+	c.patchJumpsHere(exit)
 }
 
 func (c *compiler) repeatStatement(line int) {
-	start := c.mark()
+	start := c.markJumpTarget()
 	var loop, inner block
 	c.enterBlock(&loop, true)
 	c.enterBlock(&inner, false)
 	c.next()
-	c.chunk()
-	c.match(tokenUntil, tokenRepeat, line)
-	again := c.condition() // The body's local variables are still in scope.
+	c.parseChunk()
+	c.expectClosing(tokenUntil, tokenRepeat, line)
+	again := c.parseCondition() // The body's local variables are still in scope.
 	if !inner.captured {
 		c.leaveBlock()
-		c.landAt(again, start)
+		c.patchJumpsTo(again, start)
 	} else {
 		c.breakStatement()
-		c.landHere(again)
+		c.patchJumpsHere(again)
 		c.leaveBlock()
-		c.landAt(c.emitJump(), start)
+		c.patchJumpsTo(c.emitJump(), start)
 	}
 	c.leaveBlock()
 }
@@ -143,7 +143,7 @@ func (c *compiler) breakStatement() {
 	if captured {
 		c.emit(opClose, bl.actives, 0, 0)
 	}
-	c.join(&bl.breaks, c.emitJump())
+	c.concatJumps(&bl.breaks, c.emitJump())
 }
 
 func (c *compiler) forStatement(line int) {
@@ -153,22 +153,22 @@ func (c *compiler) forStatement(line int) {
 	name := c.nameToken()
 	switch c.token {
 	case '=':
-		c.countingLoop(name, line)
+		c.parseNumericFor(name, line)
 	case ',', tokenIn:
-		c.iteratingLoop(name)
+		c.parseGenericFor(name)
 	default:
 		c.fail(c.token, "'=' or 'in' expected")
 	}
-	c.match(tokenEnd, tokenFor, line)
+	c.expectClosing(tokenEnd, tokenFor, line)
 	c.leaveBlock()
 }
 
-func (c *compiler) countingLoop(name string, line int) {
+func (c *compiler) parseNumericFor(name string, line int) {
 	base := c.free
-	c.declare("(for index)", 0)
-	c.declare("(for limit)", 1)
-	c.declare("(for step)", 2)
-	c.declare(name, 3)
+	c.declareLocal("(for index)", 0)
+	c.declareLocal("(for limit)", 1)
+	c.declareLocal("(for step)", 2)
+	c.declareLocal(name, 3)
 	c.next()
 	c.nextValue()
 	c.expect(',')
@@ -177,32 +177,32 @@ func (c *compiler) countingLoop(name string, line int) {
 		c.nextValue()
 	} else {
 		c.emit(opConstant, c.free, 0, c.constant(number(1)))
-		c.reserve(1)
+		c.reserveRegisters(1)
 	}
 	c.loopBody(base, line, 1, true)
 }
 
 func (c *compiler) nextValue() {
-	e := c.expression()
-	c.toNext(&e)
+	e := c.parseExpression()
+	c.toNextRegister(&e)
 }
 
-func (c *compiler) iteratingLoop(name string) {
+func (c *compiler) parseGenericFor(name string) {
 	base := c.free
 	n := 0
 	for _, hidden := range [...]string{"(for generator)", "(for state)", "(for control)", name} {
-		c.declare(hidden, n)
+		c.declareLocal(hidden, n)
 		n++
 	}
 	for c.accept(',') {
-		c.declare(c.nameToken(), n)
+		c.declareLocal(c.nameToken(), n)
 		n++
 	}
 	c.expect(tokenIn)
 	line := c.lexer.line
-	count, last := c.expressions()
-	c.adjust(3, count, &last)
-	c.reserve(3)
+	count, last := c.parseExpressionList()
+	c.adjustAssignment(3, count, &last)
+	c.reserveRegisters(3)
 	c.free -= 3 // The registers were reserved only to leave room for calling the generator.
 	c.loopBody(base, line, n-3, false)
 }
@@ -222,10 +222,10 @@ func (c *compiler) loopBody(base, line, names int, counting bool) {
 	var bl block
 	c.enterBlock(&bl, false)
 	c.activateRange(first, first+names)
-	c.reserve(names)
-	c.chunk()
+	c.reserveRegisters(names)
+	c.parseChunk()
 	c.leaveBlock()
-	c.landHere(prepare)
+	c.patchJumpsHere(prepare)
 	if counting {
 		c.emit(opForLoop, base, 0, prepare.first+1)
 		c.fixLine(line)
@@ -233,31 +233,31 @@ func (c *compiler) loopBody(base, line, names int, counting bool) {
 	}
 	c.emit(opForEach, base, 0, names)
 	c.fixLine(line)
-	c.landAt(c.emitJump(), prepare.first+1)
+	c.patchJumpsTo(c.emitJump(), prepare.first+1)
 }
 
 func (c *compiler) functionStatement(line int) {
 	c.next()
-	name := c.variable(c.nameToken())
+	name := c.resolveVariable(c.nameToken())
 	method := false
 	for c.token == '.' || c.token == ':' {
 		method = c.token == ':'
-		c.field(&name)
+		c.parseField(&name)
 		if method {
 			break
 		}
 	}
-	body := c.body(method, line)
+	body := c.parseBody(method, line)
 	c.store(&name, &body)
 	c.fixLine(line)
 }
 
 func (c *compiler) localFunction() {
-	c.declare(c.nameToken(), 0)
+	c.declareLocal(c.nameToken(), 0)
 	v := newExpression(isLocal, c.free)
-	c.reserve(1)
-	c.activate(1)
-	body := c.body(false, c.lexer.line)
+	c.reserveRegisters(1)
+	c.activateLocals(1)
+	body := c.parseBody(false, c.lexer.line)
 	c.store(&v, &body)
 	c.locals[c.actives[len(c.actives)-1]].start = len(c.code)
 }
@@ -265,7 +265,7 @@ func (c *compiler) localFunction() {
 func (c *compiler) localStatement() {
 	n := 0
 	for {
-		c.declare(c.nameToken(), n)
+		c.declareLocal(c.nameToken(), n)
 		n++
 		if !c.accept(',') {
 			break
@@ -273,17 +273,17 @@ func (c *compiler) localStatement() {
 	}
 	count, last := 0, newExpression(isVoid, 0)
 	if c.accept('=') {
-		count, last = c.expressions()
+		count, last = c.parseExpressionList()
 	}
-	c.adjust(n, count, &last)
-	c.activate(n)
+	c.adjustAssignment(n, count, &last)
+	c.activateLocals(n)
 }
 
 func (c *compiler) returnStatement() {
 	c.next()
 	first, n := 0, 0
 	if !c.token.blockEnds() && c.token != ';' {
-		count, e := c.expressions()
+		count, e := c.parseExpressionList()
 		switch {
 		case e.isMulti():
 			c.setResults(&e, -1)
@@ -293,9 +293,9 @@ func (c *compiler) returnStatement() {
 			}
 			first, n = len(c.actives), -1
 		case count == 1:
-			first, n = c.toAny(&e), 1
+			first, n = c.toAnyRegister(&e), 1
 		default:
-			c.toNext(&e)
+			c.toNextRegister(&e)
 			first, n = len(c.actives), count
 		}
 	}
@@ -303,12 +303,12 @@ func (c *compiler) returnStatement() {
 }
 
 func (c *compiler) expressionStatement() {
-	e := c.primary()
+	e := c.parsePrimary()
 	if e.kind == isCall {
 		c.code[e.info].setC(1) // no results
 		return
 	}
-	c.assignment(&target{expression: e}, 1)
+	c.parseAssignment(&target{expression: e}, 1)
 }
 
 // target is a variable on the left side of an assignment.
@@ -317,26 +317,26 @@ type target struct {
 	before *target
 }
 
-func (c *compiler) assignment(t *target, n int) {
+func (c *compiler) parseAssignment(t *target, n int) {
 	if t.kind < isLocal || t.kind > isIndexed {
 		c.fail(c.token, "syntax error")
 	}
 	if c.accept(',') {
-		next := target{expression: c.primary(), before: t}
+		next := target{expression: c.parsePrimary(), before: t}
 		if next.kind == isLocal {
 			c.resolveConflict(t, next.info)
 		}
-		c.limit(c.builder, n, nativeCallsMax-c.depth, "variables in assignment")
-		c.assignment(&next, n+1)
+		c.checkLimit(c.builder, n, nativeCallsMax-c.depth, "variables in assignment")
+		c.parseAssignment(&next, n+1)
 	} else {
 		c.expect('=')
-		count, e := c.expressions()
+		count, e := c.parseExpressionList()
 		if count == n {
-			c.single(&e)
+			c.setOneResult(&e)
 			c.store(&t.expression, &e)
 			return
 		}
-		c.adjust(n, count, &e)
+		c.adjustAssignment(n, count, &e)
 		if count > n {
 			c.free -= count - n
 		}
@@ -362,27 +362,27 @@ func (c *compiler) resolveConflict(t *target, reg int) {
 	}
 	if conflict {
 		c.emit(opMove, saved, reg, 0)
-		c.reserve(1)
+		c.reserveRegisters(1)
 	}
 }
 
-// adjust gives n variables the values of count expressions, of which the last isn't in a register yet.
-func (c *compiler) adjust(n, count int, last *expression) {
+// adjustAssignment gives n variables the values of count expressions, of which the last isn't in a register yet.
+func (c *compiler) adjustAssignment(n, count int, last *expression) {
 	extra := n - count
 	if last.isMulti() {
 		extra = max(extra+1, 0)
 		c.setResults(last, extra)
 		if extra > 1 {
-			c.reserve(extra - 1)
+			c.reserveRegisters(extra - 1)
 		}
 		return
 	}
 	if last.kind != isVoid {
-		c.toNext(last)
+		c.toNextRegister(last)
 	}
 	if extra > 0 {
 		reg := c.free
-		c.reserve(extra)
+		c.reserveRegisters(extra)
 		c.emitNil(reg, extra)
 	}
 }

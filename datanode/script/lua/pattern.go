@@ -39,11 +39,11 @@ func (m *matcher) fail(format string, args ...any) int {
 	return noMatch
 }
 
-// steps charges n steps, and reports whether the match must be aborted.
-func (m *matcher) steps(n int) bool {
+// chargeSteps charges n steps, and reports whether the match must be aborted.
+func (m *matcher) chargeSteps(n int) bool {
 	m.call.steps -= n
 	if m.call.steps < 0 && m.err == nil {
-		m.err = m.call.check()
+		m.err = m.call.checkLimits()
 	}
 	return m.err != nil
 }
@@ -62,18 +62,18 @@ func (m *matcher) match(s, p, depth int) int {
 		return m.fail("pattern too complex")
 	}
 	depth++
-	if err := m.call.Nest(depth); err != nil {
+	if err := m.call.EnterRecursion(depth); err != nil {
 		m.err = err
 		return noMatch
 	}
 	for p < len(m.pattern) {
-		if m.steps(1) {
+		if m.chargeSteps(1) {
 			return noMatch
 		}
 		end := p + 1 // end of the character class in the pattern
 		switch m.pattern[p] {
 		case '(':
-			return m.open(s, p+1, depth)
+			return m.startCapture(s, p+1, depth)
 		case ')':
 			return m.close(s, p+1, depth)
 		case '$':
@@ -84,13 +84,13 @@ func (m *matcher) match(s, p, depth int) int {
 				return noMatch
 			}
 		case '[':
-			if end = m.setEnd(p); end < 0 || m.steps((end-p)>>3) {
+			if end = m.findSetEnd(p); end < 0 || m.chargeSteps((end-p)>>3) {
 				return noMatch
 			}
 		case '%':
 			next := m.peek(p + 1)
 			if next == 'b' || next == 'f' || isDigit(next) {
-				if s, p = m.special(s, p+1); s < 0 {
+				if s, p = m.matchSpecial(s, p+1); s < 0 {
 					return noMatch
 				}
 				continue
@@ -99,7 +99,7 @@ func (m *matcher) match(s, p, depth int) int {
 				return m.fail("malformed pattern (ends with '%%')")
 			}
 		}
-		fits := s < len(m.text) && m.fits(m.text[s], p, end)
+		fits := s < len(m.text) && m.inClass(m.text[s], p, end)
 		switch m.peek(end) {
 		case '?':
 			if fits {
@@ -109,14 +109,14 @@ func (m *matcher) match(s, p, depth int) int {
 			}
 			p = end + 1
 		case '*':
-			return m.longest(s, s, p, end, depth)
+			return m.matchGreedy(s, s, p, end, depth)
 		case '+':
 			if !fits {
 				return noMatch
 			}
-			return m.longest(s+1, s+1, p, end, depth)
+			return m.matchGreedy(s+1, s+1, p, end, depth)
 		case '-':
-			return m.shortest(s, p, end, depth)
+			return m.matchLazy(s, p, end, depth)
 		default:
 			if !fits {
 				return noMatch
@@ -127,8 +127,8 @@ func (m *matcher) match(s, p, depth int) int {
 	return s
 }
 
-// setEnd returns the end of a set of characters that begins at p.
-func (m *matcher) setEnd(p int) int {
+// findSetEnd returns the end of a set of characters that begins at p.
+func (m *matcher) findSetEnd(p int) int {
 	if p++; m.peek(p) == '^' {
 		p++
 	}
@@ -143,21 +143,21 @@ func (m *matcher) setEnd(p int) int {
 	return p + 1
 }
 
-// longest implements greedy repetition. It matches as many characters of a class as possible from s on, and then
+// matchGreedy implements greedy repetition. It matches as many characters of a class as possible from s on, and then
 // backtracks, down to position least, until the rest of the pattern matches.
-func (m *matcher) longest(s, least, p, end, depth int) int {
-	s += m.run(m.text[s:], p, end)
-	if m.steps(0) {
+func (m *matcher) matchGreedy(s, least, p, end, depth int) int {
+	s += m.countMatching(m.text[s:], p, end)
+	if m.chargeSteps(0) {
 		return noMatch
 	}
 	rest := end + 1
 	if rest == len(m.pattern) {
 		return s
 	}
-	for literal := m.literal(rest); s >= least; s-- {
+	for literal := m.firstLiteral(rest); s >= least; s-- {
 		if literal != 0 { // The rest can match only at this byte, so skip to it.
 			at := lastIndexByte(m.text[least:min(s+1, len(m.text))], literal)
-			if m.steps((s-least-at)>>4) || at < 0 {
+			if m.chargeSteps((s-least-at)>>4) || at < 0 {
 				return noMatch
 			}
 			s = least + at
@@ -169,20 +169,20 @@ func (m *matcher) longest(s, least, p, end, depth int) int {
 	return noMatch
 }
 
-func (m *matcher) shortest(s, p, end, depth int) int {
+func (m *matcher) matchLazy(s, p, end, depth int) int {
 	for {
 		if e := m.match(s, end+1, depth); e >= 0 || m.err != nil {
 			return e
 		}
-		if s >= len(m.text) || !m.fits(m.text[s], p, end) {
+		if s >= len(m.text) || !m.inClass(m.text[s], p, end) {
 			return noMatch
 		}
 		s++
 	}
 }
 
-// literal returns the byte with which every match of pattern[p:] begins, or 0 if there is no such byte.
-func (m *matcher) literal(p int) byte {
+// firstLiteral returns the byte with which every match of pattern[p:] begins, or 0 if there is no such byte.
+func (m *matcher) firstLiteral(p int) byte {
 	b := m.peek(p)
 	switch b {
 	case '(', ')', '.', '[', '$':
@@ -200,8 +200,8 @@ func (m *matcher) literal(p int) byte {
 	return b
 }
 
-// run returns how many characters at the beginning of text are in a class.
-func (m *matcher) run(text string, p, end int) int {
+// countMatching returns how many characters at the beginning of text are in a class.
+func (m *matcher) countMatching(text string, p, end int) int {
 	n := 0
 	switch c := m.pattern[p]; c {
 	case '.':
@@ -217,7 +217,7 @@ func (m *matcher) run(text string, p, end int) int {
 			n++
 		}
 	case '[':
-		for n < len(text) && m.inSet(text[n], p, end) && !m.steps((end-p)>>3) {
+		for n < len(text) && m.inSet(text[n], p, end) && !m.chargeSteps((end-p)>>3) {
 			n++
 		}
 	default:
@@ -229,8 +229,8 @@ func (m *matcher) run(text string, p, end int) int {
 	return n
 }
 
-// fits reports whether a character is in the class between p and end.
-func (m *matcher) fits(c byte, p, end int) bool {
+// inClass reports whether a character is in the class between p and end.
+func (m *matcher) inClass(c byte, p, end int) bool {
 	switch first := m.pattern[p]; first {
 	case '.':
 		return true
@@ -270,21 +270,21 @@ func (m *matcher) inSet(c byte, p, end int) bool {
 	return !in
 }
 
-// special matches a %b, %f or back reference item, where p is the position after the "%". It returns the next positions
+// matchSpecial matches a %b, %f or back reference item, where p is the position after the "%". It returns the next positions
 // in the text and in the pattern.
-func (m *matcher) special(s, p int) (int, int) {
+func (m *matcher) matchSpecial(s, p int) (int, int) {
 	switch m.pattern[p] {
 	case 'b':
 		if p+2 >= len(m.pattern) {
 			return m.fail("unbalanced pattern"), p
 		}
-		return m.balanced(s, m.pattern[p+1], m.pattern[p+2]), p + 3
+		return m.matchBalanced(s, m.pattern[p+1], m.pattern[p+2]), p + 3
 	case 'f':
 		if m.peek(p+1) != '[' {
 			return m.fail("missing '[' after '%%f' in pattern"), p
 		}
-		end := m.setEnd(p + 1)
-		if end < 0 || m.steps((end-p)>>2) {
+		end := m.findSetEnd(p + 1)
+		if end < 0 || m.chargeSteps((end-p)>>2) {
 			return noMatch, p
 		}
 		var before, after byte // zero beyond both ends of the text
@@ -310,12 +310,12 @@ func (m *matcher) special(s, p int) (int, int) {
 	if !strings.HasPrefix(m.text[s:], same) {
 		return noMatch, p
 	}
-	m.steps(len(same) >> 6)
+	m.chargeSteps(len(same) >> 6)
 	return s + len(same), p + 1
 }
 
-// balanced implements %b: it matches from an opening character to the closing character that balances it.
-func (m *matcher) balanced(s int, first, last byte) int {
+// matchBalanced implements %b: it matches from an opening character to the closing character that balances it.
+func (m *matcher) matchBalanced(s int, first, last byte) int {
 	if s >= len(m.text) || m.text[s] != first {
 		return noMatch
 	}
@@ -323,19 +323,19 @@ func (m *matcher) balanced(s int, first, last byte) int {
 	for i := s + 1; i < len(m.text); i++ {
 		if c := m.text[i]; c == last {
 			if open--; open == 0 {
-				m.steps((i - s) >> 2)
+				m.chargeSteps((i - s) >> 2)
 				return i + 1
 			}
 		} else if c == first {
 			open++
 		}
 	}
-	m.steps((len(m.text) - s) >> 2)
+	m.chargeSteps((len(m.text) - s) >> 2)
 	return noMatch
 }
 
-// open starts a capture and matches the rest of the pattern. If that fails, it discards the capture.
-func (m *matcher) open(s, p, depth int) int {
+// startCapture starts a capture and matches the rest of the pattern. If that fails, it discards the capture.
+func (m *matcher) startCapture(s, p, depth int) int {
 	if m.level == groupsMax {
 		return m.fail("too many captures")
 	}

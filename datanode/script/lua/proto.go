@@ -44,9 +44,9 @@ func (p *Proto) ownSize() int {
 	return size
 }
 
-// own makes the function count against the memory limit of the state that compiled it. Its string constants count
+// chargeToState makes the function count against the memory limit of the state that compiled it. Its string constants count
 // separately, because they may outlive the function.
-func (p *Proto) own() {
+func (p *Proto) chargeToState() {
 	p.loaded = p.ownSize()
 	for _, c := range p.constants {
 		if c.bits == tagString {
@@ -54,7 +54,7 @@ func (p *Proto) own() {
 		}
 	}
 	for _, f := range p.functions {
-		f.own()
+		f.chargeToState()
 	}
 }
 

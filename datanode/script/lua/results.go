@@ -26,8 +26,8 @@ func (r *resultList) push(v Value) {
 	t.frame.top = r.from + r.count
 }
 
-func (r *resultList) text(text string) {
-	v, err := r.call.text(text)
+func (r *resultList) pushString(text string) {
+	v, err := r.call.newString(text)
 	if err != nil && r.err == nil {
 		r.err = err
 	}
@@ -52,7 +52,7 @@ func (r *resultList) pop() Value {
 // done makes the collected values the function's results.
 func (r *resultList) done() error {
 	c := r.call
-	if err := cmp.Or(c.Steps(1), r.err, c.err); err != nil {
+	if err := cmp.Or(c.ChargeSteps(1), r.err, c.err); err != nil {
 		return err
 	}
 	copy(c.thread.stack[c.base-1:], c.thread.stack[r.from:r.from+r.count])

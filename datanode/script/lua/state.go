@@ -62,7 +62,7 @@ type State struct {
 	bytes    int // live bytes at the last heap walk, plus bytes allocated since
 	bytesMax int // the memory limit
 	walkAt   int // the value of bytes that triggers the next heap walk
-	held     int // Go memory that running functions hold, such as Buffers; see Hold
+	held     int // Go memory that running functions hold, such as Buffers; see ChargeTemporary
 	more     func(live int) int
 	reserve  func(bytes int) error
 	slack    int // the least room for garbage that the next walk reserves
@@ -95,7 +95,7 @@ type State struct {
 	random    random
 	json      jsonConfig // settings of the global cjson table
 
-	levels      int // levels of Go recursion that are already charged; see Nest
+	levels      int // levels of Go recursion that are already charged; see EnterRecursion
 	chargeStack func(bytes int) error
 }
 
@@ -113,19 +113,19 @@ func New() *State {
 // script is running, the next one ends at once, unless Reset is called first.
 func (s *State) Stop(reason error) { s.stopped.Store(&Killed{reason}) }
 
-// Steps charges n steps, where a step is a few nanoseconds of work. A function whose running time grows with its
-// arguments must call Steps at least once per 10,000 steps, and return its error.
-func (s *State) Steps(n int) error {
+// ChargeSteps charges n steps, where a step is a few nanoseconds of work. A function whose running time grows with its
+// arguments must call ChargeSteps at least once per 10,000 steps, and return its error.
+func (s *State) ChargeSteps(n int) error {
 	s.steps -= n
 	if s.steps < 0 {
-		return s.check()
+		return s.checkLimits()
 	}
 	return nil
 }
 
-// check is called when s.steps is used up. It checks the stop flag and the step budget, calls Limits.Pause, and refills
+// checkLimits is called when s.steps is used up. It checks the stop flag and the step budget, calls Limits.Pause, and refills
 // s.steps.
-func (s *State) check() error {
+func (s *State) checkLimits() error {
 	if s.killed == nil {
 		s.killed = s.stopped.Load()
 	}
@@ -161,14 +161,14 @@ func (s *State) kill(reason error) error {
 func (s *State) Alloc(n int) error {
 	s.bytes += n
 	if s.bytes > s.walkAt {
-		return s.settle(n)
+		return s.recountMemory(n)
 	}
 	return nil
 }
 
-// replace is like Alloc, for n bytes that replace old bytes. Only the new bytes count while both exist; otherwise a
+// realloc is like Alloc, for n bytes that replace old bytes. Only the new bytes count while both exist; otherwise a
 // table could not grow once it filled a third of the memory limit.
-func (s *State) replace(old, n int) error {
+func (s *State) realloc(old, n int) error {
 	s.bytes -= old
 	s.held -= old
 	err := s.Alloc(n)
@@ -176,9 +176,9 @@ func (s *State) replace(old, n int) error {
 	return err
 }
 
-// Hold charges n bytes of Go memory that a function needs while it runs, such as a partial result. A negative n
+// ChargeTemporary charges n bytes of Go memory that a function needs while it runs, such as a partial result. A negative n
 // releases them. Bytes that are still held when a script ends are released automatically.
-func (s *State) Hold(n int) error {
+func (s *State) ChargeTemporary(n int) error {
 	s.held += n
 	if n <= 0 {
 		s.bytes += n
@@ -285,9 +285,9 @@ const (
 	levelsPerNative = 4   // A call through Go uses as much stack as this many levels.
 )
 
-// Nest must be called at each level of a Go recursion whose depth the script controls. It charges the growth of the
+// EnterRecursion must be called at each level of a Go recursion whose depth the script controls. It charges the growth of the
 // goroutine's stack to Limits.Stack. If it returns an error, the recursion must stop.
-func (s *State) Nest(depth int) error {
+func (s *State) EnterRecursion(depth int) error {
 	if depth <= s.levels {
 		return nil
 	}

@@ -29,7 +29,7 @@ func (s *State) RunFunction(f Value, limits Limits, args ...Value) ([]Value, err
 		err = s.killed
 	}
 	if err != nil {
-		err = s.final(err)
+		err = s.finalError(err)
 		s.unwind(level)
 		return nil, err
 	}
@@ -60,9 +60,9 @@ func (s *State) begin(limits Limits) {
 	s.levels, s.chargeStack = levelsFree, limits.Stack
 }
 
-// final converts an uncaught error to the error that Run returns, and adds the position at which it was raised.
-func (s *State) final(err error) error {
-	v, ok := s.caught(err)
+// finalError converts an uncaught error to the error that Run returns, and adds the position at which it was raised.
+func (s *State) finalError(err error) error {
+	v, ok := s.catchableValue(err)
 	if !ok {
 		if s.killed != nil {
 			return s.killed
@@ -105,7 +105,7 @@ func (s *State) unwind(l level) {
 	t.frame, t.depth = l.frame, l.depth
 	s.running = t
 	s.natives, s.callDepth = l.natives, l.callDepth
-	_ = s.Hold(l.held - s.held) // Releasing memory never fails.
+	_ = s.ChargeTemporary(l.held - s.held) // Releasing memory never fails.
 }
 
 // seal is the snapshot that Seal takes and Reset restores.
@@ -140,11 +140,11 @@ func (s *State) Seal(given ...Value) {
 	protect(s.Globals, map[*Table]bool{})
 	if s.stringMeta != nil {
 		protect(s.stringMeta, map[*Table]bool{})
-		if t := s.stringMeta.event(eventIndex).AsTable(); t != nil {
+		if t := s.stringMeta.metamethod(eventIndex).AsTable(); t != nil {
 			s.strings = t
 		}
 	}
-	s.sealed = &seal{globals: *s.Globals, stringMeta: s.stringMeta, ids: s.ids, bytes: s.Live()}
+	s.sealed = &seal{globals: *s.Globals, stringMeta: s.stringMeta, ids: s.ids, bytes: s.LiveBytes()}
 	s.sealed.globals.array = append([]Value(nil), s.Globals.array...)
 	s.sealed.globals.nodes = append([]node(nil), s.Globals.nodes...)
 }

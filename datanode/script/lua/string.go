@@ -43,7 +43,7 @@ func hashString(s string) uint32 {
 	return h
 }
 
-func (s *str) hashed() uint32 {
+func (s *str) ensureHash() uint32 {
 	if s.hash != 0 {
 		return s.hash
 	}

@@ -21,16 +21,16 @@ func (m *matcher) find(s int) (start, end int) {
 	if m.peek(0) == '^' {
 		return s, m.match(s, 1, 0)
 	}
-	return m.findAny(s)
+	return m.findUnanchored(s)
 }
 
-// findAny is find for a pattern in which "^" is no anchor.
-func (m *matcher) findAny(s int) (start, end int) {
-	for literal := m.literal(0); s <= len(m.text); s++ {
+// findUnanchored is find for a pattern in which "^" is no anchor.
+func (m *matcher) findUnanchored(s int) (start, end int) {
+	for literal := m.firstLiteral(0); s <= len(m.text); s++ {
 		if literal != 0 { // A match can begin only at this byte, so skip to it.
 			at := indexByte(m.text[s:], literal)
 			if at < 0 {
-				m.steps((len(m.text) - s) >> 6)
+				m.chargeSteps((len(m.text) - s) >> 6)
 				return s, noMatch
 			}
 			m.call.steps -= at >> 6
@@ -44,13 +44,13 @@ func (m *matcher) findAny(s int) (start, end int) {
 	return s, noMatch
 }
 
-// value returns capture i, or the whole match where the pattern has no captures.
-func (m *matcher) value(i, start, end int) (Value, error) {
+// captureValue returns capture i, or the whole match where the pattern has no captures.
+func (m *matcher) captureValue(i, start, end int) (Value, error) {
 	if i >= m.level {
 		if i > 0 {
 			return Nil, m.call.Errorf("invalid capture index")
 		}
-		return m.call.text(m.text[start:end])
+		return m.call.newString(m.text[start:end])
 	}
 	switch m.captures[i].size {
 	case sizeOpen:
@@ -58,53 +58,53 @@ func (m *matcher) value(i, start, end int) (Value, error) {
 	case sizePosition:
 		return number(float64(m.captures[i].start + 1)), nil
 	}
-	return m.call.text(m.captured(i))
+	return m.call.newString(m.captured(i))
 }
 
-// values writes all captures, or the whole match, and returns how many there are.
-func (m *matcher) values(to *[groupsMax]Value, start, end int) (int, error) {
+// writeCaptures writes all captures, or the whole match, and returns how many there are.
+func (m *matcher) writeCaptures(to *[groupsMax]Value, start, end int) (int, error) {
 	n := max(m.level, 1)
 	held := 0 // The values aren't reachable yet, so a heap walk wouldn't count them.
 	for i := range n {
-		v, err := m.value(i, start, end)
+		v, err := m.captureValue(i, start, end)
 		if err == nil && i < m.level {
 			size := int(max(m.captures[i].size, 0))
 			held += size
-			err = m.call.Hold(size)
+			err = m.call.ChargeTemporary(size)
 		}
 		if err != nil {
 			return 0, err
 		}
 		to[i] = v
 	}
-	return n, m.call.Hold(-held)
+	return n, m.call.ChargeTemporary(-held)
 }
 
 func (m *matcher) returnValues(start, end int) error {
 	if m.level <= 1 {
-		return m.call.returnUnless(m.value(0, start, end))
+		return m.call.returnOrError(m.captureValue(0, start, end))
 	}
 	var values [groupsMax]Value
-	n, err := m.values(&values, start, end)
+	n, err := m.writeCaptures(&values, start, end)
 	if err != nil {
 		return err
 	}
 	return m.call.Return(values[:n]...)
 }
 
-func (c *Call) searched() (text, pattern string, from int) {
+func (c *Call) searchArgs() (text, pattern string, from int) {
 	text, pattern = c.Str(1), c.Str(2)
 	c.steps -= len(pattern) >> 3
 	return text, pattern, min(max(position(c.IntOr(3, 1), len(text))-1, 0), len(text))
 }
 
 func stringFind(c *Call) error {
-	text, pattern, from := c.searched()
+	text, pattern, from := c.searchArgs()
 	if c.err != nil {
 		return c.err
 	}
-	if c.Arg(4).Truth() || !strings.ContainsAny(beforeZero(pattern), "^$*+?.([%-") {
-		if err := c.Steps(len(text) >> 5); err != nil {
+	if c.Arg(4).IsTruthy() || !strings.ContainsAny(beforeZero(pattern), "^$*+?.([%-") {
+		if err := c.ChargeSteps(len(text) >> 5); err != nil {
 			return err
 		}
 		at := index(text[from:], pattern)
@@ -128,7 +128,7 @@ func stringFind(c *Call) error {
 	}
 	var values [2 + groupsMax]Value
 	values[0], values[1] = first, last
-	n, err := m.values((*[groupsMax]Value)(values[2:]), start, end)
+	n, err := m.writeCaptures((*[groupsMax]Value)(values[2:]), start, end)
 	if err != nil {
 		return err
 	}
@@ -136,7 +136,7 @@ func stringFind(c *Call) error {
 }
 
 func stringMatch(c *Call) error {
-	text, pattern, from := c.searched()
+	text, pattern, from := c.searchArgs()
 	if c.err != nil {
 		return c.err
 	}
@@ -161,7 +161,7 @@ func stringGmatch(c *Call) error {
 	return c.Return(c.NewFunction("gmatch's iterator", func(c *Call) error {
 		var m matcher
 		m.begin(c, text, pattern)
-		start, end := m.findAny(at)
+		start, end := m.findUnanchored(at)
 		if m.err != nil {
 			return m.err
 		}

@@ -29,16 +29,16 @@ func stringFormat(c *Call) error {
 		at := strings.IndexByte(format, '%')
 		if at < 0 {
 			c.steps -= len(format) >> 5
-			b.Text(format)
+			b.AppendString(format)
 			break
 		}
-		if err := c.Steps(2 + at>>5); err != nil {
+		if err := c.ChargeSteps(2 + at>>5); err != nil {
 			return err
 		}
-		b.Text(format[:at])
+		b.AppendString(format[:at])
 		format = format[at+1:]
 		if strings.HasPrefix(format, "%") {
-			b.Byte('%')
+			b.AppendByte('%')
 			format = format[1:]
 			continue
 		}
@@ -55,7 +55,7 @@ func stringFormat(c *Call) error {
 			return err
 		}
 	}
-	return c.returnUnless(b.String())
+	return c.returnOrError(b.String())
 }
 
 // read reads what follows a "%", and returns its size.
@@ -107,7 +107,7 @@ func (d *directive) write(c *Call, b *Buffer, argument int) error {
 	case 'd', 'i', 'o', 'u', 'x', 'X', 'e', 'E', 'f', 'g', 'G', 'c':
 		f := c.Number(argument)
 		if c.err == nil && b.Grow(itemMax) {
-			b.bytes = d.number(b.bytes, f)
+			b.bytes = d.appendNumber(b.bytes, f)
 		}
 	case 'q':
 		text := c.Str(argument)
@@ -117,7 +117,7 @@ func (d *directive) write(c *Call, b *Buffer, argument int) error {
 		text := c.Str(argument)
 		c.steps -= len(text) >> 5
 		if d.precision < 0 && len(text) >= 100 {
-			b.Text(text) // C Lua copies a long string unchanged, including zero bytes.
+			b.AppendString(text) // C Lua copies a long string unchanged, including zero bytes.
 			break
 		}
 		text = beforeZero(text)
@@ -135,20 +135,20 @@ func (d *directive) write(c *Call, b *Buffer, argument int) error {
 	return c.err
 }
 
-func (d *directive) number(to []byte, f float64) []byte {
+func (d *directive) appendNumber(to []byte, f float64) []byte {
 	switch d.verb {
 	case 'd', 'i':
 		n := ToInt(f)
 		if n < 0 {
-			return d.integer(to, "-", -uint64(n), 10)
+			return d.appendInt(to, "-", -uint64(n), 10)
 		}
-		return d.integer(to, d.sign(), uint64(n), 10)
+		return d.appendInt(to, d.sign(), uint64(n), 10)
 	case 'u':
-		return d.integer(to, "", toUnsigned(f), 10)
+		return d.appendInt(to, "", toUnsigned(f), 10)
 	case 'o':
-		return d.integer(to, "", toUnsigned(f), 8)
+		return d.appendInt(to, "", toUnsigned(f), 8)
 	case 'x', 'X':
-		return d.integer(to, "", toUnsigned(f), 16)
+		return d.appendInt(to, "", toUnsigned(f), 16)
 	case 'c':
 		d.zero = false
 		start := len(to)
@@ -158,7 +158,7 @@ func (d *directive) number(to []byte, f float64) []byte {
 		}
 		return to
 	}
-	return d.float(to, f)
+	return d.appendFloat(to, f)
 }
 
 // sign returns the prefix of a non-negative number.
@@ -188,7 +188,7 @@ func toUnsigned(f float64) uint64 {
 	return uint64(ToInt(f))
 }
 
-func (d *directive) integer(to []byte, sign string, n uint64, base int) []byte {
+func (d *directive) appendInt(to []byte, sign string, n uint64, base int) []byte {
 	var buffer [itemMax]byte
 	digits := buffer[:0]
 	if n != 0 || d.precision != 0 {
@@ -219,7 +219,7 @@ func (d *directive) integer(to []byte, sign string, n uint64, base int) []byte {
 	return d.pad(to, sign, viewBytes(digits))
 }
 
-func (d *directive) float(to []byte, f float64) []byte {
+func (d *directive) appendFloat(to []byte, f float64) []byte {
 	sign := d.sign()
 	if math.Signbit(f) {
 		sign, f = "-", -f
@@ -296,7 +296,7 @@ func appendRepeated(to []byte, b byte, n int) []byte {
 
 // writeQuoted writes text as a Lua string literal, for %q.
 func writeQuoted(b *Buffer, text string) {
-	b.Byte('"')
+	b.AppendByte('"')
 	from := 0
 	for i := range len(text) {
 		escaped := ""
@@ -314,10 +314,10 @@ func writeQuoted(b *Buffer, text string) {
 		default:
 			continue
 		}
-		b.Text(text[from:i])
-		b.Text(escaped)
+		b.AppendString(text[from:i])
+		b.AppendString(escaped)
 		from = i + 1
 	}
-	b.Text(text[from:])
-	b.Byte('"')
+	b.AppendString(text[from:])
+	b.AppendByte('"')
 }

@@ -32,7 +32,7 @@ func stringGsub(c *Call) error {
 	if n == 0 && c.Arg(1).bits == tagString {
 		return c.Return(c.Arg(1), number(0))
 	}
-	g.out.Text(text[copied:])
+	g.out.AppendString(text[copied:])
 	v, err := g.out.String()
 	if err != nil {
 		return err
@@ -51,11 +51,11 @@ func (g *substitution) replace(most int) (n, copied int, err error) {
 			break
 		}
 		n++
-		g.out.Text(g.text[copied:start])
+		g.out.AppendString(g.text[copied:start])
 		if err := g.add(start, end); err != nil {
 			return 0, 0, err
 		}
-		if err := g.call.Steps(1 + (end-copied)>>6); err != nil {
+		if err := g.call.ChargeSteps(1 + (end-copied)>>6); err != nil {
 			return 0, 0, err
 		}
 		if g.out.err != nil {
@@ -78,14 +78,14 @@ func (g *substitution) add(start, end int) error {
 	var err error
 	switch g.by.bits {
 	case tagTable:
-		key, e := g.value(0, start, end)
+		key, e := g.captureValue(0, start, end)
 		if e != nil {
 			return e
 		}
 		v, err = g.call.thread.index(g.by, key)
 	case tagClosure, tagGo:
 		var args [groupsMax]Value
-		count, e := g.values(&args, start, end)
+		count, e := g.writeCaptures(&args, start, end)
 		if e != nil {
 			return e
 		}
@@ -96,11 +96,11 @@ func (g *substitution) add(start, end int) error {
 	if err != nil {
 		return err
 	}
-	if !v.Truth() {
-		g.out.Text(g.text[start:end])
+	if !v.IsTruthy() {
+		g.out.AppendString(g.text[start:end])
 		return nil
 	}
-	if !g.out.Value(v) {
+	if !g.out.AppendValue(v) {
 		return g.call.Errorf("invalid replacement value (a %s)", v.Kind())
 	}
 	return nil
@@ -114,27 +114,27 @@ func (g *substitution) expand(start, end int) error {
 		if g.plain[i] != '%' {
 			continue
 		}
-		g.out.Text(g.plain[from:i])
+		g.out.AppendString(g.plain[from:i])
 		if i++; i == len(g.plain) {
-			g.out.Byte(0) // After a trailing "%", C Lua copies the string's terminating zero.
+			g.out.AppendByte(0) // After a trailing "%", C Lua copies the string's terminating zero.
 			return nil
 		}
 		from = i + 1
 		switch d := g.plain[i]; {
 		case !isDigit(d):
-			g.out.Byte(d)
+			g.out.AppendByte(d)
 		case d == '0':
-			g.out.Text(g.text[start:end])
+			g.out.AppendString(g.text[start:end])
 		case int(d-'1') < g.level && g.captures[d-'1'].size >= 0:
-			g.out.Text(g.captured(int(d - '1')))
+			g.out.AppendString(g.captured(int(d - '1')))
 		default:
-			v, err := g.value(int(d-'1'), start, end)
+			v, err := g.captureValue(int(d-'1'), start, end)
 			if err != nil {
 				return err
 			}
-			g.out.Value(v)
+			g.out.AppendValue(v)
 		}
 	}
-	g.out.Text(g.plain[from:])
+	g.out.AppendString(g.plain[from:])
 	return nil
 }

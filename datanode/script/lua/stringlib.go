@@ -2,7 +2,7 @@ package lua
 
 // openString makes the table "string", which strings have as their __index: ("x"):rep(3).
 func openString(s *State) error {
-	t, err := s.library("string", map[string]Function{
+	t, err := s.registerLibrary("string", map[string]Function{
 		"byte": stringByte, "char": stringChar, "dump": stringDump, "find": stringFind, "format": stringFormat, "gfind": stringGmatch,
 		"gmatch": stringGmatch, "gsub": stringGsub, "len": stringLen, "lower": stringLower, "match": stringMatch, "rep": stringRep,
 		"reverse": stringReverse, "sub": stringSub, "upper": stringUpper,
@@ -14,28 +14,28 @@ func openString(s *State) error {
 	return s.stringMeta.Set(eventNames[eventIndex], t.Value())
 }
 
-// blank allocates a string of n bytes, and returns it with its bytes for the caller to fill. It fails if a limit is
+// allocString allocates a string of n bytes, and returns it with its bytes for the caller to fill. It fails if a limit is
 // exceeded.
-func (c *Call) blank(n int) (Value, []byte, error) {
+func (c *Call) allocString(n int) (Value, []byte, error) {
 	if n > StringMax {
 		return Nil, nil, c.kill(ErrMemory)
 	}
 	if err := c.Alloc(strHead + n); err != nil {
 		return Nil, nil, err
 	}
-	if err := c.Steps(1 + n>>6); err != nil {
+	if err := c.ChargeSteps(1 + n>>6); err != nil {
 		return Nil, nil, err
 	}
 	v, text := allocString(n)
 	return v, text, nil
 }
 
-// text returns a string with a copy of text, which may be long.
-func (c *Call) text(text string) (Value, error) {
+// newString returns a string with a copy of text, which may be long.
+func (c *Call) newString(text string) (Value, error) {
 	if len(text) <= 1 {
 		return shortText(text), nil
 	}
-	v, to, err := c.blank(len(text))
+	v, to, err := c.allocString(len(text))
 	if err != nil {
 		return Nil, err
 	}
@@ -47,7 +47,7 @@ func (c *Call) returnText(text string) error {
 	if c.err != nil {
 		return c.err
 	}
-	return c.returnUnless(c.text(text))
+	return c.returnOrError(c.newString(text))
 }
 
 // position converts an index into a string of n bytes, which counts from the end if negative, to an index from the
@@ -90,11 +90,11 @@ func stringByte(c *Call) error {
 		c.thread.stack[at+i] = number(float64(text[from-1+i]))
 	}
 	c.results = n
-	return c.Steps(n >> 2)
+	return c.ChargeSteps(n >> 2)
 }
 
 func stringChar(c *Call) error {
-	v, text, err := c.blank(c.count)
+	v, text, err := c.allocString(c.count)
 	if err != nil {
 		return err
 	}
@@ -112,7 +112,7 @@ func stringChar(c *Call) error {
 }
 
 func stringDump(c *Call) error {
-	if c.function(1); c.err != nil {
+	if c.functionArg(1); c.err != nil {
 		return c.err
 	}
 	return c.Errorf("unable to dump given function")
@@ -125,7 +125,7 @@ func stringMap(c *Call, replace func(to []byte, text string)) error {
 		return c.err
 	}
 	c.steps -= len(text) >> 3
-	v, to, err := c.blank(len(text))
+	v, to, err := c.allocString(len(text))
 	if err != nil {
 		return err
 	}
@@ -170,7 +170,7 @@ func stringRep(c *Call) error {
 	if c.err != nil {
 		return c.err
 	}
-	v, to, err := c.blank(len(text) * n)
+	v, to, err := c.allocString(len(text) * n)
 	if err != nil {
 		return err
 	}

@@ -8,7 +8,7 @@ import (
 )
 
 func openStruct(s *State) error {
-	return s.openEntries("struct", []entry{{"pack", structPack}, {"unpack", structUnpack}, {"size", structSize}})
+	return s.registerEntries("struct", []entry{{"pack", structPack}, {"unpack", structUnpack}, {"size", structSize}})
 }
 
 const (
@@ -31,7 +31,7 @@ type layout struct {
 // next reads the next option, and computes its padding for the given offset in the data. It returns false at the end of
 // the format or after an error.
 func (l *layout) next(offset int) bool {
-	if l.format == "" || l.call.err != nil || l.call.Steps(2) != nil {
+	if l.format == "" || l.call.err != nil || l.call.ChargeSteps(2) != nil {
 		return false
 	}
 	l.option = l.format[0]
@@ -47,10 +47,10 @@ func (l *layout) next(offset int) bool {
 	case 'l', 'L', 'T', 'd':
 		l.size = 8
 	case 'c':
-		l.size = l.number(1)
+		l.size = l.readNumber(1)
 		return l.call.err == nil
 	case 'i', 'I':
-		if l.size = l.number(4); l.size > structIntegerSize {
+		if l.size = l.readNumber(4); l.size > structIntegerSize {
 			l.fail("integral size %d is larger than limit of %d", l.size, structIntegerSize)
 		}
 	}
@@ -67,8 +67,8 @@ func (l *layout) fail(format string, args ...any) {
 	}
 }
 
-// number reads the number that follows an option, or returns otherwise if there is none.
-func (l *layout) number(otherwise int) int {
+// readNumber reads the number that follows an option, or returns otherwise if there is none.
+func (l *layout) readNumber(otherwise int) int {
 	if l.format == "" || !isDigit(l.format[0]) {
 		return otherwise
 	}
@@ -83,8 +83,8 @@ func (l *layout) number(otherwise int) int {
 	return n
 }
 
-// control applies an option that has no data, such as the byte order or alignment.
-func (l *layout) control() {
+// applyControl applies an option that has no data, such as the byte order or alignment.
+func (l *layout) applyControl() {
 	switch l.option {
 	case ' ':
 	case '<':
@@ -92,7 +92,7 @@ func (l *layout) control() {
 	case '>':
 		l.big = true
 	case '!':
-		n := l.number(structAlignment)
+		n := l.readNumber(structAlignment)
 		if n <= 0 || n&(n-1) != 0 {
 			l.fail("alignment %d is not a power of 2", n)
 			return
@@ -110,10 +110,10 @@ func (l *layout) order() endian.ByteOrder {
 	return endian.LittleEndian
 }
 
-func (c *Call) layout() layout { return layout{call: c, format: beforeZero(c.Str(1)), align: 1} }
+func (c *Call) packLayout() layout { return layout{call: c, format: beforeZero(c.Str(1)), align: 1} }
 
 func structPack(c *Call) error {
-	l := c.layout()
+	l := c.packLayout()
 	b := c.Buffer()
 	defer b.Free()
 	argument := 2
@@ -127,13 +127,13 @@ func structPack(c *Call) error {
 			b.bytes = append(b.bytes, 0)
 			continue
 		case 'b', 'B', 'h', 'H', 'l', 'L', 'T', 'i', 'I':
-			b.bytes = appendInteger(b.bytes, toInteger(c.packed(argument)), l.size, l.big)
+			b.bytes = appendInteger(b.bytes, toInteger(c.numberToPack(argument)), l.size, l.big)
 		case 'f':
 			b.bytes = b.bytes[:b.Len()+4]
-			l.order().PutUint32(b.bytes[b.Len()-4:], math.Float32bits(float32(c.packed(argument))))
+			l.order().PutUint32(b.bytes[b.Len()-4:], math.Float32bits(float32(c.numberToPack(argument))))
 		case 'd':
 			b.bytes = b.bytes[:b.Len()+8]
-			l.order().PutUint64(b.bytes[b.Len()-8:], math.Float64bits(c.packed(argument)))
+			l.order().PutUint64(b.bytes[b.Len()-8:], math.Float64bits(c.numberToPack(argument)))
 		case 'c', 's':
 			if argument > c.count {
 				return c.ArgError(argument, "string expected, got nil")
@@ -150,25 +150,25 @@ func structPack(c *Call) error {
 				return c.err
 			}
 			c.steps -= l.size >> 5
-			b.Text(text[:l.size])
+			b.AppendString(text[:l.size])
 			if l.option == 's' {
-				b.Byte(0)
+				b.AppendByte(0)
 			}
 		default:
-			l.control()
+			l.applyControl()
 			continue
 		}
 		argument++
 	}
-	if err := cmp.Or(c.Steps(0), c.err); err != nil {
+	if err := cmp.Or(c.ChargeSteps(0), c.err); err != nil {
 		return err
 	}
-	return c.returnUnless(b.String())
+	return c.returnOrError(b.String())
 }
 
-// packed returns a number argument. A missing argument is reported as nil, because Redis' lua_struct pushes a nil after
+// numberToPack returns a number argument. A missing argument is reported as nil, because Redis' lua_struct pushes a nil after
 // the arguments.
-func (c *Call) packed(i int) float64 {
+func (c *Call) numberToPack(i int) float64 {
 	if i > c.count {
 		c.fail(c.ArgError(i, "number expected, got nil"))
 		return 0
@@ -218,7 +218,7 @@ func within(data string, at, n int) bool {
 }
 
 func structUnpack(c *Call) error {
-	l := c.layout()
+	l := c.packLayout()
 	data, at := c.Str(2), c.IntOr(3, 1)
 	if c.err == nil && at == 0 {
 		c.fail(c.ArgError(3, "offset must be 1 or greater"))
@@ -254,16 +254,16 @@ func structUnpack(c *Call) error {
 				}
 				piece = data[at : at+l.size]
 			}
-			r.text(piece)
+			r.pushString(piece)
 		case 's':
 			end := indexByte(data[at:], 0)
 			if end < 0 {
 				return c.Errorf("unfinished string in data")
 			}
-			r.text(data[at : at+end])
+			r.pushString(data[at : at+end])
 			l.size = end + 1
 		default:
-			l.control()
+			l.applyControl()
 		}
 		if r.err != nil {
 			return r.err
@@ -275,7 +275,7 @@ func structUnpack(c *Call) error {
 }
 
 func structSize(c *Call) error {
-	l := c.layout()
+	l := c.packLayout()
 	size := 0
 	for l.next(size) {
 		size += l.padding
@@ -285,11 +285,11 @@ func structSize(c *Call) error {
 		case l.option == 'c' && l.size == 0:
 			return c.ArgError(1, "option 'c0' has no fixed size")
 		case characters[l.option]&(kindAlpha|kindDigit) == 0:
-			l.control()
+			l.applyControl()
 		}
 		size += l.size
 	}
-	if err := c.Steps(0); err != nil {
+	if err := c.ChargeSteps(0); err != nil {
 		return err
 	}
 	return c.Return(number(float64(size)))

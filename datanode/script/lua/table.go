@@ -126,9 +126,9 @@ func (t *Table) getString(key *str) Value {
 	return n.value
 }
 
-// constant is the fast path for a string constant key: it compares addresses only. That finds nearly all keys that are
+// getConstantString is the fast path for a string constant key: it compares addresses only. That finds nearly all keys that are
 // present; on nil the caller must do a full lookup.
-func (t *Table) constant(key Value) *node {
+func (t *Table) getConstantString(key Value) *node {
 	if len(t.nodes) == 0 {
 		return nil
 	}
@@ -146,7 +146,7 @@ func (t *Table) findString(key *str) *node {
 	if len(t.nodes) == 0 {
 		return nil
 	}
-	hash := key.hashed()
+	hash := key.ensureHash()
 	i := hash & uint32(len(t.nodes)-1)
 	for walked := 1; ; walked++ {
 		n := &t.nodes[i]
@@ -185,7 +185,7 @@ func (t *Table) find(key Value) *node {
 	case len(t.nodes) == 0:
 		return nil
 	}
-	for i := t.position(key); ; {
+	for i := t.mainPosition(key); ; {
 		n := &t.nodes[i]
 		if n.key.bits == key.bits && n.key.ref == key.ref {
 			return n
@@ -197,12 +197,12 @@ func (t *Table) find(key Value) *node {
 	}
 }
 
-// position is the main position of a key.
-func (t *Table) position(key Value) uint32 {
+// mainPosition is the main position of a key.
+func (t *Table) mainPosition(key Value) uint32 {
 	mask := uint32(len(t.nodes) - 1)
 	switch key.bits {
 	case tagString:
-		return key.str().hashed() & mask
+		return key.str().ensureHash() & mask
 	case tagFalse:
 		return 0
 	case tagTrue:
@@ -265,7 +265,7 @@ func (t *Table) add(key, value Value) error {
 	}
 	t.absent = 0
 	for { // As in C Lua, the key is inserted even if the value is nil, which affects the order of pairs().
-		if n := t.place(key); n != nil {
+		if n := t.nodeForNewKey(key); n != nil {
 			n.key, n.value = key, value
 			return nil
 		}
@@ -281,12 +281,12 @@ func (t *Table) add(key, value Value) error {
 	}
 }
 
-// place returns the node that a new key gets, or nil when all are taken.
-func (t *Table) place(key Value) *node {
+// nodeForNewKey returns the node that a new key gets, or nil when all are taken.
+func (t *Table) nodeForNewKey(key Value) *node {
 	if len(t.nodes) == 0 {
 		return nil
 	}
-	at := t.position(key)
+	at := t.mainPosition(key)
 	main := &t.nodes[at]
 	if main.value.bits == tagNil {
 		return main // Reuse the node, and keep its link in the chain.
@@ -296,7 +296,7 @@ func (t *Table) place(key Value) *node {
 		return nil
 	}
 	n := &t.nodes[free]
-	other := t.position(main.key)
+	other := t.mainPosition(main.key)
 	if other == at {
 		if main.next != 0 {
 			n.next = int32(at) + main.next - int32(free)
@@ -375,7 +375,7 @@ func (t *Table) resize(array, hash int) error {
 		return errTableSize
 	}
 	oldArray, oldNodes := t.array, t.nodes
-	if err := t.state.replace(t.size(), nodes*nodeBytes+array*valueBytes); err != nil {
+	if err := t.state.realloc(t.size(), nodes*nodeBytes+array*valueBytes); err != nil {
 		return err
 	}
 	t.nodes, t.free = nil, int32(nodes)
@@ -388,7 +388,7 @@ func (t *Table) resize(array, hash int) error {
 	}
 	for i := array; i < len(oldArray); i++ {
 		if oldArray[i].bits != tagNil {
-			t.place(number(float64(i+1))).fill(number(float64(i+1)), oldArray[i])
+			t.nodeForNewKey(number(float64(i+1))).fill(number(float64(i+1)), oldArray[i])
 		}
 	}
 	for i := len(oldNodes) - 1; i >= 0; i-- {
@@ -397,7 +397,7 @@ func (t *Table) resize(array, hash int) error {
 				t.array[k-1] = n.value
 				continue
 			}
-			t.place(n.key).fill(n.key, n.value)
+			t.nodeForNewKey(n.key).fill(n.key, n.value)
 		}
 	}
 	return nil
@@ -479,7 +479,7 @@ func (t *Table) index(key Value) int {
 	if len(t.nodes) == 0 {
 		return -1
 	}
-	for i := t.position(key); ; {
+	for i := t.mainPosition(key); ; {
 		n := &t.nodes[i]
 		if t.state.rawEqual(n.key, key) {
 			return len(t.array) + int(i) + 1

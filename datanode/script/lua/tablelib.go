@@ -1,7 +1,7 @@
 package lua
 
 func openTable(s *State) error {
-	_, err := s.library("table", map[string]Function{
+	_, err := s.registerLibrary("table", map[string]Function{
 		"concat": tableConcat, "foreach": tableForeach, "foreachi": tableForeachi, "getn": tableGetn, "insert": tableInsert,
 		"maxn": tableMaxn, "remove": tableRemove, "setn": tableSetn, "sort": tableSort,
 	})
@@ -23,24 +23,24 @@ func tableConcat(c *Call) error {
 	defer b.Free()
 	for i := from; i <= to; i++ {
 		v := t.GetInt(i)
-		if !b.Value(v) {
+		if !b.AppendValue(v) {
 			return c.Errorf("invalid value (%s) at index %d in table for 'concat'", v.Kind(), i)
 		}
 		if i < to {
-			b.Text(separator)
+			b.AppendString(separator)
 		}
-		if err := c.Steps(2 + len(separator)>>6); err != nil {
+		if err := c.ChargeSteps(2 + len(separator)>>6); err != nil {
 			return err
 		}
 		if b.Err() != nil {
 			return b.Err()
 		}
 	}
-	return c.returnUnless(b.String())
+	return c.returnOrError(b.String())
 }
 
 func tableForeach(c *Call) error {
-	t, f := c.Table(1), c.function(2)
+	t, f := c.Table(1), c.functionArg(2)
 	for key, value, err := t.Next(Nil); c.err == nil; key, value, err = t.Next(key) {
 		if err != nil {
 			return err
@@ -57,7 +57,7 @@ func tableForeach(c *Call) error {
 }
 
 func tableForeachi(c *Call) error {
-	t, f := c.Table(1), c.function(2)
+	t, f := c.Table(1), c.functionArg(2)
 	if c.err != nil {
 		return c.err
 	}
@@ -70,8 +70,8 @@ func tableForeachi(c *Call) error {
 	return c.Return()
 }
 
-// function returns an argument that is a function.
-func (c *Call) function(i int) Value {
+// functionArg returns an argument that is a function.
+func (c *Call) functionArg(i int) Value {
 	if !c.Arg(i).callable() {
 		c.fail(c.typeError(i, "function"))
 	}
@@ -121,7 +121,7 @@ func tableInsert(c *Call) error {
 	default:
 		return c.Errorf("wrong number of arguments to 'insert'")
 	}
-	if err := c.Steps(1 + (end-at)>>2); err != nil {
+	if err := c.ChargeSteps(1 + (end-at)>>2); err != nil {
 		return err
 	}
 	for i := end; i > at; i-- {
@@ -129,7 +129,7 @@ func tableInsert(c *Call) error {
 			return err
 		}
 		if i&0xffff == 0 {
-			if err := c.Steps(1); err != nil {
+			if err := c.ChargeSteps(1); err != nil {
 				return err
 			}
 		}
@@ -145,7 +145,7 @@ func tableRemove(c *Call) error {
 		return c.Return()
 	}
 	removed := t.GetInt(at)
-	if err := c.Steps(1 + (end-at)>>2); err != nil {
+	if err := c.ChargeSteps(1 + (end-at)>>2); err != nil {
 		return err
 	}
 	for ; at < end; at++ {
@@ -163,7 +163,7 @@ func tableSort(c *Call) error {
 	t := c.Table(1)
 	s := sorter{call: c, table: t, order: c.Arg(2)}
 	if s.order.bits != tagNil {
-		c.function(2)
+		c.functionArg(2)
 	}
 	if c.err != nil {
 		return c.err
@@ -183,14 +183,14 @@ type sorter struct {
 }
 
 func (s *sorter) less(x, y Value) (bool, error) {
-	if err := s.call.Steps(4); err != nil {
+	if err := s.call.ChargeSteps(4); err != nil {
 		return false, err
 	}
 	if s.order.bits == tagNil {
 		return s.call.thread.less(x, y)
 	}
 	v, err := s.call.Call1(s.order, x, y)
-	return v.Truth(), err
+	return v.IsTruthy(), err
 }
 
 // swapIf swaps two elements where the second is less than the first.

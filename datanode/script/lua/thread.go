@@ -97,7 +97,7 @@ func (t *thread) push() (*frame, error) {
 		}
 		if !t.full {
 			t.full = true
-			return nil, t.fault("stack overflow")
+			return nil, t.runtimeError("stack overflow")
 		}
 	}
 	f := t.frame.next
@@ -118,8 +118,8 @@ func (t *thread) pop() {
 	t.frame = t.frame.prev
 }
 
-// enter begins a Lua function whose slot and arguments are in the stack.
-func (t *thread) enter(c *closure, slot, args, want int) (*frame, error) {
+// enterFunction begins a Lua function whose slot and arguments are in the stack.
+func (t *thread) enterFunction(c *closure, slot, args, want int) (*frame, error) {
 	p := c.proto
 	base := slot + 1
 	if p.vararg {
@@ -146,13 +146,13 @@ func (t *thread) enter(c *closure, slot, args, want int) (*frame, error) {
 	f.closure, f.slot, f.base, f.top = c, slot, base, base+p.registers
 	f.pc, f.want, f.tails, f.entered = 0, want, 0, false
 	if p.needsArg {
-		return f, t.makeArg(f)
+		return f, t.makeArgTable(f)
 	}
 	return f, nil
 }
 
-// makeArg creates the table "arg" for a vararg function that doesn't use "...".
-func (t *thread) makeArg(f *frame) error {
+// makeArgTable creates the table "arg" for a vararg function that doesn't use "...".
+func (t *thread) makeArgTable(f *frame) error {
 	arg := t.state.NewTable(f.varargs, 1)
 	for i := range f.varargs {
 		if err := arg.SetInt(i+1, t.stack[f.base-f.varargs+i]); err != nil {
@@ -163,8 +163,8 @@ func (t *thread) makeArg(f *frame) error {
 	return arg.Set(nameN, number(float64(f.varargs)))
 }
 
-// native calls a Go function. Afterwards its results start at slot, padded to want values, and t.top is their end.
-func (t *thread) native(fn *function, slot, args, want int) error {
+// callNative calls a Go function. Afterwards its results start at slot, padded to want values, and t.top is their end.
+func (t *thread) callNative(fn *function, slot, args, want int) error {
 	f, err := t.push()
 	if err != nil {
 		return err
@@ -187,12 +187,12 @@ func (t *thread) native(fn *function, slot, args, want int) error {
 		return err // Keep the frame, so that error handlers can find the position.
 	}
 	t.pop()
-	t.adjust(slot, c.results, want)
+	t.adjustResults(slot, c.results, want)
 	return nil
 }
 
-// adjust pads the results at slot with nil up to want values, and sets t.top.
-func (t *thread) adjust(slot, got, want int) {
+// adjustResults pads the results at slot with nil up to want values, and sets t.top.
+func (t *thread) adjustResults(slot, got, want int) {
 	for ; got < want; got++ {
 		t.stack[slot+got] = Nil
 	}
@@ -218,13 +218,13 @@ func (s *State) call(f Value, args []Value, want int) ([]Value, error) {
 func (s *State) callAt(slot, args, want int) error {
 	t := s.running
 	s.natives++
-	err := s.Nest(s.natives * levelsPerNative)
+	err := s.EnterRecursion(s.natives * levelsPerNative)
 	switch {
 	case err != nil:
 	case s.natives >= nativeCallsMax+nativeCallsMax/8:
 		err = errHandling
 	case s.natives == nativeCallsMax: // Deeper calls are allowed so that handlers of this error can run.
-		err = t.fault("C stack overflow")
+		err = t.runtimeError("C stack overflow")
 	default:
 		err = t.callHere(slot, args, want)
 	}
@@ -235,15 +235,15 @@ func (s *State) callAt(slot, args, want int) error {
 func (t *thread) callHere(slot, args, want int) error {
 	fn := t.stack[slot]
 	if fn.bits != tagClosure && fn.bits != tagGo {
-		if err := t.callable(slot, args, nil); err != nil {
+		if err := t.resolveCallable(slot, args, nil); err != nil {
 			return err
 		}
 		fn, args = t.stack[slot], args+1
 	}
 	if fn.bits == tagGo {
-		return t.native(fn.function(), slot, args, want)
+		return t.callNative(fn.function(), slot, args, want)
 	}
-	frame, err := t.enter(fn.closure(), slot, args, want)
+	frame, err := t.enterFunction(fn.closure(), slot, args, want)
 	if err != nil {
 		return err
 	}
@@ -261,8 +261,8 @@ func (t *thread) close(from int) {
 	}
 }
 
-// capture returns the open upvalue for a stack index, and creates it if necessary.
-func (t *thread) capture(index int) *upvalue {
+// findUpvalue returns the open upvalue for a stack index, and creates it if necessary.
+func (t *thread) findUpvalue(index int) *upvalue {
 	at := &t.open
 	for *at != nil && int((*at).index) > index {
 		at = &(*at).next

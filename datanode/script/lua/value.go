@@ -94,8 +94,8 @@ func (v Value) Kind() Kind {
 // IsNil reports whether v is nil.
 func (v Value) IsNil() bool { return v.bits == tagNil }
 
-// Truth reports whether v counts as true in a condition, as everything but nil and false does.
-func (v Value) Truth() bool { return v.bits > tagFalse }
+// IsTruthy reports whether v counts as true in a condition, as everything but nil and false does.
+func (v Value) IsTruthy() bool { return v.bits > tagFalse }
 
 // AsNumber returns v's value if v is a number. It doesn't convert strings; see ToNumber.
 func (v Value) AsNumber() (f float64, ok bool) { return v.float(), v.isNumber() }

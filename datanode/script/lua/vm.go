@@ -66,13 +66,13 @@ func (t *thread) run() error {
 				*f.closure.upvalues[uint16(i>>16)].value = *a
 				continue
 			case opGlobal:
-				if n := s.Globals.constant(constants[i>>32]); n != nil && n.value.bits != tagNil {
+				if n := s.Globals.getConstantString(constants[i>>32]); n != nil && n.value.bits != tagNil {
 					*a = n.value
 					continue
 				}
 			case opField:
 				if b := &registers[uint8(i>>16)]; b.bits == tagTable {
-					if n := b.table().constant(constants[i>>32]); n != nil && n.value.bits != tagNil {
+					if n := b.table().getConstantString(constants[i>>32]); n != nil && n.value.bits != tagNil {
 						*a = n.value
 						continue
 					}
@@ -80,7 +80,7 @@ func (t *thread) run() error {
 			case opSetField:
 				if a.bits == tagTable {
 					h := a.table()
-					if n := h.constant(constants[uint16(i>>16)&^constantB]); n != nil && n.value.bits != tagNil && !h.readonly {
+					if n := h.getConstantString(constants[uint16(i>>16)&^constantB]); n != nil && n.value.bits != tagNil && !h.readonly {
 						n.value = *operandC(registers, constants, i)
 						continue
 					}
@@ -111,7 +111,7 @@ func (t *thread) run() error {
 				} else if b.bits != tagString {
 					break
 				}
-				if n := h.constant(*operandC(registers, constants, i)); n != nil && n.value.bits != tagNil {
+				if n := h.getConstantString(*operandC(registers, constants, i)); n != nil && n.value.bits != tagNil {
 					registers[uint8(i>>8)+1] = b
 					*a = n.value
 					continue
@@ -149,7 +149,7 @@ func (t *thread) run() error {
 					continue
 				}
 			case opNot:
-				*a = Bool(!registers[uint8(i>>16)].Truth())
+				*a = Bool(!registers[uint8(i>>16)].IsTruthy())
 				continue
 			case opJump:
 				pc = int(i >> 32)
@@ -182,14 +182,14 @@ func (t *thread) run() error {
 					continue
 				}
 			case opTest:
-				if a.Truth() == (i>>32 != 0) {
+				if a.IsTruthy() == (i>>32 != 0) {
 					pc = int(code[pc] >> 32)
 				} else {
 					pc++
 				}
 				continue
 			case opTestSet:
-				if b := &registers[uint8(i>>16)]; b.Truth() == (i>>32 != 0) {
+				if b := &registers[uint8(i>>16)]; b.IsTruthy() == (i>>32 != 0) {
 					*a = *b
 					pc = int(code[pc] >> 32)
 				} else {
@@ -210,7 +210,7 @@ func (t *thread) run() error {
 		}
 		f.pc, s.steps = pc, steps
 		if steps < 0 {
-			if err := s.check(); err != nil {
+			if err := s.checkLimits(); err != nil {
 				return err
 			}
 			continue // Retry the same instruction.
@@ -218,15 +218,15 @@ func (t *thread) run() error {
 		var err error
 		switch i.op() {
 		case opCall:
-			err = t.begin(f, i)
+			err = t.executeCall(f, i)
 		case opReturn:
 			entered := f.entered
-			t.leave(f, i)
+			t.executeReturn(f, i)
 			if entered {
 				return nil
 			}
 		default:
-			err = t.execute(f, i)
+			err = t.executeSlow(f, i)
 		}
 		if err != nil {
 			return err

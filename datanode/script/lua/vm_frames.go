@@ -1,7 +1,7 @@
 package lua
 
-// begin executes a call instruction. For a Lua function it only pushes the frame; a Go function runs to completion.
-func (t *thread) begin(f *frame, i instruction) error {
+// executeCall executes a call instruction. For a Lua function it only pushes the frame; a Go function runs to completion.
+func (t *thread) executeCall(f *frame, i instruction) error {
 	slot := f.base + i.a()
 	args := i.b() - 1
 	if args < 0 {
@@ -9,16 +9,16 @@ func (t *thread) begin(f *frame, i instruction) error {
 	}
 	fn := t.stack[slot]
 	if fn.bits != tagClosure && fn.bits != tagGo {
-		if err := t.callable(slot, args, &i); err != nil {
+		if err := t.resolveCallable(slot, args, &i); err != nil {
 			return err
 		}
 		fn, args = t.stack[slot], args+1
 	}
 	if fn.bits == tagGo {
-		return t.native(fn.function(), slot, args, i.c()-1)
+		return t.callNative(fn.function(), slot, args, i.c()-1)
 	}
 	if i.op() == opCall {
-		_, err := t.enter(fn.closure(), slot, args, i.c()-1)
+		_, err := t.enterFunction(fn.closure(), slot, args, i.c()-1)
 		return err
 	}
 	// A tail call reuses its caller's frame, so tail recursion needs constant stack space.
@@ -26,7 +26,7 @@ func (t *thread) begin(f *frame, i instruction) error {
 	copy(t.stack[f.slot:], t.stack[slot:slot+1+args])
 	t.pop()
 	tails, want, entered := f.tails, f.want, f.entered
-	next, err := t.enter(fn.closure(), f.slot, args, want)
+	next, err := t.enterFunction(fn.closure(), f.slot, args, want)
 	if err != nil {
 		return err
 	}
@@ -34,8 +34,8 @@ func (t *thread) begin(f *frame, i instruction) error {
 	return nil
 }
 
-// leave executes a return instruction: it copies the results to the caller and pops the frame.
-func (t *thread) leave(f *frame, i instruction) {
+// executeReturn executes a return instruction: it copies the results to the caller and pops the frame.
+func (t *thread) executeReturn(f *frame, i instruction) {
 	from := f.base + i.a()
 	n := i.b() - 1
 	if n < 0 {
@@ -52,21 +52,21 @@ func (t *thread) leave(f *frame, i instruction) {
 			n = min(n, f.want)
 		}
 		copy(t.stack[f.slot:], t.stack[from:from+n])
-		t.adjust(f.slot, n, f.want)
+		t.adjustResults(f.slot, n, f.want)
 	}
 	t.pop()
 }
 
-// callable prepares to call a value that isn't a function. It puts the value's __call metamethod into the slot, and
+// resolveCallable prepares to call a value that isn't a function. It puts the value's __call metamethod into the slot, and
 // inserts the value as the first argument.
-func (t *thread) callable(slot, args int, i *instruction) error {
+func (t *thread) resolveCallable(slot, args int, i *instruction) error {
 	v := t.stack[slot]
 	fn := t.state.metamethod(v, eventCall)
 	if fn.bits != tagClosure && fn.bits != tagGo {
 		if i == nil {
-			return t.fault("attempt to call a %s value", v.Kind())
+			return t.runtimeError("attempt to call a %s value", v.Kind())
 		}
-		return t.operandFault("call", v, i.a())
+		return t.operandError("call", v, i.a())
 	}
 	if err := t.reserve(slot + 2 + args); err != nil {
 		return err
@@ -88,7 +88,7 @@ func (t *thread) newClosure(f *frame, p *Proto) Value {
 		c.upvalues = c.upvalues[:len(p.captures)]
 		for i, from := range p.captures {
 			if from.local {
-				c.upvalues[i] = t.capture(f.base + from.index)
+				c.upvalues[i] = t.findUpvalue(f.base + from.index)
 			} else {
 				c.upvalues[i] = f.closure.upvalues[from.index]
 			}
@@ -140,7 +140,7 @@ func (t *thread) prepareLoop(start, limit, step *Value) error {
 		}
 		f, ok := t.state.toNumber(*part.v)
 		if !ok {
-			return t.fault("'for' %s must be a number", part.name)
+			return t.runtimeError("'for' %s must be a number", part.name)
 		}
 		*part.v = Number(f)
 	}

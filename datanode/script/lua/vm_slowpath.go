@@ -1,15 +1,15 @@
 package lua
 
-// execute is the slow path of the interpreter loop. It executes an instruction for operands of any type, except for
+// executeSlow is the slow path of the interpreter loop. It executes an instruction for operands of any type, except for
 // opCall and opReturn. The frame's pc already points to the next instruction.
-func (t *thread) execute(f *frame, i instruction) error {
+func (t *thread) executeSlow(f *frame, i instruction) error {
 	a, b := &t.stack[f.base+i.a()], &t.stack[f.base+int(uint8(i>>16))]
 	constants := f.closure.proto.constants
 	var v Value
 	var err error
 	switch i.op() {
 	case opTailCall:
-		return t.begin(f, i)
+		return t.executeCall(f, i)
 	case opGlobal:
 		v, err = t.index(t.state.Globals.Value(), constants[i.c()])
 	case opSetGlobal:

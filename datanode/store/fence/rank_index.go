@@ -70,19 +70,19 @@ func (x *Index) Bytes() int {
 	return x.bytes
 }
 
-// Step returns the target number of rows in a block.
-func (x *Index) Step() int64 { return step(x.Rows()) }
+// BlockRows returns the target number of rows in a block.
+func (x *Index) BlockRows() int64 { return step(x.Rows()) }
 
 func step(rows int64) int64 { return max(blockRows, rows/blocksMax) }
 
-// Owe records that a scan has read the given number of rows without improving the index, because the rank at which the
-// scan started was unknown. Due uses the total.
-func (x *Index) Owe(rows int64) { x.owed.Add(rows) }
+// AddScanCost records that a scan has read the given number of rows without improving the index, because the rank at which the
+// scan started was unknown. ShouldSplit uses the total.
+func (x *Index) AddScanCost(rows int64) { x.owed.Add(rows) }
 
-// Due reports whether the scans that didn't improve the index (see Owe) have together read as many rows as the
+// ShouldSplit reports whether the scans that didn't improve the index (see AddScanCost) have together read as many rows as the
 // collection has. If so, it resets that total. The caller should then scan from the start of a block, however distant,
 // so that it can split the block. At this point such a scan at most doubles the total cost.
-func (x *Index) Due() bool {
+func (x *Index) ShouldSplit() bool {
 	owed := x.owed.Load()
 	return owed >= x.Rows() && x.owed.CompareAndSwap(owed, 0)
 }

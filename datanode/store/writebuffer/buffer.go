@@ -36,7 +36,7 @@ const (
 )
 
 // Buffer holds the rows of consecutive log entries. One goroutine may add rows while any number of goroutines read. The
-// slices that a Buffer returns stay valid while the caller holds a reference to it (see Hold).
+// slices that a Buffer returns stay valid while the caller holds a reference to it (see Retain).
 type Buffer struct {
 	memory *Memory
 	refs   atomic.Int32
@@ -45,7 +45,7 @@ type Buffer struct {
 	index
 	chunks       [][]byte // The memory of the log entries, which contains the rows' records. Added bytes never change.
 	pooledChunks [][]byte // The chunks that came from the Memory's pool, and go back to it.
-	reserved     []byte   // A pooled chunk that Room has returned, but that holds no entry yet.
+	reserved     []byte   // A pooled chunk that Alloc has returned, but that holds no entry yet.
 	open         int      // The index plus 1 of the chunk that new entries are appended to, or 0.
 	used         int      // The number of bytes in use in that chunk.
 	sorted       sortedIndex
@@ -78,9 +78,9 @@ type row struct {
 
 const rangeDeletedBit = 1 << 31
 
-// Room returns an empty slice with a capacity of at least n bytes. The caller can encode a log entry into the slice and
+// Alloc returns an empty slice with a capacity of at least n bytes. The caller can encode a log entry into the slice and
 // then pass the slice to this buffer's Add, which avoids a copy.
-func (b *Buffer) Room(n int) []byte {
+func (b *Buffer) Alloc(n int) []byte {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.open > 0 {
@@ -92,7 +92,7 @@ func (b *Buffer) Room(n int) []byte {
 		return make([]byte, 0, n)
 	}
 	if b.reserved == nil {
-		b.reserved = b.memory.chunk()
+		b.reserved = b.memory.newChunk()
 	}
 	return b.reserved[:0]
 }
@@ -113,7 +113,7 @@ func (b *Buffer) adoptEntry(entry []byte) uint64 {
 }
 
 // Add adds the rows of a log entry. The parameter batch is the offset in entry at which the Pebble batch starts. The
-// buffer takes ownership of entry, which must not have been allocated by another buffer's Room.
+// buffer takes ownership of entry, which must not have been allocated by another buffer's Alloc.
 //
 // A View sees either all rows of the batch or none. Range deletions are the exception and may become visible early, so
 // they must cover only rows that no reader needs any more.
@@ -308,12 +308,12 @@ func (b *Buffer) Get(hash uint32, key []byte) (value []byte, exists, known bool)
 	return value, exists, true
 }
 
-// Cut returns a key that splits [from, to) so that the first part contains about the given number of the buffer's rows.
+// SplitKey returns a key that splits [from, to) so that the first part contains about the given number of the buffer's rows.
 // It returns nil if the whole range has fewer rows.
-func (b *Buffer) Cut(from, to []byte, rows int) []byte {
+func (b *Buffer) SplitKey(from, to []byte, rows int) []byte {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
-	return bytes.Clone(b.sorted.cut(from, to, rows))
+	return bytes.Clone(b.sorted.splitKey(from, to, rows))
 }
 
 // Len returns the number of rows, including deleted rows.

@@ -132,7 +132,7 @@ func TestWalksOfOldViews(t *testing.T) {
 		for range 100 {
 			began := time.Now()
 			var c writebuffer.Cursor
-			c.Walk(v, writebuffer.Bounds{From: []byte("m"), To: []byte("n"), Reverse: reverse})
+			c.Start(v, writebuffer.Bounds{From: []byte("m"), To: []byte("n"), Reverse: reverse})
 			took = min(took, time.Since(began))
 			if c.Row() == nil {
 				t.Fatal("no row")
@@ -154,7 +154,7 @@ func TestWalksOfOldViews(t *testing.T) {
 func addBatch(t *testing.T, b *writebuffer.Buffer, e batch) {
 	t.Helper()
 	const front = 7 // Size of the entry's header, which precedes the batch.
-	entry := append(b.Room(front+12+len(e.b)), make([]byte, front+12)...)
+	entry := append(b.Alloc(front+12+len(e.b)), make([]byte, front+12)...)
 	binary.LittleEndian.PutUint32(entry[front+8:], e.count)
 	if err := b.Add(append(entry, e.b...), front); err != nil {
 		t.Fatal(err)
@@ -169,13 +169,13 @@ func checkWalk(t *testing.T, v writebuffer.View, w model, bounds writebuffer.Bou
 	}
 	found := map[string]string{}
 	for k := range w.below {
-		if within(k) && !v.Removed([]byte(k)) {
+		if within(k) && !v.RangeDeleted([]byte(k)) {
 			found[k] = "below"
 		}
 	}
 	var last []byte
 	var c writebuffer.Cursor
-	c.Walk(v, bounds)
+	c.Start(v, bounds)
 	for r := c.Row(); r != nil; r = c.Row() {
 		if last != nil && (bytes.Compare(last, r.Key) < 0) == bounds.Reverse {
 			t.Fatalf("%q comes behind %q, reverse: %v", r.Key, last, bounds.Reverse)
@@ -244,7 +244,7 @@ func BenchmarkAdd(b *testing.B) {
 				if e.add(pebble.InternalKeyKindSet, load.key(rng), value); i%16 != 15 {
 					continue
 				}
-				entry := append(buf.Room(12+len(e.b)), make([]byte, 12)...)
+				entry := append(buf.Alloc(12+len(e.b)), make([]byte, 12)...)
 				binary.LittleEndian.PutUint32(entry[8:], e.count)
 				if err := buf.Add(append(entry, e.b...), 0); err != nil {
 					b.Fatal(err)
@@ -291,7 +291,7 @@ func TestViewsBetweenRows(t *testing.T) {
 			}
 			v := b.View()
 			var c writebuffer.Cursor
-			c.Walk(v, writebuffer.Bounds{})
+			c.Start(v, writebuffer.Bounds{})
 			switch r := c.Row(); string(r.Value) {
 			case "old":
 				if b.Len() > 1 {
@@ -325,7 +325,7 @@ func TestCut(t *testing.T) {
 		return n
 	}
 	for {
-		cut := b.Cut(from, to, piece)
+		cut := b.SplitKey(from, to, piece)
 		if cut == nil {
 			break
 		}
@@ -337,7 +337,7 @@ func TestCut(t *testing.T) {
 	if n := number(to) - number(from); n < 0 || n > piece+spread {
 		t.Errorf("%d rows from %s on to the end, %s", n, from, to)
 	}
-	if cut := writebuffer.NewMemory(64<<20).New(0).Cut(from, to, piece); cut != nil {
+	if cut := writebuffer.NewMemory(64<<20).New(0).SplitKey(from, to, piece); cut != nil {
 		t.Errorf("an empty buffer is cut at %s", cut)
 	}
 }

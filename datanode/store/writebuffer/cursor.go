@@ -31,14 +31,14 @@ func (b *Buffer) View() View {
 	return View{b, b.entries, b.chunks, b.removed}
 }
 
-// Removes reports whether the view contains any range deletion.
-func (v View) Removes() bool { return len(v.removed) > 0 }
+// HasRangeDeletions reports whether the view contains any range deletion.
+func (v View) HasRangeDeletions() bool { return len(v.removed) > 0 }
 
-// Removed reports whether one of the view's range deletions covers key, which hides the key's row in older buffers and
+// RangeDeleted reports whether one of the view's range deletions covers key, which hides the key's row in older buffers and
 // in Pebble.
-func (v View) Removed(key []byte) bool { return v.removed.has(key) }
+func (v View) RangeDeleted(key []byte) bool { return v.removed.has(key) }
 
-// Cursor iterates over the rows of a View in key order. Call Walk to start a scan. A Cursor can be reused for further
+// Cursor iterates over the rows of a View in key order. Call Start to start a scan. A Cursor can be reused for further
 // scans.
 type Cursor struct {
 	v      View
@@ -62,15 +62,15 @@ const (
 // rangeDeletedAddr is set in the address of a row that a range deletion has removed.
 const rangeDeletedAddr = 1 << 63
 
-// Walk starts a scan of v, and moves to the first row within the bounds.
-func (c *Cursor) Walk(v View, bounds Bounds) {
+// Start starts a scan of v, and moves to the first row within the bounds.
+func (c *Cursor) Start(v View, bounds Bounds) {
 	c.v, c.bounds, c.step = v, bounds, stepMin
 	c.fill()
 	c.read()
 }
 
-// Forget drops the cursor's references to the view and its rows, so that they can be garbage collected.
-func (c *Cursor) Forget() { c.v, c.bounds, c.row = View{}, Bounds{}, Row{} }
+// Clear drops the cursor's references to the view and its rows, so that they can be garbage collected.
+func (c *Cursor) Clear() { c.v, c.bounds, c.row = View{}, Bounds{}, Row{} }
 
 // Row returns the current row, which is valid until Next, or nil at the end of the scan.
 func (c *Cursor) Row() *Row {

@@ -19,9 +19,9 @@ import (
 // So buffers are reference-counted, and the last Release passes the buffer's chunks, leaves and index on to later
 // buffers. The rules are:
 //
-//   - Code that uses a buffer's rows, keys or Room must hold a reference for that whole time, and must copy any bytes
+//   - Code that uses a buffer's rows, keys or Alloc must hold a reference for that whole time, and must copy any bytes
 //     that it needs for longer. A leaked reference only prevents reuse.
-//   - Only chunks that Room took from the pool are recycled. Any other memory that is passed to Add is left to the
+//   - Only chunks that Alloc took from the pool are recycled. Any other memory that is passed to Add is left to the
 //     garbage collector.
 //
 // With the race detector on, recycled chunks are zeroed, so that a test that reads a released buffer is likely to fail.
@@ -59,13 +59,13 @@ func NewMemory(bufferBytes int) *Memory {
 // New returns an empty buffer whose index is sized for about the given number of rows. The caller holds one reference
 // to it.
 func (m *Memory) New(rows int) *Buffer {
-	b := &Buffer{memory: m, index: m.index(rows)}
+	b := &Buffer{memory: m, index: m.newIndex(rows)}
 	b.sorted.key, b.sorted.memory = b.key, m
 	b.refs.Store(1)
 	return b
 }
 
-func (m *Memory) index(rows int) index {
+func (m *Memory) newIndex(rows int) index {
 	slots := max(slotsMin, 1<<bits.Len(uint(rows+rows/8)))
 	if x := m.spare.Swap(nil); x != nil && cap(x.rows) >= rows+rows/16 && len(x.slots) >= slots && len(x.slots) <= 4*slots {
 		return *x
@@ -73,14 +73,14 @@ func (m *Memory) index(rows int) index {
 	return index{rows: make([]row, 0, rows+rows/4), slots: make([]uint64, slots)}
 }
 
-func (m *Memory) chunk() []byte {
+func (m *Memory) newChunk() []byte {
 	if c, ok := m.chunks.Get().(*[]byte); ok {
 		return *c
 	}
 	return make([]byte, m.chunkBytes)
 }
 
-func (m *Memory) leaf(prefix []byte) *leaf {
+func (m *Memory) newLeaf(prefix []byte) *leaf {
 	l, ok := m.leaves.Get().(*leaf)
 	if !ok {
 		l = &leaf{rows: make([]sortKey, 0, leafRows)}
@@ -89,9 +89,9 @@ func (m *Memory) leaf(prefix []byte) *leaf {
 	return l
 }
 
-// Hold takes a reference to the buffer, which keeps its rows valid until Release. It returns false if the last
+// Retain takes a reference to the buffer, which keeps its rows valid until Release. It returns false if the last
 // reference was already released.
-func (b *Buffer) Hold() bool {
+func (b *Buffer) Retain() bool {
 	for n := b.refs.Load(); n > 0; n = b.refs.Load() {
 		if b.refs.CompareAndSwap(n, n+1) {
 			return true

@@ -24,7 +24,7 @@ func TestMemoryIsUsedAgain(t *testing.T) {
 	for n := range buffers {
 		b := memory.New(entries * rowsEach)
 		for _, e := range batches[n%2] {
-			if err := b.Add(append(append(b.Room(12+len(e.b)), 0, 0, 0, 0, 0, 0, 0, 0, rowsEach, 0, 0, 0), e.b...), 0); err != nil {
+			if err := b.Add(append(append(b.Alloc(12+len(e.b)), 0, 0, 0, 0, 0, 0, 0, 0, rowsEach, 0, 0, 0), e.b...), 0); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -35,7 +35,7 @@ func TestMemoryIsUsedAgain(t *testing.T) {
 			t.Fatalf("buffer %d: %d rows, %s is known: %v, %v", n, rows, former, known, err)
 		}
 		filled += b.Size()
-		if b.Release(); b.Hold() {
+		if b.Release(); b.Retain() {
 			t.Fatal("a buffer is held after its last release")
 		}
 	}

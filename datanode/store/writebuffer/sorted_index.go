@@ -105,7 +105,7 @@ func (o *sortedIndex) copyKey(key []byte) []byte {
 // keys before it inserts any.
 func (o *sortedIndex) addAll(keys [][]byte, first uint32) {
 	if len(o.leaves) == 0 && len(keys) > 0 {
-		o.lowerBounds, o.heads, o.leaves = [][]byte{nil}, []head{{}}, []*leaf{o.memory.leaf(nil)}
+		o.lowerBounds, o.heads, o.leaves = [][]byte{nil}, []head{{}}, []*leaf{o.memory.newLeaf(nil)}
 	}
 	var found [addAtOnce]int
 	for k, key := range keys {
@@ -189,7 +189,7 @@ func (o *sortedIndex) split(i int) {
 		slices.SortFunc(some[:], o.compare)
 		low = some[samples/2]
 	}
-	right := o.memory.leaf(l.prefix)
+	right := o.memory.newLeaf(l.prefix)
 	rows, sorted := l.rows, l.sorted
 	l.rows, l.sorted = rows[:0], 0
 	for k, p := range rows {
@@ -315,9 +315,9 @@ func (o *sortedIndex) forEach(from, to []byte, f func(row uint32)) {
 	}
 }
 
-// cut returns a key that splits [from, to) so that the first part has about the given number of rows. It returns nil if
+// splitKey returns a key that splits [from, to) so that the first part has about the given number of rows. It returns nil if
 // the whole range has fewer rows.
-func (o *sortedIndex) cut(from, to []byte, rows int) []byte {
+func (o *sortedIndex) splitKey(from, to []byte, rows int) []byte {
 	for i := o.find(from); i+1 < len(o.leaves) && bytes.Compare(o.lowerBounds[i+1], to) < 0; i++ {
 		if rows -= len(o.leaves[i].rows); rows <= 0 {
 			return o.lowerBounds[i+1]

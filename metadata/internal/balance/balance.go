@@ -76,14 +76,14 @@ func (g *group) utilization(n Namespace, sign float64) float64 {
 	return max((g.bytes+sign*float64(n.Bytes))/g.fairBytes, (g.load+sign*float64(n.Load))/g.fairLoad)
 }
 
-func (g *group) present() float64 { return g.utilization(Namespace{}, 0) }
+func (g *group) currentUtilization() float64 { return g.utilization(Namespace{}, 0) }
 
 func (g *group) fits(n Namespace) bool {
 	return g.CapacityBytes == 0 || g.FreeBytes/roomFactor >= n.Bytes
 }
 
-// take adds a namespace to the group. The source's disk gains nothing, because it keeps its copy for a while.
-func (g *group) take(n Namespace) {
+// add adds a namespace to the group. The source's disk gains nothing, because it keeps its copy for a while.
+func (g *group) add(n Namespace) {
 	g.bytes, g.load = g.bytes+float64(n.Bytes), g.load+float64(n.Load)
 	g.FreeBytes -= min(g.FreeBytes, roomFactor*n.Bytes)
 }
@@ -148,7 +148,7 @@ func Drain(source uint32, targets []Group, namespaces []Namespace, movesMax int)
 		case movesMax == 0:
 			plan = append(plan, Move{n, 0, "the plan has its maximum number of moves: drain the group again"})
 		default:
-			best.take(n)
+			best.add(n)
 			received[best.ID]++
 			movesMax--
 			plan = append(plan, Move{n, best.ID, fmt.Sprintf("group %d is draining, and group %d is the least used one with room", source, best.ID)})
@@ -163,8 +163,8 @@ func Balance(groups []Group, namespaces []Namespace, movesMax int) []Move {
 	sources := slices.Clone(all)
 	var plan []Move
 	for len(plan) < movesMax && len(sources) > 0 {
-		source := slices.MaxFunc(sources, func(a, b *group) int { return cmp.Compare(a.present(), b.present()) })
-		if source.present() <= tolerance {
+		source := slices.MaxFunc(sources, func(a, b *group) int { return cmp.Compare(a.currentUtilization(), b.currentUtilization()) })
+		if source.currentUtilization() <= tolerance {
 			break
 		}
 		i, target := bestMove(source, all)
@@ -176,7 +176,7 @@ func Balance(groups []Group, namespaces []Namespace, movesMax int) []Move {
 		plan = append(plan, Move{n, target.ID, reason(source, target)})
 		source.movable = slices.Delete(source.movable, i, i+1)
 		source.bytes, source.load = source.bytes-float64(n.Bytes), source.load-float64(n.Load)
-		target.take(n)
+		target.add(n)
 	}
 	return plan
 }
@@ -184,8 +184,8 @@ func Balance(groups []Group, namespaces []Namespace, movesMax int) []Move {
 // bestMove returns the index of the source's namespace to move, and its target. The target is nil if no move helps.
 func bestMove(source *group, all []*group) (index int, target *group) {
 	targets := slices.DeleteFunc(slices.Clone(all), func(g *group) bool { return g == source || !g.Accepts(source.ID) })
-	slices.SortStableFunc(targets, func(a, b *group) int { return cmp.Compare(a.present(), b.present()) })
-	before := source.present()
+	slices.SortStableFunc(targets, func(a, b *group) int { return cmp.Compare(a.currentUtilization(), b.currentUtilization()) })
+	before := source.currentUtilization()
 	best := before
 	for i, n := range source.movable {
 		left := source.utilization(n, -1)

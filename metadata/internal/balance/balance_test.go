@@ -103,7 +103,7 @@ func TestBalanceSettles(t *testing.T) {
 		}
 		highest := func() (most float64) {
 			for _, g := range model(groups, namespaces, 0) {
-				most = max(most, g.present())
+				most = max(most, g.currentUtilization())
 			}
 			return most
 		}

@@ -20,7 +20,7 @@ type auditPage struct {
 }
 
 func listAudit(r *request) error {
-	before, err := r.number("before", 63)
+	before, err := r.numberParam("before", 63)
 	if err != nil {
 		return err
 	}
@@ -32,10 +32,10 @@ func listAudit(r *request) error {
 	slices.Reverse(page.Records)
 	if len(page.Records) > recordsPerPage {
 		page.Records = page.Records[:recordsPerPage]
-		page.Older = r.here("before", strconv.FormatUint(page.Records[recordsPerPage-1].Revision, 10))
+		page.Older = r.currentURL("before", strconv.FormatUint(page.Records[recordsPerPage-1].Revision, 10))
 	}
 	if before != 0 {
-		page.Newest = r.here("before", "")
+		page.Newest = r.currentURL("before", "")
 	}
 	r.Title, r.Live = "Audit", true
 	render(r, statusOf(page.Err), "audit", page)

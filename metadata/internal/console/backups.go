@@ -21,7 +21,7 @@ type backupsPage struct {
 }
 
 func listBackups(r *request) error {
-	skip, err := r.number("skip", 31)
+	skip, err := r.numberParam("skip", 31)
 	if err != nil {
 		return err
 	}
@@ -32,7 +32,7 @@ func listBackups(r *request) error {
 	all := page.Value.Backups
 	slices.SortStableFunc(all, func(a, b adminapi.Backup) int { return b.MadeAt.Compare(a.MadeAt) })
 	if page.Page = all[min(int(skip), len(all)):]; len(page.Page) > backupsPerPage {
-		page.Page, page.Next = page.Page[:backupsPerPage], r.here("skip", strconv.FormatUint(skip+backupsPerPage, 10))
+		page.Page, page.Next = page.Page[:backupsPerPage], r.currentURL("skip", strconv.FormatUint(skip+backupsPerPage, 10))
 	}
 	r.Title, r.Live = "Backups", true
 	// Each request for this page lists the destination, which S3 providers charge for.
@@ -91,7 +91,7 @@ func scheduleBackups(r *request) *form {
 		}
 		in.KeepLast = *cmp.Or(keepLast, new(0))
 		if mayDeleteBackups(present, in) {
-			if err := f.confirmLate(r, "backups", "backups beyond these counts will be deleted from the destination"); err != nil {
+			if err := f.requireConfirmation(r, "backups", "backups beyond these counts will be deleted from the destination"); err != nil {
 				return err
 			}
 		}
@@ -99,7 +99,7 @@ func scheduleBackups(r *request) *form {
 		if err != nil {
 			return err
 		}
-		return r.done(f.Cancel, scheduled.Change, "The schedule is saved.")
+		return r.redirectWithNotice(f.Cancel, scheduled.Change, "The schedule is saved.")
 	}
 	return f
 }
@@ -123,7 +123,7 @@ func runBackup(r *request) *form {
 		if _, err := r.api.RunBackup(r.Context()); err != nil {
 			return err
 		}
-		return r.done(f.Cancel, adminapi.Change{}, "The backup has begun.")
+		return r.redirectWithNotice(f.Cancel, adminapi.Change{}, "The backup has begun.")
 	}
 	return f
 }
@@ -134,14 +134,14 @@ func verifyBackup(r *request) *form {
 		Effects: []string{"A data node reads all of the backup " + adminapi.Escape(r.PathValue("id")) + " back from the destination, and compares its checksums. Nothing is changed."},
 	}
 	f.submit = func() error {
-		group, err := r.number("group", 32)
+		group, err := r.numberParam("group", 32)
 		if err == nil {
 			_, err = r.api.GroupBackups(uint32(group)).Verify(r.Context(), r.PathValue("id"))
 		}
 		if err != nil {
 			return err
 		}
-		return r.done(f.Cancel, adminapi.Change{}, "The verification has begun.")
+		return r.redirectWithNotice(f.Cancel, adminapi.Change{}, "The verification has begun.")
 	}
 	return f
 }

@@ -71,9 +71,9 @@ func (f *form) requireName(name string) {
 	f.Confirm, f.Fields = name, append(f.Fields, &field{Name: "confirm", Label: "Type " + adminapi.Escape(name) + " to confirm"})
 }
 
-// confirmLate is for a change that is destructive only with certain values. Unless the user has typed the name, it adds the
+// requireConfirmation is for a change that is destructive only with certain values. Unless the user has typed the name, it adds the
 // field for that and returns an error with the reason.
-func (f *form) confirmLate(r *request, name, reason string) error {
+func (f *form) requireConfirmation(r *request, name, reason string) error {
 	if r.confirmedBy(name) {
 		return nil
 	}
@@ -117,7 +117,7 @@ func (f *form) submittedAt(r *request) time.Time {
 
 // serve shows the form, or submits it and shows it again if that fails. failure is the error of request.authorize.
 func (f *form) serve(r *request, failure error) error {
-	r.Title, f.Action = f.Title, r.here()
+	r.Title, f.Action = f.Title, r.currentURL()
 	if f.Confirm != "" {
 		f.requireName(f.Confirm)
 	}
@@ -217,8 +217,8 @@ func (f *form) showError(err error) {
 	}
 }
 
-// done goes to a page that tells the user what a change has done, and which data nodes have not applied it yet.
-func (r *request) done(to string, change adminapi.Change, format string, args ...any) error {
+// redirectWithNotice goes to a page that tells the user what a change has done, and which data nodes have not applied it yet.
+func (r *request) redirectWithNotice(to string, change adminapi.Change, format string, args ...any) error {
 	n := notice{Text: fmt.Sprintf(format, args...)}
 	if lag := lagWarning(change); lag != "" {
 		n = notice{Text: n.Text + " " + lag, Warning: true}

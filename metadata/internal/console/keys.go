@@ -26,7 +26,7 @@ func keyTypes() []string {
 
 // keyQuery reads the parameters that the pages about keys share.
 func (r *request) keyQuery() (adminapi.KeyQuery, error) {
-	db, err := r.number("db", 32)
+	db, err := r.numberParam("db", 32)
 	return adminapi.KeyQuery{DB: uint32(db), Prefix: r.FormValue("prefix"), Type: r.FormValue("type"), After: r.FormValue("after")}, err
 }
 
@@ -51,7 +51,7 @@ func listKeys(r *request) error {
 	if err != nil {
 		return err
 	}
-	page := keysPage{KeyQuery: q, Types: keyTypes(), Table: keyTable{ValueURL: r.namespaceURL("keys", "value"), DB: q.DB}, First: r.here("after", "")}
+	page := keysPage{KeyQuery: q, Types: keyTypes(), Table: keyTable{ValueURL: r.namespaceURL("keys", "value"), DB: q.DB}, First: r.currentURL("after", "")}
 	for range stepsPerRequest {
 		var list adminapi.KeyList
 		if list, page.Err = r.api.Keys(r.Context(), r.Name, q); page.Err != nil {
@@ -63,7 +63,7 @@ func listKeys(r *request) error {
 		}
 	}
 	if q.After != page.After && q.After != "" {
-		page.Next = r.here("after", q.After)
+		page.Next = r.currentURL("after", q.After)
 	}
 	if !slices.ContainsFunc(page.Databases, func(d adminapi.Database) bool { return d.DB == q.DB }) {
 		page.Databases = append(page.Databases, adminapi.Database{DB: q.DB})
@@ -94,10 +94,10 @@ func showKey(r *request) error {
 		adminapi.TypeSortedSet: {"Member", "Score"}, adminapi.TypeStream: {"Entry", "Fields"}, adminapi.TypeBloom: {"Property", "Value"},
 	}[page.Key.Type]
 	if q.After != "" {
-		page.FirstURL = r.here("after", "")
+		page.FirstURL = r.currentURL("after", "")
 	}
 	if page.Next != "" {
-		page.NextURL = r.here("after", page.Next)
+		page.NextURL = r.currentURL("after", page.Next)
 	}
 	r.Title = "Key"
 	render(r, http.StatusOK, "key", page)

@@ -43,7 +43,7 @@ func (r *request) scanPage() (page scanPage, err error) {
 		return page, err
 	}
 	page.Type = ""
-	page.Count, err = r.number("count", 64)
+	page.Count, err = r.numberParam("count", 64)
 	return page, err
 }
 
@@ -95,11 +95,11 @@ func deleteKeys(r *request) *form {
 		return counted.Err
 	}
 	f.submit = func() error {
-		page.Deleting, page.Action = true, r.here()
+		page.Deleting, page.Action = true, r.currentURL()
 		if page.scan(func(q adminapi.KeyQuery) (adminapi.KeyCount, error) {
 			return r.api.DeleteKeys(r.Context(), r.Name, adminapi.DeleteKeys{DB: q.DB, Prefix: q.Prefix, After: q.After})
 		}) {
-			return r.done(f.Cancel, adminapi.Change{}, "Deleted %s.", plural(page.Count, "key"))
+			return r.redirectWithNotice(f.Cancel, adminapi.Change{}, "Deleted %s.", plural(page.Count, "key"))
 		}
 		render(r, statusOf(page.Err), "scan", page)
 		return nil

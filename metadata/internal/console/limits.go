@@ -107,15 +107,15 @@ func changeLimits(r *request) *form {
 	f.submit = func() error {
 		in := adminapi.UpdateNamespace{Limits: map[string]*adminapi.SetLimit{}, Eviction: f.value("eviction")}
 		for _, kind := range kinds {
-			hard, hardErr := f.limit(kind.Name, "hard")
-			soft, softErr := f.limit(kind.Name, "soft")
+			hard, hardErr := f.parseLimit(kind.Name, "hard")
+			soft, softErr := f.parseLimit(kind.Name, "soft")
 			if err := cmp.Or(hardErr, softErr); err != nil {
 				return err
 			}
 			in.Limits[kind.Name] = &adminapi.SetLimit{Hard: hard, Soft: soft}
 		}
 		if mayDeleteKeys(*r.Namespace, in) {
-			if err := f.confirmLate(r, r.Name, "saving these limits deletes keys, if the namespace is above them"); err != nil {
+			if err := f.requireConfirmation(r, r.Name, "saving these limits deletes keys, if the namespace is above them"); err != nil {
 				return err
 			}
 		}
@@ -142,8 +142,8 @@ func limitField(name, level, label string) *field {
 	return &field{Name: "limits." + name + "." + level, Label: label, Example: "no limit", Half: true}
 }
 
-// limit parses a field of limitField. It returns 0 for no limit.
-func (f *form) limit(name, level string) (uint64, error) {
+// parseLimit parses a field of limitField. It returns 0 for no limit.
+func (f *form) parseLimit(name, level string) (uint64, error) {
 	parse, field := units.ParseCount, "limits."+name+"."+level
 	if isSizeLimit(name) {
 		parse = units.ParseSize
@@ -161,7 +161,7 @@ func (f *form) limit(name, level string) (uint64, error) {
 	return uint64(n), nil
 }
 
-// exactLimit formats a limit so that form.limit returns the same number.
+// exactLimit formats a limit so that form.parseLimit returns the same number.
 func exactLimit(name string, n uint64) string {
 	switch {
 	case n == 0:

@@ -41,9 +41,9 @@ func listNamespaces(r *request) error {
 	}
 	page.List.Value, page.List.Err = r.api.NamespacePage(r.Context(), q)
 	if next := page.List.Value.Next; next != "" {
-		page.Next = r.here("after", next)
+		page.Next = r.currentURL("after", next)
 	} else if !page.ByName && len(page.List.Value.Namespaces) == namespacesPerPage {
-		page.Next = r.here("sort", "name")
+		page.Next = r.currentURL("sort", "name")
 	}
 	deleted := adminapi.NamespaceQuery{State: adminapi.StateInGrace, Search: q.Search, Labels: q.Labels, Limit: deletedShown}
 	if page.List.Err == nil {
@@ -70,14 +70,14 @@ func createNamespace(r *request) *form {
 			Limits: map[string]adminapi.SetLimit{}, Token: &adminapi.CreateToken{},
 		}
 		for _, name := range []string{"bytes", "keys"} {
-			hard, err := f.limit(name, "hard")
+			hard, err := f.parseLimit(name, "hard")
 			if err != nil {
 				return err
 			}
 			in.Limits[name] = adminapi.SetLimit{Hard: hard}
 		}
 		var err error
-		if in.Labels, err = f.labels(); err != nil {
+		if in.Labels, err = f.parseLabels(); err != nil {
 			return err
 		}
 		created, err := r.api.CreateNamespace(r.Context(), in, f.options()...)
@@ -120,7 +120,7 @@ func undeleteNamespace(r *request) *form {
 // showFirstToken shows the token that came with a namespace. The reply to a repeated request may lack it.
 func showFirstToken(r *request, title string, created adminapi.CreatedNamespace) error {
 	if created.Token == nil {
-		return r.done(r.console.url("namespaces", created.Namespace.Name, "tokens"), created.Change, "%s. Its first token can't be shown again, so create another one.", title)
+		return r.redirectWithNotice(r.console.url("namespaces", created.Namespace.Name, "tokens"), created.Change, "%s. Its first token can't be shown again, so create another one.", title)
 	}
 	showSecret(r, title, created.Namespace, *created.Token, created.Change)
 	return nil
@@ -138,8 +138,8 @@ func formatLabels(labels map[string]string) string {
 	return strings.Join(lines, "\n")
 }
 
-// labels parses the field of labelsField.
-func (f *form) labels() (map[string]string, error) {
+// parseLabels parses the field of labelsField.
+func (f *form) parseLabels() (map[string]string, error) {
 	labels := map[string]string{}
 	for line := range strings.Lines(f.field("labels").Value) {
 		key, value, ok := strings.Cut(strings.TrimRight(line, "\r\n"), "=")

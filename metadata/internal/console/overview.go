@@ -44,7 +44,7 @@ type groupRow struct {
 }
 
 func overview(r *request) error {
-	after, err := r.number("after", 32)
+	after, err := r.numberParam("after", 32)
 	if err != nil {
 		return err
 	}
@@ -94,7 +94,7 @@ func loadGroups(ctx context.Context, r *request, after uint32) (groupsSummary, e
 			continue
 		}
 		if len(sum.Page) == groupsPerPage {
-			sum.Next = r.here("after", strconv.FormatUint(uint64(sum.Page[groupsPerPage-1].ID), 10))
+			sum.Next = r.currentURL("after", strconv.FormatUint(uint64(sum.Page[groupsPerPage-1].ID), 10))
 			break
 		}
 		row := groupRow{ID: g.ID, Nodes: nodes}

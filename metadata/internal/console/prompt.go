@@ -51,7 +51,7 @@ func (p *promptPage) run(r *request, failure error) error {
 			failure = cmp.Or[error](failure, problem(http.StatusUnprocessableEntity, "%s deletes all keys at once. Type the namespace's name to confirm.", name))
 		}
 	}
-	db, err := r.number("db", 32)
+	db, err := r.numberParam("db", 32)
 	if err := cmp.Or(failure, err, r.checkSameNamespace()); err != nil {
 		return err
 	}

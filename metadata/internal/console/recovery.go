@@ -74,7 +74,7 @@ func restoreNamespace(r *request) *form {
 		if err != nil {
 			return err
 		}
-		return r.done(f.Cancel, begun.Change, "The restore to %s has begun.", utc(at))
+		return r.redirectWithNotice(f.Cancel, begun.Change, "The restore to %s has begun.", utc(at))
 	}
 	return f
 }
@@ -99,7 +99,7 @@ func stopRestore(r *request) *form {
 		if restore.State == adminapi.RestoreDone {
 			return problem(http.StatusConflict, "The restore was complete before it could be stopped.")
 		}
-		return r.done(f.Cancel, adminapi.Change{}, "The restore is stopped.")
+		return r.redirectWithNotice(f.Cancel, adminapi.Change{}, "The restore is stopped.")
 	}
 	return f
 }
@@ -126,7 +126,7 @@ func undoFlush(r *request) *form {
 		if _, err := r.api.Unflush(r.Context(), r.Name, adminapi.Unflush{Flush: id}); err != nil {
 			return err
 		}
-		return r.done(f.Cancel, adminapi.Change{}, "The flush is undone.")
+		return r.redirectWithNotice(f.Cancel, adminapi.Change{}, "The flush is undone.")
 	}
 	return f
 }

@@ -110,13 +110,13 @@ func showReference(r *request) error {
 }
 
 func (p *referencePage) describe(op *apiOperation) {
-	p.Operation, p.Request, p.Response = op, p.Doc.message(op.RequestBody), p.Doc.message(op.Responses["200"])
+	p.Operation, p.Request, p.Response = op, p.Doc.describeBody(op.RequestBody), p.Doc.describeBody(op.Responses["200"])
 	for _, param := range op.Parameters {
 		p.Parameters = append(p.Parameters, apiField{param.Name, param.In + ", " + param.Schema.typeName(), param.Description, param.Required})
 	}
 }
 
-func (d *openAPI) message(body apiBody) (m apiMessage) {
+func (d *openAPI) describeBody(body apiBody) (m apiMessage) {
 	content := body.Content["application/json"]
 	var example bytes.Buffer
 	if json.Indent(&example, content.Example, "", "  ") == nil {

@@ -137,8 +137,8 @@ func loadSection[T any](r *request, load func(context.Context) (T, error)) secti
 	return section[T]{value, err}
 }
 
-// number returns a parameter of the query or the form, or 0 if it is empty.
-func (r *request) number(name string, bits int) (uint64, error) {
+// numberParam returns a parameter of the query or the form, or 0 if it is empty.
+func (r *request) numberParam(name string, bits int) (uint64, error) {
 	text := r.FormValue(name)
 	n, err := strconv.ParseUint(text, 10, bits)
 	if err != nil && text != "" {
@@ -147,13 +147,13 @@ func (r *request) number(name string, bits int) (uint64, error) {
 	return n, nil
 }
 
-// here returns the URL of the present page, with some query parameters replaced. They are given as names and values in
+// currentURL returns the URL of the present page, with some query parameters replaced. They are given as names and values in
 // turn, and an empty value removes a parameter.
-func (r *request) here(params ...string) string {
+func (r *request) currentURL(params ...string) string {
 	return r.console.url() + r.URL.EscapedPath()[1:] + query(r.URL.Query(), params...)
 }
 
-// query returns a URL's query, including the question mark, after changing q as request.here does.
+// query returns a URL's query, including the question mark, after changing q as request.currentURL does.
 func query(q url.Values, params ...string) string {
 	for pair := range slices.Chunk(params, 2) {
 		if q.Del(pair[0]); pair[1] != "" {

@@ -61,7 +61,7 @@ func (f *form) updateNamespace(r *request, in adminapi.UpdateNamespace, done str
 	if err != nil {
 		return err
 	}
-	return r.done(f.Cancel, updated.Change, "%s", done)
+	return r.redirectWithNotice(f.Cancel, updated.Change, "%s", done)
 }
 
 func changeSettings(r *request) *form {
@@ -79,7 +79,7 @@ func changeSettings(r *request) *form {
 		return nil
 	}
 	f.submit = func() error {
-		labels, err := f.labels()
+		labels, err := f.parseLabels()
 		if err != nil {
 			return err
 		}
@@ -143,7 +143,7 @@ func deleteNamespace(r *request) *form {
 		if err != nil {
 			return err
 		}
-		return r.done(r.console.url("namespaces"), deleted.Change, "The namespace %s is deleted.", r.Name)
+		return r.redirectWithNotice(r.console.url("namespaces"), deleted.Change, "The namespace %s is deleted.", r.Name)
 	}
 	return f
 }
@@ -183,7 +183,7 @@ func moveNamespace(r *request) *form {
 		if err != nil {
 			return err
 		}
-		return r.done(f.Cancel, moved.Change, "The move to group %d is requested.", to)
+		return r.redirectWithNotice(f.Cancel, moved.Change, "The move to group %d is requested.", to)
 	}
 	return f
 }
@@ -198,7 +198,7 @@ func cancelMove(r *request) *form {
 		if err != nil {
 			return err
 		}
-		return r.done(f.Cancel, cancelled.Change, "The move is cancelled.")
+		return r.redirectWithNotice(f.Cancel, cancelled.Change, "The move is cancelled.")
 	}
 	return f
 }

@@ -27,7 +27,7 @@ func listTokens(r *request) error {
 	}
 	page := tokensPage{Tokens: list.Tokens, Now: r.console.config.Now()}
 	if list.Next != "" {
-		page.Next = r.here("after", list.Next)
+		page.Next = r.currentURL("after", list.Next)
 	}
 	r.Title, r.Live = "Tokens", true
 	render(r, http.StatusOK, "tokens", page)
@@ -163,7 +163,7 @@ func revokeToken(r *request) *form {
 		if err != nil {
 			return err
 		}
-		return r.done(f.Cancel, change, "The token %s is revoked.", r.PathValue("id"))
+		return r.redirectWithNotice(f.Cancel, change, "The token %s is revoked.", r.PathValue("id"))
 	}
 	return f
 }

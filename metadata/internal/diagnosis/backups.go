@@ -17,7 +17,7 @@ func (f *finder) checkBackups() {
 	if plan == nil {
 		return
 	}
-	reports := control.ReportsByGroup(f.State, slices.DeleteFunc(slices.Clone(f.Reports), func(r control.Report) bool { return !f.current(r.NodeId) }))
+	reports := control.ReportsByGroup(f.State, slices.DeleteFunc(slices.Clone(f.Reports), func(r control.Report) bool { return !f.reportIsCurrent(r.NodeId) }))
 	groups := control.BackupGroups(f.State)
 	for _, id := range groups {
 		if control.BackupsStopped(f.State, id, reports[id]) {

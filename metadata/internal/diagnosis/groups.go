@@ -46,7 +46,7 @@ func (f *finder) checkGroup(g *atollpb.Group) {
 		f.add(failoverOff, subject, "failover begins once the primary has confirmed it", "make sure that node "+g.Primary+" runs and reaches the metadata nodes")
 	}
 	for _, n := range r.Nodes {
-		if n.Draining && f.serves(n.Node) {
+		if n.Draining && f.isServing(n.Node) {
 			f.add(nodeDraining, "node "+n.Node, "is drained, and can't take over as the primary", "restart it, or: atoll node drain "+n.Node+" --undo")
 		}
 	}
@@ -66,10 +66,10 @@ func (f *finder) checkPrimary(subject string, g *atollpb.Group) bool {
 		f.add(noPrimary, subject, "no data node has joined", "start one: atoll data --join ADDR, with a token from atoll node invite")
 	case f.Groups[g.Id].GetStuck() != "":
 		f.add(noPrimary, subject, "has no primary that answers: "+f.Groups[g.Id].Stuck, "start these nodes; if their disks are lost: atoll group promote --accept-loss")
-	case f.State.Node(g.Primary) == nil || f.down(g.Primary):
+	case f.State.Node(g.Primary) == nil || f.isDown(g.Primary):
 		f.add(noPrimary, subject, "its primary, node "+g.Primary+", is down or cut off", wait)
-	case !f.reported(g.Primary): // checkNode reports this case
-	case !f.serves(g.Primary):
+	case !f.hasReported(g.Primary): // checkNode reports this case
+	case !f.isServing(g.Primary):
 		f.add(noPrimary, subject, "its primary, node "+g.Primary+", is "+stateText(r), "wait, or see atoll node show "+g.Primary+" and its log")
 	default:
 		return true
@@ -80,7 +80,7 @@ func (f *finder) checkPrimary(subject string, g *atollpb.Group) bool {
 func (f *finder) checkInSync(subject string, g *atollpb.Group, r group.Record, replicated string) {
 	answering := 0
 	for _, m := range r.InSync {
-		if !f.down(m.Node) && !r.Marked(m) {
+		if !f.isDown(m.Node) && !r.IsStale(m) {
 			answering++
 		}
 	}
@@ -130,7 +130,7 @@ func (f *finder) replicatedNamespaces(g *atollpb.Group) string {
 
 // checkReplica checks the replication state of a replica that serves clients.
 func (f *finder) checkReplica(id string, g *atollpb.Group) {
-	if !f.serves(g.Primary) { // without a primary, no replica can be in sync
+	if !f.isServing(g.Primary) { // without a primary, no replica can be in sync
 		return
 	}
 	r, recorded := group.RecordOf(g)

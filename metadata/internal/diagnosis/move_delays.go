@@ -10,8 +10,8 @@ import (
 // most moves of a drain do that for long.
 func (f *finder) checkMoveDelays() {
 	delays := control.NewMoveDelays(f.State)
-	for n := range f.State.Moving() {
-		why, kind := delays.Of(n, f.Reports)
+	for n := range f.State.MovingNamespaces() {
+		why, kind := delays.Reason(n, f.Reports)
 		summary := fmt.Sprintf("its move to group %d %s", n.Placement.Request.Target, why)
 		switch kind {
 		case control.MoveBehind:

@@ -18,7 +18,7 @@ func (f *finder) checkMoves() {
 	}
 	stray := map[uint64]bool{}
 	for g := range f.State.Groups() {
-		if f.current(g.Primary) {
+		if f.reportIsCurrent(g.Primary) {
 			for _, c := range f.reports[g.Primary].StrayCopies {
 				stray[c.NamespaceId] = true
 			}

@@ -41,15 +41,15 @@ type namespaceUse struct {
 	refusedAt      time.Time
 }
 
-func (f *finder) uses() map[uint64]namespaceUse {
+func (f *finder) namespaceUsage() map[uint64]namespaceUse {
 	all := map[uint64]namespaceUse{}
 	for id, r := range f.reports {
-		if !f.current(id) {
+		if !f.reportIsCurrent(id) {
 			continue
 		}
 		for _, u := range r.NamespaceUses {
 			sum := all[u.NamespaceId]
-			if f.State.GroupWith(f.State.Namespace(u.NamespaceId)).GetPrimary() == id {
+			if f.State.OwnerGroup(f.State.Namespace(u.NamespaceId)).GetPrimary() == id {
 				sum.keys, sum.bytes = u.Keys, u.Bytes
 			}
 			sum.connections += uint64(u.Connections)
@@ -65,7 +65,7 @@ func (f *finder) uses() map[uint64]namespaceUse {
 }
 
 func (f *finder) checkNamespaces() {
-	uses := f.uses()
+	uses := f.namespaceUsage()
 	var limited []*atollpb.Namespace
 	for id := range uses {
 		if n := f.State.Namespace(id); n.GetState() == atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE && n.Limits != nil {
@@ -77,12 +77,12 @@ func (f *finder) checkNamespaces() {
 		f.checkLimits(n, uses[n.Id])
 	}
 	for g := range f.State.Groups() {
-		if !f.current(g.Primary) {
+		if !f.reportIsCurrent(g.Primary) {
 			continue
 		}
 		r := f.reports[g.Primary]
 		for _, id := range r.ImportingNamespaces {
-			if n := f.State.Namespace(id); n.GetState() == atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE && f.State.GroupWith(n).GetId() == g.Id {
+			if n := f.State.Namespace(id); n.GetState() == atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE && f.State.OwnerGroup(n).GetId() == g.Id {
 				f.checkImport(n.Name, millis(r.Health.GetImportIdleMs()[id]), uses[id])
 			}
 		}

@@ -14,8 +14,8 @@ const (
 	clockSkewMax = time.Minute
 )
 
-// contact returns the state of the metadata leader's connection to a data node, and how long that state has lasted.
-func (f *finder) contact(id string) (atollpb.Contact, time.Duration) {
+// contactState returns the state of the metadata leader's connection to a data node, and how long that state has lasted.
+func (f *finder) contactState(id string) (atollpb.Contact, time.Duration) {
 	for _, m := range f.Groups[f.State.GroupOf(id).GetId()].GetMembers() {
 		if m.NodeId == id {
 			return m.Contact, millis(m.ContactMs)
@@ -24,26 +24,26 @@ func (f *finder) contact(id string) (atollpb.Contact, time.Duration) {
 	return atollpb.Contact_CONTACT_UNSPECIFIED, 0
 }
 
-// down reports whether a data node has stopped reporting. A node also counts as down, without waiting for its report to
+// isDown reports whether a data node has stopped reporting. A node also counts as down, without waiting for its report to
 // expire, if its port began to refuse connections after its last report.
-func (f *finder) down(id string) bool {
+func (f *finder) isDown(id string) bool {
 	r, known := f.reports[id]
-	contact, since := f.contact(id)
+	contact, since := f.contactState(id)
 	return known && (!r.Live || contact == atollpb.Contact_CONTACT_REFUSED && since < r.Age)
 }
 
-// reported reports whether a data node has sent this leader a report.
-func (f *finder) reported(id string) bool {
+// hasReported reports whether a data node has sent this leader a report.
+func (f *finder) hasReported(id string) bool {
 	return f.reports[id].GetState() != atollpb.NodeState_NODE_STATE_UNSPECIFIED
 }
 
-// current reports whether a data node's report can be relied on.
-func (f *finder) current(id string) bool { return f.reported(id) && !f.down(id) }
+// reportIsCurrent reports whether a data node's report can be relied on.
+func (f *finder) reportIsCurrent(id string) bool { return f.hasReported(id) && !f.isDown(id) }
 
-// serves reports whether a data node answers clients, even if it is read-only.
-func (f *finder) serves(id string) bool {
+// isServing reports whether a data node answers clients, even if it is read-only.
+func (f *finder) isServing(id string) bool {
 	state := f.reports[id].GetState()
-	return !f.down(id) && (state == atollpb.NodeState_NODE_STATE_SERVING || state == atollpb.NodeState_NODE_STATE_READ_ONLY)
+	return !f.isDown(id) && (state == atollpb.NodeState_NODE_STATE_SERVING || state == atollpb.NodeState_NODE_STATE_READ_ONLY)
 }
 
 func stateText(r control.Report) string {
@@ -57,11 +57,11 @@ func stateText(r control.Report) string {
 func (f *finder) checkNode(id string) {
 	subject, r, g := "node "+id, f.reports[id], f.State.GroupOf(id)
 	switch {
-	case f.down(id):
+	case f.isDown(id):
 		summary := "has not reported for " + rounded(r.Age)
-		if contact, _ := f.contact(id); contact == atollpb.Contact_CONTACT_REFUSED {
+		if contact, _ := f.contactState(id); contact == atollpb.Contact_CONTACT_REFUSED {
 			summary = "is not running: its port refuses connections"
-		} else if !f.reported(id) {
+		} else if !f.hasReported(id) {
 			summary = "has not reported since the metadata leader was elected, " + rounded(r.Age) + " ago"
 		}
 		action := "start it, or check its network; if it is gone for good: atoll node remove " + id
@@ -70,17 +70,17 @@ func (f *finder) checkNode(id string) {
 		}
 		f.add(nodeDown, subject, summary, action)
 		return
-	case !f.reported(id):
+	case !f.hasReported(id):
 		f.add(notReported, subject, "has not reported to this metadata leader yet", "try again in a few seconds")
 		return
 	case id == g.GetPrimary(): // checkPrimary checks the primary's state
-	case !f.serves(id):
+	case !f.isServing(id):
 		f.add(nodeNotServing, subject, "is "+stateText(r), "wait for a start or a full sync to end; otherwise see its log")
 	default:
 		f.checkReplica(id, g)
 	}
-	liveMax := f.TimeoutScale.Of(control.LiveMax)
-	if contact, since := f.contact(id); since > liveMax && since > r.Age+liveMax &&
+	liveMax := f.TimeoutScale.Scale(control.LiveMax)
+	if contact, since := f.contactState(id); since > liveMax && since > r.Age+liveMax &&
 		(contact == atollpb.Contact_CONTACT_REFUSED || contact == atollpb.Contact_CONTACT_SILENT) {
 		f.add(nodeUnreachable, subject, "reports, but the metadata leader can't connect to it, so it can't take part in a failover",
 			"check the firewall and the address that it advertises, "+f.State.Node(id).ClusterAddr)

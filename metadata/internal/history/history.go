@@ -63,7 +63,7 @@ type coverage [steps]struct {
 	ms   uint32
 }
 
-func (c *coverage) of(step int32) uint32 {
+func (c *coverage) atStep(step int32) uint32 {
 	if c == nil || c[step%steps].step != step {
 		return 0
 	}
@@ -114,8 +114,8 @@ func (h *Store) dropOldest() {
 	h.bytes, h.dropped = h.bytes-s.bytes(), max(h.dropped, s.last().step)
 }
 
-// Cover records that a node has reported all its activity during the last ms milliseconds.
-func (h *Store) Cover(now time.Time, node string, ms uint32) {
+// RecordCoverage records that a node has reported all its activity during the last ms milliseconds.
+func (h *Store) RecordCoverage(now time.Time, node string, ms uint32) {
 	h.advance(now)
 	c := h.nodes[node]
 	if c == nil {
@@ -123,7 +123,7 @@ func (h *Store) Cover(now time.Time, node string, ms uint32) {
 		h.nodes[node] = c
 	}
 	slot := &c[h.step%steps]
-	slot.step, slot.ms = h.step, add(c.of(h.step), uint64(ms))
+	slot.step, slot.ms = h.step, add(c.atStep(h.step), uint64(ms))
 }
 
 // Has reports whether a namespace has a history. If it has, Add ignores a sample's Before.
@@ -222,14 +222,14 @@ func (h *Store) Points(now time.Time, q Query) (out []*atollpb.UsagePoint) {
 			points = points[1:]
 		}
 		// Most commands run on the primary, so the step in progress is measured by its reports alone.
-		ms := h.nodes[q.Primary].of(step)
+		ms := h.nodes[q.Primary].atStep(step)
 		if step < h.step {
 			members := q.Members
 			if anyNode != nil && step <= stepOf(q.Moved) {
 				members = anyNode
 			}
 			for _, node := range members {
-				ms = max(ms, h.nodes[node].of(step))
+				ms = max(ms, h.nodes[node].atStep(step))
 			}
 		}
 		if ms == 0 || p.step == 0 && step < stepOf(q.Created) {

@@ -35,16 +35,16 @@ func TestPoints(t *testing.T) {
 			t.Errorf("%s: got %q, want %q", what, got, want)
 		}
 	}
-	h.Cover(at(-1), "primary", 30_000)
-	h.Cover(at(0), "primary", 30_000)
-	h.Cover(at(1), "primary", 1000)
+	h.RecordCoverage(at(-1), "primary", 30_000)
+	h.RecordCoverage(at(0), "primary", 30_000)
+	h.RecordCoverage(at(1), "primary", 1000)
 	h.Add(at(1), 1, commands(10, 5))
 	check("the step in progress", 1, Query{ID: 1}, "0:0/30000:0 1:10/1000:5")
-	h.Cover(at(1), "replica", 2000)
+	h.RecordCoverage(at(1), "replica", 2000)
 	h.Add(at(1), 1, Sample{Activity: &atollpb.NamespaceActivity{Commands: 1}, Size: Size{Keys: 99}})
 	check("a replica adds commands but no size", 1, Query{ID: 1}, "0:0/30000:0 1:11/1000:5")
-	h.Cover(at(3), "primary", 30_000)
-	h.Cover(at(4), "primary", 30_000)
+	h.RecordCoverage(at(3), "primary", 30_000)
+	h.RecordCoverage(at(4), "primary", 30_000)
 	h.Add(at(4), 1, Sample{Size: Size{Keys: 2}, Owner: true})
 	check("an unseen step, an idle one, and expiry", 5, Query{ID: 1}, "0:0/30000:0 1:11/2000:5 3:0/30000:5 4:0/30000:2")
 	h.Add(at(5), 2, Sample{Size: Size{Keys: 7}, Owner: true, Before: &Size{Keys: 7}})
@@ -53,10 +53,10 @@ func TestPoints(t *testing.T) {
 	}
 	check("an idle namespace", 5, Query{ID: 2, Size: &Size{Keys: 7}}, "0:0/30000:7 1:0/2000:7 3:0/30000:7 4:0/30000:7")
 	check("an unknown size", 5, Query{ID: 2}, "")
-	h.Cover(at(5), "primary", 1000)
+	h.RecordCoverage(at(5), "primary", 1000)
 	h.Add(at(0), 3, Sample{Activity: &atollpb.NamespaceActivity{Commands: 1 << 40}, Size: Size{Keys: 4}})
 	check("an unknown past, a clock set back and an overflow", 5, Query{ID: 3}, "5:4294967295/1000:4")
-	h.Cover(at(122), "primary", 1000)
+	h.RecordCoverage(at(122), "primary", 1000)
 	h.Add(at(122), 1, commands(1, 3))
 	check("an hour later", 122, Query{ID: 1}, "3:0/30000:5 4:0/30000:2 5:0/1000:2 122:1/1000:3")
 	check("two hours later", 242, Query{ID: 1, Size: &Size{}}, "")
@@ -68,19 +68,19 @@ func TestPoints(t *testing.T) {
 // A namespace keeps its history when it moves to a group whose nodes have only just begun to report.
 func TestMoveToANewGroup(t *testing.T) {
 	h := New(BytesMax)
-	h.Cover(at(0), "former", 30_000)
+	h.RecordCoverage(at(0), "former", 30_000)
 	h.Add(at(0), 1, commands(10, 5))
-	h.Cover(at(1), "former", 30_000)
-	h.Cover(at(1), "primary", 1000)
+	h.RecordCoverage(at(1), "former", 30_000)
+	h.RecordCoverage(at(1), "primary", 1000)
 	h.Add(at(1), 1, commands(10, 5))
-	h.Cover(at(2), "former", 2000)
-	h.Cover(at(2), "primary", 1000)
+	h.RecordCoverage(at(2), "former", 2000)
+	h.RecordCoverage(at(2), "primary", 1000)
 	if got, want := show(h, 2, Query{ID: 1, Moved: at(1)}), "0:10/30000:5 1:10/30000:5 2:0/1000:5"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 	// After the move, the former group's reports don't hide an outage of the new group.
-	h.Cover(at(3), "former", 30_000)
-	h.Cover(at(4), "primary", 1000)
+	h.RecordCoverage(at(3), "former", 30_000)
+	h.RecordCoverage(at(4), "primary", 1000)
 	if got, want := show(h, 4, Query{ID: 1, Moved: at(1)}), "0:10/30000:5 1:10/30000:5 2:0/1000:5 4:0/1000:5"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
@@ -89,7 +89,7 @@ func TestMoveToANewGroup(t *testing.T) {
 func TestLeastRecentlyActiveIsDropped(t *testing.T) {
 	h := New(3*seriesBytes - 1)
 	for step, id := range []uint64{1, 2, 1, 3} {
-		h.Cover(at(step), "primary", 1)
+		h.RecordCoverage(at(step), "primary", 1)
 		h.Add(at(step), id, commands(id, 1))
 	}
 	// Namespace 2 must not be shown as idle in the step in which it was active.

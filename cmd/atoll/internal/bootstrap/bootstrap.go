@@ -72,7 +72,7 @@ type Config struct {
 // Metadata is the process's own metadata node.
 type Metadata interface {
 	ClusterID() string
-	Found() error
+	Bootstrap() error
 	LockedOut(*atollpb.BootstrapRequest) bool
 	Invite(context.Context, *atollpb.BootstrapRequest) (mtls.JoinToken, error)
 }
@@ -97,8 +97,8 @@ func New(c Config) *Node {
 // SetMetadata hands over the process's metadata node once it is open.
 func (n *Node) SetMetadata(m Metadata) { n.meta.Store(&m) }
 
-// Waiting returns the reason why Join has not returned yet, or nil.
-func (n *Node) Waiting() error {
+// WaitReason returns the reason why Join has not returned yet, or nil.
+func (n *Node) WaitReason() error {
 	if err := n.waiting.Load(); err != nil {
 		return *err
 	}
@@ -110,12 +110,12 @@ func (n *Node) clusterID() string {
 	if m := n.meta.Load(); m != nil && (*m).ClusterID() != "" {
 		return (*m).ClusterID()
 	}
-	own, _ := n.config.Identity.Own()
+	own, _ := n.config.Identity.OwnName()
 	return own.ClusterID
 }
 
-// self describes this node for a decision.
-func (n *Node) self() self {
+// describeSelf describes this node for a decision.
+func (n *Node) describeSelf() self {
 	s := self{processID: n.processID, peers: n.config.Peers, expect: n.config.Expect}
 	if !n.config.AnyCluster {
 		s.clusterID = n.clusterID()
@@ -127,10 +127,10 @@ func (n *Node) self() self {
 // another cluster. If the cluster no longer accepts the certificate, it tries once to get a new one. Peers that don't
 // answer are no error, because a node must be able to start while the metadata service is down.
 func (n *Node) Check(ctx context.Context) error {
-	if _, ok := n.config.Identity.Own(); !ok {
+	if _, ok := n.config.Identity.OwnName(); !ok {
 		return nil
 	}
-	s, answers := n.self(), n.askAll(ctx, checkWait)
+	s, answers := n.describeSelf(), n.askAll(ctx, checkWait)
 	var err error
 	if n.confirmed, err = s.verify(answers); err != nil {
 		return err
@@ -150,7 +150,7 @@ func (n *Node) Check(ctx context.Context) error {
 // directory of another cluster that was started before its peers.
 func (n *Node) Verify(ctx context.Context) (err error) {
 	for !n.confirmed && err == nil && retry.Sleep(ctx, verifyEvery) {
-		n.confirmed, err = n.self().verify(n.askAll(ctx, askWait))
+		n.confirmed, err = n.describeSelf().verify(n.askAll(ctx, askWait))
 	}
 	return err
 }
@@ -161,7 +161,7 @@ func (n *Node) Join(ctx context.Context) error {
 	defer n.waiting.Store(nil)
 	backoff, logged := retry.Backoff{Min: retryMin, Max: retryMax}, time.Now()
 	for {
-		d := n.self().decide(n.askAll(ctx, askWait))
+		d := n.describeSelf().decide(n.askAll(ctx, askWait))
 		// A metadata node that has the cluster's state signs its own certificate, for example after a restore.
 		if now, _ := n.config.Identity.Certificates(); now != n.initial {
 			return nil
@@ -172,7 +172,7 @@ func (n *Node) Join(ctx context.Context) error {
 			return d.fatal
 		case d.found:
 			n.config.Log.Info("all metadata nodes are empty: founding a new cluster", "metadata_nodes", n.config.Expect)
-			return (*n.meta.Load()).Found()
+			return (*n.meta.Load()).Bootstrap()
 		case len(d.members) > 0:
 			if err = n.enroll(ctx, d.members); err == nil || permanent(err) {
 				return err
@@ -198,11 +198,11 @@ func permanent(err error) bool {
 // enroll obtains an invitation from one of the cluster's metadata nodes, and redeems it.
 func (n *Node) enroll(ctx context.Context, members []string) error {
 	c := n.config
-	ctx, cancel := context.WithTimeout(ctx, c.TimeoutScale.Of(inviteWait))
+	ctx, cancel := context.WithTimeout(ctx, c.TimeoutScale.Scale(inviteWait))
 	defer cancel()
 	var errs []error
 	for _, addr := range members {
-		a := n.ask(ctx, addr, true)
+		a := n.askPeer(ctx, addr, true)
 		if a.err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", addr, a.err))
 			continue
@@ -211,7 +211,7 @@ func (n *Node) enroll(ctx context.Context, members []string) error {
 		if err != nil {
 			return fmt.Errorf("%s: %w", addr, err)
 		}
-		return c.Identity.Enroll(ctx, mtls.Invitation{Token: token, Addrs: members, NodeID: c.NodeID, Roles: c.Roles, ClusterID: n.self().clusterID}, c.Log)
+		return c.Identity.Enroll(ctx, mtls.Invitation{Token: token, Addrs: members, NodeID: c.NodeID, Roles: c.Roles, ClusterID: n.describeSelf().clusterID}, c.Log)
 	}
 	return fmt.Errorf("the cluster exists, but gives no invitation: %s", oneLine(errs))
 }

@@ -66,7 +66,7 @@ func (s self) decide(answers []answer) decision {
 		if a.GetClusterId() != "" {
 			clusters[a.GetClusterId()] = true
 		}
-		switch conflict := s.conflict(a); {
+		switch conflict := s.conflictingSetting(a); {
 		case conflict != nil:
 			conflicts = append(conflicts, fmt.Errorf("%s: %w", a.addr, conflict))
 		case a.err != nil:
@@ -91,9 +91,9 @@ func (s self) decide(answers []answer) decision {
 	return s.decideFounder(answers)
 }
 
-// conflict returns the setting in which a peer contradicts this node, or nil. The lists of peers are compared only
+// conflictingSetting returns the setting in which a peer contradicts this node, or nil. The lists of peers are compared only
 // between empty nodes, because a cluster's metadata nodes may change later.
-func (s self) conflict(a answer) error {
+func (s self) conflictingSetting(a answer) error {
 	switch {
 	case errors.Is(a.err, mtls.ErrOtherSecret):
 		return a.err

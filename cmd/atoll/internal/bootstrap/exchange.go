@@ -32,19 +32,19 @@ type answer struct {
 
 // askAll asks all peers at once which cluster they belong to. The answers are in the order of the peers.
 func (n *Node) askAll(ctx context.Context, wait time.Duration) []answer {
-	ctx, cancel := context.WithTimeout(ctx, n.config.TimeoutScale.Of(wait))
+	ctx, cancel := context.WithTimeout(ctx, n.config.TimeoutScale.Scale(wait))
 	defer cancel()
 	answers := make([]answer, len(n.config.Peers))
 	var wg sync.WaitGroup
 	for i, addr := range n.config.Peers {
-		wg.Go(func() { answers[i] = n.ask(ctx, addr, false) })
+		wg.Go(func() { answers[i] = n.askPeer(ctx, addr, false) })
 	}
 	wg.Wait()
 	return answers
 }
 
-// ask sends one request. Each call resolves the peer's name again.
-func (n *Node) ask(ctx context.Context, addr string, invite bool) answer {
+// askPeer sends one request. Each call resolves the peer's name again.
+func (n *Node) askPeer(ctx context.Context, addr string, invite bool) answer {
 	c := n.config
 	conn, err := c.Secret.Dial(ctx, addr)
 	if err != nil {
@@ -97,7 +97,7 @@ func (n *Node) Serve(ctx context.Context, l net.Listener) {
 }
 
 func (n *Node) serve(ctx context.Context, conn net.Conn) error {
-	ctx, cancel := context.WithTimeout(ctx, n.config.TimeoutScale.Of(inviteWait))
+	ctx, cancel := context.WithTimeout(ctx, n.config.TimeoutScale.Scale(inviteWait))
 	defer cancel()
 	defer interruptAtEnd(ctx, conn)()
 	request := new(atollpb.BootstrapRequest)
@@ -122,7 +122,7 @@ func (n *Node) respond(ctx context.Context, r *atollpb.BootstrapRequest) (*atoll
 		ClusterId: n.clusterID(), LockedOut: (*meta).LockedOut(r),
 	}
 	if r.GetInvite() {
-		ctx, cancel := context.WithTimeout(ctx, n.config.TimeoutScale.Of(askWait))
+		ctx, cancel := context.WithTimeout(ctx, n.config.TimeoutScale.Scale(askWait))
 		defer cancel()
 		token, err := (*meta).Invite(ctx, r)
 		if err != nil {

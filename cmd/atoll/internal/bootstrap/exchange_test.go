@@ -46,7 +46,7 @@ func TestBrokenResponses(t *testing.T) {
 				_, _ = io.WriteString(conn, response)
 			}
 		})
-		if a := n.ask(ctx, n.config.Peers[0], false); a.err == nil {
+		if a := n.askPeer(ctx, n.config.Peers[0], false); a.err == nil {
 			t.Errorf("the response %q is taken as %v", response, a.BootstrapResponse)
 		}
 		wg.Wait()
@@ -58,7 +58,7 @@ func TestStartingNodeIsNotEmpty(t *testing.T) {
 	n, l := listen(t)
 	var wg sync.WaitGroup
 	wg.Go(func() { n.Serve(t.Context(), l) })
-	if a := n.ask(t.Context(), n.config.Peers[0], false); a.err == nil || a.err.Error() != "it is starting" {
+	if a := n.askPeer(t.Context(), n.config.Peers[0], false); a.err == nil || a.err.Error() != "it is starting" {
 		t.Errorf("got %v, %v", a.BootstrapResponse, a.err)
 	}
 	_ = l.Close()

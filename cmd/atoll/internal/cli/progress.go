@@ -31,7 +31,7 @@ func (p *Program) ShowProgress(ctx context.Context, read func() Progress) (stop 
 		return func() {}
 	}
 	var e estimate
-	halt := retry.Every(ctx, progressRedraw, func() { p.screen.draw(e.line(read(), time.Now())) })
+	halt := retry.Every(ctx, progressRedraw, func() { p.screen.draw(e.progressLine(read(), time.Now())) })
 	return func() {
 		halt()
 		p.screen.draw("")
@@ -58,7 +58,7 @@ type estimate struct {
 	first, last int64
 }
 
-func (e *estimate) line(p Progress, now time.Time) string {
+func (e *estimate) progressLine(p Progress, now time.Time) string {
 	if p.Total <= 0 {
 		e.since = time.Time{}
 		return p.Text

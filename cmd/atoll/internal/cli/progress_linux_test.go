@@ -31,7 +31,7 @@ func TestEstimate(t *testing.T) {
 		{90, 0, 10, "0%  text"}, // A new phase begins.
 		{92, 5, 10, "50%, 2s left  text"},
 	} {
-		if got := e.line(Progress{"text", step.done, step.total}, start.Add(time.Duration(step.second)*time.Second)); got != step.want {
+		if got := e.progressLine(Progress{"text", step.done, step.total}, start.Add(time.Duration(step.second)*time.Second)); got != step.want {
 			t.Errorf("%+v: %q", step, got)
 		}
 	}

@@ -102,11 +102,11 @@ func Load(flags *pflag.FlagSet, environ []string) (*Config, error) {
 		if !k.secret && secrettext.Hide(strings.TrimSpace(merged.String(k.Name))) == secrettext.Hidden {
 			return nil, c.valueError(k.Name, errors.New("this is a token's secret or a join token, which doesn't belong here"))
 		}
-		if c.values[k.Name], err = k.parseSaved(merged.Get(k.Name)); err != nil {
+		if c.values[k.Name], err = k.parseFromFile(merged.Get(k.Name)); err != nil {
 			return nil, c.valueError(k.Name, err)
 		}
 	}
-	if err := c.shareMemory(); err != nil {
+	if err := c.deriveMemorySettings(); err != nil {
 		return nil, c.valueError(MemoryKey, err)
 	}
 	return c, nil

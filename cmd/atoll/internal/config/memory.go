@@ -65,17 +65,17 @@ func CommandMemory(c *Config) int64 {
 // without such namespaces keeps its caches at full size.
 func EvictionMemory(c *Config) int64 { return c.Int(MemoryKey) / 20 }
 
-// shareMemory derives the cache and buffer sizes that the user hasn't set from the memory budget. Without a budget,
+// deriveMemorySettings derives the cache and buffer sizes that the user hasn't set from the memory budget. Without a budget,
 // these sizes keep their defaults.
-func (c *Config) shareMemory() error {
+func (c *Config) deriveMemorySettings() error {
 	memory := c.Int(MemoryKey)
 	if memory == 0 {
 		return nil
 	}
-	shares, ok := c.sharesOf(memory)
+	shares, ok := c.divideMemoryBudget(memory)
 	if !ok {
 		least := sort.Search(1<<26, func(n int) bool { // 64 TiB
-			_, ok := c.sharesOf(int64(n) * mebibyte)
+			_, ok := c.divideMemoryBudget(int64(n) * mebibyte)
 			return ok
 		})
 		return fmt.Errorf("%s is too little for block-cache, row-cache, write-buffer and client-memory: set at least %s, or 0", units.FormatSize(memory), units.FormatSize(int64(least)*mebibyte))
@@ -89,9 +89,9 @@ func (c *Config) shareMemory() error {
 	return nil
 }
 
-// sharesOf divides a memory budget, in whole MiB, among the cache and buffer settings that the user hasn't set. ok is
+// divideMemoryBudget divides a memory budget, in whole MiB, among the cache and buffer settings that the user hasn't set. ok is
 // false if a setting would get less than its minimum.
-func (c *Config) sharesOf(memory int64) (shares map[string]int64, ok bool) {
+func (c *Config) divideMemoryBudget(memory int64) (shares map[string]int64, ok bool) {
 	left, percent := SoftLimit(memory)-ProcessOverhead(memory), int64(0)
 	for _, s := range memoryShares() {
 		if _, set := c.Source[s.key]; set {

@@ -31,8 +31,8 @@ func ReadText(path string) ([]byte, error) {
 // TrimLineEnds removes what a value gains when it is saved to a file and read back: a byte-order mark and line ends.
 func TrimLineEnds(s string) string { return strings.Trim(strings.TrimPrefix(s, "\ufeff"), "\r\n") }
 
-// parseSaved is like Parse, for a value that may have been filled in from a file, such as a Kubernetes Secret.
-func (k Key) parseSaved(raw any) (any, error) {
+// parseFromFile is like Parse, for a value that may have been filled in from a file, such as a Kubernetes Secret.
+func (k Key) parseFromFile(raw any) (any, error) {
 	text, ok := raw.(string)
 	trimmed := TrimLineEnds(text)
 	switch {

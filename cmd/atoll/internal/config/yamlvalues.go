@@ -23,17 +23,17 @@ func (p fileParser) Unmarshal(data []byte) (map[string]any, error) {
 		k, _ := FindKey(Hyphenate(name))
 		if list, ok := values[name].([]any); ok {
 			for i, element := range resolveAlias(&node).Content {
-				list[i] = k.asWritten(element, list[i])
+				list[i] = k.scalarValue(element, list[i])
 			}
 		} else {
-			values[name] = k.asWritten(&node, values[name])
+			values[name] = k.scalarValue(&node, values[name])
 		}
 	}
 	return values, nil
 }
 
-// asWritten returns the text of a scalar if YAML's guess of its type doesn't suit the key, and otherwise guessed.
-func (k Key) asWritten(node *yaml.Node, guessed any) any {
+// scalarValue returns the text of a scalar if YAML's guess of its type doesn't suit the key, and otherwise guessed.
+func (k Key) scalarValue(node *yaml.Node, guessed any) any {
 	switch node = resolveAlias(node); node.ShortTag() {
 	case "!!timestamp":
 		return node.Value

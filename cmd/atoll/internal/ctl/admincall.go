@@ -137,9 +137,9 @@ func (a *adminCall) addAdvice(err error) error {
 	return err
 }
 
-// options returns the request options for a metadata change: an idempotency key and, with --wait, how long to wait for
+// requestOptions returns the request options for a metadata change: an idempotency key and, with --wait, how long to wait for
 // the data nodes to apply the change.
-func (a *adminCall) options() []adminapi.Option {
+func (a *adminCall) requestOptions() []adminapi.Option {
 	a.sentKey, a.nextKey = cmp.Or(a.nextKey, cli.NewIdempotencyKey()), ""
 	options := []adminapi.Option{adminapi.WithIdempotencyKey(a.sentKey)}
 	if d := a.Duration("wait"); d > 0 {

@@ -69,7 +69,7 @@ func backupSchedule(p *cli.Program) *cobra.Command {
 			}
 			return a.print(all.Schedule, scheduleTable(all.Schedule))
 		}
-		out, err := a.client.ScheduleBackups(ctx, in, a.options()...)
+		out, err := a.client.ScheduleBackups(ctx, in, a.requestOptions()...)
 		if err != nil {
 			return err
 		}

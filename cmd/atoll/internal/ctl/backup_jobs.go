@@ -44,12 +44,12 @@ func (a *adminCall) startJob(ctx context.Context, job backupJob) (wait func() (a
 		if err != nil {
 			return adminapi.Backups{}, err
 		}
-		return a.await(ctx, job, began)
+		return a.awaitJob(ctx, job, began)
 	}
 }
 
-// await polls until the node that accepted a job has finished it. It starts the job again if the request was lost.
-func (a *adminCall) await(ctx context.Context, job backupJob, began adminapi.BackupState) (all adminapi.Backups, err error) {
+// awaitJob polls until the node that accepted a job has finished it. It starts the job again if the request was lost.
+func (a *adminCall) awaitJob(ctx context.Context, job backupJob, began adminapi.BackupState) (all adminapi.Backups, err error) {
 	var shown atomic.Pointer[cli.Progress]
 	shown.Store(new(job.progress(began)))
 	defer a.ShowProgress(ctx, func() cli.Progress { return *shown.Load() })()

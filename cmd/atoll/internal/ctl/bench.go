@@ -33,7 +33,7 @@ type benchFlags struct {
 	distinct       bool
 }
 
-func (f *benchFlags) add(flags *pflag.FlagSet) {
+func (f *benchFlags) register(flags *pflag.FlagSet) {
 	flags.StringVar(&f.a, "a", "127.0.0.1:6379", "the first server: host:port, or the path of a unix socket")
 	flags.StringVar(&f.b, "b", "", "the second server, to compare the first with (default: none)")
 	flags.StringVar(&f.tokenA, "a-token", "", "token or password of the first server; other users of this machine can see it")
@@ -99,7 +99,7 @@ func BenchCommand(p *cli.Program) *cobra.Command {
 	c.Long = "Measures a RESP server, or compares two in alternating rounds. It writes keys that begin with key:, counter:, hash:,\n" +
 		"zset:, onehash: and onezset:, and doesn't delete them. Figures are medians of the rounds. cpu_us is the server's CPU\n" +
 		"time per command, which is known only if the server runs on this machine. The machine should otherwise be idle."
-	f.add(c.Flags())
+	f.register(c.Flags())
 	return c
 }
 
@@ -152,7 +152,7 @@ func runBench(ctx context.Context, p *cli.Program, f *benchFlags) ([]*benchLine,
 					return nil, err
 				}
 			}
-			l.sum()
+			l.summarize()
 			fmt.Fprintf(p.Stderr, "%s\n", strings.Join(l.cells(), "  "))
 			lines = append(lines, l)
 		}
@@ -247,20 +247,20 @@ func (s *benchServer) record(r *loadgen.Result) {
 	s.Worst = max(s.Worst, microseconds(r.Latency.Max()))
 }
 
-func (l *benchLine) sum() {
-	l.A.sum()
+func (l *benchLine) summarize() {
+	l.A.summarize()
 	if l.B != nil {
-		l.B.sum()
-		l.Ratio.sum()
-		l.P99Ratio.sum()
+		l.B.summarize()
+		l.Ratio.summarize()
+		l.P99Ratio.summarize()
 	}
 }
 
-func (s *benchServer) sum() {
+func (s *benchServer) summarize() {
 	s.Rate, s.P50, s.P99, s.CPU = median(s.rates), median(s.p50s), median(s.p99s), median(s.cpus)
 }
 
-func (s *benchSpread) sum() {
+func (s *benchSpread) summarize() {
 	s.Median, s.Least, s.Most = median(s.all), slices.Min(s.all), slices.Max(s.all)
 }
 

@@ -24,7 +24,7 @@ func ClusterCommand(p *cli.Program) *cobra.Command {
 			return err
 		}
 		in := adminapi.UpdateCluster{DefaultDurability: durability, RequireToken: required}
-		out, err := a.client.UpdateCluster(ctx, in, a.options()...)
+		out, err := a.client.UpdateCluster(ctx, in, a.requestOptions()...)
 		if err != nil {
 			return err
 		}

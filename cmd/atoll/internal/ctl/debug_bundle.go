@@ -165,10 +165,10 @@ func addFile(archive *tar.Writer, name string, data []byte) error {
 
 func (b *bundler) parts() []bundlePart {
 	parts := []bundlePart{
-		{"version.txt", b.version},
+		{"version.txt", b.writeVersion},
 		{"config.json", func(_ context.Context, w io.Writer) error { return writeJSON(w, b.config.Settings(false)) }},
-		{"files.txt", b.files},
-		{"info.txt", b.info},
+		{"files.txt", b.writeFileList},
+		{"info.txt", b.writeInfo},
 	}
 	for _, of := range []struct {
 		name string
@@ -180,7 +180,7 @@ func (b *bundler) parts() []bundlePart {
 		{"groups", func(ctx context.Context, c *adminapi.Client) (any, error) { return c.Groups(ctx) }},
 		{"namespaces", func(ctx context.Context, c *adminapi.Client) (any, error) { return c.Namespaces(ctx) }},
 	} {
-		parts = append(parts, bundlePart{"api/" + of.name + ".json", func(ctx context.Context, w io.Writer) error { return b.api(ctx, w, of.ask) }})
+		parts = append(parts, bundlePart{"api/" + of.name + ".json", func(ctx context.Context, w io.Writer) error { return b.writeAPIResponse(ctx, w, of.ask) }})
 	}
 	get := func(name, addr, path string) {
 		url := "http://" + cli.DialableAddr(addr) + path
@@ -205,13 +205,13 @@ func writeJSON(w io.Writer, v any) error {
 	return e.Encode(v)
 }
 
-func (b *bundler) version(_ context.Context, w io.Writer) error {
+func (b *bundler) writeVersion(_ context.Context, w io.Writer) error {
 	_, err := fmt.Fprintf(w, "atoll %s\nat %s\n", cli.Version, time.Now().UTC().Format(time.RFC3339))
 	return err
 }
 
-// files lists the names, sizes and times of the files in the data directory.
-func (b *bundler) files(ctx context.Context, w io.Writer) error {
+// writeFileList lists the names, sizes and times of the files in the data directory.
+func (b *bundler) writeFileList(ctx context.Context, w io.Writer) error {
 	return filepath.WalkDir(b.config.Text("data-dir"), func(path string, e fs.DirEntry, err error) error {
 		if err == nil && e.IsDir() && volume.IsSystemEntry(e.Name()) {
 			return fs.SkipDir
@@ -231,8 +231,8 @@ func (b *bundler) files(ctx context.Context, w io.Writer) error {
 	})
 }
 
-// info writes the data node's INFO and CLIENT LIST, using the admin token.
-func (b *bundler) info(ctx context.Context, w io.Writer) error {
+// writeInfo writes the data node's INFO and CLIENT LIST, using the admin token.
+func (b *bundler) writeInfo(ctx context.Context, w io.Writer) error {
 	token, err := cli.AdminToken(b.config)
 	if err != nil {
 		return err
@@ -245,7 +245,7 @@ func (b *bundler) info(ctx context.Context, w io.Writer) error {
 	return errors.Join(client.Do(ctx, []string{"INFO", "everything"}), client.Do(ctx, []string{"CLIENT", "LIST"}))
 }
 
-func (b *bundler) api(ctx context.Context, w io.Writer, ask func(context.Context, *adminapi.Client) (any, error)) error {
+func (b *bundler) writeAPIResponse(ctx context.Context, w io.Writer, ask func(context.Context, *adminapi.Client) (any, error)) error {
 	client, _, err := cli.ConnectAdmin(b.config)
 	if err != nil {
 		return err

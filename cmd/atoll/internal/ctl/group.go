@@ -251,7 +251,7 @@ func groupUpdate(p *cli.Program) *cobra.Command {
 		if in == (adminapi.UpdateGroup{}) {
 			return errors.New("nothing to change: give --min-insync, --failover, --failover-after or --label")
 		}
-		out, err := a.client.UpdateGroup(ctx, id, in, a.options()...)
+		out, err := a.client.UpdateGroup(ctx, id, in, a.requestOptions()...)
 		if err != nil {
 			return err
 		}

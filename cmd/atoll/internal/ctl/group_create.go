@@ -29,7 +29,7 @@ func groupCreate(p *cli.Program) *cobra.Command {
 			if in.Labels, err = parseLabels("--label", labels); err != nil {
 				return err
 			}
-			out, err := a.client.CreateGroup(ctx, in, a.options()...)
+			out, err := a.client.CreateGroup(ctx, in, a.requestOptions()...)
 			if err != nil {
 				return err
 			}
@@ -51,7 +51,7 @@ func groupRemove(p *cli.Program) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			out, err := a.client.RemoveGroup(ctx, id, a.options()...)
+			out, err := a.client.RemoveGroup(ctx, id, a.requestOptions()...)
 			if err != nil {
 				return err
 			}

@@ -20,7 +20,7 @@ const lostPage = 1000
 func LostCommand(p *cli.Program) *cobra.Command {
 	return cli.Group("lost", "Inspect and restore the writes that were lost in a failover",
 		adminCommand(p, "list", "List the nodes that retain lost writes, with counts", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
-			return a.listLost(ctx)
+			return a.listLostWrites(ctx)
 		}), lostShow(p), lostRestore(p), lostRemove(p))
 }
 
@@ -41,7 +41,7 @@ type lostOnNode struct {
 	adminapi.LostList
 }
 
-func (a *adminCall) listLost(ctx context.Context) error {
+func (a *adminCall) listLostWrites(ctx context.Context) error {
 	nodes, err := a.client.Nodes(ctx)
 	if err != nil {
 		return err
@@ -90,10 +90,10 @@ func lostShow(p *cli.Program) *cobra.Command {
 		if !asked { // A piped table must keep the columns of earlier releases.
 			values = a.StructuredOutput() || cli.IsTerminal(a.Stdout)
 		}
-		err := a.showLost(ctx, args[0], namespace, values)
+		err := a.showLostWrites(ctx, args[0], namespace, values)
 		if cli.HasCode(err, adminapi.CodeUpgradePending) && !asked {
 			fmt.Fprintln(a.Stderr, "atoll: values are shown once every node is upgraded")
-			return a.showLost(ctx, args[0], namespace, false)
+			return a.showLostWrites(ctx, args[0], namespace, false)
 		}
 		return err
 	})
@@ -115,7 +115,7 @@ lost restore --into.`
 	return c
 }
 
-func (a *adminCall) showLost(ctx context.Context, node, namespace string, values bool) error {
+func (a *adminCall) showLostWrites(ctx context.Context, node, namespace string, values bool) error {
 	keys, list := []adminapi.LostKey{}, a.client.LostWrites
 	if values {
 		list = a.client.LostValues
@@ -129,7 +129,7 @@ func (a *adminCall) showLost(ctx context.Context, node, namespace string, values
 		}
 		keys = append(keys, page.Keys...)
 		if after = page.Next; after == "" {
-			a.warnSaves(page)
+			a.warnIncompleteLostWrites(page)
 			return a.print(keys, lostTable(keys))
 		}
 	}
@@ -160,9 +160,9 @@ func lostTable(keys []adminapi.LostKey) *cli.Table {
 	return t
 }
 
-// warnSaves warns if a node's list of writes lost in a failover is incomplete, and names the save (a local snapshot)
+// warnIncompleteLostWrites warns if a node's list of writes lost in a failover is incomplete, and names the save (a local snapshot)
 // that has the rest.
-func (a *adminCall) warnSaves(page adminapi.LostWrites) {
+func (a *adminCall) warnIncompleteLostWrites(page adminapi.LostWrites) {
 	for _, l := range page.Lists {
 		if l.Save != "" {
 			fmt.Fprintf(a.Stderr, "atoll: the list of the node's lost writes is incomplete: to see the rest, run atoll server --data-dir NEW --from %s on the node's machine\n", l.Save)
@@ -181,8 +181,8 @@ func lostRestore(p *cli.Program) *cobra.Command {
 			}
 			restored, left = restored+page.Restored, append(left, page.Keys...)
 			if in.After = page.Next; in.After == "" {
-				a.warnSaves(page)
-				return a.printRestoredLost(in.Into, restored, left)
+				a.warnIncompleteLostWrites(page)
+				return a.printRestoredLostWrites(in.Into, restored, left)
 			}
 		}
 	})
@@ -202,9 +202,9 @@ as after a move of the namespace, or because the destination has a different val
 	return c
 }
 
-// printRestoredLost reports the outcome of "atoll lost restore". Keys that clients have changed since the failover are
+// printRestoredLostWrites reports the outcome of "atoll lost restore". Keys that clients have changed since the failover are
 // skipped on purpose. Only rejected keys make the result incomplete.
-func (a *adminCall) printRestoredLost(into string, restored uint64, left []adminapi.LostKey) error {
+func (a *adminCall) printRestoredLostWrites(into string, restored uint64, left []adminapi.LostKey) error {
 	if into == "" {
 		fmt.Fprintf(a.Stderr, "atoll: the cluster has %d keys again, and %d were left as they are\n", restored, len(left))
 	} else {

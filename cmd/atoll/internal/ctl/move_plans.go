@@ -26,7 +26,7 @@ type planFlags struct {
 	noWait, dryRun bool
 }
 
-func (f *planFlags) add(flags *pflag.FlagSet, selectorHelp string) {
+func (f *planFlags) register(flags *pflag.FlagSet, selectorHelp string) {
 	flags.StringArrayVar(&f.selector, "group-selector", nil, selectorHelp+" with this label, KEY=VALUE; may be repeated")
 	flags.Uint32Var(&f.in.MovesMax, "moves-max", 0, "most moves to queue (default: 1024)")
 	config.SetBounds(flags, "moves-max", "1", "1024")
@@ -71,7 +71,7 @@ and deleted namespaces stay where they are until they are purged. The command na
 of the group.
 
 ` + planHelp
-	f.add(c.Flags(), "move only to groups")
+	f.register(c.Flags(), "move only to groups")
 	c.Flags().BoolVar(&undo, "undo", false, "let the group take namespaces again; queued moves go on")
 	return c
 }
@@ -86,7 +86,7 @@ A group's share of the bytes follows the size of its disks, and all groups have 
 second. Namespaces leave the groups that are more than 10% above either share. Draining groups take no part.
 
 ` + planHelp
-	f.add(c.Flags(), "balance only the groups")
+	f.register(c.Flags(), "balance only the groups")
 	return c
 }
 
@@ -128,15 +128,15 @@ func (a *adminCall) runPlan(ctx context.Context, f planFlags, send func(context.
 	if a.StructuredOutput() {
 		err = errors.Join(err, a.print(plan, nil))
 	}
-	a.warnDeleted(plan.Deleted)
+	a.warnDeletedNamespaces(plan.Deleted)
 	return errors.Join(err, skippedError(plan.Skipped))
 }
 
 // namedMax is the most namespaces or groups that one kind of message about a plan names.
 const namedMax = 10
 
-// warnDeleted names the deleted namespaces that block the removal of a drained group.
-func (a *adminCall) warnDeleted(deleted []adminapi.DeletedNamespace) {
+// warnDeletedNamespaces names the deleted namespaces that block the removal of a drained group.
+func (a *adminCall) warnDeletedNamespaces(deleted []adminapi.DeletedNamespace) {
 	for _, d := range deleted[:min(len(deleted), namedMax)] {
 		fmt.Fprintf(a.Stderr, "atoll: the deleted namespace %q blocks the removal of the group until %s: purge it (atoll ns purge %d), or undelete it and drain again\n",
 			d.Name, units.FormatTime(*d.PurgeAt), d.ID)

@@ -25,7 +25,7 @@ func NodeCommand(p *cli.Program) *cobra.Command {
 			if a.StructuredOutput() {
 				return a.print(list.Nodes, nil)
 			}
-			return a.print(nil, nodeTable(list.Nodes, a.membersOf(ctx, list.Nodes)))
+			return a.print(nil, nodeTable(list.Nodes, a.memberStatusByNode(ctx, list.Nodes)))
 		}),
 		adminCommand(p, "show ID", "Show a data node", cobra.ExactArgs(1), nil, func(ctx context.Context, a *adminCall, args []string) error {
 			n, err := a.client.Node(ctx, args[0])
@@ -64,8 +64,8 @@ func nodeTable(list []adminapi.Node, members map[string]adminapi.GroupMember) *c
 	return t
 }
 
-// membersOf returns each node's status in its group, by node id. Groups that can't be queried are skipped.
-func (a *adminCall) membersOf(ctx context.Context, list []adminapi.Node) map[string]adminapi.GroupMember {
+// memberStatusByNode returns each node's status in its group, by node id. Groups that can't be queried are skipped.
+func (a *adminCall) memberStatusByNode(ctx context.Context, list []adminapi.Node) map[string]adminapi.GroupMember {
 	members, asked := map[string]adminapi.GroupMember{}, map[uint32]bool{}
 	for _, n := range list {
 		if n.Group == 0 || asked[n.Group] {
@@ -144,7 +144,7 @@ func nodeUpdate(p *cli.Program) *cobra.Command {
 }
 
 func (a *adminCall) updateNode(ctx context.Context, id string, in adminapi.UpdateNode) error {
-	out, err := a.client.UpdateNode(ctx, id, in, a.options()...)
+	out, err := a.client.UpdateNode(ctx, id, in, a.requestOptions()...)
 	if err != nil {
 		return err
 	}
@@ -154,7 +154,7 @@ func (a *adminCall) updateNode(ctx context.Context, id string, in adminapi.Updat
 
 func nodeRemove(p *cli.Program) *cobra.Command {
 	c := adminCommand(p, "remove ID", "Remove a stopped data node from the cluster", cobra.ExactArgs(1), []string{"wait"}, func(ctx context.Context, a *adminCall, args []string) error {
-		out, err := a.client.RemoveNode(ctx, args[0], a.options()...)
+		out, err := a.client.RemoveNode(ctx, args[0], a.requestOptions()...)
 		if err != nil {
 			return err
 		}

@@ -39,7 +39,7 @@ func nodeReplaceData(p *cli.Program) *cobra.Command {
 			if _, err := os.Stat(filepath.Join(d.Path, "data")); err != nil {
 				return a.reportAlreadyMoved(d)
 			}
-			primary, err := a.otherPrimary(ctx, d, acceptLoss)
+			primary, err := a.primaryToSyncFrom(ctx, d, acceptLoss)
 			if err != nil {
 				return a.addAdvice(err)
 			}
@@ -52,7 +52,7 @@ func nodeReplaceData(p *cli.Program) *cobra.Command {
 				next = "the metadata service could not be asked which node has a copy: start the node, and if atoll status shows it as the primary, promote another (atoll group promote --accept-loss). " +
 					"If there is no other node, stop this one and move its data back"
 			}
-			return a.printReplaced(replaceResult{d.NodeID, primary, oldData}, next)
+			return a.printReplacedData(replaceResult{d.NodeID, primary, oldData}, next)
 		})
 	c.Long = c.Short + `.
 
@@ -74,18 +74,18 @@ func (a *adminCall) reportAlreadyMoved(d *datadir.Dir) error {
 	if oldData == "" {
 		return fmt.Errorf("data directory %s has no data to replace: start the node", d.Path)
 	}
-	return a.printReplaced(replaceResult{NodeID: d.NodeID, OldDataDir: oldData}, "the node's data was already moved away: start the node")
+	return a.printReplacedData(replaceResult{NodeID: d.NodeID, OldDataDir: oldData}, "the node's data was already moved away: start the node")
 }
 
-func (a *adminCall) printReplaced(r replaceResult, advice string) error {
+func (a *adminCall) printReplacedData(r replaceResult, advice string) error {
 	fmt.Fprintf(a.Stderr, "atoll: %s. Its old data is in %s until you delete it\n", advice, r.OldDataDir)
 	t := cli.Row([]string{"NODE", "TAKES THE DATA OF", "ITS OWN ARE IN"}, r.NodeID, r.Primary, r.OldDataDir)
 	return a.print(r, t)
 }
 
-// otherPrimary returns the primary that the node can sync from. If the node is itself the primary, the most up-to-date
+// primaryToSyncFrom returns the primary that the node can sync from. If the node is itself the primary, the most up-to-date
 // replica is promoted first.
-func (a *adminCall) otherPrimary(ctx context.Context, d *datadir.Dir, acceptLoss bool) (string, error) {
+func (a *adminCall) primaryToSyncFrom(ctx context.Context, d *datadir.Dir, acceptLoss bool) (string, error) {
 	asking, cancel := context.WithTimeout(ctx, a.Duration("timeout"))
 	defer cancel()
 	list, err := a.client.Nodes(asking)

@@ -49,15 +49,15 @@ type tokenFlags struct {
 	ttl                 time.Duration
 }
 
-func (f *tokenFlags) add(flags *pflag.FlagSet, labelFlag string) {
+func (f *tokenFlags) register(flags *pflag.FlagSet, labelFlag string) {
 	flags.StringVar(&f.secret, "secret", "", "the token's secret, 16 to 512 bytes; - reads one line from stdin (default: generated)")
 	flags.StringVar(&f.role, "role", "read-write", "the token's role: read-only or read-write; on the default namespace also viewer, operator or admin, for the admin API")
 	flags.StringVar(&f.label, labelFlag, "", "description of the token, at most 128 bytes")
 	config.AddDuration(flags, &f.ttl, "ttl", 0, "lifetime of the token, such as 90d (default, or 0: it never expires)")
 }
 
-// token builds the token request from the flags.
-func (f *tokenFlags) token(a *adminCall) (adminapi.CreateToken, error) {
+// tokenRequest builds the token request from the flags.
+func (f *tokenFlags) tokenRequest(a *adminCall) (adminapi.CreateToken, error) {
 	t := adminapi.CreateToken{Secret: f.secret, Role: f.role, Label: f.label}
 	if t.Secret == "-" {
 		line, err := readSecret("stdin", a.Stdin)
@@ -82,15 +82,15 @@ type firstTokenFlags struct {
 	flags *pflag.FlagSet
 }
 
-// add defines the flags. --label sets the namespace's labels, so the token uses --token-label.
-func (f *firstTokenFlags) add(flags *pflag.FlagSet, noneHelp string) {
+// register defines the flags. --label sets the namespace's labels, so the token uses --token-label.
+func (f *firstTokenFlags) register(flags *pflag.FlagSet, noneHelp string) {
 	f.flags = flags
-	f.tokenFlags.add(flags, "token-label")
+	f.tokenFlags.register(flags, "token-label")
 	flags.BoolVar(&f.none, "no-token", false, noneHelp)
 }
 
-// given returns the name of the first token flag that the user has set, or "" if there is none.
-func (f *firstTokenFlags) given() string {
+// firstSetFlag returns the name of the first token flag that the user has set, or "" if there is none.
+func (f *firstTokenFlags) firstSetFlag() string {
 	for _, name := range []string{"secret", "role", "token-label", "ttl"} {
 		if f.flags.Changed(name) {
 			return name
@@ -101,13 +101,13 @@ func (f *firstTokenFlags) given() string {
 
 // request returns the request for the token, or nil with --no-token.
 func (f *firstTokenFlags) request(a *adminCall) (*adminapi.CreateToken, error) {
-	if given := f.given(); f.none && given != "" {
+	if given := f.firstSetFlag(); f.none && given != "" {
 		return nil, fmt.Errorf("--no-token and --%s can't be combined", given)
 	}
 	if f.none {
 		return nil, nil
 	}
-	token, err := f.token(a)
+	token, err := f.tokenRequest(a)
 	return &token, err
 }
 
@@ -150,15 +150,15 @@ func nsCreate(p *cli.Program) *cobra.Command {
 			if in.Token, err = token.request(a); err != nil {
 				return err
 			}
-			out, err := a.client.CreateNamespace(ctx, in, a.options()...)
+			out, err := a.client.CreateNamespace(ctx, in, a.requestOptions()...)
 			if err != nil {
 				return err
 			}
-			return a.printCreated(out)
+			return a.printCreatedNamespace(out)
 		})
 	c.Long = c.Short + ".\n\nNAME is 1 to 255 bytes of UTF-8 without spaces, '/', or control and format characters. It can't be '*', 'default',\n'.' or '..', or start with '__'."
-	token.add(c.Flags(), "don't create a token")
-	settings.add(c.Flags())
+	token.register(c.Flags(), "don't create a token")
+	settings.register(c.Flags())
 	c.Flags().StringVar(&durability, "durability", "", durabilityHelp+" (default: the cluster's default-durability)")
 	c.Flags().BoolVar(&ignoreSelect, "ignore-select", false, "SELECT answers OK and changes nothing, as in Kvrocks")
 	c.Flags().BoolVar(&clusterMode, "cluster-mode", false, "clients see a Redis Cluster with one shard")
@@ -167,8 +167,8 @@ func nsCreate(p *cli.Program) *cobra.Command {
 	return c
 }
 
-// printCreated prints a created or undeleted namespace with its first token.
-func (a *adminCall) printCreated(out adminapi.CreatedNamespace) error {
+// printCreatedNamespace prints a created or undeleted namespace with its first token.
+func (a *adminCall) printCreatedNamespace(out adminapi.CreatedNamespace) error {
 	a.warnLagging(out.Change)
 	secret := secretOf(out.Token)
 	t := cli.Row([]string{"NAME", "ID", "DURABILITY", "TOKEN"}, out.Namespace.Name, out.Namespace.ID, out.Namespace.Durability, secret)
@@ -265,7 +265,7 @@ func nsUpdate(p *cli.Program) *cobra.Command {
 			}
 			return a.updateNamespace(ctx, args[0], in)
 		})
-	settings.add(c.Flags())
+	settings.register(c.Flags())
 	c.Flags().StringVar(&durability, "durability", "", durabilityHelp)
 	c.Flags().StringVar(&readOnly, "read-only", "", "on (writes are refused) or off")
 	c.Flags().StringVar(&ignoreSelect, "ignore-select", "", "on (SELECT answers OK and changes nothing, as in Kvrocks) or off")
@@ -277,7 +277,7 @@ func nsUpdate(p *cli.Program) *cobra.Command {
 
 // updateNamespace sends an update, and prints the resulting namespace.
 func (a *adminCall) updateNamespace(ctx context.Context, name string, in adminapi.UpdateNamespace) error {
-	out, err := a.client.UpdateNamespace(ctx, name, in, a.options()...)
+	out, err := a.client.UpdateNamespace(ctx, name, in, a.requestOptions()...)
 	if err != nil {
 		return err
 	}

@@ -33,8 +33,8 @@ type applyStep struct {
 	result   *stepResult
 }
 
-// notef adds a line to the step's list of changes.
-func (s *applyStep) notef(format string, args ...any) {
+// addChangef adds a line to the step's list of changes.
+func (s *applyStep) addChangef(format string, args ...any) {
 	s.Changes = append(s.Changes, fmt.Sprintf(format, args...))
 }
 
@@ -56,11 +56,11 @@ func nsApply(p *cli.Program) *cobra.Command {
 			if f.exitCode && !f.dryRun {
 				return errors.New("--exit-code needs --dry-run")
 			}
-			steps, err := a.plan(ctx, f)
+			steps, err := a.planApply(ctx, f)
 			if err != nil {
 				return err
 			}
-			err = a.execute(ctx, f, steps)
+			err = a.executeSteps(ctx, f, steps)
 			if a.StructuredOutput() { // Print even after an error, since the new tokens' secrets are shown nowhere else.
 				err = errors.Join(err, a.print(stepRecords(steps), nil))
 			}
@@ -112,8 +112,8 @@ applied, and the tokens that it created. A secret from secret-env or secret-file
 	return c
 }
 
-// plan reads the file and compares it with the cluster.
-func (a *adminCall) plan(ctx context.Context, f applyFlags) ([]applyStep, error) {
+// planApply reads the file and compares it with the cluster.
+func (a *adminCall) planApply(ctx context.Context, f applyFlags) ([]applyStep, error) {
 	want, err := readManifest(f.file, a.Stdin)
 	if err != nil {
 		return nil, err
@@ -148,8 +148,8 @@ func (a *adminCall) plan(ctx context.Context, f applyFlags) ([]applyStep, error)
 	return steps, a.noteDeletedNamespaces(ctx, steps)
 }
 
-// execute shows the steps, checks them, asks for confirmation, and applies them.
-func (a *adminCall) execute(ctx context.Context, f applyFlags, steps []applyStep) error {
+// executeSteps shows the steps, checks them, asks for confirmation, and applies them.
+func (a *adminCall) executeSteps(ctx context.Context, f applyFlags, steps []applyStep) error {
 	if !a.StructuredOutput() {
 		if err := writeSteps(a.Stdout, steps, cli.IsTerminal(a.Stdout)); err != nil {
 			return err
@@ -191,11 +191,11 @@ func diffNamespaces(want manifest, have []adminapi.Namespace, existing clusterTo
 	for _, d := range want.Namespaces {
 		n, ok := byName[d.Name]
 		delete(byName, d.Name)
-		s := d.creation()
+		s := d.createStep()
 		if ok {
-			s = d.change(n)
+			s = d.updateStep(n)
 		}
-		if err := d.tokenSteps(&s, existing); err != nil {
+		if err := d.addTokenSteps(&s, existing); err != nil {
 			return nil, fmt.Errorf("%s: namespace %q: %w", d.location, d.Name, err)
 		}
 		if !ok || len(s.Changes) > 0 {
@@ -230,18 +230,18 @@ func (a *adminCall) noteDeletedNamespaces(ctx context.Context, steps []applyStep
 	}
 	for _, n := range deleted {
 		if i, ok := made[n.Name]; ok && n.PurgeAt != nil {
-			steps[i].notef("it begins empty: the data of the deleted one is kept until %s, and atoll ns undelete %d brings that back instead",
+			steps[i].addChangef("it begins empty: the data of the deleted one is kept until %s, and atoll ns undelete %d brings that back instead",
 				n.PurgeAt.Format(time.DateTime), n.ID)
 		}
 	}
 	return nil
 }
 
-// creation returns the step that creates the namespace.
-func (d namespaceSpec) creation() applyStep {
+// createStep returns the step that creates the namespace.
+func (d namespaceSpec) createStep() applyStep {
 	in := &adminapi.CreateNamespace{Name: d.Name, Durability: d.Durability}
 	blank := adminapi.Namespace{Name: d.Name, Durability: "default"}
-	s := d.change(blank)
+	s := d.updateStep(blank)
 	if d.Labels != nil {
 		in.Labels = *d.Labels
 	}
@@ -253,7 +253,7 @@ func (d namespaceSpec) creation() applyStep {
 	in.ClusterMode = d.ClusterMode != nil && *d.ClusterMode
 	if d.Group != nil {
 		in.Group = *d.Group
-		s.notef("group: %d", in.Group)
+		s.addChangef("group: %d", in.Group)
 	}
 	if d.Limits != nil {
 		in.Limits = map[string]adminapi.SetLimit{}
@@ -270,12 +270,12 @@ func (d namespaceSpec) creation() applyStep {
 	return step
 }
 
-// change returns the step that updates an existing namespace to match the spec.
-func (d namespaceSpec) change(n adminapi.Namespace) applyStep {
+// updateStep returns the step that updates an existing namespace to match the spec.
+func (d namespaceSpec) updateStep(n adminapi.Namespace) applyStep {
 	s := applyStep{Action: "update", Name: d.Name, update: &adminapi.UpdateNamespace{}, revision: n.ModifiedRevision}
 	if d.Durability != "" && d.Durability != n.Durability {
 		s.update.Durability = d.Durability
-		s.notef("durability: %s -> %s", n.Durability, d.Durability)
+		s.addChangef("durability: %s -> %s", n.Durability, d.Durability)
 	}
 	if d.Labels != nil {
 		s.update.Labels = map[string]*string{}
@@ -283,13 +283,13 @@ func (d namespaceSpec) change(n adminapi.Namespace) applyStep {
 			value := (*d.Labels)[key]
 			if was, ok := n.Labels[key]; !ok || was != value {
 				s.update.Labels[key] = &value
-				s.notef("label %s: %q -> %q", key, was, value)
+				s.addChangef("label %s: %q -> %q", key, was, value)
 			}
 		}
 		for _, key := range slices.Sorted(maps.Keys(n.Labels)) {
 			if _, ok := (*d.Labels)[key]; !ok {
 				s.update.Labels[key] = nil
-				s.notef("label %s: %q -> none", key, n.Labels[key])
+				s.addChangef("label %s: %q -> none", key, n.Labels[key])
 			}
 		}
 	}
@@ -298,31 +298,31 @@ func (d namespaceSpec) change(n adminapi.Namespace) applyStep {
 	}
 	if was := cmp.Or(n.Eviction, adminapi.NoEviction); d.Eviction != "" && !strings.EqualFold(d.Eviction, was) {
 		s.update.Eviction = d.Eviction
-		s.notef("eviction: %s -> %s", was, d.Eviction)
+		s.addChangef("eviction: %s -> %s", was, d.Eviction)
 	}
 	if d.Suspended != nil && *d.Suspended != (n.State == adminapi.StateSuspended) {
 		s.update.Suspended = d.Suspended
-		s.notef("suspended: %t -> %t", !*d.Suspended, *d.Suspended)
+		s.addChangef("suspended: %t -> %t", !*d.Suspended, *d.Suspended)
 	}
 	if d.ReadOnly != nil && *d.ReadOnly != n.ReadOnly {
 		s.update.ReadOnly = d.ReadOnly
-		s.notef("read-only: %t -> %t", n.ReadOnly, *d.ReadOnly)
+		s.addChangef("read-only: %t -> %t", n.ReadOnly, *d.ReadOnly)
 	}
 	if d.Notify != nil && !sameEvents(*d.Notify, n.NotifyEvents) {
 		s.update.NotifyEvents = d.Notify
-		s.notef("notify-events: %q -> %q", n.NotifyEvents, *d.Notify)
+		s.addChangef("notify-events: %q -> %q", n.NotifyEvents, *d.Notify)
 	}
 	if d.IgnoreSelect != nil && *d.IgnoreSelect != n.IgnoreSelect {
 		s.update.IgnoreSelect = d.IgnoreSelect
-		s.notef("ignore-select: %t -> %t", n.IgnoreSelect, *d.IgnoreSelect)
+		s.addChangef("ignore-select: %t -> %t", n.IgnoreSelect, *d.IgnoreSelect)
 	}
 	if d.ClusterMode != nil && *d.ClusterMode != n.ClusterMode {
 		s.update.ClusterMode = d.ClusterMode
-		s.notef("cluster-mode: %t -> %t", n.ClusterMode, *d.ClusterMode)
+		s.addChangef("cluster-mode: %t -> %t", n.ClusterMode, *d.ClusterMode)
 	}
 	if d.GroupSelector != nil && !maps.Equal(d.GroupSelector, n.GroupSelector) {
 		s.update.GroupSelector = &d.GroupSelector
-		s.notef("group-selector: %s -> %s", cmp.Or(labelsText(n.GroupSelector), "none"), cmp.Or(labelsText(d.GroupSelector), "none"))
+		s.addChangef("group-selector: %s -> %s", cmp.Or(labelsText(n.GroupSelector), "none"), cmp.Or(labelsText(d.GroupSelector), "none"))
 	}
 	if len(s.Changes) == 0 {
 		s.update = nil

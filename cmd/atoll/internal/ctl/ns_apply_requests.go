@@ -57,9 +57,9 @@ type applyRequest struct {
 	canDryRun bool // The request can be validated with a dry run.
 }
 
-// requests returns a step's requests in the order in which they must be sent. Tokens come last, after the namespace has
+// stepRequests returns a step's requests in the order in which they must be sent. Tokens come last, after the namespace has
 // its settings.
-func (a *adminCall) requests(s applyStep) []applyRequest {
+func (a *adminCall) stepRequests(s applyStep) []applyRequest {
 	var match []adminapi.Option
 	if s.revision > 0 {
 		match = append(match, adminapi.WithIfMatch(s.revision))
@@ -110,20 +110,20 @@ func (a *adminCall) dryRun(ctx context.Context, steps []applyStep) error {
 	_, err := forEachParallel(steps, func(s applyStep) error {
 		if s.create != nil && s.update != nil && s.update.NotifyEvents != nil {
 			if _, err := keyevent.Parse(*s.update.NotifyEvents); err != nil {
-				return s.failed(err)
+				return s.wrapError(err)
 			}
 		}
-		for _, c := range a.requests(s) {
+		for _, c := range a.stepRequests(s) {
 			if !c.canDryRun {
 				continue
 			}
 			if _, err := a.send(ctx, c, adminapi.DryRun()); err != nil {
-				return s.failed(err)
+				return s.wrapError(err)
 			}
 		}
 		if s.create != nil {
-			if err := a.checkFirstSecrets(ctx, s); err != nil {
-				return s.failed(err)
+			if err := a.checkNewNamespaceSecrets(ctx, s); err != nil {
+				return s.wrapError(err)
 			}
 		}
 		return nil
@@ -138,7 +138,7 @@ func (a *adminCall) dryRun(ctx context.Context, steps []applyStep) error {
 	return nil
 }
 
-func (s applyStep) failed(err error) error { return fmt.Errorf("%s %s: %w", s.Action, s.Name, err) }
+func (s applyStep) wrapError(err error) error { return fmt.Errorf("%s %s: %w", s.Action, s.Name, err) }
 
 // apply executes the steps, with deletions after all others. Only the last request waits for the data nodes, since a
 // node that has applied it has also applied all earlier ones.
@@ -150,7 +150,7 @@ func (a *adminCall) apply(ctx context.Context, steps []applyStep) error {
 	}
 	done := 0
 	for _, part := range [][]applyStep{steps[:firstDelete], steps[firstDelete:last], steps[last:]} {
-		n, err := forEachParallel(part, func(s applyStep) error { return a.applyOne(ctx, s, s.Name == steps[last].Name) })
+		n, err := forEachParallel(part, func(s applyStep) error { return a.applyStep(ctx, s, s.Name == steps[last].Name) })
 		if done += n; err != nil {
 			return fmt.Errorf("%w; %d of %d namespaces were changed", err, done, len(steps))
 		}
@@ -158,16 +158,16 @@ func (a *adminCall) apply(ctx context.Context, steps []applyStep) error {
 	return nil
 }
 
-func (a *adminCall) applyOne(ctx context.Context, s applyStep, wait bool) error {
-	changes := a.requests(s)
+func (a *adminCall) applyStep(ctx context.Context, s applyStep, wait bool) error {
+	changes := a.stepRequests(s)
 	for i, c := range changes {
 		options := []adminapi.Option{cli.WithNewKey()}
 		if wait && i == len(changes)-1 {
-			options = a.options()
+			options = a.requestOptions()
 		}
 		change, err := a.send(ctx, c, options...)
 		if err != nil {
-			return s.failed(err)
+			return s.wrapError(err)
 		}
 		a.warnLagging(change)
 	}

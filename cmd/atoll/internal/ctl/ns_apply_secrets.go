@@ -118,9 +118,9 @@ func (a *adminCall) checkSecrets(ctx context.Context, want manifest, existing cl
 	return err
 }
 
-// checkFirstSecrets uses dry runs to check that the metadata service accepts the manifest's secrets for a namespace
+// checkNewNamespaceSecrets uses dry runs to check that the metadata service accepts the manifest's secrets for a namespace
 // that doesn't exist yet.
-func (a *adminCall) checkFirstSecrets(ctx context.Context, s applyStep) error {
+func (a *adminCall) checkNewNamespaceSecrets(ctx context.Context, s applyStep) error {
 	for _, t := range s.tokens {
 		if t.create == nil || t.create.Secret == "" {
 			continue

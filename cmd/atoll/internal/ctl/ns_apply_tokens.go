@@ -30,8 +30,8 @@ type clusterTokens struct {
 	revoked map[string]bool
 }
 
-// tokenSteps adds to s the token steps that make the namespace's tokens match the spec.
-func (d namespaceSpec) tokenSteps(s *applyStep, existing clusterTokens) error {
+// addTokenSteps adds to s the token steps that make the namespace's tokens match the spec.
+func (d namespaceSpec) addTokenSteps(s *applyStep, existing clusterTokens) error {
 	if d.Tokens == nil {
 		return nil
 	}
@@ -41,7 +41,7 @@ func (d namespaceSpec) tokenSteps(s *applyStep, existing clusterTokens) error {
 		i := slices.IndexFunc(have, func(t adminapi.Token) bool { return want.matches(t, existing.now) })
 		if i >= 0 {
 			retained[have[i].ID] = true
-			if err := want.change(s, have[i], existing.now); err != nil {
+			if err := want.addUpdate(s, have[i], existing.now); err != nil {
 				return err
 			}
 			continue
@@ -49,7 +49,7 @@ func (d namespaceSpec) tokenSteps(s *applyStep, existing clusterTokens) error {
 		if existing.revoked[want.ID] || want.Expires != nil && !want.Expires.IsZero() && !want.Expires.After(existing.now) {
 			continue
 		}
-		create := want.creation(existing.now)
+		create := want.createRequest(existing.now)
 		how := "comes back with its secret"
 		if create.Secret != "" {
 			how = "is new, with the secret from " + cmp.Or(want.SecretFile, "$"+want.SecretEnv)
@@ -58,7 +58,7 @@ func (d namespaceSpec) tokenSteps(s *applyStep, existing clusterTokens) error {
 		} else if !existing.acceptsHash(create.Hash) {
 			create.Hash, how = "", "gets a new secret, since its hash is of another cluster"
 		}
-		s.notef("token %s (%s) %s", want.name(), cmp.Or(want.Role, "read-write"), how)
+		s.addChangef("token %s (%s) %s", want.name(), cmp.Or(want.Role, "read-write"), how)
 		s.tokens = append(s.tokens, tokenStep{create: create})
 	}
 	if !existing.prune {
@@ -74,7 +74,7 @@ func (d namespaceSpec) tokenSteps(s *applyStep, existing clusterTokens) error {
 	}
 	for _, t := range have {
 		if !retained[t.ID] && !cli.Expired(t, existing.now) {
-			s.notef("token %s (%s, %q) is revoked", t.ID, t.Role, t.Label)
+			s.addChangef("token %s (%s, %q) is revoked", t.ID, t.Role, t.Label)
 			s.tokens = append(s.tokens, tokenStep{id: t.ID})
 		}
 	}
@@ -90,7 +90,7 @@ func (t *tokenSpec) matches(have adminapi.Token, now time.Time) bool {
 	return have.Label == *t.Label && have.ReplacedBy == "" && (t.TTL == 0 || !cli.Expired(have, now))
 }
 
-func (t *tokenSpec) creation(now time.Time) *adminapi.CreateToken {
+func (t *tokenSpec) createRequest(now time.Time) *adminapi.CreateToken {
 	c := &adminapi.CreateToken{ID: t.ID, Hash: t.Hash, Role: t.Role, Secret: t.secret, AllowShort: t.AllowShort}
 	if c.Secret != "" && c.ID == "" {
 		c.ID = newTokenID()
@@ -111,9 +111,9 @@ func (t *tokenSpec) ttlEnd(now time.Time) expirySpec {
 	return expirySpec{now.Add(time.Duration(t.TTL)).Truncate(time.Second)}
 }
 
-// change adds the update that makes a token match the spec. A token that was rotated is left alone: it expires when the
+// addUpdate adds the update that makes a token match the spec. A token that was rotated is left alone: it expires when the
 // rotation's grace period ends, whatever the manifest says.
-func (t *tokenSpec) change(s *applyStep, have adminapi.Token, now time.Time) error {
+func (t *tokenSpec) addUpdate(s *applyStep, have adminapi.Token, now time.Time) error {
 	if t.Role != "" && t.Role != have.Role {
 		return fmt.Errorf("token %s is %s, and its role can't be changed: declare a new token instead", have.ID, have.Role)
 	}
@@ -123,7 +123,7 @@ func (t *tokenSpec) change(s *applyStep, have adminapi.Token, now time.Time) err
 	update := &adminapi.UpdateToken{}
 	if t.Label != nil && *t.Label != have.Label {
 		update.Label = t.Label
-		s.notef("token %s label: %q -> %q", have.ID, have.Label, *t.Label)
+		s.addChangef("token %s label: %q -> %q", have.ID, have.Label, *t.Label)
 	}
 	is, want := expiryOf(have), t.Expires
 	if end := t.ttlEnd(now); t.TTL != 0 && (is.IsZero() || is.After(end.Time)) {
@@ -131,7 +131,7 @@ func (t *tokenSpec) change(s *applyStep, have adminapi.Token, now time.Time) err
 	}
 	if want != nil && !want.Equal(is.Time) {
 		update.ExpiresAt = want.String()
-		s.notef("token %s expires-at: %s -> %s", have.ID, is, want)
+		s.addChangef("token %s expires-at: %s -> %s", have.ID, is, want)
 	}
 	if update.Label != nil || update.ExpiresAt != "" {
 		s.tokens = append(s.tokens, tokenStep{update: update, id: have.ID})

@@ -17,7 +17,7 @@ func nsDelete(p *cli.Program) *cobra.Command {
 	var now bool
 	c := adminCommand(p, "delete NAME", "Delete a namespace and its tokens; its data is purged after a grace period", cobra.ExactArgs(1), []string{"wait"},
 		func(ctx context.Context, a *adminCall, args []string) error {
-			options := a.options()
+			options := a.requestOptions()
 			if now {
 				options = append(options, adminapi.AtOnce())
 			}
@@ -70,25 +70,25 @@ func nsUndelete(p *cli.Program) *cobra.Command {
 			if in.Token, err = token.request(a); err != nil {
 				return err
 			}
-			id, err := a.deletedID(ctx, args[0])
+			id, err := a.deletedNamespaceID(ctx, args[0])
 			if err != nil {
 				return err
 			}
-			out, err := a.client.UndeleteNamespace(ctx, id, in, a.options()...)
+			out, err := a.client.UndeleteNamespace(ctx, id, in, a.requestOptions()...)
 			if err != nil {
 				return err
 			}
-			return a.printCreated(out)
+			return a.printCreatedNamespace(out)
 		})
 	c.Long = c.Short + ".\nA numeric argument is read as an ID. The namespace's old tokens stay revoked."
-	token.add(c.Flags(), "don't create a token")
+	token.register(c.Flags(), "don't create a token")
 	c.Flags().StringVar(&name, "as", "", "restore it under this name (default: its previous name)")
 	return c
 }
 
-// deletedID returns the id of a deleted namespace that has not been purged yet, given its name. A numeric argument is
+// deletedNamespaceID returns the id of a deleted namespace that has not been purged yet, given its name. A numeric argument is
 // already an id, and is returned unchanged.
-func (a *adminCall) deletedID(ctx context.Context, nameOrID string) (uint64, error) {
+func (a *adminCall) deletedNamespaceID(ctx context.Context, nameOrID string) (uint64, error) {
 	if id, err := strconv.ParseUint(nameOrID, 10, 64); err == nil && id > 0 {
 		return id, nil
 	}
@@ -119,7 +119,7 @@ func nsPurge(p *cli.Program) *cobra.Command {
 			if err != nil || id == 0 {
 				return fmt.Errorf("ID %q is not a number: see ns list --deleted", args[0])
 			}
-			out, err := a.client.PurgeNamespace(ctx, id, a.options()...)
+			out, err := a.client.PurgeNamespace(ctx, id, a.requestOptions()...)
 			if err != nil {
 				return err
 			}

@@ -33,7 +33,7 @@ type moveFlags struct {
 func nsMove(p *cli.Program) *cobra.Command {
 	var f moveFlags
 	c := untimedAdminCommand(p, "move NAME", "Move a namespace to another group while clients use it", cobra.ExactArgs(1), nil,
-		func(ctx context.Context, a *adminCall, args []string) error { return a.move(ctx, args[0], f) })
+		func(ctx context.Context, a *adminCall, args []string) error { return a.moveNamespace(ctx, args[0], f) })
 	c.Long = c.Short + `.
 
 The data is copied in the background. Clients then see one short pause, and continue in the new group. An attempt that a
@@ -68,12 +68,12 @@ func (f moveFlags) request() (in adminapi.MoveNamespace, err error) {
 	return in, nil
 }
 
-func (a *adminCall) move(ctx context.Context, name string, f moveFlags) error {
+func (a *adminCall) moveNamespace(ctx context.Context, name string, f moveFlags) error {
 	in, err := f.request()
 	if err != nil {
 		return err
 	}
-	options := a.options()
+	options := a.requestOptions()
 	if f.dryRun {
 		options = []adminapi.Option{adminapi.DryRun()}
 	}
@@ -242,7 +242,7 @@ func nsAssign(p *cli.Program) *cobra.Command {
 			if in.To == 0 {
 				return errors.New("--to is missing: atoll status names the group with the newest copy")
 			}
-			options := a.options()
+			options := a.requestOptions()
 			if dryRun {
 				options = []adminapi.Option{adminapi.DryRun()}
 			}

@@ -26,8 +26,8 @@ type copyFlags struct {
 	only  string
 }
 
-func (f *copyFlags) add(c *cobra.Command) {
-	f.token.add(c.Flags(), "don't create a token for a new namespace")
+func (f *copyFlags) register(c *cobra.Command) {
+	f.token.register(c.Flags(), "don't create a token for a new namespace")
 	c.Flags().StringVar(&f.only, "only", "", "only keys that match this glob pattern, as in KEYS; they overwrite existing keys")
 }
 
@@ -39,7 +39,7 @@ func nsRestore(p *cli.Program) *cobra.Command {
 	var at time.Time
 	c := untimedAdminCommand(p, "restore NAME", "Restore a namespace to an earlier point in time", cobra.ExactArgs(1), nil,
 		func(ctx context.Context, a *adminCall, args []string) error {
-			return a.restore(ctx, args[0], adminapi.RestoreNamespace{At: new(at.UTC()), Into: into, Only: flags.only, Group: group}, &flags)
+			return a.restoreNamespace(ctx, args[0], adminapi.RestoreNamespace{At: new(at.UTC()), Into: into, Only: flags.only, Group: group}, &flags)
 		})
 	c.Long = c.Short + `.
 
@@ -53,7 +53,7 @@ If NAME has moved since, the data comes from the group that had it then, or from
 has been removed.
 
 The restore continues if this command is interrupted: ns restores shows its progress.`
-	flags.add(c)
+	flags.register(c)
 	c.Flags().StringVar(&when, "at", "", "point in time to restore: "+units.TimeFormats)
 	c.Flags().StringVar(&into, "into", "", "restore into this new or empty namespace (default: replace the data of NAME)")
 	c.Flags().Uint32Var(&group, "group", 0, "the group that had NAME at that time, if NAME has been renamed, purged or moved more than 16 times since")
@@ -92,13 +92,13 @@ func nsClone(p *cli.Program) *cobra.Command {
 			if err == nil && source.Importing { // An error can be ignored here, since the clone request below reports it.
 				fmt.Fprintf(a.Stderr, "atoll: %s is importing, so the copy may be incomplete\n", args[0])
 			}
-			return a.restore(ctx, args[0], adminapi.RestoreNamespace{Into: args[1], Only: flags.only}, &flags)
+			return a.restoreNamespace(ctx, args[0], adminapi.RestoreNamespace{Into: args[1], Only: flags.only}, &flags)
 		})
 	c.Long = c.Short + `.
 
 The copy is a consistent snapshot, and doesn't block clients. It gets the settings and functions of NAME, and its own
 token.`
-	flags.add(c)
+	flags.register(c)
 	return c
 }
 
@@ -108,17 +108,17 @@ type restoreResult struct {
 	Token *adminapi.CreatedToken `json:"token,omitempty"`
 }
 
-// restore begins a restore, waits for it, and makes a token for a new namespace.
-func (a *adminCall) restore(ctx context.Context, name string, in adminapi.RestoreNamespace, flags *copyFlags) error {
+// restoreNamespace begins a restore, waits for it, and makes a token for a new namespace.
+func (a *adminCall) restoreNamespace(ctx context.Context, name string, in adminapi.RestoreNamespace, flags *copyFlags) error {
 	token, err := flags.token.request(a)
 	if err != nil {
 		return err
 	}
-	if in.Into == "" && (flags.token.given() != "" || flags.token.none) {
+	if in.Into == "" && (flags.token.firstSetFlag() != "" || flags.token.none) {
 		return errors.New("a token goes with --into: a restore in place doesn't change the tokens of NAME")
 	}
 	begun, err := callWithTimeout(ctx, a, func(ctx context.Context) (adminapi.BegunRestore, error) {
-		return a.client.RestoreNamespace(ctx, name, in, a.options()...)
+		return a.client.RestoreNamespace(ctx, name, in, a.requestOptions()...)
 	})
 	if err != nil {
 		return err
@@ -129,11 +129,11 @@ func (a *adminCall) restore(ctx context.Context, name string, in adminapi.Restor
 	}
 	out := restoreResult{Restore: done}
 	if in.Into != "" && token != nil {
-		if out.Token, err = a.tokenOfCopy(ctx, done.Into, *token); err != nil { // It may have been renamed.
+		if out.Token, err = a.ensureDestinationToken(ctx, done.Into, *token); err != nil { // It may have been renamed.
 			return fmt.Errorf("the data was restored, but the namespace has no token yet: %w", err)
 		}
 	}
-	return a.printRestored(out)
+	return a.printRestoreResult(out)
 }
 
 // awaitRestore polls until a restore ends, and shows its progress on a terminal.
@@ -170,19 +170,19 @@ func progressOf(r adminapi.Restore) string {
 	return fmt.Sprintf("%s: %d%%", r.Step, min(r.Done*10/r.Most, 10)*10)
 }
 
-// tokenOfCopy creates a token for the destination namespace, unless it already has one.
-func (a *adminCall) tokenOfCopy(ctx context.Context, name string, token adminapi.CreateToken) (*adminapi.CreatedToken, error) {
+// ensureDestinationToken creates a token for the destination namespace, unless it already has one.
+func (a *adminCall) ensureDestinationToken(ctx context.Context, name string, token adminapi.CreateToken) (*adminapi.CreatedToken, error) {
 	has, err := callWithTimeout(ctx, a, func(ctx context.Context) ([]adminapi.Token, error) { return a.client.Tokens(ctx, name) })
 	if err != nil || len(has) > 0 {
 		return nil, err
 	}
 	made, err := callWithTimeout(ctx, a, func(ctx context.Context) (adminapi.CreatedTokenReply, error) {
-		return a.client.CreateToken(ctx, name, token, a.options()...)
+		return a.client.CreateToken(ctx, name, token, a.requestOptions()...)
 	})
 	return &made.Token, err
 }
 
-func (a *adminCall) printRestored(out restoreResult) error {
+func (a *adminCall) printRestoreResult(out restoreResult) error {
 	of := out.BegunAt
 	if out.At != nil {
 		of = *out.At

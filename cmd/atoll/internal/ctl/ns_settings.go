@@ -23,7 +23,7 @@ type settingFlags struct {
 	eviction       string
 }
 
-func (f *settingFlags) add(flags *pflag.FlagSet) {
+func (f *settingFlags) register(flags *pflag.FlagSet) {
 	flags.StringArrayVar(&f.labels, "label", nil, "set a label, KEY=VALUE; in an update, KEY- removes it; may be repeated")
 	flags.StringArrayVar(&f.limits, "limit", nil, "set a limit, NAME=HARD[:SOFT] or NAME=none, where NAME is keys, bytes, connections, commands_per_second,\n"+
 		"in_bytes_per_second, out_bytes_per_second or value_bytes; write sizes as 10GiB and counts as 100k; HARD 0 sets only a soft limit; may be repeated")

@@ -43,7 +43,7 @@ func RedisCLICommand(p *cli.Program) *cobra.Command {
 			}
 			return session(ctx)
 		})
-	namespace.add(c.Flags())
+	namespace.register(c.Flags())
 	c.Long = c.Short + `.
 
 The token is --token or ATOLL_TOKEN, and may be an admin's or a namespace's. It defaults to the admin token in the data

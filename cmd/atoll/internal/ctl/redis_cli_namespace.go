@@ -25,7 +25,7 @@ type namespaceFlags struct {
 	ttl   time.Duration
 }
 
-func (f *namespaceFlags) add(flags *pflag.FlagSet) {
+func (f *namespaceFlags) register(flags *pflag.FlagSet) {
 	f.flags = flags
 	flags.StringVar(&f.name, "namespace", "", "work in this namespace with a temporary read-only token; needs an admin's or operator's token, and is audited")
 	flags.BoolVar(&f.write, "write", false, "with --namespace: allow writes")

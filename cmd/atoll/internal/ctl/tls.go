@@ -43,7 +43,7 @@ func tlsShow(p *cli.Program) *cobra.Command {
 func tlsRenew(p *cli.Program) *cobra.Command {
 	c := adminCommand(p, "renew", "Start rotating the certificate authority", cobra.NoArgs, []string{"wait"},
 		func(ctx context.Context, a *adminCall, _ []string) error {
-			out, err := a.client.BeginAuthority(ctx, a.options()...)
+			out, err := a.client.BeginCARotation(ctx, a.requestOptions()...)
 			if err != nil {
 				return err
 			}
@@ -61,7 +61,7 @@ func tlsFinish(p *cli.Program) *cobra.Command {
 	var force bool
 	c := adminCommand(p, "finish", "Finish the rotation: stop trusting the old certificate authority", cobra.NoArgs, []string{"wait"},
 		func(ctx context.Context, a *adminCall, _ []string) error {
-			out, err := a.client.FinishAuthority(ctx, adminapi.FinishAuthority{Force: force}, a.options()...)
+			out, err := a.client.FinishCARotation(ctx, adminapi.FinishAuthority{Force: force}, a.requestOptions()...)
 			if err != nil {
 				return err
 			}

@@ -25,18 +25,18 @@ func tokenCreate(p *cli.Program) *cobra.Command {
 	var flags tokenFlags
 	c := adminCommand(p, "create NAMESPACE", "Create a token; its secret is shown only once", cobra.ExactArgs(1), []string{"wait"},
 		func(ctx context.Context, a *adminCall, args []string) error {
-			in, err := flags.token(a)
+			in, err := flags.tokenRequest(a)
 			if err != nil {
 				return err
 			}
-			out, err := a.client.CreateToken(ctx, args[0], in, a.options()...)
+			out, err := a.client.CreateToken(ctx, args[0], in, a.requestOptions()...)
 			if err != nil {
 				return err
 			}
 			a.warnLagging(out.Change)
 			return a.print(out, secretTable(out.Token))
 		})
-	flags.add(c.Flags(), "label")
+	flags.register(c.Flags(), "label")
 	return c
 }
 
@@ -95,7 +95,7 @@ func tokenUpdate(p *cli.Program) *cobra.Command {
 			if ttl, err := units.ParseDuration(expires); err == nil {
 				in.ExpiresAt = a.keyTime().Add(ttl).UTC().Format(time.RFC3339Nano)
 			}
-			out, err := a.client.UpdateToken(ctx, args[0], args[1], in, a.options()...)
+			out, err := a.client.UpdateToken(ctx, args[0], args[1], in, a.requestOptions()...)
 			if err != nil {
 				return err
 			}
@@ -114,12 +114,12 @@ func tokenRotate(p *cli.Program) *cobra.Command {
 	c := adminCommand(p, "rotate NAMESPACE ID", "Replace a token with a new one; the new secret is shown only once", cobra.ExactArgs(2), []string{"wait"},
 		func(ctx context.Context, a *adminCall, args []string) error {
 			flags := tokenFlags{secret: secret, label: label}
-			token, err := flags.token(a)
+			token, err := flags.tokenRequest(a)
 			if err != nil {
 				return err
 			}
 			in := adminapi.RotateToken{OverlapMs: overlap.Milliseconds(), Secret: token.Secret, Label: label}
-			out, err := a.client.RotateToken(ctx, args[0], args[1], in, a.options()...)
+			out, err := a.client.RotateToken(ctx, args[0], args[1], in, a.requestOptions()...)
 			if err != nil {
 				return err
 			}
@@ -135,7 +135,7 @@ func tokenRotate(p *cli.Program) *cobra.Command {
 func tokenRevoke(p *cli.Program) *cobra.Command {
 	c := adminCommand(p, "revoke NAMESPACE ID|SECRET", "Revoke a token and close its sessions", cobra.ExactArgs(2), []string{"wait"},
 		func(ctx context.Context, a *adminCall, args []string) error {
-			out, err := a.revoke(ctx, args[0], args[1])
+			out, err := a.revokeToken(ctx, args[0], args[1])
 			if err != nil {
 				return err
 			}
@@ -159,15 +159,15 @@ within --wait. It is 4 if some node has not, including one that is down; the rev
 	return c
 }
 
-// revoke revokes a token by its id or its secret, or by the line on stdin if token is "-". It puts the text into a URL
+// revokeToken revokes a token by its id or its secret, or by the line on stdin if token is "-". It puts the text into a URL
 // only if that is known to be an id.
-func (a *adminCall) revoke(ctx context.Context, namespace, token string) (out adminapi.RevokedToken, err error) {
+func (a *adminCall) revokeToken(ctx context.Context, namespace, token string) (out adminapi.RevokedToken, err error) {
 	if token == "-" {
 		if token, err = readSecret("stdin", a.Stdin); err != nil {
 			return out, err
 		}
 	}
-	options := a.options()
+	options := a.requestOptions()
 	out, err = a.client.RevokeSecret(ctx, namespace, adminapi.RevokeSecret{Token: token}, options...)
 	if !cli.HasCode(err, adminapi.CodeMethod) {
 		return out, err

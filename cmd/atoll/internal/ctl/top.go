@@ -39,7 +39,7 @@ func TopCommand(p *cli.Program) *cobra.Command {
 			return topSample{list: list, at: time.Now(), err: err}
 		}
 		if out, ok := a.Stdout.(*os.File); ok && cli.IsTerminal(out) && !a.StructuredOutput() && !once {
-			err = a.liveTop(ctx, out, every, fetch)
+			err = a.runTopScreen(ctx, out, every, fetch)
 		} else {
 			err = a.printTop(fetch(ctx))
 			for err == nil && !once && retry.Sleep(ctx, every) {

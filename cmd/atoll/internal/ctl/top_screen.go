@@ -42,9 +42,9 @@ type topScreen struct {
 	first  int       // index of the top row
 }
 
-// liveTop redraws the screen until q is pressed or ctx ends. It returns an error if the first request fails. Errors of
+// runTopScreen redraws the screen until q is pressed or ctx ends. It returns an error if the first request fails. Errors of
 // later requests are only shown in the title, since operators need the display most during an outage.
-func (a *adminCall) liveTop(ctx context.Context, out *os.File, interval time.Duration, fetch func(context.Context) topSample) error {
+func (a *adminCall) runTopScreen(ctx context.Context, out *os.File, interval time.Duration, fetch func(context.Context) topSample) error {
 	s := &topScreen{out: out, server: adminapi.ShownAddr(a.Text("admin-addr")), sample: fetch(ctx)}
 	if s.sample.err != nil {
 		return s.sample.err

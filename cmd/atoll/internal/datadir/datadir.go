@@ -61,7 +61,7 @@ func Open(path, nodeID string) (_ *Dir, err error) {
 	if d.lock, err = lock(filepath.Join(path, LockFile)); err != nil {
 		return nil, err
 	}
-	if err := d.identify(nodeID); err != nil {
+	if err := d.loadOrCreateNodeID(nodeID); err != nil {
 		return nil, errors.Join(err, d.Close())
 	}
 	return d, nil
@@ -146,8 +146,8 @@ func flock(f *os.File) error {
 	return err
 }
 
-// identify reads the node id from the marker file, or writes the marker file of a new directory.
-func (d *Dir) identify(nodeID string) error {
+// loadOrCreateNodeID reads the node id from the marker file, or writes the marker file of a new directory.
+func (d *Dir) loadOrCreateNodeID(nodeID string) error {
 	path := filepath.Join(d.Path, MarkerFile)
 	data, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -192,8 +192,8 @@ func (d *Dir) writeMarker(dir string) error {
 	return atomicfile.Write(filepath.Join(dir, MarkerFile), append(data, '\n'))
 }
 
-// Sub creates a subdirectory if necessary, and returns its path.
-func (d *Dir) Sub(name string) (string, error) {
+// EnsureSubdir creates a subdirectory if necessary, and returns its path.
+func (d *Dir) EnsureSubdir(name string) (string, error) {
 	path := filepath.Join(d.Path, name)
 	if err := os.MkdirAll(path, 0o700); err != nil {
 		return "", fmt.Errorf("data directory %s: %w", d.Path, config.StripPath(err))

@@ -140,7 +140,7 @@ func TestLastReplacedInAPathWithGlobCharacters(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer d.Close()
-	if _, err := d.Sub("data"); err != nil {
+	if _, err := d.EnsureSubdir("data"); err != nil {
 		t.Fatal(err)
 	}
 	moved, err := d.MoveDataAway(time.Now())

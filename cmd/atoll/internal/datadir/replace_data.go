@@ -24,7 +24,7 @@ func (d *Dir) MoveDataAway(now time.Time) (string, error) {
 		err = os.Mkdir(moved, 0o700)
 	}
 	if err == nil {
-		if err = d.markCopy(moved); err == nil {
+		if err = d.copyMarkerTo(moved); err == nil {
 			err = os.Rename(filepath.Join(d.Path, "data"), filepath.Join(moved, "data"))
 		}
 		if err != nil {
@@ -41,16 +41,16 @@ func (d *Dir) MoveDataAway(now time.Time) (string, error) {
 	return moved, nil
 }
 
-// markCopy gives dir this node's marker file. It tries a hard link first, which needs no disk space.
-func (d *Dir) markCopy(dir string) error {
+// copyMarkerTo gives dir this node's marker file. It tries a hard link first, which needs no disk space.
+func (d *Dir) copyMarkerTo(dir string) error {
 	if os.Link(filepath.Join(d.Path, MarkerFile), filepath.Join(dir, MarkerFile)) == nil {
 		return nil
 	}
 	return d.writeMarker(dir)
 }
 
-// replaced returns the directories that MoveDataAway has created, newest first.
-func (d *Dir) replaced() []string {
+// replacedDirs returns the directories that MoveDataAway has created, newest first.
+func (d *Dir) replacedDirs() []string {
 	// Glob in an fs.FS, so that characters such as [ in d.Path are not part of the pattern.
 	list, _ := fs.Glob(os.DirFS(d.Path), ReplacedPrefix+"*") // The pattern is valid.
 	for i, name := range list {
@@ -63,7 +63,7 @@ func (d *Dir) replaced() []string {
 
 // LastReplaced returns the newest directory that holds data moved by MoveDataAway, or "" if there is none.
 func (d *Dir) LastReplaced() string {
-	for _, dir := range d.replaced() {
+	for _, dir := range d.replacedDirs() {
 		if _, err := os.Stat(filepath.Join(dir, "data")); err == nil {
 			return dir
 		}
@@ -74,7 +74,7 @@ func (d *Dir) LastReplaced() string {
 // removeEmptyReplaced removes the replaced-* directories that hold no data, because an earlier call was interrupted or
 // the operator has moved the data back.
 func (d *Dir) removeEmptyReplaced() error {
-	for _, dir := range d.replaced() {
+	for _, dir := range d.replacedDirs() {
 		list, err := os.ReadDir(dir)
 		if err != nil { // Skip a plain file, or another user's directory.
 			continue

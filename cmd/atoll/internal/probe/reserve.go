@@ -40,17 +40,17 @@ type reservation struct {
 	until time.Time
 }
 
-// try reserves the stop or extends the reservation, if the node is safe to stop. collided reports a failure that came
+// tryReserve reserves the stop or extends the reservation, if the node is safe to stop. collided reports a failure that came
 // only after the flag was set. A failure doesn't end an earlier reservation, whose holder may still stop the node.
-func (r *reservation) try(ctx context.Context) (collided bool, err error) {
+func (r *reservation) tryReserve(ctx context.Context) (collided bool, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	// The confirmation of an earlier attempt's flag must not be taken for that of this one.
-	if err := r.checkKnown(ctx); err != nil {
+	if err := r.checkSafeOnceAnnounced(ctx); err != nil {
 		return false, err
 	}
 	r.config.SetStopReserved(true)
-	if err := r.checkKnown(ctx); err != nil {
+	if err := r.checkSafeOnceAnnounced(ctx); err != nil {
 		r.config.SetStopReserved(time.Now().Before(r.until))
 		return true, err
 	}
@@ -58,8 +58,8 @@ func (r *reservation) try(ctx context.Context) (collided bool, err error) {
 	return false, nil
 }
 
-// checkKnown checks that the node is safe to stop, once the other nodes know the state of its flag.
-func (r *reservation) checkKnown(ctx context.Context) error {
+// checkSafeOnceAnnounced checks that the node is safe to stop, once the other nodes know the state of its flag.
+func (r *reservation) checkSafeOnceAnnounced(ctx context.Context) error {
 	unknown := r.config.AwaitStopKnown(ctx)
 	if err := r.config.SafeToStop(ctx); err != nil { // This reason is the more useful one.
 		return err
@@ -93,8 +93,8 @@ func (s *Server) reserveWithToken(w http.ResponseWriter, r *http.Request, wait t
 		s.reserve(w, r, wait, authorized)
 		return
 	}
-	if delay, _ := s.guesses.Failed(r.RemoteAddr, "", time.Now()); delay > 0 {
-		defer s.guesses.Waited(r.RemoteAddr)
+	if delay, _ := s.guesses.RecordFailure(r.RemoteAddr, "", time.Now()); delay > 0 {
+		defer s.guesses.EndDelay(r.RemoteAddr)
 		retry.Sleep(r.Context(), delay)
 	}
 	http.Error(w, errBadToken.Error(), http.StatusUnauthorized)
@@ -107,7 +107,7 @@ func (s *Server) reserve(w http.ResponseWriter, r *http.Request, wait time.Durat
 		if !authorized() {
 			return errBadToken
 		}
-		collided, err := s.reservation.try(ctx)
+		collided, err := s.reservation.tryReserve(ctx)
 		if collided {
 			retry.Sleep(ctx, rand.N(collisionWait))
 		}
@@ -123,7 +123,7 @@ func (s *Server) reserve(w http.ResponseWriter, r *http.Request, wait time.Durat
 	respond(w, err)
 }
 
-// repeat calls try until it succeeds or returns errBadToken, or until wait has passed. If all slots are taken, it calls
+// repeat calls tryReserve until it succeeds or returns errBadToken, or until wait has passed. If all slots are taken, it calls
 // try only once.
 func repeat(ctx context.Context, slots chan struct{}, wait time.Duration, try func() error) error {
 	var end time.Time

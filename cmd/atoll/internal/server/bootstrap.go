@@ -72,7 +72,7 @@ func firstAdminToken(c *config.Config) (string, error) {
 // cluster uses the token that it finds there, and so do the operator's commands on every metadata node.
 func (n *node) storeAdminToken(token string) error {
 	// A node that has lost only its metadata directory still has its certificate, and may have a newer token.
-	if _, member := n.identity.Own(); token == "" || member || metaBegun(n.config) {
+	if _, member := n.identity.OwnName(); token == "" || member || metaBegun(n.config) {
 		return nil
 	}
 	if err := atomicfile.Write(filepath.Join(n.dir.Path, datadir.AdminTokenFile), []byte(token+"\n")); err != nil {

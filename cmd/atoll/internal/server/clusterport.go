@@ -26,7 +26,7 @@ func (n *node) setUpClusterPort(data bool) {
 		secret = nil
 	}
 	n.rejections = &rejectionLog{log: n.log}
-	handshake := n.identity.AcceptWith(mtls.AcceptOptions{Refused: n.rejections.connection, Secret: secret, Misdirected: n.misdirected})
+	handshake := n.identity.AcceptWith(mtls.AcceptOptions{Refused: n.rejections.logHandshake, Secret: secret, Misdirected: n.isOtherNodesHost})
 	n.mux = rpc.SplitBy(connlimit.Listen(n.lis.cluster, n.lis.budget.Handshakes), func(ctx context.Context, raw net.Conn) (net.Conn, rpc.Part, error) {
 		defer connlimit.Exempt(raw) // The peer is then a node, or one of the few without a certificate that package mtls admits.
 		return handshake(ctx, raw)
@@ -34,7 +34,7 @@ func (n *node) setUpClusterPort(data bool) {
 	if !data {
 		_ = n.mux.Handoff().Close() // This never fails.
 	}
-	access := mtls.Access{Refused: n.rejections.call, Enrolled: func(ctx context.Context, p mtls.Peer) error {
+	access := mtls.Access{Refused: n.rejections.logCall, Enrolled: func(ctx context.Context, p mtls.Peer) error {
 		if n.meta != nil {
 			return n.meta.Enrolled(ctx, p)
 		}
@@ -42,16 +42,16 @@ func (n *node) setUpClusterPort(data bool) {
 	}}
 	access.Shown = func(p mtls.Peer) {
 		if n.meta != nil {
-			n.meta.Shown(p)
+			n.meta.ObservePeerCertificate(p)
 		}
 	}
 	options := append(serverOptions(data), grpc.Creds(n.identity.ServerCredentials()))
 	n.grpc = grpc.NewServer(append(options, access.Options()...)...)
 }
 
-// misdirected reports whether the cluster knows a host name, with this node's cluster port, as the address of another
+// isOtherNodesHost reports whether the cluster knows a host name, with this node's cluster port, as the address of another
 // node.
-func (n *node) misdirected(host string) bool {
+func (n *node) isOtherNodesHost(host string) bool {
 	_, port, _ := net.SplitHostPort(n.lis.advertised.cluster)
 	addr := net.JoinHostPort(host, port)
 	if addr == n.lis.advertised.cluster || !n.opened.Load() {
@@ -74,11 +74,11 @@ type rejectionLog struct {
 // rejectionLogInterval is the least time between two lines.
 const rejectionLogInterval = time.Second
 
-// connection records a failed TLS handshake. Only a foreign certificate gets a warning; other failures are logged at
+// logHandshake records a failed TLS handshake. Only a foreign certificate gets a warning; other failures are logged at
 // debug level.
-func (r *rejectionLog) connection(remote net.Addr, err error) {
+func (r *rejectionLog) logHandshake(remote net.Addr, err error) {
 	if m := r.meta.Load(); m != nil {
-		m.RefusedConnection(remote, err)
+		m.CountRefusedConnection(remote, err)
 	}
 	if !errors.Is(err, mtls.ErrForeign) {
 		r.log.Debug("a connection to the cluster port failed", "remote_addr", remote.String(), "err", err)
@@ -87,9 +87,9 @@ func (r *rejectionLog) connection(remote net.Addr, err error) {
 	r.warn("refused a connection to the cluster port", "remote_addr", remote.String(), "err", err)
 }
 
-func (r *rejectionLog) call(ctx context.Context, p mtls.Peer, method string, err error) {
+func (r *rejectionLog) logCall(ctx context.Context, p mtls.Peer, method string, err error) {
 	if m := r.meta.Load(); m != nil {
-		m.RefusedCall(ctx, p, err)
+		m.CountRefusedCall(ctx, p, err)
 	}
 	r.warn("refused a call", "node_id", p.NodeID, "method", method, "err", err)
 }

@@ -13,13 +13,13 @@ import (
 	"github.com/atolldb/atoll/rpc"
 )
 
-// openData translates the settings into a data node's configuration, and opens the node.
-func (n *node) openData(ctx context.Context, meta bool) error {
+// openDataNode translates the settings into a data node's configuration, and opens the node.
+func (n *node) openDataNode(ctx context.Context, meta bool) error {
 	c := n.config
 	if err := n.dir.UndoProbe(); err != nil {
 		return err
 	}
-	dir, err := n.dir.Sub("data")
+	dir, err := n.dir.EnsureSubdir("data")
 	if err != nil {
 		return err
 	}
@@ -61,7 +61,7 @@ func (n *node) openData(ctx context.Context, meta bool) error {
 		return err
 	}
 	conf.Backup.LogEvery = c.Duration("backup-log-every")
-	if err := n.tlsFiles(&conf); err != nil {
+	if err := n.configureTLSFiles(&conf); err != nil {
 		return err
 	}
 	n.data, err = datanode.Open(ctx, conf)
@@ -75,8 +75,8 @@ func (n *node) openData(ctx context.Context, meta bool) error {
 	return nil
 }
 
-// tlsFiles copies the resp-tls-* settings into a data node's configuration.
-func (n *node) tlsFiles(conf *datanode.Config) error {
+// configureTLSFiles copies the resp-tls-* settings into a data node's configuration.
+func (n *node) configureTLSFiles(conf *datanode.Config) error {
 	if n.lis.respTLS == nil && n.lis.balancerTLS == nil {
 		return nil
 	}

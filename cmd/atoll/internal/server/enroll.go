@@ -28,11 +28,11 @@ func (n *node) inviteHint() string {
 		"and pass it to this node as --join-token (ATOLL_JOIN_TOKEN) or --join-token-file", role, n.dir.NodeID)
 }
 
-// identify loads the process's cluster certificate. If the process must first obtain a certificate with a join token,
-// identify sets n.invitation. With a cluster secret, it sets n.needsJoin instead. A metadata node that starts a new
+// loadIdentity loads the process's cluster certificate. If the process must first obtain a certificate with a join token,
+// loadIdentity sets n.invitation. With a cluster secret, it sets n.needsJoin instead. A metadata node that starts a new
 // cluster, or that stores the cluster's CA, signs its own certificate.
-func (n *node) identify(meta, data bool) error {
-	dir, err := n.dir.Sub("tls")
+func (n *node) loadIdentity(meta, data bool) error {
+	dir, err := n.dir.EnsureSubdir("tls")
 	if err != nil {
 		return err
 	}
@@ -56,12 +56,12 @@ func (n *node) identify(meta, data bool) error {
 	if err != nil {
 		return err
 	}
-	stale := given && n.identity.Replaced(token.CA)
+	stale := given && n.identity.IsPredecessorCA(token.CA)
 	given = given && !stale // Ignore a token from before the CA was rotated.
 	reason := n.enrollReason(token, given)
 	// A metadata node that lost its directory can rejoin with a new join token.
 	emptied := given && meta && !metaBegun(n.config)
-	if authority, err := n.identity.KeptAuthority(); err != nil || meta && authority != nil && !emptied && !(given && n.foreign(token)) {
+	if authority, err := n.identity.StoredAuthority(); err != nil || meta && authority != nil && !emptied && !(given && n.tokenNamesOtherCA(token)) {
 		return err
 	}
 	if reason == "" && emptied {
@@ -76,7 +76,7 @@ func (n *node) identify(meta, data bool) error {
 		return fmt.Errorf("--join: %s: %s", reason, n.inviteHint())
 	}
 	n.invitation = &mtls.Invitation{Token: token, Addrs: n.config.List("join"), NodeID: n.dir.NodeID, Roles: n.roles}
-	if own, ok := n.identity.Own(); ok && (meta || !n.config.Bool("discard-data")) {
+	if own, ok := n.identity.OwnName(); ok && (meta || !n.config.Bool("discard-data")) {
 		n.invitation.ClusterID = own.ClusterID
 	}
 	return nil
@@ -93,7 +93,7 @@ func (n *node) joinToken() (t mtls.JoinToken, given bool, err error) {
 	if file := n.config.Text("join-token-file"); text == "" && file != "" {
 		from = "join-token-file"
 		data, err := config.ReadText(file)
-		if _, joined := n.identity.Own(); err != nil && !joined {
+		if _, joined := n.identity.OwnName(); err != nil && !joined {
 			return t, false, config.KeyError(from, err)
 		}
 		text = strings.TrimSpace(string(data)) // The file may have been deleted after the node joined.
@@ -117,21 +117,21 @@ func (n *node) fallbackToken() (t mtls.JoinToken, ok bool) {
 	return t, err == nil && t != n.invitation.Token
 }
 
-// foreign reports whether a join token names a different CA than the process's certificate does. Either the token is
+// tokenNamesOtherCA reports whether a join token names a different CA than the process's certificate does. Either the token is
 // for another cluster, or the CA was rotated while the process was down. The attempt to join with the token shows
 // which.
-func (n *node) foreign(t mtls.JoinToken) bool {
+func (n *node) tokenNamesOtherCA(t mtls.JoinToken) bool {
 	authority := n.identity.Authority()
 	return authority != nil && sha256.Sum256(authority) != t.CA
 }
 
 // enrollReason returns why the process must obtain a new certificate with a join token, or "" if it need not.
 func (n *node) enrollReason(t mtls.JoinToken, given bool) string {
-	own, ok := n.identity.Own()
+	own, ok := n.identity.OwnName()
 	switch {
 	case !ok:
 		return "this node has no certificate of the cluster yet"
-	case given && n.foreign(t):
+	case given && n.tokenNamesOtherCA(t):
 		return "this node's certificate is from a different certificate authority than the join token"
 	case n.identity.NotAfter().Before(time.Now()):
 		return fmt.Sprintf("this node's certificate expired at %s", n.identity.NotAfter().UTC().Format(time.RFC3339))

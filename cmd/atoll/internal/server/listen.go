@@ -42,7 +42,7 @@ func (n *node) listen(ctx context.Context, meta, data bool) (l listeners, err er
 			return l, err
 		}
 		l.http = connlimit.Listen(l.http, l.budget.HTTP)
-		if err = n.httpTLS(&l); err != nil {
+		if err = n.wrapHTTPInTLS(&l); err != nil {
 			return l, err
 		}
 	}
@@ -113,7 +113,7 @@ func (n *node) listenTCP(ctx context.Context, key string, useTLS bool) (listener
 	if listener, err = listenAddr(ctx, key, addr); err != nil {
 		return nil, "", err
 	}
-	if advertised, err = n.advertise(key, listener.Addr()); err != nil {
+	if advertised, err = n.advertisedAddr(key, listener.Addr()); err != nil {
 		return nil, "", errors.Join(err, listener.Close())
 	}
 	if !useTLS && !isLoopback(listener.Addr()) && !slices.Contains(n.config.Exposed, key) {
@@ -137,8 +137,8 @@ func tlsFlags(key string) string {
 	return "--resp-tls-addr"
 }
 
-// httpTLS wraps the admin API's listener in TLS, if a certificate is configured.
-func (n *node) httpTLS(l *listeners) (err error) {
+// wrapHTTPInTLS wraps the admin API's listener in TLS, if a certificate is configured.
+func (n *node) wrapHTTPInTLS(l *listeners) (err error) {
 	files := tlsfiles.Files{Cert: n.config.Text("http-tls-cert"), Key: n.config.Text("http-tls-key")}
 	if (files.Cert == "") != (files.Key == "") {
 		return errors.New("--http-tls-cert and --http-tls-key must be set together")
@@ -210,9 +210,9 @@ func (n *node) findOtherAddrsInUse(ctx context.Context, first *addrInUseError, m
 	}
 }
 
-// advertise returns the address that clients and other nodes use to reach a listener. It fails if the listener is on
+// advertisedAddr returns the address that clients and other nodes use to reach a listener. It fails if the listener is on
 // all interfaces and no host is configured.
-func (n *node) advertise(key string, addr net.Addr) (string, error) {
+func (n *node) advertisedAddr(key string, addr net.Addr) (string, error) {
 	tcp, ok := addr.(*net.TCPAddr)
 	if !ok {
 		return "", fmt.Errorf("--%s: %s is not a TCP address", key, addr)

@@ -98,7 +98,7 @@ func (n *node) open(ctx context.Context, meta, data bool) (err error) {
 			return err
 		}
 	}
-	if err := n.identify(meta, data); err != nil {
+	if err := n.loadIdentity(meta, data); err != nil {
 		return err
 	}
 	if n.lis, err = n.listen(ctx, meta, data); err != nil {
@@ -129,7 +129,7 @@ func (n *node) open(ctx context.Context, meta, data bool) (err error) {
 // openNodes opens the metadata node and then the data node.
 func (n *node) openNodes(ctx context.Context, meta, data bool) error {
 	if meta {
-		if err := n.openMeta(ctx); err != nil {
+		if err := n.openMetadataNode(ctx); err != nil {
 			return err
 		}
 		n.rejections.meta.Store(n.meta)
@@ -147,13 +147,13 @@ func (n *node) openNodes(ctx context.Context, meta, data bool) error {
 				return err
 			}
 		}
-		return n.openData(ctx, meta)
+		return n.openDataNode(ctx, meta)
 	}
 	return nil
 }
 
-func (n *node) openMeta(ctx context.Context) error {
-	dir, err := n.dir.Sub("meta")
+func (n *node) openMetadataNode(ctx context.Context) error {
+	dir, err := n.dir.EnsureSubdir("meta")
 	if err != nil {
 		return err
 	}
@@ -223,7 +223,7 @@ func (n *node) run(ctx context.Context) error {
 	defer warning.Wait()
 	if n.meta != nil {
 		metaDone = n.start(cancel, "run the metadata node", func() error { return n.meta.Run(metaCtx) })
-		warning.Go(func() { n.warnUnscheduled(ctx) })
+		warning.Go(func() { n.warnNoBackupSchedule(ctx) })
 	}
 	if n.data != nil {
 		dataDone = n.start(cancel, "run the data node", func() error { return n.data.Run(dataCtx) })
@@ -281,7 +281,7 @@ func (n *node) switchOver(ctx context.Context, done <-chan error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, switchoverWait)
 	defer cancel()
-	if err := n.data.Leave(ctx); err != nil {
+	if err := n.data.PrepareShutdown(ctx); err != nil {
 		n.log.Warn("stopping, although no other node has taken over as the primary yet", "err", err)
 	}
 }
@@ -292,7 +292,7 @@ func (n *node) transferLeadership(ctx context.Context, done <-chan error) {
 	if n.meta == nil || len(done) > 0 {
 		return
 	}
-	if err := n.meta.Leave(ctx); err != nil {
+	if err := n.meta.PrepareShutdown(ctx); err != nil {
 		n.log.Warn("stopping, although no other metadata node has taken over as the leader", "err", err)
 	}
 }

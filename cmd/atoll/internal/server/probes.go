@@ -35,7 +35,7 @@ func (n *node) ready() (primary bool, err error) {
 		return false, errors.New("draining: the process is stopping")
 	}
 	if n.bootstrap != nil {
-		if err := n.bootstrap.Waiting(); err != nil {
+		if err := n.bootstrap.WaitReason(); err != nil {
 			return false, fmt.Errorf("joining: %w", err)
 		}
 	}

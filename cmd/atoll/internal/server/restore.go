@@ -107,7 +107,7 @@ func (r *restoreJob) run(ctx context.Context) (restored metadata.Restored, err e
 	if err != nil {
 		return restored, err
 	}
-	if restored, err = r.fill(ctx); err != nil {
+	if restored, err = r.fillDirs(ctx); err != nil {
 		if emptied := r.eachDir((*datadir.Dir).Clear); emptied != nil {
 			return restored, errors.Join(err, emptied) // RESTORING stays, since the directory is incomplete.
 		}
@@ -129,11 +129,11 @@ func (r *restoreJob) run(ctx context.Context) (restored metadata.Restored, err e
 	return restored, err
 }
 
-func (r *restoreJob) fill(ctx context.Context) (restored metadata.Restored, err error) {
+func (r *restoreJob) fillDirs(ctx context.Context) (restored metadata.Restored, err error) {
 	// Download to the data node's disk, so that the sstables can be hard-linked.
 	fetching := filepath.Join(r.data.Path, datadir.FetchingDir)
 	if r.claim != nil {
-		return restored, errors.Join(r.fillGroup(ctx, fetching), os.RemoveAll(fetching))
+		return restored, errors.Join(r.restoreGroupDir(ctx, fetching), os.RemoveAll(fetching))
 	}
 	var at time.Time
 	if r.fetch != nil {
@@ -143,18 +143,18 @@ func (r *restoreJob) fill(ctx context.Context) (restored metadata.Restored, err 
 			return restored, err
 		}
 	}
-	meta, err := r.meta.Sub("meta")
+	meta, err := r.meta.EnsureSubdir("meta")
 	if err != nil {
 		return restored, err
 	}
-	data, err := r.data.Sub("data")
+	data, err := r.data.EnsureSubdir("data")
 	if err != nil {
 		return restored, err
 	}
 	restored, err = metadata.RestoreSave(metadata.SaveConfig{
 		Dir: meta, NodeID: r.meta.NodeID, ClusterAddr: r.clusterAddr, HTTPAddr: r.httpAddr,
-		AdminTokenFile: filepath.Join(r.meta.Path, datadir.AdminTokenFile), View: r.save.View(), Floor: r.save.Floor(),
-		DataNodeID: r.data.NodeID, Incarnation: r.save.Incarnation(), DataHistoryID: r.save.History(), At: at, Log: r.log.With("part", "metadata"),
+		AdminTokenFile: filepath.Join(r.meta.Path, datadir.AdminTokenFile), View: r.save.View(), Floor: r.save.IDUpperBound(),
+		DataNodeID: r.data.NodeID, Incarnation: r.save.Incarnation(), DataHistoryID: r.save.HistoryID(), At: at, Log: r.log.With("part", "metadata"),
 	})
 	if err == nil {
 		err = r.save.Restore(ctx, data, r.data.NodeID, restored.ClusterID)
@@ -168,7 +168,7 @@ func (r *restoreJob) fetchSave(ctx context.Context, dir string) (err error) {
 		return err
 	}
 	if missing := missingFrom(r.fetched, r.fetch.At); missing != "" && !r.acceptLoss {
-		return fmt.Errorf("%w: %s; nothing was restored: %s restores the available data, up to %s", cli.ErrIncomplete, missing, r.lossFlag, units.FormatTime(r.fetched.Reached()))
+		return fmt.Errorf("%w: %s; nothing was restored: %s restores the available data, up to %s", cli.ErrIncomplete, missing, r.lossFlag, units.FormatTime(r.fetched.CompleteUntil()))
 	} else if missing != "" {
 		r.log.Warn("the restore is incomplete: " + missing)
 	}
@@ -192,7 +192,7 @@ func (r *restoreJob) report(restored metadata.Restored) {
 	if len(restored.InGrace) > 0 {
 		r.log.Warn("the save has deleted namespaces, which ns undelete can restore", "namespaces", namesInGrace(restored), "kept_until", restored.InGrace[0].PurgeAt)
 	}
-	for _, n := range r.save.Adopted() {
+	for _, n := range r.save.MissingNamespaceRecords() {
 		r.log.Warn("adopted the data of a namespace whose name and tokens weren't backed up: use ns rename and token create, or ns delete", "namespace", n.Name, "namespace_id", n.Id)
 	}
 }

@@ -44,7 +44,7 @@ func BackupRestoreCommand(p *cli.Program) *cobra.Command {
 			if r.origin.From, err = sourcePath(args[0]); err != nil {
 				return err
 			}
-			if err := r.checkPair(metaDir, c.Text("data-dir")); err != nil {
+			if err := r.checkBothDirs(metaDir, c.Text("data-dir")); err != nil {
 				return err
 			}
 			if err := r.open(ctx, c); err != nil {
@@ -81,8 +81,8 @@ namespace is in no backup, or will need atoll ns assign.`
 	return c
 }
 
-// checkPair checks that the two directories are separate, and that both still need to be restored.
-func (r *restoreJob) checkPair(metaDir, dataDir string) error {
+// checkBothDirs checks that the two directories are separate, and that both still need to be restored.
+func (r *restoreJob) checkBothDirs(metaDir, dataDir string) error {
 	var paths [2]string
 	for i, dir := range [...]string{metaDir, dataDir} {
 		err := datadir.CheckExpanded(dir, r.log)
@@ -105,7 +105,7 @@ func (r *restoreJob) checkPair(metaDir, dataDir string) error {
 }
 
 func restorePair(ctx context.Context, p *cli.Program, c *config.Config, r *restoreJob) error {
-	if err := r.checkPair(r.meta.Path, r.data.Path); err != nil { // again, now that they are locked
+	if err := r.checkBothDirs(r.meta.Path, r.data.Path); err != nil { // again, now that they are locked
 		return err
 	}
 	restored, err := r.run(ctx)
@@ -121,9 +121,9 @@ func restorePair(ctx context.Context, p *cli.Program, c *config.Config, r *resto
 		"namespaces": restored.Namespaces, "tokens": restored.Tokens, "admin_token_file": token,
 	}
 	if r.fetch != nil {
-		out["reached_at"] = r.fetched.Reached().UTC()
+		out["reached_at"] = r.fetched.CompleteUntil().UTC()
 	}
-	unserved := r.save.Unserved()
+	unserved := r.save.UnservedNamespaces()
 	if len(unserved) > 0 {
 		out["unserved_namespaces"] = unserved
 	}

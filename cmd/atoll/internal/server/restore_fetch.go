@@ -42,7 +42,7 @@ func BackupFetchCommand(p *cli.Program) *cobra.Command {
 			cells := []any{f.Name, f.Made, f.Files, cli.ByteSize(f.Bytes), args[1]}
 			out := map[string]any{
 				"name": f.Name, "made_at": f.Made, "index": f.Index, "files": f.Files, "bytes": f.Bytes, "directory": args[1],
-				"reached_at": f.Reached().UTC(), "data_until": f.DataUntil.UTC(), "metadata_until": f.MetadataUntil.UTC(),
+				"reached_at": f.CompleteUntil().UTC(), "data_until": f.DataUntil.UTC(), "metadata_until": f.MetadataUntil.UTC(),
 			}
 			if !f.Until.IsZero() {
 				out["last_entry_at"] = f.Until.UTC()
@@ -58,7 +58,7 @@ func BackupFetchCommand(p *cli.Program) *cobra.Command {
 				return err
 			}
 			// Omit the message for a script that got exactly the backup or the time that it asked for.
-			if named := name != "" || f.Reached().Equal(fetch.At.Truncate(time.Millisecond)); !c.StructuredOutput() && (!named || p.Interactive()) {
+			if named := name != "" || f.CompleteUntil().Equal(fetch.At.Truncate(time.Millisecond)); !c.StructuredOutput() && (!named || p.Interactive()) {
 				fmt.Fprintf(p.Stderr, "atoll: %s\n", reachedText(f))
 			}
 			if missing := missingFrom(f, fetch.At); missing != "" {
@@ -122,7 +122,7 @@ const metadataLagMax = 3 * time.Second
 
 // reachedText describes the point in time that a downloaded backup restores.
 func reachedText(f datanode.FetchResult) string {
-	text := "the point in time reached is " + units.FormatTime(f.Reached())
+	text := "the point in time reached is " + units.FormatTime(f.CompleteUntil())
 	if f.DataUntil.Sub(f.MetadataUntil) > metadataLagMax || len(f.UnknownNamespaces) > 0 {
 		text += fmt.Sprintf("; the data continues to %s, but no later change of namespaces and tokens was archived: a token that was revoked in between works again", units.FormatTime(f.DataUntil))
 	}

@@ -24,9 +24,9 @@ func (n *node) claimGroup(ctx context.Context, requested uint32) (*atollpb.Claim
 	return datanode.ClaimGroup(ctx, n.identity, n.config.List("join"), &atollpb.ClaimGroupRequest{NodeId: n.dir.NodeID, GroupId: requested}, n.log)
 }
 
-// fillGroup writes the data directory of a node that joins a cluster. It leaves the directory empty if another node has
+// restoreGroupDir writes the data directory of a node that joins a cluster. It leaves the directory empty if another node has
 // brought the group's data. The node learns the cluster's id when it joins.
-func (r *restoreJob) fillGroup(ctx context.Context, fetching string) error {
+func (r *restoreJob) restoreGroupDir(ctx context.Context, fetching string) error {
 	if r.save != nil {
 		r.group = cmp.Or(r.group, r.save.Group())
 	}
@@ -55,7 +55,7 @@ func (r *restoreJob) fillGroup(ctx context.Context, fetching string) error {
 		r.joinsEmpty = true
 		return err
 	}
-	data, err := r.data.Sub("data")
+	data, err := r.data.EnsureSubdir("data")
 	if err != nil {
 		return err
 	}
@@ -76,7 +76,7 @@ func (r *restoreJob) needsAssignment(n datanode.Unserved) bool {
 
 // reportUnserved logs each namespace that refuses commands after the restore, and what to do about it.
 func (r *restoreJob) reportUnserved() {
-	for _, n := range r.save.Unserved() {
+	for _, n := range r.save.UnservedNamespaces() {
 		action := "start the other groups' data nodes with --from PLACE"
 		switch {
 		case r.group != 0 && n.Group != r.group:

@@ -38,7 +38,7 @@ func metaRestoreCommand(p *cli.Program) *cobra.Command {
 			if err := d.CheckComplete(); err != nil {
 				return err
 			}
-			dir, err := d.Sub("meta")
+			dir, err := d.EnsureSubdir("meta")
 			if err != nil {
 				return err
 			}

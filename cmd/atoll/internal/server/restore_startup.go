@@ -74,8 +74,8 @@ func (n *node) restore(ctx context.Context, r *restoreJob) error {
 	return err
 }
 
-// warnUnscheduled logs at each start that a restored cluster makes no backups, until it has a schedule.
-func (n *node) warnUnscheduled(ctx context.Context) {
+// warnNoBackupSchedule logs at each start that a restored cluster makes no backups, until it has a schedule.
+func (n *node) warnNoBackupSchedule(ctx context.Context) {
 	if _, err := os.Lstat(filepath.Join(n.dir.Path, datadir.OriginFile)); err == nil && n.meta.LacksBackupSchedule(ctx) {
 		n.log.Warn(noScheduleText)
 	}

@@ -36,7 +36,7 @@ func (d *destination) connect(ctx context.Context) (*importer.Conn, error) {
 		return nil, err
 	}
 	c := importer.NewConn(raw)
-	c.LimitSilence(importer.Patience)
+	c.SetIdleTimeout(importer.Patience)
 	return c, nil
 }
 
@@ -87,7 +87,7 @@ func (d *destination) login(ctx context.Context, c *importer.Conn) error {
 
 func (d *destination) createToken(ctx context.Context) error {
 	if d.id != 0 {
-		if _, err := d.lookUp(ctx); err != nil {
+		if _, err := d.lookUpNamespace(ctx); err != nil {
 			return err
 		}
 	}
@@ -98,9 +98,9 @@ func (d *destination) createToken(ctx context.Context) error {
 	return err
 }
 
-// lookUp finds the namespace of the first login in the admin API, and updates its name. It must not run concurrently with
+// lookUpNamespace finds the namespace of the first login in the admin API, and updates its name. It must not run concurrently with
 // dial.
-func (d *destination) lookUp(ctx context.Context) (adminapi.Namespace, error) {
+func (d *destination) lookUpNamespace(ctx context.Context) (adminapi.Namespace, error) {
 	n, err := d.admin.Namespace(ctx, d.namespace)
 	if n.ID == d.id || err != nil && !cli.HasCode(err, adminapi.CodeNotFound) {
 		return n, err

@@ -153,7 +153,7 @@ func (e *export) writeTo(ctx context.Context, out io.Writer) (done exportResult,
 	tail := &eofMarkWriter{out: out, mark: []byte(mark)}
 	done, err = e.read(ctx, io.TeeReader(in, tail), "exporting", total)
 	if err == nil {
-		err = tail.end(in)
+		err = tail.finish(in)
 	}
 	if ctx.Err() != nil {
 		err = context.Cause(ctx)
@@ -236,8 +236,8 @@ func (w *eofMarkWriter) Write(b []byte) (int, error) {
 	return len(b), err
 }
 
-// end reads the rest of the EOF mark.
-func (w *eofMarkWriter) end(in io.Reader) error {
+// finish reads the rest of the EOF mark.
+func (w *eofMarkWriter) finish(in io.Reader) error {
 	for !bytes.Equal(w.held, w.mark) {
 		var next [1]byte
 		if _, err := io.ReadFull(in, next[:]); err != nil {

@@ -32,7 +32,7 @@ type importFlags struct {
 	replace, finish, leaveOut, verify, scan, dryRun bool
 }
 
-func (f *importFlags) add(flags *pflag.FlagSet) {
+func (f *importFlags) register(flags *pflag.FlagSet) {
 	flags.StringVar(&f.into, "into", "", "import all databases into this namespace, keeping their numbers")
 	flags.StringSliceVar(&f.routes, "map", nil, "instead of --into: map databases to namespaces, such as 0=acme,1=beta or 1=acme/1; other databases are skipped")
 	flags.BoolVar(&f.replace, "replace", false, "delete the namespaces' existing keys first")
@@ -65,7 +65,7 @@ func ImportCommand(p *cli.Program) *cobra.Command {
 		}
 		return err
 	})
-	f.add(c.Flags())
+	f.register(c.Flags())
 	c.Long = c.Short + `.
 
 SOURCE is redis://[user:password@]host[:port], rediss://... for TLS, or unix:///path. The import acts as a replica: it
@@ -190,7 +190,7 @@ func importFrom(ctx context.Context, p *cli.Program, c *config.Config, f *import
 		d := &destination{Config: c, namespace: name, token: token, admin: admin}
 		defer d.close(ctx)
 		destinations = append(destinations, d)
-		l.Routes.Targets = append(l.Routes.Targets, &importer.Target{Config: importer.Config{Dial: d.dial, Name: "live", Replace: f.replace, Refused: left.refused, Log: log}})
+		l.Routes.Targets = append(l.Routes.Targets, &importer.Target{Config: importer.Config{Dial: d.dial, Name: "live", Replace: f.replace, Refused: left.handleRefusal, Log: log}})
 	}
 	server := &source
 	switch {
@@ -282,7 +282,7 @@ type leftOut struct {
 
 const leftOutShown = 20
 
-func (l *leftOut) refused(r *importer.Refusal) bool {
+func (l *leftOut) handleRefusal(r *importer.Refusal) bool {
 	if !l.all || r.Command != "" && len(r.Keys()) == 0 && !strings.HasPrefix(strings.ToUpper(r.Command), "FUNCTION LOAD") {
 		return false
 	}

@@ -80,7 +80,7 @@ func (m memorySettings) apply(ctx context.Context, f *importFlags, to []*destina
 		return errors.New("with --replace a namespace keeps its settings")
 	}
 	d := to[0]
-	n, err := d.lookUp(ctx)
+	n, err := d.lookUpNamespace(ctx)
 	if err != nil {
 		return fmt.Errorf("read the namespace's settings: %w", err)
 	}
@@ -155,7 +155,7 @@ func readNodeMemory(ctx context.Context, a *importer.Address) (m memorySettings,
 	if err != nil {
 		return m, false, err
 	}
-	if info.Kvrocks() {
+	if info.IsKvrocks() {
 		m.kvrocksBytes, _ = strconv.ParseInt(info["max_db_size"], 10, 64) // A missing field means no limit.
 		return m, false, nil
 	}

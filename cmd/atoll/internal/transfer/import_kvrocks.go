@@ -84,7 +84,7 @@ func importKvrocks(ctx context.Context, p *cli.Program, c *config.Config, f *imp
 		return errors.New("the source is a replica without repl-namespace-enabled, or refuses the CONFIG GET that shows it, so it may lack namespaces and tokens of its primary: " +
 			"import from the primary, or give the replica the same tokens and name each namespace with --map NAME=NAME")
 	}
-	if k.migrations, err = k.choose(ctx, k.source.Server); err != nil {
+	if k.migrations, err = k.selectNamespaces(ctx, k.source.Server); err != nil {
 		return err
 	}
 	if len(k.migrations) == 0 {
@@ -141,7 +141,7 @@ func (k *kvrocksRun) connect(ctx context.Context, source importer.Address, log *
 			return a.Dial(ctx)
 		},
 		Target: func(n kvrocks.Namespace) *importer.Target { return k.known[n.Name].target },
-		Left:   func(_ string, l scan.Left) error { return k.flags.allowLeft(l) },
+		Left:   func(_ string, l scan.Left) error { return k.flags.checkLeaveOutAllowed(l) },
 		Told:   func() { log.Info("all namespaces are copied; following the changes of the source") },
 	}
 	return err
@@ -179,8 +179,8 @@ func (k *kvrocksRun) readNames() (err error) {
 	return err
 }
 
-// choose returns the namespaces to import.
-func (k *kvrocksRun) choose(ctx context.Context, server *kvrocks.Server) (migrations []*migration, err error) {
+// selectNamespaces returns the namespaces to import.
+func (k *kvrocksRun) selectNamespaces(ctx context.Context, server *kvrocks.Server) (migrations []*migration, err error) {
 	sources := map[string]string{} // source names by destination name
 	for _, n := range server.Namespaces {
 		to := cmp.Or(k.only[n.Name], k.renamed[n.Name])
@@ -212,7 +212,7 @@ func (k *kvrocksRun) newMigration(n kvrocks.Namespace, to string) *migration {
 	if m.newToken || n.Token == "" || to == kvrocks.Default {
 		m.token = k.token
 	}
-	m.target = &importer.Target{Config: importer.Config{Name: kvrocksImport, Dial: m.dial, Refused: k.left.refused, Log: k.source.Log}}
+	m.target = &importer.Target{Config: importer.Config{Name: kvrocksImport, Dial: m.dial, Refused: k.left.handleRefusal, Log: k.source.Log}}
 	k.known[n.Name] = m
 	return m
 }
@@ -248,7 +248,7 @@ func (k *kvrocksRun) prepare(ctx context.Context, migrations []*migration) error
 // update handles a change of the source's namespaces or tokens during the import.
 func (k *kvrocksRun) update(ctx context.Context, server *kvrocks.Server) ([]kvrocks.Namespace, error) {
 	before := k.namespaces()
-	migrations, err := k.choose(ctx, server)
+	migrations, err := k.selectNamespaces(ctx, server)
 	if err != nil {
 		return nil, err
 	}
@@ -296,7 +296,7 @@ func (k *kvrocksRun) run(ctx context.Context) error {
 		k.noteUnselected(ctx, targets[0])
 	}
 	if err == nil {
-		k.printOrphans(ctx)
+		k.printUnfinishedImports(ctx)
 	}
 	return finishImport(ctx, k.Program, err, targets)
 }
@@ -319,9 +319,9 @@ func (k *kvrocksRun) noteUnselected(ctx context.Context, t *importer.Target) {
 	}
 }
 
-// printOrphans lists the namespaces that have an unfinished import but are not part of this run, usually because they
+// printUnfinishedImports lists the namespaces that have an unfinished import but are not part of this run, usually because they
 // were deleted at the source.
-func (k *kvrocksRun) printOrphans(ctx context.Context) {
+func (k *kvrocksRun) printUnfinishedImports(ctx context.Context) {
 	list, err := k.admin.Namespaces(ctx)
 	if err != nil {
 		k.source.Log.Warn("the namespaces can't be listed", "err", err)

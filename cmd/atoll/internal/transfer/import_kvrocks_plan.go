@@ -56,8 +56,8 @@ func planMigrations(ctx context.Context, admin *adminapi.Client, migrations []*m
 	for _, m := range migrations {
 		m.plan = planCreate
 		if slices.ContainsFunc(list, func(n adminapi.Namespace) bool { return n.Name == m.to }) {
-			m.refusal = m.existing(ctx, replace)
-		} else if _, err := admin.CreateNamespace(ctx, m.creation(), adminapi.DryRun()); err != nil {
+			m.refusal = m.planForExisting(ctx, replace)
+		} else if _, err := admin.CreateNamespace(ctx, m.createRequest(), adminapi.DryRun()); err != nil {
 			m.refusal = fmt.Errorf("%w (%s)", err, m.advice(ctx))
 		}
 	}
@@ -85,9 +85,9 @@ func (m *migration) advice(ctx context.Context) string {
 	return fmt.Sprintf("--new-token %q gives it a new token", m.from.Name)
 }
 
-// creation returns the request that creates the namespace. It sets IgnoreSelect, since SELECT changes nothing in
+// createRequest returns the request that creates the namespace. It sets IgnoreSelect, since SELECT changes nothing in
 // Kvrocks and all data is in database 0.
-func (m *migration) creation() adminapi.CreateNamespace {
+func (m *migration) createRequest() adminapi.CreateNamespace {
 	token := &adminapi.CreateToken{Secret: m.from.Token, Label: labelKvrocks, AllowShort: true}
 	if m.newToken || m.from.Token == "" {
 		token = &adminapi.CreateToken{Label: labelNewToken}
@@ -103,9 +103,9 @@ func (m *migration) tokens(ctx context.Context) ([]adminapi.Token, error) {
 	return list, err
 }
 
-// existing plans the import into a namespace that already exists. The namespace may come from an earlier run, be empty,
+// planForExisting plans the import into a namespace that already exists. The namespace may come from an earlier run, be empty,
 // or hold unrelated data.
-func (m *migration) existing(ctx context.Context, replace bool) error {
+func (m *migration) planForExisting(ctx context.Context, replace bool) error {
 	tokens, err := m.tokens(ctx)
 	if err != nil {
 		return err
@@ -217,7 +217,7 @@ func printMigrations(p *cli.Program, c *config.Config, migrations []*migration) 
 
 // prepare creates or updates the namespace and its token, and returns the secret if it has generated one. It is safe to repeat.
 func (m *migration) prepare(ctx context.Context) (generated string, err error) {
-	creation, wait := m.creation(), adminapi.WaitApplied(cli.TemporaryWait)
+	creation, wait := m.createRequest(), adminapi.WaitApplied(cli.TemporaryWait)
 	var token *adminapi.CreatedToken
 	switch {
 	case m.plan == planDone, m.plan == planLate:

@@ -20,7 +20,7 @@ func (k *kvrocksRun) survey(ctx context.Context) error {
 	var report importer.Target // It is never opened, and only counts.
 	stops := false
 	note := func(l scan.Left) error {
-		stops = stops || k.flags.allowLeft(l) != nil
+		stops = stops || k.flags.checkLeaveOutAllowed(l) != nil
 		tally.Add(l)
 		tally.Report(&report)
 		return nil
@@ -32,12 +32,12 @@ func (k *kvrocksRun) survey(ctx context.Context) error {
 	})
 	var failures []error
 	for _, m := range k.migrations {
-		extras, err := k.source.Extras(ctx, m.from)
+		extras, err := k.source.ReadExtras(ctx, m.from)
 		if err == nil {
 			for _, l := range extras.Notes() {
 				tally.Add(l)
 			}
-			err = errors.Join(extras.Check(note), k.source.Survey(ctx, m.from, func(l scan.Left) error {
+			err = errors.Join(extras.Check(note), k.source.FindUnsupportedKeys(ctx, m.from, func(l scan.Left) error {
 				l.Key = m.from.Name + ": " + l.Key
 				return note(l)
 			}))
@@ -67,9 +67,9 @@ func (k *kvrocksRun) checkLibraries(ctx context.Context) error {
 	if slices.ContainsFunc(k.migrations, func(m *migration) bool { return m.ending }) {
 		return nil
 	}
-	extras, err := k.source.Extras(ctx, kvrocks.Namespace{Name: kvrocks.Default})
+	extras, err := k.source.ReadExtras(ctx, kvrocks.Namespace{Name: kvrocks.Default})
 	if err != nil {
 		return err
 	}
-	return extras.Check(k.flags.allowLeft)
+	return extras.Check(k.flags.checkLeaveOutAllowed)
 }

@@ -83,7 +83,7 @@ func verifyKvrocks(ctx context.Context, p *cli.Program, l *importer.Live, names 
 		return false, nil // The caller falls back to the Redis comparison, which reports the error.
 	}
 	info, err := scan.ReadInfo(ctx, conn)
-	if _ = conn.Close(); err != nil || !info.Kvrocks() {
+	if _ = conn.Close(); err != nil || !info.IsKvrocks() {
 		return false, nil
 	}
 	// With --finish, the import only gets here if --leave-out allowed it to skip unreadable keys.

@@ -13,7 +13,7 @@ import (
 // importScan imports with SCAN and ordinary read commands, for a source that doesn't allow replication.
 func importScan(ctx context.Context, p *cli.Program, l *importer.Live, f *importFlags) error {
 	s := scanSource(l)
-	s.Left = f.allowLeft
+	s.Left = f.checkLeaveOutAllowed
 	stop := p.LogProgress(ctx, func() cli.Progress {
 		values, total := s.Values.Load(), s.Total.Load()
 		if s.Copied.Load() {
@@ -44,8 +44,8 @@ func scanSource(l *importer.Live) *scan.Source {
 	}
 }
 
-// allowLeft stops the import at a key that can't be imported, unless --leave-out is given.
-func (f *importFlags) allowLeft(k scan.Left) error {
+// checkLeaveOutAllowed stops the import at a key that can't be imported, unless --leave-out is given.
+func (f *importFlags) checkLeaveOutAllowed(k scan.Left) error {
 	if k.As == "" && !f.leaveOut {
 		return fmt.Errorf("can't import %.200q (%s): repeat the command with --leave-out to skip and count such values", k.Key, k.Kind())
 	}

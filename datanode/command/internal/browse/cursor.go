@@ -77,8 +77,8 @@ func (c *Cursors) find(namespace uint64, hash []byte) ([]byte, error) {
 	return nil, ErrCursor
 }
 
-// cursor returns the cursor for a position, or "" if position is nil. It may retain position.
-func (r *Reader) cursor(t store.Type, position []byte) string {
+// encodeCursor returns the cursor for a position, or "" if position is nil. It may retain position.
+func (r *Reader) encodeCursor(t store.Type, position []byte) string {
 	tag := byte(t)
 	if position == nil {
 		return ""
@@ -89,8 +89,8 @@ func (r *Reader) cursor(t store.Type, position []byte) string {
 	return base64.RawURLEncoding.EncodeToString(append([]byte{tag}, position...))
 }
 
-// position returns the position in r.After, or nil for the first page. The error is ErrCursor.
-func (r *Reader) position(t store.Type) ([]byte, error) {
+// decodeCursor returns the position in r.After, or nil for the first page. The error is ErrCursor.
+func (r *Reader) decodeCursor(t store.Type) ([]byte, error) {
 	b, err := base64.RawURLEncoding.DecodeString(r.After)
 	switch {
 	case r.After == "":

@@ -73,19 +73,19 @@ func (r *Reader) scan(from, prefix []byte, keysMax, bytesMax int, visit func(key
 	return nil
 }
 
-// resume is like scan, but takes and returns cursors.
-func (r *Reader) resume(prefix []byte, keysMax int, visit func(key []byte, row *store.Row) bool) (next string, err error) {
-	from, err := r.position(store.TypeNone)
+// scanFromCursor is like scan, but takes and returns cursors.
+func (r *Reader) scanFromCursor(prefix []byte, keysMax int, visit func(key []byte, row *store.Row) bool) (next string, err error) {
+	from, err := r.decodeCursor(store.TypeNone)
 	if err != nil {
 		return "", err
 	}
-	return r.cursor(store.TypeNone, r.scan(from, prefix, keysMax, readBytesMax, visit)), nil
+	return r.encodeCursor(store.TypeNone, r.scan(from, prefix, keysMax, readBytesMax, visit)), nil
 }
 
 // Keys returns a page of the keys that have a prefix and, unless it is empty, a type. It leaves out the databases.
 func (r *Reader) Keys(prefix []byte, ofType string) (list adminapi.KeyList, err error) {
 	list.Keys = []adminapi.Key{}
-	list.Next, err = r.resume(prefix, listKeysMax, func(key []byte, row *store.Row) bool {
+	list.Next, err = r.scanFromCursor(prefix, listKeysMax, func(key []byte, row *store.Row) bool {
 		if ofType == "" || ofType == typeNames[row.Type] {
 			list.Keys = append(list.Keys, r.describe(key, row))
 		}
@@ -96,18 +96,18 @@ func (r *Reader) Keys(prefix []byte, ofType string) (list adminapi.KeyList, err 
 
 // Count performs one step of counting the keys with a prefix.
 func (r *Reader) Count(prefix []byte) (c adminapi.KeyCount, err error) {
-	c.Next, err = r.resume(prefix, countKeysMax, func([]byte, *store.Row) bool {
+	c.Next, err = r.scanFromCursor(prefix, countKeysMax, func([]byte, *store.Row) bool {
 		c.Count++
 		return true
 	})
 	return c, err
 }
 
-// Names returns the keys for one step of deleting the keys with a prefix, and the cursor of the next step.
-func (r *Reader) Names(prefix []byte) (names [][]byte, next string, err error) {
+// KeysToDelete returns the keys for one step of deleting the keys with a prefix, and the cursor of the next step.
+func (r *Reader) KeysToDelete(prefix []byte) (names [][]byte, next string, err error) {
 	size := 0
-	next, err = r.resume(prefix, stepKeysMax, func(key []byte, _ *store.Row) bool {
-		r.Space.Tx.Use(len(key))
+	next, err = r.scanFromCursor(prefix, stepKeysMax, func(key []byte, _ *store.Row) bool {
+		r.Space.Tx.ChargeWorking(len(key))
 		names, size = append(names, bytes.Clone(key)), size+len(key)
 		return size < stepBytesMax
 	})

@@ -40,9 +40,9 @@ func value(b []byte, n int) *adminapi.Text {
 	return &adminapi.Text{Text: adminapi.EscapeLines(string(part)), Bytes: uint64(len(b)), Truncated: len(part) < len(b)}
 }
 
-// text fills in a page of a string or a JSON document, and returns the position of the next page. Offsets and lengths
+// readTextPage fills in a page of a string or a JSON document, and returns the position of the next page. Offsets and lengths
 // refer to the stored bytes. A position is an offset of 8 bytes, followed by the state of an indenter.
-func (r *Reader) text(out *adminapi.KeyValue, key []byte, row *store.Row, at []byte) (next []byte, err error) {
+func (r *Reader) readTextPage(out *adminapi.KeyValue, key []byte, row *store.Row, at []byte) (next []byte, err error) {
 	var in indenter
 	if at != nil {
 		if len(at) != 10 || at[8] > jsondoc.DepthMax {
@@ -53,7 +53,7 @@ func (r *Reader) text(out *adminapi.KeyValue, key []byte, row *store.Row, at []b
 	length := uint64(datatype.StringLen(row))
 	out.Offset = min(out.Offset, length)
 	var stored []byte
-	for part := range r.Space.Parts(key, row, int64(out.Offset), int64(out.Offset)+textBytesMax+1) {
+	for part := range r.Space.StringParts(key, row, int64(out.Offset), int64(out.Offset)+textBytesMax+1) {
 		stored = append(stored, part...)
 	}
 	shown := cut(stored, textBytesMax)

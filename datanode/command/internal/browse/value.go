@@ -29,26 +29,26 @@ func (r *Reader) Value(key []byte) (out adminapi.KeyValue, err error) {
 	}
 	out.Key = r.describe(key, &row)
 	p := page{Space: r.Space, key: key, whole: !row.Spread}
-	if p.at, err = r.position(row.Type); err != nil {
+	if p.at, err = r.decodeCursor(row.Type); err != nil {
 		return out, err
 	}
 	switch row.Type {
 	case store.TypeHash:
-		err = p.hash()
+		err = p.readHash()
 	case store.TypeSet:
-		err = p.set()
+		err = p.readSet()
 	case store.TypeZSet:
-		err = p.sortedSet()
+		err = p.readSortedSet()
 	case store.TypeList:
-		err = p.list()
+		err = p.readList()
 	case store.TypeStream:
-		err = p.stream()
+		err = p.readStream()
 	case store.TypeBloom:
-		err = p.bloom()
+		err = p.readBloom()
 	default:
-		p.next, err = r.text(&out, key, &row, p.at)
+		p.next, err = r.readTextPage(&out, key, &row, p.at)
 	}
-	out.Entries, out.Next = p.entries, r.cursor(row.Type, p.next)
+	out.Entries, out.Next = p.entries, r.encodeCursor(row.Type, p.next)
 	return out, err
 }
 
@@ -90,7 +90,7 @@ func pair(k, v []byte) adminapi.Entry {
 	return adminapi.Entry{Name: name(k), Value: value(v, itemBytesMax)}
 }
 
-func (p *page) hash() error {
+func (p *page) readHash() error {
 	h, err := p.Hash(p.key)
 	add := func(field, v []byte) bool { return p.add(pair(field, v), len(field)+len(v), nil, field) }
 	switch {
@@ -112,7 +112,7 @@ func (p *page) hash() error {
 	return err
 }
 
-func (p *page) set() error {
+func (p *page) readSet() error {
 	s, err := p.Set(p.key)
 	add := func(member []byte) bool { return p.add(adminapi.Entry{Name: name(member)}, len(member), nil, member) }
 	switch {
@@ -120,13 +120,13 @@ func (p *page) set() error {
 	case p.whole:
 		s.Each(add)
 	default:
-		s.EachBehind(p.at, add)
+		s.EachAfter(p.at, add)
 	}
 	return err
 }
 
-// sortedSet pages in the order of the scores. A position is a score of 8 bytes and a member.
-func (p *page) sortedSet() error {
+// readSortedSet pages in the order of the scores. A position is a score of 8 bytes and a member.
+func (p *page) readSortedSet() error {
 	z, err := p.ZSet(p.key)
 	if err != nil {
 		return err
@@ -157,8 +157,8 @@ func formatScore(score float64) []byte {
 	return strconv.AppendFloat(nil, score, 'f', -1, 64)
 }
 
-// list uses an index in decimal as the position.
-func (p *page) list() error {
+// readList uses an index in decimal as the position.
+func (p *page) readList() error {
 	l, err := p.List(p.key)
 	if err != nil {
 		return err
@@ -178,8 +178,8 @@ func (p *page) list() error {
 	return nil
 }
 
-// stream uses an entry's id as the position.
-func (p *page) stream() error {
+// readStream uses an entry's id as the position.
+func (p *page) readStream() error {
 	s, err := p.Stream(p.key)
 	if err != nil {
 		return err
@@ -208,8 +208,8 @@ func (p *page) stream() error {
 	return nil
 }
 
-// bloom lists a filter's properties, because its items can't be enumerated.
-func (p *page) bloom() error {
+// readBloom lists a filter's properties, because its items can't be enumerated.
+func (p *page) readBloom() error {
 	var b datatype.Bloom
 	if err := b.Open(&p.Space, p.key); err != nil {
 		return err

@@ -139,7 +139,7 @@ func (c *Cache) spare(l Limits, now store.Counters) Usage {
 func (c *Cache) BeforeWrite(newKeys int, inLoop bool) (refill bool) {
 	l, now := c.Limits(), c.Counters()
 	keys := now.Keys + int64(newKeys)
-	crowded := c.tracker.Crowded(keys)
+	crowded := c.tracker.NeedsResize(keys)
 	switch {
 	case crowded && keys <= resizeKeysMax:
 		c.tryResize(keys)
@@ -199,7 +199,7 @@ func (c *Cache) stepWith(handle Handle, more Usage, waits func()) (freed Usage, 
 	defer w.scratch.Put(sc)
 	sc.Revision, sc.Waits = handle.View().Revision(), waits
 	defer func() { sc.Waits = nil }()
-	c.data.Promise(w.node.Durability(ns), sc.Revision)
+	c.data.SetDurability(w.node.Durability(ns), sc.Revision)
 	done, err := c.evictor.Evict(sc, store.Counters{Keys: goal.Keys, Bytes: goal.Bytes})
 	if done.Keys > 0 {
 		c.victimBytes.Store(done.Bytes / done.Keys)

@@ -94,7 +94,7 @@ func (w *Worker) open(slot *Slot, data *store.Namespace, ns *tenant.Namespace) *
 	c.limits.Store(ns.Limits)
 	c.tracker = w.pool.NewTracker(policies[ns.Eviction], data.Counters().Keys, w.node.NowMS())
 	c.evictor = data.NewEvictor(c.tracker)
-	data.Track(c.tracker)
+	data.SetEvictionTracker(c.tracker)
 	w.caches[ns.ID] = c
 	slot.cache.Store(c)
 	signal(w.opened) // If ns is from an old view, only a review closes the cache again.
@@ -105,7 +105,7 @@ func (w *Worker) open(slot *Slot, data *store.Namespace, ns *tenant.Namespace) *
 func (w *Worker) close(c *Cache) {
 	delete(w.caches, c.id)
 	c.slot.cache.Store(nil)
-	c.data.Track(nil)
+	c.data.SetEvictionTracker(nil)
 	c.tracker.Close()
 }
 
@@ -181,7 +181,7 @@ func (w *Worker) review() (again bool) {
 	caches, again := w.reviewLimits()
 	needs := make([]int64, len(caches))
 	for i, c := range caches {
-		needs[i] = c.tracker.Need(c.Counters().Keys)
+		needs[i] = c.tracker.BytesNeeded(c.Counters().Keys)
 	}
 	w.pool.Divide(needs)
 	for _, c := range caches {

@@ -74,19 +74,19 @@ type syntaxReader struct{ text string }
 
 func parseArguments(text string) []argument {
 	r := syntaxReader{text}
-	return r.sequence()
+	return r.parseSequence()
 }
 
-// sequence parses arguments up to the end of the enclosing group or alternative.
-func (r *syntaxReader) sequence() (list []argument) {
+// parseSequence parses arguments up to the end of the enclosing group or alternative.
+func (r *syntaxReader) parseSequence() (list []argument) {
 	for {
 		r.text = strings.TrimLeft(r.text, " ")
 		switch {
 		case r.text == "" || strings.HasPrefix(r.text, "...") || strings.ContainsAny(r.text[:1], "|])"):
 			return list
 		case strings.ContainsAny(r.text[:1], "[("):
-			a := r.group()
-			n := a.repeated(list)
+			a := r.parseGroup()
+			n := a.detectRepetition(list)
 			a.optional = a.optional && n == 0 // In "x [x ...]", x is required once.
 			list = append(list[:len(list)-n], a)
 		default:
@@ -100,10 +100,10 @@ func (r *syntaxReader) sequence() (list []argument) {
 	}
 }
 
-// repeated detects a syntax such as "key value [key value ...]", where a is the bracketed group and list holds the
+// detectRepetition detects a syntax such as "key value [key value ...]", where a is the bracketed group and list holds the
 // arguments before it. It returns how many arguments at the end of list the group repeats, or 0. The caller merges
 // these arguments with the group.
-func (a *argument) repeated(list []argument) int {
+func (a *argument) detectRepetition(list []argument) int {
 	once := *a
 	once.optional, once.multiple, once.repeatToken = false, false, false
 	parts := []argument{once}
@@ -116,13 +116,13 @@ func (a *argument) repeated(list []argument) int {
 	return len(parts)
 }
 
-// group parses a group in square brackets or parentheses.
-func (r *syntaxReader) group() argument {
+// parseGroup parses a group in square brackets or parentheses.
+func (r *syntaxReader) parseGroup() argument {
 	optional, many := r.text[0] == '[', false
 	var ways []argument
 	for end := byte('|'); end == '|'; {
 		r.text = r.text[1:]
-		ways = append(ways, combine(r.sequence()))
+		ways = append(ways, combine(r.parseSequence()))
 		if rest, dots := strings.CutPrefix(r.text, "..."); dots {
 			many, r.text = true, rest
 		}

@@ -54,7 +54,7 @@ func New(t *testing.T, fs vfs.FS, clock func(dir string) func() time.Time) *Node
 	must(t, err)
 	k.NextView()
 	must(t, k.Disk.Prepare())
-	k.Store, err = store.Create(k.Options(k.Disk.Generation(1)), replog.Start{History: "h"})
+	k.Store, err = store.Create(k.Options(k.Disk.StorePath(1)), replog.Start{History: "h"})
 	must(t, err)
 	t.Cleanup(func() {
 		if err := errors.Join(k.Store.Close(), k.Views.Close()); err != nil && k.Fatal.Load() == nil {

@@ -27,7 +27,7 @@ import (
 const (
 	// slowRead is the duration above which a plain pread is assumed to have waited for the disk.
 	slowRead = 100 * time.Microsecond
-	// activeFor is how long Active stays true after a read has waited for the disk.
+	// activeFor is how long RecentlyWaited stays true after a read has waited for the disk.
 	activeFor = time.Second
 )
 
@@ -62,11 +62,11 @@ func (r *Reader) Wrap(f vfs.File) vfs.File {
 // SetDirect chooses between direct and buffered mode. A file that has been read directly stays direct until it is closed.
 func (r *Reader) SetDirect(direct bool) { r.wantDirect.Store(direct) }
 
-// Waits returns the number of reads that have waited for the disk.
-func (r *Reader) Waits() uint64 { return r.waits.Load() }
+// DiskWaits returns the number of reads that have waited for the disk.
+func (r *Reader) DiskWaits() uint64 { return r.waits.Load() }
 
-// Active reports whether a read has waited for the disk in the last second. If none has, it costs one atomic load.
-func (r *Reader) Active() bool {
+// RecentlyWaited reports whether a read has waited for the disk in the last second. If none has, it costs one atomic load.
+func (r *Reader) RecentlyWaited() bool {
 	until := r.activeUntil.Load()
 	if until == 0 {
 		return false

@@ -144,14 +144,14 @@ func TestRejectedAlignment(t *testing.T) {
 
 func TestActiveFollowsWaits(t *testing.T) {
 	f := newFixture(t)
-	if f.expect(t, 0, 100); f.Active() && !f.file.noProbe.Load() {
+	if f.expect(t, 0, 100); f.RecentlyWaited() && !f.file.noProbe.Load() {
 		t.Error("a read from the page cache counts as a wait")
 	}
 	f.needDirect(t)
-	if !f.Active() {
+	if !f.RecentlyWaited() {
 		t.Error("a direct read doesn't count as a wait")
 	}
-	if f.clock = f.clock.Add(activeFor); f.Active() {
+	if f.clock = f.clock.Add(activeFor); f.RecentlyWaited() {
 		t.Error("the disk is still active")
 	}
 }
@@ -160,14 +160,14 @@ func TestActiveFollowsWaits(t *testing.T) {
 func TestDirectPrefetch(t *testing.T) {
 	f := newFixture(t)
 	f.needDirect(t)
-	before := f.Waits()
+	before := f.DiskWaits()
 	if err := f.file.Prefetch(1000, 100_000); err != nil {
 		t.Fatal(err)
 	}
 	for offset := 1000; offset < 101_000; offset += 4000 {
 		f.expect(t, offset, 4000)
 	}
-	if n := f.Waits() - before; n != 1 {
+	if n := f.DiskWaits() - before; n != 1 {
 		t.Errorf("%d disk reads", n)
 	}
 }

@@ -64,7 +64,7 @@ func CheckManifest(fs vfs.FS, dir string, syncs *ManifestSyncs) error {
 	number, _ := ManifestNumber(value)
 	// Pebble writes the marker file that names a MANIFEST only after the MANIFEST's first fsync, so an invalid first
 	// chunk is always corruption.
-	if synced := max(syncs.size(number), 1); uint64(at) < synced {
+	if synced := max(syncs.syncedSize(number), 1); uint64(at) < synced {
 		return fmt.Errorf("%w: %w", ErrDamage, &replog.Damage{
 			File: name, Offset: int64(at), What: fmt.Sprintf("the manifest is corrupt below byte %d, up to which it was fsynced", synced),
 		})

@@ -82,9 +82,9 @@ func ReadManifestSyncs(fs vfs.FS, dir string) (*ManifestSyncs, error) {
 	return n, nil
 }
 
-// size returns the size up to which the MANIFEST with the given number is known to be fsynced, or 0 if that is unknown.
+// syncedSize returns the size up to which the MANIFEST with the given number is known to be fsynced, or 0 if that is unknown.
 // It also remembers which of the file's two slots gave the answer, so that the next write doesn't overwrite that slot.
-func (n *ManifestSyncs) size(number uint64) uint64 {
+func (n *ManifestSyncs) syncedSize(number uint64) uint64 {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, s := range n.slots {
@@ -133,7 +133,7 @@ func (n *ManifestSyncs) write() error {
 		n.exists, n.slots, n.recorded = true, [2]manifestSync{n.last, n.last}, n.last
 		return nil
 	}
-	slot := n.free()
+	slot := n.nextSlot()
 	f, err := n.fs.OpenReadWrite(n.fs.PathJoin(n.dir, manifestSlots.Name), vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return diskfile.Before(err)
@@ -146,9 +146,9 @@ func (n *ManifestSyncs) write() error {
 	return nil
 }
 
-// free returns the slot to write next. It prefers an invalid slot, so that a crash can never leave both slots torn.
+// nextSlot returns the slot to write next. It prefers an invalid slot, so that a crash can never leave both slots torn.
 // Otherwise it returns the slot that doesn't hold the latest record.
-func (n *ManifestSyncs) free() int {
+func (n *ManifestSyncs) nextSlot() int {
 	if n.slots[1] == (manifestSync{}) || n.slots[0] == n.recorded && n.slots[0] != (manifestSync{}) {
 		return 1
 	}

@@ -58,7 +58,7 @@ func TestManifestSyncSlots(t *testing.T) {
 	want := func(number, size uint64) {
 		t.Helper()
 		n = notesOf(t, fs)
-		if got := n.size(number); got != size {
+		if got := n.syncedSize(number); got != size {
 			t.Fatalf("MANIFEST %d is noted up to %d, want %d", number, got, size)
 		}
 	}

@@ -81,9 +81,9 @@ func (e *slot) meta() Meta {
 	return m
 }
 
-// fits reports whether a value can be stored in the slot itself. An inline value and an expiry time share the same
+// fitsInline reports whether a value can be stored in the slot itself. An inline value and an expiry time share the same
 // bytes, so the row must not expire.
-func (m Meta) fits(value []byte) bool { return len(value) <= InlineBytes && m.ExpireMS == 0 }
+func (m Meta) fitsInline(value []byte) bool { return len(value) <= InlineBytes && m.ExpireMS == 0 }
 
 // ID identifies a row in the cache by two hashes of its key.
 type ID struct {
@@ -260,12 +260,12 @@ func (c *Cache) Fill(n ID, key []byte, f Read) {
 	// More memory wouldn't avoid the other misses: list pages mostly miss because writes drop them, and long values
 	// never fit.
 	if f.Meta.Exists && f.Kind != ElementRow && len(f.Value) < recordMax {
-		s.countMiss(f.MetaOnly && f.Kind != WholeKeyRow || f.Meta.fits(f.Value))
+		s.countMiss(f.MetaOnly && f.Kind != WholeKeyRow || f.Meta.fitsInline(f.Value))
 	}
 	if s.seq != f.Seq {
 		return
 	}
-	admitted := f.Meta.Exists && (f.Meta.fits(f.Value) || !s.slabs.full() || s.admit(n))
+	admitted := f.Meta.Exists && (f.Meta.fitsInline(f.Value) || !s.slabs.full() || s.admit(n))
 	if !admitted && (!f.ForWrite || (f.Kind == WholeKeyRow && f.Meta.Exists)) {
 		return
 	}
@@ -341,7 +341,7 @@ func (c *Cache) Update(n ID, key, value []byte, m Meta, k Kind) (was bool) {
 		s.dropValue(e)
 	// The memory for values is full, so leave the member's value out until it is read. That first read is cheap,
 	// because the store's write buffer usually still has the row.
-	case k >= MemberRow && e.record == 0 && !m.fits(value) && s.slabs.full():
+	case k >= MemberRow && e.record == 0 && !m.fitsInline(value) && s.slabs.full():
 		s.dropValue(e)
 	default:
 		s.store(e, key, value, m)
@@ -366,7 +366,7 @@ func (c *Cache) Drop(n ID) {
 // store caches a row's value. A short value goes into the slot e itself. A longer value overwrites the row's old record
 // in the slabs if it fits there, and otherwise gets a new record.
 func (s *shard) store(e *slot, key, value []byte, m Meta) {
-	if m.fits(value) {
+	if m.fitsInline(value) {
 		e.record, e.small = 0, uint16(copy(e.word[:], value))
 		e.flags |= rowInline
 		return

@@ -33,7 +33,7 @@ func (s *slabs) full() bool {
 	return len(s.slabs) == s.limit && s.ends[len(s.slabs)-1] > slabBytes-recordMax
 }
 
-func (s *slabs) place(slab, offset int) uint32 {
+func (s *slabs) address(slab, offset int) uint32 {
 	return uint32((slab*slabBytes+offset)/recordUnit + 1)
 }
 
@@ -82,7 +82,7 @@ func (s *slabs) append(b uint64, key, value []byte, owner *shard) uint32 {
 	copy(r[recordHeader+copy(r[recordHeader:], key):], value)
 	s.ends[s.head] += need
 	prefetch.Slice(r[need:min(len(r), need+prefetchRecordBytes)]) // The next record goes to memory that has long been unused.
-	return s.place(s.head, at)
+	return s.address(s.head, at)
 }
 
 // next advances the head to another slab. It allocates a new slab while the limit allows. Otherwise it compacts the
@@ -108,9 +108,9 @@ func (s *slabs) compact(i, room int, owner *shard) {
 		size := recordSize(slab[at:])
 		to := uint32(0)
 		if kept+size <= room {
-			to = s.place(i, kept)
+			to = s.address(i, kept)
 		}
-		if owner.relocate(binary.LittleEndian.Uint64(slab[at:]), s.place(i, at), to) {
+		if owner.relocate(binary.LittleEndian.Uint64(slab[at:]), s.address(i, at), to) {
 			copy(slab[kept:], slab[at:at+size])
 			kept += size
 		}

@@ -25,9 +25,9 @@ func newSlotTable(groups uint64) *slotTable {
 
 func (n ID) tag() uint16 { return uint16(n.Hash) | 1 }
 
-// home returns the index of the first slot to probe for a row with hash b. Probing wraps around within that slot's
+// homeSlot returns the index of the first slot to probe for a row with hash b. Probing wraps around within that slot's
 // group.
-func (t *slotTable) home(b uint64) uint64 {
+func (t *slotTable) homeSlot(b uint64) uint64 {
 	const homeShift = 40 // Use hash bits above those that select the group, and below those that select the shard.
 	return b*ways&uint64(len(t.slots)-1) | b>>homeShift%ways
 }
@@ -38,14 +38,14 @@ func way(home, behind uint64) uint64 { return home&^(ways-1) | (home+behind)%way
 // prefetch prefetches the first slot to probe for a row with hash b, and that slot's tag. Most lookups read nothing
 // else.
 func (t *slotTable) prefetch(b uint64) {
-	at := t.home(b)
+	at := t.homeSlot(b)
 	prefetch.Line(&t.tags[at])
 	prefetch.Line(&t.slots[at])
 }
 
 // find returns a row's slot, or nil.
 func (t *slotTable) find(n ID) *slot {
-	home, tag := t.home(n.seeded), n.tag()
+	home, tag := t.homeSlot(n.seeded), n.tag()
 	for i := range uint64(ways) {
 		if at := way(home, i); t.tags[at] == tag {
 			if e := &t.slots[at]; e.seeded == n.seeded && e.hash == uint32(n.Hash) {
@@ -59,7 +59,7 @@ func (t *slotTable) find(n ID) *slot {
 // ownerOf returns the slot that refers to the record at the given address, or nil. b is the row's hash, as stored in
 // the record's header.
 func (t *slotTable) ownerOf(b uint64, record uint32) *slot {
-	home := t.home(b)
+	home := t.homeSlot(b)
 	for i := range uint64(ways) {
 		if e := &t.slots[way(home, i)]; e.record == record && e.seeded == b {
 			return e
@@ -72,7 +72,7 @@ func (t *slotTable) ownerOf(b uint64, record uint32) *slot {
 // evicted. The new row is marked rowNew, which protects it from eviction like a recently used row. Otherwise the rows
 // of a new workload would evict each other instead of those of the previous workload.
 func (t *slotTable) take(n ID) (e *slot, free bool) {
-	at := t.victim(t.home(n.seeded))
+	at := t.victim(t.homeSlot(n.seeded))
 	free = t.tags[at] == 0
 	t.tags[at], t.slots[at] = n.tag(), slot{seeded: n.seeded, hash: uint32(n.Hash), flags: rowNew}
 	return &t.slots[at], free
@@ -107,7 +107,7 @@ func (t *slotTable) victim(home uint64) uint64 {
 
 // free marks a slot as free.
 func (t *slotTable) free(e *slot) {
-	at := t.home(e.seeded)
+	at := t.homeSlot(e.seeded)
 	for &t.slots[at] != e {
 		at = way(at, 1)
 	}

@@ -178,11 +178,11 @@ func (v View) Count(from, to []byte) Counts {
 	if bytes.Compare(from, to) >= 0 {
 		return Counts{}
 	}
-	low, high := v.below(from), v.below(to)
+	low, high := v.countBelow(from), v.countBelow(to)
 	return Counts{high.Written - low.Written, high.Deleted - low.Deleted}
 }
 
-func (v View) below(key []byte) (c Counts) {
+func (v View) countBelow(key []byte) (c Counts) {
 	for n := v.root; n != nil; {
 		if bytes.Compare(n.row.Key, key) >= 0 {
 			n = n.child[0]

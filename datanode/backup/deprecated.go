@@ -1,0 +1,19 @@
+package backup
+
+import (
+	"context"
+
+	"github.com/atolldb/atoll/datanode/replog"
+)
+
+// Deprecated: Use LogSpans.
+func (r *Repo) Spans(ctx context.Context) ([]replog.Span, error) { return r.LogSpans(ctx) }
+
+// Deprecated: Use NewShipper.
+func (r *Repo) Ship(l *replog.Log, applied func() uint64) *Shipper { return r.NewShipper(l, applied) }
+
+// Deprecated: Use Prune.
+func (r *Repo) Tidy(ctx context.Context, k Keep) (gone []string, err error) { return r.Prune(ctx, k) }
+
+// Deprecated: Use BehindArchive.
+func (s *Shipper) Waiting() bool { return s.BehindArchive() }

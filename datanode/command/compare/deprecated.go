@@ -1,0 +1,6 @@
+package compare
+
+import "time"
+
+// Deprecated: Use AwaitConsistent.
+func (k *Cacher) Settle(ask Conn, within time.Duration) error { return k.AwaitConsistent(ask, within) }

@@ -1,0 +1,4 @@
+package diskfile
+
+// Deprecated: Use EncodeFile.
+func (s Slots) Both(before []byte, numbers ...uint64) []byte { return s.EncodeFile(before, numbers...) }

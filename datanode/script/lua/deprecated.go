@@ -1,0 +1,31 @@
+package lua
+
+// Deprecated: Use LiveBytes.
+func (s *State) Live() int { return s.LiveBytes() }
+
+// Deprecated: Use ChargeSteps.
+func (s *State) Steps(n int) error { return s.ChargeSteps(n) }
+
+// Deprecated: Use ChargeTemporary.
+func (s *State) Hold(n int) error { return s.ChargeTemporary(n) }
+
+// Deprecated: Use EnterRecursion.
+func (s *State) Nest(depth int) error { return s.EnterRecursion(depth) }
+
+// Deprecated: Use IsTruthy.
+func (v Value) Truth() bool { return v.IsTruthy() }
+
+// Deprecated: Use AppendByte.
+func (b *Buffer) Byte(c byte) { b.AppendByte(c) }
+
+// Deprecated: Use AppendString.
+func (b *Buffer) Text(text string) { b.AppendString(text) }
+
+// Deprecated: Use AppendRune.
+func (b *Buffer) Rune(r rune) { b.AppendRune(r) }
+
+// Deprecated: Use AppendValue.
+func (b *Buffer) Value(v Value) bool { return b.AppendValue(v) }
+
+// Deprecated: Use SetBytes.
+func (b *Buffer) Take(bytes []byte) { b.SetBytes(bytes) }

@@ -1,0 +1,7 @@
+package keyevent
+
+// Deprecated: Use Effective.
+func (c Classes) Told() Classes { return c.Effective() }
+
+// Deprecated: Use Includes.
+func (c Classes) Tells(event string) bool { return c.Includes(event) }

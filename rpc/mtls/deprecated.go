@@ -1,0 +1,35 @@
+package mtls
+
+import "crypto/sha256"
+
+// Deprecated: Use SetRotation.
+func (a *Authority) Follow(endorsement []byte, trusted ...[]byte) error {
+	return a.SetRotation(endorsement, trusted...)
+}
+
+// Deprecated: Use IsOrReplaces.
+func (a *Authority) Succeeds(ca []byte) bool { return a.IsOrReplaces(ca) }
+
+// Deprecated: Use IsPredecessorCA.
+func (i *Identity) Replaced(authority [sha256.Size]byte) bool { return i.IsPredecessorCA(authority) }
+
+// Deprecated: Use RestrictTrust.
+func (i *Identity) Trust(authorities [][]byte) error { return i.RestrictTrust(authorities) }
+
+// Deprecated: Use OwnName.
+func (i *Identity) Own() (Peer, bool) { return i.OwnName() }
+
+// Deprecated: Use CertificateRequest.
+func (i *Identity) Request() ([]byte, error) { return i.CertificateRequest() }
+
+// Deprecated: Use NeedsRenewal.
+func (i *Identity) Due() bool { return i.NeedsRenewal() }
+
+// Deprecated: Use StoreAuthority.
+func (i *Identity) KeepAuthority(a *Authority) error { return i.StoreAuthority(a) }
+
+// Deprecated: Use StoredAuthority.
+func (i *Identity) KeptAuthority() (*Authority, error) { return i.StoredAuthority() }
+
+// Deprecated: Use HasCertificate.
+func (p Peer) Known() bool { return p.HasCertificate() }
