@@ -100,14 +100,14 @@ func (a *apiSession) listCommands() (list adminapi.CommandList) {
 
 // slowLog returns the namespace's slow log. Without arguments, an entry has no text that a client has chosen.
 func (a *apiSession) slowLog(arguments bool) adminapi.SlowLog {
-	log := adminapi.SlowLog{ThresholdUs: a.ex.tunables.slowMicros.Load(), Entries: []adminapi.SlowCommand{}}
-	if a.ex.tunables.slowLen.Load() == 0 {
+	log := adminapi.SlowLog{ThresholdUs: a.ex.tunables.SlowMicros.Load(), Entries: []adminapi.SlowCommand{}}
+	if a.ex.tunables.SlowLen.Load() == 0 {
 		log.ThresholdUs = -1
 	}
-	for _, e := range a.ex.slow.list(a.r.GetNamespaceId(), apiSlowEntriesMax) {
-		entry := adminapi.SlowCommand{At: e.at.UTC(), DurationUs: e.took.Microseconds(), Command: e.cmd.displayName(), Client: e.addr}
+	for _, e := range a.ex.stats.slow.List(a.r.GetNamespaceId(), apiSlowEntriesMax) {
+		entry := adminapi.SlowCommand{At: e.At.UTC(), DurationUs: e.Took.Microseconds(), Command: e.Command, Client: e.Addr}
 		if arguments {
-			for _, arg := range e.args[min(len(e.args), 1+strings.Count(e.cmd.full, "|")):] {
+			for _, arg := range e.Args[min(len(e.Args), 1+strings.Count(e.Command, " ")):] {
 				entry.Arguments = append(entry.Arguments, adminapi.Escape(arg))
 			}
 		}

@@ -107,7 +107,7 @@ func (e *Executor) finishStep(ctx context.Context, s *Session, cmds []redcon.Com
 	case s.request.args != nil:
 		cmds[0].Args = s.request.args
 	}
-	e.countErrors(s)
+	e.stats.countErrors(s)
 	if s.auth.penalty > 0 {
 		s.conn.sleep(ctx, s.auth.penalty)
 		s.auth.penalty = 0

@@ -2,6 +2,7 @@ package command
 
 import (
 	"github.com/atolldb/atoll/datanode/command/internal/eviction"
+	"github.com/atolldb/atoll/datanode/command/internal/stats"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/internal/placement"
@@ -83,10 +84,10 @@ func (e *Executor) beginBatch(sc *scratch, parts []batchPart, handle StoreHandle
 func (sc *scratch) endBatch(st *namespaceState, err error) {
 	if st != nil {
 		if err == nil {
-			st.counters.countLookups(&sc.ctx.Looks)
+			st.counters.CountLookups(&sc.ctx.Looks)
 		}
 		if n := sc.ctx.Limited; n > 0 {
-			st.counters.limited.Add(uint64(n))
+			st.counters.Add(stats.Limited, uint64(n))
 		}
 	}
 	if sc.ctx.Tx == nil {

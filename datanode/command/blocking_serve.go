@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/stats"
 	"github.com/atolldb/atoll/datanode/store"
 )
 
@@ -254,7 +255,7 @@ func (e *Executor) tryWaiter(sc *scratch, r *rules, b *blockedClients, w *waiter
 		e.invoke(sc, &c, &planned{cmd: w.cmd, flags: w.cmd.Flags, kind: kindData}, w.args)
 		sc.ctx.since, sc.ctx.Limited = c.since, c.Limited
 	} else {
-		s.ns.state.counters.limited.Add(1)
+		s.ns.state.counters.Add(stats.Limited, 1)
 		w.out.Error(string(refusal))
 	}
 	if w.out.Overflowed() { // Restart the batch without this waiter, which then retries with its own connection's buffers.

@@ -125,9 +125,9 @@ func (e *Executor) answerServed(ctx context.Context, s *Session, w *waiter) {
 		return
 	}
 	s.Out.RawReply(w.out.Bytes())
-	e.countTraffic(s, nil, w.out.Len(), 0)
-	if int64(w.spent) >= e.tunables.slowThreshold.Load() {
-		e.recordSlow(s, w.cmd, w.args, w.spent)
+	e.stats.countTraffic(s, nil, w.out.Len(), 0)
+	if int64(w.spent) >= e.tunables.SlowThreshold() {
+		e.stats.recordSlow(s, w.cmd, w.args, w.spent)
 	}
 }
 

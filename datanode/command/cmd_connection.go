@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/stats"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/script"
 	"github.com/atolldb/atoll/datanode/store"
@@ -90,8 +91,8 @@ func (c *Ctx) authenticate(name string, secret []byte) bool {
 		return false
 	}
 	if st := c.ex.namespaceState(g.NamespaceID); !c.ex.joinNamespace(c.Session, st, &g, c.ex.connectionsMax(v, g.NamespaceID)) {
-		st.counters.limited.Add(1)
-		c.ex.markForUsage(st)
+		st.counters.Add(stats.Limited, 1)
+		st.usage.Mark()
 		c.Fail(errLimitConns)
 		return false
 	}

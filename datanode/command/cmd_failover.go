@@ -3,6 +3,7 @@ package command
 import (
 	"cmp"
 	"errors"
+	"math"
 	"net"
 	"slices"
 	"time"
@@ -122,4 +123,12 @@ func (c *Ctx) switchoverTarget(call *Switchover, address string) Error {
 	}
 	call.To = replicas[at]
 	return ""
+}
+
+// nanoseconds converts n units to nanoseconds. On overflow it returns math.MaxInt64 - 1.
+func nanoseconds(n int64, unit time.Duration) int64 {
+	if n > (math.MaxInt64-1)/int64(unit) {
+		return math.MaxInt64 - 1
+	}
+	return n * int64(unit)
 }

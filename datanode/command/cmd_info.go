@@ -10,6 +10,8 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/stats"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
 )
@@ -204,24 +206,24 @@ func infoPersistence(w *infoWriter) {
 }
 
 func infoStats(w *infoWriter) {
-	sum := w.counts()
-	w.line("total_connections_received", sum.connections)
-	w.line("total_commands_processed", sum.commands)
-	w.line("total_net_input_bytes", sum.in)
-	w.line("total_net_output_bytes", sum.out)
-	flow := w.flow(&sum)
-	w.line("instantaneous_ops_per_sec", int64(flow[0]))
-	w.line("instantaneous_input_kbps", strconv.FormatFloat(flow[1]/1024, 'f', 2, 64))
-	w.line("instantaneous_output_kbps", strconv.FormatFloat(flow[2]/1024, 'f', 2, 64))
-	w.line("total_error_replies", sum.errorReplies())
-	w.line("rejected_connections", sum.rejected)
-	w.line("expired_keys", sum.expired)
-	w.line("expired_subkeys", sum.fields)
+	sum := w.visibleStats().Counts()
+	w.line("total_connections_received", sum.Of[stats.Connections])
+	w.line("total_commands_processed", sum.Of[stats.Commands])
+	w.line("total_net_input_bytes", sum.Of[stats.InBytes])
+	w.line("total_net_output_bytes", sum.Of[stats.OutBytes])
+	flow := w.visibleStats().Rates(w.ex.elapsed(), &sum)
+	w.line("instantaneous_ops_per_sec", int64(flow.Commands))
+	w.line("instantaneous_input_kbps", strconv.FormatFloat(flow.InBytes/1024, 'f', 2, 64))
+	w.line("instantaneous_output_kbps", strconv.FormatFloat(flow.OutBytes/1024, 'f', 2, 64))
+	w.line("total_error_replies", sum.ErrorReplies())
+	w.line("rejected_connections", sum.Of[stats.RejectedConnections])
+	w.line("expired_keys", sum.Of[stats.ExpiredKeys])
+	w.line("expired_subkeys", sum.Of[stats.ExpiredFields])
 	w.line("expired_stale_perc", "0.00") // Redis estimates this by sampling keys. Atoll's expiry index needs no sampling.
-	w.line("evicted_keys", sum.evictedKeys)
-	w.line("evicted_clients", sum.evicted)
-	w.line("keyspace_hits", sum.hits)
-	w.line("keyspace_misses", sum.misses)
+	w.line("evicted_keys", sum.Of[stats.EvictedKeys])
+	w.line("evicted_clients", sum.Of[stats.EvictedConnections])
+	w.line("keyspace_hits", sum.Of[stats.Hits])
+	w.line("keyspace_misses", sum.Of[stats.Misses])
 	w.line("pubsub_channels", w.sum(func(st *namespaceState) int { return st.hub.count(toChannel) }))
 	w.line("pubsub_patterns", w.sum(func(st *namespaceState) int { return st.hub.count(toPattern) }))
 	w.line("pubsubshard_channels", w.sum(func(st *namespaceState) int { return st.hub.count(toShard) }))
@@ -287,10 +289,10 @@ func infoNamespace(w *infoWriter) {
 	w.line("namespace_keys", sum.Keys)
 	w.line("namespace_bytes", sum.Bytes)
 	w.line("namespace_expires", sum.Expires)
-	w.line("namespace_commands", w.Session.ns.state.counters.commands.Load())
+	w.line("namespace_commands", w.Session.ns.state.counters.Load(stats.Commands))
 	w.line("namespace_connections", w.Session.ns.state.count())
-	w.line("namespace_connections_received", w.Session.ns.state.counters.connections.Load())
-	w.line("namespace_limited_commands", w.Session.ns.state.counters.limited.Load())
+	w.line("namespace_connections_received", w.Session.ns.state.counters.Load(stats.Connections))
+	w.line("namespace_limited_commands", w.Session.ns.state.counters.Load(stats.Limited))
 	w.line("namespace_read_only", bit(ns.ReadOnly))
 	w.line("connection_proxies", bit(w.Session.handoff.proxied()))
 	w.line("namespace_importing", bit(w.Session.namespaceIn(w.handle.Store()).IsImporting()))
@@ -342,6 +344,44 @@ func infoKeyspace(w *infoWriter) {
 	for i := range databases {
 		if c := ns.DBCounters(i); c.Keys > 0 {
 			fmt.Fprintf(w, "db%d:keys=%d,expires=%d,avg_ttl=0,subexpiry=%d\r\n", i, c.Keys, c.Expires, c.Timed)
+		}
+	}
+}
+
+func infoCommandStats(w *infoWriter) {
+	for _, cmd := range w.ex.table.list {
+		st := w.visibleStats().Command(cmd.order)
+		if st == nil {
+			continue
+		}
+		calls, micros, rejected := st.Times.Calls(), st.Micros.Load(), st.Rejected.Load()
+		if calls+rejected == 0 {
+			continue
+		}
+		fmt.Fprintf(w, "cmdstat_%s:calls=%d,usec=%d,usec_per_call=%.2f,rejected_calls=%d,failed_calls=%d\r\n",
+			cmd.full, calls, micros, float64(micros)/float64(max(1, calls)), rejected, st.Failed.Load())
+	}
+}
+
+// infoLatencyStats writes INFO latencystats: the 50th, 99th and 99.9th percentile of each command's time, in
+// microseconds.
+func infoLatencyStats(w *infoWriter) {
+	for _, cmd := range w.ex.table.list {
+		st := w.visibleStats().Command(cmd.order)
+		if st == nil || st.Times.Calls() == 0 {
+			continue
+		}
+		fmt.Fprintf(w, "latency_percentiles_usec_%s:p50=%.3f,p99=%.3f,p99.9=%.3f\r\n",
+			cmd.full, st.Times.Quantile(0.5), st.Times.Quantile(0.99), st.Times.Quantile(0.999))
+	}
+}
+
+// infoErrorStats writes INFO errorstats: the number of error replies for each error code.
+func infoErrorStats(w *infoWriter) {
+	sum := w.visibleStats().Counts()
+	for i, n := range sum.Errors {
+		if n > 0 {
+			fmt.Fprintf(w, "errorstat_%s:count=%d\r\n", family.ErrorCode(i), n)
 		}
 	}
 }

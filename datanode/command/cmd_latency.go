@@ -1,141 +1,9 @@
 package command
 
 import (
-	"cmp"
-	"fmt"
-	"slices"
-	"strings"
-	"sync"
-	"time"
-
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/latency"
 )
-
-const (
-	latencySamples       = 160 // Samples retained per event, as in Redis.
-	latencyNamespacesMax = 4096
-)
-
-// latencySample is the highest latency seen during one second. at is that second in Unix time, and ms is the latency in
-// milliseconds.
-type latencySample struct{ at, ms int64 }
-
-// latencyEvent holds the samples of one kind of event, oldest first.
-type latencyEvent struct {
-	samples []latencySample
-	max     int64 // Highest latency since the last reset, in milliseconds.
-}
-
-// latencies holds the events of the LATENCY command by namespace id. The key adminScope holds the events of the whole
-// node.
-type latencies struct {
-	mu      sync.Mutex
-	byScope map[uint64]map[string]*latencyEvent
-}
-
-func (l *latencies) add(scope uint64, event string, now time.Time, ms int64) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.byScope == nil {
-		l.byScope = map[uint64]map[string]*latencyEvent{adminScope: {}}
-	}
-	if l.byScope[scope] == nil {
-		if len(l.byScope) >= latencyNamespacesMax {
-			l.forgetOldest()
-		}
-		l.byScope[scope] = make(map[string]*latencyEvent, 1)
-	}
-	l.byScope[scope][event] = l.byScope[scope][event].with(now.Unix(), ms)
-	if scope != adminScope {
-		l.byScope[adminScope][event] = l.byScope[adminScope][event].with(now.Unix(), ms)
-	}
-}
-
-// with adds a sample and returns the event, which it allocates if e is nil. As in Redis, the samples of one second are
-// merged into their maximum.
-func (e *latencyEvent) with(at, ms int64) *latencyEvent {
-	if e == nil {
-		e = new(latencyEvent)
-	}
-	e.max = max(e.max, ms)
-	if n := len(e.samples); n > 0 && e.samples[n-1].at == at {
-		e.samples[n-1].ms = max(e.samples[n-1].ms, ms)
-		return e
-	}
-	if len(e.samples) == latencySamples {
-		e.samples = append(e.samples[:0], e.samples[1:]...)
-	}
-	e.samples = append(e.samples, latencySample{at, ms})
-	return e
-}
-
-// forgetOldest deletes the events of the namespace whose last sample is the oldest.
-func (l *latencies) forgetOldest() {
-	newest := func(events map[string]*latencyEvent) (at int64) {
-		for _, e := range events {
-			at = max(at, e.samples[len(e.samples)-1].at)
-		}
-		return at
-	}
-	var oldest uint64
-	least := int64(-1)
-	for scope, events := range l.byScope {
-		if at := newest(events); scope != adminScope && (least < 0 || at < least) {
-			oldest, least = scope, at
-		}
-	}
-	delete(l.byScope, oldest)
-}
-
-// namedEvent is a copy of an event with its name.
-type namedEvent struct {
-	name string
-	latencyEvent
-}
-
-// list returns copies of the latency events of a namespace, sorted by name. scope is the namespace's id, or adminScope
-// for the whole node.
-func (l *latencies) list(scope uint64) []namedEvent {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	list := make([]namedEvent, 0, 2)
-	for name, e := range l.byScope[scope] {
-		list = append(list, namedEvent{name, latencyEvent{slices.Clone(e.samples), e.max}})
-	}
-	slices.SortFunc(list, func(a, b namedEvent) int { return cmp.Compare(a.name, b.name) })
-	return list
-}
-
-func (l *latencies) get(scope uint64, event []byte) (latencyEvent, bool) {
-	for _, e := range l.list(scope) {
-		if e.name == string(event) {
-			return e.latencyEvent, true
-		}
-	}
-	return latencyEvent{}, false
-}
-
-// reset deletes the named latency events, or all events if names is empty, and returns the number deleted. scope is a
-// namespace's id, or adminScope for the whole node.
-func (l *latencies) reset(scope uint64, names [][]byte) (n int64) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	events := l.byScope[scope]
-	if len(names) == 0 {
-		n = int64(len(events))
-		clear(events)
-	}
-	for _, name := range names {
-		if events[string(name)] != nil {
-			delete(events, string(name))
-			n++
-		}
-	}
-	if scope != adminScope && len(events) == 0 {
-		delete(l.byScope, scope)
-	}
-	return n
-}
 
 func latencySpec() family.Spec {
 	const flags = family.FlagAdmin | family.FlagNoScript | family.FlagLoading | family.FlagStale | family.FlagSession
@@ -155,92 +23,55 @@ func latencySpec() family.Spec {
 		}}
 }
 
-func latencyHistory(c *Ctx) {
-	e, _ := c.ex.latency.get(c.Session.scopeID(), c.Args[2])
-	c.Out.Array(len(e.samples))
-	for _, s := range e.samples {
-		c.Out.Array(2)
-		c.Out.Int(s.at)
-		c.Out.Int(s.ms)
-	}
-}
+func latencyHistory(c *Ctx) { c.ex.stats.latency.History(c.Out, c.Session.scopeID(), c.Args[2]) }
 
-func latencyLatest(c *Ctx) {
-	list := c.ex.latency.list(c.Session.scopeID())
-	c.Out.Array(len(list))
-	for _, e := range list {
-		last := e.samples[len(e.samples)-1]
-		c.Out.Array(4)
-		c.Out.BulkString(e.name)
-		c.Out.Int(last.at)
-		c.Out.Int(last.ms)
-		c.Out.Int(e.max)
-	}
-}
+func latencyLatest(c *Ctx) { c.ex.stats.latency.Latest(c.Out, c.Session.scopeID()) }
 
-func latencyReset(c *Ctx) { c.Out.Int(c.ex.latency.reset(c.Session.scopeID(), c.Args[2:])) }
+func latencyReset(c *Ctx) { c.Out.Int(c.ex.stats.latency.Reset(c.Session.scopeID(), c.Args[2:])) }
 
-// graphRows is the height of the output of LATENCY GRAPH, in lines.
-const graphRows = 4
-
-// latencyGraph implements LATENCY GRAPH. It draws the samples as columns, with the newest on the right. Unlike Redis,
-// it doesn't label them with their age.
 func latencyGraph(c *Ctx) {
-	e, ok := c.ex.latency.get(c.Session.scopeID(), c.Args[2])
+	text, ok := c.ex.stats.latency.Graph(c.Session.scopeID(), c.Args[2])
 	if !ok {
 		c.Out.Error("ERR No samples available for event '" + printable(c.Args[2], 128) + "'")
 		return
 	}
-	low, high := e.samples[0].ms, e.samples[0].ms
-	for _, s := range e.samples {
-		low, high = min(low, s.ms), max(high, s.ms)
-	}
-	var b strings.Builder
-	fmt.Fprintf(&b, "%s - high %d ms, low %d ms (all time high %d ms)\n%s\n", c.Arg(2), high, low, e.max, strings.Repeat("-", 80))
-	shown := e.samples[max(0, len(e.samples)-80):]
-	const marks = "_o#"
-	for row := graphRows - 1; row >= 0; row-- {
-		for _, s := range shown {
-			steps := int64(graphRows*len(marks) - 1)
-			level := int(steps)
-			if high > low {
-				level = int((s.ms - low) * steps / (high - low))
-			}
-			switch {
-			case level/len(marks) == row:
-				b.WriteByte(marks[level%len(marks)])
-			case level/len(marks) > row:
-				b.WriteByte('|')
-			default:
-				b.WriteByte(' ')
-			}
-		}
-		b.WriteByte('\n')
-	}
-	c.Out.Verbatim("txt", b.String())
+	c.Out.Verbatim("txt", text)
 }
 
 func latencyDoctor(c *Ctx) {
-	threshold := c.ex.tunables.latencyMS.Load()
-	if threshold == 0 {
-		c.Out.Verbatim("txt", "Latency monitoring is disabled on this node. An admin may use \"CONFIG SET latency-monitor-threshold "+
-			"<milliseconds>.\" in order to enable it.\n")
-		return
-	}
-	list := c.ex.latency.list(c.Session.scopeID())
-	if len(list) == 0 {
-		c.Out.Verbatim("txt", fmt.Sprintf("No latency spike of %d ms or more was observed. SLOWLOG GET shows slow commands.\n", threshold))
-		return
-	}
-	var b strings.Builder
-	for _, e := range list {
-		sum, low := int64(0), e.samples[0].ms
-		for _, s := range e.samples {
-			sum, low = sum+s.ms, min(low, s.ms)
+	c.Out.Verbatim("txt", c.ex.stats.latency.Doctor(c.Session.scopeID(), c.ex.tunables.LatencyMS.Load()))
+}
+
+// latencyHistogram implements LATENCY HISTOGRAM for the named commands and their subcommands, or for all commands if
+// none is named.
+func latencyHistogram(c *Ctx) {
+	list := c.ex.table.list
+	if len(c.Args) > 2 {
+		list = nil
+		for i := range c.Args[2:] {
+			cmd := c.ex.table.lookup(c.Arg(2 + i))
+			if cmd == nil {
+				continue
+			}
+			list = append(list, cmd)
+			for k := range cmd.Subs {
+				list = append(list, cmd.subs[cmd.Subs[k].Name])
+			}
 		}
-		fmt.Fprintf(&b, "%s: %d latency spikes (average %d ms, least %d ms). Worst all time event %d ms.\n",
-			e.name, len(e.samples), sum/int64(len(e.samples)), low, e.max)
 	}
-	b.WriteString("SLOWLOG GET shows which commands are slow.\n")
-	c.Out.Verbatim("txt", b.String())
+	type shown struct {
+		cmd   *command
+		times *latency.Histogram
+	}
+	var found []shown
+	for _, cmd := range list {
+		if st := c.visibleStats().Command(cmd.order); st != nil && st.Times.Calls() > 0 {
+			found = append(found, shown{cmd, &st.Times})
+		}
+	}
+	c.Out.Map(len(found))
+	for _, f := range found {
+		c.Out.BulkString(f.cmd.full)
+		f.times.Reply(c.Out)
+	}
 }

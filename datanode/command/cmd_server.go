@@ -1,15 +1,6 @@
 package command
 
-import (
-	"bytes"
-	"net"
-	"slices"
-	"strconv"
-	"strings"
-
-	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/datatype"
-)
+import "github.com/atolldb/atoll/datanode/command/family"
 
 func serverSpecs() []family.Spec {
 	const quick = family.FlagLoading | family.FlagStale | family.FlagFast
@@ -52,98 +43,4 @@ func serverTime(c *Ctx) {
 	c.Out.Array(2)
 	c.Out.BulkInt(now.Unix())
 	c.Out.BulkInt(int64(now.Nanosecond() / 1000))
-}
-
-// settings returns the names and values that CONFIG GET shows, sorted by name. They describe Atoll's behavior in terms
-// of Redis' settings.
-func settings(c *Ctx) [][2]string {
-	readOnly := "yes"
-	if c.ex.limits.ForwardWrites {
-		readOnly = "no"
-	}
-	clusterEnabled := "no"
-	if c.Session.ns.clusterMode {
-		clusterEnabled = "yes"
-	}
-	_, port, _ := net.SplitHostPort(c.ex.node.Facts().RESPAddr)
-	maxmemory, policy := c.Session.maxmemory()
-	list := [][2]string{
-		{"appendfsync", "everysec"},
-		{"appendonly", "yes"},
-		{"cluster-enabled", clusterEnabled},
-		{"databases", strconv.Itoa(databases)},
-		{"io-threads", strconv.Itoa(c.ex.limits.Threads)},
-		{"hz", "10"},
-		{"maxmemory", strconv.FormatInt(maxmemory, 10)},
-		{"maxmemory-policy", policy},
-		{settingNotify, c.Session.auth.view.Namespace(c.Session.auth.grant.NamespaceID).Notify.String()},
-		{"port", port},
-		{"proto-max-bulk-len", strconv.Itoa(c.ex.limits.BulkBytes)},
-		{"replica-read-only", readOnly},
-		{"save", ""},
-		{"slave-read-only", readOnly},
-	}
-	list = append(list, packedSettings(c.Env.Data.Packing())...)
-	for _, k := range c.ex.tunables.list() {
-		list = append(list, [2]string{k.name, k.String()})
-	}
-	slices.SortFunc(list, func(a, b [2]string) int { return strings.Compare(a[0], b[0]) })
-	return list
-}
-
-// packedSettings returns the limits up to which a collection is stored in a single row: the number of members and the
-// length of a member. They are shown under Redis' names for listpacks and under the older names for ziplists.
-func packedSettings(l *datatype.Limits) [][2]string {
-	text := func(l datatype.Limit) (members, size string) { return strconv.Itoa(l.Members), strconv.Itoa(l.Bytes) }
-	hash, hashSize := text(l.Hash)
-	list, _ := text(l.List) // Redis has a single setting for lists, which is either a count or a size.
-	set, setSize := text(l.Set)
-	zset, zsetSize := text(l.ZSet)
-	return [][2]string{
-		{"hash-max-listpack-entries", hash},
-		{"hash-max-listpack-value", hashSize},
-		{"hash-max-ziplist-entries", hash},
-		{"hash-max-ziplist-value", hashSize},
-		{"list-max-listpack-size", list},
-		{"list-max-ziplist-size", list},
-		{"set-max-intset-entries", set},
-		{"set-max-listpack-entries", set},
-		{"set-max-listpack-value", setSize},
-		{"zset-max-listpack-entries", zset},
-		{"zset-max-listpack-value", zsetSize},
-		{"zset-max-ziplist-entries", zset},
-		{"zset-max-ziplist-value", zsetSize},
-	}
-}
-
-func configGet(c *Ctx) {
-	all := settings(c)
-	shown := make([]string, len(all)) // For each matched setting, the name to show it under.
-	spare := datatype.PatternSteps
-	for _, pattern := range c.Args[2:] {
-		m := datatype.NewPattern(bytes.ToLower(pattern))
-		m.Spare = spare
-		for i, s := range all {
-			if shown[i] != "" || !m.Match([]byte(s[0])) {
-				continue
-			}
-			shown[i] = s[0]
-			if !bytes.ContainsAny(pattern, "[*?") {
-				shown[i] = string(pattern) // Keep the client's spelling of an exact name.
-			}
-		}
-		if m.Tired {
-			c.Fail(family.ErrPattern)
-			return
-		}
-		spare = m.Spare
-	}
-	var found []string // Alternating names and values.
-	for i, s := range all {
-		if shown[i] != "" {
-			found = append(found, shown[i], s[1])
-		}
-	}
-	c.Out.Map(len(found) / 2)
-	writeElements(c.Out, found)
 }

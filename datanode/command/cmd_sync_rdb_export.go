@@ -291,7 +291,7 @@ func (o *exportOutput) write(b []byte) error {
 			return err
 		}
 		o.bytes += len(part)
-		o.c.ex.countTraffic(s, nil, len(part), 0)
+		o.c.ex.stats.countTraffic(s, nil, len(part), 0)
 		if err := o.wait(); err != nil {
 			return err
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/reference"
+	"github.com/atolldb/atoll/datanode/command/internal/stats"
 )
 
 // All returns the specs of all commands, in the order in which COMMAND lists them. Add new groups of commands here.
@@ -48,7 +49,7 @@ type command struct {
 type Table struct {
 	byName   map[string]*command
 	list     []*command // All commands in the order of the specs, each followed by its subcommands.
-	families []string   // The names of the command groups, in the order of the specs; at most familiesMax.
+	families []string   // The names of the command groups, in the order of the specs; at most stats.FamiliesMax.
 }
 
 // nameBytesMax is the maximum length of a command's name.
@@ -84,7 +85,7 @@ func (t *Table) add(s family.Spec, into map[string]*command, prefix string) *com
 	}
 	group := slices.Index(t.families, s.Group)
 	if group < 0 {
-		if group = len(t.families); group == familiesMax {
+		if group = len(t.families); group == stats.FamiliesMax {
 			panic("command: too many groups: " + s.Group)
 		}
 		t.families = append(t.families, s.Group)

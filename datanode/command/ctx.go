@@ -23,7 +23,7 @@ type Ctx struct {
 	Session *Session
 
 	// slowThreshold is the duration, in nanoseconds, from which a call is recorded as slow. since is the time at which
-	// the previous call ended. See Executor.startTiming.
+	// the previous call ended. See nodeStats.startTiming.
 	slowThreshold int64
 	since         time.Duration
 
@@ -60,11 +60,14 @@ type Env struct {
 }
 
 // elapsed returns a monotonic time for measuring durations.
-func (e *Executor) elapsed() time.Duration {
-	if e.env.Elapsed != nil {
-		return e.env.Elapsed()
+func (e *Executor) elapsed() time.Duration { return e.env.since(e.started) }
+
+// since returns Elapsed or, if that is nil, the time on the Clock since started.
+func (e *Env) since(started time.Time) time.Duration {
+	if e.Elapsed != nil {
+		return e.Elapsed()
 	}
-	return e.env.Clock().Sub(e.started)
+	return e.Clock().Sub(started)
 }
 
 // NowMS is the clock's time in Unix milliseconds.

@@ -273,11 +273,5 @@ func (r *Registry) Evict() { r.CountEvicted() }
 // Deprecated: Use CountStuck.
 func (r *Registry) Stick() { r.CountStuck() }
 
-// Deprecated: Use ResendAll.
-func (u *Usage) Again() { u.ResendAll() }
-
-// Deprecated: Use CoveredDuration.
-func (u *Usage) Covered() time.Duration { return u.CoveredDuration() }
-
 // Deprecated: Use CheckNameLength.
 func (c *Ctx) RefuseName(name []byte) Error { return c.CheckNameLength(name) }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/eviction"
+	"github.com/atolldb/atoll/datanode/command/internal/stats"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/internal/placement"
 )
@@ -147,7 +148,7 @@ func (sc *scratch) checkOverdraft(s *Session) error {
 		}
 	}
 	if refusal != noRefusal && !sc.fitsMargin(s, need, others.Plus(need)) {
-		st.counters.limited.Add(1)
+		st.counters.Add(stats.Limited, 1)
 		return refusal
 	}
 	s.room.reserved.release() // The batch's reservation replaces it. Otherwise other writers would evict for both.

@@ -76,7 +76,7 @@ func (e *Executor) executeStandalone(ctx context.Context, s *Session, handle Sto
 	if p.kind == kindRefused {
 		s.refuse(p)
 	} else {
-		e.startTiming(&c)
+		e.stats.startTiming(&c)
 		e.invokeRecovering(sc, &c, p, cmds[0].Args)
 	}
 	s.resetCaching(p.cmd)
@@ -88,7 +88,7 @@ func (e *Executor) executeStandalone(ctx context.Context, s *Session, handle Sto
 	}
 	e.checkWaitReply(s, p, part.replyStart)
 	p.end = s.Out.Len()
-	e.recordPart(&part, e.elapsed()-began)
+	e.stats.recordPart(&part, e.elapsed()-began)
 }
 
 // invokeRecovering invokes a command that has no transaction, and turns a panic into an error reply.

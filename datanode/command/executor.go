@@ -10,7 +10,13 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/browse"
+	"github.com/atolldb/atoll/datanode/command/internal/config"
 	"github.com/atolldb/atoll/datanode/command/internal/eviction"
+	"github.com/atolldb/atoll/datanode/command/internal/flushaudit"
+	"github.com/atolldb/atoll/datanode/command/internal/latency"
+	"github.com/atolldb/atoll/datanode/command/internal/slowlog"
+	"github.com/atolldb/atoll/datanode/command/internal/stats"
+	"github.com/atolldb/atoll/datanode/command/internal/usagereport"
 	"github.com/atolldb/atoll/datanode/internal/budget"
 	"github.com/atolldb/atoll/datanode/internal/evict"
 	"github.com/atolldb/atoll/datanode/script"
@@ -34,12 +40,9 @@ type Executor struct {
 	log               *slog.Logger
 	prechecks         []precheck
 	guard             *guess.Guard
-	flushes           flushes
 	exports           exports
-	stats             stats
-	tunables          tunables
-	slow              slowLogs
-	latency           latencies
+	stats             nodeStats
+	tunables          config.Tunables
 	pauses            pauses
 	sentinel          sentinelState
 	scripts           *script.Engine
@@ -148,7 +151,7 @@ func NewExecutor(c Config) *Executor {
 		node: c.Node, table: NewTable(c.Specs), sessions: c.Sessions, env: c.Env, limits: *l,
 		log: c.Log, version: c.Version, shutdown: c.Shutdown, started: c.Env.Clock(), budget: budget.New(l.BudgetBytes),
 	}
-	e.prechecks, e.guard, e.flushes = prechecks(), guess.NewGuard(), newFlushes()
+	e.prechecks, e.guard = prechecks(), guess.NewGuard()
 	e.nodeID = sync.OnceValue(func() string { return c.Node.Facts().NodeID })
 	if e.groupID = c.GroupID; e.groupID == nil {
 		e.groupID = func() uint32 { return placement.FirstGroup }
@@ -164,12 +167,11 @@ func NewExecutor(c Config) *Executor {
 	for i := range e.publishQueues {
 		e.publishQueues[i].ready = make(chan struct{}, 1)
 	}
-	e.tunables.begin()
-	e.sessions.pushed.Init(&e.tunables.connLimits.MemoryBytes, c.Env.Clock)
-	e.tunables.tracked = &e.sessions.tracked.keysMax
+	e.tunables.Init(&e.sessions.tracked.keysMax)
+	e.sessions.pushed.Init(&e.tunables.Conns.MemoryBytes, c.Env.Clock)
 	e.sessions.tracked.keysMax.Store(trackedKeysMaxDefault)
-	e.sessions.tracked.memory = &e.tunables.connLimits.MemoryBytes
-	e.stats.commands = make([]commandStats, len(e.table.list))
+	e.sessions.tracked.memory = &e.tunables.Conns.MemoryBytes
+	e.stats.init(len(e.table.list), &c, &e.tunables, e.started)
 	return e
 }
 
@@ -178,17 +180,19 @@ func (e *Executor) HoldTimeout() time.Duration { return e.limits.HoldTimeout }
 
 func setDefault[T comparable](v *T, d T) { *v = cmp.Or(*v, d) }
 
-// stats holds the node's counters for INFO and the metrics.
-type stats struct {
-	commands   []commandStats // Indexed by command.order.
-	namespaces sync.Map       // Maps a namespace's ID to its *namespaceState.
-	owners     commandStatsOwners
-	base       atomic.Pointer[counts] // The node's counts at an admin's last CONFIG RESETSTAT.
-	flow       rateMeter
-	deletedMu  sync.Mutex
-	deleted    counts // The sum of the counts of deleted namespaces.
-	marksMu    sync.Mutex
-	marks      []*namespaceState // The namespaces with activity since the last usage report.
+// nodeStats records what the node's sessions do, for INFO, the slow log, the metrics and the reports to the metadata
+// leader.
+type nodeStats struct {
+	env      *Env
+	started  time.Time
+	tunables *config.Tunables
+
+	namespaces sync.Map // Maps a namespace's ID to its *namespaceState.
+	counters   *stats.Node
+	active     usagereport.Queue
+	slow       slowlog.Logs
+	latency    latency.Monitor
+	flushes    *flushaudit.Recorder
 
 	authFailures atomic.Uint64
 

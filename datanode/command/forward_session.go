@@ -78,7 +78,7 @@ func (e *Executor) executeOnPrimary(ctx context.Context, s *Session, cmds []redc
 	if s.ns.rules != nil && !exec {
 		if _, refusal := e.withinLimits(s, plan, cmds); refusal != "" {
 			s.Out.Error(string(refusal))
-			e.countRejected(s, p.cmd, 1)
+			e.stats.countRejected(s, p.cmd, 1)
 			return 1
 		}
 	}
@@ -113,7 +113,7 @@ func (e *Executor) executeOnPrimary(ctx context.Context, s *Session, cmds []redc
 	if e.sessions.monitors.Active() {
 		e.feedMonitors(s, p.cmd, cmds[0].Args)
 	}
-	e.recordPart(&part, took)
+	e.stats.recordPart(&part, took)
 	return 1
 }
 

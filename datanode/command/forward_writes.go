@@ -49,7 +49,7 @@ func (e *Executor) forward(ctx context.Context, s *Session, cmds []redcon.Comman
 		var refusal Error
 		if cmds, refusal = e.withinLimits(s, plan, cmds); len(cmds) == 0 {
 			s.Out.Error(string(refusal))
-			e.countRejected(s, plan[0].cmd, 1)
+			e.stats.countRejected(s, plan[0].cmd, 1)
 			return 1
 		}
 	}
@@ -58,7 +58,7 @@ func (e *Executor) forward(ctx context.Context, s *Session, cmds []redcon.Comman
 	calls, refused := sources.batch(plan, cmds)
 	if cmds = cmds[:len(calls)]; len(cmds) == 0 {
 		s.Out.Error(ErrorText(refused))
-		e.countRejected(s, plan[0].cmd, 1)
+		e.stats.countRejected(s, plan[0].cmd, 1)
 		return 1
 	}
 	f := &forwardedBatch{ex: e, s: s, cmds: cmds, plan: plan[:len(cmds)], began: e.env.Clock(), start: s.Out.Len(), group: s.group()}
@@ -98,7 +98,7 @@ func (e *Executor) forward(ctx context.Context, s *Session, cmds []redcon.Comman
 			e.feedMonitors(s, plan[i].cmd, cmds[i].Args)
 		}
 	}
-	e.recordPart(&batchPart{session: s, cmds: cmds, plan: f.plan, replyStart: f.start, done: len(cmds)}, took/time.Duration(len(cmds)))
+	e.stats.recordPart(&batchPart{session: s, cmds: cmds, plan: f.plan, replyStart: f.start, done: len(cmds)}, took/time.Duration(len(cmds)))
 	return len(cmds)
 }
 

@@ -3,7 +3,6 @@ package command
 import (
 	"bytes"
 	"context"
-	"math"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -20,9 +19,6 @@ import (
 // the namespace's metadata, so it is the same on every node. Commands record events as they run (datatype.Events), and
 // the node that executed the batch publishes them after the commit.
 
-// settingNotify is the name of the setting in CONFIG GET and CONFIG SET.
-const settingNotify = "notify-keyspace-events"
-
 // notifyChanges is how many times per second a namespace may change notify-keyspace-events through one node. Each
 // change is a write to the cluster's metadata.
 const notifyChanges = 10
@@ -31,21 +27,7 @@ const notifyChanges = 10
 // applications do that at startup, and would give up before the usual timeout if the metadata service had no leader.
 const notifySameWait = time.Second
 
-const (
-	errNotifyClass = "Invalid event class character. Use 'Ag$lshzxeKEtmdn'."
-	errNotifyOften = Error("LIMIT settings: a namespace may change " + settingNotify + " at most 10 times a second, nothing was changed")
-)
-
-// notifySetting describes how CONFIG SET parses notify-keyspace-events.
-func notifySetting() tunable {
-	return tunable{name: settingNotify, max: math.MaxInt64, unit: 1, value: new(atomic.Int64), read: func(b []byte) (int64, string) {
-		classes, err := keyevent.Parse(string(b))
-		if err != nil {
-			return 0, errNotifyClass
-		}
-		return int64(classes), ""
-	}}
-}
+const errNotifyOften = Error("LIMIT settings: a namespace may change notify-keyspace-events at most 10 times a second, nothing was changed")
 
 // setNotify asks the metadata leader to set notify-keyspace-events for the session's namespace. On failure it writes
 // the error reply and returns false.
@@ -181,7 +163,7 @@ func eventChannel(kind string, db, more int) []byte {
 // still locked. It notifies blocked clients, invalidates clients' cached keys and publishes keyspace events.
 func (e *Executor) NotifyBackgroundDeletes(v *tenant.View, swept store.Swept) {
 	if st, ok := e.stats.namespaces.Load(swept.Namespace); ok {
-		st.(*namespaceState).counters.countEvicted(swept.Keys)
+		st.(*namespaceState).counters.CountEvicted(swept.Keys)
 		st.(*namespaceState).blocked.noteExpired(&swept)
 		e.sweptTracked(st.(*namespaceState), &swept)
 	}

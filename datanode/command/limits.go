@@ -7,6 +7,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/eviction"
+	"github.com/atolldb/atoll/datanode/command/internal/stats"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/tidwall/redcon"
@@ -217,7 +218,7 @@ func (e *Executor) checkLimits(sc *scratch, s *Session, p *planned, cmd *redcon.
 	// MULTI is never refused, because the rest of a pipelined transaction would then be executed command by command.
 	if refusal != "" && p.cmd.Name != "multi" {
 		if refusal != errNSReadOnly {
-			s.ns.state.counters.limited.Add(1)
+			s.ns.state.counters.Add(stats.Limited, 1)
 		}
 		p.kind, p.refusal = kindRefused, string(refusal)
 	}
@@ -321,7 +322,7 @@ func (r *rules) checkValueSize(st *namespaceState, args [][]byte) Error {
 		return family.ErrLimitValue
 	}
 	if bound.Soft != 0 && largest > bound.Soft {
-		st.largeValue.Store(true)
+		st.usage.NoteLargeValue()
 	}
 	return noRefusal
 }
@@ -448,7 +449,7 @@ func (e *Executor) withinLimits(s *Session, plan []planned, cmds []redcon.Comman
 	for i := range cmds {
 		if refusal := s.ns.rules.checkCommand(s, plan[i].cmd, &cmds[i], now); refusal != "" {
 			if i == 0 && refusal != errNSReadOnly {
-				s.ns.state.counters.limited.Add(1)
+				s.ns.state.counters.Add(stats.Limited, 1)
 			}
 			return cmds[:i], refusal
 		}

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/internal/eviction"
+	"github.com/atolldb/atoll/datanode/command/internal/stats"
+	"github.com/atolldb/atoll/datanode/command/internal/usagereport"
 	"github.com/atolldb/atoll/datanode/internal/budget"
 	"github.com/atolldb/atoll/datanode/script"
 	"github.com/atolldb/atoll/datanode/tenant"
@@ -17,7 +19,7 @@ import (
 type namespaceState struct {
 	id       uint64
 	memory   *budget.Account
-	counters namespaceCounters
+	counters stats.Namespace
 
 	rules                       atomic.Pointer[rules] // A cache for rulesOf.
 	rates                       namespaceRates
@@ -43,36 +45,24 @@ type namespaceState struct {
 	apiOwnRequests   atomic.Int64 // The tenant's own requests of the admin API that are in progress.
 	apiOtherRequests atomic.Int64 // Such requests of other callers.
 
-	largeValue atomic.Bool // A value has exceeded the soft limit since Usage last checked.
-	marked     atomic.Bool // The namespace is already scheduled for the next usage report.
-	reported   usageReport // What the last usage report said. Only Usage accesses this field.
+	usage usagereport.Namespace
 
 	mu       sync.Mutex
 	sessions map[*Session]membership
 	admins   int // How many of the sessions are admins.
-	tokens   map[string]*tokenUse
+	tokens   usagereport.Tokens
 }
 
 // namespaceMember records the namespace in which a session counts as a connection.
 type namespaceMember struct {
 	of *namespaceState // Nil if the session is in no namespace.
 	as membership
-	ex *Executor // The executor that owns the namespaceState.
 }
 
 // membership describes the credentials with which a session has entered a namespace.
 type membership struct {
 	token string // The token's ID, or empty for none.
 	admin bool
-}
-
-// tokenUse holds a token's last use and number of connections, and the values that Usage last reported.
-type tokenUse struct {
-	lastMS      int64
-	connections uint32
-
-	reportedMS          int64
-	reportedConnections uint32
 }
 
 // namespaceState returns the state of a namespace, and creates it on first use.
@@ -84,6 +74,7 @@ func (e *Executor) namespaceState(id uint64) *namespaceState {
 	made.notify.busy = make(chan struct{}, 1)
 	made.hub.account.Init(&e.sessions.pushed)
 	e.initScripts(made)
+	e.stats.initUsage(made)
 	s, _ := e.stats.namespaces.LoadOrStore(id, made)
 	return s.(*namespaceState)
 }
@@ -91,16 +82,6 @@ func (e *Executor) namespaceState(id uint64) *namespaceState {
 // namespaceStates yields the states of all namespaces, in no particular order.
 func (e *Executor) namespaceStates(yield func(*namespaceState) bool) {
 	e.stats.namespaces.Range(func(_, st any) bool { return yield(st.(*namespaceState)) })
-}
-
-// markForUsage schedules a namespace to be checked by the next Usage.Collect.
-func (e *Executor) markForUsage(st *namespaceState) {
-	if st.marked.Load() || st.marked.Swap(true) {
-		return
-	}
-	e.stats.marksMu.Lock()
-	defer e.stats.marksMu.Unlock()
-	e.stats.marks = append(e.stats.marks, st)
 }
 
 // connectionsMax returns how many connections a namespace may have on this node, or 0 if only max-clients limits them.
@@ -130,8 +111,8 @@ func (e *Executor) joinNamespace(s *Session, st *namespaceState, g *tenant.Grant
 	if s.member.of != st {
 		s.leaveNamespace()
 	}
-	s.member.of, s.member.as, s.member.ex = st, as, e
-	e.markForUsage(st)
+	s.member.of, s.member.as = st, as
+	st.usage.Mark()
 	return true
 }
 
@@ -155,18 +136,7 @@ func (st *namespaceState) add(s *Session, as membership, limit uint64) bool {
 	if as.admin {
 		st.admins++
 	}
-	if token := as.token; token != "" {
-		if st.tokens == nil {
-			st.tokens = make(map[string]*tokenUse)
-		}
-		t := st.tokens[token]
-		if t == nil {
-			t = new(tokenUse)
-			st.tokens[token] = t
-		}
-		t.connections++
-		t.lastMS = max(t.lastMS, s.activity.lastActiveMS.Load())
-	}
+	st.tokens.Connect(as.token, s.activity.lastActiveMS.Load())
 	return true
 }
 
@@ -179,7 +149,7 @@ func (s *Session) leaveNamespace() {
 	st.mu.Lock()
 	st.leave(s, s.member.as)
 	st.mu.Unlock()
-	s.member.ex.markForUsage(st)
+	st.usage.Mark()
 	s.member.of, s.member.as = nil, membership{}
 }
 
@@ -189,10 +159,7 @@ func (st *namespaceState) leave(s *Session, as membership) {
 	if as.admin {
 		st.admins--
 	}
-	if t := st.tokens[as.token]; t != nil {
-		t.connections--
-		t.lastMS = max(t.lastMS, s.activity.lastActiveMS.Load())
-	}
+	st.tokens.Disconnect(as.token, s.activity.lastActiveMS.Load())
 }
 
 // count returns the current number of the namespace's sessions.
@@ -226,7 +193,7 @@ func (e *Executor) CloseRevokedSessions(v *tenant.View, namespaces []uint64, now
 		if !ok || (i > 0 && namespaces[i-1] == id) {
 			continue
 		}
-		e.markForUsage(st.(*namespaceState)) // The namespace's limits may have changed.
+		st.(*namespaceState).usage.Mark() // The namespace's limits may have changed.
 		for _, s := range st.(*namespaceState).sessionsWhere(revoked) {
 			e.log.Debug("session ended: its token or namespace is gone", "session", s.ID)
 			s.Close()

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/atolldb/atoll/datanode/command/internal/push"
+	"github.com/atolldb/atoll/datanode/command/internal/stats"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/tidwall/redcon"
 )
@@ -440,8 +441,8 @@ func (e *Executor) PublishLocally(m *Message) int {
 
 // countPushed counts the bytes of out-of-band messages as output of the namespace, and charges them to its rate limit.
 func (e *Executor) countPushed(st *namespaceState, bytes int) {
-	st.counters.out.Add(uint64(bytes))
-	e.markForUsage(st)
+	st.counters.Add(stats.OutBytes, uint64(bytes))
+	st.usage.Mark()
 	if r := st.rules.Load(); r != nil && r.limits.OutBytes.Hard != 0 {
 		st.rates.outBytes.charge(bytes, r.limits.OutBytes.Hard, e.env.Clock().UnixNano())
 	}

@@ -171,7 +171,7 @@ func (e *Executor) transact(sc *scratch, parts []batchPart, handle StoreHandle, 
 		sc.listen(s.ns.state)
 	}
 
-	e.startTiming(&sc.ctx)
+	e.stats.startTiming(&sc.ctx)
 	err := e.callAll(sc, parts)
 	if data && err == nil {
 		err = e.commit(sc, parts)
@@ -195,7 +195,7 @@ func (e *Executor) transact(sc *scratch, parts []batchPart, handle StoreHandle, 
 			parts[i].session.recordWrite(positionIn(handle.Store(), sc.tx.Index()))
 		}
 	}
-	e.recordBatch(parts, e.elapsed()-began)
+	e.stats.recordBatch(parts, e.elapsed()-began)
 }
 
 // callAll calls the commands of all sessions in a batch, and stops early if the replies or the written rows get large.
@@ -362,7 +362,7 @@ func (e *Executor) invoke(sc *scratch, c *Ctx, p *planned, args [][]byte) (refus
 	if c.changes != nil {
 		e.trackCommand(sc, c, p.cmd)
 	}
-	e.recordDuration(c, p)
+	e.stats.recordDuration(c, p)
 	if c.waiterNotServed {
 		return refusal
 	}

@@ -160,7 +160,7 @@ func (e *Executor) checkBusyScripts(s *Session, plan []planned, cmds []redcon.Co
 
 // busyAfter returns the busy-reply-threshold setting.
 func (e *Executor) busyAfter() time.Duration {
-	return time.Duration(e.tunables.busyMS.Load()) * time.Millisecond
+	return time.Duration(e.tunables.BusyMS.Load()) * time.Millisecond
 }
 
 // oldest returns the start time of the longest-running script, or now if there is none. Any script may be the cause of

@@ -185,7 +185,7 @@ func (h *scriptCall) Call(args [][]byte, out *family.Reply) (err error) {
 	if refusal := h.runPrechecks(args); refusal != "" {
 		out.Error(string(refusal))
 		if p.cmd != nil {
-			c.ex.countRejected(s, p.cmd, 1)
+			c.ex.stats.countRejected(s, p.cmd, 1)
 		}
 		return nil
 	}

@@ -37,7 +37,7 @@ func (st *scriptStats) add(c *Ctx, p *planned, took time.Duration) {
 // flush adds the calls to the counters of the node and the namespace.
 func (st *scriptStats) flush(c *Ctx) {
 	for _, called := range st.commands[:st.n] {
-		c.ex.countCalls(c.Session, called.cmd, called.calls, called.failed, called.took)
+		c.ex.stats.countCalls(c.Session, called.cmd, called.calls, called.failed, called.took)
 	}
 	st.n = 0
 }

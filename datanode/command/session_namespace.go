@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/command/internal/stats"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -40,7 +41,7 @@ func (b *boundNamespace) configure(ns *tenant.Namespace) {
 func (b *boundNamespace) countConnection() {
 	if b.countedIn != b.state.id {
 		b.countedIn = b.state.id
-		b.state.counters.connections.Add(1)
+		b.state.counters.Add(stats.Connections, 1)
 	}
 }
 

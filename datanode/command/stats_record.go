@@ -1,78 +1,81 @@
 package command
 
 import (
-	"sync/atomic"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/config"
+	"github.com/atolldb/atoll/datanode/command/internal/slowlog"
+	"github.com/atolldb/atoll/datanode/command/internal/stats"
 	"github.com/tidwall/redcon"
 )
 
 // recordPart updates the statistics for the commands that one session executed in a batch, and for their request and
 // reply bytes. each is the time charged to each command.
-func (e *Executor) recordPart(part *batchPart, each time.Duration) {
+func (n *nodeStats) recordPart(part *batchPart, each time.Duration) {
 	if part.done == 1 && part.plan[0].retried {
-		e.countTraffic(part.session, nil, part.session.Out.Len()-part.replyStart, 0)
+		n.countTraffic(part.session, nil, part.session.Out.Len()-part.replyStart, 0)
 		return
 	}
 	if part.done == 1 && part.plan[0].kind == kindStandalone && part.plan[0].flags&family.FlagBlocking != 0 {
 		each = 0 // WAIT and WAITAOF only wait, which doesn't count as execution time.
 	}
 	part.session.forwarded.took = each * time.Duration(part.done)
-	e.countCommands(part.session, part.plan[:part.done], each)
+	n.countCommands(part.session, part.plan[:part.done], each)
 	if !part.isMulti { // In a transaction, the requests were counted when they were queued, and EXEC counts the reply.
-		e.countTraffic(part.session, part.cmds[:part.done], part.session.Out.Len()-part.replyStart, part.refusedBytes())
+		n.countTraffic(part.session, part.cmds[:part.done], part.session.Out.Len()-part.replyStart, part.refusedBytes())
 	}
 }
 
 // countCommands adds the commands in plan to the statistics. each is the execution time to record per command.
 // Consecutive calls of the same command are counted in one update.
-func (e *Executor) countCommands(s *Session, plan []planned, each time.Duration) {
+func (n *nodeStats) countCommands(s *Session, plan []planned, each time.Duration) {
 	var last *command
 	executed, failed := 0, 0
 	for i := 0; i < len(plan); {
-		n := 0
-		for failed = 0; i+n < len(plan) && plan[i+n].cmd == plan[i].cmd && plan[i+n].kind == plan[i].kind; n++ {
-			if plan[i+n].failed {
+		calls := 0
+		for failed = 0; i+calls < len(plan) && plan[i+calls].cmd == plan[i].cmd && plan[i+calls].kind == plan[i].kind; calls++ {
+			if plan[i+calls].failed {
 				failed++
 			}
 		}
 		switch {
 		case plan[i].kind == kindQueue: // A queued command is counted when EXEC executes it.
 		case plan[i].kind != kindRefused:
-			last, executed = plan[i].cmd, executed+n
-			e.countCalls(s, last, n, failed, each*time.Duration(n))
+			last, executed = plan[i].cmd, executed+calls
+			n.countCalls(s, last, calls, failed, each*time.Duration(calls))
 		case plan[i].cmd != nil:
-			e.countRejected(s, plan[i].cmd, n)
+			n.countRejected(s, plan[i].cmd, calls)
 		}
-		i += n
+		i += calls
 	}
 	s.noteExecuted(last, executed)
 }
 
-// countCalls counts n calls of a command, of which failed replied with an error. took is their total time.
-func (e *Executor) countCalls(s *Session, cmd *command, n, failed int, took time.Duration) {
-	e.stats.commands[cmd.order].add(n, failed, took)
-	// If a replica has forwarded the command, the replica counts it for the namespace.
-	if s.ns.state != nil && s.metered() {
-		s.ns.state.counters.observe(cmd.family, n, took)
-		if of := e.commandStats(s.ns.state, cmd); of != nil {
-			of.add(n, failed, took)
-		}
-		if cmd.Flags&family.FlagExclusive != 0 && n > failed {
-			e.noteFlushes(s, cmd, n-failed)
-		}
+// meteredCounters returns the counters of the session's namespace, or nil if the session's commands don't count there.
+// If a replica has forwarded a command, the replica counts it for the namespace.
+func (s *Session) meteredCounters() *stats.Namespace {
+	if s.ns.state == nil || !s.metered() {
+		return nil
+	}
+	return &s.ns.state.counters
+}
+
+// statsID identifies the command in the statistics.
+func (c *command) statsID() stats.CommandID { return stats.CommandID{Index: c.order, Family: c.family} }
+
+// countCalls counts calls of a command, of which failed replied with an error. took is their total time.
+func (n *nodeStats) countCalls(s *Session, cmd *command, calls, failed int, took time.Duration) {
+	ns := s.meteredCounters()
+	n.counters.CountCalls(ns, cmd.statsID(), calls, failed, took)
+	if ns != nil && cmd.Flags&family.FlagExclusive != 0 && calls > failed {
+		n.recordFlushes(s, cmd, calls-failed)
 	}
 }
 
-// countRejected counts n calls of a command that were refused before execution.
-func (e *Executor) countRejected(s *Session, cmd *command, n int) {
-	e.stats.commands[cmd.order].rejected.Add(uint64(n))
-	if s.ns.state != nil && s.metered() {
-		if of := e.commandStats(s.ns.state, cmd); of != nil {
-			of.rejected.Add(uint64(n))
-		}
-	}
+// countRejected counts calls of a command that were refused before execution.
+func (n *nodeStats) countRejected(s *Session, cmd *command, calls int) {
+	n.counters.CountRejected(s.meteredCounters(), cmd.statsID(), calls)
 }
 
 // noteExecuted adds to the namespace's command count, and records the session's last command for CLIENT LIST.
@@ -81,7 +84,7 @@ func (s *Session) noteExecuted(last *command, executed int) {
 		return
 	}
 	if s.ns.state != nil {
-		s.ns.state.counters.commands.Add(uint64(executed))
+		s.ns.state.counters.Add(stats.Commands, uint64(executed))
 	}
 	if s.activity.lastCommand.Load() != last {
 		s.activity.lastCommand.Store(last)
@@ -107,13 +110,13 @@ func (part *batchPart) refusedBytes() (n int) {
 // countTraffic counts the bytes of a session's requests and replies, and charges the replies to the rate limit. out is
 // the size of all replies, and refused is the size of the error replies to refused commands. These errors are not
 // charged, so that a client that retries too early doesn't extend its own wait.
-func (e *Executor) countTraffic(s *Session, cmds []redcon.Command, out, refused int) {
-	e.countErrors(s)
+func (n *nodeStats) countTraffic(s *Session, cmds []redcon.Command, out, refused int) {
+	n.countErrors(s)
 	st := s.ns.state
 	if st == nil {
 		return
 	}
-	e.markForUsage(st)
+	st.usage.Mark()
 	if !s.metered() {
 		return
 	}
@@ -121,86 +124,55 @@ func (e *Executor) countTraffic(s *Session, cmds []redcon.Command, out, refused 
 	for i := range cmds {
 		in += len(cmds[i].Raw)
 	}
-	st.counters.in.Add(uint64(in))
-	st.counters.out.Add(uint64(out))
+	st.counters.Add(stats.InBytes, uint64(in))
+	st.counters.Add(stats.OutBytes, uint64(out))
 	if r := s.ns.rules; r != nil && r.limits.OutBytes.Hard != 0 {
-		st.rates.outBytes.charge(max(0, out-refused), r.limits.OutBytes.Hard, e.env.Clock().UnixNano())
+		st.rates.outBytes.charge(max(0, out-refused), r.limits.OutBytes.Hard, n.env.Clock().UnixNano())
 	}
 }
 
 // countErrors adds the session's recent error replies to its namespace's counters.
-func (e *Executor) countErrors(s *Session) {
+func (n *nodeStats) countErrors(s *Session) {
 	errors := s.Out.ErrorCounts()
 	if errors == nil {
 		return
 	}
-	if st := s.ns.state; st != nil && s.metered() {
-		for i, n := range errors {
-			if n > 0 {
-				st.counters.errors[i].Add(uint64(n))
-			}
-		}
+	if ns := s.meteredCounters(); ns != nil {
+		ns.CountErrors(errors)
 	}
 	s.Out.ResetErrorCounts()
 }
 
-// durationBounds are the upper bounds of the histogram buckets for command durations. One more bucket counts all longer
-// durations.
-var durationBounds = [...]time.Duration{
-	50 * time.Microsecond, 200 * time.Microsecond, time.Millisecond, 5 * time.Millisecond, 20 * time.Millisecond, 100 * time.Millisecond, time.Second,
-}
-
-// familyStats is the duration histogram for one command group of a namespace.
-type familyStats struct {
-	buckets [len(durationBounds) + 1]atomic.Uint64
-	nanos   atomic.Uint64
-}
-
-// familiesMax is the maximum number of command groups.
-const familiesMax = 24
-
-// observe counts n commands of a group. took is their total time.
-func (nc *namespaceCounters) observe(family, n int, took time.Duration) {
-	f := nc.families[family].Load()
-	if f == nil {
-		nc.families[family].CompareAndSwap(nil, new(familyStats))
-		f = nc.families[family].Load()
-	}
-	each, i := took/time.Duration(n), 0
-	for i < len(durationBounds) && each > durationBounds[i] {
-		i++
-	}
-	f.buckets[i].Add(uint64(n))
-	f.nanos.Add(uint64(max(0, took)))
-}
-
 // recordBatch counts the commands that a batch has executed. Each is charged an equal share of the batch's duration.
-func (e *Executor) recordBatch(parts []batchPart, took time.Duration) {
+func (n *nodeStats) recordBatch(parts []batchPart, took time.Duration) {
 	total := 0
 	for i := range parts {
 		total += parts[i].done
 	}
 	each := took / time.Duration(max(total, 1))
 	for i := range parts {
-		e.recordPart(&parts[i], each)
+		n.recordPart(&parts[i], each)
 	}
 }
+
+// timingOff is the value of Ctx.slowThreshold if calls are not timed individually.
+const timingOff = config.TimingOff
 
 // startTiming starts timing the following calls individually, unless slowThreshold is timingOff. Each call costs one
 // clock read of about 27 ns. An equal share of the batch's time would not do, because it would hide one slow command
 // among a hundred quick ones.
-func (e *Executor) startTiming(c *Ctx) {
-	if c.slowThreshold = e.tunables.slowThreshold.Load(); c.slowThreshold != timingOff {
-		c.since = e.elapsed()
+func (n *nodeStats) startTiming(c *Ctx) {
+	if c.slowThreshold = n.tunables.SlowThreshold(); c.slowThreshold != timingOff {
+		c.since = n.env.since(n.started)
 	}
 }
 
 // recordDuration measures the call that has just ended, and records it if it was slow.
-func (e *Executor) recordDuration(c *Ctx, p *planned) {
+func (n *nodeStats) recordDuration(c *Ctx, p *planned) {
 	if c.slowThreshold == timingOff {
 		return
 	}
-	now := e.elapsed()
+	now := n.env.since(n.started)
 	took := now - c.since
 	c.since = now
 	switch {
@@ -210,7 +182,30 @@ func (e *Executor) recordDuration(c *Ctx, p *planned) {
 		// Waiting doesn't count as slow, and the commands of EXEC are recorded individually.
 	default:
 		if took = c.Session.workTime(took); int64(took) >= c.slowThreshold {
-			e.recordSlow(c.Session, p.cmd, c.Args, took)
+			n.recordSlow(c.Session, p.cmd, c.Args, took)
 		}
+	}
+}
+
+// recordSlow adds a command to the slow log and to the latency events, if took reaches their thresholds. took is the
+// command's own execution time, without the waits for locks and for the commit.
+func (n *nodeStats) recordSlow(s *Session, cmd *command, args [][]byte, took time.Duration) {
+	if !s.auth.grant.Valid() { // An unauthenticated session has no slow log.
+		return
+	}
+	now := n.env.Clock()
+	if us, keep := n.tunables.SlowMicros.Load(), n.tunables.SlowLen.Load(); us >= 0 && keep > 0 && took.Microseconds() >= us {
+		entry := slowlog.Entry{Namespace: s.auth.grant.NamespaceID, At: now, Took: took, Command: cmd.displayName(), Addr: s.shownAddr(), ClientName: s.Name()}
+		for a := range slowShown.Args(cmd.full, args) {
+			entry.Args = append(entry.Args, string(a))
+		}
+		n.slow.Add(s.scopeID(), entry, keep)
+	}
+	if ms := n.tunables.LatencyMS.Load(); ms > 0 && took.Milliseconds() >= ms {
+		event := "command"
+		if cmd.Flags&family.FlagFast != 0 {
+			event = "fast-command"
+		}
+		n.latency.Add(s.scopeID(), event, now, took.Milliseconds())
 	}
 }

@@ -5,21 +5,13 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/stats"
 )
-
-// BenchmarkObserve measures the cost of the namespace metrics per command.
-func BenchmarkObserve(b *testing.B) {
-	st := new(namespaceState)
-	b.ReportAllocs()
-	for b.Loop() {
-		st.counters.observe(3, 1, 150*time.Microsecond)
-	}
-}
 
 // BenchmarkAccount measures the cost of all command counters for a pipeline of 16 commands, which are either all the same or alternate.
 func BenchmarkAccount(b *testing.B) {
 	e := &Executor{table: NewTable(All())}
-	e.stats.commands = make([]commandStats, len(e.table.list))
+	e.stats.counters = stats.NewNode(len(e.table.list), nil, nil)
 	s := &Session{ns: boundNamespace{state: new(namespaceState)}, registry: NewRegistry()}
 	for _, names := range [][]string{{"get"}, {"get", "hget"}} {
 		plan := make([]planned, 16)
@@ -29,27 +21,9 @@ func BenchmarkAccount(b *testing.B) {
 		b.Run(names[len(names)-1], func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				e.countCommands(s, plan, 3*time.Microsecond)
+				e.stats.countCommands(s, plan, 3*time.Microsecond)
 			}
 		})
-	}
-}
-
-// A duration equal to a bucket's bound falls into that bucket. A duration above all bounds is counted too.
-func TestObserve(t *testing.T) {
-	st := new(namespaceState)
-	for _, d := range durationBounds {
-		st.counters.observe(0, 1, d)
-	}
-	st.counters.observe(0, 2, 3*time.Hour)
-	s := st.counters.sums()
-	for i, n := range s.families[0].buckets {
-		if want := uint64(1 + i/len(durationBounds)); n != want {
-			t.Errorf("bucket %d has %d, not %d", i, n, want)
-		}
-	}
-	if got := s.families[0].nanos; got < uint64(3*time.Hour) {
-		t.Errorf("the time is %d", got)
 	}
 }
 

@@ -1,4 +1,4 @@
-package command
+package latency
 
 import (
 	"fmt"
@@ -28,13 +28,13 @@ func TestHistogramBuckets(t *testing.T) {
 }
 
 // A percentile is the upper bound of the bucket that it falls into.
-func TestHistogramWithin(t *testing.T) {
-	var h histogram
+func TestHistogramQuantile(t *testing.T) {
+	var h Histogram
 	for i, n := range map[int]uint64{0: 50, 3: 49, 10: 1} {
 		h[i].Store(n)
 	}
 	for share, want := range map[float64]float64{0.5: 1.031, 0.51: 8.255, 0.99: 8.255, 0.991: 1056.767, 1: 1056.767} {
-		if got := h.within(share); math.Abs(got-want) > 0.001 {
+		if got := h.Quantile(share); math.Abs(got-want) > 0.001 {
 			t.Errorf("%v of the calls took at most %v µs, want %v", share, got, want)
 		}
 	}

@@ -1,0 +1,97 @@
+// Package stats counts what the clients of a node do, for each namespace and for the whole node. INFO, the Prometheus
+// metrics and the usage reports all read these counters. Counting takes atomic additions, and allocates only when a
+// namespace first uses a command. Everything in the package is safe for concurrent use.
+package stats
+
+import "github.com/atolldb/atoll/datanode/command/family"
+
+// Counter names one of the counters that every namespace has. A new counter needs a constant here, a row in Metrics if
+// Prometheus is to see it, and a call of Namespace.Add. Sums, CONFIG RESETSTAT and the label "_other" then cover it.
+type Counter uint8
+
+const (
+	// Commands counts executed commands.
+	Commands Counter = iota
+	// Connections counts connections that have authenticated.
+	Connections
+	// InBytes counts the bytes of requests.
+	InBytes
+	// OutBytes counts the bytes of replies and pushed messages.
+	OutBytes
+	// Limited counts commands and connections that a hard limit refused.
+	Limited
+	// Hits counts lookups by reads that found their key.
+	Hits
+	// Misses counts lookups by reads that didn't find their key.
+	Misses
+	// ExpiredKeys counts keys that were deleted because they expired.
+	ExpiredKeys
+	// ExpiredFields counts hash fields that were deleted because they expired.
+	ExpiredFields
+	// EvictedKeys counts keys that were deleted to make room.
+	EvictedKeys
+	// RejectedConnections counts connections that were refused because the node had too many. It is 0 for a namespace.
+	RejectedConnections
+	// EvictedConnections counts connections that were closed to free client-memory. It is 0 for a namespace.
+	EvictedConnections
+
+	counterCount
+)
+
+// Metric describes the Prometheus metric of a counter. Its only label is the namespace.
+type Metric struct {
+	Counter    Counter
+	Name, Help string
+}
+
+// Metrics lists the counters that are exported to Prometheus.
+func Metrics() []Metric {
+	return []Metric{
+		{Connections, "atoll_namespace_connections_opened_total", "Connections that authenticated for the namespace."},
+		{InBytes, "atoll_namespace_in_bytes_total", "Request bytes received from this node's clients."},
+		{OutBytes, "atoll_namespace_out_bytes_total", "Reply bytes sent to this node's clients."},
+		{Limited, "atoll_namespace_limited_total", "Commands and connections refused by a hard limit of the namespace."},
+		{Hits, "atoll_namespace_keyspace_hits_total", "Key lookups for reads on this node that found the key."},
+		{Misses, "atoll_namespace_keyspace_misses_total", "Key lookups for reads on this node that did not find the key."},
+		{ExpiredKeys, "atoll_namespace_expired_keys_total", "Keys deleted or replaced because they expired. Counted on the primary."},
+		{ExpiredFields, "atoll_namespace_expired_fields_total", "Hash fields deleted because they expired. Counted on the primary."},
+		{EvictedKeys, "atoll_namespace_evicted_keys_total", "Keys deleted by the namespace's eviction policy. Counted on the primary."},
+	}
+}
+
+// Counts is a snapshot of the counters of a namespace or a node.
+type Counts struct {
+	Of     [counterCount]uint64        // Indexed by Counter.
+	Errors [family.CountedCodes]uint64 // Error replies, by the index of their code.
+}
+
+// The factors for add. Counts wrap around, and minus is -1 modulo 2^64.
+const plus, minus = 1, ^uint64(0)
+
+// add adds each element of from, multiplied by sign, to the same element of to.
+func add(to, from []uint64, sign uint64) {
+	for i, n := range from {
+		to[i] += sign * n
+	}
+}
+
+func (c *Counts) add(o *Counts, sign uint64) {
+	add(c.Of[:], o.Of[:], sign)
+	add(c.Errors[:], o.Errors[:], sign)
+}
+
+// since returns c minus base, the counts at the last reset. base is nil if there was no reset.
+func (c Counts) since(base *Counts) Counts {
+	if base != nil {
+		c.add(base, minus)
+	}
+	return c
+}
+
+// ErrorReplies returns the number of error replies with any code.
+func (c *Counts) ErrorReplies() (n uint64) {
+	for _, e := range c.Errors {
+		n += e
+	}
+	return n
+}

@@ -1,0 +1,85 @@
+package usagereport
+
+import (
+	"slices"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/command/internal/stats"
+	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// measure returns a namespace's current usage, and lists and logs the soft limits that it exceeds. ns is nil if the
+// namespace was deleted.
+func (r *Reporter) measure(st *Namespace, ns *tenant.Namespace, data *store.Store, elapsed time.Duration, now time.Time) *atollpb.NamespaceUse {
+	sum := r.size(ns, data)
+	t := &st.reported
+	commands, in, out := st.Counters.Load(stats.Commands), st.Counters.Load(stats.InBytes), st.Counters.Load(stats.OutBytes)
+	use := &atollpb.NamespaceUse{
+		NamespaceId: st.ID, Keys: atLeast0(sum.Keys), Bytes: atLeast0(sum.Bytes), Connections: uint32(st.Connections()), Limited: st.Counters.Load(stats.Limited),
+		CommandsPerSecond: perSecond(commands-t.commands, elapsed), InBytesPerSecond: perSecond(in-t.in, elapsed),
+		OutBytesPerSecond: perSecond(out-t.out, elapsed),
+	}
+	t.commands, t.in, t.out = commands, in, out
+	if use.Limited != t.limited {
+		t.limited, t.limitedMS = use.Limited, now.UnixMilli()
+	}
+	use.LimitedMs = t.limitedMS
+	large := st.largeValue.Swap(false)
+	if ns == nil || ns.Limits == nil {
+		return use
+	}
+	l := ns.Limits
+	// A cache grows to its hard limits and stays there, so a soft limit below one of them would warn forever.
+	softSize := func(limit tenant.Limit) uint64 {
+		if ns.Eviction.Evicts() && limit.Hard != 0 {
+			return 0
+		}
+		return limit.Soft
+	}
+	for _, bound := range []struct {
+		name string
+		now  uint64
+		soft uint64
+	}{
+		{"keys", use.Keys, softSize(l.Keys)}, {"bytes", use.Bytes, softSize(l.Bytes)}, {"connections", uint64(use.Connections), l.Connections.Soft},
+		{"commands_per_second", use.CommandsPerSecond, l.Commands.Soft}, {"in_bytes_per_second", use.InBytesPerSecond, l.InBytes.Soft},
+		{"out_bytes_per_second", use.OutBytesPerSecond, l.OutBytes.Soft},
+	} {
+		if bound.soft != 0 && bound.now > bound.soft {
+			use.OverSoft = append(use.OverSoft, bound.name)
+			r.logSoftLimit(st, ns.Name, bound.name, now, "now", bound.now, "soft", bound.soft)
+		}
+	}
+	if large {
+		use.OverSoft = append(use.OverSoft, "value_bytes")
+		r.logSoftLimit(st, ns.Name, "value_bytes", now, "soft", l.ValueBytes.Soft)
+	}
+	return use
+}
+
+// logSoftLimit warns that a namespace exceeds a soft limit, at most once a minute for each limit.
+func (r *Reporter) logSoftLimit(st *Namespace, name, limit string, now time.Time, figures ...any) {
+	if now.Sub(st.reported.logged[limit]) < eventEvery {
+		return
+	}
+	if st.reported.logged == nil {
+		st.reported.logged = make(map[string]time.Time)
+	}
+	st.reported.logged[limit] = now
+	r.node.Log.Warn("a namespace exceeds a soft limit", append([]any{"namespace", name, "namespace_id", st.ID, "limit", limit}, figures...)...)
+}
+
+func sameUse(a, b *atollpb.NamespaceUse) bool {
+	return b != nil && a.Keys == b.Keys && a.Bytes == b.Bytes && a.Connections == b.Connections && a.Limited == b.Limited &&
+		a.CommandsPerSecond == b.CommandsPerSecond && a.InBytesPerSecond == b.InBytesPerSecond &&
+		a.OutBytesPerSecond == b.OutBytesPerSecond && slices.Equal(a.OverSoft, b.OverSoft)
+}
+
+// perSecond returns the rate of n events in d. It rounds up, so that any activity gives a rate above 0.
+func perSecond(n uint64, d time.Duration) uint64 {
+	return uint64((time.Duration(n)*time.Second + d - 1) / max(d, 1))
+}
+
+func atLeast0(n int64) uint64 { return uint64(max(0, n)) }

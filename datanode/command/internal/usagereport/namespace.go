@@ -1,0 +1,99 @@
+package usagereport
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/command/internal/stats"
+	"github.com/atolldb/atoll/rpc/atollpb"
+	"google.golang.org/protobuf/proto"
+)
+
+// Queue holds the namespaces with activity since the last report. The zero value is ready for use.
+type Queue struct {
+	mu     sync.Mutex
+	marked []*Namespace
+}
+
+// take empties the queue, and returns its namespaces.
+func (q *Queue) take() []*Namespace {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	marked := q.marked
+	q.marked = nil
+	return marked
+}
+
+// Namespace is what the reports need to know of one namespace. Its exported fields must be set before its first use,
+// and not change afterwards.
+type Namespace struct {
+	ID       uint64
+	Counters *stats.Namespace
+	Queue    *Queue // The node's queue.
+	// Connections returns the number of the namespace's sessions.
+	Connections func() int
+	// WithTokens brings the times of the tokens' last use up to date, and calls read while no session joins or leaves.
+	WithTokens func(read func(*Tokens))
+	// Forget is called when the namespace was deleted and has no sessions left. It may be called again.
+	Forget func()
+
+	marked     atomic.Bool // The namespace is already scheduled for the next report.
+	largeValue atomic.Bool // A value has exceeded the soft limit since the Reporter last checked.
+	reported   lastReport  // Only the Reporter accesses this field.
+}
+
+// Mark schedules the namespace to be checked for the next report. It takes no lock if that is already scheduled. Any
+// goroutine may call it.
+func (n *Namespace) Mark() {
+	if n.marked.Load() || n.marked.Swap(true) {
+		return
+	}
+	n.Queue.mu.Lock()
+	defer n.Queue.mu.Unlock()
+	n.Queue.marked = append(n.Queue.marked, n)
+}
+
+// NoteLargeValue records that a value has exceeded the soft limit on its size. Any goroutine may call it.
+func (n *Namespace) NoteLargeValue() { n.largeValue.Store(true) }
+
+// lastReport remembers what was last reported and logged for a namespace.
+type lastReport struct {
+	use               *atollpb.NamespaceUse // Nil if nothing was reported.
+	commands, in, out uint64
+	limited           uint64
+	limitedMS         int64                // When limited was last seen to grow, in Unix milliseconds.
+	logged            map[string]time.Time // The time of the last warning, by the limit's name.
+	activity          activityCounts       // The counters when the namespace was last put into a report.
+	at                int64                // When that was, in Unix milliseconds.
+}
+
+// activityCounts holds the counters from which the metadata leader builds a namespace's history.
+type activityCounts struct{ commands, nanos, hits, misses, limited uint64 }
+
+// activity counts commands by the duration histograms, because those have a forwarded command on only one node.
+func (n *Namespace) activity() activityCounts {
+	t := n.Counters.Totals()
+	a := activityCounts{hits: t.Of[stats.Hits], misses: t.Of[stats.Misses], limited: t.Of[stats.Limited]}
+	for i := range t.Families {
+		a.commands += t.Families[i].Calls()
+		a.nanos += t.Families[i].Nanos
+	}
+	return a
+}
+
+// send returns the use as it goes into a report: with the activity since the namespace's last report, given the
+// current counters. The use that is remembered has no activity, so that the rotation doesn't repeat any.
+func (r *lastReport) send(use *atollpb.NamespaceUse, a activityCounts, now time.Time) *atollpb.NamespaceUse {
+	last := r.activity
+	r.use, r.activity, r.at = use, a, now.UnixMilli()
+	if a == last {
+		return use
+	}
+	use = proto.CloneOf(use)
+	use.Activity = &atollpb.NamespaceActivity{
+		Commands: a.commands - last.commands, ExecutionNs: a.nanos - last.nanos,
+		Hits: a.hits - last.hits, Misses: a.misses - last.misses, Limited: a.limited - last.limited,
+	}
+	return use
+}

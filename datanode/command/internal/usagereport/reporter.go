@@ -1,0 +1,154 @@
+// Package usagereport builds the reports in which a data node tells the metadata leader how its namespaces and tokens are
+// used, and warns about soft limits. Activity marks a namespace, so the cost of a report depends on the active
+// namespaces and not on all of them.
+package usagereport
+
+import (
+	"cmp"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/rpc/atollpb"
+	"google.golang.org/protobuf/proto"
+)
+
+const (
+	// usesMax is the maximum number of tokens, and of namespaces, in one report.
+	usesMax = 1000
+	// usageEvery is the minimum interval between two reports, and thus the shortest period over which rates are
+	// measured.
+	usageEvery = 900 * time.Millisecond
+	// Each usage report repeats some unchanged namespaces in rotation. steadyStep is their usual number. After a start
+	// or a call of Reporter.ResendAll, the number is catchUpStep until all namespaces were reported.
+	steadyStep, catchUpStep = 200, 1000
+	// eventEvery is the minimum interval between two warnings about the same soft limit of a namespace.
+	eventEvery = time.Minute
+)
+
+// Reporter builds this node's reports on the usage of tokens and namespaces. A report contains what has changed since the
+// last one. It also repeats a limited number of unchanged namespaces in rotation, because the metadata leader that
+// receives the reports may have changed. A Reporter is not safe for concurrent use.
+type Reporter struct {
+	GroupID func() uint32 // Returns the node's group. If it is nil, the group owns every namespace.
+
+	node       Node
+	at         time.Time     // The time of the last report.
+	covered    time.Duration // See CoveredDuration.
+	cursor     uint64        // The ID of the last namespace that the rotation has reached.
+	catchingUp bool          // The rotation uses catchUpStep until it has covered all namespaces.
+	sent       []*Namespace
+}
+
+// Node gives a Reporter access to the namespaces of a node.
+type Node struct {
+	Queue *Queue
+	Find  func(id uint64) *Namespace // Returns nil if the namespace has not been used on this node.
+	Open  func(id uint64) *Namespace // Like Find, but creates the Namespace if there is none.
+	Log   *slog.Logger               // Receives the warnings about soft limits.
+}
+
+// NewReporter returns a Reporter for a node.
+func NewReporter(n Node) *Reporter { return &Reporter{node: n, catchingUp: true} }
+
+// Collect returns the next report, with at most 1,000 tokens and 1,000 namespaces; the rest follows in later reports.
+// It returns nothing if the last report is less than 900 ms old.
+func (r *Reporter) Collect(v *tenant.View, data *store.Store, now time.Time) (tokens []*atollpb.TokenUse, namespaces []*atollpb.NamespaceUse) {
+	elapsed := now.Sub(r.at)
+	if r.covered = 0; elapsed < usageEvery || v == nil || data == nil {
+		return nil, nil
+	}
+	if r.covered = elapsed; r.at.IsZero() {
+		r.covered = usageEvery
+	}
+	r.at = now
+	marks := r.node.Queue.take()
+	r.sent = r.sent[:0]
+	if len(marks) > usesMax { // Not all may fit, so those that have waited longest go first.
+		slices.SortStableFunc(marks, func(a, b *Namespace) int { return cmp.Compare(a.reported.at, b.reported.at) })
+	}
+	for _, st := range marks {
+		st.marked.Store(false) // Clear the mark first, so that later activity marks the namespace again.
+		ns := v.Namespace(st.ID)
+		if (ns == nil || ns.Deleted()) && st.Connections() == 0 { // The ID of a deleted namespace is never reused.
+			st.Forget()
+			continue
+		}
+		use := r.measure(st, ns, data, elapsed, now)
+		// Check an active namespace again, to report when its rates drop.
+		again := use.CommandsPerSecond+use.InBytesPerSecond+use.OutBytesPerSecond > 0
+		if counted := st.activity(); counted != st.reported.activity || !sameUse(use, st.reported.use) {
+			if len(namespaces) < usesMax {
+				namespaces = append(namespaces, st.reported.send(use, counted, now))
+				r.sent = append(r.sent, st)
+			} else {
+				again = true
+			}
+		}
+		all := false
+		if tokens, all = st.tokenUses(v, tokens, false); !all || again {
+			st.Mark()
+		}
+	}
+	return r.step(v, data, tokens, namespaces)
+}
+
+// CoveredDuration returns the time that the activity in the last result of Collect covers, or 0 if that call collected nothing.
+func (r *Reporter) CoveredDuration() time.Duration { return r.covered }
+
+// step appends the next namespaces of the rotation, in the order of their IDs, whether or not they have changed.
+func (r *Reporter) step(v *tenant.View, data *store.Store, tokens []*atollpb.TokenUse, namespaces []*atollpb.NamespaceUse) ([]*atollpb.TokenUse, []*atollpb.NamespaceUse) {
+	left := steadyStep
+	if r.catchingUp {
+		left = catchUpStep
+	}
+	for ns := range v.NamespacesAfter(r.cursor) {
+		if left == 0 || len(namespaces) >= usesMax || len(tokens) >= usesMax {
+			return tokens, namespaces
+		}
+		left--
+		if st := r.node.Find(ns.ID); st != nil {
+			var complete bool
+			if tokens, complete = st.tokenUses(v, tokens, true); !complete {
+				return tokens, namespaces
+			}
+			if st.reported.use != nil && !slices.ContainsFunc(namespaces, func(n *atollpb.NamespaceUse) bool { return n.NamespaceId == ns.ID }) {
+				use := proto.CloneOf(st.reported.use) // Reuse the last reported rates. Any change to them was already reported.
+				sum := r.size(ns, data)
+				use.Keys, use.Bytes = atLeast0(sum.Keys), atLeast0(sum.Bytes)
+				namespaces = append(namespaces, use)
+				if use.Keys != st.reported.use.Keys || use.Bytes != st.reported.use.Bytes { // Changed by expiry or replication.
+					st.Mark()
+				}
+			}
+		} else if sum := r.size(ns, data); sum.Keys > 0 {
+			if ns.Limits != nil {
+				r.node.Open(ns.ID).Mark() // The next report checks its soft limits.
+			}
+			namespaces = append(namespaces, &atollpb.NamespaceUse{NamespaceId: ns.ID, Keys: atLeast0(sum.Keys), Bytes: atLeast0(sum.Bytes)})
+		}
+		r.cursor = ns.ID
+	}
+	r.cursor, r.catchingUp = 0, false
+	return tokens, namespaces
+}
+
+// size returns a namespace's counters, or zero if this node's rows of it are only the stale or incoming copy of a move.
+func (r *Reporter) size(ns *tenant.Namespace, data *store.Store) store.Counters {
+	if ns == nil || r.GroupID != nil && ns.Owner() != r.GroupID() {
+		return store.Counters{}
+	}
+	return data.Usage(ns.ID)
+}
+
+// ResendAll starts reporting everything again. Call it when the receiver may have missed or lost earlier reports.
+func (r *Reporter) ResendAll() {
+	r.catchingUp, r.cursor = true, 0
+	for _, st := range r.sent {
+		st.reported.use = nil
+		st.Mark()
+	}
+	r.sent = r.sent[:0]
+}
