@@ -66,7 +66,7 @@ func (c *RecordRefusals) apply(t *txn) (Result, *Error) {
 		return Result{}, notInitialised()
 	}
 	if len(c.Refusals) == 0 || len(c.Refusals) > refusalReasonsMax {
-		return Result{}, refuse(CodeInvalid, "refusals", "refusals takes 1 to %d", refusalReasonsMax)
+		return Result{}, refuse(CodeInvalid, "refusals", "refusals must have 1 to %d elements", refusalReasonsMax)
 	}
 	for _, r := range c.Refusals {
 		if err := validateID("reason", r.Reason); err != nil {
@@ -77,7 +77,7 @@ func (c *RecordRefusals) apply(t *txn) (Result, *Error) {
 			bytesMax int
 		}{{r.NodeID, refusalTextMax}, {r.Role, refusalRoleTextMax}, {r.Source, refusalTextMax}} {
 			if len(text.s) > text.bytesMax || !utf8.ValidString(text.s) {
-				return Result{}, refuse(CodeInvalid, "refusals", "a text of a refusal is longer than %d bytes, or no UTF-8", text.bytesMax)
+				return Result{}, refuse(CodeInvalid, "refusals", "a text field of a refusal is longer than %d bytes, or is not valid UTF-8", text.bytesMax)
 			}
 		}
 		t.auditChange("refusal", r.Reason, nil, &atollpb.Refusal{Count: r.Count, NodeId: r.NodeID, Role: r.Role, Source: r.Source, SinceMs: r.SinceMs})
@@ -118,11 +118,11 @@ func (c *RecordFlushes) apply(t *txn) (Result, *Error) {
 		return Result{}, notInitialised()
 	}
 	if len(c.Flushes) == 0 || len(c.Flushes) > flushesMax {
-		return Result{}, refuse(CodeInvalid, "flushes", "flushes takes 1 to %d", flushesMax)
+		return Result{}, refuse(CodeInvalid, "flushes", "flushes must have 1 to %d elements", flushesMax)
 	}
 	for _, n := range c.Flushes {
 		if len(n.TokenID) > refusalTextMax || len(n.Source) > AddrBytesMax || !utf8.ValidString(n.TokenID+n.Source) {
-			return Result{}, refuse(CodeInvalid, "flushes", "a text of a flush is too long, or no UTF-8")
+			return Result{}, refuse(CodeInvalid, "flushes", "a text field of a flush is too long, or is not valid UTF-8")
 		}
 		t.auditChange("namespace", number(n.NamespaceID), nil, &atollpb.Flushes{Count: n.Count, TokenId: n.TokenID, Source: n.Source, SinceMs: n.SinceMs})
 	}
@@ -161,7 +161,7 @@ func (c *RecordWrittenBack) apply(t *txn) (Result, *Error) {
 		return Result{}, err
 	}
 	if len(c.Namespaces) == 0 || len(c.Namespaces) > WrittenBackMax {
-		return Result{}, refuse(CodeInvalid, "namespaces", "namespaces takes 1 to %d", WrittenBackMax)
+		return Result{}, refuse(CodeInvalid, "namespaces", "namespaces must have 1 to %d elements", WrittenBackMax)
 	}
 	for _, n := range c.Namespaces {
 		t.auditChange("namespace", number(n.NamespaceID), nil, &atollpb.WrittenBack{Count: n.Keys, NodeId: c.NodeID})
@@ -191,7 +191,7 @@ func (c *RecordAccess) apply(t *txn) (Result, *Error) {
 		return Result{}, notInitialised()
 	}
 	if c.What == "" || len(c.What) > accessBytesMax || !utf8.ValidString(c.What) {
-		return Result{}, refuse(CodeInvalid, "what", "the description of an access takes 1 to %d bytes of UTF-8", accessBytesMax)
+		return Result{}, refuse(CodeInvalid, "what", "the description of an access must be 1 to %d bytes of UTF-8", accessBytesMax)
 	}
 	t.auditChange("namespace", number(c.NamespaceID), nil, &atollpb.DataAccess{Access: c.What})
 	return t.result(), nil

@@ -43,7 +43,7 @@ func (c *RecordRequest) apply(t *txn) (Result, *Error) {
 		return Result{}, err
 	}
 	if len(c.Details) == 0 || len(c.Details) > AuditChangesMax {
-		return Result{}, refuse(CodeInvalid, "details", "details takes 1 to %d", AuditChangesMax)
+		return Result{}, refuse(CodeInvalid, "details", "details must have 1 to %d elements", AuditChangesMax)
 	}
 	for _, d := range c.Details {
 		if err := cmp.Or(validateID("record", d.Record), validateID("id", d.ID), validateID("field", d.Field), validateText(d.Field, d.Value, NameBytesMax)); err != nil {

@@ -39,17 +39,17 @@ func (c *ScheduleBackups) validate() *Error {
 		return err
 	}
 	if every := time.Duration(c.EveryMs) * time.Millisecond; c.EveryMs < BackupEveryMin.Milliseconds() || c.EveryMs > BackupEveryMax.Milliseconds() {
-		return refuse(CodeInvalid, "every", "every is %v, and takes %v to %v", every, BackupEveryMin, BackupEveryMax)
+		return refuse(CodeInvalid, "every", "every is %v: the interval must be between %v and %v", every, BackupEveryMin, BackupEveryMax)
 	}
 	if c.KeepLast == 0 {
-		return refuse(CodeInvalid, "keep_last", "keep_last is 0: the newest backup stays always")
+		return refuse(CodeInvalid, "keep_last", "keep_last must be at least 1: the newest backup is always kept")
 	}
 	for _, k := range [...]struct {
 		field string
 		n     uint64
 	}{{"keep_last", c.KeepLast}, {"keep_daily", c.KeepDaily}, {"keep_weekly", c.KeepWeekly}} {
 		if k.n > BackupsKeptMax {
-			return refuse(CodeInvalid, k.field, "%s is %d, above %d", k.field, k.n, BackupsKeptMax)
+			return refuse(CodeInvalid, k.field, "%s is %d: the maximum is %d", k.field, k.n, BackupsKeptMax)
 		}
 	}
 	return nil

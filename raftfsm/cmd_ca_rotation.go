@@ -188,5 +188,5 @@ func validateDER(field string, der []byte) *Error {
 }
 
 func noAuthority() *Error {
-	return refuse(CodePrecondition, "", "the cluster has no certificate authority: its nodes don't use certificates, or it has just begun")
+	return refuse(CodePrecondition, "", "the cluster has no certificate authority: its nodes don't use certificates, or it was created a moment ago")
 }

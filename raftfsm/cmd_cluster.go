@@ -68,13 +68,13 @@ func (c *InitCluster) encodeOrDecode(f *fields) {
 
 func (c *InitCluster) apply(t *txn) (Result, *Error) {
 	if t.Cluster() != nil {
-		return Result{}, refuse(CodePrecondition, "", "the cluster is initialised already")
+		return Result{}, refuse(CodePrecondition, "", "the cluster is already initialised")
 	}
 	if err := cmp.Or(validateID("cluster_id", c.ClusterID), validateID("metadata_history_id", c.MetadataHistoryID)); err != nil {
 		return Result{}, err
 	}
 	if len(c.TokenKey) != HashBytes {
-		return Result{}, refuse(CodeInvalid, "token_key", "token_key takes %d bytes", HashBytes)
+		return Result{}, refuse(CodeInvalid, "token_key", "token_key must be %d bytes long", HashBytes)
 	}
 	if err := c.MetadataNode.validate(); err != nil {
 		return Result{}, err
@@ -124,7 +124,7 @@ func (c *SetMetadataNodes) apply(t *txn) (Result, *Error) {
 		return Result{}, refuse(CodeConflict, fieldRevision, "the cluster's record changed at revision %d", cluster.ModifiedRevision)
 	}
 	if len(c.Nodes) == 0 {
-		return Result{}, refuse(CodeInvalid, "nodes", "nodes is empty")
+		return Result{}, refuse(CodeInvalid, "nodes", "nodes must name at least one node")
 	}
 	var nodes []*atollpb.MetadataNode
 	for i := range c.Nodes {
@@ -157,7 +157,7 @@ func CheckMetadataNode(cluster *atollpb.ClusterInfo, n *MetadataNode) *Error {
 		switch {
 		case m.Id == n.ID && m.Incarnation != n.Incarnation:
 			return refuse(CodePrecondition, "incarnation",
-				"metadata node %q is in the cluster already, with another data directory: start it with that one, or choose another node id", n.ID)
+				"metadata node %q is already in the cluster with another data directory: start it with that directory, or choose another node id", n.ID)
 		case m.Id != n.ID && m.ClusterAddr == n.ClusterAddr:
 			return AddressTaken(n.ClusterAddr, m.Id)
 		}
@@ -168,7 +168,7 @@ func CheckMetadataNode(cluster *atollpb.ClusterInfo, n *MetadataNode) *Error {
 // AddressTaken returns the error for a cluster address that already belongs to metadata node id.
 func AddressTaken(addr, id string) *Error {
 	return refuse(CodePrecondition, "cluster_addr",
-		"cluster_addr %s is that of metadata node %q: start that one with its data directory, or choose another address", addr, id)
+		"cluster_addr %s is already used by metadata node %q: start that node with its data directory, or choose another address", addr, id)
 }
 
 func notInitialised() *Error {

@@ -11,7 +11,7 @@ import (
 )
 
 // ErrView means that the frames don't form a complete view of the metadata.
-var ErrView = errors.New("not a whole view of the metadata")
+var ErrView = errors.New("the copy of the metadata is incomplete")
 
 // FromView builds a state from a view: the part of the metadata that data nodes receive and store in their saved
 // snapshots. The state has the view's namespaces, tokens and cluster settings, and its groups. Nodes
@@ -112,7 +112,7 @@ func (c *BeginFromSave) validate() *Error {
 		}
 	}
 	if c.NewHistoryID == c.DataHistoryID {
-		return refuse(CodeInvalid, "new_history_id", "new_history_id is that of the rows already")
+		return refuse(CodeInvalid, "new_history_id", "new_history_id must differ from the history id of the saved data")
 	}
 	if c.AdminToken.Role != atollpb.Role_ROLE_ADMIN {
 		return refuse(CodeInvalid, "role", "the token of a restore takes the role admin")
@@ -132,7 +132,7 @@ func (c *BeginFromSave) apply(t *txn) (Result, *Error) {
 		return Result{}, err
 	}
 	if c.ClusterID == cluster.ClusterId || c.MetadataHistoryID == cluster.MetadataHistoryId {
-		return Result{}, refuse(CodeInvalid, "cluster_id", "cluster_id or metadata_history_id is that of the cluster that was saved")
+		return Result{}, refuse(CodeInvalid, "cluster_id", "cluster_id and metadata_history_id must differ from those of the saved cluster")
 	}
 	// Create the admin token, unless the saved metadata already has it as an admin token without expiry.
 	if old := t.TokenByHash(c.AdminToken.Hash); old.GetRole() != atollpb.Role_ROLE_ADMIN || old.GetExpiresMs() != 0 {

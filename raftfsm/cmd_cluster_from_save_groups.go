@@ -76,10 +76,10 @@ func (c *RegisterNode) validateRestoredData(group *atollpb.Group) *Error {
 		return nil
 	case c.HasData:
 		return refuse(CodePrecondition, "data_history_id",
-			"group %d waits for its data after a restore, and node %q has the data of another group or cluster, or of a later time than the metadata", group.Id, c.NodeID)
+			"group %d is waiting for its restored data, but the data of node %q belongs to another group or cluster, or is newer than the restored metadata", group.Id, c.NodeID)
 	}
 	return refuse(CodePrecondition, "group",
-		"group %d waits for its data after a restore, and node %q is empty: start the group's first node with --from PLACE, or with --begin-empty to go on without that data", group.Id, c.NodeID)
+		"group %d is waiting for its restored data, but node %q is empty: start the group's first node with --from PLACE, or with --begin-empty to continue without that data", group.Id, c.NodeID)
 }
 
 // CheckRestoredData returns an error if a node brings the data of a waiting group, and that data refers to a revision
@@ -89,7 +89,8 @@ func (r reader) CheckRestoredData(history string, revision uint64) *Error {
 	for g := range r.Groups() {
 		if AwaitsData(g) && knowsHistory(g, history) && revision >= g.Epoch {
 			return refuse(CodePrecondition, "data_revision",
-				"the data of group %d is of revision %d, and the cluster was restored from revision %d: restore the group into an empty directory, with --from-at set to the cluster's point in time",
+				"the data of group %d needs metadata revision %d, but the cluster was restored from revision %d: restore the group into an empty directory, "+
+					"with --from-at set to the cluster's point in time",
 				g.Id, revision, g.Epoch-1)
 		}
 	}

@@ -38,7 +38,7 @@ func (c *RestoreCluster) apply(t *txn) (Result, *Error) {
 		return Result{}, err
 	}
 	if c.MetadataHistoryID == cluster.MetadataHistoryId {
-		return Result{}, refuse(CodeInvalid, "metadata_history_id", "metadata_history_id is that of the cluster already")
+		return Result{}, refuse(CodeInvalid, "metadata_history_id", "metadata_history_id must differ from the cluster's current one")
 	}
 	if err := c.MetadataNode.validate(); err != nil {
 		return Result{}, err
@@ -74,7 +74,7 @@ func Backup(r io.Reader) (*FSM, error) {
 		return nil, err
 	}
 	if f.State().Cluster() == nil {
-		return nil, fmt.Errorf("%w: it is of a cluster that was never initialised", ErrSnapshotCorrupt)
+		return nil, fmt.Errorf("%w: it comes from a cluster that was never initialised", ErrSnapshotCorrupt)
 	}
 	return f, nil
 }

@@ -73,7 +73,7 @@ func (c *ChangeGroup) apply(t *txn) (Result, *Error) {
 		return Result{}, err
 	}
 	if c.Change.Kind == 0 {
-		return Result{}, refuse(CodeInvalid, "kind", "kind 0 is no change")
+		return Result{}, refuse(CodeInvalid, "kind", "kind is 0, which is not a valid kind of change")
 	}
 	next, why := r.Apply(c.Change, t.index)
 	if why != nil {
@@ -113,7 +113,7 @@ func (t *txn) groupRecord(id uint32) (*atollpb.Group, grouprules.Record, *Error)
 	}
 	r, ok := grouprules.RecordOf(group)
 	if !ok {
-		return nil, r, refuse(CodePrecondition, "group", "the primary of group %d has not registered since the cluster has format version %d", id, recordFormat)
+		return nil, r, refuse(CodePrecondition, "group", "the primary of group %d has not registered since the cluster was upgraded to format version %d", id, recordFormat)
 	}
 	return group, r, nil
 }
@@ -187,13 +187,13 @@ func (c *ConfigureGroup) configure(r grouprules.Record, revision uint64) (groupr
 	members, after := r.MinInSync, r.FailoverAfter
 	if c.MinInSync != 0 {
 		if most := min(len(r.Nodes), MinInSyncMax); c.MinInSync > uint64(most) {
-			return r, refuse(CodeInvalid, "min_insync", "min_insync takes 1 to %d: the group has %d nodes, and min_insync is %d", most, len(r.Nodes), r.MinInSync)
+			return r, refuse(CodeInvalid, "min_insync", "min_insync must be between 1 and %d, because the group has %d nodes; it is currently %d", most, len(r.Nodes), r.MinInSync)
 		}
 		members = int(c.MinInSync)
 	}
 	if c.FailoverAfterMs != 0 {
 		if c.FailoverAfterMs < r.FailoverAfter.Milliseconds() || c.FailoverAfterMs > FailoverAfterMax.Milliseconds() {
-			return r, refuse(CodeInvalid, "failover_after", "failover_after takes %s to %s: it can't become shorter", r.FailoverAfter, FailoverAfterMax)
+			return r, refuse(CodeInvalid, "failover_after", "failover_after must be between %s and %s: it can't be made shorter than it is now", r.FailoverAfter, FailoverAfterMax)
 		}
 		after = time.Duration(c.FailoverAfterMs) * time.Millisecond
 	}
@@ -217,7 +217,7 @@ func (c *ConfigureGroup) configure(r grouprules.Record, revision uint64) (groupr
 // elects returns the error for a legacy promotion command on a group that has a failover configuration (GroupRecord).
 // Such a group elects its own primary.
 func elects(group *atollpb.Group) *Error {
-	return refuse(CodePrecondition, "group", "the members of group %d elect its primary", group.Id)
+	return refuse(CodePrecondition, "group", "this operation doesn't apply to group %d, whose primary is chosen by failover or switchover", group.Id)
 }
 
 // othersLead reports whether the in-sync set has a member other than the primary, which could take over.

@@ -51,7 +51,7 @@ func (c *ConfigureMember) configure(r grouprules.Record, revision uint64) (group
 	}
 	i := slices.IndexFunc(r.Nodes, func(n grouprules.Node) bool { return n.Node == c.NodeID })
 	if i < 0 {
-		return r, refuse(CodePrecondition, "node", "node %q has not registered since its group has a record: restart it", c.NodeID)
+		return r, refuse(CodePrecondition, "node", "node %q has not registered since its group was upgraded to support failover: restart it", c.NodeID)
 	}
 	node := r.Nodes[i]
 	if c.Leads != Unchanged {

@@ -41,13 +41,13 @@ func (c *BeginEpoch) apply(t *txn) (Result, *Error) {
 	case group.Primary != c.NodeID:
 		return Result{}, refuse(CodeConflict, "node_id", "node %q is not the primary: %q is", c.NodeID, group.Primary)
 	case group.PrimaryIncarnation != c.Incarnation:
-		return Result{}, refuse(CodeConflict, "incarnation", "node %q became primary with another disk", c.NodeID)
+		return Result{}, refuse(CodeConflict, "incarnation", "node %q had another data directory when it became primary", c.NodeID)
 	case group.HistoryId != c.HistoryID:
 		return Result{}, refuse(CodeConflict, "history_id", "the group's history is %q", group.HistoryId)
 	case group.Epoch != c.Epoch:
 		return Result{}, refuse(CodeConflict, "epoch", "the group's epoch is %d", group.Epoch)
 	case c.DataEpoch >= t.index:
-		return Result{}, refuse(CodePrecondition, "data_epoch", "the data is of epoch %d, above every revision: the floor of the restore was too low", c.DataEpoch)
+		return Result{}, refuse(CodePrecondition, "data_epoch", "the data has epoch %d, which is higher than any metadata revision: restore the metadata again with a higher --floor", c.DataEpoch)
 	}
 	if err := t.checkHasNewestData(group, c.NodeID, c.DataEpoch); err != nil {
 		return Result{}, err

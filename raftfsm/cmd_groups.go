@@ -41,9 +41,9 @@ func (c *CreateGroup) apply(t *txn) (Result, *Error) {
 		return Result{}, refuse(CodePrecondition, "id",
 			"the metadata was restored from a backup, which lacks any later group: give an id above %d, and above every group that the cluster has had (see the folder groups/ of the backup destination)", last)
 	case t.Group(group.Id) != nil:
-		return Result{}, refuse(CodeExists, "id", "group %d exists", group.Id)
+		return Result{}, refuse(CodeExists, "id", "group %d already exists", group.Id)
 	case group.Id <= last || group.Id > GroupIDMax:
-		return Result{}, refuse(CodeInvalid, "id", "id is %d: it takes %d to %d, because group ids are never reused", group.Id, last+1, GroupIDMax)
+		return Result{}, refuse(CodeInvalid, "id", "id is %d: it must be between %d and %d, because group ids are never reused", group.Id, last+1, GroupIDMax)
 	case len(slices.Collect(t.Groups())) >= GroupsMax:
 		return Result{}, refuse(CodePrecondition, "", "the cluster has %d groups, which is the maximum", GroupsMax)
 	}

@@ -122,7 +122,7 @@ func (c *RequestMoves) encodeOrDecode(f *fields) {
 
 func (c *RequestMoves) apply(t *txn) (Result, *Error) {
 	if len(c.Moves) > MovesMax {
-		return Result{}, refuse(CodeInvalid, "moves", "moves has %d elements: it takes at most %d", len(c.Moves), MovesMax)
+		return Result{}, refuse(CodeInvalid, "moves", "moves has %d elements: the maximum is %d", len(c.Moves), MovesMax)
 	}
 	if refusal := validateMoveRate(c.BytesPerSecond); refusal != nil {
 		return Result{}, refusal
@@ -170,11 +170,11 @@ func (r reader) CheckMove(n *atollpb.Namespace, request *atollpb.MoveRequest) er
 	source, target := r.OwnerGroup(n), r.Group(request.Target)
 	switch {
 	case source == nil:
-		return errors.New("that group was not found")
+		return errors.New("the group that owns it was not found")
 	case target == nil:
 		return fmt.Errorf("group %d was not found", request.Target)
 	case !MatchesSelector(n, target):
-		return fmt.Errorf("group %d lacks the labels of its group selector (see atoll ns update --group-selector)", target.Id)
+		return fmt.Errorf("group %d lacks the labels that the namespace's group selector requires (see atoll ns update --group-selector)", target.Id)
 	}
 	return placement.CheckGroups(source, target, request.Force)
 }
@@ -197,7 +197,7 @@ func cannotMove(n *atollpb.Namespace, err error) *Error {
 
 func validateMoveRate(bytesPerSecond uint64) *Error {
 	if bytesPerSecond != 0 && bytesPerSecond < MoveRateMin {
-		return refuse(CodeInvalid, "bytes_per_second", "bytes_per_second is %d: it takes at least %d, or 0 for the default", bytesPerSecond, MoveRateMin)
+		return refuse(CodeInvalid, "bytes_per_second", "bytes_per_second is %d: it must be at least %d, or 0 for the default", bytesPerSecond, MoveRateMin)
 	}
 	return nil
 }
@@ -238,7 +238,7 @@ func (c *CancelMoves) encodeOrDecode(f *fields) { list(f, &c.NamespaceIDs, f.u64
 
 func (c *CancelMoves) apply(t *txn) (Result, *Error) {
 	if len(c.NamespaceIDs) > MovesMax {
-		return Result{}, refuse(CodeInvalid, "namespaces", "namespaces has %d elements: it takes at most %d", len(c.NamespaceIDs), MovesMax)
+		return Result{}, refuse(CodeInvalid, "namespaces", "namespaces has %d elements: the maximum is %d", len(c.NamespaceIDs), MovesMax)
 	}
 	for _, id := range c.NamespaceIDs {
 		n, refusal := t.activeNamespace(id, 0)
@@ -286,7 +286,7 @@ func (c *AssignNamespace) apply(t *txn) (Result, *Error) {
 	case t.Group(c.Group) == nil:
 		return Result{}, refuse(CodeNotFound, "to", "group %d was not found", c.Group)
 	case n.Id == t.Cluster().DefaultNamespaceId && c.Group != placement.FirstGroup:
-		return Result{}, refuse(CodeForbidden, "to", "the default namespace stays in group %d", placement.FirstGroup)
+		return Result{}, refuse(CodeForbidden, "to", "the default namespace can't leave group %d", placement.FirstGroup)
 	default:
 		next = placement.Assign(next, c.Group, c.BeginEmpty, t.revisionAndTime())
 		// The previous owner may still come back with its copy, which it reports only if it is remembered.

@@ -157,7 +157,7 @@ func (c *ChangeMove) apply(t *txn) (Result, *Error) {
 		}
 	case atollpb.MoveChange_MOVE_CHANGE_ABORT:
 		if m := p.GetMove(); m.GetId() == c.MoveID && c.GroupID != m.GetTarget() && c.GroupID != placement.Owner(p) {
-			return Result{}, refuse(CodePrecondition, "group", "group %d has no part in move %d", c.GroupID, c.MoveID)
+			return Result{}, refuse(CodePrecondition, "group", "group %d is neither the source nor the target of move %d", c.GroupID, c.MoveID)
 		}
 		next, err = placement.Abort(p, c.MoveID, c.Reason, t.revisionAndTime())
 	case atollpb.MoveChange_MOVE_CHANGE_DROPPED:

@@ -297,7 +297,7 @@ func (c *ReportPurged) apply(t *txn) (Result, *Error) {
 			continue
 		}
 		if !isTombstone(namespace) {
-			return Result{}, refuse(CodeInvalid, "namespaces", "namespace %d is not deleted for good: node %q can't have purged it", id, c.NodeID)
+			return Result{}, refuse(CodeInvalid, "namespaces", "namespace %d is not permanently deleted, so node %q can't have purged it", id, c.NodeID)
 		}
 		namespace = clone(namespace)
 		namespace.PurgedBy = append(namespace.PurgedBy, purgedBy(node))

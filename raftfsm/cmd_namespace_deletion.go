@@ -79,7 +79,7 @@ func (t *txn) namespaceInGracePeriod(id, expectedRevision uint64) (*atollpb.Name
 	case namespace == nil || isActive(namespace):
 		return nil, refuse(CodeNotFound, "namespace", "there is no deleted namespace %d", id)
 	case isTombstone(namespace):
-		return nil, refuse(CodePrecondition, "namespace", "namespace %d is deleted for good: its data is being purged", id)
+		return nil, refuse(CodePrecondition, "namespace", "namespace %d is permanently deleted: its data is being purged", id)
 	}
 	return namespace, sameRevision(namespace, expectedRevision)
 }

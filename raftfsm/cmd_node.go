@@ -104,7 +104,7 @@ func (c *RegisterNode) apply(t *txn) (Result, *Error) {
 	// came with an empty disk instead of the restored disk, it would serve every namespace as empty.
 	if node == nil && group.Primary == c.NodeID && group.PrimaryIncarnation != c.Incarnation && t.Format() >= 3 {
 		return Result{}, refuse(CodePrecondition, "incarnation",
-			"node %q is to bring the restored data, and this is another disk: start it on the data directory that the restore has written", c.NodeID)
+			"node %q is registered with the restored data, but was started with another data directory: start it on the directory that the restore wrote", c.NodeID)
 	}
 	if c.HasData {
 		group = t.addFormerHistory(group, c.DataHistoryID)
@@ -148,16 +148,16 @@ func (c *RegisterNode) validateData(t *txn, group *atollpb.Group) *Error {
 			"node %q holds data from before group %d was created, so the metadata was restored from a backup that lacks the node's group: keep its data directory, and restore a newer backup", c.NodeID, group.Id)
 	case c.DataEpoch <= began:
 		return refuse(CodePrecondition, "data_history_id",
-			"node %q holds data of another history (%q): start it with --discard-data to throw that data away", c.NodeID, c.DataHistoryID)
+			"node %q holds data from another replication history (%q) than its group's: start it with --discard-data to delete that data", c.NodeID, c.DataHistoryID)
 	case c.DataEpoch >= t.index:
 		return refuse(CodePrecondition, "data_epoch",
-			"node %q holds data of epoch %d, above every revision: the floor of the restore was too low", c.NodeID, c.DataEpoch)
+			"node %q holds data of epoch %d, which is higher than any metadata revision: restore the metadata again with a higher --floor", c.NodeID, c.DataEpoch)
 	case c.DataEpoch <= group.Epoch: // joining as a replica would overwrite the data
 		return refuse(CodePrecondition, "data_epoch",
-			"node %q holds data from after the backup that the metadata was restored from, and the group has gone on without it: keep its data directory, and start it on an empty one", c.NodeID)
+			"node %q holds data that is newer than the restored metadata backup, and its group has continued without that data: keep its data directory, and start the node on an empty one", c.NodeID)
 	case group.Primary == "": // the next empty node would become primary and overwrite the data
 		return refuse(CodePrecondition, "data_epoch",
-			"node %q holds data, and the metadata was restored from a backup of before there was any: restore a newer one", c.NodeID)
+			"node %q holds data, but the metadata was restored from a backup that was made before its group had any data: restore a newer backup", c.NodeID)
 	}
 	return validateID("data_history_id", c.DataHistoryID)
 }
@@ -169,7 +169,8 @@ func (t *txn) checkHasNewestData(group *atollpb.Group, id string, epoch uint64) 
 	for node := range t.Nodes() {
 		if node.Id != id && HasMember(group, node.Id) && node.DataEpoch > max(group.Epoch, epoch) {
 			return refuse(CodePrecondition, "data_epoch",
-				"the metadata is older than the data of node %q: atoll group promote %d %s --accept-loss goes on from it, atoll node remove %s without it", node.Id, group.Id, node.Id, node.Id)
+				"the metadata is older than the data of node %q: run atoll group promote %d %s --accept-loss to continue with that data, "+
+					"or atoll node remove %s to continue without it", node.Id, group.Id, node.Id, node.Id)
 		}
 	}
 	return nil
@@ -195,10 +196,10 @@ func (c *RegisterNode) validatePrimary(group *atollpb.Group, node *atollpb.Node)
 		return nil
 	case len(group.Replicas) > 0 || c.HasData:
 		return refuse(CodePrecondition, "incarnation",
-			"node %q is the primary, and has another disk than the one it was registered with: promote another node with --accept-loss first", c.NodeID)
+			"node %q is the primary, but its data directory is not the one that it registered with: promote another node with --accept-loss first", c.NodeID)
 	case !c.BeginEmpty:
 		return refuse(CodePrecondition, "incarnation",
-			"node %q is the primary, and its disk is empty: bring its data directory back, or start it with --begin-empty to go on without what it held", c.NodeID)
+			"node %q is the primary, but its data directory is empty: bring the original directory back, or start it with --begin-empty to continue without its data", c.NodeID)
 	}
 	return nil
 }

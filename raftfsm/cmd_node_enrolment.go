@@ -82,7 +82,7 @@ func (c *CreateInvite) validate(t *txn) *Error {
 		return err
 	}
 	if len(c.Hash) != sha256.Size {
-		return refuse(CodeInvalid, "hash", "hash takes %d bytes", sha256.Size)
+		return refuse(CodeInvalid, "hash", "hash must be %d bytes long", sha256.Size)
 	}
 	if err := validateRoles(c.Roles); err != nil {
 		return err
@@ -104,7 +104,7 @@ func (c *CreateInvite) validate(t *txn) *Error {
 	case c.Group == 0:
 		return nil
 	case !slices.Contains(c.Roles, atollpb.NodeRole_NODE_ROLE_DATA):
-		return refuse(CodeInvalid, "group", "group is only for data nodes, and the role is meta")
+		return refuse(CodeInvalid, "group", "group can be set only for data nodes, but the invitation's role is meta")
 	case t.Group(c.Group) == nil:
 		return refuse(CodePrecondition, "group", "group %d doesn't exist", c.Group)
 	}
@@ -119,7 +119,7 @@ func (c *CreateInvite) apply(t *txn) (Result, *Error) {
 		return Result{}, err
 	}
 	if t.Invite(c.ID) != nil {
-		return Result{}, refuse(CodeTokenExists, "id", "invite %q exists", c.ID)
+		return Result{}, refuse(CodeTokenExists, "id", "invitation %q already exists", c.ID)
 	}
 	open := 0
 	for _, i := range slices.Collect(t.Invites()) {
@@ -130,7 +130,7 @@ func (c *CreateInvite) apply(t *txn) (Result, *Error) {
 		t.removeInvite(i)
 	}
 	if open >= InvitesMax {
-		return Result{}, refuse(CodePrecondition, "", "there are %d invitations already: delete some (atoll node uninvite)", open)
+		return Result{}, refuse(CodePrecondition, "", "the cluster has %d invitations, which is the maximum: delete some (atoll node uninvite)", open)
 	}
 	t.putInvite(&atollpb.Invite{
 		Id: c.ID, Hash: c.Hash, Roles: c.Roles, CreatedMs: t.timeMs, ExpiresMs: c.ExpiresMs, UsesMax: uint32(c.UsesMax), NodeId: c.NodeID,
@@ -193,13 +193,13 @@ func (c *UseInvite) check(r reader, timeMs int64) (i *atollpb.Invite, used bool,
 	case i == nil || subtle.ConstantTimeCompare(i.Hash, c.Hash) != 1:
 		return nil, false, refuse(CodeForbidden, "join_token", "the join token is unknown: it was deleted, or has expired, or is wrong").withReason(RefusedUnknown)
 	case i.ExpiresMs <= timeMs:
-		return nil, false, refuse(CodeForbidden, "join_token", "the join token has expired: make another (atoll node invite)").withReason(RefusedExpired)
+		return nil, false, refuse(CodeForbidden, "join_token", "the join token has expired: create a new one (atoll node invite)").withReason(RefusedExpired)
 	case i.NodeId != "" && i.NodeId != c.NodeID:
 		return nil, false, refuse(CodeForbidden, "node_id", "the join token is for node %q, not for %q", i.NodeId, c.NodeID).withReason(RefusedOtherNode)
 	}
 	for _, r := range c.Roles {
 		if !slices.Contains(i.Roles, r) {
-			return nil, false, refuse(CodeForbidden, "roles", "the join token is not for a node with the role %s: make another (atoll node invite --role)", roleName(r)).withReason(RefusedOtherRole)
+			return nil, false, refuse(CodeForbidden, "roles", "the join token is not for a node with the role %s: create a new one (atoll node invite --role)", roleName(r)).withReason(RefusedOtherRole)
 		}
 	}
 	old := r.NodeKey(c.NodeID)
@@ -208,11 +208,12 @@ func (c *UseInvite) check(r reader, timeMs int64) (i *atollpb.Invite, used bool,
 	// role, or bring back a node that has been removed since.
 	again := used && len(old.GetRoles()) > 0 && bytes.Equal(old.KeySha256, c.KeySHA256) && enrolledFor(old, c.Roles)
 	if used && !again || !used && i.Uses >= i.UsesMax {
-		return nil, false, refuse(CodeForbidden, "join_token", "the join token has been used: make another (atoll node invite)").withReason(RefusedUsed)
+		return nil, false, refuse(CodeForbidden, "join_token", "the join token has already been used: create a new one (atoll node invite)").withReason(RefusedUsed)
 	}
 	if len(old.GetRoles()) > 0 && i.NodeId == "" && !bytes.Equal(old.KeySha256, c.KeySHA256) {
 		return nil, false, refuse(CodeForbidden, "node_id",
-			"node id %q belongs to another key: choose another --node-id, or take its place by an invitation of its own (atoll node invite --for %s)", c.NodeID, c.NodeID).withReason(RefusedIDTaken)
+			"node id %q is enrolled with another key: choose another --node-id, or replace that node by using an invitation for its id "+
+				"(atoll node invite --for %s)", c.NodeID, c.NodeID).withReason(RefusedIDTaken)
 	}
 	return i, used, nil
 }
@@ -328,7 +329,7 @@ func validateKey(nodeID string, key []byte, roles []atollpb.NodeRole) *Error {
 		return err
 	}
 	if len(key) != sha256.Size {
-		return refuse(CodeInvalid, "key_sha256", "key_sha256 takes %d bytes", sha256.Size)
+		return refuse(CodeInvalid, "key_sha256", "key_sha256 must be %d bytes long", sha256.Size)
 	}
 	return validateRoles(roles)
 }

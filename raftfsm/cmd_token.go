@@ -31,7 +31,7 @@ func (t *txn) createToken(namespace *atollpb.Namespace, n NewToken) *Error {
 		return err
 	}
 	if len(n.Hash) != HashBytes {
-		return refuse(CodeInvalid, "token_hash", "token_hash is %d bytes long: it takes %d bytes", len(n.Hash), HashBytes)
+		return refuse(CodeInvalid, "token_hash", "token_hash is %d bytes long: it must be %d bytes", len(n.Hash), HashBytes)
 	}
 	if err := validateText("label", n.Label, LabelBytesMax); err != nil {
 		return err

@@ -29,7 +29,7 @@ func (c *RotateToken) apply(t *txn) (Result, *Error) {
 	}
 	switch {
 	case c.OverlapMs > OverlapMsMax:
-		return Result{}, refuse(CodeInvalid, "overlap_ms", "overlap_ms is %d: it takes 0 to %d", c.OverlapMs, OverlapMsMax)
+		return Result{}, refuse(CodeInvalid, "overlap_ms", "overlap_ms is %d: it must be between 0 and %d", c.OverlapMs, OverlapMsMax)
 	case old.ReplacedBy != "":
 		return Result{}, refuse(CodePrecondition, "token", "token %q was rotated already: rotate its successor %q", old.Id, old.ReplacedBy)
 	case old.ExpiresMs != 0 && old.ExpiresMs <= t.timeMs:

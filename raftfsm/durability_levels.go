@@ -26,7 +26,7 @@ func (t *txn) checkDurabilityAvailable(group uint32, field string, d atollpb.Dur
 		return refuse(CodeInvalid, field, "durability replicated and durable are not available in this version: use async or local")
 	}
 	if _, _, err := t.groupRecord(group); err != nil {
-		err.Field, err.Message = field, "replicated and durable can't be promised yet: "+err.Message
+		err.Field, err.Message = field, "the durabilities replicated and durable are not available yet: "+err.Message
 		return err
 	}
 	return nil

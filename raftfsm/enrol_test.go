@@ -79,7 +79,7 @@ func TestInvites(t *testing.T) {
 	if again := m.do(use("i1", "n1", "k1", roleData)); again.Revision != before || m.State().Invite("i1").Uses != 1 {
 		t.Errorf("used again: %+v, %v", again, m.State().Invite("i1"))
 	}
-	if got := m.refused(CodeForbidden, use("i1", "n2", "k2", roleData)); !strings.Contains(got.Message, "has been used") {
+	if got := m.refused(CodeForbidden, use("i1", "n2", "k2", roleData)); !strings.Contains(got.Message, "has already been used") {
 		t.Error(got)
 	}
 
@@ -129,7 +129,7 @@ func TestInviteIsUsedOnce(t *testing.T) {
 	m := newAuthority(t)
 	m.do(invite("i1", roleData, roleMeta))
 	m.do(use("i1", "n1", "k1", roleData))
-	if got := m.refused(CodeForbidden, use("i1", "n2", "k1", roleData)); !strings.Contains(got.Message, "has been used") {
+	if got := m.refused(CodeForbidden, use("i1", "n2", "k1", roleData)); !strings.Contains(got.Message, "has already been used") {
 		t.Errorf("a second node: %v", got)
 	}
 	m.refused(CodeForbidden, use("i1", "n1", "k1", roleData, roleMeta))
@@ -137,7 +137,7 @@ func TestInviteIsUsedOnce(t *testing.T) {
 	m.do(register("n0"))
 	m.do(register("n1"))
 	m.do(&RemoveNode{ID: "n1"})
-	if got := m.refused(CodeForbidden, use("i1", "n1", "k1", roleData)); !strings.Contains(got.Message, "has been used") {
+	if got := m.refused(CodeForbidden, use("i1", "n1", "k1", roleData)); !strings.Contains(got.Message, "has already been used") {
 		t.Errorf("after its removal: %v", got)
 	}
 	if k := m.State().NodeKey("n1"); len(k.GetRoles()) > 0 {

@@ -23,7 +23,7 @@ func (r reader) checkFormat(c Command) *Error {
 }
 
 func upgradePending(needed, format uint64) *Error {
-	return refuse(CodeUpgradePending, "", "this needs format version %d of the cluster, which has %d until all of its nodes run a program that reads it", needed, format)
+	return refuse(CodeUpgradePending, "", "this needs cluster format version %d, but the cluster stays at version %d until all of its nodes are upgraded", needed, format)
 }
 
 // Format returns the cluster's format version, which is 1 if none is recorded.
@@ -125,7 +125,7 @@ func (c *RaiseFormat) apply(t *txn) (Result, *Error) {
 	}
 	for n := range t.Nodes() {
 		if !asked[AskedOf(n)] {
-			return Result{}, refuse(CodeConflict, "nodes", "node %q registered at revision %d, and was not asked", n.Id, n.ModifiedRevision)
+			return Result{}, refuse(CodeConflict, "nodes", "node %q registered at revision %d, and its format version has not been checked yet", n.Id, n.ModifiedRevision)
 		}
 	}
 	cluster = clone(cluster)

@@ -104,7 +104,7 @@ func TestWhatNeedsALaterFormat(t *testing.T) {
 	pending := &Error{Code: CodeUpgradePending}
 	plain, later := register("n1"), register("n1")
 	plain.FormatVersion = 0
-	if _, err := m.Encode(Proposal{Command: later}); !errors.Is(err, pending) || !strings.Contains(err.Error(), "needs format version 2 of the cluster, which has 1") {
+	if _, err := m.Encode(Proposal{Command: later}); !errors.Is(err, pending) || !strings.Contains(err.Error(), "needs cluster format version 2, but the cluster stays at version 1") {
 		t.Errorf("what version 1 can't say: %v", err)
 	}
 	m.do(plain)

@@ -108,7 +108,7 @@ func TestDataIsNewerThanTheState(t *testing.T) {
 	}
 	refused("floor") // Its epoch is above every revision: the restore's floor was too low.
 	m.index = 100
-	refused("restore a newer one")
+	refused("restore a newer backup")
 	m.do(register("n1"))
 	epoch := m.group().Epoch
 	newer.DataEpoch = epoch // The metadata knows this epoch.

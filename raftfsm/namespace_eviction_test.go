@@ -48,7 +48,7 @@ func TestEvictionNeedsFormat3(t *testing.T) {
 	id := m.do(&CreateNamespace{Name: "a", Limits: limits}).NamespaceID
 	m.do(&UpdateNamespace{ID: id, IgnoreSelect: On})
 	for _, c := range []Command{&CreateNamespace{Name: "b", Limits: limits, Eviction: allKeysLRU}, &UpdateNamespace{ID: id, SetEviction: true, Eviction: allKeysLRU}} {
-		if _, err := m.Encode(Proposal{Command: c}); !errors.Is(err, &Error{Code: CodeUpgradePending}) || !strings.Contains(err.Error(), "needs format version 3") {
+		if _, err := m.Encode(Proposal{Command: c}); !errors.Is(err, &Error{Code: CodeUpgradePending}) || !strings.Contains(err.Error(), "needs cluster format version 3") {
 			t.Errorf("%T: %v", c, err)
 		}
 	}

@@ -114,7 +114,7 @@ func (s Switch) apply(v *bool) {
 
 func validateSwitch(field string, s Switch) *Error {
 	if s > Off {
-		return refuse(CodeInvalid, field, "%s %d is neither on nor off", field, s)
+		return refuse(CodeInvalid, field, "%s has the value %d, which means neither on nor off", field, s)
 	}
 	return nil
 }
@@ -123,7 +123,7 @@ func validateSwitch(field string, s Switch) *Error {
 func ValidateLabelKey(key string) *Error {
 	field := "labels"
 	if key == "" || len(key) > LabelKeyBytesMax {
-		return refuse(CodeInvalid, field, "labels: a key is %d bytes long: it takes 1 to %d bytes", len(key), LabelKeyBytesMax)
+		return refuse(CodeInvalid, field, "labels: a key is %d bytes long: it must be 1 to %d bytes", len(key), LabelKeyBytesMax)
 	}
 	odd := func(r rune) bool {
 		return (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') && (r < '0' || r > '9') && !strings.ContainsRune("._/-", r)
@@ -157,7 +157,7 @@ func setLabels(kind string, labels *[]*atollpb.Label, changes []SetLabel) *Error
 		}
 	}
 	if n := len(*labels); n > LabelsMax {
-		return refuse(CodeInvalid, "labels", "labels: a %s of %d labels: it takes at most %d", kind, n, LabelsMax)
+		return refuse(CodeInvalid, "labels", "labels: the %s would have %d labels: the maximum is %d", kind, n, LabelsMax)
 	}
 	return nil
 }
@@ -176,7 +176,7 @@ func setLimits(namespace *atollpb.Namespace, changes []SetLimit) *Error {
 		field := "limits." + c.Kind.String()
 		switch {
 		case c.Soft > LimitMax || c.Hard > LimitMax:
-			return refuse(CodeInvalid, field, "%s takes bounds of 0 (none) to %d", field, uint64(LimitMax))
+			return refuse(CodeInvalid, field, "%s must be between 0 (no limit) and %d", field, uint64(LimitMax))
 		case c.Hard != 0 && c.Soft > c.Hard:
 			return refuse(CodeInvalid, field, "%s has a soft bound of %d above its hard one of %d", field, c.Soft, c.Hard)
 		case c.Soft == 0 && c.Hard == 0:

@@ -74,7 +74,7 @@ func TestSettingsAreBounded(t *testing.T) {
 		"suspended 3": {Suspended: 3},
 		"read_only 3": {ReadOnly: 3}, "ignore_select 3": {IgnoreSelect: 3},
 		"contains a":  {Name: "a b"},
-		"no class of": {SetNotify: true, NotifyEvents: "KEq"},
+		"is not an event class": {SetNotify: true, NotifyEvents: "KEq"},
 	} {
 		c.ID = id
 		if err := m.refused(CodeInvalid, c); !strings.Contains(err.Message, want) || err.Field == "" {

@@ -39,7 +39,7 @@ func (t *txn) rememberRevoked(token *atollpb.Token, deleted bool) {
 // revoked, and a token that still exists, even if it has expired.
 func (t *txn) checkTokenRestorable(n NewToken) *Error {
 	if r := first[*revoked](t.reader, tableRevoked, indexID, n.Hash); r != nil && !r.deleted {
-		return refuse(CodePrecondition, "hash", "token %q was revoked, and doesn't come back by its hash", n.ID)
+		return refuse(CodePrecondition, "hash", "token %q was revoked, and can't be recreated from its hash", n.ID)
 	}
 	if old := t.TokenByHash(n.Hash); old != nil { // createToken would replace an expired token
 		return refuse(CodeTokenExists, "hash", "the token already exists as %q", old.Id)

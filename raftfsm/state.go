@@ -247,7 +247,7 @@ func (s *State) LookupRequest(requestID string, digest Digest) (Outcome, bool) {
 		return Outcome{}, false
 	}
 	if r.digest != digest {
-		return Outcome{Refusal: refuse(CodeRequestReused, "request_id", "request_id was used for another request")}, true
+		return Outcome{Refusal: refuse(CodeRequestReused, "request_id", "request_id was already used for a different request")}, true
 	}
 	result := r.result
 	result.Repeated = true

@@ -28,26 +28,26 @@ func ValidateName(name string) *Error {
 	case name == "":
 		return refuse(CodeInvalid, "name", "name is empty: it takes 1 to %d bytes", NameBytesMax)
 	case len(name) > NameBytesMax:
-		return refuse(CodeInvalid, "name", "name is %d bytes long: it takes 1 to %d bytes", len(name), NameBytesMax)
+		return refuse(CodeInvalid, "name", "name is %d bytes long: it must be 1 to %d bytes", len(name), NameBytesMax)
 	case !utf8.ValidString(name):
 		return refuse(CodeInvalid, "name", "name is not valid UTF-8")
 	case strings.HasPrefix(name, "__"):
 		return refuse(CodeInvalid, "name", `name starts with "__", which is reserved`)
 	case strings.Contains(name, "/"):
-		return refuse(CodeInvalid, "name", "name contains '/'")
+		return refuse(CodeInvalid, "name", "name must not contain '/'")
 	case name == "*":
-		return refuse(CodeInvalid, "name", `name is "*", which stands for all of them`)
+		return refuse(CodeInvalid, "name", `name can't be "*", which stands for all namespaces`)
 	case name == "default":
-		return refuse(CodeInvalid, "name", `name is "default", which in AUTH stands for any namespace`)
+		return refuse(CodeInvalid, "name", `name can't be "default", which AUTH accepts in place of any namespace's name`)
 	case name == "." || name == "..":
-		return refuse(CodeInvalid, "name", "name is a dot or two: an HTTP path can't hold it")
+		return refuse(CodeInvalid, "name", "name can't be '.' or '..', which can't be used in an HTTP path")
 	}
 	for _, r := range name {
 		switch {
 		case unicode.IsControl(r) || isSpace(r): // the set of control characters is the same in every Unicode version
-			return refuse(CodeInvalid, "name", "name contains a space or a control character")
+			return refuse(CodeInvalid, "name", "name must not contain spaces or control characters")
 		case isFormat(r):
-			return refuse(CodeInvalid, "name", "name contains the format character %U, which can't be seen", r)
+			return refuse(CodeInvalid, "name", "name must not contain the invisible format character %U", r)
 		case r == unicode.ReplacementChar:
 			return replaced("name")
 		}
@@ -72,7 +72,7 @@ func validateID(field, id string) *Error {
 // validateText checks a free text such as a label or a version.
 func validateText(field, text string, bytesMax int) *Error {
 	if len(text) > bytesMax {
-		return refuse(CodeInvalid, field, "%s is %d bytes long: it takes at most %d bytes", field, len(text), bytesMax)
+		return refuse(CodeInvalid, field, "%s is %d bytes long: the maximum is %d bytes", field, len(text), bytesMax)
 	}
 	if !utf8.ValidString(text) || strings.ContainsFunc(text, unicode.IsControl) {
 		return refuse(CodeInvalid, field, "%s has control characters or is not valid UTF-8", field)
@@ -92,7 +92,7 @@ func validateAddr(field, addr string) *Error {
 	}
 	port, err := strconv.ParseUint(addr[i+1:], 10, 16)
 	if err != nil || port == 0 || host == "" || strings.ContainsAny(host, forbidden) {
-		return refuse(CodeInvalid, field, "%s %q is not host:port", field, addr)
+		return refuse(CodeInvalid, field, "%s %q must have the form host:port", field, addr)
 	}
 	return validateText(field, addr, AddrBytesMax)
 }

@@ -152,7 +152,7 @@ func byFirstByte(_ context.Context, conn net.Conn) (net.Conn, Part, error) {
 	case grpcByte:
 		return &prefixedConn{Conn: conn, prefix: first[:]}, PartGRPC, nil
 	}
-	return nil, 0, errors.New("not a protocol of the cluster port")
+	return nil, 0, errors.New("the connection uses a protocol that the cluster port doesn't support")
 }
 
 // prefixedConn replays the byte that was read to route the connection.

@@ -11,7 +11,7 @@ import (
 )
 
 // ErrVersion is returned for a slot with an unknown format version.
-var ErrVersion = errors.New("another version")
+var ErrVersion = errors.New("unsupported format version")
 
 // Slots describes a small file that holds a few numbers and is often overwritten in place. The file has two slots in
 // separate disk sectors. If the writer alternates between them, a power failure can tear only one.

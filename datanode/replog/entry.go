@@ -121,7 +121,7 @@ func (e *Entry) Decode(body []byte) error {
 		return fmt.Errorf("%w: note of %d bytes", ErrCorrupt, note)
 	}
 	if e.Kind == KindEpoch && note > historyMax {
-		return fmt.Errorf("%w: history id of %d bytes, the bound is %d", ErrCorrupt, note, historyMax)
+		return fmt.Errorf("%w: the history id is %d bytes long, and the maximum is %d", ErrCorrupt, note, historyMax)
 	}
 	e.Note, d.b = d.b[:note], d.b[note:]
 	n := d.uvarint()
@@ -142,7 +142,7 @@ func (e *Entry) Decode(body []byte) error {
 		}
 	}
 	if d.bad {
-		return fmt.Errorf("%w: cut short", ErrCorrupt)
+		return fmt.Errorf("%w: it is truncated", ErrCorrupt)
 	}
 	e.Payload = d.b
 	return nil

@@ -115,7 +115,7 @@ func (l *Log) State() State {
 // the end of the log unknown, and the process must exit.
 func (l *Log) Append(rec []byte) error {
 	if len(rec) < RecordHeader+bodyFixed || len(rec)-RecordHeader > MaxBody {
-		return fmt.Errorf("%w: record of %d bytes, the bounds are %d and %d", ErrCorrupt, len(rec), RecordHeader+bodyFixed, RecordHeader+MaxBody)
+		return fmt.Errorf("%w: the record is %d bytes long, and must be %d to %d", ErrCorrupt, len(rec), RecordHeader+bodyFixed, RecordHeader+MaxBody)
 	}
 	body := rec[RecordHeader:]
 	history, startsEpoch, err := epochHistory(body)

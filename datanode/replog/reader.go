@@ -27,10 +27,10 @@ func (l *Log) NewReader(index uint64) (*Reader, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if index < l.firstLocked() || index == 0 {
-		return nil, fmt.Errorf("%w: entry %d, the oldest is %d", ErrGone, index, l.firstLocked())
+		return nil, fmt.Errorf("%w: entry %d was requested, and the oldest entry is %d", ErrGone, index, l.firstLocked())
 	}
 	if index > l.state.Last+1 {
-		return nil, fmt.Errorf("%w: entry %d, the last is %d", ErrOrder, index, l.state.Last)
+		return nil, fmt.Errorf("%w: entry %d was requested, and the last entry is %d", ErrOrder, index, l.state.Last)
 	}
 	return &Reader{log: l, next: index, cuts: len(l.cuts)}, nil
 }
@@ -54,7 +54,7 @@ func (r *Reader) Next() ([]byte, error) {
 		return nil, r.corruptionError("its checksum doesn't match")
 	}
 	if got := BodyIndex(rec[RecordHeader:]); got != r.next {
-		return nil, r.corruptionError(fmt.Sprintf("it says that it is entry %d", got))
+		return nil, r.corruptionError(fmt.Sprintf("it has the wrong index, %d", got))
 	}
 	r.next++
 	r.off += size
@@ -69,7 +69,7 @@ func (r *Reader) recordSize(end uint64) (uint64, error) {
 	}
 	size := uint64(binary.LittleEndian.Uint32(head[4:])) + RecordHeader
 	if binary.LittleEndian.Uint32(head) != r.log.salt.magic() || size > end-r.off {
-		return 0, r.corruptionError("its header is broken")
+		return 0, r.corruptionError("its header is corrupt")
 	}
 	return size, nil
 }
@@ -140,7 +140,7 @@ func (r *Reader) skip(end uint64) error {
 func (r *Reader) bytes(n, end uint64) ([]byte, error) {
 	if r.off < r.from || r.buf == nil || r.off+n > r.from+uint64(len(r.buf)) {
 		if n > end-r.off {
-			return nil, r.corruptionError("it is cut short")
+			return nil, r.corruptionError("it is truncated")
 		}
 		size := min(max(n, readAhead), end-r.off)
 		if uint64(cap(r.buf)) < size {
@@ -168,12 +168,12 @@ func (r *Reader) checkLocked() error {
 	}
 	for _, index := range l.cuts[r.cuts:] {
 		if r.next > index+1 {
-			return fmt.Errorf("%w: entry %d was cut off", ErrGone, r.next-1)
+			return fmt.Errorf("%w: entry %d was removed by a truncation of the log", ErrGone, r.next-1)
 		}
 	}
 	r.cuts = len(l.cuts)
 	if r.next < l.firstLocked() {
-		return fmt.Errorf("%w: entry %d, the oldest is %d", ErrGone, r.next, l.firstLocked())
+		return fmt.Errorf("%w: entry %d was requested, and the oldest entry is %d", ErrGone, r.next, l.firstLocked())
 	}
 	return nil
 }
@@ -189,7 +189,7 @@ func (r *Reader) readError(err error) error {
 		return fmt.Errorf("%w: entry %d", ErrGone, r.next)
 	}
 	if err == nil || errors.Is(err, io.EOF) {
-		return r.corruptionError("the file is cut short")
+		return r.corruptionError("the file is truncated")
 	}
 	return fmt.Errorf("read log %s: %w", r.seg.path, err)
 }

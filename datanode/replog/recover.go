@@ -25,7 +25,7 @@ func Create(opts Options, start Start) (*Log, error) {
 		return nil, fmt.Errorf("create log: %s already holds a log", opts.Dir)
 	}
 	if len(start.History) > historyMax {
-		return nil, fmt.Errorf("create log: history id of %d bytes, the bound is %d", len(start.History), historyMax)
+		return nil, fmt.Errorf("create log: the history id is %d bytes long, and the maximum is %d", len(start.History), historyMax)
 	}
 	var random [8]byte
 	if _, err := rand.Read(random[:]); err != nil {
@@ -220,7 +220,7 @@ func (r *recovery) scan() error {
 				return err
 			}
 		case i > 0 && (s.firstIndex > r.segs[i-1].last+1 || s.baseOffset > r.segs[i-1].end):
-			return &Damage{s.path, 0, fmt.Sprintf("entries %d to %d are missing before it", r.segs[i-1].last+1, s.firstIndex-1)}
+			return &Damage{s.path, 0, fmt.Sprintf("entries %d to %d are missing before this segment", r.segs[i-1].last+1, s.firstIndex-1)}
 		case next != nil && next.baseOffset <= r.synced:
 			if err := r.takeEndFromNext(s, next); err != nil {
 				return err
@@ -232,10 +232,10 @@ func (r *recovery) scan() error {
 		}
 	}
 	if last := r.segs[len(r.segs)-1]; r.torn == nil && r.synced > last.end {
-		return &Damage{last.path, last.fileOffset(last.end), fmt.Sprintf("the log ends at offset %d, and was fsynced up to %d", last.end, r.synced)}
+		return &Damage{last.path, last.fileOffset(last.end), fmt.Sprintf("the log ends at offset %d, although it was fsynced up to offset %d", last.end, r.synced)}
 	}
 	if r.torn != nil && r.synced > r.stop {
-		return &Damage{r.torn.path, r.tornOffset(), fmt.Sprintf("it is broken at offset %d of the log, which was fsynced (up to %d)", r.stop, r.synced)}
+		return &Damage{r.torn.path, r.tornOffset(), fmt.Sprintf("the log is corrupt at offset %d, although it was fsynced up to offset %d", r.stop, r.synced)}
 	}
 	return nil
 }
@@ -255,7 +255,7 @@ func (r *recovery) takeEndFromNext(s, next *segment) error {
 		return err
 	}
 	if next.baseOffset < s.baseOffset || info.Size() < s.fileOffset(next.baseOffset) {
-		return &Damage{s.path, info.Size(), "it is cut short"}
+		return &Damage{s.path, info.Size(), "it is truncated"}
 	}
 	s.end, s.last, s.epoch = next.baseOffset, next.firstIndex-1, next.prevEpoch
 	return nil

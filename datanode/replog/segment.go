@@ -57,7 +57,7 @@ var (
 	// ErrDamaged is returned when fsynced bytes of the log are broken or missing.
 	ErrDamaged = errors.New("log is damaged")
 	// errHeader means that a segment's header is incomplete or corrupt.
-	errHeader = errors.New("segment header is broken")
+	errHeader = errors.New("segment header is corrupt")
 )
 
 func (h *segmentHeader) encode() []byte {

@@ -86,11 +86,11 @@ func (r *recovery) applyWatermark(n watermark) error {
 			newest = max(newest, s.seq)
 			cut = cut || s.seq > n.seq && s.baseOffset < n.offset
 		case s.seq <= n.seq:
-			return &Damage{s.path, 0, "its header is broken, and was fsynced"}
+			return &Damage{s.path, 0, "the segment's header is corrupt, although it was fsynced"}
 		}
 	}
 	if newest < n.seq {
-		return &Damage{r.opts.FS.PathJoin(r.opts.Dir, segmentName(n.seq)), 0, "it is missing, and was fsynced"}
+		return &Damage{r.opts.FS.PathJoin(r.opts.Dir, segmentName(n.seq)), 0, "the segment is missing, although it was fsynced"}
 	}
 	if !cut {
 		r.synced = max(r.synced, n.offset)

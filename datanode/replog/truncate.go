@@ -28,11 +28,11 @@ func (l *Log) truncateAfter(index uint64) error {
 	}
 	at, err := l.prepareTruncation(index)
 	if err != nil {
-		return fmt.Errorf("cut log: %w", err)
+		return fmt.Errorf("truncate log: %w", err)
 	}
 	seg, err := writeSegment(l.opts, at.segmentHeader)
 	if err != nil {
-		return l.fail(fmt.Errorf("cut log: %w", err))
+		return l.fail(fmt.Errorf("truncate log: %w", err))
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -69,7 +69,7 @@ func (l *Log) prepareTruncation(index uint64) (truncationPoint, error) {
 	}
 	if at.seg == nil {
 		defer l.mu.Unlock()
-		return at, fmt.Errorf("%w: entry %d, the oldest is %d", ErrGone, index+1, l.firstLocked())
+		return at, fmt.Errorf("%w: entry %d was requested, and the oldest entry is %d", ErrGone, index+1, l.firstLocked())
 	}
 	at.segmentHeader = at.seg.segmentHeader
 	at.seq = l.segs[len(l.segs)-1].seq + 1

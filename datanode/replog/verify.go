@@ -54,7 +54,7 @@ func (l *Log) Verify(ctx context.Context, say func(Finding)) (entries uint64, er
 	l.mu.Unlock()
 	for i, s := range segs {
 		if i > 0 && s.prevEpoch != segs[i-1].epoch && s.firstIndex == segs[i-1].last+1 {
-			say(Finding{File: s.path, What: fmt.Sprintf("its header says that epoch %d comes before it, the log says %d", s.prevEpoch, segs[i-1].epoch)})
+			say(Finding{File: s.path, What: fmt.Sprintf("the segment's header names epoch %d as the previous epoch, but the log has epoch %d there", s.prevEpoch, segs[i-1].epoch)})
 		}
 		n, err := l.verifySegment(ctx, s)
 		entries += n
@@ -91,7 +91,7 @@ func (l *Log) verifySegment(ctx context.Context, s *segment) (entries uint64, er
 			err = e.Decode(body)
 		}
 		if err == nil && e.Epoch < epoch {
-			err = fmt.Errorf("its epoch is %d after %d", e.Epoch, epoch)
+			err = fmt.Errorf("its epoch, %d, is out of order after epoch %d", e.Epoch, epoch)
 		}
 		if err != nil {
 			return entries, &Damage{s.path, -1, fmt.Sprintf("entry %d: %v", r.next, err)}

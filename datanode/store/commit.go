@@ -140,7 +140,7 @@ func (s *Store) Writable() error {
 
 func (s *Store) commit(tx *Tx) error {
 	if len(tx.entry.records) > MaxTxBytes {
-		return fmt.Errorf("%w: %d bytes, the bound is %d", ErrTooLarge, len(tx.entry.records), MaxTxBytes)
+		return fmt.Errorf("%w: it has %d bytes, and the limit is %d", ErrTooLarge, len(tx.entry.records), MaxTxBytes)
 	}
 	if err := tx.checkCopyWritable(); err != nil {
 		return err

@@ -21,7 +21,7 @@ var (
 	ErrMaybe = errors.New("the write may or may not have happened")
 	// ErrTooLarge is returned by Commit for a transaction whose writes don't fit into one log entry. Nothing was
 	// written.
-	ErrTooLarge = errors.New("the effects exceed the size of one log entry")
+	ErrTooLarge = errors.New("the write exceeds the maximum size of one log entry")
 	// ErrPurged is returned by Commit for a namespace whose data has been permanently deleted. Either the namespace was
 	// just deleted, or the cluster metadata was restored from a backup that predates the deletion. Nothing was written.
 	ErrPurged = errors.New("the namespace is deleted")
@@ -36,12 +36,12 @@ var (
 	// ErrClosed is returned by Commit after Close. Nothing was written.
 	ErrClosed = errors.New("store is closed")
 	// ErrReadOnly is returned by Commit after corrupt data was found. Nothing was written.
-	ErrReadOnly = errors.New("damaged data was found, and no writes are taken")
+	ErrReadOnly = errors.New("damaged data was found, so writes are refused")
 	// ErrLost is returned by Commit if the store's files were removed or replaced while it is open. Nothing was
 	// written.
 	ErrLost = errors.New("the data directory was removed or replaced")
 	// ErrFrozen is returned by Freeze while another FreezePoint hasn't been released.
-	ErrFrozen = errors.New("another checkpoint has frozen the store")
+	ErrFrozen = errors.New("another checkpoint of the store is in progress")
 	// ErrDamage means that stored data is corrupt or missing.
 	ErrDamage = pebblecheck.ErrDamage
 	// ErrUnreadable means that a read failed with an I/O error. The stored data may still be intact.

@@ -56,7 +56,7 @@ type EvictScratch struct {
 // Errors of Evict.
 var (
 	ErrNoVictim = errors.New("the namespace has no key that its policy may evict")
-	ErrLocked   = errors.New("a long transaction holds the locks")
+	ErrLocked   = errors.New("a long-running transaction holds the required locks")
 )
 
 // evictKeysMax is the most keys that one transaction evicts.

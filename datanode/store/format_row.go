@@ -144,7 +144,7 @@ func (r *Row) appendFieldExpiries(b []byte) []byte {
 // readFieldExpiries decodes the field expiry times written by appendFieldExpiries, and returns the remaining bytes.
 func (r *Row) readFieldExpiries(b []byte) ([]byte, error) {
 	if len(b) < 8 || r.Type != TypeHash {
-		return nil, fmt.Errorf("%w: key row of type %d without the times of its fields", ErrDamage, r.Type)
+		return nil, fmt.Errorf("%w: a key row of type %d lacks the expiry times of its fields", ErrDamage, r.Type)
 	}
 	r.NextMS = int64(binary.BigEndian.Uint64(b))
 	after, n := binary.Uvarint(b[8:])
@@ -152,7 +152,7 @@ func (r *Row) readFieldExpiries(b []byte) ([]byte, error) {
 		r.LastMS = r.NextMS + int64(after-1)
 	}
 	if n <= 0 || r.NextMS <= 0 || r.LastMS < 0 {
-		return nil, fmt.Errorf("%w: key row with wrong times of its fields", ErrDamage)
+		return nil, fmt.Errorf("%w: a key row has invalid expiry times for its fields", ErrDamage)
 	}
 	return b[8+n:], nil
 }
@@ -188,7 +188,7 @@ func (r *Row) decodeFlagged(v []byte) error {
 	b := v[1:]
 	if v[0]&tagExpiry != 0 {
 		if len(b) < 8 {
-			return fmt.Errorf("%w: key row is cut short", ErrDamage)
+			return fmt.Errorf("%w: key row is truncated", ErrDamage)
 		}
 		r.ExpireMS, b = int64(binary.BigEndian.Uint64(b)), b[8:]
 	}
@@ -203,16 +203,16 @@ func (r *Row) decodeFlagged(v []byte) error {
 		return nil
 	}
 	if len(b) < 10 {
-		return fmt.Errorf("%w: key row is cut short", ErrDamage)
+		return fmt.Errorf("%w: key row is truncated", ErrDamage)
 	}
 	r.Version, b = binary.BigEndian.Uint64(b), b[8:]
 	var n int
 	if r.Count, n = binary.Uvarint(b); n <= 0 {
-		return fmt.Errorf("%w: key row is cut short", ErrDamage)
+		return fmt.Errorf("%w: key row is truncated", ErrDamage)
 	}
 	b = b[n:]
 	if r.Bytes, n = binary.Uvarint(b); n <= 0 {
-		return fmt.Errorf("%w: key row is cut short", ErrDamage)
+		return fmt.Errorf("%w: key row is truncated", ErrDamage)
 	}
 	b = b[n:]
 	if r.Type.IsByteArray() {
@@ -220,7 +220,7 @@ func (r *Row) decodeFlagged(v []byte) error {
 	}
 	if r.Type == TypeStream {
 		if r.Groups, n = binary.Uvarint(b); n <= 0 || r.Groups > r.Bytes {
-			return fmt.Errorf("%w: key row of a stream with groups of a wrong size", ErrDamage)
+			return fmt.Errorf("%w: a stream's key row has an invalid size for its consumer groups", ErrDamage)
 		}
 		r.Data = b[n:]
 		return nil

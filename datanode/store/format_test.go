@@ -45,7 +45,7 @@ func TestOtherFormatsAreRefused(t *testing.T) {
 				}
 			}
 			return errors.Join(err, errors.New("no marker"))
-		}, nil, []string{"format major version 999", "of formats up to " + pebble.FormatNewest.String()}},
+		}, nil, []string{"format major version 999", "reads formats up to " + pebble.FormatNewest.String()}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			fs := vfs.NewMem()

@@ -43,7 +43,7 @@ const (
 
 // ErrNotDetached means that data which was set aside by FLUSHDB, FLUSHALL or a restore can't be attached to a database.
 // The data never existed, its grace period has ended, or it is already attached.
-var ErrNotDetached = errors.New("this data isn't kept any more")
+var ErrNotDetached = errors.New("the flushed data is no longer retained")
 
 func (a *detachment) encode(until int64) []byte {
 	b := binary.AppendVarint(nil, until)

@@ -29,7 +29,7 @@ func decodeCopy(b []byte) (c placement.Copy, err error) {
 			}
 		}
 	}
-	return placement.Copy{}, fmt.Errorf("%w: state of a namespace's copy: %x", ErrDamage, b)
+	return placement.Copy{}, fmt.Errorf("%w: invalid state record of a namespace's copy: %x", ErrDamage, b)
 }
 
 // observeCopyState updates the in-memory state after the namespace's sysCopy row was written or loaded.

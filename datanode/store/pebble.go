@@ -95,7 +95,7 @@ func (s *Store) openPebble(fs *logFirstFS) error {
 	o.EnsureDefaults()
 	db, err := pebble.Open(fs.dir, o)
 	if err != nil {
-		return fmt.Errorf("open pebble, of formats up to %s: %w", pebbleFormat, err)
+		return fmt.Errorf("open pebble (this program reads formats up to %s): %w", pebbleFormat, err)
 	}
 	s.db, s.lsm.fs = db, fs
 	s.lsm.tableOptions = o.MakeWriterOptions(0, db.TableFormat())

@@ -37,7 +37,7 @@ func (s *Store) BeginEpoch(epoch uint64, history string, revision uint64) error 
 	}
 	st := s.applied.Load()
 	if last := s.log.State().Last; last != st.Index {
-		return fmt.Errorf("begin epoch: the log ends at entry %d, applied is %d", last, st.Index)
+		return fmt.Errorf("begin epoch: the log ends at entry %d, but the last applied entry is %d", last, st.Index)
 	}
 	if epoch <= st.Epoch {
 		return fmt.Errorf("begin epoch: epoch %d is not above %d", epoch, st.Epoch)

@@ -336,7 +336,7 @@ func (s *Store) replay(whole bool) error {
 	from := s.applied.Load().Index
 	st := s.log.State()
 	if st.Last < from {
-		return fmt.Errorf("%w: the store holds entry %d, its log ends at %d", ErrDamage, from, st.Last)
+		return fmt.Errorf("%w: the store has applied entry %d, but its log ends at entry %d", ErrDamage, from, st.Last)
 	}
 	s.log.Commit(from) // Flushed entries are committed, but a power failure may have lost the record of that.
 	to := min(st.Committed, st.Last)

@@ -147,7 +147,7 @@ func (tx *Tx) spillRows(least int) {
 	case tx.ns.purged.Load():
 		panic(Refusal{ErrPurged})
 	case tx.spill.spilledBytes > MaxSpillBytes:
-		panic(Refusal{fmt.Errorf("%w: the bound is %d bytes", ErrTooLarge, MaxSpillBytes)})
+		panic(Refusal{fmt.Errorf("%w: the limit is %d bytes", ErrTooLarge, MaxSpillBytes)})
 	case tx.spill.spilledBytes > spillAbortBytes && s.HasPendingTransition():
 		panic(Refusal{ErrQuiesced})
 	}

@@ -34,10 +34,10 @@ func (a *keyspaceAudit) addFieldExpiries(key []byte, r Row) {
 		}
 		ms, field := name[:8], name[8:]
 		if v, ok := a.get(append(append(prefix[:n:n], TimeOf), field...)); !ok || !bytes.Equal(v, ms) {
-			a.report("%s lists %s as expiring at %x, and the field says %x", quote(key), quote(field), ms, v)
+			a.report("%s lists %s as expiring at %x, but the field records %x", quote(key), quote(field), ms, v)
 		}
 		if _, ok := a.get(append(members[:len(members):len(members)], field...)); !ok {
-			a.report("%s has an expiry time for %s, and doesn't have it as a field", quote(key), quote(field))
+			a.report("%s has an expiry time for %s, but no such field", quote(key), quote(field))
 		}
 		if last = int64(binary.BigEndian.Uint64(ms)); first == 0 {
 			first = last
@@ -47,6 +47,6 @@ func (a *keyspaceAudit) addFieldExpiries(key []byte, r Row) {
 		last = 0
 	}
 	if first != r.NextMS || last != r.LastMS {
-		a.report("%s says that its first field expires at %d and its last at %d, and their times are %d and %d", quote(key), r.NextMS, r.LastMS, first, last)
+		a.report("%s records that its first field expires at %d and its last at %d, but their actual times are %d and %d", quote(key), r.NextMS, r.LastMS, first, last)
 	}
 }

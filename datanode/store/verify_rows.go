@@ -313,7 +313,7 @@ func (a *keyspaceAudit) addExpiry(k rowKey) {
 	ms, key := int64(binary.BigEndian.Uint64(k.rest)), k.rest[8:]
 	r, ok := a.keyRow(key)
 	if !ok || r.nextExpiry() != ms {
-		a.report("%s is in the expiry index at %d, and expires at %d", quote(key), ms, r.nextExpiry())
+		a.report("%s is in the expiry index with time %d, but expires at %d", quote(key), ms, r.nextExpiry())
 	}
 }
 
@@ -351,7 +351,7 @@ func (a *keyspaceAudit) addGroup(k rowKey, key []byte, version uint64) {
 		size += more
 	}
 	if members != r.Count || size != r.Bytes && !r.CountsFullSize() {
-		a.report("%s says %d members in %d bytes, and has %d in %d", quote(key), r.Count, r.Bytes, members, size)
+		a.report("%s records %d members in %d bytes, but has %d members in %d bytes", quote(key), r.Count, r.Bytes, members, size)
 	}
 	if (r.Type == TypeZSet) != (scores > 0) || scores > 0 && scores != members {
 		a.report("%s, of type %d, has %d members and %d scores", quote(key), r.Type, members, scores)
@@ -370,9 +370,9 @@ func (a *keyspaceAudit) addStream(kind byte, key []byte, r Row) {
 	rows, size := a.sum(kind, key, r.Version)
 	switch {
 	case kind == kindGroup && size != r.Groups:
-		a.report("%s says that its groups take %d bytes, and they take %d", quote(key), r.Groups, size)
+		a.report("%s records %d bytes for its consumer groups, but they take %d", quote(key), r.Groups, size)
 	case kind == kindEntry && (rows != r.Count || size != r.Bytes-r.Groups):
-		a.report("%s says %d entries in %d bytes, and has %d in %d", quote(key), r.Count, r.Bytes-r.Groups, rows, size)
+		a.report("%s records %d entries in %d bytes, but has %d entries in %d bytes", quote(key), r.Count, r.Bytes-r.Groups, rows, size)
 	}
 }
 
@@ -383,7 +383,7 @@ func (a *keyspaceAudit) addPieces(key []byte, r Row) {
 	for name, piece := range a.subRows(kindMember, key, r.Version) {
 		size := uint64(len(piece))
 		if len(name) != headSize || binary.BigEndian.Uint64(name) >= most || size > 1<<r.Piece || binary.BigEndian.Uint64(name)<<r.Piece+size > r.Length {
-			a.report("%s, a string of %d bytes in pieces of %d, has piece %x of %d", quote(key), r.Length, 1<<r.Piece, name, size)
+			a.report("%s, a string of %d bytes in pieces of %d bytes, has an invalid piece %x of %d bytes", quote(key), r.Length, 1<<r.Piece, name, size)
 			return
 		}
 	}
@@ -394,7 +394,7 @@ func (a *keyspaceAudit) addList(key []byte, r Row) {
 	want := r.Head
 	for name := range a.subRows(kindMember, key, r.Version) {
 		if len(name) != headSize || binary.BigEndian.Uint64(name) != want {
-			a.report("%s, a list from index %d on, has no element %d but %x", quote(key), r.Head, want, name)
+			a.report("%s, a list that starts at index %d, lacks element %d, and has row %x in its place", quote(key), r.Head, want, name)
 			return
 		}
 		want++
@@ -453,7 +453,7 @@ func (a *keyspaceAudit) finish() {
 	have, want := a.counts()
 	if a.expectsAllRows() {
 		if a.indexed != a.due {
-			a.report("keyspace %d has %d keys that expire, and its index %d rows", ks.number, a.due, a.indexed)
+			a.report("keyspace %d has %d keys that expire, but its expiry index has %d rows", ks.number, a.due, a.indexed)
 		}
 		if a.spread != a.groups {
 			a.report("keyspace %d has %d collections that should have sub rows, and %d that have such rows", ks.number, a.spread, a.groups)

@@ -167,10 +167,10 @@ func TestVerifyFindsWrongRows(t *testing.T) {
 		}, "unknown tag"},
 		{"another expiry", func(db *pebble.DB) error {
 			return db.Delete(prefix(4, "\x7f\xff\xff\xff\xff\xff\xff\xff", "timed"), pebble.NoSync)
-		}, "and its index 1"},
+		}, "but its expiry index has 1"},
 		{"an expiry of nothing", func(db *pebble.DB) error {
 			return db.Set(prefix(4, version, "nobody"), nil, pebble.NoSync)
-		}, "is in the expiry index at 1"},
+		}, "is in the expiry index with time 1"},
 		{"a lost member", func(db *pebble.DB) error {
 			return db.Delete(c.Sub(ns, 0, []byte("spread"), 1, false, []byte("f1")), pebble.NoSync)
 		}, "says 3 members"},
@@ -181,15 +181,15 @@ func TestVerifyFindsWrongRows(t *testing.T) {
 		{"a stray score", func(db *pebble.DB) error {
 			return db.Set(c.Sub(ns, 0, []byte("spread"), 1, true, []byte("12345678m")), nil, pebble.NoSync)
 		}, "scores"},
-		{"a list's lost head", func(db *pebble.DB) error { return setHead(db, c.Key(ns, 0, []byte("list")), listHead+1) }, "has no element"},
+		{"a list's lost head", func(db *pebble.DB) error { return setHead(db, c.Key(ns, 0, []byte("list")), listHead+1) }, "lacks element"},
 		{"a list's gap", func(db *pebble.DB) error {
 			return errors.Join(db.Delete(c.Sub(ns, 0, []byte("list"), 2, false, index(1)), pebble.NoSync),
 				db.Set(c.Sub(ns, 0, []byte("list"), 2, false, index(9)), []byte("v"), pebble.NoSync))
-		}, "has no element"},
+		}, "lacks element"},
 		{"a list's odd index", func(db *pebble.DB) error {
 			return errors.Join(db.Delete(c.Sub(ns, 0, []byte("list"), 2, false, index(2)), pebble.NoSync),
 				db.Set(c.Sub(ns, 0, []byte("list"), 2, false, index(2)[:7]), []byte("vv"), pebble.NoSync))
-		}, "has no element"},
+		}, "lacks element"},
 		{"a list without a head", func(db *pebble.DB) error {
 			return db.Set(c.Key(ns, 0, []byte("list")), []byte("\x14"+version+"\x03\x1b"), pebble.NoSync)
 		}, "of a wrong length"},
@@ -204,7 +204,7 @@ func TestVerifyFindsWrongRows(t *testing.T) {
 		}, "says 3 entries"},
 		{"a stream's lost group", func(db *pebble.DB) error {
 			return db.Delete(c.Row(ns, 0, store.SubGroup, []byte("stream"), 3, []byte("group1")), pebble.NoSync)
-		}, "its groups take 14 bytes"},
+		}, "records 14 bytes for its consumer groups"},
 		{"a stream's lost groups", func(db *pebble.DB) error {
 			p := prefix(7)
 			return db.DeleteRange(p, c.PrefixEnd(p), pebble.NoSync)
@@ -221,7 +221,7 @@ func TestVerifyFindsWrongRows(t *testing.T) {
 		}, "has rows of kind 6"},
 		{"a stream's groups larger than it", func(db *pebble.DB) error {
 			return db.Set(c.Key(ns, 0, []byte("stream")), []byte("\x16"+version+"\x03\x05\x06"), pebble.NoSync)
-		}, "groups of a wrong size"},
+		}, "invalid size for its consumer groups"},
 		{"a field's lost time", func(db *pebble.DB) error {
 			return db.Delete(c.Row(ns, 0, store.SubTime, []byte("fields"), 4, timeOf("f1")), pebble.NoSync)
 		}, "records 2 expiring fields, but has 3 expiry rows"},
@@ -231,15 +231,15 @@ func TestVerifyFindsWrongRows(t *testing.T) {
 		}, "that have such rows"},
 		{"a field's other time", func(db *pebble.DB) error {
 			return db.Set(c.Row(ns, 0, store.SubTime, []byte("fields"), 4, timeOf("f1")), timeAt(1, "")[1:], pebble.NoSync)
-		}, "and the field says 0000000000000001"},
+		}, "but the field records 0000000000000001"},
 		{"a field with a time alone", func(db *pebble.DB) error {
 			return db.Delete(c.Row(ns, 0, store.SubMember, []byte("fields"), 4, []byte("f1")), pebble.NoSync)
-		}, "and doesn't have it"},
+		}, "but no such field"},
 		{"a hash's wrong next time", func(db *pebble.DB) error {
 			at := timeAt(1<<40, "")[1:]
 			at[7] = 9
 			return db.Set(c.Key(ns, 0, []byte("fields")), append(append([]byte("\x52"), at...), "\x00\x00\x00\x00\x00\x00\x00\x00\x04\x03\x2f\x02"...), pebble.NoSync)
-		}, "and their times are"},
+		}, "but their actual times are"},
 		{"a string's piece behind its end", func(db *pebble.DB) error {
 			return errors.Join(db.Delete(c.Sub(ns, 0, []byte("pieces"), 5, false, piece(1)), pebble.NoSync),
 				db.Set(c.Sub(ns, 0, []byte("pieces"), 5, false, piece(2)), []byte("v"), pebble.NoSync))

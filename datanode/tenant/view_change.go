@@ -13,13 +13,13 @@ import (
 
 var (
 	// ErrGap is returned for a delta that starts after the current view's revision.
-	ErrGap = errors.New("the change does not follow the view")
+	ErrGap = errors.New("the metadata update doesn't continue from this node's revision")
 	// ErrOtherCluster is returned for a view of another cluster.
-	ErrOtherCluster = errors.New("the view belongs to another cluster")
+	ErrOtherCluster = errors.New("the metadata view belongs to another cluster")
 	// ErrIncomplete is returned for a full view without the cluster record.
-	ErrIncomplete = errors.New("the view is incomplete")
+	ErrIncomplete = errors.New("the metadata view is incomplete")
 	// ErrFrames is returned for a sequence of frames that isn't a valid change.
-	ErrFrames = errors.New("the frames are not a valid change")
+	ErrFrames = errors.New("the received frames are not a valid metadata update")
 )
 
 const (

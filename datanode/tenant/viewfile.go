@@ -17,9 +17,9 @@ import (
 
 var (
 	// ErrDamage means that the stored view is corrupt, other than by a torn last record.
-	ErrDamage = errors.New("the stored view is damaged")
+	ErrDamage = errors.New("the node's stored copy of the metadata is damaged")
 	// ErrFormat says that a stored view was written by a version that this one doesn't know.
-	ErrFormat = errors.New("the stored view has an unknown format")
+	ErrFormat = errors.New("the node's stored copy of the metadata has an unknown format")
 )
 
 // A view is stored in two files: view.base holds a full view, and view.log holds the later changes. Numbers are little
@@ -163,7 +163,7 @@ func decodeBase(b []byte) (*View, error) {
 		b = rest
 	}
 	if v == nil {
-		return nil, fmt.Errorf("%w: %s has no end", ErrDamage, baseName)
+		return nil, fmt.Errorf("%w: %s is incomplete", ErrDamage, baseName)
 	}
 	return v, nil
 }

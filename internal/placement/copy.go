@@ -22,7 +22,7 @@ func Sends(a Admission, epoch uint64) *atollpb.Move {
 // serves the namespace. A source that finds its own seal after a restart therefore gives the move up.
 func Seal(a Admission, epoch, move uint64, c Copy) (Copy, error) {
 	if m := Sends(a, epoch); m == nil || m.Id != move {
-		return c, fmt.Errorf("move %d is not open for group %d in epoch %d", move, a.Group, epoch)
+		return c, fmt.Errorf("move %d is not in progress for group %d in epoch %d", move, a.Group, epoch)
 	}
 	unsealed, _ := Unseal(a, c) // The previous attempt's seal may not have been cleared yet.
 	if err := Check(a, unsealed); err != nil {
@@ -57,11 +57,11 @@ func Reseal(a Admission, c Copy) (next Copy, ok bool) {
 func Begin(a Admission, epoch, move uint64, c Copy) (Copy, error) {
 	switch m := a.Placement.GetMove(); {
 	case m == nil || m.Id != move || m.Target != a.Group || m.TargetEpoch != epoch:
-		return c, fmt.Errorf("move %d is not open for group %d in epoch %d", move, a.Group, epoch)
+		return c, fmt.Errorf("move %d is not in progress for group %d in epoch %d", move, a.Group, epoch)
 	case c.History == a.History && c.lastMove() >= move:
 		return c, errors.New("the transfer was interrupted, and has to start again")
 	case c.History != a.History && c.IsComplete() && !Covers(StaleIn(a.Placement, a.Group), a.History, c):
-		return c, fmt.Errorf("group %d has a copy from before the metadata was restored, which may be the newest: assign the namespace first", a.Group)
+		return c, fmt.Errorf("group %d has a copy from before the metadata was restored, which may be the newest: assign the namespace first (atoll ns assign)", a.Group)
 	}
 	return Copy{Phase: Incoming, Move: move, History: a.History}, nil
 }

@@ -120,9 +120,9 @@ func Switch(p *atollpb.Placement, move uint64, by Caller, dropAtMs int64, at Mom
 	case move != 0 && p.GetPlacedBy() == move:
 		return p, nil
 	case m == nil || m.Id != move:
-		return nil, fmt.Errorf("move %d is not open", move)
+		return nil, fmt.Errorf("move %d is not in progress", move)
 	case by != Caller{m.Target, m.TargetEpoch}:
-		return nil, fmt.Errorf("only the primary of group %d in epoch %d may switch move %d", m.Target, m.TargetEpoch, move)
+		return nil, fmt.Errorf("only the primary of group %d in epoch %d may complete move %d", m.Target, m.TargetEpoch, move)
 	}
 	next := clone(p)
 	list(next, &atollpb.StaleCopy{Group: Owner(p), Move: m.Id, DropAtMs: dropAtMs})
@@ -137,7 +137,7 @@ func Switch(p *atollpb.Placement, move uint64, by Caller, dropAtMs int64, at Mom
 func Abort(p *atollpb.Placement, move uint64, reason string, at Moment) (*atollpb.Placement, error) {
 	switch {
 	case move != 0 && p.GetPlacedBy() == move:
-		return nil, fmt.Errorf("move %d has been switched", move)
+		return nil, fmt.Errorf("move %d has already switched the namespace to its new group", move)
 	case p.GetMove() == nil || p.Move.Id != move:
 		return p, nil
 	case p.Request.Attempts >= AttemptsMax:

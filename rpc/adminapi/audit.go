@@ -143,7 +143,7 @@ func numeral(n uint64) string {
 }
 
 // ErrReset means that the server no longer retains the changes at which an event stream should continue.
-var ErrReset = errors.New("the changes asked for are not remembered any more: list again, and begin after the list's revision")
+var ErrReset = errors.New("the requested changes are no longer available: list the records again, and resume the stream after the list's revision")
 
 // Events calls f with each audit record after the given revision, or with future records only if after is 0. It runs
 // until the context ends, f returns an error, or the stream breaks. ErrReset means that some records were missed.

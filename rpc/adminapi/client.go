@@ -71,10 +71,10 @@ func NewClient(addr, token string, options ...ClientOption) (*Client, error) {
 	}
 	u, err := url.Parse(addr)
 	if err != nil || u.Host == "" {
-		return nil, fmt.Errorf("admin address %q: it takes host:port or a URL", ShownAddr(addr))
+		return nil, fmt.Errorf("admin address %q must be host:port or a URL", ShownAddr(addr))
 	}
 	if strings.Contains(u.Path, "@") { // Otherwise part of the password would be resolved as a host name and appear in errors.
-		return nil, fmt.Errorf("admin address %q: a '/' in a password is written as %%2F", ShownAddr(addr))
+		return nil, fmt.Errorf("admin address %q: a '/' in a password must be written as %%2F", ShownAddr(addr))
 	}
 	u.User, u.RawQuery, u.Fragment = nil, "", "" // Request errors quote the URL.
 	if strings.ContainsFunc(token, func(r rune) bool { return r < ' ' || r == 0x7f }) {
@@ -252,7 +252,7 @@ func (t target) withSuffix(path string) target { return target{t.path + path, t.
 // such segments, and the request would then address another resource.
 func (t target) withID(field, value string) target {
 	if value == "" || value == "." || value == ".." {
-		return target{t.path, errors.Join(t.err, fmt.Errorf("%s %q: an HTTP path can't hold it", field, value))}
+		return target{t.path, errors.Join(t.err, fmt.Errorf("%s %q is not valid, because it can't be used in an HTTP path", field, value))}
 	}
 	return t.withSuffix("/" + url.PathEscape(value))
 }

@@ -23,7 +23,7 @@ func (c *Client) Backup(ctx context.Context, w io.Writer) (revision uint64, err 
 	}
 	defer resp.Body.Close()
 	if revision, err = strconv.ParseUint(resp.Header.Get(RevisionHeader), 10, 64); err != nil {
-		return 0, fmt.Errorf("the answer has no %s", RevisionHeader)
+		return 0, fmt.Errorf("the response lacks the header %s", RevisionHeader)
 	}
 	if _, err := io.Copy(w, resp.Body); err != nil {
 		return 0, fmt.Errorf("read the backup: %w", err)

@@ -9,13 +9,13 @@ import (
 
 // The errors for a rejected change of the group's configuration (Record). A rejected change has no effect.
 var (
-	ErrRevision = errors.New("the group has changed since")
-	ErrMember   = errors.New("the node is registered with another disk or after another boot, or is not registered")
+	ErrRevision = errors.New("the group's configuration has changed in the meantime")
+	ErrMember   = errors.New("the node is not registered, or has registered again with another data directory or after a reboot")
 	ErrDraining = errors.New("the node is draining")
-	ErrPrimary  = errors.New("the primary stays in the in-sync set")
+	ErrPrimary  = errors.New("the primary can't be removed from the in-sync set")
 	ErrFew      = errors.New("the in-sync set would be smaller than min_insync")
-	ErrShorter  = errors.New("failover_after can't become shorter")
-	ErrNotLast  = errors.New("the node may lack entries that the group has promised to keep")
+	ErrShorter  = errors.New("failover_after can't be made shorter than it is now")
+	ErrNotLast  = errors.New("the node may lack log entries that the group has acknowledged")
 )
 
 // Member identifies a node together with its disk and its boot. A new disk or a reboot may have lost data, so what a

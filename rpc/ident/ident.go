@@ -14,15 +14,15 @@ const BytesMax = 64
 // can't be segments of an HTTP path. The error text is meant to follow the name of the field.
 func Check(id string) error {
 	if id == "" || len(id) > BytesMax {
-		return fmt.Errorf("is %d bytes long: it takes 1 to %d bytes", len(id), BytesMax)
+		return fmt.Errorf("is %d bytes long: it must be 1 to %d bytes", len(id), BytesMax)
 	}
 	if id == "." || id == ".." {
-		return errors.New("is a dot or two: an HTTP path can't hold it")
+		return errors.New("can't be '.' or '..', which can't be used in an HTTP path")
 	}
 	for i := range len(id) {
 		c := id[i]
 		if (c < 'a' || c > 'z') && (c < 'A' || c > 'Z') && (c < '0' || c > '9') && c != '.' && c != '_' && c != '-' {
-			return errors.New("takes letters, digits, '.', '_' and '-' only")
+			return errors.New("may contain only letters, digits, '.', '_' and '-'")
 		}
 	}
 	return nil

@@ -52,7 +52,7 @@ letters:
 				continue letters
 			}
 		}
-		return 0, fmt.Errorf("%q is no class of events: use letters of \"Ag$lshzxetdKEmn\"", text[i:i+1])
+		return 0, fmt.Errorf("%q is not an event class: use letters from \"Ag$lshzxetdKEmn\"", text[i:i+1])
 	}
 	return c, nil
 }

@@ -17,7 +17,8 @@ import (
 
 // ErrReplaced means that the cluster replaced its CA while this process was away, so no node accepts this process's
 // certificate any more.
-var ErrReplaced = errors.New("the cluster has replaced its certificate authority and no longer takes this node's certificate: invite it again (atoll node invite --for its id), and give it the token as --join-token")
+var ErrReplaced = errors.New("the cluster has replaced its certificate authority and no longer accepts this node's certificate: " +
+	"invite the node again (atoll node invite --for ID), and start it with the new token as --join-token")
 
 // An endorsement is a certificate in which a CA names its successor. Its URIs have the form atoll://<cluster
 // id>/<kind>/<SHA-256 of a CA's certificate in hex>, with these kinds.
@@ -111,7 +112,7 @@ func (m *material) check(certs []*x509.Certificate, now time.Time) (Peer, error)
 		p, err = m.checkReplaced(certs, now, err)
 	}
 	if err == nil && p.ClusterID != m.peer.ClusterID {
-		err = fmt.Errorf("%w: it belongs to cluster %s, this process to %s", ErrForeign, p.ClusterID, m.peer.ClusterID)
+		err = fmt.Errorf("%w: it belongs to cluster %s, but this node belongs to cluster %s", ErrForeign, p.ClusterID, m.peer.ClusterID)
 	}
 	return p, err
 }

@@ -197,7 +197,7 @@ func finished(t *testing.T, s *server, conn, stays *grpc.ClientConn, late *Ident
 		t.Errorf("one that has renewed: %v", err)
 	}
 	for range 2 { // first the existing connection, then a new one
-		if err := report1(t, stays); status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), "invite it again") {
+		if err := report1(t, stays); status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), "invite the node again") {
 			t.Errorf("one that has not renewed: %v", err)
 		}
 		stays = s.dial(t, late.DialOptions()...)
@@ -322,7 +322,7 @@ func TestTokensOverAReplacement(t *testing.T) {
 		"a new token":                   {server: during, signer: during, token: n},
 		"a new token, to come back":     {server: after, signer: after, token: n, directory: "c1"},
 		"an old token, too late":        {server: after, signer: after, token: c, want: ErrRefused, text: "replaced after the join token was made"},
-		"of another cluster":            {server: during, signer: during, token: newCluster(t, "c1", now), want: ErrForeign, text: "another cluster's"},
+		"of another cluster":            {server: during, signer: during, token: newCluster(t, "c1", now), want: ErrForeign, text: "a different cluster"},
 		"for another cluster":           {server: after, signer: after, token: n, directory: "c2", want: ErrOtherCluster, text: "belongs to cluster c2"},
 	} {
 		t.Run(name, func(t *testing.T) {

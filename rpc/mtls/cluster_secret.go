@@ -28,7 +28,7 @@ const (
 )
 
 // ErrOtherSecret means that the peer has a different cluster secret.
-var ErrOtherSecret = errors.New("it has a different cluster-secret")
+var ErrOtherSecret = errors.New("the other node has a different cluster-secret")
 
 // ClusterSecret authenticates nodes that have no certificate yet to each other. All nodes derive the same key pair from
 // the secret, and each side of a TLS handshake requires the other to hold that key. The secret itself is never sent.
@@ -71,7 +71,7 @@ func NewClusterSecret(secret string) (*ClusterSecret, error) {
 func (s *ClusterSecret) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	conn, err := (&tls.Dialer{Config: s.config}).DialContext(ctx, "tcp", addr)
 	if err != nil && strings.Contains(err.Error(), "no application protocol") { // crypto/tls exports no type for this alert.
-		return nil, errors.New("it is not a metadata node with a cluster-secret, or runs an earlier release")
+		return nil, errors.New("the other node is not a metadata node with a cluster-secret, or runs an earlier release")
 	}
 	return conn, err
 }

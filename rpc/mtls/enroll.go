@@ -29,7 +29,7 @@ var (
 	ErrClock = errors.New("this machine's clock differs from the cluster's")
 	// ErrOtherCluster means that the join token is for a different cluster than the one this process already belongs
 	// to.
-	ErrOtherCluster = errors.New("another cluster")
+	ErrOtherCluster = errors.New("wrong cluster")
 )
 
 const (
@@ -56,7 +56,7 @@ func (in Invitation) checkPinned(certs []*x509.Certificate, now time.Time) (Peer
 	case at < 0 && slices.ContainsFunc(certs, func(c *x509.Certificate) bool { return slices.Contains(formerOf(c), in.Token.CA) }):
 		return Peer{}, fmt.Errorf("%w: its certificate authority was replaced after the join token was made: create a new token (atoll node invite)", ErrRefused)
 	case at < 0:
-		return Peer{}, fmt.Errorf("%w: the join token is another cluster's", ErrForeign)
+		return Peer{}, fmt.Errorf("%w: the join token was created by a different cluster", ErrForeign)
 	}
 	pinned, pool := certs[at], x509.NewCertPool()
 	pool.AddCert(pinned)

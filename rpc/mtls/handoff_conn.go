@@ -33,7 +33,7 @@ func (i *Identity) handoffConn(conn *tls.Conn) (net.Conn, error) {
 	case err != nil:
 		return nil, err
 	case !p.Has(Data):
-		return nil, fmt.Errorf("%w: node %q is not a data node, so it takes no part in handoffs", ErrForeign, p.NodeID)
+		return nil, fmt.Errorf("%w: node %q is not a data node, so client sessions can't be handed off to it or from it", ErrForeign, p.NodeID)
 	case s.NegotiatedProtocol != protoHandoff:
 		return nil, errors.New("the peer didn't negotiate the handoff protocol")
 	}

@@ -23,9 +23,9 @@ import (
 // The errors of this package.
 var (
 	// ErrNoIdentity means that the process has no certificate yet.
-	ErrNoIdentity = errors.New("this process has no certificate of the cluster yet")
+	ErrNoIdentity = errors.New("this node has no cluster certificate yet")
 	// ErrForeign means that the peer's certificate was not issued by this cluster.
-	ErrForeign = errors.New("the peer is not of this cluster")
+	ErrForeign = errors.New("the peer is not a member of this cluster")
 	// ErrToken means that a string is not a valid join token.
 	ErrToken = errors.New("not a join token")
 	// ErrDamage means that the node's key file or certificate file is unusable.

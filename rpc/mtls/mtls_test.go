@@ -595,7 +595,7 @@ func TestEnroll(t *testing.T) {
 			}
 			return nil, status.Error(codes.OutOfRange, CheckClock(now.Add(24*time.Hour).UnixMilli(), now).Error())
 		}, ErrClock, "24h0m0s ahead"},
-		{"a token of another cluster", other.identity("m1", now, Meta), token, signer(c, now), ErrForeign, "the join token is another cluster's"},
+		{"a token of another cluster", other.identity("m1", now, Meta), token, signer(c, now), ErrForeign, "the join token was created by a different cluster"},
 		{"a data node as the host", c.identity("d1", now, Data), token, signer(c, now), ErrForeign, "not a metadata node"},
 		{"a host whose certificate has ended", c.identity("m1", now.Add(-91*24*time.Hour), Meta), token, signer(c, now), ErrForeign, "is a clock wrong?"},
 		{"a host whose clock is a day ahead", c.identity("m1", now, Meta), token, signer(c, now.Add(24*time.Hour)), ErrClock, "correct the clock that is wrong"},

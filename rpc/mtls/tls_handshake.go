@@ -126,7 +126,7 @@ func (i *Identity) AcceptWith(o AcceptOptions) func(context.Context, net.Conn) (
 	config := &tls.Config{MinVersion: tls.VersionTLS13, GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		switch {
 		case o.Misdirected != nil && hello.ServerName != "" && o.Misdirected(hello.ServerName):
-			return nil, fmt.Errorf("the client has dialed %s, which is another node", hello.ServerName)
+			return nil, fmt.Errorf("the client wanted to connect to %s, which is another node", hello.ServerName)
 		case o.Secret != nil && slices.Contains(hello.SupportedProtos, protoBootstrap):
 			return o.Secret.config, nil
 		}

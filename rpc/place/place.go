@@ -38,7 +38,7 @@ func Parse(text string) (p Place, err error) {
 	case u.Scheme != "s3" && u.Scheme != "s3+http":
 		return refuse(fmt.Sprintf("its scheme is %q", u.Scheme))
 	case u.User != nil:
-		return refuse("credentials belong into each node's configuration, not into the URL")
+		return refuse("credentials belong in each node's configuration, not in the URL")
 	case u.Host == "":
 		return refuse("it has no host")
 	}
