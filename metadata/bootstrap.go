@@ -44,7 +44,7 @@ func (n *Node) checkExpectedNodes() error {
 		return nil
 	}
 	if voters := len(n.consensus.Status().Voters); voters < n.config.Expect {
-		return fmt.Errorf("the cluster has %d metadata nodes, and waits for the %d of bootstrap-expect", voters, n.config.Expect)
+		return fmt.Errorf("the cluster has %d metadata nodes, and is waiting until it has the %d that bootstrap-expect specifies", voters, n.config.Expect)
 	}
 	return nil
 }

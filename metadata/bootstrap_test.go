@@ -12,7 +12,7 @@ func TestDataNodesWaitForTheExpectedVoters(t *testing.T) {
 	d := newDataNode(t, "n1")
 	_, refusal := first.metadata().Join(t.Context(), d.join)
 	for what, err := range map[string]error{"a join": refusal, "Ready": first.node.Ready()} {
-		if err == nil || !strings.Contains(err.Error(), "has 1 metadata nodes, and waits for the 3 of bootstrap-expect") {
+		if err == nil || !strings.Contains(err.Error(), "has 1 metadata nodes, and is waiting until it has the 3 that bootstrap-expect specifies") {
 			t.Errorf("%s: %v", what, err)
 		}
 	}

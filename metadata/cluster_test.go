@@ -249,7 +249,7 @@ func TestWipedVoterUnderANewIDStaysOut(t *testing.T) {
 		p.start()
 		err := <-p.ran
 		p.ran <- nil
-		if !errors.Is(err, consensus.ErrTaken) || !strings.Contains(err.Error(), addr+` is that of metadata node "meta3"`) {
+		if !errors.Is(err, consensus.ErrTaken) || !strings.Contains(err.Error(), addr+` is already used by metadata node "meta3"`) {
 			t.Fatalf("emptied disk under a new id, majority %v: %v", majority, err)
 		}
 		if id := p.node.Status().ClusterID; id != "" {

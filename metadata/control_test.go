@@ -74,7 +74,7 @@ func TestPlannedPromotion(t *testing.T) {
 }
 
 // After a restore from an old backup, a node's data may be newer than the metadata. That node continues as the primary
-// only if no other node may have been the primary since. A node that was the primary later can be promoted.
+// only if no other node may have newer data. A node that was the primary later can be promoted.
 func TestDataIsNewerThanTheState(t *testing.T) {
 	t.Parallel()
 	p, n1, n2 := pair(t, nil)
@@ -93,7 +93,7 @@ func TestDataIsNewerThanTheState(t *testing.T) {
 			t.Errorf("got %v, want %q", err, message)
 		}
 	}
-	refused(ask(g.Epoch+1), `node "n2" may have been the primary since`)
+	refused(ask(g.Epoch+1), `node "n2" may have newer data`)
 	n2.report.Written = &atollpb.Position{HistoryId: "later", Epoch: g.Epoch + 2, Index: 20}
 	n2.report.State = atollpb.NodeState_NODE_STATE_SYNCING
 	n2.reports(p)
@@ -151,7 +151,7 @@ func TestPromotionIsRefused(t *testing.T) {
 	n2.report.Syncing = false
 	n2.report.Written.HistoryId = "other"
 	n2.reports(p)
-	refused("target of another history", "another history", true)
+	refused("target of another history", "another replication history", true)
 	n2.at(p, 5)
 	n2.reports(p)
 

@@ -26,7 +26,7 @@ import (
 const waitAppliedMax = 10 * time.Second
 
 // errRevoked rejects a client whose token is revoked, has expired, or lacks the required role.
-var errRevoked = &raftfsm.Error{Code: raftfsm.CodeUnauthorized, Message: "the session's token is revoked or has expired, or may not do this"}
+var errRevoked = &raftfsm.Error{Code: raftfsm.CodeUnauthorized, Message: "the session's token is revoked, has expired, or lacks the permission for this operation"}
 
 // consensusService implements atollpb.ConsensusServer, the gRPC service that metadata nodes call on each other.
 type consensusService struct {
@@ -186,14 +186,14 @@ func (s *metadataService) checkIDFree(ctx context.Context, nodeID, incarnation, 
 		return nil
 	}
 	if reports[i].Incarnation != incarnation {
-		return status.Errorf(codes.AlreadyExists, "node id %q is in use by a live node with another disk: stop that one, or take another --node-id", nodeID)
+		return status.Errorf(codes.AlreadyExists, "node id %q is in use by a live node with another data directory: stop that node, or choose another --node-id", nodeID)
 	}
 	at := reports[i].ClusterAddr
 	if at == "" { // the node has not reported to this leader yet
 		at = s.node.consensus.State().Node(nodeID).GetClusterAddr()
 	}
 	if at != clusterAddr {
-		return status.Errorf(codes.AlreadyExists, "node %q may still run at %s: a copy of its data directory can't run beside it", nodeID, at)
+		return status.Errorf(codes.AlreadyExists, "node %q may still be running at %s: stop it before you start a copy of its data directory", nodeID, at)
 	}
 	return nil
 }
@@ -211,9 +211,10 @@ func (s *metadataService) checkNewestData(ctx context.Context, r *atollpb.BeginE
 		switch {
 		case report.NodeId == r.NodeId, !raftfsm.HasMember(group, report.NodeId):
 		case report.State == atollpb.NodeState_NODE_STATE_UNSPECIFIED && r.DataEpoch > group.GetEpoch():
-			return status.Errorf(codes.Unavailable, "the metadata is older than the data, and node %q may have been the primary since: start it, or forget it (atoll node remove)", report.NodeId)
+			return status.Errorf(codes.Unavailable, "the metadata is older than this node's data, and node %q may have newer data: start that node, or remove it (atoll node remove)", report.NodeId)
 		case report.Written.GetEpoch() > r.DataEpoch:
-			return status.Errorf(codes.Unavailable, "the metadata is older than the data, and node %q was the primary since: atoll group promote %d %s --accept-loss", report.NodeId, group.Id, report.NodeId)
+			return status.Errorf(codes.Unavailable, "the metadata is older than this node's data, and node %q has newer data: "+
+				"promote that node with atoll group promote %d %s --accept-loss", report.NodeId, group.Id, report.NodeId)
 		}
 	}
 	return nil
@@ -366,7 +367,7 @@ func (s *metadataService) namespaces(ctx context.Context, r *atollpb.NamespacesR
 		}
 		return raft.Propose(ctx, command, options)
 	}
-	return raftfsm.Result{}, &raftfsm.Error{Code: raftfsm.CodeInvalid, Field: "op", Message: "op is unknown"}
+	return raftfsm.Result{}, &raftfsm.Error{Code: raftfsm.CodeInvalid, Field: "op", Message: "the requested operation is unknown"}
 }
 
 func recordFlushes(r *atollpb.NamespacesRequest) *raftfsm.RecordFlushes {

@@ -254,7 +254,7 @@ func (s *enrolmentService) checkKeyFree(ctx context.Context, nodeID string, sum 
 	}
 	for _, report := range reports {
 		if report.NodeId == nodeID && report.Live {
-			return status.Errorf(codes.Unavailable, "node id %q is in use by a live node with another key: stop that one, or take another --node-id", nodeID)
+			return status.Errorf(codes.Unavailable, "node id %q is in use by a live node with another key: stop that node, or choose another --node-id", nodeID)
 		}
 	}
 	return nil
@@ -346,7 +346,7 @@ func (n *Node) enrolledNow(ctx context.Context, p mtls.Peer) error {
 	case state.NodeKey(p.NodeID) == nil:
 		return nil
 	case !enrolled(state.NodeKey(p.NodeID), p.KeySHA256, []mtls.Role{mtls.Data}):
-		return status.Errorf(codes.PermissionDenied, "node %q was removed, or another has its place: it has to be invited again (atoll node invite)", p.NodeID)
+		return status.Errorf(codes.PermissionDenied, "node %q was removed or replaced by another node: it has to be invited again (atoll node invite)", p.NodeID)
 	}
 	return nil
 }

@@ -96,7 +96,7 @@ func TestEnrolment(t *testing.T) {
 	node := newIdentity(t)
 	second.enrols(node, token, "n1", mtls.Data) // any metadata node will do
 	second.enrols(node, token, "n1", mtls.Data) // and so will a retry
-	if err := first.tryEnrol(newIdentity(t), token, "n2", mtls.Data); !errors.Is(err, mtls.ErrRefused) || !strings.Contains(err.Error(), "has been used") {
+	if err := first.tryEnrol(newIdentity(t), token, "n2", mtls.Data); !errors.Is(err, mtls.ErrRefused) || !strings.Contains(err.Error(), "has already been used") {
 		t.Errorf("a used token: %v", err)
 	}
 	wrong := token
@@ -126,7 +126,7 @@ func TestEnrolment(t *testing.T) {
 	}
 
 	// Another key can take over the node id only with an invitation for that id. The old key is then rejected.
-	if err := first.tryEnrol(newIdentity(t), first.invites("", mtls.Data), "n1", mtls.Data); !errors.Is(err, mtls.ErrRefused) || !strings.Contains(err.Error(), "belongs to another key") {
+	if err := first.tryEnrol(newIdentity(t), first.invites("", mtls.Data), "n1", mtls.Data); !errors.Is(err, mtls.ErrRefused) || !strings.Contains(err.Error(), "is enrolled with another key") {
 		t.Errorf("another key: %v", err)
 	}
 	spare := newIdentity(t)

@@ -20,7 +20,7 @@ func (n *Node) Ready() error {
 		return err
 	}
 	if !slices.ContainsFunc(s.Voters, func(v consensus.Voter) bool { return v.ID == s.NodeID }) {
-		return errors.New("this node is not a voter yet")
+		return errors.New("this metadata node is not a Raft voter yet")
 	}
 	return n.checkExpectedNodes()
 }

@@ -105,7 +105,7 @@ type api struct {
 // New returns the handler of the whole HTTP listener.
 func New(c Config) (http.Handler, error) {
 	if _, _, err := net.SplitHostPort(c.HTTPAddr); err != nil {
-		return nil, errors.Join(errors.New("advertised HTTP address: it takes host:port"), err)
+		return nil, errors.Join(errors.New("the advertised HTTP address must have the form host:port"), err)
 	}
 	if c.Now == nil {
 		c.Now = time.Now
@@ -120,7 +120,7 @@ func New(c Config) (http.Handler, error) {
 	// of defence.
 	origins := http.NewCrossOriginProtection()
 	origins.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		writeProblem(w, newProblem(adminapi.CodeForbidden, "the request comes from a page of another origin"))
+		writeProblem(w, newProblem(adminapi.CodeForbidden, "cross-origin requests from browsers are not allowed"))
 	}))
 	handler := origins.Handler(a.guard(mux))
 	if a.Metrics != nil {

@@ -99,7 +99,7 @@ func auditLogOf(state *raftfsm.State, namespace string) (auditLog, error) {
 	if n := lookUp(state, namespace); n != nil {
 		id = n.Id
 	} else if err != nil {
-		return nil, newProblem(adminapi.CodeNotFound, "namespace %q was not found: give the id of a deleted one", namespace)
+		return nil, newProblem(adminapi.CodeNotFound, "namespace %q was not found: for a deleted namespace, give its id instead of its name", namespace)
 	}
 	return auditRecords(state.NamespaceAudit(id)), nil
 }

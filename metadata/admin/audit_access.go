@@ -29,7 +29,7 @@ func (a *api) recordAccess(ctx context.Context, n *atollpb.Namespace, what strin
 		return nil
 	}
 	if c.role != atollpb.Role_ROLE_ADMIN {
-		return newProblem(adminapi.CodeForbidden, "a namespace's data is for its own tokens and for admins")
+		return newProblem(adminapi.CodeForbidden, "only a namespace's own tokens and admin tokens may access its data")
 	}
 	key := accessKey{c.tokenID, n.Id, what}
 	record, first := a.audited.join(key, a.Now())

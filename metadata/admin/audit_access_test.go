@@ -113,7 +113,7 @@ func TestAccessFailsClosed(t *testing.T) {
 	a = &api{Config: Config{Consensus: w, Control: w, Now: time.Now}}
 	for cause, code := range map[error]string{consensus.ErrNoLeader: adminapi.CodeNoLeader, consensus.ErrIndeterminate: adminapi.CodeUnavailable} {
 		w.before = cause
-		if err := w.access(t.Context(), a, "root", "default", "read keys"); problemCode(err) != code || !strings.Contains(err.Error(), "nothing has happened") {
+		if err := w.access(t.Context(), a, "root", "default", "read keys"); problemCode(err) != code || !strings.Contains(err.Error(), "the request was not executed") {
 			t.Errorf("%v: %v", cause, err)
 		}
 	}

@@ -39,7 +39,7 @@ func unrecorded(what string, p *problem) *problem {
 	case adminapi.CodeUnauthorized:
 		return p
 	case adminapi.CodeIndeterminate: // Only the audit record is in doubt. The request itself has had no effect.
-		p = newProblem(adminapi.CodeUnavailable, "the metadata service did not confirm the record: nothing has happened")
+		p = newProblem(adminapi.CodeUnavailable, "the metadata service did not confirm the audit record, so the request was not executed")
 	}
 	return newProblem(p.Code(), "%s must be recorded in the audit log first: %s", what, p.Detail)
 }

@@ -69,7 +69,7 @@ func (a *api) guard(mux *http.ServeMux) http.Handler {
 		// Reject paths such as /a/../b. ServeMux would redirect to the cleaned path, and a client that follows the
 		// redirect would apply its write to that other path.
 		if path.Clean(r.URL.Path) != r.URL.Path {
-			writeProblem(w, newProblem(adminapi.CodeNotFound, "there is nothing at %s", r.URL.Path))
+			writeProblem(w, newProblem(adminapi.CodeNotFound, "the API has no endpoint at %s", r.URL.Path))
 			return
 		}
 		if secured(r.URL.Path) {
@@ -143,7 +143,7 @@ func checkIdempotencyKey(key string) *problem {
 	if key == "" || len(key) >= adminapi.IdempotencyKeyBytesMin && len(key) <= adminapi.IdempotencyKeyBytesMax {
 		return nil
 	}
-	p := newProblem(adminapi.CodeMalformed, "%s is %d bytes long: it takes %d to %d bytes that nobody can guess, such as a random UUID",
+	p := newProblem(adminapi.CodeMalformed, "%s is %d bytes long: it must be %d to %d bytes that nobody can guess, such as a random UUID",
 		adminapi.IdempotencyKey, len(key), adminapi.IdempotencyKeyBytesMin, adminapi.IdempotencyKeyBytesMax)
 	p.Errors = []adminapi.ProblemField{{Message: p.Detail, Location: "header." + adminapi.IdempotencyKey}}
 	return p
@@ -167,7 +167,7 @@ func KnowsHost(hostport, advertised string, more ...string) bool {
 func (a *api) authenticate(r *http.Request) (c caller, err error) {
 	scheme, secret, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 	if !strings.EqualFold(scheme, "Bearer") || secret == "" || len(secret) > adminapi.SecretBytesMax {
-		return c, newProblem(adminapi.CodeUnauthorized, "a token is needed: Authorization: Bearer <token>")
+		return c, newProblem(adminapi.CodeUnauthorized, "a token is required: send the header Authorization: Bearer <token>")
 	}
 	if token := a.validToken(a.Consensus.State(), secret); token != nil {
 		if c.slot, err = a.tenants.admit(token, a.Now()); err != nil {
@@ -207,7 +207,7 @@ func (a *api) authenticate(r *http.Request) (c caller, err error) {
 	}
 	var held bool
 	if c.unhold, held = connlimit.Hold(r.Context(), sender); !held {
-		return c, newProblem(adminapi.CodeTooMuch, "the server is busy: nothing has happened; retry in a second")
+		return c, newProblem(adminapi.CodeTooMuch, "the server is busy, so the request was not executed: retry in a second")
 	}
 	return c, nil
 }
@@ -232,7 +232,7 @@ func (a *api) invalidTokenProblem(w http.ResponseWriter, r *http.Request) *probl
 		w.Header().Set("Connection", "close")
 	}
 	if wait == 0 && cut {
-		return newProblem(adminapi.CodeTooMuch, "too many wrong tokens from this address")
+		return newProblem(adminapi.CodeTooMuch, "too many requests with invalid tokens came from this address")
 	}
 	if wait > 0 {
 		defer a.guesses.EndDelay(r.RemoteAddr)
@@ -259,10 +259,10 @@ func findToken(s *raftfsm.State, secret string) *atollpb.Token {
 func unmatched(mux *http.ServeMux, w http.ResponseWriter, r *http.Request) {
 	probe := &discard{header: http.Header{}}
 	mux.ServeHTTP(probe, r)
-	p := newProblem(adminapi.CodeNotFound, "there is nothing at %s", r.URL.Path)
+	p := newProblem(adminapi.CodeNotFound, "the API has no endpoint at %s", r.URL.Path)
 	if allow := probe.header.Get("Allow"); allow != "" {
 		w.Header().Set("Allow", allow)
-		p = newProblem(adminapi.CodeMethod, "%s is not possible here: use %s", r.Method, allow)
+		p = newProblem(adminapi.CodeMethod, "this endpoint doesn't support the method %s: use %s", r.Method, allow)
 	}
 	writeProblem(w, p)
 }

@@ -52,7 +52,7 @@ func (a *api) scheduleBackups(ctx context.Context, in *scheduleBackupsInput) (*r
 	if !body.Off {
 		command.Place = cmp.Or(body.Place, old.GetPlace())
 		if command.Place == "" {
-			return nil, invalidAt("body.place", "place is missing: an absolute path, or s3://HOST/BUCKET/PREFIX")
+			return nil, invalidAt("body.place", "place is missing: give the backup destination as an absolute path or s3://HOST/BUCKET/PREFIX")
 		}
 		if _, err := backupplace.Parse(command.Place); err != nil {
 			return nil, invalidAt("body.place", "%s", err)

@@ -31,7 +31,8 @@ func (a *api) checkDestination(ctx context.Context, destination string, isNew bo
 	case seeing != "":
 		return notShared(destination, seeing, blind)
 	case !isNew:
-		return newProblem(adminapi.CodePrecondition, "%s has lost the cluster's backups: mount what belongs there; to begin anew in it, run atoll backup schedule --off first", destination)
+		return newProblem(adminapi.CodePrecondition, "%s no longer contains the cluster's backups: mount the right volume there; to start over in this destination, "+
+			"run atoll backup schedule --off first", destination)
 	}
 	if _, err := a.askNode(ctx, nodes[0], &atollpb.BackupsRequest{Op: atollpb.BackupsOp_BACKUPS_OP_CLAIM, Place: destination}); err != nil {
 		return err
@@ -48,7 +49,7 @@ func (a *api) checkDestination(ctx context.Context, destination string, isNew bo
 }
 
 func notShared(destination, seeing, blind string) error {
-	return newProblem(adminapi.CodePrecondition, "data node %q doesn't see what %q sees in %s: mount the same volume on every data node", blind, seeing, destination)
+	return newProblem(adminapi.CodePrecondition, "data nodes %q and %q see different files in %s: mount the same volume on every data node", blind, seeing, destination)
 }
 
 // probingNodes returns the data nodes that must probe a backup destination: the live nodes, or all nodes if none is
@@ -60,7 +61,7 @@ func (a *api) probingNodes(ctx context.Context) ([]*atollpb.Node, error) {
 	}
 	nodes := slices.Collect(callerOf(ctx).state.Nodes())
 	if len(nodes) == 0 {
-		return nil, newProblem(adminapi.CodePrecondition, "the cluster has no data node yet that could try the backup destination")
+		return nil, newProblem(adminapi.CodePrecondition, "the cluster has no data node yet that could test the backup destination")
 	}
 	live := slices.DeleteFunc(slices.Clone(nodes), func(n *atollpb.Node) bool {
 		return !slices.ContainsFunc(reports, func(r control.Report) bool { return r.NodeId == n.Id && r.Live })
@@ -87,7 +88,7 @@ func (a *api) probeDestination(ctx context.Context, nodes []*atollpb.Node, desti
 	}
 	for i, n := range nodes {
 		if got[i].KeyId != got[0].KeyId {
-			return "", "", newProblem(adminapi.CodePrecondition, "data nodes %q and %q have different backup keys (%s and %s): give all the same backup-key",
+			return "", "", newProblem(adminapi.CodePrecondition, "data nodes %q and %q have different backup keys (%s and %s): give all data nodes the same backup-key",
 				nodes[0].Id, n.Id, cmp.Or(got[0].KeyId, "none"), cmp.Or(got[i].KeyId, "none"))
 		}
 		if got[i].Unclaimed {

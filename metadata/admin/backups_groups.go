@@ -28,7 +28,7 @@ type backupAnswer struct {
 func (a *api) requestBackups(ctx context.Context, group uint32, op atollpb.BackupsOp, name string) ([]backupAnswer, error) {
 	state := callerOf(ctx).state
 	if state.Cluster().GetBackups() == nil {
-		return nil, newProblem(adminapi.CodePrecondition, "no backup destination is configured: atoll backup schedule --to PLACE")
+		return nil, newProblem(adminapi.CodePrecondition, "no backup destination is configured: set one with atoll backup schedule --to PLACE")
 	}
 	groups := control.BackupGroups(state)
 	several := len(groups) > 1

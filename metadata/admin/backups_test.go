@@ -76,11 +76,11 @@ func TestBackupDestinationOnAllNodes(t *testing.T) {
 		claimed       string            // the volume that already has the marker file
 		refusal       string
 	}{
-		{volumes: map[string]string{"a": "empty"}, refusal: `"b" doesn't see what "a" sees`},
-		{volumes: map[string]string{"a": "nfs"}, claimed: "nfs", refusal: `"b" doesn't see what "a" sees`},
+		{volumes: map[string]string{"a": "empty"}, refusal: `"b" and "a" see different files`},
+		{volumes: map[string]string{"a": "nfs"}, claimed: "nfs", refusal: `"b" and "a" see different files`},
 		{keys: map[string]string{"a": "1234"}, refusal: "different backup keys (1234 and none)"},
 		{volumes: map[string]string{"down": "empty"}},
-		{refusal: "mount what belongs there"}, // the previous case has scheduled this destination
+		{refusal: "mount the right volume there"}, // the previous case has scheduled this destination
 	} {
 		claims := map[string]bool{c.claimed: c.claimed != ""}
 		w.lost.place = func(r *atollpb.BackupsRequest) *atollpb.BackupsResponse {

@@ -96,7 +96,7 @@ func (a *api) changeAuthority(ctx context.Context, command raftfsm.Command, p Ch
 }
 
 func noAuthority() *problem {
-	return newProblem(adminapi.CodePrecondition, "the cluster has no certificate authority: its nodes don't use certificates, or it has just begun")
+	return newProblem(adminapi.CodePrecondition, "the cluster has no certificate authority: its nodes don't use certificates, or it was created a moment ago")
 }
 
 // authorityJSON describes the cluster's certificate authority, and which authority issued each node's certificate.

@@ -118,21 +118,21 @@ func (a *api) toProblem(err error) *problem {
 		return refused(refusal)
 	case errors.Is(err, consensus.ErrIndeterminate):
 		return newProblem(adminapi.CodeIndeterminate,
-			"the change may or may not have happened: check, or retry with the same %s", adminapi.IdempotencyKey)
+			"the change may or may not have been applied: check its result, or retry with the same %s", adminapi.IdempotencyKey)
 	case errors.Is(err, consensus.ErrNoRoom):
-		return newProblem(adminapi.CodeUnavailable, "the disk of the metadata service is full: nothing has happened")
+		return newProblem(adminapi.CodeUnavailable, "the disk of the metadata service is full, so the request was not executed")
 	case errors.Is(err, consensus.ErrNoLeader):
-		return newProblem(adminapi.CodeNoLeader, "the metadata service has no leader at the moment: nothing has happened")
+		return newProblem(adminapi.CodeNoLeader, "the metadata service has no leader at the moment, so the request was not executed")
 	case errors.Is(err, consensus.ErrTooMuch):
-		return newProblem(adminapi.CodeTooMuch, "too much at once: nothing has happened")
+		return newProblem(adminapi.CodeTooMuch, "too many changes are in progress, so the request was not executed: try again later")
 	case errors.Is(err, raftfsm.ErrCommandTooLarge):
 		return newProblem(adminapi.CodeTooLarge, "the change is larger than %d bytes", raftfsm.CommandBytesMax)
 	case errors.Is(err, consensus.ErrLost):
-		return newProblem(adminapi.CodeUnavailable, "%v: nothing has happened; see this node's log", consensus.ErrLost)
+		return newProblem(adminapi.CodeUnavailable, "%v, so the request was not executed: see this node's log", consensus.ErrLost)
 	case errors.Is(err, consensus.ErrStopped):
-		return newProblem(adminapi.CodeUnavailable, "this metadata node has stopped: ask another")
+		return newProblem(adminapi.CodeUnavailable, "this metadata node has stopped: send the request to another metadata node")
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
-		return newProblem(adminapi.CodeUnavailable, "the metadata service did not answer in time: nothing has happened")
+		return newProblem(adminapi.CodeUnavailable, "the metadata service did not answer in time, so nothing was changed")
 	}
 	a.Log.Error("admin request", "err", err)
 	return newProblem("internal", "internal error: see this node's log")
@@ -159,7 +159,7 @@ func refused(e *raftfsm.Error) *problem {
 		p.Errors = []adminapi.ProblemField{{Message: e.Message, Location: locationOf(e)}}
 	}
 	if e.Code == raftfsm.CodeRequestReused {
-		p.Detail = "this " + adminapi.IdempotencyKey + " was used for another request: nothing has happened"
+		p.Detail = "this " + adminapi.IdempotencyKey + " was already used for a different request, so this one was not executed"
 	}
 	return p
 }
@@ -210,7 +210,7 @@ func problemTransformer(_ huma.Context, _ string, v any) (any, error) {
 	case m.Status == http.StatusBadRequest:
 		p.Type = adminapi.ProblemPrefix + adminapi.CodeMalformed
 		if m.Detail == "request body is required" {
-			p.Detail = "the body is missing: it takes a JSON object"
+			p.Detail = "the request body is missing: send a JSON object"
 		}
 	case m.Status == http.StatusUnsupportedMediaType:
 		p.Type = adminapi.ProblemPrefix + adminapi.CodeMediaType

@@ -63,12 +63,13 @@ func (a *api) registerStream(h huma.API, path, id, summary string, next func(uin
 		if in.LastEventID != "" {
 			var err error
 			if after, err = strconv.ParseUint(in.LastEventID, 10, 64); err != nil {
-				return nil, invalidAt("header.Last-Event-ID", "%q is no revision: it takes the id of an event, in digits alone", in.LastEventID)
+				return nil, invalidAt("header.Last-Event-ID", "%q is not a revision: give the numeric id of an event", in.LastEventID)
 			}
 		}
 		slot := a.streams.take(callerOf(ctx).tokenID)
 		if slot == nil {
-			return nil, newProblem(adminapi.CodeTooMuch, "this node has %d streams, the most that it takes, and this token has its share of them: ask another metadata node", streamsMax)
+			return nil, newProblem(adminapi.CodeTooMuch, "this node has reached its maximum of %d open streams, and this token already has its share: close a stream, "+
+				"or use another metadata node", streamsMax)
 		}
 		if after == 0 {
 			// This node's state may be older than the state that the caller has already seen.

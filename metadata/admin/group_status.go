@@ -70,7 +70,7 @@ func forcedPromotion(state *raftfsm.State, g *atollpb.Group) *adminapi.GroupFail
 		return nil
 	}
 	f := &adminapi.GroupFailover{
-		Cause: "forced", Reason: "an operator accepted the loss of what node " + g.Primary + " lacked", To: g.Primary, Epoch: g.Epoch, NoticedAt: r.At, LostUnknown: true,
+		Cause: "forced", Reason: "an operator accepted the loss of the writes that node " + g.Primary + " lacked", To: g.Primary, Epoch: g.Epoch, NoticedAt: r.At, LostUnknown: true,
 	}
 	for _, c := range r.Changes {
 		if c.Field == "primary" {

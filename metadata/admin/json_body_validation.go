@@ -16,7 +16,7 @@ import (
 // depthMax limits the nesting of a JSON body. Valid requests nest two levels deep.
 const depthMax = 8
 
-var errTooDeep = errors.New("the body nests too deep")
+var errTooDeep = errors.New("the JSON body is nested too deeply")
 
 // takeBody reads a request's body, up to the size limit, and restores r.Body for the handler. It rejects input that
 // encoding/json would silently alter: invalid UTF-8 (which would change names and secrets), duplicate keys, keys in the
@@ -30,7 +30,7 @@ func takeBody(w http.ResponseWriter, r *http.Request) ([]byte, *problem) {
 	case err != nil:
 		return nil, newProblem(adminapi.CodeMalformed, "the body is incomplete")
 	case !utf8.Valid(body) && r.Header.Get("Content-Encoding") != "":
-		return nil, newProblem(adminapi.CodeMediaType, "the body has the content encoding %q: it takes none", r.Header.Get("Content-Encoding"))
+		return nil, newProblem(adminapi.CodeMediaType, "the body has the content encoding %q: send it without a content encoding", r.Header.Get("Content-Encoding"))
 	case !utf8.Valid(body):
 		return nil, newProblem(adminapi.CodeMalformed, "the body is not valid UTF-8")
 	}
@@ -56,12 +56,12 @@ func checkType(h http.Header, body bool) *problem {
 	}
 	name := h.Get("Content-Type")
 	if name == "" {
-		return newProblem(adminapi.CodeMediaType, "the body has no content type: it takes Content-Type: application/json")
+		return newProblem(adminapi.CodeMediaType, "the body has no content type: send Content-Type: application/json")
 	}
 	kind, _, err := mime.ParseMediaType(name)
 	malformed := err != nil && !errors.Is(err, mime.ErrInvalidMediaParameter) // malformed parameters are ignored
 	if malformed || kind != "application/json" && !strings.HasSuffix(kind, "+json") {
-		return newProblem(adminapi.CodeMediaType, "the body has the content type %q: it takes Content-Type: application/json", name)
+		return newProblem(adminapi.CodeMediaType, "the body has the content type %q: send Content-Type: application/json", name)
 	}
 	h.Set("Content-Type", kind)
 	return nil
@@ -80,10 +80,10 @@ func checkKeys(d *json.Decoder, location string, depth int, null bool) error {
 		return err
 	}
 	if t == nil && !null {
-		return refuseAt(location, "null is no value: leave the key out")
+		return refuseAt(location, "null is not allowed: omit the key instead")
 	}
 	if n, ok := t.(json.Number); ok && strings.ContainsAny(n.String(), ".eE") {
-		return refuseAt(location, "it takes a whole number, in digits alone")
+		return refuseAt(location, "the value must be an integer, without a fraction or an exponent")
 	}
 	if t != json.Delim('[') && t != json.Delim('{') {
 		return nil
@@ -118,9 +118,9 @@ func checkKeys(d *json.Decoder, location string, depth int, null bool) error {
 func checkKey(key, location string, seen, free bool) *problem {
 	switch {
 	case seen:
-		return refuseAt(location, "the key comes twice")
+		return refuseAt(location, "the key appears twice")
 	case !free && strings.ContainsFunc(key, func(r rune) bool { return (r < 'a' || r > 'z') && r != '_' }):
-		return refuseAt(location, "there is no such key: keys are lower-case")
+		return refuseAt(location, "the key is unknown: keys are in lower case")
 	}
 	return nil
 }

@@ -27,7 +27,7 @@ func expiryMs(at time.Time) (int64, *raftfsm.Error) {
 	case ms <= 0:
 		return 0, invalid("expires_at", "expires_at is not in the future")
 	case ms > timeMsMax:
-		return 0, invalid("expires_at", "expires_at is after %s, the last time that it takes", timeOf(timeMsMax).Format(time.RFC3339Nano))
+		return 0, invalid("expires_at", "expires_at must not be later than %s", timeOf(timeMsMax).Format(time.RFC3339Nano))
 	default:
 		return ms, nil
 	}

@@ -51,9 +51,9 @@ func (a *api) restoreLostWrites(ctx context.Context, in *restoreLostInput) (*rep
 		into := cmp.Or(parseLostCursor(r.After).into, callerOf(ctx).state.NamespaceByName(in.Body.Into).GetId())
 		switch {
 		case in.Body.Namespace == "":
-			return nil, invalidAt("body.namespace", "name the namespace whose lost writes go into %q", in.Body.Into)
+			return nil, invalidAt("body.namespace", "the source namespace is missing: name the namespace whose lost writes should be restored into %q", in.Body.Into)
 		case in.Body.Namespace == in.Body.Into:
-			return nil, invalidAt("body.into", "%q is the namespace that lost the writes: name another one, or none", in.Body.Into)
+			return nil, invalidAt("body.into", "%q is the namespace that lost the writes: name a different target, or omit the target to restore the writes in place", in.Body.Into)
 		case into == 0:
 			return nil, invalidAt("body.into", "namespace %q was not found: create it first", in.Body.Into)
 		}
@@ -91,7 +91,7 @@ func (a *api) requestLostWrites(ctx context.Context, id, namespace, field string
 		return nil, newProblem(adminapi.CodeNotFound, "node %q was not found", id)
 	}
 	if (r.Values || r.IntoNamespaceId != 0) && state.Format() < 3 {
-		return nil, newProblem(adminapi.CodeUpgradePending, "the values of lost writes can be shown or copied once every node is upgraded")
+		return nil, newProblem(adminapi.CodeUpgradePending, "the values of lost writes can't be shown or copied until every node is upgraded")
 	}
 	cursor := parseLostCursor(r.After)
 	r.After = cursor.onNode

@@ -215,7 +215,7 @@ func (p *movePlan) unplannedNamespaces(state *raftfsm.State) (missed []adminapi.
 		case moving && n.Placement.Request.Target == drained:
 			missed = append(missed, adminapi.Skipped{Group: drained, Namespace: n.Name, Reason: "it is being moved to this group: cancel that move, or drain the group again"})
 		case !moving && placement.Owner(n.Placement) == drained && !skipped[n.Name] && n.Id != state.Cluster().DefaultNamespaceId:
-			missed = append(missed, adminapi.Skipped{Group: drained, Namespace: n.Name, Reason: "it came to the group after the plan was made: drain the group again"})
+			missed = append(missed, adminapi.Skipped{Group: drained, Namespace: n.Name, Reason: "it arrived in the group after the plan was made: drain the group again"})
 		}
 	}
 	return missed

@@ -96,7 +96,7 @@ func (a *api) checkMoves(ctx context.Context, c *raftfsm.RequestMoves) (size uin
 			}
 		}
 		if r := restores[source.Id]; r.State == atollpb.RestoreState_RESTORE_STATE_RUNNING && r.TargetId == n.Id {
-			return 0, newProblem(adminapi.CodePrecondition, "namespace %q stays in group %d: restore %s is writing to it; wait for that, or stop it", n.Name, source.Id, r.Id)
+			return 0, newProblem(adminapi.CodePrecondition, "namespace %q stays in group %d: restore %s is writing to it; wait for the restore to finish, or stop it", n.Name, source.Id, r.Id)
 		}
 		size += control.NamespaceBytes(state, reports, n)
 	}
@@ -159,7 +159,7 @@ func (a *api) getMove(ctx context.Context, in *NamespaceInput) (*reply[adminapi.
 		return nil, err
 	}
 	if n.GetPlacement().GetRequest() == nil {
-		return nil, newProblem(adminapi.CodeNotFound, "namespace %q has never been asked to move", n.Name)
+		return nil, newProblem(adminapi.CodeNotFound, "no move has been requested for namespace %q", n.Name)
 	}
 	describe, err := a.moveDescriber(ctx)
 	if err != nil {

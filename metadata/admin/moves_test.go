@@ -69,7 +69,7 @@ func TestMoveRefusals(t *testing.T) {
 	source.StrayCopies = nil
 	w.must(&raftfsm.RegisterNode{NodeID: "p3", Incarnation: "i1", RESPAddr: "h:3", ClusterAddr: "h:4", NewHistoryID: "g3", FormatVersion: rpc.FormatNewest, Boot: "b1", Group: 3})
 	w.reports = append(w.reports, control.Report{Live: true, NodeReport: &atollpb.NodeReport{NodeId: "p3", StrayCopies: []*atollpb.CopyReport{{NamespaceId: id, Move: 3}}}})
-	w.refusedWith("group 3 is not ready: it has a copy that the metadata doesn't list", to2)
+	w.refusedWith("group 3 is not ready: it has a copy of the namespace that the metadata doesn't list", to2)
 	w.reports = w.reports[:2]
 	w.addInSync("n2")
 	w.refusedWith("min_insync 2", to2)
@@ -203,7 +203,7 @@ func TestDrainIsOneChangeAndObeysSelectors(t *testing.T) {
 		_, err := w.client.MoveNamespace(t.Context(), "fast", adminapi.MoveNamespace{To: 1, Force: true})
 		return err
 	}
-	w.refusedWith("lacks the labels of its group selector", moveFast)
+	w.refusedWith("lacks the labels that the namespace's group selector requires", moveFast)
 
 	plan, err := w.client.DrainGroup(t.Context(), 2, adminapi.PlanMoves{})
 	if err != nil || len(plan.Moves) != 1 || plan.Moves[0].Namespace != "any" || len(plan.Skipped) != 1 || !strings.Contains(plan.Skipped[0].Reason, "group selector") {

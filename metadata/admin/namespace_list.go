@@ -72,7 +72,7 @@ func (a *api) listNamespaces(ctx context.Context, in *listNamespacesInput) (*rep
 // byPressure iterates over the matching namespaces: first those under the most pressure, and then the others by name.
 func (a *api) byPressure(ctx context.Context, in *listNamespacesInput, labels []raftfsm.SetLabel) (_ *raftfsm.State, _ iter.Seq[*atollpb.Namespace], err error) {
 	if in.After != "" || in.State != "" {
-		return nil, nil, invalidAt("query.sort", "pressure returns a single page of all namespaces that are not deleted: it takes neither after nor state")
+		return nil, nil, invalidAt("query.sort", "pressure can't be combined with after or state, because it returns a single page of all namespaces that are not deleted")
 	}
 	var top []uint64
 	if a.ByPressure != nil {
@@ -104,7 +104,7 @@ func labelFilter(params []string) ([]raftfsm.SetLabel, error) {
 	for _, param := range params {
 		key, value, ok := strings.Cut(param, "=")
 		if !ok || raftfsm.ValidateLabelKey(key) != nil || len(value) > raftfsm.LabelValueBytesMax {
-			return nil, invalidAt("query.label", "it takes key=value, a key of 1 to %d bytes and a value of at most %d bytes",
+			return nil, invalidAt("query.label", "a label filter must have the form key=value, with a key of 1 to %d bytes and a value of at most %d bytes",
 				raftfsm.LabelKeyBytesMax, raftfsm.LabelValueBytesMax)
 		}
 		labels = append(labels, raftfsm.SetLabel{Key: key, Value: value})

@@ -40,9 +40,9 @@ func (a *api) restoreNamespace(ctx context.Context, in *restoreNamespaceInput) (
 	target := source
 	switch {
 	case in.Body.Into != "" && in.Body.Into == in.Name:
-		return nil, invalidAt("body.into", "into is the namespace itself: leave it out to replace its data")
+		return nil, invalidAt("body.into", "into names the namespace that is being restored: omit it to replace that namespace's data")
 	case fullName(in.Body.Into) == raftfsm.DefaultNamespace: // only admins may change the default namespace
-		return nil, invalidAt("body.into", "into takes no default namespace")
+		return nil, invalidAt("body.into", "into can't be the default namespace")
 	case in.Body.Into != "":
 		if target = lookUp(state, in.Body.Into); target == nil {
 			command.Name = in.Body.Into
@@ -50,7 +50,7 @@ func (a *api) restoreNamespace(ctx context.Context, in *restoreNamespaceInput) (
 	case source == nil:
 		return nil, newProblem(adminapi.CodeNotFound, "namespace %q was not found: to restore a deleted namespace, set into to the name of a new one", in.Name)
 	case in.Body.At == nil:
-		return nil, invalidAt("body.at", "at is missing: it is the point in time to go back to")
+		return nil, invalidAt("body.at", "at is missing: give the point in time to restore")
 	}
 	if target != nil {
 		command.ID = target.Id
@@ -91,7 +91,8 @@ func (a *api) restoreNamespace(ctx context.Context, in *restoreNamespaceInput) (
 		return nil, err
 	}
 	if result.Repeated && (got.TargetId != ask.TargetId || got.AtMs != ask.AtMs || got.Only != ask.Only) {
-		return nil, newProblem(adminapi.CodePrecondition, "the restore was requested at revision %d, and its node no longer knows it: check whether the data is there, and otherwise retry with another %s",
+		return nil, newProblem(adminapi.CodePrecondition, "the restore was requested at revision %d, but its data node no longer has a record of it: "+
+			"check whether the data was restored, and otherwise retry with another %s",
 			result.Revision, adminapi.IdempotencyKey)
 	}
 	out := adminapi.BegunRestore{Restore: restoreJSON(state, group, got)}
@@ -131,9 +132,9 @@ func restoreProblem(node string, err error) error {
 	case codes.Aborted, codes.ResourceExhausted, codes.DataLoss, codes.FailedPrecondition:
 		return newProblem(adminapi.CodePrecondition, "%s", said)
 	case codes.Canceled, codes.DeadlineExceeded:
-		return newProblem(adminapi.CodeIndeterminate, "node %q has not answered in time: ns restores shows whether it has begun", node)
+		return newProblem(adminapi.CodeIndeterminate, "node %q has not answered in time: atoll ns restores shows whether the restore has begun", node)
 	case codes.Unimplemented:
-		return newProblem(adminapi.CodeUpgradePending, "node %q runs an earlier release, which restores nothing: upgrade it first", node)
+		return newProblem(adminapi.CodeUpgradePending, "node %q runs an earlier release that can't restore namespaces: upgrade it first", node)
 	}
 	return newProblem(adminapi.CodeUnavailable, "ask node %q to restore: %s", node, said)
 }
@@ -185,7 +186,7 @@ func (a *api) stopRestore(ctx context.Context, in *stopRestoreInput) (*reply[adm
 			continue
 		}
 		if callerOf(ctx).role != atollpb.Role_ROLE_ADMIN && running.TargetId == state.Cluster().GetDefaultNamespaceId() {
-			return nil, newProblem(adminapi.CodeForbidden, "a restore of the default namespace is stopped by a token of the role admin")
+			return nil, newProblem(adminapi.CodeForbidden, "stopping a restore of the default namespace requires a token with the role admin")
 		}
 		if _, err := a.recordRequest(ctx, "stop-restore", onNamespace(running.TargetId, "restore", running.Id)); err != nil {
 			return nil, err
@@ -199,7 +200,7 @@ func (a *api) stopRestore(ctx context.Context, in *stopRestoreInput) (*reply[adm
 	if unreachable != nil {
 		return nil, unreachable
 	}
-	return nil, newProblem(adminapi.CodeNotFound, "restore %q is not under way", in.ID)
+	return nil, newProblem(adminapi.CodeNotFound, "restore %q is not running", in.ID)
 }
 
 func restoreJSON(s *raftfsm.State, g *atollpb.Group, r *atollpb.RestoreResponse) adminapi.Restore {

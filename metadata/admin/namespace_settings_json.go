@@ -58,7 +58,7 @@ func limitsOf[V any](m map[string]V, limit func(V) adminapi.SetLimit) ([]raftfsm
 	for _, name := range keys(m) {
 		kind, ok := kinds[name]
 		if !ok {
-			return nil, invalid("limits."+name, "limits has no %q: use %s", name, strings.Join(names, ", "))
+			return nil, invalid("limits."+name, "limits: %q is not a known limit: use %s", name, strings.Join(names, ", "))
 		}
 		l := limit(m[name])
 		limits = append(limits, raftfsm.SetLimit{Kind: kind, Soft: l.Soft, Hard: l.Hard})

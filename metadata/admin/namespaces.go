@@ -68,7 +68,7 @@ func (a *api) firstToken(ctx context.Context, in *adminapi.CreateToken, p Change
 	}
 	made, refusal := a.newToken(ctx, in, p)
 	if refusal == nil && in.ID != "" {
-		refusal = invalid("id", "id: a token that is made with a namespace takes none: make the token by itself")
+		refusal = invalid("id", "id can't be set for a token that is created with its namespace: create the token separately")
 	}
 	if refusal != nil {
 		refusal.Field = "token." + refusal.Field

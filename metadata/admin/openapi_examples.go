@@ -164,7 +164,7 @@ func examples() map[string]example {
 func exampleDiagnosis() adminapi.Diagnosis {
 	return adminapi.Diagnosis{Verdict: adminapi.SeverityWarning, Problems: []adminapi.ClusterProblem{{
 		Code: "node_down", Severity: adminapi.SeverityWarning, Subject: "node data-2", Summary: "has not reported for 42s",
-		Action: "start it, or check its network; if it is gone for good: atoll node remove data-2",
+		Action: "start it, or check its network; if it is permanently gone, run atoll node remove data-2",
 	}}}
 }
 

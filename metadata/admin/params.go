@@ -54,7 +54,7 @@ func (p PageParams) afterID() (uint64, error) {
 	}
 	n, err := strconv.ParseUint(p.After, 10, 64)
 	if err != nil {
-		return 0, invalidAt("query.after", "after takes the previous page's next value, a number")
+		return 0, invalidAt("query.after", "after must be a number: the value of next from the previous page")
 	}
 	return n, nil
 }
@@ -90,27 +90,27 @@ func refuseIgnoredInput(ctx huma.Context, next func(huma.Context)) {
 		return params[i]
 	}
 	if ctx.Method() != http.MethodGet && ctx.Header(adminapi.IfMatch) != "" && find("header", adminapi.IfMatch) == nil {
-		refuse(ctx, refuseAt("header."+adminapi.IfMatch, "this change takes none"))
+		refuse(ctx, refuseAt("header."+adminapi.IfMatch, "this operation doesn't support the header"))
 		return
 	}
 	if ctx.Operation().RequestBody == nil {
 		if n, _ := ctx.BodyReader().Read(make([]byte, 1)); n > 0 {
-			refuse(ctx, refuseAt("body", "this request takes none: its parameters are in the path and the query"))
+			refuse(ctx, refuseAt("body", "this operation doesn't accept a request body: its parameters are in the path and the query"))
 			return
 		}
 	}
 	if malformed != nil {
-		refuse(ctx, refuseAt("query", "it can't be read"))
+		refuse(ctx, refuseAt("query", "the query string is malformed"))
 		return
 	}
 	for name, values := range query {
 		switch p := find("query", name); {
 		case p == nil: // Huma rejects unknown parameters itself
 		case len(values) > 1 && p.Schema.Type != huma.TypeArray:
-			refuse(ctx, refuseAt("query."+name, "it comes twice"))
+			refuse(ctx, refuseAt("query."+name, "the parameter is given more than once"))
 			return
 		case slices.Contains(values, "") && p.Schema.Type != huma.TypeString:
-			refuse(ctx, refuseAt("query."+name, "it has no value"))
+			refuse(ctx, refuseAt("query."+name, "the parameter has no value"))
 			return
 		}
 	}
@@ -126,7 +126,7 @@ func (p MatchParams) revision() (uint64, error) {
 	digits, closed := strings.CutSuffix(digits, `"`)
 	n, err := strconv.ParseUint(digits, 10, 64)
 	if err != nil || !ok || !closed || n == 0 {
-		err := invalidAt("header."+adminapi.IfMatch, `%s takes one ETag of an earlier answer, such as "42" with its quotes, or *`, adminapi.IfMatch)
+		err := invalidAt("header."+adminapi.IfMatch, `%s must be one ETag from an earlier response, such as "42" with its quotes, or *`, adminapi.IfMatch)
 		err.Status, err.Type = http.StatusBadRequest, adminapi.ProblemPrefix+adminapi.CodeMalformed
 		err.Title = http.StatusText(err.Status)
 		return 0, err

@@ -43,13 +43,13 @@ func (a *api) commandLine(w http.ResponseWriter, r *http.Request) {
 func adminsOnly(h http.HandlerFunc) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if c := callerOf(r.Context()); !allowed(c.principal, "get-profile", "") {
-			writeProblem(w, newProblem(adminapi.CodeForbidden, "profiles take a token of the role admin: this one's is %s", roleWord(c.role)))
+			writeProblem(w, newProblem(adminapi.CodeForbidden, "profiles require a token with the role admin, but this token's role is %s", roleWord(c.role)))
 			return
 		}
 		if text := r.URL.Query().Get("seconds"); text != "" {
 			seconds := 0
 			if _, err := fmt.Sscan(text, &seconds); err != nil || seconds < 1 || seconds > profileSecondsMax {
-				writeProblem(w, newProblem(adminapi.CodeInvalid, "seconds %q: it takes 1 to %d", text, profileSecondsMax))
+				writeProblem(w, newProblem(adminapi.CodeInvalid, "seconds is %q: it must be between 1 and %d", text, profileSecondsMax))
 				return
 			}
 		}

@@ -29,7 +29,7 @@ func (a *api) promote(ctx context.Context, in *promoteInput) (*reply[adminapi.Pr
 		return nil, err
 	}
 	if in.Body.Insist && !in.Body.AcceptLoss {
-		return nil, newProblem(adminapi.CodeInvalid, "insist goes with accept_loss: a promotion that loses nothing needs neither")
+		return nil, newProblem(adminapi.CodeInvalid, "insist requires accept_loss; a promotion that loses no writes needs neither")
 	}
 	o, target, lost := a.proposeOptions(ctx, in.ChangeParams), in.Body.Target, uint64(0)
 	// a retry gets the remembered result, whatever the group's state is now
@@ -79,7 +79,7 @@ func (a *api) chooseSuccessor(ctx context.Context, g *atollpb.Group, in adminapi
 	c := candidates{g, reports}
 	if target = in.Target; target == "" {
 		if target = c.best(!in.AcceptLoss); target == "" {
-			return "", 0, newProblem(adminapi.CodePrecondition, "group %d has no node that can lead: %s", g.Id, c.describe())
+			return "", 0, newProblem(adminapi.CodePrecondition, "group %d has no node that can become primary: %s", g.Id, c.describe())
 		}
 	}
 	if target == g.Primary || !slices.Contains(g.Replicas, target) {
@@ -153,7 +153,7 @@ func (c candidates) checkLossless(target string) error {
 	if !ok || i >= 0 && r.MayLead(r.Nodes[i].Member) {
 		return nil
 	}
-	return fmt.Errorf("node %q is not in sync, and may lack writes that were promised to last: %s", target, c.describe())
+	return fmt.Errorf("node %q is not in sync, and may lack acknowledged replicated or durable writes: %s", target, c.describe())
 }
 
 // lostEntries returns how many log entries the target lacks, compared with the node that has reported the longest log.
@@ -196,7 +196,7 @@ func (c candidates) checkForced(target string) error {
 	}
 	best := slices.MaxFunc(better, c.compare)
 	entries, _ := c.isAhead(best, target)
-	insist := fmt.Sprintf("--insist promotes node %q all the same", target)
+	insist := fmt.Sprintf("use --insist to promote node %q anyway", target)
 	if !c.isLive(best) {
 		return fmt.Errorf("%s; start it and promote it instead; %s", c.describeUnresponsive(best, target, lossless), insist)
 	}
@@ -238,7 +238,7 @@ func (c candidates) describeUnresponsive(id, target string, lossless bool) strin
 	case c.group.Record != nil && !lossless:
 		stake = "acknowledged writes of any durability are at stake"
 	}
-	return fmt.Sprintf("node %q is silent, but is the better choice: %s; %s", id, report, stake)
+	return fmt.Sprintf("node %q is not reporting, but is the better choice: %s; %s", id, report, stake)
 }
 
 // describe lists the members of the in-sync set with their states, for an error message.
@@ -254,5 +254,5 @@ func (c candidates) describe() string {
 		}
 		members = append(members, fmt.Sprintf(" %s (%s)", id, state))
 	}
-	return "in sync are" + strings.Join(members, ",")
+	return "the in-sync nodes are" + strings.Join(members, ",")
 }

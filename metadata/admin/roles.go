@@ -156,16 +156,16 @@ func forbidden(p principal, operation, namespace string) *problem {
 		case allowed(principal{role: p.role, tenant: p.tenant}, operation, namespace):
 			return newProblem(adminapi.CodeForbidden, "%s is not possible while the namespace is suspended", operation)
 		case allowed(principal{role: atollpb.Role_ROLE_READ_WRITE, tenant: p.tenant}, operation, namespace):
-			return newProblem(adminapi.CodeForbidden, "%s takes a token of the role read-write: this one's is %s", operation, roleWord(p.role))
+			return newProblem(adminapi.CodeForbidden, "%s requires a token with the role read-write, but this token's role is %s", operation, roleWord(p.role))
 		case allowed(principal{role: atollpb.Role_ROLE_READ_WRITE, tenant: p.tenant}, operation, p.tenant):
-			return newProblem(adminapi.CodeForbidden, "this token is for the namespace %q alone", p.tenant)
+			return newProblem(adminapi.CodeForbidden, "this token is valid only for the namespace %q", p.tenant)
 		}
-		return newProblem(adminapi.CodeForbidden, "the token's role, %s, is for Redis clients and their own namespace: %s takes a token of the default namespace with the role %s",
+		return newProblem(adminapi.CodeForbidden, "the token's role, %s, is for Redis clients and their own namespace: %s requires a token of the default namespace with the role %s",
 			roleWord(p.role), operation, roleWord(leastRole(operation)))
 	}
 	need, where := leastRoleOn(operation, namespace), ""
 	if need != leastRole(operation) {
 		where = " on the default namespace"
 	}
-	return newProblem(adminapi.CodeForbidden, "%s%s takes a token of the role %s: this one's is %s", operation, where, roleWord(need), roleWord(p.role))
+	return newProblem(adminapi.CodeForbidden, "%s%s requires a token with the role %s, but this token's role is %s", operation, where, roleWord(need), roleWord(p.role))
 }

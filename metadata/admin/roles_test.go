@@ -62,7 +62,7 @@ func (w *world) probe(secret string, op *huma.Operation, namespace string) strin
 	if out.Code == http.StatusForbidden {
 		return out.Body.String()
 	}
-	if !strings.Contains(out.Body.String(), "it can't be read") {
+	if !strings.Contains(out.Body.String(), "the query string is malformed") {
 		w.t.Fatalf("%s on %s: %d %s", op.OperationID, namespace, out.Code, out.Body)
 	}
 	return ""

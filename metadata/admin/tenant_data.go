@@ -38,7 +38,7 @@ func registerAccess[I, O any](h huma.API, method, path, id, summary string, f fu
 // refuseIdempotencyKey rejects the header, because data nodes don't remember requests: a retry would run again.
 func refuseIdempotencyKey(ctx huma.Context, next func(huma.Context)) {
 	if ctx.Header(adminapi.IdempotencyKey) != "" {
-		refuse(ctx, refuseAt("header."+adminapi.IdempotencyKey, "this operation takes none, because a retry runs it again"))
+		refuse(ctx, refuseAt("header."+adminapi.IdempotencyKey, "this operation doesn't support idempotency keys: a retry would run it again"))
 		return
 	}
 	next(ctx)

@@ -78,11 +78,11 @@ func access[T any](ctx context.Context, a *api, name, audit string, r *atollpb.A
 	}
 	state := callerOf(ctx).state
 	if state.Format() < 3 {
-		return nil, newProblem(adminapi.CodeUpgradePending, "keys, commands and the slow log are available once every node is upgraded")
+		return nil, newProblem(adminapi.CodeUpgradePending, "keys, commands and the slow log are not available until every node is upgraded")
 	}
 	owner := slotOwner{n.Id, callerOf(ctx).isTenant()}
 	if !a.access.acquire(owner) {
-		return nil, newProblem(adminapi.CodeTooMuch, "too many requests for data are in progress (at most %d for a namespace, and %d in total): nothing has happened",
+		return nil, newProblem(adminapi.CodeTooMuch, "too many requests for data are in progress (at most %d for a namespace, and %d in total), so this request was not executed: try again later",
 			namespaceRequestsMax, dataRequestsMax)
 	}
 	defer a.access.release(owner)
@@ -114,7 +114,7 @@ func access[T any](ctx context.Context, a *api, name, audit string, r *atollpb.A
 func (a *api) askPrimary(ctx context.Context, state *raftfsm.State, n *atollpb.Namespace, r *atollpb.AccessRequest) ([]byte, *problem) {
 	primary := state.Node(state.OwnerGroup(n).GetPrimary())
 	if primary == nil {
-		return nil, newProblem(adminapi.CodeUnavailable, "the namespace has no primary data node: nothing has happened")
+		return nil, newProblem(adminapi.CodeUnavailable, "the namespace has no primary data node, so the request was not executed")
 	}
 	conn, err := a.DataConn(primary.ClusterAddr)
 	if err != nil {
@@ -138,10 +138,10 @@ func (a *api) askPrimary(ctx context.Context, state *raftfsm.State, n *atollpb.N
 	case code == codes.Unimplemented:
 		return nil, newProblem(adminapi.CodeUpgradePending, "%s runs an earlier release: it must be upgraded first", node)
 	case code == codes.FailedPrecondition:
-		return nil, newProblem(adminapi.CodeUnavailable, "%s is starting, or is being replaced: nothing has happened; try again", node)
+		return nil, newProblem(adminapi.CodeUnavailable, "%s is starting, or is being replaced, so the request was not executed: try again", node)
 	case sentTo.Addr != nil && r.MayWrite && r.Op != atollpb.AccessOp_ACCESS_OP_LIST_COMMANDS:
-		return nil, newProblem(adminapi.CodeIndeterminate, "%s did not answer: the change may or may not have happened; check before you repeat it", node)
+		return nil, newProblem(adminapi.CodeIndeterminate, "%s did not answer: the change may or may not have been applied; check the data before you retry", node)
 	}
 	a.Log.Debug("ask a data node for a namespace's data", "node", primary.Id, "err", err)
-	return nil, newProblem(adminapi.CodeUnavailable, "%s is down or not answering: nothing has happened", node)
+	return nil, newProblem(adminapi.CodeUnavailable, "%s is down or not answering, so the request was not executed", node)
 }

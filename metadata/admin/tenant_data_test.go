@@ -155,7 +155,7 @@ func TestDataChangesRefuseIdempotencyKey(t *testing.T) {
 		r.Header.Set("Content-Type", "application/json")
 		r.Header.Set(adminapi.IdempotencyKey, strings.Repeat("k", 20))
 		w.handlerWith(w, nil).ServeHTTP(out, r)
-		if out.Code/100 != 4 || !strings.Contains(out.Body.String(), "a retry runs it again") {
+		if out.Code/100 != 4 || !strings.Contains(out.Body.String(), "a retry would run it again") {
 			t.Errorf("%s: %d %s", path, out.Code, out.Body)
 		}
 	}

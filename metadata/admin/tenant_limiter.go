@@ -46,20 +46,20 @@ func (l *tenantLimiter) admit(token *atollpb.Token, now time.Time) (*tenantLoad,
 	l.sweep(now)
 	load := l.loads[token.NamespaceId]
 	if load == nil && len(l.loads) >= tenantsTrackedMax {
-		return nil, newProblem(adminapi.CodeTooMuch, "the server is busy: nothing has happened; retry in a second")
+		return nil, newProblem(adminapi.CodeTooMuch, "the server is busy, so the request was not executed: retry in a second")
 	}
 	if load == nil {
 		load = &tenantLoad{bucket: rate.NewLimiter(tenantRequestsPerSecond, tenantBurst)}
 		l.loads[token.NamespaceId] = load
 	}
 	if load.inFlight >= tenantInFlightMax {
-		return nil, newProblem(adminapi.CodeTooMuch, "a namespace may have %d API requests in progress at once: nothing has happened; retry in a second", tenantInFlightMax)
+		return nil, newProblem(adminapi.CodeTooMuch, "a namespace may have at most %d API requests in progress, so this request was not executed: retry in a second", tenantInFlightMax)
 	}
 	if !hasSlot(l.inFlight, load.inFlight, tenantInFlightMax) {
-		return nil, newProblem(adminapi.CodeTooMuch, "the server is busy: nothing has happened; retry in a second")
+		return nil, newProblem(adminapi.CodeTooMuch, "the server is busy, so the request was not executed: retry in a second")
 	}
 	if !load.bucket.AllowN(now, 1) {
-		return nil, newProblem(adminapi.CodeTooMuch, "a namespace may make %d API requests a second, in bursts of up to %d: nothing has happened; retry in a second",
+		return nil, newProblem(adminapi.CodeTooMuch, "a namespace may make at most %d API requests a second, in bursts of up to %d, so this request was not executed: retry in a second",
 			tenantRequestsPerSecond, tenantBurst)
 	}
 	load.inFlight++

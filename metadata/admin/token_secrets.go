@@ -59,7 +59,7 @@ func (a *api) newToken(ctx context.Context, in *adminapi.CreateToken, p ChangePa
 		bytesMin := a.SecretBytesMin
 		if in.AllowShort {
 			if c.role != atollpb.Role_ROLE_ADMIN {
-				return pendingToken{}, &raftfsm.Error{Code: raftfsm.CodeForbidden, Field: "allow_short", Message: "allow_short takes a token of the role admin"}
+				return pendingToken{}, &raftfsm.Error{Code: raftfsm.CodeForbidden, Field: "allow_short", Message: "allow_short requires a token with the role admin"}
 			}
 			bytesMin = 1
 		}
@@ -99,13 +99,13 @@ func parseHash(tokenKey []byte, in *adminapi.CreateToken) ([]byte, *raftfsm.Erro
 	hash, err := base64.RawURLEncoding.Strict().DecodeString(text)
 	switch {
 	case in.Secret != "":
-		return nil, invalid("hash", "hash and secret exclude each other")
+		return nil, invalid("hash", "hash and secret can't both be given")
 	case in.ID == "":
-		return nil, invalid("id", "id is absent: a hash comes with the id of its token")
+		return nil, invalid("id", "id is missing: a hash must be given together with its token's id")
 	case err != nil || len(hash) != raftfsm.HashBytes:
 		return nil, invalid("hash", "hash is malformed: copy it from the list of tokens")
 	case key != consensus.TokenKeyID(tokenKey):
-		return nil, invalid("hash", "hash is of the token key %s, and this cluster has %s", key, consensus.TokenKeyID(tokenKey))
+		return nil, invalid("hash", "hash was computed with token key %s, but this cluster uses token key %s", key, consensus.TokenKeyID(tokenKey))
 	}
 	return hash, nil
 }
@@ -114,7 +114,7 @@ func parseHash(tokenKey []byte, in *adminapi.CreateToken) ([]byte, *raftfsm.Erro
 func checkSecret(secret string, bytesMin int) *raftfsm.Error {
 	switch {
 	case len(secret) < bytesMin || len(secret) > adminapi.SecretBytesMax:
-		return invalid("secret", "secret is %d bytes long: it takes %d to %d bytes", len(secret), bytesMin, adminapi.SecretBytesMax)
+		return invalid("secret", "secret is %d bytes long: it must be %d to %d bytes", len(secret), bytesMin, adminapi.SecretBytesMax)
 	case strings.ContainsRune(secret, unicode.ReplacementChar):
 		return invalid("secret", "secret contains U+FFFD, which stands for bytes that were not UTF-8")
 	case strings.ContainsFunc(secret, func(r rune) bool { return unicode.IsControl(r) || unicode.IsSpace(r) }):

@@ -54,7 +54,7 @@ func (a *api) updateToken(ctx context.Context, in *updateTokenInput) (*tagged[ad
 	case in.Body.ExpiresAt == "never":
 		command.SetExpiry = true
 	case err != nil:
-		return nil, a.toProblem(invalid("expires_at", "expires_at takes a time (RFC 3339) or never"))
+		return nil, a.toProblem(invalid("expires_at", "expires_at must be a time in RFC 3339 format, or never"))
 	default:
 		ms, refusal := expiryMs(at)
 		if refusal != nil {

@@ -79,7 +79,7 @@ func voterError(err error) error {
 	switch {
 	case ok && refusal.Code == raftfsm.CodePrecondition && refusal.Field == "incarnation":
 		return status.Error(codes.AlreadyExists, refusal.Message+
-			". If that directory is lost, an invitation for the id takes its place: atoll node invite --for ID, with --role meta or server")
+			". If that directory is lost, replace the node by using an invitation for its id: atoll node invite --for ID, with --role meta or server")
 	case ok && refusal.Code == raftfsm.CodePrecondition:
 		return status.Error(codes.AlreadyExists, refusal.Message)
 	case ok && refusal.Code == raftfsm.CodeUpgradePending:
@@ -125,7 +125,7 @@ func (n *Node) replaceVoter(ctx context.Context, r *atollpb.AddVoterRequest, ref
 		return refusal
 	}
 	if err := n.RemoveVoter(ctx, r.NodeId, ProposeOptions{Actor: "invite:" + i.Id}); err != nil {
-		return fmt.Errorf("take the place of the lost metadata node %q: %w", r.NodeId, err)
+		return fmt.Errorf("replace the lost metadata node %q: %w", r.NodeId, err)
 	}
 	n.log.Info("a metadata node whose disk was lost is replaced", "node_id", r.NodeId)
 	if err := n.deleteInvite(ctx, i); err != nil {
@@ -216,7 +216,7 @@ func (n *Node) addVoter(ctx context.Context, r *atollpb.AddVoterRequest) error {
 	}
 	n.log.Info("metadata node added", "node_id", r.NodeId, "addr", r.ClusterAddr)
 	if voters := len(n.servers()); voters%2 == 0 {
-		n.log.Warn("an even number of metadata nodes survives no more failures than one node less: add another", "voters", voters)
+		n.log.Warn("an even number of metadata nodes tolerates no more failures than the next lower odd number: add another", "voters", voters)
 	}
 	return nil
 }

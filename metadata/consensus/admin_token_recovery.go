@@ -75,7 +75,7 @@ func (n *Node) recoverAdminToken(ctx context.Context, cluster *atollpb.ClusterIn
 		err = os.Rename(path+AskedSuffix, path)
 	}
 	if err != nil {
-		return fmt.Errorf("make the admin token that was asked for: %w", err)
+		return fmt.Errorf("create the requested admin token: %w", err)
 	}
 	n.log.Warn("made an admin token, as was asked for in the data directory", "admin_token_file", path)
 	return nil

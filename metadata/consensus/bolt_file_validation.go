@@ -89,7 +89,7 @@ func newestMeta(f metaReader) (newest boltMeta, stale bool, err error) {
 			at = metas[0].pageSize
 		}
 		if metas[i], err = readMeta(f, at); errors.Is(err, io.EOF) {
-			return newest, false, fmt.Errorf("%w: %s is cut short: %d bytes", ErrDamage, f.Name(), info.Size())
+			return newest, false, fmt.Errorf("%w: %s is truncated: it has only %d bytes", ErrDamage, f.Name(), info.Size())
 		} else if err != nil {
 			return newest, false, fmt.Errorf("open raft log: %w", err)
 		}
@@ -104,9 +104,9 @@ func newestMeta(f metaReader) (newest boltMeta, stale bool, err error) {
 	case !other.valid && other.txn != newest.txn-1:
 		err = fmt.Errorf("%w: a meta page of %s is broken, and may be the newest", ErrDamage, f.Name())
 	case newest.pageSize < metaBytes || newest.pageSize > pageSizeMax || newest.pages < 0 || newest.pages > math.MaxInt64/pageSizeMax:
-		err = fmt.Errorf("%w: %s says that it has %d pages of %d bytes", ErrDamage, f.Name(), newest.pages, newest.pageSize)
+		err = fmt.Errorf("%w: %s has an invalid size in its header: %d pages of %d bytes", ErrDamage, f.Name(), newest.pages, newest.pageSize)
 	case info.Size() < newest.pageSize*newest.pages:
-		err = fmt.Errorf("%w: %s is cut short: %d bytes of %d", ErrDamage, f.Name(), info.Size(), newest.pageSize*newest.pages)
+		err = fmt.Errorf("%w: %s is truncated: it has %d of %d bytes", ErrDamage, f.Name(), info.Size(), newest.pageSize*newest.pages)
 	}
 	return newest, !other.valid, err
 }
@@ -219,7 +219,7 @@ func (w *pages) checkPage(id uint64, b []byte, s span, isRoot bool, take leaf) e
 // read reads a page with its overflow pages. It fails if any of them has been read before.
 func (w *pages) read(id uint64) ([]byte, error) {
 	if id < 2 || id >= uint64(w.pages) {
-		return nil, fmt.Errorf("page %d of %d is asked for", id, w.pages)
+		return nil, fmt.Errorf("a reference to page %d is invalid in a file of %d pages", id, w.pages)
 	}
 	b := make([]byte, w.pageSize)
 	if _, err := w.f.ReadAt(b, int64(id)*w.pageSize); err != nil {
@@ -227,7 +227,7 @@ func (w *pages) read(id uint64) ([]byte, error) {
 	}
 	more := int64(binary.LittleEndian.Uint32(b[12:]))
 	if own := binary.LittleEndian.Uint64(b); own != id || more >= w.pages-int64(id) {
-		return nil, fmt.Errorf("page %d says that it is %d, with %d more", id, own, more)
+		return nil, fmt.Errorf("page %d has an invalid header: page id %d, with %d overflow pages", id, own, more)
 	}
 	for i := id; i <= id+uint64(more); i++ {
 		if w.seen[i] {

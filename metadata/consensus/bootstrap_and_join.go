@@ -86,7 +86,7 @@ func (n *Node) reconcile(ctx context.Context) error {
 	}
 	cluster := n.fsm.State().Cluster()
 	if cluster != nil && cluster.ClusterId != n.ClusterID() {
-		return fmt.Errorf("metadata directory %s holds cluster %s, its identity says %s: %w", n.config.Dir, cluster.ClusterId, n.ClusterID(), ErrForeign)
+		return fmt.Errorf("metadata directory %s holds the data of cluster %s, but its identity file names cluster %s: %w", n.config.Dir, cluster.ClusterId, n.ClusterID(), ErrForeign)
 	}
 	if cluster != nil {
 		if err := n.updateIdentity(func(id *identity) { id.HistoryID = cluster.MetadataHistoryId }); err != nil {
@@ -106,7 +106,7 @@ func (n *Node) reconcile(ctx context.Context) error {
 // made sure that no cluster exists, and that no other node founds one. Call it before Run.
 func (n *Node) Bootstrap() error {
 	if n.ClusterID() != "" {
-		return fmt.Errorf("found a cluster: metadata directory %s %w", n.config.Dir, ErrForeign)
+		return fmt.Errorf("create a cluster: metadata directory %s %w", n.config.Dir, ErrForeign)
 	}
 	// After a crash that follows this write, Open bootstraps Raft.
 	if err := n.updateIdentity(func(id *identity) { id.ClusterID, id.Joined = newID(), false }); err != nil {
@@ -239,7 +239,7 @@ func (n *Node) checkReplaced(ctx context.Context) error {
 		return err
 	}
 	if m := metadataNode(state.Cluster(), n.config.NodeID); m != nil && m.Incarnation != n.incarnation {
-		return fmt.Errorf("%w: another directory has taken the place of %s: start metadata node %q with that one", ErrTaken, n.config.Dir, m.Id)
+		return fmt.Errorf("%w: the cluster has replaced %s with another directory: start metadata node %q with that directory", ErrTaken, n.config.Dir, m.Id)
 	}
 	return nil
 }

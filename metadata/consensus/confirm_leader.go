@@ -24,7 +24,7 @@ import (
 func (n *Node) VerifyLeader(ctx context.Context, term uint64) error {
 	yes, voters := n.pollVoters(ctx, term, true, (*atollpb.FollowsResponse).GetFollows)
 	if now, ok := n.Leading(); !ok || now != term || voters == 0 || yes <= voters/2 {
-		return fmt.Errorf("%w: %d of %d metadata nodes follow this one", ErrNoLeader, yes, voters)
+		return fmt.Errorf("%w: only %d of %d metadata nodes accept this node as their leader", ErrNoLeader, yes, voters)
 	}
 	return nil
 }
@@ -34,7 +34,7 @@ func (n *Node) VerifyLeader(ctx context.Context, term uint64) error {
 func (n *Node) SafeToStop(ctx context.Context) error {
 	others, voters := n.pollVoters(ctx, n.raft.CurrentTerm(), false, func(r *atollpb.FollowsResponse) bool { return r.GetFollows() && !r.GetUnreliable() })
 	if voters > 0 && others <= voters/2 { // A node that knows no voters has not joined yet.
-		return fmt.Errorf("without this node, %d of %d metadata nodes would be left, which is no quorum", others, voters)
+		return fmt.Errorf("without this node, %d of %d metadata nodes would be left, which is not a quorum", others, voters)
 	}
 	return nil
 }

@@ -71,7 +71,7 @@ func openIdentity(c *Config) (identity, error) {
 		return identity{}, fmt.Errorf("metadata identity %s has no incarnation: it is damaged", path)
 	}
 	if id.NodeID != c.NodeID {
-		return identity{}, fmt.Errorf("metadata directory %s is that of node %q, not of %q: %w", c.Dir, id.NodeID, c.NodeID, ErrForeign)
+		return identity{}, fmt.Errorf("metadata directory %s belongs to node %q, not to %q: %w", c.Dir, id.NodeID, c.NodeID, ErrForeign)
 	}
 	return id, nil
 }

@@ -103,7 +103,7 @@ func (g gapless) alignWithSnapshot(index, term uint64) (diverged bool, err error
 		err = g.DeleteRange(0, last)
 	}
 	if err != nil {
-		return false, fmt.Errorf("drop the raft log that doesn't reach the snapshot at %d, or differs from it: %w", index, err)
+		return false, fmt.Errorf("discard the raft log, which ends before the snapshot at index %d or conflicts with it: %w", index, err)
 	}
 	return diverged, nil
 }
@@ -119,13 +119,13 @@ func (g gapless) StoreLogs(logs []*raft.Log) error {
 		err = g.DeleteRange(logs[0].Index, last)
 	}
 	if err != nil {
-		return fmt.Errorf("drop what a failed append has left in the raft log: %w", err)
+		return fmt.Errorf("remove the entries that a failed append left in the raft log: %w", err)
 	}
 	return g.LogStore.StoreLogs(logs)
 }
 
 // errDiverged stops the node. A restart is enough to recover.
-var errDiverged = errors.New("the raft log held changes that were never committed where the leader's snapshot ends: they are dropped, and the node has to be started again")
+var errDiverged = errors.New("the raft log had uncommitted entries that conflict with the leader's snapshot, and they were discarded: restart this node")
 
 // namedSnapshots is a snapshot store whose readers carry the snapshot's metadata, which Raft doesn't pass to the state
 // machine.

@@ -34,7 +34,7 @@ func unpin(pinned string) (id, addr string) {
 // has no certificate, and passes.
 func checkPin(conn net.Conn, id string) error {
 	if c, ok := conn.(interface{ PeerNodeID() string }); ok && id != "" && c.PeerNodeID() != id {
-		return fmt.Errorf("node %q answers in the place of node %q", c.PeerNodeID(), id)
+		return fmt.Errorf("node %q answered at the address of node %q", c.PeerNodeID(), id)
 	}
 	return nil
 }

@@ -115,7 +115,7 @@ func (n *Node) removeVoter(ctx context.Context, id string, o ProposeOptions) err
 	}
 	switch {
 	case id == n.config.NodeID:
-		return voterRefusal(raftfsm.CodePrecondition, "metadata node %q leads: stop it first", id)
+		return voterRefusal(raftfsm.CodePrecondition, "metadata node %q is the leader: stop it first", id)
 	case target.ID == "" && metadataNode(n.fsm.State().Cluster(), id) == nil:
 		return voterRefusal(raftfsm.CodeNotFound, "metadata node %q was not found", id)
 	}
@@ -131,7 +131,7 @@ func (n *Node) removeVoter(ctx context.Context, id string, o ProposeOptions) err
 		}
 		if live <= len(others)/2 {
 			return voterRefusal(raftfsm.CodePrecondition,
-				"of the %d metadata nodes that would be left, %d answer, which is no majority: start the others first", len(others), live)
+				"of the %d metadata nodes that would be left, only %d answer, which is not a majority: start the others first", len(others), live)
 		}
 		if err := n.raft.RemoveServer(target.ID, 0, voterWait).Error(); err != nil {
 			return fmt.Errorf("remove voter: %w", err)
@@ -184,7 +184,7 @@ func (n *Node) removeFromNodeList(ctx context.Context, id string, o ProposeOptio
 func (n *Node) transferLeadership(id string) error {
 	servers := n.servers()
 	if len(servers) < 2 {
-		return voterRefusal(raftfsm.CodePrecondition, "there is no other metadata node to lead")
+		return voterRefusal(raftfsm.CodePrecondition, "there is no other metadata node that could become the leader")
 	}
 	if id == "" {
 		return transferred(n.raft.LeadershipTransfer().Error())

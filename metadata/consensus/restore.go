@@ -82,7 +82,7 @@ func Restore(c RestoreConfig) (Restored, error) {
 // checkDirUnused refuses a directory that is in use.
 func (c *Config) checkDirUnused() error {
 	if _, err := os.Stat(filepath.Join(c.Dir, identityFile)); !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("metadata directory %s already belongs to a node: a restore takes an empty one", c.Dir)
+		return fmt.Errorf("metadata directory %s already belongs to a node: a restore requires an empty directory", c.Dir)
 	}
 	return nil
 }

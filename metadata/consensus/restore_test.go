@@ -100,7 +100,7 @@ func TestRestore(t *testing.T) {
 		}
 		again := c
 		again.Backup = bytes.NewReader(backup)
-		if _, err := Restore(again); err == nil || !strings.Contains(err.Error(), "an empty one") {
+		if _, err := Restore(again); err == nil || !strings.Contains(err.Error(), "an empty directory") {
 			t.Errorf("a second restore: %v", err)
 		}
 	}
@@ -156,7 +156,7 @@ func TestRestoreSave(t *testing.T) {
 		if secret, err := os.ReadFile(c.AdminTokenFile); err != nil || !strings.HasPrefix(string(secret), secretPrefix) {
 			t.Errorf("the admin token is %q, %v", secret, err)
 		}
-		if _, err := RestoreSave(c); err == nil || !strings.Contains(err.Error(), "an empty one") {
+		if _, err := RestoreSave(c); err == nil || !strings.Contains(err.Error(), "an empty directory") {
 			t.Errorf("a second time: %v", err)
 		}
 	}

@@ -55,7 +55,7 @@ func (s Status) Ready() error {
 	case s.LeaderID == "":
 		return ErrNoLeader
 	case s.CatchingUp:
-		return errors.New("the leader is applying the log")
+		return errors.New("the metadata leader is still applying its Raft log")
 	}
 	return nil
 }
@@ -157,7 +157,7 @@ func (n *Node) Silent(ctx context.Context) (map[string]time.Duration, error) {
 	}
 	response, err := leader.ReadIndex(ctx, &atollpb.ReadIndexRequest{ClusterId: n.ClusterID(), Contacts: true})
 	if err == nil && !response.Contacts {
-		err = errors.New("its release does not report them")
+		err = errors.New("the leader runs an earlier release that doesn't report them")
 	}
 	if err != nil {
 		return nil, fmt.Errorf("ask the leader for silent metadata nodes: %w", err)

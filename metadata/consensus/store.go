@@ -122,7 +122,7 @@ func (d *disk) Set(key, value []byte) error {
 // gives up when the ballast file is down to leave bytes.
 func (d *disk) write(leave int64, change func() error) error {
 	watchdog := time.AfterFunc(d.stallMax, func() { // the time spent waiting for mu counts too
-		d.fatal(fmt.Errorf("a write to the raft log takes longer than %v: the disk hangs", d.stallMax))
+		d.fatal(fmt.Errorf("a write to the raft log has taken longer than %v: the disk is not responding", d.stallMax))
 	})
 	defer watchdog.Stop()
 	d.mu.Lock()

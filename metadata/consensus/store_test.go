@@ -60,7 +60,7 @@ func TestDiskTrouble(t *testing.T) {
 	hang, stalled := make(chan struct{}), make(chan error, 1)
 	d, fatal := diskOf(t, &badStore{hang: hang}, time.Millisecond)
 	go func() { stalled <- d.StoreLog(&raft.Log{}) }()
-	if err := <-fatal; !strings.Contains(err.Error(), "disk hangs") {
+	if err := <-fatal; !strings.Contains(err.Error(), "disk is not responding") {
 		t.Errorf("stall: %v", err)
 	}
 	close(hang)
@@ -71,7 +71,7 @@ func TestDiskTrouble(t *testing.T) {
 	go func() { stalled <- d.StoreLog(&raft.Log{}) }()
 	select {
 	case err := <-fatal:
-		if !strings.Contains(err.Error(), "disk hangs") {
+		if !strings.Contains(err.Error(), "disk is not responding") {
 			t.Errorf("stall behind another write: %v", err)
 		}
 	case <-time.After(time.Minute):

@@ -75,7 +75,7 @@ func HashSecret(key []byte, secret string) []byte {
 }
 
 // MisplacedSecret is the message for a field that IsSecret has found to hold a secret.
-const MisplacedSecret = "this is a token's secret or a join token, which doesn't belong here: nothing was stored"
+const MisplacedSecret = "the value looks like a token's secret or a join token, which must not be stored in this field: nothing was stored"
 
 // IsSecret reports whether a text that should be a name, an id or a label is a secret: it has the form of a generated
 // secret, or a token has it. A short secret may be an ordinary word, and doesn't count. Neither does a text that already
@@ -114,7 +114,7 @@ func adminSecret(path string) (string, error) {
 	}
 	secret := strings.TrimSpace(string(data))
 	if len(secret) < secretMin || len(secret) > secretMax {
-		return "", fmt.Errorf("admin token file %s holds %d bytes: a token takes %d to %d", path, len(secret), secretMin, secretMax)
+		return "", fmt.Errorf("admin token file %s holds %d bytes, but a token must be %d to %d bytes long", path, len(secret), secretMin, secretMax)
 	}
 	if err := os.Chmod(path, 0o600); err != nil {
 		return "", fmt.Errorf("protect admin token file: %w", err)

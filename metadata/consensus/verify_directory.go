@@ -74,7 +74,7 @@ func (v *verifier) checkIdentity(nodeID string) {
 	case err != nil:
 		v.addFinding(identityFile, err)
 	case id.NodeID != nodeID:
-		v.addFinding(identityFile, fmt.Errorf("it belongs to node %s, the directory to %s", id.NodeID, nodeID))
+		v.addFinding(identityFile, fmt.Errorf("it belongs to node %s, but the directory belongs to node %s", id.NodeID, nodeID))
 	}
 }
 
@@ -116,7 +116,7 @@ func readSnapshot(dir string) (r restorable, err error) {
 		return r, err
 	}
 	if want := fmt.Sprintf("%d-%d-", meta.Term, meta.Index); !strings.HasPrefix(filepath.Base(dir), want) {
-		return r, fmt.Errorf("meta.json: it says term %d and index %d", meta.Term, meta.Index)
+		return r, fmt.Errorf("meta.json: its term %d and index %d are invalid for this snapshot", meta.Term, meta.Index)
 	}
 	sum := crc64.New(crc64.MakeTable(crc64.ECMA))
 	_, _ = sum.Write(state) // a hash never fails

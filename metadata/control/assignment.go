@@ -109,11 +109,11 @@ func PlanAssignment(state *raftfsm.State, n *atollpb.Namespace, c Copies, to uin
 	case slices.Contains(c.Unknown, owner):
 		return nil, fmt.Errorf("its owner, group %d, has not reported on it, and may be serving it: start that group's primary, or remove its nodes", owner)
 	case slices.Contains(c.Unknown, to) || len(c.Unknown) > 0 && !force:
-		return nil, fmt.Errorf("the groups %v have not reported on it, and may have a newer copy: start their primaries (force skips other groups than %d)", c.Unknown, to)
+		return nil, fmt.Errorf("the groups %v have not reported on it, and may have a newer copy: start their primaries (forcing the assignment skips all groups except %d)", c.Unknown, to)
 	case c.Adopting:
 		return nil, fmt.Errorf("group %d is carrying out an earlier assignment", owner)
 	case serves && to != owner && !slices.Contains(conflict, to):
-		return nil, fmt.Errorf("group %d serves it: move it instead", owner)
+		return nil, fmt.Errorf("group %d is serving it: use atoll ns move instead", owner)
 	case serves && to != owner && !n.Suspended:
 		return nil, fmt.Errorf("group %d serves it: suspend it first (atoll ns suspend %s), and resume it after the assignment", owner, n.Name)
 	case !c.ByGroup[to].IsComplete() && !beginEmpty && (!force || placement.StaleIn(n.Placement, to) == nil):
@@ -123,7 +123,7 @@ func PlanAssignment(state *raftfsm.State, n *atollpb.Namespace, c Copies, to uin
 		if missing := c.Missing(n.Placement); len(missing) > 0 {
 			return nil, fmt.Errorf("group %d has no complete copy of it, and the groups %v may have one: start or restore them first", to, missing)
 		}
-		return nil, fmt.Errorf("no group has a complete copy of it: begin_empty starts it without keys in group %d", to)
+		return nil, fmt.Errorf("no group has a complete copy of it: use begin_empty to start it without keys in group %d", to)
 	case conflict != nil && !force:
 		return nil, fmt.Errorf("any of the groups %v may have its latest writes: force the assignment to keep only the copy of group %d", conflict, to)
 	case newest != 0 && newest != to && !force:

@@ -175,7 +175,7 @@ func (c *Controller) HandleReport(ctx context.Context, r *atollpb.ReportRequest)
 	state := c.node.State()
 	node := state.Node(r.Report.GetNodeId())
 	if node == nil || node.Incarnation != r.Report.Incarnation {
-		return nil, status.Errorf(codes.FailedPrecondition, "node %q is not registered with this incarnation", r.Report.GetNodeId())
+		return nil, status.Errorf(codes.FailedPrecondition, "node %q is not registered with this data directory", r.Report.GetNodeId())
 	}
 	if at := r.Report.ClusterAddr; at != "" && at != node.ClusterAddr { // Older releases don't report their address.
 		return nil, status.Errorf(codes.FailedPrecondition, "node %q is registered at %s, not at %s", node.Id, node.ClusterAddr, at)
@@ -299,13 +299,13 @@ func promotable(group *atollpb.Group, reports []Report, target string, acceptLos
 	case t.State != atollpb.NodeState_NODE_STATE_SERVING:
 		return refuse("node %q is not serving yet: it can't be promoted", target)
 	case t.Written.GetHistoryId() != group.HistoryId:
-		return refuse("node %q holds another history than the group's: it can't be promoted", target)
+		return refuse("node %q holds data from another replication history than its group's: it can't be promoted", target)
 	case t.Syncing && !acceptLoss:
-		return refuse("node %q is taking a full sync: it can't be promoted before that has ended", target)
+		return refuse("node %q is in a full sync: it can't be promoted until that has finished", target)
 	case t.Syncing && better != "":
-		return refuse("node %q is taking a full sync, and its data is old: node %q has more", target, better)
+		return refuse("node %q is in a full sync, and its data is out of date: node %q has newer data", target, better)
 	case !acceptLoss && !find(group.Primary).Live && !replaceable(group, target):
-		return refuse("the primary, node %q, has not reported within %v: promoting without it may lose acknowledged writes, which takes atoll group promote --accept-loss", group.Primary, liveMax)
+		return refuse("the primary, node %q, has not reported within %v: promoting without it may lose acknowledged writes, and requires atoll group promote --accept-loss", group.Primary, liveMax)
 	}
 	return nil
 }

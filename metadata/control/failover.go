@@ -33,7 +33,7 @@ const (
 	stuckAfter         = 2 * time.Second        // After this time, an unfinished failover is reported as stuck.
 )
 
-const startOneOf = "only nodes that have everything may lead, and none of them answers: start one of "
+const startOneOf = "only in-sync nodes may become primary, and none of them is reachable: start one of "
 
 // failoverCause returns why the current epoch must end, with an explanation for operators. It returns "" if the epoch may
 // continue.
@@ -60,13 +60,13 @@ func (fc *failoverController) failoverCause(r group.Record) (Cause, string) {
 	}
 	switch primary := r.Primary.Node; {
 	case r.IsStale(r.Primary):
-		return Restarted, fmt.Sprintf("node %s has come back after a restart of its machine, or without its disk", primary)
+		return Restarted, fmt.Sprintf("node %s has come back after a reboot of its machine, or without its data", primary)
 	case fc.watch.Gone:
 		return Gone, fmt.Sprintf("the process of node %s is gone: its port refuses connections", primary)
 	case refused != "":
-		return Refused, fmt.Sprintf("node %s has promised the end of the epoch for a failover that was begun before", refused)
+		return Refused, fmt.Sprintf("node %s has already left the current epoch, because of an earlier failover that didn't finish", refused)
 	}
-	return Silent, fmt.Sprintf("node %s has had no lease for %v", r.Primary.Node, r.FailoverAfter)
+	return Silent, fmt.Sprintf("node %s has not renewed its lease as primary for %v", r.Primary.Node, r.FailoverAfter)
 }
 
 // failOver makes one attempt at a failover. It asks the members to promise that they accept no more entries of the
@@ -156,7 +156,7 @@ func (fc *failoverController) requestPromise(ctx context.Context, id string, r *
 	case answer.Epoch == 0:
 		return p, errors.New(answer.Refused)
 	case answer.Member.GetNode() != id:
-		return p, fmt.Errorf("node %q answers in the place of node %q", answer.Member.GetNode(), id)
+		return p, fmt.Errorf("node %q answered at the address of node %q", answer.Member.GetNode(), id)
 	}
 	p = group.Promise{
 		Member: group.MemberOf(answer.Member), Epoch: answer.Epoch, Opened: answer.Opened,
@@ -221,7 +221,7 @@ func (fc *failoverController) noteStuck(r group.Record) {
 	case r.AllStale() && len(missing) > 0:
 		why = "the machines of all in-sync nodes have restarted, and all of them are needed to find the longest log: start " + strings.Join(missing, ", ")
 	case len(missing) == 0:
-		why = "the nodes that have everything answer, and none of them may lead"
+		why = "the in-sync nodes are reachable, but none of them is eligible to become primary"
 	}
 	fc.setStuck(why)
 }

@@ -72,7 +72,7 @@ func ChooseGroup(ctx context.Context, state *raftfsm.State, readReports func(con
 	case matching == 0:
 		return refuse("group_selector", "no group has the labels of group_selector: see atoll group list")
 	case len(candidates) == 0:
-		return refuse("group", "no group takes new namespaces: each of the %d that could is draining or has no nodes (see atoll group list)", matching)
+		return refuse("group", "no group accepts new namespaces: each of the %d eligible groups is draining or has no nodes (see atoll group list)", matching)
 	case len(candidates) == 1:
 		return state.GroupField(candidates[0].Id), nil
 	}

@@ -31,7 +31,7 @@ func (c *Controller) route(clusterID string, id uint32, forwarded bool) (fc *fai
 		return nil, 0, leader, err
 	}
 	if c.node.State().Group(id).GetRecord() == nil {
-		return nil, 0, nil, status.Errorf(codes.FailedPrecondition, "group %d has no record yet", id)
+		return nil, 0, nil, status.Errorf(codes.FailedPrecondition, "group %d has no failover configuration yet", id)
 	}
 	if fc = c.failoverOf(term, id); fc == nil {
 		return nil, 0, nil, status.Error(codes.Unavailable, "the metadata leader is still starting")
@@ -118,7 +118,7 @@ func (fc *failoverController) requestedChange(r *atollpb.ChangeGroupRequest) (c 
 	_, record, _ := fc.groupRecord()
 	c = group.Change{Revision: r.RecordRevision, Member: group.MemberOf(r.Member)}
 	if primary := group.MemberOf(r.Primary); primary != record.Primary || r.Epoch != record.Epoch {
-		return c, fmt.Sprintf("node %s isn't the primary of epoch %d: node %s is that of epoch %d", primary.Node, r.Epoch, record.Primary.Node, record.Epoch)
+		return c, fmt.Sprintf("node %s isn't the primary of epoch %d: node %s is the primary, in epoch %d", primary.Node, r.Epoch, record.Primary.Node, record.Epoch)
 	}
 	switch r.Kind {
 	case atollpb.GroupChangeKind_GROUP_CHANGE_KIND_ADD:

@@ -72,19 +72,19 @@ func (d MoveDelays) Reason(n *atollpb.Namespace, reports []Report) (why string, 
 func (d MoveDelays) queuedReason(n *atollpb.Namespace, reports []Report) (string, MoveDelayKind) {
 	request := n.Placement.Request
 	if len(d.running) >= movesRunningMax {
-		return fmt.Sprintf("waits for its turn: %d moves are running in the cluster", len(d.running)), MoveWaits
+		return fmt.Sprintf("is queued: %d moves are running in the cluster", len(d.running)), MoveWaits
 	}
 	if g := busyGroup(d.running, request); g != 0 {
-		return fmt.Sprintf("waits for its turn: %d moves are running from or to group %d", movesPerGroupMax, g), MoveWaits
+		return fmt.Sprintf("is queued: %d moves are running from or to group %d", movesPerGroupMax, g), MoveWaits
 	}
 	arriving := arrivingWith(n, d.running)
 	switch err := CheckMove(d.state, reports, n, request, arriving); {
 	case errors.Is(err, errFull) && len(arriving) > 1:
-		return fmt.Sprintf("waits until the other move to group %d has ended, because %v", request.Target, err), MoveWaits
+		return fmt.Sprintf("is waiting until the other move to group %d has ended, because %v", request.Target, err), MoveWaits
 	case err != nil:
 		return fmt.Sprintf("can't start, because %v", err), MoveBlocked
 	case request.Attempts > 0:
-		return "waits for its next attempt", MoveWaits
+		return "is waiting for its next attempt", MoveWaits
 	}
 	return "", MoveWaits
 }
@@ -97,7 +97,7 @@ func delayOfRunning(p *atollpb.MoveProgress, target uint32) (string, MoveDelayKi
 	if behind < moveBehindMin {
 		return "", MoveWaits
 	}
-	rate := "without a bound on its rate"
+	rate := "without a rate limit"
 	if p.BytesPerSecond > 0 {
 		rate = "at up to " + units.FormatSize(int64(min(p.BytesPerSecond, math.MaxInt64))) + " per second"
 	}

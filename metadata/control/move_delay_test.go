@@ -26,8 +26,8 @@ func TestDelaysOfQueuedMoves(t *testing.T) {
 	r.reports[1].Disk = &atollpb.DiskUse{CapacityBytes: 5000, FreeBytes: 1000}
 	r.after(0)
 	r.wantDelay(first, "", MoveWaits)
-	r.wantDelay(tooLarge, "waits until the other move to group 2 has ended, because group 2 is full", MoveWaits)
-	r.wantDelay(third, "waits for its turn: 2 moves are running from or to group 1", MoveWaits)
+	r.wantDelay(tooLarge, "is waiting until the other move to group 2 has ended, because group 2 is full", MoveWaits)
+	r.wantDelay(third, "is queued: 2 moves are running from or to group 1", MoveWaits)
 	if got := NewMoveDelays(r.fsm.State()).WatchedNamespaces(); !slices.Equal(got, []uint64{first, tooLarge}) {
 		t.Errorf("watches %v, want %d and %d", got, first, tooLarge)
 	}
@@ -35,7 +35,7 @@ func TestDelaysOfQueuedMoves(t *testing.T) {
 	r.apply(&raftfsm.CancelMoves{NamespaceIDs: []uint64{third}})
 	r.apply(&raftfsm.AbortMove{MoveRef: raftfsm.MoveRefOf(r.fsm.State().Namespace(second))})
 	r.after(0)
-	r.wantDelay(second, "waits for its next attempt", MoveWaits)
+	r.wantDelay(second, "is waiting for its next attempt", MoveWaits)
 	r.reports[3].Live = false
 	r.wantDelay(second, `can't start, because group 4 is not ready: its primary, node "n4", is not serving`, MoveBlocked)
 }

@@ -196,7 +196,8 @@ func CheckMove(state *raftfsm.State, reports []Report, n *atollpb.Namespace, r *
 	// A move would make the owner's copy look newer than a stray one, or would replace that.
 	for _, r := range reports {
 		if c := strayCopy(r, n.Id); r.Live && c != nil && reportedCopy(n.Placement, c).IsComplete() {
-			return fmt.Errorf("group %d is %w: it has a copy that the metadata doesn't list, which atoll ns assign keeps or discards", state.GroupOf(r.NodeId).Id, placement.ErrNotReady)
+			return fmt.Errorf("group %d is %w: it has a copy of the namespace that the metadata doesn't list; "+
+				"keep or discard that copy with atoll ns assign", state.GroupOf(r.NodeId).Id, placement.ErrNotReady)
 		}
 	}
 	var size uint64
@@ -210,7 +211,7 @@ func CheckMove(state *raftfsm.State, reports []Report, n *atollpb.Namespace, r *
 		}
 		// The rows are in the target's log as well as in its tables for a while.
 		if disk := report.GetDisk(); disk.GetCapacityBytes() > 0 && disk.FreeBytes < 2*size {
-			return fmt.Errorf("group %d is %w: node %q has %d bytes free, and needs %d, twice the size of what is moving there", target.Id, errFull, node, disk.FreeBytes, 2*size)
+			return fmt.Errorf("group %d is %w: node %q has %d bytes free, and needs %d, twice the size of the namespaces that are moving there", target.Id, errFull, node, disk.FreeBytes, 2*size)
 		}
 	}
 	return nil

@@ -54,11 +54,11 @@ func (fc *failoverController) switchoverBlocker(r group.Record, target string) s
 	m := memberOf(r, target)
 	switch {
 	case fc.liveHeartbeat(r.Primary) == nil && r.Failover == group.Off:
-		return fmt.Sprintf("the primary, node %s, doesn't answer, and may still serve clients while failover is off: stop its process, or end its machine and use --accept-loss", r.Primary.Node)
+		return fmt.Sprintf("the primary, node %s, doesn't answer, and may still serve clients while failover is off: stop its process, or shut down its machine and use --accept-loss", r.Primary.Node)
 	case fc.liveHeartbeat(r.Primary) == nil:
 		return fmt.Sprintf("the primary, node %s, doesn't answer the metadata leader", r.Primary.Node)
 	case !r.MayLead(m):
-		return fmt.Sprintf("node %s doesn't have everything yet", target)
+		return fmt.Sprintf("node %s has not caught up with the primary yet", target)
 	case fc.liveHeartbeat(m) == nil:
 		return fmt.Sprintf("node %s doesn't answer the metadata leader", target)
 	}
@@ -69,7 +69,7 @@ func (fc *failoverController) switchoverBlocker(r group.Record, target string) s
 // primary. If the target doesn't catch up in time, the old primary gets a new epoch instead, so that writes resume. It
 // returns false if the step must be retried.
 func (fc *failoverController) switchOver(ctx context.Context, r group.Record, p *atollpb.Promotion) bool {
-	fc.recordStart(r, Planned, fmt.Sprintf("node %s is to lead", p.Target))
+	fc.recordStart(r, Planned, fmt.Sprintf("node %s was chosen as the new primary", p.Target))
 	timeout := fc.scale.Scale(catchUpTimeout)
 	wait, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -88,7 +88,7 @@ func (fc *failoverController) switchOver(ctx context.Context, r group.Record, p 
 	if err == nil && fc.proposePrimary(ctx, r.Epoch, p.Target) {
 		return true
 	}
-	why := fmt.Sprintf("node %s didn't get the end of the log within %v", p.Target, timeout)
+	why := fmt.Sprintf("node %s didn't catch up with the primary's log within %v", p.Target, timeout)
 	if err != nil {
 		why += ": " + err.Error()
 	}
@@ -100,7 +100,7 @@ func (fc *failoverController) switchOver(ctx context.Context, r group.Record, p 
 // ended. It runs an ordinary failover, but first asks the target to fence off the old primary and report its log. The
 // target therefore wins unless another member has a longer log.
 func (fc *failoverController) replaceGonePrimary(ctx context.Context, r group.Record, p *atollpb.Promotion) bool {
-	reason := fmt.Sprintf("node %s is to lead, and the process of node %s is gone", p.Target, r.Primary.Node)
+	reason := fmt.Sprintf("node %s was chosen as the new primary, and the process of node %s is gone", p.Target, r.Primary.Node)
 	fc.recordStart(r, Planned, reason)
 	wait, cancel := context.WithTimeout(ctx, fc.scale.Scale(promiseTimeout))
 	defer cancel()
@@ -128,7 +128,7 @@ func (fc *failoverController) abortSwitchover(ctx context.Context, r group.Recor
 
 // recordSwitchoverFailure stores and logs why a switchover failed, and delays the next automatic switchover.
 func (fc *failoverController) recordSwitchoverFailure(r group.Record, p *atollpb.Promotion, why string) {
-	fc.recordStart(r, Planned, fmt.Sprintf("node %s is to lead", p.Target))
+	fc.recordStart(r, Planned, fmt.Sprintf("node %s was chosen as the new primary", p.Target))
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
 	if len(fc.failed) >= failedMax {
@@ -165,7 +165,7 @@ func (fc *failoverController) autoSwitchoverReason(r group.Record) string {
 	case r.Failover == group.Off || heartbeat == nil:
 		return ""
 	case heartbeat.Stopping:
-		return "its process is about to end"
+		return "its process is shutting down"
 	}
 	return heartbeat.Unfit
 }

@@ -88,7 +88,7 @@ func (fc *failoverController) switchoverResponse(target, why string, err error) 
 	g, _, _ := fc.groupRecord()
 	r := &atollpb.HandOverResponse{Revision: g.GetEpoch(), Primary: g.GetPrimary()}
 	if target != "" && target != r.Primary {
-		r.Refused = cmp.Or(why, "it was given up")
+		r.Refused = cmp.Or(why, "the switchover was abandoned")
 	}
 	return r, nil
 }
@@ -112,7 +112,7 @@ func (fc *failoverController) switchoverTarget(r *atollpb.HandOverRequest) (targ
 		return "", ""
 	case r.Target == "":
 		if target = fc.bestSuccessor(record, record.Primary.Node); target == "" {
-			return "", "no other node has everything and answers"
+			return "", "no other node is both in sync and reachable"
 		}
 		return target, ""
 	case !slices.ContainsFunc(record.Nodes, func(n group.Node) bool { return n.Node == r.Target }):

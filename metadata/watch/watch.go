@@ -137,7 +137,7 @@ func (w *watcher) run() error {
 		case now.Sub(leaderAt) >= leaderlessMax:
 			return status.Error(codes.Unavailable, consensus.ErrNoLeader.Error())
 		case now.Sub(currentAt) >= viewAheadMax:
-			return status.Errorf(codes.Unavailable, "the metadata node is at revision %d, the view at %d", revision, w.revision)
+			return status.Errorf(codes.Unavailable, "the metadata node is at revision %d, behind the data node's revision %d", revision, w.revision)
 		}
 	}
 }

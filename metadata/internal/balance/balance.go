@@ -144,7 +144,7 @@ func Drain(source uint32, targets []Group, namespaces []Namespace, movesMax int)
 		case !slices.ContainsFunc(all, n.allows):
 			plan = append(plan, Move{n, 0, "no group that can take it has the labels of its group selector (see atoll ns update --group-selector)"})
 		case best == nil:
-			plan = append(plan, Move{n, 0, fmt.Sprintf("no group has %d bytes free, twice its size", roomFactor*n.Bytes)})
+			plan = append(plan, Move{n, 0, fmt.Sprintf("no group has the %d bytes free that it needs, which is twice its size", roomFactor*n.Bytes)})
 		case movesMax == 0:
 			plan = append(plan, Move{n, 0, "the plan has its maximum number of moves: drain the group again"})
 		default:

@@ -160,7 +160,7 @@ func (f *form) post(r *request, failure error) error {
 		return err
 	}
 	if f.Confirm != "" && !r.confirmedBy(f.Confirm) {
-		return invalid("confirm", fmt.Errorf("this is not the name %s, so nothing was changed", f.Confirm))
+		return invalid("confirm", fmt.Errorf("the text doesn't match the name %s, so nothing was changed", f.Confirm))
 	}
 	return f.submit()
 }
@@ -202,7 +202,7 @@ func (f *form) showError(err error) {
 	}
 	p, ok := errors.AsType[*adminapi.Problem](err)
 	if ok && p.Code() == adminapi.CodeRequestReused {
-		f.Err = errors.New("this form was submitted before. Check what that has changed, and submit it again if you want another change")
+		f.Err = errors.New("this form was already submitted. Check the result of that submission, and submit the form again if you want another change")
 		return
 	}
 	if !ok || len(p.Errors) == 0 || f.Unusable {

@@ -173,7 +173,7 @@ func TestSubmittingTwiceHasOneEffect(t *testing.T) {
 	form.Submit("label", "one").Want(http.StatusOK)
 	var warned *webtest.Page
 	n.unchanged("a form that was used", func() { warned = form.Submit("label", "two") })
-	warned.Want(warned.Status, "This form was submitted before").Submit().Want(http.StatusOK, "Token created")
+	warned.Want(warned.Status, "This form was already submitted").Submit().Want(http.StatusOK, "Token created")
 }
 
 func TestRetryAfterUnknownOutcome(t *testing.T) {

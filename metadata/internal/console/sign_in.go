@@ -56,7 +56,7 @@ func signIn(r *request) {
 			page.Err = problem(http.StatusUnauthorized, "This link was used already, has expired, or comes from another metadata node. Run atoll console again.")
 		}
 	} else if token == "" || len(token) > adminapi.SecretBytesMax {
-		page.Err = problem(http.StatusUnauthorized, "Enter a token. It has at most %d bytes.", adminapi.SecretBytesMax)
+		page.Err = problem(http.StatusUnauthorized, "Enter a token of at most %d bytes.", adminapi.SecretBytesMax)
 	}
 	if page.Err == nil {
 		_, page.Err = r.client(token).Caller(r.Context(), "")

@@ -19,7 +19,7 @@ const (
 func (f *finder) checkVoters() {
 	for _, v := range f.Voters {
 		subject := "metadata node " + v.ID
-		restart := "start it: changes and failovers need a majority of the metadata nodes. If it is gone for good: atoll meta remove " + v.ID
+		restart := "start it: changes and failovers need a majority of the metadata nodes. If it is permanently gone, run atoll meta remove " + v.ID
 		switch {
 		case v.Silent > 0:
 			f.add(metadataNodeDown, subject, "has not answered the leader for "+rounded(v.Silent), restart)
@@ -44,7 +44,7 @@ func (f *finder) checkCertificates(subject string, list []*atollpb.CertificateLi
 	for _, c := range list {
 		action := "replace the files of " + c.Port + "-tls-cert: the node reloads them"
 		if c.Port == "cluster" {
-			action = "its log says why it can't renew it; once expired, it needs a join token (atoll node invite --for ID)"
+			action = "see the node's log for why it can't renew the certificate; once that has expired, the node needs a new join token (atoll node invite --for ID)"
 		}
 		f.checkExpiry(subject, "its "+c.Port+" certificate", time.UnixMilli(c.NotAfterMs), millis(c.NotAfterMs-c.NotBeforeMs)/certificateLifeShare, action)
 	}
@@ -73,7 +73,7 @@ func (f *finder) checkAuthority() {
 		f.add(notReported, "", "the certificate authority can't be read: "+err.Error(), "see atoll tls show")
 		return
 	}
-	f.checkExpiry("", "the certificate authority", cert.NotAfter, authorityNotice, "atoll tls renew, then atoll tls finish")
+	f.checkExpiry("", "the certificate authority", cert.NotAfter, authorityNotice, "run atoll tls renew, then atoll tls finish")
 }
 
 func (f *finder) checkUpgrade() {

@@ -20,7 +20,7 @@ func (f *finder) checkCopies(n *atollpb.Namespace) {
 	if len(missing) > 0 {
 		unknown = fmt.Sprintf(" (the groups %v have not reported on it)", missing)
 	}
-	refused := fmt.Sprintf("is refused by its owner, group %d", owner)
+	refused := fmt.Sprintf("is not served by its owner, group %d", owner)
 	bringBack := fmt.Sprintf("start or restore the groups %v, and keep all copies until then", missing)
 	if placement.AsRestored(n.Placement) {
 		bringBack = fmt.Sprintf("start or restore the groups %v: the group with the newest complete copy then serves it, without a further command", missing)

@@ -87,7 +87,7 @@ func Summarize(problems []adminapi.ClusterProblem) adminapi.Diagnosis {
 		d.Problems = append(d.Problems, problems[:min(n, listedMax)]...)
 		if n > listedMax {
 			d.Problems = append(d.Problems, adminapi.ClusterProblem{
-				Code: first.Code, Severity: first.Severity, Summary: fmt.Sprintf("%d more of this kind", n-listedMax), Action: "fix those above to see them",
+				Code: first.Code, Severity: first.Severity, Summary: fmt.Sprintf("%d more of this kind", n-listedMax), Action: "fix the problems above to see the rest",
 			})
 		}
 		problems = problems[n:]

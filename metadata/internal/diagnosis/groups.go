@@ -23,7 +23,7 @@ func (f *finder) checkGroup(g *atollpb.Group) {
 		return
 	}
 	if f.Groups[g.Id] == nil {
-		f.add(notReported, subject, "the metadata leader did not say whether it reaches the members", "try again in a few seconds")
+		f.add(notReported, subject, "the metadata leader did not report whether it can reach the group's members", "try again in a few seconds")
 	}
 	replicated := f.replicatedNamespaces(g)
 	if withPrimary {
@@ -43,11 +43,12 @@ func (f *finder) checkGroup(g *atollpb.Group) {
 	case r.Failover == group.Off:
 		f.add(failoverOff, subject, "failover is off, so a failed primary is not replaced", fmt.Sprintf("atoll group update %d --failover on", g.Id))
 	case r.Failover == group.Arming:
-		f.add(failoverOff, subject, "failover begins once the primary has confirmed it", "make sure that node "+g.Primary+" runs and reaches the metadata nodes")
+		f.add(failoverOff, subject, "automatic failover is not active yet, because the primary has not confirmed the setting",
+			"make sure that node "+g.Primary+" is running and can reach the metadata nodes")
 	}
 	for _, n := range r.Nodes {
 		if n.Draining && f.isServing(n.Node) {
-			f.add(nodeDraining, "node "+n.Node, "is drained, and can't take over as the primary", "restart it, or: atoll node drain "+n.Node+" --undo")
+			f.add(nodeDraining, "node "+n.Node, "is drained, and can't take over as the primary", "restart it, or run atoll node drain "+n.Node+" --undo")
 		}
 	}
 }
@@ -60,12 +61,12 @@ func (f *finder) checkPrimary(subject string, g *atollpb.Group) bool {
 	}
 	switch r := f.reports[g.Primary]; {
 	case raftfsm.AwaitsData(g):
-		f.add(noPrimary, subject, "waits for its data after the restore",
+		f.add(noPrimary, subject, "is waiting for its data to be restored",
 			fmt.Sprintf("start its data nodes with --from PLACE; only if its backups are lost, start one with --group %d --begin-empty", g.Id))
 	case g.Primary == "":
 		f.add(noPrimary, subject, "no data node has joined", "start one: atoll data --join ADDR, with a token from atoll node invite")
 	case f.Groups[g.Id].GetStuck() != "":
-		f.add(noPrimary, subject, "has no primary that answers: "+f.Groups[g.Id].Stuck, "start these nodes; if their disks are lost: atoll group promote --accept-loss")
+		f.add(noPrimary, subject, "has no primary that answers: "+f.Groups[g.Id].Stuck, "start these nodes; if their disks are lost, run atoll group promote --accept-loss")
 	case f.State.Node(g.Primary) == nil || f.isDown(g.Primary):
 		f.add(noPrimary, subject, "its primary, node "+g.Primary+", is down or cut off", wait)
 	case !f.hasReported(g.Primary): // checkNode reports this case
@@ -137,7 +138,7 @@ func (f *finder) checkReplica(id string, g *atollpb.Group) {
 	i := slices.IndexFunc(r.Nodes, func(n group.Node) bool { return n.Node == id })
 	switch report := f.reports[id]; {
 	case report.Syncing:
-		f.add(replicaNotInSync, "node "+id, "is taking a full sync, and serves old data meanwhile", "wait for it; its log shows the progress")
+		f.add(replicaNotInSync, "node "+id, "is in a full sync, and serves out-of-date data meanwhile", "wait for it; its log shows the progress")
 	case report.Health != nil && !report.Health.Following:
 		f.add(replicaNotInSync, "node "+id, "does not receive the primary's log, and serves old data", "check its log, and its network to node "+g.Primary)
 	case recorded && i >= 0 && !r.Nodes[i].Draining && !slices.Contains(r.InSync, r.Nodes[i].Member):

@@ -18,7 +18,7 @@ func (f *finder) checkMoveDelays() {
 			f.add(moveBehind, "namespace "+n.Name, summary,
 				fmt.Sprintf("raise the rate with atoll ns move %s --rate RATE, or lower the namespace's writes; otherwise the attempt may be aborted after 5 minutes", n.Name))
 		case control.MoveBlocked:
-			f.add(moveBlocked, "namespace "+n.Name, summary, fmt.Sprintf("fix the cause, or give the move up with atoll ns move %s --cancel", n.Name))
+			f.add(moveBlocked, "namespace "+n.Name, summary, fmt.Sprintf("fix the cause, or cancel the move with atoll ns move %s --cancel", n.Name))
 		case control.MoveWaits:
 		}
 	}

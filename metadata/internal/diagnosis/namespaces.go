@@ -104,7 +104,7 @@ func (f *finder) checkLimits(n *atollpb.Namespace, use namespaceUse) {
 			reached = append(reached, fmt.Sprintf("%d of %d %s", l.use, l.hard, l.name))
 		}
 	}
-	action := "compare use and limits with atoll ns show " + n.Name + "; atoll ns update " + n.Name + " --limit raises one"
+	action := "compare usage and limits with atoll ns show " + n.Name + "; raise a limit with atoll ns update " + n.Name + " --limit"
 	switch ago := f.Now.Sub(use.refusedAt); {
 	case len(reached) > 0:
 		f.add(namespaceAtLimit, "namespace "+n.Name, "is at its hard limit: "+strings.Join(reached, ", "), action)
@@ -115,7 +115,7 @@ func (f *finder) checkLimits(n *atollpb.Namespace, use namespaceUse) {
 }
 
 func (f *finder) checkImport(name string, idle time.Duration, use namespaceUse) {
-	action := "run the import again to resume it, or give it up: atoll ns end-import " + name
+	action := "run the import again to resume it, or abandon it with atoll ns end-import " + name
 	switch {
 	case use.connections == 0 && idle >= importAbandonedMin:
 		f.add(importStalled, "namespace "+name, "refuses writes because of an abandoned import: no importer is connected", action)

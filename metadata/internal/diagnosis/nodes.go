@@ -64,7 +64,7 @@ func (f *finder) checkNode(id string) {
 		} else if !f.hasReported(id) {
 			summary = "has not reported since the metadata leader was elected, " + rounded(r.Age) + " ago"
 		}
-		action := "start it, or check its network; if it is gone for good: atoll node remove " + id
+		action := "start it, or check its network; if it is permanently gone, run atoll node remove " + id
 		if f.State.Drained(g.GetId()) {
 			action = fmt.Sprintf("group %d is drained, so remove its nodes, the primary last: atoll node remove %s", g.Id, id)
 		}
@@ -82,7 +82,7 @@ func (f *finder) checkNode(id string) {
 	liveMax := f.TimeoutScale.Scale(control.LiveMax)
 	if contact, since := f.contactState(id); since > liveMax && since > r.Age+liveMax &&
 		(contact == atollpb.Contact_CONTACT_REFUSED || contact == atollpb.Contact_CONTACT_SILENT) {
-		f.add(nodeUnreachable, subject, "reports, but the metadata leader can't connect to it, so it can't take part in a failover",
+		f.add(nodeUnreachable, subject, "sends reports, but the metadata leader can't connect to it, so it can't take part in a failover",
 			"check the firewall and the address that it advertises, "+f.State.Node(id).ClusterAddr)
 	}
 	f.checkStore(subject, r)
@@ -92,8 +92,8 @@ func (f *finder) checkNode(id string) {
 
 func (f *finder) checkStore(subject string, r control.Report) {
 	if r.LostKeys > 0 {
-		f.add(lostWrites, subject, fmt.Sprintf("keeps %d keys of writes that a failover lost", r.LostKeys),
-			"atoll lost show "+r.NodeId+", then atoll lost restore or atoll lost remove")
+		f.add(lostWrites, subject, fmt.Sprintf("holds %d keys whose writes were lost in a failover", r.LostKeys),
+			"inspect them with atoll lost show "+r.NodeId+", then run atoll lost restore or atoll lost remove")
 	}
 	h := r.Health
 	if h == nil {
@@ -112,10 +112,10 @@ func (f *finder) checkStore(subject string, r control.Report) {
 		f.add(diskLow, subject, "its disk is nearly full, so it keeps no scheduled saves", makeRoom)
 	}
 	if h.Damaged {
-		f.add(damaged, subject, "found damaged data, and takes no writes", "a replica resyncs by itself; for a primary: atoll group promote. Don't restart it before that, and check its disk")
+		f.add(damaged, subject, "found damaged data, and refuses writes", "a replica resyncs by itself; replace a primary with atoll group promote. Don't restart the node before that, and check its disk")
 	}
 	if h.DirectoryLost {
-		f.add(directoryLost, subject, "its data directory was removed or replaced, so it takes no writes", "don't restart it: move the directory back, or promote a replica")
+		f.add(directoryLost, subject, "its data directory was removed or replaced, so it refuses writes", "don't restart it: move the directory back, or promote a replica")
 	}
 	if h.Differs != "" {
 		f.add(copiesDiffer, subject, h.Differs, "its log names the keys; find out which copy is right, and resync the other (docs/incidents.md, AtollCopiesDiffer)")
@@ -129,11 +129,11 @@ func (f *finder) checkStore(subject string, r control.Report) {
 func (f *finder) checkTime(subject string, r control.Report) {
 	for oldest := range f.State.Audit(r.ViewRevision) { // the first change that the node lacks
 		if lag := f.Now.Sub(oldest.At); lag > viewLagMax && r.ViewRevision > 0 && r.ViewRevision < f.State.Revision() {
-			f.add(viewBehind, subject, "lacks metadata changes from "+rounded(lag)+" ago on, so revoked tokens may still work there", "check its log, and its network to the metadata nodes")
+			f.add(viewBehind, subject, "has not applied the metadata changes of the last "+rounded(lag)+", so revoked tokens may still work there", "check its log, and its network to the metadata nodes")
 		}
 		break
 	}
 	if skew := time.UnixMilli(r.TimeMs).Add(r.Age).Sub(f.Now).Abs(); r.TimeMs != 0 && skew > clockSkewMax {
-		f.add(clockSkew, subject, "its clock differs from the metadata service's by "+rounded(skew), "synchronize the clocks: keys and tokens expire by them")
+		f.add(clockSkew, subject, "its clock differs from the metadata service's by "+rounded(skew), "synchronize the clocks, because the expiry of keys and tokens depends on them")
 	}
 }
