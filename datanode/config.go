@@ -134,9 +134,9 @@ func (c *Config) applyDefaults() error {
 	case c.Dir == "", c.NodeID == "", c.RESPAddr == "", c.ClusterAddr == "", c.RESPListener == nil && c.RESPTLSListener == nil && c.RESPSocket == nil, c.Log == nil, c.Fatal == nil:
 		return errors.New("data node: the configuration is incomplete")
 	case c.WriteBufferBytes < 1<<20 || c.WriteBufferBytes > 1<<30:
-		return fmt.Errorf("data node: write buffer of %d bytes is not in 1 MiB to 1 GiB", c.WriteBufferBytes)
+		return fmt.Errorf("data node: the write buffer is %d bytes, and must be between 1 MiB and 1 GiB", c.WriteBufferBytes)
 	case c.SegmentBytes < 1<<20:
-		return fmt.Errorf("data node: log segment size of %d bytes is under 1 MiB", c.SegmentBytes)
+		return fmt.Errorf("data node: the log segment size is %d bytes, and must be at least 1 MiB", c.SegmentBytes)
 	}
 	return CheckTrustedProxies(c.TrustedProxies)
 }

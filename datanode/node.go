@@ -82,7 +82,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 		return nil, err
 	}
 	if joined := id.LastJoin().GetGroup().GetId(); joined != 0 && c.Group != 0 && joined != c.Group {
-		return nil, fmt.Errorf("group: the data directory %s belongs to group %d, not %d: give that group or none, or an empty data directory", c.Dir, joined, c.Group)
+		return nil, fmt.Errorf("group: the data directory %s belongs to group %d, not %d: set that group or omit the setting, or use an empty data directory", c.Dir, joined, c.Group)
 	}
 	files, err := connlimit.Current()
 	if err != nil {

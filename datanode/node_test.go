@@ -235,7 +235,7 @@ func used(t *testing.T) string {
 
 // Data is discarded only if the cluster refuses the node because of that data, and only with --discard-data.
 func TestDiscardData(t *testing.T) {
-	const history = `node "n1" holds data of another history ("h"): start it with --discard-data to throw that data away`
+	const history = `node "n1" holds data from another replication history ("h") than its group's: start it with --discard-data to delete that data`
 	for _, c := range []struct {
 		name    string
 		err     error

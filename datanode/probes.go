@@ -24,7 +24,7 @@ func (n *Node) Ready() (primary bool, err error) {
 		return false, errLoading
 	}
 	if limit := n.cfg.Run.ViewStaleMax; limit > 0 && n.views.SinceLastContact() > limit {
-		return false, fmt.Errorf("cut off: the metadata service has been silent for more than view-stale-max (%s)", limit)
+		return false, fmt.Errorf("cut off: the metadata service has been unreachable for more than view-stale-max (%s)", limit)
 	}
 	state := n.member.ProbeState()
 	return state.Primary, state.Ready()

@@ -108,9 +108,9 @@ func (n *Node) buildReport(purges *purgeReport) *atollpb.NodeReport {
 		Backup: n.backups.State(),
 	}
 	if r.Note == "" && r.LostKeys > 0 {
-		r.Note = fmt.Sprintf("keeps %d keys of writes that the cluster has lost: atoll lost show %s", r.LostKeys, n.cfg.NodeID)
+		r.Note = fmt.Sprintf("holds %d keys whose writes the cluster has lost: see atoll lost show %s", r.LostKeys, n.cfg.NodeID)
 	} else if keys := n.member.UnacknowledgedKeys(); r.Note == "" && keys > 0 {
-		r.Note = fmt.Sprintf("keeps %d keys of writes that were never acknowledged, so nothing is lost: atoll lost remove %s", keys, n.cfg.NodeID)
+		r.Note = fmt.Sprintf("holds %d keys whose writes were never acknowledged, so nothing is lost: delete them with atoll lost remove %s", keys, n.cfg.NodeID)
 	}
 	v := n.views.Current()
 	if v != nil {

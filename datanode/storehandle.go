@@ -50,7 +50,7 @@ func (n *Node) Acquire(_ uint64) (command.StoreHandle, error) {
 		v := n.views.Current()
 		if need := s.Applied().MinRevision; !replication.ViewBeforeData(v.Revision(), need) {
 			in.Leave()
-			return nil, fmt.Errorf("%w: the data needs view %d, this node has %d", command.ErrLoading, need, v.Revision())
+			return nil, fmt.Errorf("%w: the data needs metadata revision %d, this node has %d", command.ErrLoading, need, v.Revision())
 		}
 		return n.handleFor(s, in, v), nil
 	}

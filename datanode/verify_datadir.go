@@ -113,7 +113,7 @@ func (v *verifier) checkIdentity(nodeID string) (hadData bool) {
 	case err != nil:
 		v.report(membership.IdentityFile, err.Error(), false)
 	case id != nodeID:
-		v.report(membership.IdentityFile, fmt.Sprintf("it belongs to node %s, the directory to %s", id, nodeID), false)
+		v.report(membership.IdentityFile, fmt.Sprintf("it belongs to node %s, but the directory belongs to node %s", id, nodeID), false)
 	}
 	return hadData
 }
@@ -142,7 +142,7 @@ func (v *verifier) checkUnknownNamespaces(got store.Verified) {
 	for _, id := range got.Namespaces {
 		if v.view.Namespace(id) == nil {
 			v.say(Finding{File: v.dir, Offset: -1, Namespaces: []string{v.nameOf(id)},
-				What: fmt.Sprintf("there are rows of namespace %d, which the stored view of revision %d doesn't know", id, v.view.Revision())})
+				What: fmt.Sprintf("there are rows of namespace %d, which is not in the node's stored metadata of revision %d", id, v.view.Revision())})
 		}
 	}
 }

@@ -96,8 +96,8 @@ func TestVerifyDirectory(t *testing.T) {
 		{"primary.json", file("primary.json", func([]byte) []byte { return []byte(`{"format":9}`) }), "primary.json", "format 9", nil},
 		{"a stray file", file("notes.txt", func([]byte) []byte { return []byte("x") }), "notes.txt", "unexpected file or directory", nil},
 		{"an interrupted discard", file(discardFile, func([]byte) []byte { return nil }), discardFile, "was interrupted", []string{"*"}},
-		{"a header of the log", file("generations/1/log/0000000000000001.log", flip(22)), "0000000000000001.log", "header is broken", []string{"*"}},
-		{"an entry of the log", file("generations/1/log/0000000000000002.log", flip(150)), "0000000000000002.log", "broken at offset 0", []string{"*"}},
+		{"a header of the log", file("generations/1/log/0000000000000001.log", flip(22)), "0000000000000001.log", "header is corrupt", []string{"*"}},
+		{"an entry of the log", file("generations/1/log/0000000000000002.log", flip(150)), "0000000000000002.log", "corrupt at offset 0", []string{"*"}},
 		{"an older view", func(t *testing.T, dir string) {
 			views, err := tenant.ReadView(vfs.Default, dir)
 			if err != nil || views == nil {
@@ -106,7 +106,7 @@ func TestVerifyDirectory(t *testing.T) {
 			if err := os.Remove(filepath.Join(dir, "view.log")); err != nil {
 				t.Fatal(err)
 			}
-		}, "", "which the stored view of revision 3 doesn't know", []string{"id 2"}},
+		}, "", "which is not in the node's stored metadata of revision 3", []string{"id 2"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			dir := directoryWithRows(t)

@@ -353,7 +353,7 @@ func TestPlaces(t *testing.T) {
 	}
 	s := newServer(t)
 	r = newRepo(t, strings.Replace(s.url, "/backups/", "/nothing/", 1), "")
-	if _, err := r.List(context.Background()); err == nil || !strings.Contains(err.Error(), "make it first") {
+	if _, err := r.List(context.Background()); err == nil || !strings.Contains(err.Error(), "create the bucket first") {
 		t.Errorf("without the bucket: %v", err)
 	}
 }

@@ -36,13 +36,13 @@ var claimName = regexp.MustCompile(`^claims/([^/]+)-[a-z2-7]{26}$`)
 var (
 	// ErrOwned is returned for a backup destination that has another cluster's backups. Sharing it would mix up the two
 	// clusters' logs.
-	ErrOwned = errors.New("this destination has the backups of another cluster: give another one, or another prefix")
+	ErrOwned = errors.New("this destination has the backups of another cluster: choose another destination or prefix")
 	// ErrUnclaimed is returned if the backup destination lacks the object that names its cluster, as an empty mount
 	// point does.
-	ErrUnclaimed = errors.New(`this destination lacks the file "cluster" that was written when backups were scheduled: mount what belongs there; ` +
-		"to begin anew in an empty destination, run atoll backup schedule --off, and then schedule it again")
+	ErrUnclaimed = errors.New(`this destination lacks the file "cluster" that was written when backups were scheduled: mount the right volume there; ` +
+		"to start over in an empty destination, run atoll backup schedule --off, and then schedule it again")
 	// errContended is returned while another cluster is claiming the backup destination.
-	errContended = errors.New("another cluster is claiming this destination: give another one, or try again in ten minutes")
+	errContended = errors.New("another cluster is claiming this destination: choose another destination, or try again in ten minutes")
 )
 
 // owner returns the ID of the cluster that has claimed the backup destination, or "".

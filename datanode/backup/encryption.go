@@ -50,7 +50,7 @@ func ParseKey(text string) (*Key, error) {
 		}
 		id, err := age.ParseX25519Identity(line)
 		if err != nil { // The error's text may include a part of the key.
-			return nil, errors.New("the backup key isn't one of age's: it begins with AGE-SECRET-KEY-1, and atoll backup key makes one")
+			return nil, errors.New("the backup key is not a valid age key: it must begin with AGE-SECRET-KEY-1; generate one with atoll backup key")
 		}
 		r, err := age.EncryptReader(bytes.NewReader(nil), id.Recipient())
 		if err != nil {

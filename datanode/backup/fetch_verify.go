@@ -37,7 +37,7 @@ func (r *Repo) Fetch(ctx context.Context, b Backup, dir string, p *Progress) (*M
 	}
 	used := slices.ContainsFunc(entries, func(e os.DirEntry) bool { return !volume.IsSystemEntry(e.Name()) })
 	if data, err := os.ReadFile(mark); used && (err != nil || string(data) != b.Name) {
-		return nil, fmt.Errorf("%s holds something else: give an empty directory", dir)
+		return nil, fmt.Errorf("%s contains other files: give an empty directory", dir)
 	}
 	if err := atomicfile.Write(mark, []byte(b.Name)); err != nil {
 		return nil, err
@@ -144,10 +144,10 @@ func (r *Repo) downloadAndVerify(ctx context.Context, f *File, open func() (io.W
 			return err
 		}
 		if n != f.Size {
-			return &Damaged{f.Object, fmt.Sprintf("has %d bytes, and had %d", n, f.Size)}
+			return &Damaged{f.Object, fmt.Sprintf("has %d bytes, but had %d when it was stored", n, f.Size)}
 		}
 		if hex.EncodeToString(h.Sum(nil)) != f.SHA256 {
-			return &Damaged{f.Object, "has another checksum"}
+			return &Damaged{f.Object, "doesn't match its checksum"}
 		}
 		return nil
 	})

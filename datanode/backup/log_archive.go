@@ -147,7 +147,7 @@ func (r *Repo) Read(ctx context.Context, after uint64, take func(body []byte) er
 			continue
 		}
 		if p.first > next {
-			return fmt.Errorf("%w: entry %d is missing, the next one that is stored is %d", replog.ErrGone, next, p.first)
+			return fmt.Errorf("%w: entry %d is missing, and the next stored entry is %d", replog.ErrGone, next, p.first)
 		}
 		var stop error // The error of take.
 		err := r.get(ctx, p.object, func(in io.Reader) error {
@@ -179,7 +179,7 @@ func readPart(r io.Reader, object string, take func(body []byte) error) error {
 	readFull := func(b []byte) error {
 		_, err := io.ReadFull(in, b)
 		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-			return damaged("is cut short")
+			return damaged("is truncated")
 		}
 		return err
 	}
@@ -188,13 +188,13 @@ func readPart(r io.Reader, object string, take func(body []byte) error) error {
 		return err
 	}
 	if string(head[:8]) != partMagic {
-		return damaged("is no part of a log")
+		return damaged("is not a file of the archived log")
 	}
 	if v := le.Uint32(head[8:]); v != partVersion { // before the checksum, which another version may keep elsewhere
 		return fmt.Errorf("%s has version %d, and this program reads version %d", object, v, partVersion)
 	}
 	if le.Uint32(head[partHeader-4:]) != replog.Checksum(head[:partHeader-4]) {
-		return damaged("has another checksum")
+		return damaged("doesn't match its checksum")
 	}
 	var body []byte
 	for next, last := le.Uint64(head[12:]), le.Uint64(head[20:]); next <= last; next++ {
@@ -204,14 +204,14 @@ func readPart(r io.Reader, object string, take func(body []byte) error) error {
 		}
 		n := le.Uint32(frame[:])
 		if n > replog.MaxBody {
-			return damaged(fmt.Sprintf("has an entry of %d bytes", n))
+			return damaged(fmt.Sprintf("has an entry with an invalid size of %d bytes", n))
 		}
 		body = slices.Grow(body[:0], int(n))[:n]
 		if err := readFull(body); err != nil {
 			return err
 		}
 		if replog.Checksum(body) != le.Uint32(frame[4:]) || !replog.BodyWhole(body) || replog.BodyIndex(body) != next {
-			return damaged(fmt.Sprintf("has another entry %d than was stored", next))
+			return damaged(fmt.Sprintf("has an entry %d that differs from what was stored", next))
 		}
 		if err := take(body); err != nil {
 			return err

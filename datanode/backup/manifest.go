@@ -148,17 +148,17 @@ func (r *Repo) Manifest(ctx context.Context, b Backup) (*Manifest, error) {
 func parseManifest(data []byte) (*Manifest, error) {
 	m := new(Manifest)
 	if err := json.Unmarshal(data, m); err != nil {
-		return nil, &Damaged{What: "is no manifest: " + err.Error()}
+		return nil, &Damaged{What: "is not a valid manifest: " + err.Error()}
 	}
 	if m.Format != manifestFormat { // Checked first, because another format may compute the checksum differently.
 		return nil, fmt.Errorf("the backup has format %d, and this program reads format %d: use the version that made it", m.Format, manifestFormat)
 	}
 	if want, err := m.encodeWithChecksum(); err != nil || !bytes.Equal(want, data) {
-		return nil, &Damaged{What: "has another checksum"}
+		return nil, &Damaged{What: "doesn't match its checksum"}
 	}
 	for _, f := range m.Files {
 		if !validName(f.Name) || f.Size < 0 || f.Size > 0 && !validName(f.Object) {
-			return nil, &Damaged{What: fmt.Sprintf("lists the file %q", f.Name)}
+			return nil, &Damaged{What: fmt.Sprintf("lists the invalid file %q", f.Name)}
 		}
 	}
 	return m, nil

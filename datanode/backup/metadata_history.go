@@ -136,7 +136,7 @@ func (r *Repo) ReadMetadata(ctx context.Context, object string) ([]byte, error) 
 	}
 	end := len(data) - 4
 	if end < 0 || !bytes.Equal(data[end:], appendChecksum(nil, data[:end])) {
-		return nil, &Damaged{object, "has another checksum"}
+		return nil, &Damaged{object, "doesn't match its checksum"}
 	}
 	return data[:end], nil
 }

@@ -168,7 +168,7 @@ func (r *Repo) write(ctx context.Context, name string, size int64, open func() (
 			return fmt.Errorf("store %s: %w", name, err)
 		}
 		if n := throttled.n.Load(); n != size {
-			return fmt.Errorf("store %s: %d bytes were read of %d", name, n, size)
+			return fmt.Errorf("store %s: only %d of %d bytes were read", name, n, size)
 		}
 		sum = hex.EncodeToString(h.Sum(nil))
 		return nil

@@ -95,7 +95,7 @@ func (r *Repo) deleteUnreferenced(ctx context.Context, backups []Backup, own own
 			continue
 		}
 		if err != nil {
-			return fmt.Errorf("unused objects stay, since the backup %s can't be read: %w", b.Name, err)
+			return fmt.Errorf("unused objects were not deleted, since the backup %s can't be read: %w", b.Name, err)
 		}
 		for _, f := range m.Files {
 			used[f.Object] = true

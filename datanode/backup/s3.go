@@ -126,11 +126,11 @@ func (b *bucket) addAdvice(err error) error {
 	}
 	switch minio.ToErrorResponse(err).Code {
 	case minio.AccessDenied, "InvalidAccessKeyId", "SignatureDoesNotMatch":
-		return permanentError{fmt.Errorf("bucket %s: %w: look at backup-access-key and backup-secret-key in the configuration of this node", b.name, err)}
+		return permanentError{fmt.Errorf("bucket %s: %w: check backup-access-key and backup-secret-key in the configuration of this node", b.name, err)}
 	case "AuthorizationHeaderMalformed", "PermanentRedirect":
 		return permanentError{fmt.Errorf("bucket %s: %w: add the bucket's region to the destination, as in ?region=eu-central-1", b.name, err)}
 	case minio.NoSuchBucket:
-		return permanentError{fmt.Errorf("bucket %s: %w: make it first", b.name, err)}
+		return permanentError{fmt.Errorf("bucket %s: %w: create the bucket first", b.name, err)}
 	}
 	return fmt.Errorf("bucket %s: %w", b.name, err)
 }

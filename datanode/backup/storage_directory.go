@@ -66,7 +66,7 @@ func (d *directory) mode() (fs.FileMode, error) {
 	info, err := os.Stat(d.root)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return 0, permanentError{fmt.Errorf("directory for backups: %w: make it, or mount what belongs there", err)}
+		return 0, permanentError{fmt.Errorf("directory for backups: %w: create the directory, or mount the backup volume there", err)}
 	case err != nil:
 		return 0, fmt.Errorf("directory for backups: %w", err)
 	case !info.IsDir():

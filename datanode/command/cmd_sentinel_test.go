@@ -314,7 +314,7 @@ func TestFailover(t *testing.T) {
 	for want, answer := range map[string]struct {
 		refused string
 		err     error
-	}{"-ERR no other node": {"no other node has everything and answers", nil}, "-MAYBE ": {"", io.ErrUnexpectedEOF}, "-ERR the metadata service can't": {"", command.ErrNotForwarded}} {
+	}{"-ERR no other node": {"no other node is both in sync and reachable", nil}, "-MAYBE ": {"", io.ErrUnexpectedEOF}, "-ERR the metadata service can't": {"", command.ErrNotForwarded}} {
 		b.Node.OnHandOver = func(command.Switchover) (string, error) { return answer.refused, answer.err }
 		expect(t, b, admin, "FAILOVER", want)
 	}

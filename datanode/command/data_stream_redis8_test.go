@@ -159,7 +159,7 @@ func TestStreamReferenceChecksAreBounded(t *testing.T) {
 	}
 	b.Pipeline(t, s, fill...)
 	expect(t, b, s, "COPY s copy", ":1")
-	const refused = "DELREF and ACKED may check 1000000 references"
+	const refused = "DELREF and ACKED may check at most 1000000 consumer group references"
 	for _, l := range []string{fmt.Sprint("XDELEX s DELREF IDS ", n, ids.String()), fmt.Sprint("XDELEX s ACKED IDS ", n, ids.String()), "XADD s ACKED MAXLEN 0 5000 f v"} {
 		if got := b.Do(t, s, strings.Fields(l)...); !strings.HasPrefix(got, "-ERR") || !strings.Contains(got, refused) {
 			t.Errorf("%.30s: %.200q", l, got)

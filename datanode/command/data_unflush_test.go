@@ -11,7 +11,7 @@ import (
 func TestUnflush(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
-	expect(t, b, s, "UNFLUSH", "-ERR nothing", "SET k v", "+OK", "SELECT 2", "+OK", "RPUSH l a b", ":2", "FLUSHALL", "+OK", "SET new 1", "+OK",
+	expect(t, b, s, "UNFLUSH", "-ERR there is no flush to undo", "SET k v", "+OK", "SELECT 2", "+OK", "RPUSH l a b", ":2", "FLUSHALL", "+OK", "SET new 1", "+OK",
 		"UNFLUSH 999", "-ERR no flush", "UNFLUSH x", "-ERR value is not an integer")
 	if got := b.Do(t, s, "UNFLUSH", "LIST"); !regexp.MustCompile(`^\*1\r\n\*5\r\n(:\d+\r\n){3}\*3\r\n:0\r\n:1\r\n:\d+\r\n\*3\r\n:2\r\n:1\r\n`).MatchString(got) {
 		t.Errorf("%q is kept", got)

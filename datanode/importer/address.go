@@ -36,7 +36,7 @@ func ParseAddress(text string, private *tls.Config) (a Address, err error) {
 	}
 	u, err := url.Parse(text)
 	if err != nil { // The error's text would include the password.
-		return a, fmt.Errorf("the address of the source can't be read: want redis://[user:password@]host:port, with %%-codes for special characters")
+		return a, fmt.Errorf("the source's address is invalid: expected redis://[user:password@]host:port, with special characters percent-encoded")
 	}
 	a = Address{Network: "tcp", User: u.User.Username()}
 	a.Password, _ = u.User.Password()
@@ -46,15 +46,15 @@ func ParseAddress(text string, private *tls.Config) (a Address, err error) {
 		a.Network, a.Host = "unix", u.Path
 		return a, nil
 	case u.Scheme != "redis" && u.Scheme != "rediss":
-		return a, fmt.Errorf("the source's address begins with %s://: want redis://, rediss:// or unix://", u.Scheme)
+		return a, fmt.Errorf("the source's address begins with %s://: expected redis://, rediss:// or unix://", u.Scheme)
 	case u.Hostname() == "":
 		return a, fmt.Errorf("the source's address has no host")
 	case db != "" && db != "0" || u.RawQuery != "" || u.Fragment != "":
-		return a, fmt.Errorf("the source's address ends in %q: all databases are imported; --map says where to", u.RequestURI())
+		return a, fmt.Errorf("the source's address ends in %q: remove that part, because all databases are imported; use --map to select databases", u.RequestURI())
 	}
 	port := cmp.Or(u.Port(), "6379")
 	if n, err := strconv.Atoi(port); err != nil || n < 1 || n > 65535 {
-		return a, fmt.Errorf("the source's port %s is invalid: want 1 to 65535", port)
+		return a, fmt.Errorf("the source's port %s is invalid: expected 1 to 65535", port)
 	}
 	a.Host = net.JoinHostPort(u.Hostname(), port)
 	if u.Scheme == "rediss" {

@@ -328,5 +328,5 @@ func (t *Target) resume() error {
 			return nil
 		}
 	}
-	return fmt.Errorf("%w: it is at %q, and not at %q", ErrElsewhere, t.stored, t.sent[0].from)
+	return fmt.Errorf("%w (the stored position is %q, and %q was expected)", ErrElsewhere, t.stored, t.sent[0].from)
 }

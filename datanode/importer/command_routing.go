@@ -65,7 +65,7 @@ func (f *follower) route(name string, db int, words [][]byte) error {
 	case f.Shard && (name == "RESTORE-ASKING" || name == "TRIMSLOTS"):
 		return fmt.Errorf("%w: %w", errCommand, errSlots)
 	case f.Shard && (name == "FLUSHALL" || name == "FLUSHDB"), split && (name == "SWAPDB" || name == "MOVE" || name == "COPY" && len(words) > 4):
-		return fmt.Errorf("%w: %.200s reaches beyond one namespace, or one shard. Once the source has settled, begin anew with --replace", errCommand, bytes.Join(words, []byte(" ")))
+		return fmt.Errorf("%w: %.200s affects more than one namespace or shard. When the source no longer runs such commands, start over with --replace", errCommand, bytes.Join(words, []byte(" ")))
 	case name == "FLUSHALL" && split:
 		for _, to := range f.Routes.To {
 			f.queue(to.Target, to.DB, [][]byte{[]byte("FLUSHDB")})

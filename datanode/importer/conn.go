@@ -139,7 +139,7 @@ func explainEOF(err error) error {
 }
 
 // ErrSilent means that a read or write made no progress for too long. The connection has been closed.
-var ErrSilent = errors.New("the server is silent")
+var ErrSilent = errors.New("the server has not responded")
 
 // watchdog closes a connection when a single read or write takes too long. It uses timers, since the connection's
 // deadlines are already used to implement context cancellation.

@@ -119,7 +119,7 @@ func (i *File) load(ctx context.Context, log *rdb.Log) error {
 			break
 		}
 		if err != nil {
-			return fmt.Errorf("%w. The namespaces hold a part of the data and take no writes: import a whole file, or run atoll ns end-import NAME", err)
+			return fmt.Errorf("%w. The namespaces hold only part of the data and refuse writes: import a complete file, or run atoll ns end-import NAME", err)
 		}
 		if err := f.handleRecord(ctx, &rec, log.Flavour == rdb.Valkey); err != nil {
 			return err

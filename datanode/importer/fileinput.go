@@ -107,7 +107,7 @@ func (i *File) copyInput(ctx context.Context, pipe io.Reader) (*input, error) {
 	}()
 	size, err := io.Copy(io.MultiWriter(f, sum), counter{r, &i.read})
 	if err == nil && size > i.SpoolMax {
-		err = fmt.Errorf("it has more than the %d bytes of --spool-max", i.SpoolMax)
+		err = fmt.Errorf("the input is larger than --spool-max, which is %d bytes", i.SpoolMax)
 	}
 	if err != nil {
 		_ = f.Close()
@@ -187,7 +187,7 @@ type unpacker struct {
 
 // errPackedCut means that a compressed file is truncated. It replaces io.ErrUnexpectedEOF, which the reader would
 // mistake for an append-only file torn by a power cut.
-var errPackedCut = errors.New("the compressed file is cut off")
+var errPackedCut = errors.New("the compressed file is truncated")
 
 func (u *unpacker) Read(b []byte) (n int, err error) {
 	if u.err == nil {

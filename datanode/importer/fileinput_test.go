@@ -112,7 +112,7 @@ func TestNoDump(t *testing.T) {
 		"# notes\n": "neither an RDB header nor a whole command",
 		`<?xml version="1.0"?><Error><Code>NoSuchKey</Code></Error>`: "<?xml",
 		string(make([]byte, 4096)):                                   "neither an RDB header nor a whole command",
-		string(make([]byte, 1<<20)):                                  "has no end",
+		string(make([]byte, 1<<20)):                                  "is not terminated",
 		"PK\x03\x04":                                                 "zip",
 		gzipped(""):                                                  "0 bytes",
 		gzipped("d" + string(make([]byte, 256)) + "ustar"):           "tar archive",

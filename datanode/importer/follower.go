@@ -14,7 +14,7 @@ import (
 )
 
 // errCommand means that the source sent a command that the import can't apply.
-var errCommand = errors.New("the import has stopped at a command of the source")
+var errCommand = errors.New("the import stopped at a command from the source that it can't apply")
 
 // follower processes one connection to the source, or one set of files.
 type follower struct {
@@ -161,7 +161,7 @@ func (f *follower) reportSkipped(rec *rdb.Record) error {
 			t.NoteUnselected("key in database "+strconv.Itoa(rec.DB), string(rec.Name))
 			return nil
 		}
-		text := "a namespace can't keep it: " + rec.What
+		text := "Atoll can't store this value: " + rec.What
 		if rec.Form == rdb.TypeModule {
 			text += ", " + needsUpgrade
 		}

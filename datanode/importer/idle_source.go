@@ -100,7 +100,7 @@ func (l *Live) sourceOffset(ctx context.Context, c **Conn) (offset int64, err er
 		return 0, err
 	}
 	if info["master_link_status"] == "down" {
-		return 0, errors.New("the source is a replica that has lost its primary, which may still take writes")
+		return 0, errors.New("the source is a replica that is disconnected from its primary, and the primary may still accept writes")
 	}
 	return strconv.ParseInt(info["master_repl_offset"], 10, 64)
 }

@@ -49,7 +49,7 @@ func (t *Target) addPiece(ctx context.Context, i int, kind batchKind, add func(*
 // the caller to send.
 func (t *Target) applyInPieces(ctx context.Context, kind batchKind, commands []Command) (rest []Command, err error) {
 	if t.given.pieces > 0 && t.given.of != len(commands) {
-		return nil, fmt.Errorf("%w: an earlier run stopped within a transaction of %d commands, which has %d now. Give the same --skip as before, or begin anew with --replace",
+		return nil, fmt.Errorf("%w: an earlier run stopped within a transaction of %d commands, which has %d commands in this run. Give the same --skip as before, or start over with --replace",
 			errCommand, t.given.of, len(commands))
 	}
 	t.given.of = len(commands)

@@ -68,7 +68,7 @@ func (r *Routes) forDB(db int) (Route, error) {
 	case r.To != nil:
 		return Route{Target: -1}, nil // The database is not imported.
 	case db >= databases:
-		return to, fmt.Errorf("%w: the source has %d, and a namespace has %d: --map says where it goes", errDatabase, db, databases)
+		return to, fmt.Errorf("%w: the source has a database %d, but a namespace has only %d databases: use --map to choose its destination", errDatabase, db, databases)
 	}
 	return Route{DB: db}, nil
 }
@@ -102,7 +102,7 @@ var errDatabase = errors.New("a database can't be imported")
 var errStream = errors.New("the source sent an invalid command")
 
 // errFinished ends an import that has caught up with an idle source.
-var errFinished = errors.New("the import has everything")
+var errFinished = errors.New("the import has caught up with the source")
 
 // Run imports until the context ends or, with Finish, until the import has caught up. If the first connection fails,
 // Run fails. Later connections are retried.

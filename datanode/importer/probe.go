@@ -11,7 +11,7 @@ import (
 // what the source has. The functions in this file ask in a second way, and otherwise return that the answer is unknown.
 
 // ErrUnknown means that the source refuses every command that would answer a question.
-var ErrUnknown = errors.New("the source doesn't tell")
+var ErrUnknown = errors.New("the source doesn't report")
 
 // Refused reports whether err is a server's permanent refusal of a command.
 func Refused(err error) bool {
@@ -44,7 +44,7 @@ func InCluster(ctx context.Context, c *Conn, info map[string]string) (bool, erro
 	case strings.Contains(err.Error(), "cluster support disabled"):
 		return false, nil
 	}
-	return false, fmt.Errorf("%w whether it is a node of a cluster, by INFO, EXISTS or CLUSTER NODES: %w", ErrUnknown, err)
+	return false, fmt.Errorf("%w whether it is a cluster node (INFO, EXISTS and CLUSTER NODES were tried): %w", ErrUnknown, err)
 }
 
 // HasCommand reports whether the server has any of the commands, even if the user may not run it. Each command must need
@@ -76,7 +76,7 @@ func ListLibraries(ctx context.Context, c *Conn) (map[string]string, error) {
 		case err != nil, info["number_of_libraries"] == "0":
 			return nil, err
 		case info["number_of_libraries"] != "":
-			return nil, fmt.Errorf("%w: %w", ErrUnknown, refusal)
+			return nil, fmt.Errorf("%w this information: %w", ErrUnknown, refusal)
 		}
 	}
 	all := make(map[string]string)
@@ -108,5 +108,5 @@ func unlessAbsent(ctx context.Context, c *Conn, refusal error, sibling string) e
 			return err
 		}
 	}
-	return fmt.Errorf("%w: %w", ErrUnknown, refusal)
+	return fmt.Errorf("%w this information: %w", ErrUnknown, refusal)
 }

@@ -42,9 +42,9 @@ func (s shard) address(a Address) Address {
 }
 
 var (
-	errFullSync = errors.New("the source has to be copied anew")
-	errSlots    = errors.New("slots move between the shards of the source: wait until that has ended, and begin anew with --replace")
-	errNoShards = errors.New("the cluster's nodes name no primary that has slots")
+	errFullSync = errors.New("the source has to be copied again from the start")
+	errSlots    = errors.New("slots are migrating between the source's shards: wait until that has finished, and start over with --replace")
+	errNoShards = errors.New("the source cluster has no primary that serves slots")
 )
 
 // shardsOf asks a Redis Cluster node for the primaries that serve slots, sorted by their first slot.
@@ -89,7 +89,7 @@ func parseShards(nodes, host string) (list []shard, err error) {
 		begin, _, _ := strings.Cut(words[8], "-")
 		first, err := strconv.Atoi(begin)
 		if err != nil {
-			return nil, fmt.Errorf("a node of the cluster has the slots %.50q", words[8])
+			return nil, fmt.Errorf("a node of the source cluster reports an invalid slot range, %.50q", words[8])
 		}
 		_, name, _ := strings.Cut(words[1], ",")
 		name, _, _ = strings.Cut(name, ",")

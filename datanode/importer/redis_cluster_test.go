@@ -73,7 +73,7 @@ func TestClusterMovedBack(t *testing.T) {
 	migrate(high, low)
 	high.do("CLUSTER SETSLOT " + slotOfA + " STABLE")
 	low.do("MIGRATE 127.0.0.1 "+high.port+" a 0 60000", "CLUSTER SETSLOT "+slotOfA+" STABLE")
-	m.stops("slots move")
+	m.stops("slots are migrating")
 	m.replace = true
 	m.finishes(2)
 }
@@ -84,7 +84,7 @@ func TestClusterOpenSlot(t *testing.T) {
 	t.Parallel()
 	low, high := startCluster(t)
 	high.do("CLUSTER SETSLOT " + slotOfA + " MIGRATING " + low.do("CLUSTER MYID"))
-	newMove(t, low.addr).stops("slots move")
+	newMove(t, low.addr).stops("slots are migrating")
 }
 
 // A failed primary counts as a shard until another node owns its slots. CLUSTER NODES prints IPv6 addresses without brackets.

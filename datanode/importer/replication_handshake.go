@@ -49,10 +49,10 @@ type replica struct {
 }
 
 // errRefused means that the source permanently refuses to replicate to the importer.
-var errRefused = errors.New("the source takes no replica")
+var errRefused = errors.New("the source refuses replication")
 
 func noReplica(reply string) error {
-	return fmt.Errorf("%w: %s. The user needs the rights +psync +replconf +ping; clouds that forbid them are read by --scan", errRefused, reply)
+	return fmt.Errorf("%w: %s. The source's user needs the ACL permissions +psync +replconf +ping; if your cloud provider forbids them, use --scan", errRefused, reply)
 }
 
 // errCut means that the connection ended. The data that was read up to then is valid.

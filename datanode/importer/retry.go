@@ -20,7 +20,7 @@ import (
 const Patience = time.Minute
 
 // ErrGaveUp means that the first connection to a server failed, or that reconnecting took too long.
-var ErrGaveUp = errors.New("the import gives up")
+var ErrGaveUp = errors.New("the import gave up")
 
 // Permanent reports whether a retry would end with the same error.
 func Permanent(err error) bool {

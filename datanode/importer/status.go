@@ -135,11 +135,11 @@ func (l *Live) readInfo(ctx context.Context) error {
 	info, err := infoOf(ctx, c)
 	switch {
 	case Refused(err) && l.Finish:
-		return fmt.Errorf("--finish needs the source's INFO, and its user the right +info: %w", err)
+		return fmt.Errorf("--finish needs INFO from the source, so the source's user must have the ACL permission +info: %w", err)
 	case err != nil && !Refused(err):
 		return err
 	case info["kvrocks_version"] != "":
-		return fmt.Errorf("%w: it is Kvrocks", errRefused)
+		return fmt.Errorf("%w: it is a Kvrocks server", errRefused)
 	}
 	l.oldSource = beforeRedis7(info["redis_version"])
 	l.countKeys(info)

@@ -106,10 +106,11 @@ func (r *Refusal) Error() string {
 }
 
 // ErrElsewhere means that the position on the node is not the expected one.
-var ErrElsewhere = errors.New("a failover has lost the import's last writes, which the same command brings again, or somebody else has gone on with the import or ended it")
+var ErrElsewhere = errors.New("the import's position has changed unexpectedly: either a failover lost its last writes (repeat the command to import them again), " +
+	"or another process has continued or ended the import")
 
 // ErrEntry means that the namespace permanently refuses the login. Dial returns it.
-var ErrEntry = errors.New("the namespace can't be entered")
+var ErrEntry = errors.New("can't log in to the destination namespace")
 
 // Open connects, reads the import's stored position, and fences off earlier importers. If this first connection fails,
 // Open fails. Later connections are retried.

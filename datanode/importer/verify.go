@@ -112,8 +112,8 @@ func (c *comparison) reportDifference(key, what string, library bool) {
 
 // Texts for Difference.What.
 const (
-	differsExtra = "%s has it, and the source hasn't"
-	differsValue = "%s hasn't the same"
+	differsExtra = "%s has it, and the source doesn't"
+	differsValue = "it is missing or different in %s"
 )
 
 func (c *comparison) compareLibraries() error {
@@ -207,7 +207,7 @@ func (c *comparison) compareShards() error {
 	}
 	if extra > 0 {
 		c.sum.Different += extra
-		c.tell(Difference{What: fmt.Sprintf("%%s has %d keys more than all shards", extra)})
+		c.tell(Difference{What: fmt.Sprintf("%%s has %d more keys than all shards of the source together", extra)})
 	}
 	return err
 }
@@ -225,7 +225,7 @@ func (c *comparison) walk(side *inspector, check check) error {
 		}
 		page := listOf(v)
 		if len(page) != 2 {
-			return errors.New("SCAN answers with no cursor")
+			return errors.New("the reply to SCAN has no cursor")
 		}
 		var keys []string
 		for _, k := range listOf(page[1]) {
@@ -292,11 +292,11 @@ func (c *comparison) findDifferences(keys []string) (map[string]string, error) {
 		case a.kind != b.kind || a.value != b.value:
 			found[key] = differsValue
 		case a.groups != b.groups:
-			found[key] = "%s has other consumer groups, pending entries or another last id"
+			found[key] = "%s has different consumer groups, different pending entries or a different last id"
 		case max(a.expireMS-b.expireMS, b.expireMS-a.expireMS) > slackMS:
-			found[key] = "%s has another expiry"
+			found[key] = "%s has a different expiry"
 		case a.fieldTimes != b.fieldTimes:
-			found[key] = "%s has other expiries of its fields"
+			found[key] = "%s has different field expiries"
 		}
 	}
 	return found, nil

@@ -60,7 +60,7 @@ func (m *Manager) Serve(ctx context.Context, r *atollpb.LostRequest) (*atollpb.L
 		}
 		err = w.walk(names)
 	default:
-		return nil, status.Error(codes.InvalidArgument, "op is unknown")
+		return nil, status.Error(codes.InvalidArgument, "the requested operation is unknown")
 	}
 	m.recount()
 	if err != nil {
@@ -252,10 +252,10 @@ func (w *listWalk) restore(i int, k Key) error {
 		w.report(i, k, "")
 		return nil
 	case k.What == Emptied:
-		w.report(i, k, "the database was emptied, or swapped with another one: repeat that by hand if it is still wanted")
+		w.report(i, k, "the database was emptied, or swapped with another one: repeat that operation manually if you still want it")
 		return nil
 	case k.DB == store.FunctionsDB, k.What == Written && k.Bytes == 0:
-		w.report(i, k, "its value is not in the list, but in the save "+w.list.About.Save)
+		w.report(i, k, "its value is not in the list of lost writes: get it from the save "+w.list.About.Save)
 		return nil
 	}
 	group := tenant.GroupID(w.view.GroupOf(w.destination(k)))

@@ -139,5 +139,5 @@ func Enrolled(ctx context.Context, views *tenant.Views, p mtls.Peer) error {
 			return nil
 		}
 	}
-	return status.Errorf(codes.Unavailable, "this node's view doesn't know node %q with its key: was it removed?", p.NodeID)
+	return status.Errorf(codes.Unavailable, "node %q is not enrolled with this key according to this node's metadata: it may have been removed", p.NodeID)
 }

@@ -69,7 +69,7 @@ func OpenIdentity(dir, nodeID string) (*Identity, error) {
 		}
 	}
 	if r.NodeID != nodeID {
-		return nil, fmt.Errorf("node id: %s belongs to node %s, not %s: give that id or none, or another data directory", path, r.NodeID, nodeID)
+		return nil, fmt.Errorf("node id: %s belongs to node %s, not %s: set that node id or omit the setting, or use another data directory", path, r.NodeID, nodeID)
 	}
 	i := &Identity{dir: dir, record: r}
 	i.publish()

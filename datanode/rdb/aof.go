@@ -53,7 +53,7 @@ func OpenLog(folder fs.FS, valueMax int) (*Log, error) {
 		case err != nil:
 			return nil, err
 		case len(names) > 1:
-			return nil, fmt.Errorf("%w: there are several logs: %s", ErrFormat, strings.Join(names, ", "))
+			return nil, fmt.Errorf("%w: the directory has several append-only logs: %s", ErrFormat, strings.Join(names, ", "))
 		case len(names) == 1:
 			l.names, l.Manifest = nil, true
 			return l, l.readManifest(names[0])
@@ -70,7 +70,7 @@ func OpenLog(folder fs.FS, valueMax int) (*Log, error) {
 		case len(l.names) == 1:
 			return l, nil
 		case len(l.names) > 1:
-			return nil, fmt.Errorf("%w: there are several files, name one: %s", ErrFormat, strings.Join(l.names, ", "))
+			return nil, fmt.Errorf("%w: the directory has several files, so name the one to import: %s", ErrFormat, strings.Join(l.names, ", "))
 		}
 	}
 	return nil, fmt.Errorf("%w: there is no manifest, no file *.aof and no file *.rdb", ErrFormat)
@@ -110,7 +110,7 @@ func (l *Log) readManifest(name string) error {
 		}
 		p, kind, ok := part{}, "", false
 		if p.name, p.seq, kind, ok = manifestLine(line); !ok {
-			return fmt.Errorf("%w: line %d of %s is %.200q", ErrFormat, i+1, name, line)
+			return fmt.Errorf("%w: line %d of %s is invalid: %.200q", ErrFormat, i+1, name, line)
 		}
 		switch p.name = path.Join(path.Dir(name), p.name); kind {
 		case "b":
@@ -120,7 +120,7 @@ func (l *Log) readManifest(name string) error {
 		}
 	}
 	if len(bases) > 1 || len(bases)+len(parts) == 0 {
-		return fmt.Errorf("%w: %s names %d bases and %d increments", ErrFormat, name, len(bases), len(parts))
+		return fmt.Errorf("%w: %s lists %d base files and %d incremental files", ErrFormat, name, len(bases), len(parts))
 	}
 	slices.SortStableFunc(parts, func(a, b part) int { return a.seq - b.seq })
 	for _, p := range append(bases, parts...) {
@@ -216,7 +216,7 @@ func (r *Reader) nextAOFRecord() (rec Record, err error) {
 			r.begun, r.inCommands = true, true
 		default:
 			head, _ = r.in.Peek(512)
-			return rec, fmt.Errorf("%w, and no append-only file: %s", ErrFormat, describe(head))
+			return rec, fmt.Errorf("%w, and not an append-only file: %s", ErrFormat, describe(head))
 		}
 	}
 	if !r.inCommands {
@@ -244,7 +244,7 @@ func (r *Reader) nextAOFRecord() (rec Record, err error) {
 			return rec, nil
 		}
 		if r.db, err = strconv.Atoi(string(rec.Args[1])); err != nil || r.db < 0 {
-			r.fail("a command selects the database %.40q", rec.Args[1])
+			r.fail("a SELECT command has the invalid database %.40q", rec.Args[1])
 		}
 	}
 	if errors.Is(r.dec.Err, io.ErrUnexpectedEOF) {
@@ -265,7 +265,7 @@ func describe(head []byte) string {
 	}
 	for magic, kind := range map[string]string{"PK\x03\x04": "zip", "\xfd7zXZ": "xz", "\x04\x22\x4d\x18": "lz4", "7z\xbc\xaf": "7z"} {
 		if bytes.HasPrefix(head, []byte(magic)) {
-			return "it is packed with " + kind + ", unpack it first"
+			return "it is compressed with " + kind + ", unpack it first"
 		}
 	}
 	return fmt.Sprintf("it begins with %.60q", head)

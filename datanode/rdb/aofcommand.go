@@ -19,14 +19,14 @@ func (r *Reader) readCommand(rec *Record) bool {
 	for ; n > 0 && r.dec.Err == nil; n-- {
 		size := r.readCount('$')
 		if r.dec.Err == nil && (size > int64(r.max) || size+int64(len(r.raw))+argCost*int64(len(ends)) > int64(r.max)) {
-			r.dec.Err = fmt.Errorf("%w: at byte %d: a command, the bound is %d bytes", ErrTooLarge, r.read, r.max)
+			r.dec.Err = fmt.Errorf("%w: at byte %d: a command exceeds the limit of %d bytes", ErrTooLarge, r.read, r.max)
 		}
 		if r.dec.Err != nil {
 			return true
 		}
 		r.readAppend(&r.raw, uint64(size))
 		if ends = append(ends, len(r.raw)); !bytes.Equal(r.take(2), []byte("\r\n")) {
-			r.fail("a word of a command isn't followed by a new line")
+			r.fail("an argument of a command isn't followed by CRLF")
 		}
 	}
 	from := 0
@@ -49,7 +49,7 @@ func (r *Reader) readCount(mark byte) int64 {
 			return n
 		}
 	}
-	r.fail("a command has %.40q where %c and a number belong", line, mark)
+	r.fail("a command has %.40q where %c and a number were expected", line, mark)
 	return 0
 }
 
@@ -58,7 +58,7 @@ func (r *Reader) readLine() []byte {
 	line, err := r.in.ReadSlice('\n')
 	r.read += int64(len(line))
 	if errors.Is(err, bufio.ErrBufferFull) {
-		r.fail("a line that begins with %.40q has no end", line)
+		r.fail("a line that begins with %.40q is not terminated", line)
 		return nil
 	}
 	if r.sum = Sum(r.sum, line); err != nil {

@@ -90,7 +90,7 @@ func (d *Decoder) lengthOrEncoding() (n uint64, encoding bool) {
 	case first >= 0xc0:
 		return first & 0x3f, true
 	default:
-		d.failf("a length begins with 0x%x", first)
+		d.failf("a length has the invalid first byte 0x%x", first)
 		return 0, false
 	}
 }
@@ -99,7 +99,7 @@ func (d *Decoder) lengthOrEncoding() (n uint64, encoding bool) {
 func (d *Decoder) Length() uint64 {
 	n, encoding := d.lengthOrEncoding()
 	if encoding {
-		d.failf("found a string where a number belongs")
+		d.failf("found a string where a number was expected")
 		return 0
 	}
 	return n
@@ -110,7 +110,7 @@ func (d *Decoder) Length() uint64 {
 func (d *Decoder) lenientLength(limit uint64) uint64 {
 	n, encoding := d.lengthOrEncoding()
 	if encoding && (d.file != nil || n > limit) {
-		d.failf("found a string where a number belongs")
+		d.failf("found a string where a number was expected")
 		return 0
 	}
 	return n

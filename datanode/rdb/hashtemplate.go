@@ -38,7 +38,7 @@ func (d *Decoder) Template(t Type, v TemplateVisitor, values func(EncodedString)
 			v.Name(d.EncodedString())
 		}
 	default:
-		d.failf("a template's names are of kind %d", kind)
+		d.failf("a hash template's field names have the unknown encoding %d", kind)
 	}
 	if t == TypeTemplatePack {
 		n = 1
@@ -60,7 +60,7 @@ func (s templateSkipper) PackedNames(listpack EncodedString) (fields uint64) {
 		fields = uint64(binary.LittleEndian.Uint16(b[4:]))
 	}
 	if fields == math.MaxUint16 || r.drops { // MaxUint16 means that the count is unknown.
-		r.fail("the key %.100q has too many fields for its form", r.name)
+		r.fail("the key %.100q has too many fields for its encoding", r.name)
 	}
 	return fields
 }
@@ -110,7 +110,7 @@ func (r *Reader) resolveTemplate(form byte) byte {
 	}
 	t, ok := r.shared.byID[id]
 	if !ok && !r.drops {
-		r.fail("the key %.100q refers to a template %d, which isn't there", r.name, id)
+		r.fail("the key %.100q refers to hash template %d, which doesn't exist", r.name, id)
 	}
 	if form == typeTemplateListRef {
 		r.dec.skipStrings(t.fields)
@@ -140,7 +140,7 @@ func (r *Reader) packedNumber(b []byte) uint64 {
 		}
 	}
 	if !r.drops {
-		r.fail("the key %.100q refers to no template", r.name)
+		r.fail("the key %.100q has an invalid reference to a hash template", r.name)
 	}
 	return 0
 }

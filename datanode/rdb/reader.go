@@ -13,9 +13,9 @@ import (
 
 var (
 	// ErrFormat means that the input is not an RDB file, or is damaged or truncated.
-	ErrFormat = errors.New("not a whole RDB file")
+	ErrFormat = errors.New("not a complete, valid RDB file")
 	// ErrVersion says that the file is of a version that isn't known.
-	ErrVersion = errors.New("this version of RDB files isn't known")
+	ErrVersion = errors.New("this RDB version is not supported")
 	// ErrTooLarge means that something other than a key's value exceeds the size limit. An oversized value is skipped
 	// instead.
 	ErrTooLarge = errors.New("a part of the file is too large")
@@ -149,7 +149,7 @@ func (r *Reader) Next() (rec Record, err error) {
 // requireFlavor fails the reader unless the file was written by f, the only server (Redis or Valkey) that has the opcode op.
 func (r *Reader) requireFlavor(f Flavour, op byte) {
 	if r.Flavour != f {
-		r.fail("an opcode %d, which isn't known", op)
+		r.fail("opcode %d is unknown", op)
 	}
 }
 
@@ -180,7 +180,7 @@ func (r *Reader) open() {
 		return
 	}
 	if r.Version = v; r.Flavour == Redis && v > versionMax || r.Flavour == Valkey && v > valkeyVersionMax {
-		r.dec.Err = fmt.Errorf("%w: %s; the newest ones that are known are REDIS%04d and VALKEY%03d", ErrVersion, b, versionMax, valkeyVersionMax)
+		r.dec.Err = fmt.Errorf("%w: %s; the newest supported versions are REDIS%04d and VALKEY%03d", ErrVersion, b, versionMax, valkeyVersionMax)
 	}
 }
 
@@ -310,7 +310,7 @@ func (r *Reader) take(n uint64) []byte {
 		return r.raw[from:]
 	}
 	if n > uint64(r.max) {
-		r.dec.Err = fmt.Errorf("%w: at byte %d: %d bytes, the bound is %d", ErrTooLarge, r.read, n, r.max)
+		r.dec.Err = fmt.Errorf("%w: at byte %d: it has %d bytes, and the limit is %d", ErrTooLarge, r.read, n, r.max)
 		return nil
 	}
 	if uint64(cap(r.text)) < n && n <= takeStep {
@@ -378,7 +378,7 @@ func (r *Reader) decode(s EncodedString, buf *[]byte) []byte {
 	switch {
 	case r.dec.Err != nil, s.Encoding == LZF && r.drops:
 	case s.Encoding == LZF && !s.Plausible(r.max):
-		r.fail("a compressed string of %d bytes says that it has %d", len(s.Data), s.Size)
+		r.fail("a compressed string of %d bytes claims an implausible length of %d bytes", len(s.Data), s.Size)
 	default:
 		var ok bool
 		if *buf, ok = s.AppendTo(*buf); !ok {

@@ -43,7 +43,7 @@ func (r *Reader) readRawValue(typeByte byte) (read byte, unsupported string) {
 	default:
 		switch t.Layout().DataType {
 		case 0:
-			r.fail("the key %.100q has a value of form %d, whose end isn't known", r.name, typeByte)
+			r.fail("the key %.100q has a value of the unknown type %d, which can't be skipped", r.name, typeByte)
 		case Stream:
 			d.Stream(t, r.noteStreamPart)
 		default:

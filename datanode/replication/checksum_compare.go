@@ -312,11 +312,11 @@ func (d *differences) compare(m *Member, request *atollpb.Comparison, mine, thei
 	end, to := store.DescribeRow(theirs.GetTo())
 	args := []any{"index", request.GetIndex()}
 	if !rows {
-		d.description = fmt.Sprintf("its rows differ from the primary's: namespace %d, %s", ns, from)
+		d.description = fmt.Sprintf("this replica's rows differ from the primary's: namespace %d, %s", ns, from)
 		args = append(args, "namespace_id", ns, "from", from, "to_namespace_id", end, "to", to, "rows", mine.GetRows(), "primary_rows", theirs.GetRows())
 	}
 	if !counters {
-		d.description = fmt.Sprintf("its counters of namespace %d differ from the primary's", request.GetNamespaceId())
+		d.description = fmt.Sprintf("this replica's counters for namespace %d differ from the primary's", request.GetNamespaceId())
 		args = append(args, "counters_of_namespace_id", request.GetNamespaceId(), "counters", mine.GetCounters(), "primary_counters", theirs.GetCounters())
 	}
 	m.cfg.Logger.Error(DiffersMessage, args...)

@@ -38,7 +38,7 @@ func decide(s sourceState, h *atollpb.SinkHello) *atollpb.FollowDecision {
 	at := h.GetWritten()
 	if h.GetEpoch() > s.epoch {
 		d.Action = atollpb.FollowAction_FOLLOW_ACTION_REFUSE
-		d.Reason = fmt.Sprintf("the follower has seen epoch %d, this node holds %d", h.GetEpoch(), s.epoch)
+		d.Reason = fmt.Sprintf("the follower has seen epoch %d, but this node is at epoch %d", h.GetEpoch(), s.epoch)
 		return d
 	}
 	switch {
@@ -53,7 +53,7 @@ func decide(s sourceState, h *atollpb.SinkHello) *atollpb.FollowDecision {
 	end, known := group.Fork(logOf(h), s.log)
 	if !known {
 		d.Diverged = true
-		d.Reason = fmt.Sprintf("the follower's epoch %d is not known here", at.GetEpoch())
+		d.Reason = fmt.Sprintf("the follower's epoch %d is not in the primary's log", at.GetEpoch())
 		return d
 	}
 	cut, why := cutOf(s, h, end)
@@ -66,7 +66,7 @@ func decide(s sourceState, h *atollpb.SinkHello) *atollpb.FollowDecision {
 		next = *cut + 1
 	}
 	if next < s.first {
-		d.Reason = fmt.Sprintf("the log begins at %d, the follower needs %d", s.first, next)
+		d.Reason = fmt.Sprintf("the primary's log begins at entry %d, but the follower needs entry %d", s.first, next)
 		d.Unproven = at.GetIndex() > s.acked && !same(s.written, h.WrittenSum)
 		return d
 	}

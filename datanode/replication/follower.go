@@ -134,10 +134,10 @@ func (f *follower) address() string { return f.m.placement().address(f.primary) 
 func (f *follower) serveWithoutPrimary(err error) {
 	s := f.m.current.Load()
 	if s != nil && f.m.blocked.CompareAndSwap(&f.m.starting, nil) {
-		f.m.setState(atollpb.NodeState_NODE_STATE_SERVING, "no stream from the primary "+f.primary+" since the start")
+		f.m.setState(atollpb.NodeState_NODE_STATE_SERVING, "no replication stream from the primary "+f.primary+" since this node started")
 	}
 	if s == nil {
-		f.m.setState(atollpb.NodeState_NODE_STATE_LOADING, fmt.Sprintf("no stream from the primary: %v", err))
+		f.m.setState(atollpb.NodeState_NODE_STATE_LOADING, fmt.Sprintf("no replication stream from the primary: %v", err))
 	}
 }
 
@@ -169,7 +169,7 @@ func (f *follower) checkHistory() {
 // because replicas may return stale data anyway. In a legacy group, the node stops serving until a log stream or a full
 // sync has repaired the data.
 func (f *follower) blockDiverged(why string) {
-	reason := "this node's data is of another history: " + why
+	reason := "this node's data belongs to another replication history: " + why
 	if f.m.placement().Group.GetRecord() != nil {
 		f.m.blocked.CompareAndSwap(&f.m.starting, nil)
 		f.m.setState(atollpb.NodeState_NODE_STATE_SERVING, reason)

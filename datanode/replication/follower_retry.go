@@ -24,7 +24,7 @@ const (
 type spaceError struct{ free, need uint64 } // In bytes. need includes the disk reserve.
 
 func (e spaceError) Error() string {
-	return fmt.Sprintf("the disk has %d bytes free, the snapshot needs %d with the reserve", e.free, e.need)
+	return fmt.Sprintf("the disk has %d bytes free, but the full sync needs %d, including the disk reserve", e.free, e.need)
 }
 
 // streamBackoff yields a follower's pauses between two streams. Its bounds depend on why the last stream ended.

@@ -157,7 +157,7 @@ func (m *Member) installView(a *tenant.Assembler, frame *atollpb.ViewFrame) erro
 func (in *receiver) write(rec []byte) error {
 	body := rec[replog.RecordHeader:]
 	if !replog.BodyWhole(body) {
-		return fmt.Errorf("%w: entry of %d bytes", errWire, len(body))
+		return fmt.Errorf("%w: an entry has an invalid size of %d bytes", errWire, len(body))
 	}
 	switch err := in.append(rec); {
 	case err == nil:

@@ -272,7 +272,7 @@ func (t *download) begin(h *atollpb.SnapshotHeader) error {
 	case err != nil:
 		return err
 	case t.crcs != nil:
-		return fmt.Errorf("%w: a second header", errWire)
+		return fmt.Errorf("%w: the snapshot has a second header", errWire)
 	}
 	if !sameSnapshot(f.staged.header, h) {
 		if err := f.m.disk.Remove(f.staged.number); err != nil {
@@ -319,11 +319,11 @@ func checkHeader(h *atollpb.SnapshotHeader) (total uint64, err error) {
 	for _, file := range h.GetFiles() {
 		name, size := file.GetName(), file.GetSize()
 		if name == "" || strings.ContainsAny(name, "/\\") || name == ".." || name == "." || seen[name] {
-			return 0, fmt.Errorf("%w: file name %q", errWire, name)
+			return 0, fmt.Errorf("%w: the snapshot has the invalid file name %q", errWire, name)
 		}
 		seen[name] = true
 		if total += size; size > math.MaxInt64 || total > math.MaxInt64 {
-			return 0, fmt.Errorf("%w: file %q has %d bytes", errWire, name, size)
+			return 0, fmt.Errorf("%w: file %q has an invalid size of %d bytes", errWire, name, size)
 		}
 	}
 	return total, nil
@@ -331,7 +331,7 @@ func checkHeader(h *atollpb.SnapshotHeader) (total uint64, err error) {
 
 func (t *download) writeChunk(c *atollpb.FileChunk) error {
 	if t.f.staged.header == nil || t.crcs == nil || int(c.GetFile()) >= len(t.crcs) || int(c.GetFile()) < t.index {
-		return fmt.Errorf("%w: a chunk of file %d", errWire, c.GetFile())
+		return fmt.Errorf("%w: unexpected chunk of file %d", errWire, c.GetFile())
 	}
 	if replog.Checksum(c.GetData()) != c.GetCrc() {
 		return fmt.Errorf("%w: a chunk's checksum doesn't match", errWire)
@@ -342,10 +342,10 @@ func (t *download) writeChunk(c *atollpb.FileChunk) error {
 		}
 	}
 	if c.GetOffset() != t.offset {
-		return fmt.Errorf("%w: a chunk at %d of file %d, which has %d bytes", errWire, c.GetOffset(), c.GetFile(), t.offset)
+		return fmt.Errorf("%w: unexpected chunk at offset %d of file %d, which has %d bytes", errWire, c.GetOffset(), c.GetFile(), t.offset)
 	}
 	if size := t.f.staged.header.GetFiles()[t.index].GetSize(); uint64(len(c.GetData())) > size-min(size, t.offset) {
-		return fmt.Errorf("%w: a chunk beyond the %d bytes of file %d", errWire, size, c.GetFile())
+		return fmt.Errorf("%w: a chunk extends beyond the %d bytes of file %d", errWire, size, c.GetFile())
 	}
 	if _, err := t.file.WriteAt(c.GetData(), int64(t.offset)); err != nil {
 		return fmt.Errorf("write snapshot file: %w", err)

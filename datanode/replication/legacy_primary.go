@@ -46,7 +46,7 @@ func (n legacyNote) encodeWithChecksum() ([]byte, error) {
 // reasonNewerData returns the status of a node whose data is newer than the restored metadata, and which can't tell whether
 // another node has still newer data.
 func reasonNewerData(group uint32) string {
-	return fmt.Sprintf("the metadata was restored from a backup that is older than this data: go on from the node that has most of it (atoll group promote %d NODE --accept-loss)", group)
+	return fmt.Sprintf("the metadata was restored from a backup that is older than this data: promote the node that has the newest data (atoll group promote %d NODE --accept-loss)", group)
 }
 
 // legacyLead makes this node the primary of the current epoch, or takes one step towards that. It is for legacy groups,
@@ -54,7 +54,7 @@ func reasonNewerData(group uint32) string {
 func (m *Member) legacyLead(ctx context.Context, g *atollpb.Group, v *tenant.View) error {
 	if g.GetPrimaryIncarnation() != m.cfg.Incarnation {
 		m.stepDown() // Another data directory has joined under this node's id.
-		m.setState(atollpb.NodeState_NODE_STATE_LOADING, "the group's primary is another incarnation of this node")
+		m.setState(atollpb.NodeState_NODE_STATE_LOADING, "the group's primary has this node's id, but another data directory")
 		return nil
 	}
 	s, err := m.storeToLead(g)
@@ -81,7 +81,7 @@ func (m *Member) legacyLead(ctx context.Context, g *atollpb.Group, v *tenant.Vie
 	}
 	// If this node's id is registered at another address, the epoch may belong to the process at that address.
 	if n := v.Node(m.cfg.NodeID); n != nil && n.GetClusterAddr() != m.cfg.ClusterAddr {
-		m.setState(atollpb.NodeState_NODE_STATE_LOADING, "this node is registered at "+n.GetClusterAddr()+", and joins again")
+		m.setState(atollpb.NodeState_NODE_STATE_LOADING, "this node is registered at another address, "+n.GetClusterAddr()+", and is joining again")
 		return nil
 	}
 	if err := m.applyRemaining(ctx, s); err != nil {
@@ -141,7 +141,7 @@ func (m *Member) legacyStayPrimary(ctx context.Context, s *store.Store, g *atoll
 	if p != nil {
 		s.Stop(store.Quiesced)
 		m.update(func(st *Status) {
-			st.State, st.Note, st.Quiesced = atollpb.NodeState_NODE_STATE_SERVING, "quiesced for the promotion of "+p.GetTarget(), p.GetRevision()
+			st.State, st.Note, st.Quiesced = atollpb.NodeState_NODE_STATE_SERVING, "writes are paused for the promotion of "+p.GetTarget(), p.GetRevision()
 		})
 		return nil
 	}

@@ -136,7 +136,7 @@ type Status struct {
 
 // NewMember returns a Member. Call Open and then Run to start it.
 func NewMember(c Config) *Member {
-	m := &Member{cfg: c, disk: generation.Dir{FS: c.FS, Root: c.Dir}, starting: "its place in the group is not known yet", uncommitted: "the group has not yet committed the last entries received in the full sync"}
+	m := &Member{cfg: c, disk: generation.Dir{FS: c.FS, Root: c.Dir}, starting: "this node's role in its group is not known yet", uncommitted: "the group has not yet committed the last entries received in the full sync"}
 	began := time.Now()
 	// The clock starts at 1, because 0 means "never".
 	m.votes.disk, m.votes.clock = m.disk, func() time.Duration { return time.Since(began) + 1 }
@@ -376,7 +376,7 @@ func (m *Member) reconcileRole(ctx context.Context) error {
 		m.setState(atollpb.NodeState_NODE_STATE_LOADING, "the group has no primary yet")
 		return nil
 	case p.Group.GetPrimary() == m.cfg.NodeID && (v == nil || v.Revision() < p.Group.GetModifiedRevision()):
-		m.setState(atollpb.NodeState_NODE_STATE_LOADING, "waiting for the view")
+		m.setState(atollpb.NodeState_NODE_STATE_LOADING, "waiting for the metadata")
 		return nil
 	case p.Group.GetPrimary() == m.cfg.NodeID:
 		m.stopFollowing()
@@ -401,7 +401,7 @@ func (m *Member) expulsionReason(p Placement, v *tenant.View) string {
 	case n == nil:
 		return "this node was removed from the cluster: restart it to join again"
 	case n.GetIncarnation() != m.cfg.Incarnation:
-		return "another disk has joined as this node: stop one of the two"
+		return "another data directory has joined with this node's id: stop one of the two processes"
 	}
 	return ""
 }

@@ -462,7 +462,7 @@ func (f *sender) sendView(m *Member, need uint64) error {
 		f.view = c.Revision
 	}
 	if f.view < need {
-		return fmt.Errorf("entry needs view %d, this node has %d", need, f.view)
+		return fmt.Errorf("the entry needs metadata revision %d, but this node has revision %d", need, f.view)
 	}
 	return nil
 }

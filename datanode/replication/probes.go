@@ -41,7 +41,7 @@ func (s ProbeState) Ready() error {
 	case s.leaseExpired:
 		return errors.New("cut off: the primary's lease has expired")
 	case !s.hearsPrimary && !s.hearsMetadata:
-		return errors.New("cut off: this replica hears neither its primary nor the metadata service")
+		return errors.New("cut off: this replica can reach neither its primary nor the metadata service")
 	case s.node(s.self.Node).Draining:
 		return errors.New("draining: see atoll node drain")
 	case s.hasRecord && !s.Primary && !slices.Contains(s.record.InSync, s.self):
@@ -81,9 +81,9 @@ func (s ProbeState) SafeToStop() error {
 	_, primaryStopping := s.rosterState(s.record.Primary.Node)
 	switch {
 	case others < s.record.MinInSync:
-		return fmt.Errorf("without this node, %d would be in sync, and min-insync is %d", others, s.record.MinInSync)
+		return fmt.Errorf("without this node, the number of in-sync members would be %d, and min-insync is %d", others, s.record.MinInSync)
 	case s.Primary && (s.record.Failover == group.Off || successors == 0):
-		return errors.New("this node is the primary, and no other would take over by itself: see atoll group promote")
+		return errors.New("this node is the primary, and no other node would take over automatically: see atoll group promote")
 	case primaryStopping && successors == 0:
 		return errors.New("the primary is about to stop, and this node may be needed to replace it")
 	}

@@ -42,8 +42,8 @@ func TestProbeState(t *testing.T) {
 		{"rebooted", "b", func(s *ProbeState) { s.self.Boot, s.record.Nodes[1].Boot = "new", "new" }, "not in sync", ""},
 		{"min-insync 1", "b", func(s *ProbeState) { s.record.InSync, s.record.MinInSync = s.record.InSync[:2], 1 }, "", ""},
 		{"draining", "b", func(s *ProbeState) { s.record.Nodes[1].Draining = true }, "draining", ""},
-		{"failover off", "a", func(s *ProbeState) { s.record.Failover = group.Off }, "", "no other would take over"},
-		{"no successor", "a", func(s *ProbeState) { s.record.Nodes[1].Follows, s.record.Nodes[2].Follows = true, true }, "", "no other would take over"},
+		{"failover off", "a", func(s *ProbeState) { s.record.Failover = group.Off }, "", "no other node would take over"},
+		{"no successor", "a", func(s *ProbeState) { s.record.Nodes[1].Follows, s.record.Nodes[2].Follows = true, true }, "", "no other node would take over"},
 		{"successor of a stopping primary", "b", func(s *ProbeState) {
 			s.record.MinInSync, s.roster[0].Stopping, s.record.Nodes[2].Follows = 1, true, true
 		}, "", "needed to replace it"},

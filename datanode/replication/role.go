@@ -32,7 +32,7 @@ func (m *Member) applyRecord(ctx context.Context, p Placement, r group.Record, v
 	m.stopFollowing()
 	if now := m.leader.Load(); now != nil && now.epoch == r.Epoch {
 		if !vote.AcceptsEpoch(r.Epoch) { // The epoch is fenced. The node only streams its remaining log.
-			m.setState(atollpb.NodeState_NODE_STATE_SERVING, "another node is about to lead")
+			m.setState(atollpb.NodeState_NODE_STATE_SERVING, "another node is about to become the primary")
 			return nil
 		}
 		if err := now.updateRecord(r); err != nil {
@@ -259,7 +259,7 @@ func (m *Member) storeToLead(g *atollpb.Group) (*store.Store, error) {
 	}
 	start := epochStart(g)
 	if start == 0 {
-		return nil, fmt.Errorf("%w: the group's epoch %d has no start", errLocal, g.GetEpoch())
+		return nil, fmt.Errorf("%w: the start of the group's epoch %d is not recorded", errLocal, g.GetEpoch())
 	}
 	n := m.number + 1
 	if err := m.disk.Remove(n); err != nil {

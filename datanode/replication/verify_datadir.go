@@ -65,7 +65,7 @@ func Verify(ctx context.Context, c VerifyConfig) (store.Verified, error) {
 	dir := d.StorePath(n)
 	inside, err := c.FS.List(dir)
 	if err != nil {
-		say(dir, fmt.Sprintf("%s names it, and it can't be read: %v", generation.CurrentFile, err), true)
+		say(dir, fmt.Sprintf("%s refers to it, but it can't be read: %v", generation.CurrentFile, err), true)
 		return store.Verified{}, nil
 	}
 	for _, name := range inside {

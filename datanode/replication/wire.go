@@ -41,7 +41,7 @@ func (u *recordDecoder) feed(data []byte, take func(rec []byte) error) error {
 	for len(data) >= wireHeader {
 		n := binary.LittleEndian.Uint32(data)
 		if n > replog.MaxBody {
-			return fmt.Errorf("%w: record of %d bytes, the bound is %d", errWire, n, replog.MaxBody)
+			return fmt.Errorf("%w: a record has %d bytes, and the limit is %d", errWire, n, replog.MaxBody)
 		}
 		if uint64(len(data)) < wireHeader+uint64(n) {
 			break

@@ -74,10 +74,10 @@ func (o *restoreJob) findTarget() error {
 	}
 	// A namespace that is importing from Redis would refuse the restore, but only after all rows are copied.
 	if o.store.Namespace(o.target.ID).IsImporting() {
-		return status.Errorf(codes.FailedPrecondition, "namespace %s is importing: finish the import, or give it up with atoll ns end-import %[1]s", o.target.Name)
+		return status.Errorf(codes.FailedPrecondition, "namespace %s is importing: finish the import, or abandon it with atoll ns end-import %[1]s", o.target.Name)
 	}
 	if c := o.store.Namespace(o.target.ID).Counters(); o.request.GetCopy() && c.Keys > 0 {
-		return status.Errorf(codes.AlreadyExists, "namespace %s is there already, and has %d keys: give a new name, or that of an empty one", o.target.Name, c.Keys)
+		return status.Errorf(codes.AlreadyExists, "namespace %s already exists, and has %d keys: give a new name, or the name of an empty namespace", o.target.Name, c.Keys)
 	}
 	return nil
 }
@@ -132,7 +132,7 @@ func (o *restoreJob) sourceID(then *tenant.View) (uint64, error) {
 	case n == nil:
 		return 0, status.Errorf(codes.NotFound, "there was no namespace %s at that time", name)
 	case o.target != nil && o.target.Name == name && o.target.ID != n.ID:
-		return 0, status.Errorf(codes.FailedPrecondition, "the namespace that was %s at that time is not the one that has this name now: set into to the name of a new namespace", name)
+		return 0, status.Errorf(codes.FailedPrecondition, "the name %s belonged to a different namespace at that time: restore into a new namespace (--into)", name)
 	}
 	return n.ID, nil
 }
@@ -244,7 +244,7 @@ func checkLimit(unit string, amount, limit uint64) error {
 	if limit == 0 || amount <= limit {
 		return nil
 	}
-	return fmt.Errorf("there were %d %s, and the namespace's limit is %d: raise it first", amount, unit, limit)
+	return fmt.Errorf("the data to restore has %d %s, but the namespace's limit is %d: raise the limit first", amount, unit, limit)
 }
 
 // copyRows copies the source's rows into staged keyspaces, which are key ranges of the target that clients can't see

@@ -95,7 +95,7 @@ func (j *Jobs) Call(ctx context.Context, s *store.Store, r *atollpb.RestoreReque
 		j.runner.Lock()
 		defer j.runner.Unlock()
 		if r.GetId() == "" || r.GetId() != j.last.GetId() {
-			return nil, status.Error(codes.NotFound, "this node knows of no such restore")
+			return nil, status.Error(codes.NotFound, "this node has no record of that restore")
 		}
 		if j.last.GetState() == atollpb.RestoreState_RESTORE_STATE_RUNNING {
 			j.runner.Cancel(errStopped)
@@ -104,7 +104,7 @@ func (j *Jobs) Call(ctx context.Context, s *store.Store, r *atollpb.RestoreReque
 	case atollpb.RestoreOp_RESTORE_OP_BEGIN, atollpb.RestoreOp_RESTORE_OP_CHECK:
 		return j.begin(ctx, s, r)
 	default:
-		return nil, status.Error(codes.InvalidArgument, "op is unknown")
+		return nil, status.Error(codes.InvalidArgument, "the requested operation is unknown")
 	}
 	return j.status(), nil
 }
@@ -153,7 +153,7 @@ func (j *Jobs) prepare(ctx context.Context, s *store.Store, r *atollpb.RestoreRe
 	case errors.Is(err, job.ErrClosed):
 		return status.Error(codes.Unavailable, "the node is shutting down")
 	case err != nil:
-		return status.Errorf(codes.Aborted, "another restore is under way, of %s: there is one at a time", j.running)
+		return status.Errorf(codes.Aborted, "a restore of %s is already running, and a group runs only one at a time: wait for it to finish", j.running)
 	}
 	o := &restoreJob{jobs: j, store: s, group: j.cfg.Group(), view: view, request: r}
 	if r.GetAtMs() != 0 {
@@ -191,9 +191,9 @@ func (j *Jobs) end(err error) {
 		case errors.Is(err, store.ErrMaybe):
 			r.Why = "the outcome is unknown, so check whether the data was restored: " + r.GetWhy()
 		case r.GetOnly() == "":
-			r.Why = "the namespace is as it was: " + r.GetWhy()
+			r.Why = "the namespace was not changed: " + r.GetWhy()
 		default:
-			r.Why = fmt.Sprintf("%d keys are restored, and the same command starts over: %s", r.GetKeys(), r.GetWhy())
+			r.Why = fmt.Sprintf("%d keys were restored before the failure, and repeating the command starts over: %s", r.GetKeys(), r.GetWhy())
 		}
 		j.cfg.Logger.Error("restore failed", "id", r.GetId(), "namespace", r.GetSource(), "step", r.GetStep(), "took", took, "err", err)
 	})

@@ -127,7 +127,7 @@ func (o *restoreJob) writeKey(ctx context.Context, n *store.Namespace, db int, k
 func (o *restoreJob) put(ctx context.Context, from datatype.Space, key []byte, row *store.Row) (refused string) {
 	switch size := max(int64(row.Bytes), datatype.StringLen(row)); {
 	case size > store.MaxSpillBytes:
-		return fmt.Sprintf("%s: the value has %d bytes, and the bound is %d; restore the whole namespace into a new one", tooLarge, size, store.MaxSpillBytes)
+		return fmt.Sprintf("%s: the value has %d bytes, and the limit for restoring single keys is %d; restore the whole namespace into a new one", tooLarge, size, store.MaxSpillBytes)
 	case size > dumpMax:
 		return o.jobs.cfg.Copy(ctx, o.target.ID, from, key)
 	}
@@ -139,7 +139,7 @@ func (o *restoreJob) put(ctx context.Context, from datatype.Space, key []byte, r
 	case atollpb.PutBackResult_PUT_BACK_RESULT_CHANGED:
 		return keptChanging
 	default:
-		return cmp.Or(refused, "the write was not answered")
+		return cmp.Or(refused, "the write got no reply")
 	}
 }
 

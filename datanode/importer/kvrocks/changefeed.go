@@ -15,7 +15,7 @@ import (
 )
 
 // errLogLost means that the source's log no longer covers all changes since the copy began.
-var errLogLost = errors.New("everything has to be copied again")
+var errLogLost = errors.New("all of the source's data has to be copied again")
 
 // pollBatchesMax is the most batches that one POLLUPDATES may request. Few large polls are best, since each reads a log
 // file from its start.

@@ -80,7 +80,7 @@ func (s *Source) Run(ctx context.Context) error {
 			lost = 0
 		}
 		if lost > restartsMax {
-			return fmt.Errorf("%w, for the %dth time: the source must keep its log for as long as a copy takes (rocksdb.wal_ttl_seconds, rocksdb.wal_size_limit_mb)", err, lost)
+			return fmt.Errorf("%w (this has happened %d times): the source must keep its log for as long as a copy takes (rocksdb.wal_ttl_seconds, rocksdb.wal_size_limit_mb)", err, lost)
 		}
 		s.Log.Warn("copying all again", "err", err)
 	}

@@ -29,7 +29,7 @@ const (
 // headerBytes is the size of a write batch's header: its first sequence number, and its number of records.
 const headerBytes = 8 + 4
 
-var errBatch = errors.New("the source's log has a record that isn't known")
+var errBatch = errors.New("the source's write-ahead log has a record of an unknown type")
 
 // change is the effect of one log record: either a single key changed, or a range of RocksDB keys was deleted.
 type change struct {

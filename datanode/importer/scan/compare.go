@@ -175,9 +175,9 @@ func describe(want, got digest) string {
 	case !want.exists:
 		return "%s has it, and the source doesn't"
 	case want.form == got.form && want.sum == got.sum:
-		return "it has another expiry in %s"
+		return "it has a different expiry in %s"
 	}
-	return "it has another value in %s"
+	return "it has a different value in %s"
 }
 
 func (c *Comparison) reportDifference(d importer.Difference) {

@@ -108,7 +108,7 @@ func (f *Fetch) Run(ctx context.Context, dir string) (got FetchResult, err error
 		}
 		if !ok {
 			got, err = f.download(ctx, repo, newest, dir)
-			got.Broken = fmt.Errorf("it doesn't go on from the backup %s, or from an earlier one", newest.Name)
+			got.Broken = fmt.Errorf("the log doesn't continue from the backup %s, or from an earlier one", newest.Name)
 			return got, err
 		}
 	}
@@ -260,7 +260,7 @@ func missingTail(r save.Replayed, series []backup.Series, endMS, toMS int64) err
 	for _, s := range series {
 		for _, end := range s.LogEnds {
 			if end.Index > r.Index && end.AtMS-endMS > leadMax.Milliseconds() {
-				return fmt.Errorf("entries %d to %d were written by %s, and aren't stored", r.Index+1, end.Index, time.UnixMilli(end.AtMS).UTC().Format(time.RFC3339))
+				return fmt.Errorf("entries %d to %d were written by %s, but aren't in the archived log", r.Index+1, end.Index, time.UnixMilli(end.AtMS).UTC().Format(time.RFC3339))
 			}
 		}
 	}

@@ -52,7 +52,7 @@ func (c *Client) currentPrimary() (target, error) {
 	case primary == nil || primary.GetId() == c.cfg.NodeID:
 		return target{}, fmt.Errorf("%w: the group's primary is not known", command.ErrNotForwarded)
 	case c.cfg.Silent(primary.GetId()):
-		return target{}, fmt.Errorf("%w: the primary %s is silent", command.ErrNotForwarded, primary.GetId())
+		return target{}, fmt.Errorf("%w: the primary %s is not responding", command.ErrNotForwarded, primary.GetId())
 	}
 	conn, err := c.cfg.Conn(primary.GetClusterAddr())
 	if err != nil {

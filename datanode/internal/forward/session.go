@@ -65,7 +65,7 @@ func (s *session) Call(ctx context.Context, calls [][][]byte, o command.PrimaryC
 		s.to = to
 		opening, s.cancel = to.contextUntilReplaced(context.Background()) // The stream outlives this call.
 	} else if s.client.cfg.Silent(s.to.id) {
-		return command.ForwardReply{}, fmt.Errorf("%w: the primary %s is silent", command.ErrNotForwarded, s.to.id)
+		return command.ForwardReply{}, fmt.Errorf("%w: the primary %s is not responding", command.ErrNotForwarded, s.to.id)
 	}
 	cancel := s.cancel
 	defer context.AfterFunc(ctx, func() { cancel(nil) })()

@@ -66,7 +66,7 @@ func (s *Service) open(ctx context.Context, v *tenant.View, nodeID string) (*mul
 func (s *Service) dial(ctx context.Context, v *tenant.View, nodeID string) (net.Conn, error) {
 	node := v.Node(nodeID)
 	if node == nil {
-		return nil, errors.New("the view has no such node")
+		return nil, errors.New("the node is not in this node's copy of the metadata")
 	}
 	if s.cfg.Identity == nil {
 		return rpc.DialHandoff(ctx, node.GetClusterAddr())
@@ -74,7 +74,7 @@ func (s *Service) dial(ctx context.Context, v *tenant.View, nodeID string) (net.
 	nc, err := s.cfg.Identity.DialHandoff(ctx, node.GetClusterAddr())
 	if secured, ok := nc.(*mtls.HandoffConn); ok && secured.Peer.NodeID != nodeID {
 		_ = nc.Close()
-		return nil, fmt.Errorf("node %s answers at its address", secured.Peer.NodeID)
+		return nil, fmt.Errorf("a different node, %s, answers at its address", secured.Peer.NodeID)
 	}
 	return nc, err
 }

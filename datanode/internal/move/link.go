@@ -65,7 +65,7 @@ func (l *link) handshake(ctx context.Context, resume bool) error {
 	v, cfg := l.primary.view, &l.worker.cfg
 	node := v.Node(v.Group(l.target).GetPrimary())
 	if node == nil {
-		return fmt.Errorf("group %d has none", l.target)
+		return fmt.Errorf("group %d has no primary", l.target)
 	}
 	conn, err := cfg.Conn(node.GetClusterAddr())
 	if err != nil {
@@ -159,7 +159,7 @@ func (l *link) readAck() error {
 	}
 	written := ack.GetBatchesWritten()
 	if last := l.acked + uint64(len(l.window)); written < l.acked || written > last {
-		return fmt.Errorf("it has written %d batches, and should have %d to %d", written, l.acked, last)
+		return fmt.Errorf("the target reports %d written batches, but %d to %d were expected", written, l.acked, last)
 	}
 	for ; l.acked < written; l.acked++ {
 		l.windowBytes -= len(l.window[0])

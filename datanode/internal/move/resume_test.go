@@ -112,7 +112,7 @@ func TestWhatIsNotResumed(t *testing.T) {
 		"a restart of the target": {third, func(c *testCluster) error {
 			c.nodes[2].restart()
 			return errCut
-		}, "it has restarted"},
+		}, "the target node has restarted"},
 		"a restart of the source": {third, func(c *testCluster) error {
 			c.nodes[1].restart()
 			return errCut

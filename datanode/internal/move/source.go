@@ -103,7 +103,7 @@ func (s *sender) run(ctx context.Context) (err error) {
 	if err := s.catchUp(ctx); err != nil {
 		return err
 	}
-	defer s.link.startDeadline(sealTimeout, "the namespace was sealed, but not switched").Stop()
+	defer s.link.startDeadline(sealTimeout, "the namespace was paused for the switch to the target group, but the switch didn't finish").Stop()
 	if err := s.finish(ctx); err != nil {
 		return err
 	}

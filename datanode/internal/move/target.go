@@ -84,7 +84,7 @@ func (w *Worker) begin(ctx context.Context, h *atollpb.MoveHello) (*receiver, er
 	}
 	a, _ := p.admission(id)
 	if a.History != h.GetMetadataHistoryId() {
-		return nil, errors.New("the move belongs to another history of the metadata")
+		return nil, errors.New("the move belongs to a different metadata history, as after a restore of the metadata")
 	}
 	c := p.store.CopyState(id)
 	incoming, err := placement.Begin(a, p.epoch, h.GetMoveId(), c)
@@ -107,7 +107,7 @@ func (w *Worker) resume(_ context.Context, h *atollpb.MoveHello) (*receiver, err
 	defer w.mu.Unlock()
 	r := w.receiving[h.GetNamespaceId()]
 	if r == nil || r.move != h.GetMoveId() || r.history != h.GetMetadataHistoryId() {
-		return nil, errors.New("it has restarted, or the move has ended, so the transfer has to start again")
+		return nil, errors.New("the target node has restarted, or the move has ended, so the transfer has to start again")
 	}
 	return r, nil
 }
@@ -221,7 +221,7 @@ func (t *transfer) completeCopy(ctx context.Context, incoming placement.Copy, pa
 	defer cancel()
 	err := t.requestWithRetry(ctx, &atollpb.ChangeMoveRequest{Change: atollpb.MoveChange_MOVE_CHANGE_SWITCH, PauseMs: time.Since(sealedAt).Milliseconds()})
 	if err != nil {
-		return fmt.Errorf("ask for the switch: %w", err)
+		return fmt.Errorf("request the switch to this group: %w", err)
 	}
 	t.worker.cfg.Log.Info("a namespace has moved to this group", "namespace_id", t.namespace, "move", t.move, "pause", time.Since(sealedAt))
 	return nil

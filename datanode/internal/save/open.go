@@ -32,7 +32,7 @@ const (
 
 var (
 	// ErrNotASave means that a directory is not a save, or is a save in another format.
-	ErrNotASave = errors.New("not a save that can be used")
+	ErrNotASave = errors.New("not a usable save")
 	// ErrDamage means that a save's files are missing or corrupt.
 	ErrDamage = errors.New("the save is damaged")
 )
@@ -88,7 +88,7 @@ func parseManifest(b []byte) (*manifest, error) {
 	}
 	for _, f := range m.Files {
 		if f.Name == "" || f.Name == "." || f.Name == ".." || strings.ContainsAny(f.Name, `/\`) || !isSaveDir(f.Dir) {
-			return nil, fmt.Errorf("%w: it lists the file %q", ErrDamage, f.Dir+"/"+f.Name)
+			return nil, fmt.Errorf("%w: its manifest lists the invalid file %q", ErrDamage, f.Dir+"/"+f.Name)
 		}
 	}
 	return m, nil
@@ -146,7 +146,7 @@ func Open(fs vfs.FS, dir string) (*Saved, error) {
 		return nil, fmt.Errorf("%s: %w: %w", dir, ErrDamage, err)
 	}
 	if s.view == nil || s.view.Revision() != s.man.View || s.view.Revision() < s.man.MinRevision {
-		return nil, fmt.Errorf("%s: %w: its view isn't the one that was saved", dir, ErrDamage)
+		return nil, fmt.Errorf("%s: %w: its copy of the metadata doesn't match the manifest", dir, ErrDamage)
 	}
 	return s, nil
 }
@@ -248,7 +248,7 @@ func (s *Saved) Install(ctx context.Context, dir string) error {
 	d := generation.Dir{FS: s.fs, Root: dir}
 	const first = 1
 	if _, err := s.fs.Stat(d.Path(generation.StoresDir)); !errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("install the save: %s holds a store already, %w", dir, oserror.ErrExist)
+		return fmt.Errorf("install the save: %s already holds a store, %w", dir, oserror.ErrExist)
 	}
 	if err := s.copyStore(ctx, d.StorePath(first), linkOrCopy); err != nil {
 		return fmt.Errorf("install the save: %w", err)

@@ -115,10 +115,10 @@ func (m *Manager) FindPointInTime(ctx context.Context, at time.Time) (*PointInTi
 		if ok, err := p.useCandidate(ctx, &c); ok && err == nil {
 			// Round up, so that the printed time is inside the window.
 			begins := c.made.Add(time.Second - 1).Truncate(time.Second)
-			return nil, errors.Join(fmt.Errorf("%w: the window is from %s to now", ErrNotRestorable, begins.UTC().Format(time.RFC3339)), p.Close())
+			return nil, errors.Join(fmt.Errorf("%w: the restore window is from %s to now", ErrNotRestorable, begins.UTC().Format(time.RFC3339)), p.Close())
 		}
 	}
-	return nil, errors.Join(fmt.Errorf("%w: this node has no save yet that its log continues", ErrNotRestorable), p.Close())
+	return nil, errors.Join(fmt.Errorf("%w: this node has no scheduled save yet from which its log can be replayed", ErrNotRestorable), p.Close())
 }
 
 // candidate is a possible starting point of a restore: a save, and a generation whose log may continue that save. A

@@ -249,7 +249,7 @@ func TestPointInTime(t *testing.T) {
 			compareStates(t, at, got, want)
 		}
 		w.checkAdvanced(first, ms.Load())
-		if _, err := k.m.FindPointInTime(t.Context(), time.UnixMilli(first-600_000)); !errors.Is(err, ErrNotRestorable) || !strings.Contains(err.Error(), "the window is from") {
+		if _, err := k.m.FindPointInTime(t.Context(), time.UnixMilli(first-600_000)); !errors.Is(err, ErrNotRestorable) || !strings.Contains(err.Error(), "the restore window is from") {
 			t.Errorf("before the first save: %v", err)
 		}
 		if _, err := k.m.FindPointInTime(t.Context(), time.UnixMilli(ms.Load()+1)); !errors.Is(err, ErrNotRestorable) {

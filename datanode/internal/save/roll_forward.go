@@ -83,7 +83,7 @@ type Replayed struct {
 
 // ErrForked means that the archived log has a different entry at the save's last index. Either a failover lost the save's
 // last entries, or a data directory was restored from a copy.
-var ErrForked = fmt.Errorf("%w: the log doesn't go on from the save", ErrNotRestorable)
+var ErrForked = fmt.Errorf("%w: the log doesn't continue from the save", ErrNotRestorable)
 
 // Advance rolls the save in dir forward by applying the log entries up to toMS, in Unix milliseconds. finish receives
 // the resulting state, and returns the view and the time to store in the save. After ErrForked the save is unchanged.

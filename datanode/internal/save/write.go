@@ -88,7 +88,7 @@ func (m *Manager) publishSave(temp, path string, man *manifest) error {
 		return err
 	}
 	if _, err := fs.Stat(path); !errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("%s is there already", path)
+		return fmt.Errorf("%s already exists", path)
 	}
 	if err := fs.Rename(temp, path); err != nil {
 		return err
@@ -122,7 +122,7 @@ func (m *Manager) freeze(s *store.Store) (frozenState, error) {
 		}
 		at.Release()
 		if m.cfg.Views.Current() == v { // If the view has changed, an entry and its view arrived between the two reads, so retry.
-			return frozenState{}, fmt.Errorf("%w: the data needs view %d", errNotServing, at.At.MinRevision)
+			return frozenState{}, fmt.Errorf("%w: the data needs metadata revision %d", errNotServing, at.At.MinRevision)
 		}
 	}
 }
