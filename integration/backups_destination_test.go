@@ -48,7 +48,7 @@ func TestBackupDestinationIsChecked(t *testing.T) {
 	p.Restart()
 	awaitBackupNode(p)
 	for _, args := range [][]string{{"run"}, {"list"}, {"verify"}, {"schedule", "--to", mount + "/"}} {
-		refusesBackup(p, "mount what belongs there", args...)
+		refusesBackup(p, "mount the right volume there", args...)
 	}
 	p.WaitLog("can't store the log")
 	if left := cluster.FilesBelow(t, mount); len(left) > 0 {

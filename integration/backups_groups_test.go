@@ -171,7 +171,7 @@ func TestBackupsOfGroups(t *testing.T) {
 
 	c.fails("so they are empty: late", "backup", "fetch", c.mixed(later, place), t.TempDir(), "--group", "2")
 	p := c.restoreFirstGroup(place)
-	p.JoinData("--group", "2").WaitFailure("waits for its data")
+	p.JoinData("--group", "2").WaitFailure("is waiting for its restored data")
 	p.JoinData("--group", "2", "--from", later).WaitFailure("--from-at")
 	p.JoinData("--group", "3", "--from", filepath.Join(place, "groups", "2")).WaitFailure("no backup")
 	node := p.JoinData("--group", "2", "--from", place)

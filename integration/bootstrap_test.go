@@ -100,7 +100,7 @@ func TestBootstrapNeverFoundsTwice(t *testing.T) {
 	}
 	first.Wipe()
 	first.Start()
-	first.WaitProbe("/readyz", "a new one is founded only once all nodes of join answer")
+	first.WaitProbe("/readyz", "a new one is created only when all nodes in --join answer")
 	d.Up()
 	if now := oneCluster(d); now != id {
 		t.Fatalf("the cluster's id has changed from %s to %s", id, now)
@@ -117,7 +117,7 @@ func TestBootstrapNeverFoundsTwice(t *testing.T) {
 	}
 	d.Metas[2].Start()
 	for _, p := range d.Metas[:2] {
-		p.WaitProbe("/readyz", "the cluster exists, but gives no invitation")
+		p.WaitProbe("/readyz", "the cluster exists, but didn't issue a join token")
 	}
 }
 
@@ -243,7 +243,7 @@ func TestBootstrapRefusesDifferingSettings(t *testing.T) {
 	right := slices.Clone(odd.Args)
 	odd.SetFlag("--cluster-secret", strings.Repeat("x", 32))
 	odd.Start()
-	odd.WaitFailure("it has a different cluster-secret")
+	odd.WaitFailure("the other node has a different cluster-secret")
 
 	odd.Args = slices.Clone(right)
 	odd.SetFlag("--bootstrap-expect", "1")
@@ -257,7 +257,7 @@ func TestBootstrapRefusesDifferingSettings(t *testing.T) {
 	data := d.AddData()
 	data.SetFlag("--cluster-secret", strings.Repeat("x", 32))
 	data.Start()
-	data.WaitFailure("it has a different cluster-secret")
+	data.WaitFailure("the other node has a different cluster-secret")
 }
 
 // TestBootstrapRefusesBadSettings checks the settings that a node refuses before it creates its directory.
@@ -269,7 +269,7 @@ func TestBootstrapRefusesBadSettings(t *testing.T) {
 		{"--bootstrap-expect", "2", "--bootstrap-expect (ATOLL_BOOTSTRAP_EXPECT): 2 is even"},
 		{"--bootstrap-expect", "5", "it is 5, but --join has 3 addresses"},
 		{"--cluster-secret", "short", "--cluster-secret (ATOLL_CLUSTER_SECRET): the secret has 5 bytes: expected 32 to 512"},
-		{"--join", "127.0.0.1:1,127.0.0.1:1,127.0.0.1:2", "--join (ATOLL_JOIN): it has an address twice"},
+		{"--join", "127.0.0.1:1,127.0.0.1:1,127.0.0.1:2", "--join (ATOLL_JOIN): the same address is listed twice"},
 		{"--node-id", "", "it needs --node-id"},
 		{"--admin-token-file", short, "--admin-token-file (ATOLL_ADMIN_TOKEN_FILE): the token has 6 bytes: expected 16 to 512"},
 		{"--admin-token-file", os.DevNull, "is empty"},
@@ -309,7 +309,7 @@ func TestAdminTokenOutlastsTheMetadataDirectory(t *testing.T) {
 	cluster.Must(t, os.RemoveAll(filepath.Join(p.Dir, "meta")))
 	cluster.Must(t, os.WriteFile(filepath.Join(p.Dir, "admin-token"), []byte(later), 0o600))
 	p.Start()
-	p.WaitProbe("/readyz", "this node belongs to a cluster that no other node of join knows")
+	p.WaitProbe("/readyz", "this node belongs to a cluster that no other node in --join knows")
 	if got := p.AdminToken(); got != later {
 		t.Errorf("the admin token is %q", got)
 	}

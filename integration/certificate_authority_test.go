@@ -250,7 +250,7 @@ func TestReplaceAuthority(t *testing.T) {
 		t.Errorf("a renewed certificate: %v", err)
 	}
 	removed.Start()
-	removed.WaitLog("invite it again")
+	removed.WaitLog("invite the node again")
 	removed.Kill()
 	newcomer := cluster.NewProcess(t, "data", "--join", first.ClusterAddr)
 	newcomer.JoinToken = invited
@@ -316,7 +316,7 @@ func TestRejoinAfterForcedAuthorityChange(t *testing.T) {
 	for i, invite := range []adminapi.CreateInvite{{NodeID: "m2", Role: adminapi.InviteMeta}, {NodeID: "d1"}} {
 		p, args := away[i], away[i].Args
 		p.Start()
-		p.WaitLog("invite it again")
+		p.WaitLog("invite the node again")
 		p.Kill()
 		p.JoinToken, p.Args = other.Invite(adminapi.CreateInvite{Role: adminapi.InviteServer}), append(slices.Clone(args), "--join", other.ClusterAddr)
 		p.Start()

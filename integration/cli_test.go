@@ -57,7 +57,7 @@ func TestErrorsShowNoInternals(t *testing.T) {
 		"audit list --last 10001":                     "expected 0 to 10000",
 		"audit list --last -1":                        "expected 0 to 10000",
 		"ns list --state asleep":                      "--state: expected one of active",
-		"ns list --label env":                         "--label: it takes key=value",
+		"ns list --label env":                         "--label: a label filter must have the form key=value",
 		"ns update acme --notify-events Q":            "--notify-events: ",
 		"ns restore acme --at 1m --into acme --yes":   "--into",
 		"cluster update --default-durability paper":   `--default-durability "paper" is unknown`,
@@ -151,7 +151,7 @@ func TestApplyInAPipeline(t *testing.T) {
 		{"{name: new, tokens: [{label: a, secret-file: other.secret}, {label: b, secret-file: other.secret}]}", "the same secret"},
 		{"{name: new, tokens: [{label: web, secret-file: missing}]}", "missing"},
 		{"{name: new, tokens: [{label: web, secret-env: UNSET}]}", "UNSET is not set"},
-		{"{name: new, tokens: [{label: web, secret-env: existing-secret-by-mistake}]}", "name of a variable"},
+		{"{name: new, tokens: [{label: web, secret-env: existing-secret-by-mistake}]}", "name of an environment variable"},
 		{"{name: new, tokens: [{label: web, secret: existing-secret-inline}]}", "secret-file or secret-env"},
 	} {
 		write("tenants.yaml", "namespaces: ["+tt[0]+"]")

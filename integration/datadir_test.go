@@ -58,7 +58,7 @@ func TestLostDirectory(t *testing.T) {
 			if got, err := s.Do(ctx, "", "GET", "k"); err != nil || got == nil {
 				t.Errorf("GET: %v, %v", got, err)
 			}
-			if _, stderr, err := s.CLI("ns", "create", "n", "--token", token); healthy != "meta" && (err == nil || !strings.Contains(stderr, "nothing has happened")) {
+			if _, stderr, err := s.CLI("ns", "create", "n", "--token", token); healthy != "meta" && (err == nil || !strings.Contains(stderr, "the request was not executed")) {
 				t.Errorf("ns create: %v, %s", err, stderr)
 			}
 			s.Stop()

@@ -221,7 +221,7 @@ func TestFetchReportsWhatIsMissing(t *testing.T) {
 		}
 	}
 	want("the future", b.fetch("--at", time.Now().Add(time.Hour).Format(time.RFC3339)), 1, "in the future")
-	want("after the end", b.fetch("--at", "now"), 5, "writes are known only up to")
+	want("after the end", b.fetch("--at", "now"), 5, "has writes only up to")
 
 	stdout, stderr, err := b.CLI(append([]string{"backup", "fetch", b.place, filepath.Join(t.TempDir(), "x")}, b.keys...)...)
 	head, _, _ := strings.Cut(stdout, "\n")
@@ -246,7 +246,7 @@ func TestFetchReportsWhatIsMissing(t *testing.T) {
 
 	cluster.Must(t, os.RemoveAll(filepath.Join(b.place, "metadata")))
 	logAlone := b.fetch("--at", gap.ReachedAt.Format(time.RFC3339Nano))
-	want("no metadata", logAlone, 5, "known only up to")
+	want("no metadata", logAlone, 5, "only up to")
 	wantRefused(t, cluster.StartServer(t, "--from", logAlone.Directory), "the token of a namespace that the log has purged", gone)
 }
 
@@ -348,7 +348,7 @@ func TestNewestBackupOfAnotherHistory(t *testing.T) {
 	for _, name := range ofFirstLife[:len(ofFirstLife)-1] {
 		cluster.Must(t, os.Remove(name))
 	}
-	if f = b.fetch(); f.code != 5 || !strings.Contains(f.stderr, "doesn't go on from") {
+	if f = b.fetch(); f.code != 5 || !strings.Contains(f.stderr, "doesn't continue from") {
 		t.Fatalf("without an earlier backup: %+v", f)
 	}
 	wantKeys(t, cluster.StartServer(t, "--from", f.Directory), b.acme, "a1", "before")

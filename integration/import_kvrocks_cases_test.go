@@ -179,7 +179,7 @@ func TestKvrocksVerify(t *testing.T) {
 		answers(server, "ta", line, "")
 	}
 	for _, args := range sources {
-		startImport(t, server, args...).expect(1, "5 differ", "another expiry in acme", "another value in acme", "missing in acme", "acme has it, and the source doesn't")
+		startImport(t, server, args...).expect(1, "5 differ", "a different expiry in acme", "a different value in acme", "missing in acme", "acme has it, and the source doesn't")
 	}
 	k.Lines("admin", "NAMESPACE ADD late tl", "NAMESPACE SET acme tb")
 	startImport(t, server, source, "--verify").expect(1, "the namespace late is missing", "acme doesn't accept its Kvrocks token")

@@ -40,7 +40,7 @@ func TestJoining(t *testing.T) {
 		"nonsense":            {"data", "atollj_nonsense", "not a join token"},
 		"wrong secret":        {"data", parsed.String(), "the join token is unknown"},
 		"expired":             {"data", short, "has expired"},
-		"of another cluster":  {"data", other.Invite(adminapi.CreateInvite{}), "the join token is another cluster's"},
+		"of another cluster":  {"data", other.Invite(adminapi.CreateInvite{}), "the join token was created by a different cluster"},
 		"of another role":     {"meta", good, "not for a node with the role meta"},
 		"server by data's":    {"server", good, "not for a node with the role meta"},
 		"of another node":     {"data", server.Invite(adminapi.CreateInvite{NodeID: "somebody"}), `is for node "somebody"`},
@@ -58,7 +58,7 @@ func TestJoining(t *testing.T) {
 
 	replica := join("data", good)
 	replica.WaitReady()
-	join("data", good).WaitFailure("has been used")
+	join("data", good).WaitFailure("has already been used")
 	replica.Stop()
 	replica.JoinToken = " " // A node with a certificate needs no token.
 	replica.Restart()
@@ -118,7 +118,7 @@ func TestNodeOfAnotherCluster(t *testing.T) {
 	first.Stop() // The node would try its old cluster first.
 	stranger.Args = []string{"--join", second.ClusterAddr}
 	stranger.Start()
-	stranger.WaitLog("the peer is not of this cluster")
+	stranger.WaitLog("the peer is not a member of this cluster")
 	wantLoading(stranger)
 	// The node rejected the server's certificate first. This client skips verification, so the server has to do the rejecting.
 	cert, err := tls.LoadX509KeyPair(filepath.Join(stranger.Dir, "tls", "node.crt"), filepath.Join(stranger.Dir, "tls", "node.key"))

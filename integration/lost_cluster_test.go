@@ -120,7 +120,7 @@ func TestLostClusterComesBack(t *testing.T) {
 	p := cluster.StartServer(t, "--from", c.uneven)
 	p.WaitReady()
 	// Group 1 has the only copy of "unsealed", and for all it knows the only one of "both".
-	if text := awaitProblems(p, `group 2: waits for its data(?s:.*)namespace both`); strings.Contains(text, "ns assign") {
+	if text := awaitProblems(p, `group 2: is waiting for its data(?s:.*)namespace both`); strings.Contains(text, "ns assign") {
 		t.Errorf("while groups are missing, status advises\n%s", text)
 	}
 	if !strings.Contains(p.Log(), `msg="plan: start the group's data nodes with --from" group=3 nodes=`+c.third) {

@@ -53,7 +53,7 @@ func checkLostValues(t *testing.T, meta, primary *cluster.Process, acme string) 
 		}
 	}
 	for flags, want := range map[string]string{
-		"--into rescue": "name the namespace", "--namespace acme --into acme": "name another one", "--namespace acme --into nowhere": "create it first",
+		"--into rescue": "name the namespace", "--namespace acme --into acme": "name a different target", "--namespace acme --into nowhere": "create it first",
 	} {
 		if _, stderr, err := meta.CLI(strings.Fields("lost restore data-1 " + flags)...); err == nil || !strings.Contains(stderr, want) {
 			t.Errorf("%s: %v, %s", flags, err, stderr)
@@ -149,7 +149,7 @@ func TestLostWrites(t *testing.T) {
 	for _, command := range []string{"status", "node list", "node show data-1", "group status"} {
 		meta.Until("named by "+command, func(context.Context) error {
 			out, stderr, err := meta.CLI(strings.Fields(command)...)
-			if out += stderr; err != nil || !strings.Contains(out, "keeps 10 keys of writes that the cluster has lost: atoll lost show data-1") {
+			if out += stderr; err != nil || !strings.Contains(out, "holds 10 keys whose writes the cluster has lost: see atoll lost show data-1") {
 				return errors.New(out)
 			}
 			return nil

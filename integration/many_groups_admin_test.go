@@ -36,7 +36,7 @@ func TestNamespaceCommandWithSeveralGroups(t *testing.T) {
 		}
 	}
 	groups[1].Update(adminapi.UpdateGroup{Draining: new(true)})
-	openSession(t, groups[0].Nodes[0], meta.AdminToken()).expect("NAMESPACE ADD late the-secret-of-late", "-ERR no group takes new namespaces")
+	openSession(t, groups[0].Nodes[0], meta.AdminToken()).expect("NAMESPACE ADD late the-secret-of-late", "-ERR no group accepts new namespaces")
 }
 
 // The refused start changes nothing: without the flag, the node is back in its group with its data.

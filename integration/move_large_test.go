@@ -78,7 +78,7 @@ func TestStatusSaysWhyMovesAreDelayed(t *testing.T) {
 			client.Set(writing, "hot", largeValue(0), 0) // Errors at the switch don't matter.
 		}
 	})
-	untilOutput(meta, `third +1 +2 +queued +0 +waits for its turn: 2 moves are running from or to group 1`, "status")
+	untilOutput(meta, `third +1 +2 +queued +0 +is queued: 2 moves are running from or to group 1`, "status")
 	untilProblem(meta, `move_behind \(warning\) namespace busy: .*can't catch up.* 64KiB per second`)
 	if out := meta.MustCLI("status"); strings.Contains(out, "namespace idle") || strings.Contains(out, "namespace third") {
 		t.Errorf("a slow move, or one that waits for its turn, is a problem:\n%s", out)

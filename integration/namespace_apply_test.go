@@ -66,7 +66,7 @@ func TestDeclaredTenants(t *testing.T) {
 	}
 
 	there := cluster.StartServer(t)
-	if out := there.MustCLI("ns", "apply", "-f", file, "--dry-run"); strings.Count(out, "gets a new secret, since its hash is of another cluster") != 3 {
+	if out := there.MustCLI("ns", "apply", "-f", file, "--dry-run"); strings.Count(out, "gets a new secret, since its hash comes from another cluster") != 3 {
 		t.Errorf("elsewhere: %s", out)
 	}
 	out = there.MustCLI("ns", "apply", "-f", file, "--yes")

@@ -71,7 +71,7 @@ func outlives(p *cluster.Process, double *cluster.Process) {
 		}
 		p.T.Fatalf("the copy runs: %s", cluster.Tail(double.Log()))
 	}
-	if double.ExitErr == nil || !strings.Contains(double.Log(), "a copy of its data directory can't run beside it") {
+	if double.ExitErr == nil || !strings.Contains(double.Log(), "stop it before you start a copy of its data directory") {
 		p.T.Errorf("the copy ended with %v: %s", double.ExitErr, cluster.Tail(double.Log()))
 	}
 }
@@ -162,7 +162,7 @@ func TestLostDataDirectory(t *testing.T) {
 	}
 	move(data, away)
 	server.Start()
-	server.WaitLog("its disk is empty")
+	server.WaitLog("its data directory is empty")
 	wantLoading(server)
 	if _, err := server.Admin().CreateNamespace(t.Context(), adminapi.CreateNamespace{Name: "meanwhile"}); err != nil {
 		t.Error(err)

@@ -15,7 +15,7 @@ import (
 // forcePromotion promotes a node with --accept-loss, which must not claim that nothing was lost.
 func forcePromotion(p *cluster.Process, id string) {
 	p.T.Helper()
-	if _, stderr, err := p.CLI("group", "promote", "1", id, "--accept-loss"); err != nil || !strings.Contains(stderr, "the loss is unknown") {
+	if _, stderr, err := p.CLI("group", "promote", "1", id, "--accept-loss"); err != nil || !strings.Contains(stderr, "the number of lost writes is unknown") {
 		p.T.Fatalf("the promotion of %s: %v, %s", id, err, stderr)
 	}
 }
@@ -45,7 +45,7 @@ func TestPromoteBesideASilentReplica(t *testing.T) {
 		})
 	})
 
-	refusal := regexp.MustCompile(`node "` + g.IDs[1] + `" is silent.*last report, \d.* ago.*replicated and durable writes are at stake.*--insist`)
+	refusal := regexp.MustCompile(`node "` + g.IDs[1] + `" is not reporting.*last report, \d.* ago.*replicated and durable writes are at stake.*--insist`)
 	for _, args := range [][]string{{"--accept-loss"}, {"--accept-loss", g.IDs[2]}} {
 		if _, stderr, err := meta.CLI(append([]string{"group", "promote"}, args...)...); err == nil || !refusal.MatchString(stderr) {
 			t.Fatalf("group promote %v of the worse replica: %v, %s", args, err, stderr)

@@ -126,7 +126,7 @@ func TestRestoreAcrossGroupsInterrupted(t *testing.T) {
 		})
 		how(await("receiving", func(r adminapi.Restore) bool { return r.Step == "receive the rows from group 1" }).ID)
 		r := await("ending the restore", func(r adminapi.Restore) bool { return r.State != adminapi.RestoreRunning })
-		if r.State != adminapi.RestoreFailed || !strings.Contains(r.Why, "as it was") || !strings.Contains(r.Why, want) {
+		if r.State != adminapi.RestoreFailed || !strings.Contains(r.Why, "was not changed") || !strings.Contains(r.Why, want) {
 			t.Errorf("the restore is %+v, want a failure with %q", r, want)
 		}
 		openSession(t, c.groups[1].Nodes[0], c.tokens["acme"]).expect("GET k", "now")

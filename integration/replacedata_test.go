@@ -74,7 +74,7 @@ func TestReplaceData(t *testing.T) {
 	primary.WaitFailure("if another node has a copy, run atoll node replace-data to sync from it")
 
 	kept, stderr, err := replaceData(primary) // This needs no --accept-loss, because the replica is the primary now.
-	if err != nil || !strings.Contains(stderr, "which takes a full sync from data-2") {
+	if err != nil || !strings.Contains(stderr, "which then gets a full sync from data-2") {
 		t.Fatalf("%v, %s", err, stderr)
 	}
 	primary.Restart()

@@ -73,7 +73,7 @@ func TestReserveStopCommand(t *testing.T) {
 		t.Errorf("the command prints %q", out)
 	}
 	_, stderr, err := second.CLI("node", "reserve-stop", "--within", "0s", "--probe-addr", cluster.FlagValue(second.Args, "--probe-addr"))
-	if err == nil || !strings.Contains(stderr, "not safe to stop: without this node, 1 would be in sync") {
+	if err == nil || !strings.Contains(stderr, "not safe to stop: without this node, the number of in-sync members would be 1") {
 		t.Errorf("a second reservation: %v, %s", err, stderr)
 	}
 }

@@ -254,7 +254,7 @@ func TestSaveIsChecked(t *testing.T) {
 		nothing()
 	}
 	s.Stop()
-	refuses(s, t, "holds a node already", "--from", dir)
+	refuses(s, t, "already holds a node's data", "--from", dir)
 
 	// Whenever the server is killed, its next start either begins the restore again or finds it complete.
 	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
@@ -273,8 +273,8 @@ func TestSaveIsChecked(t *testing.T) {
 	// Without --from, a half-finished restore is refused.
 	cluster.Must(t, os.WriteFile(filepath.Join(p.Dir, "RESTORING"), nil, 0o600))
 	cluster.Must(t, os.RemoveAll(filepath.Join(p.Dir, "meta")))
-	refuses(p, t, "was cut short")
-	if out, _, err := p.CLI("debug", "verify", "--data-dir", p.Dir); err == nil || !strings.Contains(out, "cut short") {
+	refuses(p, t, "was interrupted")
+	if out, _, err := p.CLI("debug", "verify", "--data-dir", p.Dir); err == nil || !strings.Contains(out, "was interrupted") {
 		t.Errorf("debug verify: %v\n%s", err, out)
 	}
 	p.Start()

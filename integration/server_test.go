@@ -116,8 +116,8 @@ func TestRefusedStarts(t *testing.T) {
 		args []string
 		want string
 	}{
-		{"second process", append([]string{"server", "--data-dir", s.Dir}, free...), "another process uses it"},
-		{"foreign directory", append([]string{"server", "--data-dir", foreign}, free...), "not Atoll's"},
+		{"second process", append([]string{"server", "--data-dir", s.Dir}, free...), "another process is using it"},
+		{"foreign directory", append([]string{"server", "--data-dir", foreign}, free...), "not an Atoll data directory"},
 		{"file", append([]string{"server", "--data-dir", file}, free...), "not a directory"},
 		{"taken RESP port", append([]string{"server", "--data-dir", t.TempDir()}, "--resp-addr", s.RESPAddr, "--http-addr", "127.0.0.1:0", "--cluster-addr", "127.0.0.1:0"), "--resp-addr"},
 		{"taken HTTP port", append([]string{"server", "--data-dir", t.TempDir()}, "--resp-addr", "127.0.0.1:0", "--http-addr", s.HTTPAddr, "--cluster-addr", "127.0.0.1:0"), "--http-addr"},

@@ -261,5 +261,5 @@ func TestBrowseAcrossGroups(t *testing.T) {
 	_, err = b.api.Keys(t.Context(), b.name, adminapi.KeyQuery{})
 	wantProblem(t, err, adminapi.CodeUnavailable, fmt.Sprintf("data node %q is down", id))
 	_, err = tenant.api.DeleteKeys(t.Context(), b.name, adminapi.DeleteKeys{Prefix: "k"})
-	wantProblem(t, err, adminapi.CodeUnavailable, "the namespace's data node is down or not answering: nothing has happened")
+	wantProblem(t, err, adminapi.CodeUnavailable, "the namespace's data node is down or not answering, so the request was not executed")
 }

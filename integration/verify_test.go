@@ -87,7 +87,7 @@ func TestDebugVerify(t *testing.T) {
 			}
 		}
 	}
-	if _, stderr, err := server.CLI("debug", "verify", "--data-dir", server.Dir); err == nil || !strings.Contains(stderr, "another process uses it") {
+	if _, stderr, err := server.CLI("debug", "verify", "--data-dir", server.Dir); err == nil || !strings.Contains(stderr, "another process is using it") {
 		t.Errorf("a directory in use: %v, %s", err, stderr)
 	}
 	server.Kill()
@@ -102,7 +102,7 @@ func TestDebugVerify(t *testing.T) {
 	if out := server.MustCLI("debug", "verify", "--data-dir", server.Dir); !strings.Contains(out, "rows in 2 namespaces") {
 		t.Errorf("the table says %s", out)
 	}
-	if _, stderr, err := server.CLI("debug", "verify", "--data-dir", t.TempDir()); err == nil || !strings.Contains(stderr, "not Atoll's") {
+	if _, stderr, err := server.CLI("debug", "verify", "--data-dir", t.TempDir()); err == nil || !strings.Contains(stderr, "not an Atoll data directory") {
 		t.Errorf("somebody else's directory: %v, %s", err, stderr)
 	}
 

@@ -21,7 +21,7 @@ func untilSignal(stderr io.Writer) context.Context {
 		<-signals
 		cancel()
 		s := <-signals
-		fmt.Fprintf(stderr, "atoll: %v again: exiting immediately\n", s)
+		fmt.Fprintf(stderr, "atoll: received a second signal (%v): exiting immediately\n", s)
 		end(s.(syscall.Signal))
 	}()
 	return ctx

@@ -146,7 +146,7 @@ func TestHTTPDataNodeDown(t *testing.T) {
 	data, token := g.Nodes[0], g.CreateNamespace("acme")
 	cluster.Must(t, data.Redis(token).MSet(t.Context(), "a:1", "v", "a:2", "v").Err())
 	b := httpSignIn(t, g.Meta, g.Meta.AdminToken())
-	const base, message = "/namespaces/acme", "is down or not answering: nothing has happened."
+	const base, message = "/namespaces/acme", "is down or not answering, so the request was not executed."
 	deletion, prompt, restore := b.Get(base+"/keys/delete?prefix=a:"), b.Get(base+"/prompt"), b.Get(base+"/restore")
 	data.Stop()
 

@@ -29,7 +29,7 @@ func TestComposeRestore(t *testing.T) {
 	late := c.create("late")
 	cluster.Must(t, c.client(1, late).Set(t.Context(), "k", "v", 0).Err())
 	c.awaitArchived(place)
-	if out, err := c.script("restore", place); err == nil || !strings.Contains(out, "holds a node already") {
+	if out, err := c.script("restore", place); err == nil || !strings.Contains(out, "already holds a node's data") {
 		t.Fatalf("a restore over the running cluster: %v\n%s", err, out)
 	}
 	c.compose("down", "-v", "--timeout", "1")

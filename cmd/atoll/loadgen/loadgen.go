@@ -54,7 +54,7 @@ func (l *Load) Run(ctx context.Context) (*Result, error) {
 	case l.Pipeline < 1 || l.Pipeline > PipelineMax:
 		return nil, fmt.Errorf("pipeline: %d is not between 1 and %d", l.Pipeline, PipelineMax)
 	case l.Requests <= 0 && l.Duration <= 0:
-		return nil, errors.New("neither a number of requests nor a duration ends the load")
+		return nil, errors.New("the load has no end: set a number of requests or a duration")
 	}
 	return l.run(ctx)
 }

@@ -207,7 +207,7 @@ func Named(name string, keys, size int) (Workload, error) {
 	i := slices.IndexFunc(table, func(w Workload) bool { return w.Name == name })
 	switch {
 	case i < 0:
-		return Workload{}, fmt.Errorf("workload %q is none of %v", name, Names())
+		return Workload{}, fmt.Errorf("workload %q is not one of %v", name, Names())
 	case keys < 1 || keys > 1e12:
 		return Workload{}, fmt.Errorf("keys: %d is not between 1 and 10^12", keys)
 	case size < 0 || size > 1<<20:

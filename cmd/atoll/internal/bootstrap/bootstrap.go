@@ -213,5 +213,5 @@ func (n *Node) enroll(ctx context.Context, members []string) error {
 		}
 		return c.Identity.Enroll(ctx, mtls.Invitation{Token: token, Addrs: members, NodeID: c.NodeID, Roles: c.Roles, ClusterID: n.describeSelf().clusterID}, c.Log)
 	}
-	return fmt.Errorf("the cluster exists, but gives no invitation: %s", oneLine(errs))
+	return fmt.Errorf("the cluster exists, but didn't issue a join token to this node: %s", oneLine(errs))
 }

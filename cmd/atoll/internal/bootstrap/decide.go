@@ -78,15 +78,15 @@ func (s self) decide(answers []answer) decision {
 	problems = append(conflicts, problems...)
 	switch {
 	case len(conflicts) > len(answers)/2:
-		return decision{fatal: fmt.Errorf("most nodes of --join have other settings than this one: %s", oneLine(conflicts))}
+		return decision{fatal: fmt.Errorf("the settings of most nodes in --join differ from this node's: %s", oneLine(conflicts))}
 	case len(clusters) > 1:
-		return decision{wait: errors.New("this node and the nodes of join belong to more than one cluster: check their data-dir")}
+		return decision{wait: errors.New("this node and the nodes in --join belong to more than one cluster: check their --data-dir")}
 	case len(d.members) > 0:
 		return d
 	case len(problems) > 0:
-		return decision{wait: fmt.Errorf("no cluster is reachable, and a new one is founded only once all nodes of join answer and agree: %s", oneLine(problems))}
+		return decision{wait: fmt.Errorf("no cluster is reachable, and a new one is created only when all nodes in --join answer and agree: %s", oneLine(problems))}
 	case len(clusters) > 0:
-		return decision{wait: errors.New("this node belongs to a cluster that no other node of join knows")}
+		return decision{wait: errors.New("this node belongs to a cluster that no other node in --join knows")}
 	}
 	return s.decideFounder(answers)
 }
@@ -102,7 +102,7 @@ func (s self) conflictingSetting(a answer) error {
 	case int(a.GetExpect()) != s.expect:
 		return fmt.Errorf("its bootstrap-expect is %d, and this node's is %d", a.GetExpect(), s.expect)
 	case a.GetClusterId() == "" && !slices.Equal(a.GetPeers(), s.peers):
-		return fmt.Errorf("its join is %s, and this node's is %s", strings.Join(a.GetPeers(), ","), strings.Join(s.peers, ","))
+		return fmt.Errorf("its --join is %s, and this node's is %s", strings.Join(a.GetPeers(), ","), strings.Join(s.peers, ","))
 	}
 	return nil
 }
@@ -112,7 +112,7 @@ func (s self) decideFounder(answers []answer) decision {
 	founder, addrs := answers[0], map[string]string{}
 	for _, a := range answers {
 		if a.GetExpect() == 0 {
-			return decision{wait: fmt.Errorf("no cluster exists, and none is founded, because %s has no bootstrap-expect", a.addr)}
+			return decision{wait: fmt.Errorf("no cluster exists, and none will be created, because %s has no bootstrap-expect", a.addr)}
 		}
 		// Two names may resolve to one node for a while after addresses have changed.
 		if other, twice := addrs[a.GetNodeId()]; twice {
@@ -124,7 +124,7 @@ func (s self) decideFounder(answers []answer) decision {
 		}
 	}
 	if founder.GetProcessId() != s.processID {
-		return decision{wait: fmt.Errorf("node %q at %s is about to found the cluster", founder.GetNodeId(), founder.addr)}
+		return decision{wait: fmt.Errorf("node %q at %s is about to create the cluster", founder.GetNodeId(), founder.addr)}
 	}
 	return decision{found: true}
 }

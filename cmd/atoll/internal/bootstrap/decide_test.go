@@ -56,7 +56,7 @@ func (d decision) String() string {
 func TestDecide(t *testing.T) {
 	for _, c := range []struct{ node, cluster, answers, verb, detail string }{
 		{"a", "", "empty empty empty", "found", ""},
-		{"b", "", "empty empty empty", "wait", `node "a" at a is about to found`},
+		{"b", "", "empty empty empty", "wait", `node "a" at a is about to create`},
 		{"a", "", "empty down down", "wait", "b: no such host; c: no such host"},
 		{"a", "", "empty empty down", "wait", "c: no such host"},
 		{"a", "", "empty empty X", "join c", ""},
@@ -69,14 +69,14 @@ func TestDecide(t *testing.T) {
 		{"a", "", "empty empty expect5", "wait", "its bootstrap-expect is 5, and this node's is 3"},
 		{"a", "", "empty expect5 expect5", "exit", "bootstrap-expect"},
 		{"a", "", "empty empty expect0", "wait", "c has no bootstrap-expect"},
-		{"a", "", "empty list empty", "wait", "its join is b,d,e"},
+		{"a", "", "empty list empty", "wait", "its --join is b,d,e"},
 		{"a", "", "empty alias empty", "wait", `a and b both have the node-id "a"`},
-		{"a", "", "twin empty empty", "wait", "about to found"},
-		{"a", "X", "X empty empty", "wait", "no other node of join knows"},
+		{"a", "", "twin empty empty", "wait", "about to create"},
+		{"a", "X", "X empty empty", "wait", "no other node in --join knows"},
 		{"a", "X", "X X down", "join b", ""},
 		{"a", "X", "X Y down", "wait", "more than one cluster"},
 		{"a", "X", "X Y Y", "exit", "--data-dir: the directory belongs to cluster X"},
-		{"data", "X", "empty empty empty", "wait", "no other node of join knows"},
+		{"data", "X", "empty empty empty", "wait", "no other node in --join knows"},
 	} {
 		s := self{processID: c.node, clusterID: c.cluster, peers: []string{"a", "b", "c"}, expect: 3}
 		got := s.decide(answersOf(c.answers)).String()

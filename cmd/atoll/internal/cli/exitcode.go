@@ -16,7 +16,7 @@ const (
 
 var (
 	// ErrNotApplied means that a revocation is committed, but some data nodes have not applied it.
-	ErrNotApplied = errors.New("committed, but not applied everywhere")
+	ErrNotApplied = errors.New("the change is committed, but not all data nodes have applied it yet")
 	// ErrIncomplete means that the command finished, but left something out.
 	ErrIncomplete = errors.New("the result is incomplete")
 	// ErrDiffers means that a dry run with --exit-code found a difference.

@@ -100,7 +100,7 @@ func Load(flags *pflag.FlagSet, environ []string) (*Config, error) {
 	for _, k := range table {
 		// Other settings are logged, and some are stored in the cluster's metadata.
 		if !k.secret && secrettext.Hide(strings.TrimSpace(merged.String(k.Name))) == secrettext.Hidden {
-			return nil, c.valueError(k.Name, errors.New("this is a token's secret or a join token, which doesn't belong here"))
+			return nil, c.valueError(k.Name, errors.New("the value looks like a token's secret or a join token, which must not be used for this setting"))
 		}
 		if c.values[k.Name], err = k.parseFromFile(merged.Get(k.Name)); err != nil {
 			return nil, c.valueError(k.Name, err)

@@ -63,7 +63,7 @@ func TestTooLittleMemory(t *testing.T) {
 	least := regexp.MustCompile(`set at least (\d+)MiB, or 0`)
 	for _, others := range []string{"", " --block-cache=1GiB", " --write-buffer=256MiB --row-cache=1MiB", " --block-cache=1GiB --row-cache=1MiB --write-buffer=1MiB --client-memory=16MiB"} {
 		_, err := load(t, "", nil, strings.Fields("--memory=100MiB"+others)...)
-		if err == nil || !strings.HasPrefix(err.Error(), "--memory (ATOLL_MEMORY): 100MiB is too little") {
+		if err == nil || !strings.HasPrefix(err.Error(), "--memory (ATOLL_MEMORY): 100MiB is not enough memory") {
 			t.Errorf("100MiB%s: %v", others, err)
 			continue
 		}
@@ -83,7 +83,7 @@ func TestTooLittleMemory(t *testing.T) {
 			t.Errorf("less than the least%s was taken", others)
 		}
 	}
-	if _, err := load(t, "memory: 1MiB", nil); err == nil || !strings.Contains(err.Error(), "config file") || !strings.Contains(err.Error(), "memory: 1MiB is too little") {
+	if _, err := load(t, "memory: 1MiB", nil); err == nil || !strings.Contains(err.Error(), "config file") || !strings.Contains(err.Error(), "memory: 1MiB is not enough memory") {
 		t.Errorf("of a file: %v", err)
 	}
 }

@@ -105,7 +105,7 @@ func checkURL(s string) error {
 	case u.User != nil || strings.ContainsAny(s, "?#"):
 		return fmt.Errorf("%q must not have a user, a query or a fragment", shown)
 	case !basePath.MatchString(u.EscapedPath()):
-		return fmt.Errorf("%q has an invalid path: its segments take letters, digits, '-', '_', '~' and '.', and can't be empty or start with '.'", shown)
+		return fmt.Errorf("%q has an invalid path: its segments may contain only letters, digits, '-', '_', '~' and '.', and can't be empty or start with '.'", shown)
 	}
 	if _, err := strconv.ParseUint(u.Port(), 10, 16); u.Port() != "" && err != nil {
 		return fmt.Errorf("%q has a port above 65535", shown)

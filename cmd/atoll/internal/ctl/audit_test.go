@@ -57,7 +57,7 @@ func TestAuditFollow(t *testing.T) {
 		t.Errorf("exit code %d, stdout %q, stderr %q", code, stdout, stderr)
 	}
 	a = newAPI(t, answer(200, "event: reset\ndata: {\"revision\":9}\n\n"))
-	if _, stderr, code := a.cli("", "audit", "follow", "--after", "5"); code != 1 || !strings.Contains(stderr, "not remembered") {
+	if _, stderr, code := a.cli("", "audit", "follow", "--after", "5"); code != 1 || !strings.Contains(stderr, "no longer available") {
 		t.Errorf("exit code %d, stderr %q", code, stderr)
 	}
 }

@@ -115,7 +115,7 @@ func (a *adminCall) listBackups(ctx context.Context, group uint32) error {
 		return err
 	}
 	if all.Schedule == nil {
-		fmt.Fprintln(a.Stderr, "atoll: no backups are made: atoll backup schedule --to PLACE")
+		fmt.Fprintln(a.Stderr, "atoll: no backups are scheduled: set a destination with atoll backup schedule --to PLACE")
 	}
 	states, several := all.Groups, len(all.Groups) > 0
 	if !several {

@@ -65,7 +65,7 @@ func (a *adminCall) awaitJob(ctx context.Context, job backupJob, began adminapi.
 			}
 			if heard = time.Now(); now.Node != began.Node || !job.busy(now) {
 				if asks++; asks > backupRequestsMax {
-					return all, fmt.Errorf("the data nodes have lost the request %d times: see atoll status", backupRequestsMax)
+					return all, fmt.Errorf("the data nodes dropped the request %d times, as happens when the node in charge of backups restarts or changes: see atoll status", backupRequestsMax)
 				}
 				if began, err = callWithTimeout(ctx, a, job.start); err != nil {
 					return all, err

@@ -109,15 +109,15 @@ func (f *benchFlags) check() error {
 	case f.a == "":
 		return errors.New("--a: the server address is empty")
 	case f.rounds < 1:
-		return fmt.Errorf("--rounds: %d is below 1", f.rounds)
+		return fmt.Errorf("--rounds is %d: it must be at least 1", f.rounds)
 	case f.requests < 0:
-		return fmt.Errorf("--requests: %d is below 0", f.requests)
+		return fmt.Errorf("--requests is %d: it must not be negative", f.requests)
 	case f.rate < 0:
-		return fmt.Errorf("--rate: %d is below 0", f.rate)
+		return fmt.Errorf("--rate is %d: it must not be negative", f.rate)
 	case f.requests == 0 && f.duration < 10*time.Millisecond:
-		return fmt.Errorf("--duration: %s is below 10ms", f.duration)
+		return fmt.Errorf("--duration is %s: it must be at least 10ms", f.duration)
 	case len(f.workloads) == 0 || len(f.pipelines) == 0:
-		return errors.New("--workloads and --pipelines: nothing to measure")
+		return errors.New("nothing to measure: --workloads and --pipelines must each have at least one value")
 	}
 	for _, name := range f.workloads {
 		if _, err := loadgen.Named(name, f.keys, f.size); err != nil {

@@ -26,7 +26,7 @@ func clusterSecret(p *cli.Program) *cobra.Command {
 		for _, file := range files {
 			_, err := os.Lstat(file)
 			if err == nil {
-				fmt.Fprintf(p.Stderr, "atoll: %s exists, and stays as it is\n", file)
+				fmt.Fprintf(p.Stderr, "atoll: %s already exists, and was not changed\n", file)
 			} else if errors.Is(err, fs.ErrNotExist) {
 				err = atomicfile.Write(file, []byte(newSecretLine()))
 			}

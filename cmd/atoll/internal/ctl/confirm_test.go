@@ -63,7 +63,7 @@ func TestPromotionTarget(t *testing.T) {
 		{"group promote", "{}", ""},
 		{"group promote 1", "{}", ""},
 		{"group promote b", `{"target":"b"}`, ""},
-		{"group promote 1 b --accept-loss --insist", `{"target":"b","accept_loss":true,"insist":true}`, "the loss is unknown: x lacks 7 entries that other nodes have reported"},
+		{"group promote 1 b --accept-loss --insist", `{"target":"b","accept_loss":true,"insist":true}`, "the number of lost writes is unknown: x lacks 7 entries that other nodes have reported"},
 		{"group promote c", "", `node "c" was not found`},
 		{"group promote 1 b c", "", "usage: atoll group promote [[GROUP] NODE]"},
 	} {

@@ -27,7 +27,7 @@ on the metadata node at --admin-addr.`
 func printConsoleLink(ctx context.Context, a *adminCall, _ []string) error {
 	link, err := a.client.ConsoleLink(ctx)
 	if cli.HasCode(err, adminapi.CodeNotFound) {
-		return fmt.Errorf("%s has no console: that node runs with --console=false, or is of an earlier release", a.AdminHost())
+		return fmt.Errorf("%s has no console: that node runs with --console=false, or runs an earlier release", a.AdminHost())
 	}
 	if err != nil {
 		return err

@@ -122,9 +122,9 @@ func verifyDir(ctx context.Context, path string) (r verifyReport, err error) {
 		case "tls":
 			err = mtls.Verify(part, d.NodeID, func(file, what string) { r.add(file, -1, what, nil) })
 		case datadir.RestoringFile:
-			r.add(part, -1, "a start with --from was cut short: the directory is incomplete", []string{"*"})
+			r.add(part, -1, "a start with --from was interrupted: the directory is incomplete", []string{"*"})
 		case datadir.ProbeDir:
-			r.add(part, -1, "node replace-data was cut short: the node's next start moves its rows back from here", []string{"*"})
+			r.add(part, -1, "atoll node replace-data was interrupted: the node's next start moves its data back from this directory", []string{"*"})
 		case datadir.MarkerFile, datadir.LockFile, datadir.AdminTokenFile, datadir.AdminTokenFile + metadata.AskedSuffix, datadir.OriginFile:
 		default:
 			// "atoll node replace-data" leaves a separate data directory.

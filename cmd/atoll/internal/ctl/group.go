@@ -116,7 +116,7 @@ func groupID(args []string) (uint32, error) {
 	}
 	id, err := strconv.ParseUint(args[0], 10, 32)
 	if err != nil {
-		return 0, fmt.Errorf("%q is not a group's number", args[0])
+		return 0, fmt.Errorf("%q is not a valid group id: expected a number", args[0])
 	}
 	return uint32(id), nil
 }

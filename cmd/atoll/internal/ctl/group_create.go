@@ -24,7 +24,7 @@ func groupCreate(p *cli.Program) *cobra.Command {
 				return err
 			}
 			if len(args) > 0 && in.ID == 0 {
-				return fmt.Errorf("%q is not a group's number: they begin at 1", args[0])
+				return fmt.Errorf("%q is not a valid group id: group ids are numbers that start at 1", args[0])
 			}
 			if in.Labels, err = parseLabels("--label", labels); err != nil {
 				return err

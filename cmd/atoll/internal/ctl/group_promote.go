@@ -33,7 +33,7 @@ func groupPromote(p *cli.Program) *cobra.Command {
 				return err
 			}
 			if in.AcceptLoss {
-				fmt.Fprintf(a.Stderr, "atoll: the loss is unknown: %s lacks %d entries that other nodes have reported, and they may have written more. "+
+				fmt.Fprintf(a.Stderr, "atoll: the number of lost writes is unknown: %s lacks %d entries that other nodes have reported, and they may have written more. "+
 					"atoll lost list shows the lost writes once those nodes have rejoined\n", begun.Group.Primary, begun.LostEntries)
 			}
 			g, err := a.awaitPromotion(ctx, begun)
@@ -82,13 +82,13 @@ func (a *adminCall) promotionTarget(ctx context.Context, args []string) (group u
 			return list.Nodes[i].Group, args[0], nil
 		}
 		if group, err = groupID(args); err != nil {
-			return 0, "", fmt.Errorf("node %q was not found: see node list", args[0])
+			return 0, "", fmt.Errorf("node %q was not found: see atoll node list", args[0])
 		}
 		return group, "", nil
 	}
 	for i, n := range list.Nodes {
 		if i > 0 && n.Group != group {
-			return 0, "", errors.New("there are several groups: name one, see group list")
+			return 0, "", errors.New("the cluster has several groups: give a group id from atoll group list")
 		}
 		group = n.Group
 	}
@@ -120,9 +120,9 @@ func (a *adminCall) awaitPromotion(ctx context.Context, begun adminapi.PromoteRe
 		target = g.Promotion.Target
 		if !retry.Sleep(ctx, promotionPoll) {
 			if err != nil && !errors.Is(err, context.DeadlineExceeded) {
-				return g, fmt.Errorf("the promotion of %s may still be under way: see group status; last error: %w", target, err)
+				return g, fmt.Errorf("the promotion of %s may still be in progress: see atoll group status; last error: %w", target, err)
 			}
-			return g, fmt.Errorf("the promotion of %s is still under way: see group status", target)
+			return g, fmt.Errorf("the promotion of %s is still in progress: see atoll group status", target)
 		}
 		var list adminapi.GroupList
 		list, err = a.client.Groups(ctx)

@@ -29,7 +29,7 @@ func (a *adminCall) warnLostWrites(ctx context.Context) error {
 	nodes, err := a.client.Nodes(ctx)
 	for _, n := range nodes.Nodes {
 		if keys := reportOf(n).LostKeys; keys > 0 {
-			fmt.Fprintf(a.Stderr, "atoll: %s keeps %d keys of writes that the cluster has lost: atoll lost show %s\n", n.ID, keys, n.ID)
+			fmt.Fprintf(a.Stderr, "atoll: %s holds %d keys whose writes the cluster has lost: see atoll lost show %s\n", n.ID, keys, n.ID)
 		}
 	}
 	return err
@@ -92,7 +92,7 @@ func lostShow(p *cli.Program) *cobra.Command {
 		}
 		err := a.showLostWrites(ctx, args[0], namespace, values)
 		if cli.HasCode(err, adminapi.CodeUpgradePending) && !asked {
-			fmt.Fprintln(a.Stderr, "atoll: values are shown once every node is upgraded")
+			fmt.Fprintln(a.Stderr, "atoll: values can't be shown until every node is upgraded")
 			return a.showLostWrites(ctx, args[0], namespace, false)
 		}
 		return err
@@ -206,7 +206,7 @@ as after a move of the namespace, or because the destination has a different val
 // skipped on purpose. Only rejected keys make the result incomplete.
 func (a *adminCall) printRestoredLostWrites(into string, restored uint64, left []adminapi.LostKey) error {
 	if into == "" {
-		fmt.Fprintf(a.Stderr, "atoll: the cluster has %d keys again, and %d were left as they are\n", restored, len(left))
+		fmt.Fprintf(a.Stderr, "atoll: %d keys were restored, and %d were left unchanged\n", restored, len(left))
 	} else {
 		fmt.Fprintf(a.Stderr, "atoll: %d lost writes were copied into %s, and %d were not\n", restored, into, len(left))
 	}

@@ -142,7 +142,7 @@ func (a *adminCall) warnDeletedNamespaces(deleted []adminapi.DeletedNamespace) {
 			d.Name, units.FormatTime(*d.PurgeAt), d.ID)
 	}
 	if len(deleted) > namedMax {
-		fmt.Fprintf(a.Stderr, "atoll: %d more deleted namespaces block it: -o json lists all\n", len(deleted)-namedMax)
+		fmt.Fprintf(a.Stderr, "atoll: %d more deleted namespaces block the removal: -o json lists all\n", len(deleted)-namedMax)
 	}
 }
 
@@ -169,7 +169,7 @@ func skippedError(skipped []adminapi.Skipped) error {
 		}
 	}
 	if len(skipped) > namedMax {
-		all = append(all, fmt.Errorf("%d more were left out: -o json lists all", len(skipped)-namedMax))
+		all = append(all, fmt.Errorf("%d more groups or namespaces were left out: -o json lists all", len(skipped)-namedMax))
 	}
 	return errors.Join(all...)
 }

@@ -133,7 +133,7 @@ func (d *drain) beginSwitchover(ctx context.Context) (adminapi.PromoteReply, err
 			return !slices.Contains(d.group.Replicas, n.ID) || !n.Live || n.Report == nil || n.Report.State != "serving"
 		})
 		if len(replicas) == 0 {
-			return adminapi.PromoteReply{}, fmt.Errorf("group %d has no node that can lead: %w", d.group.ID, errNoSuccessor)
+			return adminapi.PromoteReply{}, fmt.Errorf("group %d has no node that can become primary: %w", d.group.ID, errNoSuccessor)
 		}
 		in.Target = slices.MaxFunc(replicas, func(x, y adminapi.Node) int { return cmp.Compare(x.Report.AppliedIndex, y.Report.AppliedIndex) }).ID
 	}
@@ -151,14 +151,14 @@ func (d *drain) drainMetadataNode(ctx context.Context, c adminapi.Cluster, undo 
 		}
 	}
 	if !known {
-		return fmt.Errorf("node %q was not found: see node list and meta list", d.id)
+		return fmt.Errorf("node %q was not found: see atoll node list and atoll meta list", d.id)
 	}
 	if !undo {
 		if c.LeaderID, err = d.transferLeadership(ctx, c); err != nil {
 			return err
 		}
 		if others <= len(c.Voters)/2 {
-			fmt.Fprintf(d.Stderr, "atoll: the metadata service has no majority while %s is down: no change and no failover happens until it is back\n", d.id)
+			fmt.Fprintf(d.Stderr, "atoll: the metadata service has no majority while %s is down: metadata changes and failovers are not possible until it is back\n", d.id)
 		}
 	}
 	t := cli.Row([]string{"LEADER"}, c.LeaderID)

@@ -47,7 +47,7 @@ func nodeReplaceData(p *cli.Program) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			next := "start the node, which takes a full sync from " + primary
+			next := "start the node, which then gets a full sync from " + primary
 			if primary == "" {
 				next = "the metadata service could not be asked which node has a copy: start the node, and if atoll status shows it as the primary, promote another (atoll group promote --accept-loss). " +
 					"If there is no other node, stop this one and move its data back"
@@ -102,7 +102,7 @@ func (a *adminCall) primaryToSyncFrom(ctx context.Context, d *datadir.Dir, accep
 	}
 	i := slices.IndexFunc(list.Nodes, func(n adminapi.Node) bool { return n.ID == d.NodeID })
 	if i < 0 {
-		return "", fmt.Errorf("the cluster has no node %q: see node list, and node invite", d.NodeID)
+		return "", fmt.Errorf("the cluster has no node %q: see atoll node list and atoll node invite", d.NodeID)
 	}
 	node := list.Nodes[i]
 	if node.Role != "primary" {

@@ -207,13 +207,13 @@ func TestReplaceDataBesideABetterReplica(t *testing.T) {
 	}
 	a := newAPI(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPost {
-			answer(409, `{"type":"`+adminapi.ProblemPrefix+adminapi.CodePrecondition+`","status":409,"detail":"node \"c\" is silent; --insist promotes node \"b\" all the same"}`)(w, r)
+			answer(409, `{"type":"`+adminapi.ProblemPrefix+adminapi.CodePrecondition+`","status":409,"detail":"node \"c\" is not reporting; use --insist to promote node \"b\" anyway"}`)(w, r)
 			return
 		}
 		answer(200, `{"nodes":[{"id":"a","group":1,"role":"primary"},{"id":"b","group":1,"role":"replica","live":true,"report":{"state":"serving"}}]}`)(w, r)
 	})
 	_, stderr, code := a.cli("", "node", "replace-data", "--accept-loss", "--data-dir", dir)
-	if _, err := os.Stat(rows); code == 0 || err != nil || !strings.Contains(stderr, "atoll group promote b --accept-loss") || !strings.Contains(stderr, `"c" is silent`) {
+	if _, err := os.Stat(rows); code == 0 || err != nil || !strings.Contains(stderr, "atoll group promote b --accept-loss") || !strings.Contains(stderr, `"c" is not reporting`) {
 		t.Errorf("exit code %d, %v, stderr %q", code, err, stderr)
 	}
 }

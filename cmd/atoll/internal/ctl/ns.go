@@ -120,9 +120,9 @@ func readSecret(source string, r io.Reader) (string, error) {
 	line = strings.TrimRight(line, "\r\n")
 	switch {
 	case line == "":
-		return "", fmt.Errorf("%s has no line", source)
+		return "", fmt.Errorf("%s is empty: expected a secret on its first line", source)
 	case !utf8.ValidString(line), strings.Contains(line, "\x00"): // NUL bytes suggest UTF-16 without a byte-order mark.
-		return "", fmt.Errorf("%s is not a line of UTF-8", source)
+		return "", fmt.Errorf("the first line of %s is not valid UTF-8", source)
 	}
 	return line, nil
 }

@@ -230,7 +230,7 @@ func (a *adminCall) noteDeletedNamespaces(ctx context.Context, steps []applyStep
 	}
 	for _, n := range deleted {
 		if i, ok := made[n.Name]; ok && n.PurgeAt != nil {
-			steps[i].addChangef("it begins empty: the data of the deleted one is kept until %s, and atoll ns undelete %d brings that back instead",
+			steps[i].addChangef("it starts empty: the data of the deleted namespace with this name is kept until %s; to get that data back, run atoll ns undelete %d instead",
 				n.PurgeAt.Format(time.DateTime), n.ID)
 		}
 	}

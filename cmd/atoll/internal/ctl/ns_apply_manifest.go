@@ -146,7 +146,7 @@ func (d *expirySpec) UnmarshalYAML(n *yaml.Node) error {
 		return nil
 	}
 	if _, err := units.ParseDuration(n.Value); err == nil {
-		return fmt.Errorf("line %d: expires-at takes a time such as 2030-01-01T00:00:00Z, or never: for a lifetime write ttl: %s", n.Line, n.Value)
+		return fmt.Errorf("line %d: expires-at must be a time such as 2030-01-01T00:00:00Z, or never: for a lifetime write ttl: %s", n.Line, n.Value)
 	}
 	text := strings.Replace(n.Value, " ", "T", 1) // YAML also allows a space between date and time.
 	at, err := time.Parse(time.RFC3339, text)
@@ -181,7 +181,7 @@ func (d *ttlSpec) UnmarshalYAML(n *yaml.Node) error {
 		return fmt.Errorf("line %d: ttl: %w", n.Line, err)
 	}
 	if ttl <= 0 {
-		return fmt.Errorf("line %d: ttl takes a positive duration", n.Line)
+		return fmt.Errorf("line %d: ttl must be a positive duration", n.Line)
 	}
 	*d = ttlSpec(ttl)
 	return nil

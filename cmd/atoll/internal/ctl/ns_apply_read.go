@@ -187,7 +187,7 @@ func (d *namespaceSpec) checkTokens() error {
 		case t.Role != "" && t.Role != "read-only" && t.Role != "read-write":
 			return fmt.Errorf("token %s has the role %q: a file allows only read-only and read-write; create admin API tokens with atoll token create", t.name(), t.Role)
 		case t.Hash != "" && t.ID == "":
-			return fmt.Errorf("token %s has a hash and no id", t.name())
+			return fmt.Errorf("token %s has a hash but no id: a hash requires its token's id", t.name())
 		case t.TTL != 0 && t.Expires != nil:
 			return fmt.Errorf("token %s has both ttl and expires-at", t.name())
 		case t.SecretFile != "" && t.SecretEnv != "", t.Hash != "" && t.SecretFile+t.SecretEnv != "":

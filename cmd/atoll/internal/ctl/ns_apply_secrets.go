@@ -54,7 +54,7 @@ func (t *tokenSpec) loadSecret(dir string, environ []string) error {
 		}
 	case t.SecretEnv != "":
 		if !variableName.MatchString(t.SecretEnv) {
-			return errors.New("secret-env takes the name of a variable, without $")
+			return errors.New("secret-env must be the name of an environment variable, without $")
 		}
 		i := slices.IndexFunc(environ, func(e string) bool { return strings.HasPrefix(e, t.SecretEnv+"=") })
 		// Don't print the name, which may be a secret pasted by mistake.
@@ -82,7 +82,7 @@ func secretRefusal(t *adminapi.CreateToken, err error) error {
 	case cli.HasCode(err, adminapi.CodePrecondition):
 		return fmt.Errorf("token %q: its secret was revoked: give it another one, or remove the token from the file", t.Label)
 	case cli.HasCode(err, adminapi.CodeTokenExists):
-		return fmt.Errorf("token %q: its secret is that of another token, or of one that has expired or was revoked: give it a new secret", t.Label)
+		return fmt.Errorf("token %q: its secret is already used by another token, or by one that has expired or was revoked: give it a new secret", t.Label)
 	}
 	return fmt.Errorf("token %q: %w", t.Label, err)
 }

@@ -241,7 +241,7 @@ func TestBadDeclarations(t *testing.T) {
 		{"namespaces: [{name: a, tokens: [{role: read-only}]}]", "token 1 has no id, and no label"},
 		{"namespaces: [{name: a, tokens: [{label: x}, {label: x}]}]", `token "x" is declared twice`},
 		{"namespaces: [{name: a, tokens: [{label: x, role: admin}]}]", `"x" has the role "admin"`},
-		{"namespaces: [{name: a, tokens: [{label: x, hash: 'a:b'}]}]", `"x" has a hash and no id`},
+		{"namespaces: [{name: a, tokens: [{label: x, hash: 'a:b'}]}]", `"x" has a hash but no id`},
 		{"namespaces: [{name: a, tokens: [{label: x, expires-at: tomorrow}]}]", `line 1: expires-at "tomorrow"`},
 		{"namespaces: [{name: a, limits: {keys: many}}]", `limit "many"`},
 		{"namespaces: [{name: a, limits: {keys: {hard: 1}}}]", "expected HARD or HARD:SOFT"},

@@ -56,7 +56,7 @@ func (d namespaceSpec) addTokenSteps(s *applyStep, existing clusterTokens) error
 		} else if create.Hash == "" {
 			how = "is new, and printed once"
 		} else if !existing.acceptsHash(create.Hash) {
-			create.Hash, how = "", "gets a new secret, since its hash is of another cluster"
+			create.Hash, how = "", "gets a new secret, since its hash comes from another cluster"
 		}
 		s.addChangef("token %s (%s) %s", want.name(), cmp.Or(want.Role, "read-write"), how)
 		s.tokens = append(s.tokens, tokenStep{create: create})

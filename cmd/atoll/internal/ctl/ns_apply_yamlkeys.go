@@ -58,7 +58,7 @@ func hyphenateKeys(n *yaml.Node, known map[string]bool, visited map[*yaml.Node]b
 		case known[config.Hyphenate(key.Value)]:
 			key.Value = config.Hyphenate(key.Value)
 		case key.Value == "secret":
-			return fmt.Errorf("line %d: a secret doesn't belong in this file: give a token secret-file or secret-env", key.Line)
+			return fmt.Errorf("line %d: secrets are not allowed in this file: set the token's secret-file or secret-env instead", key.Line)
 		default:
 			return fmt.Errorf("line %d: there is no key %q", key.Line, key.Value)
 		}

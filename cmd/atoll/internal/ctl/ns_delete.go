@@ -102,12 +102,12 @@ func (a *adminCall) deletedNamespaceID(ctx context.Context, nameOrID string) (ui
 			continue
 		}
 		if id != 0 {
-			return 0, fmt.Errorf("several deleted namespaces had the name %q: give an id from ns list --deleted", nameOrID)
+			return 0, fmt.Errorf("several deleted namespaces had the name %q: give an id from atoll ns list --deleted", nameOrID)
 		}
 		id = d.ID
 	}
 	if id == 0 {
-		return 0, fmt.Errorf("no namespace in grace has the name %q: see ns list --deleted", nameOrID)
+		return 0, fmt.Errorf("no deleted namespace in its grace period has the name %q: see atoll ns list --deleted", nameOrID)
 	}
 	return id, nil
 }
@@ -117,7 +117,7 @@ func nsPurge(p *cli.Program) *cobra.Command {
 		func(ctx context.Context, a *adminCall, args []string) error {
 			id, err := strconv.ParseUint(args[0], 10, 64)
 			if err != nil || id == 0 {
-				return fmt.Errorf("ID %q is not a number: see ns list --deleted", args[0])
+				return fmt.Errorf("ID %q is not a number: see atoll ns list --deleted", args[0])
 			}
 			out, err := a.client.PurgeNamespace(ctx, id, a.requestOptions()...)
 			if err != nil {

@@ -139,7 +139,7 @@ func (a *adminCall) awaitMoves(ctx context.Context, moves []adminapi.Move) error
 			cancel()
 			switch {
 			case err == nil && (!exists || now.Revision != m.Revision):
-				m.State, m.Error = "unknown", "the namespace was deleted or asked to move again: see atoll ns moves --all"
+				m.State, m.Error = "unknown", "the namespace was deleted, or another move was requested for it: see atoll ns moves --all"
 			case err == nil:
 				*m, read = now, time.Now()
 			case time.Since(read) > moveUnreadableMax:

@@ -115,7 +115,7 @@ func (a *adminCall) restoreNamespace(ctx context.Context, name string, in admina
 		return err
 	}
 	if in.Into == "" && (flags.token.firstSetFlag() != "" || flags.token.none) {
-		return errors.New("a token goes with --into: a restore in place doesn't change the tokens of NAME")
+		return errors.New("the token flags need --into: a restore in place doesn't change the namespace's tokens")
 	}
 	begun, err := callWithTimeout(ctx, a, func(ctx context.Context) (adminapi.BegunRestore, error) {
 		return a.client.RestoreNamespace(ctx, name, in, a.requestOptions()...)
@@ -144,11 +144,11 @@ func (a *adminCall) awaitRestore(ctx context.Context, r adminapi.Restore) (admin
 	for r.State == adminapi.RestoreRunning {
 		latest.Store(&cli.Progress{Text: r.Step, Done: int64(r.Done), Total: int64(r.Most)})
 		if !retry.Sleep(ctx, restorePoll) {
-			return r, fmt.Errorf("the restore continues in the background: see ns restores: %w", ctx.Err())
+			return r, fmt.Errorf("the restore continues in the background: see atoll ns restores: %w", ctx.Err())
 		}
 		list, err := callWithTimeout(ctx, a, func(ctx context.Context) (adminapi.RestoreList, error) { return a.client.GroupRestores(ctx, r.Group) })
 		if err != nil {
-			return r, fmt.Errorf("the restore continues, but its progress can't be read: see ns restores: %w", err)
+			return r, fmt.Errorf("the restore continues, but its progress can't be read: see atoll ns restores: %w", err)
 		}
 		i := slices.IndexFunc(list.Restores, func(now adminapi.Restore) bool { return now.ID == r.ID })
 		if i < 0 {
@@ -191,7 +191,7 @@ func (a *adminCall) printRestoreResult(out restoreResult) error {
 	if err := a.print(out, t); err != nil || out.Refused == 0 {
 		return err
 	}
-	return fmt.Errorf("%w: %d keys were refused; the first: %s", cli.ErrIncomplete, out.Refused, out.Why)
+	return fmt.Errorf("%w: %d keys were refused; the first error was: %s", cli.ErrIncomplete, out.Refused, out.Why)
 }
 
 func nsRestores(p *cli.Program) *cobra.Command {

@@ -146,7 +146,7 @@ func nsRename(p *cli.Program) *cobra.Command {
 	return adminCommand(p, "rename OLD NEW", "Rename a namespace, keeping its id, data and tokens", cobra.ExactArgs(2), []string{"wait"},
 		func(ctx context.Context, a *adminCall, args []string) error {
 			if args[1] == "" {
-				return errors.New("NEW is empty: expected the new name")
+				return errors.New("the new name is empty")
 			}
 			return a.updateNamespace(ctx, args[0], adminapi.UpdateNamespace{Name: args[1]})
 		})

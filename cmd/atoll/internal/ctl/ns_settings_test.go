@@ -65,7 +65,7 @@ func TestSettingFlags(t *testing.T) {
 	if len(a.bodies) != sent {
 		t.Errorf("sent %q", a.bodies[sent:])
 	}
-	for args, want := range map[string]string{"ns undelete b": "no namespace in grace", "ns undelete c": "several"} {
+	for args, want := range map[string]string{"ns undelete b": "no deleted namespace in its grace period", "ns undelete c": "several"} {
 		if _, stderr, code := a.cli("", strings.Fields(args)...); code != 1 || !strings.Contains(stderr, want) {
 			t.Errorf("atoll %s: exit code %d, stderr %q, want %q", args, code, stderr, want)
 		}

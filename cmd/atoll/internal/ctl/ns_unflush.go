@@ -22,7 +22,7 @@ func nsUnflush(p *cli.Program) *cobra.Command {
 		case list:
 			return a.print(there, flushTable(there.Flushes))
 		case len(there.Flushes) == 0:
-			return fmt.Errorf("nothing that was flushed in %q is retained", args[0])
+			return fmt.Errorf("namespace %q has no flush that can be undone", args[0])
 		case id == 0:
 			id = there.Flushes[0].ID
 		}

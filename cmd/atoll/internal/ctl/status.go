@@ -34,7 +34,7 @@ func StatusCommand(p *cli.Program) *cobra.Command {
 	var ignored []string
 	c := adminCommand(p, "status", "Show the cluster's problems, groups and nodes", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
 		if len(ignored) > 0 && !check {
-			return errors.New("--ignore goes with --check")
+			return errors.New("--ignore needs --check")
 		}
 		s, err := a.readStatus(ctx)
 		if cli.HasCode(err, adminapi.CodeNoLeader) {
@@ -93,7 +93,7 @@ func (a *adminCall) readStatus(ctx context.Context) (s statusResult, err error) 
 	case err != nil:
 		return s, err
 	case s.Verdict != adminapi.VerdictOK && len(s.Problems) == 0:
-		s.Diagnosis = notDiagnosed("", "the metadata service gave no verdict", "check that --admin-addr names a metadata node")
+		s.Diagnosis = notDiagnosed("", "the metadata service didn't report the cluster's health", "check that --admin-addr names a metadata node")
 	}
 	return s, nil
 }

@@ -104,13 +104,13 @@ func (a *adminCall) printRotationHints(of adminapi.Authority, removed []string) 
 	late := strings.Join(of.Unrenewed, ", ")
 	switch {
 	case of.Next != nil && late != "":
-		fmt.Fprintf(a.Stderr, "atoll: not renewed yet: %s\n", late)
+		fmt.Fprintf(a.Stderr, "atoll: these nodes have not renewed their certificates yet: %s\n", late)
 	case of.Next != nil:
-		fmt.Fprintln(a.Stderr, "atoll: every node has renewed: go on with atoll tls finish")
+		fmt.Fprintln(a.Stderr, "atoll: every node has renewed its certificate: now run atoll tls finish")
 	case late != "":
-		fmt.Fprintf(a.Stderr, "atoll: locked out: %s; invite them again (atoll node invite --for ID), or remove them\n", late)
+		fmt.Fprintf(a.Stderr, "atoll: these nodes are locked out: %s; invite them again (atoll node invite --for ID), or remove them\n", late)
 	}
 	if len(removed) > 0 {
-		fmt.Fprintf(a.Stderr, "atoll: removed, with a certificate that is good until the authority is replaced: %s\n", strings.Join(removed, ", "))
+		fmt.Fprintf(a.Stderr, "atoll: these nodes were removed, but their certificates stay valid until the certificate authority is replaced: %s\n", strings.Join(removed, ", "))
 	}
 }

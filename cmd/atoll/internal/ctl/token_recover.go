@@ -37,7 +37,7 @@ func tokenRecover(p *cli.Program) *cobra.Command {
 				return err
 			}
 			if _, err := os.Stat(filepath.Join(dir, "meta")); err != nil {
-				return fmt.Errorf("data directory %s doesn't belong to a metadata node: only these can make tokens", dir)
+				return fmt.Errorf("data directory %s doesn't belong to a metadata node: only metadata nodes can create tokens", dir)
 			}
 			file := filepath.Join(dir, datadir.AdminTokenFile)
 			had, _ := os.ReadFile(file) // The file may not exist.
@@ -59,7 +59,7 @@ func tokenRecover(p *cli.Program) *cobra.Command {
 					return err
 				}
 			}
-			next := "the lost one is still good: see atoll token list __namespace, and revoke it"
+			next := "the lost token is still valid: find it with atoll token list __namespace, and revoke it"
 			if has, err := os.ReadFile(file); err == nil && bytes.Equal(has, had) {
 				next = "no token was made: the token in the file is still valid"
 			}

@@ -87,7 +87,7 @@ func CheckExpanded(path string, log *slog.Logger) error {
 		return nil
 	}
 	if _, err := os.Stat(filepath.Join(path, MarkerFile)); err != nil {
-		return fmt.Errorf("--data-dir (%s): %s contains %s, which no shell has expanded: write the whole path", config.EnvName("data-dir"), path, part)
+		return fmt.Errorf("--data-dir (%s): %s contains %s, which was not expanded by a shell: write the full path", config.EnvName("data-dir"), path, part)
 	}
 	log.Warn("the data directory's path contains an unexpanded ~ or variable; using it because it already has Atoll's data", "data_dir", path, "part", part)
 	return nil
@@ -111,7 +111,7 @@ func checkOwned(path string) error {
 		}
 	}
 	if foreign != "" {
-		return fmt.Errorf("it is not Atoll's: it contains %q and no %s; use an empty or new directory", foreign, MarkerFile)
+		return fmt.Errorf("it is not an Atoll data directory: it contains %q and no %s; use an empty or new directory", foreign, MarkerFile)
 	}
 	return nil
 }
@@ -134,7 +134,7 @@ func lock(path string) (*os.File, error) {
 }
 
 // errInUse means that a running process has locked the directory.
-var errInUse = errors.New("another process uses it")
+var errInUse = errors.New("another process is using it")
 
 // flock locks the file without blocking. If it is already locked, the error names the holder's process id.
 func flock(f *os.File) error {
@@ -219,7 +219,7 @@ func OpenExisting(path string) (_ *Dir, err error) {
 	}()
 	data, err := os.ReadFile(filepath.Join(path, MarkerFile))
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("it is not Atoll's: it holds no %s", MarkerFile)
+		return nil, fmt.Errorf("it is not an Atoll data directory: it has no %s", MarkerFile)
 	}
 	if err != nil {
 		return nil, err

@@ -18,7 +18,7 @@ func TestDataDir(t *testing.T) {
 	if !strings.HasPrefix(d.NodeID, "node-") {
 		t.Errorf("made node id %q", d.NodeID)
 	}
-	if _, err := Open(path, ""); err == nil || !strings.Contains(err.Error(), "another process uses it") {
+	if _, err := Open(path, ""); err == nil || !strings.Contains(err.Error(), "another process is using it") {
 		t.Errorf("opened twice: %v", err)
 	}
 	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o700 {
@@ -50,7 +50,7 @@ func TestDataDirRefusals(t *testing.T) {
 		nodeID string
 		want   string
 	}{
-		{"foreign", map[string]string{"notes.txt": "mine"}, "", "not Atoll's"},
+		{"foreign", map[string]string{"notes.txt": "mine"}, "", "not an Atoll data directory"},
 		{"damaged", map[string]string{MarkerFile: "{"}, "", "damaged"},
 		{"no node", map[string]string{MarkerFile: `{"format":1}`}, "", "damaged"},
 		{"impossible node", map[string]string{MarkerFile: `{"format":1,"node_id":"a b"}`}, "", "damaged"},
@@ -110,7 +110,7 @@ func TestUnexpandedDataDir(t *testing.T) {
 	var logged strings.Builder
 	log := slog.New(slog.NewTextHandler(&logged, nil))
 	for _, path := range []string{"~/x", "~", "~ada/x", "$HOME/x", "/srv/${HOST_1}/x"} {
-		if err := CheckExpanded(path, log); err == nil || !strings.Contains(err.Error(), "write the whole path") {
+		if err := CheckExpanded(path, log); err == nil || !strings.Contains(err.Error(), "write the full path") {
 			t.Errorf("%s: %v", path, err)
 		}
 	}

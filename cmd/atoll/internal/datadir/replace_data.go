@@ -112,7 +112,7 @@ func (d *Dir) UndoProbe() error {
 		err = atomicfile.SyncDir(d.Path)
 	}
 	if err != nil {
-		return fmt.Errorf("move the node's data back, which node replace-data has left in %s: %w", filepath.Join(d.Path, ProbeDir), err)
+		return fmt.Errorf("move the node's data back from %s, where atoll node replace-data left it: %w", filepath.Join(d.Path, ProbeDir), err)
 	}
 	return nil
 }

@@ -45,7 +45,7 @@ func (o Origin) NeedsRestore(dir string) (bool, error) {
 		var was Origin
 		switch err := json.Unmarshal(data, &was); {
 		case err != nil, was.Format != OriginFormat:
-			return false, fmt.Errorf("data directory %s: its %s can't be read: start without --from, which takes an empty directory", dir, OriginFile)
+			return false, fmt.Errorf("data directory %s: its %s can't be read: start without --from, which requires an empty directory", dir, OriginFile)
 		case was.From != o.From:
 			return false, fmt.Errorf("data directory %s was made from another save, %s: use an empty or new directory", dir, was.From)
 		case was.PointInTime != o.PointInTime && !o.AnyTime:
@@ -58,7 +58,7 @@ func (o Origin) NeedsRestore(dir string) (bool, error) {
 	}
 	for _, part := range nodeSubdirs() {
 		if entries, err := os.ReadDir(filepath.Join(dir, part)); len(entries) > 0 {
-			return false, fmt.Errorf("data directory %s holds a node already: use an empty or new directory", dir)
+			return false, fmt.Errorf("data directory %s already holds a node's data: use an empty or new directory", dir)
 		} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return false, err
 		}
@@ -87,7 +87,7 @@ func Within(path, dir string) bool {
 // CheckComplete fails if the directory was left by an interrupted restore.
 func (d *Dir) CheckComplete() error {
 	if _, err := os.Lstat(filepath.Join(d.Path, RestoringFile)); err == nil {
-		return fmt.Errorf("data directory %s: a start with --from was cut short: repeat that start or the backup restore, or empty the directory", d.Path)
+		return fmt.Errorf("data directory %s: a start with --from was interrupted: repeat that start or the backup restore, or empty the directory", d.Path)
 	}
 	return nil
 }

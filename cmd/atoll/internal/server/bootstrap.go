@@ -27,13 +27,13 @@ func clusterSecret(c *config.Config) (*mtls.ClusterSecret, error) {
 	distinct := len(slices.Compact(slices.Sorted(slices.Values(join))))
 	switch {
 	case expect%2 == 0 && expect > 0:
-		return nil, config.KeyError("bootstrap-expect", fmt.Errorf("%d is even: an even number of metadata nodes survives no more failures than one node less, so use 1, 3 or 5", expect))
+		return nil, config.KeyError("bootstrap-expect", fmt.Errorf("%d is even: an even number of metadata nodes tolerates no more failures than the next lower odd number, so use 1, 3 or 5", expect))
 	case text == "" && expect > 0:
 		return nil, config.KeyError("bootstrap-expect", errors.New("it needs --cluster-secret or --cluster-secret-file"))
 	case text == "":
 		return nil, nil
 	case distinct != len(join):
-		return nil, config.KeyError("join", errors.New("it has an address twice"))
+		return nil, config.KeyError("join", errors.New("the same address is listed twice"))
 	case expect > 0 && len(join) != expect:
 		return nil, config.KeyError("bootstrap-expect", fmt.Errorf("it is %d, but --join has %d addresses: list all metadata nodes, this one included", expect, len(join)))
 	case len(join) == 0: // Such a node would found a second cluster after it has lost its disk.

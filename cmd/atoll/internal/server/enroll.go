@@ -130,7 +130,7 @@ func (n *node) enrollReason(t mtls.JoinToken, given bool) string {
 	own, ok := n.identity.OwnName()
 	switch {
 	case !ok:
-		return "this node has no certificate of the cluster yet"
+		return "this node has no cluster certificate yet"
 	case given && n.tokenNamesOtherCA(t):
 		return "this node's certificate is from a different certificate authority than the join token"
 	case n.identity.NotAfter().Before(time.Now()):

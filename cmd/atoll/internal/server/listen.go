@@ -118,7 +118,7 @@ func (n *node) listenTCP(ctx context.Context, key string, useTLS bool) (listener
 	}
 	if !useTLS && !isLoopback(listener.Addr()) && !slices.Contains(n.config.Exposed, key) {
 		if !n.config.Bool("allow-plaintext") {
-			return nil, "", errors.Join(fmt.Errorf("--%s (%s): %s is not a loopback address, and would be plain text: use %s, or allow it with --allow-plaintext",
+			return nil, "", errors.Join(fmt.Errorf("--%s (%s): %s is not a loopback address, and its traffic would be unencrypted: use %s, or allow it with --allow-plaintext",
 				key, config.EnvName(key), addr, tlsFlags(key)), listener.Close())
 		}
 		n.log.Warn("listening on a non-loopback address in plain text: anyone who can read the network traffic can read tokens and data", "key", key, "addr", listener.Addr().String())

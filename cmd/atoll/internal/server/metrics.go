@@ -62,7 +62,8 @@ func (n *node) listenMetrics(ctx context.Context) (net.Listener, error) {
 	}
 	if !isLoopback(l.Addr()) {
 		if !n.config.Bool("allow-plaintext") {
-			return nil, errors.Join(fmt.Errorf("--metrics-addr (%s): %s is not a loopback address, and would be plain text without authentication: put a proxy in front of it, or allow it with --allow-plaintext",
+			return nil, errors.Join(fmt.Errorf("--metrics-addr (%s): %s is not a loopback address, and its traffic would be unencrypted and unauthenticated: "+
+				"put a proxy in front of it, or allow it with --allow-plaintext",
 				config.EnvName("metrics-addr"), addr), l.Close())
 		}
 		n.log.Warn("serving metrics on a non-loopback address: anyone who can reach it can read the names and usage of namespaces", "addr", l.Addr().String())

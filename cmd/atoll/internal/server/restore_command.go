@@ -134,5 +134,6 @@ func restorePair(ctx context.Context, p *cli.Program, c *config.Config, r *resto
 	if err := p.Print(c, out, t); err != nil || !slices.ContainsFunc(unserved, r.lacksOwnerCopy) {
 		return err
 	}
-	return fmt.Errorf("%w: the directories are usable, but some namespaces refuse commands until another group brings their data, or they are assigned to a group; the log names them", cli.ErrIncomplete)
+	return fmt.Errorf("%w: the directories are usable, but some namespaces refuse commands until the group that has their data is restored, "+
+		"or they are assigned to a group; the log names them", cli.ErrIncomplete)
 }

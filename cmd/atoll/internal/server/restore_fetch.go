@@ -138,9 +138,9 @@ func missingFrom(f datanode.FetchResult, at time.Time) string {
 	}
 	switch at = at.Truncate(time.Millisecond); {
 	case f.DataUntil.Before(at):
-		missing = append(missing, fmt.Sprintf("writes are known only up to %s, and not up to %s", units.FormatTime(f.DataUntil), units.FormatTime(at)))
+		missing = append(missing, fmt.Sprintf("the archive has writes only up to %s, not up to %s", units.FormatTime(f.DataUntil), units.FormatTime(at)))
 	case f.MetadataUntil.Before(at):
-		missing = append(missing, fmt.Sprintf("namespaces and tokens are known only up to %s, and not up to %s", units.FormatTime(f.MetadataUntil), units.FormatTime(at)))
+		missing = append(missing, fmt.Sprintf("the archive has changes of namespaces and tokens only up to %s, not up to %s", units.FormatTime(f.MetadataUntil), units.FormatTime(at)))
 	}
 	if len(f.UnknownNamespaces) > 0 {
 		ids := make([]string, len(f.UnknownNamespaces))

@@ -38,7 +38,7 @@ func (r *restoreJob) restoreGroupDir(ctx context.Context, fetching string) error
 		return nil
 	}
 	if r.group <= placement.FirstGroup {
-		return errors.New("a data node restores one of the groups from 2 on, which --group names; group 1 is restored with the metadata, by atoll server --from or atoll backup restore")
+		return errors.New("a data node with --from needs --group with a group id of 2 or higher; group 1 is restored together with the metadata, by atoll server --from or atoll backup restore")
 	}
 	if r.fetch != nil {
 		if r.fetch.Group = r.group; r.fetch.At.IsZero() && claim.AtMs != 0 {

@@ -53,7 +53,8 @@ func metaRestoreCommand(p *cli.Program) *cobra.Command {
 			fmt.Fprintf(p.Stderr, "atoll: every change after revision %d is lost. Tokens revoked and data nodes removed since then are accepted again, and namespaces created since then are unknown. "+
 				"Namespaces purged since then are back without their data: delete and recreate them. Review ns list, token list and node list first.\n", r.BackupRevision)
 			if len(r.InGrace) > 0 {
-				fmt.Fprintf(p.Stderr, "atoll: deleted in the backup, and perhaps undeleted since: %s. Their data is retained until at least %s: use ns undelete for those that you want to keep.\n",
+				fmt.Fprintf(p.Stderr, "atoll: these namespaces are deleted in the backup, but may have been undeleted since: %s. Their data is retained until at least %s: "+
+					"use ns undelete for those that you want to keep.\n",
 					namesInGrace(r), r.InGrace[0].PurgeAt.Format(time.DateTime))
 			}
 			t := cli.Row([]string{"CLUSTER", "BACKUP", "GOES ON ABOVE", "NAMESPACES", "TOKENS", "ADMIN TOKEN"}, r.ClusterID, r.BackupRevision, r.Revision, r.Namespaces, r.Tokens, token)

@@ -39,8 +39,8 @@ func TestFrom(t *testing.T) {
 		{"made for another point in time", map[string]string{datadir.OriginFile: `{"format":1,"from":"` + save + `","moment":"1h"}`}, save, false, "another point in time, 1h"},
 		{"another format", map[string]string{datadir.OriginFile: `{"format":2}`}, save, false, "can't be read"},
 		{"damaged", map[string]string{datadir.OriginFile: `{"form`}, save, false, "can't be read"},
-		{"a metadata node", map[string]string{"meta/x": ""}, save, false, "holds a node already"},
-		{"a data node", map[string]string{"data/x": ""}, save, false, "holds a node already"},
+		{"a metadata node", map[string]string{"meta/x": ""}, save, false, "already holds a node's data"},
+		{"a data node", map[string]string{"data/x": ""}, save, false, "already holds a node's data"},
 		{"cut short", map[string]string{datadir.RestoringFile: "", "meta/x": "", "data/x": ""}, save, true, ""},
 		{"cut short at the end", map[string]string{datadir.RestoringFile: "", datadir.OriginFile: `{"format":1,"from":"` + other + `"}`}, save, true, ""},
 	}

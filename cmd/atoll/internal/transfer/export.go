@@ -241,7 +241,7 @@ func (w *eofMarkWriter) finish(in io.Reader) error {
 	for !bytes.Equal(w.held, w.mark) {
 		var next [1]byte
 		if _, err := io.ReadFull(in, next[:]); err != nil {
-			return fmt.Errorf("the end of the file is missing: %w", err)
+			return fmt.Errorf("the export ended before the end of the RDB file: %w", err)
 		}
 		if _, err := w.Write(next[:]); err != nil {
 			return err

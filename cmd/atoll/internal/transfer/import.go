@@ -105,7 +105,7 @@ func (f *importFlags) destinations() (names []string, to map[int]importer.Route,
 			at, err = strconv.Atoi(number)
 		}
 		if err != nil || db < 0 || at < 0 || at > 15 || name == "" {
-			return nil, nil, fmt.Errorf("--map %s: want DATABASE=NAMESPACE or DATABASE=NAMESPACE/0 to /15", route)
+			return nil, nil, fmt.Errorf("--map %s: expected DATABASE=NAMESPACE or DATABASE=NAMESPACE/0 to /15", route)
 		}
 		if !slices.Contains(names, name) {
 			names = append(names, name)
@@ -152,7 +152,7 @@ func importFrom(ctx context.Context, p *cli.Program, c *config.Config, f *import
 		return importKvrocks(ctx, p, c, f, address)
 	}
 	if f.dryRun {
-		return errors.New("--dry-run is for kvrocks://")
+		return errors.New("--dry-run works only with a kvrocks:// source")
 	}
 	names, to, err := f.destinations()
 	if err != nil {
@@ -162,7 +162,7 @@ func importFrom(ctx context.Context, p *cli.Program, c *config.Config, f *import
 	source := importer.Address{}
 	switch {
 	case path != "" && (f.verify || f.scan):
-		return errors.New("--verify and --scan are for running servers")
+		return errors.New("--verify and --scan work only with a running server as the source, not with a file")
 	case path == "":
 		source, err = f.source(text)
 	}

@@ -62,7 +62,7 @@ type kvrocksRun struct {
 // names or tokens, before it writes anything.
 func importKvrocks(ctx context.Context, p *cli.Program, c *config.Config, f *importFlags, address string) error {
 	if f.into != "" || f.scan {
-		return errors.New("--into and --scan are for redis://: the namespaces of a Kvrocks keep their names, unless --rename or --map gives others")
+		return errors.New("--into and --scan work only with a redis:// source: Kvrocks namespaces keep their names, unless --rename or --map gives others")
 	}
 	log := slog.New(slog.NewTextHandler(p.Stderr, nil))
 	k := &kvrocksRun{Program: p, config: c, flags: f, left: leftOut{log: log, all: f.leaveOut}, known: map[string]*migration{}}
@@ -88,7 +88,7 @@ func importKvrocks(ctx context.Context, p *cli.Program, c *config.Config, f *imp
 		return err
 	}
 	if len(k.migrations) == 0 {
-		return errors.New("the source has no namespaces, and no keys in its default one")
+		return errors.New("the source has no namespaces, and no keys in its default namespace")
 	}
 	if f.verify && !f.finish {
 		defer k.LogProgress(ctx, k.progress)()
@@ -157,7 +157,7 @@ func (k *kvrocksRun) readNames() (err error) {
 		for _, pair := range list {
 			i := strings.LastIndexByte(pair, '=') // Kvrocks allows "=" in a name, and Atoll doesn't.
 			if i < 0 || i == len(pair)-1 || names[pair[:i]] != "" {
-				return nil, fmt.Errorf("%s %s: want OLD=NEW, each namespace of the source once", flag, pair)
+				return nil, fmt.Errorf("%s %s: expected OLD=NEW, with each source namespace named at most once", flag, pair)
 			}
 			if names[pair[:i]] = pair[i+1:]; !exists(pair[:i]) {
 				return nil, fmt.Errorf("%s %s: the source has no such namespace", flag, pair)
@@ -289,7 +289,7 @@ func (k *kvrocksRun) run(ctx context.Context) error {
 	var targets []*importer.Target
 	for _, m := range k.migrations {
 		if targets = append(targets, m.target); m.plan == planLate {
-			m.target.NoteLeftOut("namespace that was added after the import had begun to end (import it with --map)", m.from.Name)
+			m.target.NoteLeftOut("namespace that was added while the import was already finishing (import it with --map)", m.from.Name)
 		}
 	}
 	if err == nil && len(targets) > 0 {

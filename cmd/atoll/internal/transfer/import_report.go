@@ -12,7 +12,7 @@ import (
 )
 
 // errImportInterrupted is the result of an import that a signal has stopped.
-var errImportInterrupted = errors.New("the import was interrupted before its end")
+var errImportInterrupted = errors.New("the import was interrupted before it finished")
 
 // finishImport prints how many values an import has written and how it has ended. It returns the command's result.
 func finishImport(ctx context.Context, p *cli.Program, err error, targets []*importer.Target) error {
@@ -37,12 +37,12 @@ func reportImport(ctx context.Context, p *cli.Program, err error, targets []*imp
 		fmt.Fprintln(p.Stdout, "The import is not finished: repeat the command to resume it, and add --finish to complete it.")
 		return errImportInterrupted
 	case err != nil && strings.HasPrefix(err.Error(), "BUSYKEY "):
-		return fmt.Errorf("a namespace holds keys already, and nothing was written: --replace deletes them first (%w)", err)
+		return fmt.Errorf("a destination namespace already has keys, so nothing was written: use --replace to delete them first (%w)", err)
 	case err != nil:
 		return err
 	case report.Count(importer.LeftOut) > 0:
 		fmt.Fprintln(p.Stdout, "The rest is imported, and the namespaces take writes.")
-		return fmt.Errorf("%w: %d in all, as listed", cli.ErrIncomplete, report.Count(importer.LeftOut))
+		return fmt.Errorf("%w: %d left out in all, as listed above", cli.ErrIncomplete, report.Count(importer.LeftOut))
 	case report.Count(importer.Unselected) > 0:
 		fmt.Fprintln(p.Stdout, "All that was selected is imported, and the namespaces take writes: point the application here.")
 	default:
