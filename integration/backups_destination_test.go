@@ -62,7 +62,7 @@ func TestBackupDestinationIsChecked(t *testing.T) {
 // awaitBackupNode waits until a data node answers requests about backups, even if only with an error.
 func awaitBackupNode(p *cluster.Process) {
 	p.Until("a data node to answer", func(ctx context.Context) error {
-		if _, err := p.Admin().Backups(ctx); err != nil && !strings.Contains(err.Error(), "mount what") {
+		if _, err := p.Admin().Backups(ctx); err != nil && !strings.Contains(err.Error(), "mount the right volume") {
 			return err
 		}
 		return nil

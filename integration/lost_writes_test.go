@@ -160,7 +160,7 @@ func TestLostWrites(t *testing.T) {
 		t.Errorf("after a copy the list is\n%s", strings.Join(got, "\n"))
 	}
 	out, stderr, err := meta.CLI("lost", "restore", "data-1")
-	if err != nil || !strings.Contains(stderr, "the cluster has 8 keys again, and 2 were left") || !strings.Contains(out, "taken") {
+	if err != nil || !strings.Contains(stderr, "8 keys were restored, and 2 were left") || !strings.Contains(out, "taken") {
 		t.Errorf("restore: %v\n%s%s", err, out, stderr)
 	}
 	if out := meta.MustCLI("audit", "list", "--namespace", "shop", "--last", "1"); !strings.Contains(out, "1 x lost write back in namespace ") || !strings.Contains(out, "from data-1") {
@@ -182,10 +182,10 @@ func TestLostWrites(t *testing.T) {
 	if ttl, err := b.Do(ctx, acme, "TTL", "timed"); err != nil || ttl.(int64) < 9000 {
 		t.Errorf("a key runs out in %v s, %v", ttl, err)
 	}
-	if _, stderr, err = meta.CLI("lost", "restore", "data-1"); err != nil || !strings.Contains(stderr, "has 0 keys again, and 2 were left") {
+	if _, stderr, err = meta.CLI("lost", "restore", "data-1"); err != nil || !strings.Contains(stderr, ": 0 keys were restored, and 2 were left") {
 		t.Errorf("again: %v, %s", err, stderr)
 	}
-	if _, stderr, err = meta.CLI("lost", "restore", "data-1", "--namespace", "shop", "--overwrite"); err != nil || !strings.Contains(stderr, "has 1 keys again, and 0 were left") {
+	if _, stderr, err = meta.CLI("lost", "restore", "data-1", "--namespace", "shop", "--overwrite"); err != nil || !strings.Contains(stderr, ": 1 keys were restored, and 0 were left") {
 		t.Errorf("insisting: %v, %s", err, stderr)
 	}
 	meta.MustCLI("lost", "remove", "data-1")

@@ -41,8 +41,8 @@ func TestProbesOfDataNodes(t *testing.T) {
 	meta.WaitProbe("/safe-to-stop", "0 of 1 metadata nodes would be left")
 
 	replicas[0].Kill()
-	primary.WaitProbe("/safe-to-stop", "1 would be in sync, and min-insync is 2")
-	replicas[1].WaitProbe("/safe-to-stop", "1 would be in sync, and min-insync is 2")
+	primary.WaitProbe("/safe-to-stop", "in-sync members would be 1, and min-insync is 2")
+	replicas[1].WaitProbe("/safe-to-stop", "in-sync members would be 1, and min-insync is 2")
 	waited := make(chan string)
 	go func() {
 		got, _ := primary.Probe(t.Context(), "/safe-to-stop?wait=1m")
@@ -115,7 +115,7 @@ func TestShutdownDelay(t *testing.T) {
 func TestStoppingNodesDontCount(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
-	for kind, want := range map[string]string{"server": "1 would be in sync", "meta": "1 of 3 metadata nodes would be left"} {
+	for kind, want := range map[string]string{"server": "in-sync members would be 1", "meta": "1 of 3 metadata nodes would be left"} {
 		c := cluster.Declare(t, kind, 3, 0)
 		stopping := c.Metas[2]
 		stopping.Args = append(stopping.Args, "--shutdown-delay", "10m")

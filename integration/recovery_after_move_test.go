@@ -83,7 +83,7 @@ func TestRestoreAfterMove(t *testing.T) {
 	c.succeed("ns", "restore", "acme", "--at", inSecond, "--only", "a")
 	expect("acme", "[second first]")
 	late := cluster.MomentBetween().Format(time.RFC3339Nano)
-	if code, output := c.run("ns", "restore", "clone-2", "--at", late, "--into", "acme", "--only", "*"); code == 0 || !strings.Contains(output, "the log ends before it") {
+	if code, output := c.run("ns", "restore", "clone-2", "--at", late, "--into", "acme", "--only", "*"); code == 0 || !strings.Contains(output, "the log ends earlier") {
 		t.Errorf("a restore to a time after the end of the archive ends with code %d:\n%s", code, output)
 	}
 	c.removeSecondGroup("clone-2")

@@ -27,7 +27,7 @@ func FromView(frames iter.Seq[*atollpb.ViewFrame]) (*FSM, error) {
 	state, last := &State{}, false
 	for frame := range frames {
 		if last || state.revision != 0 && frame.Revision != state.revision {
-			return nil, fmt.Errorf("%w: it has parts of revision %d and %d", ErrView, state.revision, frame.Revision)
+			return nil, fmt.Errorf("%w: it mixes parts of revisions %d and %d", ErrView, state.revision, frame.Revision)
 		}
 		state.revision, state.applied, last = frame.Revision, frame.Revision, frame.Last
 		if frame.Cluster != nil {

@@ -167,7 +167,7 @@ func (c *ConfigureGroup) apply(t *txn) (Result, *Error) {
 		return Result{}, err
 	}
 	if c.ExpectedRevision != 0 && c.ExpectedRevision != old.ModifiedRevision {
-		return Result{}, refuse(CodeConflict, fieldRevision, "group %d changed at revision %d", old.Id, old.ModifiedRevision)
+		return Result{}, refuse(CodeConflict, fieldRevision, "group %d was changed by another request at revision %d", old.Id, old.ModifiedRevision)
 	}
 	group := clone(old)
 	next, err := c.configure(r, t.index)

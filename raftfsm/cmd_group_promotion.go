@@ -45,7 +45,7 @@ func (c *BeginEpoch) apply(t *txn) (Result, *Error) {
 	case group.HistoryId != c.HistoryID:
 		return Result{}, refuse(CodeConflict, "history_id", "the group's history is %q", group.HistoryId)
 	case group.Epoch != c.Epoch:
-		return Result{}, refuse(CodeConflict, "epoch", "the group's epoch is %d", group.Epoch)
+		return Result{}, refuse(CodeConflict, "epoch", "the request is outdated: the group's epoch is now %d", group.Epoch)
 	case c.DataEpoch >= t.index:
 		return Result{}, refuse(CodePrecondition, "data_epoch", "the data has epoch %d, which is higher than any metadata revision: restore the metadata again with a higher --floor", c.DataEpoch)
 	}

@@ -29,7 +29,7 @@ func (r *MoveRef) encodeOrDecode(f *fields) {
 func (r *MoveRef) namespace(t *txn) (*atollpb.Namespace, *Error) {
 	n := t.Namespace(r.NamespaceID)
 	if n == nil || !placement.Moving(n.Placement) || MoveRefOf(n) != *r {
-		return nil, refuse(CodeConflict, "move", "the move of namespace %d has changed", r.NamespaceID)
+		return nil, refuse(CodeConflict, "move", "the move of namespace %d has changed since this request was made", r.NamespaceID)
 	}
 	return n, nil
 }
@@ -163,7 +163,7 @@ func (c *ChangeMove) apply(t *txn) (Result, *Error) {
 	case atollpb.MoveChange_MOVE_CHANGE_DROPPED:
 		next = placement.Unlist(p, c.GroupID, c.MoveID)
 	default:
-		return Result{}, refuse(CodeInvalid, "change", "change %d is unknown", c.Change)
+		return Result{}, refuse(CodeInvalid, "change", "the kind of change, %d, is unknown", c.Change)
 	}
 	if err != nil {
 		return Result{}, cannotMove(n, err)

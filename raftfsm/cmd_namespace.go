@@ -264,7 +264,7 @@ func (t *txn) activeNamespace(id, expectedRevision uint64) (*atollpb.Namespace, 
 // check.
 func sameRevision(namespace *atollpb.Namespace, expected uint64) *Error {
 	if expected != 0 && namespace.ModifiedRevision != expected {
-		return refuse(CodeConflict, fieldRevision, "namespace %q changed at revision %d: read it again", namespace.Name, namespace.ModifiedRevision)
+		return refuse(CodeConflict, fieldRevision, "namespace %q was changed by another request at revision %d: read it again, and retry", namespace.Name, namespace.ModifiedRevision)
 	}
 	return nil
 }

@@ -133,7 +133,7 @@ func (r *TokenRef) find(t *txn) (*atollpb.Token, *Error) {
 		return nil, refuse(CodeNotFound, "token", "token %q was not found", r.ID)
 	}
 	if r.ExpectedRevision != 0 && token.ModifiedRevision != r.ExpectedRevision {
-		return nil, refuse(CodeConflict, fieldRevision, "token %q changed at revision %d: read it again", r.ID, token.ModifiedRevision)
+		return nil, refuse(CodeConflict, fieldRevision, "token %q was changed by another request at revision %d: read it again, and retry", r.ID, token.ModifiedRevision)
 	}
 	return token, nil
 }

@@ -205,7 +205,7 @@ func (c *codec) encode(p Proposal, format uint64) ([]byte, error) {
 		return nil, refuse(CodeInvalid, "request_id", "request_id is longer than %d bytes", RequestIDBytesMax)
 	}
 	if strings.Contains(p.Actor, " ") { // the encoding separates Actor from Source with a space
-		return nil, refuse(CodeInvalid, "actor", "actor contains a space")
+		return nil, refuse(CodeInvalid, "actor", "actor must not contain a space")
 	}
 	if len(p.Actor)+1+len(p.Source) > ActorBytesMax {
 		p.Actor, p.Source = p.Actor[:min(len(p.Actor), ActorBytesMax)], ""

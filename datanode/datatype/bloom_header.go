@@ -175,7 +175,7 @@ func (h BloomHeader) Check() error {
 func checkBloomRow(row *store.Row) error {
 	h, length := splitBloomRow(row)
 	if err := h.Check(); err != nil {
-		return fmt.Errorf("%w: header of a Bloom filter: %w", errCorrupt, err)
+		return fmt.Errorf("%w: a Bloom filter has an invalid header: %w", errCorrupt, err)
 	}
 	if h.Bytes() != length {
 		return fmt.Errorf("%w: a Bloom filter has %d bytes, but its header says %d", errCorrupt, length, h.Bytes())

@@ -44,5 +44,5 @@ var (
 	ErrSource = errors.New("read the key's rows")
 
 	// errCorrupt: a stored value doesn't parse. Commands never return it: check turns it into a store.Damage panic.
-	errCorrupt = errors.New("packed value is damaged")
+	errCorrupt = errors.New("a stored value is damaged")
 )

@@ -94,7 +94,7 @@ func (l Libraries) read(name []byte, row store.Row) Library {
 	lib := Library{Name: string(name)}
 	start, end := libraryHead(head)
 	if end == 0 || end > len(head) || end-start < len(lib.Sum) {
-		check(fmt.Errorf("%w: library %.64q of functions", errCorrupt, name))
+		check(fmt.Errorf("%w: function library %.64q can't be decoded", errCorrupt, name))
 	}
 	for b := head[start+copy(lib.Sum[:], head[start:]) : end]; len(b) > 0; {
 		f := Function{Flags: FunctionFlags(b[0])}
@@ -114,7 +114,7 @@ func libraryHead(b []byte) (start, end int) {
 	}
 	n, w := binary.Uvarint(b[1:])
 	if w < 0 || b[0] != libraryForm || n > MaxStringBytes {
-		check(fmt.Errorf("%w: a library of functions of form %d", errCorrupt, b[0]))
+		check(fmt.Errorf("%w: a function library has the unknown encoding %d", errCorrupt, b[0]))
 	}
 	if w == 0 {
 		return 0, 0
@@ -127,12 +127,12 @@ func libraryHead(b []byte) (start, end int) {
 func libraryText(b *[]byte, more uint64) string {
 	n, w := binary.Uvarint(*b)
 	if w <= 0 || n > uint64(len(*b)) {
-		check(fmt.Errorf("%w: a function of a library", errCorrupt))
+		check(fmt.Errorf("%w: a function in a library can't be decoded", errCorrupt))
 	}
 	n -= min(n, more)
 	rest := (*b)[w:]
 	if n > uint64(len(rest)) {
-		check(fmt.Errorf("%w: a function of a library", errCorrupt))
+		check(fmt.Errorf("%w: a function in a library can't be decoded", errCorrupt))
 	}
 	*b = rest[n:]
 	return string(rest[:n])
@@ -147,7 +147,7 @@ func (l Libraries) Code(name string) (code []byte, ok bool) {
 	}
 	_, end := libraryHead(value)
 	if end == 0 || end > len(value) {
-		check(fmt.Errorf("%w: library %.64q of functions", errCorrupt, name))
+		check(fmt.Errorf("%w: function library %.64q can't be decoded", errCorrupt, name))
 	}
 	return value[end:], true
 }

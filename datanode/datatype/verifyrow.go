@@ -45,7 +45,7 @@ func CheckRow(r store.Row) error {
 		_, err := readStreamInfo(r.Data)
 		return err
 	}
-	return fmt.Errorf("%w: type %d", errCorrupt, r.Type)
+	return fmt.Errorf("%w: the value of type %d is invalid", errCorrupt, r.Type)
 }
 
 // checkTimes decodes a packed hash with expiring fields, and compares their expiries with the bounds in the key row.

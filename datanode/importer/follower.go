@@ -145,7 +145,7 @@ func (f *follower) handleAux(name string, value []byte) error {
 	case name == "repl-stream-db" && f.stream != nil:
 		db, err := strconv.Atoi(string(value))
 		if err != nil {
-			return fmt.Errorf("%w: repl-stream-db is %.20q", rdb.ErrFormat, value)
+			return fmt.Errorf("%w: the field repl-stream-db has the invalid value %.20q", rdb.ErrFormat, value)
 		}
 		f.stream.at.db = max(db, 0) // -1 means that the stream starts with a SELECT.
 	}

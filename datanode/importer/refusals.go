@@ -15,7 +15,7 @@ import (
 // item. A key that is counted as left out is deleted, since the namespace may have an outdated value of it.
 func (t *Target) handleRefusal(ctx context.Context, i int, text string) error {
 	if len(t.sent) == 0 || i < 0 || i >= len(t.sent[0].items) {
-		return fmt.Errorf("%w: the node refuses item %d with %q", respclient.ErrProtocol, i, text)
+		return fmt.Errorf("%w: the node refused item %d, which was never sent, with %q", respclient.ErrProtocol, i, text)
 	}
 	b := t.sent[0]
 	r := b.refusal(i, text)

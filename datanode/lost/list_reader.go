@@ -199,7 +199,7 @@ func (l *List) readAt(b []byte, at int64) error {
 }
 
 func (l *List) damaged(at int64) error {
-	return fmt.Errorf("%w: %s, at byte %d", ErrDamage, l.fs.PathJoin(l.dir, keysFile), at)
+	return fmt.Errorf("%w: %s is corrupt at byte %d", ErrDamage, l.fs.PathJoin(l.dir, keysFile), at)
 }
 
 // readChecked reads a file that ends with the CRC-32C of its content, and returns the verified content.

@@ -325,7 +325,7 @@ func (w *listWalk) recordResults(batch []int, got *atollpb.PutBackResponse) erro
 			continue
 		case atollpb.PutBackResult_PUT_BACK_RESULT_CHANGED:
 			if w.isCopying() {
-				refused = "the destination has another value for this key"
+				refused = "the destination already has a different value for this key"
 			} else if w.list.State(i) == Unchanged && got.GetKnown() == atollpb.Known_KNOWN_SAME {
 				w.list.Set(i, Changed)
 			} else if w.list.State(i) == Unchanged {

@@ -136,7 +136,7 @@ func (i *Identity) RecordJoined(r *atollpb.JoinResponse) error {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if i.record.ClusterID != "" && i.record.ClusterID != r.GetClusterId() {
-		return fmt.Errorf("%w: %s, not %s", errCluster, i.record.ClusterID, r.GetClusterId())
+		return fmt.Errorf("%w: it belongs to cluster %s, not to %s", errCluster, i.record.ClusterID, r.GetClusterId())
 	}
 	i.record.ClusterID, i.record.Joined, i.record.Removed = r.GetClusterId(), raw, false
 	if err := i.record.save(i.dir); err != nil {

@@ -71,7 +71,7 @@ func waitForEntry(ctx context.Context, s *store.Store, at *atollpb.Position) err
 		return err
 	}
 	if log := s.Log().Summary(); log.History != at.GetHistoryId() || log.End().Epoch != at.GetEpoch() {
-		return status.Error(codes.FailedPrecondition, "the logs differ")
+		return status.Error(codes.FailedPrecondition, "this node's log differs from the primary's")
 	}
 	return nil
 }

@@ -43,7 +43,7 @@ func decide(s sourceState, h *atollpb.SinkHello) *atollpb.FollowDecision {
 	}
 	switch {
 	case at.GetHistoryId() == "":
-		d.Reason = "the follower is empty"
+		d.Reason = "the follower has no data"
 		return d
 	case at.GetHistoryId() != s.log.History:
 		d.Diverged = true

@@ -164,7 +164,7 @@ func (m *Member) ServeFollower(stream followStream) error {
 	}
 	hello := first.GetHello()
 	if hello == nil {
-		return status.Error(codes.InvalidArgument, "the first message must be a hello")
+		return status.Error(codes.InvalidArgument, "the first message of a replication stream must be a hello message")
 	}
 	s, demoted, err := m.source.servingStore(hello.GetClusterId(), hello.GetToNodeId(), hello.GetWireVersion())
 	if err != nil {

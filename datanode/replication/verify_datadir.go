@@ -37,7 +37,7 @@ func Verify(ctx context.Context, c VerifyConfig) (store.Verified, error) {
 		if note, err := parseLegacyNote(b); err != nil {
 			say(d.Path(legacyFile), err.Error(), false)
 		} else if note == (legacyNote{}) {
-			say(d.Path(legacyFile), "it can't be read: this node will ask for a new epoch if it is the primary", false)
+			say(d.Path(legacyFile), "the file can't be read; if this node is the primary, it will ask for a new epoch at its next start", false)
 		}
 	} else if !errors.Is(err, os.ErrNotExist) {
 		say(d.Path(legacyFile), err.Error(), false)

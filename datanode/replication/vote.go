@@ -149,7 +149,7 @@ func (b *voteStore) fence(epoch uint64) error {
 }
 
 // errFenced rejects the primary of an epoch that this node has fenced.
-var errFenced = errors.New("this node has fenced the primary's epoch")
+var errFenced = errors.New("this node no longer accepts entries from the primary's epoch, because a change of the primary has begun")
 
 // follow persists that this node follows source in the given epoch. It returns errFenced if the epoch is fenced.
 func (b *voteStore) follow(epoch uint64, source group.Member) error {

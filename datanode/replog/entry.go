@@ -118,7 +118,7 @@ func (e *Entry) Decode(body []byte) error {
 	d := decoder{b: body[bodyFixed:]}
 	note := d.uvarint()
 	if note > uint64(len(d.b)) {
-		return fmt.Errorf("%w: note of %d bytes", ErrCorrupt, note)
+		return fmt.Errorf("%w: its note has an invalid length of %d bytes", ErrCorrupt, note)
 	}
 	if e.Kind == KindEpoch && note > historyMax {
 		return fmt.Errorf("%w: the history id is %d bytes long, and the maximum is %d", ErrCorrupt, note, historyMax)
@@ -126,7 +126,7 @@ func (e *Entry) Decode(body []byte) error {
 	e.Note, d.b = d.b[:note], d.b[note:]
 	n := d.uvarint()
 	if n > uint64(len(d.b))/6 {
-		return fmt.Errorf("%w: %d counter changes", ErrCorrupt, n)
+		return fmt.Errorf("%w: it has an invalid number of counter changes, %d", ErrCorrupt, n)
 	}
 	e.Deltas = e.Deltas[:0]
 	for range n {

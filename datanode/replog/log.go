@@ -38,11 +38,11 @@ type Start struct {
 
 var (
 	// ErrOrder is returned for an entry that doesn't follow the last one.
-	ErrOrder = errors.New("entry does not follow the end of the log")
+	ErrOrder = errors.New("the entry does not directly follow the log's last entry")
 	// ErrFull is returned when an entry could not be written completely. Nothing was appended.
 	ErrFull = errors.New("log could not be written")
 	// ErrGone is returned for an entry that retention or a truncation has removed.
-	ErrGone = errors.New("log does not reach back that far")
+	ErrGone = errors.New("the log no longer has the requested entries")
 	// ErrClosed is returned after Close.
 	ErrClosed = errors.New("log is closed")
 )
@@ -132,7 +132,7 @@ func (l *Log) Append(rec []byte) error {
 	case err != nil:
 		return err
 	case index != st.Last+1 || epoch < st.LastEpoch:
-		return fmt.Errorf("%w: entry %d of epoch %d after %d of epoch %d", ErrOrder, index, epoch, st.Last, st.LastEpoch)
+		return fmt.Errorf("%w: got entry %d of epoch %d after entry %d of epoch %d", ErrOrder, index, epoch, st.Last, st.LastEpoch)
 	}
 	seg := l.current
 	if seg == nil || l.segmentFull(seg) {

@@ -186,7 +186,7 @@ func (r *Reader) readError(err error) error {
 		return err
 	}
 	if errors.Is(err, errSegmentClosed) {
-		return fmt.Errorf("%w: entry %d", ErrGone, r.next)
+		return fmt.Errorf("%w: entry %d has been removed", ErrGone, r.next)
 	}
 	if err == nil || errors.Is(err, io.EOF) {
 		return r.corruptionError("the file is truncated")

@@ -70,7 +70,7 @@ func (r *recovery) newestSlot(of diskfile.Slots) (n watermark, err error) {
 		}
 	}
 	if whole == 0 {
-		return watermark{}, &Damage{r.opts.FS.PathJoin(r.opts.Dir, of.Name), int64(of.At), "neither copy of the record is valid"}
+		return watermark{}, &Damage{r.opts.FS.PathJoin(r.opts.Dir, of.Name), int64(of.At), "both copies of the record of the log's fsynced position are invalid"}
 	}
 	return n, nil
 }

@@ -36,7 +36,7 @@ type restoreJob struct {
 // resolveRequest validates the request, and locates the point in time and the two namespaces. It returns gRPC status errors.
 func (o *restoreJob) resolveRequest(ctx context.Context) error {
 	if now := o.jobs.cfg.Now(); o.at.After(now) { // Checked here, because a backup would appear to cover any future time.
-		return refusal(fmt.Errorf("%w: it is in the future: the primary's clock shows %s", save.ErrNotRestorable, now.UTC().Format(time.RFC3339)))
+		return refusal(fmt.Errorf("%w: it is in the future according to the primary's clock, which shows %s", save.ErrNotRestorable, now.UTC().Format(time.RFC3339)))
 	}
 	if err := o.findTarget(); err != nil || o.hasRemoteSource() {
 		return err

@@ -161,10 +161,10 @@ func encodePosition(a *Applied) []byte {
 
 func decodePosition(b []byte) (Applied, error) {
 	if len(b) > 0 && (b[0] < positionOldest || b[0] > positionVersion) {
-		return Applied{}, fmt.Errorf("%w: position of version %d, this program reads versions %d to %d", ErrFormat, b[0], positionOldest, positionVersion)
+		return Applied{}, fmt.Errorf("%w: the store's log position has format version %d, but this program reads versions %d to %d", ErrFormat, b[0], positionOldest, positionVersion)
 	}
 	if len(b) < 33 {
-		return Applied{}, fmt.Errorf("%w: position row of %d bytes", ErrDamage, len(b))
+		return Applied{}, fmt.Errorf("%w: the row with the store's log position has an invalid length of %d bytes", ErrDamage, len(b))
 	}
 	f := func(i int) uint64 { return binary.BigEndian.Uint64(b[1+8*i:]) }
 	return Applied{Epoch: f(0), Index: f(1), MinRevision: f(2), Versions: f(3), History: string(b[33:])}, nil

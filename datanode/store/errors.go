@@ -30,7 +30,7 @@ var (
 	ErrImporting = errors.New("the namespace is being imported")
 	// ErrCopyChanged is returned by the steps of a move if the namespace's placement.Copy isn't in the state that the
 	// step needs. Nothing was written.
-	ErrCopyChanged = errors.New("the state of the namespace's copy has changed")
+	ErrCopyChanged = errors.New("the move state of this group's copy of the namespace changed during the operation")
 	// errNotReplica is returned when a store that isn't a replica is asked to append or apply a primary's entries.
 	errNotReplica = errors.New("this node is not a replica")
 	// ErrClosed is returned by Commit after Close. Nothing was written.

@@ -182,13 +182,13 @@ func (r *Row) mustDecode(v []byte) {
 
 func (r *Row) decodeFlagged(v []byte) error {
 	if len(v) == 0 || v[0]&^byte(tagKnown) != 0 || v[0]&tagType == 0 {
-		return fmt.Errorf("%w: key row with an unknown tag", ErrDamage)
+		return fmt.Errorf("%w: a key row has an unknown type tag", ErrDamage)
 	}
 	r.Type, r.Spread = Type(v[0]&tagType), v[0]&tagSpread != 0
 	b := v[1:]
 	if v[0]&tagExpiry != 0 {
 		if len(b) < 8 {
-			return fmt.Errorf("%w: key row is truncated", ErrDamage)
+			return fmt.Errorf("%w: a key row is truncated", ErrDamage)
 		}
 		r.ExpireMS, b = int64(binary.BigEndian.Uint64(b)), b[8:]
 	}
@@ -203,16 +203,16 @@ func (r *Row) decodeFlagged(v []byte) error {
 		return nil
 	}
 	if len(b) < 10 {
-		return fmt.Errorf("%w: key row is truncated", ErrDamage)
+		return fmt.Errorf("%w: a key row is truncated", ErrDamage)
 	}
 	r.Version, b = binary.BigEndian.Uint64(b), b[8:]
 	var n int
 	if r.Count, n = binary.Uvarint(b); n <= 0 {
-		return fmt.Errorf("%w: key row is truncated", ErrDamage)
+		return fmt.Errorf("%w: a key row is truncated", ErrDamage)
 	}
 	b = b[n:]
 	if r.Bytes, n = binary.Uvarint(b); n <= 0 {
-		return fmt.Errorf("%w: key row is truncated", ErrDamage)
+		return fmt.Errorf("%w: a key row is truncated", ErrDamage)
 	}
 	b = b[n:]
 	if r.Type.IsByteArray() {
@@ -227,14 +227,14 @@ func (r *Row) decodeFlagged(v []byte) error {
 	}
 	if r.NextMS != 0 {
 		if r.Timed, n = binary.Uvarint(b); n <= 0 || r.Timed == 0 || r.Timed > r.Count {
-			return fmt.Errorf("%w: key row of a hash with a wrong number of expiring fields", ErrDamage)
+			return fmt.Errorf("%w: a hash's key row has an invalid number of expiring fields", ErrDamage)
 		}
 		b = b[n:]
 	}
 	if r.Type == TypeList && len(b) == headSize {
 		r.Head, b = binary.BigEndian.Uint64(b), nil
 	} else if r.Type == TypeList || len(b) > 0 {
-		return fmt.Errorf("%w: key row of a wrong length", ErrDamage)
+		return fmt.Errorf("%w: a key row has an invalid length", ErrDamage)
 	}
 	return nil
 }
@@ -258,7 +258,7 @@ func (r *Row) readPieces(b []byte) error {
 			}
 		}
 	}
-	return fmt.Errorf("%w: key row of a byte array without its length", ErrDamage)
+	return fmt.Errorf("%w: the key row of a large string or byte array lacks its length", ErrDamage)
 }
 
 // expired reports whether the key, or every field of a hash, has expired at now, in Unix milliseconds.

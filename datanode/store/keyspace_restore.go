@@ -33,7 +33,7 @@ func (s *Store) NewStage(namespace, versions, revision uint64) *Stage {
 // they were added.
 func (g *Stage) Add(db int, row, value []byte) error {
 	if db < 0 || db >= Databases {
-		return fmt.Errorf("stage rows: database %d, the highest is %d", db, Databases-1)
+		return fmt.Errorf("stage rows: database %d is out of range: the highest is %d", db, Databases-1)
 	}
 	if len(row) == 0 {
 		return fmt.Errorf("stage rows: %w: a row has no key", ErrDamage)

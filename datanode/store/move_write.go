@@ -107,7 +107,7 @@ func checkBatch(e *replog.Entry, namespace uint64) (count uint32, err error) {
 			return 0, fmt.Errorf("decode a batch: %w", err)
 		}
 		if !exportable(kind, key, value, namespace) {
-			return 0, fmt.Errorf("a batch of namespace %d changes the row %x", namespace, key[:min(len(key), 32)])
+			return 0, fmt.Errorf("a batch of namespace %d changes row %x, which is outside the namespace", namespace, key[:min(len(key), 32)])
 		}
 	}
 	return count, nil

@@ -38,7 +38,7 @@ func (i *Import) encode() []byte {
 
 func decodeImport(name, value []byte) (Import, error) {
 	if len(value) < 2 || value[0] != importVersion || value[1]&^importHeld != 0 {
-		return Import{}, fmt.Errorf("%w: row of the import %q", ErrDamage, name)
+		return Import{}, fmt.Errorf("%w: the stored state of import %q can't be decoded", ErrDamage, name)
 	}
 	return Import{Name: string(name), Position: bytes.Clone(value[2:]), Held: value[1]&importHeld != 0}, nil
 }

@@ -305,7 +305,7 @@ func (s *Store) loadSystemRows() error {
 func (s *Store) loadSystemRow(key, value []byte) error {
 	k, ok := parseRowKey(key)
 	if !ok {
-		return fmt.Errorf("%w: system row %x", ErrDamage, key)
+		return fmt.Errorf("%w: system row %x can't be decoded", ErrDamage, key)
 	}
 	switch k.kind {
 	case sysPosition:
@@ -321,7 +321,7 @@ func (s *Store) loadSystemRow(key, value []byte) error {
 		ns, rest, _ := decodeNumber(k.rest)
 		ks, _, ok := decodeNumber(rest)
 		if !ok || !s.Namespace(ns).keyspace(ks).decodeCounters(value) {
-			return fmt.Errorf("%w: counters row %x", ErrDamage, key)
+			return fmt.Errorf("%w: counters row %x can't be decoded", ErrDamage, key)
 		}
 	default:
 		s.observeSystemRow(k, value, true)

@@ -136,7 +136,7 @@ func (v *verifier) walkNamespace(id uint64) error {
 		v.damaged[id] = true
 		v.reportNamespace(id, "rows can't be read: %v", broken)
 	case rows > 0 && n.purged.Load():
-		v.reportNamespace(id, "%d rows of a deleted namespace are left", rows)
+		v.reportNamespace(id, "%d rows of a deleted namespace were not purged", rows)
 	}
 	return nil
 }
@@ -159,7 +159,7 @@ func (v *verifier) walkRange(n *Namespace, lower, upper []byte) (rows uint64, br
 		}
 		k, good := parseRowKey(it.Key())
 		if !good {
-			v.reportNamespace(n.id, "row %x has no keyspace or no kind", it.Key())
+			v.reportNamespace(n.id, "row %x is malformed: its key lacks a keyspace or a row kind", it.Key())
 			continue
 		}
 		if a == nil || a.ks.number != k.ks {
@@ -329,7 +329,7 @@ func (a *keyspaceAudit) addGroup(k rowKey, key []byte, version uint64) {
 		return
 	}
 	if (r.Type == TypeStream) != (k.kind == kindEntry || k.kind == kindGroup) || r.Type != TypeHash && k.kind == kindTime {
-		a.report("%s, of type %d, has rows of kind %d", quote(key), r.Type, k.kind)
+		a.report("%s has type %d, but has rows of kind %d, which that type doesn't use", quote(key), r.Type, k.kind)
 		return
 	}
 	if k.kind == kindScore {

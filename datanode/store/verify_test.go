@@ -164,7 +164,7 @@ func TestVerifyFindsWrongRows(t *testing.T) {
 		}, "counts keys, bytes"},
 		{"an unknown tag", func(db *pebble.DB) error {
 			return db.Set(c.Key(ns, 0, []byte("plain")), []byte("\xc1x"), pebble.NoSync)
-		}, "unknown tag"},
+		}, "unknown type tag"},
 		{"another expiry", func(db *pebble.DB) error {
 			return db.Delete(prefix(4, "\x7f\xff\xff\xff\xff\xff\xff\xff", "timed"), pebble.NoSync)
 		}, "but its expiry index has 1"},
@@ -192,10 +192,10 @@ func TestVerifyFindsWrongRows(t *testing.T) {
 		}, "lacks element"},
 		{"a list without a head", func(db *pebble.DB) error {
 			return db.Set(c.Key(ns, 0, []byte("list")), []byte("\x14"+version+"\x03\x1b"), pebble.NoSync)
-		}, "of a wrong length"},
+		}, "has an invalid length"},
 		{"a hash with a head", func(db *pebble.DB) error {
 			return db.Set(c.Key(ns, 0, []byte("spread")), []byte("\x12"+version+"\x03\x09"+version), pebble.NoSync)
-		}, "of a wrong length"},
+		}, "has an invalid length"},
 		{"a stream's lost entry", func(db *pebble.DB) error {
 			return db.Delete(c.Row(ns, 0, store.SubEntry, []byte("stream"), 3, index(1)), pebble.NoSync)
 		}, "says 3 entries"},

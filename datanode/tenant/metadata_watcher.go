@@ -158,7 +158,7 @@ func (w *Watcher) install(frames <-chan *atollpb.ViewFrame, failed <-chan error)
 		select {
 		case f, ok = <-frames:
 		case <-silence.C:
-			return progress, fmt.Errorf("watch: no message for %v", watchSilenceMax)
+			return progress, fmt.Errorf("watch: the metadata node has sent nothing for %v", watchSilenceMax)
 		}
 		var ready []*Change
 		for more := true; more && ok; {

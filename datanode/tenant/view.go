@@ -17,7 +17,7 @@ import (
 var (
 	// ErrWrongPass means that authentication failed. It deliberately doesn't say whether the name or the secret was
 	// wrong.
-	ErrWrongPass = errors.New("invalid name, token or both")
+	ErrWrongPass = errors.New("the namespace name or the token is invalid")
 	// ErrSuspended means that the token is valid but its namespace is suspended.
 	ErrSuspended = errors.New("the namespace is suspended")
 )

@@ -64,7 +64,7 @@ func (a *Assembler) Add(f *atollpb.ViewFrame) (*Change, error) {
 	if a.change == nil || f.GetFull() {
 		if a.change != nil && a.change.recordCount() > 0 {
 			a.change = nil
-			return nil, fmt.Errorf("%w: a full view begins inside another change", ErrFrames)
+			return nil, fmt.Errorf("%w: a full copy of the metadata begins before the previous update has ended", ErrFrames)
 		}
 		a.change = &Change{Full: f.GetFull(), From: f.GetFromRevision(), Revision: f.GetRevision()}
 	}
@@ -166,7 +166,7 @@ func (v *View) apply(c *Change) (*View, error) {
 		return v, nil
 	}
 	if v != nil && c.cluster != nil && c.cluster.GetClusterId() != v.cluster.GetClusterId() {
-		return nil, fmt.Errorf("%w: %s, not %s", ErrOtherCluster, c.cluster.GetClusterId(), v.cluster.GetClusterId())
+		return nil, fmt.Errorf("%w: its cluster id is %s, and this node's is %s", ErrOtherCluster, c.cluster.GetClusterId(), v.cluster.GetClusterId())
 	}
 	if c.Full {
 		if c.cluster.GetClusterId() == "" {
@@ -179,7 +179,7 @@ func (v *View) apply(c *Change) (*View, error) {
 		if v != nil {
 			have = v.revision
 		}
-		return nil, fmt.Errorf("%w: it starts at revision %d, the view is at %d", ErrGap, c.From, have)
+		return nil, fmt.Errorf("%w: it starts at revision %d, but this node is at revision %d", ErrGap, c.From, have)
 	}
 	return v.withChange(c), nil
 }

@@ -172,7 +172,7 @@ func DecodeSteps(b []byte) (steps []Step, err error) {
 	for b = b[headerBytes:]; len(b) > 0; {
 		body, rest, ok := record(b[min(timesBytes, len(b)):])
 		if !ok {
-			return nil, fmt.Errorf("%w: record in %s", ErrDamage, name)
+			return nil, fmt.Errorf("%w: %s has an invalid record", ErrDamage, name)
 		}
 		step := Step{SinceMS: int64(le.Uint64(b)), AtMS: int64(le.Uint64(b[8:]))}
 		var a Assembler
@@ -184,7 +184,7 @@ func DecodeSteps(b []byte) (steps []Step, err error) {
 			return nil, err
 		}
 		if a.change != nil || len(step.Changes) == 0 {
-			return nil, fmt.Errorf("%w: unfinished change in %s", ErrDamage, name)
+			return nil, fmt.Errorf("%w: %s ends with an incomplete change", ErrDamage, name)
 		}
 		steps, b = append(steps, step), rest
 	}

@@ -54,7 +54,7 @@ func appendHeader(b []byte, magic string) []byte {
 func checkHeader(b []byte, magic, name string) error {
 	if len(b) < headerBytes || string(b[:8]) != magic ||
 		crc32.Checksum(b[:12], castagnoli) != binary.LittleEndian.Uint32(b[12:]) {
-		return fmt.Errorf("%w: header of %s", ErrDamage, name)
+		return fmt.Errorf("%w: %s has an invalid header", ErrDamage, name)
 	}
 	if v := binary.LittleEndian.Uint32(b[8:]); v != fileFormat {
 		return fmt.Errorf("%w: %s has format %d, this version knows %d", ErrFormat, name, v, fileFormat)
@@ -106,11 +106,11 @@ func (a *Assembler) addRecord(body []byte, take func(*Change) error) error {
 	for len(body) > 0 {
 		n, k := binary.Uvarint(body)
 		if k <= 0 || n > uint64(len(body)-k) {
-			return fmt.Errorf("%w: length of a frame", ErrDamage)
+			return fmt.Errorf("%w: a frame has an invalid length", ErrDamage)
 		}
 		f := new(atollpb.ViewFrame)
 		if err := proto.Unmarshal(body[k:k+int(n)], f); err != nil {
-			return fmt.Errorf("%w: frame: %w", ErrDamage, err)
+			return fmt.Errorf("%w: decode a frame: %w", ErrDamage, err)
 		}
 		c, err := a.Add(f)
 		if c != nil {
@@ -177,7 +177,7 @@ func replay(v *View, b []byte) (*View, error) {
 		body, rest, ok := record(b[at:])
 		if !ok {
 			if wholeRecordIn(b[at+1:]) {
-				return nil, fmt.Errorf("%w: %s at offset %d", ErrDamage, logName, at)
+				return nil, fmt.Errorf("%w: %s is corrupt at offset %d", ErrDamage, logName, at)
 			}
 			return v, nil // The last write was torn. Its view never became current, so dropping it is safe.
 		}

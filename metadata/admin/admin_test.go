@@ -354,7 +354,7 @@ func TestRefusals(t *testing.T) {
 		{"delete the default", "DELETE", "/v1/namespaces/__namespace", "", "", 403, "default namespace"},
 		{"the default by its other name", "DELETE", "/v1/namespaces/default", "", "", 403, "default namespace"},
 		{"delete the unknown", "DELETE", "/v1/namespaces/nobody", "", "", 404, `"nobody" was not found`},
-		{"stale change", "PATCH", "/v1/namespaces/acme", `{"durability":"local"}`, `If-Match: "1"`, 412, "changed at revision"},
+		{"stale change", "PATCH", "/v1/namespaces/acme", `{"durability":"local"}`, `If-Match: "1"`, 412, "changed by another request at revision"},
 		{"wait for what", "DELETE", "/v1/namespaces/acme?wait=forever", "", "", 422, "query.wait"},
 		{"wait for ever", "DELETE", "/v1/namespaces/acme?wait=applied&wait_ms=60001", "", "", 422, "query.wait_ms"},
 		{"long key", "DELETE", "/v1/namespaces/acme", "", "Idempotency-Key: " + strings.Repeat("k", 129), 400, "16 to 128 bytes"},

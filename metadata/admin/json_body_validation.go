@@ -28,7 +28,7 @@ func takeBody(w http.ResponseWriter, r *http.Request) ([]byte, *problem) {
 	}
 	switch {
 	case err != nil:
-		return nil, newProblem(adminapi.CodeMalformed, "the body is incomplete")
+		return nil, newProblem(adminapi.CodeMalformed, "the request body is incomplete")
 	case !utf8.Valid(body) && r.Header.Get("Content-Encoding") != "":
 		return nil, newProblem(adminapi.CodeMediaType, "the body has the content encoding %q: send it without a content encoding", r.Header.Get("Content-Encoding"))
 	case !utf8.Valid(body):

@@ -23,7 +23,7 @@ func (a *api) registerProfiles(mux *http.ServeMux) {
 	mux.Handle("GET /v1/pprof/{name}", adminsOnly(func(w http.ResponseWriter, r *http.Request) {
 		name := r.PathValue("name")
 		if profiles.Lookup(name) == nil {
-			writeProblem(w, newProblem(adminapi.CodeNotFound, "there is no profile %q", name))
+			writeProblem(w, newProblem(adminapi.CodeNotFound, "there is no pprof profile named %q", name))
 			return
 		}
 		pprof.Handler(name).ServeHTTP(w, r)

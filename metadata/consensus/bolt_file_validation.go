@@ -135,13 +135,13 @@ func checkPages(path string) (c content, err error) {
 	var buckets []string
 	err = w.checkTree(meta.root, func(flags uint32, name, value []byte) error {
 		if flags != bucketFlag || len(value) < bucketBytes {
-			return errors.New("the root holds a value that is not a bucket")
+			return errors.New("the root page holds a value that is not a bucket")
 		}
 		buckets = append(buckets, string(name))
 		return w.checkBucket(string(name), value)
 	})
 	if err == nil && len(buckets) > 0 && (len(buckets) != 2 || buckets[0] != "conf" || buckets[1] != "logs") {
-		err = fmt.Errorf("the buckets are %q", buckets)
+		err = fmt.Errorf("the file has unexpected buckets: %q", buckets)
 	}
 	if err == nil && meta.freelist != noFreelist {
 		// This store doesn't write a freelist, but a new file, or a file that another tool has opened, may have one.
@@ -168,7 +168,7 @@ type leaf func(flags uint32, key, value []byte) error
 func (w *pages) checkBucket(name string, value []byte) error {
 	plain := func(flags uint32, key, _ []byte) error {
 		if flags != 0 || name == "logs" && len(key) != 8 {
-			return fmt.Errorf("bucket %q holds a key of %d bytes with flags %#x", name, len(key), flags)
+			return fmt.Errorf("bucket %q holds an invalid key of %d bytes with flags %#x", name, len(key), flags)
 		}
 		if name == "logs" {
 			w.ranges.add(binary.BigEndian.Uint64(key))
@@ -258,7 +258,7 @@ func (w *pages) checkFreelist(id uint64) error {
 		count, ids = le.Uint64(ids), ids[8:]
 	}
 	if kind != kindFree || count > uint64(len(ids)/8) {
-		return fmt.Errorf("page %d is of kind %d, and lists %d free pages", id, kind, count)
+		return fmt.Errorf("the freelist page %d is invalid: it has type %d, and lists %d free pages", id, kind, count)
 	}
 	for ; count > 0; count, ids = count-1, ids[8:] {
 		free := le.Uint64(ids)
@@ -279,16 +279,16 @@ type child struct {
 // element of a leaf page.
 func (w *pages) checkElements(b []byte, s span, isRoot bool, take leaf) (children []child, err error) {
 	if len(b) < pageBytes {
-		return nil, fmt.Errorf("it has %d bytes", len(b))
+		return nil, fmt.Errorf("it is too short, at %d bytes", len(b))
 	}
 	le := binary.LittleEndian
 	kind, count := le.Uint16(b[8:]), int(le.Uint16(b[10:]))
 	if kind != kindBranch && kind != kindLeaf || count == 0 && (kind == kindBranch || !isRoot) {
-		return nil, fmt.Errorf("it is of kind %d, with %d elements", kind, count)
+		return nil, fmt.Errorf("it has an invalid header: type %d, with %d elements", kind, count)
 	}
 	next := uint64(pageBytes * (1 + count)) // expected offset of the next element's data
 	if next > uint64(len(b)) {
-		return nil, fmt.Errorf("%d elements don't fit", count)
+		return nil, fmt.Errorf("its %d elements don't fit in the page", count)
 	}
 	var last []byte
 	for i := range count {
@@ -300,7 +300,7 @@ func (w *pages) checkElements(b []byte, s span, isRoot bool, take leaf) (childre
 		}
 		end := next + uint64(keyLen) + uint64(valueLen)
 		if uint64(at)+uint64(where) != next || keyLen == 0 || end > uint64(len(b)) {
-			return nil, fmt.Errorf("element %d has %d + %d bytes at %d", i, keyLen, valueLen, where)
+			return nil, fmt.Errorf("element %d is out of bounds: it has %d + %d bytes at offset %d", i, keyLen, valueLen, where)
 		}
 		key, value := b[next:next+uint64(keyLen)], b[next+uint64(keyLen):end]
 		next = end

@@ -67,7 +67,7 @@ func (r indexRanges) checkContiguous(snapshot uint64) error {
 		case s.last < next:
 			continue
 		case s.first > next:
-			return fmt.Errorf("%w: the raft log lacks entries %d to %d, and the newest snapshot that can be read ends at %d", ErrDamage, next, s.first-1, snapshot)
+			return fmt.Errorf("%w: the raft log lacks entries %d to %d, and the newest readable snapshot ends at index %d", ErrDamage, next, s.first-1, snapshot)
 		}
 		next = s.last + 1
 	}

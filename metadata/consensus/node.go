@@ -209,7 +209,7 @@ func (n *Node) checkLogGaps(has indexRanges, snapshots raft.SnapshotStore) (newe
 	}
 	for _, m := range list { // the directory name must agree with the snapshot's term and index
 		if !strings.HasPrefix(m.ID, fmt.Sprintf("%d-%d-", m.Term, m.Index)) {
-			return newest, fmt.Errorf("%w: snapshot %s says term %d and index %d", ErrDamage, m.ID, m.Term, m.Index)
+			return newest, fmt.Errorf("%w: snapshot %s has an invalid term or index: term %d, index %d", ErrDamage, m.ID, m.Term, m.Index)
 		}
 	}
 	if newest, err = newestSnapshot(filepath.Join(n.config.Dir, snapshotsDir, snapshotsDir)); err != nil {

@@ -107,9 +107,9 @@ func PlanAssignment(state *raftfsm.State, n *atollpb.Namespace, c Copies, to uin
 	case state.Node(state.Group(to).GetPrimary()) == nil:
 		return nil, fmt.Errorf("group %d was not found, or has no primary", to)
 	case slices.Contains(c.Unknown, owner):
-		return nil, fmt.Errorf("its owner, group %d, has not reported on it, and may be serving it: start that group's primary, or remove its nodes", owner)
+		return nil, fmt.Errorf("its owner, group %d, has not reported whether it has a copy, and may be serving it: start that group's primary, or remove its nodes", owner)
 	case slices.Contains(c.Unknown, to) || len(c.Unknown) > 0 && !force:
-		return nil, fmt.Errorf("the groups %v have not reported on it, and may have a newer copy: start their primaries (forcing the assignment skips all groups except %d)", c.Unknown, to)
+		return nil, fmt.Errorf("the groups %v have not reported their copies, and may have a newer one: start their primaries (forcing the assignment skips all groups except %d)", c.Unknown, to)
 	case c.Adopting:
 		return nil, fmt.Errorf("group %d is carrying out an earlier assignment", owner)
 	case serves && to != owner && !slices.Contains(conflict, to):

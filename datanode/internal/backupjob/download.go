@@ -144,7 +144,7 @@ func (f *Fetch) find(ctx context.Context, repo *backup.Repo) (backup.Backup, err
 	}
 	b, ok, err := newestBefore(ctx, repo, f.At)
 	if err == nil && !ok {
-		err = fmt.Errorf("%w: no backup was made by %s", backup.ErrNotFound, f.At.UTC().Format(time.RFC3339))
+		err = fmt.Errorf("%w: no backup was made at or before %s", backup.ErrNotFound, f.At.UTC().Format(time.RFC3339))
 	}
 	return b, err
 }

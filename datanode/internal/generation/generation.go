@@ -85,18 +85,18 @@ func appendCurrent(b []byte, n uint64) []byte {
 func parseCurrent(b []byte) (uint64, error) {
 	fields := strings.Fields(string(b))
 	if len(fields) < 2 || fields[0] != currentName {
-		return 0, fmt.Errorf("%w: %s holds %q", store.ErrDamage, CurrentFile, b)
+		return 0, fmt.Errorf("%w: the file %s has the invalid content %q", store.ErrDamage, CurrentFile, b)
 	}
 	// Check the format first, because another format may store its checksum elsewhere.
 	if format := fields[1]; format != strconv.Itoa(currentFormat) {
 		return 0, fmt.Errorf("%w: %s has format %s, this program reads format %d", store.ErrFormat, CurrentFile, format, currentFormat)
 	}
 	if len(fields) < 3 {
-		return 0, fmt.Errorf("%w: %s holds %q", store.ErrDamage, CurrentFile, b)
+		return 0, fmt.Errorf("%w: the file %s has the invalid content %q", store.ErrDamage, CurrentFile, b)
 	}
 	n, err := strconv.ParseUint(fields[2], 10, 64)
 	if err != nil || n == 0 || !bytes.Equal(b, appendCurrent(nil, n)) {
-		return 0, fmt.Errorf("%w: %s holds %q", store.ErrDamage, CurrentFile, b)
+		return 0, fmt.Errorf("%w: the file %s has the invalid content %q", store.ErrDamage, CurrentFile, b)
 	}
 	return n, nil
 }

@@ -182,5 +182,5 @@ func targetError(err error) error {
 	if err == nil {
 		return nil
 	}
-	return fmt.Errorf("the target's primary: %s", status.Convert(err).Message())
+	return fmt.Errorf("the primary of the target group reported an error: %s", status.Convert(err).Message())
 }

@@ -19,7 +19,7 @@ import (
 const sourceAbortWait = 200 * time.Millisecond
 
 // errBroken marks the end of a stream after which the target knows exactly which batches it has written.
-var errBroken = errors.New("the stream from the source broke")
+var errBroken = errors.New("the connection from the move's source group was interrupted")
 
 // receiver is the target's side of a transfer. It outlives its stream if the source may resume.
 type receiver struct {
@@ -42,7 +42,7 @@ func (w *Worker) Receive(stream atollpb.Transfer_MoveServer) error {
 	}
 	h := first.GetHello()
 	if h == nil {
-		return status.Error(codes.InvalidArgument, "the first message must be a hello")
+		return status.Error(codes.InvalidArgument, "the first message of a move's stream must be a hello message")
 	}
 	to := recipient.Header{WireVersion: h.GetWireVersion(), ClusterID: h.GetClusterId(), ToNodeID: h.GetToNodeId()}
 	if err := to.Check(w.cfg.ClusterID(), w.cfg.NodeID); err != nil {
@@ -209,7 +209,7 @@ func (t *transfer) completeCopy(ctx context.Context, incoming placement.Copy, pa
 	sealedAt := time.Now().Add(-paused)
 	// An entry of a later epoch must not complete the copy: rows may have been lost in between.
 	if epoch := t.primary.store.Applied().Epoch; epoch != t.primary.epoch {
-		return fmt.Errorf("the group has begun epoch %d", epoch)
+		return fmt.Errorf("the target group has begun a new epoch, %d, during the move", epoch)
 	}
 	if err := t.primary.store.SetCopyState(t.namespace, t.move, incoming, placement.Arrive(incoming)); err != nil {
 		return fmt.Errorf("complete the copy: %w", err)

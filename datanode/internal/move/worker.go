@@ -295,7 +295,7 @@ func (w *Worker) applyAssignment(id uint64, a placement.Admission, c, next place
 // refusal is the metadata service's reason for refusing a change. A retry would get the same answer.
 type refusal string
 
-func (r refusal) Error() string { return "the metadata service refused: " + string(r) }
+func (r refusal) Error() string { return "the metadata service refused the request: " + string(r) }
 
 // sendChange completes a request with the caller's identity, and makes one attempt to send it.
 func (w *Worker) sendChange(ctx context.Context, p primary, r *atollpb.ChangeMoveRequest) error {

@@ -33,7 +33,7 @@ var (
 	// errSaveSpace refuses a save on a disk that is too full for writes.
 	errSaveSpace = errors.New("the disk's free space is below its reserve")
 	// errNotServing refuses a save of data that the node must not serve.
-	errNotServing = errors.New("this node has no data that it may serve")
+	errNotServing = errors.New("this node is not serving its data at the moment")
 )
 
 // Config configures a Manager. Only the schedule is optional.

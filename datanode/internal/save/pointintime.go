@@ -341,7 +341,7 @@ func (p *PointInTime) replayLog(ctx context.Context, namespace uint64, progress 
 		return a.apply(ctx, e)
 	})
 	if err == nil && (epoch < p.end.epoch || a.last < p.end.index) {
-		return fmt.Errorf("%w: the log ends before it, at %s, and later entries are missing or not stored yet", ErrNotRestorable, time.UnixMilli(p.reachedMS).UTC().Format(time.RFC3339))
+		return fmt.Errorf("%w: the log ends earlier, at %s, and later entries are missing or not stored yet", ErrNotRestorable, time.UnixMilli(p.reachedMS).UTC().Format(time.RFC3339))
 	}
 	if err := ignoreAfterTarget(err); err != nil {
 		return fmt.Errorf("entry %d: %w", a.last+1, err)

@@ -18,7 +18,7 @@ func (f *finder) checkCopies(n *atollpb.Namespace) {
 	assign := fmt.Sprintf("atoll ns assign %s --to ", n.Name)
 	missing, unknown := c.Missing(n.Placement), ""
 	if len(missing) > 0 {
-		unknown = fmt.Sprintf(" (the groups %v have not reported on it)", missing)
+		unknown = fmt.Sprintf(" (the groups %v have not reported their copies)", missing)
 	}
 	refused := fmt.Sprintf("is not served by its owner, group %d", owner)
 	bringBack := fmt.Sprintf("start or restore the groups %v, and keep all copies until then", missing)

@@ -115,7 +115,7 @@ func (n *Node) serve(ctx context.Context, conn net.Conn) error {
 func (n *Node) respond(ctx context.Context, r *atollpb.BootstrapRequest) (*atollpb.BootstrapResponse, error) {
 	meta := n.meta.Load()
 	if meta == nil { // Until its directory is open, the node can't tell that it belongs to no cluster.
-		return nil, errors.New("it is starting")
+		return nil, errors.New("the node is still starting")
 	}
 	response := &atollpb.BootstrapResponse{
 		NodeId: n.config.NodeID, ProcessId: n.processID, Expect: uint32(n.config.Expect), Peers: n.config.Peers,

@@ -58,7 +58,7 @@ func TestStartingNodeIsNotEmpty(t *testing.T) {
 	n, l := listen(t)
 	var wg sync.WaitGroup
 	wg.Go(func() { n.Serve(t.Context(), l) })
-	if a := n.askPeer(t.Context(), n.config.Peers[0], false); a.err == nil || a.err.Error() != "it is starting" {
+	if a := n.askPeer(t.Context(), n.config.Peers[0], false); a.err == nil || a.err.Error() != "the node is still starting" {
 		t.Errorf("got %v, %v", a.BootstrapResponse, a.err)
 	}
 	_ = l.Close()

@@ -24,7 +24,7 @@ func ReserveStopCommand(p *cli.Program) *cobra.Command {
 	c := p.Command("reserve-stop", "Wait until this machine's node is safe to stop, and reserve the stop", cobra.NoArgs, []string{config.FileKey, "probe-addr"},
 		func(ctx context.Context, c *config.Config, _ []string) error {
 			if c.Text("probe-addr") == "" {
-				return config.KeyError("probe-addr", errors.New("it is not set: give the address at which the node serves its probes"))
+				return config.KeyError("probe-addr", errors.New("the setting is missing: give the address at which the node serves its probes"))
 			}
 			reserved, err := requestStop(ctx, cli.DialableAddr(c.Text("probe-addr")), within)
 			if err != nil {

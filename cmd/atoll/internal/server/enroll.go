@@ -136,7 +136,7 @@ func (n *node) enrollReason(t mtls.JoinToken, given bool) string {
 	case n.identity.NotAfter().Before(time.Now()):
 		return fmt.Sprintf("this node's certificate expired at %s", n.identity.NotAfter().UTC().Format(time.RFC3339))
 	case slices.ContainsFunc(n.roles, func(r mtls.Role) bool { return !own.Has(r) }):
-		return "this node's certificate is for another role"
+		return "this node's certificate was issued for a different node role"
 	}
 	return ""
 }

@@ -76,7 +76,7 @@ func ReadManifestSyncs(fs vfs.FS, dir string) (*ManifestSyncs, error) {
 		}
 	}
 	if valid == 0 {
-		return nil, fmt.Errorf("%w: %w", ErrDamage, &replog.Damage{File: fs.PathJoin(dir, manifestSlots.Name), What: "no sync record of the manifest is valid"})
+		return nil, fmt.Errorf("%w: %w", ErrDamage, &replog.Damage{File: fs.PathJoin(dir, manifestSlots.Name), What: "the file that records how far Pebble's manifest was fsynced has no valid copy"})
 	}
 	n.exists = true
 	return n, nil

@@ -27,7 +27,7 @@ func NewOverlayFS(fs vfs.FS) vfs.FS {
 	return &overlayFS{FS: fs, mem: vfs.NewMem(), gone: make(map[string]bool)}
 }
 
-var errOverlay = errors.New("a check must not change the disk")
+var errOverlay = errors.New("verification is read-only, and must not modify files")
 
 // changed reports whether a file exists in memory, and whether a file of that name on disk is hidden.
 func (o *overlayFS) changed(name string) (changed, hidden bool) {
