@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/topology"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -186,7 +187,7 @@ func replicaOf(c *Ctx) {
 	address := net.JoinHostPort(host, port)
 	var target *atollpb.Node
 	for n := range v.Nodes() {
-		if hasClientAddress(n, address) {
+		if topology.HasClientAddress(n, address) {
 			target = n
 		}
 	}

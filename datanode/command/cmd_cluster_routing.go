@@ -1,13 +1,14 @@
 package command
 
 import (
-	"bytes"
 	"context"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/slotmap"
+	"github.com/atolldb/atoll/datanode/command/internal/topology"
 	"github.com/atolldb/atoll/datanode/tenant"
 )
 
@@ -30,8 +31,7 @@ import (
 // with the next view, and then gets MOVED.
 
 const (
-	slotCount = 16384
-	noSlot    = -1 // The slot of a command without keys.
+	noSlot = -1 // The slot of a command without keys.
 
 	movedPrefix    = "MOVED "
 	errCrossSlot   = Error("CROSSSLOT Keys in request don't hash to the same slot")
@@ -108,7 +108,7 @@ func (c *candidate) slot(earlier int) (slot int, ok bool) {
 	sc := &c.session.scratch
 	sc.positions = c.cmd.Keys.Positions(c.args, sc.positions[:0])
 	for _, at := range sc.positions {
-		if slot = keySlot(c.args[at]); earlier != noSlot && slot != earlier {
+		if slot = slotmap.KeySlot(c.args[at]); earlier != noSlot && slot != earlier {
 			return 0, false
 		}
 		earlier = slot
@@ -145,7 +145,7 @@ func (c *command) needsNoShard() bool {
 // redirect returns the error that sends a client to the primary of its namespace's owner.
 func (c *candidate) redirect(slot int) string {
 	v := c.handle.View()
-	host, port := splitAddress(c.session.primaryAddress(v, v.GroupOf(c.session.auth.grant.NamespaceID)))
+	host, port := topology.SplitAddress(c.session.primaryAddress(v, v.GroupOf(c.session.auth.grant.NamespaceID)))
 	if host == "" {
 		return string(errClusterDown)
 	}
@@ -221,21 +221,4 @@ func (c *candidate) checkOneDatabase() string {
 		}
 	}
 	return ""
-}
-
-// keySlot returns a key's hash slot as the Redis Cluster specification defines it: the CRC-16/XMODEM of the key, or of
-// its hash tag, which is the text between the first { and the next } unless that is empty.
-func keySlot(key []byte) int {
-	if open := bytes.IndexByte(key, '{'); open >= 0 {
-		if n := bytes.IndexByte(key[open+1:], '}'); n > 0 {
-			key = key[open+1 : open+1+n]
-		}
-	}
-	var crc uint16
-	for _, b := range key { // One byte of the division by x^16 + x^12 + x^5 + 1, without a table.
-		x := crc>>8 ^ uint16(b)
-		x ^= x >> 4
-		crc = crc<<8 ^ x<<12 ^ x<<5 ^ x
-	}
-	return int(crc % slotCount)
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/rdbexport"
 	"github.com/atolldb/atoll/datanode/command/internal/stats"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/script"
@@ -302,7 +303,7 @@ func reset(c *Ctx) {
 	if s.output.mode == replyOff { // As in Redis, CLIENT REPLY SKIP still suppresses the reply to RESET.
 		s.output.mode = replyOn
 	}
-	s.script.debug, s.replconf = false, replconfOptions{}
+	s.script.debug, s.replconf = false, rdbexport.Options{}
 	s.selectDB(0)
 	s.setProto(2)
 	s.setName("")

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/topology"
 	"github.com/atolldb/atoll/datanode/datatype"
 )
 
@@ -117,7 +118,7 @@ func (c *Ctx) switchoverTarget(call *Switchover, address string) Error {
 		}
 		return ""
 	}
-	at := slices.IndexFunc(replicas, func(id string) bool { return hasClientAddress(handle.View().Node(id), address) })
+	at := slices.IndexFunc(replicas, func(id string) bool { return topology.HasClientAddress(handle.View().Node(id), address) })
 	if at < 0 {
 		return "ERR FAILOVER target HOST and PORT is not a replica."
 	}

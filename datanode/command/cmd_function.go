@@ -4,8 +4,9 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/command/internal/functions"
 	"github.com/atolldb/atoll/datanode/script"
+	"github.com/atolldb/atoll/datanode/store"
 )
 
 const (
@@ -43,18 +44,15 @@ func functionSpecs() []family.Spec {
 	}
 }
 
+// functionsIn returns the functions of the session's namespace, as tx sees them.
+func (c *Ctx) functionsIn(tx *store.Tx) functions.Store {
+	return functions.Store{Tx: tx, Packing: c.ex.env.Data.Packing(), Compiled: &c.Session.ns.state.libraries}
+}
+
 func functionDelete(c *Ctx) {
-	// Use the function index only if it is cached. Building it would fail on an unreadable library, which must stay
-	// deletable.
-	set, known := c.Tx.FunctionIndex().(*functionSet)
-	if !c.librariesOf(c.Tx).Delete(c.Arg(2)) {
+	if !c.functionsIn(c.Tx).Delete(c.Arg(2)) {
 		c.Fail(errLibraryUnknown)
 		return
-	}
-	if known {
-		set = set.without(c.Arg(2))
-		_ = c.Session.ns.state.libraries.SetIndexBytes(set.size()) // A smaller size can't exceed the budget.
-		c.Tx.SetFunctionIndex(set)
 	}
 	c.Out.OK()
 }
@@ -66,7 +64,7 @@ func functionFlush(c *Ctx) {
 	case !isFlushMode(c.Args[2:]):
 		c.Fail(errFunctionFlush)
 	default:
-		if err := c.putFunctions(new(functionSet), nil); err != nil {
+		if err := c.functionsIn(c.Tx).ReplaceAll(); err != nil {
 			c.Fail(err)
 			return
 		}
@@ -79,12 +77,6 @@ func (c *Ctx) failSub() {
 	c.Out.Error("ERR unknown subcommand or wrong number of arguments for '" + printable(c.Args[1], 128) + "'. Try " + strings.ToUpper(string(c.Args[0])) + " HELP.")
 }
 
-// loadedLibrary is a library that has been loaded but not stored yet, with its source code.
-type loadedLibrary struct {
-	*datatype.Library
-	code []byte
-}
-
 // functionLoad implements FUNCTION LOAD. It makes all checks before it writes anything.
 func functionLoad(c *Ctx) {
 	replace, code := false, c.Args[len(c.Args)-1]
@@ -95,10 +87,10 @@ func functionLoad(c *Ctx) {
 		}
 		replace = true
 	}
-	set := c.functionsOf(c.Tx)
-	lib, err := c.loadLibrary(code, func(name string) bool { return !replace && set.libraries.get(name) != nil })
+	index := c.functionsIn(c.Tx).Index()
+	lib, err := c.loadLibrary(code, func(name string) bool { return !replace && index.HasLibrary(name) })
 	if err == nil {
-		err = c.putFunctions(set.without(lib.Name), []loadedLibrary{lib})
+		err = c.functionsIn(c.Tx).Add(lib)
 	}
 	if err != nil {
 		c.Fail(err)
@@ -109,52 +101,19 @@ func functionLoad(c *Ctx) {
 
 // loadLibrary runs a library's code to find out which functions it registers. It fails without running the code if
 // taken returns true for the library's name.
-func (c *Ctx) loadLibrary(code []byte, taken func(name string) bool) (loadedLibrary, error) {
+func (c *Ctx) loadLibrary(code []byte, taken func(name string) bool) (functions.Loaded, error) {
 	if c.handle.View().Format() < functionFormat {
-		return loadedLibrary{}, errFunctionFormat
+		return functions.Loaded{}, errFunctionFormat
 	}
 	name, err := script.LibraryName(code)
 	if err != nil {
-		return loadedLibrary{}, err
+		return functions.Loaded{}, err
 	}
 	if taken(name) {
-		return loadedLibrary{}, Error("ERR Library '" + name + "' already exists")
+		return functions.Loaded{}, Error("ERR Library '" + name + "' already exists")
 	}
 	h := &scriptCall{ctx: *c, outer: c, script: &script.Script{Function: name}}
 	defer h.endLong()
 	lib, err := c.ex.scripts.LoadLibrary(code, c.execution(script.Execution{Host: h}))
-	return loadedLibrary{lib, code}, err
-}
-
-// putFunctions makes the namespace's libraries the union of kept and added. kept holds the existing libraries that
-// stay. It is modified, so it must be an empty set or a copy. Nothing is written if a function name would be duplicated
-// or a limit exceeded.
-func (c *Ctx) putFunctions(kept *functionSet, added []loadedLibrary) error {
-	old, flush := c.functionsOf(c.Tx), kept.libraries == nil
-	for _, lib := range added {
-		if name := kept.collides(lib.Library); name != "" {
-			return Error("ERR Function " + name + " already exists")
-		}
-		kept.add(lib.Library)
-	}
-	if kept.tooLarge() {
-		return script.ErrFunctions
-	}
-	if err := c.Session.ns.state.libraries.SetIndexBytes(kept.size()); err != nil {
-		return err
-	}
-	all := c.librariesOf(c.Tx)
-	if flush {
-		for lib := range old.libraries.values() {
-			if kept.libraries.get(lib.Name) == nil {
-				all.Delete(lib.Name)
-			}
-		}
-	}
-	for _, lib := range added {
-		c.Tx.ChargeBuffer(len(lib.code)) // Count the memory for the encoded copy that Put makes.
-		all.Put(lib.Library, lib.code)
-	}
-	c.Tx.SetFunctionIndex(kept)
-	return nil
+	return functions.Loaded{Library: lib, Code: code}, err
 }

@@ -2,11 +2,8 @@ package command
 
 import (
 	"bytes"
-	"slices"
-	"strings"
 
-	"github.com/atolldb/atoll/datanode/command/internal/reference"
-	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/command/internal/functions"
 	"github.com/atolldb/atoll/datanode/internal/budget"
 	"github.com/atolldb/atoll/datanode/store"
 )
@@ -30,62 +27,25 @@ func functionList(c *Ctx) {
 			return
 		}
 	}
-	list := slices.Collect(c.functionsOf(c.Tx).libraries.values())
-	if pattern != nil {
-		p := datatype.NewPattern(pattern)
-		list = slices.DeleteFunc(list, func(lib *datatype.Library) bool { return !p.Match([]byte(strings.ToLower(lib.Name))) })
-	}
-	c.Out.Array(len(list))
-	for _, lib := range list {
-		if c.Out.Overflowed() {
-			return
-		}
-		c.listLibrary(lib, code)
-	}
-}
-
-func (c *Ctx) listLibrary(lib *datatype.Library, withCode bool) {
-	out := c.Out
-	out.Map(3 + int(bit(withCode)))
-	textField(out, "library_name", lib.Name)
-	textField(out, "engine", "LUA")
-	out.BulkString("functions")
-	out.Array(len(lib.Functions))
-	for _, f := range lib.Functions {
-		out.Map(3)
-		textField(out, "name", f.Name)
-		out.BulkString("description")
-		if f.Described {
-			out.BulkString(f.Description)
-		} else {
-			out.Null()
-		}
-		out.BulkString("flags")
-		reference.WriteSet(out, f.Flags.Names())
-	}
-	if withCode {
-		code, _ := c.librariesOf(c.Tx).Code(lib.Name)
-		out.BulkString("library_code")
-		out.Bulk(code)
-	}
+	c.functionsIn(c.Tx).WriteList(c.Out, pattern, code)
 }
 
 // functions returns the namespace's Redis functions. Outside a transaction it must not wait for a script. So it returns
 // nil if the functions aren't cached and a script has locked the whole namespace.
-func (c *Ctx) functions() *functionSet {
+func (c *Ctx) functions() *functions.Index {
 	if c.Tx != nil {
-		return c.functionsOf(c.Tx)
+		return c.functionsIn(c.Tx).Index()
 	}
 	ns := c.Session.namespaceIn(c.handle.Store())
-	if set, ok := ns.FunctionIndex().(*functionSet); ok {
-		return set
+	if index := functions.Cached(ns); index != nil {
+		return index
 	}
 	var tx store.Tx
 	if !ns.Begin(&tx, store.TxOptions{}) {
 		return nil
 	}
 	defer tx.End()
-	return c.functionsOf(&tx)
+	return c.functionsIn(&tx).Index()
 }
 
 // functionStats implements FUNCTION STATS. Several functions can run at once, so it reports the one that has run
@@ -119,6 +79,6 @@ func functionStats(c *Ctx) {
 	out.Map(1)
 	out.BulkString("LUA")
 	out.Map(2)
-	intField(out, "libraries_count", int64(set.libs))
-	intField(out, "functions_count", int64(set.count))
+	intField(out, "libraries_count", int64(set.LibraryCount()))
+	intField(out, "functions_count", int64(set.FunctionCount()))
 }

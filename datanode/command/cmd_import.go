@@ -156,7 +156,7 @@ func importBegin(c *Ctx) {
 		}
 		c.Tx.FlushAll()
 		if replace {
-			if err := c.putFunctions(new(functionSet), nil); err != nil {
+			if err := c.functionsIn(c.Tx).ReplaceAll(); err != nil {
 				c.Fail(err)
 				return
 			}

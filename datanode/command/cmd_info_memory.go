@@ -75,8 +75,8 @@ func infoScripts(w *infoWriter) {
 	w.line("used_memory_scripts_eval", sent)
 	w.line("number_of_cached_scripts", scripts)
 	if set := w.functions(); set != nil {
-		w.line("number_of_functions", set.count)
-		w.line("number_of_libraries", set.libs)
+		w.line("number_of_functions", set.FunctionCount())
+		w.line("number_of_libraries", set.LibraryCount())
 	}
 	w.line("used_memory_vm_functions", libraries)
 	w.line("used_memory_vm_total", sent+libraries)

@@ -3,11 +3,12 @@ package command
 import (
 	"cmp"
 	"fmt"
-	"net"
 	"slices"
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/slotmap"
+	"github.com/atolldb/atoll/datanode/command/internal/topology"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/store"
 )
@@ -31,11 +32,7 @@ func (c *Ctx) isPrimary() bool {
 	if !c.handle.Primary() || st.Role() != store.Primary || c.Session.outsideShard(c.handle) {
 		return false
 	}
-	if !lacksLease(st) {
-		return true
-	}
-	f := c.ex.node.Facts()
-	return !f.leaseExpired(f.NodeID) && !c.ex.sentinel.announcer.role.cutOff.Load()
+	return !lacksLease(st) || !reportsExpiredLease(c.ex.node) && !c.ex.disconnector.CutOff()
 }
 
 func role(c *Ctx) {
@@ -67,7 +64,7 @@ func role(c *Ctx) {
 	c.Out.Int(int64(f.Written.Index))
 	c.Out.Array(len(online))
 	for _, s := range online {
-		host, port := splitAddress(s.RESPAddr)
+		host, port := topology.SplitAddress(s.RESPAddr)
 		c.Out.Array(3)
 		c.Out.BulkString(host)
 		c.Out.BulkString(port)
@@ -93,7 +90,7 @@ func (c *Ctx) replicationFacts() Facts {
 	if !c.Session.auth.grant.Admin() {
 		offset := uint64(0)
 		if c.Session.ns.clusterMode {
-			offset = shardOffset
+			offset = slotmap.Offset
 		}
 		f.AppliedIndex, f.Written.Index = offset, offset
 		for i := range f.Followers {
@@ -125,14 +122,8 @@ func (c *Ctx) primaryAddress() (host string, port int64) {
 	} else if c.handle.Primary() {
 		return "", 0
 	}
-	host, text := splitAddress(c.Session.primaryAddress(c.handle.View(), group))
+	host, text := topology.SplitAddress(c.Session.primaryAddress(c.handle.View(), group))
 	port, _ = datatype.ParseInt([]byte(text))
-	return host, port
-}
-
-// splitAddress splits host:port. Both results are empty if the address is empty or invalid.
-func splitAddress(address string) (host, port string) {
-	host, port, _ = net.SplitHostPort(address)
 	return host, port
 }
 
@@ -142,7 +133,7 @@ func infoReplication(w *infoWriter) {
 		w.line("role", "master")
 		w.line("connected_slaves", len(f.Followers))
 		for i, s := range f.Followers {
-			host, port := splitAddress(s.RESPAddr)
+			host, port := topology.SplitAddress(s.RESPAddr)
 			state := "online"
 			if s.Copying {
 				state = "send_bulk"

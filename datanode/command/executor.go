@@ -11,9 +11,13 @@ import (
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/browse"
 	"github.com/atolldb/atoll/datanode/command/internal/config"
+	"github.com/atolldb/atoll/datanode/command/internal/cursors"
 	"github.com/atolldb/atoll/datanode/command/internal/eviction"
 	"github.com/atolldb/atoll/datanode/command/internal/flushaudit"
 	"github.com/atolldb/atoll/datanode/command/internal/latency"
+	"github.com/atolldb/atoll/datanode/command/internal/rdbexport"
+	"github.com/atolldb/atoll/datanode/command/internal/scriptcache"
+	"github.com/atolldb/atoll/datanode/command/internal/sentinel"
 	"github.com/atolldb/atoll/datanode/command/internal/slowlog"
 	"github.com/atolldb/atoll/datanode/command/internal/stats"
 	"github.com/atolldb/atoll/datanode/command/internal/usagereport"
@@ -40,14 +44,16 @@ type Executor struct {
 	log               *slog.Logger
 	prechecks         []precheck
 	guard             *guess.Guard
-	exports           exports
+	exports           rdbexport.Limiter
 	stats             nodeStats
 	tunables          config.Tunables
 	pauses            pauses
-	sentinel          sentinelState
+	announcer         *sentinel.Announcer[*hub]
+	disconnector      sentinel.Disconnector
 	scripts           *script.Engine
+	scriptPool        scriptcache.Pool
 	budget            *budget.Node
-	cursors           cursorTables
+	cursors           cursors.Tables
 	longCursors       browse.Cursors
 	eviction          *eviction.Worker
 	blocked           atomic.Int64  // The number of sessions that are blocked on keys.
@@ -163,7 +169,7 @@ func NewExecutor(c Config) *Executor {
 		e.yield = runtime.Gosched
 	}
 	e.scripts = script.NewEngine(l.ScriptBytes, c.Yield)
-	e.eviction = newEvictionWorker(e)
+	e.eviction, e.announcer, e.scriptPool = newEvictionWorker(e), newAnnouncer(e), newScriptPool(e)
 	for i := range e.publishQueues {
 		e.publishQueues[i].ready = make(chan struct{}, 1)
 	}

@@ -45,7 +45,5 @@ func BrokenScript() family.Spec {
 
 // AnonymousHosts returns the number of remembered hosts that have asked for the primary without a token.
 func (e *Executor) AnonymousHosts() int {
-	e.sentinel.anonymous.mu.Lock()
-	defer e.sentinel.anonymous.mu.Unlock()
-	return len(e.sentinel.anonymous.hosts)
+	return e.announcer.Hosts()
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/internal/eviction"
+	"github.com/atolldb/atoll/datanode/command/internal/sentinel"
 	"github.com/atolldb/atoll/datanode/command/internal/stats"
 	"github.com/atolldb/atoll/datanode/command/internal/usagereport"
 	"github.com/atolldb/atoll/datanode/internal/budget"
@@ -37,7 +38,7 @@ type namespaceState struct {
 	long        longScripts
 	scriptTurns script.Turns
 	hub         hub
-	masterNames requestedNames
+	masterNames sentinel.Names
 	notify      notifyGate
 	tracking    tracking
 	placedBy    atomic.Uint64 // The last move that followMove has seen.
@@ -73,7 +74,7 @@ func (e *Executor) namespaceState(id uint64) *namespaceState {
 	made := &namespaceState{id: id, memory: e.budget.NewAccount()}
 	made.notify.busy = make(chan struct{}, 1)
 	made.hub.account.Init(&e.sessions.pushed)
-	e.initScripts(made)
+	e.scriptPool.Init(made.scriptCaches(), made.memory)
 	e.stats.initUsage(made)
 	s, _ := e.stats.namespaces.LoadOrStore(id, made)
 	return s.(*namespaceState)

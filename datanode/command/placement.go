@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/topology"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/placement"
 )
@@ -162,7 +163,7 @@ func (c *candidate) needsChannels() bool {
 // otherGroupError returns the error reply that directs a client to the group that owns its namespace.
 func otherGroupError(v *tenant.View, namespace uint64, tls bool) string {
 	text := fmt.Sprintf("ERR this node doesn't store the namespace, which is in group %d", v.Namespace(namespace).Owner())
-	if addr := clientAddress(v.Node(v.GroupOf(namespace).GetPrimary()), tls); addr != "" {
+	if addr := topology.ClientAddress(v.Node(v.GroupOf(namespace).GetPrimary()), tls); addr != "" {
 		return text + ": connect to " + addr
 	}
 	return text + ": that group has no primary"

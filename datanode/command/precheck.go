@@ -160,7 +160,7 @@ func checkPrimary(c *candidate) string {
 			return refusal
 		}
 	}
-	if c.ex.sentinel.announcer.role.cutOff.Load() && c.primary && c.store != nil && lacksLease(c.store) {
+	if c.ex.disconnector.CutOff() && c.primary && c.store != nil && lacksLease(c.store) {
 		return c.checkCutOff()
 	}
 	blocks, writes := c.cmd.Blocks(c.args), c.cmd.Flags&(family.FlagWrite|family.FlagWatch) != 0

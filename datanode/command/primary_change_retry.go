@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/command/internal/topology"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -115,7 +116,7 @@ func (e *Executor) mayRetry(s *Session, g *atollpb.Group) bool {
 // another node, which doesn't help during a failover. So it is only used if no failover will come, or if this node would not
 // hear of it.
 func (e *Executor) noPrimary(g *atollpb.Group) Error {
-	if g.GetRecord().GetFailover() == atollpb.Failover_FAILOVER_ON && e.node.Facts().ViewAge <= quorumSilence {
+	if g.GetRecord().GetFailover() == atollpb.Failover_FAILOVER_ON && e.node.Facts().ViewAge <= topology.QuorumSilence {
 		return errFailingOver
 	}
 	return errNoPrimary

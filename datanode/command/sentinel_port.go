@@ -1,10 +1,12 @@
 package command
 
 import (
-	"fmt"
 	"runtime"
 	"slices"
 	"strings"
+
+	"github.com/atolldb/atoll/datanode/command/internal/sentinel"
+	"github.com/atolldb/atoll/datanode/command/internal/topology"
 )
 
 // The Sentinel port.
@@ -61,55 +63,31 @@ func (s *Session) UsesSentinel() bool {
 	return s.Peer.Sentinel || (s.askedSentinel.Load() || s.Subscribed()) && !s.auth.failed.Load()
 }
 
-// events are the Sentinel channels that clients subscribe to, without the leading + or -.
-var events = [...]string{"switch-master", "slave", "sdown", "odown", "sentinel", "reboot", "replica-reconf-done", "slave-reconf-done", "failover-end", "reset-master", "tilt"}
-
 // areSentinelEvents reports whether every channel or pattern in names is that of a Sentinel event.
 func areSentinelEvents(names [][]byte) bool {
-	return !slices.ContainsFunc(names, func(name []byte) bool {
-		text, either := strings.CutPrefix(printable(name, nameBytesMax), "[-+]")
-		if !either {
-			text = strings.TrimLeft(text, "+-")
-		}
-		return !slices.Contains(events[:], text)
-	})
+	return !slices.ContainsFunc(names, func(name []byte) bool { return !sentinel.IsEventChannel(printable(name, nameBytesMax)) })
 }
 
 // infoSentinel implements INFO on the Sentinel port.
 func infoSentinel(c *Ctx) {
 	w := &infoWriter{Ctx: c}
-	g := c.instances()
+	g := c.sentinelGroup()
+	var names []string
+	if g.Primary != nil {
+		names = c.masterNames()
+	}
 	w.reply([]infoSection{
-		{name: "server", title: "Server", always: true, section: g.infoServer},
-		{name: "sentinel", title: "Sentinel", always: true, section: g.infoMasters},
+		{name: "server", title: "Server", always: true, section: infoSentinelServer},
+		{name: "sentinel", title: "Sentinel", always: true, section: func(w *infoWriter) { sentinel.WriteInfo(w, g, names) }},
 	})
 }
 
-func (g *instances) infoServer(w *infoWriter) {
-	_, port := splitAddress(w.Session.Peer.Local)
+func infoSentinelServer(w *infoWriter) {
+	_, port := topology.SplitAddress(w.Session.Peer.Local)
 	w.line("redis_version", redisVersion)
 	w.line("redis_mode", "sentinel")
 	w.line("os", runtime.GOOS+" "+runtime.GOARCH)
-	w.line("run_id", runID(g.self))
+	w.line("run_id", topology.RunID(w.ex.nodeID()))
 	w.line("tcp_port", port)
 	w.line("uptime_in_seconds", max(0, int64(w.Env.Clock().Sub(w.ex.started).Seconds())))
-}
-
-func (g *instances) infoMasters(w *infoWriter) {
-	var names []string
-	if g.primary != nil {
-		names = w.masterNames()
-	}
-	w.line("sentinel_masters", len(names))
-	w.line("sentinel_tilt", 0)
-	w.line("sentinel_running_scripts", 0)
-	w.line("sentinel_scripts_queue_length", 0)
-	w.line("sentinel_simulate_failure_flags", 0)
-	for i, name := range names {
-		status := "ok"
-		if g.primary.down() {
-			status = "sdown"
-		}
-		fmt.Fprintf(w, "master%d:name=%s,status=%s,address=%s,slaves=%d,sentinels=%d\r\n", i, name, status, g.primary.address(), len(g.replicas), len(g.others())+1)
-	}
 }

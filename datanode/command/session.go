@@ -8,6 +8,7 @@ import (
 	"unsafe"
 
 	"github.com/atolldb/atoll/datanode/command/internal/push"
+	"github.com/atolldb/atoll/datanode/command/internal/rdbexport"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -40,7 +41,7 @@ type Session struct {
 	push              push.Client
 	pubsub            pubsubState
 	tracking          trackingState
-	replconf          replconfOptions
+	replconf          rdbexport.Options
 	replicaReads      bool        // In cluster mode, the client has sent READONLY.
 	monitoring        atomic.Bool // The client has sent MONITOR.
 	clusterSubscriber atomic.Bool // The client has subscribed in cluster mode (cmd_cluster_pubsub.go).

@@ -89,6 +89,13 @@ var layers = []layer{
 	{"datanode/backup", []string{"rpc/atomicfile", "rpc/place", "datanode/replog"}},
 	// Command families have no access to sessions, store handles or other tenants.
 	{"datanode/command/family", []string{"datanode/internal/budget", "datanode/internal/jsondoc", "datanode/internal/jsonpath", "datanode/datatype", "datanode/store"}},
+	{"datanode/command/internal/cursors", []string{"datanode/command/family"}},
+	{"datanode/command/internal/scriptcache", []string{"datanode/internal/budget", "datanode/script"}},
+	{"datanode/command/internal/functions", []string{"datanode/command/internal/reference", "datanode/command/family", "datanode/script", "datanode/datatype", "datanode/store"}},
+	{"datanode/command/internal/rdbexport", []string{"datanode/command/family", "datanode/rdb", "datanode/datatype", "datanode/store"}},
+	{"datanode/command/internal/topology", []string{"rpc/atollpb"}},
+	{"datanode/command/internal/slotmap", []string{"datanode/command/internal/topology", "datanode/command/family", "datanode/datatype"}},
+	{"datanode/command/internal/sentinel", []string{"rpc/atollpb", "datanode/command/internal/topology", "datanode/command/family", "datanode/tenant"}},
 	{"datanode/command/internal/eviction", []string{"rpc/atollpb", "datanode/internal/evict", "datanode/tenant", "datanode/store"}},
 	{"datanode/command/internal/reference", []string{"datanode/command/family"}},
 	{"datanode/command/internal/browse", []string{"rpc/adminapi", "datanode/internal/jsondoc", "datanode/datatype", "datanode/store"}},
