@@ -60,7 +60,7 @@ func isPreviousEpoch(g *atollpb.Group, epoch uint64) bool {
 // false if the command has waited for too long. It is then refused, unless it only concerns the connection.
 func (e *Executor) holdForPrimary(s *Session) bool {
 	if s.request.gaveUp == "" && !e.scheduleRetry(s, s.group()) {
-		s.request.gaveUp = errPromotion
+		s.request.gaveUp = waitRules[waitPrimary].afterTimeout
 	}
 	return s.stopped()
 }

@@ -52,47 +52,30 @@ func (e *Executor) acquireHandle(s *Session, cmds []redcon.Command, nowMS int64)
 	return handle, 0
 }
 
-// admit returns the leading planned commands that may run now. Three things can delay a command: CLIENT PAUSE, the
-// locks of a long-running script, and other clients' earlier SUBSCRIBE commands, which a PUBLISH must not overtake. If
-// the first command is delayed, admit releases the store handle, waits, and returns nil. The caller must then plan the
-// batch again.
-func (e *Executor) admit(
-	ctx context.Context, s *Session, handle StoreHandle, cmds []redcon.Command, plan []planned,
-) []planned {
+// admit returns the leading planned commands that may run now. If the first command must wait, admit releases the store
+// handle and returns nil, and s.outcome says why.
+func (e *Executor) admit(s *Session, handle StoreHandle, cmds []redcon.Command, plan []planned) []planned {
 	if s.kind == sessionForwardedWrite && !e.admitForwardedWrite(s, handle, &plan[0]) {
 		handle.Release()
 		return nil
 	}
 	n := len(plan)
-	var wait func(context.Context)
 	if e.pauses.active.Load() {
-		n, wait = e.checkPause(s, plan)
+		n = e.checkPause(s, plan)
 	}
 	if st := s.ns.state; n > 0 && st != nil && (st.long.count.Load() > 0 || s.request.lockFreed != nil) {
-		n, wait = e.checkBusyScripts(s, plan[:n], cmds)
+		n = e.checkBusyScripts(s, plan[:n], cmds)
 	}
-	if n > 0 {
-		plan = plan[:n]
+	switch plan = plan[:n]; {
+	case n == 0, s.checkSubscribers(&plan[0]), s.ns.clusterMode && e.checkRedirect(s, handle, plan):
+	case plan[0].mayWait(cmds[0].Args) && s.Out.Len() > s.output.flushed:
+		s.stop(sendReplies)
+	default:
 		s.scratch.parts[0].plan = plan
-		wait = s.subscribeBarrier(&plan[0])
+		return plan
 	}
-	if wait == nil && s.ns.clusterMode {
-		wait = e.delayRedirect(s, handle, plan)
-	}
-	if wait != nil {
-		handle.Release()
-		s.flushBeforeWait()
-		s.push.Release()
-		wait(ctx)
-		return nil
-	}
-	// A client must get its earlier replies before one of its commands blocks.
-	if plan[0].mayWait(cmds[0].Args) && s.Out.Len() > s.output.flushed {
-		handle.Release()
-		s.flushBeforeWait()
-		return nil
-	}
-	return plan
+	handle.Release()
+	return nil
 }
 
 // finishStep updates the session after an attempt or a wait has answered n of the commands. If n is 0, the first command

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/store"
@@ -183,18 +182,14 @@ func (u *PendingCommit) end(err error) {
 // the next epoch, which can only begin when all store handles are released. So the caller must not hold a handle, or
 // delay another goroutine that does.
 func SurviveEpochChange(all []*PendingCommit) bool {
-	var deadline time.Time
+	if len(all) == 0 {
+		return true
+	}
+	e := all[0].ex
+	ctx, cancel := context.WithTimeout(context.Background(), waitRules[waitNextEpoch].timeout(e))
+	defer cancel()
 	for _, u := range all {
-		if u.committed {
-			continue
-		}
-		if u.pending == nil {
-			return false
-		}
-		if deadline.IsZero() {
-			deadline = u.ex.env.Clock().Add(u.ex.limits.HoldTimeout)
-		}
-		if !u.ex.survivesEpochChange(context.Background(), *u.pending, deadline) {
+		if !u.committed && (u.pending == nil || u.pending.await(ctx, e.node) != nil) {
 			return false
 		}
 	}

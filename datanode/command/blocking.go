@@ -187,10 +187,7 @@ func (c *Ctx) Block(on family.On) {
 		for _, key := range on.Also {
 			w.destinations = append(w.destinations, dbKey{s.DB, string(key)})
 		}
-		if s.request.blockedSince.IsZero() {
-			s.request.blockedSince = c.Env.Clock()
-		}
-		if on.Timeout > 0 {
+		if s.request.blockedFor(c.Env.Clock()); on.Timeout > 0 {
 			w.deadline = s.request.blockedSince.Add(on.Timeout)
 		}
 		s.stop(waitKeys)

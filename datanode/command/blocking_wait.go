@@ -15,12 +15,10 @@ import (
 
 // blockState is the state of a session whose command waits.
 type blockState struct {
-	waiter    atomic.Pointer[waiter]  // Set while the session waits for keys.
-	acks      atomic.Pointer[ackWait] // Set during WAIT and WAITAOF.
-	delayed   atomic.Bool             // The command waits for anything other than keys, such as the end of a pause.
-	unblocked atomic.Pointer[Error]   // A CLIENT UNBLOCK that a replica has passed on for its client.
-	onWait    func() func()           // Called when a command blocks. Set by OnWait.
-	onDelay   func() func()           // Called when a command is delayed. Set by OnDelay.
+	waiter    atomic.Pointer[waiter] // Set while the session waits for keys.
+	unblocked atomic.Pointer[Error]  // A CLIENT UNBLOCK that a replica has passed on for its client.
+	onWait    func() func()          // Set by OnWait.
+	onDelay   func() func()          // Set by OnDelay.
 }
 
 // awaitServed waits until the session's blocked command is served, times out or is cancelled, and writes the reply. It
@@ -28,58 +26,49 @@ type blockState struct {
 // handle.
 func (e *Executor) awaitServed(ctx context.Context, s *Session) int {
 	w := s.block.waiter.Load()
-	b := w.in
-	wake := make(chan struct{})
-	s.conn.wake.Store(&wake)
-	defer s.conn.wake.Store(nil)
-	s.push.Release() // Out-of-band messages must still be delivered while the client is blocked.
-	if s.block.onWait != nil {
-		defer s.block.onWait()()
+	var state waiterState
+	_ = e.wait(ctx, s, waitKeys, 0, func(ctx context.Context) error { // The waiter's state is the result.
+		// Flushing makes the network layer count the blocked command's memory.
+		if ctx.Err() != nil || w.bytes > waiterLarge && s.output.flush() != nil {
+			w.end(noRefusal, true)
+		}
+		state = w.sleep(ctx, e.env.Clock())
+		return nil
+	})
+	if state == stateTrying {
+		return 0
 	}
+	return e.answerBlocked(ctx, s, w, state == stateServed)
+}
+
+// sleep waits until the waiter is served, has ended, or must retry its own command, and returns that state. The end of ctx
+// ends the waiter, unless a batch is serving it.
+func (w *waiter) sleep(ctx context.Context, now time.Time) waiterState {
 	var over, due <-chan time.Time
 	if !w.deadline.IsZero() {
-		t := time.NewTimer(w.deadline.Sub(e.env.Clock()))
-		defer t.Stop()
-		over = t.C
+		over = time.After(w.deadline.Sub(now))
 	}
 	if w.retryAfter > 0 {
 		due = time.After(w.retryAfter)
 	}
-	hurried, done := wake, ctx.Done()
-	if s.conn.hurried.Load() {
-		w.end(noRefusal, true)
-	}
-	if by := s.block.unblocked.Load(); by != nil {
-		w.end(*by, false)
-	}
-	if w.bytes > waiterLarge && s.output.flush() != nil { // Flushing makes the network layer count the blocked command's memory.
-		w.end(noRefusal, true)
-	}
-	for {
-		b.mu.Lock()
-		state, retry := w.state, w.retry
-		if state == stateWaiting && retry {
+	for done := ctx.Done(); ; {
+		w.in.mu.Lock()
+		if w.state == stateWaiting && w.retry {
 			w.retry, w.onlyDue, w.state = false, false, stateTrying
 		}
-		b.mu.Unlock()
-		switch {
-		case state == stateServed || state == stateEnded:
-			return e.answerBlocked(ctx, s, w, state == stateServed)
-		case state == stateWaiting && retry:
-			return 0
+		state := w.state
+		w.in.mu.Unlock()
+		if state == stateServed || state == stateEnded || state == stateTrying {
+			return state
 		}
 		select {
 		case <-w.signal:
 		case <-over:
-			over = nil
 			w.end(noRefusal, true)
 		case <-due:
 			if w.beginDueRetry() {
-				return 0
+				return stateTrying
 			}
-		case <-hurried:
-			hurried = nil
-			w.end(noRefusal, true)
 		case <-done:
 			done = nil
 			w.end(noRefusal, true)
@@ -109,6 +98,7 @@ func (e *Executor) answerBlocked(ctx context.Context, s *Session, w *waiter, ser
 		e.stopWaiting(s)
 		return 0
 	}
+	s.resetCaching(w.cmd)
 	s.finishReplies(start, w.cmd.Flags)
 	return 1
 }
@@ -120,7 +110,7 @@ func (e *Executor) answerServed(ctx context.Context, s *Session, w *waiter) {
 	if w.entry.index > 0 {
 		s.recordWrite(w.entry)
 	}
-	if (w.unconfirmed || !e.awaitCommit(w.dependsOn, s.ns.durability)) && !e.servedReplySurvives(ctx, w) {
+	if (w.unconfirmed || !e.awaitCommit(w.dependsOn, s.ns.durability)) && e.awaitNextEpoch(ctx, s, w.pending()) != nil {
 		s.conn.drop = true
 		return
 	}
@@ -219,18 +209,9 @@ func (e *Executor) ReleaseWaiters() {
 	}
 }
 
-// OnWait registers begin, which is called whenever a command of the session blocks on keys. The function that begin
-// returns is called when the wait ends.
-func (s *Session) OnWait(begin func() (end func())) { s.block.onWait = begin }
-
-// OnDelay is like OnWait, for a command that waits for anything other than keys. A wait may call both.
-func (s *Session) OnDelay(begin func() (end func())) { s.block.onDelay = begin }
-
 // Blocked reports whether the current command is one that waits without a bound of the server's, such as BLPOP or WAIT, and
 // has begun to do so.
-func (s *Session) Blocked() bool {
-	return !s.request.blockedSince.IsZero() || s.block.acks.Load() != nil
-}
+func (s *Session) Blocked() bool { return !s.request.blockedSince.IsZero() }
 
 // held returns the memory that the waiter uses, in bytes. w may be nil.
 func (w *waiter) held() int {

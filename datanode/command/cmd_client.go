@@ -266,7 +266,7 @@ func (s *Session) flags() (flags string) {
 	if s.activity.queued.Load() > 0 {
 		flags += "x"
 	}
-	if s.block.waiter.Load() != nil || s.block.delayed.Load() {
+	if s.shownAsBlocked() {
 		flags += "b"
 	}
 	flags += s.trackingFlags()
@@ -352,6 +352,5 @@ func clientUnblock(c *Ctx) {
 		c.Out.Int(0) // Reply as if the session didn't exist.
 		return
 	}
-	w, acks := s.block.waiter.Load(), s.block.acks.Load()
-	c.Out.Int(bit(w != nil && w.end(refusal, false) || acks != nil && acks.end(refusal) || s.primary.unblock(refusal)))
+	c.Out.Int(bit(s.unblock(refusal)))
 }

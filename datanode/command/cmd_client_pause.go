@@ -1,7 +1,6 @@
 package command
 
 import (
-	"context"
 	"math"
 	"sync"
 	"sync/atomic"
@@ -112,51 +111,20 @@ func (p *pauses) sessionPaused(s *Session, nowMS int64) bool {
 	return left > 0
 }
 
-// checkPause returns how many of the leading planned commands may run despite CLIENT PAUSE. If none may, it also
-// returns a function that waits until the pause ends or changes.
-func (e *Executor) checkPause(s *Session, plan []planned) (n int, wait func(context.Context)) {
-	if s.conn.hurried.Load() && !s.conn.closed.Load() { // The node is shutting down, and must answer what it has read.
-		return len(plan), nil
-	}
+// checkPause returns how many of the leading planned commands may run despite CLIENT PAUSE. If none may, the session waits
+// until the pause ends or changes.
+func (e *Executor) checkPause(s *Session, plan []planned) (n int) {
 	left, all, changed := e.pauses.remaining(s, e.env.NowMS())
-	if left == 0 {
-		return len(plan), nil
+	if _, givesUp := e.givesUp(s, waitPause, 0); givesUp || left == 0 { // A node that stops must answer what it has read.
+		return len(plan)
 	}
 	for n < len(plan) && !plan[n].pausable(all) {
 		n++
 	}
-	if n > 0 {
-		return n, nil
+	if n == 0 {
+		s.stopUntil(waitPause, changed, left, 0)
 	}
-	untilChange := e.waitFunc(s, left, changed)
-	if plan[0].flags&family.FlagBlocking == 0 || s.block.onWait == nil {
-		return 0, untilChange
-	}
-	return 0, func(ctx context.Context) { // A client that has gone must not take an element when the pause ends.
-		defer s.block.onWait()()
-		untilChange(ctx)
-	}
-}
-
-// countAsWaiting counts the session as a blocked client until end is called.
-func (e *Executor) countAsWaiting(s *Session) (end func()) {
-	st := s.ns.state
-	count := func(held bool, n int64) {
-		s.block.delayed.Store(held)
-		e.delayed.Add(n)
-		if st != nil {
-			st.delayed.Add(n)
-		}
-	}
-	count(true, 1)
-	endWatch := func() {}
-	if s.block.onDelay != nil {
-		endWatch = s.block.onDelay()
-	}
-	return func() {
-		endWatch()
-		count(false, -1)
-	}
+	return n
 }
 
 // Paused reports whether CLIENT PAUSE stops a namespace's writes. Its keys must not change during the pause, so even

@@ -1,7 +1,7 @@
 package command
 
 import (
-	"context"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -150,7 +150,7 @@ func (c *candidate) redirect(slot int) string {
 		return string(errClusterDown)
 	}
 	if c.session.batcher.planning && c.session.mayBecomePrimary(c.ex, c.handle) {
-		c.forward = true // This keeps the command out of a cross-connection batch, so that delayRedirect can wait.
+		c.forward = true // This keeps the command out of a cross-connection batch, so that it can wait.
 		return ""
 	}
 	// As in Redis, an IPv6 address has no brackets.
@@ -165,37 +165,24 @@ func isRoutingError(refusal string) bool {
 // redirectDelay is how long a node that is about to become a namespace's primary holds a command before it redirects.
 const redirectDelay = 250 * time.Millisecond
 
-// delayRedirect returns a function that waits for the next view, if the plan redirects a command although this node is
-// about to become the namespace's primary. Otherwise it returns nil.
+// checkRedirect makes the session wait for the next view if the plan redirects a command although this node is about to
+// become the namespace's primary, and reports whether it has done so.
 //
 // Nodes learn of a switchover or a move at slightly different times. If the old primary learns first, the two nodes
 // send clients to each other, and a client uses up its few redirections within a millisecond.
-func (e *Executor) delayRedirect(s *Session, handle StoreHandle, plan []planned) func(context.Context) {
-	moved := false
-	for i := range plan {
-		moved = moved || strings.HasPrefix(plan[i].refusal, movedPrefix)
-	}
+func (e *Executor) checkRedirect(s *Session, handle StoreHandle, plan []planned) (waits bool) {
+	moved := slices.ContainsFunc(plan, func(p planned) bool { return strings.HasPrefix(p.refusal, movedPrefix) })
 	if !moved || !s.mayBecomePrimary(e, handle) {
-		return nil
+		return false
 	}
-	now := e.env.Clock()
-	if s.request.since.IsZero() {
-		s.request.since = now
+	waited := s.request.waited(e.env.Clock())
+	if _, givesUp := e.givesUp(s, waitRedirect, waited); givesUp {
+		return false
 	}
-	left := s.request.since.Add(e.limits.TimeoutScale.Scale(redirectDelay)).Sub(now)
-	if left <= 0 || s.conn.closed.Load() || s.conn.hurried.Load() {
-		return nil
+	if s.stopUntil(waitRedirect, e.node.Changed(), noDeadline, waited); handle.Newest() != handle.View() {
+		s.stop(replan)
 	}
-	changed := e.node.Changed()
-	if handle.Newest() != handle.View() {
-		return func(context.Context) {}
-	}
-	return func(ctx context.Context) {
-		if s.block.onWait != nil {
-			defer s.block.onWait()()
-		}
-		s.conn.waitFor(ctx, left, changed, nil)
-	}
+	return true
 }
 
 // mayBecomePrimary reports whether a move or a switchover in progress would make this node the namespace's primary.

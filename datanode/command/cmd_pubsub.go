@@ -265,14 +265,22 @@ func (s *Session) OnPublish(settle func() (wait func(context.Context))) { s.pubs
 // OnNamespaceEnter registers enter, which is called whenever the session has entered a namespace.
 func (s *Session) OnNamespaceEnter(enter func(namespace uint64)) { s.auth.onEnter = enter }
 
-// subscribeBarrier returns a function that waits for other connections' earlier SUBSCRIBE commands, if the planned
-// command publishes and must wait for them. Otherwise it returns nil.
-func (s *Session) subscribeBarrier(p *planned) (wait func(context.Context)) {
+// checkSubscribers makes a command that publishes wait for other connections' earlier SUBSCRIBE commands, and reports
+// whether there are any.
+func (s *Session) checkSubscribers(p *planned) (waits bool) {
 	if s.pubsub.synced || s.pubsub.onPublish == nil || !s.isPublish(p) {
-		return nil
+		return false
 	}
 	s.pubsub.synced = true
-	return s.pubsub.onPublish()
+	barrier := s.pubsub.onPublish()
+	if barrier == nil {
+		return false
+	}
+	s.outcome = outcome{reason: waitSubscribers, until: func(ctx context.Context) error {
+		barrier(ctx)
+		return ctx.Err()
+	}}
+	return true
 }
 
 // isPublish reports whether a planned command is PUBLISH or SPUBLISH, or the EXEC of a transaction with one of them.

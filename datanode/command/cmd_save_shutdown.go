@@ -129,6 +129,6 @@ func debugSleep(c *Ctx) {
 		c.Out.Error("ERR the number of seconds to sleep must be between 0 and " + strconv.Itoa(int(sleepMax.Seconds())))
 		return
 	}
-	c.Session.conn.waitFor(c.ctx, time.Duration(seconds*float64(time.Second)), nil, nil)
+	c.Session.conn.sleep(c.ctx, time.Duration(seconds*float64(time.Second)))
 	c.Out.OK()
 }

@@ -1,8 +1,8 @@
 package command
 
 import (
-	"math"
-	"sync"
+	"context"
+	"errors"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
@@ -60,22 +60,7 @@ func (c *Ctx) retryWaitOrFail(refusal Error) {
 		c.Fail(refusal)
 		return
 	}
-	s.conn.sleep(c.ctx, retryBackoffMin) // Always back off. If the store already accepts writes, awaitRetry would retry at once.
-}
-
-// ackWait lets CLIENT UNBLOCK end a session's WAIT or WAITAOF.
-type ackWait struct {
-	done    chan struct{}
-	once    sync.Once
-	refusal Error
-}
-
-func (w *ackWait) end(refusal Error) (ended bool) {
-	w.once.Do(func() {
-		w.refusal, ended = refusal, true
-		close(w.done)
-	})
-	return ended
+	s.conn.sleep(c.ctx, retryBackoffMin) // Always back off. If the store already accepts writes, awaitPrimary would retry at once.
 }
 
 // await waits until enough returns true, for at most ms milliseconds (0 means no timeout). The caller must hold no
@@ -91,35 +76,22 @@ func (c *Ctx) await(acks Acks, ms int64, enough func(*Acks) bool) (_ Acks, ok bo
 	if s.multi.running || enough(&acks) {
 		return acks, true
 	}
-	left := time.Duration(math.MaxInt64)
-	if ms > 0 {
-		left = time.Duration(nanoseconds(ms, time.Millisecond))
+	left := noDeadline
+	if blocked := s.request.blockedFor(c.Env.Clock()); ms > 0 {
+		left = time.Duration(nanoseconds(ms, time.Millisecond)) - blocked
 	}
-	w := &ackWait{done: make(chan struct{})}
-	s.block.acks.Store(w)
-	defer s.block.acks.Store(nil)
-	defer c.ex.countAsWaiting(s)()
-	if by := s.block.unblocked.Load(); by != nil {
-		w.end(*by)
-	}
-	began := s.request.blockedSince
-	if began.IsZero() {
-		began = c.Env.Clock()
-		s.request.blockedSince = began
-	}
-	for acks.Primary && !enough(&acks) {
-		over := left - c.Env.Clock().Sub(began)
-		if over <= 0 || s.conn.hurried.Load() || c.ctx.Err() != nil {
-			break
+	err := c.ex.wait(c.ctx, s, waitReplicas, 0, func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, left)
+		defer cancel()
+		for acks.Primary && !enough(&acks) && sleep(ctx, noDeadline, acks.Changed, nil) == nil {
+			acks = c.ex.node.Acks(s.writes.last.index)
 		}
-		if s.conn.waitFor(c.ctx, over, acks.Changed, w.done); isClosed(w.done) {
-			break
-		}
-		acks = c.ex.node.Acks(s.writes.last.index)
-	}
-	switch w.end(noRefusal); {
-	case w.refusal != noRefusal:
-		c.Fail(w.refusal)
+		return nil
+	})
+	acks = c.ex.node.Acks(s.writes.last.index)
+	switch by, _ := errors.AsType[*unblocked](err); {
+	case by != nil && by.refusal != noRefusal:
+		c.Fail(by.refusal)
 	case !acks.Primary && c.ex.reachesPrimary(s):
 		s.stop(waitPrimary) // The command is retried on the next primary.
 	case !acks.Primary:
@@ -128,15 +100,6 @@ func (c *Ctx) await(acks Acks, ms int64, enough func(*Acks) bool) (_ Acks, ok bo
 		return acks, true
 	}
 	return acks, false
-}
-
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
 }
 
 // waitAOF implements WAITAOF. It replies with two numbers: 1 or 0 for whether this node has fsynced the session's last

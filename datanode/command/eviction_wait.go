@@ -188,7 +188,7 @@ func (e *Executor) makeRoom(ctx context.Context, s *Session) {
 	} else if c != nil && !s.room.needUnknown() {
 		err = e.whileFreeing(ctx, s, &c.Progress, func(ctx context.Context) error { return e.evictFor(ctx, s, c) })
 	}
-	if err == nil {
+	if err == nil || s.conn.drop {
 		return
 	}
 	s.room.reserved.release()
@@ -198,32 +198,22 @@ func (e *Executor) makeRoom(ctx context.Context, s *Session) {
 	case isPrimaryChange(err) && e.scheduleRetry(s, s.group()):
 	case errors.Is(err, placement.ErrSealed) || errors.Is(err, placement.ErrNotArrived):
 		s.holdForMove(err)
-	case errors.Is(err, store.ErrNoVictim) || errors.Is(err, eviction.ErrNotEvicting) || errors.Is(err, errNoProgress):
+	case errors.Is(err, store.ErrNoVictim) || errors.Is(err, eviction.ErrNotEvicting):
 		s.room.refusal = errOOM
+	case errors.Is(err, errWaitTimeout) || errors.Is(err, errShutdown):
+		s.room.refusal = waitRules[waitRoom].refusal(err)
 	default:
 		s.room.refusal = Error(ErrorText(err))
 	}
 }
 
-// errNoProgress means that a write has stopped waiting for room.
-var errNoProgress = errors.New("no room was freed in time")
-
-// whileFreeing calls free with a timeout of Limits.EvictTimeout, and again as long as progress has advanced during that
-// time. Other writers get their turn between two calls.
+// whileFreeing waits for free, and again after each timeout as long as progress has advanced meanwhile. Other writers get
+// their turn between two calls.
 func (e *Executor) whileFreeing(ctx context.Context, s *Session, progress *atomic.Int64, free func(context.Context) error) error {
 	for {
 		before := progress.Load()
-		round, done := s.conn.withTimeout(ctx, e.limits.EvictTimeout)
-		err, ended := free(round), round.Err()
-		done()
-		switch {
-		case err == nil || !errors.Is(err, ended):
+		if err := e.wait(ctx, s, waitRoom, 0, free); !errors.Is(err, errWaitTimeout) || progress.Load() == before {
 			return err
-		case ctx.Err() != nil || !errors.Is(err, context.DeadlineExceeded) || progress.Load() == before:
-			return errNoProgress
-		}
-		if s.output.flush != nil {
-			s.flushBeforeWait()
 		}
 	}
 }

@@ -17,9 +17,6 @@ func (e *Executor) runWithoutBatch(
 	ctx context.Context, s *Session, handle StoreHandle, cmds []redcon.Command, plan []planned, data bool,
 ) (n int, handled bool) {
 	first := &plan[0]
-	if (first.kind == kindStandalone || first.kind == kindPrimarySession) && first.cmd.Flags&family.FlagBlocking != 0 {
-		s.push.Release()
-	}
 	var moving error
 	if first.kind == kindStandalone {
 		moving = s.checkCopy(handle, first)
@@ -30,7 +27,8 @@ func (e *Executor) runWithoutBatch(
 		return e.executeOnPrimary(ctx, s, cmds[:1], plan[:1]), true
 	case s.mustWait(handle) && (data || first.flags&family.FlagCounts != 0 || s.isExec(first)):
 		handle.Release()
-		return e.awaitForwardedWrites(ctx, s, plan), true
+		s.stop(waitOwnWrite)
+		return 0, true
 	case moving != nil:
 		handle.Release()
 		if s.request.gaveUp != "" {

@@ -6,7 +6,6 @@ import (
 	"math"
 	"slices"
 	"strconv"
-	"sync/atomic"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
@@ -37,24 +36,6 @@ type primarySessionState struct {
 	watches int            // The number of keys watched on the primary.
 	bytes   int            // The memory that the watched keys take on the primary.
 	lost    bool           // The session broke while it watched keys, so the next EXEC must fail.
-	call    atomic.Pointer[blockedPrimaryCall]
-}
-
-// blockedPrimaryCall is a blocking command that is in progress on the primary.
-type blockedPrimaryCall struct {
-	session PrimarySession
-	ended   atomic.Bool
-}
-
-// unblock implements CLIENT UNBLOCK for a command that is blocked on the primary, and reports whether there was one.
-// Any goroutine may call it.
-func (p *primarySessionState) unblock(refusal Error) bool {
-	call := p.call.Load()
-	if call == nil || call.ended.Swap(true) {
-		return false
-	}
-	call.session.Unblock(refusal != noRefusal)
-	return true
 }
 
 // resetPrimarySession closes the client's session on the primary, and forgets the keys that it watched.
@@ -135,27 +116,41 @@ func (e *Executor) callPrimary(ctx context.Context, s *Session, p *planned, args
 	}
 	calls = append(calls, args)
 	o := PrimaryCallOptions{MinRevision: s.auth.view.Revision(), LastWrite: s.writes.last.index, SilenceMax: e.limits.ForwardTimeout, Client: client}
-	if p.cmd.Blocks(args) {
-		now := e.env.Clock()
-		if s.request.blockedSince.IsZero() {
-			s.request.blockedSince = now
-		}
-		// A blocking command may wait indefinitely, so the primary's silence is not an error. The call fails only if
-		// the connection to the primary breaks, or at a failover.
-		o.Waited, o.SilenceMax = now.Sub(s.request.blockedSince), 0
-		defer e.countAsWaiting(s)()
-		if s.block.onWait != nil {
-			defer s.block.onWait()()
-		}
-		s.primary.call.Store(&blockedPrimaryCall{session: s.primary.session})
-		defer s.primary.call.Store(nil)
-	}
 	ctx, done := s.conn.withTimeout(ctx, noDeadline)
 	defer done()
-	if p.cmd.Blocks(args) && s.conn.hurried.Load() {
-		return ForwardReply{}, ErrNotForwarded
+	if p.cmd.Blocks(args) {
+		return e.blockOnPrimary(ctx, s, calls, o)
 	}
 	return s.primary.session.Call(ctx, calls, o)
+}
+
+// blockOnPrimary makes a call that ends with a blocking command. CLIENT UNBLOCK and a shutdown don't cancel the call, which
+// could lose an element. They ask the primary to end its wait instead.
+func (e *Executor) blockOnPrimary(call context.Context, s *Session, calls [][][]byte, o PrimaryCallOptions) (r ForwardReply, err error) {
+	// The command may wait indefinitely, so the primary's silence is not an error. The call fails only if the connection
+	// to the primary breaks, or at a failover.
+	o.Waited, o.SilenceMax = s.request.blockedFor(e.env.Clock()), 0
+	if s.conn.hurried.Load() {
+		return r, ErrNotForwarded
+	}
+	session := s.primary.session
+	_ = e.wait(call, s, waitPrimaryCall, 0, func(ctx context.Context) error { // The call's reply is the result.
+		asked := make(chan struct{})
+		stop := context.AfterFunc(ctx, func() {
+			defer close(asked)
+			if by, _ := errors.AsType[*unblocked](context.Cause(ctx)); call.Err() == nil {
+				session.Unblock(by != nil && by.refusal != noRefusal)
+			}
+		})
+		if r, err = session.Call(call, calls, o); !stop() {
+			<-asked
+		}
+		return nil
+	})
+	if reply := string(r.RESP); s.conn.hurried.Load() && (reply == "*-1\r\n" || reply == "_\r\n") {
+		return ForwardReply{}, ErrNotForwarded // Nothing was taken, but the command's own timeout may not have passed.
+	}
+	return r, err
 }
 
 // shouldRetryCall reports whether a call to the primary failed without any effect and should be retried. After a failed

@@ -78,12 +78,7 @@ func (f *ForwardedSession) Unblock(withError bool) {
 		refusal = errUnblockedBy
 	}
 	f.s.block.unblocked.Store(&refusal)
-	if w := f.s.block.waiter.Load(); w != nil {
-		w.end(refusal, false)
-	}
-	if acks := f.s.block.acks.Load(); acks != nil {
-		acks.end(refusal)
-	}
+	f.s.unblock(refusal)
 }
 
 // Execute executes the calls in order, and returns the reply to the last one.

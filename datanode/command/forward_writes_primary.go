@@ -102,7 +102,7 @@ func (e *Executor) executeForwarded(ctx context.Context, s *Session, args [][]by
 			return ForwardReply{Refused: refusedNotArrived, Args: s.request.args}, false
 		case reason != waitPrimary:
 			return ForwardReply{}, true
-		case s.conn.hurried.Load() || ctx.Err() != nil || !e.awaitPromotion(ctx, s):
+		case e.awaitPromotion(ctx, s) != nil:
 			return ForwardReply{Refused: refusedPrimaryChange, Args: s.request.args}, false
 		}
 	}

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"context"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
@@ -12,26 +13,56 @@ import (
 // which it has stopped has had no effect and has no reply.
 type outcome struct {
 	reason stopReason
+	// until ends a wait that admission has asked for, as Executor.wait describes. waited is the part of the wait's timeout
+	// that has passed.
+	until  func(context.Context) error
+	waited time.Duration
 	owner  *tenant.Grant // For handOff: the session goes to the owner of this grant's namespace.
 }
 
-// stopReason is the kind of an outcome.
+// stopReason is the kind of an outcome. Each reason to wait has a row in waitRules.
 type stopReason uint8
 
 const (
-	proceed stopReason = iota // Nothing stands in the way of the next command.
-	replan                    // The command must be admitted and planned again.
-	handOff                   // The session must continue on another node.
+	proceed     stopReason = iota // Nothing stands in the way of the next command.
+	replan                        // The command must be admitted and planned again.
+	sendReplies                   // The client must get its earlier replies first.
+	handOff                       // The session must continue on another node.
 
-	waitPrimary // The group is changing its primary (primary_change_retry.go).
-	waitSeal    // The namespace is sealed for a move (placement.go).
-	waitArrival // The namespace's data has not arrived on this node (placement.go).
-	waitRoom    // Keys must be evicted or expired first (eviction_wait.go).
-	waitKeys    // The command is blocked on keys (blocking_wait.go).
+	waitPause       // CLIENT PAUSE is in effect (cmd_client_pause.go).
+	waitScript      // A long script holds a lock that the command needs (script_busy.go).
+	waitSubscribers // A PUBLISH must not overtake other clients' SUBSCRIBE commands (cmd_pubsub.go).
+	waitRedirect    // The node is about to become the primary, so MOVED would be wrong (cmd_cluster_routing.go).
+	waitPrimary     // The group is changing its primary (primary_change_retry.go).
+	waitSeal        // The namespace is sealed for a move (placement.go).
+	waitArrival     // The namespace's data has not arrived on this node (placement.go).
+	waitRoom        // Keys must be evicted or expired first (eviction_wait.go).
+	waitOwnWrite    // This replica has not applied a write that it has forwarded (session_last_write.go).
+	waitKeys        // The command is blocked on keys (blocking_wait.go).
+
+	// The remaining waits are never an outcome.
+
+	waitPromotion   // A forwarded command has reached a primary that accepts no writes yet (primary_change_retry.go).
+	waitReplicas    // WAIT or WAITAOF counts acknowledgements (cmd_wait.go).
+	waitPrimaryCall // The command is blocked on the primary (forward_session.go).
+	waitNextEpoch   // The epoch has ended before the write was confirmed (primary_change_unconfirmed_writes.go).
+
+	stopReasons
 )
+
+func (r stopReason) isWait() bool { return r >= waitPause }
+
+// replicaWaits reports whether a primary refuses a forwarded command for this reason, and leaves the waiting to the
+// client's replica.
+func (r stopReason) replicaWaits() bool { return r == waitPrimary || r == waitSeal || r == waitArrival }
 
 // stop ends the current attempt.
 func (s *Session) stop(reason stopReason) { s.outcome = outcome{reason: reason} }
+
+// stopUntil ends the current attempt, and makes the session wait until changed is closed, for at most d.
+func (s *Session) stopUntil(reason stopReason, changed <-chan struct{}, d, waited time.Duration) {
+	s.outcome = outcome{reason: reason, waited: waited, until: func(ctx context.Context) error { return sleep(ctx, d, changed, nil) }}
+}
 
 // stopped reports whether the current attempt has stopped before a command.
 func (s *Session) stopped() bool { return s.outcome.reason != proceed }
@@ -54,6 +85,7 @@ type requestState struct {
 	since     time.Time   // When the request was first refused or redirected.
 	refusedBy primaryTerm // The primary that refused the last attempt.
 	backoff   retry.Backoff
+	mayBlock  bool  // The request is a command such as BLPOP. It is set before each wait.
 	held      bool  // The request has had to wait for a move.
 	gaveUp    Error // The reply to the request, once it has waited for too long.
 
@@ -68,4 +100,20 @@ type requestState struct {
 	ownBatch    bool // The last batch was abandoned, so the next script must not share its batch.
 	// lockFreed is set when a batch gives up waiting for a lock that a script holds. It is closed once the lock is free.
 	lockFreed <-chan struct{}
+}
+
+// waited returns the time since the request was first refused or redirected, which is now if this is the first time.
+func (r *requestState) waited(now time.Time) time.Duration {
+	if r.since.IsZero() {
+		r.since = now
+	}
+	return now.Sub(r.since)
+}
+
+// blockedFor is like waited, for a command such as BLPOP or WAIT, whose own timeout goes on across attempts.
+func (r *requestState) blockedFor(now time.Time) time.Duration {
+	if r.blockedSince.IsZero() {
+		r.blockedSince = now
+	}
+	return now.Sub(r.blockedSince)
 }

@@ -222,42 +222,31 @@ func (s *Session) holdIfMoving(refused string) bool {
 	return true
 }
 
-// awaitMove waits for a new view or a short time, after which a held command is planned again. After HoldTimeout it
-// makes that attempt fail instead. The caller must hold no lock.
+// awaitMove waits for a new view or a short time, after which a held command is planned again. If the command may wait no
+// longer, it makes that attempt fail instead.
 func (e *Executor) awaitMove(ctx context.Context, s *Session, reason stopReason) {
-	t, p, now := &s.request, &s.place, e.env.Clock()
-	refusal := errSealed
-	if reason == waitArrival {
-		refusal = errNotArrived
-	}
+	r, p, now := &s.request, &s.place, e.env.Clock()
 	e.stopWaiting(s)
 	if now.Sub(p.holdEnded) > holdGap {
 		p.holdBegan = now
 		e.stats.handoffs.held.Add(1)
 	}
 	defer func() { p.holdEnded = e.env.Clock() }()
-	left := e.limits.HoldTimeout - now.Sub(p.holdBegan)
-	if left <= 0 || s.conn.hurried.Load() || ctx.Err() != nil {
-		t.gaveUp = refusal
-		s.conn.dropIfGone(ctx)
+	if refusal, givesUp := e.givesUp(s, reason, now.Sub(p.holdBegan)); givesUp {
+		r.gaveUp = refusal
 		return
 	}
-	s.flushBeforeWait()
-	s.push.Release()
-	defer e.countAsWaiting(s)()
-	if s.block.onWait != nil && !t.blockedSince.IsZero() { // A blocked client that has gone must not take an element.
-		defer s.block.onWait()()
-	}
-	changed := e.node.Changed()
-	if handle, err := e.node.Acquire(s.auth.grant.NamespaceID); err == nil {
-		newer := handle.View() != s.auth.view
-		if handle.Release(); newer {
-			return
+	_ = e.wait(ctx, s, reason, now.Sub(p.holdBegan), func(ctx context.Context) error {
+		changed := e.node.Changed()
+		if handle, err := e.node.Acquire(s.auth.grant.NamespaceID); err == nil {
+			newer := handle.View() != s.auth.view
+			if handle.Release(); newer {
+				return nil
+			}
 		}
-	}
-	t.backoff.Min, t.backoff.Max = retryBackoffMin, holdPollMax
-	s.conn.waitFor(ctx, min(left, t.backoff.Next()), changed, nil)
-	s.conn.dropIfGone(ctx)
+		r.backoff.Min, r.backoff.Max = retryBackoffMin, holdPollMax
+		return sleep(ctx, r.backoff.Next(), changed, nil)
+	})
 }
 
 // FollowMoves deals with the sessions that would not notice by themselves that their namespace has moved in view v.

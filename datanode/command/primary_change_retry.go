@@ -100,16 +100,14 @@ func (e *Executor) mayRetry(s *Session, g *atollpb.Group) bool {
 	if s.kind.forwarded() { // The client's replica decides.
 		return true
 	}
-	now, limit, r := e.env.Clock(), e.limits.HoldTimeout, &s.request
+	now, r := e.env.Clock(), &s.request
 	r.refusedBy = primaryTermOf(g)
-	since := e.outage.begin(r.refusedBy, now, limit)
-	if r.since.IsZero() {
-		r.since = now
-	}
+	since := e.outage.begin(r.refusedBy, now, e.limits.HoldTimeout)
 	if !r.blockedSince.IsZero() { // A blocked command may have outlasted earlier outages, and only this one counts.
 		r.since = since
 	}
-	return !s.conn.hurried.Load() && max(now.Sub(since), now.Sub(r.since)) < limit
+	_, givesUp := e.givesUp(s, waitPrimary, max(now.Sub(since), r.waited(now)))
+	return !givesUp
 }
 
 // noPrimary returns the error for a command that has waited for group g's primary in vain. READONLY makes clients try
@@ -147,33 +145,23 @@ func (e *Executor) retryBatch(parts []batchPart, handle StoreHandle) bool {
 	return true
 }
 
-// awaitRetry waits until the session's command may be retried, or until HoldTimeout expires. The caller must hold no
-// lock.
-func (e *Executor) awaitRetry(ctx context.Context, s *Session) {
-	t := &s.request
-	if t.since.IsZero() {
-		t.since = e.env.Clock()
-	}
+// awaitPrimary waits until the session's command may be retried.
+func (e *Executor) awaitPrimary(ctx context.Context, s *Session) {
 	e.stopWaiting(s)
-	s.flushBeforeWait()
-	s.push.Release()
-	defer e.countAsWaiting(s)()
-	if s.block.onWait != nil {
-		defer s.block.onWait()()
-	}
-	t.backoff.Min, t.backoff.Max = retryBackoffMin, retryBackoffMax
-	delay := t.backoff.Next()
-	again, until := e.env.Clock().Add(delay), t.since.Add(e.limits.HoldTimeout)
-	for !s.conn.closed.Load() && !s.conn.hurried.Load() && ctx.Err() == nil {
-		viewChanged := e.node.Changed()
-		ready, other := e.canRetry(s, again)
-		left := until.Sub(e.env.Clock())
-		if ready || left <= 0 {
-			return
+	r, now := &s.request, e.env.Clock()
+	r.backoff.Min, r.backoff.Max = retryBackoffMin, retryBackoffMax
+	delay := r.backoff.Next()
+	_ = e.wait(ctx, s, waitPrimary, r.waited(now), func(ctx context.Context) (err error) { // The next attempt gives up, if it must.
+		for err == nil {
+			viewChanged := e.node.Changed()
+			ready, roleChanged := e.canRetry(s, now.Add(delay))
+			if ready {
+				break
+			}
+			err = sleep(ctx, delay, viewChanged, roleChanged)
 		}
-		s.conn.waitFor(ctx, min(left, delay), viewChanged, other)
-	}
-	s.conn.dropIfGone(ctx)
+		return err
+	})
 }
 
 // canRetry reports whether a refused command may be retried now. again is the end of the backoff. The returned channel
@@ -186,7 +174,7 @@ func (e *Executor) canRetry(s *Session, again time.Time) (yes bool, other <-chan
 	defer handle.Release()
 	_, other = handle.Store().WatchRole()
 	if handle.Primary() {
-		return !isPrimaryChange(handle.Store().Writable()) && !handle.Store().AwaitingReplicas(s.ns.durability), other
+		return s.acceptsWrites(handle.Store()), other
 	}
 	return primaryTermOf(handle.Group()) != s.request.refusedBy || !e.env.Clock().Before(again), other
 }
@@ -195,22 +183,32 @@ func (e *Executor) canRetry(s *Session, again time.Time) (yes bool, other <-chan
 // node as the primary before its store takes that role.
 const promotionWait = time.Second
 
-// awaitPromotion waits until this node, which its view names as the primary, accepts writes. It returns false if the
-// node is not the primary, is stepping down, or takes longer than promotionWait. The caller must hold no lock.
-func (e *Executor) awaitPromotion(ctx context.Context, s *Session) bool {
-	for until := e.env.Clock().Add(e.limits.TimeoutScale.Scale(promotionWait)); ; {
-		viewChanged := e.node.Changed()
-		handle, err := e.node.Acquire(s.auth.grant.NamespaceID)
-		if err != nil {
-			return false
+// awaitPromotion waits until this node, which its view names as the primary, accepts writes. It returns an error if the
+// node is not the primary, is stepping down, or takes longer than promotionWait.
+func (e *Executor) awaitPromotion(ctx context.Context, s *Session) error {
+	return e.wait(ctx, s, waitPromotion, 0, func(ctx context.Context) error {
+		for ctx.Err() == nil {
+			viewChanged := e.node.Changed()
+			handle, err := e.node.Acquire(s.auth.grant.NamespaceID)
+			if err != nil {
+				return err
+			}
+			role, roleChanged := handle.Store().WatchRole()
+			primary, accepts := handle.Primary(), s.acceptsWrites(handle.Store())
+			handle.Release()
+			switch {
+			case primary && accepts:
+				return nil
+			case !primary || role == store.Quiesced:
+				return store.ErrNotPrimary
+			}
+			_ = sleep(ctx, retryBackoffMin, viewChanged, roleChanged)
 		}
-		role, other := handle.Store().WatchRole()
-		primary, refuses := handle.Primary(), isPrimaryChange(handle.Store().Writable()) || handle.Store().AwaitingReplicas(s.ns.durability)
-		handle.Release()
-		left := until.Sub(e.env.Clock())
-		if !primary || !refuses || role == store.Quiesced || left <= 0 || ctx.Err() != nil {
-			return primary && !refuses
-		}
-		s.conn.waitFor(ctx, min(left, retryBackoffMin), viewChanged, other)
-	}
+		return ctx.Err()
+	})
+}
+
+// acceptsWrites reports whether a primary's store is ready for the writes of the session's namespace.
+func (s *Session) acceptsWrites(st *store.Store) bool {
+	return !isPrimaryChange(st.Writable()) && !st.AwaitingReplicas(s.ns.durability)
 }

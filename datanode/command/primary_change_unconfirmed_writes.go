@@ -3,10 +3,8 @@ package command
 import (
 	"context"
 	"errors"
-	"time"
 
 	"github.com/atolldb/atoll/datanode/store"
-	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -35,25 +33,34 @@ func endedByEpochChange(handle StoreHandle, err error) bool {
 	return errors.Is(err, store.ErrMaybe) && handle.Primary() && (handle.Store().HasPendingTransition() || handle.Newest().Group(g.GetId()).GetEpoch() != g.GetEpoch())
 }
 
-// survivesEpochChange waits for the epoch after the entry's, at most until deadline. It reports whether the entry may
-// be acknowledged to the client. The caller must hold no store handle.
-func (e *Executor) survivesEpochChange(ctx context.Context, p pendingEntry, deadline time.Time) bool {
+// awaitNextEpoch makes a session wait for the epoch after the entry's. It returns nil if the entry may be acknowledged to
+// the client.
+func (e *Executor) awaitNextEpoch(ctx context.Context, s *Session, p pendingEntry) error {
+	return e.wait(ctx, s, waitNextEpoch, 0, func(ctx context.Context) error { return p.await(ctx, e.node) })
+}
+
+// await waits for the epoch after the entry's. It returns nil if the entry may be acknowledged to the client. The caller
+// must hold no store handle.
+func (p *pendingEntry) await(ctx context.Context, node Node) error {
 	for {
-		if acknowledged, decided := e.checkPending(p); decided || !e.env.Clock().Before(deadline) {
-			return acknowledged
+		switch acknowledged, decided := p.check(node); {
+		case acknowledged:
+			return nil
+		case decided:
+			return store.ErrMaybe
 		}
-		if !retry.Sleep(ctx, retryBackoffMin) {
-			return false
+		if err := sleep(ctx, retryBackoffMin, nil, nil); err != nil {
+			return err
 		}
 	}
 }
 
-// checkPending decides whether a write from an ended epoch may be acknowledged to the client. decided is false if the
-// next epoch hasn't begun yet. checkPending holds a store handle while it waits for the replicas, so that the node
+// check decides whether a write from an ended epoch may be acknowledged to the client. decided is false if the
+// next epoch hasn't begun yet. check holds a store handle while it waits for the replicas, so that the node
 // can't step down after the checks. On a node that has stepped down, the wait for the lease would succeed without
 // checking anything.
-func (e *Executor) checkPending(p pendingEntry) (acknowledged, decided bool) {
-	handle, err := e.node.Acquire(0)
+func (p *pendingEntry) check(node Node) (acknowledged, decided bool) {
+	handle, err := node.Acquire(0)
 	if err != nil {
 		return false, true
 	}
@@ -79,13 +86,11 @@ func (w logPosition) recent(g *atollpb.Group) bool {
 	return g.GetEpoch() == w.epoch || isPreviousEpoch(g, w.epoch)
 }
 
-// servedReplySurvives reports whether the reply to a blocked command may be sent, although the epoch ended before the
-// batch that served the command was confirmed. It waits for the next epoch to find out.
-func (e *Executor) servedReplySurvives(ctx context.Context, w *waiter) bool {
-	s := w.session
-	p := pendingEntry{s.ns.store, w.entry, s.ns.durability}
+// pending returns the entry that the reply to a served command depends on.
+func (w *waiter) pending() pendingEntry {
+	p := pendingEntry{w.session.ns.store, w.entry, w.session.ns.durability}
 	p.entry.index = max(p.entry.index, w.dependsOn)
-	return e.survivesEpochChange(ctx, p, e.env.Clock().Add(e.limits.HoldTimeout))
+	return p
 }
 
 // unconfirmedBatch is a single session's batch whose replies are held back until the next epoch.
@@ -111,17 +116,19 @@ func (e *Executor) deferUnconfirmed(sc *scratch, parts []batchPart, handle Store
 	return true
 }
 
-// resolveUnconfirmed handles a batch whose epoch ended before its commit was confirmed, if the session has one. Unless
-// the next epoch commits the batch's log entry, the replies are replaced with the MAYBE error (outcome unknown). The
-// caller must hold no store handle.
-func (e *Executor) resolveUnconfirmed(ctx context.Context, s *Session) {
+// resolveUnconfirmed handles the session's batch whose epoch ended before its commit was confirmed. Unless the next epoch
+// commits the batch's log entry, the replies are replaced with the MAYBE error (outcome unknown). start is the offset of
+// these replies. The earlier replies are sent before the wait, and the result is the offset after that.
+func (e *Executor) resolveUnconfirmed(ctx context.Context, s *Session, start int) int {
 	d := s.unconfirmed
-	if d == nil {
-		return
-	}
 	s.unconfirmed = nil
-	if e.survivesEpochChange(ctx, d.pendingEntry, e.env.Clock().Add(e.limits.HoldTimeout)) {
-		return
+	sent := s.flushUpTo(start)
+	if e.awaitNextEpoch(ctx, s, d.pendingEntry) == nil || s.conn.drop && s.Out.Overflowed() {
+		return start - sent
+	}
+	d.part.replyStart -= sent
+	for i := range d.part.plan {
+		d.part.plan[i].end -= sent
 	}
 	if d.part.isMulti {
 		s.multi = d.multi
@@ -131,4 +138,5 @@ func (e *Executor) resolveUnconfirmed(ctx context.Context, s *Session) {
 		e.replaceReplies(&s.scratch, &d.part, store.ErrMaybe)
 	}
 	e.invalidateSession(s)
+	return start - sent
 }

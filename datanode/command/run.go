@@ -54,27 +54,33 @@ func (e *Executor) Execute(ctx context.Context, s *Session, cmds []redcon.Comman
 	defer e.endPipeline(s)
 	for len(cmds) > 0 && !s.conn.ending() {
 		last, answered := s.outcome, 0
-		s.stop(proceed)
+		if s.kind.forwarded() && last.reason.replicaWaits() {
+			return nil
+		}
+		if s.stop(proceed); last.reason.isWait() {
+			cmd := find(e.table.byName, cmds[0].Args[0])
+			s.request.mayBlock = cmd != nil && cmd.Flags&family.FlagBlocking != 0
+		}
 		switch last.reason {
 		case proceed, replan:
 			answered = e.attempt(ctx, s, cmds)
+		case sendReplies:
+			s.flushBeforeWait()
 		case handOff:
 			e.prepareHandoff(s, *last.owner, cmds, len(cmds) < all)
 			return nil
-		case waitPrimary, waitSeal, waitArrival:
-			if s.kind.forwarded() { // The client's replica does the waiting.
-				s.outcome = last
-				return nil
-			}
-			if last.reason == waitPrimary {
-				e.awaitRetry(ctx, s)
-			} else {
-				e.awaitMove(ctx, s, last.reason)
-			}
+		case waitPrimary:
+			e.awaitPrimary(ctx, s)
+		case waitSeal, waitArrival:
+			e.awaitMove(ctx, s, last.reason)
 		case waitRoom:
 			e.makeRoom(ctx, s)
+		case waitOwnWrite:
+			answered = e.awaitForwardedWrites(ctx, s)
 		case waitKeys:
 			answered = e.awaitServed(ctx, s)
+		default:
+			_ = e.wait(ctx, s, last.reason, last.waited, last.until) // The next attempt finds out whether the reason still holds.
 		}
 		e.finishStep(ctx, s, cmds, answered)
 		if cmds = cmds[answered:]; len(cmds) > 0 && s.Out.Len() > e.limits.RunBytes/16 {
@@ -108,7 +114,7 @@ func (e *Executor) attempt(ctx context.Context, s *Session, cmds []redcon.Comman
 	}
 	s.push.Hold(s.Out) // Messages that have already arrived go before the replies.
 	plan := e.planSession(&s.scratch, s, handle, cmds)
-	if plan = e.admit(ctx, s, handle, cmds, plan); plan == nil {
+	if plan = e.admit(s, handle, cmds, plan); plan == nil {
 		return 0
 	}
 
@@ -120,7 +126,9 @@ func (e *Executor) attempt(ctx context.Context, s *Session, cmds []redcon.Comman
 			return 0
 		}
 	}
-	e.resolveUnconfirmed(ctx, s)
+	if s.unconfirmed != nil {
+		start = e.resolveUnconfirmed(ctx, s, start)
+	}
 	if n > 0 {
 		s.finishReplies(start, plan[0].flags)
 	}

@@ -1,7 +1,6 @@
 package command
 
 import (
-	"context"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -119,43 +118,35 @@ func (ls *longScripts) blocking(p *planned, db int, args [][]byte) (since time.D
 // it.
 const lockRetryInterval = 100 * time.Millisecond
 
-// checkBusyScripts returns how many of the planned commands can run without waiting for a long script. If none can, it
-// also returns a function that waits. The first command is instead refused with BUSY if the script has run for longer
-// than busy-reply-threshold, and with TRYAGAIN if its connection is about to be closed.
-func (e *Executor) checkBusyScripts(s *Session, plan []planned, cmds []redcon.Command) (n int, wait func(context.Context)) {
-	// The node is shutting down or cut off, but still answers the commands it has read.
-	ends := s.conn.hurried.Load() && !s.conn.closed.Load()
-	for ; n < len(plan); n++ {
-		since, changed := e.blockingScript(s, &plan[n], cmds[n].Args)
-		if changed == nil {
-			continue
+// checkBusyScripts returns how many of the planned commands can run without waiting for a long script. If none can, the
+// session waits, or the first command is refused because it may wait no longer.
+func (e *Executor) checkBusyScripts(s *Session, plan []planned, cmds []redcon.Command) int {
+	waitFor := func(since time.Duration, changed <-chan struct{}, d time.Duration) int {
+		running := e.elapsed() - since
+		if refusal, givesUp := e.givesUp(s, waitScript, running); givesUp {
+			return refuseFirst(plan, refusal)
 		}
-		if n > 0 {
-			return n, nil
+		s.stopUntil(waitScript, changed, d, running)
+		return 0
+	}
+	for n := range plan {
+		switch since, changed := e.blockingScript(s, &plan[n], cmds[n].Args); {
+		case changed == nil:
+		case n > 0:
+			return n
+		default:
+			return waitFor(since, changed, noDeadline)
 		}
-		left := e.busyAfter() - (e.elapsed() - since)
-		switch {
-		case left <= 0:
-			return refuseFirst(plan, errBusy), nil
-		case ends:
-			return refuseFirst(plan, errClosingSoon), nil
-		}
-		return 0, e.waitFunc(s, left, changed)
 	}
 	select {
 	case <-s.request.lockFreed:
 		s.request.lockFreed = nil
 	default:
 	}
-	switch {
-	case s.request.lockFreed == nil:
-		return n, nil
-	case e.elapsed()-s.ns.state.long.oldest(e.elapsed()) >= e.busyAfter():
-		return refuseFirst(plan, errBusy), nil
-	case ends:
-		return refuseFirst(plan, errClosingSoon), nil
+	if s.request.lockFreed == nil {
+		return len(plan)
 	}
-	return 0, e.waitFunc(s, lockRetryInterval, s.request.lockFreed)
+	return waitFor(s.ns.state.long.oldest(e.elapsed()), s.request.lockFreed, lockRetryInterval)
 }
 
 // busyAfter returns the busy-reply-threshold setting.
@@ -179,15 +170,6 @@ func (ls *longScripts) oldest(now time.Duration) time.Duration {
 func refuseFirst(plan []planned, refusal Error) int {
 	plan[0].kind, plan[0].refusal = kindRefused, string(refusal)
 	return 1
-}
-
-// waitFunc returns a function that makes the session wait until changed is closed, for at most d.
-func (e *Executor) waitFunc(s *Session, d time.Duration, changed <-chan struct{}) func(context.Context) {
-	return func(ctx context.Context) {
-		defer e.countAsWaiting(s)()
-		s.conn.waitFor(ctx, d, changed, nil)
-		s.conn.dropIfGone(ctx)
-	}
 }
 
 // blockingScript calls longScripts.blocking for a command or, for EXEC, for each queued command.

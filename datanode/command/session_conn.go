@@ -14,7 +14,7 @@ type connState struct {
 	closer  func() // Closes the socket. Any goroutine may call it.
 	closed  atomic.Bool
 	hurried atomic.Bool                        // The session must not wait any more, for example because the node is stopping.
-	wake    atomic.Pointer[chan struct{}]      // Closing the channel ends the current waitFor.
+	wait    atomic.Pointer[activeWait]         // Set during a wait.
 	cancel  atomic.Pointer[context.CancelFunc] // Cancels the context of the current withTimeout.
 }
 
@@ -34,24 +34,32 @@ func (s *Session) Close() {
 	if cancel := s.conn.cancel.Load(); cancel != nil {
 		(*cancel)()
 	}
+	if w := s.conn.wait.Load(); w != nil {
+		w.cancel(errClientGone)
+	}
 	s.InterruptWaits()
 }
 
-// InterruptWaits ends the session's current wait, if any, and makes all later waits return at once. Any goroutine may call it.
+// InterruptWaits ends the session's current wait, if any, and makes all later waits return at once. Waits that are part of
+// ordinary work, such as for eviction, end within a second. Any goroutine may call it.
 func (s *Session) InterruptWaits() {
 	s.conn.hurried.Store(true)
-	if w := s.conn.wake.Swap(nil); w != nil {
-		close(*w)
+	if w := s.conn.wait.Load(); w != nil && w.long.Load() {
+		w.cancel(errShutdown)
 	}
 }
 
-// Waiting reports whether one of the session's commands is waiting for an event or a timer. Any goroutine may call it.
-func (s *Session) Waiting() bool { return s.conn.wake.Load() != nil }
+// Waiting reports whether one of the session's commands is waiting for an event or a timer. A wait that is part of
+// ordinary work only counts after a second. Any goroutine may call it.
+func (s *Session) Waiting() bool {
+	w := s.conn.wait.Load()
+	return w != nil && w.long.Load()
+}
 
 const noDeadline = time.Duration(math.MaxInt64)
 
-// withTimeout returns a context that ends with ctx, when the session is closed, or after d unless d is noDeadline. The
-// caller must call the returned function when it has finished waiting.
+// withTimeout returns the context for a call to another node. It ends with ctx, when the session is closed, or after d
+// unless d is noDeadline. The caller must call the returned function when the call has returned.
 func (c *connState) withTimeout(ctx context.Context, d time.Duration) (context.Context, func()) {
 	var cancel context.CancelFunc
 	if d == noDeadline {
@@ -69,28 +77,11 @@ func (c *connState) withTimeout(ctx context.Context, d time.Duration) (context.C
 	}
 }
 
-// waitFor waits for at most d. It returns earlier if either of the two channels is closed, if InterruptWaits or Close is called,
-// or if ctx ends. The caller must hold no lock.
-func (c *connState) waitFor(ctx context.Context, d time.Duration, changed, ended <-chan struct{}) {
-	wake := make(chan struct{})
-	c.wake.Store(&wake)
-	defer c.wake.Store(nil)
-	if c.hurried.Load() {
-		return
-	}
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-changed:
-	case <-ended:
-	case <-wake:
-	case <-ctx.Done():
-	}
+// sleep pauses a command for d. It returns earlier if InterruptWaits or Close is called, or if ctx ends. It sends no replies.
+func (c *connState) sleep(ctx context.Context, d time.Duration) {
+	w := c.beginWait(ctx, 0)
+	_ = c.endWait(w, sleep(w.ctx, d, nil, nil))
 }
-
-// sleep is waitFor without an event to wait for.
-func (c *connState) sleep(ctx context.Context, d time.Duration) { c.waitFor(ctx, d, nil, nil) }
 
 // dropIfGone discards the waiting command if its client has disconnected or ctx has ended.
 func (c *connState) dropIfGone(ctx context.Context) {

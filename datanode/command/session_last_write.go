@@ -173,7 +173,7 @@ func (e *Executor) awaitApplied(ctx context.Context, s *Session, index uint64) e
 		if !forked {
 			return e.node.WaitApplied(ctx, index)
 		}
-		if s.conn.sleep(ctx, retryBackoffMin); ctx.Err() != nil || s.conn.hurried.Load() {
+		if sleep(ctx, retryBackoffMin, nil, nil) != nil || s.conn.hurried.Load() {
 			return errNotApplied
 		}
 	}
@@ -230,11 +230,15 @@ func (e *Executor) checkWaitReply(s *Session, p *planned, start int) {
 }
 
 // awaitForwardedWrites waits until this replica has applied the writes that mustWait has found, and then returns 0 so
-// that the commands are planned again. After ApplyTimeout it fails all planned commands, and returns their number. The
-// caller must hold no lock.
-func (e *Executor) awaitForwardedWrites(ctx context.Context, s *Session, plan []planned) int {
-	w := &s.writes
-	err := e.awaitApplied(ctx, s, max(w.awaited.index, w.shared.index))
+// that the commands are planned again. If the wait fails, it refuses all planned commands, and returns their number.
+func (e *Executor) awaitForwardedWrites(ctx context.Context, s *Session) int {
+	w, plan := &s.writes, s.scratch.parts[0].plan
+	err := e.wait(ctx, s, waitOwnWrite, 0, func(ctx context.Context) error {
+		return e.awaitApplied(ctx, s, max(w.awaited.index, w.shared.index))
+	})
+	if s.conn.drop {
+		return 0
+	}
 	// A primary that is gone may never send the write. The replica must then serve its data to the other connections,
 	// which would otherwise fail until an operator promotes a node.
 	if err == nil || !s.conn.hurried.Load() && !e.node.Facts().SourceUp {
@@ -244,11 +248,13 @@ func (e *Executor) awaitForwardedWrites(ctx context.Context, s *Session, plan []
 		w.awaited, w.shared = logPosition{}, logPosition{}
 		return 0
 	}
+	start := s.Out.Len()
 	for i := range plan {
 		if plan[i].kind != kindRefused {
-			plan[i].refusal = string(errNotApplied)
+			plan[i].refusal = string(waitRules[waitOwnWrite].refusal(err))
 		}
 		s.refuse(&plan[i])
 	}
+	s.finishReplies(start, plan[0].flags)
 	return len(plan)
 }

@@ -1,6 +1,8 @@
 package command
 
 import (
+	"bytes"
+
 	"github.com/atolldb/atoll/datanode/command/family"
 )
 
@@ -58,6 +60,23 @@ func (s *Session) flushBeforeWait() {
 		s.conn.drop = true
 	}
 	s.output.flushed = s.Out.Len()
+}
+
+// flushUpTo sends the buffered replies before offset end, and returns how far the remaining replies have moved towards the
+// start of the buffer. A session with out-of-band messages sends nothing, because these would overtake the remaining
+// replies.
+func (s *Session) flushUpTo(end int) (moved int) {
+	if end <= s.output.flushed || s.Pushes() != nil || s.Out.Overflowed() {
+		return 0
+	}
+	rest := bytes.Clone(s.Out.Bytes()[end:])
+	s.Out.Truncate(end)
+	s.flushBeforeWait()
+	moved = end - s.Out.Len()
+	if s.Out.Raw(rest); s.Out.Overflowed() {
+		s.conn.drop = true
+	}
+	return moved
 }
 
 // refuseReply replaces an oversized reply with an error. at is the offset at which the reply begins. If the command may
