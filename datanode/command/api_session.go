@@ -177,14 +177,10 @@ func (e *Executor) checkAPI(handle StoreHandle, namespace uint64) *apiProblem {
 	return nil
 }
 
-// admitAPI replaces the checks of acquireHandle, and takes the results of Node.Acquire. If the batch may not run, it
-// ends the session and returns nil.
-func (e *Executor) admitAPI(s *Session, handle StoreHandle, err error) StoreHandle {
+// admitAPI is the part of route for a session of the admin API. If the batch may not run, it ends the session and returns
+// false.
+func (e *Executor) admitAPI(s *Session, handle StoreHandle) bool {
 	id := s.auth.grant.NamespaceID
-	if err != nil {
-		s.apiRefusal, s.conn.drop = unavailable("the data node is loading its data"), true
-		return nil
-	}
 	if s.apiRefusal = e.checkAPI(handle, id); s.apiRefusal == nil && handle.View().Namespace(id).Suspended {
 		s.apiRefusal = &apiProblem{adminapi.CodePrecondition, "the namespace is suspended: resume it first"}
 	}
@@ -192,15 +188,13 @@ func (e *Executor) admitAPI(s *Session, handle StoreHandle, err error) StoreHand
 		s.apiRefusal = &apiProblem{adminapi.CodeUnauthorized, "the token is revoked or expired"}
 	}
 	if s.apiRefusal != nil {
-		handle.Release()
 		s.conn.drop = true
-		return nil
+		return false
 	}
-	e.trackGeneration(handle)
 	if v := handle.View(); v != s.auth.view {
 		e.applyGrant(s, v, s.auth.grant)
 	}
-	return handle
+	return true
 }
 
 // call executes one command, and returns its RESP2 reply, which is valid until the next call. It returns a problem if

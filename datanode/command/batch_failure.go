@@ -53,7 +53,7 @@ func (e *Executor) rerunPreceding(sc *scratch, parts []batchPart, handle StoreHa
 }
 
 // yieldToScript abandons a batch whose locks are held by a long-running script. The batch's sessions then wait for the
-// script in Executor.admit, without holding a store handle or occupying a network worker.
+// script, without holding a store handle or occupying a network worker.
 func (sc *scratch) yieldToScript(parts []batchPart) {
 	for i := range parts {
 		s := parts[i].session

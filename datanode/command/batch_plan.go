@@ -77,13 +77,13 @@ func (e *Executor) plan(dst []planned, c *candidate, s *Session, handle StoreHan
 		}
 		// Two kinds of command must be the first of their batch. WATCH must start after the earlier writes are
 		// committed, and a command that may wait must let the earlier replies be sent first.
-		first := p.mayWait(cmds[i].Args) || p.flags&family.FlagWatch != 0
+		first := p.mayBlock(cmds[i].Args) || p.flags&family.FlagWatch != 0
 		if i > 0 && (alone || first || (p.kind == kindForward) != (dst[0].kind == kindForward)) {
 			break
 		}
 		dst = append(dst, p)
 		bytes += len(cmds[i].Raw)
-		if alone || p.mayWait(cmds[i].Args) || len(dst) >= limit || bytes >= e.limits.RunBytes || s.output.mode == replySkipping {
+		if alone || p.mayBlock(cmds[i].Args) || len(dst) >= limit || bytes >= e.limits.RunBytes || s.output.mode == replySkipping {
 			break
 		}
 	}
@@ -91,22 +91,8 @@ func (e *Executor) plan(dst []planned, c *candidate, s *Session, handle StoreHan
 	return dst
 }
 
-// planSession plans the next batch of one session. A panic during planning ends the connection, so planSession then
-// releases the store handle. A leaked handle would block the node's next promotion or demotion forever.
-func (e *Executor) planSession(sc *scratch, s *Session, handle StoreHandle, cmds []redcon.Command) []planned {
-	done := false
-	defer func() {
-		if !done {
-			handle.Release()
-		}
-	}()
-	sc.parts[0].plan = e.plan(sc.parts[0].plan[:0], &sc.candidate, s, handle, cmds, e.limits.RunCommands)
-	done = true
-	return sc.parts[0].plan
-}
-
-// mayWait reports whether a planned command may block, or streams its reply to the connection itself.
-func (p *planned) mayWait(args [][]byte) bool {
+// mayBlock reports whether a planned command may block, or streams its reply to the connection itself.
+func (p *planned) mayBlock(args [][]byte) bool {
 	return (p.kind == kindStandalone || p.kind == kindPrimarySession || p.kind == kindData) && (p.cmd.Blocks(args) || p.cmd.Flags&family.FlagStreams != 0)
 }
 

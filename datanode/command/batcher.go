@@ -267,11 +267,12 @@ func (b *Batcher) offer(s *Session, cmds []redcon.Command, round int) Verdict {
 	}
 	n := len(b.groups)
 	part := b.nextPart(n) // Plan into a new group for now. The right group depends on the plan.
-	s.batcher.planning = true
+	s.batcher.planning, s.writes.sharedKnown = true, false
 	part.plan = b.ex.plan(slices.Grow(part.plan[:0], len(cmds)), &b.candidate, s, b.handle, cmds, len(cmds))
-	s.batcher.planning = false
-	write, ok := canShareBatch(part.plan, len(cmds))
-	if !ok {
+	write, ok := areShort(part.plan, len(cmds))
+	ok = ok && b.ex.checkDelays(s, b.handle, part.plan, cmds) == len(cmds)
+	if s.batcher.planning = false; !ok {
+		s.stop(proceed) // Executor.Execute admits the commands again.
 		part.trimPlan()
 		return Refused
 	}
@@ -320,8 +321,6 @@ func (b *Batcher) mayShareBatch(s *Session) bool {
 		return false
 	case s.conn.ending() || s.conn.closed.Load():
 		return false
-	case s.mustWaitNext(b.handle) || s.ns.state.long.count.Load() > 0 || b.ex.pauses.active.Load() && b.ex.pauses.sessionPaused(s, b.nowMS):
-		return false
 	}
 	return !s.stopped() && !s.request.ownBatch && s.handoff.requeue == 0 && !s.RepliesSuppressed()
 }
@@ -347,9 +346,10 @@ func (b *Batcher) nextPart(i int) *batchPart {
 	return &g.parts[:n+1][n]
 }
 
-// canShareBatch reports whether a session's commands may join a batch with other connections' commands, and whether any
-// of them writes. all is the number of commands that the session has sent. If the plan covers fewer, ok is false.
-func canShareBatch(plan []planned, all int) (write, ok bool) {
+// areShort reports whether a session's commands are all short enough for a batch with other connections' commands, and
+// whether any of them writes. all is the number of commands that the session has sent. If the plan covers fewer, ok is
+// false.
+func areShort(plan []planned, all int) (write, ok bool) {
 	if len(plan) < all {
 		return false, false
 	}

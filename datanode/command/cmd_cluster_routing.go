@@ -149,10 +149,6 @@ func (c *candidate) redirect(slot int) string {
 	if host == "" {
 		return string(errClusterDown)
 	}
-	if c.session.batcher.planning && c.session.mayBecomePrimary(c.ex, c.handle) {
-		c.forward = true // This keeps the command out of a cross-connection batch, so that it can wait.
-		return ""
-	}
 	// As in Redis, an IPv6 address has no brackets.
 	return movedPrefix + strconv.Itoa(max(slot, 0)) + " " + host + ":" + port
 }

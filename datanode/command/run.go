@@ -16,9 +16,9 @@ import (
 // log entry and the commit cost more than the SET itself. So consecutive commands form a batch, which has one set of
 // locks, one store transaction and one commit. The functions below are in the order in which a SET passes them:
 //
-//  1. Execute cuts the pipeline that package resp has read into batches.
-//  2. attempt acquires a store handle, renews the session's grant, and plans the batch: it looks up each command and
-//     runs its prechecks (batch_plan.go, precheck.go).
+//  1. Execute cuts the pipeline that package resp has read into batches. After each attempt it acts on the outcome
+//     (outcome.go): it goes on, waits (wait.go), or leaves the session to be handed off.
+//  2. attempt acquires a store handle, and has the commands of the next batch admitted (admission.go).
 //  3. transact preloads the rows that are on disk (batch_preload.go), locks the keys of all planned commands, and opens
 //     the transaction.
 //  4. callAll, callPart and callCommand check the namespace's limits for each command, and invoke calls its function.
@@ -40,9 +40,8 @@ import (
 //     of the node's role waits for all handles.
 //   - A command is only tried again if it has certainly changed nothing. Its session's outcome says why (outcome.go).
 //
-// The side cases are in other files. batch_admission.go has a loading node, a revoked token and commands that must wait
-// before they start. execute_without_batch.go has commands without a transaction, forward_*.go has writes on a
-// replica, blocking*.go has commands such as BLPOP, primary_change_*.go has batches that a failover interrupts,
+// The side cases are in other files. execute_standalone.go has commands without a transaction, forward_*.go has writes
+// on a replica, blocking*.go has commands such as BLPOP, primary_change_*.go has batches that a failover interrupts,
 // eviction_wait.go has writes to a full cache, and placement.go has namespaces that move or are in another group.
 
 // Execute runs the commands of one pipeline in order and writes their replies to s.Out. It calls flush between two
@@ -50,7 +49,7 @@ import (
 func (e *Executor) Execute(ctx context.Context, s *Session, cmds []redcon.Command, flush func() error) error {
 	all := len(cmds)
 	s.activity.commands.Add(uint64(all))
-	s.output.flush, s.output.flushed, s.pubsub.synced = flush, 0, false
+	s.output.flush, s.output.flushed, s.pubsub.synced, s.writes.sharedKnown = flush, 0, false, false
 	defer e.endPipeline(s)
 	for len(cmds) > 0 && !s.conn.ending() {
 		last, answered := s.outcome, 0
@@ -92,6 +91,27 @@ func (e *Executor) Execute(ctx context.Context, s *Session, cmds []redcon.Comman
 	return nil
 }
 
+// finishStep updates the session after an attempt or a wait has answered n of the commands. If n is 0, the first command
+// will be tried again.
+func (e *Executor) finishStep(ctx context.Context, s *Session, cmds []redcon.Command, n int) {
+	switch {
+	case n > 0:
+		e.stopWaiting(s)
+		if s.request = (requestState{}); s.outcome.reason != waitRoom {
+			s.room.end()
+		}
+	case s.request.args != nil:
+		cmds[0].Args = s.request.args
+	}
+	e.stats.countErrors(s)
+	if s.auth.penalty > 0 {
+		s.conn.sleep(ctx, s.auth.penalty)
+		s.auth.penalty = 0
+		e.guard.EndDelay(s.Peer.Remote)
+	}
+	e.logOverflowed(s)
+}
+
 // endPipeline releases what an unanswered command holds when Execute returns.
 func (e *Executor) endPipeline(s *Session) {
 	s.room.end()
@@ -108,21 +128,30 @@ func (e *Executor) attempt(ctx context.Context, s *Session, cmds []redcon.Comman
 		e.requeue(s, &cmds[0])
 		return 1
 	}
-	handle, refused := e.acquireHandle(s, cmds, e.env.NowMS())
-	if handle == nil {
-		return refused
+	handle, err := e.node.Acquire(s.auth.grant.NamespaceID)
+	if err != nil {
+		return e.refuseWhileLoading(s, cmds, err)
 	}
-	s.push.Hold(s.Out) // Messages that have already arrived go before the replies.
-	plan := e.planSession(&s.scratch, s, handle, cmds)
-	if plan = e.admit(s, handle, cmds, plan); plan == nil {
+	plan := e.admit(s, handle, cmds)
+	if len(plan) == 0 {
 		return 0
 	}
-
-	start, data := s.Out.Len(), usesData(plan)
-	n, handled := e.runWithoutBatch(ctx, s, handle, cmds, plan, data)
-	if !handled {
-		n = e.executeBatch(s, handle, cmds[:len(plan)], data)
-		if s.outcome.reason == waitKeys || s.servedMeanwhile(n) {
+	cmds = cmds[:len(plan)]
+	start, n := s.Out.Len(), 0
+	switch plan[0].kind {
+	case kindPrimarySession:
+		handle.Release()
+		n = e.executeOnPrimary(ctx, s, cmds, plan)
+	case kindForward:
+		handle.Release()
+		n = e.forward(ctx, s, cmds)
+		s.resetCaching(nil)
+	case kindStandalone:
+		if e.executeStandalone(ctx, s, handle, cmds, plan); !s.stopped() {
+			n = 1
+		}
+	default:
+		if n = e.executeBatch(s, handle, cmds, usesData(plan)); s.outcome.reason == waitKeys || s.servedMeanwhile(n) {
 			return 0
 		}
 	}

@@ -121,6 +121,9 @@ const lockRetryInterval = 100 * time.Millisecond
 // checkBusyScripts returns how many of the planned commands can run without waiting for a long script. If none can, the
 // session waits, or the first command is refused because it may wait no longer.
 func (e *Executor) checkBusyScripts(s *Session, plan []planned, cmds []redcon.Command) int {
+	if s.batcher.planning { // Other sessions' commands could make a shared batch wait for the script, and this one with it.
+		return 0
+	}
 	waitFor := func(since time.Duration, changed <-chan struct{}, d time.Duration) int {
 		running := e.elapsed() - since
 		if refusal, givesUp := e.givesUp(s, waitScript, running); givesUp {
@@ -163,13 +166,6 @@ func (ls *longScripts) oldest(now time.Duration) time.Duration {
 		now = min(now, l.since)
 	}
 	return now
-}
-
-// refuseFirst marks the first planned command as refused. It returns 1, so that the command forms a batch of
-// its own, which needs no lock.
-func refuseFirst(plan []planned, refusal Error) int {
-	plan[0].kind, plan[0].refusal = kindRefused, string(refusal)
-	return 1
 }
 
 // blockingScript calls longScripts.blocking for a command or, for EXEC, for each queued command.

@@ -25,13 +25,13 @@ type sessionWrites struct {
 	last          logPosition // The write that WAIT waits for.
 	previousEpoch logPosition // The last write of an earlier epoch.
 
-	shared   logPosition // The namespace's last forwarded write when the current pipeline began. Reads wait for it too.
-	sharedAt uint64      // The value of activity.commands, which identifies a pipeline, when shared was set.
+	shared      logPosition // The namespace's last forwarded write when the current pipeline began. Reads wait for it too.
+	sharedKnown bool        // shared has been set for the current pipeline.
 }
 
 // forgetAwaited makes the reads of a session that leaves its namespace wait for nothing of that namespace.
 func (w *sessionWrites) forgetAwaited() {
-	w.awaited, w.shared, w.sharedAt = logPosition{}, logPosition{}, 0
+	w.awaited, w.shared, w.sharedKnown = logPosition{}, logPosition{}, false
 }
 
 // forwardedWrite is the last write that this node has forwarded for a namespace, on any connection.
@@ -196,16 +196,11 @@ func (w *logPosition) unapplied(handle StoreHandle) bool {
 // mustWait reports whether this node has yet to apply a forwarded write that the current pipeline's reads must see.
 func (s *Session) mustWait(handle StoreHandle) bool {
 	w := &s.writes
-	if pipeline := s.activity.commands.Load(); w.sharedAt != pipeline && s.ns.state != nil {
-		w.shared, w.sharedAt = s.ns.state.forwarded.unapplied(handle), pipeline
+	if !w.sharedKnown && s.ns.state != nil {
+		w.shared, w.sharedKnown = s.ns.state.forwarded.unapplied(handle), true
 	}
 	own, shared := w.awaited.unapplied(handle), w.shared.unapplied(handle)
 	return own || shared
-}
-
-// mustWaitNext is like mustWait, for a pipeline that has not begun. The session must be in a namespace.
-func (s *Session) mustWaitNext(handle StoreHandle) bool {
-	return s.writes.awaited.unapplied(handle) || s.ns.state.forwarded.unapplied(handle).index != 0
 }
 
 // checkWaitReply replaces the reply to WAIT or WAITAOF with a MAYBE error if a failover has lost one of the session's

@@ -1,0 +1,141 @@
+package command
+
+import (
+	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/tidwall/redcon"
+)
+
+// Admission.
+//
+// A request is a command, a whole transaction or a whole script. Whether it runs here and now is decided in this file,
+// for every kind of session, against one view and before any lock is taken. admit asks three questions in turn:
+//
+//  1. route: is the session's token valid, and is this the node for the session? If not, the session ends, is handed
+//     off, or waits for its primary.
+//  2. plan (batch_plan.go): does each command pass its prechecks, and does it run here or on the primary? A command that
+//     doesn't pass stays in the plan with its refusal, so that the replies keep their order.
+//  3. checkDelays: must the first command wait?
+//
+// A Batcher asks the same questions, and passes the session to Executor.Execute unless all its commands may run at once.
+// EXEC is admitted by the flags and keys of its queued commands, and repeats their prechecks. The namespace's limits
+// aren't part of admission, because they depend on the data: checkLimits applies them under the batch's locks.
+
+// admit returns the leading commands that may run now as one batch. If there are none, it releases the handle, and
+// either the session ends or s.outcome says what comes next.
+func (e *Executor) admit(s *Session, handle StoreHandle, cmds []redcon.Command) (admitted []planned) {
+	defer func() {
+		if len(admitted) == 0 { // Also after a panic, since a leaked handle would block the next change of role forever.
+			handle.Release()
+		}
+	}()
+	if !e.route(s, handle, cmds[0].Args) {
+		return nil
+	}
+	s.push.Hold(s.Out) // Messages that have already arrived go before the replies.
+	part := &s.scratch.parts[0]
+	part.plan = e.plan(part.plan[:0], &s.scratch.candidate, s, handle, cmds, e.limits.RunCommands)
+	if s.kind == sessionForwardedWrite && !e.admitForwardedWrite(s, handle, &part.plan[0]) {
+		return nil
+	}
+	n := e.checkDelays(s, handle, part.plan, cmds)
+	if n > 0 {
+		part.plan = part.plan[:n]
+	}
+	return part.plan[:n]
+}
+
+// route checks the session's token against the handle's view, and reports whether this node executes the session's next
+// command, args.
+func (e *Executor) route(s *Session, handle StoreHandle, args [][]byte) bool {
+	if s.kind.forwarded() && !handle.Primary() {
+		s.stop(waitPrimary)
+		return false
+	}
+	e.trackGeneration(handle)
+	if s.kind == sessionAPI {
+		return e.admitAPI(s, handle)
+	}
+	namespace := s.auth.grant.NamespaceID
+	s.auth.inProgress = !s.auth.grant.Valid() && isAuthCommand(args)
+	switch {
+	case !e.renewGrant(s, handle.View(), e.env.NowMS()):
+		s.Out.Error(string(errRevoked))
+		s.conn.closing = true
+	case s.conn.closing: // The session can't follow a move or a new primary.
+	case s.auth.grant.NamespaceID != namespace: // A client without a token has entered the default namespace, and needs its handle.
+		s.stop(replan)
+	default:
+		return !s.misplaced(handle) || !e.leaveBefore(s, args)
+	}
+	return false
+}
+
+// refuseWhileLoading takes the place of admit on a node that has no data to serve, and returns the number of commands
+// answered.
+func (e *Executor) refuseWhileLoading(s *Session, cmds []redcon.Command, why error) int {
+	switch {
+	case s.kind.forwarded():
+		s.stop(waitPrimary)
+		return 0
+	case s.kind == sessionAPI:
+		s.apiRefusal, s.conn.drop = unavailable("the data node is loading its data"), true
+		return 0
+	case s.RepliesSuppressed():
+		cmds = cmds[:1]
+	}
+	start := s.Out.Len()
+	for i := range cmds {
+		e.answerWhileLoading(s, cmds[i].Args, why)
+	}
+	s.applyReplyMode(start)
+	return len(cmds)
+}
+
+// checkDelays returns how many of the planned commands may run now. If the first must wait, the result is 0 and s.outcome
+// says why. If it may wait no longer, it is refused, and the result is 1.
+func (e *Executor) checkDelays(s *Session, handle StoreHandle, plan []planned, cmds []redcon.Command) int {
+	if e.pauses.active.Load() {
+		plan = plan[:e.checkPause(s, plan)]
+	}
+	if st := s.ns.state; len(plan) > 0 && st != nil && (st.long.count.Load() > 0 || s.request.lockFreed != nil) {
+		plan = plan[:e.checkBusyScripts(s, plan, cmds)]
+	}
+	if len(plan) == 0 {
+		return 0
+	}
+	switch first := &plan[0]; {
+	case s.checkSubscribers(first), s.ns.clusterMode && e.checkRedirect(s, handle, plan):
+	case s.Out.Len() > s.output.flushed && first.mayBlock(cmds[0].Args):
+		s.stop(sendReplies)
+	case first.kind != kindPrimarySession && s.mustWait(handle) && (usesData(plan) || first.flags&family.FlagCounts != 0 || s.isExec(first)):
+		s.stop(waitOwnWrite)
+	case first.kind == kindStandalone:
+		return e.checkStandalone(s, handle, plan)
+	default:
+		return len(plan)
+	}
+	return 0
+}
+
+// checkStandalone is the part of checkDelays for a command without a transaction. For the other commands, the store
+// makes these checks when their transaction begins and commits.
+func (e *Executor) checkStandalone(s *Session, handle StoreHandle, plan []planned) int {
+	switch moving := s.checkCopy(handle, &plan[0]); {
+	case moving != nil && s.request.gaveUp == noRefusal:
+		s.holdForMove(moving)
+		return 0
+	case moving != nil:
+	case !s.isPublish(&plan[0]) || !s.followsPrimary(&s.auth.grant) || !lacksLease(handle.Store()):
+		return 1
+	case e.holdForPrimary(s):
+		return 0
+	}
+	return refuseFirst(plan, s.request.gaveUp)
+}
+
+// refuseFirst marks the first planned command as refused. It returns 1, so that the command forms a batch of its own,
+// which needs no lock.
+func refuseFirst(plan []planned, refusal Error) int {
+	plan[0].kind, plan[0].refusal = kindRefused, string(refusal)
+	return 1
+}

@@ -1,0 +1,55 @@
+package command
+
+import (
+	"context"
+
+	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/tidwall/redcon"
+)
+
+// executeStandalone executes a command that works on the session or waits for another process, and releases the handle.
+func (e *Executor) executeStandalone(ctx context.Context, s *Session, handle StoreHandle, cmds []redcon.Command, plan []planned) {
+	part, p := batchPart{session: s, cmds: cmds, plan: plan, replyStart: s.Out.Len(), done: 1}, &plan[0]
+	began, sc := e.elapsed(), &s.scratch
+	if s.ns.rules != nil {
+		sc.nowNS = e.env.Clock().UnixNano()
+		e.checkLimits(sc, s, p, &cmds[0])
+	}
+	c := Ctx{Env: e.env, ex: e, handle: handle, ctx: ctx}
+	c.Client = &c
+	c.bindSession(s)
+	if p.kind == kindRefused || p.flags&family.FlagNetwork != 0 {
+		handle.Release()
+		c.handle = nil
+	}
+	if p.kind == kindRefused {
+		s.refuse(p)
+	} else {
+		e.stats.startTiming(&c)
+		e.invokeRecovering(sc, &c, p, cmds[0].Args)
+	}
+	s.resetCaching(p.cmd)
+	if c.handle != nil {
+		c.handle.Release()
+	}
+	if c.after != nil {
+		c.after()
+	}
+	e.checkWaitReply(s, p, part.replyStart)
+	p.end = s.Out.Len()
+	e.stats.recordPart(&part, e.elapsed()-began)
+}
+
+// invokeRecovering invokes a command that has no transaction, and turns a panic into an error reply.
+func (e *Executor) invokeRecovering(sc *scratch, c *Ctx, p *planned, args [][]byte) {
+	start := c.Out.Len()
+	defer func() {
+		if r := recover(); r != nil {
+			c.Out.Truncate(start)
+			c.Out.ResetErrorCounts()
+			c.Out.Error(ErrorText(e.panicToError(c.Session, c.handle, r)))
+			p.failed = true
+		}
+	}()
+	e.invoke(sc, c, p, args)
+}
