@@ -79,7 +79,7 @@ func (c *connState) withTimeout(ctx context.Context, d time.Duration) (context.C
 
 // sleep pauses a command for d. It returns earlier if InterruptWaits or Close is called, or if ctx ends. It sends no replies.
 func (c *connState) sleep(ctx context.Context, d time.Duration) {
-	w := c.beginWait(ctx, 0)
+	w := c.beginWait(ctx, proceed)
 	_ = c.endWait(w, sleep(w.ctx, d, nil, nil))
 }
 

@@ -133,7 +133,7 @@ func (e *Executor) wait(ctx context.Context, s *Session, reason stopReason, wait
 	if watch := s.connectionWatch(rule.flags); watch != nil {
 		defer watch()()
 	}
-	w := s.conn.beginWait(ctx, rule.flags)
+	w := s.conn.beginWait(ctx, reason)
 	if rule.timeout != nil {
 		defer time.AfterFunc(rule.timeout(e)-waited, func() { w.cancel(errWaitTimeout) }).Stop()
 	}
@@ -169,13 +169,16 @@ func (e *Executor) countAsBlocked(st *namespaceState) (end func()) {
 type activeWait struct {
 	ctx    context.Context
 	cancel context.CancelCauseFunc
-	flags  waitFlags
+	reason stopReason
 	long   atomic.Bool // The wait isn't brief, or has lasted for briefWait.
 	timer  *time.Timer // Sets long.
 }
 
-func (c *connState) beginWait(ctx context.Context, flags waitFlags) *activeWait {
-	w := &activeWait{flags: flags}
+// is reports whether there is a wait, and its rule has the flag.
+func (w *activeWait) is(flag waitFlags) bool { return w != nil && waitRules[w.reason].flags&flag != 0 }
+
+func (c *connState) beginWait(ctx context.Context, reason stopReason) *activeWait {
+	w := &activeWait{reason: reason}
 	w.ctx, w.cancel = context.WithCancelCause(ctx)
 	c.wait.Store(w)
 	if c.closed.Load() || c.drop {
@@ -186,7 +189,7 @@ func (c *connState) beginWait(ctx context.Context, flags waitFlags) *activeWait 
 			w.cancel(errShutdown)
 		}
 	}
-	if flags&brief != 0 {
+	if w.is(brief) {
 		w.timer = time.AfterFunc(briefWait, becomeLong)
 	} else {
 		becomeLong()
@@ -215,7 +218,7 @@ func (s *Session) unblock(refusal Error) bool {
 		return w.end(refusal, false)
 	}
 	w := s.conn.wait.Load()
-	if w == nil || w.flags&unblockable == 0 {
+	if !w.is(unblockable) {
 		return false
 	}
 	cause := &unblocked{refusal}
@@ -225,8 +228,7 @@ func (s *Session) unblock(refusal Error) bool {
 
 // shownAsBlocked reports whether CLIENT LIST shows the session as blocked. Any goroutine may call it.
 func (s *Session) shownAsBlocked() bool {
-	w := s.conn.wait.Load()
-	return w != nil && w.flags&listed != 0 || s.block.waiter.Load() != nil
+	return s.conn.wait.Load().is(listed) || s.block.waiter.Load() != nil
 }
 
 // OnWait registers begin, which is called whenever a command waits that must not run once its client has closed its side

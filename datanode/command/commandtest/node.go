@@ -53,6 +53,7 @@ type Node struct {
 	replica bool
 	// acquired is the namespace of the last call of Acquire.
 	acquired uint64
+	handles  atomic.Int64
 	Calls    []command.NamespaceCall
 	// OnForward, OnVisit, OnNamespaces and OnHandOver, if set, implement the methods Forward, Visit, Namespaces and
 	// HandOver. Without OnVisit, the primary doesn't support forwarded sessions.
@@ -243,8 +244,12 @@ type storeHandle struct {
 func (l *storeHandle) View() *tenant.View    { return l.view }
 func (l *storeHandle) Group() *atollpb.Group { return l.view.GroupOf(0) }
 func (l *storeHandle) Store() *store.Store   { return l.node.Data }
-func (l *storeHandle) Release()              { l.in.Leave() }
 func (l *storeHandle) Newest() *tenant.View  { return l.node.Views.Current() }
+func (l *storeHandle) Release() {
+	l.node.handles.Add(-1)
+	l.in.Leave()
+}
+
 func (l *storeHandle) Primary() bool {
 	l.node.mu.Lock()
 	defer l.node.mu.Unlock()
@@ -265,8 +270,12 @@ func (n *Node) Acquire(namespace uint64) (command.StoreHandle, error) {
 	if in == nil {
 		return nil, command.ErrLoading
 	}
+	n.handles.Add(1)
 	return &storeHandle{n, v, in}, nil
 }
+
+// Handles returns the number of store handles that have not been released.
+func (n *Node) Handles() int { return int(n.handles.Load()) }
 
 // Changed implements command.Node.
 func (n *Node) Changed() <-chan struct{} { return n.Views.Changed() }

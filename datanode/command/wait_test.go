@@ -1,0 +1,277 @@
+package command_test
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/command"
+	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/bubbletest"
+)
+
+// waitScene is a client of a node, and a primary to which that node can forward.
+type waitScene struct {
+	*holding
+	b *commandtest.Bench // The client's node.
+	s *command.Session
+}
+
+// timedReply is how a wait ends: after which time, and with the beginning of which reply. "" is a closed connection.
+type timedReply struct {
+	after time.Duration
+	reply string
+}
+
+// checkInterval is the period of the network layer's check for clients that have gone.
+const checkInterval = 400 * time.Millisecond
+
+// waitCases has a row for each reason to wait.
+var waitCases = map[string]struct {
+	prepare           func(*testing.T, *waitScene)
+	line              string
+	timeout, shutdown timedReply
+	disconnect        time.Duration // How long the session outlives its client.
+	written           bool          // The command has taken effect before the wait.
+}{
+	"pause": {
+		prepare: func(t *testing.T, w *waitScene) { expect(t, w.b, w.s, "CLIENT PAUSE 7000 WRITE", "+OK") },
+		line:    "SET k v", timeout: timedReply{7 * time.Second, "+OK"}, shutdown: timedReply{0, "+OK"},
+	},
+	"script": {
+		prepare: runHangingScript,
+		line:    "SET k v", timeout: timedReply{4 * time.Second, "-BUSY "}, shutdown: timedReply{0, "-TRYAGAIN "}, disconnect: checkInterval,
+	},
+	"subscribers": {
+		prepare: func(_ *testing.T, w *waitScene) {
+			w.s.OnPublish(func() func(context.Context) {
+				return func(ctx context.Context) {
+					ctx, cancel := context.WithTimeout(ctx, 2*time.Second) // The network layer limits this wait.
+					defer cancel()
+					<-ctx.Done()
+				}
+			})
+		},
+		line: "PUBLISH c m", timeout: timedReply{2 * time.Second, ":0"}, shutdown: timedReply{time.Second, ":0"}, disconnect: 3 * checkInterval,
+	},
+	"redirect": {
+		prepare: func(t *testing.T, w *waitScene) {
+			f := withSecondGroup(inClusterMode(commandtest.FullView(101)), 1)
+			f.Groups[0].Primary, f.Groups[0].Promotion = "p2", &atollpb.Promotion{Target: commandtest.NodeID}
+			w.b.Node.SetReplica(true)
+			w.b.Install(t, f)
+		},
+		line: "SET k v", timeout: timedReply{250 * time.Millisecond, "-MOVED "}, shutdown: timedReply{0, "-MOVED "},
+	},
+	"primary": {
+		prepare: func(_ *testing.T, w *waitScene) { w.b.Node.Data.Stop(store.Quiesced) },
+		line:    "SET k v", timeout: timedReply{10 * time.Second, "-TRYAGAIN "}, shutdown: timedReply{0, "-TRYAGAIN "},
+	},
+	"seal": {
+		prepare: func(t *testing.T, w *waitScene) {
+			setPlacement(t, w.b, commandtest.AID, &atollpb.Placement{Move: &atollpb.Move{Id: 101, Target: 2}})
+			if err := w.b.Node.Data.SetCopyState(commandtest.AID, 101, placement.Copy{}, placement.Copy{SealedBy: 101, History: "h"}); err != nil {
+				t.Fatal(err)
+			}
+		},
+		line: "SET k v", timeout: timedReply{10 * time.Second, "-TRYAGAIN "}, shutdown: timedReply{0, "-TRYAGAIN "}, disconnect: checkInterval,
+	},
+	"arrival": {
+		prepare: func(t *testing.T, w *waitScene) {
+			setPlacement(t, w.b, commandtest.AID, &atollpb.Placement{Owner: 1, PlacedBy: 101})
+		},
+		line: "SET k v", timeout: timedReply{10 * time.Second, "-LOADING "}, shutdown: timedReply{0, "-LOADING "}, disconnect: checkInterval,
+	},
+	"room": {
+		prepare: func(t *testing.T, w *waitScene) { // A tenant's pause stops eviction, but not an admin's write.
+			settle(t, w.b, func(a *atollpb.Namespace) {
+				asCache(t, "allkeys-lru", 1, 0)(a)
+				a.Id, a.Name = commandtest.DefaultID, "__namespace"
+			})
+			expect(t, w.b, w.b.Session(t, commandtest.DefaultSecret), "SET old v", "+OK", "CLIENT PAUSE 3600000 WRITE", "+OK")
+			expect(t, w.b, w.s, "AUTH "+commandtest.AdminSecret, "+OK")
+		},
+		line: "SET k v", timeout: timedReply{3 * time.Second, "-OOM "}, shutdown: timedReply{time.Second, "-TRYAGAIN "}, disconnect: 3 * checkInterval,
+	},
+	"own write": {
+		prepare: func(t *testing.T, w *waitScene) {
+			w.hand()
+			expect(t, w.b, w.s, "SET k v", "+OK")
+			w.b.Node.Stalled = make(chan struct{}, 1)
+		},
+		line: "GET k", timeout: timedReply{5 * time.Second, "-ERR this replica"}, shutdown: timedReply{time.Second, "-ERR this replica"}, disconnect: 3 * checkInterval,
+	},
+	"keys": {
+		prepare: func(*testing.T, *waitScene) {},
+		line:    "BLPOP l 7", timeout: timedReply{7 * time.Second, "*-1"},
+	},
+	"promotion": {
+		prepare: func(t *testing.T, w *waitScene) { // The view names the new primary, but its store never takes that role.
+			expect(t, w.new, w.new.Session(t, commandtest.AWriteSecret), "RPUSH l a", ":1")
+			w.new.Node.Data.Stop(store.Replica)
+			w.hand()
+		},
+		line: "BLPOP l 0", timeout: timedReply{12 * time.Second, "-TRYAGAIN "},
+	},
+	"replicas": {
+		prepare: func(*testing.T, *waitScene) {},
+		line:    "WAIT 1 7000", timeout: timedReply{7 * time.Second, ":0"}, shutdown: timedReply{0, ":0"},
+	},
+	"primary call": {
+		prepare: func(_ *testing.T, w *waitScene) { w.hand() },
+		line:    "BLPOP l 7", timeout: timedReply{7 * time.Second, "*-1"},
+	},
+	"next epoch": {
+		prepare: func(t *testing.T, w *waitScene) { // The view has a new epoch, which the store never begins.
+			settle(t, w.b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_REPLICATED })
+			w.b.Node.Data.KeptBy(endingEpoch{func() {
+				revision := w.b.Node.Views.Current().Revision()
+				w.b.Install(t, &atollpb.ViewFrame{FromRevision: revision, Revision: revision + 1, Last: true, Groups: []*atollpb.Group{{
+					Id: 1, Primary: commandtest.NodeID, Epoch: 2, HistoryId: "history",
+					Epochs: []*atollpb.EpochStart{{Epoch: 1, StartIndex: 1}, {Epoch: 2, StartIndex: 100}},
+				}}})
+			}})
+		},
+		line: "SET k v", timeout: timedReply{10 * time.Second, "-MAYBE "}, shutdown: timedReply{0, "-MAYBE "}, disconnect: checkInterval, written: true,
+	},
+}
+
+// runHangingScript replaces the scene's node by one on which a script has held the key k for a second.
+func runHangingScript(t *testing.T, w *waitScene) {
+	calls, release, done := 0, make(chan struct{}), make(chan struct{})
+	hang := family.Spec{Name: "hang", Arity: 1, Scope: family.ScopeTenant, Group: "server", Since: "none", Summary: "Hangs.", Run: func(c *family.Ctx) {
+		if calls++; calls == 1 {
+			time.Sleep(10 * time.Millisecond)
+		} else {
+			<-release
+		}
+		c.Out.OK()
+	}}
+	w.b = commandtest.NewWith(t, append(command.All(), hang), command.Limits{})
+	w.s = w.b.Session(t, commandtest.AWriteSecret)
+	scripter := w.b.Session(t, commandtest.AWriteSecret)
+	go func() {
+		defer close(done)
+		w.b.Do(t, scripter, "EVAL", "redis.call('HANG') for i=1,1e6 do end redis.call('HANG')", "1", "k")
+	}()
+	t.Cleanup(func() {
+		close(release)
+		<-done
+	})
+	time.Sleep(time.Second)
+}
+
+// connect plays the network layer's part in noticing that the client has gone, which closing gone stands for.
+func (w *waitScene) connect(t *testing.T, gone <-chan struct{}) {
+	w.s.OnWait(func() func() {
+		stop, done := make(chan struct{}), make(chan struct{})
+		go func() {
+			defer close(done)
+			select {
+			case <-gone:
+				w.s.Close()
+			case <-stop:
+			}
+		}()
+		return func() {
+			close(stop)
+			<-done
+		}
+	})
+	go func() {
+		select {
+		case <-gone:
+		case <-t.Context().Done():
+		}
+		for t.Context().Err() == nil {
+			select {
+			case <-time.After(checkInterval):
+				if w.s.Waiting() {
+					w.s.Close()
+				}
+			case <-t.Context().Done():
+			}
+		}
+	}()
+}
+
+// written returns the number of log entries on the scene's nodes.
+func (w *waitScene) written() uint64 {
+	return w.b.Node.Data.Applied().Index + w.new.Node.Data.Applied().Index
+}
+
+// TestWaits takes every reason to wait through its timeout, a shutdown and a disconnect. Each time, the client must get the
+// reply to an earlier command of the pipeline before the wait, and the session must hold no store handle.
+func TestWaits(t *testing.T) {
+	if len(waitCases) != command.WaitRules || len(command.WaitReasons) != command.WaitRules {
+		t.Fatalf("%d reasons to wait have %d names and %d cases", command.WaitRules, len(command.WaitReasons), len(waitCases))
+	}
+	for name := range command.WaitReasons {
+		for _, end := range []string{"timeout", "shutdown", "disconnect"} {
+			t.Run(name+"/"+end, func(t *testing.T) {
+				bubbletest.Run(t, func(t *testing.T) { testWait(t, name, end) })
+			})
+		}
+	}
+}
+
+func testWait(t *testing.T, name, end string) {
+	c, w := waitCases[name], &waitScene{holding: hold(t)}
+	w.b, w.s = w.old, w.old.Session(t, commandtest.AWriteSecret)
+	c.prepare(t, w)
+	gone, done, before, began := make(chan struct{}), make(chan struct{}), w.written(), time.Now()
+	w.connect(t, gone)
+	sent := make(chan string, 16)
+	go func() {
+		defer close(done)
+		w.s.Out.Reset(0)
+		_ = w.b.Executor.Execute(t.Context(), w.s, pipelineOf("SELECT 0", c.line), func() error {
+			sent <- string(w.s.Out.Bytes())
+			w.s.Out.Reset(0)
+			return nil
+		})
+	}()
+	bubbletest.Wait()
+	if !w.b.Executor.HasWait(name) && !w.new.Executor.HasWait(name) {
+		<-done
+		t.Fatalf("the command doesn't wait for this reason, and got %q", w.s.Out.Bytes())
+	}
+	if len(sent) != 1 || <-sent != "+OK\r\n" {
+		t.Error("the earlier reply wasn't sent before the wait")
+	}
+	if held := w.b.Node.Handles() + w.new.Node.Handles(); held != 0 && (name != "script" || held != 1) {
+		t.Errorf("%d store handles are held", held)
+	}
+
+	want := c.timeout
+	switch end {
+	case "shutdown":
+		want = c.shutdown
+		w.s.InterruptWaits()
+		if name == "promotion" {
+			w.new.Executor.InterruptForwardedSessions()
+		}
+	case "disconnect":
+		want = timedReply{after: c.disconnect}
+		close(gone)
+	}
+	<-done
+	got, took := string(w.s.Out.Bytes()), time.Since(began)
+	if _, drop := w.s.Closing(); drop || end == "disconnect" && (name == "replicas" || c.written) { // Nobody reads the reply.
+		got = ""
+	}
+	if name == "promotion" && end == "timeout" { // The replica's retries have a random backoff.
+		took = max(took, want.after)
+	}
+	if took != want.after || !strings.HasPrefix(got, want.reply) || (got == "") != (want.reply == "") {
+		t.Errorf("got %q after %v, want %q after %v", got, took, want.reply, want.after)
+	}
+	if wrote := w.written() != before; wrote != (c.written || want.reply == "+OK") {
+		t.Errorf("the command has taken effect: %t", wrote)
+	}
+}
