@@ -11,6 +11,9 @@ import (
 	"github.com/tidwall/redcon"
 )
 
+// errRequestEnded is the reply to a command that was still waiting when its request timed out or was cancelled.
+const errRequestEnded = Error("TRYAGAIN the namespace is paused, busy or being moved, nothing was written")
+
 // internalSession is a session without a connection, through which the primary executes an operator's request in a
 // namespace. Its commands behave like a client's: limits and durability apply, blocked clients are served, and tracked
 // keys are invalidated.
@@ -60,8 +63,9 @@ func (i *internalSession) run(cmds ...[][]byte) []byte {
 		list[n].Args = cmds[n]
 	}
 	i.s.Out.Reset(64 << 10)
-	if err := i.ex.Execute(i.ctx, i.s, list, func() error { return nil }); err != nil {
-		return []byte("-" + err.Error())
+	_ = i.ex.Execute(i.ctx, i.s, list, func() error { return nil }) // It only returns the callback's error.
+	if i.s.conn.drop {
+		return []byte("-" + errRequestEnded)
 	}
 	return i.s.Out.Bytes()
 }
@@ -78,7 +82,7 @@ func (e *Executor) Unflush(ctx context.Context, namespace, flush uint64) (refuse
 	if refused := i.enter(namespace); refused != "" {
 		return refused
 	}
-	if out := i.run(words("UNFLUSH", strconv.AppendUint(nil, flush, 10))); len(out) == 0 || out[0] == '-' {
+	if out := i.run(words("UNFLUSH", strconv.AppendUint(nil, flush, 10))); out[0] == '-' {
 		return refusalText(out)
 	}
 	return ""

@@ -275,3 +275,30 @@ func testWait(t *testing.T, name, end string) {
 		t.Errorf("the command has taken effect: %t", wrote)
 	}
 }
+
+// CLIENT CACHING NO applies to one command, also if that command is blocked. Otherwise the client would cache the next
+// command's key and get no invalidation for it.
+func TestClientCachingEndsWithABlockedCommand(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		b := commandtest.New(t)
+		s := b.Session(t, commandtest.AWriteSecret)
+		expect(t, b, s, "HELLO 3", "%", "CLIENT TRACKING ON OPTOUT", "+OK", "CLIENT CACHING NO", "+OK", "BLPOP l 1", "_", "GET k", "_")
+		expect(t, b, b.Session(t, commandtest.AWriteSecret), "SET k v", "+OK")
+		if got := pushed(s); !strings.HasSuffix(got, frame("*", "k")) {
+			t.Errorf("the client got %q, want an invalidation", got)
+		}
+	})
+}
+
+// An operator's request that ends while its command waits must not report success.
+func TestUnflushThatTimesOutIsRefused(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		b := commandtest.New(t)
+		expect(t, b, b.Session(t, commandtest.AWriteSecret), "CLIENT PAUSE 3600000 WRITE", "+OK")
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if refused := b.Executor.Unflush(ctx, commandtest.AID, 1); !strings.HasPrefix(refused, "TRYAGAIN ") {
+			t.Errorf("the refusal is %q", refused)
+		}
+	})
+}

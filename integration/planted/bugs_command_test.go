@@ -9,7 +9,7 @@ var commandBugs = []bug{
 	sc.reserved.stats = st`},
 	}},
 	{"command/stalegrant", "a common run doesn't look whether its view is the newest", "datanode/command TestBatcherRequiresNewestView", "", []edit{
-		{"datanode/command/batcher.go", `if b.handle.Newest() != b.handle.View() ||`, `if b.handle.Newest() != b.handle.View() && !planted ||`},
+		{"datanode/command/batcher.go", `case b.handle.Newest() != b.handle.View():`, `case b.handle.Newest() != b.handle.View() && !planted:`},
 	}},
 	{"command/keepidle", "a session that has fallen isn't ended", "datanode/command TestRevokedSessionsEnd", "", []edit{
 		{"datanode/command/namespace_state.go", `if !ok || (i > 0 && namespaces[i-1] == id) {`, `if !ok || (i > 0 && namespaces[i-1] == id) || planted {`},
@@ -53,11 +53,23 @@ var commandBugs = []bug{
 		}`},
 	}},
 	{"command/guestrights", "a guest goes on with a revoked token", "datanode/command TestForwardedSessionsCheckTheToken", "", []edit{
-		{"datanode/command/batch_admission.go", `if !e.renewGrant(s, handle.View(), nowMS) {`, `if !e.renewGrant(s, handle.View(), nowMS) && !(planted && s.isForwarded) {`},
+		{"datanode/command/admission.go", `case !e.renewGrant(s, handle.View(), e.env.NowMS()):`, `case !e.renewGrant(s, handle.View(), e.env.NowMS()) && !(planted && s.kind.forwarded()):`},
 	}},
 	{"command/holdsgone", "what a client has sent that is gone is executed once there is a primary", "datanode/command TestRetryEnds", "", []edit{
-		{"datanode/command/primary_change_retry.go", `s.conn.dropIfGone(ctx)`, `if !planted {
-		s.conn.dropIfGone(ctx)
+		{"datanode/command/wait.go", `if rule.flags&notBegun != 0 {`, `if rule.flags&notBegun != 0 && !planted {`},
+	}},
+	{"wait/pause", "a paused session doesn't watch its connection", "datanode/command TestWaits", "pause/disconnect", []edit{
+		{"datanode/command/wait.go", `case flags&closeAtEOF != 0 ||`, `case flags&closeAtEOF != 0 && !planted ||`},
+	}},
+	{"wait/replies", "the earlier replies of a pipeline wait too", "datanode/command TestWaits", "the earlier reply wasn't sent", []edit{
+		{"datanode/command/wait.go", `if rule.flags&holdsReplies == 0 {`, `if rule.flags&holdsReplies == 0 && !planted {`},
+	}},
+	{"wait/shutdown", "a shutdown doesn't end a command that is blocked on the primary", "datanode/command TestWaits", "primary_call/shutdown", []edit{
+		{"datanode/command/forward_session.go", `call.Err() == nil {`, `call.Err() == nil && (by != nil || !planted) {`},
+	}},
+	{"wait/caching", "CLIENT CACHING outlasts a command that was blocked", "datanode/command TestClientCachingEndsWithABlockedCommand", "", []edit{
+		{"datanode/command/blocking_wait.go", `s.resetCaching(w.cmd)`, `if !planted {
+		s.resetCaching(w.cmd)
 	}`},
 	}},
 	{"command/onehub", "all namespaces have the same channels", "datanode/command TestP6Channels", "", []edit{
