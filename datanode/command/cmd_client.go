@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/tenant"
 )
@@ -136,9 +137,9 @@ func (s *Session) appendClientLine(b []byte, nowMS int64) []byte {
 	number(" idle=", s.activity.idle(nowMS))
 	text(" flags=", s.flags())
 	number(" db=", int64(info.db))
-	number(" sub=", s.pubsub.counts[toChannel].Load())
-	number(" psub=", s.pubsub.counts[toPattern].Load())
-	number(" ssub=", s.pubsub.counts[toShard].Load())
+	number(" sub=", int64(s.pubsub.Count(pubsub.Channel)))
+	number(" psub=", int64(s.pubsub.Count(pubsub.Pattern)))
+	number(" ssub=", int64(s.pubsub.Count(pubsub.Shard)))
 	number(" multi=", int64(s.activity.queued.Load()-1))
 	number(" watch=", int64(s.activity.watchedKeys.Load()))
 	number(" qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=", waits)

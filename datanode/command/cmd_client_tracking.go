@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
 	"github.com/atolldb/atoll/datanode/datatype"
 )
 
@@ -117,7 +118,7 @@ func (m *trackingMode) refuse(before *trackingMode) Error {
 	if before != nil {
 		had = before.prefixes
 	}
-	if len(had)+len(m.prefixes) > trackingPrefixesMax || slices.ContainsFunc(m.prefixes, func(p string) bool { return len(p) > channelBytesMax }) {
+	if len(had)+len(m.prefixes) > trackingPrefixesMax || slices.ContainsFunc(m.prefixes, func(p string) bool { return len(p) > pubsub.ChannelBytesMax }) {
 		return errTrackingMany
 	}
 	for i, p := range m.prefixes {

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc"
 )
@@ -29,14 +30,14 @@ func (s *Session) noteClusterSubscriber(cmd *command) {
 // subscribesAtOwner reports whether the session has subscriptions that only the owner of its namespace ns can serve. Any
 // goroutine may call it.
 func (s *Session) subscribesAtOwner(ns *tenant.Namespace) bool {
-	anywhere := ns.ClusterMode && s.clusterSubscriber.Load() && s.pubsub.counts[toShard].Load() == 0
+	anywhere := ns.ClusterMode && s.clusterSubscriber.Load() && s.pubsub.Count(pubsub.Shard) == 0
 	return s.Subscribed() && !s.Peer.Sentinel && !anywhere
 }
 
 // endClusterSubscriptions closes the subscribers outside the owner of a namespace that has left cluster mode, because no
 // more messages will reach them. Those in the owner become ordinary subscribers. ns may be nil.
 func (e *Executor) endClusterSubscriptions(st *namespaceState, ns *tenant.Namespace) {
-	if ns == nil || ns.ClusterMode || st.hub.listeners.Load() == 0 {
+	if ns == nil || ns.ClusterMode || st.hub.Subscribers() == 0 {
 		return
 	}
 	for _, s := range st.sessionsWhere(func(s *Session) bool { return s.clusterSubscriber.Load() && s.Subscribed() }) {

@@ -287,7 +287,7 @@ func echo(c *Ctx) { c.Out.Bulk(c.Args[1]) }
 // quit implements QUIT. It unsubscribes before the client can see the connection close, so that a later PUBLISH doesn't
 // count this client as a receiver.
 func quit(c *Ctx) {
-	c.Session.unsubscribeAll()
+	c.Session.pubsub.Reset()
 	c.Out.OK()
 	c.Session.conn.closing = true
 }

@@ -11,6 +11,7 @@ import (
 	"syscall"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
 	"github.com/atolldb/atoll/datanode/command/internal/stats"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
@@ -128,7 +129,7 @@ func infoClients(w *infoWriter) {
 		w.line("blocked_clients", int64(w.Session.ns.state.blocked.total.Load())+w.Session.ns.state.delayed.Load())
 	}
 	w.line("tracking_clients", w.sum(func(st *namespaceState) int { return int(st.tracking.sessions.Load()) }))
-	w.line("pubsub_clients", w.sum(func(st *namespaceState) int { return int(st.hub.listeners.Load()) }))
+	w.line("pubsub_clients", w.sum(func(st *namespaceState) int { return st.hub.Subscribers() }))
 	watching, watched := 0, 0
 	for st := range w.namespaces {
 		sessions, keys := w.handle.Store().WatchCounts(st.id)
@@ -224,9 +225,9 @@ func infoStats(w *infoWriter) {
 	w.line("evicted_clients", sum.Of[stats.EvictedConnections])
 	w.line("keyspace_hits", sum.Of[stats.Hits])
 	w.line("keyspace_misses", sum.Of[stats.Misses])
-	w.line("pubsub_channels", w.sum(func(st *namespaceState) int { return st.hub.count(toChannel) }))
-	w.line("pubsub_patterns", w.sum(func(st *namespaceState) int { return st.hub.count(toPattern) }))
-	w.line("pubsubshard_channels", w.sum(func(st *namespaceState) int { return st.hub.count(toShard) }))
+	w.line("pubsub_channels", w.sum(func(st *namespaceState) int { return st.hub.Topics(pubsub.Channel) }))
+	w.line("pubsub_patterns", w.sum(func(st *namespaceState) int { return st.hub.Topics(pubsub.Pattern) }))
+	w.line("pubsubshard_channels", w.sum(func(st *namespaceState) int { return st.hub.Topics(pubsub.Shard) }))
 	w.line("tracking_total_keys", w.sum(func(st *namespaceState) int { return int(st.tracking.table.keys.Load()) }))
 	w.line("tracking_total_items", w.sum(func(st *namespaceState) int { return int(st.tracking.table.items.Load()) }))
 	w.line("tracking_total_prefixes", w.sum(func(st *namespaceState) int { return int(st.tracking.prefixCount.Load()) }))

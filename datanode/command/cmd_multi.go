@@ -7,6 +7,7 @@ import (
 	"unsafe"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/tidwall/redcon"
@@ -44,13 +45,13 @@ type transaction struct {
 	publishes bool
 	watched   store.Watched
 	// published holds the messages that the running commands have published. They are delivered after the commit.
-	published []queuedMessage
+	published []pubsub.Pending
 	// primaryReplies is set on a replica that has forwarded the transaction. It has one element for each queued
 	// command: the primary's reply, or nil if the replica must execute the command itself.
 	primaryReplies [][]byte
 	saves          bool // The transaction has a BGSAVE. The save starts after the commit, so that it includes all of the writes.
 	// subscriptionChanges and before are used to undo the transaction's changes to the session if it fails.
-	subscriptionChanges []subscriptionChange
+	subscriptionChanges []pubsub.Change
 	before              connSettings
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/internal/eviction"
 	"github.com/atolldb/atoll/datanode/command/internal/flushaudit"
 	"github.com/atolldb/atoll/datanode/command/internal/latency"
+	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
 	"github.com/atolldb/atoll/datanode/command/internal/rdbexport"
 	"github.com/atolldb/atoll/datanode/command/internal/scriptcache"
 	"github.com/atolldb/atoll/datanode/command/internal/sentinel"
@@ -48,7 +49,7 @@ type Executor struct {
 	stats             nodeStats
 	tunables          config.Tunables
 	pauses            pauses
-	announcer         *sentinel.Announcer[*hub]
+	announcer         *sentinel.Announcer[*pubsub.Hub]
 	disconnector      sentinel.Disconnector
 	scripts           *script.Engine
 	scriptPool        scriptcache.Pool
@@ -59,7 +60,7 @@ type Executor struct {
 	blocked           atomic.Int64  // The number of sessions that are blocked on keys.
 	firstRevision     atomic.Uint64 // The revision of the first view that FollowMoves has seen.
 	outage            writeOutage
-	publishQueues     [2]publishQueue // One for replicated writes, and one for durable writes.
+	broker            pubsub.Broker
 	forwardedSessions forwardedSessions
 	delayed           atomic.Int64 // The number of sessions that wait for something other than keys, such as a pause or replicas.
 	// trackedStore is the store from which tracking clients have read their cached keys. A full sync replaces the
@@ -170,9 +171,10 @@ func NewExecutor(c Config) *Executor {
 	}
 	e.scripts = script.NewEngine(l.ScriptBytes, c.Yield)
 	e.eviction, e.announcer, e.scriptPool = newEvictionWorker(e), newAnnouncer(e), newScriptPool(e)
-	for i := range e.publishQueues {
-		e.publishQueues[i].ready = make(chan struct{}, 1)
-	}
+	e.broker.Init(pubsub.Config{
+		Pushes: &e.sessions.pushed, Clock: c.Env.Clock, RetainFor: l.HoldTimeout, FirstRevision: e.firstRevision.Load, Publish: e.Publish,
+		Memory: func(namespace uint64) *budget.Account { return e.namespaceState(namespace).memory },
+	})
 	e.tunables.Init(&e.sessions.tracked.keysMax)
 	e.sessions.pushed.Init(&e.tunables.Conns.MemoryBytes, c.Env.Clock)
 	e.sessions.tracked.keysMax.Store(trackedKeysMaxDefault)

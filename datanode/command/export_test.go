@@ -23,10 +23,10 @@ func (s *Session) Retry() {
 }
 
 // DroppedMessages returns how many messages published by writes were dropped.
-func (e *Executor) DroppedMessages() uint64 { return e.stats.droppedMessages.Load() }
+func (e *Executor) DroppedMessages() uint64 { return e.broker.Dropped.Load() }
 
 // PatternBudgetExceeded returns how many messages weren't matched against all patterns because the matching budget ran out.
-func (e *Executor) PatternBudgetExceeded() uint64 { return e.stats.patternBudgetExceeded.Load() }
+func (e *Executor) PatternBudgetExceeded() uint64 { return e.broker.Unmatched.Load() }
 
 // Trying reports whether a blocked session is retrying its command.
 func (s *Session) Trying() bool {

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/tidwall/redcon"
@@ -138,7 +139,7 @@ func (e *Executor) prepareHandoff(s *Session, grant tenant.Grant, cmds []redcon.
 	if w := s.block.waiter.Load(); w != nil {
 		cmds[0].Args = w.args
 	}
-	if s.boundToNode(false) || s.pubsub.subs.size() > followedSubscriptionBytesMax || s.replconf.FunctionsOnly {
+	if s.boundToNode(false) || s.pubsub.Bytes() > pubsub.TravelBytesMax || s.replconf.FunctionsOnly {
 		e.stats.handoffs.closed.Add(1)
 		// Clients send a pipeline again if its connection closes, which is only safe if none of it has run.
 		if partial && !s.multi.open && !s.RepliesSuppressed() {

@@ -1,13 +1,11 @@
 package command
 
 import (
-	"bytes"
 	"context"
-	"strconv"
 	"sync/atomic"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/keyevent"
@@ -101,31 +99,15 @@ func (c *Ctx) requestNotify(events keyevent.Classes, same bool) bool {
 	return true
 }
 
-// queuedMessage is a message that a transaction or script has published. after is the number of keyspace events that
-// precede it.
-type queuedMessage struct {
-	*Message
-	after int
-}
-
-// publishEvents publishes a batch's keyspace events and queued messages in the order in which they occurred.
+// publishEvents publishes a batch's keyspace events, and the messages of its transaction or script.
 func (e *Executor) publishEvents(sc *scratch, s *Session) {
-	rest := s.multi.published
+	messages := s.multi.published
 	s.multi.published = nil
-	on := commitPoint{}
+	w := pubsub.Write{Namespace: s.auth.grant.NamespaceID, Classes: s.ns.notify}
 	if sc.ctx.Tx != nil {
-		on = commitPoint{sc.ctx.handle.Store(), sc.tx.DependencyIndex(), s.ns.durability}
+		w.Index, w.Commit = sc.tx.Index(), pubsub.CommitPoint{Store: sc.ctx.handle.Store(), Index: sc.tx.DependencyIndex(), Level: s.ns.durability}
 	}
-	for i := range sc.ctx.eventsSoFar() {
-		for ; len(rest) > 0 && rest[0].after <= i; rest = rest[1:] {
-			e.publishAfterCommit(on, rest[0].Message)
-		}
-		db, key, name := sc.events.At(i)
-		e.publishKeyEvent(on, s.auth.grant.NamespaceID, s.ns.notify, sc.tx.Index(), db, key, name)
-	}
-	for _, m := range rest {
-		e.publishAfterCommit(on, m.Message)
-	}
+	e.broker.PublishBatch(&w, sc.ctx.Events, messages)
 }
 
 // eventsSoFar returns the number of keyspace events that the batch has recorded.
@@ -136,29 +118,6 @@ func (c *Ctx) eventsSoFar() int {
 	return c.Events.Len()
 }
 
-// publishKeyEvent publishes an event on the keyspace channel, the keyevent channel or both, as selected by classes.
-// index is the log entry that caused the event.
-func (e *Executor) publishKeyEvent(on commitPoint, namespace uint64, classes keyevent.Classes, index uint64, db int, key []byte, name string) {
-	// Clients can't subscribe to a longer channel name.
-	if classes&keyevent.Keyspace != 0 && len(key) <= channelBytesMax-channelPrefixMax {
-		e.publishAfterCommit(on, &Message{Namespace: namespace, Channel: append(eventChannel("keyspace", db, len(key)), key...), Payload: []byte(name), Index: index})
-	}
-	if classes&keyevent.Keyevent != 0 {
-		e.publishAfterCommit(on, &Message{Namespace: namespace, Channel: append(eventChannel("keyevent", db, len(name)), name...), Payload: key, Index: index})
-	}
-}
-
-// channelPrefixMax is the maximum length of a notification channel's name without the key or event name.
-const channelPrefixMax = len("__keyspace@15__:")
-
-// eventChannel returns the prefix of a notification channel, such as "__keyspace@0__:". more is the number of bytes
-// that the caller will append.
-func eventChannel(kind string, db, more int) []byte {
-	b := make([]byte, 0, channelPrefixMax+more)
-	b = append(append(b, "__"...), kind...)
-	return append(strconv.AppendInt(append(b, '@'), int64(db), 10), "__:"...)
-}
-
 // NotifyBackgroundDeletes is called after the store's background expiry or eviction has deleted keys or hash fields, while the keys are
 // still locked. It notifies blocked clients, invalidates clients' cached keys and publishes keyspace events.
 func (e *Executor) NotifyBackgroundDeletes(v *tenant.View, swept store.Swept) {
@@ -167,27 +126,7 @@ func (e *Executor) NotifyBackgroundDeletes(v *tenant.View, swept store.Swept) {
 		st.(*namespaceState).blocked.noteExpired(&swept)
 		e.sweptTracked(st.(*namespaceState), &swept)
 	}
-	ns := v.Namespace(swept.Namespace)
-	if ns == nil || ns.Notify.Effective() == 0 {
-		return
-	}
-	on := commitPoint{swept.Store, swept.Index, durabilities[ns.Durability]}
-	publish := func(k *store.SweptKey, event string) {
-		if ns.Notify.Includes(event) {
-			e.publishKeyEvent(on, ns.ID, ns.Notify, swept.Index, swept.Database, bytes.Clone(k.Key), event)
-		}
-	}
-	for i := range swept.Keys {
-		k := &swept.Keys[i]
-		switch {
-		case k.Evicted:
-			publish(k, "evicted")
-		case !k.Fields:
-			publish(k, datatype.EventExpired)
-		default:
-			if publish(k, datatype.EventFieldsExpired); k.Gone {
-				publish(k, "del")
-			}
-		}
+	if ns := v.Namespace(swept.Namespace); ns != nil && ns.Notify.Effective() != 0 {
+		e.broker.PublishSwept(ns.Notify, durabilities[ns.Durability], &swept)
 	}
 }

@@ -88,7 +88,7 @@ func (sc *scratch) trim() {
 // Abandon frees the buffers, the open transaction and the subscriptions of a session that will execute no more
 // commands.
 func (s *Session) Abandon() {
-	s.unsubscribeAll()
+	s.pubsub.Reset()
 	s.discardMulti()
 	s.FreeBuffers()
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/internal/eviction"
+	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
 	"github.com/atolldb/atoll/datanode/command/internal/sentinel"
 	"github.com/atolldb/atoll/datanode/command/internal/stats"
 	"github.com/atolldb/atoll/datanode/command/internal/usagereport"
@@ -37,7 +38,7 @@ type namespaceState struct {
 	forwarded   forwardedWrite
 	long        longScripts
 	scriptTurns script.Turns
-	hub         hub
+	hub         pubsub.Hub
 	masterNames sentinel.Names
 	notify      notifyGate
 	tracking    tracking
@@ -73,7 +74,7 @@ func (e *Executor) namespaceState(id uint64) *namespaceState {
 	}
 	made := &namespaceState{id: id, memory: e.budget.NewAccount()}
 	made.notify.busy = make(chan struct{}, 1)
-	made.hub.account.Init(&e.sessions.pushed)
+	made.hub.Init(&e.broker)
 	e.scriptPool.Init(made.scriptCaches(), made.memory)
 	e.stats.initUsage(made)
 	s, _ := e.stats.namespaces.LoadOrStore(id, made)

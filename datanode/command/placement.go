@@ -110,18 +110,11 @@ func (e *Executor) arrivingMove(ns *tenant.Namespace) (move uint64) {
 // messages. It acts once for each move. A session calls it before it executes a command under a new placement. ns may be
 // nil.
 func (e *Executor) prepareArrival(st *namespaceState, ns *tenant.Namespace) {
-	r := &st.hub.retained
-	if ns == nil || e.arrivingMove(ns) <= r.move.Load() {
-		return
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if move := e.arrivingMove(ns); move > r.move.Load() {
-		st.scripts.Flush()
-		e.pauses.clear(st.id)
-		st.hub.dropRetained()
-		r.active.Store(true)
-		r.move.Store(move)
+	if ns != nil {
+		st.hub.RetainForMove(e.arrivingMove(ns), func() {
+			st.scripts.Flush()
+			e.pauses.clear(st.id)
+		})
 	}
 }
 
@@ -272,7 +265,7 @@ func (e *Executor) FollowMoves(v *tenant.View, namespaces []uint64, all bool) {
 func (e *Executor) followMove(v *tenant.View, st *namespaceState) {
 	ns := v.Namespace(st.id)
 	e.prepareArrival(st, ns)
-	e.expireRetained(st, v)
+	st.hub.ExpireRetained(ns, v.Revision())
 	e.endClusterSubscriptions(st, ns)
 	if ns == nil || ns.Placement.GetPlacedBy() == 0 || st.count() == 0 && st.blocked.total.Load() == 0 {
 		return

@@ -1,112 +1,14 @@
 package command
 
 import (
-	"sync"
-	"sync/atomic"
-	"time"
-
-	"github.com/atolldb/atoll/datanode/command/internal/push"
-	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// Subscribers at a move or a switchover.
-//
-// Closing a subscriber's connection would tell it that it has missed messages. But a Celery worker then drops its other
-// connections too, and loses the task that one of them is fetching. So subscriptions follow the namespace:
-//
-//   - PUBLISH is held from the seal on, like a write. So the source's primary has delivered its messages by the time
-//     that a view names the new owner. Nothing waits for messages between the nodes of a group, which are best-effort.
-//   - Publishers may reach the new owner before subscribers do. So its nodes retain the namespace's messages for
-//     HoldTimeout after the switch, and a subscriber that arrives gets those of its channels first.
-//   - A subscriber is disconnected if the retained messages are incomplete, or if it has missed a whole placement.
-//
-// Subscribers that follow the primary (balancer.go) change their node at a switchover too. PUBLISH is held while the old
-// primary has stopped, and the new one retains its own messages for HoldTimeout. Both also relay their messages to each
-// other, so such a subscriber could get a message on both nodes. It therefore gets none that a primary has relayed.
+// Subscribers follow their namespace at a move or a switchover. Package pubsub explains how they miss no message.
 
-const (
-	// followedSubscriptionBytesMax limits the subscriptions that travel with a session, including subscriptionOverhead.
-	followedSubscriptionBytesMax = 384 << 10
-	// retainedBytesMax limits one namespace's retained messages. Those of all namespaces may use half of the memory
-	// that is allowed for push messages.
-	retainedBytesMax = push.SoftBytesMax
-
-	errMessagesMissed = Error("TRYAGAIN the namespace has moved to another node, and this connection's subscriptions could not be transferred: reconnect and subscribe again")
-)
-
-// retainedMessages are the messages that a namespace has published since it moved to this node's group, or
-// since this node became its primary, whichever was later.
-type retainedMessages struct {
-	move   atomic.Uint64 // The last move that prepareArrival has seen.
-	epoch  atomic.Uint64 // The last epoch that retainFor has seen. Like a move, it is a revision.
-	active atomic.Bool   // messages has all messages since the later of the two.
-
-	mu       sync.Mutex // Guards changes, and is held while a message is delivered or a subscriber arrives.
-	messages []*Message
-	bytes    int
-	expires  time.Time // Zero until the move has been switched.
-}
-
-// expireRetained drops the retained messages HoldTimeout after their move has ended.
-func (e *Executor) expireRetained(st *namespaceState, v *tenant.View) {
-	r := &st.hub.retained
-	if !r.active.Load() {
-		return
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	switch ns, now := v.Namespace(st.id), e.env.Clock(); {
-	case ns == nil || !r.expires.IsZero() && now.After(r.expires):
-		st.hub.dropRetained()
-	case r.expires.IsZero() && v.Revision() >= r.move.Load() && ns.Placement.GetMove().GetId() != r.move.Load():
-		r.expires = now.Add(e.limits.HoldTimeout)
-	}
-}
-
-// retainFor begins to retain the messages of an epoch in which this node is the primary. It acts once for each epoch, and
-// not for one that began before this process, or before the namespace came here.
-func (e *Executor) retainFor(h *hub, epoch uint64) {
-	r := &h.retained
-	isNew := func() bool { return epoch > max(r.epoch.Load(), r.move.Load(), e.firstRevision.Load()) }
-	if !isNew() {
-		return
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if isNew() {
-		h.dropRetained()
-		r.expires = e.env.Clock().Add(e.limits.HoldTimeout)
-		r.active.Store(true)
-		r.epoch.Store(epoch)
-	}
-}
-
-// forEpoch reports whether the messages are retained for a new primary's subscribers, and not for those of a move.
-func (r *retainedMessages) forEpoch() bool { return r.epoch.Load() > r.move.Load() }
-
-// retain adds a message to the retained ones, or drops them all if it doesn't fit. The caller holds their lock.
-func (e *Executor) retain(h *hub, m *Message) {
-	r, size := &h.retained, m.size()
-	if r.forEpoch() && m.Relayed { // Subscribers may have got it on the former primary.
-		return
-	}
-	if !r.active.Load() || r.bytes+size > retainedBytesMax || int64(e.sessions.PushQueueBytes()+size) > e.sessions.pushed.BytesMax()/2 {
-		h.dropRetained()
-		return
-	}
-	r.messages, r.bytes = append(r.messages, m.clone()), r.bytes+size
-	h.account.Charge(size)
-}
-
-// dropRetained ends the retention of messages. The caller holds their lock.
-func (h *hub) dropRetained() {
-	r := &h.retained
-	h.account.Charge(-r.bytes)
-	r.messages, r.bytes, r.expires = nil, 0, time.Time{}
-	r.active.Store(false)
-}
+const errMessagesMissed = Error("TRYAGAIN the namespace has moved to another node, and this connection's subscriptions could not be transferred: reconnect and subscribe again")
 
 // HandOffSoon makes a session that follows the primary check at once whether it is on the right node.
 func (s *Session) HandOffSoon() {
@@ -135,26 +37,13 @@ func (e *Executor) Relocate(s *Session, v *tenant.View) {
 	}
 }
 
-// size returns the memory of the subscriptions in bytes. s may be nil.
-func (s *subscriptions) size() int {
-	if s == nil {
-		return 0
-	}
-	return s.bytes
-}
-
 // takeSubscriptions ends the subscriptions of a session that leaves, and returns them for the next node. Its queued
 // messages go to its reply buffer.
 func (s *Session) takeSubscriptions() *atollpb.HandoffSubscriptions {
 	if !s.Subscribed() {
 		return s.handoff.subscriptions
 	}
-	subs := s.pubsub.subs
-	list := &atollpb.HandoffSubscriptions{
-		Channels: subs.names(toChannel), Patterns: subs.names(toPattern), ShardChannels: subs.names(toShard), PlacedBy: subs.placedBy,
-		Epoch: s.place.epoch.Load(),
-	}
-	s.unsubscribeAll()
+	list := s.pubsub.Depart(s.place.epoch.Load())
 	s.TakePushes()
 	return list
 }
@@ -170,66 +59,16 @@ func (e *Executor) resumeSubscriptions(s *Session, v *tenant.View, list *atollpb
 		s.handoff.mustRelocate.Store(true)
 		return nil
 	}
-	r, placed, group := &s.ns.state.hub.retained, s.place.admission.Placement, s.group()
-	moved := list.GetPlacedBy() != placed.GetPlacedBy()
-	if !moved {
-		e.retainFor(&s.ns.state.hub, group.GetEpoch())
+	c, h, group := Ctx{Session: s, ex: e}, &s.ns.state.hub, s.group()
+	arrival := pubsub.Arrival{
+		List: list, Placement: s.place.admission.Placement, Epoch: group.GetEpoch(), FromPreviousEpoch: isPreviousEpoch(group, list.GetEpoch()),
+		Admit: func(kind pubsub.Kind, names [][]byte) bool {
+			return !s.place.foreign && c.admitSubscriptions(h, kind, names) == ""
+		},
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	complete := r.forEpoch() && r.epoch.Load() == group.GetEpoch() && isPreviousEpoch(group, list.GetEpoch())
-	if past := placed.GetPast(); moved {
-		complete = !r.forEpoch() && r.move.Load() == placed.GetPlacedBy() && placed.GetAssignment() == nil &&
-			len(past) > 0 && past[len(past)-1].GetPlacedBy() == list.GetPlacedBy()
-	}
-	if !complete || !r.active.Load() || s.place.foreign || !e.subscribeAll(s, list) || !e.replay(s, r.messages) {
+	if !s.pubsub.Arrive(h, arrival) {
 		e.stats.handoffs.closed.Add(1)
 		return errMessagesMissed
 	}
 	return nil
-}
-
-// subscribeAll subscribes a session without confirmations. It returns false if that exceeds a limit.
-func (e *Executor) subscribeAll(s *Session, list *atollpb.HandoffSubscriptions) bool {
-	c, h := Ctx{Session: s, ex: e}, &s.ns.state.hub
-	c.openPushes()
-	for kind, names := range [subscriptionKinds][][]byte{toChannel: list.GetChannels(), toPattern: list.GetPatterns(), toShard: list.GetShardChannels()} {
-		if c.refuseSubscriptions(h, kind, names) != "" {
-			return false
-		}
-		for _, name := range names {
-			s.subscribe(h, kind, name)
-		}
-	}
-	return true
-}
-
-// replay queues the messages that match a session's subscriptions. It returns false if its patterns take too long.
-func (e *Executor) replay(s *Session, messages []*Message) bool {
-	if s.pubsub.subs == nil {
-		return true
-	}
-	by, steps := &s.pubsub.subs.by, matchStepsMax
-	send := func(parts ...[]byte) { s.push.SendBytes(appendPush(nil, s.push.RESP3(), parts...)) }
-	for _, m := range messages {
-		if m.Shard {
-			if by[toShard][string(m.Channel)] != nil {
-				send(wordShardMessage, m.Channel, m.Payload)
-			}
-			continue
-		}
-		if by[toChannel][string(m.Channel)] != nil {
-			send(wordMessage, m.Channel, m.Payload)
-		}
-		for pattern := range by[toPattern] {
-			match, complete := datatype.Glob([]byte(pattern), m.Channel, &steps)
-			if !complete {
-				return false
-			}
-			if match {
-				send(wordPatternMessage, []byte(pattern), m.Channel, m.Payload)
-			}
-		}
-	}
-	return true
 }

@@ -12,12 +12,16 @@ type Pushes = push.Queue
 // sessionHandle is what the packages push, pubsub and tracking know of a session.
 type sessionHandle struct{ s *Session }
 
-func (h sessionHandle) Close()       { h.s.Close() }
-func (h sessionHandle) Closed() bool { return h.s.conn.closed.Load() }
+func (h sessionHandle) Close()               { h.s.Close() }
+func (h sessionHandle) Closed() bool         { return h.s.conn.closed.Load() }
+func (h sessionHandle) UsesTLS() bool        { return h.s.Peer.TLS }
+func (h sessionHandle) FollowsPrimary() bool { return h.s.place.epoch.Load() != 0 }
+func (h sessionHandle) PlacedBy() uint64     { return h.s.place.admission.Placement.GetPlacedBy() }
 
 // attach gives the parts of a new session their handle.
 func (h sessionHandle) attach() {
 	h.s.push.Init(h)
+	h.s.pubsub.Init(h, &h.s.push)
 }
 
 // Pushes returns the session's queue of out-of-band messages, or nil if it has never needed one. Once created, the
@@ -47,4 +51,4 @@ func (e *Executor) CloseIfSlowSubscriber(s *Session, now time.Time) bool {
 
 // openPushes creates the session's message queue if necessary, and charges its new messages to the session's current
 // namespace.
-func (c *Ctx) openPushes() { c.Session.push.Open(&c.hub().account) }
+func (c *Ctx) openPushes() { c.Session.push.Open(c.hub().Account()) }

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
 	"github.com/atolldb/atoll/datanode/command/internal/sentinel"
 	"github.com/atolldb/atoll/datanode/command/internal/topology"
 	"github.com/atolldb/atoll/datanode/tenant"
@@ -10,39 +11,34 @@ import (
 // This file connects sessions and their pub/sub hubs to the events of package sentinel. A subscriber on the Sentinel
 // port sees a move as a failover. On a data port, a move closes the subscribers' connections.
 
-// anonymousSubscriptionsMax is how many subscriptions a session without a token may have.
-const anonymousSubscriptionsMax = 64
-
 // newAnnouncer returns the publisher of Sentinel events for the executor's sessions.
-func newAnnouncer(e *Executor) *sentinel.Announcer[*hub] {
-	return sentinel.NewAnnouncer(sentinel.Config[*hub]{
+func newAnnouncer(e *Executor) *sentinel.Announcer[*pubsub.Hub] {
+	return sentinel.NewAnnouncer(sentinel.Config[*pubsub.Hub]{
 		MasterNames: e.limits.SentinelNames,
 		Status:      func() *topology.Status { return topologyStatus(e.node.Facts(), e.disconnector.CutOff()) },
-		Namespaces: func(yield func(uint64, sentinel.Audience[*hub]) bool) {
+		Namespaces: func(yield func(uint64, sentinel.Audience[*pubsub.Hub]) bool) {
 			e.namespaceStates(func(st *namespaceState) bool { return yield(st.id, st.audience()) })
 		},
-		NewHub: func() *hub {
-			h := new(hub)
-			h.account.Init(&e.sessions.pushed)
+		NewHub: func() *pubsub.Hub {
+			h := new(pubsub.Hub)
+			h.Init(&e.broker)
 			return h
 		},
-		Subscribed: func(h *hub) bool { return h.live.Load() > 0 },
-		Unused:     func(h *hub) bool { return h.live.Load() == 0 && h.account.Queues() == 0 },
-		Publish: func(h *hub, tls bool, channel, text string) {
-			m := &Message{Channel: []byte(channel), Payload: []byte(text)}
-			receivers, _ := h.send(m, func(s *Session) bool { return s.Peer.TLS == tls })
-			e.stats.delivered.Add(uint64(receivers))
+		Subscribed: func(h *pubsub.Hub) bool { return h.Subscriptions() > 0 },
+		Unused:     (*pubsub.Hub).Unused,
+		Publish: func(h *pubsub.Hub, tls bool, channel, text string) {
+			h.Announce(&Message{Channel: []byte(channel), Payload: []byte(text)}, tls)
 		},
 	})
 }
 
-func (st *namespaceState) audience() sentinel.Audience[*hub] {
-	return sentinel.Audience[*hub]{Hub: &st.hub, Names: &st.masterNames}
+func (st *namespaceState) audience() sentinel.Audience[*pubsub.Hub] {
+	return sentinel.Audience[*pubsub.Hub]{Hub: &st.hub, Names: &st.masterNames}
 }
 
 // audience returns the clients with which the session shares its Sentinel events. A local client without a token is in
 // the default namespace, but is told this node's group, which may not be that namespace's owner.
-func (c *Ctx) audience() sentinel.Audience[*hub] {
+func (c *Ctx) audience() sentinel.Audience[*pubsub.Hub] {
 	s := c.Session
 	if s.ns.state != nil && (!s.auth.grant.IsAnonymous() || c.handle == nil || tenant.GroupID(c.handle.Group()) == placement.FirstGroup) {
 		return s.ns.state.audience()
@@ -52,9 +48,9 @@ func (c *Ctx) audience() sentinel.Audience[*hub] {
 
 // hub returns the registry of pub/sub subscriptions that the session uses. Each namespace has one. Clients without a
 // token share one registry per host.
-func (c *Ctx) hub() *hub {
-	if subs := c.Session.pubsub.subs; subs != nil {
-		return subs.hub
+func (c *Ctx) hub() *pubsub.Hub {
+	if h := c.Session.pubsub.Hub(); h != nil {
+		return h
 	}
 	return c.audience().Hub
 }

@@ -197,11 +197,7 @@ func (s *Session) hasToken() bool {
 // batches. Only the goroutine that executes the session's commands may call MemoryBytes, but it may do so in the middle of a
 // batch.
 func (s *Session) MemoryBytes() int {
-	sc, names := &s.scratch, 0
-	if s.pubsub.subs != nil {
-		names = s.pubsub.subs.bytes
-	}
-	names += s.tracking.mode().bytes()
+	sc, names := &s.scratch, s.pubsub.Bytes()+s.tracking.mode().bytes()
 	return names + s.primary.bytes + s.Out.BufferBytes() + sc.events.BufferBytes() + s.multi.held() + s.block.waiter.Load().held() + sc.tx.RetainedBytes() + cap(sc.spare) + cap(sc.changes.names) + cap(sc.parts[0].plan)*int(unsafe.Sizeof(planned{})) +
 		(cap(sc.hashes)+cap(sc.positions))*int(unsafe.Sizeof(0))
 }

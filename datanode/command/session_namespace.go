@@ -97,7 +97,7 @@ func (e *Executor) applyGrant(s *Session, v *tenant.View, g tenant.Grant) {
 	var tracked *trackingMode
 	entered := s.auth.grant.NamespaceID != g.NamespaceID
 	if entered {
-		e.leaveHub(s)
+		s.leaveHub()
 		tracked = s.endTracking()
 		s.unwatch()
 		s.ns.data, s.ns.store = nil, nil
@@ -141,7 +141,7 @@ func isAuthCommand(args [][]byte) bool {
 // deauthenticate logs the session out, and removes all state that belongs to its namespace. The time limit for
 // authenticating starts again at now.
 func (s *Session) deauthenticate(now time.Time) {
-	s.unsubscribeAll()
+	s.pubsub.Reset()
 	s.endTracking()
 	s.leaveNamespace()
 	s.info.mu.Lock()

@@ -59,7 +59,7 @@ func (r *Registry) OpenWithID(id int64, p Peer, outputBytes int, now time.Time, 
 
 // Remove unregisters a session that has ended, and releases its subscriptions and other shared state.
 func (r *Registry) Remove(s *Session) {
-	s.unsubscribeAll()
+	s.pubsub.Reset()
 	s.endTracking()
 	s.leaveNamespace()
 	s.discardMulti()

@@ -32,9 +32,7 @@ func (n *nodeStats) forgetNamespace(st *namespaceState) {
 	if n.counters.Forget(&st.counters, func() bool { return n.namespaces.CompareAndDelete(st.id, st) }) {
 		st.scripts.Close()
 		st.libraries.Close()
-		st.hub.retained.mu.Lock()
-		defer st.hub.retained.mu.Unlock()
-		st.hub.dropRetained()
+		st.hub.DropRetained()
 	}
 }
 

@@ -338,7 +338,7 @@ func (e *Executor) trackKey(t *tracker, key []byte, ended bool) {
 		}
 		a.evicted.Add(1)
 		freed += len(name) + trackedKeyOverhead
-		e.invalidate(to, &invalidation{of: &from.of.hub.account, keys: [][]byte{[]byte(name)}})
+		e.invalidate(to, &invalidation{of: from.of.hub.Account(), keys: [][]byte{[]byte(name)}})
 	}
 }
 
@@ -428,7 +428,7 @@ func (e *Executor) keepsInvalidations(parts []batchPart, handle StoreHandle, err
 // invalidateSession tells a tracking client to drop its whole cache.
 func (e *Executor) invalidateSession(s *Session) {
 	if t := s.tracking.tracker.Load(); t != nil {
-		e.invalidate([]*tracker{t}, &invalidation{of: &t.of.hub.account})
+		e.invalidate([]*tracker{t}, &invalidation{of: t.of.hub.Account()})
 	}
 }
 

@@ -203,7 +203,7 @@ func (c *trackedCall) afterReply() {
 			}
 		}
 		for _, key := range stale {
-			e.invalidate([]*tracker{t}, &invalidation{of: &t.of.hub.account, keys: [][]byte{key}})
+			e.invalidate([]*tracker{t}, &invalidation{of: t.of.hub.Account(), keys: [][]byte{key}})
 		}
 	}
 }

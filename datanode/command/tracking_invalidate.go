@@ -60,7 +60,7 @@ func (e *Executor) invalidateChanges(st *namespaceState, ch *changes, by *Sessio
 			slot.Store(max(slot.Load(), ch.index))
 		}
 		if to := st.tracking.table.changed(key, ch.list[i].what, by); len(to) > 0 {
-			e.invalidate(to, &invalidation{of: &st.hub.account, keys: [][]byte{key}, index: ch.index})
+			e.invalidate(to, &invalidation{of: st.hub.Account(), keys: [][]byte{key}, index: ch.index})
 		}
 		if broad {
 			all = append(all, key)
@@ -96,7 +96,7 @@ func (e *Executor) invalidateByPrefix(st *namespaceState, keys [][]byte, by *Ses
 				to = append(to, t)
 			}
 		}
-		e.invalidate(to, &invalidation{of: &st.hub.account, keys: found[prefix], index: index})
+		e.invalidate(to, &invalidation{of: st.hub.Account(), keys: found[prefix], index: index})
 	}
 }
 
@@ -111,7 +111,7 @@ func (e *Executor) invalidateAll(st *namespaceState) {
 	tr.mu.RUnlock()
 	tr.recent.Store(nil)
 	tr.table.clear()
-	e.invalidate(to, &invalidation{of: &st.hub.account})
+	e.invalidate(to, &invalidation{of: st.hub.Account()})
 }
 
 // invalidate queues an invalidation for each tracker's session, or for the session that the tracker redirects to. It

@@ -96,7 +96,7 @@ var commandBugs = []bug{
 	if err := sc.tx.Commit(store.Later); err != nil {`},
 	}},
 	{"command/tellunkept", "events of keys are told before the group keeps their write", "datanode/command TestEventsWaitForCommit", "", []edit{
-		{"datanode/command/pubsub_after_commit.go", `if !b.needsReplicas() {`, `if !b.needsReplicas() || planted {`},
+		{"datanode/command/internal/pubsub/after_commit.go", `if !on.needsReplicas() {`, `if !on.needsReplicas() || planted {`},
 	}},
 	{"command/telllate", "events of keys are told when the locks of their run are given up", "datanode/command TestEventsComeInTheOrderOfWrites", "", []edit{
 		{"datanode/command/run.go", `e.publishEvents(sc, s)

@@ -1,7 +1,6 @@
-package command
+package pubsub
 
 import (
-	"bytes"
 	"context"
 	"sync"
 
@@ -24,90 +23,81 @@ import (
 // the key again waits for the new value's commit. If they were delayed, a client could read a value from its cache that
 // another client knows to be overwritten.
 
-// commitPoint is the log entry that a batch's messages wait for, and the durability level that it must reach. With the
+// CommitPoint is the log entry that a batch's messages wait for, and the durability level that it must reach. With the
 // zero value, messages don't wait.
-type commitPoint struct {
-	store *store.Store
-	index uint64
-	level store.Durability
+type CommitPoint struct {
+	Store *store.Store
+	Index uint64
+	Level store.Durability
 }
 
 // needsReplicas reports whether the write must be acknowledged by replicas.
-func (b commitPoint) needsReplicas() bool { return b.store != nil && b.level >= store.Replicated }
+func (on CommitPoint) needsReplicas() bool { return on.Store != nil && on.Level >= store.Replicated }
 
-// delayedMessage is a message that waits for its commitPoint.
+// delayedMessage is a message that waits for its CommitPoint.
 type delayedMessage struct {
-	commitPoint
+	on CommitPoint
 	*Message
 	memory *budget.Account // The account that the message is charged to.
 }
 
-// size returns the memory that a queued message takes, in bytes.
-func (m *Message) size() int { return len(m.Channel) + len(m.Payload) + delayedMessageOverhead }
+// delayedBytesMax limits the waiting messages per namespace and queue. Further messages are dropped.
+const delayedBytesMax = 16 << 20
 
-// clone returns a deep copy of the message.
-func (m *Message) clone() *Message {
-	own := *m
-	own.Channel, own.Payload = bytes.Clone(m.Channel), bytes.Clone(m.Payload)
-	return &own
-}
-
-const (
-	delayedMessageOverhead = 128
-	delayedBytesMax        = 16 << 20 // Per namespace and queue. Further messages are dropped.
-)
-
-// publishQueue is a FIFO queue of messages that wait for their writes to be committed.
-type publishQueue struct {
+// delayQueue is a FIFO queue of messages that wait for their writes to be committed.
+type delayQueue struct {
 	mu      sync.Mutex
 	waiting []delayedMessage
 	bytes   map[uint64]int // The size of the waiting messages, by namespace ID.
 	ready   chan struct{}  // Signals that messages were added.
 }
 
-// publishAfterCommit publishes m once the entry b has reached its durability level. It doesn't block, and copies m if
+// publishAfterCommit publishes m once its commit point has been reached. It does not block, and copies m if
 // it has to queue it.
-func (e *Executor) publishAfterCommit(b commitPoint, m *Message) {
-	if !b.needsReplicas() {
-		e.Publish(m)
+func (b *Broker) publishAfterCommit(on CommitPoint, m *Message) {
+	if !on.needsReplicas() {
+		b.cfg.Publish(m)
 		return
 	}
-	q := &e.publishQueues[0]
-	if b.level == store.Durable {
-		q = &e.publishQueues[1]
+	q := &b.delayed[0]
+	if on.Level == store.Durable {
+		q = &b.delayed[1]
 	}
 	q.mu.Lock()
-	if len(q.waiting) == 0 && b.store.IsDurable(b.index, b.level) {
+	if len(q.waiting) == 0 && on.Store.IsDurable(on.Index, on.Level) {
 		q.mu.Unlock()
-		e.Publish(m)
+		b.cfg.Publish(m)
 		return
 	}
 	defer q.mu.Unlock()
-	memory := e.namespaceState(m.Namespace).memory
-	if q.bytes[m.Namespace]+m.size() > delayedBytesMax || memory.Charge(m.size()) != nil {
-		e.stats.droppedMessages.Add(1)
+	memory := b.cfg.Memory(m.Namespace)
+	if q.bytes[m.Namespace]+m.Size() > delayedBytesMax || memory.Charge(m.Size()) != nil {
+		b.Dropped.Add(1)
 		return
 	}
 	if q.bytes == nil {
 		q.bytes = make(map[uint64]int)
 	}
-	q.waiting = append(q.waiting, delayedMessage{b, m.clone(), memory})
-	q.bytes[m.Namespace] += m.size()
-	wakeUp(q.ready)
+	q.waiting = append(q.waiting, delayedMessage{on, m.Clone(), memory})
+	q.bytes[m.Namespace] += m.Size()
+	select {
+	case q.ready <- struct{}{}:
+	default:
+	}
 }
 
-// RunPublishQueue publishes queued messages as the group commits their writes. It runs until ctx ends.
-func (e *Executor) RunPublishQueue(ctx context.Context) {
+// Run publishes queued messages as the group commits their writes. It runs until ctx ends.
+func (b *Broker) Run(ctx context.Context) {
 	var all sync.WaitGroup
-	for i := range e.publishQueues {
+	for i := range b.delayed {
 		all.Go(func() {
-			for q := &e.publishQueues[i]; ; {
+			for q := &b.delayed[i]; ; {
 				select {
 				case <-ctx.Done():
 					return
 				case <-q.ready:
 				}
-				for ctx.Err() == nil && q.publishNext(e) {
+				for ctx.Err() == nil && q.publishNext(b) {
 				}
 			}
 		})
@@ -117,7 +107,7 @@ func (e *Executor) RunPublishQueue(ctx context.Context) {
 
 // publishNext waits for the first message's commit and publishes the message. It returns false if the queue is empty.
 // The message stays in the queue until it is published, so that later messages can't overtake it.
-func (q *publishQueue) publishNext(e *Executor) bool {
+func (q *delayQueue) publishNext(b *Broker) bool {
 	q.mu.Lock()
 	if len(q.waiting) == 0 {
 		q.waiting, q.bytes = nil, nil
@@ -126,16 +116,16 @@ func (q *publishQueue) publishNext(e *Executor) bool {
 	}
 	n := q.waiting[0]
 	q.mu.Unlock()
-	if err := n.store.WaitDurable(n.index, n.level); err == nil {
-		e.Publish(n.Message)
+	if err := n.on.Store.WaitDurable(n.on.Index, n.on.Level); err == nil {
+		b.cfg.Publish(n.Message)
 	} else {
-		e.stats.droppedMessages.Add(1)
+		b.Dropped.Add(1)
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.waiting[0] = delayedMessage{}
 	q.waiting = q.waiting[1:]
-	q.bytes[n.Namespace] -= n.size()
-	n.memory.Release(n.size())
+	q.bytes[n.Namespace] -= n.Size()
+	n.memory.Release(n.Size())
 	return true
 }

@@ -1,0 +1,190 @@
+package pubsub
+
+import (
+	"maps"
+	"slices"
+	"sync/atomic"
+
+	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/push"
+)
+
+// Conn is what the package knows of a subscriber's connection.
+type Conn interface {
+	// UsesTLS and FollowsPrimary may be called by any goroutine, under locks. FollowsPrimary reports whether the
+	// connection changes its node whenever the primary does.
+	UsesTLS() bool
+	FollowsPrimary() bool
+	// PlacedBy returns the revision of the namespace's placement, as the connection's current command sees it.
+	PlacedBy() uint64
+}
+
+// Subscriber is a connection's side of pub/sub. Only the goroutine that executes the connection's commands may call its
+// methods, except for Count and Subscribed.
+type Subscriber struct {
+	conn   Conn
+	pushes *push.Client
+	subs   *subscriptions // Nil until the connection subscribes to something.
+	counts [kinds]atomic.Int64
+}
+
+// subscriptions are a connection's subscriptions, by kind and name.
+type subscriptions struct {
+	hub      *Hub
+	by       [kinds]map[string]*subscription
+	bytes    int
+	placedBy uint64 // The namespace's placement when the connection became a subscriber.
+}
+
+// Init must be called before the first subscription.
+func (s *Subscriber) Init(conn Conn, pushes *push.Client) { s.conn, s.pushes = conn, pushes }
+
+// Count returns the number of subscriptions of one kind.
+func (s *Subscriber) Count(kind Kind) int { return int(s.counts[kind].Load()) }
+
+// Subscribed reports whether there is any subscription.
+func (s *Subscriber) Subscribed() bool {
+	return s.counts[Channel].Load() > 0 || s.counts[Pattern].Load() > 0 || s.counts[Shard].Load() > 0
+}
+
+// Hub returns the hub in which the connection has subscribed since the last Reset, or nil.
+func (s *Subscriber) Hub() *Hub {
+	if s.subs == nil {
+		return nil
+	}
+	return s.subs.hub
+}
+
+// Bytes returns the memory of the subscriptions.
+func (s *Subscriber) Bytes() int {
+	if s.subs == nil {
+		return 0
+	}
+	return s.subs.bytes
+}
+
+// Names returns the names of the subscriptions of one kind, sorted.
+func (s *Subscriber) Names(kind Kind) (names [][]byte) {
+	if s.subs == nil {
+		return nil
+	}
+	for _, name := range slices.Sorted(maps.Keys(s.subs.by[kind])) {
+		names = append(names, []byte(name))
+	}
+	return names
+}
+
+// Subscribe adds a subscription that Admit has counted, and reports whether it is new. The connection's push.Client must
+// have a queue.
+func (s *Subscriber) Subscribe(h *Hub, kind Kind, name []byte) bool {
+	if s.subs == nil {
+		s.subs = &subscriptions{hub: h}
+	}
+	if s.subs.by[kind][string(name)] != nil {
+		h.live.Add(-1)
+		return false
+	}
+	sub := &subscription{subscriber: s}
+	for {
+		t := h.find(kind, name, true)
+		if t.add(sub) {
+			break
+		}
+		h.forget(kind, t)
+	}
+	if s.subs.by[kind] == nil {
+		s.subs.by[kind] = make(map[string]*subscription)
+	}
+	s.subs.by[kind][sub.topic.name] = sub
+	s.subs.bytes += len(name) + subscriptionOverhead
+	if !s.Subscribed() {
+		h.subscribers.Add(1)
+		s.subs.placedBy = s.conn.PlacedBy()
+	}
+	s.counts[kind].Add(1)
+	return true
+}
+
+// Unsubscribe ends one subscription, and reports whether it existed. After it returns, no more messages are queued for
+// that subscription.
+func (s *Subscriber) Unsubscribe(kind Kind, name []byte) bool {
+	if s.subs == nil {
+		return false
+	}
+	sub, h := s.subs.by[kind][string(name)], s.subs.hub
+	if sub == nil {
+		return false
+	}
+	delete(s.subs.by[kind], sub.topic.name)
+	if len(s.subs.by[kind]) == 0 {
+		s.subs.by[kind] = nil
+	}
+	if sub.topic.remove(sub) {
+		h.forget(kind, sub.topic)
+	}
+	h.live.Add(-1)
+	s.subs.bytes -= len(name) + subscriptionOverhead
+	if s.counts[kind].Add(-1); !s.Subscribed() {
+		h.subscribers.Add(-1)
+	}
+	return true
+}
+
+// Reset ends all subscriptions. The connection may then subscribe in another hub.
+func (s *Subscriber) Reset() {
+	if s.subs == nil {
+		return
+	}
+	for kind := range s.subs.by {
+		for name := range s.subs.by[kind] {
+			s.Unsubscribe(Kind(kind), []byte(name))
+		}
+	}
+	s.subs = nil
+}
+
+// Change is a subscription that has begun or ended. Name is nil for an UNSUBSCRIBE that has found nothing to end.
+type Change struct {
+	Kind  Kind
+	Name  []byte
+	Begun bool
+}
+
+// Undo reverses the changes of a transaction that has failed. It ignores the limits, which held before.
+func (s *Subscriber) Undo(changes []Change) {
+	for _, c := range slices.Backward(changes) {
+		if c.Begun {
+			s.Unsubscribe(c.Kind, c.Name)
+		} else {
+			s.subs.hub.live.Add(1)
+			s.Subscribe(s.subs.hub, c.Kind, c.Name)
+		}
+	}
+}
+
+// Confirm writes the confirmation of a change to out. As in Redis, CLIENT REPLY OFF and SKIP don't suppress it. So if
+// silenced is true, it is sent as an out-of-band message, for which the connection's push.Client must have a queue.
+func (s *Subscriber) Confirm(out *family.Reply, silenced bool, c Change) {
+	if silenced {
+		own := family.NewReply(0)
+		own.SetProto(out.Proto())
+		s.Confirm(own, false, c)
+		s.pushes.SendBytes(own.Bytes())
+		return
+	}
+	word, count := "unsubscribe", s.Count(Channel)+s.Count(Pattern)
+	if c.Begun {
+		word = "subscribe"
+	}
+	if c.Kind == Shard {
+		count = s.Count(Shard)
+	}
+	out.Push(3)
+	out.BulkString(c.Kind.prefixed(word))
+	if c.Name == nil {
+		out.Null()
+	} else {
+		out.Bulk(c.Name)
+	}
+	out.Int(int64(count))
+}
