@@ -3,6 +3,7 @@ package command
 import (
 	"github.com/atolldb/atoll/datanode/command/internal/eviction"
 	"github.com/atolldb/atoll/datanode/command/internal/stats"
+	"github.com/atolldb/atoll/datanode/command/internal/tracking"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/internal/placement"
@@ -36,9 +37,8 @@ type scratch struct {
 	servedBytes int
 	served      []*waiter // Blocked clients that get their replies if the batch commits.
 	events      datatype.Events
-	changes     changes
-	listener    store.Listener // Appends the store's change notifications to changes.
-	nowNS       int64          // Start of the batch in Unix nanoseconds. It is only set if a session has limits.
+	changes     tracking.Changes
+	nowNS       int64 // Start of the batch in Unix nanoseconds. It is only set if a session has limits.
 	reserved    quotaReservation
 	margin      marginUse
 	refill      *eviction.Cache // The cache in which the event loop evicts after the batch, if it is short of room.

@@ -145,7 +145,7 @@ func (s *Session) appendClientLine(b []byte, nowMS int64) []byte {
 	number(" qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=", waits)
 	text(" tot-mem=0 events=r cmd=", last)
 	text(" user=", userOf(&info.grant))
-	number(" redir=", s.tracking.mode().to())
+	number(" redir=", s.tracking.Mode().Target())
 	number(" resp=", int64(info.proto))
 	text(" lib-name=", info.libName)
 	text(" lib-ver=", info.libVer)

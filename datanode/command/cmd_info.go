@@ -128,7 +128,7 @@ func infoClients(w *infoWriter) {
 	} else {
 		w.line("blocked_clients", int64(w.Session.ns.state.blocked.total.Load())+w.Session.ns.state.delayed.Load())
 	}
-	w.line("tracking_clients", w.sum(func(st *namespaceState) int { return int(st.tracking.sessions.Load()) }))
+	w.line("tracking_clients", w.sum(func(st *namespaceState) int { return st.tracking.Clients() }))
 	w.line("pubsub_clients", w.sum(func(st *namespaceState) int { return st.hub.Subscribers() }))
 	watching, watched := 0, 0
 	for st := range w.namespaces {
@@ -228,9 +228,9 @@ func infoStats(w *infoWriter) {
 	w.line("pubsub_channels", w.sum(func(st *namespaceState) int { return st.hub.Topics(pubsub.Channel) }))
 	w.line("pubsub_patterns", w.sum(func(st *namespaceState) int { return st.hub.Topics(pubsub.Pattern) }))
 	w.line("pubsubshard_channels", w.sum(func(st *namespaceState) int { return st.hub.Topics(pubsub.Shard) }))
-	w.line("tracking_total_keys", w.sum(func(st *namespaceState) int { return int(st.tracking.table.keys.Load()) }))
-	w.line("tracking_total_items", w.sum(func(st *namespaceState) int { return int(st.tracking.table.items.Load()) }))
-	w.line("tracking_total_prefixes", w.sum(func(st *namespaceState) int { return int(st.tracking.prefixCount.Load()) }))
+	w.line("tracking_total_keys", w.sum(func(st *namespaceState) int { return st.tracking.Keys() }))
+	w.line("tracking_total_items", w.sum(func(st *namespaceState) int { return st.tracking.Items() }))
+	w.line("tracking_total_prefixes", w.sum(func(st *namespaceState) int { return st.tracking.Prefixes() }))
 }
 
 func infoCPU(w *infoWriter) {

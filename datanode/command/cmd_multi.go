@@ -8,6 +8,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
+	"github.com/atolldb/atoll/datanode/command/internal/tracking"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/tidwall/redcon"
@@ -64,11 +65,11 @@ type connSettings struct {
 	db, proto int
 	replies   replyMode
 	name      string
-	tracking  *trackingMode
+	tracking  *tracking.Mode
 }
 
 func (s *Session) settings() connSettings {
-	return connSettings{s.DB, s.Out.Proto(), s.output.mode, s.Name(), s.tracking.mode()}
+	return connSettings{s.DB, s.Out.Proto(), s.output.mode, s.Name(), s.tracking.Mode()}
 }
 
 func (s *Session) restoreSettings(to connSettings) {

@@ -136,7 +136,7 @@ func (s *Session) restoreSubscriptions() {
 // dropMessages discards the queued messages of a session that has no subscriptions left. The exception is a RESP3
 // client with CLIENT TRACKING on: it needs the queued invalidations, and it can tell messages from replies.
 func (s *Session) dropMessages() {
-	if s.tracking.mode() == nil || s.Out.Proto() < 3 {
+	if s.tracking.Mode() == nil || s.Out.Proto() < 3 {
 		s.push.Drop()
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/eviction"
+	"github.com/atolldb/atoll/datanode/command/internal/tracking"
 	"github.com/atolldb/atoll/datanode/store"
 )
 
@@ -28,7 +29,7 @@ type Ctx struct {
 	since         time.Duration
 
 	// changes collects the keys that the call changes. It is nil while no client tracks keys of the namespace.
-	changes *changes
+	changes *tracking.Changes
 
 	// waiter is set when the call is the command of a blocked client, executed in the batch that has written its key.
 	// waiterNotServed reports that the command found nothing, so that the client stays blocked.

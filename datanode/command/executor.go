@@ -25,7 +25,6 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/budget"
 	"github.com/atolldb/atoll/datanode/internal/evict"
 	"github.com/atolldb/atoll/datanode/script"
-	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/guess"
@@ -63,14 +62,10 @@ type Executor struct {
 	broker            pubsub.Broker
 	forwardedSessions forwardedSessions
 	delayed           atomic.Int64 // The number of sessions that wait for something other than keys, such as a pause or replicas.
-	// trackedStore is the store from which tracking clients have read their cached keys. A full sync replaces the
-	// store.
-	trackedStoreMu sync.Mutex
-	trackedStore   atomic.Pointer[store.Store]
-	shutdown       func()
-	yield          func()
-	started        time.Time
-	version        string
+	shutdown          func()
+	yield             func()
+	started           time.Time
+	version           string
 }
 
 // Limits are the executor's size limits, timeouts and other settings.
@@ -171,14 +166,8 @@ func NewExecutor(c Config) *Executor {
 	}
 	e.scripts = script.NewEngine(l.ScriptBytes, c.Yield)
 	e.eviction, e.announcer, e.scriptPool = newEvictionWorker(e), newAnnouncer(e), newScriptPool(e)
-	e.broker.Init(pubsub.Config{
-		Pushes: &e.sessions.pushed, Clock: c.Env.Clock, RetainFor: l.HoldTimeout, FirstRevision: e.firstRevision.Load, Publish: e.Publish,
-		Memory: func(namespace uint64) *budget.Account { return e.namespaceState(namespace).memory },
-	})
-	e.tunables.Init(&e.sessions.tracked.keysMax)
-	e.sessions.pushed.Init(&e.tunables.Conns.MemoryBytes, c.Env.Clock)
-	e.sessions.tracked.keysMax.Store(trackedKeysMaxDefault)
-	e.sessions.tracked.memory = &e.tunables.Conns.MemoryBytes
+	e.tunables.Init(&e.sessions.tracked.KeysMax)
+	e.initPushes()
 	e.stats.init(len(e.table.list), &c, &e.tunables, e.started)
 	return e
 }
@@ -209,8 +198,4 @@ type nodeStats struct {
 	scripts      atomic.Int64  // The memory of all namespaces' compiled scripts, in bytes.
 	scriptsEnded atomic.Uint64 // Scripts that were aborted, for example by SCRIPT KILL or a limit.
 	longScripts  atomic.Int64  // The number of long scripts that are running now.
-
-	published, delivered  atomic.Uint64 // Messages published on this node, and copies delivered to its clients.
-	patternBudgetExceeded atomic.Uint64 // Messages that took too long to match against all PSUBSCRIBE patterns.
-	droppedMessages       atomic.Uint64 // Messages dropped because their write wasn't committed or the queue was full.
 }

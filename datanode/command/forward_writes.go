@@ -115,7 +115,7 @@ func (e *Executor) clientOf(s *Session, c *trackedCall) *atollpb.ForwardClient {
 		replyMax = min(replyMax, int64(s.output.bytesMax))
 	}
 	return &atollpb.ForwardClient{
-		Addr: s.Peer.Remote, Name: s.Name(), ReportReads: c != nil && c.reads, ReportWrites: c != nil && c.deferral != nil,
+		Addr: s.Peer.Remote, Name: s.Name(), ReportReads: c != nil && c.ReportsReads(), ReportWrites: c != nil && c.ReportsWrites(),
 		NoTouch:       s.noTouch.Load(),
 		ReplyBytesMax: uint64(replyMax - replyMax/8), // Reserve an eighth of the buffer for the batch's earlier replies.
 	}

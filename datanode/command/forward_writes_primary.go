@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/tracking"
 	"github.com/atolldb/atoll/datanode/internal/budget"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -186,7 +187,7 @@ func (s *Session) adoptClientState(client *atollpb.ForwardClient) {
 		s.Out.SetProto(proto)
 		s.Out.ChargeTo(s.Memory())
 	}
-	s.scratch.changes.report = newKeyReport(client)
+	s.scratch.changes.Report = tracking.NewReport(client)
 }
 
 // chargeNamespace charges the session's future arguments and replies to its namespace's memory budget.
@@ -215,9 +216,9 @@ const largeReply = 256 << 10
 func (s *Session) forwardOutcome() *atollpb.ForwardOutcome {
 	sc := &s.scratch
 	o := &atollpb.ForwardOutcome{
-		TookNs: int64(s.forwarded.took), Keys: sc.changes.report.message(&sc.tx),
+		TookNs: int64(s.forwarded.took), Keys: sc.changes.Report.Message(&sc.tx),
 		ScriptCommands: s.forwarded.scriptCost.Commands, ScriptInBytes: s.forwarded.scriptCost.InBytes, ScriptOutBytes: s.forwarded.scriptCost.OutBytes,
 	}
-	sc.changes.report = nil
+	sc.changes.Report = nil
 	return o
 }

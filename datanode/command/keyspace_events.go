@@ -124,7 +124,7 @@ func (e *Executor) NotifyBackgroundDeletes(v *tenant.View, swept store.Swept) {
 	if st, ok := e.stats.namespaces.Load(swept.Namespace); ok {
 		st.(*namespaceState).counters.CountEvicted(swept.Keys)
 		st.(*namespaceState).blocked.noteExpired(&swept)
-		e.sweptTracked(st.(*namespaceState), &swept)
+		st.(*namespaceState).tracking.InvalidateSwept(&swept)
 	}
 	if ns := v.Namespace(swept.Namespace); ns != nil && ns.Notify.Effective() != 0 {
 		e.broker.PublishSwept(ns.Notify, durabilities[ns.Durability], &swept)

@@ -11,6 +11,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
 	"github.com/atolldb/atoll/datanode/command/internal/sentinel"
 	"github.com/atolldb/atoll/datanode/command/internal/stats"
+	"github.com/atolldb/atoll/datanode/command/internal/tracking"
 	"github.com/atolldb/atoll/datanode/command/internal/usagereport"
 	"github.com/atolldb/atoll/datanode/internal/budget"
 	"github.com/atolldb/atoll/datanode/script"
@@ -41,7 +42,7 @@ type namespaceState struct {
 	hub         pubsub.Hub
 	masterNames sentinel.Names
 	notify      notifyGate
-	tracking    tracking
+	tracking    tracking.Namespace
 	placedBy    atomic.Uint64 // The last move that followMove has seen.
 
 	apiOwnRequests   atomic.Int64 // The tenant's own requests of the admin API that are in progress.
@@ -75,6 +76,7 @@ func (e *Executor) namespaceState(id uint64) *namespaceState {
 	made := &namespaceState{id: id, memory: e.budget.NewAccount()}
 	made.notify.busy = make(chan struct{}, 1)
 	made.hub.Init(&e.broker)
+	made.tracking.Init(&e.sessions.tracked, id, made.hub.Account(), func(bytes int) { e.countPushed(made, bytes) })
 	e.scriptPool.Init(made.scriptCaches(), made.memory)
 	e.stats.initUsage(made)
 	s, _ := e.stats.namespaces.LoadOrStore(id, made)

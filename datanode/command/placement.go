@@ -124,8 +124,8 @@ func (e *Executor) prepareArrival(st *namespaceState, ns *tenant.Namespace) {
 // In cluster mode a client tracks keys on each node separately, so followMove only has to empty its cache. Closing the
 // connection would fail the writes of clients that always track, such as rueidis.
 func (s *Session) boundToNode(clusterMode bool) bool {
-	tracks := s.tracking.mode() != nil && !clusterMode
-	listens := s.Subscribed() && (s.tracking.isRedirectTarget.Load() || s.pubsub.sentinelEvents.Load())
+	tracks := s.tracking.Mode() != nil && !clusterMode
+	listens := s.Subscribed() && (s.tracking.IsRedirectTarget() || s.pubsub.sentinelEvents.Load())
 	return !s.Peer.Sentinel && (tracks || listens || s.monitoring.Load() || s.place.exporting.Load())
 }
 
@@ -271,7 +271,7 @@ func (e *Executor) followMove(v *tenant.View, st *namespaceState) {
 		return
 	}
 	if by := ns.Placement.GetPlacedBy(); st.placedBy.Swap(by) != by && ns.ClusterMode {
-		e.invalidateAll(st)
+		st.tracking.InvalidateAll()
 	}
 	if ns.Owner() != e.groupID() && e.pauses.active.Load() {
 		e.pauses.clear(st.id) // Paused sessions follow too.

@@ -136,10 +136,10 @@ func (e *Executor) retryBatch(parts []batchPart, handle StoreHandle) bool {
 		s := parts[i].session
 		parts[i].done = 0
 		s.stop(waitPrimary)
-		if mode := s.tracking.mode(); mode != nil {
+		if mode := s.tracking.Mode(); mode != nil {
 			// The failed batch may have used up a CLIENT CACHING YES. Assume so, since tracking an extra key is
 			// harmless.
-			s.tracking.caching = mode.optIn
+			s.tracking.Caching = mode.OptIn
 		}
 	}
 	return true

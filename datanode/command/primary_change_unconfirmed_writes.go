@@ -137,6 +137,6 @@ func (e *Executor) resolveUnconfirmed(ctx context.Context, s *Session, start int
 	} else {
 		e.replaceReplies(&s.scratch, &d.part, store.ErrMaybe)
 	}
-	e.invalidateSession(s)
+	s.tracking.InvalidateAll()
 	return start - sent
 }

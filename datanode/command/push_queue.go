@@ -3,7 +3,10 @@ package command
 import (
 	"time"
 
+	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
 	"github.com/atolldb/atoll/datanode/command/internal/push"
+	"github.com/atolldb/atoll/datanode/command/internal/tracking"
+	"github.com/atolldb/atoll/datanode/internal/budget"
 )
 
 // Pushes is a session's queue of out-of-band messages: pub/sub messages, invalidations and MONITOR lines.
@@ -17,11 +20,39 @@ func (h sessionHandle) Closed() bool         { return h.s.conn.closed.Load() }
 func (h sessionHandle) UsesTLS() bool        { return h.s.Peer.TLS }
 func (h sessionHandle) FollowsPrimary() bool { return h.s.place.epoch.Load() != 0 }
 func (h sessionHandle) PlacedBy() uint64     { return h.s.place.admission.Placement.GetPlacedBy() }
+func (h sessionHandle) NamespaceID() uint64  { return h.s.sharedGrant().NamespaceID }
+func (h sessionHandle) Subscribed() bool     { return h.s.Subscribed() }
 
 // attach gives the parts of a new session their handle.
 func (h sessionHandle) attach() {
 	h.s.push.Init(h)
 	h.s.pubsub.Init(h, &h.s.push)
+	h.s.tracking.Init(h, &h.s.push)
+}
+
+// initPushes connects the parts that send out-of-band messages to the executor.
+func (e *Executor) initPushes() {
+	clock := func() time.Time { return e.env.Clock() } // Tests replace the clock later.
+	e.sessions.pushed.Init(&e.tunables.Conns.MemoryBytes, clock)
+	e.broker.Init(pubsub.Config{
+		Pushes: &e.sessions.pushed, Clock: clock, RetainFor: e.limits.HoldTimeout, FirstRevision: e.firstRevision.Load, Publish: e.Publish,
+		Memory: func(namespace uint64) *budget.Account { return e.namespaceState(namespace).memory },
+	})
+	e.sessions.tracked.Init(tracking.Config{
+		Memory: &e.tunables.Conns.MemoryBytes, DeferMax: e.limits.ApplyTimeout,
+		Client: func(id int64) *tracking.Client {
+			if s := e.sessions.find(id); s != nil {
+				return &s.tracking
+			}
+			return nil
+		},
+		Namespace: func(id uint64) *tracking.Namespace {
+			if st, ok := e.stats.namespaces.Load(id); ok {
+				return &st.(*namespaceState).tracking
+			}
+			return nil
+		},
+	})
 }
 
 // Pushes returns the session's queue of out-of-band messages, or nil if it has never needed one. Once created, the

@@ -205,7 +205,9 @@ func (e *Executor) transact(sc *scratch, parts []batchPart, handle StoreHandle, 
 		}
 		sc.tx.SetEvictionTracker(tracker)
 		sc.ctx.Tx, onlyFrees = &sc.tx, locks.Frees
-		sc.listen(s.ns.state)
+		if sc.changes.Listen(&s.ns.state.tracking, &sc.tx) {
+			sc.ctx.changes = &sc.changes
+		}
 	}
 
 	e.stats.startTiming(&sc.ctx)
@@ -218,8 +220,8 @@ func (e *Executor) transact(sc *scratch, parts []batchPart, handle StoreHandle, 
 	if data && err != nil && e.deferUnconfirmed(sc, parts, handle, err) {
 		err = nil
 	}
-	if sc.ctx.changes != nil && !e.keepsInvalidations(parts, handle, err) {
-		defer e.invalidateSessions(parts)
+	if sc.ctx.changes != nil && !(e.sessions.tracked.Uses(handle.Store()) && keepInvalidations(parts, err)) {
+		defer invalidateSessions(parts)
 	}
 	sc.ctx = Ctx{}
 	if err != nil {
@@ -268,7 +270,7 @@ func (e *Executor) callPart(sc *scratch, part *batchPart, room int, others bool)
 		s.room.end()
 	}
 	if c.changes != nil {
-		s.takeInvalidations(true)
+		s.tracking.Take(s.Out, s.Silenced(), true)
 		part.replyStart = s.Out.Len()
 	}
 	if part.isMulti {
@@ -343,7 +345,7 @@ func (e *Executor) callCommand(sc *scratch, part *batchPart, i int, others bool)
 	if w := s.block.waiter.Load(); w != nil { // A blocked command is being retried.
 		args, c.Waited, p.retried = w.args, true, true
 	}
-	s.tracking.expiredPushes = 0
+	s.tracking.BeginCommand()
 	if refusal := e.invoke(sc, c, p, args); refusal != noRefusal && part.isMulti && !s.multi.committed() {
 		return refusal
 	}
@@ -359,7 +361,7 @@ func (e *Executor) callCommand(sc *scratch, part *batchPart, i int, others bool)
 			e.serveWaiters(sc, s)
 		}
 		if c.changes != nil {
-			s.takeOwnInvalidations(at)
+			s.tracking.TakeOwn(s.Out, s.Silenced(), at)
 		}
 	}
 	s.resetCaching(p.cmd)
@@ -397,7 +399,7 @@ func (e *Executor) invoke(sc *scratch, c *Ctx, p *planned, args [][]byte) (refus
 		refusal = c.Out.TakeRefusal()
 	}
 	if c.changes != nil {
-		e.trackCommand(sc, c, p.cmd)
+		sc.trackCommand(c, p.cmd)
 	}
 	e.stats.recordDuration(c, p)
 	if c.waiterNotServed {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/internal/push"
 	"github.com/atolldb/atoll/datanode/command/internal/rdbexport"
+	"github.com/atolldb/atoll/datanode/command/internal/tracking"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -40,7 +41,7 @@ type Session struct {
 	room              roomState
 	push              push.Client
 	pubsub            pubsubState
-	tracking          trackingState
+	tracking          tracking.Client
 	replconf          rdbexport.Options
 	replicaReads      bool        // In cluster mode, the client has sent READONLY.
 	monitoring        atomic.Bool // The client has sent MONITOR.
@@ -197,8 +198,8 @@ func (s *Session) hasToken() bool {
 // batches. Only the goroutine that executes the session's commands may call MemoryBytes, but it may do so in the middle of a
 // batch.
 func (s *Session) MemoryBytes() int {
-	sc, names := &s.scratch, s.pubsub.Bytes()+s.tracking.mode().bytes()
-	return names + s.primary.bytes + s.Out.BufferBytes() + sc.events.BufferBytes() + s.multi.held() + s.block.waiter.Load().held() + sc.tx.RetainedBytes() + cap(sc.spare) + cap(sc.changes.names) + cap(sc.parts[0].plan)*int(unsafe.Sizeof(planned{})) +
+	sc, names := &s.scratch, s.pubsub.Bytes()+s.tracking.Mode().Bytes()
+	return names + s.primary.bytes + s.Out.BufferBytes() + sc.events.BufferBytes() + s.multi.held() + s.block.waiter.Load().held() + sc.tx.RetainedBytes() + cap(sc.spare) + sc.changes.Bytes() + cap(sc.parts[0].plan)*int(unsafe.Sizeof(planned{})) +
 		(cap(sc.hashes)+cap(sc.positions))*int(unsafe.Sizeof(0))
 }
 

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/internal/stats"
+	"github.com/atolldb/atoll/datanode/command/internal/tracking"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -94,11 +95,11 @@ func (s *Session) revoked() bool { return s.conn.closing && s.auth.view == nil }
 // applyGrant gives the session the namespace and role in g, which comes from view v. If the namespace changes, the
 // session leaves its old namespace first.
 func (e *Executor) applyGrant(s *Session, v *tenant.View, g tenant.Grant) {
-	var tracked *trackingMode
+	var tracked *tracking.Mode
 	entered := s.auth.grant.NamespaceID != g.NamespaceID
 	if entered {
 		s.leaveHub()
-		tracked = s.endTracking()
+		tracked = s.tracking.Reset()
 		s.unwatch()
 		s.ns.data, s.ns.store = nil, nil
 		s.ns.state = e.namespaceState(g.NamespaceID)
@@ -111,7 +112,10 @@ func (e *Executor) applyGrant(s *Session, v *tenant.View, g tenant.Grant) {
 	s.ns.format, s.ns.clusterMode = v.Format(), s.usesClusterMode(ns)
 	e.applyPlacement(s, v, ns, entered)
 	e.publishGrant(s, g, ns.Name)
-	e.moveTracking(s, tracked)
+	if tracked != nil { // Tracking goes on, but the client's cache holds keys of the old namespace.
+		s.track(tracked)
+		s.tracking.InvalidateAll()
+	}
 }
 
 // publishGrant makes the session's new namespace and role visible to other goroutines. If the session is in MONITOR
@@ -142,7 +146,7 @@ func isAuthCommand(args [][]byte) bool {
 // authenticating starts again at now.
 func (s *Session) deauthenticate(now time.Time) {
 	s.pubsub.Reset()
-	s.endTracking()
+	s.tracking.Reset()
 	s.leaveNamespace()
 	s.info.mu.Lock()
 	defer s.info.mu.Unlock()

@@ -11,6 +11,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/monitor"
 	"github.com/atolldb/atoll/datanode/command/internal/push"
+	"github.com/atolldb/atoll/datanode/command/internal/tracking"
 )
 
 // Registry holds the sessions of a node.
@@ -24,7 +25,7 @@ type Registry struct {
 	stuck    atomic.Uint64
 	monitors monitor.Set
 	pushed   push.Node
-	tracked  trackingAccount
+	tracked  tracking.Node
 }
 
 // NewRegistry returns an empty registry.
@@ -60,7 +61,7 @@ func (r *Registry) OpenWithID(id int64, p Peer, outputBytes int, now time.Time, 
 // Remove unregisters a session that has ended, and releases its subscriptions and other shared state.
 func (r *Registry) Remove(s *Session) {
 	s.pubsub.Reset()
-	s.endTracking()
+	s.tracking.Reset()
 	s.leaveNamespace()
 	s.discardMulti()
 	r.monitors.Remove(&s.push)
@@ -78,7 +79,8 @@ func (r *Registry) PushQueueBytes() int { return r.pushed.Bytes() }
 // UnbufferedBytes returns the memory that sessions use outside their own buffers, in bytes: queued out-of-band messages, tracked
 // keys and deferred invalidations.
 func (r *Registry) UnbufferedBytes() int {
-	return r.PushQueueBytes() + int(r.tracked.bytes.Load()+r.tracked.deferred.Load())
+	tracked := r.tracked.Stats()
+	return r.PushQueueBytes() + tracked.TableBytes + tracked.DeferredBytes
 }
 
 // Len returns the number of sessions.

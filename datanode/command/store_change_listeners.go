@@ -11,7 +11,7 @@ import (
 // done after the last change, while it still holds the locks. Both results are nil if no client tracks keys or is
 // blocked.
 func (e *Executor) Listeners() (of func(namespace uint64) store.Listener, done func()) {
-	tracking, tracked := e.trackingListeners()
+	tracking, tracked := e.sessions.tracked.Listeners()
 	if e.blocked.Load() == 0 {
 		return tracking, tracked
 	}

@@ -121,21 +121,21 @@ var commandBugs = []bug{
 		{"datanode/command/cmd_function.go", `if c.handle.View().Format() < functionFormat {`, `if c.handle.View().Format() < functionFormat && !planted {`},
 	}},
 	{"tracking/latepush", "invalidations stand behind the replies that show the new value", "datanode/resp TestTracking", "", []edit{
-		{"datanode/command/run.go", `s.takeInvalidations(true)`, `if !planted {
-			s.takeInvalidations(true)
+		{"datanode/command/run.go", `s.tracking.Take(s.Out, s.Silenced(), true)`, `if !planted {
+			s.tracking.Take(s.Out, s.Silenced(), true)
 		}`},
 	}},
 	{"tracking/forgotten", "a read is remembered only half of the time", "datanode/resp TestTracking", "", []edit{
-		{"datanode/command/tracking.go", `for _, at := range sc.positions {`, `for i, at := range sc.positions {
-			if planted && (i+len(c.Args[at]))%2 == 0 {
+		{"datanode/command/internal/tracking/changes.go", `for _, at := range cmd.Read {`, `for i, at := range cmd.Read {
+			if planted && (i+len(cmd.Args[at]))%2 == 0 {
 				continue
 			}`},
 	}},
 	{"tracking/early", "a key that was read and has made room is told in front of its value", "datanode/command TestTrackedKeysAreBounded", "", []edit{
-		{"datanode/command/tracking.go", `if s.tracking.expiredPushes > 0 && s.output.mode == replyOn {`, `if planted && s.Pushes() != nil {
-			s.tracking.expiredPushes = s.push.Len()
+		{"datanode/command/internal/tracking/client.go", `if c.expiredPushes > 0 && !silenced {`, `if planted && c.pushes != nil {
+			c.expiredPushes = c.pushes.Len()
 		}
-		if s.tracking.expiredPushes > 0 && s.output.mode == replyOn {`},
+		if c.expiredPushes > 0 && !silenced {`},
 	}},
 	{"combination/partial", "EXEC turns a refusal into one element of its reply", "integration/combination TestCombinations", "NOREPLICAS Not enough good replicas to write.\"], want", []edit{
 		{"datanode/command/cmd_multi.go", `case p.kind == kindRefused && !c.ownError && !t.committed():`, `case p.kind == kindRefused && !c.ownError && !t.committed() && !planted:`},

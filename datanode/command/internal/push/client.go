@@ -162,11 +162,15 @@ func (c *Client) Undelivered() bool {
 }
 
 // Hold moves the queued messages to out, and keeps later messages in the queue until Release.
-func (c *Client) Hold(out *family.Reply) { c.HoldAfter(out, math.MaxInt) }
+func (c *Client) Hold(out *family.Reply) {
+	if q := c.queue.Load(); q != nil { // Every batch comes here, so Hold must stay small enough to be inlined.
+		q.write(out, math.MaxInt)
+	}
+}
 
 // HoldAfter is like Hold, but moves only the n oldest messages.
 func (c *Client) HoldAfter(out *family.Reply, n int) {
-	if q := c.queue.Load(); q != nil {
+	if q := c.Queue(); q != nil {
 		q.write(out, n)
 	}
 }

@@ -1,18 +1,17 @@
-package command
+package tracking
 
 import (
-	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// keyReportBytesMax limits the size of the keys reported for one forwarded command, including trackedKeyOverhead for
+// reportBytesMax limits the size of the keys reported for one forwarded command, including trackedKeyOverhead for
 // each key. Beyond the limit, the client is told to drop its whole cache.
-const keyReportBytesMax = 1 << 20
+const reportBytesMax = 1 << 20
 
-// keyReport collects, on the primary, the keys that a forwarded command reads and writes. The replica needs these keys
+// Report collects, on the primary, the keys that a forwarded command reads and writes. The replica needs these keys
 // to track what its client caches (CLIENT TRACKING).
-type keyReport struct {
+type Report struct {
 	reads, writes bool // The kinds of access that the replica has asked for.
 	keys          map[string]keyAccess
 	bytes         int
@@ -31,55 +30,53 @@ const (
 	accessShared                // Written by another client's blocked command, which the batch served.
 )
 
-// newKeyReport returns an empty report, or nil if the replica has not asked for one.
-func newKeyReport(client *atollpb.ForwardClient) *keyReport {
+// NewReport returns an empty report, or nil if the replica has not asked for one.
+func NewReport(client *atollpb.ForwardClient) *Report {
 	if !client.GetReportReads() && !client.GetReportWrites() {
 		return nil
 	}
-	return &keyReport{reads: client.GetReportReads(), writes: client.GetReportWrites()}
+	return &Report{reads: client.GetReportReads(), writes: client.GetReportWrites()}
 }
 
 // restart discards what an earlier attempt at the command has recorded.
-func (r *keyReport) restart() { *r = keyReport{reads: r.reads, writes: r.writes} }
+func (r *Report) restart() { *r = Report{reads: r.reads, writes: r.writes} }
 
 // record adds the keys that one call has changed and read. The batch holds their locks.
-func (r *keyReport) record(sc *scratch, c *Ctx, cmd *command) {
-	ch := c.changes
-	r.index = c.handle.Store().Applied().Index
-	if c.Flags&family.FlagWrite != 0 {
+func (r *Report) record(ch *Changes, cmd *Command) {
+	r.index = cmd.Applied
+	if cmd.Writes {
 		r.wrote = r.wrote || ch.all || len(ch.list) > 0
 		r.incomplete = r.incomplete || ch.all && len(r.keys) > 0
 		for i := range ch.list {
-			r.changed(ch.at(i), c.waiter != nil)
+			r.changed(ch.at(i), cmd.Served)
 		}
 	}
-	if r.reads && c.waiter == nil && cmd.readsKeys() {
-		sc.positions = cmd.Keys.Positions(c.Args, sc.positions[:0])
-		for _, at := range sc.positions {
-			r.add(c.Args[at], accessRead)
+	if r.reads && !cmd.Served {
+		for _, at := range cmd.Read {
+			r.add(cmd.Args[at], accessRead)
 		}
 	}
 }
 
-func (r *keyReport) changed(key []byte, byWaiter bool) {
+func (r *Report) changed(key []byte, served bool) {
 	if r.keys[string(key)]&accessRead != 0 {
 		r.add(key, accessOverwritten)
 	}
 	switch {
 	case !r.writes:
-	case byWaiter:
+	case served:
 		r.add(key, accessShared)
 	default:
 		r.add(key, accessWritten)
 	}
 }
 
-func (r *keyReport) add(key []byte, access keyAccess) {
+func (r *Report) add(key []byte, access keyAccess) {
 	before := r.keys[string(key)]
 	if before == 0 {
 		r.bytes += len(key) + trackedKeyOverhead
 	}
-	if r.incomplete = r.incomplete || r.bytes > keyReportBytesMax; r.incomplete || before&access != 0 {
+	if r.incomplete = r.incomplete || r.bytes > reportBytesMax; r.incomplete || before&access != 0 {
 		return
 	}
 	if r.keys == nil {
@@ -88,8 +85,8 @@ func (r *keyReport) add(key []byte, access keyAccess) {
 	r.keys[string(key)] = before | access
 }
 
-// message encodes the report after the batch's transaction tx has ended. It returns nil for a nil report.
-func (r *keyReport) message(tx *store.Tx) *atollpb.KeyReport {
+// Message encodes the report after the batch's transaction tx has ended. It returns nil for a nil report.
+func (r *Report) Message(tx *store.Tx) *atollpb.KeyReport {
 	switch {
 	case r == nil:
 		return nil

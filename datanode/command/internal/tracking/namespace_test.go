@@ -1,4 +1,4 @@
-package command
+package tracking
 
 import (
 	"slices"
@@ -8,20 +8,20 @@ import (
 // TestPrefixesAreNotWalked: adding or removing a connection's prefixes doesn't visit those of other connections. The test plants a prefix
 // without enlist, whose length any pass over all prefixes would pick up.
 func TestPrefixesAreNotWalked(t *testing.T) {
-	var tr tracking
+	var ns Namespace
 	a, b := new(tracker), new(tracker)
 	expect := func(want ...int) {
 		t.Helper()
-		if !slices.Equal(tr.lengths, want) {
-			t.Errorf("the lengths are %v, want %v", tr.lengths, want)
+		if !slices.Equal(ns.lengths, want) {
+			t.Errorf("the lengths are %v, want %v", ns.lengths, want)
 		}
 	}
-	tr.enlist(a, []string{"aaa", "b"}, true)
-	tr.prefixes["bystander"] = map[*tracker]struct{}{new(tracker): {}}
-	tr.enlist(b, []string{"aaa", "cc", "d"}, true)
+	ns.enlist(a, []string{"aaa", "b"}, true)
+	ns.prefixes["bystander"] = map[*tracker]struct{}{new(tracker): {}}
+	ns.enlist(b, []string{"aaa", "cc", "d"}, true)
 	expect(1, 2, 3)
-	tr.enlist(b, []string{"aaa", "cc", "d"}, false)
+	ns.enlist(b, []string{"aaa", "cc", "d"}, false)
 	expect(1, 3)
-	tr.enlist(a, []string{"aaa", "b"}, false)
+	ns.enlist(a, []string{"aaa", "b"}, false)
 	expect()
 }

@@ -1,4 +1,4 @@
-package command
+package tracking
 
 import (
 	"bytes"
@@ -15,14 +15,13 @@ const deferredShare = 64
 // deferral holds back the invalidations of a NOLOOP client on a replica while its command is forwarded. Only the
 // primary's reply shows which changes were the client's own.
 type deferral struct {
-	ex      *Executor
 	tracker *tracker
 	only    [][]byte // The arguments of a blocking command, which writes no other keys; otherwise nil.
 
 	mu     sync.Mutex
 	list   []invalidation
 	bytes  int
-	timer  *time.Timer // Sends the list if the reply takes longer than ApplyTimeout.
+	timer  *time.Timer // Sends the list if the reply takes longer than Config.DeferMax.
 	closed bool
 }
 
@@ -34,28 +33,28 @@ type ownWrite struct {
 
 // take defers an invalidation caused by an applied log entry. It returns false if the invalidation must be sent now. d
 // may be nil.
-func (d *deferral) take(n *invalidation, mode *trackingMode) bool {
+func (d *deferral) take(n *invalidation, mode *Mode) bool {
 	if d == nil || n.index == 0 {
 		return false
 	}
-	table, size := &d.tracker.of.tracking.table, argumentsSize(n.keys, trackedKeyOverhead)
+	ns, size := d.tracker.of, keysSize(n.keys, trackedKeyOverhead)
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if a := table.account; d.closed || !d.concerns(n) || d.bytes+size > keyReportBytesMax || a.deferred.Load() > a.memory.Load()/deferredShare {
+	if d.closed || !d.concerns(n) || d.bytes+size > reportBytesMax || ns.node.deferred.Load() > ns.node.cfg.Memory.Load()/deferredShare {
 		return false
 	}
 	d.bytes += size
-	table.account.deferred.Add(int64(size))
+	ns.node.deferred.Add(int64(size))
 	keys := make([][]byte, len(n.keys))
 	for i, key := range n.keys {
 		keys[i] = bytes.Clone(key)
-		if !mode.bcast {
+		if !mode.Broadcast {
 			// Keep tracking the key. If the client itself made the change, it still caches the value.
-			table.add(d.tracker, key, false)
+			ns.table.add(d.tracker, key, false)
 		}
 	}
-	if d.list = append(d.list, invalidation{of: n.of, keys: keys, index: n.index}); d.timer == nil {
-		d.timer = time.AfterFunc(d.ex.limits.ApplyTimeout, func() { d.send(nil) })
+	if d.list = append(d.list, invalidation{keys: keys, index: n.index}); d.timer == nil {
+		d.timer = time.AfterFunc(ns.node.cfg.DeferMax, func() { d.send(nil) })
 	}
 	return true
 }
@@ -91,10 +90,10 @@ func (d *deferral) send(own map[ownWrite]bool) {
 	defer d.mu.Unlock()
 	for _, n := range d.list {
 		if keys := slices.DeleteFunc(n.keys, func(key []byte) bool { return own[ownWrite{n.index, string(key)}] }); len(keys) > 0 {
-			d.ex.invalidate([]*tracker{d.tracker}, &invalidation{of: n.of, keys: keys})
+			d.tracker.invalidate(keys)
 		}
 	}
-	d.tracker.of.tracking.table.account.deferred.Add(-int64(d.bytes))
+	d.tracker.of.node.deferred.Add(-int64(d.bytes))
 	if d.timer != nil {
 		d.timer.Stop()
 	}
