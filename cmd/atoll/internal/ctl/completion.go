@@ -11,8 +11,8 @@ import (
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/internal/setting"
 	"github.com/atolldb/atoll/rpc/adminapi"
-	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
 // completeWait is the timeout of the admin API calls for one shell completion.
@@ -42,15 +42,28 @@ func flagWords() map[string][]cobra.Completion {
 		"async\tfsynced within a second", "local\tfsynced before the reply", "replicated\twritten by every in-sync member before the reply",
 		"durable\tfsynced by every in-sync member before the reply",
 	}
-	return map[string][]cobra.Completion{
+	words := map[string][]cobra.Completion{
 		"ns create --role": {"read-only", "read-write"}, "ns undelete --role": {"read-only", "read-write"},
 		"token create --role":    {"read-only", "read-write", "viewer", "operator", "admin"},
 		"node invite --role":     {"data", "meta", "server"},
-		"ns create --durability": durabilities, "ns update --durability": durabilities, "ns update --read-only": {"on", "off"},
-		"ns create --eviction": atollpb.EvictionPolicyNames(), "ns update --eviction": atollpb.EvictionPolicyNames(),
+		"ns create --durability": durabilities, "ns update --durability": durabilities,
 		"group update --failover": {"on", "off"}, "node update --leads": {"on", "off"},
 		"cluster update --default-durability": durabilities, "cluster update --require-token": {"on", "off"},
 	}
+	for s := range setting.All() {
+		create, update := "ns create --"+s.FlagName(), "ns update --"+s.FlagName()
+		switch {
+		case s.UpdateHelp == "", words[update] != nil:
+		case s.Kind == setting.Switch:
+			words[update] = []cobra.Completion{"on", "off"}
+		case s.Kind == setting.Word:
+			words[update] = s.Words()
+			if s.CreateHelp != "" {
+				words[create] = s.Words()
+			}
+		}
+	}
+	return words
 }
 
 // AddCompletions registers the shell completion of arguments and flags. Arguments are completed from the admin API, and

@@ -231,7 +231,7 @@ func groupUpdate(p *cli.Program) *cobra.Command {
 	var members uint32
 	var failover string
 	var after time.Duration
-	var settings settingFlags
+	var labels []string
 	c := adminCommand(p, "update ID", "Change a group's settings", cobra.ExactArgs(1), []string{"wait"}, func(ctx context.Context, a *adminCall, args []string) error {
 		id, err := groupID(args)
 		if err != nil {
@@ -241,12 +241,12 @@ func groupUpdate(p *cli.Program) *cobra.Command {
 		if in.Failover, err = optionalOnOff("--failover", failover); err != nil {
 			return err
 		}
-		if len(settings.labels) > 0 {
-			var parsed adminapi.UpdateNamespace
-			if err := settings.update(&parsed); err != nil {
+		if len(labels) > 0 {
+			changes, err := parseLabelChanges(labels)
+			if err != nil {
 				return err
 			}
-			in.Labels = &parsed.Labels
+			in.Labels = &changes
 		}
 		if in == (adminapi.UpdateGroup{}) {
 			return errors.New("nothing to change: give --min-insync, --failover, --failover-after or --label")
@@ -264,7 +264,7 @@ func groupUpdate(p *cli.Program) *cobra.Command {
 	c.Flags().Uint32Var(&members, "min-insync", 0, "minimum number of in-sync members; with fewer, replicated and durable writes are rejected")
 	c.Flags().StringVar(&failover, "failover", "", "on (a replica is promoted when the primary fails) or off (only group promote changes the primary, which then needs no lease to answer)")
 	config.AddDuration(c.Flags(), &after, "failover-after", 0, "how long a primary may be unreachable before a failover; it can only be increased")
-	c.Flags().StringArrayVar(&settings.labels, "label", nil, "set a label, KEY=VALUE, or remove it, KEY-; may be repeated")
+	c.Flags().StringArrayVar(&labels, "label", nil, "set a label, KEY=VALUE, or remove it, KEY-; may be repeated")
 	config.SetBounds(c.Flags(), "min-insync", "1", "9")
 	config.SetBounds(c.Flags(), "failover-after", "1ms", "1h")
 	return c

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -127,26 +126,16 @@ func readSecret(source string, r io.Reader) (string, error) {
 	return line, nil
 }
 
-// durabilityHelp is the help text of --durability.
-const durabilityHelp = "when a write is acknowledged: async (at once, fsynced within a second), local (after fsync), replicated (written by every in-sync member) or durable (fsynced by every in-sync member)"
-
 func nsCreate(p *cli.Program) *cobra.Command {
 	var token firstTokenFlags
-	var settings settingFlags
-	var durability string
-	var ignoreSelect, clusterMode bool
-	var group uint32
-	var selector []string
+	var settings settingFlags[adminapi.CreateNamespace]
 	c := adminCommand(p, "create NAME", "Create a namespace with a first token", cobra.ExactArgs(1), []string{"wait"},
 		func(ctx context.Context, a *adminCall, args []string) error {
-			in := adminapi.CreateNamespace{Name: args[0], Durability: durability, IgnoreSelect: ignoreSelect, Group: group, ClusterMode: clusterMode}
-			err := settings.create(&in)
+			in, err := settings.buildRequest()
 			if err != nil {
 				return err
 			}
-			if in.GroupSelector, err = parseLabels("--group-selector", selector); err != nil {
-				return err
-			}
+			in.Name = args[0]
 			if in.Token, err = token.request(a); err != nil {
 				return err
 			}
@@ -158,12 +147,7 @@ func nsCreate(p *cli.Program) *cobra.Command {
 		})
 	c.Long = c.Short + ".\n\nNAME is 1 to 255 bytes of UTF-8 without spaces, '/', or control and format characters. It can't be '*', 'default',\n'.' or '..', or start with '__'."
 	token.register(c.Flags(), "don't create a token")
-	settings.register(c.Flags())
-	c.Flags().StringVar(&durability, "durability", "", durabilityHelp+" (default: the cluster's default-durability)")
-	c.Flags().BoolVar(&ignoreSelect, "ignore-select", false, "SELECT answers OK and changes nothing, as in Kvrocks")
-	c.Flags().BoolVar(&clusterMode, "cluster-mode", false, "clients see a Redis Cluster with one shard")
-	addGroupFlag(c.Flags(), &group, "id of the group that is to own the namespace (default: one of those with the most room)")
-	c.Flags().StringArrayVar(&selector, "group-selector", nil, "place and later move it only among the groups with this label, KEY=VALUE; may be repeated")
+	settings = addCreateFlags(c.Flags())
 	return c
 }
 
@@ -230,48 +214,19 @@ func nsShow(p *cli.Program) *cobra.Command {
 }
 
 func nsUpdate(p *cli.Program) *cobra.Command {
-	var settings settingFlags
-	var durability, readOnly, notify, ignoreSelect, clusterMode string
-	var selector []string
-	var c *cobra.Command
-	c = adminCommand(p, "update NAME", "Change a namespace's settings", cobra.ExactArgs(1), []string{"wait"},
+	var settings settingFlags[adminapi.UpdateNamespace]
+	c := adminCommand(p, "update NAME", "Change a namespace's settings", cobra.ExactArgs(1), []string{"wait"},
 		func(ctx context.Context, a *adminCall, args []string) error {
-			in := adminapi.UpdateNamespace{Durability: durability}
-			err := settings.update(&in)
+			in, err := settings.buildRequest()
 			if err != nil {
 				return err
 			}
-			if in.ReadOnly, err = optionalOnOff("--read-only", readOnly); err != nil {
+			if err := requireChange(in); err != nil {
 				return err
-			}
-			if in.IgnoreSelect, err = optionalOnOff("--ignore-select", ignoreSelect); err != nil {
-				return err
-			}
-			if in.ClusterMode, err = optionalOnOff("--cluster-mode", clusterMode); err != nil {
-				return err
-			}
-			if c.Flags().Changed("notify-events") {
-				in.NotifyEvents = &notify
-			}
-			if slices.Equal(selector, []string{"none"}) {
-				in.GroupSelector = &map[string]string{}
-			} else if labels, err := parseLabels("--group-selector", selector); err != nil {
-				return err
-			} else if len(labels) > 0 {
-				in.GroupSelector = &labels
-			}
-			if durability+readOnly+ignoreSelect+clusterMode+in.Eviction == "" && in.NotifyEvents == nil && len(settings.labels)+len(settings.limits)+len(selector) == 0 {
-				return errors.New("nothing to change: give --durability, --eviction, --ignore-select, --label, --limit, --notify-events, --read-only, --cluster-mode or --group-selector")
 			}
 			return a.updateNamespace(ctx, args[0], in)
 		})
-	settings.register(c.Flags())
-	c.Flags().StringVar(&durability, "durability", "", durabilityHelp)
-	c.Flags().StringVar(&readOnly, "read-only", "", "on (writes are refused) or off")
-	c.Flags().StringVar(&ignoreSelect, "ignore-select", "", "on (SELECT answers OK and changes nothing, as in Kvrocks) or off")
-	c.Flags().StringVar(&clusterMode, "cluster-mode", "", "on (clients see a Redis Cluster with one shard) or off")
-	c.Flags().StringArrayVar(&selector, "group-selector", nil, "let it move only to groups with this label, KEY=VALUE; may be repeated, and replaces the selector; \"none\" removes the selector")
-	c.Flags().StringVar(&notify, "notify-events", "", "keyspace events to publish, in the letters of Redis' notify-keyspace-events; '' for none")
+	settings = addUpdateFlags(c.Flags())
 	return c
 }
 

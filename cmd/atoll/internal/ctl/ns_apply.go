@@ -14,8 +14,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/internal/setting"
 	"github.com/atolldb/atoll/rpc/adminapi"
-	"github.com/atolldb/atoll/rpc/keyevent"
 )
 
 // applyStep holds the changes that make one namespace match the manifest.
@@ -70,17 +70,7 @@ func nsApply(p *cli.Program) *cobra.Command {
 
   namespaces:
   - name: acme
-    durability: local   # async, local, replicated or durable
-    labels: {env: prod, team: web}
-    limits: {keys: 1000000, bytes: 10GiB:8GiB, connections: 100}   # HARD or HARD:SOFT
-    eviction: noeviction   # as Redis' maxmemory-policy; any other policy needs a hard limit on bytes or keys
-    notify-events: Ex   # as Redis' notify-keyspace-events
-    ignore-select: false   # true: SELECT changes nothing, as in Kvrocks
-    cluster-mode: false    # true: clients see a Redis Cluster with one shard
-    group: 1            # or group-selector: {disk: nvme}; places a new namespace, and must match an existing one
-    read-only: false
-    suspended: false
-    tokens:
+` + sampleSettings() + `    tokens:
     - label: web        # created with a new secret if it doesn't exist; atoll ns list -o yaml also prints ids and hashes
       role: read-only
       expires-at: never # or ttl: 90d
@@ -110,6 +100,17 @@ applied, and the tokens that it created. A secret from secret-env or secret-file
 		panic(err) // The flag is defined above.
 	}
 	return c
+}
+
+// sampleSettings returns the lines of the settings in the help's sample file.
+func sampleSettings() string {
+	var lines strings.Builder
+	for s := range setting.InOrder(setting.Others, "read-only", "suspended") {
+		if s.Sample != "" {
+			fmt.Fprintf(&lines, "    %s: %s\n", s.Name, s.Sample)
+		}
+	}
+	return lines.String()
 }
 
 // planApply reads the file and compares it with the cluster.
@@ -235,134 +236,6 @@ func (a *adminCall) noteDeletedNamespaces(ctx context.Context, steps []applyStep
 		}
 	}
 	return nil
-}
-
-// createStep returns the step that creates the namespace.
-func (d namespaceSpec) createStep() applyStep {
-	in := &adminapi.CreateNamespace{Name: d.Name, Durability: d.Durability}
-	blank := adminapi.Namespace{Name: d.Name, Durability: "default"}
-	s := d.updateStep(blank)
-	if d.Labels != nil {
-		in.Labels = *d.Labels
-	}
-	if s.update != nil {
-		in.Eviction = s.update.Eviction
-	}
-	in.GroupSelector = d.GroupSelector
-	in.IgnoreSelect = d.IgnoreSelect != nil && *d.IgnoreSelect
-	in.ClusterMode = d.ClusterMode != nil && *d.ClusterMode
-	if d.Group != nil {
-		in.Group = *d.Group
-		s.addChangef("group: %d", in.Group)
-	}
-	if d.Limits != nil {
-		in.Limits = map[string]adminapi.SetLimit{}
-		for name, limit := range *d.Limits {
-			if limit != (limitSpec{}) {
-				in.Limits[name] = adminapi.SetLimit(limit)
-			}
-		}
-	}
-	step := applyStep{Action: "create", Name: d.Name, Changes: s.Changes, terminal: s.terminal, create: in}
-	if s.update != nil && (s.update.Suspended != nil || s.update.ReadOnly != nil || s.update.NotifyEvents != nil) {
-		step.update = &adminapi.UpdateNamespace{Suspended: s.update.Suspended, ReadOnly: s.update.ReadOnly, NotifyEvents: s.update.NotifyEvents}
-	}
-	return step
-}
-
-// updateStep returns the step that updates an existing namespace to match the spec.
-func (d namespaceSpec) updateStep(n adminapi.Namespace) applyStep {
-	s := applyStep{Action: "update", Name: d.Name, update: &adminapi.UpdateNamespace{}, revision: n.ModifiedRevision}
-	if d.Durability != "" && d.Durability != n.Durability {
-		s.update.Durability = d.Durability
-		s.addChangef("durability: %s -> %s", n.Durability, d.Durability)
-	}
-	if d.Labels != nil {
-		s.update.Labels = map[string]*string{}
-		for _, key := range slices.Sorted(maps.Keys(*d.Labels)) {
-			value := (*d.Labels)[key]
-			if was, ok := n.Labels[key]; !ok || was != value {
-				s.update.Labels[key] = &value
-				s.addChangef("label %s: %q -> %q", key, was, value)
-			}
-		}
-		for _, key := range slices.Sorted(maps.Keys(n.Labels)) {
-			if _, ok := (*d.Labels)[key]; !ok {
-				s.update.Labels[key] = nil
-				s.addChangef("label %s: %q -> none", key, n.Labels[key])
-			}
-		}
-	}
-	if d.Limits != nil {
-		d.changeLimits(n, &s)
-	}
-	if was := cmp.Or(n.Eviction, adminapi.NoEviction); d.Eviction != "" && !strings.EqualFold(d.Eviction, was) {
-		s.update.Eviction = d.Eviction
-		s.addChangef("eviction: %s -> %s", was, d.Eviction)
-	}
-	if d.Suspended != nil && *d.Suspended != (n.State == adminapi.StateSuspended) {
-		s.update.Suspended = d.Suspended
-		s.addChangef("suspended: %t -> %t", !*d.Suspended, *d.Suspended)
-	}
-	if d.ReadOnly != nil && *d.ReadOnly != n.ReadOnly {
-		s.update.ReadOnly = d.ReadOnly
-		s.addChangef("read-only: %t -> %t", n.ReadOnly, *d.ReadOnly)
-	}
-	if d.Notify != nil && !sameEvents(*d.Notify, n.NotifyEvents) {
-		s.update.NotifyEvents = d.Notify
-		s.addChangef("notify-events: %q -> %q", n.NotifyEvents, *d.Notify)
-	}
-	if d.IgnoreSelect != nil && *d.IgnoreSelect != n.IgnoreSelect {
-		s.update.IgnoreSelect = d.IgnoreSelect
-		s.addChangef("ignore-select: %t -> %t", n.IgnoreSelect, *d.IgnoreSelect)
-	}
-	if d.ClusterMode != nil && *d.ClusterMode != n.ClusterMode {
-		s.update.ClusterMode = d.ClusterMode
-		s.addChangef("cluster-mode: %t -> %t", n.ClusterMode, *d.ClusterMode)
-	}
-	if d.GroupSelector != nil && !maps.Equal(d.GroupSelector, n.GroupSelector) {
-		s.update.GroupSelector = &d.GroupSelector
-		s.addChangef("group-selector: %s -> %s", cmp.Or(labelsText(n.GroupSelector), "none"), cmp.Or(labelsText(d.GroupSelector), "none"))
-	}
-	if len(s.Changes) == 0 {
-		s.update = nil
-	}
-	return s
-}
-
-// sameEvents reports whether two notify-events strings select the same events. An invalid string equals nothing.
-func sameEvents(a, b string) bool {
-	x, errX := keyevent.Parse(a)
-	y, errY := keyevent.Parse(b)
-	return errX == nil && errY == nil && x == y
-}
-
-func (d namespaceSpec) changeLimits(n adminapi.Namespace, s *applyStep) {
-	s.update.Limits, s.terminal = map[string]*adminapi.SetLimit{}, map[string]string{}
-	set := func(name string, to *adminapi.SetLimit, is adminapi.Limit) {
-		was, becomes := describeLimit(name, n.Limits[name]), describeLimit(name, is)
-		line := cli.JoinCells("limit ", name, ": ", was, " -> ", becomes)
-		s.update.Limits[name], s.Changes, s.terminal[line.Piped] = to, append(s.Changes, line.Piped), line.Terminal
-		if was.Terminal == becomes.Terminal { // rounding hides the change
-			delete(s.terminal, line.Piped)
-		}
-	}
-	for _, name := range slices.Sorted(maps.Keys(*d.Limits)) {
-		limit := adminapi.SetLimit((*d.Limits)[name])
-		is := adminapi.Limit{Soft: limit.Soft, Hard: limit.Hard}
-		was, ok := n.Limits[name]
-		if is == (adminapi.Limit{}) { // Two zero bounds mean no limit.
-			continue
-		}
-		if !ok || was != is {
-			set(name, &limit, is)
-		}
-	}
-	for _, name := range slices.Sorted(maps.Keys(n.Limits)) {
-		if is, ok := (*d.Limits)[name]; !ok || is.Soft == 0 && is.Hard == 0 {
-			set(name, nil, adminapi.Limit{})
-		}
-	}
 }
 
 // stepRecord is a step as -o json prints it.

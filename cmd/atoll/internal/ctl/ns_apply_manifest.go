@@ -1,7 +1,6 @@
 package ctl
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +14,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/internal/setting"
 	"github.com/atolldb/atoll/internal/units"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
@@ -28,25 +28,19 @@ type manifest struct {
 // replace all existing ones. "atoll ns list -o yaml" prints every field, so that applying its output restores the
 // listed state.
 type namespaceSpec struct {
-	Name         string             `yaml:"name"`
-	Durability   string             `yaml:"durability,omitempty"`
-	Labels       *map[string]string `yaml:"labels,omitempty"`
-	Limits       *limitSpecs        `yaml:"limits,omitempty"`
-	Eviction     string             `yaml:"eviction,omitempty"`
-	Notify       *string            `yaml:"notify-events,omitempty"`
-	IgnoreSelect *bool              `yaml:"ignore-select,omitempty"`
-	ClusterMode  *bool              `yaml:"cluster-mode,omitempty"`
-	ReadOnly     *bool              `yaml:"read-only,omitempty"`
-	Suspended    *bool              `yaml:"suspended,omitempty"`
-	Tokens       *[]tokenSpec       `yaml:"tokens,omitempty"`
+	Name   string             `yaml:"name"`
+	Labels *map[string]string `yaml:"labels,omitempty"`
+	Limits *limitSpecs        `yaml:"limits,omitempty"`
+	Tokens *[]tokenSpec       `yaml:"tokens,omitempty"`
 
 	// Group and GroupSelector place a new namespace. For an existing namespace, Group and a changed GroupSelector must
 	// agree with its owner.
 	Group         *uint32           `yaml:"group,omitempty"`
 	GroupSelector map[string]string `yaml:"group-selector,omitempty"`
 
-	location string // file name and line, for error messages
-	dir      string // directory of the file, for relative paths
+	scalars  map[string]string // the values of the scalar settings that are given, by name
+	location string            // file name and line, for error messages
+	dir      string            // directory of the file, for relative paths
 }
 
 func (d *namespaceSpec) tokens() []tokenSpec {
@@ -205,7 +199,12 @@ func isTenantToken(t adminapi.Token) bool {
 
 // specOf returns the complete spec of an existing namespace.
 func specOf(n adminapi.Namespace, tokens []adminapi.Token, now time.Time) namespaceSpec {
-	suspended, labels, limits, list := n.State == adminapi.StateSuspended, n.Labels, limitSpecs{}, []tokenSpec{}
+	scalars, labels, limits, list := map[string]string{}, n.Labels, limitSpecs{}, []tokenSpec{}
+	for s := range setting.All() {
+		if s.Scalar() {
+			scalars[s.Name] = s.Value(&n)
+		}
+	}
 	if labels == nil {
 		labels = map[string]string{}
 	}
@@ -218,9 +217,7 @@ func specOf(n adminapi.Namespace, tokens []adminapi.Token, now time.Time) namesp
 		}
 	}
 	return namespaceSpec{
-		Name: n.Name, Durability: n.Durability, Labels: &labels, Limits: &limits, Notify: &n.NotifyEvents, IgnoreSelect: &n.IgnoreSelect, ReadOnly: &n.ReadOnly, Suspended: &suspended,
-		Eviction: cmp.Or(n.Eviction, adminapi.NoEviction), ClusterMode: &n.ClusterMode, Group: new(max(n.Group, 1)), Tokens: &list,
-		GroupSelector: n.GroupSelector,
+		Name: n.Name, Labels: &labels, Limits: &limits, Tokens: &list, Group: new(max(n.Group, 1)), GroupSelector: n.GroupSelector, scalars: scalars,
 	}
 }
 
@@ -229,6 +226,9 @@ func writeManifest(w io.Writer, d manifest) error {
 	n := &yaml.Node{}
 	if err := n.Encode(d); err != nil {
 		return err
+	}
+	for _, namespace := range elementsOf(n.Content, "namespaces") {
+		sortSpecKeys(namespace)
 	}
 	return cli.WriteYAML(w, n)
 }
