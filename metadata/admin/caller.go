@@ -7,6 +7,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/atolldb/atoll/internal/setting"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -43,11 +44,16 @@ func describeCaller(c caller, doc *huma.OpenAPI, namespace string) adminapi.Call
 }
 
 // tenantView returns the fields of a namespace that its own tokens may see. Labels and placement belong to the
-// operator, and a revision would tell how busy the cluster is. New fields stay hidden until they are listed here.
+// operator, and a revision would tell how busy the cluster is. New fields stay hidden until they are listed here,
+// or their row in the table of settings allows it.
 func tenantView(n *adminapi.Namespace) adminapi.Namespace {
-	return adminapi.Namespace{
-		ID: n.ID, Name: n.Name, State: n.State, Importing: n.Importing, Durability: n.Durability, Limits: n.Limits,
-		ReadOnly: n.ReadOnly, NotifyEvents: n.NotifyEvents, IgnoreSelect: n.IgnoreSelect, Eviction: n.Eviction,
-		ClusterMode: n.ClusterMode, CreatedAt: n.CreatedAt, ModifiedAt: n.ModifiedAt, Usage: n.Usage,
+	out := adminapi.Namespace{
+		ID: n.ID, Name: n.Name, State: n.State, Importing: n.Importing, CreatedAt: n.CreatedAt, ModifiedAt: n.ModifiedAt, Usage: n.Usage,
 	}
+	for s := range setting.All() {
+		if field := setting.FieldIn(s, &out); s.Tenant && field.IsValid() {
+			field.Set(setting.FieldIn(s, n))
+		}
+	}
+	return out
 }

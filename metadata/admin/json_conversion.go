@@ -85,11 +85,12 @@ func roleOf(s string) (atollpb.Role, *raftfsm.Error) {
 func namespaceJSON(n *atollpb.Namespace) adminapi.Namespace {
 	out := adminapi.Namespace{
 		ID: n.Id, Name: n.Name, State: stateWord(n), Durability: durabilityWord(n.Durability),
-		ReadOnly: n.ReadOnly, Limits: limitsJSON(n.Limits), NotifyEvents: n.NotifyEvents, IgnoreSelect: n.IgnoreSelect,
+		Limits: limitsJSON(n.Limits), NotifyEvents: n.NotifyEvents,
 		CreatedAt: timeOf(n.CreatedMs), ModifiedAt: timeOf(cmp.Or(n.ModifiedMs, n.CreatedMs)), ModifiedRevision: n.ModifiedRevision,
-		Labels: labelsJSON(n.Labels), Group: placement.Owner(n.Placement), ClusterMode: n.ClusterMode, Move: moveJSON(n, nil),
+		Labels: labelsJSON(n.Labels), Group: placement.Owner(n.Placement), Move: moveJSON(n, nil),
 		GroupSelector: labelsJSON(n.Placement.GetSelector()),
 	}
+	copySwitches(&out, n)
 	if n.Eviction.Evicts() {
 		out.Eviction = n.Eviction.Name()
 	}

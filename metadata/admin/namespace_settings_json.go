@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/atolldb/atoll/internal/setting"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -77,6 +78,27 @@ func limitsJSON(l *atollpb.Limits) map[string]adminapi.Limit {
 		}
 	}
 	return out
+}
+
+// copySwitches copies the settings that are switches between two records, as far as the destination has fields for them.
+func copySwitches[To, From any](to *To, from *From) {
+	for s := range setting.All() {
+		if s.Kind != setting.Switch {
+			continue
+		}
+		if field := setting.FieldIn(s, to); field.IsValid() {
+			field.SetBool(setting.FieldIn(s, from).Bool())
+		}
+	}
+}
+
+// copySwitchChanges copies the settings that are switches from an update request to its command.
+func copySwitchChanges(command *raftfsm.UpdateNamespace, in *adminapi.UpdateNamespace) {
+	for s := range setting.All() {
+		if s.Kind == setting.Switch {
+			setting.FieldIn(s, command).SetUint(uint64(switchOf(setting.FieldIn(s, in).Interface().(*bool))))
+		}
+	}
 }
 
 func switchOf(b *bool) raftfsm.Switch {

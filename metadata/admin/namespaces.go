@@ -34,9 +34,9 @@ func (a *api) createNamespace(ctx context.Context, in *createNamespaceInput) (*t
 		return nil, a.toProblem(refusal)
 	}
 	command := &raftfsm.CreateNamespace{
-		Name: in.Body.Name, Durability: durability, Labels: labelsOf(in.Body.Labels), IgnoreSelect: in.Body.IgnoreSelect,
-		ClusterMode: in.Body.ClusterMode, GroupSelector: labelsOf(in.Body.GroupSelector),
+		Name: in.Body.Name, Durability: durability, Labels: labelsOf(in.Body.Labels), GroupSelector: labelsOf(in.Body.GroupSelector),
 	}
+	copySwitches(command, &in.Body)
 	if command.Limits, refusal = limitsOf(in.Body.Limits, func(l adminapi.SetLimit) adminapi.SetLimit { return l }); refusal != nil {
 		return nil, a.toProblem(refusal)
 	}
@@ -218,10 +218,8 @@ func (a *api) updateCommand(ctx context.Context, id uint64, in *updateNamespaceI
 	if err != nil {
 		return nil, err
 	}
-	command := &raftfsm.UpdateNamespace{
-		ID: id, ExpectedRevision: revision, Name: in.Body.Name, Labels: labelChanges(in.Body.Labels),
-		Suspended: switchOf(in.Body.Suspended), ReadOnly: switchOf(in.Body.ReadOnly), IgnoreSelect: switchOf(in.Body.IgnoreSelect),
-	}
+	command := &raftfsm.UpdateNamespace{ID: id, ExpectedRevision: revision, Name: in.Body.Name, Labels: labelChanges(in.Body.Labels)}
+	copySwitchChanges(command, &in.Body)
 	if events := in.Body.NotifyEvents; events != nil {
 		command.SetNotify, command.NotifyEvents = true, *events
 	}
@@ -246,8 +244,8 @@ func (a *api) updateCommand(ctx context.Context, id uint64, in *updateNamespaceI
 	}
 	// Before format version 3 every namespace has noeviction and no cluster mode, so a request for these needn't wait
 	// for the upgrade.
-	if mode := switchOf(in.Body.ClusterMode); mode == raftfsm.On || callerOf(ctx).state.Format() >= 3 {
-		command.ClusterMode = mode
+	if command.ClusterMode == raftfsm.Off && callerOf(ctx).state.Format() < 3 {
+		command.ClusterMode = raftfsm.Unchanged
 	}
 	command.SetEviction = command.Eviction.Evicts() || in.Body.Eviction != "" && callerOf(ctx).state.Format() >= 3
 	return command, nil

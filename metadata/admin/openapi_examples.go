@@ -7,6 +7,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/atolldb/atoll/internal/setting"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/audit"
 )
@@ -55,6 +56,35 @@ func exampleMove(state string) adminapi.Move {
 	return adminapi.Move{Namespace: "acme", NamespaceID: 42, Revision: 57, From: 1, To: 2, State: state, BytesPerSecond: 20 << 20, Force: true, RequestedAt: at, ChangedAt: at}
 }
 
+// createRequest returns the example of a request that creates a namespace. It has every setting.
+func (r *exampleRecords) createRequest() adminapi.CreateNamespace {
+	var in adminapi.CreateNamespace
+	for s := range setting.All() {
+		if s.Scalar() && s.Creatable() {
+			s.SetInCreate(&in, s.NonDefault())
+		}
+	}
+	in.Name, in.Durability, in.Labels, in.Token = r.bare.Name, r.bare.Durability, r.bare.Labels, &r.asked
+	in.Limits = map[string]adminapi.SetLimit{"keys": {Soft: 800, Hard: 1000}}
+	in.Group, in.GroupSelector = 1, map[string]string{"disk": "nvme"}
+	return in
+}
+
+// exampleUpdateRequest returns the example of a request that changes a namespace. It has every setting.
+func exampleUpdateRequest() adminapi.UpdateNamespace {
+	in := adminapi.UpdateNamespace{
+		Name: "acme-2", Labels: map[string]*string{"env": new("test"), "team": nil},
+		Limits: map[string]*adminapi.SetLimit{"keys": {Hard: 1000}, "bytes": nil}, GroupSelector: &map[string]string{"disk": "nvme"},
+	}
+	for s := range setting.All() {
+		if s.Scalar() {
+			s.SetInUpdate(&in, s.NonDefault())
+		}
+	}
+	in.Eviction, in.Suspended = "allkeys-lfu", new(false)
+	return in
+}
+
 // examples returns the example of every operation, by operation id. All examples use the same few records.
 func examples() map[string]example {
 	r := newExampleRecords()
@@ -64,19 +94,11 @@ func examples() map[string]example {
 	move, cancelled := exampleMove(adminapi.MoveQueued), exampleMove(adminapi.MoveCancelled)
 	health := adminapi.Health{Status: "ok"}
 	all := map[string]example{
-		"create-namespace": {adminapi.CreateNamespace{
-			Name: r.bare.Name, Durability: r.bare.Durability, Labels: r.bare.Labels,
-			Limits: map[string]adminapi.SetLimit{"keys": {Soft: 800, Hard: 1000}}, Token: &r.asked, IgnoreSelect: true, Eviction: "allkeys-lru",
-			Group: 1, GroupSelector: map[string]string{"disk": "nvme"}, ClusterMode: true,
-		}, created},
-		"list-namespaces": {nil, adminapi.NamespaceList{Revision: 57, Namespaces: []adminapi.Namespace{r.bare}, Total: 2, Next: r.bare.Name}},
-		"get-namespace":   {nil, r.namespace},
-		"get-history":     {nil, exampleHistory()},
-		"update-namespace": {adminapi.UpdateNamespace{
-			Name: "acme-2", Durability: "local", Labels: map[string]*string{"env": new("test"), "team": nil},
-			Limits: map[string]*adminapi.SetLimit{"keys": {Hard: 1000}, "bytes": nil}, Suspended: new(false), ReadOnly: new(true), NotifyEvents: new("Ex"), IgnoreSelect: new(true),
-			Eviction: "allkeys-lfu", ClusterMode: new(true), GroupSelector: &map[string]string{"disk": "nvme"},
-		}, adminapi.UpdatedNamespace{Change: change, Namespace: r.bare}},
+		"create-namespace":        {r.createRequest(), created},
+		"list-namespaces":         {nil, adminapi.NamespaceList{Revision: 57, Namespaces: []adminapi.Namespace{r.bare}, Total: 2, Next: r.bare.Name}},
+		"get-namespace":           {nil, r.namespace},
+		"get-history":             {nil, exampleHistory()},
+		"update-namespace":        {exampleUpdateRequest(), adminapi.UpdatedNamespace{Change: change, Namespace: r.bare}},
 		"delete-namespace":        {nil, adminapi.DeletedNamespaceReply{Change: late, Namespace: &r.deleted}},
 		"list-deleted-namespaces": {nil, adminapi.DeletedNamespaceList{Revision: 57, Namespaces: []adminapi.DeletedNamespace{r.deleted}}},
 		"get-deleted-namespace":   {nil, r.deleted},
