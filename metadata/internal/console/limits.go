@@ -5,12 +5,11 @@ import (
 	"errors"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
+	"github.com/atolldb/atoll/internal/setting"
 	"github.com/atolldb/atoll/internal/units"
 	"github.com/atolldb/atoll/rpc/adminapi"
-	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
 // refusalShown is how long a namespace is marked after a limit has refused or delayed one of its commands.
@@ -25,8 +24,6 @@ type limitUse struct {
 	Tone             string // "warning" or "critical" if the limit needs attention.
 	used             *uint64
 }
-
-func isSizeLimit(name string) bool { return strings.Contains(name, "bytes") }
 
 // limitUses returns the use of every resource that can be limited.
 func limitUses(n adminapi.Namespace) []limitUse {
@@ -45,7 +42,7 @@ func limitUses(n adminapi.Namespace) []limitUse {
 	}
 	for i := range uses {
 		use, format := &uses[i], count
-		if isSizeLimit(use.Name) {
+		if setting.IsSizeLimit(use.Name) {
 			format = size
 		}
 		if use.used != nil {
@@ -96,7 +93,7 @@ func changeLimits(r *request) *form {
 	for _, kind := range kinds {
 		f.Fields = append(f.Fields, limitField(kind.Name, "hard", kind.Label+": hard"), limitField(kind.Name, "soft", kind.Label+": soft"))
 	}
-	f.Fields = append(f.Fields, evictionField(), revisionField(r))
+	f.Fields = append(f.Fields, settingField(setting.Named("eviction")), revisionField(r))
 	f.load = func() error {
 		for name, limit := range r.Namespace.Limits {
 			f.field("limits."+name+".hard").Value, f.field("limits."+name+".soft").Value = exactLimit(name, limit.Hard), exactLimit(name, limit.Soft)
@@ -145,7 +142,7 @@ func limitField(name, level, label string) *field {
 // parseLimit parses a field of limitField. It returns 0 for no limit.
 func (f *form) parseLimit(name, level string) (uint64, error) {
 	parse, field := units.ParseCount, "limits."+name+"."+level
-	if isSizeLimit(name) {
+	if setting.IsSizeLimit(name) {
 		parse = units.ParseSize
 	}
 	if f.value(field) == "" {
@@ -166,16 +163,8 @@ func exactLimit(name string, n uint64) string {
 	switch {
 	case n == 0:
 		return ""
-	case isSizeLimit(name):
+	case setting.IsSizeLimit(name):
 		return units.FormatSize(int64(n))
 	}
 	return strconv.FormatUint(n, 10)
-}
-
-func evictionField() *field {
-	f := &field{Name: "eviction", Label: "Eviction", Help: "Which keys to delete at the hard limit on size or keys. With noeviction, writes are refused there."}
-	for _, name := range atollpb.EvictionPolicyNames() {
-		f.Options = append(f.Options, option{name, name})
-	}
-	return f
 }

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/atolldb/atoll/internal/setting"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -60,25 +61,20 @@ func createNamespace(r *request) *form {
 		Effects: []string{"The namespace gets its own keys and limits, and a read-write token, which the next page shows once."},
 		Fields: []*field{
 			{Name: "name", Label: "Name", Example: "acme", Help: "Without spaces or slashes."},
-			limitField("bytes", "hard", "Size limit"), limitField("keys", "hard", "Key limit"),
-			evictionField(), durabilityField(option{"", "The cluster's default"}), labelsField(),
 		},
 	}
-	f.submit = func() error {
-		in := adminapi.CreateNamespace{
-			Name: f.value("name"), Durability: f.value("durability"), Eviction: f.value("eviction"),
-			Limits: map[string]adminapi.SetLimit{}, Token: &adminapi.CreateToken{},
+	var settings []setting.Setting
+	for s := range setting.InOrder("limits", "eviction", setting.Others) {
+		if s.Creatable() {
+			settings, f.Fields = append(settings, s), append(f.Fields, creationFields(s)...)
 		}
-		for _, name := range []string{"bytes", "keys"} {
-			hard, err := f.parseLimit(name, "hard")
-			if err != nil {
+	}
+	f.submit = func() error {
+		in := adminapi.CreateNamespace{Name: f.value("name"), Token: &adminapi.CreateToken{}}
+		for _, s := range settings {
+			if err := f.putInCreate(s, &in); err != nil {
 				return err
 			}
-			in.Limits[name] = adminapi.SetLimit{Hard: hard}
-		}
-		var err error
-		if in.Labels, err = f.parseLabels(); err != nil {
-			return err
 		}
 		created, err := r.api.CreateNamespace(r.Context(), in, f.options()...)
 		if err != nil {
@@ -126,10 +122,6 @@ func showFirstToken(r *request, title string, created adminapi.CreatedNamespace)
 	return nil
 }
 
-func labelsField() *field {
-	return &field{Name: "labels", Label: "Labels", Kind: "lines", Example: "env=prod", Help: "One key=value on each line."}
-}
-
 func formatLabels(labels map[string]string) string {
 	var lines []string
 	for _, key := range slices.Sorted(maps.Keys(labels)) {
@@ -138,19 +130,19 @@ func formatLabels(labels map[string]string) string {
 	return strings.Join(lines, "\n")
 }
 
-// parseLabels parses the field of labelsField.
-func (f *form) parseLabels() (map[string]string, error) {
+// parseLabels parses a field that has one key=value on each line.
+func (f *form) parseLabels(name string) (map[string]string, error) {
 	labels := map[string]string{}
-	for line := range strings.Lines(f.field("labels").Value) {
+	for line := range strings.Lines(f.field(name).Value) {
 		key, value, ok := strings.Cut(strings.TrimRight(line, "\r\n"), "=")
 		key = strings.TrimSpace(key)
 		_, twice := labels[key]
 		switch {
 		case !ok && key == "":
 		case !ok:
-			return nil, invalid("labels", fmt.Errorf("the line %.80q is not of the form key=value", key))
+			return nil, invalid(name, fmt.Errorf("the line %.80q is not of the form key=value", key))
 		case twice:
-			return nil, invalid("labels", fmt.Errorf("the label %.80q is given twice", key))
+			return nil, invalid(name, fmt.Errorf("the label %.80q is given twice", key))
 		default:
 			labels[key] = adminapi.Unescape(value)
 		}

@@ -12,6 +12,7 @@ import (
 )
 
 type settingsPage struct {
+	General   []shownSetting
 	Move      *adminapi.Move
 	IsDefault bool // The default namespace can't be moved or deleted.
 }
@@ -21,7 +22,7 @@ func showSettings(r *request) error {
 	if err != nil {
 		return err
 	}
-	page := settingsPage{r.Namespace.Move, cluster.DefaultNamespaceID == r.Namespace.ID}
+	page := settingsPage{showGeneralSettings(r.Namespace), r.Namespace.Move, cluster.DefaultNamespaceID == r.Namespace.ID}
 	if page.Move != nil && !page.Move.Ended() {
 		if withProgress, err := r.api.Move(r.Context(), r.Name); err == nil {
 			page.Move = &withProgress
@@ -30,12 +31,6 @@ func showSettings(r *request) error {
 	r.Title, r.Live = "Settings", true
 	render(r, http.StatusOK, "settings", page)
 	return nil
-}
-
-func durabilityField(first ...option) *field {
-	return &field{Name: "durability", Label: "Durability", Help: "What happens before a write is acknowledged.", Options: append(first,
-		option{"async", "async: written by the primary"}, option{"local", "local: fsynced by the primary"},
-		option{"replicated", "replicated: written by all in-sync nodes"}, option{"durable", "durable: fsynced by all in-sync nodes"})}
 }
 
 // revisionField remembers which version of the namespace a form has shown, for form.updateNamespace.
@@ -66,29 +61,34 @@ func (f *form) updateNamespace(r *request, in adminapi.UpdateNamespace, done str
 
 func changeSettings(r *request) *form {
 	f := &form{
-		Title: "Durability, writes and labels", Button: "Save settings", Cancel: r.namespaceURL("settings"),
+		Title: "General settings", Button: "Save settings", Cancel: r.namespaceURL("settings"),
 		Effects: []string{"The settings apply to the next command of every client."},
-		Fields: []*field{
-			durabilityField(), {Name: "read_only", Label: "Writes", Options: []option{{"false", "Allowed"}, {"true", "Refused: the namespace is read-only"}}},
-			labelsField(), revisionField(r),
-		},
 	}
+	for _, s := range generalSettings() {
+		f.Fields = append(f.Fields, settingField(s))
+	}
+	f.Fields = append(f.Fields, revisionField(r))
+	var format uint64
 	f.load = func() error {
-		f.field("durability").Value, f.field("read_only").Value = r.Namespace.Durability, strconv.FormatBool(r.Namespace.ReadOnly)
-		f.field("labels").Value = formatLabels(r.Namespace.Labels)
-		return nil
+		for _, s := range generalSettings() {
+			f.field(s.JSONName()).Value = fieldValue(s, r.Namespace)
+		}
+		cluster, err := r.api.Cluster(r.Context())
+		format = cluster.FormatVersion
+		return err
 	}
 	f.submit = func() error {
-		labels, err := f.parseLabels()
-		if err != nil {
-			return err
-		}
-		in := adminapi.UpdateNamespace{Durability: f.value("durability"), ReadOnly: new(f.value("read_only") == "true"), Labels: map[string]*string{}}
-		for key := range r.Namespace.Labels {
-			in.Labels[key] = nil
-		}
-		for key, value := range labels {
-			in.Labels[key] = &value
+		var in adminapi.UpdateNamespace
+		for _, s := range generalSettings() {
+			// During an upgrade, the form may come from a node that lacks a field, and the API may refuse a request that
+			// names a newer setting at all.
+			name := s.JSONName()
+			if !r.PostForm.Has(name) || s.Format > format && f.value(name) == s.Default() {
+				continue
+			}
+			if err := f.putInUpdate(s, r.Namespace, &in); err != nil {
+				return err
+			}
 		}
 		return f.updateNamespace(r, in, "The settings are saved.")
 	}
