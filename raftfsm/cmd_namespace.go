@@ -27,6 +27,9 @@ type CreateNamespace struct {
 	GroupSelector []SetLabel // The labels that a group needs for the namespace to move there.
 }
 
+// createNamespaceFormats returns the format version that each version of CreateNamespace needs. The list is append-only.
+func createNamespaceFormats() []uint64 { return []uint64{1, 1, 2, 3, 3} }
+
 func (c *CreateNamespace) encodeOrDecode(f *fields) {
 	f.str(&c.Name)
 	enum(f, &c.Durability)
@@ -72,6 +75,16 @@ func (c *CreateNamespace) apply(t *txn) (Result, *Error) {
 	}
 	t.putNamespace(namespace)
 	return t.createInitialTokens(namespace, c.Tokens)
+}
+
+// copySettings gives a restored copy the settings of its source. The copy is neither suspended nor read-only, and has no
+// labels, because they describe the purpose of the original.
+func copySettings(to, from *atollpb.Namespace) {
+	to.Durability, to.NotifyEvents, to.Eviction = from.Durability, from.NotifyEvents, from.Eviction
+	to.IgnoreSelect, to.ClusterMode = from.IgnoreSelect, from.ClusterMode
+	if from.Limits != nil {
+		to.Limits = proto.CloneOf(from.Limits)
+	}
 }
 
 func (t *txn) checkNameFree(name string) *Error {
@@ -128,6 +141,9 @@ func (c *UpdateNamespace) requiredFormat(r reader) uint64 {
 	}
 	return durabilityDemands(c.Durability)
 }
+
+// updateNamespaceFormats returns the format version that each version of UpdateNamespace needs. The list is append-only.
+func updateNamespaceFormats() []uint64 { return []uint64{1, 1, 1, 2, 3, 3} }
 
 func (c *UpdateNamespace) encodeOrDecode(f *fields) {
 	f.u64(&c.ID)

@@ -3,8 +3,6 @@ package raftfsm
 import (
 	"cmp"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -72,19 +70,14 @@ func (c *RestoreNamespace) apply(t *txn) (Result, *Error) {
 	return Result{Revision: t.index, NamespaceID: id}, nil
 }
 
-// newNamespaceLike returns a new namespace with the settings of n, which may be nil. Labels are not copied, because they describe
-// the purpose of the original.
+// newNamespaceLike returns a new namespace with the settings of n, which may be nil.
 func (t *txn) newNamespaceLike(n *atollpb.Namespace, name string) *atollpb.Namespace {
 	made := &atollpb.Namespace{
 		Id: t.index, Name: name, CreatedMs: t.timeMs, State: atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE,
 		Durability: t.durabilityOfNew(atollpb.Durability_DURABILITY_UNSPECIFIED),
 	}
 	if n != nil {
-		made.Durability, made.NotifyEvents, made.IgnoreSelect, made.Eviction = n.Durability, n.NotifyEvents, n.IgnoreSelect, n.Eviction
-		made.ClusterMode = n.ClusterMode
-		if n.Limits != nil {
-			made.Limits = proto.CloneOf(n.Limits)
-		}
+		copySettings(made, n)
 	}
 	return made
 }

@@ -104,8 +104,8 @@ func commandTable() []entry {
 	return []entry{
 		{1, []uint64{1, 2}, func() Command { return new(InitCluster) }},
 		{2, []uint64{1}, func() Command { return new(SetMetadataNodes) }},
-		{3, []uint64{1, 1, 2, 3, 3}, func() Command { return new(CreateNamespace) }},
-		{4, []uint64{1, 1, 1, 2, 3, 3}, func() Command { return new(UpdateNamespace) }},
+		{3, createNamespaceFormats(), func() Command { return new(CreateNamespace) }},
+		{4, updateNamespaceFormats(), func() Command { return new(UpdateNamespace) }},
 		{5, []uint64{1, 1}, func() Command { return new(DeleteNamespace) }},
 		{6, []uint64{1, 1, 2}, func() Command { return new(CreateToken) }},
 		{7, []uint64{1, 1}, func() Command { return new(RevokeToken) }},
