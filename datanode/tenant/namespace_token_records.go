@@ -5,6 +5,8 @@ import (
 	"cmp"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/keyevent"
@@ -35,10 +37,22 @@ type Namespace struct {
 	extras *namespaceExtras // Nil for most namespaces.
 }
 
-// namespaceExtras holds the rarely set fields that a data node doesn't use, but must store and forward.
+// namespaceExtras holds the rarely set parts of a record, which a data node must store and forward even if it doesn't use
+// them.
 type namespaceExtras struct {
 	labels    []*atollpb.Label
 	purgeAtMS int64
+	other     *atollpb.Namespace // See OtherSettings.
+}
+
+// OtherSettings returns the part of the namespace's record for which Namespace has no fields, so that a new setting needs
+// no code here. The result is nil if that part is empty, and its getters then return the defaults. The caller must not
+// modify it.
+func (n *Namespace) OtherSettings() *atollpb.Namespace {
+	if n.extras == nil {
+		return nil
+	}
+	return n.extras.other
 }
 
 // Owner returns the ID of the group that serves the namespace.
@@ -104,7 +118,26 @@ func fromNamespace(m *atollpb.Namespace) *Namespace {
 	if len(m.GetLabels()) > 0 || m.GetPurgeAtMs() != 0 {
 		n.extras = &namespaceExtras{labels: m.GetLabels(), purgeAtMS: m.GetPurgeAtMs()}
 	}
+	if other := remainder(m, n.proto()); other != nil {
+		n.extras = &namespaceExtras{labels: m.GetLabels(), purgeAtMS: m.GetPurgeAtMs(), other: other}
+	}
 	return n
+}
+
+// remainder returns the fields of a record that a partial copy of it lacks, or nil if there are none.
+func remainder(record, partial *atollpb.Namespace) *atollpb.Namespace {
+	if proto.Size(record) == proto.Size(partial) {
+		return nil
+	}
+	rest := proto.CloneOf(record)
+	rest.Limits = nil // The copy omits limits that bound nothing.
+	for field := range partial.ProtoReflect().Range {
+		rest.ProtoReflect().Clear(field)
+	}
+	if proto.Size(rest) == 0 {
+		return nil
+	}
+	return rest
 }
 
 // proto returns the record's wire form.
@@ -118,6 +151,7 @@ func (n *Namespace) proto() *atollpb.Namespace {
 	}
 	if n.extras != nil {
 		m.Labels, m.PurgeAtMs = n.extras.labels, n.extras.purgeAtMS
+		proto.Merge(m, n.extras.other)
 	}
 	return m
 }

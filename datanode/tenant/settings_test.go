@@ -7,7 +7,9 @@ import (
 
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
 // A view retains all settings of namespaces and tokens, including after it is reloaded from disk.
@@ -45,6 +47,29 @@ func TestSettingsSurvive(t *testing.T) {
 	}
 	if plain := fromNamespace(&atollpb.Namespace{Limits: &atollpb.Limits{Keys: &atollpb.Limit{}}}); plain.Limits != nil || plain.extras != nil {
 		t.Errorf("limits that bound nothing take memory: %+v", plain)
+	}
+}
+
+// Every field of a record reaches the view and is written back, including those for which Namespace has no field.
+func TestEveryFieldOfARecordSurvives(t *testing.T) {
+	record := ns(5, "a")
+	record.Labels = []*atollpb.Label{{Key: "env", Value: "test"}}
+	if other := fromNamespace(record).OtherSettings(); other != nil {
+		t.Errorf("an ordinary record has the other settings %v", other)
+	}
+	m := record.ProtoReflect()
+	for i, fields := 0, m.Descriptor().Fields(); i < fields.Len(); i++ {
+		if field := fields.Get(i); field.Kind() == protoreflect.BoolKind {
+			m.Set(field, protoreflect.ValueOfBool(true))
+		}
+	}
+	m.SetUnknown(protowire.AppendVarint(protowire.AppendTag(nil, 1000, protowire.VarintType), 1)) // Stands for a new setting.
+	n := fromNamespace(record)
+	if other := n.OtherSettings(); other == nil || other.Name != "" || other.ClusterMode {
+		t.Errorf("the other settings are %v", other)
+	}
+	if got := n.proto(); !proto.Equal(got, record) {
+		t.Errorf("got  %v\nwant %v", got, record)
 	}
 }
 
