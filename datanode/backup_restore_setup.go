@@ -1,13 +1,11 @@
 package datanode
 
 import (
-	"context"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/backup"
 	"github.com/atolldb/atoll/datanode/internal/backupjob"
 	"github.com/atolldb/atoll/datanode/restore"
-	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
 type (
@@ -36,10 +34,6 @@ func (n *Node) newBackupScheduler() *backupjob.Scheduler {
 func (n *Node) newRestoreJobs() *restore.Jobs {
 	return restore.New(restore.Config{
 		Past: n.member.PointInTime, Backups: n.backups, Empty: n.member.EmptyPointInTime, Conn: n.conns.Get, BytesPerSecond: n.cfg.SyncRateBytes,
-		Views: n.views, Group: n.member.GroupID, Now: time.Now, Logger: n.cfg.Log,
-		Write: func(ctx context.Context, v *atollpb.LostValue) (atollpb.PutBackResult, string) {
-			return n.executor.RestoreLostWrite(ctx, v, func() (bool, error) { return true, nil })
-		},
-		Copy: n.executor.CopyKeyFromStore,
+		Views: n.views, Group: n.member.GroupID, Now: time.Now, Logger: n.cfg.Log, Keys: n.executor,
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/internal/refusal"
 	"github.com/atolldb/atoll/datanode/lost"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -16,7 +17,8 @@ func (n *Node) lostWriteCallbacks() *lost.Values {
 		Read:    readLost,
 		Preview: previewLost,
 		Write: func(ctx context.Context, v *atollpb.LostValue, changed func() (bool, error)) (atollpb.PutBackResult, string) {
-			return n.executor.RestoreLostWrite(ctx, v, changed)
+			result, err := n.executor.RestoreLostWrite(ctx, v, changed)
+			return result, refusal.Text(err)
 		},
 	}
 }

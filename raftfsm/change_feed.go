@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/atolldb/atoll/internal/broadcast"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -23,10 +24,10 @@ type Feed struct {
 	deltas  []*atollpb.ViewFrame
 	sizes   []int
 	bytes   int
-	changed chan struct{}
+	changed broadcast.Signal
 }
 
-func newFeed() *Feed { return &Feed{changed: make(chan struct{})} }
+func newFeed() *Feed { return new(Feed) }
 
 // Since returns the deltas after a revision, oldest first. It reports false if some of them have been dropped; the
 // caller then needs the full metadata. A revision at or above the newest returns no deltas.
@@ -45,7 +46,7 @@ func (f *Feed) Since(revision uint64) ([]*atollpb.ViewFrame, bool) {
 func (f *Feed) Changed() <-chan struct{} {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.changed
+	return f.changed.Next()
 }
 
 func (f *Feed) append(delta *atollpb.ViewFrame) {
@@ -61,17 +62,12 @@ func (f *Feed) append(delta *atollpb.ViewFrame) {
 		f.deltas[0] = nil
 		f.deltas, f.sizes = f.deltas[1:], f.sizes[1:]
 	}
-	f.wake()
+	f.changed.Wake()
 }
 
 func (f *Feed) reset(revision uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.base, f.deltas, f.sizes, f.bytes = revision, nil, nil, 0
-	f.wake()
-}
-
-func (f *Feed) wake() {
-	close(f.changed)
-	f.changed = make(chan struct{})
+	f.changed.Wake()
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/internal/refusal"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -203,12 +204,13 @@ func (e *Executor) Follow() { e.InvalidateAfterFullSync() }
 
 // Deprecated: Use CopyKeyFromStore.
 func (e *Executor) CopyIn(ctx context.Context, namespace uint64, from datatype.Space, key []byte) (refused string) {
-	return e.CopyKeyFromStore(ctx, namespace, from, key)
+	return refusal.Text(e.CopyKeyFromStore(ctx, namespace, from, key))
 }
 
 // Deprecated: Use RestoreLostWrite.
 func (e *Executor) PutBack(ctx context.Context, v *atollpb.LostValue, changed func() (bool, error)) (atollpb.PutBackResult, string) {
-	return e.RestoreLostWrite(ctx, v, changed)
+	result, err := e.RestoreLostWrite(ctx, v, changed)
+	return result, refusal.Text(err)
 }
 
 // Deprecated: Use ServeAPIRequest.

@@ -11,6 +11,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/datatype/datatypetest"
+	"github.com/atolldb/atoll/datanode/internal/refusal"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
 	"github.com/atolldb/atoll/internal/sizetest"
@@ -48,7 +49,7 @@ func copyFromB(t *testing.T, b *commandtest.Bench, key string) (refused string) 
 	var tx store.Tx
 	b.Node.Data.Namespace(commandtest.BID).Begin(&tx, store.TxOptions{})
 	defer tx.End()
-	return b.Executor.CopyKeyFromStore(t.Context(), commandtest.AID, datatype.Space{Tx: &tx, DB: tx.DB(0)}, []byte(key))
+	return refusal.Text(b.Executor.CopyKeyFromStore(t.Context(), commandtest.AID, datatype.Space{Tx: &tx, DB: tx.DB(0)}, []byte(key)))
 }
 
 // However a namespace's data is replaced, its blocked clients are served in order, watching transactions abort, and tracking clients get
@@ -106,7 +107,7 @@ func TestSwappedDataIsNoticed(t *testing.T) {
 }
 
 // A key that is copied in needn't fit into a batch's memory, and it counts against the namespace's limits.
-func TestCopyIn(t *testing.T) {
+func TestCopyKey(t *testing.T) {
 	sizetest.LongOnly(t)
 	b := withRunMemory(t, 12<<20)
 	a, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.BWriteSecret)
@@ -148,7 +149,7 @@ func TestCopyIn(t *testing.T) {
 
 // If the source store fails in the middle of a value, the key stays as it was, none of the copied rows remain, and the target store still
 // accepts writes.
-func TestCopyInFromUnreadableStore(t *testing.T) {
+func TestCopyKeyFromUnreadableStore(t *testing.T) {
 	var readsLeft atomic.Int64
 	readsLeft.Store(math.MaxInt64)
 	o := storetest.Options(t, errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
@@ -177,7 +178,7 @@ func TestCopyInFromUnreadableStore(t *testing.T) {
 	defer readsLeft.Store(math.MaxInt64)
 	for reads := int64(0); ; reads = 2*reads + 1 {
 		readsLeft.Store(reads)
-		refused := b.Executor.CopyKeyFromStore(t.Context(), commandtest.AID, from, []byte("list"))
+		refused := refusal.Text(b.Executor.CopyKeyFromStore(t.Context(), commandtest.AID, from, []byte("list")))
 		if refused == "" && reads > 0 {
 			break
 		}

@@ -101,7 +101,7 @@ func (s Slots) EncodeFile(before []byte, numbers ...uint64) []byte {
 // Overwrite writes and fsyncs one slot. After ErrNoSync the content of that slot is unknown.
 func (s Slots) Overwrite(f vfs.File, slot int, numbers ...uint64) error {
 	if _, err := f.WriteAt(s.Encode(numbers...), int64(s.At+slot*SlotSector)); err != nil {
-		return before{fmt.Errorf("write %s: %w", s.Name, err)}
+		return Before(fmt.Errorf("write %s: %w", s.Name, err))
 	}
 	if err := f.SyncData(); err != nil {
 		return fmt.Errorf("sync %s: %w", s.Name, err)

@@ -18,7 +18,7 @@ func (m *Member) Acks(index uint64) Acks {
 	o := m.source
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	a := Acks{Primary: o.store != nil, Changed: o.acked.next()}
+	a := Acks{Primary: o.store != nil, Changed: o.acked.Next()}
 	if o.store == nil {
 		return a
 	}
@@ -56,5 +56,5 @@ func (o *source) hasAcknowledged(nodeID string, index uint64) (written, synced b
 func (o *source) notifyAck() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.acked.wake()
+	o.acked.Wake()
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/broadcast"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/group"
 )
@@ -44,7 +45,7 @@ type leaderState struct {
 	lastAck        map[group.Member]time.Duration
 	pendingDurable []uint64 // Indexes of `durable` entries that some member has yet to fsync, ascending.
 	ended          bool
-	changed        broadcast // Wakes the waiting replies.
+	changed        broadcast.Signal // Wakes the waiting replies.
 
 	// Copies of the state in p, for reading without the lock. opensAt is when this primary may begin to answer, and
 	// leaseEnd is when its lease expires. Both are readings of clock.
@@ -87,7 +88,7 @@ func (r *leaderState) recompute() {
 	r.acceptsWrites.Store(r.p.HasWriteQuorum())
 	r.opensAt.Store(int64(r.p.Opens))
 	r.leaseEnd.Store(int64(r.p.LeaseEnd()))
-	r.changed.wake()
+	r.changed.Wake()
 }
 
 // Takes implements store.CommitWaiter. now reports whether enough replicas respond to acknowledge a replicated write.
@@ -140,7 +141,7 @@ func (r *leaderState) Keep(index uint64, d store.Durability) error {
 	defer over.Stop()
 	for {
 		r.mu.Lock()
-		changed, ended := r.changed.next(), r.ended
+		changed, ended := r.changed.Next(), r.ended
 		r.mu.Unlock()
 		switch {
 		case r.Kept(index, d):
@@ -193,7 +194,7 @@ func (r *leaderState) end() {
 		return
 	}
 	r.ended = true
-	r.changed.wake()
+	r.changed.Wake()
 }
 
 // hasEnded reports whether end has been called.

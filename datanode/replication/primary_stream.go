@@ -16,6 +16,7 @@ import (
 	"github.com/atolldb/atoll/datanode/lost"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/broadcast"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/group"
 	"github.com/atolldb/atoll/rpc/outage"
@@ -42,7 +43,7 @@ type source struct {
 	checkpoints map[string]*checkpoint
 	making      chan struct{} // A semaphore that is held while a checkpoint is being made.
 	closed      bool
-	acked       broadcast // Wakes the waiters on Acks.Changed.
+	acked       broadcast.Signal // Wakes the waiters on Acks.Changed.
 	// ackedByDisk holds the last index that each follower acknowledged on its finished streams. The key identifies the
 	// follower's data directory.
 	ackedByDisk map[string]uint64
@@ -102,7 +103,7 @@ func (o *source) demote() {
 		close(o.demoted)
 		o.store = nil
 		clear(o.ackedByDisk) // Another primary may replace the entries at these indexes.
-		o.acked.wake()
+		o.acked.Wake()
 	}
 }
 
@@ -267,7 +268,7 @@ func (o *source) add(k *followerState) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.followers[k] = struct{}{}
-	o.acked.wake()
+	o.acked.Wake()
 }
 
 func (o *source) remove(k *followerState) {
@@ -281,7 +282,7 @@ func (o *source) remove(k *followerState) {
 		o.ackedByDisk[k.disk] = max(o.ackedByDisk[k.disk], k.ack.GetWrittenIndex())
 		k.mu.Unlock()
 	}
-	o.acked.wake()
+	o.acked.Wake()
 }
 
 // receive records the follower's acknowledgements until the stream ends.

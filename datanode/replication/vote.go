@@ -13,6 +13,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/generation"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/broadcast"
 	"github.com/atolldb/atoll/rpc/group"
 )
 
@@ -32,7 +33,7 @@ type voteStore struct {
 	granted group.Given
 	machine string // The machine's boot id, which is self.Boot without the count of losses.
 	losses  int
-	changed broadcast // Wakes the waiters when the vote changes.
+	changed broadcast.Signal // Wakes the waiters when the vote changes.
 }
 
 // voteFile stores which epochs the node has fenced and which primary it follows. Its field Losses counts how often the
@@ -134,7 +135,7 @@ func (b *voteStore) write(v group.Vote) error {
 		return fmt.Errorf("%w: persist the vote: %w", errLocal, err)
 	}
 	b.vote = v
-	b.changed.wake()
+	b.changed.Wake()
 	return nil
 }
 
@@ -191,5 +192,5 @@ func (b *voteStore) grantLease(epoch uint64) bool {
 func (b *voteStore) state() (self group.Member, v group.Vote, g group.Given, changed <-chan struct{}) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.self, b.vote, b.granted, b.changed.next()
+	return b.self, b.vote, b.granted, b.changed.Next()
 }

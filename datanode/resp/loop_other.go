@@ -61,3 +61,6 @@ func (c *conn) peerUnresponsive(time.Duration) bool { return false }
 // hasUnreadInput reports whether the socket has unread input. This platform can't tell, so it assumes that the client keeps
 // sending.
 func (c *conn) hasUnreadInput() bool { return true }
+
+// schedYield does nothing on this platform.
+func schedYield() {}

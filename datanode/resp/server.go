@@ -17,6 +17,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/internal/handoff"
 	"github.com/atolldb/atoll/datanode/internal/proxyproto"
+	"github.com/atolldb/atoll/datanode/internal/yield"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/tlsfiles"
 )
@@ -98,7 +99,7 @@ type Server struct {
 	raised       atomic.Bool             // GOMAXPROCS was raised for the loops.
 	startLoops   sync.Once
 	started      time.Time
-	noYieldUntil atomic.Int64    // Yield doesn't call sched_yield before this time, in nanoseconds since started.
+	yieldThread  func()          // schedYield, throttled because the kernel may give the CPU to another program for milliseconds.
 	readAhead    atomic.Int64    // The memory of all connections' readAhead, in bytes.
 	parked       atomic.Uint32   // Counts moves of connections to event loops, to pick loops round-robin.
 	barriers     sync.Map        // Maps a namespace id to its *subscribeBarrier.
@@ -128,7 +129,7 @@ func NewServer(c Config) *Server {
 	l := c.Limits.WithDefaults()
 	c.Limits = l
 	c.Executor.ConnLimits().Begin(l.MaxClients, l.MemoryBytes, l.IdleTimeout, l.ClientsMost)
-	return &Server{Config: c, started: time.Now(), conns: make(map[*conn]struct{})}
+	return &Server{Config: c, started: time.Now(), yieldThread: yield.Throttle(schedYield, 0.5), conns: make(map[*conn]struct{})}
 }
 
 // Run serves until ctx ends. It then stops accepting, gives each connection up to DrainTimeout to finish and answer its

@@ -7,12 +7,8 @@ import (
 	"unsafe"
 )
 
-const (
-	// activeFor is how long after a loop's last iteration Yield assumes that clients are still active.
-	activeFor = 100 * time.Millisecond
-	// noYieldMax bounds the time for which yieldThread skips its yields.
-	noYieldMax = time.Millisecond
-)
+// activeFor is how long after a loop's last iteration Yield assumes that clients are still active.
+const activeFor = 100 * time.Millisecond
 
 // Yield gives up the processor, preferably to waiting clients. Long-running work, such as a large command or file I/O,
 // should call it every few hundred microseconds.
@@ -26,25 +22,17 @@ func (s *Server) Yield() {
 			l.startExtraWorker()
 			last = max(last, l.lastIteration.Load())
 		}
-		s.yieldThread(last)
+		if time.Since(s.started)-time.Duration(last) <= activeFor {
+			s.yieldThread()
+		}
 	}
 	runtime.Gosched() // Run the workers that were just started.
 }
 
-// yieldThread lets the kernel run another thread, if an event loop was active recently. A thread that waits for this
-// CPU may have received a client's event, or hold a lock that a command needs. Without a yield, the kernel would switch
-// only at its next tick.
-//
-// The kernel may instead give the CPU to another program for milliseconds. So that the caller still makes progress,
-// further yields are skipped for half of the time that this yield took, up to noYieldMax.
-func (s *Server) yieldThread(last int64) {
-	began := time.Since(s.started)
-	if began-time.Duration(last) > activeFor || began < time.Duration(s.noYieldUntil.Load()) {
-		return
-	}
+// schedYield lets the kernel run another thread. A thread that waits for this CPU may have received a client's event, or
+// hold a lock that a command needs. Without a yield, the kernel would switch only at its next tick.
+func schedYield() {
 	_, _, _ = syscall.Syscall(syscall.SYS_SCHED_YIELD, 0, 0, 0) // This always succeeds.
-	now := time.Since(s.started)
-	s.noYieldUntil.Store(int64(now + min((now-began)/2, noYieldMax)))
 }
 
 // startExtraWorker starts an extra worker, called a stand-in, if the loop has ready connections and no worker is collecting

@@ -2,9 +2,13 @@ package restore
 
 import (
 	"context"
+	"strings"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/internal/refusal"
 	"github.com/atolldb/atoll/datanode/internal/save"
+	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
 // ownBackups implements Backups with the deprecated fields of a Config.
@@ -24,4 +28,25 @@ func (b ownBackups) FetchPointInTime(ctx context.Context, _ uint32, at time.Time
 		return b.cfg.Fetch(ctx, at, func(bytes uint64) { progress(bytes, 0) })
 	}
 	return b.cfg.Download(ctx, at, progress)
+}
+
+// textKeyWriter implements KeyWriter with the deprecated fields of a Config.
+type textKeyWriter struct{ cfg Config }
+
+// RestoreLostWrite implements KeyWriter.
+func (w textKeyWriter) RestoreLostWrite(ctx context.Context, v *atollpb.LostValue, _ func() (bool, error)) (atollpb.PutBackResult, error) {
+	result, refused := w.cfg.Write(ctx, v)
+	return result, refusalFromText(refused)
+}
+
+// CopyKeyFromStore implements KeyWriter.
+func (w textKeyWriter) CopyKeyFromStore(ctx context.Context, namespace uint64, from datatype.Space, key []byte) error {
+	return refusalFromText(w.cfg.Copy(ctx, namespace, from, key))
+}
+
+func refusalFromText(text string) error {
+	if text == "" {
+		return nil
+	}
+	return &refusal.Error{Reason: text, KeyOnly: strings.HasPrefix(text, "LIMIT ") || strings.Contains(text, "the write is too large")}
 }

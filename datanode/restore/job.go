@@ -36,7 +36,7 @@ type restoreJob struct {
 // resolveRequest validates the request, and locates the point in time and the two namespaces. It returns gRPC status errors.
 func (o *restoreJob) resolveRequest(ctx context.Context) error {
 	if now := o.jobs.cfg.Now(); o.at.After(now) { // Checked here, because a backup would appear to cover any future time.
-		return refusal(fmt.Errorf("%w: it is in the future according to the primary's clock, which shows %s", save.ErrNotRestorable, now.UTC().Format(time.RFC3339)))
+		return statusError(fmt.Errorf("%w: it is in the future according to the primary's clock, which shows %s", save.ErrNotRestorable, now.UTC().Format(time.RFC3339)))
 	}
 	if err := o.findTarget(); err != nil || o.hasRemoteSource() {
 		return err
@@ -50,7 +50,7 @@ func (o *restoreJob) resolveRequest(ctx context.Context) error {
 		return o.findBackup(ctx, err)
 	}
 	if err != nil {
-		return refusal(err)
+		return statusError(err)
 	}
 	if err := o.useSource(pointInTime); err != nil {
 		return errors.Join(err, pointInTime.Close())
@@ -87,7 +87,7 @@ func (o *restoreJob) findTarget() error {
 func (o *restoreJob) findBackup(ctx context.Context, reason error) error {
 	stored, err := o.jobs.cfg.Backups.HasBackupBefore(ctx, o.sourceGroup(), o.at)
 	if err != nil || !stored {
-		return refusal(errors.Join(reason, err))
+		return statusError(errors.Join(reason, err))
 	}
 	return nil
 }

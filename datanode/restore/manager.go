@@ -43,9 +43,11 @@ type Config struct {
 	Fetch func(ctx context.Context, at time.Time, progress func(bytes uint64)) (*save.PointInTime, error)
 	Views *tenant.Views
 	Group func() uint32 // Returns the ID of the node's group. If nil, that is the first group.
-	// Write overwrites one key, as a client of the namespace would.
-	Write func(ctx context.Context, v *atollpb.LostValue) (atollpb.PutBackResult, string)
-	// Copy overwrites one large key, row by row. If the write is refused, it returns the reason.
+	Keys  KeyWriter
+	// Write and Copy are used if Keys is nil.
+	//
+	// Deprecated: They report a refusal only as text. Set Keys.
+	Write  func(ctx context.Context, v *atollpb.LostValue) (atollpb.PutBackResult, string)
 	Copy   func(ctx context.Context, namespace uint64, from datatype.Space, key []byte) (refused string)
 	Now    func() time.Time
 	Logger *slog.Logger
@@ -77,6 +79,9 @@ func New(c Config) *Jobs {
 	}
 	if c.Backups == nil {
 		c.Backups = ownBackups{c}
+	}
+	if c.Keys == nil {
+		c.Keys = textKeyWriter{c}
 	}
 	return &Jobs{cfg: c, last: new(atollpb.RestoreResponse)}
 }
@@ -199,8 +204,8 @@ func (j *Jobs) end(err error) {
 	})
 }
 
-// refusal converts the reason why a restore can't start to a gRPC status error.
-func refusal(err error) error {
+// statusError converts the reason why a restore can't start to a gRPC status error.
+func statusError(err error) error {
 	code := codes.Unavailable
 	switch {
 	case errors.Is(err, save.ErrNotRestorable):

@@ -4,12 +4,13 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"math"
-	"strings"
 
 	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/internal/refusal"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -21,6 +22,15 @@ const (
 	// namesMax is the number of keys that one transaction scans.
 	namesMax = 1000
 )
+
+// KeyWriter overwrites single keys, as a client of the namespace would. A refused write returns a *refusal.Error.
+// command.Executor implements it.
+type KeyWriter interface {
+	// RestoreLostWrite writes a key from its dump. It doesn't call changed if v.Overwrite is set.
+	RestoreLostWrite(ctx context.Context, v *atollpb.LostValue, changed func() (bool, error)) (atollpb.PutBackResult, error)
+	// CopyKeyFromStore writes a large key row by row.
+	CopyKeyFromStore(ctx context.Context, namespace uint64, from datatype.Space, key []byte) error
+}
 
 // writeKeys overwrites the target's keys that match the pattern with their restored values. It doesn't delete keys that
 // were created later. Progress counts the scanned keys, which are those that start with the pattern's literal prefix.
@@ -109,48 +119,37 @@ func (o *restoreJob) writeKey(ctx context.Context, n *store.Namespace, db int, k
 	if !ok {
 		return nil
 	}
-	refused := o.put(ctx, from, key, &row)
-	if refused != "" && !concernsOneKey(refused) {
-		return fmt.Errorf("write %q: %s", key, refused)
+	err := o.overwriteKey(ctx, from, key, &row)
+	if refused, ok := errors.AsType[*refusal.Error](err); err != nil && (!ok || !refused.KeyOnly) {
+		return fmt.Errorf("write %q: %w", key, err)
 	}
 	o.jobs.updateStatus(func(r *atollpb.RestoreResponse) {
-		if refused == "" {
+		if err == nil {
 			r.Keys++
 		} else if r.Refused++; r.GetWhy() == "" {
-			r.Why = fmt.Sprintf("%q: %s", key, refused)
+			r.Why = fmt.Sprintf("%q: %v", key, err)
 		}
 	})
 	return nil
 }
 
-// put overwrites the target's key, and returns the reason if the write was refused.
-func (o *restoreJob) put(ctx context.Context, from datatype.Space, key []byte, row *store.Row) (refused string) {
+// overwriteKey replaces the target's key with the source's.
+func (o *restoreJob) overwriteKey(ctx context.Context, from datatype.Space, key []byte, row *store.Row) error {
 	switch size := max(int64(row.Bytes), datatype.StringLen(row)); {
 	case size > store.MaxSpillBytes:
-		return fmt.Sprintf("%s: the value has %d bytes, and the limit for restoring single keys is %d; restore the whole namespace into a new one", tooLarge, size, store.MaxSpillBytes)
+		reason := fmt.Sprintf("the write is too large: the value has %d bytes, and the limit for restoring single keys is %d; restore the whole namespace into a new one", size, store.MaxSpillBytes)
+		return &refusal.Error{Reason: reason, KeyOnly: true}
 	case size > dumpMax:
-		return o.jobs.cfg.Copy(ctx, o.target.ID, from, key)
+		return o.jobs.cfg.Keys.CopyKeyFromStore(ctx, o.target.ID, from, key)
 	}
 	dump, _ := from.Dump(nil, key, func(int) bool { return true })
 	v := &atollpb.LostValue{NamespaceId: o.target.ID, Db: uint32(from.DB.Index()), Key: key, Dump: dump, ExpireMs: row.ExpireMS, Overwrite: true, Changed: true}
-	switch result, refused := o.jobs.cfg.Write(ctx, v); result {
+	switch result, err := o.jobs.cfg.Keys.RestoreLostWrite(ctx, v, nil); result {
 	case atollpb.PutBackResult_PUT_BACK_RESULT_DONE, atollpb.PutBackResult_PUT_BACK_RESULT_SAME:
-		return ""
+		return nil
 	case atollpb.PutBackResult_PUT_BACK_RESULT_CHANGED:
-		return keptChanging
+		return &refusal.Error{Reason: "clients kept writing the key", KeyOnly: true}
 	default:
-		return cmp.Or(refused, "the write got no reply")
+		return cmp.Or(err, errors.New("the write got no reply"))
 	}
-}
-
-// Reasons for a refused write that concern only one key, and so don't stop the restore.
-const (
-	tooLarge     = "the write is too large"
-	keptChanging = "clients kept writing the key"
-)
-
-// concernsOneKey reports whether other keys may still succeed after a refusal: it was caused by a namespace limit, by
-// the size limit of a write, or by contention.
-func concernsOneKey(refused string) bool {
-	return strings.HasPrefix(refused, "LIMIT ") || strings.Contains(refused, tooLarge) || refused == keptChanging
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/internal/refusal"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
@@ -19,15 +20,28 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
-// keysJob returns a job that restores all keys one by one. Its third write is refused with the given error text.
-func keysJob(refused string) *restoreJob {
-	writes := 0
-	jobs := New(Config{Now: time.Now, Logger: slog.New(slog.DiscardHandler), Write: func(context.Context, *atollpb.LostValue) (atollpb.PutBackResult, string) {
-		if writes++; writes == 3 {
-			return atollpb.PutBackResult_PUT_BACK_RESULT_REFUSED, refused
-		}
-		return atollpb.PutBackResult_PUT_BACK_RESULT_DONE, ""
-	}})
+// thirdRefused is a KeyWriter that refuses its third write.
+type thirdRefused struct {
+	KeyWriter
+	err    error
+	writes int
+}
+
+func (w *thirdRefused) RestoreLostWrite(context.Context, *atollpb.LostValue, func() (bool, error)) (atollpb.PutBackResult, error) {
+	if w.writes++; w.writes == 3 {
+		return atollpb.PutBackResult_PUT_BACK_RESULT_REFUSED, w.err
+	}
+	return atollpb.PutBackResult_PUT_BACK_RESULT_DONE, nil
+}
+
+var errKeyLimit = &refusal.Error{Reason: "LIMIT keys", KeyOnly: true}
+
+// keysJob returns a job that restores all keys one by one. Its third write is refused with err.
+func keysJob(err error) *restoreJob { return keysJobWith(Config{Keys: &thirdRefused{err: err}}) }
+
+func keysJobWith(c Config) *restoreJob {
+	c.Now, c.Logger = time.Now, slog.New(slog.DiscardHandler)
+	jobs := New(c)
 	jobs.last.Only = "*"
 	return &restoreJob{jobs: jobs, request: &atollpb.RestoreRequest{Only: "*"}, source: source, target: &tenant.Namespace{ID: target}}
 }
@@ -36,15 +50,25 @@ func keysJob(refused string) *restoreJob {
 func TestRefusedKeys(t *testing.T) {
 	from := storetest.Open(t)
 	write(t, from, source, 0, 100)
-	for _, refused := range []string{"LIMIT keys", "READONLY", "TRYAGAIN", "MAYBE", "LOADING", "NOREPLICAS", "MISCONF the disk is full", "the namespace is deleted"} {
+	refusals := []error{errKeyLimit, errors.New("another error")}
+	for _, text := range []string{"READONLY", "TRYAGAIN", "MAYBE", "LOADING", "NOREPLICAS", "MISCONF the disk is full", "the namespace is deleted"} {
+		refusals = append(refusals, &refusal.Error{Reason: text})
+	}
+	for _, refused := range refusals {
 		state, keys := atollpb.RestoreState_RESTORE_STATE_FAILED, uint64(2)
-		if refused == "LIMIT keys" {
+		if refused == errKeyLimit {
 			state, keys = atollpb.RestoreState_RESTORE_STATE_DONE, 99
 		}
-		o := keysJob(refused)
-		o.jobs.end(o.restoreFrom(t.Context(), from))
-		if r := o.jobs.last; r.GetState() != state || r.GetKeys() != keys || !strings.Contains(r.GetWhy(), refused) {
-			t.Errorf("after %s: %v", refused, r)
+		w := &thirdRefused{err: refused}
+		deprecated := keysJobWith(Config{Write: func(ctx context.Context, v *atollpb.LostValue) (atollpb.PutBackResult, string) {
+			result, err := w.RestoreLostWrite(ctx, v, nil)
+			return result, refusal.Text(err)
+		}})
+		for _, o := range []*restoreJob{keysJob(refused), deprecated} {
+			o.jobs.end(o.restoreFrom(t.Context(), from))
+			if r := o.jobs.last; r.GetState() != state || r.GetKeys() != keys || !strings.Contains(r.GetWhy(), refused.Error()) {
+				t.Errorf("after %s: %v", refused, r)
+			}
 		}
 	}
 }
@@ -54,7 +78,7 @@ func TestKeysProgress(t *testing.T) {
 	from := storetest.Open(t)
 	write(t, from, source, 0, 2500)
 	for pattern, want := range map[string]struct{ scanned, matched uint64 }{"*7": {2500, 250}, "k24*7": {111, 11}} {
-		o := keysJob("LIMIT keys")
+		o := keysJob(errKeyLimit)
 		o.request.Only = pattern
 		if err := o.restoreFrom(t.Context(), from); err != nil {
 			t.Fatal(err)
@@ -92,7 +116,7 @@ func TestUnreadableSave(t *testing.T) {
 		t.Fatal(err)
 	}
 	broken.Store(true)
-	if err := keysJob("LIMIT keys").restoreFrom(t.Context(), from); !errors.Is(err, store.ErrUnreadable) {
+	if err := keysJob(errKeyLimit).restoreFrom(t.Context(), from); !errors.Is(err, store.ErrUnreadable) {
 		t.Errorf("it is told as %v", err)
 	}
 	broken.Store(false)

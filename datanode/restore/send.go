@@ -47,7 +47,7 @@ func (j *Jobs) Send(s *store.Store, r *atollpb.RestoreRequest, stream grpc.Serve
 			err = stream.Send(&atollpb.PastFrame{Progress: progress.status()})
 		case err := <-result:
 			if err != nil {
-				return refusal(err)
+				return statusError(err)
 			}
 			return nil
 		}

@@ -76,7 +76,7 @@ func (s *Store) apply(e *replog.Entry, rec []byte, in *writeBuffer) error {
 	}
 	storeMax(&s.versions, st.Versions)
 	s.applied.Store(&st)
-	s.appliedSignal.broadcast()
+	s.appliedSignal.Wake()
 	if buffer.Full(s.opts.WriteBufferBytes) {
 		s.sealLocked()
 	}

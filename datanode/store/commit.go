@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/replog"
+	"github.com/atolldb/atoll/internal/broadcast"
 )
 
 const (
@@ -59,9 +60,9 @@ const (
 // The entry is encoded directly into the write buffer's memory, so the log append and the buffer share one copy.
 type committer struct {
 	mu          sync.Mutex
-	idle        sync.Cond     // Signaled when the last group has finished and busy becomes false.
-	role        atomic.Int32  // The Role. It is written under mu.
-	roleChanged chan struct{} // Closed when the role changes. It is nil until WatchRole asks for it.
+	idle        sync.Cond    // Signaled when the last group has finished and busy becomes false.
+	role        atomic.Int32 // The Role. It is written under mu.
+	roleChanged broadcast.Signal
 	epoch       uint64
 	queue       []*Tx
 	spare       []*Tx
@@ -94,10 +95,7 @@ func (c *committer) setRole(role Role) {
 	if Role(c.role.Swap(int32(role))) == role {
 		return
 	}
-	if c.roleChanged != nil {
-		close(c.roleChanged)
-		c.roleChanged = nil
-	}
+	c.roleChanged.Wake()
 }
 
 func (c *committer) checkRole() error {

@@ -23,9 +23,6 @@ const (
 	SublevelsMax     = sublevelsMax
 )
 
-// ThrottleYields exports throttleYields.
-func ThrottleYields(yield func()) func() { return throttleYields(yield) }
-
 // L0Full exports l0Full.
 func L0Full(m *pebble.Metrics) bool { return l0Full(m) }
 

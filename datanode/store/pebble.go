@@ -5,6 +5,7 @@ import (
 	"math"
 	"sync/atomic"
 
+	"github.com/atolldb/atoll/datanode/internal/yield"
 	"github.com/atolldb/atoll/datanode/store/internal/pebblecheck"
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/sstable"
@@ -43,7 +44,7 @@ type pebbleState struct {
 func (s *Store) newLogFirstFS() *logFirstFS {
 	return &logFirstFS{
 		FS: s.opts.FS, dir: s.opts.FS.PathJoin(s.opts.Dir, pebbleDir), fatal: func(err error) { _ = s.fatal(err) },
-		yield:  throttleYields(s.opts.Yield),
+		yield:  yield.Throttle(s.opts.Yield, yieldSkipRatio),
 		reader: s.reads.files,
 		// Retrying a compaction is futile if the data is corrupt or the directory is gone.
 		permanentFailure: func() bool { return (s.Damaged() != nil || s.CheckFilesPresent() != nil) && !s.life.closing.Load() },

@@ -3,7 +3,6 @@ package store
 import (
 	"errors"
 	"sync/atomic"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/sstable"
@@ -13,27 +12,9 @@ import (
 // yieldBytes is the number of sstable bytes that are built, or written, between two calls of Options.Yield.
 const yieldBytes = 64 << 10
 
-// yieldSkipMax bounds the time for which throttleYields skips yields.
-const yieldSkipMax = time.Millisecond
-
-// throttleYields returns a function that calls yield and times it. For the same duration afterwards, up to yieldSkipMax, calls from
-// any goroutine return without yielding.
-//
-// A yield lets all runnable goroutines go first. Beside many busy loaders, compactions would otherwise hardly run, and the
-// growing L0 would slow the loaders further.
-func throttleYields(yield func()) func() {
-	start := time.Now()
-	var next atomic.Int64 // Time since start.
-	return func() {
-		began := time.Since(start)
-		if began < time.Duration(next.Load()) {
-			return
-		}
-		yield()
-		now := time.Since(start)
-		next.Store(int64(now + min(now-began, yieldSkipMax)))
-	}
-}
+// yieldSkipRatio makes a flush or compaction run for as long as its last yield took, before it yields again. Beside many
+// busy loaders, compactions would otherwise hardly run, and the growing L0 would slow the loaders further.
+const yieldSkipRatio = 1
 
 // yieldReads is the number of sequential block reads between two calls of Options.Yield.
 const yieldReads = 16

@@ -116,8 +116,5 @@ func (s *Store) WatchRole() (Role, <-chan struct{}) {
 	c := &s.committer
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.roleChanged == nil {
-		c.roleChanged = make(chan struct{})
-	}
-	return s.Role(), c.roleChanged
+	return s.Role(), c.roleChanged.Next()
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store/internal/pebblecheck"
 	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
 	"github.com/atolldb/atoll/datanode/store/writebuffer"
+	"github.com/atolldb/atoll/internal/broadcast"
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -106,7 +107,7 @@ type Store struct {
 	replica       replicaState
 	applier       applyState
 	applied       atomic.Pointer[Applied]
-	appliedSignal broadcaster // Wakes WaitApplied.
+	appliedSignal broadcast.Signal // Wakes WaitApplied.
 	waiter        commitWaiters
 	buffers       bufferList
 	flusher       flusher
@@ -368,7 +369,7 @@ func (s *Store) Applied() Applied { return *s.applied.Load() }
 // if the wait ends early.
 func (s *Store) WaitApplied(ctx context.Context, index uint64) error {
 	for {
-		advanced := s.appliedSignal.subscribe()
+		advanced := s.appliedSignal.Next()
 		if s.applied.Load().Index >= index {
 			return nil
 		}

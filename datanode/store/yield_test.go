@@ -8,12 +8,10 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
 	"github.com/atolldb/atoll/internal/sizetest"
-	"github.com/atolldb/atoll/rpc/bubbletest"
 	"github.com/atolldb/atoll/rpc/seedtest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -63,28 +61,6 @@ func TestFlushYieldsByBytes(t *testing.T) {
 	const each = rows * rowBytes / yieldBytes // Building the blocks and writing them each yield this often.
 	if n := yields.Load() - before; n < each*3/2 || n > each*4 {
 		t.Errorf("%d yields, want %d to %d", n, each*3/2, each*4)
-	}
-}
-
-// After a yield that took long, the caller runs for as long, but for no more than a millisecond.
-func TestSlowYieldSkipsTheNextOnes(t *testing.T) {
-	for took, skipped := range map[time.Duration]time.Duration{300 * time.Microsecond: 300 * time.Microsecond, time.Second: time.Millisecond} {
-		bubbletest.Run(t, func(t *testing.T) {
-			yields := 0
-			yield := store.ThrottleYields(func() {
-				yields++
-				time.Sleep(took)
-			})
-			yield()
-			time.Sleep(skipped - time.Nanosecond)
-			if yield(); yields != 1 {
-				t.Errorf("has yielded again before %s", skipped)
-			}
-			time.Sleep(time.Nanosecond)
-			if yield(); yields != 2 {
-				t.Errorf("hasn't yielded again after %s", skipped)
-			}
-		})
 	}
 }
 

@@ -49,7 +49,9 @@ var layers = []layer{
 	{"metadata/internal/console", []string{"rpc/adminapi", "rpc/audit", "rpc/atollpb"}}, // only a client of the admin API
 	{"metadata", []string{"raftfsm", "rpc/...", "metadata/..."}},
 
-	{"datanode/diskfile", nil},
+	{"datanode/diskfile", []string{"rpc/atomicfile"}},
+	{"datanode/internal/yield", nil},
+	{"datanode/internal/refusal", nil},
 	{"datanode/internal/budget", nil},
 	{"datanode/replog", []string{"datanode/diskfile", "rpc/group"}},
 	{"datanode/rdb", nil},
@@ -65,7 +67,7 @@ var layers = []layer{
 	{"datanode/store/internal/diskread", nil},
 	{"datanode/store/internal/rowcache", []string{"datanode/store/internal/arena", "datanode/store/prefetch"}},
 	{"datanode/store/internal/pebblecheck", []string{"datanode/replog", "datanode/diskfile"}},
-	{"datanode/store", []string{"datanode/internal/budget", "datanode/internal/evict", "datanode/store/...", "datanode/replog", "datanode/diskfile"}},
+	{"datanode/store", []string{"datanode/internal/yield", "datanode/internal/budget", "datanode/internal/evict", "datanode/store/...", "datanode/replog", "datanode/diskfile"}},
 	{"datanode/internal/offline", []string{"datanode/store"}},
 	{"datanode/internal/generation", []string{"datanode/store", "datanode/replog", "datanode/diskfile"}},
 	{"datanode/internal/jsondoc", nil},
@@ -117,7 +119,7 @@ var layers = []layer{
 	}},
 	{"datanode/command/internal/tracking", []string{"rpc/atollpb", "datanode/command/internal/push", "datanode/command/family", "datanode/store"}},
 	{"datanode/command", []string{
-		"datanode/command/internal/...",
+		"datanode/command/internal/...", "datanode/internal/refusal",
 		"rpc/...", "datanode/internal/budget", "datanode/internal/evict", "datanode/rdb", "datanode/command/family", "datanode/command/internal/reference", "datanode/script",
 		"datanode/tenant", "datanode/datatype", "datanode/store", "datanode/replog",
 	}},
@@ -126,11 +128,11 @@ var layers = []layer{
 	{"datanode/internal/proxyproto", nil},
 	{"datanode/internal/handoff", []string{"rpc/...", "datanode/internal/multiplex", "datanode/internal/recipient", "datanode/command", "datanode/tenant"}},
 	{"datanode/resp", []string{
-		"rpc/...", "datanode/internal/handoff", "datanode/internal/multiplex", "datanode/internal/proxyproto", "datanode/command/...", "datanode/tenant", "datanode/datatype",
+		"rpc/...", "datanode/internal/handoff", "datanode/internal/multiplex", "datanode/internal/proxyproto", "datanode/internal/yield", "datanode/command/...", "datanode/tenant", "datanode/datatype",
 		"datanode/store", "datanode/replog",
 	}},
 	{"datanode/internal/move", []string{"rpc/...", "datanode/internal/recipient", "datanode/tenant", "datanode/store", "datanode/replog"}},
-	{"datanode/restore", []string{"rpc/...", "datanode/internal/save", "datanode/internal/job", "datanode/datatype", "datanode/store", "datanode/tenant"}},
+	{"datanode/restore", []string{"rpc/...", "datanode/internal/refusal", "datanode/internal/save", "datanode/internal/job", "datanode/datatype", "datanode/store", "datanode/tenant"}},
 	{"datanode/internal/backupjob", []string{
 		"rpc/...", "datanode/internal/recipient", "datanode/backup", "datanode/internal/job", "datanode/internal/offline", "datanode/internal/save", "datanode/membership",
 		"datanode/replication", "datanode/tenant", "datanode/store", "datanode/replog",

@@ -1,5 +1,5 @@
-// Package atomicfile atomically replaces small files, such as those that hold a node's identity, and protects JSON
-// records with a checksum. For files on Pebble's filesystem interface, data nodes use datanode/diskfile instead.
+// Package atomicfile atomically replaces files, and protects JSON records with a checksum. Write and SyncDir work on
+// the operating system's files. Replace and SyncDirIn take any filesystem; datanode/diskfile applies them to Pebble's.
 package atomicfile
 
 import (
@@ -7,36 +7,110 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"io"
 	"os"
 	"path/filepath"
 )
 
-// Write replaces a file so that a crash at any step leaves either the old or the new content. The file is readable only
-// by its owner. When Write returns nil, the new content is durable. Calls for the same path must not run concurrently.
-func Write(path string, data []byte) error {
-	temp := path + ".tmp"
-	f, err := os.OpenFile(temp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(data)
-	err = errors.Join(err, f.Chmod(0o600), f.Sync(), f.Close()) // A temporary file left by a crash may have another mode.
-	if err == nil {
-		err = os.Rename(temp, path)
-	}
-	if err != nil {
-		return errors.Join(err, os.Remove(temp))
-	}
-	return SyncDir(filepath.Dir(path))
+// ErrNoSync matches the errors of steps other than an fsync, such as a write or a rename. The operation can then be
+// retried. After a failed fsync, the content of the disk is unknown.
+var ErrNoSync = errors.New("nothing was fsynced")
+
+type noSyncError struct{ error }
+
+func (e noSyncError) Unwrap() error        { return e.error }
+func (e noSyncError) Is(target error) bool { return target == ErrNoSync }
+
+// NoSync marks err as having occurred before any fsync: the result matches ErrNoSync.
+func NoSync(err error) error { return noSyncError{err} }
+
+// File is an open file or directory of an FS.
+type File interface {
+	io.WriteCloser
+	Sync() error
 }
 
-// SyncDir fsyncs a directory, which makes its entries durable.
-func SyncDir(path string) error {
-	d, err := os.Open(path)
+// FS is a filesystem whose open files have the type F.
+type FS[F File] interface {
+	Create(path string) (F, error) // Creates or truncates a file.
+	OpenDir(path string) (F, error)
+	Rename(from, to string) error
+	Remove(path string) error
+}
+
+// Replace writes a file so that a crash at any step leaves either the old or the new content: temporary file, fsync,
+// rename, fsync of the directory. It returns the new file, open and positioned at its end. A crash may leave a file
+// whose name ends in ".tmp". Calls for the same path must not run concurrently.
+func Replace[F File](fs FS[F], path string, write func(io.Writer) error) (none F, err error) {
+	temp := path + ".tmp"
+	f, err := fs.Create(temp)
+	if err != nil {
+		return none, NoSync(fmt.Errorf("write %s: %w", path, err))
+	}
+	discard := func(err error) error {
+		return fmt.Errorf("write %s: %w", path, errors.Join(err, f.Close(), fs.Remove(temp)))
+	}
+	if err := write(f); err != nil {
+		return none, NoSync(discard(err))
+	}
+	if err := f.Sync(); err != nil {
+		return none, discard(err)
+	}
+	if err := fs.Rename(temp, path); err != nil {
+		return none, NoSync(discard(err))
+	}
+	if err := SyncDirIn(fs, filepath.Dir(path)); err != nil {
+		return none, errors.Join(err, f.Close())
+	}
+	return f, nil
+}
+
+// WriteIn replaces the file at path with data, as Replace does, and closes the file.
+func WriteIn[F File](fs FS[F], path string, data []byte) error {
+	f, err := Replace(fs, path, func(w io.Writer) error {
+		_, err := w.Write(data)
+		return err
+	})
 	if err != nil {
 		return err
 	}
-	return errors.Join(d.Sync(), d.Close())
+	return f.Close()
+}
+
+// SyncDirIn fsyncs a directory, which makes the creation, renaming and removal of its files durable.
+func SyncDirIn[F File](fs FS[F], dir string) error {
+	d, err := fs.OpenDir(dir)
+	if err != nil {
+		return NoSync(fmt.Errorf("open directory %s: %w", dir, err))
+	}
+	if err := errors.Join(d.Sync(), d.Close()); err != nil {
+		return fmt.Errorf("sync directory %s: %w", dir, err)
+	}
+	return nil
+}
+
+// Write is WriteIn for the operating system's files. The file is readable only by its owner.
+func Write(path string, data []byte) error { return WriteIn(osFS{}, path, data) }
+
+// SyncDir is SyncDirIn for the operating system's files.
+func SyncDir(path string) error { return SyncDirIn(osFS{}, path) }
+
+// osFS is the operating system's filesystem. It creates files that only their owner can read.
+type osFS struct{}
+
+func (osFS) OpenDir(path string) (*os.File, error) { return os.Open(path) }
+func (osFS) Rename(from, to string) error          { return os.Rename(from, to) }
+func (osFS) Remove(path string) error              { return os.Remove(path) }
+
+func (osFS) Create(path string) (*os.File, error) {
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	if err := f.Chmod(0o600); err != nil { // A temporary file left by a crash may have another mode.
+		return nil, errors.Join(err, f.Close())
+	}
+	return f, nil
 }
 
 // Seal computes a record's checksum and stores it in *checksum, which must be a field of the record. The checksum is

@@ -1,6 +1,7 @@
 package command_test
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"sync/atomic"
@@ -8,37 +9,44 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/internal/refusal"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// The error begins with its cause, and not with the resulting EXECABORT. A restore relies on that to tell limits from other refusals.
-func TestPutBackSaysWhy(t *testing.T) {
-	b := commandtest.New(t)
+// The error begins with its cause, and not with the resulting EXECABORT. It tells a restore whether other keys may still succeed.
+func TestRestoreLostWriteSaysWhy(t *testing.T) {
+	const memory = 12 << 20
+	b := withRunMemory(t, memory)
 	s := b.Session(t, commandtest.AWriteSecret)
 	b.Do(t, s, "SET", "k", "a value of some length")
 	_, dump, _ := strings.Cut(strings.TrimSuffix(b.Do(t, s, "DUMP", "k"), "\r\n"), "\r\n")
-	refused := func(want string) {
+	refused := func(want string, keyOnly bool) {
 		t.Helper()
 		v := &atollpb.LostValue{NamespaceId: commandtest.AID, Key: []byte("new"), Dump: []byte(dump), Overwrite: true}
-		if _, got := b.Executor.RestoreLostWrite(t.Context(), v, nil); !strings.HasPrefix(got, want) {
-			t.Errorf("refused with %q, want %s", got, want)
+		_, err := b.Executor.RestoreLostWrite(t.Context(), v, nil)
+		if got, ok := errors.AsType[*refusal.Error](err); !ok || !strings.HasPrefix(got.Reason, want) || got.KeyOnly != keyOnly {
+			t.Errorf("refused with %#v, want %s and KeyOnly %v", err, want, keyOnly)
 		}
 	}
 	bound(t, b, &atollpb.Limits{Keys: hard(1)})
-	refused("LIMIT keys")
+	refused("LIMIT keys", true)
 	bound(t, b, &atollpb.Limits{ValueBytes: hard(10)})
-	refused("LIMIT value bytes")
+	refused("LIMIT value bytes", true)
 	bound(t, b, &atollpb.Limits{})
+	small := dump
+	dump = sealed(10, "\x00", compressedZeros(memory+1))
+	refused("the write is too large", true)
+	dump = small
 	b.Node.Data.Stop(store.Quiesced)
-	refused("TRYAGAIN") // after the hold timeout
+	refused("TRYAGAIN", false) // after the hold timeout
 	b.Node.Data.RecordIfCorruption(store.Damage{Err: store.ErrDamage})
-	refused("DAMAGED")
+	refused("DAMAGED", false)
 }
 
 // A new view closes the session that writes a key back. Whichever of its commands that interrupts, the key must not be
 // reported as changed. The view is installed at the n-th reading of the clock, for each n that the write reaches.
-func TestPutBackAcrossANewView(t *testing.T) {
+func TestRestoreLostWriteAcrossANewView(t *testing.T) {
 	var b *commandtest.Bench
 	var readings atomic.Int64
 	b = commandtest.NewClocked(t, func() time.Time {
@@ -53,7 +61,7 @@ func TestPutBackAcrossANewView(t *testing.T) {
 	for n := int64(1); readings.Swap(n) <= 0; n++ {
 		v := &atollpb.LostValue{NamespaceId: commandtest.AID, Key: fmt.Append(nil, "new", n), Dump: []byte(dump), IfAbsent: true}
 		if got, refused := b.Executor.RestoreLostWrite(t.Context(), v, nil); got != atollpb.PutBackResult_PUT_BACK_RESULT_DONE {
-			t.Errorf("with a view at reading %d: %v %s", n, got, refused)
+			t.Errorf("with a view at reading %d: %v %v", n, got, refused)
 		}
 	}
 	readings.Store(0)

@@ -1,0 +1,27 @@
+// Package yield limits how much time long-running work loses by yielding the CPU. A yield lets everything else that is
+// runnable go first, so on a busy machine work that yields often would hardly make progress.
+package yield
+
+import (
+	"sync/atomic"
+	"time"
+)
+
+// skipMax bounds the time for which yields are skipped.
+const skipMax = time.Millisecond
+
+// Throttle returns a function that calls yield and times it. Afterwards, calls from any goroutine return without
+// yielding, for skipRatio times that duration and at most for a millisecond.
+func Throttle(yield func(), skipRatio float64) func() {
+	start := time.Now()
+	var next atomic.Int64 // Time since start.
+	return func() {
+		began := time.Since(start)
+		if began < time.Duration(next.Load()) {
+			return
+		}
+		yield()
+		now := time.Since(start)
+		next.Store(int64(now + min(time.Duration(float64(now-began)*skipRatio), skipMax)))
+	}
+}
