@@ -11,7 +11,7 @@ import (
 type beginning interface{ startsCluster() }
 
 // demanding is implemented by commands whose encoding is old, but whose fields can hold values that older releases
-// don't support. demands returns the cluster format version that the command's values require.
+// don't support. requiredFormat returns the cluster format version that the command's values require.
 type demanding interface{ requiredFormat(reader) uint64 }
 
 // checkFormat returns an error if a command requires a later format version than the cluster has.

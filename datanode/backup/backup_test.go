@@ -302,7 +302,7 @@ func TestFaults(t *testing.T) {
 	}
 }
 
-// Tidy retains the backups that the retention rules select, with all their objects. It deletes the rest after the grace period.
+// Prune retains the backups that the retention rules select, with all their objects. It deletes the rest after the grace period.
 func TestKeep(t *testing.T) {
 	r := newRepo(t, t.TempDir(), "")
 	var names []string

@@ -91,7 +91,7 @@ func TestPutNeverReplaces(t *testing.T) {
 	})
 }
 
-// Tidy leaves foreign files, a nested destination and another cluster's backups alone, whatever their names.
+// Prune leaves foreign files, a nested destination and another cluster's backups alone, whatever their names.
 func TestTidyLeavesForeignFiles(t *testing.T) {
 	dir := t.TempDir()
 	r := newRepo(t, dir, "")

@@ -332,7 +332,7 @@ func TestStreamManyPending(t *testing.T) {
 	}
 }
 
-// Room refuses more rows than a transaction may write.
+// CheckDeliverySize refuses more rows than a transaction may write.
 func TestStreamRoom(t *testing.T) {
 	b := &bench{store: storetest.Open(t), limits: datatype.DefaultLimits}
 	b.write(t, func(s datatype.Space) {

@@ -202,7 +202,7 @@ func (l *Log) storeCommitIndex(index uint64) error {
 	c.mu.Lock()
 	begun := c.file != nil
 	c.mu.Unlock()
-	if !begun { // NoteSynced creates the file that stores the commit index.
+	if !begun { // RecordSynced creates the file that stores the commit index.
 		if err := l.RecordSynced(); err != nil {
 			return err
 		}

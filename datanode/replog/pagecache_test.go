@@ -6,7 +6,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// Uncache evicts the log from the page cache, except for its end, entries that are about to be read, and data that isn't on disk yet.
+// EvictFromPageCache evicts the log from the page cache, except for its end, entries that are about to be read, and data that isn't on disk yet.
 func TestUncache(t *testing.T) {
 	fs := vfs.NewMem()
 	makeDir(t, fs)

@@ -198,7 +198,7 @@ func (l *loop) requeue(c *conn) {
 }
 
 // moveToEventLoop tries to move the connection from its goroutine to an event loop. The connection must be authenticated or local,
-// and have no TLS and no unsent replies. If park returns true, the caller must not touch c again.
+// and have no TLS and no unsent replies. If it returns true, the caller must not touch c again.
 func (c *conn) moveToEventLoop() bool {
 	s := c.server
 	if c.parkDelay > 0 || !c.out.idle() || len(c.ahead.chunks) > 0 {

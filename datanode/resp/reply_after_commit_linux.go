@@ -56,7 +56,7 @@ func (s *commitWaiter) run(l *loop) {
 			}
 			failed = u.Wait()
 		}
-		// answerInDoubt needs its own goroutine to avoid a deadlock. It waits for the next epoch, which can't begin
+		// failUnconfirmedReplies needs its own goroutine to avoid a deadlock. It waits for the next epoch, which can't begin
 		// until this goroutine has processed the entries that are queued later, and so released the store.
 		if failed != nil {
 			doubted, all := slices.Clone(replies), slices.Clone(entries)

@@ -92,7 +92,7 @@ func (s *Store) sweepDue(tx *Tx, ks *keyspace, now int64) (done int, err error) 
 		ks.scheduleSweep(next) // Sweep has reset the due times of the namespace and the store, so set them again.
 		return 0, nil
 	}
-	if ks.ns.CopyState().CheckWritable() != nil { // observeCopy schedules a visit when that changes.
+	if ks.ns.CopyState().CheckWritable() != nil { // observeCopyState schedules a visit when that changes.
 		return 0, nil
 	}
 	if !ks.ns.exclusiveLockFree() { // Waiting for an exclusive transaction would delay the sweep of all other namespaces.

@@ -242,7 +242,7 @@ func BenchmarkRestart(b *testing.B) {
 	}
 }
 
-// Silence includes the time during which the machine was suspended, because a token may have been revoked meanwhile.
+// SinceLastContact includes the time during which the machine was suspended, because a token may have been revoked meanwhile.
 func TestSilence(t *testing.T) {
 	v, err := OpenViews(vfs.NewMem(), "")
 	if err != nil {

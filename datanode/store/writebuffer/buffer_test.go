@@ -308,7 +308,7 @@ func TestViewsBetweenRows(t *testing.T) {
 	}
 }
 
-// Cut splits a range into pieces of about the requested number of rows, and omits no row.
+// SplitKey splits a range into pieces of about the requested number of rows, and omits no row.
 func TestCut(t *testing.T) {
 	b := writebuffer.NewMemory(64 << 20).New(0)
 	const rows, piece, spread = 20_000, 1000, 512
