@@ -47,8 +47,8 @@ func (n *Node) groupID() uint32 {
 	return cmp.Or(n.identity.LastJoin().GetGroup().GetId(), n.cfg.Group, placement.FirstGroup)
 }
 
-// placement returns the node's group and its members, as of the last successful join.
-func (n *Node) placement() replication.Placement {
+// joinedGroup returns the node's group and its members, as of the last successful join.
+func (n *Node) joinedGroup() replication.Placement {
 	r := n.identity.LastJoin()
 	return replication.Placement{Group: r.GetGroup(), Nodes: r.GetNodes(), Revision: r.GetRevision()}
 }

@@ -128,7 +128,7 @@ func (n *Node) openViewAndStore() error {
 		FS: vfs.Default, Dir: n.cfg.Dir, JoinedGroup: n.groupID, NodeID: n.cfg.NodeID, Incarnation: n.identity.Incarnation(),
 		ClusterAddr: n.cfg.ClusterAddr, ClusterID: n.identity.ClusterID, SentinelAddr: n.cfg.sentinelAddr(),
 		BootID: bootID(n.cfg.Dir), HadData: n.identity.HasData(), Views: n.views, Options: n.storeOptions,
-		Peers: n.placement, NoteData: n.identity.RecordHasData, BeginEpoch: n.beginEpoch, Lease: n.requestLease, TimeoutScale: n.cfg.TimeoutScale,
+		Peers: n.joinedGroup, NoteData: n.identity.RecordHasData, BeginEpoch: n.beginEpoch, Lease: n.requestLease, TimeoutScale: n.cfg.TimeoutScale,
 		ChangeGroup: n.changeInSyncSet, Conn: n.conns.Get,
 		BytesPerSecond: n.cfg.SyncRateBytes, SnapshotIdle: n.cfg.SnapshotIdle, ComparePerSecond: n.cfg.CompareRateBytes, SavesKept: n.cfg.SavesKept, Now: time.Now, Logger: n.cfg.Log,
 		AutoSavesEvery: n.cfg.AutoSavesEvery, AutoSavesKept: n.cfg.AutoSavesKept, Lost: n.lostWriteCallbacks(),

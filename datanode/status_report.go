@@ -49,7 +49,7 @@ func (r *reportSource) Report() *atollpb.NodeReport {
 	}
 	report := r.n.buildReport(&r.purges)
 	report.Moves, report.StrayCopies, report.StrayCopiesPending = r.n.moves.Report()
-	report.Health = r.n.health()
+	report.Health = r.n.healthFacts()
 	if s := r.n.member.Store(); s != nil {
 		report.Health.ImportIdleMs = r.imports.idleTimes(s, report.ImportingNamespaces, time.Now())
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/atolldb/atoll/rpc/mtls"
 )
 
-// health returns the facts from which the metadata service derives this node's problems.
-func (n *Node) health() *atollpb.DataHealth {
+// healthFacts returns the facts from which the metadata service derives this node's problems.
+func (n *Node) healthFacts() *atollpb.DataHealth {
 	h := &atollpb.DataHealth{Following: n.member.Status().SourceUp, Differs: noteOf(n.member.Divergence()), DivergedSaves: uint64(n.member.DivergedSaves())}
 	if n.cfg.Identity != nil {
 		own, _ := n.cfg.Identity.Certificates()

@@ -129,7 +129,7 @@ func (c *CompletePromotion) encodeOrDecode(f *fields) {
 }
 
 func (c *CompletePromotion) apply(t *txn) (Result, *Error) {
-	group, err := t.promotion(c.PromotionRevision)
+	group, err := t.pendingPromotion(c.PromotionRevision)
 	if err != nil {
 		return Result{}, err
 	}
@@ -148,8 +148,8 @@ func (c *CompletePromotion) apply(t *txn) (Result, *Error) {
 	return t.result(), nil
 }
 
-// promotion returns the group whose pending promotion began at the given revision.
-func (t *txn) promotion(revision uint64) (*atollpb.Group, *Error) {
+// pendingPromotion returns the group whose pending promotion began at the given revision.
+func (t *txn) pendingPromotion(revision uint64) (*atollpb.Group, *Error) {
 	if t.Cluster() == nil {
 		return nil, notInitialised()
 	}
@@ -178,7 +178,7 @@ type AbortPromotion struct {
 func (c *AbortPromotion) encodeOrDecode(f *fields) { f.u64(&c.PromotionRevision) }
 
 func (c *AbortPromotion) apply(t *txn) (Result, *Error) {
-	group, err := t.promotion(c.PromotionRevision)
+	group, err := t.pendingPromotion(c.PromotionRevision)
 	if err != nil {
 		return Result{}, err
 	}

@@ -80,7 +80,7 @@ func (s *State) WriteSnapshot(w io.Writer) error {
 	for r := range all[*revoked](s.reader, tableRevoked, indexRevision) {
 		sw.writeFields(recordRevoked, r)
 	}
-	sw.end()
+	sw.writeTrailer()
 	if sw.err == nil {
 		sw.err = buf.Flush()
 	}
@@ -138,7 +138,7 @@ func (w *snapshotWriter) writeFields(kind byte, r interface{ encodeOrDecode(*fie
 	w.writeRecord(kind, f.buf)
 }
 
-func (w *snapshotWriter) end() {
+func (w *snapshotWriter) writeTrailer() {
 	w.write(binary.LittleEndian.AppendUint64([]byte{recordEnd}, w.count))
 	w.write(binary.LittleEndian.AppendUint32(nil, w.sum.Sum32()))
 }

@@ -20,7 +20,7 @@ func (r *Repo) Run(ctx context.Context, dir string, of Store, at At, p *Progress
 	m := &Manifest{Format: manifestFormat, Store: of, At: at}
 	b := Backup{Name: nameOf(of, at), Index: at.Index, KeyID: r.Key.ID()}
 	b.object = manifestsDir + b.Name + ".json" + r.Key.suffix()
-	had, err := r.inventory(ctx, m)
+	had, err := r.takeInventory(ctx, m)
 	if err != nil {
 		return nil, b, err
 	}
@@ -45,7 +45,7 @@ func (r *Repo) Run(ctx context.Context, dir string, of Store, at At, p *Progress
 		}
 		p.FilesDone.Add(1)
 	}
-	if err := r.commit(ctx, m, b.object); err != nil {
+	if err := r.commitManifest(ctx, m, b.object); err != nil {
 		return nil, b, err
 	}
 	r.last = b.Name
@@ -87,7 +87,7 @@ func (r *Repo) listObjects(ctx context.Context, cluster string) (map[string]Obje
 	return all, nil
 }
 
-func (r *Repo) inventory(ctx context.Context, next *Manifest) (had inventory, err error) {
+func (r *Repo) takeInventory(ctx context.Context, next *Manifest) (had inventory, err error) {
 	had = inventory{cluster: next.ClusterID, known: map[string]bool{}}
 	list, err := r.List(ctx)
 	if err == nil {
@@ -190,12 +190,12 @@ const sendsMax = 2
 // is derived from its content. If an sstable stays damaged, uploadAndVerify flags it with a marker object but doesn't delete it:
 // earlier backups may refer to it, and the fault may be in the download.
 func (r *Repo) uploadAndVerify(ctx context.Context, f *File, path string, p *Progress) (err error) {
-	open := p.meter().wrapReader(fileContent(path))
+	open := p.newMeter().wrapReader(fileContent(path))
 	for range sendsMax {
 		if _, err = r.write(ctx, f.Object, f.Size, open); err != nil {
 			return err
 		}
-		if err = r.downloadAndVerify(ctx, f, p.meter().wrapWriter(discard)); !isDamaged(err) {
+		if err = r.downloadAndVerify(ctx, f, p.newMeter().wrapWriter(discard)); !isDamaged(err) {
 			return err
 		}
 	}
@@ -203,9 +203,9 @@ func (r *Repo) uploadAndVerify(ctx context.Context, f *File, path string, p *Pro
 	return errors.Join(err, r.markDamaged(ctx, []*Damaged{{Object: f.Object, What: err.Error()}}))
 }
 
-// commit stores a manifest, which makes the backup visible. It first checks that all objects still exist. The volume
+// commitManifest stores a manifest, which makes the backup visible. It first checks that all objects still exist. The volume
 // may have been swapped, or another node may have garbage-collected an old object that this backup reuses.
-func (r *Repo) commit(ctx context.Context, m *Manifest, object string) error {
+func (r *Repo) commitManifest(ctx context.Context, m *Manifest, object string) error {
 	stored, err := r.listObjects(ctx, m.ClusterID)
 	if err != nil {
 		return err

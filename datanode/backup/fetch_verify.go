@@ -104,7 +104,7 @@ func (r *Repo) fetch(ctx context.Context, f *File, dir string, p *Progress) erro
 	if err := makeDirs(dir, 0o700, filepath.Dir(path)); err != nil {
 		return err
 	}
-	if err := r.downloadAndVerify(ctx, f, p.meter().wrapWriter(func() (io.WriteCloser, error) { return createSynced(path + ".tmp") })); err != nil {
+	if err := r.downloadAndVerify(ctx, f, p.newMeter().wrapWriter(func() (io.WriteCloser, error) { return createSynced(path + ".tmp") })); err != nil {
 		return errors.Join(err, os.RemoveAll(path+".tmp"))
 	}
 	p.Bytes.Add(f.Size)
@@ -178,7 +178,7 @@ func (r *Repo) Verify(ctx context.Context, b Backup, p *Progress) (damaged []*Da
 	}
 	p.begin(m)
 	for i := range m.Files {
-		err := r.downloadAndVerify(ctx, &m.Files[i], p.meter().wrapWriter(discard))
+		err := r.downloadAndVerify(ctx, &m.Files[i], p.newMeter().wrapWriter(discard))
 		if d, ok := errors.AsType[*Damaged](err); ok {
 			damaged = append(damaged, d)
 		} else if err != nil {

@@ -59,10 +59,10 @@ type ownership struct {
 	backups      map[string]bool // object names of the cluster's manifests
 }
 
-// ownership determines which of the listed backups belong to the cluster. If a manifest can't be read, the data
+// resolveOwnership determines which of the listed backups belong to the cluster. If a manifest can't be read, the data
 // directory ID in the backup's name decides. That ID must be in r.Incarnations, or in one of the cluster's readable
 // manifests.
-func (r *Repo) ownership(ctx context.Context, list []Backup) (ownership, error) {
+func (r *Repo) resolveOwnership(ctx context.Context, list []Backup) (ownership, error) {
 	own := ownership{r.Cluster, map[string]bool{}, map[string]bool{}, map[string]bool{}}
 	origins, newest := map[string]manifestOrigin{}, ""
 	for _, b := range list {

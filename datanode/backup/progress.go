@@ -25,7 +25,7 @@ type meter struct {
 	start int64
 }
 
-func (p *Progress) meter() meter { return meter{&p.Done, p.Done.Load()} }
+func (p *Progress) newMeter() meter { return meter{&p.Done, p.Done.Load()} }
 
 func (m meter) Write(b []byte) (int, error) {
 	m.done.Add(int64(len(b)))

@@ -48,7 +48,7 @@ func (r *Repo) Prune(ctx context.Context, k Keep) (gone []string, err error) {
 	if err != nil || len(list) == 0 {
 		return nil, err
 	}
-	own, err := r.ownership(ctx, list)
+	own, err := r.resolveOwnership(ctx, list)
 	if err != nil {
 		return nil, err
 	}

@@ -37,7 +37,7 @@ func (a *apiSession) browse(args [][]byte, read func(*Ctx, *browse.Reader) ([]by
 	cmd := *find(a.ex.table.byName, args[0])
 	cmd.access = accessNever
 	cmd.Run = onSession(func(c *Ctx) {
-		space := datatype.Space{Tx: c.Tx, DB: c.DB, Limits: a.ex.env.Data.Packing(), Buf: new(datatype.Buffers)}
+		space := datatype.Space{Tx: c.Tx, DB: c.DB, Limits: a.ex.env.Data.SingleRowLimits(), Buf: new(datatype.Buffers)}
 		result, err = read(c, &browse.Reader{Space: space, Namespace: a.r.GetNamespaceId(), Cursors: &a.ex.longCursors, After: a.r.GetAfter()})
 		c.Out.Bulk(result)
 	})

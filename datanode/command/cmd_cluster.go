@@ -90,10 +90,10 @@ func isRedisClusterSubcommand(name string) bool {
 func clusterHelp(c *Ctx) {
 	all := clusterSubcommands()
 	c.Out.Array(1 + 2*len(all))
-	c.Out.Simple("CLUSTER <subcommand> [<arg> [value] [opt] ...]. Subcommands are:")
+	c.Out.SimpleString("CLUSTER <subcommand> [<arg> [value] [opt] ...]. Subcommands are:")
 	for _, s := range all {
-		c.Out.Simple(strings.TrimSpace(strings.ToUpper(s.name) + " " + s.argument))
-		c.Out.Simple("    " + s.summary)
+		c.Out.SimpleString(strings.TrimSpace(strings.ToUpper(s.name) + " " + s.argument))
+		c.Out.SimpleString("    " + s.summary)
 	}
 }
 

@@ -200,6 +200,6 @@ func replicaOf(c *Ctx) {
 	case target.GetId() != primary:
 		c.Out.Error("ERR node " + target.GetId() + " is not a primary: change the primary with `atoll group promote`")
 	default:
-		c.Out.Simple("OK Already connected to specified master")
+		c.Out.SimpleString("OK Already connected to specified master")
 	}
 }

@@ -128,11 +128,11 @@ func commandDocs(c *Ctx) {
 func help(c *Ctx) {
 	container := find(c.ex.table.byName, c.Args[0])
 	c.Out.Array(1 + 2*len(container.Subs))
-	c.Out.Simple(strings.ToUpper(container.Name) + " <subcommand> [<arg> [value] [opt] ...]. Subcommands are:")
+	c.Out.SimpleString(strings.ToUpper(container.Name) + " <subcommand> [<arg> [value] [opt] ...]. Subcommands are:")
 	for i := range container.Subs {
 		s := &container.Subs[i]
-		c.Out.Simple(strings.TrimSpace(strings.ToUpper(s.Name) + " " + s.Args))
-		c.Out.Simple("    " + s.Summary)
+		c.Out.SimpleString(strings.TrimSpace(strings.ToUpper(s.Name) + " " + s.Args))
+		c.Out.SimpleString("    " + s.Summary)
 	}
 }
 

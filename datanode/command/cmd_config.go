@@ -17,7 +17,7 @@ func (e *Executor) ConnLimits() *ConnLimits { return &e.tunables.Conns }
 func fixedSettings(c *Ctx) *config.Fixed {
 	s, l := c.Session, &c.ex.limits
 	f := &config.Fixed{
-		Threads: l.Threads, BulkBytes: l.BulkBytes, ForwardWrites: l.ForwardWrites, Packing: c.Env.Data.Packing(),
+		Threads: l.Threads, BulkBytes: l.BulkBytes, ForwardWrites: l.ForwardWrites, Packing: c.Env.Data.SingleRowLimits(),
 		ClusterMode: s.ns.clusterMode, Notify: s.auth.view.Namespace(s.auth.grant.NamespaceID).Notify,
 	}
 	_, f.Port, _ = net.SplitHostPort(c.ex.node.Facts().RESPAddr)

@@ -274,7 +274,7 @@ func ping(c *Ctx) {
 			c.Out.Error(string(errDamaged))
 			return
 		}
-		c.Out.Simple("PONG")
+		c.Out.SimpleString("PONG")
 	case 2:
 		c.Out.Bulk(c.Args[1])
 	default:
@@ -311,7 +311,7 @@ func reset(c *Ctx) {
 	s.info.mu.Lock()
 	s.info.noEvict = false
 	s.info.mu.Unlock()
-	c.Out.Simple("RESET")
+	c.Out.SimpleString("RESET")
 }
 
 // is reports whether b equals word, ignoring case.

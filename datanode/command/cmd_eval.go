@@ -226,7 +226,7 @@ func (c *Ctx) refuseDebugger() {
 	c.Session.script.debug = false
 	if c.Spec.Name == "eval" && !c.Session.multi.running {
 		c.Out.Array(1)
-		c.Out.Simple("<endsession>")
+		c.Out.SimpleString("<endsession>")
 	}
 	c.Fail(errDebugger)
 }

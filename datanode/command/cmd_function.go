@@ -46,7 +46,7 @@ func functionSpecs() []family.Spec {
 
 // functionsIn returns the functions of the session's namespace, as tx sees them.
 func (c *Ctx) functionsIn(tx *store.Tx) functions.Store {
-	return functions.Store{Tx: tx, Packing: c.ex.env.Data.Packing(), Compiled: &c.Session.ns.state.libraries}
+	return functions.Store{Tx: tx, Packing: c.ex.env.Data.SingleRowLimits(), Compiled: &c.Session.ns.state.libraries}
 }
 
 func functionDelete(c *Ctx) {

@@ -255,7 +255,7 @@ func importLoad(c *Ctx) {
 		return
 	}
 	l := loader{ctx: c, form: form, fresh: fresh}
-	l.Space = datatype.Space{Tx: c.Tx, Limits: c.Env.Data.Packing(), Buf: new(datatype.Buffers), Events: c.Events, Longest: c.Longest, Format: c.Format}
+	l.Space = datatype.Space{Tx: c.Tx, Limits: c.Env.Data.SingleRowLimits(), Buf: new(datatype.Buffers), Events: c.Events, Longest: c.Longest, Format: c.Format}
 	n := 0
 	defer nameTooLarge(&n)
 	for ; len(items) > 0; n, items = n+1, items[each:] {

@@ -241,7 +241,7 @@ func (s *Session) queue(cmd *command, c *redcon.Command) {
 		t.writes = t.writes || writesOrPublishes(cmd.Flags)
 	}
 	s.activity.queued.Add(1)
-	s.Out.Simple("QUEUED")
+	s.Out.SimpleString("QUEUED")
 }
 
 func exec(c *Ctx) {

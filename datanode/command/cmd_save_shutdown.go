@@ -44,14 +44,14 @@ func bgSave(c *Ctx) {
 			return
 		}
 		c.Session.multi.saves = true
-		c.Out.Simple("Background saving scheduled")
+		c.Out.SimpleString("Background saving scheduled")
 		return
 	}
 	if err := c.ex.node.Save(c.ctx, false); err != nil {
 		c.failSave(err)
 		return
 	}
-	c.Out.Simple("Background saving started")
+	c.Out.SimpleString("Background saving started")
 }
 
 func save(c *Ctx) {

@@ -146,7 +146,7 @@ func sentinelQuorum(c *Ctx) {
 	if c.namedGroup() == nil {
 		return
 	}
-	c.Out.Simple(fmt.Sprintf("OK %d usable Sentinels. Quorum and failover authorization can be reached", len(c.handle.View().Cluster().GetMetadataNodes())))
+	c.Out.SimpleString(fmt.Sprintf("OK %d usable Sentinels. Quorum and failover authorization can be reached", len(c.handle.View().Cluster().GetMetadataNodes())))
 }
 
 // namedGroup returns the group's nodes for a subcommand that takes a master name. If no primary is known, it replies

@@ -117,7 +117,7 @@ func (c *Ctx) Room() int64 {
 	case r.evicts:
 		limit += limit / eviction.SpareShare
 	}
-	return limit - c.NS.Counters().Bytes - c.Tx.Growth().Bytes
+	return limit - c.NS.Counters().Bytes - c.Tx.CounterGrowth().Bytes
 }
 
 // CheckNameLength returns an error if name is longer than the namespace's limit on the size of a value.

@@ -123,7 +123,7 @@ func (sc *scratch) checkOverdraft(s *Session) error {
 		return nil
 	}
 	sc.reserved.overdrawn = false
-	st, grown := s.ns.state, sc.tx.Growth()
+	st, grown := s.ns.state, sc.tx.CounterGrowth()
 	need := usage{Keys: max(grown.Keys, 0), Bytes: max(grown.Bytes, 0)}
 	sc.reserved.add(max(need.Keys-sc.reserved.keys, 0), max(need.Bytes-sc.reserved.bytes, 0))
 	others := st.reserved().Plus(usage{Keys: -sc.reserved.keys, Bytes: -sc.reserved.bytes})

@@ -160,7 +160,7 @@ func (r *quotaReservation) add(keys, bytes int64) {
 // trim replaces the estimates of the batch's earlier commands with their real growth, which it returns. next is the
 // estimate of the command that is about to run, and stays reserved.
 func (r *quotaReservation) trim(tx *store.Tx, next usage) store.Counters {
-	grown := tx.Growth()
+	grown := tx.CounterGrowth()
 	r.grown, r.size = grown.Bytes, int64(tx.Size())
 	r.add(max(grown.Keys, 0)+next.Keys-r.keys, max(grown.Bytes, 0)+next.Bytes-r.bytes)
 	return grown
@@ -174,7 +174,7 @@ func (r *quotaReservation) cover(tx *store.Tx) {
 	if r.grown+size-r.size <= r.bytes {
 		return
 	}
-	r.grown, r.size = tx.Growth().Bytes, size
+	r.grown, r.size = tx.CounterGrowth().Bytes, size
 	if more := r.grown - r.bytes; more > 0 {
 		r.add(0, more)
 	}
@@ -373,7 +373,7 @@ func (sc *scratch) estimateGrowth(db int, cmd *command, args [][]byte) (keys, by
 func (r *rules) reserve(sc *scratch, st *namespaceState, db int, cmd *command, args [][]byte, keys, bytes int64) Error {
 	if sc.reserved.overdrawn {
 		// Large values go to the disk before the commit, so the memory budget doesn't bound them.
-		if !r.evicts && sc.tx.Growth().Bytes+bytes > r.hard.Max().Plus(r.margin()).Bytes {
+		if !r.evicts && sc.tx.CounterGrowth().Bytes+bytes > r.hard.Max().Plus(r.margin()).Bytes {
 			return family.ErrLimitBytes
 		}
 		return noRefusal

@@ -55,7 +55,7 @@ func (sc *scratch) noteMarginUse(r *rules, p *planned, reply []byte) {
 	case sc.margin != marginUndecided:
 	case moves && len(reply) > 1 && reply[0] == '$' && reply[1] != '-': // LMOVE has taken an element, which may leave the size as it was.
 		sc.margin = marginOpened
-	case sc.tx.Growth() == store.Counters{}:
+	case sc.tx.CounterGrowth() == store.Counters{}:
 	case moves || !p.cmd.adds():
 		sc.margin = marginOpened
 	default:

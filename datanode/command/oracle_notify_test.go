@@ -43,7 +43,7 @@ func TestOracleOfEventsDetectsBugs(t *testing.T) {
 	dial := compare.RedisDial(t, append(oneNode, "--notify-keyspace-events", everyEvent)...)
 	setChecks(t, 0, max(1, len(families)/4))
 	silent := func(c *family.Ctx) datatype.Space {
-		return datatype.Space{Tx: c.Tx, DB: c.DB, Limits: c.Env.Packing(), Buf: new(datatype.Buffers)}
+		return datatype.Space{Tx: c.Tx, DB: c.DB, Limits: c.Env.SingleRowLimits(), Buf: new(datatype.Buffers)}
 	}
 	answer := func(c *family.Ctx, yes bool) {
 		if yes {

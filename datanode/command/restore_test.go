@@ -35,7 +35,7 @@ func restoreFromB(t *testing.T, b *commandtest.Bench) {
 	var tx store.Tx
 	data.Namespace(commandtest.AID).Begin(&tx, store.TxOptions{Write: true, Exclusive: true, Patient: true})
 	defer tx.End()
-	defer tx.ListenForAll()()
+	defer tx.UseStoreListeners()()
 	if err := tx.AttachStage(stage); err != nil {
 		t.Fatal(err)
 	}

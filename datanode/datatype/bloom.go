@@ -41,7 +41,7 @@ func (b *Bloom) Open(s *Space, key []byte) error {
 		return err
 	}
 	h, length := splitBloomRow(&b.row)
-	if h.Filters() < 1 || h.Bytes() != length {
+	if h.FilterCount() < 1 || h.Bytes() != length {
 		check(errCorrupt)
 	}
 	b.header, b.inline, b.probes = h, b.row.Data[len(h):], bloomProbesMax
@@ -160,10 +160,10 @@ func (b *Bloom) SetBits(from int64, data []byte) {
 	copy(b.inline[from:], data)
 }
 
-// Remaining returns the number of bytes from offset to the end of the sub-filter that contains it, or 0 if none does.
-func (b *Bloom) Remaining(offset int64) int64 {
+// RemainingInFilter returns the number of bytes from offset to the end of the sub-filter that contains it, or 0 if none does.
+func (b *Bloom) RemainingInFilter(offset int64) int64 {
 	end := int64(0)
-	for i := range b.header.Filters() {
+	for i := range b.header.FilterCount() {
 		if end += int64(b.header.Filter(i).Bytes); offset >= 0 && offset < end {
 			return end - offset
 		}

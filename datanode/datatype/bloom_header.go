@@ -86,19 +86,19 @@ func NewBloomHeader(options BloomOptions, expansion uint32) BloomHeader {
 // Append adds a sub-filter, and returns the longer header as the built-in append does.
 func (h BloomHeader) Append(f SubFilter) BloomHeader {
 	le := binary.LittleEndian
-	le.PutUint64(h, h.Items()+f.Items)
-	le.PutUint32(h[bloomAtFilters:], uint32(h.Filters()+1))
+	le.PutUint64(h, h.ItemCount()+f.Items)
+	le.PutUint32(h[bloomAtFilters:], uint32(h.FilterCount()+1))
 	for _, v := range [...]uint64{f.Bytes, 8 * f.Bytes, f.Items, math.Float64bits(f.ErrorRate), math.Float64bits(f.BitsPerItem)} {
 		h = le.AppendUint64(h, v)
 	}
 	return append(le.AppendUint64(le.AppendUint32(h, f.Hashes), f.Capacity), f.Log2Bits)
 }
 
-// Items returns the number of items that were added to the filter.
-func (h BloomHeader) Items() uint64 { return binary.LittleEndian.Uint64(h) }
+// ItemCount returns the number of items that were added to the filter.
+func (h BloomHeader) ItemCount() uint64 { return binary.LittleEndian.Uint64(h) }
 
-// Filters returns the number of sub-filters.
-func (h BloomHeader) Filters() int { return (len(h) - bloomHeaderSize) / subFilterSize }
+// FilterCount returns the number of sub-filters.
+func (h BloomHeader) FilterCount() int { return (len(h) - bloomHeaderSize) / subFilterSize }
 
 // Options returns the filter's flags.
 func (h BloomHeader) Options() BloomOptions {
@@ -125,7 +125,7 @@ func (h BloomHeader) Filter(i int) SubFilter {
 
 // Bytes returns the size of all bit arrays.
 func (h BloomHeader) Bytes() (n int64) {
-	for i := range h.Filters() {
+	for i := range h.FilterCount() {
 		n += int64(binary.LittleEndian.Uint64(h.filterBytes(i)[:]))
 	}
 	return n
@@ -133,14 +133,14 @@ func (h BloomHeader) Bytes() (n int64) {
 
 // countItem counts one more item in the newest sub-filter.
 func (h BloomHeader) countItem() {
-	le, items := binary.LittleEndian, h.filterBytes(h.Filters() - 1)[subAtItems:]
+	le, items := binary.LittleEndian, h.filterBytes(h.FilterCount() - 1)[subAtItems:]
 	le.PutUint64(items, le.Uint64(items)+1)
-	le.PutUint64(h, h.Items()+1)
+	le.PutUint64(h, h.ItemCount()+1)
 }
 
 // Check returns a BloomError unless the header is well-formed and within the limits of a Bloom filter.
 func (h BloomHeader) Check() error {
-	n := h.Filters()
+	n := h.FilterCount()
 	switch {
 	case n < 1 || len(h) != bloomHeaderSize+n*subFilterSize || binary.LittleEndian.Uint32(h[bloomAtFilters:]) != uint32(n),
 		h.Options() >= BloomNonScaling<<1:
@@ -165,7 +165,7 @@ func (h BloomHeader) Check() error {
 		}
 		items, size = items+f.Items, size+f.Bytes
 	}
-	if items != h.Items() {
+	if items != h.ItemCount() {
 		return ErrBloomData
 	}
 	return nil

@@ -19,8 +19,8 @@ type bitRange struct {
 // bit returns the position that hash function i selects for an item.
 func (r *bitRange) bit(h bloomHash, i uint64) uint64 { return r.start + (h.first+i*h.step)%r.size }
 
-// rangeOf returns the bits that sub-filter i uses. end is the position at which its array ends.
-func (b *Bloom) rangeOf(i int, end uint64) bitRange {
+// bitRangeOf returns the bits that sub-filter i uses. end is the position at which its array ends.
+func (b *Bloom) bitRangeOf(i int, end uint64) bitRange {
 	f := b.header.filterBytes(i)
 	size := 8 * binary.LittleEndian.Uint64(f[:])
 	r := bitRange{end - size, size, uint64(binary.LittleEndian.Uint32(f[subAtHashes:]))}
@@ -62,8 +62,8 @@ func (b *Bloom) Has(item []byte) bool { return b.has(hashItem(b.header.Options()
 func (b *Bloom) has(h bloomHash) bool {
 	b.probes += bloomProbesPerItem
 	end := 8 * uint64(b.Len())
-	for i := b.header.Filters() - 1; i >= 0; i-- {
-		r, ones := b.rangeOf(i, end), uint64(0)
+	for i := b.header.FilterCount() - 1; i >= 0; i-- {
+		r, ones := b.bitRangeOf(i, end), uint64(0)
 		for ones < r.hashes && b.testBit(r.bit(h, ones)) {
 			ones++
 		}
@@ -87,7 +87,7 @@ func (b *Bloom) Add(item []byte) (bool, error) {
 	}
 	b.beginEdit()
 	b.header.countItem()
-	r := b.rangeOf(b.header.Filters()-1, 8*uint64(b.Len()))
+	r := b.bitRangeOf(b.header.FilterCount()-1, 8*uint64(b.Len()))
 	b.chargeBits(r.hashes)
 	for i := range r.hashes {
 		b.setBit(r.bit(h, i))
@@ -96,11 +96,11 @@ func (b *Bloom) Add(item []byte) (bool, error) {
 }
 
 func (b *Bloom) scaleIfFull() error {
-	last := b.header.Filter(b.header.Filters() - 1)
+	last := b.header.Filter(b.header.FilterCount() - 1)
 	if last.Items < last.Capacity {
 		return nil
 	}
-	next, err := b.header.nextFilter(last, b.header.Filters(), b.Len())
+	next, err := b.header.nextFilter(last, b.header.FilterCount(), b.Len())
 	if err != nil {
 		return err
 	}

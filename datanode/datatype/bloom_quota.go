@@ -6,14 +6,14 @@ import "github.com/atolldb/atoll/datanode/store"
 // check. A sub-filter that they may create counts with its full size.
 func BloomGrowth(row *store.Row, items int) int64 {
 	h, length := splitBloomRow(row)
-	if h.Filters() < 1 {
+	if h.FilterCount() < 1 {
 		return 0
 	}
 	more := h.scaleOutBytes(items)
 	if row.Spread {
 		pieceBytes := indexSize + int64(1)<<row.Piece
 		unstored := int64(row.DenseBytes()) - int64(row.Bytes)
-		more += min(unstored, int64(items)*int64(h.Filter(h.Filters()-1).Hashes)*pieceBytes)
+		more += min(unstored, int64(items)*int64(h.Filter(h.FilterCount()-1).Hashes)*pieceBytes)
 	} else if more > 0 { // The filter may get spread.
 		more += storedBloomBytes(length) - length
 	}
@@ -22,7 +22,7 @@ func BloomGrowth(row *store.Row, items int) int64 {
 
 // scaleOutBytes returns the bytes of the sub-filters that adding items may create.
 func (h BloomHeader) scaleOutBytes(items int) (more int64) {
-	n, size := h.Filters(), h.Bytes()
+	n, size := h.FilterCount(), h.Bytes()
 	f := h.Filter(n - 1)
 	for left := int64(items) - int64(f.Capacity-min(f.Items, f.Capacity)); left > 0; left, n = left-int64(f.Capacity), n+1 {
 		var err error

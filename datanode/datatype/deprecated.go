@@ -20,7 +20,7 @@ func TypeName(t store.Type) string { return t.Name() }
 //
 // Deprecated: Use Scan.
 func (z *ZSet) EachBehind(last []byte, fn func(member []byte, score float64) bool) {
-	for name, v := range z.members(z.boundAfterMember(last)) {
+	for name, v := range z.memberRows(z.boundAfterMember(last)) {
 		score, err := decodeScore(v)
 		check(err)
 		if !fn(z.memberFromRowName(name), score) {
@@ -132,3 +132,25 @@ func (c *Consumer) Active() { c.MarkActive() }
 
 // Deprecated: Use NextDeliveryCount.
 func (p *Pending) NextCount() uint64 { return p.NextDeliveryCount() }
+
+// Deprecated: Use RemainingInFilter.
+func (b *Bloom) Remaining(offset int64) int64 { return b.RemainingInFilter(offset) }
+
+// Deprecated: Use ItemCount.
+func (h BloomHeader) Items() uint64 { return h.ItemCount() }
+
+// Deprecated: Use FilterCount.
+func (h BloomHeader) Filters() int { return h.FilterCount() }
+
+// Deprecated: Use EachIncludingExpired.
+func (h *Hash) EachStored(last []byte, fn func(field, value []byte, ms int64) bool) {
+	h.EachIncludingExpired(last, fn)
+}
+
+// Deprecated: Use EntryAndGroupBytes.
+func (s *Stream) Sizes() (entries, groups uint64) { return s.EntryAndGroupBytes() }
+
+// Deprecated: Use NewDeleter.
+func (s *Stream) Deleter(policy RefPolicy, opened *Group) *Deleter {
+	return s.NewDeleter(policy, opened)
+}

@@ -60,8 +60,8 @@ func (m *dumpMemory) grow(n int) {
 // ChargeTo charges the buffers that are allocated to read the dump to the memory of tx.
 func (d *Dump) ChargeTo(tx *store.Tx) { d.memory = &dumpMemory{tx: tx} }
 
-// reader begins a pass over the dump. The buffers of the previous pass are garbage by now.
-func (d *Dump) reader() dumpReader {
+// newReader begins a pass over the dump. The buffers of the previous pass are garbage by now.
+func (d *Dump) newReader() dumpReader {
 	if d.memory != nil {
 		d.memory.bytes = 0
 	}
@@ -154,9 +154,9 @@ type dumpSize struct {
 	longest               int // bytes of the longest element, field or value
 }
 
-// measure validates the whole dump and returns its size. The error is ErrDump if it is malformed, and store.ErrTooLarge
+// validateAndMeasure validates the whole dump and returns its size. The error is ErrDump if it is malformed, and store.ErrTooLarge
 // if one transaction could not write it.
-func (d *Dump) measure(key []byte, now int64) (size dumpSize, err error) {
+func (d *Dump) validateAndMeasure(key []byte, now int64) (size dumpSize, err error) {
 	if d.kind == store.TypeStream {
 		size.bytes, err = d.readStream(len(key), nil)
 		return size, err
@@ -247,7 +247,7 @@ func (d *Dump) Bytes() int64 {
 		}
 		return 0
 	}
-	size, err := d.measure(nil, 0)
+	size, err := d.validateAndMeasure(nil, 0)
 	if err != nil {
 		return 0
 	}
@@ -261,9 +261,9 @@ func (d *Dump) Bytes() int64 {
 func (s Space) Restore(key []byte, d Dump, expireMS int64) error {
 	d.ChargeTo(s.Tx)
 	if d.form == rdb.TypeModule {
-		return s.restoreModule(key, &d, expireMS)
+		return s.restoreModuleValue(key, &d, expireMS)
 	}
-	size, err := d.measure(key, s.Tx.Now())
+	size, err := d.validateAndMeasure(key, s.Tx.Now())
 	if err == nil && d.kind == store.TypeString {
 		err = s.mayGrow(&store.Row{}, int64(size.bytes))
 	}
@@ -300,8 +300,8 @@ func (s Space) Restore(key []byte, d Dump, expireMS int64) error {
 	return nil
 }
 
-// restoreModule implements Restore for a JSON document or a Bloom filter.
-func (s Space) restoreModule(key []byte, d *Dump, expireMS int64) error {
+// restoreModuleValue implements Restore for a JSON document or a Bloom filter.
+func (s Space) restoreModuleValue(key []byte, d *Dump, expireMS int64) error {
 	prepare := s.prepareJSON
 	if d.kind == store.TypeBloom {
 		prepare = s.prepareBloom
@@ -324,7 +324,7 @@ func (s Space) restoreModule(key []byte, d *Dump, expireMS int64) error {
 func (s Space) restore(key []byte, d *Dump, size dumpSize, expireMS int64) (err error) {
 	c := collection{Space: s, key: key, row: store.Row{Type: d.kind, ExpireMS: expireMS}, packed: emptyPacked[:]}
 	// Lists and streams choose their layout as they grow. In the spread layout, members are added without a lookup,
-	// because measure has ruled out duplicates. A packed hash or sorted set still looks each member up.
+	// because validateAndMeasure has ruled out duplicates. A packed hash or sorted set still looks each member up.
 	hasMembers := d.kind == store.TypeSet || d.kind == store.TypeHash || d.kind == store.TypeZSet
 	if hasMembers && !c.fitsOneRow(size.items, packedHeader+size.bytes) {
 		c.startMultiRow()

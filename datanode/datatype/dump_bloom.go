@@ -31,9 +31,9 @@ func (w *dumpWriter) writeBloom(h BloomHeader, array func(from, to int64) bool) 
 		}
 	}
 	w.b = rdb.AppendModuleID(w.b, rdb.ModuleBloom, bloomWithExpansion)
-	uints(h.Items(), uint64(h.Filters()), uint64(h.Options()), uint64(h.Expansion()))
+	uints(h.ItemCount(), uint64(h.FilterCount()), uint64(h.Options()), uint64(h.Expansion()))
 	from := int64(0)
-	for i := range h.Filters() {
+	for i := range h.FilterCount() {
 		f := h.Filter(i)
 		uints(f.Capacity)
 		w.b = rdb.AppendModuleDouble(w.b, f.ErrorRate)
@@ -71,7 +71,7 @@ func EncodeBloom(h BloomHeader, arrays []byte) []byte {
 // sub-filter's bit array, and passes it to array with its offset in the filter. The errors are ErrDump, a BloomError
 // that names a limit, and those of array.
 func (d *Dump) readBloom(array func(offset int64, bits []byte) error) (BloomHeader, error) {
-	r := d.reader()
+	r := d.newReader()
 	upTo := func(most uint64) uint64 {
 		n := r.ModuleUint()
 		if n > most {
@@ -89,8 +89,8 @@ func (d *Dump) readBloom(array func(offset int64, bits []byte) error) (BloomHead
 	}
 	h := NewBloomHeader(BloomOptions(options), uint32(expansion))
 	var buf []byte
-	for offset := int64(0); uint64(h.Filters()) < filters && r.Err == nil; {
-		if h.Filters() == BloomFiltersMax {
+	for offset := int64(0); uint64(h.FilterCount()) < filters && r.Err == nil; {
+		if h.FilterCount() == BloomFiltersMax {
 			return nil, ErrBloomFilters
 		}
 		f := SubFilter{Capacity: r.ModuleUint(), ErrorRate: r.ModuleDouble(), Hashes: uint32(upTo(math.MaxUint32)), BitsPerItem: r.ModuleDouble()}
@@ -115,7 +115,7 @@ func (d *Dump) readBloom(array func(offset int64, bits []byte) error) (BloomHead
 		return nil, r.Err
 	}
 	err := h.Check()
-	if errors.Is(err, ErrBloomData) || h.Items() != items {
+	if errors.Is(err, ErrBloomData) || h.ItemCount() != items {
 		err = ErrDump
 	}
 	return h, err

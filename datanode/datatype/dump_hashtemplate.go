@@ -5,7 +5,7 @@ import "github.com/atolldb/atoll/datanode/rdb"
 // eachTemplateField calls fn for the fields of a hash in a template encoding. fn isn't stored in the templateDump, because
 // it would then escape to the heap in every RESTORE.
 func (d *Dump) eachTemplateField(fn func(*dumpItem) error) error {
-	t := &templateDump{r: d.reader()}
+	t := &templateDump{r: d.newReader()}
 	return t.r.Template(d.form, t, func(s rdb.EncodedString) error {
 		if d.form == rdb.TypeTemplatePack {
 			return t.packedValues(s, fn)
@@ -47,7 +47,7 @@ func (t *templateDump) NameList(fields uint64) {
 	t.fields, t.nextName = fields, func() []byte { return again.readString(&t.name) }
 }
 
-// Name only validates a name. nextName reads it again when its value is known.
+// Name only validates a name. readSortedName reads it again when its value is known.
 func (t *templateDump) Name(name rdb.EncodedString) { t.r.decode(name, &t.names) }
 
 func (t *templateDump) packedValues(listpack rdb.EncodedString, fn func(*dumpItem) error) error {

@@ -38,18 +38,18 @@ func EncodeJSON(text []byte) []byte {
 // readJSON validates a dump of RedisJSON, and returns the document's stored form. The errors are ErrDump,
 // jsondoc.ErrSize, jsondoc.ErrDepth and jsondoc.ErrWork.
 func (d *Dump) readJSON() ([]byte, error) {
-	r := jsonDump{dumpReader: d.reader()}
+	r := jsonDump{dumpReader: d.newReader()}
 	switch version := r.ModuleID().Version(); version {
 	case jsonTree:
 		r.readNode(0)
 	case jsonIndexed, jsonText:
-		r.json = r.moduleText()
+		r.json = r.readModuleString()
 		if version == jsonIndexed && r.ModuleUint() != 0 {
 			r.ModuleString()
 			r.ModuleString()
 		}
 	case jsonCBOR:
-		r.readCBOR(r.moduleText())
+		r.readCBOR(r.readModuleString())
 	default:
 		r.Fail()
 	}
@@ -96,7 +96,7 @@ type jsonDump struct {
 	buf  []byte // Holds the last string, if it was compressed.
 }
 
-func (r *jsonDump) moduleText() []byte { return r.decode(r.ModuleString(), &r.buf) }
+func (r *jsonDump) readModuleString() []byte { return r.decode(r.ModuleString(), &r.buf) }
 
 // reserve makes room for n more bytes of text, and reports whether the conversion continues.
 func (r *jsonDump) reserve(n int) bool {
@@ -175,13 +175,13 @@ func (r *jsonDump) readNode(depth int) {
 	case null:
 		r.addWord("null")
 	case text:
-		r.quote(r.moduleText())
+		r.quote(r.readModuleString())
 	case number:
 		r.addFloat(r.ModuleDouble(), 64)
 	case integer:
 		r.addInt(int64(r.ModuleUint()))
 	case boolean:
-		r.addWord(strconv.FormatBool(string(r.moduleText()) == "1"))
+		r.addWord(strconv.FormatBool(string(r.readModuleString()) == "1"))
 	case array:
 		r.addContainer("[]", depth, r.ModuleUint(), func() { r.readNode(depth + 1) })
 	case object:
@@ -189,7 +189,7 @@ func (r *jsonDump) readNode(depth int) {
 			if r.ModuleUint() != member {
 				r.Fail()
 			}
-			r.quote(r.moduleText())
+			r.quote(r.readModuleString())
 			r.add(':')
 			r.readNode(depth + 1)
 		})

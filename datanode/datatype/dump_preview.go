@@ -28,7 +28,7 @@ func (d *Dump) Preview(limit int) (string, error) {
 			return d.each(func(i *dumpItem) error { return p.quote(p.separator(), i.name) })
 		})
 	case store.TypeStream:
-		entries := streamDump{r: d.reader(), form: d.form, onEntry: p.addStreamEntry}
+		entries := streamDump{r: d.newReader(), form: d.form, onEntry: p.addStreamEntry}
 		err = p.enclose("{", "}", entries.read)
 	case store.TypeJSON:
 		p.text, err = d.readJSON()
@@ -36,7 +36,7 @@ func (d *Dump) Preview(limit int) (string, error) {
 	case store.TypeBloom:
 		var h BloomHeader
 		if h, err = d.readBloom(nil); err == nil {
-			p.text = fmt.Appendf(nil, "{items: %d, sub-filters: %d, bytes: %d}", h.Items(), h.Filters(), h.Bytes())
+			p.text = fmt.Appendf(nil, "{items: %d, sub-filters: %d, bytes: %d}", h.ItemCount(), h.FilterCount(), h.Bytes())
 		}
 	default:
 		err = p.enclose("{", "}", func() error {

@@ -64,7 +64,7 @@ func (d *Dump) each(fn func(*dumpItem) error) error {
 	if d.form == rdb.TypeTemplatePack || d.form == rdb.TypeTemplateList {
 		return d.eachTemplateField(fn)
 	}
-	r := d.reader()
+	r := d.newReader()
 	layout := d.form.Layout()
 	var name, value []byte
 	r.Elements(d.form, func(e rdb.Element) error {

@@ -39,7 +39,7 @@ func TestDumpOfManySmallRows(t *testing.T) {
 		}
 		const most = store.MaxSpillBytes / members
 		for length, err := range map[int]error{1: nil, most/rows - 50: nil, most/rows + 1: store.ErrTooLarge} {
-			if _, got := d.measure(make([]byte, length), 0); !errors.Is(got, err) {
+			if _, got := d.validateAndMeasure(make([]byte, length), 0); !errors.Is(got, err) {
 				t.Errorf("form %d at a name of %d bytes: %v", form, length, got)
 			}
 		}

@@ -93,7 +93,7 @@ func (s *splitter) start() error {
 // splitItems splits a string, a list, a set, a sorted set or a hash.
 func (s *splitter) splitItems() error {
 	d := s.dump
-	if _, err := d.measure(s.key, 0); err != nil {
+	if _, err := d.validateAndMeasure(s.key, 0); err != nil {
 		return err
 	}
 	if err := s.start(); err != nil {
@@ -175,7 +175,7 @@ func (s *splitter) splitStream() error {
 		last StreamID
 	}
 	var groups []group
-	checked := streamDump{r: d.reader(), form: d.form}
+	checked := streamDump{r: d.newReader(), form: d.form}
 	zeros := 9 // nodes, length, three ids, and entries added
 	if d.form == rdb.TypeStream5 {
 		zeros = 4 // nodes, length, and the last id
@@ -187,7 +187,7 @@ func (s *splitter) splitStream() error {
 	if err := s.head(byte(d.form), append(make([]byte, zeros), checked.groups...)); err != nil {
 		return err
 	}
-	entries := streamDump{r: d.reader(), form: d.form, onEntry: s.sendStreamEntry}
+	entries := streamDump{r: d.newReader(), form: d.form, onEntry: s.sendStreamEntry}
 	if err := entries.read(); err != nil {
 		return err
 	}

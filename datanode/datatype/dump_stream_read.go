@@ -55,7 +55,7 @@ type streamDump struct {
 // readStream reads a stream's whole dump, and returns the size of its rows. The error is ErrDump if it is malformed, and
 // store.ErrTooLarge if one transaction could not write it.
 func (d *Dump) readStream(key int, to *Stream) (bytes int, err error) {
-	s := streamDump{r: d.reader(), form: d.form, key: key, to: to}
+	s := streamDump{r: d.newReader(), form: d.form, key: key, to: to}
 	if to != nil {
 		to.Create()
 	}
@@ -82,7 +82,7 @@ func (s *streamDump) visit(p rdb.StreamPart) {
 	case rdb.StreamInfo:
 		s.setInfo(p)
 	case rdb.StreamGroup:
-		s.nextName(&s.groupName, p.Text)
+		s.readSortedName(&s.groupName, p.Text)
 		*g = dumpGroup{last: StreamID(p.ID), read: p.Count}
 		s.consumerName.seen = false
 	case rdb.StreamPendingList:
@@ -95,7 +95,7 @@ func (s *streamDump) visit(p rdb.StreamPart) {
 	case rdb.StreamPendingEnd:
 		s.addGroup()
 	case rdb.StreamConsumer:
-		s.nextName(&s.consumerName, p.Text)
+		s.readSortedName(&s.consumerName, p.Text)
 		if g.to != nil {
 			g.owner = g.to.addConsumer(s.consumerName.text)
 			g.owner.SeenMS, g.owner.active = p.MS, p.ActiveMS+1
@@ -103,7 +103,7 @@ func (s *streamDump) visit(p rdb.StreamPart) {
 	case rdb.StreamOwnedList:
 		// The consumer's rows are charged here rather than at StreamConsumer, because the decoder has now checked the
 		// count of its pending entries. A bad count thus gives ErrDump, and not errDumpTooLarge.
-		s.addRows(2, 2*len(s.consumerName.text)+consumerRowsBytes)
+		s.countRows(2, 2*len(s.consumerName.text)+consumerRowsBytes)
 	case rdb.StreamOwned:
 		s.assignPending(StreamID(p.ID))
 	case rdb.StreamConsumerEnd:
@@ -128,8 +128,8 @@ func (s *streamDump) visit(p rdb.StreamPart) {
 	}
 }
 
-// addRows accounts for rows that restoring the stream would write.
-func (s *streamDump) addRows(rows, bytes int) {
+// countRows accounts for rows that restoring the stream would write.
+func (s *streamDump) countRows(rows, bytes int) {
 	s.bytes += bytes
 	s.spillBytes += bytes + rows*s.key
 	if (s.bytes > store.MaxTxBytes || s.spillBytes > store.MaxSpillBytes) && !s.r.unbounded {
@@ -195,7 +195,7 @@ func (s *streamDump) readEntry(p *packedReader, shared packedReader, fields int6
 	if s.entries++; s.entries == 1 {
 		s.info.First = id
 	}
-	s.addRows(1, streamIDSize+size)
+	s.countRows(1, streamIDSize+size)
 	if s.to != nil {
 		s.to.add(id, s.row)
 	}
@@ -255,8 +255,8 @@ type dumpName struct {
 	seen bool
 }
 
-// nextName decodes a name into last, and fails the decoder unless it sorts after the previous one.
-func (s *streamDump) nextName(last *dumpName, encoded rdb.EncodedString) {
+// readSortedName decodes a name into last, and fails the decoder unless it sorts after the previous one.
+func (s *streamDump) readSortedName(last *dumpName, encoded rdb.EncodedString) {
 	name := s.r.decode(encoded, &s.text)
 	if last.seen && bytes.Compare(name, last.text) <= 0 {
 		s.r.Fail()
@@ -273,7 +273,7 @@ func (s *streamDump) reservePending(n uint64) {
 		s.r.Fail()
 		return
 	}
-	if s.addRows(2*int(n), int(n)*pendingRowsBytes); s.r.Err != nil {
+	if s.countRows(2*int(n), int(n)*pendingRowsBytes); s.r.Err != nil {
 		return
 	}
 	if more := int(n) - cap(s.pending); more > 0 {
@@ -284,7 +284,7 @@ func (s *streamDump) reservePending(n uint64) {
 
 func (s *streamDump) addGroup() {
 	g, name := &s.group, s.groupName.text
-	s.addRows(1, len(name)+groupRowBytes)
+	s.countRows(1, len(name)+groupRowBytes)
 	if s.onGroup != nil {
 		s.onGroup(name, g.last)
 	}
@@ -312,7 +312,7 @@ func (s *streamDump) assignPending(id StreamID) {
 }
 
 func (s *streamDump) addReleasedConsumer() {
-	s.addRows(2, 2*len(ReleasedConsumer)+consumerRowsBytes)
+	s.countRows(2, 2*len(ReleasedConsumer)+consumerRowsBytes)
 	if g := &s.group; g.to != nil {
 		g.owner = g.to.ReleasedConsumer()
 	}

@@ -57,7 +57,7 @@ func (w *dumpWriter) writeLengths(list ...uint64) {
 
 // addNumber adds a number to the listpack.
 func (w *dumpWriter) addNumber(v uint64) {
-	w.startPart()
+	w.startListpackEntry()
 	start := len(w.pack)
 	w.pack = appendPartInt(w.pack, int64(v))
 	w.pack = appendBack(w.pack, len(w.pack)-start)

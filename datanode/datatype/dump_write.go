@@ -121,11 +121,11 @@ func (w *dumpWriter) writeLongString(tx *store.Tx, size int64, parts iter.Seq[[]
 
 // addString adds a string to the listpack being built.
 func (w *dumpWriter) addString(text []byte) {
-	w.startPart()
+	w.startListpackEntry()
 	w.pack = appendPart(w.pack, text)
 }
 
-func (w *dumpWriter) startPart() {
+func (w *dumpWriter) startListpackEntry() {
 	if w.n == 0 {
 		w.pack = append(w.pack[:0], 0, 0, 0, 0, 0, 0)
 	}

@@ -204,7 +204,7 @@ func (h *Hash) EachAfter(last []byte, fn func(field, value []byte) bool) {
 		h.eachWithExpiryAfter(last, func(field, value []byte, _ int64) bool { return fn(field, value) })
 		return
 	}
-	for name, value := range h.members(h.boundAfterMember(last)) {
+	for name, value := range h.memberRows(h.boundAfterMember(last)) {
 		if !fn(h.memberFromRowName(name), value) {
 			return
 		}

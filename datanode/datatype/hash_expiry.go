@@ -286,25 +286,25 @@ func (h *Hash) EachWithExpiry(fn func(field, value []byte, ms int64) bool) {
 
 // eachWithExpiryAfter calls fn for the unexpired fields after last, with their expiries.
 func (h *Hash) eachWithExpiryAfter(last []byte, fn func(field, value []byte, ms int64) bool) {
-	h.EachStored(last, func(field, value []byte, ms int64) bool {
+	h.EachIncludingExpired(last, func(field, value []byte, ms int64) bool {
 		return ms != 0 && ms <= h.Tx.Now() || fn(field, value, ms)
 	})
 }
 
-// EachStored is like EachAfter, but also passes each field's expiry in Unix milliseconds, or 0, and includes the fields
+// EachIncludingExpired is like EachAfter, but also passes each field's expiry in Unix milliseconds, or 0, and includes the fields
 // that have expired, so that the caller can bound its work. It merges the field rows with the expiry rows, which are in
 // the same order.
-func (h *Hash) EachStored(last []byte, fn func(field, value []byte, ms int64) bool) {
-	h.eachStoredFrom(h.boundAfterMember(last), fn)
+func (h *Hash) EachIncludingExpired(last []byte, fn func(field, value []byte, ms int64) bool) {
+	h.eachIncludingExpiredFrom(h.boundAfterMember(last), fn)
 }
 
-// eachStoredFrom is like EachStored, but starts at the row name from.
-func (h *Hash) eachStoredFrom(from []byte, fn func(field, value []byte, ms int64) bool) {
+// eachIncludingExpiredFrom is like EachIncludingExpired, but starts at the row name from.
+func (h *Hash) eachIncludingExpiredFrom(from []byte, fn func(field, value []byte, ms int64) bool) {
 	next, stop := iter.Pull2(h.Tx.SubRows(h.DB, h.key, h.row.Version, store.SubTime,
 		store.Bounds{From: append([]byte{store.TimeOf}, from...), To: []byte{store.TimeAt}}))
 	defer stop()
 	of, at, more := next()
-	for name, value := range h.members(from) {
+	for name, value := range h.memberRows(from) {
 		for more && bytes.Compare(of[1:], name) < 0 {
 			of, at, more = next()
 		}

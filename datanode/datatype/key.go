@@ -64,7 +64,7 @@ func (s Space) Persist(key []byte) bool {
 
 // Exists reports whether the key is there.
 func (s Space) Exists(key []byte) bool {
-	here := s.Tx.State(s.DB, key) == store.Live
+	here := s.Tx.KeyState(s.DB, key) == store.Live
 	s.countLookup(key, here)
 	return here
 }
@@ -257,7 +257,7 @@ func Items(row *store.Row) int64 {
 	case store.TypeString, store.TypeJSON:
 		return 0
 	case store.TypeBloom:
-		return int64(BloomHeader(row.Data).Items())
+		return int64(BloomHeader(row.Data).ItemCount())
 	}
 	c := collection{row: *row, packed: row.Data}
 	return c.Len()

@@ -99,7 +99,7 @@ func (s Space) notifyWrite(db store.DB, key []byte, anew bool) {
 // notifyExpired records the expiry events of an expired key that is about to be deleted or replaced. It reports whether
 // the key is live.
 func (s Space) notifyExpired(db store.DB, key []byte) (live bool) {
-	state := s.Tx.State(db, key)
+	state := s.Tx.KeyState(db, key)
 	switch state {
 	case store.Expired:
 		s.Events.add(s.Tx, EventExpired, db, key)

@@ -99,7 +99,7 @@ func (l *List) Each(from, n int64, reverse bool, fn func(i int64, value []byte) 
 	switch {
 	case n <= 0:
 	case l.row.Spread && !reverse && n <= pagedMax && l.row.Bytes/l.row.Count <= pagedBytes && l.Tx.CanUseListPages(l.DB, l.key):
-		l.eachPaged(from, n, fn)
+		l.eachCached(from, n, fn)
 	case l.row.Spread:
 		l.eachRow(from, n, reverse, fn)
 	case reverse:
@@ -121,9 +121,9 @@ func (l *List) Each(from, n int64, reverse bool, fn func(i int64, value []byte) 
 // elements average at most pagedBytes. Larger ranges would evict too much from the row cache.
 const pagedMax, pagedBytes = 1024, 400
 
-// eachPaged iterates forwards like eachRow, but through the row cache, which speeds up repeated reads of a range. It
+// eachCached iterates forwards like eachRow, but through the row cache, which speeds up repeated reads of a range. It
 // may open several iterators, so fn must not write.
-func (l *List) eachPaged(from, n int64, fn func(i int64, value []byte) bool) {
+func (l *List) eachCached(from, n int64, fn func(i int64, value []byte) bool) {
 	i, end, more := from, from+n, true
 	next := func(value []byte) bool {
 		more = fn(i, value)
@@ -196,14 +196,14 @@ func (l *List) beginEdit() {
 	l.collection.beginEdit()
 }
 
-// staysPacked reports whether the list still fits one row after it grows by that many elements and bytes.
-func (l *List) staysPacked(elements, bytes int) bool {
+// fitsOneRowAfter reports whether the list still fits one row after it grows by that many elements and bytes.
+func (l *List) fitsOneRowAfter(elements, bytes int) bool {
 	return !l.row.Spread && l.fitsOneRow(int(l.Len())+elements, len(l.packed)+bytes)
 }
 
 // Push adds values one by one at the front of the list if front is set, and otherwise at the back.
 func (l *List) Push(front bool, values ...[]byte) {
-	if l.staysPacked(len(values), itemsSize(values)) {
+	if l.fitsOneRowAfter(len(values), itemsSize(values)) {
 		l.beginEdit()
 		at := len(l.packed)
 		if front {
@@ -258,7 +258,7 @@ func (l *List) Pop(front bool) ([]byte, bool) {
 	if l.row.Spread {
 		value := l.element(i)
 		l.deleteSubRow(store.SubMember, l.elementRowName(i), indexSize+uint64(len(value)))
-		l.shrink(front, 1)
+		l.recordRemoval(front, 1)
 		return value, true
 	}
 	w := l.seek(i)
@@ -271,8 +271,8 @@ func (l *List) Pop(front bool) ([]byte, bool) {
 	return w.data, true
 }
 
-// shrink updates the list's count and first index after the rows of n elements were deleted at one end.
-func (l *List) shrink(front bool, n int64) {
+// recordRemoval updates the list's count and first index after the rows of n elements were deleted at one end.
+func (l *List) recordRemoval(front bool, n int64) {
 	l.row.Count -= uint64(n)
 	if front {
 		l.row.Head += uint64(n)
@@ -309,7 +309,7 @@ func (l *List) PopN(front bool, n int64, fn func(value []byte) bool) {
 			}
 			l.deleteSubRow(store.SubMember, l.elementRowName(at), indexSize+uint64(size))
 		}
-		l.shrink(front, n)
+		l.recordRemoval(front, n)
 		l.Buf.index = sizes
 	}
 }
@@ -322,7 +322,7 @@ func (l *List) Set(index int64, value []byte) bool {
 	}
 	if !l.row.Spread {
 		w := l.seek(i)
-		if l.staysPacked(0, chunkSize(len(value))-(w.at-w.start)) {
+		if l.fitsOneRowAfter(0, chunkSize(len(value))-(w.at-w.start)) {
 			l.beginEdit()
 			l.endEdit(setItem(l.packed, w.start, w.at, value))
 			return true

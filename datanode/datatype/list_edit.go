@@ -29,8 +29,8 @@ func (l *List) Trim(from, n int64) {
 	case n*rewriteShare < gone || l.shouldRewrite(uint64(gone), uint64(gone)*(l.row.Bytes/l.row.Count)):
 		l.rewrite(func(old *List, keep func(i int64, value []byte) bool) { old.Each(from, n, false, keep) })
 	default:
-		l.drop(false, size-from-n)
-		l.drop(true, from)
+		l.removeFromEnd(false, size-from-n)
+		l.removeFromEnd(true, from)
 	}
 }
 
@@ -60,8 +60,8 @@ func (l *List) clear() {
 	l.packed, l.editable = emptyPacked[:], false
 }
 
-// drop removes n elements from the front or the back. At least one element must remain.
-func (l *List) drop(front bool, n int64) {
+// removeFromEnd removes n elements from the front or the back. At least one element must remain.
+func (l *List) removeFromEnd(front bool, n int64) {
 	if n > 0 {
 		l.PopN(front, n, func([]byte) bool { return true })
 	}
@@ -87,7 +87,7 @@ func (l *List) Insert(pivot, value []byte, behind bool) bool {
 	if at < 0 {
 		return false
 	}
-	if l.staysPacked(1, chunkSize(len(value))) {
+	if l.fitsOneRowAfter(1, chunkSize(len(value))) {
 		start := len(l.packed)
 		if at < l.Len() {
 			start = l.seek(at).start
@@ -141,8 +141,8 @@ type matches struct {
 	through     uint64 // bytes of the list up to and including the last match
 }
 
-// match finds the first limit elements that equal value, or in reverse the last.
-func (l *List) match(value []byte, reverse bool, limit int64) matches {
+// findEqual finds the first limit elements that equal value, or in reverse the last.
+func (l *List) findEqual(value []byte, reverse bool, limit int64) matches {
 	var m matches
 	var seen uint64
 	l.Each(0, l.Len(), reverse, func(i int64, v []byte) bool {
@@ -172,7 +172,7 @@ func (l *List) Remove(value []byte, reverse bool, limit int64) int64 {
 	if !l.row.Spread {
 		return l.removePacked(value, reverse, limit)
 	}
-	m := l.match(value, reverse, limit)
+	m := l.findEqual(value, reverse, limit)
 	size, gone := l.Len(), uint64(m.n)*(indexSize+uint64(len(value)))
 	switch m.n {
 	case 0:
@@ -209,12 +209,12 @@ func (l *List) Remove(value []byte, reverse bool, limit int64) int64 {
 		l.Tx.DeleteSub(l.DB, l.key, l.row.Version, store.SubMember, l.elementRowName(left+i))
 	}
 	l.row.Bytes -= gone
-	l.shrink(front, m.n)
+	l.recordRemoval(front, m.n)
 	return m.n
 }
 
 func (l *List) removePacked(value []byte, reverse bool, limit int64) int64 {
-	n := l.match(value, false, math.MaxInt64).n
+	n := l.findEqual(value, false, math.MaxInt64).n
 	if n == 0 {
 		return 0
 	}

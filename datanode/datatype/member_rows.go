@@ -74,8 +74,8 @@ func (c *collection) boundAfterMember(member []byte) []byte {
 	return append(c.rowName(member), 0)
 }
 
-// members yields the members' rows, starting at the row name from.
-func (c *collection) members(from []byte) iter.Seq2[[]byte, []byte] {
+// memberRows yields the members' rows, starting at the row name from.
+func (c *collection) memberRows(from []byte) iter.Seq2[[]byte, []byte] {
 	return c.Tx.SubRows(c.DB, c.key, c.row.Version, store.SubMember, store.Bounds{From: from})
 }
 
@@ -99,7 +99,7 @@ func (c *collection) RandomMember(random func(int64) int64) []byte {
 func (c *collection) sampleFrom(from []byte, steps int64, members int) iter.Seq[[]byte] {
 	return func(yield func(member []byte) bool) {
 		for range 2 {
-			for name := range c.members(from) {
+			for name := range c.memberRows(from) {
 				if steps--; steps >= 0 {
 					continue
 				}

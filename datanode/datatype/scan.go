@@ -47,12 +47,12 @@ func (h *Hash) Scan(cursor uint32, count int64, fn func(field, value []byte) boo
 	}
 	step := scanStep{left: count}
 	if h.hasExpired {
-		h.eachStoredFrom(h.boundAtCursor(cursor), func(field, value []byte, ms int64) bool {
+		h.eachIncludingExpiredFrom(h.boundAtCursor(cursor), func(field, value []byte, ms int64) bool {
 			return step.includes(field) && (ms != 0 && ms <= h.Tx.Now() || fn(field, value))
 		})
 		return step.next
 	}
-	for name, value := range h.members(h.boundAtCursor(cursor)) {
+	for name, value := range h.memberRows(h.boundAtCursor(cursor)) {
 		if field := h.memberFromRowName(name); !step.includes(field) || !fn(field, value) {
 			break
 		}
@@ -67,7 +67,7 @@ func (s *Set) Scan(cursor uint32, count int64, fn func(member []byte) bool) (nex
 		return 0
 	}
 	step := scanStep{left: count}
-	for name := range s.members(s.boundAtCursor(cursor)) {
+	for name := range s.memberRows(s.boundAtCursor(cursor)) {
 		if member := s.memberFromRowName(name); !step.includes(member) || !fn(member) {
 			break
 		}
@@ -82,7 +82,7 @@ func (z *ZSet) Scan(cursor uint32, count int64, fn func(member []byte, score flo
 		return 0
 	}
 	step := scanStep{left: count}
-	for name, value := range z.members(z.boundAtCursor(cursor)) {
+	for name, value := range z.memberRows(z.boundAtCursor(cursor)) {
 		score, err := decodeScore(value)
 		check(err)
 		if member := z.memberFromRowName(name); !step.includes(member) || !fn(member, score) {

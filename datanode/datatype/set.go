@@ -113,7 +113,7 @@ func (s *Set) Each(fn func(member []byte) bool) {
 // EachAfter is like Each, but starts after the member last, which needn't exist any more. A nil last means all
 // members. The set must have one row per member.
 func (s *Set) EachAfter(last []byte, fn func(member []byte) bool) {
-	for name := range s.members(s.boundAfterMember(last)) {
+	for name := range s.memberRows(s.boundAfterMember(last)) {
 		if !fn(s.memberFromRowName(name)) {
 			return
 		}

@@ -109,7 +109,7 @@ func (c *mergeCursor) add(name []byte, score float64) {
 func (c *mergeCursor) readRows() {
 	c.whole = true
 	size := 0
-	for name, value := range c.of.members(c.rest) {
+	for name, value := range c.of.memberRows(c.rest) {
 		if size > 0 && size+len(name) > c.room {
 			c.whole = false
 			break

@@ -105,7 +105,7 @@ func (s *Stream) Save() {
 	if s.entriesChanged {
 		s.Tx.Put(s.DB, s.key, s.row)
 	} else {
-		s.Tx.PutQuiet(s.DB, s.key, s.row)
+		s.Tx.PutWithoutNotify(s.DB, s.key, s.row)
 	}
 	s.changed, s.entriesChanged = false, false
 }

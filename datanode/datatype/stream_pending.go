@@ -236,5 +236,7 @@ func (g *Group) Lag() (int64, bool) {
 // ConsumerBytes returns the approximate stored size of a consumer with that name.
 func ConsumerBytes(name []byte) int64 { return 2*int64(len(name)) + 50 }
 
-// Sizes returns the bytes that the stream's entries take, and those that its groups do.
-func (s *Stream) Sizes() (entries, groups uint64) { return s.row.Bytes - s.row.Groups, s.row.Groups }
+// EntryAndGroupBytes returns the bytes that the stream's entries take, and those that its groups do.
+func (s *Stream) EntryAndGroupBytes() (entries, groups uint64) {
+	return s.row.Bytes - s.row.Groups, s.row.Groups
+}

@@ -38,8 +38,8 @@ type Deleter struct {
 	ahead []pendingCursor
 }
 
-// Deleter returns a Deleter for the stream. opened is a group that the caller has opened and may modify, or nil.
-func (s *Stream) Deleter(policy RefPolicy, opened *Group) *Deleter {
+// NewDeleter returns a NewDeleter for the stream. opened is a group that the caller has opened and may modify, or nil.
+func (s *Stream) NewDeleter(policy RefPolicy, opened *Group) *Deleter {
 	d := &Deleter{s: s, policy: policy, read: MaxStreamID}
 	if policy == KeepRef {
 		return d

@@ -91,7 +91,7 @@ func changeStream(t *rapid.T, st *datatype.Stream, m *streamModel) {
 		id := smallID(t)
 		_, had := m.entries[id]
 		wantKept := m.keeps(policy, id)
-		d := st.Deleter(policy, nil)
+		d := st.NewDeleter(policy, nil)
 		if deleted, kept := d.Delete(id); kept != wantKept || deleted != (had && !kept) {
 			t.Fatalf("delete of %v with policy %d: deleted %v, kept %v", id, policy, deleted, kept)
 		}

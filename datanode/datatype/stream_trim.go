@@ -50,7 +50,7 @@ func (s *Stream) Trim(t Trim) uint64 {
 	if t.Refs == KeepRef {
 		return s.applyTrim(s.planTrim(most, t))
 	}
-	// A Deleter makes its stream escape to the heap. Giving it a copy saves an allocation when XADD has no such policy.
+	// A NewDeleter makes its stream escape to the heap. Giving it a copy saves an allocation when XADD has no such policy.
 	escaping := *s
 	n := escaping.trimReferenced(t, most)
 	*s = escaping
@@ -59,7 +59,7 @@ func (s *Stream) Trim(t Trim) uint64 {
 
 // trimReferenced removes up to most entries under the policy DelRef or Acked, and returns their number.
 func (s *Stream) trimReferenced(t Trim, most uint64) uint64 {
-	d := s.Deleter(t.Refs, nil)
+	d := s.NewDeleter(t.Refs, nil)
 	if t.Refs == Acked {
 		return d.trimAcked(t, most)
 	}

@@ -160,7 +160,7 @@ func (z *ZSet) Rank(member []byte, reverse bool) (int64, bool) {
 			rank++
 		}
 	} else {
-		rank = z.ranks().CountBelow(z.scoreRowName(score, member))
+		rank = z.rankIndex().CountBelow(z.scoreRowName(score, member))
 	}
 	if reverse {
 		rank = z.Len() - 1 - rank

@@ -21,9 +21,9 @@ func (z *ZSet) subRows(b store.Bounds) iter.Seq2[[]byte, []byte] {
 	return z.Tx.SubRows(z.DB, z.key, z.row.Version, store.SubScore, b)
 }
 
-// indexPacked fills Buf.index with the offset of each element of a single-row set, followed by the end offset. It
+// buildOffsetIndex fills Buf.index with the offset of each element of a single-row set, followed by the end offset. It
 // returns the number of elements.
-func (z *ZSet) indexPacked() int {
+func (z *ZSet) buildOffsetIndex() int {
 	index := z.Buf.index[:0]
 	w := walkScores(z.packed)
 	for w.next() {
@@ -59,7 +59,7 @@ func (z *ZSet) All() Span {
 	if z.row.Spread {
 		return Span{all: true}
 	}
-	return Span{to: z.indexPacked(), all: true}
+	return Span{to: z.buildOffsetIndex(), all: true}
 }
 
 // ByScore is the span of the members whose scores are in r.
@@ -68,7 +68,7 @@ func (z *ZSet) ByScore(r ScoreRange) Span {
 		return Span{none: true}
 	}
 	if z.row.Spread {
-		b := z.bounds()
+		b := z.emptyBounds()
 		b.From = binary.BigEndian.AppendUint64(b.From, after(r.Min, r.MinOpen))
 		b.To = binary.BigEndian.AppendUint64(b.To, after(r.Max, !r.MaxOpen))
 		z.Buf.from, z.Buf.to = b.From, b.To
@@ -80,7 +80,7 @@ func (z *ZSet) ByScore(r ScoreRange) Span {
 		}
 		return Span{bounds: b}
 	}
-	n := z.indexPacked()
+	n := z.buildOffsetIndex()
 	from, to := 0, n
 	for from < n {
 		if _, score := z.element(from); !r.below(score) {
@@ -113,8 +113,8 @@ func after(score float64, behind bool) uint64 {
 	return u
 }
 
-// bounds returns empty bounds that reuse the scratch buffers.
-func (z *ZSet) bounds() store.Bounds {
+// emptyBounds returns empty bounds that reuse the scratch buffers.
+func (z *ZSet) emptyBounds() store.Bounds {
 	if z.Buf.from == nil {
 		z.Buf.from, z.Buf.to = make([]byte, 0, 64), make([]byte, 0, 64)
 	}
@@ -130,7 +130,7 @@ func (z *ZSet) ByLex(r LexRange) Span {
 	if z.row.Spread {
 		return z.multiRowByLex(r)
 	}
-	n := z.indexPacked()
+	n := z.buildOffsetIndex()
 	from := 0
 	for from < n {
 		if member, _ := z.element(from); !r.below(member) {
@@ -154,7 +154,7 @@ func (z *ZSet) multiRowByLex(r LexRange) Span {
 		_, score = z.parseScoreRowName(name)
 		break
 	}
-	b := z.bounds()
+	b := z.emptyBounds()
 	b.From = append(appendScore(b.From, score), r.min...)
 	if r.minEnd == lexOpen {
 		b.From = append(b.From, 0)
@@ -189,13 +189,13 @@ func (z *ZSet) ByRank(start, stop int64, reverse bool) Span {
 		start, stop = n-1-stop, n-1-start
 	}
 	if !z.row.Spread {
-		z.indexPacked()
+		z.buildOffsetIndex()
 		return Span{from: int(start), to: int(stop) + 1}
 	}
 	if start == 0 && stop == n-1 {
 		return Span{all: true}
 	}
-	b := z.bounds()
+	b := z.emptyBounds()
 	b.From = z.rowNameAtRank(b.From, start)
 	if stop == n-1 {
 		b.To = nil
@@ -211,8 +211,8 @@ func (z *ZSet) ByRank(start, stop int64, reverse bool) Span {
 // does.
 const shallow = 128
 
-// ranks returns the index that maps between ranks and rows of a large sorted set.
-func (z *ZSet) ranks() *store.Ranks {
+// rankIndex returns the index that maps between ranks and rows of a large sorted set.
+func (z *ZSet) rankIndex() *store.Ranks {
 	return z.Tx.Ranks(z.DB, z.key, z.row.Version, store.SubScore, nil, z.Len())
 }
 
@@ -220,7 +220,7 @@ func (z *ZSet) ranks() *store.Ranks {
 func (z *ZSet) rowNameAtRank(dst []byte, rank int64) []byte {
 	back := z.Len() - 1 - rank
 	if min(rank, back) >= shallow {
-		name := z.ranks().At(rank)
+		name := z.rankIndex().At(rank)
 		if name == nil {
 			check(errCorrupt) // the key row counts more members than there are
 		}
@@ -250,7 +250,7 @@ func (z *ZSet) Count(s Span) int64 {
 	case !z.row.Spread:
 		return int64(s.to - s.from)
 	}
-	return z.ranks().Count(s.bounds)
+	return z.rankIndex().Count(s.bounds)
 }
 
 // Walk calls fn for the members of a span, backwards if reverse is set, until fn returns false. It skips the first skip
@@ -264,7 +264,7 @@ func (z *ZSet) Walk(s Span, reverse bool, skip, limit int64, fn func(member []by
 		s.bounds.Reverse = reverse
 		if skip >= shallow {
 			var ok bool
-			if s.bounds, ok = z.ranks().Skip(s.bounds, skip); !ok {
+			if s.bounds, ok = z.rankIndex().Skip(s.bounds, skip); !ok {
 				return
 			}
 			skip = 0
@@ -391,7 +391,7 @@ func (z *ZSet) bulkDeleteCount(s Span, limit int64) int64 {
 func (z *ZSet) rewrite(s Span, reverse bool, n int64) {
 	before := int64(0) // The number of members before the first one that is removed.
 	if s.bounds.From != nil {
-		before = z.ranks().CountBelow(s.bounds.From)
+		before = z.rankIndex().CountBelow(s.bounds.From)
 	}
 	if reverse {
 		before += z.Count(s) - n

@@ -117,7 +117,7 @@ func (f *follower) send(ctx context.Context, lenient bool) error {
 	fresh := len(notes) > 0 && (f.copying || first.isBehind(f.stream.at))
 	if fresh {
 		for _, n := range notes {
-			first.note(n.Outcome, n.Kind, strings.Join(n.Names, ""))
+			first.addToReport(n.Outcome, n.Kind, strings.Join(n.Names, ""))
 		}
 	}
 	for i, t := range f.Routes.Targets {

@@ -18,3 +18,6 @@ func (t *Target) Reached(ctx context.Context, mark string) error { return t.SetR
 func (t *Target) ApplyTo(ctx context.Context, mark string, lenient bool, commands ...Command) error {
 	return t.ApplyWithResumePoint(ctx, mark, lenient, commands...)
 }
+
+// Deprecated: Use SupportsModuleTypes.
+func (t *Target) StoresModules() bool { return t.SupportsModuleTypes() }

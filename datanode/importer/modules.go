@@ -25,9 +25,9 @@ func StoresModules(ctx context.Context, c *Conn) (bool, error) {
 	return format >= modulesFormat, err
 }
 
-// StoresModules reports whether the namespace can store JSON documents and Bloom filters. The answer is that of the first
+// SupportsModuleTypes reports whether the namespace can store JSON documents and Bloom filters. The answer is that of the first
 // Open, so that one run treats all values alike.
-func (t *Target) StoresModules() bool { return t.modules }
+func (t *Target) SupportsModuleTypes() bool { return t.modules }
 
 // JSONValue returns the value of a JSON document with the given text.
 func JSONValue(text []byte) Value {

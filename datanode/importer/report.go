@@ -85,17 +85,17 @@ func ReportOf(targets []*Target) (sum Report) {
 // repeat its Note calls from there, just as it repeats its values and commands. The Target ignores the calls that it has
 // already counted. Calling [Target.Begin] with the mode [Hold] clears the report. With another mode, the report is kept,
 // and no repeated calls are expected.
-func (t *Target) NoteLeftOut(kind, name string) { t.note(LeftOut, kind, name) }
+func (t *Target) NoteLeftOut(kind, name string) { t.addToReport(LeftOut, kind, name) }
 
 // NoteConverted adds an item that is imported in another form to the report. As with NoteLeftOut, a source that resumes
 // must repeat the call.
-func (t *Target) NoteConverted(kind, name string) { t.note(Converted, kind, name) }
+func (t *Target) NoteConverted(kind, name string) { t.addToReport(Converted, kind, name) }
 
 // NoteUnselected adds an item that the user didn't select to the report, such as a key in a database that --map omits.
 // As with NoteLeftOut, a source that resumes must repeat the call.
-func (t *Target) NoteUnselected(kind, name string) { t.note(Unselected, kind, name) }
+func (t *Target) NoteUnselected(kind, name string) { t.addToReport(Unselected, kind, name) }
 
-func (t *Target) note(o Outcome, kind, name string) {
+func (t *Target) addToReport(o Outcome, kind, name string) {
 	if t.skipNotes > 0 {
 		t.skipNotes--
 		return

@@ -31,7 +31,7 @@ type Target struct {
 	splitting bool // the batches are pieces of one value
 	reached   bool // a connection has succeeded
 	probed    bool // modules is known
-	modules   bool // See StoresModules.
+	modules   bool // See SupportsModuleTypes.
 	// Done counts what the node has applied since Open.
 	Done Counts
 }
@@ -120,10 +120,10 @@ var ErrEntry = errors.New("can't log in to the destination namespace")
 // position, and to all later positions. From then on the node rejects the batches of earlier importers, even after a
 // restart or a failover.
 func (t *Target) Open(ctx context.Context) error {
-	err := t.takeOver(ctx)
+	err := t.fenceEarlierImporters(ctx)
 	// Retry if a delayed batch of an earlier importer moved the position before the fencing token was stored.
 	for late := 0; late < LateMax && errors.Is(err, ErrElsewhere); late++ {
-		err = t.takeOver(ctx)
+		err = t.fenceEarlierImporters(ctx)
 	}
 	return err
 }
@@ -131,7 +131,7 @@ func (t *Target) Open(ctx context.Context) error {
 // fenceLength is the length of a fencing token in characters. Each character has five random bits.
 const fenceLength = 10
 
-func (t *Target) takeOver(ctx context.Context) error {
+func (t *Target) fenceEarlierImporters(ctx context.Context) error {
 	t.Close()
 	t.retry.Reset()
 	t.open, t.sent = nil, nil

@@ -178,10 +178,10 @@ func (c *comparison) compareDatabase(from, to int) error {
 	if err != nil {
 		return fmt.Errorf("select database %d of the source: %w", from, err)
 	}
-	if err := c.walk(c.source, c.findDifferences); err != nil {
+	if err := c.scanKeys(c.source, c.findDifferences); err != nil {
 		return err
 	}
-	return c.walk(c.target, c.findExtraKeys)
+	return c.scanKeys(c.target, c.findExtraKeys)
 }
 
 // compareShards compares the keys of each Redis Cluster shard with the namespace. Keys that exist only in the namespace
@@ -196,7 +196,7 @@ func (c *comparison) compareShards() error {
 		if c.source, err = c.connect(a.Dial); err != nil {
 			return err
 		}
-		if err := c.walk(c.source, c.findDifferences); err != nil {
+		if err := c.scanKeys(c.source, c.findDifferences); err != nil {
 			return err
 		}
 	}
@@ -215,8 +215,8 @@ func (c *comparison) compareShards() error {
 // A check returns the differences among some keys: for each key, the text of Difference.What.
 type check func(keys []string) (map[string]string, error)
 
-// walk scans all keys of the source or the target, and runs check on them.
-func (c *comparison) walk(side *inspector, check check) error {
+// scanKeys scans all keys of the source or the target, and runs check on them.
+func (c *comparison) scanKeys(side *inspector, check check) error {
 	suspects := make(map[string]string)
 	for cursor, first := "0", true; first || cursor != "0"; first = false {
 		v, err := side.conn.Do(c.ctx, "SCAN", cursor, "COUNT", strconv.Itoa(verifyKeys))

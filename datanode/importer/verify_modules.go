@@ -87,7 +87,7 @@ func (in *inspector) readBloom(c *content, key string) {
 			return
 		}
 		maphash.WriteComparable(sum, [2]uint32{uint32(h.Options()), h.Expansion()})
-		for i := range h.Filters() {
+		for i := range h.FilterCount() {
 			f := h.Filter(i)
 			f.BitsPerItem = 0 // It is a logarithm, whose last bit depends on the math library.
 			maphash.WriteComparable(sum, f)

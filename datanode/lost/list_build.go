@@ -110,7 +110,7 @@ func (m *Manager) buildList(ctx context.Context, s *store.Store, t tail, saved, 
 			whole = whole && all
 			return failed == nil
 		})
-		about.PlacedBy = m.placements(from, w.counts)
+		about.PlacedBy = m.placedByField(from, w.counts)
 		return errors.Join(err, failed)
 	})
 	if err = errors.Join(err, broken); err != nil {

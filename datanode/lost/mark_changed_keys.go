@@ -32,12 +32,12 @@ func (m *Manager) countLists() {
 		return
 	}
 	defer l.mu.Unlock()
-	m.recount()
+	m.recountKeys()
 }
 
-// recount updates the number of listed keys, and opens only the lists that have no cached count. The caller holds
+// recountKeys updates the number of listed keys, and opens only the lists that have no cached count. The caller holds
 // m.lists.mu.
-func (m *Manager) recount() {
+func (m *Manager) recountKeys() {
 	l := &m.lists
 	counts, sum := make(map[string]keyCounts), keyCounts{}
 	for _, name := range m.cfg.Saves.Names(lostPrefix) {
@@ -82,7 +82,7 @@ func (m *Manager) refreshIfDue(now time.Time) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		for _, name := range m.cfg.Saves.Names(lostPrefix) {
-			list, err := m.openRefreshed(ctx, name)
+			list, err := m.openAndRefreshList(ctx, name)
 			if err == nil {
 				err = list.Close()
 			}
@@ -94,8 +94,8 @@ func (m *Manager) refreshIfDue(now time.Time) {
 	}, func(error) {})
 }
 
-// openRefreshed opens a list, and marks the keys that the cluster has changed up to now. The caller holds m.lists.mu.
-func (m *Manager) openRefreshed(ctx context.Context, name string) (*List, error) {
+// openAndRefreshList opens a list, and marks the keys that the cluster has changed up to now. The caller holds m.lists.mu.
+func (m *Manager) openAndRefreshList(ctx context.Context, name string) (*List, error) {
 	list, err := Open(m.cfg.FS, m.cfg.Saves.Path(name))
 	if err != nil {
 		return nil, err

@@ -62,8 +62,8 @@ func (m *Manager) markMoved(name string, list *List) error {
 	return nil
 }
 
-// placements returns the value of Summary.PlacedBy for the store from which a list is built.
-func (m *Manager) placements(from *store.Store, listed map[uint64]uint64) map[uint64]uint64 {
+// placedByField returns the value of Summary.PlacedBy for the store from which a list is built.
+func (m *Manager) placedByField(from *store.Store, listed map[uint64]uint64) map[uint64]uint64 {
 	if v := m.cfg.Views.Current(); v == nil || v.Format() < formatPlacedBy {
 		return nil
 	}

@@ -62,7 +62,7 @@ func (m *Manager) Serve(ctx context.Context, r *atollpb.LostRequest) (*atollpb.L
 	default:
 		return nil, status.Error(codes.InvalidArgument, "the requested operation is unknown")
 	}
-	m.recount()
+	m.recountKeys()
 	if err != nil {
 		return nil, status.Error(codes.Unavailable, err.Error())
 	}
@@ -161,7 +161,7 @@ func (w *listWalk) walk(names []string) error {
 // walkList processes the keys of one list, starting at position from. If done is true, an earlier response has covered
 // the keys, and the list is only described.
 func (w *listWalk) walkList(name string, from int, done bool) (err error) {
-	if w.list, err = w.m.openRefreshed(w.ctx, name); err != nil {
+	if w.list, err = w.m.openAndRefreshList(w.ctx, name); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, w.list.Close()) }()

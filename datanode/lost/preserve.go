@@ -96,11 +96,11 @@ func (m *Manager) saveOnce(ctx context.Context, s *store.Store, name string) (ma
 	if err := m.cfg.Saves.SaveWholeLog(ctx, s, name); err != nil {
 		return false, err
 	}
-	m.countAll()
+	m.countAllKeys()
 	return true, nil
 }
 
-func (m *Manager) countAll() {
+func (m *Manager) countAllKeys() {
 	m.counting.Lock()
 	defer m.counting.Unlock()
 	names := m.cfg.Saves.Names(divergedPrefix)
@@ -114,7 +114,7 @@ func (m *Manager) setListSource(name string) {
 	m.counting.Lock()
 	m.listing = name
 	m.counting.Unlock()
-	m.countAll()
+	m.countAllKeys()
 }
 
 // dropPrecautionSaves removes the snapshots that were only taken as a precaution before a full sync (prefix "replaced-"), and
@@ -164,7 +164,7 @@ func (m *Manager) RunMaintenance(now time.Time, short bool) {
 		return
 	}
 	m.tidied = now
-	m.countAll()
+	m.countAllKeys()
 	m.refreshIfDue(now)
 	for _, name := range m.cfg.Saves.Names(replacedPrefix) {
 		info, err := m.cfg.FS.Stat(m.cfg.Saves.Path(name))

@@ -22,7 +22,7 @@ func (m *Member) Roster() []*atollpb.RosterEntry {
 		return nil
 	}
 	now := m.cfg.Now()
-	list := []*atollpb.RosterEntry{{NodeId: m.cfg.NodeID, SentinelAddr: m.cfg.SentinelAddr, Serving: !m.leaseExpired(), Stopping: m.mayStop()}}
+	list := []*atollpb.RosterEntry{{NodeId: m.cfg.NodeID, SentinelAddr: m.cfg.SentinelAddr, Serving: !m.leaseExpired(), Stopping: m.isStopping()}}
 	for k := range m.source.followers {
 		k.mu.Lock()
 		serving := !k.ack.GetLoading() && now.Sub(k.heard) < m.cfg.TimeoutScale.Scale(downAfter)
@@ -32,7 +32,7 @@ func (m *Member) Roster() []*atollpb.RosterEntry {
 	return list
 }
 
-func (m *Member) noteRoster(roster []*atollpb.RosterEntry) {
+func (m *Member) recordRoster(roster []*atollpb.RosterEntry) {
 	if len(roster) > 0 {
 		m.roster.Store(new(roster))
 	}

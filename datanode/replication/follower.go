@@ -287,7 +287,7 @@ func (f *follower) truncateLog(s *store.Store, d *atollpb.FollowDecision) error 
 	if d.GetSource() == nil {
 		return cut()
 	}
-	return f.m.votes.unlessFenced(d.GetEpoch(), cut)
+	return f.m.votes.runUnlessFenced(d.GetEpoch(), cut)
 }
 
 // applyDecision carries out the primary's answer to the follower's first message: continue, truncate, or take a full

@@ -110,7 +110,7 @@ func (in *receiver) receiveMessages(cancel context.CancelFunc, acks chan<- struc
 			if in.store == in.f.m.current.Load() && in.store.Log().State().Last >= k.Heartbeat.GetLastIndex() {
 				in.f.m.update(func(s *Status) { s.CaughtUp = s.Heard })
 			}
-			in.f.m.noteRoster(k.Heartbeat.GetRoster())
+			in.f.m.recordRoster(k.Heartbeat.GetRoster())
 			in.handleComparison(k.Heartbeat)
 			in.grantLease(k.Heartbeat.GetAsked())
 			in.advanceCommit(k.Heartbeat.GetCommitIndex())
@@ -189,7 +189,7 @@ func (in *receiver) append(rec []byte) error {
 	if in.epoch == 0 {
 		return in.store.Append(rec)
 	}
-	return in.f.m.votes.unlessFenced(in.epoch, func() error { return in.store.Append(rec) })
+	return in.f.m.votes.runUnlessFenced(in.epoch, func() error { return in.store.Append(rec) })
 }
 
 // grantLease extends the primary's lease, unless this node has fenced the primary's epoch. asked is the timestamp of
@@ -322,7 +322,7 @@ func (in *receiver) acknowledge(ctx context.Context, acks <-chan struct{}) error
 			a.Epoch = in.epoch
 		}
 		a.Loading = in.f.m.Store() == nil || in.f.m.BlockedReason() != nil
-		a.Stopping = in.f.m.mayStop()
+		a.Stopping = in.f.m.isStopping()
 		a.ViewRevision = in.f.m.cfg.Views.Revision()
 		if err := in.stream.Send(&atollpb.SinkMessage{Kind: &atollpb.SinkMessage_Ack{Ack: a}}); err != nil {
 			return fmt.Errorf("acknowledge: %w", err)

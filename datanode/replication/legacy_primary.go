@@ -57,7 +57,7 @@ func (m *Member) legacyLead(ctx context.Context, g *atollpb.Group, v *tenant.Vie
 		m.setState(atollpb.NodeState_NODE_STATE_LOADING, "the group's primary has this node's id, but another data directory")
 		return nil
 	}
-	s, err := m.storeToLead(g)
+	s, err := m.storeForPrimary(g)
 	if err != nil {
 		return err
 	}
@@ -96,7 +96,7 @@ func (m *Member) legacyLead(ctx context.Context, g *atollpb.Group, v *tenant.Vie
 	if err := s.BeginEpoch(g.GetEpoch(), g.GetHistoryId(), v.Revision()); err != nil {
 		return err
 	}
-	if err := m.dropStaged(ctx); err != nil {
+	if err := m.dropUnfinishedSyncs(ctx); err != nil {
 		return err
 	}
 	m.cfg.Logger.Info("became the primary", "epoch", g.GetEpoch(), "history", g.GetHistoryId(), "index", s.Applied().Index)
@@ -125,7 +125,7 @@ func (m *Member) legacyStayPrimary(ctx context.Context, s *store.Store, g *atoll
 			return err
 		}
 		m.blocked.Store(nil)
-		if err := m.dropStaged(ctx); err != nil { // The previous process may have exited before this step.
+		if err := m.dropUnfinishedSyncs(ctx); err != nil { // The previous process may have exited before this step.
 			return err
 		}
 		if p == nil { // During a promotion, the log's end may already have been reported as final.

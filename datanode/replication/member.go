@@ -237,12 +237,12 @@ func (m *Member) Open() error {
 	if m.votes.vote.Source.Node == m.cfg.NodeID {
 		s.SetCommitWaiter(demotedWaiter{s, m.cfg.TimeoutScale})
 	}
-	return m.sweepGenerations()
+	return m.removeOldGenerations()
 }
 
-// sweepGenerations removes the directories of stores that a full sync has replaced. Directories with a higher number
+// removeOldGenerations removes the directories of stores that a full sync has replaced. Directories with a higher number
 // than the current store's are unfinished full syncs, and stay so that they can be resumed.
-func (m *Member) sweepGenerations() error {
+func (m *Member) removeOldGenerations() error {
 	list, err := m.disk.List()
 	for _, n := range list {
 		if n < m.number {
@@ -369,7 +369,7 @@ func (m *Member) reconcileRole(ctx context.Context) error {
 		m.expelledBlock = nil
 	}
 	if r, ok := m.groupRecord(p, v); ok {
-		return m.applyRecord(ctx, p, r, v)
+		return m.applyGroupRecord(ctx, p, r, v)
 	}
 	switch {
 	case p.Group == nil || p.Group.GetPrimary() == "":

@@ -117,8 +117,8 @@ func (s ProbeState) node(id string) group.Node {
 // primary with the acknowledgements, and from there to all replicas with the roster.
 func (m *Member) SetStopReserved(reserved bool) { m.stopReserved.Store(reserved) }
 
-// mayStop reports whether the process is shutting down, or has reserved a stop.
-func (m *Member) mayStop() bool { return m.stopping.Err() != nil || m.stopReserved.Load() }
+// isStopping reports whether the process is shutting down, or has reserved a stop.
+func (m *Member) isStopping() bool { return m.stopping.Err() != nil || m.stopReserved.Load() }
 
 // AwaitStopKnown waits until the roster shows what SetStopReserved has set. The primary builds one roster at a time, so
 // that roster also shows every reservation that the primary had reported to another member before.
@@ -128,7 +128,7 @@ func (m *Member) AwaitStopKnown(ctx context.Context) error {
 	for {
 		s := m.ProbeState()
 		// No member counts on a node that is out of sync, and such a node may not be connected.
-		if _, stopping := s.rosterState(m.cfg.NodeID); !s.inSync() || stopping == m.mayStop() {
+		if _, stopping := s.rosterState(m.cfg.NodeID); !s.inSync() || stopping == m.isStopping() {
 			return nil
 		}
 		if !retry.Sleep(ctx, heartbeatEvery/10) {

@@ -15,9 +15,9 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-// applyRecord takes one step towards the role that the group's record gives this node. The record is the metadata
+// applyGroupRecord takes one step towards the role that the group's record gives this node. The record is the metadata
 // service's entry with the group's epoch, primary and in-sync set.
-func (m *Member) applyRecord(ctx context.Context, p Placement, r group.Record, v *tenant.View) error {
+func (m *Member) applyGroupRecord(ctx context.Context, p Placement, r group.Record, v *tenant.View) error {
 	self, vote, _, _ := m.votes.state()
 	if r.Primary != self {
 		m.stepDown()
@@ -77,7 +77,7 @@ func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Re
 	} else {
 		m.stepDown()
 	}
-	s, err := m.storeToLead(g)
+	s, err := m.storeForPrimary(g)
 	if err != nil {
 		return err
 	}
@@ -119,7 +119,7 @@ func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Re
 	s.SetNextCommitWaiter(now)
 	// Hold the lock that fencing needs. A concurrent fence request (FenceEpoch) then either comes first and keeps this
 	// node from leading, or comes later and ends its leadership.
-	if err := m.votes.unlessFenced(r.Epoch, func() error {
+	if err := m.votes.runUnlessFenced(r.Epoch, func() error {
 		if !first {
 			s.Resume()
 		} else if err := s.BeginEpoch(r.Epoch, r.History, v.Revision()); err != nil {
@@ -131,7 +131,7 @@ func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Re
 		now.stop()
 		return err
 	}
-	if err := m.dropStaged(ctx); err != nil {
+	if err := m.dropUnfinishedSyncs(ctx); err != nil {
 		return err
 	}
 	m.cfg.Logger.Info("leads the group", "epoch", r.Epoch, "history", r.History, "index", s.Applied().Index, "new", first, "opens_in", max(0, p.Opens-m.votes.clock()))
@@ -225,8 +225,8 @@ func prepareLogError(err error) error {
 	return localError(err)
 }
 
-// dropStaged removes the unfinished full syncs that this node began as a replica.
-func (m *Member) dropStaged(ctx context.Context) error {
+// dropUnfinishedSyncs removes the unfinished full syncs that this node began as a replica.
+func (m *Member) dropUnfinishedSyncs(ctx context.Context) error {
 	list, err := m.disk.List()
 	for _, n := range list {
 		if n > m.number {
@@ -252,8 +252,8 @@ func (m *Member) stepDown() bool {
 	return true
 }
 
-// storeToLead returns the node's store. If there is none, it creates the empty store of a group's first primary.
-func (m *Member) storeToLead(g *atollpb.Group) (*store.Store, error) {
+// storeForPrimary returns the node's store. If there is none, it creates the empty store of a group's first primary.
+func (m *Member) storeForPrimary(g *atollpb.Group) (*store.Store, error) {
 	if s := m.current.Load(); s != nil {
 		return s, nil
 	}

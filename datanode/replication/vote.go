@@ -165,9 +165,9 @@ func (b *voteStore) follow(epoch uint64, source group.Member) error {
 	return nil
 }
 
-// unlessFenced calls f, and keeps the epoch from being fenced until f returns. If the epoch is already fenced, it
+// runUnlessFenced calls f, and keeps the epoch from being fenced until f returns. If the epoch is already fenced, it
 // returns errFenced instead.
-func (b *voteStore) unlessFenced(epoch uint64, f func() error) error {
+func (b *voteStore) runUnlessFenced(epoch uint64, f func() error) error {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
 	if !b.vote.AcceptsEpoch(epoch) {

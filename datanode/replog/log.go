@@ -136,7 +136,7 @@ func (l *Log) Append(rec []byte) error {
 	}
 	seg := l.current
 	if seg == nil || l.segmentFull(seg) {
-		next, err := l.roll(st)
+		next, err := l.rollSegment(st)
 		if err != nil {
 			return fmt.Errorf("%w: new segment: %w", ErrFull, err)
 		}
@@ -149,7 +149,7 @@ func (l *Log) Append(rec []byte) error {
 	if startsEpoch {
 		l.setHistory(history)
 	}
-	l.publish(seg, index, epoch, len(rec))
+	l.publishAppend(seg, index, epoch, len(rec))
 	if l.segmentFull(seg) { // The next segment's header needs the checksum. Computing it now avoids reading a large entry back.
 		seg.lastSum = new(Checksum(body))
 	}
@@ -193,10 +193,10 @@ func (l *Log) undoWrite(seg *segment, n int, cause error) error {
 	return fmt.Errorf("%w: %w", ErrFull, cause)
 }
 
-func (l *Log) publish(seg *segment, index, epoch uint64, size int) {
+func (l *Log) publishAppend(seg *segment, index, epoch uint64, size int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	seg.addMark(index, seg.end)
+	seg.addOffsetMark(index, seg.end)
 	seg.end += uint64(size)
 	seg.last, seg.epoch, seg.dirty = index, epoch, true
 	seg.writtenMS = l.opts.Now().UnixMilli()
@@ -208,10 +208,10 @@ func (l *Log) publish(seg *segment, index, epoch uint64, size int) {
 	}
 }
 
-// roll starts a new segment. The previous segment isn't fsynced until the next Sync. A crash before that may tear a
+// rollSegment starts a new segment. The previous segment isn't fsynced until the next Sync. A crash before that may tear a
 // record in the previous segment but leave valid records in the new segment. Open then discards everything from the
 // torn record on.
-func (l *Log) roll(st State) (*segment, error) {
+func (l *Log) rollSegment(st State) (*segment, error) {
 	l.mu.Lock()
 	h := segmentHeader{
 		seq: 1, firstIndex: st.Last + 1, baseOffset: st.EndOffset, synced: st.SyncedOffset,

@@ -128,7 +128,7 @@ func (r *Reader) skip(end uint64) error {
 	}
 	r.log.mu.Lock()
 	if n := len(r.seg.marks); n == 0 || r.seg.marks[n-1].offset < r.off {
-		r.seg.addMark(r.next, r.off)
+		r.seg.addOffsetMark(r.next, r.off)
 	}
 	r.log.mu.Unlock()
 	r.off += size

@@ -295,7 +295,7 @@ func (r *recovery) walk(s, next *segment) error {
 			r.log.history = history
 		}
 		r.synced, r.commitIndex = max(r.synced, synced), max(r.commitIndex, bodyCommitIndex(body))
-		s.addMark(s.last+1, s.end)
+		s.addOffsetMark(s.last+1, s.end)
 		s.last, s.epoch, s.end = BodyIndex(body), BodyEpoch(body), s.end+uint64(n)
 		pos += n
 	}

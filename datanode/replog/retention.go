@@ -71,13 +71,13 @@ func (l *Log) firstLocked() uint64 {
 // Segments are removed oldest first, and the directory is fsynced after each removal, so that a crash leaves no gap. A
 // failed fsync is fatal, because a later removal could then reach the disk before an earlier removal.
 func (l *Log) ApplyRetention(floor uint64) error {
-	_, err := l.drop(func() bool { return l.droppableLocked(0, floor) })
+	_, err := l.dropOldestWhile(func() bool { return l.droppableLocked(0, floor) })
 	return err
 }
 
-// drop removes the oldest segment for as long as removable returns true, and returns the number removed. It calls
+// dropOldestWhile removes the oldest segment for as long as removable returns true, and returns the number removed. It calls
 // removable with l.mu held.
-func (l *Log) drop(removable func() bool) (n int, err error) {
+func (l *Log) dropOldestWhile(removable func() bool) (n int, err error) {
 	l.retireMu.Lock()
 	defer l.retireMu.Unlock()
 	l.mu.Lock()
@@ -125,7 +125,7 @@ func (l *Log) DropThrough(index, floor uint64) (bool, error) {
 		}
 	}
 	l.mu.Unlock()
-	n, err := l.drop(func() bool { return l.segs[0].firstIndex <= first })
+	n, err := l.dropOldestWhile(func() bool { return l.segs[0].firstIndex <= first })
 	return n > 0, err
 }
 

@@ -200,7 +200,7 @@ func (s *segment) close() error {
 
 func (s *segment) fileOffset(offset uint64) int64 { return int64(offset-s.baseOffset) + headerSize }
 
-func (s *segment) addMark(index, offset uint64) {
+func (s *segment) addOffsetMark(index, offset uint64) {
 	if n := len(s.marks); n == 0 || offset-s.marks[n-1].offset >= markEvery {
 		s.marks = append(s.marks, mark{index, offset})
 	}

@@ -81,11 +81,11 @@ func (c *conn) reportMemory() error {
 		return nil
 	}
 	c.mem.reported, c.mem.reportedAnonymous = size, anonymous
-	return c.server.charge(c, size, anonymous)
+	return c.server.chargeConn(c, size, anonymous)
 }
 
-// charge records the size of c's buffers. If that exceeds a limit, it evicts and closes connections, possibly c.
-func (s *Server) charge(c *conn, size int, anonymous bool) error {
+// chargeConn records the size of c's buffers. If that exceeds a limit, it evicts and closes connections, possibly c.
+func (s *Server) chargeConn(c *conn, size int, anonymous bool) error {
 	evicted, err := s.chargeAndEvict(c, size, anonymous)
 	s.closeEvicted(evicted, c)
 	return err
@@ -97,7 +97,7 @@ func (s *Server) enforceMemoryLimit() {
 	var evicted []eviction
 	s.memory.mu.Lock()
 	if bound := int(s.Executor.ConnLimits().MemoryBytes.Load()); s.memory.total+s.unchargedBytes() > bound || s.memory.anonymous > bound/anonymousShare {
-		evicted = s.reclaim()
+		evicted = s.evictUntilBelowLimit()
 	}
 	s.memory.mu.Unlock()
 	s.closeEvicted(evicted, nil)
@@ -118,7 +118,7 @@ func (s *Server) closeEvicted(evicted []eviction, own *conn) {
 	}
 }
 
-// chargeAndEvict is the part of charge that runs under the lock. It returns the connections that it has evicted.
+// chargeAndEvict is the part of chargeConn that runs under the lock. It returns the connections that it has evicted.
 func (s *Server) chargeAndEvict(c *conn, size int, anonymous bool) (evicted []eviction, err error) {
 	m := &s.memory
 	m.mu.Lock()
@@ -138,7 +138,7 @@ func (s *Server) chargeAndEvict(c *conn, size int, anonymous bool) (evicted []ev
 		// ordinary commands of other namespaces.
 		evicted = append(evicted, s.evict(c))
 	case m.total+s.unchargedBytes() > bound || m.anonymous > bound/anonymousShare:
-		evicted = s.reclaim()
+		evicted = s.evictUntilBelowLimit()
 	}
 	if c.mem.evicted.Load() {
 		// Buffers are counted before they are allocated. The refused growth never happens, so don't count it as memory
@@ -207,12 +207,12 @@ func (s *Server) addUnsent(c *conn, more int) {
 	}
 }
 
-// unsent returns the size of c's unsent replies, and whether c may queue more.
+// unsentBytes returns the size of c's unsent replies, and whether c may queue more.
 //
 // Queuing is throttled once three quarters of the memory are in use, which leaves the rest for requests and large
 // replies before evictions start. From then on, c may not queue more if its namespace exceeds an equal share of the
 // three quarters and c exceeds an equal share within that namespace.
-func (s *Server) unsent(c *conn) (bytes int, room bool) {
+func (s *Server) unsentBytes(c *conn) (bytes int, room bool) {
 	m := &s.memory
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -241,8 +241,8 @@ func (m *memoryAccount) addEvictedBytes(namespace uint64, more int) {
 	}
 }
 
-// release stops counting a connection's memory for good, including any memory that it still held after an eviction.
-func (s *Server) release(c *conn) {
+// releaseConnMemory stops counting a connection's memory for good, including any memory that it still held after an eviction.
+func (s *Server) releaseConnMemory(c *conn) {
 	m := &s.memory
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -252,12 +252,12 @@ func (s *Server) release(c *conn) {
 	c.mem.evicted.Store(true)
 }
 
-// reclaim evicts connections until usage is an eighth below the limit that was exceeded. The margin keeps every small
+// evictUntilBelowLimit evicts connections until usage is an eighth below the limit that was exceeded. The margin keeps every small
 // growth from causing another scan of all connections. s.memory.mu must be held.
 //
 // Redis evicts the largest connection. Atoll evicts the largest connection of the namespace that uses the most memory,
 // so that a tenant with many small connections can't get another tenant's only connection evicted.
-func (s *Server) reclaim() (evicted []eviction) {
+func (s *Server) evictUntilBelowLimit() (evicted []eviction) {
 	m := &s.memory
 	by := make(map[uint64][]*conn)
 	sums := make(map[uint64]int)
@@ -317,7 +317,7 @@ func largest(list []*conn, may func(*conn) bool) *conn {
 	return most
 }
 
-// unchargedBytes returns the clients' memory that grows without a call of charge: push messages, tracked keys, the unread
+// unchargedBytes returns the clients' memory that grows without a call of chargeConn: push messages, tracked keys, the unread
 // input of handoffs' streams, and input that was read during a wait.
 func (s *Server) unchargedBytes() int {
 	return s.Sessions.UnbufferedBytes() + s.Handoffs.BufferedBytes() + int(s.readAhead.Load())
@@ -400,7 +400,7 @@ func (c *conn) freeIfEvicted() {
 	if c.mem.evicted.Load() {
 		c.reader.discard()
 		c.session.Abandon()
-		c.server.release(c)
+		c.server.releaseConnMemory(c)
 	}
 }
 

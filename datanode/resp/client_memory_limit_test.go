@@ -217,7 +217,7 @@ func TestEvictedClientIsNotWaitedFor(t *testing.T) {
 	c.say(fmt.Sprintf("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$%d\r\n%s\r\n", len(value), value), 1)
 	served := r.conn(c)
 	unsent := func() int {
-		bytes, _ := r.server.unsent(served)
+		bytes, _ := r.server.unsentBytes(served)
 		return bytes
 	}
 	for unsent() < 2<<20 {

@@ -78,9 +78,9 @@ const (
 	stateAgain           // Like stateClaimed, but another event has arrived in the meantime.
 )
 
-// claim tries to give the calling event loop worker exclusive use of the connection. If another worker is serving the
-// connection, claim records the event, so that the other worker reads the socket again.
-func (c *conn) claim() bool {
+// claimForWorker tries to give the calling event loop worker exclusive use of the connection. If another worker is serving the
+// connection, claimForWorker records the event, so that the other worker reads the socket again.
+func (c *conn) claimForWorker() bool {
 	for {
 		switch c.state.Load() {
 		case stateUnparked, stateAgain:
@@ -246,7 +246,7 @@ func (c *conn) finish() {
 	s := c.server
 	s.Sessions.Remove(c.session)
 	c.leaveBarrier()
-	s.release(c)
+	s.releaseConnMemory(c)
 	c.stopReadingAhead() // A panic may have skipped the end of a wait.
 	c.chargeReadAhead(-c.ahead.held.Load())
 	s.mu.Lock()
@@ -271,7 +271,7 @@ func (c *conn) end() {
 		return
 	}
 	if _ = c.raw.Close(); c.fd == streamFD {
-		c.loop.post(c)
+		c.loop.postEvent(c)
 	}
 }
 
@@ -281,7 +281,7 @@ func (c *conn) wake() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.fd != 0 {
-		c.loop.post(c)
+		c.loop.postEvent(c)
 		return
 	}
 	_ = c.raw.SetReadDeadline(time.Unix(1, 0))

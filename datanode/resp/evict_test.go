@@ -121,7 +121,7 @@ func (r *rig) holder(t *testing.T, secret string, size int) *conn {
 	r.server.mu.Unlock()
 	t.Cleanup(func() {
 		_, _ = ours.Close(), theirs.Close()
-		r.server.release(c)
+		r.server.releaseConnMemory(c)
 		r.server.mu.Lock()
 		delete(r.server.conns, c)
 		r.server.mu.Unlock()
@@ -130,13 +130,13 @@ func (r *rig) holder(t *testing.T, secret string, size int) *conn {
 	return c
 }
 
-// The memory of evicted anonymous connections no longer counts when reclaim looks for the largest namespace.
+// The memory of evicted anonymous connections no longer counts when the server looks for the largest namespace.
 func TestReclaimEvictsAnonymousFirst(t *testing.T) {
 	const bound = 8 << 20
 	r := start(t, false, Limits{MemoryBytes: bound})
 	anonymous := []*conn{r.holder(t, "", 3<<20), r.holder(t, "", 3<<20)}
 	tenants := []*conn{r.holder(t, commandtest.AWriteSecret, 3<<20+1), r.holder(t, commandtest.BWriteSecret, 3<<20), r.holder(t, commandtest.DefaultSecret, 0)}
-	if err := r.server.charge(tenants[2], 3<<20, false); err != nil {
+	if err := r.server.chargeConn(tenants[2], 3<<20, false); err != nil {
 		t.Errorf("the caller: %v", err)
 	}
 	if m := &r.server.memory; m.total != 6<<20 || m.anonymous != 0 || m.lingering != 0 {
@@ -169,12 +169,12 @@ func TestReclaimLeavesMargin(t *testing.T) {
 			}
 			return k
 		}
-		_ = r.server.charge(all[0], tt.share/n+1, tt.secret == "")
+		_ = r.server.chargeConn(all[0], tt.share/n+1, tt.secret == "")
 		if got := evicted(); got != n/8 { // One connection is a byte larger than the others.
 			t.Errorf("%d connections were cut, want %d", got, n/8)
 		}
 		for _, c := range all {
-			r.server.release(c)
+			r.server.releaseConnMemory(c)
 		}
 	}
 }
@@ -209,7 +209,7 @@ func TestLogLinesAreRateLimited(t *testing.T) {
 			_, _ = io.Copy(io.Discard, c)
 		},
 		"cut": func(t *testing.T, r *rig, _ *script) {
-			_ = r.server.charge(r.holder(t, "", 0), 1<<20, true)
+			_ = r.server.chargeConn(r.holder(t, "", 0), 1<<20, true)
 		},
 	} {
 		bubbletest.Run(t, func(t *testing.T) {
@@ -293,7 +293,7 @@ func TestRefusedReplyHoldsNothing(t *testing.T) {
 	r := start(t, false, Limits{MemoryBytes: bound})
 	c := r.conn(r.as(t, commandtest.AWriteSecret))
 	c.busy.Store(true)
-	if err := r.server.charge(c, 100*bound, false); err == nil {
+	if err := r.server.chargeConn(c, 100*bound, false); err == nil {
 		t.Fatal("it is not cut")
 	}
 	m := &r.server.memory

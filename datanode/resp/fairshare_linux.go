@@ -83,9 +83,9 @@ func (l *loop) schedule(w *worker) {
 	w.claimed = served
 }
 
-// release lets other workers serve the namespaces that w was serving, after w's iteration has ended or stalled. It
+// releaseNamespaces lets other workers serve the namespaces that w was serving, after w's iteration has ended or stalled. It
 // reports whether any connections were waiting for w. l.mu must be held.
-func (l *loop) release(w *worker) (waited bool) {
+func (l *loop) releaseNamespaces(w *worker) (waited bool) {
 	for _, t := range w.tenants {
 		waited = waited || len(t.waiting) > 0
 		l.requeued = append(l.requeued, t.waiting...)

@@ -21,7 +21,7 @@ func TestFairShare(t *testing.T) {
 	ration := func(claimed []*conn) []*conn {
 		w := &worker{claimed: claimed}
 		l.schedule(w)
-		l.release(w)
+		l.releaseNamespaces(w)
 		return w.claimed
 	}
 	loud := conns(1, 100, iterationCost/10)
@@ -53,10 +53,10 @@ func TestOneWorkerPerNamespace(t *testing.T) {
 	first, second := &worker{claimed: []*conn{{tenant: busy}}}, &worker{claimed: []*conn{late, quiet}}
 	l.schedule(first)
 	l.schedule(second)
-	if !slices.Equal(second.claimed, []*conn{quiet}) || l.release(second) || len(l.requeued) > 0 {
+	if !slices.Equal(second.claimed, []*conn{quiet}) || l.releaseNamespaces(second) || len(l.requeued) > 0 {
 		t.Fatalf("the second worker serves %d connections, and %d are due", len(second.claimed), len(l.requeued))
 	}
-	if !l.release(first) || !slices.Equal(l.requeued, []*conn{late}) {
+	if !l.releaseNamespaces(first) || !slices.Equal(l.requeued, []*conn{late}) {
 		t.Fatalf("after the first turn %d connections are due", len(l.requeued))
 	}
 	second.claimed, l.requeued = l.requeued, nil

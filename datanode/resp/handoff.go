@@ -117,7 +117,7 @@ func (c *conn) proxy(link *handoff.Link, h *command.Handoff) (returned bool) {
 	c.writeUnexecuted(out, h)
 	_ = out.Flush() // If the link has failed, copyReplies ends the connection.
 	out.Reset(nil)  // A failed flush leaves bytes in the buffer, which copyInput reuses.
-	err := c.server.charge(c, 2*proxyBytes, false)
+	err := c.server.chargeConn(c, 2*proxyBytes, false)
 	if err == nil {
 		err = c.copyInput(link, out.AvailableBuffer()[:proxyBytes], &replied)
 	}
@@ -144,7 +144,7 @@ func (c *conn) writeUnexecuted(w *bufio.Writer, h *command.Handoff) {
 			_, _ = w.WriteString("\r\n")
 		}
 	}
-	_, _ = w.Write(c.reader.remainder())
+	_, _ = w.Write(c.reader.unparsedInput())
 	h.Commands, h.Session = nil, nil // Neither is counted as client memory, and h lives as long as the proxy.
 	c.reader.discard()
 	c.session.Abandon()
@@ -223,7 +223,7 @@ func (c *conn) resumeReturned(link *handoff.Link) bool {
 	if err == nil {
 		err = s.Executor.Resume(next.session, v, state)
 	}
-	if broken := next.reader.preload(link.Stream); broken != nil { // Part of the input is lost.
+	if broken := next.reader.loadFrom(link.Stream); broken != nil { // Part of the input is lost.
 		next.close()
 		return true
 	}

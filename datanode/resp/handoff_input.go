@@ -10,9 +10,9 @@ import (
 
 // The methods of Reader that pass unexecuted input from one node to another.
 
-// remainder returns the input that another node needs in order to continue where this Reader has stopped. A malformed inline
+// unparsedInput returns the input that another node needs in order to continue where this Reader has stopped. A malformed inline
 // command has been decoded in place, so it is replaced by one that fails in the same way.
-func (r *Reader) remainder() []byte {
+func (r *Reader) unparsedInput() []byte {
 	switch {
 	case errors.Is(r.err, errQuotes):
 		return []byte("\"\r\n")
@@ -22,8 +22,8 @@ func (r *Reader) remainder() []byte {
 	return r.unparsed()
 }
 
-// preload reads src to its end, in place of the Reader's own source. It clears deadlines that interrupt a read.
-func (r *Reader) preload(src net.Conn) error {
+// loadFrom reads src to its end, in place of the Reader's own source. It clears deadlines that interrupt a read.
+func (r *Reader) loadFrom(src net.Conn) error {
 	for {
 		room, err := r.readBuffer()
 		if err != nil {

@@ -57,7 +57,7 @@ func (c *conn) onStreamInput() {
 		if c.stream.InputContext().Err() != nil {
 			c.hup.Store(true)
 		}
-		c.loop.post(c)
+		c.loop.postEvent(c)
 	}
 }
 
@@ -88,8 +88,8 @@ func (c *conn) returnToProxy(h *command.Handoff) {
 		}
 	})
 	rest := NewReader(nil, s.Limits.Reader)
-	rest.grown = func() error { return s.charge(c, c.mem.reported+rest.bufferBytes()-startBytes, false) }
-	err := rest.preload(c.stream)
+	rest.grown = func() error { return s.chargeConn(c, c.mem.reported+rest.bufferBytes()-startBytes, false) }
+	err := rest.loadFrom(c.stream)
 	if err != nil {
 		c.end()
 	}

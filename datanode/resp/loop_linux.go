@@ -48,7 +48,7 @@ const (
 //
 // A loop must never block for long, because all its connections would wait. The rules are:
 //
-//   - Only one worker polls at a time, and it claims each ready connection (conn.claim). Only the worker that holds the
+//   - Only one worker polls at a time, and it claims each ready connection (conn.claimForWorker). Only the worker that holds the
 //     claim touches the connection.
 //   - Work that is known to block is moved to a goroutine (conn.moveToGoroutine): blocking or slow commands, large requests, and
 //     replies that the socket doesn't accept at once.
@@ -59,7 +59,7 @@ const (
 //     stalled worker has not started, and then polls.
 //
 // Epoll is edge-triggered, so an event is reported only once. A connection may become idle only after its socket and
-// its buffer have been drained (loop.unclaim).
+// its buffer have been drained (loop.releaseConn).
 type loop struct {
 	server *Server
 	// The epoll descriptor. It isn't registered with Go's poller, which would wake a thread for every event, even while
@@ -180,8 +180,8 @@ func (l *loop) wakePoller() {
 	}
 }
 
-// post queues a connection for the next iteration, as if epoll had reported an event for it.
-func (l *loop) post(c *conn) {
+// postEvent queues a connection for the next iteration, as if epoll had reported an event for it.
+func (l *loop) postEvent(c *conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.posted = append(l.posted, c)
@@ -243,7 +243,7 @@ func (c *conn) moveToEventLoop() bool {
 	c.fd, c.loop = fd, l
 	c.mu.Unlock()
 	c.state.Store(stateIdle)
-	l.post(c) // Input that arrived in the meantime, or is already buffered, causes no event.
+	l.postEvent(c) // Input that arrived in the meantime, or is already buffered, causes no event.
 	return true
 }
 
@@ -258,10 +258,10 @@ func (c *conn) moveStreamToEventLoop(l *loop) bool {
 	return true
 }
 
-// detach removes the connection from its event loop, and returns its descriptor. Only the worker that is serving the
+// detachFromLoop removes the connection from its event loop, and returns its descriptor. Only the worker that is serving the
 // connection may call it. The caller must hold c.mu until the connection has a new descriptor or is closed, so that
 // other goroutines never see a connection without a descriptor.
-func (c *conn) detach() int {
+func (c *conn) detachFromLoop() int {
 	fd := c.fd
 	c.state.Store(stateUnparked)
 	if c.loop.unregister(fd, c); fd != streamFD {
@@ -287,7 +287,7 @@ func (c *conn) moveToGoroutine(cmds []redcon.Command) {
 func (c *conn) toGoPoller() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	fd := c.detach()
+	fd := c.detachFromLoop()
 	if fd == streamFD {
 		return nil
 	}
@@ -306,10 +306,10 @@ func (c *conn) toGoPoller() error {
 	return nil
 }
 
-// drop closes a connection that the calling event loop worker is serving.
-func (c *conn) drop() {
+// closeInLoop closes a connection that the calling event loop worker is serving.
+func (c *conn) closeInLoop() {
 	c.mu.Lock()
-	if fd := c.detach(); fd != streamFD {
+	if fd := c.detachFromLoop(); fd != streamFD {
 		_ = syscall.Close(fd)
 	} else {
 		_ = c.stream.Close()
@@ -367,7 +367,7 @@ func (c *conn) transferInLoop(call uintptr, b []byte) (int, error) {
 // worker is polling or the loop is closed.
 func (l *loop) poll(w *worker) bool {
 	l.mu.Lock()
-	l.release(w)
+	l.releaseNamespaces(w)
 	if l.polling || l.closed {
 		l.mu.Unlock()
 		return false
@@ -380,7 +380,7 @@ func (l *loop) poll(w *worker) bool {
 		n := l.wait(w.events[:], wait)
 		l.mu.Lock()
 		l.blocked = false
-		l.claim(w, n)
+		l.claimConns(w, n)
 		if l.schedule(w); len(w.claimed) > 0 {
 			break
 		}
@@ -407,14 +407,14 @@ func (l *loop) wait(events []syscall.EpollEvent, wait bool) int {
 	return max(n, 0)
 }
 
-// claim assigns connections to w for one iteration: the queued connections, and the connections that the first n events
+// claimConns assigns connections to w for one iteration: the queued connections, and the connections that the first n events
 // in w.events refer to. l.mu must be held.
-func (l *loop) claim(w *worker, n int) {
+func (l *loop) claimConns(w *worker, n int) {
 	w.claimed = append(w.claimed[:0], l.requeued...)
 	clear(l.requeued)
 	l.requeued = l.requeued[:0]
 	for _, c := range l.posted {
-		if c.claim() {
+		if c.claimForWorker() {
 			w.claimed = append(w.claimed, c)
 		}
 	}
@@ -434,7 +434,7 @@ func (l *loop) claim(w *worker, n int) {
 		if e.Events&(syscall.EPOLLRDHUP|syscall.EPOLLHUP|syscall.EPOLLERR) != 0 {
 			c.hup.Store(true)
 		}
-		if c.claim() {
+		if c.claimForWorker() {
 			w.claimed = append(w.claimed, c)
 		}
 	}

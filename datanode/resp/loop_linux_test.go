@@ -125,7 +125,7 @@ func TestArrivalBehindALongBatch(t *testing.T) {
 	}
 	_, _ = io.WriteString(c, "PING\r\n")
 	until(t, "event", func() bool { return held.state.Load() == stateAgain })
-	held.loop.unclaim(held)
+	held.loop.releaseConn(held)
 	left := commands - len(cmds)
 	if got := c.say("", left+1); got != strings.Repeat(":0\r\n", left)+"+PONG\r\n" {
 		t.Errorf("got %q", got)
@@ -261,7 +261,7 @@ func (r *rig) held(t *testing.T) []*conn {
 	list := r.server.list()
 	slices.SortFunc(list, func(a, b *conn) int { return int(a.session.ID - b.session.ID) })
 	for _, c := range list {
-		for end := time.Now().Add(time.Minute); !c.claim(); time.Sleep(time.Millisecond) {
+		for end := time.Now().Add(time.Minute); !c.claimForWorker(); time.Sleep(time.Millisecond) {
 			if time.Now().After(end) {
 				t.Fatal("a connection can't be claimed")
 			}

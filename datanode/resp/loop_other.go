@@ -25,7 +25,7 @@ func (*Server) Yield() { runtime.Gosched() }
 
 func (c *conn) moveToEventLoop() bool { return false }
 
-func (*loop) post(*conn) {}
+func (*loop) postEvent(*conn) {}
 
 func (c *conn) readInLoop([]byte) (int, error) { return 0, errors.ErrUnsupported }
 

@@ -69,7 +69,7 @@ func (w *worker) startReplacement() {
 	if l.standIn == w {
 		l.standIn = nil
 	}
-	if l.release(w); len(l.requeued) > 0 {
+	if l.releaseNamespaces(w); len(l.requeued) > 0 {
 		l.wakePoller() // Let the polling worker serve the connections that w has requeued.
 	}
 	l.workers.Add(1)
@@ -99,7 +99,7 @@ func (l *loop) keepSpareWorker(w *worker) {
 func (w *worker) run(stuck *worker) {
 	l := w.loop
 	defer l.workers.Done()
-	defer w.end()
+	defer w.recycle()
 	if stuck != nil {
 		w.mu.Lock()
 		w.of = stuck
@@ -116,9 +116,9 @@ func (w *worker) run(stuck *worker) {
 	}
 }
 
-// end keeps the finished worker for reuse. An event loop replaces its worker whenever that worker stalls, which can be
+// recycle keeps the finished worker for reuse. An event loop replaces its worker whenever that worker stalls, which can be
 // frequent under load.
-func (w *worker) end() {
+func (w *worker) recycle() {
 	w.alarm.Stop()
 	w.mu.Lock()
 	w.of = nil
@@ -165,7 +165,7 @@ func (w *worker) iterate() {
 			w.collectCommands(c, ready, now)
 		default:
 			if i < read {
-				c.postpone()
+				c.deferToNextIteration()
 			}
 			w.loop.requeue(c)
 		}
@@ -252,9 +252,9 @@ func (c *conn) prepareRead() []byte {
 	return room
 }
 
-// postpone defers a connection to the next iteration, because this iteration is full. Unless the connection's input may
+// deferToNextIteration defers a connection to the next iteration, because this iteration is full. Unless the connection's input may
 // contain a SUBSCRIBE, PUBLISH commands stop waiting for the connection.
-func (c *conn) postpone() {
+func (c *conn) deferToNextIteration() {
 	if c.hasRead {
 		c.reader.markUnparsed()
 	}
@@ -298,10 +298,10 @@ func (w *worker) collectCommands(c *conn, ready bool, now time.Time) {
 			}
 			p.Release()
 		}
-		w.loop.unclaim(c)
+		w.loop.releaseConn(c)
 		return
 	case errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET):
-		c.drop()
+		c.closeInLoop()
 		return
 	case err != nil:
 		c.moveToGoroutine(nil) // The goroutine gets the same error from the Reader, and handles it.
@@ -320,7 +320,7 @@ func (w *worker) addToBatches(c *conn, cmds []redcon.Command, ready bool) {
 		c.trySendError(errMemory)
 		// The connection was evicted to free memory. Its buffers may no longer be counted, so it must not execute
 		// commands.
-		c.drop()
+		c.closeInLoop()
 		return
 	}
 	verdict := command.Refused
@@ -351,13 +351,13 @@ func (c *conn) recoverPanic() {
 	if r := recover(); r != nil {
 		c.server.Log.Error("connection panicked", "panic", fmt.Sprint(r), "stack", string(debug.Stack()))
 		if c.state.Load() != stateUnparked {
-			c.drop()
+			c.closeInLoop()
 		}
 	}
 }
 
-// unclaim ends a worker's use of a connection. The connection becomes idle, or is requeued if it may have more input.
-func (l *loop) unclaim(c *conn) {
+// releaseConn ends a worker's use of a connection. The connection becomes idle, or is requeued if it may have more input.
+func (l *loop) releaseConn(c *conn) {
 	if !c.reader.mayHaveMore() {
 		if !c.hup.Swap(false) && c.state.CompareAndSwap(stateClaimed, stateIdle) {
 			return

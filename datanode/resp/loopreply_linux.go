@@ -69,7 +69,7 @@ func (c *conn) mayWriteReplies() bool {
 	defer c.recoverPanic()
 	closing, drop := c.session.Closing()
 	if drop || !closing && c.reportMemory() != nil {
-		c.drop()
+		c.closeInLoop()
 		return false
 	}
 	return true
@@ -81,7 +81,7 @@ func (l *loop) handleWriteResult(r reply, n int, err error, now time.Time) {
 	c := r.conn
 	defer c.recoverPanic()
 	if !harmless(err) {
-		c.drop()
+		c.closeInLoop()
 		return
 	}
 	c.session.Touch(now)
@@ -99,7 +99,7 @@ func (l *loop) handleWriteResult(r reply, n int, err error, now time.Time) {
 	if p := c.session.Pushes(); p != nil {
 		p.Release()
 	}
-	l.unclaim(c)
+	l.releaseConn(c)
 }
 
 // recordDiskWait records whether a batch has waited for the disk, and reports whether enough recent batches have that the

@@ -90,7 +90,7 @@ func TestPublishIgnoresUnrelatedConnections(t *testing.T) {
 	served, stranger, neighbour := r.conn(a), r.conn(b), r.conn(own)
 	r.parkAgain(t, 3, a, b, own)
 	for _, c := range r.held(t) { // Claim the connections, because any read from one would overwrite the marks that are set below.
-		defer c.loop.unclaim(c)
+		defer c.loop.releaseConn(c)
 	}
 	found, ok := r.server.barriers.Load(uint64(commandtest.AID))
 	if !ok {

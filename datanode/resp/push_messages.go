@@ -15,7 +15,7 @@ func (c *conn) startPushes() bool {
 		p.Attend()
 		c.out.routines.Go(func() {
 			for p.Wait() {
-				if c.deliver(p) != nil {
+				if c.sendQueued(p) != nil {
 					c.session.Close() // Wake the connection's goroutine, which may be waiting for input.
 					return
 				}

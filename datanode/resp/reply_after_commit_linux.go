@@ -78,7 +78,7 @@ func (l *loop) failUnconfirmedReplies(replies []reply, entries []*command.Pendin
 		replies = slices.DeleteFunc(replies, func(r reply) bool {
 			ends := !r.conn.session.FailUnconfirmedReplies(r.n, failed)
 			if ends {
-				r.conn.drop()
+				r.conn.closeInLoop()
 			}
 			return ends
 		})

@@ -200,23 +200,23 @@ func (c *conn) enqueue(out *command.Reply) {
 	if !o.running {
 		o.running = true
 		o.routines.Go(func() {
-			if c.deliver(nil) != nil {
+			if c.sendQueued(nil) != nil {
 				c.session.Close() // Wake the connection's goroutine, which may be waiting for input.
 			}
 		})
 	}
 }
 
-// deliver sends the queued replies and then, if p isn't nil, the push messages, until nothing is left.
-func (c *conn) deliver(p *command.Pushes) error {
+// sendQueued sends the queued replies and then, if p isn't nil, the push messages, until nothing is left.
+func (c *conn) sendQueued(p *command.Pushes) error {
 	for {
-		if more, err := c.deliverNext(p); !more {
+		if more, err := c.sendNextQueued(p); !more {
 			return err
 		}
 	}
 }
 
-func (c *conn) deliverNext(p *command.Pushes) (more bool, err error) {
+func (c *conn) sendNextQueued(p *command.Pushes) (more bool, err error) {
 	o := &c.out
 	o.writeMu.Lock()
 	defer o.writeMu.Unlock()
@@ -319,7 +319,7 @@ func (c *conn) awaitQueueSpace() error {
 			o.sentSeen, o.stalled = taken, false
 			c.out.fullSince.Store(0)
 		}
-		ahead, room := c.server.unsent(c)
+		ahead, room := c.server.unsentBytes(c)
 		if !unsent || room && (ahead <= aheadBytes || o.stalled) {
 			return nil
 		}

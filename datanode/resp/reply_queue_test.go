@@ -47,7 +47,7 @@ func TestPipelineThatIsReadAtItsEnd(t *testing.T) {
 		c := r.dial(t)
 		check(t, c)
 		until(t, "account that is even", func() bool {
-			bytes, _ := r.server.unsent(r.conn(c))
+			bytes, _ := r.server.unsentBytes(r.conn(c))
 			return bytes == 0
 		})
 	})
@@ -116,7 +116,7 @@ func TestUnsentRepliesShareMemory(t *testing.T) {
 	stranger := r.holder(t, "", 0)
 	check := func(what string, c *conn, want bool) {
 		t.Helper()
-		if _, room := r.server.unsent(c); room != want {
+		if _, room := r.server.unsentBytes(c); room != want {
 			t.Errorf("%s: there is room: %v", what, room)
 		}
 	}
@@ -134,7 +134,7 @@ func TestUnsentRepliesShareMemory(t *testing.T) {
 	r.server.addUnsent(stranger, 1)
 	check("one without a token", stranger, false)
 	for _, c := range []*conn{many[1], one, stranger} {
-		r.server.release(c)
+		r.server.releaseConnMemory(c)
 	}
 	if m := &r.server.memory; m.total != 0 || m.anonymous != 0 || len(m.backlogs) != 0 {
 		t.Errorf("%d bytes are left, %d of the anonymous, and %d debts", m.total, m.anonymous, len(m.backlogs))

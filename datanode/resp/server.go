@@ -258,7 +258,7 @@ func (s *Server) checkAllConns(view *tenant.View, now time.Time) {
 		if reason := c.stuckReason(now); reason != "" {
 			s.Sessions.CountStuck()
 			if suppressed, ok := s.stuckLog.allow(now); ok {
-				unsent, _ := s.unsent(c)
+				unsent, _ := s.unsentBytes(c)
 				s.Log.Warn("connection cut: "+reason, "session", c.session.ID, "remote_addr", c.session.Peer.Remote, "waiting_bytes", unsent,
 					"after", s.Limits.WriteTimeout, "suppressed", suppressed)
 			}

@@ -65,8 +65,8 @@ func (l *loop) tryPoll(w *worker) bool {
 	// An ordinary system call could lose the Go processor, and then wait for a new processor with l.mu held. A raw call
 	// can't.
 	n, _, _ := syscall.RawSyscall6(syscall.SYS_EPOLL_PWAIT, uintptr(l.ep), uintptr(unsafe.Pointer(&w.events[0])), loopEvents, 0, 0, 0)
-	l.claim(w, max(int(n), 0)) // n is -1 after EINTR.
-	l.signaled = false         // This call may have consumed the event of wakeFD, so allow another signal.
+	l.claimConns(w, max(int(n), 0)) // n is -1 after EINTR.
+	l.signaled = false              // This call may have consumed the event of wakeFD, so allow another signal.
 	l.schedule(w)
 	return len(w.claimed) > 0
 }
@@ -76,7 +76,7 @@ func (l *loop) tryPoll(w *worker) bool {
 func (w *worker) runExtraWorker() {
 	l := w.loop
 	defer l.workers.Done()
-	defer w.end()
+	defer w.recycle()
 	for more := true; more; {
 		w.iterate()
 		more = l.continueExtraWorker(w)
@@ -89,7 +89,7 @@ func (l *loop) continueExtraWorker(w *worker) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	// Connections that waited for w were queued by the regular polling worker, which must therefore be running again.
-	polled := l.release(w)
+	polled := l.releaseNamespaces(w)
 	if l.standIn != w {
 		return false // w had stalled, and was replaced.
 	}

@@ -107,12 +107,12 @@ func TestYieldKeepsWakeupWorking(t *testing.T) {
 	for range 2000 {
 		c := r.held(t)[0]
 		c.state.Store(stateIdle)
-		l.post(c)
+		l.postEvent(c)
 		r.server.Yield()
 	}
 	c := r.held(t)[0]
 	c.state.Store(stateIdle)
-	l.post(c)
+	l.postEvent(c)
 	for end := time.Now().Add(time.Minute); ; time.Sleep(time.Millisecond) {
 		l.mu.Lock()
 		left := len(l.posted)

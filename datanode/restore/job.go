@@ -145,7 +145,7 @@ func (o *restoreJob) withSource(ctx context.Context, use func(context.Context, *
 			err = errors.Join(cause, err)
 		}
 	}()
-	open := o.replay
+	open := o.rebuildStore
 	if o.hasRemoteSource() {
 		open = o.receive
 	}
@@ -164,8 +164,8 @@ func (o *restoreJob) close() error {
 	return o.pointInTime.Close()
 }
 
-// replay returns a temporary store that it rebuilds from a save or a backup, and the log after that.
-func (o *restoreJob) replay(ctx context.Context) (*store.Store, error) {
+// rebuildStore returns a temporary store that it rebuilds from a save or a backup, and the log after that.
+func (o *restoreJob) rebuildStore(ctx context.Context) (*store.Store, error) {
 	if o.pointInTime == nil {
 		if err := o.fetch(ctx); err != nil {
 			return nil, err
@@ -281,12 +281,12 @@ func (o *restoreJob) commitStaged(stage *store.Stage, rows *store.Store) error {
 	}
 	defer in.Leave()
 	var tx store.Tx
-	options := store.TxOptions{Write: true, Exclusive: true, Revision: o.view.Revision(), Patient: true, Admission: new(o.admission(o.target))}
+	options := store.TxOptions{Write: true, Exclusive: true, Revision: o.view.Revision(), Patient: true, Admission: new(o.placementOf(o.target))}
 	if !o.store.Namespace(o.target.ID).Begin(&tx, options) { // A move has sealed the target since the restore began.
 		return fmt.Errorf("group %d no longer serves namespace %s: %w", o.group, o.target.Name, tx.CopyError())
 	}
 	defer tx.End()
-	defer tx.ListenForAll()() // Invalidates the caches of clients that use tracking.
+	defer tx.UseStoreListeners()() // Invalidates the caches of clients that use tracking.
 	putFunctions(&tx, functions)
 	if err := tx.AttachStage(stage); err != nil {
 		return err

@@ -19,7 +19,7 @@ func writeLibrary(t *testing.T, s *store.Store, namespace uint64, size int) uint
 	s.Namespace(namespace).Begin(&tx, store.TxOptions{Write: true, Exclusive: true, Patient: true})
 	defer tx.End()
 	tx.Put(tx.FunctionsDB(), []byte("l"), store.Row{Type: store.TypeString, Data: make([]byte, size)})
-	bytes := tx.Growth().Bytes
+	bytes := tx.CounterGrowth().Bytes
 	if err := tx.Commit(store.Local); err != nil {
 		t.Fatal(err)
 	}

@@ -40,14 +40,14 @@ func (o *restoreJob) checkTarget(n *tenant.Namespace) error {
 		return status.Errorf(codes.FailedPrecondition, "namespace %s is being moved from group %d to group %d: wait for the move or cancel it, or restore into a new namespace (--into)",
 			n.Name, o.group, n.Placement.GetRequest().GetTarget())
 	}
-	if err := placement.Check(o.admission(n), o.store.CopyState(n.ID)); err != nil {
+	if err := placement.Check(o.placementOf(n), o.store.CopyState(n.ID)); err != nil {
 		return status.Errorf(codes.FailedPrecondition, "group %d doesn't serve namespace %s: %v", o.group, n.Name, err)
 	}
 	return nil
 }
 
-// admission returns what the job's view says about a namespace that this group owns.
-func (o *restoreJob) admission(n *tenant.Namespace) placement.Admission {
+// placementOf returns what the job's view says about a namespace that this group owns.
+func (o *restoreJob) placementOf(n *tenant.Namespace) placement.Admission {
 	return placement.Admission{Group: n.Owner(), Revision: o.view.Revision(), History: o.view.Cluster().GetMetadataHistoryId(), Placement: n.Placement}
 }
 
@@ -56,7 +56,7 @@ func (o *restoreJob) admission(n *tenant.Namespace) placement.Admission {
 func (o *restoreJob) locateSource(then *tenant.View) error {
 	n := o.view.Namespace(o.source)
 	o.unrecorded = n == nil || mayBeForgotten(n.Placement, o.request.GetAtMs())
-	if n == nil || o.trustsOperator() {
+	if n == nil || o.allowsUnrecordedMove() {
 		n = then.Namespace(o.source)
 	}
 	if n == nil { // It was created after the save.
@@ -64,7 +64,7 @@ func (o *restoreJob) locateSource(then *tenant.View) error {
 	}
 	group, placedBy := placement.OwnerAt(n.Placement, o.request.GetAtMs())
 	switch {
-	case group != o.sourceGroup() && o.trustsOperator():
+	case group != o.sourceGroup() && o.allowsUnrecordedMove():
 		placedBy++ // The copy must be from a later move.
 	case group != o.sourceGroup():
 		return status.Errorf(codes.FailedPrecondition, "namespace %s was in group %d %s, not in group %d: repeat the command with --group %[2]d", o.request.GetSource(), group, o.describeTime(), o.sourceGroup())
@@ -80,20 +80,20 @@ func mayBeForgotten(p *atollpb.Placement, atMs int64) bool {
 	return len(past) > 0 && past[0].GetPlacedBy() != 0 && atMs != 0 && atMs < past[0].GetUntilMs()
 }
 
-// trustsOperator reports whether a move that no record shows may have brought the source to its group. The record is then
+// allowsUnrecordedMove reports whether a move that no record shows may have brought the source to its group. The record is then
 // that of the last save, so the operator's word and the group's own data decide.
-func (o *restoreJob) trustsOperator() bool { return o.unrecorded && o.request.GetGroupNamed() }
+func (o *restoreJob) allowsUnrecordedMove() bool { return o.unrecorded && o.request.GetGroupNamed() }
 
 // checkSource fails unless rows, the data of the source's group at the requested time, has the copy of the source that
 // was served then.
 func (o *restoreJob) checkSource(rows *store.Store) error {
 	c, group, placedBy := rows.CopyState(o.source), o.sourceGroup(), o.placedBy
-	if o.trustsOperator() {
+	if o.allowsUnrecordedMove() {
 		placedBy = max(placedBy, c.Move)
 	}
 	err := placement.Check(placement.Admission{Group: group, Placement: &atollpb.Placement{Owner: group, PlacedBy: placedBy}}, c)
 	// The zero Copy also stands for a group that has never seen the namespace. Without a record, only keys tell them apart.
-	if o.trustsOperator() && c == (placement.Copy{}) && rows.Usage(o.source).Keys == 0 && o.view.Namespace(o.source) != nil {
+	if o.allowsUnrecordedMove() && c == (placement.Copy{}) && rows.Usage(o.source).Keys == 0 && o.view.Namespace(o.source) != nil {
 		err = placement.ErrNotArrived
 	}
 	if err == nil {

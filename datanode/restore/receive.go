@@ -50,7 +50,7 @@ func (o *restoreJob) receive(ctx context.Context) (rows *store.Store, err error)
 			return nil, err
 		}
 	}
-	return rows, o.load(stream, header, rows)
+	return rows, o.loadRows(stream, header, rows)
 }
 
 // askSourceGroup opens the stream from the primary of the source's group.
@@ -72,8 +72,8 @@ func (o *restoreJob) sourceGroupError(err error) error {
 	return fmt.Errorf("get the data from group %d: %s", o.sourceGroup(), status.Convert(err).Message())
 }
 
-// load writes the rest of the stream into the empty store rows.
-func (o *restoreJob) load(stream pastStream, header *atollpb.PastHeader, rows *store.Store) error {
+// loadRows writes the rest of the stream into the empty store rows.
+func (o *restoreJob) loadRows(stream pastStream, header *atollpb.PastHeader, rows *store.Store) error {
 	stage, received, told := rows.NewStage(o.source, header.GetVersions(), 0), uint64(0), uint64(0)
 	for {
 		frame, err := stream.Recv()

@@ -168,7 +168,7 @@ func (e *Engine) acquireState() (*state, error) {
 		return nil, fmt.Errorf("prepare an interpreter: %w", err)
 	}
 	s.lua.Caught = caught
-	s.lua.Seal(nameKeys, nameArgs)
+	s.lua.FinishSetup(nameKeys, nameArgs)
 	s.slot.engine = e
 	s.limits = lua.Limits{Bytes: e.heapMax, Reserve: s.reserve, Stack: s.memory.Grow, Pause: s.poll}
 	return s, s.sealEnvironments()

@@ -111,7 +111,7 @@ func (e *Engine) LoadLibrary(source []byte, x *Execution) (*datatype.Library, er
 	defer e.release(s)
 	s.begin(x)
 	s.host, s.limits.Steps, s.loading = loadHost{x.Host}, 0, &loading{}
-	err = s.load(code)
+	err = s.loadLibrary(code)
 	s.reusable = true
 	if err != nil {
 		return nil, s.loadError(err)
@@ -142,8 +142,8 @@ func registering(reason string) error {
 	return family.Error("ERR Error registering functions: " + reason)
 }
 
-// load runs a library's top-level code with the few globals that it may use.
-func (s *state) load(code *Code) error {
+// loadLibrary runs a library's top-level code with the few globals that it may use.
+func (s *state) loadLibrary(code *Code) error {
 	s.lua.Globals = s.environments.loading
 	_, err := s.lua.Run(code.proto, s.limits)
 	return err
@@ -152,12 +152,12 @@ func (s *state) load(code *Code) error {
 // callFunction runs a library's code, and then the function that was called.
 func (s *state) callFunction(x *Execution, library *Code) ([]lua.Value, error) {
 	keys, args := s.lua.Globals.Get(nameKeys), s.lua.Globals.Get(nameArgs)
-	s.lua.Anchor(keys) // Keep both tables counted as live memory while the library's code runs.
-	defer s.lua.Unanchor()
-	s.lua.Anchor(args)
-	defer s.lua.Unanchor()
+	s.lua.PinValue(keys) // Keep both tables counted as live memory while the library's code runs.
+	defer s.lua.UnpinValue()
+	s.lua.PinValue(args)
+	defer s.lua.UnpinValue()
 	s.loading = &loading{only: x.Script.Function}
-	if err := s.load(library); err != nil {
+	if err := s.loadLibrary(library); err != nil {
 		return nil, err
 	}
 	s.lua.Globals = s.environments.functions

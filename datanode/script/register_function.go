@@ -22,14 +22,14 @@ type environments struct {
 var scriptsOnly = []string{"replicate_commands", "breakpoint", "debug"}
 
 // openEnvironments creates the global tables for calling functions and for loading libraries. It must be called before
-// lua.State.Seal makes the interpreter's tables read-only.
+// lua.State.FinishSetup makes the interpreter's tables read-only.
 func (s *state) openEnvironments() error {
 	w := &s.environments
 	w.scripts = s.lua.Globals
 	w.functions, w.loading = s.lua.NewTable(0, 64), s.lua.NewTable(0, 4)
 	redis, register := s.lua.NewTable(0, 32), s.lua.NewTable(0, 16)
 	all := w.scripts.GetName("redis").AsTable()
-	err := errors.Join(copyTable(redis, all), copyTable(w.functions, w.scripts), s.lua.Register(register, map[string]lua.Function{"register_function": s.register}))
+	err := errors.Join(copyTable(redis, all), copyTable(w.functions, w.scripts), s.lua.Register(register, map[string]lua.Function{"register_function": s.registerFunction}))
 	for _, name := range scriptsOnly {
 		err = errors.Join(err, redis.SetName(name, lua.Nil))
 	}
@@ -52,7 +52,7 @@ func copyTable(to, from *lua.Table) error {
 }
 
 // sealEnvironments makes the global tables for functions and for loading read-only, and makes reading an undefined
-// global an error, as it is for scripts. It must be called after lua.State.Seal.
+// global an error, as it is for scripts. It must be called after lua.State.FinishSetup.
 func (s *state) sealEnvironments() error {
 	strict := s.environments.scripts.Metatable()
 	register := s.environments.loading.GetName("redis").AsTable()
@@ -82,8 +82,8 @@ const (
 // ErrFunctions is the reply when a namespace would exceed FunctionsMax or FunctionNamesMax.
 var ErrFunctions = family.Error("ERR a namespace may have at most 10000 functions, whose names and descriptions may total at most 1 MiB")
 
-// register is redis.register_function.
-func (s *state) register(c *lua.Call) error {
+// registerFunction is redis.register_function.
+func (s *state) registerFunction(c *lua.Call) error {
 	if s.loading == nil { // A function has kept the table "redis" of its library's top-level code.
 		return fail(c, "ERR redis.register_function can only be called on FUNCTION LOAD command")
 	}

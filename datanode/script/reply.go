@@ -84,8 +84,8 @@ func (p *parser) ok() bool {
 }
 
 func (p *parser) singleFieldTable(name, v lua.Value) lua.Value {
-	p.lua.Anchor(v)
-	defer p.lua.Unanchor()
+	p.lua.PinValue(v)
+	defer p.lua.UnpinValue()
 	t := p.lua.NewTable(0, 1)
 	p.noteError(t.Set(name, v))
 	return t.Value()
@@ -93,8 +93,8 @@ func (p *parser) singleFieldTable(name, v lua.Value) lua.Value {
 
 func (p *parser) parseArray(n int) lua.Value {
 	t := p.lua.NewTable(n, 0)
-	p.lua.Anchor(t.Value())
-	defer p.lua.Unanchor()
+	p.lua.PinValue(t.Value())
+	defer p.lua.UnpinValue()
 	for i := 1; i <= n && p.ok(); i++ {
 		p.noteError(t.SetInt(i, p.parseValue()))
 	}
@@ -105,8 +105,8 @@ func (p *parser) parseArray(n int) lua.Value {
 // true.
 func (p *parser) parseMap(n int, mapped bool) lua.Value {
 	t := p.lua.NewTable(0, n)
-	p.lua.Anchor(t.Value())
-	defer p.lua.Unanchor()
+	p.lua.PinValue(t.Value())
+	defer p.lua.UnpinValue()
 	for i := 0; i < n && p.ok(); i++ {
 		key, v := p.parseValue(), lua.Bool(true)
 		if mapped {
@@ -197,7 +197,7 @@ func (w *writer) writeTable(t *lua.Table, depth int) {
 		return
 	}
 	if text, ok := t.Get(nameOK).AsString(); ok {
-		w.out.Simple(cut(text))
+		w.out.SimpleString(cut(text))
 		return
 	}
 	if f, ok := t.Get(nameDouble).AsNumber(); ok {

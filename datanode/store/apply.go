@@ -56,7 +56,7 @@ func (s *Store) apply(e *replog.Entry, rec []byte, in *writeBuffer) error {
 		}
 		err := buffer.Add(rec, len(rec)-len(e.Payload))
 		if err == nil {
-			err = s.observe(e.Payload, e.Index)
+			err = s.observeRow(e.Payload, e.Index)
 		}
 		if err != nil {
 			return fmt.Errorf("apply entry %d: %w", e.Index, err)
@@ -78,7 +78,7 @@ func (s *Store) apply(e *replog.Entry, rec []byte, in *writeBuffer) error {
 	s.applied.Store(&st)
 	s.appliedSignal.Wake()
 	if buffer.Full(s.opts.WriteBufferBytes) {
-		s.sealLocked()
+		s.sealWriteBufferLocked()
 	}
 	return nil
 }

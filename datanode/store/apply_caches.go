@@ -34,9 +34,9 @@ func (n *Namespace) cacheID(hash uint64, key []byte) rowcache.ID {
 	return n.store.rowCache.ID(hash, key).InGeneration(n.cacheGeneration.Load())
 }
 
-// observe updates the store's in-memory state for each row that a log entry writes or deletes. That state includes the
+// observeRow updates the store's in-memory state for each row that a log entry writes or deletes. That state includes the
 // caches, the Bloom filter and the mapping of databases to key ranges.
-func (s *Store) observe(payload []byte, index uint64) error {
+func (s *Store) observeRow(payload []byte, index uint64) error {
 	rows := s.applier.rows[:0]
 	var ns *Namespace // The namespace of the last cached row. Most entries have only one.
 	for r := batchrepr.Read(payload); ; {
@@ -92,7 +92,7 @@ func (s *Store) updateCaches(rows []cachedRow) {
 	for i := range rows {
 		rows[i].added = !s.updateRowCache(ids[i], &rows[i]) && rows[i].set
 	}
-	s.dropPages(rows)
+	s.invalidateListPages(rows)
 	for i := range rows {
 		if rows[i].added && !rows[i].element {
 			s.filter.prefetch(rows[i].hash)

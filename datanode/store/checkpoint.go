@@ -34,7 +34,7 @@ func (s *Store) Checkpoint(ctx context.Context, dir string) (c Checkpoint, err e
 		}
 		s.applier.mu.Lock()
 		c.From = *s.applied.Load()
-		s.sealLocked()
+		s.sealWriteBufferLocked()
 		s.applier.mu.Unlock()
 		return s.flushSealed(ctx)
 	})
@@ -94,7 +94,7 @@ func (s *Store) Freeze() (*FreezePoint, error) {
 	// Queue the active buffer for a flush only if no other flush is pending, because two queued buffers would block
 	// writers. Otherwise the checkpoint gets the active buffer's entries from the log.
 	if len(s.buffers.load()) == 1 {
-		s.sealLocked()
+		s.sealWriteBufferLocked()
 	}
 	return m, nil
 }

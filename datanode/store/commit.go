@@ -160,7 +160,7 @@ func (s *Store) commit(tx *Tx) error {
 	if tx.queue.wake == nil {
 		tx.queue.wake = make(chan bool, 1)
 	}
-	if tx.isLarge() && s.admit(tx) {
+	if tx.isLarge() && s.admitLargeTx(tx) {
 		defer s.releaseAdmission(tx)
 	}
 	c := &s.committer
@@ -193,12 +193,12 @@ func (s *Store) commit(tx *Tx) error {
 		c.queue[0], c.queue[i] = tx, c.queue[0]
 		c.mu.Unlock()
 	}
-	s.leadGroup(tx)
+	s.leadCommitGroup(tx)
 	return tx.queue.err
 }
 
-// leadGroup commits one group, which contains self, and then wakes the next leader.
-func (s *Store) leadGroup(self *Tx) {
+// leadCommitGroup commits one group, which contains self, and then wakes the next leader.
+func (s *Store) leadCommitGroup(self *Tx) {
 	c := &s.committer
 	c.mu.Lock()
 	group := c.takeGroup()
@@ -211,7 +211,7 @@ func (s *Store) leadGroup(self *Tx) {
 	err, began := ErrMaybe, time.Now()
 	// Deferred, so that the waiting transactions are woken even after a panic.
 	defer func() { c.finishGroup(self, group, err, time.Since(began)) }()
-	err = s.writeGroup(group, epoch)
+	err = s.writeCommitGroup(group, epoch)
 }
 
 // finishGroup wakes the next leader, and then passes err to the members of the finished group and wakes them. took is
@@ -263,8 +263,8 @@ func (c *committer) takeGroup() []*Tx {
 	return group
 }
 
-// writeGroup encodes the group as one entry, appends the entry to the log, and then applies it.
-func (s *Store) writeGroup(group []*Tx, epoch uint64) (err error) {
+// writeCommitGroup encodes the group as one entry, appends the entry to the log, and then applies it.
+func (s *Store) writeCommitGroup(group []*Tx, epoch uint64) (err error) {
 	defer func() {
 		if r := recover(); r != nil {
 			err = s.fatal(fmt.Errorf("panic in a commit: %v\n%s", r, debug.Stack()))

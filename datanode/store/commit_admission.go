@@ -16,18 +16,18 @@ const (
 	cooldownFactor = 3
 )
 
-// admit lets large transactions into the group commit one at a time, and delays them while fsyncs or flushes are
+// admitLargeTx lets large transactions into the group commit one at a time, and delays them while fsyncs or flushes are
 // backlogged. Waiting inside the group commit would block all writers, whereas waiting here blocks only the
 // transactions that need the same keys. After admissionWaitMax the transaction proceeds anyway.
 //
-// admit reports whether the transaction took the admission slot. If so, the caller must call releaseAdmission after the
+// admitLargeTx reports whether the transaction took the admission slot. If so, the caller must call releaseAdmission after the
 // commit.
-func (s *Store) admit(tx *Tx) (taken bool) {
+func (s *Store) admitLargeTx(tx *Tx) (taken bool) {
 	tx.yield()
 	tx.queue.blockedOthers = 0 // Reset the value, in case the commit is refused before recordBlocking sets it.
 	select {
 	case s.committer.admission <- struct{}{}:
-		if taken = true; !s.backlogged(len(tx.entry.records)) {
+		if taken = true; !s.isBacklogged(len(tx.entry.records)) {
 			return true
 		}
 	default:
@@ -50,7 +50,7 @@ func (s *Store) admit(tx *Tx) (taken bool) {
 			}
 		}
 	}
-	for s.backlogged(len(tx.entry.records)) && !late() {
+	for s.isBacklogged(len(tx.entry.records)) && !late() {
 		<-tick.C
 	}
 	return true
@@ -95,9 +95,9 @@ func (c *committer) recordBlocking(group []*Tx, took time.Duration) {
 	}
 }
 
-// backlogged reports whether a write of the given size would have to wait for earlier writes to be fsynced or flushed.
+// isBacklogged reports whether a write of the given size would have to wait for earlier writes to be fsynced or flushed.
 // If the fsyncs are behind, it also requests one.
-func (s *Store) backlogged(bytes int) bool {
+func (s *Store) isBacklogged(bytes int) bool {
 	if st := s.log.State(); st.EndOffset-st.SyncedOffset > unsyncedBytes {
 		s.syncSoon()
 		return true

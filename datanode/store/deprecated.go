@@ -341,3 +341,21 @@ func (p *Preload) Member(db int, key []byte, version uint64, name []byte, metaOn
 
 // Deprecated: Use CountBelow.
 func (r *Ranks) Below(name []byte) int64 { return r.CountBelow(name) }
+
+// Deprecated: Use SetListener.
+func (tx *Tx) Listen(l Listener) { tx.SetListener(l) }
+
+// Deprecated: Use UseStoreListeners.
+func (tx *Tx) ListenForAll() (done func()) { return tx.UseStoreListeners() }
+
+// Deprecated: Use PutWithoutNotify.
+func (tx *Tx) PutQuiet(db DB, key []byte, r Row) { tx.PutWithoutNotify(db, key, r) }
+
+// Deprecated: Use KeyState.
+func (tx *Tx) State(db DB, key []byte) State { return tx.KeyState(db, key) }
+
+// Deprecated: Use CounterGrowth.
+func (tx *Tx) Growth() Counters { return tx.CounterGrowth() }
+
+// Deprecated: Use LikelyInMemory.
+func (e *Evictor) InMemory() bool { return e.LikelyInMemory() }

@@ -76,13 +76,13 @@ func (s *Store) reclaimLoop(ctx context.Context) {
 		case <-s.removed.wake:
 		case <-tick.C:
 		}
-		err := s.reclaim(ctx)
+		err := s.reclaimDeletedRanges(ctx)
 		// The compaction of a large keyspace takes minutes, and must not keep this loop from flushing other tenants'
-		// deletions. It starts after reclaim, so that a flush that was due has happened.
+		// deletions. It starts after reclaimDeletedRanges, so that a flush that was due has happened.
 		if err == nil && compacting.CompareAndSwap(false, true) {
 			s.life.workers.Go(func() {
 				defer compacting.Store(false)
-				s.backOffReclaim(ctx, s.compactEmptied(ctx))
+				s.backOffReclaim(ctx, s.compactEmptiedKeyspaces(ctx))
 			})
 		}
 		if err == nil {
@@ -100,21 +100,21 @@ func (s *Store) backOffReclaim(ctx context.Context, err error) {
 	}
 }
 
-// reclaim frees the disk space of deleted ranges. If enough data was deleted, it flushes the write buffer first.
+// reclaimDeletedRanges frees the disk space of deleted ranges. If enough data was deleted, it flushes the write buffer first.
 // Otherwise, on a store with few writes, the tombstones would stay in memory and the deleted rows on disk. After the
-// flush, Pebble drops the sstables that a range covers completely, and compacts those with many deleted rows. reclaim
+// flush, Pebble drops the sstables that a range covers completely, and compacts those with many deleted rows. It
 // compacts the sstables at the edges of each range, unless the range is too small to justify rewriting its neighbours.
 //
 // Pebble's Excise would be faster, but it mistakes a failed read at the edge of the range for the end of the sstable,
 // and then loses the neighbouring rows.
-func (s *Store) reclaim(ctx context.Context) error {
+func (s *Store) reclaimDeletedRanges(ctx context.Context) error {
 	if s.Damaged() != nil { // Don't risk compacting a corrupt store just to free space.
 		return nil
 	}
 	s.removed.mu.Lock()
 	ranges := slices.Clone(s.removed.ranges)
 	s.removed.mu.Unlock()
-	worth, err := s.worthFlush(ranges)
+	worth, err := s.deletesJustifyFlush(ranges)
 	if err != nil {
 		return err
 	}
@@ -135,9 +135,9 @@ func (s *Store) reclaim(ctx context.Context) error {
 	return nil
 }
 
-// worthFlush reports whether the rows deleted since the last flush take enough disk space to justify a flush. The
+// deletesJustifyFlush reports whether the rows deleted since the last flush take enough disk space to justify a flush. The
 // deletion of a whole namespace always justifies a flush, because the cluster waits until that data is gone from disk.
-func (s *Store) worthFlush(ranges []*removal) (worth bool, err error) {
+func (s *Store) deletesJustifyFlush(ranges []*removal) (worth bool, err error) {
 	for _, r := range ranges {
 		if worth = worth || r.purged != 0; r.sized || r.purged != 0 {
 			continue
@@ -181,11 +181,11 @@ func (s *Store) compactDeletedRange(ctx context.Context, r *removal) error {
 	return nil
 }
 
-// compactEmptied compacts the keyspaces in which most rows were deleted one by one, for example because the keys of a
+// compactEmptiedKeyspaces compacts the keyspaces in which most rows were deleted one by one, for example because the keys of a
 // cache expired. Pebble schedules L0 compactions only by the number of sstables, so an sstable of tombstones would stay
 // in L0 until later writes overlap it, which they never do if keys increase over time. A keyspace qualifies once as
 // many bytes were deleted as are left, so a full cache is compacted at most once per turnover.
-func (s *Store) compactEmptied(ctx context.Context) error {
+func (s *Store) compactEmptiedKeyspaces(ctx context.Context) error {
 	m := s.db.Metrics()
 	least := int64(s.opts.WriteBufferBytes / flushShare)
 	if garbage := m.Table.Garbage.PointDeletionsBytesEstimate; garbage < uint64(least) || garbage < m.DiskSpaceUsage()/garbageShare {

@@ -14,7 +14,7 @@ import (
 // Evictor deletes the keys that a namespace's tracker chooses. It finds candidates without locks, and then checks each
 // victim again under its lock. The log sees plain deletions, so replicas and recovery know nothing of eviction.
 //
-// Only InMemory and Candidates are safe for concurrent use.
+// Only LikelyInMemory and CandidateCount are safe for concurrent use.
 type Evictor struct {
 	tracker *evict.Tracker
 	cursor  keyCursor
@@ -30,12 +30,14 @@ func (n *Namespace) NewEvictor(t *evict.Tracker) *Evictor {
 	return &Evictor{tracker: t, cursor: keyCursor{ns: n, tracker: t, policy: t.Policy()}}
 }
 
-// InMemory reports whether Evict is likely to need no disk: the tracker has the names of the keys, and the row cache had
+// LikelyInMemory reports whether Evict is likely to need no disk: the tracker has the names of the keys, and the row cache had
 // nearly all of the recent victims.
-func (e *Evictor) InMemory() bool { return e.missScore.Load() <= missScoreMax && e.tracker.InMemory() }
+func (e *Evictor) LikelyInMemory() bool {
+	return e.missScore.Load() <= missScoreMax && e.tracker.SelectsInMemory()
+}
 
-// Candidates returns the number of keys that the policy may evict, given the namespace's counters.
-func (e *Evictor) Candidates(now Counters) int64 {
+// CandidateCount returns the number of keys that the policy may evict, given the namespace's counters.
+func (e *Evictor) CandidateCount(now Counters) int64 {
 	if e.cursor.policy.Volatile {
 		return now.Expires
 	}
@@ -66,7 +68,7 @@ const evictKeysMax = 512
 // that the candidates are too small to give that.
 const evictShare = 16
 
-// While InMemory is true, one in missWeight victims may miss the row cache, and a few more in a burst. Even a row cache
+// While LikelyInMemory is true, one in missWeight victims may miss the row cache, and a few more in a burst. Even a row cache
 // with free room loses a row now and then.
 const (
 	missWeight   = 64
@@ -82,7 +84,7 @@ const evictKeysExtra = 32
 func (e *Evictor) Evict(sc *EvictScratch, goal Counters) (freed Counters, err error) {
 	n := e.cursor.ns
 	now := n.Counters()
-	keys := e.Candidates(now)
+	keys := e.CandidateCount(now)
 	if err := n.CopyState().CheckWritable(); err != nil {
 		return freed, err
 	}
@@ -178,7 +180,7 @@ func (e *Evictor) deleteVictims(sc *EvictScratch, victims []evict.Victim, goal C
 	for i := 0; i < len(victims) && (freed.Keys < goal.Keys || freed.Bytes < goal.Bytes); i++ {
 		v := &victims[i]
 		db := tx.DB(v.DB)
-		p, read := tx.peekOrRead(db, v.Name)
+		p, read := tx.peekOrReadKeyRow(db, v.Name)
 		if v.Gone = !p.exists || !e.tracker.Evictable(p.expires()); v.Gone || !e.tracker.UnusedSinceSelect(v) {
 			continue
 		}

@@ -145,10 +145,10 @@ func TestEvictorInMemory(t *testing.T) {
 				if _, err := evictor.Evict(new(store.EvictScratch), store.Counters{Keys: 10}); err != nil {
 					t.Fatal(err)
 				}
-				if !tracker.InMemory() {
+				if !tracker.SelectsInMemory() {
 					continue
 				}
-				if checked++; evictor.InMemory() != tt.want {
+				if checked++; evictor.LikelyInMemory() != tt.want {
 					t.Fatalf("with %d keys left, InMemory is not %v", n.Counters().Keys, tt.want)
 				}
 			}

@@ -277,17 +277,17 @@ func (s *Store) GiveUpFilter(ctx context.Context) (left bool, err error) {
 // FilterDenies reports whether the key filter says that a key doesn't exist.
 func (s *Store) FilterDenies(ns uint64, db int, key []byte) bool {
 	prefix := s.Namespace(ns).database(db).prefix
-	return s.filter.absent(xxhash.Sum64(appendKeyRow(nil, prefix, key)), false)
+	return s.filter.definitelyAbsent(xxhash.Sum64(appendKeyRow(nil, prefix, key)), false)
 }
 
 // FilterDeniesMember reports whether the key filter says that a member of a collection doesn't exist.
 func (s *Store) FilterDeniesMember(ns uint64, db int, key []byte, version uint64, name []byte) bool {
 	prefix := s.Namespace(ns).database(db).prefix
-	return s.filter.absent(xxhash.Sum64(append(appendSubPrefix(nil, prefix, kindMember, key, version), name...)), true)
+	return s.filter.definitelyAbsent(xxhash.Sum64(append(appendSubPrefix(nil, prefix, kindMember, key, version), name...)), true)
 }
 
 // TuneReads adapts the way of reading, which the store otherwise does every few seconds.
-func (s *Store) TuneReads() { s.tuneReads() }
+func (s *Store) TuneReads() { s.tuneReadMode() }
 
 // TakePreloads removes the next n rows from the loaders' queues, and returns the names of their queues. Their Preloads never end.
 func (s *Store) TakePreloads(n int) (queues []string) {
@@ -379,9 +379,9 @@ func (s *Store) FlushBuffers(ctx context.Context) error { return s.flushAll(ctx)
 func (s *Store) RetireLog() error { return s.applyLogRetention() }
 
 // WorthFlush reports whether the rows that were deleted one by one justify a flush.
-func (s *Store) WorthFlush() (bool, error) { return s.worthFlush(nil) }
+func (s *Store) WorthFlush() (bool, error) { return s.deletesJustifyFlush(nil) }
 
-// UncompactedDeletions returns the bytes that were deleted from a database since compactEmptied last started on it.
+// UncompactedDeletions returns the bytes that were deleted from a database since compactEmptiedKeyspaces last started on it.
 func (s *Store) UncompactedDeletions(ns uint64, db int) int64 {
 	return s.Namespace(ns).database(db).removed.Load()
 }
@@ -411,7 +411,7 @@ func (s *Store) NewestReleased() (released func() bool) {
 }
 
 // Seal seals the active write buffer and starts a new one.
-func (s *Store) Seal() { s.seal() }
+func (s *Store) Seal() { s.sealWriteBuffer() }
 
 // Durable returns the index up to which recovery no longer needs the log, as last recorded by the log's retention loop.
 func (s *Store) Durable() uint64 { return s.retention.safeIndex.Load() }

@@ -32,17 +32,17 @@ type flusher struct {
 	tablesWritten int                         // Numbers the temporary sstables. Guarded by sem.
 }
 
-// seal closes the active write buffer between two entries and starts a new one. The sealed buffer is flushed in the
-// background. seal does nothing if no entry was applied since the last seal.
-func (s *Store) seal() {
+// sealWriteBuffer closes the active write buffer between two entries and starts a new one. The sealed buffer is flushed in the
+// background. sealWriteBuffer does nothing if no entry was applied since the last seal.
+func (s *Store) sealWriteBuffer() {
 	s.applier.mu.Lock()
 	defer s.applier.mu.Unlock()
-	s.sealLocked()
+	s.sealWriteBufferLocked()
 }
 
-// sealLocked closes the active write buffer, queues it for a flush, and starts a new buffer. The caller holds
+// sealWriteBufferLocked closes the active write buffer, queues it for a flush, and starts a new buffer. The caller holds
 // s.applier.mu.
-func (s *Store) sealLocked() {
+func (s *Store) sealWriteBufferLocked() {
 	l := s.buffers.load()
 	st := s.applied.Load()
 	if st.Index == s.flusher.sealedIndex {
@@ -207,7 +207,7 @@ func (s *Store) flushAll(ctx context.Context) error {
 	if err := s.flushSealed(ctx); err != nil {
 		return err
 	}
-	s.seal()
+	s.sealWriteBuffer()
 	return s.flushSealed(ctx)
 }
 

@@ -103,9 +103,9 @@ func (b *filterBits) has(hash uint64) bool {
 	return true
 }
 
-// absent reports whether the row with this hash definitely doesn't exist. The caller must hold the lock of the Redis
+// definitelyAbsent reports whether the row with this hash definitely doesn't exist. The caller must hold the lock of the Redis
 // key that the row belongs to, or treat the result as a hint.
-func (f *keyFilter) absent(hash uint64, member bool) bool {
+func (f *keyFilter) definitelyAbsent(hash uint64, member bool) bool {
 	b := f.current.Load()
 	return b != nil && (b.members || !member) && !b.has(hash)
 }
@@ -189,7 +189,7 @@ func (s *Store) buildFilter(ctx context.Context) error {
 		}
 		b := newFilterBits(max(rows, grown), members)
 		b.prefault(s.opts.Yield)
-		saw, err := s.scanInto(ctx, b)
+		saw, err := s.fillFilter(ctx, b)
 		if err != nil {
 			f.current.Store(nil)
 			return err
@@ -216,9 +216,9 @@ func (f *keyFilter) nextCapacity() int64 {
 	return min(growth*b.capacity, f.limit/(blockWords*4)*blockRows)
 }
 
-// scanInto adds all existing rows to b, and returns the number of member rows that it added. It first publishes b in
+// fillFilter adds all existing rows to b, and returns the number of member rows that it added. It first publishes b in
 // filter.next, so that rows applied during the scan are added too.
-func (s *Store) scanInto(ctx context.Context, b *filterBits) (members int64, err error) {
+func (s *Store) fillFilter(ctx context.Context, b *filterBits) (members int64, err error) {
 	s.filter.next.Store(b)
 	defer func() {
 		if err != nil {

@@ -43,12 +43,12 @@ func (tx *Tx) releaseKeyspace(db DB) bool {
 		tx.spill.versions[i].referenced = tx.spill.versions[i].referenced && tx.spill.versions[i].ks != old
 	}
 	// Reset the counter changes, because the pending writes were discarded.
-	*tx.delta(old) = replog.Delta{Namespace: tx.ns.id, Keyspace: old.number}
+	*tx.counterDelta(old) = replog.Delta{Namespace: tx.ns.id, Keyspace: old.number}
 	if old.keys.Load() == 0 && old.garbage.Load() == 0 {
 		return false
 	}
-	if !tx.detach(db) {
-		tx.dropNow(old)
+	if !tx.detachKeyspace(db) {
+		tx.dropKeyspace(old)
 	}
 	return true
 }

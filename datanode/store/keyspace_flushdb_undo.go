@@ -160,9 +160,9 @@ func (n *Namespace) DetachedFlushes() []DetachedFlush {
 // first.
 func (tx *Tx) DetachedFlushes() []DetachedFlush { return tx.ns.DetachedFlushes() }
 
-// detach retains the current contents of db for a grace period, so that the command that empties or replaces db can be
+// detachKeyspace retains the current contents of db for a grace period, so that the command that empties or replaces db can be
 // undone. It returns false if the contents should be deleted at once instead.
-func (tx *Tx) detach(db DB) bool {
+func (tx *Tx) detachKeyspace(db DB) bool {
 	grace := time.Duration(0)
 	if tx.store.opts.FlushGrace != nil {
 		grace = tx.store.opts.FlushGrace()
@@ -310,10 +310,10 @@ func (tx *Tx) AttachKeyspaces(list []DetachedDatabase) error {
 	return nil
 }
 
-// dropNow marks a keyspace for deletion and zeroes its counters, as part of this transaction. Its rows are deleted
+// dropKeyspace marks a keyspace for deletion and zeroes its counters, as part of this transaction. Its rows are deleted
 // later, in the background.
-func (tx *Tx) dropNow(ks *keyspace) {
-	d := tx.delta(ks)
+func (tx *Tx) dropKeyspace(ks *keyspace) {
+	d := tx.counterDelta(ks)
 	d.Keys, d.Bytes, d.Expires, d.Garbage, d.Timed = -ks.keys.Load(), -ks.bytes.Load(), -ks.expires.Load(), -ks.garbage.Load(), -ks.timed.Load()
 	tx.write(systemRow(sysDropped, tx.ns.id, ks.number), nil)
 }
@@ -327,7 +327,7 @@ func (s *Store) sweepDetached(tx *Tx, ks *keyspace, now int64) (done int, next i
 	return 1, now, s.sweepTx(tx, ks, func() {
 		// Check again under the lock, because AttachKeyspaces may have given the keyspace back to a database.
 		if ks.detached.Load() != nil && ks.detachedUntilMS.Load() <= now {
-			tx.dropNow(ks)
+			tx.dropKeyspace(ks)
 		}
 	})
 }

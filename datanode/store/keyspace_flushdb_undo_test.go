@@ -107,7 +107,7 @@ func TestAdoptFlushedDatabases(t *testing.T) {
 	}
 }
 
-// With ListenForAll, a transaction that belongs to no session notifies the listeners, which serve client-side caching.
+// With UseStoreListeners, a transaction that belongs to no session notifies the listeners, which serve client-side caching.
 func TestListenForAll(t *testing.T) {
 	o := storetest.Options(t, vfs.NewMem(), "data")
 	told, done := 0, 0
@@ -123,7 +123,7 @@ func TestListenForAll(t *testing.T) {
 	s := storetest.OpenWith(t, o)
 	g := s.NewStage(tenant, 0, 0)
 	exclusive(t, s, tenant, func(tx *store.Tx) error {
-		defer tx.ListenForAll()()
+		defer tx.UseStoreListeners()()
 		return tx.AttachStage(g)
 	})
 	if told == 0 || done != 1 {

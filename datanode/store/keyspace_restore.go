@@ -59,7 +59,7 @@ func (g *Stage) Add(db int, row, value []byte) error {
 // count adds a row to the pending counter changes of its keyspace, as accountKeyRow does for a normal transaction.
 func (g *Stage) count(ks *keyspace, k rowKey, value []byte) error {
 	g.tx.ns = g.ns
-	d := g.tx.delta(ks)
+	d := g.tx.counterDelta(ks)
 	switch k.kind {
 	case kindKey:
 		r, err := decodeRow(value)

@@ -124,8 +124,8 @@ func (tx *Tx) appendPage(page []byte, db DB, key []byte, version, first uint64) 
 	return page
 }
 
-// dropPages invalidates the cached groups of list elements (pages) that contain any of the changed rows.
-func (s *Store) dropPages(rows []cachedRow) {
+// invalidateListPages invalidates the cached groups of list elements (pages) that contain any of the changed rows.
+func (s *Store) invalidateListPages(rows []cachedRow) {
 	var last []byte
 	for i := range rows {
 		key := rows[i].key

@@ -45,7 +45,7 @@ func (s *Store) applyLogRetention() error {
 	// The store is idle, so its write buffer would never fill up. Queue the buffer for a flush now, so that the log
 	// segments with its entries can be deleted.
 	if last == s.retention.lastApplied && s.log.Droppable(last) {
-		s.seal()
+		s.sealWriteBuffer()
 	}
 	s.retention.lastApplied = last
 	floor := s.flusher.position.Load().Index

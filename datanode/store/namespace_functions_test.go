@@ -78,7 +78,7 @@ func TestFunctionsCount(t *testing.T) {
 	code := strings.Repeat("x", 1000)
 	write(t, s, tenant, func(tx *store.Tx) {
 		tx.Put(tx.FunctionsDB(), []byte("f"), str(code))
-		if g := tx.Growth(); g.Keys != 0 || g.Bytes < 1000 {
+		if g := tx.CounterGrowth(); g.Keys != 0 || g.Bytes < 1000 {
 			t.Errorf("a function adds %+v", g)
 		}
 	})

@@ -76,7 +76,7 @@ func (r *pointReader) close() {
 
 // readPebble reads one row from Pebble, and calls f with its value if it exists. It panics with a Damage if the read fails.
 func (s *Store) readPebble(key []byte, f func(value []byte)) {
-	if s.reads.bottom.useful() && !isSubRow(key) {
+	if s.reads.bottom.areUseful() && !isSubRow(key) {
 		it := s.newPointIterator()
 		defer func() { _ = it.Close() }() // Any error was already reported by seekRow.
 		s.seekRow(it, key, f)
@@ -95,7 +95,7 @@ func (s *Store) readPebble(key []byte, f func(value []byte)) {
 
 // newPointIterator returns an iterator for seekRow. It panics with a Damage if it fails.
 func (s *Store) newPointIterator() *pebble.Iterator {
-	it, err := s.db.NewIter(&pebble.IterOptions{UseL6Filters: s.reads.bottom.useful()})
+	it, err := s.db.NewIter(&pebble.IterOptions{UseL6Filters: s.reads.bottom.areUseful()})
 	if err != nil {
 		panicOnReadError("open iterator", err)
 	}
@@ -135,7 +135,7 @@ const (
 	absentWindow = 256
 )
 
-func (b *bottomFilters) useful() bool { return b.absentShare.Load() > b.cacheShare.Load() }
+func (b *bottomFilters) areUseful() bool { return b.absentShare.Load() > b.cacheShare.Load() }
 
 // record counts a read. It ignores sub rows, because the filters only know their collection.
 func (b *bottomFilters) record(key []byte, exists bool) {
@@ -149,8 +149,8 @@ func (b *bottomFilters) record(key []byte, exists bool) {
 	b.absentShare.Store(share)
 }
 
-// tuneReads adapts the read mode and the use of filters to the size of the data.
-func (s *Store) tuneReads() {
+// tuneReadMode adapts the read mode and the use of filters to the size of the data.
+func (s *Store) tuneReadMode() {
 	limit := s.opts.DirectReadsAbove
 	s.reads.files.SetDirect(limit > 0 && s.db.Metrics().Total().TablesSize > limit)
 	share := int64(shareScale) // Never use the bottom level's filters while the key filter does their job.
@@ -164,6 +164,6 @@ func (s *Store) tuneReads() {
 
 func (s *Store) tuneReadsLoop(ctx context.Context) {
 	for range retry.Ticks(ctx, tuneEvery) {
-		s.tuneReads()
+		s.tuneReadMode()
 	}
 }

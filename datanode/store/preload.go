@@ -91,7 +91,7 @@ func (p *Preload) AddMember(db int, key []byte, version uint64, name []byte, met
 func (p *Preload) add(row []byte, member, metaOnly bool) {
 	s, hash := p.ns.store, xxhash.Sum64(row)
 	p.checked++
-	if p.bytes >= requestKeyBytesMax || s.rowCache.Has(p.ns.cacheID(hash, row), metaOnly) || s.filter.absent(hash, member) {
+	if p.bytes >= requestKeyBytesMax || s.rowCache.Has(p.ns.cacheID(hash, row), metaOnly) || s.filter.definitelyAbsent(hash, member) {
 		return
 	}
 	if !s.peekBuffered(row, func([]byte) {}) {

@@ -55,7 +55,7 @@ func (tx *Tx) Ranks(db DB, key []byte, version uint64, s Sub, from []byte, rows 
 	if r.own != (writeindex.View{}) {
 		changes = r.own.Count(r.ownFrom, prefixEnd(r.prefix))
 	}
-	r.index = tx.fenceIndex(r.prefix, rows-int64(changes.Written-changes.Deleted))
+	r.index = tx.rankIndex(r.prefix, rows-int64(changes.Written-changes.Deleted))
 	if changes.Written+changes.Deleted >= ownRanksMin {
 		r.makePrivate()
 	}
@@ -113,7 +113,7 @@ type fenceRange struct {
 	below, end int64 // The number of rows before from, and before to.
 }
 
-func (r *Ranks) fenceRange(b fence.Block) fenceRange {
+func (r *Ranks) indexedRange(b fence.Block) fenceRange {
 	s := fenceRange{below: b.Below + r.uncommittedBelow(b.From), end: r.rows}
 	if b.From != "" {
 		s.from = []byte(b.From)
@@ -172,9 +172,9 @@ func separatorLen(low, high []byte) int {
 	return n + 1
 }
 
-// addFences adds the positions that a scan has found to the rank index, so that later scans can start there. below is
+// addIndexPositions adds the positions that a scan has found to the rank index, so that later scans can start there. below is
 // the number of rows that sort before the scan's starting point.
-func (r *Ranks) addFences(candidates []fenceCandidate, below int64, reverse bool) {
+func (r *Ranks) addIndexPositions(candidates []fenceCandidate, below int64, reverse bool) {
 	if len(candidates) == 0 {
 		return
 	}
@@ -195,9 +195,9 @@ func (r *Ranks) addFences(candidates []fenceCandidate, below int64, reverse bool
 
 // CountBelow returns the number of rows that sort before name.
 func (r *Ranks) CountBelow(name []byte) int64 {
-	s := r.fenceRange(r.index.Find(name))
+	s := r.indexedRange(r.index.Find(name))
 	_, rows, candidates := r.walk(Bounds{From: s.from, To: name}, -1)
-	r.addFences(candidates, s.below, false)
+	r.addIndexPositions(candidates, s.below, false)
 	return s.below + rows
 }
 
@@ -207,7 +207,7 @@ func (r *Ranks) At(rank int64) []byte {
 	if rank < 0 || rank >= r.rows {
 		return nil
 	}
-	s := r.fenceRange(r.index.At(rank))
+	s := r.indexedRange(r.index.At(rank))
 	b, below := Bounds{From: s.from}, s.below
 	if max(rank-s.below, s.below-rank) > max(rank-s.end, s.end-rank) {
 		b, below = Bounds{From: s.to}, s.end
@@ -217,7 +217,7 @@ func (r *Ranks) At(rank int64) []byte {
 		b, skip = Bounds{To: b.From, Reverse: true}, below-1-rank
 	}
 	name, _, candidates := r.walk(b, skip)
-	r.addFences(candidates, below, b.Reverse)
+	r.addIndexPositions(candidates, below, b.Reverse)
 	return name
 }
 
@@ -239,7 +239,7 @@ func (r *Ranks) Count(b Bounds) int64 {
 		}
 		return end
 	}
-	s := r.fenceRange(r.index.Find(b.From))
+	s := r.indexedRange(r.index.Find(b.From))
 	if b.To != nil {
 		if s.to == nil || bytes.Compare(b.To, s.to) < 0 {
 			if r.worthIndexing(s, 0) {
@@ -252,7 +252,7 @@ func (r *Ranks) Count(b Bounds) int64 {
 		end = r.CountBelow(b.To)
 	}
 	_, rows, candidates := r.walk(Bounds{From: b.From, To: s.to}, -1)
-	r.addFences(candidates, s.end-rows, false)
+	r.addIndexPositions(candidates, s.end-rows, false)
 	return end - (s.end - rows)
 }
 
@@ -265,7 +265,7 @@ func (r *Ranks) Skip(b Bounds, rows int64) (rest Bounds, ok bool) {
 	}
 	var name []byte
 	switch {
-	case start != nil && !r.worthIndexing(r.fenceRange(r.index.Find(start)), rows):
+	case start != nil && !r.worthIndexing(r.indexedRange(r.index.Find(start)), rows):
 		name, _, _ = r.walk(b, rows)
 		r.index.AddScanCost(rows)
 	default:

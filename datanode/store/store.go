@@ -229,7 +229,7 @@ func open(opts Options, what openOptions) (*Store, error) {
 		err = errors.Join(err, s.dirs.close(), s.closeFiles())
 		return nil, fmt.Errorf("open store %s: %w", opts.Dir, err)
 	}
-	s.tuneReads()
+	s.tuneReadMode()
 	ctx, cancel := context.WithCancel(context.Background())
 	s.life.ctx, s.life.cancel = ctx, cancel
 	s.life.workers.Go(func() { s.syncLoop(ctx) })

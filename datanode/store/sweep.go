@@ -303,7 +303,7 @@ func (s *Store) sweepCollection(tx *Tx, ks *keyspace, row, key []byte) {
 		}
 	}
 	tx.remove(row)
-	tx.delta(ks).Garbage--
+	tx.counterDelta(ks).Garbage--
 }
 
 // database returns the database that is currently mapped to the keyspace, or false if there is none.

@@ -89,8 +89,8 @@ func (n *Namespace) DeleteExpired(waits func()) (freed Counters, more bool, err 
 	return b.freed, ms <= now, err
 }
 
-// noteExpiries is called after a commit. It decides how many batches ThrottleForExpiry deletes.
-func (tx *Tx) noteExpiries() {
+// recordExpiries is called after a commit. It decides how many batches ThrottleForExpiry deletes.
+func (tx *Tx) recordExpiries() {
 	e := &tx.expired
 	if e.keys+e.fields > 0 && tx.store.opts.Expired != nil {
 		tx.store.opts.Expired(tx.ns.id, e.keys, e.fields)
@@ -207,7 +207,7 @@ func (b *expiryBatch) run(tx *Tx, now int64) error {
 		for i := range list {
 			b.expire(tx, db, &list[i], now)
 		}
-		grown = tx.Growth()
+		grown = tx.CounterGrowth()
 	}, func() { s.notifySwept(tx, ks, &b.swept) })
 	switch {
 	case errors.Is(err, errScript):
@@ -223,10 +223,10 @@ func (b *expiryBatch) run(tx *Tx, now int64) error {
 // expire deletes one key, or its expired fields, unless the key has changed since the index was read.
 func (b *expiryBatch) expire(tx *Tx, db DB, r *dueRow, now int64) {
 	if r.ms > tx.now { // The clock was set back.
-		b.revisit(r, r.ms)
+		b.scheduleRevisit(r, r.ms)
 		return
 	}
-	p := tx.peek(db, r.key) // Read only the metadata, because a whole batch of values might not fit into memory.
+	p := tx.peekKeyRow(db, r.key) // Read only the metadata, because a whole batch of values might not fit into memory.
 	if !p.exists || earliest(p.old.ExpireMS, p.old.NextMS) != r.ms {
 		return
 	}
@@ -234,15 +234,15 @@ func (b *expiryBatch) expire(tx *Tx, db DB, r *dueRow, now int64) {
 	if !fields || p.loaded && p.expired(tx.now) {
 		tx.Delete(db, r.key)
 	} else if !tx.store.opts.DropFields(tx, db, r.key) {
-		b.revisit(r, now)
+		b.scheduleRevisit(r, now)
 	}
-	p = tx.peek(db, r.key)
+	p = tx.peekKeyRow(db, r.key)
 	p.quiet = true // WATCH detects an expiry by itself, so this write must not count as a change.
 	b.swept.Keys = append(b.swept.Keys, SweptKey{Key: r.key, Fields: fields, Gone: !p.exists})
 }
 
-// revisit makes a batch at the time ms start early enough to find r again.
-func (b *expiryBatch) revisit(r *dueRow, ms int64) {
+// scheduleRevisit makes a batch at the time ms start early enough to find r again.
+func (b *expiryBatch) scheduleRevisit(r *dueRow, ms int64) {
 	b.next = min(b.next, ms)
 	if name := r.name(); bytes.Compare(name, b.rest) < 0 {
 		b.rest = name

@@ -187,11 +187,11 @@ func (tx *Tx) tombstoneSpans(prefix []byte) *tombstoneSpans {
 	}
 	s = s.clone()
 	tx.eachOwnRow(&tx.others, prefix, prefixEnd(prefix), writeindex.Written, func(p *txRow) { s.splitAt(p.key) })
-	tx.reader.keepSpans(prefix, s)
+	tx.reader.keepTombstoneSpans(prefix, s)
 	return s
 }
 
-func (r *txReader) keepSpans(prefix []byte, s *tombstoneSpans) {
+func (r *txReader) keepTombstoneSpans(prefix []byte, s *tombstoneSpans) {
 	if r.spans == nil {
 		r.spans = make(map[string]*tombstoneSpans)
 	}
@@ -208,7 +208,7 @@ func (tx *Tx) addTombstoneSpan(prefix, from, to []byte, passed int) {
 	if s == nil {
 		s = &tombstoneSpans{}
 		if tx.writes() {
-			tx.reader.keepSpans(prefix, s)
+			tx.reader.keepTombstoneSpans(prefix, s)
 		}
 	}
 	s.add(tombstoneSpan{string(from), string(to), passed})
@@ -239,7 +239,7 @@ func (tx *Tx) publishTombstoneSpans() {
 // collection's row keys. The scan seeks past the key ranges that are known to hold only tombstones, and records any new
 // such ranges that it finds. It isn't an iterator, because the callers' variables would then escape to the heap.
 func (tx *Tx) scanSubRows(prefix, lower, upper []byte, reverse bool, yield func(name, value []byte) bool) {
-	known, own := tx.tombstoneSpans(prefix), tx.openWrites(&tx.others)
+	known, own := tx.tombstoneSpans(prefix), tx.openWriteCursor(&tx.others)
 	defer own.close()
 	passed, jumps, first := tx.reader.skipped, 0, true
 	// met is called with each live row, and with nil at the end. It records the key range before the row as holding

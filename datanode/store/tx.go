@@ -372,7 +372,7 @@ func (tx *Tx) put(db DB, key []byte, r *Row) {
 	if db.i == functionsDB {
 		tx.invalidateFunctionIndex()
 	}
-	p := tx.peek(db, key)
+	p := tx.peekKeyRow(db, key)
 	if p.exists && p.loaded {
 		tx.discardOld(db, key, p.value, r.Spread, r.Version)
 	}
@@ -385,13 +385,13 @@ func (tx *Tx) put(db DB, key []byte, r *Row) {
 	tx.setKeyRow(p, tx.keys.encodeRow(r), false)
 }
 
-// PutQuiet is like Put, but doesn't invalidate WATCH or notify the listener. It is used for changes to a stream's
+// PutWithoutNotify is like Put, but doesn't invalidate WATCH or notify the listener. It is used for changes to a stream's
 // consumer groups, which Redis doesn't treat as changes to the key.
-func (tx *Tx) PutQuiet(db DB, key []byte, r Row) {
-	p := tx.peek(db, key)
+func (tx *Tx) PutWithoutNotify(db DB, key []byte, r Row) {
+	p := tx.peekKeyRow(db, key)
 	quiet := !p.dirty || p.quiet
 	tx.put(db, key, &r)
-	tx.peek(db, key).quiet = quiet
+	tx.peekKeyRow(db, key).quiet = quiet
 }
 
 // Delete removes a key in constant time, whatever the size of its value. It reports whether the key existed and had not
@@ -400,7 +400,7 @@ func (tx *Tx) Delete(db DB, key []byte) bool {
 	if db.i == functionsDB {
 		tx.invalidateFunctionIndex()
 	}
-	p := tx.peek(db, key)
+	p := tx.peekKeyRow(db, key)
 	if !p.exists {
 		return false
 	}
@@ -440,7 +440,7 @@ func (tx *Tx) discardOld(db DB, key, value []byte, spread bool, version uint64) 
 	tx.key = appendGarbageRow(tx.key[:0], db.ks.prefix, old.Version)
 	v := binary.AppendUvarint(nil, old.Count)
 	tx.write(tx.key, append(v, key...))
-	tx.delta(db.ks).Garbage++
+	tx.counterDelta(db.ks).Garbage++
 }
 
 // write adds a row to the write set. It is for all rows except the main row of a Redis key, which Put writes.
@@ -467,8 +467,8 @@ func (tx *Tx) otherRowForWrite(key []byte) *txRow {
 	return tx.others.add(h, key)
 }
 
-// delta returns the transaction's pending change to a keyspace's counters, and creates it on first use.
-func (tx *Tx) delta(ks *keyspace) *replog.Delta {
+// counterDelta returns the transaction's pending change to a keyspace's counters, and creates it on first use.
+func (tx *Tx) counterDelta(ks *keyspace) *replog.Delta {
 	for i := range tx.entry.deltas {
 		if d := &tx.entry.deltas[i]; d.Keyspace == ks.number {
 			return d
@@ -528,7 +528,7 @@ func (tx *Tx) Commit(d Durability) error {
 		tx.reportToTracker(t)
 	}
 	tx.recordReplicatedWrite()
-	tx.noteExpiries()
+	tx.recordExpiries()
 	return tx.WaitDurable(d)
 }
 

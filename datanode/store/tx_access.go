@@ -86,7 +86,7 @@ func (tx *Tx) Idle(db DB, key []byte) (seconds int64, ok bool) {
 	if t == nil {
 		return 0, true
 	}
-	return t.Idle(tx.peek(db, key).hash, tx.clock), t.Policy().Order != evict.LFU
+	return t.Idle(tx.peekKeyRow(db, key).hash, tx.clock), t.Policy().Order != evict.LFU
 }
 
 // Frequency returns how often a key is accessed, on the scale of Redis' OBJECT FREQ. ok is false unless the namespace's
@@ -96,14 +96,14 @@ func (tx *Tx) Frequency(db DB, key []byte) (frequency int64, ok bool) {
 	if t == nil || t.Policy().Order != evict.LFU {
 		return 0, false
 	}
-	return t.Frequency(tx.peek(db, key).hash), true
+	return t.Frequency(tx.peekKeyRow(db, key).hash), true
 }
 
 // SetIdle sets what Idle returns for a key, if that has a meaning under the namespace's eviction policy. It must be the
 // command's last use of the key.
 func (tx *Tx) SetIdle(db DB, key []byte, seconds int64) {
 	if t := tx.access.tracker; t != nil && t.Policy().Order != evict.LFU {
-		if p := tx.peek(db, key); p.exists {
+		if p := tx.peekKeyRow(db, key); p.exists {
 			p.accessed = false
 			t.SetIdle(p.hash, p.expires(), seconds, tx.clock)
 		}
@@ -113,7 +113,7 @@ func (tx *Tx) SetIdle(db DB, key []byte, seconds int64) {
 // SetFrequency is like SetIdle, for Frequency.
 func (tx *Tx) SetFrequency(db DB, key []byte, frequency int64) {
 	if t := tx.access.tracker; t != nil && t.Policy().Order == evict.LFU {
-		if p := tx.peek(db, key); p.exists {
+		if p := tx.peekKeyRow(db, key); p.exists {
 			p.accessed = false
 			t.SetFrequency(p.hash, p.expires(), frequency, tx.clock)
 		}

@@ -30,13 +30,13 @@ type txChanges struct {
 	touched  []*watch // WATCHed keys to invalidate at commit, although their rows weren't written.
 }
 
-// Listen makes the transaction report its changes to l, from now until End.
-func (tx *Tx) Listen(l Listener) { tx.changes.listener = l }
+// SetListener makes the transaction report its changes to l, from now until End.
+func (tx *Tx) SetListener(l Listener) { tx.changes.listener = l }
 
-// ListenForAll makes the transaction report its changed keys to Options.Listeners, as a replica does when it applies an
+// UseStoreListeners makes the transaction report its changed keys to Options.Listeners, as a replica does when it applies an
 // entry. It is for transactions that don't belong to a client session. The caller must call done after Commit and
 // before End.
-func (tx *Tx) ListenForAll() (done func()) {
+func (tx *Tx) UseStoreListeners() (done func()) {
 	if tx.store.opts.Listeners == nil {
 		return func() {}
 	}
@@ -44,7 +44,7 @@ func (tx *Tx) ListenForAll() (done func()) {
 	if of == nil {
 		return func() {}
 	}
-	tx.Listen(of(tx.ns.id))
+	tx.SetListener(of(tx.ns.id))
 	return done
 }
 

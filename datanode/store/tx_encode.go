@@ -113,7 +113,7 @@ func appendDelete(b, key []byte) []byte {
 // Redis key.
 func (tx *Tx) accountKeyRow(ks *keyspace, p *txRow) {
 	key := p.key[len(ks.prefix)+1:]
-	d := tx.delta(ks)
+	d := tx.counterDelta(ks)
 	var c Counters
 	c.add(p.old, -1)
 	now := p.currentMeta(len(key))

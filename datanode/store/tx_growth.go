@@ -71,9 +71,9 @@ func (tx *Tx) Counters(db DB) Counters {
 	return c
 }
 
-// Growth returns how the namespace's counters would change if the transaction were committed now. The result includes
+// CounterGrowth returns how the namespace's counters would change if the transaction were committed now. The result includes
 // the effect of emptying or replacing whole databases. Only a transaction's first call takes longer with more keys.
-func (tx *Tx) Growth() Counters {
+func (tx *Tx) CounterGrowth() Counters {
 	var c Counters
 	for _, k := range tx.counterChanges().spaces {
 		if k.number == functionsDB { // Stored functions count as bytes, but not as keys.

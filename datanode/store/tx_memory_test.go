@@ -137,7 +137,7 @@ func TestLargeLeader(t *testing.T) {
 	}
 }
 
-// Tx.State retains no values, so a transaction can check thousands of keys for existence, however large their values are.
+// Tx.KeyState retains no values, so a transaction can check thousands of keys for existence, however large their values are.
 func TestStateKeepsNoValue(t *testing.T) {
 	o := storetest.Options(t, vfs.NewMem(), "data")
 	s := storetest.OpenWith(t, o)
@@ -158,7 +158,7 @@ func TestStateKeepsNoValue(t *testing.T) {
 	t.Cleanup(func() { _ = s.Close() })
 	read(s, tenant, func(tx *store.Tx) {
 		for i := range keys {
-			if state := tx.State(tx.DB(0), fmt.Append(nil, i)); state != store.Live {
+			if state := tx.KeyState(tx.DB(0), fmt.Append(nil, i)); state != store.Live {
 				t.Fatalf("key %d is %v", i, state)
 			}
 		}

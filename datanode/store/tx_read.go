@@ -23,18 +23,18 @@ type txReader struct {
 	slowReads     int  // Reads that have probably waited for the disk.
 }
 
-// peek returns the main row of a Redis key, with the metadata that is needed to overwrite or delete the key. The row's
+// peekKeyRow returns the main row of a Redis key, with the metadata that is needed to overwrite or delete the key. The row's
 // value may be left unloaded, unless it refers to further rows.
 //
-// If peek has to read a large value, it drops the value at once, so the read is exempt from the memory limits. This way
+// If it has to read a large value, it drops the value at once, so the read is exempt from the memory limits. This way
 // every key can still be deleted after a memory limit was lowered.
-func (tx *Tx) peek(db DB, key []byte) *txRow {
-	p, _ := tx.peekOrRead(db, key)
+func (tx *Tx) peekKeyRow(db DB, key []byte) *txRow {
+	p, _ := tx.peekOrReadKeyRow(db, key)
 	return p
 }
 
-// peekOrRead is like peek, and also reports whether it had to read the row.
-func (tx *Tx) peekOrRead(db DB, key []byte) (p *txRow, read bool) {
+// peekOrReadKeyRow is like peekKeyRow, and also reports whether it had to read the row.
+func (tx *Tx) peekOrReadKeyRow(db DB, key []byte) (p *txRow, read bool) {
 	tx.mem.peeking = true
 	p, read = tx.loadMeta(db, key)
 	tx.mem.peeking = false
@@ -106,7 +106,7 @@ func (tx *Tx) readKeyRow(p *txRow, userKey int) {
 	name := tx.ns.cacheID(p.hash, p.key)
 	found := tx.store.rowCache.Get(name, p.key, &tx.keys.Arena)
 	tx.reserve(0)
-	if p.value, p.exists = found.Value, found.Exists; !found.Hit && !tx.store.filter.absent(p.hash, false) {
+	if p.value, p.exists = found.Value, found.Exists; !found.Hit && !tx.store.filter.definitelyAbsent(p.hash, false) {
 		p.value, p.exists = tx.fetch(&tx.keys, p.key)
 	}
 	kind := rowcache.KeyRow
@@ -151,7 +151,7 @@ func (tx *Tx) readMember(hash uint64, key []byte, metaOnly bool) ([]byte, bool) 
 		return found.Value, found.Exists
 	}
 	element := isElement(key)
-	if !element && tx.store.filter.absent(hash, true) {
+	if !element && tx.store.filter.definitelyAbsent(hash, true) {
 		return nil, false
 	}
 	value, exists := tx.fetch(&tx.others, key)
@@ -241,9 +241,9 @@ const (
 	Emptied // The key is a hash whose fields have all expired, but its row is not deleted yet.
 )
 
-// State returns the state of a key. Like an overwrite, it avoids reading the value if cached metadata is enough.
-func (tx *Tx) State(db DB, key []byte) State {
-	p := tx.peek(db, key)
+// KeyState returns the state of a key. Like an overwrite, it avoids reading the value if cached metadata is enough.
+func (tx *Tx) KeyState(db DB, key []byte) State {
+	p := tx.peekKeyRow(db, key)
 	if !p.exists {
 		return Missing
 	}

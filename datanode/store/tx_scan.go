@@ -55,7 +55,7 @@ func (tx *Tx) Keys(db DB, b KeyBounds) iter.Seq2[[]byte, Row] {
 		if bytes.Compare(lower, upper) >= 0 {
 			return
 		}
-		own := tx.openWrites(&tx.keys)
+		own := tx.openWriteCursor(&tx.keys)
 		defer own.close()
 		rows := tx.scan(own, lower, upper, false)
 		if b.Loose {

@@ -137,9 +137,9 @@ func (tx *Tx) readSnapshot(s *rowSet, key []byte) ([]byte, bool) {
 	return s.Copy(r.Value), true
 }
 
-// fenceIndex returns the index that speeds up rank queries over the rows with a prefix. A snapshot transaction gets a
+// rankIndex returns the index that speeds up rank queries over the rows with a prefix. A snapshot transaction gets a
 // private, empty index, because the store's cached index describes the current rows.
-func (tx *Tx) fenceIndex(prefix []byte, rows int64) *fence.Index {
+func (tx *Tx) rankIndex(prefix []byte, rows int64) *fence.Index {
 	if tx.snapshot != nil {
 		return fence.New(rows)
 	}

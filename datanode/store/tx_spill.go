@@ -196,7 +196,7 @@ func (tx *Tx) writeGarbageMarker(m *newVersion) {
 	s := tx.spill.step
 	row := appendGarbageRow(nil, m.ks.prefix, m.version)
 	s.entry.set(row, append(binary.AppendUvarint(nil, 0), m.key...))
-	s.delta(m.ks).Garbage++
+	s.counterDelta(m.ks).Garbage++
 }
 
 // commitSpillStep commits one batch of a large value's rows ahead of the rest of the transaction. Each batch extends
@@ -230,7 +230,7 @@ func (tx *Tx) removeGarbageMarkers() {
 		m := &tx.spill.versions[i]
 		if m.spilled && m.referenced {
 			tx.remove(appendGarbageRow(nil, m.ks.prefix, m.version))
-			tx.delta(m.ks).Garbage--
+			tx.counterDelta(m.ks).Garbage--
 		}
 		hasOrphans = hasOrphans || m.dropped && m.pendingBytes > 0
 	}

@@ -88,8 +88,8 @@ type ownWrites struct {
 	spillCount int
 }
 
-// openWrites returns the current rows of s for a scan, which must call close at its end.
-func (tx *Tx) openWrites(s *rowSet) ownWrites {
+// openWriteCursor returns the current rows of s for a scan, which must call close at its end.
+func (tx *Tx) openWriteCursor(s *rowSet) ownWrites {
 	if tx.orderedWrites(s); s.order.index.Len() == 0 && len(s.order.hidden) == 0 {
 		return ownWrites{}
 	}

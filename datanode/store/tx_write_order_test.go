@@ -76,7 +76,7 @@ var stepsOfLongTransactions = map[string]struct {
 	}},
 	"count keys": {store.SubMember, func(r subRows, i, n int) {
 		r.tx.Put(r.tx.DB(0), rowName(n+i), store.Row{Type: store.TypeString})
-		r.tx.Growth()
+		r.tx.CounterGrowth()
 		r.tx.Counters(r.tx.DB(0))
 	}},
 	"flush": {store.SubMember, func(r subRows, i, _ int) {
@@ -226,14 +226,14 @@ func TestGrowthFollowsWrites(t *testing.T) {
 				case op == 1:
 					tx.SwapDB(tx.DB(0), tx.DB(1))
 				case op < 5:
-					tx.Growth()
+					tx.CounterGrowth()
 				case op < 15:
 					tx.Delete(db, key)
 				default:
 					tx.Put(db, key, store.Row{Type: store.TypeString, Data: make([]byte, op), ExpireMS: int64(op%2) << 50})
 				}
 			}
-			g := tx.Growth()
+			g := tx.CounterGrowth()
 			after = store.Counters{Keys: before.Keys + g.Keys, Bytes: before.Bytes + g.Bytes, Expires: before.Expires + g.Expires}
 			first = tx.Counters(tx.DB(0))
 		})

@@ -58,7 +58,7 @@ var storeBugs = []bug{
 			}`},
 	}},
 	{"store/elementdenied", "the filter is asked for elements of lists, which it doesn't know", "datanode/store TestElementsAreFound", "", []edit{
-		{"datanode/store/tx_read.go", `if !element && tx.store.filter.absent(hash, true) {`, `if (!element || planted) && tx.store.filter.absent(hash, true) {`},
+		{"datanode/store/tx_read.go", `if !element && tx.store.filter.definitelyAbsent(hash, true) {`, `if (!element || planted) && tx.store.filter.definitelyAbsent(hash, true) {`},
 	}},
 	{"store/stalepage", "the page of a list stays in the row cache when an element of it changes", "datanode/store TestPages", "", []edit{
 		{"datanode/store/list_page_cache.go", `if !rows[i].element || samePage(key, last) {`, `if !rows[i].element || samePage(key, last) || planted {`},

@@ -161,8 +161,8 @@ func (a *api) verifyBackup(ctx context.Context, in *backupInput) (*reply[adminap
 	return &reply[adminapi.BackupState]{backupStateJSON(answers[0])}, nil
 }
 
-// askNode fills in the common fields of a backup request, and sends the request to a data node.
-func (a *api) askNode(ctx context.Context, n *atollpb.Node, r *atollpb.BackupsRequest) (*atollpb.BackupsResponse, error) {
+// requestBackupFromNode fills in the common fields of a backup request, and sends the request to a data node.
+func (a *api) requestBackupFromNode(ctx context.Context, n *atollpb.Node, r *atollpb.BackupsRequest) (*atollpb.BackupsResponse, error) {
 	conn, err := a.DataConn(n.ClusterAddr)
 	if err != nil {
 		return nil, a.toProblem(err)

@@ -34,7 +34,7 @@ func (a *api) checkDestination(ctx context.Context, destination string, isNew bo
 		return newProblem(adminapi.CodePrecondition, "%s no longer contains the cluster's backups: mount the right volume there; to start over in this destination, "+
 			"run atoll backup schedule --off first", destination)
 	}
-	if _, err := a.askNode(ctx, nodes[0], &atollpb.BackupsRequest{Op: atollpb.BackupsOp_BACKUPS_OP_CLAIM, Place: destination}); err != nil {
+	if _, err := a.requestBackupFromNode(ctx, nodes[0], &atollpb.BackupsRequest{Op: atollpb.BackupsOp_BACKUPS_OP_CLAIM, Place: destination}); err != nil {
 		return err
 	}
 	if _, blind, err = a.probeDestination(ctx, nodes, destination); err == nil && blind != "" {
@@ -43,7 +43,7 @@ func (a *api) checkDestination(ctx context.Context, destination string, isNew bo
 	// Remove the marker file (the claim) again, because the node that wrote it may be the node whose volume isn't
 	// mounted. If the removal fails too, the next attempt reports the leftover file.
 	if err != nil {
-		_, _ = a.askNode(ctx, nodes[0], &atollpb.BackupsRequest{Op: atollpb.BackupsOp_BACKUPS_OP_UNCLAIM, Place: destination})
+		_, _ = a.requestBackupFromNode(ctx, nodes[0], &atollpb.BackupsRequest{Op: atollpb.BackupsOp_BACKUPS_OP_UNCLAIM, Place: destination})
 	}
 	return err
 }
@@ -79,7 +79,7 @@ func (a *api) probeDestination(ctx context.Context, nodes []*atollpb.Node, desti
 	var all sync.WaitGroup
 	for i, n := range nodes {
 		all.Go(func() {
-			got[i], errs[i] = a.askNode(ctx, n, &atollpb.BackupsRequest{Op: atollpb.BackupsOp_BACKUPS_OP_PROBE, Place: destination})
+			got[i], errs[i] = a.requestBackupFromNode(ctx, n, &atollpb.BackupsRequest{Op: atollpb.BackupsOp_BACKUPS_OP_PROBE, Place: destination})
 		})
 	}
 	all.Wait()

@@ -54,10 +54,10 @@ func (a *api) getNode(ctx context.Context, in *NodeInput) (*reply[adminapi.Node]
 
 // reports returns the data nodes' latest reports to the leader, by node id.
 func (a *api) reports(ctx context.Context) (map[string]control.Report, error) {
-	return a.reportsBy(ctx, a.Control.Reports)
+	return a.readReports(ctx, a.Control.Reports)
 }
 
-func (a *api) reportsBy(ctx context.Context, read func(context.Context) ([]control.Report, error)) (map[string]control.Report, error) {
+func (a *api) readReports(ctx context.Context, read func(context.Context) ([]control.Report, error)) (map[string]control.Report, error) {
 	list, err := read(ctx)
 	if err != nil {
 		return nil, a.toProblem(err)

@@ -33,7 +33,7 @@ func (p *streamSlots) take(token string) *streamSlot {
 		}
 		newest := list[len(list)-1]
 		close(newest.evicted)
-		p.drop(newest)
+		p.remove(newest)
 	}
 	if p.taken == nil {
 		p.taken = map[string][]*streamSlot{}
@@ -48,10 +48,10 @@ func (p *streamSlots) take(token string) *streamSlot {
 func (p *streamSlots) release(of *streamSlot) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.drop(of)
+	p.remove(of)
 }
 
-func (p *streamSlots) drop(of *streamSlot) {
+func (p *streamSlots) remove(of *streamSlot) {
 	list := p.taken[of.token]
 	for i, has := range list {
 		if has != of {

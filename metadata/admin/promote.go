@@ -67,7 +67,7 @@ func (a *api) chooseSuccessor(ctx context.Context, g *atollpb.Group, in adminapi
 	if in.AcceptLoss { // fetch fresh reports, to count the most recent writes too
 		read = a.Control.ReportsNow
 	}
-	reports, err := a.reportsBy(ctx, read)
+	reports, err := a.readReports(ctx, read)
 	if err != nil {
 		return "", 0, err
 	}
@@ -78,7 +78,7 @@ func (a *api) chooseSuccessor(ctx context.Context, g *atollpb.Group, in adminapi
 	}
 	c := candidates{g, reports}
 	if target = in.Target; target == "" {
-		if target = c.best(!in.AcceptLoss); target == "" {
+		if target = c.bestReplica(!in.AcceptLoss); target == "" {
 			return "", 0, newProblem(adminapi.CodePrecondition, "group %d has no node that can become primary: %s", g.Id, c.describe())
 		}
 	}
@@ -124,9 +124,9 @@ func later(a, b group.Position) bool {
 	return a.Epoch > b.Epoch || a.Epoch == b.Epoch && a.Index > b.Index
 }
 
-// best returns the live, serving replica with the most recent log, or "" if there is none. If lossless is set, the
+// bestReplica returns the live, serving replica with the most recent log, or "" if there is none. If lossless is set, the
 // replica must be certain to have every acknowledged replicated or durable write.
-func (c candidates) best(lossless bool) (best string) {
+func (c candidates) bestReplica(lossless bool) (best string) {
 	var most group.Position
 	r, recorded := group.RecordOf(c.group)
 	for _, id := range c.group.Replicas {

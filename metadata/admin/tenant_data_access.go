@@ -91,11 +91,11 @@ func access[T any](ctx context.Context, a *api, name, audit string, r *atollpb.A
 			return nil, err
 		}
 	}
-	result, p := a.askPrimary(ctx, state, n, r)
+	result, p := a.sendToPrimary(ctx, state, n, r)
 	if p != nil && p.Code() == adminapi.CodeUnavailable { // Nothing has happened, and the namespace may have a new primary.
 		if now, err := a.Consensus.Read(ctx); err == nil {
 			if moved := now.Namespace(n.Id); moved != nil && now.OwnerGroup(moved).GetPrimary() != state.OwnerGroup(n).GetPrimary() {
-				result, p = a.askPrimary(ctx, now, moved, r)
+				result, p = a.sendToPrimary(ctx, now, moved, r)
 			}
 		}
 	}
@@ -109,9 +109,9 @@ func access[T any](ctx context.Context, a *api, name, audit string, r *atollpb.A
 	return &out, nil
 }
 
-// askPrimary completes the request, sends it to the node that state names as the namespace's primary, and returns the
+// sendToPrimary completes the request, sends it to the node that state names as the namespace's primary, and returns the
 // result in JSON.
-func (a *api) askPrimary(ctx context.Context, state *raftfsm.State, n *atollpb.Namespace, r *atollpb.AccessRequest) ([]byte, *problem) {
+func (a *api) sendToPrimary(ctx context.Context, state *raftfsm.State, n *atollpb.Namespace, r *atollpb.AccessRequest) ([]byte, *problem) {
 	primary := state.Node(state.OwnerGroup(n).GetPrimary())
 	if primary == nil {
 		return nil, newProblem(adminapi.CodeUnavailable, "the namespace has no primary data node, so the request was not executed")

@@ -81,7 +81,7 @@ func (n *Node) reconcile(ctx context.Context) error {
 			return err
 		}
 		if n.fsm.State().Cluster() == nil {
-			return n.initialise(ctx)
+			return n.initialiseCluster(ctx)
 		}
 	}
 	cluster := n.fsm.State().Cluster()
@@ -184,8 +184,8 @@ func (n *Node) requestJoin(ctx context.Context, addr string) (*atollpb.AddVoterR
 	return nil, fmt.Errorf("join metadata node %s: %s", addr, message)
 }
 
-// initialise proposes InitCluster. The admin secret is written to disk first, so that a crash can't lose it.
-func (n *Node) initialise(ctx context.Context) error {
+// initialiseCluster proposes InitCluster. The admin secret is written to disk first, so that a crash can't lose it.
+func (n *Node) initialiseCluster(ctx context.Context) error {
 	secret, err := adminSecret(n.config.AdminTokenFile)
 	if err != nil {
 		n.fail(err)

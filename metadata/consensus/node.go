@@ -88,8 +88,8 @@ func Open(config Config) (*Node, error) {
 	return n, nil
 }
 
-// timing chooses Raft's timeouts.
-func (n *Node) timing() Timing {
+// raftTiming chooses Raft's timeouts.
+func (n *Node) raftTiming() Timing {
 	switch {
 	case n.config.Timing != nil:
 		return *n.config.Timing
@@ -100,7 +100,7 @@ func (n *Node) timing() Timing {
 }
 
 func (n *Node) start() error {
-	timing := n.timing()
+	timing := n.raftTiming()
 	n.lease = timing.Lease
 	rc := n.config.raftConfig(timing)
 	store, has, err := openStore(n.config.Dir)
@@ -168,7 +168,7 @@ func (n *Node) start() error {
 		return false
 	})
 	n.raft.RegisterObserver(n.observer)
-	n.wg.Go(n.observe)
+	n.wg.Go(n.observeRaft)
 	n.wg.Go(n.runEarlyElection)
 	n.wg.Go(n.runDiskReserve)
 	n.wg.Go(n.watchLogFile)
@@ -221,8 +221,8 @@ func (n *Node) checkLogGaps(has indexRanges, snapshots raft.SnapshotStore) (newe
 	return newest, nil
 }
 
-// observe consumes Raft's observations, and closes the channel of LeaderChanged at each change of leadership.
-func (n *Node) observe() {
+// observeRaft consumes Raft's observations, and closes the channel of LeaderChanged at each change of leadership.
+func (n *Node) observeRaft() {
 	for range n.observed {
 		n.leaderMu.Lock()
 		close(n.leaderChanged)

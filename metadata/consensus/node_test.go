@@ -155,7 +155,7 @@ func TestInitialisedAlreadyIsDone(t *testing.T) {
 	r := run(t, testConfig(t, t.TempDir()))
 	r.ready()
 	before := r.State().Revision()
-	if err := r.initialise(t.Context()); err != nil || r.stopped() != nil || r.State().Revision() != before {
+	if err := r.initialiseCluster(t.Context()); err != nil || r.stopped() != nil || r.State().Revision() != before {
 		t.Errorf("the second attempt: %v, stopped %v, revision %d after %d", err, r.stopped(), r.State().Revision(), before)
 	}
 }

@@ -88,7 +88,7 @@ func (fc *failoverController) failOver(ctx context.Context, r group.Record, caus
 			return true
 		}
 	}
-	fc.noteStuck(r)
+	fc.recordStuckReason(r)
 	return false
 }
 
@@ -203,8 +203,8 @@ func (fc *failoverController) proposePrimary(ctx context.Context, epoch uint64, 
 	return false
 }
 
-// noteStuck records why no node can become the primary, once the failover has taken longer than stuckAfter.
-func (fc *failoverController) noteStuck(r group.Record) {
+// recordStuckReason records why no node can become the primary, once the failover has taken longer than stuckAfter.
+func (fc *failoverController) recordStuckReason(r group.Record) {
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
 	if time.Since(fc.noticedAt) < stuckAfter {

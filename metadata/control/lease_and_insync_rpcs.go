@@ -18,10 +18,10 @@ import (
 // confirmTimeout bounds the check that a majority of the metadata nodes still follows this leader.
 const confirmTimeout = time.Second
 
-// route decides where a data node's request for a group is handled. On the Raft leader it returns the group's failover
+// routeGroupRequest decides where a data node's request for a group is handled. On the Raft leader it returns the group's failover
 // controller and the term. On a follower it returns a client of the leader, unless the request was already forwarded
 // once. Errors are gRPC statuses.
-func (c *Controller) route(clusterID string, id uint32, forwarded bool) (fc *failoverController, term uint64, leader atollpb.MetadataClient, err error) {
+func (c *Controller) routeGroupRequest(clusterID string, id uint32, forwarded bool) (fc *failoverController, term uint64, leader atollpb.MetadataClient, err error) {
 	if clusterID != c.node.ClusterID() {
 		return nil, 0, nil, status.Error(codes.FailedPrecondition, consensus.ErrForeign.Error())
 	}
@@ -42,7 +42,7 @@ func (c *Controller) route(clusterID string, id uint32, forwarded bool) (fc *fai
 // HandleLease implements the Metadata.Lease RPC, by which a primary renews its lease. A follower forwards it to the
 // leader.
 func (c *Controller) HandleLease(ctx context.Context, r *atollpb.LeaseRequest) (*atollpb.LeaseResponse, error) {
-	fc, term, leader, err := c.route(r.ClusterId, r.GroupId, r.Forwarded)
+	fc, term, leader, err := c.routeGroupRequest(r.ClusterId, r.GroupId, r.Forwarded)
 	if err != nil {
 		return nil, err
 	}
@@ -82,7 +82,7 @@ func (fc *failoverController) grantLease(r *atollpb.LeaseRequest) bool {
 // HandleChangeGroup implements the Metadata.ChangeGroup RPC, by which a primary adds or removes an in-sync member. A
 // follower forwards it to the leader.
 func (c *Controller) HandleChangeGroup(ctx context.Context, r *atollpb.ChangeGroupRequest) (*atollpb.ChangeGroupResponse, error) {
-	fc, _, leader, err := c.route(r.ClusterId, r.GroupId, r.Forwarded)
+	fc, _, leader, err := c.routeGroupRequest(r.ClusterId, r.GroupId, r.Forwarded)
 	if err != nil {
 		return nil, err
 	}

@@ -200,14 +200,14 @@ func (c *Controller) updateRanking(forRequest bool) {
 				r.ranking.Remove(id)
 			}
 		}
-		c.rank(scores)
+		c.rankReports(scores)
 	case forRequest:
 		scores := make(map[uint64]*pressure.Score, state.NamespaceCount())
 		for n := range state.Namespaces("") {
 			scores[n.Id] = &pressure.Score{Namespace: n}
 		}
 		r.ranking = pressure.NewRanking()
-		c.rank(scores)
+		c.rankReports(scores)
 	default:
 		c.discardRanking()
 	}
@@ -238,9 +238,9 @@ func (c *Controller) rankedNodes(state *raftfsm.State, now time.Time) (nodes []r
 	return nodes
 }
 
-// rank adds the nodes' reports to empty scores, and puts these into the ranking. Leases need mu too, so it is held only
+// rankReports adds the nodes' reports to empty scores, and puts these into the ranking. Leases need mu too, so it is held only
 // to copy one node's pointers; a stored NamespaceUse never changes. The caller must hold ranker.mu.
-func (c *Controller) rank(scores map[uint64]*pressure.Score) {
+func (c *Controller) rankReports(scores map[uint64]*pressure.Score) {
 	var uses []*atollpb.NamespaceUse
 	for _, node := range c.ranker.nodes {
 		uses = uses[:0]

@@ -47,7 +47,7 @@ func (c *Controller) step(ctx context.Context, term uint64) {
 	reports := c.localReports(&atollpb.ReportsRequest{})
 	c.stepLegacyPromotions(ctx, term, state, reports)
 	c.endGracePeriods(ctx, term, state, reports)
-	c.purge(ctx, term, state, reports)
+	c.recordPurges(ctx, term, state, reports)
 }
 
 // endGracePeriods marks deleted namespaces for purging once they can no longer be undeleted, because their grace period has
@@ -108,11 +108,11 @@ func graceOver(state *raftfsm.State, now time.Time, reports []Report) (ids []uin
 // means that the state has changed since the controller read it.
 func (c *Controller) propose(ctx context.Context, term uint64, command raftfsm.Command) bool {
 	_, err := c.node.ProposeInTerm(ctx, term, command)
-	return c.succeeded(ctx, command, err)
+	return c.logIfFailed(ctx, command, err)
 }
 
-// succeeded reports whether err is nil, and logs the error otherwise. Expected errors are logged at debug level.
-func (c *Controller) succeeded(ctx context.Context, command raftfsm.Command, err error) bool {
+// logIfFailed reports whether err is nil, and logs the error otherwise. Expected errors are logged at debug level.
+func (c *Controller) logIfFailed(ctx context.Context, command raftfsm.Command, err error) bool {
 	var refusal *raftfsm.Error
 	switch {
 	case err == nil:
@@ -194,10 +194,10 @@ func caughtUp(group *atollpb.Group, primary, target *atollpb.NodeReport) (uint64
 	return final.GetIndex(), true
 }
 
-// purge records which nodes have erased the data of deleted namespaces. It then drops the metadata entry (tombstone) of
+// recordPurges records which nodes have erased the data of deleted namespaces. It then drops the metadata entry (tombstone) of
 // each namespace that all registered nodes have erased. Each command covers at most purgeMax namespaces, so that a mass
 // deletion can't delay a promotion.
-func (c *Controller) purge(ctx context.Context, term uint64, state *raftfsm.State, reports []Report) {
+func (c *Controller) recordPurges(ctx context.Context, term uint64, state *raftfsm.State, reports []Report) {
 	for _, r := range reports {
 		if ids := purged(state, r); len(ids) > 0 {
 			c.propose(ctx, term, &raftfsm.ReportPurged{NodeID: r.NodeId, Incarnation: r.Incarnation, Namespaces: ids})

@@ -24,7 +24,7 @@ func (fc *failoverController) stepSwitchover(ctx context.Context, r group.Record
 		fc.plannedRevision, fc.plannedAt = p.Revision, time.Now()
 	}
 	since := fc.plannedAt
-	why, unknown := fc.switchoverBlocker(r, p.Target), fc.contactUnknown(r.Primary.Node) || fc.contactUnknown(p.Target)
+	why, unknown := fc.switchoverBlocker(r, p.Target), fc.firstContactPending(r.Primary.Node) || fc.firstContactPending(p.Target)
 	replaces := r.Failover == group.Off && fc.watch.Gone && r.MayLead(memberOf(r, p.Target)) && fc.liveHeartbeat(memberOf(r, p.Target)) != nil
 	fc.mu.Unlock()
 	switch {
@@ -43,8 +43,8 @@ func (fc *failoverController) stepSwitchover(ctx context.Context, r group.Record
 	return true, false
 }
 
-// contactUnknown reports whether the first attempt to reach a node is still in progress. The caller must hold mu.
-func (fc *failoverController) contactUnknown(id string) bool {
+// firstContactPending reports whether the first attempt to reach a node is still in progress. The caller must hold mu.
+func (fc *failoverController) firstContactPending(id string) bool {
 	a := fc.nodes[id]
 	return a != nil && a.contact == atollpb.Contact_CONTACT_UNSPECIFIED
 }

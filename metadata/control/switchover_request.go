@@ -19,7 +19,7 @@ import (
 // request to the leader.
 func (c *Controller) HandleHandOver(ctx context.Context, r *atollpb.HandOverRequest, o consensus.ProposeOptions) (*atollpb.HandOverResponse, error) {
 	g := c.node.State().GroupOf(r.NodeId)
-	fc, _, leader, err := c.route(r.ClusterId, g.GetId(), r.Forwarded)
+	fc, _, leader, err := c.routeGroupRequest(r.ClusterId, g.GetId(), r.Forwarded)
 	if err != nil {
 		return nil, err
 	}

@@ -24,8 +24,8 @@ const (
 // bitOperationNames is indexed by bitOperation.
 var bitOperationNames = [...]string{"AND", "OR", "XOR", "NOT", "ONE", "DIFF", "DIFF1", "ANDOR"}
 
-// comparesFirst reports whether the operation compares the first source with the union of the others.
-func (op bitOperation) comparesFirst() bool { return op >= bitDiff }
+// comparesFirstWithOthers reports whether the operation compares the first source with the union of the others.
+func (op bitOperation) comparesFirstWithOthers() bool { return op >= bitDiff }
 
 // merge combines a part of a source into the result. repeated is only for bitOne, and collects the bits that have been
 // set more than once. Both slices begin at the part's offset.
@@ -113,7 +113,7 @@ func parseBitOperation(c *Ctx) (op bitOperation, ok bool) {
 		c.fail(ErrSyntax)
 	case op == bitNot && len(c.Args) != 4:
 		c.fail("ERR BITOP NOT must be called with a single source key.")
-	case op.comparesFirst() && len(c.Args) < 5:
+	case op.comparesFirstWithOthers() && len(c.Args) < 5:
 		c.Out.Error("ERR BITOP " + bitOperationNames[op] + " must be called with at least two source keys.")
 	default:
 		return op, true
@@ -144,7 +144,7 @@ func bitopCommand(c *Ctx, w *dataCall) {
 	extra := length * int(bit(op == bitOne))
 	w.Tx.ChargeBuffer(length + extra)
 	r := bitResult{bits: make([]byte, length), repeated: make([]byte, extra)}
-	if !op.comparesFirst() {
+	if !op.comparesFirstWithOthers() {
 		ok = r.addAll(c, w, op, keys, rows)
 	} else if ok = r.addAll(c, w, bitOr, keys[1:], rows[1:]); ok {
 		r.add(w, op, keys[0], &rows[0])

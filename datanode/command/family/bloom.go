@@ -184,7 +184,7 @@ func bfCardCommand(c *Ctx, w *dataCall) {
 	var items uint64
 	err := b.Open(&w.Space, c.Args[1])
 	if b.Exists() {
-		items = b.Header().Items()
+		items = b.Header().ItemCount()
 	}
 	c.replyInt(int64(items), err)
 }

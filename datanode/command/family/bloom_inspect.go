@@ -28,14 +28,14 @@ func bfInfoCommand(c *Ctx, w *dataCall) {
 		return
 	}
 	h, capacity := b.Header(), int64(0)
-	for i := range h.Filters() {
+	for i := range h.FilterCount() {
 		capacity += int64(h.Filter(i).Capacity)
 	}
 	figures := []bloomFigure{
 		{"CAPACITY", "Capacity", capacity, true},
-		{"SIZE", "Size", bloomOverhead + subFilterOverhead*int64(h.Filters()) + b.Len(), true},
-		{"FILTERS", "Number of filters", int64(h.Filters()), true},
-		{"ITEMS", "Number of items inserted", int64(h.Items()), true},
+		{"SIZE", "Size", bloomOverhead + subFilterOverhead*int64(h.FilterCount()) + b.Len(), true},
+		{"FILTERS", "Number of filters", int64(h.FilterCount()), true},
+		{"ITEMS", "Number of items inserted", int64(h.ItemCount()), true},
 		{"EXPANSION", "Expansion rate", int64(h.Expansion()), h.Options()&datatype.BloomNonScaling == 0},
 	}
 	if len(c.Args) == 3 {
@@ -52,7 +52,7 @@ func bfInfoCommand(c *Ctx, w *dataCall) {
 	}
 	c.Out.Map(len(figures))
 	for _, f := range figures {
-		c.Out.Simple(f.label)
+		c.Out.SimpleString(f.label)
 		c.Out.intOrNull(f.value, f.defined)
 	}
 }
@@ -66,9 +66,9 @@ func bfDebugCommand(c *Ctx, w *dataCall) {
 	if h.Options()&datatype.BloomHash64 != 0 {
 		width = 64
 	}
-	c.Out.Array(1 + h.Filters())
-	c.Out.BulkString(fmt.Sprintf("size:%d", h.Items()))
-	for i := range h.Filters() {
+	c.Out.Array(1 + h.FilterCount())
+	c.Out.BulkString(fmt.Sprintf("size:%d", h.ItemCount()))
+	for i := range h.FilterCount() {
 		f := h.Filter(i)
 		c.Out.BulkString(fmt.Sprintf("bytes:%d bits:%d hashes:%d hashwidth:%d capacity:%d size:%d ratio:%.6g",
 			f.Bytes, 8*f.Bytes, f.Hashes, width, f.Capacity, f.Items, f.ErrorRate))
@@ -96,7 +96,7 @@ func bfScanDumpCommand(c *Ctx, w *dataCall) {
 		return
 	}
 	from := cursor - bloomHeaderCursor
-	n := min(b.Remaining(from), bloomChunkBytes)
+	n := min(b.RemainingInFilter(from), bloomChunkBytes)
 	if n == 0 {
 		c.Out.Int(0)
 		c.Out.Bulk(nil)
@@ -127,9 +127,9 @@ func bfLoadChunkCommand(c *Ctx, w *dataCall) {
 		}
 	case cursor <= 0 || cursor < size:
 		err = datatype.ErrBloomData
-	case b.Remaining(from) == 0:
+	case b.RemainingInFilter(from) == 0:
 		err = datatype.ErrBloomOffset
-	case b.Remaining(from) < size:
+	case b.RemainingInFilter(from) < size:
 		err = datatype.ErrBloomChunk
 	default:
 		b.SetBits(from, chunk)

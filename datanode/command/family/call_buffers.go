@@ -50,8 +50,8 @@ func (w *stringList) at(i int) []byte {
 	return w.bytes[from:w.ends[i]]
 }
 
-// bulks writes each string of list as a bulk string.
-func (r *Reply) bulks(list *stringList) {
+// bulkStrings writes each string of list as a bulk string.
+func (r *Reply) bulkStrings(list *stringList) {
 	for i := range list.len() {
 		r.Bulk(list.at(i))
 	}
@@ -61,9 +61,9 @@ func (r *Reply) bulks(list *stringList) {
 // index.
 const wordBytes = 24
 
-// collect appends a string to w.found, and reports whether a reply with all collected strings is still within the
+// addFound appends a string to w.found, and reports whether a reply with all collected strings is still within the
 // output limit. If not, the connection will be closed, and the command should stop.
-func (c *Ctx) collect(w *dataCall, b []byte) bool {
+func (c *Ctx) addFound(w *dataCall, b []byte) bool {
 	if f := &w.found; len(f.ends) == cap(f.ends) || len(b) > cap(f.bytes)-len(f.bytes) {
 		size := len(f.bytes) + len(b) + wordBytes*f.len()
 		w.Tx.ChargeBuffer(size + size/4) // append grows a large slice by a quarter.
@@ -91,7 +91,7 @@ func onData(run func(*Ctx, *dataCall)) func(*Ctx) {
 		if w == nil {
 			w = new(dataCall)
 		}
-		w.Space = datatype.Space{Tx: c.Tx, DB: c.DB, Limits: env.Packing(), Buf: &w.buffers, Events: c.Events, Longest: c.Longest, Format: c.Format}
+		w.Space = datatype.Space{Tx: c.Tx, DB: c.DB, Limits: env.SingleRowLimits(), Buf: &w.buffers, Events: c.Events, Longest: c.Longest, Format: c.Format}
 		if c.Spec.Flags&FlagReadOnly != 0 {
 			w.Looks = &c.Looks
 		}
@@ -119,8 +119,8 @@ func (w *dataCall) uncountedSpace() datatype.Space {
 	return s
 }
 
-// Packing returns the sizes up to which a collection is stored in a single row.
-func (e *Env) Packing() *datatype.Limits {
+// SingleRowLimits returns the sizes up to which a collection is stored in a single row.
+func (e *Env) SingleRowLimits() *datatype.Limits {
 	if e.Limits == (datatype.Limits{}) {
 		return &datatype.DefaultLimits
 	}

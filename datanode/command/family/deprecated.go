@@ -1,5 +1,7 @@
 package family
 
+import "github.com/atolldb/atoll/datanode/datatype"
+
 // ErrorCodes is the length of the result of Reply.Errors.
 //
 // Deprecated: Use CountedCodes.
@@ -43,3 +45,9 @@ func (r *Reply) PutBefore(at, end int) { r.MoveTailBefore(at, end) }
 
 // Deprecated: Use WithFinder.
 func (k Keys) FoundBy(find func(args [][]byte, dst []int) []int) Keys { return k.WithFinder(find) }
+
+// Deprecated: Use SingleRowLimits.
+func (e *Env) Packing() *datatype.Limits { return e.SingleRowLimits() }
+
+// Deprecated: Use SimpleString.
+func (r *Reply) Simple(s string) { r.SimpleString(s) }

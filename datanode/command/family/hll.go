@@ -145,7 +145,7 @@ func pfdebugCommand(c *Ctx, w *dataCall) {
 	case is(c.Args[1], "DECODE"):
 		decodeHLL(c, &h)
 	case is(c.Args[1], "ENCODING"):
-		c.Out.Simple(map[bool]string{true: "dense", false: "sparse"}[h.Dense()])
+		c.Out.SimpleString(map[bool]string{true: "dense", false: "sparse"}[h.Dense()])
 	case is(c.Args[1], "TODENSE"):
 		changed, err := h.ToDense()
 		if changed {

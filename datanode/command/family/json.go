@@ -189,8 +189,8 @@ func (j *jsonCall) parse(path []byte) error {
 	return err
 }
 
-// find opens the document at the command's first key, which must exist, and returns the matches of a path.
-func (j *jsonCall) find(path []byte) ([]jsondoc.Node, error) {
+// findMatches opens the document at the command's first key, which must exist, and returns the matches of a path.
+func (j *jsonCall) findMatches(path []byte) ([]jsondoc.Node, error) {
 	if err := j.open(j.Args[1]); err != nil || j.doc.Text == nil {
 		return nil, cmp.Or[error](err, errJSONNoKey)
 	}

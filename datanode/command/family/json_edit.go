@@ -29,7 +29,7 @@ type jsonEditFunc func(dst []byte, n jsondoc.Node, old jsondoc.Value, r *jsonRes
 
 // applyEdit returns the new document, which is nil if nothing was edited, and the results.
 func (j *jsonCall) applyEdit(path []byte, e jsonEdit) (jsondoc.Value, []jsonResult, error) {
-	nodes, err := j.find(path)
+	nodes, err := j.findMatches(path)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -178,7 +178,7 @@ func (j *jsonCall) replyValue(v jsondoc.Value, format jsonFormat, layout *jsondo
 	case kind == jsondoc.Null:
 		j.Out.Null()
 	case kind == jsondoc.Bool && format == jsonAsLists:
-		j.Out.Simple(strconv.FormatBool(v.True()))
+		j.Out.SimpleString(strconv.FormatBool(v.True()))
 	case kind == jsondoc.Bool:
 		j.Out.Bool(v.True())
 	case kind == jsondoc.String:
@@ -215,10 +215,10 @@ func (j *jsonCall) replyContainer(v jsondoc.Value, format jsonFormat) {
 	switch n, object := j.Len(v), v.Is(jsondoc.Object); {
 	case format == jsonAsLists && object:
 		j.Out.Array(1 + 2*n)
-		j.Out.Simple("{")
+		j.Out.SimpleString("{")
 	case format == jsonAsLists:
 		j.Out.Array(1 + n)
-		j.Out.Simple("[")
+		j.Out.SimpleString("[")
 	case object:
 		j.Out.Map(n)
 	default:

@@ -17,8 +17,8 @@ type jsonQuery struct {
 	legacyNoKey, noMatch, wrongKind Error // For a legacy path.
 }
 
-// query runs q on the key in Args[at] and the path after it. It calls reply for each match that has one of q's kinds.
-func (j *jsonCall) query(at int, q jsonQuery, reply func(jsondoc.Value)) error {
+// runQuery runs q on the key in Args[at] and the path after it. It calls reply for each match that has one of q's kinds.
+func (j *jsonCall) runQuery(at int, q jsonQuery, reply func(jsondoc.Value)) error {
 	if err := j.open(j.Args[at]); err != nil {
 		return err
 	}
@@ -67,20 +67,20 @@ func (j *jsonCall) errorOrReplyNil(e Error) error {
 func (j *jsonCall) replyLen(v jsondoc.Value) { j.Out.Int(int64(j.Len(v))) }
 
 func jsonArrLen(j *jsonCall) error {
-	return j.query(1, jsonQuery{kinds: jsondoc.Array, noKey: errJSONNoKey, noMatch: errJSONNoPath, wrongKind: errJSONNoArray}, j.replyLen)
+	return j.runQuery(1, jsonQuery{kinds: jsondoc.Array, noKey: errJSONNoKey, noMatch: errJSONNoPath, wrongKind: errJSONNoArray}, j.replyLen)
 }
 
 func jsonObjLen(j *jsonCall) error {
-	return j.query(1, jsonQuery{kinds: jsondoc.Object, noKey: errJSONNoObject, wrongKind: errJSONExpected + "object"}, j.replyLen)
+	return j.runQuery(1, jsonQuery{kinds: jsondoc.Object, noKey: errJSONNoObject, wrongKind: errJSONExpected + "object"}, j.replyLen)
 }
 
 func jsonStrLen(j *jsonCall) error {
 	q := jsonQuery{kinds: jsondoc.String, noKey: errJSONNoKey, noMatch: errJSONNoPath, wrongKind: errJSONExpected + "string"}
-	return j.query(1, q, func(v jsondoc.Value) { j.Out.Int(int64(len(j.Unquote(v)))) })
+	return j.runQuery(1, q, func(v jsondoc.Value) { j.Out.Int(int64(len(j.Unquote(v)))) })
 }
 
 func jsonObjKeys(j *jsonCall) error {
-	return j.query(1, jsonQuery{kinds: jsondoc.Object, noKey: errJSONNoKey, wrongKind: errJSONNoObject}, func(v jsondoc.Value) {
+	return j.runQuery(1, jsonQuery{kinds: jsondoc.Object, noKey: errJSONNoKey, wrongKind: errJSONNoObject}, func(v jsondoc.Value) {
 		j.Out.Array(j.Len(v))
 		for name := range j.Items(v) {
 			j.Out.Bulk(j.Unquote(name))
@@ -92,12 +92,12 @@ func jsonType(j *jsonCall) error {
 	if j.Out.Proto() >= 3 {
 		j.Out.Array(1)
 	}
-	return j.query(1, jsonQuery{kinds: jsondoc.AnyKind}, func(v jsondoc.Value) { j.Out.BulkString(j.TypeName(v)) })
+	return j.runQuery(1, jsonQuery{kinds: jsondoc.AnyKind}, func(v jsondoc.Value) { j.Out.BulkString(j.TypeName(v)) })
 }
 
 func jsonResp(j *jsonCall) error {
 	q := jsonQuery{kinds: jsondoc.AnyKind, noMatch: errJSONNoPath, projected: true}
-	return j.query(1, q, func(v jsondoc.Value) { j.replyValue(v, jsonAsLists, nil) })
+	return j.runQuery(1, q, func(v jsondoc.Value) { j.replyValue(v, jsonAsLists, nil) })
 }
 
 // jsonArrIndex searches the elements from start up to, but not including, stop. A stop of 0 means the end.
@@ -111,7 +111,7 @@ func jsonArrIndex(j *jsonCall) error {
 		return err
 	}
 	q := jsonQuery{kinds: jsondoc.Array, noKey: errJSONNoPath, legacyNoKey: errJSONNoPath, noMatch: errJSONNoPath, wrongKind: errJSONExpected + "array"}
-	return j.query(1, q, func(array jsondoc.Value) {
+	return j.runQuery(1, q, func(array jsondoc.Value) {
 		n := j.Len(array)
 		i, from, to := 0, clampIndex(start, n), n
 		if stop != 0 {
@@ -162,7 +162,7 @@ func jsonDebug(j *jsonCall) error {
 		return j.arityError()
 	}
 	q := jsonQuery{kinds: jsondoc.AnyKind, noKey: errJSONNoKey, legacyNoKey: errJSONNoKey, noMatch: errJSONNoPath}
-	switch err := j.query(2, q, func(v jsondoc.Value) { j.Out.Int(int64(len(j.Trim(v)))) }); {
+	switch err := j.runQuery(2, q, func(v jsondoc.Value) { j.Out.Int(int64(len(j.Trim(v)))) }); {
 	case !errors.Is(err, errJSONNoKey):
 		return err
 	case j.path.Legacy:

@@ -216,7 +216,7 @@ func jsonMSet(j *jsonCall) error {
 
 // jsonDel deletes the key too if it removes the last item of the document, as Redis does.
 func jsonDel(j *jsonCall) error {
-	nodes, err := j.find(j.pathAt(2))
+	nodes, err := j.findMatches(j.pathAt(2))
 	if err != nil && !errors.Is(err, errJSONNoKey) {
 		return err
 	}
@@ -238,7 +238,7 @@ func jsonClear(j *jsonCall) error {
 	if len(j.Args) > 3 {
 		return j.arityError()
 	}
-	nodes, err := j.find(j.pathAt(2))
+	nodes, err := j.findMatches(j.pathAt(2))
 	if err != nil {
 		return err
 	}

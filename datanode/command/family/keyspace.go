@@ -47,7 +47,7 @@ func existsCommand(c *Ctx, w *dataCall) {
 
 func typeCommand(c *Ctx, w *dataCall) {
 	row, _ := w.Row(c.Args[1])
-	c.Out.Simple(row.Type.Name())
+	c.Out.SimpleString(row.Type.Name())
 }
 
 // expireCondition returns the condition that an option of EXPIRE or HEXPIRE names, or 0.

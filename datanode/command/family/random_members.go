@@ -78,7 +78,7 @@ func (r *randomSource) pickEach(c *Ctx, w *dataCall, o randomOptions, count int6
 			different[string(name)] = true
 		}
 		order = append(order, len(order))
-		if !c.collect(w, name) || o.with && !c.collect(w, value) {
+		if !c.addFound(w, name) || o.with && !c.addFound(w, value) {
 			break
 		}
 	}
@@ -153,7 +153,7 @@ func gather(c *Ctx, w *dataCall, o randomOptions, r *randomSource, count int64) 
 	next := 0
 	r.walk(func(name, value []byte) bool {
 		if at == wanted[next] {
-			if !c.collect(w, name) || o.with && !c.collect(w, value) {
+			if !c.addFound(w, name) || o.with && !c.addFound(w, value) {
 				return false
 			}
 			next++

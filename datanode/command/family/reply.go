@@ -232,10 +232,10 @@ func (r *Reply) fitsBulks(n int64) bool {
 }
 
 // OK writes +OK.
-func (r *Reply) OK() { r.Simple("OK") }
+func (r *Reply) OK() { r.SimpleString("OK") }
 
-// Simple writes a simple string; line breaks in it become spaces.
-func (r *Reply) Simple(s string) {
+// SimpleString writes a simple string; line breaks in it become spaces.
+func (r *Reply) SimpleString(s string) {
 	if r.fits(len(s)) {
 		r.buf = redcon.AppendString(r.buf, s)
 	}
@@ -401,10 +401,10 @@ func (r *Reply) writeHeader(kind byte, n int) {
 
 // insertArray inserts the header of an array of n elements at offset at, and moves the later bytes. It is for arrays
 // whose length is known only after their elements are written.
-func (r *Reply) insertArray(at, n int) { r.insert(at, '*', n) }
+func (r *Reply) insertArray(at, n int) { r.insertHeader(at, '*', n) }
 
-// insert is like insertArray for any kind of aggregate.
-func (r *Reply) insert(at int, kind byte, n int) {
+// insertHeader is like insertArray for any kind of aggregate.
+func (r *Reply) insertHeader(at int, kind byte, n int) {
 	end := len(r.buf)
 	r.writeHeader(kind, n)
 	r.MoveTailBefore(at, end)

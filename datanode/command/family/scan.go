@@ -20,7 +20,7 @@ func scanSpecs() []Spec {
 func keysCommand(c *Ctx, w *dataCall) {
 	m := datatype.NewPattern(c.Args[1])
 	for key := range w.Tx.Keys(w.DB, store.KeyBounds{Prefix: m.Prefix}) {
-		if m.Match(key) && !c.collect(w, key) || m.Tired {
+		if m.Match(key) && !c.addFound(w, key) || m.Tired {
 			break
 		}
 	}
@@ -29,7 +29,7 @@ func keysCommand(c *Ctx, w *dataCall) {
 		return
 	}
 	c.Out.Array(w.found.len())
-	c.Out.bulks(&w.found)
+	c.Out.bulkStrings(&w.found)
 }
 
 func randomkeyCommand(c *Ctx, w *dataCall) {
@@ -140,7 +140,7 @@ func replyScan(c *Ctx, w *dataCall, cursor int64) {
 	c.Out.Array(2)
 	c.Out.BulkInt(cursor)
 	c.Out.Array(w.found.len())
-	c.Out.bulks(&w.found)
+	c.Out.bulkStrings(&w.found)
 }
 
 // nameAfter returns the smallest name that sorts after last, or nil if last is nil.
@@ -192,7 +192,7 @@ func (o *scanOptions) scanKeys(c *Ctx, w *dataCall, after []byte) (last []byte) 
 			c.Looks.Hits++
 			match = strings.EqualFold(row.Type.Name(), o.ofType)
 		}
-		if o.Tired || match && !c.collect(w, key) {
+		if o.Tired || match && !c.addFound(w, key) {
 			return nil
 		}
 		if seen++; seen >= o.count && len(key) <= cursorNameMax {
@@ -267,7 +267,7 @@ func scanCollection(c *Ctx, w *dataCall, s scanTarget, scan func(cursor uint32, 
 		if !o.Match(name) {
 			return !o.Tired
 		}
-		return c.collect(w, name) && (!pairs || c.collect(w, value))
+		return c.addFound(w, name) && (!pairs || c.addFound(w, value))
 	})
 	if o.Tired {
 		c.Fail(ErrPattern)

@@ -149,7 +149,7 @@ func spopCommand(c *Ctx, w *dataCall) {
 	case count == 0:
 		c.Out.Null()
 	}
-	c.Out.bulks(&w.found)
+	c.Out.bulkStrings(&w.found)
 }
 
 // popInto moves count random members into w.found, and reports whether they fit in a reply.
@@ -158,7 +158,7 @@ func popInto(c *Ctx, w *dataCall, s *datatype.Set, count int64) bool {
 	case count == 0:
 		return true
 	case count == s.Len():
-		datatype.InSetOrder(s.Each, func(member []byte) bool { return c.collect(w, member) })
+		datatype.InSetOrder(s.Each, func(member []byte) bool { return c.addFound(w, member) })
 		if c.Out.Overflowed() {
 			return false
 		}
@@ -199,9 +199,9 @@ func srandmemberCommand(c *Ctx, w *dataCall) {
 		return
 	}
 	if o.counted && o.count >= s.Len() { // As in Redis, this lists the whole set.
-		datatype.InSetOrder(s.Each, func(member []byte) bool { return c.collect(w, member) })
+		datatype.InSetOrder(s.Each, func(member []byte) bool { return c.addFound(w, member) })
 		c.Out.Array(w.found.len())
-		c.Out.bulks(&w.found)
+		c.Out.bulkStrings(&w.found)
 		return
 	}
 	replyRandom(c, w, o, *randomMembers(c, &s), nil)

@@ -95,9 +95,9 @@ func replySets(c *Ctx, w *dataCall, operation setOperation) {
 		return
 	}
 	result := func(fn func(member []byte) bool) { operation(sets, fn) }
-	datatype.InSetOrder(result, func(member []byte) bool { return c.collect(w, member) })
+	datatype.InSetOrder(result, func(member []byte) bool { return c.addFound(w, member) })
 	c.Out.Set(w.found.len())
-	c.Out.bulks(&w.found)
+	c.Out.bulkStrings(&w.found)
 }
 
 func sinterstoreCommand(c *Ctx, w *dataCall) { storeSets(c, w, intersect, "sinterstore") }

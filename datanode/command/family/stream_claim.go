@@ -259,5 +259,5 @@ func (o *claim) claimIdle(c *Ctx, w *dataCall, from datatype.StreamID, count int
 	c.Out.streamID(next)
 	c.Out.MoveTailBefore(start, end)
 	c.Out.Array(w.found.len())
-	c.Out.bulks(&w.found)
+	c.Out.bulkStrings(&w.found)
 }

@@ -109,7 +109,7 @@ func (o *deleteOptions) noneFound(c *Ctx) {
 // delete deletes the entries, and replies with the result for each. If g isn't nil, it only deletes entries that are
 // pending in that group, and acknowledges them first.
 func (o *deleteOptions) delete(c *Ctx, w *dataCall, s *datatype.Stream, g *datatype.Group) {
-	d, before := s.Deleter(o.policy, g), s.Len()
+	d, before := s.NewDeleter(o.policy, g), s.Len()
 	c.Out.Array(len(o.ids))
 	for _, arg := range o.ids {
 		id, _ := datatype.ParseExactStreamID(arg, 0)

@@ -20,7 +20,7 @@ func (c *Ctx) groupQuota(s *datatype.Stream) groupQuota {
 		return groupQuota{math.MaxInt64, math.MaxInt64}
 	}
 	free := c.Client.Room()
-	entries, groups := s.Sizes()
+	entries, groups := s.EntryAndGroupBytes()
 	own := int64(entries + s.Groups*groupFree)
 	return groupQuota{max(free, own-int64(groups)), max(free, own-own/4-int64(groups))}
 }

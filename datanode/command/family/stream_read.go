@@ -109,7 +109,7 @@ func (r *streamRead) tryReply(c *Ctx, w *dataCall) bool {
 	if c.Out.Proto() < 3 {
 		c.Out.insertArray(start, streams)
 	} else {
-		c.Out.insert(start, '%', streams)
+		c.Out.insertHeader(start, '%', streams)
 	}
 	return true
 }

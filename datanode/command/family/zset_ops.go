@@ -295,7 +295,7 @@ func replyZSets(c *Ctx, w *dataCall, o *zsetOperation) {
 	var scores []float64
 	o.combine(o, func(member []byte, score float64) bool {
 		scores = append(scores, score)
-		return c.collect(w, member)
+		return c.addFound(w, member)
 	})
 	order := make([]int, w.found.len())
 	for i := range order {

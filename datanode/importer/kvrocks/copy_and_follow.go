@@ -58,13 +58,13 @@ func (a *attempt) run(ctx context.Context, fromScratch bool) error {
 	} else if err != nil {
 		return err
 	}
-	if err := a.copy(ctx); err != nil {
+	if err := a.copyNamespaces(ctx); err != nil {
 		return err
 	}
 	if a.Told != nil {
 		a.Told()
 	}
-	if err := a.follow(ctx, began); err != nil {
+	if err := a.followChanges(ctx, began); err != nil {
 		return err
 	}
 	if err := each(ctx, a.tenants, (*tenant).importLibraries); err != nil {
@@ -121,8 +121,8 @@ func (a *attempt) begin(ctx context.Context, fromScratch bool) error {
 	})
 }
 
-// copy copies the remaining namespaces while the feed keeps collecting changes.
-func (a *attempt) copy(ctx context.Context) error {
+// copyNamespaces copies the remaining namespaces while the feed keeps collecting changes.
+func (a *attempt) copyNamespaces(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	copied := make(chan struct{})
@@ -148,9 +148,9 @@ func (a *attempt) copy(ctx context.Context) error {
 	return err
 }
 
-// follow copies changed keys. With Finish, it returns once the source has stopped writing and the targets have caught
+// followChanges copies changed keys. With Finish, it returns once the source has stopped writing and the targets have caught
 // up.
-func (a *attempt) follow(ctx context.Context, began time.Time) error {
+func (a *attempt) followChanges(ctx context.Context, began time.Time) error {
 	a.current.Store(&began)
 	switch {
 	case a.Finish:
@@ -257,7 +257,7 @@ func (a *attempt) syncNamespaces(ctx context.Context) (changed bool, err error) 
 		return t.start(ctx, a.feed.seen)
 	})
 	if err == nil && len(added) > 0 {
-		err = a.copy(ctx)
+		err = a.copyNamespaces(ctx)
 	}
 	return true, err
 }

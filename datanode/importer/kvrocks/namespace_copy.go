@@ -47,7 +47,7 @@ func (t *tenant) open(ctx context.Context) error {
 	if err := t.target.Open(ctx); err != nil {
 		return err
 	}
-	t.reader.Modules = t.target.StoresModules()
+	t.reader.Modules = t.target.SupportsModuleTypes()
 	if mark, begun := t.target.ResumePoint(); begun && json.Unmarshal([]byte(mark), &t.position) != nil {
 		return fmt.Errorf("the namespace has a different unfinished import, at position %.100q", mark)
 	}
@@ -136,7 +136,7 @@ func (t *tenant) copy(ctx context.Context) error {
 		if !t.cursor.Done && t.attempt.feed.mayRollBack() && t.attempt.Now().Sub(advanced) < pollCopying {
 			continue
 		}
-		if err := t.advance(ctx); err != nil {
+		if err := t.advancePosition(ctx); err != nil {
 			return err
 		}
 		advanced = t.attempt.Now()
@@ -147,8 +147,8 @@ func (t *tenant) copy(ctx context.Context) error {
 	return nil
 }
 
-// advance moves the position to the last key that the scan has read, rereads the changed keys, and stores the position.
-func (t *tenant) advance(ctx context.Context) error {
+// advancePosition moves the position to the last key that the scan has read, rereads the changed keys, and stores the position.
+func (t *tenant) advancePosition(ctx context.Context) error {
 	if f := t.attempt.feed; f.mayRollBack() {
 		if _, err := f.poll(ctx); err != nil {
 			return err

@@ -14,9 +14,9 @@ const (
 	idleTime  = time.Second // how long a source must have written nothing to count as stopped
 )
 
-// follow copies changed keys. With Finish, it returns once the source has stopped writing and the targets have caught
+// followChanges copies changed keys. With Finish, it returns once the source has stopped writing and the targets have caught
 // up.
-func (s *Source) follow(ctx context.Context) error {
+func (s *Source) followChanges(ctx context.Context) error {
 	if err := s.flush(ctx); err != nil {
 		return err
 	}
@@ -87,9 +87,9 @@ func (s *Source) finalize(ctx context.Context, before string) (done bool, err er
 	return true, s.flush(ctx)
 }
 
-// complete copies the function libraries, and runs each target's Check. After a failed check, the next import starts
+// completeImport copies the function libraries, and runs each target's Check. After a failed check, the next import starts
 // over.
-func (s *Source) complete(ctx context.Context) error {
+func (s *Source) completeImport(ctx context.Context) error {
 	if s.hosts != nil {
 		primaries, err := s.Primaries(ctx)
 		if err != nil {

@@ -110,10 +110,10 @@ func (s *Source) Run(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := s.follow(ctx); err != nil {
+	if err := s.followChanges(ctx); err != nil {
 		return err
 	}
-	if err := s.complete(ctx); err != nil {
+	if err := s.completeImport(ctx); err != nil {
 		return err
 	}
 	return s.end(ctx)

@@ -136,7 +136,7 @@ func (n *node) reader(db int) (*Reader, error) {
 		n.Targets[0].NoteUnselected("database", strconv.Itoa(db))
 		return nil, nil
 	}
-	n.readers[db] = &Reader{Target: &watcher{n.Targets[i], db, n.streams}, DB: to, Modules: n.Targets[i].StoresModules(), Now: n.Now, Left: func(l Left) error {
+	n.readers[db] = &Reader{Target: &watcher{n.Targets[i], db, n.streams}, DB: to, Modules: n.Targets[i].SupportsModuleTypes(), Now: n.Now, Left: func(l Left) error {
 		if n.Left != nil {
 			if err := n.Left(l); err != nil {
 				return err

@@ -229,8 +229,8 @@ func (s *search) rankOf(r record) uint64 {
 	return s.rank(r)
 }
 
-// take adds a candidate to the victims if it is cold enough, and reports whether it did.
-func (s *search) take(k Key, r record) bool {
+// addIfCold adds a candidate to the victims if it is cold enough, and reports whether it did.
+func (s *search) addIfCold(k Key, r record) bool {
 	rank := s.rankOf(r)
 	if rank <= s.threshold {
 		s.out.add(k, r, rank)
@@ -238,7 +238,7 @@ func (s *search) take(k Key, r record) bool {
 	return rank <= s.threshold
 }
 
-func (s *search) enough() bool {
+func (s *search) hasEnough() bool {
 	return !s.exact && len(s.out.List) >= s.want || s.examined >= candidatesMax
 }
 
@@ -247,10 +247,10 @@ func (t *Tracker) searchQueue(s *search, count int) {
 	keep := func(k Key) bool {
 		s.examined++
 		_, r := s.tab.find(k.Hash)
-		return r.state() != gone && r.state() != exempt && !s.take(k, r)
+		return r.state() != gone && r.state() != exempt && !s.addIfCold(k, r)
 	}
-	for s.examined < count && !s.enough() {
-		if t.names.rotate(min(rotateMax, count-s.examined), s.tab, keep, s.enough) == 0 {
+	for s.examined < count && !s.hasEnough() {
+		if t.names.rotate(min(rotateMax, count-s.examined), s.tab, keep, s.hasEnough) == 0 {
 			return
 		}
 	}
@@ -269,10 +269,10 @@ func (t *Tracker) searchStore(s *search, c Cursor, keys int64) {
 	end := c.Next(func(k Key) bool {
 		s.examined++
 		t.passKeys, t.passBytes = t.passKeys+1, t.passBytes+int64(len(k.Name))
-		if _, r := s.tab.find(k.Hash); !s.take(k, r) {
+		if _, r := s.tab.find(k.Hash); !s.addIfCold(k, r) {
 			t.names.add(k)
 		}
-		return !s.enough()
+		return !s.hasEnough()
 	})
 	if t.passKeys > 0 {
 		t.nameBytes.Store(t.passBytes/t.passKeys + 1)
@@ -283,8 +283,8 @@ func (t *Tracker) searchStore(s *search, c Cursor, keys int64) {
 	}
 }
 
-// InMemory reports whether Select finds its candidates in memory, without the cursor.
-func (t *Tracker) InMemory() bool {
+// SelectsInMemory reports whether Select finds its candidates in memory, without the cursor.
+func (t *Tracker) SelectsInMemory() bool {
 	_, _, complete := t.names.status()
 	return complete
 }

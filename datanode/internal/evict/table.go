@@ -43,8 +43,8 @@ func (r record) state() state             { return state(r >> stateShift) }
 func (r record) stamp() uint64            { return uint64(r) & stampMask }
 func (r record) withState(s state) record { return r&(1<<stateShift-1) | record(s)<<stateShift }
 
-// counter returns the record's counter in the given ageing period.
-func (r record) counter(period uint64) uint64 {
+// hitCount returns the record's counter in the given ageing period.
+func (r record) hitCount(period uint64) uint64 {
 	counter := uint64(r>>counterShift) & counterMax
 	switch passed := (period - uint64(r>>periodShift)) & periodMask; {
 	case passed == 0:
@@ -182,7 +182,7 @@ type ranking struct {
 
 func (by ranking) rank(r record) uint64 {
 	if by.byHits {
-		return r.counter(by.period)<<counterShift | r.stamp()
+		return r.hitCount(by.period)<<counterShift | r.stamp()
 	}
 	return r.stamp()
 }

@@ -96,7 +96,7 @@ func (t *Tracker) Touch(hash uint64, expires bool, nowMS int64) {
 		stamp = max(t.clock.Load(), t.stampOf(nowMS))
 	}
 	if by.byHits {
-		counter = increment(old.counter(by.period))
+		counter = increment(old.hitCount(by.period))
 	}
 	switch r := newRecord(t.stateOf(expires), stamp, counter, by.period); {
 	case slot == nil:
@@ -147,7 +147,7 @@ func (t *Tracker) Idle(hash uint64, nowMS int64) int64 {
 // Frequency returns a key's hits on the scale of Redis' OBJECT FREQ, or 0 if the key has no record.
 func (t *Tracker) Frequency(hash uint64) int64 {
 	if _, r := t.table.Load().find(hash); r.state() > gone {
-		return frequencyOf(hitsOf(r.counter(t.period.Load())))
+		return frequencyOf(hitsOf(r.hitCount(t.period.Load())))
 	}
 	return 0
 }

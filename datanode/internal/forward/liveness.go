@@ -60,7 +60,7 @@ func (c *Client) watchPrimary(to *target, silenceMax time.Duration, giveUp conte
 	ended := make(chan struct{})
 	timer := time.AfterFunc(interval, func() {
 		defer close(ended)
-		if c.awaitSilence(ctx, to, interval) {
+		if c.awaitUnresponsive(ctx, to, interval) {
 			giveUp(errUnresponsive)
 		}
 	})
@@ -72,8 +72,8 @@ func (c *Client) watchPrimary(to *target, silenceMax time.Duration, giveUp conte
 	}
 }
 
-// awaitSilence probes the primary until it stops answering or ctx ends. It returns true in the first case.
-func (c *Client) awaitSilence(ctx context.Context, to *target, interval time.Duration) bool {
+// awaitUnresponsive probes the primary until it stops answering or ctx ends. It returns true in the first case.
+func (c *Client) awaitUnresponsive(ctx context.Context, to *target, interval time.Duration) bool {
 	var probes sync.WaitGroup
 	defer probes.Wait()
 	ctx, cancel := context.WithCancel(ctx)

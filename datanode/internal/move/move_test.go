@@ -164,7 +164,7 @@ func (s hookedStream) Send(ack *atollpb.MoveAck) error {
 
 // put writes a key as a client's command does.
 func (n *testNode) put(key string, size int) error {
-	a, _ := primary{group: n.group, view: n.views.Current()}.admission(acme)
+	a, _ := primary{group: n.group, view: n.views.Current()}.placementOf(acme)
 	var tx store.Tx
 	if !n.store.Namespace(acme).Begin(&tx, store.TxOptions{Write: true, Hashes: []uint64{store.HashKey(0, []byte(key))}, Admission: &a}) {
 		return tx.CopyError()

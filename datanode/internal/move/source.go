@@ -47,7 +47,7 @@ func (w *Worker) startSending(ctx context.Context, id uint64, a placement.Admiss
 	ctx, s.cancel = context.WithCancel(ctx)
 	w.sending[id] = s
 	w.senders.Go(func() {
-		defer w.track(&s.transfer)()
+		defer w.trackTransfer(&s.transfer)()
 		// Close the stream only after the abort. Otherwise the target may report the broken stream as the reason first.
 		attempt, fail := context.WithCancelCause(ctx)
 		defer fail(nil)
@@ -82,7 +82,7 @@ func (s *sender) rateLimit() (bytesPerSecond uint64) {
 
 // run transfers the namespace, and waits until ctx ends because the view shows the switch. A timeout ends ctx too.
 func (s *sender) run(ctx context.Context) (err error) {
-	if _, _, err := s.decideSeal(); err != nil {
+	if _, _, err := s.prepareSeal(); err != nil {
 		return err
 	}
 	if err := s.link.connect(ctx); err != nil {
@@ -119,9 +119,9 @@ func (s *sender) checkLease() error {
 	return nil
 }
 
-// decideSeal returns the group's copy, and that copy with this move's seal. It fails if the move can't go on.
-func (s *sender) decideSeal() (c, sealed placement.Copy, err error) {
-	a, _ := s.primary.admission(s.namespace)
+// prepareSeal returns the group's copy, and that copy with this move's seal. It fails if the move can't go on.
+func (s *sender) prepareSeal() (c, sealed placement.Copy, err error) {
+	a, _ := s.primary.placementOf(s.namespace)
 	c = s.primary.store.CopyState(s.namespace)
 	sealed, err = placement.Seal(a, s.primary.epoch, s.move, c)
 	return c, sealed, err
@@ -221,7 +221,7 @@ func (r *rounds) recordRound(sentBytes int, took time.Duration) (seal, gained bo
 func (s *sender) finish(ctx context.Context) error {
 	began := time.Now()
 	s.link.sealed = true
-	c, sealed, err := s.decideSeal()
+	c, sealed, err := s.prepareSeal()
 	if err = cmp.Or(err, ctx.Err()); err == nil {
 		err = s.primary.store.SetCopyState(s.namespace, s.primary.view.Revision(), c, sealed)
 	}

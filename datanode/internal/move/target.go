@@ -56,7 +56,7 @@ func (w *Worker) Receive(stream atollpb.Transfer_MoveServer) error {
 	if err != nil {
 		return status.Error(codes.FailedPrecondition, err.Error())
 	}
-	defer w.track(&r.transfer)()
+	defer w.trackTransfer(&r.transfer)()
 	switch err = r.receive(stream); {
 	case err == nil:
 		return nil
@@ -82,7 +82,7 @@ func (w *Worker) begin(ctx context.Context, h *atollpb.MoveHello) (*receiver, er
 	if p.store == nil {
 		return nil, errors.New("this node is not the primary")
 	}
-	a, _ := p.admission(id)
+	a, _ := p.placementOf(id)
 	if a.History != h.GetMetadataHistoryId() {
 		return nil, errors.New("the move belongs to a different metadata history, as after a restore of the metadata")
 	}
@@ -114,7 +114,7 @@ func (w *Worker) resume(_ context.Context, h *atollpb.MoveHello) (*receiver, err
 
 // isOpen reports whether the node's newest view shows the move as open.
 func (t *transfer) isOpen() bool {
-	a, _ := primary{view: t.worker.cfg.Views.Current()}.admission(t.namespace)
+	a, _ := primary{view: t.worker.cfg.Views.Current()}.placementOf(t.namespace)
 	return a.History == t.history && a.Placement.GetMove().GetId() == t.move
 }
 

@@ -50,8 +50,8 @@ func since(t time.Time) time.Duration {
 	return max(time.Since(t), 0)
 }
 
-// track lists a transfer in the node's reports until the result is called.
-func (w *Worker) track(t *transfer) (untrack func()) {
+// trackTransfer lists a transfer in the node's reports until the result is called.
+func (w *Worker) trackTransfer(t *transfer) (untrack func()) {
 	t.update(func() { w.transfers[t]++ })
 	return func() {
 		t.update(func() {

@@ -90,8 +90,8 @@ func (w *Worker) primaryState(v *tenant.View) primary {
 	return primary{store: s, group: w.cfg.GroupID(), epoch: s.Applied().Epoch, view: v}
 }
 
-// admission returns what the view says about a namespace. ok is false if the namespace is unknown or deleted.
-func (p primary) admission(namespace uint64) (a placement.Admission, ok bool) {
+// placementOf returns what the view says about a namespace. ok is false if the namespace is unknown or deleted.
+func (p primary) placementOf(namespace uint64) (a placement.Admission, ok bool) {
 	a = placement.Admission{Group: p.group, Revision: p.view.Revision(), History: p.view.Cluster().GetMetadataHistoryId()}
 	ns := p.view.Namespace(namespace)
 	if ns == nil || ns.Deleted() {
@@ -175,7 +175,7 @@ func (w *Worker) followView() {
 func (w *Worker) reconcile(ctx context.Context) {
 	p, ids := w.primary, slices.Sorted(maps.Keys(w.pending))
 	for _, id := range ids {
-		a, ok := p.admission(id)
+		a, ok := p.placementOf(id)
 		w.setCopyMismatch(id, ok && placement.Stray(a, p.store.CopyState(id))) // A report without it would say that all is well.
 		m := placement.Sends(a, p.epoch)
 		if s := w.sending[id]; s != nil && (s.move != m.GetId() || s.history != a.History) {
@@ -210,7 +210,7 @@ func (w *Worker) reconcile(ctx context.Context) {
 func (p primary) sortSealedFirst(ids []uint64) []uint64 {
 	front := 0
 	for i, id := range ids {
-		a, _ := p.admission(id)
+		a, _ := p.placementOf(id)
 		if _, ok := placement.Unseal(a, p.store.CopyState(id)); ok {
 			ids[front], ids[i] = ids[i], ids[front]
 			front++
@@ -224,7 +224,7 @@ func (p primary) sortSealedFirst(ids []uint64) []uint64 {
 func (w *Worker) reconcileCopy(ctx context.Context, id uint64) (again bool, err error) {
 	p, droppedAt := w.primary, w.drops[id]
 	delete(w.drops, id)
-	a, ok := p.admission(id)
+	a, ok := p.placementOf(id)
 	if !ok {
 		return false, nil
 	}

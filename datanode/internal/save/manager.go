@@ -162,7 +162,7 @@ func (m *Manager) Begin() (<-chan error, error) {
 	s, err := m.storeToSave()
 	var frozen frozenState
 	if err == nil {
-		frozen, err = m.freeze(s)
+		frozen, err = m.takeSnapshot(s)
 	}
 	if err != nil {
 		m.status.Failed = true
@@ -215,7 +215,7 @@ func (m *Manager) beginPreemptible(s *store.Store, dir string) (<-chan error, er
 	} else if current != s {
 		return nil, errNotServing
 	}
-	frozen, err := m.freeze(s)
+	frozen, err := m.takeSnapshot(s)
 	if err != nil {
 		return nil, err
 	}

@@ -89,7 +89,7 @@ func (m *Manager) FindPointInTime(ctx context.Context, at time.Time) (*PointInTi
 	if at.After(m.cfg.Now()) {
 		return nil, fmt.Errorf("%w: it is in the future", ErrNotRestorable)
 	}
-	list, err := m.candidates(m.disk.NumberOf(s))
+	list, err := m.restoreCandidates(m.disk.NumberOf(s))
 	if err != nil {
 		return nil, err
 	}
@@ -130,10 +130,10 @@ type candidate struct {
 	current    bool // Whether the generation is the current one, whose log reaches the present.
 }
 
-// candidates lists the possible starting points of a restore, newest first. Each pairs a save with a log. A node has
+// restoreCandidates lists the possible starting points of a restore, newest first. Each pairs a save with a log. A node has
 // several logs, because each full sync begins a new generation of the store. A scheduled save is paired with its own
 // generation's log. A save from SAVE or BGSAVE doesn't record its generation, so it is paired with every log.
-func (m *Manager) candidates(current uint64) ([]candidate, error) {
+func (m *Manager) restoreCandidates(current uint64) ([]candidate, error) {
 	scheduled, err := m.disk.scheduledSaves()
 	if err != nil {
 		return nil, err

@@ -193,7 +193,7 @@ func (a *scheduler) step() error {
 		return a.linkNewSegments()
 	}
 	generation := a.m.disk.NumberOf(s)
-	if !now.Before(a.notBefore) && (a.early || a.due(list, generation, s.Applied().Index, now)) {
+	if !now.Before(a.notBefore) && (a.early || a.isDue(list, generation, s.Applied().Index, now)) {
 		return a.begin(s, now)
 	}
 	if slices.ContainsFunc(list, func(g ScheduledSet) bool { return g.Generation == generation && len(g.Saves) > 0 }) {
@@ -211,9 +211,9 @@ func ignorePreempted(err error) error {
 	return err
 }
 
-// due reports whether the store with the given generation number needs a new scheduled save. index is the store's last
+// isDue reports whether the store with the given generation number needs a new scheduled save. index is the store's last
 // applied entry. No save is needed if nothing was applied since the last save.
-func (a *scheduler) due(list []ScheduledSet, generation, index uint64, now time.Time) bool {
+func (a *scheduler) isDue(list []ScheduledSet, generation, index uint64, now time.Time) bool {
 	for _, g := range list {
 		if g.Generation != generation || len(g.Saves) == 0 {
 			continue

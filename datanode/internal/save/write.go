@@ -105,12 +105,12 @@ type frozenState struct {
 	name      string        // If empty, the save is named after its time and last index.
 }
 
-// freeze takes a snapshot of the store at its last applied entry, and picks a view that is at least as new as the
+// takeSnapshot takes a snapshot of the store at its last applied entry, and picks a view that is at least as new as the
 // entries need (guarantee P1).
 //
 // The view is read before the snapshot is taken. A view drops the record of a deleted namespace only after this node
 // has erased the namespace's rows. So the snapshot has no rows of a namespace that the view has dropped.
-func (m *Manager) freeze(s *store.Store) (frozenState, error) {
+func (m *Manager) takeSnapshot(s *store.Store) (frozenState, error) {
 	for {
 		v := m.cfg.Views.Current()
 		at, err := s.Freeze()
@@ -161,7 +161,7 @@ func isTable(name string) bool { return strings.HasSuffix(name, ".sst") }
 // SaveWholeLog makes a save with the given name that also includes the log entries which s has not applied. The caller
 // must have called Claim, and nothing may append to s or apply entries meanwhile.
 func (m *Manager) SaveWholeLog(ctx context.Context, s *store.Store, name string) error {
-	frozen, err := m.freeze(s)
+	frozen, err := m.takeSnapshot(s)
 	if err != nil {
 		return err
 	}

@@ -192,13 +192,13 @@ func baseLoad(c *Call) error {
 	for {
 		piece, err := c.Call1(reader)
 		if err != nil {
-			return c.loadFailed(err)
+			return c.returnLoadError(err)
 		}
 		if text, ok := piece.AsString(); piece.bits == tagNil || ok && text == "" {
 			break
 		}
 		if !b.AppendValue(piece) {
-			return c.loadFailed(c.Errorf("reader function must return a string"))
+			return c.returnLoadError(c.Errorf("reader function must return a string"))
 		}
 		if b.Err() != nil {
 			return b.Err()
@@ -208,13 +208,13 @@ func baseLoad(c *Call) error {
 	if err != nil {
 		return err
 	}
-	c.Anchor(source)
-	defer c.Unanchor()
+	c.PinValue(source)
+	defer c.UnpinValue()
 	return c.load(source.text(), name)
 }
 
-// loadFailed returns nil and the error message to the script, if the error is one that scripts can catch.
-func (c *Call) loadFailed(err error) error {
+// returnLoadError returns nil and the error message to the script, if the error is one that scripts can catch.
+func (c *Call) returnLoadError(err error) error {
 	v, ok := c.catchableValue(err)
 	if !ok {
 		return err
@@ -242,7 +242,7 @@ func (c *Call) load(source, name string) error {
 	})
 	_ = c.ChargeTemporary(-held) // Releasing memory never fails.
 	if err != nil {
-		return c.loadFailed(err)
+		return c.returnLoadError(err)
 	}
 	p.chargeToState()
 	p.loaded += len(name)
@@ -377,7 +377,7 @@ func basePcall(c *Call) error {
 	if c.Any(1); c.err != nil {
 		return c.err
 	}
-	t, level := c.thread, c.level()
+	t, level := c.thread, c.callStackLevel()
 	if err := c.callAt(c.base, c.count-1, -1); err != nil {
 		return c.returnFailure(level, err)
 	}
@@ -403,7 +403,7 @@ func baseXpcall(c *Call) error {
 	if c.Any(2); c.err != nil {
 		return c.err
 	}
-	level := c.level()
+	level := c.callStackLevel()
 	results, err := c.Call(c.Arg(1))
 	if err == nil {
 		return c.Return(append([]Value{True}, results...)...)

@@ -87,7 +87,7 @@ func prepareCall(b *testing.B, program string) (run func()) {
 		b.Fatal(err)
 	}
 	keys, argv := Constant("KEYS"), Constant("ARGV")
-	s.Seal(keys, argv)
+	s.FinishSetup(keys, argv)
 	p := compiled(b, program)
 	key := [][]byte{[]byte("key")}
 	return func() {

@@ -111,7 +111,7 @@ func (c *Call) fail(err error) {
 
 // ArgError returns the error for a bad argument, as C Lua words it: "bad argument #1 to 'insert' (...)".
 func (c *Call) ArgError(i int, why string) error {
-	kind, name := c.thread.calledAs(c.thread.frame)
+	kind, name := c.thread.calledName(c.thread.frame)
 	if kind == "method" {
 		if i--; i == 0 {
 			return c.Errorf("calling '%s' on bad self (%s)", name, why)

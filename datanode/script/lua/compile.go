@@ -129,7 +129,7 @@ func (c *compiler) expectClosing(closing, opening token, line int) {
 	c.fail(c.token, "'%s' expected (to close '%s' at line %d)", closing, opening, line)
 }
 
-func (c *compiler) nameToken() string {
+func (c *compiler) expectName() string {
 	c.check(tokenName)
 	name := c.text
 	c.next()
@@ -253,7 +253,7 @@ func (c *compiler) parseParameters() {
 			if c.token != tokenName {
 				c.fail(c.token, "<name> or '...' expected")
 			}
-			c.declareLocal(c.nameToken(), n)
+			c.declareLocal(c.expectName(), n)
 			n++
 			if !c.accept(',') {
 				break

@@ -157,7 +157,7 @@ func (t *thread) resume(args []Value) error {
 	}
 	if f == &t.root {
 		copy(t.stack[1:], args)
-		return t.callHere(0, len(args), -1)
+		return t.callInPlace(0, len(args), -1)
 	}
 	copy(t.stack[slot:], args)
 	t.pop()

@@ -29,3 +29,12 @@ func (b *Buffer) Value(v Value) bool { return b.AppendValue(v) }
 
 // Deprecated: Use SetBytes.
 func (b *Buffer) Take(bytes []byte) { b.SetBytes(bytes) }
+
+// Deprecated: Use PinValue.
+func (s *State) Anchor(v Value) { s.PinValue(v) }
+
+// Deprecated: Use UnpinValue.
+func (s *State) Unanchor() { s.UnpinValue() }
+
+// Deprecated: Use FinishSetup.
+func (s *State) Seal(given ...Value) { s.FinishSetup(given...) }

@@ -8,17 +8,17 @@
 //
 //	s, keys := lua.New(), lua.Constant("KEYS")
 //	if err := s.OpenLibraries(); err != nil { ... }
-//	s.Seal(keys)
+//	s.FinishSetup(keys)
 //	p, err := lua.Compile("return 1 + 1", "@user_script")
 //	err = s.SetList(keys, [][]byte{[]byte("a key")})
 //	results, err := s.Run(p, lua.Limits{Steps: 1e9, Bytes: 64 << 20})
 //	s.Reset()
 //
-// Seal makes all libraries read-only for scripts, and Reset cheaply returns a sealed state to that point, so states can
+// FinishSetup makes all libraries read-only for scripts, and Reset cheaply returns a sealed state to that point, so states can
 // be pooled. Stop ends a running script from any goroutine.
 //
-// The embedding package adds its own functions before Seal, with NewTable, Register and SetGlobal. After each Reset it
-// sets the per-script globals with SetGlobal, or with SetList for arrays of strings; their names are passed to Seal.
+// The embedding package adds its own functions before FinishSetup, with NewTable, Register and SetGlobal. After each Reset it
+// sets the per-script globals with SetGlobal, or with SetList for arrays of strings; their names are passed to FinishSetup.
 // Run fails with an *Error that the script raised, which includes the position, or with a *Killed.
 //
 // # Functions in Go
@@ -53,7 +53,7 @@
 //   - Every loop whose length depends on the arguments must call ChargeSteps and return its error, because that is how a
 //     script is stopped. A step is a few nanoseconds of work, or 64 bytes copied or compared.
 //   - Charge memory before allocating it. String, NewTable, Table.Set and Buffer do so themselves. Charge any other
-//     memory that grows with the arguments with ChargeTemporary, and release it afterwards. Pass a table to Anchor while it is
+//     memory that grows with the arguments with ChargeTemporary, and release it afterwards. Pass a table to PinValue while it is
 //     being filled and the script can't reach it yet.
 //   - A recursion whose depth depends on the arguments must call EnterRecursion at each level.
 //   - String copies its argument, so a short substring never keeps a long string alive. Str and AsString return the

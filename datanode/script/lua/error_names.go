@@ -102,8 +102,8 @@ func (p *Proto) constantName(c int) string {
 	return "?"
 }
 
-// calledAs returns the name by which a frame's function was called.
-func (t *thread) calledAs(f *frame) (kind, name string) {
+// calledName returns the name by which a frame's function was called.
+func (t *thread) calledName(f *frame) (kind, name string) {
 	caller := f.prev
 	if f.tails > 0 || caller == nil || caller.closure == nil {
 		return "", ""

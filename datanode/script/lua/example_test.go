@@ -19,7 +19,7 @@ func Example() {
 		fmt.Println(err)
 		return
 	}
-	s.Seal()
+	s.FinishSetup()
 
 	for _, source := range []string{
 		"return shout('hello'), 1 / 4",

@@ -157,7 +157,7 @@ func (c *compiler) parsePrimary() expression {
 		c.expectClosing(')', '(', line)
 		c.loadVariable(&e)
 	case tokenName:
-		e = c.resolveVariable(c.nameToken())
+		e = c.resolveVariable(c.expectName())
 	default:
 		c.fail(c.token, "unexpected symbol")
 	}
@@ -171,7 +171,7 @@ func (c *compiler) parsePrimary() expression {
 			c.index(&e, &key)
 		case ':':
 			c.next()
-			key := newExpression(isConstant, c.textConstant(c.nameToken()))
+			key := newExpression(isConstant, c.textConstant(c.expectName()))
 			c.emitSelf(&e, &key)
 			c.parseArguments(&e)
 		case '(', tokenString, '{':
@@ -187,7 +187,7 @@ func (c *compiler) parsePrimary() expression {
 func (c *compiler) parseField(e *expression) {
 	c.toAnyRegister(e)
 	c.next()
-	key := newExpression(isConstant, c.textConstant(c.nameToken()))
+	key := newExpression(isConstant, c.textConstant(c.expectName()))
 	c.index(e, &key)
 }
 
@@ -296,7 +296,7 @@ func (c *compiler) recordField(table int) {
 	free := c.free
 	var key expression
 	if c.token == tokenName {
-		key = newExpression(isConstant, c.textConstant(c.nameToken()))
+		key = newExpression(isConstant, c.textConstant(c.expectName()))
 	} else {
 		key = c.parseIndex()
 	}

@@ -150,7 +150,7 @@ func (c *compiler) forStatement(line int) {
 	var bl block
 	c.enterBlock(&bl, true)
 	c.next()
-	name := c.nameToken()
+	name := c.expectName()
 	switch c.token {
 	case '=':
 		c.parseNumericFor(name, line)
@@ -195,7 +195,7 @@ func (c *compiler) parseGenericFor(name string) {
 		n++
 	}
 	for c.accept(',') {
-		c.declareLocal(c.nameToken(), n)
+		c.declareLocal(c.expectName(), n)
 		n++
 	}
 	c.expect(tokenIn)
@@ -238,7 +238,7 @@ func (c *compiler) loopBody(base, line, names int, counting bool) {
 
 func (c *compiler) functionStatement(line int) {
 	c.next()
-	name := c.resolveVariable(c.nameToken())
+	name := c.resolveVariable(c.expectName())
 	method := false
 	for c.token == '.' || c.token == ':' {
 		method = c.token == ':'
@@ -253,7 +253,7 @@ func (c *compiler) functionStatement(line int) {
 }
 
 func (c *compiler) localFunction() {
-	c.declareLocal(c.nameToken(), 0)
+	c.declareLocal(c.expectName(), 0)
 	v := newExpression(isLocal, c.free)
 	c.reserveRegisters(1)
 	c.activateLocals(1)
@@ -265,7 +265,7 @@ func (c *compiler) localFunction() {
 func (c *compiler) localStatement() {
 	n := 0
 	for {
-		c.declareLocal(c.nameToken(), n)
+		c.declareLocal(c.expectName(), n)
 		n++
 		if !c.accept(',') {
 			break

@@ -58,7 +58,7 @@ func sandbox(t testing.TB) *State {
 		}
 		return []Value{v}
 	}
-	s.Seal(Constant("KEYS"))
+	s.FinishSetup(Constant("KEYS"))
 	return s
 }
 

@@ -67,7 +67,7 @@ type State struct {
 	reserve  func(bytes int) error
 	slack    int // the least room for garbage that the next walk reserves
 	pause    func() error
-	anchors  []Value // see Anchor
+	anchors  []Value // see PinValue
 	walk     uint32
 	walkList []Value
 
@@ -191,12 +191,12 @@ func (s *State) ChargeTemporary(n int) error {
 	return nil
 }
 
-// Anchor makes a value count as live until the matching Unanchor, even though the script can't reach it yet. Anchors
+// PinValue makes a value count as live until the matching UnpinValue, even though the script can't reach it yet. Anchors
 // nest.
-func (s *State) Anchor(v Value) { s.anchors = append(s.anchors, v) }
+func (s *State) PinValue(v Value) { s.anchors = append(s.anchors, v) }
 
-// Unanchor ends the last Anchor.
-func (s *State) Unanchor() {
+// UnpinValue ends the last PinValue.
+func (s *State) UnpinValue() {
 	last := len(s.anchors) - 1
 	s.anchors[last] = Nil
 	s.anchors = s.anchors[:last]

@@ -23,7 +23,7 @@ func (s *State) Function(p *Proto) Value {
 // function.
 func (s *State) RunFunction(f Value, limits Limits, args ...Value) ([]Value, error) {
 	s.begin(limits)
-	level := s.level()
+	level := s.callStackLevel()
 	results, err := s.call(f, args, -1)
 	if err == nil && s.killed != nil { // the last allocation was refused, and no check came after it
 		err = s.killed
@@ -90,7 +90,7 @@ type level struct {
 	held      int
 }
 
-func (s *State) level() level {
+func (s *State) callStackLevel() level {
 	t := s.running
 	return level{t, t.frame, t.depth, s.natives, s.callDepth, s.held}
 }
@@ -108,14 +108,14 @@ func (s *State) unwind(l level) {
 	_ = s.ChargeTemporary(l.held - s.held) // Releasing memory never fails.
 }
 
-// seal is the snapshot that Seal takes and Reset restores.
+// seal is the snapshot that FinishSetup takes and Reset restores.
 type seal struct {
 	globals    Table
 	stringMeta *Table
 	ids        uint32
 	bytes      int
-	changes    []change // globals changed since Seal
-	added      bool     // globals were also added since Seal
+	changes    []change // globals changed since FinishSetup
+	added      bool     // globals were also added since FinishSetup
 }
 
 // change is a global that has another value than when the state was sealed.
@@ -124,10 +124,10 @@ type change struct {
 	sealed Value
 }
 
-// Seal ends the setup of a state. All tables reachable from the globals become read-only for scripts, reading an
+// FinishSetup ends the setup of a state. All tables reachable from the globals become read-only for scripts, reading an
 // undefined global becomes an error, and Reset returns to this point. Afterwards only SetGlobal can change globals.
 // given names the globals that are set for every script, which makes setting them cheap.
-func (s *State) Seal(given ...Value) {
+func (s *State) FinishSetup(given ...Value) {
 	for _, name := range given {
 		_ = s.Globals.Set(name, Nil) // If memory is short, SetGlobal reports the error later.
 	}
@@ -211,7 +211,7 @@ func protect(t *Table, seen map[*Table]bool) {
 	}
 }
 
-// Reset returns a sealed state to its condition at Seal: the globals, the random number generator, the counters, and
+// Reset returns a sealed state to its condition at FinishSetup: the globals, the random number generator, the counters, and
 // the object IDs, which determine the order of table keys in pairs(). Nothing that earlier scripts created remains, so
 // the state can serve another tenant.
 func (s *State) Reset() {

@@ -78,7 +78,7 @@ func TestReset(t *testing.T) {
 		s.Reset()
 		global(t, s, "KEYS", s.NewTable(0, 0).Value())
 		if len(source)%2 == 0 {
-			global(t, s, "other", s.NewTable(0, 0).Value()) // a global that wasn't passed to Seal
+			global(t, s, "other", s.NewTable(0, 0).Value()) // a global that wasn't passed to FinishSetup
 		}
 		_, _ = s.Run(compiled(t, source), Limits{Steps: 1e5, Bytes: 1 << 20})
 		if got := run(); got != fresh {
@@ -168,7 +168,7 @@ func TestFunctionsInGo(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.Seal()
+	s.FinishSetup()
 	p := wrapper(t)
 	for _, test := range []struct{ program, want string }{
 		{"return twice(4), twice('5')", "true 8 10"},

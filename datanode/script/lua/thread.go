@@ -226,13 +226,13 @@ func (s *State) callAt(slot, args, want int) error {
 	case s.natives == nativeCallsMax: // Deeper calls are allowed so that handlers of this error can run.
 		err = t.runtimeError("C stack overflow")
 	default:
-		err = t.callHere(slot, args, want)
+		err = t.callInPlace(slot, args, want)
 	}
 	s.natives--
 	return err
 }
 
-func (t *thread) callHere(slot, args, want int) error {
+func (t *thread) callInPlace(slot, args, want int) error {
 	fn := t.stack[slot]
 	if fn.bits != tagClosure && fn.bits != tagGo {
 		if err := t.resolveCallable(slot, args, nil); err != nil {

@@ -123,19 +123,19 @@ func (n *Node) describeSelf() self {
 	return s
 }
 
-// Check asks the peers once, before a node that has a certificate opens its data. It fails if most of them belong to
+// CheckPeers asks the peers once, before a node that has a certificate opens its data. It fails if most of them belong to
 // another cluster. If the cluster no longer accepts the certificate, it tries once to get a new one. Peers that don't
 // answer are no error, because a node must be able to start while the metadata service is down.
-func (n *Node) Check(ctx context.Context) error {
+func (n *Node) CheckPeers(ctx context.Context) error {
 	if _, ok := n.config.Identity.OwnName(); !ok {
 		return nil
 	}
 	s, answers := n.describeSelf(), n.askAll(ctx, checkWait)
 	var err error
-	if n.confirmed, err = s.verify(answers); err != nil {
+	if n.confirmed, err = s.verifyMajority(answers); err != nil {
 		return err
 	}
-	switch d := s.decide(answers); {
+	switch d := s.decideNextStep(answers); {
 	case d.fatal != nil:
 		n.config.Log.Warn("this node runs with its certificate, but could not rejoin after losing its disk", "err", d.fatal)
 	case d.lockedOut:
@@ -146,11 +146,11 @@ func (n *Node) Check(ctx context.Context) error {
 	return nil
 }
 
-// Verify repeats the comparison of Check until most peers have confirmed this node's cluster, or ctx ends. It catches a
+// VerifyCluster repeats the comparison of CheckPeers until most peers have confirmed this node's cluster, or ctx ends. It catches a
 // directory of another cluster that was started before its peers.
-func (n *Node) Verify(ctx context.Context) (err error) {
+func (n *Node) VerifyCluster(ctx context.Context) (err error) {
 	for !n.confirmed && err == nil && retry.Sleep(ctx, verifyEvery) {
-		n.confirmed, err = n.describeSelf().verify(n.askAll(ctx, askWait))
+		n.confirmed, err = n.describeSelf().verifyMajority(n.askAll(ctx, askWait))
 	}
 	return err
 }
@@ -161,7 +161,7 @@ func (n *Node) Join(ctx context.Context) error {
 	defer n.waiting.Store(nil)
 	backoff, logged := retry.Backoff{Min: retryMin, Max: retryMax}, time.Now()
 	for {
-		d := n.describeSelf().decide(n.askAll(ctx, askWait))
+		d := n.describeSelf().decideNextStep(n.askAll(ctx, askWait))
 		// A metadata node that has the cluster's state signs its own certificate, for example after a restore.
 		if now, _ := n.config.Identity.Certificates(); now != n.initial {
 			return nil

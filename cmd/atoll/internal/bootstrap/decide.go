@@ -32,8 +32,8 @@ type decision struct {
 	lockedOut bool // One of members says that the cluster doesn't accept this node's current certificate.
 }
 
-// verify reports whether most peers belong to this node's cluster, and fails if most belong to other clusters.
-func (s self) verify(answers []answer) (confirmed bool, err error) {
+// verifyMajority reports whether most peers belong to this node's cluster, and fails if most belong to other clusters.
+func (s self) verifyMajority(answers []answer) (confirmed bool, err error) {
 	same, others, example := 0, 0, answer{}
 	for _, a := range answers {
 		switch id := a.GetClusterId(); {
@@ -51,9 +51,9 @@ func (s self) verify(answers []answer) (confirmed bool, err error) {
 	return same > len(answers)/2, nil
 }
 
-// decide returns the next step of a node that needs a certificate.
-func (s self) decide(answers []answer) decision {
-	if _, err := s.verify(answers); err != nil {
+// decideNextStep returns the next step of a node that needs a certificate.
+func (s self) decideNextStep(answers []answer) decision {
+	if _, err := s.verifyMajority(answers); err != nil {
 		return decision{fatal: err}
 	}
 	var d decision

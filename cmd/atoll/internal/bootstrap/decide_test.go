@@ -79,7 +79,7 @@ func TestDecide(t *testing.T) {
 		{"data", "X", "empty empty empty", "wait", "no other node in --join knows"},
 	} {
 		s := self{processID: c.node, clusterID: c.cluster, peers: []string{"a", "b", "c"}, expect: 3}
-		got := s.decide(answersOf(c.answers)).String()
+		got := s.decideNextStep(answersOf(c.answers)).String()
 		if verb, detail, _ := strings.Cut(got, ": "); verb != c.verb || !strings.Contains(detail, c.detail) {
 			t.Errorf("node %s of cluster %q hears %q: got %q, want %s with %q", c.node, c.cluster, c.answers, got, c.verb, c.detail)
 		}
@@ -97,7 +97,7 @@ func TestOneFounder(t *testing.T) {
 			if i := rapid.IntRange(0, 5).Draw(t, "stale"); i < 3 {
 				heard[i] = rapid.SampledFrom(nodes).Draw(t, "instead")
 			}
-			if (self{processID: node.ProcessId, clusterID: node.ClusterId, peers: node.Peers, expect: 3}).decide(heard).found {
+			if (self{processID: node.ProcessId, clusterID: node.ClusterId, peers: node.Peers, expect: 3}).decideNextStep(heard).found {
 				founders++
 			}
 		}

@@ -116,9 +116,9 @@ func (a *adminCall) printTables(tables ...*cli.Table) error {
 	return nil
 }
 
-// keyTime returns the creation time that is embedded in the idempotency key, or else the current time. Relative times
+// idempotencyKeyTime returns the creation time that is embedded in the idempotency key, or else the current time. Relative times
 // such as --ttl count from the returned time, so that a retry with the same key sends an identical request.
-func (a *adminCall) keyTime() time.Time {
+func (a *adminCall) idempotencyKeyTime() time.Time {
 	var seconds int64
 	if _, err := fmt.Sscanf(a.nextKey, "cli-%d-", &seconds); err != nil {
 		return time.Now()

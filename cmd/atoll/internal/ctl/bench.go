@@ -162,7 +162,7 @@ func runBench(ctx context.Context, p *cli.Program, f *benchFlags) ([]*benchLine,
 
 // prepareServers fills the servers and warms them up.
 func prepareServers(ctx context.Context, p *cli.Program, f *benchFlags) error {
-	for _, server := range f.servers() {
+	for _, server := range f.targets() {
 		if f.fill {
 			fmt.Fprintf(p.Stderr, "filling %s with %d keys\n", server.addr, f.keys)
 			if _, err := f.run(ctx, server, "fill", 16, int64(f.keys), 0); err != nil {
@@ -183,7 +183,7 @@ func prepareServers(ctx context.Context, p *cli.Program, f *benchFlags) error {
 
 type benchTarget struct{ addr, token string }
 
-func (f *benchFlags) servers() []benchTarget {
+func (f *benchFlags) targets() []benchTarget {
 	if f.b == "" {
 		return []benchTarget{{f.a, f.tokenA}}
 	}
@@ -217,7 +217,7 @@ func (f *benchFlags) run(ctx context.Context, server benchTarget, workload strin
 
 // measure runs one round.
 func (l *benchLine) measure(ctx context.Context, f *benchFlags, round int) error {
-	servers := f.servers()
+	servers := f.targets()
 	results := make([]*loadgen.Result, len(servers))
 	for i := range servers {
 		at := (i + round) % len(servers)

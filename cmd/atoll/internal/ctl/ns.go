@@ -69,7 +69,7 @@ func (f *tokenFlags) tokenRequest(a *adminCall) (adminapi.CreateToken, error) {
 		return t, errors.New("--ttl: expected a positive duration")
 	}
 	if f.ttl > 0 {
-		t.ExpiresAt = new(a.keyTime().Add(f.ttl).UTC())
+		t.ExpiresAt = new(a.idempotencyKeyTime().Add(f.ttl).UTC())
 	}
 	return t, nil
 }
@@ -174,7 +174,7 @@ func nsList(p *cli.Program) *cobra.Command {
 			return errors.New("--deleted can't be combined with --label or --state")
 		}
 		if deleted {
-			return a.listDeleted(ctx)
+			return a.listDeletedNamespaces(ctx)
 		}
 		var options []adminapi.Option
 		for _, label := range labels {

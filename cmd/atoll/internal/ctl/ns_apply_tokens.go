@@ -155,12 +155,12 @@ func (a *adminCall) loadClusterTokens(ctx context.Context, want manifest, have [
 	if existing.byNamespace, err = a.tokensByNamespace(ctx); err != nil {
 		return existing, err
 	}
-	return existing, a.findRevoked(ctx, want, have, &existing)
+	return existing, a.findRevokedTokens(ctx, want, have, &existing)
 }
 
-// findRevoked looks at the tokens that are in the manifest but not in the cluster. It uses dry runs to find out which
+// findRevokedTokens looks at the tokens that are in the manifest but not in the cluster. It uses dry runs to find out which
 // of them were revoked, and warns about each. A manifest never undoes a revocation.
-func (a *adminCall) findRevoked(ctx context.Context, want manifest, have []adminapi.Namespace, existing *clusterTokens) error {
+func (a *adminCall) findRevokedTokens(ctx context.Context, want manifest, have []adminapi.Namespace, existing *clusterTokens) error {
 	names := map[string]bool{}
 	for _, n := range have {
 		names[n.Name] = true

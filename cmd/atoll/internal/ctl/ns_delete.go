@@ -25,7 +25,7 @@ func nsDelete(p *cli.Program) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.printDeleted(args[0], out)
+			return a.printDeletedNamespace(args[0], out)
 		})
 	c.Long = c.Short + ".\nIts sessions are closed and its name is free at once. ns undelete can restore it until the servers' delete-grace ends."
 	c.Flags().BoolVar(&now, "now", false, "purge the data at once, without a grace period; this can't be undone")
@@ -33,8 +33,8 @@ func nsDelete(p *cli.Program) *cobra.Command {
 	return c
 }
 
-// printDeleted prints the result of ns delete or ns purge.
-func (a *adminCall) printDeleted(name string, out adminapi.DeletedNamespaceReply) error {
+// printDeletedNamespace prints the result of ns delete or ns purge.
+func (a *adminCall) printDeletedNamespace(name string, out adminapi.DeletedNamespaceReply) error {
 	a.warnLagging(out.Change)
 	t := cli.Row([]string{"DELETED", "REVISION", "PURGE AT"}, name, out.Revision, purgeTime(out.Namespace))
 	return a.print(out, t)
@@ -48,7 +48,7 @@ func purgeTime(d *adminapi.DeletedNamespace) any {
 	return *d.PurgeAt
 }
 
-func (a *adminCall) listDeleted(ctx context.Context) error {
+func (a *adminCall) listDeletedNamespaces(ctx context.Context) error {
 	list, err := a.client.DeletedNamespaces(ctx)
 	if err != nil {
 		return err
@@ -127,7 +127,7 @@ func nsPurge(p *cli.Program) *cobra.Command {
 			if out.Namespace != nil {
 				name = out.Namespace.Name
 			}
-			return a.printDeleted(name, out)
+			return a.printDeletedNamespace(name, out)
 		})
 	p.ConfirmLoss(c, purgeQuestion, func() bool { return true })
 	return c

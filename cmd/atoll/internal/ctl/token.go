@@ -93,7 +93,7 @@ func tokenUpdate(p *cli.Program) *cobra.Command {
 				return errors.New("nothing to change: give --label or --expires")
 			}
 			if ttl, err := units.ParseDuration(expires); err == nil {
-				in.ExpiresAt = a.keyTime().Add(ttl).UTC().Format(time.RFC3339Nano)
+				in.ExpiresAt = a.idempotencyKeyTime().Add(ttl).UTC().Format(time.RFC3339Nano)
 			}
 			out, err := a.client.UpdateToken(ctx, args[0], args[1], in, a.requestOptions()...)
 			if err != nil {

@@ -98,5 +98,5 @@ func (n *node) startBootstrap(ctx context.Context, meta bool) error {
 	}
 	n.bootstrap = bootstrap.New(b)
 	n.background.Go(func() { n.bootstrap.Serve(ctx, n.mux.Bootstrap()) })
-	return n.bootstrap.Check(ctx)
+	return n.bootstrap.CheckPeers(ctx)
 }

@@ -260,7 +260,7 @@ func (n *node) join(ctx context.Context) error {
 	if err == nil {
 		close(n.enrolled)
 		if n.bootstrap != nil {
-			err = n.bootstrap.Verify(ctx)
+			err = n.bootstrap.VerifyCluster(ctx)
 		}
 	}
 	if ctx.Err() == nil && err != nil {

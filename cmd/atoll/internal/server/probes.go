@@ -14,7 +14,7 @@ import (
 // long, so that a supervisor doesn't take a loading process for a dead one.
 func (n *node) serveProbes(ctx context.Context) {
 	p := probe.NewServer(probe.Config{
-		Ready: n.ready, SafeToStop: n.safeToStop, SetStopReserved: n.setStopReserved, AwaitStopKnown: n.awaitStopKnown,
+		Ready: n.ready, SafeToStop: n.safeToStop, SetStopReserved: n.setStopReserved, AwaitStopKnown: n.awaitStopAnnounced,
 		IsAdminToken: n.isAdminToken, AllowPlaintext: n.config.Bool("allow-plaintext"),
 	})
 	n.background.Go(func() { p.Run(ctx) })
@@ -73,8 +73,8 @@ func (n *node) setStopReserved(reserved bool) {
 	}
 }
 
-// awaitStopKnown has nothing to wait for on a metadata node, because the others ask it directly in every check.
-func (n *node) awaitStopKnown(ctx context.Context) error {
+// awaitStopAnnounced has nothing to wait for on a metadata node, because the others ask it directly in every check.
+func (n *node) awaitStopAnnounced(ctx context.Context) error {
 	if !n.opened.Load() || n.data == nil {
 		return nil
 	}

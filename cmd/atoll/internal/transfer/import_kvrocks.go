@@ -77,7 +77,7 @@ func importKvrocks(ctx context.Context, p *cli.Program, c *config.Config, f *imp
 	if err := k.connect(ctx, source, log); err != nil {
 		return err
 	}
-	if err := k.readNames(); err != nil {
+	if err := k.readNamespaceOptions(); err != nil {
 		return err
 	}
 	if k.source.Server.OwnNamespaces && len(k.only) == 0 {
@@ -96,7 +96,7 @@ func importKvrocks(ctx context.Context, p *cli.Program, c *config.Config, f *imp
 	}
 	if err := planMigrations(ctx, k.admin, k.migrations, f.replace); err != nil {
 		if err = fmt.Errorf("nothing was written, since these namespaces can't be imported:\n%w", err); f.dryRun {
-			err = errors.Join(err, k.survey(ctx))
+			err = errors.Join(err, k.surveySource(ctx))
 		}
 		return err
 	}
@@ -104,7 +104,7 @@ func importKvrocks(ctx context.Context, p *cli.Program, c *config.Config, f *imp
 		return err
 	}
 	if f.dryRun {
-		return k.survey(ctx)
+		return k.surveySource(ctx)
 	}
 	if err := k.checkLibraries(ctx); err != nil {
 		return err
@@ -134,7 +134,7 @@ func (k *kvrocksRun) connect(ctx context.Context, source importer.Address, log *
 	defer func() { _ = conn.Close() }()
 	server, err := kvrocks.Look(ctx, conn)
 	k.source = &kvrocks.Source{
-		Server: server, Admin: source.Password, Replace: k.flags.replace, Finish: k.flags.finish, Log: log, Now: time.Now, Select: k.update,
+		Server: server, Admin: source.Password, Replace: k.flags.replace, Finish: k.flags.finish, Log: log, Now: time.Now, Select: k.applySourceChange,
 		Dial: func(ctx context.Context, token string) (*importer.Conn, error) {
 			a := source
 			a.User, a.Password = "", token
@@ -147,8 +147,8 @@ func (k *kvrocksRun) connect(ctx context.Context, source importer.Address, log *
 	return err
 }
 
-// readNames reads the options that name namespaces of the source.
-func (k *kvrocksRun) readNames() (err error) {
+// readNamespaceOptions reads the options that name namespaces of the source.
+func (k *kvrocksRun) readNamespaceOptions() (err error) {
 	exists := func(name string) bool {
 		return slices.ContainsFunc(k.source.Server.Namespaces, func(n kvrocks.Namespace) bool { return n.Name == name })
 	}
@@ -223,7 +223,7 @@ func (k *kvrocksRun) wantsDefault(ctx context.Context, m *migration) (bool, erro
 	if some, err := k.source.HasKeys(ctx, m.from); some || err != nil {
 		return some, err
 	}
-	if m.inspect(ctx) == nil {
+	if m.inspectTarget(ctx) == nil {
 		return m.plan == planContinue, nil
 	}
 	n, err := k.admin.Namespace(ctx, m.to) // The token may be valid only for the admin API, so ask there.
@@ -245,8 +245,8 @@ func (k *kvrocksRun) prepare(ctx context.Context, migrations []*migration) error
 	return nil
 }
 
-// update handles a change of the source's namespaces or tokens during the import.
-func (k *kvrocksRun) update(ctx context.Context, server *kvrocks.Server) ([]kvrocks.Namespace, error) {
+// applySourceChange handles a change of the source's namespaces or tokens during the import.
+func (k *kvrocksRun) applySourceChange(ctx context.Context, server *kvrocks.Server) ([]kvrocks.Namespace, error) {
 	before := k.namespaces()
 	migrations, err := k.selectNamespaces(ctx, server)
 	if err != nil {

@@ -118,7 +118,7 @@ func (m *migration) planForExisting(ctx context.Context, replace bool) error {
 		m.plan = planToken
 	}
 	if accepted || len(tokens) > 0 || m.to == kvrocks.Default {
-		err = m.inspect(ctx)
+		err = m.inspectTarget(ctx)
 	} else {
 		// Don't create a token in an unrelated namespace just to count its keys. The reported usage may miss keys
 		// written in the last second, but then the data node rejects the import.
@@ -158,8 +158,8 @@ func (m *migration) checkToken(ctx context.Context, made []adminapi.Token) (acce
 	return false, nil
 }
 
-// inspect asks a data node whether the namespace has an unfinished Kvrocks import, and if not, whether it has keys.
-func (m *migration) inspect(ctx context.Context) error {
+// inspectTarget asks a data node whether the namespace has an unfinished Kvrocks import, and if not, whether it has keys.
+func (m *migration) inspectTarget(ctx context.Context) error {
 	c, err := m.dial(ctx)
 	if err != nil {
 		return err

@@ -13,9 +13,9 @@ import (
 	"github.com/atolldb/atoll/datanode/importer/scan"
 )
 
-// survey is the part of --dry-run that looks at the source's data. It lists what the import would leave out or convert, and
+// surveySource is the part of --dry-run that looks at the source's data. It lists what the import would leave out or convert, and
 // fails if the import would stop.
-func (k *kvrocksRun) survey(ctx context.Context) error {
+func (k *kvrocksRun) surveySource(ctx context.Context) error {
 	var tally scan.Tally
 	var report importer.Target // It is never opened, and only counts.
 	stops := false

@@ -99,7 +99,7 @@ func (p *page) readHash() error {
 		h.Each(add)
 	default:
 		expired := 0
-		h.EachStored(p.at, func(field, v []byte, expireMS int64) bool {
+		h.EachIncludingExpired(p.at, func(field, v []byte, expireMS int64) bool {
 			if expireMS == 0 || expireMS > p.Tx.Now() {
 				return add(field, v)
 			}
@@ -215,15 +215,15 @@ func (p *page) readBloom() error {
 		return err
 	}
 	h, capacity := b.Header(), uint64(0)
-	for i := range h.Filters() {
+	for i := range h.FilterCount() {
 		capacity += h.Filter(i).Capacity
 	}
 	number := func(property string, n uint64) adminapi.Entry {
 		return pair([]byte(property), strconv.AppendUint(nil, n, 10))
 	}
 	p.entries = []adminapi.Entry{
-		number("items", h.Items()), number("capacity", capacity), number("bytes", uint64(h.Bytes())),
-		number("filters", uint64(h.Filters())), number("expansion", uint64(h.Expansion())),
+		number("items", h.ItemCount()), number("capacity", capacity), number("bytes", uint64(h.Bytes())),
+		number("filters", uint64(h.FilterCount())), number("expansion", uint64(h.Expansion())),
 	}
 	return nil
 }

@@ -123,7 +123,7 @@ func (c *Cache) NoteFull(need, total Usage) {
 
 // spare returns the room that eviction keeps free.
 func (c *Cache) spare(l Limits, now store.Counters) Usage {
-	candidates := c.evictor.Candidates(now)
+	candidates := c.evictor.CandidateCount(now)
 	if candidates <= evict.ExactKeys || !c.full.Load() {
 		return Usage{}
 	}

@@ -18,7 +18,7 @@ const lockWait = 10 * time.Millisecond
 // turns with the loop, and move the store's memory between two cores. The worker is better if victims must be read from
 // the disk, or if there is far more to evict than the writes have added, as after a limit was lowered.
 func (c *Cache) loopRefills(l Limits, now store.Counters) bool {
-	return c.full.Load() && !l.Exceeded(now, Usage{}) && c.evictor.InMemory()
+	return c.full.Load() && !l.Exceeded(now, Usage{}) && c.evictor.LikelyInMemory()
 }
 
 // Refill does one step of eviction if a batch has left the cache short of room, and wakes the worker if that was too

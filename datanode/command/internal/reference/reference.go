@@ -74,7 +74,7 @@ func WriteDocs(out *family.Reply, cmd Command) {
 func WriteSet(out *family.Reply, words []string) {
 	out.Set(len(words))
 	for _, w := range words {
-		out.Simple(w)
+		out.SimpleString(w)
 	}
 }
 

@@ -71,7 +71,7 @@ func (c *Changes) Listen(ns *Namespace, tx *store.Tx) bool {
 	}
 	c.reset() // A call that panicked may have left keys behind, even of another namespace.
 	c.of = ns
-	tx.Listen(c.listener)
+	tx.SetListener(c.listener)
 	return true
 }
 
