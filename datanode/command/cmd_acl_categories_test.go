@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/internal/keytype"
 )
 
 // ACL CAT lists the categories of Redis 8, in its order, except those of the types that Atoll doesn't have.
@@ -13,8 +14,13 @@ func TestACLCategories(t *testing.T) {
 	for _, category := range answer(t, newMemoryServer(t, datatype.DefaultLimits), "ACL", "CAT").List {
 		got = append(got, category.Text)
 	}
-	const want = "keyspace read write set sortedset list hash string bitmap hyperloglog geo stream pubsub admin fast slow blocking " +
+	want := "keyspace read write set sortedset list hash string bitmap hyperloglog geo stream pubsub admin fast slow blocking " +
 		"dangerous connection transaction scripting bloom json"
+	for _, m := range keytype.Modules() {
+		if m.Group != "bloom" && m.Group != "json" {
+			want += " " + m.Group
+		}
+	}
 	if strings.Join(got, " ") != want {
 		t.Errorf("ACL CAT lists %q, want %q", got, want)
 	}

@@ -1,10 +1,12 @@
 package command_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/internal/keytype"
 )
 
 // Clients find JSON and Bloom filters in the places where Redis 8 lists its modules.
@@ -12,8 +14,12 @@ func TestModulesAreListed(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AReadSecret)
 	const rest = "$3\r\nver\r\n:81000\r\n$4\r\npath\r\n$0\r\n\r\n$4\r\nargs\r\n*0\r\n"
+	modules := map[string]bool{"bf": true, "ReJSON": true}
+	for _, m := range keytype.Modules() {
+		modules[m.Name] = true
+	}
 	for _, c := range []struct{ command, has, lacks string }{
-		{"MODULE LIST", "*2\r\n*8\r\n$4\r\nname\r\n$2\r\nbf\r\n" + rest + "*8\r\n$4\r\nname\r\n$6\r\nReJSON\r\n" + rest, "search"},
+		{"MODULE LIST", fmt.Sprint("*", len(modules)) + "\r\n*8\r\n$4\r\nname\r\n$2\r\nbf\r\n" + rest + "*8\r\n$4\r\nname\r\n$6\r\nReJSON\r\n" + rest, "search"},
 		{"INFO modules", "module:name=ReJSON,ver=81000,", "search"},
 		{"COMMAND LIST FILTERBY MODULE ReJSON", "json.get", "bf.add"},
 		{"COMMAND LIST FILTERBY MODULE bf", "bf.add", "json.get"},

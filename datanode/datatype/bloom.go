@@ -173,7 +173,10 @@ func (b *Bloom) RemainingInFilter(offset int64) int64 {
 
 // copyBloom returns the key row of a copy of the spread filter at from, and writes its pieces under the key to in db.
 // They are as large as that key needs. row is the key row of from.
-func (s Space) copyBloom(from []byte, row *store.Row, db store.DB, to []byte) store.Row {
+func (s Space) copyBloom(from []byte, row store.Row, db store.DB, to []byte) store.Row {
+	if row.Piece >= bloomPiece(to, 1) {
+		return s.copyRows(from, row, db, to)
+	}
 	target := s
 	target.DB = db
 	var b Bloom
@@ -182,11 +185,18 @@ func (s Space) copyBloom(from []byte, row *store.Row, db store.DB, to []byte) st
 	size := 1 << bloomPiece(to, int64(row.Length))
 	s.Tx.ChargeWorking(2 * size)
 	piece, at := make([]byte, 0, 2*size), int64(0)
-	for part := range s.StringParts(from, row, 0, int64(row.Length)) {
+	for part := range s.StringParts(from, &row, 0, int64(row.Length)) {
 		if piece = append(piece, part...); len(piece) >= size || at+int64(len(piece)) == b.Len() {
 			b.SetBits(at, piece)
 			piece, at = piece[:0], at+int64(len(piece))
 		}
 	}
 	return b.keyRow()
+}
+
+func bloomCopyPadding(row store.Row, to []byte) int64 {
+	if row.Piece >= bloomPiece(to, 1) {
+		return 0
+	}
+	return max(0, storedBloomBytes(int64(row.Length))-int64(row.Bytes))
 }

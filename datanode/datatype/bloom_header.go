@@ -171,9 +171,9 @@ func (h BloomHeader) Check() error {
 	return nil
 }
 
-// checkBloomRow verifies the header in the key row of a Bloom filter, and the length of its bit arrays.
-func checkBloomRow(row *store.Row) error {
-	h, length := splitBloomRow(row)
+// checkBloom verifies the header in the key row of a Bloom filter, and the length of its bit arrays.
+func checkBloom(row store.Row) error {
+	h, length := splitBloomRow(&row)
 	if err := h.Check(); err != nil {
 		return fmt.Errorf("%w: a Bloom filter has an invalid header: %w", errCorrupt, err)
 	}
@@ -182,6 +182,8 @@ func checkBloomRow(row *store.Row) error {
 	}
 	return nil
 }
+
+func bloomItems(row store.Row) int64 { return int64(BloomHeader(row.Data).ItemCount()) }
 
 // splitBloomRow returns the header in the key row of a Bloom filter, and the length of its bit arrays. If the row is
 // too short for the header, the header is empty.

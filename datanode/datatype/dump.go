@@ -103,13 +103,6 @@ func OpenDump(b []byte) (Dump, error) {
 	return OpenValue(b[0], b[1:], flavour)
 }
 
-// storeTypes maps the data types of RDB to those of the store.
-var storeTypes = [...]store.Type{
-	rdb.String: store.TypeString, rdb.List: store.TypeList, rdb.Set: store.TypeSet,
-	rdb.ZSet: store.TypeZSet, rdb.Hash: store.TypeHash, rdb.Stream: store.TypeStream,
-	rdb.JSON: store.TypeJSON, rdb.Bloom: store.TypeBloom,
-}
-
 // OpenValue is OpenDump for a value from an RDB file (rdb.Record), which has a type byte and a body but no footer. It
 // returns ErrDump for an unsupported type. The body isn't copied, and Space.Restore validates it.
 func OpenValue(form byte, body []byte, f rdb.Flavour) (Dump, error) {
@@ -121,7 +114,7 @@ func OpenValue(form byte, body []byte, f rdb.Flavour) (Dump, error) {
 	if dataType == 0 {
 		return Dump{}, ErrDump
 	}
-	return Dump{form: t, kind: storeTypes[dataType], body: body}, nil
+	return Dump{form: t, kind: dataType.KeyType(), body: body}, nil
 }
 
 // Type returns the type of the value.
@@ -236,17 +229,9 @@ func (d *Dump) hasDuplicates(seed maphash.Seed, hashes []uint64) bool {
 }
 
 // Bytes returns the stored size of the dump's value, or 0 if the dump is malformed.
-func (d *Dump) Bytes() int64 {
-	switch d.kind {
-	case store.TypeJSON:
-		text, _ := d.readJSON()
-		return int64(len(text))
-	case store.TypeBloom:
-		if h, err := d.readBloom(nil); err == nil {
-			return h.MaxStoredBytes(0)
-		}
-		return 0
-	}
+func (d *Dump) Bytes() int64 { return operationsOf(d.kind).size(d) }
+
+func (d *Dump) itemBytes() int64 {
 	size, err := d.validateAndMeasure(nil, 0)
 	if err != nil {
 		return 0
@@ -257,12 +242,23 @@ func (d *Dump) Bytes() int64 {
 // Restore replaces the value at key with the dump's, and records the keyspace events. It validates the whole dump
 // before it writes anything. expireMS is the expiry in Unix milliseconds, or 0. If it has passed, the key is deleted.
 // The errors are ErrDump, ErrMemberTimes, ErrLongName, ErrTooLongHere, store.ErrTooLarge, and those that name a limit of
-// JSON documents or Bloom filters. The caller checks that the cluster's format version allows the dump's Type.
+// the value's type. The caller checks that the cluster's format version allows the dump's Type.
 func (s Space) Restore(key []byte, d Dump, expireMS int64) error {
 	d.ChargeTo(s.Tx)
-	if d.form == rdb.TypeModule {
-		return s.restoreModuleValue(key, &d, expireMS)
+	return operationsOf(d.kind).restore(s, key, &d, expireMS)
+}
+
+// itemWriter writes the unexpired items of a validated dump to c, whose key doesn't exist, and saves the value.
+type itemWriter func(d *Dump, c collection, size dumpSize) error
+
+// restoreItems returns the restore operation of a type that Redis has without modules.
+func restoreItems(write itemWriter) func(Space, []byte, *Dump, int64) error {
+	return func(s Space, key []byte, d *Dump, expireMS int64) error {
+		return s.restoreWith(write, key, d, expireMS)
 	}
+}
+
+func (s Space) restoreWith(write itemWriter, key []byte, d *Dump, expireMS int64) error {
 	size, err := d.validateAndMeasure(key, s.Tx.Now())
 	if err == nil && d.kind == store.TypeString {
 		err = s.mayGrow(&store.Row{}, int64(size.bytes))
@@ -285,9 +281,10 @@ func (s Space) Restore(key []byte, d Dump, expireMS int64) error {
 	}
 	s.DeleteKey(key)
 	gone := size.expired > 0 && size.items == 0
+	c := collection{Space: s, key: key, row: store.Row{Type: d.kind, ExpireMS: expireMS}, packed: emptyPacked[:]}
 	if gone {
 		s.notifyWrite(s.DB, key, true)
-	} else if err = s.restore(key, &d, size, expireMS); err != nil {
+	} else if err = write(d, c, size); err != nil {
 		return err
 	}
 	s.Notify("restore", key)
@@ -300,79 +297,84 @@ func (s Space) Restore(key []byte, d Dump, expireMS int64) error {
 	return nil
 }
 
-// restoreModuleValue implements Restore for a JSON document or a Bloom filter.
-func (s Space) restoreModuleValue(key []byte, d *Dump, expireMS int64) error {
-	prepare := s.prepareJSON
-	if d.kind == store.TypeBloom {
-		prepare = s.prepareBloom
+// restoreModule returns the restore operation of a module's type. prepare validates the whole dump, and returns a
+// function that writes it to a key that doesn't exist.
+func restoreModule(prepare func(s Space, key []byte, d *Dump, expireMS int64) (write func(), err error)) func(Space, []byte, *Dump, int64) error {
+	return func(s Space, key []byte, d *Dump, expireMS int64) error {
+		write, err := prepare(s, key, d, expireMS)
+		switch {
+		case err != nil:
+			return err
+		case expireMS != 0 && expireMS <= s.Tx.Now():
+			s.RemoveKey(key)
+		default:
+			s.DeleteKey(key)
+			write()
+			s.Notify("restore", key)
+		}
+		return nil
 	}
-	write, err := prepare(key, d, expireMS)
-	switch {
-	case err != nil:
-		return err
-	case expireMS != 0 && expireMS <= s.Tx.Now():
-		s.RemoveKey(key)
-	default:
-		s.DeleteKey(key)
-		write()
-		s.Notify("restore", key)
-	}
-	return nil
 }
 
-// restore writes the unexpired items of a dump to a key that doesn't exist.
-func (s Space) restore(key []byte, d *Dump, size dumpSize, expireMS int64) (err error) {
-	c := collection{Space: s, key: key, row: store.Row{Type: d.kind, ExpireMS: expireMS}, packed: emptyPacked[:]}
-	// Lists and streams choose their layout as they grow. In the spread layout, members are added without a lookup,
-	// because validateAndMeasure has ruled out duplicates. A packed hash or sorted set still looks each member up.
-	hasMembers := d.kind == store.TypeSet || d.kind == store.TypeHash || d.kind == store.TypeZSet
-	if hasMembers && !c.fitsOneRow(size.items, packedHeader+size.bytes) {
+// sizedFor spreads a new set, hash or sorted set if a dump's members won't fit into its key row. They are then added
+// without a lookup, because the dump has no duplicates. Lists and streams choose their layout as they grow.
+func sizedFor(c collection, size dumpSize) collection {
+	if !c.fitsOneRow(size.items, packedHeader+size.bytes) {
 		c.startMultiRow()
 	}
-	switch d.kind {
-	case store.TypeString:
-		err = d.each(func(i *dumpItem) error {
-			s.SetString(key, i.name, expireMS)
-			return nil
-		})
-	case store.TypeList:
-		l := List{c}
-		err = d.each(func(i *dumpItem) error {
-			l.Push(false, i.name)
-			return nil
-		})
-		l.Save()
-	case store.TypeSet:
-		set := Set{c}
-		err = d.each(func(i *dumpItem) error {
-			if !i.expired(s.Tx.Now()) {
-				set.Append(i.name)
-			}
-			return nil
-		})
-		set.Save()
-	case store.TypeHash:
-		h := Hash{collection: c}
-		err = d.restoreHash(&h)
-		h.Save()
-	case store.TypeZSet:
-		z := ZSet{c}
-		err = d.each(func(i *dumpItem) error {
-			z.Append(i.name, i.score)
-			return nil
-		})
-		z.Save()
-	case store.TypeStream:
-		st := Stream{collection: c}
-		_, err = d.readStream(len(key), &st)
-		st.Save()
-	}
+	return c
+}
+
+func (d *Dump) restoreString(c collection, _ dumpSize) error {
+	return d.each(func(i *dumpItem) error {
+		c.SetString(c.key, i.name, c.row.ExpireMS)
+		return nil
+	})
+}
+
+func (d *Dump) restoreList(c collection, _ dumpSize) error {
+	l := List{c}
+	err := d.each(func(i *dumpItem) error {
+		l.Push(false, i.name)
+		return nil
+	})
+	l.Save()
 	return err
 }
 
-func (d *Dump) restoreHash(h *Hash) error {
+func (d *Dump) restoreSet(c collection, size dumpSize) error {
+	set := Set{sizedFor(c, size)}
+	err := d.each(func(i *dumpItem) error {
+		if !i.expired(set.Tx.Now()) {
+			set.Append(i.name)
+		}
+		return nil
+	})
+	set.Save()
+	return err
+}
+
+func (d *Dump) restoreZSet(c collection, size dumpSize) error {
+	z := ZSet{sizedFor(c, size)}
+	err := d.each(func(i *dumpItem) error {
+		z.Append(i.name, i.score)
+		return nil
+	})
+	z.Save()
+	return err
+}
+
+func (d *Dump) restoreStream(c collection, _ dumpSize) error {
+	st := Stream{collection: c}
+	_, err := d.readStream(len(c.key), &st)
+	st.Save()
+	return err
+}
+
+func (d *Dump) restoreHash(c collection, size dumpSize) error {
+	h := Hash{collection: sizedFor(c, size)}
 	spread := h.IsMultiRow()
-	return d.each(func(i *dumpItem) error {
+	err := d.each(func(i *dumpItem) error {
 		switch {
 		case i.expired(h.Tx.Now()):
 			return nil
@@ -391,4 +393,6 @@ func (d *Dump) restoreHash(h *Hash) error {
 		}
 		return nil
 	})
+	h.Save()
+	return err
 }

@@ -130,6 +130,18 @@ func (d *Dump) validateBloom() (BloomHeader, error) {
 	return d.readBloom(func(int64, []byte) error { return nil })
 }
 
+func (d *Dump) bloomBytes() int64 {
+	if h, err := d.readBloom(nil); err == nil {
+		return h.MaxStoredBytes(0)
+	}
+	return 0
+}
+
+func (d *Dump) isBloomLarge() bool {
+	h, err := d.readBloom(nil)
+	return d.isBodyLarge() || err == nil && h.Bytes() > splitAbove
+}
+
 // prepareBloom validates the dump of a filter, and returns a function that writes it to key.
 func (s Space) prepareBloom(key []byte, d *Dump, expireMS int64) (write func(), err error) {
 	h, err := d.validateBloom()

@@ -68,6 +68,11 @@ func (d *Dump) readJSON() ([]byte, error) {
 	return text, err
 }
 
+func (d *Dump) jsonBytes() int64 {
+	text, _ := d.readJSON()
+	return int64(len(text))
+}
+
 // prepareJSON validates the dump of a document, and returns a function that writes it to key.
 func (s Space) prepareJSON(key []byte, d *Dump, expireMS int64) (write func(), err error) {
 	text, err := d.readJSON()

@@ -19,30 +19,7 @@ var errPreviewFull = errors.New("the preview is full")
 // and a Bloom filter its counts. A preview that would be longer than limit bytes is cut there and ends in "...". The error is ErrDump.
 func (d *Dump) Preview(limit int) (string, error) {
 	p := preview{limit: limit}
-	var err error
-	switch d.kind {
-	case store.TypeString:
-		err = d.each(func(i *dumpItem) error { return p.quote("", i.name) })
-	case store.TypeList, store.TypeSet:
-		err = p.enclose("[", "]", func() error {
-			return d.each(func(i *dumpItem) error { return p.quote(p.separator(), i.name) })
-		})
-	case store.TypeStream:
-		entries := streamDump{r: d.newReader(), form: d.form, onEntry: p.addStreamEntry}
-		err = p.enclose("{", "}", entries.read)
-	case store.TypeJSON:
-		p.text, err = d.readJSON()
-		p.text = bytes.Map(printableRune, p.text[:min(len(p.text), limit+utf8.UTFMax)])
-	case store.TypeBloom:
-		var h BloomHeader
-		if h, err = d.readBloom(nil); err == nil {
-			p.text = fmt.Appendf(nil, "{items: %d, sub-filters: %d, bytes: %d}", h.ItemCount(), h.FilterCount(), h.Bytes())
-		}
-	default:
-		err = p.enclose("{", "}", func() error {
-			return d.each(func(i *dumpItem) error { return p.addPair(d.kind, i) })
-		})
-	}
+	err := operationsOf(d.kind).preview(&p, d)
 	if len(p.text) > limit {
 		return strings.ToValidUTF8(string(p.text[:limit]), "") + "...", nil
 	}
@@ -62,6 +39,43 @@ type preview struct {
 	text  []byte
 	limit int
 	empty bool // the innermost open bracket has no element yet
+}
+
+func (p *preview) addString(d *Dump) error {
+	return d.each(func(i *dumpItem) error { return p.quote("", i.name) })
+}
+
+// addElements shows a list or a set.
+func (p *preview) addElements(d *Dump) error {
+	return p.enclose("[", "]", func() error {
+		return d.each(func(i *dumpItem) error { return p.quote(p.separator(), i.name) })
+	})
+}
+
+// addPairs shows a hash or a sorted set.
+func (p *preview) addPairs(d *Dump) error {
+	return p.enclose("{", "}", func() error {
+		return d.each(func(i *dumpItem) error { return p.addPair(d.kind, i) })
+	})
+}
+
+func (p *preview) addStream(d *Dump) error {
+	entries := streamDump{r: d.newReader(), form: d.form, onEntry: p.addStreamEntry}
+	return p.enclose("{", "}", entries.read)
+}
+
+func (p *preview) addJSON(d *Dump) error {
+	text, err := d.readJSON()
+	p.text = bytes.Map(printableRune, text[:min(len(text), p.limit+utf8.UTFMax)])
+	return err
+}
+
+func (p *preview) addBloom(d *Dump) error {
+	h, err := d.readBloom(nil)
+	if err == nil {
+		p.text = fmt.Appendf(nil, "{items: %d, sub-filters: %d, bytes: %d}", h.ItemCount(), h.FilterCount(), h.Bytes())
+	}
+	return err
 }
 
 // separator returns what goes before the next element.

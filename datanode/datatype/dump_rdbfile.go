@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 
 	"github.com/atolldb/atoll/datanode/rdb"
-	"github.com/atolldb/atoll/datanode/store"
 )
 
 const (
@@ -42,18 +41,25 @@ func (s Space) RDBValue(key []byte, out func(form byte, part []byte) bool) {
 	}
 	w.parts = size >= fileWhole
 	w.more = func(n int) bool { return !w.parts || n < filePart || give() }
-	if w.parts && row.Type == store.TypeString {
-		w.b = append(w.b, rdb.TypeString)
-		w.writeLongString(s.Tx, size, s.StringParts(key, &row, 0, size))
-	} else {
-		w.writeValue(s, key, row.Type)
-	}
+	operationsOf(row.Type).export(w, s, key)
 	if len(w.b) > 0 {
 		give()
 	}
 	if s.Buf.dump = w.b; cap(w.b) > 2*filePart {
 		s.Buf.dump = nil
 	}
+}
+
+// exportString writes a string without holding all of it in memory, if the output is streamed in parts.
+func (w *dumpWriter) exportString(s Space, key []byte) {
+	if !w.parts {
+		w.writeStringValue(s, key)
+		return
+	}
+	row, _ := s.Tx.Get(s.DB, key)
+	size := StringLen(&row)
+	w.b = append(w.b, rdb.TypeString)
+	w.writeLongString(s.Tx, size, s.StringParts(key, &row, 0, size))
 }
 
 // writeNodes writes the node count of a list or stream, and then the nodes. If the output is streamed in parts, the count

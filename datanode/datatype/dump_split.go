@@ -20,19 +20,16 @@ const (
 	splitWords = 8 << 10
 )
 
-// NeedsSplit reports whether the value should be sent by Split: its dump has more than 4 MiB, or it is a string or a
-// Bloom filter that unpacks to more.
-func (d *Dump) NeedsSplit() bool {
-	if d.kind == store.TypeBloom {
-		h, err := d.readBloom(nil)
-		return len(d.body) > splitAbove || err == nil && h.Bytes() > splitAbove
-	}
-	if len(d.body) > splitAbove || d.form != rdb.TypeString {
-		return len(d.body) > splitAbove
-	}
+// NeedsSplit reports whether the value should be sent by Split: its dump has more than 4 MiB, or it is a byte array that
+// unpacks to more.
+func (d *Dump) NeedsSplit() bool { return operationsOf(d.kind).needsSplit(d) }
+
+func (d *Dump) isBodyLarge() bool { return len(d.body) > splitAbove }
+
+func (d *Dump) isStringLarge() bool {
 	r := decoder(d.body)
 	s := r.EncodedString()
-	return s.Encoding == rdb.LZF && s.Size > splitAbove
+	return d.isBodyLarge() || s.Encoding == rdb.LZF && s.Size > splitAbove
 }
 
 // Split breaks a large value into a small initial value, which it passes to head, and a series of commands that add the
@@ -43,22 +40,11 @@ func (d *Dump) NeedsSplit() bool {
 // is 0. Arguments are only valid during the callback. The same dump always gives the same commands.
 //
 // Split validates the whole value before the first callback. It returns ErrDump, ErrMemberTimes, ErrLongName, an
-// error that names a limit of JSON documents or Bloom filters, or a callback's error.
+// error that names a limit of the value's type, or a callback's error.
 func (d *Dump) Split(key []byte, expireMS int64, head func(form byte, body []byte) error, command func(args [][]byte) error) error {
 	whole := Dump{form: d.form, kind: d.kind, body: d.body, split: true}
 	s := splitter{dump: &whole, key: key, head: head, command: command}
-	var err error
-	switch d.kind {
-	case store.TypeStream:
-		err = s.splitStream()
-	case store.TypeJSON:
-		err = s.sendJSON()
-	case store.TypeBloom:
-		err = s.splitBloom()
-	default:
-		err = s.splitItems()
-	}
-	if err != nil || expireMS == 0 {
+	if err := operationsOf(d.kind).split(&s); err != nil || expireMS == 0 {
 		return err
 	}
 	return s.send("PEXPIREAT", strconv.AppendInt(nil, expireMS, 10))
@@ -72,6 +58,7 @@ type splitter struct {
 	command func(args [][]byte) error
 
 	// The command that is being collected.
+	name  string
 	words [][]byte
 	bytes []byte // backs words; earlier slices stay valid when it grows
 	ms    int64  // the expiry shared by all hash fields in words
@@ -90,25 +77,31 @@ func (s *splitter) start() error {
 	return s.send("DEL")
 }
 
-// splitItems splits a string, a list, a set, a sorted set or a hash.
-func (s *splitter) splitItems() error {
-	d := s.dump
-	if _, err := d.validateAndMeasure(s.key, 0); err != nil {
+// eachItem validates the dump of a string, a list, a set, a sorted set or a hash, and then passes its items to add.
+func (s *splitter) eachItem(add func(*dumpItem) error) error {
+	if _, err := s.dump.validateAndMeasure(s.key, 0); err != nil {
 		return err
 	}
 	if err := s.start(); err != nil {
 		return err
 	}
-	if d.kind == store.TypeString {
-		return d.each(s.splitString)
-	}
-	if err := d.each(s.addItem); err != nil {
-		return err
-	}
-	return s.flush()
+	return s.dump.each(add)
 }
 
-func (s *splitter) splitString(i *dumpItem) error {
+// splitItems returns the split operation of a collection whose items are added by the named command.
+func splitItems(command string) func(*splitter) error {
+	return func(s *splitter) error {
+		s.name = command
+		if err := s.eachItem(s.addItem); err != nil {
+			return err
+		}
+		return s.flush()
+	}
+}
+
+func (s *splitter) splitString() error { return s.eachItem(s.appendParts) }
+
+func (s *splitter) appendParts(i *dumpItem) error {
 	for part := range slices.Chunk(i.name, splitBytes) {
 		if err := s.send("APPEND", part); err != nil {
 			return err
@@ -148,15 +141,7 @@ func (s *splitter) flush() error {
 		return nil
 	}
 	s.words, s.bytes = s.words[:0], s.bytes[:0]
-	switch s.dump.kind {
-	case store.TypeList:
-		return s.send("RPUSH", words...)
-	case store.TypeSet:
-		return s.send("SADD", words...)
-	case store.TypeZSet:
-		return s.send("ZADD", words...)
-	}
-	if err := s.send("HSET", words...); err != nil || s.ms == 0 {
+	if err := s.send(s.name, words...); err != nil || s.ms == 0 || s.dump.kind != store.TypeHash {
 		return err
 	}
 	args := [][]byte{strconv.AppendInt(nil, s.ms, 10), []byte("FIELDS"), strconv.AppendInt(nil, int64(len(words)/2), 10)}

@@ -22,9 +22,10 @@ type streamNode struct {
 	entries byte
 }
 
-func (w *dumpWriter) writeStream(s *Stream) {
+func (w *dumpWriter) writeStream(space Space, key []byte) {
+	s, _ := space.Stream(key)
 	w.b = append(w.b, rdb.TypeStream7)
-	w.writeNodes(func() uint32 { return w.writeStreamNodes(s) })
+	w.writeNodes(func() uint32 { return w.writeStreamNodes(&s) })
 	w.writeLengths(s.row.Count, s.Last.MS, s.Last.Seq, s.First.MS, s.First.Seq, s.MaxDeleted.MS, s.MaxDeleted.Seq, s.Added, s.Groups)
 	s.EachGroup(w.writeGroup)
 }

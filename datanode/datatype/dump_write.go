@@ -26,37 +26,8 @@ func (s Space) Dump(dst, key []byte, more func(n int) bool) ([]byte, bool) {
 	s.Looks = nil
 	start := len(dst)
 	w := &dumpWriter{b: dst, more: more}
-	w.writeValue(s, key, row.Type)
+	operationsOf(row.Type).dump(w, s, key)
 	return appendFooter(w.b, start), true
-}
-
-// writeValue writes the type byte and the value of an existing key.
-func (w *dumpWriter) writeValue(s Space, key []byte, kind store.Type) {
-	switch kind {
-	case store.TypeString:
-		value, _, _ := s.String(key)
-		s.Tx.ChargeBuffer(len(value))
-		w.b = appendDumpString(append(w.b, rdb.TypeString), value, &w.scratch)
-	case store.TypeHash:
-		h, _ := s.Hash(key)
-		w.writeHash(&h)
-	case store.TypeList:
-		l, _ := s.List(key)
-		w.writeList(&l)
-	case store.TypeSet:
-		set, _ := s.Set(key)
-		w.writeSet(&set)
-	case store.TypeZSet:
-		z, _ := s.ZSet(key)
-		w.writeZSet(&z)
-	case store.TypeStream:
-		st, _ := s.Stream(key)
-		w.writeStream(&st)
-	case store.TypeJSON:
-		w.writeJSON(s, key)
-	case store.TypeBloom:
-		w.writeStoredBloom(s, key)
-	}
 }
 
 // dumpWriter writes one value.
@@ -141,9 +112,16 @@ func (w *dumpWriter) writeListpack() bool {
 	return w.writeString(w.pack)
 }
 
-func (w *dumpWriter) writeHash(h *Hash) {
+func (w *dumpWriter) writeStringValue(s Space, key []byte) {
+	value, _, _ := s.String(key)
+	s.Tx.ChargeBuffer(len(value))
+	w.b = appendDumpString(append(w.b, rdb.TypeString), value, &w.scratch)
+}
+
+func (w *dumpWriter) writeHash(s Space, key []byte) {
+	h, _ := s.Hash(key)
 	if h.timed {
-		w.writeHashWithExpiries(h)
+		w.writeHashWithExpiries(&h)
 		return
 	}
 	if h.fitsListpack() {
@@ -175,23 +153,25 @@ func (w *dumpWriter) writeHashWithExpiries(h *Hash) {
 	})
 }
 
-func (w *dumpWriter) writeSet(s *Set) {
+func (w *dumpWriter) writeSet(s Space, key []byte) {
+	set, _ := s.Set(key)
 	width := 0
-	if s.Len() <= intsetMax {
-		width = intsetWidth(s)
+	if set.Len() <= intsetMax {
+		width = intsetWidth(&set)
 	}
 	if width > 0 {
-		w.b = appendDumpString(append(w.b, rdb.TypeSetIntset), intset(s, width), &w.scratch)
+		w.b = appendDumpString(append(w.b, rdb.TypeSetIntset), intset(&set, width), &w.scratch)
 		return
 	}
-	w.b = rdb.AppendLength(append(w.b, rdb.TypeSet), uint64(s.Len()))
-	s.Each(w.writeString)
+	w.b = rdb.AppendLength(append(w.b, rdb.TypeSet), uint64(set.Len()))
+	set.Each(w.writeString)
 }
 
 // writeList writes a list as a quicklist, with nodes of about 8 KiB.
-func (w *dumpWriter) writeList(l *List) {
+func (w *dumpWriter) writeList(s Space, key []byte) {
+	l, _ := s.List(key)
 	w.b = append(w.b, rdb.TypeQuicklist2)
-	w.writeNodes(func() uint32 { return w.writeListNodes(l) })
+	w.writeNodes(func() uint32 { return w.writeListNodes(&l) })
 }
 
 func (w *dumpWriter) writeListNodes(l *List) (nodes uint32) {
@@ -214,7 +194,8 @@ func (w *dumpWriter) writeListNodes(l *List) (nodes uint32) {
 	return nodes
 }
 
-func (w *dumpWriter) writeZSet(z *ZSet) {
+func (w *dumpWriter) writeZSet(s Space, key []byte) {
+	z, _ := s.ZSet(key)
 	if z.fitsListpack() {
 		w.b = append(w.b, rdb.TypeZSetListpack)
 		z.Walk(z.All(), false, 0, -1, func(member []byte, score float64) bool {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/keytype"
 )
 
 // ExpireMSMax is the latest expiry that is accepted, in Unix milliseconds.
@@ -86,31 +87,44 @@ func (s Space) Copy(from []byte, db store.DB, to []byte) bool {
 	if !ok {
 		return false
 	}
-	if row.Spread && (row.Type == store.TypeString || row.Type == store.TypeJSON) && !s.needsPieces(to, int64(row.Length), 0) {
-		row = store.Row{Type: row.Type, ExpireMS: row.ExpireMS, Data: s.joinPieces(from, &row)}
-	}
-	if row.Spread && row.Type == store.TypeBloom && row.Piece < bloomPiece(to, 1) {
-		row = s.copyBloom(from, &row, db, to)
-	} else {
-		s.copySubRows(s, from, &row, db, to)
+	if row.Spread {
+		row = operationsOf(row.Type).copy(s, from, row, db, to)
 	}
 	s.notifyWrite(db, to, true)
 	s.Tx.Put(db, to, row)
 	return true
 }
 
+// copyRows copies the sub rows of a value as they are.
+func (s Space) copyRows(from []byte, row store.Row, db store.DB, to []byte) store.Row {
+	s.copySubRows(s, from, &row, db, to)
+	return row
+}
+
+// copyBytes is like copyRows, but joins the pieces of a byte array if it wouldn't be spread under the new key.
+func (s Space) copyBytes(from []byte, row store.Row, db store.DB, to []byte) store.Row {
+	if s.needsPieces(to, int64(row.Length), 0) {
+		return s.copyRows(from, row, db, to)
+	}
+	return store.Row{Type: row.Type, ExpireMS: row.ExpireMS, Data: s.joinPieces(from, &row)}
+}
+
 // CopyPadding returns an upper bound on the bytes that a copy of row at the key to stores in addition to those of row.
 // A byte array has larger pieces, or none, under a long key, and then stores the zeros that were left out before.
 func CopyPadding(row *store.Row, to []byte) int64 {
-	var dense int64
-	switch {
-	case !row.Spread:
-	case row.Type == store.TypeBloom && row.Piece < bloomPiece(to, 1):
-		dense = storedBloomBytes(int64(row.Length))
-	case row.Type == store.TypeString && len(to) > defaultSpreadKeyMax:
-		dense = int64(row.Length)
+	if !row.Spread {
+		return 0
 	}
-	return max(0, dense-int64(row.Bytes))
+	return operationsOf(row.Type).copyPadding(*row, to)
+}
+
+func noPadding(store.Row, []byte) int64 { return 0 }
+
+func bytesPadding(row store.Row, to []byte) int64 {
+	if len(to) <= defaultSpreadKeyMax {
+		return 0
+	}
+	return max(0, int64(row.Length)-int64(row.Bytes))
 }
 
 // copySubRows copies the per-element rows of the key from in src to the key to. The copies get a new version number, which
@@ -165,12 +179,12 @@ func (s Space) copySubRowsFromStore(src Space, key []byte, row *store.Row) (err 
 
 // subsOf returns the kinds of per-element rows that a large value of type t has.
 func subsOf(t store.Type) []store.Sub {
-	switch t {
-	case store.TypeZSet:
+	switch t.Layout() {
+	case keytype.ScoredMembers:
 		return []store.Sub{store.SubMember, store.SubScore}
-	case store.TypeStream:
+	case keytype.Entries:
 		return []store.Sub{store.SubEntry, store.SubGroup}
-	case store.TypeHash:
+	case keytype.TimedMembers:
 		return []store.Sub{store.SubMember, store.SubTime}
 	}
 	return []store.Sub{store.SubMember}
@@ -181,51 +195,57 @@ const embeddedMax = 44
 
 // Encoding returns the reply of OBJECT ENCODING: the Redis encoding that is closest to how the value is stored.
 func Encoding(row store.Row) string {
-	switch row.Type {
-	case store.TypeString:
-		if row.Spread {
-			return "raw"
-		}
-		if _, ok := ParseInt(row.Data); ok {
-			return "int"
-		}
-		if len(row.Data) <= embeddedMax {
-			return "embstr"
-		}
-		return "raw"
-	case store.TypeHash:
-		if row.Spread {
-			return "hashtable"
-		}
-		if row.NextMS != 0 {
-			return "listpackex"
-		}
-		return "listpack"
-	case store.TypeList:
-		if row.Spread {
-			return "quicklist"
-		}
-		return "listpack"
-	case store.TypeSet:
-		switch {
-		case row.Spread:
-			return "hashtable"
-		case onlyIntegers(row.Data):
-			return "intset"
-		}
-		return "listpack"
-	case store.TypeZSet:
-		if row.Spread {
-			return "skiplist"
-		}
-		return "listpack"
-	case store.TypeStream:
-		return "stream"
-	case store.TypeJSON, store.TypeBloom:
-		return "raw" // As for every module type in Redis.
+	if checkType(row.Type) != nil {
+		return "unknown"
 	}
-	return "unknown"
+	return operationsOf(row.Type).encoding(row)
 }
+
+func stringEncoding(row store.Row) string {
+	if row.Spread {
+		return "raw"
+	}
+	if _, ok := ParseInt(row.Data); ok {
+		return "int"
+	}
+	if len(row.Data) <= embeddedMax {
+		return "embstr"
+	}
+	return "raw"
+}
+
+func hashEncoding(row store.Row) string {
+	switch {
+	case row.Spread:
+		return "hashtable"
+	case row.NextMS != 0:
+		return "listpackex"
+	}
+	return "listpack"
+}
+
+func setEncoding(row store.Row) string {
+	switch {
+	case row.Spread:
+		return "hashtable"
+	case onlyIntegers(row.Data):
+		return "intset"
+	}
+	return "listpack"
+}
+
+// spreadEncoding returns the encoding operation of a collection that is a listpack unless it is spread.
+func spreadEncoding(name string) func(store.Row) string {
+	return func(row store.Row) string {
+		if row.Spread {
+			return name
+		}
+		return "listpack"
+	}
+}
+
+// moduleEncoding returns the encoding that Redis reports for the values of all modules.
+func moduleEncoding(store.Row) string { return "raw" }
 
 // onlyIntegers reports whether all members of a packed set are what Redis would keep as numbers.
 func onlyIntegers(packed []byte) bool {
@@ -252,13 +272,11 @@ func DiskBytes(key []byte, row *store.Row) int64 {
 
 // Items returns the number of a value's fields, elements, members or entries, from the key row alone. It includes hash
 // fields that have expired but are not yet deleted. It is 0 for a string and a JSON document.
-func Items(row *store.Row) int64 {
-	switch row.Type {
-	case store.TypeString, store.TypeJSON:
-		return 0
-	case store.TypeBloom:
-		return int64(BloomHeader(row.Data).ItemCount())
-	}
-	c := collection{row: *row, packed: row.Data}
+func Items(row *store.Row) int64 { return operationsOf(row.Type).items(*row) }
+
+func noItems(store.Row) int64 { return 0 }
+
+func collectionItems(row store.Row) int64 {
+	c := collection{row: row, packed: row.Data}
 	return c.Len()
 }

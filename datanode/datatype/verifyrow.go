@@ -10,42 +10,52 @@ import (
 // CheckRow verifies that the data in a key's row decodes: the elements of a small collection, a small JSON document, or a
 // stream's metadata.
 func CheckRow(r store.Row) error {
-	switch r.Type {
-	case store.TypeString:
-		return nil
-	case store.TypeJSON:
-		if err := jsondoc.Check(r.Data); err != nil {
-			return fmt.Errorf("%w: %w", errCorrupt, err)
-		}
-		return nil
-	case store.TypeHash:
-		if r.NextMS != 0 {
-			return checkTimes(r)
-		}
-		w := walkPairs(r.Data, false)
-		for w.next() {
-		}
-		return w.err
-	case store.TypeSet, store.TypeList:
-		w := walkItems(r.Data)
-		for w.next() {
-		}
-		return w.err
-	case store.TypeZSet:
-		w := walkScores(r.Data)
-		for w.next() {
-		}
-		return w.err
-	case store.TypeBloom:
-		return checkBloomRow(&r)
-	case store.TypeStream:
-		if !r.Spread {
-			return errCorrupt
-		}
-		_, err := readStreamInfo(r.Data)
+	if err := checkType(r.Type); err != nil {
 		return err
 	}
-	return fmt.Errorf("%w: the value of type %d is invalid", errCorrupt, r.Type)
+	return operationsOf(r.Type).check(r)
+}
+
+// checkNothing is for a type whose values can be any bytes.
+func checkNothing(store.Row) error { return nil }
+
+func checkJSON(r store.Row) error {
+	if err := jsondoc.Check(r.Data); err != nil {
+		return fmt.Errorf("%w: %w", errCorrupt, err)
+	}
+	return nil
+}
+
+func checkHash(r store.Row) error {
+	if r.NextMS != 0 {
+		return checkTimes(r)
+	}
+	w := walkPairs(r.Data, false)
+	for w.next() {
+	}
+	return w.err
+}
+
+func checkItems(r store.Row) error {
+	w := walkItems(r.Data)
+	for w.next() {
+	}
+	return w.err
+}
+
+func checkScores(r store.Row) error {
+	w := walkScores(r.Data)
+	for w.next() {
+	}
+	return w.err
+}
+
+func checkStream(r store.Row) error {
+	if !r.Spread {
+		return errCorrupt
+	}
+	_, err := readStreamInfo(r.Data)
+	return err
 }
 
 // checkTimes decodes a packed hash with expiring fields, and compares their expiries with the bounds in the key row.

@@ -9,20 +9,21 @@ import (
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/internal/jsondoc"
 	"github.com/atolldb/atoll/datanode/rdb"
+	"github.com/atolldb/atoll/internal/keytype"
 )
-
-// modulesFormat is the format version from which a cluster stores JSON documents and Bloom filters.
-const modulesFormat = 3
 
 // needsUpgrade ends a message about a JSON document or a Bloom filter that the target can't store.
 const needsUpgrade = "until every node of the cluster runs this version of Atoll"
 
 // StoresModules reports whether the Atoll node at c can store JSON documents and Bloom filters. It can't while its cluster
 // has nodes of an older version, or if it is such a node, whose INFO shows no format version.
+//
+// The values of a type with a later format version are sent whenever these are. A node that can't store such a value
+// yet refuses it, and the import then treats it like any other refused key.
 func StoresModules(ctx context.Context, c *Conn) (bool, error) {
 	info, err := infoOf(ctx, c, "server")
-	format, _ := strconv.Atoi(info["atoll_format_version"])
-	return format >= modulesFormat, err
+	format, _ := strconv.ParseUint(info["atoll_format_version"], 10, 64)
+	return format >= keytype.JSON.Format(), err
 }
 
 // SupportsModuleTypes reports whether the namespace can store JSON documents and Bloom filters. The answer is that of the first

@@ -12,6 +12,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/rdb"
+	"github.com/atolldb/atoll/internal/keytype/keytypetest"
 )
 
 // recordOf returns a key of a node as the record of an RDB file.
@@ -120,6 +121,37 @@ func TestVerifyModules(t *testing.T) {
 	got, err := c.findDifferences([]string{"same", "other", "equal", "bits", "capacity"})
 	if want := map[string]string{"other": differsValue, "bits": differsValue, "capacity": differsValue}; err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("the differences are %v, %v", got, err)
+	}
+}
+
+// Verify reads the content of every type, and so tells a large sample from a small one.
+func TestVerifyEveryType(t *testing.T) {
+	source, m := newMove(t, Address{}), newMove(t, Address{})
+	write := func(to *move, s keytypetest.Sample, key string) {
+		to.node.bench.Pipeline(t, to.node.bench.Session(t, commandtest.AWriteSecret), s.Writes(key)...)
+	}
+	var keys []string
+	want := map[string]string{}
+	for _, s := range keytypetest.Samples(t) {
+		other := "other-" + s.Key
+		keys, want[other] = append(keys, s.Key, other), differsValue
+		write(source, s, s.Key)
+		write(m, s, s.Key)
+		write(source, s, other)
+		s.Large = !s.Large
+		write(m, s, other)
+	}
+	c := comparison{ctx: t.Context(), seed: maphash.MakeSeed()}
+	defer c.close()
+	var err error
+	if c.source, err = c.connect(source.node.dial); err == nil {
+		c.target, err = c.connect(m.node.dial)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, err := c.different(keys); err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("the differences are %v, %v; want %v", got, err, want)
 	}
 }
 

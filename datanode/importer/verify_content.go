@@ -6,10 +6,11 @@ import (
 	"fmt"
 	"hash/maphash"
 	"math"
+	"slices"
 	"strconv"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/rdb"
+	"github.com/atolldb/atoll/internal/keytype"
 	"github.com/atolldb/atoll/internal/respclient"
 )
 
@@ -108,22 +109,39 @@ func (in *inspector) read(ctx context.Context, keys []string) ([]content, error)
 	return list, in.run(ctx)
 }
 
+// contentReaders has the functions that read values in pages, or bring them into a form that all servers share. The
+// other types are read by the commands in their keytype.Info.Verify.
+var contentReaders = [keytype.End]func(in *inspector, c *content, key string){
+	keytype.String: func(in *inspector, c *content, key string) { in.readString(c, key, 0) },
+	keytype.List:   (*inspector).readAllOrdered,
+	keytype.ZSet:   (*inspector).readAllOrdered,
+	keytype.Set:    (*inspector).readAllUnordered,
+	keytype.Hash:   (*inspector).readAllUnordered,
+	keytype.Stream: (*inspector).readStream,
+	keytype.JSON:   (*inspector).readJSON,
+	keytype.Bloom:  (*inspector).readBloom,
+}
+
+// readValue reads the value at key. It reads nothing if Atoll doesn't have the type, since the types then differ already.
 func (in *inspector) readValue(c *content, key string) {
-	switch c.kind {
-	case "string":
-		in.readString(c, key, 0)
-	case "list", "zset":
-		in.readOrdered(c, key, 0, firstPage)
-	case "set", "hash":
-		in.readUnordered(c, key, "0", firstPage, make(map[uint64]bool))
-	case "stream":
-		in.readStreamEntries(c, key, "-", firstPage)
-		in.readGroups(c, key)
-	case rdb.ModuleJSON:
-		in.readJSON(c, key)
-	case rdb.ModuleBloom:
-		in.readBloom(c, key)
+	t := keytype.Named(c.kind)
+	if read := contentReaders[t]; read != nil {
+		read(in, c, key)
 	}
+	for _, command := range t.Info().Verify {
+		in.queueRequest(func(v any) { c.value = in.digest(c.value, v) }, slices.Concat(command[:1], []string{key}, command[1:])...)
+	}
+}
+
+func (in *inspector) readAllOrdered(c *content, key string) { in.readOrdered(c, key, 0, firstPage) }
+
+func (in *inspector) readAllUnordered(c *content, key string) {
+	in.readUnordered(c, key, "0", firstPage, make(map[uint64]bool))
+}
+
+func (in *inspector) readStream(c *content, key string) {
+	in.readStreamEntries(c, key, "-", firstPage)
+	in.readGroups(c, key)
 }
 
 const (

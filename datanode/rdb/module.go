@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"math"
 	"strings"
+
+	"github.com/atolldb/atoll/internal/keytype"
 )
 
 // A module's value consists of a ModuleID, a sequence of items, and an end mark. Each item starts with an opcode that
@@ -20,14 +22,11 @@ const (
 	moduleString
 )
 
-// The names of the modules' data types that Atoll has, as TYPE reports them.
+// The names of the data types of RedisJSON and RedisBloom, as TYPE reports them.
 const (
 	ModuleJSON  = "ReJSON-RL"
 	ModuleBloom = "MBbloom--"
 )
-
-// moduleVersionMax is the newest known encoding version, both of RedisJSON and of RedisBloom.
-const moduleVersionMax = 4
 
 // ModuleID identifies the data type of a module's value. It consists of a name of nine letters of six bits each, and an
 // encoding version of ten bits.
@@ -49,18 +48,17 @@ func (id ModuleID) Name() string {
 // Version returns the encoding version.
 func (id ModuleID) Version() int { return int(id & versionBits) }
 
-// DataType returns JSON or Bloom, or 0 if Atoll doesn't have the data type or doesn't know the encoding version.
+// DataType returns the number of the module's type in package keytype, such as JSON or Bloom. It is 0 if Atoll doesn't
+// have the data type or doesn't know the encoding version.
 func (id ModuleID) DataType() DataType {
-	if id == 0 || id.Version() > moduleVersionMax {
+	if id == 0 {
 		return 0
 	}
-	switch id.Name() {
-	case ModuleJSON:
-		return JSON
-	case ModuleBloom:
-		return Bloom
+	t := keytype.Named(id.Name())
+	if m := t.Info().Module; m == nil || id.Version() > m.EncodingMax {
+		return 0
 	}
-	return 0
+	return DataType(t)
 }
 
 // String describes the data type for messages and reports, such as "module MBbloomCF".
@@ -144,7 +142,7 @@ func (r *Reader) readModuleAux(rec *Record) bool {
 	return true
 }
 
-// AppendModuleID appends the start of a module's value. name is ModuleJSON or ModuleBloom.
+// AppendModuleID appends the start of a module's value. name is that of the data type, such as ModuleJSON.
 func AppendModuleID(dst []byte, name string, version int) []byte {
 	var id uint64
 	for i := range len(name) {

@@ -1,5 +1,7 @@
 package rdb
 
+import "github.com/atolldb/atoll/internal/keytype"
+
 // Type is the type byte that precedes a value and selects its encoding (RDB_TYPE_* in Redis' rdb.h). From 22 on, Redis
 // and Valkey give different meanings to the same byte, so Valkey's own types are offset here. See TypeOf.
 type Type uint16
@@ -61,7 +63,7 @@ func TypeOf(b byte, f Flavour) Type {
 // DataType is a data type of Redis, as TYPE reports it.
 type DataType uint8
 
-// The data types that Atoll has.
+// The data types that Atoll has. Those of modules have their numbers from package keytype.
 const (
 	String DataType = iota + 1
 	List
@@ -69,9 +71,18 @@ const (
 	ZSet
 	Hash
 	Stream
-	JSON
-	Bloom
+
+	JSON  = DataType(keytype.JSON)
+	Bloom = DataType(keytype.Bloom)
 )
+
+// KeyType returns the type as package keytype numbers it, or keytype.None for 0.
+func (t DataType) KeyType() keytype.Type {
+	if t > Stream {
+		return keytype.Type(t)
+	}
+	return [...]keytype.Type{String: keytype.String, List: keytype.List, Set: keytype.Set, ZSet: keytype.ZSet, Hash: keytype.Hash, Stream: keytype.Stream}[t]
+}
 
 // Packing is the format of a string that holds many elements.
 type Packing uint8

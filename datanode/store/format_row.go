@@ -4,50 +4,28 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math"
+
+	"github.com/atolldb/atoll/internal/keytype"
 )
 
-// Type identifies the Redis data type of a value. The numbers are stored on disk, so they must never change, and new
-// types are added at the end.
-type Type uint8
+// Type identifies the Redis data type of a value. The store only looks at a type's layout, so it needs no change for a
+// new type that has one of the existing layouts.
+type Type = keytype.Type
 
-// The Redis data types.
+// The types that this package has released names for. Package keytype lists all types.
 const (
-	TypeNone   Type = 0
-	TypeString Type = 1
-	TypeHash   Type = 2
-	TypeZSet   Type = 3
-	TypeList   Type = 4
-	TypeSet    Type = 5
-	TypeStream Type = 6
-	TypeJSON   Type = 7
-	TypeBloom  Type = 8
+	TypeNone   = keytype.None
+	TypeString = keytype.String
+	TypeHash   = keytype.Hash
+	TypeZSet   = keytype.ZSet
+	TypeList   = keytype.List
+	TypeSet    = keytype.Set
+	TypeStream = keytype.Stream
+	TypeJSON   = keytype.JSON
+	TypeBloom  = keytype.Bloom
 
-	TypesEnd = TypeBloom + 1 // Not a type: one more than the highest type.
+	TypesEnd = keytype.End // Not a type: one more than the highest type.
 )
-
-var typeNames = [TypesEnd]string{
-	TypeNone: "none", TypeString: "string", TypeHash: "hash", TypeZSet: "zset", TypeList: "list", TypeSet: "set",
-	TypeStream: "stream", TypeJSON: "ReJSON-RL", TypeBloom: "MBbloom--",
-}
-
-// Name returns the reply of TYPE for a value of this type, or "none" if the type is unknown.
-func (t Type) Name() string {
-	if t >= TypesEnd {
-		t = TypeNone
-	}
-	return typeNames[t]
-}
-
-// Format returns the lowest format version of the cluster at which every node reads values of this type.
-func (t Type) Format() uint64 {
-	if t >= TypeJSON {
-		return 3
-	}
-	return 1
-}
-
-// IsByteArray reports whether a value of this type is an array of bytes, which is split into pieces when it is spread.
-func (t Type) IsByteArray() bool { return t == TypeString || t == TypeJSON || t == TypeBloom }
 
 // Row is the decoded main row of a Redis key, called its key row. A small value is stored inline, in Data. If Spread is
 // set, the value is stored in separate rows, called sub rows, whose keys contain Version. A collection has one or more
@@ -77,7 +55,7 @@ type Row struct {
 //  3. With tagTimed, which marks a hash with expiring fields: NextMS (8 bytes), and LastMS-NextMS+1 (varint), which is
 //     0 if some fields never expire.
 //  4. Without tagSpread: Data, which ends the value.
-//  5. With tagSpread: Version (8 bytes), Count and Bytes (varints), and a part that depends on the type. A list has
+//  5. With tagSpread: Version (8 bytes), Count and Bytes (varints), and a part that depends on the layout. A list has
 //     Head (8 bytes). A byte array has Piece (1 byte) and Length (varint), and a Bloom filter then has Data. A stream,
 //     which always has tagSpread, has Groups (varint) and Data. A hash with tagTimed has Timed (varint).
 const (
@@ -91,6 +69,9 @@ const (
 	// Size of Row.Head, and of the index in the key of a list element or string piece.
 	headSize = 8
 )
+
+// This fails to compile if the highest type doesn't fit into the tag byte.
+const _ = tagType - (keytype.End - 1)
 
 func appendRow(b []byte, r *Row) []byte {
 	tag := byte(r.Type)
@@ -116,16 +97,16 @@ func appendRow(b []byte, r *Row) []byte {
 	b = binary.BigEndian.AppendUint64(b, r.Version)
 	b = binary.AppendUvarint(b, r.Count)
 	b = binary.AppendUvarint(b, r.Bytes)
-	switch r.Type {
-	case TypeString, TypeJSON:
+	switch r.Type.Layout() {
+	case keytype.Bytes:
 		b = binary.AppendUvarint(append(b, r.Piece), r.Length)
-	case TypeBloom:
+	case keytype.HeaderAndBytes:
 		b = append(binary.AppendUvarint(append(b, r.Piece), r.Length), r.Data...)
-	case TypeList:
+	case keytype.Sequence:
 		b = binary.BigEndian.AppendUint64(b, r.Head)
-	case TypeStream:
+	case keytype.Entries:
 		b = append(binary.AppendUvarint(b, r.Groups), r.Data...)
-	case TypeHash:
+	case keytype.TimedMembers:
 		if r.NextMS != 0 {
 			b = binary.AppendUvarint(b, r.Timed)
 		}
@@ -143,7 +124,7 @@ func (r *Row) appendFieldExpiries(b []byte) []byte {
 
 // readFieldExpiries decodes the field expiry times written by appendFieldExpiries, and returns the remaining bytes.
 func (r *Row) readFieldExpiries(b []byte) ([]byte, error) {
-	if len(b) < 8 || r.Type != TypeHash {
+	if len(b) < 8 || r.Type.Layout() != keytype.TimedMembers {
 		return nil, fmt.Errorf("%w: a key row of type %d lacks the expiry times of its fields", ErrDamage, r.Type)
 	}
 	r.NextMS = int64(binary.BigEndian.Uint64(b))
@@ -218,7 +199,8 @@ func (r *Row) decodeFlagged(v []byte) error {
 	if r.Type.IsByteArray() {
 		return r.readPieces(b)
 	}
-	if r.Type == TypeStream {
+	layout := r.Type.Layout()
+	if layout == keytype.Entries {
 		if r.Groups, n = binary.Uvarint(b); n <= 0 || r.Groups > r.Bytes {
 			return fmt.Errorf("%w: a stream's key row has an invalid size for its consumer groups", ErrDamage)
 		}
@@ -231,9 +213,9 @@ func (r *Row) decodeFlagged(v []byte) error {
 		}
 		b = b[n:]
 	}
-	if r.Type == TypeList && len(b) == headSize {
+	if layout == keytype.Sequence && len(b) == headSize {
 		r.Head, b = binary.BigEndian.Uint64(b), nil
-	} else if r.Type == TypeList || len(b) > 0 {
+	} else if layout == keytype.Sequence || len(b) > 0 {
 		return fmt.Errorf("%w: a key row has an invalid length", ErrDamage)
 	}
 	return nil
@@ -249,7 +231,7 @@ func (r *Row) readPieces(b []byte) error {
 		var n int
 		r.Piece = b[0]
 		if r.Length, n = binary.Uvarint(b[1:]); n > 0 && r.Piece <= pieceMax && r.Length <= math.MaxInt64 {
-			if r.Type == TypeBloom {
+			if r.Type.Layout() == keytype.HeaderAndBytes {
 				r.Data = b[1+n:]
 				return nil
 			}

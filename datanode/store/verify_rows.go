@@ -8,6 +8,7 @@ import (
 	"iter"
 
 	"github.com/atolldb/atoll/datanode/replog"
+	"github.com/atolldb/atoll/internal/keytype"
 	"github.com/atolldb/atoll/internal/placement"
 	"github.com/cockroachdb/pebble/v2"
 )
@@ -268,7 +269,8 @@ func (a *keyspaceAudit) add(k rowKey, key, value []byte) {
 
 func (a *keyspaceAudit) addKey(k rowKey, value []byte) {
 	r, err := decodeRow(value)
-	if err == nil && (!r.Spread || r.Type == TypeStream || r.Type == TypeBloom) && a.v.check.Row != nil {
+	layout := r.Type.Layout()
+	if err == nil && (!r.Spread || layout == keytype.Entries || layout == keytype.HeaderAndBytes) && a.v.check.Row != nil {
 		err = a.v.check.Row(r)
 	}
 	if err != nil {
@@ -328,7 +330,8 @@ func (a *keyspaceAudit) addGroup(k rowKey, key []byte, version uint64) {
 		}
 		return
 	}
-	if (r.Type == TypeStream) != (k.kind == kindEntry || k.kind == kindGroup) || r.Type != TypeHash && k.kind == kindTime {
+	layout := r.Type.Layout()
+	if (layout == keytype.Entries) != (k.kind == kindEntry || k.kind == kindGroup) || layout != keytype.TimedMembers && k.kind == kindTime {
 		a.report("%s has type %d, but has rows of kind %d, which that type doesn't use", quote(key), r.Type, k.kind)
 		return
 	}
@@ -337,7 +340,7 @@ func (a *keyspaceAudit) addGroup(k rowKey, key []byte, version uint64) {
 	}
 	a.groups++
 	switch {
-	case r.Type == TypeStream:
+	case layout == keytype.Entries:
 		a.addStream(k.kind, key, r)
 		return
 	case k.kind == kindTime:
@@ -353,11 +356,11 @@ func (a *keyspaceAudit) addGroup(k rowKey, key []byte, version uint64) {
 	if members != r.Count || size != r.Bytes && !r.CountsFullSize() {
 		a.report("%s records %d members in %d bytes, but has %d members in %d bytes", quote(key), r.Count, r.Bytes, members, size)
 	}
-	if (r.Type == TypeZSet) != (scores > 0) || scores > 0 && scores != members {
+	if (layout == keytype.ScoredMembers) != (scores > 0) || scores > 0 && scores != members {
 		a.report("%s, of type %d, has %d members and %d scores", quote(key), r.Type, members, scores)
 	}
 	switch {
-	case r.Type == TypeList:
+	case layout == keytype.Sequence:
 		a.addList(key, r)
 	case r.Type.IsByteArray():
 		a.addPieces(key, r)

@@ -5,6 +5,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"testing"
+
+	"github.com/atolldb/atoll/internal/keytype/keytypetest"
 )
 
 // This file generates amplifying calls, which are small requests that can make the server use much memory, from the syntax in the command
@@ -161,8 +164,9 @@ func cutSyntax(text string, separator byte) (before, after string) {
 	return text, ""
 }
 
-// amplifyFixture returns the commands that create the key k for a command. It returns false for an unknown command group.
-func amplifyFixture(command, group string) ([][]string, bool) {
+// amplifyFixture returns the commands that create the key k for a command. A group without a case here gets the large
+// sample of the type with its name. It returns false if there is none.
+func amplifyFixture(t *testing.T, command, group string) ([][]string, bool) {
 	if strings.HasPrefix(command, "incr") || strings.HasPrefix(command, "decr") {
 		return nil, true
 	}
@@ -199,6 +203,11 @@ func amplifyFixture(command, group string) ([][]string, bool) {
 		}, true
 	case "connection", "server", "pubsub", "cluster", "sentinel":
 		return nil, true
+	}
+	for _, s := range keytypetest.Samples(t) {
+		if s.Large && s.Type.Info().APIName == group {
+			return s.Writes("k"), true
+		}
 	}
 	return nil, false
 }

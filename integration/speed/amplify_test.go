@@ -285,7 +285,7 @@ func (n *cappedNode) amplify(t *testing.T, words []string, spec family.Spec, val
 	if !ok {
 		syntax = spec.Args
 	}
-	setup, ok := amplifyFixture(words[0], spec.Group)
+	setup, ok := amplifyFixture(t, words[0], spec.Group)
 	if !ok {
 		t.Fatalf("amplifyFixture has no key for the group %q", spec.Group)
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/atolldb/atoll/internal/keytype"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -23,6 +24,19 @@ func (a *api) registerTenantData(h huma.API) {
 	registerAccess(h, http.MethodGet, "/commands", "list-commands", "List the commands that the caller can run", a.listCommands)
 	registerAccess(h, http.MethodGet, "/slowlog", "get-slowlog", "Show a namespace's slow log without arguments", a.getSlowLog)
 	registerAccess(h, http.MethodGet, "/slowlog/arguments", "get-slowlog-arguments", "Show a namespace's slow log with arguments", a.getSlowLogArguments)
+	h.OpenAPI().Components.Schemas.Map()["Key"].Properties["type"].Enum = keyType("").Schema(nil).Enum
+}
+
+// keyType is the name of a data type. Its schema lists the names in the table of types.
+type keyType string
+
+// Schema implements huma.SchemaProvider.
+func (keyType) Schema(huma.Registry) *huma.Schema {
+	s := &huma.Schema{Type: huma.TypeString}
+	for _, name := range keytype.APINames() {
+		s.Enum = append(s.Enum, name)
+	}
+	return s
 }
 
 // registerAccess is like register for a path below a namespace, and documents the errors that access adds.
@@ -66,12 +80,12 @@ func (in *PrefixInput) request(op atollpb.AccessOp) *atollpb.AccessRequest {
 
 type listKeysInput struct {
 	PrefixInput
-	Type string `query:"type" enum:"string,hash,list,set,zset,stream,json,bloom" doc:"only keys of this type"`
+	Type keyType `query:"type" doc:"only keys of this type"`
 }
 
 func (a *api) listKeys(ctx context.Context, in *listKeysInput) (*reply[adminapi.KeyList], error) {
 	r := in.request(atollpb.AccessOp_ACCESS_OP_LIST_KEYS)
-	r.Type = in.Type
+	r.Type = string(in.Type)
 	return access[adminapi.KeyList](ctx, a, in.Name, auditReadKeys, r)
 }
 

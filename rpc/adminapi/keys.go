@@ -13,7 +13,7 @@ type Text struct {
 	Truncated bool   `json:"truncated,omitempty" doc:"text is only a part of the string"`
 }
 
-// The types of keys.
+// Some types of keys. The OpenAPI document lists all that a server has.
 const (
 	TypeString    = "string"
 	TypeHash      = "hash"
@@ -28,7 +28,7 @@ const (
 // Key describes one key of a namespace.
 type Key struct {
 	Name  Text   `json:"name"`
-	Type  string `json:"type" enum:"string,hash,list,set,zset,stream,json,bloom"`
+	Type  string `json:"type"`
 	TTLMs int64  `json:"ttl_ms,omitempty" doc:"milliseconds until the key expires; absent if it never does"`
 	Bytes uint64 `json:"bytes" doc:"size of the key and its value, as MEMORY USAGE reports it"`
 	Items uint64 `json:"items,omitempty" doc:"number of fields, elements, members or entries; absent for a string or a JSON document"`

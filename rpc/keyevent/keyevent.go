@@ -23,7 +23,7 @@ const (
 	Expired // an expired key was deleted
 	Evicted // a key was deleted to make room
 	Stream
-	Module // JSON documents and Bloom filters, which are modules in Redis
+	Module // the types that are modules in Redis, such as JSON documents
 	Missed // a lookup found no key
 	New    // a key was added
 
@@ -108,7 +108,7 @@ func classOf(event string) Classes {
 	case "new":
 		return New
 	}
-	if strings.HasPrefix(event, "json.") || strings.HasPrefix(event, "bf.") {
+	if strings.Contains(event, ".") { // A module's events are named after its commands, such as "json.set".
 		return Module
 	}
 	return 0

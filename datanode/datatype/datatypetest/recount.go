@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/keytype"
 )
 
 // Recount scans all live rows of a database, and returns the counters that the database should have. For each
@@ -26,16 +27,17 @@ func Recount(tx *store.Tx, db store.DB) (store.Counters, error) {
 			continue
 		}
 		c.Bytes += int64(row.Bytes)
-		if row.Type == store.TypeStream {
-			if err := recountStream(tx, db, key, row); err != nil {
-				return c, fmt.Errorf("stream %q: %w", key, err)
+		layout := row.Type.Layout()
+		if layout == keytype.Entries {
+			if err := recountEntries(tx, db, key, row); err != nil {
+				return c, fmt.Errorf("%s %q: %w", row.Type.Name(), key, err)
 			}
 			continue
 		}
 		var sum uint64
 		members, scores := uint64(0), uint64(0)
 		for name, value := range tx.SubRows(db, key, row.Version, store.SubMember, store.Bounds{}) {
-			if index := binary.BigEndian.AppendUint64(nil, row.Head+members); row.Type == store.TypeList && !bytes.Equal(name, index) {
+			if index := binary.BigEndian.AppendUint64(nil, row.Head+members); layout == keytype.Sequence && !bytes.Equal(name, index) {
 				return c, fmt.Errorf("element %d of list %q is at %x, want %x", members, key, name, index)
 			}
 			sum += store.SubSize(name, value)
@@ -50,7 +52,7 @@ func Recount(tx *store.Tx, db store.DB) (store.Counters, error) {
 			return c, fmt.Errorf("hash %q: %w", key, err)
 		}
 		sum += times
-		if members != row.Count || sum != row.Bytes && !row.CountsFullSize() || row.Type == store.TypeZSet && scores != members || row.Type != store.TypeZSet && scores != 0 {
+		if members != row.Count || sum != row.Bytes && !row.CountsFullSize() || layout == keytype.ScoredMembers && scores != members || layout != keytype.ScoredMembers && scores != 0 {
 			return c, fmt.Errorf("%q says %d members of %d bytes, and has %d and %d scores of %d bytes", key, row.Count, row.Bytes, members, scores, sum)
 		}
 		if row.Count == 0 && !row.Type.IsByteArray() { // An array of only zero bytes may have no rows.
@@ -75,12 +77,12 @@ func rowSize(r store.Row) int {
 	if !r.Spread {
 		return n + len(r.Data)
 	}
-	switch r.Type {
-	case store.TypeString, store.TypeJSON, store.TypeBloom:
+	switch r.Type.Layout() {
+	case keytype.Bytes, keytype.HeaderAndBytes:
 		n += 1 + len(binary.AppendUvarint(nil, r.Length)) + len(r.Data)
-	case store.TypeList:
+	case keytype.Sequence:
 		n += 8 // the index of the first element
-	case store.TypeStream:
+	case keytype.Entries:
 		n += len(binary.AppendUvarint(nil, r.Groups)) + len(r.Data)
 	}
 	if r.Timed != 0 {

@@ -8,16 +8,10 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// recountStream checks the counts and sizes stored for a stream, its groups and their consumers against the actual
-// rows.
-func recountStream(tx *store.Tx, db store.DB, key []byte, row store.Row) error {
-	var buf datatype.Buffers
-	s, err := datatype.Space{Tx: tx, DB: db, Buf: &buf}.Stream(key)
-	if err != nil {
-		return err
-	}
+// recountEntries checks the counts and sizes in the key row of a value with the layout keytype.Entries against the
+// actual rows.
+func recountEntries(tx *store.Tx, db store.DB, key []byte, row store.Row) error {
 	var size, groups, entries, rows uint64
-	var first, last datatype.StreamID
 	for name, value := range tx.SubRows(db, key, row.Version, store.SubEntry, store.Bounds{}) {
 		size += store.SubSize(name, value)
 		entries++
@@ -26,6 +20,26 @@ func recountStream(tx *store.Tx, db store.DB, key []byte, row store.Row) error {
 		groups += store.SubSize(name, value)
 		rows++
 	}
+	switch {
+	case entries != row.Count || size != row.Bytes-row.Groups:
+		return fmt.Errorf("it says %d entries in %d bytes, and has %d in %d", row.Count, row.Bytes-row.Groups, entries, size)
+	case groups != row.Groups:
+		return fmt.Errorf("it says %d bytes of groups, and has %d", row.Groups, groups)
+	case row.Type == store.TypeStream:
+		return recountStream(tx, db, key, entries, rows)
+	}
+	return nil
+}
+
+// recountStream checks what a stream, its groups and their consumers have stored about themselves. entries and rows are
+// the actual numbers of its entries and of its groups' rows.
+func recountStream(tx *store.Tx, db store.DB, key []byte, entries, rows uint64) error {
+	var buf datatype.Buffers
+	s, err := datatype.Space{Tx: tx, DB: db, Buf: &buf}.Stream(key)
+	if err != nil {
+		return err
+	}
+	var first, last datatype.StreamID
 	seen := uint64(0)
 	s.Each(datatype.StreamID{}, datatype.MaxStreamID, false, func(id datatype.StreamID, f datatype.Fields) bool {
 		if seen++; seen == 1 {
@@ -35,10 +49,8 @@ func recountStream(tx *store.Tx, db store.DB, key []byte, row store.Row) error {
 		return true
 	})
 	switch {
-	case entries != row.Count || seen != entries || size != row.Bytes-row.Groups:
-		return fmt.Errorf("it says %d entries in %d bytes, has %d in %d, and shows %d", row.Count, row.Bytes-row.Groups, entries, size, seen)
-	case groups != row.Groups:
-		return fmt.Errorf("it says %d bytes of groups, and has %d", row.Groups, groups)
+	case seen != entries:
+		return fmt.Errorf("it has %d entries, and shows %d", entries, seen)
 	case first != s.First || s.Last.Less(last):
 		return fmt.Errorf("it says entries from %v to %v, and has them from %v to %v", s.First, s.Last, first, last)
 	}

@@ -5,6 +5,7 @@ import (
 	"hash/maphash"
 
 	"github.com/atolldb/atoll/datanode/importer"
+	"github.com/atolldb/atoll/internal/keytype"
 )
 
 // Left is a key that was left out, or converted to another type.
@@ -18,15 +19,18 @@ type Left struct {
 	Reason string
 }
 
-// typeNames are the plain names of types.
+// typeNames are the plain names of the sources' types that Atoll doesn't have.
 var typeNames = map[string]string{
-	"ReJSON-RL": "JSON document", "sortedint": "sorted integers", "MBbloom--": "Bloom filter", "hyperloglog": "HyperLogLog", "TDIS-TYPE": "t-digest",
+	"sortedint": "sorted integers", "hyperloglog": "HyperLogLog", "TDIS-TYPE": "t-digest",
 	"timeseries": "time series", "bitmap": "bitmap above the source's max-bitmap-to-string-mb",
 }
 
 // Kind returns the name under which the key is counted in the import's report.
 func (l Left) Kind() string {
 	kind := cmp.Or(typeNames[l.Type], l.Type)
+	if info := keytype.Named(l.Type).Info(); info.Module != nil {
+		kind = info.Noun
+	}
 	if l.As != "" {
 		kind += " as " + l.As
 	}

@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/atolldb/atoll/internal/keytype"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -15,14 +16,6 @@ const (
 	// keysWanted is the number of keys at which the search for more ends early.
 	keysWanted = 25
 )
-
-// keyTypes returns the types by which keys can be filtered.
-func keyTypes() []string {
-	return []string{
-		adminapi.TypeString, adminapi.TypeHash, adminapi.TypeList, adminapi.TypeSet, adminapi.TypeSortedSet,
-		adminapi.TypeStream, adminapi.TypeJSON, adminapi.TypeBloom,
-	}
-}
 
 // keyQuery reads the parameters that the pages about keys share.
 func (r *request) keyQuery() (adminapi.KeyQuery, error) {
@@ -51,7 +44,7 @@ func listKeys(r *request) error {
 	if err != nil {
 		return err
 	}
-	page := keysPage{KeyQuery: q, Types: keyTypes(), Table: keyTable{ValueURL: r.namespaceURL("keys", "value"), DB: q.DB}, First: r.currentURL("after", "")}
+	page := keysPage{KeyQuery: q, Types: keytype.APINames(), Table: keyTable{ValueURL: r.namespaceURL("keys", "value"), DB: q.DB}, First: r.currentURL("after", "")}
 	for range stepsPerRequest {
 		var list adminapi.KeyList
 		if list, page.Err = r.api.Keys(r.Context(), r.Name, q); page.Err != nil {
@@ -89,10 +82,11 @@ func showKey(r *request) error {
 	if page.KeyValue, err = r.api.KeyValue(r.Context(), r.Name, q.DB, r.FormValue("key"), q.After); err != nil {
 		return err
 	}
-	page.Columns = map[string][]string{
-		adminapi.TypeHash: {"Field", "Value"}, adminapi.TypeList: {"Index", "Element"}, adminapi.TypeSet: {"Member"},
-		adminapi.TypeSortedSet: {"Member", "Score"}, adminapi.TypeStream: {"Entry", "Fields"}, adminapi.TypeBloom: {"Property", "Value"},
-	}[page.Key.Type]
+	for _, info := range keytype.All() {
+		if info.APIName == page.Key.Type {
+			page.Columns = info.Columns
+		}
+	}
 	if q.After != "" {
 		page.FirstURL = r.currentURL("after", "")
 	}

@@ -4,12 +4,14 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -19,25 +21,47 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/datanode/rdb"
+	"github.com/atolldb/atoll/internal/keytype"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atomicfile"
 )
 
 // exportResult is what an export has written.
 type exportResult struct {
-	File  string `json:"file"`
-	Keys  int    `json:"keys"`
-	Bytes int64  `json:"bytes"`
-	// JSONDocuments and BloomFilters count the keys that Redis can only load with its modules.
-	JSONDocuments int `json:"json_documents,omitempty"`
-	BloomFilters  int `json:"bloom_filters,omitempty"`
+	File  string
+	Keys  int
+	Bytes int64
+	// modules counts, by type, the keys that Redis can only load with its modules.
+	modules [keytype.End]int
+}
+
+// MarshalJSON adds a field such as "json_documents" for each module's type that the export has.
+func (r exportResult) MarshalJSON() ([]byte, error) {
+	file, err := json.Marshal(r.File)
+	b := fmt.Appendf(nil, `{"file":%s,"keys":%d,"bytes":%d`, file, r.Keys, r.Bytes)
+	for t, info := range keytype.All() {
+		if r.modules[t] > 0 {
+			b = fmt.Appendf(b, ",%q:%d", strings.NewReplacer(" ", "_", "-", "_").Replace(strings.ToLower(info.Plural)), r.modules[t])
+		}
+	}
+	return append(b, '}'), err
 }
 
 // warn tells the user if the file needs modules. A server without them refuses the whole file.
 func (r exportResult) warn(out io.Writer) {
-	if r.JSONDocuments+r.BloomFilters > 0 {
-		fmt.Fprintf(out, "The export has JSON documents (%d) or Bloom filters (%d). Load it into Redis 8, or into an earlier Redis with the "+
-			"modules RedisJSON and RedisBloom.\n", r.JSONDocuments, r.BloomFilters)
+	var counts, products []string
+	for t, info := range keytype.All() {
+		if r.modules[t] == 0 {
+			continue
+		}
+		counts = append(counts, fmt.Sprintf("%s (%d)", info.Plural, r.modules[t]))
+		if !slices.Contains(products, info.Module.Product) {
+			products = append(products, info.Module.Product)
+		}
+	}
+	if len(counts) > 0 {
+		fmt.Fprintf(out, "The export has %s. Load it into Redis 8, or into an earlier Redis with %s.\n",
+			strings.Join(counts, " and "), strings.Join(products, " and "))
 	}
 }
 
@@ -210,11 +234,8 @@ func (e *export) read(ctx context.Context, in io.Reader, step string, total int)
 		case rec.Kind == rdb.Key || rec.Kind == rdb.Skipped:
 			found.Keys++
 		}
-		switch rec.Module.DataType() {
-		case rdb.JSON:
-			found.JSONDocuments++
-		case rdb.Bloom:
-			found.BloomFilters++
+		if t := rec.Module.DataType().KeyType(); t != keytype.None {
+			found.modules[t]++
 		}
 		keysRead.Store(int64(found.Keys))
 		bytesRead.Store(r.Offset())

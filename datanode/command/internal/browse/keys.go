@@ -38,11 +38,6 @@ const (
 	largestKeys   = 20
 )
 
-var typeNames = [store.TypesEnd]string{
-	store.TypeString: adminapi.TypeString, store.TypeHash: adminapi.TypeHash, store.TypeList: adminapi.TypeList, store.TypeSet: adminapi.TypeSet,
-	store.TypeZSet: adminapi.TypeSortedSet, store.TypeStream: adminapi.TypeStream, store.TypeJSON: adminapi.TypeJSON, store.TypeBloom: adminapi.TypeBloom,
-}
-
 // Reader reads one database in a transaction.
 type Reader struct {
 	Space     datatype.Space
@@ -52,7 +47,7 @@ type Reader struct {
 }
 
 func (r *Reader) describe(key []byte, row *store.Row) adminapi.Key {
-	k := adminapi.Key{Name: name(key), Type: typeNames[row.Type], Bytes: uint64(datatype.DiskBytes(key, row)), Items: uint64(datatype.Items(row))}
+	k := adminapi.Key{Name: name(key), Type: row.Type.Info().APIName, Bytes: uint64(datatype.DiskBytes(key, row)), Items: uint64(datatype.Items(row))}
 	if row.ExpireMS != 0 {
 		k.TTLMs = max(1, row.ExpireMS-r.Space.Tx.Now())
 	}
@@ -86,7 +81,7 @@ func (r *Reader) scanFromCursor(prefix []byte, keysMax int, visit func(key []byt
 func (r *Reader) Keys(prefix []byte, ofType string) (list adminapi.KeyList, err error) {
 	list.Keys = []adminapi.Key{}
 	list.Next, err = r.scanFromCursor(prefix, listKeysMax, func(key []byte, row *store.Row) bool {
-		if ofType == "" || ofType == typeNames[row.Type] {
+		if ofType == "" || ofType == row.Type.Info().APIName {
 			list.Keys = append(list.Keys, r.describe(key, row))
 		}
 		return len(list.Keys) < pageKeys

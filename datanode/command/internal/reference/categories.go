@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/internal/keytype"
 )
 
 // flagNames maps the flags that Redis also has to Redis' names for them.
@@ -50,8 +51,12 @@ func readsKeys(cmd Command) bool {
 
 // Categories returns the categories that ACL CAT lists, in Redis' order.
 func Categories() []string {
-	return strings.Fields("keyspace read write set sortedset list hash string bitmap hyperloglog geo stream pubsub admin fast slow " +
-		"blocking dangerous connection transaction scripting bloom json")
+	names := strings.Fields("keyspace read write set sortedset list hash string bitmap hyperloglog geo stream pubsub admin fast slow " +
+		"blocking dangerous connection transaction scripting")
+	for _, m := range keytype.Modules() {
+		names = append(names, m.Group)
+	}
+	return names
 }
 
 // ownCategories returns the command's ACL categories that don't follow from its flags, separated by spaces.
