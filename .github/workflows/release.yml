@@ -9,27 +9,15 @@ permissions:
   contents: read
 
 jobs:
-  check:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 120
-    container:
-      # .ci/run installs the packages of Debian 12, as root.
-      image: golang:1.26-bookworm
-      # The tests create network and mount namespaces, and write to /proc/sys in them. --init reaps the orphans of the
-      # processes that they kill.
-      options: --privileged --init
-    steps:
-      - uses: actions/checkout@v6
-        with:
-          fetch-depth: 0 # The tests build the commits of earlier releases.
-          persist-credentials: false
-      # The checkout belongs to the runner's user, so git would refuse it for root.
-      - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
-      - run: .ci/run
+  run:
+    uses: ./.github/workflows/run.yml
+
+  long:
+    uses: ./.github/workflows/long.yml
 
   # This job needs the runner's Docker daemon, so it has no container.
   build:
-    needs: check
+    needs: [run, long]
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
