@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	monitoringv1 "github.com/prometheus-operator/prometheus-operator/pkg/apis/monitoring/v1"
@@ -48,19 +49,32 @@ func check(t *testing.T, err error) {
 	}
 }
 
+// helmPath builds Helm once, because parallel calls of `go run` would each compile it.
+var helmPath = sync.OnceValues(func() (path string, err error) {
+	// `go run` stores the executable in the build cache. The run that links it may print the path of a temporary copy.
+	for range 2 {
+		if path, err = run("go", "run", "-exec", "echo", helmProgram); err != nil {
+			break
+		}
+	}
+	return path, err
+})
+
 // helm runs Helm with one values file for each YAML text. It doesn't use the user's kubeconfig.
 func helm(t *testing.T, args []string, values ...string) (string, error) {
 	t.Helper()
+	program, err := helmPath()
+	check(t, err)
 	dir := t.TempDir()
 	kubeconfig := filepath.Join(dir, "kubeconfig")
 	check(t, os.WriteFile(kubeconfig, nil, 0o600))
-	args = append([]string{"run", helmProgram, "--kubeconfig", kubeconfig, "--namespace", namespace}, args...)
+	args = append([]string{"--kubeconfig", kubeconfig, "--namespace", namespace}, args...)
 	for i, text := range values {
 		path := filepath.Join(dir, fmt.Sprint(i, ".yaml"))
 		check(t, os.WriteFile(path, []byte(text), 0o600))
 		args = append(args, "--values", path)
 	}
-	return run("go", args...)
+	return run(program, args...)
 }
 
 func readFile(t *testing.T, path string) string {
