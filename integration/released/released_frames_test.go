@@ -96,7 +96,7 @@ func writeFrames(t *testing.T, r release) {
 	program, _ := releasedRecorder(t, r)
 	dir := t.TempDir()
 	t.Setenv("FRAMES_DIR", dir)
-	talk(t, program)
+	talk(t, r, program)
 	names, err := filepath.Glob(filepath.Join(dir, "[0-9]*"))
 	cluster.Must(t, err)
 	var frames []frame
@@ -119,7 +119,7 @@ func writeFrames(t *testing.T, r release) {
 }
 
 // talk runs a cluster through operations that cause the various messages between nodes.
-func talk(t *testing.T, program string) {
+func talk(t *testing.T, r release, program string) {
 	first := cluster.NewProcess(t, "meta", "--node-id", "meta-0")
 	first.Program = program
 	first.Restart()
@@ -133,12 +133,12 @@ func talk(t *testing.T, program string) {
 		p.Restart()
 		nodes = append(nodes, p)
 		if len(nodes) == 3 {
-			fillMetadata(t, nodes[1]) // a follower, which forwards the changes to the leader
-			fillKeys(t, p)
+			fillMetadata(t, r, nodes[1]) // a follower, which forwards the changes to the leader
+			fillKeys(t, r, p)
 		}
 	}
 	primary, replica := nodes[2], nodes[3]
-	ctx, acme := t.Context(), releasedTokens["acme"]
+	ctx, acme := t.Context(), secretOf("acme")
 	messages := replica.Redis(acme).Subscribe(ctx, "news")
 	_, err := messages.Receive(ctx)
 	cluster.Must(t, err)
@@ -148,6 +148,10 @@ func talk(t *testing.T, program string) {
 	cluster.Must(t, primary.Redis(acme).Do(ctx, "WAIT", 1, 5000).Err())
 	_, err = replica.Do(ctx, first.AdminToken(), "NAMESPACE", "ADD", "by-resp", "the-secret-of-by-resp")
 	cluster.Must(t, err)
+	if r.format >= 3 {
+		nodes = append(nodes, addSecondGroup(t, first))
+		cluster.Must(t, replica.Redis(secretOf(movedNamespace)).Set(ctx, "through", "another group", 0).Err())
+	}
 	first.MustCLI("group", "promote", "1", "data-3")
 	_, _, err = first.CLI("tls", "renew") // not MustCLI: it reports the nodes that have not renewed yet
 	cluster.Must(t, err)

@@ -10,7 +10,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"net/http"
 	"os"
 	"os/exec"
@@ -33,10 +32,17 @@ const contentsFile = "contents.txt"
 // releasedGraceEnds is when the grace period of the deleted namespace in the released data expires.
 var releasedGraceEnds = time.Date(2027, 12, 1, 0, 0, 0, 0, time.UTC)
 
-// releasedTokens are the token secrets in the released data, by namespace.
-var releasedTokens = map[string]string{
-	"acme": "the-secret-of-acme", "globex": "the-secret-of-globex", "initech": "the-secret-of-initech", "renamed": "the-secret-of-renamed",
+// namespaces returns the namespaces that have keys in the release's data.
+func (r release) namespaces() []string {
+	names := []string{"acme", "globex", "initech", "renamed"}
+	if r.format >= 3 {
+		names = append(names, cacheNamespace, movedNamespace)
+	}
+	return names
 }
+
+// secretOf returns the secret of a namespace's first token in the released data.
+func secretOf(namespace string) string { return "the-secret-of-" + namespace }
 
 // releasedDatabases are the numbered databases that the released data uses.
 var releasedDatabases = []int{0, 3}
@@ -44,7 +50,7 @@ var releasedDatabases = []int{0, 3}
 // releasedForms lists the kinds of stored data that are recorded from a release, each with the function that opens it.
 var releasedForms = []struct {
 	name string
-	open func(t *testing.T, program, dir string) []string
+	open func(t *testing.T, r release, program, dir string) []string
 }{
 	{"stopped", openServer},
 	{"killed", openServer},
@@ -64,7 +70,7 @@ func checkReleasedData(t *testing.T, r release) {
 			dir := t.TempDir()
 			cluster.Must(t, unpack(r.file(form.name+".tgz"), dir))
 			want := strings.Split(strings.TrimSpace(cluster.ReadText(filepath.Join(dir, contentsFile))), "\n")
-			got := form.open(t, "", dir)
+			got := form.open(t, r, "", dir)
 			if len(want) < 10 {
 				t.Fatalf("only %d lines are expected", len(want))
 			}
@@ -83,31 +89,35 @@ func checkReleasedData(t *testing.T, r release) {
 }
 
 // openServer starts a server on the data directory, and reads all that it has.
-func openServer(t *testing.T, program, dir string) []string {
+func openServer(t *testing.T, r release, program, dir string) []string {
 	t.Helper()
 	p := cluster.NewProcess(t, "server")
 	p.Program, p.Dir, p.TokenDir = program, filepath.Join(dir, "server"), filepath.Join(dir, "server")
 	sound(p)
 	p.Restart()
-	return append(metadataOf(t, p, "/v1/audit"), keysOf(t, p)...)
+	lines := append(metadataOf(t, r, p, "/v1/audit"), keysOf(t, r, p)...)
+	checkEviction(t, r, p)
+	return lines
 }
 
 // openSave starts a new cluster from the save, and reads its contents.
-func openSave(t *testing.T, program, dir string) []string {
+func openSave(t *testing.T, r release, program, dir string) []string {
 	t.Helper()
 	p := cluster.NewProcess(t, "server", "--from", filepath.Join(dir, "save"))
 	p.Program = program
 	p.Restart()
-	return append(metadataOf(t, p), keysOf(t, p)...)
+	lines := append(metadataOf(t, r, p), keysOf(t, r, p)...)
+	checkEviction(t, r, p)
+	return lines
 }
 
 // openBackup rebuilds a metadata service from the backup.
-func openBackup(t *testing.T, program, dir string) []string {
+func openBackup(t *testing.T, r release, program, dir string) []string {
 	t.Helper()
 	p := cluster.NewProcess(t, "meta", "--node-id", "rebuilt")
 	p.Program = program
 	rebuild(p, filepath.Join(dir, "backup"))
-	return metadataOf(t, p, "/v1/audit")
+	return metadataOf(t, r, p, "/v1/audit")
 }
 
 // rebuild restores a metadata backup into the process's data directory, and starts the process.
@@ -125,29 +135,33 @@ func rebuild(p *cluster.Process, backup string) {
 	p.Restart()
 }
 
-// openCluster starts a metadata node that has a snapshot, a primary, and a replica that has taken a full sync. The data nodes get new join
-// tokens, because their recorded certificates expire three months after they were issued.
-func openCluster(t *testing.T, program, dir string) []string {
+// openCluster starts a metadata node that has a snapshot, a primary, a replica that has taken a full sync, and from format version 3 on the
+// node of a second group. The data nodes get new join tokens, because their recorded certificates expire three months after they were issued.
+func openCluster(t *testing.T, r release, program, dir string) []string {
 	t.Helper()
 	meta := cluster.NewProcess(t, "meta")
 	meta.Program, meta.Dir, meta.TokenDir = program, filepath.Join(dir, "meta"), filepath.Join(dir, "meta")
 	sound(meta)
 	meta.Restart()
-	lines := metadataOf(t, meta, "/v1/audit")
-	var before []string
-	for _, id := range []string{"primary", "replica"} {
+	lines := metadataOf(t, r, meta, "/v1/audit")
+	start := func(id string) *cluster.Process {
 		p := cluster.NewProcess(t, "data", "--join", meta.ClusterAddr)
 		p.Program, p.Dir, p.HTTPAddr, p.TokenDir = program, filepath.Join(dir, id), meta.HTTPAddr, meta.Dir
 		sound(p)
 		p.JoinToken = strings.TrimSpace(meta.MustCLI("node", "invite", "-q", "--for", id))
 		p.Restart()
-		keys := keysOf(t, p)
-		if before != nil && !slices.Equal(keys, before) {
-			t.Errorf("the replica differs from its primary:\n%s\nand\n%s", strings.Join(keys, "\n"), strings.Join(before, "\n"))
-		}
-		before = keys
+		return p
 	}
-	return append(lines, before...)
+	if r.format >= 3 {
+		start(secondGroupNode)
+	}
+	primary := start("primary")
+	keys := keysOf(t, r, primary)
+	if copied := keysOf(t, r, start("replica")); !slices.Equal(copied, keys) {
+		t.Errorf("the replica differs from its primary:\n%s\nand\n%s", strings.Join(copied, "\n"), strings.Join(keys, "\n"))
+	}
+	checkEviction(t, r, primary)
+	return append(lines, keys...)
 }
 
 // sound requires that the current program's `debug verify` finds no damage in the data directory. It does nothing for a process of the
@@ -162,10 +176,10 @@ func sound(p *cluster.Process) {
 }
 
 // metadataOf returns one line for each value that the admin API returns for namespaces, their tokens, and the paths in more.
-func metadataOf(t *testing.T, p *cluster.Process, more ...string) []string {
+func metadataOf(t *testing.T, r release, p *cluster.Process, more ...string) []string {
 	t.Helper()
 	paths := append([]string{"/v1/namespaces", "/v1/deleted-namespaces"}, more...)
-	for name := range releasedTokens {
+	for _, name := range r.namespaces() {
 		paths = append(paths, "/v1/namespaces/"+name+"/tokens")
 	}
 	var lines []string
@@ -212,20 +226,20 @@ func flatten(lines []string, at string, v any) []string {
 }
 
 // keysOf returns lines that describe the type, expiry and content of every key.
-func keysOf(t *testing.T, p *cluster.Process) []string {
+func keysOf(t *testing.T, r release, p *cluster.Process) []string {
 	t.Helper()
 	var lines []string
-	for _, name := range slices.Sorted(maps.Keys(releasedTokens)) {
+	for _, name := range r.namespaces() {
 		for _, db := range releasedDatabases {
-			r := &keyReader{t: t, c: p.Redis(releasedTokens[name], func(o *redis.Options) { o.DB, o.Protocol = db, 2 })}
-			p.Until("serving", func(ctx context.Context) error { return r.c.Ping(ctx).Err() })
-			keys := r.c.Scan(t.Context(), 0, "", 1000).Iterator()
+			reader := &keyReader{t: t, c: p.Redis(secretOf(name), func(o *redis.Options) { o.DB, o.Protocol = db, 2 })}
+			p.Until("serving", func(ctx context.Context) error { return reader.c.Ping(ctx).Err() })
+			keys := reader.c.Scan(t.Context(), 0, "", 1000).Iterator()
 			for keys.Next(t.Context()) {
-				r.at = fmt.Sprintf("key %s/%d %q", name, db, keys.Val())
-				r.key(keys.Val())
+				reader.at = fmt.Sprintf("key %s/%d %q", name, db, keys.Val())
+				reader.key(keys.Val())
 			}
 			cluster.Must(t, keys.Err())
-			lines = append(lines, r.lines...)
+			lines = append(lines, reader.lines...)
 		}
 	}
 	slices.Sort(lines)
@@ -277,6 +291,11 @@ func (r *keyReader) key(key string) {
 				r.line("XPENDING", fmt.Sprint(g.Name, " ", e.ID, " ", e.Consumer, " ", e.RetryCount))
 			}
 		}
+	case "ReJSON-RL":
+		r.add("JSON.GET", key, "$")
+	case "MBbloom--":
+		r.add("BF.INFO", key)
+		r.add(append([]any{"BF.MEXISTS", key}, filterItems(2*filterItemsAdded)...)...)
 	default:
 		r.t.Errorf("%s has the type %s", r.at, kind)
 	}

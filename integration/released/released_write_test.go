@@ -45,13 +45,13 @@ func TestWriteReleased(t *testing.T) {
 func writeData(t *testing.T, r release) {
 	t.Helper()
 	old, out := r.build(t), t.TempDir()
-	writeServer(t, old, out)
-	writeCluster(t, old, filepath.Join(out, "cluster"))
+	writeServer(t, r, old, out)
+	writeCluster(t, r, old, filepath.Join(out, "cluster"))
 	for _, form := range releasedForms {
 		dir, copied := filepath.Join(out, form.name), t.TempDir()
 		copyDir(t, dir, copied)
 		begun := time.Now()
-		lines := withoutRecordsSince(t, form.open(t, old, copied), begun)
+		lines := withoutRecordsSince(t, form.open(t, r, old, copied), begun)
 		cluster.Must(t, os.WriteFile(filepath.Join(dir, contentsFile), []byte(strings.Join(lines, "\n")+"\n"), 0o600))
 		data := pack(t, dir)
 		cluster.Must(t, os.WriteFile(r.file(form.name+".tgz"), data, 0o644))
@@ -77,13 +77,13 @@ func withoutRecordsSince(t *testing.T, lines []string, begun time.Time) []string
 }
 
 // writeServer makes a save, a backup, and the data directories of a server that was stopped and of one that was killed.
-func writeServer(t *testing.T, old, out string) {
+func writeServer(t *testing.T, r release, old, out string) {
 	t.Helper()
 	p := cluster.NewProcess(t, "server", "--node-id", "released", "--delete-grace", "8760h")
 	p.Program = old
 	p.Restart()
-	fillMetadata(t, p)
-	fillKeys(t, p)
+	fillMetadata(t, r, p)
+	fillKeys(t, r, p)
 	copyDir(t, cluster.Save(t, p), filepath.Join(out, "save", "save"))
 	cluster.Must(t, os.MkdirAll(filepath.Join(out, "backup"), 0o700))
 	p.MustCLI("meta", "backup", filepath.Join(out, "backup", "backup"))
@@ -91,23 +91,27 @@ func writeServer(t *testing.T, old, out string) {
 	p.Stop()
 	copyDir(t, p.Dir, filepath.Join(out, "stopped", "server"))
 	p.Restart()
-	c := p.Redis(releasedTokens["acme"])
+	c := p.Redis(secretOf("acme"))
 	for i := range 50 { // these keys exist only in the log
 		cluster.Must(t, c.Set(t.Context(), fmt.Sprint("late:", i), i, 0).Err())
 	}
 	cluster.Must(t, c.Del(t.Context(), "list").Err())
+	if r.format >= 3 {
+		cluster.Must(t, c.Do(t.Context(), "JSON.SET", "document", "$.late", "true").Err())
+		cluster.Must(t, c.Do(t.Context(), "BF.ADD", "filter", filterItemsAdded+1).Err())
+	}
 	p.Kill()
 	copyDir(t, p.Dir, filepath.Join(out, "killed", "server"))
 }
 
-// writeCluster makes the data directories of a metadata node that began with a snapshot, of a primary, and of a replica that has taken a
-// full sync.
-func writeCluster(t *testing.T, old, out string) {
+// writeCluster makes the data directories of a metadata node that began with a snapshot, of a primary, of a replica that has taken a
+// full sync, and from format version 3 on of the node of a second group.
+func writeCluster(t *testing.T, r release, old, out string) {
 	t.Helper()
 	first := cluster.NewProcess(t, "meta", "--node-id", "first")
 	first.Program = old
 	first.Restart()
-	fillMetadata(t, first)
+	fillMetadata(t, r, first)
 	backup := filepath.Join(t.TempDir(), "backup")
 	first.MustCLI("meta", "backup", backup)
 	first.Stop()
@@ -120,25 +124,30 @@ func writeCluster(t *testing.T, old, out string) {
 		p.Program, p.HTTPAddr, p.TokenDir = old, meta.HTTPAddr, meta.Dir
 		p.Restart()
 		if id == "primary" {
-			fillKeys(t, p)
+			fillKeys(t, r, p)
 		}
 		nodes = append(nodes, p)
 	}
 	replica := nodes[2]
-	cluster.Must(t, nodes[1].Redis(releasedTokens["acme"]).Set(t.Context(), "after", "the full sync", 0).Err())
+	cluster.Must(t, nodes[1].Redis(secretOf("acme")).Set(t.Context(), "after", "the full sync", 0).Err())
 	replica.Until("up to date", func(ctx context.Context) error {
-		return replica.Redis(releasedTokens["acme"]).Get(ctx, "after").Err()
+		return replica.Redis(secretOf("acme")).Get(ctx, "after").Err()
 	})
-	for i, name := range []string{"meta", "primary", "replica"} {
+	names := []string{"meta", "primary", "replica"}
+	if r.format >= 3 {
+		nodes, names = append(nodes, addSecondGroup(t, meta)), append(names, secondGroupNode)
+	}
+	for i, name := range names {
 		nodes[i].Stop()
 		copyDir(t, nodes[i].Dir, filepath.Join(out, name))
 	}
 }
 
 // fillMetadata makes namespaces and tokens of every kind.
-func fillMetadata(t *testing.T, p *cluster.Process) {
+func fillMetadata(t *testing.T, r release, p *cluster.Process) {
 	t.Helper()
-	for name, secret := range releasedTokens {
+	for _, name := range r.namespaces() {
+		secret := secretOf(name)
 		if name == "renamed" {
 			name = "old-name"
 		}
@@ -158,30 +167,40 @@ func fillMetadata(t *testing.T, p *cluster.Process) {
 	} {
 		p.MustCLI(strings.Fields(command)...)
 	}
+	if r.format >= 3 {
+		p.MustCLI("ns", "update", cacheNamespace, "--eviction", "volatile-lru", "--limit", fmt.Sprint("keys=", cacheKeysMax), "--wait", "60s")
+	}
 	p.MustCLI("token", "revoke", "acme", p.CreateToken("acme", "a-token-that-is-revoked"))
 }
 
 // fillKeys writes every type in its small and its large encoding, as well as keys with expiries and deleted keys.
-func fillKeys(t *testing.T, p *cluster.Process) {
+func fillKeys(t *testing.T, r release, p *cluster.Process) {
 	t.Helper()
 	ctx := t.Context()
-	for name, secret := range releasedTokens {
+	for _, name := range r.namespaces() {
 		for _, db := range releasedDatabases {
-			c := p.Redis(secret, func(o *redis.Options) { o.DB = db })
+			c := p.Redis(secretOf(name), func(o *redis.Options) { o.DB = db })
 			do := func(args ...any) {
 				t.Helper()
 				p.Until("writing", func(ctx context.Context) error { return c.Do(ctx, args...).Err() })
 			}
+			if name == cacheNamespace {
+				fillCache(do)
+				continue
+			}
 			do("SET", "text", "of "+name+" in "+fmt.Sprint(db))
 			do("HSET", "hash", "a", 1, "b", 2)
-			if name != "acme" || db != 0 {
+			if name != "acme" && name != movedNamespace || db != 0 {
 				continue
 			}
 			fillTypes(do)
+			if r.format >= 3 {
+				fillFormat3Types(do)
+			}
 		}
 	}
 	// Wait until the key with a TTL of 1 ms has expired.
-	cluster.WaitFor(t, func() bool { return p.Redis(releasedTokens["acme"]).Exists(ctx, "brief").Val() == 0 })
+	cluster.WaitFor(t, func() bool { return p.Redis(secretOf("acme")).Exists(ctx, "brief").Val() == 0 })
 }
 
 // fillTypes writes the types, small and large.
