@@ -1,4 +1,4 @@
-# What .ci/run and .ci/long share. Each defines functions named stage_NAME, and ends with run_stages.
+# What .ci/run and .ci/long share. Each lists its stages in $stages, and defines a function stage_NAME for each.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -16,9 +16,10 @@ export RAPID_SEED=${RAPID_SEED:-1}
 export CGO_ENABLED=0 GOFLAGS="$(go env GOFLAGS) -trimpath"
 
 stage_install() {
-  local missing=() as_root=()
+  local known missing=() as_root=()
+  known=$(dpkg-query -W -f ' ${Package}:${db:Status-Status} ')
   for p in "${packages[@]}"; do
-    dpkg-query -W -f '${Status}' "$p" 2>/dev/null | grep -q 'install ok installed' || missing+=("$p")
+    [[ $known == *" $p:installed "* ]] || missing+=("$p")
   done
   if ((${#missing[@]})); then
     [ "$(id -u)" = 0 ] || as_root=(sudo -n)
@@ -39,6 +40,13 @@ concurrent_packages() {
   go list ./... | grep -vE '/(integration|datanode/script/lua|datanode/rdb|rpc/grouptest)(/|$)'
 }
 
+# Runs one stage, and prints the time that it took.
+run_stage() {
+  local TIMEFORMAT="--- $1: %0Rs elapsed, CPU %0Us user and %0Ss system"
+  printf '\n=== %s (%ds)\n' "$1" "$SECONDS"
+  time "stage_$1"
+}
+
 # Runs the stages given as arguments, or all of $stages in their order, and stops at the first failure.
 run_stages() {
   (($#)) || set -- "${stages[@]}"
@@ -49,8 +57,7 @@ run_stages() {
     fi
   done
   for stage; do
-    printf '\n=== %s (%ds)\n' "$stage" "$SECONDS"
-    "stage_$stage"
+    run_stage "$stage"
   done
   printf '\npassed after %ds: %s\n' "$SECONDS" "$*"
 }

@@ -1,0 +1,84 @@
+package ci
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"testing"
+)
+
+// stub stands in for the programs that .ci/run calls. It prints its command line to stderr. The call that matches the pattern $FAIL
+// exits with status 7, and the one that matches $HANG hangs.
+const stub = `#!/usr/bin/env bash
+call="${ATOLL_LONG:+long }${0##*/} $*"
+echo "called: $call" >&2
+case $call in
+$FAIL) exit 7 ;;
+$HANG) exec sleep 1h ;;
+"go install"*) cp "$0" "$GOBIN/golangci-lint" ;;
+"go list ./...") echo m/plain ;;
+"go list -test -f"*) printf '%s\n' "m/plain.test [fmt] " "m/sized.test [fmt m/internal/sizetest] " "m/sized [m/internal/sizetest] " ;;
+"go test -count=1 -vet=off ./...") printf '%s\n' TestB TestA TestB >"$ATOLL_TIER_LOG" ;;
+esac
+`
+
+// runWithStubs runs .ci/run, and returns its output and its exit status.
+func runWithStubs(t *testing.T, fail, hang string, stages ...string) (string, int) {
+	t.Helper()
+	if runtime.GOOS != "linux" {
+		t.Skip(".ci/run needs Linux")
+	}
+	dir := t.TempDir()
+	for _, name := range []string{"go", "gofmt", "git", "dpkg-query", "apt-get", "sudo", "renice"} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(stub), 0o700); err != nil {
+			t.Fatal(err)
+		}
+	}
+	cmd := exec.CommandContext(t.Context(), "bash", append([]string{filepath.Join(root, ".ci/run")}, stages...)...)
+	cmd.Env = []string{"PATH=" + dir + ":" + os.Getenv("PATH"), "FAIL=" + fail, "HANG=" + hang}
+	out, err := cmd.CombinedOutput()
+	if cmd.ProcessState == nil {
+		t.Fatal(err)
+	}
+	return string(out), cmd.ProcessState.ExitCode()
+}
+
+func TestRunHasEveryStageOnce(t *testing.T) {
+	out, status := runWithStubs(t, "", "")
+	if status != 0 {
+		t.Fatalf("exit status %d:\n%s", status, out)
+	}
+	for _, stage := range listedStages(t, ".ci/run") {
+		if n := strings.Count(out, "\n--- "+stage+": "); n != 1 {
+			t.Errorf("the stage %s ran %d times:\n%s", stage, n, out)
+		}
+	}
+}
+
+func TestLongStageSelectsTests(t *testing.T) {
+	for stages, want := range map[string]string{"quick long": " -run ^(TestA|TestB)$ m/sized\n", "long": " -run . ./...\n"} {
+		if out, status := runWithStubs(t, "", "", strings.Fields(stages)...); status != 0 || !strings.Contains(out, want) {
+			t.Errorf("%s: exit status %d, want 0 and %q:\n%s", stages, status, want, out)
+		}
+	}
+}
+
+func TestRunReportsFailures(t *testing.T) {
+	for _, tt := range []struct{ stage, fail, hang string }{
+		{"build", "go list -export -test -deps ./...", ""},
+		{"vet", "go vet*", ""},
+		{"lint", "golangci-lint*", ""},
+		{"chart", "go test*90m*", ""},
+		{"quick", "go test -count=1 -vet=off ./...", ""},
+		{"long", "long go test*", "go vet*"}, // The script must end the stages in the background.
+		{"race", "go test*-race*", ""},
+	} {
+		out, status := runWithStubs(t, tt.fail, tt.hang)
+		last := out[max(0, strings.LastIndex(out, "\n=== ")):]
+		if status != 7 || !strings.HasPrefix(last, "\n=== "+tt.stage+" ") || !strings.Contains(last, "called: ") {
+			t.Errorf("exit status %d, want 7, and the output of the stage %s at the end:\n%s", status, tt.stage, out)
+		}
+	}
+}
