@@ -119,7 +119,7 @@ func clientSetInfo(c *Ctx) {
 func (s *Session) appendClientLine(b []byte, nowMS int64) []byte {
 	last, waits := "NULL", s.activity.unsentBytes.Load()
 	if p := s.Pushes(); p != nil {
-		waits += int64(p.Held())
+		waits += int64(p.Bytes())
 	}
 	if cmd := s.activity.lastCommand.Load(); cmd != nil {
 		last = cmd.full

@@ -70,7 +70,7 @@ func (s *Session) TakePushes() bool {
 }
 
 // OnPushes sets a callback that tells the connection to check its message queue. It is called when another session has
-// created the queue, and when messages arrive after Pushes.Leave. It runs under locks, including key locks, so it must
+// created the queue, and when messages arrive after Pushes.HandToEventLoop. It runs under locks, including key locks, so it must
 // not block.
 func (s *Session) OnPushes(notify func()) { s.push.OnMessages(notify) }
 

@@ -327,7 +327,7 @@ func (s *Server) unchargedBytes() int {
 // for each recipient.
 func (c *conn) unchargedBytes() (bytes int) {
 	if p := c.session.Pushes(); p != nil {
-		bytes = p.Held()
+		bytes = p.Bytes()
 	}
 	if link := c.link.Load(); link != nil {
 		bytes += link.BufferBytes()

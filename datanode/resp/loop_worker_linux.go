@@ -291,7 +291,7 @@ func (w *worker) collectCommands(c *conn, ready bool, now time.Time) {
 			_ = c.shrink() // Usage can only shrink, so this evicts nothing.
 		}
 		if p := c.session.Pushes(); p != nil {
-			p.Leave() // Another session may have created the push queue. Make new messages wake this event loop.
+			p.HandToEventLoop() // Another session may have created the push queue. Make new messages wake this event loop.
 			if c.session.TakePushes() {
 				w.loop.writeReplies([]reply{{conn: c}}, &w.io, now)
 				return

@@ -12,7 +12,7 @@ func (c *conn) startPushes() bool {
 	}
 	if !c.pushes {
 		c.pushes = true
-		p.Attend()
+		p.HandToWriter()
 		c.out.routines.Go(func() {
 			for p.Wait() {
 				if c.sendQueued(p) != nil {
@@ -35,7 +35,7 @@ func (c *conn) stopPushes() bool {
 	if !c.out.writeMu.TryLock() {
 		return false
 	}
-	p.Leave()
+	p.HandToEventLoop()
 	c.out.writeMu.Unlock()
 	c.out.routines.Wait()
 	c.pushes = false

@@ -40,7 +40,7 @@ type Broker struct {
 	cfg     Config
 	delayed [2]delayQueue // One for replicated writes, and one for durable writes.
 
-	Published atomic.Uint64 // Messages published on this node. The caller of Hub.Deliver counts them.
+	Published atomic.Uint64 // Messages published on this node. The publisher counts them.
 	Delivered atomic.Uint64 // Copies delivered to this node's clients.
 	Unmatched atomic.Uint64 // Messages that took too long to match against all patterns.
 	Dropped   atomic.Uint64 // Messages dropped because their write wasn't committed or too many were waiting.

@@ -142,7 +142,7 @@ func (c *Client) DisconnectIfSlow(now time.Time) bool {
 // Bytes returns the size of the queued messages.
 func (c *Client) Bytes() int {
 	if q := c.Queue(); q != nil {
-		return q.Held()
+		return q.Bytes()
 	}
 	return 0
 }

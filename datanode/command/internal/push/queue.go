@@ -23,7 +23,7 @@ const (
 const chunkBytes = 16 << 10
 
 // Queue is the receiving end of a Client. Either a separate writer goroutine sends its messages to the socket (Wait and
-// Take), or the connection's event loop does (Leave).
+// Take), or the connection's event loop does (HandToEventLoop).
 //
 // To keep messages in order with replies, the queue is on hold while the session executes commands. A batch first moves
 // the queued messages into the reply buffer, and later messages stay queued until the batch's replies were sent.
@@ -112,8 +112,8 @@ func (q *Queue) late(now time.Time) bool {
 	return q.overflow
 }
 
-// Held returns the size of the queued messages in bytes. Any goroutine may call it.
-func (q *Queue) Held() int { return int(q.size.Load()) }
+// Bytes returns the size of the queued messages in bytes. Any goroutine may call it.
+func (q *Queue) Bytes() int { return int(q.size.Load()) }
 
 // pop removes and returns the oldest message. The caller holds q.mu.
 func (q *Queue) pop() *Message {
@@ -160,7 +160,7 @@ func (q *Queue) signal() {
 	}
 }
 
-// Wait blocks until Take may have something to return. It returns false after Close or Leave.
+// Wait blocks until Take may have something to return. It returns false after Close or HandToEventLoop.
 func (q *Queue) Wait() bool {
 	<-q.ready
 	q.mu.Lock()
@@ -168,9 +168,9 @@ func (q *Queue) Wait() bool {
 	return !q.closed && !q.detached
 }
 
-// Leave hands the queue from the writer goroutine to the event loop. Wait returns false, and from now on the callback of
+// HandToEventLoop hands the queue from the writer goroutine to the event loop. Wait returns false, and from now on the callback of
 // Client.OnMessages is called when there are messages for Client.Hold.
-func (q *Queue) Leave() {
+func (q *Queue) HandToEventLoop() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if !q.detached {
@@ -179,8 +179,8 @@ func (q *Queue) Leave() {
 	}
 }
 
-// Attend reverses Leave: it hands the queue back to a writer goroutine that calls Wait and Take.
-func (q *Queue) Attend() {
+// HandToWriter reverses HandToEventLoop: it hands the queue back to a writer goroutine that calls Wait and Take.
+func (q *Queue) HandToWriter() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.detached = false

@@ -73,8 +73,8 @@ func TestAllQueuesAreBounded(t *testing.T) {
 		if i%5 == 0 {
 			p.write(family.NewReply(0), math.MaxInt)
 		}
-		if overflow := p.Close(); overflow != p.overflow || p.Wait() || p.Take() != nil || p.Held() != 0 {
-			t.Errorf("session %d: overflow is %v, and %d bytes wait", i, overflow, p.Held())
+		if overflow := p.Close(); overflow != p.overflow || p.Wait() || p.Take() != nil || p.Bytes() != 0 {
+			t.Errorf("session %d: overflow is %v, and %d bytes wait", i, overflow, p.Bytes())
 		}
 	}
 	for _, a := range []*Account{hog, other} {
