@@ -149,7 +149,7 @@ func TestEvictorInMemory(t *testing.T) {
 					continue
 				}
 				if checked++; evictor.LikelyInMemory() != tt.want {
-					t.Fatalf("with %d keys left, InMemory is not %v", n.Counters().Keys, tt.want)
+					t.Fatalf("with %d keys left, LikelyInMemory is not %v", n.Counters().Keys, tt.want)
 				}
 			}
 			if checked == 0 {

@@ -92,7 +92,7 @@ func TestScansOfLargeRowsYield(t *testing.T) {
 
 	mu.Lock()
 	defer mu.Unlock()
-	for _, walk := range []string{"scanInto", "Digest", "sweepCollection"} {
+	for _, walk := range []string{"fillFilter", "Digest", "sweepCollection"} {
 		if n := strings.Count(strings.Join(stacks, ""), ")."+walk+"("); n < rows/rowsEach {
 			t.Errorf("%s has yielded %d times for %d rows of %d bytes", walk, n, rows, largeValueRowBytes)
 		}
