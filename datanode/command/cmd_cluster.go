@@ -138,11 +138,3 @@ func (s *Session) redisMode() string {
 	}
 	return "standalone"
 }
-
-// infoOutsideShard implements INFO on a node outside the shard. It leaves out the sections that would describe this
-// node's group, or a namespace without data.
-func infoOutsideShard(w *infoWriter) {
-	w.reply(slices.DeleteFunc(infoSections(), func(s infoSection) bool {
-		return !slices.Contains([]string{"server", "clients", "stats", "replication", "cluster"}, s.name)
-	}))
-}

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"math"
 	"net"
 
 	"github.com/atolldb/atoll/datanode/command/internal/config"
@@ -23,6 +24,16 @@ func fixedSettings(c *Ctx) *config.Fixed {
 	_, f.Port, _ = net.SplitHostPort(c.ex.node.Facts().RESPAddr)
 	f.MaxMemory, f.Policy = s.maxmemory()
 	return f
+}
+
+// maxmemory returns the settings of the session's namespace that stand for Redis' maxmemory and maxmemory-policy: the
+// hard limit on bytes, or 0 without one, and the name of the eviction policy.
+func (s *Session) maxmemory() (bytes int64, policy string) {
+	ns := s.auth.view.Namespace(s.auth.grant.NamespaceID)
+	if ns.Limits != nil {
+		bytes = int64(min(ns.Limits.Bytes.Hard, math.MaxInt64))
+	}
+	return bytes, ns.Eviction.Name()
 }
 
 func configGet(c *Ctx) {

@@ -1,11 +1,10 @@
 package command
 
 import (
-	"fmt"
-	"runtime"
 	"runtime/debug"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/info"
 	"github.com/atolldb/atoll/datanode/datatype"
 )
 
@@ -51,29 +50,13 @@ func memoryDoctor(c *Ctx) {
 	c.Out.Verbatim("txt", "Atoll stores data on disk and uses memory for caches of limited size, so there are no memory problems to report. See INFO memory and INFO namespace for figures.\n")
 }
 
-// memoryStats implements MEMORY STATS with those of Redis' fields that apply to Atoll. A tenant sees the figures of its
-// namespace.
+// memoryStats implements MEMORY STATS. A tenant sees the figures of its namespace.
 func memoryStats(c *Ctx) {
-	ns := c.Session.namespaceIn(c.handle.Store())
-	sum := ns.Counters()
-	total := sum.Bytes
-	if c.Session.auth.grant.Admin() {
-		t := c.handle.Store().TotalCounters()
-		sum.Keys, sum.Bytes, total = t.Keys, t.Bytes, int64(memoryUsed())
+	sum, admin := c.Session.namespaceIn(c.handle.Store()).Counters(), c.Session.auth.grant.Admin()
+	if admin {
+		sum = c.handle.Store().TotalCounters()
 	}
-	figures := []struct {
-		name string
-		n    int64
-	}{
-		{"peak.allocated", total}, {"total.allocated", total}, {"startup.allocated", 0}, {"replication.backlog", 0},
-		{"clients.slaves", 0}, {"clients.normal", 0}, {"cluster.links", 0}, {"aof.buffer", 0}, {"lua.caches", 0},
-		{"functions.caches", 0}, {"overhead.total", max(0, total-sum.Bytes)}, {"keys.count", sum.Keys},
-		{"keys.bytes-per-key", sum.Bytes / max(1, sum.Keys)}, {"dataset.bytes", sum.Bytes},
-	}
-	c.Out.Map(len(figures))
-	for _, f := range figures {
-		intField(c.Out, f.name, f.n)
-	}
+	info.MemoryStats(c.Out, sum, admin)
 }
 
 // memoryPurge implements MEMORY PURGE. It forces a garbage collection, which pauses the process only briefly but uses
@@ -83,9 +66,4 @@ func memoryPurge(c *Ctx) {
 	c.Out.OK()
 }
 
-func memoryMallocStats(c *Ctx) {
-	var m runtime.MemStats
-	runtime.ReadMemStats(&m)
-	c.Out.Verbatim("txt", fmt.Sprintf("heap_alloc:%d\nheap_sys:%d\nheap_idle:%d\nheap_released:%d\nheap_objects:%d\nnext_gc:%d\nnum_gc:%d\n",
-		m.HeapAlloc, m.HeapSys, m.HeapIdle, m.HeapReleased, m.HeapObjects, m.NextGC, m.NumGC))
-}
+func memoryMallocStats(c *Ctx) { c.Out.Verbatim("txt", info.MallocStats()) }

@@ -44,9 +44,9 @@ func moduleList(c *Ctx) {
 	}
 }
 
-func infoModules(w *infoWriter) {
+func (w *infoWriter) modules() {
 	for _, name := range moduleNames() {
-		w.line("module", "name="+name+",ver="+strconv.Itoa(moduleVersion)+",api=1,filters=0,usedby=[],using=[],options=[]")
+		w.Line("module", "name="+name+",ver="+strconv.Itoa(moduleVersion)+",api=1,filters=0,usedby=[],using=[],options=[]")
 	}
 }
 

@@ -2,9 +2,7 @@ package command
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/slotmap"
@@ -125,60 +123,4 @@ func (c *Ctx) primaryAddress() (host string, port int64) {
 	host, text := topology.SplitAddress(c.Session.primaryAddress(c.handle.View(), group))
 	port, _ = datatype.ParseInt([]byte(text))
 	return host, port
-}
-
-func infoReplication(w *infoWriter) {
-	f := w.replicationFacts()
-	if w.isPrimary() {
-		w.line("role", "master")
-		w.line("connected_slaves", len(f.Followers))
-		for i, s := range f.Followers {
-			host, port := topology.SplitAddress(s.RESPAddr)
-			state := "online"
-			if s.Copying {
-				state = "send_bulk"
-			}
-			fmt.Fprintf(w, "slave%d:ip=%s,port=%s,state=%s,offset=%d,lag=%d\r\n", i, host, port, state, s.AppliedIndex, s.LagSeconds)
-		}
-	} else {
-		infoReplica(w, &f)
-	}
-	w.line("master_failover_state", "no-failover")
-	w.line("master_replid", f.Written.History)
-	w.line("master_replid2", strings.Repeat("0", 40))
-	w.line("master_repl_offset", f.Written.Index)
-	w.line("second_repl_offset", -1)
-	first, length := uint64(0), uint64(0)
-	if w.admin {
-		log := w.handle.Store().Log().State()
-		first, length = log.First, log.Last+1-log.First
-	}
-	w.line("repl_backlog_active", 1)
-	w.line("repl_backlog_size", length) // The log has no fixed capacity, so report its length.
-	w.line("repl_backlog_first_byte_offset", first)
-	w.line("repl_backlog_histlen", length)
-}
-
-// infoReplica writes the fields of INFO replication that are specific to a replica.
-func infoReplica(w *infoWriter, f *Facts) {
-	host, port := w.primaryAddress()
-	status, silence := "up", f.LagSeconds
-	if f.link() != linkUp {
-		status, silence = "down", -1
-	}
-	w.line("role", "slave")
-	w.line("master_host", host)
-	w.line("master_port", port)
-	w.line("master_link_status", status)
-	w.line("master_last_io_seconds_ago", silence)
-	w.line("master_sync_in_progress", bit(f.Syncing))
-	w.line("slave_read_repl_offset", f.AppliedIndex)
-	w.line("slave_repl_offset", f.AppliedIndex)
-	if status == "down" {
-		w.line("master_link_down_since_seconds", f.LagSeconds)
-	}
-	w.line("slave_priority", 100)
-	w.line("slave_read_only", bit(!w.ex.limits.ForwardWrites || w.Session.ns.clusterMode))
-	w.line("replica_announced", 1)
-	w.line("connected_slaves", 0)
 }

@@ -75,16 +75,7 @@ func (c *Ctx) failSave(err error) {
 // oneLine replaces line breaks, which a RESP error reply must not contain.
 func oneLine(s string) string { return strings.NewReplacer("\r", " ", "\n", "; ").Replace(s) }
 
-func lastSave(c *Ctx) { c.Out.Int(c.ex.lastSave(c.ex.node.Saves())) }
-
-// lastSave returns the time of the newest save in Unix seconds. As in Redis, it is the node's start time if there is no
-// save.
-func (e *Executor) lastSave(s Saves) int64 {
-	if s.Last.IsZero() {
-		return e.started.Unix()
-	}
-	return s.Last.Unix()
-}
+func lastSave(c *Ctx) { c.Out.Int(c.ex.node.Saves().LastUnix(c.ex.started)) }
 
 // shutdown implements SHUTDOWN. SAVE and NOSAVE are ignored, because every write is already in the log. NOW and FORCE
 // are ignored too: the drain-wait setting decides how long connections may take to finish. As in Redis, there is no

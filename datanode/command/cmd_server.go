@@ -8,7 +8,7 @@ func serverSpecs() []family.Spec {
 		{Name: "time", Arity: 1, Flags: quick, Scope: family.ScopeTenant, Group: "server", Since: "2.6.0",
 			Summary: "Returns this node's time, in seconds and microseconds.", Run: onSession(serverTime)},
 		{Name: "info", Arity: -1, Flags: family.FlagLoading | family.FlagStale | family.FlagSession, Scope: family.ScopeTenant, Group: "server", Since: "1.0.0",
-			Summary: "Describes the node and the connection's namespace, in sections.", Run: onSession(info)},
+			Summary: "Describes the node and the connection's namespace, in sections.", Run: onSession(infoCommand)},
 		{Name: "command", Arity: -1, Flags: family.FlagLoading | family.FlagStale | family.FlagSession, Scope: family.ScopeTenant, Group: "server", Since: "2.8.13",
 			Summary: "Describes all commands. Its subcommands give specific details.", Run: onSession(commandAll), Subs: commandSubs()},
 		{Name: "config", Arity: -2, Scope: family.ScopeTenant, Group: "server",

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/command/internal/info"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -180,14 +181,7 @@ type Acks struct {
 }
 
 // Saves is the status of a node's saves, for LASTSAVE and INFO.
-type Saves struct {
-	Busy   bool
-	Began  time.Time     // When the save in progress began.
-	Last   time.Time     // When the newest save was made; zero if there is none.
-	Index  uint64        // The last log entry in the newest save.
-	Failed bool          // The last attempt since the node started has failed.
-	Took   time.Duration // The duration of the last attempt; negative if there was none.
-}
+type Saves = info.Saves
 
 // Switchover is a planned change of the primary.
 type Switchover struct {

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/atolldb/atoll/datanode/command/internal/info"
 	"github.com/atolldb/atoll/datanode/command/internal/sentinel"
 	"github.com/atolldb/atoll/datanode/command/internal/topology"
 )
@@ -76,18 +77,18 @@ func infoSentinel(c *Ctx) {
 	if g.Primary != nil {
 		names = c.masterNames()
 	}
-	w.reply([]infoSection{
-		{name: "server", title: "Server", always: true, section: infoSentinelServer},
-		{name: "sentinel", title: "Sentinel", always: true, section: func(w *infoWriter) { sentinel.WriteInfo(w, g, names) }},
+	w.reply([]info.Section{
+		{Title: "Server", Write: w.sentinelServer},
+		{Title: "Sentinel", Write: func() { sentinel.WriteInfo(w, g, names) }},
 	})
 }
 
-func infoSentinelServer(w *infoWriter) {
+func (w *infoWriter) sentinelServer() {
 	_, port := topology.SplitAddress(w.Session.Peer.Local)
-	w.line("redis_version", redisVersion)
-	w.line("redis_mode", "sentinel")
-	w.line("os", runtime.GOOS+" "+runtime.GOARCH)
-	w.line("run_id", topology.RunID(w.ex.nodeID()))
-	w.line("tcp_port", port)
-	w.line("uptime_in_seconds", max(0, int64(w.Env.Clock().Sub(w.ex.started).Seconds())))
+	w.Line("redis_version", redisVersion)
+	w.Line("redis_mode", "sentinel")
+	w.Line("os", runtime.GOOS+" "+runtime.GOARCH)
+	w.Line("run_id", topology.RunID(w.ex.nodeID()))
+	w.Line("tcp_port", port)
+	w.Line("uptime_in_seconds", max(0, int64(w.Env.Clock().Sub(w.ex.started).Seconds())))
 }

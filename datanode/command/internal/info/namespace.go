@@ -1,0 +1,69 @@
+package info
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/atolldb/atoll/datanode/command/internal/stats"
+	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/datanode/tenant"
+)
+
+// Namespace holds what the Namespace section shows of the caller's namespace.
+type Namespace struct {
+	View        *tenant.View
+	ID          uint64
+	Data        *store.Namespace
+	Counters    *stats.Namespace
+	Connections int
+	Proxied     bool // Another node has handed the caller's connection off to this node.
+}
+
+// Namespace writes the Namespace section.
+func (w *Writer) Namespace(n Namespace) {
+	ns, sum := n.View.Namespace(n.ID), n.Data.Counters()
+	w.Line("namespace", ns.Name)
+	w.Line("namespace_id", ns.ID)
+	w.Line("namespace_durability", strings.ToLower(strings.TrimPrefix(ns.Durability.String(), "DURABILITY_")))
+	w.Line("namespace_keys", sum.Keys)
+	w.Line("namespace_bytes", sum.Bytes)
+	w.Line("namespace_expires", sum.Expires)
+	w.Line("namespace_commands", n.Counters.Load(stats.Commands))
+	w.Line("namespace_connections", n.Connections)
+	w.Line("namespace_connections_received", n.Counters.Load(stats.Connections))
+	w.Line("namespace_limited_commands", n.Counters.Load(stats.Limited))
+	w.Flag("namespace_read_only", ns.ReadOnly)
+	w.Flag("connection_proxies", n.Proxied)
+	w.Flag("namespace_importing", n.Data.IsImporting())
+	if l := ns.Limits; l != nil {
+		for _, bound := range []struct {
+			name string
+			tenant.Limit
+		}{
+			{"keys", l.Keys}, {"bytes", l.Bytes}, {"connections", l.Connections}, {"commands_per_second", l.Commands},
+			{"in_bytes_per_second", l.InBytes}, {"out_bytes_per_second", l.OutBytes}, {"value_bytes", l.ValueBytes},
+		} {
+			if bound.Hard != 0 {
+				w.Line("namespace_limit_"+bound.name, bound.Hard)
+			}
+			if bound.Soft != 0 {
+				w.Line("namespace_soft_limit_"+bound.name, bound.Soft)
+			}
+		}
+	}
+	if w.Admin {
+		w.Line("namespaces", n.View.Len())
+	}
+}
+
+// Keyspace writes the Keyspace section. avg_ttl is always 0, as it is in Redis on a replica or before any key was
+// sampled. Redis estimates it from random keys, and Atoll has no cheap equivalent. The expiry index is sorted by time,
+// so the average of its first rows would be too low. Picking a random key takes up to a thousand seeks, which every
+// monitoring scrape would pay. An exact sum would add a counter to every log entry.
+func (w *Writer) Keyspace(ns *store.Namespace) {
+	for i := range store.Databases {
+		if c := ns.DBCounters(i); c.Keys > 0 {
+			fmt.Fprintf(w, "db%d:keys=%d,expires=%d,avg_ttl=0,subexpiry=%d\r\n", i, c.Keys, c.Expires, c.Timed)
+		}
+	}
+}

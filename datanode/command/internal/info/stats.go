@@ -1,0 +1,72 @@
+package info
+
+import (
+	"fmt"
+	"iter"
+	"strconv"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/stats"
+)
+
+// Stats writes the fields of the Stats section that come from the counters. now is the monotonic time.
+func (w *Writer) Stats(v stats.View, now time.Duration) {
+	sum := v.Counts()
+	w.Line("total_connections_received", sum.Of[stats.Connections])
+	w.Line("total_commands_processed", sum.Of[stats.Commands])
+	w.Line("total_net_input_bytes", sum.Of[stats.InBytes])
+	w.Line("total_net_output_bytes", sum.Of[stats.OutBytes])
+	flow := v.Rates(now, &sum)
+	w.Line("instantaneous_ops_per_sec", int64(flow.Commands))
+	w.Line("instantaneous_input_kbps", strconv.FormatFloat(flow.InBytes/1024, 'f', 2, 64))
+	w.Line("instantaneous_output_kbps", strconv.FormatFloat(flow.OutBytes/1024, 'f', 2, 64))
+	w.Line("total_error_replies", sum.ErrorReplies())
+	w.Line("rejected_connections", sum.Of[stats.RejectedConnections])
+	w.Line("expired_keys", sum.Of[stats.ExpiredKeys])
+	w.Line("expired_subkeys", sum.Of[stats.ExpiredFields])
+	w.Line("expired_stale_perc", "0.00") // Redis estimates this by sampling keys. Atoll's expiry index needs no sampling.
+	w.Line("evicted_keys", sum.Of[stats.EvictedKeys])
+	w.Line("evicted_clients", sum.Of[stats.EvictedConnections])
+	w.Line("keyspace_hits", sum.Of[stats.Hits])
+	w.Line("keyspace_misses", sum.Of[stats.Misses])
+}
+
+// CommandStats writes the Commandstats section. commands yields the index and the full name of each command.
+func (w *Writer) CommandStats(v stats.View, commands iter.Seq2[int, string]) {
+	for index, name := range commands {
+		st := v.Command(index)
+		if st == nil {
+			continue
+		}
+		calls, micros, rejected := st.Times.Calls(), st.Micros.Load(), st.Rejected.Load()
+		if calls+rejected == 0 {
+			continue
+		}
+		fmt.Fprintf(w, "cmdstat_%s:calls=%d,usec=%d,usec_per_call=%.2f,rejected_calls=%d,failed_calls=%d\r\n",
+			name, calls, micros, float64(micros)/float64(max(1, calls)), rejected, st.Failed.Load())
+	}
+}
+
+// LatencyStats writes the Latencystats section: the 50th, 99th and 99.9th percentile of each command's time, in
+// microseconds. commands is as for CommandStats.
+func (w *Writer) LatencyStats(v stats.View, commands iter.Seq2[int, string]) {
+	for index, name := range commands {
+		st := v.Command(index)
+		if st == nil || st.Times.Calls() == 0 {
+			continue
+		}
+		fmt.Fprintf(w, "latency_percentiles_usec_%s:p50=%.3f,p99=%.3f,p99.9=%.3f\r\n",
+			name, st.Times.Quantile(0.5), st.Times.Quantile(0.99), st.Times.Quantile(0.999))
+	}
+}
+
+// ErrorStats writes the Errorstats section: the number of error replies for each error code.
+func (w *Writer) ErrorStats(v stats.View) {
+	sum := v.Counts()
+	for i, n := range sum.Errors {
+		if n > 0 {
+			fmt.Fprintf(w, "errorstat_%s:count=%d\r\n", family.ErrorCode(i), n)
+		}
+	}
+}
