@@ -94,7 +94,7 @@ func (e *Executor) refuseWhileLoading(s *Session, cmds []redcon.Command, why err
 // checkDelays returns how many of the planned commands may run now. If the first must wait, the result is 0 and s.outcome
 // says why. If it may wait no longer, it is refused, and the result is 1.
 func (e *Executor) checkDelays(s *Session, handle StoreHandle, plan []planned, cmds []redcon.Command) int {
-	if e.pauses.active.Load() {
+	if e.pauses.Any() {
 		plan = plan[:e.checkPause(s, plan)]
 	}
 	if st := s.ns.state; len(plan) > 0 && st != nil && (st.long.count.Load() > 0 || s.request.lockFreed != nil) {

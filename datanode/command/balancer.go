@@ -1,6 +1,7 @@
 package command
 
 import (
+	"github.com/atolldb/atoll/datanode/command/internal/position"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -45,15 +46,9 @@ func (s *Session) applyEpoch(owner *atollpb.Group, isPrimary bool) {
 		s.place.epoch.Store(0)
 	case isPrimary:
 		// If another node was the primary in between, its messages were not delivered here.
-		s.conn.closing = s.conn.closing || s.Subscribed() && last != owner.GetEpoch() && !isPreviousEpoch(owner, last)
+		s.conn.closing = s.conn.closing || s.Subscribed() && last != owner.GetEpoch() && !position.IsPreviousEpoch(owner, last)
 		s.place.epoch.Store(owner.GetEpoch())
 	}
-}
-
-// isPreviousEpoch reports whether epoch directly precedes the group's current one.
-func isPreviousEpoch(g *atollpb.Group, epoch uint64) bool {
-	epochs := g.GetEpochs()
-	return len(epochs) > 1 && epochs[len(epochs)-2].GetEpoch() == epoch
 }
 
 // holdForPrimary makes a command wait until the store has the role that the view gives this node, and a lease. It returns
@@ -91,7 +86,7 @@ func (e *Executor) FollowPrimaries(v *tenant.View, all bool) {
 			}
 			s.handoff.mustRelocate.Store(true)
 			if w := s.block.waiter.Load(); w != nil && !here {
-				w.end(errMoved, false)
+				w.Unblock(errMoved)
 			}
 			s.push.Notify()
 		}

@@ -72,7 +72,7 @@ func (e *Executor) plan(dst []planned, c *candidate, s *Session, handle StoreHan
 		*c = candidate{ex: e, session: s, args: cmds[i].Args, store: handle.Store(), handle: handle, primary: primary, writeRefusal: writeRefusal}
 		p := c.planned()
 		alone := p.kind == kindStandalone || p.kind == kindPrimarySession || p.kind == kindData && (p.flags&family.FlagExclusive != 0 || p.script != nil && s.request.ownBatch)
-		if s.isExec(&p) && (s.multi.writes || e.pauses.active.Load() && c.queuedMayWrite()) {
+		if s.isExec(&p) && (s.multi.writes || e.pauses.Any() && c.queuedMayWrite()) {
 			p.flags |= family.FlagWrite // CLIENT PAUSE WRITE must delay this EXEC.
 		}
 		// Two kinds of command must be the first of their batch. WATCH must start after the earlier writes are
@@ -157,8 +157,8 @@ func (e *Executor) lockPlan(sc *scratch, parts []batchPart, handle StoreHandle) 
 			}
 		}
 	}
-	if b := &parts[0].session.ns.state.blocked; r.Write && !r.Exclusive && b.total.Load() > 0 {
-		b.lockDestinations(sc, parts)
+	if b := &parts[0].session.ns.state.blocked; r.Write && !r.Exclusive && b.Len() > 0 {
+		sc.hashes = b.LockDestinations(sc.hashes, sc.plannedKeys(parts))
 	}
 	r.Hashes = sc.hashes
 	return r

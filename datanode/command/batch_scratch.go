@@ -1,6 +1,7 @@
 package command
 
 import (
+	"github.com/atolldb/atoll/datanode/command/internal/blocking"
 	"github.com/atolldb/atoll/datanode/command/internal/eviction"
 	"github.com/atolldb/atoll/datanode/command/internal/stats"
 	"github.com/atolldb/atoll/datanode/command/internal/tracking"
@@ -30,19 +31,15 @@ type scratch struct {
 	// durable before the replies are sent, and the caller does the waiting. If awaitIndex is nil, the batch itself
 	// waits.
 	awaitIndex *uint64
-	onWait     func()  // If not nil, the store calls this before the transaction has to wait.
-	ready      []dbKey // Keys that the batch has written and that clients are blocked on.
-	begun      int     // Number of keys in ready whose blocked clients are being or have been served.
-	// servedBytes is the total size of the replies to the blocked clients in served.
-	servedBytes int
-	served      []*waiter // Blocked clients that get their replies if the batch commits.
-	events      datatype.Events
-	changes     tracking.Changes
-	nowNS       int64 // Start of the batch in Unix nanoseconds. It is only set if a session has limits.
-	reserved    quotaReservation
-	margin      marginUse
-	refill      *eviction.Cache // The cache in which the event loop evicts after the batch, if it is short of room.
-	script      *scriptCall     // State of the last script call, reused by the next call.
+	onWait     func() // If not nil, the store calls this before the transaction has to wait.
+	blocking   blocking.Batch[blockedCall]
+	events     datatype.Events
+	changes    tracking.Changes
+	nowNS      int64 // Start of the batch in Unix nanoseconds. It is only set if a session has limits.
+	reserved   quotaReservation
+	margin     marginUse
+	refill     *eviction.Cache // The cache in which the event loop evicts after the batch, if it is short of room.
+	script     *scriptCall     // State of the last script call, reused by the next call.
 }
 
 // batchPart holds one session's commands in a batch, including commands that will only get an error reply.

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/position"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/tidwall/redcon"
 )
@@ -173,7 +174,7 @@ func (u *PendingCommit) Abandon() {
 // end records the result of the wait. The store handle must still be held.
 func (u *PendingCommit) end(err error) {
 	if u.committed = err == nil; endedByEpochChange(u.handle, err) {
-		u.pending = &pendingEntry{u.handle.Store(), positionIn(u.handle.Store(), u.index), u.level}
+		u.pending = &pendingEntry{u.handle.Store(), position.In(u.handle.Store(), u.index), u.level}
 	}
 }
 

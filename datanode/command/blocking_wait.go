@@ -6,12 +6,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/command/internal/blocking"
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// A client that is blocked in a command such as BLPOP sleeps on its connection's goroutine. The batch that writes the
-// key executes the blocked command, and then wakes that goroutine to send the reply. This file has the sleeping side,
-// and blocking_serve.go has the batch's side.
+// waiterLarge is the size in bytes above which a waiter's memory is counted as its client's buffers.
+const waiterLarge = 64 << 10
 
 // blockState is the state of a session whose command waits.
 type blockState struct {
@@ -26,69 +26,25 @@ type blockState struct {
 // handle.
 func (e *Executor) awaitServed(ctx context.Context, s *Session) int {
 	w := s.block.waiter.Load()
-	var state waiterState
 	_ = e.wait(ctx, s, waitKeys, 0, func(ctx context.Context) error { // The waiter's state is the result.
-		// Flushing makes the network layer count the blocked command's memory.
-		if ctx.Err() != nil || w.bytes > waiterLarge && s.output.flush() != nil {
-			w.end(noRefusal, true)
+		if w.Bytes() > waiterLarge && s.output.flush() != nil { // Flushing makes the network layer count that memory.
+			w.Cancel()
 		}
-		state = w.sleep(ctx, e.env.Clock())
+		w.Sleep(ctx, e.env.Clock())
 		return nil
 	})
-	if state == stateTrying {
-		return 0
-	}
-	return e.answerBlocked(ctx, s, w, state == stateServed)
-}
-
-// sleep waits until the waiter is served, has ended, or must retry its own command, and returns that state. The end of ctx
-// ends the waiter, unless a batch is serving it.
-func (w *waiter) sleep(ctx context.Context, now time.Time) waiterState {
-	var over, due <-chan time.Time
-	if !w.deadline.IsZero() {
-		over = time.After(w.deadline.Sub(now))
-	}
-	if w.retryAfter > 0 {
-		due = time.After(w.retryAfter)
-	}
-	for done := ctx.Done(); ; {
-		w.in.mu.Lock()
-		if w.state == stateWaiting && w.retry {
-			w.retry, w.onlyDue, w.state = false, false, stateTrying
-		}
-		state := w.state
-		w.in.mu.Unlock()
-		if state == stateServed || state == stateEnded || state == stateTrying {
-			return state
-		}
-		select {
-		case <-w.signal:
-		case <-over:
-			w.end(noRefusal, true)
-		case <-due:
-			if w.beginDueRetry() {
-				return stateTrying
-			}
-		case <-done:
-			done = nil
-			w.end(noRefusal, true)
-		}
-	}
-}
-
-// answerBlocked replies to a blocked command whose wait is over, and returns 1. It returns 0 if the command must be
-// executed again, because the namespace or the primary has moved.
-func (e *Executor) answerBlocked(ctx context.Context, s *Session, w *waiter, served bool) int {
 	start, interrupted := s.Out.Len(), s.conn.hurried.Load() || ctx.Err() != nil
-	switch {
-	case served:
-		e.answerServed(ctx, s, w)
-	case s.kind.forwarded() && (w.refusal == errUnblocked || w.refusal == noRefusal && interrupted):
+	switch state, refusal := w.State(); {
+	case state == blocking.Retrying:
+		return 0
+	case state == blocking.Served:
+		e.answerServed(ctx, s, &w.Call)
+	case s.kind.forwarded() && (refusal == errUnblocked || refusal == noRefusal && interrupted):
 		s.stop(waitPrimary) // The client's replica retries on the next primary.
-	case w.refusal == errMoved, w.refusal == errUnblocked && e.reachesPrimary(s):
+	case refusal == errMoved, refusal == errUnblocked && e.reachesPrimary(s):
 		s.stop(replan)
-	case w.refusal != noRefusal:
-		s.Out.Error(string(w.refusal))
+	case refusal != noRefusal:
+		s.Out.Error(string(refusal))
 	case interrupted:
 		s.conn.drop = true // The client has to reconnect and send the command again.
 	default:
@@ -98,26 +54,26 @@ func (e *Executor) answerBlocked(ctx context.Context, s *Session, w *waiter, ser
 		e.stopWaiting(s)
 		return 0
 	}
-	s.resetCaching(w.cmd)
-	s.finishReplies(start, w.cmd.Flags)
+	s.resetCaching(w.Call.cmd)
+	s.finishReplies(start, w.Call.cmd.Flags)
 	return 1
 }
 
 // answerServed writes the reply to a blocked command that another session's batch has executed. It first waits until
 // that batch is committed. If the outcome of the commit is unknown, the connection is closed, because retrying the
 // command could pop a second element.
-func (e *Executor) answerServed(ctx context.Context, s *Session, w *waiter) {
-	if w.entry.index > 0 {
-		s.recordWrite(w.entry)
+func (e *Executor) answerServed(ctx context.Context, s *Session, call *blockedCall) {
+	if call.entry.Index > 0 {
+		s.recordWrite(call.entry)
 	}
-	if (w.unconfirmed || !e.awaitCommit(w.dependsOn, s.ns.durability)) && e.awaitNextEpoch(ctx, s, w.pending()) != nil {
+	if (call.unconfirmed || !e.awaitCommit(call.dependsOn, s.ns.durability)) && e.awaitNextEpoch(ctx, s, call.pending()) != nil {
 		s.conn.drop = true
 		return
 	}
-	s.Out.RawReply(w.out.Bytes())
-	e.stats.countTraffic(s, nil, w.out.Len(), 0)
-	if int64(w.spent) >= e.tunables.SlowThreshold() {
-		e.stats.recordSlow(s, w.cmd, w.args, w.spent)
+	s.Out.RawReply(call.out.Bytes())
+	e.stats.countTraffic(s, nil, call.out.Len(), 0)
+	if int64(call.spent) >= e.tunables.SlowThreshold() {
+		e.stats.recordSlow(s, call.cmd, call.args, call.spent)
 	}
 }
 
@@ -130,10 +86,10 @@ func (s *Session) workTime(took time.Duration) time.Duration {
 	case w == nil:
 		return took
 	case s.outcome.reason == waitKeys:
-		w.spent += took
+		w.Call.spent += took
 		return -1
 	}
-	return took + w.spent
+	return took + w.Call.spent
 }
 
 // stopWaiting removes the session's waiter, if any, after its command was answered or abandoned. If a batch is serving
@@ -143,9 +99,9 @@ func (e *Executor) stopWaiting(s *Session) {
 	if w == nil {
 		return
 	}
-	w.withdraw()
-	w.releaseReply()
-	s.request.args = w.args
+	w.Withdraw()
+	w.Call.releaseReply()
+	s.request.args = w.Call.args
 	s.block.waiter.Store(nil)
 	e.blocked.Add(-1)
 }
@@ -156,37 +112,13 @@ func (e *Executor) stopWaiting(s *Session) {
 // has happened. answered is the number of commands that this session's batch has answered.
 func (s *Session) servedMeanwhile(answered int) bool {
 	w := s.block.waiter.Load()
-	if w == nil || answered == 0 && s.outcome.reason != waitPrimary || !w.withdraw() {
+	if w == nil || answered == 0 && s.outcome.reason != waitPrimary || !w.Withdraw() {
 		return false
 	}
 	s.Out.Truncate(s.scratch.parts[0].replyStart)
 	s.Out.ResetErrorCounts()
 	s.stop(waitKeys) // The wait finds the reply at once.
 	return true
-}
-
-// withdraw cancels a blocked command, and reports whether the command had already been served. If a batch is serving
-// the command right now, withdraw waits for that batch.
-func (w *waiter) withdraw() (served bool) {
-	for w.end(noRefusal, true); w.busy(); {
-		<-w.signal
-	}
-	w.in.mu.Lock()
-	defer w.in.mu.Unlock()
-	return w.state == stateServed
-}
-
-// releaseReply releases the memory charged for the reply that another session's batch has written.
-func (w *waiter) releaseReply() {
-	if w.out != nil {
-		w.out.ChargeTo(nil)
-	}
-}
-
-func (w *waiter) busy() bool {
-	w.in.mu.Lock()
-	defer w.in.mu.Unlock()
-	return w.state == stateClaimed || w.state == stateAnswered
 }
 
 // ReleaseWaiters unblocks all blocked clients if this node is no longer the primary, because the writes that they wait
@@ -204,7 +136,7 @@ func (e *Executor) ReleaseWaiters() {
 	}
 	for _, s := range append(e.sessions.All(), e.forwardedSessions.all()...) {
 		if w := s.block.waiter.Load(); w != nil {
-			w.end(errUnblocked, false)
+			w.Unblock(errUnblocked)
 		}
 	}
 }
@@ -212,14 +144,6 @@ func (e *Executor) ReleaseWaiters() {
 // Blocked reports whether the current command is one that waits without a bound of the server's, such as BLPOP or WAIT, and
 // has begun to do so.
 func (s *Session) Blocked() bool { return !s.request.blockedSince.IsZero() }
-
-// held returns the memory that the waiter uses, in bytes. w may be nil.
-func (w *waiter) held() int {
-	if w == nil {
-		return 0
-	}
-	return w.bytes
-}
 
 // awaitCommit waits until the log entry at index has reached durability level d, and reports whether the wait
 // succeeded. ErrLoading counts as success: it means that the store was closed, and closing makes all entries durable.

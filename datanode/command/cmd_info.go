@@ -106,7 +106,7 @@ func (w *infoWriter) clients() {
 	if w.Admin {
 		w.Line("blocked_clients", w.ex.blocked.Load()+w.ex.delayed.Load())
 	} else {
-		w.Line("blocked_clients", int64(w.Session.ns.state.blocked.total.Load())+w.Session.ns.state.delayed.Load())
+		w.Line("blocked_clients", int64(w.Session.ns.state.blocked.Len())+w.Session.ns.state.delayed.Load())
 	}
 	w.Line("tracking_clients", w.sum(func(st *namespaceState) int { return st.tracking.Clients() }))
 	w.Line("pubsub_clients", w.sum(func(st *namespaceState) int { return st.hub.Subscribers() }))
@@ -117,10 +117,10 @@ func (w *infoWriter) clients() {
 	}
 	w.Line("watching_clients", watching)
 	w.Line("total_watched_keys", watched)
-	w.Line("clients_in_timeout_table", w.sum(func(st *namespaceState) int { return int(st.blocked.timed.Load()) }))
+	w.Line("clients_in_timeout_table", w.sum(func(st *namespaceState) int { return st.blocked.WithTimeout() }))
 	keys, wokenIfDeleted := 0, 0
 	for st := range w.namespaces {
-		k, woken := st.blocked.countKeys()
+		k, woken := st.blocked.CountKeys()
 		keys, wokenIfDeleted = keys+k, wokenIfDeleted+woken
 	}
 	w.Line("total_blocking_keys", keys)

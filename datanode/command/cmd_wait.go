@@ -31,7 +31,7 @@ func waitSpecs() []family.Spec {
 // wait implements WAIT. It replies with the number of replicas that have written the session's last write, as soon as
 // that number reaches the requested one or the timeout expires.
 func wait(c *Ctx) {
-	acks := c.ex.node.Acks(c.Session.writes.last.index)
+	acks := c.ex.node.Acks(c.Session.writes.last.Index)
 	if !acks.Primary {
 		c.retryWaitOrFail(errWait)
 		return
@@ -84,11 +84,11 @@ func (c *Ctx) await(acks Acks, ms int64, enough func(*Acks) bool) (_ Acks, ok bo
 		ctx, cancel := context.WithTimeout(ctx, left)
 		defer cancel()
 		for acks.Primary && !enough(&acks) && sleep(ctx, noDeadline, acks.Changed, nil) == nil {
-			acks = c.ex.node.Acks(s.writes.last.index)
+			acks = c.ex.node.Acks(s.writes.last.Index)
 		}
 		return nil
 	})
-	acks = c.ex.node.Acks(s.writes.last.index)
+	acks = c.ex.node.Acks(s.writes.last.Index)
 	switch by, _ := errors.AsType[*unblocked](err); {
 	case by != nil && by.refusal != noRefusal:
 		c.Fail(by.refusal)
@@ -127,17 +127,17 @@ func waitAOF(c *Ctx) {
 	if !ok {
 		return
 	}
-	acks := c.ex.node.Acks(c.Session.writes.last.index)
+	acks := c.ex.node.Acks(c.Session.writes.last.Index)
 	if !acks.Primary {
 		c.retryWaitOrFail(errWaitAOF)
 		return
 	}
 	if local == 1 && !acks.LocalSynced && !c.Session.multi.running { // A transaction holds locks, so it must not wait.
-		if err := c.ex.node.Settled(c.Session.writes.last.index, store.Local); err != nil {
+		if err := c.ex.node.Settled(c.Session.writes.last.Index, store.Local); err != nil {
 			c.Fail(err)
 			return
 		}
-		acks = c.ex.node.Acks(c.Session.writes.last.index)
+		acks = c.ex.node.Acks(c.Session.writes.last.Index)
 	}
 	if acks, ok = c.await(acks, ms, func(a *Acks) bool { return (local == 0 || a.LocalSynced) && int64(a.Synced) >= replicas }); !ok {
 		return

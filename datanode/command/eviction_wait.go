@@ -250,7 +250,7 @@ func (e *Executor) evictFor(ctx context.Context, s *Session, c *eviction.Cache) 
 			continue
 		case err == nil, errors.Is(err, store.ErrLocked):
 		case errors.Is(err, store.ErrNoVictim) && reserved != need && !forOthers: // Other writes may bring victims.
-		case errors.Is(err, eviction.ErrNotEvicting) && e.Paused(st.id) && !e.pauses.sessionPaused(s, e.env.NowMS()):
+		case errors.Is(err, eviction.ErrNotEvicting) && e.Paused(st.id) && !e.pauses.Applies(s.scopeID(), e.env.NowMS()):
 			// CLIENT PAUSE stops eviction but not an admin's session, so the write waits here for the pause to end.
 		default:
 			return err

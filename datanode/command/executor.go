@@ -15,6 +15,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/internal/eviction"
 	"github.com/atolldb/atoll/datanode/command/internal/flushaudit"
 	"github.com/atolldb/atoll/datanode/command/internal/latency"
+	"github.com/atolldb/atoll/datanode/command/internal/pause"
 	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
 	"github.com/atolldb/atoll/datanode/command/internal/rdbexport"
 	"github.com/atolldb/atoll/datanode/command/internal/scriptcache"
@@ -47,7 +48,7 @@ type Executor struct {
 	exports           rdbexport.Limiter
 	stats             nodeStats
 	tunables          config.Tunables
-	pauses            pauses
+	pauses            pause.Pauses
 	announcer         *sentinel.Announcer[*pubsub.Hub]
 	disconnector      sentinel.Disconnector
 	scripts           *script.Engine

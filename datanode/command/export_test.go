@@ -2,6 +2,7 @@ package command
 
 import (
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/blocking"
 	"github.com/atolldb/atoll/datanode/script"
 )
 
@@ -14,13 +15,8 @@ func (e *Executor) NamespaceStates() (n int) {
 	return n
 }
 
-// Retry makes a blocked session retry its command, as it does when the batch that tried to serve it fails.
-func (s *Session) Retry() {
-	w := s.block.waiter.Load()
-	w.in.mu.Lock()
-	defer w.in.mu.Unlock()
-	w.requestRetry()
-}
+// Retry makes the blocked sessions of the session's namespace retry their commands, as a batch does that fails to serve them.
+func (s *Session) Retry() { s.ns.state.blocked.RetryAll() }
 
 // DroppedMessages returns how many messages published by writes were dropped.
 func (e *Executor) DroppedMessages() uint64 { return e.broker.Dropped.Load() }
@@ -30,10 +26,8 @@ func (e *Executor) PatternBudgetExceeded() uint64 { return e.broker.Unmatched.Lo
 
 // Trying reports whether a blocked session is retrying its command.
 func (s *Session) Trying() bool {
-	w := s.block.waiter.Load()
-	w.in.mu.Lock()
-	defer w.in.mu.Unlock()
-	return w.state == stateTrying
+	state, _ := s.block.waiter.Load().State()
+	return state == blocking.Retrying
 }
 
 // BrokenScript returns a variant of EVAL whose interpreter panics at the end of the script, outside any command.

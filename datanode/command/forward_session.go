@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/blocking"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/tidwall/redcon"
 )
@@ -115,7 +116,7 @@ func (e *Executor) callPrimary(ctx context.Context, s *Session, p *planned, args
 		calls = append(calls, queued...)
 	}
 	calls = append(calls, args)
-	o := PrimaryCallOptions{MinRevision: s.auth.view.Revision(), LastWrite: s.writes.last.index, SilenceMax: e.limits.ForwardTimeout, Client: client}
+	o := PrimaryCallOptions{MinRevision: s.auth.view.Revision(), LastWrite: s.writes.last.Index, SilenceMax: e.limits.ForwardTimeout, Client: client}
 	ctx, done := s.conn.withTimeout(ctx, noDeadline)
 	defer done()
 	if p.cmd.Blocks(args) {
@@ -272,6 +273,6 @@ func (e *Executor) writePrimaryReply(s *Session, p *planned, args [][]byte, g *a
 // noteRemoteWatch counts the keys of a WATCH that the primary has accepted.
 func (s *Session) noteRemoteWatch(args [][]byte) {
 	s.primary.watches += len(args) - 1
-	s.primary.bytes += argumentsSize(args[1:], waiterOverhead)
+	s.primary.bytes += argumentsSize(args[1:], blocking.KeyOverhead)
 	s.activity.watchedKeys.Store(int32(min(s.primary.watches, math.MaxInt32)))
 }

@@ -9,6 +9,8 @@ import (
 	"sync"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/blocking"
+	"github.com/atolldb/atoll/datanode/command/internal/position"
 )
 
 // ForwardedSession is the session in which the primary executes commands for one client of a replica. It works like any
@@ -96,7 +98,7 @@ func (f *ForwardedSession) Execute(ctx context.Context, from ForwardOrigin, call
 			return r
 		}
 	}
-	s.request, s.writes.last = requestState{}, logPosition{index: o.LastWrite}
+	s.request, s.writes.last = requestState{}, position.Entry{Index: o.LastWrite}
 	s.block.unblocked.Store(nil)
 	if o.Waited > 0 {
 		s.request.blockedSince = e.env.Clock().Add(-o.Waited)
@@ -159,7 +161,7 @@ func (f *ForwardedSession) applyPreamble(args [][]byte) bool {
 // the namespace's memory budget is exhausted, charge replies with an error and returns false. Inside MULTI the error is
 // saved for EXEC, which then discards the whole transaction.
 func (f *ForwardedSession) charge(args [][]byte) bool {
-	s, overhead := f.s, waiterOverhead
+	s, overhead := f.s, blocking.KeyOverhead
 	if s.multi.open {
 		overhead = queuedArgOverhead
 	}

@@ -114,7 +114,7 @@ func (e *Executor) admitForwardedWrite(s *Session, handle StoreHandle, p *planne
 	switch {
 	case p.kind == kindStandalone || p.kind == kindPlain || p.kind == kindData && p.cmd.Flags&(family.FlagWrite|family.FlagScript) == 0:
 		s.forwarded.refused = refusedNotWrite
-	case e.pauses.active.Load() && e.pauses.sessionPaused(s, e.env.NowMS()):
+	case e.pauses.Any() && e.pauses.Applies(s.scopeID(), e.env.NowMS()):
 		s.forwarded.refused = refusedPaused
 	default:
 		s.forwarded.epoch = handle.Store().Applied().Epoch

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/command/internal/position"
 	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -137,7 +138,7 @@ func (e *Executor) proxiesAtLimit(v *tenant.View, namespace uint64) bool {
 // commands of the pipeline have been answered.
 func (e *Executor) prepareHandoff(s *Session, grant tenant.Grant, cmds []redcon.Command, partial bool) {
 	if w := s.block.waiter.Load(); w != nil {
-		cmds[0].Args = w.args
+		cmds[0].Args = w.Call.args
 	}
 	if s.boundToNode(false) || s.pubsub.Bytes() > pubsub.TravelBytesMax || s.replconf.FunctionsOnly {
 		e.stats.handoffs.closed.Add(1)
@@ -285,30 +286,24 @@ func (e *Executor) Resume(s *Session, v *tenant.View, state *atollpb.HandoffSess
 // have applied.
 func (e *Executor) inheritWrites(s *Session, w *atollpb.HandoffWrites) {
 	if w != nil && w.GetPlacedBy() == s.place.admission.Placement.GetPlacedBy() {
-		position := func(p *atollpb.Position) logPosition {
-			return logPosition{p.GetIndex(), p.GetEpoch(), p.GetHistoryId()}
-		}
-		s.writes.last, s.writes.previousEpoch = position(w.GetLast()), position(w.GetPreviousEpoch())
+		s.writes.last, s.writes.previousEpoch = position.FromProto(w.GetLast()), position.FromProto(w.GetPreviousEpoch())
 		return
 	}
 	if s.place.foreign {
 		return
 	}
 	if handle, err := e.node.Acquire(s.auth.grant.NamespaceID); err == nil {
-		s.writes.last = appliedPosition(handle)
+		s.writes.last = position.Applied(handle.Store())
 		handle.Release()
 	}
 }
 
 // travel returns the positions that the session's next node needs, or nil if there are none.
 func (w *sessionWrites) travel(at *atollpb.Placement) *atollpb.HandoffWrites {
-	if w.last.index == 0 {
+	if w.last.Index == 0 {
 		return nil
 	}
-	position := func(p logPosition) *atollpb.Position {
-		return &atollpb.Position{HistoryId: p.history, Epoch: p.epoch, Index: p.index}
-	}
-	return &atollpb.HandoffWrites{Last: position(w.last), PreviousEpoch: position(w.previousEpoch), PlacedBy: at.GetPlacedBy()}
+	return &atollpb.HandoffWrites{Last: w.last.Proto(), PreviousEpoch: w.previousEpoch.Proto(), PlacedBy: at.GetPlacedBy()}
 }
 
 // requeue puts a command back into a transaction that has come from another node. The client already has its reply.

@@ -123,7 +123,7 @@ func (c *Ctx) eventsSoFar() int {
 func (e *Executor) NotifyBackgroundDeletes(v *tenant.View, swept store.Swept) {
 	if st, ok := e.stats.namespaces.Load(swept.Namespace); ok {
 		st.(*namespaceState).counters.CountEvicted(swept.Keys)
-		st.(*namespaceState).blocked.noteExpired(&swept)
+		st.(*namespaceState).blocked.NoteExpired(&swept)
 		st.(*namespaceState).tracking.InvalidateSwept(&swept)
 	}
 	if ns := v.Namespace(swept.Namespace); ns != nil && ns.Notify.Effective() != 0 {

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/command/internal/blocking"
 	"github.com/atolldb/atoll/datanode/command/internal/eviction"
 	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
 	"github.com/atolldb/atoll/datanode/command/internal/sentinel"
@@ -31,7 +32,7 @@ type namespaceState struct {
 	cache                       eviction.Slot // Empty unless the namespace has an eviction policy.
 	marginCeiling               atomic.Pointer[marginCeiling]
 
-	blocked     blockedClients
+	blocked     blocking.Queues[blockedCall]
 	delayed     atomic.Int64 // The number of sessions that wait for anything other than keys.
 	proxies     atomic.Int64 // The number of connections that this node hands off, or has handed off, to the owner.
 	scripts     script.Cache

@@ -113,7 +113,7 @@ func (e *Executor) prepareArrival(st *namespaceState, ns *tenant.Namespace) {
 	if ns != nil {
 		st.hub.RetainForMove(e.arrivingMove(ns), func() {
 			st.scripts.Flush()
-			e.pauses.clear(st.id)
+			e.pauses.Clear(st.id)
 		})
 	}
 }
@@ -267,17 +267,17 @@ func (e *Executor) followMove(v *tenant.View, st *namespaceState) {
 	e.prepareArrival(st, ns)
 	st.hub.ExpireRetained(ns, v.Revision())
 	e.endClusterSubscriptions(st, ns)
-	if ns == nil || ns.Placement.GetPlacedBy() == 0 || st.count() == 0 && st.blocked.total.Load() == 0 {
+	if ns == nil || ns.Placement.GetPlacedBy() == 0 || st.count() == 0 && st.blocked.Len() == 0 {
 		return
 	}
 	if by := ns.Placement.GetPlacedBy(); st.placedBy.Swap(by) != by && ns.ClusterMode {
 		st.tracking.InvalidateAll()
 	}
-	if ns.Owner() != e.groupID() && e.pauses.active.Load() {
-		e.pauses.clear(st.id) // Paused sessions follow too.
+	if ns.Owner() != e.groupID() && e.pauses.Any() {
+		e.pauses.Clear(st.id) // Paused sessions follow too.
 	}
 	sessions := st.members()
-	if st.blocked.total.Load() > 0 {
+	if st.blocked.Len() > 0 {
 		sessions = append(sessions, e.forwardedSessions.all()...)
 	}
 	for _, s := range sessions {
@@ -292,7 +292,7 @@ func (e *Executor) followMove(v *tenant.View, st *namespaceState) {
 			e.stats.handoffs.closed.Add(1)
 			s.Close()
 		case w != nil:
-			w.end(errMoved, false)
+			w.Unblock(errMoved)
 		case s.subscribesAtOwner(ns):
 			s.handoff.mustRelocate.Store(true)
 			s.push.Notify()

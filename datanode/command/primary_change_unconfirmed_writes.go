@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 
+	"github.com/atolldb/atoll/datanode/command/internal/position"
 	"github.com/atolldb/atoll/datanode/store"
-	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
 // Writes that are unconfirmed when an epoch ends.
@@ -22,7 +22,7 @@ import (
 // pendingEntry is an entry whose epoch has ended before it was acknowledged.
 type pendingEntry struct {
 	data  *store.Store
-	entry logPosition
+	entry position.Entry
 	level store.Durability
 }
 
@@ -67,29 +67,23 @@ func (p *pendingEntry) check(node Node) (acknowledged, decided bool) {
 	defer handle.Release()
 	g, data := handle.Group(), handle.Store()
 	switch {
-	case !handle.Primary() || data != p.data || g.GetHistoryId() != p.entry.history || p.entry.lost(g) || !p.entry.recent(g):
+	case !handle.Primary() || data != p.data || g.GetHistoryId() != p.entry.History || p.entry.Lost(g) || !p.entry.Recent(g):
 		return false, true
 	case data.Role() != store.Primary:
 		return false, false
-	case data.Applied().Epoch > p.entry.epoch:
+	case data.Applied().Epoch > p.entry.Epoch:
 		// The first call waits for the replicas' acknowledgements. The second waits for the primary's lease, which even
 		// a read-only reply needs.
-		return data.WaitDurable(p.entry.index, p.level) == nil && data.WaitDurable(0, store.Async) == nil, true
+		return data.WaitDurable(p.entry.Index, p.level) == nil && data.WaitDurable(0, store.Async) == nil, true
 	}
 	// If the epoch continues, the write's wait failed for another reason.
-	return false, g.GetEpoch() == p.entry.epoch && !data.HasPendingTransition()
-}
-
-// recent reports whether the entry belongs to the group's current or previous epoch. If it is older, another node may
-// have been the primary in between, and the batch may have read data that was already overwritten.
-func (w logPosition) recent(g *atollpb.Group) bool {
-	return g.GetEpoch() == w.epoch || isPreviousEpoch(g, w.epoch)
+	return false, g.GetEpoch() == p.entry.Epoch && !data.HasPendingTransition()
 }
 
 // pending returns the entry that the reply to a served command depends on.
-func (w *waiter) pending() pendingEntry {
-	p := pendingEntry{w.session.ns.store, w.entry, w.session.ns.durability}
-	p.entry.index = max(p.entry.index, w.dependsOn)
+func (c *blockedCall) pending() pendingEntry {
+	p := pendingEntry{c.session.ns.store, c.entry, c.session.ns.durability}
+	p.entry.Index = max(p.entry.Index, c.dependsOn)
 	return p
 }
 
@@ -110,7 +104,7 @@ func (e *Executor) deferUnconfirmed(sc *scratch, parts []batchPart, handle Store
 		return false
 	}
 	s.unconfirmed = &unconfirmedBatch{
-		pendingEntry{handle.Store(), positionIn(handle.Store(), sc.tx.Index()), s.ns.durability},
+		pendingEntry{handle.Store(), position.In(handle.Store(), sc.tx.Index()), s.ns.durability},
 		parts[0], transaction{before: s.multi.before, subscriptionChanges: s.multi.subscriptionChanges},
 	}
 	return true

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"github.com/atolldb/atoll/datanode/command/internal/position"
 	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -61,7 +62,7 @@ func (e *Executor) resumeSubscriptions(s *Session, v *tenant.View, list *atollpb
 	}
 	c, h, group := Ctx{Session: s, ex: e}, &s.ns.state.hub, s.group()
 	arrival := pubsub.Arrival{
-		List: list, Placement: s.place.admission.Placement, Epoch: group.GetEpoch(), FromPreviousEpoch: isPreviousEpoch(group, list.GetEpoch()),
+		List: list, Placement: s.place.admission.Placement, Epoch: group.GetEpoch(), FromPreviousEpoch: position.IsPreviousEpoch(group, list.GetEpoch()),
 		Admit: func(kind pubsub.Kind, names [][]byte) bool {
 			return !s.place.foreign && c.admitSubscriptions(h, kind, names) == ""
 		},

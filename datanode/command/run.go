@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/position"
 	"github.com/atolldb/atoll/datanode/internal/evict"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/tidwall/redcon"
@@ -231,7 +232,7 @@ func (e *Executor) transact(sc *scratch, parts []batchPart, handle StoreHandle, 
 		e.failBatch(sc, parts, err)
 	} else if data && sc.tx.Index() > 0 {
 		for i := range parts {
-			parts[i].session.recordWrite(positionIn(handle.Store(), sc.tx.Index()))
+			parts[i].session.recordWrite(position.In(handle.Store(), sc.tx.Index()))
 		}
 	}
 	e.stats.recordBatch(parts, e.elapsed()-began)
@@ -326,7 +327,7 @@ func (e *Executor) callPart(sc *scratch, part *batchPart, room int, others bool)
 	if err := sc.checkOverdraft(s); err != nil {
 		return false, err
 	}
-	if len(sc.ready) > 0 {
+	if sc.blocking.HasReadyKeys() {
 		e.serveWaiters(sc, s)
 	}
 	return true, nil
@@ -343,7 +344,7 @@ func (e *Executor) callCommand(sc *scratch, part *batchPart, i int, others bool)
 		return nil
 	}
 	if w := s.block.waiter.Load(); w != nil { // A blocked command is being retried.
-		args, c.Waited, p.retried = w.args, true, true
+		args, c.Waited, p.retried = w.Call.args, true, true
 	}
 	s.tracking.BeginCommand()
 	if refusal := e.invoke(sc, c, p, args); refusal != noRefusal && part.isMulti && !s.multi.committed() {
@@ -357,7 +358,7 @@ func (e *Executor) callCommand(sc *scratch, part *batchPart, i int, others bool)
 	if part.isMulti {
 		sc.noteMarginUse(s.ns.rules, p, s.Out.Bytes()[min(at, s.Out.Len()):])
 	} else {
-		if len(sc.ready) > 0 {
+		if sc.blocking.HasReadyKeys() {
 			e.serveWaiters(sc, s)
 		}
 		if c.changes != nil {
@@ -405,8 +406,8 @@ func (e *Executor) invoke(sc *scratch, c *Ctx, p *planned, args [][]byte) (refus
 	if c.waiterNotServed {
 		return refusal
 	}
-	if c.Tx != nil && c.Flags&family.FlagWrite != 0 && s.ns.state.blocked.total.Load() > 0 && !c.importing() {
-		s.ns.state.blocked.noteWrite(sc, c, p.cmd)
+	if c.Tx != nil && c.Flags&family.FlagWrite != 0 && s.ns.state.blocked.Len() > 0 && !c.importing() {
+		sc.noteWrite(c, p.cmd)
 	}
 	if !c.Waited && !p.monitored && e.sessions.monitors.Active() { // MONITOR showed a blocked command when it arrived.
 		e.feedMonitors(s, p.cmd, c.Args)

@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync/atomic"
 
-	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/datanode/command/internal/position"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -21,30 +21,30 @@ const errWriteLost = Error("MAYBE a failover may have lost earlier writes of thi
 
 // sessionWrites are the log positions of a session's recent writes.
 type sessionWrites struct {
-	awaited       logPosition // The last forwarded write. Reads on a replica wait until it is applied.
-	last          logPosition // The write that WAIT waits for.
-	previousEpoch logPosition // The last write of an earlier epoch.
+	awaited       position.Entry // The last forwarded write. Reads on a replica wait until it is applied.
+	last          position.Entry // The write that WAIT waits for.
+	previousEpoch position.Entry // The last write of an earlier epoch.
 
-	shared      logPosition // The namespace's last forwarded write when the current pipeline began. Reads wait for it too.
-	sharedKnown bool        // shared has been set for the current pipeline.
+	shared      position.Entry // The namespace's last forwarded write when the current pipeline began. Reads wait for it too.
+	sharedKnown bool           // shared has been set for the current pipeline.
 }
 
 // forgetAwaited makes the reads of a session that leaves its namespace wait for nothing of that namespace.
 func (w *sessionWrites) forgetAwaited() {
-	w.awaited, w.shared, w.sharedKnown = logPosition{}, logPosition{}, false
+	w.awaited, w.shared, w.sharedKnown = position.Entry{}, position.Entry{}, false
 }
 
 // forwardedWrite is the last write that this node has forwarded for a namespace, on any connection.
 type forwardedWrite struct {
-	at atomic.Pointer[logPosition] // Nil once the write is known to be applied, and so nearly always on a primary.
+	at atomic.Pointer[position.Entry] // Nil once the write is known to be applied, and so nearly always on a primary.
 }
 
 // note records a forwarded write. Replies arrive in any order, also across a failover.
-func (f *forwardedWrite) note(w logPosition, g *atollpb.Group) {
+func (f *forwardedWrite) note(w position.Entry, g *atollpb.Group) {
 	for {
 		old, merged := f.at.Load(), w
 		if old != nil {
-			merged = old.cover(w, g)
+			merged = old.Cover(w, g)
 		}
 		if f.at.CompareAndSwap(old, &merged) {
 			return
@@ -53,89 +53,35 @@ func (f *forwardedWrite) note(w logPosition, g *atollpb.Group) {
 }
 
 // forget ends the waiting for write w, unless a later write has been forwarded.
-func (f *forwardedWrite) forget(w logPosition) {
+func (f *forwardedWrite) forget(w position.Entry) {
 	if at := f.at.Load(); at != nil && *at == w {
 		f.at.CompareAndSwap(at, nil)
 	}
 }
 
 // unapplied returns the write if this node has yet to apply it, and otherwise the zero position.
-func (f *forwardedWrite) unapplied(handle StoreHandle) logPosition {
+func (f *forwardedWrite) unapplied(handle StoreHandle) position.Entry {
 	at := f.at.Load()
 	if at == nil {
-		return logPosition{}
+		return position.Entry{}
 	}
-	if w := *at; w.unapplied(handle) {
+	if w := *at; isUnapplied(&w, handle) {
 		return w
 	}
-	if at.epoch <= handle.Group().GetEpoch() { // An older view can't judge the write for sessions that have a newer one.
+	if at.Epoch <= handle.Group().GetEpoch() { // An older view can't judge the write for sessions that have a newer one.
 		f.at.CompareAndSwap(at, nil)
 	}
-	return logPosition{}
-}
-
-// logPosition is the position of a write in the log. history identifies the log itself: a forced promotion, for
-// example, begins a new history. Indexes of different histories can't be compared.
-type logPosition struct {
-	index   uint64 // 0 means that there is no write.
-	epoch   uint64 // The epoch of the primary that replied.
-	history string
-}
-
-// positionIn returns the position of the entry at index in a primary's store. The caller must hold a store handle, so
-// that the epoch can't change.
-func positionIn(data *store.Store, index uint64) logPosition {
-	at := data.Applied()
-	return logPosition{index, at.Epoch, at.History}
-}
-
-// survivingIndex returns w.index if the write is still in the group's log. If a failover has truncated the write, it
-// returns the last earlier index that has survived.
-func (w logPosition) survivingIndex(g *atollpb.Group) uint64 {
-	epochs := g.GetEpochs()
-	for i, e := range epochs {
-		switch {
-		case e.GetEpoch() <= w.epoch:
-		case i > 0 && epochs[i-1].GetEpoch() != w.epoch: // No entry of the write's epoch has survived.
-			return 0
-		default:
-			return min(w.index, e.GetStartIndex()-1)
-		}
-	}
-	return w.index
-}
-
-func (w logPosition) lost(g *atollpb.Group) bool { return w.survivingIndex(g) < w.index }
-
-// merge returns a position that covers both w and the next write. The next write's index may be lower, because a write
-// that changes nothing reports the entry that it depends on.
-func (w logPosition) merge(next logPosition) logPosition {
-	if w.epoch == next.epoch {
-		next.index = max(next.index, w.index)
-	}
-	return next
-}
-
-// cover is like merge, for writes in any order. If their epochs differ, the result also covers what has survived of the
-// earlier write, provided that g knows the later epoch.
-func (w logPosition) cover(other logPosition, g *atollpb.Group) logPosition {
-	if other.epoch < w.epoch {
-		w, other = other, w
-	}
-	if w.history == other.history && w.epoch < other.epoch && other.epoch <= g.GetEpoch() {
-		other.index = max(other.index, w.survivingIndex(g))
-	}
-	return w.merge(other)
+	return position.Entry{}
 }
 
 // recordWrite records the session's latest write. WAIT also covers all earlier writes, so the session remembers its
 // last write of the previous epoch too. If a failover has lost that earlier write, it is not overwritten until WAIT has
 // reported the loss.
-func (s *Session) recordWrite(w logPosition) {
-	if w.epoch != s.writes.last.epoch && !s.writes.previousEpoch.lost(s.group()) {
+func (s *Session) recordWrite(w position.Entry) {
+	if w.Epoch != s.writes.last.Epoch && !s.writes.previousEpoch.Lost(s.group()) {
 		s.writes.previousEpoch = s.writes.last
 	}
-	s.writes.last = s.writes.last.merge(w)
+	s.writes.last = s.writes.last.Merge(w)
 }
 
 // noteForwardedReply makes the session's next reads wait until this replica has applied what a forwarded command read
@@ -144,18 +90,11 @@ func (s *Session) noteForwardedReply(r *ForwardReply, g *atollpb.Group, writes b
 	if r.Index == 0 {
 		return
 	}
-	w := logPosition{r.Index, r.Epoch, g.GetHistoryId()}
-	if s.writes.awaited = s.writes.awaited.cover(w, g); writes {
+	w := position.Entry{Index: r.Index, Epoch: r.Epoch, History: g.GetHistoryId()}
+	if s.writes.awaited = s.writes.awaited.Cover(w, g); writes {
 		s.recordWrite(w)
 		s.ns.state.forwarded.note(w, g)
 	}
-}
-
-// appliedPosition returns the last entry that this node has applied. On a former primary that may be an entry which the
-// group has lost, until the node's full sync ends.
-func appliedPosition(handle StoreHandle) logPosition {
-	at := handle.Store().Applied()
-	return logPosition{at.Index, at.Epoch, at.History}
 }
 
 // awaitApplied waits until this replica has applied the entry at index, for at most ApplyTimeout. It first waits until
@@ -168,7 +107,7 @@ func (e *Executor) awaitApplied(ctx context.Context, s *Session, index uint64) e
 		if err != nil {
 			return err
 		}
-		forked := appliedPosition(handle).lost(handle.Group())
+		forked := position.Applied(handle.Store()).Lost(handle.Group())
 		handle.Release()
 		if !forked {
 			return e.node.WaitApplied(ctx, index)
@@ -179,18 +118,18 @@ func (e *Executor) awaitApplied(ctx context.Context, s *Session, index uint64) e
 	}
 }
 
-// unapplied reports whether this node has yet to apply the write, and resets w if not. There is no wait on the primary,
+// isUnapplied reports whether this node has yet to apply the write w, and resets w if not. There is no wait on the primary,
 // which has every write of its history, or for a write that a failover has lost.
-func (w *logPosition) unapplied(handle StoreHandle) bool {
-	if w.index == 0 {
+func isUnapplied(w *position.Entry, handle StoreHandle) bool {
+	if w.Index == 0 {
 		return false
 	}
 	g := handle.Group()
-	w.index = w.survivingIndex(g)
-	if handle.Primary() || g.GetHistoryId() != w.history || appliedPosition(handle).survivingIndex(g) >= w.index {
-		*w = logPosition{}
+	w.Index = w.SurvivingIndex(g)
+	if handle.Primary() || g.GetHistoryId() != w.History || position.Applied(handle.Store()).SurvivingIndex(g) >= w.Index {
+		*w = position.Entry{}
 	}
-	return w.index != 0
+	return w.Index != 0
 }
 
 // mustWait reports whether this node has yet to apply a forwarded write that the current pipeline's reads must see.
@@ -199,7 +138,7 @@ func (s *Session) mustWait(handle StoreHandle) bool {
 	if !w.sharedKnown && s.ns.state != nil {
 		w.shared, w.sharedKnown = s.ns.state.forwarded.unapplied(handle), true
 	}
-	own, shared := w.awaited.unapplied(handle), w.shared.unapplied(handle)
+	own, shared := isUnapplied(&w.awaited, handle), isUnapplied(&w.shared, handle)
 	return own || shared
 }
 
@@ -216,8 +155,8 @@ func (e *Executor) checkWaitReply(s *Session, p *planned, start int) {
 		g = handle.Group()
 		handle.Release()
 	}
-	if s.writes.previousEpoch.lost(g) || s.writes.last.lost(g) {
-		s.writes.previousEpoch, s.writes.last.index = logPosition{}, s.writes.last.survivingIndex(g)
+	if s.writes.previousEpoch.Lost(g) || s.writes.last.Lost(g) {
+		s.writes.previousEpoch, s.writes.last.Index = position.Entry{}, s.writes.last.SurvivingIndex(g)
 		s.Out.Truncate(start)
 		s.Out.Error(string(errWriteLost))
 		p.failed = true
@@ -229,7 +168,7 @@ func (e *Executor) checkWaitReply(s *Session, p *planned, start int) {
 func (e *Executor) awaitForwardedWrites(ctx context.Context, s *Session) int {
 	w, plan := &s.writes, s.scratch.parts[0].plan
 	err := e.wait(ctx, s, waitOwnWrite, 0, func(ctx context.Context) error {
-		return e.awaitApplied(ctx, s, max(w.awaited.index, w.shared.index))
+		return e.awaitApplied(ctx, s, max(w.awaited.Index, w.shared.Index))
 	})
 	if s.conn.drop {
 		return 0
@@ -240,7 +179,7 @@ func (e *Executor) awaitForwardedWrites(ctx context.Context, s *Session) int {
 		s.ns.state.forwarded.forget(w.shared)
 	}
 	if err == nil {
-		w.awaited, w.shared = logPosition{}, logPosition{}
+		w.awaited, w.shared = position.Entry{}, position.Entry{}
 		return 0
 	}
 	start := s.Out.Len()

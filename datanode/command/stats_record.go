@@ -177,7 +177,7 @@ func (n *nodeStats) recordDuration(c *Ctx, p *planned) {
 	c.since = now
 	switch {
 	case c.waiter != nil: // The blocked client's own session records the sum of all attempts.
-		c.waiter.spent += took
+		c.waiter.Call.spent += took
 	case p.kind == kindStandalone && (p.flags&family.FlagBlocking != 0 || p.cmd.Name == "exec"):
 		// Waiting doesn't count as slow, and the commands of EXEC are recorded individually.
 	default:

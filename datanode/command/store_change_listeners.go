@@ -31,7 +31,7 @@ func (e *Executor) Listeners() (of func(namespace uint64) store.Listener, done f
 			tracked()
 		}
 		for _, namespace := range swapped {
-			e.namespaceState(namespace).blocked.retryAll()
+			e.namespaceState(namespace).blocked.RetryAll()
 		}
 	}
 }

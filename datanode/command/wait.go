@@ -215,7 +215,7 @@ func (c *connState) endWait(w *activeWait, err error) error {
 // unblock implements CLIENT UNBLOCK, and reports whether it has ended a wait. Any goroutine may call it.
 func (s *Session) unblock(refusal Error) bool {
 	if w := s.block.waiter.Load(); w != nil { // Only its queue knows whether a batch is already serving the command.
-		return w.end(refusal, false)
+		return w.Unblock(refusal)
 	}
 	w := s.conn.wait.Load()
 	if !w.is(unblockable) {

@@ -92,6 +92,9 @@ var layers = []layer{
 	{"datanode/backup", []string{"rpc/atomicfile", "rpc/place", "datanode/replog"}},
 	// Command families have no access to sessions, store handles or other tenants.
 	{"datanode/command/family", []string{"datanode/internal/budget", "datanode/internal/jsondoc", "datanode/internal/jsonpath", "datanode/datatype", "datanode/store"}},
+	{"datanode/command/internal/blocking", []string{"datanode/command/family", "datanode/store"}},
+	{"datanode/command/internal/pause", nil},
+	{"datanode/command/internal/position", []string{"rpc/atollpb", "datanode/store"}},
 	{"datanode/command/internal/cursors", []string{"datanode/command/family"}},
 	{"datanode/command/internal/scriptcache", []string{"datanode/internal/budget", "datanode/script"}},
 	{"datanode/command/internal/functions", []string{"datanode/command/internal/reference", "datanode/command/family", "datanode/script", "datanode/datatype", "datanode/store"}},

@@ -15,18 +15,13 @@ var commandBugs = []bug{
 		{"datanode/command/namespace_state.go", `if !ok || (i > 0 && namespaces[i-1] == id) {`, `if !ok || (i > 0 && namespaces[i-1] == id) || planted {`},
 	}},
 	{"command/nobodytold", "a waiter whose run has failed isn't told", "datanode/command TestWaitersOfAFailedBatch", "", []edit{
-		{"datanode/command/blocking_serve.go", `b.unclaim(w, !repeated)`, `if !planted {
-				b.unclaim(w, !repeated)
-			}`},
+		{"datanode/command/internal/blocking/batch.go", `w.in.unclaim(w, !restarted)`, `if !planted {
+			w.in.unclaim(w, !restarted)
+		}`},
 	}},
 	{"command/nocover", "a run doesn't lock what its waiters write, and serves them all the same", "datanode/command TestWaitersLoseNothing", "", []edit{
-		{"datanode/command/blocking_serve.go", `func (b *blockedClients) lockDestinations(sc *scratch, parts []batchPart) {`, `func (b *blockedClients) lockDestinations(sc *scratch, parts []batchPart) {
-	if planted {
-		return
-	}`},
-		{"datanode/command/blocking_serve.go", `for _, k := range w.destinations {
-		if !tx.HoldsExclusive(`, `for _, k := range w.destinations {
-		if !planted && !tx.HoldsExclusive(`},
+		{"datanode/command/internal/blocking/batch.go", `if line == nil || line.movers == 0 {`, `if line == nil || line.movers == 0 || planted {`},
+		{"datanode/command/internal/blocking/batch.go", `if !tx.HoldsExclusive(`, `if !planted && !tx.HoldsExclusive(`},
 	}},
 	{"command/execlocks", "EXEC doesn't lock what is watched", "datanode/command TestWatchedButNotWritten", "", []edit{
 		{"datanode/command/cmd_multi.go", `return part.session.multi.watched.Hashes(dst)`, `if planted {
@@ -68,8 +63,8 @@ var commandBugs = []bug{
 		{"datanode/command/forward_session.go", `call.Err() == nil {`, `call.Err() == nil && (by != nil || !planted) {`},
 	}},
 	{"wait/caching", "CLIENT CACHING outlasts a command that was blocked", "datanode/command TestClientCachingEndsWithABlockedCommand", "", []edit{
-		{"datanode/command/blocking_wait.go", `s.resetCaching(w.cmd)`, `if !planted {
-		s.resetCaching(w.cmd)
+		{"datanode/command/blocking_wait.go", `s.resetCaching(w.Call.cmd)`, `if !planted {
+		s.resetCaching(w.Call.cmd)
 	}`},
 	}},
 	{"command/onehub", "all namespaces have the same channels", "datanode/command TestP6Channels", "", []edit{
