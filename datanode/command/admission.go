@@ -31,7 +31,7 @@ func (e *Executor) admit(s *Session, handle StoreHandle, cmds []redcon.Command) 
 	if !e.route(s, handle, cmds[0].Args) {
 		return nil
 	}
-	s.push.Hold(s.Out) // Messages that have already arrived go before the replies.
+	s.push.DrainAndPause(s.Out) // Messages that have already arrived go before the replies.
 	part := &s.scratch.parts[0]
 	part.plan = e.plan(part.plan[:0], &s.scratch.candidate, s, handle, cmds, e.limits.RunCommands)
 	if s.kind == sessionForwardedWrite && !e.admitForwardedWrite(s, handle, &part.plan[0]) {
@@ -51,7 +51,7 @@ func (e *Executor) route(s *Session, handle StoreHandle, args [][]byte) bool {
 		s.stop(waitPrimary)
 		return false
 	}
-	e.trackGeneration(handle)
+	e.invalidateIfStoreReplaced(handle)
 	if s.kind == sessionAPI {
 		return e.admitAPI(s, handle)
 	}
@@ -104,7 +104,7 @@ func (e *Executor) checkDelays(s *Session, handle StoreHandle, plan []planned, c
 		return 0
 	}
 	switch first := &plan[0]; {
-	case s.checkSubscribers(first), s.ns.clusterMode && e.checkRedirect(s, handle, plan):
+	case s.checkSubscribeBarrier(first), s.ns.clusterMode && e.checkRedirect(s, handle, plan):
 	case s.Out.Len() > s.output.flushed && first.mayBlock(cmds[0].Args):
 		s.stop(sendReplies)
 	case first.kind != kindPrimarySession && s.mustWait(handle) && (usesData(plan) || first.flags&family.FlagCounts != 0 || s.isExec(first)):

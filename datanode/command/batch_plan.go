@@ -58,7 +58,7 @@ func (c *candidate) planned() planned {
 		p.kind = kindPlain
 	default:
 		if p.kind = kindData; c.cmd.Flags&family.FlagScript != 0 {
-			c.prepare(&p)
+			c.prepareScript(&p)
 		}
 	}
 	return p
@@ -105,7 +105,7 @@ func (s *Session) isExec(p *planned) bool {
 // only a SELECT inside MULTI can change the database.
 func (part *batchPart) dbAfter(p *planned, db int, args [][]byte) int {
 	if part.isMulti && p.kind == kindPlain && p.cmd.Name == "select" {
-		if n, refusal := part.session.selected(args[1]); refusal == "" {
+		if n, refusal := part.session.parseSelect(args[1]); refusal == "" {
 			return n
 		}
 	}

@@ -228,7 +228,7 @@ func (b *Batcher) Begin() bool {
 	if err != nil {
 		return false
 	}
-	b.ex.trackGeneration(handle)
+	b.ex.invalidateIfStoreReplaced(handle)
 	b.handle, b.nowMS = handle, b.ex.env.NowMS()
 	b.next.Store(0)
 	return true
@@ -501,7 +501,7 @@ func (b *Batcher) executeShared(sc *scratch, parts []batchPart) {
 			n++
 		}
 		e.transact(sc, parts[:n], handle, true)
-		sc.refillInLoop(handle)
+		sc.evictSpareRoomInLoop(handle)
 		for len(parts) > 0 && n > 0 && parts[0].done == len(parts[0].plan) {
 			parts, n = parts[1:], n-1
 		}

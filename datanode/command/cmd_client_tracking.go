@@ -21,7 +21,7 @@ func clientTracking(c *Ctx) {
 		c.Out.OK()
 		return
 	}
-	mode, refusal := c.trackingMode()
+	mode, refusal := c.parseTrackingMode()
 	if refusal != "" {
 		c.Fail(refusal)
 		return
@@ -29,7 +29,7 @@ func clientTracking(c *Ctx) {
 	s := c.Session
 	switch {
 	case is(c.Args[2], "off"):
-		s.track(nil)
+		s.setTracking(nil)
 		s.tracking.Caching = false
 		c.Out.OK()
 		return
@@ -43,12 +43,12 @@ func clientTracking(c *Ctx) {
 	}
 	c.openPushes()
 	c.ex.sessions.tracked.UseStore(c.handle.Store()) // Note the current store first. Doing so later would invalidate the newly tracked keys.
-	s.track(mode)
+	s.setTracking(mode)
 	c.Out.OK()
 }
 
-// trackingMode parses the options of CLIENT TRACKING.
-func (c *Ctx) trackingMode() (mode *tracking.Mode, refusal Error) {
+// parseTrackingMode parses the options of CLIENT TRACKING.
+func (c *Ctx) parseTrackingMode() (mode *tracking.Mode, refusal Error) {
 	mode = new(tracking.Mode)
 	for i := 3; i < len(c.Args); i++ {
 		more := i+1 < len(c.Args)

@@ -96,7 +96,7 @@ func (c *Ctx) changeNamespace(op NamespaceOp, name string, secret []byte, forbid
 	if op != NamespaceDel {
 		call.TokenHash = v.HashSecret(secret)
 	}
-	r, failure := c.callNamespaces(call)
+	r, failure := c.sendNamespaceRequest(call)
 	if failure != "" {
 		c.Fail(failure)
 		return
@@ -117,9 +117,9 @@ func (c *Ctx) changeNamespace(op NamespaceOp, name string, secret []byte, forbid
 	}
 }
 
-// callNamespaces sends the request to the metadata leader. If there is no result, failure is the error reply, which
+// sendNamespaceRequest sends the request to the metadata leader. If there is no result, failure is the error reply, which
 // says whether the change may have been made.
-func (c *Ctx) callNamespaces(call NamespaceCall) (r NamespaceResult, failure Error) {
+func (c *Ctx) sendNamespaceRequest(call NamespaceCall) (r NamespaceResult, failure Error) {
 	ctx, cancel := context.WithTimeout(c.ctx, c.ex.limits.NamespaceTimeout)
 	defer cancel()
 	r, err := c.ex.node.Namespaces(ctx, call)

@@ -26,8 +26,8 @@ func commandSubs() []family.Spec {
 	}
 }
 
-// top yields the top-level commands in the order of the table.
-func (t *Table) top(yield func(*command) bool) {
+// topLevel yields the top-level commands in the order of the table.
+func (t *Table) topLevel(yield func(*command) bool) {
 	for _, c := range t.list {
 		if t.byName[c.full] == c && !yield(c) {
 			return
@@ -52,7 +52,7 @@ func commandAll(c *Ctx) {
 		return
 	}
 	c.Out.Array(len(c.ex.table.byName))
-	for cmd := range c.ex.table.top {
+	for cmd := range c.ex.table.topLevel {
 		reference.WriteInfo(c.Out, cmd.describe())
 	}
 }
@@ -110,7 +110,7 @@ func commandList(c *Ctx) {
 func commandDocs(c *Ctx) {
 	var list []*command
 	if len(c.Args) == 2 {
-		list = slices.Collect(c.ex.table.top)
+		list = slices.Collect(c.ex.table.topLevel)
 	}
 	for i := 2; i < len(c.Args); i++ {
 		if cmd := c.ex.table.lookup(c.Arg(i)); cmd != nil {

@@ -69,7 +69,7 @@ func configSet(c *Ctx) {
 		c.Fail(refusal)
 		return
 	}
-	if change.Notify != nil && !c.setNotify(*change.Notify) {
+	if change.Notify != nil && !c.setKeyspaceEvents(*change.Notify) {
 		return
 	}
 	c.ex.tunables.Apply(change, c.ex.log, c.Session.auth.grant.TokenID)

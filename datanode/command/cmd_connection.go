@@ -93,7 +93,7 @@ func (c *Ctx) authenticate(name string, secret []byte) bool {
 	}
 	if st := c.ex.namespaceState(g.NamespaceID); !c.ex.joinNamespace(c.Session, st, &g, c.ex.connectionsMax(v, g.NamespaceID)) {
 		st.counters.Add(stats.Limited, 1)
-		st.usage.Mark()
+		st.usage.MarkForReport()
 		c.Fail(errLimitConns)
 		return false
 	}
@@ -238,8 +238,8 @@ func (c *candidate) checkSecondDatabase() string {
 	return ""
 }
 
-// selected returns the database that SELECT with the argument arg would switch to, or the error reply.
-func (s *Session) selected(arg []byte) (db int, refusal Error) {
+// parseSelect returns the database that SELECT with the argument arg would switch to, or the error reply.
+func (s *Session) parseSelect(arg []byte) (db int, refusal Error) {
 	if s.ns.ignoreSelect {
 		return 0, ""
 	}
@@ -251,7 +251,7 @@ func (s *Session) selected(arg []byte) (db int, refusal Error) {
 }
 
 func selectDB(c *Ctx) {
-	n, refusal := c.Session.selected(c.Args[1])
+	n, refusal := c.Session.parseSelect(c.Args[1])
 	if refusal != "" {
 		c.Fail(refusal)
 		return

@@ -51,9 +51,9 @@ func scriptSpec(name, since, summary, keys string, more family.Flags, run func(*
 		Group: "scripting", Keys: family.At(keys), Since: since, Summary: summary, Run: onSession(run)}
 }
 
-// prepare looks up or compiles the script of an EVAL or a similar command, and adds the flags that the script needs to
+// prepareScript looks up or compiles the script of an EVAL or a similar command, and adds the flags that the script needs to
 // p. It runs before the batch takes its locks, so that no lock is held while a script is compiled.
-func (c *candidate) prepare(p *planned) {
+func (c *candidate) prepareScript(p *planned) {
 	s, err := c.findScript()
 	if err != nil {
 		p.refusal = ErrorText(err)
@@ -65,7 +65,7 @@ func (c *candidate) prepare(p *planned) {
 		p.refusal = errScriptMayWrite
 	}
 	// This replica got the script only after it had decided not to forward the call. It can't run a script that writes.
-	if !c.primary && c.namesScript() && c.scriptWrites() {
+	if !c.primary && c.isEvalSHA() && c.scriptWrites() {
 		p.refusal = string(script.ErrUnknown)
 	}
 	p.flags |= c.session.request.scriptFlags
@@ -120,15 +120,15 @@ func (c *candidate) scriptWrites() bool {
 	if s == nil && strings.HasPrefix(c.cmd.Name, "fcall") && c.functions() == nil {
 		return false // The functions aren't cached yet. The call loads them, and is planned again if needed.
 	}
-	if s == nil && c.namesScript() && !c.primary && !(c.session.multi.open && c.ex.limits.ForwardWrites) {
+	if s == nil && c.isEvalSHA() && !c.primary && !(c.session.multi.open && c.ex.limits.ForwardWrites) {
 		// The replica replies NOSCRIPT. Inside MULTI it forwards instead, since an earlier command may load the script.
 		return false
 	}
 	return s == nil || s.Flags&script.NoWrites == 0
 }
 
-// namesScript reports whether the call is EVALSHA or EVALSHA_RO.
-func (c *candidate) namesScript() bool { return strings.HasPrefix(c.cmd.Name, "evalsha") }
+// isEvalSHA reports whether the call is EVALSHA or EVALSHA_RO.
+func (c *candidate) isEvalSHA() bool { return strings.HasPrefix(c.cmd.Name, "evalsha") }
 
 // eval implements EVAL, EVALSHA and their read-only variants.
 func eval(c *Ctx) {
@@ -155,12 +155,12 @@ func eval(c *Ctx) {
 			c.Fail(err)
 			return
 		}
-		c.runScript(c.execution(script.Execution{Script: c.planned.script, Code: code, Keys: rest[:n], Args: rest[n:], Out: c.Out}))
+		c.runScript(c.fillScriptResources(script.Execution{Script: c.planned.script, Code: code, Keys: rest[:n], Args: rest[n:], Out: c.Out}))
 	}
 }
 
-// execution fills in the resources that x shares with the other scripts of the session's namespace.
-func (c *Ctx) execution(x script.Execution) *script.Execution {
+// fillScriptResources fills in the resources that x shares with the other scripts of the session's namespace.
+func (c *Ctx) fillScriptResources(x script.Execution) *script.Execution {
 	x.Memory, x.Turns = c.Session.Memory(), &c.Session.ns.state.scriptTurns
 	return &x
 }

@@ -51,20 +51,20 @@ func fcall(c *Ctx) {
 	case f.Flags&script.NoWrites == 0 && c.Spec.Flags&family.FlagReadOnly != 0:
 		c.Fail(errFunctionWrites)
 	default:
-		c.replan(f)
+		c.replanAsWrite(f)
 		library, code, err := all.Compile(f)
 		if err != nil {
 			c.Fail(err)
 			return
 		}
-		c.runScript(c.execution(script.Execution{Script: &f.Script, Library: library, Code: code, Keys: rest[:n], Args: rest[n:], Out: c.Out}))
+		c.runScript(c.fillScriptResources(script.Execution{Script: &f.Script, Library: library, Code: code, Keys: rest[:n], Args: rest[n:], Out: c.Out}))
 	}
 }
 
-// replan handles a batch that was planned as a read, but whose function turns out to need write access. This happens if
-// the function was unknown or read-only during planning. replan restarts the batch, unless this node is the primary and
+// replanAsWrite handles a batch that was planned as a read, but whose function turns out to need write access. This happens if
+// the function was unknown or read-only during planning. replanAsWrite restarts the batch, unless this node is the primary and
 // the batch has already locked the whole namespace.
-func (c *Ctx) replan(f *functions.Function) {
+func (c *Ctx) replanAsWrite(f *functions.Function) {
 	if f.Flags&script.NoWrites != 0 || c.Flags&family.FlagWrite != 0 || !c.Session.auth.grant.MayWrite() {
 		return
 	}

@@ -60,7 +60,7 @@ func functionDelete(c *Ctx) {
 func functionFlush(c *Ctx) {
 	switch {
 	case len(c.Args) > 3:
-		c.failSub()
+		c.failSubcommandArity()
 	case !isFlushMode(c.Args[2:]):
 		c.Fail(errFunctionFlush)
 	default:
@@ -72,8 +72,8 @@ func functionFlush(c *Ctx) {
 	}
 }
 
-// failSub replies that a subcommand has too many arguments, for the cases that its arity doesn't catch.
-func (c *Ctx) failSub() {
+// failSubcommandArity replies that a subcommand has too many arguments, for the cases that its arity doesn't catch.
+func (c *Ctx) failSubcommandArity() {
 	c.Out.Error("ERR unknown subcommand or wrong number of arguments for '" + printable(c.Args[1], 128) + "'. Try " + strings.ToUpper(string(c.Args[0])) + " HELP.")
 }
 
@@ -114,6 +114,6 @@ func (c *Ctx) loadLibrary(code []byte, taken func(name string) bool) (functions.
 	}
 	h := &scriptCall{ctx: *c, outer: c, script: &script.Script{Function: name}}
 	defer h.endLong()
-	lib, err := c.ex.scripts.LoadLibrary(code, c.execution(script.Execution{Host: h}))
+	lib, err := c.ex.scripts.LoadLibrary(code, c.fillScriptResources(script.Execution{Host: h}))
 	return functions.Loaded{Library: lib, Code: code}, err
 }

@@ -15,7 +15,7 @@ func functionDump(c *Ctx) { c.Out.Bulk(c.functionsIn(c.Tx).Dump()) }
 func functionRestore(c *Ctx) {
 	flush, replace := false, false
 	if len(c.Args) > 4 {
-		c.failSub()
+		c.failSubcommandArity()
 		return
 	}
 	if len(c.Args) == 4 {

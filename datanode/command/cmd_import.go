@@ -71,9 +71,9 @@ func importSpecs() []family.Spec {
 // importPrefix is the prefix of the full names of IMPORT's subcommands.
 const importPrefix = "import|"
 
-// importing reports whether, after the current command, a running import still keeps clients from writing to the
+// importBlocksWrites reports whether, after the current command, a running import still keeps clients from writing to the
 // namespace. Blocked clients are not served until the last such import ends.
-func (c *Ctx) importing() bool {
+func (c *Ctx) importBlocksWrites() bool {
 	if !c.NS.IsImporting() {
 		return false
 	}
@@ -340,7 +340,7 @@ func (a *applier) apply(args [][]byte) (refusal string) {
 	}
 	p := planned{cmd: cmd, flags: cand.flags(c.handle.Store()) | family.FlagWrite | family.FlagExclusive, kind: kindData}
 	if cmd.Flags&family.FlagScript != 0 {
-		cand.prepare(&p)
+		cand.prepareScript(&p)
 	}
 	if c.Session.ns.rules != nil {
 		c.ex.checkLimits(c.scratch, c.Session, &p, &redcon.Command{Args: args})

@@ -167,7 +167,7 @@ func (w *infoWriter) replication() {
 		}
 	} else {
 		r.Replica = info.Replica{
-			LinkUp: f.link() == linkUp, Syncing: f.Syncing, AppliedIndex: f.AppliedIndex, LagSeconds: f.LagSeconds,
+			LinkUp: f.replicaLinkState() == linkUp, Syncing: f.Syncing, AppliedIndex: f.AppliedIndex, LagSeconds: f.LagSeconds,
 			ReadOnly: !w.ex.limits.ForwardWrites || w.Session.ns.clusterMode,
 		}
 		r.Replica.PrimaryHost, r.Replica.PrimaryPort = w.primaryAddress()

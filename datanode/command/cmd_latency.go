@@ -23,9 +23,9 @@ func latencySpec() family.Spec {
 		}}
 }
 
-func latencyHistory(c *Ctx) { c.ex.stats.latency.History(c.Out, c.Session.scopeID(), c.Args[2]) }
+func latencyHistory(c *Ctx) { c.ex.stats.latency.WriteHistory(c.Out, c.Session.scopeID(), c.Args[2]) }
 
-func latencyLatest(c *Ctx) { c.ex.stats.latency.Latest(c.Out, c.Session.scopeID()) }
+func latencyLatest(c *Ctx) { c.ex.stats.latency.WriteLatest(c.Out, c.Session.scopeID()) }
 
 func latencyReset(c *Ctx) { c.Out.Int(c.ex.stats.latency.Reset(c.Session.scopeID(), c.Args[2:])) }
 
@@ -72,6 +72,6 @@ func latencyHistogram(c *Ctx) {
 	c.Out.Map(len(found))
 	for _, f := range found {
 		c.Out.BulkString(f.cmd.full)
-		f.times.Reply(c.Out)
+		f.times.WriteReply(c.Out)
 	}
 }

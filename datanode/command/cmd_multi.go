@@ -77,7 +77,7 @@ func (s *Session) restoreSettings(to connSettings) {
 	s.setProto(to.proto)
 	s.output.mode = to.replies
 	s.setName(to.name)
-	s.track(to.tracking)
+	s.setTracking(to.tracking)
 }
 
 // queuedArgOverhead is the memory that a queued argument uses in addition to its contents, in bytes.
@@ -224,7 +224,7 @@ func (s *Session) queue(cmd *command, c *redcon.Command) {
 	if !t.aborted { // An aborted transaction is never executed, so it needs no copy.
 		size := argumentsSize(c.Args, 0)
 		held := size + queuedArgOverhead*len(c.Args) + int(unsafe.Sizeof(redcon.Command{})+unsafe.Sizeof(planned{}))
-		if !s.reserve(held) {
+		if !s.reserveBufferMemory(held) {
 			t.aborted = true
 			s.Out.Error(string(ErrClientMemory))
 			return

@@ -57,7 +57,7 @@ func subscribing(kind pubsub.Kind) func(*Ctx) {
 		}
 		for _, name := range names {
 			changed := c.Session.pubsub.Subscribe(h, kind, name)
-			c.Session.confirm(pubsub.Change{Kind: kind, Name: name, Begun: true}, changed)
+			c.Session.confirmSubscription(pubsub.Change{Kind: kind, Name: name, Begun: true}, changed)
 		}
 	}
 }
@@ -67,7 +67,7 @@ func subscribing(kind pubsub.Kind) func(*Ctx) {
 func (c *Ctx) admitSubscriptions(h *pubsub.Hub, kind pubsub.Kind, names [][]byte) Error {
 	s := c.Session
 	refusal := s.pubsub.Admit(h, kind, names, s.ns.state == nil, func(bytes int) Error {
-		if !s.reserve(bytes) {
+		if !s.reserveBufferMemory(bytes) {
 			return ErrClientMemory
 		}
 		return ""
@@ -78,10 +78,10 @@ func (c *Ctx) admitSubscriptions(h *pubsub.Hub, kind pubsub.Kind, names [][]byte
 	return refusal
 }
 
-// confirm sends the confirmation of a subscribe or an unsubscribe. If that has changed the subscriptions while EXEC is
-// running, confirm also records it, so that it can be undone.
-func (s *Session) confirm(change pubsub.Change, changed bool) {
-	s.pubsub.Confirm(s.Out, s.Silenced(), change)
+// confirmSubscription sends the confirmation of a subscribe or an unsubscribe. If that has changed the subscriptions while EXEC is
+// running, confirmSubscription also records it, so that it can be undone.
+func (s *Session) confirmSubscription(change pubsub.Change, changed bool) {
+	s.pubsub.WriteConfirmation(s.Out, s.RepliesSuppressed(), change)
 	if t := &s.multi; changed && t.running {
 		t.subscriptionChanges = append(t.subscriptionChanges, change)
 	}
@@ -90,14 +90,14 @@ func (s *Session) confirm(change pubsub.Change, changed bool) {
 func unsubscribing(kind pubsub.Kind) func(*Ctx) {
 	return func(c *Ctx) {
 		s, names := c.Session, c.Args[1:]
-		if s.Silenced() && s.Pushes() == nil {
+		if s.RepliesSuppressed() && s.Pushes() == nil {
 			c.openPushes()
 		}
 		if len(names) == 0 {
 			names = s.pubsub.Names(kind)
 		}
 		if len(names) == 0 {
-			s.confirm(pubsub.Change{Kind: kind}, false)
+			s.confirmSubscription(pubsub.Change{Kind: kind}, false)
 		}
 		s.unsubscribe(kind, names)
 	}
@@ -108,7 +108,7 @@ func (s *Session) unsubscribe(kind pubsub.Kind, names [][]byte) {
 	for _, name := range names {
 		changed := s.pubsub.Unsubscribe(kind, name)
 		s.takeMessages()
-		s.confirm(pubsub.Change{Kind: kind, Name: name}, changed)
+		s.confirmSubscription(pubsub.Change{Kind: kind, Name: name}, changed)
 	}
 }
 
@@ -117,9 +117,9 @@ func (s *Session) unsubscribe(kind pubsub.Kind, names [][]byte) {
 // subscription, the messages are dropped, because the client would mistake them for replies.
 func (s *Session) takeMessages() {
 	switch {
-	case s.Silenced():
+	case s.RepliesSuppressed():
 	case !s.multi.running:
-		s.push.Hold(s.Out)
+		s.push.DrainAndPause(s.Out)
 	case !s.Subscribed():
 		s.dropMessages()
 	}
@@ -156,7 +156,7 @@ func publish(c *Ctx) {
 			m = m.Clone()
 		}
 		if t.primaryReplies == nil { // If the transaction was forwarded, the primary publishes the message.
-			t.published = append(t.published, pubsub.Pending{Message: m, After: c.eventsSoFar()})
+			t.published = append(t.published, pubsub.Pending{Message: m, After: c.eventCount()})
 		}
 		c.Out.Int(int64(c.Session.ns.state.hub.Receivers(m)))
 		return
@@ -176,9 +176,9 @@ func (s *Session) OnPublish(settle func() (wait func(context.Context))) { s.pubs
 // OnNamespaceEnter registers enter, which is called whenever the session has entered a namespace.
 func (s *Session) OnNamespaceEnter(enter func(namespace uint64)) { s.auth.onEnter = enter }
 
-// checkSubscribers makes a command that publishes wait for other connections' earlier SUBSCRIBE commands, and reports
+// checkSubscribeBarrier makes a command that publishes wait for other connections' earlier SUBSCRIBE commands, and reports
 // whether there are any.
-func (s *Session) checkSubscribers(p *planned) (waits bool) {
+func (s *Session) checkSubscribeBarrier(p *planned) (waits bool) {
 	if s.pubsub.synced || s.pubsub.onPublish == nil || !s.isPublish(p) {
 		return false
 	}
@@ -243,9 +243,9 @@ func checkSubscribed(c *candidate) string {
 // inSubscribedMode reports whether the session is a subscribed RESP2 client, for which PING replies with an array.
 func (s *Session) inSubscribedMode() bool { return s.Out.Proto() == 2 && s.Subscribed() }
 
-// leaveHub ends the subscriptions of a session that switches to another namespace, and sends a confirmation for each.
+// endNamespaceSubscriptions ends the subscriptions of a session that switches to another namespace, and sends a confirmation for each.
 // Only a RESP3 client can switch while it is subscribed.
-func (s *Session) leaveHub() {
+func (s *Session) endNamespaceSubscriptions() {
 	for _, kind := range [...]pubsub.Kind{pubsub.Channel, pubsub.Pattern, pubsub.Shard} {
 		s.unsubscribe(kind, s.pubsub.Names(kind))
 	}

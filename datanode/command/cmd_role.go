@@ -45,14 +45,14 @@ func role(c *Ctx) {
 	if !c.isPrimary() {
 		host, port := c.primaryAddress()
 		offset := int64(-1) // Redis reports -1 while a replica is disconnected.
-		if f.link() == linkUp {
+		if f.replicaLinkState() == linkUp {
 			offset = int64(f.AppliedIndex)
 		}
 		c.Out.Array(5)
 		c.Out.BulkString("slave")
 		c.Out.BulkString(host)
 		c.Out.Int(port)
-		c.Out.BulkString(f.link())
+		c.Out.BulkString(f.replicaLinkState())
 		c.Out.Int(offset)
 		return
 	}
@@ -100,8 +100,8 @@ func (c *Ctx) replicationFacts() Facts {
 
 const linkUp = "connected"
 
-// link returns the state of a replica's connection to its primary, as Redis' ROLE names it.
-func (f *Facts) link() string {
+// replicaLinkState returns the state of a replica's connection to its primary, as Redis' ROLE names it.
+func (f *Facts) replicaLinkState() string {
 	switch {
 	case f.Syncing:
 		return "sync"

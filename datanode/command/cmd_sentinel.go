@@ -67,7 +67,7 @@ func (c *Ctx) sentinelGroup() *topology.Group {
 // noteMasterName records the name under which a client has asked for the primary.
 func (c *Ctx) noteMasterName(name []byte) {
 	c.Session.askedSentinel.Store(true)
-	c.audience().Names.Add(name)
+	c.sentinelAudience().Names.Add(name)
 }
 
 // sentinelAddress implements SENTINEL GET-MASTER-ADDR-BY-NAME. If no primary is known it replies nil, as Sentinel does

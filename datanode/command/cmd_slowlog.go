@@ -52,7 +52,7 @@ func slowlogGet(c *Ctx) {
 			return
 		}
 	}
-	c.ex.stats.slow.Reply(c.Out, c.Session.scopeID(), count, c.namespaceName)
+	c.ex.stats.slow.WriteReply(c.Out, c.Session.scopeID(), count, c.namespaceName)
 }
 
 // namespaceName returns the name of a namespace, or "" if it has been deleted.

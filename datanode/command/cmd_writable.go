@@ -46,7 +46,7 @@ func writable(c *Ctx) {
 	case !e.limits.ForwardWrites:
 		c.Fail(errReadOnly)
 	default:
-		c.probe(ForwardOrigin{NamespaceID: c.Session.auth.grant.NamespaceID, Proto: c.Out.Proto(), MinRevision: v.Revision(), Probe: true}, g, facts.NodeID)
+		c.probeWritable(ForwardOrigin{NamespaceID: c.Session.auth.grant.NamespaceID, Proto: c.Out.Proto(), MinRevision: v.Revision(), Probe: true}, g, facts.NodeID)
 	}
 }
 
@@ -72,8 +72,8 @@ func checkWritable(handle StoreHandle, namespace uint64) error {
 	return nil
 }
 
-// probe asks the primary whether it accepts writes, over the same path that a forwarded write takes.
-func (c *Ctx) probe(from ForwardOrigin, g *atollpb.Group, self string) {
+// probeWritable asks the primary whether it accepts writes, over the same path that a forwarded write takes.
+func (c *Ctx) probeWritable(from ForwardOrigin, g *atollpb.Group, self string) {
 	ctx, done := c.Session.conn.withTimeout(c.ctx, c.ex.limits.ForwardTimeout)
 	defer done()
 	answered := false
@@ -101,8 +101,8 @@ func (c *Ctx) probe(from ForwardOrigin, g *atollpb.Group, self string) {
 		"atoll group promote %d %s --accept-loss", g.GetPrimary(), g.GetId(), self))
 }
 
-// answerProbe is the primary's side of a WRITABLE command that a client has sent to a replica.
-func (e *Executor) answerProbe(from ForwardOrigin) ForwardReply {
+// answerWritableProbe is the primary's side of a WRITABLE command that a client has sent to a replica.
+func (e *Executor) answerWritableProbe(from ForwardOrigin) ForwardReply {
 	handle, err := e.node.Acquire(from.NamespaceID)
 	if err != nil {
 		return ForwardReply{Refused: refusedLoading}

@@ -98,7 +98,9 @@ func (c *Ctx) Arg(i int) string { return string(c.Args[i]) }
 func (c *Ctx) Gone() bool { return c.Session.conn.closed.Load() }
 
 // Cursors returns the scan cursors of the session's namespace.
-func (c *Ctx) Cursors() *family.Cursors { return c.ex.cursors.Of(c.Session.auth.grant.NamespaceID) }
+func (c *Ctx) Cursors() *family.Cursors {
+	return c.ex.cursors.ForNamespace(c.Session.auth.grant.NamespaceID)
+}
 
 // ReplyBytes returns the client-memory setting, which is the upper bound for the size of a reply.
 func (c *Ctx) ReplyBytes() int64 { return c.ex.ConnLimits().MemoryBytes.Load() }

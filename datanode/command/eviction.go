@@ -43,13 +43,13 @@ func (sc *scratch) prepareCache(w *eviction.Worker, s *Session, locks *store.TxO
 	return c.Tracker()
 }
 
-// refillInLoop is called after each cross-connection batch. It evicts if the batch has left a cache short of room, and
+// evictSpareRoomInLoop is called after each cross-connection batch. It evicts if the batch has left a cache short of room, and
 // deletes expired keys if the sweeper is behind.
-func (sc *scratch) refillInLoop(handle StoreHandle) {
+func (sc *scratch) evictSpareRoomInLoop(handle StoreHandle) {
 	sc.tx.ThrottleForExpiry(sc.onWait)
 	if c := sc.refill; c != nil {
 		sc.refill = nil
-		c.Refill(handle, sc.onWait)
+		c.RestoreSpareRoom(handle, sc.onWait)
 	}
 }
 
@@ -76,7 +76,7 @@ func accessOf(c *command) access {
 	return accessUsually
 }
 
-// touches reports whether a call of the command by session s counts as an access to its keys.
-func (c *command) touches(s *Session) bool {
+// countsAsKeyAccess reports whether a call of the command by session s counts as an access to its keys.
+func (c *command) countsAsKeyAccess(s *Session) bool {
 	return c.access == accessAlways || c.access == accessUsually && !s.noTouch.Load()
 }

@@ -60,5 +60,5 @@ func (e *Executor) expireStep(s *Session, progress *atomic.Int64) (fits, more bo
 		progress.Add(1)
 	}
 	total := st.reserved().Plus(s.room.need) // Before the counters, as in rules.reserve.
-	return !s.ns.rules.hard.Lacks(data.Counters(), s.room.need, total), more, err
+	return !s.ns.rules.hard.LacksRoom(data.Counters(), s.room.need, total), more, err
 }

@@ -129,7 +129,7 @@ func (sc *scratch) checkOverdraft(s *Session) error {
 	others := st.reserved().Plus(usage{Keys: -sc.reserved.keys, Bytes: -sc.reserved.bytes})
 	refusal := noRefusal
 	switch {
-	case !s.ns.rules.hard.Lacks(sc.ctx.NS.Counters(), need, others.Plus(need)):
+	case !s.ns.rules.hard.LacksRoom(sc.ctx.NS.Counters(), need, others.Plus(need)):
 	case sc.ctx.shared && !s.room.measure: // The growth includes other commands' writes, so run the script by itself first.
 		return errRestartBatch
 	case !s.ns.rules.evicts, sc.reserved.exchanged: // UNFLUSH evicts nothing, as in atLimit.
@@ -137,7 +137,7 @@ func (sc *scratch) checkOverdraft(s *Session) error {
 			return errRestartBatch
 		}
 		refusal = family.ErrLimitBytes
-		if s.ns.rules.hard.Lacks(sc.ctx.NS.Counters(), usage{Keys: need.Keys}, others.Plus(need)) {
+		if s.ns.rules.hard.LacksRoom(sc.ctx.NS.Counters(), usage{Keys: need.Keys}, others.Plus(need)) {
 			refusal = errLimitKeys
 		}
 	case s.room.reserved.stats != nil: // The second attempt may need a little more, which the worker then evicts.
@@ -165,7 +165,7 @@ func (sc *scratch) evictInLoop(s *Session, handle StoreHandle) (busy bool) {
 		return false
 	}
 	ok, busy := c.EvictInLoop(handle, need, sc.onWait)
-	if ok && !s.ns.rules.hard.Lacks(c.Counters(), need, s.ns.state.reserved().Plus(need)) {
+	if ok && !s.ns.rules.hard.LacksRoom(c.Counters(), need, s.ns.state.reserved().Plus(need)) {
 		s.stop(proceed)
 	}
 	return busy
@@ -235,15 +235,15 @@ func (e *Executor) evictFor(ctx context.Context, s *Session, c *eviction.Cache) 
 	var freed usage
 	for forOthers := false; ctx.Err() == nil; {
 		reserved := st.reserved()
-		if !c.Limits().Lacks(c.Counters(), need, reserved) || lowered && freed.Keys >= need.Keys && freed.Bytes >= need.Bytes {
+		if !c.Limits().LacksRoom(c.Counters(), need, reserved) || lowered && freed.Keys >= need.Keys && freed.Bytes >= need.Bytes {
 			return nil
 		}
 		more := need
 		if forOthers {
 			more = usage{Keys: st.waitingKeys.Load(), Bytes: st.waitingBytes.Load()}
 		}
-		c.NoteFull(need, more)
-		step, needed, err := c.Step(more)
+		c.MarkIfFull(need, more)
+		step, needed, err := c.EvictBatch(more)
 		freed = freed.Plus(step)
 		switch {
 		case err == nil && needed:
@@ -255,7 +255,7 @@ func (e *Executor) evictFor(ctx context.Context, s *Session, c *eviction.Cache) 
 		default:
 			return err
 		}
-		forOthers = !awaitSignal(ctx, c.Released(), releaseWait) || forOthers
+		forOthers = !awaitSignal(ctx, c.QuotaReleased(), releaseWait) || forOthers
 	}
 	return ctx.Err()
 }

@@ -37,7 +37,7 @@ func (e *Executor) executeStandalone(ctx context.Context, s *Session, handle Sto
 	}
 	e.checkWaitReply(s, p, part.replyStart)
 	p.end = s.Out.Len()
-	e.stats.recordPart(&part, e.elapsed()-began)
+	e.stats.recordSessionCommands(&part, e.elapsed()-began)
 }
 
 // invokeRecovering invokes a command that has no transaction, and turns a panic into an error reply.

@@ -39,5 +39,5 @@ func BrokenScript() family.Spec {
 
 // AnonymousHosts returns the number of remembered hosts that have asked for the primary without a token.
 func (e *Executor) AnonymousHosts() int {
-	return e.announcer.Hosts()
+	return e.announcer.HostCount()
 }

@@ -69,13 +69,13 @@ func (e *Executor) executeOnPrimary(ctx context.Context, s *Session, cmds []redc
 		s.Out.NullArray()
 		s.discardMulti()
 	} else {
-		tracked := e.trackCall(s, plan, cmds)
+		tracked := e.beginTrackedCall(s, plan, cmds)
 		r, err := e.callPrimary(ctx, s, p, cmds[0].Args, e.clientOf(s, tracked))
 		if took = time.Duration(r.Outcome.GetTookNs()); r.Outcome == nil && !p.cmd.Blocks(cmds[0].Args) {
 			took = e.elapsed() - began
 		}
 		if err == nil && r.Refused == "" {
-			tracked.answered(0, &r)
+			tracked.recordReply(0, &r)
 		}
 		tracked.beforeReply(ctx, part.replyStart)
 		if e.shouldRetryCall(s, p, cmds[0].Args, group, &r, err) {
@@ -95,7 +95,7 @@ func (e *Executor) executeOnPrimary(ctx context.Context, s *Session, cmds []redc
 	if e.sessions.monitors.Active() {
 		e.feedMonitors(s, p.cmd, cmds[0].Args)
 	}
-	e.stats.recordPart(&part, took)
+	e.stats.recordSessionCommands(&part, took)
 	return 1
 }
 

@@ -145,7 +145,7 @@ func (f *ForwardedSession) applyPreamble(args [][]byte) bool {
 	case is(args[0], "hello") && (is(args[1], "2") || is(args[1], "3")):
 		s.setProto(int(args[1][0] - '0'))
 	case is(args[0], "select"):
-		db, refusal := s.selected(args[1])
+		db, refusal := s.parseSelect(args[1])
 		if refusal != "" {
 			return false
 		}

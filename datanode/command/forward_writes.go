@@ -63,7 +63,7 @@ func (e *Executor) forward(ctx context.Context, s *Session, cmds []redcon.Comman
 	}
 	f := &forwardedBatch{ex: e, s: s, cmds: cmds, plan: plan[:len(cmds)], began: e.env.Clock(), start: s.Out.Len(), group: s.group()}
 	from := s.forwardOrigin()
-	f.tracked = e.trackCall(s, f.plan, cmds)
+	f.tracked = e.beginTrackedCall(s, f.plan, cmds)
 	from.Client, from.SilenceMax = e.clientOf(s, f.tracked), e.limits.ForwardTimeout
 	call, done := s.conn.withTimeout(ctx, noDeadline)
 	err := e.node.Forward(call, from, calls, f.reply)
@@ -98,7 +98,7 @@ func (e *Executor) forward(ctx context.Context, s *Session, cmds []redcon.Comman
 			e.feedMonitors(s, plan[i].cmd, cmds[i].Args)
 		}
 	}
-	e.stats.recordPart(&batchPart{session: s, cmds: cmds, plan: f.plan, replyStart: f.start, done: len(cmds)}, took/time.Duration(len(cmds)))
+	e.stats.recordSessionCommands(&batchPart{session: s, cmds: cmds, plan: f.plan, replyStart: f.start, done: len(cmds)}, took/time.Duration(len(cmds)))
 	return len(cmds)
 }
 
@@ -172,7 +172,7 @@ func (f *forwardedBatch) reply(r ForwardReply) {
 	f.s.Out.RawReply(r.RESP)
 	p.failed = f.s.Out.TakeErrorFlag()
 	f.s.noteForwardedReply(&r, f.group, true)
-	f.tracked.answered(f.answered-1, &r)
+	f.tracked.recordReply(f.answered-1, &r)
 	f.ex.chargeScriptCost(f.s, r.scriptCost())
 	if r.Outcome != nil {
 		f.took, f.timed = f.took+time.Duration(r.Outcome.GetTookNs()), f.timed+1

@@ -45,7 +45,7 @@ func (f *Forwarder) Execute(from ForwardOrigin, args [][]byte) ForwardReply {
 func (f *Forwarder) ExecuteHeld(ctx context.Context, from ForwardOrigin, args [][]byte) (reply ForwardReply, release func()) {
 	switch {
 	case from.Probe:
-		return f.ex.answerProbe(from), func() {}
+		return f.ex.answerWritableProbe(from), func() {}
 	case len(args) == 0 || from.DB < 0 || from.DB >= databases:
 		return ForwardReply{Refused: refusedMalformed}, func() {}
 	}

@@ -27,17 +27,17 @@ const notifySameWait = time.Second
 
 const errNotifyOften = Error("LIMIT settings: a namespace may change notify-keyspace-events at most 10 times a second, nothing was changed")
 
-// setNotify asks the metadata leader to set notify-keyspace-events for the session's namespace. On failure it writes
+// setKeyspaceEvents asks the metadata leader to set notify-keyspace-events for the session's namespace. On failure it writes
 // the error reply and returns false.
 //
 // Many applications set the option at every start, usually to its current value. The leader is asked even then, because
 // this node's view may not yet show a change made through another node. But if the view shows the requested value,
-// setNotify also succeeds when the leader is unreachable or the rate limit is reached, so that those applications can
+// setKeyspaceEvents also succeeds when the leader is unreachable or the rate limit is reached, so that those applications can
 // start.
-func (c *Ctx) setNotify(events keyevent.Classes) bool {
+func (c *Ctx) setKeyspaceEvents(events keyevent.Classes) bool {
 	s := c.Session
 	if s.auth.view.Namespace(s.auth.grant.NamespaceID).Notify != events {
-		return c.changeNotify(events)
+		return c.changeKeyspaceEvents(events)
 	}
 	if !s.ns.state.rates.configNoOps.take(1, notifyChanges, c.Env.Clock().UnixNano()) {
 		return true
@@ -45,7 +45,7 @@ func (c *Ctx) setNotify(events keyevent.Classes) bool {
 	ctx, cancel := context.WithTimeout(c.ctx, notifySameWait)
 	defer cancel()
 	c.ctx = ctx
-	return c.requestNotify(events, true)
+	return c.requestKeyspaceEvents(events, true)
 }
 
 // notifyGate lets one session of a namespace at a time change notify-keyspace-events through this node.
@@ -55,9 +55,9 @@ type notifyGate struct {
 	last    keyevent.Classes // The value of the last one. It is guarded by busy.
 }
 
-// changeNotify is setNotify for a value that the view doesn't show. The instances of an application often send the same
+// changeKeyspaceEvents is setKeyspaceEvents for a value that the view doesn't show. The instances of an application often send the same
 // change at once. The first one makes it, and the others wait for that and don't count against the rate limit.
-func (c *Ctx) changeNotify(events keyevent.Classes) bool {
+func (c *Ctx) changeKeyspaceEvents(events keyevent.Classes) bool {
 	st := c.Session.ns.state
 	gate, before := &st.notify, st.notify.changes.Load()
 	ctx, cancel := context.WithTimeout(c.ctx, c.ex.limits.NamespaceTimeout)
@@ -76,7 +76,7 @@ func (c *Ctx) changeNotify(events keyevent.Classes) bool {
 	case !st.rates.configChanges.take(1, notifyChanges, c.Env.Clock().UnixNano()):
 		c.Fail(errNotifyOften)
 		return false
-	case !c.requestNotify(events, false):
+	case !c.requestKeyspaceEvents(events, false):
 		return false
 	}
 	gate.last = events
@@ -84,10 +84,10 @@ func (c *Ctx) changeNotify(events keyevent.Classes) bool {
 	return true
 }
 
-// requestNotify sends the setting to the metadata leader. same means that the view already shows it.
-func (c *Ctx) requestNotify(events keyevent.Classes, same bool) bool {
+// requestKeyspaceEvents sends the setting to the metadata leader. same means that the view already shows it.
+func (c *Ctx) requestKeyspaceEvents(events keyevent.Classes, same bool) bool {
 	s := c.Session
-	r, failure := c.callNamespaces(NamespaceCall{Op: NamespaceNotify, ID: s.auth.grant.NamespaceID, Events: events, TokenID: s.auth.grant.TokenID, Client: s.Peer.Remote})
+	r, failure := c.sendNamespaceRequest(NamespaceCall{Op: NamespaceNotify, ID: s.auth.grant.NamespaceID, Events: events, TokenID: s.auth.grant.TokenID, Client: s.Peer.Remote})
 	switch {
 	case failure != "" && !same, failure == errRevoked:
 		c.Fail(failure)
@@ -110,8 +110,8 @@ func (e *Executor) publishEvents(sc *scratch, s *Session) {
 	e.broker.PublishBatch(&w, sc.ctx.Events, messages)
 }
 
-// eventsSoFar returns the number of keyspace events that the batch has recorded.
-func (c *Ctx) eventsSoFar() int {
+// eventCount returns the number of keyspace events that the batch has recorded.
+func (c *Ctx) eventCount() int {
 	if c.Events == nil {
 		return 0
 	}
@@ -124,9 +124,9 @@ func (e *Executor) NotifyBackgroundDeletes(v *tenant.View, swept store.Swept) {
 	if st, ok := e.stats.namespaces.Load(swept.Namespace); ok {
 		st.(*namespaceState).counters.CountEvicted(swept.Keys)
 		st.(*namespaceState).blocked.NoteExpired(&swept)
-		st.(*namespaceState).tracking.InvalidateSwept(&swept)
+		st.(*namespaceState).tracking.InvalidateBackgroundExpiry(&swept)
 	}
 	if ns := v.Namespace(swept.Namespace); ns != nil && ns.Notify.Effective() != 0 {
-		e.broker.PublishSwept(ns.Notify, durabilities[ns.Durability], &swept)
+		e.broker.PublishBackgroundDeletes(ns.Notify, durabilities[ns.Durability], &swept)
 	}
 }

@@ -186,7 +186,7 @@ func (r *quotaReservation) release() {
 	if r.stats != nil {
 		r.add(-r.keys, -r.bytes)
 		if c := r.stats.cache.Load(); c != nil {
-			c.NoteRelease()
+			c.SignalQuotaReleased()
 		}
 		*r = quotaReservation{}
 	}

@@ -27,10 +27,10 @@ const (
 // ErrClientMemory is the last reply on a connection whose buffers would exceed the client-memory limit.
 const ErrClientMemory = Error("LIMIT client-memory: the buffers of this node's clients exceed the memory limit, the command was not executed, the connection ends")
 
-// reserve charges n bytes of connection buffers to client-memory before the session allocates them. If that exceeds the
+// reserveBufferMemory charges n bytes of connection buffers to client-memory before the session allocates them. If that exceeds the
 // limit, it returns false, and the connection closes after the reply. Small amounts are charged later, with the
 // session's other buffers.
-func (s *Session) reserve(n int) bool {
+func (s *Session) reserveBufferMemory(n int) bool {
 	if n < budget.Free {
 		return true
 	}
@@ -51,10 +51,10 @@ func (s *Session) dropReply(at int) error {
 	return errReplyLarge
 }
 
-// overflowed handles a reply that didn't fit into the reply buffer. i is the index of the command in part, and at is
+// handleOverflow handles a reply that didn't fit into the reply buffer. i is the index of the command in part, and at is
 // the offset at which the reply begins. An error means that the batch must not be committed. A write that shares its
 // batch with other commands is retried at the start of a new batch, so that the other commands don't fail with it.
-func (part *batchPart) overflowed(i, at int, others bool) error {
+func (part *batchPart) handleOverflow(i, at int, others bool) error {
 	s, p := part.session, &part.plan[i]
 	switch {
 	case part.isMulti:

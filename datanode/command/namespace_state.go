@@ -77,7 +77,7 @@ func (e *Executor) namespaceState(id uint64) *namespaceState {
 	made := &namespaceState{id: id, memory: e.budget.NewAccount()}
 	made.notify.busy = make(chan struct{}, 1)
 	made.hub.Init(&e.broker)
-	made.tracking.Init(&e.sessions.tracked, id, made.hub.Account(), func(bytes int) { e.countPushed(made, bytes) })
+	made.tracking.Init(&e.sessions.tracked, id, made.hub.Account(), func(bytes int) { e.countPushBytes(made, bytes) })
 	e.scriptPool.Init(made.scriptCaches(), made.memory)
 	e.stats.initUsage(made)
 	s, _ := e.stats.namespaces.LoadOrStore(id, made)
@@ -117,7 +117,7 @@ func (e *Executor) joinNamespace(s *Session, st *namespaceState, g *tenant.Grant
 		s.leaveNamespace()
 	}
 	s.member.of, s.member.as = st, as
-	st.usage.Mark()
+	st.usage.MarkForReport()
 	return true
 }
 
@@ -154,7 +154,7 @@ func (s *Session) leaveNamespace() {
 	st.mu.Lock()
 	st.leave(s, s.member.as)
 	st.mu.Unlock()
-	st.usage.Mark()
+	st.usage.MarkForReport()
 	s.member.of, s.member.as = nil, membership{}
 }
 
@@ -198,7 +198,7 @@ func (e *Executor) CloseRevokedSessions(v *tenant.View, namespaces []uint64, now
 		if !ok || (i > 0 && namespaces[i-1] == id) {
 			continue
 		}
-		st.(*namespaceState).usage.Mark() // The namespace's limits may have changed.
+		st.(*namespaceState).usage.MarkForReport() // The namespace's limits may have changed.
 		for _, s := range st.(*namespaceState).sessionsWhere(revoked) {
 			e.log.Debug("session ended: its token or namespace is gone", "session", s.ID)
 			s.Close()

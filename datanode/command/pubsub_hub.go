@@ -47,7 +47,7 @@ func (e *Executor) PublishLocally(m *Message) int {
 	st := found.(*namespaceState)
 	receivers, bytes := st.hub.Deliver(m)
 	if receivers > 0 {
-		e.countPushed(st, bytes)
+		e.countPushBytes(st, bytes)
 	}
 	return receivers
 }
@@ -55,10 +55,10 @@ func (e *Executor) PublishLocally(m *Message) int {
 // RunPublishQueue publishes queued messages as the group commits their writes. It runs until ctx ends.
 func (e *Executor) RunPublishQueue(ctx context.Context) { e.broker.Run(ctx) }
 
-// countPushed counts the bytes of out-of-band messages as output of the namespace, and charges them to its rate limit.
-func (e *Executor) countPushed(st *namespaceState, bytes int) {
+// countPushBytes counts the bytes of out-of-band messages as output of the namespace, and charges them to its rate limit.
+func (e *Executor) countPushBytes(st *namespaceState, bytes int) {
 	st.counters.Add(stats.OutBytes, uint64(bytes))
-	st.usage.Mark()
+	st.usage.MarkForReport()
 	if r := st.rules.Load(); r != nil && r.limits.OutBytes.Hard != 0 {
 		st.rates.outBytes.charge(bytes, r.limits.OutBytes.Hard, e.env.Clock().UnixNano())
 	}

@@ -44,7 +44,7 @@ func (s *Session) takeSubscriptions() *atollpb.HandoffSubscriptions {
 	if !s.Subscribed() {
 		return s.handoff.subscriptions
 	}
-	list := s.pubsub.Depart(s.place.epoch.Load())
+	list := s.pubsub.TakeSubscriptions(s.place.epoch.Load())
 	s.TakePushes()
 	return list
 }
@@ -67,7 +67,7 @@ func (e *Executor) resumeSubscriptions(s *Session, v *tenant.View, list *atollpb
 			return !s.place.foreign && c.admitSubscriptions(h, kind, names) == ""
 		},
 	}
-	if !s.pubsub.Arrive(h, arrival) {
+	if !s.pubsub.ResumeSubscriptions(h, arrival) {
 		e.stats.handoffs.closed.Add(1)
 		return errMessagesMissed
 	}

@@ -65,7 +65,7 @@ func (s *Session) TakePushes() bool {
 	if s.push.Bytes() == 0 {
 		return false
 	}
-	s.push.Hold(s.Out)
+	s.push.DrainAndPause(s.Out)
 	return true
 }
 

@@ -221,7 +221,7 @@ func (e *Executor) transact(sc *scratch, parts []batchPart, handle StoreHandle, 
 	if data && err != nil && e.deferUnconfirmed(sc, parts, handle, err) {
 		err = nil
 	}
-	if sc.ctx.changes != nil && !(e.sessions.tracked.Uses(handle.Store()) && keepInvalidations(parts, err)) {
+	if sc.ctx.changes != nil && !(e.sessions.tracked.IsCurrentStore(handle.Store()) && keepInvalidations(parts, err)) {
 		defer invalidateSessions(parts)
 	}
 	sc.ctx = Ctx{}
@@ -271,7 +271,7 @@ func (e *Executor) callPart(sc *scratch, part *batchPart, room int, others bool)
 		s.room.end()
 	}
 	if c.changes != nil {
-		s.tracking.Take(s.Out, s.Silenced(), true)
+		s.tracking.TakeInvalidations(s.Out, s.RepliesSuppressed(), true)
 		part.replyStart = s.Out.Len()
 	}
 	if part.isMulti {
@@ -351,7 +351,7 @@ func (e *Executor) callCommand(sc *scratch, part *batchPart, i int, others bool)
 		return refusal
 	}
 	if s.Out.Overflowed() {
-		if err := part.overflowed(i, at, others); err != nil {
+		if err := part.handleOverflow(i, at, others); err != nil {
 			return err
 		}
 	}
@@ -362,7 +362,7 @@ func (e *Executor) callCommand(sc *scratch, part *batchPart, i int, others bool)
 			e.serveWaiters(sc, s)
 		}
 		if c.changes != nil {
-			s.tracking.TakeOwn(s.Out, s.Silenced(), at)
+			s.tracking.TakeOwnInvalidations(s.Out, s.RepliesSuppressed(), at)
 		}
 	}
 	s.resetCaching(p.cmd)
@@ -389,7 +389,7 @@ func (e *Executor) invoke(sc *scratch, c *Ctx, p *planned, args [][]byte) (refus
 			c.Tx.ChargeWorking(len(args) * argBytes)
 		}
 	}
-	if r := s.ns.rules; r != nil && r.evicts && p.kind == kindData && p.cmd.touches(s) {
+	if r := s.ns.rules; r != nil && r.evicts && p.kind == kindData && p.cmd.countsAsKeyAccess(s) {
 		c.Tx.BeginAccess()
 		p.cmd.Run(&c.Ctx)
 		c.Tx.EndAccess()
@@ -406,7 +406,7 @@ func (e *Executor) invoke(sc *scratch, c *Ctx, p *planned, args [][]byte) (refus
 	if c.waiterNotServed {
 		return refusal
 	}
-	if c.Tx != nil && c.Flags&family.FlagWrite != 0 && s.ns.state.blocked.Len() > 0 && !c.importing() {
+	if c.Tx != nil && c.Flags&family.FlagWrite != 0 && s.ns.state.blocked.Len() > 0 && !c.importBlocksWrites() {
 		sc.noteWrite(c, p.cmd)
 	}
 	if !c.Waited && !p.monitored && e.sessions.monitors.Active() { // MONITOR showed a blocked command when it arrived.
@@ -439,7 +439,7 @@ func (e *Executor) commit(sc *scratch, parts []batchPart) (err error) {
 // commitAndPublish commits, and queues the batch's keyspace events and messages while it still holds the locks. The
 // events of a key are therefore in the order of its writes.
 func (e *Executor) commitAndPublish(sc *scratch, s *Session, durability store.Durability) error {
-	if sc.ctx.eventsSoFar() == 0 && len(s.multi.published) == 0 {
+	if sc.ctx.eventCount() == 0 && len(s.multi.published) == 0 {
 		return sc.tx.Commit(durability)
 	}
 	if err := sc.tx.Commit(store.Later); err != nil {

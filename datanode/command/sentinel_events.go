@@ -17,7 +17,7 @@ func newAnnouncer(e *Executor) *sentinel.Announcer[*pubsub.Hub] {
 		MasterNames: e.limits.SentinelNames,
 		Status:      func() *topology.Status { return topologyStatus(e.node.Facts(), e.disconnector.CutOff()) },
 		Namespaces: func(yield func(uint64, sentinel.Audience[*pubsub.Hub]) bool) {
-			e.namespaceStates(func(st *namespaceState) bool { return yield(st.id, st.audience()) })
+			e.namespaceStates(func(st *namespaceState) bool { return yield(st.id, st.sentinelAudience()) })
 		},
 		NewHub: func() *pubsub.Hub {
 			h := new(pubsub.Hub)
@@ -32,18 +32,18 @@ func newAnnouncer(e *Executor) *sentinel.Announcer[*pubsub.Hub] {
 	})
 }
 
-func (st *namespaceState) audience() sentinel.Audience[*pubsub.Hub] {
+func (st *namespaceState) sentinelAudience() sentinel.Audience[*pubsub.Hub] {
 	return sentinel.Audience[*pubsub.Hub]{Hub: &st.hub, Names: &st.masterNames}
 }
 
-// audience returns the clients with which the session shares its Sentinel events. A local client without a token is in
+// sentinelAudience returns the clients with which the session shares its Sentinel events. A local client without a token is in
 // the default namespace, but is told this node's group, which may not be that namespace's owner.
-func (c *Ctx) audience() sentinel.Audience[*pubsub.Hub] {
+func (c *Ctx) sentinelAudience() sentinel.Audience[*pubsub.Hub] {
 	s := c.Session
 	if s.ns.state != nil && (!s.auth.grant.IsAnonymous() || c.handle == nil || tenant.GroupID(c.handle.Group()) == placement.FirstGroup) {
-		return s.ns.state.audience()
+		return s.ns.state.sentinelAudience()
 	}
-	return c.ex.announcer.Anonymous(s.Peer.Remote)
+	return c.ex.announcer.AnonymousAudience(s.Peer.Remote)
 }
 
 // hub returns the registry of pub/sub subscriptions that the session uses. Each namespace has one. Clients without a
@@ -52,5 +52,5 @@ func (c *Ctx) hub() *pubsub.Hub {
 	if h := c.Session.pubsub.Hub(); h != nil {
 		return h
 	}
-	return c.audience().Hub
+	return c.sentinelAudience().Hub
 }

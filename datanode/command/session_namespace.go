@@ -98,7 +98,7 @@ func (e *Executor) applyGrant(s *Session, v *tenant.View, g tenant.Grant) {
 	var tracked *tracking.Mode
 	entered := s.auth.grant.NamespaceID != g.NamespaceID
 	if entered {
-		s.leaveHub()
+		s.endNamespaceSubscriptions()
 		tracked = s.tracking.Reset()
 		s.unwatch()
 		s.ns.data, s.ns.store = nil, nil
@@ -113,7 +113,7 @@ func (e *Executor) applyGrant(s *Session, v *tenant.View, g tenant.Grant) {
 	e.applyPlacement(s, v, ns, entered)
 	e.publishGrant(s, g, ns.Name)
 	if tracked != nil { // Tracking goes on, but the client's cache holds keys of the old namespace.
-		s.track(tracked)
+		s.setTracking(tracked)
 		s.tracking.InvalidateAll()
 	}
 }
@@ -129,7 +129,7 @@ func (e *Executor) publishGrant(s *Session, g tenant.Grant, namespace string) {
 	if s.monitoring.Load() {
 		e.sessions.monitors.SetGrant(&s.push, g)
 		if entered {
-			s.push.Hold(s.Out)
+			s.push.DrainAndPause(s.Out)
 		}
 	}
 	if entered && s.auth.onEnter != nil {

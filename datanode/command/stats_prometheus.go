@@ -30,7 +30,7 @@ func Metrics(source func() MetricsSource, limit int) []prometheus.Collector {
 			of("atoll_pubsub_waiting_bytes", "Bytes of messages and MONITOR output waiting to be sent to clients.", func(e *Executor) float64 { return float64(e.sessions.PushQueueBytes()) }),
 			of("atoll_pubsub_untold_total", "Messages from replicated and durable writes that were dropped because the write may not have been committed, or because too many messages were waiting for a commit.", func(e *Executor) float64 { return float64(e.broker.Dropped.Load()) }),
 			of("atoll_pubsub_unmatched_total", "Messages not matched against all pattern subscriptions of their namespace because matching took too many steps.", func(e *Executor) float64 { return float64(e.broker.Unmatched.Load()) }),
-			of("atoll_pubsub_dropped_subscribers_total", "Connections closed because they read published messages or MONITOR output too slowly.", func(e *Executor) float64 { return float64(e.sessions.pushed.Disconnected()) }),
+			of("atoll_pubsub_dropped_subscribers_total", "Connections closed because they read published messages or MONITOR output too slowly.", func(e *Executor) float64 { return float64(e.sessions.pushed.DisconnectCount()) }),
 			of("atoll_scripts_long", "Running scripts that have been running for more than a millisecond.", func(e *Executor) float64 { return float64(e.stats.longScripts.Load()) }),
 			of("atoll_scripts_ended_total", "Scripts aborted by SCRIPT KILL, the time limit, the memory limit, another limit, or a full disk.", func(e *Executor) float64 { return float64(e.stats.scriptsEnded.Load()) }),
 			of("atoll_scripts_memory_bytes", "Memory that is reserved for the Lua values of running scripts.", func(e *Executor) float64 { return float64(e.scripts.Held()) }),

@@ -10,9 +10,9 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// recordPart updates the statistics for the commands that one session executed in a batch, and for their request and
+// recordSessionCommands updates the statistics for the commands that one session executed in a batch, and for their request and
 // reply bytes. each is the time charged to each command.
-func (n *nodeStats) recordPart(part *batchPart, each time.Duration) {
+func (n *nodeStats) recordSessionCommands(part *batchPart, each time.Duration) {
 	if part.done == 1 && part.plan[0].retried {
 		n.countTraffic(part.session, nil, part.session.Out.Len()-part.replyStart, 0)
 		return
@@ -52,9 +52,9 @@ func (n *nodeStats) countCommands(s *Session, plan []planned, each time.Duration
 	s.noteExecuted(last, executed)
 }
 
-// meteredCounters returns the counters of the session's namespace, or nil if the session's commands don't count there.
+// usageCounters returns the counters of the session's namespace, or nil if the session's commands don't count there.
 // If a replica has forwarded a command, the replica counts it for the namespace.
-func (s *Session) meteredCounters() *stats.Namespace {
+func (s *Session) usageCounters() *stats.Namespace {
 	if s.ns.state == nil || !s.metered() {
 		return nil
 	}
@@ -66,7 +66,7 @@ func (c *command) statsID() stats.CommandID { return stats.CommandID{Index: c.or
 
 // countCalls counts calls of a command, of which failed replied with an error. took is their total time.
 func (n *nodeStats) countCalls(s *Session, cmd *command, calls, failed int, took time.Duration) {
-	ns := s.meteredCounters()
+	ns := s.usageCounters()
 	n.counters.CountCalls(ns, cmd.statsID(), calls, failed, took)
 	if ns != nil && cmd.Flags&family.FlagExclusive != 0 && calls > failed {
 		n.recordFlushes(s, cmd, calls-failed)
@@ -75,7 +75,7 @@ func (n *nodeStats) countCalls(s *Session, cmd *command, calls, failed int, took
 
 // countRejected counts calls of a command that were refused before execution.
 func (n *nodeStats) countRejected(s *Session, cmd *command, calls int) {
-	n.counters.CountRejected(s.meteredCounters(), cmd.statsID(), calls)
+	n.counters.CountRejected(s.usageCounters(), cmd.statsID(), calls)
 }
 
 // noteExecuted adds to the namespace's command count, and records the session's last command for CLIENT LIST.
@@ -116,7 +116,7 @@ func (n *nodeStats) countTraffic(s *Session, cmds []redcon.Command, out, refused
 	if st == nil {
 		return
 	}
-	st.usage.Mark()
+	st.usage.MarkForReport()
 	if !s.metered() {
 		return
 	}
@@ -137,7 +137,7 @@ func (n *nodeStats) countErrors(s *Session) {
 	if errors == nil {
 		return
 	}
-	if ns := s.meteredCounters(); ns != nil {
+	if ns := s.usageCounters(); ns != nil {
 		ns.CountErrors(errors)
 	}
 	s.Out.ResetErrorCounts()
@@ -151,7 +151,7 @@ func (n *nodeStats) recordBatch(parts []batchPart, took time.Duration) {
 	}
 	each := took / time.Duration(max(total, 1))
 	for i := range parts {
-		n.recordPart(&parts[i], each)
+		n.recordSessionCommands(&parts[i], each)
 	}
 }
 

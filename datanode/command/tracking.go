@@ -10,8 +10,8 @@ import (
 
 // This file connects batches to client-side caching. Package tracking explains what clients rely on, and what must hold.
 
-// track sets the session's tracking options. A nil mode turns tracking off.
-func (s *Session) track(mode *tracking.Mode) {
+// setTracking sets the session's tracking options. A nil mode turns tracking off.
+func (s *Session) setTracking(mode *tracking.Mode) {
 	if s.ns.state != nil {
 		s.tracking.Set(&s.ns.state.tracking, mode)
 	}
@@ -59,7 +59,7 @@ func keepInvalidations(parts []batchPart, err error) bool {
 	}
 	for i := range parts {
 		if part, ok := &parts[i], true; part.done > 0 {
-			if part.replyStart, ok = part.session.tracking.Keep(part.session.Out, part.replyStart); !ok {
+			if part.replyStart, ok = part.session.tracking.SaveInvalidations(part.session.Out, part.replyStart); !ok {
 				return false
 			}
 		}
@@ -76,9 +76,9 @@ func invalidateSessions(parts []batchPart) {
 	}
 }
 
-// trackGeneration tells all clients with CLIENT TRACKING to drop their caches if a full sync has replaced the node's
+// invalidateIfStoreReplaced tells all clients with CLIENT TRACKING to drop their caches if a full sync has replaced the node's
 // store. It must be called before any read from the new store.
-func (e *Executor) trackGeneration(handle StoreHandle) {
+func (e *Executor) invalidateIfStoreReplaced(handle StoreHandle) {
 	if e.sessions.tracked.Active() {
 		e.sessions.tracked.UseStore(handle.Store())
 	}
@@ -91,7 +91,7 @@ func (e *Executor) InvalidateAfterFullSync() {
 		return
 	}
 	if handle, err := e.node.Acquire(0); err == nil {
-		e.trackGeneration(handle)
+		e.invalidateIfStoreReplaced(handle)
 		handle.Release()
 	}
 }

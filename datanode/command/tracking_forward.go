@@ -20,9 +20,9 @@ type trackedCall struct {
 	switches bool // The call is a transaction that contains CLIENT TRACKING or CLIENT CACHING.
 }
 
-// trackCall prepares client-side caching for commands that are about to be forwarded. It returns nil if the client
+// beginTrackedCall prepares client-side caching for commands that are about to be forwarded. It returns nil if the client
 // doesn't track keys. Otherwise the caller must call beforeReply and afterReply.
-func (e *Executor) trackCall(s *Session, plan []planned, cmds []redcon.Command) *trackedCall {
+func (e *Executor) beginTrackedCall(s *Session, plan []planned, cmds []redcon.Command) *trackedCall {
 	mode, switches := s.tracking.Mode(), s.isExec(&plan[0]) && slices.ContainsFunc(s.multi.cmds, switchesTracking)
 	if mode == nil && !switches {
 		return nil
@@ -30,7 +30,7 @@ func (e *Executor) trackCall(s *Session, plan []planned, cmds []redcon.Command) 
 	c := &trackedCall{ex: e, session: s, plan: plan, caching: s.tracking.Caching, switches: switches}
 	o := tracking.CallOptions{Applied: c.hasApplied}
 	for i := range plan {
-		o.Reads = o.Reads || c.remembers(i)
+		o.Reads = o.Reads || c.mayReadTrackedKeys(i)
 	}
 	if args := cmds[0].Args; plan[0].cmd.Blocks(args) {
 		o.Only = args[1:]
@@ -45,17 +45,17 @@ func switchesTracking(cmd redcon.Command) bool {
 	return len(cmd.Args) > 1 && is(cmd.Args[0], "client") && (is(cmd.Args[1], "tracking") || is(cmd.Args[1], "caching"))
 }
 
-// remembers reports whether command i may read keys that the client caches.
-func (c *trackedCall) remembers(i int) bool {
+// mayReadTrackedKeys reports whether command i may read keys that the client caches.
+func (c *trackedCall) mayReadTrackedKeys(i int) bool {
 	s, flags := c.session, c.plan[i].cmd.Flags
 	if s.isExec(&c.plan[i]) {
 		flags = s.multi.flags
 	}
-	return flags&(family.FlagScript|family.FlagReadOnly) != 0 && (c.switches || s.tracking.Mode().Remembers(c.caching && i == 0))
+	return flags&(family.FlagScript|family.FlagReadOnly) != 0 && (c.switches || s.tracking.Mode().TracksRead(c.caching && i == 0))
 }
 
-// answered stores the key report from the primary's reply to command i.
-func (c *trackedCall) answered(i int, r *ForwardReply) {
+// recordReply stores the key report from the primary's reply to command i.
+func (c *trackedCall) recordReply(i int, r *ForwardReply) {
 	if c == nil {
 		return
 	}
@@ -63,7 +63,7 @@ func (c *trackedCall) answered(i int, r *ForwardReply) {
 	if p := &c.plan[i]; c.session.mayWrite(p) || p.flags&family.FlagScript != 0 {
 		written = r.Index
 	}
-	c.Answered(r.Outcome, r.Epoch, written, c.remembers(i))
+	c.RecordReply(r.Outcome, r.Epoch, written, c.mayReadTrackedKeys(i))
 }
 
 // beforeReply waits until this replica has applied what the commands read and wrote. It then inserts the invalidations
@@ -74,7 +74,7 @@ func (c *trackedCall) beforeReply(ctx context.Context, start int) {
 	}
 	e, s := c.ex, c.session
 	behind := c.Index() > 0 && e.awaitApplied(ctx, s, c.Index()) != nil
-	c.BeforeReply(s.Out, start, s.Silenced(), behind)
+	c.BeforeReply(s.Out, start, s.RepliesSuppressed(), behind)
 }
 
 // afterReply adds the keys that were read to the tracking table.

@@ -80,7 +80,7 @@ var waitRules = [stopReasons]waitRule{
 
 // scaled returns a timeout that Limits.TimeoutScale multiplies.
 func scaled(d time.Duration) func(*Executor) time.Duration {
-	return func(e *Executor) time.Duration { return e.limits.TimeoutScale.Of(d) }
+	return func(e *Executor) time.Duration { return e.limits.TimeoutScale.Scale(d) }
 }
 
 // The reasons for which a wait ends early.

@@ -129,7 +129,7 @@ var waitCases = map[string]struct {
 	"next epoch": {
 		prepare: func(t *testing.T, w *waitScene) { // The view has a new epoch, which the store never begins.
 			settle(t, w.b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_REPLICATED })
-			w.b.Node.Data.KeptBy(endingEpoch{func() {
+			w.b.Node.Data.SetCommitWaiter(endingEpoch{func() {
 				revision := w.b.Node.Views.Current().Revision()
 				w.b.Install(t, &atollpb.ViewFrame{FromRevision: revision, Revision: revision + 1, Last: true, Groups: []*atollpb.Group{{
 					Id: 1, Primary: commandtest.NodeID, Epoch: 2, HistoryId: "history",

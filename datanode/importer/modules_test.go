@@ -150,7 +150,7 @@ func TestVerifyEveryType(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, err := c.different(keys); err != nil || !reflect.DeepEqual(got, want) {
+	if got, err := c.findDifferences(keys); err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("the differences are %v, %v; want %v", got, err, want)
 	}
 }

@@ -116,8 +116,8 @@ var commandBugs = []bug{
 		{"datanode/command/cmd_function.go", `if c.handle.View().Format() < functionFormat {`, `if c.handle.View().Format() < functionFormat && !planted {`},
 	}},
 	{"tracking/latepush", "invalidations stand behind the replies that show the new value", "datanode/resp TestTracking", "", []edit{
-		{"datanode/command/run.go", `s.tracking.Take(s.Out, s.Silenced(), true)`, `if !planted {
-			s.tracking.Take(s.Out, s.Silenced(), true)
+		{"datanode/command/run.go", `s.tracking.TakeInvalidations(s.Out, s.RepliesSuppressed(), true)`, `if !planted {
+			s.tracking.TakeInvalidations(s.Out, s.RepliesSuppressed(), true)
 		}`},
 	}},
 	{"tracking/forgotten", "a read is remembered only half of the time", "datanode/resp TestTracking", "", []edit{

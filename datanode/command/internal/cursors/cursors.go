@@ -24,9 +24,9 @@ type table struct {
 	cursors   *family.Cursors
 }
 
-// Of returns a namespace's cursors. It creates the table if necessary, and evicts the least recently used table if the
+// ForNamespace returns a namespace's cursors. It creates the table if necessary, and evicts the least recently used table if the
 // cache is full.
-func (c *Tables) Of(namespace uint64) *family.Cursors {
+func (c *Tables) ForNamespace(namespace uint64) *family.Cursors {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if e := c.tables[namespace]; e != nil {

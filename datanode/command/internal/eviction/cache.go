@@ -106,23 +106,23 @@ func (c *Cache) tryLock() bool {
 // Unlock lets other goroutines evict again.
 func (c *Cache) Unlock() { <-c.lock }
 
-// NoteRelease tells a writer that waits for room that a batch has released its reserved quota.
-func (c *Cache) NoteRelease() { signal(c.released) }
+// SignalQuotaReleased tells a writer that waits for room that a batch has released its reserved quota.
+func (c *Cache) SignalQuotaReleased() { signal(c.released) }
 
-// Released returns the channel that NoteRelease signals.
-func (c *Cache) Released() <-chan struct{} { return c.released }
+// QuotaReleased returns the channel that SignalQuotaReleased signals.
+func (c *Cache) QuotaReleased() <-chan struct{} { return c.released }
 
-// NoteFull marks the cache as full if its data leaves no room for total, which includes the need of one write and may
+// MarkIfFull marks the cache as full if its data leaves no room for total, which includes the need of one write and may
 // include that of other waiting writers. A write that was refused only because of the estimates of running batches
 // doesn't count, since a full cache evicts to keep room free.
-func (c *Cache) NoteFull(need, total Usage) {
-	if c.Limits().Lacks(c.Counters(), need, total) {
+func (c *Cache) MarkIfFull(need, total Usage) {
+	if c.Limits().LacksRoom(c.Counters(), need, total) {
 		c.full.Store(true)
 	}
 }
 
-// spare returns the room that eviction keeps free.
-func (c *Cache) spare(l Limits, now store.Counters) Usage {
+// spareRoom returns the room that eviction keeps free.
+func (c *Cache) spareRoom(l Limits, now store.Counters) Usage {
 	candidates := c.evictor.CandidateCount(now)
 	if candidates <= evict.ExactKeys || !c.full.Load() {
 		return Usage{}
@@ -135,7 +135,7 @@ func (c *Cache) spare(l Limits, now store.Counters) Usage {
 }
 
 // BeforeWrite is called before a batch that may add up to newKeys keys takes its locks. It wakes the worker if the cache
-// is short of room. If the batch runs in an event loop, it may report instead that the loop must call Refill afterwards.
+// is short of room. If the batch runs in an event loop, it may report instead that the loop must call RestoreSpareRoom afterwards.
 func (c *Cache) BeforeWrite(newKeys int, inLoop bool) (refill bool) {
 	l, now := c.Limits(), c.Counters()
 	keys := now.Keys + int64(newKeys)
@@ -143,9 +143,9 @@ func (c *Cache) BeforeWrite(newKeys int, inLoop bool) (refill bool) {
 	switch {
 	case crowded && keys <= resizeKeysMax:
 		c.tryResize(keys)
-	case !crowded && inLoop && c.loopRefills(l, now):
+	case !crowded && inLoop && c.eventLoopsEvict(l, now):
 		return true
-	case crowded || l.Exceeded(now, c.spare(l, now)):
+	case crowded || l.Exceeded(now, c.spareRoom(l, now)):
 		c.worker.enqueue(c)
 	}
 	return false
@@ -159,21 +159,21 @@ func (c *Cache) tryResize(keys int64) {
 	}
 }
 
-// Step deletes one batch of keys if the cache lacks room for more, besides its spare room. It evicts only once no
+// EvictBatch deletes one batch of keys if the cache lacks room for more, besides its spare room. It evicts only once no
 // expired key is left. It returns what it has freed, and whether there was anything to do. The error is ErrNotEvicting
 // or comes from the store. The caller holds the cache's lock, but no store handle.
-func (c *Cache) Step(more Usage) (freed Usage, needed bool, err error) {
+func (c *Cache) EvictBatch(more Usage) (freed Usage, needed bool, err error) {
 	c.tracker.Resize(c.Counters().Keys)
 	handle, err := c.worker.node.Acquire(c.id)
 	if err != nil {
 		return freed, false, ErrNotEvicting
 	}
 	defer handle.Release()
-	return c.stepWith(handle, more, nil)
+	return c.evictBatchWith(handle, more, nil)
 }
 
-// stepWith is Step for a caller that holds a store handle. waits is as in store.TxOptions.
-func (c *Cache) stepWith(handle Handle, more Usage, waits func()) (freed Usage, needed bool, err error) {
+// evictBatchWith is EvictBatch for a caller that holds a store handle. waits is as in store.TxOptions.
+func (c *Cache) evictBatchWith(handle Handle, more Usage, waits func()) (freed Usage, needed bool, err error) {
 	w, ns := c.worker, handle.View().Namespace(c.id)
 	if !handle.Primary() || !Enabled(ns) || ns.ReadOnly || ns.Suspended || ns.Eviction != c.policy || c.slot.Load() != c ||
 		handle.Store().Namespace(ns.ID) != c.data || w.node.Paused(ns.ID) {
@@ -181,7 +181,7 @@ func (c *Cache) stepWith(handle Handle, more Usage, waits func()) (freed Usage, 
 	}
 	c.setLimits(ns.Limits)
 	l, now := LimitsOf(ns.Limits), c.Counters()
-	spare := c.spare(l, now)
+	spare := c.spareRoom(l, now)
 	if !l.Exceeded(now, more.Plus(spare)) {
 		return freed, false, nil
 	}

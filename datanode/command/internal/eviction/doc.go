@@ -6,7 +6,7 @@
 // its locks, and must take no further locks. And a transaction for each victim would cost more than the write. So once
 // a cache has been full, a background Worker keeps a little room free in it, with a few hundred deletions in each
 // transaction. Most writes then pass the ordinary quota check. A write that finds no room leaves its batch, evicts on
-// its own goroutine (Cache.Step), and is tried again. A small cache has no spare room, so each write to it takes that
+// its own goroutine (Cache.EvictBatch), and is tried again. A small cache has no spare room, so each write to it takes that
 // path, and evicts exactly what Redis would. An event loop does the worker's job itself where that is cheaper (loop.go).
 //
 // What must hold:

@@ -45,8 +45,8 @@ func (l Limits) excess(now store.Counters, more Usage) Usage {
 // Exceeded reports whether the counters would exceed a limit after adding more.
 func (l Limits) Exceeded(now store.Counters, more Usage) bool { return l.excess(now, more).positive() }
 
-// Lacks reports whether adding total would exceed a limit that matters to a write, which adds need.
-func (l Limits) Lacks(now store.Counters, need, total Usage) bool {
+// LacksRoom reports whether adding total would exceed a limit that matters to a write, which adds need.
+func (l Limits) LacksRoom(now store.Counters, need, total Usage) bool {
 	over := l.excess(now, total)
 	return need.Keys > 0 && over.Keys > 0 || need.Bytes > 0 && over.Bytes > 0
 }

@@ -12,25 +12,25 @@ import (
 // lockWait is how long an event loop waits for another goroutine that is evicting.
 const lockWait = 10 * time.Millisecond
 
-// loopRefills reports whether event loops restore the spare room after their own writes, without the worker.
+// eventLoopsEvict reports whether event loops restore the spare room after their own writes, without the worker.
 //
 // A large batch and a step of eviction each lock a good part of the namespace's stripes, so the worker would only take
 // turns with the loop, and move the store's memory between two cores. The worker is better if victims must be read from
 // the disk, or if there is far more to evict than the writes have added, as after a limit was lowered.
-func (c *Cache) loopRefills(l Limits, now store.Counters) bool {
+func (c *Cache) eventLoopsEvict(l Limits, now store.Counters) bool {
 	return c.full.Load() && !l.Exceeded(now, Usage{}) && c.evictor.LikelyInMemory()
 }
 
-// Refill does one step of eviction if a batch has left the cache short of room, and wakes the worker if that was too
+// RestoreSpareRoom does one step of eviction if a batch has left the cache short of room, and wakes the worker if that was too
 // little. It does nothing if another goroutine is evicting. An error is left to the next write that finds no room.
-func (c *Cache) Refill(handle Handle, waits func()) {
+func (c *Cache) RestoreSpareRoom(handle Handle, waits func()) {
 	if !c.tryLock() {
 		return
 	}
-	if needed, err := c.stepAndUnlock(handle, Usage{}, waits); !needed || err != nil {
+	if needed, err := c.evictAndUnlock(handle, Usage{}, waits); !needed || err != nil {
 		return
 	}
-	if l, now := c.Limits(), c.Counters(); l.Exceeded(now, c.spare(l, now).half()) {
+	if l, now := c.Limits(), c.Counters(); l.Exceeded(now, c.spareRoom(l, now).half()) {
 		c.worker.enqueue(c)
 	}
 }
@@ -39,20 +39,20 @@ func (c *Cache) Refill(handle Handle, waits func()) {
 // room. ok reports that the step has run without an error. busy reports that another goroutine has kept the cache's
 // lock for too long, so that the loop need not try for other writes.
 func (c *Cache) EvictInLoop(handle Handle, need Usage, waits func()) (ok, busy bool) {
-	c.NoteFull(need, need)
-	if spare := c.spare(c.Limits(), c.Counters()); need.Keys > spare.Keys || need.Bytes > spare.Bytes {
+	c.MarkIfFull(need, need)
+	if spare := c.spareRoom(c.Limits(), c.Counters()); need.Keys > spare.Keys || need.Bytes > spare.Bytes {
 		return false, false
 	}
 	if !c.lockBriefly(waits) {
 		return false, true
 	}
-	_, err := c.stepAndUnlock(handle, need, waits)
+	_, err := c.evictAndUnlock(handle, need, waits)
 	return err == nil, false
 }
 
-func (c *Cache) stepAndUnlock(handle Handle, more Usage, waits func()) (needed bool, err error) {
+func (c *Cache) evictAndUnlock(handle Handle, more Usage, waits func()) (needed bool, err error) {
 	defer c.Unlock()
-	_, needed, err = c.stepWith(handle, more, waits)
+	_, needed, err = c.evictBatchWith(handle, more, waits)
 	return needed, err
 }
 

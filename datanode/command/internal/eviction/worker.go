@@ -67,23 +67,23 @@ func (w *Worker) Pool() *evict.Pool { return w.pool }
 // those of ns.
 func (w *Worker) Cache(slot *Slot, data *store.Namespace, ns *tenant.Namespace) *Cache {
 	c := slot.Load()
-	if !c.serves(data, ns) {
+	if !c.isFor(data, ns) {
 		c = w.open(slot, data, ns)
 	}
 	c.setLimits(ns.Limits)
 	return c
 }
 
-// serves reports whether c, which may be nil, is the cache for data and ns. A batch with an older view must not bring
+// isFor reports whether c, which may be nil, is the cache for data and ns. A batch with an older view must not bring
 // back an earlier policy.
-func (c *Cache) serves(data *store.Namespace, ns *tenant.Namespace) bool {
+func (c *Cache) isFor(data *store.Namespace, ns *tenant.Namespace) bool {
 	return c != nil && c.data == data && (c.policy == ns.Eviction || c.revision > ns.ModifiedRevision)
 }
 
 func (w *Worker) open(slot *Slot, data *store.Namespace, ns *tenant.Namespace) *Cache {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if c := slot.Load(); c.serves(data, ns) {
+	if c := slot.Load(); c.isFor(data, ns) {
 		return c
 	}
 	if old := w.caches[ns.ID]; old != nil {
@@ -150,7 +150,7 @@ func (w *Worker) Run(ctx context.Context) {
 			changed, opened = nil, nil
 			timer.Reset(reviewDelay)
 		case <-timer.C:
-			if changed, opened = w.node.Changed(), w.opened; w.review() {
+			if changed, opened = w.node.Changed(), w.opened; w.reviewCaches() {
 				timer.Reset(reviewEvery)
 			}
 		case <-w.wake:
@@ -169,15 +169,15 @@ func (w *Worker) evictAhead(c *Cache) {
 		return
 	}
 	defer c.Unlock()
-	if _, needed, err := c.Step(Usage{}); needed && err == nil {
+	if _, needed, err := c.EvictBatch(Usage{}); needed && err == nil {
 		w.enqueue(c)
 	}
 }
 
-// review does what no write triggers. It closes the caches of namespaces that have lost their policy or moved to
+// reviewCaches does what no write triggers. It closes the caches of namespaces that have lost their policy or moved to
 // another group, divides the memory among the others, and queues those that exceed their limits, as after a limit was
 // lowered. It reports whether another review will be needed if the view stays the same.
-func (w *Worker) review() (again bool) {
+func (w *Worker) reviewCaches() (again bool) {
 	caches, again := w.reviewLimits()
 	needs := make([]int64, len(caches))
 	for i, c := range caches {
@@ -190,7 +190,7 @@ func (w *Worker) review() (again bool) {
 	return again
 }
 
-// reviewLimits is the part of review that needs a store handle. It returns the open caches.
+// reviewLimits is the part of reviewCaches that needs a store handle. It returns the open caches.
 func (w *Worker) reviewLimits() (caches []*Cache, again bool) {
 	handle, err := w.node.Acquire(0)
 	if err != nil {
@@ -218,7 +218,7 @@ func (w *Worker) reviewLimits() (caches []*Cache, again bool) {
 			w.close(c)
 		default:
 			l, now := LimitsOf(ns.Limits), c.Counters()
-			if spare := c.spare(l, now); !l.Exceeded(now, Usage{4 * spare.Keys, 4 * spare.Bytes}) {
+			if spare := c.spareRoom(l, now); !l.Exceeded(now, Usage{4 * spare.Keys, 4 * spare.Bytes}) {
 				c.full.Store(false)
 			}
 		}

@@ -44,7 +44,7 @@ func LoadAll(codes [][]byte, load func(code []byte, taken func(name string) bool
 			return nil, err
 		}
 		// Check after each library, because each can register a megabyte of descriptions.
-		if all.tally(lib.Library, 1); all.tooLarge() {
+		if all.updateCounts(lib.Library, 1); all.tooLarge() {
 			return nil, script.ErrFunctions
 		}
 		names[lib.Name] = true

@@ -44,8 +44,8 @@ func (x *Index) size() int {
 	return entryBytes*(x.libs+x.count) + 2*x.bytes
 }
 
-// tally adds a library to the index's counts if sign is 1, and subtracts it if sign is -1.
-func (x *Index) tally(lib *datatype.Library, sign int) {
+// updateCounts adds a library to the index's counts if sign is 1, and subtracts it if sign is -1.
+func (x *Index) updateCounts(lib *datatype.Library, sign int) {
 	x.libs += sign
 	x.count += sign * len(lib.Functions)
 	x.bytes += sign * len(lib.Name)
@@ -62,7 +62,7 @@ func (x *Index) tooLarge() bool {
 // add adds a library in place, so it must not be called once the store has cached the index.
 func (x *Index) add(lib *datatype.Library) {
 	x.libraries = x.libraries.with(lib.Name, lib)
-	x.tally(lib, 1)
+	x.updateCounts(lib, 1)
 	for _, f := range lib.Functions {
 		name := strings.ToLower(f.Name)
 		if x.functions.get(name) != nil { // Two names in a library differ only in case. Redis also calls only one of them.
@@ -84,7 +84,7 @@ func (x *Index) without(name string) *Index {
 	kept := *x
 	if lib := x.libraries.get(name); lib != nil {
 		kept.libraries = kept.libraries.without(name)
-		kept.tally(lib, -1)
+		kept.updateCounts(lib, -1)
 		for _, f := range lib.Functions {
 			kept.functions = kept.functions.without(strings.ToLower(f.Name))
 		}
@@ -92,8 +92,8 @@ func (x *Index) without(name string) *Index {
 	return &kept
 }
 
-// collides returns the name of the first function of lib that is already in the index, or "".
-func (x *Index) collides(lib *datatype.Library) string {
+// firstCollision returns the name of the first function of lib that is already in the index, or "".
+func (x *Index) firstCollision(lib *datatype.Library) string {
 	for _, f := range lib.Functions {
 		if x.functions.get(strings.ToLower(f.Name)) != nil {
 			return f.Name

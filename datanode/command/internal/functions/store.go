@@ -103,7 +103,7 @@ func (s Store) ReplaceAll(added ...Loaded) error { return s.put(new(Index), adde
 func (s Store) put(kept *Index, added []Loaded) error {
 	old, flush := s.Index(), kept.libraries == nil
 	for _, lib := range added {
-		if name := kept.collides(lib.Library); name != "" {
+		if name := kept.firstCollision(lib.Library); name != "" {
 			return family.Error("ERR Function " + name + " already exists")
 		}
 		kept.add(lib.Library)

@@ -57,8 +57,8 @@ func (h *Histogram) Quantile(share float64) float64 {
 	return float64(1<<30) / 1000 // The counters were reset during the loop.
 }
 
-// Reply writes a command's part of LATENCY HISTOGRAM: the cumulative number of calls for each bucket that isn't empty.
-func (h *Histogram) Reply(out *family.Reply) {
+// WriteReply writes a command's part of LATENCY HISTOGRAM: the cumulative number of calls for each bucket that isn't empty.
+func (h *Histogram) WriteReply(out *family.Reply) {
 	var sums [histogramBuckets]int64
 	total, shown := int64(0), 0
 	for i := range h {

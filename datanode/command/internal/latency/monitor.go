@@ -45,15 +45,15 @@ func (m *Monitor) Add(scope uint64, name string, now time.Time, ms int64) {
 		}
 		m.byScope[scope] = make(map[string]*event, 1)
 	}
-	m.byScope[scope][name] = m.byScope[scope][name].with(now.Unix(), ms)
+	m.byScope[scope][name] = m.byScope[scope][name].addSample(now.Unix(), ms)
 	if scope != nodeScope {
-		m.byScope[nodeScope][name] = m.byScope[nodeScope][name].with(now.Unix(), ms)
+		m.byScope[nodeScope][name] = m.byScope[nodeScope][name].addSample(now.Unix(), ms)
 	}
 }
 
-// with adds a sample and returns the event, which it allocates if e is nil. As in Redis, the samples of one second are
+// addSample adds a sample and returns the event, which it allocates if e is nil. As in Redis, the samples of one second are
 // merged into their maximum.
-func (e *event) with(at, ms int64) *event {
+func (e *event) addSample(at, ms int64) *event {
 	if e == nil {
 		e = new(event)
 	}

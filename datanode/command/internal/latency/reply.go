@@ -7,8 +7,8 @@ import (
 	"github.com/atolldb/atoll/datanode/command/family"
 )
 
-// History writes the reply to LATENCY HISTORY.
-func (m *Monitor) History(out *family.Reply, scope uint64, name []byte) {
+// WriteHistory writes the reply to LATENCY HISTORY.
+func (m *Monitor) WriteHistory(out *family.Reply, scope uint64, name []byte) {
 	e, _ := m.get(scope, name)
 	out.Array(len(e.samples))
 	for _, s := range e.samples {
@@ -18,8 +18,8 @@ func (m *Monitor) History(out *family.Reply, scope uint64, name []byte) {
 	}
 }
 
-// Latest writes the reply to LATENCY LATEST.
-func (m *Monitor) Latest(out *family.Reply, scope uint64) {
+// WriteLatest writes the reply to LATENCY LATEST.
+func (m *Monitor) WriteLatest(out *family.Reply, scope uint64) {
 	list := m.list(scope)
 	out.Array(len(list))
 	for _, e := range list {

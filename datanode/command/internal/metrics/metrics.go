@@ -117,7 +117,7 @@ func (m *Collector) Collect(c chan<- prometheus.Metric) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	all := maps.Collect(s.Namespaces)
-	chosen := m.choose(s, all)
+	chosen := m.chooseLabelled(s, all)
 	m.relabel(chosen, all)
 	for id, name := range chosen {
 		now := new(stats.Totals)
@@ -131,8 +131,8 @@ func (m *Collector) Collect(c chan<- prometheus.Metric) {
 	m.crowded = m.crowded || len(chosen) < s.View.Len()
 }
 
-// choose selects the namespaces that get their own label in this scrape, and returns their names by ID.
-func (m *Collector) choose(s Source, all map[uint64]*Namespace) map[uint64]string {
+// chooseLabelled selects the namespaces that get their own label in this scrape, and returns their names by ID.
+func (m *Collector) chooseLabelled(s Source, all map[uint64]*Namespace) map[uint64]string {
 	type candidate struct {
 		id       uint64
 		commands uint64

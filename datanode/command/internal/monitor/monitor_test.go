@@ -23,7 +23,7 @@ func newClient() *push.Client {
 
 func received(c *push.Client) string {
 	out := family.NewReply(0)
-	c.Hold(out)
+	c.DrainAndPause(out)
 	return string(out.Bytes())
 }
 

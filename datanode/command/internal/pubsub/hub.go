@@ -21,8 +21,8 @@ const (
 	kinds
 )
 
-// prefixed returns the protocol's word for this kind, such as "pmessage" for "message".
-func (k Kind) prefixed(word string) string { return [kinds]string{"", "p", "s"}[k] + word }
+// protocolWord returns the protocol's word for this kind, such as "pmessage" for "message".
+func (k Kind) protocolWord(word string) string { return [kinds]string{"", "p", "s"}[k] + word }
 
 // Hub holds the subscriptions of one namespace. Any goroutine may call its methods.
 //

@@ -54,7 +54,7 @@ func (m *Message) encode(kind Kind, pattern string, resp3 bool) []byte {
 		parts, size = 4, size+len(pattern)
 	}
 	b := append(strconv.AppendInt(append(make([]byte, 0, size), typ), parts, 10), '\r', '\n')
-	b = redcon.AppendBulkString(b, kind.prefixed("message"))
+	b = redcon.AppendBulkString(b, kind.protocolWord("message"))
 	if kind == Pattern {
 		b = redcon.AppendBulkString(b, pattern)
 	}

@@ -56,7 +56,7 @@ func (c *client) subscribe(t *testing.T, kind Kind, name string) {
 func (c *client) expect(t *testing.T, want string) {
 	t.Helper()
 	out := family.NewReply(0)
-	c.queue.Hold(out)
+	c.queue.DrainAndPause(out)
 	var words []string
 	for line := range strings.FieldsSeq(string(out.Bytes())) {
 		if line[0] != '$' && line != "*3" && line != "*4" {
@@ -113,7 +113,7 @@ func TestArriveAtANewPrimary(t *testing.T) {
 	arrive := func(fromPreviousEpoch bool) (*client, bool) {
 		c := newClient(h)
 		list := &atollpb.HandoffSubscriptions{Channels: [][]byte{[]byte("news")}, Patterns: [][]byte{[]byte("s*")}}
-		return c, c.Arrive(h, Arrival{List: list, Epoch: 7, FromPreviousEpoch: fromPreviousEpoch, Admit: c.admit})
+		return c, c.ResumeSubscriptions(h, Arrival{List: list, Epoch: 7, FromPreviousEpoch: fromPreviousEpoch, Admit: c.admit})
 	}
 	h.RetainForEpoch(7)
 	h.Deliver(message("news", "1"))

@@ -131,9 +131,9 @@ func (h *Hub) retain(m *Message) {
 	h.account.Charge(size)
 }
 
-// Depart ends the subscriptions of a connection that leaves this node, and returns them for the next node. There must be
+// TakeSubscriptions ends the subscriptions of a connection that leaves this node, and returns them for the next node. There must be
 // at least one. epoch is that of the primary which the connection follows, or 0.
-func (s *Subscriber) Depart(epoch uint64) *atollpb.HandoffSubscriptions {
+func (s *Subscriber) TakeSubscriptions(epoch uint64) *atollpb.HandoffSubscriptions {
 	defer s.Reset()
 	return &atollpb.HandoffSubscriptions{
 		Channels: s.Names(Channel), Patterns: s.Names(Pattern), ShardChannels: s.Names(Shard), PlacedBy: s.subs.placedBy, Epoch: epoch,
@@ -142,7 +142,7 @@ func (s *Subscriber) Depart(epoch uint64) *atollpb.HandoffSubscriptions {
 
 // Arrival describes a subscriber that has come from another node.
 type Arrival struct {
-	List      *atollpb.HandoffSubscriptions // The result of Depart on that node.
+	List      *atollpb.HandoffSubscriptions // The result of TakeSubscriptions on that node.
 	Placement *atollpb.Placement            // The namespace's current placement.
 	Epoch     uint64                        // The group's current epoch.
 	// FromPreviousEpoch is true if the epoch in List directly precedes Epoch.
@@ -151,10 +151,10 @@ type Arrival struct {
 	Admit func(kind Kind, names [][]byte) bool
 }
 
-// Arrive subscribes a connection that has come from another node, without confirmations, and queues the messages that it
+// ResumeSubscriptions subscribes a connection that has come from another node, without confirmations, and queues the messages that it
 // has missed. It returns false if some of these are not retained, or a limit is exceeded. The caller must then close the
 // connection.
-func (s *Subscriber) Arrive(h *Hub, a Arrival) bool {
+func (s *Subscriber) ResumeSubscriptions(h *Hub, a Arrival) bool {
 	moved := a.List.GetPlacedBy() != a.Placement.GetPlacedBy()
 	if !moved {
 		h.RetainForEpoch(a.Epoch)

@@ -162,13 +162,13 @@ func (s *Subscriber) Undo(changes []Change) {
 	}
 }
 
-// Confirm writes the confirmation of a change to out. As in Redis, CLIENT REPLY OFF and SKIP don't suppress it. So if
+// WriteConfirmation writes the confirmation of a change to out. As in Redis, CLIENT REPLY OFF and SKIP don't suppress it. So if
 // silenced is true, it is sent as an out-of-band message, for which the connection's push.Client must have a queue.
-func (s *Subscriber) Confirm(out *family.Reply, silenced bool, c Change) {
+func (s *Subscriber) WriteConfirmation(out *family.Reply, silenced bool, c Change) {
 	if silenced {
 		own := family.NewReply(0)
 		own.SetProto(out.Proto())
-		s.Confirm(own, false, c)
+		s.WriteConfirmation(own, false, c)
 		s.pushes.SendBytes(own.Bytes())
 		return
 	}
@@ -180,7 +180,7 @@ func (s *Subscriber) Confirm(out *family.Reply, silenced bool, c Change) {
 		count = s.Count(Shard)
 	}
 	out.Push(3)
-	out.BulkString(c.Kind.prefixed(word))
+	out.BulkString(c.Kind.protocolWord(word))
 	if c.Name == nil {
 		out.Null()
 	} else {

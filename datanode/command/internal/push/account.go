@@ -30,8 +30,8 @@ func (n *Node) Bytes() int { return int(n.bytes.Load()) }
 // BytesMax returns the memory that all accounts together may use.
 func (n *Node) BytesMax() int64 { return n.memory.Load() / memoryShare }
 
-// Disconnected returns how many clients were disconnected because they didn't read their messages.
-func (n *Node) Disconnected() uint64 { return n.disconnected.Load() }
+// DisconnectCount returns how many clients were disconnected because they didn't read their messages.
+func (n *Node) DisconnectCount() uint64 { return n.disconnected.Load() }
 
 // Account counts the messages and the queues of one namespace.
 type Account struct {
@@ -52,8 +52,8 @@ func (a *Account) Charge(bytes int) {
 // Queues returns the number of open queues that count in the account.
 func (a *Account) Queues() int { return int(a.queues.Load()) }
 
-// join counts a new queue if by is 1, and a removed queue if by is -1.
-func (a *Account) join(by int64) {
+// countQueue counts a new queue if by is 1, and a removed queue if by is -1.
+func (a *Account) countQueue(by int64) {
 	n := a.queues.Add(by)
 	a.node.queues.Add(by)
 	switch {

@@ -68,16 +68,16 @@ func (c *Client) Queue() *Queue { return c.queue.Load() }
 // connection's commands may call it.
 func (c *Client) Open(account *Account) {
 	if q := c.Queue(); q != nil {
-		q.move(account)
+		q.moveToAccount(account)
 		return
 	}
 	c.create(account)
 }
 
-// OpenFromOutside creates the queue on behalf of another connection, such as one that redirects invalidations to this
+// OpenForRedirect creates the queue on behalf of another connection, such as one that redirects invalidations to this
 // one. It reports whether there is a queue now. It creates none for a RESP2 client, which could not tell messages from
 // replies.
-func (c *Client) OpenFromOutside(account *Account) bool {
+func (c *Client) OpenForRedirect(account *Account) bool {
 	if c.Queue() != nil {
 		return true
 	}
@@ -132,7 +132,7 @@ func (c *Client) Disconnected() bool { return c.tooSlow.Load() }
 // DisconnectIfSlow disconnects the client if its queue has exceeded SoftBytesMax for too long, and reports whether it did.
 func (c *Client) DisconnectIfSlow(now time.Time) bool {
 	q := c.Queue()
-	if q == nil || !q.late(now) {
+	if q == nil || !q.overSoftLimitTooLong(now) {
 		return false
 	}
 	c.Disconnect()
@@ -161,15 +161,15 @@ func (c *Client) Undelivered() bool {
 	return q != nil && q.undelivered()
 }
 
-// Hold moves the queued messages to out, and keeps later messages in the queue until Release.
-func (c *Client) Hold(out *family.Reply) {
-	if q := c.queue.Load(); q != nil { // Every batch comes here, so Hold must stay small enough to be inlined.
+// DrainAndPause moves the queued messages to out, and keeps later messages in the queue until Release.
+func (c *Client) DrainAndPause(out *family.Reply) {
+	if q := c.queue.Load(); q != nil { // Every batch comes here, so DrainAndPause must stay small enough to be inlined.
 		q.write(out, math.MaxInt)
 	}
 }
 
-// HoldAfter is like Hold, but moves only the n oldest messages.
-func (c *Client) HoldAfter(out *family.Reply, n int) {
+// DrainOldestAndPause is like DrainAndPause, but moves only the n oldest messages.
+func (c *Client) DrainOldestAndPause(out *family.Reply, n int) {
 	if q := c.Queue(); q != nil {
 		q.write(out, n)
 	}
@@ -195,7 +195,7 @@ func (c *Client) BeginClose() bool { return !c.ending.Swap(true) }
 // Closing reports whether the connection is closing, so that messages queued now may never be sent.
 func (c *Client) Closing() bool { return c.ending.Load() || c.conn.Closed() }
 
-// Close closes the queue of a connection that has ended, and any queue that OpenFromOutside creates later.
+// Close closes the queue of a connection that has ended, and any queue that OpenForRedirect creates later.
 func (c *Client) Close() {
 	c.removed.Store(true)
 	if q := c.Queue(); q != nil {

@@ -25,8 +25,8 @@ func TestOverflowDisconnectsOnce(t *testing.T) {
 		}
 	}
 	m.Release()
-	if conn.closed != 1 || account.node.Disconnected() != 1 || account.node.Bytes() != 0 || !c.Undelivered() {
-		t.Errorf("closed %d times, counted %d times, and %d bytes stay charged", conn.closed, account.node.Disconnected(), account.node.Bytes())
+	if conn.closed != 1 || account.node.DisconnectCount() != 1 || account.node.Bytes() != 0 || !c.Undelivered() {
+		t.Errorf("closed %d times, counted %d times, and %d bytes stay charged", conn.closed, account.node.DisconnectCount(), account.node.Bytes())
 	}
 }
 
@@ -34,11 +34,11 @@ func TestOpenFromOutside(t *testing.T) {
 	account, notified := &Account{node: newNode(1<<30, time.Now)}, 0
 	var c Client
 	c.OnMessages(func() { notified++ })
-	if c.OpenFromOutside(account) || c.Queue() != nil {
+	if c.OpenForRedirect(account) || c.Queue() != nil {
 		t.Error("a RESP2 client got a queue")
 	}
 	c.SetProto(3)
-	if !c.OpenFromOutside(account) || notified != 1 || account.Queues() != 1 {
+	if !c.OpenForRedirect(account) || notified != 1 || account.Queues() != 1 {
 		t.Errorf("a RESP3 client was notified %d times, and has %d queues", notified, account.Queues())
 	}
 	c.Close()
@@ -46,7 +46,7 @@ func TestOpenFromOutside(t *testing.T) {
 	var ended Client
 	ended.SetProto(3)
 	ended.Close()
-	if ended.OpenFromOutside(account); account.Queues() != 0 {
+	if ended.OpenForRedirect(account); account.Queues() != 0 {
 		t.Errorf("%d queues of ended connections stay open", account.Queues())
 	}
 }
@@ -59,7 +59,7 @@ func TestHoldAfter(t *testing.T) {
 		c.SendBytes([]byte(text))
 	}
 	out := family.NewReply(0)
-	if c.HoldAfter(out, 2); string(out.Bytes()) != "ab" || c.Len() != 1 || c.Queue().Take() != nil {
+	if c.DrainOldestAndPause(out, 2); string(out.Bytes()) != "ab" || c.Len() != 1 || c.Queue().Take() != nil {
 		t.Errorf("moved %q, and %d messages are held", out.Bytes(), c.Len())
 	}
 	if c.Release(); string(c.Queue().Take()) != "c" {

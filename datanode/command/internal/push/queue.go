@@ -50,7 +50,7 @@ type Queue struct {
 func newQueue(account *Account, notify func()) *Queue {
 	q := &Queue{notify: notify, ready: make(chan struct{}, 1), held: true}
 	q.account.Store(account)
-	account.join(1)
+	account.countQueue(1)
 	return q
 }
 
@@ -99,8 +99,8 @@ func (q *Queue) full(n, limit int64) bool {
 	return account.exceedsShare(n)
 }
 
-// late reports whether the queue has exceeded SoftBytesMax for longer than softTimeMax.
-func (q *Queue) late(now time.Time) bool {
+// overSoftLimitTooLong reports whether the queue has exceeded SoftBytesMax for longer than softTimeMax.
+func (q *Queue) overSoftLimitTooLong(now time.Time) bool {
 	if q.size.Load() <= SoftBytesMax {
 		return false
 	}
@@ -138,8 +138,8 @@ func (q *Queue) discard() {
 	}
 }
 
-// sent releases the message that Take returned last. The caller holds q.mu.
-func (q *Queue) sent() {
+// releaseSent releases the message that Take returned last. The caller holds q.mu.
+func (q *Queue) releaseSent() {
 	if q.sending != nil {
 		q.sending.Release()
 		q.sending = nil
@@ -169,7 +169,7 @@ func (q *Queue) Wait() bool {
 }
 
 // HandToEventLoop hands the queue from the writer goroutine to the event loop. Wait returns false, and from now on the callback of
-// Client.OnMessages is called when there are messages for Client.Hold.
+// Client.OnMessages is called when there are messages for Client.DrainAndPause.
 func (q *Queue) HandToEventLoop() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -192,7 +192,7 @@ func (q *Queue) HandToWriter() {
 func (q *Queue) Take() []byte {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.sent()
+	q.releaseSent()
 	if q.held || q.closed || q.detached || len(q.waiting) == 0 {
 		q.chunk = nil
 		return nil
@@ -257,10 +257,10 @@ func (q *Queue) Close() (overflow bool) {
 	defer q.mu.Unlock()
 	if !q.closed {
 		q.closed = true
-		q.account.Load().join(-1)
+		q.account.Load().countQueue(-1)
 	}
 	q.discard()
-	q.sent()
+	q.releaseSent()
 	q.detached = false
 	q.signal()
 	return q.overflow
@@ -273,13 +273,13 @@ func (q *Queue) drop() {
 	q.discard()
 }
 
-// move transfers the queue to another namespace's account. Messages that are already queued stay charged to the old
+// moveToAccount transfers the queue to another namespace's account. Messages that are already queued stay charged to the old
 // account.
-func (q *Queue) move(to *Account) {
+func (q *Queue) moveToAccount(to *Account) {
 	if from := q.account.Load(); from != to {
-		to.join(1)
+		to.countQueue(1)
 		q.account.Store(to)
-		from.join(-1)
+		from.countQueue(-1)
 	}
 }
 

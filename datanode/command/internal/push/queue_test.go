@@ -106,7 +106,7 @@ func TestOneQueueIsBounded(t *testing.T) {
 		for range 9 {
 			p.addBytes(text, HardBytesMax)
 		}
-		if now = now.Add(softTimeMax); p.late(now) {
+		if now = now.Add(softTimeMax); p.overSoftLimitTooLong(now) {
 			t.Error("cut after a minute")
 		}
 		if !slow {
@@ -115,7 +115,7 @@ func TestOneQueueIsBounded(t *testing.T) {
 			p.addBytes(text, HardBytesMax)
 			p.addBytes(text, HardBytesMax)
 		}
-		if now = now.Add(time.Second); p.late(now) != slow || p.addBytes(text, HardBytesMax) == slow {
+		if now = now.Add(time.Second); p.overSoftLimitTooLong(now) != slow || p.addBytes(text, HardBytesMax) == slow {
 			t.Errorf("slow is %v: cut after more than a minute is %v", slow, p.overflow)
 		}
 	}

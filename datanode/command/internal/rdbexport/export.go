@@ -90,13 +90,13 @@ func (e *Export) write(out io.Writer) {
 	for db := range store.Databases {
 		if n := e.Snapshot.SnapshotCounters(db); n.Keys > 0 && !e.Options.FunctionsOnly && w.Err() == nil {
 			w.Database(db, uint64(n.Keys), uint64(n.Expires))
-			e.database(w, db)
+			e.writeDatabase(w, db)
 		}
 	}
 	_ = w.Close()
 }
 
-func (e *Export) database(w *rdb.Writer, db int) {
+func (e *Export) writeDatabase(w *rdb.Writer, db int) {
 	e.space.DB = e.Snapshot.DB(db)
 	for key, row := range e.Snapshot.SnapshotKeys(e.space.DB) {
 		head := false

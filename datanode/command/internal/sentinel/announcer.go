@@ -74,10 +74,10 @@ func (a *Announcer[H]) MasterNames(v *tenant.View, ns *tenant.Namespace) []strin
 	return names
 }
 
-// Anonymous returns the audience of a client without a token at the address remote, and creates it if necessary. At
+// AnonymousAudience returns the audience of a client without a token at the address remote, and creates it if necessary. At
 // hostsMax it first forgets the hosts whose hubs are unused. If there is still no room, it returns an audience that gets
 // no events; such a client finds the primary when it reconnects.
-func (a *Announcer[H]) Anonymous(remote string) Audience[H] {
+func (a *Announcer[H]) AnonymousAudience(remote string) Audience[H] {
 	host, _ := topology.SplitAddress(remote)
 	a.hostsMu.Lock()
 	defer a.hostsMu.Unlock()
@@ -94,8 +94,8 @@ func (a *Announcer[H]) Anonymous(remote string) Audience[H] {
 	return made
 }
 
-// Hosts returns the number of remembered hosts of clients without a token.
-func (a *Announcer[H]) Hosts() int {
+// HostCount returns the number of remembered hosts of clients without a token.
+func (a *Announcer[H]) HostCount() int {
 	a.hostsMu.Lock()
 	defer a.hostsMu.Unlock()
 	return len(a.hosts)
@@ -169,10 +169,10 @@ func (a *Announcer[H]) announceToHosts(old, now addresses) {
 // publish tells an audience about a change, under the listed names and those that it has asked for. Each subscriber
 // gets the addresses that suit its connection.
 func (a *Announcer[H]) publish(to Audience[H], listed []string, old, now *addresses) {
-	names := to.Names.with(listed)
+	names := to.Names.union(listed)
 	publish := func(old, now *addresses, tls bool) {
 		for _, name := range names {
-			for _, ev := range now.since(old, name) {
+			for _, ev := range now.eventsSince(old, name) {
 				a.config.Publish(to.Hub, tls, ev.channel, ev.text)
 			}
 		}

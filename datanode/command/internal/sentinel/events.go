@@ -67,8 +67,8 @@ func addressesOf(v *tenant.View, group *atollpb.Group, status *topology.Status) 
 // event is a pub/sub message that a Redis Sentinel would publish.
 type event struct{ channel, text string }
 
-// since returns the Sentinel events for the change from old to p. name is the master name to put into the events.
-func (p *addresses) since(old *addresses, name string) (list []event) {
+// eventsSince returns the Sentinel events for the change from old to p. name is the master name to put into the events.
+func (p *addresses) eventsSince(old *addresses, name string) (list []event) {
 	replica := func(channel, address string) {
 		list = append(list, event{channel, "slave " + address + " " + eventAddress(address) + " @ " + name + " " + eventAddress(p.primary)})
 	}

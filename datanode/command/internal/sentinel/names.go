@@ -32,8 +32,8 @@ func (n *Names) Add(name []byte) {
 	n.list = n.list[:min(len(n.list), namesMax)]
 }
 
-// with returns the recorded names together with those in listed, sorted and without duplicates.
-func (n *Names) with(listed []string) []string {
+// union returns the recorded names together with those in listed, sorted and without duplicates.
+func (n *Names) union(listed []string) []string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	list := slices.Concat(listed, n.list)

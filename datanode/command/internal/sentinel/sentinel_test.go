@@ -13,7 +13,7 @@ func TestNamesKeepsTheMostRecentWords(t *testing.T) {
 	for _, name := range []string{"a", "b", "c", "d", "e", "f", "g", "h", "a", "i", "two words", strings.Repeat("x", nameBytesMax+1)} {
 		n.Add([]byte(name))
 	}
-	if got := strings.Join(n.with([]string{"z", "c"}), ""); got != "acdefghiz" {
+	if got := strings.Join(n.union([]string{"z", "c"}), ""); got != "acdefghiz" {
 		t.Errorf("got %s", got)
 	}
 }
@@ -30,7 +30,7 @@ func TestEvents(t *testing.T) {
 		{addresses{primary: "b:1", replicas: []string{"a:1"}},
 			[]event{{"+switch-master", "m a 1 b 1"}, {"+slave", "slave a:1 a 1 @ m b 1"}, {"+sdown", "slave c:1 c 1 @ m b 1"}}},
 	} {
-		if got := tt.now.since(old, "m"); !slices.Equal(got, tt.want) {
+		if got := tt.now.eventsSince(old, "m"); !slices.Equal(got, tt.want) {
 			t.Errorf("%+v: got %q, want %q", tt.now, got, tt.want)
 		}
 	}
@@ -40,13 +40,13 @@ func TestHostsInUseAreNeverForgotten(t *testing.T) {
 	a := NewAnnouncer(Config[*bool]{NewHub: func() *bool { return new(bool) }, Unused: func(used *bool) bool { return !*used }})
 	remote := func(i int) string { return fmt.Sprintf("host%d:1", i) }
 	for i := range hostsMax {
-		*a.Anonymous(remote(i)).Hub = true
+		*a.AnonymousAudience(remote(i)).Hub = true
 	}
-	if first := a.Anonymous(remote(hostsMax)); a.Anonymous(remote(hostsMax)) == first || a.Hosts() != hostsMax {
-		t.Fatalf("a host beyond the limit is remembered: there are %d", a.Hosts())
+	if first := a.AnonymousAudience(remote(hostsMax)); a.AnonymousAudience(remote(hostsMax)) == first || a.HostCount() != hostsMax {
+		t.Fatalf("a host beyond the limit is remembered: there are %d", a.HostCount())
 	}
-	*a.Anonymous(remote(0)).Hub = false
-	if first := a.Anonymous(remote(hostsMax)); a.Anonymous(remote(hostsMax)) != first || !*a.Anonymous(remote(1)).Hub {
+	*a.AnonymousAudience(remote(0)).Hub = false
+	if first := a.AnonymousAudience(remote(hostsMax)); a.AnonymousAudience(remote(hostsMax)) != first || !*a.AnonymousAudience(remote(1)).Hub {
 		t.Error("the new host has not replaced the unused one")
 	}
 }

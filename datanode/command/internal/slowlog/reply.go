@@ -6,10 +6,10 @@ import (
 	"github.com/atolldb/atoll/datanode/command/family"
 )
 
-// Reply writes the reply to SLOWLOG GET: the entries that List returns, with Redis' six fields each. For AdminScope the
+// WriteReply writes the reply to SLOWLOG GET: the entries that List returns, with Redis' six fields each. For AdminScope the
 // namespace is prefixed to the client's name, because client libraries reject a seventh field. namespaceName returns a
 // namespace's name, or "" if it has been deleted.
-func (l *Logs) Reply(out *family.Reply, scope uint64, count int64, namespaceName func(id uint64) string) {
+func (l *Logs) WriteReply(out *family.Reply, scope uint64, count int64, namespaceName func(id uint64) string) {
 	list := l.List(scope, count)
 	out.Array(len(list))
 	for i := range list {

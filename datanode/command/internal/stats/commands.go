@@ -47,8 +47,8 @@ func (c *Command) reset() {
 // first call.
 type byCommand []atomic.Pointer[Command]
 
-// of returns a command's counters, and creates them on first use.
-func (b byCommand) of(index int) *Command {
+// counters returns a command's counters, and creates them on first use.
+func (b byCommand) counters(index int) *Command {
 	c := b[index].Load()
 	if c == nil {
 		b[index].CompareAndSwap(nil, new(Command))
@@ -69,9 +69,9 @@ type owners struct {
 	floor atomic.Uint64
 }
 
-// admit allocates per-command counters for a namespace; commands is the size of the command table. It returns nil if
+// allocate allocates per-command counters for a namespace; commands is the size of the command table. It returns nil if
 // the list is full and the namespace is not busy enough.
-func (o *owners) admit(ns *Namespace, commands int) *byCommand {
+func (o *owners) allocate(ns *Namespace, commands int) *byCommand {
 	n := ns.Load(Commands)
 	if n < o.floor.Load() {
 		return nil
@@ -101,8 +101,8 @@ func (o *owners) admit(ns *Namespace, commands int) *byCommand {
 	return &b
 }
 
-// dismiss removes a deleted namespace from the list.
-func (o *owners) dismiss(ns *Namespace) {
+// remove removes a deleted namespace from the list.
+func (o *owners) remove(ns *Namespace) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if ns.byCommand.Swap(nil) == nil {

@@ -34,8 +34,8 @@ func TestCommandStatsOwners(t *testing.T) {
 	if call(last-1, 10) {
 		t.Error("one that isn't twice as busy has a place")
 	}
-	node.owners.dismiss(all[5])
-	node.owners.dismiss(all[5])
+	node.owners.remove(all[5])
+	node.owners.remove(all[5])
 	if !call(last-1, 1) || all[5].byCommand.Load() != nil {
 		t.Error("the place of a namespace that is gone isn't taken")
 	}

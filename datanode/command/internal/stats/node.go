@@ -55,18 +55,18 @@ func (n *Node) CountRejected(ns *Namespace, cmd CommandID, calls int) {
 func (n *Node) commandOf(ns *Namespace, index int) *Command {
 	b := ns.byCommand.Load()
 	if b == nil {
-		if b = n.owners.admit(ns, len(n.commands)); b == nil {
+		if b = n.owners.allocate(ns, len(n.commands)); b == nil {
 			return nil
 		}
 	}
-	return b.of(index)
+	return b.counters(index)
 }
 
 // Forget keeps the counts of a deleted namespace in the node's totals. remove must take ns out of the sequence that was
 // given to NewNode, and report whether it was there. Forget calls it under a lock, so that a concurrent sum includes the
 // namespace exactly once, and returns its result.
 func (n *Node) Forget(ns *Namespace, remove func() bool) bool {
-	n.owners.dismiss(ns)
+	n.owners.remove(ns)
 	n.deletedMu.Lock()
 	defer n.deletedMu.Unlock()
 	if !remove() {

@@ -116,16 +116,16 @@ func (s *Status) Describe(group *atollpb.Group, nodes func(id string) *atollpb.N
 		}
 	}
 	if member {
-		s.judgeOwnGroup(g, group)
+		s.setOwnGroupHealth(g, group)
 	} else {
-		s.judgeOtherGroup(g, group)
+		s.setOtherGroupHealth(g, group)
 	}
 	return g
 }
 
-// judgeOtherGroup sets the health of the nodes of a group that this node doesn't belong to. The view is trusted however
+// setOtherGroupHealth sets the health of the nodes of a group that this node doesn't belong to. The view is trusted however
 // old it is, so that clients can connect while the metadata service is down.
-func (s *Status) judgeOtherGroup(g *Group, group *atollpb.Group) {
+func (s *Status) setOtherGroupHealth(g *Group, group *atollpb.Group) {
 	for _, n := range g.Replicas {
 		// The in-sync set is only a guess: it retains a dead node rather than fall below min_insync.
 		if n.Failed = s.isDown(n.ID, !slices.Contains(group.GetInSync(), n.ID)); n.Failed {
@@ -134,8 +134,8 @@ func (s *Status) judgeOtherGroup(g *Group, group *atollpb.Group) {
 	}
 }
 
-// judgeOwnGroup sets the health of the nodes of this node's group, from the roster.
-func (s *Status) judgeOwnGroup(g *Group, group *atollpb.Group) {
+// setOwnGroupHealth sets the health of the nodes of this node's group, from the roster.
+func (s *Status) setOwnGroupHealth(g *Group, group *atollpb.Group) {
 	for _, n := range g.Nodes() {
 		n.Self = n.ID == s.NodeID
 		for _, entry := range s.Roster { // A node that has just reconnected may be listed twice. Prefer the serving entry.

@@ -89,7 +89,7 @@ type Command struct {
 
 // WantsReads reports whether EndCommand needs the keys that the client's command has read.
 func (c *Changes) WantsReads(client *Client) bool {
-	return c.Report != nil || client.Mode().Remembers(client.Caching)
+	return c.Report != nil || client.Mode().TracksRead(client.Caching)
 }
 
 // EndCommand sends invalidations for the keys that a client's command has changed or found expired, and records the keys
@@ -109,7 +109,7 @@ func (c *Changes) EndCommand(client *Client, cmd *Command) {
 			}
 		}
 	}
-	if client.Mode().Remembers(client.Caching) {
+	if client.Mode().TracksRead(client.Caching) {
 		for _, at := range cmd.Read {
 			t.remember(cmd.Args[at], c.expired(cmd.Args[at]))
 		}

@@ -80,10 +80,10 @@ func (c *Client) InvalidateAll() {
 	}
 }
 
-// Take moves the queued messages of a tracking client into its reply buffer. The caller holds the locks of the keys that
+// TakeInvalidations moves the queued messages of a tracking client into its reply buffer. The caller holds the locks of the keys that
 // the client's commands read, so these keys can't change any more. first is true before the client's first reply in
 // this batch. That first call also holds back later messages until the replies are sent.
-func (c *Client) Take(out *family.Reply, silenced, first bool) {
+func (c *Client) TakeInvalidations(out *family.Reply, silenced, first bool) {
 	t := c.tracker.Load()
 	if t == nil {
 		return
@@ -92,35 +92,35 @@ func (c *Client) Take(out *family.Reply, silenced, first bool) {
 		t.inline = t.inline[:0]
 	}
 	if from := out.Len(); (first || c.pushes.Bytes() > 0) && !silenced {
-		if c.pushes.Hold(out); !first {
+		if c.pushes.DrainAndPause(out); !first {
 			t.inline = append(t.inline, [2]int{from, out.Len()})
 		}
 	}
 }
 
-// BeginCommand must be called before each command that TakeOwn may follow.
+// BeginCommand must be called before each command that TakeOwnInvalidations may follow.
 func (c *Client) BeginCommand() { c.expiredPushes = 0 }
 
-// TakeOwn writes the messages that were queued during the client's last command. at is the offset at which that
+// TakeOwnInvalidations writes the messages that were queued during the client's last command. at is the offset at which that
 // command's reply begins. As in Redis, the messages follow the reply. But if the command was a read that found a key
 // expired, the invalidation of that key precedes the reply.
-func (c *Client) TakeOwn(out *family.Reply, silenced bool, at int) {
+func (c *Client) TakeOwnInvalidations(out *family.Reply, silenced bool, at int) {
 	if c.expiredPushes > 0 && !silenced {
 		end := out.Len()
-		c.pushes.HoldAfter(out, c.expiredPushes)
+		c.pushes.DrainOldestAndPause(out, c.expiredPushes)
 		out.MoveTailBefore(at, end)
 		if t := c.tracker.Load(); t != nil {
 			t.inline = append(t.inline, [2]int{at, at + out.Len() - end})
 		}
 	}
 	c.expiredPushes = 0
-	c.Take(out, silenced, false)
+	c.TakeInvalidations(out, silenced, false)
 }
 
-// Keep saves the invalidations between the replies of a batch that is about to be restarted, and so discards its
+// SaveInvalidations saves the invalidations between the replies of a batch that is about to be restarted, and so discards its
 // replies. It moves them to offset start, where the replies begin, and returns the offset at which they end. ok is
 // false if they are lost, because the buffer has overflowed.
-func (c *Client) Keep(out *family.Reply, start int) (end int, ok bool) {
+func (c *Client) SaveInvalidations(out *family.Reply, start int) (end int, ok bool) {
 	t := c.tracker.Load()
 	if t == nil || len(t.inline) == 0 {
 		return start, true

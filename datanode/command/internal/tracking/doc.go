@@ -19,13 +19,13 @@
 //     other batch can read the key until then. If the commit fails, the needless invalidation only costs the client a
 //     read.
 //   - Once a batch has its locks, it writes the session's queued invalidations before its replies. Invalidations caused
-//     by the session's own command follow that command's reply, as in Redis (Client.Take). Only those that a read
-//     sends before its key is recorded may precede its reply (Client.TakeOwn). A recorded key may be evicted at
+//     by the session's own command follow that command's reply, as in Redis (Client.TakeInvalidations). Only those that a read
+//     sends before its key is recorded may precede its reply (Client.TakeOwnInvalidations). A recorded key may be evicted at
 //     once, or change in another database, which has different locks. If that invalidation preceded the value, the
 //     client would cache a value that is no longer tracked.
 //   - When an error replaces a batch's replies, the invalidations between them are lost too. So all sessions of a
 //     failed batch are told to drop their whole cache (Client.InvalidateAll). A batch that is merely restarted, for
-//     example because its script accessed an undeclared key, keeps its invalidations instead (Client.Keep).
+//     example because its script accessed an undeclared key, keeps its invalidations instead (Client.SaveInvalidations).
 //   - A batch checks whether any client is tracking only after it has its locks. If it checked earlier, a client could
 //     turn tracking on and read the old value in between.
 //

@@ -48,7 +48,7 @@ type recentChanges struct {
 	slots [recentSlots]atomic.Uint64
 }
 
-func (r *recentChanges) of(key []byte) *atomic.Uint64 {
+func (r *recentChanges) counterFor(key []byte) *atomic.Uint64 {
 	return &r.slots[maphash.Bytes(r.seed, key)%recentSlots]
 }
 
@@ -91,7 +91,7 @@ type commandReport struct {
 	remembers bool
 }
 
-// BeginCall is called before commands are forwarded. The caller must then call Answered for each reply, wait until this
+// BeginCall is called before commands are forwarded. The caller must then call RecordReply for each reply, wait until this
 // node has applied Index, and call BeforeReply and AfterReply.
 func (c *Client) BeginCall(o CallOptions) *Call {
 	call := &Call{client: c, opts: o}
@@ -112,9 +112,9 @@ func (c *Call) ReportsReads() bool { return c.opts.Reads }
 // ReportsWrites reports whether the primary must report the keys that the call writes.
 func (c *Call) ReportsWrites() bool { return c.deferral != nil }
 
-// Answered stores the key report from the primary's reply to one command. outcome is nil if there is no report. written
+// RecordReply stores the key report from the primary's reply to one command. outcome is nil if there is no report. written
 // is the log entry that the command may have written, or 0. remembers is true if the client may cache what it has read.
-func (c *Call) Answered(outcome *atollpb.ForwardOutcome, epoch, written uint64, remembers bool) {
+func (c *Call) RecordReply(outcome *atollpb.ForwardOutcome, epoch, written uint64, remembers bool) {
 	c.index = max(c.index, written)
 	keys := outcome.GetKeys()
 	c.bytes += keysSize(keys.GetRead(), sliceBytes) + keysSize(keys.GetOverwritten(), sliceBytes) + keysSize(keys.GetWritten(), sliceBytes)
@@ -131,7 +131,7 @@ func (c *Call) Answered(outcome *atollpb.ForwardOutcome, epoch, written uint64, 
 func (c *Call) Index() uint64 { return c.index }
 
 // BeforeReply inserts the invalidations queued so far before the commands' replies, which begin at offset start of out.
-// behind is true if this node could not apply Index in time. silenced is as for Client.Take.
+// behind is true if this node could not apply Index in time. silenced is as for Client.TakeInvalidations.
 func (c *Call) BeforeReply(out *family.Reply, start int, silenced, behind bool) {
 	if c.deferral != nil {
 		c.deferral.close(c.ownWrites)
@@ -141,7 +141,7 @@ func (c *Call) BeforeReply(out *family.Reply, start int, silenced, behind bool) 
 	}
 	if (c.index > 0 || c.unknown) && !silenced {
 		end := out.Len()
-		c.client.Take(out, false, true)
+		c.client.TakeInvalidations(out, false, true)
 		out.MoveTailBefore(start, end)
 	}
 }
@@ -170,7 +170,7 @@ func (c *Call) AfterReply() {
 		stale := r.GetOverwritten()
 		current := c.recent != nil && c.recent == t.of.recent.Load() && c.opts.Applied(r.epoch, r.GetIndex())
 		for _, key := range r.GetRead() {
-			if !current || c.recent.of(key).Load() > r.GetIndex() {
+			if !current || c.recent.counterFor(key).Load() > r.GetIndex() {
 				stale = append(stale, key)
 			}
 		}

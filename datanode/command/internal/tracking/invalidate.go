@@ -62,10 +62,10 @@ func (ns *Namespace) invalidateChanges(ch *Changes, by *Client) {
 	for i := range ch.list {
 		key := ch.at(i)
 		if recent != nil && ch.index != 0 {
-			slot := recent.of(key)
+			slot := recent.counterFor(key)
 			slot.Store(max(slot.Load(), ch.index))
 		}
-		if to := ns.table.changed(key, ch.list[i].what, by); len(to) > 0 {
+		if to := ns.table.takeReaders(key, ch.list[i].what, by); len(to) > 0 {
 			ns.invalidate(to, invalidation{keys: [][]byte{key}, index: ch.index})
 		}
 		if broad {
@@ -127,9 +127,9 @@ func (ns *Namespace) invalidateExpired(ch *Changes) {
 	ns.invalidateChanges(ch, nil)
 }
 
-// InvalidateSwept sends invalidations for the keys and hash fields that the background expiry has deleted. The caller
+// InvalidateBackgroundExpiry sends invalidations for the keys and hash fields that the background expiry has deleted. The caller
 // holds the keys' locks.
-func (ns *Namespace) InvalidateSwept(swept *store.Swept) {
+func (ns *Namespace) InvalidateBackgroundExpiry(swept *store.Swept) {
 	if ns.sessions.Load() == 0 {
 		return
 	}
@@ -155,12 +155,12 @@ func (ns *Namespace) invalidate(to []*tracker, n invalidation) {
 	size := 0
 	for _, t := range to {
 		mode := t.mode.Load()
-		if mode == nil || t.deferral.Load().take(&n, mode) {
+		if mode == nil || t.deferral.Load().deferInvalidation(&n, mode) {
 			continue
 		}
 		target, redirected := t.client, mode.Redirect != 0
 		if redirected {
-			if target = t.redirectTarget(mode); target == nil || !target.pushes.OpenFromOutside(ns.account) {
+			if target = t.redirectTarget(mode); target == nil || !target.pushes.OpenForRedirect(ns.account) {
 				continue
 			}
 		}
@@ -173,7 +173,7 @@ func (ns *Namespace) invalidate(to []*tracker, n invalidation) {
 			continue
 		}
 		if redirected && target.pushes.Closing() { // The target began to close after redirectTarget checked.
-			t.redirectBroke(mode)
+			t.notifyBrokenRedirect(mode)
 		}
 		size += m.Len()
 		ns.node.sent.Add(1)
@@ -188,15 +188,15 @@ func (ns *Namespace) invalidate(to []*tracker, n invalidation) {
 func (t *tracker) redirectTarget(mode *Mode) *Client {
 	target := t.of.node.cfg.Client(mode.Redirect)
 	if target == nil || target.pushes.Closing() || target.conn.NamespaceID() != t.of.id {
-		t.redirectBroke(mode)
+		t.notifyBrokenRedirect(mode)
 		return nil
 	}
 	target.isRedirectTarget.Store(true)
 	return target
 }
 
-// redirectBroke tells the tracker's client that an invalidation could not be sent to the client which it redirects to.
-func (t *tracker) redirectBroke(mode *Mode) {
+// notifyBrokenRedirect tells the tracker's client that an invalidation could not be sent to the client which it redirects to.
+func (t *tracker) notifyBrokenRedirect(mode *Mode) {
 	t.broken.Store(true)
 	if p := t.client.pushes; p.RESP3() {
 		b := redcon.AppendBulkString([]byte(">2\r\n"), "tracking-redir-broken")
@@ -214,7 +214,7 @@ func (ns *Namespace) BreakRedirects(c *Client, id int64) {
 	defer ns.mu.RUnlock()
 	for t := range ns.trackers {
 		if mode := t.mode.Load(); mode != nil && mode.Redirect == id {
-			t.redirectBroke(mode)
+			t.notifyBrokenRedirect(mode)
 		}
 	}
 }

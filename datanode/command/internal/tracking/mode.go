@@ -42,9 +42,9 @@ func (m *Mode) Bytes() (n int) {
 	return n
 }
 
-// Remembers reports whether a read must be recorded in the tracking table, given whether CLIENT CACHING preceded it. It
+// TracksRead reports whether a read must be recorded in the tracking table, given whether CLIENT CACHING preceded it. It
 // returns false for a nil mode.
-func (m *Mode) Remembers(caching bool) bool {
+func (m *Mode) TracksRead(caching bool) bool {
 	return m != nil && !m.Broadcast && (!m.OptIn || caching) && !(m.OptOut && caching)
 }
 

@@ -67,10 +67,10 @@ func (t *tracker) set(mode *Mode) {
 	defer ns.mu.Unlock()
 	before := t.mode.Load()
 	if before != nil {
-		ns.enlist(t, before.Prefixes, false)
+		ns.updatePrefixes(t, before.Prefixes, false)
 	}
 	if mode != nil {
-		ns.enlist(t, mode.Prefixes, true)
+		ns.updatePrefixes(t, mode.Prefixes, true)
 	}
 	t.broken.Store(false)
 	t.mode.Store(mode)
@@ -100,8 +100,8 @@ func (t *tracker) remember(key []byte, ended bool) {
 	}
 }
 
-// enlist adds a tracker to each of the prefixes or, if add is false, removes it. The caller holds ns.mu.
-func (ns *Namespace) enlist(t *tracker, prefixes []string, add bool) {
+// updatePrefixes adds a tracker to each of the prefixes or, if add is false, removes it. The caller holds ns.mu.
+func (ns *Namespace) updatePrefixes(t *tracker, prefixes []string, add bool) {
 	for _, p := range prefixes {
 		of := ns.prefixes[p]
 		switch {
@@ -110,21 +110,21 @@ func (ns *Namespace) enlist(t *tracker, prefixes []string, add bool) {
 				ns.prefixes, ns.ofLength = make(map[string]map[*tracker]struct{}), make(map[int]int)
 			}
 			ns.prefixes[p] = map[*tracker]struct{}{t: {}}
-			ns.countLength(len(p), 1)
+			ns.countPrefixLength(len(p), 1)
 		case add:
 			of[t] = struct{}{}
 		default:
 			if delete(of, t); len(of) == 0 {
 				delete(ns.prefixes, p)
-				ns.countLength(len(p), -1)
+				ns.countPrefixLength(len(p), -1)
 			}
 		}
 	}
 	ns.prefixCount.Store(int32(len(ns.prefixes)))
 }
 
-// countLength adds by, which is 1 or -1, to the number of prefixes of length n. The caller holds ns.mu.
-func (ns *Namespace) countLength(n, by int) {
+// countPrefixLength adds by, which is 1 or -1, to the number of prefixes of length n. The caller holds ns.mu.
+func (ns *Namespace) countPrefixLength(n, by int) {
 	ns.ofLength[n] += by
 	switch at, known := slices.BinarySearch(ns.lengths, n); {
 	case !known:

@@ -16,12 +16,12 @@ func TestPrefixesAreNotWalked(t *testing.T) {
 			t.Errorf("the lengths are %v, want %v", ns.lengths, want)
 		}
 	}
-	ns.enlist(a, []string{"aaa", "b"}, true)
+	ns.updatePrefixes(a, []string{"aaa", "b"}, true)
 	ns.prefixes["bystander"] = map[*tracker]struct{}{new(tracker): {}}
-	ns.enlist(b, []string{"aaa", "cc", "d"}, true)
+	ns.updatePrefixes(b, []string{"aaa", "cc", "d"}, true)
 	expect(1, 2, 3)
-	ns.enlist(b, []string{"aaa", "cc", "d"}, false)
+	ns.updatePrefixes(b, []string{"aaa", "cc", "d"}, false)
 	expect(1, 3)
-	ns.enlist(a, []string{"aaa", "b"}, false)
+	ns.updatePrefixes(a, []string{"aaa", "b"}, false)
 	expect()
 }

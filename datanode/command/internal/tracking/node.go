@@ -83,9 +83,9 @@ func (n *Node) full() bool {
 	return limit != 0 && n.keys.Load() > limit || n.bytes.Load() > n.cfg.Memory.Load()/memoryShare
 }
 
-// largest returns the table to evict from. To avoid a search each time, it keeps returning the table that was last
+// largestTable returns the table to evict from. To avoid a search each time, it keeps returning the table that was last
 // found to be the largest, for as long as that is larger than the average.
-func (n *Node) largest() *table {
+func (n *Node) largestTable() *table {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if t := n.large; t != nil && t.bytes.Load()*int64(len(n.tables)) > n.bytes.Load() {
@@ -103,7 +103,7 @@ func (n *Node) largest() *table {
 // makeRoom evicts keys and invalidates them if the tables are too large. added is the length of the newest key.
 func (n *Node) makeRoom(added int) {
 	for evicted, freed := 0, 0; n.full() && (evicted < evictionsMax || freed < added); evicted++ {
-		from := n.largest()
+		from := n.largestTable()
 		if from == nil {
 			return
 		}
@@ -117,20 +117,20 @@ func (n *Node) makeRoom(added int) {
 	}
 }
 
-// Uses reports whether the clients' caches are valid for st.
-func (n *Node) Uses(st *store.Store) bool { return n.store.Load() == st }
+// IsCurrentStore reports whether the clients' caches are valid for st.
+func (n *Node) IsCurrentStore(st *store.Store) bool { return n.store.Load() == st }
 
 // UseStore tells all clients to drop their caches if st is not the store that they have read from, because a full sync
 // has replaced it. It must be called before any read from a new store while the node is active, and before a client
-// turns tracking on. While the clients are being notified, Uses is false for every store, so that each batch that ends
+// turns tracking on. While the clients are being notified, IsCurrentStore is false for every store, so that each batch that ends
 // in the meantime notifies its own clients again.
 func (n *Node) UseStore(st *store.Store) {
-	if n.Uses(st) {
+	if n.IsCurrentStore(st) {
 		return
 	}
 	n.storeMu.Lock()
 	defer n.storeMu.Unlock()
-	if n.Uses(st) {
+	if n.IsCurrentStore(st) {
 		return
 	}
 	n.store.Store(nil)

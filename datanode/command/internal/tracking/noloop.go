@@ -31,16 +31,16 @@ type ownWrite struct {
 	key   string
 }
 
-// take defers an invalidation caused by an applied log entry. It returns false if the invalidation must be sent now. d
+// deferInvalidation defers an invalidation caused by an applied log entry. It returns false if the invalidation must be sent now. d
 // may be nil.
-func (d *deferral) take(n *invalidation, mode *Mode) bool {
+func (d *deferral) deferInvalidation(n *invalidation, mode *Mode) bool {
 	if d == nil || n.index == 0 {
 		return false
 	}
 	ns, size := d.tracker.of, keysSize(n.keys, trackedKeyOverhead)
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.closed || !d.concerns(n) || d.bytes+size > reportBytesMax || ns.node.deferred.Load() > ns.node.cfg.Memory.Load()/deferredShare {
+	if d.closed || !d.mayHaveCaused(n) || d.bytes+size > reportBytesMax || ns.node.deferred.Load() > ns.node.cfg.Memory.Load()/deferredShare {
 		return false
 	}
 	d.bytes += size
@@ -63,9 +63,9 @@ func (d *deferral) take(n *invalidation, mode *Mode) bool {
 // out whether the command may have written that key. For a command with more arguments, every invalidation is deferred.
 const onlyCompared = 32
 
-// concerns reports whether the forwarded command may have caused invalidation n. The caller holds d.mu. The command's
+// mayHaveCaused reports whether the forwarded command may have caused invalidation n. The caller holds d.mu. The command's
 // arguments stay valid until close.
-func (d *deferral) concerns(n *invalidation) bool {
+func (d *deferral) mayHaveCaused(n *invalidation) bool {
 	return d.only == nil || len(d.only) > onlyCompared || slices.ContainsFunc(n.keys, func(key []byte) bool {
 		return slices.ContainsFunc(d.only, func(arg []byte) bool { return bytes.Equal(arg, key) })
 	})

@@ -48,7 +48,7 @@ func (r *Report) record(ch *Changes, cmd *Command) {
 		r.wrote = r.wrote || ch.all || len(ch.list) > 0
 		r.incomplete = r.incomplete || ch.all && len(r.keys) > 0
 		for i := range ch.list {
-			r.changed(ch.at(i), cmd.Served)
+			r.addChanged(ch.at(i), cmd.Served)
 		}
 	}
 	if r.reads && !cmd.Served {
@@ -58,7 +58,7 @@ func (r *Report) record(ch *Changes, cmd *Command) {
 	}
 }
 
-func (r *Report) changed(key []byte, served bool) {
+func (r *Report) addChanged(key []byte, served bool) {
 	if r.keys[string(key)]&accessRead != 0 {
 		r.add(key, accessOverwritten)
 	}

@@ -76,14 +76,14 @@ func (t *table) clear() {
 		part := &t.shards[i]
 		part.mu.Lock()
 		for key, c := range part.keys {
-			t.count(-1, -len(c.list), -c.size(len(key)))
+			t.updateCounts(-1, -len(c.list), -c.size(len(key)))
 		}
 		part.keys = nil
 		part.mu.Unlock()
 	}
 }
 
-func (t *table) count(keys, items, bytes int) {
+func (t *table) updateCounts(keys, items, bytes int) {
 	t.keys.Add(int64(keys))
 	t.items.Add(int64(items))
 	t.bytes.Add(int64(bytes))
@@ -163,14 +163,14 @@ func (t *table) add(who *tracker, key []byte, ended bool) bool {
 	}
 	before := len(c.list)
 	c.add(who)
-	t.count(0, len(c.list)-before, trackerOverhead*(len(c.list)-before))
+	t.updateCounts(0, len(c.list)-before, trackerOverhead*(len(c.list)-before))
 	return true
 }
 
-// changed removes a changed key from the table, and returns the clients to notify. by is the session that made the
+// takeReaders removes a changed key from the table, and returns the clients to notify. by is the session that made the
 // change. If that session has read the key with NOLOOP, it stays in the table, because it must still be notified of
 // other clients' changes.
-func (t *table) changed(key []byte, what store.Change, by *Client) (to []*tracker) {
+func (t *table) takeReaders(key []byte, what store.Change, by *Client) (to []*tracker) {
 	part := t.shard(key)
 	part.mu.Lock()
 	defer part.mu.Unlock()
@@ -192,12 +192,12 @@ func (t *table) put(part *shard, key []byte, c *keyReaders) {
 		part.keys = make(map[string]*keyReaders)
 	}
 	part.keys[string(key)] = c
-	t.count(1, 1, c.size(len(key)))
+	t.updateCounts(1, 1, c.size(len(key)))
 }
 
 // drop removes a key. The caller holds the shard's lock.
 func (t *table) drop(part *shard, key []byte, c *keyReaders) {
-	t.count(-1, -len(c.list), -c.size(len(key)))
+	t.updateCounts(-1, -len(c.list), -c.size(len(key)))
 	delete(part.keys, string(key))
 }
 

@@ -76,7 +76,7 @@ func (f *fixture) apply(index uint64, key string) {
 func (c *conn) expect(t *testing.T, want string) {
 	t.Helper()
 	out := family.NewReply(0)
-	c.queue.Hold(out)
+	c.queue.DrainAndPause(out)
 	var words []string
 	for line := range strings.FieldsSeq(string(out.Bytes())) {
 		if !strings.ContainsAny(line, "$*>") && line != "invalidate" {
@@ -153,13 +153,13 @@ func TestCallOvertakenByTheLog(t *testing.T) {
 	f.apply(5, "own")
 	f.apply(6, "after")
 	keys := &atollpb.KeyReport{Index: 5, Read: [][]byte{[]byte("before"), []byte("after")}, Written: [][]byte{[]byte("own")}}
-	call.Answered(&atollpb.ForwardOutcome{Keys: keys}, 1, 5, true)
+	call.RecordReply(&atollpb.ForwardOutcome{Keys: keys}, 1, 5, true)
 	out := family.NewReply(0)
 	if call.BeforeReply(out, 0, false, false); out.Len() != 0 {
 		t.Errorf("the client's own write has invalidated %q", out.Bytes())
 	}
 	call.AfterReply()
-	if call.recent.of([]byte("before")).Load() > 5 { // A hash collision, which may invalidate more.
+	if call.recent.counterFor([]byte("before")).Load() > 5 { // A hash collision, which may invalidate more.
 		c.expect(t, "before after")
 	} else {
 		c.expect(t, "after")

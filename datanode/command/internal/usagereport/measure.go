@@ -13,7 +13,7 @@ import (
 // measure returns a namespace's current usage, and lists and logs the soft limits that it exceeds. ns is nil if the
 // namespace was deleted.
 func (r *Reporter) measure(st *Namespace, ns *tenant.Namespace, data *store.Store, elapsed time.Duration, now time.Time) *atollpb.NamespaceUse {
-	sum := r.size(ns, data)
+	sum := r.namespaceCounters(ns, data)
 	t := &st.reported
 	commands, in, out := st.Counters.Load(stats.Commands), st.Counters.Load(stats.InBytes), st.Counters.Load(stats.OutBytes)
 	use := &atollpb.NamespaceUse{

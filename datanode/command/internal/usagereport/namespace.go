@@ -43,9 +43,9 @@ type Namespace struct {
 	reported   lastReport  // Only the Reporter accesses this field.
 }
 
-// Mark schedules the namespace to be checked for the next report. It takes no lock if that is already scheduled. Any
+// MarkForReport schedules the namespace to be checked for the next report. It takes no lock if that is already scheduled. Any
 // goroutine may call it.
-func (n *Namespace) Mark() {
+func (n *Namespace) MarkForReport() {
 	if n.marked.Load() || n.marked.Swap(true) {
 		return
 	}
@@ -82,9 +82,9 @@ func (n *Namespace) activity() activityCounts {
 	return a
 }
 
-// send returns the use as it goes into a report: with the activity since the namespace's last report, given the
+// buildEntry returns the use as it goes into a report: with the activity since the namespace's last report, given the
 // current counters. The use that is remembered has no activity, so that the rotation doesn't repeat any.
-func (r *lastReport) send(use *atollpb.NamespaceUse, a activityCounts, now time.Time) *atollpb.NamespaceUse {
+func (r *lastReport) buildEntry(use *atollpb.NamespaceUse, a activityCounts, now time.Time) *atollpb.NamespaceUse {
 	last := r.activity
 	r.use, r.activity, r.at = use, a, now.UnixMilli()
 	if a == last {

@@ -81,7 +81,7 @@ func (r *Reporter) Collect(v *tenant.View, data *store.Store, now time.Time) (to
 		again := use.CommandsPerSecond+use.InBytesPerSecond+use.OutBytesPerSecond > 0
 		if counted := st.activity(); counted != st.reported.activity || !sameUse(use, st.reported.use) {
 			if len(namespaces) < usesMax {
-				namespaces = append(namespaces, st.reported.send(use, counted, now))
+				namespaces = append(namespaces, st.reported.buildEntry(use, counted, now))
 				r.sent = append(r.sent, st)
 			} else {
 				again = true
@@ -89,17 +89,17 @@ func (r *Reporter) Collect(v *tenant.View, data *store.Store, now time.Time) (to
 		}
 		all := false
 		if tokens, all = st.tokenUses(v, tokens, false); !all || again {
-			st.Mark()
+			st.MarkForReport()
 		}
 	}
-	return r.step(v, data, tokens, namespaces)
+	return r.appendNextInRotation(v, data, tokens, namespaces)
 }
 
 // CoveredDuration returns the time that the activity in the last result of Collect covers, or 0 if that call collected nothing.
 func (r *Reporter) CoveredDuration() time.Duration { return r.covered }
 
-// step appends the next namespaces of the rotation, in the order of their IDs, whether or not they have changed.
-func (r *Reporter) step(v *tenant.View, data *store.Store, tokens []*atollpb.TokenUse, namespaces []*atollpb.NamespaceUse) ([]*atollpb.TokenUse, []*atollpb.NamespaceUse) {
+// appendNextInRotation appends the next namespaces of the rotation, in the order of their IDs, whether or not they have changed.
+func (r *Reporter) appendNextInRotation(v *tenant.View, data *store.Store, tokens []*atollpb.TokenUse, namespaces []*atollpb.NamespaceUse) ([]*atollpb.TokenUse, []*atollpb.NamespaceUse) {
 	left := steadyStep
 	if r.catchingUp {
 		left = catchUpStep
@@ -116,16 +116,16 @@ func (r *Reporter) step(v *tenant.View, data *store.Store, tokens []*atollpb.Tok
 			}
 			if st.reported.use != nil && !slices.ContainsFunc(namespaces, func(n *atollpb.NamespaceUse) bool { return n.NamespaceId == ns.ID }) {
 				use := proto.CloneOf(st.reported.use) // Reuse the last reported rates. Any change to them was already reported.
-				sum := r.size(ns, data)
+				sum := r.namespaceCounters(ns, data)
 				use.Keys, use.Bytes = atLeast0(sum.Keys), atLeast0(sum.Bytes)
 				namespaces = append(namespaces, use)
 				if use.Keys != st.reported.use.Keys || use.Bytes != st.reported.use.Bytes { // Changed by expiry or replication.
-					st.Mark()
+					st.MarkForReport()
 				}
 			}
-		} else if sum := r.size(ns, data); sum.Keys > 0 {
+		} else if sum := r.namespaceCounters(ns, data); sum.Keys > 0 {
 			if ns.Limits != nil {
-				r.node.Open(ns.ID).Mark() // The next report checks its soft limits.
+				r.node.Open(ns.ID).MarkForReport() // The next report checks its soft limits.
 			}
 			namespaces = append(namespaces, &atollpb.NamespaceUse{NamespaceId: ns.ID, Keys: atLeast0(sum.Keys), Bytes: atLeast0(sum.Bytes)})
 		}
@@ -135,8 +135,8 @@ func (r *Reporter) step(v *tenant.View, data *store.Store, tokens []*atollpb.Tok
 	return tokens, namespaces
 }
 
-// size returns a namespace's counters, or zero if this node's rows of it are only the stale or incoming copy of a move.
-func (r *Reporter) size(ns *tenant.Namespace, data *store.Store) store.Counters {
+// namespaceCounters returns a namespace's counters, or zero if this node's rows of it are only the stale or incoming copy of a move.
+func (r *Reporter) namespaceCounters(ns *tenant.Namespace, data *store.Store) store.Counters {
 	if ns == nil || r.GroupID != nil && ns.Owner() != r.GroupID() {
 		return store.Counters{}
 	}
@@ -148,7 +148,7 @@ func (r *Reporter) ResendAll() {
 	r.catchingUp, r.cursor = true, 0
 	for _, st := range r.sent {
 		st.reported.use = nil
-		st.Mark()
+		st.MarkForReport()
 	}
 	r.sent = r.sent[:0]
 }
