@@ -29,10 +29,12 @@ stage_install() {
   go version
 }
 
-# Runs go test without cached results, which know nothing of the other programs that a test starts. Many tests wait more than they
-# compute, so more of them run at once than there are processors.
+# Many tests wait more than they compute, so more of them run at once than there are processors.
+packages_at_once=$(($(nproc) + 1))
+
+# Runs go test without cached results, which know nothing of the other programs that a test starts.
 go_test() {
-  go test -count=1 -vet=off -timeout 30m -p "$(($(nproc) + 1))" -parallel "$(($(nproc) * 2))" "$@"
+  go test -count=1 -vet=off -timeout 30m -p "$packages_at_once" -parallel "$(($(nproc) * 2))" "$@"
 }
 
 # Lists the packages for the race detector: all but those that have no concurrency and those that only drive other processes.

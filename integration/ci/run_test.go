@@ -1,10 +1,12 @@
 package ci
 
 import (
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"strconv"
 	"strings"
 	"testing"
 )
@@ -20,7 +22,7 @@ $HANG) exec sleep 1h ;;
 "go install"*) cp "$0" "$GOBIN/golangci-lint" ;;
 "go list ./...") echo m/plain ;;
 "go list -test -f"*) printf '%s\n' "m/plain.test [fmt] " "m/sized.test [fmt m/internal/sizetest] " "m/sized [m/internal/sizetest] " ;;
-"go test -count=1 -vet=off ./...") printf '%s\n' TestB TestA TestB >"$ATOLL_TIER_LOG" ;;
+"go test -count=1 -vet=off -p "*) printf '%s\n' TestB TestA TestB >"$ATOLL_TIER_LOG" ;;
 esac
 `
 
@@ -58,10 +60,26 @@ func TestRunHasEveryStageOnce(t *testing.T) {
 }
 
 func TestLongStageSelectsTests(t *testing.T) {
-	for stages, want := range map[string]string{"quick long": " -run ^(TestA|TestB)$ m/sized\n", "long": " -run . ./...\n"} {
+	for stages, want := range map[string]string{
+		"quick long": " -run ^(TestA|TestB)$ ./integration m/sized\n",
+		"long":       " -run . ./integration ./...\n",
+	} {
 		if out, status := runWithStubs(t, "", "", strings.Fields(stages)...); status != 0 || !strings.Contains(out, want) {
 			t.Errorf("%s: exit status %d, want 0 and %q:\n%s", stages, status, want, out)
 		}
+	}
+}
+
+// A test that read the variable by itself would be missing from the long stage.
+func TestOnlySizetestReadsTheTier(t *testing.T) {
+	err := fs.WalkDir(os.DirFS(root), ".", func(name string, _ fs.DirEntry, err error) error {
+		if filepath.Ext(name) == ".go" && name != "internal/sizetest/sizetest.go" && strings.Contains(readFile(t, name), strconv.Quote(`ATOLL_LONG`)) {
+			t.Errorf("%s names the variable ATOLL_LONG: use sizetest", name)
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
 	}
 }
 
@@ -71,7 +89,7 @@ func TestRunReportsFailures(t *testing.T) {
 		{"vet", "go vet*", ""},
 		{"lint", "golangci-lint*", ""},
 		{"chart", "go test*90m*", ""},
-		{"quick", "go test -count=1 -vet=off ./...", ""},
+		{"quick", "go test -count=1 -vet=off -p *", ""},
 		{"long", "long go test*", "go vet*"}, // The script must end the stages in the background.
 		{"race", "go test*-race*", ""},
 	} {
