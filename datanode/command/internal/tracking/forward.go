@@ -1,7 +1,7 @@
 package tracking
 
 import (
-	"hash/maphash"
+	"hash/crc32"
 	"sync/atomic"
 	"unsafe"
 
@@ -42,14 +42,14 @@ const (
 )
 
 // recentChanges maps the hash of a key to the index of the last log entry that changed a key with that hash on this
-// replica. It is replaced whenever all keys of the namespace are invalidated.
+// replica. It is replaced whenever all keys of the namespace are invalidated. The hash needs no seed, because a
+// collision only costs the namespace's own client a read.
 type recentChanges struct {
-	seed  maphash.Seed
 	slots [recentSlots]atomic.Uint64
 }
 
 func (r *recentChanges) counterFor(key []byte) *atomic.Uint64 {
-	return &r.slots[maphash.Bytes(r.seed, key)%recentSlots]
+	return &r.slots[crc32.ChecksumIEEE(key)%recentSlots]
 }
 
 // recentChanges returns the namespace's recentChanges, and allocates it on first use.
@@ -58,7 +58,7 @@ func (ns *Namespace) recentChanges() *recentChanges {
 		if r := ns.recent.Load(); r != nil {
 			return r
 		}
-		ns.recent.CompareAndSwap(nil, &recentChanges{seed: maphash.MakeSeed()})
+		ns.recent.CompareAndSwap(nil, new(recentChanges))
 	}
 }
 
