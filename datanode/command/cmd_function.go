@@ -90,7 +90,7 @@ func functionLoad(c *Ctx) {
 	index := c.functionsIn(c.Tx).Index()
 	lib, err := c.loadLibrary(code, func(name string) bool { return !replace && index.HasLibrary(name) })
 	if err == nil {
-		err = c.functionsIn(c.Tx).Add(lib)
+		err = c.functionsIn(c.Tx).AddOrReplace(lib)
 	}
 	if err != nil {
 		c.Fail(err)

@@ -31,9 +31,9 @@ func functionRestore(c *Ctx) {
 	case flush:
 		err = all.ReplaceAll(added...)
 	case replace:
-		err = all.Add(added...)
+		err = all.AddOrReplace(added...)
 	default:
-		err = all.Append(added...)
+		err = all.AddNew(added...)
 	}
 	if err != nil {
 		c.Fail(err)

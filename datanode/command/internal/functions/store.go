@@ -75,9 +75,9 @@ func (s Store) Delete(name string) bool {
 	return true
 }
 
-// Add adds libraries, and replaces those of the same names. Nothing is written if a function's name would be duplicated
-// or a limit exceeded.
-func (s Store) Add(added ...Loaded) error {
+// AddOrReplace adds libraries, and replaces those of the same names. Nothing is written if a function's name would be
+// duplicated or a limit exceeded.
+func (s Store) AddOrReplace(added ...Loaded) error {
 	kept := *s.Index()
 	for _, lib := range added {
 		kept = *kept.without(lib.Name)
@@ -85,17 +85,17 @@ func (s Store) Add(added ...Loaded) error {
 	return s.put(&kept, added)
 }
 
-// Append is like Add, but fails if one of the libraries exists already.
-func (s Store) Append(added ...Loaded) error {
+// AddNew is like AddOrReplace, but fails if one of the libraries exists already.
+func (s Store) AddNew(added ...Loaded) error {
 	for _, lib := range added {
 		if s.Index().HasLibrary(lib.Name) {
 			return family.Error("ERR Library " + lib.Name + " already exists")
 		}
 	}
-	return s.Add(added...)
+	return s.AddOrReplace(added...)
 }
 
-// ReplaceAll is like Add, but also deletes all other libraries.
+// ReplaceAll is like AddOrReplace, but also deletes all other libraries.
 func (s Store) ReplaceAll(added ...Loaded) error { return s.put(new(Index), added) }
 
 // put makes the namespace's libraries the union of kept and added. kept holds the existing libraries that stay. It is

@@ -65,22 +65,22 @@ func (w *Writer) Memory(m Memory) {
 // scripts writes the memory of compiled scripts and functions. Interpreters retain nothing else between calls, so
 // Redis' fields for interpreter memory and for script texts have the same value here.
 func (w *Writer) scripts(m Memory) {
-	sent, libraries := m.ScriptBytes, m.LibraryBytes
-	w.Line("used_memory_lua", sent)
-	w.Line("used_memory_vm_eval", sent)
-	w.Line("used_memory_lua_human", humanBytes(int64(sent)))
-	w.Line("used_memory_scripts_eval", sent)
+	scripts, libraries := m.ScriptBytes, m.LibraryBytes
+	w.Line("used_memory_lua", scripts)
+	w.Line("used_memory_vm_eval", scripts)
+	w.Line("used_memory_lua_human", humanBytes(int64(scripts)))
+	w.Line("used_memory_scripts_eval", scripts)
 	w.Line("number_of_cached_scripts", m.Scripts)
 	if m.FunctionsKnown {
 		w.Line("number_of_functions", m.Functions)
 		w.Line("number_of_libraries", m.Libraries)
 	}
 	w.Line("used_memory_vm_functions", libraries)
-	w.Line("used_memory_vm_total", sent+libraries)
-	w.Line("used_memory_vm_total_human", humanBytes(int64(sent+libraries)))
+	w.Line("used_memory_vm_total", scripts+libraries)
+	w.Line("used_memory_vm_total_human", humanBytes(int64(scripts+libraries)))
 	w.Line("used_memory_functions", libraries)
-	w.Line("used_memory_scripts", sent+libraries)
-	w.Line("used_memory_scripts_human", humanBytes(int64(sent+libraries)))
+	w.Line("used_memory_scripts", scripts+libraries)
+	w.Line("used_memory_scripts_human", humanBytes(int64(scripts+libraries)))
 }
 
 // humanBytes formats a size as Redis does, for example 1.50K or 2.00M.

@@ -80,7 +80,7 @@ func (w *Writer) replica(r Replica) {
 	w.Flag("master_sync_in_progress", r.Syncing)
 	w.Line("slave_read_repl_offset", r.AppliedIndex)
 	w.Line("slave_repl_offset", r.AppliedIndex)
-	if status == "down" {
+	if !r.LinkUp {
 		w.Line("master_link_down_since_seconds", r.LagSeconds)
 	}
 	w.Line("slave_priority", 100)

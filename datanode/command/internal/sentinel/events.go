@@ -30,7 +30,7 @@ type addresses struct {
 	tls      map[string]string // The nodes' addresses for clients with TLS, by their other address.
 }
 
-// overTLS returns the addresses as a client with TLS sees it.
+// overTLS returns the addresses as a client with TLS sees them.
 func (p *addresses) overTLS() *addresses {
 	translate := func(plain []string) (list []string) {
 		for _, address := range plain {

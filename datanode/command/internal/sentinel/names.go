@@ -5,7 +5,7 @@ import (
 	"sync"
 )
 
-// A Names remembers at most namesMax names, of at most nameBytesMax bytes each.
+// Names holds at most namesMax names, of at most nameBytesMax bytes each.
 const (
 	namesMax     = 8
 	nameBytesMax = 128

@@ -11,7 +11,7 @@ import (
 )
 
 // The replies reveal only the addresses that clients use anyway. All other fields are placeholders, or are the same for
-// all tenants. Every function here requires a group with a primary, unless it is given no names.
+// all tenants. The group must have a primary, except in a call of WriteInfo without master names.
 
 // WriteMaster writes the reply to SENTINEL MASTER, which is also an element of the reply to SENTINEL MASTERS.
 func WriteMaster(out *family.Reply, g *topology.Group, name string) {

@@ -31,7 +31,7 @@ type Status struct {
 	ViewAge    time.Duration // How long ago the node last heard from the metadata service.
 	SourceUp   bool          // A replica's log stream from the primary is connected.
 	LagSeconds int64         // How long ago a replica last heard from its primary.
-	CutOff     bool          // The node is a primary that has been without its lease for long.
+	CutOff     bool          // The node is a primary that has been without its lease for too long.
 	// Roster lists the primary, followed by the replicas that are connected to it. It may come from an earlier primary.
 	Roster []*atollpb.RosterEntry
 	// Liveness lists the nodes that the metadata leader considers down. It is nil if the leader hasn't said so lately.
