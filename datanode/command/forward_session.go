@@ -125,6 +125,10 @@ func (e *Executor) callPrimary(ctx context.Context, s *Session, p *planned, args
 	return s.primary.session.Call(ctx, calls, o)
 }
 
+// unblockInterval is how often a replica repeats its request to end a blocked call. The primary ignores a request that
+// arrives before the call.
+const unblockInterval = 100 * time.Millisecond
+
 // blockOnPrimary makes a call that ends with a blocking command. CLIENT UNBLOCK and a shutdown don't cancel the call, which
 // could lose an element. They ask the primary to end its wait instead.
 func (e *Executor) blockOnPrimary(call context.Context, s *Session, calls [][][]byte, o PrimaryCallOptions) (r ForwardReply, err error) {
@@ -136,14 +140,17 @@ func (e *Executor) blockOnPrimary(call context.Context, s *Session, calls [][][]
 	}
 	session := s.primary.session
 	_ = e.wait(call, s, waitPrimaryCall, 0, func(ctx context.Context) error { // The call's reply is the result.
+		running, finish := context.WithCancel(call)
 		asked := make(chan struct{})
 		stop := context.AfterFunc(ctx, func() {
 			defer close(asked)
-			if by, _ := errors.AsType[*unblocked](context.Cause(ctx)); call.Err() == nil {
+			for by, _ := errors.AsType[*unblocked](context.Cause(ctx)); running.Err() == nil; {
 				session.Unblock(by != nil && by.refusal != noRefusal)
+				_ = sleep(running, unblockInterval, nil, nil)
 			}
 		})
-		if r, err = session.Call(call, calls, o); !stop() {
+		r, err = session.Call(call, calls, o)
+		if finish(); !stop() {
 			<-asked
 		}
 		return nil

@@ -59,7 +59,7 @@ func (e *Executor) Execute(ctx context.Context, s *Session, cmds []redcon.Comman
 		}
 		if s.stop(proceed); last.reason.isWait() {
 			cmd := find(e.table.byName, cmds[0].Args[0])
-			s.request.mayBlock = cmd != nil && cmd.Flags&family.FlagBlocking != 0
+			s.request.mayBlock = cmd != nil && cmd.Blocks(cmds[0].Args)
 		}
 		switch last.reason {
 		case proceed, replan:

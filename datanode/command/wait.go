@@ -18,7 +18,7 @@ import (
 //   - The client gets the replies to its earlier commands before the wait.
 //   - The wait ends when the client has gone, and a command that has not begun is then discarded.
 //   - The wait ends when the node stops. A brief wait gets briefWait first, so that ordinary commands are still answered.
-//   - A command is admitted again after a wait, since anything may have changed. Only that attempt refuses it.
+//   - A command is admitted again after a wait, since anything may have changed.
 //
 // Most waits are an outcome (outcome.go): the attempt has returned, and all that is known of the request is in the
 // Session. Nothing ties such a wait to the goroutine that has begun it. WAIT, a blocking call to the primary and an
@@ -231,8 +231,8 @@ func (s *Session) shownAsBlocked() bool {
 	return s.conn.wait.Load().is(listed) || s.block.waiter.Load() != nil
 }
 
-// OnWait registers begin, which is called whenever a command waits that must not run once its client has closed its side
-// of the connection, such as BLPOP. The function that begin returns is called when the wait ends.
+// OnWait registers begin, which is called before each wait that must end as soon as the client closes its side of the
+// connection, such as that of BLPOP. The function that begin returns is called when the wait ends.
 func (s *Session) OnWait(begin func() (end func())) { s.block.onWait = begin }
 
 // OnDelay is like OnWait, for the other waits that may take long.

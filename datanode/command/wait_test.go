@@ -2,6 +2,7 @@ package command_test
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -300,5 +301,53 @@ func TestUnflushThatTimesOutIsRefused(t *testing.T) {
 		if refused := b.Executor.Unflush(ctx, commandtest.AID, 1); !strings.HasPrefix(refused, "TRYAGAIN ") {
 			t.Errorf("the refusal is %q", refused)
 		}
+	})
+}
+
+// slowSession is a session on the primary whose calls take a second to arrive.
+type slowSession struct{ command.PrimarySession }
+
+func (s slowSession) Call(ctx context.Context, calls [][][]byte, o command.PrimaryCallOptions) (command.ForwardReply, error) {
+	time.Sleep(time.Second)
+	return s.PrimarySession.Call(ctx, calls, o)
+}
+
+// A shutdown or CLIENT UNBLOCK must also end a blocking command that is still on its way to the primary.
+func TestWaitEndsBeforeTheCallReachesThePrimary(t *testing.T) {
+	for _, end := range []string{"shutdown", "unblock"} {
+		t.Run(end, func(t *testing.T) {
+			bubbletest.Run(t, func(t *testing.T) {
+				h := hold(t)
+				open := h.old.Node.OnVisit
+				h.old.Node.OnVisit = func(from command.ForwardOrigin) command.PrimarySession { return slowSession{open(from)} }
+				h.hand()
+				s, began := h.old.Session(t, commandtest.AWriteSecret), time.Now()
+				reply := h.say(s, []string{"BLPOP", "l", "60"})
+				if end == "shutdown" {
+					s.InterruptWaits()
+				} else {
+					expect(t, h.old, h.old.Session(t, commandtest.AWriteSecret), fmt.Sprint("CLIENT UNBLOCK ", s.ID), ":1")
+				}
+				if reply(); time.Since(began) > 2*time.Second {
+					t.Errorf("the command has ended after %v", time.Since(began))
+				}
+			})
+		})
+	}
+}
+
+// XREAD without BLOCK is an ordinary read, so a brief wait spares a client that has only closed its sending side.
+func TestReadOfAStreamSurvivesAHalfClose(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		h := hold(t)
+		h.hand()
+		s := h.old.Session(t, commandtest.AWriteSecret)
+		expect(t, h.old, s, "SET k v", "+OK")
+		s.OnWait(func() func() {
+			s.Close()
+			return func() {}
+		})
+		h.old.Node.OnWaitApplied = func(uint64) error { return nil }
+		expect(t, h.old, s, "XREAD STREAMS x 0", "*-1")
 	})
 }

@@ -60,7 +60,7 @@ var commandBugs = []bug{
 		{"datanode/command/wait.go", `if rule.flags&holdsReplies == 0 {`, `if rule.flags&holdsReplies == 0 && !planted {`},
 	}},
 	{"wait/shutdown", "a shutdown doesn't end a command that is blocked on the primary", "datanode/command TestWaits", "primary_call/shutdown", []edit{
-		{"datanode/command/forward_session.go", `call.Err() == nil {`, `call.Err() == nil && (by != nil || !planted) {`},
+		{"datanode/command/forward_session.go", `running.Err() == nil; {`, `running.Err() == nil && (by != nil || !planted); {`},
 	}},
 	{"wait/caching", "CLIENT CACHING outlasts a command that was blocked", "datanode/command TestClientCachingEndsWithABlockedCommand", "", []edit{
 		{"datanode/command/blocking_wait.go", `s.resetCaching(w.Call.cmd)`, `if !planted {

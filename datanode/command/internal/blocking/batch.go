@@ -111,7 +111,8 @@ type Server[C any] struct {
 	Tx       *store.Tx
 	Own      *Waiter[C] // The waiter of the client that has written the keys, or nil. It isn't served.
 	BytesMax int        // Once the replies exceed this size, the remaining waiters retry their own commands.
-	Allowed  func(*C) bool
+	// Allowed reports whether the waiter's credentials are still valid. If not, the waiter is skipped.
+	Allowed func(*C) bool
 	// Execute calls the waiter's command on key k. replied is false if the command has found nothing.
 	Execute func(w *Waiter[C], k Key) (replyBytes int, replied bool)
 }

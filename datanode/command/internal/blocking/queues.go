@@ -167,7 +167,7 @@ func (q *Queues[C]) RetryAll() {
 type queue[C any] struct {
 	list.List     // The elements are *Waiter[C].
 	movers    int // Number of waiters that write another key, as BLMOVE does.
-	gone      int
+	gone      int // Number of waiters that must be woken if the key is deleted.
 	kinds     [store.TypesEnd]int
 }
 
