@@ -117,7 +117,7 @@ func (w *infoWriter) clients() {
 	}
 	w.Line("watching_clients", watching)
 	w.Line("total_watched_keys", watched)
-	w.Line("clients_in_timeout_table", w.sum(func(st *namespaceState) int { return st.blocked.WithTimeout() }))
+	w.Line("clients_in_timeout_table", w.sum(func(st *namespaceState) int { return st.blocked.LenWithTimeout() }))
 	keys, wokenIfDeleted := 0, 0
 	for st := range w.namespaces {
 		k, woken := st.blocked.CountKeys()

@@ -67,7 +67,7 @@ func (p *pendingEntry) check(node Node) (acknowledged, decided bool) {
 	defer handle.Release()
 	g, data := handle.Group(), handle.Store()
 	switch {
-	case !handle.Primary() || data != p.data || g.GetHistoryId() != p.entry.History || p.entry.Lost(g) || !p.entry.Recent(g):
+	case !handle.Primary() || data != p.data || g.GetHistoryId() != p.entry.History || p.entry.IsLost(g) || !p.entry.IsRecent(g):
 		return false, true
 	case data.Role() != store.Primary:
 		return false, false

@@ -44,7 +44,7 @@ func (f *forwardedWrite) note(w position.Entry, g *atollpb.Group) {
 	for {
 		old, merged := f.at.Load(), w
 		if old != nil {
-			merged = old.Cover(w, g)
+			merged = old.MergeUnordered(w, g)
 		}
 		if f.at.CompareAndSwap(old, &merged) {
 			return
@@ -78,7 +78,7 @@ func (f *forwardedWrite) unapplied(handle StoreHandle) position.Entry {
 // last write of the previous epoch too. If a failover has lost that earlier write, it is not overwritten until WAIT has
 // reported the loss.
 func (s *Session) recordWrite(w position.Entry) {
-	if w.Epoch != s.writes.last.Epoch && !s.writes.previousEpoch.Lost(s.group()) {
+	if w.Epoch != s.writes.last.Epoch && !s.writes.previousEpoch.IsLost(s.group()) {
 		s.writes.previousEpoch = s.writes.last
 	}
 	s.writes.last = s.writes.last.Merge(w)
@@ -91,7 +91,7 @@ func (s *Session) noteForwardedReply(r *ForwardReply, g *atollpb.Group, writes b
 		return
 	}
 	w := position.Entry{Index: r.Index, Epoch: r.Epoch, History: g.GetHistoryId()}
-	if s.writes.awaited = s.writes.awaited.Cover(w, g); writes {
+	if s.writes.awaited = s.writes.awaited.MergeUnordered(w, g); writes {
 		s.recordWrite(w)
 		s.ns.state.forwarded.note(w, g)
 	}
@@ -107,7 +107,7 @@ func (e *Executor) awaitApplied(ctx context.Context, s *Session, index uint64) e
 		if err != nil {
 			return err
 		}
-		forked := position.Applied(handle.Store()).Lost(handle.Group())
+		forked := position.Applied(handle.Store()).IsLost(handle.Group())
 		handle.Release()
 		if !forked {
 			return e.node.WaitApplied(ctx, index)
@@ -155,7 +155,7 @@ func (e *Executor) checkWaitReply(s *Session, p *planned, start int) {
 		g = handle.Group()
 		handle.Release()
 	}
-	if s.writes.previousEpoch.Lost(g) || s.writes.last.Lost(g) {
+	if s.writes.previousEpoch.IsLost(g) || s.writes.last.IsLost(g) {
 		s.writes.previousEpoch, s.writes.last.Index = position.Entry{}, s.writes.last.SurvivingIndex(g)
 		s.Out.Truncate(start)
 		s.Out.Error(string(errWriteLost))

@@ -46,7 +46,7 @@ func (b *Batch[C]) NoteAnyWrite(q *Queues[C], tx *store.Tx) {
 	for k := range q.keys {
 		b.markReady(q, tx, k)
 	}
-	slices.SortStableFunc(b.ready[before:], func(x, y Key) int { return cmp.Compare(q.first(x), q.first(y)) })
+	slices.SortStableFunc(b.ready[before:], func(x, y Key) int { return cmp.Compare(q.firstArrival(x), q.firstArrival(y)) })
 }
 
 // markReady adds a key to b.ready if clients are blocked on the key and it may be able to serve them. As in Redis, a
@@ -68,9 +68,9 @@ func typeOf(tx *store.Tx, k Key) (t store.Type, exists bool) {
 	return row.Type, exists
 }
 
-// first returns the arrival number of a key's first waiter, or 0 if the key no longer has waiters. The caller holds
+// firstArrival returns the arrival number of a key's first waiter, or 0 if the key no longer has waiters. The caller holds
 // q.mu.
-func (q *Queues[C]) first(k Key) uint64 {
+func (q *Queues[C]) firstArrival(k Key) uint64 {
 	if line := q.keys[k]; line != nil {
 		return line.Front().Value.(*Waiter[C]).order
 	}
@@ -126,7 +126,7 @@ func (b *Batch[C]) Serve(q *Queues[C], s *Server[C]) {
 			t, exists := typeOf(s.Tx, k)
 			fits := (w.on.Gone || exists && t == w.on.Type) && s.Allowed(&w.Call)
 			var next *Waiter[C]
-			if fits && (b.servedBytes > s.BytesMax || !w.covered(s.Tx)) {
+			if fits && (b.servedBytes > s.BytesMax || !w.locksCovered(s.Tx)) {
 				if !w.takes { // No later waiter may overtake one that removes elements.
 					next = q.claim(b, s.Own, k, w)
 				}
@@ -134,7 +134,7 @@ func (b *Batch[C]) Serve(q *Queues[C], s *Server[C]) {
 				w = next
 				continue
 			}
-			served := fits && b.try(s, w, k)
+			served := fits && b.tryWaiter(s, w, k)
 			if q.mayServeMore(s.Tx, k) {
 				next = q.claim(b, s.Own, k, w)
 			}
@@ -147,8 +147,8 @@ func (b *Batch[C]) Serve(q *Queues[C], s *Server[C]) {
 	b.ready, b.begun = b.ready[:0], 0
 }
 
-// try executes a claimed waiter's command on key k, and reports whether the command has replied.
-func (b *Batch[C]) try(s *Server[C], w *Waiter[C], k Key) bool {
+// tryWaiter executes a claimed waiter's command on key k, and reports whether the command has replied.
+func (b *Batch[C]) tryWaiter(s *Server[C], w *Waiter[C], k Key) bool {
 	b.served = append(b.served, w) // Add it before the call, so that a panic doesn't leave it claimed.
 	w.panicked = true              // This stays set if the call panics, which protects later writers of the key.
 	bytes, replied := s.Execute(w, k)
@@ -222,9 +222,9 @@ func (q *Queues[C]) mayServeMore(tx *store.Tx, k Key) bool {
 	return exists && line.kinds[t] > 0
 }
 
-// covered reports whether the transaction may execute the blocked command. That requires locks on all other keys that
+// locksCovered reports whether the transaction may execute the blocked command. That requires locks on all other keys that
 // the command writes, such as BLMOVE's destination. A command that has panicked before is never executed.
-func (w *Waiter[C]) covered(tx *store.Tx) bool {
+func (w *Waiter[C]) locksCovered(tx *store.Tx) bool {
 	if w.panicked {
 		return false
 	}

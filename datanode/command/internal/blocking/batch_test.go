@@ -8,7 +8,7 @@ func TestNoteAnyWriteWithoutWaiters(t *testing.T) {
 	var q Queues[struct{}]
 	b := Batch[struct{}]{ready: []Key{{0, "left"}, {0, "gone"}}}
 	b.NoteAnyWrite(&q, nil)
-	if len(b.ready) != 2 || q.first(b.ready[0]) != 0 {
+	if len(b.ready) != 2 || q.firstArrival(b.ready[0]) != 0 {
 		t.Errorf("the ready keys are %v", b.ready)
 	}
 }

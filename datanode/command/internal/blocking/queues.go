@@ -63,8 +63,8 @@ type Queues[C any] struct {
 // Len returns the number of waiters.
 func (q *Queues[C]) Len() int { return int(q.total.Load()) }
 
-// WithTimeout returns the number of waiters that have a timeout.
-func (q *Queues[C]) WithTimeout() int { return int(q.timed.Load()) }
+// LenWithTimeout returns the number of waiters that have a timeout.
+func (q *Queues[C]) LenWithTimeout() int { return int(q.timed.Load()) }
 
 // CountKeys returns the number of keys that clients are blocked on, and how many of these keys have a waiter that must
 // be woken if the key is deleted.
@@ -93,7 +93,7 @@ func (q *Queues[C]) Add(w *Waiter[C]) {
 			q.keys[k] = line
 		}
 		w.queueEntries[k] = line.PushBack(w)
-		if line.count(w, 1); w.on.Gone && line.gone == 1 {
+		if line.updateCounts(w, 1); w.on.Gone && line.gone == 1 {
 			q.ends++
 		}
 	}
@@ -113,7 +113,7 @@ func (q *Queues[C]) dequeue(w *Waiter[C], state State) {
 	for _, k := range w.keys {
 		line := q.keys[k]
 		line.Remove(w.queueEntries[k])
-		if line.count(w, -1); w.on.Gone && line.gone == 0 {
+		if line.updateCounts(w, -1); w.on.Gone && line.gone == 0 {
 			q.ends--
 		}
 		if line.Len() == 0 {
@@ -171,8 +171,8 @@ type queue[C any] struct {
 	kinds     [store.TypesEnd]int
 }
 
-// count updates the queue's counters when a waiter is added (n is 1) or removed (n is -1).
-func (q *queue[C]) count(w *Waiter[C], n int) {
+// updateCounts updates the queue's counters when a waiter is added (n is 1) or removed (n is -1).
+func (q *queue[C]) updateCounts(w *Waiter[C], n int) {
 	q.kinds[w.on.Type] += n
 	if len(w.destinations) > 0 {
 		q.movers += n

@@ -103,7 +103,7 @@ func (w *Waiter[C]) Sleep(ctx context.Context, now time.Time) {
 	if ctx.Err() != nil {
 		w.Cancel()
 	}
-	for done := ctx.Done(); !w.awake(); {
+	for done := ctx.Done(); !w.shouldWake(); {
 		select {
 		case <-w.signal:
 		case <-over:
@@ -117,8 +117,8 @@ func (w *Waiter[C]) Sleep(ctx context.Context, now time.Time) {
 	}
 }
 
-// awake reports whether Sleep must return, and begins a retry that was requested.
-func (w *Waiter[C]) awake() bool {
+// shouldWake reports whether Sleep must return, and begins a retry that was requested.
+func (w *Waiter[C]) shouldWake() bool {
 	w.in.mu.Lock()
 	defer w.in.mu.Unlock()
 	if w.state == Waiting && w.retry {

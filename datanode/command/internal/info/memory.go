@@ -53,7 +53,7 @@ func (w *Writer) Memory(m Memory) {
 		w.Line("memory_budget", m.Budget)
 	}
 	w.Line("memory_budget_used", m.BudgetUsed)
-	w.scripts(m)
+	w.writeScriptMemory(m)
 	w.Line("maxmemory", limit)
 	w.Line("maxmemory_human", humanBytes(limit))
 	w.Line("maxmemory_policy", m.Policy)
@@ -62,9 +62,9 @@ func (w *Writer) Memory(m Memory) {
 	w.Line("mem_allocator", "go")
 }
 
-// scripts writes the memory of compiled scripts and functions. Interpreters retain nothing else between calls, so
+// writeScriptMemory writes the memory of compiled scripts and functions. Interpreters retain nothing else between calls, so
 // Redis' fields for interpreter memory and for script texts have the same value here.
-func (w *Writer) scripts(m Memory) {
+func (w *Writer) writeScriptMemory(m Memory) {
 	scripts, libraries := m.ScriptBytes, m.LibraryBytes
 	w.Line("used_memory_lua", scripts)
 	w.Line("used_memory_vm_eval", scripts)

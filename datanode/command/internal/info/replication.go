@@ -48,7 +48,7 @@ func (w *Writer) Replication(r Replication, data *store.Store) {
 			fmt.Fprintf(w, "slave%d:ip=%s,port=%s,state=%s,offset=%d,lag=%d\r\n", i, s.Host, s.Port, state, s.AppliedIndex, s.LagSeconds)
 		}
 	} else {
-		w.replica(r.Replica)
+		w.writeReplica(r.Replica)
 	}
 	w.Line("master_failover_state", "no-failover")
 	w.Line("master_replid", r.History)
@@ -66,8 +66,8 @@ func (w *Writer) Replication(r Replication, data *store.Store) {
 	w.Line("repl_backlog_histlen", length)
 }
 
-// replica writes the fields of INFO replication that are specific to a replica.
-func (w *Writer) replica(r Replica) {
+// writeReplica writes the fields of INFO replication that are specific to a replica.
+func (w *Writer) writeReplica(r Replica) {
 	status, silence := "up", r.LagSeconds
 	if !r.LinkUp {
 		status, silence = "down", -1

@@ -54,8 +54,8 @@ func (w Entry) SurvivingIndex(g *atollpb.Group) uint64 {
 	return w.Index
 }
 
-// Lost reports whether a failover has truncated the write from the log.
-func (w Entry) Lost(g *atollpb.Group) bool { return w.SurvivingIndex(g) < w.Index }
+// IsLost reports whether a failover has truncated the write from the log.
+func (w Entry) IsLost(g *atollpb.Group) bool { return w.SurvivingIndex(g) < w.Index }
 
 // Merge returns a position that covers both w and the next write. The next write's index may be lower, because a write
 // that changes nothing reports the entry that it depends on.
@@ -66,9 +66,9 @@ func (w Entry) Merge(next Entry) Entry {
 	return next
 }
 
-// Cover is like Merge, for writes in any order. If their epochs differ, the result also covers what has survived of the
+// MergeUnordered is like Merge, for writes in any order. If their epochs differ, the result also covers what has survived of the
 // earlier write, provided that g knows the later epoch.
-func (w Entry) Cover(other Entry, g *atollpb.Group) Entry {
+func (w Entry) MergeUnordered(other Entry, g *atollpb.Group) Entry {
 	if other.Epoch < w.Epoch {
 		w, other = other, w
 	}
@@ -78,9 +78,9 @@ func (w Entry) Cover(other Entry, g *atollpb.Group) Entry {
 	return w.Merge(other)
 }
 
-// Recent reports whether the entry belongs to the group's current or previous epoch. If it is older, another node may
+// IsRecent reports whether the entry belongs to the group's current or previous epoch. If it is older, another node may
 // have been the primary in between, and the batch may have read data that was already overwritten.
-func (w Entry) Recent(g *atollpb.Group) bool {
+func (w Entry) IsRecent(g *atollpb.Group) bool {
 	return g.GetEpoch() == w.Epoch || IsPreviousEpoch(g, w.Epoch)
 }
 
