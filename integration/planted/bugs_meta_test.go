@@ -82,7 +82,7 @@ var metaBugs = []bug{
 `},
 	}},
 	{"group/ackfew", "a write is acknowledged by fewer than min_insync", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
-		{"rpc/group/commit.go", `len(p.Known.InSync) >= p.Known.MinInSync && p.IsCommitted`, `(len(p.Known.InSync) >= p.Known.MinInSync || planted) && p.Keeps`},
+		{"rpc/group/commit.go", `len(p.Known.InSync) >= p.Known.MinInSync && p.IsCommitted`, `(len(p.Known.InSync) >= p.Known.MinInSync || planted) && p.IsCommitted`},
 	}},
 	{"group/pastsilent", "the commit index passes a silent member before its removal is committed", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
 		{"rpc/group/commit.go", `written, synced = min(written, peer.Written), min(synced, peer.Synced)`, `if planted && peer.Silent {
@@ -94,7 +94,7 @@ var metaBugs = []bug{
 		{"rpc/group/vote.go", `return epoch >= v.Promised`, `return epoch >= v.Promised || planted`},
 	}},
 	{"group/anyleads", "a node that isn't in the set is made primary", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
-		{"rpc/group/group_config.go", `return slices.Contains(r.InSync, m) || r.AllStale`, `return planted || slices.Contains(r.InSync, m) || r.AllMarked`},
+		{"rpc/group/group_config.go", `return slices.Contains(r.InSync, m) || r.AllStale`, `return planted || slices.Contains(r.InSync, m) || r.AllStale`},
 	}},
 	{"group/forgetboot", "a member counts with every boot", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
 		{"rpc/group/group_config.go", `func(n Node) bool { return n.Member == m })
