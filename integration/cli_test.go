@@ -51,7 +51,7 @@ func TestErrorsShowNoInternals(t *testing.T) {
 		"token create acme --ttl 1ns":                 "--ttl is not in the future",
 		"token create acme --idempotency-key short":   "--idempotency-key is 5 bytes long",
 		"group update 1 --failover-after 2h":          "1h",
-		"group update 1 --min-insync 3":               "--min-insync takes",
+		"group update 1 --min-insync 3":               "--min-insync must be",
 		"node invite --role king":                     "--role: expected one of data, meta, server",
 		"node invite --uses 101":                      "--uses: expected at most 100",
 		"audit list --last 10001":                     "expected 0 to 10000",

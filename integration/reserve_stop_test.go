@@ -21,7 +21,7 @@ func TestOnlyOneNodeMayStop(t *testing.T) {
 	for _, kind := range []struct {
 		nodes   []*cluster.Process
 		refusal string
-	}{{d.Data, "1 would be in sync"}, {d.Metas, "1 of 3 metadata nodes would be left"}} {
+	}{{d.Data, "in-sync members would be 1"}, {d.Metas, "1 of 3 metadata nodes would be left"}} {
 		for _, p := range kind.nodes {
 			p.WaitProbe("/safe-to-stop", "ok")
 		}

@@ -60,7 +60,7 @@ func TestUnacknowledgedWrites(t *testing.T) {
 			}
 			g.Await("having a new primary", func(s adminapi.GroupStatus) bool { return s.Primary == g.IDs[1] })
 			primary.Start()
-			untilOutput(g.Meta, `keeps \d+ keys`, "status")
+			untilOutput(g.Meta, `holds \d+ keys`, "status")
 			g.Await("having the former primary in sync", func(s adminapi.GroupStatus) bool { return len(s.InSync) == 2 })
 
 			list, err := g.Meta.Admin().LostWrites(t.Context(), g.IDs[0], "", "", 10)
@@ -74,7 +74,7 @@ func TestUnacknowledgedWrites(t *testing.T) {
 			}
 			wantMetric(primary, metrics, fmt.Sprint("atoll_replication_lost_keys ", tt.lost))
 			if tt.lost > 0 {
-				awaitProblems(g.Meta, `lost_writes .*keeps 1 keys`)
+				awaitProblems(g.Meta, `lost_writes .*holds 1 keys`)
 				return
 			}
 			awaitProblems(g.Meta, `^$`)

@@ -171,7 +171,7 @@ func TestWipedVoterStaysOut(t *testing.T) {
 		p.start()
 		err := <-p.ran
 		p.ran <- nil
-		if !errors.Is(err, consensus.ErrTaken) || !strings.Contains(err.Error(), `"meta3" is in the cluster already`) {
+		if !errors.Is(err, consensus.ErrTaken) || !strings.Contains(err.Error(), `"meta3" is already in the cluster`) {
 			t.Fatalf("emptied disk at %s: %v", place, err)
 		}
 		if id := p.node.Status().ClusterID; id != "" {

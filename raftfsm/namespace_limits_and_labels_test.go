@@ -60,21 +60,21 @@ func TestSettingsAreBounded(t *testing.T) {
 		many = append(many, SetLabel{Key: fmt.Sprint("k", i)})
 	}
 	for want, c := range map[string]*UpdateNamespace{
-		"1 to 63 bytes":     {Labels: []SetLabel{{Key: ""}}},
-		"64 bytes long":     {Labels: []SetLabel{{Key: long[:64]}}},
-		"takes letters":     {Labels: []SetLabel{{Key: "a b"}}},
-		"at most 255 bytes": {Labels: []SetLabel{{Key: "a", Value: long}}},
-		"control":           {Labels: []SetLabel{{Key: "a", Value: "\x01"}}},
-		"at most 64":        {Labels: many},
-		"kind 8":            {Limits: []SetLimit{{8, 1, 1}}},
-		"above its hard":    {Limits: []SetLimit{{LimitKeys, 2, 1}}},
+		"1 to 63 bytes":        {Labels: []SetLabel{{Key: ""}}},
+		"64 bytes long":        {Labels: []SetLabel{{Key: long[:64]}}},
+		"takes letters":        {Labels: []SetLabel{{Key: "a b"}}},
+		"maximum is 255 bytes": {Labels: []SetLabel{{Key: "a", Value: long}}},
+		"control":              {Labels: []SetLabel{{Key: "a", Value: "\x01"}}},
+		"maximum is 64":        {Labels: many},
+		"kind 8":               {Limits: []SetLimit{{8, 1, 1}}},
+		"above its hard":       {Limits: []SetLimit{{LimitKeys, 2, 1}}},
 		"9223372036854775807": {
 			Limits: []SetLimit{{LimitBytes, 0, LimitMax + 1}},
 		},
-		"suspended 3": {Suspended: 3},
-		"read_only 3": {ReadOnly: 3}, "ignore_select 3": {IgnoreSelect: 3},
-		"contains a":  {Name: "a b"},
-		"is not an event class": {SetNotify: true, NotifyEvents: "KEq"},
+		"suspended has the value 3": {Suspended: 3},
+		"read_only has the value 3": {ReadOnly: 3}, "ignore_select has the value 3": {IgnoreSelect: 3},
+		"must not contain spaces": {Name: "a b"},
+		"is not an event class":   {SetNotify: true, NotifyEvents: "KEq"},
 	} {
 		c.ID = id
 		if err := m.refused(CodeInvalid, c); !strings.Contains(err.Message, want) || err.Field == "" {

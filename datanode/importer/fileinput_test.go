@@ -116,7 +116,7 @@ func TestNoDump(t *testing.T) {
 		"PK\x03\x04":                                                 "zip",
 		gzipped(""):                                                  "0 bytes",
 		gzipped("d" + string(make([]byte, 256)) + "ustar"):           "tar archive",
-		log[:len(log)-10]:                                            "cut off",
+		log[:len(log)-10]:                                            "is truncated",
 		dump[:16]:                                                    "ends after 16 bytes",
 		dumpOf("\x06\x03key\x81\x85\xe9\x65\xa2\xdc\xa9\x78\x00"): `"key" is a value of the module hellotype`,
 	} {

@@ -173,7 +173,7 @@ func TestVerifyFindsWrongRows(t *testing.T) {
 		}, "is in the expiry index with time 1"},
 		{"a lost member", func(db *pebble.DB) error {
 			return db.Delete(c.Sub(ns, 0, []byte("spread"), 1, false, []byte("f1")), pebble.NoSync)
-		}, "says 3 members"},
+		}, "records 3 members"},
 		{"lost members", func(db *pebble.DB) error {
 			p := prefix(2)
 			return db.DeleteRange(p, c.PrefixEnd(p), pebble.NoSync)
@@ -198,10 +198,10 @@ func TestVerifyFindsWrongRows(t *testing.T) {
 		}, "has an invalid length"},
 		{"a stream's lost entry", func(db *pebble.DB) error {
 			return db.Delete(c.Row(ns, 0, store.SubEntry, []byte("stream"), 3, index(1)), pebble.NoSync)
-		}, "says 3 entries"},
+		}, "records 3 entries"},
 		{"a stream's longer entry", func(db *pebble.DB) error {
 			return db.Set(c.Row(ns, 0, store.SubEntry, []byte("stream"), 3, index(1)), []byte("longer"), pebble.NoSync)
-		}, "says 3 entries"},
+		}, "records 3 entries"},
 		{"a stream's lost group", func(db *pebble.DB) error {
 			return db.Delete(c.Row(ns, 0, store.SubGroup, []byte("stream"), 3, []byte("group1")), pebble.NoSync)
 		}, "records 14 bytes for its consumer groups"},

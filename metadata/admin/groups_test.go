@@ -57,11 +57,11 @@ func TestPromotionKeepsWhatIsThere(t *testing.T) {
 		{name: "not in sync", n1: 9, n2: 9, n3: 5, in: adminapi.Promote{Target: "n3"}, refused: `node "n3" is not in sync, and may lack acknowledged replicated or durable writes: the in-sync nodes are n1 (the primary, serving), n2 (serving)`},
 		{name: "nobody in sync", n1: 9, n2: 9, n3: 9, silent: "n2", refused: "group 1 has no node that can become primary: the in-sync nodes are n1 (the primary, serving), n2 (silent)"},
 		{name: "a live primary has more", n1: 143, n2: 9, n3: 9, in: adminapi.Promote{Target: "n2", AcceptLoss: true}, refused: `node "n1" is live and has 134 entries that node "n2" lacks, which would be lost: it is the primary, and without --accept-loss nothing is lost; use --insist to promote node "n2" anyway`},
-		{name: "a live replica has more", n1: 150, n2: 143, n3: 9, silent: "n1", in: adminapi.Promote{Target: "n3", AcceptLoss: true}, refused: `node "n2" is live and has 134 entries that node "n3" lacks, which would be lost: promote it instead; --insist`},
+		{name: "a live replica has more", n1: 150, n2: 143, n3: 9, silent: "n1", in: adminapi.Promote{Target: "n3", AcceptLoss: true}, refused: `node "n2" is live and has 134 entries that node "n3" lacks, which would be lost: promote it instead; use --insist`},
 		{name: "insisted on", n1: 150, n2: 143, n3: 9, silent: "n1", in: adminapi.Promote{Target: "n3", AcceptLoss: true, Insist: true}, primary: "n3", lost: 141},
 		{name: "the best of the rest", n1: 150, n2: 9, n3: 12, silent: "n1", in: adminapi.Promote{AcceptLoss: true}, primary: "n3", lost: 138},
 		{name: "a silent replica has more", n1: 150, n2: 81, n3: 9, silent: "n1 n2", in: adminapi.Promote{AcceptLoss: true}, refused: `node "n2" is not reporting, but is the better choice: its last report, 0s ago, had 72 entries that node "n3" lacks, and it may have more; it is in the in-sync set and node "n3" is not, so acknowledged replicated and durable writes are at stake`},
-		{name: "a silent replica may have more", n1: 9, n2: 9, n3: 9, silent: "n1 n2", in: adminapi.Promote{AcceptLoss: true}, refused: `node "n2" is silent`},
+		{name: "a silent replica may have more", n1: 9, n2: 9, n3: 9, silent: "n1 n2", in: adminapi.Promote{AcceptLoss: true}, refused: `node "n2" is not reporting`},
 		{name: "a silent replica has more async writes", n1: 20, n2: 9, n3: 12, silent: "n1 n3", in: adminapi.Promote{AcceptLoss: true}, refused: `had 3 entries that node "n2" lacks, and it may have more; acknowledged async and local writes`},
 		{name: "a silent replica has less", n1: 9, n2: 9, n3: 5, silent: "n1 n3", in: adminapi.Promote{AcceptLoss: true}, primary: "n2"},
 		{name: "insisted on beside a silent replica", n1: 150, n2: 81, n3: 9, silent: "n1 n2", in: adminapi.Promote{AcceptLoss: true, Insist: true}, primary: "n3", lost: 141},
@@ -106,7 +106,7 @@ func TestGroupSettings(t *testing.T) {
 		text string
 	}{
 		{1, adminapi.UpdateGroup{MinInSync: 4}, adminapi.CodeInvalid, "min_insync must be between 1 and 3, because the group has 3 nodes; it is currently 2"},
-		{1, adminapi.UpdateGroup{FailoverAfterMs: 100}, adminapi.CodeInvalid, "failover_after takes 3s to 1h0m0s"},
+		{1, adminapi.UpdateGroup{FailoverAfterMs: 100}, adminapi.CodeInvalid, "failover_after must be between 3s and 1h0m0s"},
 		{2, adminapi.UpdateGroup{MinInSync: 1}, adminapi.CodeNotFound, "group 2 was not found"},
 	} {
 		if _, err := w.client.UpdateGroup(ctx, tt.id, tt.in); codeOf(err) != tt.code || !strings.Contains(err.Error(), tt.text) {

@@ -139,7 +139,7 @@ func TestAssign(t *testing.T) {
 	assign := func(in adminapi.AssignNamespace) func() error {
 		return func() (err error) { out, err = w.client.AssignNamespace(t.Context(), "acme", in); return err }
 	}
-	w.refusedWith("group 1 serves it", assign(adminapi.AssignNamespace{To: 2, Force: true, BeginEmpty: true}))
+	w.refusedWith("group 1 is serving it", assign(adminapi.AssignNamespace{To: 2, Force: true, BeginEmpty: true}))
 	source.Live = false
 	w.refusedWith("may be serving it", assign(adminapi.AssignNamespace{To: 2, Force: true, BeginEmpty: true}))
 	source.Live, source.StrayCopies = true, slices.Repeat([]*atollpb.CopyReport{{NamespaceId: 1}}, 1024)

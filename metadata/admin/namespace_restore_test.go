@@ -72,7 +72,7 @@ func TestRestoreNamespace(t *testing.T) {
 	}
 	refusal = nil
 	for name, in := range map[string]adminapi.RestoreNamespace{
-		"at is missing": {}, "namespace itself": {At: &at, Into: "acme"}, "no default namespace": {At: &at, Into: "default"},
+		"at is missing": {}, "namespace that is being restored": {At: &at, Into: "acme"}, "can't be the default namespace": {At: &at, Into: "default"},
 	} {
 		if _, err := w.client.RestoreNamespace(t.Context(), "acme", in); err == nil || !strings.Contains(err.Error(), name) {
 			t.Errorf("%s: %v", name, err)

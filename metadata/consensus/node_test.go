@@ -134,7 +134,7 @@ func TestBadValuesAreRefusedAtTheStart(t *testing.T) {
 	t.Parallel()
 	c := testConfig(t, t.TempDir())
 	c.NodeID = "a b"
-	if _, err := Open(c); err == nil || !strings.Contains(err.Error(), `node id "a b" takes letters`) {
+	if _, err := Open(c); err == nil || !strings.Contains(err.Error(), `node id "a b" may contain only letters`) {
 		t.Errorf("node id: %v", err)
 	}
 	if entries, err := os.ReadDir(c.Dir); err != nil || len(entries) != 0 {

@@ -193,7 +193,7 @@ func TestDamageIsRefusedAtTheStart(t *testing.T) {
 				t.Fatal(err)
 			}
 		})},
-		{"a snapshot of another place", "are invalid for this snapshot", snapshot(replace("meta.json", `"Index":`, `"Index":1`))},
+		{"a snapshot of another place", "has an invalid term or index", snapshot(replace("meta.json", `"Index":`, `"Index":1`))},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			dir, _ := usedDirectory(t)

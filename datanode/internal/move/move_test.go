@@ -386,7 +386,7 @@ func TestTargetStallsAfterSeal(t *testing.T) {
 			return nil
 		}
 		c.open(0)
-		c.wantAborted("not switched within 5s")
+		c.wantAborted("the switch didn't finish within 5s")
 	})
 }
 

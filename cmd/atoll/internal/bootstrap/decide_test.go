@@ -64,7 +64,7 @@ func TestDecide(t *testing.T) {
 		{"a", "", "empty X X", "join b,c", ""},
 		{"a", "", "empty X Y", "wait", "more than one cluster"},
 		{"a", "", "empty secret X", "join c", ""},
-		{"a", "", "empty secret empty", "wait", "b: it has a different cluster-secret"},
+		{"a", "", "empty secret empty", "wait", "b: the other node has a different cluster-secret"},
 		{"a", "", "empty secret secret", "exit", "cluster-secret"},
 		{"a", "", "empty empty expect5", "wait", "its bootstrap-expect is 5, and this node's is 3"},
 		{"a", "", "empty expect5 expect5", "exit", "bootstrap-expect"},

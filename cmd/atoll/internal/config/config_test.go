@@ -94,7 +94,7 @@ func TestConfigRefusals(t *testing.T) {
 		{"join: {a: b}", "", "", []string{"join", "list"}},
 		{"", "", "--join=nonsense", []string{"--join", `"nonsense" is not host:port`}},
 		{"join: [a:1, b]", "", "", []string{"join", `"b" is not host:port`}},
-		{"", "", "--node-id=a b", []string{"--node-id", "ATOLL_NODE_ID", `"a b" takes letters`}},
+		{"", "", "--node-id=a b", []string{"--node-id", "ATOLL_NODE_ID", `"a b" may contain only letters`}},
 		{"", "ATOLL_NODE_ID=..", "", []string{"--node-id", "can't be '.' or '..'"}},
 		{"", "", "--console-url=ops.example.com/atoll", []string{"--console-url", "http or https URL"}},
 		{"", "", "--console-url=ftp://ops.example.com", []string{"--console-url", "http or https URL"}},

@@ -20,7 +20,7 @@ func TestP3LateNodesAreNamed(t *testing.T) {
 	_, stderr, code := a.cli("", "token", "revoke", "acme", "tok_1")
 	late, silent, _ := strings.Cut(stderr, "\n")
 	if code != exitNotApplied || !strings.Contains(late, "not yet applied by n1:") || !strings.Contains(silent, "can't reach n2:") ||
-		!strings.Contains(silent, "not applied everywhere: n1, n2 may") {
+		!strings.Contains(silent, "not all data nodes have applied it yet: n1, n2 may") {
 		t.Errorf("exit code %d, stderr %q", code, stderr)
 	}
 	for _, c := range []struct {

@@ -121,7 +121,7 @@ func readSecret(source string, r io.Reader) (string, error) {
 	case line == "":
 		return "", fmt.Errorf("%s is empty: expected a secret on its first line", source)
 	case !utf8.ValidString(line), strings.Contains(line, "\x00"): // NUL bytes suggest UTF-16 without a byte-order mark.
-		return "", fmt.Errorf("the first line of %s is not valid UTF-8", source)
+		return "", fmt.Errorf("%s doesn't begin with a line of valid UTF-8", source)
 	}
 	return line, nil
 }
