@@ -117,10 +117,7 @@ func clientSetInfo(c *Ctx) {
 // appendClientLine appends the session's line of CLIENT LIST. Fields that have no equivalent in Atoll, such as some
 // buffer sizes, are 0.
 func (s *Session) appendClientLine(b []byte, nowMS int64) []byte {
-	last, waits := "NULL", s.activity.unsentBytes.Load()
-	if p := s.Pushes(); p != nil {
-		waits += int64(p.Bytes())
-	}
+	last, waits := "NULL", s.activity.unsentBytes.Load()+int64(s.push.Bytes())
 	if cmd := s.activity.lastCommand.Load(); cmd != nil {
 		last = cmd.full
 	}
@@ -145,7 +142,7 @@ func (s *Session) appendClientLine(b []byte, nowMS int64) []byte {
 	number(" qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=", waits)
 	text(" tot-mem=0 events=r cmd=", last)
 	text(" user=", userOf(&info.grant))
-	number(" redir=", s.tracking.Mode().Target())
+	number(" redir=", s.tracking.Mode().RedirectID())
 	number(" resp=", int64(info.proto))
 	text(" lib-name=", info.libName)
 	text(" lib-ver=", info.libVer)

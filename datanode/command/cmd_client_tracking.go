@@ -126,7 +126,7 @@ func (s *Session) trackingFlags() (flags string) {
 	return flags
 }
 
-func clientGetRedir(c *Ctx) { c.Out.Int(c.Session.tracking.Mode().Target()) }
+func clientGetRedir(c *Ctx) { c.Out.Int(c.Session.tracking.Mode().RedirectID()) }
 
 // clientCaching implements CLIENT CACHING, which in OPTIN or OPTOUT mode decides whether the next command's keys are
 // tracked.

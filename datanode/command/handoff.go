@@ -140,7 +140,7 @@ func (e *Executor) prepareHandoff(s *Session, grant tenant.Grant, cmds []redcon.
 	if w := s.block.waiter.Load(); w != nil {
 		cmds[0].Args = w.Call.args
 	}
-	if s.boundToNode(false) || s.pubsub.Bytes() > pubsub.TravelBytesMax || s.replconf.FunctionsOnly {
+	if s.boundToNode(false) || s.pubsub.Bytes() > pubsub.HandoffBytesMax || s.replconf.FunctionsOnly {
 		e.stats.handoffs.closed.Add(1)
 		// Clients send a pipeline again if its connection closes, which is only safe if none of it has run.
 		if partial && !s.multi.open && !s.RepliesSuppressed() {

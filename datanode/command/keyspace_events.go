@@ -124,7 +124,7 @@ func (e *Executor) NotifyBackgroundDeletes(v *tenant.View, swept store.Swept) {
 	if st, ok := e.stats.namespaces.Load(swept.Namespace); ok {
 		st.(*namespaceState).counters.CountEvicted(swept.Keys)
 		st.(*namespaceState).blocked.NoteExpired(&swept)
-		st.(*namespaceState).tracking.InvalidateBackgroundExpiry(&swept)
+		st.(*namespaceState).tracking.InvalidateBackgroundDeletes(&swept)
 	}
 	if ns := v.Namespace(swept.Namespace); ns != nil && ns.Notify.Effective() != 0 {
 		e.broker.PublishBackgroundDeletes(ns.Notify, durabilities[ns.Durability], &swept)

@@ -37,8 +37,8 @@ func (e *Executor) Publish(m *Message) int {
 	return receivers
 }
 
-// PublishLocally sends a message to the subscribers on this node only, and returns their number. It is called directly for
-// messages that arrive from other nodes.
+// PublishLocally sends a message to the subscribers on this node only, and returns their number. It is called directly
+// for messages that arrive from other nodes.
 func (e *Executor) PublishLocally(m *Message) int {
 	found, ok := e.stats.namespaces.Load(m.Namespace)
 	if !ok {

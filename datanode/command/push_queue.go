@@ -70,12 +70,12 @@ func (s *Session) TakePushes() bool {
 }
 
 // OnPushes sets a callback that tells the connection to check its message queue. It is called when another session has
-// created the queue, and when messages arrive after Pushes.HandToEventLoop. It runs under locks, including key locks, so it must
-// not block.
+// created the queue, and when messages arrive after Pushes.HandToEventLoop. It runs under locks, including key locks,
+// so it must not block.
 func (s *Session) OnPushes(notify func()) { s.push.OnMessages(notify) }
 
-// CloseIfSlowSubscriber closes a session whose message queue has exceeded the soft limit for too long, and reports whether it did.
-// Any goroutine may call it.
+// CloseIfSlowSubscriber closes a session whose message queue has exceeded the soft limit for too long, and reports
+// whether it did. Any goroutine may call it.
 func (e *Executor) CloseIfSlowSubscriber(s *Session, now time.Time) bool {
 	return s.push.DisconnectIfSlow(now)
 }

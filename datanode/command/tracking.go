@@ -76,16 +76,16 @@ func invalidateSessions(parts []batchPart) {
 	}
 }
 
-// invalidateIfStoreReplaced tells all clients with CLIENT TRACKING to drop their caches if a full sync has replaced the node's
-// store. It must be called before any read from the new store.
+// invalidateIfStoreReplaced tells all clients with CLIENT TRACKING to drop their caches if a full sync has replaced the
+// node's store. It must be called before any read from the new store.
 func (e *Executor) invalidateIfStoreReplaced(handle StoreHandle) {
 	if e.sessions.tracked.Active() {
 		e.sessions.tracked.UseStore(handle.Store())
 	}
 }
 
-// InvalidateAfterFullSync tells clients with CLIENT TRACKING to drop their caches if a full sync has replaced the node's store. Every
-// batch makes the same check, so InvalidateAfterFullSync only matters while no commands arrive.
+// InvalidateAfterFullSync tells clients with CLIENT TRACKING to drop their caches if a full sync has replaced the
+// node's store. Every batch makes the same check, so InvalidateAfterFullSync only matters while no commands arrive.
 func (e *Executor) InvalidateAfterFullSync() {
 	if !e.sessions.tracked.Active() {
 		return

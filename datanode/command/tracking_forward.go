@@ -9,7 +9,7 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// trackedCall connects commands that a replica forwards to their tracking.Call. The methods answered, beforeReply and
+// trackedCall connects commands that a replica forwards to their tracking.Call. The methods recordReply, beforeReply and
 // afterReply do nothing on a nil trackedCall.
 type trackedCall struct {
 	*tracking.Call
@@ -33,7 +33,7 @@ func (e *Executor) beginTrackedCall(s *Session, plan []planned, cmds []redcon.Co
 		o.Reads = o.Reads || c.mayReadTrackedKeys(i)
 	}
 	if args := cmds[0].Args; plan[0].cmd.Blocks(args) {
-		o.Only = args[1:]
+		o.BlockingArgs = args[1:]
 	}
 	c.Call = s.tracking.BeginCall(o)
 	return c

@@ -34,7 +34,7 @@ type Line struct {
 	args []byte // The quoted arguments, each preceded by a space.
 }
 
-// NewLine formats a command. name is as for redact.Limits.Args. The line doesn't refer to args.
+// NewLine formats a command. name is the command's full name, such as "config|set". The line keeps no reference to args.
 func NewLine(caller Caller, at time.Time, name string, args [][]byte) *Line {
 	l, n := &Line{Caller: caller, at: at}, 0
 	for a := range (redact.Limits{Count: argsMax, Bytes: argBytesMax}).Args(name, args) {

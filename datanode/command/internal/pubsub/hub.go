@@ -32,7 +32,7 @@ type Hub struct {
 	broker      *Broker
 	account     push.Account
 	live        atomic.Int64 // The number of subscriptions.
-	subscribers atomic.Int64
+	subscribers atomic.Int64 // The number of connections with at least one subscription.
 	// order is held while a message is queued for its subscribers, so that all subscribers on this node receive
 	// messages in the same order.
 	order  sync.Mutex
@@ -148,7 +148,7 @@ func (h *Hub) Announce(m *Message, tls bool) {
 }
 
 // send queues a message for the subscribers of its channel and, unless it is a shard message, of all matching patterns.
-// only and the results are as for topic.send.
+// only may be nil, or chooses among the subscribers. The results are as for Deliver.
 func (h *Hub) send(m *Message, only func(Conn) bool) (receivers, bytes int) {
 	exact, patterns, complete := h.matchingTopics(m)
 	if !complete {

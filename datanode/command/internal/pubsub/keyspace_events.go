@@ -38,8 +38,8 @@ func (b *Broker) PublishBatch(w *Write, events *datatype.Events, messages []Pend
 	}
 }
 
-// PublishBackgroundDeletes publishes the events of keys and hash fields that the store has expired or evicted. The caller holds the
-// keys' locks.
+// PublishBackgroundDeletes publishes the events of keys and hash fields that the store has expired or evicted. The
+// caller holds the keys' locks.
 func (b *Broker) PublishBackgroundDeletes(classes keyevent.Classes, level store.Durability, swept *store.Swept) {
 	w := &Write{Namespace: swept.Namespace, Classes: classes, Index: swept.Index, Commit: CommitPoint{swept.Store, swept.Index, level}}
 	publish := func(k *store.SweptKey, event string) {

@@ -1,8 +1,6 @@
 package pubsub
 
-import (
-	"github.com/atolldb/atoll/datanode/command/family"
-)
+import "github.com/atolldb/atoll/datanode/command/family"
 
 // These are the limits on subscriptions. The names of subscriptions also count towards client-memory.
 const (
@@ -34,9 +32,10 @@ const (
 	errManyPatterns           = family.Error("LIMIT patterns: a namespace's subscribed patterns may total at most 1048576 bytes on a node, no subscription was added")
 )
 
-// Admit returns an error reply if subscribing to names in h would exceed a limit. Otherwise it counts the names in h and
-// returns "", and the caller must then call Subscribe for each of them. anonymous is true for a connection without a
-// token. reserve is asked for the memory of the subscriptions, in bytes, and returns an error reply or "".
+// Admit returns an error reply if subscribing to names in h would exceed a limit. Otherwise it counts the new
+// subscriptions in h and returns "", and the caller must then call Subscribe for each of them. anonymous is true for a
+// connection without a token. reserve is asked for the memory of the subscriptions, in bytes, and returns an error
+// reply or "".
 func (s *Subscriber) Admit(h *Hub, kind Kind, names [][]byte, anonymous bool, reserve func(bytes int) family.Error) family.Error {
 	bytes := 0
 	for _, name := range names {

@@ -22,13 +22,13 @@ import (
 //     Config.RetainFor after the switch, and a subscriber that arrives gets those of its channels first.
 //   - A subscriber is disconnected if the retained messages are incomplete, or if it has missed a whole placement.
 //
-// Subscribers that follow the primary change their node at a switchover too. PUBLISH is held while the old
-// primary has stopped, and the new one retains its own messages for Config.RetainFor. Both also relay their messages to each
-// other, so such a subscriber could get a message on both nodes. It therefore gets none that a primary has relayed.
+// Subscribers that follow the primary change their node at a switchover too. PUBLISH is held while the old primary has
+// stopped, and the new one retains its own messages for Config.RetainFor. Both also relay their messages to each other,
+// so such a subscriber could get a message on both nodes. It therefore gets none that a primary has relayed.
 
 const (
-	// TravelBytesMax limits the subscriptions that travel with a session, as Subscriber.Bytes counts them.
-	TravelBytesMax = 384 << 10
+	// HandoffBytesMax limits the subscriptions that are handed off with a session, as Subscriber.Bytes counts them.
+	HandoffBytesMax = 384 << 10
 	// retainedBytesMax limits one namespace's retained messages. Those of all namespaces may use half of the memory
 	// that is allowed for push messages.
 	retainedBytesMax = push.SoftBytesMax
@@ -67,8 +67,8 @@ func (h *Hub) RetainForMove(move uint64, prepare func()) {
 	}
 }
 
-// RetainForEpoch begins to retain the messages of an epoch in which this node is the primary. It acts once for each epoch, and
-// not for one that began before this process, or before the namespace came here.
+// RetainForEpoch begins to retain the messages of an epoch in which this node is the primary. It acts once for each
+// epoch, and not for one that began before this process, or before the namespace came here.
 func (h *Hub) RetainForEpoch(epoch uint64) {
 	r := &h.retained
 	isNew := func() bool { return epoch > max(r.epoch.Load(), r.move.Load(), h.broker.cfg.FirstRevision()) }
@@ -85,8 +85,8 @@ func (h *Hub) RetainForEpoch(epoch uint64) {
 	}
 }
 
-// ExpireRetained drops the retained messages once Config.RetainFor has passed since their move ended or their epoch began.
-// ns is the namespace in the view of the given revision, or nil if it was deleted.
+// ExpireRetained drops the retained messages once Config.RetainFor has passed since their move ended or their epoch
+// began. ns is the namespace in the view of the given revision, or nil if it was deleted.
 func (h *Hub) ExpireRetained(ns *tenant.Namespace, revision uint64) {
 	r := &h.retained
 	if !r.active.Load() {
@@ -131,8 +131,8 @@ func (h *Hub) retain(m *Message) {
 	h.account.Charge(size)
 }
 
-// TakeSubscriptions ends the subscriptions of a connection that leaves this node, and returns them for the next node. There must be
-// at least one. epoch is that of the primary which the connection follows, or 0.
+// TakeSubscriptions ends the subscriptions of a connection that leaves this node, and returns them for the next node.
+// There must be at least one. epoch is that of the primary which the connection follows, or 0.
 func (s *Subscriber) TakeSubscriptions(epoch uint64) *atollpb.HandoffSubscriptions {
 	defer s.Reset()
 	return &atollpb.HandoffSubscriptions{
@@ -151,9 +151,9 @@ type Arrival struct {
 	Admit func(kind Kind, names [][]byte) bool
 }
 
-// ResumeSubscriptions subscribes a connection that has come from another node, without confirmations, and queues the messages that it
-// has missed. It returns false if some of these are not retained, or a limit is exceeded. The caller must then close the
-// connection.
+// ResumeSubscriptions subscribes a connection that has come from another node, without confirmations, and queues the
+// messages that it has missed. It returns false if some of these are not retained, or a limit is exceeded. The caller
+// must then close the connection.
 func (s *Subscriber) ResumeSubscriptions(h *Hub, a Arrival) bool {
 	moved := a.List.GetPlacedBy() != a.Placement.GetPlacedBy()
 	if !moved {

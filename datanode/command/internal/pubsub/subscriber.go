@@ -11,9 +11,10 @@ import (
 
 // Conn is what the package knows of a subscriber's connection.
 type Conn interface {
-	// UsesTLS and FollowsPrimary may be called by any goroutine, under locks. FollowsPrimary reports whether the
-	// connection changes its node whenever the primary does.
+	// UsesTLS may be called by any goroutine, also under locks.
 	UsesTLS() bool
+	// FollowsPrimary reports whether the connection changes its node whenever the primary does. Any goroutine may call
+	// it, also under locks.
 	FollowsPrimary() bool
 	// PlacedBy returns the revision of the namespace's placement, as the connection's current command sees it.
 	PlacedBy() uint64
@@ -144,6 +145,7 @@ func (s *Subscriber) Reset() {
 }
 
 // Change is a subscription that has begun or ended. Name is nil for an UNSUBSCRIBE that has found nothing to end.
+// Name is not copied, so it must stay valid for as long as the change may be undone.
 type Change struct {
 	Kind  Kind
 	Name  []byte
@@ -162,8 +164,9 @@ func (s *Subscriber) Undo(changes []Change) {
 	}
 }
 
-// WriteConfirmation writes the confirmation of a change to out. As in Redis, CLIENT REPLY OFF and SKIP don't suppress it. So if
-// silenced is true, it is sent as an out-of-band message, for which the connection's push.Client must have a queue.
+// WriteConfirmation writes the confirmation of a change to out. As in Redis, CLIENT REPLY OFF and SKIP don't suppress
+// it. So if silenced is true, it is sent as an out-of-band message, for which the connection's push.Client must have a
+// queue.
 func (s *Subscriber) WriteConfirmation(out *family.Reply, silenced bool, c Change) {
 	if silenced {
 		own := family.NewReply(0)

@@ -37,8 +37,8 @@ type Client struct {
 	queue   atomic.Pointer[Queue]
 	resp3   atomic.Bool
 	tooSlow atomic.Bool // The connection was closed because too much was queued for it.
-	ending  atomic.Bool
-	removed atomic.Bool
+	ending  atomic.Bool // BeginClose was called.
+	removed atomic.Bool // Close was called.
 }
 
 // Init sets the connection. It must be called before the client gets a queue.
@@ -101,8 +101,8 @@ func (c *Client) create(account *Account) {
 // Account returns the account that the queue counts in. The client must have a queue.
 func (c *Client) Account() *Account { return c.Queue().account.Load() }
 
-// Send queues a message, and reports whether it did. If the queue would exceed limit bytes or one of the common
-// bounds, Send disconnects the client instead. The client must have a queue.
+// Send queues a message, and reports whether it did. If the queue would exceed limit bytes, the soft limit for too
+// long, or its share of the node's memory, Send disconnects the client instead. The client must have a queue.
 func (c *Client) Send(m *Message, limit int) bool {
 	if !c.Queue().add(m, limit) {
 		c.Disconnect()
@@ -129,7 +129,8 @@ func (c *Client) Disconnect() {
 // Disconnected reports whether Disconnect was called.
 func (c *Client) Disconnected() bool { return c.tooSlow.Load() }
 
-// DisconnectIfSlow disconnects the client if its queue has exceeded SoftBytesMax for too long, and reports whether it did.
+// DisconnectIfSlow disconnects the client if its queue has exceeded SoftBytesMax for too long, and reports whether it
+// did.
 func (c *Client) DisconnectIfSlow(now time.Time) bool {
 	q := c.Queue()
 	if q == nil || !q.overSoftLimitTooLong(now) {

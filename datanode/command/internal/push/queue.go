@@ -112,7 +112,7 @@ func (q *Queue) overSoftLimitTooLong(now time.Time) bool {
 	return q.overflow
 }
 
-// Bytes returns the size of the queued messages in bytes. Any goroutine may call it.
+// Bytes returns the size of the queued messages. Any goroutine may call it.
 func (q *Queue) Bytes() int { return int(q.size.Load()) }
 
 // pop removes and returns the oldest message. The caller holds q.mu.
@@ -168,8 +168,8 @@ func (q *Queue) Wait() bool {
 	return !q.closed && !q.detached
 }
 
-// HandToEventLoop hands the queue from the writer goroutine to the event loop. Wait returns false, and from now on the callback of
-// Client.OnMessages is called when there are messages for Client.DrainAndPause.
+// HandToEventLoop hands the queue from the writer goroutine to the event loop. Wait returns false, and from now on the
+// callback of Client.OnMessages is called when there are messages for Client.DrainAndPause.
 func (q *Queue) HandToEventLoop() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -273,8 +273,8 @@ func (q *Queue) drop() {
 	q.discard()
 }
 
-// moveToAccount transfers the queue to another namespace's account. Messages that are already queued stay charged to the old
-// account.
+// moveToAccount transfers the queue to another namespace's account. Messages that are already queued stay charged to
+// the old account.
 func (q *Queue) moveToAccount(to *Account) {
 	if from := q.account.Load(); from != to {
 		to.countQueue(1)

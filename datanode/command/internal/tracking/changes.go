@@ -1,8 +1,6 @@
 package tracking
 
-import (
-	"github.com/atolldb/atoll/datanode/store"
-)
+import "github.com/atolldb/atoll/datanode/store"
 
 // Changes lists the keys that a command or a log entry has changed, in order. A batch reuses one for all its commands.
 type Changes struct {
@@ -18,7 +16,7 @@ type Changes struct {
 }
 
 type keyChange struct {
-	end  int // The offset in changes.names at which the key's name ends.
+	end  int // The offset in Changes.names at which the key's name ends.
 	what store.Change
 }
 
@@ -111,7 +109,7 @@ func (c *Changes) EndCommand(client *Client, cmd *Command) {
 	}
 	if client.Mode().TracksRead(client.Caching) {
 		for _, at := range cmd.Read {
-			t.remember(cmd.Args[at], c.expired(cmd.Args[at]))
+			t.trackKey(cmd.Args[at], c.expired(cmd.Args[at]))
 		}
 	}
 	c.reset()

@@ -30,7 +30,7 @@ type Client struct {
 	isRedirectTarget atomic.Bool // The session has been sent another session's invalidations.
 }
 
-// Init must be called before the client turns tracking on, or Config.Client returns it.
+// Init must be called before the client turns tracking on, or Config.Client can return it.
 func (c *Client) Init(conn Conn, pushes *push.Client) { c.conn, c.pushes = conn, pushes }
 
 // Mode returns the tracking options, or nil if tracking is off. Any goroutine may call it.
@@ -48,7 +48,8 @@ func (c *Client) RedirectBroken() bool {
 	return t != nil && t.broken.Load()
 }
 
-// IsRedirectTarget reports whether the connection has been sent another client's invalidations. Any goroutine may call it.
+// IsRedirectTarget reports whether the connection has been sent another client's invalidations. Any goroutine may call
+// it.
 func (c *Client) IsRedirectTarget() bool { return c.isRedirectTarget.Load() }
 
 // Set sets the tracking options. A nil mode turns tracking off. ns must stay the same until Reset, and the
@@ -80,9 +81,9 @@ func (c *Client) InvalidateAll() {
 	}
 }
 
-// TakeInvalidations moves the queued messages of a tracking client into its reply buffer. The caller holds the locks of the keys that
-// the client's commands read, so these keys can't change any more. first is true before the client's first reply in
-// this batch. That first call also holds back later messages until the replies are sent.
+// TakeInvalidations moves the queued messages of a tracking client into its reply buffer. The caller holds the locks of
+// the keys that the client's commands read, so these keys can't change any more. first is true before the client's
+// first reply in this batch. That first call also holds back later messages until the replies are sent.
 func (c *Client) TakeInvalidations(out *family.Reply, silenced, first bool) {
 	t := c.tracker.Load()
 	if t == nil {
@@ -101,9 +102,9 @@ func (c *Client) TakeInvalidations(out *family.Reply, silenced, first bool) {
 // BeginCommand must be called before each command that TakeOwnInvalidations may follow.
 func (c *Client) BeginCommand() { c.expiredPushes = 0 }
 
-// TakeOwnInvalidations writes the messages that were queued during the client's last command. at is the offset at which that
-// command's reply begins. As in Redis, the messages follow the reply. But if the command was a read that found a key
-// expired, the invalidation of that key precedes the reply.
+// TakeOwnInvalidations writes the messages that were queued during the client's last command. at is the offset at which
+// that command's reply begins. As in Redis, the messages follow the reply. But if the command was a read that found a
+// key expired, the invalidation of that key precedes the reply.
 func (c *Client) TakeOwnInvalidations(out *family.Reply, silenced bool, at int) {
 	if c.expiredPushes > 0 && !silenced {
 		end := out.Len()
@@ -117,9 +118,9 @@ func (c *Client) TakeOwnInvalidations(out *family.Reply, silenced bool, at int) 
 	c.TakeInvalidations(out, silenced, false)
 }
 
-// SaveInvalidations saves the invalidations between the replies of a batch that is about to be restarted, and so discards its
-// replies. It moves them to offset start, where the replies begin, and returns the offset at which they end. ok is
-// false if they are lost, because the buffer has overflowed.
+// SaveInvalidations saves the invalidations between the replies of a batch that is about to be restarted, and so
+// discards its replies. It moves them to offset start, where the replies begin, and returns the offset at which they
+// end. ok is false if they are lost, because the buffer has overflowed.
 func (c *Client) SaveInvalidations(out *family.Reply, start int) (end int, ok bool) {
 	t := c.tracker.Load()
 	if t == nil || len(t.inline) == 0 {

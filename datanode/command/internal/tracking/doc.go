@@ -13,16 +13,16 @@
 // So everything happens under the key's lock, which a batch takes before its first command and holds until its commit
 // is over:
 //
-//   - A batch records its own reads (Changes.EndCommand). If it got the lock before a writer, the writer finds the record.
-//     Otherwise it has read the new value.
+//   - A batch records its own reads (Changes.EndCommand). If it got the lock before a writer, the writer finds the
+//     record. Otherwise it has read the new value.
 //   - A batch sends the invalidations for a write right after the command, before the commit. No
 //     other batch can read the key until then. If the commit fails, the needless invalidation only costs the client a
 //     read.
 //   - Once a batch has its locks, it writes the session's queued invalidations before its replies. Invalidations caused
-//     by the session's own command follow that command's reply, as in Redis (Client.TakeInvalidations). Only those that a read
-//     sends before its key is recorded may precede its reply (Client.TakeOwnInvalidations). A recorded key may be evicted at
-//     once, or change in another database, which has different locks. If that invalidation preceded the value, the
-//     client would cache a value that is no longer tracked.
+//     by the session's own command follow that command's reply, as in Redis (Client.TakeInvalidations). Only those that
+//     a read sends before its key is recorded may precede its reply (Client.TakeOwnInvalidations). A recorded key may
+//     be evicted at once, or change in another database, which has different locks. If that invalidation preceded the
+//     value, the client would cache a value that is no longer tracked.
 //   - When an error replaces a batch's replies, the invalidations between them are lost too. So all sessions of a
 //     failed batch are told to drop their whole cache (Client.InvalidateAll). A batch that is merely restarted, for
 //     example because its script accessed an undeclared key, keeps its invalidations instead (Client.SaveInvalidations).

@@ -65,8 +65,8 @@ func (ns *Namespace) recentChanges() *recentChanges {
 // CallOptions describe commands that a replica forwards to the primary.
 type CallOptions struct {
 	Reads bool // The commands may read keys that the client caches.
-	// Only has the arguments of a blocking command, which writes no other keys, and is otherwise nil.
-	Only [][]byte
+	// BlockingArgs has the arguments of a blocking command, which writes no other keys, and is otherwise nil.
+	BlockingArgs [][]byte
 	// Applied reports whether this node is a replica that is in the given epoch, and has applied the given log entry.
 	Applied func(epoch, index uint64) bool
 }
@@ -87,17 +87,17 @@ type Call struct {
 // commandReport holds the keys that the primary has reported for one command.
 type commandReport struct {
 	*atollpb.KeyReport
-	epoch     uint64
-	remembers bool
+	epoch       uint64
+	tracksReads bool
 }
 
-// BeginCall is called before commands are forwarded. The caller must then call RecordReply for each reply, wait until this
-// node has applied Index, and call BeforeReply and AfterReply.
+// BeginCall is called before commands are forwarded. The caller must then call RecordReply for each reply, wait until
+// this node has applied Index, and call BeforeReply and AfterReply.
 func (c *Client) BeginCall(o CallOptions) *Call {
 	call := &Call{client: c, opts: o}
 	t, mode := c.tracker.Load(), c.Mode()
 	if mode != nil && mode.NoLoop {
-		call.deferral = &deferral{tracker: t, only: o.Only}
+		call.deferral = &deferral{tracker: t, blockingArgs: o.BlockingArgs}
 		t.deferral.Store(call.deferral)
 	}
 	if mode != nil && o.Reads {
@@ -112,17 +112,18 @@ func (c *Call) ReportsReads() bool { return c.opts.Reads }
 // ReportsWrites reports whether the primary must report the keys that the call writes.
 func (c *Call) ReportsWrites() bool { return c.deferral != nil }
 
-// RecordReply stores the key report from the primary's reply to one command. outcome is nil if there is no report. written
-// is the log entry that the command may have written, or 0. remembers is true if the client may cache what it has read.
-func (c *Call) RecordReply(outcome *atollpb.ForwardOutcome, epoch, written uint64, remembers bool) {
+// RecordReply stores the key report from the primary's reply to one command. outcome is nil if there is no report.
+// written is the log entry that the command may have written, or 0. tracksReads is true if the client may cache what
+// the command has read.
+func (c *Call) RecordReply(outcome *atollpb.ForwardOutcome, epoch, written uint64, tracksReads bool) {
 	c.index = max(c.index, written)
 	keys := outcome.GetKeys()
 	c.bytes += keysSize(keys.GetRead(), sliceBytes) + keysSize(keys.GetOverwritten(), sliceBytes) + keysSize(keys.GetWritten(), sliceBytes)
 	switch {
 	case outcome == nil || keys.GetIncomplete() || c.bytes > callBytesMax:
-		c.unknown = c.unknown || remembers
-	case len(keys.GetWritten()) > 0 || remembers && len(keys.GetRead())+len(keys.GetOverwritten()) > 0:
-		c.reports = append(c.reports, commandReport{keys, epoch, remembers})
+		c.unknown = c.unknown || tracksReads
+	case len(keys.GetWritten()) > 0 || tracksReads && len(keys.GetRead())+len(keys.GetOverwritten()) > 0:
+		c.reports = append(c.reports, commandReport{keys, epoch, tracksReads})
 		c.index = max(c.index, keys.GetIndex())
 	}
 }
@@ -158,14 +159,14 @@ func (c *Call) AfterReply() {
 		return
 	}
 	for _, r := range c.reports {
-		if !r.remembers {
+		if !r.tracksReads {
 			continue
 		}
 		// Add the keys to the tracking table before checking for recent changes. The goroutine that applies log entries
 		// does the reverse: it records a change, and then looks at the table. So a concurrent change is noticed by at
 		// least one of the two goroutines.
 		for _, key := range r.GetRead() {
-			t.remember(key, false)
+			t.trackKey(key, false)
 		}
 		stale := r.GetOverwritten()
 		current := c.recent != nil && c.recent == t.of.recent.Load() && c.opts.Applied(r.epoch, r.GetIndex())

@@ -127,9 +127,9 @@ func (ns *Namespace) invalidateExpired(ch *Changes) {
 	ns.invalidateChanges(ch, nil)
 }
 
-// InvalidateBackgroundExpiry sends invalidations for the keys and hash fields that the background expiry has deleted. The caller
-// holds the keys' locks.
-func (ns *Namespace) InvalidateBackgroundExpiry(swept *store.Swept) {
+// InvalidateBackgroundDeletes sends invalidations for the keys and hash fields that the background expiry or eviction
+// has deleted. The caller holds the keys' locks.
+func (ns *Namespace) InvalidateBackgroundDeletes(swept *store.Swept) {
 	if ns.sessions.Load() == 0 {
 		return
 	}
@@ -195,7 +195,8 @@ func (t *tracker) redirectTarget(mode *Mode) *Client {
 	return target
 }
 
-// notifyBrokenRedirect tells the tracker's client that an invalidation could not be sent to the client which it redirects to.
+// notifyBrokenRedirect tells the tracker's client that an invalidation could not be sent to the client which it
+// redirects to.
 func (t *tracker) notifyBrokenRedirect(mode *Mode) {
 	t.broken.Store(true)
 	if p := t.client.pushes; p.RESP3() {

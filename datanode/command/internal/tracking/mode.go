@@ -48,9 +48,9 @@ func (m *Mode) TracksRead(caching bool) bool {
 	return m != nil && !m.Broadcast && (!m.OptIn || caching) && !(m.OptOut && caching)
 }
 
-// Target returns the id of the client to which invalidations are redirected, 0 if they aren't redirected, and -1 if
+// RedirectID returns the ID of the client to which invalidations are redirected, 0 if they aren't redirected, and -1 if
 // tracking is off.
-func (m *Mode) Target() int64 {
+func (m *Mode) RedirectID() int64 {
 	if m == nil {
 		return -1
 	}

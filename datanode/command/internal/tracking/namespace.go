@@ -93,8 +93,8 @@ func (t *tracker) set(mode *Mode) {
 	}
 }
 
-// remember records that the client has cached a key; ended is true if the read found the key expired.
-func (t *tracker) remember(key []byte, ended bool) {
+// trackKey records that the client has cached a key; ended is true if the read found the key expired.
+func (t *tracker) trackKey(key []byte, ended bool) {
 	if t.of.table.add(t, key, ended) {
 		t.of.node.makeRoom(len(key))
 	}

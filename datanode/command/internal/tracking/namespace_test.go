@@ -6,7 +6,7 @@ import (
 )
 
 // TestPrefixesAreNotWalked: adding or removing a connection's prefixes doesn't visit those of other connections. The test plants a prefix
-// without enlist, whose length any pass over all prefixes would pick up.
+// without updatePrefixes, whose length any pass over all prefixes would pick up.
 func TestPrefixesAreNotWalked(t *testing.T) {
 	var ns Namespace
 	a, b := new(tracker), new(tracker)

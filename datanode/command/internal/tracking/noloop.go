@@ -15,8 +15,8 @@ const deferredShare = 64
 // deferral holds back the invalidations of a NOLOOP client on a replica while its command is forwarded. Only the
 // primary's reply shows which changes were the client's own.
 type deferral struct {
-	tracker *tracker
-	only    [][]byte // The arguments of a blocking command, which writes no other keys; otherwise nil.
+	tracker      *tracker
+	blockingArgs [][]byte // The arguments of a blocking command, which writes no other keys; otherwise nil.
 
 	mu     sync.Mutex
 	list   []invalidation
@@ -31,8 +31,8 @@ type ownWrite struct {
 	key   string
 }
 
-// deferInvalidation defers an invalidation caused by an applied log entry. It returns false if the invalidation must be sent now. d
-// may be nil.
+// deferInvalidation defers an invalidation caused by an applied log entry. It returns false if the invalidation must be
+// sent now. d may be nil.
 func (d *deferral) deferInvalidation(n *invalidation, mode *Mode) bool {
 	if d == nil || n.index == 0 {
 		return false
@@ -59,15 +59,15 @@ func (d *deferral) deferInvalidation(n *invalidation, mode *Mode) bool {
 	return true
 }
 
-// onlyCompared is the maximum number of a blocking command's arguments that are compared with a changed key, to find
+// argsComparedMax is the maximum number of a blocking command's arguments that are compared with a changed key, to find
 // out whether the command may have written that key. For a command with more arguments, every invalidation is deferred.
-const onlyCompared = 32
+const argsComparedMax = 32
 
-// mayHaveCaused reports whether the forwarded command may have caused invalidation n. The caller holds d.mu. The command's
-// arguments stay valid until close.
+// mayHaveCaused reports whether the forwarded command may have caused invalidation n. The caller holds d.mu. The
+// command's arguments stay valid until close.
 func (d *deferral) mayHaveCaused(n *invalidation) bool {
-	return d.only == nil || len(d.only) > onlyCompared || slices.ContainsFunc(n.keys, func(key []byte) bool {
-		return slices.ContainsFunc(d.only, func(arg []byte) bool { return bytes.Equal(arg, key) })
+	return d.blockingArgs == nil || len(d.blockingArgs) > argsComparedMax || slices.ContainsFunc(n.keys, func(key []byte) bool {
+		return slices.ContainsFunc(d.blockingArgs, func(arg []byte) bool { return bytes.Equal(arg, key) })
 	})
 }
 
