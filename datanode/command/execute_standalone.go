@@ -35,6 +35,9 @@ func (e *Executor) executeStandalone(ctx context.Context, s *Session, handle Sto
 	if c.after != nil {
 		c.after()
 	}
+	if s.stopped() { // Only the attempt that answers counts as a call.
+		return
+	}
 	e.checkWaitReply(s, p, part.replyStart)
 	p.end = s.Out.Len()
 	e.stats.recordSessionCommands(&part, e.elapsed()-began)

@@ -117,19 +117,20 @@ func (e *Executor) resolveUnconfirmed(ctx context.Context, s *Session, start int
 	d := s.unconfirmed
 	s.unconfirmed = nil
 	sent := s.flushUpTo(start)
-	if e.awaitNextEpoch(ctx, s, d.pendingEntry) == nil || s.conn.drop && s.Out.Overflowed() {
+	err := e.awaitNextEpoch(ctx, s, d.pendingEntry)
+	if err == nil || s.conn.drop && s.Out.Overflowed() {
 		return start - sent
 	}
 	d.part.replyStart -= sent
 	for i := range d.part.plan {
 		d.part.plan[i].end -= sent
 	}
-	if d.part.isMulti {
+	if refusal := waitRules[waitNextEpoch].refusal(err); d.part.isMulti {
 		s.multi = d.multi
-		d.part.failMulti(store.ErrMaybe)
+		d.part.failMulti(refusal)
 		s.multi = transaction{}
 	} else {
-		e.replaceReplies(&s.scratch, &d.part, store.ErrMaybe)
+		e.replaceReplies(&s.scratch, &d.part, refusal)
 	}
 	s.tracking.InvalidateAll()
 	return start - sent

@@ -351,3 +351,17 @@ func TestReadOfAStreamSurvivesAHalfClose(t *testing.T) {
 		expect(t, h.old, s, "XREAD STREAMS x 0", "*-1")
 	})
 }
+
+// A transaction that has had to wait counts as one call of EXEC.
+func TestRetriedExecCountsOnce(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		h := hold(t)
+		s := h.old.Session(t, commandtest.AWriteSecret)
+		h.old.Node.Data.Stop(store.Quiesced)
+		reply := h.say(s, words("MULTI", "SET k v", "EXEC")...)
+		h.old.Node.Data.Resume()
+		if got := reply() + h.old.Do(t, s, "INFO", "commandstats"); !strings.Contains(got, "*1\r\n+OK\r\n") || !strings.Contains(got, "cmdstat_exec:calls=1,") {
+			t.Errorf("got %q", got)
+		}
+	})
+}
