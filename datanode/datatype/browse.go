@@ -57,7 +57,7 @@ func (s Space) browseSet(key, after []byte, visit func(Item) bool) bool {
 	return true
 }
 
-// browseZSet goes in the order of the scores. A position is a score of 8 bytes and a member.
+// browseZSet lists the members in the order of their scores. A position is a score of 8 bytes and a member.
 func (s Space) browseZSet(key, after []byte, visit func(Item) bool) bool {
 	z, err := s.ZSet(key)
 	check(err)

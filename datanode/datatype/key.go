@@ -120,7 +120,7 @@ func CopyPadding(row *store.Row, to []byte) int64 {
 
 func noPadding(store.Row, []byte) int64 { return 0 }
 
-func bytesPadding(row store.Row, to []byte) int64 {
+func stringPadding(row store.Row, to []byte) int64 {
 	if len(to) <= defaultSpreadKeyMax {
 		return 0
 	}

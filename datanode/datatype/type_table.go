@@ -37,7 +37,7 @@ type operations struct {
 var typeTable = [keytype.End]operations{
 	keytype.String: {
 		check: checkNothing, encoding: stringEncoding, items: noItems,
-		copy: Space.copyBytes, copyPadding: bytesPadding,
+		copy: Space.copyBytes, copyPadding: stringPadding,
 		dump: (*dumpWriter).writeStringValue, export: (*dumpWriter).exportString,
 		restore: restoreItems((*Dump).restoreString), size: (*Dump).itemBytes,
 		needsSplit: (*Dump).isStringLarge, split: (*splitter).splitString, preview: (*preview).addString,

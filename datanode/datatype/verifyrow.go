@@ -7,8 +7,8 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// CheckRow verifies that the data in a key's row decodes: the elements of a small collection, a small JSON document, or a
-// stream's metadata.
+// CheckRow verifies that the data in a key's row decodes: the elements of a small collection, a small JSON document, a
+// Bloom filter's header, or a stream's metadata.
 func CheckRow(r store.Row) error {
 	if err := checkType(r.Type); err != nil {
 		return err

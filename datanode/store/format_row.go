@@ -12,7 +12,7 @@ import (
 // new type that has one of the existing layouts.
 type Type = keytype.Type
 
-// The types that this package has released names for. Package keytype lists all types.
+// Aliases that earlier releases exported. A new type gets no alias here: package keytype lists all types.
 const (
 	TypeNone   = keytype.None
 	TypeString = keytype.String

@@ -119,7 +119,8 @@ func fromNamespace(m *atollpb.Namespace) *Namespace {
 		n.extras = &namespaceExtras{labels: m.GetLabels(), purgeAtMS: m.GetPurgeAtMs()}
 	}
 	if other := remainder(m, n.proto()); other != nil {
-		n.extras = &namespaceExtras{labels: m.GetLabels(), purgeAtMS: m.GetPurgeAtMs(), other: other}
+		n.extras = cmp.Or(n.extras, &namespaceExtras{})
+		n.extras.other = other
 	}
 	return n
 }

@@ -66,7 +66,7 @@ var table = [End]Info{
 type Info struct {
 	Name         string // The reply of TYPE. For a type with a Module, it is also the name in RDB files, of nine letters.
 	APIName      string // The name in the admin API and the console.
-	Noun, Plural string // The names in messages and reports.
+	Noun, Plural string // The names in messages and reports. A module's Plural also names a JSON field of "atoll export".
 
 	// Format is the lowest format version of the cluster at which every node reads values of the type.
 	Format uint64

@@ -1,7 +1,7 @@
 // Package setting has the table of a namespace's settings. The command line, the console, the admin API and the Helm
-// chart's schema read it, so none of them has code for a particular switch.
+// chart's schema read it, so a new switch needs no code in them.
 //
-// To add a switch:
+// To add a switch, which is a setting that is either on or off:
 //
 //  1. Add a field to the message Namespace in rpc/proto, and run go generate ./rpc.
 //  2. In raftfsm/cmd_namespace.go, add it to new versions of CreateNamespace and UpdateNamespace, and to copySettings.
@@ -9,8 +9,8 @@
 //  4. Add a row to the table. Its Field is the name of the Go field in all of these structs.
 //  5. Run go test ./internal/setting ./metadata/admin -run 'TestChartSchema|TestOpenAPIFile' -update.
 //
-// A data node reads the value from tenant.Namespace.OtherSettings. A word or a text takes the same steps, and
-// metadata/admin must also convert it to and from its stored form.
+// A data node reads the value from tenant.Namespace.OtherSettings. A setting of the kind Word or Text takes the same
+// steps, and metadata/admin must also convert it to and from its stored form.
 package setting
 
 import (
