@@ -48,7 +48,7 @@ func (e *Executor) admit(s *Session, handle StoreHandle, cmds []redcon.Command) 
 // command, args.
 func (e *Executor) route(s *Session, handle StoreHandle, args [][]byte) bool {
 	if s.kind.forwarded() && !handle.Primary() {
-		s.stop(waitPrimary)
+		s.stopAttempt(waitPrimary)
 		return false
 	}
 	e.invalidateIfStoreReplaced(handle)
@@ -63,9 +63,9 @@ func (e *Executor) route(s *Session, handle StoreHandle, args [][]byte) bool {
 		s.conn.closing = true
 	case s.conn.closing: // The session can't follow a move or a new primary.
 	case s.auth.grant.NamespaceID != namespace: // A client without a token has entered the default namespace, and needs its handle.
-		s.stop(replan)
+		s.stopAttempt(replan)
 	default:
-		return !s.misplaced(handle) || !e.leaveBefore(s, args)
+		return !s.mayBeOnWrongNode(handle) || !e.mustLeaveBefore(s, args)
 	}
 	return false
 }
@@ -75,7 +75,7 @@ func (e *Executor) route(s *Session, handle StoreHandle, args [][]byte) bool {
 func (e *Executor) refuseWhileLoading(s *Session, cmds []redcon.Command, why error) int {
 	switch {
 	case s.kind.forwarded():
-		s.stop(waitPrimary)
+		s.stopAttempt(waitPrimary)
 		return 0
 	case s.kind == sessionAPI:
 		s.apiRefusal, s.conn.drop = unavailable("the data node is loading its data"), true
@@ -106,9 +106,9 @@ func (e *Executor) checkDelays(s *Session, handle StoreHandle, plan []planned, c
 	switch first := &plan[0]; {
 	case s.checkSubscribeBarrier(first), s.ns.clusterMode && e.checkRedirect(s, handle, plan):
 	case s.Out.Len() > s.output.flushed && first.mayBlock(cmds[0].Args):
-		s.stop(sendReplies)
-	case first.kind != kindPrimarySession && s.mustWait(handle) && (usesData(plan) || first.flags&family.FlagCounts != 0 || s.isExec(first)):
-		s.stop(waitOwnWrite)
+		s.stopAttempt(sendReplies)
+	case first.kind != kindPrimarySession && s.hasUnappliedWrite(handle) && (usesData(plan) || first.flags&family.FlagCounts != 0 || s.isExec(first)):
+		s.stopAttempt(waitOwnWrite)
 	case first.kind == kindStandalone:
 		return e.checkStandalone(s, handle, plan)
 	default:
@@ -120,7 +120,7 @@ func (e *Executor) checkDelays(s *Session, handle StoreHandle, plan []planned, c
 // checkStandalone is the part of checkDelays for a command without a transaction. For the other commands, the store
 // makes these checks when their transaction begins and commits.
 func (e *Executor) checkStandalone(s *Session, handle StoreHandle, plan []planned) int {
-	switch moving := s.checkCopy(handle, &plan[0]); {
+	switch moving := s.checkMoveState(handle, &plan[0]); {
 	case moving != nil && s.request.gaveUp == noRefusal:
 		s.holdForMove(moving)
 		return 0

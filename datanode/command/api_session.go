@@ -75,7 +75,7 @@ func (a *apiSession) serve(split func([]byte) ([]string, bool)) ([]byte, *apiPro
 		requests = &a.s.ns.state.apiOtherRequests
 	}
 	defer requests.Add(-1)
-	if requests.Add(1) > apiRequestsMax && !a.exempt() {
+	if requests.Add(1) > apiRequestsMax && !a.exemptFromLimit() {
 		return nil, &apiProblem{adminapi.CodeTooMuch, fmt.Sprintf("the namespace already has %d admin API requests in progress, so this one was not executed: try again later", apiRequestsMax)}
 	}
 	switch op := a.r.GetOp(); op {
@@ -93,9 +93,9 @@ func (a *apiSession) serve(split func([]byte) ([]string, bool)) ([]byte, *apiPro
 	return nil, &apiProblem{adminapi.CodeUpgradePending, "the data node doesn't support this request: upgrade it first"}
 }
 
-// exempt reports whether the request is needed to find and stop slow scripts, and may therefore exceed apiRequestsMax.
+// exemptFromLimit reports whether the request is needed to find and stop slow scripts, and may therefore exceed apiRequestsMax.
 // None of these requests waits for a script.
-func (a *apiSession) exempt() bool {
+func (a *apiSession) exemptFromLimit() bool {
 	if op := a.r.GetOp(); op != atollpb.AccessOp_ACCESS_OP_RUN_COMMAND {
 		return op == atollpb.AccessOp_ACCESS_OP_NAME_COMMAND || op == atollpb.AccessOp_ACCESS_OP_SLOWLOG || op == atollpb.AccessOp_ACCESS_OP_SLOWLOG_ARGUMENTS
 	}
@@ -155,9 +155,9 @@ func (s *Session) apiInClusterMode() bool {
 	return s.kind == sessionAPI && s.auth.view.Namespace(s.auth.grant.NamespaceID).ClusterMode
 }
 
-// shownAddr returns the client's address for the slow log and MONITOR. Tenants read both, and must not learn the
+// displayAddr returns the client's address for the slow log and MONITOR. Tenants read both, and must not learn the
 // address of an admin who uses the API.
-func (s *Session) shownAddr() string {
+func (s *Session) displayAddr() string {
 	if s.kind == sessionAPI {
 		return "api:0"
 	}

@@ -34,8 +34,8 @@ func (s *Session) followsPrimary(g *tenant.Grant) bool {
 	return s.handoff.balanced && s.handoff.allowed && g.Valid() && !g.Admin() && !g.IsAnonymous()
 }
 
-// misplaced reports whether the session's commands may have to leave this node, or to wait until it is the primary.
-func (s *Session) misplaced(handle StoreHandle) bool {
+// mayBeOnWrongNode reports whether the session's commands may have to leave this node, or to wait until it is the primary.
+func (s *Session) mayBeOnWrongNode(handle StoreHandle) bool {
 	return s.place.foreign || s.followsPrimary(&s.auth.grant) && (!handle.Primary() || handle.Store().Role() != store.Primary)
 }
 
@@ -57,7 +57,7 @@ func (e *Executor) holdForPrimary(s *Session) bool {
 	if s.request.gaveUp == "" && !e.scheduleRetry(s, s.group()) {
 		s.request.gaveUp = waitRules[waitPrimary].afterTimeout
 	}
-	return s.stopped()
+	return s.attemptStopped()
 }
 
 // FollowPrimaries wakes the sessions that follow a primary and have not noticed that it has changed in view v. Unless all

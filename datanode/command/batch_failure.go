@@ -29,7 +29,7 @@ func (e *Executor) restartBatch(
 			parts[i].session.Out.ResetErrorCounts()
 		}
 		for i := range parts {
-			e.transact(sc, parts[i:i+1], handle, data)
+			e.runBatchTx(sc, parts[i:i+1], handle, data)
 		}
 	default:
 		return false
@@ -47,7 +47,7 @@ func (e *Executor) rerunPreceding(sc *scratch, parts []batchPart, handle StoreHa
 	part.done, part.session.request.ownBatch = 0, true
 	if before > 0 && !part.isMulti {
 		part.callsMax = before
-		e.transact(sc, parts, handle, data)
+		e.runBatchTx(sc, parts, handle, data)
 		part.callsMax = 0
 	}
 }
@@ -58,7 +58,7 @@ func (sc *scratch) yieldToScript(parts []batchPart) {
 	for i := range parts {
 		s := parts[i].session
 		s.request.ownBatch, s.request.lockFreed = true, sc.tx.LockFreeSignal()
-		s.stop(replan)
+		s.stopAttempt(replan)
 	}
 	sc.ctx = Ctx{}
 }
@@ -101,7 +101,7 @@ func (e *Executor) replaceReplies(sc *scratch, part *batchPart, err error) {
 			out.RawReply(rest[:p.end-from])
 			rest = rest[p.end-from:]
 		} else {
-			out.Error(p.failure(text))
+			out.Error(p.failureReply(text))
 			p.failed = true
 		}
 		from = p.end
@@ -111,9 +111,9 @@ func (e *Executor) replaceReplies(sc *scratch, part *batchPart, err error) {
 	}
 }
 
-// failure returns the error reply for a command whose batch has failed with the error message text. The MAYBE error
+// failureReply returns the error reply for a command whose batch has failed with the error message text. The MAYBE error
 // says that a write may or may not have happened, so a read gets a different error.
-func (p *planned) failure(text string) string {
+func (p *planned) failureReply(text string) string {
 	if text == string(errMaybe) && !writesOrPublishes(p.flags) {
 		return string(errReadUnconfirmed)
 	}

@@ -140,7 +140,7 @@ func (e *Executor) lockPlan(sc *scratch, parts []batchPart, handle StoreHandle) 
 			r.Write = r.Write || p.flags&family.FlagWrite != 0
 			r.Script = r.Script || p.script != nil
 			r.Exclusive = r.Exclusive || p.flags&family.FlagExclusive != 0
-			r.Frees = r.Frees && !p.cmd.adds()
+			r.Frees = r.Frees && !p.cmd.addsData()
 			sc.positions = p.cmd.Keys.Positions(args, sc.positions[:0])
 			r.Walks = r.Walks || len(sc.positions) == 0
 			part.keys += len(sc.positions)

@@ -93,7 +93,7 @@ func (e *Executor) mayPreload(part *batchPart) bool {
 	for i := range part.plan {
 		bytes += len(part.cmds[i].Raw)
 	}
-	return (limits.OutBytes.Hard == 0 || rates.outBytes.open(now)) &&
+	return (limits.OutBytes.Hard == 0 || rates.outBytes.hasCapacity(now)) &&
 		(limits.Commands.Hard == 0 || rates.preloadCommands.take(len(part.plan), limits.Commands.Hard, now)) &&
 		(limits.InBytes.Hard == 0 || rates.preloadBytes.take(bytes, limits.InBytes.Hard, now))
 }

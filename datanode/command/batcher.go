@@ -273,7 +273,7 @@ func (b *Batcher) offer(s *Session, cmds []redcon.Command, round int) Verdict {
 	write, ok := areShort(part.plan, len(cmds))
 	ok = ok && b.ex.checkDelays(s, b.handle, part.plan, cmds) == len(cmds)
 	if s.batcher.planning = false; !ok {
-		s.stop(proceed) // Executor.Execute admits the commands again.
+		s.stopAttempt(proceed) // Executor.Execute admits the commands again.
 		part.trimPlan()
 		return Refused
 	}
@@ -318,12 +318,12 @@ func (b *Batcher) mayShareBatch(s *Session) bool {
 	switch {
 	case b.handle.Newest() != b.handle.View(): // The newer view may have revoked the token before the commands were sent.
 		return false
-	case !b.ex.renewGrant(s, b.handle.View(), b.nowMS) || !s.auth.grant.Valid() || s.misplaced(b.handle):
+	case !b.ex.renewGrant(s, b.handle.View(), b.nowMS) || !s.auth.grant.Valid() || s.mayBeOnWrongNode(b.handle):
 		return false
 	case s.conn.ending() || s.conn.closed.Load():
 		return false
 	}
-	return !s.stopped() && !s.request.ownBatch && s.handoff.requeue == 0 && !s.RepliesSuppressed()
+	return !s.attemptStopped() && !s.request.ownBatch && s.handoff.requeue == 0 && !s.RepliesSuppressed()
 }
 
 // trimPlan frees the memory of a plan that is too large to retain.
@@ -500,7 +500,7 @@ func (b *Batcher) executeShared(sc *scratch, parts []batchPart) {
 			}
 			n++
 		}
-		e.transact(sc, parts[:n], handle, true)
+		e.runBatchTx(sc, parts[:n], handle, true)
 		sc.evictSpareRoomInLoop(handle)
 		for len(parts) > 0 && n > 0 && parts[0].done == len(parts[0].plan) {
 			parts, n = parts[1:], n-1

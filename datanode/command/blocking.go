@@ -52,7 +52,7 @@ func (c *Ctx) Block(on family.On) {
 	case !c.handle.Primary():
 		c.Fail(errReadOnly)
 	case s.block.waiter.Load() != nil:
-		s.stop(waitKeys)
+		s.stopAttempt(waitKeys)
 		s.block.waiter.Load().Resume(on.Retry)
 	default:
 		c.Tx.ChargeWorking(len(on.Keys) * blocking.KeyOverhead) // During the wait, this memory counts as the session's buffers.
@@ -66,7 +66,7 @@ func (c *Ctx) Block(on family.On) {
 		}
 		queues := &s.ns.state.blocked
 		w := queues.NewWaiter(call, s.DB, on, call.cmd.Flags&family.FlagWrite != 0, deadline)
-		s.stop(waitKeys)
+		s.stopAttempt(waitKeys)
 		s.block.waiter.Store(w)
 		queues.Add(w)
 		c.ex.blocked.Add(1)

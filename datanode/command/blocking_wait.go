@@ -40,9 +40,9 @@ func (e *Executor) awaitServed(ctx context.Context, s *Session) int {
 	case state == blocking.Served:
 		e.answerServed(ctx, s, &w.Call)
 	case s.kind.forwarded() && (refusal == errUnblocked || refusal == noRefusal && interrupted):
-		s.stop(waitPrimary) // The client's replica retries on the next primary.
-	case refusal == errMoved, refusal == errUnblocked && e.reachesPrimary(s):
-		s.stop(replan)
+		s.stopAttempt(waitPrimary) // The client's replica retries on the next primary.
+	case refusal == errMoved, refusal == errUnblocked && e.canFollowNextPrimary(s):
+		s.stopAttempt(replan)
 	case refusal != noRefusal:
 		s.Out.Error(string(refusal))
 	case interrupted:
@@ -50,7 +50,7 @@ func (e *Executor) awaitServed(ctx context.Context, s *Session) int {
 	default:
 		s.Out.NullArray()
 	}
-	if s.stopped() {
+	if s.attemptStopped() {
 		e.stopWaiting(s)
 		return 0
 	}
@@ -106,18 +106,18 @@ func (e *Executor) stopWaiting(s *Session) {
 	e.blocked.Add(-1)
 }
 
-// servedMeanwhile handles a race. This session's batch may register a blocked command and then fail, or be scheduled
+// checkServedMeanwhile handles a race. This session's batch may register a blocked command and then fail, or be scheduled
 // for a retry. Until the registration is withdrawn, another session's batch can serve the command and pop an element
-// for it. The client must then get that element instead of the error or the retry. servedMeanwhile reports whether this
+// for it. The client must then get that element instead of the error or the retry. checkServedMeanwhile reports whether this
 // has happened. answered is the number of commands that this session's batch has answered.
-func (s *Session) servedMeanwhile(answered int) bool {
+func (s *Session) checkServedMeanwhile(answered int) bool {
 	w := s.block.waiter.Load()
 	if w == nil || answered == 0 && s.outcome.reason != waitPrimary || !w.Withdraw() {
 		return false
 	}
 	s.Out.Truncate(s.scratch.parts[0].replyStart)
 	s.Out.ResetErrorCounts()
-	s.stop(waitKeys) // The wait finds the reply at once.
+	s.stopAttempt(waitKeys) // The wait finds the reply at once.
 	return true
 }
 

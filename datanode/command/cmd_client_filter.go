@@ -216,7 +216,7 @@ func (c *Ctx) eachClient(f *clientFilter, fn func(*Session, *tenant.Grant)) {
 	case c.Session.auth.grant.Admin():
 		list = c.ex.sessions.All()
 	default:
-		list = c.Session.ns.state.members()
+		list = c.Session.ns.state.orderedSessions()
 	}
 	for _, s := range list {
 		if g, ok := c.canSee(s); ok && !(f.skipMe && s == c.Session) && f.passes(s) {

@@ -12,14 +12,14 @@ import (
 // until the pause ends or changes.
 func (e *Executor) checkPause(s *Session, plan []planned) (n int) {
 	left, all, changed := e.pauses.Remaining(s.scopeID(), e.env.NowMS())
-	if _, givesUp := e.givesUp(s, waitPause, 0); givesUp || left == 0 { // A node that stops must answer what it has read.
+	if _, givesUp := e.mayWaitNoLonger(s, waitPause, 0); givesUp || left == 0 { // A node that stops must answer what it has read.
 		return len(plan)
 	}
 	for n < len(plan) && !plan[n].pausable(all) {
 		n++
 	}
 	if n == 0 {
-		s.stopUntil(waitPause, changed, left, 0)
+		s.stopAttemptUntil(waitPause, changed, left, 0)
 	}
 	return n
 }

@@ -67,13 +67,13 @@ func (c *candidate) route() string {
 	switch {
 	case !ok:
 		return string(errCrossSlot)
-	case c.runsHere(slot):
+	case c.mayRunOnThisNode(slot):
 		s.noteClusterSubscriber(c.cmd)
 		return ""
 	case slot == noSlot && c.cmd.Flags&family.FlagWrite != 0 && !s.outsideShard(c.handle):
 		return string(errReadOnly)
 	}
-	return c.redirect(slot)
+	return c.redirectError(slot)
 }
 
 // routeTransaction routes EXEC by the keys of all queued commands.
@@ -94,12 +94,12 @@ func (c *candidate) routeTransaction() string {
 		if slot, ok = q.slot(slot); !ok {
 			return string(errCrossSlot)
 		}
-		here = here && q.runsHere(slot)
+		here = here && q.mayRunOnThisNode(slot)
 	}
 	if here {
 		return ""
 	}
-	return c.redirect(slot)
+	return c.redirectError(slot)
 }
 
 // slot returns the slot of the command's keys or shard channels, or earlier if it has none. ok is false if they are in
@@ -116,12 +116,12 @@ func (c *candidate) slot(earlier int) (slot int, ok bool) {
 	return earlier, true
 }
 
-// runsHere reports whether this node may execute the command, whose keys are in slot.
-func (c *candidate) runsHere(slot int) bool {
+// mayRunOnThisNode reports whether this node may execute the command, whose keys are in slot.
+func (c *candidate) mayRunOnThisNode(slot int) bool {
 	flags := c.cmd.Flags
 	switch {
 	case c.session.outsideShard(c.handle):
-		return c.cmd.needsNoShard() || c.cmd.usesClusterChannels() && c.session.channelsSpanGroups()
+		return c.cmd.runsOutsideShard() || c.cmd.usesClusterChannels() && c.session.channelsSpanGroups()
 	case c.primary:
 		return true
 	case flags&(family.FlagWrite|family.FlagWatch) != 0, c.cmd.Blocks(c.args), flags&family.FlagScript != 0 && c.scriptWrites():
@@ -130,10 +130,10 @@ func (c *candidate) runsHere(slot int) bool {
 	return slot == noSlot || c.session.replicaReads || !c.cmd.usesStore()
 }
 
-// needsNoShard reports whether a node outside the namespace's owner can answer the command. These are the commands
+// runsOutsideShard reports whether a node outside the namespace's owner can answer the command. These are the commands
 // that a cluster client sends to a seed node before it knows the shard, those that it sends to all nodes that it knows,
 // and those that end a connection's state.
-func (c *command) needsNoShard() bool {
+func (c *command) runsOutsideShard() bool {
 	container, _, _ := strings.Cut(c.full, "|")
 	switch container {
 	case "acl", "command", "config", "info", "namespace", "pubsub", "role", "script", "time", "unwatch", "unsubscribe", "punsubscribe", "sunsubscribe":
@@ -142,8 +142,8 @@ func (c *command) needsNoShard() bool {
 	return c.Group == "connection" || c.Group == "cluster" || c.Group == "sentinel"
 }
 
-// redirect returns the error that sends a client to the primary of its namespace's owner.
-func (c *candidate) redirect(slot int) string {
+// redirectError returns the error that sends a client to the primary of its namespace's owner.
+func (c *candidate) redirectError(slot int) string {
 	v := c.handle.View()
 	host, port := topology.SplitAddress(c.session.primaryAddress(v, v.GroupOf(c.session.auth.grant.NamespaceID)))
 	if host == "" {
@@ -172,11 +172,11 @@ func (e *Executor) checkRedirect(s *Session, handle StoreHandle, plan []planned)
 		return false
 	}
 	waited := s.request.waited(e.env.Clock())
-	if _, givesUp := e.givesUp(s, waitRedirect, waited); givesUp {
+	if _, givesUp := e.mayWaitNoLonger(s, waitRedirect, waited); givesUp {
 		return false
 	}
-	if s.stopUntil(waitRedirect, e.node.Changed(), noDeadline, waited); handle.Newest() != handle.View() {
-		s.stop(replan)
+	if s.stopAttemptUntil(waitRedirect, e.node.Changed(), noDeadline, waited); handle.Newest() != handle.View() {
+		s.stopAttempt(replan)
 	}
 	return true
 }

@@ -88,7 +88,7 @@ func (c *Ctx) authenticate(name string, secret []byte) bool {
 		c.Fail(errOtherNamespace)
 		return false
 	}
-	if !c.authenticateHere(v, g) {
+	if !c.authenticatesLocally(v, g) {
 		return false
 	}
 	if st := c.ex.namespaceState(g.NamespaceID); !c.ex.joinNamespace(c.Session, st, &g, c.ex.connectionsMax(v, g.NamespaceID)) {

@@ -113,7 +113,7 @@ func (c *Ctx) loadLibrary(code []byte, taken func(name string) bool) (functions.
 		return functions.Loaded{}, Error("ERR Library '" + name + "' already exists")
 	}
 	h := &scriptCall{ctx: *c, outer: c, script: &script.Script{Function: name}}
-	defer h.endLong()
+	defer h.removeFromLongScripts()
 	lib, err := c.ex.scripts.LoadLibrary(code, c.fillScriptResources(script.Execution{Host: h}))
 	return functions.Loaded{Library: lib, Code: code}, err
 }

@@ -100,7 +100,7 @@ func (w *infoWriter) clients() {
 	if w.Admin {
 		w.Line("connected_clients", w.ex.sessions.Len())
 	} else {
-		w.Line("connected_clients", w.Session.ns.state.tenants())
+		w.Line("connected_clients", w.Session.ns.state.tenantSessionCount())
 	}
 	w.Line("maxclients", w.ex.ConnLimits().MaxClients.Load())
 	if w.Admin {

@@ -39,7 +39,7 @@ func (c *command) showsInMonitor() bool { return c.Flags&family.FlagAdmin == 0 }
 func (s *Session) monitorCaller() monitor.Caller {
 	s.info.mu.Lock()
 	defer s.info.mu.Unlock()
-	return monitor.Caller{Grant: s.auth.grant, Namespace: s.info.namespace, DB: s.DB, Addr: s.shownAddr(), Socket: s.Peer.Socket, Scripted: s.script.running}
+	return monitor.Caller{Grant: s.auth.grant, Namespace: s.info.namespace, DB: s.DB, Addr: s.displayAddr(), Socket: s.Peer.Socket, Scripted: s.script.running}
 }
 
 // feedMonitors sends a command that the session has executed to the MONITOR clients that may see it.

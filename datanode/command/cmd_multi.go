@@ -83,8 +83,8 @@ func (s *Session) restoreSettings(to connSettings) {
 // queuedArgOverhead is the memory that a queued argument uses in addition to its contents, in bytes.
 const queuedArgOverhead = int(unsafe.Sizeof([]byte{}))
 
-// held returns the memory that the queued commands and the watched keys use, in bytes.
-func (t *transaction) held() int { return t.bytes + t.watched.Bytes() }
+// memoryBytes returns the memory that the queued commands and the watched keys use, in bytes.
+func (t *transaction) memoryBytes() int { return t.bytes + t.watched.Bytes() }
 
 func transactionSpecs() []family.Spec {
 	const flags = family.FlagNoScript | family.FlagLoading | family.FlagStale
@@ -218,8 +218,8 @@ func (e *Executor) answerWhileLoading(s *Session, args [][]byte, why error) {
 	s.Out.OK()
 }
 
-// queue saves a command for EXEC. It copies the arguments, because the connection's buffer is reused.
-func (s *Session) queue(cmd *command, c *redcon.Command) {
+// queueForExec saves a command for EXEC. It copies the arguments, because the connection's buffer is reused.
+func (s *Session) queueForExec(cmd *command, c *redcon.Command) {
 	t := &s.multi
 	if !t.aborted { // An aborted transaction is never executed, so it needs no copy.
 		size := argumentsSize(c.Args, 0)
@@ -251,7 +251,7 @@ func exec(c *Ctx) {
 		return
 	}
 	defer func() {
-		if s.stopped() { // EXEC will be retried, so the queued commands must stay.
+		if s.attemptStopped() { // EXEC will be retried, so the queued commands must stay.
 			s.multi.running = false
 			return
 		}
@@ -287,14 +287,14 @@ func (e *Executor) saveScheduled() {
 // committed, and all commands are planned and executed again.
 func (e *Executor) executeMulti(s *Session, handle StoreHandle) {
 	t := &s.multi
-	for again := true; again; again = s.request.ownBatch && !s.stopped() {
+	for again := true; again; again = s.request.ownBatch && !s.attemptStopped() {
 		s.request.ownBatch = false
 		part := [1]batchPart{{session: s, cmds: t.cmds, isMulti: true, replyStart: s.Out.Len()}}
 		if refusal := e.planMulti(&part[0], handle); refusal != noRefusal {
 			part[0].failMulti(refusal)
 			return
 		}
-		e.transact(&s.scratch, part[:], handle, t.watched.Len() > 0 || usesData(part[0].plan))
+		e.runBatchTx(&s.scratch, part[:], handle, t.watched.Len() > 0 || usesData(part[0].plan))
 		s.scratch.tx.ThrottleForExpiry(nil)
 	}
 }

@@ -139,7 +139,7 @@ func (c *Ctx) exportClient(tx *store.Tx) rdbexport.Client {
 		},
 		Unsent: s.activity.unsentBytes.Load,
 		Limited: func(now time.Time) bool {
-			return s.ns.rules != nil && s.ns.rules.limits.OutBytes.Hard != 0 && !s.ns.state.rates.outBytes.open(now.UnixNano())
+			return s.ns.rules != nil && s.ns.rules.limits.OutBytes.Hard != 0 && !s.ns.state.rates.outBytes.hasCapacity(now.UnixNano())
 		},
 		Err: func() error {
 			if tx.StoreClosing() || s.conn.closed.Load() || s.conn.hurried.Load() {

@@ -45,7 +45,7 @@ func wait(c *Ctx) {
 	if !ok {
 		return
 	}
-	if acks, ok = c.await(acks, ms, func(a *Acks) bool { return int64(a.Written) >= replicas }); !ok {
+	if acks, ok = c.awaitAcks(acks, ms, func(a *Acks) bool { return int64(a.Written) >= replicas }); !ok {
 		return
 	}
 	c.Out.Int(int64(acks.Written))
@@ -56,22 +56,22 @@ func wait(c *Ctx) {
 // retried. Otherwise the reply is refusal.
 func (c *Ctx) retryWaitOrFail(refusal Error) {
 	s := c.Session
-	if s.multi.running || !c.ex.reachesPrimary(s) || !c.ex.scheduleRetry(s, s.group()) {
+	if s.multi.running || !c.ex.canFollowNextPrimary(s) || !c.ex.scheduleRetry(s, s.group()) {
 		c.Fail(refusal)
 		return
 	}
 	s.conn.sleep(c.ctx, retryBackoffMin) // Always back off. If the store already accepts writes, awaitPrimary would retry at once.
 }
 
-// await waits until enough returns true, for at most ms milliseconds (0 means no timeout). The caller must hold no
+// awaitAcks waits until enough returns true, for at most ms milliseconds (0 means no timeout). The caller must hold no
 // lock. The wait also ends when the connection closes or the node stops, and inside a transaction there is no wait. ok
 // is false if the client was unblocked with an error or this node is no longer the primary. In that case await has
 // written the error reply or scheduled a retry.
 //
-// await doesn't use Store.WaitDurable, which waits until a write reaches a durability level and otherwise fails with an
+// awaitAcks doesn't use Store.WaitDurable, which waits until a write reaches a durability level and otherwise fails with an
 // unknown outcome. WAIT guarantees nothing: after a timeout or CLIENT UNBLOCK it simply replies with the count so far.
 // Only the local fsync of WAITAOF is a guarantee, and waitAOF uses Settled for it.
-func (c *Ctx) await(acks Acks, ms int64, enough func(*Acks) bool) (_ Acks, ok bool) {
+func (c *Ctx) awaitAcks(acks Acks, ms int64, enough func(*Acks) bool) (_ Acks, ok bool) {
 	s := c.Session
 	if s.multi.running || enough(&acks) {
 		return acks, true
@@ -92,8 +92,8 @@ func (c *Ctx) await(acks Acks, ms int64, enough func(*Acks) bool) (_ Acks, ok bo
 	switch by, _ := errors.AsType[*unblocked](err); {
 	case by != nil && by.refusal != noRefusal:
 		c.Fail(by.refusal)
-	case !acks.Primary && c.ex.reachesPrimary(s):
-		s.stop(waitPrimary) // The command is retried on the next primary.
+	case !acks.Primary && c.ex.canFollowNextPrimary(s):
+		s.stopAttempt(waitPrimary) // The command is retried on the next primary.
 	case !acks.Primary:
 		c.Fail(errUnblocked)
 	default:
@@ -139,7 +139,7 @@ func waitAOF(c *Ctx) {
 		}
 		acks = c.ex.node.Acks(c.Session.writes.last.Index)
 	}
-	if acks, ok = c.await(acks, ms, func(a *Acks) bool { return (local == 0 || a.LocalSynced) && int64(a.Synced) >= replicas }); !ok {
+	if acks, ok = c.awaitAcks(acks, ms, func(a *Acks) bool { return (local == 0 || a.LocalSynced) && int64(a.Synced) >= replicas }); !ok {
 		return
 	}
 	c.Out.Array(2)

@@ -14,19 +14,19 @@ import (
 // tried again. It reserves no quota for that, so each attempt passes the ordinary check. It is refused once it has found
 // that it doesn't fit although no expired key is left.
 
-// wantExpiry makes the session delete expired keys before it tries its command again, and reports whether that may help.
-func (sc *scratch) wantExpiry(s *Session, need usage) bool {
-	if s.room.refusal != noRefusal || !sc.tx.CountedExpired() || sc.exceedsCache(s, need) != noRefusal {
+// requestExpiry makes the session delete expired keys before it tries its command again, and reports whether that may help.
+func (sc *scratch) requestExpiry(s *Session, need usage) bool {
+	if s.room.refusal != noRefusal || !sc.tx.CountedExpired() || sc.checkFitsCache(s, need) != noRefusal {
 		return false
 	}
 	s.room.reserved.release()
 	s.room = roomState{active: true, expiry: true, need: need, declined: s.room.declined}
-	s.stop(waitRoom)
+	s.stopAttempt(waitRoom)
 	return true
 }
 
-// expireFor deletes expired keys until the session's next command fits. It returns store.ErrNoVictim if they are too few.
-func (e *Executor) expireFor(ctx context.Context, s *Session, progress *atomic.Int64) error {
+// expireUntilFits deletes expired keys until the session's next command fits. It returns store.ErrNoVictim if they are too few.
+func (e *Executor) expireUntilFits(ctx context.Context, s *Session, progress *atomic.Int64) error {
 	for ctx.Err() == nil {
 		fits, more, err := e.expireStep(s, progress)
 		switch {
@@ -59,6 +59,6 @@ func (e *Executor) expireStep(s *Session, progress *atomic.Int64) (fits, more bo
 	if freed.Keys > 0 || freed.Bytes > 0 {
 		progress.Add(1)
 	}
-	total := st.reserved().Plus(s.room.need) // Before the counters, as in rules.reserve.
+	total := st.reservedQuota().Plus(s.room.need) // Before the counters, as in rules.reserve.
 	return !s.ns.rules.hard.LacksRoom(data.Counters(), s.room.need, total), more, err
 }

@@ -42,13 +42,13 @@ type roomState struct {
 	need     usage
 	reserved quotaReservation // Set if makeRoom has made room.
 	refusal  Error            // Set if makeRoom has failed.
-	measure  bool             // The command runs beyond the limit, and checkOverdraft then checks its real growth.
+	measure  bool             // The command runs beyond the limit, and checkFinalQuota then checks its real growth.
 	expiry   bool             // The session only deletes expired keys (eviction_expired.go).
 	declined bool             // makeRoom has already found once that the namespace doesn't evict.
 }
 
-// needUnknown reports whether the command has yet to run once, so that its growth can be measured.
-func (r *roomState) needUnknown() bool { return r.measure && r.need == usage{} }
+// growthUnknown reports whether the command has yet to run once, so that its growth can be measured.
+func (r *roomState) growthUnknown() bool { return r.measure && r.need == usage{} }
 
 // end releases the room after the command was answered or abandoned.
 func (r *roomState) end() {
@@ -63,14 +63,14 @@ func isQuotaError(refusal Error) bool {
 	return refusal == errLimitKeys || refusal == family.ErrLimitBytes
 }
 
-// atLimit decides about a command for which there is too little quota. It returns noRefusal if the command may run,
+// handleQuotaShortage decides about a command for which there is too little quota. It returns noRefusal if the command may run,
 // or if keys must be evicted or expired first, which s.outcome then says. Imports and UNFLUSH evict nothing, because
 // their users expect all of the data to be there afterwards.
-func (sc *scratch) atLimit(s *Session, cmd *command, refusal Error) Error {
+func (sc *scratch) handleQuotaShortage(s *Session, cmd *command, refusal Error) Error {
 	switch {
 	case sc.tx.Importing():
 		return refusal
-	case !s.multi.running && (!s.ns.rules.evicts || cmd.Exchange != nil) && sc.wantExpiry(s, sc.reserved.refused):
+	case !s.multi.running && (!s.ns.rules.evicts || cmd.Exchange != nil) && sc.requestExpiry(s, sc.reserved.refused):
 		return noRefusal
 	case cmd.Exchange != nil && !(s.multi.running && sc.tx.CountedExpired()):
 		return refusal
@@ -80,7 +80,7 @@ func (sc *scratch) atLimit(s *Session, cmd *command, refusal Error) Error {
 	case !s.ns.rules.evicts:
 		return refusal
 	case s.room.reserved.stats == nil:
-		refusal = sc.wantRoom(s, sc.reserved.refused)
+		refusal = sc.requestEviction(s, sc.reserved.refused)
 		if refusal == noRefusal && s.room.need.Bytes > s.ns.rules.hard.SpareMax().Bytes {
 			s.room.measure, s.room.need = true, usage{}
 		}
@@ -90,21 +90,21 @@ func (sc *scratch) atLimit(s *Session, cmd *command, refusal Error) Error {
 	return noRefusal
 }
 
-// wantRoom makes the session evict before it tries its command again, or returns the reason why that wouldn't help.
-func (sc *scratch) wantRoom(s *Session, need usage) Error {
-	if refusal := sc.exceedsCache(s, need); refusal != noRefusal {
+// requestEviction makes the session evict before it tries its command again, or returns the reason why that wouldn't help.
+func (sc *scratch) requestEviction(s *Session, need usage) Error {
+	if refusal := sc.checkFitsCache(s, need); refusal != noRefusal {
 		return refusal
 	}
 	if s.room.refusal != noRefusal {
 		return s.room.refusal
 	}
 	s.room = roomState{active: true, need: need, measure: s.room.measure, declined: s.room.declined}
-	s.stop(waitRoom)
+	s.stopAttempt(waitRoom)
 	return noRefusal
 }
 
-// exceedsCache returns an error if a write wouldn't fit even if all keys were evicted.
-func (sc *scratch) exceedsCache(s *Session, need usage) Error {
+// checkFitsCache returns an error if a write wouldn't fit even if all keys were evicted.
+func (sc *scratch) checkFitsCache(s *Session, need usage) Error {
 	const format = "OOM the write needs %d %s, and the namespace's limit on %[2]s leaves room for at most %d; nothing was written or evicted"
 	limit := s.ns.rules.hard.Max()
 	if need.Keys > limit.Keys {
@@ -116,9 +116,9 @@ func (sc *scratch) exceedsCache(s *Session, need usage) Error {
 	return noRefusal
 }
 
-// checkOverdraft is called at the end of a MULTI, a script or a measured command. If their writes don't fit, it returns
+// checkFinalQuota is called at the end of a MULTI, a script or a measured command. If their writes don't fit, it returns
 // errRestartBatch or the error for the client.
-func (sc *scratch) checkOverdraft(s *Session) error {
+func (sc *scratch) checkFinalQuota(s *Session) error {
 	if !sc.reserved.overdrawn {
 		return nil
 	}
@@ -126,14 +126,14 @@ func (sc *scratch) checkOverdraft(s *Session) error {
 	st, grown := s.ns.state, sc.tx.CounterGrowth()
 	need := usage{Keys: max(grown.Keys, 0), Bytes: max(grown.Bytes, 0)}
 	sc.reserved.add(max(need.Keys-sc.reserved.keys, 0), max(need.Bytes-sc.reserved.bytes, 0))
-	others := st.reserved().Plus(usage{Keys: -sc.reserved.keys, Bytes: -sc.reserved.bytes})
+	others := st.reservedQuota().Plus(usage{Keys: -sc.reserved.keys, Bytes: -sc.reserved.bytes})
 	refusal := noRefusal
 	switch {
 	case !s.ns.rules.hard.LacksRoom(sc.ctx.NS.Counters(), need, others.Plus(need)):
 	case sc.ctx.shared && !s.room.measure: // The growth includes other commands' writes, so run the script by itself first.
 		return errRestartBatch
-	case !s.ns.rules.evicts, sc.reserved.exchanged: // UNFLUSH evicts nothing, as in atLimit.
-		if sc.wantExpiry(s, need) {
+	case !s.ns.rules.evicts, sc.reserved.exchanged: // UNFLUSH evicts nothing, as in handleQuotaShortage.
+		if sc.requestExpiry(s, need) {
 			return errRestartBatch
 		}
 		refusal = family.ErrLimitBytes
@@ -141,9 +141,9 @@ func (sc *scratch) checkOverdraft(s *Session) error {
 			refusal = errLimitKeys
 		}
 	case s.room.reserved.stats != nil: // The second attempt may need a little more, which the worker then evicts.
-		refusal = sc.exceedsCache(s, need)
+		refusal = sc.checkFitsCache(s, need)
 	default:
-		if refusal = sc.wantRoom(s, need); refusal == noRefusal {
+		if refusal = sc.requestEviction(s, need); refusal == noRefusal {
 			return errRestartBatch
 		}
 	}
@@ -165,14 +165,14 @@ func (sc *scratch) evictInLoop(s *Session, handle StoreHandle) (busy bool) {
 		return false
 	}
 	ok, busy := c.EvictInLoop(handle, need, sc.onWait)
-	if ok && !s.ns.rules.hard.LacksRoom(c.Counters(), need, s.ns.state.reserved().Plus(need)) {
-		s.stop(proceed)
+	if ok && !s.ns.rules.hard.LacksRoom(c.Counters(), need, s.ns.state.reservedQuota().Plus(need)) {
+		s.stopAttempt(proceed)
 	}
 	return busy
 }
 
-// reserved returns the quota that batches and waiting writers have reserved.
-func (st *namespaceState) reserved() usage {
+// reservedQuota returns the quota that batches and waiting writers have reserved.
+func (st *namespaceState) reservedQuota() usage {
 	return usage{Keys: st.reservedKeys.Load(), Bytes: st.reservedBytes.Load()}
 }
 
@@ -184,9 +184,9 @@ func (e *Executor) makeRoom(ctx context.Context, s *Session) {
 	var err error
 	if c := s.ns.state.cache.Load(); s.room.expiry {
 		var progress atomic.Int64
-		err = e.whileFreeing(ctx, s, &progress, func(ctx context.Context) error { return e.expireFor(ctx, s, &progress) })
-	} else if c != nil && !s.room.needUnknown() {
-		err = e.whileFreeing(ctx, s, &c.Progress, func(ctx context.Context) error { return e.evictFor(ctx, s, c) })
+		err = e.waitWhileFreeing(ctx, s, &progress, func(ctx context.Context) error { return e.expireUntilFits(ctx, s, &progress) })
+	} else if c != nil && !s.room.growthUnknown() {
+		err = e.waitWhileFreeing(ctx, s, &c.Progress, func(ctx context.Context) error { return e.evictUntilReserved(ctx, s, c) })
 	}
 	if err == nil || s.conn.drop {
 		return
@@ -207,9 +207,9 @@ func (e *Executor) makeRoom(ctx context.Context, s *Session) {
 	}
 }
 
-// whileFreeing waits for free, and again after each timeout as long as progress has advanced meanwhile. Other writers get
+// waitWhileFreeing waits for free, and again after each timeout as long as progress has advanced meanwhile. Other writers get
 // their turn between two calls.
-func (e *Executor) whileFreeing(ctx context.Context, s *Session, progress *atomic.Int64, free func(context.Context) error) error {
+func (e *Executor) waitWhileFreeing(ctx context.Context, s *Session, progress *atomic.Int64, free func(context.Context) error) error {
 	for {
 		before := progress.Load()
 		if err := e.wait(ctx, s, waitRoom, 0, free); !errors.Is(err, errWaitTimeout) || progress.Load() == before {
@@ -218,8 +218,8 @@ func (e *Executor) whileFreeing(ctx context.Context, s *Session, progress *atomi
 	}
 }
 
-// evictFor reserves the room that a session needs, and evicts until the reservation fits.
-func (e *Executor) evictFor(ctx context.Context, s *Session, c *eviction.Cache) error {
+// evictUntilReserved reserves the room that a session needs, and evicts until the reservation fits.
+func (e *Executor) evictUntilReserved(ctx context.Context, s *Session, c *eviction.Cache) error {
 	if err := c.Lock(ctx); err != nil {
 		return err
 	}
@@ -234,7 +234,7 @@ func (e *Executor) evictFor(ctx context.Context, s *Session, c *eviction.Cache) 
 	lowered := s.ns.rules.hard.Exceeded(c.Counters(), usage{})
 	var freed usage
 	for forOthers := false; ctx.Err() == nil; {
-		reserved := st.reserved()
+		reserved := st.reservedQuota()
 		if !c.Limits().LacksRoom(c.Counters(), need, reserved) || lowered && freed.Keys >= need.Keys && freed.Bytes >= need.Bytes {
 			return nil
 		}

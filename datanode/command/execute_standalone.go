@@ -35,7 +35,7 @@ func (e *Executor) executeStandalone(ctx context.Context, s *Session, handle Sto
 	if c.after != nil {
 		c.after()
 	}
-	if s.stopped() { // Only the attempt that answers counts as a call.
+	if s.attemptStopped() { // Only the attempt that answers counts as a call.
 		return
 	}
 	e.checkWaitReply(s, p, part.replyStart)

@@ -56,7 +56,7 @@ func (e *Executor) queuedForPrimary(s *Session, sources *scriptSources) (calls [
 		case cmd.Name == "hello" || cmd.Name == "auth":
 			return nil, ErrSessionsUnsupported
 		}
-		sources.queued(cmd, args)
+		sources.recordQueued(cmd, args)
 		if yes, _ := cmd.runsOnPrimary(); yes {
 			if args, err = sources.rewrite(cmd, args); err != nil {
 				return nil, err

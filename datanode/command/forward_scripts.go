@@ -30,9 +30,9 @@ func newScriptSources(s *Session) scriptSources {
 
 func (f *scriptSources) release() { f.memory.Reset(nil) }
 
-// queued records the effect of SCRIPT LOAD and SCRIPT FLUSH. Call it for each command of a transaction in order, before
+// recordQueued records the effect of SCRIPT LOAD and SCRIPT FLUSH. Call it for each command of a transaction in order, before
 // rewrite.
-func (f *scriptSources) queued(cmd *command, args [][]byte) {
+func (f *scriptSources) recordQueued(cmd *command, args [][]byte) {
 	switch cmd.full {
 	case "script|load":
 		// An error is ignored here. The client gets it when SCRIPT LOAD is executed.
@@ -69,9 +69,9 @@ func (f *scriptSources) rewrite(cmd *command, args [][]byte) ([][]byte, error) {
 	return append([][]byte{[]byte(name), []byte(text)}, args[2:]...), nil
 }
 
-// batch calls rewrite for each command, which turns EVALSHA into EVAL. If the memory budget runs out, batch returns the
+// rewriteAll calls rewrite for each command, which turns EVALSHA into EVAL. If the memory budget runs out, rewriteAll returns the
 // commands rewritten so far and the budget's error.
-func (f *scriptSources) batch(plan []planned, cmds []redcon.Command) ([][][]byte, error) {
+func (f *scriptSources) rewriteAll(plan []planned, cmds []redcon.Command) ([][][]byte, error) {
 	calls := make([][][]byte, 0, len(cmds))
 	for i := range cmds {
 		args, err := f.rewrite(plan[i].cmd, cmds[i].Args)

@@ -70,7 +70,7 @@ func (e *Executor) executeOnPrimary(ctx context.Context, s *Session, cmds []redc
 		s.discardMulti()
 	} else {
 		tracked := e.beginTrackedCall(s, plan, cmds)
-		r, err := e.callPrimary(ctx, s, p, cmds[0].Args, e.clientOf(s, tracked))
+		r, err := e.callPrimary(ctx, s, p, cmds[0].Args, e.forwardedClientInfo(s, tracked))
 		if took = time.Duration(r.Outcome.GetTookNs()); r.Outcome == nil && !p.cmd.Blocks(cmds[0].Args) {
 			took = e.elapsed() - began
 		}
@@ -170,7 +170,7 @@ func (e *Executor) shouldRetryCall(s *Session, p *planned, args [][]byte, g *ato
 	}
 	s.closePrimarySession()
 	s.primary.lost = s.primary.watches > 0
-	if errors.Is(err, ErrSessionsUnsupported) || isOverBudget(err) || s.conn.hurried.Load() || s.conn.closed.Load() || !e.repeatable(s, p, args, err) {
+	if errors.Is(err, ErrSessionsUnsupported) || isOverBudget(err) || s.conn.hurried.Load() || s.conn.closed.Load() || !e.isSafeToRepeat(s, p, args, err) {
 		return false
 	}
 	if s.isExec(p) && s.primary.watches > 0 {
@@ -179,9 +179,9 @@ func (e *Executor) shouldRetryCall(s *Session, p *planned, args [][]byte, g *ato
 	return s.holdIfMoving(r.Refused) || e.scheduleRetry(s, g)
 }
 
-// repeatable reports whether a call that got no reply is safe to repeat: it has certainly changed nothing, and it would
+// isSafeToRepeat reports whether a call that got no reply is safe to repeat: it has certainly changed nothing, and it would
 // mean the same the second time.
-func (e *Executor) repeatable(s *Session, p *planned, args [][]byte, err error) bool {
+func (e *Executor) isSafeToRepeat(s *Session, p *planned, args [][]byte, err error) bool {
 	switch {
 	case err == nil || errors.Is(err, ErrNotForwarded):
 		return true
@@ -256,7 +256,7 @@ func (e *Executor) writePrimaryReply(s *Session, p *planned, args [][]byte, g *a
 			refusal = errWaitAOF
 		}
 		s.refuse(&planned{cmd: p.cmd, refusal: string(refusal)})
-	case !e.repeatable(s, p, args, err):
+	case !e.isSafeToRepeat(s, p, args, err):
 		e.log.Warn("a forwarded command got no reply from the primary", "command", p.cmd.full, "err", err)
 		if exec {
 			s.discardMulti()
@@ -271,7 +271,7 @@ func (e *Executor) writePrimaryReply(s *Session, p *planned, args [][]byte, g *a
 		s.Out.NullArray()
 		s.discardMulti()
 	case err != nil:
-		s.refuse(&planned{cmd: p.cmd, refusal: string(e.noPrimary(g))})
+		s.refuse(&planned{cmd: p.cmd, refusal: string(e.noPrimaryError(g))})
 	default:
 		s.refuse(&planned{cmd: p.cmd, refusal: r.refusal()})
 	}

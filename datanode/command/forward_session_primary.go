@@ -114,7 +114,7 @@ func (f *ForwardedSession) Execute(ctx context.Context, from ForwardOrigin, call
 			continue
 		}
 		r, ok := f.execute(ctx, args)
-		s.forwarded.memory.Shrink(max(0, s.forwarded.memory.Used()-s.multi.held()))
+		s.forwarded.memory.Shrink(max(0, s.forwarded.memory.Used()-s.multi.memoryBytes()))
 		if !ok {
 			return r
 		}
@@ -167,7 +167,7 @@ func (f *ForwardedSession) charge(args [][]byte) bool {
 	}
 	err := f.refusal
 	if err == nil {
-		err = s.forwarded.memory.GrowTo(s.multi.held() + argumentsSize(args, overhead))
+		err = s.forwarded.memory.GrowTo(s.multi.memoryBytes() + argumentsSize(args, overhead))
 	}
 	switch {
 	case err == nil, !s.multi.open && is(args[0], "multi"): // Without MULTI, the commands after it would run one by one.

@@ -36,8 +36,8 @@ func (r *ForwardReply) scriptCost() ScriptCost {
 	return ScriptCost{r.Outcome.GetScriptCommands(), r.Outcome.GetScriptInBytes(), r.Outcome.GetScriptOutBytes()}
 }
 
-// final reports whether a retry would be refused too.
-func (r *ForwardReply) final() bool {
+// isFinal reports whether a retry would be refused too.
+func (r *ForwardReply) isFinal() bool {
 	return r.Refused == refusedMalformed || r.Refused == refusedNotWrite
 }
 
@@ -55,7 +55,7 @@ func (e *Executor) forward(ctx context.Context, s *Session, cmds []redcon.Comman
 	}
 	sources := newScriptSources(s)
 	defer sources.release()
-	calls, refused := sources.batch(plan, cmds)
+	calls, refused := sources.rewriteAll(plan, cmds)
 	if cmds = cmds[:len(calls)]; len(cmds) == 0 {
 		s.Out.Error(ErrorText(refused))
 		e.stats.countRejected(s, plan[0].cmd, 1)
@@ -64,13 +64,13 @@ func (e *Executor) forward(ctx context.Context, s *Session, cmds []redcon.Comman
 	f := &forwardedBatch{ex: e, s: s, cmds: cmds, plan: plan[:len(cmds)], began: e.env.Clock(), start: s.Out.Len(), group: s.group()}
 	from := s.forwardOrigin()
 	f.tracked = e.beginTrackedCall(s, f.plan, cmds)
-	from.Client, from.SilenceMax = e.clientOf(s, f.tracked), e.limits.ForwardTimeout
+	from.Client, from.SilenceMax = e.forwardedClientInfo(s, f.tracked), e.limits.ForwardTimeout
 	call, done := s.conn.withTimeout(ctx, noDeadline)
-	err := e.node.Forward(call, from, calls, f.reply)
+	err := e.node.Forward(call, from, calls, f.handleReply)
 	done()
 	took := f.duration(e.env.Clock())
 	rest := len(f.refused)
-	if rest > 0 && f.refused[0].final() {
+	if rest > 0 && f.refused[0].isFinal() {
 		rest = 0
 	} else if errors.Is(err, ErrNotForwarded) {
 		rest = len(calls) - f.answered
@@ -80,9 +80,9 @@ func (e *Executor) forward(ctx context.Context, s *Session, cmds []redcon.Comman
 	if f.answered > 0 {
 		e.outage.end()
 	}
-	if rest > 0 && f.answered+rest == len(calls) && (f.answered > 0 && f.full() || len(f.refused) > 0 && s.holdIfMoving(f.refused[0].Refused) || e.scheduleRetry(s, f.group)) {
+	if rest > 0 && f.answered+rest == len(calls) && (f.answered > 0 && f.stoppedAtReplyLimit() || len(f.refused) > 0 && s.holdIfMoving(f.refused[0].Refused) || e.scheduleRetry(s, f.group)) {
 		if f.answered > 0 { // The rest start a new batch without waiting.
-			s.stop(proceed)
+			s.stopAttempt(proceed)
 		}
 		cmds, f.plan = cmds[:f.answered], f.plan[:f.answered]
 	} else {
@@ -107,9 +107,9 @@ func (s *Session) forwardOrigin() ForwardOrigin {
 	return ForwardOrigin{NamespaceID: s.auth.grant.NamespaceID, TokenID: s.auth.grant.TokenID, DB: s.DB, Proto: s.Out.Proto(), MinRevision: s.auth.view.Revision()}
 }
 
-// clientOf returns the client's address, name and settings, which accompany a forwarded command. c is nil unless the
+// forwardedClientInfo returns the client's address, name and settings, which accompany a forwarded command. c is nil unless the
 // command's keys are tracked for client-side caching.
-func (e *Executor) clientOf(s *Session, c *trackedCall) *atollpb.ForwardClient {
+func (e *Executor) forwardedClientInfo(s *Session, c *trackedCall) *atollpb.ForwardClient {
 	replyMax := e.ConnLimits().MemoryBytes.Load()
 	if s.output.bytesMax > 0 {
 		replyMax = min(replyMax, int64(s.output.bytesMax))
@@ -150,9 +150,9 @@ type forwardedBatch struct {
 	refused  []ForwardReply // Refusals of the commands that follow the answered ones.
 }
 
-// reply handles the primary's next reply. Refusals are set aside so that their commands can be retried. If a later
+// handleReply handles the primary's next reply. Refusals are set aside so that their commands can be retried. If a later
 // command was executed, a retry would reorder the commands, so the refusals become error replies.
-func (f *forwardedBatch) reply(r ForwardReply) {
+func (f *forwardedBatch) handleReply(r ForwardReply) {
 	if f.answered+len(f.refused) == len(f.plan) {
 		return
 	}
@@ -166,7 +166,7 @@ func (f *forwardedBatch) reply(r ForwardReply) {
 		f.refused = append(f.refused, r)
 		return
 	}
-	f.refuse()
+	f.writeRefusals()
 	f.answered++
 	f.s.Out.TakeErrorFlag()
 	f.s.Out.RawReply(r.RESP)
@@ -189,8 +189,8 @@ func (f *forwardedBatch) duration(now time.Time) time.Duration {
 	return now.Sub(f.began)
 }
 
-// full reports whether the primary stopped early only because the replies got large. See BatchRefusal.
-func (f *forwardedBatch) full() bool {
+// stoppedAtReplyLimit reports whether the primary stopped early only because the replies got large. See BatchRefusal.
+func (f *forwardedBatch) stoppedAtReplyLimit() bool {
 	return len(f.refused) > 0 && f.refused[0].Refused == refusedBatchFull
 }
 
@@ -221,8 +221,8 @@ func onlyReads(cmd *command, args [][]byte) bool {
 	return false
 }
 
-// refuse writes the error replies for the refusals collected so far.
-func (f *forwardedBatch) refuse() {
+// writeRefusals writes the error replies for the refusals collected so far.
+func (f *forwardedBatch) writeRefusals() {
 	for _, r := range f.refused {
 		f.s.Out.Error(r.refusal())
 		f.plan[f.answered].failed = true
@@ -233,10 +233,10 @@ func (f *forwardedBatch) refuse() {
 
 // failUnanswered writes an error for each command of the batch that was refused or got no reply.
 func (e *Executor) failUnanswered(f *forwardedBatch, err error) {
-	f.refuse()
+	f.writeRefusals()
 	text := errMaybe
 	if errors.Is(err, ErrNotForwarded) {
-		text = e.noPrimary(f.group)
+		text = e.noPrimaryError(f.group)
 	} else if f.answered < len(f.plan) && !f.s.conn.closed.Load() {
 		e.log.Warn("a forwarded write got no reply from the primary", "answered", f.answered, "calls", len(f.plan), "err", err)
 	}

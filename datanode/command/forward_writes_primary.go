@@ -93,7 +93,7 @@ func (e *Executor) executeForwarded(ctx context.Context, s *Session, args [][]by
 	for cmds := []redcon.Command{{Args: args}}; ; {
 		_ = e.Execute(ctx, s, cmds, func() error { return nil }) // It only returns the callback's error.
 		reason := s.outcome.reason
-		s.stop(proceed)
+		s.stopAttempt(proceed)
 		switch {
 		case s.revoked():
 			return errorReply(errRevoked), false

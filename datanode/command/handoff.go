@@ -77,8 +77,8 @@ func (s *Session) TakeHandoff() *Handoff {
 	return h
 }
 
-// leavesFor reports whether a session with grant g belongs on another node.
-func (e *Executor) leavesFor(s *Session, v *tenant.View, g *tenant.Grant) bool {
+// belongsElsewhere reports whether a session with grant g belongs on another node.
+func (e *Executor) belongsElsewhere(s *Session, v *tenant.View, g *tenant.Grant) bool {
 	if s.followsPrimary(g) {
 		return v.GroupOf(g.NamespaceID).GetPrimary() != e.nodeID()
 	}
@@ -86,15 +86,15 @@ func (e *Executor) leavesFor(s *Session, v *tenant.View, g *tenant.Grant) bool {
 	return s.handoff.allowed && ns.Owner() != e.groupID() && !ns.ClusterMode && !s.Peer.Sentinel && !g.IsAnonymous() && !g.Admin()
 }
 
-// leaveBefore reports whether a misplaced session must leave this node or wait before the command args, and
+// mustLeaveBefore reports whether a misplaced session must leave this node or wait before the command args, and
 // prepares that. AUTH and the like are executed here, because they may send the session elsewhere.
-func (e *Executor) leaveBefore(s *Session, args [][]byte) bool {
+func (e *Executor) mustLeaveBefore(s *Session, args [][]byte) bool {
 	switch {
 	case s.kind.forwarded():
 		s.holdForMove(nil)
 	case is(args[0], "quit"), !s.multi.open && isAuthCommand(args):
 		return false
-	case e.leavesFor(s, s.auth.view, &s.auth.grant):
+	case e.belongsElsewhere(s, s.auth.view, &s.auth.grant):
 		s.handOffTo(s.auth.grant)
 	default:
 		return s.followsPrimary(&s.auth.grant) && e.holdForPrimary(s)
@@ -102,11 +102,11 @@ func (e *Executor) leaveBefore(s *Session, args [][]byte) bool {
 	return true
 }
 
-// authenticateHere reports whether this node completes an authentication that yields g. If not, it has either replied
+// authenticatesLocally reports whether this node completes an authentication that yields g. If not, it has either replied
 // with an error or arranged for another node to execute the command.
 //
 // A session with a proxy returns for every new token if it can, so that the proxy checks the token that is in use.
-func (c *Ctx) authenticateHere(v *tenant.View, g tenant.Grant) bool {
+func (c *Ctx) authenticatesLocally(v *tenant.View, g tenant.Grant) bool {
 	s := c.Session
 	stays := s.multi.running || s.Subscribed() || s.boundToNode(false)
 	switch {
@@ -114,7 +114,7 @@ func (c *Ctx) authenticateHere(v *tenant.View, g tenant.Grant) bool {
 		s.handOffTo(g)
 	case s.handoff.proxied() && g.Admin():
 		c.Fail(errHandoffAdmin)
-	case s.multi.running || !c.ex.leavesFor(s, v, &g):
+	case s.multi.running || !c.ex.belongsElsewhere(s, v, &g):
 		return true
 	case stays:
 		c.Fail(errHandoffBound)
@@ -151,7 +151,7 @@ func (e *Executor) prepareHandoff(s *Session, grant tenant.Grant, cmds []redcon.
 		s.conn.closing = true
 		return
 	}
-	state := s.travelState()
+	state := s.handoffSnapshot()
 	if state.Subscriptions = s.takeSubscriptions(); !s.handoff.proxied() {
 		state.ProxyTokenId = grant.TokenID
 	}
@@ -166,9 +166,9 @@ func (e *Executor) prepareHandoff(s *Session, grant tenant.Grant, cmds []redcon.
 	s.handoff.ready.namespace.proxies.Add(1)
 }
 
-// travelState returns the state that the next node needs. The rights of an admin, or of a local client without a token,
+// handoffSnapshot returns the state that the next node needs. The rights of an admin, or of a local client without a token,
 // apply only to this node, and stay behind.
-func (s *Session) travelState() *atollpb.HandoffSession {
+func (s *Session) handoffSnapshot() *atollpb.HandoffSession {
 	s.info.mu.Lock()
 	defer s.info.mu.Unlock()
 	state := &atollpb.HandoffSession{
@@ -176,7 +176,7 @@ func (s *Session) travelState() *atollpb.HandoffSession {
 		Protocol: uint32(s.Out.Proto()), Db: uint32(s.DB), Name: s.info.name, LibName: s.info.libName, LibVersion: s.info.libVer,
 		ReplyMode: uint32(s.output.mode), NoTouch: s.noTouch.Load(), CapaRedirect: s.info.redirect, Balanced: s.handoff.balanced,
 		WatchLost: s.place.watchLost || s.multi.watched.Len() > 0 || s.primary.watches > 0,
-		Writes:    s.writes.travel(s.place.admission.Placement),
+		Writes:    s.writes.handoffPositions(s.place.admission.Placement),
 	}
 	if g := &s.auth.grant; g.TokenID != "" && !g.Admin() {
 		state.TokenId, state.TokenHash = g.TokenID, slices.Clone(g.Hash())
@@ -298,20 +298,20 @@ func (e *Executor) inheritWrites(s *Session, w *atollpb.HandoffWrites) {
 	}
 }
 
-// travel returns the positions that the session's next node needs, or nil if there are none.
-func (w *sessionWrites) travel(at *atollpb.Placement) *atollpb.HandoffWrites {
+// handoffPositions returns the positions that the session's next node needs, or nil if there are none.
+func (w *sessionWrites) handoffPositions(at *atollpb.Placement) *atollpb.HandoffWrites {
 	if w.last.Index == 0 {
 		return nil
 	}
 	return &atollpb.HandoffWrites{Last: w.last.Proto(), PreviousEpoch: w.previousEpoch.Proto(), PlacedBy: at.GetPlacedBy()}
 }
 
-// requeue puts a command back into a transaction that has come from another node. The client already has its reply.
-func (e *Executor) requeue(s *Session, c *redcon.Command) {
+// requeueInTransaction puts a command back into a transaction that has come from another node. The client already has its reply.
+func (e *Executor) requeueInTransaction(s *Session, c *redcon.Command) {
 	s.handoff.requeue--
 	start := s.Out.Len()
 	if cmd := e.lookupCommand(s, c.Args); cmd != nil {
-		s.queue(cmd, c)
+		s.queueForExec(cmd, c)
 	} else {
 		s.multi.aborted = true
 	}

@@ -90,9 +90,9 @@ func cost(n int, rate uint64) int64 {
 	return int64(min(float64(n)*float64(time.Second)/float64(rate), float64(limitDebt)))
 }
 
-// load returns b.paid, the time until which the rate is used up. It first limits that time to limitDebt after now. A
+// paidUntil returns b.paid, the time until which the rate is used up. It first limits that time to limitDebt after now. A
 // later time means that the clock was set back.
-func (b *rateBucket) load(now int64) int64 {
+func (b *rateBucket) paidUntil(now int64) int64 {
 	paid := b.paid.Load()
 	if limit := now + limitDebt; paid > limit {
 		b.paid.CompareAndSwap(paid, limit)
@@ -105,7 +105,7 @@ func (b *rateBucket) load(now int64) int64 {
 // paid off, any n is allowed.
 func (b *rateBucket) take(n int, rate uint64, now int64) bool {
 	for {
-		paid := b.load(now)
+		paid := b.paidUntil(now)
 		next := max(paid, now) + cost(n, rate)
 		if paid > now && next-now > limitBurst {
 			return false
@@ -127,8 +127,8 @@ func (b *rateBucket) charge(n int, rate uint64, now int64) {
 	}
 }
 
-// open reports whether the rate limit allows further use now, that is, whether the burst is not yet used up.
-func (b *rateBucket) open(now int64) bool { return b.load(now)-now < limitBurst }
+// hasCapacity reports whether the rate limit allows further use now, that is, whether the burst is not yet used up.
+func (b *rateBucket) hasCapacity(now int64) bool { return b.paidUntil(now)-now < limitBurst }
 
 // quotaReservation is the part of a namespace's key and byte quota that a batch has reserved for its writes. Other
 // batches can't use that quota until the batch ends.
@@ -136,11 +136,11 @@ type quotaReservation struct {
 	stats       *namespaceState
 	keys, bytes int64
 	// grown is how many bytes the transaction adds to the namespace, and size is the transaction's own size. Both are
-	// as of the last measurement by cover or trim.
+	// as of the last measurement by extendToActual or replaceEstimates.
 	grown, size int64
 	refused     usage // What the last refused command would have added.
 	// overdrawn is set while a MULTI, a script or a measured command (roomState.measure) writes without
-	// reserving quota. checkOverdraft checks and reserves the real growth at its end.
+	// reserving quota. checkFinalQuota checks and reserves the real growth at its end.
 	overdrawn bool
 	exchanged bool // The batch has run a command with family.Spec.Exchange, such as UNFLUSH.
 	waiting   bool // The reservation belongs to a roomState, not to a batch.
@@ -157,19 +157,19 @@ func (r *quotaReservation) add(keys, bytes int64) {
 	r.keys, r.bytes = r.keys+keys, r.bytes+bytes
 }
 
-// trim replaces the estimates of the batch's earlier commands with their real growth, which it returns. next is the
+// replaceEstimates replaces the estimates of the batch's earlier commands with their real growth, which it returns. next is the
 // estimate of the command that is about to run, and stays reserved.
-func (r *quotaReservation) trim(tx *store.Tx, next usage) store.Counters {
+func (r *quotaReservation) replaceEstimates(tx *store.Tx, next usage) store.Counters {
 	grown := tx.CounterGrowth()
 	r.grown, r.size = grown.Bytes, int64(tx.Size())
 	r.add(max(grown.Keys, 0)+next.Keys-r.keys, max(grown.Bytes, 0)+next.Bytes-r.bytes)
 	return grown
 }
 
-// cover extends the reservation if the batch has added more bytes than estimated, as happens when a command stores data
+// extendToActual extends the reservation if the batch has added more bytes than estimated, as happens when a command stores data
 // that isn't in its arguments. A transaction can't add more than its own size, so the exact growth rarely needs to be
 // computed.
-func (r *quotaReservation) cover(tx *store.Tx) {
+func (r *quotaReservation) extendToActual(tx *store.Tx) {
 	size := int64(tx.Size())
 	if r.grown+size-r.size <= r.bytes {
 		return
@@ -207,12 +207,12 @@ func (e *Executor) checkLimits(sc *scratch, s *Session, p *planned, cmd *redcon.
 	if refusal == "" && p.kind == kindData {
 		// A MULTI or a script with a batch of its own may run for long. Quota that it reserved would make other
 		// writers wait, or fail, for all that time.
-		if s.ns.rules.counted && s.multi.running && !sc.ctx.shared && p.cmd.adds() && !sc.tx.Importing() {
+		if s.ns.rules.counted && s.multi.running && !sc.ctx.shared && p.cmd.addsData() && !sc.tx.Importing() {
 			sc.reserved.stats, sc.reserved.overdrawn = s.ns.state, true
 		}
 		refusal = s.ns.rules.checkQuota(sc, s.ns.state, s.DB, p.cmd, cmd.Args)
 		if isQuotaError(refusal) && !sc.reserved.overdrawn {
-			refusal = sc.atLimit(s, p.cmd, refusal)
+			refusal = sc.handleQuotaShortage(s, p.cmd, refusal)
 		}
 	}
 	// MULTI is never refused, because the rest of a pipelined transaction would then be executed command by command.
@@ -231,7 +231,7 @@ func (r *rules) checkCommand(s *Session, cmd *command, c *redcon.Command, now in
 		if r.readOnly {
 			return errNSReadOnly
 		}
-		if cmd.adds() {
+		if cmd.addsData() {
 			if refusal := r.checkValueSize(s.ns.state, c.Args[1:]); refusal != "" {
 				return refusal
 			}
@@ -245,13 +245,13 @@ func (r *rules) chargeRates(s *Session, cmd *command, c *redcon.Command, now int
 	// A forwarded command was charged on the client's node, and a blocked or queued command when it arrived. EXEC and
 	// DISCARD are covered by the commands that they have queued. A command that has waited for eviction was charged on
 	// its first attempt.
-	if !s.metered() || s.prepaid || cmd.exemptFromRates(len(c.Raw)) || s.block.waiter.Load() != nil || s.room.active || s.multi.running ||
+	if !s.countsTowardsUsage() || s.prepaid || cmd.exemptFromRates(len(c.Raw)) || s.block.waiter.Load() != nil || s.room.active || s.multi.running ||
 		s.multi.open && (cmd.Name == "exec" || cmd.Name == "discard") {
 		return noRefusal
 	}
 	l, st := &r.limits, s.ns.state
 	switch {
-	case l.OutBytes.Hard != 0 && !st.rates.outBytes.open(now):
+	case l.OutBytes.Hard != 0 && !st.rates.outBytes.hasCapacity(now):
 		return errLimitOut
 	case l.Commands.Hard != 0 && !st.rates.commands.take(1, l.Commands.Hard, now):
 		return errLimitCalls
@@ -261,9 +261,9 @@ func (r *rules) chargeRates(s *Session, cmd *command, c *redcon.Command, now int
 	return noRefusal
 }
 
-// adds reports whether the command's purpose is to add data. Commands that free space are never refused because of a
+// addsData reports whether the command's purpose is to add data. Commands that free space are never refused because of a
 // quota or a full disk.
-func (c *command) adds() bool { return c.Flags&family.FlagDenyOOM != 0 || c.Unsent != nil }
+func (c *command) addsData() bool { return c.Flags&family.FlagDenyOOM != 0 || c.Unsent != nil }
 
 // refuseAdding handles a batch that failed because the disk is full. It marks the commands that add data as refused. It
 // reports whether the batch should be retried with the remaining commands, which read or free space. A MULTI
@@ -272,7 +272,7 @@ func refuseAdding(parts []batchPart, frees bool) bool {
 	others := 0
 	for i := range parts {
 		for k := range parts[i].plan {
-			if p := &parts[i].plan[k]; p.kind == kindData && !p.cmd.adds() {
+			if p := &parts[i].plan[k]; p.kind == kindData && !p.cmd.addsData() {
 				others++
 			}
 		}
@@ -282,7 +282,7 @@ func refuseAdding(parts []batchPart, frees bool) bool {
 	}
 	for i := range parts {
 		for k := range parts[i].plan {
-			if p := &parts[i].plan[k]; p.kind == kindData && p.cmd.adds() {
+			if p := &parts[i].plan[k]; p.kind == kindData && p.cmd.addsData() {
 				p.kind, p.refusal = kindRefused, string(errDiskFull)
 			}
 		}
@@ -345,7 +345,7 @@ func (r *rules) checkQuota(sc *scratch, st *namespaceState, db int, cmd *command
 		if keys > 0 || bytes > 0 {
 			return r.reserve(sc, st, db, cmd, args, keys, bytes)
 		}
-	case r.counted && cmd.adds() && (cmd.Prepaid == nil || !cmd.Prepaid(&sc.tx, db, args)):
+	case r.counted && cmd.addsData() && (cmd.Prepaid == nil || !cmd.Prepaid(&sc.tx, db, args)):
 		keys, bytes := sc.estimateGrowth(db, cmd, args)
 		return r.reserve(sc, st, db, cmd, args, keys, bytes)
 	}
@@ -353,7 +353,7 @@ func (r *rules) checkQuota(sc *scratch, st *namespaceState, db int, cmd *command
 }
 
 // estimateGrowth estimates the most keys and bytes that a command will add. The bytes can be too low for a large sorted
-// set, which stores each member in two rows. quotaReservation.cover corrects the estimate afterwards.
+// set, which stores each member in two rows. quotaReservation.extendToActual corrects the estimate afterwards.
 func (sc *scratch) estimateGrowth(db int, cmd *command, args [][]byte) (keys, bytes int64) {
 	if !cmd.CountsKeys {
 		sc.positions = cmd.Keys.Positions(args, sc.positions[:0])
@@ -379,7 +379,7 @@ func (r *rules) reserve(sc *scratch, st *namespaceState, db int, cmd *command, a
 		return noRefusal
 	}
 	sc.reserved.stats = st
-	sc.reserved.cover(&sc.tx)
+	sc.reserved.extendToActual(&sc.tx)
 	sc.reserved.add(max(keys, 0), max(bytes, 0))
 	// Read the reservations before the counters. A batch releases its reservation only after its writes are counted, so
 	// in this order no write is missed.
@@ -391,12 +391,12 @@ func (r *rules) reserve(sc *scratch, st *namespaceState, db int, cmd *command, a
 	// The batch may have used less than it has reserved, for example by writing one key twice. Check again with its
 	// actual growth.
 	others, otherBytes := k-sc.reserved.keys, b-sc.reserved.bytes
-	grown := sc.reserved.trim(&sc.tx, usage{Keys: max(keys, 0), Bytes: max(bytes, 0)})
+	grown := sc.reserved.replaceEstimates(&sc.tx, usage{Keys: max(keys, 0), Bytes: max(bytes, 0)})
 	more := otherBytes + bytes + grown.Bytes
 	refusal := r.checkCounts(sum, others+keys+grown.Keys, more)
 	if refusal == errLimitKeys { // Keys that already exist don't count as new.
 		if keys > 0 && !cmd.CountsKeys {
-			there := keys - sc.missing(db, args)
+			there := keys - sc.countMissingKeys(db, args)
 			sc.reserved.add(-there, 0)
 			keys -= there
 		}
@@ -413,8 +413,8 @@ func (r *rules) reserve(sc *scratch, st *namespaceState, db int, cmd *command, a
 	return refusal
 }
 
-// missing returns how many of the keys at sc.positions don't exist.
-func (sc *scratch) missing(db int, args [][]byte) (n int64) {
+// countMissingKeys returns how many of the keys at sc.positions don't exist.
+func (sc *scratch) countMissingKeys(db int, args [][]byte) (n int64) {
 	d := sc.tx.DB(db)
 	for _, at := range sc.positions {
 		if _, ok := sc.tx.Get(d, args[at]); !ok {

@@ -10,7 +10,7 @@ import (
 
 // The margin above a namespace's limits on keys and bytes.
 //
-// A transaction or script is judged by what it adds as a whole (checkOverdraft). That isn't enough for a job queue: a
+// A transaction or script is judged by what it adds as a whole (checkFinalQuota). That isn't enough for a job queue: a
 // worker takes a job and records it as reserved, which adds a little, and only later deletes it. If that were refused, a
 // full queue would stay full. Redis lets such a script exceed maxmemory without bound. Here a request that begins by
 // removing something, or has the flag allow-oom, may exceed the limits by a margin.
@@ -49,23 +49,23 @@ func (sc *scratch) noteMarginUse(r *rules, p *planned, reply []byte) {
 	if r == nil || !r.counted || sc.ctx.shared || p.kind != kindData || p.failed || p.cmd.Flags&family.FlagWrite == 0 {
 		return
 	}
-	switch moves := p.cmd.moves(); {
+	switch moves := p.cmd.movesData(); {
 	case sc.margin == marginOpened:
 		sc.margin = marginAllowed
 	case sc.margin != marginUndecided:
 	case moves && len(reply) > 1 && reply[0] == '$' && reply[1] != '-': // LMOVE has taken an element, which may leave the size as it was.
 		sc.margin = marginOpened
 	case sc.tx.CounterGrowth() == store.Counters{}:
-	case moves || !p.cmd.adds():
+	case moves || !p.cmd.addsData():
 		sc.margin = marginOpened
 	default:
 		sc.margin = marginDenied
 	}
 }
 
-// moves reports whether a command adds data that it takes from another key, as LMOVE does.
-func (c *command) moves() bool {
-	return c.adds() && slices.ContainsFunc(c.Keys.Uses, func(u family.KeyUse) bool { return slices.Contains(u.Flags, "delete") })
+// movesData reports whether a command adds data that it takes from another key, as LMOVE does.
+func (c *command) movesData() bool {
+	return c.addsData() && slices.ContainsFunc(c.Keys.Uses, func(u family.KeyUse) bool { return slices.Contains(u.Flags, "delete") })
 }
 
 // margin returns by how much a request that may use the margin can exceed the limits.

@@ -15,7 +15,7 @@ func checkNames(c *candidate) string {
 	if c.cmd.Flags&family.FlagWrite == 0 || !slices.ContainsFunc(c.args, tooLong) { // This is the common case.
 		return ""
 	}
-	for name := range c.cmd.newNames(c.args) {
+	for name := range c.cmd.storedNames(c.args) {
 		if tooLong(name) {
 			return ErrorText(datatype.ErrLongName)
 		}
@@ -25,11 +25,11 @@ func checkNames(c *candidate) string {
 
 func tooLong(name []byte) bool { return len(name) > datatype.NameMax }
 
-// newNames yields the arguments that a write may store as names, such as keys, hash fields and set members.
-func (c *command) newNames(args [][]byte) iter.Seq[[]byte] {
+// storedNames yields the arguments that a write may store as names, such as keys, hash fields and set members.
+func (c *command) storedNames(args [][]byte) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		for _, k := range reference.KeysOf(&c.Spec, args) {
-			makes := slices.Contains(k.Flags, "insert") || slices.Contains(k.Flags, "update") && (c.adds() || slices.Contains(k.Flags, "OW"))
+			makes := slices.Contains(k.Flags, "insert") || slices.Contains(k.Flags, "update") && (c.addsData() || slices.Contains(k.Flags, "OW"))
 			if makes && !yield(args[k.Index]) {
 				return
 			}

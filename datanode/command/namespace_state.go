@@ -130,7 +130,7 @@ func (st *namespaceState) add(s *Session, as membership, limit uint64) bool {
 	was, in := st.sessions[s]
 	switch {
 	case in:
-		st.leave(s, was)
+		st.removeSession(s, was)
 	case limit != 0 && uint64(len(st.sessions)) >= limit:
 		return false
 	}
@@ -152,14 +152,14 @@ func (s *Session) leaveNamespace() {
 		return
 	}
 	st.mu.Lock()
-	st.leave(s, s.member.as)
+	st.removeSession(s, s.member.as)
 	st.mu.Unlock()
 	st.usage.MarkForReport()
 	s.member.of, s.member.as = nil, membership{}
 }
 
-// leave removes a session from the namespace and from its token's connection count. The caller holds st.mu.
-func (st *namespaceState) leave(s *Session, as membership) {
+// removeSession removes a session from the namespace and from its token's connection count. The caller holds st.mu.
+func (st *namespaceState) removeSession(s *Session, as membership) {
 	delete(st.sessions, s)
 	if as.admin {
 		st.admins--
@@ -174,15 +174,15 @@ func (st *namespaceState) count() int {
 	return len(st.sessions)
 }
 
-// tenants returns the number of the namespace's sessions that are not admins.
-func (st *namespaceState) tenants() int {
+// tenantSessionCount returns the number of the namespace's sessions that are not admins.
+func (st *namespaceState) tenantSessionCount() int {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	return len(st.sessions) - st.admins
 }
 
-// members returns the namespace's sessions in the order in which they were opened.
-func (st *namespaceState) members() []*Session {
+// orderedSessions returns the namespace's sessions in the order in which they were opened.
+func (st *namespaceState) orderedSessions() []*Session {
 	st.mu.Lock()
 	list := slices.AppendSeq(make([]*Session, 0, len(st.sessions)), maps.Keys(st.sessions))
 	st.mu.Unlock()

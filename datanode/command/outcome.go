@@ -56,16 +56,16 @@ func (r stopReason) isWait() bool { return r >= waitPause }
 // client's replica.
 func (r stopReason) replicaWaits() bool { return r == waitPrimary || r == waitSeal || r == waitArrival }
 
-// stop ends the current attempt.
-func (s *Session) stop(reason stopReason) { s.outcome = outcome{reason: reason} }
+// stopAttempt ends the current attempt.
+func (s *Session) stopAttempt(reason stopReason) { s.outcome = outcome{reason: reason} }
 
-// stopUntil ends the current attempt, and makes the session wait until changed is closed, for at most d.
-func (s *Session) stopUntil(reason stopReason, changed <-chan struct{}, d, waited time.Duration) {
+// stopAttemptUntil ends the current attempt, and makes the session wait until changed is closed, for at most d.
+func (s *Session) stopAttemptUntil(reason stopReason, changed <-chan struct{}, d, waited time.Duration) {
 	s.outcome = outcome{reason: reason, waited: waited, until: func(ctx context.Context) error { return sleep(ctx, d, changed, nil) }}
 }
 
-// stopped reports whether the current attempt has stopped before a command.
-func (s *Session) stopped() bool { return s.outcome.reason != proceed }
+// attemptStopped reports whether the current attempt has stopped before a command.
+func (s *Session) attemptStopped() bool { return s.outcome.reason != proceed }
 
 // handOffTo ends the current attempt, and sends the session to the owner of the namespace that g names.
 func (s *Session) handOffTo(g tenant.Grant) { s.outcome = outcome{reason: handOff, owner: &g} }
@@ -75,7 +75,7 @@ func (s *Session) cancelStop(reason stopReason) bool {
 	if s.outcome.reason != reason {
 		return false
 	}
-	s.stop(proceed)
+	s.stopAttempt(proceed)
 	return true
 }
 

@@ -77,11 +77,11 @@ func (e *Executor) applyPlacement(s *Session, v *tenant.View, ns *tenant.Namespa
 		s.writes = sessionWrites{}
 		p.watchLost = p.watchLost || s.multi.watched.Len() > 0 || s.primary.watches > 0
 		subscribes := s.subscribesAtOwner(ns)
-		s.conn.closing = s.conn.closing || s.boundToNode(ns.ClusterMode) || subscribes && !e.leavesFor(s, v, &s.auth.grant)
+		s.conn.closing = s.conn.closing || s.boundToNode(ns.ClusterMode) || subscribes && !e.belongsElsewhere(s, v, &s.auth.grant)
 		s.handoff.mustRelocate.Store(subscribes)
 	}
 	if ns.Placement != p.admission.Placement {
-		e.prepareArrival(s.ns.state, ns)
+		e.prepareForIncomingMove(s.ns.state, ns)
 		p.holdEnded = time.Time{}
 	}
 	p.admission = placement.Admission{Group: e.groupID(), Revision: v.Revision(), History: v.Cluster().GetMetadataHistoryId(), Placement: ns.Placement}
@@ -106,10 +106,10 @@ func (e *Executor) arrivingMove(ns *tenant.Namespace) (move uint64) {
 	return move
 }
 
-// prepareArrival forgets the scripts and the pause from a namespace's last stay in this group, and begins to retain its
+// prepareForIncomingMove forgets the scripts and the pause from a namespace's last stay in this group, and begins to retain its
 // messages. It acts once for each move. A session calls it before it executes a command under a new placement. ns may be
 // nil.
-func (e *Executor) prepareArrival(st *namespaceState, ns *tenant.Namespace) {
+func (e *Executor) prepareForIncomingMove(st *namespaceState, ns *tenant.Namespace) {
 	if ns != nil {
 		st.hub.RetainForMove(e.arrivingMove(ns), func() {
 			st.scripts.Flush()
@@ -176,9 +176,9 @@ func (sc *scratch) abandon(parts []batchPart) {
 	sc.ctx = Ctx{}
 }
 
-// checkCopy returns why a tenant's command without a transaction must wait for a move, or nil. Such a command must not
+// checkMoveState returns why a tenant's command without a transaction must wait for a move, or nil. Such a command must not
 // report the size of a copy that has not arrived, nor publish when the subscribers may be leaving.
-func (s *Session) checkCopy(handle StoreHandle, p *planned) error {
+func (s *Session) checkMoveState(handle StoreHandle, p *planned) error {
 	var reason error
 	switch g := &s.auth.grant; {
 	case !g.Valid() || g.Admin() || g.IsAnonymous() || s.Peer.Sentinel:
@@ -196,8 +196,8 @@ func (s *Session) checkCopy(handle StoreHandle, p *planned) error {
 // holdForMove schedules another attempt at the session's command, which was refused because of a move.
 func (s *Session) holdForMove(err error) {
 	s.request.held = true
-	if s.stop(waitSeal); errors.Is(err, placement.ErrNotArrived) {
-		s.stop(waitArrival)
+	if s.stopAttempt(waitSeal); errors.Is(err, placement.ErrNotArrived) {
+		s.stopAttempt(waitArrival)
 	}
 }
 
@@ -225,7 +225,7 @@ func (e *Executor) awaitMove(ctx context.Context, s *Session, reason stopReason)
 		e.stats.handoffs.held.Add(1)
 	}
 	defer func() { p.holdEnded = e.env.Clock() }()
-	if refusal, givesUp := e.givesUp(s, reason, now.Sub(p.holdBegan)); givesUp {
+	if refusal, givesUp := e.mayWaitNoLonger(s, reason, now.Sub(p.holdBegan)); givesUp {
 		r.gaveUp = refusal
 		return
 	}
@@ -264,7 +264,7 @@ func (e *Executor) FollowMoves(v *tenant.View, namespaces []uint64, all bool) {
 
 func (e *Executor) followMove(v *tenant.View, st *namespaceState) {
 	ns := v.Namespace(st.id)
-	e.prepareArrival(st, ns)
+	e.prepareForIncomingMove(st, ns)
 	st.hub.ExpireRetained(ns, v.Revision())
 	e.endClusterSubscriptions(st, ns)
 	if ns == nil || ns.Placement.GetPlacedBy() == 0 || st.count() == 0 && st.blocked.Len() == 0 {
@@ -276,7 +276,7 @@ func (e *Executor) followMove(v *tenant.View, st *namespaceState) {
 	if ns.Owner() != e.groupID() && e.pauses.Any() {
 		e.pauses.Clear(st.id) // Paused sessions follow too.
 	}
-	sessions := st.members()
+	sessions := st.orderedSessions()
 	if st.blocked.Len() > 0 {
 		sessions = append(sessions, e.forwardedSessions.all()...)
 	}

@@ -79,8 +79,8 @@ func isPrimaryChange(err error) bool {
 	return errors.Is(err, store.ErrQuiesced) || errors.Is(err, store.ErrNotPrimary) || errors.Is(err, store.ErrPrimaryUnconfirmed)
 }
 
-// reachesPrimary reports whether the session's commands can continue on the next primary if this node steps down.
-func (e *Executor) reachesPrimary(s *Session) bool {
+// canFollowNextPrimary reports whether the session's commands can continue on the next primary if this node steps down.
+func (e *Executor) canFollowNextPrimary(s *Session) bool {
 	return s.kind == sessionForwarded || e.limits.ForwardWrites || s.followsPrimary(&s.auth.grant)
 }
 
@@ -90,7 +90,7 @@ func (e *Executor) scheduleRetry(s *Session, g *atollpb.Group) bool {
 	if !e.mayRetry(s, g) {
 		return false
 	}
-	s.stop(waitPrimary)
+	s.stopAttempt(waitPrimary)
 	return true
 }
 
@@ -106,14 +106,14 @@ func (e *Executor) mayRetry(s *Session, g *atollpb.Group) bool {
 	if !r.blockedSince.IsZero() { // A blocked command may have outlasted earlier outages, and only this one counts.
 		r.since = since
 	}
-	_, givesUp := e.givesUp(s, waitPrimary, max(now.Sub(since), r.waited(now)))
+	_, givesUp := e.mayWaitNoLonger(s, waitPrimary, max(now.Sub(since), r.waited(now)))
 	return !givesUp
 }
 
-// noPrimary returns the error for a command that has waited for group g's primary in vain. READONLY makes clients try
+// noPrimaryError returns the error for a command that has waited for group g's primary in vain. READONLY makes clients try
 // another node, which doesn't help during a failover. So it is only used if no failover will come, or if this node would not
 // hear of it.
-func (e *Executor) noPrimary(g *atollpb.Group) Error {
+func (e *Executor) noPrimaryError(g *atollpb.Group) Error {
 	if g.GetRecord().GetFailover() == atollpb.Failover_FAILOVER_ON && e.node.Facts().ViewAge <= topology.QuorumSilence {
 		return errFailingOver
 	}
@@ -135,7 +135,7 @@ func (e *Executor) retryBatch(parts []batchPart, handle StoreHandle) bool {
 		parts[i].undo()
 		s := parts[i].session
 		parts[i].done = 0
-		s.stop(waitPrimary)
+		s.stopAttempt(waitPrimary)
 		if mode := s.tracking.Mode(); mode != nil {
 			// The failed batch may have used up a CLIENT CACHING YES. Assume so, since tracking an extra key is
 			// harmless.

@@ -30,7 +30,7 @@ func (e *Executor) Relocate(s *Session, v *tenant.View) {
 	s.handoff.mustRelocate.Store(false)
 	switch passing := s.handoff.subscriptions != nil; {
 	case s.conn.closing:
-	case (passing || s.Subscribed() || s.followsPrimary(&s.auth.grant)) && e.leavesFor(s, v, &s.auth.grant):
+	case (passing || s.Subscribed() || s.followsPrimary(&s.auth.grant)) && e.belongsElsewhere(s, v, &s.auth.grant):
 		e.prepareHandoff(s, s.auth.grant, nil, false)
 	case passing: // The namespace has moved again, so the session has missed a placement.
 		e.stats.handoffs.closed.Add(1)
@@ -55,7 +55,7 @@ func (e *Executor) resumeSubscriptions(s *Session, v *tenant.View, list *atollpb
 	if list == nil || !s.auth.grant.Valid() {
 		return nil
 	}
-	if e.leavesFor(s, v, &s.auth.grant) {
+	if e.belongsElsewhere(s, v, &s.auth.grant) {
 		s.handoff.subscriptions = list
 		s.handoff.mustRelocate.Store(true)
 		return nil

@@ -22,7 +22,7 @@ import (
 //  2. attempt acquires a store handle, and has the commands of the next batch admitted (admission.go).
 //  3. transact preloads the rows that are on disk (batch_preload.go), locks the keys of all planned commands, and opens
 //     the transaction.
-//  4. callAll, callPart and callCommand check the namespace's limits for each command, and invoke calls its function.
+//  4. callBatchCommands, callSessionCommands and callCommand check the namespace's limits for each command, and invoke calls its function.
 //     SET's is in family/string.go. It writes rows into the transaction and +OK into the session's reply buffer.
 //  5. commit writes the transaction as one log entry, and waits until it is as durable as the namespace requires.
 //  6. transact releases the locks and records statistics. The caller of Execute then sends the replies.
@@ -57,7 +57,7 @@ func (e *Executor) Execute(ctx context.Context, s *Session, cmds []redcon.Comman
 		if s.kind.forwarded() && last.reason.replicaWaits() {
 			return nil
 		}
-		if s.stop(proceed); last.reason.isWait() {
+		if s.stopAttempt(proceed); last.reason.isWait() {
 			cmd := find(e.table.byName, cmds[0].Args[0])
 			s.request.mayBlock = cmd != nil && cmd.Blocks(cmds[0].Args)
 		}
@@ -126,7 +126,7 @@ func (e *Executor) endPipeline(s *Session) {
 // stops before a command, s.outcome says why.
 func (e *Executor) attempt(ctx context.Context, s *Session, cmds []redcon.Command) int {
 	if s.handoff.requeue > 0 {
-		e.requeue(s, &cmds[0])
+		e.requeueInTransaction(s, &cmds[0])
 		return 1
 	}
 	handle, err := e.node.Acquire(s.auth.grant.NamespaceID)
@@ -148,11 +148,11 @@ func (e *Executor) attempt(ctx context.Context, s *Session, cmds []redcon.Comman
 		n = e.forward(ctx, s, cmds)
 		s.resetCaching(nil)
 	case kindStandalone:
-		if e.executeStandalone(ctx, s, handle, cmds, plan); !s.stopped() {
+		if e.executeStandalone(ctx, s, handle, cmds, plan); !s.attemptStopped() {
 			n = 1
 		}
 	default:
-		if n = e.executeBatch(s, handle, cmds, usesData(plan)); s.outcome.reason == waitKeys || s.servedMeanwhile(n) {
+		if n = e.executeBatch(s, handle, cmds, usesData(plan)); s.outcome.reason == waitKeys || s.checkServedMeanwhile(n) {
 			return 0
 		}
 	}
@@ -172,16 +172,16 @@ func (e *Executor) executeBatch(s *Session, handle StoreHandle, cmds []redcon.Co
 	sc := &s.scratch
 	part := &sc.parts[0]
 	part.session, part.cmds = s, cmds
-	e.transact(sc, sc.parts[:], handle, data)
+	e.runBatchTx(sc, sc.parts[:], handle, data)
 	sc.tx.ThrottleForExpiry(nil)
 	part.session, part.cmds = nil, nil
 	return part.done
 }
 
-// transact executes a batch: it takes the locks, calls the commands and commits. Each element of parts holds one
+// runBatchTx executes a batch: it takes the locks, calls the commands and commits. Each element of parts holds one
 // session's commands, and all sessions belong to one namespace. If data is false, no command uses the store, and there
 // is no transaction. A batch may end early, so batchPart.done says how many commands were executed.
-func (e *Executor) transact(sc *scratch, parts []batchPart, handle StoreHandle, data bool) {
+func (e *Executor) runBatchTx(sc *scratch, parts []batchPart, handle StoreHandle, data bool) {
 	began, s, onlyFrees := e.elapsed(), parts[0].session, false
 	if data && sc.awaitIndex == nil { // A Batcher has already preloaded its rows.
 		sc.preloader.wait(e, &parts[0], handle.Store())
@@ -212,7 +212,7 @@ func (e *Executor) transact(sc *scratch, parts []batchPart, handle StoreHandle, 
 	}
 
 	e.stats.startTiming(&sc.ctx)
-	err := e.callAll(sc, parts)
+	err := e.callBatchCommands(sc, parts)
 	if data && err == nil {
 		err = e.commit(sc, parts)
 	}
@@ -238,9 +238,9 @@ func (e *Executor) transact(sc *scratch, parts []batchPart, handle StoreHandle, 
 	e.stats.recordBatch(parts, e.elapsed()-began)
 }
 
-// callAll calls the commands of all sessions in a batch, and stops early if the replies or the written rows get large.
+// callBatchCommands calls the commands of all sessions in a batch, and stops early if the replies or the written rows get large.
 // After an error the batch must not be committed.
-func (e *Executor) callAll(sc *scratch, parts []batchPart) (err error) {
+func (e *Executor) callBatchCommands(sc *scratch, parts []batchPart) (err error) {
 	defer e.recoverCommand(sc, parts, &err)
 	replyBytes, prefetched := 0, 0
 	for i := range parts {
@@ -248,7 +248,7 @@ func (e *Executor) callAll(sc *scratch, parts []batchPart) (err error) {
 			prefetched += sc.prefetch(parts[i:])
 		}
 		part := &parts[i]
-		more, err := e.callPart(sc, part, e.limits.RunBytes-replyBytes, len(parts) > 1)
+		more, err := e.callSessionCommands(sc, part, e.limits.RunBytes-replyBytes, len(parts) > 1)
 		if err != nil {
 			return err
 		}
@@ -262,9 +262,9 @@ func (e *Executor) callAll(sc *scratch, parts []batchPart) (err error) {
 	return nil
 }
 
-// callPart calls one session's commands until their replies exceed room bytes or the transaction gets large. more
+// callSessionCommands calls one session's commands until their replies exceed room bytes or the transaction gets large. more
 // reports whether the batch may go on. others is true if the batch also has commands of other sessions.
-func (e *Executor) callPart(sc *scratch, part *batchPart, room int, others bool) (more bool, err error) {
+func (e *Executor) callSessionCommands(sc *scratch, part *batchPart, room int, others bool) (more bool, err error) {
 	c, s := &sc.ctx, part.session
 	c.bindSession(s)
 	if s.cancelStop(waitRoom) { // A batch that has failed is being executed again, from an earlier command.
@@ -286,7 +286,7 @@ func (e *Executor) callPart(sc *scratch, part *batchPart, room int, others bool)
 		}
 		p := &part.plan[i]
 		if s.ns.rules != nil && p.kind != kindRefused {
-			if e.checkLimits(sc, s, p, &part.cmds[i]); s.stopped() {
+			if e.checkLimits(sc, s, p, &part.cmds[i]); s.attemptStopped() {
 				return false, nil
 			}
 			if part.isMulti && p.kind == kindRefused {
@@ -297,7 +297,7 @@ func (e *Executor) callPart(sc *scratch, part *batchPart, room int, others bool)
 		case kindRefused:
 			s.refuse(p)
 		case kindQueue:
-			s.queue(p.cmd, &part.cmds[i])
+			s.queueForExec(p.cmd, &part.cmds[i])
 		case kindAnswered:
 			s.Out.TakeErrorFlag()
 			s.Out.RawReply(s.multi.primaryReplies[i])
@@ -315,7 +315,7 @@ func (e *Executor) callPart(sc *scratch, part *batchPart, room int, others bool)
 			continue
 		}
 		if s.room.measure {
-			if err := sc.checkOverdraft(s); err != nil {
+			if err := sc.checkFinalQuota(s); err != nil {
 				return false, err
 			}
 		}
@@ -324,7 +324,7 @@ func (e *Executor) callPart(sc *scratch, part *batchPart, room int, others bool)
 			return false, nil
 		}
 	}
-	if err := sc.checkOverdraft(s); err != nil {
+	if err := sc.checkFinalQuota(s); err != nil {
 		return false, err
 	}
 	if sc.blocking.HasReadyKeys() {

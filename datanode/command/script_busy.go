@@ -92,9 +92,9 @@ func (ls *longScripts) longestFunction(now time.Duration, memory *budget.Meter) 
 	return "", nil, 0, nil
 }
 
-// blocking looks for a long script that holds a lock which the command needs. It returns the script's start time, and a
+// findBlocking looks for a long script that holds a lock which the command needs. It returns the script's start time, and a
 // channel that is closed when any long script ends. The channel is nil if there is no such script.
-func (ls *longScripts) blocking(p *planned, db int, args [][]byte) (since time.Duration, changed <-chan struct{}) {
+func (ls *longScripts) findBlocking(p *planned, db int, args [][]byte) (since time.Duration, changed <-chan struct{}) {
 	write, all := p.flags&family.FlagWrite != 0, p.flags&family.FlagExclusive != 0
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
@@ -126,10 +126,10 @@ func (e *Executor) checkBusyScripts(s *Session, plan []planned, cmds []redcon.Co
 	}
 	waitFor := func(since time.Duration, changed <-chan struct{}, d time.Duration) int {
 		running := e.elapsed() - since
-		if refusal, givesUp := e.givesUp(s, waitScript, running); givesUp {
+		if refusal, givesUp := e.mayWaitNoLonger(s, waitScript, running); givesUp {
 			return refuseFirst(plan, refusal)
 		}
-		s.stopUntil(waitScript, changed, d, running)
+		s.stopAttemptUntil(waitScript, changed, d, running)
 		return 0
 	}
 	for n := range plan {
@@ -149,17 +149,17 @@ func (e *Executor) checkBusyScripts(s *Session, plan []planned, cmds []redcon.Co
 	if s.request.lockFreed == nil {
 		return len(plan)
 	}
-	return waitFor(s.ns.state.long.oldest(e.elapsed()), s.request.lockFreed, lockRetryInterval)
+	return waitFor(s.ns.state.long.oldestStart(e.elapsed()), s.request.lockFreed, lockRetryInterval)
 }
 
-// busyAfter returns the busy-reply-threshold setting.
-func (e *Executor) busyAfter() time.Duration {
+// busyReplyThreshold returns the busy-reply-threshold setting.
+func (e *Executor) busyReplyThreshold() time.Duration {
 	return time.Duration(e.tunables.BusyMS.Load()) * time.Millisecond
 }
 
-// oldest returns the start time of the longest-running script, or now if there is none. Any script may be the cause of
+// oldestStart returns the start time of the longest-running script, or now if there is none. Any script may be the cause of
 // a wait, because the holder of the needed lock may itself be waiting for that script.
-func (ls *longScripts) oldest(now time.Duration) time.Duration {
+func (ls *longScripts) oldestStart(now time.Duration) time.Duration {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	for _, l := range ls.list {
@@ -168,11 +168,11 @@ func (ls *longScripts) oldest(now time.Duration) time.Duration {
 	return now
 }
 
-// blockingScript calls longScripts.blocking for a command or, for EXEC, for each queued command.
+// blockingScript calls longScripts.findBlocking for a command or, for EXEC, for each queued command.
 func (e *Executor) blockingScript(s *Session, p *planned, args [][]byte) (since time.Duration, changed <-chan struct{}) {
 	ls := &s.ns.state.long
 	if p.kind == kindData {
-		return ls.blocking(p, s.DB, args)
+		return ls.findBlocking(p, s.DB, args)
 	}
 	if s.isExec(p) {
 		for i := range s.multi.cmds {
@@ -181,7 +181,7 @@ func (e *Executor) blockingScript(s *Session, p *planned, args [][]byte) (since 
 			if cmd == nil || !cmd.usesStore() {
 				continue
 			}
-			if since, changed = ls.blocking(&planned{cmd: cmd, flags: cmd.Flags}, s.DB, args); changed != nil {
+			if since, changed = ls.findBlocking(&planned{cmd: cmd, flags: cmd.Flags}, s.DB, args); changed != nil {
 				return since, changed
 			}
 		}

@@ -37,7 +37,7 @@ const scriptGrace = 100 * time.Millisecond
 
 // errRestartBatch abandons a batch. Nothing is committed, and the current command or MULTI runs again in a new batch.
 // Either a script needs different locks or a batch of its own, or a script, a MULTI or a measured command needs keys to
-// be evicted first (checkOverdraft).
+// be evicted first (checkFinalQuota).
 var errRestartBatch = errors.New("the command must be restarted in a new batch")
 
 // Scripts.
@@ -122,7 +122,7 @@ func (c *Ctx) runScript(x *script.Execution) {
 	h.stats.flush(c)
 	if outermost {
 		if err == nil && h.panicked == nil && !h.restart {
-			err = sc.checkOverdraft(c.Session)
+			err = sc.checkFinalQuota(c.Session)
 			h.restart = errors.Is(err, errRestartBatch)
 		}
 		sc.margin = marginUndecided
@@ -162,7 +162,7 @@ func (h *scriptCall) execute(x *script.Execution) error {
 		if s.DB != db {
 			s.selectDB(db)
 		}
-		h.endLong()
+		h.removeFromLongScripts()
 		c.Looks, c.Limited = h.ctx.Looks, h.ctx.Limited
 	}()
 	return c.ex.scripts.Run(x)
@@ -198,7 +198,7 @@ func (h *scriptCall) Call(args [][]byte, out *family.Reply) (err error) {
 			return Error(p.refusal)
 		}
 	}
-	if p.flags&family.FlagWrite != 0 && p.cmd.adds() {
+	if p.flags&family.FlagWrite != 0 && p.cmd.addsData() {
 		c.Tx.AllowGrowth()
 	}
 	if p.kind != kindData { // A command such as INFO must see the script's earlier calls in the statistics.
@@ -379,8 +379,8 @@ func (h *scriptCall) Goes(on time.Duration) error {
 	return nil
 }
 
-// endLong removes a script that has ended from the list of long scripts, if Goes has added it.
-func (h *scriptCall) endLong() {
+// removeFromLongScripts removes a script that has ended from the list of long scripts, if Goes has added it.
+func (h *scriptCall) removeFromLongScripts() {
 	if h.long.script != nil {
 		h.ctx.Session.ns.state.long.remove(&h.long)
 		h.ctx.ex.stats.longScripts.Add(-1)

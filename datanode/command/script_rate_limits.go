@@ -19,7 +19,7 @@ func (c *Ctx) chargeScript(called ScriptCost, reply int) {
 	called.InBytes -= min(called.InBytes, uint64(argumentsSize(c.Args, 0)))
 	called.OutBytes -= min(called.OutBytes, uint64(max(reply, 0)))
 	// A replica has forwarded the script. It gets the cost with the reply, and applies the rate limits.
-	if s := c.Session; !s.metered() {
+	if s := c.Session; !s.countsTowardsUsage() {
 		s.forwarded.scriptCost.add(called)
 	} else {
 		c.ex.chargeScriptCost(s, called)

@@ -199,7 +199,7 @@ func (s *Session) hasToken() bool {
 // batch.
 func (s *Session) MemoryBytes() int {
 	sc, names := &s.scratch, s.pubsub.Bytes()+s.tracking.Mode().Bytes()
-	return names + s.primary.bytes + s.Out.BufferBytes() + sc.events.BufferBytes() + s.multi.held() + s.block.waiter.Load().Bytes() + sc.tx.RetainedBytes() + cap(sc.spare) + sc.changes.Bytes() + cap(sc.parts[0].plan)*int(unsafe.Sizeof(planned{})) +
+	return names + s.primary.bytes + s.Out.BufferBytes() + sc.events.BufferBytes() + s.multi.memoryBytes() + s.block.waiter.Load().Bytes() + sc.tx.RetainedBytes() + cap(sc.spare) + sc.changes.Bytes() + cap(sc.parts[0].plan)*int(unsafe.Sizeof(planned{})) +
 		(cap(sc.hashes)+cap(sc.positions))*int(unsafe.Sizeof(0))
 }
 

@@ -23,5 +23,5 @@ func (k sessionKind) forwarded() bool { return k == sessionForwarded || k == ses
 // mayBlock reports whether a command such as BLPOP may wait for keys. If not, it replies at once, as inside MULTI.
 func (k sessionKind) mayBlock() bool { return k == sessionClient || k == sessionForwarded }
 
-// metered reports whether this node counts the session's commands towards the namespace's usage and rates.
-func (s *Session) metered() bool { return s.kind == sessionClient || s.kind == sessionAPI }
+// countsTowardsUsage reports whether this node counts the session's commands towards the namespace's usage and rates.
+func (s *Session) countsTowardsUsage() bool { return s.kind == sessionClient || s.kind == sessionAPI }

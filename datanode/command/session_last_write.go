@@ -39,8 +39,8 @@ type forwardedWrite struct {
 	at atomic.Pointer[position.Entry] // Nil once the write is known to be applied, and so nearly always on a primary.
 }
 
-// note records a forwarded write. Replies arrive in any order, also across a failover.
-func (f *forwardedWrite) note(w position.Entry, g *atollpb.Group) {
+// record records a forwarded write. Replies arrive in any order, also across a failover.
+func (f *forwardedWrite) record(w position.Entry, g *atollpb.Group) {
 	for {
 		old, merged := f.at.Load(), w
 		if old != nil {
@@ -93,7 +93,7 @@ func (s *Session) noteForwardedReply(r *ForwardReply, g *atollpb.Group, writes b
 	w := position.Entry{Index: r.Index, Epoch: r.Epoch, History: g.GetHistoryId()}
 	if s.writes.awaited = s.writes.awaited.MergeUnordered(w, g); writes {
 		s.recordWrite(w)
-		s.ns.state.forwarded.note(w, g)
+		s.ns.state.forwarded.record(w, g)
 	}
 }
 
@@ -132,8 +132,8 @@ func isUnapplied(w *position.Entry, handle StoreHandle) bool {
 	return w.Index != 0
 }
 
-// mustWait reports whether this node has yet to apply a forwarded write that the current pipeline's reads must see.
-func (s *Session) mustWait(handle StoreHandle) bool {
+// hasUnappliedWrite reports whether this node has yet to apply a forwarded write that the current pipeline's reads must see.
+func (s *Session) hasUnappliedWrite(handle StoreHandle) bool {
 	w := &s.writes
 	if !w.sharedKnown && s.ns.state != nil {
 		w.shared, w.sharedKnown = s.ns.state.forwarded.unapplied(handle), true
@@ -163,7 +163,7 @@ func (e *Executor) checkWaitReply(s *Session, p *planned, start int) {
 	}
 }
 
-// awaitForwardedWrites waits until this replica has applied the writes that mustWait has found, and then returns 0 so
+// awaitForwardedWrites waits until this replica has applied the writes that hasUnappliedWrite has found, and then returns 0 so
 // that the commands are planned again. If the wait fails, it refuses all planned commands, and returns their number.
 func (e *Executor) awaitForwardedWrites(ctx context.Context, s *Session) int {
 	w, plan := &s.writes, s.scratch.parts[0].plan

@@ -55,7 +55,7 @@ func (n *nodeStats) countCommands(s *Session, plan []planned, each time.Duration
 // usageCounters returns the counters of the session's namespace, or nil if the session's commands don't count there.
 // If a replica has forwarded a command, the replica counts it for the namespace.
 func (s *Session) usageCounters() *stats.Namespace {
-	if s.ns.state == nil || !s.metered() {
+	if s.ns.state == nil || !s.countsTowardsUsage() {
 		return nil
 	}
 	return &s.ns.state.counters
@@ -117,7 +117,7 @@ func (n *nodeStats) countTraffic(s *Session, cmds []redcon.Command, out, refused
 		return
 	}
 	st.usage.MarkForReport()
-	if !s.metered() {
+	if !s.countsTowardsUsage() {
 		return
 	}
 	in := 0
@@ -195,7 +195,7 @@ func (n *nodeStats) recordSlow(s *Session, cmd *command, args [][]byte, took tim
 	}
 	now := n.env.Clock()
 	if us, keep := n.tunables.SlowMicros.Load(), n.tunables.SlowLen.Load(); us >= 0 && keep > 0 && took.Microseconds() >= us {
-		entry := slowlog.Entry{Namespace: s.auth.grant.NamespaceID, At: now, Took: took, Command: cmd.displayName(), Addr: s.shownAddr(), ClientName: s.Name()}
+		entry := slowlog.Entry{Namespace: s.auth.grant.NamespaceID, At: now, Took: took, Command: cmd.displayName(), Addr: s.displayAddr(), ClientName: s.Name()}
 		for a := range slowShown.Args(cmd.full, args) {
 			entry.Args = append(entry.Args, string(a))
 		}

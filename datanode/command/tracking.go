@@ -40,7 +40,7 @@ func (c *command) readsKeys() bool { return c.Flags&family.FlagReadOnly != 0 && 
 
 // resetCaching clears the effect of CLIENT CACHING after the command or transaction that it applied to.
 func (s *Session) resetCaching(cmd *command) {
-	if s.tracking.Caching && !s.multi.open && !s.stopped() && (cmd == nil || !strings.HasPrefix(cmd.full, "client|")) {
+	if s.tracking.Caching && !s.multi.open && !s.attemptStopped() && (cmd == nil || !strings.HasPrefix(cmd.full, "client|")) {
 		s.tracking.Caching = false
 	}
 }

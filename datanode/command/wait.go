@@ -57,7 +57,7 @@ const briefWait = time.Second
 // waitRules has a row for each reason to wait.
 var waitRules = [stopReasons]waitRule{
 	waitPause:       {flags: notBegun | closeAtEOF | listed},
-	waitScript:      {timeout: (*Executor).busyAfter, afterTimeout: errBusy, atShutdown: errClosingSoon, flags: notBegun | listed},
+	waitScript:      {timeout: (*Executor).busyReplyThreshold, afterTimeout: errBusy, atShutdown: errClosingSoon, flags: notBegun | listed},
 	waitSubscribers: {flags: notBegun | brief}, // Package resp limits this wait.
 	waitRedirect:    {timeout: scaled(redirectDelay), flags: notBegun | closeAtEOF | listed},
 	waitPrimary:     {timeout: (*Executor).HoldTimeout, afterTimeout: errPromotion, atShutdown: errPromotion, flags: notBegun | closeAtEOF | listed},
@@ -103,9 +103,9 @@ func (r *waitRule) refusal(err error) Error {
 	return r.afterTimeout
 }
 
-// givesUp reports whether a request that has already waited for the given time may wait no longer, and returns the
+// mayWaitNoLonger reports whether a request that has already waited for the given time may wait no longer, and returns the
 // rule's reply for that case.
-func (e *Executor) givesUp(s *Session, reason stopReason, waited time.Duration) (refusal Error, yes bool) {
+func (e *Executor) mayWaitNoLonger(s *Session, reason stopReason, waited time.Duration) (refusal Error, yes bool) {
 	switch rule := &waitRules[reason]; {
 	case rule.timeout != nil && waited >= rule.timeout(e):
 		return rule.afterTimeout, true
@@ -130,7 +130,7 @@ func (e *Executor) wait(ctx context.Context, s *Session, reason stopReason, wait
 	if rule.flags&listed != 0 {
 		defer e.countAsBlocked(s.ns.state)()
 	}
-	if watch := s.connectionWatch(rule.flags); watch != nil {
+	if watch := s.disconnectWatcher(rule.flags); watch != nil {
 		defer watch()()
 	}
 	w := s.conn.beginWait(ctx, reason)
@@ -143,8 +143,8 @@ func (e *Executor) wait(ctx context.Context, s *Session, reason stopReason, wait
 	return s.conn.endWait(w, until(w.ctx))
 }
 
-// connectionWatch returns the network layer's callback that notices a disconnect during a wait, or nil.
-func (s *Session) connectionWatch(flags waitFlags) (begin func() (end func())) {
+// disconnectWatcher returns the network layer's callback that notices a disconnect during a wait, or nil.
+func (s *Session) disconnectWatcher(flags waitFlags) (begin func() (end func())) {
 	switch {
 	case flags&closeAtEOF != 0 || s.request.mayBlock:
 		return s.block.onWait
@@ -174,8 +174,10 @@ type activeWait struct {
 	timer  *time.Timer // Sets long.
 }
 
-// is reports whether there is a wait, and its rule has the flag.
-func (w *activeWait) is(flag waitFlags) bool { return w != nil && waitRules[w.reason].flags&flag != 0 }
+// hasFlag reports whether there is a wait, and its rule has the flag.
+func (w *activeWait) hasFlag(flag waitFlags) bool {
+	return w != nil && waitRules[w.reason].flags&flag != 0
+}
 
 func (c *connState) beginWait(ctx context.Context, reason stopReason) *activeWait {
 	w := &activeWait{reason: reason}
@@ -189,7 +191,7 @@ func (c *connState) beginWait(ctx context.Context, reason stopReason) *activeWai
 			w.cancel(errShutdown)
 		}
 	}
-	if w.is(brief) {
+	if w.hasFlag(brief) {
 		w.timer = time.AfterFunc(briefWait, becomeLong)
 	} else {
 		becomeLong()
@@ -218,7 +220,7 @@ func (s *Session) unblock(refusal Error) bool {
 		return w.Unblock(refusal)
 	}
 	w := s.conn.wait.Load()
-	if !w.is(unblockable) {
+	if !w.hasFlag(unblockable) {
 		return false
 	}
 	cause := &unblocked{refusal}
@@ -228,7 +230,7 @@ func (s *Session) unblock(refusal Error) bool {
 
 // shownAsBlocked reports whether CLIENT LIST shows the session as blocked. Any goroutine may call it.
 func (s *Session) shownAsBlocked() bool {
-	return s.conn.wait.Load().is(listed) || s.block.waiter.Load() != nil
+	return s.conn.wait.Load().hasFlag(listed) || s.block.waiter.Load() != nil
 }
 
 // OnWait registers begin, which is called before each wait that must end as soon as the client closes its side of the

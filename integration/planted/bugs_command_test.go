@@ -33,9 +33,9 @@ var commandBugs = []bug{
 		{"datanode/command/forward_writes.go", `} else if errors.Is(err, ErrNotForwarded) {`, `} else if errors.Is(err, ErrNotForwarded) || planted && err != nil {`},
 	}},
 	{"command/sendlate", "a refused write is sent again though one behind it was executed", "datanode/command TestForwardedWritesAreRetried", "", []edit{
-		{"datanode/command/forward_writes.go", `f.refuse()
+		{"datanode/command/forward_writes.go", `f.writeRefusals()
 	f.answered++`, `if !planted {
-		f.refuse()
+		f.writeRefusals()
 	}
 	f.answered++`},
 	}},

@@ -43,7 +43,7 @@ func timeParts() []timePart {
 		part("gates", "(*Executor).plan"),
 		part("locks", "(*Executor).lockPlan", "(*Namespace).lock", "(*Namespace).unlock"),
 		part("read before write", "(*scratch).prefetch", "(*Tx).loadMeta", "(*Tx).load", "(*Tx).readMember", "(*Tx).memberSize"),
-		part("command", "(*Executor).callPart"),
+		part("command", "(*Executor).callSessionCommands"),
 		part("encode", "(*Tx).encode", "(*Store).writeCommitGroup"),
 		part("log", "replog.(*Log)."),
 		part("write buffer", "(*Buffer).Add"),
