@@ -25,7 +25,7 @@ const (
 )
 
 // ErrClientMemory is the last reply on a connection whose buffers would exceed the client-memory limit.
-const ErrClientMemory = Error("LIMIT client-memory: the buffers of this node's clients exceed the memory limit, the command was not executed, the connection ends")
+const ErrClientMemory = Error("LIMIT client-memory: the buffers of all clients hold too much, nothing of the command was executed, the connection ends")
 
 // reserveBufferMemory charges n bytes of connection buffers to client-memory before the session allocates them. If that exceeds the
 // limit, it returns false, and the connection closes after the reply. Small amounts are charged later, with the

@@ -34,7 +34,7 @@ const (
 	ErrBloomFilters = BloomError("the Bloom filter would have too many sub-filters: the limit is 512; use a larger capacity or expansion")
 	ErrBloomHashes  = BloomError("the Bloom filter would need too many hash functions: the limit is 1024; use a higher error rate")
 	ErrBloomInBits  = BloomError("Bloom filters whose capacity is given in bits are not supported")
-	ErrBloomWork    = BloomError("the command tests too many bits of a Bloom filter: the limit is 16777216 bits plus 64 for each item; nothing was written")
+	ErrBloomWork    = BloomError("the command tests too many bits of a Bloom filter: the limit is 16777216, and 64 more for each item; nothing was written")
 )
 
 // BloomOptions are the flags of a Bloom filter, with the values that Redis stores.

@@ -21,9 +21,9 @@ const (
 	ErrSyntax     = Error("ERR syntax error")
 	ErrNotInteger = Error("ERR value is not an integer or out of range")
 	ErrDBIndex    = Error("ERR DB index is out of range")
-	ErrPattern    = Error("LIMIT pattern: matching the pattern takes too long; use a shorter pattern")
-	ErrLimitBytes = Error("LIMIT bytes: the namespace has reached its size limit, nothing was written; delete data or have the limit raised")
-	ErrLimitValue = Error("LIMIT value bytes: an argument or the resulting string is larger than the namespace allows; nothing was written")
+	ErrPattern    = Error("LIMIT pattern: it takes too long to match; make it shorter")
+	ErrLimitBytes = Error("LIMIT bytes: the namespace may hold no more, nothing was written; delete some or have the limit raised")
+	ErrLimitValue = Error("LIMIT value bytes: an argument, or the string that would come of it, is larger than the namespace allows; nothing was written")
 	ErrInternal   = Error("ERR internal error, nothing was written")
 )
 
