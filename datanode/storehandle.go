@@ -33,7 +33,7 @@ func (n *Node) Acquire(_ uint64) (command.StoreHandle, error) {
 		s := n.member.Store()
 		switch {
 		case n.views.Current() == nil:
-			return nil, fmt.Errorf("%w: no view", command.ErrLoading)
+			return nil, fmt.Errorf("%w: this node has not received the cluster's metadata yet", command.ErrLoading)
 		case s == nil:
 			return nil, fmt.Errorf("%w: %s", command.ErrLoading, n.member.Status().Note)
 		}
@@ -50,7 +50,7 @@ func (n *Node) Acquire(_ uint64) (command.StoreHandle, error) {
 		v := n.views.Current()
 		if need := s.Applied().MinRevision; !replication.ViewBeforeData(v.Revision(), need) {
 			in.Leave()
-			return nil, fmt.Errorf("%w: the data needs metadata revision %d, this node has %d", command.ErrLoading, need, v.Revision())
+			return nil, fmt.Errorf("%w: the data requires metadata revision %d, but this node has only reached revision %d", command.ErrLoading, need, v.Revision())
 		}
 		return n.handleFor(s, in, v), nil
 	}

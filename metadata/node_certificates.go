@@ -147,7 +147,7 @@ func (n *Node) createAuthority(ctx context.Context) error {
 	}
 	_, err = n.consensus.ProposeInTerm(ctx, term, &raftfsm.SetAuthority{Cert: cert, Key: key})
 	if err != nil && !errors.Is(err, &raftfsm.Error{Code: raftfsm.CodePrecondition}) {
-		return fmt.Errorf("give the cluster a certificate authority: %w", err)
+		return fmt.Errorf("create the cluster's certificate authority: %w", err)
 	}
 	return errNotYet // the caller retries once the authority is in the state
 }

@@ -189,7 +189,7 @@ func (r *Repo) withClaimMarker(ctx context.Context, cluster string, f func(conte
 	}
 	own, ok := all[name]
 	if !ok {
-		return fmt.Errorf("the storage doesn't list %s, which was just written", name)
+		return fmt.Errorf("the object %s was just written, but is missing from the storage's listing: the destination must list new objects immediately", name)
 	}
 	for _, o := range all {
 		if m := claimName.FindStringSubmatch(o.Name); m != nil && m[1] != cluster && own.Put.Sub(o.Put) < claimExpiry {

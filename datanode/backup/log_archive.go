@@ -211,7 +211,7 @@ func readPart(r io.Reader, object string, take func(body []byte) error) error {
 			return err
 		}
 		if replog.Checksum(body) != le.Uint32(frame[4:]) || !replog.BodyWhole(body) || replog.BodyIndex(body) != next {
-			return damaged(fmt.Sprintf("has an entry %d that differs from what was stored", next))
+			return damaged(fmt.Sprintf("is corrupt at entry %d: the checksum, format or index is wrong", next))
 		}
 		if err := take(body); err != nil {
 			return err

@@ -30,7 +30,7 @@ type bucket struct {
 func openS3(p place.Place, c Credentials) (Storage, error) {
 	transport, err := minio.DefaultTransport(p.TLS)
 	if err != nil {
-		return nil, fmt.Errorf("prepare the client of %s: %w", p.Host, err)
+		return nil, fmt.Errorf("create the S3 client for %s: %w", p.Host, err)
 	}
 	client, err := minio.New(p.Host, &minio.Options{
 		// Use only static credentials. A provider chain would query the cloud's instance metadata service.

@@ -12,7 +12,7 @@ import (
 // errSplit means that a batch shared by several sessions must be executed again as one batch per session, so that a
 // failure affects only the session that caused it. The causes are a panic, an oversized reply, and a full disk that
 // refuses only some of the commands.
-var errSplit = errors.New("the batch must be split")
+var errSplit = errors.New("the shared batch failed and must be retried for each session")
 
 // restartBatch retries a failed batch, either at once or later, if nothing was committed and another attempt can
 // succeed. If it returns false, the caller must reply with err. onlyFrees is true if no command of the batch adds data.

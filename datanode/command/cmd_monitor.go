@@ -17,7 +17,7 @@ func monitorCommand(c *Ctx) {
 	}
 	c.openPushes()
 	if !c.ex.sessions.monitors.Add(&s.push, s.auth.grant) {
-		c.Out.Error("ERR too many connections monitor this namespace: at most " + strconv.Itoa(monitor.ClientsMax))
+		c.Out.Error("ERR too many MONITOR connections in this namespace: the limit is " + strconv.Itoa(monitor.ClientsMax))
 		return
 	}
 	s.monitoring.Store(true)

@@ -212,7 +212,7 @@ func TestMonitorsAreBounded(t *testing.T) {
 	for range 15 {
 		play(t, b, b.Session(t, commandtest.AReadSecret), []exchange{{"MONITOR", "+OK\r\n"}})
 	}
-	play(t, b, b.Session(t, commandtest.AReadSecret), []exchange{{"MONITOR", "-ERR too many connections monitor this namespace: at most 16\r\n"}})
+	play(t, b, b.Session(t, commandtest.AReadSecret), []exchange{{"MONITOR", "-ERR too many MONITOR connections in this namespace: the limit is 16\r\n"}})
 	play(t, b, b.Session(t, commandtest.BWriteSecret), []exchange{{"MONITOR", "+OK\r\n"}})
 	value := strings.Repeat("v", 4096)
 	for i := range 1000 {

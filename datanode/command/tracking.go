@@ -58,7 +58,8 @@ func keepInvalidations(parts []batchPart, err error) bool {
 		return false
 	}
 	for i := range parts {
-		if part, ok := &parts[i], true; part.done > 0 {
+		if part := &parts[i]; part.done > 0 {
+			var ok bool
 			if part.replyStart, ok = part.session.tracking.SaveInvalidations(part.session.Out, part.replyStart); !ok {
 				return false
 			}

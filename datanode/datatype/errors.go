@@ -23,7 +23,7 @@ var (
 	// ErrTooLong: the string would be longer than MaxStringBytes.
 	ErrTooLong = errors.New("string exceeds maximum length")
 	// ErrTooLongHere: the string would be longer than Space.Longest.
-	ErrTooLongHere = errors.New("string exceeds the space's length")
+	ErrTooLongHere = errors.New("string exceeds the namespace's value size limit")
 	// ErrNotHLL: the string is no HyperLogLog.
 	ErrNotHLL = errors.New("not a HyperLogLog")
 	// ErrHLLCorrupt: a HyperLogLog has the wrong number of registers.
@@ -33,13 +33,13 @@ var (
 	// ErrDump: a dump is malformed, or has an unsupported type.
 	ErrDump = errors.New("bad dump")
 	// ErrDumpFooter: a dump's version is unknown, or its checksum wrong.
-	ErrDumpFooter = errors.New("bad footer of a dump")
+	ErrDumpFooter = errors.New("the dump's version or checksum is invalid")
 	// ErrMemberTimes: a set in a dump has expiring members.
 	ErrMemberTimes = errors.New("the set has members with expiry times, which Atoll supports only for hash fields")
 	// ErrDumpNoFunction: a FUNCTION DUMP payload contains a record that is not a library.
-	ErrDumpNoFunction = errors.New("dump has something that is no function")
+	ErrDumpNoFunction = errors.New("the dump contains a record that is not a function library")
 	// ErrDumpEarly: a FUNCTION DUMP payload has the format of a Redis 7.0 release candidate.
-	ErrDumpEarly = errors.New("dump of a preview's functions")
+	ErrDumpEarly = errors.New("the function dump has the unsupported format of a Redis 7.0 release candidate")
 	// ErrSource: the store that a key is copied from is damaged or unreadable.
 	ErrSource = errors.New("read the key's rows")
 

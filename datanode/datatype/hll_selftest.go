@@ -42,7 +42,7 @@ func testHLLCount(seed uint64) error {
 		binary.LittleEndian.PutUint64(element[:], uint64(i)^seed)
 		a, err := grown.Add(element[:])
 		if b, _ := dense.Add(element[:]); a != b || err != nil {
-			return fmt.Errorf("element %d changes one form, and not the other: %w", i, err)
+			return fmt.Errorf("adding element %d changed only one of the two HyperLogLog encodings: %w", i, err)
 		}
 		if i != checkpoint {
 			continue
@@ -50,10 +50,10 @@ func testHLLCount(seed uint64) error {
 		checkpoint *= 10
 		n, err := grown.Count()
 		if m, _ := dense.Count(); n != m || err != nil {
-			return fmt.Errorf("the forms' counts differ: %d and %d: %w", n, m, err)
+			return fmt.Errorf("the two HyperLogLog encodings give different counts, %d and %d: %w", n, m, err)
 		}
 		if math.Abs(float64(n)-float64(i)) > math.Ceil(tolerance*float64(i)) {
-			return fmt.Errorf("too big an error: %d elements were counted as %d", i, n)
+			return fmt.Errorf("the estimation error is too large: %d elements were counted as %d", i, n)
 		}
 	}
 	return nil

@@ -160,7 +160,7 @@ const pendingRow = 256
 // checkTxSize returns store.ErrTooLarge if one transaction can't write that many rows for each of n entries.
 func (s *Stream) checkTxSize(n, rows uint64) error {
 	if size := rows * uint64(pendingRow+2*len(s.key)); n > store.MaxTxBytes/size {
-		return fmt.Errorf("%w: it changes the records of %d pending entries", store.ErrTooLarge, n)
+		return fmt.Errorf("%w: the command would change %d pending entries of a stream", store.ErrTooLarge, n)
 	}
 	return nil
 }

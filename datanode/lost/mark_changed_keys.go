@@ -126,7 +126,7 @@ func (m *Manager) refresh(ctx context.Context, list *List) error {
 		stream, known, err := e.changedKeysSince(ctx, from, false)
 		switch {
 		case err != nil:
-			return fmt.Errorf("ask the primary for changes after entry %d: %w", from.Index, err)
+			return fmt.Errorf("the request to the primary for the keys changed after entry %d failed: %w", from.Index, err)
 		case known == atollpb.Known_KNOWN_SAME:
 			return markChanged(list, stream)
 		}
@@ -147,7 +147,7 @@ func markChanged(list *List, stream grpc.ServerStreamingClient[atollpb.EditsResp
 			break
 		}
 		if err != nil {
-			return fmt.Errorf("ask the primary for changes: %w", err)
+			return fmt.Errorf("receive the changed keys from the primary: %w", err)
 		}
 		for _, h := range r.GetKeys() {
 			if _, ok := slices.BinarySearch(ours, h); ok {

@@ -302,10 +302,10 @@ func (w *listWalk) writeKeys(batch []int) error {
 	r.ToNodeId = e.primary
 	got, err := e.client.PutBack(w.ctx, r)
 	if err != nil {
-		return fmt.Errorf("write back on %s: %w", e.primary, err)
+		return fmt.Errorf("restore lost writes on primary %s: %w", e.primary, err)
 	}
 	if len(got.GetResults()) != len(batch) {
-		return fmt.Errorf("write back on %s: it answered for %d keys of %d", e.primary, len(got.GetResults()), len(batch))
+		return fmt.Errorf("restore lost writes: primary %s returned %d results for %d keys", e.primary, len(got.GetResults()), len(batch))
 	}
 	return w.recordResults(batch, got)
 }

@@ -151,7 +151,7 @@ func (c *Client) tryConn(ctx context.Context, each time.Duration, f func(context
 		}
 		maybe = maybe || (*p.reached && !hadNoEffect(err))
 		if noService(err) {
-			err = fmt.Errorf("this is not a metadata node: %w", err)
+			err = fmt.Errorf("the node at this address is not a metadata node: %w", err)
 		}
 		errs = fmt.Errorf("%w: %s: %w", errNoMetadata, addr, err)
 		if !tryNextNode(err) {

@@ -42,7 +42,7 @@ func (m *Member) FenceEpoch(ctx context.Context, r *atollpb.PromiseRequest) (*at
 		wait, cancel := context.WithTimeout(ctx, time.Duration(r.GetWaitMs())*time.Millisecond)
 		defer cancel()
 		if err := waitForEntry(wait, s, at); err != nil {
-			return &atollpb.PromiseResponse{Refused: "this node's log hasn't reached the end of the primary's"}, nil
+			return &atollpb.PromiseResponse{Refused: "this node's log hasn't caught up with the primary's log"}, nil
 		}
 	}
 	m.stopAcknowledging(r.GetEpoch())

@@ -157,7 +157,7 @@ func (f *follower) checkHistory() {
 		f.m.blocked.Store(&why)
 		f.m.setState(atollpb.NodeState_NODE_STATE_LOADING, why)
 	case applied.History != g.GetHistoryId():
-		f.blockDiverged(fmt.Sprintf("the group's history is %s now, not %s", g.GetHistoryId(), applied.History))
+		f.blockDiverged(fmt.Sprintf("the group's history id is now %s, but this node's data has history id %s", g.GetHistoryId(), applied.History))
 	case known && applied.Index > end:
 		f.blockDiverged(fmt.Sprintf("epoch %d ended at entry %d, but this node has applied entry %d", applied.Epoch, end, applied.Index))
 	}
@@ -296,7 +296,7 @@ func (f *follower) applyDecision(ctx context.Context, cancel context.CancelFunc,
 	switch d.GetAction() {
 	case atollpb.FollowAction_FOLLOW_ACTION_CUT:
 		if applied := s.Applied().Index; d.GetCutIndex() < applied {
-			return fmt.Errorf("%w: told to truncate after entry %d, but this node has applied entry %d", errWire, d.GetCutIndex(), applied)
+			return fmt.Errorf("%w: the source requested a log truncation after entry %d, but this node has already applied entry %d", errWire, d.GetCutIndex(), applied)
 		}
 		if err := f.m.lost.Preserve(ctx, s, d); err != nil {
 			return err

@@ -323,7 +323,7 @@ func checkHeader(h *atollpb.SnapshotHeader) (total uint64, err error) {
 		}
 		seen[name] = true
 		if total += size; size > math.MaxInt64 || total > math.MaxInt64 {
-			return 0, fmt.Errorf("%w: file %q has an invalid size of %d bytes", errWire, name, size)
+			return 0, fmt.Errorf("%w: the source sent an invalid size for the full sync's file %q: %d bytes", errWire, name, size)
 		}
 	}
 	return total, nil

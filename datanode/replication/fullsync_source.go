@@ -101,7 +101,7 @@ func (o *source) openCheckpoint(ctx context.Context, s *store.Store, id string) 
 		return c, nil
 	}
 	if s.DiskFull() {
-		return nil, fmt.Errorf("%w: a checkpoint would prevent the deletion of obsolete files", store.ErrDiskFull)
+		return nil, fmt.Errorf("%w: no checkpoint was made for the full sync, because it would prevent the deletion of obsolete files", store.ErrDiskFull)
 	}
 	c, err := o.m.makeCheckpoint(ctx, s)
 	if err != nil {

@@ -34,7 +34,7 @@ func (m *Member) writeLeaderState(n group.Note) error {
 	}
 	// Not fatal: the caller doesn't act on the new state, and retries.
 	if err := diskfile.Write(m.cfg.FS, m.disk.Path(leaderFile), b); err != nil {
-		return fmt.Errorf("write the leader note: %w", err)
+		return fmt.Errorf("write the leader state file: %w", err)
 	}
 	return nil
 }

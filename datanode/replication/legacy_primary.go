@@ -169,7 +169,7 @@ func (m *Member) legacyRequestEpoch(ctx context.Context, s *store.Store, g *atol
 		HistoryId: g.GetHistoryId(), Epoch: g.GetEpoch(), LastIndex: st.Last, DataEpoch: st.LastEpoch, ClusterAddr: m.cfg.ClusterAddr,
 	})
 	if err != nil {
-		return fmt.Errorf("ask for an epoch after entry %d: %w", st.Last, err)
+		return fmt.Errorf("the request for a new epoch after entry %d failed: %w", st.Last, err)
 	}
 	return nil // The new epoch arrives with the next view.
 }

@@ -366,7 +366,7 @@ func (m *Member) stream(ctx context.Context, f *sender) error {
 			}
 		case <-beat.C:
 			if limit := m.cfg.TimeoutScale.Scale(silenceMax); f.follower.sinceLastHeard(m.cfg.Now()) > limit {
-				return status.Errorf(codes.DeadlineExceeded, "the follower was silent for %s", limit)
+				return status.Errorf(codes.DeadlineExceeded, "the follower has not responded for %s", limit)
 			}
 			if err := f.heartbeat(m); err != nil {
 				return err

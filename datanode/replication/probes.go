@@ -59,7 +59,7 @@ func (s ProbeState) SafeToStop() error {
 	case !s.hasRecord:
 		return nil
 	case !s.hearsMetadata:
-		return errors.New("the metadata service doesn't answer, and only it can take this node out of the in-sync set")
+		return errors.New("the metadata service doesn't answer, so this node can't be removed from the in-sync set")
 	case !s.inSync():
 		return nil
 	case !s.hearsPrimary:

@@ -15,7 +15,7 @@ const (
 	chunkMax   = 512 << 10
 )
 
-var errWire = errors.New("the log stream is broken")
+var errWire = errors.New("invalid replication stream")
 
 func appendWire(buf, body []byte) []byte {
 	buf = binary.LittleEndian.AppendUint32(buf, uint32(len(body)))

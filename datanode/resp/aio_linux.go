@@ -84,7 +84,7 @@ func (b *aioBatcher) probe() error {
 		}
 	}
 	if list[0].n != 1 || list[1].n != 1 || list[1].b[0] != 1 || !errors.Is(list[2].err, syscall.EAGAIN) {
-		return fmt.Errorf("io_submit doesn't transfer as read and write do: %v", list)
+		return fmt.Errorf("io_submit returned unexpected results in a test read and write: %v", list)
 	}
 	return nil
 }

@@ -461,7 +461,7 @@ func (c *conn) timeoutReason(view *tenant.View, now time.Time) string {
 	limits := &c.server.Limits
 	if c.link.Load() != nil { // The serving node applies the other timeouts, but a blocked write would hide its close.
 		if since := c.out.writingSince.Load(); since != 0 && now.Sub(time.UnixMilli(since)) > limits.WriteTimeout {
-			return "it does not read the replies of the node that serves it"
+			return "the proxied client did not read its replies within the write timeout"
 		}
 		return ""
 	}
@@ -475,10 +475,10 @@ func (c *conn) timeoutReason(view *tenant.View, now time.Time) string {
 	// tokens is nearly always busy.
 	since, anonymous := c.session.AnonymousSince()
 	if anonymous && !c.trusted && !c.session.UsesSentinel() && view != nil && now.Sub(since) > limits.AuthTimeout {
-		return "it did not authenticate"
+		return "the client did not authenticate in time"
 	}
 	if c.server.Executor.CloseIfSlowSubscriber(c.session, now) {
-		return "it does not read what it is sent"
+		return "the client reads its pub/sub messages or MONITOR output too slowly"
 	}
 	if c.session.Subscribed() { // Subscribers are exempt from the idle timeout.
 		return ""

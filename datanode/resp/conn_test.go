@@ -34,14 +34,14 @@ func TestTimeToAuthenticateBeginsAgainAtReset(t *testing.T) {
 			t.Errorf("%s, in %v: %q, want %q", when, in, got, want)
 		}
 	}
-	check("opened an hour ago", 0, "it did not authenticate")
+	check("opened an hour ago", 0, "the client did not authenticate in time")
 	b.Do(t, c.session, "RESET")
-	check("reset without ever having authenticated", 0, "it did not authenticate")
+	check("reset without ever having authenticated", 0, "the client did not authenticate in time")
 	b.Do(t, c.session, "AUTH", commandtest.AWriteSecret)
 	check("authenticated", time.Hour, "")
 	b.Do(t, c.session, "RESET")
 	check("reset", 0, "")
-	check("reset", 2*time.Minute, "it did not authenticate")
+	check("reset", 2*time.Minute, "the client did not authenticate in time")
 }
 
 func TestSlowTransferIsNotIdle(t *testing.T) {

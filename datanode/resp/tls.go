@@ -19,7 +19,7 @@ const (
 	recordBytes = 16 << 10
 )
 
-var errHandshakeBytes = errors.New("the handshake is too long")
+var errHandshakeBytes = errors.New("the TLS handshake exceeds its size limit")
 
 // tlsTransport sits between crypto/tls and the socket. It limits how much is read during the handshake. It also adds
 // non-blocking writes, which crypto/tls lacks, by buffering the ciphertext that the socket doesn't accept.

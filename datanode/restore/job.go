@@ -42,7 +42,7 @@ func (o *restoreJob) resolveRequest(ctx context.Context) error {
 		return err
 	}
 	if o.request.GetSourceBackups() {
-		return o.findBackup(ctx, fmt.Errorf("%w: group %d had the namespace then, but is down or has been removed, and the backup destination has no earlier backup of that group",
+		return o.findBackup(ctx, fmt.Errorf("%w: group %d owned the namespace at that time, but is down or has been removed, and the backup destination has no earlier backup of that group",
 			save.ErrNotRestorable, o.sourceGroup()))
 	}
 	pointInTime, err := o.jobs.cfg.Past(ctx, o.at)

@@ -99,12 +99,12 @@ func (o *restoreJob) checkSource(rows *store.Store) error {
 	if err == nil {
 		return nil
 	}
-	reason := "the group had no complete copy of it; choose a time at which it was served"
+	reason := "the group had no complete copy of the namespace; choose a time at which the group was serving it"
 	if errors.Is(err, placement.ErrSealed) {
 		reason = "it was being switched to another group; choose a time a few seconds earlier or later"
 	}
 	if o.unrecorded && !o.request.GetGroupNamed() {
-		reason = "its moves of that time are no longer on record; find its group in the audit log (switch-move), and repeat the command with --group"
+		reason = "the namespace's move history no longer covers that time; find its group in the audit log (switch-move), and repeat the command with --group"
 	}
 	return fmt.Errorf("group %d wasn't serving namespace %s %s: %s", group, o.request.GetSource(), o.describeTime(), reason)
 }

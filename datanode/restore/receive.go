@@ -112,7 +112,7 @@ func (o *restoreJob) loadRows(stream pastStream, header *atollpb.PastHeader, row
 		return err
 	}
 	if keys := uint64(rows.Namespace(o.source).Counters().Keys); o.request.GetOnly() == "" && keys != header.GetKeys() {
-		return fmt.Errorf("group %d has sent %d of %d keys", o.sourceGroup(), keys, header.GetKeys())
+		return fmt.Errorf("the transfer from group %d ended with %d keys, but %d were expected", o.sourceGroup(), keys, header.GetKeys())
 	}
 	return nil
 }

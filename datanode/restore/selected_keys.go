@@ -148,7 +148,7 @@ func (o *restoreJob) overwriteKey(ctx context.Context, from datatype.Space, key 
 	case atollpb.PutBackResult_PUT_BACK_RESULT_DONE, atollpb.PutBackResult_PUT_BACK_RESULT_SAME:
 		return nil
 	case atollpb.PutBackResult_PUT_BACK_RESULT_CHANGED:
-		return &refusal.Error{Reason: "clients kept writing the key", KeyOnly: true}
+		return &refusal.Error{Reason: "clients changed the key during each attempt to restore it", KeyOnly: true}
 	default:
 		return cmp.Or(err, errors.New("the write got no reply"))
 	}

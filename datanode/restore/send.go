@@ -23,7 +23,7 @@ const (
 // store. It returns gRPC status errors.
 func (j *Jobs) Send(s *store.Store, r *atollpb.RestoreRequest, stream grpc.ServerStreamingServer[atollpb.PastFrame]) error {
 	if r.GetOp() != atollpb.RestoreOp_RESTORE_OP_CHECK || r.GetSourceGroup() != j.cfg.Group() || r.GetSourceBackups() {
-		return status.Errorf(codes.InvalidArgument, "the request is not for the earlier data of group %d", j.cfg.Group())
+		return status.Errorf(codes.InvalidArgument, "invalid request: expected a request for point-in-time data of group %d", j.cfg.Group())
 	}
 	// The job hands its frames to this goroutine, so that a receiver that has stopped reading can't block Close.
 	frames, result := make(chan *atollpb.PastFrame), make(chan error, 1)

@@ -57,7 +57,7 @@ type EvictScratch struct {
 
 // Errors of Evict.
 var (
-	ErrNoVictim = errors.New("the namespace has no key that its policy may evict")
+	ErrNoVictim = errors.New("no key in the namespace is eligible for eviction under its eviction policy")
 	ErrLocked   = errors.New("a long-running transaction holds the required locks")
 )
 

@@ -40,7 +40,7 @@ func (s *Store) BeginEpoch(epoch uint64, history string, revision uint64) error 
 		return fmt.Errorf("begin epoch: the log ends at entry %d, but the last applied entry is %d", last, st.Index)
 	}
 	if epoch <= st.Epoch {
-		return fmt.Errorf("begin epoch: epoch %d is not above %d", epoch, st.Epoch)
+		return fmt.Errorf("begin epoch: the new epoch %d must be greater than the current epoch %d", epoch, st.Epoch)
 	}
 	if err := s.log.LeadAlone(); err != nil {
 		return s.appendFailed(err)

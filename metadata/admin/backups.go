@@ -182,7 +182,7 @@ func (a *api) requestBackupFromNode(ctx context.Context, n *atollpb.Node, r *ato
 	case codes.FailedPrecondition:
 		return nil, newProblem(adminapi.CodePrecondition, "data node %q: %s", n.Id, said.Message())
 	default:
-		return nil, newProblem(adminapi.CodeUnavailable, "ask data node %q for the backups: %s", n.Id, said.Message())
+		return nil, newProblem(adminapi.CodeUnavailable, "the request for the backups to data node %q failed: %s", n.Id, said.Message())
 	}
 }
 

@@ -131,7 +131,7 @@ func (a *api) updateNode(ctx context.Context, in *updateNodeInput) (*reply[admin
 	}
 	n := state.Node(in.ID)
 	if n == nil {
-		return nil, newProblem(adminapi.CodePrecondition, "the node was changed at revision %d and has been removed since", result.Revision)
+		return nil, newProblem(adminapi.CodePrecondition, "the change was applied at revision %d, but the node was then removed", result.Revision)
 	}
 	out := adminapi.UpdatedNode{Node: describeNode(state, n, reports)}
 	if g := state.GroupOf(n.Id); out.Node.Draining && slices.Contains(g.InSync, n.Id) {

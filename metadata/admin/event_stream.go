@@ -68,7 +68,7 @@ func (a *api) registerStream(h huma.API, path, id, summary string, next func(uin
 		}
 		slot := a.streams.take(callerOf(ctx).tokenID)
 		if slot == nil {
-			return nil, newProblem(adminapi.CodeTooMuch, "this node has reached its maximum of %d open streams, and this token already has its share: close a stream, "+
+			return nil, newProblem(adminapi.CodeTooMuch, "this node has reached its maximum of %d open streams, and this token already uses its fair share of them: close a stream, "+
 				"or use another metadata node", streamsMax)
 		}
 		if after == 0 {

@@ -38,7 +38,7 @@ func (a *api) createGroup(ctx context.Context, in *createGroupInput) (*tagged[ad
 			return &tagged[adminapi.UpdatedGroup]{adminapi.ETag(g.ModifiedRevision), out}, nil
 		}
 	}
-	return nil, newProblem(adminapi.CodePrecondition, "the group was created at revision %d and has been removed since", result.Revision)
+	return nil, newProblem(adminapi.CodePrecondition, "the group was created at revision %d, but was then removed", result.Revision)
 }
 
 type removeGroupInput struct {

@@ -54,7 +54,7 @@ func (a *api) createInvite(ctx context.Context, in *createInviteInput) (*reply[a
 	}
 	made := state.Invite(result.TokenIDs[0])
 	if made == nil {
-		return nil, newProblem(adminapi.CodePrecondition, "the invitation was made at revision %d and has been deleted since", result.Revision)
+		return nil, newProblem(adminapi.CodePrecondition, "the invitation was created at revision %d, but was then deleted", result.Revision)
 	}
 
 	out := adminapi.CreatedInvite{Invite: inviteJSON(made)}

@@ -114,7 +114,7 @@ func (a *api) requestLostWrites(ctx context.Context, id, namespace, field string
 		got, err = &atollpb.LostResponse{}, nil
 	}
 	if err != nil {
-		return nil, newProblem(adminapi.CodeUnavailable, "ask node %q for its lost writes: %s", id, status.Convert(err).Message())
+		return nil, newProblem(adminapi.CodeUnavailable, "the request for lost writes to node %q failed: %s", id, status.Convert(err).Message())
 	}
 	a.auditRestoredWrites(context.WithoutCancel(ctx), id, got.WrittenBack)
 	if r.Op == atollpb.LostOp_LOST_OP_LIST {

@@ -110,7 +110,7 @@ func (a *api) moveReply(ctx context.Context, out adminapi.MoveReply, id uint64, 
 	}
 	move := moveJSON(state.Namespace(id), nil)
 	if move == nil {
-		return nil, newProblem(adminapi.CodeNotFound, "the change was made at revision %d, and the namespace has been deleted since", result.Revision)
+		return nil, newProblem(adminapi.CodeNotFound, "the change was applied at revision %d, but the namespace was then deleted", result.Revision)
 	}
 	out.Move, out.Change = *move, a.changeResponse(ctx, result, p)
 	return &reply[adminapi.MoveReply]{out}, nil

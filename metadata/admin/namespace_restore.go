@@ -42,7 +42,7 @@ func (a *api) restoreNamespace(ctx context.Context, in *restoreNamespaceInput) (
 	case in.Body.Into != "" && in.Body.Into == in.Name:
 		return nil, invalidAt("body.into", "into names the namespace that is being restored: omit it to replace that namespace's data")
 	case fullName(in.Body.Into) == raftfsm.DefaultNamespace: // only admins may change the default namespace
-		return nil, invalidAt("body.into", "into can't be the default namespace")
+		return nil, invalidAt("body.into", "the target (into) can't be the default namespace")
 	case in.Body.Into != "":
 		if target = lookUp(state, in.Body.Into); target == nil {
 			command.Name = in.Body.Into
@@ -57,7 +57,7 @@ func (a *api) restoreNamespace(ctx context.Context, in *restoreNamespaceInput) (
 	}
 	if in.Body.At != nil {
 		if command.AtMs = in.Body.At.UnixMilli(); command.AtMs <= 0 { // 0 would mean now
-			return nil, invalidAt("body.at", "at must be after the start of 1970")
+			return nil, invalidAt("body.at", "the point in time (at) must be after the start of 1970")
 		}
 	}
 	if state.Format() >= raftfsm.RequestAuditFormat {
@@ -136,7 +136,7 @@ func restoreProblem(node string, err error) error {
 	case codes.Unimplemented:
 		return newProblem(adminapi.CodeUpgradePending, "node %q runs an earlier release that can't restore namespaces: upgrade it first", node)
 	}
-	return newProblem(adminapi.CodeUnavailable, "ask node %q to restore: %s", node, said)
+	return newProblem(adminapi.CodeUnavailable, "the restore request to node %q failed: %s", node, said)
 }
 
 type listRestoresInput struct {

@@ -85,7 +85,7 @@ func (a *api) createdNamespaceReply(ctx context.Context, result raftfsm.Result, 
 	}
 	namespace := state.Namespace(result.NamespaceID)
 	if namespace == nil || namespace.State != atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE {
-		return nil, newProblem(adminapi.CodePrecondition, "the namespace was created at revision %d and has been deleted since", result.Revision)
+		return nil, newProblem(adminapi.CodePrecondition, "the namespace was created at revision %d, but was then deleted", result.Revision)
 	}
 
 	out := adminapi.CreatedNamespace{Namespace: namespaceJSON(namespace)}
@@ -201,7 +201,7 @@ func (a *api) updateNamespace(ctx context.Context, in *updateNamespaceInput) (*t
 	}
 	n := state.Namespace(result.NamespaceID)
 	if n == nil || n.State != atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE {
-		return nil, newProblem(adminapi.CodePrecondition, "the namespace was changed at revision %d and has been deleted since", result.Revision)
+		return nil, newProblem(adminapi.CodePrecondition, "the change was applied at revision %d, but the namespace was then deleted", result.Revision)
 	}
 
 	out := adminapi.UpdatedNamespace{Namespace: namespaceJSON(n)}

@@ -54,7 +54,7 @@ func (p PageParams) afterID() (uint64, error) {
 	}
 	n, err := strconv.ParseUint(p.After, 10, 64)
 	if err != nil {
-		return 0, invalidAt("query.after", "after must be a number: the value of next from the previous page")
+		return 0, invalidAt("query.after", "the parameter after must be a number: use the value of next from the previous page")
 	}
 	return n, nil
 }

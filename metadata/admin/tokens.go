@@ -61,7 +61,7 @@ func (a *api) createdReply(ctx context.Context, result raftfsm.Result, made pend
 	}
 	created := createdToken(state, state.Namespace(result.NamespaceID), result, made)
 	if created == nil {
-		return nil, newProblem(adminapi.CodePrecondition, "the token was created at revision %d and has been revoked since", result.Revision)
+		return nil, newProblem(adminapi.CodePrecondition, "the token was created at revision %d, but was then revoked", result.Revision)
 	}
 
 	out := adminapi.CreatedTokenReply{Token: *created}

@@ -73,7 +73,7 @@ func (a *api) updateToken(ctx context.Context, in *updateTokenInput) (*tagged[ad
 	}
 	token := state.Token(in.ID)
 	if token == nil {
-		return nil, newProblem(adminapi.CodePrecondition, "the token was changed at revision %d and has been revoked since", result.Revision)
+		return nil, newProblem(adminapi.CodePrecondition, "the change was applied at revision %d, but the token was then revoked", result.Revision)
 	}
 
 	out := adminapi.UpdatedToken{Token: tokenJSON(token, in.Name)}

@@ -64,7 +64,7 @@ func (a *api) requestFlushes(ctx context.Context, name string, flush uint64) (*r
 	case status.Code(err) == codes.Unimplemented && flush == 0: // an earlier release, which doesn't retain flushed data
 		got = &atollpb.UnflushResponse{}
 	case err != nil:
-		return nil, newProblem(adminapi.CodeUnavailable, "ask node %q for the flushes that can be undone: %s", primary.Id, status.Convert(err).Message())
+		return nil, newProblem(adminapi.CodeUnavailable, "the request to node %q for the flushes that can be undone failed: %s", primary.Id, status.Convert(err).Message())
 	case got.Refused != "":
 		return nil, newProblem(adminapi.CodePrecondition, "%s", got.Refused)
 	}

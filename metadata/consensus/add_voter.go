@@ -245,7 +245,7 @@ func (n *Node) probeVoter(ctx context.Context, r *atollpb.AddVoterRequest) error
 	defer cancel()
 	conn, err := n.stream.dial(ctx, pin(raft.ServerID(r.NodeId), raft.ServerAddress(r.ClusterAddr)))
 	if err != nil {
-		return fmt.Errorf("reach the new voter: %w", err)
+		return fmt.Errorf("the new metadata node can't be reached: %w", err)
 	}
 	return conn.Close()
 }

@@ -35,7 +35,7 @@ func AskAdminToken(path string) error {
 		err = f.Close()
 	}
 	if err != nil {
-		return fmt.Errorf("ask for an admin token: %w", err)
+		return fmt.Errorf("the request for an admin token failed: %w", err)
 	}
 	return nil
 }

@@ -43,7 +43,7 @@ func Salvage(dir string) (*raftfsm.State, error) {
 		return nil, errors.Join(err, newest.broken)
 	}
 	if newest.fsm.State().Cluster() == nil {
-		return nil, fmt.Errorf("%s holds no cluster: the node has never joined one", dir)
+		return nil, fmt.Errorf("%s contains no cluster metadata: the node has never joined a cluster", dir)
 	}
 	return newest.fsm.State(), nil
 }

@@ -94,7 +94,7 @@ func (n *Node) changeVotersLocally(ctx context.Context, r *atollpb.ChangeVotersR
 	case atollpb.VotersOp_VOTERS_OP_REMOVE:
 		return n.removeVoter(ctx, r.VoterId, ProposeOptions{Actor: r.Actor, Source: r.Source})
 	}
-	return voterRefusal(raftfsm.CodePrecondition, "op %d is unknown", r.Op)
+	return voterRefusal(raftfsm.CodePrecondition, "the requested operation %d on the metadata nodes is unknown", r.Op)
 }
 
 func voterRefusal(code raftfsm.Code, format string, args ...any) *raftfsm.Error {

@@ -157,10 +157,10 @@ func (n *Node) Silent(ctx context.Context) (map[string]time.Duration, error) {
 	}
 	response, err := leader.ReadIndex(ctx, &atollpb.ReadIndexRequest{ClusterId: n.ClusterID(), Contacts: true})
 	if err == nil && !response.Contacts {
-		err = errors.New("the leader runs an earlier release that doesn't report them")
+		err = errors.New("the leader runs an earlier release that doesn't report unresponsive metadata nodes")
 	}
 	if err != nil {
-		return nil, fmt.Errorf("ask the leader for silent metadata nodes: %w", err)
+		return nil, fmt.Errorf("the request to the leader for the list of unresponsive metadata nodes failed: %w", err)
 	}
 	silent := map[string]time.Duration{}
 	for id, ms := range response.SilentMs {

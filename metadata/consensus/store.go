@@ -160,7 +160,7 @@ func rewriteMetaFile(path string) (err error) {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("write the newest meta page again: %w", err)
+		return fmt.Errorf("rewrite the newest meta page of the raft log: %w", err)
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
 	if info, err := f.Stat(); err != nil || info.Size() == 0 {
@@ -188,7 +188,7 @@ func rewriteMeta(f interface {
 		err = f.Sync()
 	}
 	if err != nil {
-		return fmt.Errorf("write the newest meta page again: %w", err)
+		return fmt.Errorf("rewrite the newest meta page of the raft log: %w", err)
 	}
 	return nil
 }

@@ -48,7 +48,7 @@ const (
 )
 
 // errRestored rejects a connection between a node from before a restore and a node from after it.
-var errRestored = fmt.Errorf("%w: its metadata history differs, so one of the two nodes has metadata from before a restore: start that node with an empty directory", ErrForeign)
+var errRestored = fmt.Errorf("%w: its metadata history differs, so one of the two nodes has metadata from before a restore: start the node that has the old metadata with an empty directory", ErrForeign)
 
 func newStream(l net.Listener, addr string, clusterID func() string) *stream {
 	return &stream{listener: l, addr: addr, clusterID: clusterID, history: func() string { return "" }, connect: rpc.DialRaft, conns: map[net.Conn]struct{}{}}

@@ -111,7 +111,7 @@ func PlanAssignment(state *raftfsm.State, n *atollpb.Namespace, c Copies, to uin
 	case slices.Contains(c.Unknown, to) || len(c.Unknown) > 0 && !force:
 		return nil, fmt.Errorf("the groups %v have not reported their copies, and may have a newer one: start their primaries (forcing the assignment skips all groups except %d)", c.Unknown, to)
 	case c.Adopting:
-		return nil, fmt.Errorf("group %d is carrying out an earlier assignment", owner)
+		return nil, fmt.Errorf("group %d is still applying an earlier assignment of the namespace: wait until it has finished", owner)
 	case serves && to != owner && !slices.Contains(conflict, to):
 		return nil, fmt.Errorf("group %d is serving it: use atoll ns move instead", owner)
 	case serves && to != owner && !n.Suspended:

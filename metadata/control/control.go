@@ -175,7 +175,7 @@ func (c *Controller) HandleReport(ctx context.Context, r *atollpb.ReportRequest)
 	state := c.node.State()
 	node := state.Node(r.Report.GetNodeId())
 	if node == nil || node.Incarnation != r.Report.Incarnation {
-		return nil, status.Errorf(codes.FailedPrecondition, "node %q is not registered with this data directory", r.Report.GetNodeId())
+		return nil, status.Errorf(codes.FailedPrecondition, "node %q is not registered, or is registered with a different data directory", r.Report.GetNodeId())
 	}
 	if at := r.Report.ClusterAddr; at != "" && at != node.ClusterAddr { // Older releases don't report their address.
 		return nil, status.Errorf(codes.FailedPrecondition, "node %q is registered at %s, not at %s", node.Id, node.ClusterAddr, at)

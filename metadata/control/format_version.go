@@ -54,7 +54,7 @@ func (c *Controller) Behind(ctx context.Context) ([]Behind, error) {
 	id, _, _ := c.node.Leader()
 	r, err := leader.ReadIndex(ctx, &atollpb.ReadIndexRequest{ClusterId: c.node.ClusterID(), VoterId: c.node.NodeID(), FormatVersion: rpc.FormatNewest})
 	if err != nil {
-		return nil, fmt.Errorf("tell the leader the format version: %w: %w", consensus.ErrNoLeader, err)
+		return nil, fmt.Errorf("this node's format version could not be reported to the leader: %w: %w", consensus.ErrNoLeader, err)
 	}
 	if r.FormatVersion == 0 { // The leader runs the first release, which doesn't track format versions.
 		return []Behind{{id, atollpb.NodeRole_NODE_ROLE_META, 1}}, nil

@@ -41,7 +41,7 @@ func (c *Controller) Group(ctx context.Context, id uint32) (*GroupState, error) 
 		return &GroupState{GroupId: id}, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("ask the leader for a group's state: %w: %w", consensus.ErrNoLeader, err)
+		return nil, fmt.Errorf("the request to the leader for a group's state failed: %w: %w", consensus.ErrNoLeader, err)
 	}
 	return s, nil
 }

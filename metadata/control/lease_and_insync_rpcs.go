@@ -131,7 +131,7 @@ func (fc *failoverController) requestedChange(r *atollpb.ChangeGroupRequest) (c 
 	case atollpb.GroupChangeKind_GROUP_CHANGE_KIND_REMOVE:
 		c.Kind = group.Remove
 	default:
-		return c, "the kind of the change is unknown"
+		return c, "the requested kind of change to the group's configuration is unknown"
 	}
 	return c, ""
 }

@@ -55,7 +55,7 @@ func (c *Controller) askLeader(ctx context.Context, r *atollpb.ReportsRequest) (
 	r.ClusterId = c.node.ClusterID()
 	response, err := leader.Reports(ctx, r)
 	if err != nil {
-		return nil, fmt.Errorf("ask the leader for reports: %w: %w", consensus.ErrNoLeader, err)
+		return nil, fmt.Errorf("the request to the leader for the data nodes' status reports failed: %w: %w", consensus.ErrNoLeader, err)
 	}
 	return response, nil
 }

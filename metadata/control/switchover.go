@@ -76,7 +76,7 @@ func (fc *failoverController) switchOver(ctx context.Context, r group.Record, p 
 	stopped, err := fc.requestPromise(wait, r.Primary.Node, &atollpb.PromiseRequest{Epoch: r.Epoch})
 	// The primary may have stopped despite the error. Its next heartbeat then shows that, and it gets a new epoch.
 	if err != nil {
-		fc.abortSwitchover(ctx, r, p, fmt.Sprintf("the primary, node %s, hasn't stopped: %v", r.Primary.Node, err))
+		fc.abortSwitchover(ctx, r, p, fmt.Sprintf("the primary, node %s, did not confirm that it has stopped accepting writes: %v", r.Primary.Node, err))
 		return true
 	}
 	end := stopped.Log.End()

@@ -152,7 +152,7 @@ func (a Access) check(ctx context.Context, p Peer, method string) error {
 	case !ok:
 		return status.Errorf(codes.Unimplemented, "%s is unknown", method)
 	case !p.HasCertificate():
-		return status.Error(codes.Unauthenticated, "the caller presented no certificate: see atoll node invite")
+		return status.Error(codes.Unauthenticated, "the caller presented no certificate: a new node needs a join token to get one (atoll node invite)")
 	case !slices.ContainsFunc(roles, p.Has):
 		return status.Errorf(codes.PermissionDenied, "node %q has a certificate for the roles %s, which may not call %s", p.NodeID, words(p.Roles), method)
 	}
@@ -235,7 +235,7 @@ func (serverRole) GetRequestMetadata(ctx context.Context, _ ...string) (map[stri
 	}
 	info, ok := r.AuthInfo.(authInfo)
 	if !ok {
-		return nil, status.Error(codes.Unauthenticated, "the connection has no certificate")
+		return nil, status.Error(codes.Unauthenticated, "the server on this connection was not authenticated with a certificate")
 	}
 	if want := servedBy(r.Method); !info.peer.Has(want) {
 		return nil, status.Errorf(codes.Unimplemented, "node %q doesn't have the role %s", info.peer.NodeID, RoleWord(want))

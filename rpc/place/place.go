@@ -36,7 +36,7 @@ func Parse(text string) (p Place, err error) {
 	case err != nil:
 		return refuse("it is not a URL")
 	case u.Scheme != "s3" && u.Scheme != "s3+http":
-		return refuse(fmt.Sprintf("its scheme is %q", u.Scheme))
+		return refuse(fmt.Sprintf("the URL scheme %q is not supported", u.Scheme))
 	case u.User != nil:
 		return refuse("credentials belong in each node's configuration, not in the URL")
 	case u.Host == "":

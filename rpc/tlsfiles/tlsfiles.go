@@ -47,7 +47,7 @@ type Certificates struct {
 // Open loads the files, which must be valid. Run Watch to pick up later changes.
 func Open(files Files) (*Certificates, error) {
 	if (files.ClientCA == "") != (files.Clients == tls.NoClientCert) {
-		return nil, errors.New("a client CA must be set if, and only if, client certificates are requested")
+		return nil, errors.New("a client CA is required when client certificates are requested, and must not be set otherwise")
 	}
 	c := &Certificates{files: files}
 	_, err := c.Reload()

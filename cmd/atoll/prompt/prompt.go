@@ -185,7 +185,7 @@ func (c *Client) Err() error {
 	if c.failed == 0 {
 		return nil
 	}
-	return fmt.Errorf("%w: %d of the commands", ErrReplies, c.failed)
+	return fmt.Errorf("%w: %d of the commands failed", ErrReplies, c.failed)
 }
 
 // Interact reads and runs commands from a terminal until EOF or quit. historyPath names the history file, and may be

@@ -170,7 +170,7 @@ func (f *feed) pollOnce(ctx context.Context, c *importer.Conn) (u updates, err e
 		return u, err
 	}
 	if !f.at.same(processOf(info, f.now())) {
-		return u, fmt.Errorf("the source has been restarted, or has another role: %w", errLogLost)
+		return u, fmt.Errorf("the source has restarted or changed its replication role: %w", errLogLost)
 	}
 	if u, err = parseUpdates(v); err == nil && len(u.batches) > 0 {
 		err = f.checkHistory(ctx, c)

@@ -17,7 +17,7 @@ import (
 // reads these batches again before it relies on anything that follows them.
 
 // errHistory means that the source's log no longer has the batches that the import has seen.
-var errHistory = fmt.Errorf("the source's log no longer has the writes that were imported, as after a full sync: %w", errLogLost)
+var errHistory = fmt.Errorf("the source's log no longer has the writes that were imported, possibly because the source took a full sync: %w", errLogLost)
 
 // fingerprint identifies the batches of a log with the sequence numbers after After, up to End. Sum is empty if the log had
 // no batch that ends at End.

@@ -74,7 +74,7 @@ func Look(ctx context.Context, c *importer.Conn) (*Server, error) {
 // asAdmin adds advice to an error that was caused by not being logged in as the admin.
 func asAdmin(err error) error {
 	if strings.Contains(err.Error(), "NOAUTH") || strings.Contains(err.Error(), "admin") {
-		return fmt.Errorf("%w: give the admin's password, which is requirepass", err)
+		return fmt.Errorf("%w: use the source's admin password (its requirepass setting)", err)
 	}
 	return err
 }

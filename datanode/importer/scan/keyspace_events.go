@@ -162,7 +162,7 @@ func (e *events) awaitDelivered(ctx context.Context) error {
 		return context.Cause(ctx)
 	case <-time.After(heardWithin):
 		_ = conn.Close() // Closing the connection makes the listen goroutine resubscribe.
-		return fmt.Errorf("the subscription hasn't answered for %s", heardWithin)
+		return fmt.Errorf("the source didn't answer a PING on the keyspace notification connection within %s", heardWithin)
 	}
 }
 

@@ -33,7 +33,7 @@ var plainTypes = map[string]plainType{
 }
 
 // errChanged says that a key was deleted, or got another type, while it was read.
-var errChanged = errors.New("the source keeps answering that the key is gone or has another type")
+var errChanged = errors.New("the key was deleted or changed its type at the source during each attempt to read it")
 
 // changedMost limits the immediate retries for a key that fails with errChanged.
 const changedMost = 100
@@ -296,7 +296,7 @@ func (r *Reader) encode(form byte, items []string) (importer.Value, error) {
 		width = 2
 	}
 	if len(items)%width != 0 {
-		return v, fmt.Errorf("%w an odd number of items", errUnexpected)
+		return v, fmt.Errorf("%w: an odd number of items", errUnexpected)
 	}
 	if form != rdb.TypeString {
 		v.Body = rdb.AppendLength(nil, uint64(len(items)/width))

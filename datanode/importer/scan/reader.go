@@ -180,7 +180,7 @@ func (r *Reader) readByDump(ctx context.Context, keys []string) error {
 // footer is the size of the version and checksum at the end of a DUMP payload.
 const footer = 2 + 8
 
-var errDump = errors.New("the source's DUMP is damaged")
+var errDump = errors.New("the source returned a corrupt DUMP payload")
 
 // openDump checks and parses a DUMP payload.
 func openDump(key string, b []byte) (importer.Value, error) {
@@ -261,7 +261,7 @@ func unexpected(v any) error {
 	if e, ok := v.(importer.ReplyError); ok {
 		return e
 	}
-	return fmt.Errorf("%w %.100q", errUnexpected, fmt.Sprint(v))
+	return fmt.Errorf("%w: %.100q", errUnexpected, fmt.Sprint(v))
 }
 
 func (r *Reader) handleDeleted(ctx context.Context, key string) error {

@@ -260,7 +260,7 @@ func missingTail(r save.Replayed, series []backup.Series, endMS, toMS int64) err
 	for _, s := range series {
 		for _, end := range s.LogEnds {
 			if end.Index > r.Index && end.AtMS-endMS > leadMax.Milliseconds() {
-				return fmt.Errorf("entries %d to %d were written by %s, but aren't in the archived log", r.Index+1, end.Index, time.UnixMilli(end.AtMS).UTC().Format(time.RFC3339))
+				return fmt.Errorf("entries %d to %d, written at or before %s, are missing from the archived log", r.Index+1, end.Index, time.UnixMilli(end.AtMS).UTC().Format(time.RFC3339))
 			}
 		}
 	}

@@ -37,7 +37,7 @@ func (f *Fetch) compareWithGroups(ctx context.Context, s *viewSearch, toMS int64
 		*s = newest
 	}
 	if len(unknown) > 0 {
-		s.broken = errors.Join(s.broken, fmt.Errorf("it ends before these namespaces were created in group %d, so they are empty: %s", own, strings.Join(unknown, ", ")))
+		s.broken = errors.Join(s.broken, fmt.Errorf("the archived metadata of group %d ends before these namespaces were created, so they are empty: %s", own, strings.Join(unknown, ", ")))
 	}
 	return nil
 }
@@ -118,7 +118,7 @@ func viewOf(ctx context.Context, repo *backup.Repo, b backup.Backup) (*tenant.Vi
 	}
 	view, err := tenant.ReadView(fs, "/")
 	if err != nil || view == nil {
-		return nil, &backup.Damaged{Object: b.Name, What: fmt.Sprintf("has no readable view: %v", err)}
+		return nil, &backup.Damaged{Object: b.Name, What: fmt.Sprintf("has no readable copy of the metadata: %v", err)}
 	}
 	return view, nil
 }

@@ -47,7 +47,7 @@ const (
 )
 
 // ErrHere means that a session needs no handoff any more, because this node has become the primary that it follows.
-var ErrHere = errors.New("this node is the session's primary")
+var ErrHere = errors.New("no handoff is needed: this node has become the primary")
 
 // Config configures a Service.
 type Config struct {

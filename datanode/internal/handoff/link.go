@@ -13,9 +13,9 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-const errViewBehind = command.Error("TRYAGAIN the namespace has left its group, and this node doesn't know the new one yet, nothing was executed")
+const errViewBehind = command.Error("TRYAGAIN the namespace has moved, and this node doesn't know its new group yet, nothing was executed")
 
-var errRevoked = errors.New("the session's token, namespace or primary is gone")
+var errRevoked = errors.New("the session's token, namespace or primary is no longer valid")
 
 // Link is a proxy's stream to the node that serves the session. A read fails with multiplex.ErrMark when that node
 // returns the session.

@@ -38,7 +38,7 @@ func (m *Manager) MakeTemporary(ctx context.Context) (a *Temporary, err error) {
 		return nil, errNotServing
 	}
 	if m.LowOnSpace() {
-		return nil, fmt.Errorf("%w: a save would prevent the deletion of obsolete files", store.ErrDiskFull)
+		return nil, fmt.Errorf("%w: no save was made, because it would prevent the deletion of obsolete files", store.ErrDiskFull)
 	}
 	if err := errors.Join(fs.RemoveAll(dir), fs.MkdirAll(dir, 0o700)); err != nil {
 		return nil, err

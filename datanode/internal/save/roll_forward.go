@@ -96,7 +96,7 @@ func Advance(ctx context.Context, fs vfs.FS, dir string, o store.Options, read L
 	man := saved.man
 	r := Replayed{View: saved.view, Made: time.UnixMilli(man.MadeMs)}
 	if toMS < man.MadeMs {
-		return fmt.Errorf("%w: the save was made later, at %s", ErrNotRestorable, r.Made.UTC().Format(time.RFC3339))
+		return fmt.Errorf("%w: the save was made after the requested time, at %s", ErrNotRestorable, r.Made.UTC().Format(time.RFC3339))
 	}
 	// Rename before the first read of the log, so that DiscardUnfinished cleans up if that read fails.
 	if err := renameManifest(fs, dir, manifestFile, advancingFile); err != nil {

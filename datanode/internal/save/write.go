@@ -44,7 +44,7 @@ func (m *Manager) writeSave(ctx context.Context, s *store.Store, frozen frozenSt
 		return "", nil, err
 	}
 	if err := tenant.WriteView(fs, temp, frozen.view); err != nil {
-		return "", nil, fmt.Errorf("write the view: %w", err)
+		return "", nil, fmt.Errorf("write the save's copy of the metadata: %w", err)
 	}
 	if err := s.Damaged(); err != nil { // Reading the store for this save may have revealed damage.
 		return "", nil, err

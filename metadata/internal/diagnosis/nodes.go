@@ -112,7 +112,8 @@ func (f *finder) checkStore(subject string, r control.Report) {
 		f.add(diskLow, subject, "its disk is nearly full, so it keeps no scheduled saves", makeRoom)
 	}
 	if h.Damaged {
-		f.add(damaged, subject, "found damaged data, and refuses writes", "a replica resyncs by itself; replace a primary with atoll group promote. Don't restart the node before that, and check its disk")
+		f.add(damaged, subject, "found damaged data, and refuses writes", "if the node is a replica, it resyncs automatically; if it is the primary, "+
+			"replace it with atoll group promote. Don't restart the node before that, and check its disk")
 	}
 	if h.DirectoryLost {
 		f.add(directoryLost, subject, "its data directory was removed or replaced, so it refuses writes", "don't restart it: move the directory back, or promote a replica")

@@ -28,7 +28,7 @@ func ExplainUnreachable(ctx context.Context, c *config.Config, err error) error 
 	defer cancel()
 	switch {
 	case errors.Is(err, syscall.ECONNREFUSED) && !maybe: // ErrMaybe means that the request was sent before the connection broke.
-		return fmt.Errorf("nothing answers at %s: start a server there with atoll server, or name another one's admin API with --admin-addr", addr)
+		return fmt.Errorf("nothing answers at %s: start a server there with atoll server, or set --admin-addr to the admin API of a running server", addr)
 	case errors.Is(err, context.DeadlineExceeded) && !maybe:
 		return fmt.Errorf("%s has not answered within --timeout %s", addr, c.Duration("timeout"))
 	case !errors.Is(err, context.Canceled) && speaksRESP(ctx, addr):

@@ -145,7 +145,7 @@ func auditVerify(p *cli.Program) *cobra.Command {
 			return err
 		}
 		if len(list) == 0 {
-			return errors.New("there are no records")
+			return errors.New("the audit log has no records to verify")
 		}
 		if i := audit.Verify(list); i >= 0 {
 			return fmt.Errorf("the record of revision %d was changed, or an earlier record was removed: compare with another node's audit log, and with saved output of audit follow", list[i].Revision)

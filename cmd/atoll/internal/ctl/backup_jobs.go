@@ -124,7 +124,7 @@ func (a *adminCall) runBackups(ctx context.Context, groups []uint32) ([]adminapi
 		a.warnBackupError(all.State) // Archiving the log or deleting old backups may have failed.
 		i := slices.IndexFunc(all.Backups, func(b adminapi.Backup) bool { return b.MadeAt.Equal(all.State.LastAt) })
 		if i < 0 {
-			return adminapi.Backup{}, fmt.Errorf("the backup of %s was made, but is no longer at the destination", units.FormatTime(all.State.LastAt))
+			return adminapi.Backup{}, fmt.Errorf("the backup taken at %s completed, but is no longer at the destination", units.FormatTime(all.State.LastAt))
 		}
 		return a.showBackup(ctx, group, all.Backups[i].Name)
 	})
@@ -155,7 +155,7 @@ func verifyJob(group adminapi.GroupBackups, name string) backupJob {
 				return false, nil
 			}
 			if s.VerifyError != "" {
-				return true, fmt.Errorf("%s could not be read to the end: %s", name, s.VerifyError)
+				return true, fmt.Errorf("the verification of backup %s could not be completed: %s", name, s.VerifyError)
 			}
 			return true, nil
 		},

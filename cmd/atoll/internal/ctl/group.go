@@ -137,7 +137,7 @@ func (a *adminCall) printGroups(all []adminapi.GroupStatus) error {
 			return err
 		}
 		if g.Stuck != "" {
-			fmt.Fprintf(a.Stderr, "atoll: group %d has no primary that answers, and can't fail over automatically: %s\n", g.ID, g.Stuck)
+			fmt.Fprintf(a.Stderr, "atoll: group %d has no reachable primary, and can't fail over automatically: %s\n", g.ID, g.Stuck)
 		}
 	}
 	return nil

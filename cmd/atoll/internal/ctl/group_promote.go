@@ -127,7 +127,7 @@ func (a *adminCall) awaitPromotion(ctx context.Context, begun adminapi.PromoteRe
 		var list adminapi.GroupList
 		list, err = a.client.Groups(ctx)
 		if p, ok := errors.AsType[*adminapi.Problem](err); ok && !isTransient(p) {
-			return g, fmt.Errorf("follow the promotion of %s: %w", target, err)
+			return g, fmt.Errorf("the status of the promotion of %s can't be read: %w", target, err)
 		}
 		for _, found := range list.Groups {
 			if found.ID == begun.Group.ID {

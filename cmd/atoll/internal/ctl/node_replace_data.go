@@ -49,7 +49,8 @@ func nodeReplaceData(p *cli.Program) *cobra.Command {
 			}
 			next := "start the node, which then gets a full sync from " + primary
 			if primary == "" {
-				next = "the metadata service could not be asked which node has a copy: start the node, and if atoll status shows it as the primary, promote another (atoll group promote --accept-loss). " +
+				next = "the query to the metadata service failed, so it is unknown which node has a copy: start the node, and if atoll status shows it as the primary, " +
+					"promote another (atoll group promote --accept-loss). " +
 					"If there is no other node, stop this one and move its data back"
 			}
 			return a.printReplacedData(replaceResult{d.NodeID, primary, oldData}, next)

@@ -240,7 +240,7 @@ func nsAssign(p *cli.Program) *cobra.Command {
 	c := adminCommand(p, "assign NAME", "Choose the group whose copy of a namespace counts, after a disaster", cobra.ExactArgs(1), []string{"wait"},
 		func(ctx context.Context, a *adminCall, args []string) error {
 			if in.To == 0 {
-				return errors.New("--to is missing: atoll status names the group with the newest copy")
+				return errors.New("--to is missing: give the id of the group whose copy to use; atoll status shows which group has the newest copy")
 			}
 			options := a.requestOptions()
 			if dryRun {

@@ -176,7 +176,7 @@ func parseMarker(data []byte) (marker, error) {
 	err := json.Unmarshal(data, &m)
 	switch {
 	case err == nil && m.Format != markerFormat:
-		return m, fmt.Errorf("it has format %d, and this version knows format %d only", m.Format, markerFormat)
+		return m, fmt.Errorf("it has format version %d, but this release supports only version %d", m.Format, markerFormat)
 	case err != nil || ident.Check(m.NodeID) != nil:
 		return m, fmt.Errorf("its %s is damaged", MarkerFile)
 	}

@@ -65,7 +65,7 @@ func requestStop(ctx context.Context, addr string, wait time.Duration) (reserved
 	case response.StatusCode == http.StatusServiceUnavailable:
 		return "", fmt.Errorf("the node is not safe to stop: %s", strings.TrimSpace(string(reason)))
 	case response.StatusCode != http.StatusOK:
-		return "", fmt.Errorf("%s answers %s: is it the node's probe-addr?", addr, response.Status)
+		return "", fmt.Errorf("%s returned HTTP status %s: check that this address is the node's probe-addr", addr, response.Status)
 	case reserved == "":
 		return "", fmt.Errorf("%s has not reserved the stop: it runs an earlier release, or is on another machine", addr)
 	}

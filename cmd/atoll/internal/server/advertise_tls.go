@@ -16,7 +16,7 @@ func (n *node) advertiseTLS(l *listeners) error {
 	case l.respTLS == nil:
 		return nil
 	case configured != "" && (host == "" || port == "0"):
-		return fmt.Errorf("--%s (%s): %s has no host, or port 0: clients need both", key, config.EnvName(key), configured)
+		return fmt.Errorf("--%s (%s): %s has no host or uses port 0: the address must include a host and a non-zero port", key, config.EnvName(key), configured)
 	case configured != "":
 		a.respTLS = configured
 	case l.resp != nil && n.config.Text("advertise-resp-addr") != "":

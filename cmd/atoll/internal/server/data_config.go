@@ -96,7 +96,7 @@ func (n *node) configureTLSFiles(conf *datanode.Config) error {
 		files.Clients = tls.RequireAndVerifyClientCert
 	}
 	if (files.ClientCA == "") != (files.Clients == tls.NoClientCert) {
-		return errors.New("--resp-tls-client-ca must be set if --resp-tls-clients is optional or required, and only then")
+		return errors.New("--resp-tls-client-ca must be set if --resp-tls-clients is optional or required, and must not be set otherwise")
 	}
 	return nil
 }

@@ -219,7 +219,7 @@ func (n *node) advertisedAddr(key string, addr net.Addr) (string, error) {
 	}
 	if configured := n.config.Text("advertise-resp-addr"); configured != "" && strings.HasPrefix(key, "resp-") {
 		if h, p, _ := net.SplitHostPort(configured); h == "" || p == "0" {
-			return "", fmt.Errorf("--advertise-resp-addr (%s): %s has no host, or port 0: clients need both", config.EnvName("advertise-resp-addr"), configured)
+			return "", fmt.Errorf("--advertise-resp-addr (%s): %s has no host or uses port 0: the address must include a host and a non-zero port", config.EnvName("advertise-resp-addr"), configured)
 		}
 		return configured, nil
 	}

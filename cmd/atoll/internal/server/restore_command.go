@@ -31,7 +31,7 @@ func BackupRestoreCommand(p *cli.Program) *cobra.Command {
 				return printPlan(ctx, p, c, args[0], when)
 			}
 			if metaDir == "" {
-				return errors.New("--meta-dir: give the data directory of the metadata node; for one process with both, use atoll server --from")
+				return errors.New("--meta-dir is missing: give the data directory of the metadata node; to run the metadata node and the data node in one process, use atoll server --from")
 			}
 			if err := ident.Check(metaID); metaID != "" && err != nil {
 				return fmt.Errorf("--meta-node-id: %w", err)

@@ -124,7 +124,8 @@ const metadataLagMax = 3 * time.Second
 func reachedText(f datanode.FetchResult) string {
 	text := "the point in time reached is " + units.FormatTime(f.CompleteUntil())
 	if f.DataUntil.Sub(f.MetadataUntil) > metadataLagMax || len(f.UnknownNamespaces) > 0 {
-		text += fmt.Sprintf("; the data continues to %s, but no later change of namespaces and tokens was archived: a token that was revoked in between works again", units.FormatTime(f.DataUntil))
+		text += fmt.Sprintf("; the data is restored up to %s, but later changes to namespaces and tokens were not archived: "+
+			"a token that was revoked between these two times is valid again", units.FormatTime(f.DataUntil))
 	}
 	return text
 }

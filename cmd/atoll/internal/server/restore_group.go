@@ -49,7 +49,7 @@ func (r *restoreJob) restoreGroupDir(ctx context.Context, fetching string) error
 		}
 	}
 	if got := r.save.Group(); got != r.group {
-		return fmt.Errorf("%s has the data of group %d, and --group is %d", r.origin.From, got, r.group)
+		return fmt.Errorf("%s contains the data of group %d, but --group is %d", r.origin.From, got, r.group)
 	}
 	if claim, err = r.claim(ctx, r.group); err != nil || claim.HasData {
 		r.joinsEmpty = true

@@ -90,7 +90,7 @@ func printPlan(ctx context.Context, p *cli.Program, c *config.Config, source, wh
 		return err
 	}
 	if len(plan.Groups) == 0 {
-		return errors.New("--dry-run: this is the folder of one group: give the cluster's backup destination")
+		return errors.New("--dry-run: the path contains the backups of only one group: give the cluster's backup destination")
 	}
 	t := &cli.Table{Header: []string{"GROUP", "NODES", "NAMESPACES", "BACKUP", "UNTIL", "STEP"}}
 	for _, g := range plan.Groups {

@@ -31,7 +31,7 @@ func filePath(text string) string {
 
 func importFile(ctx context.Context, p *cli.Program, l *importer.Live, path string) error {
 	if f, ok := p.Stdin.(*os.File); ok && path == importer.Stdin && cli.IsTerminal(f) {
-		return errors.New("- reads a dump from standard input, which is a terminal: pipe a file into the command")
+		return errors.New("the source is - (standard input), but standard input is a terminal: pipe a dump file into the command")
 	}
 	i := &importer.File{Path: path, Stdin: p.Stdin, SpoolDir: l.SpoolDir, SpoolMax: l.SpoolMax, Routes: l.Routes, Skip: l.Skip, ValueMax: l.ValueMax, Log: l.Log}
 	stop := p.LogProgress(ctx, func() cli.Progress {

@@ -81,7 +81,7 @@ func importKvrocks(ctx context.Context, p *cli.Program, c *config.Config, f *imp
 		return err
 	}
 	if k.source.Server.OwnNamespaces && len(k.only) == 0 {
-		return errors.New("the source is a replica without repl-namespace-enabled, or refuses the CONFIG GET that shows it, so it may lack namespaces and tokens of its primary: " +
+		return errors.New("the source is a replica, and its repl-namespace-enabled is off or can't be read with CONFIG GET, so it may lack namespaces and tokens of its primary: " +
 			"import from the primary, or give the replica the same tokens and name each namespace with --map NAME=NAME")
 	}
 	if k.migrations, err = k.selectNamespaces(ctx, k.source.Server); err != nil {

@@ -42,7 +42,7 @@ func reportImport(ctx context.Context, p *cli.Program, err error, targets []*imp
 		return err
 	case report.Count(importer.LeftOut) > 0:
 		fmt.Fprintln(p.Stdout, "The rest is imported, and the namespaces take writes.")
-		return fmt.Errorf("%w: %d left out in all, as listed above", cli.ErrIncomplete, report.Count(importer.LeftOut))
+		return fmt.Errorf("%w: %d items were not imported, as listed above", cli.ErrIncomplete, report.Count(importer.LeftOut))
 	case report.Count(importer.Unselected) > 0:
 		fmt.Fprintln(p.Stdout, "All that was selected is imported, and the namespaces take writes: point the application here.")
 	default:

@@ -66,7 +66,7 @@ func CheckManifest(fs vfs.FS, dir string, syncs *ManifestSyncs) error {
 	// chunk is always corruption.
 	if synced := max(syncs.syncedSize(number), 1); uint64(at) < synced {
 		return fmt.Errorf("%w: %w", ErrDamage, &replog.Damage{
-			File: name, Offset: int64(at), What: fmt.Sprintf("the manifest is corrupt below byte %d, up to which it was fsynced", synced),
+			File: name, Offset: int64(at), What: fmt.Sprintf("the manifest is corrupt within its first %d bytes, which had been fsynced", synced),
 		})
 	}
 	return nil
