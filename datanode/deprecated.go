@@ -7,6 +7,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/mtls"
 )
 
 // FetchBackup is Fetch.Run, with FetchResult.Broken as an error.
@@ -42,3 +43,9 @@ func (s *Save) History() string { return s.HistoryID() }
 
 // Deprecated: Use UnservedNamespaces.
 func (s *Save) Unserved() (list []Unserved) { return s.UnservedNamespaces() }
+
+// Deprecated: Use CheckEnrolled.
+func (n *Node) Enrolled(ctx context.Context, p mtls.Peer) error { return n.CheckEnrolled(ctx, p) }
+
+// Deprecated: Use HasOtherNodeAt.
+func (n *Node) OtherNodeAt(addr string) bool { return n.HasOtherNodeAt(addr) }

@@ -32,7 +32,7 @@ func (n *Node) Facts() command.Facts {
 		f.Note = why
 	}
 	if why := readOnly(s); why != "" {
-		f.State, f.Note, f.Damaged = "read-only", why, s.Damaged() != nil
+		f.State, f.Note, f.Damaged = "read-only", why, s.FirstCorruption() != nil
 	}
 	log, applied := s.Log().State(), s.Applied()
 	f.Written = command.Position{History: applied.History, Epoch: log.LastEpoch, Index: log.Last}

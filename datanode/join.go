@@ -88,20 +88,20 @@ func (n *Node) changeInSyncSet(ctx context.Context, r *atollpb.ChangeGroupReques
 // PrepareShutdown prepares a shutdown. If this node is the primary, it waits until another node has taken over or ctx ends.
 func (n *Node) PrepareShutdown(ctx context.Context) error { return n.member.PrepareShutdown(ctx) }
 
-func (n *Node) newRenewer() *membership.Renewer {
+func (n *Node) newCertificateRenewer() *membership.Renewer {
 	return &membership.Renewer{
 		Certificate: n.cfg.Identity, Identity: n.identity, Client: n.meta, Views: n.views, Follows: n.cfg.KeepJoining, Log: n.cfg.Log,
 	}
 }
 
-// Enrolled authorizes a peer's certificate for mtls.Access. It returns nil if the current view lists a node with the
+// CheckEnrolled authorizes a peer's certificate for mtls.Access. It returns nil if the current view lists a node with the
 // peer's id and public key.
-func (n *Node) Enrolled(ctx context.Context, p mtls.Peer) error {
+func (n *Node) CheckEnrolled(ctx context.Context, p mtls.Peer) error {
 	return membership.Enrolled(ctx, n.views, p)
 }
 
-// OtherNodeAt reports whether the view lists another metadata or data node with this cluster address.
-func (n *Node) OtherNodeAt(addr string) bool {
+// HasOtherNodeAt reports whether the view lists another metadata or data node with this cluster address.
+func (n *Node) HasOtherNodeAt(addr string) bool {
 	v := n.views.Current()
 	return v != nil && placement.OtherNodeAt(addr, n.cfg.NodeID, v.Cluster(), v.Nodes())
 }

@@ -153,11 +153,11 @@ func (n *Node) storeOptions(dir string) store.Options {
 		},
 		Paused: func(namespace uint64) bool {
 			ex := n.hookExecutor.Load()
-			return ex != nil && ex.Paused(namespace)
+			return ex != nil && ex.WritesPaused(namespace)
 		},
 		Listeners: func() (func(uint64) store.Listener, func()) {
 			if ex := n.hookExecutor.Load(); ex != nil {
-				return ex.Listeners()
+				return ex.StoreListeners()
 			}
 			return nil, nil
 		},
@@ -234,7 +234,7 @@ func (n *Node) run(ctx context.Context) error {
 		start("stay in the cluster", n.meta.AwaitRemoval)
 	}
 	if n.cfg.Identity != nil {
-		start("disconnect removed nodes", unfailing(n.disconnectRemoved))
+		start("disconnect removed nodes", unfailing(n.disconnectRemovedNodes))
 	}
 	start("serve RESP", n.server.Run)
 	start("relay", n.relay.Run)
@@ -283,7 +283,7 @@ func (n *Node) serve(ctx context.Context, start func(string, func(context.Contex
 		})
 	}
 	if n.cfg.Identity != nil {
-		start("renew the certificate", unfailing(n.newRenewer().Run))
+		start("renew the certificate", unfailing(n.newCertificateRenewer().Run))
 	}
 	return n.member.Run(ctx)
 }

@@ -172,7 +172,7 @@ func TestFactsWhileRolesChange(t *testing.T) {
 	s := n.member.Store()
 	stopped := make(chan struct{})
 	go func() {
-		s.Stop(s.Role()) // waits for the store handle
+		s.StopWrites(s.Role()) // waits for the store handle
 		close(stopped)
 	}()
 	for range 1000 {

@@ -36,8 +36,10 @@ func (n *Node) SafeToStop() error { return n.member.ProbeState().SafeToStop() }
 // SetStopReserved sets whether the group's other nodes count this node as stopping in their SafeToStop.
 func (n *Node) SetStopReserved(reserved bool) { n.member.SetStopReserved(reserved) }
 
-// AwaitStopKnown waits until the primary has confirmed what SetStopReserved has set, for a few seconds at most.
-func (n *Node) AwaitStopKnown(ctx context.Context) error { return n.member.AwaitStopKnown(ctx) }
+// AwaitStopAnnounced waits until the primary has confirmed what SetStopReserved has set, for a few seconds at most.
+func (n *Node) AwaitStopAnnounced(ctx context.Context) error {
+	return n.member.AwaitStopReservationVisible(ctx)
+}
 
 // IsAdminToken reports whether the node's view has a valid admin token with this secret.
 func (n *Node) IsAdminToken(secret string) bool {
@@ -46,5 +48,5 @@ func (n *Node) IsAdminToken(secret string) bool {
 		return false
 	}
 	grant, err := v.Authenticate("", []byte(secret), time.Now().UnixMilli())
-	return err == nil && grant.Admin()
+	return err == nil && grant.IsAdmin()
 }

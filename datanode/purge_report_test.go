@@ -32,7 +32,7 @@ func TestPurgeIsReportedOnceCommitted(t *testing.T) {
 	s := storetest.OpenWith(t, storetest.Options(t, vfs.NewMem(), "data"))
 	must(s.Log().LeadWithReplicas()) // From now on the log waits for replicas.
 	must(s.PurgeNamespace(2, 4))
-	for len(s.PurgedNamespaces()) == 0 {
+	for len(s.ReclaimedNamespaces()) == 0 {
 		time.Sleep(time.Millisecond)
 	}
 	var report purgeReport

@@ -32,8 +32,8 @@ func (n *Node) Run(ctx context.Context) error {
 	return err
 }
 
-// disconnectRemoved closes this node's connections to each node that leaves the view, until ctx ends.
-func (n *Node) disconnectRemoved(ctx context.Context) {
+// disconnectRemovedNodes closes this node's connections to each node that leaves the view, until ctx ends.
+func (n *Node) disconnectRemovedNodes(ctx context.Context) {
 	nodes := mtls.NodeList{Identity: n.cfg.Identity}
 	for v := range n.views.Updates(ctx) {
 		if v != nil {

@@ -58,7 +58,7 @@ func (n *Node) buildServer() error {
 		Listeners: listeners, Executor: ex, Sessions: sessions, Views: n.views, Limits: serverLimits, Log: n.cfg.Log, OpenHere: n.cfg.OpenHere,
 		TrustedProxies: proxies,
 		Handoffs: handoff.New(handoff.Config{
-			NodeID: n.cfg.NodeID, Views: n.views, Identity: n.cfg.Identity, Enrolled: n.Enrolled, HoldTimeout: ex.HoldTimeout(), TimeoutScale: n.cfg.TimeoutScale, Log: n.cfg.Log,
+			NodeID: n.cfg.NodeID, Views: n.views, Identity: n.cfg.Identity, Enrolled: n.CheckEnrolled, HoldTimeout: ex.HoldTimeout(), TimeoutScale: n.cfg.TimeoutScale, Log: n.cfg.Log,
 		}),
 	})
 	n.hookServer.Store(n.server)

@@ -39,14 +39,14 @@ type Unserved struct {
 func (s *Save) UnservedNamespaces() (list []Unserved) {
 	for n := range s.saved.View().Namespaces() {
 		// The restored cluster has a new metadata history, in which every seal holds.
-		err := placement.Check(placement.Admission{Group: s.group, Placement: n.Placement}, s.saved.CopyState(n.ID))
+		err := placement.Check(placement.Admission{Group: s.group, Placement: n.Placement}, s.saved.NamespaceCopyState(n.ID))
 		switch {
 		case errors.Is(err, placement.ErrOtherGroup):
-			list = append(list, Unserved{n.Name, n.Owner(), "its data is in another group"})
+			list = append(list, Unserved{n.Name, n.OwnerGroupID(), "its data is in another group"})
 		case errors.Is(err, placement.ErrSealed):
-			list = append(list, Unserved{n.Name, n.Owner(), "it was being moved to another group"})
+			list = append(list, Unserved{n.Name, n.OwnerGroupID(), "it was being moved to another group"})
 		case err != nil:
-			list = append(list, Unserved{n.Name, n.Owner(), "it was moved to this group after the end of the saved data"})
+			list = append(list, Unserved{n.Name, n.OwnerGroupID(), "it was moved to this group after the end of the saved data"})
 		}
 	}
 	return list

@@ -50,7 +50,7 @@ func PlanRestore(ctx context.Context, f *Fetch) (RestorePlan, error) {
 	}
 	owned := map[uint32]int{}
 	for n := range s.View.Namespaces() {
-		owned[n.Owner()]++
+		owned[n.OwnerGroupID()]++
 		if m, recent := plannedMove(n, s.Archives); recent {
 			plan.Moves = append(plan.Moves, m)
 		}
@@ -72,22 +72,22 @@ func plannedMove(n *tenant.Namespace, archives map[uint32]backupjob.Archive) (m 
 	covers := func(group uint32, ms int64) bool { return archives[group].Until.UnixMilli() >= ms }
 	past, sinceMS := n.Placement.GetPast(), n.CreatedMS
 	m.Namespace = n.Name
-	for _, o := range append(slices.Clone(past), &atollpb.PastOwner{Group: n.Owner()}) {
-		dropped := o.Group != n.Owner() && covers(o.Group, o.UntilMs) && placement.StaleIn(n.Placement, o.Group) == nil
+	for _, o := range append(slices.Clone(past), &atollpb.PastOwner{Group: n.OwnerGroupID()}) {
+		dropped := o.Group != n.OwnerGroupID() && covers(o.Group, o.UntilMs) && placement.StaleIn(n.Placement, o.Group) == nil
 		if covers(o.Group, sinceMS) && !dropped {
 			m.ServedBy = o.Group
 		}
 		sinceMS = o.UntilMs
 	}
 	if open := n.Placement.GetMove(); open != nil {
-		m.From, m.To = n.Owner(), open.Target
+		m.From, m.To = n.OwnerGroupID(), open.Target
 		return m, true
 	}
 	if len(past) == 0 {
 		return m, false
 	}
 	last := past[len(past)-1]
-	m.From, m.To = last.Group, n.Owner()
+	m.From, m.To = last.Group, n.OwnerGroupID()
 	_, backedUp := archives[m.From]
 	return m, !covers(m.To, last.UntilMs) || backedUp && !covers(m.From, last.UntilMs)
 }

@@ -131,7 +131,7 @@ func (n *Node) buildReport(purges *purgeReport) *atollpb.NodeReport {
 	r.SyncedIndex, r.CommitIndex, r.AppliedIndex = log.SyncedIndex, log.Committed, applied.Index
 	// The stale or incoming copy of a move has the import's rows too, but the import goes on in the owner.
 	r.ImportingNamespaces = slices.DeleteFunc(s.ImportingNamespaces(), func(id uint64) bool {
-		return v != nil && v.Namespace(id) != nil && v.Namespace(id).Owner() != n.member.GroupID()
+		return v != nil && v.Namespace(id) != nil && v.Namespace(id).OwnerGroupID() != n.member.GroupID()
 	})
 	if from := n.member.RestoreWindow(); !from.IsZero() {
 		r.RestoreWindowMs = from.UnixMilli()
@@ -154,7 +154,7 @@ func readOnly(s *store.Store) string {
 	switch {
 	case lost != nil:
 		return lost.Error()
-	case s.Damaged() != nil:
+	case s.FirstCorruption() != nil:
 		return "damaged data was found: see the log and atoll debug verify"
 	case s.DiskFull():
 		return "the disk is full"
@@ -176,7 +176,7 @@ type purgeReport struct {
 // update returns the ids of the namespaces to report as purged. The list is recomputed only if the store, the number of
 // purged namespaces or the view's deleted namespaces have changed. self is "node id/incarnation".
 func (p *purgeReport) update(s *store.Store, v *tenant.View, self string) []uint64 {
-	gone := s.PurgedNamespaces()
+	gone := s.ReclaimedNamespaces()
 	if p.store != s || p.gone != len(gone) || !v.SameTombstones(p.view) {
 		*p = purgeReport{store: s, gone: len(gone), index: s.Applied().Index, list: unrecordedPurges(v, gone, self)}
 	}

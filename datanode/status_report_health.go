@@ -21,7 +21,7 @@ func (n *Node) healthFacts() *atollpb.DataHealth {
 		h.Certificates = mtls.AppendLife(h.Certificates, "resp", n.certificates.Current().Certificates[0].Leaf)
 	}
 	if s := n.member.Store(); s != nil {
-		h.DiskFull, h.Damaged, h.DirectoryLost = s.DiskFull(), s.Damaged() != nil, s.CheckFilesPresent() != nil
+		h.DiskFull, h.Damaged, h.DirectoryLost = s.DiskFull(), s.FirstCorruption() != nil, s.CheckFilesPresent() != nil
 		h.RefusesReplicated = s.Role() == store.Primary && !s.HasWriteQuorum(store.Replicated)
 	}
 	return h

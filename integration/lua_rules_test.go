@@ -180,7 +180,7 @@ func TestQuotasCantBeBypassed(t *testing.T) {
 		if _, stderr, err := primary.CLI("ns", "unflush", "hoarder"); err == nil || !strings.Contains(stderr, "LIMIT keys") {
 			t.Errorf("ns unflush: %v, %s", err, stderr)
 		}
-		list, err := primary.Admin().Flushes(t.Context(), "hoarder")
+		list, err := primary.Admin().UndoableFlushes(t.Context(), "hoarder")
 		if err != nil || len(list.Flushes) != 1 || list.Flushes[0].ID < uint64(began.Add(-time.Hour).UnixMilli()) {
 			t.Fatalf("the number of the flush isn't a time: %+v, %v", list, err)
 		}

@@ -69,7 +69,7 @@ func TestMoveCommands(t *testing.T) {
 	prints(`acme +1 +2 +done`, "ns", "move", "acme", "--to", "2")
 	untilValue(groups[1].Primary(), token, "15", value)
 	fails("is in group 2, and is not moving", "ns", "move", "acme", "--cancel")
-	fails("group 2 serves it", "ns", "assign", "acme", "--to", "1", "--force")
+	fails("group 2 is serving it", "ns", "assign", "acme", "--to", "1", "--force")
 	prints(`(?s)request-moves.*cancel-moves.*open-move.*switch-move`, "audit", "list")
 }
 

@@ -29,7 +29,7 @@ func TestHistoryFollowsANamespace(t *testing.T) {
 		}
 		want.Hits, want.Misses, want.Limited, want.Keys = want.Hits+3, want.Misses+1, want.Limited+1, 2
 		meta.Until("the history having the commands", func(ctx context.Context) error {
-			h, err := admin.History(ctx, "acme")
+			h, err := admin.UsageHistory(ctx, "acme")
 			var got adminapi.HistoryPoint
 			timed := false
 			for _, p := range h.Points {

@@ -90,8 +90,8 @@ func rolesText(roles []mtls.Role) string {
 	return ""
 }
 
-// take returns the counts as a command, sorted by reason, and resets them.
-func (r *refusals) take() *raftfsm.RecordRefusals {
+// drainToCommand returns the counts as a command, sorted by reason, and resets them.
+func (r *refusals) drainToCommand() *raftfsm.RecordRefusals {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	c := &raftfsm.RecordRefusals{}
@@ -124,7 +124,7 @@ func (n *Node) auditRefusals(ctx context.Context) {
 		if !retry.Sleep(ctx, window) {
 			return
 		}
-		c, o := n.refusals.take(), consensus.ProposeOptions{RequestID: "refusals:" + newID(), Actor: n.config.NodeID}
+		c, o := n.refusals.drainToCommand(), consensus.ProposeOptions{RequestID: "refusals:" + newID(), Actor: n.config.NodeID}
 		for { // retries use the same request id, so nothing is counted twice
 			_, err := n.consensus.Propose(ctx, c, o)
 			if _, refused := errors.AsType[*raftfsm.Error](err); err == nil || refused {

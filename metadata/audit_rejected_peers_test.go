@@ -244,7 +244,7 @@ func TestRefusalsDontFillTheAudit(t *testing.T) {
 	token := p.invites("", mtls.Data)
 	token.Secret[0]++
 	began, sent, added := time.Now(), 0, 0
-	applied := p.node.consensus.State().Applied()
+	applied := p.node.consensus.State().AppliedIndex()
 	for time.Since(began) < time.Second {
 		if err := p.enrolRaw(token, "n1", func(*atollpb.EnrollRequest) {}); status.Code(err) == codes.FailedPrecondition {
 			sent++
@@ -263,7 +263,7 @@ func TestRefusalsDontFillTheAudit(t *testing.T) {
 	if records == 0 || records > bits.Len(uint(windows))+1 {
 		t.Errorf("%d records in %d windows: %v", records, windows, total)
 	}
-	if n := p.node.consensus.State().Applied() - applied; n > uint64(records)+2 {
+	if n := p.node.consensus.State().AppliedIndex() - applied; n > uint64(records)+2 {
 		t.Errorf("%d commands for %d records", n, records)
 	}
 }
@@ -276,7 +276,7 @@ func TestRefusalsWaitForALeader(t *testing.T) {
 	second := newSecure(t, "m2", first)
 	second.until("the second voter", func() bool { return len(second.node.Status().Voters) == 2 && second.node.Status().Ready() == nil })
 	second.stop()
-	first.until("no leader", func() bool { _, leads := first.node.consensus.Leading(); return !leads })
+	first.until("no leader", func() bool { _, leads := first.node.consensus.ReadyLeaderTerm(); return !leads })
 	for range 3 {
 		first.node.refusals.add(raftfsm.RefusedForeign, "", nil, nil)
 	}

@@ -110,7 +110,7 @@ func (n *Node) ensureGroup(ctx context.Context, state *raftfsm.State, r *atollpb
 	case id == 0 || state.Group(id) != nil:
 		return state, nil
 	case state.Node(r.GetNodeId()) != nil:
-		return nil, fmt.Errorf("group: the node is in group %d, not %d", state.GroupOf(r.GetNodeId()).GetId(), id)
+		return nil, fmt.Errorf("group: the node is in group %d, not %d", state.GroupOfNode(r.GetNodeId()).GetId(), id)
 	case id != max(cluster.GetLastGroupId(), placement.FirstGroup)+1 || cluster.GetLastGroupIdUnsure():
 		return nil, fmt.Errorf("group: group %d doesn't exist, and is created automatically only if its id is known to be the next unused one: correct the setting, or run atoll group create %d", id, id)
 	}

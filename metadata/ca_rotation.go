@@ -34,7 +34,7 @@ func signer(record *atollpb.CertificateAuthority) (*mtls.Authority, error) {
 // from. A stale local state may name a CA that has been replaced. So if the CA in the given state did not issue this
 // node's certificate, the CA is fetched again with a linearizable read.
 func (n *Node) currentAuthority(ctx context.Context, state *raftfsm.State) (*raftfsm.State, *mtls.Authority, error) {
-	had := n.config.Identity.Authority()
+	had := n.config.Identity.CACertificate()
 	if had != nil && !bytes.Equal(had, raftfsm.Signer(state.Authority()).Cert) {
 		var err error
 		if state, err = n.consensus.Read(ctx); err != nil {
@@ -45,9 +45,9 @@ func (n *Node) currentAuthority(ctx context.Context, state *raftfsm.State) (*raf
 	return state, a, err
 }
 
-// awaitAuthority waits until the state's authority record differs from seen, or for at most d. It returns false if the
+// awaitAuthorityChange waits until the state's authority record differs from seen, or for at most d. It returns false if the
 // context has ended.
-func (n *Node) awaitAuthority(ctx context.Context, seen *atollpb.CertificateAuthority, d time.Duration) bool {
+func (n *Node) awaitAuthorityChange(ctx context.Context, seen *atollpb.CertificateAuthority, d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	for {
@@ -120,7 +120,7 @@ func (p *proofs) add(peer mtls.Peer) {
 	}
 }
 
-func (p *proofs) take() []mtls.Peer {
+func (p *proofs) drain() []mtls.Peer {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	all := slices.Collect(maps.Values(p.open))
@@ -137,7 +137,7 @@ func (n *Node) recordQueuedCertificates(ctx context.Context) {
 			return
 		case <-n.proofs.wake:
 		}
-		for _, p := range n.proofs.take() {
+		for _, p := range n.proofs.drain() {
 			if err := n.recordNewCertificate(ctx, p); err != nil && ctx.Err() == nil {
 				n.config.Log.Debug("can't record a renewed certificate yet", "node_id", p.NodeID, "err", err)
 			}

@@ -59,7 +59,7 @@ func beginRotation(c *adminapi.Client, p *process) []byte {
 func awaitCertificates(ca []byte, nodes ...*process) {
 	for _, p := range nodes {
 		p.t.Helper()
-		p.until("a certificate of the next authority", func() bool { return bytes.Equal(p.identity.Authority(), ca) })
+		p.until("a certificate of the next authority", func() bool { return bytes.Equal(p.identity.CACertificate(), ca) })
 	}
 }
 
@@ -123,7 +123,7 @@ func TestReplacementOfTheAuthority(t *testing.T) {
 	finishes("from m3:")
 	third.start()
 	awaitCertificates(next, third)
-	second.until("every node's certificate", func() bool { return len(second.node.consensus.State().UnrenewedNodes()) == 0 })
+	second.until("every node's certificate", func() bool { return len(second.node.consensus.State().NodesWithOldCertificates()) == 0 })
 	second.until("the end", func() bool { // the leadership has moved
 		_, err := admin.FinishCARotation(t.Context(), adminapi.FinishAuthority{})
 		return err == nil || refusedFor(err, "is not being replaced")
@@ -163,7 +163,7 @@ func comesBack(t *testing.T, all []*process, old, next []byte) {
 	}
 	third.start()
 	_, err := third.node.consensus.Read(shortly(t))
-	if err == nil || !bytes.Equal(third.identity.Authority(), old) {
+	if err == nil || !bytes.Equal(third.identity.CACertificate(), old) {
 		t.Errorf("it takes part: %v", err)
 	}
 	third.stop()
@@ -174,9 +174,9 @@ func comesBack(t *testing.T, all []*process, old, next []byte) {
 	}
 	third.until("that it is back", func() bool {
 		a, err := third.identity.StoredAuthority()
-		return err == nil && bytes.Equal(a.CA.Raw, next) && len(third.node.consensus.State().UnrenewedNodes()) == 0
+		return err == nil && bytes.Equal(a.CA.Raw, next) && len(third.node.consensus.State().NodesWithOldCertificates()) == 0
 	})
-	if !bytes.Equal(third.identity.Authority(), next) {
+	if !bytes.Equal(third.identity.CACertificate(), next) {
 		t.Error("its own state has taken it back to the old authority")
 	}
 }
@@ -236,7 +236,7 @@ func TestRemovedMetadataNodeIsOut(t *testing.T) {
 	if err != nil || slices.ContainsFunc(shown.Nodes, func(n adminapi.AuthorityNode) bool { return n.ID == "m3" }) || len(shown.Unrenewed) != 0 {
 		t.Errorf("it is shown: %+v, %v", shown, err)
 	}
-	if got := first.node.refusals.take().Refusals; !slices.ContainsFunc(got, func(r raftfsm.Refusal) bool { return r.Reason == raftfsm.RefusedForeign }) {
+	if got := first.node.refusals.drainToCommand().Refusals; !slices.ContainsFunc(got, func(r raftfsm.Refusal) bool { return r.Reason == raftfsm.RefusedForeign }) {
 		t.Errorf("refusals %+v", got)
 	}
 }
@@ -288,8 +288,8 @@ func TestOwnRenewalNeverGoesBack(t *testing.T) {
 		if err = errors.Join(err, renewOwnCertificate(i, now)); err != nil {
 			t.Fatal(err)
 		}
-		renewed := !bytes.Equal(i.Authority(), tt.issuer.CA.Raw) || !i.NotAfter().Equal(before)
-		if !bytes.Equal(i.Authority(), tt.want.CA.Raw) || renewed != tt.renewed {
+		renewed := !bytes.Equal(i.CACertificate(), tt.issuer.CA.Raw) || !i.NotAfter().Equal(before)
+		if !bytes.Equal(i.CACertificate(), tt.want.CA.Raw) || renewed != tt.renewed {
 			t.Errorf("%s: renewed %v", tt.name, renewed)
 		}
 	}

@@ -23,3 +23,9 @@ func (n *Node) Shown(p mtls.Peer) { n.ObservePeerCertificate(p) }
 
 // Deprecated: Use PrepareShutdown.
 func (n *Node) Leave(ctx context.Context) error { return n.PrepareShutdown(ctx) }
+
+// Deprecated: Use CheckEnrolled.
+func (n *Node) Enrolled(ctx context.Context, p mtls.Peer) error { return n.CheckEnrolled(ctx, p) }
+
+// Deprecated: Use HasOtherNodeAt.
+func (n *Node) OtherNodeAt(addr string) bool { return n.HasOtherNodeAt(addr) }

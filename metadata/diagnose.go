@@ -33,15 +33,15 @@ const (
 
 // diagnose returns the cluster's current problems and an overall verdict, for the admin API.
 func (n *Node) diagnose(ctx context.Context, state *raftfsm.State) (adminapi.Diagnosis, error) {
-	problems, err := n.problems(ctx, state)
+	problems, err := n.runDiagnosis(ctx, state)
 	if err != nil {
 		return adminapi.Diagnosis{}, err
 	}
 	return diagnosis.Summarize(problems), nil
 }
 
-// problems gathers the input of the diagnosis and runs it. It works whichever release the leader runs.
-func (n *Node) problems(ctx context.Context, state *raftfsm.State) (_ []adminapi.ClusterProblem, err error) {
+// runDiagnosis gathers the input of the diagnosis and runs it. It works whichever release the leader runs.
+func (n *Node) runDiagnosis(ctx context.Context, state *raftfsm.State) (_ []adminapi.ClusterProblem, err error) {
 	in := diagnosis.Input{State: state, Voters: n.voterHealth(ctx), Groups: map[uint32]*control.GroupState{}, TimeoutScale: n.config.TimeoutScale}
 	in.Replicated = func(group uint32) iter.Seq[*atollpb.Namespace] {
 		return n.control.NameIndex().Search(nameindex.ReplicatedIn(group), "").Namespaces
@@ -67,7 +67,7 @@ func (n *Node) reportsWithUsage(ctx context.Context, state *raftfsm.State) ([]co
 	if err != nil {
 		return nil, err
 	}
-	atLimit, err := n.control.AtLimit(ctx, state)
+	atLimit, err := n.control.NamespacesAtLimit(ctx, state)
 	if err != nil {
 		return nil, err
 	}
@@ -103,13 +103,13 @@ func (n *Node) voterHealth(ctx context.Context) []diagnosis.Voter {
 			v.Silent = max(since, time.Millisecond)
 			continue
 		}
-		all.Go(func() { v.Health, v.Reached = n.askHealth(ctx, m) })
+		all.Go(func() { v.Health, v.Reached = n.requestVoterHealth(ctx, m) })
 	}
 	all.Wait()
 	return voters
 }
 
-func (n *Node) askHealth(ctx context.Context, v consensus.Voter) (_ *atollpb.MetadataHealth, reached bool) {
+func (n *Node) requestVoterHealth(ctx context.Context, v consensus.Voter) (_ *atollpb.MetadataHealth, reached bool) {
 	if v.ID == n.config.NodeID {
 		return n.health(), true
 	}
@@ -142,12 +142,12 @@ func (n *Node) health() *atollpb.MetadataHealth {
 // it can't run the diagnosis it exports nothing, because zeros would suggest a healthy cluster.
 func (n *Node) problemMetrics() prometheus.Collector {
 	return metric.New([]string{"code", "severity"}, func(emit func(float64, ...string)) {
-		if _, ok := n.consensus.Leading(); !ok {
+		if _, ok := n.consensus.ReadyLeaderTerm(); !ok {
 			return
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), 2*voterHealthWait)
 		defer cancel()
-		problems, err := n.problems(ctx, n.consensus.State())
+		problems, err := n.runDiagnosis(ctx, n.consensus.State())
 		if err != nil {
 			return
 		}

@@ -105,7 +105,7 @@ func (s *metadataService) HandOver(ctx context.Context, r *atollpb.HandOverReque
 			return &atollpb.HandOverResponse{Refused: refusal.Message}, nil
 		}
 	}
-	return s.node.control.HandleHandOver(ctx, r, options)
+	return s.node.control.HandleSwitchover(ctx, r, options)
 }
 
 // Join implements atollpb.MetadataServer. It returns InvalidArgument for an invalid field, and FailedPrecondition if
@@ -132,7 +132,7 @@ func (s *metadataService) Join(ctx context.Context, r *atollpb.JoinRequest) (*at
 	if err := s.node.checkExpectedNodes(); err != nil {
 		return nil, status.Error(codes.Unavailable, err.Error())
 	}
-	if err := s.node.admit(ctx); err != nil {
+	if err := s.node.authorizeRegistration(ctx); err != nil {
 		s.node.CountRefusedCall(ctx, mtls.PeerOf(ctx), err)
 		return nil, err
 	}
@@ -154,7 +154,7 @@ func (s *metadataService) Join(ctx context.Context, r *atollpb.JoinRequest) (*at
 	}
 	state := raft.State()
 	return &atollpb.JoinResponse{
-		ClusterId: own, Revision: result.Revision, Group: state.GroupOf(r.NodeId),
+		ClusterId: own, Revision: result.Revision, Group: state.GroupOfNode(r.NodeId),
 		MetadataNodes: state.Cluster().MetadataNodes, Nodes: slices.Collect(state.Nodes()),
 	}, nil
 }
@@ -206,7 +206,7 @@ func (s *metadataService) checkNewestData(ctx context.Context, r *atollpb.BeginE
 	if err != nil {
 		return statusError(err)
 	}
-	group := s.node.consensus.State().GroupOf(r.NodeId)
+	group := s.node.consensus.State().GroupOfNode(r.NodeId)
 	for _, report := range reports {
 		switch {
 		case report.NodeId == r.NodeId, !raftfsm.HasMember(group, report.NodeId):
@@ -250,7 +250,7 @@ func (s *metadataService) Namespaces(ctx context.Context, r *atollpb.NamespacesR
 	if r.ClusterId != raft.ClusterID() {
 		return nil, status.Errorf(codes.FailedPrecondition, "node %q %v", r.NodeId, consensus.ErrForeign)
 	}
-	result, err := s.namespaces(ctx, r)
+	result, err := s.proposeNamespacesRequest(ctx, r)
 	if refusal, ok := errors.AsType[*raftfsm.Error](err); ok && isResult(refusal.Code) {
 		return &atollpb.NamespacesResponse{Result: namespacesResult(refusal.Code), Message: refusal.Message}, nil
 	}
@@ -307,7 +307,7 @@ func tokenPermits(state *raftfsm.State, r *atollpb.NamespacesRequest, nowMs int6
 	return admin && token.NamespaceId == state.Cluster().GetDefaultNamespaceId()
 }
 
-func (s *metadataService) namespaces(ctx context.Context, r *atollpb.NamespacesRequest) (raftfsm.Result, error) {
+func (s *metadataService) proposeNamespacesRequest(ctx context.Context, r *atollpb.NamespacesRequest) (raftfsm.Result, error) {
 	raft := s.node.consensus
 	options, err := clientRequestOf(r)
 	if err != nil {

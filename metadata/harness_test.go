@@ -69,7 +69,7 @@ func (p *process) start() {
 	if p.identity == nil {
 		p.mux = rpc.Split(l)
 	} else {
-		p.mux = rpc.SplitBy(l, p.identity.Accept(func(remote net.Addr, err error) {
+		p.mux = rpc.SplitBy(l, p.identity.AcceptFunc(func(remote net.Addr, err error) {
 			if n := opened.Load(); n != nil {
 				n.CountRefusedConnection(remote, err)
 			}
@@ -77,13 +77,13 @@ func (p *process) start() {
 		refused := func(ctx context.Context, peer mtls.Peer, _ string, err error) {
 			p.node.CountRefusedCall(ctx, peer, err)
 		}
-		access := mtls.Access{Refused: refused, Enrolled: func(ctx context.Context, peer mtls.Peer) error { return p.node.Enrolled(ctx, peer) }}
+		access := mtls.Access{Refused: refused, Enrolled: func(ctx context.Context, peer mtls.Peer) error { return p.node.CheckEnrolled(ctx, peer) }}
 		access.Shown = func(peer mtls.Peer) { p.node.ObservePeerCertificate(peer) }
 		options, dial = append(access.Options(), grpc.Creds(p.identity.ServerCredentials())), p.identity.DialOptions()
 	}
 	c := Config{
 		Dir: p.dir, NodeID: p.id, ClusterAddr: p.addr, HTTPAddr: h.Addr().String(),
-		RaftListener: p.mux.Raft(), HTTPListener: h, Join: p.join,
+		RaftListener: p.mux.RaftListener(), HTTPListener: h, Join: p.join,
 		AdminTokenFile: filepath.Join(p.dir, "admin-token"), Version: "test", Log: slog.New(slog.DiscardHandler),
 		TimeoutScale: 4,
 	}
@@ -101,7 +101,7 @@ func (p *process) start() {
 	p.server = grpc.NewServer(append(options, grpc.ChainUnaryInterceptor(p.hideNewQueries))...)
 	p.node.Register(p.server)
 	p.served, p.ran = make(chan error, 1), make(chan error, 1)
-	go func(s *grpc.Server, l net.Listener, served chan<- error) { served <- s.Serve(l) }(p.server, p.mux.GRPC(), p.served)
+	go func(s *grpc.Server, l net.Listener, served chan<- error) { served <- s.Serve(l) }(p.server, p.mux.GRPCListener(), p.served)
 	ctx, cancel := context.WithCancel(context.Background())
 	p.cancel = cancel
 	go func(n *Node, ran chan<- error) { ran <- n.Run(ctx) }(p.node, p.ran)

@@ -46,7 +46,7 @@ func TestLease(t *testing.T) {
 
 	leader := ps[0]
 	for _, p := range ps {
-		if _, ok := p.node.consensus.Leading(); ok {
+		if _, ok := p.node.consensus.ReadyLeaderTerm(); ok {
 			leader = p
 		}
 	}

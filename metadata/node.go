@@ -112,7 +112,7 @@ func Open(_ context.Context, c Config) (*Node, error) {
 		Consensus: raft, Control: n.control, HTTPAddr: c.HTTPAddr, Hosts: c.HTTPHosts, Version: c.Version, Now: time.Now, Log: c.Log,
 		DeleteGrace: c.DeleteGrace, SecretBytesMin: c.SecretBytesMin, Metrics: n.metrics, Diagnose: n.diagnose,
 		TimeoutScale: c.TimeoutScale,
-		History:      n.control.UsageHistory, ByPressure: n.control.ByPressure, Names: n.control.NameIndex(),
+		History:      n.control.UsageHistory, ByPressure: n.control.NamespacesByPressure, Names: n.control.NameIndex(),
 		DataConn: func(addr string) (grpc.ClientConnInterface, error) { return raft.Peers().Conn(addr) },
 	})
 	if err != nil {
@@ -165,7 +165,7 @@ func (n *Node) Run(ctx context.Context) error {
 		wg.Go(func() { n.runEnrolment(ctx) })
 		wg.Go(func() { n.auditRefusals(ctx) })
 		wg.Go(func() { n.recordQueuedCertificates(ctx) })
-		wg.Go(func() { n.disconnectRemoved(ctx) })
+		wg.Go(func() { n.disconnectRemovedNodes(ctx) })
 	}
 	wg.Go(func() {
 		defer cancel()
@@ -196,8 +196,8 @@ func (n *Node) Close() error {
 // Status returns this node's Raft status, for the process that embeds it.
 func (n *Node) Status() consensus.Status { return n.consensus.Status() }
 
-// OtherNodeAt reports whether the local state lists another metadata or data node with this cluster address.
-func (n *Node) OtherNodeAt(addr string) bool {
+// HasOtherNodeAt reports whether the local state lists another metadata or data node with this cluster address.
+func (n *Node) HasOtherNodeAt(addr string) bool {
 	state := n.consensus.State()
 	return placement.OtherNodeAt(addr, n.config.NodeID, state.Cluster(), state.Nodes())
 }

@@ -37,7 +37,7 @@ func renewOwnCertificate(id *mtls.Identity, now time.Time) error {
 		return nil
 	}
 	a, err := id.StoredAuthority()
-	if err != nil || a == nil || !a.IsOrReplaces(id.Authority()) || !id.NeedsRenewal() && bytes.Equal(id.Authority(), a.CA.Raw) {
+	if err != nil || a == nil || !a.IsOrReplaces(id.CACertificate()) || !id.NeedsRenewal() && bytes.Equal(id.CACertificate(), a.CA.Raw) {
 		return err
 	}
 	return sign(id, a, own.Name, now)
@@ -68,7 +68,7 @@ func (n *Node) runEnrolment(ctx context.Context) {
 				n.config.Log.Warn("the metadata node's certificate is not settled yet: it tries again", "err", err)
 			}
 		}
-		if !n.awaitAuthority(ctx, seen, pause) {
+		if !n.awaitAuthorityChange(ctx, seen, pause) {
 			return
 		}
 	}
@@ -113,7 +113,7 @@ func (n *Node) enrolSelf(ctx context.Context) error {
 	}
 	name := mtls.Name{ClusterID: state.Cluster().ClusterId, NodeID: n.config.NodeID, Roles: n.config.Roles}
 	own, ok := id.OwnName()
-	if !ok || id.NeedsRenewal() || own.ClusterID != name.ClusterID || !sameRoles(own.Roles, name.Roles) || !bytes.Equal(id.Authority(), a.CA.Raw) {
+	if !ok || id.NeedsRenewal() || own.ClusterID != name.ClusterID || !sameRoles(own.Roles, name.Roles) || !bytes.Equal(id.CACertificate(), a.CA.Raw) {
 		if err := sign(id, a, name, time.Now()); err != nil {
 			return err
 		}
@@ -137,7 +137,7 @@ func enrolled(k *atollpb.NodeKey, sum [sha256.Size]byte, roles []mtls.Role) bool
 
 // createAuthority creates the cluster's certificate authority if this node is the leader.
 func (n *Node) createAuthority(ctx context.Context) error {
-	term, leads := n.consensus.Leading()
+	term, leads := n.consensus.ReadyLeaderTerm()
 	if !leads {
 		return errNotYet
 	}
@@ -196,7 +196,7 @@ func (s *enrolmentService) Enroll(ctx context.Context, r *atollpb.EnrollRequest)
 		s.recordRefusal(ctx, r, raftfsm.RefusedClock, err)
 		return nil, status.Error(codes.OutOfRange, err.Error())
 	}
-	if err := s.checkKeyFree(ctx, r.GetNodeId(), sum); err != nil {
+	if err := s.checkNoKeyConflict(ctx, r.GetNodeId(), sum); err != nil {
 		return nil, err
 	}
 	result, err := raft.Propose(ctx, use, consensus.ProposeOptions{Actor: "invite:" + use.ID})
@@ -241,9 +241,9 @@ func (s *enrolmentService) checkInvite(ctx context.Context, r *atollpb.EnrollReq
 // truncateForLog shortens untrusted input for a log line.
 func truncateForLog(s string) string { return s[:min(len(s), 64)] }
 
-// checkKeyFree returns Unavailable while a live data node uses this id with another key. The state machine makes all
+// checkNoKeyConflict returns Unavailable while a live data node uses this id with another key. The state machine makes all
 // other checks.
-func (s *enrolmentService) checkKeyFree(ctx context.Context, nodeID string, sum [sha256.Size]byte) error {
+func (s *enrolmentService) checkNoKeyConflict(ctx context.Context, nodeID string, sum [sha256.Size]byte) error {
 	k := s.node.consensus.State().NodeKey(nodeID)
 	if k == nil || bytes.Equal(k.KeySha256, sum[:]) {
 		return nil
@@ -295,18 +295,18 @@ func (n *Node) issueCertificate(public any, name mtls.Name) (c mtls.Credential, 
 	return c, nil
 }
 
-// Enrolled is the callback of mtls.Access that authorises a data node. It returns nil unless the node was removed or
+// CheckEnrolled is the callback of mtls.Access that authorises a data node. It returns nil unless the node was removed or
 // its id is bound to another key. PermissionDenied is a definite rejection; Unavailable means that this node can't
 // reach the leader to decide.
-func (n *Node) Enrolled(ctx context.Context, p mtls.Peer) error {
+func (n *Node) CheckEnrolled(ctx context.Context, p mtls.Peer) error {
 	if enrolled(n.consensus.State().NodeKey(p.NodeID), p.KeySHA256, []mtls.Role{mtls.Data}) {
 		return nil
 	}
-	return n.enrolledNow(ctx, p) // the local state may be stale
+	return n.checkEnrolledLinearizable(ctx, p) // the local state may be stale
 }
 
-// disconnectRemoved closes this node's connections to each data node that leaves the state, until ctx ends.
-func (n *Node) disconnectRemoved(ctx context.Context) {
+// disconnectRemovedNodes closes this node's connections to each data node that leaves the state, until ctx ends.
+func (n *Node) disconnectRemovedNodes(ctx context.Context) {
 	nodes := mtls.NodeList{Identity: n.config.Identity}
 	for {
 		changed := n.consensus.Feed().Changed()
@@ -319,15 +319,15 @@ func (n *Node) disconnectRemoved(ctx context.Context) {
 	}
 }
 
-// admit checks that a registering data node has not been removed from the cluster. It uses a linearizable read, because
+// authorizeRegistration checks that a registering data node has not been removed from the cluster. It uses a linearizable read, because
 // the local state may not show a recent removal. If the node has a valid certificate but never used an invitation,
-// admit also records the node's key.
-func (n *Node) admit(ctx context.Context) error {
+// authorizeRegistration also records the node's key.
+func (n *Node) authorizeRegistration(ctx context.Context) error {
 	p := mtls.PeerOf(ctx)
 	if !p.HasCertificate() || p.Has(mtls.Meta) {
 		return nil
 	}
-	if err := n.enrolledNow(ctx, p); err != nil || n.consensus.State().NodeKey(p.NodeID) != nil {
+	if err := n.checkEnrolledLinearizable(ctx, p); err != nil || n.consensus.State().NodeKey(p.NodeID) != nil {
 		return err
 	}
 	_, err := n.consensus.Propose(ctx, &raftfsm.EnrollNode{NodeID: p.NodeID, KeySHA256: p.KeySHA256[:], Roles: p.Roles}, consensus.ProposeOptions{Actor: p.NodeID})
@@ -337,7 +337,7 @@ func (n *Node) admit(ctx context.Context) error {
 	return nil
 }
 
-func (n *Node) enrolledNow(ctx context.Context, p mtls.Peer) error {
+func (n *Node) checkEnrolledLinearizable(ctx context.Context, p mtls.Peer) error {
 	state, err := n.consensus.Read(ctx)
 	switch {
 	case err != nil:

@@ -101,11 +101,11 @@ func TestEnrolment(t *testing.T) {
 	}
 	wrong := token
 	wrong.Secret[0]++
-	applied := first.node.consensus.State().Applied()
+	applied := first.node.consensus.State().AppliedIndex()
 	if err := first.tryEnrol(newIdentity(t), wrong, "n2", mtls.Data); !errors.Is(err, mtls.ErrRefused) || !strings.Contains(err.Error(), "is unknown") {
 		t.Errorf("a wrong token: %v", err)
 	}
-	if got := first.node.consensus.State().Applied(); got != applied {
+	if got := first.node.consensus.State().AppliedIndex(); got != applied {
 		t.Errorf("a wrong token came into the log: %d commands, were %d", got, applied)
 	}
 

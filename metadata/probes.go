@@ -49,7 +49,7 @@ func (n *Node) IsAdminToken(secret string) bool {
 // PrepareShutdown prepares a shutdown. If this node is the leader and the others have a quorum without it, it transfers the
 // leadership, so that the service doesn't wait for an election timeout.
 func (n *Node) PrepareShutdown(ctx context.Context) error {
-	if _, leads := n.consensus.Leading(); !leads || n.SafeToStop(ctx) != nil {
+	if _, leads := n.consensus.ReadyLeaderTerm(); !leads || n.SafeToStop(ctx) != nil {
 		return nil
 	}
 	if err := n.consensus.Transfer(ctx, ""); err != nil {

@@ -20,12 +20,12 @@ type recoveryService struct {
 // ClaimGroup tells a data node that was started with --from which group it joins, and whether it has to bring that
 // group's data.
 func (s *recoveryService) ClaimGroup(ctx context.Context, r *atollpb.ClaimGroupRequest) (*atollpb.ClaimGroupResponse, error) {
-	if err := s.node.admit(ctx); err != nil {
+	if err := s.node.authorizeRegistration(ctx); err != nil {
 		return nil, err
 	}
 	raft := s.node.consensus
 	state, err := raft.Read(ctx)
-	if err == nil && state.Restored() && r.GroupId == 0 {
+	if err == nil && state.RestoredFromBackups() && r.GroupId == 0 {
 		if _, err = raft.Propose(ctx, &raftfsm.ClaimGroup{NodeID: r.NodeId}, consensus.ProposeOptions{Actor: r.NodeId, Again: true}); err == nil {
 			state, err = raft.Read(ctx)
 		}
@@ -33,13 +33,13 @@ func (s *recoveryService) ClaimGroup(ctx context.Context, r *atollpb.ClaimGroupR
 	if err != nil {
 		return nil, statusError(err)
 	}
-	group, refusal := state.NamedGroup(r.NodeId, r.GroupId)
+	group, refusal := state.AssignedOrRequestedGroup(r.NodeId, r.GroupId)
 	if refusal != nil {
 		return nil, statusError(refusal)
 	}
 	out := &atollpb.ClaimGroupResponse{GroupId: group.GetId()}
 	switch {
-	case !state.Restored():
+	case !state.RestoredFromBackups():
 	case raftfsm.AwaitsData(group):
 		out.AtMs = group.Restored.GetAtMs()
 	case group.GetId() == placement.FirstGroup:

@@ -169,7 +169,7 @@ func TestHistoryCountsEachReportOnce(t *testing.T) {
 	r.leader.until("the points of all reports", func() bool {
 		r.report(r.primary) // in case a new step has begun
 		var err error
-		h, err = r.client.History(t.Context(), "a")
+		h, err = r.client.UsageHistory(t.Context(), "a")
 		return err != nil || len(h.Points) > 0
 	})
 	hits := uint64(0)
@@ -182,7 +182,7 @@ func TestHistoryCountsEachReportOnce(t *testing.T) {
 		t.Errorf("%d hits in %+v", hits, h.Points)
 	}
 	r.leader.earlierRelease.Store(true)
-	if h, err := r.client.History(t.Context(), "a"); err != nil || len(h.Points) != 0 {
+	if h, err := r.client.UsageHistory(t.Context(), "a"); err != nil || len(h.Points) != 0 {
 		t.Errorf("from an earlier release: %+v, %v", h, err)
 	}
 }

@@ -54,9 +54,9 @@ func reflected(m proto.Message) protoreflect.Message {
 	return m.ProtoReflect()
 }
 
-// audit appends the audit record of the applied command, and drops the oldest record if the table is full. n is the
+// appendAuditRecord appends the audit record of the applied command, and drops the oldest record if the table is full. n is the
 // table's size before the call; the result is its new size.
-func (t *txn) audit(n int, p *Proposal) int {
+func (t *txn) appendAuditRecord(n int, p *Proposal) int {
 	r := &audit.Record{
 		Revision: t.index, At: time.UnixMilli(p.TimeMs).UTC(), Actor: p.Actor, Source: p.Source, Action: actionOf(p.Command),
 		Changes: append([]audit.FieldChange{}, t.details...), // first, so that they are never omitted

@@ -33,7 +33,7 @@ func (m *machine) authorities(want ...string) {
 
 func (m *machine) unrenewed(want ...string) {
 	m.t.Helper()
-	if got := m.State().UnrenewedNodes(); !slices.Equal(got, want) {
+	if got := m.State().NodesWithOldCertificates(); !slices.Equal(got, want) {
 		m.t.Errorf("not renewed %q, want %q", got, want)
 	}
 }
@@ -123,11 +123,11 @@ func TestForceAuthority(t *testing.T) {
 		t.Error(got)
 	}
 	m.do(&FinishAuthority{Force: true})
-	if got := m.State().UnrenewedNodes(); len(got) != 12 {
+	if got := m.State().NodesWithOldCertificates(); len(got) != 12 {
 		t.Errorf("locked out %q", got)
 	}
 	m.do(proves("n3", "k3", "cert2"))
-	if got := m.State().UnrenewedNodes(); len(got) != 11 || slices.Contains(got, "n3") {
+	if got := m.State().NodesWithOldCertificates(); len(got) != 11 || slices.Contains(got, "n3") {
 		t.Errorf("locked out %q", got)
 	}
 	// The next rotation must start from the CA that this one installed.

@@ -102,7 +102,7 @@ func (c *FinishAuthority) apply(t *txn) (Result, *Error) {
 	case a.Next == nil:
 		return Result{}, refuse(CodePrecondition, "", "the certificate authority is not being replaced: begin with atoll tls renew")
 	}
-	if late := t.UnrenewedNodes(); len(late) > 0 && !c.Force {
+	if late := t.NodesWithOldCertificates(); len(late) > 0 && !c.Force {
 		return Result{}, refuse(CodePrecondition, "", "no certificate of the next authority from %s: start what is down, remove what won't come back (atoll node remove, atoll meta remove), or lock it out by force, after which it has to be invited again", listed(late))
 	}
 	t.putAuthority(a.Next)
@@ -150,9 +150,9 @@ func sumOf(a *atollpb.CertificateAuthority) []byte {
 	return sum[:]
 }
 
-// UnrenewedNodes returns the sorted ids of the nodes that have not yet presented a certificate from the newest certificate
+// NodesWithOldCertificates returns the sorted ids of the nodes that have not yet presented a certificate from the newest certificate
 // authority. It considers the metadata nodes and all registered or enrolled data nodes.
-func (r reader) UnrenewedNodes() []string {
+func (r reader) NodesWithOldCertificates() []string {
 	a := r.Authority()
 	if a == nil || a.Next == nil && len(a.Endorsement) == 0 {
 		return nil // the authority has never been rotated

@@ -125,7 +125,7 @@ func (c *BeginFromSave) apply(t *txn) (Result, *Error) {
 	switch {
 	case cluster == nil:
 		return Result{}, notInitialised()
-	case t.Group(firstGroup) != nil && (!t.Restored() || t.Group(firstGroup).Primary != ""): // not a state from FromView
+	case t.Group(firstGroup) != nil && (!t.RestoredFromBackups() || t.Group(firstGroup).Primary != ""): // not a state from FromView
 		return Result{}, refuse(CodePrecondition, "", "the state is a cluster's, not that of a save")
 	}
 	if err := c.validate(); err != nil {

@@ -239,7 +239,7 @@ func memberIn(r grouprules.Record, node string) grouprules.Member {
 // It creates that configuration when the primary first registers with a boot id, because by then every node runs a
 // release that supports failover.
 func (t *txn) registerMember(c *RegisterNode) {
-	group := t.GroupOf(c.NodeID)
+	group := t.GroupOfNode(c.NodeID)
 	node := grouprules.Node{Member: grouprules.Member{Node: c.NodeID, Incarnation: c.Incarnation, Boot: c.Boot}}
 	r, ok := grouprules.RecordOf(group)
 	switch {

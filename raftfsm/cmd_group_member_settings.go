@@ -24,7 +24,7 @@ func (c *ConfigureMember) encodeOrDecode(f *fields) {
 }
 
 func (c *ConfigureMember) apply(t *txn) (Result, *Error) {
-	group := t.GroupOf(c.NodeID)
+	group := t.GroupOfNode(c.NodeID)
 	if group == nil {
 		return Result{}, notInitialised()
 	}

@@ -31,7 +31,7 @@ func (c *BeginEpoch) encodeOrDecode(f *fields) {
 }
 
 func (c *BeginEpoch) apply(t *txn) (Result, *Error) {
-	group := t.GroupOf(c.NodeID)
+	group := t.GroupOfNode(c.NodeID)
 	if group == nil {
 		return Result{}, notInitialised()
 	}
@@ -49,7 +49,7 @@ func (c *BeginEpoch) apply(t *txn) (Result, *Error) {
 	case c.DataEpoch >= t.index:
 		return Result{}, refuse(CodePrecondition, "data_epoch", "the data has epoch %d, which is higher than any metadata revision: restore the metadata again with a higher --floor", c.DataEpoch)
 	}
-	if err := t.checkHasNewestData(group, c.NodeID, c.DataEpoch); err != nil {
+	if err := t.checkNodeHasNewestData(group, c.NodeID, c.DataEpoch); err != nil {
 		return Result{}, err
 	}
 	group = clone(group)
@@ -88,7 +88,7 @@ func (c *BeginPromotion) apply(t *txn) (Result, *Error) {
 	if group.Promotion != nil {
 		return Result{}, refuse(CodePrecondition, "", "a promotion of node %q is under way", group.Promotion.Target)
 	}
-	if err := t.checkHasNewestData(group, group.Primary, 0); err != nil {
+	if err := t.checkNodeHasNewestData(group, group.Primary, 0); err != nil {
 		return Result{}, err
 	}
 	group = clone(group)
@@ -99,7 +99,7 @@ func (c *BeginPromotion) apply(t *txn) (Result, *Error) {
 
 // checkPromotable returns target's group if target is a replica that may be promoted, and an error otherwise.
 func (t *txn) checkPromotable(target string) (*atollpb.Group, *Error) {
-	group := t.GroupOf(target)
+	group := t.GroupOfNode(target)
 	if group == nil {
 		return nil, notInitialised()
 	}

@@ -80,7 +80,7 @@ func (c *RemoveGroup) apply(t *txn) (Result, *Error) {
 		return Result{}, refuse(CodePrecondition, "group",
 			"group %d still has the nodes %q: remove them first, the primary last (atoll node remove)", c.ID, append(slices.Clone(group.Replicas), group.Primary))
 	}
-	t.forgetStaleCopies(c.ID)
+	t.unlistStaleCopies(c.ID)
 	t.removeGroup(group)
 	return t.result(), nil
 }
@@ -121,13 +121,13 @@ func (t *txn) removeLastPrimary(group *atollpb.Group) *Error {
 		err.Field, err.Message = "node", "node \""+group.Primary+"\" is the last node of its group, and "+err.Message
 		return err
 	}
-	t.forgetStaleCopies(group.Id)
+	t.unlistStaleCopies(group.Id)
 	t.putGroup(&atollpb.Group{Id: group.Id, Labels: group.Labels, Draining: group.Draining, CreatedRevision: group.CreatedRevision, Epoch: t.index})
 	return nil
 }
 
-// forgetStaleCopies unlists the copies that a group without nodes was to drop. They have left with its nodes.
-func (t *txn) forgetStaleCopies(group uint32) {
+// unlistStaleCopies unlists the copies that a group without nodes was to drop. They have left with its nodes.
+func (t *txn) unlistStaleCopies(group uint32) {
 	for _, n := range slices.Collect(t.AllNamespaces()) {
 		if stale := placement.StaleIn(n.Placement, group); stale != nil {
 			t.putPlacement(n, placement.Unlist(n.Placement, group, stale.Move))
@@ -144,7 +144,7 @@ func (r reader) groupToJoin(nodeID string, requested uint32) (*atollpb.Group, *E
 		return nil, refuse(CodePrecondition, "group", "node %q is set to join group %d, but its invitation is for group %d", nodeID, requested, invited)
 	}
 	id := cmp.Or(requested, invited)
-	present := r.GroupOf(nodeID)
+	present := r.GroupOfNode(nodeID)
 	if id == 0 || id == present.GetId() {
 		return present, nil
 	}

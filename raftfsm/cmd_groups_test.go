@@ -48,7 +48,7 @@ func TestNodeStaysInItsGroup(t *testing.T) {
 	m.refused(CodePrecondition, joins("b", 1))
 	m.refused(CodePrecondition, joins("a", 2))
 	m.refused(CodePrecondition, joins("c", 3)) // As after a restore of metadata from before group 3.
-	if s := m.State(); s.GroupOf("b").Id != 2 || len(s.Group(1).Replicas) > 0 || s.Node("c") != nil {
+	if s := m.State(); s.GroupOfNode("b").Id != 2 || len(s.Group(1).Replicas) > 0 || s.Node("c") != nil {
 		t.Errorf("the groups are %v", slices.Collect(s.Groups()))
 	}
 }
@@ -88,7 +88,7 @@ func TestNewerDataOfAnotherGroup(t *testing.T) {
 	m.do(newer)
 	tx := m.State().begin(m.db, 100, 1)
 	defer tx.txn.Abort()
-	if first, second := tx.checkHasNewestData(tx.Group(1), "a", 0), tx.checkHasNewestData(tx.Group(2), "b", 0); first != nil || second == nil {
+	if first, second := tx.checkNodeHasNewestData(tx.Group(1), "a", 0), tx.checkNodeHasNewestData(tx.Group(2), "b", 0); first != nil || second == nil {
 		t.Errorf("group 1: %v; group 2: %v", first, second)
 	}
 }

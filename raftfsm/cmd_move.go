@@ -33,8 +33,8 @@ func MoveReason(text string) string {
 	}, text)
 }
 
-// MovesIn iterates over the namespaces whose latest move has the given state, oldest request first.
-func (r reader) MovesIn(state atollpb.MoveState) iter.Seq[*atollpb.Namespace] {
+// NamespacesByMoveState iterates over the namespaces whose latest move has the given state, oldest request first.
+func (r reader) NamespacesByMoveState(state atollpb.MoveState) iter.Seq[*atollpb.Namespace] {
 	return all[*atollpb.Namespace](r, tableNamespaces, indexMove, []byte{byte(state)})
 }
 
@@ -42,7 +42,7 @@ func (r reader) MovesIn(state atollpb.MoveState) iter.Seq[*atollpb.Namespace] {
 func (r reader) MovingNamespaces() iter.Seq[*atollpb.Namespace] {
 	return func(yield func(*atollpb.Namespace) bool) {
 		for _, state := range []atollpb.MoveState{placement.Running, placement.Queued} {
-			for n := range r.MovesIn(state) {
+			for n := range r.NamespacesByMoveState(state) {
 				if !yield(n) {
 					return
 				}
@@ -75,7 +75,7 @@ func (t *txn) putPlacement(n *atollpb.Namespace, next *atollpb.Placement) {
 
 // abortMovesOf aborts the open moves from and to a group that begins a new epoch.
 func (t *txn) abortMovesOf(group uint32) {
-	for _, n := range slices.Collect(t.MovesIn(placement.Running)) {
+	for _, n := range slices.Collect(t.NamespacesByMoveState(placement.Running)) {
 		t.putPlacement(n, placement.NewEpoch(n.Placement, group, t.revisionAndTime()))
 	}
 }
@@ -133,7 +133,7 @@ func (c *RequestMoves) apply(t *txn) (Result, *Error) {
 		}
 	}
 	for _, m := range c.Moves {
-		if err := c.request(t, m); err != nil {
+		if err := c.queueMove(t, m); err != nil {
 			return Result{}, err
 		}
 	}
@@ -144,7 +144,7 @@ func (c *RequestMoves) apply(t *txn) (Result, *Error) {
 	return result, nil
 }
 
-func (c *RequestMoves) request(t *txn, m MoveOrder) *Error {
+func (c *RequestMoves) queueMove(t *txn, m MoveOrder) *Error {
 	n, refusal := t.activeNamespace(m.NamespaceID, 0)
 	if refusal = cmp.Or(refusal, validateText("reason", m.Reason, MoveReasonBytesMax)); refusal != nil {
 		return refusal
@@ -290,7 +290,7 @@ func (c *AssignNamespace) apply(t *txn) (Result, *Error) {
 	default:
 		next = placement.Assign(next, c.Group, c.BeginEmpty, t.revisionAndTime())
 		// The previous owner may still come back with its copy, which it reports only if it is remembered.
-		if t.Restored() && AwaitsData(t.OwnerGroup(n)) && next.Restored == nil {
+		if t.RestoredFromBackups() && AwaitsData(t.OwnerGroup(n)) && next.Restored == nil {
 			next.Restored = placement.AfterRestore(next)
 		}
 	}

@@ -25,8 +25,8 @@ func (r *MoveRef) encodeOrDecode(f *fields) {
 	enum(f, &r.Attempts)
 }
 
-// namespace returns the namespace, if its move is still queued or running with the same number of attempts.
-func (r *MoveRef) namespace(t *txn) (*atollpb.Namespace, *Error) {
+// findMovingNamespace returns the namespace, if its move is still queued or running with the same number of attempts.
+func (r *MoveRef) findMovingNamespace(t *txn) (*atollpb.Namespace, *Error) {
 	n := t.Namespace(r.NamespaceID)
 	if n == nil || !placement.Moving(n.Placement) || MoveRefOf(n) != *r {
 		return nil, refuse(CodeConflict, "move", "the move of namespace %d has changed since this request was made", r.NamespaceID)
@@ -38,7 +38,7 @@ func (r *MoveRef) namespace(t *txn) (*atollpb.Namespace, *Error) {
 type OpenMove struct{ MoveRef }
 
 func (c *OpenMove) apply(t *txn) (Result, *Error) {
-	n, refusal := c.namespace(t)
+	n, refusal := c.findMovingNamespace(t)
 	if refusal != nil {
 		return Result{}, refusal
 	}
@@ -75,7 +75,7 @@ func (c *AbortMove) action() string {
 }
 
 func (c *AbortMove) apply(t *txn) (Result, *Error) {
-	n, refusal := c.namespace(t)
+	n, refusal := c.findMovingNamespace(t)
 	if refusal == nil {
 		refusal = validateText("reason", c.Reason, MoveReasonBytesMax)
 	}

@@ -64,7 +64,7 @@ func (c *CreateNamespace) apply(t *txn) (Result, *Error) {
 	namespace := &atollpb.Namespace{
 		Id: t.index, Name: c.Name, CreatedMs: t.timeMs,
 		State:      atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE,
-		Durability: t.durabilityOfNew(c.Durability), IgnoreSelect: c.IgnoreSelect, Eviction: c.Eviction,
+		Durability: t.durabilityForNewNamespace(c.Durability), IgnoreSelect: c.IgnoreSelect, Eviction: c.Eviction,
 		Placement: placed, ClusterMode: c.ClusterMode,
 	}
 	if err := cmp.Or(setLabels("namespace", &namespace.Labels, c.Labels), setLimits(namespace, c.Limits), setSelector(namespace, c.GroupSelector)); err != nil {

@@ -62,7 +62,7 @@ func (t *txn) tombstoneNamespace(namespace *atollpb.Namespace) {
 // restore from a backup needs this, because the period may have expired since the backup. The namespace may have been
 // undeleted after the backup, or the operator may be restoring in order to get it back.
 func (t *txn) extendGracePeriods(untilMs int64) {
-	for _, namespace := range slices.Collect(t.ByPurgeTime()) { // collect first, because the updates reorder the index
+	for _, namespace := range slices.Collect(t.NamespacesByPurgeTime()) { // collect first, because the updates reorder the index
 		if namespace.PurgeAtMs >= untilMs {
 			return
 		}

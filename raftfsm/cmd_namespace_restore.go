@@ -74,7 +74,7 @@ func (c *RestoreNamespace) apply(t *txn) (Result, *Error) {
 func (t *txn) newNamespaceLike(n *atollpb.Namespace, name string) *atollpb.Namespace {
 	made := &atollpb.Namespace{
 		Id: t.index, Name: name, CreatedMs: t.timeMs, State: atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE,
-		Durability: t.durabilityOfNew(atollpb.Durability_DURABILITY_UNSPECIFIED),
+		Durability: t.durabilityForNewNamespace(atollpb.Durability_DURABILITY_UNSPECIFIED),
 	}
 	if n != nil {
 		copySettings(made, n)

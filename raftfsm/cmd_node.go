@@ -86,7 +86,7 @@ func (c *RegisterNode) apply(t *txn) (Result, *Error) {
 	if err := c.validate(); err != nil {
 		return Result{}, err
 	}
-	if err := t.CheckReadable(c.NodeID, c.FormatVersion); err != nil {
+	if err := t.CheckFormatReadable(c.NodeID, c.FormatVersion); err != nil {
 		return Result{}, err
 	}
 	group, err := t.groupToJoin(c.NodeID, c.Group)
@@ -162,10 +162,10 @@ func (c *RegisterNode) validateData(t *txn, group *atollpb.Group) *Error {
 	return validateID("data_history_id", c.DataHistoryID)
 }
 
-// checkHasNewestData returns an error if node id must not begin a new epoch, because another node of its group has newer data.
+// checkNodeHasNewestData returns an error if node id must not begin a new epoch, because another node of its group has newer data.
 // Data is newer if its epoch is above both the given epoch and the group's epoch. The other node would take a full sync
 // and lose that data.
-func (t *txn) checkHasNewestData(group *atollpb.Group, id string, epoch uint64) *Error {
+func (t *txn) checkNodeHasNewestData(group *atollpb.Group, id string, epoch uint64) *Error {
 	for node := range t.Nodes() {
 		if node.Id != id && HasMember(group, node.Id) && node.DataEpoch > max(group.Epoch, epoch) {
 			return refuse(CodePrecondition, "data_epoch",

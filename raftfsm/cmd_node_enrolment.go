@@ -108,7 +108,7 @@ func (c *CreateInvite) validate(t *txn) *Error {
 	case t.Group(c.Group) == nil:
 		return refuse(CodePrecondition, "group", "group %d doesn't exist", c.Group)
 	}
-	return otherGroup(t.GroupOf(c.NodeID), c.NodeID, c.Group)
+	return otherGroup(t.GroupOfNode(c.NodeID), c.NodeID, c.Group)
 }
 
 func (c *CreateInvite) apply(t *txn) (Result, *Error) {

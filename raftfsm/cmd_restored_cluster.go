@@ -11,13 +11,13 @@ import (
 // data nodes, and the owners of namespaces that had moved.
 const RestoredFormat = 4
 
-// Restored reports whether the cluster was restored from backups, at RestoredFormat or later.
-func (r reader) Restored() bool { return r.Group(firstGroup).GetRestored() != nil }
+// RestoredFromBackups reports whether the cluster was restored from backups, at RestoredFormat or later.
+func (r reader) RestoredFromBackups() bool { return r.Group(firstGroup).GetRestored() != nil }
 
-// NamedGroup returns the group that a node is in, or that the node's configuration or its enrolment names. requested is
+// AssignedOrRequestedGroup returns the group that a node is in, or that the node's configuration or its enrolment names. requested is
 // the configured group, or 0. The result is nil if nothing names a group.
-func (r reader) NamedGroup(nodeID string, requested uint32) (*atollpb.Group, *Error) {
-	if requested == 0 && r.NodeKey(nodeID).GetGroupId() == 0 && !HasMember(r.GroupOf(nodeID), nodeID) {
+func (r reader) AssignedOrRequestedGroup(nodeID string, requested uint32) (*atollpb.Group, *Error) {
+	if requested == 0 && r.NodeKey(nodeID).GetGroupId() == 0 && !HasMember(r.GroupOfNode(nodeID), nodeID) {
 		return nil, nil
 	}
 	return r.groupToJoin(nodeID, requested)
@@ -34,12 +34,12 @@ func (c *ClaimGroup) encodeOrDecode(f *fields) { f.str(&c.NodeID) }
 func (c *ClaimGroup) apply(t *txn) (Result, *Error) {
 	old := t.NodeKey(c.NodeID)
 	switch {
-	case !t.Restored():
+	case !t.RestoredFromBackups():
 		return Result{}, refuse(CodePrecondition, "", "the cluster was not restored from backups")
 	case !slices.Contains(old.GetRoles(), atollpb.NodeRole_NODE_ROLE_DATA):
 		return Result{}, refuse(CodeNotFound, "node", "node %q is not enrolled as a data node", c.NodeID)
 	}
-	if group, err := t.NamedGroup(c.NodeID, 0); err != nil {
+	if group, err := t.AssignedOrRequestedGroup(c.NodeID, 0); err != nil {
 		return Result{}, err
 	} else if group != nil {
 		return t.result(), nil

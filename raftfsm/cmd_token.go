@@ -70,7 +70,7 @@ func unknownRole(r atollpb.Role) *Error {
 // removeTokens revokes all tokens of a namespace that is deleted.
 func (t *txn) removeTokens(namespaceID uint64) {
 	for _, token := range slices.Collect(t.Tokens(namespaceID)) {
-		t.dropToken(token, true)
+		t.removeTokenWithCause(token, true)
 	}
 }
 

@@ -284,7 +284,7 @@ type envelope struct {
 }
 
 func (e *envelope) encodeOrDecode(f *fields) {
-	e.tokenPrefix(f)
+	e.encodeOrDecodePrefix(f)
 	f.u64(&e.id)
 	f.u64(&e.version)
 	f.str(&e.proposal.RequestID)

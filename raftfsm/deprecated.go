@@ -21,8 +21,8 @@ func ValidateDurability(d atollpb.Durability) *Error {
 	return nil
 }
 
-// Deprecated: Use UnrenewedNodes.
-func (r reader) Unrenewed() []string { return r.UnrenewedNodes() }
+// Deprecated: Use NodesWithOldCertificates.
+func (r reader) Unrenewed() []string { return r.NodesWithOldCertificates() }
 
 // Deprecated: Use MovingNamespaces.
 func (r reader) Moving() iter.Seq[*atollpb.Namespace] { return r.MovingNamespaces() }
@@ -38,14 +38,18 @@ func (r reader) Readable(newest uint64) uint64 { return r.FormatVersionField(new
 // Deprecated: Use BootIDField.
 func (r reader) Boot(boot string) string { return r.BootIDField(boot) }
 
-// Deprecated: Use CheckReadable.
-func (r reader) Reads(nodeID string, newest uint64) *Error { return r.CheckReadable(nodeID, newest) }
+// Deprecated: Use CheckFormatReadable.
+func (r reader) Reads(nodeID string, newest uint64) *Error {
+	return r.CheckFormatReadable(nodeID, newest)
+}
 
-// Deprecated: Use InGracePeriod.
-func (r reader) InGrace(after uint64) iter.Seq[*atollpb.Namespace] { return r.InGracePeriod(after) }
+// Deprecated: Use NamespacesInGracePeriod.
+func (r reader) InGrace(after uint64) iter.Seq[*atollpb.Namespace] {
+	return r.NamespacesInGracePeriod(after)
+}
 
-// Deprecated: Use ByPurgeTime.
-func (r reader) Due() iter.Seq[*atollpb.Namespace] { return r.ByPurgeTime() }
+// Deprecated: Use NamespacesByPurgeTime.
+func (r reader) Due() iter.Seq[*atollpb.Namespace] { return r.NamespacesByPurgeTime() }
 
 // Deprecated: Use OwnerGroup.
 func (r reader) GroupWith(n *atollpb.Namespace) *atollpb.Group { return r.OwnerGroup(n) }
@@ -60,3 +64,20 @@ func (s *State) Try(c Command, timeMs int64) (Result, *State, *Error) { return s
 func (s *State) Recall(requestID string, digest Digest) (Outcome, bool) {
 	return s.LookupRequest(requestID, digest)
 }
+
+// Deprecated: Use NamespacesByMoveState.
+func (r reader) MovesIn(state atollpb.MoveState) iter.Seq[*atollpb.Namespace] {
+	return r.NamespacesByMoveState(state)
+}
+
+// Deprecated: Use DeletedNamespaces.
+func (r reader) Deleted(after uint64) iter.Seq[*atollpb.Namespace] { return r.DeletedNamespaces(after) }
+
+// Deprecated: Use GroupOfNode.
+func (r reader) GroupOf(nodeID string) *atollpb.Group { return r.GroupOfNode(nodeID) }
+
+// Deprecated: Use AppliedIndex.
+func (s *State) Applied() uint64 { return s.AppliedIndex() }
+
+// Deprecated: Use ReplicatedNamespaceCount.
+func (s *State) ReplicatedCount(group uint32) int { return s.ReplicatedNamespaceCount(group) }

@@ -32,8 +32,8 @@ func (t *txn) checkDurabilityAvailable(group uint32, field string, d atollpb.Dur
 	return nil
 }
 
-// durabilityOfNew returns the durability of a new namespace: d if specified, else the cluster's default, else async.
-func (r reader) durabilityOfNew(d atollpb.Durability) atollpb.Durability {
+// durabilityForNewNamespace returns the durability of a new namespace: d if specified, else the cluster's default, else async.
+func (r reader) durabilityForNewNamespace(d atollpb.Durability) atollpb.Durability {
 	if d == atollpb.Durability_DURABILITY_UNSPECIFIED {
 		d = r.Cluster().GetDefaultDurability()
 	}

@@ -68,9 +68,9 @@ func beyond(format uint64) error {
 	return fmt.Errorf("the cluster has format version %d, and this program reads versions up to %d", format, rpc.FormatNewest)
 }
 
-// CheckReadable returns an error if the cluster's format version is above newest, the highest version that the node can read. A
+// CheckFormatReadable returns an error if the cluster's format version is above newest, the highest version that the node can read. A
 // newest of 0 means 1.
-func (r reader) CheckReadable(nodeID string, newest uint64) *Error {
+func (r reader) CheckFormatReadable(nodeID string, newest uint64) *Error {
 	if newest = max(newest, 1); newest >= r.Format() {
 		return nil
 	}

@@ -74,7 +74,7 @@ func (f *FSM) Apply(index uint64, data []byte) (Outcome, error) {
 		next.requests = t.insertBounded(tableRequests, indexRevision, r, state.requests, RequestsMax)
 	}
 	if c, ok := p.Command.(interface{ unaudited() bool }); !ok || !c.unaudited() {
-		next.audits = t.audit(state.audits, &p)
+		next.audits = t.appendAuditRecord(state.audits, &p)
 	}
 	t.txn.Commit()
 	next.revision, next.revoked, next.counts = index, t.revoked, t.counts

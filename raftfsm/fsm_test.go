@@ -61,8 +61,8 @@ func (m *machine) refused(code Code, c Command) *Error {
 		m.t.Fatalf("%T %+v: refusal %v, want %v", c, c, out.Refusal, code)
 	}
 	after := m.State()
-	if after.Revision() != before.Revision() || after.Applied() != m.index {
-		m.t.Fatalf("%T: revision %d, applied %d after a refusal", c, after.Revision(), after.Applied())
+	if after.Revision() != before.Revision() || after.AppliedIndex() != m.index {
+		m.t.Fatalf("%T: revision %d, applied %d after a refusal", c, after.Revision(), after.AppliedIndex())
 	}
 	return out.Refusal
 }

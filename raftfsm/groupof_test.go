@@ -16,7 +16,7 @@ func TestGroupOf(t *testing.T) {
 	defer tx.txn.Abort()
 	tx.putGroup(&atollpb.Group{Id: 2, Primary: "p", PrimaryIncarnation: "i", HistoryId: "h2", Epoch: 9, Replicas: []string{"r", "s"}})
 	for id, want := range map[string]uint32{"n1": 1, "n2": 1, "p": 2, "r": 2, "s": 2, "new": 1} {
-		if g := tx.GroupOf(id); g.GetId() != want {
+		if g := tx.GroupOfNode(id); g.GetId() != want {
 			t.Errorf("node %s is in group %d, want %d", id, g.GetId(), want)
 		}
 	}

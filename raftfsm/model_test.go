@@ -263,7 +263,7 @@ func checkCounts(t *rapid.T, s *State) {
 		replicated[ReplicatedIn(n)]++
 	}
 	for g := range s.Groups() {
-		if s.NamespaceCount() != active || s.ReplicatedCount(g.Id) != replicated[g.Id] {
+		if s.NamespaceCount() != active || s.ReplicatedNamespaceCount(g.Id) != replicated[g.Id] {
 			t.Fatalf("the counts are %+v, want %d and %v", s.counts, active, replicated)
 		}
 	}
@@ -286,10 +286,10 @@ func checkNamespaces(t *rapid.T, s *State) {
 		}
 	}
 	var deleted []uint64
-	for n := range s.Deleted(0) {
+	for n := range s.DeletedNamespaces(0) {
 		deleted = append(deleted, n.Id)
 	}
-	dead, grace, due := slices.Collect(s.Tombstones()), slices.Collect(s.InGracePeriod(0)), slices.Collect(s.ByPurgeTime())
+	dead, grace, due := slices.Collect(s.Tombstones()), slices.Collect(s.NamespacesInGracePeriod(0)), slices.Collect(s.NamespacesByPurgeTime())
 	byTime := func(a, b *atollpb.Namespace) int { return cmp.Compare(a.PurgeAtMs, b.PurgeAtMs) }
 	if len(deleted) != len(dead)+len(grace) || len(due) != len(grace) || !slices.IsSorted(deleted) || !slices.IsSortedFunc(due, byTime) {
 		t.Fatalf("deleted %v, tombstones %v, in grace %v, due %v", deleted, dead, grace, due)

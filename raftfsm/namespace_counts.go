@@ -17,12 +17,12 @@ type namespaceCounts struct {
 // NamespaceCount returns the number of namespaces that are not deleted.
 func (s *State) NamespaceCount() int { return s.counts.active }
 
-// ReplicatedCount returns the number of active namespaces for which ReplicatedIn returns this group.
-func (s *State) ReplicatedCount(group uint32) int { return s.counts.replicated[group] }
+// ReplicatedNamespaceCount returns the number of active namespaces for which ReplicatedIn returns this group.
+func (s *State) ReplicatedNamespaceCount(group uint32) int { return s.counts.replicated[group] }
 
-// Drained reports whether a group is draining and owns no active namespace, so that no client depends on it. The first
+// IsGroupDrained reports whether a group is draining and owns no active namespace, so that no client depends on it. The first
 // group never is, because it owns the default namespace.
-func (s *State) Drained(group uint32) bool {
+func (s *State) IsGroupDrained(group uint32) bool {
 	return s.Group(group).GetDraining() && s.counts.owned[group] == 0
 }
 

@@ -23,8 +23,8 @@ func (r reader) CheckToken(id string, timeMs int64) *Error {
 	return nil
 }
 
-// tokenPrefix encodes or decodes the optional first part of an envelope.
-func (e *envelope) tokenPrefix(f *fields) {
+// encodeOrDecodePrefix encodes or decodes the optional first part of an envelope.
+func (e *envelope) encodeOrDecodePrefix(f *fields) {
 	present := e.proposal.TokenID != ""
 	if f.reading {
 		present = len(f.buf) > 0 && f.buf[0] == tokenPrefixID

@@ -39,7 +39,7 @@ func TestClaimGroup(t *testing.T) {
 		key := sha256.Sum256([]byte(id))
 		m.do(&EnrollNode{NodeID: id, KeySHA256: key[:], Roles: []atollpb.NodeRole{atollpb.NodeRole_NODE_ROLE_DATA}})
 		m.do(&ClaimGroup{NodeID: id})
-		g, _ := m.State().NamedGroup(id, 0)
+		g, _ := m.State().AssignedOrRequestedGroup(id, 0)
 		got = append(got, g.GetId())
 	}
 	if want := "[4 3 3 1 3 2 1]"; fmt.Sprint(got) != want {

@@ -25,9 +25,9 @@ func (r *revoked) encodeOrDecode(f *fields) {
 	}
 }
 
-// rememberRevoked stores the hash of a removed token, and drops the oldest hash if the table is full. Clusters of
+// recordRevokedHash stores the hash of a removed token, and drops the oldest hash if the table is full. Clusters of
 // format version 1 don't have this table.
-func (t *txn) rememberRevoked(token *atollpb.Token, deleted bool) {
+func (t *txn) recordRevokedHash(token *atollpb.Token, deleted bool) {
 	if t.Format() < 2 {
 		return
 	}

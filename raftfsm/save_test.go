@@ -46,7 +46,7 @@ func TestBeginFromSave(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if f.State().Revision() != last.Revision || f.State().Applied() != last.Revision {
+	if f.State().Revision() != last.Revision || f.State().AppliedIndex() != last.Revision {
 		t.Errorf("the state of the view is at %d, the view at %d", f.State().Revision(), last.Revision)
 	}
 	copied := &machine{FSM: f, t: t, index: last.Revision + 100}

@@ -184,7 +184,7 @@ func readSnapshot(in io.Reader) (*memdb.MemDB, *State, error) {
 			return nil, nil, fmt.Errorf("record type %d after %d: %w", kind, last, ErrSnapshotCorrupt)
 		}
 		last = kind
-		if err := state.load(txn, kind, payload); err != nil {
+		if err := state.loadRecord(txn, kind, payload); err != nil {
 			return nil, nil, fmt.Errorf("record %d of type %d: %w: %w", r.count, kind, err, ErrSnapshotCorrupt)
 		}
 	}
@@ -197,8 +197,8 @@ func readSnapshot(in io.Reader) (*memdb.MemDB, *State, error) {
 	return db, state, nil
 }
 
-// load puts one record into the database.
-func (s *State) load(txn *memdb.Txn, kind byte, payload []byte) error {
+// loadRecord puts one record into the database.
+func (s *State) loadRecord(txn *memdb.Txn, kind byte, payload []byte) error {
 	switch kind {
 	case recordHeader:
 		var h snapshotHeader

@@ -184,7 +184,7 @@ func FuzzCommand(f *testing.F) {
 		if err != nil {
 			t.Fatalf("%T: %x became %x: %v", p.Command, data, again, err)
 		}
-		if _, err := m.Apply(m.index+1, data); err != nil && (!errors.Is(err, ErrUnknownCommand) || m.State().Applied() > m.index) {
+		if _, err := m.Apply(m.index+1, data); err != nil && (!errors.Is(err, ErrUnknownCommand) || m.State().AppliedIndex() > m.index) {
 			t.Fatal(err)
 		}
 	})

@@ -25,9 +25,9 @@ type State struct {
 // Revision returns the Raft log index of the last command that changed the state, or 0 if the state is empty.
 func (s *State) Revision() uint64 { return s.revision }
 
-// Applied returns the Raft log index of the last applied command, even if that command was refused or had no effect. It
+// AppliedIndex returns the Raft log index of the last applied command, even if that command was refused or had no effect. It
 // is never below Revision.
-func (s *State) Applied() uint64 { return s.applied }
+func (s *State) AppliedIndex() uint64 { return s.applied }
 
 // reader implements the read-only queries on the metadata. Both State and txn embed it.
 type reader struct {
@@ -132,22 +132,22 @@ func (r reader) AllNamespaces() iter.Seq[*atollpb.Namespace] {
 	return all[*atollpb.Namespace](r, tableNamespaces, indexID)
 }
 
-// InGracePeriod iterates in id order over the deleted namespaces that can still be undeleted. It skips ids up to and
+// NamespacesInGracePeriod iterates in id order over the deleted namespaces that can still be undeleted. It skips ids up to and
 // including after.
-func (r reader) InGracePeriod(after uint64) iter.Seq[*atollpb.Namespace] {
+func (r reader) NamespacesInGracePeriod(after uint64) iter.Seq[*atollpb.Namespace] {
 	return above(r, tableNamespaces, indexGrace, after, (*atollpb.Namespace).GetId)
 }
 
-// ByPurgeTime iterates over the deleted namespaces that can still be undeleted, earliest purge time first.
-func (r reader) ByPurgeTime() iter.Seq[*atollpb.Namespace] {
+// NamespacesByPurgeTime iterates over the deleted namespaces that can still be undeleted, earliest purge time first.
+func (r reader) NamespacesByPurgeTime() iter.Seq[*atollpb.Namespace] {
 	return all[*atollpb.Namespace](r, tableNamespaces, indexDue)
 }
 
-// Deleted iterates in id order over the deleted namespaces, whether or not they can still be undeleted. It skips ids up
+// DeletedNamespaces iterates in id order over the deleted namespaces, whether or not they can still be undeleted. It skips ids up
 // to and including after.
-func (r reader) Deleted(after uint64) iter.Seq[*atollpb.Namespace] {
+func (r reader) DeletedNamespaces(after uint64) iter.Seq[*atollpb.Namespace] {
 	return func(yield func(*atollpb.Namespace) bool) {
-		grace, stopGrace := iter.Pull(r.InGracePeriod(after))
+		grace, stopGrace := iter.Pull(r.NamespacesInGracePeriod(after))
 		defer stopGrace()
 		dead, stopDead := iter.Pull(above(r, tableNamespaces, indexDeleted, after, (*atollpb.Namespace).GetId))
 		defer stopDead()
@@ -215,9 +215,9 @@ func (r reader) Group(id uint32) *atollpb.Group {
 	return first[*atollpb.Group](r, tableGroups, indexID, uint64(id))
 }
 
-// GroupOf returns the group of a data node. For a node that is in no group, it returns the first group.
+// GroupOfNode returns the group of a data node. For a node that is in no group, it returns the first group.
 // It returns nil before the cluster is initialised.
-func (r reader) GroupOf(nodeID string) *atollpb.Group {
+func (r reader) GroupOfNode(nodeID string) *atollpb.Group {
 	for g := range r.Groups() {
 		if HasMember(g, nodeID) {
 			return g

@@ -113,13 +113,13 @@ func (t *txn) putToken(token *atollpb.Token) {
 	t.delta.Tokens = append(t.delta.Tokens, token)
 }
 
-func (t *txn) removeToken(token *atollpb.Token) { t.dropToken(token, false) }
+func (t *txn) removeToken(token *atollpb.Token) { t.removeTokenWithCause(token, false) }
 
-// dropToken removes a token. deleted is true if the token is removed because its namespace is being deleted.
-func (t *txn) dropToken(token *atollpb.Token, deleted bool) {
+// removeTokenWithCause removes a token. deleted is true if the token is removed because its namespace is being deleted.
+func (t *txn) removeTokenWithCause(token *atollpb.Token, deleted bool) {
 	t.auditChange("token", token.Id, token, nil)
 	t.delete(tableTokens, token)
-	t.rememberRevoked(token, deleted)
+	t.recordRevokedHash(token, deleted)
 	t.delta.RemovedTokens = append(t.delta.RemovedTokens, token.Id)
 }
 

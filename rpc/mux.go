@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// raftByte is the first byte of a plaintext Raft connection, and handoffByte that of a session handoff. A gRPC
+// raftByte is the first byte of a plaintext RaftListener connection, and handoffByte that of a session handoff. A gRPC
 // connection starts with the 'P' of the HTTP/2 preface instead.
 const (
 	raftByte    = 0x52
@@ -33,7 +33,7 @@ const (
 	PartBootstrap
 )
 
-// Mux splits the connections of one listener, so that one port carries Raft, gRPC, session handoffs and bootstrap
+// Mux splits the connections of one listener, so that one port carries RaftListener, gRPC, session handoffs and bootstrap
 // requests. A connection that doesn't identify its protocol within five seconds is closed.
 type Mux struct {
 	which    func(context.Context, net.Conn) (net.Conn, Part, error)
@@ -63,19 +63,19 @@ func SplitBy(l net.Listener, which func(context.Context, net.Conn) (net.Conn, Pa
 	return m
 }
 
-// GRPC returns the listener for gRPC connections. Closing it leaves the Raft listener open.
-func (m *Mux) GRPC() net.Listener { return m.parts[PartGRPC] }
+// GRPCListener returns the listener for gRPC connections. Closing it leaves the RaftListener listener open.
+func (m *Mux) GRPCListener() net.Listener { return m.parts[PartGRPC] }
 
-// Raft returns the listener for Raft connections. Closing it leaves the gRPC listener open.
-func (m *Mux) Raft() net.Listener { return m.parts[PartRaft] }
+// RaftListener returns the listener for RaftListener connections. Closing it leaves the gRPC listener open.
+func (m *Mux) RaftListener() net.Listener { return m.parts[PartRaft] }
 
-// Handoff returns the listener for the sessions that other data nodes hand off. Closing it leaves the others open.
-func (m *Mux) Handoff() net.Listener { return m.parts[PartHandoff] }
+// HandoffListener returns the listener for the sessions that other data nodes hand off. Closing it leaves the others open.
+func (m *Mux) HandoffListener() net.Listener { return m.parts[PartHandoff] }
 
-// Bootstrap returns the listener for nodes that have authenticated with the cluster secret.
-func (m *Mux) Bootstrap() net.Listener { return m.parts[PartBootstrap] }
+// BootstrapListener returns the listener for nodes that have authenticated with the cluster secret.
+func (m *Mux) BootstrapListener() net.Listener { return m.parts[PartBootstrap] }
 
-func (m *Mux) closeParts() {
+func (m *Mux) closeListeners() {
 	for _, l := range m.parts {
 		_ = l.Close() // This never fails.
 	}
@@ -88,7 +88,7 @@ func (m *Mux) Close() error {
 	m.once.Do(func() {
 		m.cancel()
 		err = m.listener.Close()
-		m.closeParts()
+		m.closeListeners()
 	})
 	m.wg.Wait()
 	return err
@@ -98,7 +98,7 @@ func (m *Mux) accept(ctx context.Context) {
 	for {
 		conn, err := m.listener.Accept()
 		if errors.Is(err, net.ErrClosed) {
-			m.closeParts()
+			m.closeListeners()
 			return
 		}
 		if err != nil { // For example, too many open files: wait for some to close.
@@ -214,7 +214,7 @@ func (l *muxListener) Close() error {
 // Addr implements net.Listener.
 func (l *muxListener) Addr() net.Addr { return l.addr }
 
-// DialRaft connects to the Raft part of a metadata node's cluster port.
+// DialRaft connects to the RaftListener part of a metadata node's cluster port.
 func DialRaft(ctx context.Context, addr string) (net.Conn, error) {
 	return dialPart(ctx, addr, "raft", raftByte)
 }

@@ -30,14 +30,14 @@ func TestMuxRoutesByFirstByte(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer raft.Close()
-	expect(t, m.Raft(), raft, "hello", "hello")
+	expect(t, m.RaftListener(), raft, "hello", "hello")
 
 	grpc, err := net.Dial("tcp", l.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer grpc.Close()
-	expect(t, m.GRPC(), grpc, "PRI * HTTP", "PRI * HTTP")
+	expect(t, m.GRPCListener(), grpc, "PRI * HTTP", "PRI * HTTP")
 
 	other, err := net.Dial("tcp", l.Addr().String())
 	if err != nil {
@@ -80,13 +80,13 @@ func TestMuxClose(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	if err := m.Raft().Close(); err != nil {
+	if err := m.RaftListener().Close(); err != nil {
 		t.Fatal(err)
 	}
 	if err := m.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := m.GRPC().Accept(); !errors.Is(err, net.ErrClosed) {
+	if _, err := m.GRPCListener().Accept(); !errors.Is(err, net.ErrClosed) {
 		t.Fatalf("accept after close: %v", err)
 	}
 }

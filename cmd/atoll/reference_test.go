@@ -56,7 +56,7 @@ use underscores in place of hyphens.
 	for _, k := range config.Keys() {
 		bounds := strings.Join(k.Choices, ", ")
 		if k.Min != "" {
-			bounds = k.Bounds()
+			bounds = k.FormatBounds()
 		}
 		byDef := k.Default
 		if byDef != "" {

@@ -390,7 +390,7 @@ func stored(t *testing.T, r *Repo, after uint64) (epochs []uint64, err error) {
 
 func step(t *testing.T, s *Shipper, gap bool) {
 	t.Helper()
-	if got, err := s.Step(t.Context()); err != nil || got != gap {
+	if got, err := s.UploadNewEntries(t.Context()); err != nil || got != gap {
 		t.Errorf("a gap: %v, %v", got, err)
 	}
 }

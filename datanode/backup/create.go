@@ -91,7 +91,7 @@ func (r *Repo) takeInventory(ctx context.Context, next *Manifest) (had inventory
 	had = inventory{cluster: next.ClusterID, known: map[string]bool{}}
 	list, err := r.List(ctx)
 	if err == nil {
-		err = r.checkKey(ctx, list)
+		err = r.checkEncryptionKey(ctx, list)
 	}
 	if err == nil {
 		had.stored, err = r.listObjects(ctx, had.cluster)
@@ -175,7 +175,7 @@ func (r *Repo) isIntact(ctx context.Context, f *File, had inventory) (bool, erro
 	case marked || !isTable(f) || !had.known[f.Object] || o.Size != r.Key.encryptedSize(f.Size):
 		err = r.downloadAndVerify(ctx, f, discard)
 	case o.Class == "INTELLIGENT_TIERING": // a listing doesn't show whether it is in cold storage
-		err = r.get(ctx, f.Object, func(io.Reader) error { return nil })
+		err = r.withObjectReader(ctx, f.Object, func(io.Reader) error { return nil })
 	}
 	if isDamaged(err) {
 		return false, nil

@@ -17,3 +17,14 @@ func (r *Repo) Tidy(ctx context.Context, k Keep) (gone []string, err error) { re
 
 // Deprecated: Use BehindArchive.
 func (s *Shipper) Waiting() bool { return s.BehindArchive() }
+
+// Deprecated: Use CheckMayWrite.
+func (r *Repo) Check(ctx context.Context) error { return r.CheckMayWrite(ctx) }
+
+// Deprecated: Use ListMetadataSeries.
+func (r *Repo) Metadata(ctx context.Context, fromMS int64) (list []Series, err error) {
+	return r.ListMetadataSeries(ctx, fromMS)
+}
+
+// Deprecated: Use UploadNewEntries.
+func (s *Shipper) Step(ctx context.Context) (gap bool, err error) { return s.UploadNewEntries(ctx) }

@@ -77,10 +77,10 @@ func (r *Repo) checkOwner(ctx context.Context) error {
 	return r.checkOwnedBy(ctx, r.Cluster)
 }
 
-// checkKey returns ErrKey if this node has no encryption key, but the newest backup or the log after it is encrypted.
+// checkEncryptionKey returns ErrKey if this node has no encryption key, but the newest backup or the log after it is encrypted.
 // Older backups are ignored, because earlier releases allowed turning encryption off. A different key is accepted, so
 // that an operator can rotate keys.
-func (r *Repo) checkKey(ctx context.Context, list []Backup) error {
+func (r *Repo) checkEncryptionKey(ctx context.Context, list []Backup) error {
 	if r.Key != nil {
 		return nil
 	}
@@ -102,21 +102,21 @@ func (r *Repo) checkKey(ctx context.Context, list []Backup) error {
 	return fmt.Errorf("%w: the backups in this destination are encrypted with the key %s, and this node has no backup-key; to turn encryption off, schedule a new destination", ErrKey, id)
 }
 
-// Check returns nil if this node may write to the backup destination. r.Cluster must have claimed the destination, and
-// the node must not add unencrypted objects to encrypted backups. Check returns ErrUnclaimed, ErrOwned, ErrKey or a
+// CheckMayWrite returns nil if this node may write to the backup destination. r.Cluster must have claimed the destination, and
+// the node must not add unencrypted objects to encrypted backups. CheckMayWrite returns ErrUnclaimed, ErrOwned, ErrKey or a
 // storage error.
-func (r *Repo) Check(ctx context.Context) error {
+func (r *Repo) CheckMayWrite(ctx context.Context) error {
 	list, err := r.List(ctx)
 	if err != nil {
 		return err
 	}
-	return r.checkKey(ctx, list)
+	return r.checkEncryptionKey(ctx, list)
 }
 
-// Probe is like Check, but also tests writing, listing and deleting an object. It returns ErrUnclaimed only if the
+// Probe is like CheckMayWrite, but also tests writing, listing and deleting an object. It returns ErrUnclaimed only if the
 // backup destination is otherwise usable.
 func (r *Repo) Probe(ctx context.Context) error {
-	checked := r.Check(ctx)
+	checked := r.CheckMayWrite(ctx)
 	if checked != nil && !errors.Is(checked, ErrUnclaimed) {
 		return checked
 	}
@@ -147,7 +147,7 @@ func (r *Repo) Claim(ctx context.Context, clusterID string) error {
 func (r *Repo) tryClaim(ctx context.Context, cluster string) error {
 	ctx, cancel := context.WithTimeout(ctx, claimWait)
 	defer cancel()
-	if err := r.checkLeftovers(ctx, cluster); err != nil {
+	if err := r.checkExistingBackupsOwner(ctx, cluster); err != nil {
 		return err
 	}
 	return r.withClaimMarker(ctx, cluster, func(contended bool) error {
@@ -161,9 +161,9 @@ func (r *Repo) tryClaim(ctx context.Context, cluster string) error {
 	})
 }
 
-// checkLeftovers checks a backup destination that has no owner on record. It returns an error if there are backups, and
+// checkExistingBackupsOwner checks a backup destination that has no owner on record. It returns an error if there are backups, and
 // the newest one belongs to another cluster or can't be read.
-func (r *Repo) checkLeftovers(ctx context.Context, cluster string) error {
+func (r *Repo) checkExistingBackupsOwner(ctx context.Context, cluster string) error {
 	list, err := r.list(ctx)
 	if err != nil || len(list) == 0 {
 		return err

@@ -116,7 +116,7 @@ func TestEmptyMountPoint(t *testing.T) {
 		_, listed := r.List(t.Context())
 		_, verified := r.Verify(t.Context(), b, new(Progress))
 		_, put := r.writeIfAbsent(t.Context(), "log/x", 1, content([]byte("x")))
-		for i, err := range []error{ran, listed, verified, put, r.Check(t.Context()), r.Probe(t.Context())} {
+		for i, err := range []error{ran, listed, verified, put, r.CheckMayWrite(t.Context()), r.Probe(t.Context())} {
 			if !errors.Is(err, ErrUnclaimed) {
 				t.Errorf("call %d: %v", i, err)
 			}
@@ -136,7 +136,7 @@ func TestCheckRefusesOnlyPlainText(t *testing.T) {
 		for key, want := range map[string]error{one: nil, two: nil, "": withoutKey} {
 			node := newRepo(t, dir, key)
 			node.Cluster = "c"
-			if err := node.Check(t.Context()); !errors.Is(err, want) {
+			if err := node.CheckMayWrite(t.Context()); !errors.Is(err, want) {
 				t.Errorf("after %s, with the key %q: %v, want %v", after, node.Key.ID(), err, want)
 			}
 		}

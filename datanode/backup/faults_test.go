@@ -138,7 +138,7 @@ func TestEntriesOnAFullDisk(t *testing.T) {
 	defer s.Close()
 	step(t, s, true)
 	add(t, l, 1, 10)
-	if _, err := s.Step(t.Context()); !errors.Is(err, syscall.ENOSPC) {
+	if _, err := s.UploadNewEntries(t.Context()); !errors.Is(err, syscall.ENOSPC) {
 		t.Errorf("it is told as %v", err)
 	}
 	r.Storage = &directory{dir}

@@ -133,7 +133,7 @@ func (r *Repo) downloadAndVerify(ctx context.Context, f *File, open func() (io.W
 		}
 		return out.Close()
 	}
-	err := r.get(ctx, f.Object, func(in io.Reader) (err error) {
+	err := r.withObjectReader(ctx, f.Object, func(in io.Reader) (err error) {
 		out, err := open()
 		if err != nil {
 			return err
@@ -241,12 +241,12 @@ func (r *Repo) verifyLog(ctx context.Context, m *Manifest, untilMS int64) (damag
 		if p.last <= m.Index || p.from > untilMS {
 			continue
 		}
-		err := r.get(ctx, p.object, func(in io.Reader) error { return readPart(in, p.object, func([]byte) error { return nil }) })
+		err := r.withObjectReader(ctx, p.object, func(in io.Reader) error { return readPart(in, p.object, func([]byte) error { return nil }) })
 		if err := note(err); err != nil {
 			return damaged, err
 		}
 	}
-	list, err := r.Metadata(ctx, m.MadeMs)
+	list, err := r.ListMetadataSeries(ctx, m.MadeMs)
 	for _, s := range list {
 		if s.StartMS > untilMS {
 			break

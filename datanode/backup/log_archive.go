@@ -150,7 +150,7 @@ func (r *Repo) Read(ctx context.Context, after uint64, take func(body []byte) er
 			return fmt.Errorf("%w: entry %d is missing, and the next stored entry is %d", replog.ErrGone, next, p.first)
 		}
 		var stop error // The error of take.
-		err := r.get(ctx, p.object, func(in io.Reader) error {
+		err := r.withObjectReader(ctx, p.object, func(in io.Reader) error {
 			err := readPart(in, p.object, func(body []byte) error {
 				if i := replog.BodyIndex(body); i < next || i > p.last { // Already delivered before a retry, or superseded.
 					return nil
@@ -237,7 +237,7 @@ func (r *Repo) NewShipper(l *replog.Log, applied func() uint64) *Shipper {
 	return &Shipper{repo: r, log: l, applied: applied}
 }
 
-// BehindArchive reports whether the last Step stored nothing because the archived log is ahead of this node's.
+// BehindArchive reports whether the last UploadNewEntries stored nothing because the archived log is ahead of this node's.
 func (s *Shipper) BehindArchive() bool { return !s.began }
 
 // lastStorableIndex is the last entry that may be stored.
@@ -253,9 +253,9 @@ func (s *Shipper) Close() {
 	}
 }
 
-// Step uploads the entries that were applied since the last call. gap reports that they don't continue the archived
+// UploadNewEntries uploads the entries that were applied since the last call. gap reports that they don't continue the archived
 // log, so point-in-time restores are only possible again from the next backup on.
-func (s *Shipper) Step(ctx context.Context) (gap bool, err error) {
+func (s *Shipper) UploadNewEntries(ctx context.Context) (gap bool, err error) {
 	if !s.began {
 		waits := false
 		if gap, waits, err = s.findDivergence(ctx); err != nil || waits {

@@ -100,9 +100,9 @@ func (s *Series) add(m metadataName) {
 	}
 }
 
-// Metadata lists the series of archived metadata that end at or after fromMS, ordered by their start. Backups made by
+// ListMetadataSeries lists the series of archived metadata that end at or after fromMS, ordered by their start. Backups made by
 // earlier releases have no archived metadata.
-func (r *Repo) Metadata(ctx context.Context, fromMS int64) (list []Series, err error) {
+func (r *Repo) ListMetadataSeries(ctx context.Context, fromMS int64) (list []Series, err error) {
 	names, err := listObjects(ctx, r, metadataDir, func(o Object) (metadataName, bool) { return parseMetadata(o.Name) })
 	if err != nil {
 		return nil, fmt.Errorf("list the archived metadata: %w", err)
@@ -185,7 +185,7 @@ func appendChecksum(to, of []byte) []byte {
 
 // pruneMetadata removes the series that end before the oldest backup.
 func (r *Repo) pruneMetadata(ctx context.Context, oldest Backup) error {
-	list, err := r.Metadata(ctx, 0)
+	list, err := r.ListMetadataSeries(ctx, 0)
 	for _, s := range list {
 		// Keep a series that a node may still be appending to. Its later objects would be useless without the earlier
 		// ones.

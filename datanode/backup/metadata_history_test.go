@@ -9,7 +9,7 @@ import (
 
 func onlySeries(t *testing.T, r *Repo) Series {
 	t.Helper()
-	list, err := r.Metadata(t.Context(), 0)
+	list, err := r.ListMetadataSeries(t.Context(), 0)
 	if must(t, err); len(list) != 1 {
 		t.Fatalf("the series are %+v", list)
 	}

@@ -88,11 +88,11 @@ func (r *Repo) resolveOwnership(ctx context.Context, list []Backup) (ownership, 
 		own.cluster = cmp.Or(owner, newest)
 	}
 	for _, incarnation := range r.Incarnations {
-		own.addDisk(incarnation)
+		own.addIncarnation(incarnation)
 	}
 	for _, o := range origins {
 		if o.cluster == own.cluster {
-			own.addDisk(o.incarnation)
+			own.addIncarnation(o.incarnation)
 		}
 	}
 	for _, b := range list {
@@ -102,7 +102,7 @@ func (r *Repo) resolveOwnership(ctx context.Context, list []Backup) (ownership, 
 	return own, nil
 }
 
-func (o ownership) addDisk(incarnation string) {
+func (o ownership) addIncarnation(incarnation string) {
 	o.incarnations[strings.ToLower(incarnation)], o.disks[diskName(incarnation)] = true, true
 }
 

@@ -111,7 +111,7 @@ func (r *Repo) attempt(ctx context.Context, f func(ctx context.Context, progress
 // same.
 func (r *Repo) writeIfAbsent(ctx context.Context, name string, size int64, open func() (io.ReadCloser, error)) (sum string, err error) {
 	var stored string
-	err = r.get(ctx, name, func(in io.Reader) (err error) {
+	err = r.withObjectReader(ctx, name, func(in io.Reader) (err error) {
 		stored, err = digest(in)
 		return err
 	})
@@ -218,9 +218,9 @@ func (r *Repo) objects(ctx context.Context, prefix string) (all map[string]Objec
 	return all, nil
 }
 
-// get calls take with the object's decrypted content. On a retry, take is called again from the start. A decryption
+// withObjectReader calls take with the object's decrypted content. On a retry, take is called again from the start. A decryption
 // error is returned as *Damaged. An error of take itself is returned unchanged.
-func (r *Repo) get(ctx context.Context, name string, take func(io.Reader) error) error {
+func (r *Repo) withObjectReader(ctx context.Context, name string, take func(io.Reader) error) error {
 	return r.withRetry(ctx, func(ctx context.Context, progressed func()) (err error) {
 		in, err := r.Storage.Get(ctx, name)
 		if err != nil {
@@ -247,7 +247,7 @@ func (r *Repo) get(ctx context.Context, name string, take func(io.Reader) error)
 
 // readAll returns an object's decrypted content, up to limit bytes.
 func (r *Repo) readAll(ctx context.Context, name string, limit int64) (data []byte, err error) {
-	err = r.get(ctx, name, func(in io.Reader) (err error) {
+	err = r.withObjectReader(ctx, name, func(in io.Reader) (err error) {
 		data, err = io.ReadAll(io.LimitReader(in, limit))
 		return err
 	})

@@ -20,7 +20,7 @@ func TestGroupsShareADestination(t *testing.T) {
 				Now: func() time.Time { return time.Now().Add(grace + time.Hour) },
 			}
 		}
-		if err := repos[2].Check(ctx); !errors.Is(err, ErrUnclaimed) {
+		if err := repos[2].CheckMayWrite(ctx); !errors.Is(err, ErrUnclaimed) {
 			t.Fatalf("before the claim: %v", err)
 		}
 		must(t, repos[2].Claim(ctx, "c"))

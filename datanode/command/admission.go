@@ -28,7 +28,7 @@ func (e *Executor) admit(s *Session, handle StoreHandle, cmds []redcon.Command) 
 			handle.Release()
 		}
 	}()
-	if !e.route(s, handle, cmds[0].Args) {
+	if !e.admitSession(s, handle, cmds[0].Args) {
 		return nil
 	}
 	s.push.DrainAndPause(s.Out) // Messages that have already arrived go before the replies.
@@ -44,9 +44,9 @@ func (e *Executor) admit(s *Session, handle StoreHandle, cmds []redcon.Command) 
 	return part.plan[:n]
 }
 
-// route checks the session's token against the handle's view, and reports whether this node executes the session's next
+// admitSession checks the session's token against the handle's view, and reports whether this node executes the session's next
 // command, args.
-func (e *Executor) route(s *Session, handle StoreHandle, args [][]byte) bool {
+func (e *Executor) admitSession(s *Session, handle StoreHandle, args [][]byte) bool {
 	if s.kind.forwarded() && !handle.Primary() {
 		s.stopAttempt(waitPrimary)
 		return false
@@ -104,22 +104,22 @@ func (e *Executor) checkDelays(s *Session, handle StoreHandle, plan []planned, c
 		return 0
 	}
 	switch first := &plan[0]; {
-	case s.checkSubscribeBarrier(first), s.ns.clusterMode && e.checkRedirect(s, handle, plan):
+	case s.checkSubscribeBarrier(first), s.ns.clusterMode && e.holdIfBecomingPrimary(s, handle, plan):
 	case s.Out.Len() > s.output.flushed && first.mayBlock(cmds[0].Args):
 		s.stopAttempt(sendReplies)
 	case first.kind != kindPrimarySession && s.hasUnappliedWrite(handle) && (usesData(plan) || first.flags&family.FlagCounts != 0 || s.isExec(first)):
 		s.stopAttempt(waitOwnWrite)
 	case first.kind == kindStandalone:
-		return e.checkStandalone(s, handle, plan)
+		return e.checkStandaloneDelays(s, handle, plan)
 	default:
 		return len(plan)
 	}
 	return 0
 }
 
-// checkStandalone is the part of checkDelays for a command without a transaction. For the other commands, the store
+// checkStandaloneDelays is the part of checkDelays for a command without a transaction. For the other commands, the store
 // makes these checks when their transaction begins and commits.
-func (e *Executor) checkStandalone(s *Session, handle StoreHandle, plan []planned) int {
+func (e *Executor) checkStandaloneDelays(s *Session, handle StoreHandle, plan []planned) int {
 	switch moving := s.checkMoveState(handle, &plan[0]); {
 	case moving != nil && s.request.gaveUp == noRefusal:
 		s.holdForMove(moving)

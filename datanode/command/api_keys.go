@@ -29,10 +29,10 @@ func (a *apiSession) callOrProblem(args [][]byte) ([]byte, *apiProblem) {
 	return nil, &apiProblem{adminapi.CodePrecondition, text} // A retry won't help, for example with damaged data.
 }
 
-// browse calls read in place of the function of a read command. That command determines the locks, and is what the
+// runAsReadCommand calls read in place of the function of a read command. That command determines the locks, and is what the
 // statistics, MONITOR and the slow log show. read's result is charged as the command's reply. Its lookups count neither
 // as hits and misses, nor as accesses for eviction. It may be called more than once.
-func (a *apiSession) browse(args [][]byte, read func(*Ctx, *browse.Reader) ([]byte, error)) (result []byte, p *apiProblem) {
+func (a *apiSession) runAsReadCommand(args [][]byte, read func(*Ctx, *browse.Reader) ([]byte, error)) (result []byte, p *apiProblem) {
 	var err error
 	cmd := *find(a.ex.table.byName, args[0])
 	cmd.access = accessNever
@@ -65,7 +65,7 @@ func (a *apiSession) readKeys() ([]byte, *apiProblem) {
 	if a.r.GetOp() == atollpb.AccessOp_ACCESS_OP_GET_KEY {
 		args = words("TYPE", subject)
 	}
-	return a.browse(args, func(c *Ctx, r *browse.Reader) ([]byte, error) {
+	return a.runAsReadCommand(args, func(c *Ctx, r *browse.Reader) ([]byte, error) {
 		switch a.r.GetOp() {
 		case atollpb.AccessOp_ACCESS_OP_GET_KEY:
 			value, err := r.Value(subject)
@@ -91,7 +91,7 @@ func (a *apiSession) readKeys() ([]byte, *apiProblem) {
 func (a *apiSession) deleteKeys() ([]byte, *apiProblem) {
 	var names [][]byte
 	var step adminapi.KeyCount
-	_, p := a.browse(a.scanArgs(), func(_ *Ctx, r *browse.Reader) (_ []byte, err error) {
+	_, p := a.runAsReadCommand(a.scanArgs(), func(_ *Ctx, r *browse.Reader) (_ []byte, err error) {
 		names, step.Next, err = r.KeysToDelete(a.r.GetSubject())
 		return nil, err
 	})

@@ -71,7 +71,7 @@ func (a *apiSession) serve(split func([]byte) ([]string, bool)) ([]byte, *apiPro
 	}
 	requests := &a.s.ns.state.apiOwnRequests
 	// The time 0 ignores the token's expiry, which admitAPI checks.
-	if g, _ := a.s.auth.view.TokenGrant(a.r.GetTokenId(), 0); g.Admin() || g.NamespaceID != a.r.GetNamespaceId() {
+	if g, _ := a.s.auth.view.TokenGrant(a.r.GetTokenId(), 0); g.IsAdmin() || g.NamespaceID != a.r.GetNamespaceId() {
 		requests = &a.s.ns.state.apiOtherRequests
 	}
 	defer requests.Add(-1)
@@ -130,11 +130,11 @@ func (a *apiSession) open() *apiProblem {
 		}
 		if handle.View().Revision() >= a.r.GetRevision() {
 			defer handle.Release()
-			if p := a.ex.checkAPI(handle, g.NamespaceID); p != nil {
+			if p := a.ex.checkPrimaryForAPI(handle, g.NamespaceID); p != nil {
 				return p
 			}
 			a.ex.applyGrant(a.s, handle.View(), g)
-			a.s.Out.ChargeTo(a.s.Memory())
+			a.s.Out.ChargeTo(a.s.MemoryAccount())
 			if a.s.DB != 0 && (a.s.ns.ignoreSelect || a.s.apiInClusterMode()) {
 				return &apiProblem{adminapi.CodeInvalid, "db: only database 0 is available while the namespace is in cluster mode or ignores SELECT"}
 			}
@@ -164,12 +164,12 @@ func (s *Session) displayAddr() string {
 	return s.Peer.Remote
 }
 
-// checkAPI returns a problem unless this node is the primary of the group that owns the namespace.
-func (e *Executor) checkAPI(handle StoreHandle, namespace uint64) *apiProblem {
+// checkPrimaryForAPI returns a problem unless this node is the primary of the group that owns the namespace.
+func (e *Executor) checkPrimaryForAPI(handle StoreHandle, namespace uint64) *apiProblem {
 	switch ns := handle.View().Namespace(namespace); {
 	case ns == nil || !ns.Active():
 		return &apiProblem{adminapi.CodeNotFound, "the namespace has been deleted"}
-	case ns.Owner() != e.groupID():
+	case ns.OwnerGroupID() != e.groupID():
 		return unavailable("the namespace has just moved to another group")
 	case !handle.Primary():
 		return unavailable("the primary of the namespace's group is changing")
@@ -181,7 +181,7 @@ func (e *Executor) checkAPI(handle StoreHandle, namespace uint64) *apiProblem {
 // false.
 func (e *Executor) admitAPI(s *Session, handle StoreHandle) bool {
 	id := s.auth.grant.NamespaceID
-	if s.apiRefusal = e.checkAPI(handle, id); s.apiRefusal == nil && handle.View().Namespace(id).Suspended {
+	if s.apiRefusal = e.checkPrimaryForAPI(handle, id); s.apiRefusal == nil && handle.View().Namespace(id).Suspended {
 		s.apiRefusal = &apiProblem{adminapi.CodePrecondition, "the namespace is suspended: resume it first"}
 	}
 	if _, valid := handle.View().TokenGrant(s.auth.grant.TokenID, e.env.Clock().UnixMilli()); s.apiRefusal == nil && !valid { // P3

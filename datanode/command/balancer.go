@@ -26,12 +26,12 @@ import (
 //   - Open transactions and subscriptions travel (pubsub_move.go). Watched keys count as changed, and connections that
 //     track keys or monitor are closed.
 
-// FollowPrimary marks a session that has come through a balancer. Call it before the session's first command.
-func (s *Session) FollowPrimary() { s.handoff.balanced = true }
+// SetFollowsPrimary marks a session that has come through a balancer. Call it before the session's first command.
+func (s *Session) SetFollowsPrimary() { s.handoff.balanced = true }
 
 // followsPrimary reports whether the session must run on the primary if it has grant g. Admins work with single nodes.
 func (s *Session) followsPrimary(g *tenant.Grant) bool {
-	return s.handoff.balanced && s.handoff.allowed && g.Valid() && !g.Admin() && !g.IsAnonymous()
+	return s.handoff.balanced && s.handoff.allowed && g.Valid() && !g.IsAdmin() && !g.IsAnonymous()
 }
 
 // mayBeOnWrongNode reports whether the session's commands may have to leave this node, or to wait until it is the primary.
@@ -39,8 +39,8 @@ func (s *Session) mayBeOnWrongNode(handle StoreHandle) bool {
 	return s.place.foreign || s.followsPrimary(&s.auth.grant) && (!handle.Primary() || handle.Store().Role() != store.Primary)
 }
 
-// applyEpoch records the epoch of the owner's primary, for a session that follows it.
-func (s *Session) applyEpoch(owner *atollpb.Group, isPrimary bool) {
+// recordPrimaryEpoch records the epoch of the owner's primary, for a session that follows it.
+func (s *Session) recordPrimaryEpoch(owner *atollpb.Group, isPrimary bool) {
 	switch last := s.place.epoch.Load(); {
 	case !s.followsPrimary(&s.auth.grant):
 		s.place.epoch.Store(0)
@@ -60,9 +60,9 @@ func (e *Executor) holdForPrimary(s *Session) bool {
 	return s.attemptStopped()
 }
 
-// FollowPrimaries wakes the sessions that follow a primary and have not noticed that it has changed in view v. Unless all
+// WakeOnPrimaryChange wakes the sessions that follow a primary and have not noticed that it has changed in view v. Unless all
 // is true, it only looks for them if this node's group has a new epoch. Only one goroutine may call it at a time.
-func (e *Executor) FollowPrimaries(v *tenant.View, all bool) {
+func (e *Executor) WakeOnPrimaryChange(v *tenant.View, all bool) {
 	epoch := v.Group(e.groupID()).GetEpoch()
 	if !all && epoch == e.followedEpoch {
 		return

@@ -22,13 +22,13 @@ func TestP12NoReadWithoutThePrimaryRole(t *testing.T) {
 			open := func() *command.Session {
 				s := h.old.Session(t, "")
 				s.AllowHandoff()
-				s.FollowPrimary()
+				s.SetFollowsPrimary()
 				expect(t, h.old, s, "AUTH "+commandtest.AWriteSecret, "+OK", "SET k v", "+OK")
 				return s
 			}
 			resumed, refused, routed := open(), open(), open()
 
-			h.old.Node.Data.Stop(role)
+			h.old.Node.Data.StopWrites(role)
 			batcher := h.old.Executor.NewBatcher()
 			batcher.Begin()
 			if batcher.Offer(resumed, []redcon.Command{{Args: [][]byte{[]byte("GET"), []byte("k")}}}) != command.Refused {
@@ -45,7 +45,7 @@ func TestP12NoReadWithoutThePrimaryRole(t *testing.T) {
 			}
 
 			time.Sleep(time.Minute)
-			h.old.Node.Data.Stop(role)
+			h.old.Node.Data.StopWrites(role)
 			if got := h.old.Do(t, refused, "GET", "k"); !strings.HasPrefix(got, "-TRYAGAIN ") {
 				t.Errorf("after the timeout: %q", got)
 			}
@@ -64,7 +64,7 @@ func TestP12NoReadWithoutThePrimaryRole(t *testing.T) {
 func balancedSession(t *testing.T, b *commandtest.Bench) *command.Session {
 	s := b.Session(t, "")
 	s.AllowHandoff()
-	s.FollowPrimary()
+	s.SetFollowsPrimary()
 	expect(t, b, s, "AUTH "+commandtest.AWriteSecret, "+OK")
 	return s
 }

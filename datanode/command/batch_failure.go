@@ -52,12 +52,12 @@ func (e *Executor) rerunPreceding(sc *scratch, parts []batchPart, handle StoreHa
 	}
 }
 
-// yieldToScript abandons a batch whose locks are held by a long-running script. The batch's sessions then wait for the
+// abandonForBusyScript abandons a batch whose locks are held by a long-running script. The batch's sessions then wait for the
 // script, without holding a store handle or occupying a network worker.
-func (sc *scratch) yieldToScript(parts []batchPart) {
+func (sc *scratch) abandonForBusyScript(parts []batchPart) {
 	for i := range parts {
 		s := parts[i].session
-		s.request.ownBatch, s.request.lockFreed = true, sc.tx.LockFreeSignal()
+		s.request.ownBatch, s.request.lockFreed = true, sc.tx.LockReleased()
 		s.stopAttempt(replan)
 	}
 	sc.ctx = Ctx{}
@@ -67,7 +67,7 @@ func (sc *scratch) yieldToScript(parts []batchPart) {
 func (e *Executor) failBatch(sc *scratch, parts []batchPart, err error) {
 	for i := range parts {
 		part, s := &parts[i], parts[i].session
-		s.cancelStop(waitKeys) // The error is the blocking command's reply.
+		s.cancelAttemptStop(waitKeys) // The error is the blocking command's reply.
 		s.multi.published = nil
 		s.makeRoomForError()
 		if part.isMulti {

@@ -36,9 +36,9 @@ const (
 	kindQueue               // Is queued for EXEC.
 )
 
-// planned checks a command (arity, permissions and so on) and decides how to execute it. During EXEC, every command
+// planCommand checks a command (arity, permissions and so on) and decides how to execute it. During EXEC, every command
 // runs in the transaction's batch, including commands that normally run outside a batch.
-func (c *candidate) planned() planned {
+func (c *candidate) planCommand() planned {
 	p := planned{refusal: c.ex.runPrechecks(c), cmd: c.cmd}
 	if p.refusal != "" {
 		return p // The zero kind is kindRefused.
@@ -70,7 +70,7 @@ func (e *Executor) plan(dst []planned, c *candidate, s *Session, handle StoreHan
 	bytes, primary, writeRefusal := 0, handle.Primary(), storeWriteRefusal(handle.Store())
 	for i := range cmds {
 		*c = candidate{ex: e, session: s, args: cmds[i].Args, store: handle.Store(), handle: handle, primary: primary, writeRefusal: writeRefusal}
-		p := c.planned()
+		p := c.planCommand()
 		alone := p.kind == kindStandalone || p.kind == kindPrimarySession || p.kind == kindData && (p.flags&family.FlagExclusive != 0 || p.script != nil && s.request.ownBatch)
 		if s.isExec(&p) && (s.multi.writes || e.pauses.Any() && c.queuedMayWrite()) {
 			p.flags |= family.FlagWrite // CLIENT PAUSE WRITE must delay this EXEC.
@@ -120,7 +120,7 @@ func (c *command) usesStore() bool {
 // lockPlan returns the options of the batch's store transaction, including the hashes of all keys to lock.
 func (e *Executor) lockPlan(sc *scratch, parts []batchPart, handle StoreHandle) store.TxOptions {
 	sc.hashes = sc.hashes[:0]
-	r := store.TxOptions{Revision: handle.View().Revision(), Frees: true, Gathered: sc.awaitIndex != nil, Waits: sc.onWait, Memory: parts[0].session.Memory()}
+	r := store.TxOptions{Revision: handle.View().Revision(), Frees: true, Gathered: sc.awaitIndex != nil, Waits: sc.onWait, Memory: parts[0].session.MemoryAccount()}
 	sc.admission = parts[0].session.place.admission // A copy, because AUTH in a transaction changes the session's.
 	r.Admission = &sc.admission
 	for i := range parts {
@@ -158,7 +158,7 @@ func (e *Executor) lockPlan(sc *scratch, parts []batchPart, handle StoreHandle) 
 		}
 	}
 	if b := &parts[0].session.ns.state.blocked; r.Write && !r.Exclusive && b.Len() > 0 {
-		sc.hashes = b.LockDestinations(sc.hashes, sc.plannedKeys(parts))
+		sc.hashes = b.AppendDestinationLocks(sc.hashes, sc.plannedKeys(parts))
 	}
 	r.Hashes = sc.hashes
 	return r

@@ -56,10 +56,10 @@ func (p *preloader) addCall(db int, call *planned, args [][]byte) {
 	}
 }
 
-// wait preloads the rows of one session's commands on the calling goroutine, which must hold no locks.
-func (p *preloader) wait(e *Executor, part *batchPart, st *store.Store) {
+// preloadNow preloads the rows of one session's commands on the calling goroutine, which must hold no locks.
+func (p *preloader) preloadNow(e *Executor, part *batchPart, st *store.Store) {
 	for round := 0; p.collect(e, part, st, round); round++ {
-		p.Wait()
+		p.ReadAndWait()
 		p.Reset(nil)
 	}
 }
@@ -94,6 +94,6 @@ func (e *Executor) mayPreload(part *batchPart) bool {
 		bytes += len(part.cmds[i].Raw)
 	}
 	return (limits.OutBytes.Hard == 0 || rates.outBytes.hasCapacity(now)) &&
-		(limits.Commands.Hard == 0 || rates.preloadCommands.take(len(part.plan), limits.Commands.Hard, now)) &&
-		(limits.InBytes.Hard == 0 || rates.preloadBytes.take(bytes, limits.InBytes.Hard, now))
+		(limits.Commands.Hard == 0 || rates.preloadCommands.tryCharge(len(part.plan), limits.Commands.Hard, now)) &&
+		(limits.InBytes.Hard == 0 || rates.preloadBytes.tryCharge(bytes, limits.InBytes.Hard, now))
 }

@@ -95,5 +95,5 @@ func (sc *scratch) endBatch(st *namespaceState, err error) {
 	sc.dependsOn = sc.tx.DependencyIndex()
 	sc.tx.End()
 	sc.reserved.release()
-	sc.trim()
+	sc.trimKeyBuffers()
 }

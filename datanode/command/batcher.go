@@ -49,7 +49,7 @@ import (
 // Namespaces never share a batch, because each has its own locks, limits and events.
 
 // Batcher combines the commands that have arrived on many connections into few batches. In each iteration, an event
-// loop calls Begin, then Offer for each connection, then Order, Execute and End. While the loop is in Execute, other
+// loop calls Begin, then Offer for each connection, then SortBatches, Execute and End. While the loop is in Execute, other
 // goroutines may call Execute too, to share the work.
 type Batcher struct {
 	ex        *Executor
@@ -138,7 +138,7 @@ func (h *sharedHandle) Release() {
 // the case if the state of the disk is unknown, if push messages may lie between the replies, or if the connection is
 // already closing.
 func (s *Session) FailUnconfirmedReplies(n int, err error) bool {
-	if !errors.Is(err, store.ErrMaybe) || s.Pushes() != nil || s.conn.closing {
+	if !errors.Is(err, store.ErrMaybe) || s.PushQueue() != nil || s.conn.closing {
 		return false
 	}
 	s.Out.Truncate(0)
@@ -190,7 +190,7 @@ func SurviveEpochChange(all []*PendingCommit) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), waitRules[waitNextEpoch].timeout(e))
 	defer cancel()
 	for _, u := range all {
-		if !u.committed && (u.pending == nil || u.pending.await(ctx, e.node) != nil) {
+		if !u.committed && (u.pending == nil || u.pending.waitForNextEpoch(ctx, e.node) != nil) {
 			return false
 		}
 	}
@@ -367,8 +367,8 @@ func areShort(plan []planned, all int) (write, ok bool) {
 	return write, true
 }
 
-// Order sorts the iteration's batches so that those with fewer commands run first. Call it before Execute.
-func (b *Batcher) Order() {
+// SortBatches sorts the iteration's batches so that those with fewer commands run first. Call it before Execute.
+func (b *Batcher) SortBatches() {
 	if len(b.groups) > 1 {
 		slices.SortStableFunc(b.groups, func(x, y batchGroup) int { return x.commands - y.commands })
 	}

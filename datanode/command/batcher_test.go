@@ -69,7 +69,7 @@ func TestShortBatchesFirst(t *testing.T) {
 			t.Fatal("it doesn't join")
 		}
 	}
-	j.Order()
+	j.SortBatches()
 	var order []int
 	j.Execute(scratch, nil, func(r command.BatchResult) { order = append(order, r.Numbers...) })
 	j.End()
@@ -172,7 +172,7 @@ func TestSplitBatchIsChargedOnce(t *testing.T) {
 func TestFailedSharedBatchWritesNothing(t *testing.T) {
 	b := commandtest.New(t)
 	sessions := []*command.Session{b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.BWriteSecret)}
-	b.Node.Data.Stop(store.Quiesced)
+	b.Node.Data.StopWrites(store.Quiesced)
 	got := executeShared(t, b.Executor.NewBatcher(), sessions, [][]redcon.Command{pipelineOf("SET k v", "PING"), pipelineOf("NOSUCH", "INCR n"), pipelineOf("GET k")})
 	if !strings.HasPrefix(got[0], "-") || !strings.HasSuffix(got[0], "+PONG\r\n") || strings.Count(got[1], "-") < 2 || !strings.HasPrefix(got[1], "-ERR unknown command") ||
 		strings.Contains(got[1], ":1") || got[2] != "$-1\r\n" {
@@ -397,7 +397,7 @@ func TestLargeRepliesAreSentAtOnce(t *testing.T) {
 			t.Fatal("it doesn't join")
 		}
 	}
-	j.Order()
+	j.SortBatches()
 	var runs []string
 	j.Execute(new(command.BatchScratch), nil, func(r command.BatchResult) { runs = append(runs, fmt.Sprint(r.Numbers)) })
 	if want := []string{"[4]", "[0]", "[1 2]", "[3]"}; !slices.Equal(runs, want) {

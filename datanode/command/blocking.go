@@ -130,14 +130,14 @@ func (e *Executor) executeWaiter(sc *scratch, r *rules, w *waiter, k blocking.Ke
 	call, s := &w.Call, w.Call.session
 	call.releaseReply()
 	call.out = s.Out.NewEmpty()
-	call.out.ChargeTo(s.Memory())
+	call.out.ChargeTo(s.MemoryAccount())
 	c := sc.ctx
 	c.Client = &c
 	c.bindSession(s)
 	c.Out, c.waiter, c.Waited, c.Served, c.ServedKey = call.out, w, true, true, k.Name
 	refusal := noRefusal
 	if r != nil {
-		refusal = r.checkQuota(sc, s.ns.state, k.DB, call.cmd, call.args)
+		refusal = r.checkAndReserveQuota(sc, s.ns.state, k.DB, call.cmd, call.args)
 		if r.evicts && isQuotaError(refusal) { // The command only moves data, and the worker evicts what little it adds.
 			refusal = noRefusal
 		}
@@ -160,10 +160,10 @@ func (e *Executor) executeWaiter(sc *scratch, r *rules, w *waiter, k blocking.Ke
 func (sc *scratch) finishWaiters(err error) {
 	unconfirmed := err != nil && (errors.Is(err, store.ErrMaybe) || errors.Is(err, errMaybe))
 	if err != nil && !unconfirmed {
-		sc.blocking.Fail(errors.Is(err, errRestartBatch) || errors.Is(err, errSplit))
+		sc.blocking.UnclaimServed(errors.Is(err, errRestartBatch) || errors.Is(err, errSplit))
 		return
 	}
-	sc.blocking.Commit(func(c *blockedCall) {
-		c.entry, c.dependsOn, c.unconfirmed = position.In(sc.ctx.handle.Store(), sc.tx.Index()), sc.tx.DependencyIndex(), unconfirmed
+	sc.blocking.WakeServed(func(c *blockedCall) {
+		c.entry, c.dependsOn, c.unconfirmed = position.In(sc.ctx.handle.Store(), sc.tx.LogIndex()), sc.tx.DependencyIndex(), unconfirmed
 	})
 }

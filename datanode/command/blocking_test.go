@@ -209,12 +209,12 @@ func TestWaitsEnd(t *testing.T) {
 		"shutdown":   {"BLPOP k 0", func(w *waiters, _ *command.Session) { w.session[0].InterruptWaits() }, ""},
 		"no primary": {"BLPOP k 0", func(w *waiters, _ *command.Session) {
 			w.b.Node.SetReplica(true)
-			w.b.Executor.ReleaseWaiters()
+			w.b.Executor.UnblockIfNotPrimary()
 			w.b.Node.SetReplica(false)
 		}, "-UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)\r\n"},
 		"loading": {"BLPOP k 0", func(w *waiters, _ *command.Session) {
 			w.b.Node.SetLoading(true)
-			w.b.Executor.ReleaseWaiters()
+			w.b.Executor.UnblockIfNotPrimary()
 			w.b.Node.SetLoading(false)
 		}, "-UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)\r\n"},
 	} {
@@ -223,7 +223,7 @@ func TestWaitsEnd(t *testing.T) {
 				b := commandtest.NewWith(t, command.All(), command.Limits{}) // no forwarding, or the waiter would be forwarded too
 				w, s := &waiters{t: t, b: b}, b.Session(t, commandtest.AWriteSecret)
 				w.wait(commandtest.AWriteSecret, tt.wait)
-				w.b.Executor.ReleaseWaiters() // has no effect on a primary
+				w.b.Executor.UnblockIfNotPrimary() // has no effect on a primary
 				tt.end(w, s)
 				w.answered(0, tt.want)
 				w.blocked(0)
@@ -243,7 +243,7 @@ func testWaitersOfAFailedBatch(t *testing.T) {
 	s, hurried := w.b.Session(t, commandtest.AWriteSecret), w.b.Session(t, commandtest.AWriteSecret)
 	hurried.InterruptWaits()
 	w.wait(commandtest.AWriteSecret, "BLPOP k 0")
-	w.b.Node.Data.Stop(store.Quiesced)
+	w.b.Node.Data.StopWrites(store.Quiesced)
 	expect(t, w.b, hurried, "RPUSH k lost", "-TRYAGAIN")
 	w.b.Node.Data.Resume()
 	w.blocked(1)

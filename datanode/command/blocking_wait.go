@@ -54,7 +54,7 @@ func (e *Executor) awaitServed(ctx context.Context, s *Session) int {
 		e.stopWaiting(s)
 		return 0
 	}
-	s.resetCaching(w.Call.cmd)
+	s.resetClientCaching(w.Call.cmd)
 	s.finishReplies(start, w.Call.cmd.Flags)
 	return 1
 }
@@ -66,7 +66,7 @@ func (e *Executor) answerServed(ctx context.Context, s *Session, call *blockedCa
 	if call.entry.Index > 0 {
 		s.recordWrite(call.entry)
 	}
-	if (call.unconfirmed || !e.awaitCommit(call.dependsOn, s.ns.durability)) && e.awaitNextEpoch(ctx, s, call.pending()) != nil {
+	if (call.unconfirmed || !e.awaitCommit(call.dependsOn, s.ns.durability)) && e.awaitNextEpoch(ctx, s, call.replyDependency()) != nil {
 		s.conn.drop = true
 		return
 	}
@@ -121,9 +121,9 @@ func (s *Session) checkServedMeanwhile(answered int) bool {
 	return true
 }
 
-// ReleaseWaiters unblocks all blocked clients if this node is no longer the primary, because the writes that they wait
+// UnblockIfNotPrimary unblocks all blocked clients if this node is no longer the primary, because the writes that they wait
 // for now go to another node.
-func (e *Executor) ReleaseWaiters() {
+func (e *Executor) UnblockIfNotPrimary() {
 	if e.blocked.Load() == 0 {
 		return
 	}

@@ -26,7 +26,7 @@ func popBeside(t *testing.T, b *commandtest.Bench) (reply <-chan string) {
 func TestRetriedPopTakesOneElement(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		b := commandtest.NewWith(t, command.All(), command.Limits{HoldTimeout: time.Minute})
-		b.Node.Data.Stop(store.Quiesced)
+		b.Node.Data.StopWrites(store.Quiesced)
 		reply := popBeside(t, b)
 		b.Node.Data.Resume()
 		bubbletest.Wait()

@@ -73,7 +73,7 @@ func (c *Ctx) users() (list []user) {
 	}
 	for t := range v.Tokens(own.NamespaceID) {
 		g := tenant.Grant{Role: t.Role}
-		if g.Admin() && !own.Admin() || !g.MayOpenSession() { // Tokens that are only for the admin API aren't users.
+		if g.IsAdmin() && !own.IsAdmin() || !g.MayOpenSession() { // Tokens that are only for the admin API aren't users.
 			continue
 		}
 		list = append(list, user{t.ID, t.Role, t.ExpiresMS == 0 || now < t.ExpiresMS, false})
@@ -91,8 +91,8 @@ func (c *Ctx) user(name []byte) (user, bool) {
 	return user{}, false
 }
 
-// commands returns the Redis ACL rules that are closest to the user's role.
-func (u *user) commands() string {
+// aclRules returns the Redis ACL rules that are closest to the user's role.
+func (u *user) aclRules() string {
 	switch u.role {
 	case atollpb.Role_ROLE_ADMIN:
 		return "+@all"
@@ -119,7 +119,7 @@ func aclList(c *Ctx) {
 	c.Out.Array(len(list))
 	for i := range list {
 		u := &list[i]
-		c.Out.BulkString("user " + u.name + " " + strings.Join(u.flags(), " ") + " ~* &* " + u.commands())
+		c.Out.BulkString("user " + u.name + " " + strings.Join(u.flags(), " ") + " ~* &* " + u.aclRules())
 	}
 }
 
@@ -145,7 +145,7 @@ func aclGetUser(c *Ctx) {
 	writeElements(c.Out, flags)
 	c.Out.BulkString("passwords")
 	c.Out.Array(0)
-	textField(c.Out, "commands", u.commands())
+	textField(c.Out, "commands", u.aclRules())
 	textField(c.Out, "keys", "~*")
 	textField(c.Out, "channels", "&*")
 	c.Out.BulkString("selectors")

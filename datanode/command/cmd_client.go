@@ -169,14 +169,14 @@ func (c *Ctx) canSee(s *Session) (g tenant.Grant, ok bool) {
 	}
 	own := &c.Session.auth.grant
 	g = s.sharedGrant()
-	return g, own.Admin() || g.NamespaceID == own.NamespaceID && !g.Admin()
+	return g, own.IsAdmin() || g.NamespaceID == own.NamespaceID && !g.IsAdmin()
 }
 
 // mayKill reports whether the calling client may kill or unblock a session that has the permissions g. A client must
 // not affect a session with more permissions than its own.
 func (c *Ctx) mayKill(g *tenant.Grant) bool {
 	own := &c.Session.auth.grant
-	return g.TokenID == own.TokenID || own.AtLeast(g)
+	return g.TokenID == own.TokenID || own.HasRoleAtLeast(g)
 }
 
 func (s *Session) sharedGrant() tenant.Grant {
@@ -207,7 +207,7 @@ func clientKill(c *Ctx) {
 	var refusal Error
 	byAddress := len(c.Args) == 3 // The old form, which may also close the caller's connection.
 	if byAddress {
-		test, _ := c.parseClientTest("addr", false, c.Args[2])
+		test, _ := c.parseFilterCondition("addr", false, c.Args[2])
 		f.tests = map[string]clientTest{"addr": test}
 	} else if f, refusal = c.parseClientFilter(true); refusal != "" {
 		c.Fail(refusal)

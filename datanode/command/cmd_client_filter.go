@@ -53,7 +53,7 @@ func (c *Ctx) parseClientFilter(kill bool) (f clientFilter, refusal Error) {
 			f.skipMe = is(args[1], "yes")
 		default:
 			var test clientTest
-			test, refusal = c.parseClientTest(name, not, args[1])
+			test, refusal = c.parseFilterCondition(name, not, args[1])
 			// An empty value may come from an unset variable in a shell script, and must not close every connection.
 			matchesNothing := kill && len(args[1]) == 0
 			f.tests[word] = func(s *Session) bool { return !matchesNothing && test(s) != not }
@@ -90,9 +90,9 @@ func (f *clientFilter) parseIDs(args [][]byte, not, kill bool) (words int, refus
 	return words, ""
 }
 
-// parseClientTest parses the value of the filter with the given name. not is true if the name had the prefix NOT-. It
+// parseFilterCondition parses the value of the filter with the given name. not is true if the name had the prefix NOT-. It
 // affects only the errors, and the caller negates the test.
-func (c *Ctx) parseClientTest(name string, not bool, value []byte) (clientTest, Error) {
+func (c *Ctx) parseFilterCondition(name string, not bool, value []byte) (clientTest, Error) {
 	// An empty value, which may come from an unset variable in a shell script, doesn't match sessions without a name.
 	equals := func(text string) bool { return text != "" && text == string(value) }
 	switch name {
@@ -188,7 +188,7 @@ func (c *Ctx) knowsUser(name string) bool {
 		return true
 	}
 	own, t := &c.Session.auth.grant, c.handle.View().Token(name)
-	return t != nil && (own.Admin() || (t.NamespaceID == own.NamespaceID && t.Role != atollpb.Role_ROLE_ADMIN))
+	return t != nil && (own.IsAdmin() || (t.NamespaceID == own.NamespaceID && t.Role != atollpb.Role_ROLE_ADMIN))
 }
 
 func (f *clientFilter) passes(s *Session) bool {
@@ -213,7 +213,7 @@ func (c *Ctx) eachClient(f *clientFilter, fn func(*Session, *tenant.Grant)) {
 		for _, id := range f.ids {
 			list = append(list, c.ex.sessions.find(id))
 		}
-	case c.Session.auth.grant.Admin():
+	case c.Session.auth.grant.IsAdmin():
 		list = c.ex.sessions.All()
 	default:
 		list = c.Session.ns.state.orderedSessions()

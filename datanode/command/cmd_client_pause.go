@@ -12,7 +12,7 @@ import (
 // until the pause ends or changes.
 func (e *Executor) checkPause(s *Session, plan []planned) (n int) {
 	left, all, changed := e.pauses.Remaining(s.scopeID(), e.env.NowMS())
-	if _, givesUp := e.mayWaitNoLonger(s, waitPause, 0); givesUp || left == 0 { // A node that stops must answer what it has read.
+	if _, givesUp := e.waitLimitReached(s, waitPause, 0); givesUp || left == 0 { // A node that stops must answer what it has read.
 		return len(plan)
 	}
 	for n < len(plan) && !plan[n].pausable(all) {
@@ -24,9 +24,9 @@ func (e *Executor) checkPause(s *Session, plan []planned) (n int) {
 	return n
 }
 
-// Paused reports whether CLIENT PAUSE stops a namespace's writes. Its keys must not change during the pause, so even
+// WritesPaused reports whether CLIENT PAUSE stops a namespace's writes. Its keys must not change during the pause, so even
 // expired keys must not be deleted.
-func (e *Executor) Paused(namespace uint64) bool {
+func (e *Executor) WritesPaused(namespace uint64) bool {
 	return e.pauses.Any() && e.pauses.Applies(namespace, e.env.NowMS())
 }
 

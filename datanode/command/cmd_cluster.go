@@ -104,7 +104,7 @@ func clusterShardID(c *Ctx) {
 
 // slotMap returns the shards of the session's namespace.
 func (c *Ctx) slotMap() *slotmap.Map {
-	s, v, status := c.Session, c.handle.View(), topologyStatus(c.ex.node.Facts(), c.ex.disconnector.CutOff())
+	s, v, status := c.Session, c.handle.View(), topologyStatus(c.ex.node.Facts(), c.ex.disconnector.IsLeaseLost())
 	m := &slotmap.Map{Shards: []slotmap.Shard{{
 		Group: status.Describe(v.GroupOf(s.auth.grant.NamespaceID), v.Node, s.Peer.TLS),
 		Slots: []slotmap.Range{{First: 0, Last: slotmap.SlotCount - 1}},

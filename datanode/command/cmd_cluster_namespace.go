@@ -77,7 +77,7 @@ func (c *Ctx) changeNamespace(op NamespaceOp, name string, secret []byte, forbid
 	v := c.Session.auth.view
 	call := NamespaceCall{Op: op, Name: name, TokenID: c.Session.auth.grant.TokenID, Client: c.Session.Peer.Remote}
 	switch {
-	case v.Default() != nil && (name == v.Default().Name || name == "default" && op != NamespaceAdd):
+	case v.DefaultNamespace() != nil && (name == v.DefaultNamespace().Name || name == "default" && op != NamespaceAdd):
 		c.Fail(forbidden)
 		return
 	case name == "" || len(name) > namespaceNameMax:
@@ -147,7 +147,7 @@ func namespaceGet(c *Ctx) {
 	if name := c.Arg(2); name != "*" {
 		ns := v.NamespaceByName(name)
 		if name == "default" {
-			ns = v.Default()
+			ns = v.DefaultNamespace()
 		}
 		if ns == nil {
 			c.Out.Null()

@@ -37,11 +37,11 @@ func (s *Session) subscribesAtOwner(ns *tenant.Namespace) bool {
 // endClusterSubscriptions closes the subscribers outside the owner of a namespace that has left cluster mode, because no
 // more messages will reach them. Those in the owner become ordinary subscribers. ns may be nil.
 func (e *Executor) endClusterSubscriptions(st *namespaceState, ns *tenant.Namespace) {
-	if ns == nil || ns.ClusterMode || st.hub.Subscribers() == 0 {
+	if ns == nil || ns.ClusterMode || st.hub.SubscriberCount() == 0 {
 		return
 	}
 	for _, s := range st.sessionsWhere(func(s *Session) bool { return s.clusterSubscriber.Load() && s.Subscribed() }) {
-		if s.clusterSubscriber.Store(false); ns.Owner() != e.groupID() {
+		if s.clusterSubscriber.Store(false); ns.OwnerGroupID() != e.groupID() {
 			s.Close()
 		}
 	}

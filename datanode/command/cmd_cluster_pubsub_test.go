@@ -71,7 +71,7 @@ func TestClusterModeSubscribersAtAChange(t *testing.T) {
 		if f.Namespaces[1].ClusterMode = tt.clusterMode; tt.before != tt.after {
 			f.Namespaces[1].Placement = &atollpb.Placement{Owner: tt.after, PlacedBy: 102}
 		}
-		b.Executor.FollowMoves(b.Install(t, f), nil, true)
+		b.Executor.HandleNamespaceMoves(b.Install(t, f), nil, true)
 		if !closed() {
 			b.Do(t, s, "PING")
 		}

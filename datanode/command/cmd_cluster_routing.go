@@ -45,7 +45,7 @@ func (s *Session) staysOnNode() bool { return s.ns.clusterMode || s.Peer.Sentine
 // usesClusterMode reports whether the session sees ns as a Redis Cluster. Admins work with individual nodes, and
 // forwarded and internal sessions have no client that could follow a redirection.
 func (s *Session) usesClusterMode(ns *tenant.Namespace) bool {
-	return ns.ClusterMode && !s.auth.grant.Admin() && !s.Peer.Sentinel && s.kind == sessionClient
+	return ns.ClusterMode && !s.auth.grant.IsAdmin() && !s.Peer.Sentinel && s.kind == sessionClient
 }
 
 // outsideShard reports whether the session is in cluster mode, and the handle's group doesn't own its namespace.
@@ -53,15 +53,15 @@ func (s *Session) outsideShard(handle StoreHandle) bool {
 	return s.ns.clusterMode && handle.View().GroupOf(s.auth.grant.NamespaceID) != handle.Group()
 }
 
-// route is the precheck of a session in cluster mode. It refuses a command whose keys are in several slots, and
+// checkClusterRouting is the precheck of a session in cluster mode. It refuses a command whose keys are in several slots, and
 // redirects a command that this node must not execute.
-func (c *candidate) route() string {
+func (c *candidate) checkClusterRouting() string {
 	s := c.session
 	if s.multi.running || c.cmd.Flags&family.FlagInMulti != 0 && c.cmd.Name != "exec" && c.cmd.Name != "watch" {
 		return "" // EXEC has been routed for the commands that it runs.
 	}
 	if c.cmd.Name == "exec" {
-		return c.routeTransaction()
+		return c.checkTransactionRouting()
 	}
 	slot, ok := c.slot(noSlot)
 	switch {
@@ -76,8 +76,8 @@ func (c *candidate) route() string {
 	return c.redirectError(slot)
 }
 
-// routeTransaction routes EXEC by the keys of all queued commands.
-func (c *candidate) routeTransaction() string {
+// checkTransactionRouting routes EXEC by the keys of all queued commands.
+func (c *candidate) checkTransactionRouting() string {
 	t := &c.session.multi
 	if !t.open || t.aborted {
 		return ""
@@ -161,18 +161,18 @@ func isRoutingError(refusal string) bool {
 // redirectDelay is how long a node that is about to become a namespace's primary holds a command before it redirects.
 const redirectDelay = 250 * time.Millisecond
 
-// checkRedirect makes the session wait for the next view if the plan redirects a command although this node is about to
+// holdIfBecomingPrimary makes the session wait for the next view if the plan redirects a command although this node is about to
 // become the namespace's primary, and reports whether it has done so.
 //
 // Nodes learn of a switchover or a move at slightly different times. If the old primary learns first, the two nodes
 // send clients to each other, and a client uses up its few redirections within a millisecond.
-func (e *Executor) checkRedirect(s *Session, handle StoreHandle, plan []planned) (waits bool) {
+func (e *Executor) holdIfBecomingPrimary(s *Session, handle StoreHandle, plan []planned) (waits bool) {
 	moved := slices.ContainsFunc(plan, func(p planned) bool { return strings.HasPrefix(p.refusal, movedPrefix) })
 	if !moved || !s.mayBecomePrimary(e, handle) {
 		return false
 	}
 	waited := s.request.waited(e.env.Clock())
-	if _, givesUp := e.mayWaitNoLonger(s, waitRedirect, waited); givesUp {
+	if _, givesUp := e.waitLimitReached(s, waitRedirect, waited); givesUp {
 		return false
 	}
 	if s.stopAttemptUntil(waitRedirect, e.node.Changed(), noDeadline, waited); handle.Newest() != handle.View() {

@@ -263,7 +263,7 @@ func TestClusterModeTrackingAcrossMove(t *testing.T) {
 	f.Namespaces[1].Placement.PlacedBy = 102
 	v := c.bench.Install(t, f)
 	for _, want := range []string{">2 $10 invalidate _", ""} {
-		c.bench.Executor.FollowMoves(v, nil, true)
+		c.bench.Executor.HandleNamespaceMoves(v, nil, true)
 		if got := heard(c.session); got != want {
 			t.Errorf("the client is told %q, want %q", got, want)
 		}

@@ -136,9 +136,9 @@ func help(c *Ctx) {
 	}
 }
 
-// keysOfCall returns the command line that COMMAND GETKEYS or GETKEYSANDFLAGS asks about, and the keys in that line. If
+// parseGetKeysArgs returns the command line that COMMAND GETKEYS or GETKEYSANDFLAGS asks about, and the keys in that line. If
 // ok is false, an error reply has been written.
-func (c *Ctx) keysOfCall() (args [][]byte, keys []reference.Key, ok bool) {
+func (c *Ctx) parseGetKeysArgs() (args [][]byte, keys []reference.Key, ok bool) {
 	args = c.Args[2:]
 	cmd := find(c.ex.table.byName, args[0])
 	if cmd != nil && cmd.subs != nil && len(args) > 1 {
@@ -147,7 +147,7 @@ func (c *Ctx) keysOfCall() (args [][]byte, keys []reference.Key, ok bool) {
 	switch {
 	case cmd == nil:
 		c.Out.Error("ERR Invalid command specified")
-	case !cmd.Keys.Any() || cmd.Keys.NotKey:
+	case !cmd.Keys.MayHaveKeys() || cmd.Keys.NotKey:
 		c.Out.Error("ERR The command has no key arguments")
 	case !cmd.ArityOK(len(args)):
 		c.Out.Error("ERR Invalid number of arguments specified for command")
@@ -162,7 +162,7 @@ func (c *Ctx) keysOfCall() (args [][]byte, keys []reference.Key, ok bool) {
 // commandGetKeys returns the handler of COMMAND GETKEYS or, if flags is true, of COMMAND GETKEYSANDFLAGS.
 func commandGetKeys(flags bool) func(*Ctx) {
 	return func(c *Ctx) {
-		args, keys, ok := c.keysOfCall()
+		args, keys, ok := c.parseGetKeysArgs()
 		if !ok {
 			return
 		}

@@ -59,7 +59,7 @@ func configSet(c *Ctx) {
 		case is(c.Args[i], "maxmemory-policy"):
 			c.Fail(config.Refusal(c.Args[i], hint+"--eviction POLICY"))
 			return
-		case !is(c.Args[i], config.Notify) && !c.Session.auth.grant.Admin():
+		case !is(c.Args[i], config.Notify) && !c.Session.auth.grant.IsAdmin():
 			c.Fail(errAdmin)
 			return
 		}

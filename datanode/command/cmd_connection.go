@@ -270,7 +270,7 @@ func ping(c *Ctx) {
 	}
 	switch len(c.Args) {
 	case 1:
-		if c.Session.auth.grant.Valid() && c.handle.Store().Damaged() != nil {
+		if c.Session.auth.grant.Valid() && c.handle.Store().FirstCorruption() != nil {
 			c.Out.Error(string(errDamaged))
 			return
 		}
@@ -299,7 +299,7 @@ func reset(c *Ctx) {
 		c.ex.sessions.monitors.Remove(&s.push)
 	}
 	s.deauthenticate(c.Env.Clock())
-	s.push.Drop()                  // Discard the messages queued for the former subscriptions or for MONITOR.
+	s.push.DiscardQueued()         // Discard the messages queued for the former subscriptions or for MONITOR.
 	if s.output.mode == replyOff { // As in Redis, CLIENT REPLY SKIP still suppresses the reply to RESET.
 		s.output.mode = replyOn
 	}

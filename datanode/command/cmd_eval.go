@@ -117,7 +117,7 @@ func (c *candidate) scriptWrites() bool {
 		return false
 	}
 	s, _ := c.findScript()
-	if s == nil && strings.HasPrefix(c.cmd.Name, "fcall") && c.functions() == nil {
+	if s == nil && strings.HasPrefix(c.cmd.Name, "fcall") && c.cachedFunctions() == nil {
 		return false // The functions aren't cached yet. The call loads them, and is planned again if needed.
 	}
 	if s == nil && c.isEvalSHA() && !c.primary && !(c.session.multi.open && c.ex.limits.ForwardWrites) {
@@ -161,7 +161,7 @@ func eval(c *Ctx) {
 
 // fillScriptResources fills in the resources that x shares with the other scripts of the session's namespace.
 func (c *Ctx) fillScriptResources(x script.Execution) *script.Execution {
-	x.Memory, x.Turns = c.Session.Memory(), &c.Session.ns.state.scriptTurns
+	x.Memory, x.Turns = c.Session.MemoryAccount(), &c.Session.ns.state.scriptTurns
 	return &x
 }
 

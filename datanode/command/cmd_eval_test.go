@@ -110,7 +110,7 @@ func TestScriptEnds(t *testing.T) {
 			t.Errorf("%s: %q, and %q is left", c.script, got, left)
 		}
 	}
-	if held := short.Executor.ScriptBytes() + roomy.Executor.ScriptBytes(); held != 0 {
+	if held := short.Executor.ScriptMemoryBytes() + roomy.Executor.ScriptMemoryBytes(); held != 0 {
 		t.Errorf("%d bytes are still held", held)
 	}
 }

@@ -30,7 +30,7 @@ func failover(c *Ctx) {
 	}
 	call, host, refusal := parseFailover(c.Args[1:])
 	if refusal == "" && !call.Abort {
-		refusal = c.switchoverTarget(&call, host)
+		refusal = c.setSwitchoverTarget(&call, host)
 	}
 	if refusal != "" {
 		c.Fail(refusal)
@@ -100,9 +100,9 @@ func parseFailover(args [][]byte) (call Switchover, address string, refusal Erro
 	return call, address, ""
 }
 
-// switchoverTarget sets call.To to the replica whose client address is address. If address is empty, it only checks
+// setSwitchoverTarget sets call.To to the replica whose client address is address. If address is empty, it only checks
 // that this node is a primary with replicas.
-func (c *Ctx) switchoverTarget(call *Switchover, address string) Error {
+func (c *Ctx) setSwitchoverTarget(call *Switchover, address string) Error {
 	handle, err := c.ex.node.Acquire(c.Session.auth.grant.NamespaceID)
 	if err != nil {
 		return Error(ErrorText(err))

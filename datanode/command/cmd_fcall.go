@@ -14,8 +14,8 @@ const (
 	errFunctionWrites  = Error("ERR Can not execute a script with write flag using *_ro command.")
 )
 
-// functions returns the namespace's cached functions without reading the store, or nil if they aren't cached.
-func (c *candidate) functions() *functions.Index {
+// cachedFunctions returns the namespace's cached functions without reading the store, or nil if they aren't cached.
+func (c *candidate) cachedFunctions() *functions.Index {
 	if c.store == nil {
 		return nil
 	}
@@ -25,7 +25,7 @@ func (c *candidate) functions() *functions.Index {
 // findFunction returns the function that the call names, or nil if it isn't cached. The result is only used to plan the
 // locks: fcall looks the function up again once it holds them.
 func (c *candidate) findFunction() *script.Script {
-	if set := c.functions(); set != nil {
+	if set := c.cachedFunctions(); set != nil {
 		if f := set.Find(c.args[1]); f != nil {
 			return &f.Script
 		}

@@ -64,7 +64,7 @@ func (c *Ctx) admitDump(dump []byte) error {
 	if count > script.FunctionsMax { // Each library has at least one function.
 		return script.ErrFunctions
 	}
-	if limit := c.Session.ns.rules.valueMax(); limit > 0 && int64(largest) > limit {
+	if limit := c.Session.ns.rules.valueBytesMax(); limit > 0 && int64(largest) > limit {
 		c.Limited++
 		return family.ErrLimitValue
 	}

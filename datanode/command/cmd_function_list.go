@@ -57,7 +57,7 @@ func functionStats(c *Ctx) {
 		return
 	}
 	var memory budget.Meter
-	memory.Reset(c.Session.Memory())
+	memory.Reset(c.Session.MemoryAccount())
 	defer memory.Reset(nil)
 	name, args, on, err := c.Session.ns.state.long.longestFunction(c.ex.elapsed(), &memory)
 	if err != nil {

@@ -83,12 +83,12 @@ func (l *loader) load(key, value []byte, expireMS int64) error {
 		if text, ok := loadText(value[1:], &l.text); ok {
 			l.SetString(key, text, expireMS)
 			l.Notify("restore", key)
-			return l.fits()
+			return l.checkTxSize()
 		}
 	}
 	d, err := datatype.OpenValue(value[0], value[1:], l.form)
 	if err == nil {
-		err = c.MayStore(d.Type())
+		err = c.CheckTypeSupported(d.Type())
 	}
 	if err != nil {
 		return err
@@ -103,10 +103,10 @@ func (l *loader) load(key, value []byte, expireMS int64) error {
 	if err := l.Restore(key, d, expireMS); err != nil {
 		return err
 	}
-	return l.fits()
+	return l.checkTxSize()
 }
 
-func (l *loader) fits() error {
+func (l *loader) checkTxSize() error {
 	if l.Tx.Size() > store.MaxTxBytes {
 		return store.ErrTooLarge
 	}

@@ -22,7 +22,7 @@ func infoCommand(c *Ctx) {
 		return
 	}
 	w := &infoWriter{Ctx: c, facts: c.ex.node.Facts()}
-	w.Admin = c.Session.auth.grant.Admin()
+	w.Admin = c.Session.auth.grant.IsAdmin()
 	sections := w.sections()
 	if c.Session.outsideShard(c.handle) { // Leave out what would describe this node's group, or a namespace without data.
 		sections = slices.DeleteFunc(sections, func(s info.Section) bool {
@@ -98,33 +98,33 @@ func (w *infoWriter) server() {
 
 func (w *infoWriter) clients() {
 	if w.Admin {
-		w.Line("connected_clients", w.ex.sessions.Len())
+		w.WriteField("connected_clients", w.ex.sessions.Len())
 	} else {
-		w.Line("connected_clients", w.Session.ns.state.tenantSessionCount())
+		w.WriteField("connected_clients", w.Session.ns.state.tenantSessionCount())
 	}
-	w.Line("maxclients", w.ex.ConnLimits().MaxClients.Load())
+	w.WriteField("maxclients", w.ex.ConnLimits().MaxClients.Load())
 	if w.Admin {
-		w.Line("blocked_clients", w.ex.blocked.Load()+w.ex.delayed.Load())
+		w.WriteField("blocked_clients", w.ex.blocked.Load()+w.ex.delayed.Load())
 	} else {
-		w.Line("blocked_clients", int64(w.Session.ns.state.blocked.Len())+w.Session.ns.state.delayed.Load())
+		w.WriteField("blocked_clients", int64(w.Session.ns.state.blocked.Len())+w.Session.ns.state.delayed.Load())
 	}
-	w.Line("tracking_clients", w.sum(func(st *namespaceState) int { return st.tracking.Clients() }))
-	w.Line("pubsub_clients", w.sum(func(st *namespaceState) int { return st.hub.Subscribers() }))
+	w.WriteField("tracking_clients", w.sum(func(st *namespaceState) int { return st.tracking.ClientCount() }))
+	w.WriteField("pubsub_clients", w.sum(func(st *namespaceState) int { return st.hub.SubscriberCount() }))
 	watching, watched := 0, 0
 	for st := range w.namespaces {
 		sessions, keys := w.handle.Store().WatchCounts(st.id)
 		watching, watched = watching+sessions, watched+keys
 	}
-	w.Line("watching_clients", watching)
-	w.Line("total_watched_keys", watched)
-	w.Line("clients_in_timeout_table", w.sum(func(st *namespaceState) int { return st.blocked.LenWithTimeout() }))
+	w.WriteField("watching_clients", watching)
+	w.WriteField("total_watched_keys", watched)
+	w.WriteField("clients_in_timeout_table", w.sum(func(st *namespaceState) int { return st.blocked.LenWithTimeout() }))
 	keys, wokenIfDeleted := 0, 0
 	for st := range w.namespaces {
 		k, woken := st.blocked.CountKeys()
 		keys, wokenIfDeleted = keys+k, wokenIfDeleted+woken
 	}
-	w.Line("total_blocking_keys", keys)
-	w.Line("total_blocking_keys_on_nokey", wokenIfDeleted)
+	w.WriteField("total_blocking_keys", keys)
+	w.WriteField("total_blocking_keys_on_nokey", wokenIfDeleted)
 }
 
 func (w *infoWriter) memory() {
@@ -149,12 +149,12 @@ func (w *infoWriter) persistence() {
 
 func (w *infoWriter) stats() {
 	w.Stats(w.visibleStats(), w.ex.elapsed())
-	w.Line("pubsub_channels", w.sum(func(st *namespaceState) int { return st.hub.Topics(pubsub.Channel) }))
-	w.Line("pubsub_patterns", w.sum(func(st *namespaceState) int { return st.hub.Topics(pubsub.Pattern) }))
-	w.Line("pubsubshard_channels", w.sum(func(st *namespaceState) int { return st.hub.Topics(pubsub.Shard) }))
-	w.Line("tracking_total_keys", w.sum(func(st *namespaceState) int { return st.tracking.Keys() }))
-	w.Line("tracking_total_items", w.sum(func(st *namespaceState) int { return st.tracking.Items() }))
-	w.Line("tracking_total_prefixes", w.sum(func(st *namespaceState) int { return st.tracking.Prefixes() }))
+	w.WriteField("pubsub_channels", w.sum(func(st *namespaceState) int { return st.hub.TopicCount(pubsub.Channel) }))
+	w.WriteField("pubsub_patterns", w.sum(func(st *namespaceState) int { return st.hub.TopicCount(pubsub.Pattern) }))
+	w.WriteField("pubsubshard_channels", w.sum(func(st *namespaceState) int { return st.hub.TopicCount(pubsub.Shard) }))
+	w.WriteField("tracking_total_keys", w.sum(func(st *namespaceState) int { return st.tracking.KeyCount() }))
+	w.WriteField("tracking_total_items", w.sum(func(st *namespaceState) int { return st.tracking.ItemCount() }))
+	w.WriteField("tracking_total_prefixes", w.sum(func(st *namespaceState) int { return st.tracking.PrefixCount() }))
 }
 
 func (w *infoWriter) replication() {
@@ -178,31 +178,31 @@ func (w *infoWriter) replication() {
 func (w *infoWriter) node() {
 	f := &w.facts
 	total := w.handle.Store().TotalCounters()
-	w.Line("node_id", f.NodeID)
-	w.Line("incarnation", f.Incarnation)
-	w.Line("node_state", f.State)
-	w.Line("node_note", f.Note)
-	w.Flag("node_damaged", f.Damaged)
-	w.Line("resp_addr", f.RESPAddr)
-	w.Line("cluster_addr", f.ClusterAddr)
-	w.Line("view_revision", w.handle.View().Revision())
-	w.Line("written_index", f.Written.Index)
-	w.Line("synced_index", f.SyncedIndex)
-	w.Line("commit_index", f.CommitIndex)
-	w.Line("applied_index", f.AppliedIndex)
-	w.Line("node_keys", total.Keys)
-	w.Line("node_bytes", total.Bytes)
+	w.WriteField("node_id", f.NodeID)
+	w.WriteField("incarnation", f.Incarnation)
+	w.WriteField("node_state", f.State)
+	w.WriteField("node_note", f.Note)
+	w.WriteBoolField("node_damaged", f.Damaged)
+	w.WriteField("resp_addr", f.RESPAddr)
+	w.WriteField("cluster_addr", f.ClusterAddr)
+	w.WriteField("view_revision", w.handle.View().Revision())
+	w.WriteField("written_index", f.Written.Index)
+	w.WriteField("synced_index", f.SyncedIndex)
+	w.WriteField("commit_index", f.CommitIndex)
+	w.WriteField("applied_index", f.AppliedIndex)
+	w.WriteField("node_keys", total.Keys)
+	w.WriteField("node_bytes", total.Bytes)
 	h := &w.ex.stats.handoffs
-	w.Line("handoff_proxies", h.proxies.Load())
-	w.Line("handoffs_sent", h.sent.Load())
-	w.Line("handoffs_received", h.received.Load())
-	w.Line("handoffs_failed", h.failed.Load())
+	w.WriteField("handoff_proxies", h.proxies.Load())
+	w.WriteField("handoffs_sent", h.sent.Load())
+	w.WriteField("handoffs_received", h.received.Load())
+	w.WriteField("handoffs_failed", h.failed.Load())
 }
 
 func (w *infoWriter) namespace() {
 	s := w.Session
 	w.Namespace(info.Namespace{
 		View: w.handle.View(), ID: s.auth.grant.NamespaceID, Data: w.data(),
-		Counters: &s.ns.state.counters, Connections: s.ns.state.count(), Proxied: s.handoff.proxied(),
+		Counters: &s.ns.state.counters, Connections: s.ns.state.sessionCount(), Proxied: s.handoff.proxied(),
 	})
 }

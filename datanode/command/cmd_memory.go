@@ -52,7 +52,7 @@ func memoryDoctor(c *Ctx) {
 
 // memoryStats implements MEMORY STATS. A tenant sees the figures of its namespace.
 func memoryStats(c *Ctx) {
-	sum, admin := c.Session.namespaceIn(c.handle.Store()).Counters(), c.Session.auth.grant.Admin()
+	sum, admin := c.Session.namespaceIn(c.handle.Store()).Counters(), c.Session.auth.grant.IsAdmin()
 	if admin {
 		sum = c.handle.Store().TotalCounters()
 	}

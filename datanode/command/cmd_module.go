@@ -46,7 +46,7 @@ func moduleList(c *Ctx) {
 
 func (w *infoWriter) modules() {
 	for _, name := range moduleNames() {
-		w.Line("module", "name="+name+",ver="+strconv.Itoa(moduleVersion)+",api=1,filters=0,usedby=[],using=[],options=[]")
+		w.WriteField("module", "name="+name+",ver="+strconv.Itoa(moduleVersion)+",api=1,filters=0,usedby=[],using=[],options=[]")
 	}
 }
 

@@ -181,9 +181,9 @@ func checkTransaction(c *candidate) string {
 	return ""
 }
 
-// refuse replies with a planned command's refusal. After MULTI, a refusal makes the later EXEC fail. If EXEC itself is
+// replyRefusal replies with a planned command's refusal. After MULTI, a refusal makes the later EXEC fail. If EXEC itself is
 // refused, the transaction is discarded.
-func (s *Session) refuse(p *planned) {
+func (s *Session) replyRefusal(p *planned) {
 	exec := p.cmd != nil && p.cmd.Name == "exec"
 	switch {
 	case exec && isRoutingError(p.refusal):
@@ -212,7 +212,7 @@ func (e *Executor) answerWhileLoading(s *Session, args [][]byte, why error) {
 	case s.multi.open && is(args[0], "discard") && len(args) == 1:
 		s.discardMulti()
 	default:
-		s.refuse(&p)
+		s.replyRefusal(&p)
 		return
 	}
 	s.Out.OK()
@@ -271,13 +271,13 @@ func exec(c *Ctx) {
 	s.multi.running, s.multi.before = true, s.settings()
 	c.ex.executeMulti(s, c.handle)
 	if s.multi.saves {
-		c.after = c.ex.saveScheduled
+		c.after = c.ex.startScheduledSave
 	}
 }
 
-// saveScheduled starts the save for a BGSAVE inside MULTI. The reply is already written, so an error can only be
+// startScheduledSave starts the save for a BGSAVE inside MULTI. The reply is already written, so an error can only be
 // logged.
-func (e *Executor) saveScheduled() {
+func (e *Executor) startScheduledSave() {
 	if err := e.node.Save(context.Background(), false); err != nil {
 		e.log.Warn("BGSAVE inside MULTI did not start", "err", err)
 	}
@@ -313,7 +313,7 @@ func (e *Executor) planMulti(part *batchPart, handle StoreHandle) Error {
 			*p = planned{cmd: e.lookupCommand(s, c.args), kind: kindAnswered, limitsChecked: true}
 			continue
 		}
-		switch *p = c.planned(); {
+		switch *p = c.planCommand(); {
 		case p.kind == kindRefused && !c.ownError && !t.committed():
 			return Error(p.refusal)
 		case p.kind == kindPlain && p.cmd.full == "script|load": // Load the script now, so that a later EVALSHA can be planned.
@@ -353,5 +353,5 @@ func (part *batchPart) failMulti(err error) {
 
 // appendWatchLocks appends the hashes of the session's watched keys, which EXEC must lock too.
 func (part *batchPart) appendWatchLocks(dst []uint64) []uint64 {
-	return part.session.multi.watched.Hashes(dst)
+	return part.session.multi.watched.AppendHashes(dst)
 }

@@ -134,7 +134,7 @@ func TestForwardedTransactionIsRefusedAsAWhole(t *testing.T) {
 	}
 	held := 0
 	for step := 1 << 20; step > 0; step /= 2 {
-		for s.Memory().Charge(step) == nil {
+		for s.MemoryAccount().Charge(step) == nil {
 			held += step
 		}
 	}
@@ -144,7 +144,7 @@ func TestForwardedTransactionIsRefusedAsAWhole(t *testing.T) {
 		call("+OK", callOf("MULTI"))
 		call("", callOf("EXEC"))
 	}
-	s.Memory().Release(held)
+	s.MemoryAccount().Release(held)
 
 	settle(t, b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_REPLICATED })
 	call("-EXECABORT Transaction discarded because of: NOREPLICAS", callOf("MULTI"), callOf("INCR", "n"), callOf("GET", "n"), callOf("EXEC"))

@@ -209,7 +209,7 @@ func TestExecIsRefusedWhole(t *testing.T) {
 	expect(t, b, s, "EXEC", "-EXECABORT Transaction discarded because of: NSREADONLY", "MULTI", "+OK", "GET a", queued, "EXEC", "*1\r\n$1\r\n2")
 	settle(t, b, func(*atollpb.Namespace) {})
 	expect(t, b, s, "MULTI", "+OK", "SET z 1", queued)
-	b.Node.Data.Stop(store.Quiesced)
+	b.Node.Data.StopWrites(store.Quiesced)
 	expect(t, b, s, "EXEC", "-EXECABORT Transaction discarded because of: TRYAGAIN")
 	b.Node.Data.Resume()
 	expect(t, b, s, "EXISTS z", ":0", "PING", "+PONG")
@@ -240,7 +240,7 @@ func TestWatchAcrossEpochs(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	expect(t, b, s, "WATCH k", "+OK", "MULTI", "+OK")
-	b.Node.Data.Stop(store.Replica)
+	b.Node.Data.StopWrites(store.Replica)
 	st := b.Node.Data.Applied()
 	if err := b.Node.Data.BeginEpoch(st.Epoch+1, st.History, st.MinRevision); err != nil {
 		t.Fatal(err)

@@ -47,7 +47,7 @@ func subscribing(kind pubsub.Kind) func(*Ctx) {
 			c.Fail(errShardInMulti)
 			return
 		}
-		names, h := c.Args[1:], c.hub()
+		names, h := c.Args[1:], c.pubSubHub()
 		if refusal := c.admitSubscriptions(h, kind, names); refusal != "" {
 			c.Fail(refusal)
 			return
@@ -66,7 +66,7 @@ func subscribing(kind pubsub.Kind) func(*Ctx) {
 // caller must subscribe to each name.
 func (c *Ctx) admitSubscriptions(h *pubsub.Hub, kind pubsub.Kind, names [][]byte) Error {
 	s := c.Session
-	refusal := s.pubsub.Admit(h, kind, names, s.ns.state == nil, func(bytes int) Error {
+	refusal := s.pubsub.CheckLimitsAndReserve(h, kind, names, s.ns.state == nil, func(bytes int) Error {
 		if !s.reserveBufferMemory(bytes) {
 			return ErrClientMemory
 		}
@@ -90,7 +90,7 @@ func (s *Session) confirmSubscription(change pubsub.Change, changed bool) {
 func unsubscribing(kind pubsub.Kind) func(*Ctx) {
 	return func(c *Ctx) {
 		s, names := c.Session, c.Args[1:]
-		if s.RepliesSuppressed() && s.Pushes() == nil {
+		if s.RepliesSuppressed() && s.PushQueue() == nil {
 			c.openPushes()
 		}
 		if len(names) == 0 {
@@ -107,15 +107,15 @@ func unsubscribing(kind pubsub.Kind) func(*Ctx) {
 func (s *Session) unsubscribe(kind pubsub.Kind, names [][]byte) {
 	for _, name := range names {
 		changed := s.pubsub.Unsubscribe(kind, name)
-		s.takeMessages()
+		s.drainPushesIfAllowed()
 		s.confirmSubscription(pubsub.Change{Kind: kind, Name: name}, changed)
 	}
 }
 
-// takeMessages moves the session's queued push messages into its reply buffer. The messages stay queued while CLIENT
+// drainPushesIfAllowed moves the session's queued push messages into its reply buffer. The messages stay queued while CLIENT
 // REPLY suppresses replies, and while EXEC is writing its reply array. If a transaction has ended the session's last
 // subscription, the messages are dropped, because the client would mistake them for replies.
-func (s *Session) takeMessages() {
+func (s *Session) drainPushesIfAllowed() {
 	switch {
 	case s.RepliesSuppressed():
 	case !s.multi.running:
@@ -137,7 +137,7 @@ func (s *Session) restoreSubscriptions() {
 // client with CLIENT TRACKING on: it needs the queued invalidations, and it can tell messages from replies.
 func (s *Session) dropMessages() {
 	if s.tracking.Mode() == nil || s.Out.Proto() < 3 {
-		s.push.Drop()
+		s.push.DiscardQueued()
 	}
 }
 
@@ -158,20 +158,22 @@ func publish(c *Ctx) {
 		if t.primaryReplies == nil { // If the transaction was forwarded, the primary publishes the message.
 			t.published = append(t.published, pubsub.Pending{Message: m, After: c.eventCount()})
 		}
-		c.Out.Int(int64(c.Session.ns.state.hub.Receivers(m)))
+		c.Out.Int(int64(c.Session.ns.state.hub.ReceiverCount(m)))
 		return
 	}
 	n := c.ex.Publish(m)
 	if c.Session.Subscribed() {
-		c.Session.takeMessages()
+		c.Session.drainPushesIfAllowed()
 	}
 	c.Out.Int(int64(n))
 }
 
-// OnPublish registers a callback that keeps a PUBLISH from overtaking SUBSCRIBE commands that the namespace's other
+// SetSubscribeBarrier registers a callback that keeps a PUBLISH from overtaking SUBSCRIBE commands that the namespace's other
 // connections have already sent. settle is called once per pipeline, before the first command that publishes. It
 // returns a function that waits until those SUBSCRIBE commands are executed, or nil if there are none.
-func (s *Session) OnPublish(settle func() (wait func(context.Context))) { s.pubsub.onPublish = settle }
+func (s *Session) SetSubscribeBarrier(settle func() (wait func(context.Context))) {
+	s.pubsub.onPublish = settle
+}
 
 // OnNamespaceEnter registers enter, which is called whenever the session has entered a namespace.
 func (s *Session) OnNamespaceEnter(enter func(namespace uint64)) { s.auth.onEnter = enter }
@@ -202,10 +204,10 @@ func (s *Session) isPublish(p *planned) bool {
 func listChannels(kind pubsub.Kind) func(*Ctx) {
 	return func(c *Ctx) {
 		if len(c.Args) > 3 {
-			c.FailSubcommand("PUBSUB")
+			c.FailUnknownSubcommand("PUBSUB")
 			return
 		}
-		names := c.Session.ns.state.hub.Names(kind)
+		names := c.Session.ns.state.hub.TopicNames(kind)
 		if len(c.Args) == 3 { // Match outside the hub's lock, so that a slow pattern delays no PUBLISH.
 			m := datatype.NewPattern(c.Args[2])
 			names = slices.DeleteFunc(names, func(name string) bool { return !m.Match([]byte(name)) })
@@ -224,12 +226,12 @@ func countSubscribers(kind pubsub.Kind) func(*Ctx) {
 		c.Out.Array(2 * (len(c.Args) - 2))
 		for _, name := range c.Args[2:] {
 			c.Out.Bulk(name)
-			c.Out.Int(int64(h.SubscribersOf(kind, name)))
+			c.Out.Int(int64(h.TopicSubscriberCount(kind, name)))
 		}
 	}
 }
 
-func countPatterns(c *Ctx) { c.Out.Int(int64(c.Session.ns.state.hub.Topics(pubsub.Pattern))) }
+func countPatterns(c *Ctx) { c.Out.Int(int64(c.Session.ns.state.hub.TopicCount(pubsub.Pattern))) }
 
 // checkSubscribed is a precheck that restricts a subscribed RESP2 connection to the few commands that Redis allows it,
 // because such a client can't tell messages from replies.

@@ -19,7 +19,7 @@ import (
 // pushed takes and returns the push messages that are queued for a session.
 func pushed(s *command.Session) string {
 	var b strings.Builder
-	if p := s.Pushes(); p != nil {
+	if p := s.PushQueue(); p != nil {
 		for text := p.Take(); text != nil; text = p.Take() {
 			b.Write(text)
 		}
@@ -100,7 +100,7 @@ func TestMessageBehindItsConfirmation(t *testing.T) {
 	if got := pushed(s); got != "" {
 		t.Errorf("%q was sent before the confirmation", got)
 	}
-	s.Pushes().Release()
+	s.PushQueue().ResumeDelivery()
 	if got := pushed(s); got != frame("*", "message", "c", "1") {
 		t.Errorf("got %q", got)
 	}
@@ -108,12 +108,12 @@ func TestMessageBehindItsConfirmation(t *testing.T) {
 	if got := run("PING"); got != frame("*", "message", "c", "2")+frame("*", "pong", "") {
 		t.Errorf("got %q", got)
 	}
-	s.Pushes().Release()
+	s.PushQueue().ResumeDelivery()
 	expect(t, b, other, "PUBLISH c 3", ":1\r\n")
 	if got := run("UNSUBSCRIBE"); got != frame("*", "message", "c", "3")+frame("*", "unsubscribe", "c", 0) {
 		t.Errorf("got %q", got)
 	}
-	s.Pushes().Release()
+	s.PushQueue().ResumeDelivery()
 	if got := pushed(s); got != "" {
 		t.Errorf("%q was sent after the end", got)
 	}
@@ -255,7 +255,7 @@ func TestSlowSubscriberIsDropped(t *testing.T) {
 	default:
 		t.Error("one for which 40 MiB wait goes on")
 	}
-	if !slow.Pushes().Close() || quick.Pushes().Close() {
+	if !slow.PushQueue().Close() || quick.PushQueue().Close() {
 		t.Error("the wrong one was dropped")
 	}
 }
@@ -355,7 +355,7 @@ func TestPublishInATransaction(t *testing.T) {
 	expect(t, b, other, "MULTI", "+OK", "PUBLISH c 4", "+QUEUED", "SET k x", "+QUEUED", "EXEC", "-EXECABORT ")
 	settle(t, b, func(*atollpb.Namespace) {})
 	expect(t, b, other, "MULTI", "+OK", "SET k x", "+QUEUED", "PUBLISH c 5", "+QUEUED")
-	b.Node.Data.Stop(store.Quiesced)
+	b.Node.Data.StopWrites(store.Quiesced)
 	expect(t, b, other, "EXEC", "-EXECABORT ")
 	if got := pushed(s); got != "" {
 		t.Errorf("of transactions that have not happened %q was sent", got)

@@ -30,7 +30,7 @@ func (c *Ctx) isPrimary() bool {
 	if !c.handle.Primary() || st.Role() != store.Primary || c.Session.outsideShard(c.handle) {
 		return false
 	}
-	return !lacksLease(st) || !reportsExpiredLease(c.ex.node) && !c.ex.disconnector.CutOff()
+	return !lacksLease(st) || !reportsExpiredLease(c.ex.node) && !c.ex.disconnector.IsLeaseLost()
 }
 
 func role(c *Ctx) {
@@ -85,7 +85,7 @@ func (c *Ctx) replicationFacts() Facts {
 		}
 	}
 	slices.SortFunc(f.Followers, func(a, b FollowerFacts) int { return cmp.Compare(a.RESPAddr, b.RESPAddr) })
-	if !c.Session.auth.grant.Admin() {
+	if !c.Session.auth.grant.IsAdmin() {
 		offset := uint64(0)
 		if c.Session.ns.clusterMode {
 			offset = slotmap.Offset

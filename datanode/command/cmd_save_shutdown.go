@@ -75,7 +75,7 @@ func (c *Ctx) failSave(err error) {
 // oneLine replaces line breaks, which a RESP error reply must not contain.
 func oneLine(s string) string { return strings.NewReplacer("\r", " ", "\n", "; ").Replace(s) }
 
-func lastSave(c *Ctx) { c.Out.Int(c.ex.node.Saves().LastUnix(c.ex.started)) }
+func lastSave(c *Ctx) { c.Out.Int(c.ex.node.Saves().LastSaveUnix(c.ex.started)) }
 
 // shutdown implements SHUTDOWN. SAVE and NOSAVE are ignored, because every write is already in the log. NOW and FORCE
 // are ignored too: the drain-wait setting decides how long connections may take to finish. As in Redis, there is no

@@ -113,20 +113,20 @@ func (s *Session) isStackExchange() bool {
 }
 
 func sentinelMaster(c *Ctx) {
-	if g := c.namedGroup(); g != nil {
+	if g := c.groupForMasterName(); g != nil {
 		sentinel.WriteMaster(c.Out, g, c.Arg(2))
 	}
 }
 
 func sentinelReplicas(c *Ctx) {
-	if g := c.namedGroup(); g != nil {
+	if g := c.groupForMasterName(); g != nil {
 		sentinel.WriteReplicas(c.Out, g)
 	}
 }
 
 // sentinelOthers implements SENTINEL SENTINELS.
 func sentinelOthers(c *Ctx) {
-	switch g := c.namedGroup(); {
+	switch g := c.groupForMasterName(); {
 	case g == nil:
 	case c.Session.isStackExchange(): // It would connect to the listed nodes and expect Sentinels, not data servers.
 		c.Out.Array(0)
@@ -143,15 +143,15 @@ func sentinelQuorum(c *Ctx) {
 			"Not enough available Sentinels to reach the majority and authorize a failover")
 		return
 	}
-	if c.namedGroup() == nil {
+	if c.groupForMasterName() == nil {
 		return
 	}
 	c.Out.SimpleString(fmt.Sprintf("OK %d usable Sentinels. Quorum and failover authorization can be reached", len(c.handle.View().Cluster().GetMetadataNodes())))
 }
 
-// namedGroup returns the group's nodes for a subcommand that takes a master name. If no primary is known, it replies
+// groupForMasterName returns the group's nodes for a subcommand that takes a master name. If no primary is known, it replies
 // with an error and returns nil.
-func (c *Ctx) namedGroup() *topology.Group {
+func (c *Ctx) groupForMasterName() *topology.Group {
 	c.noteMasterName(c.Args[2])
 	g := c.sentinelGroup()
 	if g.Primary == nil {

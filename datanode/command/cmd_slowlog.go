@@ -13,7 +13,7 @@ var slowShown = redact.Limits{Count: 32, Bytes: 128}
 // scopeID returns the key of the session's slow log, latency events and pauses. It is adminScope for an admin, and
 // otherwise the id of the session's namespace.
 func (s *Session) scopeID() uint64 {
-	if s.auth.grant.Admin() {
+	if s.auth.grant.IsAdmin() {
 		return adminScope
 	}
 	return s.auth.grant.NamespaceID

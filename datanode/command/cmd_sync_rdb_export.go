@@ -97,7 +97,7 @@ func (c *Ctx) export(partial bool) {
 	}()
 	if err = x.Run(); err == nil {
 		done = true
-		log.Info("exported a namespace", "keys", x.Keys(), "bytes", x.Bytes(), "took", c.Env.Clock().Sub(x.Time))
+		log.Info("exported a namespace", "keys", x.KeyCount(), "bytes", x.Bytes(), "took", c.Env.Clock().Sub(x.Time))
 	}
 }
 

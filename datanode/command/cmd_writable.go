@@ -55,17 +55,17 @@ func writable(c *Ctx) {
 // group's namespaces.
 func checkWritable(handle StoreHandle, namespace uint64) error {
 	s, v := handle.Store(), handle.View()
-	if err := s.Writable(); err != nil || s.HasWriteQuorum(store.Replicated) {
+	if err := s.CheckWritable(); err != nil || s.HasWriteQuorum(store.Replicated) {
 		return err
 	}
-	if ns := v.Namespace(namespace); ns != nil && ns != v.Default() {
+	if ns := v.Namespace(namespace); ns != nil && ns != v.DefaultNamespace() {
 		if ns.Durability >= atollpb.Durability_DURABILITY_REPLICATED {
 			return errNoReplicas
 		}
 		return nil
 	}
 	for ns := range v.Namespaces() {
-		if ns.Durability >= atollpb.Durability_DURABILITY_REPLICATED && ns.Owner() == handle.Group().GetId() {
+		if ns.Durability >= atollpb.Durability_DURABILITY_REPLICATED && ns.OwnerGroupID() == handle.Group().GetId() {
 			return errTooFewInSync
 		}
 	}

@@ -37,7 +37,7 @@ func TestWritable(t *testing.T) {
 	expect(t, replica, near, "WRITABLE", "-TRYAGAIN the primary is loading", "SET k v", "-NOAUTH ")
 	primary.Node.SetLoading(false)
 	expect(t, replica, near, "WRITABLE", "+OK")
-	primary.Node.Data.Stop(store.Quiesced)
+	primary.Node.Data.StopWrites(store.Quiesced)
 	agree("in a promotion", "-TRYAGAIN the group's primary is being moved")
 	primary.Node.Data.RecordIfCorruption(store.Damage{Err: store.ErrDamage})
 	agree("damaged", "-DAMAGED this node has damaged data")
@@ -75,7 +75,7 @@ func TestPrimaryOnlyByView(t *testing.T) {
 	b.Node.Data.SetCommitWaiter(forgotten{})
 	expect(t, b, s, "WRITABLE", "-TRYAGAIN this node can't reach its group")
 	b.Node.Data.SetCommitWaiter(nil)
-	b.Node.Data.Stop(store.Replica)
+	b.Node.Data.StopWrites(store.Replica)
 	expect(t, b, s, "ROLE", "*5\r\n$5\r\nslave", "GETEX k", "-TRYAGAIN ", "SET k v XX", "-TRYAGAIN ")
 }
 

@@ -61,10 +61,10 @@ type Env struct {
 }
 
 // elapsed returns a monotonic time for measuring durations.
-func (e *Executor) elapsed() time.Duration { return e.env.since(e.started) }
+func (e *Executor) elapsed() time.Duration { return e.env.elapsedSince(e.started) }
 
-// since returns Elapsed or, if that is nil, the time on the Clock since started.
-func (e *Env) since(started time.Time) time.Duration {
+// elapsedSince returns Elapsed or, if that is nil, the time on the Clock since started.
+func (e *Env) elapsedSince(started time.Time) time.Duration {
 	if e.Elapsed != nil {
 		return e.Elapsed()
 	}
@@ -82,7 +82,7 @@ func onSession(run func(*Ctx)) func(*family.Ctx) {
 // bindSession sets the session on whose behalf the following commands are called.
 func (c *Ctx) bindSession(s *Session) {
 	c.Session, c.Out = s, s.Out
-	c.Bounded, c.Longest, c.Format = s.ns.rules != nil, s.ns.rules.valueMax(), s.ns.format
+	c.Bounded, c.Longest, c.Format = s.ns.rules != nil, s.ns.rules.valueBytesMax(), s.ns.format
 }
 
 // Fail writes err as the command's only reply. ErrorText determines the text.

@@ -79,7 +79,7 @@ func TestBloomFalsePositiveRate(t *testing.T) {
 func craftedBloom(n int, bytes uint64, hashes uint32) datatype.BloomHeader {
 	h := datatype.NewBloomHeader(datatype.BloomExactSize|datatype.BloomHash64, 1)
 	for range n {
-		h = h.Append(datatype.SubFilter{Bytes: bytes, Capacity: 1, ErrorRate: 0.01, Hashes: hashes, BitsPerItem: (float64(hashes) - 0.5) / math.Ln2})
+		h = h.AppendFilter(datatype.SubFilter{Bytes: bytes, Capacity: 1, ErrorRate: 0.01, Hashes: hashes, BitsPerItem: (float64(hashes) - 0.5) / math.Ln2})
 	}
 	return h
 }
@@ -392,7 +392,7 @@ func TestCheckRowOfBloom(t *testing.T) {
 func FuzzBloomLoadChunk(f *testing.F) {
 	f.Add([]byte(craftedBloom(1, 8, 3)), int64(9), "12345678")
 	f.Add([]byte(craftedBloom(3, 1001, 20)), int64(1500), strings.Repeat("x", 300))
-	f.Add([]byte(datatype.NewBloomHeader(0, 2).Append(datatype.SubFilter{Bytes: 8, Capacity: 1, ErrorRate: 0.3, Hashes: 1, BitsPerItem: 1, Log2Bits: 5})), int64(-1), "")
+	f.Add([]byte(datatype.NewBloomHeader(0, 2).AppendFilter(datatype.SubFilter{Bytes: 8, Capacity: 1, ErrorRate: 0.3, Hashes: 1, BitsPerItem: 1, Log2Bits: 5})), int64(-1), "")
 	b := commandtest.New(f)
 	s := b.Session(f, commandtest.AWriteSecret)
 	f.Fuzz(func(t *testing.T, header []byte, cursor int64, chunk string) {

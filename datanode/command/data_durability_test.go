@@ -67,7 +67,7 @@ func checkDurable(t *testing.T, writes [][]string) *memoryServer {
 	b, replica := commandtest.NewOver(t, storetest.OpenWith(t, o)), commandtest.New(t)
 	b.Env.Data.Limits = datatype.LimitsOf(128, 256)
 	settle(t, b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_LOCAL })
-	replica.Node.Data.Stop(store.Replica)
+	replica.Node.Data.StopWrites(store.Replica)
 	s := b.Session(t, commandtest.AWriteSecret)
 
 	states := []string{checkedContents(t, b)} // states[i] is the data after i writes.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/internal/budget"
 	"github.com/atolldb/atoll/datanode/internal/refusal"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
@@ -277,3 +278,42 @@ func (r *Registry) Stick() { r.CountStuck() }
 
 // Deprecated: Use CheckNameLength.
 func (c *Ctx) RefuseName(name []byte) Error { return c.CheckNameLength(name) }
+
+// Deprecated: Use HandleNamespaceMoves.
+func (e *Executor) FollowMoves(v *tenant.View, namespaces []uint64, all bool) {
+	e.HandleNamespaceMoves(v, namespaces, all)
+}
+
+// Deprecated: Use StoreListeners.
+func (e *Executor) Listeners() (of func(namespace uint64) store.Listener, done func()) {
+	return e.StoreListeners()
+}
+
+// Deprecated: Use WritesPaused.
+func (e *Executor) Paused(namespace uint64) bool { return e.WritesPaused(namespace) }
+
+// Deprecated: Use UnblockIfNotPrimary.
+func (e *Executor) ReleaseWaiters() { e.UnblockIfNotPrimary() }
+
+// Deprecated: Use ScriptMemoryBytes.
+func (e *Executor) ScriptBytes() int { return e.ScriptMemoryBytes() }
+
+// Deprecated: Use DrainPushesToReply.
+func (s *Session) TakePushes() bool { return s.DrainPushesToReply() }
+
+// Deprecated: Use MemoryAccount.
+func (s *Session) Memory() *budget.Account { return s.MemoryAccount() }
+
+// Deprecated: Use PushQueue.
+func (s *Session) Pushes() *Pushes { return s.PushQueue() }
+
+// Deprecated: Use SetSubscribeBarrier.
+func (s *Session) OnPublish(settle func() (wait func(context.Context))) {
+	s.SetSubscribeBarrier(settle)
+}
+
+// Deprecated: Use SortBatches.
+func (b *Batcher) Order() { b.SortBatches() }
+
+// Deprecated: Use TotalOpened.
+func (r *Registry) Total() uint64 { return r.TotalOpened() }

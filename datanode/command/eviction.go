@@ -23,7 +23,7 @@ func newEvictionWorker(e *Executor) *eviction.Worker {
 		Acquire:    func(namespace uint64) (eviction.Handle, error) { return e.node.Acquire(namespace) },
 		Changed:    func() <-chan struct{} { return e.node.Changed() },
 		Slot:       func(namespace uint64) *eviction.Slot { return &e.namespaceState(namespace).cache },
-		Paused:     e.Paused,
+		Paused:     e.WritesPaused,
 		Durability: func(ns *tenant.Namespace) store.Durability { return durabilities[ns.Durability] },
 		NowMS:      e.env.NowMS,
 		Yield:      e.yield,

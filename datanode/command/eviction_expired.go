@@ -14,9 +14,9 @@ import (
 // tried again. It reserves no quota for that, so each attempt passes the ordinary check. It is refused once it has found
 // that it doesn't fit although no expired key is left.
 
-// requestExpiry makes the session delete expired keys before it tries its command again, and reports whether that may help.
-func (sc *scratch) requestExpiry(s *Session, need usage) bool {
-	if s.room.refusal != noRefusal || !sc.tx.CountedExpired() || sc.checkFitsCache(s, need) != noRefusal {
+// requestExpiredKeyDeletion makes the session delete expired keys before it tries its command again, and reports whether that may help.
+func (sc *scratch) requestExpiredKeyDeletion(s *Session, need usage) bool {
+	if s.room.refusal != noRefusal || !sc.tx.CountersMayIncludeExpired() || sc.checkFitsCache(s, need) != noRefusal {
 		return false
 	}
 	s.room.reserved.release()

@@ -40,8 +40,8 @@ const releaseWait = 10 * time.Millisecond
 type roomState struct {
 	active   bool // The command has been tried before. All other fields are zero otherwise.
 	need     usage
-	reserved quotaReservation // Set if makeRoom has made room.
-	refusal  Error            // Set if makeRoom has failed.
+	reserved quotaReservation // Set if evictUntilFits has made room.
+	refusal  Error            // Set if evictUntilFits has failed.
 	measure  bool             // The command runs beyond the limit, and checkFinalQuota then checks its real growth.
 	expiry   bool             // The session only deletes expired keys (eviction_expired.go).
 	declined bool             // makeRoom has already found once that the namespace doesn't evict.
@@ -50,8 +50,8 @@ type roomState struct {
 // growthUnknown reports whether the command has yet to run once, so that its growth can be measured.
 func (r *roomState) growthUnknown() bool { return r.measure && r.need == usage{} }
 
-// end releases the room after the command was answered or abandoned.
-func (r *roomState) end() {
+// releaseRoom releases the room after the command was answered or abandoned.
+func (r *roomState) releaseRoom() {
 	if r.active {
 		r.reserved.release()
 		*r = roomState{}
@@ -70,9 +70,9 @@ func (sc *scratch) handleQuotaShortage(s *Session, cmd *command, refusal Error) 
 	switch {
 	case sc.tx.Importing():
 		return refusal
-	case !s.multi.running && (!s.ns.rules.evicts || cmd.Exchange != nil) && sc.requestExpiry(s, sc.reserved.refused):
+	case !s.multi.running && (!s.ns.rules.evicts || cmd.Exchange != nil) && sc.requestExpiredKeyDeletion(s, sc.reserved.refused):
 		return noRefusal
-	case cmd.Exchange != nil && !(s.multi.running && sc.tx.CountedExpired()):
+	case cmd.Exchange != nil && !(s.multi.running && sc.tx.CountersMayIncludeExpired()):
 		return refusal
 	case s.multi.running, s.room.measure && s.room.refusal == noRefusal: // multi.running covers scripts too.
 		sc.reserved.overdrawn = true
@@ -81,7 +81,7 @@ func (sc *scratch) handleQuotaShortage(s *Session, cmd *command, refusal Error) 
 		return refusal
 	case s.room.reserved.stats == nil:
 		refusal = sc.requestEviction(s, sc.reserved.refused)
-		if refusal == noRefusal && s.room.need.Bytes > s.ns.rules.hard.SpareMax().Bytes {
+		if refusal == noRefusal && s.room.need.Bytes > s.ns.rules.hard.SpareRoomMax().Bytes {
 			s.room.measure, s.room.need = true, usage{}
 		}
 		return refusal
@@ -133,7 +133,7 @@ func (sc *scratch) checkFinalQuota(s *Session) error {
 	case sc.ctx.shared && !s.room.measure: // The growth includes other commands' writes, so run the script by itself first.
 		return errRestartBatch
 	case !s.ns.rules.evicts, sc.reserved.exchanged: // UNFLUSH evicts nothing, as in handleQuotaShortage.
-		if sc.requestExpiry(s, need) {
+		if sc.requestExpiredKeyDeletion(s, need) {
 			return errRestartBatch
 		}
 		refusal = family.ErrLimitBytes
@@ -176,11 +176,11 @@ func (st *namespaceState) reservedQuota() usage {
 	return usage{Keys: st.reservedKeys.Load(), Bytes: st.reservedBytes.Load()}
 }
 
-// makeRoom deletes keys until the session's next command fits. The next attempt at the command finds the result in
+// evictUntilFits deletes keys until the session's next command fits. The next attempt at the command finds the result in
 // s.room. If the namespace or the node's role has changed, there is no result, and that attempt takes the new path. If
 // that attempt comes here again, as an admin's write to a suspended namespace does, the command gets OOM. The caller must
 // hold no lock and no store handle.
-func (e *Executor) makeRoom(ctx context.Context, s *Session) {
+func (e *Executor) evictUntilFits(ctx context.Context, s *Session) {
 	var err error
 	if c := s.ns.state.cache.Load(); s.room.expiry {
 		var progress atomic.Int64
@@ -250,7 +250,7 @@ func (e *Executor) evictUntilReserved(ctx context.Context, s *Session, c *evicti
 			continue
 		case err == nil, errors.Is(err, store.ErrLocked):
 		case errors.Is(err, store.ErrNoVictim) && reserved != need && !forOthers: // Other writes may bring victims.
-		case errors.Is(err, eviction.ErrNotEvicting) && e.Paused(st.id) && !e.pauses.Applies(s.scopeID(), e.env.NowMS()):
+		case errors.Is(err, eviction.ErrNotEvicting) && e.WritesPaused(st.id) && !e.pauses.Applies(s.scopeID(), e.env.NowMS()):
 			// CLIENT PAUSE stops eviction but not an admin's session, so the write waits here for the pause to end.
 		default:
 			return err

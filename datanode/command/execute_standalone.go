@@ -23,12 +23,12 @@ func (e *Executor) executeStandalone(ctx context.Context, s *Session, handle Sto
 		c.handle = nil
 	}
 	if p.kind == kindRefused {
-		s.refuse(p)
+		s.replyRefusal(p)
 	} else {
 		e.stats.startTiming(&c)
 		e.invokeRecovering(sc, &c, p, cmds[0].Args)
 	}
-	s.resetCaching(p.cmd)
+	s.resetClientCaching(p.cmd)
 	if c.handle != nil {
 		c.handle.Release()
 	}
@@ -38,7 +38,7 @@ func (e *Executor) executeStandalone(ctx context.Context, s *Session, handle Sto
 	if s.attemptStopped() { // Only the attempt that answers counts as a call.
 		return
 	}
-	e.checkWaitReply(s, p, part.replyStart)
+	e.failWaitIfWritesLost(s, p, part.replyStart)
 	p.end = s.Out.Len()
 	e.stats.recordSessionCommands(&part, e.elapsed()-began)
 }

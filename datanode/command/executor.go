@@ -37,7 +37,7 @@ type Executor struct {
 	nodeID            func() string
 	groupID           func() uint32
 	leadingEpoch      func() uint64
-	followedEpoch     uint64 // The group's epoch at the last call of FollowPrimaries.
+	followedEpoch     uint64 // The group's epoch at the last call of WakeOnPrimaryChange.
 	table             *Table
 	sessions          *Registry
 	env               *Env
@@ -58,7 +58,7 @@ type Executor struct {
 	longCursors       browse.Cursors
 	eviction          *eviction.Worker
 	blocked           atomic.Int64  // The number of sessions that are blocked on keys.
-	firstRevision     atomic.Uint64 // The revision of the first view that FollowMoves has seen.
+	firstRevision     atomic.Uint64 // The revision of the first view that HandleNamespaceMoves has seen.
 	outage            writeOutage
 	broker            pubsub.Broker
 	forwardedSessions forwardedSessions

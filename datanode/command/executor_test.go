@@ -238,7 +238,7 @@ func TestPanicInAPlan(t *testing.T) {
 	stopped := make(chan struct{})
 	go func() {
 		defer close(stopped)
-		b.Node.Data.Stop(store.Quiesced)
+		b.Node.Data.StopWrites(store.Quiesced)
 	}()
 	select {
 	case <-stopped:

@@ -24,7 +24,7 @@ func TestForwardedMemoryIsCharged(t *testing.T) {
 	value := strings.Repeat("x", 1<<20)
 	held := func(what string, least, limit int) {
 		t.Helper()
-		if used := s.Memory().Used(); used < least || used > limit {
+		if used := s.MemoryAccount().Used(); used < least || used > limit {
 			t.Errorf("%s: %d bytes are charged, want %d to %d", what, used, least, limit)
 		}
 	}

@@ -24,7 +24,7 @@ type scriptSources struct {
 // newScriptSources returns an empty scriptSources. Call release once the calls are sent.
 func newScriptSources(s *Session) scriptSources {
 	f := scriptSources{session: s}
-	f.memory.Reset(s.Memory())
+	f.memory.Reset(s.MemoryAccount())
 	return f
 }
 

@@ -58,7 +58,7 @@ func (e *Executor) executeOnPrimary(ctx context.Context, s *Session, cmds []redc
 	p, part := &plan[0], batchPart{session: s, cmds: cmds, plan: plan, replyStart: s.Out.Len(), done: 1}
 	began, exec, group := e.elapsed(), s.isExec(p), s.group()
 	if s.ns.rules != nil && !exec {
-		if _, refusal := e.withinLimits(s, plan, cmds); refusal != "" {
+		if _, refusal := e.checkLimitsBeforeForward(s, plan, cmds); refusal != "" {
 			s.Out.Error(string(refusal))
 			e.stats.countRejected(s, p.cmd, 1)
 			return 1
@@ -84,10 +84,10 @@ func (e *Executor) executeOnPrimary(ctx context.Context, s *Session, cmds []redc
 		}
 		e.chargeScriptCost(s, r.scriptCost())
 		e.writePrimaryReply(s, p, cmds[0].Args, group, &r, err)
-		e.checkWaitReply(s, p, part.replyStart)
+		e.failWaitIfWritesLost(s, p, part.replyStart)
 		tracked.afterReply()
 	}
-	s.resetCaching(p.cmd)
+	s.resetClientCaching(p.cmd)
 	if s.primary.watches == 0 {
 		s.closePrimarySession()
 	}
@@ -120,7 +120,7 @@ func (e *Executor) callPrimary(ctx context.Context, s *Session, p *planned, args
 	ctx, done := s.conn.withTimeout(ctx, noDeadline)
 	defer done()
 	if p.cmd.Blocks(args) {
-		return e.blockOnPrimary(ctx, s, calls, o)
+		return e.callPrimaryBlocking(ctx, s, calls, o)
 	}
 	return s.primary.session.Call(ctx, calls, o)
 }
@@ -129,9 +129,9 @@ func (e *Executor) callPrimary(ctx context.Context, s *Session, p *planned, args
 // arrives before the call.
 const unblockInterval = 100 * time.Millisecond
 
-// blockOnPrimary makes a call that ends with a blocking command. CLIENT UNBLOCK and a shutdown don't cancel the call, which
+// callPrimaryBlocking makes a call that ends with a blocking command. CLIENT UNBLOCK and a shutdown don't cancel the call, which
 // could lose an element. They ask the primary to end its wait instead.
-func (e *Executor) blockOnPrimary(call context.Context, s *Session, calls [][][]byte, o PrimaryCallOptions) (r ForwardReply, err error) {
+func (e *Executor) callPrimaryBlocking(call context.Context, s *Session, calls [][][]byte, o PrimaryCallOptions) (r ForwardReply, err error) {
 	// The command may wait indefinitely, so the primary's silence is not an error. The call fails only if the connection
 	// to the primary breaks, or at a failover.
 	o.Waited, o.SilenceMax = s.request.blockedFor(e.env.Clock()), 0
@@ -230,7 +230,7 @@ func (e *Executor) writePrimaryReply(s *Session, p *planned, args [][]byte, g *a
 	case p.cmd.Blocks(args) && string(r.RESP) == "-"+string(errMaybe)+"\r\n":
 		s.conn.drop = true // The outcome is unknown. Job workers handle a closed connection better than an unknown error.
 	case string(r.RESP) == "-"+string(errMaybe)+"\r\n" && !e.mayHaveWritten(s, p):
-		s.refuse(&planned{cmd: p.cmd, refusal: string(errReadBroke)})
+		s.replyRefusal(&planned{cmd: p.cmd, refusal: string(errReadBroke)})
 	case err == nil && r.Refused == "":
 		s.noteForwardedReply(r, g, s.mayWrite(p))
 		if p.cmd.Flags&family.FlagWatch != 0 && string(r.RESP) == "+OK\r\n" {
@@ -246,7 +246,7 @@ func (e *Executor) writePrimaryReply(s *Session, p *planned, args [][]byte, g *a
 	case s.conn.closed.Load() || s.conn.hurried.Load() && !exec && p.cmd.Flags&family.FlagBlocking != 0:
 		s.conn.drop = true // The client has to reconnect and send the command again.
 	case isOverBudget(err):
-		s.refuse(&planned{cmd: p.cmd, refusal: ErrorText(err)})
+		s.replyRefusal(&planned{cmd: p.cmd, refusal: ErrorText(err)})
 	case errors.Is(err, ErrSessionsUnsupported):
 		refusal := errReadOnly
 		switch p.cmd.Name {
@@ -255,7 +255,7 @@ func (e *Executor) writePrimaryReply(s *Session, p *planned, args [][]byte, g *a
 		case "waitaof":
 			refusal = errWaitAOF
 		}
-		s.refuse(&planned{cmd: p.cmd, refusal: string(refusal)})
+		s.replyRefusal(&planned{cmd: p.cmd, refusal: string(refusal)})
 	case !e.isSafeToRepeat(s, p, args, err):
 		e.log.Warn("a forwarded command got no reply from the primary", "command", p.cmd.full, "err", err)
 		if exec {
@@ -271,9 +271,9 @@ func (e *Executor) writePrimaryReply(s *Session, p *planned, args [][]byte, g *a
 		s.Out.NullArray()
 		s.discardMulti()
 	case err != nil:
-		s.refuse(&planned{cmd: p.cmd, refusal: string(e.noPrimaryError(g))})
+		s.replyRefusal(&planned{cmd: p.cmd, refusal: string(e.noPrimaryError(g))})
 	default:
-		s.refuse(&planned{cmd: p.cmd, refusal: r.refusal()})
+		s.replyRefusal(&planned{cmd: p.cmd, refusal: r.refusal()})
 	}
 }
 

@@ -110,7 +110,7 @@ func (f *ForwardedSession) Execute(ctx context.Context, from ForwardOrigin, call
 		if i == len(calls)-1 {
 			s.request.blockedSince = waits
 		}
-		if f.applyPreamble(args) || !f.charge(args) {
+		if f.applyPreamble(args) || !f.chargeRetainedCommand(args) {
 			continue
 		}
 		r, ok := f.execute(ctx, args)
@@ -157,10 +157,10 @@ func (f *ForwardedSession) applyPreamble(args [][]byte) bool {
 	return true
 }
 
-// charge accounts for the memory of a command that stays on the primary: queued by MULTI, watching keys, or blocked. If
-// the namespace's memory budget is exhausted, charge replies with an error and returns false. Inside MULTI the error is
+// chargeRetainedCommand accounts for the memory of a command that stays on the primary: queued by MULTI, watching keys, or blocked. If
+// the namespace's memory budget is exhausted, chargeRetainedCommand replies with an error and returns false. Inside MULTI the error is
 // saved for EXEC, which then discards the whole transaction.
-func (f *ForwardedSession) charge(args [][]byte) bool {
+func (f *ForwardedSession) chargeRetainedCommand(args [][]byte) bool {
 	s, overhead := f.s, blocking.KeyOverhead
 	if s.multi.open {
 		overhead = queuedArgOverhead
@@ -210,7 +210,7 @@ func (f *ForwardedSession) authenticate(from ForwardOrigin) (r ForwardReply, ok 
 		return errorReply(errRevoked), false
 	}
 	f.ex.applyGrant(f.s, v, grant)
-	f.s.chargeNamespace()
+	f.s.useNamespaceBudget()
 	return ForwardReply{}, true
 }
 

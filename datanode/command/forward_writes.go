@@ -47,7 +47,7 @@ func (e *Executor) forward(ctx context.Context, s *Session, cmds []redcon.Comman
 	plan := s.scratch.parts[0].plan
 	if s.ns.rules != nil {
 		var refusal Error
-		if cmds, refusal = e.withinLimits(s, plan, cmds); len(cmds) == 0 {
+		if cmds, refusal = e.checkLimitsBeforeForward(s, plan, cmds); len(cmds) == 0 {
 			s.Out.Error(string(refusal))
 			e.stats.countRejected(s, plan[0].cmd, 1)
 			return 1
@@ -115,7 +115,7 @@ func (e *Executor) forwardedClientInfo(s *Session, c *trackedCall) *atollpb.Forw
 		replyMax = min(replyMax, int64(s.output.bytesMax))
 	}
 	return &atollpb.ForwardClient{
-		Addr: s.Peer.Remote, Name: s.Name(), ReportReads: c != nil && c.ReportsReads(), ReportWrites: c != nil && c.ReportsWrites(),
+		Addr: s.Peer.Remote, Name: s.Name(), ReportReads: c != nil && c.NeedsReadReport(), ReportWrites: c != nil && c.NeedsWriteReport(),
 		NoTouch:       s.noTouch.Load(),
 		ReplyBytesMax: uint64(replyMax - replyMax/8), // Reserve an eighth of the buffer for the batch's earlier replies.
 	}

@@ -142,7 +142,7 @@ func (f *Forwarder) authenticate(s *Session, from ForwardOrigin, args [][]byte) 
 		return ForwardReply{Refused: refusedNotPrimary}, false
 	}
 	e.applyGrant(s, v, g)
-	s.chargeNamespace()
+	s.useNamespaceBudget()
 	if err := s.forwarded.memory.GrowTo(argumentsSize(args, queuedArgOverhead)); err != nil {
 		return errorReply(err), false
 	}
@@ -185,15 +185,15 @@ func (s *Session) adoptClientState(client *atollpb.ForwardClient) {
 		s.Out.ChargeTo(nil)
 		s.Out, s.output.bytesMax = family.NewReply(limit), limit
 		s.Out.SetProto(proto)
-		s.Out.ChargeTo(s.Memory())
+		s.Out.ChargeTo(s.MemoryAccount())
 	}
 	s.scratch.changes.Report = tracking.NewReport(client)
 }
 
-// chargeNamespace charges the session's future arguments and replies to its namespace's memory budget.
-func (s *Session) chargeNamespace() {
-	s.forwarded.memory.Reset(s.Memory())
-	s.Out.ChargeTo(s.Memory())
+// useNamespaceBudget charges the session's future arguments and replies to its namespace's memory budget.
+func (s *Session) useNamespaceBudget() {
+	s.forwarded.memory.Reset(s.MemoryAccount())
+	s.Out.ChargeTo(s.MemoryAccount())
 }
 
 // takeReply returns the buffered reply in a slice that the session won't overwrite. A small reply is copied. A large
@@ -216,7 +216,7 @@ const largeReply = 256 << 10
 func (s *Session) forwardOutcome() *atollpb.ForwardOutcome {
 	sc := &s.scratch
 	o := &atollpb.ForwardOutcome{
-		TookNs: int64(s.forwarded.took), Keys: sc.changes.Report.Message(&sc.tx),
+		TookNs: int64(s.forwarded.took), Keys: sc.changes.Report.Proto(&sc.tx),
 		ScriptCommands: s.forwarded.scriptCost.Commands, ScriptInBytes: s.forwarded.scriptCost.InBytes, ScriptOutBytes: s.forwarded.scriptCost.OutBytes,
 	}
 	sc.changes.Report = nil

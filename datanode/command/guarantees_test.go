@@ -320,7 +320,7 @@ func TestP8CommitErrors(t *testing.T) {
 		s := b.Session(t, commandtest.AWriteSecret)
 		fill(t, b, s, "v")
 		before := dump(t, b, s)
-		b.Node.Data.Stop(role)
+		b.Node.Data.StopWrites(role)
 		got := b.Pipeline(t, s, []string{"PING"}, []string{"SET", "new", "1"}, []string{"GET", "new"}, []string{"nosuch"}, []string{"INCR", "k:number"},
 			[]string{"SELECT", "0"}, []string{"GET", "k:number"}, []string{"FLUSHDB"})
 		unknown := "-ERR unknown command 'nosuch', with args beginning with: \r\n"

@@ -83,7 +83,7 @@ func (e *Executor) belongsElsewhere(s *Session, v *tenant.View, g *tenant.Grant)
 		return v.GroupOf(g.NamespaceID).GetPrimary() != e.nodeID()
 	}
 	ns := v.Namespace(g.NamespaceID)
-	return s.handoff.allowed && ns.Owner() != e.groupID() && !ns.ClusterMode && !s.Peer.Sentinel && !g.IsAnonymous() && !g.Admin()
+	return s.handoff.allowed && ns.OwnerGroupID() != e.groupID() && !ns.ClusterMode && !s.Peer.Sentinel && !g.IsAnonymous() && !g.IsAdmin()
 }
 
 // mustLeaveBefore reports whether a misplaced session must leave this node or wait before the command args, and
@@ -112,7 +112,7 @@ func (c *Ctx) authenticatesLocally(v *tenant.View, g tenant.Grant) bool {
 	switch {
 	case s.handoff.proxied() && !stays && g.TokenID != s.handoff.proxyToken:
 		s.handOffTo(g)
-	case s.handoff.proxied() && g.Admin():
+	case s.handoff.proxied() && g.IsAdmin():
 		c.Fail(errHandoffAdmin)
 	case s.multi.running || !c.ex.belongsElsewhere(s, v, &g):
 		return true
@@ -178,8 +178,8 @@ func (s *Session) handoffSnapshot() *atollpb.HandoffSession {
 		WatchLost: s.place.watchLost || s.multi.watched.Len() > 0 || s.primary.watches > 0,
 		Writes:    s.writes.handoffPositions(s.place.admission.Placement),
 	}
-	if g := &s.auth.grant; g.TokenID != "" && !g.Admin() {
-		state.TokenId, state.TokenHash = g.TokenID, slices.Clone(g.Hash())
+	if g := &s.auth.grant; g.TokenID != "" && !g.IsAdmin() {
+		state.TokenId, state.TokenHash = g.TokenID, slices.Clone(g.SecretHash())
 	} else if g.Valid() {
 		state.Db = 0 // The AUTH that follows enters another namespace, which selects database 0.
 	}
@@ -249,7 +249,7 @@ func (e *Executor) Resume(s *Session, v *tenant.View, state *atollpb.HandoffSess
 	}
 	if state.GetTokenId() != "" {
 		g, ok := v.ResumeGrant(state.GetTokenId(), state.GetTokenHash(), e.env.NowMS())
-		if !ok || g.Admin() {
+		if !ok || g.IsAdmin() {
 			return errRevoked
 		}
 		if e.viewIsStale() {

@@ -39,7 +39,7 @@ func (c *Ctx) setKeyspaceEvents(events keyevent.Classes) bool {
 	if s.auth.view.Namespace(s.auth.grant.NamespaceID).Notify != events {
 		return c.changeKeyspaceEvents(events)
 	}
-	if !s.ns.state.rates.configNoOps.take(1, notifyChanges, c.Env.Clock().UnixNano()) {
+	if !s.ns.state.rates.configNoOps.tryCharge(1, notifyChanges, c.Env.Clock().UnixNano()) {
 		return true
 	}
 	ctx, cancel := context.WithTimeout(c.ctx, notifySameWait)
@@ -73,7 +73,7 @@ func (c *Ctx) changeKeyspaceEvents(events keyevent.Classes) bool {
 	switch {
 	case gate.changes.Load() != before && gate.last == events:
 		return true
-	case !st.rates.configChanges.take(1, notifyChanges, c.Env.Clock().UnixNano()):
+	case !st.rates.configChanges.tryCharge(1, notifyChanges, c.Env.Clock().UnixNano()):
 		c.Fail(errNotifyOften)
 		return false
 	case !c.requestKeyspaceEvents(events, false):
@@ -105,7 +105,7 @@ func (e *Executor) publishEvents(sc *scratch, s *Session) {
 	s.multi.published = nil
 	w := pubsub.Write{Namespace: s.auth.grant.NamespaceID, Classes: s.ns.notify}
 	if sc.ctx.Tx != nil {
-		w.Index, w.Commit = sc.tx.Index(), pubsub.CommitPoint{Store: sc.ctx.handle.Store(), Index: sc.tx.DependencyIndex(), Level: s.ns.durability}
+		w.Index, w.Commit = sc.tx.LogIndex(), pubsub.CommitPoint{Store: sc.ctx.handle.Store(), Index: sc.tx.DependencyIndex(), Level: s.ns.durability}
 	}
 	e.broker.PublishBatch(&w, sc.ctx.Events, messages)
 }

@@ -131,7 +131,7 @@ func TestFailedBatchPublishesNoEvents(t *testing.T) {
 	if got := eventsOf(l); !slices.Equal(got, []string{"set k"}) {
 		t.Fatalf("told %q", got)
 	}
-	b.Node.Data.Stop(store.Quiesced)
+	b.Node.Data.StopWrites(store.Quiesced)
 	expect(t, b, s, "SET k w", "-TRYAGAIN ", "MULTI", "+OK", "SET k w", "+QUEUED", "PUBLISH __keyevent@0__:x y", "+QUEUED", "EXEC", "-EXECABORT ")
 	if got := eventsOf(l); got != nil {
 		t.Errorf("told %q of what didn't happen", got)

@@ -101,9 +101,9 @@ func (b *rateBucket) paidUntil(now int64) int64 {
 	return paid
 }
 
-// take reports whether the rate limit allows n more units now, and charges them if so. If earlier uses have been fully
+// tryCharge reports whether the rate limit allows n more units now, and charges them if so. If earlier uses have been fully
 // paid off, any n is allowed.
-func (b *rateBucket) take(n int, rate uint64, now int64) bool {
+func (b *rateBucket) tryCharge(n int, rate uint64, now int64) bool {
 	for {
 		paid := b.paidUntil(now)
 		next := max(paid, now) + cost(n, rate)
@@ -210,7 +210,7 @@ func (e *Executor) checkLimits(sc *scratch, s *Session, p *planned, cmd *redcon.
 		if s.ns.rules.counted && s.multi.running && !sc.ctx.shared && p.cmd.addsData() && !sc.tx.Importing() {
 			sc.reserved.stats, sc.reserved.overdrawn = s.ns.state, true
 		}
-		refusal = s.ns.rules.checkQuota(sc, s.ns.state, s.DB, p.cmd, cmd.Args)
+		refusal = s.ns.rules.checkAndReserveQuota(sc, s.ns.state, s.DB, p.cmd, cmd.Args)
 		if isQuotaError(refusal) && !sc.reserved.overdrawn {
 			refusal = sc.handleQuotaShortage(s, p.cmd, refusal)
 		}
@@ -245,7 +245,7 @@ func (r *rules) chargeRates(s *Session, cmd *command, c *redcon.Command, now int
 	// A forwarded command was charged on the client's node, and a blocked or queued command when it arrived. EXEC and
 	// DISCARD are covered by the commands that they have queued. A command that has waited for eviction was charged on
 	// its first attempt.
-	if !s.countsTowardsUsage() || s.prepaid || cmd.exemptFromRates(len(c.Raw)) || s.block.waiter.Load() != nil || s.room.active || s.multi.running ||
+	if !s.countsTowardsUsage() || s.prepaid || cmd.exemptFromRateLimits(len(c.Raw)) || s.block.waiter.Load() != nil || s.room.active || s.multi.running ||
 		s.multi.open && (cmd.Name == "exec" || cmd.Name == "discard") {
 		return noRefusal
 	}
@@ -253,9 +253,9 @@ func (r *rules) chargeRates(s *Session, cmd *command, c *redcon.Command, now int
 	switch {
 	case l.OutBytes.Hard != 0 && !st.rates.outBytes.hasCapacity(now):
 		return errLimitOut
-	case l.Commands.Hard != 0 && !st.rates.commands.take(1, l.Commands.Hard, now):
+	case l.Commands.Hard != 0 && !st.rates.commands.tryCharge(1, l.Commands.Hard, now):
 		return errLimitCalls
-	case l.InBytes.Hard != 0 && !st.rates.inBytes.take(len(c.Raw), l.InBytes.Hard, now):
+	case l.InBytes.Hard != 0 && !st.rates.inBytes.tryCharge(len(c.Raw), l.InBytes.Hard, now):
 		return errLimitIn
 	}
 	return noRefusal
@@ -290,19 +290,19 @@ func refuseAdding(parts []batchPart, frees bool) bool {
 	return true
 }
 
-// exemptFromRates reports whether a request of size bytes for this command is exempt from the rate limits. A large ECHO
+// exemptFromRateLimits reports whether a request of size bytes for this command is exempt from the rate limits. A large ECHO
 // is not exempt, because its reply is large too. Commands that are allowed without a token are exempt at any size,
 // because they belong to no namespace. SCRIPT KILL and FUNCTION KILL are exempt so that a tenant whose scripts have
 // exhausted a rate can still stop them.
-func (c *command) exemptFromRates(size int) bool {
+func (c *command) exemptFromRateLimits(size int) bool {
 	if c.full == "script|kill" || c.full == "function|kill" {
 		return true
 	}
 	return c.Group == freeGroup && c.Flags&family.FlagPaid == 0 && (size <= freeBytes || c.Scope == family.ScopeConnection)
 }
 
-// valueMax returns the maximum length to which a write may grow a string. 0 means that only Redis' limit applies.
-func (r *rules) valueMax() int64 {
+// valueBytesMax returns the maximum length to which a write may grow a string. 0 means that only Redis' limit applies.
+func (r *rules) valueBytesMax() int64 {
 	if r == nil {
 		return 0
 	}
@@ -327,9 +327,9 @@ func (r *rules) checkValueSize(st *namespaceState, args [][]byte) Error {
 	return noRefusal
 }
 
-// checkQuota reserves quota for the keys and bytes that a command may add, or returns an error if the namespace has too
+// checkAndReserveQuota reserves quota for the keys and bytes that a command may add, or returns an error if the namespace has too
 // little left. The caller holds the batch's locks.
-func (r *rules) checkQuota(sc *scratch, st *namespaceState, db int, cmd *command, args [][]byte) Error {
+func (r *rules) checkAndReserveQuota(sc *scratch, st *namespaceState, db int, cmd *command, args [][]byte) Error {
 	switch {
 	case cmd.Grows != nil && (r.counted || r.limits.ValueBytes != tenant.Limit{}):
 		bytes, names := cmd.Grows(&sc.tx, db, args)
@@ -385,7 +385,7 @@ func (r *rules) reserve(sc *scratch, st *namespaceState, db int, cmd *command, a
 	// in this order no write is missed.
 	k, b := st.reservedKeys.Load(), st.reservedBytes.Load()
 	sum := sc.ctx.NS.Counters()
-	if r.checkCounts(sum, k, b) == noRefusal {
+	if r.checkCountLimits(sum, k, b) == noRefusal {
 		return noRefusal
 	}
 	// The batch may have used less than it has reserved, for example by writing one key twice. Check again with its
@@ -393,7 +393,7 @@ func (r *rules) reserve(sc *scratch, st *namespaceState, db int, cmd *command, a
 	others, otherBytes := k-sc.reserved.keys, b-sc.reserved.bytes
 	grown := sc.reserved.replaceEstimates(&sc.tx, usage{Keys: max(keys, 0), Bytes: max(bytes, 0)})
 	more := otherBytes + bytes + grown.Bytes
-	refusal := r.checkCounts(sum, others+keys+grown.Keys, more)
+	refusal := r.checkCountLimits(sum, others+keys+grown.Keys, more)
 	if refusal == errLimitKeys { // Keys that already exist don't count as new.
 		if keys > 0 && !cmd.CountsKeys {
 			there := keys - sc.countMissingKeys(db, args)
@@ -401,9 +401,9 @@ func (r *rules) reserve(sc *scratch, st *namespaceState, db int, cmd *command, a
 			keys -= there
 		}
 		if keys > 0 {
-			refusal = r.checkCounts(sum, others+keys+grown.Keys, more)
+			refusal = r.checkCountLimits(sum, others+keys+grown.Keys, more)
 		} else { // The command adds no key, so the key limit doesn't apply.
-			refusal = r.checkBytes(sum, more)
+			refusal = r.checkByteLimit(sum, more)
 		}
 	}
 	if refusal != noRefusal {
@@ -424,14 +424,14 @@ func (sc *scratch) countMissingKeys(db int, args [][]byte) (n int64) {
 	return n
 }
 
-func (r *rules) checkCounts(now store.Counters, keys, bytes int64) Error {
+func (r *rules) checkCountLimits(now store.Counters, keys, bytes int64) Error {
 	if l := r.limits.Keys.Hard; l != 0 && exceeds(now.Keys, keys, l) {
 		return errLimitKeys
 	}
-	return r.checkBytes(now, bytes)
+	return r.checkByteLimit(now, bytes)
 }
 
-func (r *rules) checkBytes(now store.Counters, bytes int64) Error {
+func (r *rules) checkByteLimit(now store.Counters, bytes int64) Error {
 	if l := r.limits.Bytes.Hard; l != 0 && exceeds(now.Bytes, bytes, l) {
 		return family.ErrLimitBytes
 	}
@@ -441,10 +441,10 @@ func (r *rules) checkBytes(now store.Counters, bytes int64) Error {
 // exceeds reports whether now+more is greater than bound.
 func exceeds(now, more int64, bound uint64) bool { return now+more > 0 && uint64(now+more) > bound }
 
-// withinLimits checks the namespace's limits for commands that a replica is about to forward. It returns the commands
+// checkLimitsBeforeForward checks the namespace's limits for commands that a replica is about to forward. It returns the commands
 // that precede the first refused command, and the error for that command. The key and byte quotas are left to the
 // primary.
-func (e *Executor) withinLimits(s *Session, plan []planned, cmds []redcon.Command) ([]redcon.Command, Error) {
+func (e *Executor) checkLimitsBeforeForward(s *Session, plan []planned, cmds []redcon.Command) ([]redcon.Command, Error) {
 	now := e.env.Clock().UnixNano()
 	for i := range cmds {
 		if refusal := s.ns.rules.checkCommand(s, plan[i].cmd, &cmds[i], now); refusal != "" {

@@ -56,8 +56,8 @@ func TestLongNamesOfBefore(t *testing.T) {
 	space := datatype.Space{Tx: &tx, DB: tx.DB(0), Limits: &datatype.DefaultLimits, Buf: new(datatype.Buffers)}
 	for _, key := range []string{long, "set"} {
 		set := space.NewSet([]byte(key))
-		set.Append([]byte(long))
-		set.Append([]byte("a"))
+		set.AddNew([]byte(long))
+		set.AddNew([]byte("a"))
 		set.Save()
 	}
 	if err := tx.Commit(store.Async); err != nil {

@@ -8,8 +8,8 @@ import (
 // Budget returns the node's memory budget.
 func (e *Executor) Budget() *budget.Node { return e.budget }
 
-// Memory returns the memory budget account of the session's namespace, or nil if the session has no namespace.
-func (s *Session) Memory() *budget.Account {
+// MemoryAccount returns the memory budget account of the session's namespace, or nil if the session has no namespace.
+func (s *Session) MemoryAccount() *budget.Account {
 	if s.ns.state == nil {
 		return nil
 	}
@@ -60,7 +60,7 @@ func (part *batchPart) handleOverflow(i, at int, others bool) error {
 	case part.isMulti:
 		return s.dropReply(part.replyStart)
 	case p.kind != kindData || p.flags&family.FlagWrite == 0:
-		s.refuseReply(at, p.flags)
+		s.replaceOversizedReply(at, p.flags)
 		p.failed = true
 		return nil
 	}
@@ -78,8 +78,8 @@ func (part *batchPart) handleOverflow(i, at int, others bool) error {
 // retainKeys is the largest number of keys whose buffers are retained from one batch to the next.
 const retainKeys = 16 << 10
 
-// trim frees the key buffers if a batch has grown them beyond retainKeys.
-func (sc *scratch) trim() {
+// trimKeyBuffers frees the key buffers if a batch has grown them beyond retainKeys.
+func (sc *scratch) trimKeyBuffers() {
 	if cap(sc.hashes) > retainKeys || cap(sc.positions) > retainKeys {
 		sc.hashes, sc.positions = nil, nil
 	}

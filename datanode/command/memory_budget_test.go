@@ -103,7 +103,7 @@ func TestWaitingMessagesAreCharged(t *testing.T) {
 		s.Out.Reset(0)
 	}
 	waiting := writes - int(b.Executor.DroppedMessages())
-	if used := s.Memory().Used(); used < waiting*keyBytes || used > 16<<20 {
+	if used := s.MemoryAccount().Used(); used < waiting*keyBytes || used > 16<<20 {
 		t.Errorf("%d messages wait, and %d bytes are charged", waiting, used)
 	}
 }
@@ -121,7 +121,7 @@ func TestWaiterWithoutBudget(t *testing.T) {
 			w, s := &waiters{t: t, b: b}, b.Session(t, commandtest.AWriteSecret)
 			w.wait(commandtest.AWriteSecret, "BLPOP k 0")
 			const taken = 3<<20 - 200<<10 // the rest of the share has room for the rows, but not for the reply's buffer
-			if err := s.Memory().Charge(taken); err != nil {
+			if err := s.MemoryAccount().Charge(taken); err != nil {
 				t.Fatal(err)
 			}
 			if got := b.Pipeline(t, s, push...); !strings.HasSuffix(got, ":1\r\n") || strings.Contains(got, ":2") {
@@ -131,7 +131,7 @@ func TestWaiterWithoutBudget(t *testing.T) {
 				t.Errorf("the waiting client got %.200q", got)
 			}
 			expect(t, b, s, "EXISTS k", ":0")
-			if used := s.Memory().Used(); used != taken {
+			if used := s.MemoryAccount().Used(); used != taken {
 				t.Errorf("%d bytes stay charged", used-taken)
 			}
 		})

@@ -44,7 +44,7 @@ type namespaceState struct {
 	masterNames sentinel.Names
 	notify      notifyGate
 	tracking    tracking.Namespace
-	placedBy    atomic.Uint64 // The last move that followMove has seen.
+	placedBy    atomic.Uint64 // The last move that handleNamespaceMove has seen.
 
 	apiOwnRequests   atomic.Int64 // The tenant's own requests of the admin API that are in progress.
 	apiOtherRequests atomic.Int64 // Such requests of other callers.
@@ -106,11 +106,11 @@ func (e *Executor) connectionsMax(v *tenant.View, namespace uint64) uint64 {
 // false if the namespace already has limit connections; 0 means no limit. Forwarded and internal sessions are not
 // counted.
 func (e *Executor) joinNamespace(s *Session, st *namespaceState, g *tenant.Grant, limit uint64) bool {
-	as := membership{g.TokenID, g.Admin()}
+	as := membership{g.TokenID, g.IsAdmin()}
 	if s.kind != sessionClient || (s.member.of == st && s.member.as == as) {
 		return true
 	}
-	if !st.add(s, as, limit) {
+	if !st.addSession(s, as, limit) {
 		return false
 	}
 	if s.member.of != st {
@@ -121,10 +121,10 @@ func (e *Executor) joinNamespace(s *Session, st *namespaceState, g *tenant.Grant
 	return true
 }
 
-// add registers a session with the namespace. It returns false if the namespace already has limit connections. A
+// addSession registers a session with the namespace. It returns false if the namespace already has limit connections. A
 // session that is already registered keeps its slot even if it changes its token, so no other session can take the slot
 // in between.
-func (st *namespaceState) add(s *Session, as membership, limit uint64) bool {
+func (st *namespaceState) addSession(s *Session, as membership, limit uint64) bool {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	was, in := st.sessions[s]
@@ -141,7 +141,7 @@ func (st *namespaceState) add(s *Session, as membership, limit uint64) bool {
 	if as.admin {
 		st.admins++
 	}
-	st.tokens.Connect(as.token, s.activity.lastActiveMS.Load())
+	st.tokens.AddSession(as.token, s.activity.lastActiveMS.Load())
 	return true
 }
 
@@ -164,11 +164,11 @@ func (st *namespaceState) removeSession(s *Session, as membership) {
 	if as.admin {
 		st.admins--
 	}
-	st.tokens.Disconnect(as.token, s.activity.lastActiveMS.Load())
+	st.tokens.RemoveSession(as.token, s.activity.lastActiveMS.Load())
 }
 
-// count returns the current number of the namespace's sessions.
-func (st *namespaceState) count() int {
+// sessionCount returns the current number of the namespace's sessions.
+func (st *namespaceState) sessionCount() int {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	return len(st.sessions)

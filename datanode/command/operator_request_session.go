@@ -30,8 +30,8 @@ func (e *Executor) newInternalSession(ctx context.Context, db int) internalSessi
 	return i
 }
 
-// enter gives the session read and write access to a namespace. It returns the reason if that is impossible.
-func (i *internalSession) enter(namespace uint64) (refused string) {
+// enterNamespace gives the session read and write access to a namespace. It returns the reason if that is impossible.
+func (i *internalSession) enterNamespace(namespace uint64) (refused string) {
 	handle, err := i.ex.node.Acquire(namespace)
 	if err != nil {
 		return ErrorText(err)
@@ -44,7 +44,7 @@ func (i *internalSession) enter(namespace uint64) (refused string) {
 		return string(errReadOnly)
 	case ns == nil || !ns.Active():
 		return "the namespace is deleted"
-	case ns.Owner() != i.ex.groupID():
+	case ns.OwnerGroupID() != i.ex.groupID():
 		return otherGroupError(v, namespace, false)
 	case i.s.DB < 0 || i.s.DB >= databases:
 		return refusedMalformed
@@ -79,7 +79,7 @@ func refusalText(reply []byte) string {
 func (e *Executor) Unflush(ctx context.Context, namespace, flush uint64) (refused string) {
 	i := e.newInternalSession(ctx, 0)
 	defer func() { i.s.deauthenticate(e.env.Clock()) }()
-	if refused := i.enter(namespace); refused != "" {
+	if refused := i.enterNamespace(namespace); refused != "" {
 		return refused
 	}
 	if out := i.run(words("UNFLUSH", strconv.AppendUint(nil, flush, 10))); out[0] == '-' {

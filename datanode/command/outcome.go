@@ -70,8 +70,8 @@ func (s *Session) attemptStopped() bool { return s.outcome.reason != proceed }
 // handOffTo ends the current attempt, and sends the session to the owner of the namespace that g names.
 func (s *Session) handOffTo(g tenant.Grant) { s.outcome = outcome{reason: handOff, owner: &g} }
 
-// cancelStop withdraws the outcome if it has the given reason, and reports whether it had.
-func (s *Session) cancelStop(reason stopReason) bool {
+// cancelAttemptStop withdraws the outcome if it has the given reason, and reports whether it had.
+func (s *Session) cancelAttemptStop(reason stopReason) bool {
 	if s.outcome.reason != reason {
 		return false
 	}

@@ -66,7 +66,7 @@ type placeState struct {
 
 // movedSince reports whether a namespace has changed its group, or its copy, since an earlier admission.
 func movedSince(a *placement.Admission, ns *tenant.Namespace) bool {
-	return ns.Owner() != placement.Owner(a.Placement) || ns.Placement.GetPlacedBy() != a.Placement.GetPlacedBy()
+	return ns.OwnerGroupID() != placement.Owner(a.Placement) || ns.Placement.GetPlacedBy() != a.Placement.GetPlacedBy()
 }
 
 // applyPlacement records where the session's namespace is in view v. entered is true if the session was in another
@@ -85,10 +85,10 @@ func (e *Executor) applyPlacement(s *Session, v *tenant.View, ns *tenant.Namespa
 		p.holdEnded = time.Time{}
 	}
 	p.admission = placement.Admission{Group: e.groupID(), Revision: v.Revision(), History: v.Cluster().GetMetadataHistoryId(), Placement: ns.Placement}
-	p.foreign = ns.Owner() != p.admission.Group
+	p.foreign = ns.OwnerGroupID() != p.admission.Group
 	if s.handoff.balanced {
-		owner := v.Group(ns.Owner())
-		s.applyEpoch(owner, owner.GetPrimary() == e.nodeID())
+		owner := v.Group(ns.OwnerGroupID())
+		s.recordPrimaryEpoch(owner, owner.GetPrimary() == e.nodeID())
 	}
 }
 
@@ -97,7 +97,7 @@ func (e *Executor) applyPlacement(s *Session, v *tenant.View, ns *tenant.Namespa
 func (e *Executor) arrivingMove(ns *tenant.Namespace) (move uint64) {
 	if open := ns.Placement.GetMove(); open.GetTarget() == e.groupID() {
 		move = open.GetId()
-	} else if ns.Owner() == e.groupID() {
+	} else if ns.OwnerGroupID() == e.groupID() {
 		move = ns.Placement.GetPlacedBy()
 	}
 	if first := e.firstRevision.Load(); first == 0 || move <= first {
@@ -121,7 +121,7 @@ func (e *Executor) prepareForIncomingMove(st *namespaceState, ns *tenant.Namespa
 // boundToNode reports whether the session receives invalidations, Sentinel events or a stream from this node, and so can't follow its
 // namespace without missing some. Any goroutine may call it.
 //
-// In cluster mode a client tracks keys on each node separately, so followMove only has to empty its cache. Closing the
+// In cluster mode a client tracks keys on each node separately, so handleNamespaceMove only has to empty its cache. Closing the
 // connection would fail the writes of clients that always track, such as rueidis.
 func (s *Session) boundToNode(clusterMode bool) bool {
 	tracks := s.tracking.Mode() != nil && !clusterMode
@@ -155,7 +155,7 @@ func (c *candidate) needsChannels() bool {
 
 // otherGroupError returns the error reply that directs a client to the group that owns its namespace.
 func otherGroupError(v *tenant.View, namespace uint64, tls bool) string {
-	text := fmt.Sprintf("ERR this node doesn't store the namespace, which is in group %d", v.Namespace(namespace).Owner())
+	text := fmt.Sprintf("ERR this node doesn't store the namespace, which is in group %d", v.Namespace(namespace).OwnerGroupID())
 	if addr := topology.ClientAddress(v.Node(v.GroupOf(namespace).GetPrimary()), tls); addr != "" {
 		return text + ": connect to " + addr
 	}
@@ -165,9 +165,9 @@ func otherGroupError(v *tenant.View, namespace uint64, tls bool) string {
 // abandon gives up a batch whose transaction could not begin, because of a move or a long-running script. None of its
 // commands was called.
 func (sc *scratch) abandon(parts []batchPart) {
-	err := sc.tx.CopyError()
+	err := sc.tx.PlacementError()
 	if err == nil {
-		sc.yieldToScript(parts)
+		sc.abandonForBusyScript(parts)
 		return
 	}
 	for i := range parts {
@@ -181,7 +181,7 @@ func (sc *scratch) abandon(parts []batchPart) {
 func (s *Session) checkMoveState(handle StoreHandle, p *planned) error {
 	var reason error
 	switch g := &s.auth.grant; {
-	case !g.Valid() || g.Admin() || g.IsAnonymous() || s.Peer.Sentinel:
+	case !g.Valid() || g.IsAdmin() || g.IsAnonymous() || s.Peer.Sentinel:
 	case p.flags&family.FlagCounts != 0 || p.cmd.Name == "info":
 		reason = placement.ErrNotArrived
 	case s.isPublish(p):
@@ -225,7 +225,7 @@ func (e *Executor) awaitMove(ctx context.Context, s *Session, reason stopReason)
 		e.stats.handoffs.held.Add(1)
 	}
 	defer func() { p.holdEnded = e.env.Clock() }()
-	if refusal, givesUp := e.mayWaitNoLonger(s, reason, now.Sub(p.holdBegan)); givesUp {
+	if refusal, givesUp := e.waitLimitReached(s, reason, now.Sub(p.holdBegan)); givesUp {
 		r.gaveUp = refusal
 		return
 	}
@@ -242,38 +242,38 @@ func (e *Executor) awaitMove(ctx context.Context, s *Session, reason stopReason)
 	})
 }
 
-// FollowMoves deals with the sessions that would not notice by themselves that their namespace has moved in view v.
+// HandleNamespaceMoves deals with the sessions that would not notice by themselves that their namespace has moved in view v.
 // Blocked commands are planned again, subscribers are woken, and connections that are bound to this node are closed. It
 // checks only the given namespaces, or every namespace if all is true.
-func (e *Executor) FollowMoves(v *tenant.View, namespaces []uint64, all bool) {
+func (e *Executor) HandleNamespaceMoves(v *tenant.View, namespaces []uint64, all bool) {
 	e.firstRevision.CompareAndSwap(0, v.Revision())
 	for _, id := range namespaces {
 		if ns := v.Namespace(id); ns != nil && e.arrivingMove(ns) != 0 {
 			e.namespaceState(id)
 		}
 		if st, ok := e.stats.namespaces.Load(id); ok && !all {
-			e.followMove(v, st.(*namespaceState))
+			e.handleNamespaceMove(v, st.(*namespaceState))
 		}
 	}
 	if all {
 		for st := range e.namespaceStates {
-			e.followMove(v, st)
+			e.handleNamespaceMove(v, st)
 		}
 	}
 }
 
-func (e *Executor) followMove(v *tenant.View, st *namespaceState) {
+func (e *Executor) handleNamespaceMove(v *tenant.View, st *namespaceState) {
 	ns := v.Namespace(st.id)
 	e.prepareForIncomingMove(st, ns)
 	st.hub.ExpireRetained(ns, v.Revision())
 	e.endClusterSubscriptions(st, ns)
-	if ns == nil || ns.Placement.GetPlacedBy() == 0 || st.count() == 0 && st.blocked.Len() == 0 {
+	if ns == nil || ns.Placement.GetPlacedBy() == 0 || st.sessionCount() == 0 && st.blocked.Len() == 0 {
 		return
 	}
 	if by := ns.Placement.GetPlacedBy(); st.placedBy.Swap(by) != by && ns.ClusterMode {
 		st.tracking.InvalidateAll()
 	}
-	if ns.Owner() != e.groupID() && e.pauses.Any() {
+	if ns.OwnerGroupID() != e.groupID() && e.pauses.Any() {
 		e.pauses.Clear(st.id) // Paused sessions follow too.
 	}
 	sessions := st.orderedSessions()

@@ -33,7 +33,7 @@ func storeWriteRefusal(st *store.Store) Error {
 	switch {
 	case st.CheckFilesPresent() != nil:
 		return errLost
-	case st.Damaged() != nil:
+	case st.FirstCorruption() != nil:
 		return errDamaged
 	}
 	return ""
@@ -134,7 +134,7 @@ func checkScope(c *candidate) string {
 	case family.ScopeConnection, family.ScopeTenant:
 		return ""
 	case family.ScopeAdmin:
-		if c.session.auth.grant.Admin() {
+		if c.session.auth.grant.IsAdmin() {
 			return ""
 		}
 		return string(errAdmin)
@@ -156,11 +156,11 @@ func checkPrimary(c *candidate) string {
 		}
 	}
 	if c.session.ns.clusterMode && c.handle != nil {
-		if refusal := c.route(); refusal != "" || c.forward || c.session.outsideShard(c.handle) {
+		if refusal := c.checkClusterRouting(); refusal != "" || c.forward || c.session.outsideShard(c.handle) {
 			return refusal
 		}
 	}
-	if c.ex.disconnector.CutOff() && c.primary && c.store != nil && lacksLease(c.store) {
+	if c.ex.disconnector.IsLeaseLost() && c.primary && c.store != nil && lacksLease(c.store) {
 		return c.checkCutOff()
 	}
 	blocks, writes := c.cmd.Blocks(c.args), c.cmd.Flags&(family.FlagWrite|family.FlagWatch) != 0

@@ -53,7 +53,7 @@ func (h *holding) losePrimary() (found func()) {
 func TestBlockedClientWaitsAtEveryFailover(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		h := hold(t)
-		h.old.Node.Data.Stop(store.Quiesced)
+		h.old.Node.Data.StopWrites(store.Quiesced)
 		popped := h.say(h.old.Session(t, commandtest.AWriteSecret), words("BLPOP l 0")...)
 		h.old.Node.Data.Resume()
 		time.Sleep(time.Minute)
@@ -100,7 +100,7 @@ func TestErrorAfterWaitingForPrimary(t *testing.T) {
 func TestErrorOfSlowPromotion(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		h := hold(t)
-		h.old.Node.Data.Stop(store.Replica)
+		h.old.Node.Data.StopWrites(store.Replica)
 		expect(t, h.old, h.old.Session(t, commandtest.AWriteSecret), "SET k v", "-TRYAGAIN ")
 	})
 }

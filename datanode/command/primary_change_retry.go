@@ -87,16 +87,16 @@ func (e *Executor) canFollowNextPrimary(s *Session) bool {
 // scheduleRetry records that the primary of g has refused the session's command, and reports whether the command will
 // be retried.
 func (e *Executor) scheduleRetry(s *Session, g *atollpb.Group) bool {
-	if !e.mayRetry(s, g) {
+	if !e.noteRefusalAndMayRetry(s, g) {
 		return false
 	}
 	s.stopAttempt(waitPrimary)
 	return true
 }
 
-// mayRetry records that the primary of g has refused the session's command, and reports whether the command may wait for
+// noteRefusalAndMayRetry records that the primary of g has refused the session's command, and reports whether the command may wait for
 // the next primary.
-func (e *Executor) mayRetry(s *Session, g *atollpb.Group) bool {
+func (e *Executor) noteRefusalAndMayRetry(s *Session, g *atollpb.Group) bool {
 	if s.kind.forwarded() { // The client's replica decides.
 		return true
 	}
@@ -106,7 +106,7 @@ func (e *Executor) mayRetry(s *Session, g *atollpb.Group) bool {
 	if !r.blockedSince.IsZero() { // A blocked command may have outlasted earlier outages, and only this one counts.
 		r.since = since
 	}
-	_, givesUp := e.mayWaitNoLonger(s, waitPrimary, max(now.Sub(since), r.waited(now)))
+	_, givesUp := e.waitLimitReached(s, waitPrimary, max(now.Sub(since), r.waited(now)))
 	return !givesUp
 }
 
@@ -124,7 +124,7 @@ func (e *Executor) noPrimaryError(g *atollpb.Group) Error {
 // already waited too long.
 func (e *Executor) retryBatch(parts []batchPart, handle StoreHandle) bool {
 	for i := range parts {
-		if !e.mayRetry(parts[i].session, handle.Group()) {
+		if !e.noteRefusalAndMayRetry(parts[i].session, handle.Group()) {
 			for i := range parts {
 				parts[i].session.request = requestState{}
 			}
@@ -210,5 +210,5 @@ func (e *Executor) awaitPromotion(ctx context.Context, s *Session) error {
 
 // acceptsWrites reports whether a primary's store is ready for the writes of the session's namespace.
 func (s *Session) acceptsWrites(st *store.Store) bool {
-	return !isPrimaryChange(st.Writable()) && !st.AwaitingReplicas(s.ns.durability)
+	return !isPrimaryChange(st.CheckWritable()) && !st.AwaitingReplicas(s.ns.durability)
 }

@@ -48,9 +48,9 @@ func (h *holding) view(epoch uint64, primary bool) {
 
 // hand completes the switchover to the new node.
 func (h *holding) hand() {
-	h.old.Node.Data.Stop(store.Replica)
+	h.old.Node.Data.StopWrites(store.Replica)
 	h.view(2, false)
-	h.old.Executor.ReleaseWaiters()
+	h.old.Executor.UnblockIfNotPrimary()
 }
 
 // say starts a pipeline on the old node, and returns a function that waits for its replies.
@@ -79,7 +79,7 @@ func TestWritesAreRetriedAfterPrimaryChange(t *testing.T) {
 		bubbletest.Run(t, func(t *testing.T) {
 			h := hold(t)
 			s := h.old.Session(t, commandtest.AWriteSecret)
-			h.old.Node.Data.Stop(store.Quiesced)
+			h.old.Node.Data.StopWrites(store.Quiesced)
 			reply := h.say(s, lines...)
 			time.Sleep(time.Second)
 			end(h)
@@ -103,7 +103,7 @@ func TestRetryEnds(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		h := hold(t)
 		gone, s := h.old.Session(t, commandtest.AWriteSecret), h.old.Session(t, commandtest.AWriteSecret)
-		h.old.Node.Data.Stop(store.Quiesced)
+		h.old.Node.Data.StopWrites(store.Quiesced)
 		left := h.say(gone, words("SET gone v")...)
 		gone.Close()
 		if got := left(); got != "" {

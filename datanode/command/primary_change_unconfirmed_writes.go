@@ -36,14 +36,14 @@ func endedByEpochChange(handle StoreHandle, err error) bool {
 // awaitNextEpoch makes a session wait for the epoch after the entry's. It returns nil if the entry may be acknowledged to
 // the client.
 func (e *Executor) awaitNextEpoch(ctx context.Context, s *Session, p pendingEntry) error {
-	return e.wait(ctx, s, waitNextEpoch, 0, func(ctx context.Context) error { return p.await(ctx, e.node) })
+	return e.wait(ctx, s, waitNextEpoch, 0, func(ctx context.Context) error { return p.waitForNextEpoch(ctx, e.node) })
 }
 
-// await waits for the epoch after the entry's. It returns nil if the entry may be acknowledged to the client. The caller
+// waitForNextEpoch waits for the epoch after the entry's. It returns nil if the entry may be acknowledged to the client. The caller
 // must hold no store handle.
-func (p *pendingEntry) await(ctx context.Context, node Node) error {
+func (p *pendingEntry) waitForNextEpoch(ctx context.Context, node Node) error {
 	for {
-		switch acknowledged, decided := p.check(node); {
+		switch acknowledged, decided := p.decideAcknowledgement(node); {
 		case acknowledged:
 			return nil
 		case decided:
@@ -55,11 +55,11 @@ func (p *pendingEntry) await(ctx context.Context, node Node) error {
 	}
 }
 
-// check decides whether a write from an ended epoch may be acknowledged to the client. decided is false if the
-// next epoch hasn't begun yet. check holds a store handle while it waits for the replicas, so that the node
+// decideAcknowledgement decides whether a write from an ended epoch may be acknowledged to the client. decided is false if the
+// next epoch hasn't begun yet. decideAcknowledgement holds a store handle while it waits for the replicas, so that the node
 // can't step down after the checks. On a node that has stepped down, the wait for the lease would succeed without
 // checking anything.
-func (p *pendingEntry) check(node Node) (acknowledged, decided bool) {
+func (p *pendingEntry) decideAcknowledgement(node Node) (acknowledged, decided bool) {
 	handle, err := node.Acquire(0)
 	if err != nil {
 		return false, true
@@ -80,8 +80,8 @@ func (p *pendingEntry) check(node Node) (acknowledged, decided bool) {
 	return false, g.GetEpoch() == p.entry.Epoch && !data.HasPendingTransition()
 }
 
-// pending returns the entry that the reply to a served command depends on.
-func (c *blockedCall) pending() pendingEntry {
+// replyDependency returns the entry that the reply to a served command depends on.
+func (c *blockedCall) replyDependency() pendingEntry {
 	p := pendingEntry{c.session.ns.store, c.entry, c.session.ns.durability}
 	p.entry.Index = max(p.entry.Index, c.dependsOn)
 	return p
@@ -100,11 +100,11 @@ type unconfirmedBatch struct {
 // place of its later reply.
 func (e *Executor) deferUnconfirmed(sc *scratch, parts []batchPart, handle StoreHandle, err error) bool {
 	s := parts[0].session
-	if sc != &s.scratch || s.outcome.reason == waitKeys || !endedByEpochChange(handle, err) || sc.tx.Index() == 0 {
+	if sc != &s.scratch || s.outcome.reason == waitKeys || !endedByEpochChange(handle, err) || sc.tx.LogIndex() == 0 {
 		return false
 	}
 	s.unconfirmed = &unconfirmedBatch{
-		pendingEntry{handle.Store(), position.In(handle.Store(), sc.tx.Index()), s.ns.durability},
+		pendingEntry{handle.Store(), position.In(handle.Store(), sc.tx.LogIndex()), s.ns.durability},
 		parts[0], transaction{before: s.multi.before, subscriptionChanges: s.multi.subscriptionChanges},
 	}
 	return true

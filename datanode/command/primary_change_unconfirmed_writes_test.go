@@ -81,7 +81,7 @@ func beginEpochs(t *testing.T, b *commandtest.Bench, renewing *sync.WaitGroup, n
 	}
 	b.Install(t, &atollpb.ViewFrame{FromRevision: revision, Revision: revision + 1, Last: true, Groups: []*atollpb.Group{g}})
 	renewing.Go(func() {
-		b.Node.Data.Stop(store.Replica)
+		b.Node.Data.StopWrites(store.Replica)
 		b.Node.Data.SetNextCommitWaiter(next)
 		if err := b.Node.Data.BeginEpoch(last, "history", 0); err != nil {
 			t.Error(err)
@@ -196,7 +196,7 @@ func (d *deposing) Keep(uint64, store.Durability) error {
 		d.stopped = make(chan struct{})
 		go func() {
 			defer close(d.stopped)
-			d.data.Stop(store.Replica)
+			d.data.StopWrites(store.Replica)
 		}()
 		for !d.data.HasPendingTransition() && d.data.Role() == store.Primary {
 			runtime.Gosched()

@@ -16,7 +16,7 @@ type pubsubState struct {
 	pubsub.Subscriber
 	// sentinelEvents is set once the session has subscribed to Sentinel events, which each node announces by itself.
 	sentinelEvents atomic.Bool
-	onPublish      func() func(context.Context) // Keeps a PUBLISH from overtaking earlier SUBSCRIBE commands. Set by OnPublish.
+	onPublish      func() func(context.Context) // Keeps a PUBLISH from overtaking earlier SUBSCRIBE commands. Set by SetSubscribeBarrier.
 	synced         bool                         // onPublish was called in this pipeline.
 }
 

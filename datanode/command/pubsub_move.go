@@ -11,8 +11,8 @@ import (
 
 const errMessagesMissed = Error("TRYAGAIN the namespace has moved to another node, and this connection's subscriptions could not be transferred: reconnect and subscribe again")
 
-// HandOffSoon makes a session that follows the primary check at once whether it is on the right node.
-func (s *Session) HandOffSoon() {
+// RequestRelocationCheck makes a session that follows the primary check at once whether it is on the right node.
+func (s *Session) RequestRelocationCheck() {
 	if s.followsPrimary(&s.auth.grant) {
 		s.handoff.mustRelocate.Store(true)
 	}
@@ -45,7 +45,7 @@ func (s *Session) takeSubscriptions() *atollpb.HandoffSubscriptions {
 		return s.handoff.subscriptions
 	}
 	list := s.pubsub.TakeSubscriptions(s.place.epoch.Load())
-	s.TakePushes()
+	s.DrainPushesToReply()
 	return list
 }
 

@@ -39,9 +39,9 @@ func TestSubscriberArrivesAfterMessages(t *testing.T) {
 				}
 				switch name {
 				case "late":
-					b.Executor.FollowMoves(b.Node.Views.Current(), nil, true)
+					b.Executor.HandleNamespaceMoves(b.Node.Views.Current(), nil, true)
 					time.Sleep(11 * time.Second) // The clock is fake.
-					b.Executor.FollowMoves(b.Node.Views.Current(), nil, true)
+					b.Executor.HandleNamespaceMoves(b.Node.Views.Current(), nil, true)
 				case "too many messages":
 					b.Do(t, publisher, "PUBLISH", "other", strings.Repeat("x", 8<<20))
 				case "missed a placement":
@@ -51,7 +51,7 @@ func TestSubscriberArrivesAfterMessages(t *testing.T) {
 				err := b.Executor.Resume(s, b.Node.Views.Current(), &atollpb.HandoffSession{
 					TokenId: "t-a-rw", TokenHash: commandtest.Hash(commandtest.AWriteSecret), Protocol: 2, Subscriptions: list,
 				})
-				s.TakePushes()
+				s.DrainPushesToReply()
 				if got := string(s.Out.Bytes()); name == "in time" && (err != nil || got != replayed) || name != "in time" && err == nil {
 					t.Errorf("got %q, %v", got, err)
 				}

@@ -55,13 +55,13 @@ func (e *Executor) initPushes() {
 	})
 }
 
-// Pushes returns the session's queue of out-of-band messages, or nil if it has never needed one. Once created, the
-// queue is never replaced. Any goroutine may call Pushes.
-func (s *Session) Pushes() *Pushes { return s.push.Queue() }
+// PushQueue returns the session's queue of out-of-band messages, or nil if it has never needed one. Once created, the
+// queue is never replaced. Any goroutine may call PushQueue.
+func (s *Session) PushQueue() *Pushes { return s.push.Queue() }
 
-// TakePushes moves the queued messages to the session's reply buffer, and reports whether there were any. It must not
+// DrainPushesToReply moves the queued messages to the session's reply buffer, and reports whether there were any. It must not
 // run concurrently with the session's commands.
-func (s *Session) TakePushes() bool {
+func (s *Session) DrainPushesToReply() bool {
 	if s.push.Bytes() == 0 {
 		return false
 	}
@@ -70,7 +70,7 @@ func (s *Session) TakePushes() bool {
 }
 
 // OnPushes sets a callback that tells the connection to check its message queue. It is called when another session has
-// created the queue, and when messages arrive after Pushes.HandToEventLoop. It runs under locks, including key locks,
+// created the queue, and when messages arrive after PushQueue.HandToEventLoop. It runs under locks, including key locks,
 // so it must not block.
 func (s *Session) OnPushes(notify func()) { s.push.OnMessages(notify) }
 
@@ -82,4 +82,4 @@ func (e *Executor) CloseIfSlowSubscriber(s *Session, now time.Time) bool {
 
 // openPushes creates the session's message queue if necessary, and charges its new messages to the session's current
 // namespace.
-func (c *Ctx) openPushes() { c.Session.push.Open(c.hub().Account()) }
+func (c *Ctx) openPushes() { c.Session.push.OpenQueue(c.pubSubHub().Account()) }

@@ -25,7 +25,7 @@ const restoreAttemptsMax = 10
 func restoreKey(ctx context.Context, e *Executor, namespace uint64, db int, write func(*internalSession) (again bool, err error)) error {
 	for try := 1; ; try++ {
 		i := e.newInternalSession(ctx, db)
-		if refused := i.enter(namespace); refused != "" {
+		if refused := i.enterNamespace(namespace); refused != "" {
 			return &refusal.Error{Reason: refused}
 		}
 		again, err := write(&i)
@@ -141,7 +141,7 @@ func (e *Executor) CopyKeyFromStore(ctx context.Context, namespace uint64, from 
 	restore := *e.table.byName["restore"]
 	restore.Unsent = func(*store.Tx, int, [][]byte) (keys, bytes int64) { return 0, int64(row.Bytes) + int64(len(row.Data)) }
 	restore.Run = func(c *family.Ctx) {
-		if err := c.MayStore(row.Type); err != nil {
+		if err := c.CheckTypeSupported(row.Type); err != nil {
 			c.Fail(err)
 			return
 		}

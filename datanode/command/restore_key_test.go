@@ -38,7 +38,7 @@ func TestRestoreLostWriteSaysWhy(t *testing.T) {
 	dump = sealed(10, "\x00", compressedZeros(memory+1))
 	refused("the write is too large", true)
 	dump = small
-	b.Node.Data.Stop(store.Quiesced)
+	b.Node.Data.StopWrites(store.Quiesced)
 	refused("TRYAGAIN", false) // after the hold timeout
 	b.Node.Data.RecordIfCorruption(store.Damage{Err: store.ErrDamage})
 	refused("DAMAGED", false)

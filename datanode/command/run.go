@@ -63,7 +63,7 @@ func (e *Executor) Execute(ctx context.Context, s *Session, cmds []redcon.Comman
 		}
 		switch last.reason {
 		case proceed, replan:
-			answered = e.attempt(ctx, s, cmds)
+			answered = e.attemptBatch(ctx, s, cmds)
 		case sendReplies:
 			s.flushBeforeWait()
 		case handOff:
@@ -74,7 +74,7 @@ func (e *Executor) Execute(ctx context.Context, s *Session, cmds []redcon.Comman
 		case waitSeal, waitArrival:
 			e.awaitMove(ctx, s, last.reason)
 		case waitRoom:
-			e.makeRoom(ctx, s)
+			e.evictUntilFits(ctx, s)
 		case waitOwnWrite:
 			answered = e.awaitForwardedWrites(ctx, s)
 		case waitKeys:
@@ -99,7 +99,7 @@ func (e *Executor) finishStep(ctx context.Context, s *Session, cmds []redcon.Com
 	case n > 0:
 		e.stopWaiting(s)
 		if s.request = (requestState{}); s.outcome.reason != waitRoom {
-			s.room.end()
+			s.room.releaseRoom()
 		}
 	case s.request.args != nil:
 		cmds[0].Args = s.request.args
@@ -115,16 +115,16 @@ func (e *Executor) finishStep(ctx context.Context, s *Session, cmds []redcon.Com
 
 // endPipeline releases what an unanswered command holds when Execute returns.
 func (e *Executor) endPipeline(s *Session) {
-	s.room.end()
+	s.room.releaseRoom()
 	e.stopWaiting(s)
 	if s.Touch(e.env.Clock()); s.conn.ending() {
 		e.BeginClose(s)
 	}
 }
 
-// attempt executes the longest prefix of cmds that forms one batch, and returns the number of commands answered. If it
+// attemptBatch executes the longest prefix of cmds that forms one batch, and returns the number of commands answered. If it
 // stops before a command, s.outcome says why.
-func (e *Executor) attempt(ctx context.Context, s *Session, cmds []redcon.Command) int {
+func (e *Executor) attemptBatch(ctx context.Context, s *Session, cmds []redcon.Command) int {
 	if s.handoff.requeue > 0 {
 		e.requeueInTransaction(s, &cmds[0])
 		return 1
@@ -146,7 +146,7 @@ func (e *Executor) attempt(ctx context.Context, s *Session, cmds []redcon.Comman
 	case kindForward:
 		handle.Release()
 		n = e.forward(ctx, s, cmds)
-		s.resetCaching(nil)
+		s.resetClientCaching(nil)
 	case kindStandalone:
 		if e.executeStandalone(ctx, s, handle, cmds, plan); !s.attemptStopped() {
 			n = 1
@@ -184,7 +184,7 @@ func (e *Executor) executeBatch(s *Session, handle StoreHandle, cmds []redcon.Co
 func (e *Executor) runBatchTx(sc *scratch, parts []batchPart, handle StoreHandle, data bool) {
 	began, s, onlyFrees := e.elapsed(), parts[0].session, false
 	if data && sc.awaitIndex == nil { // A Batcher has already preloaded its rows.
-		sc.preloader.wait(e, &parts[0], handle.Store())
+		sc.preloader.preloadNow(e, &parts[0], handle.Store())
 	}
 	e.beginBatch(sc, parts, handle)
 	if data {
@@ -230,9 +230,9 @@ func (e *Executor) runBatchTx(sc *scratch, parts []batchPart, handle StoreHandle
 			return
 		}
 		e.failBatch(sc, parts, err)
-	} else if data && sc.tx.Index() > 0 {
+	} else if data && sc.tx.LogIndex() > 0 {
 		for i := range parts {
-			parts[i].session.recordWrite(position.In(handle.Store(), sc.tx.Index()))
+			parts[i].session.recordWrite(position.In(handle.Store(), sc.tx.LogIndex()))
 		}
 	}
 	e.stats.recordBatch(parts, e.elapsed()-began)
@@ -267,11 +267,11 @@ func (e *Executor) callBatchCommands(sc *scratch, parts []batchPart) (err error)
 func (e *Executor) callSessionCommands(sc *scratch, part *batchPart, room int, others bool) (more bool, err error) {
 	c, s := &sc.ctx, part.session
 	c.bindSession(s)
-	if s.cancelStop(waitRoom) { // A batch that has failed is being executed again, from an earlier command.
-		s.room.end()
+	if s.cancelAttemptStop(waitRoom) { // A batch that has failed is being executed again, from an earlier command.
+		s.room.releaseRoom()
 	}
 	if c.changes != nil {
-		s.tracking.TakeInvalidations(s.Out, s.RepliesSuppressed(), true)
+		s.tracking.WriteInvalidations(s.Out, s.RepliesSuppressed(), true)
 		part.replyStart = s.Out.Len()
 	}
 	if part.isMulti {
@@ -295,7 +295,7 @@ func (e *Executor) callSessionCommands(sc *scratch, part *batchPart, room int, o
 		}
 		switch p.kind {
 		case kindRefused:
-			s.refuse(p)
+			s.replyRefusal(p)
 		case kindQueue:
 			s.queueForExec(p.cmd, &part.cmds[i])
 		case kindAnswered:
@@ -319,8 +319,8 @@ func (e *Executor) callSessionCommands(sc *scratch, part *batchPart, room int, o
 				return false, err
 			}
 		}
-		s.room.end()
-		if p.end-part.replyStart > room || s.conn.closing || c.Tx != nil && sc.tx.Full(e.limits.RunBytes) {
+		s.room.releaseRoom()
+		if p.end-part.replyStart > room || s.conn.closing || c.Tx != nil && sc.tx.SizeExceeds(e.limits.RunBytes) {
 			return false, nil
 		}
 	}
@@ -339,7 +339,7 @@ func (e *Executor) callCommand(sc *scratch, part *batchPart, i int, others bool)
 	c, s, p := &sc.ctx, part.session, &part.plan[i]
 	args, at := part.cmds[i].Args, s.Out.Len()
 	if s.Out.Overflowed() && !part.isMulti { // An earlier reply was lost, so nothing more is executed.
-		s.refuseReply(at, family.FlagReadOnly)
+		s.replaceOversizedReply(at, family.FlagReadOnly)
 		p.failed = true
 		return nil
 	}
@@ -362,10 +362,10 @@ func (e *Executor) callCommand(sc *scratch, part *batchPart, i int, others bool)
 			e.serveWaiters(sc, s)
 		}
 		if c.changes != nil {
-			s.tracking.TakeOwnInvalidations(s.Out, s.RepliesSuppressed(), at)
+			s.tracking.WriteOwnInvalidations(s.Out, s.RepliesSuppressed(), at)
 		}
 	}
-	s.resetCaching(p.cmd)
+	s.resetClientCaching(p.cmd)
 	return nil
 }
 
@@ -429,7 +429,7 @@ func (e *Executor) commit(sc *scratch, parts []batchPart) (err error) {
 		return err
 	}
 	err = e.commitAndPublish(sc, s, store.Later)
-	sc.hadNoWrite = sc.hadNoWrite || sc.tx.Index() == 0
+	sc.hadNoWrite = sc.hadNoWrite || sc.tx.LogIndex() == 0
 	if err == nil && s.ns.durability != store.Async {
 		*sc.awaitIndex = max(*sc.awaitIndex, sc.tx.DependencyIndex())
 	}

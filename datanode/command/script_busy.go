@@ -126,14 +126,14 @@ func (e *Executor) checkBusyScripts(s *Session, plan []planned, cmds []redcon.Co
 	}
 	waitFor := func(since time.Duration, changed <-chan struct{}, d time.Duration) int {
 		running := e.elapsed() - since
-		if refusal, givesUp := e.mayWaitNoLonger(s, waitScript, running); givesUp {
+		if refusal, givesUp := e.waitLimitReached(s, waitScript, running); givesUp {
 			return refuseFirst(plan, refusal)
 		}
 		s.stopAttemptUntil(waitScript, changed, d, running)
 		return 0
 	}
 	for n := range plan {
-		switch since, changed := e.blockingScript(s, &plan[n], cmds[n].Args); {
+		switch since, changed := e.findBlockingScript(s, &plan[n], cmds[n].Args); {
 		case changed == nil:
 		case n > 0:
 			return n
@@ -168,8 +168,8 @@ func (ls *longScripts) oldestStart(now time.Duration) time.Duration {
 	return now
 }
 
-// blockingScript calls longScripts.findBlocking for a command or, for EXEC, for each queued command.
-func (e *Executor) blockingScript(s *Session, p *planned, args [][]byte) (since time.Duration, changed <-chan struct{}) {
+// findBlockingScript calls longScripts.findBlocking for a command or, for EXEC, for each queued command.
+func (e *Executor) findBlockingScript(s *Session, p *planned, args [][]byte) (since time.Duration, changed <-chan struct{}) {
 	ls := &s.ns.state.long
 	if p.kind == kindData {
 		return ls.findBlocking(p, s.DB, args)

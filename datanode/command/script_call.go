@@ -92,8 +92,8 @@ type scriptCall struct {
 	stats     scriptStats
 }
 
-// ScriptBytes returns the memory that is reserved for the Lua values of running scripts, in bytes.
-func (e *Executor) ScriptBytes() int { return e.scripts.Held() }
+// ScriptMemoryBytes returns the memory that is reserved for the Lua values of running scripts, in bytes.
+func (e *Executor) ScriptMemoryBytes() int { return e.scripts.ReservedBytes() }
 
 // runScript executes a script within the current batch. If the script is aborted or must be restarted, runScript panics
 // with a store.Refusal, which ends the batch without a commit.
@@ -109,7 +109,7 @@ func (c *Ctx) runScript(x *script.Execution) {
 	if c.shared {
 		x.Steps = sharedSteps
 	}
-	if c.planned.monitored = c.ex.sessions.monitors.Watching(&c.Session.auth.grant); c.planned.monitored {
+	if c.planned.monitored = c.ex.sessions.monitors.HasMonitorFor(&c.Session.auth.grant); c.planned.monitored {
 		h.traceCommand(c, c.planned.cmd, c.Args)
 	}
 	outermost := !c.Session.multi.running
@@ -345,7 +345,7 @@ var scriptLevels = [...]slog.Level{slog.LevelDebug, slog.LevelDebug, slog.LevelI
 func (h *scriptCall) Log(level int, text string) {
 	c := &h.ctx
 	st := c.Session.ns.state
-	if st.rates.scriptLogLines.take(1, scriptLines, c.Env.Clock().UnixNano()) {
+	if st.rates.scriptLogLines.tryCharge(1, scriptLines, c.Env.Clock().UnixNano()) {
 		c.ex.log.Log(context.Background(), scriptLevels[level], "script log message", "namespace_id", st.id, "text", text)
 	}
 }

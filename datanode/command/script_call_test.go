@@ -28,7 +28,7 @@ func TestLongScriptSurvivesAChangeOfRole(t *testing.T) {
 		}
 	}
 	until("-BUSY ", "EXISTS", "k")
-	b.Node.Data.Stop(store.Quiesced)
+	b.Node.Data.StopWrites(store.Quiesced)
 	b.Node.Data.Resume()
 	until("+OK", "SCRIPT", "KILL")
 	if got := <-done; !strings.HasPrefix(got, "-ERR Script killed by user") {

@@ -177,7 +177,7 @@ func TestSmallCachesMakeRoomForSmallNamespaces(t *testing.T) {
 		b.Do(t, other, "EVAL", fmt.Sprint("return ", i), "0")
 	}
 	for _, size := range []int{4096, 1} { // other namespaces use up the rest of the budget
-		for b.Executor.Budget().NewAccount().Retain(size) == nil {
+		for b.Executor.Budget().NewAccount().ChargeRetained(size) == nil {
 		}
 	}
 	if got := b.Do(t, s, "SCRIPT", "LOAD", denseScript(16<<10, 1)); !strings.HasPrefix(got, "-LIMIT memory") {

@@ -42,7 +42,7 @@ func (e *Executor) AnnounceTopologyChanges(v *tenant.View) {
 	e.announcer.Announce(v)
 	now := e.env.Clock()
 	e.disconnector.CloseDue(now)
-	cutOff, demoted := e.disconnector.Observe(now, currentRole(e.node))
+	cutOff, demoted := e.disconnector.DetectRoleLoss(now, currentRole(e.node))
 	if !cutOff && (!demoted || e.limits.ForwardWrites) {
 		return
 	}

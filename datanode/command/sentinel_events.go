@@ -15,7 +15,7 @@ import (
 func newAnnouncer(e *Executor) *sentinel.Announcer[*pubsub.Hub] {
 	return sentinel.NewAnnouncer(sentinel.Config[*pubsub.Hub]{
 		MasterNames: e.limits.SentinelNames,
-		Status:      func() *topology.Status { return topologyStatus(e.node.Facts(), e.disconnector.CutOff()) },
+		Status:      func() *topology.Status { return topologyStatus(e.node.Facts(), e.disconnector.IsLeaseLost()) },
 		Namespaces: func(yield func(uint64, sentinel.Audience[*pubsub.Hub]) bool) {
 			e.namespaceStates(func(st *namespaceState) bool { return yield(st.id, st.sentinelAudience()) })
 		},
@@ -24,10 +24,10 @@ func newAnnouncer(e *Executor) *sentinel.Announcer[*pubsub.Hub] {
 			h.Init(&e.broker)
 			return h
 		},
-		Subscribed: func(h *pubsub.Hub) bool { return h.Subscriptions() > 0 },
+		Subscribed: func(h *pubsub.Hub) bool { return h.SubscriptionCount() > 0 },
 		Unused:     (*pubsub.Hub).Unused,
 		Publish: func(h *pubsub.Hub, tls bool, channel, text string) {
-			h.Announce(&Message{Channel: []byte(channel), Payload: []byte(text)}, tls)
+			h.DeliverByTLS(&Message{Channel: []byte(channel), Payload: []byte(text)}, tls)
 		},
 	})
 }
@@ -46,9 +46,9 @@ func (c *Ctx) sentinelAudience() sentinel.Audience[*pubsub.Hub] {
 	return c.ex.announcer.AnonymousAudience(s.Peer.Remote)
 }
 
-// hub returns the registry of pub/sub subscriptions that the session uses. Each namespace has one. Clients without a
+// pubSubHub returns the registry of pub/sub subscriptions that the session uses. Each namespace has one. Clients without a
 // token share one registry per host.
-func (c *Ctx) hub() *pubsub.Hub {
+func (c *Ctx) pubSubHub() *pubsub.Hub {
 	if h := c.Session.pubsub.Hub(); h != nil {
 		return h
 	}

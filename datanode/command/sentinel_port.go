@@ -85,10 +85,10 @@ func infoSentinel(c *Ctx) {
 
 func (w *infoWriter) sentinelServer() {
 	_, port := topology.SplitAddress(w.Session.Peer.Local)
-	w.Line("redis_version", redisVersion)
-	w.Line("redis_mode", "sentinel")
-	w.Line("os", runtime.GOOS+" "+runtime.GOARCH)
-	w.Line("run_id", topology.RunID(w.ex.nodeID()))
-	w.Line("tcp_port", port)
-	w.Line("uptime_in_seconds", max(0, int64(w.Env.Clock().Sub(w.ex.started).Seconds())))
+	w.WriteField("redis_version", redisVersion)
+	w.WriteField("redis_mode", "sentinel")
+	w.WriteField("os", runtime.GOOS+" "+runtime.GOARCH)
+	w.WriteField("run_id", topology.RunID(w.ex.nodeID()))
+	w.WriteField("tcp_port", port)
+	w.WriteField("uptime_in_seconds", max(0, int64(w.Env.Clock().Sub(w.ex.started).Seconds())))
 }

@@ -215,7 +215,7 @@ func (s *Session) NamespaceID() (namespace uint64, spared bool) {
 	s.info.mu.Lock()
 	defer s.info.mu.Unlock()
 	g := &s.info.grant
-	return g.NamespaceID, s.info.noEvict && g.Admin()
+	return g.NamespaceID, s.info.noEvict && g.IsAdmin()
 }
 
 // AnonymousSince returns since when the session has been unauthenticated. ok is false if it is authenticated. Any

@@ -29,8 +29,8 @@ type sessionWrites struct {
 	sharedKnown bool           // shared has been set for the current pipeline.
 }
 
-// forgetAwaited makes the reads of a session that leaves its namespace wait for nothing of that namespace.
-func (w *sessionWrites) forgetAwaited() {
+// clearReadBarrier makes the reads of a session that leaves its namespace wait for nothing of that namespace.
+func (w *sessionWrites) clearReadBarrier() {
 	w.awaited, w.shared, w.sharedKnown = position.Entry{}, position.Entry{}, false
 }
 
@@ -142,11 +142,11 @@ func (s *Session) hasUnappliedWrite(handle StoreHandle) bool {
 	return own || shared
 }
 
-// checkWaitReply replaces the reply to WAIT or WAITAOF with a MAYBE error if a failover has lost one of the session's
+// failWaitIfWritesLost replaces the reply to WAIT or WAITAOF with a MAYBE error if a failover has lost one of the session's
 // writes. start is the offset at which the reply begins. The check uses a view acquired after the reply was made, so
 // the view includes any failover before the reply. For a command that a replica has forwarded, the replica makes this
 // check.
-func (e *Executor) checkWaitReply(s *Session, p *planned, start int) {
+func (e *Executor) failWaitIfWritesLost(s *Session, p *planned, start int) {
 	if p.cmd.Name != "wait" && p.cmd.Name != "waitaof" || s.kind == sessionForwarded || p.failed || s.Out.Len() == start {
 		return
 	}
@@ -187,7 +187,7 @@ func (e *Executor) awaitForwardedWrites(ctx context.Context, s *Session) int {
 		if plan[i].kind != kindRefused {
 			plan[i].refusal = string(waitRules[waitOwnWrite].refusal(err))
 		}
-		s.refuse(&plan[i])
+		s.replyRefusal(&plan[i])
 	}
 	s.finishReplies(start, plan[0].flags)
 	return len(plan)

@@ -22,7 +22,7 @@ func nextEpoch(t *testing.T, start uint64, primary, replica *commandtest.Bench) 
 		v.Groups[0].Epoch, v.Groups[0].Epochs = 101, []*atollpb.EpochStart{{Epoch: 1, StartIndex: 1}, {Epoch: 101, StartIndex: start}}
 		b.Install(t, v)
 	}
-	primary.Node.Data.Stop(store.Replica)
+	primary.Node.Data.StopWrites(store.Replica)
 	if err := primary.Node.Data.BeginEpoch(101, primary.Node.Data.Applied().History, 101); err != nil {
 		t.Fatal(err)
 	}
@@ -65,7 +65,7 @@ func TestRetriedTransactionKeepsWatches(t *testing.T) {
 		b := commandtest.NewWith(t, command.All(), command.Limits{HoldTimeout: time.Minute})
 		s, reply := b.Session(t, commandtest.AWriteSecret), make(chan string)
 		expect(t, b, s, "SET k v PX 1000", "+OK", "WATCH k", "+OK", "MULTI", "+OK", "UNWATCH", "+QUEUED", "SET k w", "+QUEUED")
-		b.Node.Data.Stop(store.Quiesced)
+		b.Node.Data.StopWrites(store.Quiesced)
 		go func() { reply <- b.Do(t, s, "EXEC") }()
 		time.Sleep(2 * time.Second) // the key expires meanwhile
 		b.Node.Data.Resume()
@@ -107,7 +107,7 @@ func TestWriteThatChangesNothing(t *testing.T) {
 // laggingPair returns a primary and a replica that applies the log only when a command waits for it.
 func laggingPair(t *testing.T) (primary, replica *commandtest.Bench) {
 	primary, replica = newReplicaAndPrimary(t)
-	replica.Node.Data.Stop(store.Replica)
+	replica.Node.Data.StopWrites(store.Replica)
 	replica.Node.OnWaitApplied = func(uint64) error {
 		shipLog(t, primary.Node.Data, replica.Node.Data)
 		return nil

@@ -103,7 +103,7 @@ func (e *Executor) applyGrant(s *Session, v *tenant.View, g tenant.Grant) {
 		s.unwatch()
 		s.ns.data, s.ns.store = nil, nil
 		s.ns.state = e.namespaceState(g.NamespaceID)
-		s.writes.forgetAwaited()
+		s.writes.clearReadBarrier()
 	}
 	e.joinNamespace(s, s.ns.state, &g, 0) // This does nothing if authenticate has already joined.
 	s.auth.grant, s.auth.view = g, v
@@ -111,17 +111,17 @@ func (e *Executor) applyGrant(s *Session, v *tenant.View, g tenant.Grant) {
 	s.ns.configure(ns)
 	s.ns.format, s.ns.clusterMode = v.Format(), s.usesClusterMode(ns)
 	e.applyPlacement(s, v, ns, entered)
-	e.publishGrant(s, g, ns.Name)
+	e.shareGrant(s, g, ns.Name)
 	if tracked != nil { // Tracking goes on, but the client's cache holds keys of the old namespace.
 		s.setTracking(tracked)
 		s.tracking.InvalidateAll()
 	}
 }
 
-// publishGrant makes the session's new namespace and role visible to other goroutines. If the session is in MONITOR
+// shareGrant makes the session's new namespace and role visible to other goroutines. If the session is in MONITOR
 // mode, the lines that it was allowed to see so far are sent before the current command's reply. All later lines are
 // filtered by the new permissions.
-func (e *Executor) publishGrant(s *Session, g tenant.Grant, namespace string) {
+func (e *Executor) shareGrant(s *Session, g tenant.Grant, namespace string) {
 	s.info.mu.Lock()
 	entered := s.info.grant.NamespaceID != g.NamespaceID
 	s.info.grant, s.info.namespace, s.info.admission = g, namespace, s.place.admission
@@ -155,7 +155,7 @@ func (s *Session) deauthenticate(now time.Time) {
 	}
 	s.info.grant, s.info.namespace = tenant.Grant{}, ""
 	s.auth.grant, s.auth.view, s.ns.data, s.ns.store, s.ns.state, s.ns.rules = tenant.Grant{}, nil, nil, nil, nil, nil
-	s.writes.forgetAwaited()
+	s.writes.clearReadBarrier()
 	s.ns.clusterMode, s.replicaReads, s.place.foreign = false, false, false
 	s.discardMulti()
 }

@@ -34,7 +34,7 @@ func (s *Session) RepliesSuppressed() bool { return s.output.mode != replyOn }
 // command. It replaces replies that were too large, and applies CLIENT REPLY.
 func (s *Session) finishReplies(start int, flags family.Flags) {
 	if s.Out.Overflowed() {
-		s.refuseReply(start, flags)
+		s.replaceOversizedReply(start, flags)
 	}
 	s.applyReplyMode(start)
 }
@@ -66,7 +66,7 @@ func (s *Session) flushBeforeWait() {
 // start of the buffer. A session with out-of-band messages sends nothing, because these would overtake the remaining
 // replies.
 func (s *Session) flushUpTo(end int) (moved int) {
-	if end <= s.output.flushed || s.Pushes() != nil || s.Out.Overflowed() {
+	if end <= s.output.flushed || s.PushQueue() != nil || s.Out.Overflowed() {
 		return 0
 	}
 	rest := bytes.Clone(s.Out.Bytes()[end:])
@@ -79,16 +79,16 @@ func (s *Session) flushUpTo(end int) (moved int) {
 	return moved
 }
 
-// refuseReply replaces an oversized reply with an error. at is the offset at which the reply begins. If the command may
+// replaceOversizedReply replaces an oversized reply with an error. at is the offset at which the reply begins. If the command may
 // have had an effect, the error is MAYBE (outcome unknown). The connection is then closed, because later replies might
 // not fit either. It stays open only if the command was a read and the namespace's memory budget caused the overflow.
-func (s *Session) refuseReply(at int, flags family.Flags) {
+func (s *Session) replaceOversizedReply(at int, flags family.Flags) {
 	const effects = family.FlagWrite | family.FlagShared | family.FlagAdmin | family.FlagNetwork | family.FlagScript | family.FlagInMulti
 	if flags&family.FlagReadOnly != 0 || flags&effects == 0 {
-		s.Out.EndWith(at, ErrorText(s.dropReply(at)))
+		s.Out.ReplaceTailWithError(at, ErrorText(s.dropReply(at)))
 		return
 	}
-	s.Out.EndWith(at, string(errReplyLost))
+	s.Out.ReplaceTailWithError(at, string(errReplyLost))
 	s.conn.closing, s.output.overflowed = true, true
 }
 

@@ -90,8 +90,8 @@ func (r *Registry) Len() int {
 	return len(r.sessions)
 }
 
-// Total returns the number of sessions ever opened.
-func (r *Registry) Total() uint64 { return r.total.Load() }
+// TotalOpened returns the number of sessions ever opened.
+func (r *Registry) TotalOpened() uint64 { return r.total.Load() }
 
 // CountRejected counts a connection that was refused because the node had too many.
 func (r *Registry) CountRejected() { r.rejected.Add(1) }

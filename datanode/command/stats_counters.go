@@ -16,7 +16,7 @@ func (n *nodeStats) init(commands int, c *Config, tunables *config.Tunables, sta
 	}
 	sessions := c.Sessions
 	n.counters = stats.NewNode(commands, namespaces, func() (accepted, rejected, evicted uint64) {
-		return sessions.Total(), sessions.rejected.Load(), sessions.evicted.Load()
+		return sessions.TotalOpened(), sessions.rejected.Load(), sessions.evicted.Load()
 	})
 }
 
@@ -29,7 +29,7 @@ func (e *Executor) CountExpired(namespace uint64, keys, fields int) {
 
 // forgetNamespace drops the state of a deleted namespace. Its counts remain part of the node's totals.
 func (n *nodeStats) forgetNamespace(st *namespaceState) {
-	if n.counters.Forget(&st.counters, func() bool { return n.namespaces.CompareAndDelete(st.id, st) }) {
+	if n.counters.RetireNamespace(&st.counters, func() bool { return n.namespaces.CompareAndDelete(st.id, st) }) {
 		st.scripts.Close()
 		st.libraries.Close()
 		st.hub.DropRetained()
@@ -38,7 +38,7 @@ func (n *nodeStats) forgetNamespace(st *namespaceState) {
 
 // visibleStats returns the statistics that the session may see: the node's for an admin, and otherwise its namespace's.
 func (c *Ctx) visibleStats() stats.View {
-	if c.Session.auth.grant.Admin() {
+	if c.Session.auth.grant.IsAdmin() {
 		return c.ex.stats.counters
 	}
 	return &c.Session.ns.state.counters

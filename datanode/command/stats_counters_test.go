@@ -136,7 +136,7 @@ func TestKeyspaceHitsAsRedis(t *testing.T) {
 	walk = func(prefix string, specs []family.Spec) {
 		for i := range specs {
 			s := &specs[i]
-			if s.Keys.Any() && !s.Keys.NotKey && !seen[prefix+s.Name] {
+			if s.Keys.MayHaveKeys() && !s.Keys.NotKey && !seen[prefix+s.Name] {
 				t.Errorf("%s%s has keys, and isn't tried", prefix, s.Name)
 			}
 			walk(s.Name+"|", s.Subs)

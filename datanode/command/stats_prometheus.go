@@ -33,7 +33,7 @@ func Metrics(source func() MetricsSource, limit int) []prometheus.Collector {
 			of("atoll_pubsub_dropped_subscribers_total", "Connections closed because they read published messages or MONITOR output too slowly.", func(e *Executor) float64 { return float64(e.sessions.pushed.DisconnectCount()) }),
 			of("atoll_scripts_long", "Running scripts that have been running for more than a millisecond.", func(e *Executor) float64 { return float64(e.stats.longScripts.Load()) }),
 			of("atoll_scripts_ended_total", "Scripts aborted by SCRIPT KILL, the time limit, the memory limit, another limit, or a full disk.", func(e *Executor) float64 { return float64(e.stats.scriptsEnded.Load()) }),
-			of("atoll_scripts_memory_bytes", "Memory that is reserved for the Lua values of running scripts.", func(e *Executor) float64 { return float64(e.scripts.Held()) }),
+			of("atoll_scripts_memory_bytes", "Memory that is reserved for the Lua values of running scripts.", func(e *Executor) float64 { return float64(e.scripts.ReservedBytes()) }),
 			of("atoll_scripts_kept_bytes", "Memory used by cached compiled scripts and function libraries.", func(e *Executor) float64 { return float64(e.stats.scripts.Load()) }),
 			of("atoll_eviction_memory_bytes", "Memory used to record accesses and key names in namespaces with an eviction policy.", func(e *Executor) float64 { return float64(e.eviction.Pool().Used()) }),
 			of("atoll_eviction_memory_limit_bytes", "Memory that eviction may use. Near this limit, caches keep records only for their hottest keys.", func(e *Executor) float64 { return float64(e.eviction.Pool().Limit()) }),
@@ -74,7 +74,7 @@ func NewNamespaceMetrics(source func() MetricsSource, limit int) *NamespaceMetri
 		}
 		namespaces := func(yield func(uint64, *metrics.Namespace) bool) {
 			s.Executor.namespaceStates(func(st *namespaceState) bool {
-				return yield(st.id, &metrics.Namespace{Counters: &st.counters, Sessions: st.count()})
+				return yield(st.id, &metrics.Namespace{Counters: &st.counters, Sessions: st.sessionCount()})
 			})
 		}
 		return metrics.Source{View: s.View, Store: s.Store, Families: s.Executor.table.families, Namespaces: namespaces}

@@ -163,7 +163,7 @@ const timingOff = config.TimingOff
 // among a hundred quick ones.
 func (n *nodeStats) startTiming(c *Ctx) {
 	if c.slowThreshold = n.tunables.SlowThreshold(); c.slowThreshold != timingOff {
-		c.since = n.env.since(n.started)
+		c.since = n.env.elapsedSince(n.started)
 	}
 }
 
@@ -172,7 +172,7 @@ func (n *nodeStats) recordDuration(c *Ctx, p *planned) {
 	if c.slowThreshold == timingOff {
 		return
 	}
-	now := n.env.since(n.started)
+	now := n.env.elapsedSince(n.started)
 	took := now - c.since
 	c.since = now
 	switch {

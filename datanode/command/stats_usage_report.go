@@ -20,7 +20,7 @@ func NewUsage(e *Executor) *Usage {
 // initUsage prepares a new namespaceState for the usage reports.
 func (n *nodeStats) initUsage(st *namespaceState) {
 	st.usage = usagereport.Namespace{
-		ID: st.id, Counters: &st.counters, Queue: &n.active, Connections: st.count, WithTokens: st.withTokens,
+		ID: st.id, Counters: &st.counters, Queue: &n.active, Connections: st.sessionCount, WithTokens: st.withTokens,
 		Forget: func() { n.forgetNamespace(st) },
 	}
 }

@@ -13,7 +13,7 @@ import (
 // setTracking sets the session's tracking options. A nil mode turns tracking off.
 func (s *Session) setTracking(mode *tracking.Mode) {
 	if s.ns.state != nil {
-		s.tracking.Set(&s.ns.state.tracking, mode)
+		s.tracking.SetMode(&s.ns.state.tracking, mode)
 	}
 }
 
@@ -38,8 +38,8 @@ const scripting = "scripting"
 // readsKeys reports whether clients may cache what the command reads of its keys.
 func (c *command) readsKeys() bool { return c.Flags&family.FlagReadOnly != 0 && c.Group != scripting }
 
-// resetCaching clears the effect of CLIENT CACHING after the command or transaction that it applied to.
-func (s *Session) resetCaching(cmd *command) {
+// resetClientCaching clears the effect of CLIENT CACHING after the command or transaction that it applied to.
+func (s *Session) resetClientCaching(cmd *command) {
 	if s.tracking.Caching && !s.multi.open && !s.attemptStopped() && (cmd == nil || !strings.HasPrefix(cmd.full, "client|")) {
 		s.tracking.Caching = false
 	}

@@ -35,7 +35,7 @@ func (e *Executor) beginTrackedCall(s *Session, plan []planned, cmds []redcon.Co
 	if args := cmds[0].Args; plan[0].cmd.Blocks(args) {
 		o.BlockingArgs = args[1:]
 	}
-	c.Call = s.tracking.BeginCall(o)
+	c.Call = s.tracking.BeginForwardedCall(o)
 	return c
 }
 
@@ -73,7 +73,7 @@ func (c *trackedCall) beforeReply(ctx context.Context, start int) {
 		return
 	}
 	e, s := c.ex, c.session
-	behind := c.Index() > 0 && e.awaitApplied(ctx, s, c.Index()) != nil
+	behind := c.RequiredLogIndex() > 0 && e.awaitApplied(ctx, s, c.RequiredLogIndex()) != nil
 	c.BeforeReply(s.Out, start, s.RepliesSuppressed(), behind)
 }
 

@@ -23,7 +23,7 @@ type trackedPair struct {
 
 func newTrackedPair(t *testing.T, tracking string) *trackedPair {
 	primary, replica, forwarder := pair(t)
-	replica.Node.Data.Stop(store.Replica)
+	replica.Node.Data.StopWrites(store.Replica)
 	p := &trackedPair{
 		t: t, primary: primary, replica: replica,
 		writer: primary.Session(t, commandtest.AWriteSecret), session: replica.Session(t, commandtest.AWriteSecret),

@@ -103,9 +103,9 @@ func (r *waitRule) refusal(err error) Error {
 	return r.afterTimeout
 }
 
-// mayWaitNoLonger reports whether a request that has already waited for the given time may wait no longer, and returns the
+// waitLimitReached reports whether a request that has already waited for the given time may wait no longer, and returns the
 // rule's reply for that case.
-func (e *Executor) mayWaitNoLonger(s *Session, reason stopReason, waited time.Duration) (refusal Error, yes bool) {
+func (e *Executor) waitLimitReached(s *Session, reason stopReason, waited time.Duration) (refusal Error, yes bool) {
 	switch rule := &waitRules[reason]; {
 	case rule.timeout != nil && waited >= rule.timeout(e):
 		return rule.afterTimeout, true
@@ -122,7 +122,7 @@ func (e *Executor) wait(ctx context.Context, s *Session, reason stopReason, wait
 	rule := &waitRules[reason]
 	if rule.flags&holdsReplies == 0 {
 		s.flushBeforeWait()
-		s.push.Release()
+		s.push.ResumeDelivery()
 	}
 	if rule.flags&notBegun != 0 {
 		defer s.conn.dropIfGone(ctx)

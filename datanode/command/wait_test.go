@@ -50,7 +50,7 @@ var waitCases = map[string]struct {
 	},
 	"subscribers": {
 		prepare: func(_ *testing.T, w *waitScene) {
-			w.s.OnPublish(func() func(context.Context) {
+			w.s.SetSubscribeBarrier(func() func(context.Context) {
 				return func(ctx context.Context) {
 					ctx, cancel := context.WithTimeout(ctx, 2*time.Second) // The network layer limits this wait.
 					defer cancel()
@@ -70,7 +70,7 @@ var waitCases = map[string]struct {
 		line: "SET k v", timeout: timedReply{250 * time.Millisecond, "-MOVED "}, shutdown: timedReply{0, "-MOVED "},
 	},
 	"primary": {
-		prepare: func(_ *testing.T, w *waitScene) { w.b.Node.Data.Stop(store.Quiesced) },
+		prepare: func(_ *testing.T, w *waitScene) { w.b.Node.Data.StopWrites(store.Quiesced) },
 		line:    "SET k v", timeout: timedReply{10 * time.Second, "-TRYAGAIN "}, shutdown: timedReply{0, "-TRYAGAIN "},
 	},
 	"seal": {
@@ -114,7 +114,7 @@ var waitCases = map[string]struct {
 	"promotion": {
 		prepare: func(t *testing.T, w *waitScene) { // The view names the new primary, but its store never takes that role.
 			expect(t, w.new, w.new.Session(t, commandtest.AWriteSecret), "RPUSH l a", ":1")
-			w.new.Node.Data.Stop(store.Replica)
+			w.new.Node.Data.StopWrites(store.Replica)
 			w.hand()
 		},
 		line: "BLPOP l 0", timeout: timedReply{12 * time.Second, "-TRYAGAIN "},
@@ -357,7 +357,7 @@ func TestRetriedExecCountsOnce(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		h := hold(t)
 		s := h.old.Session(t, commandtest.AWriteSecret)
-		h.old.Node.Data.Stop(store.Quiesced)
+		h.old.Node.Data.StopWrites(store.Quiesced)
 		reply := h.say(s, words("MULTI", "SET k v", "EXEC")...)
 		h.old.Node.Data.Resume()
 		if got := reply() + h.old.Do(t, s, "INFO", "commandstats"); !strings.Contains(got, "*1\r\n+OK\r\n") || !strings.Contains(got, "cmdstat_exec:calls=1,") {

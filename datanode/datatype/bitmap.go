@@ -32,7 +32,7 @@ func (s Space) SetBit(key []byte, offset int64, bit byte) (old byte, err error) 
 		return 0, err
 	}
 	old = Bit(value.Data, offset&7)
-	if old == bit && !value.Grown() {
+	if old == bit && !value.WillGrow() {
 		return bit, nil // nothing is written
 	}
 	putBit(value.Data, offset&7, bit)
@@ -54,7 +54,7 @@ type StringEdit struct {
 func (s Space) EditString(key []byte, from, n int64) (StringEdit, error) {
 	row, _, err := s.StringRow(key)
 	if err == nil {
-		err = s.mayGrow(&row, from+n)
+		err = s.checkStringGrowth(&row, from+n)
 	}
 	if err != nil {
 		return StringEdit{}, err
@@ -69,8 +69,8 @@ func (s Space) EditString(key []byte, from, n int64) (StringEdit, error) {
 	return StringEdit{Space: s, key: key, row: row, from: from, Data: b}, nil
 }
 
-// Grown reports whether Save will make the string longer.
-func (e *StringEdit) Grown() bool { return e.from+int64(len(e.Data)) > StringLen(&e.row) }
+// WillGrow reports whether Save will make the string longer.
+func (e *StringEdit) WillGrow() bool { return e.from+int64(len(e.Data)) > StringLen(&e.row) }
 
 // Save writes the part back. The string keeps its expiry.
 func (e *StringEdit) Save() { e.overwrite(e.key, e.row, e.from, e.Data) }
@@ -81,7 +81,7 @@ func (s Space) GrowString(key []byte, length int64) (grown bool, err error) {
 	if err != nil || length <= StringLen(&row) {
 		return false, err
 	}
-	if err := s.mayGrow(&row, length); err != nil {
+	if err := s.checkStringGrowth(&row, length); err != nil {
 		return false, err
 	}
 	s.overwrite(key, row, length, nil)

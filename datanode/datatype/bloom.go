@@ -55,7 +55,7 @@ func (b *Bloom) Create(s *Space, key []byte, h BloomHeader, expireMS int64) erro
 	if err := h.Check(); err != nil {
 		return err
 	}
-	if err := s.mayGrow(&store.Row{}, h.Bytes()); err != nil {
+	if err := s.checkStringGrowth(&store.Row{}, h.Bytes()); err != nil {
 		return err
 	}
 	b.create(s, key, h, expireMS)
@@ -92,7 +92,7 @@ func bloomPiece(key []byte, length int64) uint8 {
 // larger than a packed hash may be, and longer than the key.
 func (b *Bloom) resize(h BloomHeader) {
 	length, inline := h.Bytes(), b.inline
-	if !b.row.Spread && length > int64(max(b.Limits.of(store.TypeHash).Bytes, len(b.key))) {
+	if !b.row.Spread && length > int64(max(b.Limits.forType(store.TypeHash).Bytes, len(b.key))) {
 		b.startMultiRow()
 		b.row.Piece = bloomPiece(b.key, length)
 		b.write(0, inline)
@@ -136,7 +136,7 @@ func (b *Bloom) Save() {
 // keyRow returns the key row to store.
 func (b *Bloom) keyRow() store.Row {
 	if b.reserves && b.row.Spread {
-		b.row.Bytes = b.row.DenseBytes()
+		b.row.Bytes = b.row.FullSizeBytes()
 	}
 	return b.row
 }

@@ -83,8 +83,8 @@ func NewBloomHeader(options BloomOptions, expansion uint32) BloomHeader {
 	return h
 }
 
-// Append adds a sub-filter, and returns the longer header as the built-in append does.
-func (h BloomHeader) Append(f SubFilter) BloomHeader {
+// AppendFilter adds a sub-filter, and returns the longer header as the built-in append does.
+func (h BloomHeader) AppendFilter(f SubFilter) BloomHeader {
 	le := binary.LittleEndian
 	le.PutUint64(h, h.ItemCount()+f.Items)
 	le.PutUint32(h[bloomAtFilters:], uint32(h.FilterCount()+1))

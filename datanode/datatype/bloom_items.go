@@ -104,10 +104,10 @@ func (b *Bloom) scaleIfFull() error {
 	if err != nil {
 		return err
 	}
-	if err := b.mayGrow(&store.Row{}, b.Len()+int64(next.Bytes)); err != nil {
+	if err := b.checkStringGrowth(&store.Row{}, b.Len()+int64(next.Bytes)); err != nil {
 		return err
 	}
 	b.beginEdit()
-	b.resize(b.header.Append(next))
+	b.resize(b.header.AppendFilter(next))
 	return nil
 }

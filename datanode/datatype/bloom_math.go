@@ -27,7 +27,7 @@ func BloomHeaderFor(errorRate float64, capacity uint64, expansion uint32, scalin
 	if err != nil {
 		return nil, err
 	}
-	return NewBloomHeader(options, expansion).Append(f), nil
+	return NewBloomHeader(options, expansion).AppendFilter(f), nil
 }
 
 // nextFilter returns the sub-filter that follows f, given the number and the size of the sub-filters up to f.

@@ -9,10 +9,10 @@ func BloomGrowth(row *store.Row, items int) int64 {
 	if h.FilterCount() < 1 {
 		return 0
 	}
-	more := h.scaleOutBytes(items)
+	more := h.growthBytes(items)
 	if row.Spread {
 		pieceBytes := indexSize + int64(1)<<row.Piece
-		unstored := int64(row.DenseBytes()) - int64(row.Bytes)
+		unstored := int64(row.FullSizeBytes()) - int64(row.Bytes)
 		more += min(unstored, int64(items)*int64(h.Filter(h.FilterCount()-1).Hashes)*pieceBytes)
 	} else if more > 0 { // The filter may get spread.
 		more += storedBloomBytes(length) - length
@@ -20,8 +20,8 @@ func BloomGrowth(row *store.Row, items int) int64 {
 	return more
 }
 
-// scaleOutBytes returns the bytes of the sub-filters that adding items may create.
-func (h BloomHeader) scaleOutBytes(items int) (more int64) {
+// growthBytes returns the bytes of the sub-filters that adding items may create.
+func (h BloomHeader) growthBytes(items int) (more int64) {
 	n, size := h.FilterCount(), h.Bytes()
 	f := h.Filter(n - 1)
 	for left := int64(items) - int64(f.Capacity-min(f.Items, f.Capacity)); left > 0; left, n = left-int64(f.Capacity), n+1 {
@@ -38,7 +38,7 @@ func (h BloomHeader) scaleOutBytes(items int) (more int64) {
 // MaxStoredBytes returns an upper bound on the bytes that a new filter with this header takes once all its pieces are stored.
 // That includes the sub-filters that adding items may create.
 func (h BloomHeader) MaxStoredBytes(items int) int64 {
-	return int64(len(h)) + storedBloomBytes(h.Bytes()) + h.scaleOutBytes(items)
+	return int64(len(h)) + storedBloomBytes(h.Bytes()) + h.growthBytes(items)
 }
 
 // storedBloomBytes returns the most that length bytes of a filter count towards the quota, with the names of pieces.

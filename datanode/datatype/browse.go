@@ -61,12 +61,12 @@ func (s Space) browseSet(key, after []byte, visit func(Item) bool) bool {
 func (s Space) browseZSet(key, after []byte, visit func(Item) bool) bool {
 	z, err := s.ZSet(key)
 	check(err)
-	span := z.All()
+	span := z.FullSpan()
 	if after != nil && z.IsMultiRow() {
 		if len(after) < 8 {
 			return false
 		}
-		span = z.After(math.Float64frombits(binary.BigEndian.Uint64(after)), after[8:])
+		span = z.SpanAfter(math.Float64frombits(binary.BigEndian.Uint64(after)), after[8:])
 	}
 	var position []byte
 	z.Walk(span, false, 0, -1, func(member []byte, score float64) bool {

@@ -123,7 +123,7 @@ func (s Space) newCollection(key []byte, t store.Type) collection {
 // Discard discards a new collection that won't be saved. Any rows that it has written are deleted in the background.
 func (c *collection) Discard() {
 	if c.row.Spread {
-		c.Tx.DropVersion(c.row.Version)
+		c.Tx.AbandonCollectionVersion(c.row.Version)
 	}
 }
 
@@ -139,7 +139,7 @@ func (c *collection) Len() int64 {
 
 // fitsOneRow reports whether count elements with an encoded size of size bytes may be stored in a single row.
 func (c *collection) fitsOneRow(count, size int) bool {
-	l := c.Limits.of(c.row.Type)
+	l := c.Limits.forType(c.row.Type)
 	return count <= min(l.Members, packedCountMax) && size <= l.Bytes
 }
 
@@ -237,6 +237,6 @@ func (c *collection) shouldRewrite(rows, bytes uint64) bool {
 // caller adds the elements.
 func (c *collection) startMultiRow() {
 	c.row.Spread, c.row.Data = true, nil
-	c.row.Version, c.row.Count, c.row.Bytes = c.Tx.NewVersion(), 0, 0
+	c.row.Version, c.row.Count, c.row.Bytes = c.Tx.NewCollectionVersion(), 0, 0
 	c.changed = true
 }

@@ -154,3 +154,101 @@ func (s *Stream) Sizes() (entries, groups uint64) { return s.EntryAndGroupBytes(
 func (s *Stream) Deleter(policy RefPolicy, opened *Group) *Deleter {
 	return s.NewDeleter(policy, opened)
 }
+
+// Deprecated: Use RandomKeyIncludingExpired.
+func (s Space) RandomPosition(random func(int64) int64) []byte {
+	return s.RandomKeyIncludingExpired(random)
+}
+
+// Deprecated: Use DeleteForOverwrite.
+func (s Space) ReplaceKey(key []byte) bool { return s.DeleteForOverwrite(key) }
+
+// Deprecated: Use DeleteKeyAndNotify.
+func (s Space) RemoveKey(key []byte) bool { return s.DeleteKeyAndNotify(key) }
+
+// Deprecated: Use CheckJSONSize.
+func (s Space) MayStoreJSON(before, after int) error { return s.CheckJSONSize(before, after) }
+
+// Deprecated: Use StringEquals.
+func (s Space) Equal(key []byte, row *store.Row, value []byte) bool {
+	return s.StringEquals(key, row, value)
+}
+
+// Deprecated: Use StringDigest.
+func (s Space) Digest(key []byte, row *store.Row) uint64 { return s.StringDigest(key, row) }
+
+// Deprecated: Use WillGrow.
+func (e *StringEdit) Grown() bool { return e.WillGrow() }
+
+// Deprecated: Use AppendFilter.
+func (h BloomHeader) Append(f SubFilter) BloomHeader { return h.AppendFilter(f) }
+
+// Deprecated: Use DistanceIfInside.
+func (g *GeoArea) Distance(p GeoPoint) (meters float64, ok bool) { return g.DistanceIfInside(p) }
+
+// Deprecated: Use ScoreRanges.
+func (g *GeoArea) Ranges() []ScoreRange { return g.ScoreRanges() }
+
+// Deprecated: Use MergeInto.
+func (h *HLL) Merge(into *HLLRegisters) error { return h.MergeInto(into) }
+
+// Deprecated: Use InvalidateCachedCount.
+func (h *HLL) Invalidate() { h.InvalidateCachedCount() }
+
+// Deprecated: Use Backtrack.
+func (l *LCS) Walk() (text []byte, matches []Match) { return l.Backtrack() }
+
+// Deprecated: Use ResolveRange.
+func (l *List) Range(start, stop int64) (from, n int64) { return l.ResolveRange(start, stop) }
+
+// Deprecated: Use ElementAt.
+func (l *List) Index(index int64) ([]byte, bool) { return l.ElementAt(index) }
+
+// Deprecated: Use AddNew.
+func (s *Set) Append(member []byte) { s.AddNew(member) }
+
+// Deprecated: Use MergeInput.
+func (s *Set) Members() Members { return s.MergeInput() }
+
+// Deprecated: Use AddNew.
+func (z *ZSet) Append(member []byte, score float64) { z.AddNew(member, score) }
+
+// Deprecated: Use MergeInput.
+func (z *ZSet) Members() Members { return z.MergeInput() }
+
+// Deprecated: Use FullSpan.
+func (z *ZSet) All() Span { return z.FullSpan() }
+
+// Deprecated: Use SpanByScore.
+func (z *ZSet) ByScore(r ScoreRange) Span { return z.SpanByScore(r) }
+
+// Deprecated: Use SpanByLex.
+func (z *ZSet) ByLex(r LexRange) Span { return z.SpanByLex(r) }
+
+// Deprecated: Use SpanByRank.
+func (z *ZSet) ByRank(start, stop int64, reverse bool) Span {
+	return z.SpanByRank(start, stop, reverse)
+}
+
+// Deprecated: Use SpanAfter.
+func (z *ZSet) After(score float64, member []byte) Span { return z.SpanAfter(score, member) }
+
+// Deprecated: Use SetLastDelivered.
+func (g *Group) SetLast(last StreamID, read int64) { g.SetLastDelivered(last, read) }
+
+// Deprecated: Use PendingEntry.
+func (g *Group) Get(id StreamID) (Pending, bool) { return g.PendingEntry(id) }
+
+// Deprecated: Use RecordDelivery.
+func (g *Group) Deliver(id StreamID, c *Consumer, old *Pending, deliveredMS, count uint64) {
+	g.RecordDelivery(id, c, old, deliveredMS, count)
+}
+
+// Deprecated: Use AdvanceLastDelivered.
+func (g *Group) Advance(id StreamID) { g.AdvanceLastDelivered(id) }
+
+// Deprecated: Use EachPending.
+func (c *Consumer) Each(from StreamID, fn func(id StreamID) bool) { c.EachPending(from, fn) }
+
+// Deprecated: Use IsZero.
+func (a StreamID) Zero() bool { return a.IsZero() }

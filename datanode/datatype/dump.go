@@ -261,7 +261,7 @@ func restoreItems(write itemWriter) func(Space, []byte, *Dump, int64) error {
 func (s Space) restoreWith(write itemWriter, key []byte, d *Dump, expireMS int64) error {
 	size, err := d.validateAndMeasure(key, s.Tx.Now())
 	if err == nil && d.kind == store.TypeString {
-		err = s.mayGrow(&store.Row{}, int64(size.bytes))
+		err = s.checkStringGrowth(&store.Row{}, int64(size.bytes))
 	}
 	// Reject an element that is longer than any argument a client may send.
 	if err == nil && s.Longest != 0 && int64(size.longest) > s.Longest {
@@ -271,12 +271,12 @@ func (s Space) restoreWith(write itemWriter, key []byte, d *Dump, expireMS int64
 		return err
 	}
 	if expireMS != 0 && expireMS <= s.Tx.Now() {
-		s.RemoveKey(key)
+		s.DeleteKeyAndNotify(key)
 		return nil
 	}
 	// Rows are charged to the transaction as they are written, and are moved to disk in steps. So only one item at a
 	// time needs extra memory, for its decompressed copy.
-	if d.kind != store.TypeString || !s.needsPieces(key, int64(size.bytes), s.Limits.string().Whole) {
+	if d.kind != store.TypeString || !s.needsPieces(key, int64(size.bytes), s.Limits.stringLimit().Whole) {
 		d.memory.grow(size.largest)
 	}
 	s.DeleteKey(key)
@@ -306,7 +306,7 @@ func restoreModule(prepare func(s Space, key []byte, d *Dump, expireMS int64) (w
 		case err != nil:
 			return err
 		case expireMS != 0 && expireMS <= s.Tx.Now():
-			s.RemoveKey(key)
+			s.DeleteKeyAndNotify(key)
 		default:
 			s.DeleteKey(key)
 			write()
@@ -346,7 +346,7 @@ func (d *Dump) restoreSet(c collection, size dumpSize) error {
 	set := Set{sizedFor(c, size)}
 	err := d.each(func(i *dumpItem) error {
 		if !i.expired(set.Tx.Now()) {
-			set.Append(i.name)
+			set.AddNew(i.name)
 		}
 		return nil
 	})
@@ -357,7 +357,7 @@ func (d *Dump) restoreSet(c collection, size dumpSize) error {
 func (d *Dump) restoreZSet(c collection, size dumpSize) error {
 	z := ZSet{sizedFor(c, size)}
 	err := d.each(func(i *dumpItem) error {
-		z.Append(i.name, i.score)
+		z.AddNew(i.name, i.score)
 		return nil
 	})
 	z.Save()

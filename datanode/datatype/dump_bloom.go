@@ -109,7 +109,7 @@ func (d *Dump) readBloom(array func(offset int64, bits []byte) error) (BloomHead
 				return nil, err
 			}
 		}
-		h, offset = h.Append(f), offset+int64(f.Bytes)
+		h, offset = h.AppendFilter(f), offset+int64(f.Bytes)
 	}
 	if r.ModuleEnd(); r.Err != nil {
 		return nil, r.Err
@@ -146,7 +146,7 @@ func (d *Dump) isBloomLarge() bool {
 func (s Space) prepareBloom(key []byte, d *Dump, expireMS int64) (write func(), err error) {
 	h, err := d.validateBloom()
 	if err == nil {
-		err = s.mayGrow(&store.Row{}, h.Bytes())
+		err = s.checkStringGrowth(&store.Row{}, h.Bytes())
 	}
 	return func() {
 		var b Bloom
@@ -164,7 +164,7 @@ func (s Space) prepareBloom(key []byte, d *Dump, expireMS int64) (write func(), 
 func (s *splitter) splitBloom() error {
 	h, err := s.dump.validateBloom()
 	if err == nil {
-		err = s.start()
+		err = s.sendEmptyHead()
 	}
 	if err == nil {
 		err = s.send("BF.LOADCHUNK", []byte("1"), h)

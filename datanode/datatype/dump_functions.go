@@ -50,7 +50,7 @@ func MeasureLibraryDump(b []byte) (count, total, largest int) {
 	body, _, _ := openFooter(b)
 	for r := decoder(body); len(r.Rest) > 0 && r.Uint(1) == rdb.OpFunction; count++ {
 		code := r.EncodedString()
-		if r.Err != nil || code.Encoding == rdb.LZF && !code.Plausible(MaxStringBytes) {
+		if r.Err != nil || code.Encoding == rdb.LZF && !code.HasPlausibleSize(MaxStringBytes) {
 			break
 		}
 		total, largest = total+int(code.Size), max(largest, int(code.Size))

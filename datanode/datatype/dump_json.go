@@ -77,7 +77,7 @@ func (d *Dump) jsonBytes() int64 {
 func (s Space) prepareJSON(key []byte, d *Dump, expireMS int64) (write func(), err error) {
 	text, err := d.readJSON()
 	if err == nil {
-		err = s.MayStoreJSON(0, len(text))
+		err = s.CheckJSONSize(0, len(text))
 	}
 	return func() { s.SetJSON(key, text, expireMS) }, err
 }
@@ -86,7 +86,7 @@ func (s Space) prepareJSON(key []byte, d *Dump, expireMS int64) (write func(), e
 func (s *splitter) sendJSON() error {
 	text, err := s.dump.readJSON()
 	if err == nil {
-		err = s.start()
+		err = s.sendEmptyHead()
 	}
 	if err != nil {
 		return err

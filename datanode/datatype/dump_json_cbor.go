@@ -111,10 +111,10 @@ func (c *cborReader) readTypedArray(tag uint64, depth int) {
 	case 72, 77, 78, 79:
 		element = func() { c.addInt(in.Int(width)) }
 	case 84:
-		width, element = 2, func() { c.addFloat(jsondoc.FP16.Shortest(float16(in.Uint(2))), 64) }
+		width, element = 2, func() { c.addFloat(jsondoc.FP16.ShortestDecimal(float16(in.Uint(2))), 64) }
 	case tagBfloat16:
 		width, element = 2, func() {
-			c.addFloat(jsondoc.BF16.Shortest(float64(math.Float32frombits(uint32(in.Uint(2)<<16)))), 64)
+			c.addFloat(jsondoc.BF16.ShortestDecimal(float64(math.Float32frombits(uint32(in.Uint(2)<<16)))), 64)
 		}
 	case 85:
 		width, element = 4, func() { c.addFloat(float64(math.Float32frombits(uint32(in.Uint(4)))), 32) }
@@ -152,9 +152,9 @@ func ShortestElement(f float64) float64 {
 	case single == math.Trunc(single):
 		return short
 	case jsondoc.FP16.Round(single) == single:
-		return jsondoc.FP16.Shortest(single)
+		return jsondoc.FP16.ShortestDecimal(single)
 	case jsondoc.BF16.Round(single) == single:
-		return jsondoc.BF16.Shortest(single)
+		return jsondoc.BF16.ShortestDecimal(single)
 	}
 	return short
 }

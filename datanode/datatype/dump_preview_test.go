@@ -10,7 +10,7 @@ import (
 
 // TestLostWrites in package integration covers the previews of Atoll's own dumps of each type.
 func TestPreview(t *testing.T) {
-	filter := NewBloomHeader(BloomHash64, 2).Append(SubFilter{Bytes: 8, Items: 3, Capacity: 4, ErrorRate: 0.005, BitsPerItem: 11, Hashes: 8})
+	filter := NewBloomHeader(BloomHash64, 2).AppendFilter(SubFilter{Bytes: 8, Items: 3, Capacity: 4, ErrorRate: 0.005, BitsPerItem: 11, Hashes: 8})
 	for _, c := range []struct {
 		form       byte
 		body, want string

@@ -30,7 +30,7 @@ func (r *dumpReader) decode(s rdb.EncodedString, buf *[]byte) []byte {
 	case s.Encoding == rdb.Raw:
 		return s.Data
 	case s.Encoding == rdb.LZF:
-		if !s.Plausible(MaxStringBytes) {
+		if !s.HasPlausibleSize(MaxStringBytes) {
 			r.Fail()
 			return nil
 		}

@@ -69,8 +69,8 @@ func (s *splitter) send(name string, args ...[]byte) error {
 	return s.command(append([][]byte{[]byte(name), s.key}, args...))
 }
 
-// start passes an empty string to s.head, and deletes it again unless the value is a string.
-func (s *splitter) start() error {
+// sendEmptyHead passes an empty string to s.head, and deletes it again unless the value is a string.
+func (s *splitter) sendEmptyHead() error {
 	if err := s.head(rdb.TypeString, []byte{0}); err != nil || s.dump.kind == store.TypeString {
 		return err
 	}
@@ -82,7 +82,7 @@ func (s *splitter) eachItem(add func(*dumpItem) error) error {
 	if _, err := s.dump.validateAndMeasure(s.key, 0); err != nil {
 		return err
 	}
-	if err := s.start(); err != nil {
+	if err := s.sendEmptyHead(); err != nil {
 		return err
 	}
 	return s.dump.each(add)

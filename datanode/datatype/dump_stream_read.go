@@ -307,7 +307,7 @@ func (s *streamDump) assignPending(id StreamID) {
 	p.owned = true
 	g.owned++
 	if g.to != nil {
-		g.to.Deliver(id, g.owner, nil, p.ms, p.count)
+		g.to.RecordDelivery(id, g.owner, nil, p.ms, p.count)
 	}
 }
 

@@ -119,7 +119,7 @@ func (f Fields) sameNames(g Fields) bool {
 func (w *dumpWriter) writeNode(n *streamNode) bool {
 	w.pack[listpackHeader] = n.entries // The count is below 128, so it takes one byte.
 	n.entries = 0
-	w.b = n.from.appendName(append(w.b, streamIDSize))
+	w.b = n.from.appendBigEndian(append(w.b, streamIDSize))
 	return w.writeListpack()
 }
 
@@ -127,7 +127,7 @@ func (w *dumpWriter) writeGroup(g *Group) bool {
 	w.writeString(g.name)
 	w.writeLengths(g.Last.MS, g.Last.Seq, uint64(g.Read()), g.GroupInfo.Pending)
 	g.EachPending(StreamID{}, MaxStreamID, false, func(id StreamID, p Pending) bool {
-		w.b = binary.LittleEndian.AppendUint64(id.appendName(w.b), p.DeliveredMS)
+		w.b = binary.LittleEndian.AppendUint64(id.appendBigEndian(w.b), p.DeliveredMS)
 		w.writeLengths(p.Count)
 		return w.more(len(w.b))
 	})
@@ -136,8 +136,8 @@ func (w *dumpWriter) writeGroup(g *Group) bool {
 		w.writeString(c.Name)
 		w.b = binary.LittleEndian.AppendUint64(w.b, c.SeenMS)
 		w.writeLengths(c.Pending)
-		c.Each(StreamID{}, func(id StreamID) bool {
-			w.b = id.appendName(w.b)
+		c.EachPending(StreamID{}, func(id StreamID) bool {
+			w.b = id.appendBigEndian(w.b)
 			return w.more(len(w.b))
 		})
 		return w.more(len(w.b))

@@ -198,7 +198,7 @@ func (w *dumpWriter) writeZSet(s Space, key []byte) {
 	z, _ := s.ZSet(key)
 	if z.fitsListpack() {
 		w.b = append(w.b, rdb.TypeZSetListpack)
-		z.Walk(z.All(), false, 0, -1, func(member []byte, score float64) bool {
+		z.Walk(z.FullSpan(), false, 0, -1, func(member []byte, score float64) bool {
 			var text [32]byte
 			w.addString(member)
 			w.addString(appendScoreText(text[:0], score))
@@ -209,7 +209,7 @@ func (w *dumpWriter) writeZSet(s Space, key []byte) {
 	}
 	w.b = rdb.AppendLength(append(w.b, rdb.TypeZSet), uint64(z.Len()))
 	// Highest score first, the order that Redis loads fastest.
-	z.Walk(z.All(), true, 0, -1, func(member []byte, score float64) bool {
+	z.Walk(z.FullSpan(), true, 0, -1, func(member []byte, score float64) bool {
 		more := w.writeString(member)
 		w.b = binary.LittleEndian.AppendUint64(w.b, math.Float64bits(score))
 		return more

@@ -151,7 +151,7 @@ type GeoArea struct {
 	Radius        float64 // of a circle, in units
 	Width, Height float64 // of a box, in units
 	Unit          float64 // in meters
-	EdgeTests     int     // Number of polygon edges that calls of Distance have tested.
+	EdgeTests     int     // Number of polygon edges that calls of DistanceIfInside have tested.
 
 	polygon *[]GeoPoint // A pointer, so that a GeoArea stays comparable.
 
@@ -160,8 +160,8 @@ type GeoArea struct {
 	low, high GeoPoint
 }
 
-// Distance returns how far a position is from the center, in meters, if it lies within.
-func (g *GeoArea) Distance(p GeoPoint) (meters float64, ok bool) {
+// DistanceIfInside returns how far a position is from the center, in meters, if it lies within.
+func (g *GeoArea) DistanceIfInside(p GeoPoint) (meters float64, ok bool) {
 	if g.polygon != nil {
 		if !g.inPolygon(p) {
 			return 0, false
@@ -177,8 +177,8 @@ func (g *GeoArea) Distance(p GeoPoint) (meters float64, ok bool) {
 	return GeoDistance(g.Center, p), true
 }
 
-// Ranges returns the score ranges to scan. They are in Redis' order, which determines the order of unsorted results.
-func (g *GeoArea) Ranges() []ScoreRange {
+// ScoreRanges returns the score ranges to scan. They are in Redis' order, which determines the order of unsorted results.
+func (g *GeoArea) ScoreRanges() []ScoreRange {
 	low, high := g.bounds()
 	radius := g.Radius
 	if g.Box {

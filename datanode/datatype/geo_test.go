@@ -85,12 +85,12 @@ func TestGeoRanges(t *testing.T) {
 			continue
 		}
 		score := p.Score()
-		if _, ok := g.Distance(GeoPosition(score)); !ok {
+		if _, ok := g.DistanceIfInside(GeoPosition(score)); !ok {
 			continue
 		}
 		inside++
 		found := 0
-		for _, r := range g.Ranges() {
+		for _, r := range g.ScoreRanges() {
 			if !r.below(score) && !r.above(score) {
 				found++
 			}
@@ -125,10 +125,10 @@ func FuzzGeo(f *testing.F) {
 			return
 		}
 		g := GeoArea{Center: p, Unit: 1, Radius: radius}
-		if n := len(g.Ranges()); n < 1 || n > 9 {
+		if n := len(g.ScoreRanges()); n < 1 || n > 9 {
 			t.Fatalf("%d ranges", n)
 		}
-		if d, ok := g.Distance(GeoPosition(other)); ok && d > radius {
+		if d, ok := g.DistanceIfInside(GeoPosition(other)); ok && d > radius {
 			t.Fatalf("%v is within %v", d, radius)
 		}
 	})

@@ -46,7 +46,7 @@ func (h *Hash) Save() (gone bool) {
 			gone = true
 		}
 		if h.expired > 0 {
-			h.Tx.CountExpiredFields(h.expired)
+			h.Tx.RecordExpiredFields(h.expired)
 			h.Notify(EventFieldsExpired, h.key)
 			h.expired = 0
 		}
@@ -127,7 +127,7 @@ func (h *Hash) ExpireField(field []byte, at int64, when Condition) Timing {
 		return TimeKept
 	case at <= h.Tx.Now():
 		h.Delete(field)
-		h.Tx.CountExpiredFields(1)
+		h.Tx.RecordExpiredFields(1)
 		return FieldGone
 	}
 	h.setExpiry(field, at)

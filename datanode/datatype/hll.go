@@ -123,8 +123,8 @@ func (h *HLL) CachedCount() (uint64, bool) {
 // SetCachedCount caches the cardinality.
 func (h *HLL) SetCachedCount(n uint64) { binary.LittleEndian.PutUint64(h.b[hllCountAt:], n) }
 
-// Invalidate marks the cached cardinality as stale.
-func (h *HLL) Invalidate() { h.b[hllHeader-1] |= 1 << 7 }
+// InvalidateCachedCount marks the cached cardinality as stale.
+func (h *HLL) InvalidateCachedCount() { h.b[hllHeader-1] |= 1 << 7 }
 
 // Add puts in an element, and reports whether that changed a register.
 func (h *HLL) Add(element []byte) (bool, error) {
@@ -168,7 +168,7 @@ func (h *HLL) ToDense() (bool, error) {
 		return false, nil
 	}
 	var all HLLRegisters
-	if err := h.Merge(&all); err != nil {
+	if err := h.MergeInto(&all); err != nil {
 		return false, err
 	}
 	h.b = append(h.b[:hllHeader], make([]byte, HLLDenseBytes-hllHeader)...)
@@ -181,9 +181,9 @@ func (h *HLL) ToDense() (bool, error) {
 	return true, nil
 }
 
-// Merge raises each register of into to at least the value that it has in h. It returns ErrHLLCorrupt if h has the
+// MergeInto raises each register of into to at least the value that it has in h. It returns ErrHLLCorrupt if h has the
 // wrong number of registers.
-func (h *HLL) Merge(into *HLLRegisters) error {
+func (h *HLL) MergeInto(into *HLLRegisters) error {
 	if h.Dense() {
 		for i := range into {
 			into[i] = max(into[i], h.denseAt(i))

@@ -20,7 +20,7 @@ func TestHLL(random func() uint64) error {
 		dense.setDense(i, v)
 		want[i] = max(want[i], v)
 	}
-	if err := dense.Merge(&got); err != nil {
+	if err := dense.MergeInto(&got); err != nil {
 		return err
 	}
 	for i := range want {

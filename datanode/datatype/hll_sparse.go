@@ -74,7 +74,7 @@ func (h *HLL) setSparse(register int, value byte) (bool, error) {
 	h.b = splice(h.b, at, at+r.size, len(runs))
 	copy(h.b[at:], runs)
 	h.mergeRuns(max(before, hllHeader))
-	h.Invalidate()
+	h.InvalidateCachedCount()
 	return true, nil
 }
 

@@ -59,7 +59,7 @@ func FuzzHLL(f *testing.F) {
 		}
 		h, other := HLL{bytes.Clone(b)}, HLL{bytes.Clone(b)}
 		var before, after, want HLLRegisters
-		broken := h.Merge(&before)
+		broken := h.MergeInto(&before)
 		if _, err := h.Count(); err != broken {
 			t.Fatalf("the count says %v, and a merge %v", err, broken)
 		}
@@ -80,7 +80,7 @@ func FuzzHLL(f *testing.F) {
 		if broken != nil || err != nil {
 			return // Adding to a corrupt value may succeed or fail.
 		}
-		if h.Merge(&after) != nil {
+		if h.MergeInto(&after) != nil {
 			t.Fatal("an element has broken it")
 		}
 		register, value := hllPlace(element)

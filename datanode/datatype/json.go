@@ -49,9 +49,9 @@ func (s Space) JSONText(key []byte, row *store.Row) []byte {
 	return text
 }
 
-// MayStoreJSON returns an error if a document of before bytes may not become one of after bytes. The error is
+// CheckJSONSize returns an error if a document of before bytes may not become one of after bytes. The error is
 // jsondoc.ErrSize or ErrTooLongHere.
-func (s Space) MayStoreJSON(before, after int) error {
+func (s Space) CheckJSONSize(before, after int) error {
 	switch {
 	case after > jsondoc.BytesMax:
 		return jsondoc.ErrSize
@@ -62,9 +62,9 @@ func (s Space) MayStoreJSON(before, after int) error {
 }
 
 // SetJSON replaces whatever is at key by a document with that expiry (Unix milliseconds, 0: none), which must not have
-// passed. text must be a result of jsondoc.Compact that MayStoreJSON allows, and is copied.
+// passed. text must be a result of jsondoc.Compact that CheckJSONSize allows, and is copied.
 func (s Space) SetJSON(key, text []byte, expireMS int64) {
-	if s.needsPieces(key, int64(len(text)), s.Limits.string().Whole) {
+	if s.needsPieces(key, int64(len(text)), s.Limits.stringLimit().Whole) {
 		s.setPieces(key, store.TypeJSON, text, expireMS, false)
 		return
 	}

@@ -38,7 +38,7 @@ func (s Space) Expire(key []byte, at int64, when Condition) bool {
 		return false
 	}
 	if at <= s.Tx.Now() {
-		s.RemoveKey(key)
+		s.DeleteKeyAndNotify(key)
 		return true
 	}
 	if at == row.ExpireMS {
@@ -101,8 +101,8 @@ func (s Space) copyRows(from []byte, row store.Row, db store.DB, to []byte) stor
 	return row
 }
 
-// copyBytes is like copyRows, but joins the pieces of a byte array if it wouldn't be spread under the new key.
-func (s Space) copyBytes(from []byte, row store.Row, db store.DB, to []byte) store.Row {
+// copyByteArray is like copyRows, but joins the pieces of a byte array if it wouldn't be spread under the new key.
+func (s Space) copyByteArray(from []byte, row store.Row, db store.DB, to []byte) store.Row {
 	if s.needsPieces(to, int64(row.Length), 0) {
 		return s.copyRows(from, row, db, to)
 	}
@@ -134,7 +134,7 @@ func (s Space) copySubRows(src Space, from []byte, row *store.Row, db store.DB, 
 		return
 	}
 	old := row.Version
-	row.Version = s.Tx.NewVersion()
+	row.Version = s.Tx.NewCollectionVersion()
 	for _, kind := range subsOf(row.Type) {
 		for name, value := range src.Tx.SubRows(src.DB, from, old, kind, store.Bounds{}) {
 			s.Tx.PutSub(db, to, row.Version, kind, name, value)
@@ -147,7 +147,7 @@ func (s Space) copySubRows(src Space, from []byte, row *store.Row, db store.DB, 
 // are ErrTooLongHere and ErrSource.
 func (s Space) RestoreFrom(src Space, key []byte, row store.Row) error {
 	if row.Type.IsByteArray() {
-		if err := s.mayGrow(&store.Row{}, StringLen(&row)); err != nil {
+		if err := s.checkStringGrowth(&store.Row{}, StringLen(&row)); err != nil {
 			return err
 		}
 	}
@@ -167,7 +167,7 @@ func (s Space) copySubRowsFromStore(src Space, key []byte, row *store.Row) (err 
 		switch r := recover().(type) {
 		case nil:
 		case store.Damage:
-			s.Tx.DropVersion(row.Version) // Otherwise the rows copied so far would never be deleted.
+			s.Tx.AbandonCollectionVersion(row.Version) // Otherwise the rows copied so far would never be deleted.
 			err = fmt.Errorf("%w: %s", ErrSource, r.Err.Error())
 		default:
 			panic(r)

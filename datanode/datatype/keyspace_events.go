@@ -124,8 +124,8 @@ func (s Space) DeleteKey(key []byte) bool {
 	return s.Tx.Delete(s.DB, key)
 }
 
-// RemoveKey is DeleteKey followed by a "del" event.
-func (s Space) RemoveKey(key []byte) bool {
+// DeleteKeyAndNotify is DeleteKey followed by a "del" event.
+func (s Space) DeleteKeyAndNotify(key []byte) bool {
 	there := s.DeleteKey(key)
 	if there {
 		s.Notify("del", key)
@@ -133,8 +133,8 @@ func (s Space) RemoveKey(key []byte) bool {
 	return there
 }
 
-// ReplaceKey is DeleteKey for a key that the same command writes again. That write then causes no "new" event.
-func (s Space) ReplaceKey(key []byte) bool {
+// DeleteForOverwrite is DeleteKey for a key that the same command writes again. That write then causes no "new" event.
+func (s Space) DeleteForOverwrite(key []byte) bool {
 	there := s.DeleteKey(key)
 	if e := s.Events; e != nil {
 		e.replaced, e.replaces = append(e.replaced[:0], key...), there

@@ -92,7 +92,7 @@ func TestLargeSortedSetChanges(t *testing.T) {
 	b.write(t, func(s datatype.Space) {
 		z := s.NewZSet([]byte("from"))
 		for _, i := range rng.Perm(largeElements) {
-			z.Append(fmt.Append(nil, i, largePad), float64(i))
+			z.AddNew(fmt.Append(nil, i, largePad), float64(i))
 		}
 		z.Save()
 		check(s, "from", 0, largeElements)
@@ -103,10 +103,10 @@ func TestLargeSortedSetChanges(t *testing.T) {
 		s.Rename([]byte("from"), []byte("to"))
 		check(s, "to", 0, largeElements)
 		z, _ := s.ZSet([]byte("to"))
-		z.DeleteSpan(z.All(), false, largeElements/2)
+		z.DeleteSpan(z.FullSpan(), false, largeElements/2)
 		z.Save()
 		check(s, "to", largeElements/2, largeElements/2)
-		s.RemoveKey([]byte("copy"))
+		s.DeleteKeyAndNotify([]byte("copy"))
 	})
 	b.write(t, func(s datatype.Space) { check(s, "to", largeElements/2, largeElements/2) })
 	if err := datatypetest.Check(b.store, namespace, 0); err != nil {
@@ -128,19 +128,19 @@ func TestMerge(t *testing.T) {
 					name := fmt.Sprint("member", m)
 					want[name] = append(want[name], i)
 					if i%2 == 0 {
-						z.Append([]byte(name), float64(i))
+						z.AddNew([]byte(name), float64(i))
 					} else {
-						set.Append([]byte(name))
+						set.AddNew([]byte(name))
 					}
 				}
 				if i%2 == 0 {
 					z.Save()
 					z, _ = s.ZSet(fmt.Append(nil, "z", round, i))
-					sources = append(sources, z.Members())
+					sources = append(sources, z.MergeInput())
 				} else {
 					set.Save()
 					set, _ = s.Set(fmt.Append(nil, "s", round, i))
-					sources = append(sources, set.Members())
+					sources = append(sources, set.MergeInput())
 				}
 			}
 			got, last := map[string][]int{}, ""

@@ -83,8 +83,8 @@ func (l *LCS) Len() int { return int(l.at(len(l.a), len(l.b))) }
 // Match is a part of the subsequence that is contiguous in both strings: its offset in each, and its length.
 type Match struct{ A, B, Length int }
 
-// Walk returns the subsequence, and its contiguous matches from last to first.
-func (l *LCS) Walk() (text []byte, matches []Match) {
+// Backtrack returns the subsequence, and its contiguous matches from last to first.
+func (l *LCS) Backtrack() (text []byte, matches []Match) {
 	text = make([]byte, l.Len())
 	at := len(text)
 	for i, j := len(l.a), len(l.b); i > 0 && j > 0; {

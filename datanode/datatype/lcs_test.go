@@ -46,7 +46,7 @@ func TestLCSUpToItsBound(t *testing.T) {
 		for _, n := range [][2]int{{0, 0}, {0, 5}, {1, 1}, {3, 9}, {50, 40}, {1000, 999}} {
 			x, y := text(n[0]), text(n[1])
 			l := s.LCS(x, y)
-			common, _ := l.Walk()
+			common, _ := l.Backtrack()
 			if l.Len() != datatype.LCSLen(x, y) || l.Len() != datatype.LCSLen(y, x) || !within(common, x) || !within(common, y) || n[0] > 100 && l.Len() < 500 {
 				t.Errorf("of %d and %d bytes it is %q", n[0], n[1], common)
 			}

@@ -24,19 +24,19 @@ func (s Space) List(key []byte) (l List, err error) {
 // NewList starts a new list that replaces the value at key when it is saved.
 func (s Space) NewList(key []byte) List { return List{s.newCollection(key, store.TypeList)} }
 
-// appendIndex appends the row name of the element at position i.
-func (l *List) appendIndex(dst []byte, i int64) []byte {
+// appendRowName appends the row name of the element at position i.
+func (l *List) appendRowName(dst []byte, i int64) []byte {
 	return binary.BigEndian.AppendUint64(dst, l.row.Head+uint64(i))
 }
 
 func (l *List) elementRowName(i int64) []byte {
-	l.Buf.name = l.appendIndex(l.Buf.name[:0], i)
+	l.Buf.name = l.appendRowName(l.Buf.name[:0], i)
 	return l.Buf.name
 }
 
-// Range converts an inclusive range of Redis indexes, where negative ones count from the end, to a start position and a
+// ResolveRange converts an inclusive range of Redis indexes, where negative ones count from the end, to a start position and a
 // count.
-func (l *List) Range(start, stop int64) (from, n int64) {
+func (l *List) ResolveRange(start, stop int64) (from, n int64) {
 	size := l.Len()
 	if start < 0 {
 		start = max(size+start, 0)
@@ -58,8 +58,8 @@ func (l *List) position(index int64) (int64, bool) {
 	return index, index >= 0 && index < size
 }
 
-// Index returns the element at an index, negative ones counting from the end.
-func (l *List) Index(index int64) ([]byte, bool) {
+// ElementAt returns the element at an index, negative ones counting from the end.
+func (l *List) ElementAt(index int64) ([]byte, bool) {
 	i, ok := l.position(index)
 	if !ok {
 		return nil, false
@@ -98,7 +98,7 @@ func (l *List) seek(i int64) items {
 func (l *List) Each(from, n int64, reverse bool, fn func(i int64, value []byte) bool) {
 	switch {
 	case n <= 0:
-	case l.row.Spread && !reverse && n <= pagedMax && l.row.Bytes/l.row.Count <= pagedBytes && l.Tx.CanUseListPages(l.DB, l.key):
+	case l.row.Spread && !reverse && n <= pagedMax && l.row.Bytes/l.row.Count <= pagedBytes && l.Tx.CanUseListPageCache(l.DB, l.key):
 		l.eachCached(from, n, fn)
 	case l.row.Spread:
 		l.eachRow(from, n, reverse, fn)
@@ -145,7 +145,7 @@ func (l *List) eachCached(from, n int64, fn func(i int64, value []byte) bool) {
 }
 
 func (l *List) eachRow(from, n int64, reverse bool, fn func(i int64, value []byte) bool) {
-	l.Buf.from, l.Buf.to = l.appendIndex(l.Buf.from[:0], from), l.appendIndex(l.Buf.to[:0], from+n)
+	l.Buf.from, l.Buf.to = l.appendRowName(l.Buf.from[:0], from), l.appendRowName(l.Buf.to[:0], from+n)
 	b := store.Bounds{From: l.Buf.from, To: l.Buf.to, Reverse: reverse}
 	i, step := from, int64(1)
 	if reverse {

@@ -94,7 +94,7 @@ func changeList(t *rapid.T, l *datatype.List, model []string) []string {
 		return slices.Clone(left)
 	case 2:
 		start, stop := rapid.Int64Range(-9, 9).Draw(t, "start"), rapid.Int64Range(-9, 9).Draw(t, "stop")
-		from, n := l.Range(start, stop)
+		from, n := l.ResolveRange(start, stop)
 		l.Trim(from, n)
 		return ranged(model, start, stop)
 	case 3:
@@ -207,10 +207,10 @@ func checkList(t *rapid.T, l *datatype.List, model []string) {
 	}
 	start, stop, reverse := rapid.Int64Range(-9, 9).Draw(t, "start"), rapid.Int64Range(-9, 9).Draw(t, "stop"), rapid.Bool().Draw(t, "reverse")
 	for _, r := range [][2]int64{{0, -1}, {start, stop}, {math.MinInt64, math.MaxInt64}, {math.MaxInt64, math.MinInt64}} {
-		from, n := l.Range(r[0], r[1])
+		from, n := l.ResolveRange(r[0], r[1])
 		var got []string
 		l.Each(from, n, reverse, func(i int64, value []byte) bool {
-			if at, ok := l.Index(i); !ok || !bytes.Equal(at, value) || string(value) != model[i] {
+			if at, ok := l.ElementAt(i); !ok || !bytes.Equal(at, value) || string(value) != model[i] {
 				t.Fatalf("element %d is %q, by index %q, want %q", i, value, at, model[i])
 			}
 			got = append(got, string(value))
@@ -225,7 +225,7 @@ func checkList(t *rapid.T, l *datatype.List, model []string) {
 		}
 	}
 	for _, i := range []int64{int64(len(model)), -int64(len(model)) - 1, math.MaxInt64, math.MinInt64} {
-		if v, ok := l.Index(i); ok {
+		if v, ok := l.ElementAt(i); ok {
 			t.Fatalf("index %d has %q", i, v)
 		}
 	}
@@ -253,7 +253,7 @@ func TestListCosts(t *testing.T) {
 		{"push behind", 300, func(l *datatype.List) { l.Push(false, []byte("last")) }},
 		{"pop", 300, func(l *datatype.List) { l.Pop(true) }},
 		{"pop behind", 300, func(l *datatype.List) { l.Pop(false) }},
-		{"index", 300, func(l *datatype.List) { l.Index(500) }},
+		{"index", 300, func(l *datatype.List) { l.ElementAt(500) }},
 		{"set", 400, func(l *datatype.List) { l.Set(500, []byte("element500")) }},
 		{"insert near the front", 2000, func(l *datatype.List) { l.Insert([]byte("element20"), []byte("new"), true) }},
 		{"insert near the end", 2000, func(l *datatype.List) { l.Insert([]byte("element980"), []byte("other"), false) }},
@@ -332,7 +332,7 @@ func TestListDamageIsNotServed(t *testing.T) {
 	key := []byte("broken")
 	all := func(l *datatype.List) { l.Each(0, l.Len(), false, func(int64, []byte) bool { return true }) }
 	back := func(l *datatype.List) { l.Each(0, l.Len(), true, func(int64, []byte) bool { return true }) }
-	index := func(l *datatype.List) { l.Index(-1) }
+	index := func(l *datatype.List) { l.ElementAt(-1) }
 	push := func(l *datatype.List) { l.Push(false, []byte("x")) }
 	set := func(l *datatype.List) { l.Set(-1, []byte("x")) }
 	pop := func(l *datatype.List) { l.Pop(false) }
@@ -353,7 +353,7 @@ func TestListDamageIsNotServed(t *testing.T) {
 	// The last element's row has an index that is one too high, or a name that is too long.
 	for _, last := range []string{"\x00\x00\x00\x00\x00\x00\x01\x01", "\x00\x00\x00\x00\x00\x00\x00\xff\x00"} {
 		b.write(t, func(s datatype.Space) {
-			r := store.Row{Type: store.TypeList, Spread: true, Version: s.Tx.NewVersion(), Count: 2, Head: 255}
+			r := store.Row{Type: store.TypeList, Spread: true, Version: s.Tx.NewCollectionVersion(), Count: 2, Head: 255}
 			for _, name := range []string{"\x00\x00\x00\x00\x00\x00\x00\xff", last} {
 				s.Tx.PutSub(s.DB, key, r.Version, store.SubMember, []byte(name), []byte("a"))
 				r.Bytes += store.SubSize([]byte(name), []byte("a"))
@@ -393,12 +393,12 @@ func TestListRenameAndCopy(t *testing.T) {
 		s.DB = s.Tx.DB(1)
 		second, _ := s.List(other)
 		first.Each(0, first.Len(), false, func(i int64, v []byte) bool {
-			if w, ok := second.Index(i); !ok || !bytes.Equal(v, w) {
+			if w, ok := second.ElementAt(i); !ok || !bytes.Equal(v, w) {
 				t.Errorf("element %d is %q, and its copy %q", i, v, w)
 			}
 			return true
 		})
-		if v, _ := first.Index(0); string(v) != "18" || first.Len() != 20 || second.Len() != 20 || !second.IsMultiRow() {
+		if v, _ := first.ElementAt(0); string(v) != "18" || first.Len() != 20 || second.Len() != 20 || !second.IsMultiRow() {
 			t.Errorf("%d and %d elements, the first %q", first.Len(), second.Len(), v)
 		}
 	})

@@ -28,7 +28,7 @@ func hashCode(member []byte) uint32 { return uint32(xxhash.Sum64(member) >> 32) 
 // ExpectMembers asks tx to prefetch members or fields of the collection at key. positions holds the indexes of their
 // names in args.
 func ExpectMembers(tx *store.Tx, db store.DB, key []byte, args [][]byte, positions []int) {
-	version, spread := tx.CachedVersion(db, key)
+	version, spread := tx.CachedCollectionVersion(db, key)
 	if !spread {
 		return
 	}
@@ -43,7 +43,7 @@ func ExpectMembers(tx *store.Tx, db store.DB, key []byte, args [][]byte, positio
 // PreloadMembers is like ExpectMembers, but adds the members' rows to a Preload. metaOnly means that only the sizes of their
 // values are needed.
 func PreloadMembers(p *store.Preload, db int, key []byte, args [][]byte, positions []int, metaOnly bool) {
-	version, spread := p.Version(db, key)
+	version, spread := p.CollectionVersion(db, key)
 	if !spread {
 		return
 	}

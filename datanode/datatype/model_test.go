@@ -311,7 +311,7 @@ func changeZSet(t *rapid.T, z *datatype.ZSet, model map[string]float64) {
 	case 1:
 		start, stop, reverse := int64(rapid.IntRange(-3, 5).Draw(t, "start")), int64(rapid.IntRange(-3, 5).Draw(t, "stop")), rapid.Bool().Draw(t, "reverse")
 		gone := ranked(sorted(model), start, stop, reverse)
-		if n := z.DeleteSpan(z.ByRank(start, stop, reverse), false, -1); n != int64(len(gone)) {
+		if n := z.DeleteSpan(z.SpanByRank(start, stop, reverse), false, -1); n != int64(len(gone)) {
 			t.Fatalf("deleted %d of %v", n, gone)
 		}
 		for _, e := range gone {
@@ -355,7 +355,7 @@ func checkZSet(t *rapid.T, z *datatype.ZSet, model map[string]float64) {
 		})
 		return got
 	}
-	if got := collect(z.All(), false, 0, -1); !slices.Equal(got, list) || z.Len() != int64(len(list)) {
+	if got := collect(z.FullSpan(), false, 0, -1); !slices.Equal(got, list) || z.Len() != int64(len(list)) {
 		t.Fatalf("%v, want %v", got, list)
 	}
 	for i, e := range list {
@@ -375,7 +375,7 @@ func checkZSet(t *rapid.T, z *datatype.ZSet, model map[string]float64) {
 			inside = append(inside, e)
 		}
 	}
-	span := z.ByScore(r)
+	span := z.SpanByScore(r)
 	if n := z.Count(span); n != int64(len(inside)) {
 		t.Fatalf("%+v counts %d, want %v", r, n, inside)
 	}
@@ -390,7 +390,7 @@ func checkZSet(t *rapid.T, z *datatype.ZSet, model map[string]float64) {
 		t.Fatalf("%+v backwards holds %v, want %v", r, got, part)
 	}
 	start, stop, reverse := int64(rapid.IntRange(-4, 6).Draw(t, "start")), int64(rapid.IntRange(-4, 6).Draw(t, "stop")), rapid.Bool().Draw(t, "reverse")
-	if got, want := collect(z.ByRank(start, stop, reverse), false, 0, -1), ranked(list, start, stop, reverse); !slices.Equal(got, want) {
+	if got, want := collect(z.SpanByRank(start, stop, reverse), false, 0, -1), ranked(list, start, stop, reverse); !slices.Equal(got, want) {
 		t.Fatalf("ranks %d to %d hold %v, want %v", start, stop, got, want)
 	}
 }
@@ -413,7 +413,7 @@ func TestDamageIsNotServed(t *testing.T) {
 		store.TypeZSet: {
 			"walk": func(s datatype.Space) {
 				z, _ := s.ZSet(key)
-				z.Walk(z.All(), false, 0, -1, func([]byte, float64) bool { return true })
+				z.Walk(z.FullSpan(), false, 0, -1, func([]byte, float64) bool { return true })
 			},
 			"look":  func(s datatype.Space) { z, _ := s.ZSet(key); z.Score([]byte("x")) },
 			"write": func(s datatype.Space) { z, _ := s.ZSet(key); z.Set([]byte("x"), 1) },
@@ -520,7 +520,7 @@ func TestRandomPositionDoesNotSkipExpiredKeys(t *testing.T) {
 	b.write(t, func(s datatype.Space) {
 		first := func(int64) int64 { return 0 }
 		key, _ := s.RandomKey(first)
-		if position := s.RandomPosition(first); string(key) != "stays" || string(position) != "expires" {
+		if position := s.RandomKeyIncludingExpired(first); string(key) != "stays" || string(position) != "expires" {
 			t.Errorf("the random key is %q, and the random position is %q", key, position)
 		}
 	})

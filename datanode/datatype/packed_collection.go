@@ -59,14 +59,14 @@ var DefaultLimits = func() Limits {
 	return l
 }()
 
-func (l *Limits) string() StringLimit {
+func (l *Limits) stringLimit() StringLimit {
 	if l == nil || l.String == (StringLimit{}) {
 		return DefaultLimits.String
 	}
 	return l.String
 }
 
-func (l *Limits) of(t store.Type) Limit {
+func (l *Limits) forType(t store.Type) Limit {
 	switch {
 	case l == nil:
 	case t == store.TypeHash:

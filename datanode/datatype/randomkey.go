@@ -25,19 +25,19 @@ func (s Space) RandomKey(random func(int64) int64) ([]byte, bool) {
 	d := keyDescent{Space: s}
 	key := d.descend(random)
 	if key == nil && d.expiredSeen > randomExpiredMax {
-		key = s.Tx.UnexpiredKey(s.DB)
+		key = s.Tx.FindKeyExpiringLater(s.DB)
 		if c := s.Tx.Counters(s.DB); key == nil && c.Keys > c.Expires {
-			key = s.RandomPosition(random)
+			key = s.RandomKeyIncludingExpired(random)
 			for try := 1; try < randomTriesMax && key != nil && !s.Exists(key); try++ {
-				key = s.RandomPosition(random)
+				key = s.RandomKeyIncludingExpired(random)
 			}
 		}
 	}
 	return key, key != nil
 }
 
-// RandomPosition is like RandomKey, but treats expired keys like all others.
-func (s Space) RandomPosition(random func(int64) int64) []byte {
+// RandomKeyIncludingExpired is like RandomKey, but treats expired keys like all others.
+func (s Space) RandomKeyIncludingExpired(random func(int64) int64) []byte {
 	d := keyDescent{Space: s, withExpired: true}
 	return d.descend(random)
 }

@@ -78,7 +78,7 @@ func (s *Set) Scan(cursor uint32, count int64, fn func(member []byte) bool) (nex
 // Scan is like Hash.Scan. A small sorted set is returned in the order of its scores.
 func (z *ZSet) Scan(cursor uint32, count int64, fn func(member []byte, score float64) bool) (next uint32) {
 	if !z.row.Spread || cursor == 0 && z.fitsListpack() {
-		z.Walk(z.All(), false, 0, -1, fn)
+		z.Walk(z.FullSpan(), false, 0, -1, fn)
 		return 0
 	}
 	step := scanStep{left: count}

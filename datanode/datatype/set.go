@@ -42,12 +42,12 @@ func (s *Set) Add(member []byte) bool {
 	if s.Has(member) {
 		return false
 	}
-	s.Append(member)
+	s.AddNew(member)
 	return true
 }
 
-// Append adds a member that must not be in the set yet.
-func (s *Set) Append(member []byte) {
+// AddNew adds a member that must not be in the set yet.
+func (s *Set) AddNew(member []byte) {
 	if !s.row.Spread && !s.fitsOneRow(countPacked(s.packed)+1, len(s.packed)+chunkSize(len(member))) {
 		s.convertToRows()
 	}

@@ -12,11 +12,11 @@ import (
 // Members is a set or sorted set as an input of Merge.
 type Members struct{ of *collection }
 
-// Members returns the set as an input of Merge. Each member has the score 1.
-func (s *Set) Members() Members { return Members{&s.collection} }
+// MergeInput returns the set as an input of Merge. Each member has the score 1.
+func (s *Set) MergeInput() Members { return Members{&s.collection} }
 
-// Members returns the sorted set as an input of Merge.
-func (z *ZSet) Members() Members { return Members{&z.collection} }
+// MergeInput returns the sorted set as an input of Merge.
+func (z *ZSet) MergeInput() Members { return Members{&z.collection} }
 
 const (
 	// mergeBytes is the total size of Merge's buffers for member names, unless there are very many sources.

@@ -32,7 +32,7 @@ func (h *Hash) fitsListpack() bool {
 func (z *ZSet) fitsListpack() bool {
 	small := z.Len() <= listpackMembersMax
 	if small {
-		z.Walk(z.All(), false, 0, -1, func(member []byte, _ float64) bool {
+		z.Walk(z.FullSpan(), false, 0, -1, func(member []byte, _ float64) bool {
 			small = len(member) <= listpackBytesMax
 			return small
 		})

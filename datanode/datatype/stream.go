@@ -146,7 +146,7 @@ func (s *Stream) add(id StreamID, row []byte) {
 }
 
 func (s *Stream) entryRowName(id StreamID) []byte {
-	s.Buf.name = id.appendName(s.Buf.name[:0])
+	s.Buf.name = id.appendBigEndian(s.Buf.name[:0])
 	return s.Buf.name
 }
 
@@ -237,8 +237,8 @@ func (s *Stream) eachRow(from, to StreamID, reverse bool, fn func(id StreamID, v
 	if s.row.Count == 0 || to.Less(from) {
 		return
 	}
-	s.Buf.from = from.appendName(s.Buf.from[:0])
-	s.Buf.to = append(to.appendName(s.Buf.to[:0]), 0)
+	s.Buf.from = from.appendBigEndian(s.Buf.from[:0])
+	s.Buf.to = append(to.appendBigEndian(s.Buf.to[:0]), 0)
 	b := store.Bounds{From: s.Buf.from, To: s.Buf.to, Reverse: reverse}
 	for name, value := range s.Tx.SubRows(s.DB, s.key, s.row.Version, store.SubEntry, b) {
 		if len(name) != streamIDSize {
@@ -287,7 +287,7 @@ func (s *Stream) SetID(last StreamID, added *uint64, deleted StreamID) {
 	if added != nil {
 		s.Added = *added
 	}
-	if !deleted.Zero() {
+	if !deleted.IsZero() {
 		s.MaxDeleted = deleted
 	}
 	s.changed = true

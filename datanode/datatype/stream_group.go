@@ -61,8 +61,8 @@ func (g *GroupInfo) fields() [10]*uint64 {
 // Read returns the group's entries-read counter, or ReadUnknown.
 func (g *GroupInfo) Read() int64 { return int64(g.read) - 1 }
 
-// SetLast sets the group's last delivered ID and its entries-read counter.
-func (g *Group) SetLast(last StreamID, read int64) {
+// SetLastDelivered sets the group's last delivered ID and its entries-read counter.
+func (g *Group) SetLastDelivered(last StreamID, read int64) {
 	g.Last, g.read, g.changed = last, uint64(read+1), true
 }
 
@@ -87,10 +87,10 @@ func (s *Stream) Group(name []byte) (*Group, bool) {
 	if !ok {
 		return nil, false
 	}
-	return s.groupOf(name, value), true
+	return s.decodeGroup(name, value), true
 }
 
-func (s *Stream) groupOf(name, value []byte) *Group {
+func (s *Stream) decodeGroup(name, value []byte) *Group {
 	info, err := readGroup(value)
 	check(err)
 	return &Group{s: s, name: name, GroupInfo: info, size: 1 + store.SubSize(name, value)}
@@ -102,7 +102,7 @@ func (s *Stream) CreateGroup(name []byte, last StreamID, read int64) *Group {
 	s.nextGroup++
 	s.StreamInfo.Groups++
 	s.changed = true
-	g.SetLast(last, read)
+	g.SetLastDelivered(last, read)
 	return g
 }
 
@@ -120,13 +120,13 @@ func (g *Group) Save() {
 	f := g.fields()
 	g.s.Buf.edit = appendNumbers(g.s.Buf.edit[:0], f[:]...)
 	name := g.s.groupRowName(g.name)
-	g.s.putGroup(name, g.s.Buf.edit, g.size)
+	g.s.putGroupRow(name, g.s.Buf.edit, g.size)
 	g.size, g.changed = store.SubSize(name, g.s.Buf.edit), false
 }
 
-// putGroup writes a row that belongs to a consumer group, and updates the stream's sizes. old is the size of the row
+// putGroupRow writes a row that belongs to a consumer group, and updates the stream's sizes. old is the size of the row
 // that is replaced, or 0.
-func (s *Stream) putGroup(name, value []byte, old uint64) {
+func (s *Stream) putGroupRow(name, value []byte, old uint64) {
 	s.putSubRow(store.SubGroup, name, value, old)
 	s.row.Groups += store.SubSize(name, value) - old
 	s.changed = true
@@ -175,7 +175,7 @@ func (s *Stream) EachGroup(fn func(g *Group) bool) {
 		return
 	}
 	for name, value := range s.Tx.SubRows(s.DB, s.key, s.row.Version, store.SubGroup, store.Bounds{From: []byte{groupTag}, To: []byte{groupTag + 1}}) {
-		if !fn(s.groupOf(name[1:], value)) {
+		if !fn(s.decodeGroup(name[1:], value)) {
 			return
 		}
 	}
@@ -193,7 +193,7 @@ func (g *Group) rowName(tag byte) []byte {
 // put writes one of the group's rows. old is the size of the row that is replaced, or 0.
 func (g *Group) put(name, value []byte, old uint64) {
 	g.s.Buf.name = name
-	g.s.putGroup(name, value, old)
+	g.s.putGroupRow(name, value, old)
 	g.bytes += store.SubSize(name, value) - old
 	g.changed = true
 }
@@ -327,8 +327,8 @@ func (g *Group) DeleteConsumer(c *Consumer) error {
 		return err
 	}
 	few := c.Pending <= groupRows
-	c.Each(StreamID{}, func(id StreamID) bool {
-		p, ok := g.Get(id)
+	c.EachPending(StreamID{}, func(id StreamID) bool {
+		p, ok := g.PendingEntry(id)
 		if !ok {
 			check(errCorrupt)
 		}
@@ -346,7 +346,7 @@ func (g *Group) DeleteConsumer(c *Consumer) error {
 	if !few {
 		s := g.s
 		s.Buf.from = binary.BigEndian.AppendUint64(appendMember(s.Buf.from[:0], g.number, ownedTag), c.number)
-		s.Buf.to = append(append(s.Buf.to[:0], s.Buf.from...), MaxStreamID.appendName(nil)...)
+		s.Buf.to = append(append(s.Buf.to[:0], s.Buf.from...), MaxStreamID.appendBigEndian(nil)...)
 		s.Buf.to = append(s.Buf.to, 0)
 		s.Tx.DeleteSubs(s.DB, s.key, s.row.Version, store.SubGroup, s.Buf.from, s.Buf.to)
 	}

@@ -28,8 +28,8 @@ func (a StreamID) Compare(b StreamID) int {
 // Less reports whether a comes before b.
 func (a StreamID) Less(b StreamID) bool { return a.Compare(b) < 0 }
 
-// Zero reports whether a is 0-0, which no entry has.
-func (a StreamID) Zero() bool { return a == StreamID{} }
+// IsZero reports whether a is 0-0, which no entry has.
+func (a StreamID) IsZero() bool { return a == StreamID{} }
 
 // Next returns the ID after a, or false if a is the highest possible ID.
 func (a StreamID) Next() (StreamID, bool) {
@@ -59,8 +59,8 @@ func (a StreamID) AppendText(dst []byte) []byte {
 	return strconv.AppendUint(append(dst, '-'), a.Seq, 10)
 }
 
-// appendName appends the ID as 16 big-endian bytes, so that row names sort like IDs.
-func (a StreamID) appendName(dst []byte) []byte {
+// appendBigEndian appends the ID as 16 big-endian bytes, so that row names sort like IDs.
+func (a StreamID) appendBigEndian(dst []byte) []byte {
 	dst = binary.BigEndian.AppendUint64(dst, a.MS)
 	return binary.BigEndian.AppendUint64(dst, a.Seq)
 }

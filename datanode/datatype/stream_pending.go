@@ -31,14 +31,14 @@ func (p *Pending) IdleMS(now int64) int64 { return max(now-int64(p.DeliveredMS),
 // NextDeliveryCount returns the delivery count after one more delivery. It saturates at the count that XNACK FATAL sets.
 func (p *Pending) NextDeliveryCount() uint64 { return min(p.Count, math.MaxInt64-1) + 1 }
 
-func (g *Group) pendingRowName(id StreamID) []byte { return id.appendName(g.rowName(pendingTag)) }
+func (g *Group) pendingRowName(id StreamID) []byte { return id.appendBigEndian(g.rowName(pendingTag)) }
 
 func (g *Group) consumerPendingRowName(consumer uint64, id StreamID) []byte {
-	return id.appendName(binary.BigEndian.AppendUint64(g.rowName(ownedTag), consumer))
+	return id.appendBigEndian(binary.BigEndian.AppendUint64(g.rowName(ownedTag), consumer))
 }
 
-// Get returns the group's pending entry with that ID.
-func (g *Group) Get(id StreamID) (Pending, bool) {
+// PendingEntry returns the group's pending entry with that ID.
+func (g *Group) PendingEntry(id StreamID) (Pending, bool) {
 	if g.GroupInfo.Pending == 0 || g.top.Less(id) {
 		return Pending{}, false
 	}
@@ -72,8 +72,8 @@ func (g *Group) ReleasedConsumer() *Consumer {
 // Owns reports whether a pending entry is the consumer's.
 func (c *Consumer) Owns(p Pending) bool { return c.number == p.consumer }
 
-// Deliver records that an entry is pending for a consumer. old is the entry's existing pending record, or nil.
-func (g *Group) Deliver(id StreamID, c *Consumer, old *Pending, deliveredMS, count uint64) {
+// RecordDelivery records that an entry is pending for a consumer. old is the entry's existing pending record, or nil.
+func (g *Group) RecordDelivery(id StreamID, c *Consumer, old *Pending, deliveredMS, count uint64) {
 	p := Pending{consumer: c.number, DeliveredMS: deliveredMS, Count: count}
 	var size uint64
 	if old != nil {
@@ -120,7 +120,7 @@ func (g *Group) EachPending(from, to StreamID, reverse bool, fn func(id StreamID
 	}
 	prefix := appendMember(nil, g.number, pendingTag)
 	n := len(prefix)
-	lower, upper := from.appendName(prefix[:n:n]), append(to.appendName(prefix[:n:n]), 0)
+	lower, upper := from.appendBigEndian(prefix[:n:n]), append(to.appendBigEndian(prefix[:n:n]), 0)
 	for name, value := range g.s.Tx.SubRows(g.s.DB, g.s.key, g.s.row.Version, store.SubGroup, store.Bounds{From: lower, To: upper, Reverse: reverse}) {
 		p, err := readPending(value)
 		check(err)
@@ -133,14 +133,14 @@ func (g *Group) EachPending(from, to StreamID, reverse bool, fn func(id StreamID
 	}
 }
 
-// Each calls fn for the consumer's pending entries from the ID from on, until it returns false.
-func (c *Consumer) Each(from StreamID, fn func(id StreamID) bool) {
+// EachPending calls fn for the consumer's pending entries from the ID from on, until it returns false.
+func (c *Consumer) EachPending(from StreamID, fn func(id StreamID) bool) {
 	if c.Pending == 0 {
 		return
 	}
 	prefix := binary.BigEndian.AppendUint64(appendMember(nil, c.g.number, ownedTag), c.number)
 	n := len(prefix)
-	lower, upper := from.appendName(prefix[:n:n]), append(MaxStreamID.appendName(prefix[:n:n]), 0)
+	lower, upper := from.appendBigEndian(prefix[:n:n]), append(MaxStreamID.appendBigEndian(prefix[:n:n]), 0)
 	for name := range c.g.s.Tx.SubRows(c.g.s.DB, c.g.s.key, c.g.s.row.Version, store.SubGroup, store.Bounds{From: lower, To: upper}) {
 		if len(name) != ownedName {
 			check(errCorrupt)
@@ -168,8 +168,8 @@ func (s *Stream) checkTxSize(n, rows uint64) error {
 // CheckDeliverySize returns store.ErrTooLarge if one transaction can't deliver or claim n entries.
 func (s *Stream) CheckDeliverySize(n uint64) error { return s.checkTxSize(n, 3) }
 
-// Advance moves the group's last delivered ID forward to id, and updates its entries-read counter as Redis 8 does.
-func (g *Group) Advance(id StreamID) {
+// AdvanceLastDelivered moves the group's last delivered ID forward to id, and updates its entries-read counter as Redis 8 does.
+func (g *Group) AdvanceLastDelivered(id StreamID) {
 	if !g.Last.Less(id) {
 		return
 	}
@@ -183,11 +183,11 @@ func (g *Group) Advance(id StreamID) {
 }
 
 // hasDeletions reports whether XDEL may have deleted entries after the first.
-func (s *Stream) hasDeletions() bool { return !s.MaxDeleted.Zero() && !s.MaxDeleted.Less(s.First) }
+func (s *Stream) hasDeletions() bool { return !s.MaxDeleted.IsZero() && !s.MaxDeleted.Less(s.First) }
 
 // hasDeletionsFrom reports whether XDEL may have deleted an entry with an ID of at least id.
 func (s *Stream) hasDeletionsFrom(id StreamID) bool {
-	return s.row.Count > 0 && !s.MaxDeleted.Zero() && !s.MaxDeleted.Less(id)
+	return s.row.Count > 0 && !s.MaxDeleted.IsZero() && !s.MaxDeleted.Less(id)
 }
 
 // entriesAddedThrough returns the number of entries ever added up to and including id, or ReadUnknown.
@@ -199,7 +199,7 @@ func (s *Stream) entriesAddedThrough(id StreamID) int64 {
 		return 0
 	case count == 0 && at < 1:
 		return int64(added)
-	case at > 0, !id.Zero() && id.Less(s.MaxDeleted):
+	case at > 0, !id.IsZero() && id.Less(s.MaxDeleted):
 		return ReadUnknown
 	case at == 0:
 		return int64(added)

@@ -80,7 +80,7 @@ func (d *Deleter) Delete(id StreamID) (deleted, kept bool) {
 	case DelRef:
 		for _, g := range d.groups {
 			d.charge()
-			if p, ok := g.Get(id); ok {
+			if p, ok := g.PendingEntry(id); ok {
 				g.Acknowledge(id, p)
 			}
 		}
@@ -96,7 +96,7 @@ func (d *Deleter) isPending(id StreamID) bool {
 			if d.ahead[i].has(g, id) {
 				return true
 			}
-		} else if _, ok := g.Get(id); ok {
+		} else if _, ok := g.PendingEntry(id); ok {
 			return true
 		}
 	}

@@ -143,7 +143,7 @@ func changeGroup(t *rapid.T, st *datatype.Stream, m *streamModel) {
 	if ids := m.ids(); len(ids) > 0 && rapid.Bool().Draw(t, "an entry") {
 		id = rapid.SampledFrom(ids).Draw(t, "entry")
 	}
-	p, pending := g.Get(id)
+	p, pending := g.PendingEntry(id)
 	if owner, ok := m.pending[id]; ok != pending || ok && string(g.Owner(p).Name) != owner {
 		t.Fatalf("%v is pending: %v, want %v of %q", id, pending, ok, owner)
 	}
@@ -160,15 +160,15 @@ func changeGroup(t *rapid.T, st *datatype.Stream, m *streamModel) {
 		maps.DeleteFunc(m.pending, func(_ streamID, owner string) bool { return owner == name })
 	case n < 5:
 		m.read = smallID(t)
-		g.SetLast(m.read, 0)
+		g.SetLastDelivered(m.read, 0)
 	case n < 10 && pending:
 		g.Acknowledge(id, p)
 		delete(m.pending, id)
 	case pending:
-		g.Deliver(id, c, &p, 7, p.Count+1)
+		g.RecordDelivery(id, c, &p, 7, p.Count+1)
 		m.pending[id] = name
 	default:
-		g.Deliver(id, c, nil, 7, 1)
+		g.RecordDelivery(id, c, nil, 7, 1)
 		m.pending[id] = name
 	}
 	g.Save()
@@ -313,9 +313,9 @@ func TestStreamManyPending(t *testing.T) {
 				g := st.CreateGroup([]byte(name), streamID{}, 0)
 				one, other := g.CreateConsumer([]byte("one")), g.CreateConsumer([]byte("other"))
 				for i := range 1000 {
-					g.Deliver(streamID{MS: uint64(i)}, one, nil, 7, 1)
+					g.RecordDelivery(streamID{MS: uint64(i)}, one, nil, 7, 1)
 				}
-				g.Deliver(datatype.MaxStreamID, other, nil, 7, 1)
+				g.RecordDelivery(datatype.MaxStreamID, other, nil, 7, 1)
 				g.Save()
 			}
 			st.Save()

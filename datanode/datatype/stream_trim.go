@@ -102,7 +102,7 @@ func (s *Stream) planTrimFromFront(n uint64, t Trim) cut {
 				return false
 			}
 			if c.n < trimRows {
-				names = id.appendName(names)
+				names = id.appendBigEndian(names)
 			}
 			c.n++
 			c.bytes += streamIDSize + uint64(len(value))
@@ -136,9 +136,9 @@ func (s *Stream) applyTrim(c cut) uint64 {
 		s.Tx.DeleteSub(s.DB, s.key, s.row.Version, store.SubEntry, names[:streamIDSize])
 	}
 	if c.names == nil {
-		s.Buf.from, s.Buf.to = s.First.appendName(s.Buf.from[:0]), c.first.appendName(s.Buf.to[:0])
+		s.Buf.from, s.Buf.to = s.First.appendBigEndian(s.Buf.from[:0]), c.first.appendBigEndian(s.Buf.to[:0])
 		if c.n == s.row.Count {
-			s.Buf.to = append(s.Last.appendName(s.Buf.to[:0]), 0)
+			s.Buf.to = append(s.Last.appendBigEndian(s.Buf.to[:0]), 0)
 		}
 		s.Tx.DeleteSubs(s.DB, s.key, s.row.Version, store.SubEntry, s.Buf.from, s.Buf.to)
 	}

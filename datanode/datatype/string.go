@@ -28,9 +28,9 @@ func (s Space) StringRow(key []byte) (row store.Row, ok bool, err error) {
 	return row, ok, nil
 }
 
-// Equal reports whether the string at key equals value. row is the key's row. If the lengths differ, nothing more is
+// StringEquals reports whether the string at key equals value. row is the key's row. If the lengths differ, nothing more is
 // read. A long string is only read up to the first difference.
-func (s Space) Equal(key []byte, row *store.Row, value []byte) bool {
+func (s Space) StringEquals(key []byte, row *store.Row, value []byte) bool {
 	if StringLen(row) != int64(len(value)) {
 		return false
 	}
@@ -43,8 +43,8 @@ func (s Space) Equal(key []byte, row *store.Row, value []byte) bool {
 	return true
 }
 
-// Digest returns the 64-bit XXH3 hash of the string at key. row is the key's row.
-func (s Space) Digest(key []byte, row *store.Row) uint64 {
+// StringDigest returns the 64-bit XXH3 hash of the string at key. row is the key's row.
+func (s Space) StringDigest(key []byte, row *store.Row) uint64 {
 	if !row.Spread {
 		return xxh3.Hash(row.Data)
 	}
@@ -74,7 +74,7 @@ func (s Space) setString(key, value []byte, expireMS int64, lent bool) {
 		s.Tx.Touch(s.DB, key)
 		return
 	}
-	if s.needsPieces(key, int64(len(value)), s.Limits.string().Whole) {
+	if s.needsPieces(key, int64(len(value)), s.Limits.stringLimit().Whole) {
 		s.setPieces(key, store.TypeString, value, expireMS, lent)
 		return
 	}
@@ -89,7 +89,7 @@ func (s Space) Append(key, suffix []byte) (int64, error) {
 		return 0, err
 	}
 	size := StringLen(&row)
-	if err := s.mayGrow(&row, size+int64(len(suffix))); err != nil {
+	if err := s.checkStringGrowth(&row, size+int64(len(suffix))); err != nil {
 		return 0, err
 	}
 	if ok && len(suffix) == 0 {
@@ -99,8 +99,8 @@ func (s Space) Append(key, suffix []byte) (int64, error) {
 	return s.overwrite(key, row, size, suffix), nil
 }
 
-// mayGrow returns an error if the string may not grow to the length to.
-func (s Space) mayGrow(row *store.Row, to int64) error {
+// checkStringGrowth returns an error if the string may not grow to the length to.
+func (s Space) checkStringGrowth(row *store.Row, to int64) error {
 	switch {
 	case to > MaxStringBytes:
 		return ErrTooLong
@@ -123,7 +123,7 @@ func (s Space) SetRange(key []byte, offset int64, value []byte) (int64, error) {
 	if offset > MaxStringBytes {
 		return 0, ErrTooLong
 	}
-	if err := s.mayGrow(&row, offset+int64(len(value))); err != nil {
+	if err := s.checkStringGrowth(&row, offset+int64(len(value))); err != nil {
 		return 0, err
 	}
 	return s.overwrite(key, row, offset, value), nil

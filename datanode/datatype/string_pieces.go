@@ -116,7 +116,7 @@ func (s Space) pieceName(i int64) []byte {
 // needsPieces reports whether a string of that length is split into pieces. Each piece's row repeats the key, so a string
 // with a long key stays whole.
 func (s Space) needsPieces(key []byte, length int64, limit int) bool {
-	return length > int64(limit) && len(key) <= max(keyMin, 1<<s.Limits.string().Piece/4)
+	return length > int64(limit) && len(key) <= max(keyMin, 1<<s.Limits.stringLimit().Piece/4)
 }
 
 const keyMin = 64
@@ -130,7 +130,7 @@ type pieces struct{ collection }
 func (s Space) pieces(key []byte, row store.Row) pieces {
 	p := pieces{collection{Space: s, key: key, row: row}}
 	if !row.Spread {
-		p.row.Type, p.row.Piece = cmp.Or(row.Type, store.TypeString), s.Limits.string().Piece
+		p.row.Type, p.row.Piece = cmp.Or(row.Type, store.TypeString), s.Limits.stringLimit().Piece
 		p.startMultiRow()
 	}
 	return p
@@ -157,7 +157,7 @@ func (s Space) setPieces(key []byte, t store.Type, value []byte, expireMS int64,
 // needed, and keeps its expiry.
 func (s Space) overwrite(key []byte, row store.Row, from int64, data []byte) int64 {
 	end := max(StringLen(&row), from+int64(len(data)))
-	if !row.Spread && !s.needsPieces(key, end, s.Limits.string().Bytes) {
+	if !row.Spread && !s.needsPieces(key, end, s.Limits.stringLimit().Bytes) {
 		s.Tx.ChargeBuffer(int(end))
 		b := append(s.Buf.edit[:0], row.Data...)
 		b = append(b, make([]byte, int(end)-len(b))...)

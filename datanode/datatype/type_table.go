@@ -37,7 +37,7 @@ type operations struct {
 var typeTable = [keytype.End]operations{
 	keytype.String: {
 		check: checkNothing, encoding: stringEncoding, items: noItems,
-		copy: Space.copyBytes, copyPadding: stringPadding,
+		copy: Space.copyByteArray, copyPadding: stringPadding,
 		dump: (*dumpWriter).writeStringValue, export: (*dumpWriter).exportString,
 		restore: restoreItems((*Dump).restoreString), size: (*Dump).itemBytes,
 		needsSplit: (*Dump).isStringLarge, split: (*splitter).splitString, preview: (*preview).addString,
@@ -79,7 +79,7 @@ var typeTable = [keytype.End]operations{
 	},
 	keytype.JSON: {
 		check: checkJSON, encoding: moduleEncoding, items: noItems,
-		copy: Space.copyBytes, copyPadding: noPadding,
+		copy: Space.copyByteArray, copyPadding: noPadding,
 		dump: (*dumpWriter).writeJSON, export: (*dumpWriter).writeJSON,
 		restore: restoreModule(Space.prepareJSON), size: (*Dump).jsonBytes,
 		needsSplit: (*Dump).isBodyLarge, split: (*splitter).sendJSON, preview: (*preview).addJSON,

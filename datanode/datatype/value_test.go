@@ -185,7 +185,7 @@ func content(s datatype.Space, key []byte) (list []string) {
 		})
 		st.EachGroup(func(g *datatype.Group) bool {
 			g.EachConsumer(func(c *datatype.Consumer) bool {
-				c.Each(datatype.StreamID{}, func(id datatype.StreamID) bool {
+				c.EachPending(datatype.StreamID{}, func(id datatype.StreamID) bool {
 					list = append(list, fmt.Sprintf("%s:%s=%d-%d", g.Name(), c.Name, id.MS, id.Seq))
 					return true
 				})

@@ -68,8 +68,8 @@ func (z *ZSet) Set(member []byte, score float64) bool {
 	return !ok
 }
 
-// Append is Set for a member that isn't there.
-func (z *ZSet) Append(member []byte, score float64) {
+// AddNew is Set for a member that isn't there.
+func (z *ZSet) AddNew(member []byte, score float64) {
 	if !z.row.Spread {
 		z.Set(member, score)
 		return
@@ -117,7 +117,7 @@ func (z *ZSet) convertToRows() {
 	z.startMultiRow()
 	w := walkScores(z.packed)
 	for w.next() {
-		z.Append(w.member, w.score)
+		z.AddNew(w.member, w.score)
 	}
 	check(w.err)
 }

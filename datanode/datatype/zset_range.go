@@ -54,16 +54,16 @@ func (z *ZSet) parseScoreRowName(name []byte) (member []byte, score float64) {
 	return name[scoreSize:], score
 }
 
-// All is the span of every member.
-func (z *ZSet) All() Span {
+// FullSpan is the span of every member.
+func (z *ZSet) FullSpan() Span {
 	if z.row.Spread {
 		return Span{all: true}
 	}
 	return Span{to: z.buildOffsetIndex(), all: true}
 }
 
-// ByScore is the span of the members whose scores are in r.
-func (z *ZSet) ByScore(r ScoreRange) Span {
+// SpanByScore is the span of the members whose scores are in r.
+func (z *ZSet) SpanByScore(r ScoreRange) Span {
 	if r.Empty() {
 		return Span{none: true}
 	}
@@ -97,9 +97,9 @@ func (z *ZSet) ByScore(r ScoreRange) Span {
 	return Span{from: from, to: to}
 }
 
-// After returns the span of the members that sort after the given score and member, which needn't exist any more. The
+// SpanAfter returns the span of the members that sort after the given score and member, which needn't exist any more. The
 // set must have separate rows for its members.
-func (z *ZSet) After(score float64, member []byte) Span {
+func (z *ZSet) SpanAfter(score float64, member []byte) Span {
 	return Span{bounds: store.Bounds{From: append(append(appendScore(nil, score), member...), 0)}}
 }
 
@@ -121,9 +121,9 @@ func (z *ZSet) emptyBounds() store.Bounds {
 	return store.Bounds{From: z.Buf.from[:0], To: z.Buf.to[:0]}
 }
 
-// ByLex returns the span of the members in r. As in Redis, the result is only meaningful if all scores are equal. In a
+// SpanByLex returns the span of the members in r. As in Redis, the result is only meaningful if all scores are equal. In a
 // large set, only the members with the lowest score are considered.
-func (z *ZSet) ByLex(r LexRange) Span {
+func (z *ZSet) SpanByLex(r LexRange) Span {
 	if r.Empty() {
 		return Span{none: true}
 	}
@@ -171,9 +171,9 @@ func (z *ZSet) multiRowByLex(r LexRange) Span {
 	return Span{bounds: b}
 }
 
-// ByRank is the span of the members from start to stop, both included, negative ones counting from the end;
+// SpanByRank is the span of the members from start to stop, both included, negative ones counting from the end;
 // in reverse the highest score has rank 0.
-func (z *ZSet) ByRank(start, stop int64, reverse bool) Span {
+func (z *ZSet) SpanByRank(start, stop int64, reverse bool) Span {
 	n := z.Len()
 	if start < 0 {
 		start = max(n+start, 0)
@@ -301,7 +301,7 @@ func (z *ZSet) Walk(s Span, reverse bool, skip, limit int64, fn func(member []by
 // Pop calls fn for count members from the start, or from the end in reverse, and then removes them. If fn returns
 // false, nothing is removed.
 func (z *ZSet) Pop(reverse bool, count int64, fn func(member []byte, score float64) bool) {
-	all, taken := z.All(), true
+	all, taken := z.FullSpan(), true
 	z.Buf.to = z.Buf.to[:0]
 	z.Walk(all, reverse, 0, count, func(member []byte, score float64) bool {
 		z.Buf.to = append(z.Buf.to[:0], z.scoreRowName(score, member)...)
@@ -399,7 +399,7 @@ func (z *ZSet) rewrite(s Span, reverse bool, n int64) {
 	old := *z
 	z.startMultiRow()
 	keep := func(member []byte, score float64) bool {
-		z.Append(member, score)
+		z.AddNew(member, score)
 		return true
 	}
 	old.Walk(Span{all: true}, false, 0, before, keep)

@@ -63,7 +63,7 @@ func (m *ranking) change(t *testing.T, z *datatype.ZSet) {
 		n, reverse := m.draw.IntN(5), m.draw.IntN(2) == 0
 		n = min(n, len(m.all))
 		if n == 0 || m.draw.IntN(2) == 0 {
-			z.DeleteSpan(z.All(), reverse, int64(n))
+			z.DeleteSpan(z.FullSpan(), reverse, int64(n))
 		} else {
 			z.Pop(reverse, int64(n), func(member []byte, _ float64) bool { return member != nil })
 		}
@@ -111,8 +111,8 @@ func (m *ranking) ask(t *testing.T, z *datatype.ZSet) {
 		from, to = to, from
 	}
 	to = min(to, from+20)
-	m.same(t, z, z.ByRank(from, to, false), from, to+1, 0)
-	m.same(t, z, z.ByRank(from, to, true), n-1-to, n-from, 0)
+	m.same(t, z, z.SpanByRank(from, to, false), from, to+1, 0)
+	m.same(t, z, z.SpanByRank(from, to, true), n-1-to, n-from, 0)
 	low, high := m.pick(), m.pick()
 	if m.draw.IntN(4) == 0 {
 		low = math.Inf(-1)
@@ -129,7 +129,7 @@ func (m *ranking) ask(t *testing.T, z *datatype.ZSet) {
 	for first >= 0 && end < n && in(m.all[end]) {
 		end++
 	}
-	m.same(t, z, z.ByScore(r), int64(max(first, 0)), max(end, 0), m.draw.Int64N(n+1))
+	m.same(t, z, z.SpanByScore(r), int64(max(first, 0)), max(end, 0), m.draw.Int64N(n+1))
 }
 
 // same checks that span s has the members m.all[from:to]. From each end it skips skip members, and compares the next three.
@@ -192,7 +192,7 @@ func TestRankModel(t *testing.T) {
 			case 20: // Delete a range of ranks.
 				run(func(z *datatype.ZSet) {
 					n := int64(len(m.all))
-					z.DeleteSpan(z.ByRank(n/4, n/2, false), false, -1)
+					z.DeleteSpan(z.SpanByRank(n/4, n/2, false), false, -1)
 					m.all = slices.Delete(m.all, int(n/4), int(n/2)+1)
 					m.ask(t, z)
 				})
@@ -241,7 +241,7 @@ func TestRankByLex(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if got, want := z.Count(z.ByLex(r)), int64(max(0, to-from)); got != want {
+			if got, want := z.Count(z.SpanByLex(r)), int64(max(0, to-from)); got != want {
 				t.Fatalf("%d members from %d to %d, want %d", got, from, to, want)
 			}
 		}
@@ -273,7 +273,7 @@ func BenchmarkRank(b *testing.B) {
 				})
 			}
 			began := time.Now()
-			run(func(z *datatype.ZSet) { z.ByRank(int64(members/2), int64(members/2), false) })
+			run(func(z *datatype.ZSet) { z.SpanByRank(int64(members/2), int64(members/2), false) })
 			run(func(z *datatype.ZSet) { z.Rank(name(), false) })
 			first := time.Since(began)
 			for b.Loop() {
@@ -292,13 +292,13 @@ func TestFewStay(t *testing.T) {
 		from, to int // The ranks to remove, of 6000 members.
 		remove   func(z *datatype.ZSet) int64
 	}{
-		"the front":       {0, 5990, func(z *datatype.ZSet) int64 { return z.DeleteSpan(z.ByRank(0, -11, false), false, -1) }},
-		"the end":         {10, 6000, func(z *datatype.ZSet) int64 { return z.DeleteSpan(z.ByRank(10, -1, false), false, -1) }},
-		"the middle":      {20, 5800, func(z *datatype.ZSet) int64 { return z.DeleteSpan(z.ByRank(20, 5799, false), false, -1) }},
-		"popped":          {0, 5500, func(z *datatype.ZSet) int64 { return z.DeleteSpan(z.All(), false, 5500) }},
-		"popped from top": {500, 6000, func(z *datatype.ZSet) int64 { return z.DeleteSpan(z.All(), true, 5500) }},
+		"the front":       {0, 5990, func(z *datatype.ZSet) int64 { return z.DeleteSpan(z.SpanByRank(0, -11, false), false, -1) }},
+		"the end":         {10, 6000, func(z *datatype.ZSet) int64 { return z.DeleteSpan(z.SpanByRank(10, -1, false), false, -1) }},
+		"the middle":      {20, 5800, func(z *datatype.ZSet) int64 { return z.DeleteSpan(z.SpanByRank(20, 5799, false), false, -1) }},
+		"popped":          {0, 5500, func(z *datatype.ZSet) int64 { return z.DeleteSpan(z.FullSpan(), false, 5500) }},
+		"popped from top": {500, 6000, func(z *datatype.ZSet) int64 { return z.DeleteSpan(z.FullSpan(), true, 5500) }},
 		"by score": {1000, 6000, func(z *datatype.ZSet) int64 {
-			return z.DeleteSpan(z.ByScore(datatype.ScoreRange{Min: 1000, Max: math.Inf(1)}), false, -1)
+			return z.DeleteSpan(z.SpanByScore(datatype.ScoreRange{Min: 1000, Max: math.Inf(1)}), false, -1)
 		}},
 	} {
 		t.Run(what, func(t *testing.T) {

@@ -85,7 +85,7 @@ func FuzzSlots(f *testing.F) {
 	f.Add([]byte(testSlots.Magic))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		n, err := testSlots.Decode(b)
-		if n != nil && (err != nil || !bytes.Equal(testSlots.Encode(n...), b[:testSlots.Bytes()])) {
+		if n != nil && (err != nil || !bytes.Equal(testSlots.Encode(n...), b[:testSlots.SlotSize()])) {
 			t.Errorf("%x is read as %v, %v", b, n, err)
 		}
 	})

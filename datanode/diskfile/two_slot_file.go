@@ -31,12 +31,12 @@ const (
 	SlotSector  = 512 // The distance from the first slot to the second, in bytes.
 )
 
-// Bytes is the size of a slot.
-func (s Slots) Bytes() int { return slotHeader + 8*s.Numbers + slotSum }
+// SlotSize is the size of a slot.
+func (s Slots) SlotSize() int { return slotHeader + 8*s.Numbers + slotSum }
 
 // Encode returns the bytes of a slot that holds the given numbers.
 func (s Slots) Encode(numbers ...uint64) []byte {
-	b := append(make([]byte, 0, s.Bytes()), s.Magic...)
+	b := append(make([]byte, 0, s.SlotSize()), s.Magic...)
 	b = binary.LittleEndian.AppendUint32(b, slotVersion)
 	for _, n := range numbers {
 		b = binary.LittleEndian.AppendUint64(b, n)
@@ -47,13 +47,13 @@ func (s Slots) Encode(numbers ...uint64) []byte {
 // Decode returns the numbers in a slot, or nil if the slot was never written or is torn. The only error is ErrVersion.
 func (s Slots) Decode(b []byte) ([]uint64, error) {
 	le := binary.LittleEndian
-	if len(b) < s.Bytes() || string(b[:len(s.Magic)]) != s.Magic {
+	if len(b) < s.SlotSize() || string(b[:len(s.Magic)]) != s.Magic {
 		return nil, nil
 	}
 	if v := le.Uint32(b[8:]); v != slotVersion && v != 0 { // Version 0 comes from a torn write.
 		return nil, fmt.Errorf("%w: %s has version %d, this program reads version %d", ErrVersion, s.Name, v, slotVersion)
 	}
-	b = b[:s.Bytes()]
+	b = b[:s.SlotSize()]
 	if end := len(b) - slotSum; le.Uint32(b[end:]) != checksum(b[:end]) {
 		return nil, nil
 	}

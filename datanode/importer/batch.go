@@ -142,8 +142,8 @@ func (b *batch) replace(i int, c *Command) {
 	b.items = slices.Replace(b.items, i, i+1, with.items...)
 }
 
-// leaveOut removes a value or a command.
-func (b *batch) leaveOut(i int) {
+// removeItem removes a value or a command.
+func (b *batch) removeItem(i int) {
 	b.replace(i, nil)
 	if len(b.items) == 0 { // IMPORT LOAD needs at least one value, so advance the position with an empty IMPORT APPLY.
 		b.kind = apply
@@ -214,7 +214,7 @@ func (t *Target) readClosingError(ctx context.Context, writeErr error) error {
 // batches too, because each starts at the position where the previous batch ends.
 func (t *Target) readReply(ctx context.Context) error {
 	defer t.conn.bindToContext(ctx)()
-	if _, err := t.conn.Reply(); err != nil {
+	if _, err := t.conn.ReadReply(); err != nil {
 		return err
 	}
 	t.written--

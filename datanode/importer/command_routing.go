@@ -130,7 +130,7 @@ func (f *follower) send(ctx context.Context, lenient bool) error {
 		case f.copying:
 			err = t.Apply(ctx, lenient, commands...)
 		case t.isBehind(f.stream.at):
-			err = t.ApplyWithResumePoint(ctx, t.encodeMark(f.stream.at), lenient, commands...)
+			err = t.ApplyWithResumePoint(ctx, t.encodeResumePoint(f.stream.at), lenient, commands...)
 		}
 		clear(commands)
 		if err != nil {
@@ -138,7 +138,7 @@ func (f *follower) send(ctx context.Context, lenient bool) error {
 		}
 	}
 	if fresh && !f.copying { // Advance the position, so that the reported commands aren't counted again after a reconnect.
-		return first.SetResumePoint(ctx, first.encodeMark(f.stream.at))
+		return first.SetResumePoint(ctx, first.encodeResumePoint(f.stream.at))
 	}
 	return nil
 }

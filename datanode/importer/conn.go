@@ -64,7 +64,7 @@ func (c *Conn) Do(ctx context.Context, args ...string) (any, error) {
 	if err := errors.Join(c.Send(args...), c.W.Flush()); err != nil {
 		return nil, err
 	}
-	return c.Reply()
+	return c.ReadReply()
 }
 
 // bindToContext makes the connection's reads and writes fail when ctx ends, until stop is called.
@@ -75,9 +75,9 @@ func (c *Conn) bindToContext(ctx context.Context) (stop func() bool) {
 // replyLimits bound a reply, because a source's announced lengths can't be trusted.
 var replyLimits = respclient.Limits{BulkBytes: 1 << 30, Items: 1 << 24, Depth: 8}
 
-// Reply reads one reply: a string (simple string), []byte (bulk string), int64, []any, or nil. An error reply is returned
+// ReadReply reads one reply: a string (simple string), []byte (bulk string), int64, []any, or nil. An error reply is returned
 // as a ReplyError: as the error at the top level, and as an element inside an array.
-func (c *Conn) Reply() (any, error) {
+func (c *Conn) ReadReply() (any, error) {
 	v, err := respclient.Read(c.R, replyLimits, replyValue)
 	if e, ok := v.(ReplyError); ok {
 		return nil, e
@@ -124,8 +124,8 @@ func listOf(v any) []any {
 	return list
 }
 
-// Line reads a line and returns it without its LF or CRLF.
-func (c *Conn) Line() (string, error) {
+// ReadLine reads a line and returns it without its LF or CRLF.
+func (c *Conn) ReadLine() (string, error) {
 	line, err := respclient.ReadLine(c.R)
 	return strings.TrimSuffix(strings.TrimSuffix(string(line), "\n"), "\r"), explainEOF(err)
 }
@@ -152,19 +152,19 @@ type watchdog struct {
 // connection must not be in use during the call.
 func (c *Conn) SetIdleTimeout(limit time.Duration) { c.watchdog.limit = limit }
 
-func (w *watchdog) Read(b []byte) (int, error) { return w.watch(w.conn.Read, b) }
+func (w *watchdog) Read(b []byte) (int, error) { return w.transferWithTimeout(w.conn.Read, b) }
 
 // Write writes in steps, so that a slow link doesn't count as a silent one.
 func (w *watchdog) Write(b []byte) (written int, err error) {
 	for written < len(b) && err == nil {
 		var n int
-		n, err = w.watch(w.conn.Write, b[written:min(len(b), written+connBuffer)])
+		n, err = w.transferWithTimeout(w.conn.Write, b[written:min(len(b), written+connBuffer)])
 		written += n
 	}
 	return written, err
 }
 
-func (w *watchdog) watch(transfer func([]byte) (int, error), b []byte) (int, error) {
+func (w *watchdog) transferWithTimeout(transfer func([]byte) (int, error), b []byte) (int, error) {
 	if w.limit == 0 {
 		return transfer(b)
 	}

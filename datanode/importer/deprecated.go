@@ -21,3 +21,18 @@ func (t *Target) ApplyTo(ctx context.Context, mark string, lenient bool, command
 
 // Deprecated: Use SupportsModuleTypes.
 func (t *Target) StoresModules() bool { return t.SupportsModuleTypes() }
+
+// Deprecated: Use ReadReply.
+func (c *Conn) Reply() (any, error) { return c.ReadReply() }
+
+// Deprecated: Use ReadLine.
+func (c *Conn) Line() (string, error) { return c.ReadLine() }
+
+// Deprecated: Use ReportSkipped.
+func (t *Target) NoteLeftOut(kind, name string) { t.ReportSkipped(kind, name) }
+
+// Deprecated: Use ReportConverted.
+func (t *Target) NoteConverted(kind, name string) { t.ReportConverted(kind, name) }
+
+// Deprecated: Use ReportUnselected.
+func (t *Target) NoteUnselected(kind, name string) { t.ReportUnselected(kind, name) }

@@ -18,9 +18,9 @@ import "slices"
 // because it is not a write, and so writes nothing of the batch.
 var trialEnd = Command{Args: [][]byte{[]byte("PING")}}
 
-// commandFailed handles the failure of command i of the oldest batch, during the search for failing commands. It
+// handleCommandFailure handles the failure of command i of the oldest batch, during the search for failing commands. It
 // prepares the batch for its next attempt.
-func (t *Target) commandFailed(i int, r *Refusal) {
+func (t *Target) handleCommandFailure(i int, r *Refusal) {
 	b := t.sent[0]
 	switch {
 	case b.whole == nil:
@@ -30,7 +30,7 @@ func (t *Target) commandFailed(i int, r *Refusal) {
 		b.kind, b.body, b.words, b.items, b.whole = applyCounted, b.whole.body, b.whole.words, b.whole.items, nil
 		return
 	}
-	b.leaveOut(i)
+	b.removeItem(i)
 	b.uncounted++
-	t.noteInOldestBatch(newNote(LeftOut, "command of a transaction, which may have failed at the source too: "+r.Text, r.Command))
+	t.reportForOldestBatch(newNote(LeftOut, "command of a transaction, which may have failed at the source too: "+r.Text, r.Command))
 }

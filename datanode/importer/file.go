@@ -43,7 +43,7 @@ func (i *File) Run(ctx context.Context) error {
 	}
 	defer in.close()
 	i.size.Store(in.size)
-	if err := i.check(ctx, in); err != nil {
+	if err := i.checkFirstRecord(ctx, in); err != nil {
 		return fmt.Errorf("%w. Nothing was changed", err)
 	}
 	defer i.Routes.close()
@@ -51,10 +51,10 @@ func (i *File) Run(ctx context.Context) error {
 		return err
 	}
 	for _, name := range in.checkMultiPartAOF() {
-		i.Routes.Targets[0].NoteUnselected("other file of the same log (name the directory to import all)", name)
+		i.Routes.Targets[0].ReportUnselected("other file of the same log (name the directory to import all)", name)
 	}
 	if in.unreadDump != "" {
-		i.Routes.Targets[0].NoteUnselected("RDB file beside the append-only files (name it to import it instead)", in.unreadDump)
+		i.Routes.Targets[0].ReportUnselected("RDB file beside the append-only files (name it to import it instead)", in.unreadDump)
 	}
 	log, err := in.recordReader(i.ValueMax)
 	if err != nil {
@@ -67,9 +67,9 @@ func (i *File) Run(ctx context.Context) error {
 	return endAll(ctx, i.Routes.Targets)
 }
 
-// check reads the first record before any namespace is changed. If the import replaces existing data, check reads all
+// checkFirstRecord reads the first record before any namespace is changed. If the import replaces existing data, checkFirstRecord reads all
 // records, so that a damaged file destroys nothing.
-func (i *File) check(ctx context.Context, in *input) error {
+func (i *File) checkFirstRecord(ctx context.Context, in *input) error {
 	log, err := in.recordReader(i.ValueMax)
 	if err != nil {
 		return err
@@ -129,10 +129,10 @@ func (i *File) load(ctx context.Context, log *rdb.Log) error {
 		}
 	}
 	if log.Torn != "" {
-		i.Routes.Targets[0].NoteLeftOut("incomplete command at the end of the log", log.Torn)
+		i.Routes.Targets[0].ReportSkipped("incomplete command at the end of the log", log.Torn)
 	}
 	if f.inMulti {
-		i.Routes.Targets[0].NoteLeftOut("transaction without EXEC at the end of the log", "")
+		i.Routes.Targets[0].ReportSkipped("transaction without EXEC at the end of the log", "")
 	}
 	return nil
 }

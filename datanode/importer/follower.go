@@ -101,7 +101,7 @@ func (f *follower) handleRecord(ctx context.Context, rec *rdb.Record, valkey boo
 			return err
 		}
 		if to.Target < 0 {
-			f.Routes.Targets[0].NoteUnselected("key in database "+strconv.Itoa(rec.DB), string(rec.Name))
+			f.Routes.Targets[0].ReportUnselected("key in database "+strconv.Itoa(rec.DB), string(rec.Name))
 			return nil
 		}
 		t := f.Routes.Targets[to.Target]
@@ -110,15 +110,15 @@ func (f *follower) handleRecord(ctx context.Context, rec *rdb.Record, valkey boo
 			return f.reportSkipped(rec)
 		}
 		if rec.Lost != "" {
-			t.NoteLeftOut(rec.Lost, string(rec.Name))
+			t.ReportSkipped(rec.Lost, string(rec.Name))
 		}
 		if rec.Changed != "" {
-			t.NoteConverted(rec.Changed, string(rec.Name))
+			t.ReportConverted(rec.Changed, string(rec.Name))
 		}
 		return t.Load(ctx, &Value{DB: to.DB, Key: rec.Name, ExpireMS: rec.ExpireMS, Valkey: valkey, Form: rec.Form, Body: rec.Value})
 	case rdb.Function:
 		if rec.Changed != "" {
-			f.Routes.Targets[0].NoteConverted(rec.Changed, string(rec.Name))
+			f.Routes.Targets[0].ReportConverted(rec.Changed, string(rec.Name))
 		}
 		for i := range f.Routes.Targets {
 			f.queue(i, 0, [][]byte{[]byte("FUNCTION"), []byte("LOAD"), []byte("REPLACE"), rec.Value})
@@ -158,7 +158,7 @@ func (f *follower) reportSkipped(rec *rdb.Record) error {
 	t := f.Routes.Targets[0]
 	if rec.Name != nil {
 		if to, err := f.Routes.forDB(rec.DB); err == nil && to.Target < 0 {
-			t.NoteUnselected("key in database "+strconv.Itoa(rec.DB), string(rec.Name))
+			t.ReportUnselected("key in database "+strconv.Itoa(rec.DB), string(rec.Name))
 			return nil
 		}
 		text := "Atoll can't store this value: " + rec.What
@@ -169,7 +169,7 @@ func (f *follower) reportSkipped(rec *rdb.Record) error {
 			return r
 		}
 	}
-	t.NoteLeftOut(rec.What, string(rec.Name))
+	t.ReportSkipped(rec.What, string(rec.Name))
 	return nil
 }
 
@@ -177,7 +177,7 @@ func (f *follower) reportSkipped(rec *rdb.Record) error {
 func (f *follower) commitOffset(ctx context.Context) error {
 	for _, t := range f.Routes.Targets {
 		if t.isBehind(f.stream.at) {
-			if err := t.SetResumePoint(ctx, t.encodeMark(f.stream.at)); err != nil {
+			if err := t.SetResumePoint(ctx, t.encodeResumePoint(f.stream.at)); err != nil {
 				return err
 			}
 		}
@@ -191,9 +191,9 @@ func (f *follower) commitOffset(ctx context.Context) error {
 	return nil
 }
 
-// encodeMark encodes a position in the replication stream as a mark, the string that the target stores so that the import
+// encodeResumePoint encodes a position in the replication stream as a mark, the string that the target stores so that the import
 // can resume there.
-func (t *Target) encodeMark(at streamPosition) string {
+func (t *Target) encodeResumePoint(at streamPosition) string {
 	at.share = t.share
 	return at.String()
 }
@@ -208,8 +208,8 @@ func (t *Target) isBehind(at streamPosition) bool {
 // longer be in the source's backlog.
 const noteEvery = time.Second
 
-// execute applies the commands of the source's replication stream to the targets.
-func (f *follower) execute(ctx context.Context) error {
+// applyStream applies the commands of the source's replication stream to the targets.
+func (f *follower) applyStream(ctx context.Context) error {
 	noted := time.Now()
 	for {
 		if f.stream.in.Buffered() == 0 && !f.inMulti {

@@ -24,9 +24,9 @@ type sample struct {
 	at     time.Time
 }
 
-// complete reports whether the source is idle and the import has caught up. That requires two samples at least quiet
+// isReached reports whether the source is idle and the import has caught up. That requires two samples at least quiet
 // apart, no write since the first sample, and the stream applied up to the last sample.
-func (u *quiescence) complete(applied, written int64) bool {
+func (u *quiescence) isReached(applied, written int64) bool {
 	return u.last.at.Sub(u.first.at) >= quiet && applied >= u.last.offset && written <= u.first.offset
 }
 
@@ -70,7 +70,7 @@ func (l *Live) awaitQuiescence(ctx context.Context) bool {
 	for range retry.Ticks(ctx, quiet/10) {
 		following, applied := l.Status().Phase == "following", l.progress.applied.Load()
 		written := l.progress.written.Load() // Load this after applied, so that it includes every applied write.
-		complete := following && u.complete(applied, written)
+		complete := following && u.isReached(applied, written)
 		if l.all != nil {
 			complete = l.all.markCaughtUp(l, complete)
 		}

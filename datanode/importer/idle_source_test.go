@@ -44,7 +44,7 @@ func TestLull(t *testing.T) {
 		complete                 bool
 	}{{10, 10, 10, false}, {20, 20, 15, false}, {30, 30, 15, false}, {40, 35, 15, false}, {50, 50, 15, true}, {60, 60, 55, false}} {
 		u.add(sample{step.offset, begin.Add(time.Duration(i) * quiet / 2)}, step.written)
-		if got := u.complete(step.applied, step.written); got != step.complete {
+		if got := u.isReached(step.applied, step.written); got != step.complete {
 			t.Errorf("step %d: complete is %v", i, got)
 		}
 	}

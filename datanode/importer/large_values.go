@@ -88,9 +88,9 @@ func (t *Target) loadInPieces(ctx context.Context, kind batchKind, v *Value, d d
 		}
 		t.open, t.sent = nil, nil
 		partial = parsePosition(t.stored).pieces > 0
-		t.noteRefusal(r)
+		t.reportRejected(r)
 		if err = t.reconnect(ctx, nil); t.Replace && !partial {
-			t.deleteBeforePending(v.DB, r)
+			t.deleteKeyBeforeUnanswered(v.DB, r)
 		}
 	} else if err == nil {
 		t.Done.Keys++

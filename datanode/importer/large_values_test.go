@@ -96,7 +96,7 @@ func (n *node) refusing(t *testing.T, refuse func(words []string) string) *Targe
 	s := n.bench.Session(t, commandtest.AWriteSecret)
 	a := Address{Network: "tcp", Host: listen(t, func(c net.Conn) {
 		for in := NewConn(c); ; {
-			v, err := in.Reply()
+			v, err := in.ReadReply()
 			if err != nil {
 				return
 			}

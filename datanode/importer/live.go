@@ -267,5 +267,5 @@ func (l *Live) runSession(ctx context.Context) (err error) {
 		in.in = bufio.NewReaderSize(s, connBuffer)
 		l.Log.Info("the import goes on", "source", l.Source.Host, "offset", r.at.offset)
 	}
-	return f.execute(ctx)
+	return f.applyStream(ctx)
 }

@@ -57,7 +57,7 @@ func TestAnswersNothing(t *testing.T) {
 		}
 		defer func() { _ = c.Close() }()
 		for in, answer := NewConn(c), "+OK\r\n"; ; {
-			v, err := in.Reply()
+			v, err := in.ReadReply()
 			if err != nil {
 				return
 			}

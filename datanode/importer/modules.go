@@ -23,7 +23,7 @@ const needsUpgrade = "until every node of the cluster runs this version of Atoll
 func StoresModules(ctx context.Context, c *Conn) (bool, error) {
 	info, err := infoOf(ctx, c, "server")
 	format, _ := strconv.ParseUint(info["atoll_format_version"], 10, 64)
-	return format >= keytype.JSON.Format(), err
+	return format >= keytype.JSON.MinFormatVersion(), err
 }
 
 // SupportsModuleTypes reports whether the namespace can store JSON documents and Bloom filters. The answer is that of the first

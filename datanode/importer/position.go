@@ -40,7 +40,7 @@ func (p position) String() string {
 		return text
 	}
 	for names, kinds := noteNamesMax, len(p.report); ; {
-		line := p.reportLine(names, kinds)
+		line := p.encodeFirstLine(names, kinds)
 		switch {
 		case len(line)+len(text) <= positionMax || kinds == 0:
 			return line + text
@@ -52,9 +52,9 @@ func (p position) String() string {
 	}
 }
 
-// reportLine encodes the first line of a position. kinds limits the number of report notes, and names the number of
+// encodeFirstLine encodes the first line of a position. kinds limits the number of report notes, and names the number of
 // example names in each. The remaining notes are merged under the kind "other".
-func (p position) reportLine(names, kinds int) string {
+func (p position) encodeFirstLine(names, kinds int) string {
 	report := p.report[:kinds]
 	for _, n := range p.report[kinds:] {
 		report = report.withNote(Note{Outcome: n.Outcome, Kind: otherKinds, Count: n.Count})

@@ -141,7 +141,7 @@ func (l *Live) importCluster(ctx context.Context) error {
 	for {
 		err := l.runShards(ctx, layout(list))
 		if err == nil {
-			return l.endShards(ctx, layout(list), targets)
+			return l.endClusterImport(ctx, layout(list), targets)
 		}
 		if !errors.Is(err, errFullSync) {
 			return err
@@ -160,9 +160,9 @@ func (l *Live) importCluster(ctx context.Context) error {
 	}
 }
 
-// endShards ends the import of a Redis Cluster, unless slots are moving or have moved since the last check. It asks
+// endClusterImport ends the import of a Redis Cluster, unless slots are moving or have moved since the last check. It asks
 // every primary, because a primary only reports its own migrating slots.
-func (l *Live) endShards(ctx context.Context, slots string, targets []*Target) error {
+func (l *Live) endClusterImport(ctx context.Context, slots string, targets []*Target) error {
 	for _, s := range l.shards {
 		list, err := shardsOf(ctx, &s.Source)
 		if err != nil {

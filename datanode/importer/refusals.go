@@ -25,7 +25,7 @@ func (t *Target) handleRefusal(ctx context.Context, i int, text string) error {
 		return nil
 	// Limit and size errors are specific to Atoll, so the command didn't fail this way at the source.
 	case b.kind == applyLenient && !strings.HasPrefix(text, "LIMIT") && !strings.HasPrefix(text, tooLarge):
-		t.commandFailed(i, r)
+		t.handleCommandFailure(i, r)
 		return nil
 	case t.splitting || t.Refused == nil:
 		return r
@@ -41,26 +41,26 @@ func (t *Target) handleRefusal(ctx context.Context, i int, text string) error {
 		b.replace(i, deletion(db, r.Keys()...))
 		b.uncounted++
 		for _, key := range r.Keys() {
-			t.noteRefusal(&Refusal{Key: key, Text: text})
+			t.reportRejected(&Refusal{Key: key, Text: text})
 		}
 		return nil
 	}
-	b.leaveOut(i)
-	t.noteRefusal(r)
+	b.removeItem(i)
+	t.reportRejected(r)
 	if r.Command == "" && t.Replace {
 		for i--; i >= 0; i-- { // The batch itself may have older values.
 			if other, args := b.item(i); other == db && string(args[0]) == r.Key {
-				b.leaveOut(i)
+				b.removeItem(i)
 			}
 		}
-		t.deleteBeforePending(db, r)
+		t.deleteKeyBeforeUnanswered(db, r)
 	}
 	return nil
 }
 
-// deleteBeforePending deletes the key of a rejected value before all unanswered batches. A batch of values can't hold a command, so
+// deleteKeyBeforeUnanswered deletes the key of a rejected value before all unanswered batches. A batch of values can't hold a command, so
 // the DEL gets its own batch. That batch doesn't advance the position, and is safe to repeat.
-func (t *Target) deleteBeforePending(db int, r *Refusal) {
+func (t *Target) deleteKeyBeforeUnanswered(db int, r *Refusal) {
 	b := &batch{kind: apply, from: t.stored, to: parsePosition(t.stored), uncounted: 1, reason: r.Text}
 	b.addCommand(deletion(db, r.Key))
 	if len(t.sent) > 0 {

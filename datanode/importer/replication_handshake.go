@@ -122,7 +122,7 @@ func (r *replica) handshake(ctx context.Context) error {
 // readLine reads a line, and skips the empty keepalive lines that a source sends while it saves its snapshot.
 func (r *replica) readLine() (string, error) {
 	for {
-		line, err := r.conn.Line()
+		line, err := r.conn.ReadLine()
 		if err != nil || line != "" {
 			return line, err
 		}

@@ -79,21 +79,21 @@ func ReportOf(targets []*Target) (sum Report) {
 	return sum
 }
 
-// NoteLeftOut records in the import's report that an item is not imported. The name may be empty.
+// ReportSkipped records in the import's report that an item is not imported. The name may be empty.
 //
 // The report is saved whenever the import saves its resume position. A source that resumes from an earlier point must
 // repeat its Note calls from there, just as it repeats its values and commands. The Target ignores the calls that it has
 // already counted. Calling [Target.Begin] with the mode [Hold] clears the report. With another mode, the report is kept,
 // and no repeated calls are expected.
-func (t *Target) NoteLeftOut(kind, name string) { t.addToReport(LeftOut, kind, name) }
+func (t *Target) ReportSkipped(kind, name string) { t.addToReport(LeftOut, kind, name) }
 
-// NoteConverted adds an item that is imported in another form to the report. As with NoteLeftOut, a source that resumes
+// ReportConverted adds an item that is imported in another form to the report. As with ReportSkipped, a source that resumes
 // must repeat the call.
-func (t *Target) NoteConverted(kind, name string) { t.addToReport(Converted, kind, name) }
+func (t *Target) ReportConverted(kind, name string) { t.addToReport(Converted, kind, name) }
 
-// NoteUnselected adds an item that the user didn't select to the report, such as a key in a database that --map omits.
-// As with NoteLeftOut, a source that resumes must repeat the call.
-func (t *Target) NoteUnselected(kind, name string) { t.addToReport(Unselected, kind, name) }
+// ReportUnselected adds an item that the user didn't select to the report, such as a key in a database that --map omits.
+// As with ReportSkipped, a source that resumes must repeat the call.
+func (t *Target) ReportUnselected(kind, name string) { t.addToReport(Unselected, kind, name) }
 
 func (t *Target) addToReport(o Outcome, kind, name string) {
 	if t.skipNotes > 0 {
@@ -104,18 +104,18 @@ func (t *Target) addToReport(o Outcome, kind, name string) {
 	t.given.report = t.given.report.withNote(newNote(o, kind, name))
 }
 
-// noteRefusal adds a rejected value or command of the oldest batch to the report, as left out.
-func (t *Target) noteRefusal(r *Refusal) {
+// reportRejected adds a rejected value or command of the oldest batch to the report, as left out.
+func (t *Target) reportRejected(r *Refusal) {
 	n := newNote(LeftOut, "key refused with "+r.Text, r.Key)
 	if r.Command != "" {
 		n = newNote(LeftOut, "command refused with "+r.Text, r.Command)
 	}
-	t.noteInOldestBatch(n)
+	t.reportForOldestBatch(n)
 }
 
-// noteInOldestBatch adds a note about the oldest unanswered batch to the report. Each batch's position has its own copy of the
+// reportForOldestBatch adds a note about the oldest unanswered batch to the report. Each batch's position has its own copy of the
 // report, so all pending batches are updated.
-func (t *Target) noteInOldestBatch(n Note) {
+func (t *Target) reportForOldestBatch(n Note) {
 	t.given.report = t.given.report.withNote(n)
 	pending := t.sent
 	if t.open != nil {

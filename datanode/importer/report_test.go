@@ -45,7 +45,7 @@ func TestReportSurvivesResume(t *testing.T) {
 				return err
 			}
 			if i%3 == 2 {
-				target.NoteConverted("json", string(v.Key))
+				target.ReportConverted("json", string(v.Key))
 			}
 			if i+1 == killAt {
 				return errors.Join(target.Flush(ctx), context.Canceled)

@@ -119,7 +119,7 @@ func TestNodeGivenUp(t *testing.T) {
 	for _, silent := range []bool{true, false} {
 		node := Address{Network: "tcp", Patience: time.Second, Host: listen(t, func(c net.Conn) {
 			in := NewConn(c)
-			if _, err := in.Reply(); err == nil {
+			if _, err := in.ReadReply(); err == nil {
 				_, _ = io.WriteString(c, "*1\r\n*3\r\n$4\r\nlive\r\n$1\r\n0\r\n:1\r\n")
 			}
 			if silent {

@@ -283,15 +283,15 @@ func (t *Target) SetResumePoint(ctx context.Context, mark string) error {
 	if t.skip > 0 {
 		return fmt.Errorf("the source has %d fewer values or transactions after the resume point %q than in the earlier run", t.skip, t.given.mark)
 	}
-	if t.setMark(mark); t.open != nil {
+	if t.setResumePoint(mark); t.open != nil {
 		t.open.to = t.given
 		return t.sendIfFull(ctx)
 	}
 	return nil
 }
 
-// setMark sets a new mark (the source's resume point), and resets the counters that are relative to the mark.
-func (t *Target) setMark(mark string) {
+// setResumePoint sets a new mark (the source's resume point), and resets the counters that are relative to the mark.
+func (t *Target) setResumePoint(mark string) {
 	// In the middle of a split value or transaction, keep the note counters, since the source will repeat that item.
 	if t.given.mark, t.given.units = mark, 0; t.given.pieces == 0 {
 		t.given.notes, t.skipNotes = 0, 0
@@ -349,7 +349,7 @@ func (t *Target) ApplyWithResumePoint(ctx context.Context, mark string, lenient 
 	}
 	if mark != "" {
 		t.given.pieces = 0
-		t.setMark(mark)
+		t.setResumePoint(mark)
 		t.given.units = -1
 	}
 	return t.finishItem(ctx, b)

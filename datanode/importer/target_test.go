@@ -95,7 +95,7 @@ func (n *node) serve(c net.Conn, s *command.Session) {
 	defer func() { _ = c.Close() }()
 	in := NewConn(c)
 	for {
-		v, err := in.Reply() // A command has the same RESP encoding as an array reply.
+		v, err := in.ReadReply() // A command has the same RESP encoding as an array reply.
 		if err != nil {
 			return
 		}

@@ -77,7 +77,7 @@ func (in *inspector) run(ctx context.Context) error {
 			return err
 		}
 		for _, r := range sent {
-			v, err := in.conn.Reply()
+			v, err := in.conn.ReadReply()
 			// These errors mean that the key changed while it was read. The key then differs, and is compared again.
 			if err != nil && !isReply(err, "WRONGTYPE", "NOGROUP", "ERR no such key", "ERR not found", "Existing key has wrong Redis type") {
 				return fmt.Errorf("%.100q: %w", r.args[:min(len(r.args), 3)], err)

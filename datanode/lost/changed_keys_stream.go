@@ -24,7 +24,7 @@ const editsChunk = 8192
 func EntryChecksum(ctx context.Context, s *store.Store, index uint64) *uint32 {
 	sum, err := s.Log().EntryChecksum(index)
 	if err != nil {
-		s.LogUnreadable(ctx, index, err)
+		s.ReportUnreadableEntry(ctx, index, err)
 	}
 	return sum
 }

@@ -27,3 +27,9 @@ func (m *Manager) Keys() uint64 { return m.KeyCount() }
 
 // Deprecated: Use RunMaintenance.
 func (m *Manager) Tidy(now time.Time, short bool) { m.RunMaintenance(now, short) }
+
+// Deprecated: Use UnchangedHashes.
+func (l *List) Hashes() []uint64 { return l.UnchangedHashes() }
+
+// Deprecated: Use MarkUnchangedKeys.
+func (l *List) Mark(s State, in func(hash uint64) bool) { l.MarkUnchangedKeys(s, in) }

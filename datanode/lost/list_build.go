@@ -84,10 +84,10 @@ func (m *Manager) readDivergedTail(ctx context.Context, s *store.Store, fork Pos
 // whose name is in saved. whole reports whether the list holds every lost write, so that the snapshot is no longer
 // needed.
 func (m *Manager) buildList(ctx context.Context, s *store.Store, t tail, saved, name, reason string) (about Summary, whole bool, err error) {
-	if err := m.cfg.Saves.Claim(); err != nil {
+	if err := m.cfg.Saves.ClaimDir(); err != nil {
 		return about, false, err
 	}
-	defer m.cfg.Saves.Release()
+	defer m.cfg.Saves.ReleaseDir()
 	temp := m.cfg.Saves.TempPath()
 	w, err := Create(m.cfg.FS, temp)
 	if err != nil {

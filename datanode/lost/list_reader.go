@@ -128,8 +128,8 @@ func (l *List) Set(i int, s State) { l.states[i] = byte(s) }
 // Count returns the number of keys in state s.
 func (l *List) Count(s State) int { return bytes.Count(l.states, []byte{byte(s)}) }
 
-// Mark sets each Unchanged key to state s if the predicate accepts the key's hash.
-func (l *List) Mark(s State, in func(hash uint64) bool) {
+// MarkUnchangedKeys sets each Unchanged key to state s if the predicate accepts the key's hash.
+func (l *List) MarkUnchangedKeys(s State, in func(hash uint64) bool) {
 	for i := range l.states {
 		if State(l.states[i]) == Unchanged && in(l.Hash(i)) {
 			l.states[i] = byte(s)
@@ -137,8 +137,8 @@ func (l *List) Mark(s State, in func(hash uint64) bool) {
 	}
 }
 
-// Hashes returns the hashes of the Unchanged keys, ascending.
-func (l *List) Hashes() []uint64 {
+// UnchangedHashes returns the hashes of the Unchanged keys, ascending.
+func (l *List) UnchangedHashes() []uint64 {
 	list := make([]uint64, 0, len(l.states))
 	for i := range l.states {
 		if State(l.states[i]) == Unchanged {
@@ -158,14 +158,14 @@ func (l *List) Key(i int, value bool) (k Key, err error) {
 	}
 	head, size := uint64(binary.LittleEndian.Uint32(h[:])), binary.LittleEndian.Uint64(h[4:])
 	if uint64(at)+recordHeader+head > l.About.Bytes || size > l.About.Bytes || head < headFixed {
-		return k, l.damaged(at)
+		return k, l.corruptionError(at)
 	}
 	b := make([]byte, head)
 	if err := l.readAt(b, at+recordHeader); err != nil {
 		return k, err
 	}
 	if replog.Checksum(b) != binary.LittleEndian.Uint32(h[12:]) {
-		return k, l.damaged(at)
+		return k, l.corruptionError(at)
 	}
 	f := func(i int) uint64 { return binary.LittleEndian.Uint64(b[3+8*i:]) }
 	k = Key{What: Change(b[0]), Type: b[1], DB: int(b[2]), Namespace: f(0), Index: f(1), TimeMS: int64(f(2)), ExpireMS: int64(f(3)), Bytes: size, Name: b[headFixed:]}
@@ -177,7 +177,7 @@ func (l *List) Key(i int, value bool) (k Key, err error) {
 		return k, err
 	}
 	if replog.Checksum(k.Value) != binary.LittleEndian.Uint32(h[16:]) {
-		return k, l.damaged(at)
+		return k, l.corruptionError(at)
 	}
 	return k, nil
 }
@@ -191,14 +191,14 @@ func (l *List) readAt(b []byte, at int64) error {
 	}
 	if n, err := l.file.ReadAt(b, at); n < len(b) {
 		if err == nil || errors.Is(err, io.EOF) {
-			return l.damaged(at)
+			return l.corruptionError(at)
 		}
 		return err
 	}
 	return nil
 }
 
-func (l *List) damaged(at int64) error {
+func (l *List) corruptionError(at int64) error {
 	return fmt.Errorf("%w: %s is corrupt at byte %d", ErrDamage, l.fs.PathJoin(l.dir, keysFile), at)
 }
 

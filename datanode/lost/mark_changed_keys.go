@@ -24,9 +24,9 @@ const (
 // writes were never acknowledged don't count.
 func (m *Manager) KeyCount() uint64 { return uint64(m.lists.keys.Load()) }
 
-// countLists updates the number of listed keys, in case a list was built or removed. It does nothing while the lists
+// refreshKeyCount updates the number of listed keys, in case a list was built or removed. It does nothing while the lists
 // are locked.
-func (m *Manager) countLists() {
+func (m *Manager) refreshKeyCount() {
 	l := &m.lists
 	if !l.mu.TryLock() { // Serve recounts before it unlocks, and RunMaintenance calls again later.
 		return
@@ -72,7 +72,7 @@ func (m *Manager) refreshIfDue(now time.Time) {
 	soon := end < l.logEnd || end-l.logEnd > uint64(o.RetainBytes)/refreshesPerRetention
 	m.refresher.Lock()
 	defer m.refresher.Unlock()
-	if !soon && now.Sub(l.refreshed) < min(refreshEvery, o.RetainAge/refreshesPerRetention) || m.refresher.Ready() != nil {
+	if !soon && now.Sub(l.refreshed) < min(refreshEvery, o.RetainAge/refreshesPerRetention) || m.refresher.CheckReady() != nil {
 		return
 	}
 	l.refreshed, l.logEnd = now, end
@@ -100,7 +100,7 @@ func (m *Manager) openAndRefreshList(ctx context.Context, name string) (*List, e
 	if err != nil {
 		return nil, err
 	}
-	if err = m.markMoved(name, list); err == nil && list.Count(Unchanged) > 0 {
+	if err = m.markMovedKeysUnknown(name, list); err == nil && list.Count(Unchanged) > 0 {
 		if err = m.refresh(ctx, list); err == nil {
 			err = list.Save()
 		}
@@ -131,13 +131,13 @@ func (m *Manager) refresh(ctx context.Context, list *List) error {
 			return markChanged(list, stream)
 		}
 	}
-	list.Mark(Unknown, func(uint64) bool { return true })
+	list.MarkUnchangedKeys(Unknown, func(uint64) bool { return true })
 	return nil
 }
 
 // markChanged reads the primary's stream of changed keys, marks those that are in the list, and advances list.Seen.
 func markChanged(list *List, stream grpc.ServerStreamingClient[atollpb.EditsResponse]) error {
-	ours := list.Hashes()
+	ours := list.UnchangedHashes()
 	changed := make(map[uint64]bool)
 	var databases []*atollpb.EditedDatabase
 	seen := list.Seen
@@ -157,7 +157,7 @@ func markChanged(list *List, stream grpc.ServerStreamingClient[atollpb.EditsResp
 		databases = append(databases, r.GetDatabases()...)
 		seen = Position{Index: r.GetToIndex(), Sum: r.GetToSum()}
 	}
-	list.Mark(Changed, func(h uint64) bool { return changed[h] })
+	list.MarkUnchangedKeys(Changed, func(h uint64) bool { return changed[h] })
 	if len(databases) > 0 {
 		if err := markDatabases(list, databases); err != nil {
 			return err
@@ -176,7 +176,7 @@ func markDatabases(list *List, databases []*atollpb.EditedDatabase) error {
 	})
 }
 
-// markKeys is like List.Mark, but reads each Unchanged key from disk for the predicate.
+// markKeys is like List.MarkUnchangedKeys, but reads each Unchanged key from disk for the predicate.
 func markKeys(list *List, s State, in func(Key) bool) error {
 	for i := range list.Len() {
 		if list.State(i) != Unchanged {

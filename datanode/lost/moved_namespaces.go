@@ -38,9 +38,9 @@ func hasMoved(v *tenant.View, about *Summary, namespace uint64) bool {
 	return n != nil && n.Placement.GetPlacedBy() != about.PlacedBy[namespace]
 }
 
-// markMoved makes the Unchanged keys of moved namespaces Unknown, and saves the list. That reads every key, so it is done
+// markMovedKeysUnknown makes the Unchanged keys of moved namespaces Unknown, and saves the list. That reads every key, so it is done
 // only once for each namespace. The caller holds m.lists.mu.
-func (m *Manager) markMoved(name string, list *List) error {
+func (m *Manager) markMovedKeysUnknown(name string, list *List) error {
 	v, moved := m.cfg.Views.Current(), map[uint64]bool{}
 	for _, n := range list.About.Namespaces {
 		if v != nil && hasMoved(v, &list.About, n.ID) && !m.lists.markedMoved[listedNamespace{name, n.ID}] {

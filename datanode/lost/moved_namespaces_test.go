@@ -79,7 +79,7 @@ func TestMovesMakeKeysUnknown(t *testing.T) {
 		k.place(c.format, c.placedBy)
 		list, err := Open(k.FS, k.m.cfg.Saves.Path(lostPrefix+"1"))
 		must(t, err)
-		must(t, k.m.markMoved(lostPrefix+"1", list))
+		must(t, k.m.markMovedKeysUnknown(lostPrefix+"1", list))
 		if got := list.Count(c.want); got != faultLost {
 			t.Errorf("%+v: %d of %d keys have that state", c, got, faultLost)
 		}

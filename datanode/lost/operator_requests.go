@@ -45,7 +45,7 @@ func (m *Manager) Serve(ctx context.Context, r *atollpb.LostRequest) (*atollpb.L
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	names := m.cfg.Saves.Names(lostPrefix)
-	slices.SortFunc(names, m.newestFirst)
+	slices.SortFunc(names, m.compareNewestFirst)
 	w := &listWalk{
 		m: m, ctx: ctx, view: m.cfg.Views.Current(), request: r, out: &atollpb.LostResponse{}, deadline: m.cfg.Now().Add(pageTimeMax),
 		newer: map[uint64]bool{}, batch: map[uint32][]int{},
@@ -69,9 +69,9 @@ func (m *Manager) Serve(ctx context.Context, r *atollpb.LostRequest) (*atollpb.L
 	return w.out, nil
 }
 
-// newestFirst orders list names from newest to oldest. The newest list has a key's latest lost value, so it is written
+// compareNewestFirst orders list names from newest to oldest. The newest list has a key's latest lost value, so it is written
 // back first.
-func (m *Manager) newestFirst(a, b string) int {
+func (m *Manager) compareNewestFirst(a, b string) int {
 	of := func(name string) int64 {
 		about, err := Read(m.cfg.FS, m.cfg.Saves.Path(name))
 		if err != nil {
@@ -97,10 +97,10 @@ func (m *Manager) removeLists(names []string, r *atollpb.LostRequest) error {
 }
 
 func (m *Manager) dropSave(name string) error {
-	if err := m.cfg.Saves.Claim(); err != nil {
+	if err := m.cfg.Saves.ClaimDir(); err != nil {
 		return err
 	}
-	defer m.cfg.Saves.Release()
+	defer m.cfg.Saves.ReleaseDir()
 	if err := m.cfg.Saves.Remove(name); !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
@@ -166,7 +166,7 @@ func (w *listWalk) walkList(name string, from int, done bool) (err error) {
 	}
 	defer func() { err = errors.Join(err, w.list.Close()) }()
 	for i := from; !done && w.out.GetNext() == "" && i < w.list.Len(); i++ {
-		if w.full() {
+		if w.responseFull() {
 			w.out.Next = fmt.Sprintf("%s/%d", name, i)
 			break
 		}
@@ -189,7 +189,7 @@ func (w *listWalk) processKey(i int) error {
 	}
 	w.out.LookedAt++
 	if w.request.GetOp() != atollpb.LostOp_LOST_OP_LIST {
-		return w.restore(i, k)
+		return w.queueWriteBack(i, k)
 	}
 	shown := w.report(i, k, "")
 	if w.request.GetValues() && k.What == Written {
@@ -226,8 +226,8 @@ func (w *listWalk) destination(k Key) uint64 {
 	return k.Namespace
 }
 
-// full reports whether the response has reached its limit of keys, bytes or time.
-func (w *listWalk) full() bool {
+// responseFull reports whether the response has reached its limit of keys, bytes or time.
+func (w *listWalk) responseFull() bool {
 	most := min(cmp.Or(int(w.request.GetLimit()), pageKeysMax), pageKeysMax)
 	return len(w.out.GetKeys()) >= most || w.size >= pageBytesMax || w.m.cfg.Now().After(w.deadline)
 }
@@ -243,8 +243,8 @@ func (w *listWalk) report(i int, k Key, refused string) *atollpb.LostKey {
 	return out
 }
 
-// restore adds key i to the next write-back batch, or reports the key if it can't be written back.
-func (w *listWalk) restore(i int, k Key) error {
+// queueWriteBack adds key i to the next write-back batch, or reports the key if it can't be written back.
+func (w *listWalk) queueWriteBack(i int, k Key) error {
 	switch {
 	case w.list.State(i) == Restored && !w.isCopying():
 		return nil
@@ -319,7 +319,7 @@ func (w *listWalk) recordResults(batch []int, got *atollpb.PutBackResponse) erro
 			if !w.isCopying() {
 				w.list.Set(i, Restored)
 			}
-			if err := w.count(i); err != nil {
+			if err := w.countWritten(i); err != nil {
 				return err
 			}
 			continue
@@ -352,8 +352,8 @@ func (w *listWalk) unknownReason(k Key) string {
 	return "the primary's log no longer shows whether the key has changed since the failover: compare it with --into, or use --overwrite"
 }
 
-// count adds a successfully written key to the response's total and to the count of its destination namespace.
-func (w *listWalk) count(i int) error {
+// countWritten adds a successfully written key to the response's total and to the count of its destination namespace.
+func (w *listWalk) countWritten(i int) error {
 	w.out.Restored++
 	k, err := w.list.Key(i, false)
 	if err != nil {

@@ -36,7 +36,7 @@ func (m *Manager) Preserve(ctx context.Context, s *store.Store, d *atollpb.Follo
 	if s == nil || !cut && !d.GetDiverged() && !d.GetUnproven() {
 		return nil
 	}
-	if err := s.Damaged(); err != nil {
+	if err := s.FirstCorruption(); err != nil {
 		m.cfg.Logger.Error("this node's damaged data can't be kept before it is replaced", "reason", d.GetReason(), "err", err)
 		return nil
 	}
@@ -83,10 +83,10 @@ func (m *Manager) saveOnce(ctx context.Context, s *store.Store, name string) (ma
 	if _, err := m.cfg.FS.Stat(m.cfg.Saves.Path(name)); err == nil {
 		return false, nil
 	}
-	if err := m.cfg.Saves.Claim(); err != nil {
+	if err := m.cfg.Saves.ClaimDir(); err != nil {
 		return false, err
 	}
-	defer m.cfg.Saves.Release()
+	defer m.cfg.Saves.ReleaseDir()
 	// Keep at most one snapshot that was only taken as a precaution before a full sync.
 	if _, err := m.dropPrecautionSaves(nil); err != nil {
 		return false, err
@@ -106,7 +106,7 @@ func (m *Manager) countAllKeys() {
 	names := m.cfg.Saves.Names(divergedPrefix)
 	names = slices.DeleteFunc(names, func(name string) bool { return name == m.listing })
 	m.diverged.Store(int64(len(names)))
-	m.countLists()
+	m.refreshKeyCount()
 }
 
 // setListSource records the name of the save from which a list is being built, or "" when that is done.
@@ -144,10 +144,10 @@ func (m *Manager) FreeSpace(need uint64) (free uint64, enough bool) {
 	if fits() {
 		return free, true
 	}
-	if m.cfg.Saves.Claim() != nil {
+	if m.cfg.Saves.ClaimDir() != nil {
 		return free, false
 	}
-	defer m.cfg.Saves.Release()
+	defer m.cfg.Saves.ReleaseDir()
 	dropped, err := m.dropPrecautionSaves(m.cfg.Store())
 	if err != nil {
 		m.cfg.Logger.Error("remove the data that was kept before a full sync", "err", err)
@@ -168,11 +168,11 @@ func (m *Manager) RunMaintenance(now time.Time, short bool) {
 	m.refreshIfDue(now)
 	for _, name := range m.cfg.Saves.Names(replacedPrefix) {
 		info, err := m.cfg.FS.Stat(m.cfg.Saves.Path(name))
-		if err != nil || !short && now.Sub(info.ModTime()) < replacedMaxAge || m.cfg.Saves.Claim() != nil {
+		if err != nil || !short && now.Sub(info.ModTime()) < replacedMaxAge || m.cfg.Saves.ClaimDir() != nil {
 			continue
 		}
 		err = m.cfg.Saves.Remove(name)
-		m.cfg.Saves.Release()
+		m.cfg.Saves.ReleaseDir()
 		if err != nil {
 			m.cfg.Logger.Error("remove the data that was kept before a full sync", "err", err)
 			continue

@@ -68,7 +68,7 @@ func (m *Manager) markUnacknowledged(ctx context.Context, s *store.Store, t tail
 	if err != nil {
 		return 0, err
 	}
-	list.Mark(Unacknowledged, func(hash uint64) bool { return !doubtful[hash] })
+	list.MarkUnchangedKeys(Unacknowledged, func(hash uint64) bool { return !doubtful[hash] })
 	if count = uint64(list.Count(Unacknowledged)); count > 0 {
 		err = list.Save()
 	}

@@ -78,7 +78,7 @@ func (r *Renewer) awaitAuthorities(ctx context.Context, seen [][]byte, d time.Du
 // nextAuthority returns the authority that replaces the issuer of this node's certificate, or nil. An issuer that isn't
 // in the view is newer than the view, and needs no replacement.
 func (r *Renewer) nextAuthority() []byte {
-	list, ca := r.authorities(), r.Certificate.Authority()
+	list, ca := r.authorities(), r.Certificate.CACertificate()
 	i := slices.IndexFunc(list, func(a []byte) bool { return bytes.Equal(a, ca) })
 	if i < 0 || i == len(list)-1 || r.Follows {
 		return nil

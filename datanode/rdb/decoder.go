@@ -139,8 +139,8 @@ func (d *Decoder) readCount() uint64 {
 	return n
 }
 
-// repeat reads a count, and calls item that many times or until the decoder stops.
-func (d *Decoder) repeat(item func()) {
+// forEachItem reads a count, and calls item that many times or until the decoder stops.
+func (d *Decoder) forEachItem(item func()) {
 	for n := d.readCount(); n > 0 && d.Err == nil; n-- {
 		item()
 	}
@@ -183,8 +183,8 @@ func (d *Decoder) EncodedString() EncodedString {
 
 func (d *Decoder) skipString() { d.EncodedString() }
 
-// Plausible reports whether Data could decompress to Size bytes, and Size is at most limit.
-func (s EncodedString) Plausible(limit int) bool {
+// HasPlausibleSize reports whether Data could decompress to Size bytes, and Size is at most limit.
+func (s EncodedString) HasPlausibleSize(limit int) bool {
 	return s.Size <= uint64(limit) && s.Size <= uint64(len(s.Data))*LZFGrowth
 }
 
@@ -283,7 +283,7 @@ func (d *Decoder) SkipKeyPrefixes() {
 }
 
 func (d *Decoder) skipMetadata() {
-	d.repeat(func() {
+	d.forEachItem(func() {
 		d.Take(4)
 		d.skipModuleData()
 	})

@@ -103,7 +103,7 @@ func (r *Reader) readTemplate() {
 func (r *Reader) resolveTemplate(form byte) byte {
 	var id uint64
 	if form == typeTemplatePackRef {
-		id = r.packedNumber(r.readString(&r.content))
+		id = r.firstListpackNumber(r.readString(&r.content))
 	} else {
 		id = r.dec.Length()
 		r.raw = r.raw[:0]
@@ -124,8 +124,8 @@ func (r *Reader) resolveTemplate(form byte) byte {
 	return form - 1
 }
 
-// packedNumber returns the number that a listpack begins with.
-func (r *Reader) packedNumber(b []byte) uint64 {
+// firstListpackNumber returns the number that a listpack begins with.
+func (r *Reader) firstListpackNumber(b []byte) uint64 {
 	const header = 6
 	if len(b) > header+8 || len(b) > header+1 && b[header] < 0xf0 {
 		switch p := b[header:]; {

@@ -78,8 +78,8 @@ func ModuleOf(body []byte) ModuleID {
 // ModuleID reads the start of a module's value.
 func (d *Decoder) ModuleID() ModuleID { return ModuleID(d.Length()) }
 
-// expect reads the opcode of a module's item, and fails unless it is op.
-func (d *Decoder) expect(op uint64) {
+// expectModuleOpcode reads the opcode of a module's item, and fails unless it is op.
+func (d *Decoder) expectModuleOpcode(op uint64) {
 	if d.Length() != op {
 		d.Fail()
 	}
@@ -87,24 +87,24 @@ func (d *Decoder) expect(op uint64) {
 
 // ModuleUint reads a module's integer. Redis writes signed integers with the same opcode, in two's complement.
 func (d *Decoder) ModuleUint() uint64 {
-	d.expect(moduleUnsigned)
+	d.expectModuleOpcode(moduleUnsigned)
 	return d.Length()
 }
 
 // ModuleDouble reads a module's floating-point number.
 func (d *Decoder) ModuleDouble() float64 {
-	d.expect(moduleDouble)
+	d.expectModuleOpcode(moduleDouble)
 	return math.Float64frombits(d.Uint(8))
 }
 
 // ModuleString reads a module's string.
 func (d *Decoder) ModuleString() EncodedString {
-	d.expect(moduleString)
+	d.expectModuleOpcode(moduleString)
 	return d.EncodedString()
 }
 
 // ModuleEnd reads the end mark of a module's value.
-func (d *Decoder) ModuleEnd() { d.expect(moduleEnd) }
+func (d *Decoder) ModuleEnd() { d.expectModuleOpcode(moduleEnd) }
 
 // skipModuleData skips a module's items and the end mark. It reports whether any item is other than the integer 0.
 func (d *Decoder) skipModuleData() (nonzero bool) {

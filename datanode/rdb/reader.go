@@ -377,7 +377,7 @@ func (r *Reader) decode(s EncodedString, buf *[]byte) []byte {
 	*buf = (*buf)[:0]
 	switch {
 	case r.dec.Err != nil, s.Encoding == LZF && r.drops:
-	case s.Encoding == LZF && !s.Plausible(r.max):
+	case s.Encoding == LZF && !s.HasPlausibleSize(r.max):
 		r.fail("a compressed string of %d bytes claims an implausible length of %d bytes", len(s.Data), s.Size)
 	default:
 		var ok bool
@@ -392,7 +392,7 @@ func (r *Reader) decode(s EncodedString, buf *[]byte) []byte {
 func (r *Reader) readSlotImport(rec *Record) {
 	r.readString(&r.content)
 	var slots []string
-	r.dec.repeat(func() {
+	r.dec.forEachItem(func() {
 		if from, to := r.dec.Length(), r.dec.Length(); len(slots) < 10 {
 			slots = append(slots, fmt.Sprintf("%d-%d", from, to))
 		}

@@ -35,9 +35,9 @@ func (r *Reader) readRawValue(typeByte byte) (read byte, unsupported string) {
 		d.Length()
 		return 0, "rate limiter"
 	case typeValkeyPathHash:
-		d.repeat(func() {
+		d.forEachItem(func() {
 			d.skipString()
-			d.repeat(func() { d.skipStrings(2) })
+			d.forEachItem(func() { d.skipStrings(2) })
 		})
 		return 0, "path hash"
 	default:
@@ -45,7 +45,7 @@ func (r *Reader) readRawValue(typeByte byte) (read byte, unsupported string) {
 		case 0:
 			r.fail("the key %.100q has a value of the unknown type %d, which can't be skipped", r.name, typeByte)
 		case Stream:
-			d.Stream(t, r.noteStreamPart)
+			d.Stream(t, r.recordLossyStreamPart)
 		default:
 			d.Elements(t, nil)
 		}
@@ -53,8 +53,8 @@ func (r *Reader) readRawValue(typeByte byte) (read byte, unsupported string) {
 	return typeByte, ""
 }
 
-// noteStreamPart records the parts of a stream that Atoll drops or stores differently.
-func (r *Reader) noteStreamPart(p StreamPart) {
+// recordLossyStreamPart records the parts of a stream that Atoll drops or stores differently.
+func (r *Reader) recordLossyStreamPart(p StreamPart) {
 	switch {
 	case p.Kind == StreamReleasedList && p.Count > 0:
 		r.changed = "stream whose entries released by XNACK get a consumer"

@@ -50,7 +50,7 @@ func (d *Decoder) Stream(t Type, visit func(StreamPart)) {
 			visit(p)
 		}
 	}
-	d.repeat(func() {
+	d.forEachItem(func() {
 		emit(StreamPart{Kind: StreamMasterID, Text: d.EncodedString()})
 		emit(StreamPart{Kind: StreamListpack, Text: d.EncodedString()})
 	})
@@ -63,7 +63,7 @@ func (d *Decoder) Stream(t Type, visit func(StreamPart)) {
 		info.MaxDeleted, info.Count = d.readStreamID(), d.Length()
 	}
 	emit(info)
-	d.repeat(func() { d.readStreamGroup(t, emit) })
+	d.forEachItem(func() { d.readStreamGroup(t, emit) })
 	if t >= TypeStream86 {
 		d.readStreamProducers(emit)
 	}
@@ -88,7 +88,7 @@ func (d *Decoder) readStreamGroup(t Type, emit func(StreamPart)) {
 		return StreamPart{Kind: StreamPending, ID: d.readRawStreamID(), MS: d.Uint(8), Count: d.Length()}
 	})
 	emit(StreamPart{Kind: StreamPendingEnd})
-	d.repeat(func() {
+	d.forEachItem(func() {
 		consumer := StreamPart{Kind: StreamConsumer, Text: d.EncodedString(), MS: d.Uint(8)}
 		consumer.ActiveMS = consumer.MS // Before Redis 7.2, the active time is the seen time.
 		if t >= TypeStream72 {
@@ -107,9 +107,9 @@ func (d *Decoder) readStreamGroup(t Type, emit func(StreamPart)) {
 func (d *Decoder) readStreamProducers(emit func(StreamPart)) {
 	d.Length() // how long IDs are kept
 	d.Length() // how many are kept
-	d.repeat(func() {
+	d.forEachItem(func() {
 		emit(StreamPart{Kind: StreamProducer, Text: d.EncodedString()})
-		d.repeat(func() {
+		d.forEachItem(func() {
 			emit(StreamPart{Kind: StreamIdempotencyID, Text: d.EncodedString()})
 			d.readStreamID()
 		})

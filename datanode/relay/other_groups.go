@@ -60,7 +60,7 @@ func (r *Relay) publishToOtherGroups(m *Message) {
 
 // hasOwned reports whether a group is the namespace's owner, or one of the past owners that its placement remembers.
 func hasOwned(group uint32, ns *tenant.Namespace) bool {
-	return group == ns.Owner() || slices.ContainsFunc(ns.Placement.GetPast(), func(p *atollpb.PastOwner) bool { return p.GetGroup() == group })
+	return group == ns.OwnerGroupID() || slices.ContainsFunc(ns.Placement.GetPast(), func(p *atollpb.PastOwner) bool { return p.GetGroup() == group })
 }
 
 // acceptsFromOutside reports whether a message from another group's node is delivered.

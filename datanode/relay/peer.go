@@ -56,8 +56,8 @@ func (p *peer) signal() {
 	}
 }
 
-// prune drops the queued messages that are older than ageMax.
-func (p *peer) prune(now time.Time) {
+// dropExpired drops the queued messages that are older than ageMax.
+func (p *peer) dropExpired(now time.Time) {
 	p.mu.Lock()
 	old := 0
 	for old < len(p.waiting) && now.Sub(p.waiting[old].at) > ageMax {
@@ -79,9 +79,9 @@ func (p *peer) removeFirst(n int) {
 	}
 }
 
-// take removes and returns the next batch, after it has dropped the expired messages.
-func (p *peer) take(now time.Time) (batch []*atollpb.PublishedMessage) {
-	p.prune(now)
+// takeBatch removes and returns the next batch, after it has dropped the expired messages.
+func (p *peer) takeBatch(now time.Time) (batch []*atollpb.PublishedMessage) {
+	p.dropExpired(now)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	size := 0
@@ -115,7 +115,7 @@ func (p *peer) run(ctx context.Context) {
 			return
 		}
 		p.relay.cfg.Log.Debug("a stream of published messages has ended", "node_id", p.id, "err", err)
-		p.prune(time.Now())
+		p.dropExpired(time.Now())
 		if sent > 0 {
 			backoff.Reset()
 		}
@@ -153,7 +153,7 @@ func (p *peer) stream(ctx context.Context) (sent int, err error) {
 		case <-ctx.Done():
 			return sent, ctx.Err()
 		}
-		batch := p.take(time.Now())
+		batch := p.takeBatch(time.Now())
 		if len(batch) == 0 {
 			continue
 		}

@@ -266,7 +266,7 @@ func TestWaitingIsBounded(t *testing.T) {
 	if dropped := n.dropped.Load(); held > bytesMax || dropped < 40-bytesMax>>20 || dropped >= 40 {
 		t.Errorf("%d bytes wait, and %d messages were dropped", held, dropped)
 	}
-	p.prune(time.Now().Add(ageMax + time.Second))
+	p.dropExpired(time.Now().Add(ageMax + time.Second))
 	p.mu.Lock()
 	if p.bytes != 0 || p.waiting != nil || n.dropped.Load() != 40 {
 		t.Errorf("%d bytes of what is too old wait, and %d messages were dropped", p.bytes, n.dropped.Load())

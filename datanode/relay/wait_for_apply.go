@@ -40,19 +40,21 @@ func (l *delayQueue) deliver(p *atollpb.PublishedMessage) {
 		Namespace: p.GetNamespaceId(), Channel: p.GetChannel(), Payload: p.GetPayload(), Shard: p.GetShard(), Index: p.GetAfterIndex(),
 		Relayed: true, FromPrimary: p.GetFromPrimary(),
 	}
-	if l.admit(m) {
+	if l.enqueueUnlessDeliverable(m) {
 		l.relay.cfg.Deliver(m)
 	}
 }
 
-// applied reports whether this node has applied the write that m announces, if any.
-func (l *delayQueue) applied(m *Message) bool { return m.Index == 0 || l.relay.cfg.Shows(m.Index) }
+// isWriteApplied reports whether this node has applied the write that m announces, if any.
+func (l *delayQueue) isWriteApplied(m *Message) bool {
+	return m.Index == 0 || l.relay.cfg.Shows(m.Index)
+}
 
-// admit returns true if m can be delivered at once. Otherwise it queues or drops m.
-func (l *delayQueue) admit(m *Message) bool {
+// enqueueUnlessDeliverable returns true if m can be delivered at once. Otherwise it queues or drops m.
+func (l *delayQueue) enqueueUnlessDeliverable(m *Message) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.perNamespace[m.Namespace] == 0 && l.applied(m) {
+	if l.perNamespace[m.Namespace] == 0 && l.isWriteApplied(m) {
 		return true
 	}
 	if l.bytes > bytesMax {
@@ -82,7 +84,7 @@ func (l *delayQueue) run(ctx context.Context) {
 		m := l.waiting[0]
 		l.mu.Unlock()
 
-		if !l.applied(m.Message) {
+		if !l.isWriteApplied(m.Message) {
 			ctx, cancel := context.WithDeadline(ctx, m.at.Add(ageMax))
 			_ = l.relay.cfg.WaitApplied(ctx, m.Index) // On a timeout the message is delivered anyway.
 			cancel()

@@ -12,14 +12,14 @@ func TestLateMessagesHoldUpNobody(t *testing.T) {
 	l.perNamespace[1] = 1 // As if one message were already waiting.
 	const size = 1 << 20
 	for range bytesMax/size + 5 {
-		if l.admit(&Message{Namespace: 1, Payload: make([]byte, size)}) {
+		if l.enqueueUnlessDeliverable(&Message{Namespace: 1, Payload: make([]byte, size)}) {
 			t.Fatal("a message passed one that waits")
 		}
 	}
 	if r.dropped.Load() == 0 || l.bytes > bytesMax+2*size {
 		t.Errorf("%d bytes wait, %d messages were dropped", l.bytes, r.dropped.Load())
 	}
-	if !l.admit(&Message{Namespace: 2}) {
+	if !l.enqueueUnlessDeliverable(&Message{Namespace: 2}) {
 		t.Error("another namespace's message waits")
 	}
 }

@@ -101,7 +101,7 @@ func TestAcksOfAFullSync(t *testing.T) {
 		a.member.source.add(k)
 		defer a.member.source.remove(k)
 		for want, epoch := range []uint64{0, c.record().Epoch} { // an acknowledgement names the epoch once the full sync is installed
-			k.receive(a.member, &ackStream{acks: []*atollpb.SinkAck{{WrittenIndex: index, SyncedIndex: index, Epoch: epoch}}})
+			k.receiveAcks(a.member, &ackStream{acks: []*atollpb.SinkAck{{WrittenIndex: index, SyncedIndex: index, Epoch: epoch}}})
 			if acks := a.member.Acks(index); acks.Written != want || acks.Synced != want {
 				t.Errorf("with epoch %d: %d have written and %d have fsynced, want %d", epoch, acks.Written, acks.Synced, want)
 			}

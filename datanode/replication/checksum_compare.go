@@ -87,7 +87,7 @@ func (c *comparer) step(ctx context.Context) {
 		idle = idle || last != nil && k.compared.Load() != last && time.Since(last.began) < compareWaitMax
 	}
 	o.mu.Unlock()
-	if s == nil || idle || s.Damaged() != nil {
+	if s == nil || idle || s.FirstCorruption() != nil {
 		return
 	}
 	if s != c.store {

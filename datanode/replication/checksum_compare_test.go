@@ -112,7 +112,7 @@ func TestDifferenceIsFound(t *testing.T) {
 		if n := compareAll(t, a, b); n != 0 || b.member.Divergence() != "" {
 			t.Errorf("%d ranges differ: %q", n, b.member.Divergence())
 		}
-		if s := b.member.Store(); s.Role() != store.Replica || s.Damaged() != nil {
+		if s := b.member.Store(); s.Role() != store.Replica || s.FirstCorruption() != nil {
 			t.Error("the replica is another than before")
 		}
 	})

@@ -236,7 +236,7 @@ func (n *node) run(key string, d, await store.Durability, write bool, f func(tx 
 	defer tx.End()
 	f(&tx, tx.DB(0))
 	err = tx.Commit(await)
-	return tx.Index(), err
+	return tx.LogIndex(), err
 }
 
 // retryWhile retries f for up to a minute while it returns the transient error passing.

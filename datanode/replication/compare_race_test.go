@@ -60,7 +60,7 @@ func TestRetriedComparisonHasAnotherID(t *testing.T) {
 		_, a, b := newLegacyPair(t)
 		s, c := a.member.Store(), &comparer{m: a.member, size: 10_000}
 		b.stop()
-		s.Stop(store.Replica)
+		s.StopWrites(store.Replica)
 		appendUnapplied(t, s)
 		if look, _ := c.snapshot(t.Context(), s); look != nil {
 			look.Close()

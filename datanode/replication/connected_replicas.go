@@ -32,7 +32,7 @@ func (m *Member) Roster() []*atollpb.RosterEntry {
 	return list
 }
 
-func (m *Member) recordRoster(roster []*atollpb.RosterEntry) {
+func (m *Member) recordReplicaList(roster []*atollpb.RosterEntry) {
 	if len(roster) > 0 {
 		m.roster.Store(new(roster))
 	}

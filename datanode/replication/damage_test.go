@@ -23,7 +23,7 @@ func TestPromiseP10DamagedReplica(t *testing.T) {
 		a.put(100, 200)
 		eventually(t, "another generation", func() bool { return b.member.Store() != old })
 		eventually(t, "the replica", func() bool { return b.ready() && b.equal(a) })
-		if err := b.member.Store().Damaged(); err != nil {
+		if err := b.member.Store().FirstCorruption(); err != nil {
 			t.Errorf("the new generation is damaged: %v", err)
 		}
 		began := time.Now()
@@ -77,7 +77,7 @@ func TestDamagedPartOfTheLog(t *testing.T) {
 		eventually(t, "the replica", func() bool { return b.ready() && b.equal(a) })
 		a.put(301, 302)
 		number := b.member.disk.NumberOf(b.member.Store())
-		if err := a.member.Store().Damaged(); err != nil || number == 1 {
+		if err := a.member.Store().FirstCorruption(); err != nil || number == 1 {
 			t.Errorf("damage of the primary: %v; the replica's generation: %d", err, number)
 		}
 	})

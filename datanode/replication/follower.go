@@ -157,18 +157,18 @@ func (f *follower) checkHistory() {
 		f.m.blocked.Store(&why)
 		f.m.setState(atollpb.NodeState_NODE_STATE_LOADING, why)
 	case applied.History != g.GetHistoryId():
-		f.blockDiverged(fmt.Sprintf("the group's history id is now %s, but this node's data has history id %s", g.GetHistoryId(), applied.History))
+		f.handleDivergence(fmt.Sprintf("the group's history id is now %s, but this node's data has history id %s", g.GetHistoryId(), applied.History))
 	case known && applied.Index > end:
-		f.blockDiverged(fmt.Sprintf("epoch %d ended at entry %d, but this node has applied entry %d", applied.Epoch, end, applied.Index))
+		f.handleDivergence(fmt.Sprintf("epoch %d ended at entry %d, but this node has applied entry %d", applied.Epoch, end, applied.Index))
 	}
 }
 
-// blockDiverged handles the finding that this node's data has diverged from the primary's.
+// handleDivergence handles the finding that this node's data has diverged from the primary's.
 //
 // In a group with automatic failover (a group with a record), the node serves its data until the full sync is complete,
 // because replicas may return stale data anyway. In a legacy group, the node stops serving until a log stream or a full
 // sync has repaired the data.
-func (f *follower) blockDiverged(why string) {
+func (f *follower) handleDivergence(why string) {
 	reason := "this node's data belongs to another replication history: " + why
 	if f.m.placement().Group.GetRecord() != nil {
 		f.m.blocked.CompareAndSwap(&f.m.starting, nil)
@@ -204,15 +204,15 @@ func (f *follower) runStream(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := f.resumeStaging(); err != nil {
+	if err := f.resumeFullSync(); err != nil {
 		return err
 	}
 	s := f.m.current.Load()
 	if f.staged != nil && f.staged.store != nil {
 		s = f.staged.store
 	}
-	if f.staged == nil && s != nil && s.Damaged() != nil {
-		f.m.cfg.Logger.Warn("a full sync replaces damaged data", "primary", f.primary, "reason", s.Damaged())
+	if f.staged == nil && s != nil && s.FirstCorruption() != nil {
+		f.m.cfg.Logger.Warn("a full sync replaces damaged data", "primary", f.primary, "reason", s.FirstCorruption())
 		if s == f.installed {
 			pause := f.damageBackoff.Next()
 			f.m.cfg.Logger.Error("the data from the last full sync is damaged; check the primary's data with `atoll debug verify`",
@@ -221,10 +221,10 @@ func (f *follower) runStream(ctx context.Context) error {
 				return ctx.Err()
 			}
 		}
-		return f.fetch(ctx, client)
+		return f.downloadSnapshot(ctx, client)
 	}
 	if f.staged != nil && f.staged.store == nil {
-		return f.fetch(ctx, client)
+		return f.downloadSnapshot(ctx, client)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -240,7 +240,7 @@ func (f *follower) runStream(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("follow: %w", err)
 	}
-	return f.applyDecision(ctx, cancel, client, stream, s, msg.GetDecision())
+	return f.applyCatchUpDecision(ctx, cancel, client, stream, s, msg.GetDecision())
 }
 
 func (f *follower) buildHello(ctx context.Context, s *store.Store) *atollpb.SinkHello {
@@ -268,13 +268,13 @@ func (f *follower) buildHello(ctx context.Context, s *store.Store) *atollpb.Sink
 	return h
 }
 
-// recordSource persists which primary this node follows, if that primary tracks an in-sync set. It does nothing during
+// persistFollowedPrimary persists which primary this node follows, if that primary tracks an in-sync set. It does nothing during
 // a full sync, because the node's log has no entries from that primary until the downloaded store is installed.
-func (f *follower) recordSource() error {
+func (f *follower) persistFollowedPrimary() error {
 	if f.source == (group.Member{}) || f.staged != nil {
 		return nil
 	}
-	if err := f.m.votes.follow(f.epoch, f.source); err != nil {
+	if err := f.m.votes.recordFollowing(f.epoch, f.source); err != nil {
 		return fmt.Errorf("follow %s: %w", f.primary, err)
 	}
 	return nil
@@ -290,9 +290,9 @@ func (f *follower) truncateLog(s *store.Store, d *atollpb.FollowDecision) error 
 	return f.m.votes.runUnlessFenced(d.GetEpoch(), cut)
 }
 
-// applyDecision carries out the primary's answer to the follower's first message: continue, truncate, or take a full
+// applyCatchUpDecision carries out the primary's answer to the follower's first message: continue, truncate, or take a full
 // sync.
-func (f *follower) applyDecision(ctx context.Context, cancel context.CancelFunc, client atollpb.ReplicationClient, stream sourceStream, s *store.Store, d *atollpb.FollowDecision) error {
+func (f *follower) applyCatchUpDecision(ctx context.Context, cancel context.CancelFunc, client atollpb.ReplicationClient, stream sourceStream, s *store.Store, d *atollpb.FollowDecision) error {
 	switch d.GetAction() {
 	case atollpb.FollowAction_FOLLOW_ACTION_CUT:
 		if applied := s.Applied().Index; d.GetCutIndex() < applied {
@@ -330,13 +330,13 @@ func (f *follower) applyDecision(ctx context.Context, cancel context.CancelFunc,
 		}
 		if s != nil && d.GetDiverged() {
 			f.forked = s
-			f.blockDiverged(d.GetReason())
+			f.handleDivergence(d.GetReason())
 		}
 		f.m.blocked.CompareAndSwap(&f.m.starting, nil)
 		if err := f.m.lost.Preserve(ctx, f.m.current.Load(), d); err != nil {
 			return err
 		}
-		return f.fetch(ctx, client)
+		return f.downloadSnapshot(ctx, client)
 	default:
 		return fmt.Errorf("refused by %s: %s", f.primary, d.GetReason())
 	}
@@ -345,7 +345,7 @@ func (f *follower) applyDecision(ctx context.Context, cancel context.CancelFunc,
 		f.m.setState(atollpb.NodeState_NODE_STATE_SERVING, "")
 	}
 	f.epoch, f.source = d.GetEpoch(), group.MemberOf(d.GetSource())
-	if err := f.recordSource(); err != nil {
+	if err := f.persistFollowedPrimary(); err != nil {
 		return err
 	}
 	f.m.update(func(st *Status) { st.SourceUp, st.Heard = true, f.m.cfg.Now() })

@@ -110,11 +110,11 @@ func (in *receiver) receiveMessages(cancel context.CancelFunc, acks chan<- struc
 			if in.store == in.f.m.current.Load() && in.store.Log().State().Last >= k.Heartbeat.GetLastIndex() {
 				in.f.m.update(func(s *Status) { s.CaughtUp = s.Heard })
 			}
-			in.f.m.recordRoster(k.Heartbeat.GetRoster())
+			in.f.m.recordReplicaList(k.Heartbeat.GetRoster())
 			in.handleComparison(k.Heartbeat)
 			in.grantLease(k.Heartbeat.GetAsked())
 			in.advanceCommit(k.Heartbeat.GetCommitIndex())
-			if in.store.Damaged() != nil && in.store == in.f.m.current.Load() {
+			if in.store.FirstCorruption() != nil && in.store == in.f.m.current.Load() {
 				return errAgain // The next stream replaces the damaged store by a full sync.
 			}
 		case *atollpb.SourceMessage_View:

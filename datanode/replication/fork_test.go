@@ -224,7 +224,7 @@ func TestPreservingIsRetried(t *testing.T) {
 		a.restart(func() { rollBack = a.backUpDisk() })
 		a.put(100, 150)
 		eventually(t, "the replica", func() bool { return b.equal(a) })
-		must(t, b.member.saves.Claim()) // As a save in progress does.
+		must(t, b.member.saves.ClaimDir()) // As a save in progress does.
 		number := b.member.number
 		a.restart(rollBack)
 		eventually(t, "the fork to be seen", func() bool { return b.member.BlockedReason() != nil })
@@ -233,7 +233,7 @@ func TestPreservingIsRetried(t *testing.T) {
 		if list, err := b.member.disk.List(); err != nil || !slices.Equal(list, []uint64{number}) {
 			t.Fatalf("a full sync has begun: %v, %v", list, err)
 		}
-		b.member.saves.Release()
+		b.member.saves.ReleaseDir()
 		eventually(t, "the replica", func() bool { return b.ready() && b.equal(a) })
 	})
 }

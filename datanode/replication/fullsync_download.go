@@ -75,8 +75,8 @@ func (f *follower) removeStaged() error {
 	return localError(f.m.disk.Remove(n))
 }
 
-// resumeStaging resumes a full sync that an earlier process or an earlier stream left unfinished.
-func (f *follower) resumeStaging() error {
+// resumeFullSync resumes a full sync that an earlier process or an earlier stream left unfinished.
+func (f *follower) resumeFullSync() error {
 	if f.staged != nil {
 		return f.openStaged()
 	}
@@ -168,9 +168,9 @@ func (f *follower) writeManifest() error {
 	return spaceOrLocal(diskfile.Write(f.m.cfg.FS, f.m.cfg.FS.PathJoin(f.stagedDir(), manifestFile), b))
 }
 
-// fetch downloads the primary's snapshot for a full sync, or the part that is still missing. On success it returns
+// downloadSnapshot downloads the primary's snapshot for a full sync, or the part that is still missing. On success it returns
 // errAgain, which makes the caller open the log stream at once.
-func (f *follower) fetch(ctx context.Context, client atollpb.ReplicationClient) error {
+func (f *follower) downloadSnapshot(ctx context.Context, client atollpb.ReplicationClient) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	if f.staged == nil {

@@ -39,7 +39,7 @@ func (f *follower) installStaged(ctx context.Context, committed uint64) error {
 		f.closeStaged()
 		return errors.Join(errForked, f.removeStaged())
 	}
-	if now := f.m.current.Load(); now != nil && now != f.forked && now.Damaged() == nil && older(s.Applied(), now.Applied()) {
+	if now := f.m.current.Load(); now != nil && now != f.forked && now.FirstCorruption() == nil && older(s.Applied(), now.Applied()) {
 		f.closeStaged()
 		return errors.Join(errOlder, f.removeStaged())
 	}
@@ -53,7 +53,7 @@ func (f *follower) installStaged(ctx context.Context, committed uint64) error {
 	if err := errors.Join(s.Log().Sync(), s.Log().SyncCommitted()); err != nil {
 		return localError(err)
 	}
-	if err := f.m.makeCurrent(n); err != nil {
+	if err := f.m.setCurrentStoreDir(n); err != nil {
 		return err
 	}
 	why := (*string)(nil)
@@ -73,7 +73,7 @@ func (f *follower) installStaged(ctx context.Context, committed uint64) error {
 	if old != nil {
 		f.m.background.Go(func() { f.m.closeReplacedStore(old, oldNumber) })
 	}
-	return f.recordSource()
+	return f.persistFollowedPrimary()
 }
 
 // closeReplacedStore closes a store that a full sync has replaced, after its last transaction has ended, and deletes its files.

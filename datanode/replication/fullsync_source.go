@@ -197,7 +197,7 @@ func (m *Member) Snapshot(r *atollpb.SnapshotRequest, stream snapshotStream) err
 	if err != nil {
 		return err
 	}
-	if err := s.Damaged(); err != nil { // A checkpoint would copy the damage to the follower.
+	if err := s.FirstCorruption(); err != nil { // A checkpoint would copy the damage to the follower.
 		return status.Errorf(codes.FailedPrecondition, "this node's data is damaged: %v", err)
 	}
 	ctx, cancel := context.WithCancelCause(stream.Context())
@@ -217,7 +217,7 @@ func (m *Member) Snapshot(r *atollpb.SnapshotRequest, stream snapshotStream) err
 	if err := stream.Send(&atollpb.SnapshotFrame{Kind: &atollpb.SnapshotFrame_Header{Header: c.header}}); err != nil {
 		return err
 	}
-	for _, change := range m.cfg.Views.Since(r.GetViewRevision()) {
+	for _, change := range m.cfg.Views.ChangesSince(r.GetViewRevision()) {
 		for f := range change.Frames() {
 			if err := stream.Send(&atollpb.SnapshotFrame{Kind: &atollpb.SnapshotFrame_View{View: f}}); err != nil {
 				return err

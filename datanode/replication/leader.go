@@ -213,7 +213,7 @@ func (r *leaderState) run(ctx context.Context) {
 	defer tick.Stop()
 	leased := time.Duration(math.MinInt64)
 	for {
-		if err := r.checkMembers(); err != nil {
+		if err := r.markSilentReplicas(); err != nil {
 			r.m.cfg.Logger.Error("can't persist the primary's state", "err", err)
 		}
 		now := r.clock()
@@ -234,10 +234,10 @@ func (r *leaderState) run(ctx context.Context) {
 		}
 		select {
 		case asking <- struct{}{}:
-			if change, ok := r.nextChange(); ok {
+			if change, ok := r.nextInSyncChange(); ok {
 				calls.Go(func() {
 					defer func() { <-asking }()
-					r.requestChange(ctx, change)
+					r.requestInSyncChange(ctx, change)
 				})
 			} else {
 				<-asking
@@ -252,9 +252,9 @@ func (r *leaderState) run(ctx context.Context) {
 	}
 }
 
-// checkMembers marks the replicas that have been silent for silentAfter. Once the previous primary's lease has expired,
+// markSilentReplicas marks the replicas that have been silent for silentAfter. Once the previous primary's lease has expired,
 // it also persists that fact, so that a restarted process need not wait out the lease again.
-func (r *leaderState) checkMembers() error {
+func (r *leaderState) markSilentReplicas() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := r.clock()
@@ -285,12 +285,12 @@ func (r *leaderState) checkMembers() error {
 	return nil
 }
 
-// nextChange returns the next change of the in-sync set to request, if there is one. It first persists the pending
+// nextInSyncChange returns the next change of the in-sync set to request, if there is one. It first persists the pending
 // additions, so that a restarted primary still waits for those members.
-func (r *leaderState) nextChange() (group.Change, bool) {
+func (r *leaderState) nextInSyncChange() (group.Change, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	next, change, ask := r.p.NextChange()
+	next, change, ask := r.p.NextInSyncChange()
 	if !slices.Equal(next.Asked, r.p.Asked) {
 		if err := r.m.writeLeaderState(next.PersistentState()); err != nil {
 			r.m.cfg.Logger.Error("can't persist the primary's state", "err", err)
@@ -316,7 +316,7 @@ func (r *leaderState) renewLease(ctx context.Context, known uint64) {
 	r.recompute()
 }
 
-func (r *leaderState) requestChange(ctx context.Context, c group.Change) {
+func (r *leaderState) requestInSyncChange(ctx context.Context, c group.Change) {
 	ctx, cancel := context.WithTimeout(ctx, r.m.cfg.TimeoutScale.Scale(metadataTimeout))
 	defer cancel()
 	kind := atollpb.GroupChangeKind_GROUP_CHANGE_KIND_ADD

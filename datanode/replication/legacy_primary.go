@@ -77,7 +77,7 @@ func (m *Member) legacyLead(ctx context.Context, g *atollpb.Group, v *tenant.Vie
 		}
 	}
 	if s.Role() != store.Replica {
-		s.Stop(store.Replica)
+		s.StopWrites(store.Replica)
 	}
 	// If this node's id is registered at another address, the epoch may belong to the process at that address.
 	if n := v.Node(m.cfg.NodeID); n != nil && n.GetClusterAddr() != m.cfg.ClusterAddr {
@@ -139,7 +139,7 @@ func (m *Member) legacyStayPrimary(ctx context.Context, s *store.Store, g *atoll
 	m.source.promote(s)
 	m.differences.reset()
 	if p != nil {
-		s.Stop(store.Quiesced)
+		s.StopWrites(store.Quiesced)
 		m.update(func(st *Status) {
 			st.State, st.Note, st.Quiesced = atollpb.NodeState_NODE_STATE_SERVING, "writes are paused for the promotion of "+p.GetTarget(), p.GetRevision()
 		})
@@ -152,7 +152,7 @@ func (m *Member) legacyStayPrimary(ctx context.Context, s *store.Store, g *atoll
 	m.update(func(st *Status) {
 		st.State, st.Note, st.Quiesced = atollpb.NodeState_NODE_STATE_SERVING, "", 0
 	})
-	m.purge(s, v)
+	m.purgeDeletedNamespaces(s, v)
 	return nil
 }
 
@@ -214,9 +214,9 @@ func parseLegacyNote(b []byte) (legacyNote, error) {
 	return n.legacyNote, nil
 }
 
-// legacyForgetBoot forces a new epoch if the log has lost its last entries, by removing the boot id from primary.json.
+// legacyClearBootID forces a new epoch if the log has lost its last entries, by removing the boot id from primary.json.
 // Continuing the old epoch would reuse indexes that a replica may have.
-func (m *Member) legacyForgetBoot(s *store.Store) error {
+func (m *Member) legacyClearBootID(s *store.Store) error {
 	if !s.Log().State().Torn {
 		return nil
 	}

@@ -51,7 +51,7 @@ func (m *Member) unfitReason() string {
 		return "it has no data yet"
 	case s.CheckFilesPresent() != nil:
 		return "its data directory was removed or replaced"
-	case s.Damaged() != nil:
+	case s.FirstCorruption() != nil:
 		return "it holds damaged data"
 	case s.DiskFull():
 		return "its disk is full"

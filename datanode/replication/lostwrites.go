@@ -54,10 +54,10 @@ func (m *Member) dialPrimary() (string, atollpb.ReplicationClient, error) {
 	return primary, client, err
 }
 
-// preserveStaged is called before a new primary drops a full sync that it had begun as a replica. It makes a snapshot
+// preserveUnfinishedSync is called before a new primary drops a full sync that it had begun as a replica. It makes a snapshot
 // of the downloaded data if that data has entries that this node's own log lacks. The former primary may be gone for
 // good, and then no other node has those entries.
-func (m *Member) preserveStaged(ctx context.Context, number uint64) {
+func (m *Member) preserveUnfinishedSync(ctx context.Context, number uint64) {
 	f, current := &follower{m: m, staged: &staging{number: number}}, m.current.Load()
 	if f.readManifest() != nil || !f.staged.complete { // An incomplete download can't be opened.
 		return

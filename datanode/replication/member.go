@@ -230,7 +230,7 @@ func (m *Member) Open() error {
 	m.number = n
 	m.blocked.Store(&m.starting)
 	m.current.Store(s)
-	if err := errors.Join(m.legacyForgetBoot(s), m.votes.open(&m.cfg, s.Log().State().Torn)); err != nil {
+	if err := errors.Join(m.legacyClearBootID(s), m.votes.open(&m.cfg, s.Log().State().Torn)); err != nil {
 		return err
 	}
 	// This node was the last primary that it knows of, so its store may have applied uncommitted entries.
@@ -252,9 +252,9 @@ func (m *Member) removeOldGenerations() error {
 	return err
 }
 
-// makeCurrent points the file CURRENT at store directory n, and then records that the node has data. In the opposite
+// setCurrentStoreDir points the file CURRENT at store directory n, and then records that the node has data. In the opposite
 // order, a crash between the two steps would look like a missing store.
-func (m *Member) makeCurrent(n uint64) error {
+func (m *Member) setCurrentStoreDir(n uint64) error {
 	if err := m.disk.SetCurrent(n); err != nil {
 		return spaceOrLocal(err)
 	}

@@ -199,9 +199,9 @@ func (m *Member) ServeFollower(stream followStream) error {
 	defer cancel()
 	go func() { // This goroutine ends because Recv fails once the handler has returned.
 		defer cancel()
-		k.receive(m, stream)
+		k.receiveAcks(m, stream)
 	}()
-	return m.stream(ctx, &sender{stream: stream, store: s, follower: k, pin: pin, next: after + 1})
+	return m.streamLog(ctx, &sender{stream: stream, store: s, follower: k, pin: pin, next: after + 1})
 }
 
 // logFollower logs that a follower has connected, with a rate limit per follower.
@@ -285,8 +285,8 @@ func (o *source) remove(k *followerState) {
 	o.acked.Wake()
 }
 
-// receive records the follower's acknowledgements until the stream ends.
-func (k *followerState) receive(m *Member, stream followStream) {
+// receiveAcks records the follower's acknowledgements until the stream ends.
+func (k *followerState) receiveAcks(m *Member, stream followStream) {
 	for {
 		msg, err := stream.Recv()
 		if err != nil {
@@ -333,7 +333,7 @@ type sender struct {
 	sentCommit uint64      // The last commit index that was sent.
 }
 
-func (m *Member) stream(ctx context.Context, f *sender) error {
+func (m *Member) streamLog(ctx context.Context, f *sender) error {
 	r, err := f.store.Log().NewReader(f.next)
 	if err != nil {
 		return status.Errorf(codes.FailedPrecondition, "read the log: %v", err)
@@ -341,7 +341,7 @@ func (m *Member) stream(ctx context.Context, f *sender) error {
 	beat := time.NewTicker(heartbeatEvery)
 	defer beat.Stop()
 	for {
-		if err := m.drain(ctx, f, r); err != nil {
+		if err := m.sendRemainingEntries(ctx, f, r); err != nil {
 			return err
 		}
 		grown := f.store.Log().Appended(f.next - 1)
@@ -375,8 +375,8 @@ func (m *Member) stream(ctx context.Context, f *sender) error {
 	}
 }
 
-// drain sends all entries from f.next to the end of the log.
-func (m *Member) drain(ctx context.Context, f *sender, r *replog.Reader) error {
+// sendRemainingEntries sends all entries from f.next to the end of the log.
+func (m *Member) sendRemainingEntries(ctx context.Context, f *sender, r *replog.Reader) error {
 	for {
 		select {
 		case <-f.follower.demoted:
@@ -397,7 +397,7 @@ func (m *Member) drain(ctx context.Context, f *sender, r *replog.Reader) error {
 				break
 			}
 			if err != nil {
-				f.store.LogUnreadable(ctx, f.next, err)
+				f.store.ReportUnreadableEntry(ctx, f.next, err)
 				return status.Errorf(codes.FailedPrecondition, "read the log: %v", err)
 			}
 			if err := f.sendView(m, replog.BodyMinRevision(body)); err != nil {
@@ -454,7 +454,7 @@ func (f *sender) sendView(m *Member, need uint64) error {
 	if err := f.sendLog(m); err != nil { // Send the buffered entries first, to keep the stream in order.
 		return err
 	}
-	for _, c := range m.cfg.Views.Since(have) {
+	for _, c := range m.cfg.Views.ChangesSince(have) {
 		for frame := range c.Frames() {
 			if err := f.stream.Send(&atollpb.SourceMessage{Kind: &atollpb.SourceMessage_View{View: frame}}); err != nil {
 				return err

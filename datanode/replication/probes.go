@@ -70,7 +70,7 @@ func (s ProbeState) SafeToStop() error {
 		if m.Node == s.self.Node || s.record.IsStale(m) {
 			continue
 		}
-		if serving, stopping := s.rosterState(m.Node); !serving || stopping {
+		if serving, stopping := s.stateReportedByPrimary(m.Node); !serving || stopping {
 			continue
 		}
 		others++
@@ -78,7 +78,7 @@ func (s ProbeState) SafeToStop() error {
 			successors++
 		}
 	}
-	_, primaryStopping := s.rosterState(s.record.Primary.Node)
+	_, primaryStopping := s.stateReportedByPrimary(s.record.Primary.Node)
 	switch {
 	case others < s.record.MinInSync:
 		return fmt.Errorf("without this node, the number of in-sync members would be %d, and min-insync is %d", others, s.record.MinInSync)
@@ -95,8 +95,8 @@ func (s ProbeState) inSync() bool {
 	return slices.ContainsFunc(s.record.InSync, func(m group.Member) bool { return m.Node == s.self.Node })
 }
 
-// rosterState returns what the primary reports about a node. A node that has just reconnected may be listed twice.
-func (s ProbeState) rosterState(id string) (serving, stopping bool) {
+// stateReportedByPrimary returns what the primary reports about a node. A node that has just reconnected may be listed twice.
+func (s ProbeState) stateReportedByPrimary(id string) (serving, stopping bool) {
 	for _, e := range s.roster {
 		if e.GetNodeId() == id && e.GetServing() {
 			serving, stopping = true, stopping || e.GetStopping()
@@ -120,15 +120,15 @@ func (m *Member) SetStopReserved(reserved bool) { m.stopReserved.Store(reserved)
 // isStopping reports whether the process is shutting down, or has reserved a stop.
 func (m *Member) isStopping() bool { return m.stopping.Err() != nil || m.stopReserved.Load() }
 
-// AwaitStopKnown waits until the roster shows what SetStopReserved has set. The primary builds one roster at a time, so
+// AwaitStopReservationVisible waits until the roster shows what SetStopReserved has set. The primary builds one roster at a time, so
 // that roster also shows every reservation that the primary had reported to another member before.
-func (m *Member) AwaitStopKnown(ctx context.Context) error {
+func (m *Member) AwaitStopReservationVisible(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, m.cfg.TimeoutScale.Scale(downAfter))
 	defer cancel()
 	for {
 		s := m.ProbeState()
 		// No member counts on a node that is out of sync, and such a node may not be connected.
-		if _, stopping := s.rosterState(m.cfg.NodeID); !s.inSync() || stopping == m.isStopping() {
+		if _, stopping := s.stateReportedByPrimary(m.cfg.NodeID); !s.inSync() || stopping == m.isStopping() {
 			return nil
 		}
 		if !retry.Sleep(ctx, heartbeatEvery/10) {

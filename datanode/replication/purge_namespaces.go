@@ -11,13 +11,13 @@ type purgedView struct {
 	view  *tenant.View
 }
 
-// purge erases the rows of the view's deleted namespaces, by writing one log entry for each namespace that isn't erased
+// purgeDeletedNamespaces erases the rows of the view's deleted namespaces, by writing one log entry for each namespace that isn't erased
 // yet. It skips a damaged store. A failure doesn't keep the node from being the primary: the error is logged once, and
 // Run retries.
-func (m *Member) purge(s *store.Store, v *tenant.View) {
+func (m *Member) purgeDeletedNamespaces(s *store.Store, v *tenant.View) {
 	failed := m.unpurged
 	m.unpurged = false
-	if s.Damaged() != nil {
+	if s.FirstCorruption() != nil {
 		return
 	}
 	if m.purged.store == s && v.SameTombstones(m.purged.view) {

@@ -68,7 +68,7 @@ func TestPurgeOnAFullDisk(t *testing.T) {
 		}
 		eventually(t, "a purge to fail", func() bool { return lines.purge.Load() > 0 })
 		disk.full.Store(false)
-		eventually(t, "the purges", func() bool { return len(a.member.Store().PurgedNamespaces()) == 3 })
+		eventually(t, "the purges", func() bool { return len(a.member.Store().ReclaimedNamespaces()) == 3 })
 		if lines.role.Load() > 0 || lines.purge.Load() > 1 {
 			t.Errorf("%d lines of the role, %d of purges", lines.role.Load(), lines.purge.Load())
 		}

@@ -39,7 +39,7 @@ func (m *Member) applyGroupRecord(ctx context.Context, p Placement, r group.Reco
 			return err
 		}
 		m.setState(atollpb.NodeState_NODE_STATE_SERVING, "")
-		m.purge(now.store, v)
+		m.purgeDeletedNamespaces(now.store, v)
 		return nil
 	}
 	return m.becomePrimary(ctx, p.Group, r, v)
@@ -72,7 +72,7 @@ func (m *Member) awaitPrimary(r group.Record) {
 func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Record, v *tenant.View) error {
 	if s := m.current.Load(); s != nil && m.leader.Load() == nil && s.Role() == store.Primary && s.Applied().Epoch == r.Epoch {
 		// The group has just been upgraded to automatic failover. Writes pause briefly, and the followers reconnect.
-		s.Stop(store.Quiesced)
+		s.StopWrites(store.Quiesced)
 		m.source.demote()
 	} else {
 		m.stepDown()
@@ -111,7 +111,7 @@ func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Re
 	if err := m.writeLeaderState(p.PersistentState()); err != nil {
 		return err
 	}
-	if err := m.votes.follow(r.Epoch, self); err != nil {
+	if err := m.votes.recordFollowing(r.Epoch, self); err != nil {
 		return err
 	}
 	now := newLeaderState(m, s, p)
@@ -136,7 +136,7 @@ func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Re
 	}
 	m.cfg.Logger.Info("leads the group", "epoch", r.Epoch, "history", r.History, "index", s.Applied().Index, "new", first, "opens_in", max(0, p.Opens-m.votes.clock()))
 	m.announcePrimary(ctx, now)
-	m.purge(s, v)
+	m.purgeDeletedNamespaces(s, v)
 	return nil
 }
 
@@ -159,7 +159,7 @@ func (m *Member) stopLeading() {
 		return
 	}
 	r.end()
-	r.store.Stop(store.Replica)
+	r.store.StopWrites(store.Replica)
 	r.store.SetCommitWaiter(demotedWaiter{r.store, m.cfg.TimeoutScale})
 	m.source.demote()
 	m.cfg.Logger.Info("stopped leading the group", "epoch", r.epoch)
@@ -230,7 +230,7 @@ func (m *Member) dropUnfinishedSyncs(ctx context.Context) error {
 	list, err := m.disk.List()
 	for _, n := range list {
 		if n > m.number {
-			m.preserveStaged(ctx, n)
+			m.preserveUnfinishedSync(ctx, n)
 			err = errors.Join(err, m.disk.Remove(n))
 		}
 	}
@@ -247,7 +247,7 @@ func (m *Member) stepDown() bool {
 	if s == nil || s.Role() == store.Replica {
 		return false
 	}
-	s.Stop(store.Replica)
+	s.StopWrites(store.Replica)
 	m.source.demote()
 	return true
 }
@@ -272,7 +272,7 @@ func (m *Member) storeForPrimary(g *atollpb.Group) (*store.Store, error) {
 	if err := diskfile.SyncDir(m.cfg.FS, m.disk.Path(generation.StoresDir)); err != nil {
 		return nil, localError(err)
 	}
-	if err := m.makeCurrent(n); err != nil {
+	if err := m.setCurrentStoreDir(n); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
 	m.number = n

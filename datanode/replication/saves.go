@@ -12,7 +12,7 @@ import (
 func (m *Member) SaveStatus() save.Status { return m.saves.Status() }
 
 // BeginSave starts a snapshot for SAVE or BGSAVE in the background, and returns a channel that receives its result.
-func (m *Member) BeginSave() (<-chan error, error) { return m.saves.Begin() }
+func (m *Member) BeginSave() (<-chan error, error) { return m.saves.StartSave() }
 
 // SaveTemporary makes a temporary snapshot from which a backup is uploaded.
 func (m *Member) SaveTemporary(ctx context.Context) (*save.Temporary, error) {

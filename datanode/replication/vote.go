@@ -152,14 +152,14 @@ func (b *voteStore) fence(epoch uint64) error {
 // errFenced rejects the primary of an epoch that this node has fenced.
 var errFenced = errors.New("this node no longer accepts entries from the primary's epoch, because a change of the primary has begun")
 
-// follow persists that this node follows source in the given epoch. It returns errFenced if the epoch is fenced.
-func (b *voteStore) follow(epoch uint64, source group.Member) error {
+// recordFollowing persists that this node follows source in the given epoch. It returns errFenced if the epoch is fenced.
+func (b *voteStore) recordFollowing(epoch uint64, source group.Member) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if !b.vote.AcceptsEpoch(epoch) {
 		return errFenced
 	}
-	if next := b.vote.Follow(epoch, source); next != b.vote {
+	if next := b.vote.WithFollowedSource(epoch, source); next != b.vote {
 		return b.write(next)
 	}
 	return nil

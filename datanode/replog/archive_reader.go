@@ -14,7 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// Files gives read access to segment files that no Log has open: the hard links that Link made, or copies of them. The
+// Files gives read access to segment files that no Log has open: the hard links that HardLinkSegments made, or copies of them. The
 // last segment may still be growing.
 type Files struct {
 	fs   vfs.FS
@@ -93,7 +93,7 @@ func (l *Files) Spans(ctx context.Context) ([]Span, error) {
 			list = append(list, Span{History: s.history, First: s.firstIndex, Last: s.firstIndex - 1})
 		}
 		span := &list[len(list)-1]
-		whole, err := l.reachesNext(i)
+		whole, err := l.reachesNextSegment(i)
 		if err != nil {
 			return nil, err
 		}
@@ -134,8 +134,8 @@ func (l *Files) lastIndexOf(i int) uint64 {
 	return ^uint64(0)
 }
 
-// reachesNext reports whether the file of segment i is large enough to reach the start of the next segment.
-func (l *Files) reachesNext(i int) (bool, error) {
+// reachesNextSegment reports whether the file of segment i is large enough to reach the start of the next segment.
+func (l *Files) reachesNextSegment(i int) (bool, error) {
 	if i+1 == len(l.segs) {
 		return false, nil
 	}
@@ -158,7 +158,7 @@ func (l *Files) Read(ctx context.Context, after uint64, take func(body []byte) e
 		if s.firstIndex > next {
 			return fmt.Errorf("%w: entry %d is missing, the next available entry is %d", ErrGone, next, s.firstIndex)
 		}
-		whole, err := l.reachesNext(i)
+		whole, err := l.reachesNextSegment(i)
 		if err != nil {
 			return err
 		}

@@ -31,13 +31,13 @@ func readFiles(t *testing.T, fs vfs.FS, after uint64, want func(index uint64) []
 	return first, last
 }
 
-// The linked segments have every entry since the first call of Link, despite retention, truncation and process exit.
+// The linked segments have every entry since the first call of HardLinkSegments, despite retention, truncation and process exit.
 func TestLinks(t *testing.T) {
 	fs := vfs.NewMem()
 	l := newTestLog(t, fs)
 	must(t, fs.MkdirAll("links", 0o755))
 	appendN(t, l, 100, 100)
-	must(t, l.Link("links"))
+	must(t, l.HardLinkSegments("links"))
 	appendN(t, l, 400, 100) // These go to segments that aren't linked yet.
 	must(t, l.Sync())
 	l.scarce.Store(true)
@@ -46,7 +46,7 @@ func TestLinks(t *testing.T) {
 		t.Fatalf("retention has left entry %d", st.First)
 	}
 	want := func(i uint64) []byte { return payloadOf(i, 100) }
-	must(t, l.Link("links"))
+	must(t, l.HardLinkSegments("links"))
 	if first, last := readFiles(t, fs, 0, want); first != 1 || last != 500 {
 		t.Errorf("there are entries %d to %d", first, last)
 	}
@@ -55,7 +55,7 @@ func TestLinks(t *testing.T) {
 	for i := uint64(471); i <= 480; i++ {
 		must(t, l.Append(record(i, 2, "", []byte("new"))))
 	}
-	must(t, l.Link("links"))
+	must(t, l.HardLinkSegments("links"))
 	changed := func(i uint64) []byte {
 		if i > 470 {
 			return []byte("new")
@@ -69,9 +69,9 @@ func TestLinks(t *testing.T) {
 	l, err := Open(testOptions(fs))
 	must(t, err)
 	defer func() { must(t, l.Close()) }()
-	must(t, l.Link("links"))
+	must(t, l.HardLinkSegments("links"))
 	must(t, l.Append(record(481, 2, "", []byte("new"))))
-	must(t, l.Link("links"))
+	must(t, l.HardLinkSegments("links"))
 	if _, last := readFiles(t, fs, 480, changed); last != 481 {
 		t.Errorf("after a restart the last is %d", last)
 	}
@@ -95,13 +95,13 @@ func TestPruneAfterTruncation(t *testing.T) {
 	l := newTestLog(t, fs)
 	must(t, fs.MkdirAll("links", 0o755))
 	appendN(t, l, 300, 100)
-	must(t, l.Link("links"))
+	must(t, l.HardLinkSegments("links"))
 	const cut, last = 100, 600
 	must(t, l.TruncateAfter(cut))
 	for i := uint64(cut + 1); i <= last; i++ { // These entries are smaller, so their segments span more indexes.
 		must(t, l.Append(record(i, 2, "", []byte("new"))))
 	}
-	must(t, l.Link("links"))
+	must(t, l.HardLinkSegments("links"))
 	must(t, l.Close())
 	want := func(i uint64) []byte {
 		if i > cut {
@@ -132,7 +132,7 @@ func TestLinksAfterPowerFailure(t *testing.T) {
 	appendN(t, l, 100, 100)
 	must(t, l.Sync())
 	appendN(t, l, 200, 100)
-	must(t, l.Link("links"))
+	must(t, l.HardLinkSegments("links"))
 	appendN(t, l, 100, 100)
 	// The kernel writes back the content of the linked files, but not the log's directory.
 	names, err := fs.List("links")
@@ -161,7 +161,7 @@ func TestLinksAfterPowerFailure(t *testing.T) {
 	for i := survived + 1; i <= survived+100; i++ { // These entries are smaller, so they reuse fewer segment numbers.
 		must(t, l.Append(record(i, 2, "", []byte("new"))))
 	}
-	must(t, l.Link("links"))
+	must(t, l.HardLinkSegments("links"))
 	if _, last := readFiles(t, crashed, 0, want); last != survived+100 {
 		t.Errorf("after new entries the links end at entry %d, and the log at %d", last, survived+100)
 	}
@@ -180,7 +180,7 @@ func TestFilesWithAGap(t *testing.T) {
 				i := l.State().Last + 1
 				must(t, l.Append(append(AppendHeader(nil, &Entry{Kind: KindData, Index: i, Epoch: 1, TimeMS: now.UnixMilli()}), payloadOf(i, 100)...)))
 			}
-			must(t, l.Link("links"))
+			must(t, l.HardLinkSegments("links"))
 			must(t, l.Close())
 			bad := "links/" + segmentName(3)
 			f, err := fs.Open(bad)

@@ -10,7 +10,7 @@ import (
 // lost writes reuses both.
 //
 // EntryChecksum returns nil if index is beyond the end of the log, or more than one entry before its start. It can fail with the
-// same errors as Reader.Next.
+// same errors as Reader.VisitNextPage.
 func (l *Log) EntryChecksum(index uint64) (*uint32, error) {
 	l.mu.Lock()
 	for _, s := range l.segs {
@@ -19,7 +19,7 @@ func (l *Log) EntryChecksum(index uint64) (*uint32, error) {
 			return s.prevSum, nil
 		}
 	}
-	held := index >= l.firstLocked() && index <= l.state.Last && len(l.segs) > 0
+	held := index >= l.firstIndexLocked() && index <= l.state.Last && len(l.segs) > 0
 	l.mu.Unlock()
 	if !held {
 		return nil, nil

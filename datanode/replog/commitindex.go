@@ -67,8 +67,8 @@ func (c *committed) markSynced(seq uint64) {
 	c.synced = max(c.synced, seq)
 }
 
-// CommitIndexAt returns the commit index, given the index of the last entry. It takes no lock.
-func (l *Log) CommitIndexAt(last uint64) uint64 {
+// CommitIndexGivenLast returns the commit index, given the index of the last entry. It takes no lock.
+func (l *Log) CommitIndexGivenLast(last uint64) uint64 {
 	if c := l.committed.known.Load(); c != wholeLog {
 		return c
 	}

@@ -62,8 +62,14 @@ func (l *Log) Cut(index uint64) error { return l.TruncateAfter(index) }
 // Deprecated: Use CheckFileExists.
 func (l *Log) Missing() error { return l.CheckFileExists() }
 
-// Deprecated: Use CommitIndexAt.
-func (l *Log) CommittedOf(last uint64) uint64 { return l.CommitIndexAt(last) }
+// Deprecated: Use CommitIndexGivenLast.
+func (l *Log) CommittedOf(last uint64) uint64 { return l.CommitIndexGivenLast(last) }
 
 // Deprecated: Use Advance.
 func (p *Pin) Move(index uint64) { p.Advance(index) }
+
+// Deprecated: Use HardLinkSegments.
+func (l *Log) Link(dir string) error { return l.HardLinkSegments(dir) }
+
+// Deprecated: Use HasDroppableSegment.
+func (l *Log) Droppable(floor uint64) bool { return l.HasDroppableSegment(floor) }

@@ -41,9 +41,9 @@ func (l *Log) dropEpochsAfterLocked(index uint64) {
 	l.epochs = l.epochs[:n:n]
 }
 
-// findEpochs rebuilds the list of epochs at open. It only reads segments whose headers show that the epoch changes in
+// rebuildEpochs rebuilds the list of epochs at open. It only reads segments whose headers show that the epoch changes in
 // them.
-func (l *Log) findEpochs() {
+func (l *Log) rebuildEpochs() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if first := l.segs[0]; first.prevEpoch != 0 { // The epoch of the entry before the log's first.

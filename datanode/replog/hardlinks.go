@@ -19,13 +19,13 @@ type links struct {
 	made map[uint64]bool // The sequence numbers of the segments that this process has linked.
 }
 
-// Link hard-links the log's segments into dir, which must exist. From then on, retention links each segment before it
-// removes it. Call Link again to link the segments that were started since. An empty dir turns linking off, and leaves
+// HardLinkSegments hard-links the log's segments into dir, which must exist. From then on, retention links each segment before it
+// removes it. Call HardLinkSegments again to link the segments that were started since. An empty dir turns linking off, and leaves
 // the existing links.
 //
-// Link fsyncs the log before it links a new segment. Otherwise a power failure could drop that segment from the log
+// HardLinkSegments fsyncs the log before it links a new segment. Otherwise a power failure could drop that segment from the log
 // while its link survives, and the link's lost entries would hide the new entries with the same indexes.
-func (l *Log) Link(dir string) error {
+func (l *Log) HardLinkSegments(dir string) error {
 	l.mu.Lock()
 	fresh := slices.ContainsFunc(l.segs, isFresh)
 	l.mu.Unlock()

@@ -106,7 +106,7 @@ func (l *Log) State() State {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	s := l.state
-	s.First, s.History, s.Committed = l.firstLocked(), l.history, l.CommitIndexAt(s.Last)
+	s.First, s.History, s.Committed = l.firstIndexLocked(), l.history, l.CommitIndexGivenLast(s.Last)
 	return s
 }
 
@@ -126,7 +126,7 @@ func (l *Log) Append(rec []byte) error {
 	l.writeMu.Lock()
 	defer l.writeMu.Unlock()
 	l.mu.Lock()
-	st, err := l.state, l.usableLocked()
+	st, err := l.state, l.checkWritableLocked()
 	l.mu.Unlock()
 	switch {
 	case err != nil:
@@ -161,8 +161,8 @@ func (l *Log) segmentFull(seg *segment) bool {
 	return seg.end-seg.baseOffset >= uint64(l.opts.SegmentBytes)
 }
 
-// usableLocked returns the reason why the log accepts no more writes, or nil. l.mu must be held.
-func (l *Log) usableLocked() error {
+// checkWritableLocked returns the reason why the log accepts no more writes, or nil. l.mu must be held.
+func (l *Log) checkWritableLocked() error {
 	if l.closed {
 		return ErrClosed
 	}

@@ -26,8 +26,8 @@ const readAhead = 256 << 10
 func (l *Log) NewReader(index uint64) (*Reader, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if index < l.firstLocked() || index == 0 {
-		return nil, fmt.Errorf("%w: entry %d was requested, and the oldest entry is %d", ErrGone, index, l.firstLocked())
+	if index < l.firstIndexLocked() || index == 0 {
+		return nil, fmt.Errorf("%w: entry %d was requested, and the oldest entry is %d", ErrGone, index, l.firstIndexLocked())
 	}
 	if index > l.state.Last+1 {
 		return nil, fmt.Errorf("%w: entry %d was requested, and the last entry is %d", ErrOrder, index, l.state.Last)
@@ -172,8 +172,8 @@ func (r *Reader) checkLocked() error {
 		}
 	}
 	r.cuts = len(l.cuts)
-	if r.next < l.firstLocked() {
-		return fmt.Errorf("%w: entry %d was requested, and the oldest entry is %d", ErrGone, r.next, l.firstLocked())
+	if r.next < l.firstIndexLocked() {
+		return fmt.Errorf("%w: entry %d was requested, and the oldest entry is %d", ErrGone, r.next, l.firstIndexLocked())
 	}
 	return nil
 }

@@ -42,7 +42,7 @@ func Create(opts Options, start Start) (*Log, error) {
 	l := newLog(opts)
 	l.segs, l.current, l.history, l.salt = []*segment{seg}, seg, start.History, h.salt
 	l.state = State{Last: start.Index, LastEpoch: start.Epoch, SyncedIndex: start.Index}
-	l.findEpochs()
+	l.rebuildEpochs()
 	return l, nil
 }
 
@@ -222,7 +222,7 @@ func (r *recovery) scan() error {
 		case i > 0 && (s.firstIndex > r.segs[i-1].last+1 || s.baseOffset > r.segs[i-1].end):
 			return &Damage{s.path, 0, fmt.Sprintf("entries %d to %d are missing before this segment", r.segs[i-1].last+1, s.firstIndex-1)}
 		case next != nil && next.baseOffset <= r.synced:
-			if err := r.takeEndFromNext(s, next); err != nil {
+			if err := r.setEndFromNext(s, next); err != nil {
 				return err
 			}
 		default:
@@ -248,8 +248,8 @@ func (r *recovery) tornOffset() int64 {
 	return r.torn.fileOffset(r.stop)
 }
 
-// takeEndFromNext sets the end of s from the next segment's header, without reading the records of s.
-func (r *recovery) takeEndFromNext(s, next *segment) error {
+// setEndFromNext sets the end of s from the next segment's header, without reading the records of s.
+func (r *recovery) setEndFromNext(s, next *segment) error {
 	info, err := s.file.Stat()
 	if err != nil {
 		return err
@@ -283,7 +283,7 @@ func (r *recovery) walk(s, next *segment) error {
 		}
 		if !ok {
 			r.torn, r.stop = s, s.end
-			r.search(b[pos:])
+			r.searchForRecords(b[pos:])
 			return nil
 		}
 		body := b[pos+RecordHeader : pos+n]
@@ -308,11 +308,11 @@ func (r *recovery) searchLaterSegment(s *segment) error {
 	if err != nil {
 		return err
 	}
-	r.search(b)
+	r.searchForRecords(b)
 	return nil
 }
 
-func (r *recovery) search(b []byte) {
+func (r *recovery) searchForRecords(b []byte) {
 	magic := binary.LittleEndian.AppendUint32(nil, r.log.salt.magic())
 	for {
 		i := bytes.Index(b, magic)
@@ -371,7 +371,7 @@ func (r *recovery) finish() error {
 	if noted := l.committed.stored.offset; noted != wholeLog {
 		l.committed.known.Store(min(max(noted, r.commitIndex), last.last))
 	}
-	l.findEpochs()
+	l.rebuildEpochs()
 	return nil
 }
 

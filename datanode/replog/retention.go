@@ -28,7 +28,7 @@ type Pin struct {
 func (l *Log) Pin(index uint64) (*Pin, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.firstLocked() > index+1 {
+	if l.firstIndexLocked() > index+1 {
 		return nil, ErrGone
 	}
 	p := &Pin{log: l, after: index}
@@ -57,7 +57,7 @@ func (l *Log) SetFreeBytes(bytes uint64, scarce bool) {
 	l.scarce.Store(scarce)
 }
 
-func (l *Log) firstLocked() uint64 {
+func (l *Log) firstIndexLocked() uint64 {
 	if len(l.segs) > 0 {
 		return l.segs[0].firstIndex
 	}
@@ -129,8 +129,8 @@ func (l *Log) DropThrough(index, floor uint64) (bool, error) {
 	return n > 0, err
 }
 
-// Droppable says whether ApplyRetention would drop a segment.
-func (l *Log) Droppable(floor uint64) bool {
+// HasDroppableSegment says whether ApplyRetention would drop a segment.
+func (l *Log) HasDroppableSegment(floor uint64) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return len(l.trash) > 0 || l.droppableLocked(0, floor)

@@ -102,11 +102,11 @@ func TestNoDirectory(t *testing.T) {
 	if l.watermark.offset != l.State().SyncedOffset {
 		t.Error("not noted")
 	}
-	if !l.Droppable(0) {
+	if !l.HasDroppableSegment(0) {
 		t.Error("the segment whose removal isn't durable is forgotten")
 	}
 	must(t, l.ApplyRetention(30))
-	if l.Droppable(30) {
+	if l.HasDroppableSegment(30) {
 		t.Error("not everything was dropped")
 	}
 	must(t, l.Close())

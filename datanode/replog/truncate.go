@@ -69,7 +69,7 @@ func (l *Log) prepareTruncation(index uint64) (truncationPoint, error) {
 	}
 	if at.seg == nil {
 		defer l.mu.Unlock()
-		return at, fmt.Errorf("%w: entry %d was requested, and the oldest entry is %d", ErrGone, index+1, l.firstLocked())
+		return at, fmt.Errorf("%w: entry %d was requested, and the oldest entry is %d", ErrGone, index+1, l.firstIndexLocked())
 	}
 	at.segmentHeader = at.seg.segmentHeader
 	at.seq = l.segs[len(l.segs)-1].seq + 1

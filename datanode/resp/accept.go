@@ -92,7 +92,7 @@ func (s *Server) allNodesAcceptHandoffs() bool {
 // register adds a connection on a socket, or returns nil if there are too many clients. id is the client's ID on
 // another node, or 0. setUp adds TLS or the stream, if the connection has one.
 func (s *Server) register(socket net.Conn, peer command.Peer, id int64, setUp func(*conn)) *conn {
-	c, displaced := s.admit(socket, peer, id, setUp)
+	c, displaced := s.addConnOrDisplace(socket, peer, id, setUp)
 	if displaced != nil {
 		s.Sessions.CountRejected()
 		displaced.session.Close()
@@ -105,13 +105,13 @@ func (s *Server) register(socket net.Conn, peer command.Peer, id int64, setUp fu
 	return c
 }
 
-// admit is the part of register that runs under the lock. At MaxClients it picks an unauthenticated connection to
+// addConnOrDisplace is the part of register that runs under the lock. At MaxClients it picks an unauthenticated connection to
 // displace, which the caller must close. If no connection can be displaced, c is nil.
-func (s *Server) admit(socket net.Conn, peer command.Peer, id int64, setUp func(*conn)) (c, displaced *conn) {
+func (s *Server) addConnOrDisplace(socket net.Conn, peer command.Peer, id int64, setUp func(*conn)) (c, displaced *conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if int64(len(s.conns)) >= s.Executor.ConnLimits().MaxClients.Load() {
-		if displaced = s.takeOldestAnonymous(); displaced == nil {
+		if displaced = s.takeOldestUnauthenticated(); displaced == nil {
 			return nil, nil
 		}
 		delete(s.conns, displaced)
@@ -138,10 +138,10 @@ func (s *Server) newConn(socket net.Conn, peer command.Peer, id int64, setUp fun
 	return c
 }
 
-// takeOldestAnonymous removes and returns the oldest unauthenticated connection, or nil. Closing that connection for a new
+// takeOldestUnauthenticated removes and returns the oldest unauthenticated connection, or nil. Closing that connection for a new
 // client keeps peers without a token from locking tenants out. The search also drops connections that have since
 // authenticated from the list, so it stays cheap when the server is full.
-func (s *Server) takeOldestAnonymous() *conn {
+func (s *Server) takeOldestUnauthenticated() *conn {
 	for e := s.anonymous.Front(); e != nil; e = s.anonymous.Front() {
 		c := s.anonymous.Remove(e).(*conn)
 		if _, anonymous := c.session.AnonymousSince(); anonymous {

@@ -326,7 +326,7 @@ func (s *Server) unchargedBytes() int {
 // unchargedBytes returns c's part of Server.unchargedBytes, without tracked keys. A message with several recipients counts in full
 // for each recipient.
 func (c *conn) unchargedBytes() (bytes int) {
-	if p := c.session.Pushes(); p != nil {
+	if p := c.session.PushQueue(); p != nil {
 		bytes = p.Bytes()
 	}
 	if link := c.link.Load(); link != nil {
@@ -398,7 +398,7 @@ func (c *conn) shrink() error {
 // sending.
 func (c *conn) freeIfEvicted() {
 	if c.mem.evicted.Load() {
-		c.reader.discard()
+		c.reader.freeBuffers()
 		c.session.Abandon()
 		c.server.releaseConnMemory(c)
 	}
@@ -406,16 +406,16 @@ func (c *conn) freeIfEvicted() {
 
 // newSession creates and registers c's session, and connects the session's callbacks to c.
 func (c *conn) newSession(id int64, peer command.Peer) {
-	c.session = c.server.Sessions.OpenWithID(id, peer, c.server.Limits.OutputBytes, time.Now(), c.end)
+	c.session = c.server.Sessions.OpenWithID(id, peer, c.server.Limits.OutputBytes, time.Now(), c.requestClose)
 	if c.server.Handoffs != nil {
 		c.session.AllowHandoff()
 	}
 	if c.balanced {
-		c.session.FollowPrimary()
+		c.session.SetFollowsPrimary()
 	}
-	c.session.OnWait(c.watchPeer)
+	c.session.OnWait(c.watchForDisconnect)
 	c.session.OnDelay(c.watchWhileDelayed)
-	c.session.OnPublish(c.awaitPublishBarrier)
+	c.session.SetSubscribeBarrier(c.awaitPublishBarrier)
 	c.session.OnNamespaceEnter(c.joinBarrier)
 	c.session.OnPushes(c.wake)
 	c.session.Out.OnGrow(func() bool { return c.reportMemory() == nil })

@@ -239,8 +239,8 @@ func (r *Reader) bufferBytes() int {
 	return r.coming + cap(r.buf) + cap(r.marks)*int(unsafe.Sizeof(0)) + cap(r.words)*int(unsafe.Sizeof([]byte{})) + cap(r.cmds)*int(unsafe.Sizeof(redcon.Command{}))
 }
 
-// discard frees the buffers for good, and returns how many bytes of the current argument have not arrived yet.
-func (r *Reader) discard() int {
+// freeBuffers frees the buffers for good, and returns how many bytes of the current argument have not arrived yet.
+func (r *Reader) freeBuffers() int {
 	rest := max(0, r.argumentEnd()-(r.end-r.start))
 	freeBuffer(r.buf)
 	r.buf, r.start, r.end, r.cmds, r.words, r.marks = nil, 0, 0, nil, nil, nil

@@ -39,14 +39,14 @@ func TestConfigSetOfServerLimits(t *testing.T) {
 	r.as(t, commandtest.BWriteSecret).part(100<<10, 100<<10-10) // The limit is checked only when a buffer grows.
 	tenant.ends()
 	// Wait until the evicted connection has closed, so that its memory doesn't cause another eviction.
-	for deadline := time.Now().Add(time.Minute); len(r.server.list()) > 2; time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(time.Minute); len(r.server.listConns()) > 2; time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatal("the connection that was cut is still there")
 		}
 	}
 	quiet := r.as(t, commandtest.AWriteSecret)
 	set("timeout 10", "+OK")
-	for _, c := range r.server.list() {
+	for _, c := range r.server.listConns() {
 		// A connection may still be finishing its last batch.
 		for deadline := time.Now().Add(time.Minute); ; time.Sleep(time.Millisecond) {
 			got := c.timeoutReason(r.Node.Views.Current(), time.Now().Add(20*time.Second))

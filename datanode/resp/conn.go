@@ -103,7 +103,7 @@ func (c *conn) begin() {
 		c.server.Log.Debug("no TLS handshake", "remote_addr", c.session.Peer.Remote, "err", err)
 		c.logRefusedHeader(err)
 		_ = c.nc.Close()
-		c.finish()
+		c.unregister()
 		return
 	}
 	c.serve(nil)
@@ -192,8 +192,8 @@ func (c *conn) nextPipeline() (cmds []redcon.Command, ok bool) {
 				return nil, false
 			}
 			// Another session may have created this session's push queue and interrupted the read.
-			if p := c.session.Pushes(); p != nil {
-				p.Release()
+			if p := c.session.PushQueue(); p != nil {
+				p.ResumeDelivery()
 				c.startPushes()
 			}
 			continue
@@ -237,12 +237,12 @@ func (c *conn) endPipeline() bool {
 // close closes and unregisters a connection that the calling goroutine serves.
 func (c *conn) close() {
 	_ = c.nc.Close()
-	c.endSending()
-	c.finish()
+	c.stopSenders()
+	c.unregister()
 }
 
-// finish unregisters a closed connection.
-func (c *conn) finish() {
+// unregister unregisters a closed connection.
+func (c *conn) unregister() {
 	s := c.server
 	s.Sessions.Remove(c.session)
 	c.leaveBarrier()
@@ -258,8 +258,8 @@ func (c *conn) finish() {
 	s.wg.Done()
 }
 
-// end closes the connection. It may be called from any goroutine.
-func (c *conn) end() {
+// requestClose closes the connection. It may be called from any goroutine.
+func (c *conn) requestClose() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.ended = true
@@ -338,7 +338,7 @@ func (c *conn) closeWithError(err error) {
 		if !c.session.RepliesSuppressed() {
 			c.session.Out.Error(p.Error())
 		}
-		c.reader.discard()
+		c.reader.freeBuffers()
 		if c.flush() == nil {
 			c.hangUpMidCommand(0)
 		}
@@ -346,7 +346,7 @@ func (c *conn) closeWithError(err error) {
 		if !c.session.RepliesSuppressed() {
 			c.session.Out.Error(errMemory)
 		}
-		rest := c.reader.discard()
+		rest := c.reader.freeBuffers()
 		if _, err := c.send(); err == nil {
 			c.freeIfEvicted()
 			c.hangUpMidCommand(rest)

@@ -55,7 +55,7 @@ func (c *conn) handOff(h *command.Handoff) (replaced, stays bool) {
 	}
 	watch := c.watchWhileDelayed
 	if c.session.Blocked() {
-		watch = c.watchPeer
+		watch = c.watchForDisconnect
 	}
 	end := watch()
 	link, err := s.Handoffs.Send(s.commands, h, func() bool { return s.draining.Load() || c.closed() || c.peerClosed() })
@@ -122,7 +122,7 @@ func (c *conn) proxy(link *handoff.Link, h *command.Handoff) (returned bool) {
 		err = c.copyInput(link, out.AvailableBuffer()[:proxyBytes], &replied)
 	}
 	if err != nil {
-		c.end()
+		c.requestClose()
 	} else {
 		_ = link.CloseWrite()
 	}
@@ -146,7 +146,7 @@ func (c *conn) writeUnexecuted(w *bufio.Writer, h *command.Handoff) {
 	}
 	_, _ = w.Write(c.reader.unparsedInput())
 	h.Commands, h.Session = nil, nil // Neither is counted as client memory, and h lives as long as the proxy.
-	c.reader.discard()
+	c.reader.freeBuffers()
 	c.session.Abandon()
 }
 
@@ -170,9 +170,9 @@ func (c *conn) copyInput(link *handoff.Link, buf []byte, replied *atomic.Bool) e
 	return nil
 }
 
-// finishOutput waits until a detached session's replies and its last push message are sent, and reports whether that has
+// awaitOutputSent waits until a detached session's replies and its last push message are sent, and reports whether that has
 // worked. Nothing else writes to the connection afterwards.
-func (c *conn) finishOutput() bool {
+func (c *conn) awaitOutputSent() bool {
 	if !c.finishSending() {
 		return false
 	}
@@ -183,7 +183,7 @@ func (c *conn) finishOutput() bool {
 // copyReplies sends the replies that are still queued on this node, and then copies those of the other node. It returns
 // the error that has ended the copy.
 func (c *conn) copyReplies(link *handoff.Link) error {
-	if !c.finishOutput() {
+	if !c.awaitOutputSent() {
 		return errEvicted
 	}
 	c.out.blockedSince.Store(0)
@@ -233,7 +233,7 @@ func (c *conn) resumeReturned(link *handoff.Link) bool {
 		return true
 	}
 	if len(next.reader.unparsed()) == 0 { // Otherwise the first command decides where the session goes.
-		next.session.HandOffSoon()
+		next.session.RequestRelocationCheck()
 	}
 	select {
 	case <-time.After(time.Duration(len(next.reader.unparsed())) * time.Second / returnedBytesPerSecond):
@@ -245,18 +245,18 @@ func (c *conn) resumeReturned(link *handoff.Link) bool {
 
 // replaceProxyConn unregisters the proxy c, and returns a new conn for its socket.
 func (s *Server) replaceProxyConn(c *conn) *conn {
-	c.endSending()
+	c.stopSenders()
 	_ = c.raw.SetReadDeadline(time.Time{}) // This undoes the last wake.
 	s.wg.Add(1)
 	s.mu.Lock()
 	next := s.newConn(c.raw, c.session.Peer, c.session.ID, func(next *conn) {
 		next.balanced = c.balanced
-		c.passReadAhead(next)
+		c.transferReadAhead(next)
 		if next.nc, next.tls = c.nc, c.tls; c.tls != nil {
 			c.tls.in.init(c.raw, &next.barrier)
 		}
 	})
 	s.mu.Unlock()
-	c.finish()
+	c.unregister()
 	return next
 }

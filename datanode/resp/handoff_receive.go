@@ -83,15 +83,15 @@ func (c *conn) returnToProxy(h *command.Handoff) {
 	s.Executor.Detach(c.session, h)
 	var sending sync.WaitGroup
 	sending.Go(func() {
-		if !c.finishOutput() || s.Handoffs.Return(c.stream, h.Session) != nil {
-			c.end()
+		if !c.awaitOutputSent() || s.Handoffs.ReturnSession(c.stream, h.Session) != nil {
+			c.requestClose()
 		}
 	})
 	rest := NewReader(nil, s.Limits.Reader)
 	rest.grown = func() error { return s.chargeConn(c, c.mem.reported+rest.bufferBytes()-startBytes, false) }
 	err := rest.loadFrom(c.stream)
 	if err != nil {
-		c.end()
+		c.requestClose()
 	}
 	if sending.Wait(); err != nil {
 		return

@@ -276,8 +276,8 @@ func (c *conn) detachFromLoop() int {
 func (c *conn) moveToGoroutine(cmds []redcon.Command) {
 	if err := c.toGoPoller(); err != nil {
 		c.server.Log.Warn("connection dropped: it can't be polled", "session", c.session.ID, "err", err)
-		c.endSending()
-		c.finish()
+		c.stopSenders()
+		c.unregister()
 		return
 	}
 	go c.serve(cmds)
@@ -315,8 +315,8 @@ func (c *conn) closeInLoop() {
 		_ = c.stream.Close()
 	}
 	c.mu.Unlock()
-	c.endSending()
-	c.finish()
+	c.stopSenders()
+	c.unregister()
 }
 
 // shutdownInLoop shuts down the socket of a connection that an event loop serves. The loop then closes the connection.
@@ -377,7 +377,7 @@ func (l *loop) poll(w *worker) bool {
 		wait := len(l.posted) == 0 && len(l.requeued) == 0
 		l.blocked, l.signaled = wait, false
 		l.mu.Unlock()
-		n := l.wait(w.events[:], wait)
+		n := l.epollWait(w.events[:], wait)
 		l.mu.Lock()
 		l.blocked = false
 		l.claimConns(w, n)
@@ -390,10 +390,10 @@ func (l *loop) poll(w *worker) bool {
 	return len(w.claimed) > 0
 }
 
-// wait calls epoll_wait and returns the number of events. It blocks only if wait is true.
-func (l *loop) wait(events []syscall.EpollEvent, wait bool) int {
+// epollWait calls epoll_wait and returns the number of events. It blocks only if wait is true.
+func (l *loop) epollWait(events []syscall.EpollEvent, wait bool) int {
 	if wait && l.preloads.Load() > 0 {
-		if n := l.wait(events, false); n > 0 {
+		if n := l.epollWait(events, false); n > 0 {
 			return n
 		}
 		// Run the loaders that this goroutine has woken. It keeps its P while it blocks in epoll_wait.

@@ -167,7 +167,7 @@ func (r *rig) parked(t *testing.T, n int) {
 }
 
 func (r *rig) parkedNow() (n int) {
-	for _, c := range r.server.list() {
+	for _, c := range r.server.listConns() {
 		c.mu.Lock()
 		if c.fd > 0 {
 			n++
@@ -258,7 +258,7 @@ func TestStalledIteration(t *testing.T) {
 // held claims every parked connection, in the order of their sessions, so that no worker of its loop serves it.
 func (r *rig) held(t *testing.T) []*conn {
 	t.Helper()
-	list := r.server.list()
+	list := r.server.listConns()
 	slices.SortFunc(list, func(a, b *conn) int { return int(a.session.ID - b.session.ID) })
 	for _, c := range list {
 		for end := time.Now().Add(time.Minute); !c.claimForWorker(); time.Sleep(time.Millisecond) {

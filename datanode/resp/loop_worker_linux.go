@@ -144,7 +144,7 @@ func (w *worker) takeOverBatches(stuck *worker) {
 	stuck.helpers.Add(1)
 	stuck.mu.Unlock()
 	defer stuck.helpers.Done()
-	w.serve(stuck)
+	w.executeUnstartedBatches(stuck)
 }
 
 // iterate is one iteration of the event loop. It reads from the worker's ready connections, executes their commands,
@@ -184,12 +184,12 @@ func (w *worker) iterate() {
 
 // execute executes the iteration's batches. If that stalls, other workers help, and execute waits for them.
 func (w *worker) execute() {
-	w.batcher.Order()
+	w.batcher.SortBatches()
 	w.mu.Lock()
 	w.open, w.of = true, w
 	w.mu.Unlock()
 	w.armStallTimer()
-	w.serve(w)
+	w.executeUnstartedBatches(w)
 	w.alarm.Stop()
 	w.mu.Lock()
 	w.open = false
@@ -197,9 +197,9 @@ func (w *worker) execute() {
 	w.helpers.Wait()
 }
 
-// serve executes the batches that no worker has started yet, and sends their replies. The parameter "of" is the worker
+// executeUnstartedBatches executes the batches that no worker has started yet, and sends their replies. The parameter "of" is the worker
 // that collected the batches, which may be w itself.
-func (w *worker) serve(of *worker) {
+func (w *worker) executeUnstartedBatches(of *worker) {
 	of.batcher.Execute(&w.scratch, w.stalls, func(r command.BatchResult) {
 		now := time.Now()
 		w.replies = w.replies[:0]
@@ -290,13 +290,13 @@ func (w *worker) collectCommands(c *conn, ready bool, now time.Time) {
 		if c.shrinkRequested.CompareAndSwap(true, false) {
 			_ = c.shrink() // Usage can only shrink, so this evicts nothing.
 		}
-		if p := c.session.Pushes(); p != nil {
+		if p := c.session.PushQueue(); p != nil {
 			p.HandToEventLoop() // Another session may have created the push queue. Make new messages wake this event loop.
-			if c.session.TakePushes() {
+			if c.session.DrainPushesToReply() {
 				w.loop.writeReplies([]reply{{conn: c}}, &w.io, now)
 				return
 			}
-			p.Release()
+			p.ResumeDelivery()
 		}
 		w.loop.releaseConn(c)
 		return

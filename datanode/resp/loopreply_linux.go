@@ -87,7 +87,7 @@ func (l *loop) handleWriteResult(r reply, n int, err error, now time.Time) {
 	c.session.Touch(now)
 	out, n := c.session.Out, max(n, 0)
 	if closing, _ := c.session.Closing(); n < out.Len() || closing || c.recordDiskWait(r.cold) || len(r.rest) > 0 {
-		out.Skip(n)
+		out.DiscardSent(n)
 		c.moveToGoroutine(r.rest)
 		return
 	}
@@ -96,8 +96,8 @@ func (l *loop) handleWriteResult(r reply, n int, err error, now time.Time) {
 		// Memory use has only shrunk. If the connection was evicted, the goroutine that evicted it also closes it.
 		_ = c.reportMemory()
 	}
-	if p := c.session.Pushes(); p != nil {
-		p.Release()
+	if p := c.session.PushQueue(); p != nil {
+		p.ResumeDelivery()
 	}
 	l.releaseConn(c)
 }

@@ -125,7 +125,7 @@ func (s *Server) openBarrier(namespace uint64) (*subscribeBarrier, error) {
 		_ = syscall.Close(ep)
 		return found.(*subscribeBarrier), nil
 	}
-	for _, c := range s.list() { // Connections that enter the namespace later call joinBarrier themselves.
+	for _, c := range s.listConns() { // Connections that enter the namespace later call joinBarrier themselves.
 		if b.has(c) {
 			b.add(c)
 		}
@@ -195,12 +195,12 @@ func (b *subscribeBarrier) add(c *conn) {
 	b.free = b.free[:len(b.free)-1]
 	b.conns[key] = c
 	c.barrier.in, c.barrier.key = b, key
-	mark := b.markOf(key)
+	mark := b.readingFlag(key)
 	c.barrier.mark.Store(mark)
 	mark.Store(true) // The connection may have read a SUBSCRIBE before it was added.
 }
 
-func (b *subscribeBarrier) markOf(key int32) *atomic.Bool {
+func (b *subscribeBarrier) readingFlag(key int32) *atomic.Bool {
 	return &b.marks[key/marksBlock][key%marksBlock]
 }
 
@@ -226,7 +226,7 @@ func (c *conn) leaveBarrierLocked() {
 	c.barrier.mark.Store(nil)
 	key := c.barrier.key
 	b.conns[key] = nil
-	b.markOf(key).Store(false)
+	b.readingFlag(key).Store(false)
 	b.free = append(b.free, key)
 	if c.stream != nil {
 		b.streams--

@@ -36,7 +36,7 @@ func TestSubscribeBeforePublish(t *testing.T) {
 	})
 	for subscribe, publish := range kinds {
 		for i := range sizetest.Pick(t, 12, 80) {
-			before := r.Registry.Total()
+			before := r.Registry.TotalOpened()
 			c := r.dial(t)
 			switch i % 4 {
 			case 1: // parked
@@ -48,7 +48,7 @@ func TestSubscribeBeforePublish(t *testing.T) {
 				c.say("PING\r\n", 1)
 				publisher.say("MULTI\r\n"+publish+" x y\r\nEXEC\r\n", 4)
 			default:
-				until(t, "connection that is accepted", func() bool { return r.Registry.Total() > before && r.settled() })
+				until(t, "connection that is accepted", func() bool { return r.Registry.TotalOpened() > before && r.settled() })
 			}
 			// Use a new channel, since a closed connection may still be subscribed to an earlier one.
 			channel := fmt.Sprint(subscribe[:2], i)
@@ -70,7 +70,7 @@ func (r *rig) settled() bool {
 	if _, watched := r.server.barriers.Load(r.server.tokenlessNamespace()); !watched {
 		return true // A barrier that is created later finds all connections.
 	}
-	for _, c := range r.server.list() {
+	for _, c := range r.server.listConns() {
 		c.barrier.mu.Lock()
 		in := c.barrier.in
 		c.barrier.mu.Unlock()

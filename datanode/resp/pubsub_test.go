@@ -341,13 +341,13 @@ func BenchmarkPublish(b *testing.B) {
 				stop := make(chan struct{})
 				go func() {
 					defer close(stop)
-					for p := s.Pushes(); p.Wait(); {
+					for p := s.PushQueue(); p.Wait(); {
 						for p.Take() != nil {
 						}
 					}
 				}()
 				defer func() {
-					s.Pushes().Close()
+					s.PushQueue().Close()
 					<-stop
 				}()
 			}

@@ -6,7 +6,7 @@ import "time"
 // goroutine isn't running. It reports whether the session is a subscriber or a monitor. Such sessions receive messages
 // all the time, and never move to an event loop.
 func (c *conn) startPushes() bool {
-	p := c.session.Pushes()
+	p := c.session.PushQueue()
 	if p == nil {
 		return false
 	}
@@ -28,7 +28,7 @@ func (c *conn) startPushes() bool {
 // stopPushes stops the goroutine that sends push messages, so that an event loop can take over that job. It returns
 // false if a write is in progress.
 func (c *conn) stopPushes() bool {
-	p := c.session.Pushes()
+	p := c.session.PushQueue()
 	if p == nil {
 		return true
 	}
@@ -42,11 +42,11 @@ func (c *conn) stopPushes() bool {
 	return true
 }
 
-// endSending stops the sending goroutines and waits for them. The socket must already be closed, so that no write
+// stopSenders stops the sending goroutines and waits for them. The socket must already be closed, so that no write
 // blocks.
-func (c *conn) endSending() {
+func (c *conn) stopSenders() {
 	c.server.Executor.BeginClose(c.session)
-	if p := c.session.Pushes(); p != nil && p.Close() {
+	if p := c.session.PushQueue(); p != nil && p.Close() {
 		if suppressed, ok := c.server.pushOverflowLog.allow(time.Now()); ok {
 			c.server.Log.Warn("connection cut: its queue of push messages overflowed", "session", c.session.ID, "remote_addr", c.session.Peer.Remote, "suppressed", suppressed)
 		}

@@ -35,8 +35,8 @@ type readAhead struct {
 	stop   func()       // Nil unless a goroutine is reading.
 }
 
-// watchPeer closes the session as soon as the client closes its side, until end is called.
-func (c *conn) watchPeer() (end func()) {
+// watchForDisconnect closes the session as soon as the client closes its side, until end is called.
+func (c *conn) watchForDisconnect() (end func()) {
 	c.stopReadingAhead()
 	return c.startReadingAhead(true)
 }
@@ -132,8 +132,8 @@ func (c *conn) takeReadAhead(b []byte) (n int) {
 	return n
 }
 
-// passReadAhead gives the input that was read ahead to the conn that continues on the same socket.
-func (c *conn) passReadAhead(next *conn) {
+// transferReadAhead gives the input that was read ahead to the conn that continues on the same socket.
+func (c *conn) transferReadAhead(next *conn) {
 	next.ahead.chunks, c.ahead.chunks = c.ahead.chunks, nil
 	next.ahead.held.Store(c.ahead.held.Swap(0))
 }

@@ -47,5 +47,5 @@ func TestCommitWaiterTimesOutOnce(t *testing.T) {
 	if n := asked.Load(); n != 1 {
 		t.Errorf("the group was waited for %d times", n)
 	}
-	b.Node.Data.Stop(store.Replica) // Stop waits for all store handles.
+	b.Node.Data.StopWrites(store.Replica) // Stop waits for all store handles.
 }

@@ -145,7 +145,7 @@ func (c *conn) send() (unsent bool, err error) {
 				return false, err
 			}
 			c.session.Touch(time.Now())
-			out.Skip(n)
+			out.DiscardSent(n)
 			left = c.tls != nil && len(c.tls.rest) > 0
 		}
 	}
@@ -158,8 +158,8 @@ func (c *conn) send() (unsent bool, err error) {
 		c.enqueue(out)
 	}
 	if closing, _ := c.session.Closing(); !closing { // No push message may follow a closing session's last reply.
-		if p := c.session.Pushes(); p != nil {
-			p.Release()
+		if p := c.session.PushQueue(); p != nil {
+			p.ResumeDelivery()
 		}
 	}
 	return len(o.pieces) > 0, nil

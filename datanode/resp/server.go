@@ -128,7 +128,7 @@ func orDefault[T comparable](v *T, d T) { *v = cmp.Or(*v, d) }
 func NewServer(c Config) *Server {
 	l := c.Limits.WithDefaults()
 	c.Limits = l
-	c.Executor.ConnLimits().Begin(l.MaxClients, l.MemoryBytes, l.IdleTimeout, l.ClientsMost)
+	c.Executor.ConnLimits().SetInitial(l.MaxClients, l.MemoryBytes, l.IdleTimeout, l.ClientsMost)
 	return &Server{Config: c, started: time.Now(), yieldThread: yield.Throttle(schedYield, 0.5), conns: make(map[*conn]struct{})}
 }
 
@@ -181,10 +181,10 @@ func (s *Server) Run(ctx context.Context) error {
 // drain closes all connections: idle ones at once, and busy ones after their current pipeline or at DrainTimeout.
 func (s *Server) drain(stop context.CancelFunc) {
 	if view := s.Views.Current(); view != nil { // The sweep may not have seen a switchover that has preceded the shutdown.
-		s.Executor.FollowPrimaries(view, true)
+		s.Executor.WakeOnPrimaryChange(view, true)
 	}
 	s.draining.Store(true)
-	for _, c := range s.list() {
+	for _, c := range s.listConns() {
 		c.wake()
 		c.session.InterruptWaits()
 	}
@@ -203,13 +203,13 @@ func (s *Server) drain(stop context.CancelFunc) {
 		s.Log.Warn("connections are cut off: they did not finish in time", "after", s.Limits.DrainTimeout)
 	}
 	stop()
-	for _, c := range s.list() {
-		c.end()
+	for _, c := range s.listConns() {
+		c.requestClose()
 	}
 	<-done
 }
 
-func (s *Server) list() []*conn {
+func (s *Server) listConns() []*conn {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.AppendSeq(make([]*conn, 0, len(s.conns)), maps.Keys(s.conns))
@@ -226,8 +226,8 @@ func (s *Server) runPeriodicChecks(ctx context.Context) {
 		changed := s.Views.Changed()
 		view, touched, ok := s.Views.ChangedNamespaces(seen)
 		if view != nil {
-			s.Executor.FollowMoves(view, touched, all || !ok)
-			s.Executor.FollowPrimaries(view, all)
+			s.Executor.HandleNamespaceMoves(view, touched, all || !ok)
+			s.Executor.WakeOnPrimaryChange(view, all)
 		}
 		if seen = view; all || !ok {
 			s.checkAllConns(view, time.Now())
@@ -236,7 +236,7 @@ func (s *Server) runPeriodicChecks(ctx context.Context) {
 			s.Executor.CloseRevokedSessions(view, touched, time.Now())
 		}
 		s.Executor.AnnounceTopologyChanges(view)
-		s.Executor.ReleaseWaiters()
+		s.Executor.UnblockIfNotPrimary()
 		s.Executor.InvalidateAfterFullSync()
 		select {
 		case <-changed:
@@ -250,7 +250,7 @@ func (s *Server) runPeriodicChecks(ctx context.Context) {
 }
 
 func (s *Server) checkAllConns(view *tenant.View, now time.Time) {
-	list := s.list()
+	list := s.listConns()
 	s.shrinkIdle(list, now)
 	s.sweepBarriers(false)
 	s.enforceMemoryLimit()

@@ -205,7 +205,7 @@ func TestVerifyDuringRestore(t *testing.T) {
 	var tx store.Tx
 	from.Namespace(source).Begin(&tx, store.TxOptions{Write: true, Exclusive: true})
 	db, key := tx.DB(0), []byte("hash")
-	hash := store.Row{Type: store.TypeHash, Spread: true, Version: tx.NewVersion(), Count: 3, ExpireMS: math.MaxInt64 / 2}
+	hash := store.Row{Type: store.TypeHash, Spread: true, Version: tx.NewCollectionVersion(), Count: 3, ExpireMS: math.MaxInt64 / 2}
 	for _, field := range [][]byte{{'a'}, {'b'}, {'c'}} {
 		tx.PutSub(db, key, hash.Version, store.SubMember, field, field)
 		hash.Bytes += store.SubSize(field, field)

@@ -42,12 +42,12 @@ func (o *restoreJob) resolveRequest(ctx context.Context) error {
 		return err
 	}
 	if o.request.GetSourceBackups() {
-		return o.findBackup(ctx, fmt.Errorf("%w: group %d owned the namespace at that time, but is down or has been removed, and the backup destination has no earlier backup of that group",
+		return o.requireCoveringBackup(ctx, fmt.Errorf("%w: group %d owned the namespace at that time, but is down or has been removed, and the backup destination has no earlier backup of that group",
 			save.ErrNotRestorable, o.sourceGroup()))
 	}
 	pointInTime, err := o.jobs.cfg.Past(ctx, o.at)
 	if errors.Is(err, save.ErrNotRestorable) {
-		return o.findBackup(ctx, err)
+		return o.requireCoveringBackup(ctx, err)
 	}
 	if err != nil {
 		return statusError(err)
@@ -82,9 +82,9 @@ func (o *restoreJob) findTarget() error {
 	return nil
 }
 
-// findBackup refuses the restore with the given reason, unless a backup covers the time. Its download may be slow, so
+// requireCoveringBackup refuses the restore with the given reason, unless a backup covers the time. Its download may be slow, so
 // that is left to the background job.
-func (o *restoreJob) findBackup(ctx context.Context, reason error) error {
+func (o *restoreJob) requireCoveringBackup(ctx context.Context, reason error) error {
 	stored, err := o.jobs.cfg.Backups.HasBackupBefore(ctx, o.sourceGroup(), o.at)
 	if err != nil || !stored {
 		return statusError(errors.Join(reason, err))
@@ -97,14 +97,14 @@ func (o *restoreJob) useSource(pointInTime *save.PointInTime) (err error) {
 	if o.source, err = o.sourceID(pointInTime.View()); err != nil {
 		return err
 	}
-	if err = o.locateSource(pointInTime.View()); err == nil {
+	if err = o.checkSourceOwnership(pointInTime.View()); err == nil {
 		o.pointInTime = pointInTime
 	}
 	return err
 }
 
-// fetch downloads the point in time from a backup.
-func (o *restoreJob) fetch(ctx context.Context) error {
+// fetchFromBackup downloads the point in time from a backup.
+func (o *restoreJob) fetchFromBackup(ctx context.Context) error {
 	o.setStep("fetch the backup")
 	pointInTime, err := o.jobs.cfg.Backups.FetchPointInTime(ctx, o.sourceGroup(), o.at, func(done, total uint64) {
 		o.jobs.updateStatus(func(r *atollpb.RestoreResponse) { r.Done, r.Most = done, total })
@@ -147,7 +147,7 @@ func (o *restoreJob) withSource(ctx context.Context, use func(context.Context, *
 	}()
 	open := o.rebuildStore
 	if o.hasRemoteSource() {
-		open = o.receive
+		open = o.receiveSourceRows
 	}
 	rows, err := open(ctx)
 	if err != nil {
@@ -167,7 +167,7 @@ func (o *restoreJob) close() error {
 // rebuildStore returns a temporary store that it rebuilds from a save or a backup, and the log after that.
 func (o *restoreJob) rebuildStore(ctx context.Context) (*store.Store, error) {
 	if o.pointInTime == nil {
-		if err := o.fetch(ctx); err != nil {
+		if err := o.fetchFromBackup(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -281,9 +281,9 @@ func (o *restoreJob) commitStaged(stage *store.Stage, rows *store.Store) error {
 	}
 	defer in.Leave()
 	var tx store.Tx
-	options := store.TxOptions{Write: true, Exclusive: true, Revision: o.view.Revision(), Patient: true, Admission: new(o.placementOf(o.target))}
+	options := store.TxOptions{Write: true, Exclusive: true, Revision: o.view.Revision(), Patient: true, Admission: new(o.namespacePlacement(o.target))}
 	if !o.store.Namespace(o.target.ID).Begin(&tx, options) { // A move has sealed the target since the restore began.
-		return fmt.Errorf("group %d no longer serves namespace %s: %w", o.group, o.target.Name, tx.CopyError())
+		return fmt.Errorf("group %d no longer serves namespace %s: %w", o.group, o.target.Name, tx.PlacementError())
 	}
 	defer tx.End()
 	defer tx.UseStoreListeners()() // Invalidates the caches of clients that use tracking.

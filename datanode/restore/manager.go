@@ -154,7 +154,7 @@ func (j *Jobs) prepare(ctx context.Context, s *store.Store, r *atollpb.RestoreRe
 	}
 	j.runner.Lock()
 	defer j.runner.Unlock()
-	switch err := j.runner.Ready(); {
+	switch err := j.runner.CheckReady(); {
 	case errors.Is(err, job.ErrClosed):
 		return status.Error(codes.Unavailable, "the node is shutting down")
 	case err != nil:

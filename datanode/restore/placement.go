@@ -34,26 +34,26 @@ func (o *restoreJob) hasRemoteSource() bool {
 // checkTarget returns a gRPC status error unless this group owns the target, and no move of the target is under way.
 func (o *restoreJob) checkTarget(n *tenant.Namespace) error {
 	switch {
-	case n.Owner() != o.group:
-		return status.Errorf(codes.FailedPrecondition, "namespace %s is in group %d now, not in group %d: repeat the command", n.Name, n.Owner(), o.group)
+	case n.OwnerGroupID() != o.group:
+		return status.Errorf(codes.FailedPrecondition, "namespace %s is in group %d now, not in group %d: repeat the command", n.Name, n.OwnerGroupID(), o.group)
 	case placement.Moving(n.Placement):
 		return status.Errorf(codes.FailedPrecondition, "namespace %s is being moved from group %d to group %d: wait for the move or cancel it, or restore into a new namespace (--into)",
 			n.Name, o.group, n.Placement.GetRequest().GetTarget())
 	}
-	if err := placement.Check(o.placementOf(n), o.store.CopyState(n.ID)); err != nil {
+	if err := placement.Check(o.namespacePlacement(n), o.store.CopyState(n.ID)); err != nil {
 		return status.Errorf(codes.FailedPrecondition, "group %d doesn't serve namespace %s: %v", o.group, n.Name, err)
 	}
 	return nil
 }
 
-// placementOf returns what the job's view says about a namespace that this group owns.
-func (o *restoreJob) placementOf(n *tenant.Namespace) placement.Admission {
-	return placement.Admission{Group: n.Owner(), Revision: o.view.Revision(), History: o.view.Cluster().GetMetadataHistoryId(), Placement: n.Placement}
+// namespacePlacement returns what the job's view says about a namespace that this group owns.
+func (o *restoreJob) namespacePlacement(n *tenant.Namespace) placement.Admission {
+	return placement.Admission{Group: n.OwnerGroupID(), Revision: o.view.Revision(), History: o.view.Cluster().GetMetadataHistoryId(), Placement: n.Placement}
 }
 
-// locateSource returns a gRPC status error unless the metadata says that the source's group owned it at the requested
+// checkSourceOwnership returns a gRPC status error unless the metadata says that the source's group owned it at the requested
 // time. then is a view from before that time. It is used if the present record doesn't reach back to that time.
-func (o *restoreJob) locateSource(then *tenant.View) error {
+func (o *restoreJob) checkSourceOwnership(then *tenant.View) error {
 	n := o.view.Namespace(o.source)
 	o.unrecorded = n == nil || mayBeForgotten(n.Placement, o.request.GetAtMs())
 	if n == nil || o.allowsUnrecordedMove() {

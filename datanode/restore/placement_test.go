@@ -45,7 +45,7 @@ func TestSourceMustHaveBeenServed(t *testing.T) {
 		if c.inPlace {
 			o.target = view.Namespace(source)
 		}
-		err := o.locateSource(view)
+		err := o.checkSourceOwnership(view)
 		if err == nil {
 			err = o.checkSource(rows)
 		}
@@ -74,7 +74,7 @@ func TestPurgedSourceThatMovedAfterTheSave(t *testing.T) {
 		rows := storetest.Open(t)
 		setCopy(t, rows, source, c.rows)
 		o := &restoreJob{group: c.group, view: viewOf(t), source: source, request: &atollpb.RestoreRequest{Source: "shop", AtMs: 500, GroupNamed: c.named}}
-		err := o.locateSource(saved)
+		err := o.checkSourceOwnership(saved)
 		if err == nil {
 			err = o.checkSource(rows)
 		}
@@ -110,7 +110,7 @@ func TestSourceWithForgottenOwners(t *testing.T) {
 			setCopy(t, rows, source, c.rows)
 		}
 		o := &restoreJob{group: c.group, view: view, source: source, request: &atollpb.RestoreRequest{Source: "shop", AtMs: 500, GroupNamed: c.named}}
-		err := o.locateSource(viewOf(t))
+		err := o.checkSourceOwnership(viewOf(t))
 		if err == nil {
 			err = o.checkSource(rows)
 		}

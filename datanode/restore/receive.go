@@ -21,12 +21,12 @@ import (
 // pastStream is the receiving end of Jobs.Send.
 type pastStream = grpc.ServerStreamingClient[atollpb.PastFrame]
 
-// receive returns a temporary store with the rows that the source's group sends.
-func (o *restoreJob) receive(ctx context.Context) (rows *store.Store, err error) {
+// receiveSourceRows returns a temporary store with the rows that the source's group sends.
+func (o *restoreJob) receiveSourceRows(ctx context.Context) (rows *store.Store, err error) {
 	defer recoverTx(&err)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	stream, err := o.askSourceGroup(ctx)
+	stream, err := o.openSourceStream(ctx)
 	var header *atollpb.PastHeader
 	for err == nil && header == nil {
 		var frame *atollpb.PastFrame
@@ -53,8 +53,8 @@ func (o *restoreJob) receive(ctx context.Context) (rows *store.Store, err error)
 	return rows, o.loadRows(stream, header, rows)
 }
 
-// askSourceGroup opens the stream from the primary of the source's group.
-func (o *restoreJob) askSourceGroup(ctx context.Context) (pastStream, error) {
+// openSourceStream opens the stream from the primary of the source's group.
+func (o *restoreJob) openSourceStream(ctx context.Context) (pastStream, error) {
 	primary := o.view.Node(o.view.Group(o.sourceGroup()).GetPrimary())
 	if primary == nil {
 		return nil, errors.New("it has no primary")

@@ -78,7 +78,7 @@ func (c *Cache) GetOrCompile(source []byte) (*Script, error) {
 	if s := c.lookup(Sum(source)); s != nil {
 		return s, nil
 	}
-	return c.take(compileScript(source, c.Memory))
+	return c.insertCompiled(compileScript(source, c.Memory))
 }
 
 // GetOrCompileLibrary is like GetOrCompile for the library whose code has the SHA-1 sum. It only calls code if the library must be
@@ -87,10 +87,10 @@ func (c *Cache) GetOrCompileLibrary(sum SHA, code func() []byte) (*Script, error
 	if s := c.lookup(sum); s != nil {
 		return s, nil
 	}
-	return c.take(compileLibrary(code(), c.Memory))
+	return c.insertCompiled(compileLibrary(code(), c.Memory))
 }
 
-func (c *Cache) take(s *Script, code *Code, err error) (*Script, error) {
+func (c *Cache) insertCompiled(s *Script, code *Code, err error) (*Script, error) {
 	if err != nil {
 		return nil, err
 	}
@@ -161,14 +161,14 @@ func (c *Cache) Code(s *Script, source func() []byte) (*Code, error) {
 func (c *Cache) insert(s *Script, code *Code, pin bool) (*Script, error) {
 	for {
 		cached, err := c.add(s, code, pin)
-		if !c.reclaimAfter(code.bytes, err) {
+		if !c.reclaimForRetry(code.bytes, err) {
 			return cached, err
 		}
 	}
 }
 
-// reclaimAfter reports whether err is a refusal by the budget, and Reclaim has freed memory for a retry.
-func (c *Cache) reclaimAfter(bytes int, err error) bool {
+// reclaimForRetry reports whether err is a refusal by the budget, and Reclaim has freed memory for a retry.
+func (c *Cache) reclaimForRetry(bytes int, err error) bool {
 	refused, ok := errors.AsType[*budget.Error](err)
 	return ok && c.Reclaim != nil && c.Reclaim(bytes, refused)
 }
@@ -184,7 +184,7 @@ func (c *Cache) add(s *Script, code *Code, pin bool) (*Script, error) {
 		return cached, nil
 	}
 	if err := c.retain(code.bytes); err != nil {
-		c.remember(s)
+		c.markRecent(s)
 		return s, err
 	}
 	if c.by == nil {
@@ -207,7 +207,7 @@ func (c *Cache) retain(bytes int) error {
 	if c.closed {
 		return errClosed
 	}
-	return c.Memory.Retain(bytes)
+	return c.Memory.ChargeRetained(bytes)
 }
 
 func (c *Cache) addBytes(bytes int) {
@@ -216,8 +216,8 @@ func (c *Cache) addBytes(bytes int) {
 	}
 }
 
-// remember makes a script the newest of the recent ones.
-func (c *Cache) remember(s *Script) {
+// markRecent makes a script the newest of the recent ones.
+func (c *Cache) markRecent(s *Script) {
 	c.recent = slices.DeleteFunc(c.recent, func(old *Script) bool { return old.SHA == s.SHA })
 	if len(c.recent) == recentMax {
 		c.recent = slices.Delete(c.recent, 0, 1)
@@ -246,7 +246,7 @@ func (c *Cache) remove(s *Script) {
 func (c *Cache) evict() {
 	s := c.used.Back().Value.(*Script)
 	c.remove(s)
-	c.remember(s)
+	c.markRecent(s)
 }
 
 // EvictHalf evicts the least recently used scripts until the evictable bytes are halved.
@@ -263,7 +263,7 @@ func (c *Cache) EvictHalf() {
 func (c *Cache) SetIndexBytes(bytes int) error {
 	for {
 		more, err := c.resizeIndex(bytes)
-		if !c.reclaimAfter(more, err) {
+		if !c.reclaimForRetry(more, err) {
 			return err
 		}
 	}

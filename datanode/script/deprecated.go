@@ -16,3 +16,6 @@ func (s *Script) SetAlone() { s.ExcludeFromSharedBatches() }
 
 // Deprecated: Use NeedsOwnBatch.
 func (s *Script) Alone() bool { return s.NeedsOwnBatch() }
+
+// Deprecated: Use ReservedBytes.
+func (e *Engine) Held() int { return e.ReservedBytes() }

@@ -164,7 +164,7 @@ func (e *Engine) acquireState() (*state, error) {
 		return s, nil
 	}
 	s := &state{engine: e, lua: lua.New(), out: family.NewReply(0)}
-	if err := errors.Join(s.lua.OpenLibraries(), s.openRedis(), s.openEnvironments()); err != nil {
+	if err := errors.Join(s.lua.OpenLibraries(), s.registerRedisLibrary(), s.openEnvironments()); err != nil {
 		return nil, fmt.Errorf("prepare an interpreter: %w", err)
 	}
 	s.lua.Caught = caught
@@ -175,7 +175,7 @@ func (e *Engine) acquireState() (*state, error) {
 }
 
 func (s *state) begin(x *Execution) {
-	s.chargeTo(x.Memory)
+	s.switchAccount(x.Memory)
 	s.queue = cmp.Or(x.Turns, &s.engine.sharedQueue)
 	s.host, s.resp, s.ended, s.reusable = x.Host, 2, nil, false
 	s.began = time.Since(s.engine.since)
@@ -188,7 +188,7 @@ const retainedBytes = 64 << 10 // The bytes of buffers that a pooled state retai
 // release clears a state and returns it to the pool, from which any namespace may take it.
 func (e *Engine) release(s *state) {
 	s.slot.release()
-	s.chargeTo(nil)
+	s.switchAccount(nil)
 	if !s.reusable {
 		return
 	}

@@ -36,8 +36,8 @@ const (
 // ErrMemory is the reply to a script whose values exceed the bound for one script.
 var ErrMemory = family.Error("ERR the script exceeds the memory limit for one script, which is a sixteenth of client-memory; nothing was written")
 
-// Held returns how many bytes are reserved for the Lua values of running scripts. Short scripts with few values reserve none.
-func (e *Engine) Held() int { return int(e.held.Load()) }
+// ReservedBytes returns how many bytes are reserved for the Lua values of running scripts. Short scripts with few values reserve none.
+func (e *Engine) ReservedBytes() int { return int(e.held.Load()) }
 
 // reserve sets the memory reserved for the script's Lua values to bytes, and charges or releases the difference.
 func (s *state) reserve(bytes int) error {
@@ -67,8 +67,8 @@ func (s *state) reserveLists(x *Execution) error {
 	return s.reserve(heapFree + bytes)
 }
 
-// chargeTo releases all memory that the state has charged, and makes a the account for further charges.
-func (s *state) chargeTo(a *budget.Account) {
+// switchAccount releases all memory that the state has charged, and makes a the account for further charges.
+func (s *state) switchAccount(a *budget.Account) {
 	if s.reserved > 0 {
 		s.engine.held.Add(-int64(s.reserved))
 	}

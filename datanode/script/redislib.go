@@ -27,8 +27,8 @@ const (
 	LogWarning
 )
 
-// openRedis makes the table redis, which scripts also find as server.
-func (s *state) openRedis() error {
+// registerRedisLibrary makes the table redis, which scripts also find as server.
+func (s *state) registerRedisLibrary() error {
 	t := s.lua.NewTable(0, 24)
 	err := s.lua.Register(t, map[string]lua.Function{
 		"call":  func(c *lua.Call) error { return s.call(c, false) },

@@ -41,14 +41,14 @@ func (p *parser) parseValue() lua.Value {
 	}
 	switch t.Kind {
 	case '$':
-		return p.lua.Bytes(t.Text)
+		return p.lua.StringFromBytes(t.Text)
 	case ':':
 		n, _ := strconv.ParseInt(string(t.Text), 10, 64)
 		return lua.Number(float64(n))
 	case '+':
-		return p.singleFieldTable(nameOK, p.lua.Bytes(t.Text))
+		return p.singleFieldTable(nameOK, p.lua.StringFromBytes(t.Text))
 	case '-':
-		return p.singleFieldTable(nameErr, p.lua.Bytes(t.Text))
+		return p.singleFieldTable(nameErr, p.lua.StringFromBytes(t.Text))
 	case '*':
 		return p.parseArray(t.N)
 	case '%':
@@ -61,10 +61,10 @@ func (p *parser) parseValue() lua.Value {
 		f, _ := strconv.ParseFloat(string(t.Text), 64)
 		return p.singleFieldTable(nameDouble, lua.Number(f))
 	case '(':
-		return p.singleFieldTable(nameBig, p.lua.Bytes(t.Text))
+		return p.singleFieldTable(nameBig, p.lua.StringFromBytes(t.Text))
 	case '=':
-		v := p.singleFieldTable(nameFormat, p.lua.Bytes(t.Text[:3]))
-		p.noteError(v.AsTable().Set(nameString, p.lua.Bytes(t.Text[4:])))
+		v := p.singleFieldTable(nameFormat, p.lua.StringFromBytes(t.Text[:3]))
+		p.noteError(v.AsTable().Set(nameString, p.lua.StringFromBytes(t.Text[4:])))
 		return p.singleFieldTable(nameVerbatim, v)
 	}
 	return lua.Nil // the null of RESP3

@@ -26,7 +26,7 @@ func FuzzSandbox(f *testing.F) {
 	f.Fuzz(func(t *testing.T, seed uint64) {
 		source := hostile(rand.New(rand.NewPCG(seed, 0)))
 		run(t, e, compile(t, source), 5*time.Millisecond)
-		if held := e.Held(); held != 0 {
+		if held := e.ReservedBytes(); held != 0 {
 			t.Errorf("%s\nholds %d bytes after its end", source, held)
 		}
 		if got := run(t, e, look, time.Minute); got != untouched {
@@ -91,7 +91,7 @@ func (h *testHost) Allows([][]byte) (allowed, known bool) { return true, true }
 func (h *testHost) Log(int, string) {}
 
 func (h *testHost) Goes(on time.Duration) error {
-	if held := h.engine.Held(); held > memoryTest {
+	if held := h.engine.ReservedBytes(); held > memoryTest {
 		h.tb.Errorf("a script holds %d bytes", held)
 	}
 	if on > h.most {

@@ -78,9 +78,9 @@ type FreezePoint struct {
 	once     sync.Once
 }
 
-// Freeze creates a freeze point at the last applied entry. It returns ErrFrozen if another freeze point exists, and
+// NewFreezePoint creates a freeze point at the last applied entry. It returns ErrFrozen if another freeze point exists, and
 // ErrClosed if the store is closed.
-func (s *Store) Freeze() (*FreezePoint, error) {
+func (s *Store) NewFreezePoint() (*FreezePoint, error) {
 	if !s.life.addUser() {
 		return nil, ErrClosed
 	}
@@ -130,7 +130,7 @@ func (s *Store) CopyLog(ctx context.Context, dir string, from Applied, index uin
 		return ErrClosed
 	}
 	defer s.life.users.Done()
-	o := s.opts.log()
+	o := s.opts.logOptions()
 	o.Dir = s.opts.FS.PathJoin(dir, logDir)
 	if err := o.FS.MkdirAll(o.Dir, 0o755); err != nil {
 		return fmt.Errorf("copy the log: %w", err)

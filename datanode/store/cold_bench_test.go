@@ -77,7 +77,7 @@ func BenchmarkColdMembers(b *testing.B) {
 	for from := 0; from < members; from += 4096 {
 		write(b, s, tenant, func(tx *store.Tx) {
 			if from == 0 {
-				version = tx.NewVersion()
+				version = tx.NewCollectionVersion()
 				tx.Put(tx.DB(0), []byte("hash"), store.Row{Type: store.TypeHash, Spread: true, Version: version, Count: members})
 			}
 			for i := range 4096 {

@@ -118,9 +118,9 @@ func (c *committer) checkPrimary() error {
 	return c.checkRole()
 }
 
-// Writable returns the error that Commit would now return for a transaction that adds data, or nil if the store accepts
+// CheckWritable returns the error that Commit would now return for a transaction that adds data, or nil if the store accepts
 // writes. It doesn't write anything.
-func (s *Store) Writable() error {
+func (s *Store) CheckWritable() error {
 	if s.dirs.lost.Load() != nil {
 		return ErrLost
 	}
@@ -279,7 +279,7 @@ func (s *Store) writeCommitGroup(group []*Tx, epoch uint64) (err error) {
 	st := s.applied.Load()
 	*e = replog.Entry{
 		Kind: group[0].entry.kind, Subject: group[0].entry.subject, Epoch: epoch, Index: st.Index + 1,
-		CommitIndex: s.log.CommitIndexAt(st.Index), TimeMS: group[0].clock, Versions: s.versions.Load(), Deltas: c.deltas[:0],
+		CommitIndex: s.log.CommitIndexGivenLast(st.Index), TimeMS: group[0].clock, Versions: s.versions.Load(), Deltas: c.deltas[:0],
 	}
 	count, size, durable := uint32(0), entryMax, false
 	for _, tx := range group {

@@ -20,7 +20,7 @@ func TestManySmallRows(t *testing.T) {
 	s := storetest.Open(t)
 	put := func(key string) {
 		write(t, s, tenant, func(tx *store.Tx) {
-			row := store.Row{Type: store.TypeHash, Spread: true, Version: tx.NewVersion()}
+			row := store.Row{Type: store.TypeHash, Spread: true, Version: tx.NewCollectionVersion()}
 			for i := range 4000 {
 				f := fmt.Appendf(nil, "%s%04d", key, i)
 				tx.PutSub(tx.DB(0), []byte(key), row.Version, store.SubMember, f, nil)

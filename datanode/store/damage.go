@@ -64,11 +64,11 @@ func (s *Store) RecordIfCorruption(err error) {
 	s.opts.Logger.Error("damage was found: this store takes no writes any more; `atoll debug verify` lists what is affected", "err", err.Error())
 }
 
-// LogUnreadable must be called when the log entry at index can't be read. It first flushes the write buffers. If Pebble
+// ReportUnreadableEntry must be called when the log entry at index can't be read. It first flushes the write buffers. If Pebble
 // then has all entries of the damaged log segment, the log is dropped up to the end of that segment, and replicas that
 // still need it will do a full sync. If not, the store is marked as damaged. After a failed step, the next reader that
 // reaches the entry tries again.
-func (s *Store) LogUnreadable(ctx context.Context, index uint64, why error) {
+func (s *Store) ReportUnreadableEntry(ctx context.Context, index uint64, why error) {
 	if errors.Is(why, replog.ErrGone) || errors.Is(why, replog.ErrClosed) || !s.life.addUser() {
 		return
 	}
@@ -91,8 +91,8 @@ func (s *Store) LogUnreadable(ctx context.Context, index uint64, why error) {
 	}
 }
 
-// Damaged returns the first corruption that was found since the store was opened, or nil.
-func (s *Store) Damaged() error {
+// FirstCorruption returns the first corruption that was found since the store was opened, or nil.
+func (s *Store) FirstCorruption() error {
 	if err := s.health.damage.Load(); err != nil {
 		return *err
 	}

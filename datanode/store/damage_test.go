@@ -253,7 +253,7 @@ func (h *corruptor) read(o store.Options, must int, what string) (refused error)
 			}
 		}
 	}
-	if refused != nil && s.Damaged() == nil {
+	if refused != nil && s.FirstCorruption() == nil {
 		h.t.Fatalf("%s: a read fails with %v, and the store isn't damaged", what, refused)
 	}
 	return refused
@@ -384,7 +384,7 @@ func TestDamageOfRunningStore(t *testing.T) {
 	if v, err := readKey(s, 8, 0, "k"); err != nil || len(v.data) != 64<<10 {
 		t.Errorf("what is whole reads as %d bytes, %v", len(v.data), err)
 	}
-	if s.Damaged() == nil {
+	if s.FirstCorruption() == nil {
 		t.Error("the store doesn't know")
 	}
 	if err := put(s, 8, "other", []byte("v")); !errors.Is(err, store.ErrReadOnly) {
@@ -420,7 +420,7 @@ func TestPurgeBesideDamage(t *testing.T) {
 			if err := s.PurgeNamespace(8, 0); err != nil {
 				t.Fatal(err)
 			}
-			for deadline := time.Now().Add(time.Minute); s.Damaged() == nil && len(s.PurgedNamespaces()) == 0; time.Sleep(time.Millisecond) {
+			for deadline := time.Now().Add(time.Minute); s.FirstCorruption() == nil && len(s.ReclaimedNamespaces()) == 0; time.Sleep(time.Millisecond) {
 				if time.Now().After(deadline) {
 					t.Fatal("the purge's space is not looked at")
 				}

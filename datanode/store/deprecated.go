@@ -1,6 +1,7 @@
 package store
 
 import (
+	"context"
 	"iter"
 
 	"github.com/atolldb/atoll/datanode/internal/evict"
@@ -145,8 +146,8 @@ func (s *Store) Copies() (ids []uint64) { return s.MovedNamespaces() }
 // Deprecated: Use ImportingNamespaces.
 func (s *Store) Importing() []uint64 { return s.ImportingNamespaces() }
 
-// Deprecated: Use PurgedNamespaces.
-func (s *Store) Purged() []uint64 { return s.PurgedNamespaces() }
+// Deprecated: Use ReclaimedNamespaces.
+func (s *Store) Purged() []uint64 { return s.ReclaimedNamespaces() }
 
 // Deprecated: Use NewChecksumSnapshot.
 func (s *Store) Look(namespace uint64, at func(index uint64) bool) (*ChecksumSnapshot, error) {
@@ -201,16 +202,16 @@ func (tx *Tx) Adopt(list []DetachedDatabase) error { return tx.AttachKeyspaces(l
 // Deprecated: Use AttachStage.
 func (tx *Tx) AdoptStage(g *Stage) error { return tx.AttachStage(g) }
 
-// Deprecated: Use CanUseListPages.
-func (tx *Tx) Paged(db DB, key []byte) bool { return tx.CanUseListPages(db, key) }
+// Deprecated: Use CanUseListPageCache.
+func (tx *Tx) Paged(db DB, key []byte) bool { return tx.CanUseListPageCache(db, key) }
 
 // Deprecated: Use EachListElement.
 func (tx *Tx) Elements(db DB, key []byte, version, from uint64, n int64, fn func(value []byte) bool) {
 	tx.EachListElement(db, key, version, from, n, fn)
 }
 
-// Deprecated: Use CopyError.
-func (tx *Tx) Refused() error { return tx.CopyError() }
+// Deprecated: Use PlacementError.
+func (tx *Tx) Refused() error { return tx.PlacementError() }
 
 // Deprecated: Use FunctionsDB.
 func (tx *Tx) Functions() DB { return tx.FunctionsDB() }
@@ -227,8 +228,8 @@ func (tx *Tx) Imports(still bool) { tx.MarkImport(still) }
 // Deprecated: Use ExpirySuspended.
 func (tx *Tx) Still() bool { return tx.ExpirySuspended() }
 
-// Deprecated: Use LockFreeSignal.
-func (tx *Tx) Freed() <-chan struct{} { return tx.LockFreeSignal() }
+// Deprecated: Use LockReleased.
+func (tx *Tx) Freed() <-chan struct{} { return tx.LockReleased() }
 
 // Deprecated: Use HoldsExclusive.
 func (tx *Tx) Locks(hash uint64) bool { return tx.HoldsExclusive(hash) }
@@ -280,8 +281,8 @@ func (tx *Tx) ExpectMember(db DB, key []byte, version uint64, name []byte) {
 // Deprecated: Use Prefetch.
 func (tx *Tx) Gather() { tx.Prefetch() }
 
-// Deprecated: Use CountExpiredFields.
-func (tx *Tx) FieldsEnded(n int) { tx.CountExpiredFields(n) }
+// Deprecated: Use RecordExpiredFields.
+func (tx *Tx) FieldsEnded(n int) { tx.RecordExpiredFields(n) }
 
 // Deprecated: Use ReleaseWorking.
 func (tx *Tx) Release(n int) { tx.ReleaseWorking(n) }
@@ -359,3 +360,62 @@ func (tx *Tx) Growth() Counters { return tx.CounterGrowth() }
 
 // Deprecated: Use LikelyInMemory.
 func (e *Evictor) InMemory() bool { return e.LikelyInMemory() }
+
+// Deprecated: Use CheckWritable.
+func (s *Store) Writable() error { return s.CheckWritable() }
+
+// Deprecated: Use StopWrites.
+func (s *Store) Stop(to Role) { s.StopWrites(to) }
+
+// Deprecated: Use WriteMoveBatch.
+func (s *Store) WriteBatch(namespace, move uint64, batch []byte) error {
+	return s.WriteMoveBatch(namespace, move, batch)
+}
+
+// Deprecated: Use SyncMoveBatches.
+func (s *Store) SyncBatches(namespace, move uint64) error { return s.SyncMoveBatches(namespace, move) }
+
+// Deprecated: Use ReportUnreadableEntry.
+func (s *Store) LogUnreadable(ctx context.Context, index uint64, why error) {
+	s.ReportUnreadableEntry(ctx, index, why)
+}
+
+// Deprecated: Use FirstCorruption.
+func (s *Store) Damaged() error { return s.FirstCorruption() }
+
+// Deprecated: Use NewFreezePoint.
+func (s *Store) Freeze() (*FreezePoint, error) { return s.NewFreezePoint() }
+
+// Deprecated: Use SizeExceeds.
+func (tx *Tx) Full(bytes int) bool { return tx.SizeExceeds(bytes) }
+
+// Deprecated: Use CachedCollectionVersion.
+func (tx *Tx) CachedVersion(db DB, key []byte) (version uint64, ok bool) {
+	return tx.CachedCollectionVersion(db, key)
+}
+
+// Deprecated: Use NewCollectionVersion.
+func (tx *Tx) NewVersion() uint64 { return tx.NewCollectionVersion() }
+
+// Deprecated: Use AbandonCollectionVersion.
+func (tx *Tx) DropVersion(version uint64) { tx.AbandonCollectionVersion(version) }
+
+// Deprecated: Use IdleSeconds.
+func (tx *Tx) Idle(db DB, key []byte) (seconds int64, ok bool) { return tx.IdleSeconds(db, key) }
+
+// Deprecated: Use SetIdleSeconds.
+func (tx *Tx) SetIdle(db DB, key []byte, seconds int64) { tx.SetIdleSeconds(db, key, seconds) }
+
+// Deprecated: Use LogIndex.
+func (tx *Tx) Index() uint64 { return tx.LogIndex() }
+
+// Deprecated: Use CollectionVersion.
+func (p *Preload) Version(db int, key []byte) (version uint64, ok bool) {
+	return p.CollectionVersion(db, key)
+}
+
+// Deprecated: Use ReadAndWait.
+func (p *Preload) Wait() { p.ReadAndWait() }
+
+// Deprecated: Use AppendHashes.
+func (w *Watched) Hashes(dst []uint64) []uint64 { return w.AppendHashes(dst) }

@@ -108,7 +108,7 @@ func (s *Store) backOffReclaim(ctx context.Context, err error) {
 // Pebble's Excise would be faster, but it mistakes a failed read at the edge of the range for the end of the sstable,
 // and then loses the neighbouring rows.
 func (s *Store) reclaimDeletedRanges(ctx context.Context) error {
-	if s.Damaged() != nil { // Don't risk compacting a corrupt store just to free space.
+	if s.FirstCorruption() != nil { // Don't risk compacting a corrupt store just to free space.
 		return nil
 	}
 	s.removed.mu.Lock()

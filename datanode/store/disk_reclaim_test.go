@@ -144,7 +144,7 @@ func TestKeyspaceCompactionDoesNotDelayPurges(t *testing.T) {
 	if err := s.PurgeNamespace(otherTenant, 0); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the purge", func() bool { return len(s.PurgedNamespaces()) == 1 })
+	eventually(t, "the purge", func() bool { return len(s.ReclaimedNamespaces()) == 1 })
 }
 
 func removeKeys(tx *store.Tx, keys int, name func(int) []byte) {

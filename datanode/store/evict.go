@@ -19,7 +19,7 @@ type Evictor struct {
 	tracker *evict.Tracker
 	cursor  keyCursor
 	epoch   uint64 // The epoch of the last eviction.
-	// lockFreed is Tx.LockFreeSignal of the last Begin that failed. Until it is closed, Evict skips locked victims.
+	// lockFreed is Tx.LockReleased of the last Begin that failed. Until it is closed, Evict skips locked victims.
 	lockFreed <-chan struct{}
 	// missScore rises by missWeight for each victim that the row cache lacks, and falls by one for each victim.
 	missScore atomic.Int64
@@ -115,20 +115,20 @@ func (e *Evictor) Evict(sc *EvictScratch, goal Counters) (freed Counters, err er
 		e.tracker.EndSelection(&sc.victims, keys, err == nil)
 	}()
 	defer n.store.recoverBackground(&err)
-	if e.tracker.Select(&sc.victims, &e.cursor, int(want), keys); len(sc.victims.List) == 0 {
+	if e.tracker.SelectVictims(&sc.victims, &e.cursor, int(want), keys); len(sc.victims.List) == 0 {
 		return freed, nil
 	}
 	victims := sc.victims.List
 	if skipLocked {
-		if victims = n.unlockedVictims(victims); len(victims) == 0 {
+		if victims = n.partitionUnlockedVictims(victims); len(victims) == 0 {
 			return freed, ErrLocked
 		}
 	}
 	return e.deleteVictims(sc, victims, goal)
 }
 
-// unlockedVictims moves the victims whose locks are free to the front, in their order, and returns that prefix.
-func (n *Namespace) unlockedVictims(victims []evict.Victim) []evict.Victim {
+// partitionUnlockedVictims moves the victims whose locks are free to the front, in their order, and returns that prefix.
+func (n *Namespace) partitionUnlockedVictims(victims []evict.Victim) []evict.Victim {
 	if !n.gate.TryRLock() {
 		return nil
 	}
@@ -145,7 +145,7 @@ func (n *Namespace) unlockedVictims(victims []evict.Victim) []evict.Victim {
 }
 
 // stillLocked reports whether the lock on which a Begin has given up is still held. freed points to that transaction's
-// Tx.LockFreeSignal, or to nil.
+// Tx.LockReleased, or to nil.
 func stillLocked(freed *<-chan struct{}) bool {
 	select {
 	case <-*freed:
@@ -163,7 +163,7 @@ func (e *Evictor) deleteVictims(sc *EvictScratch, victims []evict.Victim, goal C
 		sc.hashes = append(sc.hashes, HashKey(victims[i].DB, victims[i].Name))
 	}
 	if !n.Begin(tx, TxOptions{Write: true, Hashes: sc.hashes, Revision: sc.Revision, Frees: true, Gathered: true, Waits: sc.Waits}) {
-		e.lockFreed = tx.LockFreeSignal()
+		e.lockFreed = tx.LockReleased()
 		return freed, ErrLocked
 	}
 	defer tx.End()
@@ -181,7 +181,7 @@ func (e *Evictor) deleteVictims(sc *EvictScratch, victims []evict.Victim, goal C
 		v := &victims[i]
 		db := tx.DB(v.DB)
 		p, read := tx.peekOrReadKeyRow(db, v.Name)
-		if v.Gone = !p.exists || !e.tracker.Evictable(p.expires()); v.Gone || !e.tracker.UnusedSinceSelect(v) {
+		if v.Gone = !p.exists || !e.tracker.Evictable(p.hasExpiry()); v.Gone || !e.tracker.UnusedSinceSelect(v) {
 			continue
 		}
 		if freed.add(p.old, 1); read {

@@ -294,7 +294,7 @@ func (s *Store) TakePreloads(n int) (queues []string) {
 	s.reads.pool.mu.Lock()
 	defer s.reads.pool.mu.Unlock()
 	for range n {
-		r, _ := s.reads.pool.take()
+		r, _ := s.reads.pool.takeChunk()
 		name := fmt.Sprint(r.queue.ns.id)
 		if r.queue.sweeper {
 			name += " sweeper"

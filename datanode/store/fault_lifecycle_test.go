@@ -228,7 +228,7 @@ func (l *faultRun) purge() {
 	id := l.w.ops[len(l.w.ops)-1].purge
 	eventually(l.t, "the namespace to be purged", func() bool {
 		happened, _ := l.fault.failed()
-		return happened || slices.Contains(l.s.PurgedNamespaces(), id)
+		return happened || slices.Contains(l.s.ReclaimedNamespaces(), id)
 	})
 }
 

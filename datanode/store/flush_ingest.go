@@ -34,7 +34,7 @@ func (s *Store) ingest(ctx context.Context, b *writebuffer.Buffer, whole bool) e
 		if err != nil {
 			return err
 		}
-		t.splitter = newTableSplitter(b.Samples(), levels)
+		t.splitter = newTableSplitter(b.SampleKeys(), levels)
 	}
 	err := b.All(t.deleteRange, t.set)
 	if err == nil {

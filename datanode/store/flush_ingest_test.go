@@ -121,8 +121,8 @@ func TestFlushWithDamagedTable(t *testing.T) {
 	s := reopenStore(t, o) // Has no memory for a key filter, whose scan would also hit the damage.
 	write(t, s, 7, func(tx *store.Tx) { putEntries(tx, 0, manyRows, 1) })
 	flushBuffers(t, s)
-	if s.Damaged() == nil || ingested(s) != 1 {
-		t.Errorf("damage %v, %d tables: the first attempt hasn't failed", s.Damaged(), ingested(s))
+	if s.FirstCorruption() == nil || ingested(s) != 1 {
+		t.Errorf("damage %v, %d tables: the first attempt hasn't failed", s.FirstCorruption(), ingested(s))
 	}
 	if floor, err := s.Flush(t.Context()); err != nil || floor != s.Applied().Index {
 		t.Errorf("Pebble holds entry %d of %d: %v", floor, s.Applied().Index, err)

@@ -63,7 +63,7 @@ func TestStuckCheckpoint(t *testing.T) {
 		ended <- err
 	}()
 	<-fs.tried
-	s.Stop(store.Quiesced)
+	s.StopWrites(store.Quiesced)
 	in := s.Enter()
 	if in == nil {
 		t.Error("the store is closed")

@@ -40,7 +40,7 @@ type Row struct {
 	Data     []byte // The value if Spread isn't set. Otherwise the metadata of a stream or a Bloom filter.
 	Version  uint64 // If Spread: the version in the keys of the sub rows.
 	Count    uint64 // If Spread: the number of members.
-	Bytes    uint64 // If Spread: the sum of SubSize over all sub rows, or for a Bloom filter DenseBytes (see CountsFullSize).
+	Bytes    uint64 // If Spread: the sum of SubSize over all sub rows, or for a Bloom filter FullSizeBytes (see CountsFullSize).
 	Head     uint64 // Lists, if Spread: the index of the first element.
 	Length   uint64 // Byte arrays, if Spread: the length in bytes.
 	Piece    uint8  // Byte arrays, if Spread: each sub row holds up to 1<<Piece bytes.
@@ -271,8 +271,8 @@ func earliest(a, b int64) int64 {
 // SubSize returns the number of bytes that one part of a large value, such as a hash field, adds to Row.Bytes.
 func SubSize(name, value []byte) uint64 { return uint64(len(name) + len(value)) }
 
-// DenseBytes returns the sum of SubSize that a spread byte array has if all its pieces are stored in full.
-func (r *Row) DenseBytes() uint64 { return r.Length + (r.Length+1<<r.Piece-1)>>r.Piece*headSize }
+// FullSizeBytes returns the sum of SubSize that a spread byte array has if all its pieces are stored in full.
+func (r *Row) FullSizeBytes() uint64 { return r.Length + (r.Length+1<<r.Piece-1)>>r.Piece*headSize }
 
 // ReservedFormat is the format version of the cluster from which a Bloom filter may count pieces that aren't stored.
 const ReservedFormat = 4
@@ -280,5 +280,5 @@ const ReservedFormat = 4
 // CountsFullSize reports whether the row is that of a spread Bloom filter that counts with its full size, although it stores a
 // piece only once one of its bits is set. Setting bits then needs no further quota.
 func (r *Row) CountsFullSize() bool {
-	return r.Type == TypeBloom && r.Spread && r.Bytes == r.DenseBytes()
+	return r.Type == TypeBloom && r.Spread && r.Bytes == r.FullSizeBytes()
 }

@@ -239,7 +239,7 @@ func (s *Store) fillFilter(ctx context.Context, b *filterBits) (members int64, e
 	}()
 	work := yieldBudget{yield: s.opts.Yield}
 	for ok := it.First(); ok; {
-		if v := it.LazyValue(); work.add(len(it.Key())+v.Len()) && ctx.Err() != nil {
+		if v := it.LazyValue(); work.countRowAndYield(len(it.Key())+v.Len()) && ctx.Err() != nil {
 			return 0, ctx.Err()
 		}
 		k, good := parseRowKey(it.Key())

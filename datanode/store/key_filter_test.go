@@ -80,7 +80,7 @@ func fillSpread(t *testing.T, s *store.Store, keys, members int) (versions map[u
 			for i := range keys {
 				tx.Put(tx.DB(i%3), fmt.Appendf(nil, "k%d", i), str("v"))
 			}
-			versions[ns] = tx.NewVersion()
+			versions[ns] = tx.NewCollectionVersion()
 			tx.Put(tx.DB(0), []byte("hash"), store.Row{Type: store.TypeHash, Spread: true, Version: versions[ns], Count: uint64(members)})
 		})
 		for from := 0; from < members; from += 50_000 {

@@ -22,7 +22,7 @@ func (tx *Tx) emptyDB(db DB) {
 	if !tx.releaseKeyspace(db) {
 		return // The keyspace is already empty, so the database keeps it.
 	}
-	tx.setKeyspace(db.i, tx.ns.keyspace(Databases+tx.NewVersion()))
+	tx.setKeyspace(db.i, tx.ns.keyspace(Databases+tx.NewCollectionVersion()))
 }
 
 // releaseKeyspace prepares db for being pointed at another keyspace. It discards the transaction's pending writes to
@@ -31,7 +31,7 @@ func (tx *Tx) emptyDB(db DB) {
 func (tx *Tx) releaseKeyspace(db DB) bool {
 	old := db.ks
 	for _, s := range [...]*rowSet{&tx.keys, &tx.others} {
-		tx.eachOwnRow(s, old.prefix, prefixEnd(old.prefix), writeindex.Written|writeindex.Deleted, func(p *txRow) {
+		tx.eachWriteSetRow(s, old.prefix, prefixEnd(old.prefix), writeindex.Written|writeindex.Deleted, func(p *txRow) {
 			s.markChanged(p)
 			*p = txRow{hash: p.hash, key: p.key, loaded: true, old: p.old}
 		})

@@ -183,13 +183,13 @@ func (tx *Tx) detachKeyspace(db DB) bool {
 
 // newFlushID returns the id of a new FLUSHDB or FLUSHALL, which is higher than all earlier ids in the namespace.
 //
-// Older releases take the id from the store-wide counter behind NewVersion. Tenants can see the id, so that counter
+// Older releases take the id from the store-wide counter behind NewCollectionVersion. Tenants can see the id, so that counter
 // reveals how many collections other tenants have created. The id is therefore based on the time in Unix milliseconds.
 // But the counter is still used while a node of an older release may become primary, because that node's ids would sort
 // before the time-based ids.
 func (tx *Tx) newFlushID() uint64 {
 	if byTime := tx.store.opts.FlushesByTime; byTime == nil || !byTime() {
-		return tx.NewVersion()
+		return tx.NewCollectionVersion()
 	}
 	storeMax(&tx.ns.lastFlushID, uint64(max(tx.now-1, 0)))
 	return tx.ns.lastFlushID.Add(1)

@@ -41,9 +41,9 @@ func appendPageKey(dst, element []byte) []byte {
 	return append(dst, pageMark)
 }
 
-// CanUseListPages reports whether the transaction may read a list from pages, which are cached groups of consecutive elements.
+// CanUseListPageCache reports whether the transaction may read a list from pages, which are cached groups of consecutive elements.
 // The transaction must be read-only, hold the key's lock, and not read from a snapshot.
-func (tx *Tx) CanUseListPages(db DB, key []byte) bool {
+func (tx *Tx) CanUseListPageCache(db DB, key []byte) bool {
 	return !tx.writes() && !tx.purged && tx.snapshot == nil && tx.HoldsLock(HashKey(db.i, key))
 }
 
@@ -51,7 +51,7 @@ func (tx *Tx) CanUseListPages(db DB, key []byte) bool {
 // pages, which are cached groups of consecutive elements. It stops at the first page that isn't available, so the
 // caller must scan for any remaining elements. Each value is valid only during the call.
 func (tx *Tx) EachListElement(db DB, key []byte, version, from uint64, n int64, fn func(value []byte) bool) {
-	if !tx.CanUseListPages(db, key) {
+	if !tx.CanUseListPageCache(db, key) {
 		return
 	}
 	memory := arena.Arena{Buf: tx.page}
@@ -60,7 +60,7 @@ func (tx *Tx) EachListElement(db DB, key []byte, version, from uint64, n int64, 
 	for taken := int64(0); taken < n; {
 		index := from + uint64(taken)
 		memory.Reset()
-		page := tx.pageOf(db, key, version, index, &memory)
+		page := tx.listPageAt(db, key, version, index, &memory)
 		if len(page) == 0 || index%PageElements < uint64(page[0]) {
 			break
 		}
@@ -81,9 +81,9 @@ func (tx *Tx) EachListElement(db DB, key []byte, version, from uint64, n int64, 
 	}
 }
 
-// pageOf returns the page (a cached group of consecutive list elements) that contains the element at index. The page is
+// listPageAt returns the page (a cached group of consecutive list elements) that contains the element at index. The page is
 // copied into the given arena. The result is empty if the page isn't available.
-func (tx *Tx) pageOf(db DB, key []byte, version, index uint64, into *arena.Arena) []byte {
+func (tx *Tx) listPageAt(db DB, key []byte, version, index uint64, into *arena.Arena) []byte {
 	var name [headSize]byte
 	binary.BigEndian.PutUint64(name[:], index)
 	element := tx.subKey(db, key, version, SubMember, name[:])
@@ -94,7 +94,7 @@ func (tx *Tx) pageOf(db DB, key []byte, version, index uint64, into *arena.Arena
 	c := tx.store.rowCache
 	n := tx.ns.cacheID(xxhash.Sum64(pageKey), pageKey)
 	found := c.Get(n, pageKey, into)
-	if found.Hit || !c.MissedBefore(n) {
+	if found.Hit || !c.RecordAndCheckMiss(n) {
 		return found.Value
 	}
 	pageKey = bytes.Clone(pageKey) // Copy the key, because the scan in appendPage reuses the scratch buffer that holds it.

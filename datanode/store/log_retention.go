@@ -36,7 +36,7 @@ func (s *Store) logRetentionLoop(ctx context.Context) {
 // segment until its entries are flushed to Pebble and the fsynced size of Pebble's MANIFEST is recorded. Recording that
 // size may need disk space, so applyLogRetention first deletes the segments that an earlier call has found to be unneeded.
 func (s *Store) applyLogRetention() error {
-	if s.log.Droppable(s.retention.safeIndex.Load()) {
+	if s.log.HasDroppableSegment(s.retention.safeIndex.Load()) {
 		if err := s.log.ApplyRetention(s.retention.safeIndex.Load()); err != nil {
 			return err
 		}
@@ -44,12 +44,12 @@ func (s *Store) applyLogRetention() error {
 	last := s.applied.Load().Index
 	// The store is idle, so its write buffer would never fill up. Queue the buffer for a flush now, so that the log
 	// segments with its entries can be deleted.
-	if last == s.retention.lastApplied && s.log.Droppable(last) {
+	if last == s.retention.lastApplied && s.log.HasDroppableSegment(last) {
 		s.sealWriteBuffer()
 	}
 	s.retention.lastApplied = last
 	floor := s.flusher.position.Load().Index
-	if !s.log.Droppable(floor) {
+	if !s.log.HasDroppableSegment(floor) {
 		return nil
 	}
 	if err := s.recordManifestSync(); err != nil {
@@ -73,7 +73,7 @@ func (s *Store) Flush(ctx context.Context) (uint64, error) {
 // precede the deletion of log segments, so that a later truncation of the MANIFEST is detected as corruption instead of
 // silently losing rows.
 func (s *Store) recordManifestSync() error {
-	err := s.lsm.manifest.CatchUp()
+	err := s.lsm.manifest.RetryPendingWrite()
 	if err != nil && !errors.Is(err, diskfile.ErrNoSync) {
 		return s.fatal(err)
 	}

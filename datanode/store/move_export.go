@@ -23,7 +23,7 @@ const (
 )
 
 // Export reads one namespace for a move to another group. It produces batches, which the other group passes to
-// Store.WriteBatch in the order in which they were produced. An Export is not safe for concurrent use.
+// Store.WriteMoveBatch in the order in which they were produced. An Export is not safe for concurrent use.
 //
 // The simple way would be to send a snapshot and then the log. But a snapshot pins write buffers and sstables for as
 // long as the copy takes, which may be hours, and the log of all that time has to be retained too.
@@ -122,7 +122,7 @@ func (x *Export) NextRowBatch() (batch []byte, err error) {
 			break
 		}
 		x.batch.set(k, v)
-		work.add(len(k) + len(v))
+		work.countRowAndYield(len(k) + len(v))
 	}
 	x.nextRow = next
 	return x.encodeBatch(), nil
@@ -151,7 +151,7 @@ func (x *Export) NextLogBatch() ([]byte, error) {
 			return nil, err
 		}
 		read += size
-		work.add(size)
+		work.countRowAndYield(size)
 	}
 	x.pin.Advance(x.index)
 	if x.batch.count == 0 && len(x.batch.deltas) == 0 {

@@ -43,7 +43,7 @@ func (m *storeMove) set(s *store.Store, c placement.Copy) {
 func (m *storeMove) write(batch []byte, err error) bool {
 	m.t.Helper()
 	if m.must(err); batch != nil {
-		m.must(m.to.WriteBatch(tenant, m.id, batch))
+		m.must(m.to.WriteMoveBatch(tenant, m.id, batch))
 	}
 	return batch != nil
 }
@@ -66,7 +66,7 @@ func (m *storeMove) seal() {
 	for last := m.from.Applied().Index; !m.export.Reached(last); {
 		m.write(m.export.NextLogBatch())
 	}
-	m.must(m.to.SyncBatches(tenant, m.id))
+	m.must(m.to.SyncMoveBatches(tenant, m.id))
 }
 
 func (m *storeMove) arrive() { m.set(m.to, placement.Copy{Move: m.id}) }
@@ -165,7 +165,7 @@ func TestMoveUnderWrites(t *testing.T) {
 		w.compare()
 	}
 	for i, s := range primaries {
-		s.Stop(store.Quiesced)
+		s.StopWrites(store.Quiesced)
 		catchUpTo(t, s, replicas[i])
 		sameRows(t, s, replicas[i])
 		wantState(t, replicas[i], stateOf(t, s))
@@ -210,7 +210,7 @@ func TestMoveDuringSpill(t *testing.T) {
 	wantState(t, m.to, stateOf(t, m.from))
 	m.must(m.to.Verify())
 	write(t, m.to, tenant, func(tx *store.Tx) {
-		if r, _ := tx.Get(tx.DB(0), []byte("large")); tx.NewVersion() <= r.Version {
+		if r, _ := tx.Get(tx.DB(0), []byte("large")); tx.NewCollectionVersion() <= r.Version {
 			t.Error("the target reuses a version")
 		}
 	})
@@ -275,7 +275,7 @@ func TestCopyRefusesTransactions(t *testing.T) {
 		put := func(a *placement.Admission) error {
 			var tx store.Tx
 			if !s.Namespace(tenant).Begin(&tx, store.TxOptions{Exclusive: true, Admission: a}) {
-				return tx.CopyError()
+				return tx.PlacementError()
 			}
 			defer tx.End()
 			tx.Put(tx.DB(0), []byte("k"), str("v"))
@@ -320,9 +320,9 @@ func TestWriteBatchStaysInItsMove(t *testing.T) {
 	m.must(m.to.SetCopyState(tenant+1, 10, placement.Copy{}, placement.Copy{Phase: placement.Incoming, Move: 10}))
 	before := m.to.Applied().Index
 	for name, err := range map[string]error{
-		"another namespace": m.to.WriteBatch(tenant+1, 10, batch),
-		"another move":      m.to.WriteBatch(tenant, 9, batch),
-		"cut short":         m.to.WriteBatch(tenant, 10, batch[:len(batch)-1]),
+		"another namespace": m.to.WriteMoveBatch(tenant+1, 10, batch),
+		"another move":      m.to.WriteMoveBatch(tenant, 9, batch),
+		"cut short":         m.to.WriteMoveBatch(tenant, 10, batch[:len(batch)-1]),
 	} {
 		if err == nil || m.to.Applied().Index != before {
 			t.Errorf("%s: %v", name, err)
@@ -401,7 +401,7 @@ func TestMoveOnFullDisk(t *testing.T) {
 	x, first, err := roomy.Export(tenant)
 	m.must(err)
 	defer x.Close()
-	if err := full.WriteBatch(tenant, 11, first); !errors.Is(err, store.ErrDiskFull) {
+	if err := full.WriteMoveBatch(tenant, 11, first); !errors.Is(err, store.ErrDiskFull) {
 		t.Errorf("a batch on a full disk: %v", err)
 	}
 }

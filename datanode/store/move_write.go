@@ -56,9 +56,9 @@ func (s *Store) withMoveTx(namespace uint64, opts TxOptions, f func(*Tx) error) 
 	return f(tx)
 }
 
-// WriteBatch writes a batch of another group's Export to the copy that the given move is filling. It returns
+// WriteMoveBatch writes a batch of another group's Export to the copy that the given move is filling. It returns
 // ErrCopyChanged if the store has no such copy. The caller must not be between Enter and Leave.
-func (s *Store) WriteBatch(namespace, move uint64, batch []byte) error {
+func (s *Store) WriteMoveBatch(namespace, move uint64, batch []byte) error {
 	var e replog.Entry
 	if err := e.Decode(batch); err != nil {
 		return fmt.Errorf("decode a batch: %w", err)
@@ -72,8 +72,8 @@ func (s *Store) WriteBatch(namespace, move uint64, batch []byte) error {
 	return s.writeIncoming(namespace, move, Async, txEntry{kind: replog.KindData, records: e.Payload[batchHeader:], count: count, deltas: e.Deltas})
 }
 
-// SyncBatches returns once every in-sync member has fsynced the batches that WriteBatch has written for a move.
-func (s *Store) SyncBatches(namespace, move uint64) error {
+// SyncMoveBatches returns once every in-sync member has fsynced the batches that WriteMoveBatch has written for a move.
+func (s *Store) SyncMoveBatches(namespace, move uint64) error {
 	return s.writeIncoming(namespace, move, Durable, txEntry{kind: replog.KindData})
 }
 
@@ -122,7 +122,7 @@ func (s *Store) forgetCopyState(n *Namespace) {
 	n.cacheGeneration.Add(1)
 	s.forgetNamespace(n.id)
 	n.watches.bumpAll()
-	s.ranks.forget(namespacePrefix(n.id))
+	s.ranks.evictPrefix(namespacePrefix(n.id))
 }
 
 // applyCopyState is called before the new value of a namespace's sysCopy row takes effect.

@@ -103,7 +103,7 @@ type keyspace struct {
 	// The number of expired keys that the background deletion removes per transaction, or 0 for the default, sweepKeys.
 	// Guarded by expiryScan.
 	sweepBatch int
-	// Tx.LockFreeSignal of the last deletion of expired keys that a script has kept from starting. Guarded by expiryScan.
+	// Tx.LockReleased of the last deletion of expired keys that a script has kept from starting. Guarded by expiryScan.
 	expiryLockFreed <-chan struct{}
 }
 

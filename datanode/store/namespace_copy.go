@@ -73,9 +73,9 @@ func (s *Store) MovedNamespaces() (ids []uint64) {
 	return ids
 }
 
-// CopyError may be called after Begin has returned false. It returns the error of placement.Check if that was the reason,
+// PlacementError may be called after Begin has returned false. It returns the error of placement.Check if that was the reason,
 // or nil if a script holds a lock.
-func (tx *Tx) CopyError() error { return tx.opts.refused }
+func (tx *Tx) PlacementError() error { return tx.opts.refused }
 
 // checkCopyWritable keeps writers that no view has admitted, such as the sweeper or a restore, away from a copy that is sealed,
 // incoming or dropped.

@@ -88,7 +88,7 @@ func TestImportTime(t *testing.T) {
 	if err := tx.Commit(store.Async); err != nil {
 		t.Fatal(err)
 	}
-	r, err := s.Log().NewReader(tx.Index())
+	r, err := s.Log().NewReader(tx.LogIndex())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -29,24 +29,24 @@ func (n *Namespace) lock(r *TxOptions) bool {
 
 func (n *Namespace) tryLock(r *TxOptions) bool {
 	if r.Exclusive {
-		return n.gate.TryLock() || n.wait(r, n.gate.Lock, n.gate.Unlock)
+		return n.gate.TryLock() || n.waitForLock(r, n.gate.Lock, n.gate.Unlock)
 	}
 	if n.txCount.Load() < busyTxCount && n.txCount.Add(1) >= busyTxCount {
 		n.growStripes()
 	}
-	if !n.gate.TryRLock() && !n.wait(r, n.gate.RLock, n.gate.RUnlock) {
+	if !n.gate.TryRLock() && !n.waitForLock(r, n.gate.RLock, n.gate.RUnlock) {
 		return false
 	}
 	r.Hashes = stripesOf(r.Hashes, len(n.stripes))
 	for i, h := range r.Hashes {
 		m, got := &n.stripes[h], false
 		if r.Write {
-			got = m.TryLock() || n.wait(r, m.Lock, m.Unlock)
+			got = m.TryLock() || n.waitForLock(r, m.Lock, m.Unlock)
 		} else {
-			got = m.TryRLock() || n.wait(r, m.RLock, m.RUnlock)
+			got = m.TryRLock() || n.waitForLock(r, m.RLock, m.RUnlock)
 		}
 		if !got {
-			n.release(r, r.Hashes[:i])
+			n.unlockStripes(r, r.Hashes[:i])
 			return false
 		}
 	}
@@ -69,10 +69,10 @@ func stripesOf(hashes []uint64, stripes int) []uint64 {
 	return hashes
 }
 
-// wait blocks on a contended lock, and reports whether it got the lock. While a script is running, it gives up after
+// waitForLock blocks on a contended lock, and reports whether it got the lock. While a script is running, it gives up after
 // scriptLockTimeout unless r.Patient is set. Waiting for a mutex can't be canceled, so a helper goroutine does the
 // waiting, and unlocks again if it gets the lock too late.
-func (n *Namespace) wait(r *TxOptions, lock, unlock func()) bool {
+func (n *Namespace) waitForLock(r *TxOptions, lock, unlock func()) bool {
 	r.beforeWait()
 	if r.Patient || n.scripts.Load() == 0 {
 		lock()
@@ -104,15 +104,15 @@ func (n *Namespace) unlock(r *TxOptions) {
 	if r.Exclusive {
 		n.gate.Unlock()
 	} else {
-		n.release(r, r.Hashes)
+		n.unlockStripes(r, r.Hashes)
 	}
 	if r.Script {
 		n.scripts.Add(-1)
 	}
 }
 
-// release unlocks the given key locks (stripes), and then the shared namespace-wide lock.
-func (n *Namespace) release(r *TxOptions, stripes []uint64) {
+// unlockStripes unlocks the given key locks (stripes), and then the shared namespace-wide lock.
+func (n *Namespace) unlockStripes(r *TxOptions, stripes []uint64) {
 	for _, h := range stripes {
 		if r.Write {
 			n.stripes[h].Unlock()

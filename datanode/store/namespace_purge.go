@@ -71,9 +71,9 @@ func (tx *Tx) deleteNamespace(kinds ...byte) {
 	}
 }
 
-// PurgedNamespaces returns the sorted ids of the permanently deleted namespaces whose disk space has also been freed, by a flush
+// ReclaimedNamespaces returns the sorted ids of the permanently deleted namespaces whose disk space has also been freed, by a flush
 // and a compaction.
-func (s *Store) PurgedNamespaces() []uint64 {
+func (s *Store) ReclaimedNamespaces() []uint64 {
 	s.removed.mu.Lock()
 	defer s.removed.mu.Unlock()
 	return slices.Clone(s.removed.purged)

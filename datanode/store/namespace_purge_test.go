@@ -67,7 +67,7 @@ func purgeWithFailingRead(t *testing.T, rng *rand.Rand, k int32) (failed bool) {
 	if err := s.PurgeNamespace(purged, 1); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the purge or the error", func() bool { return len(s.PurgedNamespaces()) == 1 || hits.Load() > 0 })
+	eventually(t, "the purge or the error", func() bool { return len(s.ReclaimedNamespaces()) == 1 || hits.Load() > 0 })
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -110,5 +110,5 @@ func TestPurgeGivesSpaceBack(t *testing.T) {
 	if err := s.PurgeNamespace(7, 1); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the space", func() bool { return len(s.PurgedNamespaces()) == 1 && s.DiskBytes(7) < 256<<10 })
+	eventually(t, "the space", func() bool { return len(s.ReclaimedNamespaces()) == 1 && s.DiskBytes(7) < 256<<10 })
 }

@@ -47,7 +47,9 @@ func (s *Store) newLogFirstFS() *logFirstFS {
 		yield:  yield.Throttle(s.opts.Yield, yieldSkipRatio),
 		reader: s.reads.files,
 		// Retrying a compaction is futile if the data is corrupt or the directory is gone.
-		permanentFailure: func() bool { return (s.Damaged() != nil || s.CheckFilesPresent() != nil) && !s.life.closing.Load() },
+		permanentFailure: func() bool {
+			return (s.FirstCorruption() != nil || s.CheckFilesPresent() != nil) && !s.life.closing.Load()
+		},
 	}
 }
 

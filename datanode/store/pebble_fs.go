@@ -64,7 +64,7 @@ func (f *logFirstFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, err
 	if f.pause.Swap(false) {
 		_ = f.backOff(context.Background())
 	}
-	if err := f.beforeMarker(name); err != nil {
+	if err := f.syncDirBeforeMarker(name); err != nil {
 		return nil, err
 	}
 	file, err := f.FS.Create(name, c)
@@ -76,7 +76,7 @@ func (f *logFirstFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, err
 
 // Remove implements vfs.FS.
 func (f *logFirstFS) Remove(name string) error {
-	if err := f.beforeMarker(name); err != nil {
+	if err := f.syncDirBeforeMarker(name); err != nil {
 		return err
 	}
 	err := f.FS.Remove(name)
@@ -96,10 +96,10 @@ func (f *logFirstFS) Link(oldname, newname string) error {
 	return f.FS.Link(oldname, newname)
 }
 
-// beforeMarker fsyncs the directory before one of Pebble's marker files is created or removed. Pebble creates a
+// syncDirBeforeMarker fsyncs the directory before one of Pebble's marker files is created or removed. Pebble creates a
 // MANIFEST, creates the marker that names it, and removes the old marker, all before a single fsync of the directory.
 // That relies on the filesystem preserving their order across a power failure, which POSIX doesn't guarantee.
-func (f *logFirstFS) beforeMarker(name string) error {
+func (f *logFirstFS) syncDirBeforeMarker(name string) error {
 	if !strings.HasPrefix(f.PathBase(name), "marker.") {
 		return nil
 	}

@@ -40,7 +40,7 @@ func l0Full(m *pebble.Metrics) bool {
 // writes.
 func (s *Store) compactL0Chain(ctx context.Context) error {
 	m := s.db.Metrics()
-	if m.Levels[0].Sublevels < chainSublevelsMax || willCompact(m) || s.Damaged() != nil {
+	if m.Levels[0].Sublevels < chainSublevelsMax || willCompact(m) || s.FirstCorruption() != nil {
 		return nil
 	}
 	if s.disk.low.Load() || uint64(m.Levels[0].TablesSize) > s.disk.free.Load()/2 {

@@ -34,7 +34,7 @@ func TestMissingMemberDoesNotScanTombstones(t *testing.T) {
 	for i := range missing {
 		p.AddMember(0, key, version, fmt.Appendf(nil, "a%02d", i), false)
 	}
-	check("preload", missing, missing*lookupsEach, p.Wait)
+	check("preload", missing, missing*lookupsEach, p.ReadAndWait)
 	read(s, tenant, func(tx *store.Tx) {
 		tx.Get(tx.DB(0), key)
 		tx.Get(tx.DB(0), []byte("another key")) // A transaction with several keys opens an iterator.

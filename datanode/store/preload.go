@@ -48,7 +48,7 @@ const (
 )
 
 // Preload collects the rows that a transaction will need and that aren't in memory, and reads them in parallel. Call
-// Reset, then AddKey and AddMember, then Start or Wait. It is not safe for concurrent use.
+// Reset, then AddKey and AddMember, then Start or ReadAndWait. It is not safe for concurrent use.
 //
 // The caller must be between Store.Enter and Leave, but may leave as soon as Start has returned.
 type Preload struct {
@@ -80,7 +80,7 @@ func (p *Preload) AddKey(db int, key []byte, metaOnly bool) {
 	}
 }
 
-// AddMember is like AddKey for the row of a collection's member. version must come from Version.
+// AddMember is like AddKey for the row of a collection's member. version must come from CollectionVersion.
 func (p *Preload) AddMember(db int, key []byte, version uint64, name []byte, metaOnly bool) {
 	if len(key)+len(name) <= preloadKeyMax {
 		p.key = append(appendSubPrefix(p.key[:0], p.ns.database(db).prefix, kindMember, key, version), name...)
@@ -100,9 +100,9 @@ func (p *Preload) add(row []byte, member, metaOnly bool) {
 	}
 }
 
-// Version returns the version number in the row keys of a large collection's members. It returns false if the key holds
+// CollectionVersion returns the version number in the row keys of a large collection's members. It returns false if the key holds
 // no such collection, if its main row isn't in memory, or if its members are too large to preload.
-func (p *Preload) Version(db int, key []byte) (version uint64, ok bool) {
+func (p *Preload) CollectionVersion(db int, key []byte) (version uint64, ok bool) {
 	if len(key) > preloadKeyMax {
 		return 0, false
 	}
@@ -124,8 +124,8 @@ func (p *Preload) Start(done func()) {
 	p.ns.store.reads.pool.submit(&preloadRequest{queue: preloadQueue{p.ns, p.sweeper}, rows: p.missing, done: done})
 }
 
-// Wait reads the rows, and returns when they are in memory.
-func (p *Preload) Wait() {
+// ReadAndWait reads the rows, and returns when they are in memory.
+func (p *Preload) ReadAndWait() {
 	if len(p.missing) > 0 {
 		done := make(chan struct{})
 		p.Start(func() { close(done) })

@@ -91,7 +91,7 @@ func (p *loaderPool) runLoader() {
 			p.work.Wait()
 			continue
 		}
-		r, chunk := p.take()
+		r, chunk := p.takeChunk()
 		p.mu.Unlock()
 		r.read(chunk)
 		if r.left.Add(-int64(len(chunk))) == 0 {
@@ -101,8 +101,8 @@ func (p *loaderPool) runLoader() {
 	}
 }
 
-// take removes the next chunk from the queues. p.mu must be held.
-func (p *loaderPool) take() (r *preloadRequest, chunk [][]byte) {
+// takeChunk removes the next chunk from the queues. p.mu must be held.
+func (p *loaderPool) takeChunk() (r *preloadRequest, chunk [][]byte) {
 	id := p.roundRobin[0]
 	queue := p.queues[id]
 	r = queue[0]

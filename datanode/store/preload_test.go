@@ -37,7 +37,7 @@ func openCold(t *testing.T, keys int) (*store.Store, *storetest.SlowDisk) {
 		}
 	})
 	for _, ns := range []uint64{tenant, otherTenant} {
-		preloadOf(s, ns, keys, keys+1).Wait()
+		preloadOf(s, ns, keys, keys+1).ReadAndWait()
 	}
 	return s, disk
 }
@@ -87,7 +87,7 @@ func TestPreloadedRowIsNeverStale(t *testing.T) {
 	const keys, absent = 100, 1000
 	s, _ := openCold(t, keys)
 	for _, i := range []int{0, 1, absent} {
-		preloadOf(s, tenant, i, i+1).Wait()
+		preloadOf(s, tenant, i, i+1).ReadAndWait()
 	}
 	write(t, s, tenant, func(tx *store.Tx) {
 		tx.Put(tx.DB(0), coldKey(0), str("new"))
@@ -120,7 +120,7 @@ func TestLargePreloadSharesIterators(t *testing.T) {
 		})
 	})
 	before := s.BlockLookups()
-	preloadOf(s, tenant, 0, keys).Wait()
+	preloadOf(s, tenant, 0, keys).ReadAndWait()
 	if n := s.BlockLookups() - before; n > keys {
 		t.Errorf("%d block lookups for %d keys", n, keys)
 	}
@@ -147,7 +147,7 @@ func TestPreloadDoesNotReadAhead(t *testing.T) {
 	const keys = 256
 	s, disk := openCold(t, keys)
 	before := disk.ReadAheads.Load()
-	preloadOf(s, tenant, 0, keys).Wait()
+	preloadOf(s, tenant, 0, keys).ReadAndWait()
 	if n := disk.ReadAheads.Load() - before; n != 0 {
 		t.Errorf("Pebble has read ahead %d times", n)
 	}
@@ -166,7 +166,7 @@ func TestFlushDuringPreloadLeavesNoStaleRow(t *testing.T) {
 			t.Error(err)
 		}
 	}))
-	p.Wait()
+	p.ReadAndWait()
 	for i := 1; i < keys; i += 2 {
 		if value, _ := getCold(s, i); value != coldValue(i+keys) {
 			t.Errorf("key %d has its old value", i)
@@ -207,7 +207,7 @@ func TestPreloadMemoryIsBounded(t *testing.T) {
 		})
 	})
 	for i := range keys {
-		preloadOf(s, tenant, i, i+1).Wait()
+		preloadOf(s, tenant, i, i+1).ReadAndWait()
 	}
 	if n := preloadOf(s, tenant, 0, keys).RowCount(); n != 0 {
 		t.Errorf("%d rows would be preloaded again", n)
@@ -267,7 +267,7 @@ func TestFailedPreloadIsReadAgain(t *testing.T) {
 	s, disk := openCold(t, 2)
 	failure := errors.New("injected read error")
 	disk.Failure.Store(&failure)
-	preloadOf(s, tenant, 0, 2).Wait()
+	preloadOf(s, tenant, 0, 2).ReadAndWait()
 	if n := preloadOf(s, tenant, 0, 2).RowCount(); n != 0 {
 		t.Errorf("%d rows would be preloaded again", n)
 	}
@@ -293,7 +293,7 @@ func TestFailedReadInAChunk(t *testing.T) {
 		}
 	}
 	heal()
-	preloadOf(s, tenant, 0, keys).Wait()
+	preloadOf(s, tenant, 0, keys).ReadAndWait()
 	disk.Failure.Store(nil)
 	for i := range keys {
 		if value, _ := getCold(s, i); value != coldValue(i) {

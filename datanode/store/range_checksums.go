@@ -107,7 +107,7 @@ func (l *ChecksumSnapshot) Digest(ctx context.Context, from []byte, rows, size u
 			if r == nil {
 				break
 			}
-			if work.add(len(r.Key)+len(r.Value)) && ctx.Err() != nil {
+			if work.countRowAndYield(len(r.Key)+len(r.Value)) && ctx.Err() != nil {
 				return d, ctx.Err()
 			}
 			if !r.Here || v.layer > 0 && v.rangeDeleted(r.Key, v.layer) {

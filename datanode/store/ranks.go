@@ -44,7 +44,7 @@ const ownRanksMin = 256
 func (tx *Tx) Ranks(db DB, key []byte, version uint64, s Sub, from []byte, rows int64) *Ranks {
 	r := &Ranks{tx: tx, db: db, key: key, version: version, sub: s, first: from, rows: rows}
 	r.prefix = appendSubPrefix(nil, db.ks.prefix, s.kind(), key, version)
-	if r.index = tx.reader.ranks[string(r.prefix)]; r.index != nil && r.index.Rows() == rows {
+	if r.index = tx.reader.ranks[string(r.prefix)]; r.index != nil && r.index.RowCount() == rows {
 		r.private = true
 		return r
 	}
@@ -67,8 +67,8 @@ func (r *Ranks) makePrivate() {
 	tx := r.tx
 	tx.ChargeUntilEnd(r.index.Bytes() + len(r.prefix) + rankedBytes)
 	r.index, r.private = r.index.Clone(), true
-	tx.eachOwnRow(&tx.others, r.ownFrom, prefixEnd(r.prefix), writeindex.Written|writeindex.Deleted, func(p *txRow) {
-		r.index.Add(p.key[len(r.prefix):], p.exists)
+	tx.eachWriteSetRow(&tx.others, r.ownFrom, prefixEnd(r.prefix), writeindex.Written|writeindex.Deleted, func(p *txRow) {
+		r.index.RecordInsertOrDelete(p.key[len(r.prefix):], p.exists)
 	})
 	if r.own = (writeindex.View{}); tx.reader.ranks == nil {
 		tx.reader.ranks = make(map[string]*fence.Index)
@@ -83,7 +83,7 @@ func (r *txReader) rankChanged(key []byte, inserted bool) {
 	}
 	n := splitKey(key)
 	if index := r.ranks[string(key[:n])]; index != nil {
-		index.Add(key[n:], inserted)
+		index.RecordInsertOrDelete(key[n:], inserted)
 	}
 }
 
@@ -189,7 +189,7 @@ func (r *Ranks) addIndexPositions(candidates []fenceCandidate, below int64, reve
 	if r.private {
 		r.tx.ChargeUntilEnd(r.index.Bytes() - before)
 	} else if r.tx.snapshot == nil {
-		r.tx.store.ranks.fencesAdded(r.prefix)
+		r.tx.store.ranks.accountIndexGrowth(r.prefix)
 	}
 }
 

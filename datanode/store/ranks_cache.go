@@ -54,15 +54,15 @@ func (t *rankCache) open(prefix []byte, rows int64) *fence.Index {
 	t.used.MoveToFront(e)
 	s := e.Value.(*rankedSet)
 	// The count can be wrong if the primary runs an older release, which may log a write of a row that already exists.
-	if s.index == nil || s.index.Rows() != rows {
+	if s.index == nil || s.index.RowCount() != rows {
 		s.index = fence.New(rows)
 		t.updateSize(s)
 	}
 	return s.index
 }
 
-// fencesAdded updates the memory accounting after an index has grown, and evicts other indexes if necessary.
-func (t *rankCache) fencesAdded(prefix []byte) {
+// accountIndexGrowth updates the memory accounting after an index has grown, and evicts other indexes if necessary.
+func (t *rankCache) accountIndexGrowth(prefix []byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if e := t.sets[string(prefix)]; e != nil {
@@ -96,12 +96,12 @@ func (t *rankCache) rowChanged(s Sub, key []byte, came bool) {
 	e := t.sets[string(key[:n])]
 	t.mu.Unlock()
 	if e != nil {
-		e.Value.(*rankedSet).index.Add(key[n:], came)
+		e.Value.(*rankedSet).index.RecordInsertOrDelete(key[n:], came)
 	}
 }
 
-// forget evicts the indexes of all rows with a prefix.
-func (t *rankCache) forget(prefix []byte) {
+// evictPrefix evicts the indexes of all rows with a prefix.
+func (t *rankCache) evictPrefix(prefix []byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for key, e := range t.sets {

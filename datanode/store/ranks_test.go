@@ -117,7 +117,7 @@ func TestRanks(t *testing.T) {
 			m.ask(t, tx)
 		})
 		read(primary, tenant, func(tx *store.Tx) { m.ask(t, tx) })
-		primary.Stop(store.Quiesced)
+		primary.StopWrites(store.Quiesced)
 		catchUp(t, primary, replica, m.rng)
 		primary.Resume()
 		read(replica, tenant, func(tx *store.Tx) { m.ask(t, tx) })

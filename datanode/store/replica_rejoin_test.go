@@ -55,7 +55,7 @@ func TestRejoin(t *testing.T) {
 		for range 1 + rng.IntN(20) {
 			w.step()
 		}
-		primary.Stop(store.Quiesced)
+		primary.StopWrites(store.Quiesced)
 		catchUp(t, primary.Store, replica.Store, rng)
 		sameRows(t, primary.Store, replica.Store)
 		sameDigests(t, primary.Store, replica.Store, rng)
@@ -97,7 +97,7 @@ func loseTail(t *testing.T, w *workload, primary *member) {
 	if err := errors.Join(errBefore, errAfter); err != nil || before.Sum != after.Sum {
 		t.Fatalf("a snapshot of %d rows has changed to %d rows: %v", before.Rows, after.Rows, err)
 	}
-	primary.Stop(store.Replica)
+	primary.StopWrites(store.Replica)
 	if err := primary.CloseUnflushed(); err != nil {
 		t.Fatal(err)
 	}

@@ -32,7 +32,7 @@ func TestReplicaEqualsPrimary(t *testing.T) {
 		for range 15 {
 			w.step()
 		}
-		w.s.Stop(store.Quiesced)
+		w.s.StopWrites(store.Quiesced)
 		if round%10 == 9 {
 			if err := replica.Close(); err != nil {
 				t.Fatal(err)

@@ -46,7 +46,7 @@ func (s *Store) BeginEpoch(epoch uint64, history string, revision uint64) error 
 		return s.appendFailed(err)
 	}
 	e := &replog.Entry{
-		Kind: replog.KindEpoch, Epoch: epoch, Index: st.Index + 1, CommitIndex: s.log.CommitIndexAt(st.Index),
+		Kind: replog.KindEpoch, Epoch: epoch, Index: st.Index + 1, CommitIndex: s.log.CommitIndexGivenLast(st.Index),
 		MinRevision: revision, TimeMS: s.opts.Now().UnixMilli(), Versions: s.versions.Load(), Note: []byte(history),
 	}
 	rec := replog.AppendHeader(nil, e)
@@ -86,9 +86,9 @@ func (s *Store) Resume() {
 	c.setRole(Primary)
 }
 
-// Stop makes the store stop accepting writes, and gives it a new role: Replica for a demotion, or Quiesced for a pause
-// that Resume can end. When Stop returns, no commit is in progress, so the end of the log is final.
-func (s *Store) Stop(to Role) {
+// StopWrites makes the store stop accepting writes, and gives it a new role: Replica for a demotion, or Quiesced for a pause
+// that Resume can end. When StopWrites returns, no commit is in progress, so the end of the log is final.
+func (s *Store) StopWrites(to Role) {
 	s.life.stopping.Add(1)
 	defer s.life.stopping.Add(-1)
 	s.life.gate.Lock()

@@ -25,7 +25,7 @@ func (s *Store) Read() (r Stats, ok bool) {
 		return r, false
 	}
 	defer s.life.users.Done()
-	r = Stats{Metrics: s.db.Metrics(), Total: s.TotalCounters(), AsideBytes: s.detachedBytes(), DiskFull: s.DiskFull(), Damaged: s.Damaged() != nil, Lost: s.CheckFilesPresent() != nil}
+	r = Stats{Metrics: s.db.Metrics(), Total: s.TotalCounters(), AsideBytes: s.detachedBytes(), DiskFull: s.DiskFull(), Damaged: s.FirstCorruption() != nil, Lost: s.CheckFilesPresent() != nil}
 	for _, l := range s.buffers.load() {
 		r.WriteBuffers++
 		r.WriteBufferBytes += l.Size()

@@ -149,7 +149,7 @@ func Create(opts Options, start replog.Start) (*Store, error) {
 			return nil, fmt.Errorf("create store: %w", err)
 		}
 	}
-	l, err := replog.Create(opts.log(), start)
+	l, err := replog.Create(opts.logOptions(), start)
 	if err != nil {
 		return nil, err
 	}
@@ -159,7 +159,7 @@ func Create(opts Options, start replog.Start) (*Store, error) {
 	return open(opts, openOptions{create: true})
 }
 
-func (o *Options) log() replog.Options {
+func (o *Options) logOptions() replog.Options {
 	return replog.Options{
 		FS: o.FS, Dir: o.FS.PathJoin(o.Dir, logDir), SegmentBytes: o.SegmentBytes, RetainBytes: o.RetainBytes,
 		RetainAge: o.RetainAge, Now: o.Now, Logger: o.Logger,
@@ -250,7 +250,7 @@ func open(opts Options, what openOptions) (*Store, error) {
 func (s *Store) openFiles(what openOptions) (err error) {
 	fs := s.newLogFirstFS()
 	if !what.checkpoint {
-		if s.log, err = replog.Open(s.opts.log()); err != nil {
+		if s.log, err = replog.Open(s.opts.logOptions()); err != nil {
 			return err
 		}
 		fs.log.Store(s.log)
@@ -270,7 +270,7 @@ func (s *Store) openFiles(what openOptions) (err error) {
 		if st.Index == what.to {
 			start.Sum = what.sum
 		}
-		s.log, err = replog.OpenOrCreate(s.opts.log(), start)
+		s.log, err = replog.OpenOrCreate(s.opts.logOptions(), start)
 		if err != nil {
 			return err
 		}

@@ -210,7 +210,7 @@ func TestDeletedCollectionIsSwept(t *testing.T) {
 	var version uint64
 	write(t, s, tenant, func(tx *store.Tx) {
 		db := tx.DB(0)
-		version = tx.NewVersion()
+		version = tx.NewCollectionVersion()
 		row := store.Row{Type: store.TypeHash, Spread: true, Version: version}
 		for i := range 500 {
 			f := fmt.Appendf(nil, "f%03d", i)
@@ -355,7 +355,7 @@ func TestPromiseP7PurgeByEntryOnly(t *testing.T) {
 	if got := s.Applied().MinRevision; got != 99 {
 		t.Errorf("min_revision %d, want that of the deletion", got)
 	}
-	eventually(t, "the purge to be durable", func() bool { return slices.Equal(s.PurgedNamespaces(), []uint64{7}) })
+	eventually(t, "the purge to be durable", func() bool { return slices.Equal(s.ReclaimedNamespaces(), []uint64{7}) })
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -363,7 +363,7 @@ func TestPromiseP7PurgeByEntryOnly(t *testing.T) {
 		t.Fatal(err)
 	}
 	check()
-	eventually(t, "the purge to be reported again", func() bool { return slices.Equal(s.PurgedNamespaces(), []uint64{7}) })
+	eventually(t, "the purge to be reported again", func() bool { return slices.Equal(s.ReclaimedNamespaces(), []uint64{7}) })
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -378,7 +378,7 @@ func TestWritesNeedTheRole(t *testing.T) {
 		tx.Put(tx.DB(0), []byte("a"), str("1"))
 		return tx.Commit(store.Async)
 	}
-	s.Stop(store.Quiesced)
+	s.StopWrites(store.Quiesced)
 	if err := try(); err != store.ErrQuiesced {
 		t.Errorf("quiesced: %v", err)
 	}
@@ -386,7 +386,7 @@ func TestWritesNeedTheRole(t *testing.T) {
 	if err := try(); err != nil {
 		t.Errorf("resumed: %v", err)
 	}
-	s.Stop(store.Replica)
+	s.StopWrites(store.Replica)
 	if err := try(); err != store.ErrNotPrimary {
 		t.Errorf("replica: %v", err)
 	}

@@ -205,12 +205,12 @@ func (s *Store) sweepTx(tx *Tx, ks *keyspace, f func()) error {
 		return ErrClosed
 	}
 	defer in.Leave()
-	return ks.ns.runSweep(tx, TxOptions{}, f, nil)
+	return ks.ns.runSweepTx(tx, TxOptions{}, f, nil)
 }
 
-// runSweep is sweepTx for a caller that has called Store.Enter. done, if not nil, is called after a successful commit,
+// runSweepTx is sweepTx for a caller that has called Store.Enter. done, if not nil, is called after a successful commit,
 // while the locks are still held.
-func (n *Namespace) runSweep(tx *Tx, o TxOptions, f, done func()) error {
+func (n *Namespace) runSweepTx(tx *Tx, o TxOptions, f, done func()) error {
 	if o.Write, o.Frees = true, true; !n.Begin(tx, o) {
 		return errScript
 	}
@@ -283,7 +283,7 @@ func (s *Store) sweepCollection(tx *Tx, ks *keyspace, row, key []byte) {
 	if ks.dropped.Load() || ks.detached.Load() != nil {
 		return // FLUSHDB has emptied the database in the meantime, and has already accounted for the keyspace's counters.
 	}
-	if _, exists := tx.fetch(&tx.others, row); !exists {
+	if _, exists := tx.readUncached(&tx.others, row); !exists {
 		return
 	}
 	version := binary.BigEndian.Uint64(row[len(row)-8:])
@@ -296,7 +296,7 @@ func (s *Store) sweepCollection(tx *Tx, ks *keyspace, row, key []byte) {
 				break
 			}
 			tx.remove(k)
-			work.add(len(k) + len(v))
+			work.countRowAndYield(len(k) + len(v))
 		}
 		if n > sweepSubRows || bytes > sweepSubBytes {
 			tx.ranges = append(tx.ranges, span{prefix, prefixEnd(prefix)})

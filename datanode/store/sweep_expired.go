@@ -37,9 +37,9 @@ type txExpiry struct {
 	paceBatches   int64
 }
 
-// oldestExpiry returns the database's keyspace with the earliest expiry, and a lower bound for that time in Unix
+// earliestExpiry returns the database's keyspace with the earliest expiry, and a lower bound for that time in Unix
 // milliseconds. The time is math.MaxInt64 if nothing expires.
-func (n *Namespace) oldestExpiry() (oldest *keyspace, ms int64) {
+func (n *Namespace) earliestExpiry() (oldest *keyspace, ms int64) {
 	ms = math.MaxInt64
 	for i := range Databases {
 		if c := n.DBCounters(i); c.Expires > 0 || c.Timed > 0 {
@@ -52,10 +52,10 @@ func (n *Namespace) oldestExpiry() (oldest *keyspace, ms int64) {
 	return oldest, ms
 }
 
-// CountedExpired reports whether the counters may have included expired keys or hash fields at any time since the
+// CountersMayIncludeExpired reports whether the counters may have included expired keys or hash fields at any time since the
 // transaction began.
-func (tx *Tx) CountedExpired() bool {
-	_, ms := tx.ns.oldestExpiry()
+func (tx *Tx) CountersMayIncludeExpired() bool {
+	_, ms := tx.ns.earliestExpiry()
 	return ms <= tx.now || tx.ns.expiry.batches.Load() != tx.expired.batchesAtBegin
 }
 
@@ -64,7 +64,7 @@ func (tx *Tx) CountedExpired() bool {
 // in TxOptions. The caller must have called Store.Enter, and must hold no locks. The error is ErrLocked or one of Commit.
 func (n *Namespace) DeleteExpired(waits func()) (freed Counters, more bool, err error) {
 	s := n.store
-	ks, ms := n.oldestExpiry()
+	ks, ms := n.earliestExpiry()
 	now := s.opts.Now().UnixMilli()
 	if ms > now || n.IsImporting() || s.opts.Paused != nil && s.opts.Paused(n.id) {
 		return freed, false, nil
@@ -85,7 +85,7 @@ func (n *Namespace) DeleteExpired(waits func()) (freed Counters, more bool, err 
 	}
 	defer ks.expiryScan.Unlock()
 	err = b.run(tx, now)
-	_, ms = n.oldestExpiry()
+	_, ms = n.earliestExpiry()
 	return b.freed, ms <= now, err
 }
 
@@ -112,7 +112,7 @@ func (tx *Tx) ThrottleForExpiry(waits func()) {
 	}
 	tx.expired.paceNamespace = nil
 	for range tx.expired.paceBatches {
-		if _, ms := n.oldestExpiry(); ms > tx.clock-expiryLagMax.Milliseconds() || n.store.HasPendingTransition() {
+		if _, ms := n.earliestExpiry(); ms > tx.clock-expiryLagMax.Milliseconds() || n.store.HasPendingTransition() {
 			return
 		}
 		if _, more, err := n.DeleteExpired(waits); !more || err != nil { // The sweeper reports errors that last.
@@ -121,9 +121,9 @@ func (tx *Tx) ThrottleForExpiry(waits func()) {
 	}
 }
 
-// UnexpiredKey returns a key that has an expiry in the future, or nil if it finds none. Its work doesn't depend on the
+// FindKeyExpiringLater returns a key that has an expiry in the future, or nil if it finds none. Its work doesn't depend on the
 // number of expired keys.
-func (tx *Tx) UnexpiredKey(db DB) []byte {
+func (tx *Tx) FindKeyExpiringLater(db DB) []byte {
 	const triesMax = 16 // The transaction may have deleted or changed some keys.
 	index, tries := append(bytes.Clone(db.ks.prefix), kindExpiry), 0
 	from := binary.BigEndian.AppendUint64(bytes.Clone(index), uint64(tx.now+1))
@@ -199,7 +199,7 @@ func (b *expiryBatch) run(tx *Tx, now int64) error {
 	}
 	b.swept = Swept{Namespace: n.id, Database: db.i, Store: s}
 	var grown Counters
-	err := n.runSweep(tx, b.opts, func() {
+	err := n.runSweepTx(tx, b.opts, func() {
 		if tx.DB(db.i).ks != ks {
 			b.next, b.rest = now, from // FLUSHDB or SWAPDB has remapped the database in the meantime.
 			return
@@ -211,10 +211,10 @@ func (b *expiryBatch) run(tx *Tx, now int64) error {
 	}, func() { s.notifySwept(tx, ks, &b.swept) })
 	switch {
 	case errors.Is(err, errScript):
-		ks.expiryLockFreed = tx.LockFreeSignal()
+		ks.expiryLockFreed = tx.LockReleased()
 		return ErrLocked
 	case err == nil:
-		n.expiry.batches.Add(1) // Before the cursor moves, for CountedExpired.
+		n.expiry.batches.Add(1) // Before the cursor moves, for CountersMayIncludeExpired.
 		from, b.freed = b.rest, Counters{Keys: -grown.Keys, Bytes: -grown.Bytes}
 	}
 	return err
@@ -255,7 +255,7 @@ func preloadDue(db DB, list []dueRow) {
 	for i := range list {
 		p.AddKey(db.i, list[i].key, true)
 	}
-	p.Wait()
+	p.ReadAndWait()
 }
 
 // notifySwept passes the deleted keys to Options.Swept. If the call is slow, it shrinks the keyspace's next batch, and

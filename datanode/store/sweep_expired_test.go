@@ -31,7 +31,7 @@ func TestExpiryResumesAfterScript(t *testing.T) {
 	}
 	in.Leave()
 	script.End()
-	<-sweeper.LockFreeSignal()
+	<-sweeper.LockReleased()
 	now = now.Add(time.Millisecond)
 	if s.Sweep(t.Context(), &sweeper); s.Usage(tenant).Keys != 0 {
 		t.Error("the key is left after the script")

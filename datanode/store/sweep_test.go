@@ -128,7 +128,7 @@ func TestSweepPassesGarbageOnce(t *testing.T) {
 	name := func(i int) []byte { return fmt.Appendf(nil, "%06d", i) }
 	write(t, s, tenant, func(tx *store.Tx) {
 		for i := range many {
-			row := store.Row{Type: store.TypeSet, Spread: true, Version: tx.NewVersion(), Count: 1, Bytes: 1}
+			row := store.Row{Type: store.TypeSet, Spread: true, Version: tx.NewCollectionVersion(), Count: 1, Bytes: 1}
 			tx.Put(tx.DB(0), name(i), row)
 			tx.PutSub(tx.DB(0), name(i), row.Version, store.SubMember, []byte("m"), nil)
 		}

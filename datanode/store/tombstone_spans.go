@@ -186,12 +186,12 @@ func (tx *Tx) tombstoneSpans(prefix []byte) *tombstoneSpans {
 		return s
 	}
 	s = s.clone()
-	tx.eachOwnRow(&tx.others, prefix, prefixEnd(prefix), writeindex.Written, func(p *txRow) { s.splitAt(p.key) })
-	tx.reader.keepTombstoneSpans(prefix, s)
+	tx.eachWriteSetRow(&tx.others, prefix, prefixEnd(prefix), writeindex.Written, func(p *txRow) { s.splitAt(p.key) })
+	tx.reader.setTombstoneSpans(prefix, s)
 	return s
 }
 
-func (r *txReader) keepTombstoneSpans(prefix []byte, s *tombstoneSpans) {
+func (r *txReader) setTombstoneSpans(prefix []byte, s *tombstoneSpans) {
 	if r.spans == nil {
 		r.spans = make(map[string]*tombstoneSpans)
 	}
@@ -208,7 +208,7 @@ func (tx *Tx) addTombstoneSpan(prefix, from, to []byte, passed int) {
 	if s == nil {
 		s = &tombstoneSpans{}
 		if tx.writes() {
-			tx.reader.keepTombstoneSpans(prefix, s)
+			tx.reader.setTombstoneSpans(prefix, s)
 		}
 	}
 	s.add(tombstoneSpan{string(from), string(to), passed})

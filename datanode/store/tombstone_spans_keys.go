@@ -34,8 +34,8 @@ const (
 	spansPerScanMax = 8    // The most new spans that one scan proposes.
 )
 
-// at returns the index of the first span that ends after key.
-func (l keySpanList) at(key []byte) int {
+// firstEndingAfter returns the index of the first span that ends after key.
+func (l keySpanList) firstEndingAfter(key []byte) int {
 	return sort.Search(len(l), func(i int) bool { return l[i].to > string(key) })
 }
 
@@ -60,11 +60,11 @@ func (g *keyTombstoneCache) update(f func(l keySpanList) keySpanList) {
 // halves aren't worth keeping.
 func (g *keyTombstoneCache) rowAdded(key []byte) {
 	l := g.load()
-	if i := l.at(key); i == len(l) || l[i].from > string(key) {
+	if i := l.firstEndingAfter(key); i == len(l) || l[i].from > string(key) {
 		return
 	}
 	g.update(func(l keySpanList) keySpanList {
-		i := l.at(key)
+		i := l.firstEndingAfter(key)
 		if i == len(l) || l[i].from > string(key) {
 			return l
 		}
@@ -100,7 +100,7 @@ func (l keySpanList) evict() keySpanList {
 // then on, a write into the span cancels the proposal.
 func (g *keyTombstoneCache) propose(found tombstoneSpan) (number uint64) {
 	g.update(func(l keySpanList) keySpanList {
-		i := l.at([]byte(found.from))
+		i := l.firstEndingAfter([]byte(found.from))
 		end := i
 		for end < len(l) && l[end].from < found.to {
 			end++
@@ -138,7 +138,7 @@ func (g *keyTombstoneCache) confirm(number uint64, empty bool) {
 
 // next returns the first confirmed span that overlaps [from, to).
 func (l keySpanList) next(from, to []byte) (tombstoneSpan, bool) {
-	for i := l.at(from); i < len(l) && l[i].from < string(to); i++ {
+	for i := l.firstEndingAfter(from); i < len(l) && l[i].from < string(to); i++ {
 		if l[i].proposal == 0 {
 			return l[i].tombstoneSpan, true
 		}

@@ -121,7 +121,7 @@ func TestTombstoneSpans(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		primary.Stop(store.Quiesced)
+		primary.StopWrites(store.Quiesced)
 		catchUp(t, primary, replica, m.rng)
 		primary.Resume()
 		read(replica, tenant, look)

@@ -71,8 +71,8 @@ func (r *TxOptions) beforeWait() {
 	}
 }
 
-// acquire takes a slot of a semaphore. If it has to block, it calls Waits first.
-func (r *TxOptions) acquire(slots chan struct{}) {
+// acquireSlot takes a slot of a semaphore. If it has to block, it calls Waits first.
+func (r *TxOptions) acquireSlot(slots chan struct{}) {
 	select {
 	case slots <- struct{}{}:
 	default:
@@ -144,7 +144,7 @@ func (db DB) Index() int { return db.i }
 // Leave after End, so that role changes, replication and Close can wait for the transaction.
 //
 // Begin returns false, and starts nothing, if a script holds a needed lock and r.Patient is not set. It also does so
-// if this node must not serve the namespace under r.Admission. Tx.CopyError tells the two cases apart.
+// if this node must not serve the namespace under r.Admission. Tx.PlacementError tells the two cases apart.
 func (n *Namespace) Begin(tx *Tx, r TxOptions) bool {
 	if b := &n.store.committer.backpressure; r.Write && b.mustWait() {
 		*tx = Tx{} // Free the buffers of the previous transaction, since thousands of writers may be waiting.
@@ -153,7 +153,7 @@ func (n *Namespace) Begin(tx *Tx, r TxOptions) bool {
 	}
 	tx.store, tx.ns, tx.opts = n.store, n, r
 	if r.Bytes >= heavyBytes {
-		tx.opts.acquire(n.heavySlots) // Wait for the slot before taking any lock.
+		tx.opts.acquireSlot(n.heavySlots) // Wait for the slot before taking any lock.
 		tx.mem.heavy = true
 	}
 	if !n.lock(&tx.opts) {
@@ -179,10 +179,10 @@ func (n *Namespace) Begin(tx *Tx, r TxOptions) bool {
 	return true
 }
 
-// LockFreeSignal may be called after Begin has given up waiting for a lock. It returns a channel that is closed once that lock
+// LockReleased may be called after Begin has given up waiting for a lock. It returns a channel that is closed once that lock
 // is free. Callers should wait on the channel before they retry, because each failed Begin leaves a goroutine queued on
 // the lock.
-func (tx *Tx) LockFreeSignal() <-chan struct{} { return tx.opts.freed }
+func (tx *Tx) LockReleased() <-chan struct{} { return tx.opts.freed }
 
 // End releases the transaction's locks and memory, and discards uncommitted writes. Slices that the transaction has
 // returned become invalid.
@@ -288,12 +288,12 @@ func (tx *Tx) Size() int {
 	return size
 }
 
-// Full reports whether the transaction's Size exceeds the given bytes, so that it should be committed before it does
+// SizeExceeds reports whether the transaction's Size exceeds the given bytes, so that it should be committed before it does
 // more work.
-func (tx *Tx) Full(bytes int) bool { return tx.Size() > bytes }
+func (tx *Tx) SizeExceeds(bytes int) bool { return tx.Size() > bytes }
 
-// Index returns the index of the log entry that Commit wrote, or 0 if it wrote nothing.
-func (tx *Tx) Index() uint64 { return tx.index }
+// LogIndex returns the index of the log entry that Commit wrote, or 0 if it wrote nothing.
+func (tx *Tx) LogIndex() uint64 { return tx.index }
 
 // DB returns database i of the namespace. i must be less than Databases.
 func (tx *Tx) DB(i int) DB {
@@ -374,7 +374,7 @@ func (tx *Tx) put(db DB, key []byte, r *Row) {
 	}
 	p := tx.peekKeyRow(db, key)
 	if p.exists && p.loaded {
-		tx.discardOld(db, key, p.value, r.Spread, r.Version)
+		tx.discardOldValue(db, key, p.value, r.Spread, r.Version)
 	}
 	if r.Spread && len(tx.spill.versions) > 0 {
 		if m, _ := tx.spill.find(r.Version); m != nil {
@@ -408,7 +408,7 @@ func (tx *Tx) Delete(db DB, key []byte) bool {
 	if p.loaded {
 		var r Row
 		r.mustDecode(p.value)
-		tx.discardOld(db, key, p.value, false, 0)
+		tx.discardOldValue(db, key, p.value, false, 0)
 		expired = r.expired(tx.now)
 	}
 	tx.setKeyRow(p, nil, expired)
@@ -416,13 +416,13 @@ func (tx *Tx) Delete(db DB, key []byte) bool {
 	return !expired
 }
 
-// discardOld cleans up after a Redis key's old value, which is being replaced or deleted. value is the key's old
+// discardOldValue cleans up after a Redis key's old value, which is being replaced or deleted. value is the key's old
 // encoded row, and spread and version are fields of its new Row.
 //
-// If the old value has further rows that the new value doesn't use, discardOld writes a marker so that they are deleted
+// If the old value has further rows that the new value doesn't use, discardOldValue writes a marker so that they are deleted
 // in the background. If the old value is a hash whose fields have all expired, these fields are added to the expiry
 // statistics.
-func (tx *Tx) discardOld(db DB, key, value []byte, spread bool, version uint64) {
+func (tx *Tx) discardOldValue(db DB, key, value []byte, spread bool, version uint64) {
 	var old Row
 	old.mustDecode(value)
 	if count := tx.store.opts.CountFields; count != nil && old.state(tx.now) == Emptied {
@@ -480,7 +480,7 @@ func (tx *Tx) counterDelta(ks *keyspace) *replog.Delta {
 
 // Commit appends the transaction's writes to the log, possibly in one entry with those of other transactions. It
 // returns once they are applied and have reached durability d. With Local, a write transaction that changed nothing
-// still waits until the data that it read is fsynced. After Commit, only End, Index and DependencyIndex may be called.
+// still waits until the data that it read is fsynced. After Commit, only End, LogIndex and DependencyIndex may be called.
 //
 // After ErrMaybe the outcome is unknown. After ErrNotPrimary, ErrPrimaryUnconfirmed, ErrQuiesced, ErrDiskFull, ErrLost,
 // ErrReadOnly, ErrTooLarge, ErrPurged, ErrImporting, ErrClosed, placement.ErrSealed, placement.ErrNotArrived or a

@@ -32,7 +32,7 @@ func (tx *Tx) EndAccess() {
 	for _, i := range a.rows {
 		if p := &tx.keys.rows[i]; p.accessed {
 			if p.accessed = false; p.exists {
-				a.tracker.Touch(p.hash, p.expires(), tx.clock)
+				a.tracker.Touch(p.hash, p.hasExpiry(), tx.clock)
 			}
 		}
 	}
@@ -47,8 +47,8 @@ func (tx *Tx) noteAccess(db DB, p *txRow) {
 	}
 }
 
-// expires reports whether the key with this main row has an expiry, as the transaction sees it.
-func (p *txRow) expires() bool {
+// hasExpiry reports whether the key with this main row has an expiry, as the transaction sees it.
+func (p *txRow) hasExpiry() bool {
 	if p.dirty {
 		return p.exists && p.value[0]&tagExpiry != 0
 	}
@@ -67,26 +67,26 @@ func (tx *Tx) reportToTracker(t *evict.Tracker) {
 		case !p.dirty:
 		case !p.exists:
 			t.Remove(p.hash, tx.access.evicts)
-		case !p.old.Exists || t.Evictable(p.expires()) != t.Evictable(p.old.ExpireMS != 0):
+		case !p.old.Exists || t.Evictable(p.hasExpiry()) != t.Evictable(p.old.ExpireMS != 0):
 			if db.ks == nil || !bytes.HasPrefix(p.key, db.ks.prefix) {
 				k, _ := parseRowKey(p.key)
 				db, _ = tx.ns.keyspace(k.ks).database()
 			}
 			if db.ks != nil { // Otherwise the row belongs to a function, or to a restore that isn't attached yet.
-				t.Add(evict.Key{Hash: p.hash, DB: db.i, Name: p.key[len(db.ks.prefix)+1:]}, p.expires(), tx.clock)
+				t.Add(evict.Key{Hash: p.hash, DB: db.i, Name: p.key[len(db.ks.prefix)+1:]}, p.hasExpiry(), tx.clock)
 			}
 		}
 	}
 }
 
-// Idle returns the seconds since the last access to a key, or 0 in a namespace without an eviction policy. ok is false
+// IdleSeconds returns the seconds since the last access to a key, or 0 in a namespace without an eviction policy. ok is false
 // if the policy counts accesses instead.
-func (tx *Tx) Idle(db DB, key []byte) (seconds int64, ok bool) {
+func (tx *Tx) IdleSeconds(db DB, key []byte) (seconds int64, ok bool) {
 	t := tx.access.tracker
 	if t == nil {
 		return 0, true
 	}
-	return t.Idle(tx.peekKeyRow(db, key).hash, tx.clock), t.Policy().Order != evict.LFU
+	return t.IdleSeconds(tx.peekKeyRow(db, key).hash, tx.clock), t.Policy().Order != evict.LFU
 }
 
 // Frequency returns how often a key is accessed, on the scale of Redis' OBJECT FREQ. ok is false unless the namespace's
@@ -99,23 +99,23 @@ func (tx *Tx) Frequency(db DB, key []byte) (frequency int64, ok bool) {
 	return t.Frequency(tx.peekKeyRow(db, key).hash), true
 }
 
-// SetIdle sets what Idle returns for a key, if that has a meaning under the namespace's eviction policy. It must be the
+// SetIdleSeconds sets what IdleSeconds returns for a key, if that has a meaning under the namespace's eviction policy. It must be the
 // command's last use of the key.
-func (tx *Tx) SetIdle(db DB, key []byte, seconds int64) {
+func (tx *Tx) SetIdleSeconds(db DB, key []byte, seconds int64) {
 	if t := tx.access.tracker; t != nil && t.Policy().Order != evict.LFU {
 		if p := tx.peekKeyRow(db, key); p.exists {
 			p.accessed = false
-			t.SetIdle(p.hash, p.expires(), seconds, tx.clock)
+			t.SetIdleSeconds(p.hash, p.hasExpiry(), seconds, tx.clock)
 		}
 	}
 }
 
-// SetFrequency is like SetIdle, for Frequency.
+// SetFrequency is like SetIdleSeconds, for Frequency.
 func (tx *Tx) SetFrequency(db DB, key []byte, frequency int64) {
 	if t := tx.access.tracker; t != nil && t.Policy().Order == evict.LFU {
 		if p := tx.peekKeyRow(db, key); p.exists {
 			p.accessed = false
-			t.SetFrequency(p.hash, p.expires(), frequency, tx.clock)
+			t.SetFrequency(p.hash, p.hasExpiry(), frequency, tx.clock)
 		}
 	}
 }

@@ -29,7 +29,7 @@ func (tx *Tx) TestBit(db DB, key []byte, row *Row, bit uint64) bool {
 	}
 	piece, _ := tx.readMember(hash, k, false)
 	set := isSet(piece, i, bit)
-	tx.others.Drop(piece)
+	tx.others.FreeLast(piece)
 	return set
 }
 
@@ -45,7 +45,7 @@ func (tx *Tx) SetBit(db DB, key []byte, row *Row, bit uint64) {
 	if first {
 		piece, exists := tx.readMember(hash, k, false)
 		if isSet(piece, i, bit) {
-			tx.others.Drop(piece)
+			tx.others.FreeLast(piece)
 			return
 		}
 		if len(tx.reader.spans) > 0 {

@@ -89,11 +89,11 @@ func (tx *Tx) charge(n int) {
 	}
 	huge := all >= tx.store.opts.hugeBytes()
 	if !tx.mem.large && (size >= arena.LargeBytes || huge) {
-		tx.opts.acquire(tx.ns.largeSlots)
+		tx.opts.acquireSlot(tx.ns.largeSlots)
 		tx.mem.large = true
 	}
 	if !tx.mem.huge && huge {
-		tx.opts.acquire(tx.ns.hugeSlot)
+		tx.opts.acquireSlot(tx.ns.hugeSlot)
 		tx.mem.huge = true
 	}
 	if err := tx.mem.meter.GrowTo(all); err != nil && tx.mem.mayAbort() {

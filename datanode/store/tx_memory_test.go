@@ -124,8 +124,8 @@ func TestLargeLeader(t *testing.T) {
 				s.Namespace(1).Begin(&tx, store.TxOptions{Write: true, Hashes: []uint64{store.HashKey(0, key)}})
 				tx.Put(tx.DB(0), key, store.Row{Type: store.TypeString, Data: make([]byte, size)})
 				before := s.Applied().Index
-				if err := tx.Commit(store.Async); err != nil || tx.Index() <= before {
-					t.Errorf("%s of %d bytes is in entry %d, after %d: %v", key, size, tx.Index(), before, err)
+				if err := tx.Commit(store.Async); err != nil || tx.LogIndex() <= before {
+					t.Errorf("%s of %d bytes is in entry %d, after %d: %v", key, size, tx.LogIndex(), before, err)
 				}
 				tx.End()
 			}

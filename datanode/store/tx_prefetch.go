@@ -32,7 +32,7 @@ func (tx *Tx) QueuePrefetch(db DB, key []byte) {
 }
 
 // QueueMemberPrefetch queues a member of a collection for prefetching into the CPU cache. version must come from
-// CachedVersion.
+// CachedCollectionVersion.
 func (tx *Tx) QueueMemberPrefetch(db DB, key []byte, version uint64, name []byte) {
 	if len(tx.prefetchQueue) < prefetchRowsMax {
 		tx.queuePrefetch(tx.subKey(db, key, version, SubMember, name))
@@ -61,10 +61,10 @@ func (tx *Tx) prefetchMetadata() {
 	tx.prefetchQueue = tx.prefetchQueue[:0]
 }
 
-// CachedVersion returns the version number that is part of the row keys of a large collection's members. It returns
+// CachedCollectionVersion returns the version number that is part of the row keys of a large collection's members. It returns
 // false if the collection at key is stored inline or isn't in the row cache. The result ignores the transaction's own
 // writes, so use it only for prefetching.
-func (tx *Tx) CachedVersion(db DB, key []byte) (version uint64, ok bool) {
+func (tx *Tx) CachedCollectionVersion(db DB, key []byte) (version uint64, ok bool) {
 	if len(key) > PrefetchNameMax {
 		return 0, false
 	}

@@ -96,7 +96,7 @@ func (tx *Tx) readKeyRow(p *txRow, userKey int) {
 		return
 	}
 	if tx.snapshot != nil {
-		if p.value, p.exists = tx.fetch(&tx.keys, p.key); p.exists {
+		if p.value, p.exists = tx.readUncached(&tx.keys, p.key); p.exists {
 			var r Row
 			r.mustDecode(p.value)
 			p.old, _ = metaOf(userKey, p.value, &r)
@@ -107,7 +107,7 @@ func (tx *Tx) readKeyRow(p *txRow, userKey int) {
 	found := tx.store.rowCache.Get(name, p.key, &tx.keys.Arena)
 	tx.reserve(0)
 	if p.value, p.exists = found.Value, found.Exists; !found.Hit && !tx.store.filter.definitelyAbsent(p.hash, false) {
-		p.value, p.exists = tx.fetch(&tx.keys, p.key)
+		p.value, p.exists = tx.readUncached(&tx.keys, p.key)
 	}
 	kind := rowcache.KeyRow
 	if p.exists {
@@ -142,7 +142,7 @@ func (tx *Tx) readMember(hash uint64, key []byte, metaOnly bool) ([]byte, bool) 
 		return nil, false
 	}
 	if tx.snapshot != nil {
-		return tx.fetch(&tx.others, key)
+		return tx.readUncached(&tx.others, key)
 	}
 	name := tx.ns.cacheID(hash, key)
 	found := tx.store.rowCache.Get(name, key, &tx.others.Arena)
@@ -154,7 +154,7 @@ func (tx *Tx) readMember(hash uint64, key []byte, metaOnly bool) ([]byte, bool) 
 	if !element && tx.store.filter.definitelyAbsent(hash, true) {
 		return nil, false
 	}
-	value, exists := tx.fetch(&tx.others, key)
+	value, exists := tx.readUncached(&tx.others, key)
 	// A list element that a write transaction reads is usually about to be removed, so it isn't cached.
 	if !element || !tx.opts.Write {
 		tx.store.rowCache.Fill(name, key, rowcache.Read{
@@ -174,9 +174,9 @@ func (tx *Tx) memberSize(hash uint64, key []byte) (int, bool) {
 	return len(value), exists
 }
 
-// fetch reads one row into the arena of s, bypassing the row cache. A transaction with several keys uses one Pebble iterator
+// readUncached reads one row into the arena of s, bypassing the row cache. A transaction with several keys uses one Pebble iterator
 // for all its point reads.
-func (tx *Tx) fetch(s *rowSet, key []byte) (value []byte, exists bool) {
+func (tx *Tx) readUncached(s *rowSet, key []byte) (value []byte, exists bool) {
 	if tx.snapshot != nil {
 		defer tx.endRead(tx.beginRead())
 		return tx.readSnapshot(s, key)
@@ -257,6 +257,6 @@ func (tx *Tx) KeyState(db DB, key []byte) State {
 	return r.state(tx.now)
 }
 
-// CountExpiredFields records that the transaction has removed n expired hash fields. Commit reports the total to
+// RecordExpiredFields records that the transaction has removed n expired hash fields. Commit reports the total to
 // Options.Expired.
-func (tx *Tx) CountExpiredFields(n int) { tx.expired.fields += n }
+func (tx *Tx) RecordExpiredFields(n int) { tx.expired.fields += n }

@@ -17,7 +17,7 @@ func (tx *Tx) WithTemporaryRead(db DB, key []byte, read func()) {
 	if p, _ = tx.row(db, key); !loaded && p.loaded && p.exists && !p.dirty && p.old.NextMS == 0 {
 		var r Row
 		if r.mustDecode(p.value); !r.Spread {
-			tx.keys.Drop(p.value)
+			tx.keys.FreeLast(p.value)
 			p.value, p.loaded = nil, false
 		}
 	}

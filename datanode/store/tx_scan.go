@@ -71,10 +71,10 @@ func (tx *Tx) Keys(db DB, b KeyBounds) iter.Seq2[[]byte, Row] {
 	}
 }
 
-// reuseSnapshot saves v for the transaction's next scan, or closes v if it can't be reused. Opening a snapshot costs
+// keepSnapshotForReuse saves v for the transaction's next scan, or closes v if it can't be reused. Opening a snapshot costs
 // more than a short scan. Reuse is correct because no other transaction can change the locked keys, and for all other
 // keys one point-in-time view is enough.
-func (tx *Tx) reuseSnapshot(v *snapshot) {
+func (tx *Tx) keepSnapshotForReuse(v *snapshot) {
 	if tx.reader.snapshot != nil || v.pebble.err != nil || v.spillCount != tx.spill.count {
 		v.close()
 		return
@@ -108,7 +108,7 @@ func (tx *Tx) scan(own ownWrites, lower, upper []byte, reverse bool) iter.Seq2[[
 		}
 		defer func() {
 			tx.reader.writesScanned += v.own.steps
-			tx.reuseSnapshot(v)
+			tx.keepSnapshotForReuse(v)
 		}()
 		counts := tx.reader.countSkipped
 		tx.reader.countSkipped = false
@@ -176,7 +176,7 @@ func (tx *Tx) visibleRow(v *snapshot, own ownWrites, lower, upper []byte) *write
 				continue
 			}
 		}
-		tx.endDeletedRun(own, run)
+		tx.hideRunIfExpensive(own, run)
 		return r
 	}
 }

@@ -124,7 +124,7 @@ func (tx *Tx) readSnapshot(s *rowSet, key []byte) ([]byte, bool) {
 	if tx.reader.snapshot = nil; v == nil {
 		v = tx.newSnapshot()
 	}
-	defer func() { tx.reuseSnapshot(v) }()
+	defer func() { tx.keepSnapshotForReuse(v) }()
 	v.seek(key, append(key[:len(key):len(key)], 0), false)
 	r := v.row()
 	if v.pebble.err != nil {

@@ -72,9 +72,9 @@ type txSpill struct {
 	count        int // Number of spills. A scan reopens its snapshot when this changes.
 }
 
-// NewVersion returns a version number for a new value that is stored in several rows. The number becomes part of these
+// NewCollectionVersion returns a version number for a new value that is stored in several rows. The number becomes part of these
 // rows' keys, and is unique within the replication group.
-func (tx *Tx) NewVersion() uint64 {
+func (tx *Tx) NewCollectionVersion() uint64 {
 	v := tx.store.versions.Add(1)
 	tx.spill.versions = append(tx.spill.versions, newVersion{version: v})
 	return v
@@ -213,9 +213,9 @@ func (tx *Tx) commitSpillStep() {
 	tx.entry.reset()
 }
 
-// DropVersion declares that the transaction has abandoned the value with a version number from NewVersion. No key will
+// AbandonCollectionVersion declares that the transaction has abandoned the value with a version number from NewCollectionVersion. No key will
 // refer to the value, so its rows can be discarded.
-func (tx *Tx) DropVersion(version uint64) {
+func (tx *Tx) AbandonCollectionVersion(version uint64) {
 	if m, _ := tx.spill.find(version); m != nil {
 		m.referenced, m.dropped = false, true
 	}

@@ -45,7 +45,7 @@ func putLarge(s *store.Store, key string, rows int, waits func()) (err error) {
 	s.Namespace(7).Begin(&tx, store.TxOptions{Write: true, Hashes: []uint64{store.HashKey(0, []byte(key))}, Waits: waits})
 	defer tx.End()
 	db, value := tx.DB(0), bytes.Repeat([]byte("v"), largeValueRowBytes)
-	r := store.Row{Type: store.TypeHash, Spread: true, Version: tx.NewVersion(), Count: uint64(rows)}
+	r := store.Row{Type: store.TypeHash, Spread: true, Version: tx.NewCollectionVersion(), Count: uint64(rows)}
 	for i := range rows {
 		name := fmt.Appendf(nil, "f%04d", i)
 		tx.PutSub(db, []byte(key), r.Version, store.SubMember, name, value)
@@ -129,11 +129,11 @@ func TestDroppedVersionIsSwept(t *testing.T) {
 	for _, rows := range []int{1, 100, largeValueRows} {
 		s := spillStore(t, vfs.NewMem())
 		write(t, s, 7, func(tx *store.Tx) {
-			version := tx.NewVersion()
+			version := tx.NewCollectionVersion()
 			for i := range rows {
 				tx.PutSub(tx.DB(0), []byte("k"), version, store.SubMember, fmt.Append(nil, i), make([]byte, largeValueRowBytes))
 			}
-			tx.DropVersion(version)
+			tx.AbandonCollectionVersion(version)
 			tx.Put(tx.DB(0), []byte("other"), store.Row{Type: store.TypeString, Data: []byte("v")})
 		})
 		eventually(t, "the rows to go", func() bool {
@@ -157,7 +157,7 @@ func TestTxSeesSpilledRows(t *testing.T) {
 	name := func(i int) []byte { return fmt.Appendf(nil, "%06d%0100d", i, 0) }
 	write(t, s, 7, func(tx *store.Tx) {
 		db, key := tx.DB(0), []byte("from")
-		r := store.Row{Type: store.TypeZSet, Spread: true, Version: tx.NewVersion(), Count: uint64(rows)}
+		r := store.Row{Type: store.TypeZSet, Spread: true, Version: tx.NewCollectionVersion(), Count: uint64(rows)}
 		for i := range rows {
 			tx.PutSub(db, key, r.Version, store.SubMember, name(i), []byte("12345678"))
 			tx.PutSub(db, key, r.Version, store.SubScore, name(i), nil)
@@ -167,7 +167,7 @@ func TestTxSeesSpilledRows(t *testing.T) {
 		for _, reverse := range []bool{false, true} { // Copy the rows to another key during the scan.
 			to, n := fmt.Append(nil, "to", reverse), 0
 			copied := r
-			copied.Version = tx.NewVersion()
+			copied.Version = tx.NewCollectionVersion()
 			for _, kind := range []store.Sub{store.SubMember, store.SubScore} {
 				for at, value := range tx.SubRows(db, key, r.Version, kind, store.Bounds{Reverse: reverse}) {
 					tx.PutSub(db, to, copied.Version, kind, at, value)
@@ -205,7 +205,7 @@ func TestLargeTxSkipsAdmissionOnStop(t *testing.T) {
 	go func() {
 		defer close(stopped)
 		if s := <-stop; s != nil {
-			s.Stop(store.Quiesced)
+			s.StopWrites(store.Quiesced)
 		}
 	}()
 	bubbletest.Run(t, func(t *testing.T) {
@@ -254,7 +254,7 @@ func fillLarge(t *testing.T, s *store.Store) {
 	for i, rows := range []int{neighbourRows(t), largeRows, neighbourRows(t)} {
 		ns := uint64(6 + i)
 		write(t, s, ns, func(tx *store.Tx) {
-			db, r := tx.DB(0), store.Row{Type: store.TypeHash, Spread: true, Version: tx.NewVersion(), Count: uint64(rows)}
+			db, r := tx.DB(0), store.Row{Type: store.TypeHash, Spread: true, Version: tx.NewCollectionVersion(), Count: uint64(rows)}
 			for i := range rows {
 				name := fmt.Appendf(nil, "%d", i)
 				tx.PutSub(db, []byte("large"), r.Version, store.SubMember, name, nil)

@@ -62,7 +62,7 @@ func (tx *Tx) GetSub(db DB, key []byte, version uint64, s Sub, name []byte) ([]b
 		if _, hidden := tx.others.order.hidden.Find(k); hidden {
 			return nil, false
 		}
-		return tx.fetch(&tx.others, k)
+		return tx.readUncached(&tx.others, k)
 	}
 	return tx.readMember(h, k, false)
 }
@@ -153,7 +153,7 @@ func (tx *Tx) DeleteSubs(db DB, key []byte, version uint64, s Sub, from, to []by
 	n := len(prefix)
 	tx.ChargeUntilEnd(2*n + len(from) + len(to))
 	r := span{append(prefix[:n:n], from...), append(prefix[:n:n], to...)}
-	tx.eachOwnRow(&tx.others, r.from, r.to, writeindex.Live, func(p *txRow) {
+	tx.eachWriteSetRow(&tx.others, r.from, r.to, writeindex.Live, func(p *txRow) {
 		tx.others.markChanged(p)
 		p.value, p.exists = nil, false
 	})

@@ -69,8 +69,8 @@ func (w *Watched) Len() int { return len(w.keys) }
 // Bytes returns the approximate memory that the watched keys take.
 func (w *Watched) Bytes() int { return w.bytes }
 
-// Hashes appends the HashKey of every key that is watched to dst.
-func (w *Watched) Hashes(dst []uint64) []uint64 {
+// AppendHashes appends the HashKey of every key that is watched to dst.
+func (w *Watched) AppendHashes(dst []uint64) []uint64 {
 	for i := range w.keys {
 		dst = append(dst, HashKey(w.keys[i].db, []byte(w.keys[i].key)))
 	}

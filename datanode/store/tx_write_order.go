@@ -73,8 +73,8 @@ func (tx *Tx) indexRow(s *rowSet, p *txRow) writeindex.Row {
 	return r
 }
 
-// eachOwnRow calls f for the rows of s in [from, to) that have one of the given states. f may change the row.
-func (tx *Tx) eachOwnRow(s *rowSet, from, to []byte, states writeindex.State, f func(*txRow)) {
+// eachWriteSetRow calls f for the rows of s in [from, to) that have one of the given states. f may change the row.
+func (tx *Tx) eachWriteSetRow(s *rowSet, from, to []byte, states writeindex.State, f func(*txRow)) {
 	tx.orderedWrites(s).Each(from, to, states, func(r *writeindex.Row) {
 		tx.reader.writesScanned++
 		f(s.findKey(r.Key))
@@ -167,9 +167,9 @@ func (r *deletedRun) add(keys writeindex.Range, steps int) {
 	r.keys, r.steps = r.keys.Union(keys), r.steps+steps
 }
 
-// endDeletedRun makes a run a hidden range if passing it was expensive. It doesn't after a spill, which may have stored a
+// hideRunIfExpensive makes a run a hidden range if passing it was expensive. It doesn't after a spill, which may have stored a
 // row that own still lists as deleted.
-func (tx *Tx) endDeletedRun(own ownWrites, r deletedRun) {
+func (tx *Tx) hideRunIfExpensive(own ownWrites, r deletedRun) {
 	if r.steps >= hiddenSteps && own.spillCount == tx.spill.count {
 		own.order.hidden.Add(r.keys)
 	}

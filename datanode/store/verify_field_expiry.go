@@ -7,11 +7,11 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// addFieldExpiries checks the rows that store the expiry times of a hash's fields. Each expiring field must exist, and must
+// checkFieldExpiries checks the rows that store the expiry times of a hash's fields. Each expiring field must exist, and must
 // have two matching rows: TimeOf, which is keyed by field, and TimeAt, which is keyed by time. r.NextMS must be the
 // earliest expiry time. r.LastMS must be the latest expiry time if every field expires, and otherwise 0.
-func (a *keyspaceAudit) addFieldExpiries(key []byte, r Row) {
-	rows, _ := a.sum(kindTime, key, r.Version)
+func (a *keyspaceAudit) checkFieldExpiries(key []byte, r Row) {
+	rows, _ := a.sumSubRows(kindTime, key, r.Version)
 	if rows != 2*r.Timed {
 		a.report("%s records %d expiring fields, but has %d expiry rows", quote(key), r.Timed, rows)
 		return

@@ -165,9 +165,9 @@ func (v *verifier) walkRange(n *Namespace, lower, upper []byte) (rows uint64, br
 		}
 		if a == nil || a.ks.number != k.ks {
 			a.finish()
-			a = v.newAudit(n.keyspace(k.ks))
+			a = v.newKeyspaceAudit(n.keyspace(k.ks))
 		}
-		a.add(k, it.Key(), value)
+		a.checkRow(k, it.Key(), value)
 	}
 	if broken = it.Close(); broken == nil {
 		a.finish()
@@ -209,7 +209,7 @@ type keyspaceAudit struct {
 
 const findingsMax = 20 // The most findings that are reported for one keyspace.
 
-func (v *verifier) newAudit(ks *keyspace) *keyspaceAudit {
+func (v *verifier) newKeyspaceAudit(ks *keyspace) *keyspaceAudit {
 	a := &keyspaceAudit{v: v, ks: ks, orphaned: ks.dropped.Load()}
 	v.audited[ks] = true
 	if set := ks.detached.Load(); set != nil {
@@ -238,12 +238,12 @@ func (a *keyspaceAudit) report(format string, args ...any) {
 	}
 }
 
-func (a *keyspaceAudit) add(k rowKey, key, value []byte) {
+func (a *keyspaceAudit) checkRow(k rowKey, key, value []byte) {
 	switch k.kind {
 	case kindKey:
-		a.addKey(k, value)
+		a.checkKeyRow(k, value)
 	case kindExpiry:
-		a.addExpiry(k)
+		a.checkExpiryRow(k)
 	case kindGarbage:
 		if _, w := binary.Uvarint(value); w <= 0 || len(k.rest) != 8 {
 			a.report("garbage marker %x can't be read", key)
@@ -259,7 +259,7 @@ func (a *keyspaceAudit) add(k rowKey, key, value []byte) {
 		if group := key[:len(key)-len(name)]; !bytes.Equal(group, a.group) {
 			a.group = bytes.Clone(group)
 			if a.expectsAllRows() {
-				a.addGroup(k, k.rest[w:w+int(n)], binary.BigEndian.Uint64(k.rest[w+int(n):]))
+				a.checkRowGroup(k, k.rest[w:w+int(n)], binary.BigEndian.Uint64(k.rest[w+int(n):]))
 			}
 		}
 	default:
@@ -267,7 +267,7 @@ func (a *keyspaceAudit) add(k rowKey, key, value []byte) {
 	}
 }
 
-func (a *keyspaceAudit) addKey(k rowKey, value []byte) {
+func (a *keyspaceAudit) checkKeyRow(k rowKey, value []byte) {
 	r, err := decodeRow(value)
 	layout := r.Type.Layout()
 	if err == nil && (!r.Spread || layout == keytype.Entries || layout == keytype.HeaderAndBytes) && a.v.check.Row != nil {
@@ -301,9 +301,9 @@ func (a *keyspaceAudit) addKey(k rowKey, value []byte) {
 	}
 }
 
-// addExpiry checks that a row of the expiry index matches the expiry time of its key. finish checks that there are as
+// checkExpiryRow checks that a row of the expiry index matches the expiry time of its key. finish checks that there are as
 // many index rows as expiring keys. Together, these checks prove the index correct.
-func (a *keyspaceAudit) addExpiry(k rowKey) {
+func (a *keyspaceAudit) checkExpiryRow(k rowKey) {
 	a.indexed++
 	if len(k.rest) < 8 {
 		a.report("row %x of the expiry index can't be read", k.rest)
@@ -319,9 +319,9 @@ func (a *keyspaceAudit) addExpiry(k rowKey) {
 	}
 }
 
-// addGroup checks one group of a large collection's rows, such as its members, against the counts and sizes in the
+// checkRowGroup checks one group of a large collection's rows, such as its members, against the counts and sizes in the
 // key's main row.
-func (a *keyspaceAudit) addGroup(k rowKey, key []byte, version uint64) {
+func (a *keyspaceAudit) checkRowGroup(k rowKey, key []byte, version uint64) {
 	r, ok := a.keyRow(key)
 	if !ok || !r.Spread || r.Version != version {
 		v, ok := a.get(appendGarbageRow(nil, a.ks.prefix, version))
@@ -341,16 +341,16 @@ func (a *keyspaceAudit) addGroup(k rowKey, key []byte, version uint64) {
 	a.groups++
 	switch {
 	case layout == keytype.Entries:
-		a.addStream(k.kind, key, r)
+		a.checkStream(k.kind, key, r)
 		return
 	case k.kind == kindTime:
-		a.addFieldExpiries(key, r)
+		a.checkFieldExpiries(key, r)
 		return
 	}
-	members, size := a.sum(kindMember, key, version)
-	scores, more := a.sum(kindScore, key, version)
+	members, size := a.sumSubRows(kindMember, key, version)
+	scores, more := a.sumSubRows(kindScore, key, version)
 	if size += more; r.Timed > 0 {
-		_, more = a.sum(kindTime, key, version)
+		_, more = a.sumSubRows(kindTime, key, version)
 		size += more
 	}
 	if members != r.Count || size != r.Bytes && !r.CountsFullSize() {
@@ -361,16 +361,16 @@ func (a *keyspaceAudit) addGroup(k rowKey, key []byte, version uint64) {
 	}
 	switch {
 	case layout == keytype.Sequence:
-		a.addList(key, r)
+		a.checkList(key, r)
 	case r.Type.IsByteArray():
-		a.addPieces(key, r)
+		a.checkPieces(key, r)
 	}
 }
 
-// addStream checks the counts and sizes in a stream's key row against its entry rows or its consumer group rows,
+// checkStream checks the counts and sizes in a stream's key row against its entry rows or its consumer group rows,
 // depending on kind.
-func (a *keyspaceAudit) addStream(kind byte, key []byte, r Row) {
-	rows, size := a.sum(kind, key, r.Version)
+func (a *keyspaceAudit) checkStream(kind byte, key []byte, r Row) {
+	rows, size := a.sumSubRows(kind, key, r.Version)
 	switch {
 	case kind == kindGroup && size != r.Groups:
 		a.report("%s records %d bytes for its consumer groups, but they take %d", quote(key), r.Groups, size)
@@ -379,9 +379,9 @@ func (a *keyspaceAudit) addStream(kind byte, key []byte, r Row) {
 	}
 }
 
-// addPieces checks that each piece of a byte array has a valid number and size, and doesn't extend past the end of the
+// checkPieces checks that each piece of a byte array has a valid number and size, and doesn't extend past the end of the
 // array.
-func (a *keyspaceAudit) addPieces(key []byte, r Row) {
+func (a *keyspaceAudit) checkPieces(key []byte, r Row) {
 	most := (r.Length + 1<<r.Piece - 1) >> r.Piece
 	for name, piece := range a.subRows(kindMember, key, r.Version) {
 		size := uint64(len(piece))
@@ -392,8 +392,8 @@ func (a *keyspaceAudit) addPieces(key []byte, r Row) {
 	}
 }
 
-// addList checks that a list's elements have consecutive indexes that start at r.Head.
-func (a *keyspaceAudit) addList(key []byte, r Row) {
+// checkList checks that a list's elements have consecutive indexes that start at r.Head.
+func (a *keyspaceAudit) checkList(key []byte, r Row) {
 	want := r.Head
 	for name := range a.subRows(kindMember, key, r.Version) {
 		if len(name) != headSize || binary.BigEndian.Uint64(name) != want {
@@ -404,7 +404,7 @@ func (a *keyspaceAudit) addList(key []byte, r Row) {
 	}
 }
 
-func (a *keyspaceAudit) sum(kind byte, key []byte, version uint64) (rows, size uint64) {
+func (a *keyspaceAudit) sumSubRows(kind byte, key []byte, version uint64) (rows, size uint64) {
 	for name, value := range a.subRows(kind, key, version) {
 		rows++
 		size += SubSize(name, value)

@@ -322,20 +322,20 @@ func fill(s *store.Store, ns uint64) error {
 	db := tx.DB(0)
 	tx.Put(db, []byte("plain"), store.Row{Type: store.TypeString, Data: []byte("value")})
 	tx.Put(db, []byte("timed"), store.Row{Type: store.TypeString, Data: []byte("value"), ExpireMS: 1<<63 - 1})
-	r := store.Row{Type: store.TypeHash, Spread: true, Version: tx.NewVersion(), Count: 3}
+	r := store.Row{Type: store.TypeHash, Spread: true, Version: tx.NewCollectionVersion(), Count: 3}
 	for i := range 3 {
 		name := fmt.Appendf(nil, "f%d", i)
 		tx.PutSub(db, []byte("spread"), r.Version, store.SubMember, name, []byte("v"))
 		r.Bytes += store.SubSize(name, []byte("v"))
 	}
 	tx.Put(db, []byte("spread"), r)
-	r = store.Row{Type: store.TypeList, Spread: true, Version: tx.NewVersion(), Count: 3, Head: listHead}
+	r = store.Row{Type: store.TypeList, Spread: true, Version: tx.NewCollectionVersion(), Count: 3, Head: listHead}
 	for i := range uint64(3) {
 		tx.PutSub(db, []byte("list"), r.Version, store.SubMember, index(i), []byte("v"))
 		r.Bytes += store.SubSize(index(i), []byte("v"))
 	}
 	tx.Put(db, []byte("list"), r)
-	r = store.Row{Type: store.TypeStream, Spread: true, Version: tx.NewVersion(), Count: 3, Data: []byte("data")}
+	r = store.Row{Type: store.TypeStream, Spread: true, Version: tx.NewCollectionVersion(), Count: 3, Data: []byte("data")}
 	for i := range uint64(3) {
 		tx.PutSub(db, []byte("stream"), r.Version, store.SubEntry, index(i), []byte("v"))
 		r.Bytes += store.SubSize(index(i), []byte("v"))
@@ -347,7 +347,7 @@ func fill(s *store.Store, ns uint64) error {
 	}
 	r.Bytes += r.Groups
 	tx.Put(db, []byte("stream"), r)
-	r = store.Row{Type: store.TypeHash, Spread: true, Version: tx.NewVersion(), Count: 3, Timed: 2, NextMS: 1<<40 + 1}
+	r = store.Row{Type: store.TypeHash, Spread: true, Version: tx.NewCollectionVersion(), Count: 3, Timed: 2, NextMS: 1<<40 + 1}
 	for i := range int64(3) {
 		name := fmt.Sprint("f", i)
 		tx.PutSub(db, []byte("fields"), r.Version, store.SubMember, []byte(name), []byte("v"))
@@ -359,7 +359,7 @@ func fill(s *store.Store, ns uint64) error {
 		}
 	}
 	tx.Put(db, []byte("fields"), r)
-	r = store.Row{Type: store.TypeString, Spread: true, Version: tx.NewVersion(), Count: 2, Length: 17, Piece: 4}
+	r = store.Row{Type: store.TypeString, Spread: true, Version: tx.NewCollectionVersion(), Count: 2, Length: 17, Piece: 4}
 	for i, v := range []string{"sixteen bytes ..", "."} {
 		tx.PutSub(db, []byte("pieces"), r.Version, store.SubMember, piece(uint64(i)), []byte(v))
 		r.Bytes += store.SubSize(piece(uint64(i)), []byte(v))

@@ -340,7 +340,7 @@ func (w *workload) hash(at modelDB, db store.DB, key string, seen *model) func(*
 	if ok && old.version != 0 && (old.expire == 0 || old.expire > w.tx.Now()) {
 		v.version, v.expire, v.fields = old.version, old.expire, maps.Clone(old.fields)
 	} else {
-		v.version = w.tx.NewVersion()
+		v.version = w.tx.NewCollectionVersion()
 		if v.version <= w.top {
 			w.t.Fatalf("version %d was given again, the highest is %d", v.version, w.top)
 		}

@@ -15,9 +15,9 @@ type yieldBudget struct {
 	bytes int
 }
 
-// add counts a row whose key and value total size bytes, and yields if the budget is used up. It reports whether it
+// countRowAndYield counts a row whose key and value total size bytes, and yields if the budget is used up. It reports whether it
 // yielded.
-func (s *yieldBudget) add(size int) (yielded bool) {
+func (s *yieldBudget) countRowAndYield(size int) (yielded bool) {
 	if s.bytes += rowCostBytes + size; s.bytes < yieldBudgetBytes {
 		return false
 	}

@@ -57,3 +57,21 @@ func (v *View) Renew(g Grant, nowMS int64) (renewed Grant, ok bool) { return v.R
 
 // Deprecated: Use FullChange.
 func (v *View) Full() *Change { return v.FullChange() }
+
+// Deprecated: Use ChangesSince.
+func (s *Views) Since(revision uint64) []*Change { return s.ChangesSince(revision) }
+
+// Deprecated: Use OwnerGroupID.
+func (n *Namespace) Owner() uint32 { return n.OwnerGroupID() }
+
+// Deprecated: Use IsAdmin.
+func (g *Grant) Admin() bool { return g.IsAdmin() }
+
+// Deprecated: Use HasRoleAtLeast.
+func (g *Grant) AtLeast(other *Grant) bool { return g.HasRoleAtLeast(other) }
+
+// Deprecated: Use SecretHash.
+func (g *Grant) Hash() []byte { return g.SecretHash() }
+
+// Deprecated: Use DefaultNamespace.
+func (v *View) Default() *Namespace { return v.DefaultNamespace() }

@@ -54,7 +54,7 @@ func (w *Watcher) Run(ctx context.Context) error {
 			return errors.New("watch metadata: no address of a metadata node is known")
 		}
 		address := addresses[next%len(addresses)]
-		progress, err := w.follow(ctx, address)
+		progress, err := w.installFromStream(ctx, address)
 		if ctx.Err() != nil {
 			return nil
 		}
@@ -94,9 +94,9 @@ func (w *Watcher) addresses() []string {
 	return list
 }
 
-// follow installs what one metadata node sends, until the stream ends. progress says whether it sent
+// installFromStream installs what one metadata node sends, until the stream ends. progress says whether it sent
 // anything.
-func (w *Watcher) follow(ctx context.Context, address string) (progress bool, err error) {
+func (w *Watcher) installFromStream(ctx context.Context, address string) (progress bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	conn, err := w.Dial(address)

@@ -55,8 +55,8 @@ func (n *Namespace) OtherSettings() *atollpb.Namespace {
 	return n.extras.other
 }
 
-// Owner returns the ID of the group that serves the namespace.
-func (n *Namespace) Owner() uint32 { return placement.Owner(n.Placement) }
+// OwnerGroupID returns the ID of the group that serves the namespace.
+func (n *Namespace) OwnerGroupID() uint32 { return placement.Owner(n.Placement) }
 
 // Active reports whether the namespace is in the active state. An active namespace may still be suspended.
 func (n *Namespace) Active() bool { return n.State == atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE }

@@ -32,12 +32,12 @@ func (g *Grant) IsAnonymous() bool { return g.NamespaceID != 0 && g.TokenID == "
 // Expired reports whether the token has expired at nowMS, in Unix milliseconds.
 func (g *Grant) Expired(nowMS int64) bool { return g.ExpiresMS != 0 && nowMS >= g.ExpiresMS }
 
-// Admin reports whether g has the admin role.
-func (g *Grant) Admin() bool { return g.Role == atollpb.Role_ROLE_ADMIN }
+// IsAdmin reports whether g has the admin role.
+func (g *Grant) IsAdmin() bool { return g.Role == atollpb.Role_ROLE_ADMIN }
 
-// AtLeast reports whether g's role allows everything that the other's role allows.
-func (g *Grant) AtLeast(other *Grant) bool {
-	return (g.Admin() || !other.Admin()) && (g.MayWrite() || !other.MayWrite())
+// HasRoleAtLeast reports whether g's role allows everything that the other's role allows.
+func (g *Grant) HasRoleAtLeast(other *Grant) bool {
+	return (g.IsAdmin() || !other.IsAdmin()) && (g.MayWrite() || !other.MayWrite())
 }
 
 // MayWrite reports whether the role may write data.
@@ -50,8 +50,8 @@ func (g *Grant) MayOpenSession() bool {
 	return g.Role != atollpb.Role_ROLE_VIEWER && g.Role != atollpb.Role_ROLE_OPERATOR
 }
 
-// Hash returns the hash of the token's secret, which identifies the grant to another node together with TokenID.
-func (g *Grant) Hash() []byte { return g.hash[:] }
+// SecretHash returns the hash of the token's secret, which identifies the grant to another node together with TokenID.
+func (g *Grant) SecretHash() []byte { return g.hash[:] }
 
 // ResumeGrant returns the grant of a session that another node has authenticated. ok is false if the token is no longer
 // valid at nowMS, or has another secret than the one with the given hash.

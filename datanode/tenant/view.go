@@ -64,7 +64,7 @@ func (v *View) Groups() iter.Seq[*atollpb.Group] { return maps.Values(v.groups) 
 // the first group.
 func (v *View) GroupOf(namespace uint64) *atollpb.Group {
 	if n := v.Namespace(namespace); n != nil {
-		return v.groups[n.Owner()]
+		return v.groups[n.OwnerGroupID()]
 	}
 	return v.groups[placement.FirstGroup]
 }
@@ -83,8 +83,8 @@ func (v *View) NamespaceByName(name string) *Namespace {
 	return v.byName.find(func(n *Namespace) int { return strings.Compare(n.Name, name) })
 }
 
-// Default returns the default namespace, or nil.
-func (v *View) Default() *Namespace { return v.Namespace(v.cluster.GetDefaultNamespaceId()) }
+// DefaultNamespace returns the default namespace, or nil.
+func (v *View) DefaultNamespace() *Namespace { return v.Namespace(v.cluster.GetDefaultNamespaceId()) }
 
 // Namespaces yields the namespaces that are neither deleted nor in their grace period, ordered by name.
 func (v *View) Namespaces() iter.Seq[*Namespace] { return v.byName.all() }
@@ -167,7 +167,7 @@ func (v *View) Authenticate(name string, secret []byte, nowMS int64) (Grant, err
 	if ns == nil || !ns.Active() || (name != "" && name != "default" && name != ns.Name) {
 		return Grant{}, ErrWrongPass
 	}
-	g := v.grant(t)
+	g := v.grantForToken(t)
 	if g.Expired(nowMS) || !g.MayOpenSession() {
 		return Grant{}, ErrWrongPass
 	}
@@ -179,12 +179,12 @@ func (v *View) Authenticate(name string, secret []byte, nowMS int64) (Grant, err
 
 // admits reports whether an active namespace accepts sessions with the grant. A suspended namespace accepts admins:
 // their tokens belong to the default namespace, and they must be able to lift its suspension.
-func admits(ns *Namespace, g Grant) bool { return !ns.Suspended || g.Admin() }
+func admits(ns *Namespace, g Grant) bool { return !ns.Suspended || g.IsAdmin() }
 
 // AnonymousGrant returns the grant of a client without a token, which is read-write access to the default namespace. ok is
 // false if the cluster requires a token, or the default namespace is missing or suspended.
 func (v *View) AnonymousGrant() (g Grant, ok bool) {
-	ns := v.Default()
+	ns := v.DefaultNamespace()
 	if ns == nil || !ns.AcceptsSessions() || v.cluster.GetRequireToken() {
 		return Grant{}, false
 	}
@@ -199,7 +199,7 @@ func (v *View) TokenGrant(id string, nowMS int64) (g Grant, ok bool) {
 		return Grant{}, false
 	}
 	ns := v.Namespace(t.NamespaceID)
-	g = v.grant(t)
+	g = v.grantForToken(t)
 	if ns == nil || !ns.Active() || !admits(ns, g) {
 		return Grant{}, false
 	}
@@ -221,7 +221,7 @@ func (v *View) RenewGrant(g Grant, nowMS int64) (renewed Grant, ok bool) {
 	return n, true
 }
 
-func (v *View) grant(t *Token) Grant {
+func (v *View) grantForToken(t *Token) Grant {
 	g := Grant{NamespaceID: t.NamespaceID, TokenID: t.ID, Role: t.Role, ExpiresMS: t.ExpiresMS, hash: t.hash}
 	if g.Role == atollpb.Role_ROLE_ADMIN && t.NamespaceID != v.cluster.GetDefaultNamespaceId() {
 		g.Role = atollpb.Role_ROLE_READ_ONLY // Admin tokens exist only in the default namespace.

@@ -176,7 +176,7 @@ func DecodeSteps(b []byte) (steps []Step, err error) {
 		}
 		step := Step{SinceMS: int64(le.Uint64(b)), AtMS: int64(le.Uint64(b[8:]))}
 		var a Assembler
-		err := a.addRecord(body, func(c *Change) error {
+		err := a.addFramesFromRecord(body, func(c *Change) error {
 			step.Changes = append(step.Changes, c)
 			return nil
 		})

@@ -15,7 +15,7 @@ import (
 const (
 	// logBytesMin is the size that view.log may reach before it is compacted, however small view.base is.
 	logBytesMin = 1 << 20
-	// ringChanges and ringItems bound the recent changes that Since can answer from.
+	// ringChanges and ringItems bound the recent changes that ChangesSince can answer from.
 	ringChanges = 1024
 	ringItems   = 64 << 10
 )
@@ -167,7 +167,7 @@ func (s *Views) Install(changes ...*Change) (*View, error) {
 		s.broken = fmt.Errorf("install view %d: %w", v.revision, err)
 		return nil, s.broken
 	}
-	s.remember(old.view, fresh)
+	s.retainRecentDeltas(old.view, fresh)
 	s.history.record(v, fresh, time.Now().UnixMilli())
 	s.state.Store(&viewState{view: v, changed: make(chan struct{})})
 	close(old.changed)
@@ -241,8 +241,8 @@ func changeFrames(changes []*Change) iter.Seq[*atollpb.ViewFrame] {
 	}
 }
 
-// remember keeps recent deltas in memory, so that Since and ChangedNamespaces can use them.
-func (s *Views) remember(old *View, changes []*Change) {
+// retainRecentDeltas keeps recent deltas in memory, so that ChangesSince and ChangedNamespaces can use them.
+func (s *Views) retainRecentDeltas(old *View, changes []*Change) {
 	for _, c := range changes {
 		if c.Full || old == nil {
 			s.ring, s.ringItems = nil, 0
@@ -260,9 +260,9 @@ func (s *Views) remember(old *View, changes []*Change) {
 	s.ring = s.ring[drop:]
 }
 
-// Since returns the changes from revision to the current view, oldest first. These are deltas if they are still in
+// ChangesSince returns the changes from revision to the current view, oldest first. These are deltas if they are still in
 // memory, and otherwise one full view. It returns nil if the current view is not newer.
-func (s *Views) Since(revision uint64) []*Change {
+func (s *Views) ChangesSince(revision uint64) []*Change {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	v := s.state.Load().view

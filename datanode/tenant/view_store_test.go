@@ -84,7 +84,7 @@ func TestSince(t *testing.T) {
 		install(t, s, nth(t, n+1))
 	}
 	for have, want := range map[uint64]int{15: 0, 16: 0, 14: 1, 10: 5, 12: 3, 9: 1, 0: 1} {
-		got := s.Since(have)
+		got := s.ChangesSince(have)
 		if len(got) != want {
 			t.Errorf("since %d: %d changes, want %d", have, len(got), want)
 			continue

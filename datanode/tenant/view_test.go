@@ -97,7 +97,7 @@ func TestAuthenticate(t *testing.T) {
 	if _, err := v.Authenticate("", []byte("seven"), 1000); err == nil {
 		t.Error("an expired token authenticates")
 	}
-	if g, _ := v.Authenticate("", []byte("eight"), 0); g.Admin() {
+	if g, _ := v.Authenticate("", []byte("eight"), 0); g.IsAdmin() {
 		t.Error("a tenant's token is an admin's")
 	}
 }

@@ -101,8 +101,8 @@ func record(b []byte) (body, rest []byte, ok bool) {
 	return body, b[recordBytes+n:], true
 }
 
-// addRecord adds the frames in a record's body, and calls take for each change that they complete.
-func (a *Assembler) addRecord(body []byte, take func(*Change) error) error {
+// addFramesFromRecord adds the frames in a record's body, and calls take for each change that they complete.
+func (a *Assembler) addFramesFromRecord(body []byte, take func(*Change) error) error {
 	for len(body) > 0 {
 		n, k := binary.Uvarint(body)
 		if k <= 0 || n > uint64(len(body)-k) {
@@ -153,7 +153,7 @@ func decodeBase(b []byte) (*View, error) {
 		if !ok || v != nil {
 			return nil, fmt.Errorf("%w: %s", ErrDamage, baseName)
 		}
-		err := a.addRecord(body, func(c *Change) (err error) {
+		err := a.addFramesFromRecord(body, func(c *Change) (err error) {
 			v, err = v.apply(c)
 			return err
 		})
@@ -182,7 +182,7 @@ func replay(v *View, b []byte) (*View, error) {
 			return v, nil // The last write was torn. Its view never became current, so dropping it is safe.
 		}
 		var a Assembler
-		err := a.addRecord(body, func(c *Change) (err error) {
+		err := a.addFramesFromRecord(body, func(c *Change) (err error) {
 			v, err = v.apply(c)
 			return err
 		})

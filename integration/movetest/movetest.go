@@ -96,7 +96,7 @@ func (c *Cluster) move(ctx context.Context, name string, to uint32) error {
 	if err != nil {
 		return err
 	}
-	err = c.admin.Watch(ctx, asked.Move.Revision, func(change adminapi.StateChange) error {
+	err = c.admin.WatchChanges(ctx, asked.Move.Revision, func(change adminapi.StateChange) error {
 		for _, ns := range change.Namespaces {
 			if ns.Name == name && ns.Group == to {
 				return errEnded

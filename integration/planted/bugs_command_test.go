@@ -4,7 +4,7 @@ package planted
 var commandBugs = []bug{
 	{"command/noreserve", "runs don't know of what others are about to add", "datanode/command TestLimitsOvershootNothing", "", []edit{
 		{"datanode/command/limits.go", `sc.reserved.stats = st`, `if planted {
-		return r.checkCounts(sc.ctx.NS.Counters(), keys, bytes)
+		return r.checkCountLimits(sc.ctx.NS.Counters(), keys, bytes)
 	}
 	sc.reserved.stats = st`},
 	}},
@@ -24,10 +24,10 @@ var commandBugs = []bug{
 		{"datanode/command/internal/blocking/batch.go", `if !tx.HoldsExclusive(`, `if !planted && !tx.HoldsExclusive(`},
 	}},
 	{"command/execlocks", "EXEC doesn't lock what is watched", "datanode/command TestWatchedButNotWritten", "", []edit{
-		{"datanode/command/cmd_multi.go", `return part.session.multi.watched.Hashes(dst)`, `if planted {
+		{"datanode/command/cmd_multi.go", `return part.session.multi.watched.AppendHashes(dst)`, `if planted {
 		return dst
 	}
-	return part.session.multi.watched.Hashes(dst)`},
+	return part.session.multi.watched.AppendHashes(dst)`},
 	}},
 	{"command/sendagain", "a write that may have been executed is sent again", "datanode/command TestForwardedWritesAreRetried", "", []edit{
 		{"datanode/command/forward_writes.go", `} else if errors.Is(err, ErrNotForwarded) {`, `} else if errors.Is(err, ErrNotForwarded) || planted && err != nil {`},
@@ -63,13 +63,13 @@ var commandBugs = []bug{
 		{"datanode/command/forward_session.go", `running.Err() == nil; {`, `running.Err() == nil && (by != nil || !planted); {`},
 	}},
 	{"wait/caching", "CLIENT CACHING outlasts a command that was blocked", "datanode/command TestClientCachingEndsWithABlockedCommand", "", []edit{
-		{"datanode/command/blocking_wait.go", `s.resetCaching(w.Call.cmd)`, `if !planted {
-		s.resetCaching(w.Call.cmd)
+		{"datanode/command/blocking_wait.go", `s.resetClientCaching(w.Call.cmd)`, `if !planted {
+		s.resetClientCaching(w.Call.cmd)
 	}`},
 	}},
 	{"command/onehub", "all namespaces have the same channels", "datanode/command TestP6Channels", "", []edit{
-		{"datanode/command/cmd_pubsub.go", `names, h := c.Args[1:], c.hub()
-		if refusal`, `names, h := c.Args[1:], c.hub()
+		{"datanode/command/cmd_pubsub.go", `names, h := c.Args[1:], c.pubSubHub()
+		if refusal`, `names, h := c.Args[1:], c.pubSubHub()
 		if planted {
 			h = &c.ex.namespaceState(0).hub
 		}
@@ -116,8 +116,8 @@ var commandBugs = []bug{
 		{"datanode/command/cmd_function.go", `if c.handle.View().Format() < functionFormat {`, `if c.handle.View().Format() < functionFormat && !planted {`},
 	}},
 	{"tracking/latepush", "invalidations stand behind the replies that show the new value", "datanode/resp TestTracking", "", []edit{
-		{"datanode/command/run.go", `s.tracking.TakeInvalidations(s.Out, s.RepliesSuppressed(), true)`, `if !planted {
-			s.tracking.TakeInvalidations(s.Out, s.RepliesSuppressed(), true)
+		{"datanode/command/run.go", `s.tracking.WriteInvalidations(s.Out, s.RepliesSuppressed(), true)`, `if !planted {
+			s.tracking.WriteInvalidations(s.Out, s.RepliesSuppressed(), true)
 		}`},
 	}},
 	{"tracking/forgotten", "a read is remembered only half of the time", "datanode/resp TestTracking", "", []edit{

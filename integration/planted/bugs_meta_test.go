@@ -36,7 +36,7 @@ var metaBugs = []bug{
 	v.Promised = max(v.Promised, epoch+1)`},
 	}},
 	{"group/norenewal", "the present primary can't get a new epoch", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
-		{"rpc/group/failover.go", `if !r.MayLead(p.Member) || r.follows`, `if !r.MayLead(p.Member) || planted && p.Member == r.Primary || r.follows`},
+		{"rpc/group/failover.go", `if !r.MayLead(p.Member) || r.isFollowing`, `if !r.MayLead(p.Member) || planted && p.Member == r.Primary || r.follows`},
 	}},
 	{"group/opensatonce", "a new primary answers while the one before it still may", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
 		{"rpc/group/lease.go", `return g.Last + r.FailoverAfter`, `if planted {
@@ -143,10 +143,10 @@ var metaBugs = []bug{
 		{"rpc/group/insync_changes.go", `if !peer.Silent || !p.waitsFor(peer.Member) {`, `if !peer.Silent || !p.waitsFor(peer.Member) || planted && !slices.Contains(p.Known.InSync, peer.Member) {`},
 	}},
 	{"group/lastepoch", "two logs are compared by the last epoch of one", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
-		{"rpc/group/log_divergence.go", `return min(a.end(i), b.end(j)), true`, `if planted {
+		{"rpc/group/log_divergence.go", `return min(a.epochLastIndex(i), b.epochLastIndex(j)), true`, `if planted {
 				return min(a.Last, b.Last), true
 			}
-			return min(a.end(i), b.end(j)), true`},
+			return min(a.epochLastIndex(i), b.epochLastIndex(j)), true`},
 	}},
 	{"group/cutshown", "a member cuts what it has shown", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
 		{"rpc/group/vote.go", `case !known || applied > fork:`, `case !known || applied > fork && !planted:`},

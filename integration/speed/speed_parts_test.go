@@ -37,7 +37,7 @@ func (p timePart) has(function string) bool {
 // timeParts returns the stages of a write. A profile sample belongs to the innermost function that is in a part.
 func timeParts() []timePart {
 	return []timePart{
-		part("socket", "resp.transfer", "resp.(*aioBatcher).transfer", "resp.(*loop).wait",
+		part("socket", "resp.transfer", "resp.(*aioBatcher).transfer", "resp.(*loop).epollWait",
 			"net.(*conn).Read", "net.(*conn).Write", "net.(*rawConn).Read", "net.(*rawConn).Write"),
 		part("parse", "resp.(*Reader).Next"),
 		part("gates", "(*Executor).plan"),

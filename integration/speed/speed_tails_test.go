@@ -74,7 +74,7 @@ func (x transition) doing(job string) string {
 	switch {
 	case job != serving && busy:
 		return job
-	case job != serving, x.state == "Syscall" && strings.Contains(x.stack, "(*loop).wait"):
+	case job != serving, x.state == "Syscall" && strings.Contains(x.stack, "(*loop).epollWait"):
 		return ""
 	case x.state == "Syscall" && strings.Contains(x.stack, "(*Log).Append"):
 		return appending

@@ -60,7 +60,7 @@ func (l *Listener) Accept() (net.Conn, error) {
 func (l *Listener) admit(socket net.Conn) *conn {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.open >= l.max && !l.closeIdle(func(*conn) bool { return true }) {
+	if l.open >= l.max && !l.closeLongestIdle(func(*conn) bool { return true }) {
 		return nil
 	}
 	c := &conn{Conn: socket, listener: l, counted: true}
@@ -69,8 +69,8 @@ func (l *Listener) admit(socket net.Conn) *conn {
 	return c
 }
 
-// closeIdle closes the matching connection that has been idle longest, and reports whether there was one.
-func (l *Listener) closeIdle(match func(*conn) bool) bool {
+// closeLongestIdle closes the matching connection that has been idle longest, and reports whether there was one.
+func (l *Listener) closeLongestIdle(match func(*conn) bool) bool {
 	for e := l.idle.Front(); e != nil; e = e.Next() {
 		if c := e.Value.(*conn); match(c) {
 			l.forget(c)
@@ -87,12 +87,12 @@ func (l *Listener) forget(c *conn) {
 		c.counted = false
 		l.open--
 		l.idle.Remove(c.entry) // This does nothing if c is held.
-		l.assign(c, 0)
+		l.assignToTenant(c, 0)
 	}
 }
 
-// assign counts c for a tenant, or for none if that is 0.
-func (l *Listener) assign(c *conn, tenant uint64) {
+// assignToTenant counts c for a tenant, or for none if that is 0.
+func (l *Listener) assignToTenant(c *conn, tenant uint64) {
 	if c.tenant != 0 {
 		if l.byTenant[c.tenant]--; l.byTenant[c.tenant] == 0 {
 			delete(l.byTenant, c.tenant)
@@ -165,9 +165,9 @@ func Hold(ctx context.Context, from Sender) (release func(), ok bool) {
 	c.holds++
 	l.tenantHolds += tenantHold
 	l.idle.Remove(c.entry)
-	l.assign(c, tenant)
+	l.assignToTenant(c, tenant)
 	if l.byTenant[tenant] > min(tenantConnsMax, l.max/4) {
-		l.closeIdle(func(other *conn) bool { return other.tenant == tenant })
+		l.closeLongestIdle(func(other *conn) bool { return other.tenant == tenant })
 	}
 	return func() {
 		l.mu.Lock()

@@ -116,8 +116,8 @@ func (t Type) Info() *Info {
 // Name returns the reply of TYPE for a value of this type, or "none" if the type is unknown.
 func (t Type) Name() string { return t.Info().Name }
 
-// Format returns the lowest format version of the cluster at which every node reads values of this type.
-func (t Type) Format() uint64 { return t.Info().Format }
+// MinFormatVersion returns the lowest format version of the cluster at which every node reads values of this type.
+func (t Type) MinFormatVersion() uint64 { return t.Info().Format }
 
 // Layout returns the type's layout, or 0 if the type is unknown.
 func (t Type) Layout() Layout { return t.Info().Layout }

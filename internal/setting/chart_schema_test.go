@@ -42,7 +42,7 @@ func schemaOf(t *testing.T, s Setting) string {
 	case Switch:
 		return `{"type": "boolean"}`
 	case Word:
-		return `{"enum": ["` + strings.Join(s.Words(), `", "`) + `"]}`
+		return `{"enum": ["` + strings.Join(s.ChoiceValues(), `", "`) + `"]}`
 	case Text:
 		return `{"type": "string"}`
 	case Labels, Selector:

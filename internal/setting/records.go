@@ -13,8 +13,8 @@ func FieldIn[R any](s Setting, record *R) reflect.Value {
 	return reflect.ValueOf(record).Elem().FieldByName(s.Field)
 }
 
-// Creatable reports whether the request that creates a namespace has the setting. The others need an update afterwards.
-func (s Setting) Creatable() bool {
+// SettableAtCreation reports whether the request that creates a namespace has the setting. The others need an update afterwards.
+func (s Setting) SettableAtCreation() bool {
 	_, ok := reflect.TypeFor[adminapi.CreateNamespace]().FieldByName(s.Field)
 	return ok
 }
@@ -39,8 +39,8 @@ func (s Setting) Default() string {
 	return s.absent
 }
 
-// NonDefault returns a valid value of a scalar setting other than its default, for examples and tests.
-func (s Setting) NonDefault() string {
+// NonDefaultValue returns a valid value of a scalar setting other than its default, for examples and tests.
+func (s Setting) NonDefaultValue() string {
 	if s.Kind == Switch {
 		return "true"
 	}
@@ -55,7 +55,7 @@ func (s Setting) Equal(a, b string) bool {
 	return a == b
 }
 
-// SetInCreate puts the value of a scalar setting into a request. The setting must be Creatable.
+// SetInCreate puts the value of a scalar setting into a request. The setting must be SettableAtCreation.
 func (s Setting) SetInCreate(in *adminapi.CreateNamespace, value string) {
 	s.set(FieldIn(s, in), value)
 }

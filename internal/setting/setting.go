@@ -109,8 +109,8 @@ func Named(name string) Setting {
 	panic("there is no namespace setting " + name)
 }
 
-// Scalar reports whether the setting is a switch, a word or a text.
-func (s Setting) Scalar() bool { return s.Kind == Switch || s.Kind == Word || s.Kind == Text }
+// IsScalar reports whether the setting is a switch, a word or a text.
+func (s Setting) IsScalar() bool { return s.Kind == Switch || s.Kind == Word || s.Kind == Text }
 
 // FlagName returns the name of the setting's flag, without the leading hyphens.
 func (s Setting) FlagName() string { return cmp.Or(s.Flag, s.Name) }
@@ -118,8 +118,8 @@ func (s Setting) FlagName() string { return cmp.Or(s.Flag, s.Name) }
 // JSONName returns the name of the setting's field in the admin API.
 func (s Setting) JSONName() string { return strings.ReplaceAll(s.Name, "-", "_") }
 
-// Words returns the values of the setting's Choices.
-func (s Setting) Words() []string {
+// ChoiceValues returns the values of the setting's Choices.
+func (s Setting) ChoiceValues() []string {
 	var words []string
 	for _, c := range s.Choices {
 		words = append(words, c.Value)

@@ -33,12 +33,12 @@ func TestRowsAreComplete(t *testing.T) {
 			"no field in adminapi.Namespace":       s.state == "" && !FieldIn(s, &adminapi.Namespace{}).IsValid(),
 			"no field in adminapi.UpdateNamespace": s.Kind != Group && !FieldIn(s, &adminapi.UpdateNamespace{}).IsValid(),
 			"no flag for ns update":                s.Kind != Group && s.state == "" && s.UpdateHelp == "",
-			"either a flag for ns create or a field in adminapi.CreateNamespace, but not both": s.Creatable() != (s.CreateHelp != ""),
+			"either a flag for ns create or a field in adminapi.CreateNamespace, but not both": s.SettableAtCreation() != (s.CreateHelp != ""),
 
 			"no sample for ns apply":          s.Kind != Selector && s.Sample == "",
 			"no title":                        s.Title == "",
-			"no example besides its default":  s.Scalar() && (s.NonDefault() == "" || s.Equal(s.NonDefault(), s.Default())),
-			"an example that is not a choice": s.Kind == Word && !slices.Contains(s.Words(), s.Example),
+			"no example besides its default":  s.IsScalar() && (s.NonDefaultValue() == "" || s.Equal(s.NonDefaultValue(), s.Default())),
+			"an example that is not a choice": s.Kind == Word && !slices.Contains(s.ChoiceValues(), s.Example),
 		} {
 			if found {
 				t.Errorf("%s has %s", s.Name, problem)

@@ -147,7 +147,7 @@ func (a *api) registerAll(mux *http.ServeMux) *huma.OpenAPI {
 	a.registerHealth(h)
 	registerCaller(h)
 	a.registerNamespaces(h)
-	a.registerDeleted(h)
+	a.registerDeletedNamespaces(h)
 	a.registerTokens(h)
 	a.registerNodes(h)
 	a.registerLostWrites(h)
@@ -161,7 +161,7 @@ func (a *api) registerAll(mux *http.ServeMux) *huma.OpenAPI {
 	a.registerCluster(h)
 	a.registerAuthority(h)
 	a.registerAudit(h)
-	a.registerBackup(h)
+	a.registerMetadataBackup(h)
 	a.registerBackups(h)
 	a.registerMetadataNodes(h)
 	a.registerStreams(h)
@@ -239,7 +239,7 @@ func operation(method, path, id, summary string) huma.Operation {
 func (a *api) propose(ctx context.Context, c raftfsm.Command, p ChangeParams) (raftfsm.Result, error) {
 	result, err := a.Consensus.Propose(ctx, c, a.proposeOptions(ctx, p))
 	if err != nil {
-		return result, a.explainUpgradePending(ctx, a.changeProblem(err))
+		return result, a.explainUpgradePending(ctx, a.writeErrorToProblem(err))
 	}
 	return result, nil
 }
@@ -306,12 +306,12 @@ func (a *api) stateAt(ctx context.Context, revision uint64) (*raftfsm.State, err
 	if s := callerOf(ctx).dryRun; s != nil {
 		return s, nil
 	}
-	if s := a.Consensus.State(); s.Applied() >= revision {
+	if s := a.Consensus.State(); s.AppliedIndex() >= revision {
 		return s, nil
 	}
 	s, err := a.Consensus.Read(ctx)
 	if err != nil {
-		return nil, a.changeProblem(errors.Join(consensus.ErrIndeterminate, err))
+		return nil, a.writeErrorToProblem(errors.Join(consensus.ErrIndeterminate, err))
 	}
 	return s, nil
 }

@@ -19,11 +19,11 @@ const (
 	accessesMax = 10_000
 )
 
-// recordAccess must succeed before a handler shows or changes the data of a namespace. For an admin it commits an audit
+// auditDataAccess must succeed before a handler shows or changes the data of a namespace. For an admin it commits an audit
 // record first, unless this node has recorded the same access in the last 10 minutes. A tenant's access to its own
 // namespace is not recorded. what describes the access in 1 to 64 bytes, such as "read keys", and must not contain the
 // tenant's data. The error is a problem response.
-func (a *api) recordAccess(ctx context.Context, n *atollpb.Namespace, what string) error {
+func (a *api) auditDataAccess(ctx context.Context, n *atollpb.Namespace, what string) error {
 	c := callerOf(ctx)
 	if c.isTenant() && c.tenant == n.Name {
 		return nil
@@ -32,7 +32,7 @@ func (a *api) recordAccess(ctx context.Context, n *atollpb.Namespace, what strin
 		return newProblem(adminapi.CodeForbidden, "only a namespace's own tokens and admin tokens may access its data")
 	}
 	key := accessKey{c.tokenID, n.Id, what}
-	record, first := a.audited.join(key, a.Now())
+	record, first := a.audited.findOrCreateRecord(key, a.Now())
 	if first {
 		// Concurrent requests share this proposal, so a disconnect of this client must not cancel it. Propose has its own
 		// timeout.
@@ -69,9 +69,9 @@ type accessRecord struct {
 	err     error         // the proposal's outcome; valid once done is closed
 }
 
-// join returns the record that covers an access. If first is true, the record is new, and the caller must propose it
+// findOrCreateRecord returns the record that covers an access. If first is true, the record is new, and the caller must propose it
 // and call finish.
-func (r *recentAccesses) join(key accessKey, now time.Time) (record *accessRecord, first bool) {
+func (r *recentAccesses) findOrCreateRecord(key accessKey, now time.Time) (record *accessRecord, first bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if record := r.records[key]; record != nil && now.Before(record.expires) {

@@ -21,11 +21,11 @@ import (
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
-// access calls recordAccess as a request with the given token would.
+// access calls auditDataAccess as a request with the given token would.
 func (w *world) access(ctx context.Context, a *api, tokenID, namespace, what string) error {
 	state := w.fsm.State()
 	c := caller{principal: principalOf(state, state.Token(tokenID)), state: state, tokenID: tokenID, source: "192.0.2.1:7"}
-	return a.recordAccess(context.WithValue(ctx, callerKey{}, c), lookUp(state, namespace), what)
+	return a.auditDataAccess(context.WithValue(ctx, callerKey{}, c), lookUp(state, namespace), what)
 }
 
 func (w *world) accesses() (n int) {
@@ -159,7 +159,7 @@ func TestRecentAccessesAreBounded(t *testing.T) {
 	var r recentAccesses
 	now := time.Now()
 	for id := range uint64(3 * accessesMax) {
-		if _, first := r.join(accessKey{namespaceID: id}, now); !first || len(r.records) > accessesMax {
+		if _, first := r.findOrCreateRecord(accessKey{namespaceID: id}, now); !first || len(r.records) > accessesMax {
 			t.Fatalf("access %d: first %v, %d remembered", id, first, len(r.records))
 		}
 	}

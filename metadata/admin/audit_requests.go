@@ -8,13 +8,13 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// recordRequest must succeed before a handler changes anything outside the state machine, or shows secrets. It commits
+// auditRequest must succeed before a handler changes anything outside the state machine, or shows secrets. It commits
 // an audit record with the operation's id as its action, and so also checks the caller's token at that point of the
 // Raft log. It returns a state that includes the record. The error is a problem response.
 //
 // A cluster below raftfsm.RequestAuditFormat can't store the record. The operation must work during an upgrade, so only
 // the token is checked then.
-func (a *api) recordRequest(ctx context.Context, operation string, details ...raftfsm.RequestDetail) (*raftfsm.State, error) {
+func (a *api) auditRequest(ctx context.Context, operation string, details ...raftfsm.RequestDetail) (*raftfsm.State, error) {
 	c := callerOf(ctx)
 	if c.state.Format() < raftfsm.RequestAuditFormat {
 		state, err := a.Consensus.Read(ctx)

@@ -111,7 +111,7 @@ func TestP3EveryOperationChecksItsTokenLast(t *testing.T) {
 func TestUnrecordedDuringAnUpgrade(t *testing.T) {
 	w := newWorldOf(t, raftfsm.RequestAuditFormat-1)
 	w.must(&raftfsm.CreateNamespace{Name: "acme"})
-	if _, err := w.client.Unflush(t.Context(), "acme", adminapi.Unflush{Flush: 7}); err != nil {
+	if _, err := w.client.UndoFlush(t.Context(), "acme", adminapi.Unflush{Flush: 7}); err != nil {
 		t.Error(err)
 	}
 	if _, err := w.client.RestoreNamespace(t.Context(), "acme", adminapi.RestoreNamespace{Into: "copy"}); err != nil {
@@ -132,7 +132,7 @@ func TestAuditOfANamespacesData(t *testing.T) {
 		want string
 		do   func() error
 	}{
-		{"unflush-namespace flush 7", func() error { _, err := w.client.Unflush(ctx, "acme", adminapi.Unflush{Flush: 7}); return err }},
+		{"unflush-namespace flush 7", func() error { _, err := w.client.UndoFlush(ctx, "acme", adminapi.Unflush{Flush: 7}); return err }},
 		{"access-data access read lost values", func() error {
 			serveAs(w.handler, adminSecret, http.MethodGet, "/v1/nodes/n1/lost?values=true")
 			return nil
@@ -142,7 +142,7 @@ func TestAuditOfANamespacesData(t *testing.T) {
 			return err
 		}},
 		{"restore-lost-writes copied_to clone", func() error {
-			_, err := w.client.RestoreLost(ctx, "n1", adminapi.RestoreLost{Namespace: "acme", Into: "clone"})
+			_, err := w.client.RestoreLostWrites(ctx, "n1", adminapi.RestoreLost{Namespace: "acme", Into: "clone"})
 			return err
 		}},
 		{"restore-namespace copied_to earlier", func() error {

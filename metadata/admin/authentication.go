@@ -35,8 +35,8 @@ type caller struct {
 	unhold  func()         // lets new connections displace the request's connection again; nil before authentication
 }
 
-// release frees what authenticate has acquired for a request.
-func (a *api) release(c caller) {
+// releaseCaller frees what authenticate has acquired for a request.
+func (a *api) releaseCaller(c caller) {
 	a.tenants.release(c.slot)
 	if c.unhold != nil {
 		c.unhold()
@@ -74,7 +74,7 @@ func (a *api) guardOperation(mux *http.ServeMux) http.Handler {
 		}
 		if secured(r.URL.Path) {
 			c, p := a.authenticateAndReadBody(w, r)
-			defer a.release(c)
+			defer a.releaseCaller(c)
 			if p != nil {
 				writeProblem(w, p)
 				return
@@ -169,7 +169,7 @@ func (a *api) authenticate(r *http.Request) (c caller, err error) {
 	if !strings.EqualFold(scheme, "Bearer") || secret == "" || len(secret) > adminapi.SecretBytesMax {
 		return c, newProblem(adminapi.CodeUnauthorized, "a token is required: send the header Authorization: Bearer <token>")
 	}
-	if token := a.validToken(a.Consensus.State(), secret); token != nil {
+	if token := a.findValidToken(a.Consensus.State(), secret); token != nil {
 		if c.slot, err = a.tenants.admit(token, a.Now()); err != nil {
 			return c, err
 		}
@@ -189,7 +189,7 @@ func (a *api) authenticate(r *http.Request) (c caller, err error) {
 	if c.state, err = a.Consensus.Read(r.Context()); err != nil {
 		return c, err
 	}
-	token := a.validToken(c.state, secret)
+	token := a.findValidToken(c.state, secret)
 	if token == nil {
 		return c, errBadToken
 	}
@@ -212,8 +212,8 @@ func (a *api) authenticate(r *http.Request) (c caller, err error) {
 	return c, nil
 }
 
-// validToken returns the token that has this secret, or nil if there is none or it has expired.
-func (a *api) validToken(s *raftfsm.State, secret string) *atollpb.Token {
+// findValidToken returns the token that has this secret, or nil if there is none or it has expired.
+func (a *api) findValidToken(s *raftfsm.State, secret string) *atollpb.Token {
 	token := findToken(s, secret)
 	if token == nil || token.ExpiresMs != 0 && token.ExpiresMs <= a.Now().UnixMilli() {
 		return nil

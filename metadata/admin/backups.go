@@ -94,7 +94,7 @@ func (a *api) listBackups(ctx context.Context, in *BackupGroupParams) (*reply[ad
 	if out.Schedule == nil {
 		return &reply[adminapi.Backups]{out}, nil
 	}
-	answers, err := a.requestBackups(ctx, in.Group, atollpb.BackupsOp_BACKUPS_OP_LIST, "")
+	answers, err := a.sendBackupRequests(ctx, in.Group, atollpb.BackupsOp_BACKUPS_OP_LIST, "")
 	if err != nil {
 		return nil, err
 	}
@@ -114,10 +114,10 @@ func (a *api) listBackups(ctx context.Context, in *BackupGroupParams) (*reply[ad
 }
 
 func (a *api) runBackup(ctx context.Context, in *BackupGroupParams) (*reply[adminapi.BackupState], error) {
-	if _, err := a.recordRequest(ctx, "run-backup", onGroups(ctx, in.Group)); err != nil {
+	if _, err := a.auditRequest(ctx, "run-backup", onGroups(ctx, in.Group)); err != nil {
 		return nil, err
 	}
-	answers, err := a.requestBackups(ctx, in.Group, atollpb.BackupsOp_BACKUPS_OP_RUN, "")
+	answers, err := a.sendBackupRequests(ctx, in.Group, atollpb.BackupsOp_BACKUPS_OP_RUN, "")
 	if err != nil {
 		return nil, err
 	}
@@ -143,7 +143,7 @@ func (in BackupInput) name() string {
 }
 
 func (a *api) showBackup(ctx context.Context, in *backupInput) (*reply[adminapi.Backup], error) {
-	answers, err := a.requestBackups(ctx, in.Group, atollpb.BackupsOp_BACKUPS_OP_SHOW, in.name())
+	answers, err := a.sendBackupRequests(ctx, in.Group, atollpb.BackupsOp_BACKUPS_OP_SHOW, in.name())
 	if err != nil {
 		return nil, err
 	}
@@ -151,10 +151,10 @@ func (a *api) showBackup(ctx context.Context, in *backupInput) (*reply[adminapi.
 }
 
 func (a *api) verifyBackup(ctx context.Context, in *backupInput) (*reply[adminapi.BackupState], error) {
-	if _, err := a.recordRequest(ctx, "verify-backup", onGroups(ctx, in.Group), onCluster(ctx, "backup", in.Backup)); err != nil {
+	if _, err := a.auditRequest(ctx, "verify-backup", onGroups(ctx, in.Group), onCluster(ctx, "backup", in.Backup)); err != nil {
 		return nil, err
 	}
-	answers, err := a.requestBackups(ctx, in.Group, atollpb.BackupsOp_BACKUPS_OP_VERIFY, in.name())
+	answers, err := a.sendBackupRequests(ctx, in.Group, atollpb.BackupsOp_BACKUPS_OP_VERIFY, in.name())
 	if err != nil {
 		return nil, err
 	}

@@ -20,11 +20,11 @@ func (a *api) checkDestination(ctx context.Context, destination string, isNew bo
 	if callerOf(ctx).state.Format() < 3 {
 		return nil
 	}
-	nodes, err := a.probingNodes(ctx)
+	nodes, err := a.nodesForDestinationTest(ctx)
 	if err != nil {
 		return err
 	}
-	seeing, blind, err := a.probeDestination(ctx, nodes, destination)
+	seeing, blind, err := a.testDestinationFromNodes(ctx, nodes, destination)
 	switch {
 	case err != nil || blind == "":
 		return err
@@ -37,7 +37,7 @@ func (a *api) checkDestination(ctx context.Context, destination string, isNew bo
 	if _, err := a.requestBackupFromNode(ctx, nodes[0], &atollpb.BackupsRequest{Op: atollpb.BackupsOp_BACKUPS_OP_CLAIM, Place: destination}); err != nil {
 		return err
 	}
-	if _, blind, err = a.probeDestination(ctx, nodes, destination); err == nil && blind != "" {
+	if _, blind, err = a.testDestinationFromNodes(ctx, nodes, destination); err == nil && blind != "" {
 		err = notShared(destination, nodes[0].Id, blind)
 	}
 	// Remove the marker file (the claim) again, because the node that wrote it may be the node whose volume isn't
@@ -52,9 +52,9 @@ func notShared(destination, seeing, blind string) error {
 	return newProblem(adminapi.CodePrecondition, "data nodes %q and %q see different files in %s: mount the same volume on every data node", blind, seeing, destination)
 }
 
-// probingNodes returns the data nodes that must probe a backup destination: the live nodes, or all nodes if none is
+// nodesForDestinationTest returns the data nodes that must probe a backup destination: the live nodes, or all nodes if none is
 // known to be live.
-func (a *api) probingNodes(ctx context.Context) ([]*atollpb.Node, error) {
+func (a *api) nodesForDestinationTest(ctx context.Context) ([]*atollpb.Node, error) {
 	reports, err := a.Control.Reports(ctx)
 	if err != nil {
 		return nil, a.toProblem(err)
@@ -72,9 +72,9 @@ func (a *api) probingNodes(ctx context.Context) ([]*atollpb.Node, error) {
 	return nodes, nil
 }
 
-// probeDestination probes a backup destination from all nodes concurrently. It returns the id of a node that sees the
+// testDestinationFromNodes probes a backup destination from all nodes concurrently. It returns the id of a node that sees the
 // cluster's marker file there, and the id of a node that doesn't. Either id may be empty.
-func (a *api) probeDestination(ctx context.Context, nodes []*atollpb.Node, destination string) (seeing, blind string, err error) {
+func (a *api) testDestinationFromNodes(ctx context.Context, nodes []*atollpb.Node, destination string) (seeing, blind string, err error) {
 	got, errs := make([]*atollpb.BackupsResponse, len(nodes)), make([]error, len(nodes))
 	var all sync.WaitGroup
 	for i, n := range nodes {

@@ -21,11 +21,11 @@ type backupAnswer struct {
 	err   *problem
 }
 
-// requestBackups sends a request to the data node that is in charge of a group's backups, or to that of every group if
+// sendBackupRequests sends a request to the data node that is in charge of a group's backups, or to that of every group if
 // group is 0. It returns at least one answer, ordered by group, and fails if any group fails. A request that names a
 // backup only needs the answer of the group that has this backup. A drained group that was stopped is left out, or is
 // "not found" if it was asked for.
-func (a *api) requestBackups(ctx context.Context, group uint32, op atollpb.BackupsOp, name string) ([]backupAnswer, error) {
+func (a *api) sendBackupRequests(ctx context.Context, group uint32, op atollpb.BackupsOp, name string) ([]backupAnswer, error) {
 	state := callerOf(ctx).state
 	if state.Cluster().GetBackups() == nil {
 		return nil, newProblem(adminapi.CodePrecondition, "no backup destination is configured: set one with atoll backup schedule --to PLACE")
@@ -62,7 +62,7 @@ func (a *api) requestBackups(ctx context.Context, group uint32, op atollpb.Backu
 	}
 	asking.Wait()
 	stopped := func(got backupAnswer) bool {
-		return got.err != nil && got.err.Code() == adminapi.CodeUnavailable && state.Drained(got.group)
+		return got.err != nil && got.err.Code() == adminapi.CodeUnavailable && state.IsGroupDrained(got.group)
 	}
 	if answers = slices.DeleteFunc(answers, stopped); len(answers) == 0 {
 		return nil, newProblem(adminapi.CodeNotFound, "group %d is drained, and its nodes are stopped", group)

@@ -105,7 +105,7 @@ func authorityJSON(state *raftfsm.State) (out adminapi.Authority, err error) {
 	if record == nil {
 		return out, noAuthority()
 	}
-	out = adminapi.Authority{Revision: state.Revision(), Unrenewed: append([]string{}, state.UnrenewedNodes()...), Nodes: []adminapi.AuthorityNode{}}
+	out = adminapi.Authority{Revision: state.Revision(), Unrenewed: append([]string{}, state.NodesWithOldCertificates()...), Nodes: []adminapi.AuthorityNode{}}
 	if out.Certificate, err = certJSON(record); err != nil {
 		return out, err
 	}

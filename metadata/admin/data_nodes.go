@@ -79,7 +79,7 @@ func describeNode(s *raftfsm.State, n *atollpb.Node, reports map[string]control.
 			out.Group, out.Role = g.Id, "replica"
 		}
 	}
-	for _, member := range s.GroupOf(n.Id).GetRecord().GetNodes() {
+	for _, member := range s.GroupOfNode(n.Id).GetRecord().GetNodes() {
 		if member.Member.GetNode() == n.Id {
 			out.NeverLeads, out.Draining = member.Follows, member.Draining
 		}
@@ -91,9 +91,9 @@ func describeNode(s *raftfsm.State, n *atollpb.Node, reports map[string]control.
 	return out
 }
 
-// checkStopped returns an error if the data node to be removed is still running. A removed node that runs exits, which
+// checkNodeStopped returns an error if the data node to be removed is still running. A removed node that runs exits, which
 // would cut off its clients. The state machine itself refuses to remove an unknown node, or a primary that its group needs.
-func (a *api) checkStopped(ctx context.Context, id string) error {
+func (a *api) checkNodeStopped(ctx context.Context, id string) error {
 	reports, err := a.reports(ctx)
 	if err != nil {
 		return err
@@ -134,8 +134,8 @@ func (a *api) updateNode(ctx context.Context, in *updateNodeInput) (*reply[admin
 		return nil, newProblem(adminapi.CodePrecondition, "the change was applied at revision %d, but the node was then removed", result.Revision)
 	}
 	out := adminapi.UpdatedNode{Node: describeNode(state, n, reports)}
-	if g := state.GroupOf(n.Id); out.Node.Draining && slices.Contains(g.InSync, n.Id) {
-		out.HoldsUp = uint64(state.ReplicatedCount(g.Id))
+	if g := state.GroupOfNode(n.Id); out.Node.Draining && slices.Contains(g.InSync, n.Id) {
+		out.HoldsUp = uint64(state.ReplicatedNamespaceCount(g.Id))
 	}
 	out.Change = a.changeResponse(ctx, result, in.ChangeParams)
 	return &reply[adminapi.UpdatedNode]{out}, nil
@@ -147,7 +147,7 @@ type removeNodeInput struct {
 }
 
 func (a *api) removeNode(ctx context.Context, in *removeNodeInput) (*reply[adminapi.Change], error) {
-	if err := a.checkStopped(ctx, in.ID); err != nil {
+	if err := a.checkNodeStopped(ctx, in.ID); err != nil {
 		return nil, err
 	}
 

@@ -107,7 +107,7 @@ func refuse(ctx huma.Context, p *problem) {
 	p.encode(ctx.BodyWriter())
 }
 
-// toProblem converts an error to the problem that the client receives. For the error of a change, use changeProblem.
+// toProblem converts an error to the problem that the client receives. For the error of a change, use writeErrorToProblem.
 func (a *api) toProblem(err error) *problem {
 	var own *problem
 	var refusal *raftfsm.Error
@@ -138,9 +138,9 @@ func (a *api) toProblem(err error) *problem {
 	return newProblem("internal", "internal error: see this node's log")
 }
 
-// changeProblem converts the error of a write request to an error response. An unexpected error is reported as
+// writeErrorToProblem converts the error of a write request to an error response. An unexpected error is reported as
 // indeterminate, because the write may have been committed.
-func (a *api) changeProblem(err error) *problem {
+func (a *api) writeErrorToProblem(err error) *problem {
 	p := a.toProblem(err)
 	if p.Status != http.StatusInternalServerError {
 		return p

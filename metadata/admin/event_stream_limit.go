@@ -16,8 +16,8 @@ type streamSlot struct {
 	evicted chan struct{} // closed when another token has taken over the slot
 }
 
-// take returns a slot for a token, or nil if all slots are taken and the token already has its fair share.
-func (p *streamSlots) take(token string) *streamSlot {
+// acquire returns a slot for a token, or nil if all slots are taken and the token already has its fair share.
+func (p *streamSlots) acquire(token string) *streamSlot {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.count >= streamsMax {

@@ -95,7 +95,7 @@ func TestEventsAndWatch(t *testing.T) {
 		w.must(&raftfsm.CreateNamespace{Name: fmt.Sprintf("n%d", i)})
 	}
 	var names []string
-	err := w.client.Events(t.Context(), before, func(r audit.Record) error {
+	err := w.client.WatchAudit(t.Context(), before, func(r audit.Record) error {
 		for _, c := range r.Changes {
 			if c.Field == "name" {
 				names = append(names, c.After)
@@ -115,7 +115,7 @@ func TestEventsAndWatch(t *testing.T) {
 
 	names = nil
 	var last uint64
-	err = w.client.Watch(t.Context(), before, func(c adminapi.StateChange) error {
+	err = w.client.WatchChanges(t.Context(), before, func(c adminapi.StateChange) error {
 		if c.FromRevision < last {
 			t.Errorf("a change from %d after one to %d", c.FromRevision, last)
 		}
@@ -148,10 +148,10 @@ func TestStreamResets(t *testing.T) {
 	for i := range raftfsm.AuditMax + 10 {
 		w.must(&raftfsm.UpdateNamespace{ID: w.State().NamespaceByName("a").Id, Durability: atollpb.Durability(1 + (i+1)%2)})
 	}
-	if err := w.client.Events(t.Context(), first, func(audit.Record) error { return errEnough }); !errors.Is(err, adminapi.ErrReset) {
+	if err := w.client.WatchAudit(t.Context(), first, func(audit.Record) error { return errEnough }); !errors.Is(err, adminapi.ErrReset) {
 		t.Errorf("events: %v", err)
 	}
-	if err := w.client.Events(t.Context(), w.State().Revision()-5, func(audit.Record) error { return errEnough }); !errors.Is(err, errEnough) {
+	if err := w.client.WatchAudit(t.Context(), w.State().Revision()-5, func(audit.Record) error { return errEnough }); !errors.Is(err, errEnough) {
 		t.Errorf("events of late: %v", err)
 	}
 	for _, header := range []string{"Last-Event-ID: x", "Last-Event-ID: -1"} {
@@ -170,7 +170,7 @@ func TestStreamEndsWithItsToken(t *testing.T) {
 	}
 	client := w.clientFor(created.Token.Secret)
 	seen := 0
-	err = client.Events(t.Context(), w.State().Revision()-1, func(audit.Record) error {
+	err = client.WatchAudit(t.Context(), w.State().Revision()-1, func(audit.Record) error {
 		if seen++; seen == 1 {
 			w.must(&raftfsm.RevokeToken{TokenRef: raftfsm.TokenRef{ID: created.Token.ID}})
 			w.must(&raftfsm.CreateNamespace{Name: "unseen"})
@@ -181,7 +181,7 @@ func TestStreamEndsWithItsToken(t *testing.T) {
 		t.Errorf("the stream of a revoked token: %v", err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
-	err = w.client.Events(ctx, w.State().Revision()-1, func(audit.Record) error {
+	err = w.client.WatchAudit(ctx, w.State().Revision()-1, func(audit.Record) error {
 		cancel()
 		return nil
 	})
@@ -199,7 +199,7 @@ func TestStreamsAreBounded(t *testing.T) {
 	reading, ended := make(chan struct{}, streamsMax), make(chan struct{}, streamsMax)
 	for range streamsMax {
 		go func() {
-			_ = w.client.Events(ctx, after, func(audit.Record) error { // it ends with ctx
+			_ = w.client.WatchAudit(ctx, after, func(audit.Record) error { // it ends with ctx
 				reading <- struct{}{}
 				return nil
 			})
@@ -219,7 +219,7 @@ func TestStreamsAreBounded(t *testing.T) {
 		t.Fatal(err)
 	}
 	done := errors.New("it reads")
-	err = w.clientFor(made.Token.Secret).Events(t.Context(), after, func(audit.Record) error { return done })
+	err = w.clientFor(made.Token.Secret).WatchAudit(t.Context(), after, func(audit.Record) error { return done })
 	if !errors.Is(err, done) {
 		t.Errorf("the stream of another token: %v", err)
 	}
@@ -235,7 +235,7 @@ func TestStreamSlots(t *testing.T) {
 	var p streamSlots
 	var first []*streamSlot
 	for range streamsMax {
-		first = append(first, p.take("a"))
+		first = append(first, p.acquire("a"))
 	}
 	evicted := func() (n int) {
 		for _, of := range first {
@@ -248,14 +248,14 @@ func TestStreamSlots(t *testing.T) {
 		return n
 	}
 	for i := range streamsMax / 2 {
-		if p.take("b") == nil {
+		if p.acquire("b") == nil {
 			t.Fatalf("b gets %d", i)
 		}
 	}
-	if n := evicted(); n != streamsMax/2 || p.take("a") != nil || p.take("b") != nil {
+	if n := evicted(); n != streamsMax/2 || p.acquire("a") != nil || p.acquire("b") != nil {
 		t.Errorf("a has lost %d, and the two go on taking slots", n)
 	}
-	if p.take("c") == nil || p.count != streamsMax {
+	if p.acquire("c") == nil || p.count != streamsMax {
 		t.Errorf("c gets none; %d are taken", p.count)
 	}
 	for _, of := range first { // including the evicted slots
@@ -282,7 +282,7 @@ func TestStreamsEndWithTheServer(t *testing.T) {
 	}
 	defer client.Close()
 	stopped := make(chan error, 1)
-	err = client.Events(t.Context(), w.State().Revision()-1, func(audit.Record) error {
+	err = client.WatchAudit(t.Context(), w.State().Revision()-1, func(audit.Record) error {
 		go func() { stopped <- server.Shutdown(t.Context()) }()
 		return nil
 	})

@@ -35,7 +35,7 @@ type listLostInput struct {
 }
 
 func (a *api) listLostWrites(ctx context.Context, in *listLostInput) (*reply[adminapi.LostWrites], error) {
-	return a.requestLostWrites(ctx, in.ID, in.Namespace, "query.namespace", &atollpb.LostRequest{
+	return a.sendLostWritesRequest(ctx, in.ID, in.Namespace, "query.namespace", &atollpb.LostRequest{
 		Op: atollpb.LostOp_LOST_OP_LIST, After: in.After, Limit: uint32(in.Limit), Values: in.Values,
 	})
 }
@@ -59,7 +59,7 @@ func (a *api) restoreLostWrites(ctx context.Context, in *restoreLostInput) (*rep
 		}
 		r.Op, r.IntoNamespaceId = atollpb.LostOp_LOST_OP_COPY, into
 	}
-	return a.requestLostWrites(ctx, in.ID, in.Body.Namespace, "body.namespace", r)
+	return a.sendLostWritesRequest(ctx, in.ID, in.Body.Namespace, "body.namespace", r)
 }
 
 // auditRestoredWrites adds an audit record after the caller has recovered writes that a failover lost. The record has the
@@ -80,11 +80,11 @@ func (a *api) auditRestoredWrites(ctx context.Context, node string, counts []*at
 }
 
 func (a *api) removeLostWrites(ctx context.Context, in *NodeInput) (*reply[adminapi.LostWrites], error) {
-	return a.requestLostWrites(ctx, in.ID, "", "", &atollpb.LostRequest{Op: atollpb.LostOp_LOST_OP_REMOVE})
+	return a.sendLostWritesRequest(ctx, in.ID, "", "", &atollpb.LostRequest{Op: atollpb.LostOp_LOST_OP_REMOVE})
 }
 
-// requestLostWrites sends a request to a data node about the writes that only this node had when a failover happened.
-func (a *api) requestLostWrites(ctx context.Context, id, namespace, field string, r *atollpb.LostRequest) (*reply[adminapi.LostWrites], error) {
+// sendLostWritesRequest sends a request to a data node about the writes that only this node had when a failover happened.
+func (a *api) sendLostWritesRequest(ctx context.Context, id, namespace, field string, r *atollpb.LostRequest) (*reply[adminapi.LostWrites], error) {
 	state := callerOf(ctx).state
 	n := state.Node(id)
 	if n == nil {
@@ -138,7 +138,7 @@ func (a *api) auditLostWritesRequest(ctx context.Context, r *atollpb.LostRequest
 	case atollpb.LostOp_LOST_OP_COPY:
 		details = append(details, onNamespace(r.NamespaceId, "copied_to", callerOf(ctx).state.Namespace(r.IntoNamespaceId).GetName()))
 	}
-	_, err := a.recordRequest(ctx, operation, details...)
+	_, err := a.auditRequest(ctx, operation, details...)
 	return err
 }
 
@@ -153,7 +153,7 @@ func (a *api) auditLostKeyAccess(ctx context.Context, keys []*atollpb.LostKey, v
 	}
 	for _, k := range keys {
 		// The namespace may have been purged, and an admin's access needs only its id.
-		if err := a.recordAccess(ctx, &atollpb.Namespace{Id: k.NamespaceId}, what); err != nil {
+		if err := a.auditDataAccess(ctx, &atollpb.Namespace{Id: k.NamespaceId}, what); err != nil {
 			return err
 		}
 	}

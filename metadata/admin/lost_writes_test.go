@@ -84,7 +84,7 @@ func TestLostWrites(t *testing.T) {
 		Keys:  []*atollpb.LostKey{{NamespaceId: id, Key: "k", What: "written", State: "changed"}}, Restored: 2, Next: "l/3",
 		WrittenBack: []*atollpb.LostCount{{NamespaceId: id, Keys: 2}},
 	}
-	got, err := w.client.RestoreLost(t.Context(), "data-2", adminapi.RestoreLost{Namespace: "acme", After: "l/1", Overwrite: true})
+	got, err := w.client.RestoreLostWrites(t.Context(), "data-2", adminapi.RestoreLost{Namespace: "acme", After: "l/1", Overwrite: true})
 	if err != nil || got.Restored != 2 || got.Next != fmt.Sprint(id, ",0,l/3") || got.Keys[0].Namespace != "acme" || got.Lists[0].Namespaces[1].Name != "id:99" {
 		t.Errorf("%+v, %v", got, err)
 	}
@@ -105,7 +105,7 @@ func TestLostWrites(t *testing.T) {
 		}
 	}
 	w.lost.err = status.Error(codes.Unavailable, "it is away")
-	if _, err := w.client.RemoveLost(t.Context(), "data-2"); err == nil || !strings.Contains(err.Error(), "it is away") {
+	if _, err := w.client.RemoveLostWrites(t.Context(), "data-2"); err == nil || !strings.Contains(err.Error(), "it is away") {
 		t.Errorf("a node that is away: %v", err)
 	}
 	w.lost.answer, w.lost.err = nil, status.Error(codes.Unimplemented, "what?")
@@ -126,7 +126,7 @@ func TestLostWritesAcrossRename(t *testing.T) {
 	in := adminapi.RestoreLost{Namespace: "acme", Into: "copy"}
 	nextPage := func(when string) {
 		t.Helper()
-		page, err := w.client.RestoreLost(t.Context(), "data-2", in)
+		page, err := w.client.RestoreLostWrites(t.Context(), "data-2", in)
 		if r := w.lost.asked; err != nil || r.NamespaceId != from || r.IntoNamespaceId != into || in.After != "" && r.After != "lost-1/3" {
 			t.Errorf("%s: %v; asked %v, want namespace %d into %d", when, err, r, from, into)
 		}

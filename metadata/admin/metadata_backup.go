@@ -11,18 +11,18 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-func (a *api) registerBackup(h huma.API) {
+func (a *api) registerMetadataBackup(h huma.API) {
 	op := operation(http.MethodGet, adminapi.BackupPath, "get-backup", "Download a backup of the metadata, which contains the cluster's private keys")
 	op.Responses = map[string]*huma.Response{"200": {
 		Description: "a snapshot of the state machine, with its own checksum at the end",
 		Content:     map[string]*huma.MediaType{"application/octet-stream": {Schema: &huma.Schema{Type: huma.TypeString, Format: "binary"}}},
 		Headers:     map[string]*huma.Param{adminapi.RevisionHeader: {Schema: &huma.Schema{Type: huma.TypeInteger}, Description: "the revision of the snapshot"}},
 	}}
-	huma.Register(h, op, a.getBackup)
+	huma.Register(h, op, a.getMetadataBackup)
 }
 
-func (a *api) getBackup(ctx context.Context, _ *struct{}) (*huma.StreamResponse, error) {
-	state, err := a.recordRequest(ctx, "get-backup", onCluster(ctx, "download", "metadata backup"))
+func (a *api) getMetadataBackup(ctx context.Context, _ *struct{}) (*huma.StreamResponse, error) {
+	state, err := a.auditRequest(ctx, "get-backup", onCluster(ctx, "download", "metadata backup"))
 	if err != nil {
 		return nil, err
 	}

@@ -22,15 +22,15 @@ type removeMetadataNodeInput struct {
 }
 
 func (a *api) removeMetadataNode(ctx context.Context, in *removeMetadataNodeInput) (*reply[adminapi.Change], error) {
-	if _, err := a.recordRequest(ctx, "remove-metadata-node", onCluster(ctx, "metadata_node", in.ID)); err != nil {
+	if _, err := a.auditRequest(ctx, "remove-metadata-node", onCluster(ctx, "metadata_node", in.ID)); err != nil {
 		return nil, err
 	}
 	if err := a.Consensus.RemoveVoter(ctx, in.ID, a.proposeOptions(ctx, ChangeParams{})); err != nil {
-		return nil, a.changeProblem(err)
+		return nil, a.writeErrorToProblem(err)
 	}
 	state, err := a.Consensus.Read(ctx)
 	if err != nil {
-		return nil, a.changeProblem(errors.Join(consensus.ErrIndeterminate, err))
+		return nil, a.writeErrorToProblem(errors.Join(consensus.ErrIndeterminate, err))
 	}
 	return &reply[adminapi.Change]{adminapi.Change{Revision: state.Revision()}}, nil
 }
@@ -40,12 +40,12 @@ type transferInput struct {
 }
 
 func (a *api) transferLeadership(ctx context.Context, in *transferInput) (*reply[adminapi.Change], error) {
-	state, err := a.recordRequest(ctx, "transfer-leadership", onCluster(ctx, "target", cmp.Or(in.Body.Target, "any")))
+	state, err := a.auditRequest(ctx, "transfer-leadership", onCluster(ctx, "target", cmp.Or(in.Body.Target, "any")))
 	if err != nil {
 		return nil, err
 	}
 	if err := a.Consensus.Transfer(ctx, in.Body.Target); err != nil {
-		return nil, a.changeProblem(err)
+		return nil, a.writeErrorToProblem(err)
 	}
 	return &reply[adminapi.Change]{adminapi.Change{Revision: state.Revision()}}, nil
 }

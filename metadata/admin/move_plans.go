@@ -194,7 +194,7 @@ func (a *api) queueMoves(ctx context.Context, plan *movePlan, in *PlanInput) (*r
 			out.Moves = append(out.Moves, adminapi.PlannedMove{Move: *moveJSON(n, nil), Bytes: usage.Bytes, CommandsPerSecond: usage.Load})
 		}
 	}
-	for n := range state.InGracePeriod(0) {
+	for n := range state.NamespacesInGracePeriod(0) {
 		if placement.Owner(n.Placement) == plan.command.Drain {
 			out.Deleted = append(out.Deleted, deletedJSON(state, n))
 		}

@@ -91,7 +91,7 @@ func (a *api) checkMoves(ctx context.Context, c *raftfsm.RequestMoves) (size uin
 			return 0, newProblem(adminapi.CodePrecondition, "namespace %q stays in group %d: %v", n.Name, source.Id, err)
 		}
 		if restores[source.Id] == nil {
-			if restores[source.Id], err = a.requestRestore(ctx, source, &atollpb.RestoreRequest{Op: atollpb.RestoreOp_RESTORE_OP_SHOW}); err != nil {
+			if restores[source.Id], err = a.sendRestoreRequest(ctx, source, &atollpb.RestoreRequest{Op: atollpb.RestoreOp_RESTORE_OP_SHOW}); err != nil {
 				return 0, err
 			}
 		}
@@ -197,9 +197,9 @@ func (a *api) listMoves(ctx context.Context, in *listMovesInput) (*reply[adminap
 		return nil, err
 	}
 	state := callerOf(ctx).state
-	found := slices.AppendSeq(slices.Collect(state.MovingNamespaces()), state.MovesIn(placement.Failed))
+	found := slices.AppendSeq(slices.Collect(state.MovingNamespaces()), state.NamespacesByMoveState(placement.Failed))
 	if in.All {
-		found = slices.AppendSeq(slices.AppendSeq(found, state.MovesIn(placement.Done)), state.MovesIn(placement.Cancelled))
+		found = slices.AppendSeq(slices.AppendSeq(found, state.NamespacesByMoveState(placement.Done)), state.NamespacesByMoveState(placement.Cancelled))
 	}
 	found = slices.DeleteFunc(found, func(n *atollpb.Namespace) bool {
 		return n.Id <= after || n.State != atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE

@@ -12,10 +12,10 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-func (a *api) registerDeleted(h huma.API) {
+func (a *api) registerDeletedNamespaces(h huma.API) {
 	const all, one = "/v1/deleted-namespaces", "/v1/deleted-namespaces/{id}"
-	register(h, http.MethodGet, all, "list-deleted-namespaces", "List the deleted namespaces that are in their grace period or not yet purged by every node", a.listDeleted)
-	register(h, http.MethodGet, one, "get-deleted-namespace", "Show a deleted namespace", a.getDeleted)
+	register(h, http.MethodGet, all, "list-deleted-namespaces", "List the deleted namespaces that are in their grace period or not yet purged by every node", a.listDeletedNamespaces)
+	register(h, http.MethodGet, one, "get-deleted-namespace", "Show a deleted namespace", a.getDeletedNamespace)
 	register(h, http.MethodPost, one+"/undelete", "undelete-namespace", "Undelete a namespace during its grace period, without its old tokens", a.undelete)
 	register(h, http.MethodPost, one+"/purge", "purge-namespace", "End a deleted namespace's grace period and delete its data now", a.purge)
 }
@@ -46,11 +46,11 @@ func (a *api) deleteNamespace(ctx context.Context, in *deleteNamespaceInput) (*r
 	if err != nil {
 		return nil, withNamespaceName(ctx, in.Name, err)
 	}
-	return a.deletedReply(ctx, result, in.ChangeParams)
+	return a.deletedNamespaceReply(ctx, result, in.ChangeParams)
 }
 
-// deletedReply builds the response to the deletion or purge of a namespace.
-func (a *api) deletedReply(ctx context.Context, result raftfsm.Result, p ChangeParams) (*reply[adminapi.DeletedNamespaceReply], error) {
+// deletedNamespaceReply builds the response to the deletion or purge of a namespace.
+func (a *api) deletedNamespaceReply(ctx context.Context, result raftfsm.Result, p ChangeParams) (*reply[adminapi.DeletedNamespaceReply], error) {
 	state, err := a.stateAt(ctx, result.Revision)
 	if err != nil {
 		return nil, err
@@ -63,14 +63,14 @@ func (a *api) deletedReply(ctx context.Context, result raftfsm.Result, p ChangeP
 	return &reply[adminapi.DeletedNamespaceReply]{out}, nil
 }
 
-func (a *api) listDeleted(ctx context.Context, in *PageParams) (*reply[adminapi.DeletedNamespaceList], error) {
+func (a *api) listDeletedNamespaces(ctx context.Context, in *PageParams) (*reply[adminapi.DeletedNamespaceList], error) {
 	after, err := in.afterID()
 	if err != nil {
 		return nil, err
 	}
 	state := callerOf(ctx).state
 	out := adminapi.DeletedNamespaceList{Revision: state.Revision()}
-	out.Namespaces, out.Next = paginate(state.Deleted(after), in.Limit,
+	out.Namespaces, out.Next = paginate(state.DeletedNamespaces(after), in.Limit,
 		func(n *atollpb.Namespace) (adminapi.DeletedNamespace, bool) { return deletedJSON(state, n), true },
 		func(n adminapi.DeletedNamespace) string { return strconv.FormatUint(n.ID, 10) })
 	return &reply[adminapi.DeletedNamespaceList]{out}, nil
@@ -81,7 +81,7 @@ type DeletedInput struct {
 	ID uint64 `path:"id" minimum:"1" example:"42"`
 }
 
-func (a *api) getDeleted(ctx context.Context, in *DeletedInput) (*tagged[adminapi.DeletedNamespace], error) {
+func (a *api) getDeletedNamespace(ctx context.Context, in *DeletedInput) (*tagged[adminapi.DeletedNamespace], error) {
 	state := callerOf(ctx).state
 	n := state.Namespace(in.ID)
 	if n == nil || n.State == atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE {
@@ -102,7 +102,7 @@ func (a *api) undelete(ctx context.Context, in *undeleteInput) (*tagged[adminapi
 	if err != nil {
 		return nil, err
 	}
-	made, err := a.firstToken(ctx, in.Body.Token, in.ChangeParams)
+	made, err := a.buildInitialToken(ctx, in.Body.Token, in.ChangeParams)
 	if err != nil {
 		return nil, err
 	}
@@ -131,5 +131,5 @@ func (a *api) purge(ctx context.Context, in *purgeInput) (*reply[adminapi.Delete
 	if err != nil {
 		return nil, err
 	}
-	return a.deletedReply(ctx, result, in.ChangeParams)
+	return a.deletedNamespaceReply(ctx, result, in.ChangeParams)
 }

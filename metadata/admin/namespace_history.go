@@ -8,7 +8,7 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-func (a *api) getHistory(ctx context.Context, in *NamespaceInput) (*reply[adminapi.History], error) {
+func (a *api) getUsageHistory(ctx context.Context, in *NamespaceInput) (*reply[adminapi.History], error) {
 	n, err := namespaceNamed(ctx, in.Name)
 	if err != nil {
 		return nil, err

@@ -31,7 +31,7 @@ func (a *api) listNamespaces(ctx context.Context, in *listNamespacesInput) (*rep
 	var rows iter.Seq[*atollpb.Namespace]
 	switch {
 	case in.Sort == adminapi.SortPressure:
-		if state, rows, err = a.byPressure(ctx, in, labels); err != nil {
+		if state, rows, err = a.namespacesByPressure(ctx, in, labels); err != nil {
 			return nil, err
 		}
 		name = func(adminapi.Namespace) string { return "" } // There is no next page.
@@ -40,7 +40,7 @@ func (a *api) listNamespaces(ctx context.Context, in *listNamespacesInput) (*rep
 		if err != nil {
 			return nil, err
 		}
-		rows, name = state.InGracePeriod(after), func(n adminapi.Namespace) string { return strconv.FormatUint(n.ID, 10) }
+		rows, name = state.NamespacesInGracePeriod(after), func(n adminapi.Namespace) string { return strconv.FormatUint(n.ID, 10) }
 	default:
 		found := a.Names.Search(query, in.After) // Its state is at least as new as the caller's.
 		state, rows = found.State, found.Namespaces
@@ -69,8 +69,8 @@ func (a *api) listNamespaces(ctx context.Context, in *listNamespacesInput) (*rep
 	return &reply[adminapi.NamespaceList]{out}, nil
 }
 
-// byPressure iterates over the matching namespaces: first those under the most pressure, and then the others by name.
-func (a *api) byPressure(ctx context.Context, in *listNamespacesInput, labels []raftfsm.SetLabel) (_ *raftfsm.State, _ iter.Seq[*atollpb.Namespace], err error) {
+// namespacesByPressure iterates over the matching namespaces: first those under the most pressure, and then the others by name.
+func (a *api) namespacesByPressure(ctx context.Context, in *listNamespacesInput, labels []raftfsm.SetLabel) (_ *raftfsm.State, _ iter.Seq[*atollpb.Namespace], err error) {
 	if in.After != "" || in.State != "" {
 		return nil, nil, invalidAt("query.sort", "the parameter pressure can't be combined with the parameters after or state, because it returns a single page of all namespaces that are not deleted")
 	}

@@ -86,7 +86,7 @@ func (a *api) restoreNamespace(ctx context.Context, in *restoreNamespaceInput) (
 		ask.Op = atollpb.RestoreOp_RESTORE_OP_SHOW
 	}
 	group := state.OwnerGroup(state.Namespace(result.NamespaceID))
-	got, err := a.requestRestore(ctx, group, ask)
+	got, err := a.sendRestoreRequest(ctx, group, ask)
 	if err != nil {
 		return nil, err
 	}
@@ -100,8 +100,8 @@ func (a *api) restoreNamespace(ctx context.Context, in *restoreNamespaceInput) (
 	return &reply[adminapi.BegunRestore]{out}, nil
 }
 
-// requestRestore sends a request about point-in-time restores to a group's primary.
-func (a *api) requestRestore(ctx context.Context, g *atollpb.Group, r *atollpb.RestoreRequest) (*atollpb.RestoreResponse, error) {
+// sendRestoreRequest sends a request about point-in-time restores to a group's primary.
+func (a *api) sendRestoreRequest(ctx context.Context, g *atollpb.Group, r *atollpb.RestoreRequest) (*atollpb.RestoreResponse, error) {
 	state := callerOf(ctx).state
 	primary := state.Node(g.GetPrimary())
 	if primary == nil {
@@ -153,7 +153,7 @@ func (a *api) listRestores(ctx context.Context, in *listRestoresInput) (*reply[a
 		if g.Primary == "" || in.Group != 0 && g.Id != in.Group {
 			continue
 		}
-		got, err := a.requestRestore(ctx, g, &atollpb.RestoreRequest{Op: atollpb.RestoreOp_RESTORE_OP_SHOW})
+		got, err := a.sendRestoreRequest(ctx, g, &atollpb.RestoreRequest{Op: atollpb.RestoreOp_RESTORE_OP_SHOW})
 		if isCode(err, adminapi.CodeUpgradePending) {
 			continue
 		}
@@ -178,7 +178,7 @@ func (a *api) stopRestore(ctx context.Context, in *stopRestoreInput) (*reply[adm
 		if g.Primary == "" {
 			continue
 		}
-		running, err := a.requestRestore(ctx, g, &atollpb.RestoreRequest{Op: atollpb.RestoreOp_RESTORE_OP_SHOW})
+		running, err := a.sendRestoreRequest(ctx, g, &atollpb.RestoreRequest{Op: atollpb.RestoreOp_RESTORE_OP_SHOW})
 		if err != nil {
 			unreachable = err
 		}
@@ -188,10 +188,10 @@ func (a *api) stopRestore(ctx context.Context, in *stopRestoreInput) (*reply[adm
 		if callerOf(ctx).role != atollpb.Role_ROLE_ADMIN && running.TargetId == state.Cluster().GetDefaultNamespaceId() {
 			return nil, newProblem(adminapi.CodeForbidden, "stopping a restore of the default namespace requires a token with the role admin")
 		}
-		if _, err := a.recordRequest(ctx, "stop-restore", onNamespace(running.TargetId, "restore", running.Id)); err != nil {
+		if _, err := a.auditRequest(ctx, "stop-restore", onNamespace(running.TargetId, "restore", running.Id)); err != nil {
 			return nil, err
 		}
-		got, err := a.requestRestore(ctx, g, &atollpb.RestoreRequest{Op: atollpb.RestoreOp_RESTORE_OP_STOP, Id: in.ID})
+		got, err := a.sendRestoreRequest(ctx, g, &atollpb.RestoreRequest{Op: atollpb.RestoreOp_RESTORE_OP_STOP, Id: in.ID})
 		if err != nil {
 			return nil, err
 		}

@@ -36,7 +36,7 @@ func (a *api) checkRestore(ctx context.Context, c *raftfsm.RestoreNamespace, ask
 		err = newProblem(adminapi.CodePrecondition,
 			"namespace %s was in group %d at that time, and that group has been removed: start a separate server from that group's backups (atoll server --from), and export the namespace from it", c.Source, from)
 	} else {
-		_, err = a.requestRestore(ctx, source, ask)
+		_, err = a.sendRestoreRequest(ctx, source, ask)
 	}
 	switch gone := source == nil || isCode(err, adminapi.CodeUnavailable); {
 	case gone && across && from != to && c.AtMs != 0 && state.Cluster().GetBackups() != nil:
@@ -52,7 +52,7 @@ func (a *api) checkRestore(ctx context.Context, c *raftfsm.RestoreNamespace, ask
 	if to == from {
 		return nil
 	}
-	_, err = a.requestRestore(ctx, state.Group(to), ask)
+	_, err = a.sendRestoreRequest(ctx, state.Group(to), ask)
 	return err
 }
 
@@ -79,7 +79,7 @@ func namedAt(state *raftfsm.State, name string, atMs int64) (found *atollpb.Name
 	if n := state.NamespaceByName(name); atMs == 0 || n != nil && n.CreatedMs <= atMs {
 		return n
 	}
-	for n := range state.Deleted(0) {
+	for n := range state.DeletedNamespaces(0) {
 		if n.Name == name && n.CreatedMs <= atMs {
 			found = n
 		}

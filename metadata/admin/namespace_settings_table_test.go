@@ -24,8 +24,8 @@ func settingJSON(s setting.Setting) string {
 
 // hasSetting reports whether a namespace has the value of settingJSON.
 func hasSetting(t *testing.T, s setting.Setting, n adminapi.Namespace) bool {
-	if s.Scalar() {
-		return s.Value(&n) == s.NonDefault()
+	if s.IsScalar() {
+		return s.Value(&n) == s.NonDefaultValue()
 	}
 	data, err := json.Marshal(n)
 	if err != nil {
@@ -51,7 +51,7 @@ func TestEverySetting(t *testing.T) {
 					t.Fatalf("%s {%s}: %+v, and the namespace is %+v", method, fields, p, stored(name))
 				}
 			}
-			if s.Creatable() {
+			if s.SettableAtCreation() {
 				change(http.MethodPost, "/v1/namespaces", "created", `"name":"created",`+settingJSON(s))
 			}
 			w.must(&raftfsm.CreateNamespace{Name: "acme"})

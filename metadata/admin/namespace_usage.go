@@ -91,12 +91,12 @@ func (a *api) addUsage(ctx context.Context, state *raftfsm.State, page []adminap
 // tokenUses holds the usage of tokens, by token id.
 type tokenUses map[string]*atollpb.TokenUse
 
-func (a *api) tokenUses(ctx context.Context, namespaceID uint64) (tokenUses, error) {
+func (a *api) fetchTokenUsage(ctx context.Context, namespaceID uint64) (tokenUses, error) {
 	reports, err := a.Control.Uses(ctx, namespaceID)
 	if err != nil {
 		return nil, a.toProblem(err)
 	}
-	uses := a.localTokenUses()
+	uses := a.localTokenUsage()
 	for _, r := range reports {
 		if !r.Live {
 			continue
@@ -131,7 +131,7 @@ func (a *api) recordTokenUse(c caller) {
 	(*uses)[c.tokenID] = a.Now().UnixMilli()
 }
 
-func (a *api) localTokenUses() tokenUses {
+func (a *api) localTokenUsage() tokenUses {
 	a.usesMu.Lock()
 	defer a.usesMu.Unlock()
 	uses := tokenUses{}
@@ -143,7 +143,7 @@ func (a *api) localTokenUses() tokenUses {
 	return uses
 }
 
-func (u tokenUses) describe(t *atollpb.Token, namespace string) adminapi.Token {
+func (u tokenUses) describeToken(t *atollpb.Token, namespace string) adminapi.Token {
 	out := tokenJSON(t, namespace)
 	if use := u[t.Id]; use != nil {
 		out.Connections = uint64(use.Connections)

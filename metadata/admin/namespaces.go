@@ -17,7 +17,7 @@ func (a *api) registerNamespaces(h huma.API) {
 	register(h, http.MethodPost, all, "create-namespace", "Create a namespace, with a first token if asked", a.createNamespace)
 	register(h, http.MethodGet, all, "list-namespaces", "List or search the namespaces", a.listNamespaces)
 	register(h, http.MethodGet, one, "get-namespace", "Show a namespace", a.getNamespace)
-	register(h, http.MethodGet, one+"/history", "get-history", "Show a namespace's usage during the last hour", a.getHistory)
+	register(h, http.MethodGet, one+"/history", "get-history", "Show a namespace's usage during the last hour", a.getUsageHistory)
 	register(h, http.MethodPatch, one, "update-namespace", "Change a namespace's settings", a.updateNamespace)
 	register(h, http.MethodDelete, one, "delete-namespace", "Delete a namespace and its tokens; its data is deleted after the grace period", a.deleteNamespace)
 }
@@ -43,7 +43,7 @@ func (a *api) createNamespace(ctx context.Context, in *createNamespaceInput) (*t
 	if command.Eviction, refusal = evictionOf(in.Body.Eviction); refusal != nil {
 		return nil, a.toProblem(refusal)
 	}
-	made, err := a.firstToken(ctx, in.Body.Token, in.ChangeParams)
+	made, err := a.buildInitialToken(ctx, in.Body.Token, in.ChangeParams)
 	if err != nil {
 		return nil, err
 	}
@@ -61,8 +61,8 @@ func (a *api) createNamespace(ctx context.Context, in *createNamespaceInput) (*t
 	return a.createdNamespaceReply(ctx, result, made, in.ChangeParams)
 }
 
-// firstToken builds the token to be created together with a namespace, if the request asks for a token.
-func (a *api) firstToken(ctx context.Context, in *adminapi.CreateToken, p ChangeParams) (pendingToken, error) {
+// buildInitialToken builds the token to be created together with a namespace, if the request asks for a token.
+func (a *api) buildInitialToken(ctx context.Context, in *adminapi.CreateToken, p ChangeParams) (pendingToken, error) {
 	if in == nil {
 		return pendingToken{}, nil
 	}
@@ -186,7 +186,7 @@ func (a *api) updateNamespace(ctx context.Context, in *updateNamespaceInput) (*t
 	if err != nil {
 		return nil, err
 	}
-	command, err := a.updateCommand(ctx, id, in)
+	command, err := a.buildUpdateNamespaceCommand(ctx, id, in)
 	if err != nil {
 		return nil, err
 	}
@@ -212,8 +212,8 @@ func (a *api) updateNamespace(ctx context.Context, in *updateNamespaceInput) (*t
 	return &tagged[adminapi.UpdatedNamespace]{etagOf(ctx, &out.Namespace), out}, nil
 }
 
-// updateCommand converts the request to an UpdateNamespace command.
-func (a *api) updateCommand(ctx context.Context, id uint64, in *updateNamespaceInput) (*raftfsm.UpdateNamespace, error) {
+// buildUpdateNamespaceCommand converts the request to an UpdateNamespace command.
+func (a *api) buildUpdateNamespaceCommand(ctx context.Context, id uint64, in *updateNamespaceInput) (*raftfsm.UpdateNamespace, error) {
 	revision, err := in.revision()
 	if err != nil {
 		return nil, err

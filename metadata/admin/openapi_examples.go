@@ -60,8 +60,8 @@ func exampleMove(state string) adminapi.Move {
 func (r *exampleRecords) createRequest() adminapi.CreateNamespace {
 	var in adminapi.CreateNamespace
 	for s := range setting.All() {
-		if s.Scalar() && s.Creatable() {
-			s.SetInCreate(&in, s.NonDefault())
+		if s.IsScalar() && s.SettableAtCreation() {
+			s.SetInCreate(&in, s.NonDefaultValue())
 		}
 	}
 	in.Name, in.Durability, in.Labels, in.Token = r.bare.Name, r.bare.Durability, r.bare.Labels, &r.asked
@@ -77,8 +77,8 @@ func exampleUpdateRequest() adminapi.UpdateNamespace {
 		Limits: map[string]*adminapi.SetLimit{"keys": {Hard: 1000}, "bytes": nil}, GroupSelector: &map[string]string{"disk": "nvme"},
 	}
 	for s := range setting.All() {
-		if s.Scalar() {
-			s.SetInUpdate(&in, s.NonDefault())
+		if s.IsScalar() {
+			s.SetInUpdate(&in, s.NonDefaultValue())
 		}
 	}
 	in.Eviction, in.Suspended = "allkeys-lfu", new(false)

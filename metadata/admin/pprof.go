@@ -13,7 +13,7 @@ import (
 // not part of the OpenAPI document.
 func (a *api) registerProfiles(mux *http.ServeMux) {
 	for path, h := range map[string]http.HandlerFunc{
-		"cmdline": a.commandLine,
+		"cmdline": a.serveCommandLine,
 		"profile": pprof.Profile,
 		"symbol":  pprof.Symbol,
 		"trace":   pprof.Trace,
@@ -30,9 +30,9 @@ func (a *api) registerProfiles(mux *http.ServeMux) {
 	}))
 }
 
-// commandLine shows the process's arguments, which may contain secrets.
-func (a *api) commandLine(w http.ResponseWriter, r *http.Request) {
-	if _, err := a.recordRequest(r.Context(), "get-profile", onCluster(r.Context(), "download", "command line")); err != nil {
+// serveCommandLine shows the process's arguments, which may contain secrets.
+func (a *api) serveCommandLine(w http.ResponseWriter, r *http.Request) {
+	if _, err := a.auditRequest(r.Context(), "get-profile", onCluster(r.Context(), "download", "command line")); err != nil {
 		writeProblem(w, a.toProblem(err))
 		return
 	}

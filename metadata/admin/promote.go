@@ -41,7 +41,7 @@ func (a *api) promote(ctx context.Context, in *promoteInput) (*reply[adminapi.Pr
 
 	result, err := a.Control.Promote(ctx, target, in.Body.AcceptLoss, o)
 	if err != nil {
-		p := a.changeProblem(err)
+		p := a.writeErrorToProblem(err)
 		if refusal, ok := errors.AsType[*raftfsm.Error](err); ok && refusal.Field == "node" {
 			p.Errors[0].Location = "body.target"
 		}
@@ -60,7 +60,7 @@ func (a *api) promote(ctx context.Context, in *promoteInput) (*reply[adminapi.Pr
 // and the number of log entries known to be lost, or an error if the replica should not become primary. It doesn't
 // repeat the checks that the state machine and the controller make.
 func (a *api) chooseSuccessor(ctx context.Context, g *atollpb.Group, in adminapi.Promote) (target string, lost uint64, err error) {
-	if other := callerOf(ctx).state.GroupOf(in.Target); other.GetId() != g.Id && raftfsm.HasMember(other, in.Target) {
+	if other := callerOf(ctx).state.GroupOfNode(in.Target); other.GetId() != g.Id && raftfsm.HasMember(other, in.Target) {
 		return "", 0, newProblem(adminapi.CodePrecondition, "node %q is in group %d, not in group %d", in.Target, other.Id, g.Id)
 	}
 	read := a.Control.Reports
@@ -79,19 +79,19 @@ func (a *api) chooseSuccessor(ctx context.Context, g *atollpb.Group, in adminapi
 	c := candidates{g, reports}
 	if target = in.Target; target == "" {
 		if target = c.bestReplica(!in.AcceptLoss); target == "" {
-			return "", 0, newProblem(adminapi.CodePrecondition, "group %d has no node that can become primary: %s", g.Id, c.describe())
+			return "", 0, newProblem(adminapi.CodePrecondition, "group %d has no node that can become primary: %s", g.Id, c.describeInSyncSet())
 		}
 	}
 	if target == g.Primary || !slices.Contains(g.Replicas, target) {
 		return target, 0, nil
 	}
 	if in.AcceptLoss {
-		lost = c.lostEntries(target)
+		lost = c.countMissingEntries(target)
 		if !in.Insist {
-			err = c.checkForced(target)
+			err = c.checkForcedPromotion(target)
 		}
 	} else {
-		err = c.checkLossless(target)
+		err = c.checkLosslessPromotion(target)
 	}
 	if err != nil {
 		p := newProblem(adminapi.CodePrecondition, "%s", err.Error())
@@ -145,19 +145,19 @@ func (c candidates) bestReplica(lossless bool) (best string) {
 	return best
 }
 
-// checkLossless returns an error if a planned promotion of target could lose acknowledged writes of durability
+// checkLosslessPromotion returns an error if a planned promotion of target could lose acknowledged writes of durability
 // `replicated` or `durable`.
-func (c candidates) checkLossless(target string) error {
+func (c candidates) checkLosslessPromotion(target string) error {
 	r, ok := group.RecordOf(c.group)
 	i := slices.IndexFunc(r.Nodes, func(n group.Node) bool { return n.Node == target })
 	if !ok || i >= 0 && r.MayLead(r.Nodes[i].Member) {
 		return nil
 	}
-	return fmt.Errorf("node %q is not in sync, and may lack acknowledged replicated or durable writes: %s", target, c.describe())
+	return fmt.Errorf("node %q is not in sync, and may lack acknowledged replicated or durable writes: %s", target, c.describeInSyncSet())
 }
 
-// lostEntries returns how many log entries the target lacks, compared with the node that has reported the longest log.
-func (c candidates) lostEntries(target string) (lost uint64) {
+// countMissingEntries returns how many log entries the target lacks, compared with the node that has reported the longest log.
+func (c candidates) countMissingEntries(target string) (lost uint64) {
 	for id := range c.reports {
 		n, _ := c.isAhead(id, target)
 		lost = max(lost, n)
@@ -175,14 +175,14 @@ func (c candidates) isAhead(id, target string) (entries uint64, is bool) {
 	return has.Index - min(has.Index, at.Index), true
 }
 
-// checkForced refuses a forced promotion if promoting another node would lose less. Replicas that have stopped
+// checkForcedPromotion refuses a forced promotion if promoting another node would lose less. Replicas that have stopped
 // reporting count too: they may return in a moment, and may have acknowledged more writes than their last report shows.
 // A primary that has stopped reporting doesn't count, since accept_loss means continuing without it.
-func (c candidates) checkForced(target string) error {
+func (c candidates) checkForcedPromotion(target string) error {
 	if _, ok := c.logEnd(target); !ok { // A log with another history id can't be compared here, so the controller decides.
 		return nil
 	}
-	lossless := c.group.Record != nil && c.checkLossless(target) == nil
+	lossless := c.group.Record != nil && c.checkLosslessPromotion(target) == nil
 	var better []string
 	for _, id := range append([]string{c.group.Primary}, c.group.Replicas...) {
 		_, ahead := c.isAhead(id, target)
@@ -241,8 +241,8 @@ func (c candidates) describeUnresponsive(id, target string, lossless bool) strin
 	return fmt.Sprintf("node %q is not reporting, but is the better choice: %s; %s", id, report, stake)
 }
 
-// describe lists the members of the in-sync set with their states, for an error message.
-func (c candidates) describe() string {
+// describeInSyncSet lists the members of the in-sync set with their states, for an error message.
+func (c candidates) describeInSyncSet() string {
 	var members []string
 	for _, id := range c.group.InSync {
 		state := "silent"

@@ -211,7 +211,7 @@ func TestTenantsDontDisplaceLastUses(t *testing.T) {
 	for i := range usesMax + 1 {
 		a.recordTokenUse(caller{principal: principal{tenant: "acme"}, tokenID: fmt.Sprint(i)})
 	}
-	if uses := a.localTokenUses(); uses["root"] == nil || uses[fmt.Sprint(usesMax)] == nil || len(uses) > usesMax+1 {
+	if uses := a.localTokenUsage(); uses["root"] == nil || uses[fmt.Sprint(usesMax)] == nil || len(uses) > usesMax+1 {
 		t.Errorf("%d uses; the admin's is %v", len(uses), uses["root"])
 	}
 }

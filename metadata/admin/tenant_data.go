@@ -74,7 +74,7 @@ type PrefixInput struct {
 	After  string `query:"after" doc:"the next value of the previous response; omit it to start from the beginning"`
 }
 
-func (in *PrefixInput) request(op atollpb.AccessOp) *atollpb.AccessRequest {
+func (in *PrefixInput) accessRequest(op atollpb.AccessOp) *atollpb.AccessRequest {
 	return &atollpb.AccessRequest{Op: op, Db: in.DB, Subject: []byte(adminapi.Unescape(in.Prefix)), After: adminapi.Escape(in.After)}
 }
 
@@ -84,7 +84,7 @@ type listKeysInput struct {
 }
 
 func (a *api) listKeys(ctx context.Context, in *listKeysInput) (*reply[adminapi.KeyList], error) {
-	r := in.request(atollpb.AccessOp_ACCESS_OP_LIST_KEYS)
+	r := in.accessRequest(atollpb.AccessOp_ACCESS_OP_LIST_KEYS)
 	r.Type = string(in.Type)
 	return access[adminapi.KeyList](ctx, a, in.Name, auditReadKeys, r)
 }
@@ -97,7 +97,7 @@ type getKeyInput struct {
 
 func (a *api) getKey(ctx context.Context, in *getKeyInput) (*reply[adminapi.KeyValue], error) {
 	page := PrefixInput{in.DatabaseInput, in.Key, in.After}
-	return access[adminapi.KeyValue](ctx, a, in.Name, auditReadKeys, page.request(atollpb.AccessOp_ACCESS_OP_GET_KEY))
+	return access[adminapi.KeyValue](ctx, a, in.Name, auditReadKeys, page.accessRequest(atollpb.AccessOp_ACCESS_OP_GET_KEY))
 }
 
 func (a *api) listLargestKeys(ctx context.Context, in *DatabaseInput) (*reply[adminapi.LargestKeys], error) {
@@ -105,7 +105,7 @@ func (a *api) listLargestKeys(ctx context.Context, in *DatabaseInput) (*reply[ad
 }
 
 func (a *api) countKeys(ctx context.Context, in *PrefixInput) (*reply[adminapi.KeyCount], error) {
-	return access[adminapi.KeyCount](ctx, a, in.Name, auditReadKeys, in.request(atollpb.AccessOp_ACCESS_OP_COUNT_KEYS))
+	return access[adminapi.KeyCount](ctx, a, in.Name, auditReadKeys, in.accessRequest(atollpb.AccessOp_ACCESS_OP_COUNT_KEYS))
 }
 
 type deleteKeysInput struct {
@@ -115,7 +115,7 @@ type deleteKeysInput struct {
 
 func (a *api) deleteKeys(ctx context.Context, in *deleteKeysInput) (*reply[adminapi.KeyCount], error) {
 	step := PrefixInput{DatabaseInput{DB: in.Body.DB}, in.Body.Prefix, in.Body.After}
-	r := step.request(atollpb.AccessOp_ACCESS_OP_DELETE_KEYS)
+	r := step.accessRequest(atollpb.AccessOp_ACCESS_OP_DELETE_KEYS)
 	r.MayWrite = mayWrite(ctx)
 	return access[adminapi.KeyCount](ctx, a, in.Name, "delete keys", r)
 }

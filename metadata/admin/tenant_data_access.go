@@ -87,7 +87,7 @@ func access[T any](ctx context.Context, a *api, name, audit string, r *atollpb.A
 	}
 	defer a.access.release(owner)
 	if audit != "" {
-		if err := a.recordAccess(ctx, n, audit); err != nil {
+		if err := a.auditDataAccess(ctx, n, audit); err != nil {
 			return nil, err
 		}
 	}

@@ -22,7 +22,7 @@ func (a *api) registerTokens(h huma.API) {
 	register(h, http.MethodPatch, one, "update-token", "Change a token's label or expiry", a.updateToken)
 	register(h, http.MethodPost, one+"/rotate", "rotate-token", "Rotate a token; the old one keeps working during an overlap", a.rotateToken)
 	register(h, http.MethodDelete, one, "revoke-token", "Revoke a token", a.revokeToken)
-	register(h, http.MethodPost, all+"/revoke", "revoke-secret", "Revoke a token by its secret", a.revokeSecret)
+	register(h, http.MethodPost, all+"/revoke", "revoke-secret", "Revoke a token by its secret", a.revokeTokenBySecret)
 }
 
 type createTokenInput struct {
@@ -50,11 +50,11 @@ func (a *api) createToken(ctx context.Context, in *createTokenInput) (*reply[adm
 	if err != nil {
 		return nil, withNamespaceName(ctx, in.Name, err)
 	}
-	return a.createdReply(ctx, result, made, in.ChangeParams)
+	return a.createdTokenReply(ctx, result, made, in.ChangeParams)
 }
 
-// createdReply builds the response to a change that has created a token.
-func (a *api) createdReply(ctx context.Context, result raftfsm.Result, made pendingToken, p ChangeParams) (*reply[adminapi.CreatedTokenReply], error) {
+// createdTokenReply builds the response to a change that has created a token.
+func (a *api) createdTokenReply(ctx context.Context, result raftfsm.Result, made pendingToken, p ChangeParams) (*reply[adminapi.CreatedTokenReply], error) {
 	state, err := a.stateAt(ctx, result.Revision)
 	if err != nil {
 		return nil, err
@@ -82,14 +82,14 @@ func (a *api) listTokens(ctx context.Context, in *listTokensInput) (*reply[admin
 	if err != nil {
 		return nil, err
 	}
-	uses, err := a.tokenUses(ctx, n.Id)
+	uses, err := a.fetchTokenUsage(ctx, n.Id)
 	if err != nil {
 		return nil, err
 	}
 	state := callerOf(ctx).state
 	out := adminapi.TokenList{Revision: state.Revision()}
 	out.Tokens, out.Next = paginate(state.Tokens(n.Id), in.Limit, func(t *atollpb.Token) (adminapi.Token, bool) {
-		return uses.describe(t, n.Name), t.Id > in.After
+		return uses.describeToken(t, n.Name), t.Id > in.After
 	}, func(t adminapi.Token) string { return t.ID })
 	return &reply[adminapi.TokenList]{out}, nil
 }
@@ -139,11 +139,11 @@ func (a *api) getToken(ctx context.Context, in *TokenInput) (*tagged[adminapi.To
 	if err != nil {
 		return nil, err
 	}
-	uses, err := a.tokenUses(ctx, n.Id)
+	uses, err := a.fetchTokenUsage(ctx, n.Id)
 	if err != nil {
 		return nil, err
 	}
-	return &tagged[adminapi.Token]{adminapi.ETag(token.ModifiedRevision), uses.describe(token, n.Name)}, nil
+	return &tagged[adminapi.Token]{adminapi.ETag(token.ModifiedRevision), uses.describeToken(token, n.Name)}, nil
 }
 
 // tokenRef builds the reference to the token for a command. A retry may find the token or its namespace gone, and the

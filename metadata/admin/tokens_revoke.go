@@ -14,7 +14,7 @@ type revokeTokenInput struct {
 }
 
 func (a *api) revokeToken(ctx context.Context, in *revokeTokenInput) (*reply[adminapi.Change], error) {
-	result, err := a.revoke(ctx, in.TokenInput, in.ChangeParams, in.MatchParams)
+	result, err := a.revokeByIDOrSecret(ctx, in.TokenInput, in.ChangeParams, in.MatchParams)
 	if err != nil {
 		return nil, err
 	}
@@ -27,9 +27,9 @@ type revokeSecretInput struct {
 	Body adminapi.RevokeSecret
 }
 
-// revokeSecret takes the token from the body, because proxies log paths.
-func (a *api) revokeSecret(ctx context.Context, in *revokeSecretInput) (*reply[adminapi.RevokedToken], error) {
-	result, err := a.revoke(ctx, TokenInput{in.NamespaceInput, in.Body.Token}, in.ChangeParams, MatchParams{})
+// revokeTokenBySecret takes the token from the body, because proxies log paths.
+func (a *api) revokeTokenBySecret(ctx context.Context, in *revokeSecretInput) (*reply[adminapi.RevokedToken], error) {
+	result, err := a.revokeByIDOrSecret(ctx, TokenInput{in.NamespaceInput, in.Body.Token}, in.ChangeParams, MatchParams{})
 	if err != nil {
 		return nil, err
 	}
@@ -40,8 +40,8 @@ func (a *api) revokeSecret(ctx context.Context, in *revokeSecretInput) (*reply[a
 	return &reply[adminapi.RevokedToken]{adminapi.RevokedToken{Change: a.changeResponse(ctx, result, in.ChangeParams), ID: revokedAt(state, result.Revision)}}, nil
 }
 
-// revoke revokes the token whose id or secret is in.ID. Only the token's id is proposed.
-func (a *api) revoke(ctx context.Context, in TokenInput, p ChangeParams, m MatchParams) (raftfsm.Result, error) {
+// revokeByIDOrSecret revokes the token whose id or secret is in.ID. Only the token's id is proposed.
+func (a *api) revokeByIDOrSecret(ctx context.Context, in TokenInput, p ChangeParams, m MatchParams) (raftfsm.Result, error) {
 	state := callerOf(ctx).state
 	if token := findToken(state, in.ID); token != nil && state.Token(in.ID) == nil {
 		if owner := state.Namespace(token.NamespaceId).GetName(); owner != fullName(in.Name) {

@@ -140,7 +140,7 @@ func TestExpiryBeyondJSON(t *testing.T) {
 	if list, err := w.client.DeletedNamespaces(ctx); err != nil || len(list) != 1 || list[0].PurgeAt.Format(time.RFC3339Nano) != last {
 		t.Errorf("deleted namespaces %+v, %v", list, err)
 	}
-	err = w.client.Watch(ctx, before, func(c adminapi.StateChange) error {
+	err = w.client.WatchChanges(ctx, before, func(c adminapi.StateChange) error {
 		if len(c.Tokens) == 1 && c.Tokens[0].ID == "old" {
 			return errEnough
 		}

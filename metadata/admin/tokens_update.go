@@ -30,7 +30,7 @@ func (a *api) rotateToken(ctx context.Context, in *rotateTokenInput) (*reply[adm
 	if err != nil {
 		return nil, err
 	}
-	return a.createdReply(ctx, result, made, in.ChangeParams)
+	return a.createdTokenReply(ctx, result, made, in.ChangeParams)
 }
 
 type updateTokenInput struct {

@@ -20,11 +20,11 @@ import (
 func (a *api) registerFlushes(h huma.API) {
 	const path = "/v1/namespaces/{name}"
 	register(h, http.MethodGet, path+"/flushes", "list-flushes", "List the FLUSHALL and FLUSHDB calls that can be undone", a.listFlushes)
-	register(h, http.MethodPost, path+"/unflush", "unflush-namespace", "Undo a FLUSHALL or FLUSHDB", a.unflush)
+	register(h, http.MethodPost, path+"/unflush", "unflush-namespace", "Undo a FLUSHALL or FLUSHDB", a.undoFlush)
 }
 
 func (a *api) listFlushes(ctx context.Context, in *NamespaceInput) (*reply[adminapi.FlushedData], error) {
-	return a.requestFlushes(ctx, in.Name, 0)
+	return a.fetchUndoableFlushes(ctx, in.Name, 0)
 }
 
 type unflushInput struct {
@@ -32,13 +32,13 @@ type unflushInput struct {
 	Body adminapi.Unflush
 }
 
-func (a *api) unflush(ctx context.Context, in *unflushInput) (*reply[adminapi.FlushedData], error) {
-	return a.requestFlushes(ctx, in.Name, in.Body.Flush)
+func (a *api) undoFlush(ctx context.Context, in *unflushInput) (*reply[adminapi.FlushedData], error) {
+	return a.fetchUndoableFlushes(ctx, in.Name, in.Body.Flush)
 }
 
-// requestFlushes asks the primary for the flushes of a namespace that can still be undone. If flush is not 0, the primary
+// fetchUndoableFlushes asks the primary for the flushes of a namespace that can still be undone. If flush is not 0, the primary
 // first undoes that flush.
-func (a *api) requestFlushes(ctx context.Context, name string, flush uint64) (*reply[adminapi.FlushedData], error) {
+func (a *api) fetchUndoableFlushes(ctx context.Context, name string, flush uint64) (*reply[adminapi.FlushedData], error) {
 	n, err := namespaceNamed(ctx, name)
 	if err != nil {
 		return nil, err
@@ -53,7 +53,7 @@ func (a *api) requestFlushes(ctx context.Context, name string, flush uint64) (*r
 		return nil, a.toProblem(err)
 	}
 	if flush != 0 {
-		if _, err := a.recordRequest(ctx, "unflush-namespace", onNamespace(n.Id, "flush", strconv.FormatUint(flush, 10))); err != nil {
+		if _, err := a.auditRequest(ctx, "unflush-namespace", onNamespace(n.Id, "flush", strconv.FormatUint(flush, 10))); err != nil {
 			return nil, err
 		}
 	}

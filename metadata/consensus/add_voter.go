@@ -41,13 +41,13 @@ func (n *Node) HandleAddVoter(ctx context.Context, r *atollpb.AddVoterRequest) (
 	if r.ClusterId != "" && r.ClusterId != own {
 		return nil, status.Errorf(codes.FailedPrecondition, "metadata node %q %v (%s), not to this one (%s)", r.NodeId, ErrForeign, r.ClusterId, own)
 	}
-	if refusal := n.fsm.State().CheckReadable(r.NodeId, r.FormatVersion); refusal != nil {
+	if refusal := n.fsm.State().CheckFormatReadable(r.NodeId, r.FormatVersion); refusal != nil {
 		return nil, status.Error(codes.Unimplemented, refusal.Message)
 	}
 	var err error
 	switch {
 	case r.ClusterId == "":
-		if err = n.checkVoter(ctx, r); err != nil {
+		if err = n.checkJoiningVoter(ctx, r); err != nil {
 			err = n.replaceVoter(ctx, r, err)
 		} else {
 			err = n.deleteInvite(ctx, invitationFor(n.fsm.State(), r, mtls.PeerOf(ctx)))
@@ -57,7 +57,7 @@ func (n *Node) HandleAddVoter(ctx context.Context, r *atollpb.AddVoterRequest) (
 	case r.Forwarded: // forward only once, in case two nodes each believe that the other leads
 		err = ErrNoLeader
 	default:
-		return n.forwardVoter(ctx, r)
+		return n.forwardAddVoter(ctx, r)
 	}
 	if err != nil {
 		return nil, voterError(err)
@@ -65,7 +65,7 @@ func (n *Node) HandleAddVoter(ctx context.Context, r *atollpb.AddVoterRequest) (
 	return &atollpb.AddVoterResponse{ClusterId: own}, nil
 }
 
-func (n *Node) forwardVoter(ctx context.Context, r *atollpb.AddVoterRequest) (*atollpb.AddVoterResponse, error) {
+func (n *Node) forwardAddVoter(ctx context.Context, r *atollpb.AddVoterRequest) (*atollpb.AddVoterResponse, error) {
 	leader, err := n.leaderClient()
 	if err != nil {
 		return nil, status.Error(codes.Unavailable, err.Error())
@@ -90,18 +90,18 @@ func voterError(err error) error {
 	return status.Error(codes.Unavailable, err.Error())
 }
 
-// checkVoter refuses a joining node if its id is registered with another data directory, or if its cluster address
+// checkJoiningVoter refuses a joining node if its id is registered with another data directory, or if its cluster address
 // belongs to another node. A refusal needs only the local state, so it works even when the cluster has no quorum.
 // Accepting the node requires a linearizable read.
-func (n *Node) checkVoter(ctx context.Context, r *atollpb.AddVoterRequest) error {
-	if err := n.checkVoterIn(n.fsm.State(), r); err != nil {
+func (n *Node) checkJoiningVoter(ctx context.Context, r *atollpb.AddVoterRequest) error {
+	if err := n.checkVoterConflicts(n.fsm.State(), r); err != nil {
 		return err
 	}
 	state, err := n.Read(ctx)
 	if err != nil {
 		return err
 	}
-	return n.checkVoterIn(state, r)
+	return n.checkVoterConflicts(state, r)
 }
 
 // replaceVoter lets a node that has lost its disk rejoin under its old id, if an admin has issued an invitation for
@@ -131,7 +131,7 @@ func (n *Node) replaceVoter(ctx context.Context, r *atollpb.AddVoterRequest, ref
 	if err := n.deleteInvite(ctx, i); err != nil {
 		return err
 	}
-	return n.checkVoter(ctx, r)
+	return n.checkJoiningVoter(ctx, r)
 }
 
 // deleteInvite deletes the invitation with which a node has joined; i may be nil. An invitation must work only once,
@@ -169,13 +169,13 @@ func invitationFor(state *raftfsm.State, r *atollpb.AddVoterRequest, p mtls.Peer
 	return nil
 }
 
-// checkVoterIn checks the caller against both the cluster record and the Raft configuration, because the two hold
+// checkVoterConflicts checks the caller against both the cluster record and the Raft configuration, because the two hold
 // different addresses while a voter's address is being changed.
-func (n *Node) checkVoterIn(state *raftfsm.State, r *atollpb.AddVoterRequest) error {
+func (n *Node) checkVoterConflicts(state *raftfsm.State, r *atollpb.AddVoterRequest) error {
 	if err := raftfsm.CheckMetadataNode(state.Cluster(), recordOf(r)); err != nil {
 		return err
 	}
-	for _, server := range n.servers() {
+	for _, server := range n.raftVoters() {
 		if string(server.ID) != r.NodeId && string(server.Address) == r.ClusterAddr {
 			return raftfsm.AddressTaken(r.ClusterAddr, string(server.ID))
 		}
@@ -198,12 +198,12 @@ func (n *Node) addVoter(ctx context.Context, r *atollpb.AddVoterRequest) error {
 	if _, err := n.awaitReadyTerm(); err != nil {
 		return err
 	}
-	if err := n.checkVoter(ctx, r); err != nil {
+	if err := n.checkJoiningVoter(ctx, r); err != nil {
 		return err
 	}
 	known := n.hasVoter(r.NodeId, r.ClusterAddr)
 	if !known {
-		if err := n.probeVoter(ctx, r); err != nil {
+		if err := n.checkVoterAddressReachable(ctx, r); err != nil {
 			return err
 		}
 	}
@@ -215,7 +215,7 @@ func (n *Node) addVoter(ctx context.Context, r *atollpb.AddVoterRequest) error {
 		return fmt.Errorf("add voter: %w", err)
 	}
 	n.log.Info("metadata node added", "node_id", r.NodeId, "addr", r.ClusterAddr)
-	if voters := len(n.servers()); voters%2 == 0 {
+	if voters := len(n.raftVoters()); voters%2 == 0 {
 		n.log.Warn("an even number of metadata nodes tolerates no more failures than the next lower odd number: add another", "voters", voters)
 	}
 	return nil
@@ -235,9 +235,9 @@ func (n *Node) RaiseFormat(ctx context.Context, term uint64, c *raftfsm.RaiseFor
 	return n.ProposeInTerm(ctx, term, c)
 }
 
-// probeVoter checks that a new voter's address is reachable. An unreachable voter would raise the quorum size without
+// checkVoterAddressReachable checks that a new voter's address is reachable. An unreachable voter would raise the quorum size without
 // ever answering.
-func (n *Node) probeVoter(ctx context.Context, r *atollpb.AddVoterRequest) error {
+func (n *Node) checkVoterAddressReachable(ctx context.Context, r *atollpb.AddVoterRequest) error {
 	if r.NodeId == n.config.NodeID {
 		return nil
 	}
@@ -262,7 +262,7 @@ func (n *Node) publishAddresses(ctx context.Context, node raftfsm.MetadataNode, 
 		if cluster == nil { // this node has just become the leader
 			return errors.New("the cluster is not initialised yet")
 		}
-		if refusal := state.CheckReadable(node.ID, format); refusal != nil {
+		if refusal := state.CheckFormatReadable(node.ID, format); refusal != nil {
 			return refusal
 		}
 		if m := metadataNode(cluster, node.ID); m != nil && m.Incarnation == node.Incarnation &&

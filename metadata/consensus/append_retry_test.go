@@ -50,7 +50,7 @@ func TestResponseLostAfterSnapshot(t *testing.T) {
 	first, _ := runVoter(t, c)
 	first.ready()
 	second, _ := runVoter(t, voterConfig(t, "meta2", c.ClusterAddr))
-	first.until("two voters", func() bool { return len(first.servers()) == 2 })
+	first.until("two voters", func() bool { return len(first.raftVoters()) == 2 })
 	first.createNamespaces("early", second)
 	first.takeSnapshot()
 	first.createNamespaces("late", second)
@@ -58,7 +58,7 @@ func TestResponseLostAfterSnapshot(t *testing.T) {
 	third, _ := runVoter(t, joiner)
 	first.until("the lost response", lost.Load)
 	first.createNamespaces("last", third)
-	if got, want := third.lastSnapshot(), first.lastSnapshot(); got != want {
+	if got, want := third.lastSnapshotIndex(), first.lastSnapshotIndex(); got != want {
 		t.Fatalf("the follower's snapshot ends at %d, and the leader's at %d", got, want)
 	}
 }

@@ -78,7 +78,7 @@ func (n *Node) runDiskReserve() {
 		} else if !triedTransfer && n.raft.State() == raft.Leader {
 			triedTransfer = true
 			n.log.Error("the disk of the metadata is full: changes are refused until it has room again", "dir", n.config.Dir)
-			if len(n.servers()) > 1 {
+			if len(n.raftVoters()) > 1 {
 				if err := n.awaitRaft(n.raft.LeadershipTransfer); err != nil {
 					n.log.Warn("the leadership was not transferred", "err", err)
 				}

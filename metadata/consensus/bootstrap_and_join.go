@@ -27,7 +27,7 @@ func (n *Node) Run(ctx context.Context) error {
 		err := n.reconcile(ctx)
 		switch {
 		case n.failure.Load() != nil:
-			return n.stopped()
+			return n.stopError()
 		case ctx.Err() != nil:
 			return nil
 		case errors.Is(err, ErrForeign), errors.Is(err, ErrTaken):
@@ -115,7 +115,7 @@ func (n *Node) Bootstrap() error {
 	if err := n.raft.BootstrapCluster(n.singleVoterConfig()).Error(); err != nil {
 		return fmt.Errorf("bootstrap raft: %w", err)
 	}
-	return n.electNow()
+	return n.startElectionNow()
 }
 
 // singleVoterConfig returns the Raft configuration of a new cluster.
@@ -123,9 +123,9 @@ func (n *Node) singleVoterConfig() raft.Configuration {
 	return raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(n.config.NodeID), Address: n.transport.LocalAddr()}}}
 }
 
-// electNow makes a follower without a leader start an election at once. Raft checks for a leader whenever its heartbeat
+// startElectionNow makes a follower without a leader start an election at once. Raft checks for a leader whenever its heartbeat
 // timeout is lowered.
-func (n *Node) electNow() error {
+func (n *Node) startElectionNow() error {
 	usual := n.raft.ReloadableConfig()
 	longer := usual
 	longer.HeartbeatTimeout++
@@ -214,7 +214,7 @@ func (n *Node) initialiseCluster(ctx context.Context) error {
 
 // updateVoterCount adapts Raft's timeouts to the number of voters, and stores that number for the next start.
 func (n *Node) updateVoterCount() error {
-	voters := len(n.servers())
+	voters := len(n.raftVoters())
 	if voters == 0 {
 		return nil
 	}
@@ -229,11 +229,11 @@ func (n *Node) updateVoterCount() error {
 	return n.updateIdentity(func(id *identity) { id.Voters = voters })
 }
 
-// checkReplaced returns ErrTaken if the cluster has replaced this directory with another one under the same node id.
+// checkNotReplaced returns ErrTaken if the cluster has replaced this directory with another one under the same node id.
 // That happens if this directory was presumed lost and then reappears; it lacks the votes and entries that its
 // replacement has acknowledged. The check runs on the leader. It uses a linearizable read, because the local state may
 // predate this directory's own admission.
-func (n *Node) checkReplaced(ctx context.Context) error {
+func (n *Node) checkNotReplaced(ctx context.Context) error {
 	state, err := n.Read(ctx)
 	if err != nil {
 		return err
@@ -261,7 +261,7 @@ func (n *Node) ensureVoter(ctx context.Context, cluster *atollpb.ClusterInfo) er
 		case registered:
 			return nil
 		case m != nil && m.Incarnation != n.incarnation:
-			return n.checkReplaced(ctx)
+			return n.checkNotReplaced(ctx)
 		}
 		return n.addVoter(ctx, &atollpb.AddVoterRequest{
 			NodeId: n.config.NodeID, Incarnation: n.incarnation, ClusterAddr: n.config.ClusterAddr, HttpAddr: n.config.HTTPAddr,
@@ -272,7 +272,7 @@ func (n *Node) ensureVoter(ctx context.Context, cluster *atollpb.ClusterInfo) er
 	if registered && (n.admitted || !hasLeader) {
 		return nil
 	}
-	if servers := n.servers(); !hasLeader && len(servers) == 1 && string(servers[0].ID) == n.config.NodeID {
+	if servers := n.raftVoters(); !hasLeader && len(servers) == 1 && string(servers[0].ID) == n.config.NodeID {
 		return nil // The only voter is about to elect itself.
 	}
 	addrs := n.config.Join

@@ -60,12 +60,12 @@ func runVoter(t *testing.T, c Config) (r *running, stop func()) {
 		t.Fatal(err)
 	}
 	mux := rpc.Split(l)
-	c.Listener = mux.Raft()
+	c.Listener = mux.RaftListener()
 	r = run(t, c)
 	server := grpc.NewServer()
 	atollpb.RegisterConsensusServer(server, joinService{node: r.Node})
 	var wg sync.WaitGroup
-	wg.Go(func() { _ = server.Serve(mux.GRPC()) })
+	wg.Go(func() { _ = server.Serve(mux.GRPCListener()) })
 	stop = sync.OnceFunc(func() {
 		server.Stop()
 		wg.Wait()
@@ -140,7 +140,7 @@ func removedVoter(t *testing.T, drop func([]byte) bool) (first *running, removed
 	first.ready()
 	runVoter(t, voterConfig(t, "meta2", c.ClusterAddr))
 	third, stop := runVoter(t, removed)
-	first.until("three voters", func() bool { return len(first.servers()) == 3 })
+	first.until("three voters", func() bool { return len(first.raftVoters()) == 3 })
 	first.createNamespaces("early", third)
 	first.takeSnapshot()
 	first.createNamespaces("late", third)

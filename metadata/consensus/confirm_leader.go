@@ -23,7 +23,7 @@ import (
 // primary.
 func (n *Node) VerifyLeader(ctx context.Context, term uint64) error {
 	yes, voters := n.pollVoters(ctx, term, true, (*atollpb.FollowsResponse).GetFollows)
-	if now, ok := n.Leading(); !ok || now != term || voters == 0 || yes <= voters/2 {
+	if now, ok := n.ReadyLeaderTerm(); !ok || now != term || voters == 0 || yes <= voters/2 {
 		return fmt.Errorf("%w: only %d of %d metadata nodes accept this node as their leader", ErrNoLeader, yes, voters)
 	}
 	return nil
@@ -55,7 +55,7 @@ func (n *Node) pollVoters(ctx context.Context, term uint64, countSelf bool, agre
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel()
-	servers := n.servers()
+	servers := n.raftVoters()
 	asked := 0
 	answers := make(chan bool, len(servers))
 	for _, s := range servers {
@@ -97,5 +97,5 @@ func (n *Node) HandleFollows(_ context.Context, r *atollpb.FollowsRequest) (*ato
 		return nil, status.Error(codes.InvalidArgument, ErrForeign.Error())
 	}
 	unreliable := n.stopping.Load() || n.stopReserved.Load() || n.store.refused.Load()
-	return &atollpb.FollowsResponse{Follows: n.stopped() == nil && n.raft.CurrentTerm() == r.Term, Unreliable: unreliable}, nil
+	return &atollpb.FollowsResponse{Follows: n.stopError() == nil && n.raft.CurrentTerm() == r.Term, Unreliable: unreliable}, nil
 }

@@ -55,7 +55,7 @@ func (n *Node) earlyElectionDue(heartbeat time.Duration) bool {
 	}
 	var others []string
 	addr := ""
-	for _, s := range n.servers() {
+	for _, s := range n.raftVoters() {
 		if s.ID == leader {
 			addr = string(s.Address)
 		} else if s.Suffrage == raft.Voter {

@@ -50,9 +50,9 @@ func (a *adaptor) wake() {
 	}
 }
 
-// wait blocks until the state has applied the log up to index. The index must not be above that of the newest command,
+// waitApplied blocks until the state has applied the log up to index. The index must not be above that of the newest command,
 // because other kinds of log entries never reach the state machine.
-func (a *adaptor) wait(ctx context.Context, index uint64) error {
+func (a *adaptor) waitApplied(ctx context.Context, index uint64) error {
 	a.mu.Lock()
 	a.waiters++
 	a.mu.Unlock()
@@ -65,7 +65,7 @@ func (a *adaptor) wait(ctx context.Context, index uint64) error {
 		a.mu.Lock()
 		applied := a.applied
 		a.mu.Unlock()
-		if a.fsm.State().Applied() >= index {
+		if a.fsm.State().AppliedIndex() >= index {
 			return nil
 		}
 		if err := a.broken.Load(); err != nil {

@@ -27,7 +27,7 @@ func (n *Node) Read(ctx context.Context) (*raftfsm.State, error) {
 		changed := n.LeaderChanged()
 		index, err := n.readIndex(ctx)
 		if err == nil {
-			if err := n.adaptor.wait(ctx, index); err != nil {
+			if err := n.adaptor.waitApplied(ctx, index); err != nil {
 				return nil, fmt.Errorf("%w: %w", ErrNoLeader, err)
 			}
 			return n.fsm.State(), nil
@@ -35,14 +35,14 @@ func (n *Node) Read(ctx context.Context) (*raftfsm.State, error) {
 		if errors.Is(err, ErrStopped) {
 			return nil, err
 		}
-		if e := n.waitRetry(ctx, changed); e != nil {
+		if e := n.waitBeforeRetry(ctx, changed); e != nil {
 			return nil, fmt.Errorf("%w: %w", ErrNoLeader, errors.Join(e, err))
 		}
 	}
 }
 
 func (n *Node) readIndex(ctx context.Context) (uint64, error) {
-	if err := n.stopped(); err != nil {
+	if err := n.stopError(); err != nil {
 		return 0, err
 	}
 	if n.raft.State() == raft.Leader {
@@ -64,7 +64,7 @@ func (n *Node) localReadIndex() (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
-	index, err := n.lastCommand(n.raft.CommitIndex())
+	index, err := n.lastCommandIndex(n.raft.CommitIndex())
 	if err != nil {
 		return 0, err
 	}
@@ -87,14 +87,14 @@ func (n *Node) awaitRaft(ask func() raft.Future) error {
 	case err := <-answered:
 		return err
 	case <-n.failed: // Raft may never resolve the future
-		return n.stopped()
+		return n.stopError()
 	}
 }
 
-// lastCommand returns the index of the last command at or below a committed index.
-func (n *Node) lastCommand(index uint64) (uint64, error) {
+// lastCommandIndex returns the index of the last command at or below a committed index.
+func (n *Node) lastCommandIndex(index uint64) (uint64, error) {
 	var entry raft.Log
-	for applied := n.fsm.State().Applied(); index > applied; index-- {
+	for applied := n.fsm.State().AppliedIndex(); index > applied; index-- {
 		if err := n.logs.GetLog(index, &entry); err != nil {
 			return 0, fmt.Errorf("read raft log %d: %w", index, err)
 		}
@@ -107,12 +107,12 @@ func (n *Node) lastCommand(index uint64) (uint64, error) {
 
 // awaitReadyTerm returns the term of this node's leadership once every entry of earlier terms has been applied.
 func (n *Node) awaitReadyTerm() (uint64, error) {
-	if term, ok := n.Leading(); ok {
+	if term, ok := n.ReadyLeaderTerm(); ok {
 		return term, nil
 	}
 	n.readyMu.Lock()
 	defer n.readyMu.Unlock()
-	if term, ok := n.Leading(); ok {
+	if term, ok := n.ReadyLeaderTerm(); ok {
 		return term, nil
 	}
 	term := n.raft.CurrentTerm()
@@ -126,9 +126,9 @@ func (n *Node) awaitReadyTerm() (uint64, error) {
 	return term, nil
 }
 
-// Leading returns the current term, and reports whether this node is the leader and has applied all entries of earlier
+// ReadyLeaderTerm returns the current term, and reports whether this node is the leader and has applied all entries of earlier
 // terms.
-func (n *Node) Leading() (uint64, bool) {
+func (n *Node) ReadyLeaderTerm() (uint64, bool) {
 	term := n.readyTerm.Load()
 	return term, term != 0 && n.raft.State() == raft.Leader && n.raft.CurrentTerm() == term
 }
@@ -138,7 +138,7 @@ func (n *Node) HandleReadIndex(_ context.Context, r *atollpb.ReadIndexRequest) (
 	if r.ClusterId != n.ClusterID() {
 		return nil, status.Error(codes.InvalidArgument, ErrForeign.Error())
 	}
-	if n.raft.State() != raft.Leader || n.stopped() != nil {
+	if n.raft.State() != raft.Leader || n.stopError() != nil {
 		return nil, status.Error(codes.FailedPrecondition, errNotHere.Error())
 	}
 	index, err := n.localReadIndex()

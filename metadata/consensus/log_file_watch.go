@@ -60,7 +60,7 @@ func (n *Node) watchLogFile() {
 		case err == nil && gone:
 			n.log.Warn("the metadata node's files are back; it takes changes again")
 		}
-		if gone = err != nil; gone && n.raft.State() == raft.Leader && len(n.servers()) > 1 {
+		if gone = err != nil; gone && n.raft.State() == raft.Leader && len(n.raftVoters()) > 1 {
 			if err := n.awaitRaft(n.raft.LeadershipTransfer); err != nil {
 				n.log.Warn("the leadership was not transferred", "err", err)
 			}

@@ -137,7 +137,7 @@ func follow(t *testing.T, dir string) *leader {
 		t.Fatal(err)
 	}
 	mux := rpc.Split(l)
-	stream := newStream(mux.Raft(), "127.0.0.1:1", func() string { return "c1" })
+	stream := newStream(mux.RaftListener(), "127.0.0.1:1", func() string { return "c1" })
 	le := &leader{t, retryingTransport{pinnedTransport{raft.NewNetworkTransport(stream, 1, 10*time.Second, nil)}}, n}
 	t.Cleanup(func() {
 		if err := errors.Join(le.transport.Close(), mux.Close()); err != nil && !errors.Is(err, net.ErrClosed) {
@@ -255,7 +255,7 @@ func TestSnapshotAmongUncommittedEntries(t *testing.T) {
 			t.Fatal("it takes no entries")
 		}
 		l.install(state, 2, at)
-		if err := l.follower.stopped(); !errors.Is(err, errDiverged) {
+		if err := l.follower.stopError(); !errors.Is(err, errDiverged) {
 			t.Errorf("%d entries beyond: it has stopped with %v", beyond, err)
 		}
 		l.close()

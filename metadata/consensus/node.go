@@ -182,7 +182,7 @@ func (n *Node) startRaft(rc *raft.Config, stable raft.StableStore, snapshots raf
 		return err
 	}
 	if n.config.TimeoutScale > 1 && n.identity.Voters <= 1 && !n.identity.Joined {
-		return n.electNow()
+		return n.startElectionNow()
 	}
 	return nil
 }
@@ -265,7 +265,7 @@ func (n *Node) Close() error {
 // stopRaft shuts Raft down. If the node has failed and the shutdown hangs, it gives up and returns ErrStopped.
 func (n *Node) stopRaft() error {
 	failed := n.failure.Load() != nil
-	if !failed && n.raft.AppliedIndex() > n.lastSnapshot()+closeSnapshotMin {
+	if !failed && n.raft.AppliedIndex() > n.lastSnapshotIndex()+closeSnapshotMin {
 		if err := n.raft.Snapshot().Error(); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
 			n.log.Warn("no snapshot at shutdown", "err", err)
 		}
@@ -290,8 +290,8 @@ func (n *Node) stopRaft() error {
 	}
 }
 
-// lastSnapshot returns the index of the newest snapshot, or 0 if it is unknown.
-func (n *Node) lastSnapshot() uint64 {
+// lastSnapshotIndex returns the index of the newest snapshot, or 0 if it is unknown.
+func (n *Node) lastSnapshotIndex() uint64 {
 	index, _ := strconv.ParseUint(n.raft.Stats()["last_snapshot_index"], 10, 64)
 	return index
 }
@@ -305,8 +305,8 @@ func (n *Node) fail(err error) {
 	})
 }
 
-// stopped returns ErrStopped, joined with the cause if there is one, once the node has failed or Close has begun.
-func (n *Node) stopped() error {
+// stopError returns ErrStopped, joined with the cause if there is one, once the node has failed or Close has begun.
+func (n *Node) stopError() error {
 	if err := n.failure.Load(); err != nil {
 		return errors.Join(ErrStopped, *err)
 	}
@@ -382,5 +382,5 @@ func (n *Node) updateIdentity(change func(*identity)) error {
 
 // WaitApplied blocks until this node has applied the Raft log up to the given revision.
 func (n *Node) WaitApplied(ctx context.Context, revision uint64) error {
-	return n.adaptor.wait(ctx, revision)
+	return n.adaptor.waitApplied(ctx, revision)
 }

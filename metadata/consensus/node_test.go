@@ -42,7 +42,7 @@ func testConfig(t testing.TB, dir string) Config {
 	mux := rpc.Split(l)
 	t.Cleanup(func() { _ = mux.Close() })
 	return Config{
-		Dir: dir, NodeID: "meta1", ClusterAddr: l.Addr().String(), HTTPAddr: "127.0.0.1:1", Listener: mux.Raft(),
+		Dir: dir, NodeID: "meta1", ClusterAddr: l.Addr().String(), HTTPAddr: "127.0.0.1:1", Listener: mux.RaftListener(),
 		AdminTokenFile: filepath.Join(dir, "admin-token"), Log: slog.New(slog.DiscardHandler),
 	}
 }
@@ -155,8 +155,8 @@ func TestInitialisedAlreadyIsDone(t *testing.T) {
 	r := run(t, testConfig(t, t.TempDir()))
 	r.ready()
 	before := r.State().Revision()
-	if err := r.initialiseCluster(t.Context()); err != nil || r.stopped() != nil || r.State().Revision() != before {
-		t.Errorf("the second attempt: %v, stopped %v, revision %d after %d", err, r.stopped(), r.State().Revision(), before)
+	if err := r.initialiseCluster(t.Context()); err != nil || r.stopError() != nil || r.State().Revision() != before {
+		t.Errorf("the second attempt: %v, stopped %v, revision %d after %d", err, r.stopError(), r.State().Revision(), before)
 	}
 }
 
@@ -270,7 +270,7 @@ func TestAddressesFollowTheConfiguration(t *testing.T) {
 	deadline := time.Now().Add(time.Minute)
 	for {
 		m := r.State().Cluster().MetadataNodes[0]
-		servers := r.servers()
+		servers := r.raftVoters()
 		if m.ClusterAddr == c.ClusterAddr && m.HttpAddr == c.HTTPAddr && string(servers[0].Address) == c.ClusterAddr {
 			return
 		}
@@ -377,7 +377,7 @@ func TestStreamRefusesOtherClusters(t *testing.T) {
 	}
 	mux := rpc.Split(l)
 	defer mux.Close()
-	server := newStream(mux.Raft(), "advertised:1", func() string { return "ours" })
+	server := newStream(mux.RaftListener(), "advertised:1", func() string { return "ours" })
 	server.history = func() string { return "h2" }
 	defer server.Close()
 	echoed := make(chan error, 3)
@@ -396,7 +396,7 @@ func TestStreamRefusesOtherClusters(t *testing.T) {
 		history string
 		refused bool
 	}{{"ours", "h2", false}, {"ours", "", false}, {"ours", "h1", true}, {"other", "h2", true}, {"other", "", true}, {"", "", true}} {
-		client := newStream(mux.Raft(), "", func() string { return tt.id })
+		client := newStream(mux.RaftListener(), "", func() string { return tt.id })
 		client.history = func() string { return tt.history }
 		conn, err := client.Dial(raft.ServerAddress(l.Addr().String()), 5*time.Second)
 		if tt.refused {
@@ -607,7 +607,7 @@ func TestFormatThatIsNotRaised(t *testing.T) {
 	t.Parallel()
 	r := run(t, testConfig(t, t.TempDir()))
 	r.ready()
-	term, _ := r.Leading()
+	term, _ := r.ReadyLeaderTerm()
 	before := r.Status().LastLogIndex
 	_, err := r.RaiseFormat(t.Context(), term, &raftfsm.RaiseFormat{Version: rpc.FormatNewest + 1}) // with a wrong revision of the cluster record
 	if !errors.Is(err, &raftfsm.Error{Code: raftfsm.CodeConflict}) {

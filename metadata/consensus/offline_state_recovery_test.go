@@ -20,8 +20,8 @@ func TestSalvage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if state.Applied() != last {
-		t.Errorf("it is at %d, the log at %d", state.Applied(), last)
+	if state.AppliedIndex() != last {
+		t.Errorf("it is at %d, the log at %d", state.AppliedIndex(), last)
 	}
 	for i := range 40 {
 		if state.NamespaceByName(fmt.Sprintf("ns%d", i)) == nil {

@@ -65,7 +65,7 @@ func (n *Node) Propose(ctx context.Context, c raftfsm.Command, o ProposeOptions)
 			}
 			return raftfsm.Result{}, err
 		}
-		if e := n.waitRetry(ctx, changed); e != nil {
+		if e := n.waitBeforeRetry(ctx, changed); e != nil {
 			if mayHave {
 				return raftfsm.Result{}, fmt.Errorf("%w: %w", ErrIndeterminate, err)
 			}
@@ -81,13 +81,13 @@ func withCallWait(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, callWait)
 }
 
-// waitRetry waits for a change of leader or for retryWait, whichever comes first.
-func (n *Node) waitRetry(ctx context.Context, changed <-chan struct{}) error {
+// waitBeforeRetry waits for a change of leader or for retryWait, whichever comes first.
+func (n *Node) waitBeforeRetry(ctx context.Context, changed <-chan struct{}) error {
 	select {
 	case <-changed:
 	case <-time.After(retryWait):
 	case <-n.failed:
-		return n.stopped()
+		return n.stopError()
 	case <-n.closing:
 		return ErrStopped
 	case <-ctx.Done():
@@ -97,7 +97,7 @@ func (n *Node) waitRetry(ctx context.Context, changed <-chan struct{}) error {
 
 // proposeOnce makes one attempt to commit a command. A follower forwards the command to the leader.
 func (n *Node) proposeOnce(ctx context.Context, c raftfsm.Command, data []byte) (raftfsm.Outcome, error) {
-	if err := n.stopped(); err != nil {
+	if err := n.stopError(); err != nil {
 		return raftfsm.Outcome{}, err
 	}
 	if n.raft.State() == raft.Leader {
@@ -191,7 +191,7 @@ func (n *Node) HandlePropose(ctx context.Context, r *atollpb.ProposeRequest) (*a
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
-	if n.raft.State() != raft.Leader || n.stopped() != nil {
+	if n.raft.State() != raft.Leader || n.stopError() != nil {
 		return nil, status.Error(codes.FailedPrecondition, errNotHere.Error())
 	}
 	if n.store.reserve.full.Load() && deferrable(p.Command) {
@@ -237,7 +237,7 @@ func (n *Node) ProposeInTerm(ctx context.Context, term uint64, c raftfsm.Command
 	if err != nil {
 		return raftfsm.Result{}, err
 	}
-	if current, ok := n.Leading(); !ok || current != term {
+	if current, ok := n.ReadyLeaderTerm(); !ok || current != term {
 		return raftfsm.Result{}, ErrNoLeader
 	}
 	outcome, err := n.proposeLocally(ctx, data)

@@ -90,7 +90,7 @@ func (n *Node) changeVotersLocally(ctx context.Context, r *atollpb.ChangeVotersR
 	}
 	switch r.Op {
 	case atollpb.VotersOp_VOTERS_OP_TRANSFER:
-		return n.transferLeadership(r.VoterId)
+		return n.transferLeadershipLocally(r.VoterId)
 	case atollpb.VotersOp_VOTERS_OP_REMOVE:
 		return n.removeVoter(ctx, r.VoterId, ProposeOptions{Actor: r.Actor, Source: r.Source})
 	}
@@ -106,7 +106,7 @@ func voterRefusal(code raftfsm.Code, format string, args ...any) *raftfsm.Error 
 func (n *Node) removeVoter(ctx context.Context, id string, o ProposeOptions) error {
 	var target raft.Server
 	var others []raft.Server
-	for _, server := range n.servers() {
+	for _, server := range n.raftVoters() {
 		if string(server.ID) == id {
 			target = server
 		} else {
@@ -181,8 +181,8 @@ func (n *Node) removeFromNodeList(ctx context.Context, id string, o ProposeOptio
 	}
 }
 
-func (n *Node) transferLeadership(id string) error {
-	servers := n.servers()
+func (n *Node) transferLeadershipLocally(id string) error {
+	servers := n.raftVoters()
 	if len(servers) < 2 {
 		return voterRefusal(raftfsm.CodePrecondition, "there is no other metadata node that could become the leader")
 	}

@@ -70,7 +70,7 @@ func Restore(c RestoreConfig) (Restored, error) {
 		return Restored{}, err
 	}
 	backup := fsm.State()
-	return c.rebuild(fsm, backup.Cluster().ClusterId, max(backup.Applied(), c.Floor)+1, secret,
+	return c.writeRestoredDir(fsm, backup.Cluster().ClusterId, max(backup.AppliedIndex(), c.Floor)+1, secret,
 		func(node raftfsm.MetadataNode, admin raftfsm.NewToken) raftfsm.Command {
 			admin.Label = "admin of the restore"
 			return &raftfsm.RestoreCluster{
@@ -117,7 +117,7 @@ func RestoreSave(c SaveConfig) (Restored, error) {
 		return Restored{}, err
 	}
 	id := newID()
-	return c.rebuild(fsm, id, max(fsm.State().Applied(), c.Floor)+1, secret, func(node raftfsm.MetadataNode, admin raftfsm.NewToken) raftfsm.Command {
+	return c.writeRestoredDir(fsm, id, max(fsm.State().AppliedIndex(), c.Floor)+1, secret, func(node raftfsm.MetadataNode, admin raftfsm.NewToken) raftfsm.Command {
 		return &raftfsm.BeginFromSave{
 			ClusterID: id, MetadataHistoryID: newID(), MetadataNode: node, AdminToken: admin,
 			NodeID: cmp.Or(c.DataNodeID, c.NodeID), Incarnation: c.Incarnation, DataHistoryID: c.DataHistoryID, NewHistoryID: newID(),
@@ -129,12 +129,12 @@ func RestoreSave(c SaveConfig) (Restored, error) {
 // firstCommand builds the first command that is applied to a restored state: RestoreCluster or BeginFromSave.
 type firstCommand func(node raftfsm.MetadataNode, admin raftfsm.NewToken) raftfsm.Command
 
-// rebuild applies the command to fsm at index, and writes a metadata directory whose first snapshot is the resulting
+// writeRestoredDir applies the command to fsm at index, and writes a metadata directory whose first snapshot is the resulting
 // state.
-func (c *Config) rebuild(fsm *raftfsm.FSM, clusterID string, index uint64, secret string, command firstCommand) (Restored, error) {
+func (c *Config) writeRestoredDir(fsm *raftfsm.FSM, clusterID string, index uint64, secret string, command firstCommand) (Restored, error) {
 	backup := fsm.State()
 	id := identity{Format: identityFormat, NodeID: c.NodeID, Incarnation: newID(), ClusterID: clusterID, Voters: 1}
-	if err := c.begin(fsm, id, index, secret, command); err != nil {
+	if err := c.applyFirstCommand(fsm, id, index, secret, command); err != nil {
 		return Restored{}, fmt.Errorf("restore: %w", err)
 	}
 	if err := c.storeSnapshot(fsm.State(), index); err != nil {
@@ -152,14 +152,14 @@ func (c *Config) rebuild(fsm *raftfsm.FSM, clusterID string, index uint64, secre
 	for range backup.AllTokens() {
 		r.Tokens++
 	}
-	for n := range fsm.State().ByPurgeTime() {
+	for n := range fsm.State().NamespacesByPurgeTime() {
 		r.InGrace = append(r.InGrace, InGrace{n.Id, n.Name, time.UnixMilli(n.PurgeAtMs)})
 	}
 	return r, nil
 }
 
-// begin applies the first command (RestoreCluster or BeginFromSave) to the restored state.
-func (c *Config) begin(fsm *raftfsm.FSM, id identity, index uint64, secret string, command firstCommand) error {
+// applyFirstCommand applies the first command (RestoreCluster or BeginFromSave) to the restored state.
+func (c *Config) applyFirstCommand(fsm *raftfsm.FSM, id identity, index uint64, secret string, command firstCommand) error {
 	data, err := fsm.Encode(raftfsm.Proposal{
 		Command: command(
 			raftfsm.MetadataNode{ID: c.NodeID, Incarnation: id.Incarnation, ClusterAddr: c.ClusterAddr, HTTPAddr: c.HTTPAddr},

@@ -69,7 +69,7 @@ func (n *Node) Status() Status {
 		Role: strings.ToLower(n.raft.State().String()), Term: n.raft.CurrentTerm(),
 		LeaderID: string(id), LeaderAddr: string(addr),
 		LastLogIndex: n.raft.LastIndex(), CommitIndex: n.raft.CommitIndex(),
-		AppliedIndex: state.Applied(), Revision: state.Revision(), DiskFull: n.store.reserve.full.Load(), Err: n.stopped(),
+		AppliedIndex: state.AppliedIndex(), Revision: state.Revision(), DiskFull: n.store.reserve.full.Load(), Err: n.stopError(),
 	}
 	if s.Err == nil {
 		s.Err = n.store.logFile.checkPresent()
@@ -77,9 +77,9 @@ func (n *Node) Status() Status {
 	if at := n.raft.LastContact(); s.Role != RoleLeader && !at.IsZero() {
 		s.LastContact = time.Since(at)
 	}
-	_, caughtUp := n.Leading()
+	_, caughtUp := n.ReadyLeaderTerm()
 	s.CatchingUp = s.Role == RoleLeader && !caughtUp
-	for _, server := range n.servers() {
+	for _, server := range n.raftVoters() {
 		v := Voter{ID: string(server.ID), ClusterAddr: string(server.Address)}
 		if m := metadataNode(state.Cluster(), v.ID); m != nil {
 			v.HTTPAddr = m.HttpAddr
@@ -89,8 +89,8 @@ func (n *Node) Status() Status {
 	return s
 }
 
-// servers returns the voters of Raft's newest configuration.
-func (n *Node) servers() []raft.Server {
+// raftVoters returns the voters of Raft's newest configuration.
+func (n *Node) raftVoters() []raft.Server {
 	future := n.raft.GetConfiguration()
 	if future.Error() != nil {
 		return nil
@@ -100,7 +100,7 @@ func (n *Node) servers() []raft.Server {
 
 // hasVoter reports whether Raft's newest configuration has this node id at this address.
 func (n *Node) hasVoter(id, addr string) bool {
-	return slices.ContainsFunc(n.servers(), func(s raft.Server) bool { return string(s.ID) == id && string(s.Address) == addr })
+	return slices.ContainsFunc(n.raftVoters(), func(s raft.Server) bool { return string(s.ID) == id && string(s.Address) == addr })
 }
 
 func metadataNode(c *atollpb.ClusterInfo, id string) *atollpb.MetadataNode {
@@ -177,7 +177,7 @@ type silence struct{ since, failed time.Time }
 // that has been replaced since.
 func (n *Node) unresponsiveFollowers() map[string]time.Duration {
 	silent := map[string]time.Duration{}
-	for _, server := range n.servers() {
+	for _, server := range n.raftVoters() {
 		if v, ok := n.silent.Load(string(server.ID)); ok {
 			if s := v.(silence); time.Since(s.failed) < 2*peerWait {
 				silent[string(server.ID)] = time.Since(s.since)

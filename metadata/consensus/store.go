@@ -130,9 +130,9 @@ func (d *disk) write(leave int64, change func() error) error {
 	if d.broken != nil {
 		return d.broken
 	}
-	err := d.attempt(change)
+	err := d.tryWrite(change)
 	for isDiskFull(err) && d.reserve.release(leave) {
-		err = d.attempt(change)
+		err = d.tryWrite(change)
 	}
 	if err != nil && !isDiskFull(err) { // a full disk loses no acknowledged data, so it is not fatal
 		d.broken = fmt.Errorf("write to the raft log: %w", err)
@@ -141,7 +141,7 @@ func (d *disk) write(leave int64, change func() error) error {
 	return err
 }
 
-func (d *disk) attempt(change func() error) error {
+func (d *disk) tryWrite(change func() error) error {
 	if d.metaUnsynced {
 		if err := rewriteMetaFile(d.path); err != nil {
 			return err

@@ -26,8 +26,8 @@ type Copies struct {
 // touched it. That group reports the zero Copy, which doesn't count as complete.
 const unmovedHistory = "unmoved"
 
-// Missing returns the groups that may have a copy of the namespace, and have not reported on it, in ascending order.
-func (c Copies) Missing(p *atollpb.Placement) []uint32 {
+// UnreportedGroups returns the groups that may have a copy of the namespace, and have not reported on it, in ascending order.
+func (c Copies) UnreportedGroups(p *atollpb.Placement) []uint32 {
 	missing := slices.Sorted(slices.Values(slices.Concat(c.Unknown, c.Awaited)))
 	if placement.AsRestored(p) {
 		return slices.DeleteFunc(missing, func(g uint32) bool { return !slices.Contains(p.Restored.Groups, g) })
@@ -120,7 +120,7 @@ func PlanAssignment(state *raftfsm.State, n *atollpb.Namespace, c Copies, to uin
 		if newest != 0 || conflict != nil {
 			return nil, fmt.Errorf("group %d has no complete copy of it: atoll status names the groups that do", to)
 		}
-		if missing := c.Missing(n.Placement); len(missing) > 0 {
+		if missing := c.UnreportedGroups(n.Placement); len(missing) > 0 {
 			return nil, fmt.Errorf("group %d has no complete copy of it, and the groups %v may have one: start or restore them first", to, missing)
 		}
 		return nil, fmt.Errorf("no group has a complete copy of it: use begin_empty to start it without keys in group %d", to)
@@ -129,11 +129,11 @@ func PlanAssignment(state *raftfsm.State, n *atollpb.Namespace, c Copies, to uin
 	case newest != 0 && newest != to && !force:
 		return nil, fmt.Errorf("group %d has a newer copy than group %d, which would be discarded: assign it to group %d, or force the assignment", newest, to, newest)
 	}
-	return c.assignment(n, to, beginEmpty), nil
+	return c.assignCommand(n, to, beginEmpty), nil
 }
 
-// assignment returns the command that makes the group `to` the owner, and discards all other reported copies.
-func (c Copies) assignment(n *atollpb.Namespace, to uint32, beginEmpty bool) *raftfsm.AssignNamespace {
+// assignCommand returns the command that makes the group `to` the owner, and discards all other reported copies.
+func (c Copies) assignCommand(n *atollpb.Namespace, to uint32, beginEmpty bool) *raftfsm.AssignNamespace {
 	owner := placement.Owner(n.Placement)
 	_, hasCopy := c.ByGroup[owner]
 	// A primary adopts the zero Copy only with BeginEmpty, and keeps its rows.

@@ -41,7 +41,7 @@ func BackupGroups(state *raftfsm.State) (ids []uint32) {
 // BackupsStopped reports whether a group needs no more backups, because it is drained and its nodes were stopped.
 // reports are that group's.
 func BackupsStopped(state *raftfsm.State, group uint32, reports []Report) bool {
-	return state.Drained(group) && BackupNode(state, reports) == nil
+	return state.IsGroupDrained(group) && BackupNode(state, reports) == nil
 }
 
 // ReportsByGroup splits reports by the ID of their node's group, and keeps their order. It drops the reports of nodes
@@ -68,7 +68,7 @@ func ReportsByGroup(state *raftfsm.State, reports []Report) map[uint32][]Report 
 // fewer clients; then the primary; then any other replica.
 func BackupNode(state *raftfsm.State, reports []Report) *atollpb.Node {
 	rank := func(r Report) int {
-		group := state.GroupOf(r.NodeId)
+		group := state.GroupOfNode(r.NodeId)
 		switch {
 		case !r.Live || r.State != atollpb.NodeState_NODE_STATE_SERVING && r.State != atollpb.NodeState_NODE_STATE_READ_ONLY || r.Syncing:
 			return 0

@@ -132,7 +132,7 @@ func (c *Controller) livenessTimeout() time.Duration { return c.config.TimeoutSc
 // leaderTerm reports whether this node is the Raft leader, and returns its term. On the first call in a new term it discards
 // the reports of the previous term. The caller must not hold mu.
 func (c *Controller) leaderTerm() (uint64, bool) {
-	term, ok := c.node.Leading()
+	term, ok := c.node.ReadyLeaderTerm()
 	if !ok {
 		return 0, false
 	}
@@ -181,14 +181,14 @@ func (c *Controller) HandleReport(ctx context.Context, r *atollpb.ReportRequest)
 		return nil, status.Errorf(codes.FailedPrecondition, "node %q is registered at %s, not at %s", node.Id, node.ClusterAddr, at)
 	}
 	// A node of an older release may have started just as the cluster's format version was raised.
-	if refusal := state.CheckReadable(node.Id, r.Report.FormatVersion); refusal != nil {
+	if refusal := state.CheckFormatReadable(node.Id, r.Report.FormatVersion); refusal != nil {
 		return nil, status.Error(codes.FailedPrecondition, refusal.Message)
 	}
 	if len(r.Report.Note) > noteBytesMax {
 		r.Report.Note = strings.ToValidUTF8(r.Report.Note[:noteBytesMax], "")
 	}
 	c.mu.Lock()
-	c.reports[r.Report.NodeId] = receivedReport{r.Report, time.Now(), c.takeUsage(state, r.Report)}
+	c.reports[r.Report.NodeId] = receivedReport{r.Report, time.Now(), c.accumulateUsage(state, r.Report)}
 	close(c.reported)
 	c.reported = make(chan struct{})
 	c.mu.Unlock()
@@ -210,12 +210,12 @@ func (c *Controller) WaitApplied(ctx context.Context, revision uint64, d time.Du
 		c.mu.Lock()
 		reported := c.reported
 		c.mu.Unlock()
-		lag, err := c.lag(ctx, revision)
+		lag, err := c.measureViewLag(ctx, revision)
 		if err == nil && len(lag.Nodes) == len(lag.Unreachable) {
 			return lag
 		}
 		wait := tick
-		if _, ok := c.node.Leading(); !ok {
+		if _, ok := c.node.ReadyLeaderTerm(); !ok {
 			wait = pollInterval
 		}
 		select {
@@ -229,7 +229,7 @@ func (c *Controller) WaitApplied(ctx context.Context, revision uint64, d time.Du
 	}
 }
 
-func (c *Controller) lag(ctx context.Context, revision uint64) (lag Lag, err error) {
+func (c *Controller) measureViewLag(ctx context.Context, revision uint64) (lag Lag, err error) {
 	reports, err := c.Reports(ctx)
 	if err != nil {
 		for node := range c.node.State().Nodes() {
@@ -262,7 +262,7 @@ func (c *Controller) Promote(ctx context.Context, target string, acceptLoss bool
 	if err != nil {
 		return raftfsm.Result{}, err
 	}
-	group := state.GroupOf(target)
+	group := state.GroupOfNode(target)
 	_, repeated := state.LookupRequest(o.RequestID, o.Digest) // the state machine answers a retry with the first result
 	if state.Node(target) != nil && group.GetPrimary() != target && !repeated {
 		if err := promotable(group, reports, target, acceptLoss, c.livenessTimeout()); err != nil {

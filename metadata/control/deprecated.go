@@ -3,7 +3,9 @@ package control
 import (
 	"context"
 
+	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/metadata/internal/nameindex"
+	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -13,4 +15,19 @@ func (c *Controller) Names() *nameindex.Index { return c.NameIndex() }
 // Deprecated: Use UsageHistory.
 func (c *Controller) History(ctx context.Context, namespaceID uint64) ([]*atollpb.UsagePoint, error) {
 	return c.UsageHistory(ctx, namespaceID)
+}
+
+// Deprecated: Use NamespacesByPressure.
+func (c *Controller) ByPressure(ctx context.Context, search string, labels []raftfsm.SetLabel, limit int) ([]uint64, error) {
+	return c.NamespacesByPressure(ctx, search, labels, limit)
+}
+
+// Deprecated: Use NamespacesAtLimit.
+func (c *Controller) AtLimit(ctx context.Context, state *raftfsm.State) (ids []uint64, err error) {
+	return c.NamespacesAtLimit(ctx, state)
+}
+
+// Deprecated: Use HandleSwitchover.
+func (c *Controller) HandleHandOver(ctx context.Context, r *atollpb.HandOverRequest, o consensus.ProposeOptions) (*atollpb.HandOverResponse, error) {
+	return c.HandleSwitchover(ctx, r, o)
 }

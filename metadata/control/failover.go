@@ -73,7 +73,7 @@ func (fc *failoverController) failoverCause(r group.Record) (Cause, string) {
 // current epoch, and then proposes the member with the most up-to-date log as the primary. It reports whether a new
 // epoch has begun.
 func (fc *failoverController) failOver(ctx context.Context, r group.Record, cause Cause, reason string) bool {
-	fc.recordStart(r, cause, reason)
+	fc.recordFailoverStart(r, cause, reason)
 	fc.collectPromises(ctx, r)
 	if fc.proposePrimary(ctx, r.Epoch, "") {
 		return true
@@ -184,7 +184,7 @@ func (fc *failoverController) proposePrimary(ctx context.Context, epoch uint64, 
 		next, c, ok := fc.watch.ChoosePrimary(r, target, fc.now())
 		fc.watch = next
 		if ok {
-			fc.recordChoice(r, c)
+			fc.recordProposedPrimary(r, c)
 		}
 		fc.mu.Unlock()
 		if !ok {
@@ -192,7 +192,7 @@ func (fc *failoverController) proposePrimary(ctx context.Context, epoch uint64, 
 		}
 		_, err := fc.proposeChange(ctx, c)
 		if err == nil {
-			fc.recordDecision(r)
+			fc.recordFailoverComplete(r)
 			return true
 		}
 		if refusal, refused := errors.AsType[*raftfsm.Error](err); !refused || refusal.Code != raftfsm.CodeConflict {

@@ -155,7 +155,7 @@ func (fc *failoverController) step(ctx context.Context) (wait time.Duration, bus
 	if !ok {
 		return idleStepInterval, false
 	}
-	if fc.finishEnabling(ctx, r) {
+	if fc.finishEnablingFailover(ctx, r) {
 		return 0, false
 	}
 	if p := g.Promotion; p != nil {
@@ -179,9 +179,9 @@ func (fc *failoverController) step(ctx context.Context) (wait time.Duration, bus
 	return idleStepInterval, false
 }
 
-// finishEnabling finishes enabling automatic failover (from the state Arming to On), once the primary has acknowledged that it now
+// finishEnablingFailover finishes enabling automatic failover (from the state Arming to On), once the primary has acknowledged that it now
 // needs a lease. It reports whether the change was committed.
-func (fc *failoverController) finishEnabling(ctx context.Context, r group.Record) bool {
+func (fc *failoverController) finishEnablingFailover(ctx context.Context, r group.Record) bool {
 	fc.mu.Lock()
 	armRevision := fc.armRevision
 	fc.mu.Unlock()
@@ -200,8 +200,8 @@ func (fc *failoverController) proposeChange(ctx context.Context, c group.Change)
 	return fc.propose(ctx, &raftfsm.ChangeGroup{GroupID: fc.id, Change: c})
 }
 
-// describe fills in s with this leader's knowledge of the group.
-func (fc *failoverController) describe(s *GroupState) {
+// fillGroupState fills in s with this leader's knowledge of the group.
+func (fc *failoverController) fillGroupState(s *GroupState) {
 	_, r, ok := fc.groupRecord()
 	if !ok {
 		return
@@ -215,7 +215,7 @@ func (fc *failoverController) describe(s *GroupState) {
 	for _, n := range r.Nodes {
 		m := &atollpb.MemberState{NodeId: n.Node}
 		if a := fc.nodes[n.Node]; a != nil {
-			a.describe(m)
+			a.fillMemberState(m)
 		}
 		for _, p := range fc.watch.Promises {
 			m.Promised = m.Promised || p.Member.Node == n.Node

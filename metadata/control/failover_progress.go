@@ -27,9 +27,9 @@ func (t *causeCounts) get(c Cause) float64 {
 	return float64(t.counts[c])
 }
 
-// recordStart begins the progress report of a failover in fc.last, unless a failover of this epoch is already in
+// recordFailoverStart begins the progress report of a failover in fc.last, unless a failover of this epoch is already in
 // progress.
-func (fc *failoverController) recordStart(r group.Record, cause Cause, reason string) {
+func (fc *failoverController) recordFailoverStart(r group.Record, cause Cause, reason string) {
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
 	if fc.last != nil && fc.lastEpoch == r.Epoch && fc.last.Failed == "" {
@@ -41,9 +41,9 @@ func (fc *failoverController) recordStart(r group.Record, cause Cause, reason st
 	fc.log.Info("the group needs a new epoch", "cause", cause, "reason", reason, "primary", r.Primary.Node, "epoch", r.Epoch)
 }
 
-// recordChoice adds the proposed primary to the progress report, with the number of entries that only the old primary
+// recordProposedPrimary adds the proposed primary to the progress report, with the number of entries that only the old primary
 // has. The caller must hold mu.
-func (fc *failoverController) recordChoice(r group.Record, c group.Change) {
+func (fc *failoverController) recordProposedPrimary(r group.Record, c group.Change) {
 	f := fc.last
 	if f == nil || fc.lastEpoch != r.Epoch {
 		return
@@ -65,8 +65,8 @@ func (fc *failoverController) recordChoice(r group.Record, c group.Change) {
 	}
 }
 
-// recordDecision completes and logs the progress report after the new epoch has been committed.
-func (fc *failoverController) recordDecision(was group.Record) {
+// recordFailoverComplete completes and logs the progress report after the new epoch has been committed.
+func (fc *failoverController) recordFailoverComplete(was group.Record) {
 	_, r, _ := fc.groupRecord()
 	fc.mu.Lock()
 	defer fc.mu.Unlock()

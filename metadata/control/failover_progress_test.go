@@ -29,7 +29,7 @@ func TestLossOfTheSamePrimary(t *testing.T) {
 				}
 				r.until("the next epoch", func() bool { return r.record().Epoch > epoch })
 				s := &GroupState{}
-				if fc.describe(s); s.Last.GetTo() != "a" || s.Last.Lost != 0 || s.Last.LostExact == rebooted {
+				if fc.fillGroupState(s); s.Last.GetTo() != "a" || s.Last.Lost != 0 || s.Last.LostExact == rebooted {
 					t.Errorf("the last failover is %v", s.Last)
 				}
 				r.settles(fc)

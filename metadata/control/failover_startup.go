@@ -44,7 +44,7 @@ func (c *Controller) runFailoverInTerm(ctx context.Context, term uint64) {
 			return
 		}
 		for g := range c.node.State().Groups() {
-			if g.Record != nil && c.failoverOf(term, g.Id) == nil {
+			if g.Record != nil && c.failoverControllerFor(term, g.Id) == nil {
 				fc := c.newFailoverController(term, g.Id)
 				wg.Go(func() {
 					fc.run(ctx)
@@ -82,8 +82,8 @@ func (c *Controller) newFailoverController(term uint64, id uint32) *failoverCont
 	return fc
 }
 
-// failoverOf returns a group's failover controller for a Raft term, or nil if it has not been started.
-func (c *Controller) failoverOf(term uint64, id uint32) *failoverController {
+// failoverControllerFor returns a group's failover controller for a Raft term, or nil if it has not been started.
+func (c *Controller) failoverControllerFor(term uint64, id uint32) *failoverController {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.failoverTerm != term {

@@ -31,7 +31,7 @@ func TestPrimaryIsGone(t *testing.T) {
 			t.Errorf("its successor waits: %+v", record.Before)
 		}
 		s := &GroupState{}
-		fc.describe(s)
+		fc.fillGroupState(s)
 		if f := s.Last; f.Cause != string(Gone) || f.From != "a" || f.To != "c" || f.Lost != 3 || f.Epoch != r.record().Epoch || r.tally.get(Gone) != 1 {
 			t.Errorf("the account is %v", f)
 		}
@@ -68,7 +68,7 @@ func TestFailoverIsOff(t *testing.T) {
 		r.nodes["a"].kill()
 		time.Sleep(time.Minute)
 		s := &GroupState{}
-		fc.describe(s)
+		fc.fillGroupState(s)
 		if r.primary() != "a" || s.Stuck == "" || s.Members[0].Contact != atollpb.Contact_CONTACT_REFUSED {
 			t.Errorf("%s leads, and the state is %v", r.primary(), s)
 		}
@@ -94,7 +94,7 @@ func TestOperatorReplacesTheGone(t *testing.T) {
 			r.do(&raftfsm.BeginPromotion{Target: "c"})
 			r.until("the end of the promotion", func() bool { return r.fsm.State().Group(1).Promotion == nil })
 			s := &GroupState{}
-			fc.describe(s)
+			fc.fillGroupState(s)
 			if !gone {
 				if r.primary() != "a" || s.Last.Failed == "" {
 					t.Errorf("%s leads after a silent primary: %v", r.primary(), s)
@@ -180,13 +180,13 @@ func TestNobodyCanLead(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		s := &GroupState{}
-		fc.describe(s)
+		fc.fillGroupState(s)
 		if s.Stuck == "" {
 			t.Errorf("the state is %v", s)
 		}
 		r.nodes["b"].start()
 		r.until("the next primary", func() bool { return r.primary() == "b" })
-		if fc.describe(s); s.Stuck != "" {
+		if fc.fillGroupState(s); s.Stuck != "" {
 			t.Errorf("the state is %v", s)
 		}
 	})
@@ -329,16 +329,16 @@ func TestRequests(t *testing.T) {
 			Primary: record.Primary.Proto(), Epoch: record.Epoch, Kind: atollpb.GroupChangeKind_GROUP_CHANGE_KIND_ADD,
 			RecordRevision: record.Revision, Member: r.nodes["c"].member.Proto(),
 		}
-		if _, why := fc.requestedChange(add); why != "" {
+		if _, why := fc.validateChangeRequest(add); why != "" {
 			t.Errorf("refused: %s", why)
 		}
 		r.nodes["c"].kill()
 		time.Sleep(time.Second)
-		if _, why := fc.requestedChange(add); why == "" {
+		if _, why := fc.validateChangeRequest(add); why == "" {
 			t.Error("a node that is gone comes into the set")
 		}
 		add.Primary = r.nodes["b"].member.Proto()
-		if _, why := fc.requestedChange(add); why == "" {
+		if _, why := fc.validateChangeRequest(add); why == "" {
 			t.Error("a replica changes the set")
 		}
 	})

@@ -155,7 +155,7 @@ func (c *Controller) raiseFormat(ctx context.Context, term uint64, state *raftfs
 	for n := range state.Nodes() {
 		command.Nodes = append(command.Nodes, raftfsm.AskedOf(n))
 	}
-	if _, err := c.node.RaiseFormat(ctx, term, command); c.logIfFailed(ctx, command, err) {
+	if _, err := c.node.RaiseFormat(ctx, term, command); c.succeededOrLog(ctx, command, err) {
 		c.log.Warn("the cluster's format version is raised: earlier programs can't run its nodes any more", "was", state.Format(), "is", rpc.FormatNewest)
 	}
 }

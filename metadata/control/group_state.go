@@ -60,8 +60,8 @@ func (c *Controller) HandleGroup(_ context.Context, r *atollpb.GroupRequest) (*a
 func (c *Controller) localGroupState(id uint32) *GroupState {
 	s := &GroupState{GroupId: id}
 	if term, ok := c.leaderTerm(); ok {
-		if fc := c.failoverOf(term, id); fc != nil {
-			fc.describe(s)
+		if fc := c.failoverControllerFor(term, id); fc != nil {
+			fc.fillGroupState(s)
 		}
 	}
 	return s

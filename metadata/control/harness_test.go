@@ -83,7 +83,7 @@ func inRig(t *testing.T, f func(*rig)) {
 		record := r.record()
 		for _, n := range r.nodes {
 			n.log = group.Log{History: record.History, Epochs: record.Epochs, Last: 10}
-			n.vote = n.vote.Follow(record.Epoch, record.Primary)
+			n.vote = n.vote.WithFollowedSource(record.Epoch, record.Primary)
 			n.start()
 		}
 		defer func() {

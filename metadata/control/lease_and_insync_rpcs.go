@@ -33,7 +33,7 @@ func (c *Controller) routeGroupRequest(clusterID string, id uint32, forwarded bo
 	if c.node.State().Group(id).GetRecord() == nil {
 		return nil, 0, nil, status.Errorf(codes.FailedPrecondition, "group %d has no failover configuration yet", id)
 	}
-	if fc = c.failoverOf(term, id); fc == nil {
+	if fc = c.failoverControllerFor(term, id); fc == nil {
 		return nil, 0, nil, status.Error(codes.Unavailable, "the metadata leader is still starting")
 	}
 	return fc, term, nil, nil
@@ -90,7 +90,7 @@ func (c *Controller) HandleChangeGroup(ctx context.Context, r *atollpb.ChangeGro
 		r.Forwarded = true
 		return leader.ChangeGroup(ctx, r)
 	}
-	change, why := fc.requestedChange(r)
+	change, why := fc.validateChangeRequest(r)
 	if why != "" {
 		return &atollpb.ChangeGroupResponse{Refused: why}, nil
 	}
@@ -113,8 +113,8 @@ func unavailable(err error) error {
 	return status.Error(codes.Unavailable, err.Error())
 }
 
-// requestedChange validates a primary's request and returns the change to propose, or the reason for refusing it.
-func (fc *failoverController) requestedChange(r *atollpb.ChangeGroupRequest) (c group.Change, refused string) {
+// validateChangeRequest validates a primary's request and returns the change to propose, or the reason for refusing it.
+func (fc *failoverController) validateChangeRequest(r *atollpb.ChangeGroupRequest) (c group.Change, refused string) {
 	_, record, _ := fc.groupRecord()
 	c = group.Change{Revision: r.RecordRevision, Member: group.MemberOf(r.Member)}
 	if primary := group.MemberOf(r.Primary); primary != record.Primary || r.Epoch != record.Epoch {

@@ -26,7 +26,7 @@ type liveness struct {
 	stop    context.CancelFunc
 }
 
-func (a *liveness) describe(m *atollpb.MemberState) {
+func (a *liveness) fillMemberState(m *atollpb.MemberState) {
 	m.Contact, m.ContactMs = a.contact, time.Since(a.since).Milliseconds()
 	if t := a.last; t != nil {
 		m.ToldMs = time.Since(a.lastAt).Milliseconds()

@@ -30,7 +30,7 @@ func Metrics(controller func() *Controller) []prometheus.Collector {
 		var r reading
 		state := c.node.State()
 		for g := range state.Groups() {
-			if !raftfsm.Vacant(g) && !state.Drained(g.Id) {
+			if !raftfsm.Vacant(g) && !state.IsGroupDrained(g.Id) {
 				r.groups++
 			}
 		}
@@ -40,8 +40,8 @@ func Metrics(controller func() *Controller) []prometheus.Collector {
 				r.live++
 				if report.State == atollpb.NodeState_NODE_STATE_SERVING {
 					r.serving++
-					g := state.GroupOf(report.NodeId)
-					r.withPrimary += int(metric.Bool(report.NodeId == g.GetPrimary() && !state.Drained(g.Id)))
+					g := state.GroupOfNode(report.NodeId)
+					r.withPrimary += int(metric.Bool(report.NodeId == g.GetPrimary() && !state.IsGroupDrained(g.Id)))
 				}
 			}
 		}
@@ -78,7 +78,7 @@ func groups(controller func() *Controller) prometheus.Collector {
 		}
 		state := c.node.State()
 		for g := range state.Groups() {
-			if g.Record != nil && !state.Drained(g.Id) {
+			if g.Record != nil && !state.IsGroupDrained(g.Id) {
 				emit(c.localGroupState(g.Id), strconv.FormatUint(uint64(g.Id), 10))
 			}
 		}
@@ -129,7 +129,7 @@ func groupPrimaries(controller func() *Controller) prometheus.Collector {
 		}
 		state, reports := c.node.State(), c.localReports(&atollpb.ReportsRequest{})
 		for g := range state.Groups() {
-			if serving := RoomOf(g, reports).Serving; serving || !raftfsm.Vacant(g) && !state.Drained(g.Id) {
+			if serving := RoomOf(g, reports).Serving; serving || !raftfsm.Vacant(g) && !state.IsGroupDrained(g.Id) {
 				emit(serving, strconv.FormatUint(uint64(g.Id), 10))
 			}
 		}
@@ -144,7 +144,7 @@ func drainedGroups(controller func() *Controller) prometheus.Collector {
 		}
 		state := c.node.State()
 		for g := range state.Groups() {
-			emit(state.Drained(g.Id), strconv.FormatUint(uint64(g.Id), 10))
+			emit(state.IsGroupDrained(g.Id), strconv.FormatUint(uint64(g.Id), 10))
 		}
 	}, metric.Of("atoll_group_drained", "1 while the group is draining and owns no active namespace, so that its nodes may be stopped. Reported by the metadata leader.", metric.Bool))
 }

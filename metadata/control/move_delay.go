@@ -38,12 +38,12 @@ type MoveDelays struct {
 
 // NewMoveDelays returns the MoveDelays of a state.
 func NewMoveDelays(state *raftfsm.State) MoveDelays {
-	return MoveDelays{state, slices.Collect(state.MovesIn(placement.Running))}
+	return MoveDelays{state, slices.Collect(state.NamespacesByMoveState(placement.Running))}
 }
 
 // WatchedNamespaces returns the namespaces whose usage Reason needs in the reports.
 func (d MoveDelays) WatchedNamespaces() (ids []uint64) {
-	for n := range d.state.MovesIn(placement.Queued) {
+	for n := range d.state.NamespacesByMoveState(placement.Queued) {
 		if len(ids) < raftfsm.MovesMax && len(d.running) < movesRunningMax && busyGroup(d.running, n.Placement.Request) == 0 {
 			ids = append(ids, arrivingWith(n, d.running)...)
 		}

@@ -114,7 +114,7 @@ func (s *moveScheduler) step(state *raftfsm.State, reports func(ids []uint64) []
 	return commands
 }
 
-func (s *moveScheduler) timer(stage moveStage, now time.Time) moveTimer {
+func (s *moveScheduler) stageTimer(stage moveStage, now time.Time) moveTimer {
 	if t, ok := s.previous[stage]; ok {
 		return t
 	}
@@ -137,7 +137,7 @@ func (s *moveScheduler) stuckReason(state *raftfsm.State, reports []Report, n *a
 		}
 	}
 	stage := moveStage{raftfsm.MoveRefOf(n), true}
-	t := s.timer(stage, now)
+	t := s.stageTimer(stage, now)
 	if progress > t.progress {
 		t.since, t.progress = now, progress
 	}
@@ -151,7 +151,7 @@ func (s *moveScheduler) stuckReason(state *raftfsm.State, reports []Report, n *a
 // nextCommand returns the command that opens or fails a queued move, or nil if the move has to wait.
 func (s *moveScheduler) nextCommand(state *raftfsm.State, reports func([]uint64) []Report, n *atollpb.Namespace, running []*atollpb.Namespace, now time.Time) raftfsm.Command {
 	stage, request := moveStage{raftfsm.MoveRefOf(n), false}, n.Placement.Request
-	t := s.timer(stage, now)
+	t := s.stageTimer(stage, now)
 	defer func() { s.timers[stage] = t }()
 	if request.Attempts > 0 && now.Sub(t.since) < min(moveBackoffMin<<(request.Attempts-1), moveBackoffMax) {
 		return nil
@@ -197,7 +197,7 @@ func CheckMove(state *raftfsm.State, reports []Report, n *atollpb.Namespace, r *
 	for _, r := range reports {
 		if c := strayCopy(r, n.Id); r.Live && c != nil && reportedCopy(n.Placement, c).IsComplete() {
 			return fmt.Errorf("group %d is %w: it has a copy of the namespace that the metadata doesn't list; "+
-				"keep or discard that copy with atoll ns assign", state.GroupOf(r.NodeId).Id, placement.ErrNotReady)
+				"keep or discard that copy with atoll ns assign", state.GroupOfNode(r.NodeId).Id, placement.ErrNotReady)
 		}
 	}
 	var size uint64

@@ -25,7 +25,7 @@ func moves(controller func() *Controller) prometheus.Collector {
 		}
 		for _, state := range []atollpb.MoveState{placement.Queued, placement.Running, placement.Failed} {
 			var r movesReading
-			for n := range c.node.State().MovesIn(state) {
+			for n := range c.node.State().NamespacesByMoveState(state) {
 				if n.State == atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE {
 					r.count++
 					r.oldest = max(r.oldest, time.Since(time.UnixMilli(n.Placement.Request.RequestedMs)))

@@ -56,7 +56,7 @@ func (r *moveRig) apply(c raftfsm.Command) raftfsm.Result {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	out, err := r.fsm.Apply(r.fsm.State().Applied()+1, data)
+	out, err := r.fsm.Apply(r.fsm.State().AppliedIndex()+1, data)
 	if err != nil || out.Err() != nil {
 		r.t.Fatalf("%T: %v, %v", c, err, out.Err())
 	}
@@ -64,7 +64,7 @@ func (r *moveRig) apply(c raftfsm.Command) raftfsm.Result {
 }
 
 func (r *moveRig) request(from, to uint32) uint64 {
-	id := r.apply(&raftfsm.CreateNamespace{Name: fmt.Sprint("ns", r.fsm.State().Applied()), Group: from}).NamespaceID
+	id := r.apply(&raftfsm.CreateNamespace{Name: fmt.Sprint("ns", r.fsm.State().AppliedIndex()), Group: from}).NamespaceID
 	r.apply(&raftfsm.RequestMoves{Moves: []raftfsm.MoveOrder{{NamespaceID: id, Target: to}}})
 	return id
 }
@@ -97,7 +97,7 @@ func TestMovesAreBoundedPerGroup(t *testing.T) {
 	r.after(0)
 	r.elect()
 	r.after(0)
-	if running := slices.Collect(r.fsm.State().MovesIn(placement.Running)); len(running) != 3 {
+	if running := slices.Collect(r.fsm.State().NamespacesByMoveState(placement.Running)); len(running) != 3 {
 		t.Fatalf("%d moves run", len(running))
 	}
 	r.want(third, placement.Queued, 0, "")

@@ -13,11 +13,11 @@ import (
 // UsageHistory returns the last hour of a namespace's usage as the current leader has seen it, oldest first. It is empty if
 // the leader runs an earlier release.
 func (c *Controller) UsageHistory(ctx context.Context, namespaceID uint64) ([]*atollpb.UsagePoint, error) {
-	response, err := c.askLeader(ctx, &atollpb.ReportsRequest{HistoryOf: namespaceID})
+	response, err := c.requestReportsFromLeader(ctx, &atollpb.ReportsRequest{HistoryOf: namespaceID})
 	return response.GetHistory(), err
 }
 
-func (c *Controller) localHistory(id uint64) []*atollpb.UsagePoint {
+func (c *Controller) localUsageHistory(id uint64) []*atollpb.UsagePoint {
 	state := c.node.State()
 	n := state.Namespace(id)
 	if n == nil {
@@ -31,14 +31,14 @@ func (c *Controller) localHistory(id uint64) []*atollpb.UsagePoint {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.history.Points(time.Now(), history.Query{
-		ID: id, Created: time.UnixMilli(n.CreatedMs), Primary: g.GetPrimary(), Members: g.GetReplicas(), Size: c.sizeOf(n, g.GetPrimary()),
+		ID: id, Created: time.UnixMilli(n.CreatedMs), Primary: g.GetPrimary(), Members: g.GetReplicas(), Size: c.reportedNamespaceSize(n, g.GetPrimary()),
 		Moved: moved,
 	})
 }
 
-// sizeOf returns the size of a namespace that its primary has last reported, or nil if that is unknown. The caller must
+// reportedNamespaceSize returns the size of a namespace that its primary has last reported, or nil if that is unknown. The caller must
 // hold mu.
-func (c *Controller) sizeOf(n *atollpb.Namespace, primary string) *history.Size {
+func (c *Controller) reportedNamespaceSize(n *atollpb.Namespace, primary string) *history.Size {
 	uses := c.reports[primary].uses
 	use := uses.forNamespace(n.Id)
 	// Nodes don't report namespaces that were always empty. But a namespace that is older than the node's first report
@@ -63,7 +63,7 @@ func (c *Controller) addToHistory(state *raftfsm.State, group *atollpb.Group, r 
 			return
 		}
 		if isNew {
-			sample.Before = c.sizeOf(n, state.OwnerGroup(n).GetPrimary())
+			sample.Before = c.reportedNamespaceSize(n, state.OwnerGroup(n).GetPrimary())
 		}
 		// The target of a move reports the size as zero until its view shows that it is the owner.
 		sample.Owner = isPrimary && placement.Owner(n.Placement) == group.Id &&

@@ -14,7 +14,7 @@ func TestSizeIsUnknownAfterARestart(t *testing.T) {
 	l.report("n1", true)
 	id := l.do(&raftfsm.CreateNamespace{Name: "a"})
 	n := l.node.State().Namespace(id)
-	if size := l.sizeOf(n, "n1"); size == nil || size.Keys != 0 {
+	if size := l.reportedNamespaceSize(n, "n1"); size == nil || size.Keys != 0 {
 		t.Errorf("a new namespace has the size %v", size)
 	}
 	l.report("n1", false, &atollpb.NamespaceUse{NamespaceId: id, Keys: 7})
@@ -22,7 +22,7 @@ func TestSizeIsUnknownAfterARestart(t *testing.T) {
 		l.report("n1", false)
 	}
 	l.report("n1", true)
-	if size := l.sizeOf(n, "n1"); size != nil {
+	if size := l.reportedNamespaceSize(n, "n1"); size != nil {
 		t.Errorf("after a restart, a namespace of 7 keys has the size %v", size)
 	}
 }
@@ -39,7 +39,7 @@ func TestHistoryTakesTheSizeFromTheOwner(t *testing.T) {
 	}
 	l.report("n1", false) // A new step may have begun, which has no point until the primary reports.
 	var commands, keys uint64
-	for _, p := range l.localHistory(id) {
+	for _, p := range l.localUsageHistory(id) {
 		commands, keys = commands+p.Activity.Commands, p.Keys
 	}
 	if commands != 40 || keys != 2 {

@@ -53,14 +53,14 @@ type rankedNode struct {
 // NameIndex returns this node's index of the namespaces' names and labels.
 func (c *Controller) NameIndex() *nameindex.Index { return c.names }
 
-// ByPressure returns the ids of at most limit namespaces that match, in the order of package pressure. It omits
+// NamespacesByPressure returns the ids of at most limit namespaces that match, in the order of package pressure. It omits
 // namespaces without any usage.
-func (c *Controller) ByPressure(ctx context.Context, search string, labels []raftfsm.SetLabel, limit int) ([]uint64, error) {
+func (c *Controller) NamespacesByPressure(ctx context.Context, search string, labels []raftfsm.SetLabel, limit int) ([]uint64, error) {
 	query := &atollpb.PressureQuery{Search: search, Limit: uint32(limit)}
 	for _, l := range labels {
 		query.Labels = append(query.Labels, &atollpb.Label{Key: l.Key, Value: l.Value})
 	}
-	response, err := c.askLeader(ctx, &atollpb.ReportsRequest{Pressure: query})
+	response, err := c.requestReportsFromLeader(ctx, &atollpb.ReportsRequest{Pressure: query})
 	if err != nil || response.Selected {
 		return response.GetNamespaceIds(), err
 	}
@@ -96,10 +96,10 @@ func idsOf(found nameindex.Result) (ids []uint64) {
 	return ids
 }
 
-// AtLimit returns the ids of the namespaces that may be at a hard limit, or had a command refused recently. It may repeat
+// NamespacesAtLimit returns the ids of the namespaces that may be at a hard limit, or had a command refused recently. It may repeat
 // ids. If the leader runs an earlier release, it returns every namespace of state that has limits.
-func (c *Controller) AtLimit(ctx context.Context, state *raftfsm.State) (ids []uint64, err error) {
-	response, err := c.askLeader(ctx, &atollpb.ReportsRequest{AtLimit: true})
+func (c *Controller) NamespacesAtLimit(ctx context.Context, state *raftfsm.State) (ids []uint64, err error) {
+	response, err := c.requestReportsFromLeader(ctx, &atollpb.ReportsRequest{AtLimit: true})
 	if err != nil || response.Selected {
 		return response.GetNamespaceIds(), err
 	}
@@ -111,14 +111,14 @@ func (c *Controller) AtLimit(ctx context.Context, state *raftfsm.State) (ids []u
 	return ids, nil
 }
 
-func (c *Controller) localAtLimit() []uint64 {
+func (c *Controller) localNamespacesAtLimit() []uint64 {
 	c.ranker.mu.Lock()
 	defer c.ranker.mu.Unlock()
 	c.updateRanking(true)
 	return c.ranker.ranking.AtLimit()
 }
 
-func (c *Controller) localByPressure(q *atollpb.PressureQuery) []uint64 {
+func (c *Controller) localNamespacesByPressure(q *atollpb.PressureQuery) []uint64 {
 	var labels []raftfsm.SetLabel
 	for _, l := range q.Labels {
 		labels = append(labels, raftfsm.SetLabel{Key: l.Key, Value: l.Value})
@@ -192,7 +192,7 @@ func (c *Controller) updateRanking(forRequest bool) {
 			}
 		}
 		if now.After(r.expireAt) {
-			ids, r.expireAt = append(ids, r.ranking.Expiring()...), now.Add(10*tick)
+			ids, r.expireAt = append(ids, r.ranking.WithExpiringScores()...), now.Add(10*tick)
 		}
 		scores := newScores(state, ids)
 		for _, id := range ids {

@@ -61,14 +61,14 @@ func TestRankingIsUpdatedOnlyWhileItIsWatched(t *testing.T) {
 		return slices.Contains(l.ranker.ranking.AtLimit(), id) == (keys == 10)
 	}
 	l.report("n1", true)
-	l.localAtLimit()
+	l.localNamespacesAtLimit()
 	if scored(10, time.Now()) {
 		t.Error("the diagnosis has started updates in the background")
 	}
-	if got := l.localAtLimit(); !slices.Equal(got, []uint64{id}) {
+	if got := l.localNamespacesAtLimit(); !slices.Equal(got, []uint64{id}) {
 		t.Errorf("%v are at a limit, want %d", got, id)
 	}
-	l.localByPressure(&atollpb.PressureQuery{Limit: 1})
+	l.localNamespacesByPressure(&atollpb.PressureQuery{Limit: 1})
 	if !scored(1, l.ranker.orderedAt) {
 		t.Error("the ranking is not updated while it is watched")
 	}

@@ -32,9 +32,9 @@ func (u *nodeUsage) forNamespace(id uint64) *atollpb.NamespaceUse {
 	return u.namespaces[id]
 }
 
-// takeUsage moves the usage statistics out of a report into the node's accumulated statistics, which it returns. The
+// accumulateUsage moves the usage statistics out of a report into the node's accumulated statistics, which it returns. The
 // caller must hold mu.
-func (c *Controller) takeUsage(state *raftfsm.State, r *atollpb.NodeReport) *nodeUsage {
+func (c *Controller) accumulateUsage(state *raftfsm.State, r *atollpb.NodeReport) *nodeUsage {
 	last := c.reports[r.NodeId]
 	u, now := last.uses, time.Now()
 	// A node sends a report again, to another metadata node, if it gets no answer. Its activity must count only once.
@@ -56,7 +56,7 @@ func (c *Controller) takeUsage(state *raftfsm.State, r *atollpb.NodeReport) *nod
 	}
 	var group *atollpb.Group
 	if len(r.NamespaceUses) > 0 {
-		group = state.GroupOf(r.NodeId)
+		group = state.GroupOfNode(r.NodeId)
 	}
 	for _, use := range r.NamespaceUses {
 		old := u.namespaces[use.NamespaceId]

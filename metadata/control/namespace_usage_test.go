@@ -22,7 +22,7 @@ func TestUsesOfWhatIsGoneAreForgotten(t *testing.T) {
 		for _, id := range tokens {
 			r.TokenUses = append(r.TokenUses, &atollpb.TokenUse{TokenId: id})
 		}
-		u := c.takeUsage(fsm.State(), r)
+		u := c.accumulateUsage(fsm.State(), r)
 		c.reports["n"] = receivedReport{report: r, uses: u}
 		if len(r.TokenUses) != 0 {
 			t.Fatal("the report keeps its uses")

@@ -20,7 +20,7 @@ func (c *Controller) Run(ctx context.Context) {
 	wg.Go(func() { c.runFailover(ctx) })
 	wg.Go(func() { c.runBackupAssignment(ctx) })
 	wg.Go(func() { c.runMoves(ctx) })
-	wg.Go(func() { c.runRestoredNamespaces(ctx) })
+	wg.Go(func() { c.runRestoredNamespaceAssignment(ctx) })
 	wg.Go(func() { c.runRanking(ctx) })
 	for ctx.Err() == nil {
 		c.mu.Lock()
@@ -88,7 +88,7 @@ func graceOver(state *raftfsm.State, now time.Time, reports []Report) (ids []uin
 			slow = slowClock{r.NodeId, now.Sub(t)}
 		}
 	}
-	for namespace := range state.ByPurgeTime() {
+	for namespace := range state.NamespacesByPurgeTime() {
 		if namespace.PurgeAtMs <= now.UnixMilli() && down[state.OwnerGroup(namespace).GetPrimary()] {
 			continue
 		}
@@ -108,11 +108,11 @@ func graceOver(state *raftfsm.State, now time.Time, reports []Report) (ids []uin
 // means that the state has changed since the controller read it.
 func (c *Controller) propose(ctx context.Context, term uint64, command raftfsm.Command) bool {
 	_, err := c.node.ProposeInTerm(ctx, term, command)
-	return c.logIfFailed(ctx, command, err)
+	return c.succeededOrLog(ctx, command, err)
 }
 
-// logIfFailed reports whether err is nil, and logs the error otherwise. Expected errors are logged at debug level.
-func (c *Controller) logIfFailed(ctx context.Context, command raftfsm.Command, err error) bool {
+// succeededOrLog reports whether err is nil, and logs the error otherwise. Expected errors are logged at debug level.
+func (c *Controller) succeededOrLog(ctx context.Context, command raftfsm.Command, err error) bool {
 	var refusal *raftfsm.Error
 	switch {
 	case err == nil:

@@ -14,24 +14,24 @@ import (
 
 // Reports returns the latest report of every registered node, sorted by node id and without usage statistics.
 func (c *Controller) Reports(ctx context.Context) ([]Report, error) {
-	return c.reportsWith(ctx, &atollpb.ReportsRequest{})
+	return c.fetchReports(ctx, &atollpb.ReportsRequest{})
 }
 
 // Uses is like Reports, but includes each node's usage statistics for one namespace and its tokens.
 func (c *Controller) Uses(ctx context.Context, namespaceID uint64) ([]Report, error) {
-	return c.reportsWith(ctx, &atollpb.ReportsRequest{NamespaceId: namespaceID})
+	return c.fetchReports(ctx, &atollpb.ReportsRequest{NamespaceId: namespaceID})
 }
 
 // UsesOf is like Uses for several namespaces, but omits the statistics of tokens.
 func (c *Controller) UsesOf(ctx context.Context, namespaceIDs []uint64) ([]Report, error) {
-	return c.reportsWith(ctx, &atollpb.ReportsRequest{NamespaceIds: namespaceIDs})
+	return c.fetchReports(ctx, &atollpb.ReportsRequest{NamespaceIds: namespaceIDs})
 }
 
-func (c *Controller) reportsWith(ctx context.Context, r *atollpb.ReportsRequest) ([]Report, error) {
+func (c *Controller) fetchReports(ctx context.Context, r *atollpb.ReportsRequest) ([]Report, error) {
 	if _, ok := c.leaderTerm(); ok {
 		return c.localReports(r), nil
 	}
-	response, err := c.askLeader(ctx, r)
+	response, err := c.requestReportsFromLeader(ctx, r)
 	if err != nil {
 		return nil, err
 	}
@@ -43,8 +43,8 @@ func (c *Controller) reportsWith(ctx context.Context, r *atollpb.ReportsRequest)
 	return reports, nil
 }
 
-// askLeader returns the leader's response to a request, whether or not this node is the leader.
-func (c *Controller) askLeader(ctx context.Context, r *atollpb.ReportsRequest) (*atollpb.ReportsResponse, error) {
+// requestReportsFromLeader returns the leader's response to a request, whether or not this node is the leader.
+func (c *Controller) requestReportsFromLeader(ctx context.Context, r *atollpb.ReportsRequest) (*atollpb.ReportsResponse, error) {
 	if _, ok := c.leaderTerm(); ok {
 		return c.buildReportsResponse(r), nil
 	}
@@ -124,11 +124,11 @@ func (c *Controller) HandleReports(_ context.Context, r *atollpb.ReportsRequest)
 func (c *Controller) buildReportsResponse(r *atollpb.ReportsRequest) *atollpb.ReportsResponse {
 	switch {
 	case r.HistoryOf != 0:
-		return &atollpb.ReportsResponse{History: c.localHistory(r.HistoryOf)}
+		return &atollpb.ReportsResponse{History: c.localUsageHistory(r.HistoryOf)}
 	case r.Pressure != nil:
-		return &atollpb.ReportsResponse{Selected: true, NamespaceIds: c.localByPressure(r.Pressure)}
+		return &atollpb.ReportsResponse{Selected: true, NamespaceIds: c.localNamespacesByPressure(r.Pressure)}
 	case r.AtLimit:
-		return &atollpb.ReportsResponse{Selected: true, NamespaceIds: c.localAtLimit()}
+		return &atollpb.ReportsResponse{Selected: true, NamespaceIds: c.localNamespacesAtLimit()}
 	}
 	response := &atollpb.ReportsResponse{}
 	for _, report := range c.localReports(r) {

@@ -18,15 +18,15 @@ const (
 	restoredGrace = 24 * time.Hour
 )
 
-// runRestoredNamespaces gives each namespace of a restored cluster to the group with its newest copy, and lists the
+// runRestoredNamespaceAssignment gives each namespace of a restored cluster to the group with its newest copy, and lists the
 // other copies as stale, while this node is the Raft leader.
-func (c *Controller) runRestoredNamespaces(ctx context.Context) {
+func (c *Controller) runRestoredNamespaceAssignment(ctx context.Context) {
 	var unsettled []uint64 // The namespaces that had Placement.restored when the term began.
 	var searched uint64    // The Raft term in which unsettled was filled.
 	for range retry.Ticks(ctx, settleEvery) {
 		term, ok := c.leaderTerm()
 		state := c.node.State()
-		if !ok || !state.Restored() {
+		if !ok || !state.RestoredFromBackups() {
 			continue
 		}
 		if searched != term {
@@ -94,10 +94,10 @@ func PlanRestored(n *atollpb.Namespace, c Copies) *raftfsm.AssignNamespace {
 	}
 	if c.Refused {
 		to := placement.NewestRestored(p.Restored, c.ByGroup)
-		if to == 0 || !placement.AsRestored(p) || len(c.Missing(p)) > 0 {
+		if to == 0 || !placement.AsRestored(p) || len(c.UnreportedGroups(p)) > 0 {
 			return nil
 		}
-		return c.assignment(n, to, false)
+		return c.assignCommand(n, to, false)
 	}
 	// The owner may have accepted writes since the restore, so it keeps the namespace. A complete copy of a later attempt
 	// may have writes that the owner lacks, which is a conflict.

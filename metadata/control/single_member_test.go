@@ -23,13 +23,13 @@ func TestOnlyMemberKeepsItsEpoch(t *testing.T) {
 				if fault == "killed" {
 					a.kill()
 					time.Sleep(time.Minute)
-					if fc.describe(s); s.Stuck == "" {
+					if fc.fillGroupState(s); s.Stuck == "" {
 						t.Errorf("the state doesn't say that the group waits for its primary: %v", s)
 					}
 					a.start()
 				}
 				time.Sleep(time.Minute)
-				if fc.describe(s); r.record().Epoch != epoch || a.promised() > epoch || s.Stuck != "" {
+				if fc.fillGroupState(s); r.record().Epoch != epoch || a.promised() > epoch || s.Stuck != "" {
 					t.Errorf("epoch %d, was %d; the primary obeys %d; the state is %v", r.record().Epoch, epoch, a.promised(), s)
 				}
 				r.settles(fc)

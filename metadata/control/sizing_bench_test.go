@@ -70,12 +70,12 @@ func BenchmarkSizing(b *testing.B) {
 		}
 		b.Logf("bytes: %d in a report of %d namespaces, %d more of heap for all nodes' reports", len(messages[len(messages)-1]), active, heapBytes()-before)
 		measure(b, fmt.Sprint("report of ", active), receive)
-		c.localByPressure(&atollpb.PressureQuery{Limit: 50})
+		c.localNamespacesByPressure(&atollpb.PressureQuery{Limit: 50})
 		measure(b, fmt.Sprint("all nodes' reports of ", active, " and the ranking"), func(b *testing.B) {
 			for range messages {
 				receive(b)
 			}
-			c.localByPressure(&atollpb.PressureQuery{Limit: 50})
+			c.localNamespacesByPressure(&atollpb.PressureQuery{Limit: 50})
 		})
 		c.maintainRanking(time.Now().Add(rankingIdleMax)) // discards the ranking
 	}
@@ -201,7 +201,7 @@ func sizingReport(s *raftfsm.State, node *atollpb.Node, active []uint64) *atollp
 	const index = 1 << 30
 	r := &atollpb.NodeReport{
 		NodeId: node.Id, Incarnation: node.Incarnation, ClusterAddr: node.ClusterAddr, FormatVersion: rpc.FormatNewest, ViewRevision: s.Revision(),
-		State: atollpb.NodeState_NODE_STATE_SERVING, Written: &atollpb.Position{HistoryId: s.GroupOf(node.Id).HistoryId, Epoch: 1, Index: index},
+		State: atollpb.NodeState_NODE_STATE_SERVING, Written: &atollpb.Position{HistoryId: s.GroupOfNode(node.Id).HistoryId, Epoch: 1, Index: index},
 		SyncedIndex: index, CommitIndex: index, AppliedIndex: index, Keys: 1e8, Bytes: 1e11, TimeMs: time.Now().UnixMilli(),
 		Disk: &atollpb.DiskUse{CapacityBytes: 1e12, FreeBytes: 8e11}, ActivityMs: 1000,
 	}

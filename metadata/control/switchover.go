@@ -69,7 +69,7 @@ func (fc *failoverController) switchoverBlocker(r group.Record, target string) s
 // primary. If the target doesn't catch up in time, the old primary gets a new epoch instead, so that writes resume. It
 // returns false if the step must be retried.
 func (fc *failoverController) switchOver(ctx context.Context, r group.Record, p *atollpb.Promotion) bool {
-	fc.recordStart(r, Planned, fmt.Sprintf("node %s was chosen as the new primary", p.Target))
+	fc.recordFailoverStart(r, Planned, fmt.Sprintf("node %s was chosen as the new primary", p.Target))
 	timeout := fc.scale.Scale(catchUpTimeout)
 	wait, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -101,7 +101,7 @@ func (fc *failoverController) switchOver(ctx context.Context, r group.Record, p 
 // target therefore wins unless another member has a longer log.
 func (fc *failoverController) replaceGonePrimary(ctx context.Context, r group.Record, p *atollpb.Promotion) bool {
 	reason := fmt.Sprintf("node %s was chosen as the new primary, and the process of node %s is gone", p.Target, r.Primary.Node)
-	fc.recordStart(r, Planned, reason)
+	fc.recordFailoverStart(r, Planned, reason)
 	wait, cancel := context.WithTimeout(ctx, fc.scale.Scale(promiseTimeout))
 	defer cancel()
 	if _, err := fc.requestPromise(wait, p.Target, &atollpb.PromiseRequest{Epoch: r.Epoch}); err != nil {
@@ -128,7 +128,7 @@ func (fc *failoverController) abortSwitchover(ctx context.Context, r group.Recor
 
 // recordSwitchoverFailure stores and logs why a switchover failed, and delays the next automatic switchover.
 func (fc *failoverController) recordSwitchoverFailure(r group.Record, p *atollpb.Promotion, why string) {
-	fc.recordStart(r, Planned, fmt.Sprintf("node %s was chosen as the new primary", p.Target))
+	fc.recordFailoverStart(r, Planned, fmt.Sprintf("node %s was chosen as the new primary", p.Target))
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
 	if len(fc.failed) >= failedMax {

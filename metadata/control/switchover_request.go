@@ -14,11 +14,11 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-// HandleHandOver implements the Metadata.HandOver RPC, by which a data node requests or aborts a switchover. It records
+// HandleSwitchover implements the Metadata.HandOver RPC, by which a data node requests or aborts a switchover. It records
 // the promotion in the metadata, and waits until the failover controller has carried it out. A follower forwards the
 // request to the leader.
-func (c *Controller) HandleHandOver(ctx context.Context, r *atollpb.HandOverRequest, o consensus.ProposeOptions) (*atollpb.HandOverResponse, error) {
-	g := c.node.State().GroupOf(r.NodeId)
+func (c *Controller) HandleSwitchover(ctx context.Context, r *atollpb.HandOverRequest, o consensus.ProposeOptions) (*atollpb.HandOverResponse, error) {
+	g := c.node.State().GroupOfNode(r.NodeId)
 	fc, _, leader, err := c.routeGroupRequest(r.ClusterId, g.GetId(), r.Forwarded)
 	if err != nil {
 		return nil, err

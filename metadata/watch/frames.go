@@ -98,10 +98,10 @@ func merge(from uint64, deltas []*atollpb.ViewFrame) *atollpb.ViewFrame {
 		nodes.apply(d.RemovedNodes, d.Nodes, (*atollpb.Node).GetId)
 		groups.apply(d.RemovedGroups, d.Groups, (*atollpb.Group).GetId)
 	}
-	out.RemovedNamespaces, out.Namespaces = namespaces.lists()
-	out.RemovedTokens, out.Tokens = tokens.lists()
-	out.RemovedNodes, out.Nodes = nodes.lists()
-	out.RemovedGroups, out.Groups = groups.lists()
+	out.RemovedNamespaces, out.Namespaces = namespaces.removalsAndPuts()
+	out.RemovedTokens, out.Tokens = tokens.removalsAndPuts()
+	out.RemovedNodes, out.Nodes = nodes.removalsAndPuts()
+	out.RemovedGroups, out.Groups = groups.removalsAndPuts()
 	return out
 }
 
@@ -137,7 +137,7 @@ func (m *merged[K, M]) set(k K, c change[M]) {
 	m.last[k] = c
 }
 
-func (m *merged[K, M]) lists() (removed []K, put []M) {
+func (m *merged[K, M]) removalsAndPuts() (removed []K, put []M) {
 	for _, k := range m.order {
 		if c := m.last[k]; c.removed {
 			removed = append(removed, k)

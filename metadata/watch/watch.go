@@ -100,7 +100,7 @@ func (w *watcher) run() error {
 		var changed <-chan struct{}
 		if pausing == nil {
 			changed = w.source.Feed().Changed()
-			sent, err := w.send()
+			sent, err := w.sendPendingChanges()
 			if err != nil {
 				return err
 			}
@@ -142,8 +142,8 @@ func (w *watcher) run() error {
 	}
 }
 
-// send brings the watcher to the newest state and reports whether it had to send anything.
-func (w *watcher) send() (bool, error) {
+// sendPendingChanges brings the watcher to the newest state and reports whether it had to send anything.
+func (w *watcher) sendPendingChanges() (bool, error) {
 	state := w.source.State()
 	if w.revision > state.Revision() {
 		return false, nil // the watcher got its view from a node that is ahead of this one

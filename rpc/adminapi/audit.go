@@ -145,20 +145,20 @@ func numeral(n uint64) string {
 // ErrReset means that the server no longer retains the changes at which an event stream should continue.
 var ErrReset = errors.New("the requested changes are no longer available: list the records again, and resume the stream after the list's revision")
 
-// Events calls f with each audit record after the given revision, or with future records only if after is 0. It runs
+// WatchAudit calls f with each audit record after the given revision, or with future records only if after is 0. It runs
 // until the context ends, f returns an error, or the stream breaks. ErrReset means that some records were missed.
-func (c *Client) Events(ctx context.Context, after uint64, f func(audit.Record) error) error {
-	return c.LabelledEvents(ctx, after, func(r LabelledRecord) error { return f(r.Record) })
+func (c *Client) WatchAudit(ctx context.Context, after uint64, f func(audit.Record) error) error {
+	return c.WatchLabelledAudit(ctx, after, func(r LabelledRecord) error { return f(r.Record) })
 }
 
-// LabelledEvents is Events with the labels of tokens.
-func (c *Client) LabelledEvents(ctx context.Context, after uint64, f func(LabelledRecord) error) error {
+// WatchLabelledAudit is WatchAudit with the labels of tokens.
+func (c *Client) WatchLabelledAudit(ctx context.Context, after uint64, f func(LabelledRecord) error) error {
 	return stream(ctx, c, "/v1/events", after, "audit", "the record of a change", f)
 }
 
-// Watch calls f with each change of the metadata after the given revision, until the context ends, f returns an error,
+// WatchChanges calls f with each change of the metadata after the given revision, until the context ends, f returns an error,
 // or the stream breaks.
-func (c *Client) Watch(ctx context.Context, after uint64, f func(StateChange) error) error {
+func (c *Client) WatchChanges(ctx context.Context, after uint64, f func(StateChange) error) error {
 	return stream(ctx, c, "/v1/watch", after, "change", "a change", f)
 }
 
@@ -168,7 +168,7 @@ func stream[T any](ctx context.Context, c *Client, path string, after uint64, na
 	if after > 0 {
 		path += "?after=" + numeral(after)
 	}
-	resp, err := c.open(ctx, path, "text/event-stream, application/problem+json")
+	resp, err := c.openStream(ctx, path, "text/event-stream, application/problem+json")
 	if err != nil {
 		return err
 	}

@@ -193,9 +193,9 @@ func (c *Client) do(ctx context.Context, method, path string, in any, opts []Opt
 	return data, nil
 }
 
-// open sends a GET request whose response is streamed. accept is the Accept header, or empty for none. The caller must
+// openStream sends a GET request whose response is streamed. accept is the Accept header, or empty for none. The caller must
 // close the body of the response.
-func (c *Client) open(ctx context.Context, path, accept string) (*http.Response, error) {
+func (c *Client) openStream(ctx context.Context, path, accept string) (*http.Response, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.base+path, nil)
 	if err != nil {
 		return nil, fmt.Errorf("build request: %w", err)

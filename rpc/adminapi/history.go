@@ -26,7 +26,7 @@ type HistoryPoint struct {
 	Bytes             uint64    `json:"bytes" doc:"size of the keys and values at the end of the interval"`
 }
 
-// History returns a namespace's usage during the last hour.
-func (c *Client) History(ctx context.Context, name string) (History, error) {
+// UsageHistory returns a namespace's usage during the last hour.
+func (c *Client) UsageHistory(ctx context.Context, name string) (History, error) {
 	return call[History](ctx, c, http.MethodGet, namespace(name).withSuffix("/history"), nil)
 }

@@ -68,8 +68,8 @@ func (c *Client) LostWrites(ctx context.Context, id, namespace, after string, li
 	return c.lostWrites(ctx, id, namespace, after, url.Values{"limit": {strconv.Itoa(limit)}})
 }
 
-// LostValues is like LostWrites, but also returns the first bytes of each key's value.
-func (c *Client) LostValues(ctx context.Context, id, namespace, after string, limit int) (LostWrites, error) {
+// LostWritesWithValues is like LostWrites, but also returns the first bytes of each key's value.
+func (c *Client) LostWritesWithValues(ctx context.Context, id, namespace, after string, limit int) (LostWrites, error) {
 	return c.lostWrites(ctx, id, namespace, after, url.Values{"limit": {strconv.Itoa(limit)}, "values": {"true"}})
 }
 
@@ -82,13 +82,13 @@ func (c *Client) lostWrites(ctx context.Context, id, namespace, after string, q 
 	return call[LostWrites](ctx, c, http.MethodGet, lostOf(id).withSuffix("?"+q.Encode()), nil)
 }
 
-// RestoreLost recovers one batch of the writes that a failover lost and that a data node has preserved. The response's
+// RestoreLostWrites recovers one batch of the writes that a failover lost and that a data node has preserved. The response's
 // Next field is the cursor for the following batch. It is safe to retry.
-func (c *Client) RestoreLost(ctx context.Context, id string, in RestoreLost) (LostWrites, error) {
+func (c *Client) RestoreLostWrites(ctx context.Context, id string, in RestoreLost) (LostWrites, error) {
 	return call[LostWrites](ctx, c, http.MethodPost, lostOf(id).withSuffix("/restore"), in)
 }
 
-// RemoveLost makes a data node discard all the writes that it preserved after failovers lost them.
-func (c *Client) RemoveLost(ctx context.Context, id string) (LostWrites, error) {
+// RemoveLostWrites makes a data node discard all the writes that it preserved after failovers lost them.
+func (c *Client) RemoveLostWrites(ctx context.Context, id string) (LostWrites, error) {
 	return call[LostWrites](ctx, c, http.MethodDelete, lostOf(id), nil)
 }

@@ -14,10 +14,10 @@ const (
 	RevisionHeader = "Atoll-Revision"
 )
 
-// Backup writes a snapshot of the metadata to w and returns its revision. The snapshot contains the cluster's secret
+// BackupMetadata writes a snapshot of the metadata to w and returns its revision. The snapshot contains the cluster's secret
 // keys, and a checksum that a restore verifies. After an error the caller must discard the output.
-func (c *Client) Backup(ctx context.Context, w io.Writer) (revision uint64, err error) {
-	resp, err := c.open(ctx, BackupPath, "")
+func (c *Client) BackupMetadata(ctx context.Context, w io.Writer) (revision uint64, err error) {
+	resp, err := c.openStream(ctx, BackupPath, "")
 	if err != nil {
 		return 0, err
 	}

@@ -85,8 +85,8 @@ type RevokedToken struct {
 	ID string `json:"id,omitempty" doc:"id of the revoked token; absent in a retry that comes more than 10,000 changes later" example:"tok_2f6n4c5dbu7t3qkzq6m3h4a5wi"`
 }
 
-// RevokeSecret revokes the token of a namespace that has the given secret or id. Unlike RevokeToken, it keeps that text
+// RevokeTokenBySecret revokes the token of a namespace that has the given secret or id. Unlike RevokeToken, it keeps that text
 // out of the URL.
-func (c *Client) RevokeSecret(ctx context.Context, name string, in RevokeSecret, opts ...Option) (RevokedToken, error) {
+func (c *Client) RevokeTokenBySecret(ctx context.Context, name string, in RevokeSecret, opts ...Option) (RevokedToken, error) {
 	return call[RevokedToken](ctx, c, http.MethodPost, namespace(name).withSuffix("/tokens/revoke"), in, opts...)
 }

@@ -31,13 +31,13 @@ type Unflush struct {
 	Flush uint64 `json:"flush" minimum:"1" maximum:"9007199254740991" doc:"id of the flush to undo"`
 }
 
-// Flushes lists the flushes of a namespace that can still be undone.
-func (c *Client) Flushes(ctx context.Context, name string) (FlushedData, error) {
+// UndoableFlushes lists the flushes of a namespace that can still be undone.
+func (c *Client) UndoableFlushes(ctx context.Context, name string) (FlushedData, error) {
 	return call[FlushedData](ctx, c, http.MethodGet, namespace(name).withSuffix("/flushes"), nil)
 }
 
-// Unflush restores the data that a flush deleted, and returns the updated list of flushes. The data that the databases
+// UndoFlush restores the data that a flush deleted, and returns the updated list of flushes. The data that the databases
 // held before this call is retained and appears in that list.
-func (c *Client) Unflush(ctx context.Context, name string, in Unflush) (FlushedData, error) {
+func (c *Client) UndoFlush(ctx context.Context, name string, in Unflush) (FlushedData, error) {
 	return call[FlushedData](ctx, c, http.MethodPost, namespace(name).withSuffix("/unflush"), in)
 }

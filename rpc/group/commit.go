@@ -9,7 +9,7 @@ import (
 // means on the primary, on the in-sync set, and on the replicas that are being added to that set.
 func (p Primary) ReplicatedIndexes() (written, synced uint64) {
 	written, synced = p.Last, p.Synced
-	p.eachAwaited(func(peer Peer) {
+	p.forEachAwaitedMember(func(peer Peer) {
 		written, synced = min(written, peer.Written), min(synced, peer.Synced)
 	})
 	return written, synced

@@ -23,8 +23,8 @@ func (p Primary) Acknowledges(index uint64, durable bool, now time.Duration) boo
 // Deprecated: Use HasWriteQuorum.
 func (p Primary) Takes() bool { return p.HasWriteQuorum() }
 
-// Deprecated: Use NextChange.
-func (p Primary) Next() (next Primary, c Change, ask bool) { return p.NextChange() }
+// Deprecated: Use NextInSyncChange.
+func (p Primary) Next() (next Primary, c Change, ask bool) { return p.NextInSyncChange() }
 
 // Deprecated: Use HoldsLease.
 func (p Primary) Answers(now time.Duration) bool { return p.HoldsLease(now) }
@@ -118,3 +118,6 @@ func (v Vote) End(epoch uint64) Vote { return v.Fence(epoch) }
 
 // Deprecated: Use AcceptsEpoch.
 func (v Vote) Obeys(epoch uint64) bool { return v.AcceptsEpoch(epoch) }
+
+// Deprecated: Use WithFollowedSource.
+func (v Vote) Follow(epoch uint64, source Member) Vote { return v.WithFollowedSource(epoch, source) }

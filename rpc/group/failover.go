@@ -78,7 +78,7 @@ func (w Watch) ChoosePrimary(r Record, target string, now time.Duration) (next W
 	if w.Epoch != r.Epoch || !ended && !w.primaryTimedOut(r, now) {
 		return w, c, false
 	}
-	best, found := w.bestPromise(r)
+	best, found := w.mostUpToDatePromise(r)
 	if !found {
 		return w, c, false
 	}
@@ -93,15 +93,15 @@ func (w Watch) ChoosePrimary(r Record, target string, now time.Duration) (next W
 	return w, Change{Kind: Lead, Revision: r.Revision, Member: best.Member, Log: best.Log, Ended: ended, Opened: stopped && w.Promises[at].Opened}, true
 }
 
-// bestPromise returns the reply of the eligible member with the most up-to-date log, among the members that have
+// mostUpToDatePromise returns the reply of the eligible member with the most up-to-date log, among the members that have
 // promised to end the epoch. The current primary wins a tie. If the whole in-sync set has rebooted, every member must
 // have replied, because only the best of their logs is sure to contain all `durable` writes.
-func (w Watch) bestPromise(r Record) (best Promise, found bool) {
+func (w Watch) mostUpToDatePromise(r Record) (best Promise, found bool) {
 	if r.AllStale() && !w.allPromised(r) {
 		return best, false
 	}
 	for _, p := range w.Promises {
-		if !r.MayLead(p.Member) || r.follows(p.Member) && !r.AllStale() || p.Log.History != r.History && !r.wasForced(p.Member) {
+		if !r.MayLead(p.Member) || r.isFollowing(p.Member) && !r.AllStale() || p.Log.History != r.History && !r.wasForced(p.Member) {
 			continue
 		}
 		end, had := p.Log.End(), best.Log.End()

@@ -112,7 +112,7 @@ func (r Record) Apply(c Change, revision uint64) (Record, error) {
 			next.MinInSync = max(r.MinInSync, min(2, len(next.InSync)))
 		}
 	case Remove:
-		next.InSync, err = r.without(c.Member, c.Operator)
+		next.InSync, err = r.inSyncWithout(c.Member, c.Operator)
 	case Lead:
 		next, err = r.withPrimary(c, revision)
 	case Arm:
@@ -141,9 +141,9 @@ func (r Record) CheckJoin(m Member) error {
 	return ErrMember
 }
 
-// without returns the in-sync set with m removed, or the reason why m must stay. Removing a member that is not in the
+// inSyncWithout returns the in-sync set with m removed, or the reason why m must stay. Removing a member that is not in the
 // set succeeds: that still raises the revision, which invalidates any delayed request to add the member.
-func (r Record) without(m Member, operator bool) ([]Member, error) {
+func (r Record) inSyncWithout(m Member, operator bool) ([]Member, error) {
 	switch {
 	case !slices.Contains(r.InSync, m):
 		return r.InSync, nil
@@ -265,7 +265,7 @@ func (r Record) primaryRebooted() bool {
 	})
 }
 
-func (r Record) follows(m Member) bool {
+func (r Record) isFollowing(m Member) bool {
 	return slices.ContainsFunc(r.Nodes, func(n Node) bool { return n.Member == m && n.Follows })
 }
 

@@ -2,13 +2,13 @@ package group
 
 import "slices"
 
-// NextChange returns the change of the in-sync set that the primary should now request from the metadata service, if any. It
+// NextInSyncChange returns the change of the in-sync set that the primary should now request from the metadata service, if any. It
 // returns at most one change, because changes use compare-and-set on the group's revision and a second change would
 // fail. The caller must write next.PersistentState(), the primary's persistent state, to disk before it sends the request.
-func (p Primary) NextChange() (next Primary, c Change, ask bool) {
+func (p Primary) NextInSyncChange() (next Primary, c Change, ask bool) {
 	p.Asked = slices.Clone(p.Asked)
-	p.awaitCaughtUp()
-	if m, ok := p.removable(); ok {
+	p.beginAddingReplicas()
+	if m, ok := p.removableMember(); ok {
 		return p, Change{Kind: Remove, Revision: p.Known.Revision, Member: m}, true
 	}
 	for i, a := range p.Asked {
@@ -20,14 +20,14 @@ func (p Primary) NextChange() (next Primary, c Change, ask bool) {
 	return p, Change{}, false
 }
 
-// awaitCaughtUp takes the first step of adding replicas to the in-sync set: the primary starts to wait for their
+// beginAddingReplicas takes the first step of adding replicas to the in-sync set: the primary starts to wait for their
 // acknowledgements. A replica qualifies once it has every entry that may have been acknowledged to a client. That means
 // the entries that the whole set has written, and all entries that this process found at startup.
 //
 // The simple way would be to add a replica once it has fsynced the whole log. Under load that never happens, because
 // the log keeps growing. So the primary first starts waiting for the replica, which from then on has every newly
 // acknowledged entry. It requests the addition once the replica has fsynced the earlier entries.
-func (p *Primary) awaitCaughtUp() {
+func (p *Primary) beginAddingReplicas() {
 	// Stop waiting for an unresponsive replica if the request to add it was never sent. Such a replica can't be in the
 	// in-sync set.
 	p.Asked = slices.DeleteFunc(p.Asked, func(a Ask) bool {
@@ -48,15 +48,15 @@ func (p *Primary) waitsFor(m Member) bool {
 	return slices.Contains(p.Known.InSync, m) || slices.ContainsFunc(p.Asked, func(a Ask) bool { return a.Member == m })
 }
 
-// removable returns an unresponsive member that may be removed from the in-sync set. A member whose addition was only
+// removableMember returns an unresponsive member that may be removed from the in-sync set. A member whose addition was only
 // requested needs a removal too. That request may already be committed, or may arrive late. So the primary must keep
 // waiting for the member until it sees a later revision of the set without that member.
-func (p *Primary) removable() (Member, bool) {
+func (p *Primary) removableMember() (Member, bool) {
 	for _, peer := range p.Peers {
 		if !peer.Silent || !p.waitsFor(peer.Member) {
 			continue
 		}
-		if _, err := p.Known.without(peer.Member, false); err == nil {
+		if _, err := p.Known.inSyncWithout(peer.Member, false); err == nil {
 			return peer.Member, true
 		}
 	}

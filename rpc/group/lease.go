@@ -27,7 +27,7 @@ func (p Primary) LeaseEnd() time.Duration {
 		return asked + p.Known.FailoverAfter*3/4
 	}
 	members := time.Duration(math.MaxInt64)
-	p.eachAwaited(func(peer Peer) { members = min(members, end(peer.Confirmed)) })
+	p.forEachAwaitedMember(func(peer Peer) { members = min(members, end(peer.Confirmed)) })
 	return max(end(p.Leased), members)
 }
 

@@ -65,14 +65,14 @@ func Fork(a, b Log) (last uint64, known bool) {
 		case ea < eb:
 			j--
 		default:
-			return min(a.end(i), b.end(j)), true
+			return min(a.epochLastIndex(i), b.epochLastIndex(j)), true
 		}
 	}
 	return 0, false
 }
 
-// end returns the last index of the log's i-th epoch.
-func (l Log) end(i int) uint64 {
+// epochLastIndex returns the last index of the log's i-th epoch.
+func (l Log) epochLastIndex(i int) uint64 {
 	if i+1 < len(l.Epochs) {
 		return min(l.Last, l.Epochs[i+1].Index-1)
 	}

@@ -152,9 +152,9 @@ func (p *Primary) peerIndex(m Member) int {
 	return slices.IndexFunc(p.Peers, func(peer Peer) bool { return peer.Member == m })
 }
 
-// eachAwaited calls f for each other member that the primary waits for: the in-sync set and the pending additions. A
+// forEachAwaitedMember calls f for each other member that the primary waits for: the in-sync set and the pending additions. A
 // member that has not been heard from is passed with zero progress.
-func (p *Primary) eachAwaited(f func(Peer)) {
+func (p *Primary) forEachAwaitedMember(f func(Peer)) {
 	call := func(m Member) {
 		if i := p.peerIndex(m); i >= 0 {
 			f(p.Peers[i])

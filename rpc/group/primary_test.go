@@ -51,10 +51,10 @@ func TestGuaranteedWrites(t *testing.T) {
 
 func TestSilentMember(t *testing.T) {
 	p := leading(t).RecordAck(c, 7, 6, time.Second)
-	if _, _, ask := p.NextChange(); ask {
+	if _, _, ask := p.NextInSyncChange(); ask {
 		t.Error("all are there, and the primary asks for a change")
 	}
-	next, change, ask := p.MarkUnresponsive(c).NextChange()
+	next, change, ask := p.MarkUnresponsive(c).NextInSyncChange()
 	if !ask || change.Kind != Remove || change.Revision != 8 || change.Member != c {
 		t.Errorf("asks for %v", change)
 	}

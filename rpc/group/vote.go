@@ -31,8 +31,8 @@ func (v Vote) Fence(epoch uint64) Vote {
 // reports whether the node may still lead that epoch.
 func (v Vote) AcceptsEpoch(epoch uint64) bool { return epoch >= v.Promised }
 
-// Follow returns the vote of a member that follows source in an epoch. The caller must have checked AcceptsEpoch.
-func (v Vote) Follow(epoch uint64, source Member) Vote {
+// WithFollowedSource returns the vote of a member that follows source in an epoch. The caller must have checked AcceptsEpoch.
+func (v Vote) WithFollowedSource(epoch uint64, source Member) Vote {
 	return Vote{Promised: epoch, Followed: epoch, Source: source}
 }
 

@@ -150,7 +150,7 @@ func (n *node) join(m message) {
 		n.log = m.log
 		n.rows, n.synced = len(n.log), len(n.log)
 	}
-	n.vote = n.vote.Follow(m.epoch, m.member)
+	n.vote = n.vote.WithFollowedSource(m.epoch, m.member)
 }
 
 // stepNetwork executes a network step: it toggles a link, or delivers, duplicates or drops a message.

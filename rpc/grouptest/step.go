@@ -229,7 +229,7 @@ func (w *World) begin(n *node) {
 	if n.inherited = 0; n.vote.Followed == n.view.Before.Epoch && n.vote.Source == n.view.Before.Primary {
 		n.inherited = len(n.log)
 	}
-	n.vote = n.vote.Follow(n.view.Epoch, n.Member)
+	n.vote = n.vote.WithFollowedSource(n.view.Epoch, n.Member)
 	if w.BeginEntries {
 		n.append(entry{n.view.Epoch, n.boot, epochBegins})
 		n.rows = len(n.log)
@@ -261,7 +261,7 @@ func (w *World) commitIndex(n *node) uint64 {
 
 // decide makes a primary request its next change of the group's record, if there is one.
 func (w *World) decide(n *node) bool {
-	p, c, ok := n.lead.NoteEarlierLeasesExpired(n.clock).NextChange()
+	p, c, ok := n.lead.NoteEarlierLeasesExpired(n.clock).NextInSyncChange()
 	changed := !slices.Equal(p.Asked, n.lead.Asked) || w.FailoverAfter > 0 && p.Settled != n.lead.Settled
 	n.lead, n.note = &p, p.PersistentState()
 	if !ok || slices.ContainsFunc(w.pending, func(d group.Change) bool { return d.Kind == c.Kind && d.Revision == c.Revision && d.Member == c.Member }) {

@@ -104,12 +104,12 @@ func endorsedAmong(certs, trusted []*x509.Certificate, clusterID string, now tim
 // new CA's, the old CA's, and the certificate in which the old CA names its successor.
 const presentedMax = 4
 
-// check verifies a peer of the same cluster.
-func (m *material) check(certs []*x509.Certificate, now time.Time) (Peer, error) {
+// verifyPeer verifies a peer of the same cluster.
+func (m *material) verifyPeer(certs []*x509.Certificate, now time.Time) (Peer, error) {
 	certs = certs[:min(len(certs), presentedMax)]
 	p, err := verify(certs, m.pool, now)
 	if _, unknown := errors.AsType[x509.UnknownAuthorityError](err); unknown {
-		p, err = m.checkReplaced(certs, now, err)
+		p, err = m.verifyUntrustedCAPeer(certs, now, err)
 	}
 	if err == nil && p.ClusterID != m.peer.ClusterID {
 		err = fmt.Errorf("%w: it belongs to cluster %s, but this node belongs to cluster %s", ErrForeign, p.ClusterID, m.peer.ClusterID)
@@ -117,9 +117,9 @@ func (m *material) check(certs []*x509.Certificate, now time.Time) (Peer, error)
 	return p, err
 }
 
-// checkReplaced verifies a peer whose CA is not trusted. That CA may be the successor of this process's CA, or a
+// verifyUntrustedCAPeer verifies a peer whose CA is not trusted. That CA may be the successor of this process's CA, or a
 // predecessor that was replaced.
-func (m *material) checkReplaced(certs []*x509.Certificate, now time.Time, unknown error) (Peer, error) {
+func (m *material) verifyUntrustedCAPeer(certs []*x509.Certificate, now time.Time, unknown error) (Peer, error) {
 	next, by := endorsedAmong(certs, m.trusted, m.peer.ClusterID, now)
 	if next == nil {
 		for _, cert := range certs[1:] {

@@ -32,7 +32,7 @@ func listenWith(t *testing.T, i *Identity, o AcceptOptions) (addr string, mux *r
 	}
 	refused = make(chan error, 64)
 	o.Refused = func(_ net.Addr, err error) { refused <- err }
-	mux = rpc.SplitBy(l, i.AcceptWith(o))
+	mux = rpc.SplitBy(l, i.AcceptFuncWithOptions(o))
 	t.Cleanup(func() { _ = mux.Close() })
 	return l.Addr().String(), mux, refused
 }
@@ -49,7 +49,7 @@ func TestClusterSecret(t *testing.T) {
 	}
 	defer conn.Close()
 	defer time.AfterFunc(time.Minute, func() { _ = mux.Close() }).Stop() // Don't wait for ever if the server has refused.
-	accepted, err := mux.Bootstrap().Accept()
+	accepted, err := mux.BootstrapListener().Accept()
 	if err != nil {
 		t.Fatal(err)
 	}

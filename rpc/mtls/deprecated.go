@@ -1,6 +1,12 @@
 package mtls
 
-import "crypto/sha256"
+import (
+	"context"
+	"crypto/sha256"
+	"net"
+
+	"github.com/atolldb/atoll/rpc"
+)
 
 // Deprecated: Use SetRotation.
 func (a *Authority) Follow(endorsement []byte, trusted ...[]byte) error {
@@ -33,3 +39,16 @@ func (i *Identity) KeptAuthority() (*Authority, error) { return i.StoredAuthorit
 
 // Deprecated: Use HasCertificate.
 func (p Peer) Known() bool { return p.HasCertificate() }
+
+// Deprecated: Use CACertificate.
+func (i *Identity) Authority() []byte { return i.CACertificate() }
+
+// Deprecated: Use AcceptFunc.
+func (i *Identity) Accept(refused func(remote net.Addr, err error)) func(context.Context, net.Conn) (net.Conn, rpc.Part, error) {
+	return i.AcceptFunc(refused)
+}
+
+// Deprecated: Use AcceptFuncWithOptions.
+func (i *Identity) AcceptWith(o AcceptOptions) func(context.Context, net.Conn) (net.Conn, rpc.Part, error) {
+	return i.AcceptFuncWithOptions(o)
+}

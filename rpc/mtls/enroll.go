@@ -138,7 +138,7 @@ func (i *Identity) enrollOnce(ctx context.Context, in Invitation, r *atollpb.Enr
 	for _, addr := range in.Addrs {
 		response, err := i.requestEnrollment(ctx, addr, in, r)
 		if err == nil {
-			return i.accept(in, response)
+			return i.installEnrollmentResponse(in, response)
 		}
 		errs = append(errs, fmt.Errorf("%s: %w", addr, err))
 		if errors.Is(err, ErrRefused) || errors.Is(err, ErrClock) {
@@ -148,8 +148,8 @@ func (i *Identity) enrollOnce(ctx context.Context, in Invitation, r *atollpb.Enr
 	return errors.Join(errs...)
 }
 
-// accept validates and installs the certificate in an enrollment response.
-func (i *Identity) accept(in Invitation, response *atollpb.EnrollResponse) error {
+// installEnrollmentResponse validates and installs the certificate in an enrollment response.
+func (i *Identity) installEnrollmentResponse(in Invitation, response *atollpb.EnrollResponse) error {
 	cert, err := x509.ParseCertificate(response.GetCert())
 	if err != nil {
 		return fmt.Errorf("read the certificate in the response: %w", err)

@@ -25,8 +25,8 @@ func (c *HandoffConn) Close() error {
 	return err
 }
 
-// handoffConn checks that the peer of a finished handshake is a data node, and that it speaks the handoff protocol.
-func (i *Identity) handoffConn(conn *tls.Conn) (net.Conn, error) {
+// checkHandoffConn checks that the peer of a finished handshake is a data node, and that it speaks the handoff protocol.
+func (i *Identity) checkHandoffConn(conn *tls.Conn) (net.Conn, error) {
 	s := conn.ConnectionState()
 	p, err := i.check(s.PeerCertificates)
 	switch {
@@ -53,7 +53,7 @@ func (i *Identity) DialHandoff(ctx context.Context, addr string) (net.Conn, erro
 	secured := tls.Client(socket, config)
 	var conn net.Conn
 	if err = secured.HandshakeContext(ctx); err == nil {
-		conn, err = i.handoffConn(secured)
+		conn, err = i.checkHandoffConn(secured)
 	}
 	if err != nil {
 		_ = socket.Close()

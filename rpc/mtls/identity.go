@@ -72,7 +72,7 @@ func OpenIdentity(dir string) (*Identity, error) {
 	data, err := os.ReadFile(filepath.Join(dir, keyFile))
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		if err := i.makeKey(); err != nil {
+		if err := i.generateKey(); err != nil {
 			return nil, fmt.Errorf("make the node's key: %w", err)
 		}
 	case err != nil:
@@ -88,7 +88,7 @@ func OpenIdentity(dir string) (*Identity, error) {
 	return i, nil
 }
 
-func (i *Identity) makeKey() error {
+func (i *Identity) generateKey() error {
 	var err error
 	if i.key, err = ecdsa.GenerateKey(elliptic.P256(), rand.Reader); err != nil {
 		return err
@@ -296,9 +296,9 @@ func (i *Identity) Certificates() (own, authority *x509.Certificate) {
 	return m.leaf, m.ca
 }
 
-// Authority returns the DER certificate of the CA that signed this process's certificate, or nil if the process has no
+// CACertificate returns the DER certificate of the CA that signed this process's certificate, or nil if the process has no
 // certificate yet.
-func (i *Identity) Authority() []byte {
+func (i *Identity) CACertificate() []byte {
 	m := i.current.Load()
 	if m == nil {
 		return nil

@@ -112,7 +112,7 @@ func serve(t *testing.T, i *Identity, enrolled func(Peer) error) *server {
 		t.Fatal(err)
 	}
 	s := &server{addr: l.Addr().String(), refused: make(chan error, 64)}
-	s.mux = rpc.SplitBy(l, i.Accept(func(_ net.Addr, err error) { s.refused <- err }))
+	s.mux = rpc.SplitBy(l, i.AcceptFunc(func(_ net.Addr, err error) { s.refused <- err }))
 	access := Access{
 		Enrolled: func(_ context.Context, p Peer) error { return enrolled(p) },
 		Refused:  func(_ context.Context, _ Peer, _ string, err error) { s.refused <- err },
@@ -123,7 +123,7 @@ func serve(t *testing.T, i *Identity, enrolled func(Peer) error) *server {
 	atollpb.RegisterReplicationServer(g, s)
 	atollpb.RegisterEnrolmentServer(g, s)
 	served := make(chan error, 1)
-	go func() { served <- g.Serve(s.mux.GRPC()) }()
+	go func() { served <- g.Serve(s.mux.GRPCListener()) }()
 	t.Cleanup(func() {
 		g.Stop()
 		err := <-served
@@ -319,7 +319,7 @@ func TestRaftIsForMetadataNodes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	got, err := s.mux.Raft().Accept()
+	got, err := s.mux.RaftListener().Accept()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -352,7 +352,7 @@ func TestFirstCertificateAndRenewal(t *testing.T) {
 	now := time.Now()
 	c := newCluster(t, "c1", now)
 	i := c.identity("m1", time.Time{}, Meta)
-	if _, ok := i.OwnName(); ok || !i.NeedsRenewal() || i.Authority() != nil {
+	if _, ok := i.OwnName(); ok || !i.NeedsRenewal() || i.CACertificate() != nil {
 		t.Error("an identity without a certificate has one")
 	}
 	s := serve(t, i, known)
@@ -392,7 +392,7 @@ func TestFirstCertificateAndRenewal(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer raft.Close()
-	served, err := s.mux.Raft().Accept()
+	served, err := s.mux.RaftListener().Accept()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -127,7 +127,7 @@ func TestConnectionsEndWithTheirCertificate(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer dialed.Close()
-	accepted, err := s.mux.Raft().Accept()
+	accepted, err := s.mux.RaftListener().Accept()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -55,7 +55,7 @@ func (i *Identity) check(certs []*x509.Certificate) (Peer, error) {
 	if m == nil {
 		return Peer{}, ErrNoIdentity
 	}
-	return m.check(certs, i.now())
+	return m.verifyPeer(certs, i.now())
 }
 
 // serverConfig builds the TLS configuration per connection, so that a renewed certificate is used at once. A client may
@@ -103,14 +103,14 @@ func (i *Identity) clientConfig(ctx context.Context, proto string, ok func(Peer)
 	}, nil
 }
 
-// Accept returns a function for rpc.SplitBy that performs the TLS handshake and routes the connection by its ALPN
+// AcceptFunc returns a function for rpc.SplitBy that performs the TLS handshake and routes the connection by its ALPN
 // protocol. Only metadata nodes may use Raft, and only data nodes may hand off sessions. refused is called for each
 // failed connection, unless the cause is that this process has no certificate yet.
-func (i *Identity) Accept(refused func(remote net.Addr, err error)) func(context.Context, net.Conn) (net.Conn, rpc.Part, error) {
-	return i.AcceptWith(AcceptOptions{Refused: refused})
+func (i *Identity) AcceptFunc(refused func(remote net.Addr, err error)) func(context.Context, net.Conn) (net.Conn, rpc.Part, error) {
+	return i.AcceptFuncWithOptions(AcceptOptions{Refused: refused})
 }
 
-// AcceptOptions configure AcceptWith. Only Refused is required.
+// AcceptOptions configure AcceptFuncWithOptions. Only Refused is required.
 type AcceptOptions struct {
 	Refused func(remote net.Addr, err error)
 	// Secret admits bootstrap connections from nodes with the same secret, even before this process has a certificate.
@@ -121,8 +121,8 @@ type AcceptOptions struct {
 	Misdirected func(host string) bool
 }
 
-// AcceptWith is like Accept, with options.
-func (i *Identity) AcceptWith(o AcceptOptions) func(context.Context, net.Conn) (net.Conn, rpc.Part, error) {
+// AcceptFuncWithOptions is like AcceptFunc, with options.
+func (i *Identity) AcceptFuncWithOptions(o AcceptOptions) func(context.Context, net.Conn) (net.Conn, rpc.Part, error) {
 	config := &tls.Config{MinVersion: tls.VersionTLS13, GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		switch {
 		case o.Misdirected != nil && hello.ServerName != "" && o.Misdirected(hello.ServerName):
@@ -164,7 +164,7 @@ func (i *Identity) routeConn(conn *tls.Conn) (net.Conn, rpc.Part, error) {
 	case protoBootstrap: // Only the cluster secret's configuration offers this protocol.
 		return conn, rpc.PartBootstrap, nil
 	case protoHandoff:
-		routed, err := i.handoffConn(conn)
+		routed, err := i.checkHandoffConn(conn)
 		return routed, rpc.PartHandoff, err
 	case protoRaft:
 		p, err := i.check(s.PeerCertificates)

@@ -153,9 +153,9 @@ func (c *Client) print(v *reply) error {
 	return err
 }
 
-// Script runs one command per input line, until the input ends or the connection fails. Lines that begin with # are
+// RunScript runs one command per input line, until the input ends or the connection fails. Lines that begin with # are
 // comments.
-func (c *Client) Script(ctx context.Context, in io.Reader) error {
+func (c *Client) RunScript(ctx context.Context, in io.Reader) error {
 	lines := bufio.NewScanner(in)
 	lines.Buffer(nil, bulkBytesMax)
 	for n := 1; lines.Scan(); n++ {

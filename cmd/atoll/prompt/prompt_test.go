@@ -149,10 +149,10 @@ func TestScriptReconnects(t *testing.T) {
 		}
 		return "+" + line + "\r\n"
 	})
-	if err := c.Script(t.Context(), strings.NewReader("SELECT 3\nGET b\n")); err == nil || !strings.Contains(err.Error(), "GET: the connection broke") {
+	if err := c.RunScript(t.Context(), strings.NewReader("SELECT 3\nGET b\n")); err == nil || !strings.Contains(err.Error(), "GET: the connection broke") {
 		t.Fatalf("error %v", err)
 	}
-	err := c.Script(t.Context(), strings.NewReader("\nGET 'b c'\nBOGUS\n"))
+	err := c.RunScript(t.Context(), strings.NewReader("\nGET 'b c'\nBOGUS\n"))
 	if !errors.Is(err, ErrReplies) {
 		t.Fatalf("error %v", err)
 	}
@@ -167,7 +167,7 @@ func TestScriptReconnects(t *testing.T) {
 	if out.String() != "SELECT 3\nGET b c\nERR unknown command\n" {
 		t.Errorf("printed %q", out.String())
 	}
-	if err := c.Script(t.Context(), strings.NewReader("GET 'a\n")); err == nil || !strings.Contains(err.Error(), "line 1: unbalanced quotes") {
+	if err := c.RunScript(t.Context(), strings.NewReader("GET 'a\n")); err == nil || !strings.Contains(err.Error(), "line 1: unbalanced quotes") {
 		t.Errorf("error %v", err)
 	}
 }

@@ -125,8 +125,8 @@ func newIn(tb testing.TB, now func() time.Time, specs []family.Spec, limits comm
 	}
 	o.Expired = func(namespace uint64, keys, fields int) { b.Executor.CountExpired(namespace, keys, fields) }
 	o.Swept = func(swept store.Swept) { b.Executor.NotifyBackgroundDeletes(b.Node.Views.Current(), swept) }
-	o.Paused = func(namespace uint64) bool { return b.Executor != nil && b.Executor.Paused(namespace) }
-	o.Listeners = func() (func(uint64) store.Listener, func()) { return b.Executor.Listeners() }
+	o.Paused = func(namespace uint64) bool { return b.Executor != nil && b.Executor.WritesPaused(namespace) }
+	o.Listeners = func() (func(uint64) store.Listener, func()) { return b.Executor.StoreListeners() }
 	o.DropFields, o.CountFields = datatype.DropFields, datatype.CountFields
 	b = newOn(tb, storetest.OpenWith(tb, o), specs, limits)
 	return b
@@ -437,8 +437,8 @@ func (b *Bench) Pipeline(tb testing.TB, s *command.Session, lines ...[]string) s
 	if err := b.Executor.Execute(tb.Context(), s, cmds, func() error { return nil }); err != nil {
 		tb.Fatal(err)
 	}
-	if p := s.Pushes(); p != nil {
-		p.Release() // The server does this after it has sent the replies.
+	if p := s.PushQueue(); p != nil {
+		p.ResumeDelivery() // The server does this after it has sent the replies.
 	}
 	return string(s.Out.Bytes())
 }

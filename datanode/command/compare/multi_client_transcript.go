@@ -73,8 +73,8 @@ func (p *clients) conn(name string) *netConn {
 	return c
 }
 
-// identify replaces the id-of- placeholders in words with client ids.
-func (p *clients) identify(words []string) error {
+// substituteClientIDs replaces the id-of- placeholders in words with client ids.
+func (p *clients) substituteClientIDs(words []string) error {
 	for i, w := range words {
 		name, ok := strings.CutPrefix(w, idOf)
 		if !ok {
@@ -102,7 +102,7 @@ func (p *clients) runLine(b *strings.Builder, line string) error {
 	for part := range strings.SplitSeq(text, ";") {
 		words, err := Split(strings.TrimSpace(part))
 		if err == nil {
-			err = p.identify(words)
+			err = p.substituteClientIDs(words)
 		}
 		if err != nil {
 			return err

@@ -137,7 +137,7 @@ func bitopCommand(c *Ctx, w *dataCall) {
 		length = max(length, int(datatype.StringLen(&rows[i])))
 	}
 	if length == 0 {
-		w.RemoveKey(c.Args[2])
+		w.DeleteKeyAndNotify(c.Args[2])
 		c.Out.Int(0)
 		return
 	}

@@ -42,7 +42,7 @@ func (c *Ctx) openBloom(w *dataCall, b *datatype.Bloom) bool {
 func (c *Ctx) createBloom(w *dataCall, b *datatype.Bloom, o *bloomOptions) error {
 	h, err := o.header()
 	if err == nil {
-		err = c.MayStore(store.TypeBloom)
+		err = c.CheckTypeSupported(store.TypeBloom)
 	}
 	if err != nil {
 		return err

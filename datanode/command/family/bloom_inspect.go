@@ -103,7 +103,7 @@ func bfScanDumpCommand(c *Ctx, w *dataCall) {
 		return
 	}
 	c.Out.Int(cursor + n)
-	c.Out.BulkOf(n, b.Bits(from, from+n))
+	c.Out.BulkFromParts(n, b.Bits(from, from+n))
 }
 
 func bfLoadChunkCommand(c *Ctx, w *dataCall) {
@@ -122,7 +122,7 @@ func bfLoadChunkCommand(c *Ctx, w *dataCall) {
 	case !b.Exists() && cursor != bloomHeaderCursor:
 		err = errNoFilter
 	case !b.Exists():
-		if err = c.MayStore(store.TypeBloom); err == nil {
+		if err = c.CheckTypeSupported(store.TypeBloom); err == nil {
 			err = b.Create(&w.Space, c.Args[1], chunk, 0)
 		}
 	case cursor <= 0 || cursor < size:

@@ -31,7 +31,7 @@ type Ctx struct {
 	// or 0 if only Redis' limit applies.
 	Bounded bool
 	Longest int64
-	// Format is the cluster's format version. See MayStore.
+	// Format is the cluster's format version. See CheckTypeSupported.
 	Format uint64
 
 	// Scripted is true if a script calls the command.
@@ -84,9 +84,9 @@ type On struct {
 	Retry time.Duration
 }
 
-// mayRead reports whether a blocking command may read one of its keys. When the command is retried inside another
+// mayReadKey reports whether a blocking command may read one of its keys. When the command is retried inside another
 // client's batch, only the key that the other client wrote is locked, and only that key may be read.
-func (c *Ctx) mayRead(key []byte) bool { return !c.Served || c.ServedKey == string(key) }
+func (c *Ctx) mayReadKey(key []byte) bool { return !c.Served || c.ServedKey == string(key) }
 
 // parseTimeout parses a timeout in seconds and rounds it up to milliseconds, or replies with Redis' error.
 func (c *Ctx) parseTimeout(b []byte) (time.Duration, bool) {
@@ -118,10 +118,10 @@ func (c *Ctx) Fail(err error) {
 	c.Out.Error(ErrorText(err))
 }
 
-// MayStore returns an error reply unless every node of the cluster can read a value of type t. A command calls it before
+// CheckTypeSupported returns an error reply unless every node of the cluster can read a value of type t. A command calls it before
 // it creates such a value, and must fail with the error.
-func (c *Ctx) MayStore(t store.Type) error {
-	if c.Format < t.Format() {
+func (c *Ctx) CheckTypeSupported(t store.Type) error {
+	if c.Format < t.MinFormatVersion() {
 		c.Out.refusal = Error("ERR values of the type " + t.Name() + " can't be stored until every node of the cluster runs this version of Atoll: atoll status lists the nodes to upgrade")
 		return c.Out.refusal
 	}

@@ -1,6 +1,11 @@
 package family
 
-import "github.com/atolldb/atoll/datanode/datatype"
+import (
+	"iter"
+
+	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/store"
+)
 
 // ErrorCodes is the length of the result of Reply.Errors.
 //
@@ -51,3 +56,21 @@ func (e *Env) Packing() *datatype.Limits { return e.SingleRowLimits() }
 
 // Deprecated: Use SimpleString.
 func (r *Reply) Simple(s string) { r.SimpleString(s) }
+
+// Deprecated: Use CheckTypeSupported.
+func (c *Ctx) MayStore(t store.Type) error { return c.CheckTypeSupported(t) }
+
+// Deprecated: Use FailUnknownSubcommand.
+func (c *Ctx) FailSubcommand(container string) { c.FailUnknownSubcommand(container) }
+
+// Deprecated: Use DiscardSent.
+func (r *Reply) Skip(n int) { r.DiscardSent(n) }
+
+// Deprecated: Use ReplaceTailWithError.
+func (r *Reply) EndWith(at int, text string) { r.ReplaceTailWithError(at, text) }
+
+// Deprecated: Use BulkFromParts.
+func (r *Reply) BulkOf(n int64, parts iter.Seq[[]byte]) { r.BulkFromParts(n, parts) }
+
+// Deprecated: Use MayHaveKeys.
+func (k *Keys) Any() bool { return k.MayHaveKeys() }

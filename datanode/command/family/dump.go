@@ -83,7 +83,7 @@ func restoreCommand(c *Ctx, w *dataCall) {
 	}
 	d, err := datatype.OpenDump(c.Args[3])
 	if err == nil {
-		err = c.MayStore(d.Type())
+		err = c.CheckTypeSupported(d.Type())
 	}
 	if err != nil {
 		c.Fail(err)
@@ -98,7 +98,7 @@ func restoreCommand(c *Ctx, w *dataCall) {
 	}
 	switch {
 	case o.idle:
-		c.Tx.SetIdle(c.DB, key, o.access)
+		c.Tx.SetIdleSeconds(c.DB, key, o.access)
 	case o.frequency:
 		c.Tx.SetFrequency(c.DB, key, o.access)
 	}

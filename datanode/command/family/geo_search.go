@@ -319,9 +319,9 @@ func (g *geoSearch) search(c *Ctx, w *dataCall) {
 		g.hits.n = g.count
 	}
 	more := true
-	for _, r := range g.area.Ranges() {
-		g.source.Walk(g.source.ByScore(r), false, 0, -1, func(member []byte, score float64) bool {
-			if distance, ok := g.area.Distance(datatype.GeoPosition(score)); ok {
+	for _, r := range g.area.ScoreRanges() {
+		g.source.Walk(g.source.SpanByScore(r), false, 0, -1, func(member []byte, score float64) bool {
+			if distance, ok := g.area.DistanceIfInside(datatype.GeoPosition(score)); ok {
 				more = g.addHit(c, w, geoHit{member, distance, score, g.found})
 				g.found++
 			}

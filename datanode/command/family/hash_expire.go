@@ -88,7 +88,7 @@ func (c *Ctx) parseFieldExpiry(i int, unit expireUnit) (at int64, ok bool) {
 		return 0, false
 	}
 	if at, ok = c.unixMS(at, unit); ok && at > datatype.FieldTimeMax {
-		return 0, c.failExpiry()
+		return 0, c.failInvalidExpiry()
 	}
 	return at, ok
 }

@@ -55,7 +55,7 @@ func pfaddCommand(c *Ctx, w *dataCall) {
 		changed = changed || higher
 	}
 	if changed {
-		h.Invalidate()
+		h.InvalidateCachedCount()
 		h.Save()
 		w.Notify("pfadd", c.Args[1])
 	}
@@ -98,7 +98,7 @@ func mergeHLLs(c *Ctx, space datatype.Space, into *datatype.HLLRegisters) bool {
 	for _, key := range c.Args[1:] {
 		h, ok, err := space.HLL(key)
 		if ok {
-			err = h.Merge(into)
+			err = h.MergeInto(into)
 		}
 		if err != nil {
 			c.Fail(err)
@@ -127,7 +127,7 @@ func pfmergeCommand(c *Ctx, w *dataCall) {
 		return
 	}
 	h.MergeFrom(&merged)
-	h.Invalidate()
+	h.InvalidateCachedCount()
 	h.Save()
 	w.Notify("pfadd", c.Args[1])
 	c.Out.OK()
@@ -160,7 +160,7 @@ func pfdebugCommand(c *Ctx, w *dataCall) {
 // replyRegisters replies with all registers, and converts the HyperLogLog to the dense encoding, as Redis does.
 func replyRegisters(c *Ctx, h *datatype.HLLEdit) {
 	var registers datatype.HLLRegisters
-	if err := h.Merge(&registers); err != nil {
+	if err := h.MergeInto(&registers); err != nil {
 		c.Fail(err)
 		return
 	}

@@ -128,7 +128,7 @@ func onJSON(run func(*jsonCall) error) func(*Ctx) {
 			c.Fail(jsonError(err))
 		}
 		j.End()
-		j.path.Trim()
+		j.path.TrimBuffers()
 		j.dropBuffers()
 		j.Ctx = nil
 	})

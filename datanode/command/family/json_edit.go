@@ -49,16 +49,16 @@ func (j *jsonCall) applyEdit(path []byte, e jsonEdit) (jsondoc.Value, []jsonResu
 	}
 	last := -1
 	for i := range nodes {
-		if results[i].edited && (last < 0 || !e.shifts || !j.editedAfter(nodes[last], nodes[i])) {
+		if results[i].edited && (last < 0 || !e.shifts || !j.isEditedAfter(nodes[last], nodes[i])) {
 			last = i
 		}
 	}
 	return text, results[last : last+1], nil
 }
 
-// editedAfter reports whether Redis edits the array a after the array b. It goes from inner values to outer ones,
+// isEditedAfter reports whether Redis edits the array a after the array b. It goes from inner values to outer ones,
 // through arrays backwards, and through objects by name.
-func (j *jsonCall) editedAfter(a, b jsondoc.Node) bool {
+func (j *jsonCall) isEditedAfter(a, b jsondoc.Node) bool {
 	v := jsondoc.Value(j.doc.Text)
 	for len(v) != len(a.Value) && len(v) != len(b.Value) {
 		var nameA, nameB, itemA, itemB jsondoc.Value // The items of v that contain a and b.
@@ -152,7 +152,7 @@ func (j *jsonCall) arithmeticEdit(operator byte) jsonEditFunc {
 	} else if err == nil {
 		err = Error("bad input number")
 	}
-	isInteger := func(v jsondoc.Value, n jsondoc.Number) bool { return n.IsInt || n.Float >= 1<<63 && j.IsUnsigned(v) }
+	isInteger := func(v jsondoc.Value, n jsondoc.Number) bool { return n.IsInt || n.Float >= 1<<63 && j.ExceedsInt64(v) }
 	return func(dst []byte, node jsondoc.Node, old jsondoc.Value, r *jsonResult) ([]byte, error) {
 		left := j.Number(old)
 		switch n := jsondoc.Calculate(left, operator, right); {

@@ -164,7 +164,7 @@ func (j *jsonCall) replyExpanded(o *jsonGetOptions) error {
 
 // replyText replies with JSON text. layout may be nil.
 func (j *jsonCall) replyText(text jsondoc.Value, layout *jsondoc.Layout) {
-	if layout != nil && !layout.Compact() {
+	if layout != nil && !layout.IsCompact() {
 		text = j.AppendIndented(nil, text, layout)
 	}
 	j.Out.Bulk(text)
@@ -174,7 +174,7 @@ func (j *jsonCall) replyText(text jsondoc.Value, layout *jsondoc.Layout) {
 func (j *jsonCall) replyValue(v jsondoc.Value, format jsonFormat, layout *jsondoc.Layout) {
 	switch kind := v.Kind(); {
 	case format == jsonAsText || format == jsonExpandOne && v.Is(jsondoc.String|jsondoc.Container):
-		j.replyText(j.Trim(v), layout)
+		j.replyText(j.TrimTrailingText(v), layout)
 	case kind == jsondoc.Null:
 		j.Out.Null()
 	case kind == jsondoc.Bool && format == jsonAsLists:

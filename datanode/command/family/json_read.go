@@ -162,7 +162,7 @@ func jsonDebug(j *jsonCall) error {
 		return j.arityError()
 	}
 	q := jsonQuery{kinds: jsondoc.AnyKind, noKey: errJSONNoKey, legacyNoKey: errJSONNoKey, noMatch: errJSONNoPath}
-	switch err := j.runQuery(2, q, func(v jsondoc.Value) { j.Out.Int(int64(len(j.Trim(v)))) }); {
+	switch err := j.runQuery(2, q, func(v jsondoc.Value) { j.Out.Int(int64(len(j.TrimTrailingText(v)))) }); {
 	case !errors.Is(err, errJSONNoKey):
 		return err
 	case j.path.Legacy:

@@ -29,7 +29,7 @@ func jsonMerge(j *jsonCall) error { return j.set(jsonWrite{merge: true}) }
 
 func (j *jsonCall) set(w jsonWrite) error {
 	w.path, w.value = j.Args[2], j.Args[3]
-	if err := cmp.Or(j.parseSetOptions(&w), j.MayStore(store.TypeJSON)); err != nil {
+	if err := cmp.Or(j.parseSetOptions(&w), j.CheckTypeSupported(store.TypeJSON)); err != nil {
 		return err
 	}
 	if err := j.open(j.Args[1]); err != nil {
@@ -107,7 +107,7 @@ func (j *jsonCall) applyWrite(doc jsondoc.Value, w *jsonWrite) (jsondoc.Value, e
 	case len(nodes) > 0:
 		return nil, nil
 	}
-	parent, name := j.path.Parent()
+	parent, name := j.path.SplitLastStep()
 	if name == nil {
 		return nil, errJSONNoElement
 	}
@@ -121,7 +121,7 @@ func (j *jsonCall) applyWrite(doc jsondoc.Value, w *jsonWrite) (jsondoc.Value, e
 // replaceNodes returns a copy of doc in which value replaces the nodes, or is merged into them.
 func (j *jsonCall) replaceNodes(doc jsondoc.Value, nodes []jsondoc.Node, value jsondoc.Value, merge bool) jsondoc.Value {
 	if merge = merge && value.Is(jsondoc.Object); !merge {
-		nodes = j.Outermost(nodes)
+		nodes = j.OutermostNodes(nodes)
 	}
 	depth := j.Depth(value)
 	return j.Rewrite(doc, nodes, jsondoc.AnyKind, func(dst []byte, old jsondoc.Value, i int) []byte {
@@ -168,7 +168,7 @@ func jsonMSet(j *jsonCall) error {
 	if len(j.Args)%3 != 1 {
 		return j.arityError()
 	}
-	if err := j.MayStore(store.TypeJSON); err != nil {
+	if err := j.CheckTypeSupported(store.TypeJSON); err != nil {
 		return err
 	}
 	const draftBytes = 256
@@ -186,7 +186,7 @@ func jsonMSet(j *jsonCall) error {
 		}
 		before := j.Tx.WorkingBytes()
 		text, err := j.applyWriteToDraft(d, &jsonWrite{path: j.Args[i+1], value: j.Args[i+2]})
-		if err = cmp.Or(err, j.space.MayStoreJSON(len(d.text), len(text))); err != nil {
+		if err = cmp.Or(err, j.space.CheckJSONSize(len(d.text), len(text))); err != nil {
 			return err
 		}
 		if text != nil {
@@ -220,7 +220,7 @@ func jsonDel(j *jsonCall) error {
 	if err != nil && !errors.Is(err, errJSONNoKey) {
 		return err
 	}
-	nodes = j.Outermost(nodes)
+	nodes = j.OutermostNodes(nodes)
 	if j.Out.Int(int64(len(nodes))); len(nodes) == 0 {
 		return nil
 	}
@@ -242,7 +242,7 @@ func jsonClear(j *jsonCall) error {
 	if err != nil {
 		return err
 	}
-	nodes = j.Outermost(slices.DeleteFunc(nodes, func(n jsondoc.Node) bool {
+	nodes = j.OutermostNodes(slices.DeleteFunc(nodes, func(n jsondoc.Node) bool {
 		if n.Value.Is(jsondoc.Numeric) {
 			return j.Number(n.Value).Float == 0
 		}
@@ -263,7 +263,7 @@ func (j *jsonCall) save(text jsondoc.Value, event string) error {
 		return nil
 	}
 	before := len(j.doc.Text)
-	if err := j.space.MayStoreJSON(before, len(text)); err != nil {
+	if err := j.space.CheckJSONSize(before, len(text)); err != nil {
 		return err
 	}
 	if err := j.checkGrowth(len(text) - before); err != nil {

@@ -32,7 +32,7 @@ func keySpecs() []Spec {
 func delCommand(c *Ctx, w *dataCall) {
 	var deleted int64
 	for _, key := range c.Args[1:] {
-		deleted += bit(w.RemoveKey(key))
+		deleted += bit(w.DeleteKeyAndNotify(key))
 	}
 	c.Out.Int(deleted)
 }

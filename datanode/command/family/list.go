@@ -191,7 +191,7 @@ func parseMultiPop(c *Ctx, first int, front, back string, timeout []byte) (o mul
 // firstList opens the first of the lists that isn't empty, or replies with an error; key is nil if there is none.
 func firstList(c *Ctx, w *dataCall, keys [][]byte) (l datatype.List, key []byte, ok bool) {
 	for _, key := range keys {
-		if !c.mayRead(key) {
+		if !c.mayReadKey(key) {
 			continue
 		}
 		l, err := w.List(key)
@@ -294,7 +294,7 @@ func lindexCommand(c *Ctx, w *dataCall) {
 	if !ok {
 		return
 	}
-	c.Out.bulkOrNull(l.Index(index))
+	c.Out.bulkOrNull(l.ElementAt(index))
 }
 
 func lsetCommand(c *Ctx, w *dataCall) {
@@ -329,7 +329,7 @@ func listRange(c *Ctx, w *dataCall) (l datatype.List, from, n int64, ok bool) {
 		return l, 0, 0, false
 	}
 	if l, ok = openList(c, w); ok {
-		from, n = l.Range(start, stop)
+		from, n = l.ResolveRange(start, stop)
 	}
 	return l, from, n, ok
 }

@@ -37,7 +37,7 @@ func objectRefcountCommand(c *Ctx, w *dataCall) { c.Out.intOrNull(1, w.Exists(c.
 const policyNote = " Please note that when switching between policies at runtime LRU and LFU data will take some time to adjust."
 
 func objectIdletimeCommand(c *Ctx, w *dataCall) {
-	objectAccess(c, w, c.Tx.Idle, "ERR An LFU maxmemory policy is selected, idle time not tracked."+policyNote)
+	objectAccess(c, w, c.Tx.IdleSeconds, "ERR An LFU maxmemory policy is selected, idle time not tracked."+policyNote)
 }
 
 func objectFreqCommand(c *Ctx, w *dataCall) {

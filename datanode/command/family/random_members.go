@@ -57,9 +57,9 @@ type randomSource struct {
 // pickSteps is the cost of one pick, measured in elements that a scan passes in the same time.
 const pickSteps = 64
 
-// pickEach picks count random elements into w.found, with one seek for each. ok is false if the caller should scan
+// pickBySeeking picks count random elements into w.found, with one seek for each. ok is false if the caller should scan
 // instead: either a scan would be faster, or too many seeks have hit expired or repeated elements.
-func (r *randomSource) pickEach(c *Ctx, w *dataCall, o randomOptions, count int64) (order []int, ok bool) {
+func (r *randomSource) pickBySeeking(c *Ctx, w *dataCall, o randomOptions, count int64) (order []int, ok bool) {
 	if r.pick == nil || count > max(r.n/pickSteps, 1) {
 		return nil, false
 	}
@@ -134,7 +134,7 @@ func replyRandom(c *Ctx, w *dataCall, o randomOptions, r randomSource, reply fun
 // the elements' indexes in the order of the reply.
 func gather(c *Ctx, w *dataCall, o randomOptions, r *randomSource, count int64) []int {
 	w.found.reset()
-	if order, ok := r.pickEach(c, w, o, count); ok {
+	if order, ok := r.pickBySeeking(c, w, o, count); ok {
 		return order
 	}
 	var picks []int64

@@ -120,23 +120,23 @@ func (r *Reply) Reset(keep int) (letGo bool) {
 		r.large = len(r.buf) > replyRoom/2
 	}
 	if cap(r.buf) > keep {
-		r.replace(nil)
+		r.replaceBuffer(nil)
 		return true
 	}
 	r.buf = r.buf[:0]
 	return false
 }
 
-// replace switches to the buffer b, and returns the old buffer to the pool if it has the pooled size.
-func (r *Reply) replace(b []byte) {
+// replaceBuffer switches to the buffer b, and returns the old buffer to the pool if it has the pooled size.
+func (r *Reply) replaceBuffer(b []byte) {
 	if cap(r.buf) == replyPooled {
 		replies.Put((*[replyPooled]byte)(r.buf[:replyPooled]))
 	}
 	r.buf = b
 }
 
-// Skip drops the first n bytes, which have been sent. It doesn't move the rest, which may be large.
-func (r *Reply) Skip(n int) {
+// DiscardSent drops the first n bytes, which have been sent. It doesn't move the rest, which may be large.
+func (r *Reply) DiscardSent(n int) {
 	if n < len(r.buf) {
 		r.buf = r.buf[n:]
 		return
@@ -150,9 +150,9 @@ func (r *Reply) Rewind(at int) {
 	r.over, r.refused = false, nil
 }
 
-// EndWith replaces everything from offset at on with an error reply, even if that exceeds the limit. It is used after
+// ReplaceTailWithError replaces everything from offset at on with an error reply, even if that exceeds the limit. It is used after
 // an overflow.
-func (r *Reply) EndWith(at int, text string) {
+func (r *Reply) ReplaceTailWithError(at int, text string) {
 	r.Rewind(at)
 	r.countError(text)
 	r.buf = redcon.AppendError(r.buf, text)
@@ -215,7 +215,7 @@ func (r *Reply) extend(n int) bool {
 	} else {
 		larger = make([]byte, r.room+headerBytesMax) // append would allocate more than was granted.
 	}
-	r.replace(appendPieces(larger[:0], r.buf))
+	r.replaceBuffer(appendPieces(larger[:0], r.buf))
 	return true
 }
 
@@ -290,8 +290,8 @@ func appendLength(dst []byte, n int) []byte {
 	return append(strconv.AppendInt(append(dst, '$'), int64(n), 10), '\r', '\n')
 }
 
-// BulkOf writes a bulk string of n bytes, which come in parts.
-func (r *Reply) BulkOf(n int64, parts iter.Seq[[]byte]) {
+// BulkFromParts writes a bulk string of n bytes, which come in parts.
+func (r *Reply) BulkFromParts(n int64, parts iter.Seq[[]byte]) {
 	if !r.fits(int(n)) {
 		return
 	}

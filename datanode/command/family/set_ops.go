@@ -46,7 +46,7 @@ func union(sets []datatype.Set, fn func(member []byte) bool) {
 	all, sources := int64(0), make([]datatype.Members, len(sets))
 	for i := range sets {
 		all += sets[i].Len()
-		sources[i] = sets[i].Members()
+		sources[i] = sets[i].MergeInput()
 	}
 	if len(sets) > 1 && all > unionFew {
 		var last []byte
@@ -113,7 +113,7 @@ func storeSets(c *Ctx, w *dataCall, operation setOperation, event string) {
 	}
 	target := w.NewSet(c.Args[1])
 	operation(sets, func(member []byte) bool {
-		target.Append(member)
+		target.AddNew(member)
 		return true
 	})
 	if !w.clearDestination(c, c.Args[1], target.Len()) {
@@ -127,11 +127,11 @@ func storeSets(c *Ctx, w *dataCall, operation setOperation, event string) {
 // the key, replies 0 and returns false.
 func (w *dataCall) clearDestination(c *Ctx, key []byte, n int64) bool {
 	if n == 0 {
-		w.RemoveKey(key)
+		w.DeleteKeyAndNotify(key)
 		c.Out.Int(0)
 		return false
 	}
-	w.ReplaceKey(key)
+	w.DeleteForOverwrite(key)
 	return true
 }
 

@@ -207,7 +207,7 @@ func (o *sorter) open(key []byte) (err error) {
 func (o *sorter) each(descending bool, from, n int64, fn func(element []byte) bool) {
 	switch o.kind {
 	case store.TypeZSet:
-		o.zset.Walk(o.zset.All(), descending, from, n, func(member []byte, _ float64) bool { return fn(member) })
+		o.zset.Walk(o.zset.FullSpan(), descending, from, n, func(member []byte, _ float64) bool { return fn(member) })
 	case store.TypeSet:
 		if n == 0 {
 			return
@@ -278,9 +278,9 @@ func sortCommand(c *Ctx, w *dataCall) {
 	c.Out.Array(int(shown))
 	walk(func(element []byte) bool {
 		o.eachValue(element, c.Out.bulkOrNull)
-		return !c.Out.Overflowed() && o.fits()
+		return !c.Out.Overflowed() && o.chargeAndCheckLimits()
 	})
-	if !o.fits() {
+	if !o.chargeAndCheckLimits() {
 		c.Out.Truncate(from)
 		c.Fail(store.ErrTooLarge)
 	}
@@ -293,9 +293,9 @@ const sortEventsMax = 8 << 20
 // sortItemBytes is the memory of a sortItem, not counting the element's contents.
 const sortItemBytes = 72
 
-// fits charges the sorter's memory to the transaction, and reports whether the elements, the written rows and the
+// chargeAndCheckLimits charges the sorter's memory to the transaction, and reports whether the elements, the written rows and the
 // events are within their limits.
-func (o *sorter) fits() bool {
+func (o *sorter) chargeAndCheckLimits() bool {
 	o.space.Tx.ChargeBuffer(o.bytes + cap(o.items.list)*sortItemBytes)
 	if e := o.space.Events; e != nil && e.Size() > sortEventsMax {
 		return false
@@ -328,7 +328,7 @@ func (o *sorter) sort(c *Ctx, first, shown int64) bool {
 			o.items.add(item)
 		}
 		o.seen++
-		more = o.fits() && (!whole || c.Out.fits(o.bytes+bulkOverhead*o.items.Len()))
+		more = o.chargeAndCheckLimits() && (!whole || c.Out.fits(o.bytes+bulkOverhead*o.items.Len()))
 		return more
 	})
 	switch {
@@ -386,9 +386,9 @@ func (o *sorter) store(c *Ctx, w *dataCall, walk func(func(element []byte) bool)
 	list := w.NewList(key)
 	walk(func(element []byte) bool {
 		o.eachValue(element, func(value []byte, _ bool) { list.Push(false, value) })
-		return o.fits()
+		return o.chargeAndCheckLimits()
 	})
-	if !o.fits() {
+	if !o.chargeAndCheckLimits() {
 		list.Discard()
 		c.Fail(store.ErrTooLarge)
 		return

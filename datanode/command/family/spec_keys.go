@@ -94,8 +94,8 @@ func (k Keys) findByNumKeys(args [][]byte, dst []int) []int {
 	return all
 }
 
-// Any reports whether a command may have keys.
-func (k *Keys) Any() bool { return k.First > 0 || k.Find != nil }
+// MayHaveKeys reports whether a command may have keys.
+func (k *Keys) MayHaveKeys() bool { return k.First > 0 || k.Find != nil }
 
 // Positions appends the positions of the keys among args to dst.
 func (k *Keys) Positions(args [][]byte, dst []int) []int {

@@ -225,7 +225,7 @@ func xaddCommand(c *Ctx, w *dataCall) {
 	var auto bool
 	given := string(word) != "*"
 	if given {
-		if id, auto, _ = datatype.ParseNewStreamID(word); !auto && id.Zero() {
+		if id, auto, _ = datatype.ParseNewStreamID(word); !auto && id.IsZero() {
 			c.fail(errXaddZero)
 			return
 		}

@@ -45,7 +45,7 @@ func (o *claim) assign(c *Ctx, id datatype.StreamID, old *datatype.Pending, f da
 	} else {
 		c.Out.streamEntry(id, f)
 	}
-	o.g.Deliver(id, o.consumer, old, o.at, count)
+	o.g.RecordDelivery(id, o.consumer, old, o.at, count)
 	o.consumer.MarkActive()
 }
 
@@ -130,7 +130,7 @@ func xclaimCommand(c *Ctx, w *dataCall) {
 		return
 	}
 	if g.Last.Less(o.last) {
-		g.SetLast(o.last, g.Read())
+		g.SetLastDelivered(o.last, g.Read())
 	}
 	cl := claim{s: &s, g: g, consumer: seenConsumer(g, c.Args[3]), minIdle: minIdle, at: uint64(o.delivered), retries: o.retries, justID: o.justID}
 	start, n := c.Out.Len(), 0
@@ -146,7 +146,7 @@ func xclaimCommand(c *Ctx, w *dataCall) {
 // claimOne claims an entry if it qualifies, and reports whether it did. An entry that was deleted from the stream is removed
 // from the pending list.
 func (o *claim) claimOne(c *Ctx, id datatype.StreamID, force bool) bool {
-	p, pending := o.g.Get(id)
+	p, pending := o.g.PendingEntry(id)
 	f, there := o.s.Get(id)
 	switch {
 	case !there:

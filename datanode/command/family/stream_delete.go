@@ -80,7 +80,7 @@ func xdelexCommand(c *Ctx, w *dataCall) {
 	switch {
 	case !ok || !o.parse(c, 2):
 	case !s.KeyExists():
-		o.noneFound(c)
+		o.replyNoneFound(c)
 	case c.checkExactIDs(o.ids):
 		o.delete(c, w, &s, nil)
 	}
@@ -93,13 +93,13 @@ func xackdelCommand(c *Ctx, w *dataCall) {
 		return
 	}
 	if g, ok := s.Group(c.Args[2]); !ok {
-		o.noneFound(c)
+		o.replyNoneFound(c)
 	} else if c.checkExactIDs(o.ids) {
 		o.delete(c, w, &s, g)
 	}
 }
 
-func (o *deleteOptions) noneFound(c *Ctx) {
+func (o *deleteOptions) replyNoneFound(c *Ctx) {
 	c.Out.Array(len(o.ids))
 	for range o.ids {
 		c.Out.Int(deleteNotFound)
@@ -114,7 +114,7 @@ func (o *deleteOptions) delete(c *Ctx, w *dataCall, s *datatype.Stream, g *datat
 	for _, arg := range o.ids {
 		id, _ := datatype.ParseExactStreamID(arg, 0)
 		if g != nil {
-			p, pending := g.Get(id)
+			p, pending := g.PendingEntry(id)
 			if !pending {
 				c.Out.Int(deleteNotFound)
 				continue

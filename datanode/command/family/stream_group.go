@@ -38,13 +38,13 @@ func (c *Ctx) failNoGroup() {
 	c.Out.Error("NOGROUP No such key '" + cText(c.Args[1]) + "' or consumer group '" + cText(c.Args[2]) + "'")
 }
 
-// failNoGroupOf replies to a subcommand of XGROUP or XINFO that the consumer group doesn't exist.
-func (c *Ctx) failNoGroupOf() {
+// failSubcommandNoGroup replies to a subcommand of XGROUP or XINFO that the consumer group doesn't exist.
+func (c *Ctx) failSubcommandNoGroup() {
 	c.Out.Error("NOGROUP No such consumer group '" + cText(c.Args[3]) + "' for key name '" + cText(c.Args[2]) + "'")
 }
 
-// FailSubcommand replies that the subcommand of container is unknown, or has the wrong number of arguments.
-func (c *Ctx) FailSubcommand(container string) {
+// FailUnknownSubcommand replies that the subcommand of container is unknown, or has the wrong number of arguments.
+func (c *Ctx) FailUnknownSubcommand(container string) {
 	c.Out.Error("ERR unknown subcommand or wrong number of arguments for '" + cText(c.Args[1]) + "'. Try " + container + " HELP.")
 }
 
@@ -67,7 +67,7 @@ func (o *groupOptions) parse(c *Ctx, create bool) bool {
 				return false
 			}
 		default:
-			c.FailSubcommand("XGROUP")
+			c.FailUnknownSubcommand("XGROUP")
 			return false
 		}
 	}
@@ -90,7 +90,7 @@ func openGroup(c *Ctx, w *dataCall) (*datatype.Stream, *datatype.Group, bool) {
 	}
 	g, ok := s.Group(c.Args[3])
 	if !ok {
-		c.failNoGroupOf()
+		c.failSubcommandNoGroup()
 	}
 	return &s, g, ok // The group points to s, so s must not be copied.
 }
@@ -141,7 +141,7 @@ func xgroupSetidCommand(c *Ctx, w *dataCall) {
 			return
 		}
 	}
-	g.SetLast(last, o.entriesRead(s))
+	g.SetLastDelivered(last, o.entriesRead(s))
 	g.Save()
 	s.Save()
 	w.Notify("xgroup-setid", c.Args[2])
@@ -222,7 +222,7 @@ func xackCommand(c *Ctx, w *dataCall) {
 	var acknowledged int64
 	for _, arg := range c.Args[3:] {
 		id, _ := datatype.ParseExactStreamID(arg, 0)
-		if p, ok := g.Get(id); ok {
+		if p, ok := g.PendingEntry(id); ok {
 			g.Acknowledge(id, p)
 			acknowledged++
 		}
@@ -345,11 +345,11 @@ func (q *pendingQuery) reply(c *Ctx, g *datatype.Group) {
 		g.EachPending(q.from, q.to, false, write)
 	default:
 		if consumer, ok := g.Consumer(q.consumer); ok {
-			consumer.Each(q.from, func(id datatype.StreamID) bool {
+			consumer.EachPending(q.from, func(id datatype.StreamID) bool {
 				if q.to.Less(id) {
 					return false
 				}
-				p, _ := g.Get(id)
+				p, _ := g.PendingEntry(id)
 				return write(id, p)
 			})
 		}

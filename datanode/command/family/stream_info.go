@@ -67,7 +67,7 @@ func xinfoConsumersCommand(c *Ctx, w *dataCall) {
 	}
 	g, ok := s.Group(c.Args[3])
 	if !ok {
-		c.failNoGroupOf()
+		c.failSubcommandNoGroup()
 		return
 	}
 	now := c.Tx.StartTime()
@@ -98,7 +98,7 @@ func xinfoStreamCommand(c *Ctx, w *dataCall) {
 	full, count := len(c.Args) > 3, int64(fullDefault)
 	if full {
 		if n := len(c.Args); n != 4 && n != 6 || !is(c.Args[3], "FULL") || n == 6 && !is(c.Args[4], "COUNT") {
-			c.FailSubcommand("XINFO")
+			c.FailUnknownSubcommand("XINFO")
 			return
 		}
 		if len(c.Args) == 6 {
@@ -191,8 +191,8 @@ func consumerFull(c *Ctx, g *datatype.Group, consumer *datatype.Consumer, count 
 	c.Out.intField("pel-count", int64(consumer.Pending))
 	c.Out.BulkString("pending")
 	start, n := c.Out.Len(), int64(0)
-	consumer.Each(datatype.StreamID{}, func(id datatype.StreamID) bool {
-		p, _ := g.Get(id)
+	consumer.EachPending(datatype.StreamID{}, func(id datatype.StreamID) bool {
+		p, _ := g.PendingEntry(id)
 		c.Out.Array(3)
 		c.Out.streamID(id)
 		c.Out.Int(int64(p.DeliveredMS))

@@ -71,7 +71,7 @@ func xnackCommand(c *Ctx, w *dataCall) {
 	for _, arg := range o.ids {
 		id, _ := datatype.ParseExactStreamID(arg, 0)
 		var old *datatype.Pending
-		p, pending := g.Get(id)
+		p, pending := g.PendingEntry(id)
 		if pending {
 			old = &p
 		} else if !o.force || !s.Has(id) {
@@ -83,7 +83,7 @@ func xnackCommand(c *Ctx, w *dataCall) {
 		} else if o.silent && count > 0 {
 			count--
 		}
-		g.Deliver(id, g.ReleasedConsumer(), old, 0, count)
+		g.RecordDelivery(id, g.ReleasedConsumer(), old, 0, count)
 		released++
 	}
 	g.Save()

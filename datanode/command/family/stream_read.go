@@ -37,7 +37,7 @@ func xreadgroupCommand(c *Ctx, w *dataCall) { readStreams(c, w, &streamRead{grou
 // is blocked, "$" keeps the value that it had when the command arrived.
 func readStreams(c *Ctx, w *dataCall, r *streamRead) {
 	at, ok := r.parse(c)
-	if !ok || !r.resolve(c, w.countedSpace(c), at) {
+	if !ok || !r.resolveIDs(c, w.countedSpace(c), at) {
 		return
 	}
 	switch {
@@ -75,13 +75,13 @@ func (r *streamRead) tryReply(c *Ctx, w *dataCall) bool {
 	r.start, r.entries = start, 0
 	read := r.writeEntries
 	if r.grouped {
-		if !r.fits(c, w) {
+		if !r.checkPendingEntriesFit(c, w) {
 			return true
 		}
 		read = r.writeGroupEntries
 	}
 	for i, key := range r.keys {
-		if !c.mayRead(key) {
+		if !c.mayReadKey(key) {
 			continue
 		}
 		s, err := w.countedSpace(c).Stream(key)

@@ -130,12 +130,12 @@ func (c *Ctx) parseBlockTimeout(at int) (int64, bool) {
 	return 0, false
 }
 
-// resolve parses the ids that start at Args[at], resolves "$", and checks that the group exists in every stream, or
+// resolveIDs parses the ids that start at Args[at], resolves "$", and checks that the group exists in every stream, or
 // replies with an error.
-func (r *streamRead) resolve(c *Ctx, space datatype.Space, at int) bool {
+func (r *streamRead) resolveIDs(c *Ctx, space datatype.Space, at int) bool {
 	r.after = make([]datatype.StreamID, len(r.keys))
 	for i, key := range r.keys {
-		if !c.mayRead(key) {
+		if !c.mayReadKey(key) {
 			continue
 		}
 		s, err := space.Stream(key)

@@ -21,13 +21,13 @@ func (r *streamRead) countAndCheckFull(c *Ctx) bool {
 	return r.entries >= groupEntriesMax || int64(c.Out.Len()-r.start) >= c.Client.ReplyBytes()/groupReplyShare
 }
 
-// fits reports whether the pending entries that the call would create fit in one transaction, or replies with an error.
+// checkPendingEntriesFit reports whether the pending entries that the call would create fit in one transaction, or replies with an error.
 // It runs before anything is written. It tries a cheap upper bound first, and only counts the entries if that bound is
 // too large.
-func (r *streamRead) fits(c *Ctx, w *dataCall) bool {
+func (r *streamRead) checkPendingEntriesFit(c *Ctx, w *dataCall) bool {
 	var sum uint64
 	for i, key := range r.keys {
-		if !c.mayRead(key) {
+		if !c.mayReadKey(key) {
 			continue
 		}
 		s, ok := openStream(c, w.Space, key)
@@ -131,7 +131,7 @@ func hasReleased(s *datatype.Stream, g *datatype.Group) (found bool) {
 		return false
 	}
 	left := releasedChecksMax
-	consumer.Each(s.First, func(id datatype.StreamID) bool {
+	consumer.EachPending(s.First, func(id datatype.StreamID) bool {
 		found = s.Has(id)
 		left--
 		return !found && left > 0
@@ -180,19 +180,19 @@ func (r *streamRead) deliver(c *Ctx, s *datatype.Stream, g *datatype.Group, cons
 		return 0
 	}
 	for _, e := range claimed {
-		g.Deliver(e.id, consumer, &e.Pending, now, e.NextDeliveryCount())
+		g.RecordDelivery(e.id, consumer, &e.Pending, now, e.NextDeliveryCount())
 		consumer.MarkActive()
 	}
 	for _, id := range ids {
-		g.Advance(id)
+		g.AdvanceLastDelivered(id)
 		if r.noAck {
 			continue
 		}
 		var old *datatype.Pending
-		if p, ok := g.Get(id); ok { // XGROUP SETID has moved the group back, so the entry is already pending.
+		if p, ok := g.PendingEntry(id); ok { // XGROUP SETID has moved the group back, so the entry is already pending.
 			old = &p
 		}
-		g.Deliver(id, consumer, old, now, 1)
+		g.RecordDelivery(id, consumer, old, now, 1)
 		consumer.MarkActive()
 	}
 	return n
@@ -205,11 +205,11 @@ func (r *streamRead) writePendingEntries(c *Ctx, s *datatype.Stream, g *datatype
 		return 0
 	}
 	now := uint64(c.Tx.StartTime())
-	consumer.Each(from, func(id datatype.StreamID) bool {
+	consumer.EachPending(from, func(id datatype.StreamID) bool {
 		if f, ok := s.Get(id); ok {
 			c.Out.streamEntry(id, f)
-			p, _ := g.Get(id)
-			g.Deliver(id, consumer, &p, now, p.NextDeliveryCount())
+			p, _ := g.PendingEntry(id)
+			g.RecordDelivery(id, consumer, &p, now, p.NextDeliveryCount())
 		} else { // The entry was deleted from the stream.
 			c.Out.Array(2)
 			c.Out.streamID(id)

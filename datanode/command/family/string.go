@@ -56,7 +56,7 @@ func replyValue(c *Ctx, w *dataCall, key []byte) bool {
 // replyPart replies with the bytes [from, to) of the string at key.
 func replyPart(c *Ctx, space datatype.Space, key []byte, row *store.Row, from, to int64) {
 	if row.Spread {
-		c.Out.BulkOf(to-from, space.StringParts(key, row, from, to))
+		c.Out.BulkFromParts(to-from, space.StringParts(key, row, from, to))
 	} else {
 		c.Out.Bulk(row.Data[from:to])
 	}
@@ -66,7 +66,7 @@ func getCommand(c *Ctx, w *dataCall) { replyValue(c, w, c.Args[1]) }
 
 func getdelCommand(c *Ctx, w *dataCall) {
 	if replyValue(c, w, c.Args[1]) && !c.Out.Overflowed() {
-		w.RemoveKey(c.Args[1])
+		w.DeleteKeyAndNotify(c.Args[1])
 	}
 }
 
@@ -364,7 +364,7 @@ func (c *Ctx) parseExpiry(i int, unit expireUnit) (int64, bool) {
 		return 0, false
 	}
 	if n <= 0 {
-		return 0, c.failExpiry()
+		return 0, c.failInvalidExpiry()
 	}
 	return c.unixMS(n, unit)
 }
@@ -373,20 +373,20 @@ func (c *Ctx) parseExpiry(i int, unit expireUnit) (int64, bool) {
 func (c *Ctx) unixMS(n int64, unit expireUnit) (int64, bool) {
 	if unit == expireEX || unit == expireEXAT {
 		if n > math.MaxInt64/1000 || n < math.MinInt64/1000 {
-			return 0, c.failExpiry()
+			return 0, c.failInvalidExpiry()
 		}
 		n *= 1000
 	}
 	if unit == expireEX || unit == expirePX {
 		if n > math.MaxInt64-c.Tx.Now() {
-			return 0, c.failExpiry()
+			return 0, c.failInvalidExpiry()
 		}
 		n += c.Tx.Now()
 	}
 	return n, true
 }
 
-func (c *Ctx) failExpiry() bool {
+func (c *Ctx) failInvalidExpiry() bool {
 	c.Out.Error("ERR invalid expire time in '" + c.Spec.Name + "' command")
 	return false
 }

@@ -66,12 +66,12 @@ func (w *dataCall) meetsCondition(key []byte, when condition) (bool, error) {
 	switch {
 	case !there:
 	case when.compare == whenEqual || when.compare == whenOther:
-		equal = w.Equal(key, &row, when.value)
+		equal = w.StringEquals(key, &row, when.value)
 	case len(when.value) != digestLength:
 		return false, Error("ERR must be exactly 16 hexadecimal characters")
 	default:
 		digest, err := strconv.ParseUint(string(when.value), 16, 64)
-		equal = err == nil && digest == w.Digest(key, &row)
+		equal = err == nil && digest == w.StringDigest(key, &row)
 	}
 	return equal == (when.compare == whenEqual || when.compare == whenDigestEqual), nil
 }
@@ -81,7 +81,7 @@ func digestCommand(c *Ctx, w *dataCall) {
 	case err != nil:
 		c.Fail(err)
 	case there:
-		c.Out.BulkString(fmt.Sprintf("%0*x", digestLength, w.Digest(c.Args[1], &row)))
+		c.Out.BulkString(fmt.Sprintf("%0*x", digestLength, w.StringDigest(c.Args[1], &row)))
 	default:
 		c.Out.Null()
 	}
@@ -109,7 +109,7 @@ func delifeqCommand(c *Ctx, w *dataCall) { c.deleteIf(w, condition{whenEqual, c.
 // deleteIf deletes the key in Args[1] if it meets the condition, and replies with the number of keys deleted.
 func (c *Ctx) deleteIf(w *dataCall, when condition) {
 	meets, err := w.meetsCondition(c.Args[1], when)
-	c.replyInt(bit(meets && w.RemoveKey(c.Args[1])), err)
+	c.replyInt(bit(meets && w.DeleteKeyAndNotify(c.Args[1])), err)
 }
 
 // delexUses returns the key flags of a DELEX call for COMMAND GETKEYSANDFLAGS. DELEX reads the value only if it has a

@@ -64,7 +64,7 @@ func lcsCommand(c *Ctx, w *dataCall) {
 		return
 	}
 	l := w.LCS(a, b)
-	text, matches := l.Walk()
+	text, matches := l.Backtrack()
 	if !o.index {
 		c.Out.Bulk(text)
 		return

@@ -322,7 +322,7 @@ func zrandmemberCommand(c *Ctx, w *dataCall) {
 	}
 	var bits [8]byte
 	r := randomSource{n: z.Len(), walk: func(add func(name, value []byte) bool) {
-		z.Walk(z.All(), false, 0, -1, func(member []byte, score float64) bool {
+		z.Walk(z.FullSpan(), false, 0, -1, func(member []byte, score float64) bool {
 			return add(member, binary.NativeEndian.AppendUint64(bits[:0], math.Float64bits(score)))
 		})
 	}}

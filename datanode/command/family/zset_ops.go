@@ -56,18 +56,18 @@ func (s *source) len() int64 {
 	return s.zset.Len()
 }
 
-// score returns a member's score multiplied by the weight. The product may be NaN, which, as in Redis, the aggregate
+// weightedScore returns a member's score multiplied by the weight. The product may be NaN, which, as in Redis, the aggregate
 // function handles.
-func (s *source) score(member []byte) (float64, bool) {
+func (s *source) weightedScore(member []byte) (float64, bool) {
 	if s.plain {
 		return s.weight, s.set.Has(member)
 	}
 	score, ok := s.zset.Score(member)
-	return s.unweighted(score) * s.weight, ok
+	return s.unweightedScore(score) * s.weight, ok
 }
 
-// unweighted returns the score that counts for a member with the stored score.
-func (s *source) unweighted(stored float64) float64 {
+// unweightedScore returns the score that counts for a member with the stored score.
+func (s *source) unweightedScore(stored float64) float64 {
 	if s.counted {
 		return 1
 	}
@@ -76,9 +76,9 @@ func (s *source) unweighted(stored float64) float64 {
 
 func (s *source) members() datatype.Members {
 	if s.plain {
-		return s.set.Members()
+		return s.set.MergeInput()
 	}
-	return s.zset.Members()
+	return s.zset.MergeInput()
 }
 
 func (s *source) each(fn func(member []byte, score float64) bool) {
@@ -86,8 +86,8 @@ func (s *source) each(fn func(member []byte, score float64) bool) {
 		s.set.Each(func(member []byte) bool { return fn(member, weighted(1, s.weight)) })
 		return
 	}
-	s.zset.Walk(s.zset.All(), false, 0, -1, func(member []byte, score float64) bool {
-		return fn(member, weighted(s.unweighted(score), s.weight))
+	s.zset.Walk(s.zset.FullSpan(), false, 0, -1, func(member []byte, score float64) bool {
+		return fn(member, weighted(s.unweightedScore(score), s.weight))
 	})
 }
 
@@ -244,7 +244,7 @@ func zinter(o *zsetOperation, fn func(member []byte, score float64) bool) {
 	o.sort()
 	o.sources[0].each(func(member []byte, score float64) bool {
 		for i := range o.sources[1:] {
-			more, ok := o.sources[1+i].score(member)
+			more, ok := o.sources[1+i].weightedScore(member)
 			if !ok {
 				return true
 			}
@@ -263,7 +263,7 @@ func zunion(o *zsetOperation, fn func(member []byte, score float64) bool) {
 	}
 	last, sum, some, more := []byte(nil), 0.0, false, true
 	datatype.Merge(sources, func(i int, member []byte, score float64) bool {
-		score = weighted(o.sources[i].unweighted(score), o.sources[i].weight)
+		score = weighted(o.sources[i].unweightedScore(score), o.sources[i].weight)
 		if some && string(last) == string(member) {
 			sum = o.aggregate(sum, score)
 			return true
@@ -280,7 +280,7 @@ func zunion(o *zsetOperation, fn func(member []byte, score float64) bool) {
 func zdiff(o *zsetOperation, fn func(member []byte, score float64) bool) {
 	o.sources[0].each(func(member []byte, score float64) bool {
 		for i := range o.sources[1:] {
-			if _, ok := o.sources[1+i].score(member); ok {
+			if _, ok := o.sources[1+i].weightedScore(member); ok {
 				return true
 			}
 		}
@@ -325,7 +325,7 @@ func storeZSets(c *Ctx, w *dataCall, o *zsetOperation, event string) {
 func storeScored(c *Ctx, w *dataCall, key []byte, event string, find func(add func(member []byte, score float64) bool)) {
 	z := w.NewZSet(key)
 	find(func(member []byte, score float64) bool {
-		z.Append(member, score)
+		z.AddNew(member, score)
 		return true
 	})
 	if !w.clearDestination(c, key, z.Len()) {

@@ -67,7 +67,7 @@ func zmpop(c *Ctx, w *dataCall, first int, timeout []byte) {
 // firstZSet opens the first of the sorted sets that isn't empty, or replies with an error; key is nil if there is none.
 func firstZSet(c *Ctx, w *dataCall, keys [][]byte) (z datatype.ZSet, key []byte, ok bool) {
 	for _, key := range keys {
-		if !c.mayRead(key) {
+		if !c.mayReadKey(key) {
 			continue
 		}
 		z, err := w.ZSet(key)

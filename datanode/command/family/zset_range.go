@@ -133,11 +133,11 @@ func parseBounds(c *Ctx, at int, kind rangeKind, reverse bool) (b rangeBounds, o
 func (b *rangeBounds) span(z *datatype.ZSet, reverse bool) datatype.Span {
 	switch b.kind {
 	case byScore:
-		return z.ByScore(b.score)
+		return z.SpanByScore(b.score)
 	case byLex:
-		return z.ByLex(b.lex)
+		return z.SpanByLex(b.lex)
 	}
-	return z.ByRank(b.start, b.stop, reverse)
+	return z.SpanByRank(b.start, b.stop, reverse)
 }
 
 func zrange(c *Ctx, w *dataCall, o rangeOptions, free bool) {

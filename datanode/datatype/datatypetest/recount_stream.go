@@ -80,9 +80,9 @@ func recountGroup(g *datatype.Group) (rows uint64, err error) {
 	g.EachConsumer(func(c *datatype.Consumer) bool {
 		consumers++
 		n := uint64(0)
-		c.Each(datatype.StreamID{}, func(id datatype.StreamID) bool {
+		c.EachPending(datatype.StreamID{}, func(id datatype.StreamID) bool {
 			n++
-			if p, ok := g.Get(id); !ok || !c.Owns(p) {
+			if p, ok := g.PendingEntry(id); !ok || !c.Owns(p) {
 				err = fmt.Errorf("group %q: %v is pending of %q, and %v in the group", g.Name(), id, c.Name, p)
 			}
 			return true

@@ -46,7 +46,7 @@ func Dial(tb testing.TB, b *commandtest.Bench, secret string, cut func(words []s
 		defer func() { _ = theirs.Close() }()
 		in := importer.NewConn(theirs)
 		for {
-			v, err := in.Reply() // A command is a RESP array, so the reply parser can read it.
+			v, err := in.ReadReply() // A command is a RESP array, so the reply parser can read it.
 			if err != nil {
 				return
 			}

@@ -56,8 +56,8 @@ func (f *feed) take(namespace string) (*changes, uint64, fingerprint) {
 	return c, f.seen, f.history
 }
 
-// forget stops collecting a namespace's changes.
-func (f *feed) forget(namespace string) {
+// removeNamespace stops collecting a namespace's changes.
+func (f *feed) removeNamespace(namespace string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	delete(f.changes, namespace)
@@ -129,7 +129,7 @@ func (f *feed) poll(ctx context.Context) (changed bool, err error) {
 		err := f.link.Do(ctx, func(c *importer.Conn) error {
 			info, err := scan.ReadInfo(ctx, c)
 			if err = cmp.Or(err, info.CheckReplicaLink()); err == nil {
-				changed, f.writes = info.WriteFingerprint() != f.writes || info.WriteFingerprint() == "", info.WriteFingerprint()
+				changed, f.writes = info.ChangeFingerprint() != f.writes || info.ChangeFingerprint() == "", info.ChangeFingerprint()
 			}
 			return err
 		})

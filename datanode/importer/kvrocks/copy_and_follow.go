@@ -240,7 +240,7 @@ func (a *attempt) syncNamespaces(ctx context.Context) (changed bool, err error) 
 		}
 		t.close()
 		t.rewind()
-		a.feed.forget(t.name)
+		a.feed.removeNamespace(t.name)
 		a.namespaces.Add(-1)
 		return true
 	})

@@ -100,12 +100,12 @@ func (t *tenant) withSource(ctx context.Context, fn func() error) error {
 		if t.count = min(2*t.count, scanCount); err != nil {
 			t.count = max(t.count/16, 1)
 		}
-		t.countValues()
+		t.addCopiedKeyCount()
 		return loading(err)
 	})
 }
 
-func (t *tenant) countValues() {
+func (t *tenant) addCopiedKeyCount() {
 	t.attempt.Values.Add(t.target.Done.Keys - t.counted)
 	t.counted = t.target.Done.Keys
 }
@@ -128,7 +128,7 @@ func (t *tenant) reportLeftOut(l scan.Left) error {
 func (t *tenant) copy(ctx context.Context) error {
 	for advanced := t.attempt.Now(); !t.Whole; {
 		err := t.withSource(ctx, func() error {
-			return t.reader.Next(ctx, &t.cursor, t.count, func(keys []string) error { return t.copyPage(ctx, keys) })
+			return t.reader.VisitNextPage(ctx, &t.cursor, t.count, func(keys []string) error { return t.copyPage(ctx, keys) })
 		})
 		if err != nil {
 			return err
@@ -282,7 +282,7 @@ func (t *tenant) dueKeys(changed []string, seen uint64) (keys []string) {
 // sendPosition sends the current position to the target. It also reports how many keys were skipped or changed type so far.
 // With flush set, it waits until the target has applied everything.
 func (t *tenant) sendPosition(ctx context.Context, flush bool) error {
-	defer t.countValues()
+	defer t.addCopiedKeyCount()
 	t.marked = t.attempt.Now()
 	t.tally.Report(t.target)
 	if err := t.target.SetResumePoint(ctx, t.encode()); err != nil || !flush {

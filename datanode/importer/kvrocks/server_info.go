@@ -52,7 +52,7 @@ func Look(ctx context.Context, c *importer.Conn) (*Server, error) {
 	if n, err := scan.KvrocksDatabases(ctx, c); err != nil || n > 0 {
 		return nil, cmp.Or(err, fmt.Errorf("the source has %d numbered databases instead of namespaces (redis-databases): %s, and --into or --map", n, byScan))
 	}
-	s := &Server{Version: info["kvrocks_version"], Keys: info.Keys()}
+	s := &Server{Version: info["kvrocks_version"], Keys: info.EstimatedKeyCount()}
 	if s.Namespaces, err = namespacesOf(ctx, c); err != nil {
 		return nil, asAdmin(err)
 	}

@@ -80,9 +80,9 @@ type comparer struct {
 	suspects       []importer.Difference
 }
 
-// Add compares the source's database number db with the target's database number to. The connection source must already
+// CompareDatabase compares the source's database number db with the target's database number to. The connection source must already
 // have selected db. If the source is a cluster node, keys that belong to other nodes are ignored.
-func (c *Comparison) Add(ctx context.Context, source *importer.Conn, db int, t *importer.Target, to int) error {
+func (c *Comparison) CompareDatabase(ctx context.Context, source *importer.Conn, db int, t *importer.Target, to int) error {
 	target, err := t.Dial(ctx)
 	if err != nil {
 		return err

@@ -48,10 +48,10 @@ type step struct {
 // stepsMax is how many steps a scan can go back before it has to restart from the beginning.
 const stepsMax = 64
 
-// Next calls visit with the next page of about count keys, and advances the cursor if that succeeds. Every key that exists during the whole walk is
+// VisitNextPage calls visit with the next page of about count keys, and advances the cursor if that succeeds. Every key that exists during the whole walk is
 // visited at least once.
-func (r *Reader) Next(ctx context.Context, c *Cursor, count int, visit func(keys []string) error) error {
-	if err := r.probe(ctx); err != nil {
+func (r *Reader) VisitNextPage(ctx context.Context, c *Cursor, count int, visit func(keys []string) error) error {
+	if err := r.detectServerKind(ctx); err != nil {
 		return err
 	}
 	from := step{cursor: "0"}
@@ -98,7 +98,7 @@ func (r *Reader) Next(ctx context.Context, c *Cursor, count int, visit func(keys
 // walk visits all keys on the reader's connection.
 func (r *Reader) walk(ctx context.Context, visit func(keys []string) error) error {
 	for c := (Cursor{}); !c.Done; {
-		if err := r.Next(ctx, &c, batchKeys, visit); err != nil {
+		if err := r.VisitNextPage(ctx, &c, batchKeys, visit); err != nil {
 			return err
 		}
 	}

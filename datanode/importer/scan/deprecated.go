@@ -18,5 +18,18 @@ func (i Info) Replica() bool { return i.IsReplica() }
 // Deprecated: Use CheckReplicaLink.
 func (i Info) Stale() error { return i.CheckReplicaLink() }
 
-// Deprecated: Use WriteFingerprint.
-func (i Info) Writes() string { return i.WriteFingerprint() }
+// Deprecated: Use ChangeFingerprint.
+func (i Info) Writes() string { return i.ChangeFingerprint() }
+
+// Deprecated: Use CompareDatabase.
+func (c *Comparison) Add(ctx context.Context, source *importer.Conn, db int, t *importer.Target, to int) error {
+	return c.CompareDatabase(ctx, source, db, t, to)
+}
+
+// Deprecated: Use VisitNextPage.
+func (r *Reader) Next(ctx context.Context, c *Cursor, count int, visit func(keys []string) error) error {
+	return r.VisitNextPage(ctx, c, count, visit)
+}
+
+// Deprecated: Use EstimatedKeyCount.
+func (i Info) Keys() (keys int64) { return i.EstimatedKeyCount() }

@@ -21,7 +21,7 @@ type Extras struct {
 // ReadExtras asks for the function libraries and search indexes that a connection sees.
 func ReadExtras(ctx context.Context, c *importer.Conn) (e Extras, err error) {
 	libraries, err := importer.ListLibraries(ctx, c)
-	if err := e.noteUnknown("function libraries", "FUNCTION LIST", err); err != nil {
+	if err := e.recordListingRefused("function libraries", "FUNCTION LIST", err); err != nil {
 		return e, err
 	}
 	for _, name := range slices.Sorted(maps.Keys(libraries)) {
@@ -37,11 +37,11 @@ func ReadExtras(ctx context.Context, c *importer.Conn) (e Extras, err error) {
 	for _, name := range indexes {
 		e.notes = append(e.notes, Left{Key: name, Type: "search index"})
 	}
-	return e, e.noteUnknown("search indexes", "FT._LIST", err)
+	return e, e.recordListingRefused("search indexes", "FT._LIST", err)
 }
 
-// noteUnknown records that the source refuses to list something. It returns any other error of the command.
-func (e *Extras) noteUnknown(what, command string, err error) error {
+// recordListingRefused records that the source refuses to list something. It returns any other error of the command.
+func (e *Extras) recordListingRefused(what, command string, err error) error {
 	if errors.Is(err, importer.ErrUnknown) {
 		refusal, _ := errors.AsType[importer.ReplyError](err)
 		e.notes = append(e.notes, Left{Key: string(refusal), Type: fmt.Sprintf("any %s, since the source refuses %s", what, command)})
@@ -51,8 +51,8 @@ func (e *Extras) noteUnknown(what, command string, err error) error {
 	return nil
 }
 
-// Check calls left for each function library that Atoll can't load, and returns its first error.
-func (e Extras) Check(left func(Left) error) error {
+// CheckLibraries calls left for each function library that Atoll can't load, and returns its first error.
+func (e Extras) CheckLibraries(left func(Left) error) error {
 	for _, l := range e.refused {
 		if err := left(l); err != nil {
 			return err

@@ -61,10 +61,10 @@ func (s *Source) writeCounters(ctx context.Context) (string, error) {
 	var all []string
 	for _, n := range s.nodes {
 		info, err := n.info(ctx)
-		if err != nil || info.WriteFingerprint() == "" {
+		if err != nil || info.ChangeFingerprint() == "" {
 			return "", err
 		}
-		all = append(all, info.WriteFingerprint())
+		all = append(all, info.ChangeFingerprint())
 	}
 	return strings.Join(all, "\n"), nil
 }
@@ -82,12 +82,12 @@ func (s *Source) finalize(ctx context.Context, before string) (done bool, err er
 		return false, err
 	}
 	if after == "" && slices.ContainsFunc(s.nodes, func(n *node) bool { return n.heard == nil }) {
-		s.Targets[0].NoteLeftOut("any writes during the last pass, since the source's INFO has no counter of writes", "")
+		s.Targets[0].ReportSkipped("any writes during the last pass, since the source's INFO has no counter of writes", "")
 	}
 	return true, s.flush(ctx)
 }
 
-// completeImport copies the function libraries, and runs each target's Check. After a failed check, the next import starts
+// completeImport copies the function libraries, and runs each target's CheckLibraries. After a failed check, the next import starts
 // over.
 func (s *Source) completeImport(ctx context.Context) error {
 	if s.hosts != nil {

@@ -79,7 +79,7 @@ func (r *Reader) loadHashes(ctx context.Context, hashes []*hash) (changed []stri
 		if h.err == nil {
 			h.err = r.loadHash(ctx, h)
 		}
-		if err := r.fail(ctx, h.key, h.err); err != nil {
+		if err := r.handleKeyError(ctx, h.key, h.err); err != nil {
 			return nil, err
 		}
 	}
@@ -141,7 +141,7 @@ func (r *Reader) loadHash(ctx context.Context, h *hash) error {
 		if err != nil {
 			return err
 		}
-		return r.load(ctx, k, "", v, h.expiry)
+		return r.sendToTarget(ctx, k, "", v, h.expiry)
 	}
 	order := make([]int, len(h.times))
 	for i := range order {
@@ -156,5 +156,5 @@ func (r *Reader) loadHash(ctx context.Context, h *hash) error {
 	for _, i := range order {
 		body = appendText(appendText(rdb.AppendLength(body, uint64(h.times[i])), h.items[2*i]), h.items[2*i+1])
 	}
-	return r.load(ctx, k, "", importer.Value{Form: rdb.TypeHashTTL, Body: body}, h.expiry)
+	return r.sendToTarget(ctx, k, "", importer.Value{Form: rdb.TypeHashTTL, Body: body}, h.expiry)
 }

@@ -62,8 +62,8 @@ func (i Info) hasCommandStats() bool {
 	return false
 }
 
-// WriteFingerprint returns a text that changes with every write, and with a restart. It is empty if the server shows no counter of writes.
-func (i Info) WriteFingerprint() string {
+// ChangeFingerprint returns a text that changes with every write, and with a restart. It is empty if the server shows no counter of writes.
+func (i Info) ChangeFingerprint() string {
 	if sequence, err := strconv.ParseUint(i["sequence"], 10, 64); err == nil && i.IsKvrocks() {
 		if i["role"] == "master" { // PUBLISH takes a sequence number too, and Sentinels never stop publishing
 			sequence -= i.callCount("publish")
@@ -76,8 +76,8 @@ func (i Info) WriteFingerprint() string {
 	return ""
 }
 
-// Keys estimates the number of keys. For a IsKvrocks it covers all namespaces.
-func (i Info) Keys() (keys int64) {
+// EstimatedKeyCount estimates the number of keys. For a IsKvrocks it covers all namespaces.
+func (i Info) EstimatedKeyCount() (keys int64) {
 	if i.IsKvrocks() {
 		keys, _ = strconv.ParseInt(i["estimate_keys[metadata]"], 10, 64)
 		return keys
@@ -91,17 +91,17 @@ func (i Info) Keys() (keys int64) {
 	return keys
 }
 
-// moduleReads lists the read-only commands of the modules that eventlessWriteFingerprint matches by prefix. A command that isn't listed
+// moduleReads lists the read-only commands of the modules that eventlessChangeFingerprint matches by prefix. A command that isn't listed
 // counts as a write, because a needless full pass only takes time, while a missed write is lost.
 const moduleReads = " cf.count cf.debug cf.exists cf.info cf.mexists cf.scandump cms.info cms.query topk.count topk.info topk.list topk.query" +
 	" tdigest.byrank tdigest.byrevrank tdigest.cdf tdigest.info tdigest.max tdigest.min tdigest.quantile tdigest.rank tdigest.revrank" +
 	" tdigest.trimmed_mean json.arrindex json.arrlen json.debug json.get json.info json.mget json.objkeys json.objlen json.resp" +
 	" json.strlen json.type "
 
-// eventlessWriteFingerprint returns a string that changes with the writes that publish no keyspace events: when a database is flushed or
+// eventlessChangeFingerprint returns a string that changes with the writes that publish no keyspace events: when a database is flushed or
 // swapped, when the server restarts or changes its role, and with the writes to Bloom filters and the other sketches.
 // Unless jsonEvents is set, the writes to JSON documents count too.
-func (i Info) eventlessWriteFingerprint(jsonEvents bool) string {
+func (i Info) eventlessChangeFingerprint(jsonEvents bool) string {
 	prefixes := []string{"flushall", "flushdb", "swapdb", "bf.add", "bf.madd", "bf.insert", "bf.reserve", "bf.loadchunk", "cf.", "cms.", "topk.", "tdigest."}
 	if !jsonEvents {
 		prefixes = append(prefixes, "json.")

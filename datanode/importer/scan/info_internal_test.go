@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// A change of eventlessWriteFingerprint makes the import read all keys again while the source's writers are stopped. Writes without
+// A change of eventlessChangeFingerprint makes the import read all keys again while the source's writers are stopped. Writes without
 // events must cause that, and reads must not.
 func TestSilentWrites(t *testing.T) {
 	for _, c := range []struct {
@@ -19,7 +19,7 @@ func TestSilentWrites(t *testing.T) {
 	} {
 		for command := range strings.FieldsSeq(c.commands) {
 			before, after := Info{}, Info{"cmdstat_" + command: "calls=1,usec=5"}
-			if got := before.eventlessWriteFingerprint(c.jsonEvents) != after.eventlessWriteFingerprint(c.jsonEvents); got != c.count {
+			if got := before.eventlessChangeFingerprint(c.jsonEvents) != after.eventlessChangeFingerprint(c.jsonEvents); got != c.count {
 				t.Errorf("%s, with JSON events %t: counted is %t, want %t", command, c.jsonEvents, got, c.count)
 			}
 		}

@@ -103,7 +103,7 @@ func (e *events) close() {
 
 func (e *events) receive() error {
 	for {
-		v, err := e.conn.Reply()
+		v, err := e.conn.ReadReply()
 		if err != nil {
 			return err
 		}

@@ -71,7 +71,7 @@ func (r *Reader) readLargeBitmap(ctx context.Context, key string) ([]byte, error
 	if left > 0 || len(b) == 0 {
 		return nil, errChanged
 	}
-	zeros, err := r.trailingZeros(ctx, key)
+	zeros, err := r.countTrailingZeroBytes(ctx, key)
 	return grow(b, len(b)+zeros), err
 }
 
@@ -137,8 +137,8 @@ func (r *Reader) appendChunk(ctx context.Context, b []byte, key string) ([]byte,
 	return b, nil
 }
 
-// trailingZeros finds by bisection how many bytes follow the last set bit.
-func (r *Reader) trailingZeros(ctx context.Context, key string) (int, error) {
+// countTrailingZeroBytes finds by bisection how many bytes follow the last set bit.
+func (r *Reader) countTrailingZeroBytes(ctx context.Context, key string) (int, error) {
 	empty, filled := 0, 0 // The longest tail known to be all zeros, and the shortest known to have a set bit (0 if none yet).
 	for filled != empty+1 {
 		tail := 2*empty + 1

@@ -20,8 +20,8 @@ func (r *Reader) ShouldRead(key string) bool {
 	return !large || !r.Now().Before(at)
 }
 
-// noteSize records that a value of the given size has just been read.
-func (r *Reader) noteSize(key string, bytes int) {
+// recordValueSize records that a value of the given size has just been read.
+func (r *Reader) recordValueSize(key string, bytes int) {
 	if bytes < largeBytes {
 		delete(r.notBefore, key)
 		return

@@ -22,7 +22,7 @@ func Pipeline(ctx context.Context, c *importer.Conn, commands [][]string, fn fun
 
 // reply reads a reply. An error reply is returned as a value.
 func reply(c *importer.Conn) (any, error) {
-	v, err := c.Reply()
+	v, err := c.ReadReply()
 	if e, ok := errors.AsType[importer.ReplyError](err); ok {
 		return e, nil
 	}

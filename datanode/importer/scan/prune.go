@@ -64,7 +64,7 @@ func (r *Reader) missingKeys(ctx context.Context, keys []string) (absent []strin
 			if v == int64(0) {
 				absent = append(absent, keys[i])
 			} else if v != int64(1) {
-				return r.failCommand(ctx, "EXISTS", keys[i], unexpected(v))
+				return r.handleCommandError(ctx, "EXISTS", keys[i], unexpected(v))
 			}
 			return nil
 		})

@@ -54,21 +54,21 @@ func (r *Reader) readByType(ctx context.Context, keys []string) error {
 		if err != nil {
 			return err
 		}
-		changed, large, err := r.readPlain(ctx, plain)
+		changed, large, err := r.readSimpleValues(ctx, plain)
 		if err != nil {
 			return err
 		}
 		for _, k := range append(others, large...) {
-			if err := r.readOther(ctx, k); errors.Is(err, errChanged) {
+			if err := r.readComplexValue(ctx, k); errors.Is(err, errChanged) {
 				changed = append(changed, k.key)
-			} else if err := r.fail(ctx, k.key, err); err != nil {
+			} else if err := r.handleKeyError(ctx, k.key, err); err != nil {
 				return err
 			}
 		}
 		keys = changed
 	}
 	for _, key := range keys {
-		if err := r.fail(ctx, key, errChanged); err != nil {
+		if err := r.handleKeyError(ctx, key, errChanged); err != nil {
 			return err
 		}
 	}
@@ -86,7 +86,7 @@ func (r *Reader) readTypes(ctx context.Context, keys []string) (plain, others []
 		kind, ok := v.(string)
 		switch _, isPlain := plainTypes[kind]; {
 		case !ok:
-			return r.failCommand(ctx, "TYPE", keys[i], unexpected(v))
+			return r.handleCommandError(ctx, "TYPE", keys[i], unexpected(v))
 		case kind == "none":
 			return r.handleDeleted(ctx, keys[i])
 		case r.surveying && r.importable(kind):
@@ -100,9 +100,9 @@ func (r *Reader) readTypes(ctx context.Context, keys []string) (plain, others []
 	return plain, others, err
 }
 
-// readPlain reads values and expiries in one pipeline. It returns the keys whose type has changed, and the
+// readSimpleValues reads values and expiries in one pipeline. It returns the keys whose type has changed, and the
 // values that must be read one by one: bitmaps that GET refuses, and hashes that don't fit into the batch.
-func (r *Reader) readPlain(ctx context.Context, keys []typed) (changed []string, large []typed, err error) {
+func (r *Reader) readSimpleValues(ctx context.Context, keys []typed) (changed []string, large []typed, err error) {
 	commands := make([][]string, 0, 2*len(keys))
 	for _, k := range keys {
 		t := plainTypes[k.kind]
@@ -116,24 +116,24 @@ func (r *Reader) readPlain(ctx context.Context, keys []typed) (changed []string,
 		k, t := keys[i/2], plainTypes[keys[i/2].kind]
 		if i%2 == 0 {
 			if items, refusal = readItems(r.Conn); refusal != nil && !importer.Refused(refusal) {
-				return r.failCommand(ctx, t.command, k.key, refusal)
+				return r.handleCommandError(ctx, t.command, k.key, refusal)
 			}
 			return nil
 		}
 		expiry, err := reply(r.Conn)
 		switch {
 		case err != nil:
-			return r.failCommand(ctx, r.expiryCommand(), k.key, err)
+			return r.handleCommandError(ctx, r.expiryCommand(), k.key, err)
 		case wrongType(refusal):
 			changed = append(changed, k.key)
 		case bitmapTooLarge(refusal):
 			large = append(large, typed{k.key, "bitmap"})
 		case refusal != nil:
-			return r.failCommand(ctx, t.command, k.key, refusal)
+			return r.handleCommandError(ctx, t.command, k.key, refusal)
 		case len(items) == 0: // A collection can't be empty, so the key was just deleted.
 			return r.handleDeleted(ctx, k.key)
 		case k.kind == rdb.ModuleJSON && r.Modules && importer.FitsDocument([]byte(items[0])):
-			return r.load(ctx, k, "", r.jsonValue([]byte(items[0])), expiry)
+			return r.sendToTarget(ctx, k, "", r.jsonValue([]byte(items[0])), expiry)
 		case k.kind == "hash" && r.fieldExpiries != noExpiries && held > 2*batchBytes:
 			large = append(large, k)
 		case k.kind == "hash" && r.fieldExpiries != noExpiries:
@@ -144,9 +144,9 @@ func (r *Reader) readPlain(ctx context.Context, keys []typed) (changed []string,
 		default:
 			v, err := r.encode(t.form, items)
 			if err != nil {
-				return r.failCommand(ctx, t.command, k.key, err)
+				return r.handleCommandError(ctx, t.command, k.key, err)
 			}
-			return r.load(ctx, k, t.as, v, expiry)
+			return r.sendToTarget(ctx, k, t.as, v, expiry)
 		}
 		return nil
 	})
@@ -157,13 +157,13 @@ func (r *Reader) readPlain(ctx context.Context, keys []typed) (changed []string,
 	return append(changed, replaced...), large, err
 }
 
-// readItems reads a reply that is a string, nil, or an array of strings. Unlike Conn.Reply, it takes an array of any length.
+// readItems reads a reply that is a string, nil, or an array of strings. Unlike Conn.ReadReply, it takes an array of any length.
 func readItems(c *importer.Conn) (items []string, err error) {
 	n, array := 1, false
 	if first, err := c.R.Peek(1); err != nil {
 		return nil, err
 	} else if first[0] == '*' {
-		line, err := c.Line()
+		line, err := c.ReadLine()
 		if err != nil {
 			return nil, err
 		}
@@ -173,7 +173,7 @@ func readItems(c *importer.Conn) (items []string, err error) {
 		}
 	}
 	for range n {
-		v, err := c.Reply()
+		v, err := c.ReadReply()
 		if e, replied := errors.AsType[importer.ReplyError](err); replied && array { // The rest of the array stays unread.
 			return nil, unexpected(string(e))
 		}
@@ -189,14 +189,14 @@ func readItems(c *importer.Conn) (items []string, err error) {
 	return items, nil
 }
 
-// readOther reads a value that takes several commands, or reports that it can't be read.
-func (r *Reader) readOther(ctx context.Context, k typed) error {
+// readComplexValue reads a value that takes several commands, or reports that it can't be read.
+func (r *Reader) readComplexValue(ctx context.Context, k typed) error {
 	v, as, err := importer.Value{}, "", errUnreadable
 	switch k.kind {
 	case "stream":
 		v, err = r.readStream(ctx, k.key)
 	case "hash":
-		changed, _, err := r.readPlain(ctx, []typed{k})
+		changed, _, err := r.readSimpleValues(ctx, []typed{k})
 		if len(changed) > 0 {
 			return errChanged
 		}
@@ -212,7 +212,7 @@ func (r *Reader) readOther(ctx context.Context, k typed) error {
 		v = importer.Value{Form: rdb.TypeString, Body: append(rdb.AppendLength(nil, uint64(len(b))), b...)}
 	}
 	if errors.Is(err, errUnreadable) {
-		return r.leaveOut(ctx, Left{Key: k.key, Type: k.kind})
+		return r.skipKey(ctx, Left{Key: k.key, Type: k.kind})
 	}
 	if err != nil {
 		return err
@@ -221,7 +221,7 @@ func (r *Reader) readOther(ctx context.Context, k typed) error {
 	if err != nil {
 		return err
 	}
-	return r.load(ctx, k, as, v, expiry)
+	return r.sendToTarget(ctx, k, as, v, expiry)
 }
 
 func (r *Reader) jsonValue(text []byte) importer.Value {

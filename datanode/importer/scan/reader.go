@@ -92,8 +92,8 @@ func (r *Reader) batchSize(keys []string) int {
 	return most
 }
 
-// probe finds out once what kind of server the source is.
-func (r *Reader) probe(ctx context.Context) error {
+// detectServerKind finds out once what kind of server the source is.
+func (r *Reader) detectServerKind(ctx context.Context) error {
 	if r.probed {
 		return nil
 	}
@@ -112,7 +112,7 @@ func (r *Reader) probe(ctx context.Context) error {
 // Read copies the current values of keys to the target, and deletes from the target the keys that don't exist in the
 // source. It ignores keys that another node of a cluster serves.
 func (r *Reader) Read(ctx context.Context, keys []string) error {
-	if err := r.probe(ctx); err != nil {
+	if err := r.detectServerKind(ctx); err != nil {
 		return err
 	}
 	keys, err := r.dropMalformed(ctx, keys)
@@ -159,13 +159,13 @@ func (r *Reader) readByDump(ctx context.Context, keys []string) error {
 			}
 			if value.Form == rdb.TypeModule {
 				if id := rdb.ModuleOf(value.Body); id.DataType() == 0 || !r.Modules {
-					return r.leaveOut(ctx, Left{Key: key, Type: id.String()})
+					return r.skipKey(ctx, Left{Key: key, Type: id.String()})
 				}
 			}
-			return r.load(ctx, typed{key: key}, "", value, v)
+			return r.sendToTarget(ctx, typed{key: key}, "", value, v)
 		case importer.ReplyError:
 			if !importer.Refused(dump) {
-				return r.failCommand(ctx, "DUMP", key, dump)
+				return r.handleCommandError(ctx, "DUMP", key, dump)
 			}
 		}
 		refused = append(refused, key)
@@ -195,16 +195,16 @@ func openDump(key string, b []byte) (importer.Value, error) {
 	return importer.Value{Key: []byte(key), Valkey: flavour == rdb.Valkey, Form: b[0], Body: b[1:end]}, nil
 }
 
-// load sends a value to the target. expiry is the reply to expiryCommand, which was sent after the value was read. If
+// sendToTarget sends a value to the target. expiry is the reply to expiryCommand, which was sent after the value was read. If
 // the value was converted, the argument as names its new type.
-func (r *Reader) load(ctx context.Context, k typed, as string, v importer.Value, expiry any) error {
+func (r *Reader) sendToTarget(ctx context.Context, k typed, as string, v importer.Value, expiry any) error {
 	if k.kind == "bitmap" && r.bitfields {
 		k.kind, as = mirrored, "string"
 	}
 	at, gone, err := r.parseExpiry(expiry)
 	switch {
 	case err != nil:
-		return r.failCommand(ctx, r.expiryCommand(), k.key, err)
+		return r.handleCommandError(ctx, r.expiryCommand(), k.key, err)
 	case gone:
 		return r.handleDeleted(ctx, k.key)
 	case as != "":
@@ -213,13 +213,13 @@ func (r *Reader) load(ctx context.Context, k typed, as string, v importer.Value,
 		}
 	}
 	r.bytes += len(v.Body)
-	r.noteSize(k.key, len(v.Body))
+	r.recordValueSize(k.key, len(v.Body))
 	v.DB, v.Key, v.ExpireMS = r.DB, []byte(k.key), at
 	return targetError(r.Target.Load(ctx, &v))
 }
 
-// leaveOut reports a key as left out. It also deletes the key from the target, which may have an earlier value.
-func (r *Reader) leaveOut(ctx context.Context, l Left) error {
+// skipKey reports a key as left out. It also deletes the key from the target, which may have an earlier value.
+func (r *Reader) skipKey(ctx context.Context, l Left) error {
 	if err := r.handleDeleted(ctx, l.Key); err != nil {
 		return err
 	}
@@ -265,7 +265,7 @@ func unexpected(v any) error {
 }
 
 func (r *Reader) handleDeleted(ctx context.Context, key string) error {
-	r.noteSize(key, 0)
+	r.recordValueSize(key, 0)
 	return targetError(r.Target.Apply(ctx, false, importer.Command{DB: r.DB, Args: [][]byte{[]byte("DEL"), []byte(key)}}))
 }
 

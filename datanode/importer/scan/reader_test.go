@@ -325,7 +325,7 @@ func TestWalkWhileKeysAreDeleted(t *testing.T) {
 			k.Lines("", lines...)
 			r, visited := scan.Reader{Conn: dial(t, k)}, map[string]bool{}
 			for c := (scan.Cursor{}); !c.Done; {
-				err := r.Next(t.Context(), &c, count, func(page []string) error {
+				err := r.VisitNextPage(t.Context(), &c, count, func(page []string) error {
 					for _, key := range page {
 						visited[key] = true
 					}

@@ -69,8 +69,8 @@ func (t *Tally) Report(target *importer.Target) {
 
 func (l Left) report(target *importer.Target) {
 	if l.As == "" {
-		target.NoteLeftOut(l.Kind(), l.Key)
+		target.ReportSkipped(l.Kind(), l.Key)
 	} else {
-		target.NoteConverted(l.Kind(), l.Key)
+		target.ReportConverted(l.Kind(), l.Key)
 	}
 }

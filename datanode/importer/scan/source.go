@@ -94,7 +94,7 @@ func (s *Source) Run(ctx context.Context) error {
 			return err
 		}
 		if !info.IsKvrocks() || s.hosts != nil { // A standalone IsKvrocks' count includes other namespaces.
-			s.Total.Add(info.Keys())
+			s.Total.Add(info.EstimatedKeyCount())
 		}
 	}
 	s.tallies = make([]Tally, len(s.Targets))
@@ -167,7 +167,7 @@ func (s *Source) checkLibraries(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return extras.Check(s.Left)
+	return extras.CheckLibraries(s.Left)
 }
 
 func (s *Source) readExtras(ctx context.Context) (extras Extras, err error) {
@@ -219,7 +219,7 @@ func (s *Source) Compare(ctx context.Context, c *Comparison) error {
 			i, to, err := s.Route(db)
 			if err == nil && i >= 0 {
 				known := len(c.First)
-				err = n.withDB(ctx, db, func(source *importer.Conn) error { return c.Add(ctx, source, db, s.Targets[i], to) })
+				err = n.withDB(ctx, db, func(source *importer.Conn) error { return c.CompareDatabase(ctx, source, db, s.Targets[i], to) })
 				for k := known; k < len(c.First); k++ {
 					c.First[k].Namespace = i
 				}

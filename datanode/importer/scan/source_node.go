@@ -23,7 +23,7 @@ type node struct {
 	heard      *events            // nil if the server publishes no events
 	streams    map[dbKey]struct{} // stream keys, whose consumer groups can change without an event
 	postponed  map[dbKey]struct{} // large keys that have changed, and are not due yet
-	silent     string             // The result of eventlessWriteFingerprint before the last full pass.
+	silent     string             // The result of eventlessChangeFingerprint before the last full pass.
 	jsonEvents bool               // The events include those of modules.
 	lost       bool               // events were lost since the last full pass began
 }
@@ -133,7 +133,7 @@ func (n *node) reader(db int) (*Reader, error) {
 		return nil, err
 	}
 	if n.readers[db] = nil; i < 0 {
-		n.Targets[0].NoteUnselected("database", strconv.Itoa(db))
+		n.Targets[0].ReportUnselected("database", strconv.Itoa(db))
 		return nil, nil
 	}
 	n.readers[db] = &Reader{Target: &watcher{n.Targets[i], db, n.streams}, DB: to, Modules: n.Targets[i].SupportsModuleTypes(), Now: n.Now, Left: func(l Left) error {
@@ -185,7 +185,7 @@ func (n *node) copyAll(ctx context.Context, prune bool) error {
 	if err != nil {
 		return err
 	}
-	n.silent, n.lost = info.eventlessWriteFingerprint(n.jsonEvents), false
+	n.silent, n.lost = info.eventlessChangeFingerprint(n.jsonEvents), false
 	dbs, err := n.databases(ctx, info)
 	if err != nil {
 		return err
@@ -202,7 +202,7 @@ func (n *node) copyAll(ctx context.Context, prune bool) error {
 		}
 		for c := (Cursor{}); !c.Done; {
 			err := n.withReader(ctx, db, func(r *Reader) error {
-				return r.Next(ctx, &c, batchKeys, func(keys []string) error { return r.Read(ctx, keys) })
+				return r.VisitNextPage(ctx, &c, batchKeys, func(keys []string) error { return r.Read(ctx, keys) })
 			})
 			if err == nil && n.heard != nil && n.heard.pendingCount() > changedMax {
 				_, err = n.copyChanges(ctx, false)
@@ -267,7 +267,7 @@ func (n *node) finalize(ctx context.Context) (done bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	if n.heard != nil && !n.lost && !info.IsReplica() && info.hasCommandStats() && info.eventlessWriteFingerprint(n.jsonEvents) == n.silent {
+	if n.heard != nil && !n.lost && !info.IsReplica() && info.hasCommandStats() && info.eventlessChangeFingerprint(n.jsonEvents) == n.silent {
 		err = n.copyKeys(ctx, maps.Clone(n.streams)) // XACK and XREADGROUP have no events
 	} else {
 		err = n.copyAll(ctx, true)

@@ -94,7 +94,7 @@ func (r *Reader) readStream(ctx context.Context, key string) (v importer.Value, 
 	for _, n := range []uint64{count, last.ms, last.seq, first.ms, first.seq, deleted.ms, deleted.seq, added} {
 		v.Body = rdb.AppendLength(v.Body, n)
 	}
-	groups, err := r.callMaps(ctx, "XINFO", "GROUPS", key)
+	groups, err := r.callMapArray(ctx, "XINFO", "GROUPS", key)
 	if err != nil {
 		return v, err
 	}
@@ -119,8 +119,8 @@ func nameOf(t map[string]any) string {
 	return string(b)
 }
 
-// callMaps sends a command whose reply is an array of tables, each of which alternates names and values.
-func (r *Reader) callMaps(ctx context.Context, words ...string) ([]map[string]any, error) {
+// callMapArray sends a command whose reply is an array of tables, each of which alternates names and values.
+func (r *Reader) callMapArray(ctx context.Context, words ...string) ([]map[string]any, error) {
 	list, err := r.callArray(ctx, words...)
 	if err != nil {
 		return nil, err

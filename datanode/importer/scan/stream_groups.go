@@ -19,7 +19,7 @@ import (
 func (r *Reader) readConsumers(ctx context.Context, key string, groups []map[string]any) (map[string][]map[string]any, error) {
 	byGroup, later := map[string][]map[string]any{}, 0
 	for _, g := range slices.Backward(groups) {
-		list, err := r.callMaps(ctx, "XINFO", "CONSUMERS", key, nameOf(g))
+		list, err := r.callMapArray(ctx, "XINFO", "CONSUMERS", key, nameOf(g))
 		if err != nil {
 			return nil, err
 		}

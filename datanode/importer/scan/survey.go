@@ -12,7 +12,7 @@ import (
 func (r *Reader) FindUnsupportedKeys(ctx context.Context, c *Cursor) error {
 	r.Target, r.surveying = discard{}, true
 	for !c.Done {
-		if err := r.Next(ctx, c, batchKeys, func(keys []string) error { return r.Read(ctx, keys) }); err != nil {
+		if err := r.VisitNextPage(ctx, c, batchKeys, func(keys []string) error { return r.Read(ctx, keys) }); err != nil {
 			return err
 		}
 	}

@@ -21,11 +21,11 @@ var (
 	errReconnect = errors.New("the connection is unusable after a malformed reply")
 )
 
-// fail handles an error from reading a key. It returns nil if the reader can go on with the next key.
+// handleKeyError handles an error from reading a key. It returns nil if the reader can go on with the next key.
 //
 // If the error concerns only this key, the key is left out. After a malformed reply, the following replies can't be trusted
 // either. The key is then recorded in r.garbled, and is left out when the read is repeated on a new connection.
-func (r *Reader) fail(ctx context.Context, key string, err error) error {
+func (r *Reader) handleKeyError(ctx context.Context, key string, err error) error {
 	_, fromTarget := errors.AsType[*TargetError](err)
 	switch {
 	case err == nil, fromTarget, errors.Is(err, errReconnect):
@@ -40,14 +40,14 @@ func (r *Reader) fail(ctx context.Context, key string, err error) error {
 		r.garbled[dbKey{r.DB, key}] = err.Error()
 		return fmt.Errorf("key %.100q: %w: %w", key, errReconnect, err)
 	case errors.Is(err, errChanged), importer.Refused(err) && !wholeServer(err):
-		return r.leaveOut(ctx, Left{Key: key, Type: unreadableKey, Reason: err.Error()})
+		return r.skipKey(ctx, Left{Key: key, Type: unreadableKey, Reason: err.Error()})
 	}
 	return fmt.Errorf("key %.100q: %w", key, err)
 }
 
-// failCommand is like fail, for an error of the named command. A nil error is not allowed.
-func (r *Reader) failCommand(ctx context.Context, command, key string, err error) error {
-	return r.fail(ctx, key, fmt.Errorf("%s: %w", command, err))
+// handleCommandError is like handleKeyError, for an error of the named command. A nil error is not allowed.
+func (r *Reader) handleCommandError(ctx context.Context, command, key string, err error) error {
+	return r.handleKeyError(ctx, key, fmt.Errorf("%s: %w", command, err))
 }
 
 // wholeServer reports whether an error reply concerns the server or the connection rather than a key.
@@ -63,7 +63,7 @@ func (r *Reader) dropMalformed(ctx context.Context, keys []string) (others []str
 	for _, key := range keys {
 		if reason, garbled := r.garbled[dbKey{r.DB, key}]; !garbled {
 			others = append(others, key)
-		} else if err := r.leaveOut(ctx, Left{Key: key, Type: unreadableKey, Reason: reason}); err != nil {
+		} else if err := r.skipKey(ctx, Left{Key: key, Type: unreadableKey, Reason: reason}); err != nil {
 			return nil, err
 		}
 	}
@@ -75,7 +75,7 @@ func (r *Reader) pipelineKeys(ctx context.Context, commands [][]string, fn func(
 	return pipeline(ctx, r.Conn, commands, func(i int) error {
 		v, err := reply(r.Conn)
 		if err != nil {
-			return r.failCommand(ctx, commands[i][0], commands[i][1], err)
+			return r.handleCommandError(ctx, commands[i][0], commands[i][1], err)
 		}
 		return fn(i, v)
 	})

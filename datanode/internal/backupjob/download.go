@@ -157,7 +157,7 @@ func (f *Fetch) downloadAndRollForward(ctx context.Context, repo *backup.Repo, b
 	}
 	// The cluster may still be uploading, so the metadata is listed twice. The listing before the log is read only
 	// describes entries that the read will find. The listing afterwards has all views that those entries need.
-	before, err := repo.Metadata(ctx, b.Made.UnixMilli())
+	before, err := repo.ListMetadataSeries(ctx, b.Made.UnixMilli())
 	if err != nil {
 		return got, err
 	}
@@ -185,7 +185,7 @@ func (f *Fetch) downloadAndRollForward(ctx context.Context, repo *backup.Repo, b
 	options, release := offline.Options()
 	defer release()
 	err = save.Advance(ctx, vfs.Default, dir, options(dir), read, toMS, func(r save.Replayed) (*tenant.View, time.Time, error) {
-		series, err := repo.Metadata(ctx, got.Made.UnixMilli())
+		series, err := repo.ListMetadataSeries(ctx, got.Made.UnixMilli())
 		if err != nil {
 			return nil, time.Time{}, err
 		}

@@ -37,14 +37,14 @@ func (b *Scheduler) shipLog(ctx context.Context) {
 			continue
 		}
 		if w == nil {
-			repo, err := b.open(s)
+			repo, err := b.openRepo(s)
 			if err == nil {
-				err = b.checkDestination(ctx, repo, s)
+				err = b.checkDestinationOwner(ctx, repo, s)
 			}
 			if err != nil {
 				b.recordLogUploadError(s.Place, err)
 				// Full backups wait for the log upload to start. Let them run, so that they report the error too.
-				b.update(func(*atollpb.BackupState) { b.logSchedule = s })
+				b.updateState(func(*atollpb.BackupState) { b.logSchedule = s })
 				next = time.Now().Add(min(b.cfg.LogEvery, destinationRetry))
 				continue
 			}
@@ -58,7 +58,7 @@ func (b *Scheduler) shipLog(ctx context.Context) {
 		if err != nil {
 			b.recordLogUploadError(s.Place, err)
 		}
-		b.update(func(state *atollpb.BackupState) {
+		b.updateState(func(state *atollpb.BackupState) {
 			if gap { // Point-in-time restore can't cross a gap in the archived log, so request a new backup.
 				b.requests++
 			}
@@ -105,8 +105,8 @@ func (w *logWriter) step(ctx context.Context) (gap bool, err error) {
 	if err := w.rows.SyncLog(); err != nil {
 		return false, err
 	}
-	viewsErr := w.storeViews(ctx, end)
-	gap, err = w.entries.Step(ctx)
+	viewsErr := w.uploadViews(ctx, end)
+	gap, err = w.entries.UploadNewEntries(ctx)
 	if err == nil && w.entries.BehindArchive() && w.rows.Role() == store.Primary {
 		err = errLogAhead
 	}
@@ -123,7 +123,7 @@ func (w *logWriter) logEnd() backup.LogEnd {
 	return backup.LogEnd{Index: log.Last, Epoch: log.LastEpoch, AtMS: max(at.UnixMilli(), 0)}
 }
 
-func (w *logWriter) storeViews(ctx context.Context, end backup.LogEnd) (err error) {
+func (w *logWriter) uploadViews(ctx context.Context, end backup.LogEnd) (err error) {
 	if w.series == nil || w.series.Full() {
 		w.revision = 0
 	}

@@ -36,7 +36,7 @@ func (s *viewSearch) done() bool {
 	return s.view.Revision() >= s.need && (s.knownMS >= s.atMS || s.later)
 }
 
-func (s *viewSearch) knownUntil(ms int64) {
+func (s *viewSearch) advanceKnownTime(ms int64) {
 	if !s.later {
 		s.knownMS = max(s.knownMS, min(ms, s.atMS))
 	}
@@ -77,7 +77,7 @@ func (s *viewSearch) read(ctx context.Context, series backup.Series) error {
 			// directory is replaced by an older copy, revisions and namespace ids are reused for other tenants.
 			if first && s.knownMS < series.StartMS && series.StartMS <= s.atMS {
 				s.view = v
-				s.knownUntil(series.StartMS)
+				s.advanceKnownTime(series.StartMS)
 			}
 			if !s.consider(steps[i], v) {
 				return nil
@@ -88,7 +88,7 @@ func (s *viewSearch) read(ctx context.Context, series backup.Series) error {
 		}
 	}
 	if v != nil && v.Revision() >= s.view.Revision() {
-		s.knownUntil(series.UntilMS)
+		s.advanceKnownTime(series.UntilMS)
 	}
 	return series.Missing
 }
@@ -101,10 +101,10 @@ func (s *viewSearch) consider(step tenant.Step, v *tenant.View) bool {
 	}
 	if step.AtMS <= s.atMS {
 		s.view = v
-		s.knownUntil(step.AtMS)
+		s.advanceKnownTime(step.AtMS)
 		return true
 	}
-	s.knownUntil(step.SinceMS)
+	s.advanceKnownTime(step.SinceMS)
 	if s.done() {
 		return false
 	}

@@ -75,7 +75,7 @@ func TestViewAtPointInTime(t *testing.T) {
 				must(err)
 				must(repo.NewSeries(s.steps[0].atMS).Append(t.Context(), data, s.untilMS, backup.LogEnd{}))
 			}
-			list, err := repo.Metadata(t.Context(), 100)
+			list, err := repo.ListMetadataSeries(t.Context(), 100)
 			must(err)
 			search := viewSearch{repo: repo, atMS: 500, need: c.need, view: base.step(t).Changes[0].View(), knownMS: 100}
 			must(search.run(t.Context(), list))

@@ -29,7 +29,7 @@ func (f *Fetch) compareWithGroups(ctx context.Context, s *viewSearch, toMS int64
 	}
 	var unknown []string
 	for n := range newest.view.Namespaces() {
-		if n.Owner() == own && n.Placement.GetPlacedBy() == 0 && s.view.Namespace(n.ID) == nil {
+		if n.OwnerGroupID() == own && n.Placement.GetPlacedBy() == 0 && s.view.Namespace(n.ID) == nil {
 			unknown = append(unknown, n.Name)
 		}
 	}
@@ -93,7 +93,7 @@ func (s *viewSearch) runFromBackup(ctx context.Context) error {
 			s.view, s.knownMS = view, b.Made.UnixMilli()
 		}
 	}
-	series, err := s.repo.Metadata(ctx, s.knownMS)
+	series, err := s.repo.ListMetadataSeries(ctx, s.knownMS)
 	if err != nil {
 		return err
 	}

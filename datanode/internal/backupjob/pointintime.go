@@ -19,7 +19,7 @@ func (b *Scheduler) backupBefore(ctx context.Context, group uint32, at time.Time
 		return nil, found, nil
 	}
 	if group == b.node.Member.GroupID() {
-		repo, err = b.open(schedule)
+		repo, err = b.openRepo(schedule)
 	} else if repo, err = openRepo(b.cfg, schedule.Place, group); err == nil {
 		repo.Cluster = b.node.Identity.ClusterID()
 	}
@@ -72,7 +72,7 @@ func (b *Scheduler) FetchPointInTime(ctx context.Context, group uint32, at time.
 		var pointInTime *save.PointInTime
 		if pointInTime, err = b.node.Member.PointInTimeFromBackup(ctx, repo.Read, at); err == nil {
 			if group != b.node.Member.GroupID() {
-				pointInTime.MarkOtherGroup()
+				pointInTime.MarkFromOtherGroup()
 			}
 			return pointInTime, nil
 		}

@@ -25,7 +25,7 @@ func (b *Scheduler) Handle(ctx context.Context, r *atollpb.BackupsRequest) (*ato
 		return nil, err
 	}
 	if r.Place != "" {
-		return b.tryDestination(ctx, r)
+		return b.handleDestinationRequest(ctx, r)
 	}
 	out := &atollpb.BackupsResponse{AskedMs: time.Now().UnixMilli()}
 	if r.Op == atollpb.BackupsOp_BACKUPS_OP_TEND || r.Op == atollpb.BackupsOp_BACKUPS_OP_RUN {
@@ -68,16 +68,16 @@ func (b *Scheduler) handleBackupRequest(ctx context.Context, r *atollpb.BackupsR
 	if schedule == nil {
 		return errNoSchedule
 	}
-	repo, err := b.open(schedule)
+	repo, err := b.openRepo(schedule)
 	if err != nil {
 		return status.Error(codes.FailedPrecondition, err.Error())
 	}
 	if r.Op == atollpb.BackupsOp_BACKUPS_OP_RUN {
-		if err := b.checkDestination(ctx, repo, schedule); err != nil {
+		if err := b.checkDestinationOwner(ctx, repo, schedule); err != nil {
 			return asStatus(err)
 		}
 		b.node.Log.Info("a backup was asked for", "token", r.TokenId)
-		b.update(func(s *atollpb.BackupState) { b.requests, s.Error, s.ErrorMs = b.requests+1, "", 0 })
+		b.updateState(func(s *atollpb.BackupState) { b.requests, s.Error, s.ErrorMs = b.requests+1, "", 0 })
 		return nil
 	}
 	if r.Op == atollpb.BackupsOp_BACKUPS_OP_LIST {

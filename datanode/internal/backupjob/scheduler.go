@@ -102,9 +102,9 @@ func (b *Scheduler) schedule() *atollpb.BackupSchedule {
 	return nil
 }
 
-// open returns the repository at the schedule's backup destination. Opening a new destination resets the reported
+// openRepo returns the repository at the schedule's backup destination. Opening a new destination resets the reported
 // state.
-func (b *Scheduler) open(s *atollpb.BackupSchedule) (*backup.Repo, error) {
+func (b *Scheduler) openRepo(s *atollpb.BackupSchedule) (*backup.Repo, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.repo != nil && b.destination == s.Place {
@@ -121,15 +121,15 @@ func (b *Scheduler) open(s *atollpb.BackupSchedule) (*backup.Repo, error) {
 	return b.repo, nil
 }
 
-func (b *Scheduler) update(f func(s *atollpb.BackupState)) {
+func (b *Scheduler) updateState(f func(s *atollpb.BackupState)) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	f(b.state)
 }
 
-// updateFor is like update, but does nothing if another destination has been opened since repo.
-func (b *Scheduler) updateFor(repo *backup.Repo, f func(s *atollpb.BackupState)) {
-	b.update(func(s *atollpb.BackupState) {
+// updateStateFor is like updateState, but does nothing if another destination has been opened since repo.
+func (b *Scheduler) updateStateFor(repo *backup.Repo, f func(s *atollpb.BackupState)) {
+	b.updateState(func(s *atollpb.BackupState) {
 		if b.repo == repo {
 			f(s)
 		}
@@ -140,7 +140,7 @@ func (b *Scheduler) updateFor(repo *backup.Repo, f func(s *atollpb.BackupState))
 // the meantime.
 func (b *Scheduler) reportFailure(destination, what string, err error) {
 	b.node.Log.Error(what, "err", err)
-	b.update(func(s *atollpb.BackupState) {
+	b.updateState(func(s *atollpb.BackupState) {
 		if destination == b.schedule().GetPlace() {
 			s.Error, s.ErrorMs = backupErrorText(err), time.Now().UnixMilli()
 		}
@@ -219,7 +219,7 @@ func (b *Scheduler) makeBackups(ctx context.Context) {
 			backoff.Reset()
 			next = time.Now().Add(min(time.Until(made.Add(time.Duration(s.EveryMs)*time.Millisecond)), time.Minute))
 		}
-		b.update(func(*atollpb.BackupState) { b.requestsServed = requests })
+		b.updateState(func(*atollpb.BackupState) { b.requestsServed = requests })
 	}
 }
 
@@ -233,14 +233,14 @@ func preempted(err error) bool {
 // records that backup's time in the reported state. Backups dated in the future are ignored, or else setting the clock
 // back would delay the next backup.
 func (b *Scheduler) newestBackup(ctx context.Context, repo *backup.Repo, s *atollpb.BackupSchedule) (backup.Backup, error) {
-	if err := b.checkDestination(ctx, repo, s); err != nil {
+	if err := b.checkDestinationOwner(ctx, repo, s); err != nil {
 		return backup.Backup{}, err
 	}
 	last, ok, err := newestBefore(ctx, repo, time.Now())
 	if err != nil {
 		return last, err
 	}
-	b.updateFor(repo, func(state *atollpb.BackupState) {
+	b.updateStateFor(repo, func(state *atollpb.BackupState) {
 		if state.LastMs = 0; ok {
 			state.LastMs = last.Made.UnixMilli()
 		}
@@ -251,7 +251,7 @@ func (b *Scheduler) newestBackup(ctx context.Context, repo *backup.Repo, s *atol
 // backupIfDue makes a backup if one was requested, or if the newest backup is too old or has another encryption key. It
 // then prunes old backups. It returns the time of the newest backup.
 func (b *Scheduler) backupIfDue(ctx context.Context, s *atollpb.BackupSchedule, asked bool) (made time.Time, err error) {
-	repo, err := b.open(s)
+	repo, err := b.openRepo(s)
 	if err != nil {
 		return made, err
 	}
@@ -277,7 +277,7 @@ func (b *Scheduler) backupIfDue(ctx context.Context, s *atollpb.BackupSchedule, 
 	if last, err = b.backup(ctx, repo, p); err != nil {
 		return made, err
 	}
-	b.updateFor(repo, func(state *atollpb.BackupState) {
+	b.updateStateFor(repo, func(state *atollpb.BackupState) {
 		state.LastMs, state.Error, state.ErrorMs = last.Made.UnixMilli(), "", 0
 	})
 	repo.Incarnations = nil
@@ -292,7 +292,7 @@ func (b *Scheduler) backupIfDue(ctx context.Context, s *atollpb.BackupSchedule, 
 	if err != nil && ctx.Err() == nil {
 		pruneError = backupErrorText(err)
 	}
-	b.updateFor(repo, func(state *atollpb.BackupState) { state.PruneError = pruneError })
+	b.updateStateFor(repo, func(state *atollpb.BackupState) { state.PruneError = pruneError })
 	if pruneError != "" {
 		b.reportFailure(s.Place, "can't prune old backups", err)
 	}

@@ -87,7 +87,7 @@ func TestBackupRequestedDuringBackup(t *testing.T) {
 	b := newScheduler(t)
 	s := &atollpb.BackupSchedule{Place: t.TempDir(), EveryMs: 3_600_000, KeepLast: 10}
 	setCluster(t, b.node.Views, func(cluster *atollpb.ClusterInfo) { cluster.Backups = s })
-	repo, err := b.open(s)
+	repo, err := b.openRepo(s)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -138,11 +138,11 @@ func TestVerify(t *testing.T) {
 func TestLogErrorOutlastsBackup(t *testing.T) {
 	b := newScheduler(t)
 	b.recordLogUploadError("", io.ErrShortWrite)
-	b.update(func(s *atollpb.BackupState) { s.LastMs, s.Error = time.Now().UnixMilli(), "" })
+	b.updateState(func(s *atollpb.BackupState) { s.LastMs, s.Error = time.Now().UnixMilli(), "" })
 	if got := b.State().GetError(); !strings.Contains(got, "store the log: short write") {
 		t.Errorf("after a backup the error is %q", got)
 	}
-	b.update(func(s *atollpb.BackupState) { s.LogMs = b.logErrorMs + 1 })
+	b.updateState(func(s *atollpb.BackupState) { s.LogMs = b.logErrorMs + 1 })
 	if got := b.State().GetError(); got != "" {
 		t.Errorf("after the log was stored the error is %q", got)
 	}
@@ -163,7 +163,7 @@ func TestRescheduleAtSameDestination(t *testing.T) {
 		time.Sleep(time.Millisecond)
 	}
 
-	if _, err := b.tryDestination(t.Context(), &atollpb.BackupsRequest{Op: atollpb.BackupsOp_BACKUPS_OP_CLAIM, Place: s.Place}); err != nil {
+	if _, err := b.handleDestinationRequest(t.Context(), &atollpb.BackupsRequest{Op: atollpb.BackupsOp_BACKUPS_OP_CLAIM, Place: s.Place}); err != nil {
 		t.Fatal(err)
 	}
 	setCluster(t, b.node.Views, func(cluster *atollpb.ClusterInfo) { cluster.Backups.SetMs = 2 })
@@ -183,10 +183,10 @@ func TestFormerDestinationIsNotReported(t *testing.T) {
 	b := newScheduler(t)
 	s := &atollpb.BackupSchedule{Place: t.TempDir()}
 	setCluster(t, b.node.Views, func(cluster *atollpb.ClusterInfo) { cluster.Backups = s })
-	if _, err := b.open(s); err != nil {
+	if _, err := b.openRepo(s); err != nil {
 		t.Fatal(err)
 	}
-	b.update(func(s *atollpb.BackupState) { s.LastMs, s.LogMs = 1, 1 })
+	b.updateState(func(s *atollpb.BackupState) { s.LastMs, s.LogMs = 1, 1 })
 	if got := b.State(); got.GetLastMs() != 1 {
 		t.Errorf("at the same destination the state is %v", got)
 	}
@@ -201,7 +201,7 @@ func TestDestinationChangesDuringBackup(t *testing.T) {
 	b := newScheduler(t)
 	s := &atollpb.BackupSchedule{Place: t.TempDir(), EveryMs: 3_600_000, KeepLast: 10}
 	setCluster(t, b.node.Views, func(cluster *atollpb.ClusterInfo) { cluster.Backups = s })
-	repo, err := b.open(s)
+	repo, err := b.openRepo(s)
 	if err == nil {
 		err = repo.Claim(t.Context(), repo.Cluster)
 	}
@@ -211,7 +211,7 @@ func TestDestinationChangesDuringBackup(t *testing.T) {
 	repo.Storage = watchedStorage{repo.Storage, sync.OnceFunc(func() {
 		next := &atollpb.BackupSchedule{Place: t.TempDir()}
 		setCluster(t, b.node.Views, func(cluster *atollpb.ClusterInfo) { cluster.Backups = next })
-		if _, err := b.open(next); err != nil {
+		if _, err := b.openRepo(next); err != nil {
 			t.Error(err)
 		}
 	})}
@@ -230,9 +230,9 @@ func TestLateClaim(t *testing.T) {
 	}{{2, 0, nil}, {2, time.Hour, backup.ErrUnclaimed}, {3, 0, backup.ErrUnclaimed}} {
 		s := &atollpb.BackupSchedule{Place: t.TempDir(), SetMs: time.Now().Add(-c.age).UnixMilli()}
 		setCluster(t, b.node.Views, func(cluster *atollpb.ClusterInfo) { cluster.FormatVersion, cluster.Backups = c.format, s })
-		repo, err := b.open(s)
+		repo, err := b.openRepo(s)
 		if err == nil {
-			err = b.checkDestination(t.Context(), repo, s)
+			err = b.checkDestinationOwner(t.Context(), repo, s)
 		}
 		if !errors.Is(err, c.want) {
 			t.Errorf("%+v: %v", c, err)

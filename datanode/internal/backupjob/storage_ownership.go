@@ -24,9 +24,9 @@ const (
 	lateClaimFor = 5 * time.Minute
 )
 
-// tryDestination handles a request about a backup destination that is not in the schedule yet. It tests access to the
+// handleDestinationRequest handles a request about a backup destination that is not in the schedule yet. It tests access to the
 // destination, marks the destination as this cluster's, or removes that mark.
-func (b *Scheduler) tryDestination(ctx context.Context, r *atollpb.BackupsRequest) (*atollpb.BackupsResponse, error) {
+func (b *Scheduler) handleDestinationRequest(ctx context.Context, r *atollpb.BackupsRequest) (*atollpb.BackupsResponse, error) {
 	group := b.node.Member.GroupID()
 	if r.Op != atollpb.BackupsOp_BACKUPS_OP_PROBE { // A claim must look for another cluster's backups in the root.
 		group = placement.FirstGroup
@@ -56,13 +56,13 @@ func (b *Scheduler) tryDestination(ctx context.Context, r *atollpb.BackupsReques
 	return out, nil
 }
 
-// checkDestination returns nil if the schedule's backup destination is marked as this cluster's, so that this node may
+// checkDestinationOwner returns nil if the schedule's backup destination is marked as this cluster's, so that this node may
 // write to it.
-func (b *Scheduler) checkDestination(ctx context.Context, repo *backup.Repo, s *atollpb.BackupSchedule) error {
-	err := repo.Check(ctx)
+func (b *Scheduler) checkDestinationOwner(ctx context.Context, repo *backup.Repo, s *atollpb.BackupSchedule) error {
+	err := repo.CheckMayWrite(ctx)
 	if errors.Is(err, backup.ErrUnclaimed) && b.mayClaim(s) {
 		if err = repo.Claim(ctx, repo.Cluster); err == nil {
-			err = repo.Check(ctx)
+			err = repo.CheckMayWrite(ctx)
 		}
 	}
 	return withDestination(s.Place, err)

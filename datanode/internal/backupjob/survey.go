@@ -80,7 +80,7 @@ func (f *Fetch) planGroup(ctx context.Context, group uint32, toMS int64) (Archiv
 		return Archive{}, err
 	}
 	last, untilMS := b.Index, b.Made.UnixMilli()
-	series, err := repo.Metadata(ctx, untilMS)
+	series, err := repo.ListMetadataSeries(ctx, untilMS)
 	for _, s := range spans {
 		if s.First <= b.Index+1 && s.Last > b.Index {
 			last, untilMS = s.Last, max(untilMS, s.ToMS)

@@ -42,7 +42,7 @@ func (b *Scheduler) startVerification(repo *backup.Repo, destination string, of 
 	v := &b.verification
 	v.Lock()
 	defer v.Unlock()
-	switch err := v.Ready(); {
+	switch err := v.CheckReady(); {
 	case errors.Is(err, job.ErrClosed):
 		return status.Error(codes.Unavailable, "the node is shutting down")
 	case err != nil && v.running != of.Name:

@@ -122,9 +122,9 @@ func (a *Account) Release(n int) {
 	a.node.all.used -= n
 }
 
-// Retain takes n bytes that outlive a command, or returns an *Error and takes nothing. After an error, a cache should
+// ChargeRetained takes n bytes that outlive a command, or returns an *Error and takes nothing. After an error, a cache should
 // evict entries and retry.
-func (a *Account) Retain(n int) error {
+func (a *Account) ChargeRetained(n int) error {
 	if a == nil {
 		return nil
 	}
@@ -141,7 +141,7 @@ func (a *Account) Retain(n int) error {
 	return nil
 }
 
-// ReleaseRetained returns n bytes that Retain has taken.
+// ReleaseRetained returns n bytes that ChargeRetained has taken.
 func (a *Account) ReleaseRetained(n int) {
 	if a == nil || n == 0 {
 		return
@@ -153,7 +153,7 @@ func (a *Account) ReleaseRetained(n int) {
 	a.node.retained.used -= n
 }
 
-// Used returns how many bytes the namespace holds, from both Charge and Retain.
+// Used returns how many bytes the namespace holds, from both Charge and ChargeRetained.
 func (a *Account) Used() int {
 	if a == nil {
 		return 0

@@ -49,9 +49,9 @@ func TestShares(t *testing.T) {
 func TestCachesLeaveRoomForCommands(t *testing.T) {
 	node := budget.New(64 * mib)
 	first := node.NewAccount()
-	retained := take(first.Retain)
+	retained := take(first.ChargeRetained)
 	for range 100 {
-		take(node.NewAccount().Retain)
+		take(node.NewAccount().ChargeRetained)
 	}
 	if retained != 12*mib || node.Used() != 16*mib {
 		t.Errorf("one namespace retains %d bytes, and all %d", retained, node.Used())
@@ -59,7 +59,7 @@ func TestCachesLeaveRoomForCommands(t *testing.T) {
 	if got := take(first.Charge); got != 36*mib {
 		t.Errorf("its commands get %d bytes", got)
 	}
-	if first.ReleaseRetained(retained); first.Retain(retained/2) != nil {
+	if first.ReleaseRetained(retained); first.ChargeRetained(retained/2) != nil {
 		t.Error("what was dropped can't be retained again")
 	}
 }

@@ -42,9 +42,9 @@ func (p *Pool) Limit() int64 { return p.limit }
 // Used returns the bytes that the trackers hold.
 func (p *Pool) Used() int64 { return p.used.Load() }
 
-// Divide sets the share from the results of BytesNeeded for all trackers, and reorders needs. Trackers adapt
+// RecomputeShare sets the share from the results of BytesNeeded for all trackers, and reorders needs. Trackers adapt
 // to it in Resize.
-func (p *Pool) Divide(needs []int64) {
+func (p *Pool) RecomputeShare(needs []int64) {
 	slices.Sort(needs)
 	left, share := p.limit, p.limit
 	for i, need := range needs {

@@ -16,12 +16,12 @@ const (
 	newShare = 32
 	// Counters are halved whenever the number of evictions reaches ageingTurns times the number of keys.
 	ageingTurns = 4
-	// ExactKeys is the number of keys up to which Select compares all of them, and returns exactly the coldest.
+	// ExactKeys is the number of keys up to which SelectVictims compares all of them, and returns exactly the coldest.
 	ExactKeys = 256
 
 	sampleSize     = 256
-	namesRetainMax = 64 << 10 // The most bytes for names that Victims keeps for the next call of Select.
-	// candidatesMax bounds the work of one call of Select.
+	namesRetainMax = 64 << 10 // The most bytes for names that Victims keeps for the next call of SelectVictims.
+	// candidatesMax bounds the work of one call of SelectVictims.
 	candidatesMax = 4096
 	// rotateMax is how many candidates are examined while the queue is locked, which delays the writers of new keys.
 	rotateMax = 64
@@ -42,19 +42,19 @@ type Cursor interface {
 	Rewind()
 }
 
-// Victim is a key that Select has chosen.
+// Victim is a key that SelectVictims has chosen.
 type Victim struct {
 	Key
-	// Evicted is set by the caller of Select if it has deleted the key.
+	// Evicted is set by the caller of SelectVictims if it has deleted the key.
 	Evicted bool
-	// Gone is set by the caller of Select if the key no longer exists, or may no longer be evicted.
+	// Gone is set by the caller of SelectVictims if the key no longer exists, or may no longer be evicted.
 	Gone bool
 
 	seen record
 	rank uint64
 }
 
-// Victims is the result of Select. It can be reused, which overwrites the names.
+// Victims is the result of SelectVictims. It can be reused, which overwrites the names.
 type Victims struct {
 	List  []Victim
 	names []byte
@@ -67,7 +67,7 @@ func (v *Victims) add(k Key, seen record, rank uint64) {
 	v.List = append(v.List, Victim{Key: k, seen: seen, rank: rank})
 }
 
-// selection is the state that Select keeps between calls.
+// selection is the state that SelectVictims keeps between calls.
 type selection struct {
 	passKeys, passBytes int64 // The keys that the cursor has yielded in this pass, and the length of their names.
 	fruitless           int64 // Candidates since the last victim.
@@ -77,7 +77,7 @@ type selection struct {
 	sparesLeft int
 }
 
-// search is the state of one call of Select.
+// search is the state of one call of SelectVictims.
 type search struct {
 	ranking
 	tab       *table
@@ -90,9 +90,9 @@ type search struct {
 	examined  int
 }
 
-// Select fills v with up to want victims. keys is the number of keys that the policy may evict. The work is bounded, so
+// SelectVictims fills v with up to want victims. keys is the number of keys that the policy may evict. The work is bounded, so
 // v may stay empty, and the next call then continues the search. EndSelection must follow.
-func (t *Tracker) Select(v *Victims, c Cursor, want int, keys int64) {
+func (t *Tracker) SelectVictims(v *Victims, c Cursor, want int, keys int64) {
 	if v.List, v.names = v.List[:0], v.names[:0]; cap(v.names) > namesRetainMax {
 		v.names = nil
 	}
@@ -283,20 +283,20 @@ func (t *Tracker) searchStore(s *search, c Cursor, keys int64) {
 	}
 }
 
-// SelectsInMemory reports whether Select finds its candidates in memory, without the cursor.
+// SelectsInMemory reports whether SelectVictims finds its candidates in memory, without the cursor.
 func (t *Tracker) SelectsInMemory() bool {
 	_, _, complete := t.names.status()
 	return complete
 }
 
-// UnusedSinceSelect reports whether a victim has had no access since Select chose it.
+// UnusedSinceSelect reports whether a victim has had no access since SelectVictims chose it.
 func (t *Tracker) UnusedSinceSelect(v *Victim) bool {
 	_, r := t.table.Load().find(v.Hash)
 	return t.policy.Order == TTL || r == v.seen || r.state() <= gone
 }
 
 // EndSelection ends a selection. Victims that the caller has marked neither Evicted nor Gone become candidates again. keys is
-// the number that was passed to Select. If committed is false, the deletions have failed.
+// the number that was passed to SelectVictims. If committed is false, the deletions have failed.
 func (t *Tracker) EndSelection(v *Victims, keys int64, committed bool) {
 	for i := range v.List {
 		switch k := &v.List[i]; {

@@ -76,7 +76,7 @@ func (c *simulatedCache) request(i int) (hit bool) {
 func (c *simulatedCache) shrinkTo(keys int) {
 	for c.keys > keys {
 		before := int64(c.keys)
-		c.Select(&c.victims, c, c.keys-keys, before)
+		c.SelectVictims(&c.victims, c, c.keys-keys, before)
 		for i := range c.victims.List {
 			v := &c.victims.List[i]
 			at := binary.BigEndian.Uint32(v.Name)

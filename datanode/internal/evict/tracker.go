@@ -29,7 +29,7 @@ type Key struct {
 	Name []byte
 }
 
-// Tracker records the accesses to one namespace's keys. Only one goroutine at a time may call Select, EndSelection and
+// Tracker records the accesses to one namespace's keys. Only one goroutine at a time may call SelectVictims, EndSelection and
 // Resize. All other methods are safe for concurrent use.
 type Tracker struct {
 	policy    Policy
@@ -134,8 +134,8 @@ func (t *Tracker) Remove(hash uint64, evicted bool) {
 // InvalidateQueue must be called when keys have appeared without a call of Add.
 func (t *Tracker) InvalidateQueue() { t.names.drop() }
 
-// Idle returns the seconds since a key's last access. Without a record, that is the age of the tracker.
-func (t *Tracker) Idle(hash uint64, nowMS int64) int64 {
+// IdleSeconds returns the seconds since a key's last access. Without a record, that is the age of the tracker.
+func (t *Tracker) IdleSeconds(hash uint64, nowMS int64) int64 {
 	stamp := t.stampOf(t.createdMS)
 	if _, r := t.table.Load().find(hash); r.state() > gone {
 		stamp = r.stamp()
@@ -152,8 +152,8 @@ func (t *Tracker) Frequency(hash uint64) int64 {
 	return 0
 }
 
-// SetIdle sets a key's last access to the given number of seconds ago, at most a year.
-func (t *Tracker) SetIdle(hash uint64, expires bool, seconds, nowMS int64) {
+// SetIdleSeconds sets a key's last access to the given number of seconds ago, at most a year.
+func (t *Tracker) SetIdleSeconds(hash uint64, expires bool, seconds, nowMS int64) {
 	t.put(hash, expires, t.stampOf(nowMS-min(seconds, historyMS/1000)*1000), 0)
 }
 

@@ -98,7 +98,7 @@ func TestPoolIsSharedFairly(t *testing.T) {
 			for i, tracker := range trackers {
 				needs = append(needs, tracker.BytesNeeded(keysOf(i)))
 			}
-			pool.Divide(needs)
+			pool.RecomputeShare(needs)
 			for i, tracker := range trackers {
 				tracker.Resize(keysOf(i))
 			}

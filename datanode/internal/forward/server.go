@@ -29,10 +29,10 @@ func NewServer(c Config, executor *command.Executor) *Server {
 // than the replica's timeout for a probe.
 const viewWait = 2 * time.Second
 
-// awaitReplicaView waits until this primary's view has reached the revision of the replica's view. That may never
+// catchUpToReplicaView waits until this primary's view has reached the revision of the replica's view. That may never
 // happen while the primary is cut off from the metadata service. On timeout it returns the reason to refuse the
 // command.
-func (s *Server) awaitReplicaView(ctx context.Context, revision uint64) (refused string) {
+func (s *Server) catchUpToReplicaView(ctx context.Context, revision uint64) (refused string) {
 	if v := s.cfg.Views.Current(); v != nil && v.Revision() >= revision {
 		return ""
 	}
@@ -65,7 +65,7 @@ func (s *Server) Forward(stream atollpb.Replication_ForwardServer) error {
 			refused = ""
 		}
 		if refused == "" {
-			refused = s.awaitReplicaView(stream.Context(), r.GetMinRevision())
+			refused = s.catchUpToReplicaView(stream.Context(), r.GetMinRevision())
 		}
 		reply, previous := command.ForwardReply{Refused: refused}, release
 		release = func() {}
@@ -142,7 +142,7 @@ func (h *hostedSession) serve(r *atollpb.SessionRequest) {
 		calls[i] = c.GetArgs()
 	}
 	ctx := h.stream.Context()
-	reply := command.ForwardReply{Refused: h.server.awaitReplicaView(ctx, r.GetMinRevision())}
+	reply := command.ForwardReply{Refused: h.server.catchUpToReplicaView(ctx, r.GetMinRevision())}
 	if reply.Refused == "" {
 		reply = h.session.Execute(ctx, h.from, calls, command.PrimaryCallOptions{
 			Waited: time.Duration(r.GetWaitedMs()) * time.Millisecond, LastWrite: r.GetLastIndex(), Client: r.GetClient(),

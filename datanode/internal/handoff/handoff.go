@@ -204,9 +204,9 @@ func (s *Service) Receive(ctx context.Context, in Inbound, take func(*tenant.Vie
 	})
 }
 
-// Return tells the proxy to take a session back. The replies must be complete, and no other goroutine may write. The proxy then ends its input,
+// ReturnSession tells the proxy to take a session back. The replies must be complete, and no other goroutine may write. The proxy then ends its input,
 // and the caller must write everything that it has not executed, and call CloseWrite.
-func (s *Service) Return(stream *multiplex.Stream, session *atollpb.HandoffSession) error {
+func (s *Service) ReturnSession(stream *multiplex.Stream, session *atollpb.HandoffSession) error {
 	if err := stream.WriteMark(); err != nil {
 		return err
 	}

@@ -56,7 +56,7 @@ func (l *Link) ReadReturnedSession(ctx context.Context) (*tenant.View, *atollpb.
 // instead, even if the other node doesn't know of the revocation yet (guarantee P3).
 func (l *Link) Write(b []byte) (int, error) {
 	if v := l.service.cfg.Views.Current(); v != l.checked {
-		if l.revokedIn(v) || l.strandedIn(v) {
+		if l.isTokenRevoked(v) || l.hasPinnedPrimaryChanged(v) {
 			l.Close()
 			return 0, errRevoked
 		}
@@ -65,13 +65,13 @@ func (l *Link) Write(b []byte) (int, error) {
 	return l.Stream.Write(b)
 }
 
-// revokedIn ignores the token's expiry. The other node enforces that, and knows if the client has renewed its token.
-func (l *Link) revokedIn(v *tenant.View) bool {
+// isTokenRevoked ignores the token's expiry. The other node enforces that, and knows if the client has renewed its token.
+func (l *Link) isTokenRevoked(v *tenant.View) bool {
 	_, ok := v.RenewGrant(l.grant, 0)
 	return !ok
 }
 
-func (l *Link) strandedIn(v *tenant.View) bool {
+func (l *Link) hasPinnedPrimaryChanged(v *tenant.View) bool {
 	return l.pinned != nil && v.Group(l.pinned.GetId()).GetPrimary() != l.pinned.GetPrimary()
 }
 
@@ -99,7 +99,7 @@ func (s *Service) Run(ctx context.Context) {
 		for _, l := range s.list() {
 			// A link that is newer than v may have a token that v doesn't know, so the check takes the current view.
 			_, changed := slices.BinarySearch(touched, l.grant.NamespaceID)
-			if current := s.cfg.Views.Current(); (changed || !ok) && l.revokedIn(current) || l.strandedIn(current) {
+			if current := s.cfg.Views.Current(); (changed || !ok) && l.isTokenRevoked(current) || l.hasPinnedPrimaryChanged(current) {
 				l.Close()
 			}
 		}

@@ -25,8 +25,8 @@ type Runner struct {
 	running sync.WaitGroup
 }
 
-// Ready returns nil if a job can be started, and otherwise ErrClosed or ErrBusy.
-func (r *Runner) Ready() error {
+// CheckReady returns nil if a job can be started, and otherwise ErrClosed or ErrBusy.
+func (r *Runner) CheckReady() error {
 	switch {
 	case r.closed:
 		return ErrClosed
@@ -36,10 +36,10 @@ func (r *Runner) Ready() error {
 	return nil
 }
 
-// Start calls run on a new goroutine, and then passes its result to done with the mutex held. Ready must have returned
+// Start calls run on a new goroutine, and then passes its result to done with the mutex held. CheckReady must have returned
 // nil since the caller locked the mutex.
 func (r *Runner) Start(run func(context.Context) error, done func(error)) {
-	if err := r.Ready(); err != nil {
+	if err := r.CheckReady(); err != nil {
 		panic(err)
 	}
 	ctx, cancel := context.WithCancelCause(context.Background())

@@ -23,9 +23,9 @@ func TestOneJobAtATime(t *testing.T) {
 	r.Lock()
 	r.Start(untilCanceled, func(err error) {
 		results <- err
-		results <- r.Ready()
+		results <- r.CheckReady()
 	})
-	if err := r.Ready(); !errors.Is(err, ErrBusy) {
+	if err := r.CheckReady(); !errors.Is(err, ErrBusy) {
 		t.Errorf("while a job runs: %v", err)
 	}
 	r.Cancel(io.ErrClosedPipe)
@@ -47,7 +47,7 @@ func TestCloseWaitsForTheJob(t *testing.T) {
 	r.Close()
 	r.Lock()
 	defer r.Unlock()
-	if !errors.Is(result, context.Canceled) || !errors.Is(r.Ready(), ErrClosed) {
-		t.Errorf("after Close the result is %v, and Ready returns %v", result, r.Ready())
+	if !errors.Is(result, context.Canceled) || !errors.Is(r.CheckReady(), ErrClosed) {
+		t.Errorf("after Close the result is %v, and Ready returns %v", result, r.CheckReady())
 	}
 }

@@ -281,20 +281,20 @@ const plainDigitsMax = 300
 
 func (p *parser) parseNumber() bool {
 	start := p.at
-	p.skipOne("-")
-	if p.skipOne("0") {
+	p.skipEitherByte("-")
+	if p.skipEitherByte("0") {
 		if p.at < len(p.src) && isDigit(p.src[p.at]) {
 			return p.failNext("invalid number")
 		}
 	} else if !p.parseDigits() {
 		return false
 	}
-	if p.skipOne(".") && !p.parseDigits() {
+	if p.skipEitherByte(".") && !p.parseDigits() {
 		return false
 	}
-	exponent := p.skipOne("eE")
+	exponent := p.skipEitherByte("eE")
 	if exponent {
-		if p.skipOne("+-"); !p.parseDigits() {
+		if p.skipEitherByte("+-"); !p.parseDigits() {
 			return false
 		}
 	}
@@ -308,8 +308,8 @@ func (p *parser) parseNumber() bool {
 	return true
 }
 
-// skipOne consumes the next byte if it is the first or the last byte of set.
-func (p *parser) skipOne(set string) bool {
+// skipEitherByte consumes the next byte if it is the first or the last byte of set.
+func (p *parser) skipEitherByte(set string) bool {
 	if p.at == len(p.src) || p.src[p.at] != set[0] && p.src[p.at] != set[len(set)-1] {
 		return false
 	}

@@ -25,7 +25,7 @@ func (n Node) Child(name, item Value) Node {
 // Text returns exactly the text of a node. For a whole document, that takes no scan.
 func (s *Scanner) Text(n Node) Value {
 	if n.Depth > 0 {
-		return s.Trim(n.Value)
+		return s.TrimTrailingText(n.Value)
 	}
 	s.SpendSteps(len(n.Value)/8 + ValueSteps) // The caller will copy it, which is faster than scanning.
 	return n.Value
@@ -36,8 +36,8 @@ const sortSteps = 4 * ValueSteps
 
 func byPosition(a, b Node) int { return cmp.Compare(len(b.Value), len(a.Value)) }
 
-// Outermost sorts the nodes of one document by position, and removes duplicates and the nodes that lie within others.
-func (s *Scanner) Outermost(nodes []Node) []Node {
+// OutermostNodes sorts the nodes of one document by position, and removes duplicates and the nodes that lie within others.
+func (s *Scanner) OutermostNodes(nodes []Node) []Node {
 	if len(nodes) < 2 {
 		return nodes
 	}
@@ -52,7 +52,7 @@ func (s *Scanner) Outermost(nodes []Node) []Node {
 	return kept
 }
 
-// Remove returns a copy of doc without the nodes, which must come from Outermost and must not include the root.
+// Remove returns a copy of doc without the nodes, which must come from OutermostNodes and must not include the root.
 func (s *Scanner) Remove(doc Value, nodes []Node) Value {
 	out, from := Grow(s, []byte(nil), len(doc)), 0
 	for _, n := range nodes {
@@ -188,7 +188,7 @@ const patchMemberBytes = 96
 // AppendMerged appends the result of applying a merge patch (RFC 7396) to target. target is nil if there is no value.
 func (s *Scanner) AppendMerged(dst []byte, target, patch Value) []byte {
 	if !patch.Is(Object) {
-		return s.Append(dst, s.Trim(patch))
+		return s.Append(dst, s.TrimTrailingText(patch))
 	}
 	dst = s.AppendByte(dst, '{')
 	var unused map[string]Value // The members of the patch that the target doesn't have.
@@ -202,7 +202,7 @@ func (s *Scanner) AppendMerged(dst []byte, target, patch Value) []byte {
 			change, changed := unused[string(name)]
 			delete(unused, string(name))
 			if !changed {
-				dst = s.AppendItem(dst, name, s.Trim(old))
+				dst = s.AppendItem(dst, name, s.TrimTrailingText(old))
 			} else if !change.Is(Null) {
 				dst = s.AppendMerged(s.AppendItem(dst, name, nil), old, change)
 			}

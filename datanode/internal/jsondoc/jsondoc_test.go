@@ -45,7 +45,7 @@ func treeOf(s *jsondoc.Scanner, v jsondoc.Value) any {
 	case jsondoc.Bool:
 		return v.True()
 	case jsondoc.Numeric:
-		return json.Number(s.Trim(v))
+		return json.Number(s.TrimTrailingText(v))
 	case jsondoc.String:
 		return string(s.Unquote(v))
 	case jsondoc.Array:
@@ -84,7 +84,7 @@ func FuzzCompact(f *testing.F) {
 			t.Fatalf("%q is stored as %q", text, stored)
 		}
 		s, want := newScanner(), decode(t, text)
-		if got := treeOf(s, stored); !reflect.DeepEqual(got, want) || len(s.Trim(stored)) != len(stored) {
+		if got := treeOf(s, stored); !reflect.DeepEqual(got, want) || len(s.TrimTrailingText(stored)) != len(stored) {
 			t.Fatalf("%q is read as %v, want %v", text, got, want)
 		}
 		var indented bytes.Buffer

@@ -7,8 +7,8 @@ type Layout struct {
 	Space   []byte // Follows a colon.
 }
 
-// Compact reports whether the layout adds nothing.
-func (l *Layout) Compact() bool { return len(l.Indent)+len(l.Newline)+len(l.Space) == 0 }
+// IsCompact reports whether the layout adds nothing.
+func (l *Layout) IsCompact() bool { return len(l.Indent)+len(l.Newline)+len(l.Space) == 0 }
 
 // AppendIndented appends v with each item on a line of its own. No text may follow v.
 func (s *Scanner) AppendIndented(dst []byte, v Value, l *Layout) []byte {
@@ -35,7 +35,7 @@ func (s *Scanner) AppendIndented(dst []byte, v Value, l *Layout) []byte {
 			dst = s.AppendByte(dst, c)
 			newLine()
 		default:
-			n = len(s.Trim(v))
+			n = len(s.TrimTrailingText(v))
 			dst = s.Append(dst, v[:n])
 		}
 		v = v[n:]

@@ -27,7 +27,7 @@ func Int(n int64) Number { return Number{float64(n), n, true} }
 
 // Number returns the value of v, which must be a number.
 func (s *Scanner) Number(v Value) Number {
-	v = s.Trim(v)
+	v = s.TrimTrailingText(v)
 	s.SpendSteps(numberSteps)
 	if whole(v) {
 		if n, err := strconv.ParseInt(string(v), 10, 64); err == nil {
@@ -57,7 +57,7 @@ func (s *Scanner) TypeName(v Value) string {
 	case Object:
 		return "object"
 	}
-	if _, err := strconv.ParseUint(string(s.Trim(v)), 10, 64); err == nil || s.Number(v).IsInt {
+	if _, err := strconv.ParseUint(string(s.TrimTrailingText(v)), 10, 64); err == nil || s.Number(v).IsInt {
 		return "integer"
 	}
 	return "number"

@@ -8,9 +8,9 @@ import (
 // wideSteps is the cost of one calculation with package big.
 const wideSteps = 40 * numberSteps
 
-// IsUnsigned reports whether v is an integer from 2^63 to 2^64-1. A Number holds such an integer only approximately.
-func (s *Scanner) IsUnsigned(v Value) bool {
-	n, err := strconv.ParseUint(string(s.Trim(v)), 10, 64)
+// ExceedsInt64 reports whether v is an integer from 2^63 to 2^64-1. A Number holds such an integer only approximately.
+func (s *Scanner) ExceedsInt64(v Value) bool {
+	n, err := strconv.ParseUint(string(s.TrimTrailingText(v)), 10, 64)
 	return err == nil && n >= 1<<63
 }
 
@@ -19,8 +19,8 @@ func (s *Scanner) IsUnsigned(v Value) bool {
 func (s *Scanner) CalculateWideInt(a Value, operator byte, b Value) Value {
 	s.SpendSteps(wideSteps)
 	var x, y big.Int
-	x.SetString(string(s.Trim(a)), 10)
-	y.SetString(string(s.Trim(b)), 10)
+	x.SetString(string(s.TrimTrailingText(a)), 10)
+	y.SetString(string(s.TrimTrailingText(b)), 10)
 	switch {
 	case operator == '+':
 		x.Add(&x, &y)

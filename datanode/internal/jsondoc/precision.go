@@ -40,9 +40,9 @@ func (p Precision) Round(f float64) float64 {
 	return f
 }
 
-// Shortest returns what Redis prints for a number of the format FP16 or BF16: the number with the fewest decimal digits
+// ShortestDecimal returns what Redis prints for a number of the format FP16 or BF16: the number with the fewest decimal digits
 // that is rounded to f. An integer is kept.
-func (p Precision) Shortest(f float64) float64 {
+func (p Precision) ShortestDecimal(f float64) float64 {
 	if f == math.Trunc(f) || math.IsNaN(f) {
 		return f
 	}
@@ -60,7 +60,7 @@ func (p Precision) Shortest(f float64) float64 {
 // RangeError in an Abort if one of them is too large.
 func (s *Scanner) AppendRounded(dst []byte, v Value, p Precision) []byte {
 	if !v.Is(Container) {
-		return s.Append(dst, s.Trim(v))
+		return s.Append(dst, s.TrimTrailingText(v))
 	}
 	numeric := v.Is(Array)
 	for _, item := range s.Items(v) {
@@ -84,7 +84,7 @@ func (s *Scanner) AppendRounded(dst []byte, v Value, p Precision) []byte {
 			dst = AppendFloat(dst, f, 32)
 		default:
 			s.SpendSteps(4 * numberSteps)
-			dst = AppendFloat(dst, p.Shortest(f), 64)
+			dst = AppendFloat(dst, p.ShortestDecimal(f), 64)
 		}
 	}
 	return s.AppendByte(dst, v[0]+'}'-'{') // Brackets are as far apart in ASCII as braces.

@@ -41,7 +41,7 @@ func appendEscape(dst []byte, c byte) []byte {
 
 // Unquote returns the content of the string v, which is a part of v unless it has escape sequences.
 func (s *Scanner) Unquote(v Value) []byte {
-	v = s.Trim(v)
+	v = s.TrimTrailingText(v)
 	p := parser{src: v[1 : len(v)-1]}
 	if bytes.IndexByte(p.src, '\\') < 0 {
 		return p.src
@@ -132,7 +132,7 @@ func (p *parser) parseEscape() (rune, bool) {
 	if high >= lowSurrogates {
 		return 0, p.fail(lone)
 	}
-	if !p.skipOne(`\`) || !p.skipOne("u") {
+	if !p.skipEitherByte(`\`) || !p.skipEitherByte("u") {
 		if p.at == len(p.src) {
 			return 0, p.fail(unfinishedString)
 		}

@@ -85,8 +85,8 @@ func valueEnd(text []byte, at int) int {
 	panic(Abort{errUnbalanced})
 }
 
-// Trim returns the value without the text that follows it.
-func (s *Scanner) Trim(v Value) Value {
+// TrimTrailingText returns the value without the text that follows it.
+func (s *Scanner) TrimTrailingText(v Value) Value {
 	end := valueEnd(v, 0)
 	s.SpendSteps(end + ValueSteps)
 	return v[:end]
@@ -99,10 +99,10 @@ func (s *Scanner) Items(v Value) iter.Seq2[Value, Value] {
 		if !v.Is(Container) || v.Empty() {
 			return
 		}
-		for rest := v; !closes(rest[0]); rest = rest[len(s.Trim(rest)):] {
+		for rest := v; !closes(rest[0]); rest = rest[len(s.TrimTrailingText(rest)):] {
 			var name Value
 			if rest = rest[1:]; v[0] == '{' {
-				name = s.Trim(rest)
+				name = s.TrimTrailingText(rest)
 				rest = rest[len(name)+len(":"):]
 			}
 			if !yield(name, rest) {
@@ -153,7 +153,7 @@ func (s *Scanner) Member(v, name Value) Value {
 
 // Depth returns the number of arrays and objects that are nested in each other within v, including v.
 func (s *Scanner) Depth(v Value) (deepest int) {
-	v = s.Trim(v)
+	v = s.TrimTrailingText(v)
 	for at, depth := 0, 0; at < len(v); at++ {
 		switch c := v[at]; {
 		case c == '"':
@@ -177,7 +177,7 @@ func (s *Scanner) Equal(a, b Value) bool {
 		return false
 	case kind == Numeric:
 		return s.Number(a) == s.Number(b)
-	case bytes.Equal(s.Trim(a), s.Trim(b)):
+	case bytes.Equal(s.TrimTrailingText(a), s.TrimTrailingText(b)):
 		return true
 	case kind&Container == 0 || s.Len(a) != s.Len(b):
 		return false
@@ -188,7 +188,7 @@ func (s *Scanner) Equal(a, b Value) bool {
 			other = s.Member(b, name)
 		} else { // b moves on to the bracket or the comma before its next element.
 			other = b[1:]
-			b = other[len(s.Trim(other)):]
+			b = other[len(s.TrimTrailingText(other)):]
 		}
 		if other == nil || !s.Equal(item, other) {
 			return false

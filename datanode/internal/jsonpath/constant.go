@@ -67,8 +67,8 @@ func asConstant(x *expression) *expression {
 	return &expression{operator: "const", operands: []*expression{x}}
 }
 
-// evaluateOnce returns the result of a constant expression for the current document.
-func (e *Evaluator) evaluateOnce(x *expression) operand {
+// evaluateConstant returns the result of a constant expression for the current document.
+func (e *Evaluator) evaluateConstant(x *expression) operand {
 	o, ok := e.constants[x]
 	if !ok {
 		o = e.evaluateRetained(func() operand { return e.evaluate(x, e.root) })
@@ -123,7 +123,7 @@ func (e *Evaluator) hash(v jsondoc.Value) uint64 {
 	case jsondoc.Numeric:
 		return math.Float64bits(math.Abs(e.Number(v).Float)) // -0 equals 0.
 	case jsondoc.String:
-		return xxhash.Sum64(e.Trim(v))
+		return xxhash.Sum64(e.TrimTrailingText(v))
 	}
 	return uint64(v[0])
 }

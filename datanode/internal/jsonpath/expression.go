@@ -109,7 +109,7 @@ func (e *Evaluator) evaluate(x *expression, current jsondoc.Node) operand {
 	case "":
 		return e.value(x.literal)
 	case "const":
-		return e.evaluateOnce(x.operands[0])
+		return e.evaluateConstant(x.operands[0])
 	case "$", "@":
 		if x.operator == "$" {
 			current = e.root
@@ -156,7 +156,7 @@ func (e *Evaluator) applyRelation(operator string, a, b operand) bool {
 	e.SpendSteps(jsondoc.ValueSteps)
 	switch operator {
 	case "==":
-		return e.intersect(a, b)
+		return e.haveCommonValue(a, b)
 	case "!=":
 		return !e.applyRelation("==", a, b)
 	case "nin":
@@ -165,13 +165,13 @@ func (e *Evaluator) applyRelation(operator string, a, b operand) bool {
 		return !e.applyRelation("anyof", a, b)
 	case "in":
 		set, ok := e.elements(b)
-		return ok && a.kind != sequence && e.intersect(a, set)
+		return ok && a.kind != sequence && e.haveCommonValue(a, set)
 	case "anyof", "subsetof":
 		set, ok := e.elements(b)
 		if !ok {
 			set = operand{}
 		}
-		return e.anyMatch(a, func(a operand) bool { return e.overlaps(a, set, operator == "subsetof") })
+		return e.anyMatch(a, func(a operand) bool { return e.containsAnyOrAll(a, set, operator == "subsetof") })
 	case "size", "sizeof", "empty":
 		return e.anyMatch(a, func(a operand) bool {
 			size, ok := e.length(a)
@@ -193,8 +193,8 @@ func (e *Evaluator) applyRelation(operator string, a, b operand) bool {
 	return false
 }
 
-// intersect reports whether a and b have a value in common.
-func (e *Evaluator) intersect(a, b operand) bool {
+// haveCommonValue reports whether a and b have a value in common.
+func (e *Evaluator) haveCommonValue(a, b operand) bool {
 	if a.constant != nil && len(a.nodes) > len(b.nodes) { // Search in the list that can get an index.
 		a, b = b, a
 	}
@@ -206,11 +206,11 @@ func (e *Evaluator) intersect(a, b operand) bool {
 	return false
 }
 
-// overlaps reports whether set contains any of the elements of a, or all of them.
-func (e *Evaluator) overlaps(a, set operand, all bool) bool {
+// containsAnyOrAll reports whether set contains any of the elements of a, or all of them.
+func (e *Evaluator) containsAnyOrAll(a, set operand, all bool) bool {
 	elements, ok := e.elements(a)
 	if !ok || !all {
-		return ok && e.intersect(elements, set)
+		return ok && e.haveCommonValue(elements, set)
 	}
 	for _, element := range elements.nodes {
 		if !e.contains(set, element.Value) {

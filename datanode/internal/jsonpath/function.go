@@ -181,7 +181,7 @@ func (e *Evaluator) concat(args []operand) operand {
 		if !arg.hasKind(jsondoc.String) {
 			return operand{}
 		}
-		text := e.Trim(arg.singleValue())
+		text := e.TrimTrailingText(arg.singleValue())
 		e.computed = e.Append(e.computed, text[1:len(text)-1])
 	}
 	e.computed = e.AppendByte(e.computed, '"')

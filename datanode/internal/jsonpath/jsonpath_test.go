@@ -60,7 +60,7 @@ func checkPath(t *testing.T, e *jsonpath.Evaluator, p *jsonpath.Path, doc jsondo
 	if !bytes.Equal(same, doc) {
 		t.Fatalf("rewriting without a change gives %s", same)
 	}
-	if rest := e.Remove(doc, e.Outermost(nodes)); jsondoc.Check(rest) != nil || len(rest) >= len(doc) {
+	if rest := e.Remove(doc, e.OutermostNodes(nodes)); jsondoc.Check(rest) != nil || len(rest) >= len(doc) {
 		t.Fatalf("removing the matches leaves %s", rest)
 	}
 }

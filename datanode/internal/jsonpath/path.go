@@ -77,9 +77,9 @@ func (p *Path) IsStatic() bool {
 	return p.projection == nil
 }
 
-// Parent splits a static path other than the root. It returns the path without its last step, and the stored form of
+// SplitLastStep splits a static path other than the root. It returns the path without its last step, and the stored form of
 // the name in that step, which is nil for an index.
-func (p *Path) Parent() (parent Path, name jsondoc.Value) {
+func (p *Path) SplitLastStep() (parent Path, name jsondoc.Value) {
 	last := len(p.steps) - 1
 	return Path{steps: p.steps[:last]}, p.steps[last].name
 }
@@ -156,8 +156,8 @@ func (p *Path) parseSteps(s *jsondoc.Scanner, text []byte) bool {
 	return true
 }
 
-// Trim frees the memory that a long path has taken.
-func (p *Path) Trim() {
+// TrimBuffers frees the memory that a long path has taken.
+func (p *Path) TrimBuffers() {
 	if cap(p.steps) > plainBytesMax || cap(p.text)+cap(p.names) > 8*plainBytesMax || p.projection != nil {
 		*p = Path{}
 	}

@@ -40,7 +40,7 @@ type patternKey struct {
 // matches reports whether a regular expression matches a part of the subject, or the whole subject. As in Redis, an
 // invalid expression matches nothing.
 func (e *Evaluator) matches(subject, expression jsondoc.Value, whole bool) bool {
-	expression = e.Trim(expression)
+	expression = e.TrimTrailingText(expression)
 	p, known := e.patterns[patternKey{string(expression), whole}]
 	if !known {
 		source := e.Unquote(expression)

@@ -99,8 +99,8 @@ func (l *link) sendBatch(ctx context.Context, batch []byte) error {
 	})
 }
 
-// call sends a frame that isn't a batch, and waits for its acknowledgement. The frame is repeated on a new stream.
-func (l *link) call(ctx context.Context, f *atollpb.MoveFrame) error {
+// sendAndAwaitAck sends a frame that isn't a batch, and waits for its acknowledgement. The frame is repeated on a new stream.
+func (l *link) sendAndAwaitAck(ctx context.Context, f *atollpb.MoveFrame) error {
 	return l.withResume(ctx, func() error {
 		err := l.send(f)
 		for due := len(l.window) + 1; err == nil && due > 0; due-- {

@@ -167,7 +167,7 @@ func (n *testNode) put(key string, size int) error {
 	a, _ := primary{group: n.group, view: n.views.Current()}.placementOf(acme)
 	var tx store.Tx
 	if !n.store.Namespace(acme).Begin(&tx, store.TxOptions{Write: true, Hashes: []uint64{store.HashKey(0, []byte(key))}, Admission: &a}) {
-		return tx.CopyError()
+		return tx.PlacementError()
 	}
 	defer tx.End()
 	tx.Put(tx.DB(0), []byte(key), store.Row{Type: store.TypeString, Data: bytes.Repeat([]byte("v"), size)})

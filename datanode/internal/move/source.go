@@ -178,7 +178,7 @@ func (s *sender) catchUp(ctx context.Context) error {
 		s.markBehind(began.Add(max(r.shortest, longest)))
 		sent, err := s.sendLog(ctx, math.MaxInt)
 		if err == nil {
-			err = s.link.call(ctx, &atollpb.MoveFrame{Kind: &atollpb.MoveFrame_Sync{Sync: true}})
+			err = s.link.sendAndAwaitAck(ctx, &atollpb.MoveFrame{Kind: &atollpb.MoveFrame_Sync{Sync: true}})
 		}
 		if err != nil {
 			return err
@@ -233,7 +233,7 @@ func (s *sender) finish(ctx context.Context) error {
 	if _, err := s.sendLog(ctx, math.MaxInt); err != nil {
 		return err
 	}
-	return s.link.call(ctx, &atollpb.MoveFrame{Kind: &atollpb.MoveFrame_EndPauseMs{EndPauseMs: time.Since(began).Milliseconds()}})
+	return s.link.sendAndAwaitAck(ctx, &atollpb.MoveFrame{Kind: &atollpb.MoveFrame_EndPauseMs{EndPauseMs: time.Since(began).Milliseconds()}})
 }
 
 // sendBatch sends a batch, which may be nil, at the move's rate. The progress advances during the wait, so that a slow

@@ -179,7 +179,7 @@ func (r *receiver) handle(ctx context.Context, stream int, f *atollpb.MoveFrame)
 		}
 	case *atollpb.MoveFrame_Sync:
 		r.update(func() { r.phase = atollpb.MovePhase_MOVE_PHASE_CATCHING_UP })
-		err = whenConfirmed(ctx, func() error { return r.primary.store.SyncBatches(r.namespace, r.move) })
+		err = whenConfirmed(ctx, func() error { return r.primary.store.SyncMoveBatches(r.namespace, r.move) })
 	case *atollpb.MoveFrame_EndPauseMs:
 		err = r.completeCopy(ctx, r.incoming, time.Duration(k.EndPauseMs)*time.Millisecond)
 	default:
@@ -196,7 +196,7 @@ func (r *receiver) writeBatch(ctx context.Context, number uint64, batch []byte) 
 	if r.resumable && number != r.written+1 {
 		return fmt.Errorf("the source sent batch %d after batch %d", number, r.written)
 	}
-	if err := whenConfirmed(ctx, func() error { return r.primary.store.WriteBatch(r.namespace, r.move, batch) }); err != nil {
+	if err := whenConfirmed(ctx, func() error { return r.primary.store.WriteMoveBatch(r.namespace, r.move, batch) }); err != nil {
 		return err
 	}
 	r.written = number

@@ -98,7 +98,7 @@ func (t *transfer) abort(ctx context.Context, cause error) {
 func (t *transfer) requestWithRetry(ctx context.Context, r *atollpb.ChangeMoveRequest) error {
 	r.NamespaceId, r.MoveId = t.namespace, t.move
 	for backoff := (retry.Backoff{Min: 10 * time.Millisecond, Max: time.Second}); ; {
-		err := t.worker.sendChange(ctx, t.primary, r)
+		err := t.worker.sendChangeMoveRequest(ctx, t.primary, r)
 		if _, refused := errors.AsType[refusal](err); err == nil || refused || !backoff.Wait(ctx) {
 			return err
 		}

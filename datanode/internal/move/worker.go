@@ -113,7 +113,7 @@ func (w *Worker) Run(ctx context.Context) {
 			_, roleChanged = s.WatchRole()
 			committed = s.Log().CommitAdvanced(s.Log().Committed())
 		}
-		w.followView()
+		w.queueChangedNamespaces()
 		if w.reconcile(ctx); len(w.drops) == 0 {
 			committed = nil
 		}
@@ -129,9 +129,9 @@ func (w *Worker) Run(ctx context.Context) {
 	}
 }
 
-// followView adds the namespaces whose records have changed to pending. It goes through all namespaces only in a new
+// queueChangedNamespaces adds the namespaces whose records have changed to pending. It goes through all namespaces only in a new
 // epoch, or if the view's recent changes are no longer known.
-func (w *Worker) followView() {
+func (w *Worker) queueChangedNamespaces() {
 	v, touched, known := w.cfg.Views.ChangedNamespaces(w.primary.view)
 	was, now := w.primary, w.primaryState(v)
 	w.primary = now
@@ -261,7 +261,7 @@ func (w *Worker) reconcileCopy(ctx context.Context, id uint64) (again bool, err 
 		w.drops[id] = droppedAt
 		return true, nil
 	}
-	return false, w.sendChange(ctx, p, &atollpb.ChangeMoveRequest{NamespaceId: id, MoveId: due.Move, Change: atollpb.MoveChange_MOVE_CHANGE_DROPPED})
+	return false, w.sendChangeMoveRequest(ctx, p, &atollpb.ChangeMoveRequest{NamespaceId: id, MoveId: due.Move, Change: atollpb.MoveChange_MOVE_CHANGE_DROPPED})
 }
 
 // unseal clears the seal of an aborted move. Clients are waiting, so a new primary does it as soon as it has its lease.
@@ -297,8 +297,8 @@ type refusal string
 
 func (r refusal) Error() string { return "the metadata service refused the request: " + string(r) }
 
-// sendChange completes a request with the caller's identity, and makes one attempt to send it.
-func (w *Worker) sendChange(ctx context.Context, p primary, r *atollpb.ChangeMoveRequest) error {
+// sendChangeMoveRequest completes a request with the caller's identity, and makes one attempt to send it.
+func (w *Worker) sendChangeMoveRequest(ctx context.Context, p primary, r *atollpb.ChangeMoveRequest) error {
 	r.ClusterId, r.NodeId, r.GroupId, r.Epoch = w.cfg.ClusterID(), w.cfg.NodeID, p.group, p.epoch
 	r.MetadataHistoryId = p.view.Cluster().GetMetadataHistoryId()
 	reply, err := w.cfg.Change(ctx, r)

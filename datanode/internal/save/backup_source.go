@@ -30,7 +30,7 @@ func (a *Temporary) Release() error { return a.fs.RemoveAll(a.fs.PathDir(a.Dir))
 // MakeTemporary makes a save of the current state for a backup. The save doesn't affect Status or retention. Only one
 // caller may use this method at a time.
 //
-// It fails for the same reasons as Begin, and if the disk is low on space. It returns ErrBusy if another save is
+// It fails for the same reasons as StartSave, and if the disk is low on space. It returns ErrBusy if another save is
 // running, and context.Canceled if a SAVE or BGSAVE preempts it.
 func (m *Manager) MakeTemporary(ctx context.Context) (a *Temporary, err error) {
 	s, fs, dir := m.cfg.Store(), m.cfg.FS, m.disk.Path(scheduledDir, temporaryDir)

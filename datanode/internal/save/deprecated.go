@@ -10,8 +10,8 @@ func (s *Saved) Floor() uint64 { return s.RevisionUpperBound() }
 // Deprecated: Use HistoryID.
 func (s *Saved) History() string { return s.HistoryID() }
 
-// Deprecated: Use CopyState.
-func (s *Saved) Copy(namespace uint64) placement.Copy { return s.CopyState(namespace) }
+// Deprecated: Use NamespaceCopyState.
+func (s *Saved) Copy(namespace uint64) placement.Copy { return s.NamespaceCopyState(namespace) }
 
 // Deprecated: Use UnknownNamespaces.
 func (s *Saved) Unknown() []uint64 { return s.UnknownNamespaces() }

@@ -82,9 +82,9 @@ func (d disk) removeFrom(dir, name string) error {
 	return d.FS.RemoveAll(gone)
 }
 
-// openSaves removes the temporary directories of an earlier process. It returns the time and the last log index of the
+// recoverSaves removes the temporary directories of an earlier process. It returns the time and the last log index of the
 // newest requested save.
-func (d disk) openSaves() (last time.Time, index uint64, err error) {
+func (d disk) recoverSaves() (last time.Time, index uint64, err error) {
 	for _, name := range [...]string{savingDir, removedDir} {
 		if err := d.FS.RemoveAll(d.Path(RequestedDir, name)); err != nil {
 			return last, 0, err
@@ -114,7 +114,7 @@ func Owns(name string) bool { return name == RequestedDir || name == scheduledDi
 func (m *Manager) Path(name string) string { return m.disk.Path(RequestedDir, name) }
 
 // TempPath returns a scratch path in saves/, in which to build a directory before renaming it. The caller must have
-// called Claim. A restart removes the path.
+// called ClaimDir. A restart removes the path.
 func (m *Manager) TempPath() string { return m.Path(savingDir) }
 
 // Names returns the names in saves/ that begin with prefix, or nothing if the directory can't be read.
@@ -123,7 +123,7 @@ func (m *Manager) Names(prefix string) []string {
 	return slices.DeleteFunc(names, func(name string) bool { return !strings.HasPrefix(name, prefix) })
 }
 
-// Remove atomically removes a subdirectory of saves/. The caller must have called Claim.
+// Remove atomically removes a subdirectory of saves/. The caller must have called ClaimDir.
 func (m *Manager) Remove(name string) error {
 	return m.disk.removeFrom(m.disk.Path(RequestedDir), name)
 }

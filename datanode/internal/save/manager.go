@@ -88,7 +88,7 @@ func NewManager(c Config) *Manager {
 
 // Recover removes the unfinished saves of an earlier process, and finds the newest requested save.
 func (m *Manager) Recover() (err error) {
-	m.status.Last, m.status.Index, err = m.disk.openSaves()
+	m.status.Last, m.status.Index, err = m.disk.recoverSaves()
 	return err
 }
 
@@ -102,9 +102,9 @@ func (m *Manager) Status() Status {
 	return m.status
 }
 
-// Claim gives the caller exclusive use of the saves/ directory until Release. It returns ErrBusy during a SAVE or
+// ClaimDir gives the caller exclusive use of the saves/ directory until ReleaseDir. It returns ErrBusy during a SAVE or
 // BGSAVE, or if another caller is using the directory.
-func (m *Manager) Claim() error {
+func (m *Manager) ClaimDir() error {
 	m.preemptAndLock()
 	defer m.jobs.Unlock()
 	if m.status.Busy {
@@ -114,8 +114,8 @@ func (m *Manager) Claim() error {
 	return nil
 }
 
-// Release ends the exclusive use of the saves/ directory that Claim began.
-func (m *Manager) Release() {
+// ReleaseDir ends the exclusive use of the saves/ directory that ClaimDir began.
+func (m *Manager) ReleaseDir() {
 	m.jobs.Lock()
 	defer m.jobs.Unlock()
 	m.status.Busy = false
@@ -142,7 +142,7 @@ func (m *Manager) preempt() {
 
 // checkReady returns nil if a save can start. The mutex is held.
 func (m *Manager) checkReady() error {
-	switch err := m.jobs.Ready(); {
+	switch err := m.jobs.CheckReady(); {
 	case errors.Is(err, job.ErrClosed):
 		return store.ErrClosed
 	case err != nil || m.status.Busy:
@@ -151,9 +151,9 @@ func (m *Manager) checkReady() error {
 	return nil
 }
 
-// Begin starts a requested save of the current state in the background, and returns a channel that receives its result.
+// StartSave starts a requested save of the current state in the background, and returns a channel that receives its result.
 // It returns ErrBusy, or the reason why the node can't be saved, such as damage or a full disk.
-func (m *Manager) Begin() (<-chan error, error) {
+func (m *Manager) StartSave() (<-chan error, error) {
 	m.preemptAndLock()
 	defer m.jobs.Unlock()
 	if err := m.checkReady(); err != nil {
@@ -249,7 +249,7 @@ func (m *Manager) storeToSave() (*store.Store, error) {
 	if err := s.CheckFilesPresent(); err != nil {
 		return nil, err
 	}
-	if err := s.Damaged(); err != nil {
+	if err := s.FirstCorruption(); err != nil {
 		return nil, fmt.Errorf("%w: %w", store.ErrReadOnly, err)
 	}
 	reserve := m.cfg.Options(m.cfg.Dir).ReserveBytes

@@ -219,8 +219,8 @@ func (s *Saved) UnknownNamespaces() []uint64 {
 	return *s.unknown
 }
 
-// CopyState returns the state of a namespace's rows in the save. Verify must have succeeded.
-func (s *Saved) CopyState(namespace uint64) placement.Copy { return (*s.copies)[namespace] }
+// NamespaceCopyState returns the state of a namespace's rows in the save. Verify must have succeeded.
+func (s *Saved) NamespaceCopyState(namespace uint64) placement.Copy { return (*s.copies)[namespace] }
 
 // concernsFile reports whether a finding is about one of the files in the manifest.
 func (s *Saved) concernsFile(found replog.Finding) bool {

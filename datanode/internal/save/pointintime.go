@@ -255,7 +255,7 @@ func (p *PointInTime) Open(ctx context.Context, namespace uint64, progress func(
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	if p.save == nil {
-		if err := p.m.copyCurrent(ctx, dir); err != nil {
+		if err := p.m.checkpointCurrentStore(ctx, dir); err != nil {
 			return nil, err
 		}
 	} else if err := p.save.copyStore(ctx, dir, vfs.LinkOrCopy); err != nil { // The links need not survive a crash.
@@ -291,14 +291,14 @@ func (p *PointInTime) ReplayProgress() (done, total uint64) {
 	return uint64(max(p.reachedMS-from, 0)), uint64(max(p.targetMS-from, 0))
 }
 
-// copyCurrent writes a checkpoint of the node's current store to dir, with the log entries needed to open it.
-func (m *Manager) copyCurrent(ctx context.Context, dir string) error {
+// checkpointCurrentStore writes a checkpoint of the node's current store to dir, with the log entries needed to open it.
+func (m *Manager) checkpointCurrentStore(ctx context.Context, dir string) error {
 	s, err := m.storeToSave()
 	if err != nil {
 		return err
 	}
 	m.preempt() // A store supports only one snapshot of this kind at a time, so cancel any background save.
-	at, err := s.Freeze()
+	at, err := s.NewFreezePoint()
 	if errors.Is(err, store.ErrFrozen) {
 		return ErrBusy
 	}

@@ -76,7 +76,7 @@ func (w *historyWriter) step() {
 		defer w.tx.End()
 		f(&w.tx)
 		must(w.T, w.tx.Commit(store.Async))
-		if i := w.tx.Index(); i != 0 { // Use the entry's own time, because the sweeper may have begun that entry earlier.
+		if i := w.tx.LogIndex(); i != 0 { // Use the entry's own time, because the sweeper may have begun that entry earlier.
 			now = w.timeOf(i)
 		}
 		w.steps = append(w.steps, modelStep{w.epoch, now, does})
@@ -125,7 +125,7 @@ func (w *historyWriter) timeOf(index uint64) int64 {
 }
 
 func putMembers(tx *store.Tx, db int, key string, v modelValue) {
-	r := store.Row{Type: store.TypeHash, Spread: true, Version: tx.NewVersion(), Count: uint64(v.members), ExpireMS: v.expires}
+	r := store.Row{Type: store.TypeHash, Spread: true, Version: tx.NewCollectionVersion(), Count: uint64(v.members), ExpireMS: v.expires}
 	for i := range v.members {
 		name := fmt.Appendf(nil, "%04d", i)
 		tx.PutSub(tx.DB(db), []byte(key), r.Version, store.SubMember, name, []byte(v.data))
@@ -136,7 +136,7 @@ func putMembers(tx *store.Tx, db int, key string, v modelValue) {
 
 // beginEpoch begins an epoch whose clock is somewhat behind the last one's.
 func (w *historyWriter) beginEpoch() {
-	w.Store.Stop(store.Replica)
+	w.Store.StopWrites(store.Replica)
 	w.ms.Add(-w.rnd.Int64N(20_000))
 	w.epoch++
 	must(w.T, w.Store.BeginEpoch(uint64(w.epoch), "h", 1))

@@ -20,10 +20,10 @@ import (
 // LogReader calls take with the body of each log entry after the given index, like replog.Files.Read.
 type LogReader func(ctx context.Context, after uint64, take func(body []byte) error) error
 
-// checkContinues returns ErrForked if the log and the save disagree about the save's last entry. It compares the
+// checkContinuesSave returns ErrForked if the log and the save disagree about the save's last entry. It compares the
 // entries' epochs, and also their checksums if available. Epochs alone aren't enough, because a node whose data
 // directory was restored from a copy reuses epochs and indexes.
-func (r LogReader) checkContinues(ctx context.Context, save *Saved) error {
+func (r LogReader) checkContinuesSave(ctx context.Context, save *Saved) error {
 	man := save.man
 	epoch, sum := man.Epoch, uint32(0)
 	err := r(ctx, man.To-1, func(body []byte) error {
@@ -58,7 +58,7 @@ func (m *Manager) CreateFetchDir() (string, error) {
 func (m *Manager) PointInTimeFromBackup(ctx context.Context, read LogReader, at time.Time) (*PointInTime, error) {
 	save, err := Open(m.cfg.FS, m.restorePath(restoreFetchedDir))
 	if err == nil {
-		err = read.checkContinues(ctx, save)
+		err = read.checkContinuesSave(ctx, save)
 	}
 	if err != nil {
 		return nil, err
@@ -102,7 +102,7 @@ func Advance(ctx context.Context, fs vfs.FS, dir string, o store.Options, read L
 	if err := renameManifest(fs, dir, manifestFile, advancingFile); err != nil {
 		return err
 	}
-	if err := read.checkContinues(ctx, saved); errors.Is(err, ErrForked) {
+	if err := read.checkContinuesSave(ctx, saved); errors.Is(err, ErrForked) {
 		return cmp.Or(renameManifest(fs, dir, advancingFile, manifestFile), err)
 	} else if err != nil {
 		return err

@@ -59,7 +59,7 @@ func must(t *testing.T, err error) {
 
 // save makes a save and waits for it.
 func (k *fixture) save() error {
-	done, err := k.m.Begin()
+	done, err := k.m.StartSave()
 	if err == nil {
 		err = <-done
 	}
@@ -126,7 +126,7 @@ func (k *fixture) fillBehindPebble(from int) int {
 	const keys = 4000 // This fills more than one write buffer, but less than two.
 	_, err := k.Store.Flush(k.T.Context())
 	must(k.T, err)
-	moment, err := k.Store.Freeze()
+	moment, err := k.Store.NewFreezePoint()
 	must(k.T, err)
 	defer moment.Release()
 	k.Fill(from, from+keys)
@@ -229,7 +229,7 @@ func TestSaveExcludesLaterWrites(t *testing.T) {
 		k := newFixture(t, vfs.NewMem())
 		k.Fill(0, 3000)
 		for n := 3000; n < 6000; n += 1000 {
-			done, err := k.m.Begin()
+			done, err := k.m.StartSave()
 			must(t, err)
 			k.Fill(n, n+1000)
 			must(t, <-done)
@@ -262,7 +262,7 @@ func TestSaveInEveryRole(t *testing.T) {
 		k := newFixture(t, vfs.NewMem())
 		k.Fill(0, 100)
 		for _, role := range []store.Role{store.Quiesced, store.Replica} {
-			k.Store.Stop(role)
+			k.Store.StopWrites(role)
 			k.AheadMS.Add(10)
 			if n := k.keys(k.mustSave()); n != 100 {
 				t.Errorf("as %v: %d keys", role, n)
@@ -297,7 +297,7 @@ func TestSaveRetention(t *testing.T) {
 			must(t, k.FS.MkdirAll(k.m.disk.Path(RequestedDir, left, "pebble"), 0o700))
 		}
 		must(t, k.FS.MkdirAll(k.m.disk.Path(RequestedDir, "mine"), 0o700)) // A user's directory, which must not be removed.
-		at, index, err := k.m.disk.openSaves()
+		at, index, err := k.m.disk.recoverSaves()
 		if err != nil || !at.Equal(last) || index != k.m.Status().Index || index == 0 {
 			t.Errorf("the newest save was made at %v up to %d, %v, want %v", at, index, err, last)
 		}
@@ -313,22 +313,22 @@ func TestSaveIsRefused(t *testing.T) {
 		k := newFixture(t, vfs.NewMem())
 		k.Fill(0, 10)
 		k.m.status.Busy = true
-		if _, err := k.m.Begin(); !errors.Is(err, ErrBusy) || k.m.Status().Failed {
+		if _, err := k.m.StartSave(); !errors.Is(err, ErrBusy) || k.m.Status().Failed {
 			t.Errorf("a second save: %v", err)
 		}
 		k.m.status.Busy = false
 		k.blocked = true
-		if _, err := k.m.Begin(); !errors.Is(err, errNotServing) {
+		if _, err := k.m.StartSave(); !errors.Is(err, errNotServing) {
 			t.Errorf("of data that isn't served: %v", err)
 		}
 		k.blocked = false
 		must(t, k.save())
 		k.Store.RecordIfCorruption(fmt.Errorf("%w: for the test", store.ErrDamage))
-		if _, err := k.m.Begin(); !errors.Is(err, store.ErrReadOnly) || !k.m.Status().Failed {
+		if _, err := k.m.StartSave(); !errors.Is(err, store.ErrReadOnly) || !k.m.Status().Failed {
 			t.Errorf("of damaged data: %v, %+v", err, k.m.Status())
 		}
 		k.m.Close()
-		if _, err := k.m.Begin(); !errors.Is(err, store.ErrClosed) {
+		if _, err := k.m.StartSave(); !errors.Is(err, store.ErrClosed) {
 			t.Errorf("at the end of the process: %v", err)
 		}
 	})
@@ -343,7 +343,7 @@ func TestSaveOnAFullDisk(t *testing.T) {
 			o.ReserveBytes = 1000
 			return o
 		}
-		if _, err := k.m.Begin(); !errors.Is(err, store.ErrDiskFull) || !k.m.Status().Failed {
+		if _, err := k.m.StartSave(); !errors.Is(err, store.ErrDiskFull) || !k.m.Status().Failed {
 			t.Errorf("on a full disk: %v", err)
 		}
 	})
@@ -437,7 +437,7 @@ func TestSavePowerCuts(t *testing.T) {
 		}
 		for i, fs := range cuts {
 			d := disk{generation.Dir{FS: fs, Root: savetest.Root}}
-			_, _, err := d.openSaves()
+			_, _, err := d.recoverSaves()
 			must(t, err)
 			names, err := d.saves()
 			must(t, err)

@@ -256,7 +256,7 @@ func (a *scheduler) linkNewSegments() error {
 		return nil
 	}
 	dir := a.m.disk.Path(scheduledDir, strconv.FormatUint(a.m.disk.NumberOf(a.linked), 10), scheduledLogDir)
-	if err := a.linked.Log().Link(dir); !errors.Is(err, replog.ErrClosed) {
+	if err := a.linked.Log().HardLinkSegments(dir); !errors.Is(err, replog.ErrClosed) {
 		return err
 	}
 	a.linked = nil // A full sync has replaced the store.
@@ -315,7 +315,7 @@ func (a *scheduler) prune(retain int) error {
 // still being linked, it stops the linking first.
 func (a *scheduler) removeGeneration(generation uint64) error {
 	if a.linked != nil && a.m.disk.NumberOf(a.linked) == generation {
-		if err := a.linked.Log().Link(""); err != nil && !errors.Is(err, replog.ErrClosed) {
+		if err := a.linked.Log().HardLinkSegments(""); err != nil && !errors.Is(err, replog.ErrClosed) {
 			return err
 		}
 		a.linked = nil

@@ -46,7 +46,7 @@ func (m *Manager) writeSave(ctx context.Context, s *store.Store, frozen frozenSt
 	if err := tenant.WriteView(fs, temp, frozen.view); err != nil {
 		return "", nil, fmt.Errorf("write the save's copy of the metadata: %w", err)
 	}
-	if err := s.Damaged(); err != nil { // Reading the store for this save may have revealed damage.
+	if err := s.FirstCorruption(); err != nil { // Reading the store for this save may have revealed damage.
 		return "", nil, err
 	}
 	now := m.cfg.Now()
@@ -113,7 +113,7 @@ type frozenState struct {
 func (m *Manager) takeSnapshot(s *store.Store) (frozenState, error) {
 	for {
 		v := m.cfg.Views.Current()
-		at, err := s.Freeze()
+		at, err := s.NewFreezePoint()
 		if err != nil {
 			return frozenState{}, err
 		}
@@ -159,7 +159,7 @@ func listSave(fs vfs.FS, dir string) ([]savedFile, error) {
 func isTable(name string) bool { return strings.HasSuffix(name, ".sst") }
 
 // SaveWholeLog makes a save with the given name that also includes the log entries which s has not applied. The caller
-// must have called Claim, and nothing may append to s or apply entries meanwhile.
+// must have called ClaimDir, and nothing may append to s or apply entries meanwhile.
 func (m *Manager) SaveWholeLog(ctx context.Context, s *store.Store, name string) error {
 	frozen, err := m.takeSnapshot(s)
 	if err != nil {

@@ -187,7 +187,7 @@ func baseLoad(c *Call) error {
 	if c.err != nil {
 		return c.err
 	}
-	b := c.Buffer()
+	b := c.NewBuffer()
 	defer b.Free()
 	for {
 		piece, err := c.Call1(reader)
@@ -249,7 +249,7 @@ func (c *Call) load(source, name string) error {
 	if err := c.Alloc(p.Size() + len(name)); err != nil {
 		return err
 	}
-	return c.Return(c.Function(p))
+	return c.Return(c.NewClosure(p))
 }
 
 func baseToNumber(c *Call) error {

@@ -14,8 +14,8 @@ type Buffer struct {
 
 const scratchMax = 64 << 10 // Largest buffer, in bytes, that a state keeps for reuse.
 
-// Buffer returns an empty buffer.
-func (s *State) Buffer() Buffer {
+// NewBuffer returns an empty buffer.
+func (s *State) NewBuffer() Buffer {
 	b := Buffer{state: s, bytes: s.scratch[:0]}
 	s.scratch = nil // A second buffer that is created meanwhile must allocate its own.
 	return b

@@ -27,8 +27,8 @@ func (c *Call) Arg(i int) Value {
 	return Nil
 }
 
-// Err returns the error for the first argument that had the wrong type.
-func (c *Call) Err() error { return c.err }
+// FirstArgError returns the error for the first argument that had the wrong type.
+func (c *Call) FirstArgError() error { return c.err }
 
 // Any returns a required argument of any type, including nil.
 func (c *Call) Any(i int) Value {
@@ -94,7 +94,7 @@ func (c *Call) StrOr(i int, other string) string {
 	return c.Str(i)
 }
 
-// Table returns an argument that is a table. For any other type it returns an empty table and sets Err.
+// Table returns an argument that is a table. For any other type it returns an empty table and sets FirstArgError.
 func (c *Call) Table(i int) *Table {
 	if t := c.Arg(i).AsTable(); t != nil {
 		return t

@@ -80,13 +80,13 @@ func (c *compiler) close() *Proto {
 	return p
 }
 
-func (c *compiler) enter() {
+func (c *compiler) enterNesting() {
 	if c.depth++; c.depth > nativeCallsMax {
 		c.fail(0, "chunk has too many syntax levels")
 	}
 }
 
-func (c *compiler) leave() { c.depth-- }
+func (c *compiler) leaveNesting() { c.depth-- }
 
 // checkLimit raises a syntax error if a function exceeds a limit.
 func (c *compiler) checkLimit(b *builder, n, most int, what string) {
@@ -182,14 +182,14 @@ func (c *compiler) leaveBlock() {
 // resolveVariable resolves a name in the current scope.
 func (c *compiler) resolveVariable(name string) expression {
 	if c.visible[name] > 0 {
-		if k, i := c.find(c.builder, name, true); k != isGlobal {
+		if k, i := c.findVariable(c.builder, name, true); k != isGlobal {
 			return newExpression(k, i)
 		}
 	}
 	return newExpression(isGlobal, c.textConstant(name))
 }
 
-func (c *compiler) find(b *builder, name string, own bool) (kind, int) {
+func (c *compiler) findVariable(b *builder, name string, own bool) (kind, int) {
 	if b == nil {
 		return isGlobal, 0
 	}
@@ -213,7 +213,7 @@ func (c *compiler) find(b *builder, name string, own bool) (kind, int) {
 			return isCaptured, i
 		}
 	}
-	k, i := c.find(b.outer, name, false)
+	k, i := c.findVariable(b.outer, name, false)
 	if k == isGlobal {
 		return k, i
 	}

@@ -38,3 +38,15 @@ func (s *State) Unanchor() { s.UnpinValue() }
 
 // Deprecated: Use FinishSetup.
 func (s *State) Seal(given ...Value) { s.FinishSetup(given...) }
+
+// Deprecated: Use StringFromBytes.
+func (s *State) Bytes(text []byte) Value { return s.StringFromBytes(text) }
+
+// Deprecated: Use NewClosure.
+func (s *State) Function(p *Proto) Value { return s.NewClosure(p) }
+
+// Deprecated: Use NewBuffer.
+func (s *State) Buffer() Buffer { return s.NewBuffer() }
+
+// Deprecated: Use FirstArgError.
+func (c *Call) Err() error { return c.FirstArgError() }

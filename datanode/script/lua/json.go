@@ -34,7 +34,7 @@ func JSONNull() Value { return jsonNull.Value() }
 
 func openJSON(s *State) error {
 	s.json = jsonDefaults
-	t, err := s.newJSON(&s.json)
+	t, err := s.newJSONLibrary(&s.json)
 	if err != nil {
 		return err
 	}
@@ -76,7 +76,7 @@ func (t *Table) each(f func(key, value Value) error) error {
 	return nil
 }
 
-func (s *State) newJSON(j *jsonConfig) (*Table, error) {
+func (s *State) newJSONLibrary(j *jsonConfig) (*Table, error) {
 	t := s.NewTable(0, 0)
 	integer := func(setting *int32, least, most int) Function {
 		return taking(1, func(c *Call) error { return c.Return(c.integerSetting(1, setting, least, most)) })
@@ -100,7 +100,7 @@ func (s *State) newJSON(j *jsonConfig) (*Table, error) {
 		{"decode_invalid_numbers", option(&j.decodeInvalid, "off", "on")},
 		{"new", func(c *Call) error {
 			config := jsonDefaults
-			t, err := c.newJSON(&config)
+			t, err := c.newJSONLibrary(&config)
 			if err != nil {
 				return err
 			}

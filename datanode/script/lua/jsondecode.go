@@ -56,7 +56,7 @@ func jsonDecode(c *Call, config *jsonConfig) error {
 	if len(text) >= 2 && (text[0] == 0 || text[1] == 0) {
 		return c.Errorf("JSON parser does not support UTF-16 or UTF-32")
 	}
-	d := jsonDecoder{call: c, config: config, text: beforeZero(text), out: c.Buffer()}
+	d := jsonDecoder{call: c, config: config, text: beforeZero(text), out: c.NewBuffer()}
 	defer d.out.Free()
 	d.next()
 	v, err := d.decodeValue(1, 1)

@@ -29,7 +29,7 @@ func jsonEncode(c *Call, config *jsonConfig) error {
 	if c.count != 1 {
 		return c.ArgError(1, "expected 1 argument")
 	}
-	e := jsonEncoder{call: c, config: config, out: c.Buffer()}
+	e := jsonEncoder{call: c, config: config, out: c.NewBuffer()}
 	defer e.out.Free()
 	if err := e.encodeValue(c.Arg(1), 0, 1); err != nil {
 		return err

@@ -187,7 +187,7 @@ func (l *lexer) read() token {
 			l.at++
 			return '['
 		default:
-			return l.readSign(c)
+			return l.readOperator(c)
 		}
 	}
 	return tokenEOF
@@ -202,7 +202,7 @@ func (l *lexer) newline() {
 	l.line++
 }
 
-func (l *lexer) readSign(c byte) token {
+func (l *lexer) readOperator(c byte) token {
 	l.at++
 	if c == '.' {
 		if l.byteAt(0) != '.' {

@@ -114,8 +114,8 @@ func (w *walker) add(v Value) {
 	}
 }
 
-// proto counts a function that a script has compiled. The recursion is bounded by the compiler's nesting limit.
-func (w *walker) proto(p *Proto) {
+// addProto counts a function that a script has compiled. The recursion is bounded by the compiler's nesting limit.
+func (w *walker) addProto(p *Proto) {
 	if p.loaded == 0 || p.mark == w.mark {
 		return
 	}
@@ -125,7 +125,7 @@ func (w *walker) proto(p *Proto) {
 		w.add(c)
 	}
 	for _, f := range p.functions {
-		w.proto(f)
+		w.addProto(f)
 	}
 }
 
@@ -147,7 +147,7 @@ func (w *walker) visit(v Value) {
 	case tagClosure:
 		c := v.closure()
 		w.bytes += closureBytes + 8*len(c.upvalues)
-		w.proto(c.proto)
+		w.addProto(c.proto)
 		for _, u := range c.upvalues {
 			if u.mark != w.mark {
 				u.mark = w.mark

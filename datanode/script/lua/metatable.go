@@ -276,7 +276,7 @@ func (s *State) concat(parts []Value) (v Value, ok bool, err error) {
 		return s.String(viewBytes(text)), true, nil
 	}
 	s.steps -= size >> 6
-	b := s.Buffer()
+	b := s.NewBuffer()
 	defer b.Free()
 	b.Grow(size)
 	for i := range parts {

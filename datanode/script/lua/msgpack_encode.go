@@ -38,7 +38,7 @@ func packPack(c *Call) error {
 	if c.count == 0 {
 		return c.ArgError(0, "MessagePack pack needs input.")
 	}
-	p := packer{call: c, out: c.Buffer()}
+	p := packer{call: c, out: c.NewBuffer()}
 	defer p.out.Free()
 	for i := 1; i <= c.count; i++ {
 		if err := p.encodeValue(c.Arg(i), 0); err != nil {

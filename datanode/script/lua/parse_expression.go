@@ -29,7 +29,7 @@ var priorities = [binaryNone]struct{ left, right int }{
 
 const unaryPriority = 8
 
-func (t token) binary() binary {
+func (t token) binaryOperator() binary {
 	switch t {
 	case '+':
 		return binaryAdd
@@ -73,7 +73,7 @@ func (c *compiler) parseExpression() expression {
 // parseSubexpression parses an expression whose operators bind more tightly than limit. It also returns the operator that
 // follows.
 func (c *compiler) parseSubexpression(limit int) (expression, binary) {
-	c.enter()
+	c.enterNesting()
 	var e expression
 	unary := opMove
 	switch c.token {
@@ -91,7 +91,7 @@ func (c *compiler) parseSubexpression(limit int) (expression, binary) {
 	} else {
 		e = c.parseSimple()
 	}
-	op := c.token.binary()
+	op := c.token.binaryOperator()
 	for op != binaryNone && priorities[op].left > limit {
 		c.next()
 		c.beginBinary(op, &e)
@@ -99,7 +99,7 @@ func (c *compiler) parseSubexpression(limit int) (expression, binary) {
 		c.finishBinary(op, &e, &right)
 		op = next
 	}
-	c.leave()
+	c.leaveNesting()
 	return e, op
 }
 
@@ -256,7 +256,7 @@ func (c *compiler) parseTableConstructor() expression {
 			}
 		}
 		if c.token == '[' || c.token == tokenName && c.peek() == '=' {
-			c.recordField(t.info)
+			c.parseRecordField(t.info)
 			fields++
 		} else {
 			item = c.parseExpression()
@@ -292,7 +292,7 @@ func (c *compiler) emitList(table, to, waiting int) {
 	c.free = table + 1
 }
 
-func (c *compiler) recordField(table int) {
+func (c *compiler) parseRecordField(table int) {
 	free := c.free
 	var key expression
 	if c.token == tokenName {

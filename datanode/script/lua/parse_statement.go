@@ -1,7 +1,7 @@
 package lua
 
-// blockEnds reports whether a token ends a block.
-func (t token) blockEnds() bool {
+// endsBlock reports whether a token ends a block.
+func (t token) endsBlock() bool {
 	switch t {
 	case tokenElse, tokenElseif, tokenEnd, tokenEOF, tokenUntil:
 		return true
@@ -10,13 +10,13 @@ func (t token) blockEnds() bool {
 }
 
 func (c *compiler) parseChunk() {
-	c.enter()
-	for last := false; !last && !c.token.blockEnds(); {
+	c.enterNesting()
+	for last := false; !last && !c.token.endsBlock(); {
 		last = c.parseStatement()
 		c.accept(';')
 		c.free = len(c.actives)
 	}
-	c.leave()
+	c.leaveNesting()
 }
 
 func (c *compiler) parseBlock() {
@@ -170,11 +170,11 @@ func (c *compiler) parseNumericFor(name string, line int) {
 	c.declareLocal("(for step)", 2)
 	c.declareLocal(name, 3)
 	c.next()
-	c.nextValue()
+	c.parseToNextRegister()
 	c.expect(',')
-	c.nextValue()
+	c.parseToNextRegister()
 	if c.accept(',') {
-		c.nextValue()
+		c.parseToNextRegister()
 	} else {
 		c.emit(opConstant, c.free, 0, c.constant(number(1)))
 		c.reserveRegisters(1)
@@ -182,7 +182,7 @@ func (c *compiler) parseNumericFor(name string, line int) {
 	c.loopBody(base, line, 1, true)
 }
 
-func (c *compiler) nextValue() {
+func (c *compiler) parseToNextRegister() {
 	e := c.parseExpression()
 	c.toNextRegister(&e)
 }
@@ -282,7 +282,7 @@ func (c *compiler) localStatement() {
 func (c *compiler) returnStatement() {
 	c.next()
 	first, n := 0, 0
-	if !c.token.blockEnds() && c.token != ';' {
+	if !c.token.endsBlock() && c.token != ';' {
 		count, e := c.parseExpressionList()
 		switch {
 		case e.isMulti():

@@ -215,8 +215,8 @@ func (s *State) String(text string) Value {
 	return copyString(text)
 }
 
-// Bytes is String for bytes, which it copies.
-func (s *State) Bytes(text []byte) Value { return s.String(viewBytes(text)) }
+// StringFromBytes is String for bytes, which it copies.
+func (s *State) StringFromBytes(text []byte) Value { return s.String(viewBytes(text)) }
 
 // NewTable returns a table with room for the keys 1 to array, and for hash other keys.
 func (s *State) NewTable(array, hash int) *Table {

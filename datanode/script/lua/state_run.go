@@ -13,8 +13,8 @@ func (s *State) Run(p *Proto, limits Limits, args ...Value) ([]Value, error) {
 	return s.RunFunction(s.program.value(), limits, args...)
 }
 
-// Function returns a compiled function as a value of this state.
-func (s *State) Function(p *Proto) Value {
+// NewClosure returns a compiled function as a value of this state.
+func (s *State) NewClosure(p *Proto) Value {
 	s.ids++
 	return (&closure{proto: p, id: s.ids}).value()
 }
@@ -190,7 +190,7 @@ func (s *State) SetList(name Value, texts [][]byte) error {
 	}
 	*t = Table{state: s, id: s.ids, array: array[:size]}
 	for i, text := range texts {
-		t.array[i] = s.Bytes(text)
+		t.array[i] = s.StringFromBytes(text)
 	}
 	return s.SetGlobal(name, t.Value())
 }

@@ -92,14 +92,14 @@ func (m *matcher) returnValues(start, end int) error {
 	return m.call.Return(values[:n]...)
 }
 
-func (c *Call) searchArgs() (text, pattern string, from int) {
+func (c *Call) patternSearchArgs() (text, pattern string, from int) {
 	text, pattern = c.Str(1), c.Str(2)
 	c.steps -= len(pattern) >> 3
 	return text, pattern, min(max(position(c.IntOr(3, 1), len(text))-1, 0), len(text))
 }
 
 func stringFind(c *Call) error {
-	text, pattern, from := c.searchArgs()
+	text, pattern, from := c.patternSearchArgs()
 	if c.err != nil {
 		return c.err
 	}
@@ -136,7 +136,7 @@ func stringFind(c *Call) error {
 }
 
 func stringMatch(c *Call) error {
-	text, pattern, from := c.searchArgs()
+	text, pattern, from := c.patternSearchArgs()
 	if c.err != nil {
 		return c.err
 	}

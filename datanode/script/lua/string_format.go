@@ -22,7 +22,7 @@ func stringFormat(c *Call) error {
 	if c.err != nil {
 		return c.err
 	}
-	b := c.Buffer()
+	b := c.NewBuffer()
 	defer b.Free()
 	argument := 1
 	for b.err == nil {

@@ -23,7 +23,7 @@ func stringGsub(c *Call) error {
 	default:
 		return c.ArgError(3, "string/function/table expected")
 	}
-	g.out = c.Buffer()
+	g.out = c.NewBuffer()
 	defer g.out.Free()
 	n, copied, err := g.replace(most)
 	if err != nil {

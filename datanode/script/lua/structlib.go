@@ -110,11 +110,11 @@ func (l *layout) order() endian.ByteOrder {
 	return endian.LittleEndian
 }
 
-func (c *Call) packLayout() layout { return layout{call: c, format: beforeZero(c.Str(1)), align: 1} }
+func (c *Call) newPackLayout() layout { return layout{call: c, format: beforeZero(c.Str(1)), align: 1} }
 
 func structPack(c *Call) error {
-	l := c.packLayout()
-	b := c.Buffer()
+	l := c.newPackLayout()
+	b := c.NewBuffer()
 	defer b.Free()
 	argument := 2
 	for b.err == nil && l.next(b.Len()) {
@@ -218,7 +218,7 @@ func within(data string, at, n int) bool {
 }
 
 func structUnpack(c *Call) error {
-	l := c.packLayout()
+	l := c.newPackLayout()
 	data, at := c.Str(2), c.IntOr(3, 1)
 	if c.err == nil && at == 0 {
 		c.fail(c.ArgError(3, "offset must be 1 or greater"))
@@ -275,7 +275,7 @@ func structUnpack(c *Call) error {
 }
 
 func structSize(c *Call) error {
-	l := c.packLayout()
+	l := c.newPackLayout()
 	size := 0
 	for l.next(size) {
 		size += l.padding

@@ -448,7 +448,7 @@ func (t *Table) Len() int {
 func (t *Table) Next(key Value) (next, value Value, err error) {
 	i := 0
 	if key.bits != tagNil {
-		if i = t.index(key); i < 0 {
+		if i = t.traversalIndexAfter(key); i < 0 {
 			return Nil, Nil, errNextKey
 		}
 	}
@@ -469,8 +469,8 @@ func (t *Table) Next(key Value) (next, value Value, err error) {
 	return Nil, Nil, nil
 }
 
-// index returns the traversal position that follows a key, or -1 if the table lacks the key.
-func (t *Table) index(key Value) int {
+// traversalIndexAfter returns the traversal position that follows a key, or -1 if the table lacks the key.
+func (t *Table) traversalIndexAfter(key Value) int {
 	if key.isNumber() {
 		if i := int(key.float()); uint(i-1) < uint(len(t.array)) && float64(i) == key.float() {
 			return i

@@ -19,7 +19,7 @@ func tableConcat(c *Call) error {
 	if c.err != nil {
 		return c.err
 	}
-	b := c.Buffer()
+	b := c.NewBuffer()
 	defer b.Free()
 	for i := from; i <= to; i++ {
 		v := t.GetInt(i)
@@ -193,17 +193,17 @@ func (s *sorter) less(x, y Value) (bool, error) {
 	return v.IsTruthy(), err
 }
 
-// swapIf swaps two elements where the second is less than the first.
-func (s *sorter) swapIf(i, j int) (bool, error) {
+// swapIfOutOfOrder swaps two elements where the second is less than the first.
+func (s *sorter) swapIfOutOfOrder(i, j int) (bool, error) {
 	x, y := s.table.GetInt(i), s.table.GetInt(j)
 	less, err := s.less(y, x)
 	if err != nil || !less {
 		return false, err
 	}
-	return true, s.put(i, y, j, x)
+	return true, s.setPair(i, y, j, x)
 }
 
-func (s *sorter) put(i int, x Value, j int, y Value) error {
+func (s *sorter) setPair(i int, x Value, j int, y Value) error {
 	if err := s.table.SetInt(i, x); err != nil {
 		return err
 	}
@@ -212,19 +212,19 @@ func (s *sorter) put(i int, x Value, j int, y Value) error {
 
 func (s *sorter) sort(low, high int) error {
 	for low < high {
-		if _, err := s.swapIf(low, high); err != nil || high-low == 1 {
+		if _, err := s.swapIfOutOfOrder(low, high); err != nil || high-low == 1 {
 			return err
 		}
 		middle := (low + high) / 2
-		swapped, err := s.swapIf(low, middle)
+		swapped, err := s.swapIfOutOfOrder(low, middle)
 		if err == nil && !swapped {
-			_, err = s.swapIf(middle, high)
+			_, err = s.swapIfOutOfOrder(middle, high)
 		}
 		if err != nil || high-low == 2 {
 			return err
 		}
 		pivot := s.table.GetInt(middle)
-		if err := s.put(middle, s.table.GetInt(high-1), high-1, pivot); err != nil {
+		if err := s.setPair(middle, s.table.GetInt(high-1), high-1, pivot); err != nil {
 			return err
 		}
 		at, err := s.partition(low, high, pivot)
@@ -270,9 +270,9 @@ func (s *sorter) partition(low, high int, pivot Value) (int, error) {
 			}
 		}
 		if j < i {
-			return i, s.put(high-1, s.table.GetInt(i), i, s.table.GetInt(high-1))
+			return i, s.setPair(high-1, s.table.GetInt(i), i, s.table.GetInt(high-1))
 		}
-		if err := s.put(i, s.table.GetInt(j), j, s.table.GetInt(i)); err != nil {
+		if err := s.setPair(i, s.table.GetInt(j), j, s.table.GetInt(i)); err != nil {
 			return 0, err
 		}
 	}

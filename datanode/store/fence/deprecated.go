@@ -8,3 +8,9 @@ func (x *Index) Due() bool { return x.ShouldSplit() }
 
 // Deprecated: Use BlockRows.
 func (x *Index) Step() int64 { return x.BlockRows() }
+
+// Deprecated: Use RecordInsertOrDelete.
+func (x *Index) Add(name []byte, came bool) { x.RecordInsertOrDelete(name, came) }
+
+// Deprecated: Use RowCount.
+func (x *Index) Rows() int64 { return x.RowCount() }

@@ -11,7 +11,7 @@ import (
 
 // Index divides a sorted collection into blocks, and counts the rows in each block. The boundary between two blocks is
 // a fence: a row's name, or a prefix of one. An index starts as a single block, and callers add fences with Split as
-// they scan rows. The counts stay correct only if Add is called for every row that is inserted or deleted. An Index is
+// they scan rows. The counts stay correct only if RecordInsertOrDelete is called for every row that is inserted or deleted. An Index is
 // safe for concurrent use.
 type Index struct {
 	mu     sync.Mutex
@@ -56,8 +56,8 @@ func (x *Index) Clone() *Index {
 	return c
 }
 
-// Rows returns the total number of rows.
-func (x *Index) Rows() int64 {
+// RowCount returns the total number of rows.
+func (x *Index) RowCount() int64 {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	return x.rows
@@ -71,7 +71,7 @@ func (x *Index) Bytes() int {
 }
 
 // BlockRows returns the target number of rows in a block.
-func (x *Index) BlockRows() int64 { return step(x.Rows()) }
+func (x *Index) BlockRows() int64 { return step(x.RowCount()) }
 
 func step(rows int64) int64 { return max(blockRows, rows/blocksMax) }
 
@@ -84,7 +84,7 @@ func (x *Index) AddScanCost(rows int64) { x.owed.Add(rows) }
 // so that it can split the block. At this point such a scan at most doubles the total cost.
 func (x *Index) ShouldSplit() bool {
 	owed := x.owed.Load()
-	return owed >= x.Rows() && x.owed.CompareAndSwap(owed, 0)
+	return owed >= x.RowCount() && x.owed.CompareAndSwap(owed, 0)
 }
 
 // Block describes one block of the index: the rows whose names are in [From, To).
@@ -169,8 +169,8 @@ func (x *Index) Split(name string, below int64) {
 	}
 }
 
-// Add records that the row with this name was inserted, if came is true, or deleted.
-func (x *Index) Add(name []byte, came bool) {
+// RecordInsertOrDelete records that the row with this name was inserted, if came is true, or deleted.
+func (x *Index) RecordInsertOrDelete(name []byte, came bool) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	g, i := x.find(name)

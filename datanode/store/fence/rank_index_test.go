@@ -32,14 +32,14 @@ func TestIndexModel(t *testing.T) {
 			switch to = min(to, from+len(rows)/8); round % 3 {
 			case 0: // Remove a range.
 				for _, name := range rows[from:to] {
-					x.Add([]byte(name), false)
+					x.RecordInsertOrDelete([]byte(name), false)
 				}
 				rows = slices.Delete(rows, from, to)
 			default: // Add and remove rows at random positions.
 				for range 500 {
 					name := fmt.Sprintf("%08d", draw.IntN(200_000))
 					i, here := slices.BinarySearch(rows, name)
-					if x.Add([]byte(name), !here); here {
+					if x.RecordInsertOrDelete([]byte(name), !here); here {
 						rows = slices.Delete(rows, i, i+1)
 					} else {
 						rows = slices.Insert(rows, i, name)
@@ -52,7 +52,7 @@ func TestIndexModel(t *testing.T) {
 			t.Errorf("seed %d: %d blocks at most, which is one group", seed, blocksMax)
 		}
 		for len(rows) > 0 {
-			x.Add([]byte(rows[0]), false)
+			x.RecordInsertOrDelete([]byte(rows[0]), false)
 			rows = rows[1:]
 		}
 		if n := check(t, x, rows); n != 1 {
@@ -69,8 +69,8 @@ func split(x *fence.Index, rows []string, i int) { x.Split(rows[i], int64(i)) }
 // check compares every block of x with rows, and returns the number of blocks.
 func check(t *testing.T, x *fence.Index, rows []string) (blocks int) {
 	t.Helper()
-	if x.Rows() != int64(len(rows)) {
-		t.Fatalf("%d rows, want %d", x.Rows(), len(rows))
+	if x.RowCount() != int64(len(rows)) {
+		t.Fatalf("%d rows, want %d", x.RowCount(), len(rows))
 	}
 	for name := ""; ; blocks++ {
 		b := x.Find([]byte(name))

@@ -201,12 +201,12 @@ func (b *Buffer) put(h uint32, key []byte, at uint64) (fresh bool) {
 		}
 		return true
 	}
-	b.rewrite(&b.rows[i], row{at: at, entry: b.entries + 1})
+	b.replaceVersion(&b.rows[i], row{at: at, entry: b.entries + 1})
 	return false
 }
 
-// rewrite replaces a row's version with next. It saves the current version in b.old if a View may need it.
-func (b *Buffer) rewrite(r *row, next row) {
+// replaceVersion replaces a row's version with next. It saves the current version in b.old if a View may need it.
+func (b *Buffer) replaceVersion(r *row, next row) {
 	next.older |= r.older &^ rangeDeletedBit
 	if r.entry != next.entry && r.entry <= b.newestViewed {
 		b.old = append(b.old, *r)
@@ -224,7 +224,7 @@ func (b *Buffer) deleteRange(from, to []byte) {
 	b.removed.add(from, to)
 	b.sorted.forEach(from, to, func(i uint32) {
 		if r := &b.rows[i]; r.older&rangeDeletedBit == 0 {
-			b.rewrite(r, row{at: r.at, entry: b.entries + 1, older: rangeDeletedBit})
+			b.replaceVersion(r, row{at: r.at, entry: b.entries + 1, older: rangeDeletedBit})
 		}
 	})
 }
@@ -337,8 +337,8 @@ func (b *Buffer) Full(bytes int) bool {
 	return b.bytes+rowBytes*len(b.rows) >= bytes || len(b.removed) >= rangeDeletesMax
 }
 
-// Samples returns sorted keys that divide the buffer's rows into groups of a few hundred.
-func (b *Buffer) Samples() [][]byte {
+// SampleKeys returns sorted keys that divide the buffer's rows into groups of a few hundred.
+func (b *Buffer) SampleKeys() [][]byte {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
 	return slices.Clone(b.sorted.lowerBounds[min(1, len(b.sorted.lowerBounds)):])

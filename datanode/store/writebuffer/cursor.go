@@ -158,7 +158,7 @@ func (b *Buffer) All(removed func(from, to []byte) error, set func(Row) error) e
 	}
 	addrs := make([]uint64, 0, leafRows)
 	for _, l := range b.sorted.leaves {
-		addrs = b.recordAddrs(l, addrs[:0])
+		addrs = b.appendRecordAddrs(l, addrs[:0])
 		for _, at := range addrs { // Prefetch the records, which are scattered over the buffer.
 			r := b.chunks[at>>32][uint32(at):]
 			prefetch.Slice(r[:min(len(r), prefetchRecordBytes)])
@@ -177,9 +177,9 @@ func (b *Buffer) All(removed func(from, to []byte) error, set func(Row) error) e
 // prefetchRecordBytes is how much of each record All prefetches.
 const prefetchRecordBytes = 128
 
-// recordAddrs appends the record addresses of a leaf's rows in key order, except for the rows that a range deletion has
+// appendRecordAddrs appends the record addresses of a leaf's rows in key order, except for the rows that a range deletion has
 // removed.
-func (b *Buffer) recordAddrs(l *leaf, addrs []uint64) []uint64 {
+func (b *Buffer) appendRecordAddrs(l *leaf, addrs []uint64) []uint64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.sorted.sort(l)

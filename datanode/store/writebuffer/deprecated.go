@@ -34,3 +34,6 @@ func (c *Cursor) Walk(v View, bounds Bounds) { c.Start(v, bounds) }
 
 // Deprecated: Use Clear.
 func (c *Cursor) Forget() { c.Clear() }
+
+// Deprecated: Use SampleKeys.
+func (b *Buffer) Samples() [][]byte { return b.SampleKeys() }

@@ -79,15 +79,15 @@ func (o *sortedIndex) find(key []byte) (leaf int) {
 	return leaf
 }
 
-// has reports whether a key belongs to a leaf.
-func (o *sortedIndex) has(leaf int, key []byte) bool {
+// belongsToLeaf reports whether a key belongs to a leaf.
+func (o *sortedIndex) belongsToLeaf(leaf int, key []byte) bool {
 	return bytes.Compare(o.lowerBounds[leaf], key) <= 0 && (leaf+1 == len(o.lowerBounds) || bytes.Compare(key, o.lowerBounds[leaf+1]) < 0)
 }
 
-// copyKey copies a short key into keyArena, and returns a long key as it is. Inserts compare keys with leaf prefixes
+// copyKeyIfShort copies a short key into keyArena, and returns a long key as it is. Inserts compare keys with leaf prefixes
 // and lower bounds, so these are packed together for locality. In their original records, each would be on a different
 // memory page.
-func (o *sortedIndex) copyKey(key []byte) []byte {
+func (o *sortedIndex) copyKeyIfShort(key []byte) []byte {
 	const short, block = 128, 16 << 10
 	if len(key) > short {
 		return key
@@ -110,7 +110,7 @@ func (o *sortedIndex) addAll(keys [][]byte, first uint32) {
 	var found [addAtOnce]int
 	for k, key := range keys {
 		i := o.last
-		if !o.sequential || !o.has(i, key) { // Appends to a list or a stream go to the same leaf, and can skip the search.
+		if !o.sequential || !o.belongsToLeaf(i, key) { // Appends to a list or a stream go to the same leaf, and can skip the search.
 			i = o.find(key)
 		}
 		found[k], o.last, o.sequential = i, i, i == o.last
@@ -164,7 +164,7 @@ func commonPrefix(a, b []byte) []byte {
 
 // setPrefix changes a leaf's prefix, and recomputes the sort keys of its rows.
 func (o *sortedIndex) setPrefix(l *leaf, prefix []byte) {
-	l.prefix = o.copyKey(prefix)
+	l.prefix = o.copyKeyIfShort(prefix)
 	for i := range l.rows {
 		l.rows[i] = sortKeyOf(o.key(l.rows[i].row)[len(prefix):], l.rows[i].row)
 	}
@@ -201,7 +201,7 @@ func (o *sortedIndex) split(i int) {
 			to.sorted++
 		}
 	}
-	o.lowerBounds = slices.Insert(o.lowerBounds, i+1, o.copyKey(o.key(low.row)))
+	o.lowerBounds = slices.Insert(o.lowerBounds, i+1, o.copyKeyIfShort(o.key(low.row)))
 	o.heads = slices.Insert(o.heads, i+1, headOf(o.lowerBounds[i+1]))
 	o.leaves = slices.Insert(o.leaves, i+1, right)
 	o.extendPrefix(i)

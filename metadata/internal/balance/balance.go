@@ -71,12 +71,12 @@ type group struct {
 	movable             []Namespace
 }
 
-// utilization returns the group's utilization if n were added (sign 1) or removed (sign -1).
-func (g *group) utilization(n Namespace, sign float64) float64 {
+// projectedUtilization returns the group's utilization if n were added (sign 1) or removed (sign -1).
+func (g *group) projectedUtilization(n Namespace, sign float64) float64 {
 	return max((g.bytes+sign*float64(n.Bytes))/g.fairBytes, (g.load+sign*float64(n.Load))/g.fairLoad)
 }
 
-func (g *group) currentUtilization() float64 { return g.utilization(Namespace{}, 0) }
+func (g *group) currentUtilization() float64 { return g.projectedUtilization(Namespace{}, 0) }
 
 func (g *group) fits(n Namespace) bool {
 	return g.CapacityBytes == 0 || g.FreeBytes/roomFactor >= n.Bytes
@@ -134,7 +134,7 @@ func Drain(source uint32, targets []Group, namespaces []Namespace, movesMax int)
 	for _, n := range leaving {
 		var best *group
 		for _, g := range all {
-			if g.fits(n) && n.allows(g) && (best == nil || cmp.Or(cmp.Compare(g.utilization(n, 1), best.utilization(n, 1)), received[g.ID]-received[best.ID]) < 0) {
+			if g.fits(n) && n.allows(g) && (best == nil || cmp.Or(cmp.Compare(g.projectedUtilization(n, 1), best.projectedUtilization(n, 1)), received[g.ID]-received[best.ID]) < 0) {
 				best = g
 			}
 		}
@@ -188,14 +188,14 @@ func bestMove(source *group, all []*group) (index int, target *group) {
 	before := source.currentUtilization()
 	best := before
 	for i, n := range source.movable {
-		left := source.utilization(n, -1)
+		left := source.projectedUtilization(n, -1)
 		moved := max(float64(n.Bytes)/source.fairBytes, float64(n.Load)/source.fairLoad)
 		tried := 0
 		for _, g := range targets {
 			if !g.fits(n) || !n.allows(g) {
 				continue
 			}
-			if after := max(left, g.utilization(n, 1)); after < best && before-after >= gainMin*moved {
+			if after := max(left, g.projectedUtilization(n, 1)); after < best && before-after >= gainMin*moved {
 				index, target, best = i, g, after
 			}
 			if tried++; tried == targetsTried {

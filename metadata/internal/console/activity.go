@@ -128,7 +128,7 @@ type activityPage struct {
 func showActivity(r *request) error {
 	page := activityPage{Unused: true}
 	page.Charts = loadSection(r, func(ctx context.Context) (charts []chart, _ error) {
-		history, err := r.api.History(ctx, r.Name)
+		history, err := r.api.UsageHistory(ctx, r.Name)
 		for _, m := range measures() {
 			charts = append(charts, m.draw(history))
 		}

@@ -95,7 +95,7 @@ func scheduleBackups(r *request) *form {
 				return err
 			}
 		}
-		scheduled, err := r.api.ScheduleBackups(r.Context(), in, f.options()...)
+		scheduled, err := r.api.ScheduleBackups(r.Context(), in, f.requestOptions()...)
 		if err != nil {
 			return err
 		}

@@ -109,7 +109,7 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case c.origins.Check(r) != nil:
 		http.Error(w, "The request comes from a page of another origin. Behind a reverse proxy, set --console-url.", http.StatusForbidden)
 	case !known:
-		c.newRequest(w, r).fail(problem(http.StatusNotFound, "There is no page at this address."))
+		c.newRequest(w, r).showErrorPage(problem(http.StatusNotFound, "There is no page at this address."))
 	default:
 		c.mux.ServeHTTP(w, r)
 	}

@@ -66,23 +66,23 @@ func (f *form) field(name string) *field {
 	panic("console: the form has no field " + name)
 }
 
-// requireName adds the field in which the user confirms a destructive change.
-func (f *form) requireName(name string) {
+// addNameConfirmationField adds the field in which the user confirms a destructive change.
+func (f *form) addNameConfirmationField(name string) {
 	f.Confirm, f.Fields = name, append(f.Fields, &field{Name: "confirm", Label: "Type " + adminapi.Escape(name) + " to confirm"})
 }
 
 // requireConfirmation is for a change that is destructive only with certain values. Unless the user has typed the name, it adds the
 // field for that and returns an error with the reason.
 func (f *form) requireConfirmation(r *request, name, reason string) error {
-	if r.confirmedBy(name) {
+	if r.userTypedName(name) {
 		return nil
 	}
-	f.requireName(name)
+	f.addNameConfirmationField(name)
 	return invalid("confirm", errors.New(reason))
 }
 
-// confirmedBy reports whether the user has typed this name to confirm a change.
-func (r *request) confirmedBy(name string) bool {
+// userTypedName reports whether the user has typed this name to confirm a change.
+func (r *request) userTypedName(name string) bool {
 	typed := strings.TrimSpace(r.PostFormValue("confirm"))
 	return typed == name || typed == adminapi.Escape(name)
 }
@@ -97,8 +97,8 @@ func invalid(name string, err error) error {
 	return p
 }
 
-// options returns the options of the form's API request.
-func (f *form) options(more ...adminapi.Option) []adminapi.Option {
+// requestOptions returns the options of the form's API request.
+func (f *form) requestOptions(more ...adminapi.Option) []adminapi.Option {
 	return append(more, adminapi.WithIdempotencyKey(f.Key), adminapi.WaitApplied(appliedWait))
 }
 
@@ -119,7 +119,7 @@ func (f *form) submittedAt(r *request) time.Time {
 func (f *form) serve(r *request, failure error) error {
 	r.Title, f.Action = f.Title, r.currentURL()
 	if f.Confirm != "" {
-		f.requireName(f.Confirm)
+		f.addNameConfirmationField(f.Confirm)
 	}
 	f.NamespaceID = r.formNamespaceID()
 	if failure == nil && f.load != nil {
@@ -127,7 +127,7 @@ func (f *form) serve(r *request, failure error) error {
 	}
 	switch {
 	case r.Method == http.MethodPost:
-		if failure = f.post(r, failure); failure == nil {
+		if failure = f.handlePost(r, failure); failure == nil {
 			return nil
 		}
 	case failure != nil:
@@ -145,8 +145,8 @@ func (f *form) serve(r *request, failure error) error {
 	return nil
 }
 
-// post copies the submitted values into the form, and submits it unless there is a reason not to.
-func (f *form) post(r *request, failure error) error {
+// handlePost copies the submitted values into the form, and submits it unless there is a reason not to.
+func (f *form) handlePost(r *request, failure error) error {
 	for _, field := range f.Fields {
 		field.Value = r.PostFormValue(field.Name)
 		// A menu may lack an option because the form could not be loaded. It must still show the user's choice.
@@ -159,7 +159,7 @@ func (f *form) post(r *request, failure error) error {
 	if err := cmp.Or(failure, r.checkSameNamespace()); err != nil {
 		return err
 	}
-	if f.Confirm != "" && !r.confirmedBy(f.Confirm) {
+	if f.Confirm != "" && !r.userTypedName(f.Confirm) {
 		return invalid("confirm", fmt.Errorf("the text doesn't match the name %s, so nothing was changed", f.Confirm))
 	}
 	return f.submit()

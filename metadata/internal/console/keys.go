@@ -17,8 +17,8 @@ const (
 	keysWanted = 25
 )
 
-// keyQuery reads the parameters that the pages about keys share.
-func (r *request) keyQuery() (adminapi.KeyQuery, error) {
+// parseKeyQuery reads the parameters that the pages about keys share.
+func (r *request) parseKeyQuery() (adminapi.KeyQuery, error) {
 	db, err := r.numberParam("db", 32)
 	return adminapi.KeyQuery{DB: uint32(db), Prefix: r.FormValue("prefix"), Type: r.FormValue("type"), After: r.FormValue("after")}, err
 }
@@ -40,7 +40,7 @@ type keysPage struct {
 }
 
 func listKeys(r *request) error {
-	q, err := r.keyQuery()
+	q, err := r.parseKeyQuery()
 	if err != nil {
 		return err
 	}
@@ -74,7 +74,7 @@ type keyPage struct {
 }
 
 func showKey(r *request) error {
-	q, err := r.keyQuery()
+	q, err := r.parseKeyQuery()
 	if err != nil {
 		return err
 	}
@@ -104,7 +104,7 @@ type largestKeysPage struct {
 }
 
 func listLargestKeys(r *request) error {
-	q, err := r.keyQuery()
+	q, err := r.parseKeyQuery()
 	if err != nil {
 		return err
 	}

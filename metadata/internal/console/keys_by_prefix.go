@@ -38,8 +38,8 @@ func (p *scanPage) count(r *request) (complete bool) {
 // RateLimited reports whether the last step was refused by a rate limit, so that it can be repeated after a pause.
 func (p scanPage) RateLimited() bool { return statusOf(p.Err) == http.StatusTooManyRequests }
 
-func (r *request) scanPage() (page scanPage, err error) {
-	if page.KeyQuery, err = r.keyQuery(); err != nil {
+func (r *request) parseScanPage() (page scanPage, err error) {
+	if page.KeyQuery, err = r.parseKeyQuery(); err != nil {
 		return page, err
 	}
 	page.Type = ""
@@ -48,7 +48,7 @@ func (r *request) scanPage() (page scanPage, err error) {
 }
 
 func countKeys(r *request) error {
-	page, err := r.scanPage()
+	page, err := r.parseScanPage()
 	if err != nil {
 		return err
 	}
@@ -67,7 +67,7 @@ func deleteKeys(r *request) *form {
 		Title: "Delete keys by prefix", Button: "Delete keys", Confirm: r.Name,
 		Cancel: r.namespaceURL("keys") + query(url.Values{}, "db", q.Get("db"), "prefix", q.Get("prefix")),
 	}
-	page, pageErr := r.scanPage()
+	page, pageErr := r.parseScanPage()
 	if page.After != "" { // The deletion has begun, and an error must not lose its progress.
 		f.Fields = []*field{{Name: "after", Kind: "hidden"}, {Name: "count", Kind: "hidden"}}
 	}
@@ -81,7 +81,7 @@ func deleteKeys(r *request) *form {
 			return pageErr
 		case page.Prefix == "":
 			return problem(http.StatusBadRequest, "Search for a prefix first.")
-		case r.Method == http.MethodPost && r.confirmedBy(r.Name):
+		case r.Method == http.MethodPost && r.userTypedName(r.Name):
 			return nil
 		}
 		// The form counts by itself, so that no link can make it show a number that isn't true.

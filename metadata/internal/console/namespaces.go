@@ -65,18 +65,18 @@ func createNamespace(r *request) *form {
 	}
 	var settings []setting.Setting
 	for s := range setting.InOrder("limits", "eviction", setting.Others) {
-		if s.Creatable() {
+		if s.SettableAtCreation() {
 			settings, f.Fields = append(settings, s), append(f.Fields, creationFields(s)...)
 		}
 	}
 	f.submit = func() error {
 		in := adminapi.CreateNamespace{Name: f.value("name"), Token: &adminapi.CreateToken{}}
 		for _, s := range settings {
-			if err := f.putInCreate(s, &in); err != nil {
+			if err := f.copyToCreateRequest(s, &in); err != nil {
 				return err
 			}
 		}
-		created, err := r.api.CreateNamespace(r.Context(), in, f.options()...)
+		created, err := r.api.CreateNamespace(r.Context(), in, f.requestOptions()...)
 		if err != nil {
 			return err
 		}
@@ -104,7 +104,7 @@ func undeleteNamespace(r *request) *form {
 		return err
 	}
 	f.submit = func() error {
-		created, err := r.api.UndeleteNamespace(r.Context(), id, adminapi.Undelete{Name: f.value("name"), Token: &adminapi.CreateToken{}}, f.options()...)
+		created, err := r.api.UndeleteNamespace(r.Context(), id, adminapi.Undelete{Name: f.value("name"), Token: &adminapi.CreateToken{}}, f.requestOptions()...)
 		if err != nil {
 			return err
 		}

@@ -47,7 +47,7 @@ func (p *promptPage) run(r *request, failure error) error {
 	case "AUTH", "HELLO": // Their arguments may contain a token.
 		p.Ran, p.Line = name+" …", ""
 	case "FLUSHALL", "FLUSHDB":
-		if p.Confirm = !r.confirmedBy(r.Name); p.Confirm {
+		if p.Confirm = !r.userTypedName(r.Name); p.Confirm {
 			failure = cmp.Or[error](failure, problem(http.StatusUnprocessableEntity, "%s deletes all keys at once. Type the namespace's name to confirm.", name))
 		}
 	}

@@ -24,7 +24,7 @@ func showRecovery(r *request) error {
 	var page recoveryPage
 	var all sync.WaitGroup
 	all.Go(func() {
-		page.Flushes = loadSection(r, func(ctx context.Context) (adminapi.FlushedData, error) { return r.api.Flushes(ctx, r.Name) })
+		page.Flushes = loadSection(r, func(ctx context.Context) (adminapi.FlushedData, error) { return r.api.UndoableFlushes(ctx, r.Name) })
 	})
 	all.Go(func() {
 		page.Restores = loadSection(r, func(ctx context.Context) ([]adminapi.Restore, error) { return restoresOf(ctx, r) })
@@ -70,7 +70,7 @@ func restoreNamespace(r *request) *form {
 		if err != nil {
 			return invalid("at", err)
 		}
-		begun, err := r.api.RestoreNamespace(r.Context(), r.Name, adminapi.RestoreNamespace{At: &at, Only: f.value("only"), Into: f.value("into")}, f.options()...)
+		begun, err := r.api.RestoreNamespace(r.Context(), r.Name, adminapi.RestoreNamespace{At: &at, Only: f.value("only"), Into: f.value("into")}, f.requestOptions()...)
 		if err != nil {
 			return err
 		}
@@ -108,7 +108,7 @@ func undoFlush(r *request) *form {
 	f := &form{Title: "Undo a flush", Button: "Undo the flush", Confirm: r.Name, Cancel: r.namespaceURL("recovery")}
 	id, _ := strconv.ParseUint(r.PathValue("id"), 10, 64) // No flush has the id 0.
 	f.load = func() error {
-		list, err := r.api.Flushes(r.Context(), r.Name)
+		list, err := r.api.UndoableFlushes(r.Context(), r.Name)
 		if err != nil {
 			return err
 		}
@@ -123,7 +123,7 @@ func undoFlush(r *request) *form {
 		return nil
 	}
 	f.submit = func() error {
-		if _, err := r.api.Unflush(r.Context(), r.Name, adminapi.Unflush{Flush: id}); err != nil {
+		if _, err := r.api.UndoFlush(r.Context(), r.Name, adminapi.Unflush{Flush: id}); err != nil {
 			return err
 		}
 		return r.redirectWithNotice(f.Cancel, adminapi.Change{}, "The flush is undone.")

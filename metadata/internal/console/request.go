@@ -173,8 +173,8 @@ func (r *request) namespaceURL(segments ...string) string {
 
 func (r *request) redirect(to string) { http.Redirect(r.w, r.Request, to, http.StatusSeeOther) }
 
-// fail shows an error in place of the page's content. Without a valid session, it leads to the sign-in page.
-func (r *request) fail(err error) {
+// showErrorPage shows an error in place of the page's content. Without a valid session, it leads to the sign-in page.
+func (r *request) showErrorPage(err error) {
 	status := statusOf(err)
 	if status == http.StatusUnauthorized && r.Method != http.MethodPost {
 		r.redirect(r.console.url("sign-in") + query(url.Values{}, "next", r.returnPath()))

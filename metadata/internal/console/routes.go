@@ -108,7 +108,7 @@ func (route Route) serve(r *request) {
 		err = route.show(r)
 	}
 	if err != nil {
-		r.fail(err)
+		r.showErrorPage(err)
 	}
 }
 

@@ -90,8 +90,8 @@ func fieldValue(s setting.Setting, n *adminapi.Namespace) string {
 	}
 }
 
-// putInCreate copies the submitted creationFields of a setting into a request.
-func (f *form) putInCreate(s setting.Setting, in *adminapi.CreateNamespace) (err error) {
+// copyToCreateRequest copies the submitted creationFields of a setting into a request.
+func (f *form) copyToCreateRequest(s setting.Setting, in *adminapi.CreateNamespace) (err error) {
 	switch name := s.JSONName(); s.Kind {
 	case setting.Switch, setting.Word, setting.Text:
 		s.SetInCreate(in, f.value(name))
@@ -113,9 +113,9 @@ func (f *form) putInCreate(s setting.Setting, in *adminapi.CreateNamespace) (err
 	return err
 }
 
-// putInUpdate copies the submitted field of a general setting into a request that changes the namespace n.
-func (f *form) putInUpdate(s setting.Setting, n *adminapi.Namespace, in *adminapi.UpdateNamespace) error {
-	if s.Scalar() {
+// copyToUpdateRequest copies the submitted field of a general setting into a request that changes the namespace n.
+func (f *form) copyToUpdateRequest(s setting.Setting, n *adminapi.Namespace, in *adminapi.UpdateNamespace) error {
+	if s.IsScalar() {
 		s.SetInUpdate(in, f.value(s.JSONName()))
 		return nil
 	}

@@ -24,8 +24,8 @@ type settingCase struct {
 
 func caseOf(s setting.Setting) settingCase {
 	c := settingCase{
-		form: "edit", fields: []string{s.JSONName(), s.NonDefault()}, shown: s.Title + s.NonDefault(),
-		isSet: func(n adminapi.Namespace) bool { return s.Value(&n) == s.NonDefault() },
+		form: "edit", fields: []string{s.JSONName(), s.NonDefaultValue()}, shown: s.Title + s.NonDefaultValue(),
+		isSet: func(n adminapi.Namespace) bool { return s.Value(&n) == s.NonDefaultValue() },
 	}
 	switch {
 	case s.Name == "eviction":
@@ -81,7 +81,7 @@ func TestEverySetting(t *testing.T) {
 				t.Errorf("%s: want it set: %t; the namespace is %+v, and the page says %q", name, want, n.namespace(name), page)
 			}
 		}
-		if s.Creatable() {
+		if s.SettableAtCreation() {
 			b.Get("/new-namespace").Submit(append(c.fields, "name", "new-"+s.Name)...).Want(http.StatusOK, "Namespace created")
 			check("new-"+s.Name, true)
 		}

@@ -48,7 +48,7 @@ func (f *form) updateNamespace(r *request, in adminapi.UpdateNamespace, done str
 	if err != nil {
 		revision = r.Namespace.ModifiedRevision
 	}
-	updated, err := r.api.UpdateNamespace(r.Context(), r.Name, in, f.options(adminapi.WithIfMatch(revision))...)
+	updated, err := r.api.UpdateNamespace(r.Context(), r.Name, in, f.requestOptions(adminapi.WithIfMatch(revision))...)
 	if statusOf(err) == http.StatusPreconditionFailed {
 		*f.field("revision") = *revisionField(r)
 		return problem(http.StatusConflict, "The namespace was changed after you opened this page, so nothing was saved. Submit the form again to overwrite that change, or go back to see it.")
@@ -86,7 +86,7 @@ func changeSettings(r *request) *form {
 			if !r.PostForm.Has(name) || s.Format > format && f.value(name) == s.Default() {
 				continue
 			}
-			if err := f.putInUpdate(s, r.Namespace, &in); err != nil {
+			if err := f.copyToUpdateRequest(s, r.Namespace, &in); err != nil {
 				return err
 			}
 		}
@@ -139,7 +139,7 @@ func deleteNamespace(r *request) *form {
 		return nil
 	}
 	f.submit = func() error {
-		deleted, err := r.api.DeleteNamespace(r.Context(), r.Name, f.options(adminapi.WithIfMatch(r.Namespace.ModifiedRevision))...)
+		deleted, err := r.api.DeleteNamespace(r.Context(), r.Name, f.requestOptions(adminapi.WithIfMatch(r.Namespace.ModifiedRevision))...)
 		if err != nil {
 			return err
 		}
@@ -179,7 +179,7 @@ func moveNamespace(r *request) *form {
 		if err != nil {
 			return invalid("bytes_per_second", err)
 		}
-		moved, err := r.api.MoveNamespace(r.Context(), r.Name, adminapi.MoveNamespace{To: uint32(to), BytesPerSecond: uint64(rate)}, f.options()...)
+		moved, err := r.api.MoveNamespace(r.Context(), r.Name, adminapi.MoveNamespace{To: uint32(to), BytesPerSecond: uint64(rate)}, f.requestOptions()...)
 		if err != nil {
 			return err
 		}
@@ -194,7 +194,7 @@ func cancelMove(r *request) *form {
 		Effects: []string{"The namespace stays in its present group, and what was copied to the other group is dropped. Cancelling a move that has failed dismisses it, so that it is no longer reported as a problem."},
 	}
 	f.submit = func() error {
-		cancelled, err := r.api.CancelMove(r.Context(), r.Name, f.options()...)
+		cancelled, err := r.api.CancelMove(r.Context(), r.Name, f.requestOptions()...)
 		if err != nil {
 			return err
 		}

@@ -25,7 +25,7 @@ type signInPage struct {
 // showSignIn shows the sign-in form, or follows a sign-in link.
 func showSignIn(r *request) {
 	page := signInPage{Next: r.FormValue("next"), Code: r.FormValue("code")}
-	if page.Code != "" && r.openedByUser() {
+	if page.Code != "" && r.openedFromOutsideBrowser() {
 		signIn(r)
 		return
 	}
@@ -39,10 +39,10 @@ func showSignIn(r *request) {
 	render(r, http.StatusOK, "sign_in", page)
 }
 
-// openedByUser reports whether a link was opened from outside the browser. Any other sign-in link needs a click, because another
+// openedFromOutsideBrowser reports whether a link was opened from outside the browser. Any other sign-in link needs a click, because another
 // site could sign the user in with a token of its choice, and a preview of the link would use it up. Browsers don't say where
 // a request comes from over plain HTTP, except to loopback addresses.
-func (r *request) openedByUser() bool {
+func (r *request) openedFromOutsideBrowser() bool {
 	return r.Method == http.MethodGet && r.Header.Get("Sec-Fetch-Site") == "none" && r.Header.Get("Sec-Purpose") == ""
 }
 
@@ -96,7 +96,7 @@ func signOut(r *request) {
 		r.console.signedOut.put(s.ID, true, r.console.config.Now(), s.Expires)
 	}
 	if err := setCookie(r, sessionCookie, session{}, -time.Second); err != nil {
-		r.fail(err)
+		r.showErrorPage(err)
 		return
 	}
 	r.redirect(r.console.url("sign-in"))

@@ -93,7 +93,7 @@ func createToken(r *request) *form {
 			}
 			in.ExpiresAt = new(f.submittedAt(r).Add(life))
 		}
-		created, err := r.api.CreateToken(r.Context(), r.Name, in, f.options()...)
+		created, err := r.api.CreateToken(r.Context(), r.Name, in, f.requestOptions()...)
 		if err == nil {
 			showSecret(r, "Token created", *r.Namespace, created.Token, created.Change)
 		}
@@ -143,7 +143,7 @@ func rotateToken(r *request) *form {
 		if err != nil {
 			return invalid("overlap_ms", err)
 		}
-		created, err := r.api.RotateToken(r.Context(), r.Name, r.PathValue("id"), adminapi.RotateToken{OverlapMs: overlap.Milliseconds()}, f.options()...)
+		created, err := r.api.RotateToken(r.Context(), r.Name, r.PathValue("id"), adminapi.RotateToken{OverlapMs: overlap.Milliseconds()}, f.requestOptions()...)
 		if err == nil {
 			showSecret(r, "Token rotated", *r.Namespace, created.Token, created.Change)
 		}
@@ -159,7 +159,7 @@ func revokeToken(r *request) *form {
 	}
 	f.load = func() error { return f.loadToken(r) }
 	f.submit = func() error {
-		change, err := r.api.RevokeToken(r.Context(), r.Name, r.PathValue("id"), f.options()...)
+		change, err := r.api.RevokeToken(r.Context(), r.Name, r.PathValue("id"), f.requestOptions()...)
 		if err != nil {
 			return err
 		}

@@ -16,7 +16,7 @@ func (f *finder) checkCopies(n *atollpb.Namespace) {
 	subject, owner := "namespace "+n.Name, placement.Owner(n.Placement)
 	newest, conflict := placement.Newest(c.ByGroup)
 	assign := fmt.Sprintf("atoll ns assign %s --to ", n.Name)
-	missing, unknown := c.Missing(n.Placement), ""
+	missing, unknown := c.UnreportedGroups(n.Placement), ""
 	if len(missing) > 0 {
 		unknown = fmt.Sprintf(" (the groups %v have not reported their copies)", missing)
 	}

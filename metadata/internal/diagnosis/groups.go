@@ -13,7 +13,7 @@ import (
 const namesMax = 3 // the most namespace names in one message
 
 func (f *finder) checkGroup(g *atollpb.Group) {
-	if raftfsm.Vacant(g) || f.State.Drained(g.Id) { // It owns nothing, so no client is affected.
+	if raftfsm.Vacant(g) || f.State.IsGroupDrained(g.Id) { // It owns nothing, so no client is affected.
 		return
 	}
 	subject := fmt.Sprintf("group %d", g.Id)
@@ -106,7 +106,7 @@ func (f *finder) checkInSync(subject string, g *atollpb.Group, r group.Record, r
 // replicatedNamespaces lists the names of the group's namespaces with durability `replicated` or `durable`. It returns
 // "" if there are none.
 func (f *finder) replicatedNamespaces(g *atollpb.Group) string {
-	count := f.State.ReplicatedCount(g.Id)
+	count := f.State.ReplicatedNamespaceCount(g.Id)
 	if count == 0 {
 		return ""
 	}

@@ -23,7 +23,7 @@ const (
 )
 
 // Watched returns the ids of the namespaces whose usage statistics Find needs: those that may be at a hard limit, which
-// control.Controller.AtLimit returns, and those into which data is being imported.
+// control.Controller.NamespacesAtLimit returns, and those into which data is being imported.
 func Watched(atLimit []uint64, reports []control.Report) []uint64 {
 	ids := slices.Clone(atLimit)
 	for _, r := range reports {

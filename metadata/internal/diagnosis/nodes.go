@@ -16,7 +16,7 @@ const (
 
 // contactState returns the state of the metadata leader's connection to a data node, and how long that state has lasted.
 func (f *finder) contactState(id string) (atollpb.Contact, time.Duration) {
-	for _, m := range f.Groups[f.State.GroupOf(id).GetId()].GetMembers() {
+	for _, m := range f.Groups[f.State.GroupOfNode(id).GetId()].GetMembers() {
 		if m.NodeId == id {
 			return m.Contact, millis(m.ContactMs)
 		}
@@ -55,7 +55,7 @@ func stateText(r control.Report) string {
 }
 
 func (f *finder) checkNode(id string) {
-	subject, r, g := "node "+id, f.reports[id], f.State.GroupOf(id)
+	subject, r, g := "node "+id, f.reports[id], f.State.GroupOfNode(id)
 	switch {
 	case f.isDown(id):
 		summary := "has not reported for " + rounded(r.Age)
@@ -65,7 +65,7 @@ func (f *finder) checkNode(id string) {
 			summary = "has not reported since the metadata leader was elected, " + rounded(r.Age) + " ago"
 		}
 		action := "start it, or check its network; if it is permanently gone, run atoll node remove " + id
-		if f.State.Drained(g.GetId()) {
+		if f.State.IsGroupDrained(g.GetId()) {
 			action = fmt.Sprintf("group %d is drained, so remove its nodes, the primary last: atoll node remove %s", g.Id, id)
 		}
 		f.add(nodeDown, subject, summary, action)
@@ -87,7 +87,7 @@ func (f *finder) checkNode(id string) {
 	}
 	f.checkStore(subject, r)
 	f.checkCertificates(subject, r.Health.GetCertificates())
-	f.checkTime(subject, r)
+	f.checkLagAndSkew(subject, r)
 }
 
 func (f *finder) checkStore(subject string, r control.Report) {
@@ -127,7 +127,7 @@ func (f *finder) checkStore(subject string, r control.Report) {
 	}
 }
 
-func (f *finder) checkTime(subject string, r control.Report) {
+func (f *finder) checkLagAndSkew(subject string, r control.Report) {
 	for oldest := range f.State.Audit(r.ViewRevision) { // the first change that the node lacks
 		if lag := f.Now.Sub(oldest.At); lag > viewLagMax && r.ViewRevision > 0 && r.ViewRevision < f.State.Revision() {
 			f.add(viewBehind, subject, "has not applied the metadata changes of the last "+rounded(lag)+", so revoked tokens may still work there", "check its log, and its network to the metadata nodes")

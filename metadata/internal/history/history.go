@@ -153,7 +153,7 @@ func (h *Store) Add(now time.Time, id uint64, in Sample) {
 	s := e.Value.(*series)
 	h.byActivity.MoveToBack(e)
 	h.bytes -= s.bytes()
-	p, a := s.at(h.step), in.Activity
+	p, a := s.findOrAppendPoint(h.step), in.Activity
 	h.bytes += s.bytes()
 	p.commands, p.nanos = add(p.commands, a.GetCommands()), p.nanos+float32(a.GetExecutionNs())
 	p.hits, p.misses, p.limited = add(p.hits, a.GetHits()), add(p.misses, a.GetMisses()), add(p.limited, a.GetLimited())
@@ -165,8 +165,8 @@ func (h *Store) Add(now time.Time, id uint64, in Sample) {
 	}
 }
 
-// at returns the point of the latest step, and appends it if it is new.
-func (s *series) at(step int32) *point {
+// findOrAppendPoint returns the point of the latest step, and appends it if it is new.
+func (s *series) findOrAppendPoint(step int32) *point {
 	if s.last().step == step {
 		return s.last()
 	}

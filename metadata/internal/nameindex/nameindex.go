@@ -111,12 +111,12 @@ func grams(text string, least int, f func(feature uint64)) {
 // New returns an Index, which takes no memory until its first search.
 func New(source Source) *Index { return &Index{source: source, seed: maphash.MakeSeed()} }
 
-func (x *Index) label(key, value string) uint64 {
+func (x *Index) hashLabel(key, value string) uint64 {
 	return maphash.Comparable(x.seed, [2]string{key, value})
 }
 
-// current brings the index up to date, and returns its blocks with the state that they describe.
-func (x *Index) current() (*raftfsm.State, []block) {
+// refreshBlocks brings the index up to date, and returns its blocks with the state that they describe.
+func (x *Index) refreshBlocks() (*raftfsm.State, []block) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	state, changes, ok := Changes(x.source, x.revision)
@@ -156,7 +156,7 @@ func (x *Index) appendBlocks(blocks []block, after string, namespaces []*atollpb
 		for _, n := range part {
 			grams(strings.ToLower(n.Name), 1, f.add)
 			for _, l := range n.Labels {
-				f.add(x.label(l.Key, l.Value))
+				f.add(x.hashLabel(l.Key, l.Value))
 			}
 			f.add(maphash.Comparable(x.seed, raftfsm.ReplicatedIn(n)))
 			after = n.Name
@@ -193,7 +193,7 @@ func (x *Index) Search(q Query, after string) Result {
 	}
 	grams(q.search, min(len(q.search), gramMax), need)
 	for _, l := range q.labels {
-		need(x.label(l.Key, l.Value))
+		need(x.hashLabel(l.Key, l.Value))
 	}
 	if q.replicatedIn != 0 {
 		need(maphash.Comparable(x.seed, q.replicatedIn))
@@ -202,7 +202,7 @@ func (x *Index) Search(q Query, after string) Result {
 		state := x.source.State()
 		return Result{state, state.Namespaces(after), state.NamespaceCount()}
 	}
-	state, blocks := x.current()
+	state, blocks := x.refreshBlocks()
 	var candidates []int
 	for i, b := range blocks {
 		lacks := func(bit uint64) bool { return b.filter[bit/64]&(1<<(bit%64)) == 0 }

@@ -23,7 +23,7 @@ func newState(t *testing.T) (*raftfsm.FSM, func(raftfsm.Command)) {
 	apply := func(c raftfsm.Command) {
 		data, err := fsm.Encode(raftfsm.Proposal{Command: c, TimeMs: 1})
 		if err == nil {
-			_, err = fsm.Apply(fsm.State().Applied()+1, data)
+			_, err = fsm.Apply(fsm.State().AppliedIndex()+1, data)
 		}
 		if err != nil {
 			t.Fatal(err)

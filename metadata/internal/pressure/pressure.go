@@ -126,11 +126,13 @@ func (r *Ranking) Set(s *Score) {
 	}
 }
 
-// Expiring returns the namespaces whose score changes when LimitedWindow has passed, even without a report.
-func (r *Ranking) Expiring() []uint64 { return slices.Collect(maps.Keys(r.recent)) }
+// WithExpiringScores returns the namespaces whose score changes when LimitedWindow has passed, even without a report.
+func (r *Ranking) WithExpiringScores() []uint64 { return slices.Collect(maps.Keys(r.recent)) }
 
 // AtLimit returns every namespace that may be at a hard limit, or had a command refused recently. It may repeat ids.
-func (r *Ranking) AtLimit() []uint64 { return slices.AppendSeq(r.Expiring(), maps.Keys(r.full)) }
+func (r *Ranking) AtLimit() []uint64 {
+	return slices.AppendSeq(r.WithExpiringScores(), maps.Keys(r.full))
+}
 
 // Top returns the ids of the first limit namespaces that match. It reports false if it has given up after reading
 // budget namespaces.

@@ -55,7 +55,7 @@ func (n *Node) askPeer(ctx context.Context, addr string, invite bool) answer {
 	_, key := c.Identity.PublicKey()
 	response := new(atollpb.BootstrapResponse)
 	_, err = protodelim.MarshalTo(conn, &atollpb.BootstrapRequest{
-		NodeId: c.NodeID, Roles: c.Roles, GroupId: c.Group, KeySha256: key[:], Authority: c.Identity.Authority(), Invite: invite,
+		NodeId: c.NodeID, Roles: c.Roles, GroupId: c.Group, KeySha256: key[:], Authority: c.Identity.CACertificate(), Invite: invite,
 	})
 	if err == nil {
 		err = read(conn, response)

@@ -28,9 +28,9 @@ func listen(t *testing.T) (*Node, net.Listener) {
 	must(err)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	must(err)
-	mux := rpc.SplitBy(l, identity.AcceptWith(mtls.AcceptOptions{Secret: secret, Refused: func(net.Addr, error) {}}))
+	mux := rpc.SplitBy(l, identity.AcceptFuncWithOptions(mtls.AcceptOptions{Secret: secret, Refused: func(net.Addr, error) {}}))
 	t.Cleanup(func() { _ = mux.Close() })
-	return New(Config{Secret: secret, Peers: []string{l.Addr().String()}, Expect: 1, NodeID: "a", Identity: identity, Log: slog.New(slog.DiscardHandler)}), mux.Bootstrap()
+	return New(Config{Secret: secret, Peers: []string{l.Addr().String()}, Expect: 1, NodeID: "a", Identity: identity, Log: slog.New(slog.DiscardHandler)}), mux.BootstrapListener()
 }
 
 // A response that stops half-way, or is too long, must not count as that of an empty node.

@@ -32,10 +32,10 @@ func (p *Program) Confirm(terminal *os.File, question string) error {
 	return nil
 }
 
-// ConfirmLoss adds --yes and a confirmation prompt to a command that permanently deletes data. The user is only
+// AddDeleteConfirmation adds --yes and a confirmation prompt to a command that permanently deletes data. The user is only
 // prompted if stdin is a terminal and the callback loses returns true. The prompt comes before the command runs, so it
 // doesn't count against --timeout. question is a format string, and receives the command's first argument.
-func (p *Program) ConfirmLoss(c *cobra.Command, question string, loses func() bool) {
+func (p *Program) AddDeleteConfirmation(c *cobra.Command, question string, loses func() bool) {
 	var yes bool
 	c.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt before data is permanently deleted")
 	before := c.PreRunE

@@ -110,13 +110,13 @@ func (k Key) usage() string {
 	case len(k.Choices) > 0:
 		return k.Help + " (" + strings.Join(k.Choices, ", ") + ")"
 	case k.Min != "" || k.max != "":
-		return k.Help + " (" + k.Bounds() + ")"
+		return k.Help + " (" + k.FormatBounds() + ")"
 	}
 	return k.Help
 }
 
-// Bounds formats the key's minimum and maximum.
-func (k Key) Bounds() string { return k.Min + " to " + k.max }
+// FormatBounds formats the key's minimum and maximum.
+func (k Key) FormatBounds() string { return k.Min + " to " + k.max }
 
 // durationFlag is a flag that is parsed by units.ParseDuration.
 type durationFlag struct{ to *time.Duration }

@@ -159,7 +159,7 @@ func bounded[T int64 | time.Duration](k Key, s string, parse func(string) (T, er
 		return 0, err
 	}
 	if least, most := boundsOf(k, parse); v < least || v > most {
-		return 0, fmt.Errorf("%s is out of bounds: expected %s", s, k.Bounds())
+		return 0, fmt.Errorf("%s is out of bounds: expected %s", s, k.FormatBounds())
 	}
 	return v, nil
 }

@@ -64,11 +64,11 @@ func (c *Config) Secret(name string) (string, error) {
 	if s := c.Text(name); s != "" {
 		return s, nil
 	}
-	return c.SecretFile(name + "-file")
+	return c.ReadSecretFile(name + "-file")
 }
 
-// SecretFile is like Secret for a key that names the file.
-func (c *Config) SecretFile(name string) (string, error) {
+// ReadSecretFile is like Secret for a key that names the file.
+func (c *Config) ReadSecretFile(name string) (string, error) {
 	file := c.Text(name)
 	if file == "" {
 		return "", nil

@@ -27,7 +27,7 @@ func (a *adminCall) backupGroups(ctx context.Context, only uint32, names []strin
 	all, err := callWithTimeout(ctx, a, a.client.Groups)
 	var ids []uint32
 	for _, g := range all.Groups {
-		if g.HistoryID != "" && !a.skipsBackups(ctx, g) { // Without a history, no node has joined the group yet.
+		if g.HistoryID != "" && !a.noteIfDrainedAndStopped(ctx, g) { // Without a history, no node has joined the group yet.
 			ids = append(ids, g.ID)
 		}
 	}
@@ -37,8 +37,8 @@ func (a *adminCall) backupGroups(ctx context.Context, only uint32, names []strin
 	return ids, err
 }
 
-// skipsBackups reports whether a group is drained and stopped, and tells the operator if it is.
-func (a *adminCall) skipsBackups(ctx context.Context, g adminapi.Group) bool {
+// noteIfDrainedAndStopped reports whether a group is drained and stopped, and tells the operator if it is.
+func (a *adminCall) noteIfDrainedAndStopped(ctx context.Context, g adminapi.Group) bool {
 	if !g.Draining {
 		return false
 	}

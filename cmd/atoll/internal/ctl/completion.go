@@ -57,9 +57,9 @@ func flagWords() map[string][]cobra.Completion {
 		case s.Kind == setting.Switch:
 			words[update] = []cobra.Completion{"on", "off"}
 		case s.Kind == setting.Word:
-			words[update] = s.Words()
+			words[update] = s.ChoiceValues()
 			if s.CreateHelp != "" {
-				words[create] = s.Words()
+				words[create] = s.ChoiceValues()
 			}
 		}
 	}

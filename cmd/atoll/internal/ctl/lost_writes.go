@@ -118,7 +118,7 @@ lost restore --into.`
 func (a *adminCall) showLostWrites(ctx context.Context, node, namespace string, values bool) error {
 	keys, list := []adminapi.LostKey{}, a.client.LostWrites
 	if values {
-		list = a.client.LostValues
+		list = a.client.LostWritesWithValues
 	}
 	for after := ""; ; {
 		page, err := callWithTimeout(ctx, a, func(ctx context.Context) (adminapi.LostWrites, error) {
@@ -175,7 +175,9 @@ func lostRestore(p *cli.Program) *cobra.Command {
 	c := untimedAdminCommand(p, "restore NODE", "Write back the lost writes whose keys have not changed since the failover", cobra.ExactArgs(1), nil, func(ctx context.Context, a *adminCall, args []string) error {
 		restored, left := uint64(0), []adminapi.LostKey{}
 		for {
-			page, err := callWithTimeout(ctx, a, func(ctx context.Context) (adminapi.LostWrites, error) { return a.client.RestoreLost(ctx, args[0], in) })
+			page, err := callWithTimeout(ctx, a, func(ctx context.Context) (adminapi.LostWrites, error) {
+				return a.client.RestoreLostWrites(ctx, args[0], in)
+			})
 			if err != nil {
 				return errors.Join(err, fmt.Errorf("%d keys were written back: repeat the command to continue", restored))
 			}
@@ -222,7 +224,7 @@ func (a *adminCall) printRestoredLostWrites(into string, restored uint64, left [
 
 func lostRemove(p *cli.Program) *cobra.Command {
 	c := adminCommand(p, "remove NODE", "Delete the lost writes that a node retains", cobra.ExactArgs(1), nil, func(ctx context.Context, a *adminCall, args []string) error {
-		if _, err := a.client.RemoveLost(ctx, args[0]); err != nil {
+		if _, err := a.client.RemoveLostWrites(ctx, args[0]); err != nil {
 			return err
 		}
 		t := cli.Row([]string{"REMOVED FROM"}, args[0])
@@ -231,6 +233,6 @@ func lostRemove(p *cli.Program) *cobra.Command {
 		}{args[0]}, t)
 	})
 	c.Long = c.Short + ".\nNodes retain lost writes until this command is run. Writes that were not restored are permanently deleted."
-	p.ConfirmLoss(c, "Permanently delete the lost writes that %q retains?", func() bool { return true })
+	p.AddDeleteConfirmation(c, "Permanently delete the lost writes that %q retains?", func() bool { return true })
 	return c
 }

@@ -19,7 +19,7 @@ func metaBackup(p *cli.Program) *cobra.Command {
 	c := adminCommand(p, "backup FILE", "Write a snapshot of the metadata into a new file", cobra.ExactArgs(1), nil,
 		func(ctx context.Context, a *adminCall, args []string) error {
 			return writeBackup(p, a.Config, args[0], func(f *os.File) error {
-				_, err := a.client.Backup(ctx, f)
+				_, err := a.client.BackupMetadata(ctx, f)
 				return err
 			})
 		})

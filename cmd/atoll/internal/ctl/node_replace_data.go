@@ -33,7 +33,7 @@ func nodeReplaceData(p *cli.Program) *cobra.Command {
 				return err
 			}
 			defer func() { err = errors.Join(err, d.Close()) }()
-			if err := d.UndoProbe(); err != nil {
+			if err := d.RecoverFromTestRename(); err != nil {
 				return err
 			}
 			if _, err := os.Stat(filepath.Join(d.Path, "data")); err != nil {
@@ -71,7 +71,7 @@ refuses to run if the group has no other copy.`
 // reportAlreadyMoved handles "atoll node replace-data" on a node that has no data. An earlier run of the command may
 // have moved the data away, and been killed before printing its result.
 func (a *adminCall) reportAlreadyMoved(d *datadir.Dir) error {
-	oldData := d.LastReplaced()
+	oldData := d.NewestReplacedDir()
 	if oldData == "" {
 		return fmt.Errorf("data directory %s has no data to replace: start the node", d.Path)
 	}
@@ -123,7 +123,7 @@ func (a *adminCall) primaryToSyncFrom(ctx context.Context, d *datadir.Dir, accep
 		err = fmt.Errorf("nothing was changed: node %q is the primary, and the writes that %s lacks would be lost: pass --accept-loss to proceed", node.ID, next.ID)
 	}
 	if err == nil {
-		err = d.ProbeMove() // Don't lose writes in a promotion if the data can't be moved afterwards.
+		err = d.TestRename() // Don't lose writes in a promotion if the data can't be moved afterwards.
 	}
 	if err != nil {
 		return "", err

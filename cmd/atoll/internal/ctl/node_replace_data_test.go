@@ -175,7 +175,7 @@ func TestStartAfterInterruptedProbe(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	if err := d.UndoProbe(); err != nil {
+	if err := d.RecoverFromTestRename(); err != nil {
 		t.Fatal(err)
 	}
 	if text, err := os.ReadFile(filepath.Join(dir, "data", "rows")); err != nil || string(text) != "x" {

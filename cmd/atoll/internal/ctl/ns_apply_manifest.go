@@ -201,7 +201,7 @@ func isTenantToken(t adminapi.Token) bool {
 func specOf(n adminapi.Namespace, tokens []adminapi.Token, now time.Time) namespaceSpec {
 	scalars, labels, limits, list := map[string]string{}, n.Labels, limitSpecs{}, []tokenSpec{}
 	for s := range setting.All() {
-		if s.Scalar() {
+		if s.IsScalar() {
 			scalars[s.Name] = s.Value(&n)
 		}
 	}

@@ -18,7 +18,7 @@ func (d namespaceSpec) createStep() applyStep {
 	for row := range setting.All() {
 		switch value, given := d.scalars[row.Name]; {
 		case !given || row.Equal(value, row.Default()):
-		case row.Creatable():
+		case row.SettableAtCreation():
 			row.SetInCreate(in, value)
 		default:
 			s.update = cmp.Or(s.update, &adminapi.UpdateNamespace{})

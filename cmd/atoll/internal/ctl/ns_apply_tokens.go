@@ -55,7 +55,7 @@ func (d namespaceSpec) addTokenSteps(s *applyStep, existing clusterTokens) error
 			how = "is new, with the secret from " + cmp.Or(want.SecretFile, "$"+want.SecretEnv)
 		} else if create.Hash == "" {
 			how = "is new, and printed once"
-		} else if !existing.acceptsHash(create.Hash) {
+		} else if !existing.hashUsesClusterKey(create.Hash) {
 			create.Hash, how = "", "gets a new secret, since its hash comes from another cluster"
 		}
 		s.addChangef("token %s (%s) %s", want.name(), cmp.Or(want.Role, "read-write"), how)
@@ -96,7 +96,7 @@ func (t *tokenSpec) createRequest(now time.Time) *adminapi.CreateToken {
 		c.ID = newTokenID()
 	}
 	if t.TTL != 0 {
-		c.ExpiresAt = new(t.ttlEnd(now).Time)
+		c.ExpiresAt = new(t.expiryFromTTL(now).Time)
 	}
 	if t.Label != nil {
 		c.Label = *t.Label
@@ -107,7 +107,7 @@ func (t *tokenSpec) createRequest(now time.Time) *adminapi.CreateToken {
 	return c
 }
 
-func (t *tokenSpec) ttlEnd(now time.Time) expirySpec {
+func (t *tokenSpec) expiryFromTTL(now time.Time) expirySpec {
 	return expirySpec{now.Add(time.Duration(t.TTL)).Truncate(time.Second)}
 }
 
@@ -126,7 +126,7 @@ func (t *tokenSpec) addUpdate(s *applyStep, have adminapi.Token, now time.Time) 
 		s.addChangef("token %s label: %q -> %q", have.ID, have.Label, *t.Label)
 	}
 	is, want := expiryOf(have), t.Expires
-	if end := t.ttlEnd(now); t.TTL != 0 && (is.IsZero() || is.After(end.Time)) {
+	if end := t.expiryFromTTL(now); t.TTL != 0 && (is.IsZero() || is.After(end.Time)) {
 		want = &end
 	}
 	if want != nil && !want.Equal(is.Time) {
@@ -172,7 +172,7 @@ func (a *adminCall) findRevokedTokens(ctx context.Context, want manifest, have [
 			continue
 		}
 		for _, t := range d.tokens() {
-			if existing.acceptsHash(t.Hash) && !slices.ContainsFunc(existing.byNamespace[d.Name], func(h adminapi.Token) bool { return h.ID == t.ID }) {
+			if existing.hashUsesClusterKey(t.Hash) && !slices.ContainsFunc(existing.byNamespace[d.Name], func(h adminapi.Token) bool { return h.ID == t.ID }) {
 				list = append(list, missing{d.Name, t.ID, t.Hash})
 			}
 		}
@@ -190,8 +190,8 @@ func (a *adminCall) findRevokedTokens(ctx context.Context, want manifest, have [
 	return err
 }
 
-// acceptsHash reports whether a token hash was made with this cluster's key.
-func (h *clusterTokens) acceptsHash(hash string) bool {
+// hashUsesClusterKey reports whether a token hash was made with this cluster's key.
+func (h *clusterTokens) hashUsesClusterKey(hash string) bool {
 	key, _, ok := strings.Cut(hash, ":")
 	return ok && key == h.key
 }

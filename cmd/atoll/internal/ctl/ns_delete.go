@@ -29,7 +29,7 @@ func nsDelete(p *cli.Program) *cobra.Command {
 		})
 	c.Long = c.Short + ".\nIts sessions are closed and its name is free at once. ns undelete can restore it until the servers' delete-grace ends."
 	c.Flags().BoolVar(&now, "now", false, "purge the data at once, without a grace period; this can't be undone")
-	p.ConfirmLoss(c, purgeQuestion, func() bool { return now })
+	p.AddDeleteConfirmation(c, purgeQuestion, func() bool { return now })
 	return c
 }
 
@@ -129,6 +129,6 @@ func nsPurge(p *cli.Program) *cobra.Command {
 			}
 			return a.printDeletedNamespace(name, out)
 		})
-	p.ConfirmLoss(c, purgeQuestion, func() bool { return true })
+	p.AddDeleteConfirmation(c, purgeQuestion, func() bool { return true })
 	return c
 }

@@ -80,7 +80,7 @@ func TestEverySetting(t *testing.T) {
 			if s.Kind == setting.Switch {
 				flag = "--" + s.FlagName()
 			}
-			if s.Creatable() {
+			if s.SettableAtCreation() {
 				_, sent := run("", "", "ns", "create", "acme", "--no-token", flag)
 				want("ns create", sent, with)
 			}

@@ -15,7 +15,7 @@ func nsUnflush(p *cli.Program) *cobra.Command {
 	var list bool
 	var id uint64
 	c := adminCommand(p, "unflush NAME", "Undo a FLUSHALL or FLUSHDB", cobra.ExactArgs(1), nil, func(ctx context.Context, a *adminCall, args []string) error {
-		there, err := a.client.Flushes(ctx, args[0])
+		there, err := a.client.UndoableFlushes(ctx, args[0])
 		switch {
 		case err != nil:
 			return err
@@ -26,7 +26,7 @@ func nsUnflush(p *cli.Program) *cobra.Command {
 		case id == 0:
 			id = there.Flushes[0].ID
 		}
-		now, err := a.client.Unflush(ctx, args[0], adminapi.Unflush{Flush: id})
+		now, err := a.client.UndoFlush(ctx, args[0], adminapi.Unflush{Flush: id})
 		if err != nil {
 			return err
 		}

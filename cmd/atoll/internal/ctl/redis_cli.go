@@ -76,7 +76,7 @@ func cliSession(ctx context.Context, p *cli.Program, client *prompt.Client, args
 	in := p.Terminal()
 	out, _ := p.Stdout.(*os.File)
 	if in == nil || out == nil {
-		return client.Script(ctx, config.DecodeText(p.Stdin))
+		return client.RunScript(ctx, config.DecodeText(p.Stdin))
 	}
 	terminal := struct {
 		io.Reader

@@ -168,7 +168,7 @@ func (a *adminCall) revokeToken(ctx context.Context, namespace, token string) (o
 		}
 	}
 	options := a.requestOptions()
-	out, err = a.client.RevokeSecret(ctx, namespace, adminapi.RevokeSecret{Token: token}, options...)
+	out, err = a.client.RevokeTokenBySecret(ctx, namespace, adminapi.RevokeSecret{Token: token}, options...)
 	if !cli.HasCode(err, adminapi.CodeMethod) {
 		return out, err
 	}

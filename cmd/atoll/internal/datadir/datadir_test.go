@@ -144,7 +144,7 @@ func TestLastReplacedInAPathWithGlobCharacters(t *testing.T) {
 		t.Fatal(err)
 	}
 	moved, err := d.MoveDataAway(time.Now())
-	if got := d.LastReplaced(); err != nil || got != moved {
+	if got := d.NewestReplacedDir(); err != nil || got != moved {
 		t.Errorf("the data was moved to %q (%v), and found in %q", moved, err, got)
 	}
 }

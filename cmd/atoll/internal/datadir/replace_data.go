@@ -61,8 +61,8 @@ func (d *Dir) replacedDirs() []string {
 	return list
 }
 
-// LastReplaced returns the newest directory that holds data moved by MoveDataAway, or "" if there is none.
-func (d *Dir) LastReplaced() string {
+// NewestReplacedDir returns the newest directory that holds data moved by MoveDataAway, or "" if there is none.
+func (d *Dir) NewestReplacedDir() string {
 	for _, dir := range d.replacedDirs() {
 		if _, err := os.Stat(filepath.Join(dir, "data")); err == nil {
 			return dir
@@ -92,18 +92,18 @@ func (d *Dir) removeEmptyReplaced() error {
 	return nil
 }
 
-// ProbeMove renames the data subdirectory and renames it back, to check that MoveDataAway can work. If the process dies
-// in between, UndoProbe repairs the directory.
-func (d *Dir) ProbeMove() error {
+// TestRename renames the data subdirectory and renames it back, to check that MoveDataAway can work. If the process dies
+// in between, RecoverFromTestRename repairs the directory.
+func (d *Dir) TestRename() error {
 	if err := os.Rename(filepath.Join(d.Path, "data"), filepath.Join(d.Path, ProbeDir)); err != nil {
 		return d.moveError(err)
 	}
-	return d.UndoProbe()
+	return d.RecoverFromTestRename()
 }
 
-// UndoProbe moves the data back after an interrupted ProbeMove. Every process must call it before it uses the data
+// RecoverFromTestRename moves the data back after an interrupted TestRename. Every process must call it before it uses the data
 // subdirectory.
-func (d *Dir) UndoProbe() error {
+func (d *Dir) RecoverFromTestRename() error {
 	err := os.Rename(filepath.Join(d.Path, ProbeDir), filepath.Join(d.Path, "data"))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -132,5 +132,5 @@ func (d *Dir) moveError(err error) error {
 // a valid data directory, so "atoll debug verify" can check it.
 const ReplacedPrefix = "replaced-"
 
-// ProbeDir is the temporary name of the data subdirectory during ProbeMove.
+// ProbeDir is the temporary name of the data subdirectory during TestRename.
 const ProbeDir = "data.trying"

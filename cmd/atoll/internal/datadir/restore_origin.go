@@ -92,8 +92,8 @@ func (d *Dir) CheckComplete() error {
 	return nil
 }
 
-// Clear removes the subdirectories that a restore creates, and OriginFile.
-func (d *Dir) Clear() error {
+// RemoveRestoredFiles removes the subdirectories that a restore creates, and OriginFile.
+func (d *Dir) RemoveRestoredFiles() error {
 	var err error
 	for _, part := range append(nodeSubdirs(), OriginFile) {
 		err = errors.Join(err, os.RemoveAll(filepath.Join(d.Path, part)))

@@ -79,7 +79,7 @@ func NewServer(config Config) *Server {
 // still opening its nodes.
 func (s *Server) Run(ctx context.Context) {
 	for range retry.Ticks(ctx, time.Second) {
-		s.reservation.refresh()
+		s.reservation.updateReservedFlag()
 	}
 }
 
@@ -97,7 +97,7 @@ func respond(w http.ResponseWriter, err error) {
 func (s *Server) serveSafeToStop(w http.ResponseWriter, r *http.Request) {
 	text := r.URL.Query().Get("wait")
 	if text == "" {
-		respond(w, s.check(r.Context()))
+		respond(w, s.cachedSafeToStop(r.Context()))
 		return
 	}
 	wait, err := units.ParseDuration(text)
@@ -111,12 +111,12 @@ func (s *Server) serveSafeToStop(w http.ResponseWriter, r *http.Request) {
 	case r.Header.Get("Authorization") != "":
 		s.reserveWithToken(w, r, wait)
 	default:
-		respond(w, repeat(r.Context(), s.waiters, wait, func() error { return s.check(r.Context()) }))
+		respond(w, repeat(r.Context(), s.waiters, wait, func() error { return s.cachedSafeToStop(r.Context()) }))
 	}
 }
 
-// check returns a recent result of SafeToStop.
-func (s *Server) check(ctx context.Context) error {
+// cachedSafeToStop returns a recent result of SafeToStop.
+func (s *Server) cachedSafeToStop(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if time.Since(s.checked) >= checkEvery {

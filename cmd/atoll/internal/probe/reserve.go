@@ -46,11 +46,11 @@ func (r *reservation) tryReserve(ctx context.Context) (collided bool, err error)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	// The confirmation of an earlier attempt's flag must not be taken for that of this one.
-	if err := r.checkSafeOnceAnnounced(ctx); err != nil {
+	if err := r.awaitPeersAndCheckSafeToStop(ctx); err != nil {
 		return false, err
 	}
 	r.config.SetStopReserved(true)
-	if err := r.checkSafeOnceAnnounced(ctx); err != nil {
+	if err := r.awaitPeersAndCheckSafeToStop(ctx); err != nil {
 		r.config.SetStopReserved(time.Now().Before(r.until))
 		return true, err
 	}
@@ -58,8 +58,8 @@ func (r *reservation) tryReserve(ctx context.Context) (collided bool, err error)
 	return false, nil
 }
 
-// checkSafeOnceAnnounced checks that the node is safe to stop, once the other nodes know the state of its flag.
-func (r *reservation) checkSafeOnceAnnounced(ctx context.Context) error {
+// awaitPeersAndCheckSafeToStop checks that the node is safe to stop, once the other nodes know the state of its flag.
+func (r *reservation) awaitPeersAndCheckSafeToStop(ctx context.Context) error {
 	unknown := r.config.AwaitStopKnown(ctx)
 	if err := r.config.SafeToStop(ctx); err != nil { // This reason is the more useful one.
 		return err
@@ -67,8 +67,8 @@ func (r *reservation) checkSafeOnceAnnounced(ctx context.Context) error {
 	return unknown
 }
 
-// refresh sets the flag according to the time.
-func (r *reservation) refresh() {
+// updateReservedFlag sets the flag according to the time.
+func (r *reservation) updateReservedFlag() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.config.SetStopReserved(time.Now().Before(r.until))

@@ -7,9 +7,9 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 )
 
-// advertiseTLS settles the address that clients with TLS are told. It leaves l.advertised.respTLS empty if they are told
+// resolveAdvertisedTLSAddr settles the address that clients with TLS are told. It leaves l.advertised.respTLS empty if they are told
 // the same address as other clients.
-func (n *node) advertiseTLS(l *listeners) error {
+func (n *node) resolveAdvertisedTLSAddr(l *listeners) error {
 	const key = "advertise-resp-tls-addr"
 	a, configured := &l.advertised, n.config.Text(key)
 	switch host, port, _ := net.SplitHostPort(configured); {

@@ -54,7 +54,7 @@ func clusterSecret(c *config.Config) (*mtls.ClusterSecret, error) {
 
 // firstAdminToken returns the content of admin-token-file, or "" if that key is not set.
 func firstAdminToken(c *config.Config) (string, error) {
-	token, err := c.SecretFile("admin-token-file")
+	token, err := c.ReadSecretFile("admin-token-file")
 	switch {
 	case token == "":
 		return "", err
@@ -97,6 +97,6 @@ func (n *node) startBootstrap(ctx context.Context, meta bool) error {
 		b.Group, b.AnyCluster = uint32(c.Int("group")), !meta && c.Bool("discard-data")
 	}
 	n.bootstrap = bootstrap.New(b)
-	n.background.Go(func() { n.bootstrap.Serve(ctx, n.mux.Bootstrap()) })
+	n.background.Go(func() { n.bootstrap.Serve(ctx, n.mux.BootstrapListener()) })
 	return n.bootstrap.CheckPeers(ctx)
 }

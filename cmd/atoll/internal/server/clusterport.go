@@ -26,19 +26,19 @@ func (n *node) setUpClusterPort(data bool) {
 		secret = nil
 	}
 	n.rejections = &rejectionLog{log: n.log}
-	handshake := n.identity.AcceptWith(mtls.AcceptOptions{Refused: n.rejections.logHandshake, Secret: secret, Misdirected: n.isOtherNodesHost})
+	handshake := n.identity.AcceptFuncWithOptions(mtls.AcceptOptions{Refused: n.rejections.logHandshake, Secret: secret, Misdirected: n.isOtherNodesHost})
 	n.mux = rpc.SplitBy(connlimit.Listen(n.lis.cluster, n.lis.budget.Handshakes), func(ctx context.Context, raw net.Conn) (net.Conn, rpc.Part, error) {
 		defer connlimit.Exempt(raw) // The peer is then a node, or one of the few without a certificate that package mtls admits.
 		return handshake(ctx, raw)
 	})
 	if !data {
-		_ = n.mux.Handoff().Close() // This never fails.
+		_ = n.mux.HandoffListener().Close() // This never fails.
 	}
 	access := mtls.Access{Refused: n.rejections.logCall, Enrolled: func(ctx context.Context, p mtls.Peer) error {
 		if n.meta != nil {
-			return n.meta.Enrolled(ctx, p)
+			return n.meta.CheckEnrolled(ctx, p)
 		}
-		return n.data.Enrolled(ctx, p)
+		return n.data.CheckEnrolled(ctx, p)
 	}}
 	access.Shown = func(p mtls.Peer) {
 		if n.meta != nil {
@@ -57,7 +57,7 @@ func (n *node) isOtherNodesHost(host string) bool {
 	if addr == n.lis.advertised.cluster || !n.opened.Load() {
 		return false
 	}
-	return n.meta != nil && n.meta.OtherNodeAt(addr) || n.data != nil && n.data.OtherNodeAt(addr)
+	return n.meta != nil && n.meta.HasOtherNodeAt(addr) || n.data != nil && n.data.HasOtherNodeAt(addr)
 }
 
 // rejectionLog logs the connections and calls that the cluster port rejects. It logs at most one line a second, so that

@@ -16,7 +16,7 @@ import (
 // openDataNode translates the settings into a data node's configuration, and opens the node.
 func (n *node) openDataNode(ctx context.Context, meta bool) error {
 	c := n.config
-	if err := n.dir.UndoProbe(); err != nil {
+	if err := n.dir.RecoverFromTestRename(); err != nil {
 		return err
 	}
 	dir, err := n.dir.EnsureSubdir("data")
@@ -32,7 +32,7 @@ func (n *node) openDataNode(ctx context.Context, meta bool) error {
 		RESPAddr: n.lis.advertised.resp, RESPTLSAddr: n.lis.advertised.respTLS, ClusterAddr: n.lis.advertised.cluster,
 		RESPListener: n.lis.resp, RESPTLSListener: n.lis.respTLS, RESPSocket: n.lis.respSocket, SentinelListener: n.lis.sentinel, OpenHere: slices.Contains(c.Exposed, "resp-addr"), Join: join, Identity: n.identity,
 		Group: uint32(c.Int("group")), DiscardData: c.Bool("discard-data"), BeginEmpty: c.Bool("begin-empty"), KeepJoining: meta,
-		BalancerListener: n.lis.balancer, BalancerTLSListener: n.lis.balancerTLS, HandoffListener: n.mux.Handoff(), TrustedProxies: c.List("trusted-proxies"),
+		BalancerListener: n.lis.balancer, BalancerTLSListener: n.lis.balancerTLS, HandoffListener: n.mux.HandoffListener(), TrustedProxies: c.List("trusted-proxies"),
 		BlockCacheBytes: c.Int("block-cache"), RowCacheBytes: int(c.Int("row-cache")), WriteBufferBytes: int(c.Int("write-buffer")), RunsBytes: int(config.CommandMemory(c)),
 		EvictionBytes: int(config.EvictionMemory(c)), DirectReadsAbove: directReadsAbove(c, n.availableMemory()),
 		SegmentBytes: c.Int("log-segment"), RetainBytes: c.Int("log-retain"), RetainAge: c.Duration("log-retain-age"),

@@ -15,8 +15,8 @@ import (
 	"github.com/atolldb/atoll/rpc/mtls"
 )
 
-// inviteHint returns the advice that is appended to the errors of a node that needs a join token.
-func (n *node) inviteHint() string {
+// joinTokenHint returns the advice that is appended to the errors of a node that needs a join token.
+func (n *node) joinTokenHint() string {
 	role := ""
 	switch {
 	case len(n.roles) > 1:
@@ -71,9 +71,9 @@ func (n *node) loadIdentity(meta, data bool) error {
 	case reason == "":
 		return nil
 	case stale:
-		return fmt.Errorf("--join-token: %s, and the cluster's certificate authority was replaced after the token was made: %s", reason, n.inviteHint())
+		return fmt.Errorf("--join-token: %s, and the cluster's certificate authority was replaced after the token was made: %s", reason, n.joinTokenHint())
 	case !given:
-		return fmt.Errorf("--join: %s: %s", reason, n.inviteHint())
+		return fmt.Errorf("--join: %s: %s", reason, n.joinTokenHint())
 	}
 	n.invitation = &mtls.Invitation{Token: token, Addrs: n.config.List("join"), NodeID: n.dir.NodeID, Roles: n.roles}
 	if own, ok := n.identity.OwnName(); ok && (meta || !n.config.Bool("discard-data")) {
@@ -121,7 +121,7 @@ func (n *node) fallbackToken() (t mtls.JoinToken, ok bool) {
 // for another cluster, or the CA was rotated while the process was down. The attempt to join with the token shows
 // which.
 func (n *node) tokenNamesOtherCA(t mtls.JoinToken) bool {
-	authority := n.identity.Authority()
+	authority := n.identity.CACertificate()
 	return authority != nil && sha256.Sum256(authority) != t.CA
 }
 

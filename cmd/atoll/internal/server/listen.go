@@ -81,7 +81,7 @@ func (n *node) listenRESP(ctx context.Context, l *listeners) (err error) {
 			return err
 		}
 	}
-	if err = n.advertiseTLS(l); err != nil {
+	if err = n.resolveAdvertisedTLSAddr(l); err != nil {
 		return err
 	}
 	if n.config.Text("sentinel-addr") != "" {

@@ -136,7 +136,7 @@ func (n *node) openNodes(ctx context.Context, meta, data bool) error {
 		if n.bootstrap != nil {
 			n.bootstrap.SetMetadata(n.meta)
 		}
-	} else if err := n.mux.Raft().Close(); err != nil {
+	} else if err := n.mux.RaftListener().Close(); err != nil {
 		return err
 	}
 	if data {
@@ -164,7 +164,7 @@ func (n *node) openMetadataNode(ctx context.Context) error {
 	n.meta, err = metadata.Open(ctx, metadata.Config{
 		Dir: dir, NodeID: n.dir.NodeID,
 		ClusterAddr: n.lis.advertised.cluster, HTTPAddr: n.lis.advertised.http,
-		RaftListener: n.mux.Raft(), HTTPListener: n.lis.http,
+		RaftListener: n.mux.RaftListener(), HTTPListener: n.lis.http,
 		Join:   n.config.List("join"),
 		Expect: int(n.config.Int("bootstrap-expect")), Enrolled: enrolled,
 		AdminTokenFile: filepath.Join(n.dir.Path, datadir.AdminTokenFile),
@@ -209,24 +209,24 @@ func (n *node) run(ctx context.Context) error {
 
 	profiled := closed()
 	if n.lis.profiles != nil {
-		profiled = n.start(cancel, "serve profiles", func() error { return n.serveProfiles(metaCtx) })
+		profiled = n.startTask(cancel, "serve profiles", func() error { return n.serveProfiles(metaCtx) })
 	}
 	scraped := closed()
 	if n.lis.metrics != nil {
-		scraped = n.start(cancel, "serve metrics", func() error { return n.serveMetrics(metaCtx) })
+		scraped = n.startTask(cancel, "serve metrics", func() error { return n.serveMetrics(metaCtx) })
 	}
-	served := n.start(cancel, "serve the cluster port", func() error { return n.grpc.Serve(n.mux.GRPC()) })
-	enrolled := n.start(cancel, "join the cluster", func() error { return n.join(ctx) })
-	reloaded := n.start(cancel, "reload certificates", func() error { n.reloadCertificates(metaCtx); return nil })
+	served := n.startTask(cancel, "serve the cluster port", func() error { return n.grpc.Serve(n.mux.GRPCListener()) })
+	enrolled := n.startTask(cancel, "join the cluster", func() error { return n.enrollAndVerifyCluster(ctx) })
+	reloaded := n.startTask(cancel, "reload certificates", func() error { n.reloadCertificates(metaCtx); return nil })
 	metaDone, dataDone := closed(), closed()
 	var warning sync.WaitGroup
 	defer warning.Wait()
 	if n.meta != nil {
-		metaDone = n.start(cancel, "run the metadata node", func() error { return n.meta.Run(metaCtx) })
+		metaDone = n.startTask(cancel, "run the metadata node", func() error { return n.meta.Run(metaCtx) })
 		warning.Go(func() { n.warnNoBackupSchedule(ctx) })
 	}
 	if n.data != nil {
-		dataDone = n.start(cancel, "run the data node", func() error { return n.data.Run(dataCtx) })
+		dataDone = n.startTask(cancel, "run the data node", func() error { return n.data.Run(dataCtx) })
 	}
 	// For systemd, ready means that the ports are open. Whether the node can serve depends on other nodes, and is
 	// reported by atoll health and the probes.
@@ -253,9 +253,9 @@ func (n *node) run(ctx context.Context) error {
 	return errors.Join(err, <-served)
 }
 
-// join obtains the node's certificate if it needs one, and then waits for the context to end. It fails if the cluster
+// enrollAndVerifyCluster obtains the node's certificate if it needs one, and then waits for the context to end. It fails if the cluster
 // refuses the node or its certificate, or if the peers turn out to belong to another cluster.
-func (n *node) join(ctx context.Context) error {
+func (n *node) enrollAndVerifyCluster(ctx context.Context) error {
 	err := n.enroll(ctx)
 	if err == nil {
 		close(n.enrolled)
@@ -326,9 +326,9 @@ func (n *node) reloadCertificates(ctx context.Context) {
 	}
 }
 
-// start runs f in a goroutine. When f returns, for any reason, it calls cancel and sends the error on the returned
+// startTask runs f in a goroutine. When f returns, for any reason, it calls cancel and sends the error on the returned
 // channel.
-func (n *node) start(cancel context.CancelFunc, what string, f func() error) <-chan error {
+func (n *node) startTask(cancel context.CancelFunc, what string, f func() error) <-chan error {
 	done := make(chan error, 1)
 	go func() {
 		defer cancel()
@@ -388,7 +388,7 @@ func (n *node) close() error {
 	var errs []error
 	if n.endServers != nil {
 		n.endServers()
-		_ = n.mux.Bootstrap().Close() // This never fails.
+		_ = n.mux.BootstrapListener().Close() // This never fails.
 		n.background.Wait()
 	}
 	if n.data != nil {

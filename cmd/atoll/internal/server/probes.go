@@ -78,7 +78,7 @@ func (n *node) awaitStopAnnounced(ctx context.Context) error {
 	if !n.opened.Load() || n.data == nil {
 		return nil
 	}
-	return n.data.AwaitStopKnown(ctx)
+	return n.data.AwaitStopAnnounced(ctx)
 }
 
 func (n *node) isAdminToken(secret string) bool {

@@ -102,13 +102,13 @@ func (r *restoreJob) run(ctx context.Context) (restored metadata.Restored, err e
 		if err := atomicfile.Write(filepath.Join(d.Path, datadir.RestoringFile), []byte(r.origin.From+"\n")); err != nil {
 			return err
 		}
-		return d.Clear()
+		return d.RemoveRestoredFiles()
 	})
 	if err != nil {
 		return restored, err
 	}
-	if restored, err = r.fillDirs(ctx); err != nil {
-		if emptied := r.eachDir((*datadir.Dir).Clear); emptied != nil {
+	if restored, err = r.restoreDirs(ctx); err != nil {
+		if emptied := r.eachDir((*datadir.Dir).RemoveRestoredFiles); emptied != nil {
 			return restored, errors.Join(err, emptied) // RESTORING stays, since the directory is incomplete.
 		}
 		return restored, errors.Join(err, r.eachDir(unmark))
@@ -129,7 +129,7 @@ func (r *restoreJob) run(ctx context.Context) (restored metadata.Restored, err e
 	return restored, err
 }
 
-func (r *restoreJob) fillDirs(ctx context.Context) (restored metadata.Restored, err error) {
+func (r *restoreJob) restoreDirs(ctx context.Context) (restored metadata.Restored, err error) {
 	// Download to the data node's disk, so that the sstables can be hard-linked.
 	fetching := filepath.Join(r.data.Path, datadir.FetchingDir)
 	if r.claim != nil {

@@ -16,8 +16,8 @@ import (
 // group that waits for its data download it, so that none depends on another. The first to finish becomes the primary,
 // and the others join empty.
 
-// askGroupToJoin asks the cluster which group this node joins. requested is the group that the node needs, or 0.
-func (n *node) askGroupToJoin(ctx context.Context, requested uint32) (*atollpb.ClaimGroupResponse, error) {
+// askWhichGroupToJoin asks the cluster which group this node joins. requested is the group that the node needs, or 0.
+func (n *node) askWhichGroupToJoin(ctx context.Context, requested uint32) (*atollpb.ClaimGroupResponse, error) {
 	if err := n.enroll(ctx); err != nil {
 		return nil, err
 	}

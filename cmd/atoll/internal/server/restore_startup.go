@@ -37,7 +37,7 @@ func (n *node) openSource(ctx context.Context, meta bool) (*restoreJob, error) {
 		acceptLoss: c.Bool("from-accept-loss"), lossFlag: "--from-accept-loss",
 	}
 	if !meta {
-		r.claim, r.group = n.askGroupToJoin, uint32(c.Int("group"))
+		r.claim, r.group = n.askWhichGroupToJoin, uint32(c.Int("group"))
 	}
 	if err := r.open(ctx, c); err != nil {
 		return nil, config.KeyError("from", err)

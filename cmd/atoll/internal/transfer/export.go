@@ -79,7 +79,7 @@ func ExportCommand(p *cli.Program) *cobra.Command {
 				return err
 			}
 			e := &export{Program: p, Config: c, namespace: args[0], token: token}
-			defer e.revoke(ctx)
+			defer e.revokeTemporaryToken(ctx)
 			if file == "-" {
 				done, err := e.writeTo(ctx, p.Stdout)
 				if err == nil {
@@ -137,7 +137,7 @@ func (e *export) writeFile(ctx context.Context, name string) (done exportResult,
 	if err != nil {
 		return done, fmt.Errorf("export: %w", config.StripPath(err))
 	}
-	found, err := e.read(ctx, f, "reading the file back", done.Keys)
+	found, err := e.verifyRDB(ctx, f, "reading the file back", done.Keys)
 	if err == nil && found != done {
 		err = errors.New("the file differs from what was written")
 	}
@@ -175,7 +175,7 @@ func (e *export) writeTo(ctx context.Context, out io.Writer) (done exportResult,
 		return done, fmt.Errorf("export %s: %w", e.namespace, err)
 	}
 	tail := &eofMarkWriter{out: out, mark: []byte(mark)}
-	done, err = e.read(ctx, io.TeeReader(in, tail), "exporting", total)
+	done, err = e.verifyRDB(ctx, io.TeeReader(in, tail), "exporting", total)
 	if err == nil {
 		err = tail.finish(in)
 	}
@@ -213,9 +213,9 @@ func countKeys(conn net.Conn, in *bufio.Reader) (keys int, err error) {
 	return keys, nil
 }
 
-// read reads an RDB file to its end, verifies the checksum, and shows the progress. total is the expected number of
+// verifyRDB reads an RDB file to its end, verifies the checksum, and shows the progress. total is the expected number of
 // keys.
-func (e *export) read(ctx context.Context, in io.Reader, step string, total int) (found exportResult, err error) {
+func (e *export) verifyRDB(ctx context.Context, in io.Reader, step string, total int) (found exportResult, err error) {
 	var keysRead, bytesRead atomic.Int64
 	defer e.ShowProgress(ctx, func() cli.Progress {
 		n := keysRead.Load()
@@ -288,13 +288,13 @@ func (e *export) dial(ctx context.Context) (net.Conn, *bufio.Reader, error) {
 		if e.tempToken != nil || !strings.HasPrefix(err.Error(), "WRONGPASS") {
 			return nil, nil, fmt.Errorf("export %s: %w", e.namespace, err)
 		}
-		if err := e.makeToken(ctx); err != nil {
+		if err := e.createTemporaryToken(ctx); err != nil {
 			return nil, nil, err
 		}
 	}
 }
 
-func (e *export) makeToken(ctx context.Context) (err error) {
+func (e *export) createTemporaryToken(ctx context.Context) (err error) {
 	if e.admin, err = cli.NewAdminClient(e.Config, e.token); err != nil {
 		return err
 	}
@@ -305,8 +305,8 @@ func (e *export) makeToken(ctx context.Context) (err error) {
 	return nil
 }
 
-// revoke revokes the temporary token, if there is one.
-func (e *export) revoke(ctx context.Context) {
+// revokeTemporaryToken revokes the temporary token, if there is one.
+func (e *export) revokeTemporaryToken(ctx context.Context) {
 	if e.tempToken != nil {
 		_ = e.tempToken.Revoke(ctx) // If this fails, the token expires.
 	}

@@ -289,7 +289,7 @@ func (k *kvrocksRun) run(ctx context.Context) error {
 	var targets []*importer.Target
 	for _, m := range k.migrations {
 		if targets = append(targets, m.target); m.plan == planLate {
-			m.target.NoteLeftOut("namespace that was added while the import was already finishing (import it with --map)", m.from.Name)
+			m.target.ReportSkipped("namespace that was added while the import was already finishing (import it with --map)", m.from.Name)
 		}
 	}
 	if err == nil && len(targets) > 0 {
@@ -304,7 +304,7 @@ func (k *kvrocksRun) run(ctx context.Context) error {
 // noteUnselected records in the import's report the source namespaces that --map doesn't select.
 func (k *kvrocksRun) noteUnselected(ctx context.Context, t *importer.Target) {
 	if k.source.Server.OwnNamespaces {
-		t.NoteUnselected("any namespaces that only the primary lists", "")
+		t.ReportUnselected("any namespaces that only the primary lists", "")
 	}
 	for _, n := range k.source.Server.Namespaces {
 		if len(k.only) == 0 || k.only[n.Name] != "" {
@@ -315,7 +315,7 @@ func (k *kvrocksRun) noteUnselected(ctx context.Context, t *importer.Target) {
 				continue
 			}
 		}
-		t.NoteUnselected("namespace", n.Name)
+		t.ReportUnselected("namespace", n.Name)
 	}
 }
 
@@ -331,7 +331,7 @@ func (k *kvrocksRun) printUnfinishedImports(ctx context.Context) {
 			continue
 		}
 		orphan := migration{to: n.Name, destination: &destination{admin: k.admin}}
-		if tokens, _ := orphan.tokens(ctx); len(tokens) > 0 {
+		if tokens, _ := orphan.importedTokens(ctx); len(tokens) > 0 {
 			fmt.Fprintf(k.Stdout, "The namespace %s has an unfinished import from a Kvrocks, and was not part of this run. If the source has deleted it: atoll ns delete %[1]s\n", n.Name)
 		}
 	}

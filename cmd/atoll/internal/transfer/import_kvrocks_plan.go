@@ -95,8 +95,8 @@ func (m *migration) createRequest() adminapi.CreateNamespace {
 	return adminapi.CreateNamespace{Name: m.to, IgnoreSelect: true, Token: token}
 }
 
-// tokens returns the tokens that imports have made for the namespace, the newest last.
-func (m *migration) tokens(ctx context.Context) ([]adminapi.Token, error) {
+// importedTokens returns the tokens that imports have made for the namespace, the newest last.
+func (m *migration) importedTokens(ctx context.Context) ([]adminapi.Token, error) {
 	list, err := m.admin.Tokens(ctx, m.to)
 	list = slices.DeleteFunc(list, func(t adminapi.Token) bool { return t.Label != labelKvrocks && t.Label != labelNewToken })
 	slices.SortFunc(list, func(a, b adminapi.Token) int { return a.CreatedAt.Compare(b.CreatedAt) })
@@ -106,7 +106,7 @@ func (m *migration) tokens(ctx context.Context) ([]adminapi.Token, error) {
 // planForExisting plans the import into a namespace that already exists. The namespace may come from an earlier run, be empty,
 // or hold unrelated data.
 func (m *migration) planForExisting(ctx context.Context, replace bool) error {
-	tokens, err := m.tokens(ctx)
+	tokens, err := m.importedTokens(ctx)
 	if err != nil {
 		return err
 	}
@@ -242,15 +242,15 @@ func (m *migration) prepare(ctx context.Context) (generated string, err error) {
 		_, err = m.admin.UpdateNamespace(ctx, m.to, adminapi.UpdateNamespace{IgnoreSelect: new(true)}, cli.WithNewKey())
 	}
 	if err == nil && (m.needsToken || m.plan == planContinue) {
-		err = m.revokeReplaced(ctx)
+		err = m.revokeReplacedTokens(ctx)
 	}
 	return generated, err
 }
 
-// revokeReplaced revokes all imported tokens except the newest. The older tokens have been replaced in Kvrocks, and no
+// revokeReplacedTokens revokes all imported tokens except the newest. The older tokens have been replaced in Kvrocks, and no
 // longer work there either.
-func (m *migration) revokeReplaced(ctx context.Context) error {
-	tokens, err := m.tokens(ctx)
+func (m *migration) revokeReplacedTokens(ctx context.Context) error {
+	tokens, err := m.importedTokens(ctx)
 	for i := 0; i < len(tokens)-1 && err == nil; i++ {
 		if tokens[i].ReplacedBy == "" { // A token that the user has rotated expires by itself.
 			_, err = m.admin.RevokeToken(ctx, m.to, tokens[i].ID, cli.WithNewKey(), adminapi.WaitApplied(cli.TemporaryWait))

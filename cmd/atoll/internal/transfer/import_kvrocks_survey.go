@@ -37,7 +37,7 @@ func (k *kvrocksRun) surveySource(ctx context.Context) error {
 			for _, l := range extras.Notes() {
 				tally.Add(l)
 			}
-			err = errors.Join(extras.Check(note), k.source.FindUnsupportedKeys(ctx, m.from, func(l scan.Left) error {
+			err = errors.Join(extras.CheckLibraries(note), k.source.FindUnsupportedKeys(ctx, m.from, func(l scan.Left) error {
 				l.Key = m.from.Name + ": " + l.Key
 				return note(l)
 			}))
@@ -71,5 +71,5 @@ func (k *kvrocksRun) checkLibraries(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return extras.Check(k.flags.checkLeaveOutAllowed)
+	return extras.CheckLibraries(k.flags.checkLeaveOutAllowed)
 }

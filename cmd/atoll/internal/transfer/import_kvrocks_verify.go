@@ -56,7 +56,7 @@ func (k *kvrocksRun) verify(ctx context.Context, ignoreLeft bool) error {
 
 // compare compares the keys of one namespace. It also fails if the namespace or its token is missing.
 func (k *kvrocksRun) compare(ctx context.Context, m *migration, c *scan.Comparison) error {
-	tokens, err := m.tokens(ctx)
+	tokens, err := m.importedTokens(ctx)
 	if problem, ok := errors.AsType[*adminapi.Problem](err); ok && problem.Status == http.StatusNotFound {
 		return fmt.Errorf("the namespace %s is missing", m.to)
 	}

@@ -8,7 +8,7 @@ import (
 )
 
 // Batch is the side of a batch that writes keys: it collects the keys that clients are blocked on, and serves these
-// clients. The zero value is ready for use, and so is a Batch after Commit or Fail.
+// clients. The zero value is ready for use, and so is a Batch after WakeServed or UnclaimServed.
 type Batch[C any] struct {
 	ready       []Key        // Keys that the batch has written and that clients are blocked on.
 	begun       int          // Number of keys in ready whose waiters are being or have been served.
@@ -81,10 +81,10 @@ func (q *Queues[C]) firstArrival(k Key) uint64 {
 // locks. The batch can't serve further such commands, so their own sessions retry them.
 const destinationWaitersMax = 64
 
-// LockDestinations extends hashes, the locks of a batch that writes keys, and overwrites keys. If a BLMOVE or a similar
+// AppendDestinationLocks extends hashes, the locks of a batch that writes keys, and overwrites keys. If a BLMOVE or a similar
 // command is blocked on one of the keys, serving that command also writes its destination key, so that key must be locked
 // too. Further clients may be blocked on the destination, so the search is repeated from there.
-func (q *Queues[C]) LockDestinations(hashes []uint64, keys []Key) []uint64 {
+func (q *Queues[C]) AppendDestinationLocks(hashes []uint64, keys []Key) []uint64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	keys = slices.DeleteFunc(keys, func(k Key) bool { return q.keys[k] == nil })
@@ -236,9 +236,9 @@ func (w *Waiter[C]) locksCovered(tx *store.Tx) bool {
 	return true
 }
 
-// Commit wakes the waiters that the batch has served, after it was or may have been committed. It first calls record
+// WakeServed wakes the waiters that the batch has served, after it was or may have been committed. It first calls record
 // for each of them.
-func (b *Batch[C]) Commit(record func(*C)) {
+func (b *Batch[C]) WakeServed(record func(*C)) {
 	for _, w := range b.served {
 		record(&w.Call)
 		w.in.mu.Lock()
@@ -248,8 +248,8 @@ func (b *Batch[C]) Commit(record func(*C)) {
 	b.reset()
 }
 
-// Fail leaves the waiters of a failed batch blocked. They retry their own commands, unless the batch is restarted.
-func (b *Batch[C]) Fail(restarted bool) {
+// UnclaimServed leaves the waiters of a failed batch blocked. They retry their own commands, unless the batch is restarted.
+func (b *Batch[C]) UnclaimServed(restarted bool) {
 	for _, w := range b.served {
 		w.in.unclaim(w, !restarted)
 	}

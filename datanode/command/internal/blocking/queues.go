@@ -22,7 +22,7 @@
 //   - A served waiter gets that reply and no other, even if the batch that enqueued it has failed since
 //     (Withdraw).
 //   - The other keys that a waiter writes, such as BLMOVE's destination, are locked too. A batch looks for such waiters
-//     when it plans its locks (LockDestinations), and can't serve one that arrives later. That waiter retries its own
+//     when it plans its locks (AppendDestinationLocks), and can't serve one that arrives later. That waiter retries its own
 //     command and keeps its place: no other client that takes elements is served before it.
 //   - A client stops waiting only while no batch is serving it. A timeout, CLIENT UNBLOCK or a closed connection
 //     doesn't interrupt a claimed waiter. If the batch then fails, a timeout or a closed connection takes effect.
@@ -120,7 +120,7 @@ func (q *Queues[C]) dequeue(w *Waiter[C], state State) {
 			delete(q.keys, k)
 		}
 		if pass {
-			line.retryFirst()
+			line.retryLeadingWaiters()
 		}
 	}
 	q.kinds[w.on.Type]--
@@ -159,7 +159,7 @@ func (q *Queues[C]) RetryAll() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, line := range q.keys {
-		line.retryFirst()
+		line.retryLeadingWaiters()
 	}
 }
 
@@ -182,10 +182,10 @@ func (q *queue[C]) updateCounts(w *Waiter[C], n int) {
 	}
 }
 
-// retryFirst makes the clients that are blocked on a key retry, up to and including the first client whose command
+// retryLeadingWaiters makes the clients that are blocked on a key retry, up to and including the first client whose command
 // writes. The batch of a write serves the rest of the queue, but the batch of a read does not. The caller holds
 // Queues.mu.
-func (q *queue[C]) retryFirst() {
+func (q *queue[C]) retryLeadingWaiters() {
 	for el := q.Front(); el != nil; el = el.Next() {
 		w := el.Value.(*Waiter[C])
 		if w.requestRetry(); w.takes {

@@ -109,7 +109,7 @@ func (r *Reader) KeysToDelete(prefix []byte) (names [][]byte, next string, err e
 	return names, next, err
 }
 
-// Largest returns the largest keys of a sample. The runs of a sample begin at random keys. RandomPosition favors keys with
+// Largest returns the largest keys of a sample. The runs of a sample begin at random keys. RandomKeyIncludingExpired favors keys with
 // rare prefixes, so the sample tends to cover every kind of key that an application has. Finding a random
 // key is slow if keys share very long prefixes, so the sample ends early when ctx ends.
 func (r *Reader) Largest(ctx context.Context) adminapi.LargestKeys {
@@ -130,7 +130,7 @@ func (r *Reader) Largest(ctx context.Context) adminapi.LargestKeys {
 	}
 	if out.Total > sampleAllMax || r.scan(nil, nil, sampleAllMax, readBytesMax, visit) != nil {
 		for run := 0; run < sampleRuns && ctx.Err() == nil; run++ {
-			r.scan(r.Space.RandomPosition(rand.Int64N), nil, sampleRunKeys, readBytesMax/sampleRuns, visit)
+			r.scan(r.Space.RandomKeyIncludingExpired(rand.Int64N), nil, sampleRunKeys, readBytesMax/sampleRuns, visit)
 		}
 	}
 	out.Sampled = uint64(len(seen))

@@ -33,7 +33,7 @@ func (t *Tunables) list() []tunable {
 		{name: "busy-reply-threshold", max: unbounded, unit: 1, value: &t.BusyMS},
 		{name: "latency-monitor-threshold", max: unbounded, unit: 1, value: &t.LatencyMS},
 		{name: "lua-time-limit", max: unbounded, unit: 1, value: &t.BusyMS},
-		{name: "maxclients", min: 1, max: math.MaxUint32, unit: 1, value: &e.MaxClients, refuse: e.tooManyClients},
+		{name: "maxclients", min: 1, max: math.MaxUint32, unit: 1, value: &e.MaxClients, refuse: e.openFileLimitError},
 		{name: "maxmemory-clients", min: min(clientMemoryMin, e.memoryMax), max: e.memoryMax, unit: 1, value: &e.MemoryBytes, read: parseMemory},
 		{name: "slowlog-log-slower-than", min: -1, max: unbounded, unit: 1, value: &t.SlowMicros},
 		{name: "slowlog-max-len", max: unbounded, unit: 1, value: &t.SlowLen},
@@ -57,8 +57,8 @@ func notifyRow() tunable {
 // String returns the value as CONFIG GET shows it.
 func (k *tunable) String() string { return strconv.FormatInt(k.value.Load()/k.unit, 10) }
 
-// tooManyClients returns an error text if the limit on open files doesn't allow n clients, and otherwise "".
-func (e *ConnLimits) tooManyClients(n int64) string {
+// openFileLimitError returns an error text if the limit on open files doesn't allow n clients, and otherwise "".
+func (e *ConnLimits) openFileLimitError(n int64) string {
 	if e.clientsMax == 0 || n <= e.clientsMax {
 		return ""
 	}

@@ -34,10 +34,10 @@ type ConnLimits struct {
 	clientsMax  int64        // Most clients that the limit on open files allows, or 0 for no bound.
 }
 
-// Begin sets the initial limits, and must be called before the first connection. CONFIG SET can't raise MaxClients
+// SetInitial sets the initial limits, and must be called before the first connection. CONFIG SET can't raise MaxClients
 // above clientsMax, unless that is 0. Nor can it raise MemoryBytes above memoryBytes, because the process's memory
 // limit is based on that value.
-func (e *ConnLimits) Begin(maxClients, memoryBytes int, idle time.Duration, clientsMax int) {
+func (e *ConnLimits) SetInitial(maxClients, memoryBytes int, idle time.Duration, clientsMax int) {
 	e.MaxClients.Store(int64(maxClients))
 	e.MemoryBytes.Store(int64(memoryBytes))
 	e.IdleNanos.Store(int64(idle))
@@ -60,7 +60,7 @@ func (t *Tunables) Init(trackedKeysMax *atomic.Int64) {
 	t.SlowMicros.Store(slowMicrosDefault)
 	t.SlowLen.Store(slowLenDefault)
 	t.BusyMS.Store(busyMSDefault)
-	t.Conns.Begin(10_000, 1<<30, 0, 0) // Defaults for an executor without a network server.
+	t.Conns.SetInitial(10_000, 1<<30, 0, 0) // Defaults for an executor without a network server.
 	t.updateSlowThreshold()
 }
 

@@ -127,7 +127,7 @@ func (c *Cache) spareRoom(l Limits, now store.Counters) Usage {
 	if candidates <= evict.ExactKeys || !c.full.Load() {
 		return Usage{}
 	}
-	spare, victims := l.SpareMax(), candidates/spareCandidates
+	spare, victims := l.SpareRoomMax(), candidates/spareCandidates
 	if spare.Keys = min(spare.Keys, victims); l.bytes != 0 {
 		spare.Bytes = min(spare.Bytes, victims*c.victimBytes.Load())
 	}

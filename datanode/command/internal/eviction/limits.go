@@ -51,8 +51,8 @@ func (l Limits) LacksRoom(now store.Counters, need, total Usage) bool {
 	return need.Keys > 0 && over.Keys > 0 || need.Bytes > 0 && over.Bytes > 0
 }
 
-// SpareMax returns the room that eviction keeps free in a cache that is full and has many keys.
-func (l Limits) SpareMax() Usage {
+// SpareRoomMax returns the room that eviction keeps free in a cache that is full and has many keys.
+func (l Limits) SpareRoomMax() Usage {
 	limit := l.Max()
 	return Usage{min(limit.Keys/SpareShare, spareKeysMax), min(limit.Bytes/SpareShare, spareBytesMax)}
 }

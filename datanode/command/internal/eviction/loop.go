@@ -43,7 +43,7 @@ func (c *Cache) EvictInLoop(handle Handle, need Usage, waits func()) (ok, busy b
 	if spare := c.spareRoom(c.Limits(), c.Counters()); need.Keys > spare.Keys || need.Bytes > spare.Bytes {
 		return false, false
 	}
-	if !c.lockBriefly(waits) {
+	if !c.lockWithTimeout(waits) {
 		return false, true
 	}
 	_, err := c.evictAndUnlock(handle, need, waits)
@@ -56,8 +56,8 @@ func (c *Cache) evictAndUnlock(handle Handle, more Usage, waits func()) (needed 
 	return needed, err
 }
 
-// lockBriefly waits for the cache's lock for at most lockWait.
-func (c *Cache) lockBriefly(waits func()) bool {
+// lockWithTimeout waits for the cache's lock for at most lockWait.
+func (c *Cache) lockWithTimeout(waits func()) bool {
 	if c.tryLock() {
 		return true
 	}

@@ -183,7 +183,7 @@ func (w *Worker) reviewCaches() (again bool) {
 	for i, c := range caches {
 		needs[i] = c.tracker.BytesNeeded(c.Counters().Keys)
 	}
-	w.pool.Divide(needs)
+	w.pool.RecomputeShare(needs)
 	for _, c := range caches {
 		c.tryResize(c.Counters().Keys)
 	}
@@ -198,7 +198,9 @@ func (w *Worker) reviewLimits() (caches []*Cache, again bool) {
 	}
 	defer handle.Release()
 	view, data := handle.View(), handle.Store()
-	evictsHere := func(ns *tenant.Namespace) bool { return Enabled(ns) && ns.Owner() == tenant.GroupID(handle.Group()) }
+	evictsHere := func(ns *tenant.Namespace) bool {
+		return Enabled(ns) && ns.OwnerGroupID() == tenant.GroupID(handle.Group())
+	}
 	for ns := range view.Namespaces() {
 		if !evictsHere(ns) {
 			continue

@@ -82,7 +82,7 @@ func (s Store) AddOrReplace(added ...Loaded) error {
 	for _, lib := range added {
 		kept = *kept.without(lib.Name)
 	}
-	return s.put(&kept, added)
+	return s.storeLibraries(&kept, added)
 }
 
 // AddNew is like AddOrReplace, but fails if one of the libraries exists already.
@@ -96,11 +96,11 @@ func (s Store) AddNew(added ...Loaded) error {
 }
 
 // ReplaceAll is like AddOrReplace, but also deletes all other libraries.
-func (s Store) ReplaceAll(added ...Loaded) error { return s.put(new(Index), added) }
+func (s Store) ReplaceAll(added ...Loaded) error { return s.storeLibraries(new(Index), added) }
 
-// put makes the namespace's libraries the union of kept and added. kept holds the existing libraries that stay. It is
+// storeLibraries makes the namespace's libraries the union of kept and added. kept holds the existing libraries that stay. It is
 // modified, so it must be an empty index or a copy.
-func (s Store) put(kept *Index, added []Loaded) error {
+func (s Store) storeLibraries(kept *Index, added []Loaded) error {
 	old, flush := s.Index(), kept.libraries == nil
 	for _, lib := range added {
 		if name := kept.firstCollision(lib.Library); name != "" {

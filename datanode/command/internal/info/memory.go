@@ -32,13 +32,13 @@ func (w *Writer) Memory(m Memory) {
 		used = memoryUsed()
 		resident, peak = residentMemory(used)
 	}
-	w.Line("used_memory", used)
-	w.Line("used_memory_human", humanBytes(used))
-	w.Line("used_memory_rss", resident)
-	w.Line("used_memory_rss_human", humanBytes(resident))
-	w.Line("used_memory_peak", peak)
-	w.Line("used_memory_peak_human", humanBytes(peak))
-	w.Line("used_memory_peak_perc", fmt.Sprintf("%.2f%%", 100*float64(used)/float64(max(1, peak))))
+	w.WriteField("used_memory", used)
+	w.WriteField("used_memory_human", humanBytes(used))
+	w.WriteField("used_memory_rss", resident)
+	w.WriteField("used_memory_rss_human", humanBytes(resident))
+	w.WriteField("used_memory_peak", peak)
+	w.WriteField("used_memory_peak_human", humanBytes(peak))
+	w.WriteField("used_memory_peak_perc", fmt.Sprintf("%.2f%%", 100*float64(used)/float64(max(1, peak))))
 	limit := m.Limit
 	if w.Admin { // Tools divide used_memory by maxmemory, and a namespace's limit doesn't apply to the process.
 		limit = 0
@@ -47,40 +47,40 @@ func (w *Writer) Memory(m Memory) {
 	if total == 0 { // The size of the machine is constant, so it reveals nothing about other tenants.
 		total = max(systemMemory(), used)
 	}
-	w.Line("total_system_memory", total)
-	w.Line("total_system_memory_human", humanBytes(total))
+	w.WriteField("total_system_memory", total)
+	w.WriteField("total_system_memory_human", humanBytes(total))
 	if w.Admin {
-		w.Line("memory_budget", m.Budget)
+		w.WriteField("memory_budget", m.Budget)
 	}
-	w.Line("memory_budget_used", m.BudgetUsed)
+	w.WriteField("memory_budget_used", m.BudgetUsed)
 	w.writeScriptMemory(m)
-	w.Line("maxmemory", limit)
-	w.Line("maxmemory_human", humanBytes(limit))
-	w.Line("maxmemory_policy", m.Policy)
-	w.Line("mem_fragmentation_ratio", strconv.FormatFloat(float64(max(1, resident))/float64(max(1, used)), 'f', 2, 64))
-	w.Line("mem_fragmentation_bytes", resident-used)
-	w.Line("mem_allocator", "go")
+	w.WriteField("maxmemory", limit)
+	w.WriteField("maxmemory_human", humanBytes(limit))
+	w.WriteField("maxmemory_policy", m.Policy)
+	w.WriteField("mem_fragmentation_ratio", strconv.FormatFloat(float64(max(1, resident))/float64(max(1, used)), 'f', 2, 64))
+	w.WriteField("mem_fragmentation_bytes", resident-used)
+	w.WriteField("mem_allocator", "go")
 }
 
 // writeScriptMemory writes the memory of compiled scripts and functions. Interpreters retain nothing else between calls, so
 // Redis' fields for interpreter memory and for script texts have the same value here.
 func (w *Writer) writeScriptMemory(m Memory) {
 	scripts, libraries := m.ScriptBytes, m.LibraryBytes
-	w.Line("used_memory_lua", scripts)
-	w.Line("used_memory_vm_eval", scripts)
-	w.Line("used_memory_lua_human", humanBytes(int64(scripts)))
-	w.Line("used_memory_scripts_eval", scripts)
-	w.Line("number_of_cached_scripts", m.Scripts)
+	w.WriteField("used_memory_lua", scripts)
+	w.WriteField("used_memory_vm_eval", scripts)
+	w.WriteField("used_memory_lua_human", humanBytes(int64(scripts)))
+	w.WriteField("used_memory_scripts_eval", scripts)
+	w.WriteField("number_of_cached_scripts", m.Scripts)
 	if m.FunctionsKnown {
-		w.Line("number_of_functions", m.Functions)
-		w.Line("number_of_libraries", m.Libraries)
+		w.WriteField("number_of_functions", m.Functions)
+		w.WriteField("number_of_libraries", m.Libraries)
 	}
-	w.Line("used_memory_vm_functions", libraries)
-	w.Line("used_memory_vm_total", scripts+libraries)
-	w.Line("used_memory_vm_total_human", humanBytes(int64(scripts+libraries)))
-	w.Line("used_memory_functions", libraries)
-	w.Line("used_memory_scripts", scripts+libraries)
-	w.Line("used_memory_scripts_human", humanBytes(int64(scripts+libraries)))
+	w.WriteField("used_memory_vm_functions", libraries)
+	w.WriteField("used_memory_vm_total", scripts+libraries)
+	w.WriteField("used_memory_vm_total_human", humanBytes(int64(scripts+libraries)))
+	w.WriteField("used_memory_functions", libraries)
+	w.WriteField("used_memory_scripts", scripts+libraries)
+	w.WriteField("used_memory_scripts_human", humanBytes(int64(scripts+libraries)))
 }
 
 // humanBytes formats a size as Redis does, for example 1.50K or 2.00M.

@@ -22,19 +22,19 @@ type Namespace struct {
 // Namespace writes the Namespace section.
 func (w *Writer) Namespace(n Namespace) {
 	ns, sum := n.View.Namespace(n.ID), n.Data.Counters()
-	w.Line("namespace", ns.Name)
-	w.Line("namespace_id", ns.ID)
-	w.Line("namespace_durability", strings.ToLower(strings.TrimPrefix(ns.Durability.String(), "DURABILITY_")))
-	w.Line("namespace_keys", sum.Keys)
-	w.Line("namespace_bytes", sum.Bytes)
-	w.Line("namespace_expires", sum.Expires)
-	w.Line("namespace_commands", n.Counters.Load(stats.Commands))
-	w.Line("namespace_connections", n.Connections)
-	w.Line("namespace_connections_received", n.Counters.Load(stats.Connections))
-	w.Line("namespace_limited_commands", n.Counters.Load(stats.Limited))
-	w.Flag("namespace_read_only", ns.ReadOnly)
-	w.Flag("connection_proxies", n.Proxied)
-	w.Flag("namespace_importing", n.Data.IsImporting())
+	w.WriteField("namespace", ns.Name)
+	w.WriteField("namespace_id", ns.ID)
+	w.WriteField("namespace_durability", strings.ToLower(strings.TrimPrefix(ns.Durability.String(), "DURABILITY_")))
+	w.WriteField("namespace_keys", sum.Keys)
+	w.WriteField("namespace_bytes", sum.Bytes)
+	w.WriteField("namespace_expires", sum.Expires)
+	w.WriteField("namespace_commands", n.Counters.Load(stats.Commands))
+	w.WriteField("namespace_connections", n.Connections)
+	w.WriteField("namespace_connections_received", n.Counters.Load(stats.Connections))
+	w.WriteField("namespace_limited_commands", n.Counters.Load(stats.Limited))
+	w.WriteBoolField("namespace_read_only", ns.ReadOnly)
+	w.WriteBoolField("connection_proxies", n.Proxied)
+	w.WriteBoolField("namespace_importing", n.Data.IsImporting())
 	if l := ns.Limits; l != nil {
 		for _, bound := range []struct {
 			name string
@@ -44,15 +44,15 @@ func (w *Writer) Namespace(n Namespace) {
 			{"in_bytes_per_second", l.InBytes}, {"out_bytes_per_second", l.OutBytes}, {"value_bytes", l.ValueBytes},
 		} {
 			if bound.Hard != 0 {
-				w.Line("namespace_limit_"+bound.name, bound.Hard)
+				w.WriteField("namespace_limit_"+bound.name, bound.Hard)
 			}
 			if bound.Soft != 0 {
-				w.Line("namespace_soft_limit_"+bound.name, bound.Soft)
+				w.WriteField("namespace_soft_limit_"+bound.name, bound.Soft)
 			}
 		}
 	}
 	if w.Admin {
-		w.Line("namespaces", n.View.Len())
+		w.WriteField("namespaces", n.View.Len())
 	}
 }
 

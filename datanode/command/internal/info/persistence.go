@@ -16,9 +16,9 @@ type Saves struct {
 	Took   time.Duration // The duration of the last attempt; negative if there was none.
 }
 
-// LastUnix returns the time of the newest save in Unix seconds. As in Redis, it is the node's start time if there is no
+// LastSaveUnix returns the time of the newest save in Unix seconds. As in Redis, it is the node's start time if there is no
 // save.
-func (s Saves) LastUnix(started time.Time) int64 {
+func (s Saves) LastSaveUnix(started time.Time) int64 {
 	if s.Last.IsZero() {
 		return started.Unix()
 	}
@@ -27,14 +27,14 @@ func (s Saves) LastUnix(started time.Time) int64 {
 
 // Persistence writes the Persistence section. written is the index of the node's last log entry.
 func (w *Writer) Persistence(saves Saves, data *store.Store, written uint64, started, now time.Time) {
-	w.Line("loading", 0)
-	w.Line("async_loading", 0)
+	w.WriteField("loading", 0)
+	w.WriteField("async_loading", 0)
 	status, took, busy := "ok", int64(-1), int64(-1)
 	unsaved := uint64(0) // Tenants see 0: they can't start a save, and must not learn about others' writes.
 	if w.Admin && written > saves.Index {
 		unsaved = written - saves.Index
 	}
-	w.Line("rdb_changes_since_last_save", unsaved)
+	w.WriteField("rdb_changes_since_last_save", unsaved)
 	if saves.Failed {
 		status = "err"
 	}
@@ -44,20 +44,20 @@ func (w *Writer) Persistence(saves Saves, data *store.Store, written uint64, sta
 	if saves.Busy {
 		busy = int64(now.Sub(saves.Began).Seconds())
 	}
-	w.Flag("rdb_bgsave_in_progress", saves.Busy)
-	w.Line("rdb_last_save_time", saves.LastUnix(started))
-	w.Line("rdb_last_bgsave_status", status)
-	w.Line("rdb_last_bgsave_time_sec", took)
-	w.Line("rdb_current_bgsave_time_sec", busy)
-	w.Line("aof_enabled", 1)
-	w.Line("aof_rewrite_in_progress", 0)
-	w.Line("aof_last_bgrewrite_status", "ok")
-	w.Line("aof_last_write_status", "ok")
+	w.WriteBoolField("rdb_bgsave_in_progress", saves.Busy)
+	w.WriteField("rdb_last_save_time", saves.LastSaveUnix(started))
+	w.WriteField("rdb_last_bgsave_status", status)
+	w.WriteField("rdb_last_bgsave_time_sec", took)
+	w.WriteField("rdb_current_bgsave_time_sec", busy)
+	w.WriteField("aof_enabled", 1)
+	w.WriteField("aof_rewrite_in_progress", 0)
+	w.WriteField("aof_last_bgrewrite_status", "ok")
+	w.WriteField("aof_last_write_status", "ok")
 	if w.Admin {
 		log := data.Log().State()
-		w.Line("log_first_index", log.First)
-		w.Line("log_last_index", log.Last)
-		w.Line("log_synced_index", log.SyncedIndex)
-		w.Line("log_fsyncs", log.Syncs)
+		w.WriteField("log_first_index", log.First)
+		w.WriteField("log_last_index", log.Last)
+		w.WriteField("log_synced_index", log.SyncedIndex)
+		w.WriteField("log_fsyncs", log.Syncs)
 	}
 }

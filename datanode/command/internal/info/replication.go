@@ -38,8 +38,8 @@ type Replica struct {
 // Replication writes the Replication section. An admin sees the store's log as Redis' backlog.
 func (w *Writer) Replication(r Replication, data *store.Store) {
 	if r.Primary {
-		w.Line("role", "master")
-		w.Line("connected_slaves", len(r.Followers))
+		w.WriteField("role", "master")
+		w.WriteField("connected_slaves", len(r.Followers))
 		for i, s := range r.Followers {
 			state := "online"
 			if s.Copying {
@@ -50,20 +50,20 @@ func (w *Writer) Replication(r Replication, data *store.Store) {
 	} else {
 		w.writeReplica(r.Replica)
 	}
-	w.Line("master_failover_state", "no-failover")
-	w.Line("master_replid", r.History)
-	w.Line("master_replid2", strings.Repeat("0", 40))
-	w.Line("master_repl_offset", r.WrittenIndex)
-	w.Line("second_repl_offset", -1)
+	w.WriteField("master_failover_state", "no-failover")
+	w.WriteField("master_replid", r.History)
+	w.WriteField("master_replid2", strings.Repeat("0", 40))
+	w.WriteField("master_repl_offset", r.WrittenIndex)
+	w.WriteField("second_repl_offset", -1)
 	first, length := uint64(0), uint64(0)
 	if w.Admin {
 		log := data.Log().State()
 		first, length = log.First, log.Last+1-log.First
 	}
-	w.Line("repl_backlog_active", 1)
-	w.Line("repl_backlog_size", length) // The log has no fixed capacity, so report its length.
-	w.Line("repl_backlog_first_byte_offset", first)
-	w.Line("repl_backlog_histlen", length)
+	w.WriteField("repl_backlog_active", 1)
+	w.WriteField("repl_backlog_size", length) // The log has no fixed capacity, so report its length.
+	w.WriteField("repl_backlog_first_byte_offset", first)
+	w.WriteField("repl_backlog_histlen", length)
 }
 
 // writeReplica writes the fields of INFO replication that are specific to a replica.
@@ -72,19 +72,19 @@ func (w *Writer) writeReplica(r Replica) {
 	if !r.LinkUp {
 		status, silence = "down", -1
 	}
-	w.Line("role", "slave")
-	w.Line("master_host", r.PrimaryHost)
-	w.Line("master_port", r.PrimaryPort)
-	w.Line("master_link_status", status)
-	w.Line("master_last_io_seconds_ago", silence)
-	w.Flag("master_sync_in_progress", r.Syncing)
-	w.Line("slave_read_repl_offset", r.AppliedIndex)
-	w.Line("slave_repl_offset", r.AppliedIndex)
+	w.WriteField("role", "slave")
+	w.WriteField("master_host", r.PrimaryHost)
+	w.WriteField("master_port", r.PrimaryPort)
+	w.WriteField("master_link_status", status)
+	w.WriteField("master_last_io_seconds_ago", silence)
+	w.WriteBoolField("master_sync_in_progress", r.Syncing)
+	w.WriteField("slave_read_repl_offset", r.AppliedIndex)
+	w.WriteField("slave_repl_offset", r.AppliedIndex)
 	if !r.LinkUp {
-		w.Line("master_link_down_since_seconds", r.LagSeconds)
+		w.WriteField("master_link_down_since_seconds", r.LagSeconds)
 	}
-	w.Line("slave_priority", 100)
-	w.Flag("slave_read_only", r.ReadOnly)
-	w.Line("replica_announced", 1)
-	w.Line("connected_slaves", 0)
+	w.WriteField("slave_priority", 100)
+	w.WriteBoolField("slave_read_only", r.ReadOnly)
+	w.WriteField("replica_announced", 1)
+	w.WriteField("connected_slaves", 0)
 }

@@ -28,22 +28,22 @@ type Server struct {
 func (w *Writer) Server(s Server) {
 	up := max(0, int64(s.Now.Sub(s.Started).Seconds()))
 	_, port, _ := net.SplitHostPort(s.Addr)
-	w.Line("redis_version", s.RedisVersion)
-	w.Line("atoll_version", s.AtollVersion)
-	w.Line("atoll_format_version", s.FormatVersion)
-	w.Line("redis_mode", s.Mode)
-	w.Line("os", runtime.GOOS+" "+runtime.GOARCH)
-	w.Line("arch_bits", strconv.IntSize)
-	w.Line("multiplexing_api", "go")
-	w.Line("go_version", runtime.Version())
-	w.Line("process_id", os.Getpid())
-	w.Line("run_id", s.RunID)
-	w.Line("tcp_port", port)
-	w.Line("server_time_usec", s.Now.UnixMicro())
-	w.Line("uptime_in_seconds", up)
-	w.Line("uptime_in_days", up/86400)
-	w.Line("hz", 10)
-	w.Line("configured_hz", 10)
+	w.WriteField("redis_version", s.RedisVersion)
+	w.WriteField("atoll_version", s.AtollVersion)
+	w.WriteField("atoll_format_version", s.FormatVersion)
+	w.WriteField("redis_mode", s.Mode)
+	w.WriteField("os", runtime.GOOS+" "+runtime.GOARCH)
+	w.WriteField("arch_bits", strconv.IntSize)
+	w.WriteField("multiplexing_api", "go")
+	w.WriteField("go_version", runtime.Version())
+	w.WriteField("process_id", os.Getpid())
+	w.WriteField("run_id", s.RunID)
+	w.WriteField("tcp_port", port)
+	w.WriteField("server_time_usec", s.Now.UnixMicro())
+	w.WriteField("uptime_in_seconds", up)
+	w.WriteField("uptime_in_days", up/86400)
+	w.WriteField("hz", 10)
+	w.WriteField("configured_hz", 10)
 }
 
 // CPU writes the CPU section.
@@ -52,8 +52,8 @@ func (w *Writer) CPU() {
 	if syscall.Getrusage(syscall.RUSAGE_SELF, &u) != nil {
 		return
 	}
-	w.Line("used_cpu_sys", fmt.Sprintf("%d.%06d", u.Stime.Sec, u.Stime.Usec))
-	w.Line("used_cpu_user", fmt.Sprintf("%d.%06d", u.Utime.Sec, u.Utime.Usec))
+	w.WriteField("used_cpu_sys", fmt.Sprintf("%d.%06d", u.Stime.Sec, u.Stime.Usec))
+	w.WriteField("used_cpu_user", fmt.Sprintf("%d.%06d", u.Utime.Sec, u.Utime.Usec))
 }
 
 // Group writes the Group section for a node of group g. logEpoch is the epoch of the node's last log entry.
@@ -62,19 +62,19 @@ func (w *Writer) Group(g *atollpb.Group, primary bool, logEpoch uint64) {
 	if primary {
 		role = "primary"
 	}
-	w.Line("group_id", g.GetId())
-	w.Line("group_role", role)
-	w.Line("group_primary", g.GetPrimary())
-	w.Line("group_replicas", strings.Join(g.GetReplicas(), ","))
-	w.Line("group_epoch", g.GetEpoch())
-	w.Line("log_epoch", logEpoch)
-	w.Line("group_history", g.GetHistoryId())
+	w.WriteField("group_id", g.GetId())
+	w.WriteField("group_role", role)
+	w.WriteField("group_primary", g.GetPrimary())
+	w.WriteField("group_replicas", strings.Join(g.GetReplicas(), ","))
+	w.WriteField("group_epoch", g.GetEpoch())
+	w.WriteField("log_epoch", logEpoch)
+	w.WriteField("group_history", g.GetHistoryId())
 }
 
 // Cluster writes the only field that Redis has in the Cluster section. For admins it adds fields about the Atoll
 // cluster.
 func (w *Writer) Cluster(v *tenant.View, clusterMode bool) {
-	w.Flag("cluster_enabled", clusterMode)
+	w.WriteBoolField("cluster_enabled", clusterMode)
 	if !w.Admin {
 		return
 	}
@@ -82,8 +82,8 @@ func (w *Writer) Cluster(v *tenant.View, clusterMode bool) {
 	for range v.Nodes() {
 		nodes++
 	}
-	w.Line("cluster_id", v.Cluster().GetClusterId())
-	w.Line("metadata_history", v.Cluster().GetMetadataHistoryId())
-	w.Line("metadata_nodes", len(v.Cluster().GetMetadataNodes()))
-	w.Line("data_nodes", nodes)
+	w.WriteField("cluster_id", v.Cluster().GetClusterId())
+	w.WriteField("metadata_history", v.Cluster().GetMetadataHistoryId())
+	w.WriteField("metadata_nodes", len(v.Cluster().GetMetadataNodes()))
+	w.WriteField("data_nodes", nodes)
 }

@@ -13,23 +13,23 @@ import (
 // Stats writes the fields of the Stats section that come from the counters. now is the monotonic time.
 func (w *Writer) Stats(v stats.View, now time.Duration) {
 	sum := v.Counts()
-	w.Line("total_connections_received", sum.Of[stats.Connections])
-	w.Line("total_commands_processed", sum.Of[stats.Commands])
-	w.Line("total_net_input_bytes", sum.Of[stats.InBytes])
-	w.Line("total_net_output_bytes", sum.Of[stats.OutBytes])
+	w.WriteField("total_connections_received", sum.Of[stats.Connections])
+	w.WriteField("total_commands_processed", sum.Of[stats.Commands])
+	w.WriteField("total_net_input_bytes", sum.Of[stats.InBytes])
+	w.WriteField("total_net_output_bytes", sum.Of[stats.OutBytes])
 	rates := v.Rates(now, &sum)
-	w.Line("instantaneous_ops_per_sec", int64(rates.Commands))
-	w.Line("instantaneous_input_kbps", strconv.FormatFloat(rates.InBytes/1024, 'f', 2, 64))
-	w.Line("instantaneous_output_kbps", strconv.FormatFloat(rates.OutBytes/1024, 'f', 2, 64))
-	w.Line("total_error_replies", sum.ErrorReplies())
-	w.Line("rejected_connections", sum.Of[stats.RejectedConnections])
-	w.Line("expired_keys", sum.Of[stats.ExpiredKeys])
-	w.Line("expired_subkeys", sum.Of[stats.ExpiredFields])
-	w.Line("expired_stale_perc", "0.00") // Redis estimates this by sampling keys. Atoll's expiry index needs no sampling.
-	w.Line("evicted_keys", sum.Of[stats.EvictedKeys])
-	w.Line("evicted_clients", sum.Of[stats.EvictedConnections])
-	w.Line("keyspace_hits", sum.Of[stats.Hits])
-	w.Line("keyspace_misses", sum.Of[stats.Misses])
+	w.WriteField("instantaneous_ops_per_sec", int64(rates.Commands))
+	w.WriteField("instantaneous_input_kbps", strconv.FormatFloat(rates.InBytes/1024, 'f', 2, 64))
+	w.WriteField("instantaneous_output_kbps", strconv.FormatFloat(rates.OutBytes/1024, 'f', 2, 64))
+	w.WriteField("total_error_replies", sum.ErrorReplies())
+	w.WriteField("rejected_connections", sum.Of[stats.RejectedConnections])
+	w.WriteField("expired_keys", sum.Of[stats.ExpiredKeys])
+	w.WriteField("expired_subkeys", sum.Of[stats.ExpiredFields])
+	w.WriteField("expired_stale_perc", "0.00") // Redis estimates this by sampling keys. Atoll's expiry index needs no sampling.
+	w.WriteField("evicted_keys", sum.Of[stats.EvictedKeys])
+	w.WriteField("evicted_clients", sum.Of[stats.EvictedConnections])
+	w.WriteField("keyspace_hits", sum.Of[stats.Hits])
+	w.WriteField("keyspace_misses", sum.Of[stats.Misses])
 }
 
 // CommandStats writes the Commandstats section. commands yields the index and the full name of each command.

@@ -35,7 +35,7 @@ const (
 // Sections writes those of the sections that the client has asked for and may see. names are the arguments of INFO.
 func (w *Writer) Sections(sections []Section, names [][]byte) {
 	for _, s := range sections {
-		if (s.Flags&AdminOnly != 0 && !w.Admin) || !s.askedFor(names) {
+		if (s.Flags&AdminOnly != 0 && !w.Admin) || !s.isRequested(names) {
 			continue
 		}
 		if w.Len() > 0 {
@@ -46,7 +46,7 @@ func (w *Writer) Sections(sections []Section, names [][]byte) {
 	}
 }
 
-func (s *Section) askedFor(names [][]byte) bool {
+func (s *Section) isRequested(names [][]byte) bool {
 	byDefault := s.Flags&OnRequest == 0
 	if len(names) == 0 {
 		return byDefault
@@ -57,14 +57,14 @@ func (s *Section) askedFor(names [][]byte) bool {
 	})
 }
 
-// Line writes one field.
-func (w *Writer) Line(name string, value any) { fmt.Fprintf(w, "%s:%v\r\n", name, value) }
+// WriteField writes one field.
+func (w *Writer) WriteField(name string, value any) { fmt.Fprintf(w, "%s:%v\r\n", name, value) }
 
-// Flag writes a field whose value is 1 for true and 0 for false.
-func (w *Writer) Flag(name string, value bool) {
+// WriteBoolField writes a field whose value is 1 for true and 0 for false.
+func (w *Writer) WriteBoolField(name string, value bool) {
 	n := 0
 	if value {
 		n = 1
 	}
-	w.Line(name, n)
+	w.WriteField(name, n)
 }

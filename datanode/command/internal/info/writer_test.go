@@ -24,9 +24,9 @@ func TestSections(t *testing.T) {
 	} {
 		w := &Writer{Admin: tt.admin}
 		w.Sections([]Section{
-			{"Plain", 0, func() { w.Flag("on", true) }},
-			{"Rare", OnRequest, func() { w.Flag("off", false) }},
-			{"Secret", AdminOnly, func() { w.Line("n", 7) }},
+			{"Plain", 0, func() { w.WriteBoolField("on", true) }},
+			{"Rare", OnRequest, func() { w.WriteBoolField("off", false) }},
+			{"Secret", AdminOnly, func() { w.WriteField("n", 7) }},
 		}, bytes.Fields([]byte(tt.names)))
 		if want := strings.Join(tt.want, "\r\n"); w.String() != want {
 			t.Errorf("INFO %s, admin %v: got %q, want %q", tt.names, tt.admin, w.String(), want)

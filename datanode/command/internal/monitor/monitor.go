@@ -40,7 +40,7 @@ func (s *Set) Add(c *push.Client, g tenant.Grant) bool {
 	defer s.mu.Unlock()
 	n := 0
 	for other, has := range s.grants {
-		if other != c && has.NamespaceID == g.NamespaceID && has.Admin() == g.Admin() {
+		if other != c && has.NamespaceID == g.NamespaceID && has.IsAdmin() == g.IsAdmin() {
 			n++
 		}
 	}
@@ -76,8 +76,8 @@ func (s *Set) Remove(c *push.Client) {
 	s.active.Store(len(s.grants) > 0)
 }
 
-// Watching reports whether any monitor may see the commands of a session with the permissions caller.
-func (s *Set) Watching(caller *tenant.Grant) bool {
+// HasMonitorFor reports whether any monitor may see the commands of a session with the permissions caller.
+func (s *Set) HasMonitorFor(caller *tenant.Grant) bool {
 	if !s.Active() {
 		return false
 	}
@@ -93,7 +93,7 @@ func (s *Set) Watching(caller *tenant.Grant) bool {
 
 // maySee reports whether a monitor may see a caller's commands. A tenant sees the same sessions as in CLIENT LIST.
 func maySee(monitor, caller *tenant.Grant) bool {
-	return monitor.Admin() || monitor.Valid() && monitor.NamespaceID == caller.NamespaceID && !caller.Admin()
+	return monitor.IsAdmin() || monitor.Valid() && monitor.NamespaceID == caller.NamespaceID && !caller.IsAdmin()
 }
 
 // Send sends a line to the monitors that may see it.
@@ -103,8 +103,8 @@ func (s *Set) Send(l *Line) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	for c, g := range s.grants {
-		if admin := g.Admin(); maySee(&g, &l.Grant) {
-			c.Send(forms.Get(admin, c.Account(), func() []byte { return l.encode(admin) }), queueBytesMax)
+		if admin := g.IsAdmin(); maySee(&g, &l.Grant) {
+			c.Send(forms.GetOrEncode(admin, c.Account(), func() []byte { return l.encode(admin) }), queueBytesMax)
 		}
 	}
 }

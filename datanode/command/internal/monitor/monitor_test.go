@@ -17,7 +17,7 @@ func newClient() *push.Client {
 	memory.Store(1 << 30)
 	node.Init(memory, time.Now)
 	account.Init(node)
-	c.Open(account)
+	c.OpenQueue(account)
 	return c
 }
 
@@ -44,7 +44,7 @@ func TestVisibility(t *testing.T) {
 	}{{a, a, plain}, {a, b, ""}, {b, b, plain}, {a, admin, ""}, {admin, b, named}, {admin, admin, named}, {tenant.Grant{}, tenant.Grant{}, ""}} {
 		s.SetGrant(c, row.monitor)
 		s.Send(lineOf(row.caller, []byte("a\n\xff")))
-		if got := received(c); got != row.want || s.Watching(&row.caller) != (got != "") {
+		if got := received(c); got != row.want || s.HasMonitorFor(&row.caller) != (got != "") {
 			t.Errorf("%+v sees %q of %+v, want %q", row.monitor, got, row.caller, row.want)
 		}
 	}

@@ -52,31 +52,31 @@ func (h *Hub) Init(b *Broker) {
 // Account returns the account of the namespace's out-of-band messages.
 func (h *Hub) Account() *push.Account { return &h.account }
 
-// Subscriptions returns the number of subscriptions.
-func (h *Hub) Subscriptions() int { return int(h.live.Load()) }
+// SubscriptionCount returns the number of subscriptions.
+func (h *Hub) SubscriptionCount() int { return int(h.live.Load()) }
 
-// Subscribers returns the number of connections with at least one subscription.
-func (h *Hub) Subscribers() int { return int(h.subscribers.Load()) }
+// SubscriberCount returns the number of connections with at least one subscription.
+func (h *Hub) SubscriberCount() int { return int(h.subscribers.Load()) }
 
 // Unused reports whether the hub has no subscriptions, and its account has no queues.
-func (h *Hub) Unused() bool { return h.live.Load() == 0 && h.account.Queues() == 0 }
+func (h *Hub) Unused() bool { return h.live.Load() == 0 && h.account.QueueCount() == 0 }
 
-// Topics returns the number of channels, patterns or shard channels that have subscribers.
-func (h *Hub) Topics(kind Kind) int {
+// TopicCount returns the number of channels, patterns or shard channels that have subscribers.
+func (h *Hub) TopicCount(kind Kind) int {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
 	return len(h.topics[kind])
 }
 
-// Names returns the channels, patterns or shard channels that have subscribers, in no particular order.
-func (h *Hub) Names(kind Kind) []string {
+// TopicNames returns the channels, patterns or shard channels that have subscribers, in no particular order.
+func (h *Hub) TopicNames(kind Kind) []string {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
 	return slices.Collect(maps.Keys(h.topics[kind]))
 }
 
-// SubscribersOf returns the number of subscribers of one channel, pattern or shard channel.
-func (h *Hub) SubscribersOf(kind Kind, name []byte) int {
+// TopicSubscriberCount returns the number of subscribers of one channel, pattern or shard channel.
+func (h *Hub) TopicSubscriberCount(kind Kind, name []byte) int {
 	if t := h.find(kind, name, false); t != nil {
 		return t.count()
 	}
@@ -107,8 +107,8 @@ func (h *Hub) find(kind Kind, name []byte, create bool) *topic {
 	return t
 }
 
-// forget removes a topic whose last subscriber has left, unless a new topic has already replaced it.
-func (h *Hub) forget(kind Kind, t *topic) {
+// removeTopic removes a topic whose last subscriber has left, unless a new topic has already replaced it.
+func (h *Hub) removeTopic(kind Kind, t *topic) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.topics[kind][t.name] != t {
@@ -141,9 +141,9 @@ func (h *Hub) Deliver(m *Message) (receivers, bytes int) {
 	return h.send(m, only)
 }
 
-// Announce queues a message only for the subscribers with TLS, or only for those without, and doesn't retain it. It is
+// DeliverByTLS queues a message only for the subscribers with TLS, or only for those without, and doesn't retain it. It is
 // for Sentinel events, which name different ports for the two.
-func (h *Hub) Announce(m *Message, tls bool) {
+func (h *Hub) DeliverByTLS(m *Message, tls bool) {
 	h.send(m, func(c Conn) bool { return c.UsesTLS() == tls })
 }
 
@@ -195,8 +195,8 @@ func (h *Hub) matchingTopics(m *Message) (exact *topic, patterns []*topic, compl
 	return exact, patterns, true
 }
 
-// Receivers returns the number of subscriptions that m currently matches.
-func (h *Hub) Receivers(m *Message) (n int) {
+// ReceiverCount returns the number of subscriptions that m currently matches.
+func (h *Hub) ReceiverCount(m *Message) (n int) {
 	exact, patterns, _ := h.matchingTopics(m)
 	if exact != nil {
 		n = exact.count()

@@ -32,11 +32,11 @@ const (
 	errManyPatterns           = family.Error("LIMIT patterns: a namespace's subscribed patterns may total at most 1048576 bytes on a node, no subscription was added")
 )
 
-// Admit returns an error reply if subscribing to names in h would exceed a limit. Otherwise it counts the new
+// CheckLimitsAndReserve returns an error reply if subscribing to names in h would exceed a limit. Otherwise it counts the new
 // subscriptions in h and returns "", and the caller must then call Subscribe for each of them. anonymous is true for a
 // connection without a token. reserve is asked for the memory of the subscriptions, in bytes, and returns an error
 // reply or "".
-func (s *Subscriber) Admit(h *Hub, kind Kind, names [][]byte, anonymous bool, reserve func(bytes int) family.Error) family.Error {
+func (s *Subscriber) CheckLimitsAndReserve(h *Hub, kind Kind, names [][]byte, anonymous bool, reserve func(bytes int) family.Error) family.Error {
 	bytes := 0
 	for _, name := range names {
 		if bytes += len(name); len(name) > ChannelBytesMax {

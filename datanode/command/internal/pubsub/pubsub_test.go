@@ -36,12 +36,12 @@ func (c *client) PlacedBy() uint64     { return 0 }
 func newClient(h *Hub) *client {
 	c := &client{hub: h}
 	c.Init(c, &c.queue)
-	c.queue.Open(h.Account())
+	c.queue.OpenQueue(h.Account())
 	return c
 }
 
 func (c *client) admit(kind Kind, names [][]byte) bool {
-	return c.Admit(c.hub, kind, names, false, func(int) family.Error { return "" }) == ""
+	return c.CheckLimitsAndReserve(c.hub, kind, names, false, func(int) family.Error { return "" }) == ""
 }
 
 func (c *client) subscribe(t *testing.T, kind Kind, name string) {
@@ -83,7 +83,7 @@ func TestDeliver(t *testing.T) {
 	h.Deliver(message("news", "all"))
 	h.Deliver(&Message{Channel: []byte("news"), Payload: []byte("shard"), Shard: true})
 	h.Deliver(&Message{Channel: []byte("news"), Payload: []byte("relayed"), Relayed: true, FromPrimary: true})
-	h.Announce(message("news", "tls"), true)
+	h.DeliverByTLS(message("news", "tls"), true)
 	plain.expect(t, "message news all smessage news shard message news relayed")
 	other.expect(t, "pmessage n* news all pmessage n* news tls")
 	if n := h.broker.Delivered.Load(); n != 5 {
@@ -99,11 +99,11 @@ func TestUndoKeepsTheCounts(t *testing.T) {
 	c.subscribe(t, Pattern, "new")
 	c.Unsubscribe(Channel, []byte("old"))
 	c.Undo([]Change{{Pattern, []byte("new"), true}, {Channel, []byte("old"), false}})
-	if h.Subscriptions() != 1 || h.Subscribers() != 1 || h.SubscribersOf(Channel, []byte("old")) != 1 || h.Topics(Pattern) != 0 {
-		t.Errorf("%d subscriptions of %d subscribers, with the patterns %q", h.Subscriptions(), h.Subscribers(), h.Names(Pattern))
+	if h.SubscriptionCount() != 1 || h.SubscriberCount() != 1 || h.TopicSubscriberCount(Channel, []byte("old")) != 1 || h.TopicCount(Pattern) != 0 {
+		t.Errorf("%d subscriptions of %d subscribers, with the patterns %q", h.SubscriptionCount(), h.SubscriberCount(), h.TopicNames(Pattern))
 	}
 	c.Reset()
-	if c.queue.Close(); !h.Unused() || h.Subscribers() != 0 || h.patternBytes != 0 || c.Bytes() != 0 {
+	if c.queue.Close(); !h.Unused() || h.SubscriberCount() != 0 || h.patternBytes != 0 || c.Bytes() != 0 {
 		t.Error("something is left after Reset")
 	}
 }

@@ -61,7 +61,7 @@ func (h *Hub) RetainForMove(move uint64, prepare func()) {
 	defer r.mu.Unlock()
 	if move > r.move.Load() {
 		prepare()
-		h.dropRetained()
+		h.dropRetainedLocked()
 		r.active.Store(true)
 		r.move.Store(move)
 	}
@@ -78,7 +78,7 @@ func (h *Hub) RetainForEpoch(epoch uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if isNew() {
-		h.dropRetained()
+		h.dropRetainedLocked()
 		r.expires = h.broker.cfg.Clock().Add(h.broker.cfg.RetainFor)
 		r.active.Store(true)
 		r.epoch.Store(epoch)
@@ -96,7 +96,7 @@ func (h *Hub) ExpireRetained(ns *tenant.Namespace, revision uint64) {
 	defer r.mu.Unlock()
 	switch now := h.broker.cfg.Clock(); {
 	case ns == nil || !r.expires.IsZero() && now.After(r.expires):
-		h.dropRetained()
+		h.dropRetainedLocked()
 	case r.expires.IsZero() && revision >= r.move.Load() && ns.Placement.GetMove().GetId() != r.move.Load():
 		r.expires = now.Add(h.broker.cfg.RetainFor)
 	}
@@ -106,11 +106,11 @@ func (h *Hub) ExpireRetained(ns *tenant.Namespace, revision uint64) {
 func (h *Hub) DropRetained() {
 	h.retained.mu.Lock()
 	defer h.retained.mu.Unlock()
-	h.dropRetained()
+	h.dropRetainedLocked()
 }
 
-// dropRetained is DropRetained for a caller that holds the lock.
-func (h *Hub) dropRetained() {
+// dropRetainedLocked is DropRetained for a caller that holds the lock.
+func (h *Hub) dropRetainedLocked() {
 	r := &h.retained
 	h.account.Charge(-r.bytes)
 	r.messages, r.bytes, r.expires = nil, 0, time.Time{}
@@ -124,7 +124,7 @@ func (h *Hub) retain(m *Message) {
 		return
 	}
 	if !r.active.Load() || r.bytes+size > retainedBytesMax || int64(node.Bytes()+size) > node.BytesMax()/2 {
-		h.dropRetained()
+		h.dropRetainedLocked()
 		return
 	}
 	r.messages, r.bytes = append(r.messages, m.Clone()), r.bytes+size
@@ -147,7 +147,7 @@ type Arrival struct {
 	Epoch     uint64                        // The group's current epoch.
 	// FromPreviousEpoch is true if the epoch in List directly precedes Epoch.
 	FromPreviousEpoch bool
-	// Admit calls Subscriber.Admit and opens the connection's queue. It reports whether the names were admitted.
+	// Admit calls Subscriber.CheckLimitsAndReserve and opens the connection's queue. It reports whether the names were admitted.
 	Admit func(kind Kind, names [][]byte) bool
 }
 

@@ -75,7 +75,7 @@ func (s *Subscriber) Names(kind Kind) (names [][]byte) {
 	return names
 }
 
-// Subscribe adds a subscription that Admit has counted, and reports whether it is new. The connection's push.Client must
+// Subscribe adds a subscription that CheckLimitsAndReserve has counted, and reports whether it is new. The connection's push.Client must
 // have a queue.
 func (s *Subscriber) Subscribe(h *Hub, kind Kind, name []byte) bool {
 	if s.subs == nil {
@@ -91,7 +91,7 @@ func (s *Subscriber) Subscribe(h *Hub, kind Kind, name []byte) bool {
 		if t.add(sub) {
 			break
 		}
-		h.forget(kind, t)
+		h.removeTopic(kind, t)
 	}
 	if s.subs.by[kind] == nil {
 		s.subs.by[kind] = make(map[string]*subscription)
@@ -121,7 +121,7 @@ func (s *Subscriber) Unsubscribe(kind Kind, name []byte) bool {
 		s.subs.by[kind] = nil
 	}
 	if sub.topic.remove(sub) {
-		h.forget(kind, sub.topic)
+		h.removeTopic(kind, sub.topic)
 	}
 	h.live.Add(-1)
 	s.subs.bytes -= len(name) + subscriptionOverhead

@@ -70,7 +70,7 @@ func (t *topic) send(kind Kind, m *Message, account *push.Account, only func(Con
 			to.Disconnect()
 		default:
 			resp3 := to.RESP3()
-			encoded := forms.Get(resp3, account, func() []byte { return m.encode(kind, t.name, resp3) })
+			encoded := forms.GetOrEncode(resp3, account, func() []byte { return m.encode(kind, t.name, resp3) })
 			if to.Send(encoded, push.HardBytesMax) {
 				bytes += encoded.Len()
 			}

@@ -49,11 +49,11 @@ func (a *Account) Charge(bytes int) {
 	a.node.bytes.Add(int64(bytes))
 }
 
-// Queues returns the number of open queues that count in the account.
-func (a *Account) Queues() int { return int(a.queues.Load()) }
+// QueueCount returns the number of open queues that count in the account.
+func (a *Account) QueueCount() int { return int(a.queues.Load()) }
 
-// countQueue counts a new queue if by is 1, and a removed queue if by is -1.
-func (a *Account) countQueue(by int64) {
+// adjustQueueCount counts a new queue if by is 1, and a removed queue if by is -1.
+func (a *Account) adjustQueueCount(by int64) {
 	n := a.queues.Add(by)
 	a.node.queues.Add(by)
 	switch {

@@ -64,35 +64,35 @@ func (c *Client) RESP3() bool { return c.resp3.Load() }
 // Queue returns the client's queue, or nil if it has never needed one. Once created, the queue is never replaced.
 func (c *Client) Queue() *Queue { return c.queue.Load() }
 
-// Open creates the queue if necessary, and counts it in account from now on. Only the goroutine that executes the
+// OpenQueue creates the queue if necessary, and counts it in account from now on. Only the goroutine that executes the
 // connection's commands may call it.
-func (c *Client) Open(account *Account) {
+func (c *Client) OpenQueue(account *Account) {
 	if q := c.Queue(); q != nil {
 		q.moveToAccount(account)
 		return
 	}
-	c.create(account)
+	c.createQueue(account)
 }
 
-// OpenForRedirect creates the queue on behalf of another connection, such as one that redirects invalidations to this
+// OpenQueueForRedirect creates the queue on behalf of another connection, such as one that redirects invalidations to this
 // one. It reports whether there is a queue now. It creates none for a RESP2 client, which could not tell messages from
 // replies.
-func (c *Client) OpenForRedirect(account *Account) bool {
+func (c *Client) OpenQueueForRedirect(account *Account) bool {
 	if c.Queue() != nil {
 		return true
 	}
 	if !c.RESP3() {
 		return false
 	}
-	if c.create(account); c.removed.Load() {
+	if c.createQueue(account); c.removed.Load() {
 		c.Queue().Close()
 	}
 	c.Notify()
 	return true
 }
 
-// create creates the queue, unless another goroutine has just done so.
-func (c *Client) create(account *Account) {
+// createQueue creates the queue, unless another goroutine has just done so.
+func (c *Client) createQueue(account *Account) {
 	if q := newQueue(account, c.notify); !c.queue.CompareAndSwap(nil, q) {
 		q.Close()
 	}
@@ -156,37 +156,37 @@ func (c *Client) Len() int {
 	return 0
 }
 
-// Undelivered reports whether messages are queued, or were dropped because too many were.
-func (c *Client) Undelivered() bool {
+// HasUndelivered reports whether messages are queued, or were dropped because too many were.
+func (c *Client) HasUndelivered() bool {
 	q := c.Queue()
-	return q != nil && q.undelivered()
+	return q != nil && q.hasUndelivered()
 }
 
-// DrainAndPause moves the queued messages to out, and keeps later messages in the queue until Release.
+// DrainAndPause moves the queued messages to out, and keeps later messages in the queue until ResumeDelivery.
 func (c *Client) DrainAndPause(out *family.Reply) {
 	if q := c.queue.Load(); q != nil { // Every batch comes here, so DrainAndPause must stay small enough to be inlined.
-		q.write(out, math.MaxInt)
+		q.drainAndPause(out, math.MaxInt)
 	}
 }
 
 // DrainOldestAndPause is like DrainAndPause, but moves only the n oldest messages.
 func (c *Client) DrainOldestAndPause(out *family.Reply, n int) {
 	if q := c.Queue(); q != nil {
-		q.write(out, n)
+		q.drainAndPause(out, n)
 	}
 }
 
-// Release lets queued messages be sent again. All replies of the connection must have been sent.
-func (c *Client) Release() {
+// ResumeDelivery lets queued messages be sent again. All replies of the connection must have been sent.
+func (c *Client) ResumeDelivery() {
 	if q := c.Queue(); q != nil {
-		q.Release()
+		q.ResumeDelivery()
 	}
 }
 
-// Drop discards the queued messages.
-func (c *Client) Drop() {
+// DiscardQueued discards the queued messages.
+func (c *Client) DiscardQueued() {
 	if q := c.Queue(); q != nil {
-		q.drop()
+		q.discardAll()
 	}
 }
 
@@ -196,7 +196,7 @@ func (c *Client) BeginClose() bool { return !c.ending.Swap(true) }
 // Closing reports whether the connection is closing, so that messages queued now may never be sent.
 func (c *Client) Closing() bool { return c.ending.Load() || c.conn.Closed() }
 
-// Close closes the queue of a connection that has ended, and any queue that OpenForRedirect creates later.
+// Close closes the queue of a connection that has ended, and any queue that OpenQueueForRedirect creates later.
 func (c *Client) Close() {
 	c.removed.Store(true)
 	if q := c.Queue(); q != nil {

@@ -39,8 +39,8 @@ func (m *Message) Release() {
 // Forms holds the two forms of a message, such as its RESP2 and RESP3 encodings, so that each is built at most once.
 type Forms [2]*Message
 
-// Get returns the first or the second form. If that form is new, Get calls encode and charges account.
-func (f *Forms) Get(second bool, account *Account, encode func() []byte) *Message {
+// GetOrEncode returns the first or the second form. If that form is new, GetOrEncode calls encode and charges account.
+func (f *Forms) GetOrEncode(second bool, account *Account, encode func() []byte) *Message {
 	form := &f[0]
 	if second {
 		form = &f[1]
@@ -51,7 +51,7 @@ func (f *Forms) Get(second bool, account *Account, encode func() []byte) *Messag
 	return *form
 }
 
-// Release gives up the references that Get has created.
+// Release gives up the references that GetOrEncode has created.
 func (f *Forms) Release() {
 	for _, m := range f {
 		if m != nil {

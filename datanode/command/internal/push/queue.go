@@ -50,7 +50,7 @@ type Queue struct {
 func newQueue(account *Account, notify func()) *Queue {
 	q := &Queue{notify: notify, ready: make(chan struct{}, 1), held: true}
 	q.account.Store(account)
-	account.countQueue(1)
+	account.adjustQueueCount(1)
 	return q
 }
 
@@ -62,9 +62,9 @@ func (q *Queue) add(m *Message, limit int) bool {
 	if q.closed {
 		return true
 	}
-	if q.overflow || q.full(int64(m.size()), int64(limit)) {
+	if q.overflow || q.wouldExceedLimit(int64(m.size()), int64(limit)) {
 		q.overflow = true
-		q.discard()
+		q.discardAllLocked()
 		return false
 	}
 	m.refs.Add(1)
@@ -81,9 +81,9 @@ func (q *Queue) add(m *Message, limit int) bool {
 	return true
 }
 
-// full reports whether n more bytes would exceed the hard limit, the soft limit for too long, or the session's share of
+// wouldExceedLimit reports whether n more bytes would exceed the hard limit, the soft limit for too long, or the session's share of
 // the node's limit. The caller holds q.mu.
-func (q *Queue) full(n, limit int64) bool {
+func (q *Queue) wouldExceedLimit(n, limit int64) bool {
 	account := q.account.Load()
 	n += q.size.Load()
 	switch {
@@ -131,8 +131,8 @@ func (q *Queue) pop() *Message {
 	return m
 }
 
-// discard drops all queued messages. The caller holds q.mu.
-func (q *Queue) discard() {
+// discardAllLocked drops all queued messages. The caller holds q.mu.
+func (q *Queue) discardAllLocked() {
 	for len(q.waiting) > 0 {
 		q.pop().Release()
 	}
@@ -220,8 +220,8 @@ func (q *Queue) count() int {
 	return len(q.waiting) - q.first
 }
 
-// write moves at most limit queued messages to out, and keeps all other messages in the queue until Release.
-func (q *Queue) write(out *family.Reply, limit int) {
+// drainAndPause moves at most limit queued messages to out, and keeps all other messages in the queue until ResumeDelivery.
+func (q *Queue) drainAndPause(out *family.Reply, limit int) {
 	q.mu.Lock()
 	q.held = true
 	list := q.waiting[q.first:]
@@ -240,9 +240,9 @@ func (q *Queue) write(out *family.Reply, limit int) {
 	}
 }
 
-// Release lets queued messages be sent again. They are held back while the session executes commands, so call Release
+// ResumeDelivery lets queued messages be sent again. They are held back while the session executes commands, so call ResumeDelivery
 // after the session's replies were sent.
-func (q *Queue) Release() {
+func (q *Queue) ResumeDelivery() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.held = false
@@ -257,34 +257,34 @@ func (q *Queue) Close() (overflow bool) {
 	defer q.mu.Unlock()
 	if !q.closed {
 		q.closed = true
-		q.account.Load().countQueue(-1)
+		q.account.Load().adjustQueueCount(-1)
 	}
-	q.discard()
+	q.discardAllLocked()
 	q.releaseSent()
 	q.detached = false
 	q.signal()
 	return q.overflow
 }
 
-// drop discards all queued messages.
-func (q *Queue) drop() {
+// discardAll discards all queued messages.
+func (q *Queue) discardAll() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.discard()
+	q.discardAllLocked()
 }
 
 // moveToAccount transfers the queue to another namespace's account. Messages that are already queued stay charged to
 // the old account.
 func (q *Queue) moveToAccount(to *Account) {
 	if from := q.account.Load(); from != to {
-		to.countQueue(1)
+		to.adjustQueueCount(1)
 		q.account.Store(to)
-		from.countQueue(-1)
+		from.adjustQueueCount(-1)
 	}
 }
 
-// undelivered reports whether messages are waiting, or were dropped because too many were.
-func (q *Queue) undelivered() bool {
+// hasUndelivered reports whether messages are waiting, or were dropped because too many were.
+func (q *Queue) hasUndelivered() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.overflow || len(q.waiting) > 0

@@ -21,7 +21,7 @@ func newNode(memory int64, clock func() time.Time) *Node {
 // queue returns a queue that is ready for Take.
 func queue(account *Account) *Queue {
 	p := newQueue(account, nil)
-	p.Release()
+	p.ResumeDelivery()
 	return p
 }
 
@@ -68,18 +68,18 @@ func TestAllQueuesAreBounded(t *testing.T) {
 			p.Take()
 		}
 		if i%3 == 0 {
-			p.drop()
+			p.discardAll()
 		}
 		if i%5 == 0 {
-			p.write(family.NewReply(0), math.MaxInt)
+			p.drainAndPause(family.NewReply(0), math.MaxInt)
 		}
 		if overflow := p.Close(); overflow != p.overflow || p.Wait() || p.Take() != nil || p.Bytes() != 0 {
 			t.Errorf("session %d: overflow is %v, and %d bytes wait", i, overflow, p.Bytes())
 		}
 	}
 	for _, a := range []*Account{hog, other} {
-		if a.bytes.Load() != 0 || a.Queues() != 0 {
-			t.Errorf("%d bytes and %d queues stay counted in an account", a.bytes.Load(), a.Queues())
+		if a.bytes.Load() != 0 || a.QueueCount() != 0 {
+			t.Errorf("%d bytes and %d queues stay counted in an account", a.bytes.Load(), a.QueueCount())
 		}
 	}
 	if whole.Bytes() != 0 || whole.queues.Load() != 0 || whole.accounts.Load() != 0 {
@@ -138,13 +138,13 @@ func TestQueuesKeepTheirOrder(t *testing.T) {
 			got = append(got, p.Take()...)
 			pieces++
 		case i%501 == 0:
-			p.write(out, math.MaxInt)
+			p.drainAndPause(out, math.MaxInt)
 			if p.Take() != nil {
 				t.Fatal("taken while it is held")
 			}
 			got = append(got, out.Bytes()...)
 			out.Reset(0)
-			p.Release()
+			p.ResumeDelivery()
 		}
 	}
 	for b := p.Take(); b != nil; b = p.Take() {

@@ -38,8 +38,8 @@ type Export struct {
 	err   error // The first error of the client. Nothing is sent after it.
 }
 
-// Keys returns the number of keys that have been exported.
-func (e *Export) Keys() int { return e.keys }
+// KeyCount returns the number of keys that have been exported.
+func (e *Export) KeyCount() int { return e.keys }
 
 // Bytes returns how much has been sent to the client.
 func (e *Export) Bytes() int { return e.bytes }

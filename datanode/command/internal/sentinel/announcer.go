@@ -68,7 +68,7 @@ func NewAnnouncer[H any](c Config[H]) *Announcer[H] {
 // redis-py, search that list for their configured name.
 func (a *Announcer[H]) MasterNames(v *tenant.View, ns *tenant.Namespace) []string {
 	names := slices.Clone(a.config.MasterNames)
-	if ns != nil && ns != v.Default() && !slices.Contains(names, ns.Name) {
+	if ns != nil && ns != v.DefaultNamespace() && !slices.Contains(names, ns.Name) {
 		names = append(names, ns.Name)
 	}
 	return names
@@ -146,7 +146,7 @@ func (a *Announcer[H]) announceToNamespaces(oldView, v *tenant.View, old, now ma
 		if before == nil || after == nil {
 			continue
 		}
-		if was, is := old[before.Owner()], now[after.Owner()]; is.differsFrom(&was) {
+		if was, is := old[before.OwnerGroupID()], now[after.OwnerGroupID()]; is.differsFrom(&was) {
 			a.publish(audience, a.MasterNames(v, after), &was, &is)
 		}
 	}

@@ -46,7 +46,7 @@ type Role struct {
 type Disconnector struct {
 	cutOff atomic.Bool
 
-	// Only Observe uses these three fields.
+	// Only DetectRoleLoss uses these three fields.
 	primary   bool
 	leaseless time.Time // When the primary was first seen without a lease; zero if it has one.
 	observed  time.Time
@@ -55,12 +55,12 @@ type Disconnector struct {
 	closing map[Client]time.Time // When to close each client.
 }
 
-// CutOff reports whether the node is a primary that has been without its lease for too long.
-func (d *Disconnector) CutOff() bool { return d.cutOff.Load() }
+// IsLeaseLost reports whether the node is a primary that has been without its lease for too long.
+func (d *Disconnector) IsLeaseLost() bool { return d.cutOff.Load() }
 
-// Observe reports whether, since the last call, the node has become cut off, or has become a replica. A single goroutine
+// DetectRoleLoss reports whether, since the last call, the node has become cut off, or has become a replica. A single goroutine
 // must call it, about once a second.
-func (d *Disconnector) Observe(now time.Time, r Role) (cutOff, demoted bool) {
+func (d *Disconnector) DetectRoleLoss(now time.Time, r Role) (cutOff, demoted bool) {
 	frozen := now.Sub(d.observed) > frozenAfter
 	d.observed = now
 	if r.Loading { // The node answers every command with LOADING.

@@ -75,7 +75,7 @@ func TestObserve(t *testing.T) {
 		{27, newPrimary, false, false},
 		{28, newPrimary, true, false},
 	} {
-		if cutOff, demoted := d.Observe(time.Unix(step.second, 0), step.role); cutOff != step.cutOff || demoted != step.demoted {
+		if cutOff, demoted := d.DetectRoleLoss(time.Unix(step.second, 0), step.role); cutOff != step.cutOff || demoted != step.demoted {
 			t.Errorf("at second %d: cut off %v, demoted %v", step.second, cutOff, demoted)
 		}
 	}

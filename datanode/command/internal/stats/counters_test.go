@@ -17,7 +17,7 @@ func TestEveryCounterIsSummedAndReset(t *testing.T) {
 		deleted.Add(c, 5)
 		node.CountCalls(nil, CommandID{}, 3, 0, 0)
 		for range 2 { // The second call finds nothing to remove.
-			node.Forget(deleted, func() bool {
+			node.RetireNamespace(deleted, func() bool {
 				was := len(all) == 2
 				all = all[:1]
 				return was

@@ -34,7 +34,7 @@ func (n *Node) CountCalls(ns *Namespace, cmd CommandID, calls, failed int, took 
 		return
 	}
 	ns.observe(cmd.Family, calls, took)
-	if c := n.commandOf(ns, cmd.Index); c != nil {
+	if c := n.commandCounters(ns, cmd.Index); c != nil {
 		c.add(calls, failed, took)
 	}
 }
@@ -46,13 +46,13 @@ func (n *Node) CountRejected(ns *Namespace, cmd CommandID, calls int) {
 	if ns == nil {
 		return
 	}
-	if c := n.commandOf(ns, cmd.Index); c != nil {
+	if c := n.commandCounters(ns, cmd.Index); c != nil {
 		c.Rejected.Add(uint64(calls))
 	}
 }
 
-// commandOf returns a namespace's counters for a command, or nil if the namespace gets no per-command counters.
-func (n *Node) commandOf(ns *Namespace, index int) *Command {
+// commandCounters returns a namespace's counters for a command, or nil if the namespace gets no per-command counters.
+func (n *Node) commandCounters(ns *Namespace, index int) *Command {
 	b := ns.byCommand.Load()
 	if b == nil {
 		if b = n.owners.allocate(ns, len(n.commands)); b == nil {
@@ -62,10 +62,10 @@ func (n *Node) commandOf(ns *Namespace, index int) *Command {
 	return b.counters(index)
 }
 
-// Forget keeps the counts of a deleted namespace in the node's totals. remove must take ns out of the sequence that was
-// given to NewNode, and report whether it was there. Forget calls it under a lock, so that a concurrent sum includes the
+// RetireNamespace keeps the counts of a deleted namespace in the node's totals. remove must take ns out of the sequence that was
+// given to NewNode, and report whether it was there. RetireNamespace calls it under a lock, so that a concurrent sum includes the
 // namespace exactly once, and returns its result.
-func (n *Node) Forget(ns *Namespace, remove func() bool) bool {
+func (n *Node) RetireNamespace(ns *Namespace, remove func() bool) bool {
 	n.owners.remove(ns)
 	n.deletedMu.Lock()
 	defer n.deletedMu.Unlock()

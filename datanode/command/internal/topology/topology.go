@@ -47,14 +47,14 @@ func (s *Status) isDown(node string, guess bool) bool {
 	return down
 }
 
-func (s *Status) hasRosterOf(primary string) bool {
+func (s *Status) hasReplicaListFrom(primary string) bool {
 	return len(s.Roster) > 0 && s.Roster[0].GetNodeId() == primary
 }
 
 // LeaseExpired reports whether the given primary, which may be this node, has said in the roster that its lease has
 // expired.
 func (s *Status) LeaseExpired(primary string) bool {
-	return s.hasRosterOf(primary) && !s.Roster[0].GetServing()
+	return s.hasReplicaListFrom(primary) && !s.Roster[0].GetServing()
 }
 
 // Group holds the nodes of a group that have an address for clients.
@@ -146,7 +146,7 @@ func (s *Status) setOwnGroupHealth(g *Group, group *atollpb.Group) {
 	}
 	leads := group.GetPrimary() == s.NodeID
 	linked := leads || s.SourceUp && s.LagSeconds < DownAfterSeconds
-	current := s.hasRosterOf(group.GetPrimary())
+	current := s.hasReplicaListFrom(group.GetPrimary())
 	// A node that is cut off from both its group and the metadata service wouldn't learn of a failover.
 	isolated := s.ViewAge > QuorumSilence && (!linked || leads && !current)
 	leaseless := linked && s.LeaseExpired(group.GetPrimary()) || leads && s.CutOff

@@ -97,7 +97,7 @@ func (c *Changes) EndCommand(client *Client, cmd *Command) {
 		c.Report.record(c, cmd)
 	}
 	t := client.tracker.Load()
-	if (len(c.list) > 0 || c.all) && c.of.Clients() > 0 {
+	if (len(c.list) > 0 || c.all) && c.of.ClientCount() > 0 {
 		if cmd.Writes {
 			c.of.invalidateChanges(c, client)
 		} else {
@@ -109,14 +109,14 @@ func (c *Changes) EndCommand(client *Client, cmd *Command) {
 	}
 	if client.Mode().TracksRead(client.Caching) {
 		for _, at := range cmd.Read {
-			t.trackKey(cmd.Args[at], c.expired(cmd.Args[at]))
+			t.trackKey(cmd.Args[at], c.foundExpired(cmd.Args[at]))
 		}
 	}
 	c.reset()
 }
 
-// expired reports whether the command found key expired.
-func (c *Changes) expired(key []byte) bool {
+// foundExpired reports whether the command found key expired.
+func (c *Changes) foundExpired(key []byte) bool {
 	for i := range c.list {
 		if c.list[i].what == store.Ended && string(c.at(i)) == string(key) {
 			return true

@@ -52,23 +52,23 @@ func (c *Client) RedirectBroken() bool {
 // it.
 func (c *Client) IsRedirectTarget() bool { return c.isRedirectTarget.Load() }
 
-// Set sets the tracking options. A nil mode turns tracking off. ns must stay the same until Reset, and the
+// SetMode sets the tracking options. A nil mode turns tracking off. ns must stay the same until Reset, and the
 // connection's push.Client must have a queue.
-func (c *Client) Set(ns *Namespace, mode *Mode) {
+func (c *Client) SetMode(ns *Namespace, mode *Mode) {
 	t := c.tracker.Load()
 	if t == nil && mode != nil {
 		t = &tracker{client: c, of: ns}
 		c.tracker.Store(t)
 	}
 	if t != nil && t.mode.Load() != mode {
-		t.set(mode)
+		t.setMode(mode)
 	}
 }
 
 // Reset turns tracking off when the connection leaves its namespace or ends. It returns the previous options.
 func (c *Client) Reset() *Mode {
 	mode := c.Mode()
-	c.Set(nil, nil)
+	c.SetMode(nil, nil)
 	c.tracker.Store(nil)
 	c.Caching = false
 	return mode
@@ -81,10 +81,10 @@ func (c *Client) InvalidateAll() {
 	}
 }
 
-// TakeInvalidations moves the queued messages of a tracking client into its reply buffer. The caller holds the locks of
+// WriteInvalidations moves the queued messages of a tracking client into its reply buffer. The caller holds the locks of
 // the keys that the client's commands read, so these keys can't change any more. first is true before the client's
 // first reply in this batch. That first call also holds back later messages until the replies are sent.
-func (c *Client) TakeInvalidations(out *family.Reply, silenced, first bool) {
+func (c *Client) WriteInvalidations(out *family.Reply, silenced, first bool) {
 	t := c.tracker.Load()
 	if t == nil {
 		return
@@ -99,13 +99,13 @@ func (c *Client) TakeInvalidations(out *family.Reply, silenced, first bool) {
 	}
 }
 
-// BeginCommand must be called before each command that TakeOwnInvalidations may follow.
+// BeginCommand must be called before each command that WriteOwnInvalidations may follow.
 func (c *Client) BeginCommand() { c.expiredPushes = 0 }
 
-// TakeOwnInvalidations writes the messages that were queued during the client's last command. at is the offset at which
+// WriteOwnInvalidations writes the messages that were queued during the client's last command. at is the offset at which
 // that command's reply begins. As in Redis, the messages follow the reply. But if the command was a read that found a
 // key expired, the invalidation of that key precedes the reply.
-func (c *Client) TakeOwnInvalidations(out *family.Reply, silenced bool, at int) {
+func (c *Client) WriteOwnInvalidations(out *family.Reply, silenced bool, at int) {
 	if c.expiredPushes > 0 && !silenced {
 		end := out.Len()
 		c.pushes.DrainOldestAndPause(out, c.expiredPushes)
@@ -115,7 +115,7 @@ func (c *Client) TakeOwnInvalidations(out *family.Reply, silenced bool, at int) 
 		}
 	}
 	c.expiredPushes = 0
-	c.TakeInvalidations(out, silenced, false)
+	c.WriteInvalidations(out, silenced, false)
 }
 
 // SaveInvalidations saves the invalidations between the replies of a batch that is about to be restarted, and so

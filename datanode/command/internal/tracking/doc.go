@@ -19,8 +19,8 @@
 //     other batch can read the key until then. If the commit fails, the needless invalidation only costs the client a
 //     read.
 //   - Once a batch has its locks, it writes the session's queued invalidations before its replies. Invalidations caused
-//     by the session's own command follow that command's reply, as in Redis (Client.TakeInvalidations). Only those that
-//     a read sends before its key is recorded may precede its reply (Client.TakeOwnInvalidations). A recorded key may
+//     by the session's own command follow that command's reply, as in Redis (Client.WriteInvalidations). Only those that
+//     a read sends before its key is recorded may precede its reply (Client.WriteOwnInvalidations). A recorded key may
 //     be evicted at once, or change in another database, which has different locks. If that invalidation preceded the
 //     value, the client would cache a value that is no longer tracked.
 //   - When an error replaces a batch's replies, the invalidations between them are lost too. So all sessions of a

@@ -91,9 +91,9 @@ type commandReport struct {
 	tracksReads bool
 }
 
-// BeginCall is called before commands are forwarded. The caller must then call RecordReply for each reply, wait until
-// this node has applied Index, and call BeforeReply and AfterReply.
-func (c *Client) BeginCall(o CallOptions) *Call {
+// BeginForwardedCall is called before commands are forwarded. The caller must then call RecordReply for each reply, wait until
+// this node has applied RequiredLogIndex, and call BeforeReply and AfterReply.
+func (c *Client) BeginForwardedCall(o CallOptions) *Call {
 	call := &Call{client: c, opts: o}
 	t, mode := c.tracker.Load(), c.Mode()
 	if mode != nil && mode.NoLoop {
@@ -106,11 +106,11 @@ func (c *Client) BeginCall(o CallOptions) *Call {
 	return call
 }
 
-// ReportsReads reports whether the primary must report the keys that the call reads.
-func (c *Call) ReportsReads() bool { return c.opts.Reads }
+// NeedsReadReport reports whether the primary must report the keys that the call reads.
+func (c *Call) NeedsReadReport() bool { return c.opts.Reads }
 
-// ReportsWrites reports whether the primary must report the keys that the call writes.
-func (c *Call) ReportsWrites() bool { return c.deferral != nil }
+// NeedsWriteReport reports whether the primary must report the keys that the call writes.
+func (c *Call) NeedsWriteReport() bool { return c.deferral != nil }
 
 // RecordReply stores the key report from the primary's reply to one command. outcome is nil if there is no report.
 // written is the log entry that the command may have written, or 0. tracksReads is true if the client may cache what
@@ -128,11 +128,11 @@ func (c *Call) RecordReply(outcome *atollpb.ForwardOutcome, epoch, written uint6
 	}
 }
 
-// Index returns the log entry that this node must have applied before the replies are sent, or 0 for none.
-func (c *Call) Index() uint64 { return c.index }
+// RequiredLogIndex returns the log entry that this node must have applied before the replies are sent, or 0 for none.
+func (c *Call) RequiredLogIndex() uint64 { return c.index }
 
 // BeforeReply inserts the invalidations queued so far before the commands' replies, which begin at offset start of out.
-// behind is true if this node could not apply Index in time. silenced is as for Client.TakeInvalidations.
+// behind is true if this node could not apply RequiredLogIndex in time. silenced is as for Client.WriteInvalidations.
 func (c *Call) BeforeReply(out *family.Reply, start int, silenced, behind bool) {
 	if c.deferral != nil {
 		c.deferral.close(c.ownWrites)
@@ -142,7 +142,7 @@ func (c *Call) BeforeReply(out *family.Reply, start int, silenced, behind bool) 
 	}
 	if (c.index > 0 || c.unknown) && !silenced {
 		end := out.Len()
-		c.client.TakeInvalidations(out, false, true)
+		c.client.WriteInvalidations(out, false, true)
 		out.MoveTailBefore(start, end)
 	}
 }

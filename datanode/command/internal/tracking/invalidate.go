@@ -160,7 +160,7 @@ func (ns *Namespace) invalidate(to []*tracker, n invalidation) {
 		}
 		target, redirected := t.client, mode.Redirect != 0
 		if redirected {
-			if target = t.redirectTarget(mode); target == nil || !target.pushes.OpenForRedirect(ns.account) {
+			if target = t.redirectTarget(mode); target == nil || !target.pushes.OpenQueueForRedirect(ns.account) {
 				continue
 			}
 		}
@@ -168,7 +168,7 @@ func (ns *Namespace) invalidate(to []*tracker, n invalidation) {
 		if !resp3 && !(redirected && target.conn.Subscribed()) {
 			continue // As in Redis: in RESP2, only a subscriber can tell a message from a reply.
 		}
-		m := forms.Get(resp3, ns.account, func() []byte { return n.encode(resp3) })
+		m := forms.GetOrEncode(resp3, ns.account, func() []byte { return n.encode(resp3) })
 		if !target.pushes.Send(m, push.HardBytesMax) {
 			continue
 		}
@@ -208,7 +208,7 @@ func (t *tracker) notifyBrokenRedirect(mode *Mode) {
 // BreakRedirects is called when c, the client with the given ID, has begun to close. If it has undelivered messages, the
 // clients that redirect to it are told that their redirection is broken.
 func (ns *Namespace) BreakRedirects(c *Client, id int64) {
-	if !c.IsRedirectTarget() || !c.pushes.Undelivered() {
+	if !c.IsRedirectTarget() || !c.pushes.HasUndelivered() {
 		return
 	}
 	ns.mu.RLock()

@@ -25,7 +25,7 @@ const (
 	prefixesMustNotMatch   = "'. Prefixes for a single client must not overlap."
 )
 
-// Mode holds the options of CLIENT TRACKING. It must not be changed after Client.Set.
+// Mode holds the options of CLIENT TRACKING. It must not be changed after Client.SetMode.
 type Mode struct {
 	Redirect                         int64 // The ID of the session that receives the invalidations; 0 for no redirection.
 	Broadcast, OptIn, OptOut, NoLoop bool

@@ -35,17 +35,17 @@ func (ns *Namespace) Init(node *Node, id uint64, account *push.Account, sent fun
 	ns.node, ns.id, ns.account, ns.sent = node, id, account, sent
 }
 
-// Clients returns the number of clients with tracking on.
-func (ns *Namespace) Clients() int { return int(ns.sessions.Load()) }
+// ClientCount returns the number of clients with tracking on.
+func (ns *Namespace) ClientCount() int { return int(ns.sessions.Load()) }
 
-// Keys returns the number of tracked keys.
-func (ns *Namespace) Keys() int { return int(ns.table.keys.Load()) }
+// KeyCount returns the number of tracked keys.
+func (ns *Namespace) KeyCount() int { return int(ns.table.keys.Load()) }
 
-// Items returns the number of pairs of a tracked key and one of its readers.
-func (ns *Namespace) Items() int { return int(ns.table.items.Load()) }
+// ItemCount returns the number of pairs of a tracked key and one of its readers.
+func (ns *Namespace) ItemCount() int { return int(ns.table.items.Load()) }
 
-// Prefixes returns the number of distinct BCAST prefixes.
-func (ns *Namespace) Prefixes() int { return int(ns.prefixCount.Load()) }
+// PrefixCount returns the number of distinct BCAST prefixes.
+func (ns *Namespace) PrefixCount() int { return int(ns.prefixCount.Load()) }
 
 // tracker represents a session that tracks keys in one namespace, or has done so.
 type tracker struct {
@@ -59,9 +59,9 @@ type tracker struct {
 	inline [][2]int
 }
 
-// set changes a tracker's options, and updates the namespace's and the node's bookkeeping. A nil mode turns tracking
+// setMode changes a tracker's options, and updates the namespace's and the node's bookkeeping. A nil mode turns tracking
 // off.
-func (t *tracker) set(mode *Mode) {
+func (t *tracker) setMode(mode *Mode) {
 	ns := t.of
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
@@ -110,21 +110,21 @@ func (ns *Namespace) updatePrefixes(t *tracker, prefixes []string, add bool) {
 				ns.prefixes, ns.ofLength = make(map[string]map[*tracker]struct{}), make(map[int]int)
 			}
 			ns.prefixes[p] = map[*tracker]struct{}{t: {}}
-			ns.countPrefixLength(len(p), 1)
+			ns.adjustPrefixLengthCount(len(p), 1)
 		case add:
 			of[t] = struct{}{}
 		default:
 			if delete(of, t); len(of) == 0 {
 				delete(ns.prefixes, p)
-				ns.countPrefixLength(len(p), -1)
+				ns.adjustPrefixLengthCount(len(p), -1)
 			}
 		}
 	}
 	ns.prefixCount.Store(int32(len(ns.prefixes)))
 }
 
-// countPrefixLength adds by, which is 1 or -1, to the number of prefixes of length n. The caller holds ns.mu.
-func (ns *Namespace) countPrefixLength(n, by int) {
+// adjustPrefixLengthCount adds by, which is 1 or -1, to the number of prefixes of length n. The caller holds ns.mu.
+func (ns *Namespace) adjustPrefixLengthCount(n, by int) {
 	ns.ofLength[n] += by
 	switch at, known := slices.BinarySearch(ns.lengths, n); {
 	case !known:

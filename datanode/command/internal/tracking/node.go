@@ -153,7 +153,7 @@ func (n *Node) Listeners() (of func(namespace uint64) store.Listener, done func(
 	all := map[*Namespace]*Changes{}
 	of = func(namespace uint64) store.Listener {
 		ns := n.cfg.Namespace(namespace)
-		if ns == nil || ns.Clients() == 0 {
+		if ns == nil || ns.ClientCount() == 0 {
 			return func([]byte, store.Change) {}
 		}
 		if all[ns] == nil {

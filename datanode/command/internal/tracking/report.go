@@ -85,8 +85,8 @@ func (r *Report) add(key []byte, access keyAccess) {
 	r.keys[string(key)] = before | access
 }
 
-// Message encodes the report after the batch's transaction tx has ended. It returns nil for a nil report.
-func (r *Report) Message(tx *store.Tx) *atollpb.KeyReport {
+// Proto encodes the report after the batch's transaction tx has ended. It returns nil for a nil report.
+func (r *Report) Proto(tx *store.Tx) *atollpb.KeyReport {
 	switch {
 	case r == nil:
 		return nil
@@ -94,9 +94,9 @@ func (r *Report) Message(tx *store.Tx) *atollpb.KeyReport {
 		return &atollpb.KeyReport{Incomplete: true}
 	}
 	m := &atollpb.KeyReport{Index: r.index}
-	committed := r.wrote && tx.Index() > 0
+	committed := r.wrote && tx.LogIndex() > 0
 	if committed {
-		m.Index = tx.Index()
+		m.Index = tx.LogIndex()
 	}
 	for name, access := range r.keys {
 		key := []byte(name)

@@ -47,9 +47,9 @@ func (f *fixture) connect(mode *Mode) *conn {
 	c := &conn{ns: &f.ns, namespace: 1}
 	c.queue.Init(c)
 	c.queue.SetProto(3)
-	c.queue.Open(&f.account)
+	c.queue.OpenQueue(&f.account)
 	c.Init(c, &c.queue)
-	c.Set(&f.ns, mode)
+	c.SetMode(&f.ns, mode)
 	f.conns = append(f.conns, c)
 	return c
 }
@@ -108,7 +108,7 @@ func TestModes(t *testing.T) {
 	for _, c := range f.conns {
 		c.Reset()
 	}
-	if got := f.node.Stats(); got != (NodeStats{Sent: 3}) || f.ns.Prefixes() != 0 {
+	if got := f.node.Stats(); got != (NodeStats{Sent: 3}) || f.ns.PrefixCount() != 0 {
 		t.Errorf("after all clients have left, the totals are %+v", got)
 	}
 }
@@ -133,10 +133,10 @@ func TestEvictionAndNewStoreInvalidate(t *testing.T) {
 	for _, key := range []string{"a", "b", "c"} {
 		c.read(key)
 	}
-	if f.ns.Keys() != 2 || c.queue.Len() != 1 {
-		t.Errorf("%d keys are tracked, and %d were invalidated", f.ns.Keys(), c.queue.Len())
+	if f.ns.KeyCount() != 2 || c.queue.Len() != 1 {
+		t.Errorf("%d keys are tracked, and %d were invalidated", f.ns.KeyCount(), c.queue.Len())
 	}
-	c.queue.Drop()
+	c.queue.DiscardQueued()
 	next := new(store.Store)
 	f.node.UseStore(next)
 	f.node.UseStore(next)
@@ -148,7 +148,7 @@ func TestCallOvertakenByTheLog(t *testing.T) {
 	f := newFixture()
 	c := f.connect(&Mode{NoLoop: true})
 	c.read("own")
-	call := c.BeginCall(CallOptions{Reads: true, Applied: func(_, _ uint64) bool { return true }})
+	call := c.BeginForwardedCall(CallOptions{Reads: true, Applied: func(_, _ uint64) bool { return true }})
 	f.apply(4, "before")
 	f.apply(5, "own")
 	f.apply(6, "after")

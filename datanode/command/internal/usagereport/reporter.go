@@ -88,7 +88,7 @@ func (r *Reporter) Collect(v *tenant.View, data *store.Store, now time.Time) (to
 			}
 		}
 		all := false
-		if tokens, all = st.tokenUses(v, tokens, false); !all || again {
+		if tokens, all = st.appendTokenUsage(v, tokens, false); !all || again {
 			st.MarkForReport()
 		}
 	}
@@ -111,7 +111,7 @@ func (r *Reporter) appendNextInRotation(v *tenant.View, data *store.Store, token
 		left--
 		if st := r.node.Find(ns.ID); st != nil {
 			var complete bool
-			if tokens, complete = st.tokenUses(v, tokens, true); !complete {
+			if tokens, complete = st.appendTokenUsage(v, tokens, true); !complete {
 				return tokens, namespaces
 			}
 			if st.reported.use != nil && !slices.ContainsFunc(namespaces, func(n *atollpb.NamespaceUse) bool { return n.NamespaceId == ns.ID }) {
@@ -137,7 +137,7 @@ func (r *Reporter) appendNextInRotation(v *tenant.View, data *store.Store, token
 
 // namespaceCounters returns a namespace's counters, or zero if this node's rows of it are only the stale or incoming copy of a move.
 func (r *Reporter) namespaceCounters(ns *tenant.Namespace, data *store.Store) store.Counters {
-	if ns == nil || r.GroupID != nil && ns.Owner() != r.GroupID() {
+	if ns == nil || r.GroupID != nil && ns.OwnerGroupID() != r.GroupID() {
 		return store.Counters{}
 	}
 	return data.Usage(ns.ID)

@@ -18,8 +18,8 @@ type tokenUse struct {
 	reportedConnections uint32
 }
 
-// Connect counts a session that uses a token, and was last active at lastMS. It ignores the empty ID.
-func (ts *Tokens) Connect(id string, lastMS int64) {
+// AddSession counts a session that uses a token, and was last active at lastMS. It ignores the empty ID.
+func (ts *Tokens) AddSession(id string, lastMS int64) {
 	if id == "" {
 		return
 	}
@@ -35,8 +35,8 @@ func (ts *Tokens) Connect(id string, lastMS int64) {
 	t.lastMS = max(t.lastMS, lastMS)
 }
 
-// Disconnect undoes Connect, for a session that was last active at lastMS.
-func (ts *Tokens) Disconnect(id string, lastMS int64) {
+// RemoveSession undoes AddSession, for a session that was last active at lastMS.
+func (ts *Tokens) RemoveSession(id string, lastMS int64) {
 	if t := ts.byID[id]; t != nil {
 		t.connections--
 		t.lastMS = max(t.lastMS, lastMS)
@@ -50,9 +50,9 @@ func (ts *Tokens) Touch(id string, lastMS int64) {
 	}
 }
 
-// tokenUses appends the usage of a namespace's tokens to uses: of every token if all is set, and otherwise of those
+// appendTokenUsage appends the usage of a namespace's tokens to uses: of every token if all is set, and otherwise of those
 // that have changed since the last report. complete is false if usesMax was reached. It also forgets deleted tokens.
-func (n *Namespace) tokenUses(v *tenant.View, uses []*atollpb.TokenUse, all bool) (_ []*atollpb.TokenUse, complete bool) {
+func (n *Namespace) appendTokenUsage(v *tenant.View, uses []*atollpb.TokenUse, all bool) (_ []*atollpb.TokenUse, complete bool) {
 	n.WithTokens(func(ts *Tokens) {
 		for id, t := range ts.byID {
 			switch {

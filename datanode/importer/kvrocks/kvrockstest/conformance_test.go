@@ -274,7 +274,7 @@ func (c *client) ask(request string) (text string) {
 	words[len(words)-1] = strings.Replace(words[len(words)-1], "~", " name=lib\nredis.register_function('seven', function() return 7 end)", 1)
 	if words[0] == "INFO" {
 		info, err := scan.ReadInfo(c.t.Context(), c.conn)
-		_, writes, _ := strings.Cut(info.WriteFingerprint(), " ")
+		_, writes, _ := strings.Cut(info.ChangeFingerprint(), " ")
 		text = fmt.Sprint(err, info.IsKvrocks(), writes, info["process_id"] != "", info["uptime_in_seconds"] != "", info["estimate_keys[metadata]"] != "")
 		for name := range strings.FieldsSeq("sequence role loading redis_mode cluster_enabled db0 run_id rdb_changes_since_last_save") {
 			text += " " + name + "=" + info[name]

@@ -195,7 +195,7 @@ func (k *Instance) do(token string, commands [][]string) (last any, err error) {
 			return nil, err
 		}
 		for _, words := range some {
-			if last, err = c.Reply(); err != nil {
+			if last, err = c.ReadReply(); err != nil {
 				return nil, fmt.Errorf("%.100q: %w", words, err)
 			}
 		}

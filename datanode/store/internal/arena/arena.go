@@ -41,8 +41,8 @@ func (a *Arena) Zeros(n int) []byte {
 	return a.Buf[at:len(a.Buf):len(a.Buf)]
 }
 
-// Drop frees b, which must be empty or the slice that the arena has returned last.
-func (a *Arena) Drop(b []byte) {
+// FreeLast frees b, which must be empty or the slice that the arena has returned last.
+func (a *Arena) FreeLast(b []byte) {
 	a.Size -= len(b)
 	if len(b) < LargeBytes {
 		a.Buf = a.Buf[:len(a.Buf)-len(b)]

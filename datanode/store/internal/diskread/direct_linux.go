@@ -84,7 +84,7 @@ func (d *directReader) read(f *nativeFile, p []byte, offset int64) (int, error) 
 	}
 	skip := int(offset % int64(sector))
 	size := min(roundUp(skip+len(p), sector), readBytesMax)
-	buffer := d.buffer(size)
+	buffer := d.getAlignedBuffer(size)
 	defer d.recycle(buffer)
 	f.reader.noteWait()
 	n, err := d.queue.read(f.fd, buffer[:size], offset-int64(skip))
@@ -102,8 +102,8 @@ func (d *directReader) read(f *nativeFile, p []byte, offset int64) (int, error) 
 
 func roundUp(n, unit int) int { return (n + unit - 1) / unit * unit }
 
-// buffer returns at least size bytes that are aligned to largeSector.
-func (d *directReader) buffer(size int) []byte {
+// getAlignedBuffer returns at least size bytes that are aligned to largeSector.
+func (d *directReader) getAlignedBuffer(size int) []byte {
 	if size <= pooledBytes {
 		if b, ok := d.buffers.Get().(*[pooledBytes]byte); ok {
 			return b[:]

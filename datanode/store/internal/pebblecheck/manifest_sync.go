@@ -21,7 +21,7 @@ import (
 // The sync record is written after the MANIFEST's fsync, and before that fsync returns to Pebble. So Pebble hasn't yet
 // acted on any edit beyond the recorded size. If such an edit is corrupted, the lost rows are still in the log. If the
 // sync record can't be written, for lack of disk space or file descriptors, Pebble continues, but no log segment is
-// deleted until CatchUp succeeds.
+// deleted until RetryPendingWrite succeeds.
 //
 // The file has two slots, and the slot with the latest sync record for the current MANIFEST is never overwritten. A
 // recorded MANIFEST number is never reused, because the directory is fsynced before a new number is recorded.
@@ -95,7 +95,7 @@ func (n *ManifestSyncs) syncedSize(number uint64) uint64 {
 	return n.recorded.size
 }
 
-// Record records that a MANIFEST was fsynced up to size. If the file can't be written, Record leaves that to CatchUp
+// Record records that a MANIFEST was fsynced up to size. If the file can't be written, Record leaves that to RetryPendingWrite
 // and returns nil. It returns an error only for a failed fsync, after which the process must exit.
 func (n *ManifestSyncs) Record(number, size uint64) error {
 	n.mu.Lock()
@@ -107,9 +107,9 @@ func (n *ManifestSyncs) Record(number, size uint64) error {
 	return nil
 }
 
-// CatchUp writes the MANIFEST's fsynced size to disk, if an earlier call of Record was unable to. It returns
+// RetryPendingWrite writes the MANIFEST's fsynced size to disk, if an earlier call of Record was unable to. It returns
 // diskfile.ErrNoSync if the write still isn't possible, or the error of a failed fsync.
-func (n *ManifestSyncs) CatchUp() error {
+func (n *ManifestSyncs) RetryPendingWrite() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.write()

@@ -34,7 +34,7 @@ func changeNotes(t *testing.T, fs vfs.FS, change func([]byte)) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b := make([]byte, diskfile.SlotSector+manifestSlots.Bytes())
+	b := make([]byte, diskfile.SlotSector+manifestSlots.SlotSize())
 	_, err = f.ReadAt(b, 0)
 	if err == nil {
 		change(b)

@@ -29,8 +29,8 @@ func NewOverlayFS(fs vfs.FS) vfs.FS {
 
 var errOverlay = errors.New("verification is read-only, and must not modify files")
 
-// changed reports whether a file exists in memory, and whether a file of that name on disk is hidden.
-func (o *overlayFS) changed(name string) (changed, hidden bool) {
+// overlayStatus reports whether a file exists in memory, and whether a file of that name on disk is hidden.
+func (o *overlayFS) overlayStatus(name string) (changed, hidden bool) {
 	info, err := o.mem.Stat(name)
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -53,7 +53,7 @@ func (o *overlayFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, erro
 
 // Open implements vfs.FS. A file in memory takes precedence over a file on disk.
 func (o *overlayFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
-	changed, hidden := o.changed(name)
+	changed, hidden := o.overlayStatus(name)
 	switch {
 	case changed:
 		return o.mem.Open(name, opts...)
@@ -69,7 +69,7 @@ func (o *overlayFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) 
 
 // OpenReadWrite implements vfs.FS. A file on disk is opened read-only, and a missing file is created in memory.
 func (o *overlayFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, opts ...vfs.OpenOption) (vfs.File, error) {
-	if changed, _ := o.changed(name); changed {
+	if changed, _ := o.overlayStatus(name); changed {
 		return o.mem.OpenReadWrite(name, c, opts...)
 	}
 	f, err := o.Open(name, opts...)
@@ -89,7 +89,7 @@ func (o *overlayFS) OpenDir(name string) (vfs.File, error) {
 
 // Remove implements vfs.FS. A file on disk is only hidden.
 func (o *overlayFS) Remove(name string) error {
-	changed, hidden := o.changed(name)
+	changed, hidden := o.overlayStatus(name)
 	_, err := o.FS.Stat(name)
 	there := err == nil && !hidden
 	if !changed && !there {
@@ -104,7 +104,7 @@ func (o *overlayFS) Remove(name string) error {
 
 // Rename implements vfs.FS. Only files in memory can be renamed.
 func (o *overlayFS) Rename(oldname, newname string) error {
-	if changed, _ := o.changed(oldname); !changed {
+	if changed, _ := o.overlayStatus(oldname); !changed {
 		return fmt.Errorf("rename %s: %w", oldname, errOverlay)
 	}
 	o.hide(oldname)
@@ -145,7 +145,7 @@ func (o *overlayFS) List(dir string) ([]string, error) {
 	seen := make(map[string]bool)
 	var list []string
 	for _, n := range names {
-		if changed, hidden := o.changed(o.PathJoin(dir, n)); !changed && !hidden {
+		if changed, hidden := o.overlayStatus(o.PathJoin(dir, n)); !changed && !hidden {
 			list, seen[n] = append(list, n), true
 		}
 	}
@@ -159,7 +159,7 @@ func (o *overlayFS) List(dir string) ([]string, error) {
 
 // Stat implements vfs.FS. A file in memory takes precedence over a file on disk.
 func (o *overlayFS) Stat(name string) (vfs.FileInfo, error) {
-	changed, hidden := o.changed(name)
+	changed, hidden := o.overlayStatus(name)
 	switch {
 	case changed:
 		return o.mem.Stat(name)

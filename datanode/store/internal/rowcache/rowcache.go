@@ -160,13 +160,13 @@ func (c *Cache) lock(n ID) *shard {
 	return s
 }
 
-// claim returns the row's slot. If the row has none, claim takes a free slot or evicts a row that wasn't used recently.
-func (s *shard) claim(n ID) *slot {
+// findOrAssignSlot returns the row's slot. If the row has none, findOrAssignSlot takes a free slot or evicts a row that wasn't used recently.
+func (s *shard) findOrAssignSlot(n ID) *slot {
 	if e := s.table.find(n); e != nil {
 		return e
 	}
 	s.grow()
-	e, free := s.table.take(n)
+	e, free := s.table.assignSlot(n)
 	if free {
 		s.used++
 	}
@@ -269,7 +269,7 @@ func (c *Cache) Fill(n ID, key []byte, f Read) {
 	if !admitted && (!f.ForWrite || (f.Kind == WholeKeyRow && f.Meta.Exists)) {
 		return
 	}
-	e := s.claim(n)
+	e := s.findOrAssignSlot(n)
 	e.set(f.Meta, f.Kind)
 	e.flags |= rowUsed
 	if admitted {
@@ -315,8 +315,8 @@ func (s *shard) doorkeeperSlot(n ID) *uint32 {
 // fingerprint returns the hash under which a shard remembers a recent miss of the row. It is never 0.
 func (n ID) fingerprint() uint32 { return uint32(n.Hash) | 1 }
 
-// MissedBefore records a miss of a row, and reports whether the row had another recent miss.
-func (c *Cache) MissedBefore(n ID) bool {
+// RecordAndCheckMiss records a miss of a row, and reports whether the row had another recent miss.
+func (c *Cache) RecordAndCheckMiss(n ID) bool {
 	s := c.lock(n)
 	defer s.mu.Unlock()
 	return s.admit(n)
@@ -332,7 +332,7 @@ func (c *Cache) Update(n ID, key, value []byte, m Meta, k Kind) (was bool) {
 	if unwanted := !m.Exists && k >= MemberRow || k == ElementRow && !s.hasRoom() || k == PieceRow; unwanted && s.table.find(n) == nil {
 		return false
 	}
-	e := s.claim(n)
+	e := s.findOrAssignSlot(n)
 	was = e.flags&rowExists != 0
 	e.set(m, k)
 	switch {

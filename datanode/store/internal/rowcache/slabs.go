@@ -71,7 +71,7 @@ func (s *slabs) append(b uint64, key, value []byte, owner *shard) uint32 {
 		return 0
 	}
 	if len(s.slabs) == 0 || s.ends[s.head]+need > slabBytes {
-		s.next(owner)
+		s.advanceHead(owner)
 	}
 	at := s.ends[s.head]
 	r := s.slabs[s.head][at:]
@@ -85,9 +85,9 @@ func (s *slabs) append(b uint64, key, value []byte, owner *shard) uint32 {
 	return s.address(s.head, at)
 }
 
-// next advances the head to another slab. It allocates a new slab while the limit allows. Otherwise it compacts the
+// advanceHead advances the head to another slab. It allocates a new slab while the limit allows. Otherwise it compacts the
 // oldest slab, keeping only the records that were read recently.
-func (s *slabs) next(owner *shard) {
+func (s *slabs) advanceHead(owner *shard) {
 	if len(s.slabs) < s.limit {
 		s.slabs, s.ends = append(s.slabs, make([]byte, slabBytes)), append(s.ends, 0)
 		s.head = len(s.slabs) - 1

@@ -68,10 +68,10 @@ func (t *slotTable) ownerOf(b uint64, record uint32) *slot {
 	return nil
 }
 
-// take assigns a slot to a row that has none, and reports whether the slot was free. If it wasn't, another row is
+// assignSlot assigns a slot to a row that has none, and reports whether the slot was free. If it wasn't, another row is
 // evicted. The new row is marked rowNew, which protects it from eviction like a recently used row. Otherwise the rows
 // of a new workload would evict each other instead of those of the previous workload.
-func (t *slotTable) take(n ID) (e *slot, free bool) {
+func (t *slotTable) assignSlot(n ID) (e *slot, free bool) {
 	at := t.victim(t.homeSlot(n.seeded))
 	free = t.tags[at] == 0
 	t.tags[at], t.slots[at] = n.tag(), slot{seeded: n.seeded, hash: uint32(n.Hash), flags: rowNew}
@@ -126,7 +126,7 @@ func (t *slotTable) resized(groups uint64) (next *slotTable, taken uint64) {
 			continue
 		}
 		old := &t.slots[i]
-		e, free := next.take(ID{old.seeded, uint64(old.hash)})
+		e, free := next.assignSlot(ID{old.seeded, uint64(old.hash)})
 		if *e = *old; free {
 			taken++
 		}
