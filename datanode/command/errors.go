@@ -10,7 +10,7 @@ import (
 
 var (
 	// ErrLoading means that the node has no view of the cluster's metadata yet, or no data to serve.
-	ErrLoading = errors.New("no view or no data yet")
+	ErrLoading = errors.New("the node is not ready")
 	// ErrNotForwarded means that the request was never sent to the primary or the metadata leader, so it had no effect.
 	ErrNotForwarded = errors.New("the request was not sent to the other node")
 	// ErrSessionsUnsupported means that the primary runs an older release without forwarded sessions. The request had

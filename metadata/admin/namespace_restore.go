@@ -40,7 +40,7 @@ func (a *api) restoreNamespace(ctx context.Context, in *restoreNamespaceInput) (
 	target := source
 	switch {
 	case in.Body.Into != "" && in.Body.Into == in.Name:
-		return nil, invalidAt("body.into", "into names the namespace that is being restored: omit it to replace that namespace's data")
+		return nil, invalidAt("body.into", "the target (into) must differ from the namespace that is being restored: omit it to restore in place")
 	case fullName(in.Body.Into) == raftfsm.DefaultNamespace: // only admins may change the default namespace
 		return nil, invalidAt("body.into", "the target (into) can't be the default namespace")
 	case in.Body.Into != "":

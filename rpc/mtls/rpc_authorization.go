@@ -231,7 +231,7 @@ type serverRole struct{}
 func (serverRole) GetRequestMetadata(ctx context.Context, _ ...string) (map[string]string, error) {
 	r, ok := credentials.RequestInfoFromContext(ctx)
 	if !ok {
-		return nil, status.Error(codes.Internal, "the call has no connection information")
+		return nil, status.Error(codes.Internal, "internal error: the request has no information about its peer")
 	}
 	info, ok := r.AuthInfo.(authInfo)
 	if !ok {

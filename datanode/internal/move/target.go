@@ -209,7 +209,7 @@ func (t *transfer) completeCopy(ctx context.Context, incoming placement.Copy, pa
 	sealedAt := time.Now().Add(-paused)
 	// An entry of a later epoch must not complete the copy: rows may have been lost in between.
 	if epoch := t.primary.store.Applied().Epoch; epoch != t.primary.epoch {
-		return fmt.Errorf("the target group has begun a new epoch, %d, during the move", epoch)
+		return fmt.Errorf("the target group's primary changed or restarted during the move (epoch %d)", epoch)
 	}
 	if err := t.primary.store.SetCopyState(t.namespace, t.move, incoming, placement.Arrive(incoming)); err != nil {
 		return fmt.Errorf("complete the copy: %w", err)

@@ -72,7 +72,7 @@ func ExportCommand(p *cli.Program) *cobra.Command {
 	c := p.Command("export NAMESPACE", "Export a namespace as an RDB file that redis-server can load", cobra.ExactArgs(1), keys,
 		func(ctx context.Context, c *config.Config, args []string) error {
 			if file == "" {
-				return errors.New("--rdb: name a file, or - for stdout")
+				return errors.New("--rdb is required: give an output file, or - for stdout")
 			}
 			token, err := cli.AdminToken(c)
 			if err != nil {
