@@ -54,7 +54,7 @@ func TestDataDirRefusals(t *testing.T) {
 		{"damaged", map[string]string{MarkerFile: "{"}, "", "damaged"},
 		{"no node", map[string]string{MarkerFile: `{"format":1}`}, "", "damaged"},
 		{"impossible node", map[string]string{MarkerFile: `{"format":1,"node_id":"a b"}`}, "", "damaged"},
-		{"newer", map[string]string{MarkerFile: `{"format":2,"node_id":"n1"}`}, "", "format 2"},
+		{"newer", map[string]string{MarkerFile: `{"format":2,"node_id":"n1"}`}, "", "format version 2"},
 		{"another node", map[string]string{MarkerFile: `{"format":1,"node_id":"n1"}`}, "n2", `"n1", not to "n2"`},
 	}
 	for _, tt := range tests {
