@@ -10,3 +10,6 @@ func (q *Queue) Leave() { q.HandToEventLoop() }
 
 // Deprecated: Use HandToWriter.
 func (q *Queue) Attend() { q.HandToWriter() }
+
+// Deprecated: Use ResumeDelivery.
+func (q *Queue) Release() { q.ResumeDelivery() }
