@@ -124,7 +124,7 @@ func TestKvrocksAllRefused(t *testing.T) {
 	k, server, source := withKvrocks(t)
 	k.Lines("ta", "SET a "+strings.Repeat("a", 5000), "SET b "+strings.Repeat("b", 5000))
 	server.MustCLI("ns", "create", "acme", "--limit", "value_bytes=1024")
-	startImport(t, server, source, "--leave-out", "--finish").expect(5, "Left out: key refused", "2 in all")
+	startImport(t, server, source, "--leave-out", "--finish").expect(5, "Left out: key refused", "2 items were not imported")
 }
 
 // TestKvrocksChangesBetweenRuns replaces a token and empties the default namespace between two runs of the import, and
