@@ -69,11 +69,12 @@ func TestRefusedCommandsAreNotPreloaded(t *testing.T) {
 func TestOracleOnDisk(t *testing.T) {
 	dial := compare.Redis(t, oneNode...)
 	setChecks(t, 2, 8)
-	b, _ := openCold(t, 1)
+	b, disk := openCold(t, 1)
 	b.Env.Data.Limits = datatype.LimitsOf(4, 90)
 	o := &oracle{redis: dial(), atoll: &memoryServer{tb: t, bench: b, session: b.Session(t, commandtest.AWriteSecret)}, proto: 3}
 	pipelines, preloaded := 0, 0
 	o.afterPipeline = func(rt *rapid.T, _ []step) {
+		disk.AdvanceClock() // Relative expiry times must agree with those of Redis.
 		if pipelines++; b.Node.Data.Namespace(commandtest.AID).WantsPreload() {
 			preloaded++
 		}

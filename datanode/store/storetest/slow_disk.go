@@ -21,6 +21,7 @@ type SlowDisk struct {
 	// DuringNextRead, if set, is cleared and called by the next read.
 	DuringNextRead atomic.Pointer[func()]
 
+	now  atomic.Pointer[time.Time]
 	gate sync.RWMutex
 }
 
@@ -28,10 +29,11 @@ type SlowDisk struct {
 // filter, and its row cache holds only a few rows. Its clock is frozen, so the disk always counts as active, and its sweeper is paused.
 func OpenCold(tb testing.TB, fill func(*store.Store)) (*store.Store, *SlowDisk) {
 	tb.Helper()
-	disk, now := &SlowDisk{FS: vfs.NewMem()}, time.Now()
+	disk := &SlowDisk{FS: vfs.NewMem()}
+	disk.AdvanceClock()
 	options := func() store.Options {
 		o := Options(tb, disk, "data")
-		o.RowCacheBytes, o.WriteBufferBytes, o.Now = 1, 64<<20, func() time.Time { return now }
+		o.RowCacheBytes, o.WriteBufferBytes, o.Now = 1, 64<<20, func() time.Time { return *disk.now.Load() }
 		o.Paused = func(uint64) bool { return true }
 		return o
 	}
@@ -46,6 +48,9 @@ func OpenCold(tb testing.TB, fill func(*store.Store)) (*store.Store, *SlowDisk) 
 	}
 	return promote(tb, s, 2), disk
 }
+
+// AdvanceClock sets the clock of the disk's store, which otherwise stands still, to the current time.
+func (d *SlowDisk) AdvanceClock() { d.now.Store(new(time.Now())) }
 
 // Hold makes reads wait until release is called, which the test's cleanup does at the latest.
 func (d *SlowDisk) Hold(tb testing.TB) (release func()) {
