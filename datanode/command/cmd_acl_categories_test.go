@@ -1,6 +1,7 @@
 package command_test
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -14,14 +15,14 @@ func TestACLCategories(t *testing.T) {
 	for _, category := range answer(t, newMemoryServer(t, datatype.DefaultLimits), "ACL", "CAT").List {
 		got = append(got, category.Text)
 	}
-	want := "keyspace read write set sortedset list hash string bitmap hyperloglog geo stream pubsub admin fast slow blocking " +
-		"dangerous connection transaction scripting bloom json"
+	want := strings.Fields("keyspace read write set sortedset list hash string bitmap hyperloglog geo stream pubsub admin fast slow blocking " +
+		"dangerous connection transaction scripting bloom json")
 	for _, m := range keytype.Modules() {
 		if m.Group != "bloom" && m.Group != "json" {
-			want += " " + m.Group
+			want = append(want, m.Group)
 		}
 	}
-	if strings.Join(got, " ") != want {
+	if !slices.Equal(got, want) {
 		t.Errorf("ACL CAT lists %q, want %q", got, want)
 	}
 }
