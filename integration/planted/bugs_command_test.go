@@ -52,14 +52,15 @@ var commandBugs = []bug{
 	}},
 	{"command/holdsgone", "what a client has sent that is gone is executed once there is a primary", "datanode/command TestRetryEnds", "", []edit{
 		{"datanode/command/wait.go", `if rule.flags&notBegun != 0 {`, `if rule.flags&notBegun != 0 && !planted {`},
+		{"datanode/command/wait.go", `case s.conn.hurried.Load() && !s.conn.closed.Load():`, `case s.conn.hurried.Load() && (planted || !s.conn.closed.Load()):`},
 	}},
-	{"wait/pause", "a paused session doesn't watch its connection", "datanode/command TestWaits", "pause/disconnect", []edit{
+	{"wait/pause", "a paused session doesn't watch its connection", "datanode/command TestWaits", "/disconnect", []edit{
 		{"datanode/command/wait.go", `case flags&closeAtEOF != 0 ||`, `case flags&closeAtEOF != 0 && !planted ||`},
 	}},
 	{"wait/replies", "the earlier replies of a pipeline wait too", "datanode/command TestWaits", "the earlier reply wasn't sent", []edit{
 		{"datanode/command/wait.go", `if rule.flags&holdsReplies == 0 {`, `if rule.flags&holdsReplies == 0 && !planted {`},
 	}},
-	{"wait/shutdown", "a shutdown doesn't end a command that is blocked on the primary", "datanode/command TestWaits", "primary_call/shutdown", []edit{
+	{"wait/shutdown", "a shutdown doesn't end a command that is blocked on the primary", "datanode/command TestWaits", "/shutdown", []edit{
 		{"datanode/command/forward_session.go", `running.Err() == nil; {`, `running.Err() == nil && (by != nil || !planted); {`},
 	}},
 	{"wait/caching", "CLIENT CACHING outlasts a command that was blocked", "datanode/command TestClientCachingEndsWithABlockedCommand", "", []edit{
