@@ -61,7 +61,7 @@ func (s *replicationServer) Backups(ctx context.Context, r *atollpb.BackupsReque
 
 // Restore starts, shows or stops a point-in-time restore of a namespace on this primary.
 func (s *replicationServer) Restore(ctx context.Context, r *atollpb.RestoreRequest) (*atollpb.RestoreResponse, error) {
-	store, err := s.n.member.PrimaryStore(r.GetClusterId(), r.GetToNodeId(), r.GetWireVersion())
+	store, err := s.n.member.PrimaryStore(ctx, r.GetClusterId(), r.GetToNodeId(), r.GetWireVersion())
 	if err != nil {
 		return nil, err
 	}
@@ -71,7 +71,7 @@ func (s *replicationServer) Restore(ctx context.Context, r *atollpb.RestoreReque
 // Unflush lists a namespace's FLUSHDB and FLUSHALL commands that can still be undone. If the request names such a
 // command, Unflush first undoes that command.
 func (s *replicationServer) Unflush(ctx context.Context, r *atollpb.UnflushRequest) (*atollpb.UnflushResponse, error) {
-	st, err := s.n.member.PrimaryStore(r.GetClusterId(), r.GetToNodeId(), r.GetWireVersion())
+	st, err := s.n.member.PrimaryStore(ctx, r.GetClusterId(), r.GetToNodeId(), r.GetWireVersion())
 	if err != nil {
 		return nil, err
 	}
@@ -97,7 +97,7 @@ type tenantDataServer struct {
 }
 
 func (s tenantDataServer) Access(ctx context.Context, r *atollpb.AccessRequest) (*atollpb.AccessResponse, error) {
-	if _, err := s.n.member.PrimaryStore(r.GetClusterId(), r.GetToNodeId(), r.GetWireVersion()); err != nil {
+	if _, err := s.n.member.PrimaryStore(ctx, r.GetClusterId(), r.GetToNodeId(), r.GetWireVersion()); err != nil {
 		return nil, err
 	}
 	return s.n.executor.ServeAPIRequest(ctx, r, resp.SplitInline), nil
@@ -111,7 +111,7 @@ type pastDataServer struct {
 
 // ReadPast sends a namespace's data of a past time to the primary of another group.
 func (s pastDataServer) ReadPast(r *atollpb.RestoreRequest, stream grpc.ServerStreamingServer[atollpb.PastFrame]) error {
-	store, err := s.n.member.PrimaryStore(r.GetClusterId(), r.GetToNodeId(), r.GetWireVersion())
+	store, err := s.n.member.PrimaryStore(stream.Context(), r.GetClusterId(), r.GetToNodeId(), r.GetWireVersion())
 	if err != nil {
 		return err
 	}

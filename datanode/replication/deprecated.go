@@ -121,7 +121,7 @@ func (m *Member) Silent(primary string) bool { return m.PrimarySilent(primary) }
 
 // Deprecated: Use PrimaryStore.
 func (m *Member) Serving(clusterID, toNodeID string, wireVersion uint32) (*store.Store, error) {
-	return m.PrimaryStore(clusterID, toNodeID, wireVersion)
+	return m.PrimaryStore(context.Background(), clusterID, toNodeID, wireVersion)
 }
 
 // Deprecated: Use ServeFollower.

@@ -31,7 +31,7 @@ func (m *Member) HandleLostWrites(ctx context.Context, r *atollpb.LostRequest) (
 // StreamChangedKeys streams the keys that this primary has changed after a given entry. The calling node uses them to find out
 // which of its writes that a failover has lost can still be written back.
 func (m *Member) StreamChangedKeys(r *atollpb.EditsRequest, stream grpc.ServerStreamingServer[atollpb.EditsResponse]) error {
-	s, err := m.PrimaryStore(r.GetClusterId(), r.GetToNodeId(), r.GetWireVersion())
+	s, err := m.PrimaryStore(stream.Context(), r.GetClusterId(), r.GetToNodeId(), r.GetWireVersion())
 	if err != nil {
 		return err
 	}
@@ -40,7 +40,7 @@ func (m *Member) StreamChangedKeys(r *atollpb.EditsRequest, stream grpc.ServerSt
 
 // RestoreLostWrites applies, on this primary, writes that a failover has lost and that the calling node has preserved.
 func (m *Member) RestoreLostWrites(ctx context.Context, r *atollpb.PutBackRequest) (*atollpb.PutBackResponse, error) {
-	s, err := m.PrimaryStore(r.GetClusterId(), r.GetToNodeId(), r.GetWireVersion())
+	s, err := m.PrimaryStore(ctx, r.GetClusterId(), r.GetToNodeId(), r.GetWireVersion())
 	if err != nil {
 		return nil, err
 	}

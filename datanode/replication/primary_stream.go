@@ -26,9 +26,10 @@ import (
 )
 
 const (
-	heartbeatEvery = 250 * time.Millisecond
-	silenceMax     = 5 * time.Second // A stream is closed after its peer has been silent for this long.
-	commitLate     = time.Millisecond
+	heartbeatEvery   = 250 * time.Millisecond
+	silenceMax       = 5 * time.Second // A stream is closed after its peer has been silent for this long.
+	commitLate       = time.Millisecond
+	promotionWaitMax = time.Second
 )
 
 // source is the primary's side of replication. It streams the log to followers, and sends checkpoints to followers that
@@ -44,6 +45,7 @@ type source struct {
 	making      chan struct{} // A semaphore that is held while a checkpoint is being made.
 	closed      bool
 	acked       broadcast.Signal // Wakes the waiters on Acks.Changed.
+	promoted    broadcast.Signal // Wakes the calls that wait for this node to become the primary.
 	// ackedByDisk holds the last index that each follower acknowledged on its finished streams. The key identifies the
 	// follower's data directory.
 	ackedByDisk map[string]uint64
@@ -83,7 +85,10 @@ func newSource(m *Member) *source {
 	return &source{m: m, followers: make(map[*followerState]struct{}), checkpoints: make(map[string]*checkpoint), making: make(chan struct{}, 1), ackedByDisk: make(map[string]uint64), logLimiters: make(map[string]*outage.Teller)}
 }
 
-var errDemoted = status.Error(codes.FailedPrecondition, "this node is no longer the primary")
+var (
+	errNotPrimary = status.Error(codes.FailedPrecondition, "this node is not the primary")
+	errDemoted    = status.Error(codes.FailedPrecondition, "this node is no longer the primary")
+)
 
 // promote makes the source accept followers, and serve them from s.
 func (o *source) promote(s *store.Store) {
@@ -93,6 +98,7 @@ func (o *source) promote(s *store.Store) {
 		return
 	}
 	o.store, o.demoted = s, make(chan struct{})
+	o.promoted.Wake()
 }
 
 // demote ends all streams to followers, and refuses new ones.
@@ -129,15 +135,28 @@ func (o *source) servingStore(clusterID, nodeID string, wireVersion uint32) (*st
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.store == nil {
-		return nil, nil, status.Error(codes.FailedPrecondition, "this node is not the primary")
+		return nil, nil, errNotPrimary
 	}
 	return o.store, o.demoted, nil
 }
 
 // PrimaryStore returns the primary's store for a call from another node. It returns a gRPC status error if the wire version,
 // cluster id or node id doesn't match, or this node is not the primary.
-func (m *Member) PrimaryStore(clusterID, toNodeID string, wireVersion uint32) (*store.Store, error) {
+//
+// The metadata names a node as the primary, and callers turn to it, shortly before it has taken that role. In that case
+// the call waits for at most promotionWaitMax.
+func (m *Member) PrimaryStore(ctx context.Context, clusterID, toNodeID string, wireVersion uint32) (*store.Store, error) {
+	ctx, cancel := context.WithTimeout(ctx, m.cfg.TimeoutScale.Scale(promotionWaitMax))
+	defer cancel()
+	promoted := m.source.promoted.Next()
 	s, _, err := m.source.servingStore(clusterID, toNodeID, wireVersion)
+	if errors.Is(err, errNotPrimary) && m.placement().Group.GetPrimary() == m.cfg.NodeID {
+		select {
+		case <-promoted:
+			s, _, err = m.source.servingStore(clusterID, toNodeID, wireVersion)
+		case <-ctx.Done():
+		}
+	}
 	return s, err
 }
 

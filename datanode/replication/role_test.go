@@ -1,10 +1,13 @@
 package replication
 
 import (
+	"errors"
 	"testing"
+	"time"
 
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
@@ -113,4 +116,32 @@ func TestExpelled(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A call that reaches a node between its choice as the primary and its promotion waits for the promotion. Other nodes refuse
+// the call at once.
+func TestCallWaitsForPromotion(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		c, a, b := newLegacyPair(t)
+		call := func() (time.Duration, error) {
+			start := time.Now()
+			_, err := b.member.PrimaryStore(t.Context(), "c", b.id, rpc.WireVersion)
+			return time.Since(start), err
+		}
+		if took, err := call(); took != 0 || !errors.Is(err, errNotPrimary) {
+			t.Errorf("a replica answered %v after %v", err, took)
+		}
+
+		a.stop()
+		c.noEpochs.Store(true)
+		c.change(func() { c.group.Primary, c.group.PrimaryIncarnation = b.id, b.id }, b)
+		if took, err := call(); took != promotionWaitMax || !errors.Is(err, errNotPrimary) {
+			t.Errorf("a node that can't begin its epoch answered %v after %v", err, took)
+		}
+
+		time.AfterFunc(promotionWaitMax/4, func() { c.force(b, "h2", b) })
+		if _, err := call(); err != nil {
+			t.Errorf("a node that is being promoted answered %v", err)
+		}
+	})
 }
