@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// raftByte is the first byte of a plaintext RaftListener connection, and handoffByte that of a session handoff. A gRPC
+// raftByte is the first byte of a plaintext Raft connection, and handoffByte that of a session handoff. A gRPC
 // connection starts with the 'P' of the HTTP/2 preface instead.
 const (
 	raftByte    = 0x52
@@ -33,7 +33,7 @@ const (
 	PartBootstrap
 )
 
-// Mux splits the connections of one listener, so that one port carries RaftListener, gRPC, session handoffs and bootstrap
+// Mux splits the connections of one listener, so that one port carries Raft, gRPC, session handoffs and bootstrap
 // requests. A connection that doesn't identify its protocol within five seconds is closed.
 type Mux struct {
 	which    func(context.Context, net.Conn) (net.Conn, Part, error)
@@ -63,10 +63,10 @@ func SplitBy(l net.Listener, which func(context.Context, net.Conn) (net.Conn, Pa
 	return m
 }
 
-// GRPCListener returns the listener for gRPC connections. Closing it leaves the RaftListener listener open.
+// GRPCListener returns the listener for gRPC connections. Closing it leaves the Raft listener open.
 func (m *Mux) GRPCListener() net.Listener { return m.parts[PartGRPC] }
 
-// RaftListener returns the listener for RaftListener connections. Closing it leaves the gRPC listener open.
+// RaftListener returns the listener for Raft connections. Closing it leaves the gRPC listener open.
 func (m *Mux) RaftListener() net.Listener { return m.parts[PartRaft] }
 
 // HandoffListener returns the listener for the sessions that other data nodes hand off. Closing it leaves the others open.
@@ -214,7 +214,7 @@ func (l *muxListener) Close() error {
 // Addr implements net.Listener.
 func (l *muxListener) Addr() net.Addr { return l.addr }
 
-// DialRaft connects to the RaftListener part of a metadata node's cluster port.
+// DialRaft connects to the Raft part of a metadata node's cluster port.
 func DialRaft(ctx context.Context, addr string) (net.Conn, error) {
 	return dialPart(ctx, addr, "raft", raftByte)
 }

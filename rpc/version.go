@@ -3,7 +3,7 @@ package rpc
 import "fmt"
 
 // WireVersion is the version of the protocols between the processes of a cluster. It is sent in the first message of a
-// stream and in the handshake of a RaftListener connection. Wire versions 2 and 3 carry rows in package store's storage formats
+// stream and in the handshake of a Raft connection. Wire versions 2 and 3 carry rows in package store's storage formats
 // 2 and 3, respectively.
 const WireVersion = 3
 

@@ -38,7 +38,7 @@ type Deleter struct {
 	ahead []pendingCursor
 }
 
-// NewDeleter returns a NewDeleter for the stream. opened is a group that the caller has opened and may modify, or nil.
+// NewDeleter returns a Deleter for the stream. opened is a group that the caller has opened and may modify, or nil.
 func (s *Stream) NewDeleter(policy RefPolicy, opened *Group) *Deleter {
 	d := &Deleter{s: s, policy: policy, read: MaxStreamID}
 	if policy == KeepRef {

@@ -50,7 +50,7 @@ func (s *Stream) Trim(t Trim) uint64 {
 	if t.Refs == KeepRef {
 		return s.applyTrim(s.planTrim(most, t))
 	}
-	// A NewDeleter makes its stream escape to the heap. Giving it a copy saves an allocation when XADD has no such policy.
+	// A Deleter makes its stream escape to the heap. Giving it a copy saves an allocation when XADD has no such policy.
 	escaping := *s
 	n := escaping.trimReferenced(t, most)
 	*s = escaping

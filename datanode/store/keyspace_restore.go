@@ -20,7 +20,7 @@ type Stage struct {
 	commitTx Tx // Commits the collected rows. It is kept so that its buffers are reused.
 }
 
-// NewStage returns an empty NewStage, which loads rows from another store into a namespace. The rows of each large value
+// NewStage returns an empty Stage, which loads rows from another store into a namespace. The rows of each large value
 // carry a version number, and versions is the highest such number in the source store. This store continues above it,
 // so that the numbers stay unique. revision is the revision of the cluster metadata in which the caller found the
 // namespace.

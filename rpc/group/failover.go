@@ -16,7 +16,7 @@ type Watch struct {
 	Promises []Promise
 }
 
-// NewWatch returns a new NewWatch for the record's epoch. It assumes that a previous metadata leader granted a lease just
+// NewWatch returns a new Watch for the record's epoch. It assumes that a previous metadata leader granted a lease just
 // now.
 func (r Record) NewWatch(now time.Duration) Watch { return Watch{Epoch: r.Epoch, Leased: now} }
 

@@ -290,7 +290,7 @@ func (r Record) AllStale() bool {
 }
 
 // MayLead reports whether a member may become the primary. If the whole in-sync set has rebooted, any of its nodes may,
-// and NewWatch.ChoosePrimary picks the node with the most up-to-date log.
+// and Watch.ChoosePrimary picks the node with the most up-to-date log.
 func (r Record) MayLead(m Member) bool {
 	if r.IsStale(m) {
 		return false

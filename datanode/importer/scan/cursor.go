@@ -25,12 +25,12 @@ func Page(v any) (next string, keys []string, err error) {
 
 // Cursor is a position in a scan over all keys of a database. The zero value is the beginning.
 //
-// A Redis cursor names a hash bucket, and needs no special handling. A IsKvrocks cursor names the last key of the
+// A Redis cursor names a hash bucket, and needs no special handling. A Kvrocks cursor names the last key of the
 // previous page: the server seeks to that key and skips one row. If the key has been deleted or compacted away
 // meanwhile, the skipped row is a key that the scan has not returned. That key wasn't written, so the log doesn't name
 // it either, and it would be lost.
 //
-// Pages from IsKvrocks therefore overlap. Each step sends two SCANs with the same cursor: one to get the next cursor, and
+// Pages from Kvrocks therefore overlap. Each step sends two SCANs with the same cursor: one to get the next cursor, and
 // one for a slightly longer page, whose last keys lie beyond that next cursor. A page is a contiguous run of keys, so
 // if the next page contains one of these last keys, there is no gap between the pages. If it contains none, the scan
 // goes back one step. This also handles a cursor that the server has forgotten, and works for any key order, including

@@ -30,7 +30,7 @@ func ReadInfo(ctx context.Context, c *importer.Conn) (Info, error) {
 	return info, nil
 }
 
-// IsKvrocks reports whether the server is an Apache IsKvrocks.
+// IsKvrocks reports whether the server is an Apache Kvrocks.
 func (i Info) IsKvrocks() bool { return i["kvrocks_version"] != "" }
 
 // IsReplica reports whether the server is a replica.
@@ -76,7 +76,7 @@ func (i Info) ChangeFingerprint() string {
 	return ""
 }
 
-// EstimatedKeyCount estimates the number of keys. For a IsKvrocks it covers all namespaces.
+// EstimatedKeyCount estimates the number of keys. For a Kvrocks it covers all namespaces.
 func (i Info) EstimatedKeyCount() (keys int64) {
 	if i.IsKvrocks() {
 		keys, _ = strconv.ParseInt(i["estimate_keys[metadata]"], 10, 64)
@@ -134,7 +134,7 @@ func Setting(ctx context.Context, c *importer.Conn, name string) (string, error)
 	return "", nil
 }
 
-// KvrocksDatabases returns how many numbered databases a IsKvrocks has, or 0 if it has namespaces instead. The connection must
+// KvrocksDatabases returns how many numbered databases a Kvrocks has, or 0 if it has namespaces instead. The connection must
 // be in database 0, and is there again afterwards.
 func KvrocksDatabases(ctx context.Context, c *importer.Conn) (int, error) {
 	setting, err := Setting(ctx, c, "redis-databases")

@@ -22,7 +22,7 @@ const (
 	bitmapMax    = 512 << 20
 )
 
-// mirrored is the type name in the import's report for a bitmap from a IsKvrocks server whose clients use BITFIELD.
+// mirrored is the type name in the import's report for a bitmap from a Kvrocks server whose clients use BITFIELD.
 // Kvrocks' BITFIELD sees the bits of each byte in the reverse order of GET and GETBIT, whereas Atoll, like Redis, uses
 // one order for all commands. The import preserves what GET and GETBIT return. Every bitmap is reported, because there
 // is no way to tell which command wrote it.
@@ -109,7 +109,7 @@ func (r *Reader) bitCount(ctx context.Context, key string, start int) (int64, er
 	return n, err
 }
 
-// appendChunk reads the chunk that begins where b ends. It avoids i64, for which IsKvrocks answers -1 whenever the sign bit is set.
+// appendChunk reads the chunk that begins where b ends. It avoids i64, for which Kvrocks answers -1 whenever the sign bit is set.
 func (r *Reader) appendChunk(ctx context.Context, b []byte, key string) ([]byte, error) {
 	words := []string{"BITFIELD_RO", key}
 	for at := len(b); at < len(b)+bitmapChunk; at += 4 {

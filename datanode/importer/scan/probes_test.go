@@ -127,7 +127,7 @@ func TestRenamedCommandsAreReported(t *testing.T) {
 	}
 }
 
-// Recent versions of IsKvrocks have field expiries, except in hashes with the older encoding.
+// Recent versions of Kvrocks have field expiries, except in hashes with the older encoding.
 func TestKvrocksFieldExpiries(t *testing.T) {
 	for mode, want := range map[string]string{"field-expiration": ":4102444800000 :-1", "legacy": ":-1 :-1"} {
 		k := kvrockstest.StartStandIn(t, kvrockstest.Options{Config: map[string]string{"hash-encoding-mode": mode}})

@@ -231,7 +231,7 @@ func (r *Reader) jsonValue(text []byte) importer.Value {
 	return importer.JSONValue(text)
 }
 
-// readBloom reads a Bloom filter. Those of IsKvrocks can't be imported: no command shows their bits, and they use another hash
+// readBloom reads a Bloom filter. Those of Kvrocks can't be imported: no command shows their bits, and they use another hash
 // function and layout than Redis and Atoll.
 func (r *Reader) readBloom(ctx context.Context, key string) (importer.Value, error) {
 	if r.kvrocks || !r.Modules {
@@ -247,7 +247,7 @@ func (r *Reader) readBloom(ctx context.Context, key string) (importer.Value, err
 	return v, err
 }
 
-// texts parses an array of strings. A nil stands for the empty string, as in the stream entries of IsKvrocks 2.10.
+// texts parses an array of strings. A nil stands for the empty string, as in the stream entries of Kvrocks 2.10.
 func texts(v any) ([]string, error) {
 	list, ok := v.([]any)
 	if !ok {
@@ -267,7 +267,7 @@ func texts(v any) ([]string, error) {
 // pageSize is the number of elements that one command reads from a large collection.
 const pageSize = 1000
 
-// readSortedInts reads IsKvrocks' sorted integers as a set.
+// readSortedInts reads Kvrocks' sorted integers as a set.
 func (r *Reader) readSortedInts(ctx context.Context, key string) (importer.Value, error) {
 	var items []string
 	for from := "-inf"; ; from = "(" + items[len(items)-1] {

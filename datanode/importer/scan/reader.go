@@ -35,13 +35,13 @@ func targetError(err error) error {
 
 // Reader reads keys of one database, and gives them to a target.
 //
-// It uses DUMP if it can, and otherwise the commands of each type. It never uses IsKvrocks' DUMP, which writes "007" as the integer 7, fails on a
+// It uses DUMP if it can, and otherwise the commands of each type. It never uses Kvrocks' DUMP, which writes "007" as the integer 7, fails on a
 // collection that is emptied while it runs, and knows only some of the types.
 type Reader struct {
 	Conn   *importer.Conn
 	Target Target
 	DB     int
-	// Relative means that the source lacks PEXPIRETIME (before Redis 7 and IsKvrocks 2.8), so PTTL is used. The first
+	// Relative means that the source lacks PEXPIRETIME (before Redis 7 and Kvrocks 2.8), so PTTL is used. The first
 	// read detects this.
 	Relative bool
 	// Modules means that the target stores JSON documents and Bloom filters. Otherwise they are left out, except that a
@@ -53,7 +53,7 @@ type Reader struct {
 
 	probed  bool
 	kvrocks bool
-	// The source is a IsKvrocks server whose clients may have used BITFIELD. This is always assumed for a replica.
+	// The source is a Kvrocks server whose clients may have used BITFIELD. This is always assumed for a replica.
 	bitfields     bool
 	noPending     bool // the source has no XPENDING
 	fieldExpiries expirySupport
@@ -98,7 +98,7 @@ func (r *Reader) detectServerKind(ctx context.Context) error {
 		return nil
 	}
 	info, err := ReadInfo(ctx, r.Conn)
-	if err != nil { // Without INFO, a IsKvrocks would pass for a Redis, and its SCAN and DUMP would be trusted.
+	if err != nil { // Without INFO, a Kvrocks would pass for a Redis, and its SCAN and DUMP would be trusted.
 		return err
 	}
 	if _, err = r.Conn.Do(ctx, "PEXPIRETIME", ""); err != nil && !importer.Refused(err) {
@@ -277,7 +277,7 @@ func elsewhere(err error) bool {
 }
 
 // wrongType reports whether an error means that a key is gone or has another type. It searches the whole message,
-// because IsKvrocks prefixes these errors with "ERR".
+// because Kvrocks prefixes these errors with "ERR".
 func wrongType(err error) bool {
 	e, ok := errors.AsType[importer.ReplyError](err)
 	return ok && slices.ContainsFunc([]string{"WRONGTYPE", "no such key", "NOGROUP", "NotFound", "ERR not found", "wrong Redis type"}, func(words string) bool { return strings.Contains(string(e), words) })

@@ -94,7 +94,7 @@ func (r *restorer) read(c *importer.Conn, keys ...string) map[string]string {
 	return left
 }
 
-// Every type is read from a current IsKvrocks, and from older versions that lack some commands.
+// Every type is read from a current Kvrocks, and from older versions that lack some commands.
 func TestReadsEveryType(t *testing.T) {
 	long := strings.Repeat("long", 5000)
 	at := time.Now().Add(time.Hour).UnixMilli()
@@ -181,7 +181,7 @@ func TestDeepDocumentAsString(t *testing.T) {
 	}
 }
 
-// Strings that look like numbers must be imported unchanged, although IsKvrocks' DUMP encodes them as integers.
+// Strings that look like numbers must be imported unchanged, although Kvrocks' DUMP encodes them as integers.
 func TestNumbersStayText(t *testing.T) {
 	k, to := kvrockstest.Start(t, kvrockstest.Options{}), newRestorer(t)
 	k.Lines("", "SET a 007", "SET b 0612345678", "SET c -0", "SET d 00", "SET e +5", "HSET h 007 x zip 01234", "SADD s 1 01", "ZADD z 1 1 2 01", "RPUSH l 007",
@@ -192,7 +192,7 @@ func TestNumbersStayText(t *testing.T) {
 	})
 }
 
-// Each consumer must end up in its own group only, although IsKvrocks' XINFO CONSUMERS also lists the consumers of later groups.
+// Each consumer must end up in its own group only, although Kvrocks' XINFO CONSUMERS also lists the consumers of later groups.
 func TestConsumersStayInTheirGroups(t *testing.T) {
 	k, to := kvrockstest.Start(t, kvrockstest.Options{}), newRestorer(t)
 	k.Lines("", "XADD st 1-1 a b", "XGROUP CREATE st g1 0", "XGROUP CREATE st g2 0", "XGROUP CREATE st a-long-name 0", "XGROUP CREATE st e 0",
@@ -259,7 +259,7 @@ func TestKeysChangeWhileRead(t *testing.T) {
 	to.expect([][2]string{{"EXISTS queue", ":0"}, {"SMEMBERS other", "m"}, {"GET stream", "text"}})
 }
 
-// A bitmap above max-bitmap-to-string-mb must be imported or reported, although IsKvrocks rejects GET and DUMP for it.
+// A bitmap above max-bitmap-to-string-mb must be imported or reported, although Kvrocks rejects GET and DUMP for it.
 func TestLargeBitmap(t *testing.T) {
 	sizetest.LongOnly(t)
 	small := map[string]string{"max-bitmap-to-string-mb": "1"}
@@ -305,7 +305,7 @@ func TestBitfieldsAreReported(t *testing.T) {
 	to.expect([][2]string{{"GETBIT counters 0", ":1"}, {"BITFIELD counters GET u8 0", ":128"}})
 }
 
-// The scan must visit every key, although IsKvrocks' SCAN skips a key if the key that its cursor names has been deleted.
+// The scan must visit every key, although Kvrocks' SCAN skips a key if the key that its cursor names has been deleted.
 func TestWalkWhileKeysAreDeleted(t *testing.T) {
 	const keys, count = 300, 20
 	name := func(i int) string { return fmt.Sprintf("k%03d", i) }

@@ -93,7 +93,7 @@ func (s *Source) Run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if !info.IsKvrocks() || s.hosts != nil { // A standalone IsKvrocks' count includes other namespaces.
+		if !info.IsKvrocks() || s.hosts != nil { // A standalone Kvrocks' count includes other namespaces.
 			s.Total.Add(info.EstimatedKeyCount())
 		}
 	}

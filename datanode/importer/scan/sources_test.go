@@ -53,7 +53,7 @@ func TestFinishWaitsForKvrocks(t *testing.T) {
 	to.expect([][2]string{{"GET k", "3"}})
 }
 
-// Published messages must not delay the finish, although Sentinels publish continuously and each message uses a IsKvrocks sequence number.
+// Published messages must not delay the finish, although Sentinels publish continuously and each message uses a Kvrocks sequence number.
 func TestFinishIgnoresMessages(t *testing.T) {
 	k, looks := kvrockstest.Start(t, kvrockstest.Options{}), 0
 	ctx, giveUp := context.WithCancel(t.Context())
@@ -68,9 +68,9 @@ func TestFinishIgnoresMessages(t *testing.T) {
 	}
 }
 
-// With redis-databases set, IsKvrocks' INFO doesn't show which databases have keys. All of them must still be imported.
+// With redis-databases set, Kvrocks' INFO doesn't show which databases have keys. All of them must still be imported.
 func TestKvrocksDatabases(t *testing.T) {
-	// Numbered databases need IsKvrocks 2.15 or later.
+	// Numbered databases need Kvrocks 2.15 or later.
 	k := kvrockstest.StartStandIn(t, kvrockstest.Options{Config: map[string]string{"redis-databases": "20"}})
 	k.Lines("", "SET k zero", "SELECT 5", "SET k five")
 	s, to := finishing(t, func(ctx context.Context) (*importer.Conn, error) { return k.Dial(ctx, "") })

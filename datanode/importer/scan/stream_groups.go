@@ -104,7 +104,7 @@ type delivered struct {
 }
 
 // longAgo is the threshold for interpreting the third field of an XPENDING entry. A smaller value is an idle time in
-// milliseconds, as Redis returns. A larger value is a delivery time in Unix milliseconds, as older IsKvrocks versions
+// milliseconds, as Redis returns. A larger value is a delivery time in Unix milliseconds, as older Kvrocks versions
 // return.
 const longAgo = int64(20 * 365 * 24 * time.Hour / time.Millisecond)
 
