@@ -33,7 +33,7 @@ func (n *Node) newBackupScheduler() *backupjob.Scheduler {
 // newRestoreJobs returns the job runner that restores a single namespace to a point in time.
 func (n *Node) newRestoreJobs() *restore.Jobs {
 	return restore.New(restore.Config{
-		Past: n.member.PointInTime, Backups: n.backups, Empty: n.member.EmptyPointInTime, Conn: n.conns.Get, BytesPerSecond: n.cfg.SyncRateBytes,
+		Past: n.member.FindPointInTime, Backups: n.backups, Empty: n.member.NewEmptyPointInTime, Conn: n.conns.Get, BytesPerSecond: n.cfg.SyncRateBytes,
 		Views: n.views, Group: n.member.GroupID, Now: time.Now, Logger: n.cfg.Log, Keys: n.executor,
 	})
 }

@@ -20,7 +20,7 @@ func (s *replicationServer) Follow(stream grpc.BidiStreamingServer[atollpb.SinkM
 }
 
 func (s *replicationServer) Snapshot(r *atollpb.SnapshotRequest, stream grpc.ServerStreamingServer[atollpb.SnapshotFrame]) error {
-	return s.n.member.Snapshot(r, stream)
+	return s.n.member.ServeSnapshot(r, stream)
 }
 
 func (s *replicationServer) Publish(stream grpc.ClientStreamingServer[atollpb.PublishRequest, atollpb.PublishResponse]) error {
@@ -40,7 +40,7 @@ func (s *replicationServer) Forward(stream atollpb.Replication_ForwardServer) er
 }
 
 func (s *replicationServer) Session(stream atollpb.Replication_SessionServer) error {
-	return s.n.forwardServer.Session(stream)
+	return s.n.forwardServer.ServeSession(stream)
 }
 
 func (s *replicationServer) Edits(r *atollpb.EditsRequest, stream grpc.ServerStreamingServer[atollpb.EditsResponse]) error {
@@ -56,7 +56,7 @@ func (s *replicationServer) Lost(ctx context.Context, r *atollpb.LostRequest) (*
 }
 
 func (s *replicationServer) Backups(ctx context.Context, r *atollpb.BackupsRequest) (*atollpb.BackupsResponse, error) {
-	return s.n.backups.Handle(ctx, r)
+	return s.n.backups.HandleRequest(ctx, r)
 }
 
 // Restore starts, shows or stops a point-in-time restore of a namespace on this primary.
@@ -65,7 +65,7 @@ func (s *replicationServer) Restore(ctx context.Context, r *atollpb.RestoreReque
 	if err != nil {
 		return nil, err
 	}
-	return s.n.restores.Call(ctx, store, r)
+	return s.n.restores.HandleRequest(ctx, store, r)
 }
 
 // Unflush lists a namespace's FLUSHDB and FLUSHALL commands that can still be undone. If the request names such a
@@ -80,7 +80,7 @@ func (s *replicationServer) Unflush(ctx context.Context, r *atollpb.UnflushReque
 		out.Refused = s.n.executor.Unflush(ctx, r.GetNamespaceId(), r.GetFlush())
 		s.n.cfg.Log.Info("an operator asked to undo a flush", "namespace_id", r.GetNamespaceId(), "flush", r.GetFlush(), "token", r.GetTokenId(), "refused", out.GetRefused())
 	}
-	for _, a := range st.Namespace(r.GetNamespaceId()).DetachedFlushes() {
+	for _, a := range st.Namespace(r.GetNamespaceId()).UndoableFlushDBs() {
 		f := &atollpb.Flushed{Flush: a.Flush, AtMs: a.SinceMS, UntilMs: a.UntilMS}
 		for _, d := range a.Databases {
 			f.Databases = append(f.Databases, &atollpb.FlushedDatabase{Db: uint32(d.DB), Keys: uint64(d.Keys), Bytes: uint64(d.Bytes)})
@@ -115,5 +115,5 @@ func (s pastDataServer) ReadPast(r *atollpb.RestoreRequest, stream grpc.ServerSt
 	if err != nil {
 		return err
 	}
-	return s.n.restores.Send(store, r, stream)
+	return s.n.restores.StreamSourceRows(store, r, stream)
 }

@@ -23,7 +23,7 @@ func (n *Node) registration() *membership.Registration {
 // isRegistered reports whether the view has all that this node registers. A node that has joined below the format version
 // for TLS addresses must join again once the cluster has that version.
 func (n *Node) isRegistered(v *tenant.View) bool {
-	return n.member.IsRegistered(v) && (v.Format() < rpc.FormatTLSAddr || v.Node(n.cfg.NodeID).GetRespTlsAddr() == n.cfg.RESPTLSAddr)
+	return n.member.IsRegistered(v) && (v.FormatVersion() < rpc.FormatTLSAddr || v.Node(n.cfg.NodeID).GetRespTlsAddr() == n.cfg.RESPTLSAddr)
 }
 
 // joinRequest describes this node's identity and the data on its disk.

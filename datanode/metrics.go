@@ -61,7 +61,7 @@ func (n *Node) storeMetrics() prometheus.Collector {
 	of := metric.Of[store.Stats]
 	return metric.New(nil, func(emit func(store.Stats, ...string)) {
 		if s := n.member.Store(); s != nil {
-			if r, ok := s.Read(); ok {
+			if r, ok := s.ReadStats(); ok {
 				emit(r)
 			}
 		}

@@ -43,7 +43,7 @@ func (n *Node) Namespaces(ctx context.Context, call command.NamespaceCall) (comm
 		NamespaceId: call.ID, NotifyEvents: call.Events.String(),
 	}
 	var reply *atollpb.NamespacesResponse
-	maybe, err := n.meta.Try(ctx, func(ctx context.Context, m atollpb.MetadataClient) (err error) {
+	maybe, err := n.meta.CallWithOutcome(ctx, func(ctx context.Context, m atollpb.MetadataClient) (err error) {
 		reply, err = m.Namespaces(ctx, r)
 		return err
 	})

@@ -164,14 +164,14 @@ func (n *Node) storeOptions(dir string) store.Options {
 		FlushGrace: func() time.Duration {
 			// A flush can't be undone below cluster format 2, because nodes of that older release delete the data at
 			// once.
-			if v := n.views.Current(); v == nil || v.Format() < 2 {
+			if v := n.views.Current(); v == nil || v.FormatVersion() < 2 {
 				return 0
 			}
 			return n.cfg.FlushGrace
 		},
 		FlushesByTime: func() bool {
 			v := n.views.Current()
-			return v != nil && v.Format() >= 3
+			return v != nil && v.FormatVersion() >= 3
 		},
 		DropFields: datatype.DropFields, CountFields: datatype.CountFields,
 		Yield: n.yield,
@@ -242,7 +242,7 @@ func (n *Node) run(ctx context.Context) error {
 	start("cancel calls to former primaries", unfailing(n.forwardClient.Run))
 	start("publish the events of committed writes", unfailing(n.executor.RunPublishQueue))
 	start("evict keys", unfailing(n.executor.RunEviction))
-	start("data node", func(ctx context.Context) error { return n.serve(ctx, start) })
+	start("data node", func(ctx context.Context) error { return n.joinAndReplicate(ctx, start) })
 	all.Wait()
 	if err := context.Cause(ctx); err != nil && !errors.Is(err, context.Canceled) {
 		return err
@@ -250,8 +250,8 @@ func (n *Node) run(ctx context.Context) error {
 	return nil
 }
 
-// serve joins the cluster, starts the tasks that need a joined node, and then runs replication.
-func (n *Node) serve(ctx context.Context, start func(string, func(context.Context) error)) error {
+// joinAndReplicate joins the cluster, starts the tasks that need a joined node, and then runs replication.
+func (n *Node) joinAndReplicate(ctx context.Context, start func(string, func(context.Context) error)) error {
 	registration, before := n.registration(), n.identity.ClusterID() != ""
 	if before {
 		start("watch", n.watchMetadata)

@@ -36,11 +36,11 @@ func TestPurgeIsReportedOnceCommitted(t *testing.T) {
 		time.Sleep(time.Millisecond)
 	}
 	var report purgeReport
-	if got := report.update(s, views.Current(), "n1/i1"); got != nil {
+	if got := report.purgedNamespaceIDs(s, views.Current(), "n1/i1"); got != nil {
 		t.Errorf("reported %v, which no replica has", got)
 	}
 	s.Log().Commit(s.Applied().Index)
-	if got := report.update(s, views.Current(), "n1/i1"); !slices.Equal(got, []uint64{2}) {
+	if got := report.purgedNamespaceIDs(s, views.Current(), "n1/i1"); !slices.Equal(got, []uint64{2}) {
 		t.Errorf("reported %v, want [2]", got)
 	}
 }

@@ -26,7 +26,7 @@ func (n *Node) Run(ctx context.Context) error {
 		}
 	}
 	err := n.run(ctx)
-	if v := n.views.Current(); n.meta.Removed() && !n.cfg.KeepJoining && v != nil && v.Format() >= removalFormat {
+	if v := n.views.Current(); n.meta.Removed() && !n.cfg.KeepJoining && v != nil && v.FormatVersion() >= removalFormat {
 		err = errors.Join(err, n.identity.RecordRemoved())
 	}
 	return err

@@ -137,7 +137,7 @@ func (n *Node) buildReport(purges *purgeReport) *atollpb.NodeReport {
 		r.RestoreWindowMs = from.UnixMilli()
 	}
 	if v != nil {
-		r.PurgedNamespaces = purges.update(s, v, n.cfg.NodeID+"/"+n.identity.Incarnation())
+		r.PurgedNamespaces = purges.purgedNamespaceIDs(s, v, n.cfg.NodeID+"/"+n.identity.Incarnation())
 	}
 	return r
 }
@@ -173,9 +173,9 @@ type purgeReport struct {
 	index uint64 // The log has the purges in list at or before this index.
 }
 
-// update returns the ids of the namespaces to report as purged. The list is recomputed only if the store, the number of
+// purgedNamespaceIDs returns the ids of the namespaces to report as purged. The list is recomputed only if the store, the number of
 // purged namespaces or the view's deleted namespaces have changed. self is "node id/incarnation".
-func (p *purgeReport) update(s *store.Store, v *tenant.View, self string) []uint64 {
+func (p *purgeReport) purgedNamespaceIDs(s *store.Store, v *tenant.View, self string) []uint64 {
 	gone := s.ReclaimedNamespaces()
 	if p.store != s || p.gone != len(gone) || !v.SameTombstones(p.view) {
 		*p = purgeReport{store: s, gone: len(gone), index: s.Applied().Index, list: unrecordedPurges(v, gone, self)}

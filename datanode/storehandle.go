@@ -52,11 +52,11 @@ func (n *Node) Acquire(_ uint64) (command.StoreHandle, error) {
 			in.Leave()
 			return nil, fmt.Errorf("%w: the data requires metadata revision %d, but this node has only reached revision %d", command.ErrLoading, need, v.Revision())
 		}
-		return n.handleFor(s, in, v), nil
+		return n.storeHandleFor(s, in, v), nil
 	}
 }
 
-func (n *Node) handleFor(s *store.Store, in *store.ReaderEpoch, v *tenant.View) *storeHandle {
+func (n *Node) storeHandleFor(s *store.Store, in *store.ReaderEpoch, v *tenant.View) *storeHandle {
 	h := n.lastHandle.Load()
 	if h == nil || h.store != s || h.in != in || h.view != v {
 		g := v.Group(n.member.GroupID())

@@ -22,7 +22,7 @@ func (n *Node) HandOver(ctx context.Context, call command.Switchover) (refused s
 	}
 	oldPrimary := n.views.Current().Group(n.member.GroupID()).GetPrimary()
 	var reply *atollpb.HandOverResponse
-	maybe, err := n.meta.TryWithTimeout(ctx, call.Timeout+n.cfg.TimeoutScale.Scale(answerTime), func(ctx context.Context, m atollpb.MetadataClient) (err error) {
+	maybe, err := n.meta.CallWithOutcomeWithin(ctx, call.Timeout+n.cfg.TimeoutScale.Scale(answerTime), func(ctx context.Context, m atollpb.MetadataClient) (err error) {
 		reply, err = m.HandOver(ctx, r)
 		return err
 	})

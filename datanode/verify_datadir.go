@@ -41,7 +41,7 @@ type Verified struct {
 func Verify(ctx context.Context, dir, nodeID string, say func(Finding)) (Verified, error) {
 	v := &verifier{dir: dir, say: say}
 	if _, err := os.Stat(filepath.Join(dir, discardFile)); err == nil {
-		v.report(discardFile, "--discard-data was interrupted: the next start removes everything here except the saves", true)
+		v.reportFileProblem(discardFile, "--discard-data was interrupted: the next start removes everything here except the saves", true)
 		return v.sum, nil
 	}
 	if err := v.checkStrayFiles(); err != nil {
@@ -50,7 +50,7 @@ func Verify(ctx context.Context, dir, nodeID string, say func(Finding)) (Verifie
 	hadData := v.checkIdentity(nodeID)
 	view, err := tenant.ReadView(vfs.Default, dir)
 	if err != nil {
-		v.report("", err.Error(), true)
+		v.reportFileProblem("", err.Error(), true)
 	}
 	if v.view = view; view != nil {
 		v.sum.Revision = view.Revision()
@@ -74,8 +74,8 @@ type verifier struct {
 	sum  Verified
 }
 
-// report reports a problem with a file in the top directory. all says whether it affects every namespace.
-func (v *verifier) report(name, what string, all bool) {
+// reportFileProblem reports a problem with a file in the top directory. all says whether it affects every namespace.
+func (v *verifier) reportFileProblem(name, what string, all bool) {
 	f := Finding{File: filepath.Join(v.dir, name), Offset: -1, What: what}
 	if all {
 		f.Namespaces = []string{"*"}
@@ -109,11 +109,11 @@ func (v *verifier) checkIdentity(nodeID string) (hadData bool) {
 	id, hadData, err := membership.ReadIdentity(v.dir)
 	switch {
 	case errors.Is(err, os.ErrNotExist):
-		v.report(membership.IdentityFile, "it is missing", false)
+		v.reportFileProblem(membership.IdentityFile, "it is missing", false)
 	case err != nil:
-		v.report(membership.IdentityFile, err.Error(), false)
+		v.reportFileProblem(membership.IdentityFile, err.Error(), false)
 	case id != nodeID:
-		v.report(membership.IdentityFile, fmt.Sprintf("it belongs to node %s, but the directory belongs to node %s", id, nodeID), false)
+		v.reportFileProblem(membership.IdentityFile, fmt.Sprintf("it belongs to node %s, but the directory belongs to node %s", id, nodeID), false)
 	}
 	return hadData
 }
@@ -127,7 +127,7 @@ func (v *verifier) checkStrayFiles() error {
 	for _, e := range entries {
 		name := e.Name()
 		if strings.TrimSuffix(name, ".tmp") != membership.IdentityFile && !tenant.Owns(name) && !replication.Owns(name) {
-			v.report(name, "unexpected file or directory", false)
+			v.reportFileProblem(name, "unexpected file or directory", false)
 		}
 	}
 	return nil

@@ -20,9 +20,9 @@ func TestWaitForAReplica(t *testing.T) {
 	t.Parallel()
 	cluster.TolerateStalls(t)
 	server := cluster.StartServer(t)
-	server.ExtendLease()
-	replica := server.JoinData()
-	server.IDOf(replica) // Waits until the replica serves.
+	server.UseLongLease()
+	replica := server.StartDataNode()
+	server.AwaitNodeID(replica) // Waits until the replica serves.
 	token := server.CreateNamespace("tenant")
 	c := server.Redis(token).Conn() // WAIT counts the writes of its own connection.
 	defer func() { _ = c.Close() }()
@@ -59,9 +59,9 @@ func TestNamespaceCommandIsAudited(t *testing.T) {
 	t.Parallel()
 	cluster.TolerateStalls(t)
 	server := cluster.StartServer(t)
-	server.ExtendLease()
-	replica := server.JoinData()
-	first, second := server.IDOf(server), server.IDOf(replica)
+	server.UseLongLease()
+	replica := server.StartDataNode()
+	first, second := server.AwaitNodeID(server), server.AwaitNodeID(replica)
 	if _, err := server.Do(t.Context(), server.AdminToken(), "NAMESPACE", "ADD", "a", "secret of the token of a"); err != nil {
 		t.Fatal(err)
 	}

@@ -61,7 +61,7 @@ func TestBackupDestinationIsChecked(t *testing.T) {
 
 // awaitBackupNode waits until a data node answers requests about backups, even if only with an error.
 func awaitBackupNode(p *cluster.Process) {
-	p.Until("a data node to answer", func(ctx context.Context) error {
+	p.RetryUntil("a data node to answer", func(ctx context.Context) error {
 		if _, err := p.Admin().Backups(ctx); err != nil && !strings.Contains(err.Error(), "mount the right volume") {
 			return err
 		}
@@ -110,7 +110,7 @@ func TestBackupWithANewKey(t *testing.T) {
 		p.Args = append(plain, "--backup-key", key, "--backup-log-every", "1s")
 		p.Restart()
 		p.MustCLI("backup", "schedule", "--to", place)
-		p.Until("a backup with the key", func(ctx context.Context) error {
+		p.RetryUntil("a backup with the key", func(ctx context.Context) error {
 			if _, err := p.Do(ctx, token, "SET", "k", i); err != nil {
 				return err
 			}

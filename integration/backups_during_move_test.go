@@ -39,8 +39,8 @@ func TestBackupWhileCopying(t *testing.T) {
 	t.Parallel()
 	c := startBackedUpGroups(t)
 	c.startSlowMove("64KiB")
-	c.meta.Until("copying", func(ctx context.Context) error {
-		m, err := c.meta.Admin().Move(ctx, "mover")
+	c.meta.RetryUntil("copying", func(ctx context.Context) error {
+		m, err := c.meta.Admin().MoveStatus(ctx, "mover")
 		if err == nil && (m.Progress == nil || m.Progress.BytesCopied < 300<<10) {
 			err = fmt.Errorf("the move is %+v", m)
 		}
@@ -55,7 +55,7 @@ func TestBackupWhileCopying(t *testing.T) {
 
 	p := c.restoreFirstGroup(place)
 	c.servesAllOfMover(p)
-	node := p.JoinData("--group", "2", "--from", place)
+	node := p.StartDataNode("--group", "2", "--from", place)
 	c.serves(node, "two", "two")
 	c.servesAllOfMover(node)
 	untilOutput(p, "mover", "ns", "move", "mover", "--to", "2", "--dry-run")

@@ -25,7 +25,7 @@ func TestBackupMetricsOfGroups(t *testing.T) {
 	second.Nodes[0].Kill()
 	for _, name := range []string{"backup_age_seconds", "backup_log_age_seconds"} {
 		sample := regexp.MustCompile(`(?m)^atoll_(?:group_)?` + name + `(?:\{group="(\d+)"\})? (\S+)$`)
-		s.Until("reporting "+name, func(ctx context.Context) error {
+		s.RetryUntil("reporting "+name, func(ctx context.Context) error {
 			s.MustCLI("backup", "run", "--group", "1")
 			text, err := cluster.HTTPGet(ctx, "http://"+metrics+"/metrics")
 			ages := map[string]float64{} // By group, and "" for the cluster.

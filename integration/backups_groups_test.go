@@ -53,7 +53,7 @@ func (c *backedUpGroups) set(p *cluster.Process, namespace, value string) {
 func (c *backedUpGroups) serves(p *cluster.Process, namespace, want string) {
 	c.t.Helper()
 	var got any
-	p.Until("serving "+namespace, func(ctx context.Context) (err error) {
+	p.RetryUntil("serving "+namespace, func(ctx context.Context) (err error) {
 		got, err = p.Do(ctx, c.tokens[namespace], "MGET", "k")
 		return err
 	})
@@ -107,7 +107,7 @@ func (c *backedUpGroups) archivedBy(groups int) string {
 	admin := c.meta.Admin()
 	for range 2 { // An upload that ends after the first moment may have begun before it.
 		now := time.Now()
-		c.meta.Until("archiving the logs", func(ctx context.Context) error {
+		c.meta.RetryUntil("archiving the logs", func(ctx context.Context) error {
 			all, err := admin.Backups(ctx)
 			behind := func(s adminapi.BackupState) bool { return !s.LogAt.After(now) }
 			if err == nil && (len(all.Groups) != groups || slices.ContainsFunc(all.Groups, behind)) {
@@ -117,7 +117,7 @@ func (c *backedUpGroups) archivedBy(groups int) string {
 		})
 	}
 	var dir string
-	c.meta.Until("copying the destination", func(context.Context) error { // A temporary file may vanish during the copy.
+	c.meta.RetryUntil("copying the destination", func(context.Context) error { // A temporary file may vanish during the copy.
 		dir = c.t.TempDir()
 		return os.CopyFS(dir, os.DirFS(c.place))
 	})
@@ -171,15 +171,15 @@ func TestBackupsOfGroups(t *testing.T) {
 
 	c.fails("so they are empty: late", "backup", "fetch", c.mixed(later, place), t.TempDir(), "--group", "2")
 	p := c.restoreFirstGroup(place)
-	p.JoinData("--group", "2").WaitFailure("is waiting for its restored data")
-	p.JoinData("--group", "2", "--from", later).WaitFailure("--from-at")
-	p.JoinData("--group", "3", "--from", filepath.Join(place, "groups", "2")).WaitFailure("no backup")
-	node := p.JoinData("--group", "2", "--from", place)
+	p.StartDataNode("--group", "2").WaitFailure("is waiting for its restored data")
+	p.StartDataNode("--group", "2", "--from", later).WaitFailure("--from-at")
+	p.StartDataNode("--group", "3", "--from", filepath.Join(place, "groups", "2")).WaitFailure("no backup")
+	node := p.StartDataNode("--group", "2", "--from", place)
 	c.serves(node, "two", "after the backup")
 	node.Kill()
 	node.Restart()
 	c.serves(node, "clone", "two")
-	c.serves(p.JoinData("--group", "2"), "two", "after the backup")
+	c.serves(p.StartDataNode("--group", "2"), "two", "after the backup")
 
 	alone := cluster.StartServer(t, "--from", filepath.Join(place, "groups", "2"))
 	c.serves(alone, "two", "after the backup")

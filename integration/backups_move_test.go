@@ -50,13 +50,13 @@ func TestRestoreAcrossMove(t *testing.T) {
 	place := c.mixed(before, after)
 	p := c.restoreFirstGroup(place)
 	c.refuses(p, "mover")
-	c.serves(p.JoinData("--group", "2", "--from", place), "mover", "last")
+	c.serves(p.StartDataNode("--group", "2", "--from", place), "mover", "last")
 	c.serves(p, "mover", "last")
 
 	// Group 2's archive ends before the move, so only group 1's sealed copy is complete.
 	place = c.mixed(after, before)
 	p = c.restoreFirstGroup(place)
-	node := p.JoinData("--group", "2", "--from", place)
+	node := p.StartDataNode("--group", "2", "--from", place)
 	c.serves(node, "two", "two")
 	c.serves(p, "mover", "before the move")
 }

@@ -38,8 +38,8 @@ func TestBackups(t *testing.T) {
 	key := strings.TrimSpace(string(out))
 	args := []string{"--backup-log-every", "1s", "--backup-key", key}
 	p := cluster.StartServer(t, args...)
-	p.ExtendLease()
-	replica := p.JoinData(args...)
+	p.UseLongLease()
+	replica := p.StartDataNode(args...)
 	ctx := t.Context()
 	token := p.CreateNamespace("acme")
 	c := p.Redis(token)
@@ -52,15 +52,15 @@ func TestBackups(t *testing.T) {
 	}
 	set(0, 1000)
 	primary := ""
-	p.Until("the replica to be in sync", func(ctx context.Context) error {
-		g, _, err := p.GroupOf(ctx)
+	p.RetryUntil("the replica to be in sync", func(ctx context.Context) error {
+		g, _, err := p.FirstGroupAndNodes(ctx)
 		primary = g.Primary
 		if err == nil && len(g.InSync) != 2 {
 			err = errors.New("it isn't")
 		}
 		return err
 	})
-	p.IDOf(replica) // The leader picks the backup node among the nodes that report as serving.
+	p.AwaitNodeID(replica) // The leader picks the backup node among the nodes that report as serving.
 	p.MustCLI("backup", "schedule", "--to", place, "--every", "24h")
 	p.MustCLI("backup", "run")
 	set(1000, 1100)
@@ -91,7 +91,7 @@ func TestBackups(t *testing.T) {
 	replica.Kill()
 	set(1100, 1200)
 	before := all.Log[0].Last
-	p.Until("the other node to go on with the log", func(ctx context.Context) error {
+	p.RetryUntil("the other node to go on with the log", func(ctx context.Context) error {
 		all, err := p.Admin().Backups(ctx)
 		if err == nil && (all.State.Node != primary || len(all.Log) != 1 || all.Log[0].Last < before+100) {
 			err = fmt.Errorf("there is %+v of %s", all.Log, all.State.Node)

@@ -21,7 +21,7 @@ import (
 func oneCluster(d *cluster.Declared) (id string) {
 	d.T.Helper()
 	for _, p := range d.Metas {
-		p.Until("listing all voters", func(ctx context.Context) error {
+		p.RetryUntil("listing all voters", func(ctx context.Context) error {
 			c, err := p.Admin().Cluster(ctx)
 			if err != nil || len(c.Voters) != len(d.Metas) {
 				return fmt.Errorf("voters %v: %w", c.Voters, err)
@@ -39,7 +39,7 @@ func oneCluster(d *cluster.Declared) (id string) {
 // requireValue waits until a node returns the value "v" for the key "k".
 func requireValue(p *cluster.Process, token string) {
 	p.T.Helper()
-	p.Until("returning the key", func(ctx context.Context) error {
+	p.RetryUntil("returning the key", func(ctx context.Context) error {
 		if got, err := p.Do(ctx, token, "GET", "k"); err != nil || got != "v" {
 			return fmt.Errorf("got %v: %w", got, err)
 		}
@@ -51,7 +51,7 @@ func requireValue(p *cluster.Process, token string) {
 func writeValue(admin, node *cluster.Process) string {
 	node.T.Helper()
 	token := admin.CreateNamespaceWith(adminapi.CreateNamespace{Name: "acme", Durability: "replicated"})
-	node.Until("taking a write", func(ctx context.Context) error {
+	node.RetryUntil("taking a write", func(ctx context.Context) error {
 		_, err := node.Do(ctx, token, "SET", "k", "v")
 		return err
 	})
@@ -146,23 +146,23 @@ func TestBootstrapGroupsAndRemovedNodes(t *testing.T) {
 	t.Parallel()
 	d := cluster.Declare(t, "meta", 1, 1)
 	d.Up()
-	meta, replica := d.Metas[0], d.AddData()
-	third := d.AddData("--group", "3")
+	meta, replica := d.Metas[0], d.AddDataNode()
+	third := d.AddDataNode("--group", "3")
 	third.Start()
 	third.WaitProbe("/readyz", "group 3 doesn't exist")
-	d.AddData("--group", "2")
+	d.AddDataNode("--group", "2")
 	d.Up()
 	if groups, err := meta.Admin().Groups(t.Context()); err != nil || len(groups.Groups) != 3 || groups.Groups[2].Primary != "data-3" {
 		t.Fatalf("groups: %+v, %v", groups, err)
 	}
 
 	replica.Stop()
-	meta.Until("removing the node", func(context.Context) error {
+	meta.RetryUntil("removing the node", func(context.Context) error {
 		_, _, err := meta.CLI("node", "remove", "data-2")
 		return err
 	})
 	d.Up()
-	meta.JoinData().WaitReady()
+	meta.StartDataNode().WaitReady()
 
 	// A node that is set to another group than its own waits, and creates none.
 	replica.Wipe()
@@ -227,7 +227,7 @@ func TestBootstrapRefusesForeignDirectory(t *testing.T) {
 	data.Args = append(data.Args, "--discard-data")
 	data.Start()
 	data.WaitProbe("/readyz/primary", "ok")
-	d.Metas[0].IDOf(data)
+	d.Metas[0].AwaitNodeID(data)
 }
 
 // TestBootstrapRefusesDifferingSettings starts one of three nodes with a setting that differs. That node must exit, and
@@ -254,7 +254,7 @@ func TestBootstrapRefusesDifferingSettings(t *testing.T) {
 	odd.Args = right
 	d.Up()
 	oneCluster(d)
-	data := d.AddData()
+	data := d.AddDataNode()
 	data.SetFlag("--cluster-secret", strings.Repeat("x", 32))
 	data.Start()
 	data.WaitFailure("the other node has a different cluster-secret")

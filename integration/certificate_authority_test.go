@@ -38,7 +38,7 @@ func clusterOf(t *testing.T, metas, datas int) (meta, data []*cluster.Process) {
 		p.WaitReady()
 		meta = append(meta, p)
 	}
-	first.Until("leading all voters", func(ctx context.Context) error {
+	first.RetryUntil("leading all voters", func(ctx context.Context) error {
 		c, err := first.Admin().Cluster(ctx)
 		if err == nil && len(c.Voters) != metas {
 			err = fmt.Errorf("%d voters", len(c.Voters))
@@ -54,7 +54,7 @@ func clusterOf(t *testing.T, metas, datas int) (meta, data []*cluster.Process) {
 		d.TokenDir, d.HTTPAddr = first.Dir, first.HTTPAddr
 		d.Start()
 		d.WaitReady()
-		first.IDOf(d)
+		first.AwaitNodeID(d)
 		data = append(data, d)
 	}
 	return meta, data
@@ -124,8 +124,8 @@ func (tr *traffic) end() {
 // renewed waits until every node has a certificate of the next authority.
 func renewed(p *cluster.Process) {
 	p.T.Helper()
-	p.Until("told that every node has renewed", func(ctx context.Context) error {
-		a, err := p.Admin().Authority(ctx)
+	p.RetryUntil("told that every node has renewed", func(ctx context.Context) error {
+		a, err := p.Admin().CertificateAuthority(ctx)
 		if err == nil && (a.Next == nil || len(a.Unrenewed) > 0) {
 			err = fmt.Errorf("not renewed: %v", a.Unrenewed)
 		}
@@ -193,7 +193,7 @@ func TestReplaceAuthority(t *testing.T) {
 	t.Parallel()
 	meta, data := clusterOf(t, 4, 2)
 	first, removed := meta[0], meta[3]
-	first.ExtendLease()
+	first.UseLongLease()
 	token := first.CreateNamespace("acme")
 	removed.Stop()
 	removeVoter(first, "m3")
@@ -219,7 +219,7 @@ func TestReplaceAuthority(t *testing.T) {
 	late.TokenDir, late.HTTPAddr, late.JoinToken = first.Dir, first.HTTPAddr, invited
 	late.Start()
 	late.WaitReady()
-	first.IDOf(late)
+	first.AwaitNodeID(late)
 	meta[2].Kill()
 	meta[2].Restart()
 	renewed(first)
@@ -229,7 +229,7 @@ func TestReplaceAuthority(t *testing.T) {
 		t.Fatal(err)
 	}
 	load.goesOn("afterwards")
-	first.Until("cutting what was open of an old certificate", func(context.Context) error {
+	first.RetryUntil("cutting what was open of an old certificate", func(context.Context) error {
 		if open() == nil {
 			return errors.New("it goes on")
 		}
@@ -237,7 +237,7 @@ func TestReplaceAuthority(t *testing.T) {
 	})
 	for name, cert := range map[string]tls.Certificate{"the old one of a data node": stale, "that of a removed metadata node": keyPair(removed)} {
 		for _, p := range []*cluster.Process{meta[0], meta[1], meta[2], data[0], data[1]} {
-			p.Until("turning a certificate away: "+name, func(context.Context) error {
+			p.RetryUntil("turning a certificate away: "+name, func(context.Context) error {
 				conn, err := knock(p.ClusterAddr, cert, "h2")
 				if err != nil {
 					return nil
@@ -286,7 +286,7 @@ func TestRejoinAfterForcedAuthorityChange(t *testing.T) {
 	if _, err := data[0].Do(t.Context(), token, "SET", "k", "v"); err != nil {
 		t.Fatal(err)
 	}
-	data[1].Until("level", func(ctx context.Context) error { _, err := data[1].Do(ctx, token, "GET", "k"); return err })
+	data[1].RetryUntil("level", func(ctx context.Context) error { _, err := data[1].Do(ctx, token, "GET", "k"); return err })
 	var old []string
 	for _, p := range away {
 		old = append(old, p.JoinToken)
@@ -297,8 +297,8 @@ func TestRejoinAfterForcedAuthorityChange(t *testing.T) {
 	}
 	lacks := func(want ...string) {
 		t.Helper()
-		first.Until("told who has not renewed", func(ctx context.Context) error {
-			a, err := first.Admin().Authority(ctx)
+		first.RetryUntil("told who has not renewed", func(ctx context.Context) error {
+			a, err := first.Admin().CertificateAuthority(ctx)
 			if err == nil && !slices.Equal(a.Unrenewed, want) {
 				err = fmt.Errorf("not renewed: %v, want %v", a.Unrenewed, want)
 			}
@@ -334,7 +334,7 @@ func TestRejoinAfterForcedAuthorityChange(t *testing.T) {
 		p.Restart()
 	}
 	first.Stop() // The other voters are a majority.
-	meta[1].Until("leading with the one that came back", func(ctx context.Context) error {
+	meta[1].RetryUntil("leading with the one that came back", func(ctx context.Context) error {
 		_, err := meta[1].Admin().CreateNamespace(ctx, adminapi.CreateNamespace{Name: "globex"}, adminapi.WithIdempotencyKey("a-creation-of-globex"))
 		return err
 	})

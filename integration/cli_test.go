@@ -31,7 +31,7 @@ func TestErrorsShowNoInternals(t *testing.T) {
 	meta := cluster.NewProcess(t, "meta")
 	meta.Start()
 	meta.WaitReady()
-	data := meta.JoinData("--node-id", "data-1")
+	data := meta.StartDataNode("--node-id", "data-1")
 	data.WaitReady()
 	meta.CreateNamespace("acme")
 	meta.MustCLI("backup", "schedule", "--to", t.TempDir())
@@ -176,11 +176,11 @@ func TestApplyWithAnExpiredSecret(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.Until("the token is about to expire", func(context.Context) error {
+	s.RetryUntil("the token is about to expire", func(context.Context) error {
 		_, _, err := s.CLI("token", "update", "acme", tokens[0].ID, "--label", "web", "--expires", "2s")
 		return err
 	})
-	s.Until("the token has expired", func(ctx context.Context) error {
+	s.RetryUntil("the token has expired", func(ctx context.Context) error {
 		list, err := s.Admin().Tokens(ctx, "acme")
 		if err == nil && time.Now().Before(*list[0].ExpiresAt) {
 			return errors.New("it is still valid")
@@ -228,7 +228,7 @@ func TestCLIInANamespaceSurvivesSignals(t *testing.T) {
 		ping("after " + signal.String())
 	}
 	out.Close()
-	s.Until("the session ends", func(context.Context) error {
+	s.RetryUntil("the session ends", func(context.Context) error {
 		if _, err := io.WriteString(in, "PING\n"); err == nil {
 			return errors.New("it still reads commands")
 		}
@@ -289,7 +289,7 @@ func TestCLIInANamespace(t *testing.T) {
 			t.Fatalf("%q, %v", line, err)
 		}
 		if signal != syscall.SIGKILL {
-			s.Until("the token is revoked after "+signal.String(), tokensLeft(1))
+			s.RetryUntil("the token is revoked after "+signal.String(), tokensLeft(1))
 		}
 		in.Close()
 		_ = cmd.Wait() // It fails because of the signal.
@@ -302,11 +302,11 @@ func TestCLIInANamespace(t *testing.T) {
 	if left == nil || strings.Contains(left[0], "never") {
 		t.Fatalf("the killed session left %q", left)
 	}
-	s.Until("the token is about to expire", func(context.Context) error {
+	s.RetryUntil("the token is about to expire", func(context.Context) error {
 		_, _, err := s.CLI("token", "update", "acme", left[1], "--expires", "2s")
 		return err
 	})
-	s.Until("a later session removes the expired token", func(ctx context.Context) error {
+	s.RetryUntil("a later session removes the expired token", func(ctx context.Context) error {
 		return errors.Join(operatorCommand(s, "cli", "--namespace", "acme", "PING").Run(), tokensLeft(1)(ctx))
 	})
 }

@@ -31,7 +31,7 @@ func TestThreeMetadataNodes(t *testing.T) {
 		p.WaitReady()
 		voters = append(voters, p)
 	}
-	first.Until("leading three voters", func(ctx context.Context) error {
+	first.RetryUntil("leading three voters", func(ctx context.Context) error {
 		c, err := first.Admin().Cluster(ctx)
 		if err == nil && len(c.Voters) != 3 {
 			err = fmt.Errorf("%d voters", len(c.Voters))
@@ -52,7 +52,7 @@ func TestThreeMetadataNodes(t *testing.T) {
 		}
 		other := voters[(i+1)%len(voters)]
 		name := fmt.Sprintf("made-%d", i)
-		other.Until("changing metadata without one node", func(ctx context.Context) error {
+		other.RetryUntil("changing metadata without one node", func(ctx context.Context) error {
 			_, err := other.Admin().CreateNamespace(ctx, adminapi.CreateNamespace{Name: name}, adminapi.WithIdempotencyKey("a-creation-of-"+name), adminapi.WaitApplied(time.Second))
 			return err
 		})

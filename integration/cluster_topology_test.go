@@ -31,7 +31,7 @@ func slotAddresses(ctx context.Context, c *redis.Client) (list []string, err err
 
 // awaitSlots waits until a node lists exactly these addresses.
 func awaitSlots(p *cluster.Process, c *redis.Client, want ...string) {
-	p.Until(fmt.Sprint("listing ", want), func(ctx context.Context) error {
+	p.RetryUntil(fmt.Sprint("listing ", want), func(ctx context.Context) error {
 		got, err := slotAddresses(ctx, c)
 		if err == nil && !slices.Equal(got, want) {
 			err = fmt.Errorf("it lists %v", got)
@@ -142,7 +142,7 @@ func TestClientsWithTLSAreToldTLSPorts(t *testing.T) {
 		t.Errorf("GET: %v", err)
 	}
 	for want, c := range map[string]*redis.Client{owner.RESPAddr: other.Redis(ordinary), ownerTLS: other.Redis(ordinary, overTLS)} {
-		other.Until("naming "+want, func(ctx context.Context) error {
+		other.RetryUntil("naming "+want, func(ctx context.Context) error {
 			got, err := c.Do(ctx, "SENTINEL", "get-master-addr-by-name", "x").StringSlice()
 			if err == nil && strings.Join(got, ":") != want {
 				err = fmt.Errorf("it names %v", got)

@@ -47,7 +47,7 @@ func TestEveryType(t *testing.T) {
 	w.expectAll("a move", "acme")
 	for _, g := range w.groups {
 		g.Nodes[0].Kill()
-		if found := g.Nodes[0].Verify().Findings; len(found) > 0 {
+		if found := g.Nodes[0].VerifyDataDir().Findings; len(found) > 0 {
 			t.Errorf("the store of group %d: %+v", g.ID, found)
 		}
 	}
@@ -65,7 +65,7 @@ const sampleExpiry = "7258118400123"
 
 func (w *typeWalk) write(c *redis.Client) {
 	for _, s := range w.samples {
-		applyWrites(w.T, c, append(s.Writes(s.Key), []string{"PEXPIREAT", s.Key, sampleExpiry}))
+		applyWrites(w.T, c, append(s.WriteCommands(s.Key), []string{"PEXPIREAT", s.Key, sampleExpiry}))
 	}
 }
 
@@ -73,7 +73,7 @@ func (w *typeWalk) write(c *redis.Client) {
 func (w *typeWalk) read(c *redis.Client, s keytypetest.Sample, key string) string {
 	w.Helper()
 	var text strings.Builder
-	for _, command := range append([][]string{{"TYPE", key}, {"PEXPIRETIME", key}}, s.Reads(key)...) {
+	for _, command := range append([][]string{{"TYPE", key}, {"PEXPIRETIME", key}}, s.ReadCommands(key)...) {
 		var args []any
 		for _, word := range command {
 			args = append(args, word)
@@ -132,8 +132,8 @@ func (w *typeWalk) dumpAndRestore(c *redis.Client, s keytypetest.Sample) {
 
 	dump, err := datatype.OpenDump([]byte(payload))
 	cluster.Must(w.T, err)
-	if preview, err := dump.Preview(50); err != nil || preview == "" || dump.Type() != s.Type || dump.Bytes() == 0 || dump.NeedsSplit() {
-		w.Errorf("the dump of %s has the type %d, %d bytes and the preview %q (%v); large: %t", s.Key, dump.Type(), dump.Bytes(), preview, err, dump.NeedsSplit())
+	if preview, err := dump.Preview(50); err != nil || preview == "" || dump.Type() != s.Type || dump.StoredBytes() == 0 || dump.NeedsSplit() {
+		w.Errorf("the dump of %s has the type %d, %d bytes and the preview %q (%v); large: %t", s.Key, dump.Type(), dump.StoredBytes(), preview, err, dump.NeedsSplit())
 	}
 	var commands [][]string
 	cluster.Must(w.T, dump.Split([]byte(split), 0, func(form byte, body []byte) error {
@@ -154,7 +154,7 @@ func (w *typeWalk) dumpAndRestore(c *redis.Client, s keytypetest.Sample) {
 
 // awaitEmpty waits until a namespace has no keys, and none of its quota is used.
 func (w *typeWalk) awaitEmpty(step string, c *redis.Client) {
-	w.meta.Until("empty after "+step, func(context.Context) error {
+	w.meta.RetryUntil("empty after "+step, func(context.Context) error {
 		if keys, bytes := infoField(w.T, c, "namespace_keys"), infoField(w.T, c, "namespace_bytes"); keys != 0 || bytes != 0 {
 			return fmt.Errorf("it has %d keys and %d bytes", keys, bytes)
 		}
@@ -181,7 +181,7 @@ func (w *typeWalk) evict() {
 	for i := range limit {
 		applyWrites(w.T, client, [][]string{{"SET", fmt.Sprint(i), "v"}})
 	}
-	w.meta.Until("evicting the samples", func(context.Context) error {
+	w.meta.RetryUntil("evicting the samples", func(context.Context) error {
 		if evicted := infoField(w.T, client, "evicted_keys"); evicted != int64(limit) {
 			return fmt.Errorf("it has evicted %d of %d", evicted, limit)
 		}

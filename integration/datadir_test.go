@@ -32,7 +32,7 @@ func TestLostDirectory(t *testing.T) {
 			}
 			token := s.AdminToken()
 			// RemoveAll fails if the server creates a file concurrently, so retry it.
-			s.Until("without "+part, func(context.Context) error { return os.RemoveAll(filepath.Join(s.Dir, part)) })
+			s.RetryUntil("without "+part, func(context.Context) error { return os.RemoveAll(filepath.Join(s.Dir, part)) })
 			for _, kind := range []string{"data", "meta"} {
 				health := func(context.Context) error {
 					_, _, err := s.CLI("health", kind, "--resp-addr", s.RESPAddr, "--http-addr", s.HTTPAddr)
@@ -44,7 +44,7 @@ func TestLostDirectory(t *testing.T) {
 					}
 					continue
 				}
-				s.Until("unhealthy", func(ctx context.Context) error {
+				s.RetryUntil("unhealthy", func(ctx context.Context) error {
 					if health(ctx) == nil {
 						return errors.New("it is healthy")
 					}

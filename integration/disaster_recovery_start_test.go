@@ -79,9 +79,9 @@ func TestRestoreForSeparateProcesses(t *testing.T) {
 
 	empty := cluster.NewProcess(t, "data")
 	refuses(empty, t, "the restored data", "--join", meta.ClusterAddr, "--node-id", "data-1")
-	replica := meta.JoinData()
+	replica := meta.StartDataNode()
 	replica.WaitLog("joined the cluster")
-	replica.Until("refusing to serve", func(ctx context.Context) error {
+	replica.RetryUntil("refusing to serve", func(ctx context.Context) error {
 		got, err := replica.Do(ctx, late, "DBSIZE")
 		if err == nil {
 			t.Fatalf("before the data has arrived, the namespace has %v keys", got)
@@ -97,7 +97,7 @@ func TestRestoreForSeparateProcesses(t *testing.T) {
 	wantKeys(t, data, late, "first", "second")
 	replica.WaitReady()
 	wantKeys(t, replica, late, "first", "second")
-	replica.Until("taking writes", func(ctx context.Context) error {
+	replica.RetryUntil("taking writes", func(ctx context.Context) error {
 		_, err := replica.Do(ctx, late, "SET", "third", "v")
 		return err
 	})

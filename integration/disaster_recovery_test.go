@@ -90,7 +90,7 @@ func (b *backedUp) fetch(args ...string) fetched {
 // fetchAt retries a fetch of a point in time until the cluster has archived its log that far.
 func (b *backedUp) fetchAt(at time.Time) (f fetched) {
 	b.t.Helper()
-	b.Until("archiving the point in time", func(context.Context) error {
+	b.RetryUntil("archiving the point in time", func(context.Context) error {
 		if f = b.fetch("--at", at.Format(time.RFC3339Nano)); f.code != 0 {
 			return errors.New(f.stderr)
 		}
@@ -168,11 +168,11 @@ func TestNewBackupNodeStoresMissedMetadata(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	b := startBackedUp(t)
-	b.ExtendLease()
-	replica := b.JoinData(b.Args...)
-	id := b.IDOf(replica)
-	b.Until("having a replica in sync", func(ctx context.Context) error {
-		g, _, err := b.GroupOf(ctx)
+	b.UseLongLease()
+	replica := b.StartDataNode(b.Args...)
+	id := b.AwaitNodeID(replica)
+	b.RetryUntil("having a replica in sync", func(ctx context.Context) error {
+		g, _, err := b.FirstGroupAndNodes(ctx)
 		if err == nil && !slices.Contains(g.InSync, id) {
 			err = errors.New("it isn't")
 		}
@@ -260,7 +260,7 @@ func (b *backedUp) copyDirectory() (live func(keys ...string)) {
 		cluster.Must(b.t, errors.Join(os.RemoveAll(b.Dir), os.CopyFS(b.Dir, os.DirFS(copied))))
 		b.Restart()
 		for _, key := range keys {
-			b.Until("taking writes", func(ctx context.Context) error { return b.Redis(b.acme).Set(ctx, key, "v", 0).Err() })
+			b.RetryUntil("taking writes", func(ctx context.Context) error { return b.Redis(b.acme).Set(ctx, key, "v", 0).Err() })
 		}
 	}
 }
@@ -308,7 +308,7 @@ func TestNewestBackupOfAnotherHistory(t *testing.T) {
 	b.backUp()
 	live := b.copyDirectory()
 	b.Restart()
-	b.Until("taking writes", func(ctx context.Context) error { return b.Redis(b.acme).Set(ctx, "a1", "v", 0).Err() })
+	b.RetryUntil("taking writes", func(ctx context.Context) error { return b.Redis(b.acme).Set(ctx, "a1", "v", 0).Err() })
 	first := b.CreateNamespace("first")
 	b.MustCLI("backup", "run")
 	firstEnd := cluster.MomentBetween()

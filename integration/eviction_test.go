@@ -178,7 +178,7 @@ func TestKillDuringEviction(t *testing.T) {
 		node.Kill()
 		stop()
 		wg.Wait()
-		if v := node.Verify(); len(v.Findings) > 0 || v.Data.Rows == 0 {
+		if v := node.VerifyDataDir(); len(v.Findings) > 0 || v.Data.Rows == 0 {
 			t.Fatalf("round %d: %+v", round, v)
 		}
 		if round%2 == 0 { // In the other rounds the node may return before it is replaced.
@@ -190,7 +190,7 @@ func TestKillDuringEviction(t *testing.T) {
 
 	for i, token := range tokens {
 		a, b := g.Nodes[primary].Redis(token), g.Nodes[1-primary].Redis(token)
-		g.Meta.Until(fmt.Sprint("having equal copies of cache ", i), func(ctx context.Context) error {
+		g.Meta.RetryUntil(fmt.Sprint("having equal copies of cache ", i), func(ctx context.Context) error {
 			onA, onB := dumpAll(t, a), dumpAll(t, b)
 			bytesA, bytesB := infoField(t, a, "namespace_bytes"), infoField(t, b, "namespace_bytes")
 			if keys := int64(len(onA)); keys == 0 || !maps.Equal(onA, onB) || a.DBSize(ctx).Val() != keys || b.DBSize(ctx).Val() != keys || bytesA != bytesB {
@@ -201,7 +201,7 @@ func TestKillDuringEviction(t *testing.T) {
 	}
 	for _, node := range g.Nodes {
 		node.Stop()
-		if v := node.Verify(); len(v.Findings) > 0 {
+		if v := node.VerifyDataDir(); len(v.Findings) > 0 {
 			t.Errorf("in the end: %+v", v.Findings)
 		}
 	}

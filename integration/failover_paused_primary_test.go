@@ -47,7 +47,7 @@ func TestSilentPrimary(t *testing.T) {
 	g := cluster.StartGroup(t, 3)
 	meta, nodes := g.Meta, g.Nodes
 	const token = "secret-of-the-replicated-namespace"
-	meta.Until("taking replicated writes", func(context.Context) error {
+	meta.RetryUntil("taking replicated writes", func(context.Context) error {
 		_, _, err := meta.CLI("ns", "create", "tenant", "--durability", "replicated", "--secret", token)
 		return err
 	})

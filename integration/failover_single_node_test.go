@@ -30,7 +30,7 @@ func TestGroupOfOneKeepsItsEpoch(t *testing.T) {
 	cluster.Must(t, node.Cmd.Process.Signal(syscall.SIGSTOP))
 	epoch("noticing the silence", true)
 	cluster.Must(t, node.Cmd.Process.Signal(syscall.SIGCONT))
-	node.Until("taking a write", func(ctx context.Context) error {
+	node.RetryUntil("taking a write", func(ctx context.Context) error {
 		_, err := node.Do(ctx, token, "SET", "k", "v")
 		return err
 	})

@@ -22,8 +22,8 @@ import (
 func startPair(t *testing.T) (primary, replica *cluster.Process, token string) {
 	t.Helper()
 	primary = cluster.StartServer(t)
-	primary.ExtendLease()
-	replica = primary.JoinData()
+	primary.UseLongLease()
+	replica = primary.StartDataNode()
 	replica.WaitReady()
 	return primary, replica, primary.CreateNamespace("acme")
 }
@@ -31,7 +31,7 @@ func startPair(t *testing.T) (primary, replica *cluster.Process, token string) {
 // awaitReply repeats a command until its reply contains a text.
 func awaitReply(p *cluster.Process, token, text string, args ...any) {
 	p.T.Helper()
-	p.Until("showing "+text, func(ctx context.Context) error {
+	p.RetryUntil("showing "+text, func(ctx context.Context) error {
 		reply, err := p.Do(ctx, token, args...)
 		if err == nil && !strings.Contains(fmt.Sprint(reply), text) {
 			err = fmt.Errorf("%v answers %q", args, reply)
@@ -107,7 +107,7 @@ func TestWritesSurviveANewEpoch(t *testing.T) {
 	cluster.TolerateStalls(t)
 	g := cluster.StartGroup(t, 3)
 	const token = "secret-of-the-replicated-namespace"
-	g.Meta.Until("taking replicated writes", func(context.Context) error {
+	g.Meta.RetryUntil("taking replicated writes", func(context.Context) error {
 		_, _, err := g.Meta.CLI("ns", "create", "tenant", "--durability", "replicated", "--secret", token)
 		return err
 	})
@@ -192,8 +192,8 @@ func TestLargeForwardedRepliesAreNotLost(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	primary := cluster.StartServer(t)
-	primary.ExtendLease()
-	replica := primary.JoinData("--output-max", "4MiB")
+	primary.UseLongLease()
+	replica := primary.StartDataNode("--output-max", "4MiB")
 	replica.WaitReady()
 	token, ctx := primary.CreateNamespace("acme"), t.Context()
 	direct, c := primary.Redis(token), replica.Redis(token)

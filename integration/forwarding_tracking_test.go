@@ -89,7 +89,7 @@ func (c *pushedClient) heard(primary, p *cluster.Process, token string) string {
 	c.t.Helper()
 	n, err := primary.Do(c.t.Context(), token, "INCR", "fence")
 	cluster.Must(c.t, err)
-	p.Until("caught up", func(ctx context.Context) error {
+	p.RetryUntil("caught up", func(ctx context.Context) error {
 		got, err := p.Do(ctx, token, "GET", "fence")
 		if err == nil && got != fmt.Sprint(n) {
 			err = fmt.Errorf("the fence is %v", got)

@@ -49,8 +49,8 @@ func TestFullSyncDuringMoves(t *testing.T) {
 	// The slow move leaves an incomplete copy in the snapshot that the second group's new node receives.
 	slow, fast := &moveLoop{t: t, admin: meta.Admin(), bytesPerSecond: 64 << 10}, &moveLoop{t: t, admin: meta.Admin()}
 	running.Go(func() { slow.run(ctx, names[:1]) })
-	second.Nodes[0].Until("receiving a namespace", func(ctx context.Context) error {
-		move, err := slow.admin.Move(ctx, names[0])
+	second.Nodes[0].RetryUntil("receiving a namespace", func(ctx context.Context) error {
+		move, err := slow.admin.MoveStatus(ctx, names[0])
 		if err == nil && (move.Progress == nil || move.Progress.BytesCopied == 0) && !move.Ended() {
 			err = fmt.Errorf("the move is %+v", move)
 		}
@@ -108,7 +108,7 @@ func (l *moveLoop) move(ctx context.Context, name string) error {
 	move := out.Move
 	for err == nil && !move.Ended() {
 		retry.Sleep(ctx, 5*cluster.PollEvery)
-		move, err = l.admin.Move(ctx, name)
+		move, err = l.admin.MoveStatus(ctx, name)
 	}
 	if err == nil && move.State != adminapi.MoveDone {
 		err = fmt.Errorf("the move is %+v", move)

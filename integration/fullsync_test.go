@@ -48,7 +48,7 @@ func startSyncCase(t *testing.T, primaryFlags ...string) *syncCase {
 	in.meta.Start()
 	in.meta.WaitReady()
 	in.admin = in.meta.AdminToken()
-	in.primary = in.meta.JoinData(primaryFlags...)
+	in.primary = in.meta.StartDataNode(primaryFlags...)
 	in.follower = cluster.NewProcess(t, "data", "--join", in.meta.ClusterAddr)
 	in.waitServing(in.primary)
 	return in
@@ -57,7 +57,7 @@ func startSyncCase(t *testing.T, primaryFlags ...string) *syncCase {
 // waitServing waits until the node accepts a write.
 func (in *syncCase) waitServing(p *cluster.Process) {
 	in.t.Helper()
-	p.Until("serving", func(ctx context.Context) error {
+	p.RetryUntil("serving", func(ctx context.Context) error {
 		_, err := p.Do(ctx, in.admin, "SET", "probe", "1")
 		return err
 	})
@@ -67,7 +67,7 @@ func (in *syncCase) waitServing(p *cluster.Process) {
 func (in *syncCase) waitView(p *cluster.Process) {
 	in.t.Helper()
 	admin := in.meta.Admin()
-	p.Until("holding the newest view", func(ctx context.Context) error {
+	p.RetryUntil("holding the newest view", func(ctx context.Context) error {
 		nodes, err := admin.Nodes(ctx)
 		if err != nil {
 			return err

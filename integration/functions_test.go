@@ -22,10 +22,10 @@ func TestFunctions(t *testing.T) {
 	t.Parallel()
 	cluster.TolerateStalls(t)
 	in := startSyncCase(t)
-	in.meta.ExtendLease()
+	in.meta.UseLongLease()
 	token, other := in.meta.CreateNamespace("tenant"), in.meta.CreateNamespace("other")
 	// This is refused until the cluster knows that all nodes support functions.
-	in.primary.Until("functions can be loaded", func(ctx context.Context) error {
+	in.primary.RetryUntil("functions can be loaded", func(ctx context.Context) error {
 		_, err := in.primary.Do(ctx, token, "FUNCTION", "LOAD", "REPLACE", functionsCode)
 		return err
 	})
@@ -61,13 +61,13 @@ func TestFunctions(t *testing.T) {
 	in.follower.Start()
 	answers("after a full sync", in.follower, "v1")
 
-	target := in.meta.IDOf(in.follower)
+	target := in.meta.AwaitNodeID(in.follower)
 	if r := in.must(in.follower, token, "FCALL", "writes", "1", "k", "v2"); r[0] != "OK" { // The replica forwards it.
 		t.Errorf("FCALL on a replica answered %q", r)
 	}
 	in.meta.Promote(target)
 	in.primary.Stop() // so that only the new primary can answer
-	in.follower.Until("the new primary writes", func(ctx context.Context) error {
+	in.follower.RetryUntil("the new primary writes", func(ctx context.Context) error {
 		_, err := in.follower.Do(ctx, token, "FCALL", "writes", 1, "k", "v3")
 		return err
 	})

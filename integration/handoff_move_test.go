@@ -22,7 +22,7 @@ import (
 func moveAndWait(meta *cluster.Process, name string, to uint32) {
 	meta.T.Helper()
 	meta.MustCLI("ns", "move", name, "--to", strconv.Itoa(int(to)))
-	meta.Until("seeing the new owner", func(ctx context.Context) error {
+	meta.RetryUntil("seeing the new owner", func(ctx context.Context) error {
 		ns, err := meta.Admin().Namespace(ctx, name)
 		if err == nil && ns.Group != to {
 			err = fmt.Errorf("the namespace is in group %d", ns.Group)

@@ -21,7 +21,7 @@ func healthOf(p *cluster.Process, args ...string) (stdout, stderr string, err er
 // reason on stderr, and `atoll health --writes` must fail.
 func refusesWrites(p *cluster.Process, reason string) {
 	p.T.Helper()
-	p.Until("refusing writes: "+reason, func(ctx context.Context) error {
+	p.RetryUntil("refusing writes: "+reason, func(ctx context.Context) error {
 		_, err := p.Do(ctx, "", "SET", "k", "v")
 		if err == nil || !strings.Contains(err.Error(), reason) {
 			return errors.New("SET: " + fmtError(err))
@@ -32,7 +32,7 @@ func refusesWrites(p *cluster.Process, reason string) {
 	if err != nil || out != "ok\n" || !strings.Contains(errs, "writes are refused: ") || strings.Count(errs, "\n") != 1 {
 		p.T.Errorf("health where writes get %q: %v, %q, %q", reason, err, out, errs)
 	}
-	p.Until("naming the reason: "+reason, func(context.Context) error { // While the primary stalls, a replica reports that instead.
+	p.RetryUntil("naming the reason: "+reason, func(context.Context) error { // While the primary stalls, a replica reports that instead.
 		out, errs, err := healthOf(p, "--writes")
 		if err == nil || out != "" {
 			p.T.Fatalf("health --writes where writes get %q: %v, %q, %q", reason, err, out, errs)
@@ -58,11 +58,11 @@ func TestP8HealthOfWrites(t *testing.T) {
 	t.Parallel()
 	server := cluster.StartServer(t, "--node-id", "alpha")
 	server.DisableFailover()
-	replica := server.JoinData("--node-id", "beta")
+	replica := server.StartDataNode("--node-id", "beta")
 	replica.WaitReady()
 	for _, p := range []*cluster.Process{server, replica} {
 		// Unlike a write, the health check doesn't wait for a silent primary.
-		p.Until("healthy for writes", func(context.Context) error {
+		p.RetryUntil("healthy for writes", func(context.Context) error {
 			if out, errs, err := healthOf(p, "--writes"); err != nil || out != "ok\n" || errs != "" {
 				return fmt.Errorf("%v, %q, %q", err, out, errs)
 			}

@@ -24,7 +24,7 @@ func TestAdminAPIOverTLS(t *testing.T) {
 	}
 	s := cluster.NewProcess(t, "server", "--http-tls-cert", cert, "--http-tls-key", key)
 	s.Start()
-	s.Until("healthy", func(context.Context) error {
+	s.RetryUntil("healthy", func(context.Context) error {
 		_, stderr, err := s.CLI("health", "server", "--http-addr", s.HTTPAddr, "--http-tls-cert", cert, "--resp-addr", s.RESPAddr)
 		if err != nil {
 			return fmt.Errorf("%w: %s", err, stderr)
@@ -50,7 +50,7 @@ func TestAdminAPIOverTLS(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.WaitLog("SIGHUP")
-	s.Until("showing the new certificate", func(context.Context) error {
+	s.RetryUntil("showing the new certificate", func(context.Context) error {
 		_, stderr, err := s.CLI(append(list, cert)...)
 		if err != nil {
 			return fmt.Errorf("%w: %s", err, stderr)

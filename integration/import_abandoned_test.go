@@ -19,7 +19,7 @@ import (
 // untilOutput waits until a command prints a match of a pattern, and returns the groups of the match.
 func untilOutput(p *cluster.Process, pattern string, args ...string) (groups []string) {
 	p.T.Helper()
-	p.Until(fmt.Sprintf("%v prints %s", args, pattern), func(context.Context) error {
+	p.RetryUntil(fmt.Sprintf("%v prints %s", args, pattern), func(context.Context) error {
 		stdout, stderr, err := p.CLI(args...)
 		if groups = regexp.MustCompile(pattern).FindStringSubmatch(stdout); err == nil && groups == nil {
 			err = fmt.Errorf("it prints %s%s", stdout, stderr)
@@ -45,7 +45,7 @@ func TestAbandonedImport(t *testing.T) {
 	s, ctx := cluster.StartServer(t, "--metrics-addr", metrics), t.Context()
 	acme := s.CreateNamespace("acme")
 	s.CreateNamespace("other")
-	s.Until("the import begins", func(ctx context.Context) error {
+	s.RetryUntil("the import begins", func(ctx context.Context) error {
 		_, err := s.Do(ctx, acme, "IMPORT", "BEGIN", "shard-1", "", "1", "HOLD")
 		return err
 	})

@@ -21,7 +21,7 @@ import (
 func withKvrocks(t *testing.T) (k *kvrockstest.Instance, server *cluster.Process, source string) {
 	t.Parallel()
 	k = kvrockstest.Start(t, kvrockstest.Options{Password: "admin"})
-	k.Lines("admin", "NAMESPACE ADD acme ta")
+	k.DoLines("admin", "NAMESPACE ADD acme ta")
 	return k, cluster.StartServer(t), "kvrocks://:admin@" + k.Addr()
 }
 
@@ -51,7 +51,7 @@ func TestKvrocksNamesAndTokens(t *testing.T) {
 		k.Do(token, []string{"SET", "name", name})
 	}
 	answers(server, server.CreateNamespace("acme"), "SET mine 1", "OK")
-	server.Until("reporting the key", func(ctx context.Context) error {
+	server.RetryUntil("reporting the key", func(ctx context.Context) error {
 		n, err := server.Admin().Namespace(ctx, "acme")
 		if err == nil && (n.Usage == nil || n.Usage.Keys == nil || *n.Usage.Keys == 0) {
 			return errors.New("it has reported none")
@@ -91,7 +91,7 @@ func TestKvrocksReport(t *testing.T) {
 	report := []string{"Left out: Bloom filter: 1 ", "Left out: HyperLogLog: 1 ", `Left out: search index: 1 ("index")`, "Converted: sorted integers as set: 25 "}
 	missing := 2
 	for command, kind := range map[string]string{"TDIGEST.CREATE": "t-digest", "TS.CREATE": "time series"} {
-		if k.Has(t, command) {
+		if k.HasCommand(t, command) {
 			lines, report = append(lines, command+" x-created-by-"+command), append(report, "Left out: "+kind+": 1 ")
 			missing++
 		}
@@ -99,12 +99,12 @@ func TestKvrocksReport(t *testing.T) {
 	for i := range 25 {
 		lines = append(lines, fmt.Sprintf("JSON.SET json%d $ [%d]", i, i), fmt.Sprintf("SIADD ints%d 1", i))
 	}
-	k.Lines("ta", lines...)
+	k.DoLines("ta", lines...)
 	k.Do("admin", []string{"FUNCTION", "LOAD", "#!lua name=lib\nredis.register_function('seven', function() return 7 end)"})
 	startImport(t, server, source, "--finish").expect(1, "Bloom filter", "--leave-out")
 	first := startImport(t, server, source, "--leave-out")
 	first.await("all namespaces are copied")
-	k.Lines("ta", "JSON.SET json0 $ [7]", "SIADD ints0 2", "BF.ADD x-bloom b")
+	k.DoLines("ta", "JSON.SET json0 $ [7]", "SIADD ints0 2", "BF.ADD x-bloom b")
 	first.await("changed keys to read") // This is the line with progress and lag.
 	first.kill()
 	startImport(t, server, source, "--leave-out", "--finish", "--verify").expect(5, report...)
@@ -122,7 +122,7 @@ func TestKvrocksReport(t *testing.T) {
 func TestKvrocksAllRefused(t *testing.T) {
 	sizetest.LongOnly(t)
 	k, server, source := withKvrocks(t)
-	k.Lines("ta", "SET a "+strings.Repeat("a", 5000), "SET b "+strings.Repeat("b", 5000))
+	k.DoLines("ta", "SET a "+strings.Repeat("a", 5000), "SET b "+strings.Repeat("b", 5000))
 	server.MustCLI("ns", "create", "acme", "--limit", "value_bytes=1024")
 	startImport(t, server, source, "--leave-out", "--finish").expect(5, "Left out: key refused", "2 items were not imported")
 }
@@ -132,15 +132,15 @@ func TestKvrocksAllRefused(t *testing.T) {
 func TestKvrocksChangesBetweenRuns(t *testing.T) {
 	sizetest.LongOnly(t)
 	k, server, source := withKvrocks(t)
-	k.Lines("admin", "SET k v", "NAMESPACE ADD doomed td")
-	k.Lines("ta", "SET k v")
+	k.DoLines("admin", "SET k v", "NAMESPACE ADD doomed td")
+	k.DoLines("ta", "SET k v")
 	run := startImport(t, server, source)
 	run.await("all namespaces are copied")
 	run.kill()
-	k.Lines("admin", "DEL k", "NAMESPACE SET acme tb")
+	k.DoLines("admin", "DEL k", "NAMESPACE SET acme tb")
 	run = startImport(t, server, source)
 	run.await("all namespaces are copied")
-	k.Lines("admin", "NAMESPACE DEL doomed", "NAMESPACE ADD refused/name tr")
+	k.DoLines("admin", "NAMESPACE DEL doomed", "NAMESPACE ADD refused/name tr")
 	run.expect(1, "go on, and replace the token", `--rename "refused/name=NEW"`)
 	startImport(t, server, source, "--finish", "--rename", "refused/name=late").expect(0, "atoll ns delete doomed")
 	answers(server, "ta", "PING", "WRONGPASS")
@@ -154,7 +154,7 @@ func TestKvrocksWithoutPassword(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	k, server := kvrockstest.Start(t, kvrockstest.Options{}), cluster.StartServer(t)
-	k.Lines("", "SET k 007")
+	k.DoLines("", "SET k 007")
 	run := startImport(t, server, "kvrocks://"+k.Addr())
 	run.await("all namespaces are copied")
 	run.kill()
@@ -168,7 +168,7 @@ func TestKvrocksVerify(t *testing.T) {
 	sizetest.LongOnly(t)
 	k, server, source := withKvrocks(t)
 	for n := range 20 {
-		k.Lines("ta", kvrocksKey(n)...)
+		k.DoLines("ta", kvrocksKey(n)...)
 	}
 	startImport(t, server, source, "--finish").expect(0)
 	sources := [][]string{{source, "--verify"}, {"redis://:ta@" + k.Addr(), "--into", "acme", "--verify"}}
@@ -181,7 +181,7 @@ func TestKvrocksVerify(t *testing.T) {
 	for _, args := range sources {
 		startImport(t, server, args...).expect(1, "5 differ", "a different expiry in acme", "a different value in acme", "missing in acme", "acme has it, and the source doesn't")
 	}
-	k.Lines("admin", "NAMESPACE ADD late tl", "NAMESPACE SET acme tb")
+	k.DoLines("admin", "NAMESPACE ADD late tl", "NAMESPACE SET acme tb")
 	startImport(t, server, source, "--verify").expect(1, "the namespace late is missing", "acme doesn't accept its Kvrocks token")
 	if out := startImport(t, server, source, "--map", "late=later", "--finish").expect(0, `Not selected: namespace: 1 ("acme")`); strings.Contains(out, "Nothing is missing") {
 		t.Errorf("an import of one namespace says\n%s", out)
@@ -205,7 +205,7 @@ func TestKvrocksCluster(t *testing.T) {
 		for n := range 1500 {
 			lines = append(lines, fmt.Sprintf("SET {%c}%d 007", "ba"[i], n)) // the slots 3300 and 15495
 		}
-		k.Lines("", lines...)
+		k.DoLines("", lines...)
 	}
 	server := cluster.StartServer(t)
 	token := server.CreateNamespace("acme")
@@ -232,7 +232,7 @@ func TestScanRedisCluster(t *testing.T) {
 	answers(nodes[0], "", "CLUSTER MEET "+strings.Replace(nodes[1].RESPAddr, ":", " ", 1)+" "+bus, "OK")
 	server := cluster.StartServer(t)
 	for i, n := range nodes {
-		server.Until("beside a cluster", func(ctx context.Context) error {
+		server.RetryUntil("beside a cluster", func(ctx context.Context) error {
 			_, err := n.Do(ctx, "", "SET", "ba"[i:i+1], "007")
 			return err
 		})

@@ -16,13 +16,13 @@ import (
 func kvrocksPair(t *testing.T, replicated string) (primary, replica *kvrockstest.Instance, server *cluster.Process) {
 	t.Parallel()
 	primary = kvrockstest.StartReal(t, kvrockstest.Options{Password: "admin", Config: map[string]string{"repl-namespace-enabled": replicated}})
-	primary.Lines("admin", "NAMESPACE ADD acme ta", "SET k default")
-	primary.Lines("ta", "SET k 007", "SET gone 1", "BITFIELD counter SET u8 0 1")
+	primary.DoLines("admin", "NAMESPACE ADD acme ta", "SET k default")
+	primary.DoLines("ta", "SET k 007", "SET gone 1", "BITFIELD counter SET u8 0 1")
 	replica = kvrockstest.StartReal(t, kvrockstest.Options{Password: "admin", Config: map[string]string{
 		"repl-namespace-enabled": replicated, "masterauth": "admin", "slaveof": strings.Replace(primary.Addr(), ":", " ", 1),
 	}})
 	server = cluster.StartServer(t)
-	primary.Lines("admin", "SET last 1")
+	primary.DoLines("admin", "SET last 1")
 	awaitKvrocksReply(server, replica.Addr(), "admin", "1", "EXISTS", "last")
 	return primary, replica, server
 }
@@ -31,7 +31,7 @@ func kvrocksPair(t *testing.T, replicated string) (primary, replica *kvrockstest
 func awaitKvrocksReply(server *cluster.Process, addr, token, want string, command ...any) {
 	server.T.Helper()
 	source := &cluster.Process{T: server.T, RESPAddr: addr}
-	server.Until("beside a source that answers "+want, func(ctx context.Context) error {
+	server.RetryUntil("beside a source that answers "+want, func(ctx context.Context) error {
 		got, err := source.Do(ctx, token, command...)
 		if err == nil && !strings.Contains(fmt.Sprint(got), want) {
 			return fmt.Errorf("%v answers %v", command, got)
@@ -48,19 +48,19 @@ func TestKvrocksReplica(t *testing.T) {
 	source := "kvrocks://:admin@" + replica.Addr()
 	run := startImport(t, server, source)
 	run.await("all namespaces are copied")
-	primary.Lines("admin", "NAMESPACE ADD late tl")
-	primary.Lines("tl", "SET k late")
+	primary.DoLines("admin", "NAMESPACE ADD late tl")
+	primary.DoLines("tl", "SET k late")
 	awaitKvrocksReply(server, server.RESPAddr, "tl", "late", "GET", "k")
 
-	replica.Lines("admin", "CONFIG SET masterauth wrong")
-	primary.Lines("admin", "CLIENT KILL TYPE slave")
+	replica.DoLines("admin", "CONFIG SET masterauth wrong")
+	primary.DoLines("admin", "CLIENT KILL TYPE slave")
 	awaitKvrocksReply(server, replica.Addr(), "admin", "master_link_status:down", "INFO", "replication")
-	primary.Lines("ta", "SET k 008", "DEL gone")
+	primary.DoLines("ta", "SET k 008", "DEL gone")
 	startImport(t, server, source, "--finish").expect(1, "not connected to its primary")
 	run.await("not connected to its primary")
 	run.kill()
 
-	replica.Lines("admin", "CONFIG SET masterauth admin")
+	replica.DoLines("admin", "CONFIG SET masterauth admin")
 	awaitKvrocksReply(server, replica.Addr(), "ta", "008", "GET", "k")
 	startImport(t, server, source, "--finish", "--verify").expect(0, "go on", "BITFIELD", "0 differ")
 	answers(server, "ta", "MGET k gone", "[008 <nil>]")
@@ -72,7 +72,7 @@ func TestKvrocksReplicaWithoutNamespaces(t *testing.T) {
 	_, replica, server := kvrocksPair(t, "no")
 	source := "kvrocks://:admin@" + replica.Addr()
 	startImport(t, server, source, "--finish", "--verify").expect(1, "repl-namespace-enabled", "--map")
-	replica.Lines("admin", "NAMESPACE ADD acme ta")
+	replica.DoLines("admin", "NAMESPACE ADD acme ta")
 	startImport(t, server, source, "--finish", "--map", "acme=acme").expect(0, "Not selected: any namespaces that only the primary lists")
 	answers(server, "ta", "GET k", "007")
 }

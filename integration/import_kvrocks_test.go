@@ -118,12 +118,12 @@ func TestFromKvrocks(t *testing.T) {
 	var list []string
 	for i := range tenants {
 		name, token := fmt.Sprintf("tenant-%02d", i), fmt.Sprint("t", i)
-		k.Lines("admin", "NAMESPACE ADD "+name+" "+token)
+		k.DoLines("admin", "NAMESPACE ADD "+name+" "+token)
 		var lines []string
 		for n := range each {
 			lines = append(lines, kvrocksKey(n)...)
 		}
-		k.Lines(token, lines...)
+		k.DoLines(token, lines...)
 		tokens[name], list = token, append(list, name)
 	}
 	var gate sync.Mutex
@@ -133,8 +133,8 @@ func TestFromKvrocks(t *testing.T) {
 	func() {
 		defer gate.Unlock()
 		run.await("a namespace is copied")
-		k.Lines("admin", "NAMESPACE ADD late tlate", "NAMESPACE SET tenant-16 replaced", "SET first 007")
-		k.Lines("tlate", "SET key 007")
+		k.DoLines("admin", "NAMESPACE ADD late tlate", "NAMESPACE SET tenant-16 replaced", "SET first 007")
+		k.DoLines("tlate", "SET key 007")
 		tokens["late"], tokens["tenant-16"], tokens[kvrockstest.Default] = "tlate", "replaced", "admin"
 	}()
 	rng, writes := rand.New(rand.NewPCG(seedtest.Seed(t), 0)), 0
@@ -142,7 +142,7 @@ func TestFromKvrocks(t *testing.T) {
 		gate.Lock()
 		if copied = run.ended() || strings.Contains(run.output(), "all namespaces are copied"); !copied {
 			lines := kvrocksTraffic(rng, each)
-			k.Lines(tokens[list[rng.IntN(len(list))]], lines...)
+			k.DoLines(tokens[list[rng.IntN(len(list))]], lines...)
 			writes += len(lines)
 		}
 		gate.Unlock()
@@ -158,8 +158,8 @@ func TestFromKvrocks(t *testing.T) {
 	}
 	t.Logf("the independent comparison has read %d keys", compared)
 
-	fresh := server.JoinData()
-	fresh.Until("answering", func(ctx context.Context) error {
+	fresh := server.StartDataNode()
+	fresh.RetryUntil("answering", func(ctx context.Context) error {
 		names, err := fresh.Do(ctx, server.AdminToken(), "NAMESPACE", "GET", "*")
 		if _, down := errors.AsType[net.Error](err); down || errors.Is(err, io.EOF) || err != nil && strings.HasPrefix(err.Error(), "LOADING") {
 			return err

@@ -19,7 +19,7 @@ func TestKvrocksClusterWithoutConfig(t *testing.T) {
 		id := strings.Repeat("0", 40)
 		k.Do("", []string{"CLUSTERX", "SETNODEID", id}, []string{"CLUSTERX", "SETNODES", id + " " + strings.Replace(k.Addr(), ":", " ", 1) + " master - 0-8191", "1"})
 	}
-	k.Lines("", "SET b 1") // slot 3300
+	k.DoLines("", "SET b 1") // slot 3300
 	startImport(t, cluster.StartServer(t), "kvrocks://"+k.Addr(), "--finish", "--verify").expect(1, "the source is a cluster", "--scan")
 }
 
@@ -29,9 +29,9 @@ func TestKvrocksReplicaChangesHistory(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	primary := kvrockstest.Start(t, kvrockstest.Options{Password: "admin", Config: map[string]string{"repl-namespace-enabled": "yes"}})
-	primary.Lines("admin", "SET k old")
+	primary.DoLines("admin", "SET k old")
 	restore := primary.Backup()
-	primary.Lines("admin", "SET k undone", "SET undone 1", "SET last 1")
+	primary.DoLines("admin", "SET k undone", "SET undone 1", "SET last 1")
 	replica, server := primary.StartReplica(), cluster.StartServer(t)
 	source := "kvrocks://:admin@" + replica.Addr()
 	run := startImport(t, server, source)
@@ -40,7 +40,7 @@ func TestKvrocksReplicaChangesHistory(t *testing.T) {
 
 	restore()
 	replica.AwaitSync()
-	primary.Lines("admin", "SET a 1", "SET b 2", "SET last 1", "SET c 3")
+	primary.DoLines("admin", "SET a 1", "SET b 2", "SET last 1", "SET c 3")
 	replica.AwaitSync()
 	startImport(t, server, source, "--finish").expect(0, "Nothing is missing")
 	answers(server, "admin", "MGET k undone a b c", "[old <nil> 1 2 3]")
@@ -51,9 +51,9 @@ func TestKvrocksDamagedStreams(t *testing.T) {
 	sizetest.LongOnly(t)
 	k, server, source := withKvrocks(t)
 	for _, key := range []string{"acked", "destroyed"} {
-		k.Lines("ta", "XADD "+key+" 1-1 f v", "XADD "+key+" 2-1 f v", "XGROUP CREATE "+key+" g 0", "XREADGROUP GROUP g c COUNT 1 STREAMS "+key+" >")
+		k.DoLines("ta", "XADD "+key+" 1-1 f v", "XADD "+key+" 2-1 f v", "XGROUP CREATE "+key+" g 0", "XREADGROUP GROUP g c COUNT 1 STREAMS "+key+" >")
 	}
-	k.Lines("ta", "XACK acked g 1-1 1-1", "XGROUP DESTROY destroyed g")
+	k.DoLines("ta", "XACK acked g 1-1 1-1", "XGROUP DESTROY destroyed g")
 	startImport(t, server, source, "--finish", "--verify").expect(0, "2 keys are compared, 0 differ", `XGROUP DESTROY has damaged as its remaining entries: 1 ("destroyed")`)
 	answers(server, "ta", "XLEN acked", "2")
 	answers(server, "ta", "XPENDING acked g", "[0 ")
@@ -65,7 +65,7 @@ func TestKvrocksDamagedStreams(t *testing.T) {
 func TestKvrocksFunctionFlags(t *testing.T) {
 	sizetest.LongOnly(t)
 	k, server, source := withKvrocks(t)
-	k.Lines("ta", "SET k v")
+	k.DoLines("ta", "SET k v")
 	k.Do("admin", []string{"FUNCTION", "LOAD", "#!lua name=lib\nredis.register_function('f', function(keys) return redis.call('GET', keys[1]) end, {'no-writes'})"})
 	startImport(t, server, source, "--finish").expect(0, "Converted: function library", `1 ("lib")`)
 	answers(server, "ta", "FCALL_RO f 1 k", "v")
@@ -79,8 +79,8 @@ func TestKvrocksDryRunFindsObstacles(t *testing.T) {
 	for n := range 2500 {
 		lines = append(lines, fmt.Sprint("SET key", n, " v"))
 	}
-	k.Lines("ta", lines...)
-	k.Lines("admin", "PFADD visitors a")
+	k.DoLines("ta", lines...)
+	k.DoLines("admin", "PFADD visitors a")
 	k.Do("admin", []string{"FUNCTION", "LOAD", "#!lua name=rounding\nlocal floor = math.floor\nredis.register_function('seven', function() return floor(7.5) end)"})
 	found := []string{`Bloom filter: 1 ("acme: x-bloom")`, `HyperLogLog: 1 ("__namespace: visitors")`, `sorted integers as set: 1 ("acme: ints")`, "function library", `1 ("rounding")`}
 	startImport(t, server, source, "--dry-run").expect(1, append(found, "--leave-out")...)

@@ -71,9 +71,9 @@ func TestJoining(t *testing.T) {
 		}
 	}
 
-	id := server.IDOf(replica)
+	id := server.AwaitNodeID(replica)
 	replica.Stop()
-	server.Until("removing the node", func(ctx context.Context) error {
+	server.RetryUntil("removing the node", func(ctx context.Context) error {
 		_, err := server.Admin().RemoveNode(ctx, id)
 		return err
 	})
@@ -112,8 +112,8 @@ func TestNodeOfAnotherCluster(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	first, second := cluster.StartServer(t), cluster.StartServer(t)
-	stranger := first.JoinData()
-	first.IDOf(stranger)
+	stranger := first.StartDataNode()
+	first.AwaitNodeID(stranger)
 	stranger.Stop()
 	first.Stop() // The node would try its old cluster first.
 	stranger.Args = []string{"--join", second.ClusterAddr}
@@ -154,7 +154,7 @@ func TestNewTokenInTheFile(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	server := cluster.StartServer(t)
-	first := server.JoinData()
+	first := server.StartDataNode()
 	first.WaitReady()
 	file := filepath.Join(t.TempDir(), "token")
 	second := cluster.NewProcess(t, "data", "--join", server.ClusterAddr, "--join-token-file", file)
@@ -178,7 +178,7 @@ func TestInvitedServer(t *testing.T) {
 		p.Start()
 		p.WaitReady()
 	}
-	first.Until("three of each", func(ctx context.Context) error {
+	first.RetryUntil("three of each", func(ctx context.Context) error {
 		c, err := first.Admin().Cluster(ctx)
 		if err != nil {
 			return err
@@ -197,8 +197,8 @@ func TestRenewal(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	server := cluster.StartServer(t)
-	replica := server.JoinData()
-	id := server.IDOf(replica)
+	replica := server.StartDataNode()
+	id := server.AwaitNodeID(replica)
 	age := func(p *cluster.Process, d time.Duration) {
 		t.Helper()
 		host, err := mtls.OpenIdentity(filepath.Join(server.Dir, "tls"))
@@ -240,5 +240,5 @@ func TestRenewal(t *testing.T) {
 	replica.WaitFailure("this node's certificate expired at")
 	replica.JoinToken = server.Invite(adminapi.CreateInvite{NodeID: id})
 	replica.Restart()
-	server.IDOf(replica)
+	server.AwaitNodeID(replica)
 }

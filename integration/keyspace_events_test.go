@@ -21,10 +21,10 @@ func TestKeyspaceEvents(t *testing.T) {
 	t.Parallel()
 	cluster.TolerateStalls(t)
 	s := cluster.StartServer(t)
-	s.ExtendLease()
-	replica := s.JoinData()
+	s.UseLongLease()
+	replica := s.StartDataNode()
 	replica.WaitReady()
-	id := s.IDOf(replica)
+	id := s.AwaitNodeID(replica)
 	token, other := s.CreateNamespace("acme"), s.CreateNamespace("other")
 	ctx := t.Context()
 	if err := once(replica, token).ConfigSet(ctx, "notify-keyspace-events", "E$gx").Err(); err != nil {
@@ -33,7 +33,7 @@ func TestKeyspaceEvents(t *testing.T) {
 	nodes := []*cluster.Process{s, replica}
 	for _, n := range nodes {
 		c := once(n, token)
-		n.Until("showing the setting", func(ctx context.Context) error { // CONFIG SET waits only briefly for the other nodes.
+		n.RetryUntil("showing the setting", func(ctx context.Context) error { // CONFIG SET waits only briefly for the other nodes.
 			got, err := c.ConfigGet(ctx, "notify-keyspace-events").Result()
 			if err == nil && got["notify-keyspace-events"] != "g$xE" {
 				err = fmt.Errorf("the setting is %v", got)

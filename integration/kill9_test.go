@@ -51,7 +51,7 @@ func TestKill9(t *testing.T) {
 		wait := time.Duration(5+rng.IntN(600)) * time.Millisecond
 		total += kill9Load(t, server, clients, wait)
 		if round%kill9Verify == kill9Verify-1 || round == *kill9Rounds-1 {
-			if v := server.Verify(); len(v.Findings) > 0 {
+			if v := server.VerifyDataDir(); len(v.Findings) > 0 {
 				t.Fatalf("seed %d, round %d: %+v", seed, round, v.Findings)
 			}
 			checks++

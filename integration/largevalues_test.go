@@ -64,7 +64,7 @@ func TestRestoreWakesBlockedClient(t *testing.T) {
 	cluster.Must(t, p.Redis(p.CreateNamespace("full")).RPush(ctx, "jobs", "one").Err())
 	popped := make(chan *redis.StringSliceCmd, 1)
 	go func() { popped <- p.Redis(token).BLPop(ctx, time.Minute, "jobs") }()
-	p.Until("the worker is blocked", func(ctx context.Context) error {
+	p.RetryUntil("the worker is blocked", func(ctx context.Context) error {
 		if !strings.Contains(c.Info(ctx, "clients").Val(), "blocked_clients:1") {
 			return errors.New("not yet")
 		}

@@ -67,7 +67,7 @@ func TestTLSAndSocketAlone(t *testing.T) {
 		"--resp-tls-client-ca", cert, "--resp-tls-clients", "required", "--resp-socket", socket, "--resp-socket-mode", "777",
 	}
 	s.Start()
-	s.Until("ready", func(context.Context) error {
+	s.RetryUntil("ready", func(context.Context) error {
 		_, _, err := s.CLI("health", "--resp-addr=", "--resp-tls-addr", s.RESPAddr, "--resp-socket", socket, "--http-addr", s.HTTPAddr)
 		return err
 	})
@@ -104,7 +104,7 @@ func TestTLSAndSocketAlone(t *testing.T) {
 	}
 	s.Kill() // This leaves the socket file behind.
 	s.Start()
-	s.Until("back", func(context.Context) error {
+	s.RetryUntil("back", func(context.Context) error {
 		if got := run("-s", socket, "get", "k"); got != "over TLS\n" {
 			return errors.New(got)
 		}

@@ -23,7 +23,7 @@ import (
 func awaitProblems(p *cluster.Process, pattern string) (text string) {
 	p.T.Helper()
 	admin := p.Admin()
-	p.Until("having the problems "+pattern, func(ctx context.Context) error {
+	p.RetryUntil("having the problems "+pattern, func(ctx context.Context) error {
 		d, err := admin.Problems(ctx)
 		var lines []string
 		for _, one := range d.Problems {
@@ -128,7 +128,7 @@ func TestLostClusterComesBack(t *testing.T) {
 	}
 	var nodes []*cluster.Process
 	for range 3 {
-		nodes = append(nodes, p.JoinData("--from", c.uneven))
+		nodes = append(nodes, p.StartDataNode("--from", c.uneven))
 	}
 	for name, want := range map[string]string{"stays": "after", "both": "after", "sealed": "before", "unsealed": "before"} {
 		c.serves(p, name, want)
@@ -140,7 +140,7 @@ func TestLostClusterComesBack(t *testing.T) {
 	p.MustCLI("ns", "move", "both", "--to", "1")
 	c.serves(p, "both", "after")
 
-	nodes = append(nodes, p.JoinData("--from", c.uneven)) // All groups have their sizes, so it goes to the first.
+	nodes = append(nodes, p.StartDataNode("--from", c.uneven)) // All groups have their sizes, so it goes to the first.
 	nodes[3].WaitLog("joins empty")
 	nodes[3].WaitReady()
 	nodes[3].Stop()
@@ -158,7 +158,7 @@ func TestLostClusterComesBack(t *testing.T) {
 
 	// A node with its former id gets its former group, and the point in time that the cluster was restored to.
 	p = cluster.StartServer(t, "--from", c.place, "--from-at", c.before.Format(time.RFC3339Nano))
-	c.serves(p.JoinData("--from", c.place, "--node-id", c.third), "stays", "before")
+	c.serves(p.StartDataNode("--from", c.place, "--node-id", c.third), "stays", "before")
 
 	cluster.Must(t, os.RemoveAll(filepath.Join(c.place, "groups", "2")))
 	c.checkPlan(c.place, 5, "{[{1 1} {2 3} {3 2}] [{neither 1} {sealed 3} {unsealed 1}]}")
@@ -188,7 +188,7 @@ func TestStopDrainedGroup(t *testing.T) {
 		}
 	}
 	awaitProblems(s, `^node_down .*group 2 is drained.*$`)
-	s.Until("showing no metric that raises a critical alert", func(ctx context.Context) error {
+	s.RetryUntil("showing no metric that raises a critical alert", func(ctx context.Context) error {
 		text, err := cluster.HTTPGet(ctx, "http://"+metrics+"/metrics")
 		if found := regexp.MustCompile(`atoll_group_(primary_serving|stuck|backup_age_seconds)\{group="2"\}.*`).FindString(text); found != "" {
 			err = errors.New(found)

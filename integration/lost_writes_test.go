@@ -90,9 +90,9 @@ func TestLostWrites(t *testing.T) {
 	meta := cluster.NewProcess(t, "meta")
 	meta.Start()
 	meta.WaitReady()
-	a := meta.JoinData("--node-id", "data-1")
+	a := meta.StartDataNode("--node-id", "data-1")
 	a.WaitReady()
-	b := meta.JoinData("--node-id", "data-2")
+	b := meta.StartDataNode("--node-id", "data-2")
 	b.WaitReady()
 	acme, shop := meta.CreateNamespace("acme"), meta.CreateNamespace("shop")
 	run := func(p *cluster.Process, token string, lines ...string) {
@@ -108,24 +108,24 @@ func TestLostWrites(t *testing.T) {
 		}
 	}
 	run(a, acme, "SET kept 1", "SET changed 1", "SET removed 1", "HSET hash f 1 g 2", "SET last 1")
-	b.Until("level", func(ctx context.Context) error { _, err := b.Do(ctx, acme, "GET", "last"); return err })
+	b.RetryUntil("level", func(ctx context.Context) error { _, err := b.Do(ctx, acme, "GET", "last"); return err })
 	b.Kill()
 	run(a, acme, "SET changed lost", "DEL removed", "HSET hash f lost", "RPUSH list a b c", "SADD set x y", "ZADD zset 1 m 2 n", "XADD stream 1-1 f v", "SET timed lost EX 10000")
 	run(a, shop, "SET order lost", "SET taken lost")
 	a.Kill()
 	b.Start()
 	// An earlier attempt may have succeeded although its response was lost.
-	meta.Until("led by the other node", func(ctx context.Context) error {
-		if g, _, err := meta.GroupOf(ctx); err != nil || g.Primary == "data-2" {
+	meta.RetryUntil("led by the other node", func(ctx context.Context) error {
+		if g, _, err := meta.FirstGroupAndNodes(ctx); err != nil || g.Primary == "data-2" {
 			return err
 		}
 		_, err := meta.Admin().Promote(ctx, 1, adminapi.Promote{Target: "data-2", AcceptLoss: true})
 		return errors.Join(err, errors.New("it was asked for just now"))
 	})
-	b.Until("the primary", func(ctx context.Context) error { _, err := b.Do(ctx, acme, "SET", "changed", "newer"); return err })
+	b.RetryUntil("the primary", func(ctx context.Context) error { _, err := b.Do(ctx, acme, "SET", "changed", "newer"); return err })
 	run(b, shop, "SET taken newer")
 	a.Start()
-	a.Until("following", func(ctx context.Context) error {
+	a.RetryUntil("following", func(ctx context.Context) error {
 		if got, err := a.Do(ctx, shop, "GET", "taken"); err != nil || got != "newer" {
 			return errors.Join(err, fmt.Errorf("it has %v", got))
 		}
@@ -147,7 +147,7 @@ func TestLostWrites(t *testing.T) {
 		t.Errorf("lost list: %s", out)
 	}
 	for _, command := range []string{"status", "node list", "node show data-1", "group status"} {
-		meta.Until("named by "+command, func(context.Context) error {
+		meta.RetryUntil("named by "+command, func(context.Context) error {
 			out, stderr, err := meta.CLI(strings.Fields(command)...)
 			if out += stderr; err != nil || !strings.Contains(out, "holds 10 keys whose writes the cluster has lost: see atoll lost show data-1") {
 				return errors.New(out)

@@ -43,8 +43,8 @@ func TestScriptsAsInRedis(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	primary := cluster.StartServer(t)
-	primary.ExtendLease()
-	replica := primary.JoinData()
+	primary.UseLongLease()
+	replica := primary.StartDataNode()
 	replica.WaitReady()
 	token := primary.CreateNamespace("acme")
 	const call = "return redis.call(unpack(ARGV))"
@@ -143,7 +143,7 @@ func checkPauseHoldsScript(t *testing.T, primary, node *cluster.Process, token s
 		defer close(done)
 		answersWith(t, c, "[1]", "EXEC")
 	}()
-	primary.Until("EXEC waits, or has written", func(ctx context.Context) error {
+	primary.RetryUntil("EXEC waits, or has written", func(ctx context.Context) error {
 		if pauser.Exists(ctx, key).Val() == 0 && !strings.Contains(pauser.Info(ctx, "clients").Val(), "blocked_clients:1") {
 			return errors.New("nobody waits")
 		}
@@ -159,8 +159,8 @@ func TestQuotasCantBeBypassed(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	primary := cluster.StartServer(t)
-	primary.ExtendLease()
-	replica := primary.JoinData()
+	primary.UseLongLease()
+	replica := primary.StartDataNode()
 	replica.WaitReady()
 	limited := func(name, limit string) string {
 		token := primary.CreateNamespace(name)

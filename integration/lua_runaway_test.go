@@ -53,7 +53,7 @@ func TestRunawayScripts(t *testing.T) {
 	}
 	stop()
 	storm.Wait()
-	s.Until("free", func(ctx context.Context) error {
+	s.RetryUntil("free", func(ctx context.Context) error {
 		_, err := s.Do(ctx, loud, "SET", "k", "v")
 		return err
 	})

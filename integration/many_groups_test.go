@@ -32,7 +32,7 @@ func TestGroupsFailOverIndependently(t *testing.T) {
 		old := g.AwaitInSync()
 		g.Update(adminapi.UpdateGroup{MinInSync: 1})
 		next := g.Nodes[g.KillPrimary(old)]
-		next.Until("serving the key", func(ctx context.Context) error {
+		next.RetryUntil("serving the key", func(ctx context.Context) error {
 			got, err := next.Do(ctx, tokens[i], "GET", "key")
 			if err == nil && got != g.IDs[0] {
 				t.Fatalf("group %d has %v, want %s", g.ID, got, g.IDs[0])
@@ -61,7 +61,7 @@ func TestBalanceByBytes(t *testing.T) {
 		cluster.Must(t, err)
 	}
 	planned := func(want int) (plan adminapi.MovePlan) {
-		meta.Until("planning", func(ctx context.Context) (err error) {
+		meta.RetryUntil("planning", func(ctx context.Context) (err error) {
 			if plan, err = admin.Balance(ctx, adminapi.PlanMoves{}, adminapi.DryRun()); err == nil && len(plan.Moves) != want {
 				err = fmt.Errorf("the plan is %+v", plan)
 			}

@@ -39,7 +39,7 @@ func TestLostMetadataDisk(t *testing.T) {
 			lost.JoinToken = server.Invite(adminapi.CreateInvite{Role: "meta", NodeID: "lost"})
 		}
 		lost.Start()
-		lost.Until("a voter", func(ctx context.Context) error {
+		lost.RetryUntil("a voter", func(ctx context.Context) error {
 			if err := cluster.GetReady(ctx, lost.HTTPAddr); err != nil {
 				return err
 			}
@@ -59,7 +59,7 @@ func TestLostMetadataDisk(t *testing.T) {
 func removeVoter(p *cluster.Process, id string) {
 	p.T.Helper()
 	admin, asked := p.Admin(), false
-	p.Until("without "+id, func(ctx context.Context) error {
+	p.RetryUntil("without "+id, func(ctx context.Context) error {
 		_, err := admin.RemoveMetadataNode(ctx, id)
 		if problem, ok := errors.AsType[*adminapi.Problem](err); ok && problem.Code() == adminapi.CodeNotFound {
 			if !asked {

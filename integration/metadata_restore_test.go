@@ -51,7 +51,7 @@ func TestRestore(t *testing.T) {
 		t.Errorf("a second backup of that name: %v, %q", err, stderr)
 	}
 	first.MustCLI("ns", "delete", "purged", "--now", "--wait", "60s")
-	first.Until("rid of the deleted", func(ctx context.Context) error {
+	first.RetryUntil("rid of the deleted", func(ctx context.Context) error {
 		list, err := first.Admin().DeletedNamespaces(ctx)
 		if err == nil && len(list) > 0 {
 			err = fmt.Errorf("%+v", list)
@@ -95,7 +95,7 @@ func TestRestore(t *testing.T) {
 	d.Stop()
 	d.Args, d.HTTPAddr, d.TokenDir = []string{"--join", rebuilt.ClusterAddr}, rebuilt.HTTPAddr, rebuilt.Dir
 	d.Restart()
-	d.Until("following the new history", func(context.Context) error {
+	d.RetryUntil("following the new history", func(context.Context) error {
 		if v := number(t, d, rebuilt.AdminToken(), "view_revision"); v <= floor {
 			return fmt.Errorf("its view is at %d, and was at %d before", v, floor)
 		}
@@ -141,16 +141,16 @@ func TestRestoreFromBeforeAForcedPromotion(t *testing.T) {
 	meta := cluster.NewProcess(t, "meta")
 	meta.Start()
 	meta.WaitReady()
-	a := meta.JoinData("--node-id", "a")
+	a := meta.StartDataNode("--node-id", "a")
 	a.WaitReady()
-	b := meta.JoinData("--node-id", "b")
-	meta.IDOf(b)
+	b := meta.StartDataNode("--node-id", "b")
+	meta.AwaitNodeID(b)
 	token := meta.CreateNamespace("tenant")
 	backup := filepath.Join(t.TempDir(), "backup")
 	meta.MustCLI("meta", "backup", backup)
 	forcePromotion(meta, "b")
 	has := func(p *cluster.Process, key string) {
-		p.Until("one that has "+key, func(ctx context.Context) error {
+		p.RetryUntil("one that has "+key, func(ctx context.Context) error {
 			got, err := p.Do(ctx, token, "GET", key)
 			if err == nil && got != "v" {
 				err = fmt.Errorf("%s is %v", key, got)
@@ -158,7 +158,7 @@ func TestRestoreFromBeforeAForcedPromotion(t *testing.T) {
 			return err
 		})
 	}
-	b.Until("the primary", func(ctx context.Context) error {
+	b.RetryUntil("the primary", func(ctx context.Context) error {
 		_, err := b.Do(ctx, token, "SET", "newest", "v")
 		return err
 	})
@@ -178,8 +178,8 @@ func TestRestoreFromBeforeAForcedPromotion(t *testing.T) {
 	for id, p := range map[string]*cluster.Process{"a": a, "b": b} {
 		p.Args, p.HTTPAddr, p.TokenDir = []string{"--node-id", id, "--join", rebuilt.ClusterAddr, "--discard-data"}, rebuilt.HTTPAddr, rebuilt.Dir
 		p.Start()
-		p.Until("waiting for the operator", func(ctx context.Context) error {
-			_, nodes, err := rebuilt.GroupOf(ctx)
+		p.RetryUntil("waiting for the operator", func(ctx context.Context) error {
+			_, nodes, err := rebuilt.FirstGroupAndNodes(ctx)
 			if r := nodes[id].Report; err == nil && (r == nil || r.State != "loading" || !strings.Contains(r.Note, "group promote 1 NODE --accept-loss")) {
 				err = fmt.Errorf("it reports %+v", r)
 			}
@@ -187,7 +187,7 @@ func TestRestoreFromBeforeAForcedPromotion(t *testing.T) {
 		})
 	}
 	forcePromotion(rebuilt, "b")
-	b.Until("the primary again", func(ctx context.Context) error {
+	b.RetryUntil("the primary again", func(ctx context.Context) error {
 		_, err := b.Do(ctx, token, "SET", "after", "v")
 		return err
 	})

@@ -18,7 +18,7 @@ import (
 // untilValue waits until a node answers GET with a value.
 func untilValue(p *cluster.Process, token, key, want string) {
 	p.T.Helper()
-	p.Until("having "+key, func(ctx context.Context) error {
+	p.RetryUntil("having "+key, func(ctx context.Context) error {
 		got, err := p.Do(ctx, token, "GET", key)
 		if err == nil && got != want {
 			err = fmt.Errorf("%s is %v", key, got)
@@ -162,7 +162,7 @@ func TestAssignBeginsEmpty(t *testing.T) {
 	untilProblem(c.meta, `namespace_refused \(critical\) namespace acme: .*no group has a complete copy(;|\n|$)`)
 	c.refuses("no group has a complete copy", "ns", "assign", "acme", "--to", "1", "--force")
 	untilOutput(c.meta, "no complete copy", "ns", "assign", "acme", "--to", "1", "--begin-empty")
-	c.source.Until("taking a write", func(ctx context.Context) error {
+	c.source.RetryUntil("taking a write", func(ctx context.Context) error {
 		_, err := c.source.Do(ctx, c.token, "SET", "other", "value")
 		return err
 	})

@@ -49,7 +49,7 @@ func (m *movingTenant) begin(bytesPerSecond uint64) {
 	m.t.Helper()
 	m.owner = 1 - m.owner
 	admin := m.meta.Admin()
-	m.meta.Until("accepting the move", func(ctx context.Context) error { // It waits for the reports of both primaries.
+	m.meta.RetryUntil("accepting the move", func(ctx context.Context) error { // It waits for the reports of both primaries.
 		_, err := admin.MoveNamespace(ctx, "acme", adminapi.MoveNamespace{To: uint32(m.owner + 1), BytesPerSecond: bytesPerSecond})
 		return err
 	})
@@ -58,8 +58,8 @@ func (m *movingTenant) begin(bytesPerSecond uint64) {
 func (m *movingTenant) await(what string, ok func(adminapi.Move) bool) (move adminapi.Move) {
 	m.t.Helper()
 	admin := m.meta.Admin()
-	m.meta.Until(what, func(ctx context.Context) (err error) {
-		if move, err = admin.Move(ctx, "acme"); err == nil && !ok(move) {
+	m.meta.RetryUntil(what, func(ctx context.Context) (err error) {
+		if move, err = admin.MoveStatus(ctx, "acme"); err == nil && !ok(move) {
 			err = fmt.Errorf("the move is %+v", move)
 		}
 		return err
@@ -81,7 +81,7 @@ func (m *movingTenant) verifyStores() {
 	for _, g := range m.groups {
 		for _, n := range g.Nodes {
 			n.Kill()
-			if found := n.Verify().Findings; len(found) > 0 {
+			if found := n.VerifyDataDir().Findings; len(found) > 0 {
 				m.t.Errorf("%+v", found)
 			}
 		}
@@ -216,6 +216,6 @@ func (m *movingTenant) killDuringMove(w *cluster.Writer, step string, killSource
 	victim.Restart()
 	m.awaitDone()
 	m.awaitInSync()
-	before := w.Count()
-	cluster.WaitFor(m.t, func() bool { return w.Count() > before+len(w.Nodes) })
+	before := w.AckedCount()
+	cluster.WaitFor(m.t, func() bool { return w.AckedCount() > before+len(w.Nodes) })
 }

@@ -39,7 +39,7 @@ func TestDropSurvivesFailover(t *testing.T) {
 	move("arrived", "2")
 	move("native", "2")
 	untilDrops := func(p *cluster.Process) {
-		p.Until("dropping both copies", func(context.Context) error {
+		p.RetryUntil("dropping both copies", func(context.Context) error {
 			if n := strings.Count(p.Log(), "dropped a stale copy"); n != len(tokens) {
 				return fmt.Errorf("it has dropped %d", n)
 			}

@@ -191,7 +191,7 @@ func TestBrokenConnectionResumesAMove(t *testing.T) {
 		}
 	}
 	target.Kill()
-	if found := target.Verify().Findings; len(found) > 0 {
+	if found := target.VerifyDataDir().Findings; len(found) > 0 {
 		t.Errorf("the target's store: %+v", found)
 	}
 }

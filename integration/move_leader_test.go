@@ -77,7 +77,7 @@ func TestDrainSurvivesLeaderChange(t *testing.T) {
 // untilSet waits until a node has accepted a SET.
 func untilSet(p *cluster.Process, token, key, value string) {
 	p.T.Helper()
-	p.Until("writing "+key, func(ctx context.Context) error {
+	p.RetryUntil("writing "+key, func(ctx context.Context) error {
 		_, err := p.Do(ctx, token, "SET", key, value)
 		return err
 	})
@@ -87,7 +87,7 @@ func untilSet(p *cluster.Process, token, key, value string) {
 func awaitMoves(meta *cluster.Process, what string, ok func([]adminapi.Move) bool) (moves []adminapi.Move) {
 	meta.T.Helper()
 	admin := meta.Admin()
-	meta.Until(what, func(ctx context.Context) (err error) {
+	meta.RetryUntil(what, func(ctx context.Context) (err error) {
 		if moves, err = admin.Moves(ctx, adminapi.AllMoves()); err == nil && !ok(moves) {
 			err = fmt.Errorf("the moves are %+v", moves)
 		}

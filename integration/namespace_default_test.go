@@ -19,8 +19,8 @@ func TestClosedDefaultNamespace(t *testing.T) {
 	t.Parallel()
 	cluster.TolerateStalls(t)
 	s := cluster.StartServer(t)
-	s.ExtendLease()
-	replica := s.JoinData()
+	s.UseLongLease()
+	replica := s.StartDataNode()
 	replica.WaitReady()
 	ctx := t.Context()
 	open := []*redis.Client{once(s, ""), once(replica, "")}

@@ -17,7 +17,7 @@ func TestUndeleteWithinGracePeriod(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	s := cluster.StartServer(t, "--delete-grace", "1h")
-	d := s.JoinData()
+	d := s.StartDataNode()
 	d.WaitReady()
 	ctx, admin := t.Context(), s.Admin()
 	made, err := admin.CreateNamespace(ctx, adminapi.CreateNamespace{Name: "acme", Token: &adminapi.CreateToken{}}, adminapi.WaitApplied(cluster.ReadyWait))
@@ -41,7 +41,7 @@ func TestUndeleteWithinGracePeriod(t *testing.T) {
 	}
 	s.Kill()
 	s.Restart()
-	s.IDOf(d) // Otherwise commands warn that the node hasn't reported since the restart.
+	s.AwaitNodeID(d) // Otherwise commands warn that the node hasn't reported since the restart.
 	other, err := s.Admin().CreateNamespace(ctx, adminapi.CreateNamespace{Name: "acme", Token: &adminapi.CreateToken{}}, adminapi.WaitApplied(cluster.ReadyWait))
 	if err != nil {
 		t.Fatal(err)
@@ -50,7 +50,7 @@ func TestUndeleteWithinGracePeriod(t *testing.T) {
 
 	s.MustCLI("ns", "undelete", "acme", "--as", "back", "--secret", "a-secret-of-what-is-back", "--wait", "60s")
 	mustDo(s, "a-secret-of-what-is-back", "v", "GET", "k")
-	d.Until("the replica's view", func(ctx context.Context) error {
+	d.RetryUntil("the replica's view", func(ctx context.Context) error {
 		_, err := d.Do(ctx, "a-secret-of-what-is-back", "GET", "k")
 		return err
 	})
@@ -58,7 +58,7 @@ func TestUndeleteWithinGracePeriod(t *testing.T) {
 
 	s.MustCLI("ns", "delete", "back", "--wait", "60s")
 	s.MustCLI("ns", "purge", fmt.Sprint(made.Namespace.ID))
-	s.Until("the purge of every node", func(ctx context.Context) error {
+	s.RetryUntil("the purge of every node", func(ctx context.Context) error {
 		list, err := s.Admin().DeletedNamespaces(ctx)
 		if err == nil && len(list) > 0 {
 			err = fmt.Errorf("%+v", list)

@@ -25,8 +25,8 @@ func TestSettings(t *testing.T) {
 	t.Parallel()
 	cluster.TolerateStalls(t)
 	s := cluster.StartServer(t)
-	s.ExtendLease()
-	replica := s.JoinData()
+	s.UseLongLease()
+	replica := s.StartDataNode()
 	replica.WaitReady()
 	ctx := t.Context()
 	var created adminapi.CreatedNamespace
@@ -50,7 +50,7 @@ func TestSettings(t *testing.T) {
 			t.Errorf("an overwrite at the limit: %v", err)
 		}
 	}
-	s.Until("showing what is used", func(context.Context) error {
+	s.RetryUntil("showing what is used", func(context.Context) error {
 		out := s.MustCLI("ns", "show", "acme")
 		for _, want := range []string{"10 of 10 (soft 5)", "over soft limits", "env"} {
 			if !strings.Contains(out, want) {
@@ -114,7 +114,7 @@ func TestSettings(t *testing.T) {
 		t.Errorf("it came back as %+v", back.Namespace)
 	}
 	s.MustCLI("ns", "delete", "acme-2", "--now")
-	s.Until("purging", func(context.Context) error {
+	s.RetryUntil("purging", func(context.Context) error {
 		if out := s.MustCLI("ns", "list", "--deleted"); strings.Contains(out, "acme-2") {
 			return errors.New(out)
 		}

@@ -37,14 +37,14 @@ func TestLiveNodeKeepsItsID(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	server := cluster.StartServer(t, "--node-id", "alpha")
-	server.ExtendLease()
+	server.UseLongLease()
 	if _, err := server.Do(t.Context(), "", "SET", "precious", "1"); err != nil {
 		t.Fatal(err)
 	}
-	beta := server.JoinData("--node-id", "beta")
-	server.IDOf(beta)
+	beta := server.StartDataNode("--node-id", "beta")
+	server.AwaitNodeID(beta)
 	for _, id := range []string{"alpha", "beta"} {
-		double := server.JoinData("--node-id", id)
+		double := server.StartDataNode("--node-id", id)
 		double.WaitLog("is in use by a live node")
 		wantLoading(double)
 		double.Kill()
@@ -54,7 +54,7 @@ func TestLiveNodeKeepsItsID(t *testing.T) {
 	if _, err := server.Do(t.Context(), "", "SET", "precious", "2"); err != nil {
 		t.Error(err)
 	}
-	group, nodes, err := server.GroupOf(t.Context())
+	group, nodes, err := server.FirstGroupAndNodes(t.Context())
 	if err != nil || group.Primary != "alpha" || nodes["beta"].ClusterAddr != beta.ClusterAddr {
 		t.Errorf("group %+v, nodes %+v, %v", group, nodes, err)
 	}
@@ -85,11 +85,11 @@ func TestCopyOfADataDirectory(t *testing.T) {
 	meta := cluster.NewProcess(t, "meta")
 	meta.Start()
 	meta.WaitReady()
-	node := meta.JoinData("--node-id", "alpha")
+	node := meta.StartDataNode("--node-id", "alpha")
 	node.WaitReady()
 	set := func(on *cluster.Process, value string) {
 		t.Helper()
-		on.Until("taking writes", func(ctx context.Context) error {
+		on.RetryUntil("taking writes", func(ctx context.Context) error {
 			_, err := on.Do(ctx, "", "SET", "precious", value)
 			return err
 		})
@@ -112,7 +112,7 @@ func TestCopyOfADataDirectory(t *testing.T) {
 	set(node, "3")
 	meta.Kill()
 	double.Start()
-	double.Until("showing what it has", func(ctx context.Context) error { _, err := double.Do(ctx, "", "GET", "precious"); return err })
+	double.RetryUntil("showing what it has", func(ctx context.Context) error { _, err := double.Do(ctx, "", "GET", "precious"); return err })
 	if got, err := double.Do(t.Context(), "", "SET", "precious", "another"); err == nil {
 		t.Errorf("the copy took a write: %v", got)
 	}
@@ -177,7 +177,7 @@ func TestLostDataDirectory(t *testing.T) {
 	move(data, away)
 	server.Args = append(server.Args, "--begin-empty")
 	server.Restart()
-	server.Until("taking writes", func(ctx context.Context) error {
+	server.RetryUntil("taking writes", func(ctx context.Context) error {
 		_, err := server.Do(ctx, "", "SET", "precious", "2")
 		return err
 	})
@@ -193,8 +193,8 @@ func TestDiskOfAnotherCluster(t *testing.T) {
 	if _, err := second.Do(t.Context(), "", "SET", "precious", "2"); err != nil {
 		t.Fatal(err)
 	}
-	node := first.JoinData("--node-id", "wanderer")
-	first.IDOf(node)
+	node := first.StartDataNode("--node-id", "wanderer")
+	first.AwaitNodeID(node)
 	node.Stop()
 	first.Stop() // The node would try its old cluster first.
 	args := node.Args
@@ -212,13 +212,13 @@ func TestDiskOfAnotherCluster(t *testing.T) {
 	node.Args, node.JoinToken = args, ""
 	first.Restart()
 	node.Restart() // In its own cluster the node is unchanged.
-	first.IDOf(node)
+	first.AwaitNodeID(node)
 	node.Stop()
 	first.Stop()
 	node.Args = []string{"--node-id", "wanderer", "--join", second.ClusterAddr, "--discard-data"}
 	node.JoinToken = second.Invite(adminapi.CreateInvite{})
 	node.Restart()
-	node.Until("a replica of the other", func(ctx context.Context) error {
+	node.RetryUntil("a replica of the other", func(ctx context.Context) error {
 		if got, err := node.Do(ctx, "", "GET", "precious"); err != nil || fmt.Sprint(got) != "2" {
 			return fmt.Errorf("precious is %v, %w", got, err)
 		}
@@ -232,8 +232,8 @@ func TestReplicaOf(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	server := cluster.StartServer(t, "--node-id", "alpha")
-	server.ExtendLease()
-	replica := server.JoinData("--node-id", "beta")
+	server.UseLongLease()
+	replica := server.StartDataNode("--node-id", "beta")
 	replica.WaitReady()
 	admin := server.AdminToken()
 	split := func(addr string) []any {

@@ -137,7 +137,7 @@ func TestRestoreAnyMoment(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(seed, 2))
 	s := cluster.StartServer(t)
 	acme, other := databases(s, s.CreateNamespace("acme")), databases(s, s.CreateNamespace("other"))
-	s.Until("a first save", func(context.Context) error {
+	s.RetryUntil("a first save", func(context.Context) error {
 		_, _, err := s.CLI("ns", "restore", "other", "--at", "1ms", "--into", "first")
 		return err
 	})
@@ -189,7 +189,7 @@ func TestRestoreAnyMoment(t *testing.T) {
 		t.Error("another tenant's data has changed")
 	}
 	s.Stop()
-	if v := s.Verify(); len(v.Findings) > 0 {
+	if v := s.VerifyDataDir(); len(v.Findings) > 0 {
 		t.Errorf("the rows are damaged: %+v", v)
 	}
 }
@@ -267,7 +267,7 @@ func TestRestoreFromBackups(t *testing.T) {
 	if _, stderr, err := s.CLI("ns", "restore", "acme", "--at", future, "--into", "none"); err == nil || !strings.Contains(stderr, "in the future") {
 		t.Errorf("in the future: %v, %s", err, stderr)
 	}
-	s.Until("the log is archived, and a restore uses it", func(context.Context) error {
+	s.RetryUntil("the log is archived, and a restore uses it", func(context.Context) error {
 		if _, stderr, err := s.CLI("ns", "restore", "acme", "--timeout", "60s", "--at", at, "--yes"); err != nil {
 			return fmt.Errorf("%w: %s", err, stderr)
 		}
@@ -277,7 +277,7 @@ func TestRestoreFromBackups(t *testing.T) {
 		return nil
 	})
 	var dir string
-	s.Until("the metadata is archived up to the point in time too", func(context.Context) error {
+	s.RetryUntil("the metadata is archived up to the point in time too", func(context.Context) error {
 		dir = t.TempDir()
 		out, stderr, err := s.CLI("backup", "fetch", store, dir, "--at", at)
 		if err != nil {
@@ -295,7 +295,7 @@ func TestRestoreFromBackups(t *testing.T) {
 		t.Errorf("the new cluster has %v keys, %v", n, err)
 	}
 	p.Stop()
-	if v := p.Verify(); len(v.Findings) > 0 {
+	if v := p.VerifyDataDir(); len(v.Findings) > 0 {
 		t.Errorf("the new cluster's rows are damaged: %+v", v)
 	}
 }
@@ -332,7 +332,7 @@ func TestStatusShowsRecovery(t *testing.T) {
 	begins := untilOutput(s, `restore window on \S+ +begins (\S+ \S+ UTC)`, "status")[1]
 	wantMetric(s, metrics, `atoll_restore_window_start_timestamp_seconds 1\.\d+e\+09`)
 	// The printed time may be up to a second in the future.
-	s.Until("a restore takes the printed point in time", func(context.Context) error {
+	s.RetryUntil("a restore takes the printed point in time", func(context.Context) error {
 		_, _, err := s.CLI("ns", "restore", "default", "--at", begins, "--into", "copy")
 		return err
 	})

@@ -17,7 +17,7 @@ import (
 
 // probedPrimary waits until a data node answers that it is the primary, and returns it with the others.
 func probedPrimary(nodes []*cluster.Process) (primary *cluster.Process, replicas []*cluster.Process) {
-	nodes[0].Until("having a primary", func(ctx context.Context) error {
+	nodes[0].RetryUntil("having a primary", func(ctx context.Context) error {
 		for i, p := range nodes {
 			if got, _ := p.Probe(ctx, "/readyz/primary"); got == "ok" {
 				primary, replicas = p, slices.Delete(slices.Clone(nodes), i, i+1)
@@ -35,7 +35,7 @@ func TestProbesOfDataNodes(t *testing.T) {
 	d := cluster.Declare(t, "meta", 1, 3)
 	meta := d.Metas[0]
 	d.Up()
-	meta.ExtendLease()
+	meta.UseLongLease()
 	primary, replicas := probedPrimary(d.Data)
 	replicas[0].WaitProbe("/readyz/primary", "not a primary")
 	meta.WaitProbe("/safe-to-stop", "0 of 1 metadata nodes would be left")
@@ -56,7 +56,7 @@ func TestProbesOfDataNodes(t *testing.T) {
 		t.Errorf("a wait out of bounds has status %d", got)
 	}
 
-	meta.Until("draining a replica", func(context.Context) error {
+	meta.RetryUntil("draining a replica", func(context.Context) error {
 		_, _, err := meta.CLI("node", "drain", cluster.FlagValue(replicas[0].Args, "--node-id"))
 		return err
 	})
@@ -97,10 +97,10 @@ func TestShutdownDelay(t *testing.T) {
 	cluster.TolerateStalls(t)
 	d := cluster.Declare(t, "meta", 1, 0)
 	for range 2 {
-		d.AddData("--shutdown-delay", "10m")
+		d.AddDataNode("--shutdown-delay", "10m")
 	}
 	d.Up()
-	d.Metas[0].ExtendLease()
+	d.Metas[0].UseLongLease()
 	token := d.Metas[0].CreateNamespace("acme")
 	primary, replicas := probedPrimary(d.Data)
 	cluster.Must(t, primary.Cmd.Process.Signal(syscall.SIGTERM))

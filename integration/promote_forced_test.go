@@ -34,7 +34,7 @@ func TestPromoteBesideASilentReplica(t *testing.T) {
 	worse.Kill()
 	g.Await("without the third node", func(s adminapi.GroupStatus) bool { return !slices.Contains(s.InSync, g.IDs[2]) })
 	for i := range 72 {
-		primary.Until("writing", func(ctx context.Context) error { _, err := primary.Do(ctx, token, "SET", i, "v"); return err })
+		primary.RetryUntil("writing", func(ctx context.Context) error { _, err := primary.Do(ctx, token, "SET", i, "v"); return err })
 	}
 	primary.Kill()
 	better.Kill()

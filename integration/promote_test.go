@@ -23,12 +23,12 @@ func TestPromoteLosesNothing(t *testing.T) {
 	meta := cluster.NewProcess(t, "meta")
 	meta.Start()
 	meta.WaitReady()
-	a := meta.JoinData()
+	a := meta.StartDataNode()
 	a.WaitReady()
-	meta.ExtendLease()
-	b := meta.JoinData()
+	meta.UseLongLease()
+	b := meta.StartDataNode()
 	b.WaitReady()
-	ids := []string{meta.IDOf(a), meta.IDOf(b)}
+	ids := []string{meta.AwaitNodeID(a), meta.AwaitNodeID(b)}
 	token := meta.CreateNamespace("tenant")
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -41,11 +41,11 @@ func TestPromoteLosesNothing(t *testing.T) {
 	}
 	for round := range 4 {
 		target := ids[(round+1)%2]
-		before := writers[0].Count()
-		cluster.WaitFor(t, func() bool { return writers[0].Count() > before+20 })
+		before := writers[0].AckedCount()
+		cluster.WaitFor(t, func() bool { return writers[0].AckedCount() > before+20 })
 		meta.Promote(target)
-		before = writers[0].Count()
-		cluster.WaitFor(t, func() bool { return writers[0].Count() > before+20 }) // Writes continue.
+		before = writers[0].AckedCount()
+		cluster.WaitFor(t, func() bool { return writers[0].AckedCount() > before+20 }) // Writes continue.
 	}
 	cancel()
 	wg.Wait()
@@ -71,13 +71,13 @@ func TestPromoteWithoutThePrimary(t *testing.T) {
 	meta := cluster.NewProcess(t, "meta")
 	meta.Start()
 	meta.WaitReady()
-	a := meta.JoinData()
+	a := meta.StartDataNode()
 	a.WaitReady()
-	silent := meta.IDOf(a)
+	silent := meta.AwaitNodeID(a)
 	meta.MustCLI("group", "update", "1", "--failover", "off") // before there is a node that could take over
-	b := meta.JoinData()
+	b := meta.StartDataNode()
 	b.WaitReady()
-	target := meta.IDOf(b)
+	target := meta.AwaitNodeID(b)
 	token := meta.CreateNamespace("tenant")
 	ca, cb := a.Redis(token), b.Redis(token)
 	ctx := t.Context()
@@ -111,9 +111,9 @@ func TestLargeValuesAreForwarded(t *testing.T) {
 	t.Parallel()
 	cluster.TolerateStalls(t)
 	server := cluster.StartServer(t)
-	server.ExtendLease()
-	replica := server.JoinData()
-	server.IDOf(replica)
+	server.UseLongLease()
+	replica := server.StartDataNode()
+	server.AwaitNodeID(replica)
 	token := server.CreateNamespace("tenant")
 	c := replica.Redis(token)
 	value := strings.Repeat("v", 20<<20)
@@ -134,7 +134,7 @@ func TestPromoteAfterPrimaryExits(t *testing.T) {
 	g := cluster.StartGroup(t, 3)
 	meta, nodes := g.Meta, g.Nodes
 	const token = "secret-of-the-replicated-namespace"
-	meta.Until("taking replicated writes", func(context.Context) error {
+	meta.RetryUntil("taking replicated writes", func(context.Context) error {
 		_, _, err := meta.CLI("ns", "create", "tenant", "--durability", "replicated", "--secret", token)
 		return err
 	})

@@ -109,7 +109,7 @@ func TestRestoreAcrossGroupsInterrupted(t *testing.T) {
 	source.Kill()
 	source.Restart()
 	await := func(what string, ok func(adminapi.Restore) bool) (last adminapi.Restore) {
-		c.meta.Until(what, func(ctx context.Context) error {
+		c.meta.RetryUntil(what, func(ctx context.Context) error {
 			list, err := admin.GroupRestores(ctx, 2)
 			if err != nil || len(list.Restores) != 1 || !ok(list.Restores[0]) {
 				return fmt.Errorf("the restores are %+v, %v", list, err)
@@ -120,7 +120,7 @@ func TestRestoreAcrossGroupsInterrupted(t *testing.T) {
 		return last
 	}
 	interrupt := func(want string, how func(id string)) {
-		c.meta.Until("beginning the restore", func(ctx context.Context) error {
+		c.meta.RetryUntil("beginning the restore", func(ctx context.Context) error {
 			_, err := admin.RestoreNamespace(ctx, "acme", adminapi.RestoreNamespace{At: &at})
 			return err
 		})
@@ -143,7 +143,7 @@ func (c *recoveryCluster) awaitArchive(group int) {
 	admin := c.meta.Admin()
 	for range 2 { // An upload that ends after the first moment may have begun before it.
 		now := time.Now()
-		c.meta.Until("archiving the log", func(ctx context.Context) error {
+		c.meta.RetryUntil("archiving the log", func(ctx context.Context) error {
 			all, err := admin.Backups(ctx)
 			if err == nil && (len(all.Groups) < group || !all.Groups[group-1].LogAt.After(now)) {
 				err = fmt.Errorf("the groups are %+v", all.Groups)
@@ -159,7 +159,7 @@ func (c *recoveryCluster) removeSecondGroup(namespace string) {
 	cluster.Must(c.T, err)
 	c.succeed("ns", "delete", namespace, "--yes")
 	c.succeed("ns", "purge", fmt.Sprint(n.ID), "--yes")
-	c.meta.Until("removing the node", func(ctx context.Context) error { // It must have been silent for a while.
+	c.meta.RetryUntil("removing the node", func(ctx context.Context) error { // It must have been silent for a while.
 		_, err := c.meta.Admin().RemoveNode(ctx, c.groups[1].IDs[0])
 		return err
 	})

@@ -35,7 +35,7 @@ func TestReplaceData(t *testing.T) {
 	ctx := t.Context()
 	meta := cluster.NewProcess(t, "meta")
 	meta.Restart()
-	primary := meta.JoinData("--node-id", "data-1")
+	primary := meta.StartDataNode("--node-id", "data-1")
 	primary.WaitReady()
 	token := meta.CreateNamespace("acme")
 	_, err := primary.Do(ctx, token, "SET", "k", "v")
@@ -45,15 +45,15 @@ func TestReplaceData(t *testing.T) {
 		t.Errorf("the only copy: %v, %s", err, stderr)
 	}
 	primary.Restart()
-	replica := meta.JoinData("--node-id", "data-2")
+	replica := meta.StartDataNode("--node-id", "data-2")
 	replica.WaitReady()
-	replica.Until("holding the key", func(ctx context.Context) error {
+	replica.RetryUntil("holding the key", func(ctx context.Context) error {
 		_, err := replica.Do(ctx, token, "GET", "k")
 		return err
 	})
 	// Otherwise the replica can't take over when the primary stops.
-	meta.Until("with both in sync", func(ctx context.Context) error {
-		g, _, err := meta.GroupOf(ctx)
+	meta.RetryUntil("with both in sync", func(ctx context.Context) error {
+		g, _, err := meta.FirstGroupAndNodes(ctx)
 		if len(g.InSync) != 2 {
 			err = errors.Join(err, fmt.Errorf("in sync are %v", g.InSync))
 		}
@@ -61,8 +61,8 @@ func TestReplaceData(t *testing.T) {
 	})
 	primary.Stop()
 	// The stopping node doesn't wait indefinitely for the switchover.
-	meta.Until("led by the replica", func(ctx context.Context) error {
-		g, _, err := meta.GroupOf(ctx)
+	meta.RetryUntil("led by the replica", func(ctx context.Context) error {
+		g, _, err := meta.FirstGroupAndNodes(ctx)
 		if g.Primary != "data-2" {
 			err = errors.Join(err, fmt.Errorf("the primary is %s", g.Primary))
 		}
@@ -93,7 +93,7 @@ func TestReplaceData(t *testing.T) {
 
 	replica.Stop()
 	primary.Stop()
-	meta.Until("without live nodes", func(ctx context.Context) error {
+	meta.RetryUntil("without live nodes", func(ctx context.Context) error {
 		list, err := meta.Admin().Nodes(ctx)
 		if err == nil && slices.ContainsFunc(list.Nodes, func(n adminapi.Node) bool { return n.Live }) {
 			err = errors.New("one is live")
@@ -118,12 +118,12 @@ func TestReplaceDataOfAServer(t *testing.T) {
 		t.Errorf("the only copy: %v, %s", err, stderr)
 	}
 	server.Restart()
-	replica := server.JoinData("--node-id", "second")
+	replica := server.StartDataNode("--node-id", "second")
 	replica.WaitReady()
 	token := server.CreateNamespace("acme")
 	_, err := server.Do(t.Context(), token, "SET", "k", "v")
 	cluster.Must(t, err)
-	replica.Until("holding the key", func(ctx context.Context) error {
+	replica.RetryUntil("holding the key", func(ctx context.Context) error {
 		_, err := replica.Do(ctx, token, "GET", "k")
 		return err
 	})
@@ -132,7 +132,7 @@ func TestReplaceDataOfAServer(t *testing.T) {
 		t.Fatalf("%v, %s", err, stderr)
 	}
 	server.Start()
-	server.Until("led by another", func(context.Context) error {
+	server.RetryUntil("led by another", func(context.Context) error {
 		_, stderr, err := server.CLI("group", "promote", "second", "--accept-loss")
 		// The replica may have taken over when the server stopped.
 		if err != nil && !strings.Contains(stderr, "is the primary already") {

@@ -17,7 +17,7 @@ func TestOnlyOneNodeMayStop(t *testing.T) {
 	cluster.TolerateStalls(t)
 	d := cluster.Declare(t, "meta", 3, 3)
 	d.Up()
-	d.Metas[0].ExtendLease()
+	d.Metas[0].UseLongLease()
 	for _, kind := range []struct {
 		nodes   []*cluster.Process
 		refusal string
@@ -67,7 +67,7 @@ func TestReserveStopCommand(t *testing.T) {
 	d := cluster.Declare(t, "server", 3, 0)
 	d.Up()
 	first, second := d.Metas[0], d.Metas[1]
-	first.ExtendLease()
+	first.UseLongLease()
 	first.WaitProbe("/safe-to-stop", "ok")
 	if out := first.MustCLI("node", "reserve-stop", "--probe-addr", cluster.FlagValue(first.Args, "--probe-addr")); !strings.Contains(out, "reserved for 30s") {
 		t.Errorf("the command prints %q", out)

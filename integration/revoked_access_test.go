@@ -54,9 +54,9 @@ func TestP3RevokedDuringARequest(t *testing.T) {
 // pauseAndRemove removes a data node while its process is paused, which is how the cluster sees a cut-off node.
 func pauseAndRemove(t *testing.T, admin, node *cluster.Process) (id string) {
 	t.Helper()
-	id = admin.IDOf(node)
+	id = admin.AwaitNodeID(node)
 	cluster.Must(t, node.Cmd.Process.Signal(syscall.SIGSTOP))
-	admin.Until("removing the node", func(ctx context.Context) error {
+	admin.RetryUntil("removing the node", func(ctx context.Context) error {
 		_, err := admin.Admin().RemoveNode(ctx, id)
 		return err
 	})
@@ -68,7 +68,7 @@ func TestP3RemovedNodeStops(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	server := cluster.StartServer(t)
-	replica := server.JoinData()
+	replica := server.StartDataNode()
 	replica.WaitReady()
 	secret := server.CreateNamespace("acme")
 	id := pauseAndRemove(t, server, replica)
@@ -104,7 +104,7 @@ func TestP3LockedOutNodeStops(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	server := cluster.StartServer(t)
-	replica := server.JoinData()
+	replica := server.StartDataNode()
 	replica.WaitReady()
 	id := pauseAndRemove(t, server, replica)
 	replica.Kill()
@@ -167,7 +167,7 @@ func TestRestoredAuthorityIsNoLockout(t *testing.T) {
 		t.Fatalf("meta restore: %v: %s", err, stderr)
 	}
 	restored.Start()
-	restored.Until("calling the data node", func(ctx context.Context) error {
+	restored.RetryUntil("calling the data node", func(ctx context.Context) error {
 		if _, err := restored.Admin().LostWrites(ctx, g.IDs[0], "", "", 1); !strings.Contains(fmt.Sprint(err), "has replaced") {
 			return fmt.Errorf("the data node doesn't refuse the old authority: %w", err)
 		}
@@ -180,7 +180,7 @@ func TestRestoredAuthorityIsNoLockout(t *testing.T) {
 // replaceAuthority replaces the cluster's certificate authority.
 func replaceAuthority(admin *cluster.Process) {
 	for _, step := range []string{"renew", "finish"} {
-		admin.Until("tls "+step, func(context.Context) error {
+		admin.RetryUntil("tls "+step, func(context.Context) error {
 			_, _, err := admin.CLI("tls", step)
 			return err
 		})

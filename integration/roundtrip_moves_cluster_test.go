@@ -50,7 +50,7 @@ func scheduledSaves(node *cluster.Process) int {
 }
 
 func awaitScheduledSaves(node *cluster.Process, count int) {
-	node.Until("making a scheduled save", func(context.Context) error {
+	node.RetryUntil("making a scheduled save", func(context.Context) error {
 		if has := scheduledSaves(node); has < count {
 			return fmt.Errorf("it has %d of %d", has, count)
 		}
@@ -75,7 +75,7 @@ func (c *recoveryCluster) client(namespace string) *redis.Client {
 	c.Helper()
 	primary := c.owner(namespace).Primary()
 	client := primary.Redis(c.tokens[namespace], func(o *redis.Options) { o.Protocol = 2 })
-	primary.Until("serving "+namespace, func(ctx context.Context) error { return client.Del(ctx, "no such key").Err() })
+	primary.RetryUntil("serving "+namespace, func(ctx context.Context) error { return client.Del(ctx, "no such key").Err() })
 	return client
 }
 
@@ -98,7 +98,7 @@ func (c *recoveryCluster) loseWrites(write func(*redis.Client)) (node string) {
 	write(client)
 	primary.Kill()
 	replica.Start()
-	c.meta.Until("led by the replica", func(ctx context.Context) error {
+	c.meta.RetryUntil("led by the replica", func(ctx context.Context) error {
 		if s, err := c.meta.Admin().Group(ctx, g.ID); err != nil || s.Primary == successor {
 			return err
 		}
@@ -121,7 +121,7 @@ func (c *recoveryCluster) awaitReplica(primary *redis.Client, replica *cluster.P
 	defer conn.Close()
 	cluster.Must(c.T, errors.Join(conn.Select(c.Context(), 1).Err(), conn.Set(c.Context(), "marker", marker, 0).Err(), conn.Select(c.Context(), 0).Err()))
 	reader := replica.Redis(c.tokens["acme"], inDatabase(1))
-	replica.Until("following", func(ctx context.Context) error {
+	replica.RetryUntil("following", func(ctx context.Context) error {
 		got, err := reader.Get(ctx, "marker").Result()
 		if err == nil && got != marker {
 			err = fmt.Errorf("the marker is %q", got)

@@ -100,7 +100,7 @@ func (h *moveHistory) play(steps int) {
 	for _, g := range h.groups {
 		for _, node := range g.Nodes {
 			node.Kill()
-			if found := node.Verify().Findings; len(found) > 0 {
+			if found := node.VerifyDataDir().Findings; len(found) > 0 {
 				h.Errorf("a store of group %d: %+v", g.ID, found)
 			}
 		}

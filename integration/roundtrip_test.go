@@ -206,7 +206,7 @@ func (r *trip) finish(run *importRun, flags ...string) {
 // second command. Only that command's output counts, because an operator may no longer have the first one's.
 func (r *trip) follow(run *importRun, source clients, write func()) {
 	await := func(key string) {
-		r.server.Until(key, func(ctx context.Context) error {
+		r.server.RetryUntil(key, func(ctx context.Context) error {
 			_, err := r.server.Do(ctx, r.tenants[1].token, "GET", key)
 			return err
 		})
@@ -343,9 +343,9 @@ func (r *trip) throughCopies() {
 	source := r.createNamespaces()
 	r.writeBefore(source)
 	b.backUp()
-	replica := r.server.JoinData()
+	replica := r.server.StartDataNode()
 	await := func(key string) {
-		replica.Until(key, func(ctx context.Context) error {
+		replica.RetryUntil(key, func(ctx context.Context) error {
 			_, err := replica.Do(ctx, r.tenants[1].token, "GET", key)
 			return err
 		})

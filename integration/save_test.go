@@ -27,7 +27,7 @@ func TestSave(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	s := cluster.StartServer(t, "--delete-grace", "1h")
-	d := s.JoinData()
+	d := s.StartDataNode()
 	d.WaitReady()
 	ctx := t.Context()
 	acme, graced, gone := s.CreateNamespace("acme"), s.CreateNamespace("graced"), s.CreateNamespace("gone")
@@ -41,7 +41,7 @@ func TestSave(t *testing.T) {
 	s.MustCLI("ns", "update", "acme", "--label", "env=prod", "--wait", "60s")
 	s.MustCLI("token", "revoke", "acme", revoked.Token.ID, "--wait", "60s")
 	s.MustCLI("ns", "delete", "graced", "--wait", "60s")
-	d.Until("holding the key", func(ctx context.Context) error {
+	d.RetryUntil("holding the key", func(ctx context.Context) error {
 		_, err := d.Do(ctx, gone, "GET", "k")
 		return err
 	})
@@ -63,7 +63,7 @@ func TestSave(t *testing.T) {
 			written.Store(i + 1)
 		}
 	})
-	s.Until("writing", func(context.Context) error {
+	s.RetryUntil("writing", func(context.Context) error {
 		if written.Load() < 500 {
 			return errors.New("not yet")
 		}
@@ -132,9 +132,9 @@ func TestSave(t *testing.T) {
 	}
 	p.MustCLI("audit", "verify")
 
-	r := p.JoinData()
+	r := p.StartDataNode()
 	r.WaitReady()
-	r.Until("the full sync", func(context.Context) error {
+	r.RetryUntil("the full sync", func(context.Context) error {
 		got, err := r.Do(ctx, acme, "DBSIZE")
 		if err == nil && got != n {
 			err = fmt.Errorf("%v keys", got)

@@ -79,7 +79,7 @@ func TestKilledServer(t *testing.T) {
 			}
 		})
 	}
-	s.Until("written to", func(context.Context) error {
+	s.RetryUntil("written to", func(context.Context) error {
 		if n := acknowledged[0].Load(); n < 500 {
 			return fmt.Errorf("%d writes", n)
 		}

@@ -35,7 +35,7 @@ func untilHealthy(p *cluster.Process) {
 func createReplicated(p *cluster.Process, name string) string {
 	p.T.Helper()
 	secret := "secret-of-the-namespace-" + name
-	p.Until("taking replicated namespaces", func(context.Context) error {
+	p.RetryUntil("taking replicated namespaces", func(context.Context) error {
 		_, _, err := p.CLI("ns", "create", name, "--durability", "replicated", "--secret", secret, "--idempotency-key", "the-creation-of-"+name)
 		return err
 	})
@@ -49,11 +49,11 @@ func TestStatusOfRefusedWrites(t *testing.T) {
 	metrics := porttest.Addr(t)
 	s := cluster.StartServer(t, "--node-id", "one", "--metrics-addr", metrics)
 	s.DisableFailover()
-	replica := s.JoinData("--node-id", "two")
+	replica := s.StartDataNode("--node-id", "two")
 	orders, cache := createReplicated(s, "orders"), s.CreateNamespace("cache")
 	untilOutput(s, `two +replica +serving +yes`, "group", "status")
 	replica.Kill()
-	s.Until("refusing replicated writes", func(ctx context.Context) error {
+	s.RetryUntil("refusing replicated writes", func(ctx context.Context) error {
 		if _, err := s.Do(ctx, orders, "WRITABLE"); !strings.HasPrefix(fmtError(err), "NOREPLICAS") {
 			return errors.New(fmtError(err))
 		}
@@ -110,7 +110,7 @@ func TestStatusOfMetadataNodes(t *testing.T) {
 		untilProblem(p, `metadata_node_down \(warning\) metadata node meta-3`)
 	}
 	others[0].Kill()
-	s.Until("without a leader", func(context.Context) error {
+	s.RetryUntil("without a leader", func(context.Context) error {
 		out, stderr, err := s.CLI("status")
 		if err == nil || !strings.HasPrefix(out, "CRITICAL: 1 problem\n- no_metadata_leader") {
 			return fmt.Errorf("%v: %s%s", err, out, stderr)
@@ -127,7 +127,7 @@ func TestStatusOfTenants(t *testing.T) {
 	s.MustCLI("ns", "update", "full", "--limit", "keys=2")
 	s.MustCLI("ns", "update", "large", "--limit", "bytes=1KiB")
 	untilHealthy(s)
-	s.Until("importing", func(ctx context.Context) error {
+	s.RetryUntil("importing", func(ctx context.Context) error {
 		_, err := s.Do(ctx, moved, "IMPORT", "BEGIN", "source", "", "1", "HOLD")
 		return err
 	})
@@ -156,7 +156,7 @@ func TestStatusOfBackups(t *testing.T) {
 	s.MustCLI("backup", "schedule", "--to", place, "--keep", "1")
 	run := func() {
 		t.Helper()
-		s.Until("making a backup", func(context.Context) error { _, _, err := s.CLI("backup", "run"); return err })
+		s.RetryUntil("making a backup", func(context.Context) error { _, _, err := s.CLI("backup", "run"); return err })
 	}
 	run()
 	untilHealthy(s)
@@ -192,7 +192,7 @@ func TestStatusOfDisks(t *testing.T) {
 		cluster.Must(t, c.Set(t.Context(), "k", strings.Repeat("v", 1<<16), 0).Err())
 	}
 	row := regexp.MustCompile(`DISK +DATA +LOG +SAVES +LOST WRITES +OTHER +FREE +CAPACITY\none +(\d+) +(\d+) +\d+ +0 +\d+ +[1-9]\d* +[1-9]\d*\n`)
-	s.Until("showing the log as the largest part", func(context.Context) error {
+	s.RetryUntil("showing the log as the largest part", func(context.Context) error {
 		out, _, err := s.CLI("status")
 		if m := row.FindStringSubmatch(out); m != nil {
 			data, _ := strconv.Atoi(m[1])

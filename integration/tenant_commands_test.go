@@ -132,7 +132,7 @@ func runWithRoles(b *browsed, p *cluster.Process) {
 	for _, line := range []string{"DEL k", "FLUSHALL", "PUBLISH c m", "SLOWLOG RESET", `EVAL "return redis.call('DEL', 'k')" 0`} {
 		reader.expect(line, "error")
 	}
-	_, err := reader.api.DeleteKeys(b.Context(), b.name, adminapi.DeleteKeys{Prefix: "k"})
+	_, err := reader.api.DeleteKeysPage(b.Context(), b.name, adminapi.DeleteKeys{Prefix: "k"})
 	wantProblem(b.T, err, adminapi.CodeForbidden, "")
 	b.do("GET", "k")
 	list, err := reader.api.Commands(b.Context(), b.name)
@@ -154,7 +154,7 @@ func runWithRoles(b *browsed, p *cluster.Process) {
 func runWithLimits(b *browsed, _ *cluster.Process) {
 	b.fill("k", 3)
 	remove := func() error {
-		_, err := b.api.DeleteKeys(b.Context(), b.name, adminapi.DeleteKeys{Prefix: "k"})
+		_, err := b.api.DeleteKeysPage(b.Context(), b.name, adminapi.DeleteKeys{Prefix: "k"})
 		return err
 	}
 	b.update(adminapi.UpdateNamespace{Limits: map[string]*adminapi.SetLimit{"keys": {Hard: 3}}})
@@ -249,7 +249,7 @@ func TestBrowseAcrossGroups(t *testing.T) {
 	}
 
 	owner := groups[1].Primary()
-	id := meta.IDOf(owner)
+	id := meta.AwaitNodeID(owner)
 	interrupted := make(chan error)
 	go func() {
 		_, err := b.api.RunCommand(t.Context(), b.name, adminapi.RunCommand{Command: `EVAL "redis.log(redis.LOG_WARNING, 'has-begun') while true do end" 0`})
@@ -260,6 +260,6 @@ func TestBrowseAcrossGroups(t *testing.T) {
 	wantProblem(t, <-interrupted, adminapi.CodeIndeterminate, "may or may not")
 	_, err = b.api.Keys(t.Context(), b.name, adminapi.KeyQuery{})
 	wantProblem(t, err, adminapi.CodeUnavailable, fmt.Sprintf("data node %q is down", id))
-	_, err = tenant.api.DeleteKeys(t.Context(), b.name, adminapi.DeleteKeys{Prefix: "k"})
+	_, err = tenant.api.DeleteKeysPage(t.Context(), b.name, adminapi.DeleteKeys{Prefix: "k"})
 	wantProblem(t, err, adminapi.CodeUnavailable, "the namespace's data node is down or not answering, so the request was not executed")
 }

@@ -261,7 +261,7 @@ func browseHostile(b *browsed) {
 		b.Errorf("the keys are %q", got)
 	}
 	for _, prefix := range []string{"a*", "a?", "a[", "\xff", `\x41`} {
-		step, err := b.api.DeleteKeys(b.Context(), b.name, adminapi.DeleteKeys{Prefix: adminapi.Escape(prefix)})
+		step, err := b.api.DeleteKeysPage(b.Context(), b.name, adminapi.DeleteKeys{Prefix: adminapi.Escape(prefix)})
 		if err != nil || step != (adminapi.KeyCount{Count: 1}) {
 			b.Errorf("deleting %q: %+v, %v", prefix, step, err)
 		}
@@ -292,9 +292,9 @@ func browseBounds(b *browsed) {
 	if keys, pages := b.keys(adminapi.KeyQuery{Type: "set", Prefix: "z"}); len(keys) != 1 || pages != 1 {
 		b.Errorf("with a prefix, found %d sets in %d pages", len(keys), pages)
 	}
-	first, err := b.api.CountKeys(b.Context(), b.name, adminapi.KeyQuery{Prefix: "a:"})
+	first, err := b.api.CountKeysPage(b.Context(), b.name, adminapi.KeyQuery{Prefix: "a:"})
 	cluster.Must(b.T, err)
-	second, err := b.api.CountKeys(b.Context(), b.name, adminapi.KeyQuery{Prefix: "a:", After: first.Next})
+	second, err := b.api.CountKeysPage(b.Context(), b.name, adminapi.KeyQuery{Prefix: "a:", After: first.Next})
 	if err != nil || first.Count != 50_000 || second != (adminapi.KeyCount{Count: 10_000}) {
 		b.Errorf("counted %+v and %+v: %v", first, second, err)
 	}
@@ -305,7 +305,7 @@ func browseBounds(b *browsed) {
 	}
 	var steps []uint64
 	for in := (adminapi.DeleteKeys{Prefix: "b:"}); steps == nil || in.After != ""; {
-		step, err := b.api.DeleteKeys(b.Context(), b.name, in)
+		step, err := b.api.DeleteKeysPage(b.Context(), b.name, in)
 		cluster.Must(b.T, err)
 		steps, in.After = append(steps, step.Count), step.Next
 	}

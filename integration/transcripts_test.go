@@ -29,10 +29,10 @@ func TestTranscriptsOnAReplica(t *testing.T) {
 	t.Parallel()
 	cluster.TolerateStalls(t)
 	s := cluster.StartServer(t)
-	s.ExtendLease()
-	replica := s.JoinData()
+	s.UseLongLease()
+	replica := s.StartDataNode()
 	replica.WaitReady()
-	s.IDOf(replica)
+	s.AwaitNodeID(replica)
 	transcripts(t, s, replica)
 }
 
@@ -90,7 +90,7 @@ func allTranscripts(t *testing.T, open func(*testing.T) compare.Conn) {
 func TestTranscriptsThroughAnotherGroup(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
-	allTranscripts(t, movetest.Start(t).HandedOff)
+	allTranscripts(t, movetest.Start(t).DialViaNonOwner)
 }
 
 var moveOneIn = flag.Int("transcripts.move-one-in", 20, "TestTranscriptsWithMoves moves the namespace before one in this many commands")
@@ -99,5 +99,5 @@ func TestTranscriptsWithMoves(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	c, seed := movetest.Start(t), seedtest.Seed(t)
-	allTranscripts(t, func(t *testing.T) compare.Conn { return c.Moving(t, seed, *moveOneIn) })
+	allTranscripts(t, func(t *testing.T) compare.Conn { return c.DialMovingNamespace(t, seed, *moveOneIn) })
 }

@@ -79,7 +79,7 @@ func TestUnacknowledgedWrites(t *testing.T) {
 			}
 			awaitProblems(g.Meta, `^$`)
 			untilOutput(g.Meta, "never acknowledged", "status")
-			replica.Until("taking writes", func(ctx context.Context) error { _, err := replica.Do(ctx, orders, "SET", "k", "later"); return err })
+			replica.RetryUntil("taking writes", func(ctx context.Context) error { _, err := replica.Do(ctx, orders, "SET", "k", "later"); return err })
 			if _, stderr, err := g.Meta.CLI("lost", "restore", g.IDs[0]); err != nil || !strings.Contains(stderr, "0 keys were restored, and 1 were left") {
 				t.Errorf("lost restore ends with %v, and says %q", err, stderr)
 			}

@@ -22,13 +22,13 @@ func TestHistoryFollowsANamespace(t *testing.T) {
 	use := func(p *cluster.Process) {
 		t.Helper()
 		client := p.Redis(token)
-		p.Until("writing", func(ctx context.Context) error { return client.MSet(ctx, "a", 1, "b", 2).Err() })
+		p.RetryUntil("writing", func(ctx context.Context) error { return client.MSet(ctx, "a", 1, "b", 2).Err() })
 		cluster.Must(t, client.MGet(t.Context(), "a", "b", "a", "missing").Err())
 		if client.Set(t.Context(), "c", 3, 0).Err() == nil {
 			t.Fatal("a third key was accepted")
 		}
 		want.Hits, want.Misses, want.Limited, want.Keys = want.Hits+3, want.Misses+1, want.Limited+1, 2
-		meta.Until("the history having the commands", func(ctx context.Context) error {
+		meta.RetryUntil("the history having the commands", func(ctx context.Context) error {
 			h, err := admin.UsageHistory(ctx, "acme")
 			var got adminapi.HistoryPoint
 			timed := false
@@ -52,8 +52,8 @@ func TestHistoryFollowsANamespace(t *testing.T) {
 	use(g.Nodes[primary])
 	_, err := admin.MoveNamespace(t.Context(), "acme", adminapi.MoveNamespace{To: groups[1].ID, Force: true})
 	cluster.Must(t, err)
-	meta.Until("the move", func(ctx context.Context) error {
-		move, err := admin.Move(ctx, "acme")
+	meta.RetryUntil("the move", func(ctx context.Context) error {
+		move, err := admin.MoveStatus(ctx, "acme")
 		if err == nil && move.State != adminapi.MoveDone {
 			err = fmt.Errorf("the move is %s", move.State)
 		}

@@ -92,7 +92,7 @@ func TestDebugVerify(t *testing.T) {
 	}
 	server.Kill()
 	before := files(t, server.Dir)
-	v := server.Verify()
+	v := server.VerifyDataDir()
 	if len(v.Findings) > 0 || v.Data.Rows < 400 || v.Data.Entries < 400 || v.Data.Namespaces != 2 || v.Metadata.Entries == 0 {
 		t.Errorf("of a killed process: %+v", v)
 	}
@@ -109,7 +109,7 @@ func TestDebugVerify(t *testing.T) {
 	server.Restart()
 	server.Stop() // flushes, so that the rows are in sstables
 	harmed := corruptRow(server)
-	v = server.Verify()
+	v = server.VerifyDataDir()
 	if len(v.Findings) == 0 {
 		t.Fatal("nothing is found")
 	}
@@ -162,10 +162,10 @@ func TestVerifyReplica(t *testing.T) {
 		}
 	}
 	write(0, 200)
-	replica := server.JoinData("--node-id", "second")
+	replica := server.StartDataNode("--node-id", "second")
 	replica.WaitReady()
 	write(200, 400)
-	replica.Until("showing the last field", func(ctx context.Context) error {
+	replica.RetryUntil("showing the last field", func(ctx context.Context) error {
 		got, err := replica.Do(ctx, token, "HGET", "h", "field:399")
 		if err == nil && got != "399" {
 			err = fmt.Errorf("it is %v", got)
@@ -173,7 +173,7 @@ func TestVerifyReplica(t *testing.T) {
 		return err
 	})
 	replica.Kill()
-	if v := replica.Verify(); len(v.Findings) > 0 || v.Data.Rows == 0 {
+	if v := replica.VerifyDataDir(); len(v.Findings) > 0 || v.Data.Rows == 0 {
 		t.Errorf("%+v", v)
 	}
 }

@@ -31,10 +31,10 @@ func TestVolumeRolledBack(t *testing.T) {
 	meta := cluster.NewProcess(t, "meta")
 	meta.Start()
 	meta.WaitReady()
-	a := meta.JoinData("--node-id", "a")
+	a := meta.StartDataNode("--node-id", "a")
 	a.WaitReady()
 	meta.DisableFailover()
-	b := meta.JoinData("--node-id", "b")
+	b := meta.StartDataNode("--node-id", "b")
 	b.WaitReady()
 	fill(a, "common")
 	a.Stop()
@@ -44,7 +44,7 @@ func TestVolumeRolledBack(t *testing.T) {
 	}
 	a.Restart()
 	fill(a, "lost")
-	b.Until("level", func(ctx context.Context) error { _, err := b.Do(ctx, "", "GET", "lost49"); return err })
+	b.RetryUntil("level", func(ctx context.Context) error { _, err := b.Do(ctx, "", "GET", "lost49"); return err })
 	b.Stop()
 	a.Stop()
 	entries, err := os.ReadDir(data)
@@ -57,7 +57,7 @@ func TestVolumeRolledBack(t *testing.T) {
 	a.Restart()
 	fill(a, "new")
 	b.Start()
-	b.Until("what the primary is", func(ctx context.Context) error { _, err := b.Do(ctx, "", "GET", "new49"); return err })
+	b.RetryUntil("what the primary is", func(ctx context.Context) error { _, err := b.Do(ctx, "", "GET", "new49"); return err })
 	if got, err := b.Do(t.Context(), "", "EXISTS", "lost0", "common0", "new0"); err != nil || got != int64(2) {
 		t.Errorf("the replica has %v of the keys, %v", got, err)
 	}

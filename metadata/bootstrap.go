@@ -34,9 +34,9 @@ func (n *Node) ClusterID() string { return n.consensus.ClusterID() }
 // Bootstrap starts a new cluster with this node as its first voter. Call it before Config.Enrolled is closed.
 func (n *Node) Bootstrap() error { return n.consensus.Bootstrap() }
 
-// checkExpectedNodes returns an error while a new cluster has fewer metadata nodes than Config.Expect. Until then it must admit
+// checkExpectedVotersJoined returns an error while a new cluster has fewer metadata nodes than Config.Expect. Until then it must admit
 // no data node: if the founder lost its disk, all metadata nodes would be empty, and would found another cluster.
-func (n *Node) checkExpectedNodes() error {
+func (n *Node) checkExpectedVotersJoined() error {
 	if n.config.Expect == 0 {
 		return nil
 	}
@@ -77,7 +77,7 @@ func (n *Node) Invite(ctx context.Context, r *atollpb.BootstrapRequest) (token m
 		return token, errors.New("cluster-secret admits nodes only after all nodes are upgraded: until then, start this node without it, and with a join token")
 	}
 	if !slices.Contains(r.GetRoles(), mtls.Meta) {
-		if err := n.checkExpectedNodes(); err != nil {
+		if err := n.checkExpectedVotersJoined(); err != nil {
 			return token, err
 		}
 	}

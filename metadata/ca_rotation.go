@@ -25,9 +25,9 @@ func signer(record *atollpb.CertificateAuthority) (*mtls.Authority, error) {
 		return nil, err
 	}
 	if signs == record {
-		return a, a.SetRotation(record.Endorsement)
+		return a, a.SetRotationCerts(record.Endorsement)
 	}
-	return a, a.SetRotation(signs.Endorsement, record.Cert)
+	return a, a.SetRotationCerts(signs.Endorsement, record.Cert)
 }
 
 // currentAuthority returns the certificate authority (CA) that signs new certificates, and the state that it was read
@@ -76,9 +76,9 @@ func unproven(state *raftfsm.State, p mtls.Peer) bool {
 	return k != nil && bytes.Equal(k.KeySha256, p.KeySHA256[:]) && !bytes.Equal(k.AuthoritySha256, p.Authority[:])
 }
 
-// recordNewCertificate records in the metadata that a node uses a certificate from the newest certificate authority, unless that is
+// recordNodeUsesNewCA records in the metadata that a node uses a certificate from the newest certificate authority, unless that is
 // already recorded.
-func (n *Node) recordNewCertificate(ctx context.Context, p mtls.Peer) error {
+func (n *Node) recordNodeUsesNewCA(ctx context.Context, p mtls.Peer) error {
 	if !unproven(n.consensus.State(), p) {
 		return nil
 	}
@@ -91,7 +91,7 @@ func (n *Node) recordNewCertificate(ctx context.Context, p mtls.Peer) error {
 }
 
 // ObservePeerCertificate is called by mtls.Access for each RPC from another node. If that node uses a certificate from the newest
-// certificate authority and the metadata doesn't say so yet, ObservePeerCertificate queues the node for recordQueuedCertificates.
+// certificate authority and the metadata doesn't say so yet, ObservePeerCertificate queues the node for runCertificateRecorder.
 func (n *Node) ObservePeerCertificate(p mtls.Peer) {
 	if unproven(n.consensus.State(), p) {
 		n.proofs.add(p)
@@ -128,9 +128,9 @@ func (p *proofs) drain() []mtls.Peer {
 	return all
 }
 
-// recordQueuedCertificates records in the metadata that the queued nodes use a certificate from the newest certificate authority.
+// runCertificateRecorder records in the metadata that the queued nodes use a certificate from the newest certificate authority.
 // It runs until the context ends. A failed proposal is not retried, because the node's next RPC queues the node again.
-func (n *Node) recordQueuedCertificates(ctx context.Context) {
+func (n *Node) runCertificateRecorder(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
@@ -138,7 +138,7 @@ func (n *Node) recordQueuedCertificates(ctx context.Context) {
 		case <-n.proofs.wake:
 		}
 		for _, p := range n.proofs.drain() {
-			if err := n.recordNewCertificate(ctx, p); err != nil && ctx.Err() == nil {
+			if err := n.recordNodeUsesNewCA(ctx, p); err != nil && ctx.Err() == nil {
 				n.config.Log.Debug("can't record a renewed certificate yet", "node_id", p.NodeID, "err", err)
 			}
 		}

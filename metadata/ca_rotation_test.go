@@ -202,7 +202,7 @@ func TestRemovedMetadataNodeIsOut(t *testing.T) {
 		t.Fatalf("the certificate of %s is worth nothing already: %v", own.NodeID, err)
 	}
 	defer conn.Close()
-	shown, err := admin.Authority(t.Context())
+	shown, err := admin.CertificateAuthority(t.Context())
 	if err != nil || !slices.ContainsFunc(shown.Nodes, func(n adminapi.AuthorityNode) bool { return n.ID == "m3" && n.Removed }) {
 		t.Errorf("it is not shown: %+v, %v", shown, err)
 	}
@@ -232,7 +232,7 @@ func TestRemovedMetadataNodeIsOut(t *testing.T) {
 		}
 		p.handshake(a, own.Name, time.Now())
 	}
-	shown, err = admin.Authority(t.Context())
+	shown, err = admin.CertificateAuthority(t.Context())
 	if err != nil || slices.ContainsFunc(shown.Nodes, func(n adminapi.AuthorityNode) bool { return n.ID == "m3" }) || len(shown.Unrenewed) != 0 {
 		t.Errorf("it is shown: %+v, %v", shown, err)
 	}
@@ -261,7 +261,7 @@ func TestOwnRenewalNeverGoesBack(t *testing.T) {
 	old, next, other := made(), made(), made()
 	endorsement, err := old.Endorse(next.CA, "c1", now)
 	if err == nil {
-		err = next.SetRotation(endorsement, old.CA.Raw)
+		err = next.SetRotationCerts(endorsement, old.CA.Raw)
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -37,15 +37,15 @@ func TestConsoleSessionWorksOnEveryNode(t *testing.T) {
 	b := ps[0].signIn()
 	// Behind a load balancer, a form and its repetition may each reach another node.
 	action, values := b.Get("/new-namespace").Form("name", "acme")
-	first := b.At(ps[1].consoleURL()).Post(action, values).Want(http.StatusOK, "Namespace created")
+	first := b.WithBaseURL(ps[1].consoleURL()).Post(action, values).Want(http.StatusOK, "Namespace created")
 	secret := webtest.Text(first.ByID("secret"))
-	b.At(ps[2].consoleURL()).Post(action, values).Want(http.StatusOK, secret)
+	b.WithBaseURL(ps[2].consoleURL()).Post(action, values).Want(http.StatusOK, secret)
 
 	tenant := webtest.NewClient(t, ps[2].consoleURL())
 	tenant.Get("/sign-in").Submit("token", secret).Follow().WantRedirect("/namespaces/acme")
 	b.Get("/namespaces/acme/delete").Submit("confirm", "acme").WantRedirect("/namespaces")
 	for _, p := range ps {
-		tenant.At(p.consoleURL()).Get("/").WantRedirect("/sign-in")
+		tenant.WithBaseURL(p.consoleURL()).Get("/").WantRedirect("/sign-in")
 	}
 }
 

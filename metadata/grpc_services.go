@@ -129,7 +129,7 @@ func (s *metadataService) Join(ctx context.Context, r *atollpb.JoinRequest) (*at
 			return nil, status.Error(codes.Unavailable, "the cluster is not initialised")
 		}
 	}
-	if err := s.node.checkExpectedNodes(); err != nil {
+	if err := s.node.checkExpectedVotersJoined(); err != nil {
 		return nil, status.Error(codes.Unavailable, err.Error())
 	}
 	if err := s.node.authorizeRegistration(ctx); err != nil {
@@ -167,8 +167,8 @@ func (s *metadataService) registerNode(ctx context.Context, r *atollpb.JoinReque
 	return raft.Propose(ctx, &raftfsm.RegisterNode{
 		NodeID: r.NodeId, Incarnation: r.Incarnation, RESPAddr: r.RespAddr, ClusterAddr: r.ClusterAddr, Version: r.Version,
 		DataHistoryID: r.DataHistoryId, HasData: r.HasData, NewHistoryID: newID(), BeginEmpty: r.BeginEmpty,
-		DataEpoch: r.DataEpoch, FormatVersion: raft.State().FormatVersionField(r.FormatVersion), Boot: raft.State().BootIDField(r.Boot),
-		Group: raft.State().GroupField(r.GroupId), RESPTLSAddr: raft.State().TLSAddrField(r.RespTlsAddr),
+		DataEpoch: r.DataEpoch, FormatVersion: raft.State().FormatVersionForCommand(r.FormatVersion), Boot: raft.State().BootIDForCommand(r.Boot),
+		Group: raft.State().GroupIDForCommand(r.GroupId), RESPTLSAddr: raft.State().TLSAddrForCommand(r.RespTlsAddr),
 	}, consensus.ProposeOptions{Actor: r.NodeId})
 }
 
@@ -198,10 +198,10 @@ func (s *metadataService) checkIDFree(ctx context.Context, nodeID, incarnation, 
 	return nil
 }
 
-// checkNewestData checks that a restarted primary has the newest data before it gets a new epoch. Metadata that was
+// checkPrimaryHasNewestData checks that a restarted primary has the newest data before it gets a new epoch. Metadata that was
 // restored from an old backup may not know that another node has been the primary since. So if the caller's data is
 // newer than the metadata, every other node of its group must report its log position first.
-func (s *metadataService) checkNewestData(ctx context.Context, r *atollpb.BeginEpochRequest) error {
+func (s *metadataService) checkPrimaryHasNewestData(ctx context.Context, r *atollpb.BeginEpochRequest) error {
 	reports, err := s.node.control.Reports(ctx)
 	if err != nil {
 		return statusError(err)
@@ -231,7 +231,7 @@ func (s *metadataService) BeginEpoch(ctx context.Context, r *atollpb.BeginEpochR
 			return nil, err
 		}
 	}
-	if err := s.checkNewestData(ctx, r); err != nil {
+	if err := s.checkPrimaryHasNewestData(ctx, r); err != nil {
 		return nil, err
 	}
 	result, err := raft.Propose(ctx, &raftfsm.BeginEpoch{

@@ -164,7 +164,7 @@ func (n *Node) Run(ctx context.Context) error {
 	if n.config.Identity != nil {
 		wg.Go(func() { n.runEnrolment(ctx) })
 		wg.Go(func() { n.auditRefusals(ctx) })
-		wg.Go(func() { n.recordQueuedCertificates(ctx) })
+		wg.Go(func() { n.runCertificateRecorder(ctx) })
 		wg.Go(func() { n.disconnectRemovedNodes(ctx) })
 	}
 	wg.Go(func() {

@@ -122,7 +122,7 @@ func (n *Node) enrolSelf(ctx context.Context) error {
 	if err := id.RestrictTrust(state.Cluster().GetAuthorities()); err != nil {
 		return err
 	}
-	return n.recordNewCertificate(ctx, mtls.Peer{Name: name, KeySHA256: sum, Authority: sha256.Sum256(a.CA.Raw)})
+	return n.recordNodeUsesNewCA(ctx, mtls.Peer{Name: name, KeySHA256: sum, Authority: sha256.Sum256(a.CA.Raw)})
 }
 
 func sameRoles(a, b []mtls.Role) bool {

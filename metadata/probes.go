@@ -22,7 +22,7 @@ func (n *Node) Ready() error {
 	if !slices.ContainsFunc(s.Voters, func(v consensus.Voter) bool { return v.ID == s.NodeID }) {
 		return errors.New("this metadata node is not a Raft voter yet")
 	}
-	return n.checkExpectedNodes()
+	return n.checkExpectedVotersJoined()
 }
 
 // SafeToStop returns nil if the metadata service keeps its quorum without this node. It asks the other metadata nodes.

@@ -60,7 +60,7 @@ func (c *RestoreCluster) apply(t *txn) (Result, *Error) {
 	t.putCluster(cluster)
 	t.extendGracePeriods(c.GraceUntilMs)
 	t.cancelAllMoves("the metadata was restored from a backup")
-	t.deleteGroupRecords()
+	t.deleteFailoverConfigs()
 	return t.result(), nil
 }
 

@@ -68,7 +68,7 @@ func (c *ChangeGroup) action() string {
 }
 
 func (c *ChangeGroup) apply(t *txn) (Result, *Error) {
-	group, r, err := t.groupRecord(c.GroupID)
+	group, r, err := t.failoverConfig(c.GroupID)
 	if err != nil {
 		return Result{}, err
 	}
@@ -101,9 +101,9 @@ func refuseChange(group *atollpb.Group, node string, why error) *Error {
 	return refuse(code, "group", "group %d at revision %d, node %q: %s", group.Id, group.Record.Revision, node, why.Error())
 }
 
-// groupRecord returns a group and its failover configuration (GroupRecord), or an error if the group has no such
+// failoverConfig returns a group and its failover configuration (GroupRecord), or an error if the group has no such
 // configuration yet.
-func (t *txn) groupRecord(id uint32) (*atollpb.Group, grouprules.Record, *Error) {
+func (t *txn) failoverConfig(id uint32) (*atollpb.Group, grouprules.Record, *Error) {
 	if t.Cluster() == nil {
 		return nil, grouprules.Record{}, notInitialised()
 	}
@@ -118,8 +118,8 @@ func (t *txn) groupRecord(id uint32) (*atollpb.Group, grouprules.Record, *Error)
 	return group, r, nil
 }
 
-// putGroupRecord stores a copy of a group with another failover configuration.
-func (t *txn) putGroupRecord(group *atollpb.Group, r grouprules.Record) {
+// putFailoverConfig stores a copy of a group with another failover configuration.
+func (t *txn) putFailoverConfig(group *atollpb.Group, r grouprules.Record) {
 	group = clone(group)
 	r.WriteProto(group)
 	t.putGroup(group)
@@ -162,7 +162,7 @@ func (c *ConfigureGroup) apply(t *txn) (Result, *Error) {
 	old := t.Group(c.GroupID)
 	// Labels and draining need no failover configuration, which a group without nodes lacks.
 	placementOnly := (len(c.labels()) > 0 || c.Draining != Unchanged) && c.MinInSync == 0 && c.FailoverAfterMs == 0 && c.Failover == Unchanged
-	_, r, err := t.groupRecord(c.GroupID)
+	_, r, err := t.failoverConfig(c.GroupID)
 	if err != nil && (old == nil || !placementOnly) {
 		return Result{}, err
 	}
@@ -176,7 +176,7 @@ func (c *ConfigureGroup) apply(t *txn) (Result, *Error) {
 	}
 	c.Draining.apply(&group.Draining)
 	if next.Revision != r.Revision {
-		t.putGroupRecord(group, next)
+		t.putFailoverConfig(group, next)
 	} else if !proto.Equal(group, old) {
 		t.putGroup(group)
 	}
@@ -254,16 +254,16 @@ func (t *txn) registerMember(c *RegisterNode) {
 		}
 		r = next
 	case c.Boot != "" && group.Primary == c.NodeID && c.DataEpoch <= group.Epoch:
-		r = t.initialGroupRecord(group, node)
+		r = t.initialFailoverConfig(group, node)
 	default:
 		return
 	}
-	t.putGroupRecord(group, r)
+	t.putFailoverConfig(group, r)
 }
 
-// initialGroupRecord returns a group's initial failover configuration. The primary starts as the only member of the in-sync
+// initialFailoverConfig returns a group's initial failover configuration. The primary starts as the only member of the in-sync
 // set. It can add the replicas once they have registered with a boot id.
-func (t *txn) initialGroupRecord(group *atollpb.Group, primary grouprules.Node) grouprules.Record {
+func (t *txn) initialFailoverConfig(group *atollpb.Group, primary grouprules.Node) grouprules.Record {
 	r := grouprules.Record{
 		Revision: t.index, History: group.HistoryId, Epoch: group.Epoch, Epochs: grouprules.StartsOf(group.Epochs),
 		Primary: primary.Member, InSync: []grouprules.Member{primary.Member}, MinInSync: 1, FailoverAfter: FailoverAfter, Failover: grouprules.Arming,
@@ -284,9 +284,9 @@ func (t *txn) unregisterMember(group *atollpb.Group, node string) {
 	}
 }
 
-// deleteGroupRecords deletes every group's failover configuration (GroupRecord) after a restore, because it lacks all
+// deleteFailoverConfigs deletes every group's failover configuration (GroupRecord) after a restore, because it lacks all
 // changes since the backup. A group gets a new configuration when its primary registers.
-func (t *txn) deleteGroupRecords() {
+func (t *txn) deleteFailoverConfigs() {
 	for _, group := range slices.Collect(t.Groups()) {
 		if group.Record != nil {
 			group = clone(group)

@@ -31,7 +31,7 @@ func (c *ConfigureMember) apply(t *txn) (Result, *Error) {
 	if t.Node(c.NodeID) == nil {
 		return Result{}, refuse(CodeNotFound, "node", "node %q was not found", c.NodeID)
 	}
-	group, r, err := t.groupRecord(group.Id)
+	group, r, err := t.failoverConfig(group.Id)
 	if err != nil {
 		return Result{}, err
 	}
@@ -40,7 +40,7 @@ func (c *ConfigureMember) apply(t *txn) (Result, *Error) {
 		return Result{}, err
 	}
 	if next.Revision != r.Revision {
-		t.putGroupRecord(group, next)
+		t.putFailoverConfig(group, next)
 	}
 	return t.result(), nil
 }

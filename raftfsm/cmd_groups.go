@@ -80,7 +80,7 @@ func (c *RemoveGroup) apply(t *txn) (Result, *Error) {
 		return Result{}, refuse(CodePrecondition, "group",
 			"group %d still has the nodes %q: remove them first, the primary last (atoll node remove)", c.ID, append(slices.Clone(group.Replicas), group.Primary))
 	}
-	t.unlistStaleCopies(c.ID)
+	t.forgetStaleCopies(c.ID)
 	t.removeGroup(group)
 	return t.result(), nil
 }
@@ -121,13 +121,13 @@ func (t *txn) removeLastPrimary(group *atollpb.Group) *Error {
 		err.Field, err.Message = "node", "node \""+group.Primary+"\" is the last node of its group, and "+err.Message
 		return err
 	}
-	t.unlistStaleCopies(group.Id)
+	t.forgetStaleCopies(group.Id)
 	t.putGroup(&atollpb.Group{Id: group.Id, Labels: group.Labels, Draining: group.Draining, CreatedRevision: group.CreatedRevision, Epoch: t.index})
 	return nil
 }
 
-// unlistStaleCopies unlists the copies that a group without nodes was to drop. They have left with its nodes.
-func (t *txn) unlistStaleCopies(group uint32) {
+// forgetStaleCopies unlists the copies that a group without nodes was to drop. They have left with its nodes.
+func (t *txn) forgetStaleCopies(group uint32) {
 	for _, n := range slices.Collect(t.AllNamespaces()) {
 		if stale := placement.StaleIn(n.Placement, group); stale != nil {
 			t.putPlacement(n, placement.Unlist(n.Placement, group, stale.Move))
@@ -223,9 +223,9 @@ func (r reader) newPlacement(id uint32) (*atollpb.Placement, *Error) {
 	return &atollpb.Placement{Owner: id}, nil
 }
 
-// GroupField returns the value of a command's group field for a group id. Below GroupsFormat the commands have no such
+// GroupIDForCommand returns the value of a command's group field for a group id. Below GroupsFormat the commands have no such
 // field, and 0 stands for the only group.
-func (r reader) GroupField(id uint32) uint32 {
+func (r reader) GroupIDForCommand(id uint32) uint32 {
 	if id == firstGroup && r.Format() < GroupsFormat {
 		return 0
 	}

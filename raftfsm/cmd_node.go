@@ -33,7 +33,7 @@ type RegisterNode struct {
 	NewHistoryID  string // Random id from the proposer. It is used if the node becomes primary and starts a new log.
 	BeginEmpty    bool   // Lets a primary with an empty disk start a new log, if it has no replicas.
 	DataEpoch     uint64 // Epoch of the node's last log entry. Added in version 2 of the command.
-	FormatVersion uint64 // A format version that the node can read (see State.FormatVersionField). Added in version 3 of the command.
+	FormatVersion uint64 // A format version that the node can read (see State.FormatVersionForCommand). Added in version 3 of the command.
 	Boot          string // The node's boot id, which changes at each reboot. Added in version 3 of the command.
 	// Group is the group that the node is configured for or has joined before, or 0. Added in version 4 of the command.
 	Group uint32

@@ -242,7 +242,7 @@ func (e entry) requiredFormat(c Command, version uint64) uint64 {
 	for version = max(version, 1); version < newest; version++ {
 		read := e.make()
 		f := &fields{buf: payload(c, version), reading: true, version: version}
-		if read.encodeOrDecode(f); f.end() == nil && bytes.Equal(payload(read, newest), want) {
+		if read.encodeOrDecode(f); f.checkFullyDecoded() == nil && bytes.Equal(payload(read, newest), want) {
 			return e.needs[version-1]
 		}
 	}
@@ -271,7 +271,7 @@ func (c *codec) decode(data []byte) (Proposal, error) {
 	p.Command = e.make()
 	f.version = head.version
 	p.Command.encodeOrDecode(f)
-	if f.end() != nil {
+	if f.checkFullyDecoded() != nil {
 		return p, fmt.Errorf("decode %T: %w", p.Command, ErrCorruptCommand)
 	}
 	return p, nil
@@ -332,7 +332,7 @@ func DecodeOutcome(data []byte) (Outcome, error) {
 	f := &fields{buf: data, reading: true}
 	var o Outcome
 	o.encodeOrDecode(f)
-	if err := f.end(); err != nil {
+	if err := f.checkFullyDecoded(); err != nil {
 		return Outcome{}, fmt.Errorf("decode outcome: %w", err)
 	}
 	return o, nil

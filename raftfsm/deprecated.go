@@ -32,11 +32,11 @@ func (r reader) Unpurged(tombstone *atollpb.Namespace) []*atollpb.Node {
 	return r.UnpurgedNodes(tombstone)
 }
 
-// Deprecated: Use FormatVersionField.
-func (r reader) Readable(newest uint64) uint64 { return r.FormatVersionField(newest) }
+// Deprecated: Use FormatVersionForCommand.
+func (r reader) Readable(newest uint64) uint64 { return r.FormatVersionForCommand(newest) }
 
-// Deprecated: Use BootIDField.
-func (r reader) Boot(boot string) string { return r.BootIDField(boot) }
+// Deprecated: Use BootIDForCommand.
+func (r reader) Boot(boot string) string { return r.BootIDForCommand(boot) }
 
 // Deprecated: Use CheckFormatReadable.
 func (r reader) Reads(nodeID string, newest uint64) *Error {
@@ -81,3 +81,6 @@ func (s *State) Applied() uint64 { return s.AppliedIndex() }
 
 // Deprecated: Use ReplicatedNamespaceCount.
 func (s *State) ReplicatedCount(group uint32) int { return s.ReplicatedNamespaceCount(group) }
+
+// Deprecated: Use GroupIDForCommand.
+func (r reader) GroupField(id uint32) uint32 { return r.GroupIDForCommand(id) }

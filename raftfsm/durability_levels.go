@@ -25,7 +25,7 @@ func (t *txn) checkDurabilityAvailable(group uint32, field string, d atollpb.Dur
 	case t.Format() < recordFormat: // Older releases apply the same log, so this error must be identical to theirs.
 		return refuse(CodeInvalid, field, "durability replicated and durable are not available in this version: use async or local")
 	}
-	if _, _, err := t.groupRecord(group); err != nil {
+	if _, _, err := t.failoverConfig(group); err != nil {
 		err.Field, err.Message = field, "the durabilities replicated and durable are not available yet: "+err.Message
 		return err
 	}

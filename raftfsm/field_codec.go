@@ -157,8 +157,8 @@ func list[T any](f *fields, v *[]T, element func(*T)) {
 	}
 }
 
-// end returns an error if decoding has failed or has left bytes unread.
-func (f *fields) end() error {
+// checkFullyDecoded returns an error if decoding has failed or has left bytes unread.
+func (f *fields) checkFullyDecoded() error {
 	if f.err == nil && len(f.buf) != 0 {
 		f.fail()
 	}

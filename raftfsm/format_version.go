@@ -38,25 +38,25 @@ func formatField(version uint64) uint64 {
 	return version
 }
 
-// FormatVersionField returns the value of RegisterNode.FormatVersion for a node that reads format versions up to newest. The
+// FormatVersionForCommand returns the value of RegisterNode.FormatVersion for a node that reads format versions up to newest. The
 // value is capped at the cluster's version, because the command only has to show that the node can read that version.
 // It is 0 for version 1, whose encoding lacks the field.
-func (r reader) FormatVersionField(newest uint64) uint64 {
+func (r reader) FormatVersionForCommand(newest uint64) uint64 {
 	return formatField(min(max(newest, 1), r.Format()))
 }
 
-// BootIDField returns the boot id to put in a RegisterNode command. It returns "" in a cluster of format version 1, where the
+// BootIDForCommand returns the boot id to put in a RegisterNode command. It returns "" in a cluster of format version 1, where the
 // command has no such field.
-func (r reader) BootIDField(boot string) string {
+func (r reader) BootIDForCommand(boot string) string {
 	if r.Format() < recordFormat {
 		return ""
 	}
 	return boot
 }
 
-// TLSAddrField returns the value of RegisterNode.RESPTLSAddr. It is empty while the command has no such field. The node then
+// TLSAddrForCommand returns the value of RegisterNode.RESPTLSAddr. It is empty while the command has no such field. The node then
 // registers again when the format version has been raised.
-func (r reader) TLSAddrField(addr string) string {
+func (r reader) TLSAddrForCommand(addr string) string {
 	if r.Format() < rpc.FormatTLSAddr {
 		return ""
 	}

@@ -161,7 +161,7 @@ func TestTLSAddrNeedsFormat4(t *testing.T) {
 		if _, err := m.Encode(Proposal{Command: c}); errors.Is(err, &Error{Code: CodeUpgradePending}) != (want == "") {
 			t.Errorf("format version %d: %v", format, err)
 		}
-		c.RESPTLSAddr = m.State().TLSAddrField(c.RESPTLSAddr)
+		c.RESPTLSAddr = m.State().TLSAddrForCommand(c.RESPTLSAddr)
 		m.do(c)
 		if got := m.State().Node("n1").GetRespTlsAddr(); got != want {
 			t.Errorf("format version %d: the TLS address is %q, want %q", format, got, want)

@@ -58,7 +58,7 @@ func (f *FSM) Apply(index uint64, data []byte) (Outcome, error) {
 		f.state.Store(&next)
 		return Outcome{Refusal: refusal}, nil
 	}
-	t := state.begin(f.db, index, p.TimeMs)
+	t := state.beginTxn(f.db, index, p.TimeMs)
 	result, refusal := p.Command.apply(t)
 	if refusal != nil || !t.changed() {
 		t.txn.Abort()

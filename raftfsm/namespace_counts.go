@@ -44,8 +44,8 @@ func countNamespaces(r reader) *namespaceCounts {
 	return c
 }
 
-// replace returns the counts after a namespace's record has changed. old is nil for a new namespace.
-func (c *namespaceCounts) replace(old, n *atollpb.Namespace) *namespaceCounts {
+// withChange returns the counts after a namespace's record has changed. old is nil for a new namespace.
+func (c *namespaceCounts) withChange(old, n *atollpb.Namespace) *namespaceCounts {
 	next := &namespaceCounts{c.active, maps.Clone(c.owned), maps.Clone(c.replicated)}
 	next.add(old, -1)
 	next.add(n, 1)

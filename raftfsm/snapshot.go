@@ -256,7 +256,7 @@ func loadMessage(txn *memdb.Txn, table string, payload []byte, m proto.Message) 
 func decodeOwn(payload []byte, r interface{ encodeOrDecode(*fields) }) error {
 	f := &fields{buf: payload, reading: true}
 	r.encodeOrDecode(f)
-	return f.end()
+	return f.checkFullyDecoded()
 }
 
 // ReadByte implements io.ByteReader, for the varints.

@@ -30,7 +30,7 @@ func sample(t testing.TB) []byte { return sampleOf(t, rpc.FormatNewest) }
 func sampleOf(t testing.TB, format uint64) []byte {
 	m := clusterOf(t, format)
 	node := register("n1")
-	node.FormatVersion = m.State().FormatVersionField(node.FormatVersion)
+	node.FormatVersion = m.State().FormatVersionForCommand(node.FormatVersion)
 	m.do(node)
 	id := m.propose(Proposal{Command: &CreateNamespace{Name: "a", Tokens: []NewToken{token("t1")}}, RequestID: "r1", Digest: DigestOf("r1")}).Result.NamespaceID
 	m.do(&CreateNamespace{Name: "b"})

@@ -49,7 +49,7 @@ func (s *State) DryRun(c Command, timeMs int64) (Result, *State, *Error) {
 		return Result{}, nil, refusal
 	}
 	db := s.base.Snapshot()
-	t := s.begin(db, s.applied+1, timeMs)
+	t := s.beginTxn(db, s.applied+1, timeMs)
 	defer t.txn.Abort() // without effect after Commit
 	result, refusal := c.apply(t)
 	if refusal != nil {

@@ -29,8 +29,8 @@ type txn struct {
 	details []audit.FieldChange
 }
 
-// begin starts the transaction of the command at a log index. db must hold the state s.
-func (s *State) begin(db *memdb.MemDB, index uint64, timeMs int64) *txn {
+// beginTxn starts the transaction of the command at a log index. db must hold the state s.
+func (s *State) beginTxn(db *memdb.MemDB, index uint64, timeMs int64) *txn {
 	return &txn{
 		reader: reader{txn: db.Txn(true)}, index: index, timeMs: timeMs, before: s.revision, revoked: s.revoked, counts: s.counts,
 		delta: &atollpb.ViewFrame{FromRevision: s.revision, Revision: index, Last: true},
@@ -95,7 +95,7 @@ func (t *txn) putNamespace(n *atollpb.Namespace) {
 	n.ModifiedRevision, n.ModifiedMs = t.index, t.timeMs
 	old := t.Namespace(n.Id)
 	t.auditChange("namespace", number(n.Id), old, n)
-	t.counts = t.counts.replace(old, n)
+	t.counts = t.counts.withChange(old, n)
 	t.insert(tableNamespaces, n)
 	t.delta.Namespaces = put(t.delta.Namespaces, n, (*atollpb.Namespace).GetId)
 }

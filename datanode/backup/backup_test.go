@@ -126,7 +126,7 @@ func moment(i int) At {
 // run backs up a save, and checks that a fetch returns the same files.
 func run(t *testing.T, r *Repo, i int, dir string) (*Manifest, Backup) {
 	t.Helper()
-	m, b, err := r.Run(t.Context(), dir, origin, moment(i), new(Progress))
+	m, b, err := r.CreateBackup(t.Context(), dir, origin, moment(i), new(Progress))
 	must(t, err)
 	back := t.TempDir()
 	_, err = r.Fetch(t.Context(), b, back, new(Progress))
@@ -288,7 +288,7 @@ func TestFaults(t *testing.T) {
 				next.ServeHTTP(w, req)
 			}
 			s.fault.Store(&down)
-			if _, _, err := r.Run(t.Context(), save, origin, moment(2), new(Progress)); err == nil {
+			if _, _, err := r.CreateBackup(t.Context(), save, origin, moment(2), new(Progress)); err == nil {
 				t.Fatal("it succeeded")
 			}
 			s.fault.Store(nil)
@@ -307,7 +307,7 @@ func TestKeep(t *testing.T) {
 	r := newRepo(t, t.TempDir(), "")
 	var names []string
 	for i := range 30 { // One backup every 12 hours.
-		_, b, err := r.Run(t.Context(), fakeSave(t, i, i+1), origin, moment(12*i), new(Progress))
+		_, b, err := r.CreateBackup(t.Context(), fakeSave(t, i, i+1), origin, moment(12*i), new(Progress))
 		must(t, err)
 		names = append(names, b.Name)
 	}
@@ -348,7 +348,7 @@ func TestKeep(t *testing.T) {
 // A missing directory or bucket is reported as missing, with advice.
 func TestPlaces(t *testing.T) {
 	r := newRepo(t, filepath.Join(t.TempDir(), "unmounted"), "")
-	if _, _, err := r.Run(t.Context(), fakeSave(t, 1), origin, moment(1), new(Progress)); err == nil || !strings.Contains(err.Error(), "mount") {
+	if _, _, err := r.CreateBackup(t.Context(), fakeSave(t, 1), origin, moment(1), new(Progress)); err == nil || !strings.Contains(err.Error(), "mount") {
 		t.Errorf("without the directory: %v", err)
 	}
 	s := newServer(t)
@@ -378,7 +378,7 @@ func add(t *testing.T, l *replog.Log, epoch, to uint64) {
 
 // stored reads the archived log after an index, and returns the epoch of each entry.
 func stored(t *testing.T, r *Repo, after uint64) (epochs []uint64, err error) {
-	err = r.Read(t.Context(), after, func(body []byte) error {
+	err = r.ReadEntries(t.Context(), after, func(body []byte) error {
 		if want := after + uint64(len(epochs)) + 1; replog.BodyIndex(body) != want {
 			t.Fatalf("entry %d came for %d", replog.BodyIndex(body), want)
 		}

@@ -12,11 +12,11 @@ import (
 	"slices"
 )
 
-// Run uploads the save (a snapshot of the node's store) in dir, and returns the new backup. It can be retried after a
+// CreateBackup uploads the save (a snapshot of the node's store) in dir, and returns the new backup. It can be retried after a
 // failure at any point: stored objects aren't uploaded again, and the backup only becomes visible once all of it has
 // been stored and read back. The error is *Damaged if an object repeatedly reads back differently from what was
 // uploaded.
-func (r *Repo) Run(ctx context.Context, dir string, of Store, at At, p *Progress) (*Manifest, Backup, error) {
+func (r *Repo) CreateBackup(ctx context.Context, dir string, of Store, at At, p *Progress) (*Manifest, Backup, error) {
 	m := &Manifest{Format: manifestFormat, Store: of, At: at}
 	b := Backup{Name: nameOf(of, at), Index: at.Index, KeyID: r.Key.ID()}
 	b.object = manifestsDir + b.Name + ".json" + r.Key.suffix()
@@ -28,7 +28,7 @@ func (r *Repo) Run(ctx context.Context, dir string, of Store, at At, p *Progress
 	if err != nil {
 		return nil, b, fmt.Errorf("list the save: %w", err)
 	}
-	p.begin(m)
+	p.setTotals(m)
 	p.Total.Add(m.Bytes) // Each byte counts twice: it is uploaded, and then read back.
 	maps.DeleteFunc(r.sums, func(name string, _ fileSum) bool { return infos[name] == nil })
 	for i := range m.Files {

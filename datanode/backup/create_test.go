@@ -75,7 +75,7 @@ func TestVerifyReadsTheLog(t *testing.T) {
 	s := r.NewShipper(l, func() uint64 { return l.State().Last })
 	defer s.Close()
 	step(t, s, true)
-	_, b, err := r.Run(t.Context(), fakeSave(t, 1), origin, At{MadeMs: 1, ClusterID: "c", History: "h", Epoch: 1}, new(Progress))
+	_, b, err := r.CreateBackup(t.Context(), fakeSave(t, 1), origin, At{MadeMs: 1, ClusterID: "c", History: "h", Epoch: 1}, new(Progress))
 	must(t, err)
 	for _, last := range []uint64{10, 20, 30} {
 		add(t, l, 1, last)
@@ -98,7 +98,7 @@ func TestReadBack(t *testing.T) {
 		r, save := newRepo(t, t.TempDir(), ""), fakeSave(t, 1)
 		bad := &flipping{r.Storage, dir, 100}
 		r.Storage = bad
-		_, _, err := r.Run(t.Context(), save, origin, moment(1), new(Progress))
+		_, _, err := r.CreateBackup(t.Context(), save, origin, moment(1), new(Progress))
 		if d, ok := errors.AsType[*Damaged](err); !ok || !strings.HasPrefix(d.Object, dir) {
 			t.Errorf("with damage in %s: %v", dir, err)
 		}

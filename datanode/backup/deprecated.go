@@ -28,3 +28,16 @@ func (r *Repo) Metadata(ctx context.Context, fromMS int64) (list []Series, err e
 
 // Deprecated: Use UploadNewEntries.
 func (s *Shipper) Step(ctx context.Context) (gap bool, err error) { return s.UploadNewEntries(ctx) }
+
+// Deprecated: Use CreateBackup.
+func (r *Repo) Run(ctx context.Context, dir string, of Store, at At, p *Progress) (*Manifest, Backup, error) {
+	return r.CreateBackup(ctx, dir, of, at, p)
+}
+
+// Deprecated: Use ReadEntries.
+func (r *Repo) Read(ctx context.Context, after uint64, take func(body []byte) error) error {
+	return r.ReadEntries(ctx, after, take)
+}
+
+// Deprecated: Use NewMetadataSeries.
+func (r *Repo) NewSeries(startMS int64) *SeriesWriter { return r.NewMetadataSeries(startMS) }

@@ -84,7 +84,7 @@ func TestNoPlainTextBesideEncryptedBackups(t *testing.T) {
 	run(t, newRepo(t, dir, ""), 1, save) // Encryption may be turned on later.
 	run(t, newRepo(t, dir, key), 2, save)
 	before := len(files(t, dir))
-	if _, _, err := newRepo(t, dir, "").Run(t.Context(), fakeSave(t, 2), origin, moment(3), new(Progress)); !errors.Is(err, ErrKey) || len(files(t, dir)) != before {
+	if _, _, err := newRepo(t, dir, "").CreateBackup(t.Context(), fakeSave(t, 2), origin, moment(3), new(Progress)); !errors.Is(err, ErrKey) || len(files(t, dir)) != before {
 		t.Errorf("without the key: %v", err)
 	}
 }
@@ -94,7 +94,7 @@ func TestObjectDisappearsDuringBackup(t *testing.T) {
 	r := newRepo(t, t.TempDir(), "")
 	m, _ := run(t, r, 1, fakeSave(t, 1))
 	r.Storage = hooked{r.Storage, func(string) { must(t, r.delete(t.Context(), m.Files[0].Object)) }}
-	if _, _, err := r.Run(t.Context(), fakeSave(t, 1, 2), origin, moment(2), new(Progress)); !isDamaged(err) {
+	if _, _, err := r.CreateBackup(t.Context(), fakeSave(t, 1, 2), origin, moment(2), new(Progress)); !isDamaged(err) {
 		t.Errorf("the backup ended with %v", err)
 	}
 }
@@ -112,7 +112,7 @@ func TestEmptyMountPoint(t *testing.T) {
 				must(t, errors.Join(os.Rename(dir, dir+".volume"), os.Mkdir(dir, 0o700)))
 			}
 		}}
-		_, b, ran := r.Run(t.Context(), fakeSave(t, 1), origin, moment(1), new(Progress))
+		_, b, ran := r.CreateBackup(t.Context(), fakeSave(t, 1), origin, moment(1), new(Progress))
 		_, listed := r.List(t.Context())
 		_, verified := r.Verify(t.Context(), b, new(Progress))
 		_, put := r.writeIfAbsent(t.Context(), "log/x", 1, content([]byte("x")))
@@ -166,7 +166,7 @@ func TestProgress(t *testing.T) {
 	run(t, r, 1, fakeSave(t, 1))
 	r.Storage = &flipping{r.Storage, tablesDir, 1}
 	var ran, verified, fetched Progress
-	m, b, err := r.Run(t.Context(), fakeSave(t, 1, 2), origin, moment(2), &ran)
+	m, b, err := r.CreateBackup(t.Context(), fakeSave(t, 1, 2), origin, moment(2), &ran)
 	must(t, err)
 	_, err = r.Verify(t.Context(), b, &verified)
 	must(t, err)

@@ -75,7 +75,7 @@ func TestBackupEndsAtEachStep(t *testing.T) {
 			must(t, os.CopyFS(dir, os.DirFS(before)))
 			cut, next := failFrom(t, dir, steps, why), newRepo(t, dir, "")
 			cut.Now = func() time.Time { return time.Now().Add(2 * grace) }
-			_, _, ended := cut.Run(t.Context(), save, origin, moment(2), new(Progress))
+			_, _, ended := cut.CreateBackup(t.Context(), save, origin, moment(2), new(Progress))
 			if ended == nil {
 				_, ended = cut.Prune(t.Context(), Keep{})
 			}

@@ -42,7 +42,7 @@ func (r *Repo) Fetch(ctx context.Context, b Backup, dir string, p *Progress) (*M
 	if err := atomicfile.Write(mark, []byte(b.Name)); err != nil {
 		return nil, err
 	}
-	p.begin(m)
+	p.setTotals(m)
 	var last *File
 	for i := range m.Files {
 		if m.Files[i].Name == saveFile {
@@ -176,7 +176,7 @@ func (r *Repo) Verify(ctx context.Context, b Backup, p *Progress) (damaged []*Da
 	if err != nil {
 		return nil, err
 	}
-	p.begin(m)
+	p.setTotals(m)
 	for i := range m.Files {
 		err := r.downloadAndVerify(ctx, &m.Files[i], p.newMeter().wrapWriter(discard))
 		if d, ok := errors.AsType[*Damaged](err); ok {

@@ -133,10 +133,10 @@ func (r *Repo) LogSpans(ctx context.Context) ([]replog.Span, error) {
 	return list, nil
 }
 
-// Read calls take with the body of each stored entry after the given index, in order. take must not retain the body.
+// ReadEntries calls take with the body of each stored entry after the given index, in order. take must not retain the body.
 // Read returns nil at the end of the archived log, and replog.ErrGone at a gap. Other errors are *Damaged, ErrKey, and
 // those of take and the storage.
-func (r *Repo) Read(ctx context.Context, after uint64, take func(body []byte) error) error {
+func (r *Repo) ReadEntries(ctx context.Context, after uint64, take func(body []byte) error) error {
 	parts, err := r.listLogParts(ctx)
 	if err != nil {
 		return err
@@ -258,7 +258,7 @@ func (s *Shipper) Close() {
 func (s *Shipper) UploadNewEntries(ctx context.Context) (gap bool, err error) {
 	if !s.began {
 		waits := false
-		if gap, waits, err = s.findDivergence(ctx); err != nil || waits {
+		if gap, waits, err = s.seekToResumePoint(ctx); err != nil || waits {
 			return false, err
 		}
 		s.began = true
@@ -274,9 +274,9 @@ func (s *Shipper) UploadNewEntries(ctx context.Context) (gap bool, err error) {
 	return gap, nil
 }
 
-// findDivergence finds where the archived log and the local log diverge. It reports waits if the archived log is ahead of the
+// seekToResumePoint finds where the archived log and the local log diverge. It reports waits if the archived log is ahead of the
 // local one.
-func (s *Shipper) findDivergence(ctx context.Context) (gap, waits bool, err error) {
+func (s *Shipper) seekToResumePoint(ctx context.Context) (gap, waits bool, err error) {
 	parts, err := s.repo.listLogParts(ctx)
 	if err != nil {
 		return false, false, err

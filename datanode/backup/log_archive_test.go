@@ -138,7 +138,7 @@ func TestLogOfADirectoryThatWasPutBack(t *testing.T) {
 	limit = 40
 	step(t, same, false)
 	var names []byte
-	must(t, r.Read(t.Context(), 10, func(body []byte) error {
+	must(t, r.ReadEntries(t.Context(), 10, func(body []byte) error {
 		var e replog.Entry
 		err := e.Decode(body)
 		names = append(names, e.Note...)

@@ -149,8 +149,8 @@ type SeriesWriter struct {
 	last  metadataName
 }
 
-// NewSeries begins a series whose first view was current at a time in Unix milliseconds.
-func (r *Repo) NewSeries(startMS int64) *SeriesWriter {
+// NewMetadataSeries begins a series whose first view was current at a time in Unix milliseconds.
+func (r *Repo) NewMetadataSeries(startMS int64) *SeriesWriter {
 	return &SeriesWriter{repo: r, began: r.Now(), last: metadataName{startMS: startMS, id: rand.Uint32()}}
 }
 

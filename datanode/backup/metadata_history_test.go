@@ -18,7 +18,7 @@ func onlySeries(t *testing.T, r *Repo) Series {
 
 func TestSeries(t *testing.T) {
 	each(t, func(t *testing.T, r *Repo) {
-		ctx, w := t.Context(), r.NewSeries(1000)
+		ctx, w := t.Context(), r.NewMetadataSeries(1000)
 		for i, changes := range []string{"view", "", "change", "", "", ""} {
 			ms := int64(2000 + i)
 			must(t, w.Append(ctx, []byte(changes), ms, LogEnd{Index: 7, Epoch: 3, AtMS: ms}))
@@ -47,7 +47,7 @@ func TestSeriesArePruned(t *testing.T) {
 	r, ctx := newRepo(t, t.TempDir(), ""), t.Context()
 	oldest := Backup{Made: r.Now().Add(-72 * time.Hour)}
 	start := oldest.Made.Add(-24 * time.Hour).UnixMilli()
-	old, needed := r.NewSeries(start), r.NewSeries(start)
+	old, needed := r.NewMetadataSeries(start), r.NewMetadataSeries(start)
 	must(t, old.Append(ctx, []byte("view"), start+1, LogEnd{}))
 	must(t, old.Append(ctx, nil, start+2, LogEnd{}))
 	must(t, needed.Append(ctx, []byte("view"), start+1, LogEnd{}))

@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 )
 
-// Progress is how far Run, Fetch or Verify has got.
+// Progress is how far CreateBackup, Fetch or Verify has got.
 type Progress struct {
 	Files, FilesDone atomic.Int64
 	Bytes            atomic.Int64 // of the files that were transferred completely
@@ -14,7 +14,7 @@ type Progress struct {
 	Done, Total atomic.Int64
 }
 
-func (p *Progress) begin(m *Manifest) {
+func (p *Progress) setTotals(m *Manifest) {
 	p.Files.Store(int64(len(m.Files)))
 	p.Total.Store(m.Bytes)
 }

@@ -36,9 +36,9 @@ type Repo struct {
 	limiterOnce sync.Once
 	limiter     *rate.Limiter // Enforces Rate across all transfers. See throttle.
 
-	// The remaining fields are only used by Run and Prune, which must not be called concurrently.
+	// The remaining fields are only used by CreateBackup and Prune, which must not be called concurrently.
 	sums    map[string]fileSum        // checksums of the last backup's files, by file name
-	last    string                    // name of the backup that Run made last
+	last    string                    // name of the backup that CreateBackup made last
 	origins map[string]manifestOrigin // of the manifests that Prune has read, by object name
 	swept   time.Time
 }
@@ -70,7 +70,7 @@ func isDamaged(err error) bool {
 func (r *Repo) withRetry(ctx context.Context, f func(ctx context.Context, progressed func()) error) error {
 	backoff := retry.Backoff{Min: r.Pause, Max: r.Pause << attempts}
 	for i := 1; ; i++ {
-		err := r.attempt(ctx, f)
+		err := r.runWithStallTimeout(ctx, f)
 		if err == nil || i == attempts || ctx.Err() != nil || isPermanent(err) || !backoff.Wait(ctx) {
 			return err
 		}
@@ -94,7 +94,7 @@ var errStalled = errors.New("the transfer has stalled")
 // progressKey is the context key of an attempt's progress callback, for a Storage that buffers what it reads.
 type progressKey struct{}
 
-func (r *Repo) attempt(ctx context.Context, f func(ctx context.Context, progressed func()) error) error {
+func (r *Repo) runWithStallTimeout(ctx context.Context, f func(ctx context.Context, progressed func()) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	timer := time.AfterFunc(r.Stall, func() { cancel(errStalled) })

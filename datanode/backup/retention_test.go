@@ -73,7 +73,7 @@ func TestUnchangedTableIsNotRead(t *testing.T) {
 	must(t, err)
 	writeFile(t, table, "other")
 	must(t, os.Chtimes(table, time.Time{}, info.ModTime())) // Hide the change, so that the hash shows a second read.
-	second, _, err := r.Run(t.Context(), save, origin, moment(2), new(Progress))
+	second, _, err := r.CreateBackup(t.Context(), save, origin, moment(2), new(Progress))
 	if must(t, err); second.Files[0] != first.Files[0] {
 		t.Errorf("the table was read again: %+v", second.Files[0])
 	}
@@ -110,7 +110,7 @@ func TestTidyLeavesForeignFiles(t *testing.T) {
 		must(t, os.MkdirAll(filepath.Join(dir, nested), 0o700))
 		inner := newRepo(t, filepath.Join(dir, nested), "")
 		must(t, inner.Claim(t.Context(), "other"))
-		_, _, err := inner.Run(t.Context(), fakeSave(t, 1), other, at, new(Progress))
+		_, _, err := inner.CreateBackup(t.Context(), fakeSave(t, 1), other, at, new(Progress))
 		must(t, err)
 	}
 	before := files(t, dir)
@@ -191,7 +191,7 @@ func TestTidyWithAnEarlierKey(t *testing.T) {
 // cluster. The log is pruned in either case.
 func TestTidyWithAnEarlierKeyOfAnotherDisk(t *testing.T) {
 	dir, other := t.TempDir(), Store{NodeID: "b", Incarnation: "KLMNOPQRST"}
-	_, first, err := newRepo(t, dir, newKey(t)).Run(t.Context(), fakeSave(t, 1), other, moment(1), new(Progress))
+	_, first, err := newRepo(t, dir, newKey(t)).CreateBackup(t.Context(), fakeSave(t, 1), other, moment(1), new(Progress))
 	must(t, err)
 	for _, index := range []uint64{101, 501} {
 		writeFile(t, filepath.Join(dir, (&part{first: index, last: index}).name()), "x")

@@ -45,7 +45,7 @@ func TestObjectLocks(t *testing.T) {
 	must(t, r.Claim(t.Context(), "c"))
 	run(t, r, 1, save)
 	writeFile(t, filepath.Join(save, "pebble/000009.sst"), strings.Repeat("x", s3PartSize+1))
-	_, _, err := r.Run(t.Context(), save, origin, moment(2), new(Progress))
+	_, _, err := r.CreateBackup(t.Context(), save, origin, moment(2), new(Progress))
 	must(t, err)
 	r.Now = later
 	_, err = r.Prune(t.Context(), Keep{})

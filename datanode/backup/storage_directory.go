@@ -30,7 +30,7 @@ var partialName = regexp.MustCompile(`^[a-z2-7]{26}$`)
 // Put writes a temporary file, fsyncs it, and renames it.
 func (d *directory) Put(ctx context.Context, name string, r io.Reader, size int64) (err error) {
 	defer func() { err = d.addAdvice(err) }()
-	mode, err := d.mode()
+	mode, err := d.newDirPermissions()
 	if err != nil {
 		return err
 	}
@@ -59,10 +59,10 @@ func (d *directory) Put(ctx context.Context, name string, r io.Reader, size int6
 	return atomicfile.SyncDir(filepath.Dir(d.path(name)))
 }
 
-// mode returns the permissions for new directories, or an error if the root is missing. The permissions are copied from
+// newDirPermissions returns the permissions for new directories, or an error if the root is missing. The permissions are copied from
 // the root, so that the operator decides whether nodes with different user IDs can share it. The bits for "others" are
 // only copied if the root is world-writable, so a default of 0755 doesn't expose the data.
-func (d *directory) mode() (fs.FileMode, error) {
+func (d *directory) newDirPermissions() (fs.FileMode, error) {
 	info, err := os.Stat(d.root)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -123,7 +123,7 @@ func (d *directory) Get(_ context.Context, name string) (io.ReadCloser, error) {
 	if err == nil {
 		return f, nil
 	}
-	if _, err := d.mode(); err != nil {
+	if _, err := d.newDirPermissions(); err != nil {
 		return nil, err
 	}
 	if errors.Is(err, fs.ErrNotExist) {
@@ -135,7 +135,7 @@ func (d *directory) Get(_ context.Context, name string) (io.ReadCloser, error) {
 // List walks the directory. It skips subdirectories that this user can't read, such as another cluster's backup
 // directory.
 func (d *directory) List(ctx context.Context, prefix string, each func(Object)) error {
-	if _, err := d.mode(); err != nil {
+	if _, err := d.newDirPermissions(); err != nil {
 		return err
 	}
 	top := d.path(prefix) + string(filepath.Separator) // follows a symbolic link
@@ -165,7 +165,7 @@ func (d *directory) Delete(_ context.Context, name string) error {
 	if err := os.Remove(d.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return d.addAdvice(err)
 	}
-	_, err := d.mode()
+	_, err := d.newDirPermissions()
 	return err
 }
 

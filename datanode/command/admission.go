@@ -14,7 +14,7 @@ import (
 //     off, or waits for its primary.
 //  2. plan (batch_plan.go): does each command pass its prechecks, and does it run here or on the primary? A command that
 //     doesn't pass stays in the plan with its refusal, so that the replies keep their order.
-//  3. checkDelays: must the first command wait?
+//  3. countRunnableOrDelay: must the first command wait?
 //
 // A Batcher asks the same questions, and passes the session to Executor.Execute unless all its commands may run at once.
 // EXEC is admitted by the flags and keys of its queued commands, and repeats their prechecks. The namespace's limits
@@ -37,7 +37,7 @@ func (e *Executor) admit(s *Session, handle StoreHandle, cmds []redcon.Command) 
 	if s.kind == sessionForwardedWrite && !e.admitForwardedWrite(s, handle, &part.plan[0]) {
 		return nil
 	}
-	n := e.checkDelays(s, handle, part.plan, cmds)
+	n := e.countRunnableOrDelay(s, handle, part.plan, cmds)
 	if n > 0 {
 		part.plan = part.plan[:n]
 	}
@@ -65,7 +65,7 @@ func (e *Executor) admitSession(s *Session, handle StoreHandle, args [][]byte) b
 	case s.auth.grant.NamespaceID != namespace: // A client without a token has entered the default namespace, and needs its handle.
 		s.stopAttempt(replan)
 	default:
-		return !s.mayBeOnWrongNode(handle) || !e.mustLeaveBefore(s, args)
+		return !s.mayBeOnWrongNode(handle) || !e.handOffOrHoldBefore(s, args)
 	}
 	return false
 }
@@ -91,35 +91,35 @@ func (e *Executor) refuseWhileLoading(s *Session, cmds []redcon.Command, why err
 	return len(cmds)
 }
 
-// checkDelays returns how many of the planned commands may run now. If the first must wait, the result is 0 and s.outcome
+// countRunnableOrDelay returns how many of the planned commands may run now. If the first must wait, the result is 0 and s.outcome
 // says why. If it may wait no longer, it is refused, and the result is 1.
-func (e *Executor) checkDelays(s *Session, handle StoreHandle, plan []planned, cmds []redcon.Command) int {
+func (e *Executor) countRunnableOrDelay(s *Session, handle StoreHandle, plan []planned, cmds []redcon.Command) int {
 	if e.pauses.Any() {
-		plan = plan[:e.checkPause(s, plan)]
+		plan = plan[:e.delayPausedCommands(s, plan)]
 	}
 	if st := s.ns.state; len(plan) > 0 && st != nil && (st.long.count.Load() > 0 || s.request.lockFreed != nil) {
-		plan = plan[:e.checkBusyScripts(s, plan, cmds)]
+		plan = plan[:e.delayBehindBusyScripts(s, plan, cmds)]
 	}
 	if len(plan) == 0 {
 		return 0
 	}
 	switch first := &plan[0]; {
-	case s.checkSubscribeBarrier(first), s.ns.clusterMode && e.holdIfBecomingPrimary(s, handle, plan):
+	case s.delayForSubscribeBarrier(first), s.ns.clusterMode && e.holdIfBecomingPrimary(s, handle, plan):
 	case s.Out.Len() > s.output.flushed && first.mayBlock(cmds[0].Args):
 		s.stopAttempt(sendReplies)
 	case first.kind != kindPrimarySession && s.hasUnappliedWrite(handle) && (usesData(plan) || first.flags&family.FlagCounts != 0 || s.isExec(first)):
 		s.stopAttempt(waitOwnWrite)
 	case first.kind == kindStandalone:
-		return e.checkStandaloneDelays(s, handle, plan)
+		return e.delayStandaloneIfNeeded(s, handle, plan)
 	default:
 		return len(plan)
 	}
 	return 0
 }
 
-// checkStandaloneDelays is the part of checkDelays for a command without a transaction. For the other commands, the store
+// delayStandaloneIfNeeded is the part of countRunnableOrDelay for a command without a transaction. For the other commands, the store
 // makes these checks when their transaction begins and commits.
-func (e *Executor) checkStandaloneDelays(s *Session, handle StoreHandle, plan []planned) int {
+func (e *Executor) delayStandaloneIfNeeded(s *Session, handle StoreHandle, plan []planned) int {
 	switch moving := s.checkMoveState(handle, &plan[0]); {
 	case moving != nil && s.request.gaveUp == noRefusal:
 		s.holdForMove(moving)

@@ -11,8 +11,8 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// callOrProblem is like call, but returns an error reply as a problem.
-func (a *apiSession) callOrProblem(args [][]byte) ([]byte, *apiProblem) {
+// callExpectingSuccess is like call, but returns an error reply as a problem.
+func (a *apiSession) callExpectingSuccess(args [][]byte) ([]byte, *apiProblem) {
 	out, p := a.call(args)
 	if p != nil || out[0] != '-' {
 		return out, p
@@ -42,7 +42,7 @@ func (a *apiSession) runAsReadCommand(args [][]byte, read func(*Ctx, *browse.Rea
 		c.Out.Bulk(result)
 	})
 	a.s.fixedCommand = &cmd
-	_, p = a.callOrProblem(args)
+	_, p = a.callExpectingSuccess(args)
 	a.s.fixedCommand = nil
 	switch {
 	case p != nil:
@@ -73,7 +73,7 @@ func (a *apiSession) readKeys() ([]byte, *apiProblem) {
 		case atollpb.AccessOp_ACCESS_OP_LARGEST_KEYS:
 			return encodeResult(r.Largest(a.ctx)), nil
 		case atollpb.AccessOp_ACCESS_OP_COUNT_KEYS:
-			count, err := r.Count(subject)
+			count, err := r.CountKeysPage(subject)
 			return encodeResult(count), err
 		}
 		list, err := r.Keys(subject, a.r.GetType())
@@ -87,8 +87,8 @@ func (a *apiSession) readKeys() ([]byte, *apiProblem) {
 	})
 }
 
-// deleteKeys finds some keys with the request's prefix, and deletes them atomically with one UNLINK.
-func (a *apiSession) deleteKeys() ([]byte, *apiProblem) {
+// deleteKeysByPrefix finds some keys with the request's prefix, and deletes them atomically with one UNLINK.
+func (a *apiSession) deleteKeysByPrefix() ([]byte, *apiProblem) {
 	var names [][]byte
 	var step adminapi.KeyCount
 	_, p := a.runAsReadCommand(a.scanArgs(), func(_ *Ctx, r *browse.Reader) (_ []byte, err error) {
@@ -102,7 +102,7 @@ func (a *apiSession) deleteKeys() ([]byte, *apiProblem) {
 	// never complete a step.
 	a.s.prepaid = true
 	a.ex.chargeScriptCost(a.s, ScriptCost{Commands: 1, InBytes: uint64(argumentsSize(names, 0))})
-	out, p := a.callOrProblem(words("UNLINK", names...))
+	out, p := a.callExpectingSuccess(words("UNLINK", names...))
 	if p != nil {
 		return nil, p
 	}

@@ -35,7 +35,7 @@ func TestP6APISessionKeepsItsGrant(t *testing.T) {
 		return func(b *commandtest.Bench) {
 			f := commandtest.FullView(1000)
 			change(f.Namespaces[1])
-			b.Install(t, f)
+			b.InstallView(t, f)
 		}
 	}
 	newView := install(func(*atollpb.Namespace) {})
@@ -112,7 +112,7 @@ func TestP9APIRequestsAreBounded(t *testing.T) {
 func TestBrowsingIsNoAccessForEviction(t *testing.T) {
 	b, f := commandtest.New(t), commandtest.FullView(1000)
 	f.Namespaces[1].Eviction, f.Namespaces[1].Limits = atollpb.EvictionPolicy_EVICTION_POLICY_ALLKEYS_LFU, &atollpb.Limits{Keys: &atollpb.Limit{Hard: 100}}
-	b.Install(t, f)
+	b.InstallView(t, f)
 	s := b.Session(t, commandtest.AWriteSecret)
 	b.Do(t, s, "SET", "k", "v")
 	before := b.Do(t, s, "OBJECT", "FREQ", "k")
@@ -160,7 +160,7 @@ func FuzzBrowseCursor(f *testing.F) {
 func TestP3APIRequestStopsAtARevocation(t *testing.T) {
 	b, f := commandtest.New(t), commandtest.FullView(1000)
 	f.Tokens = slices.DeleteFunc(f.Tokens, func(token *atollpb.Token) bool { return token.Id == "t-admin" })
-	if got := runForAPI(t.Context(), b, commandtest.AID, true, "SET k v", func() { b.Install(t, f) }); got != adminapi.CodeUnauthorized {
+	if got := runForAPI(t.Context(), b, commandtest.AID, true, "SET k v", func() { b.InstallView(t, f) }); got != adminapi.CodeUnauthorized {
 		t.Error(got)
 	}
 }
@@ -169,7 +169,7 @@ func TestAPIUsesOnlyReachableDatabases(t *testing.T) {
 	for _, clusterMode := range []bool{false, true} {
 		b, f := commandtest.New(t), commandtest.FullView(1000)
 		f.Namespaces[1].ClusterMode, f.Namespaces[1].IgnoreSelect = clusterMode, !clusterMode
-		b.Install(t, f)
+		b.InstallView(t, f)
 		r := &atollpb.AccessRequest{Op: atollpb.AccessOp_ACCESS_OP_RUN_COMMAND, NamespaceId: commandtest.AID, TokenId: "t-admin", MayWrite: true, Db: 3}
 		set := b.Executor.ServeAPIRequest(t.Context(), r, func([]byte) ([]string, bool) { return []string{"SET", "k", "v"}, true })
 		got := runForAPI(t.Context(), b, commandtest.AID, true, "GET k", func() {})
@@ -225,7 +225,7 @@ func TestP8OversizedAPIReplyWritesNothing(t *testing.T) {
 func TestAPIReportsDamageAsPermanent(t *testing.T) {
 	b := commandtest.New(t)
 	b.Do(t, b.Session(t, commandtest.AWriteSecret), "SET", "k", "v")
-	b.Node.Data.RecordIfCorruption(store.Damage{Err: store.ErrDamage})
+	b.Node.Data.SetReadOnlyIfCorrupt(store.Damage{Err: store.ErrDamage})
 	r := &atollpb.AccessRequest{Op: atollpb.AccessOp_ACCESS_OP_DELETE_KEYS, NamespaceId: commandtest.AID, TokenId: "t-admin", MayWrite: true, Subject: []byte("k")}
 	if got := b.Executor.ServeAPIRequest(t.Context(), r, nil); got.ProblemCode != adminapi.CodePrecondition || !strings.Contains(got.Problem, "damaged") {
 		t.Error(got)

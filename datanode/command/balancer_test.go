@@ -39,7 +39,7 @@ func TestP12NoReadWithoutThePrimaryRole(t *testing.T) {
 			if !resumed.Waiting() {
 				t.Error("the read doesn't wait")
 			}
-			h.old.Node.Data.Resume()
+			h.old.Node.Data.ResumeAsPrimary()
 			if got := reply(); got != "$1\r\nv\r\n" {
 				t.Errorf("after the store has resumed: %q", got)
 			}
@@ -81,7 +81,7 @@ func TestWaitAfterFollowingThePrimary(t *testing.T) {
 			g := f.Groups[0]
 			g.Primary, g.Epoch = primary, written.Epoch+1
 			g.Epochs = []*atollpb.EpochStart{{Epoch: written.Epoch, StartIndex: 1}, {Epoch: g.Epoch, StartIndex: written.Index + survives}}
-			b.Install(t, f)
+			b.InstallView(t, f)
 			b.Node.SetReplica(primary != commandtest.NodeID)
 		}
 		lead(b, "next")
@@ -92,7 +92,7 @@ func TestWaitAfterFollowingThePrimary(t *testing.T) {
 		b = commandtest.New(t)
 		lead(b, commandtest.NodeID)
 		resumed := b.Session(t, "")
-		if err := b.Executor.Resume(resumed, b.Node.Views.Current(), handoff.Session); err != nil {
+		if err := b.Executor.ResumeAfterHandoff(resumed, b.Node.Views.Current(), handoff.Session); err != nil {
 			t.Fatal(err)
 		}
 		expect(t, b, resumed, "WAIT 0 0", want)

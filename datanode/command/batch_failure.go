@@ -22,7 +22,7 @@ func (e *Executor) restartBatch(
 	switch {
 	case errors.Is(err, errRestartBatch):
 		e.rerunPreceding(sc, parts, handle, data)
-	case isPrimaryChange(err) && e.retryBatch(parts, handle):
+	case isPrimaryChange(err) && e.scheduleBatchRetry(parts, handle):
 	case errors.Is(err, store.ErrDiskFull) && refuseAdding(parts, onlyFrees), errors.Is(err, errSplit):
 		for i := range parts {
 			parts[i].session.Out.Truncate(parts[i].replyStart)
@@ -69,7 +69,7 @@ func (e *Executor) failBatch(sc *scratch, parts []batchPart, err error) {
 		part, s := &parts[i], parts[i].session
 		s.cancelAttemptStop(waitKeys) // The error is the blocking command's reply.
 		s.multi.published = nil
-		s.makeRoomForError()
+		s.clearReplyOverflow()
 		if part.isMulti {
 			part.failMulti(err)
 		} else {
@@ -161,7 +161,7 @@ func (e *Executor) panicToError(s *Session, handle StoreHandle, r any) error {
 	if d, ok := r.(store.Damage); ok {
 		e.log.Error("command read damaged data", "namespace_id", s.auth.grant.NamespaceID, "err", d.Err)
 		if handle != nil {
-			handle.Store().RecordIfCorruption(d.Err)
+			handle.Store().SetReadOnlyIfCorrupt(d.Err)
 		}
 		return d.Err
 	}

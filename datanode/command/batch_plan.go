@@ -93,7 +93,7 @@ func (e *Executor) plan(dst []planned, c *candidate, s *Session, handle StoreHan
 
 // mayBlock reports whether a planned command may block, or streams its reply to the connection itself.
 func (p *planned) mayBlock(args [][]byte) bool {
-	return (p.kind == kindStandalone || p.kind == kindPrimarySession || p.kind == kindData) && (p.cmd.Blocks(args) || p.cmd.Flags&family.FlagStreams != 0)
+	return (p.kind == kindStandalone || p.kind == kindPrimarySession || p.kind == kindData) && (p.cmd.MayBlock(args) || p.cmd.Flags&family.FlagStreams != 0)
 }
 
 // isExec reports whether a planned command is the EXEC of the session's open MULTI.
@@ -117,8 +117,8 @@ func (c *command) usesStore() bool {
 	return c.Flags&(family.FlagWrite|family.FlagReadOnly|family.FlagWatch|family.FlagScript) != 0
 }
 
-// lockPlan returns the options of the batch's store transaction, including the hashes of all keys to lock.
-func (e *Executor) lockPlan(sc *scratch, parts []batchPart, handle StoreHandle) store.TxOptions {
+// buildTxOptions returns the options of the batch's store transaction, including the hashes of all keys to lock.
+func (e *Executor) buildTxOptions(sc *scratch, parts []batchPart, handle StoreHandle) store.TxOptions {
 	sc.hashes = sc.hashes[:0]
 	r := store.TxOptions{Revision: handle.View().Revision(), Frees: true, Gathered: sc.awaitIndex != nil, Waits: sc.onWait, Memory: parts[0].session.MemoryAccount()}
 	sc.admission = parts[0].session.place.admission // A copy, because AUTH in a transaction changes the session's.

@@ -16,10 +16,10 @@ const (
 	prefetchKeysMax = 128
 )
 
-// prefetch loads the rows that the next commands will need into the CPU's caches. Each element of parts holds one
+// prefetchIntoCPUCache loads the rows that the next commands will need into the CPU's caches. Each element of parts holds one
 // session's commands, and n is the number of elements covered. Each key's main row is loaded first, because it says
 // where a collection's members are stored. Prefetching a wrong row only costs time.
-func (sc *scratch) prefetch(parts []batchPart) (n int) {
+func (sc *scratch) prefetchIntoCPUCache(parts []batchPart) (n int) {
 	if sc.ctx.Tx == nil || len(sc.hashes) < prefetchKeysMin {
 		return len(parts)
 	}

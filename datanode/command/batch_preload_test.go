@@ -53,7 +53,7 @@ func TestRefusedCommandsAreNotPreloaded(t *testing.T) {
 	now, view := time.Now(), commandtest.FullView(101)
 	b.Env.Clock = func() time.Time { return now }
 	view.Namespaces[1].Limits = &atollpb.Limits{CommandsPerSecond: &atollpb.Limit{Hard: limit}}
-	b.Install(t, view)
+	b.InstallView(t, view)
 	s, before, refused := b.Session(t, commandtest.AWriteSecret), disk.Reads.Load(), 0
 	for i := range keys {
 		if strings.HasPrefix(b.Pipeline(t, s, []string{"STRLEN", fmt.Sprint("k", i)}), "-") {

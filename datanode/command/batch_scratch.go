@@ -47,7 +47,7 @@ type batchPart struct {
 	session    *Session
 	cmds       []redcon.Command
 	plan       []planned // The plan for a prefix of cmds.
-	keys       int       // Number of keys in the planned commands, counted by lockPlan.
+	keys       int       // Number of keys in the planned commands, counted by buildTxOptions.
 	replyStart int       // Offset in the session's reply buffer at which the part's replies begin.
 	done       int       // Number of planned commands that have been called.
 	callsMax   int       // Maximum number of commands to call, or 0 for all.

@@ -117,8 +117,8 @@ type PendingCommit struct {
 // Levels is the number of durability levels. Replies of different levels wait independently of each other.
 const Levels = int(store.Durabilities)
 
-// Level returns the durability level that the replies wait for, from 0 to Levels-1.
-func (u *PendingCommit) Level() int { return int(u.level &^ store.Seen) }
+// DurabilityLevel returns the durability level that the replies wait for, from 0 to Levels-1.
+func (u *PendingCommit) DurabilityLevel() int { return int(u.level &^ store.Seen) }
 
 // sharedHandle is a reference-counted store handle. Its users can't each acquire their own handle, because that could
 // deadlock: Acquire waits for a promotion or demotion in progress, which in turn waits for the first handle.
@@ -161,18 +161,18 @@ func (u *PendingCommit) Wait() error {
 	if err == nil && u.needsLease {
 		err = u.handle.Store().WaitDurable(0, store.Async)
 	}
-	u.end(err)
+	u.recordResult(err)
 	return err
 }
 
 // Abandon releases the store handle without waiting. Call it instead of Wait if the replies won't be sent.
 func (u *PendingCommit) Abandon() {
-	u.end(store.ErrMaybe)
+	u.recordResult(store.ErrMaybe)
 	u.handle.Release()
 }
 
-// end records the result of the wait. The store handle must still be held.
-func (u *PendingCommit) end(err error) {
+// recordResult records the result of the wait. The store handle must still be held.
+func (u *PendingCommit) recordResult(err error) {
 	if u.committed = err == nil; endedByEpochChange(u.handle, err) {
 		u.pending = &pendingEntry{u.handle.Store(), position.In(u.handle.Store(), u.index), u.level}
 	}
@@ -190,7 +190,7 @@ func SurviveEpochChange(all []*PendingCommit) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), waitRules[waitNextEpoch].timeout(e))
 	defer cancel()
 	for _, u := range all {
-		if !u.committed && (u.pending == nil || u.pending.waitForNextEpoch(ctx, e.node) != nil) {
+		if !u.committed && (u.pending == nil || u.pending.confirmInNextEpoch(ctx, e.node) != nil) {
 			return false
 		}
 	}
@@ -271,7 +271,7 @@ func (b *Batcher) offer(s *Session, cmds []redcon.Command, round int) Verdict {
 	s.batcher.planning, s.writes.sharedKnown = true, false
 	part.plan = b.ex.plan(slices.Grow(part.plan[:0], len(cmds)), &b.candidate, s, b.handle, cmds, len(cmds))
 	write, ok := areShort(part.plan, len(cmds))
-	ok = ok && b.ex.checkDelays(s, b.handle, part.plan, cmds) == len(cmds)
+	ok = ok && b.ex.countRunnableOrDelay(s, b.handle, part.plan, cmds) == len(cmds)
 	if s.batcher.planning = false; !ok {
 		s.stopAttempt(proceed) // Executor.Execute admits the commands again.
 		part.trimPlan()
@@ -388,17 +388,17 @@ func (b *Batcher) Execute(sc *BatchScratch, waits func(), done func(r BatchResul
 			g.level |= store.Seen
 		}
 		for from := 0; from < len(g.parts); {
-			to := g.rangeEnd(from)
+			to := g.nextReplyFlushIndex(from)
 			done(b.executeRange(sc, g, from, to, waits))
 			from = to
 		}
 	}
 }
 
-// rangeEnd returns the end of the range g.parts[from:end] that is executed before any replies are sent. For reads, the
+// nextReplyFlushIndex returns the end of the range g.parts[from:end] that is executed before any replies are sent. For reads, the
 // range ends after a session whose last replies were large. That session's next replies are likely to be large too, and
 // should be sent while they are still in the CPU's cache.
-func (g *batchGroup) rangeEnd(from int) int {
+func (g *batchGroup) nextReplyFlushIndex(from int) int {
 	for k := from; k < len(g.parts) && !g.write; k++ {
 		if g.parts[k].session.Out.RecentlyLarge() {
 			return k + 1
@@ -501,7 +501,7 @@ func (b *Batcher) executeShared(sc *scratch, parts []batchPart) {
 			n++
 		}
 		e.runBatchTx(sc, parts[:n], handle, true)
-		sc.evictSpareRoomInLoop(handle)
+		sc.evictAfterSharedBatch(handle)
 		for len(parts) > 0 && n > 0 && parts[0].done == len(parts[0].plan) {
 			parts, n = parts[1:], n-1
 		}
@@ -511,7 +511,7 @@ func (b *Batcher) executeShared(sc *scratch, parts []batchPart) {
 			part.cmds, part.plan = part.cmds[part.done:], part.plan[part.done:]
 			s := part.session
 			if s.outcome.reason == waitRoom && !busy {
-				busy = sc.evictInLoop(s, handle)
+				busy = sc.evictInEventLoop(s, handle)
 			}
 			ends := s.conn.ending() || s.Out.Overflowed()
 			if len(part.cmds) > 0 && (ends || !b.mayShareBatch(s) || s.Out.Len() > e.limits.RunBytes/16) {

@@ -178,7 +178,7 @@ func TestFailedSharedBatchWritesNothing(t *testing.T) {
 		strings.Contains(got[1], ":1") || got[2] != "$-1\r\n" {
 		t.Errorf("got %q", got)
 	}
-	b.Node.Data.Resume()
+	b.Node.Data.ResumeAsPrimary()
 	if got := b.Do(t, sessions[0], "EXISTS", "k", "n"); got != ":0\r\n" {
 		t.Errorf("of k and n exist: %q", got)
 	}
@@ -281,7 +281,7 @@ func TestCommandsExcludedFromSharedBatches(t *testing.T) {
 	closed.Close()
 	refuses("a closed session", closed, "GET k")
 	revoked := b.Session(t, commandtest.AWriteSecret)
-	b.Install(t, &atollpb.ViewFrame{FromRevision: 100, Revision: 101, Last: true, RemovedTokens: []string{"t-a-rw"}})
+	b.InstallView(t, &atollpb.ViewFrame{FromRevision: 100, Revision: 101, Last: true, RemovedTokens: []string{"t-a-rw"}})
 	refuses("a revoked session", revoked, "GET k")
 	if got := b.Do(t, revoked, "GET", "k"); !strings.HasPrefix(got, "-NOAUTH") {
 		t.Errorf("a revoked session got %q", got)

@@ -77,9 +77,9 @@ func (c *Ctx) Block(on family.On) {
 func (sc *scratch) noteWrite(c *Ctx, cmd *command) {
 	switch queues := &c.Session.ns.state.blocked; {
 	case c.Flags&family.FlagExclusive != 0:
-		sc.blocking.NoteAnyWrite(queues, &sc.tx)
+		sc.blocking.MarkAllServableKeysReady(queues, &sc.tx)
 	case c.waiter != nil:
-		sc.blocking.NoteServed(&sc.tx, c.waiter)
+		sc.blocking.MarkDestinationsReady(&sc.tx, c.waiter)
 	default:
 		written := make([]blocking.Key, 0, 4)
 		sc.positions = cmd.Keys.Positions(c.Args, sc.positions[:0])
@@ -92,7 +92,7 @@ func (sc *scratch) noteWrite(c *Ctx, cmd *command) {
 				written = append(written, blocking.Key{DB: db, Name: string(c.Args[at])})
 			}
 		}
-		sc.blocking.NoteWrite(queues, &sc.tx, c.Session.block.waiter.Load(), written)
+		sc.blocking.MarkWrittenKeysReady(queues, &sc.tx, c.Session.block.waiter.Load(), written)
 	}
 }
 

@@ -17,8 +17,8 @@ const waiterLarge = 64 << 10
 type blockState struct {
 	waiter    atomic.Pointer[waiter] // Set while the session waits for keys.
 	unblocked atomic.Pointer[Error]  // A CLIENT UNBLOCK that a replica has passed on for its client.
-	onWait    func() func()          // Set by OnWait.
-	onDelay   func() func()          // Set by OnDelay.
+	onWait    func() func()          // Set by OnBlockingWait.
+	onDelay   func() func()          // Set by OnServerDelay.
 }
 
 // awaitServed waits until the session's blocked command is served, times out or is cancelled, and writes the reply. It
@@ -38,7 +38,7 @@ func (e *Executor) awaitServed(ctx context.Context, s *Session) int {
 	case state == blocking.Retrying:
 		return 0
 	case state == blocking.Served:
-		e.answerServed(ctx, s, &w.Call)
+		e.replyToServedWaiter(ctx, s, &w.Call)
 	case s.kind.forwarded() && (refusal == errUnblocked || refusal == noRefusal && interrupted):
 		s.stopAttempt(waitPrimary) // The client's replica retries on the next primary.
 	case refusal == errMoved, refusal == errUnblocked && e.canFollowNextPrimary(s):
@@ -51,7 +51,7 @@ func (e *Executor) awaitServed(ctx context.Context, s *Session) int {
 		s.Out.NullArray()
 	}
 	if s.attemptStopped() {
-		e.stopWaiting(s)
+		e.removeWaiter(s)
 		return 0
 	}
 	s.resetClientCaching(w.Call.cmd)
@@ -59,14 +59,14 @@ func (e *Executor) awaitServed(ctx context.Context, s *Session) int {
 	return 1
 }
 
-// answerServed writes the reply to a blocked command that another session's batch has executed. It first waits until
+// replyToServedWaiter writes the reply to a blocked command that another session's batch has executed. It first waits until
 // that batch is committed. If the outcome of the commit is unknown, the connection is closed, because retrying the
 // command could pop a second element.
-func (e *Executor) answerServed(ctx context.Context, s *Session, call *blockedCall) {
+func (e *Executor) replyToServedWaiter(ctx context.Context, s *Session, call *blockedCall) {
 	if call.entry.Index > 0 {
 		s.recordWrite(call.entry)
 	}
-	if (call.unconfirmed || !e.awaitCommit(call.dependsOn, s.ns.durability)) && e.awaitNextEpoch(ctx, s, call.replyDependency()) != nil {
+	if (call.unconfirmed || !e.awaitCommit(call.dependsOn, s.ns.durability)) && e.confirmInNextEpoch(ctx, s, call.replyDependency()) != nil {
 		s.conn.drop = true
 		return
 	}
@@ -77,10 +77,10 @@ func (e *Executor) answerServed(ctx context.Context, s *Session, call *blockedCa
 	}
 }
 
-// workTime returns a command's total execution time for the slow log. took is the duration of the latest attempt. If
-// the command is still blocked, workTime saves the time and returns -1, because only answered commands enter the slow
+// accumulateExecTime returns a command's total execution time for the slow log. took is the duration of the latest attempt. If
+// the command is still blocked, accumulateExecTime saves the time and returns -1, because only answered commands enter the slow
 // log.
-func (s *Session) workTime(took time.Duration) time.Duration {
+func (s *Session) accumulateExecTime(took time.Duration) time.Duration {
 	w := s.block.waiter.Load()
 	switch {
 	case w == nil:
@@ -92,27 +92,27 @@ func (s *Session) workTime(took time.Duration) time.Duration {
 	return took + w.Call.spent
 }
 
-// stopWaiting removes the session's waiter, if any, after its command was answered or abandoned. If a batch is serving
-// the waiter, stopWaiting waits for that batch, which still reads the command's arguments.
-func (e *Executor) stopWaiting(s *Session) {
+// removeWaiter removes the session's waiter, if any, after its command was answered or abandoned. If a batch is serving
+// the waiter, removeWaiter waits for that batch, which still reads the command's arguments.
+func (e *Executor) removeWaiter(s *Session) {
 	w := s.block.waiter.Load()
 	if w == nil {
 		return
 	}
-	w.Withdraw()
+	w.CancelAndWait()
 	w.Call.releaseReply()
 	s.request.args = w.Call.args
 	s.block.waiter.Store(nil)
 	e.blocked.Add(-1)
 }
 
-// checkServedMeanwhile handles a race. This session's batch may register a blocked command and then fail, or be scheduled
+// keepReplyIfAlreadyServed handles a race. This session's batch may register a blocked command and then fail, or be scheduled
 // for a retry. Until the registration is withdrawn, another session's batch can serve the command and pop an element
-// for it. The client must then get that element instead of the error or the retry. checkServedMeanwhile reports whether this
+// for it. The client must then get that element instead of the error or the retry. keepReplyIfAlreadyServed reports whether this
 // has happened. answered is the number of commands that this session's batch has answered.
-func (s *Session) checkServedMeanwhile(answered int) bool {
+func (s *Session) keepReplyIfAlreadyServed(answered int) bool {
 	w := s.block.waiter.Load()
-	if w == nil || answered == 0 && s.outcome.reason != waitPrimary || !w.Withdraw() {
+	if w == nil || answered == 0 && s.outcome.reason != waitPrimary || !w.CancelAndWait() {
 		return false
 	}
 	s.Out.Truncate(s.scratch.parts[0].replyStart)

@@ -28,7 +28,7 @@ func TestRetriedPopTakesOneElement(t *testing.T) {
 		b := commandtest.NewWith(t, command.All(), command.Limits{HoldTimeout: time.Minute})
 		b.Node.Data.StopWrites(store.Quiesced)
 		reply := popBeside(t, b)
-		b.Node.Data.Resume()
+		b.Node.Data.ResumeAsPrimary()
 		bubbletest.Wait()
 		s := b.Session(t, commandtest.AWriteSecret)
 		expect(t, b, s, "RPUSH l a b", ":2")

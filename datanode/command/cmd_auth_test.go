@@ -174,15 +174,15 @@ func TestAPauseEndsWithTheSession(t *testing.T) {
 func TestStoreHandlesAreForTheNamespace(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, "")
-	if b.Do(t, s, "AUTH", "guess"); b.Node.Acquired() != 0 {
-		t.Errorf("before it has authenticated, the lease is for namespace %d", b.Node.Acquired())
+	if b.Do(t, s, "AUTH", "guess"); b.Node.LastAcquiredNamespace() != 0 {
+		t.Errorf("before it has authenticated, the lease is for namespace %d", b.Node.LastAcquiredNamespace())
 	}
-	if b.Pipeline(t, s, []string{"AUTH", commandtest.AWriteSecret}, []string{"SET", "k", "v"}); b.Node.Acquired() != commandtest.AID {
-		t.Errorf("after AUTH, the lease is for namespace %d", b.Node.Acquired())
+	if b.Pipeline(t, s, []string{"AUTH", commandtest.AWriteSecret}, []string{"SET", "k", "v"}); b.Node.LastAcquiredNamespace() != commandtest.AID {
+		t.Errorf("after AUTH, the lease is for namespace %d", b.Node.LastAcquiredNamespace())
 	}
 	local := b.Session(t, "")
 	local.Peer.Loopback = true
-	if got := b.Do(t, local, "SET", "k", "v"); got != "+OK\r\n" || b.Node.Acquired() != commandtest.DefaultID {
-		t.Errorf("got %q from the open default namespace, by a lease for namespace %d", got, b.Node.Acquired())
+	if got := b.Do(t, local, "SET", "k", "v"); got != "+OK\r\n" || b.Node.LastAcquiredNamespace() != commandtest.DefaultID {
+		t.Errorf("got %q from the open default namespace, by a lease for namespace %d", got, b.Node.LastAcquiredNamespace())
 	}
 }

@@ -8,9 +8,9 @@ import (
 	"github.com/atolldb/atoll/datanode/script"
 )
 
-// checkPause returns how many of the leading planned commands may run despite CLIENT PAUSE. If none may, the session waits
+// delayPausedCommands returns how many of the leading planned commands may run despite CLIENT PAUSE. If none may, the session waits
 // until the pause ends or changes.
-func (e *Executor) checkPause(s *Session, plan []planned) (n int) {
+func (e *Executor) delayPausedCommands(s *Session, plan []planned) (n int) {
 	left, all, changed := e.pauses.Remaining(s.scopeID(), e.env.NowMS())
 	if _, givesUp := e.waitLimitReached(s, waitPause, 0); givesUp || left == 0 { // A node that stops must answer what it has read.
 		return len(plan)

@@ -87,7 +87,7 @@ func TestPauseHoldsForwardedScripts(t *testing.T) {
 func TestPauseHoldsBlockingCommand(t *testing.T) {
 	b := commandtest.New(t)
 	s, watches := b.Session(t, commandtest.AWriteSecret), 0
-	s.OnWait(func() func() {
+	s.OnBlockingWait(func() func() {
 		if watches++; watches > 1 {
 			panic("the connection is watched again and again")
 		}

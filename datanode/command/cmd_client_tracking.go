@@ -37,12 +37,12 @@ func clientTracking(c *Ctx) {
 		c.Fail(family.ErrSyntax)
 		return
 	}
-	if refusal := mode.Merge(s.tracking.Mode()); refusal != "" {
+	if refusal := mode.ValidateAndMerge(s.tracking.Mode()); refusal != "" {
 		c.Fail(refusal)
 		return
 	}
-	c.openPushes()
-	c.ex.sessions.tracked.UseStore(c.handle.Store()) // Note the current store first. Doing so later would invalidate the newly tracked keys.
+	c.openPushQueue()
+	c.ex.sessions.tracked.InvalidateIfStoreReplaced(c.handle.Store()) // Note the current store first. Doing so later would invalidate the newly tracked keys.
 	s.setTracking(mode)
 	c.Out.OK()
 }

@@ -109,7 +109,7 @@ func (c *Ctx) slotMap() *slotmap.Map {
 		Group: status.Describe(v.GroupOf(s.auth.grant.NamespaceID), v.Node, s.Peer.TLS),
 		Slots: []slotmap.Range{{First: 0, Last: slotmap.SlotCount - 1}},
 	}}}
-	if s.outsideShard(c.handle) {
+	if s.onNonOwnerShard(c.handle) {
 		m.Outsider = topology.NewNode(v.Node(status.NodeID), s.Peer.TLS)
 	}
 	return m

@@ -156,7 +156,7 @@ func namespaceGet(c *Ctx) {
 		c.Out.BulkString(tokenIDs(v, ns.ID))
 		return
 	}
-	c.Out.Array(2 * v.Len())
+	c.Out.Array(2 * v.NamespaceCount())
 	for ns := range v.Namespaces() {
 		c.Out.BulkString(ns.Name)
 		c.Out.BulkString(tokenIDs(v, ns.ID))

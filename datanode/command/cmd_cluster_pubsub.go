@@ -12,8 +12,8 @@ import (
 // node serves the channels of a namespace in cluster mode, and package relay sends its messages to all groups. A
 // subscriber therefore stays where it is when the namespace moves. Shard channels belong to the owner, like keys.
 
-// usesClusterChannels reports whether the command subscribes or publishes to channels that are not shard channels.
-func (c *command) usesClusterChannels() bool {
+// usesNonShardChannels reports whether the command subscribes or publishes to channels that are not shard channels.
+func (c *command) usesNonShardChannels() bool {
 	return c.Name == "subscribe" || c.Name == "psubscribe" || c.Name == "publish"
 }
 
@@ -27,16 +27,16 @@ func (s *Session) noteClusterSubscriber(cmd *command) {
 	}
 }
 
-// subscribesAtOwner reports whether the session has subscriptions that only the owner of its namespace ns can serve. Any
+// hasOwnerOnlySubscriptions reports whether the session has subscriptions that only the owner of its namespace ns can serve. Any
 // goroutine may call it.
-func (s *Session) subscribesAtOwner(ns *tenant.Namespace) bool {
+func (s *Session) hasOwnerOnlySubscriptions(ns *tenant.Namespace) bool {
 	anywhere := ns.ClusterMode && s.clusterSubscriber.Load() && s.pubsub.Count(pubsub.Shard) == 0
 	return s.Subscribed() && !s.Peer.Sentinel && !anywhere
 }
 
-// endClusterSubscriptions closes the subscribers outside the owner of a namespace that has left cluster mode, because no
+// closeStrandedSubscribers closes the subscribers outside the owner of a namespace that has left cluster mode, because no
 // more messages will reach them. Those in the owner become ordinary subscribers. ns may be nil.
-func (e *Executor) endClusterSubscriptions(st *namespaceState, ns *tenant.Namespace) {
+func (e *Executor) closeStrandedSubscribers(st *namespaceState, ns *tenant.Namespace) {
 	if ns == nil || ns.ClusterMode || st.hub.SubscriberCount() == 0 {
 		return
 	}

@@ -44,7 +44,7 @@ func TestClusterModeChannelsOutsideShard(t *testing.T) {
 func TestClusterModeChannelsNeedTheFormatVersion(t *testing.T) {
 	c, f := clusterNode(t, nodeA, 2), inClusterMode(withSecondGroup(groupOf(102, nodeA, nodeA, nodeB), 2))
 	f.Cluster.FormatVersion = rpc.FormatClusterPubSub - 1
-	c.bench.Install(t, f)
+	c.bench.InstallView(t, f)
 	const moved = "(error) MOVED 0 " + nodeA
 	converse(t, c, otherPrimary, [][2]string{{"SUBSCRIBE news", moved}, {"PUBLISH news m", moved}, {"PUBSUB NUMPAT", "(integer) 0"}})
 }
@@ -71,7 +71,7 @@ func TestClusterModeSubscribersAtAChange(t *testing.T) {
 		if f.Namespaces[1].ClusterMode = tt.clusterMode; tt.before != tt.after {
 			f.Namespaces[1].Placement = &atollpb.Placement{Owner: tt.after, PlacedBy: 102}
 		}
-		b.Executor.HandleNamespaceMoves(b.Install(t, f), nil, true)
+		b.Executor.HandleNamespaceMoves(b.InstallView(t, f), nil, true)
 		if !closed() {
 			b.Do(t, s, "PING")
 		}

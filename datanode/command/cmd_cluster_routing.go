@@ -48,8 +48,8 @@ func (s *Session) usesClusterMode(ns *tenant.Namespace) bool {
 	return ns.ClusterMode && !s.auth.grant.IsAdmin() && !s.Peer.Sentinel && s.kind == sessionClient
 }
 
-// outsideShard reports whether the session is in cluster mode, and the handle's group doesn't own its namespace.
-func (s *Session) outsideShard(handle StoreHandle) bool {
+// onNonOwnerShard reports whether the session is in cluster mode, and the handle's group doesn't own its namespace.
+func (s *Session) onNonOwnerShard(handle StoreHandle) bool {
 	return s.ns.clusterMode && handle.View().GroupOf(s.auth.grant.NamespaceID) != handle.Group()
 }
 
@@ -70,7 +70,7 @@ func (c *candidate) checkClusterRouting() string {
 	case c.mayRunOnThisNode(slot):
 		s.noteClusterSubscriber(c.cmd)
 		return ""
-	case slot == noSlot && c.cmd.Flags&family.FlagWrite != 0 && !s.outsideShard(c.handle):
+	case slot == noSlot && c.cmd.Flags&family.FlagWrite != 0 && !s.onNonOwnerShard(c.handle):
 		return string(errReadOnly)
 	}
 	return c.redirectError(slot)
@@ -83,7 +83,7 @@ func (c *candidate) checkTransactionRouting() string {
 		return ""
 	}
 	// Keys are watched on the primary, so a node that has lost that role can't tell whether they have changed.
-	slot, here := noSlot, t.watched.Len() == 0 && c.session.primary.watches == 0 || c.primary && !c.session.outsideShard(c.handle)
+	slot, here := noSlot, t.watched.Len() == 0 && c.session.primary.watches == 0 || c.primary && !c.session.onNonOwnerShard(c.handle)
 	q := *c
 	for i := range t.cmds {
 		q.args = t.cmds[i].Args
@@ -120,20 +120,20 @@ func (c *candidate) slot(earlier int) (slot int, ok bool) {
 func (c *candidate) mayRunOnThisNode(slot int) bool {
 	flags := c.cmd.Flags
 	switch {
-	case c.session.outsideShard(c.handle):
-		return c.cmd.runsOutsideShard() || c.cmd.usesClusterChannels() && c.session.channelsSpanGroups()
+	case c.session.onNonOwnerShard(c.handle):
+		return c.cmd.runsOnNonOwnerShard() || c.cmd.usesNonShardChannels() && c.session.channelsSpanGroups()
 	case c.primary:
 		return true
-	case flags&(family.FlagWrite|family.FlagWatch) != 0, c.cmd.Blocks(c.args), flags&family.FlagScript != 0 && c.scriptWrites():
+	case flags&(family.FlagWrite|family.FlagWatch) != 0, c.cmd.MayBlock(c.args), flags&family.FlagScript != 0 && c.scriptWrites():
 		return false
 	}
 	return slot == noSlot || c.session.replicaReads || !c.cmd.usesStore()
 }
 
-// runsOutsideShard reports whether a node outside the namespace's owner can answer the command. These are the commands
+// runsOnNonOwnerShard reports whether a node outside the namespace's owner can answer the command. These are the commands
 // that a cluster client sends to a seed node before it knows the shard, those that it sends to all nodes that it knows,
 // and those that end a connection's state.
-func (c *command) runsOutsideShard() bool {
+func (c *command) runsOnNonOwnerShard() bool {
 	container, _, _ := strings.Cut(c.full, "|")
 	switch container {
 	case "acl", "command", "config", "info", "namespace", "pubsub", "role", "script", "time", "unwatch", "unsubscribe", "punsubscribe", "sunsubscribe":
@@ -168,7 +168,7 @@ const redirectDelay = 250 * time.Millisecond
 // send clients to each other, and a client uses up its few redirections within a millisecond.
 func (e *Executor) holdIfBecomingPrimary(s *Session, handle StoreHandle, plan []planned) (waits bool) {
 	moved := slices.ContainsFunc(plan, func(p planned) bool { return strings.HasPrefix(p.refusal, movedPrefix) })
-	if !moved || !s.mayBecomePrimary(e, handle) {
+	if !moved || !s.nodeMayBecomePrimary(e, handle) {
 		return false
 	}
 	waited := s.request.waited(e.env.Clock())
@@ -181,9 +181,9 @@ func (e *Executor) holdIfBecomingPrimary(s *Session, handle StoreHandle, plan []
 	return true
 }
 
-// mayBecomePrimary reports whether a move or a switchover in progress would make this node the namespace's primary.
-func (s *Session) mayBecomePrimary(e *Executor, handle StoreHandle) bool {
-	if s.outsideShard(handle) {
+// nodeMayBecomePrimary reports whether a move or a switchover in progress would make this node the namespace's primary.
+func (s *Session) nodeMayBecomePrimary(e *Executor, handle StoreHandle) bool {
+	if s.onNonOwnerShard(handle) {
 		move := handle.View().Namespace(s.auth.grant.NamespaceID).Placement.GetMove()
 		return handle.Primary() && move.GetTarget() == tenant.GroupID(handle.Group())
 	}
@@ -191,9 +191,9 @@ func (s *Session) mayBecomePrimary(e *Executor, handle StoreHandle) bool {
 	return p != nil && p.GetTarget() == e.node.Facts().NodeID
 }
 
-// checkOneDatabase refuses, in cluster mode, the commands that involve a second database. As in Redis, they are queued
+// checkCrossDBInClusterMode refuses, in cluster mode, the commands that involve a second database. As in Redis, they are queued
 // in a transaction and fail when it runs.
-func (c *candidate) checkOneDatabase() string {
+func (c *candidate) checkCrossDBInClusterMode() string {
 	switch t := &c.session.multi; {
 	case t.open && !t.running:
 	case c.cmd.Name == "move", c.cmd.Name == "swapdb":

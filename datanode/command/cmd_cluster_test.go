@@ -44,7 +44,7 @@ func clusterNode(t *testing.T, self string, owner uint32) *memoryServer {
 	b := commandtest.New(t)
 	f := inClusterMode(withSecondGroup(groupOf(101, self, nodeA, nodeB), owner))
 	f.Groups[0].InSync = f.Groups[0].Replicas
-	b.Install(t, f)
+	b.InstallView(t, f)
 	b.Node.SetReplica(self != nodeA)
 	return &memoryServer{tb: t, bench: b, session: b.Session(t, commandtest.AWriteSecret)}
 }
@@ -181,7 +181,7 @@ func TestClusterModeIsPerNamespace(t *testing.T) {
 	b := commandtest.New(t)
 	f := inClusterMode(commandtest.FullView(101))
 	f.Namespaces[0].ClusterMode = true
-	b.Install(t, f)
+	b.InstallView(t, f)
 	for _, secret := range []string{commandtest.BWriteSecret, commandtest.AdminSecret} {
 		c := &memoryServer{tb: t, bench: b, session: b.Session(t, commandtest.AWriteSecret)}
 		converse(t, c, nodeA, [][2]string{
@@ -248,7 +248,7 @@ func TestClusterModeTransactionAcrossMove(t *testing.T) {
 		for _, line := range map[bool][]string{true: {first, "MULTI"}, false: {"MULTI", first}}[first == "WATCH a"] {
 			answer(t, c, strings.Fields(line)...)
 		}
-		c.bench.Install(t, inClusterMode(withSecondGroup(groupOf(102, nodeA, nodeA, nodeB), 2)))
+		c.bench.InstallView(t, inClusterMode(withSecondGroup(groupOf(102, nodeA, nodeA, nodeB), 2)))
 		same(t, c, "EXEC", "(error) MOVED "+want+" "+otherPrimary)
 		same(t, c, "DISCARD", "(error) ERR DISCARD without MULTI")
 	}
@@ -261,7 +261,7 @@ func TestClusterModeTrackingAcrossMove(t *testing.T) {
 	converse(t, c, nodeA, [][2]string{{"CLIENT TRACKING ON", "OK"}, {"GET a", "(nil)"}})
 	f := inClusterMode(withSecondGroup(groupOf(102, nodeA, nodeA, nodeB), 2))
 	f.Namespaces[1].Placement.PlacedBy = 102
-	v := c.bench.Install(t, f)
+	v := c.bench.InstallView(t, f)
 	for _, want := range []string{">2 $10 invalidate _", ""} {
 		c.bench.Executor.HandleNamespaceMoves(v, nil, true)
 		if got := heard(c.session); got != want {
@@ -278,12 +278,12 @@ func TestClusterModeHoldsRedirect(t *testing.T) {
 		c := clusterNode(t, nodeA, 2)
 		f := inClusterMode(withSecondGroup(groupOf(102, nodeA, nodeA, nodeB), 2))
 		f.Namespaces[1].Placement.Move = &atollpb.Move{Id: 102, Target: 1}
-		c.bench.Install(t, f)
+		c.bench.InstallView(t, f)
 		same(t, c, "GET a", "(error) MOVED 15495 "+otherPrimary)
 		reply := make(chan string)
 		go func() { reply <- c.bench.Do(t, c.session, "GET", "a") }()
 		bubbletest.Wait()
-		c.bench.Install(t, inClusterMode(withSecondGroup(groupOf(103, nodeA, nodeA, nodeB), 1)))
+		c.bench.InstallView(t, inClusterMode(withSecondGroup(groupOf(103, nodeA, nodeA, nodeB), 1)))
 		if got := <-reply; got != "$-1\r\n" {
 			t.Errorf("GET: %q", got)
 		}

@@ -64,7 +64,7 @@ func configSet(c *Ctx) {
 			return
 		}
 	}
-	change, refusal := c.ex.tunables.Parse(c.Args[2:], fixedSettings(c))
+	change, refusal := c.ex.tunables.ParseConfigSet(c.Args[2:], fixedSettings(c))
 	if refusal != "" {
 		c.Fail(refusal)
 		return

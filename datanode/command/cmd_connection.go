@@ -88,7 +88,7 @@ func (c *Ctx) authenticate(name string, secret []byte) bool {
 		c.Fail(errOtherNamespace)
 		return false
 	}
-	if !c.authenticatesLocally(v, g) {
+	if !c.routeAuth(v, g) {
 		return false
 	}
 	if st := c.ex.namespaceState(g.NamespaceID); !c.ex.joinNamespace(c.Session, st, &g, c.ex.connectionsMax(v, g.NamespaceID)) {
@@ -215,14 +215,14 @@ func (s *Session) selectDB(i int) {
 // checkDatabases applies to namespaces that ignore SELECT or are in cluster mode. It refuses commands that would move
 // keys into another database, where no client could reach them.
 func checkDatabases(c *candidate) string {
-	refusal := c.checkSecondDatabase()
+	refusal := c.checkCrossDBCommand()
 	c.ownError = refusal != ""
 	return refusal
 }
 
-func (c *candidate) checkSecondDatabase() string {
+func (c *candidate) checkCrossDBCommand() string {
 	if c.session.ns.clusterMode || c.session.apiInClusterMode() {
-		return c.checkOneDatabase()
+		return c.checkCrossDBInClusterMode()
 	}
 	if !c.session.ns.ignoreSelect {
 		return ""

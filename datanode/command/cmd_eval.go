@@ -82,7 +82,7 @@ func (c *candidate) prepareScript(p *planned) {
 
 // scriptCanShareBatch reports whether the command calls a script that may join a cross-connection batch.
 func (p *planned) scriptCanShareBatch() bool {
-	return p.script != nil && !p.script.NeedsOwnBatch() && p.flags&publishes != publishes
+	return p.script != nil && !p.script.ConsumeBatchExclusion() && p.flags&publishes != publishes
 }
 
 // findScript returns the script or function that the call names, or compiles the script that the call contains. An

@@ -170,7 +170,7 @@ func TestScriptsInSharedBatch(t *testing.T) {
 	w, first := newWaiters(t)
 	f := commandtest.FullView(101)
 	f.Namespaces[1].Limits = &atollpb.Limits{Keys: &atollpb.Limit{Hard: 2}}
-	w.b.Install(t, f)
+	w.b.InstallView(t, f)
 	w.wait(commandtest.AWriteSecret, "BLPOP q 0")
 	second := w.b.Session(t, commandtest.AWriteSecret)
 	push := redcon.Command{Args: [][]byte{[]byte("EVAL"), []byte("return redis.call('RPUSH', KEYS[1], 'v')"), []byte("1"), []byte("q")}}

@@ -102,7 +102,7 @@ func functionLoad(c *Ctx) {
 // loadLibrary runs a library's code to find out which functions it registers. It fails without running the code if
 // taken returns true for the library's name.
 func (c *Ctx) loadLibrary(code []byte, taken func(name string) bool) (functions.Loaded, error) {
-	if c.handle.View().Format() < functionFormat {
+	if c.handle.View().FormatVersion() < functionFormat {
 		return functions.Loaded{}, errFunctionFormat
 	}
 	name, err := script.LibraryName(code)

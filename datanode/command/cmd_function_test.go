@@ -182,7 +182,7 @@ func testFunctionLimits(t *testing.T) {
 
 	v := commandtest.FullView(200)
 	v.Cluster.FormatVersion = 1
-	b.Install(t, v)
+	b.InstallView(t, v)
 	for _, call := range [][]string{{"FUNCTION", "LOAD", library("l", "f", reads, "")}, {"FUNCTION", "RESTORE", dump}} {
 		if got := b.Do(t, s, call...); !strings.HasPrefix(got, "-ERR functions can't be loaded until every node") {
 			t.Errorf("%s in format version 1 answered %.100q", call[1], got)

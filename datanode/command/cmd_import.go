@@ -96,9 +96,9 @@ func importState(c *Ctx) {
 	}
 }
 
-// importOf returns the namespace's import with the given name. If there is none, known is false and the position is
+// findImport returns the namespace's import with the given name. If there is none, known is false and the position is
 // empty.
-func (c *Ctx) importOf(name string) (i store.Import, known bool) {
+func (c *Ctx) findImport(name string) (i store.Import, known bool) {
 	for _, i := range c.NS.Imports() {
 		if i.Name == name {
 			return i, true
@@ -129,9 +129,9 @@ func importBegin(c *Ctx) {
 			return
 		}
 	}
-	old, known := c.importOf(name)
+	old, known := c.findImport(name)
 	switch {
-	case c.handle.View().Format() < importFormat:
+	case c.handle.View().FormatVersion() < importFormat:
 		c.Fail(errImportFormat)
 		return
 	case name == "" || len(name) > store.ImportNameMax || len(to) > store.ImportPositionMax:
@@ -177,7 +177,7 @@ func importEnd(c *Ctx) {
 		c.Fail(family.ErrSyntax)
 		return
 	}
-	if i, known := c.importOf(c.Arg(2)); !known || len(c.Args) == 4 && string(i.Position) != c.Arg(3) {
+	if i, known := c.findImport(c.Arg(2)); !known || len(c.Args) == 4 && string(i.Position) != c.Arg(3) {
 		c.Fail(errImportMoved)
 		return
 	}
@@ -191,7 +191,7 @@ func importEnd(c *Ctx) {
 // source server's data. It checks that the named import is at from, and records the position to in the transaction. If
 // it returns false, an error reply has been written.
 func (c *Ctx) beginImportStep() bool {
-	i, known := c.importOf(c.Arg(2))
+	i, known := c.findImport(c.Arg(2))
 	if !known || string(i.Position) != c.Arg(3) {
 		c.Fail(errImportMoved)
 		return false
@@ -224,9 +224,9 @@ func nameTooLarge(at *int) {
 	}
 }
 
-// importDB parses the database number of the value or command at index at. It aborts the import step if the number is
+// parseImportDB parses the database number of the value or command at index at. It aborts the import step if the number is
 // invalid, or if clients couldn't select that database.
-func (c *Ctx) importDB(at int, arg []byte) int {
+func (c *Ctx) parseImportDB(at int, arg []byte) int {
 	db, refusal := family.ParseDB(arg)
 	if refusal != "" {
 		stopImport(at, string(errImportShape))
@@ -259,7 +259,7 @@ func importLoad(c *Ctx) {
 	n := 0
 	defer nameTooLarge(&n)
 	for ; len(items) > 0; n, items = n+1, items[each:] {
-		db := c.importDB(n, items[0])
+		db := c.parseImportDB(n, items[0])
 		at, ok := datatype.ParseInt(items[2])
 		if !ok || at < 0 || len(items[3]) == 0 {
 			stopImport(n, string(errImportShape))
@@ -301,7 +301,7 @@ func importApply(c *Ctx) {
 			stopImport(n, string(errImportShape))
 		}
 		words, ok := datatype.ParseInt(rest[1])
-		to := c.importDB(n, rest[0])
+		to := c.parseImportDB(n, rest[0])
 		if rest = rest[2:]; !ok || words < 1 || words > int64(len(rest)) {
 			stopImport(n, string(errImportShape))
 		}

@@ -24,7 +24,7 @@ func infoCommand(c *Ctx) {
 	w := &infoWriter{Ctx: c, facts: c.ex.node.Facts()}
 	w.Admin = c.Session.auth.grant.IsAdmin()
 	sections := w.sections()
-	if c.Session.outsideShard(c.handle) { // Leave out what would describe this node's group, or a namespace without data.
+	if c.Session.onNonOwnerShard(c.handle) { // Leave out what would describe this node's group, or a namespace without data.
 		sections = slices.DeleteFunc(sections, func(s info.Section) bool {
 			return !slices.Contains([]string{"Server", "Clients", "Stats", "Replication", "Cluster"}, s.Title)
 		})
@@ -49,13 +49,13 @@ func (w *infoWriter) sections() []info.Section {
 		{Title: "Errorstats", Write: func() { w.ErrorStats(w.visibleStats()) }},
 		{Title: "Latencystats", Flags: info.OnRequest, Write: func() { w.LatencyStats(w.visibleStats(), w.commandNames) }},
 		{Title: "Cluster", Write: func() { w.Cluster(w.handle.View(), w.Session.ns.clusterMode) }},
-		{Title: "Keyspace", Write: func() { w.Keyspace(w.data()) }},
+		{Title: "Keyspace", Write: func() { w.Keyspace(w.storeNamespace()) }},
 	}
 }
 
 // reply replies with those of the sections that the client has asked for and may see.
 func (w *infoWriter) reply(sections []info.Section) {
-	w.Sections(sections, w.Args[1:])
+	w.WriteRequestedSections(sections, w.Args[1:])
 	w.Out.Verbatim("txt", w.String())
 }
 
@@ -86,8 +86,10 @@ func (w *infoWriter) commandNames(yield func(int, string) bool) {
 	}
 }
 
-// data returns the session's namespace in the store.
-func (w *infoWriter) data() *store.Namespace { return w.Session.namespaceIn(w.handle.Store()) }
+// storeNamespace returns the session's namespace in the store.
+func (w *infoWriter) storeNamespace() *store.Namespace {
+	return w.Session.namespaceIn(w.handle.Store())
+}
 
 func (w *infoWriter) server() {
 	w.Server(info.Server{
@@ -129,7 +131,7 @@ func (w *infoWriter) clients() {
 
 func (w *infoWriter) memory() {
 	m := info.Memory{
-		Stored:       w.data().Counters().Bytes,
+		Stored:       w.storeNamespace().Counters().Bytes,
 		Budget:       w.ex.budget.Limit(),
 		BudgetUsed:   w.sum(func(st *namespaceState) int { return st.memory.Used() }),
 		ScriptBytes:  w.sum(func(st *namespaceState) int { _, bytes := st.scripts.Size(); return bytes }),
@@ -202,7 +204,7 @@ func (w *infoWriter) node() {
 func (w *infoWriter) namespace() {
 	s := w.Session
 	w.Namespace(info.Namespace{
-		View: w.handle.View(), ID: s.auth.grant.NamespaceID, Data: w.data(),
+		View: w.handle.View(), ID: s.auth.grant.NamespaceID, Data: w.storeNamespace(),
 		Counters: &s.ns.state.counters, Connections: s.ns.state.sessionCount(), Proxied: s.handoff.proxied(),
 	})
 }

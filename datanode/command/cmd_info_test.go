@@ -50,7 +50,7 @@ func TestInfoIsReal(t *testing.T) {
 	w, s := newWaiters(t)
 	admin := &memoryServer{tb: t, bench: w.b, session: w.b.Session(t, commandtest.AdminSecret)}
 	tenant := &memoryServer{tb: t, bench: w.b, session: s}
-	w.b.Node.SaveDone(command.Saves{Last: time.Unix(1, 0), Index: w.b.Node.Data.Applied().Index})
+	w.b.Node.SetSaves(command.Saves{Last: time.Unix(1, 0), Index: w.b.Node.Data.Applied().Index})
 	expect(t, w.b, s, "XGROUP CREATE s g $ MKSTREAM", "+OK", "SET k v", "+OK", "SET k w", "+OK")
 	expect(t, w.b, w.b.Session(t, commandtest.AReadSecret), "SUBSCRIBE c", "*3")
 	w.wait(commandtest.AWriteSecret, "BLPOP a b 0")

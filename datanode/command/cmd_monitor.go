@@ -15,7 +15,7 @@ func monitorCommand(c *Ctx) {
 		c.Out.Error("ERR MONITOR isn't allowed for DENY BLOCKING client")
 		return
 	}
-	c.openPushes()
+	c.openPushQueue()
 	if !c.ex.sessions.monitors.Add(&s.push, s.auth.grant) {
 		c.Out.Error("ERR too many MONITOR connections in this namespace: the limit is " + strconv.Itoa(monitor.ClientsMax))
 		return

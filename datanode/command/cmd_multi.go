@@ -56,8 +56,8 @@ type transaction struct {
 	before              connSettings
 }
 
-// committed reports whether the primary has already committed the transaction, so that this replica can't refuse it.
-func (t *transaction) committed() bool { return t.primaryReplies != nil }
+// committedOnPrimary reports whether the primary has already committed the transaction, so that this replica can't refuse it.
+func (t *transaction) committedOnPrimary() bool { return t.primaryReplies != nil }
 
 // connSettings holds the settings that a client can change for its connection, apart from its token and its
 // subscriptions.
@@ -172,7 +172,7 @@ func checkTransaction(c *candidate) string {
 	case !t.open || t.running:
 	case c.cmd.Flags&family.FlagNoMulti != 0:
 		return string(errNoMulti)
-	case c.cmd.Name != "exec" || t.aborted || c.primary || !c.needsPrimary():
+	case c.cmd.Name != "exec" || t.aborted || c.primary || !c.multiNeedsPrimary():
 	case !c.ex.limits.ForwardWrites:
 		return string(errReadOnly)
 	default:
@@ -271,13 +271,13 @@ func exec(c *Ctx) {
 	s.multi.running, s.multi.before = true, s.settings()
 	c.ex.executeMulti(s, c.handle)
 	if s.multi.saves {
-		c.after = c.ex.startScheduledSave
+		c.after = c.ex.startDeferredBGSave
 	}
 }
 
-// startScheduledSave starts the save for a BGSAVE inside MULTI. The reply is already written, so an error can only be
+// startDeferredBGSave starts the save for a BGSAVE inside MULTI. The reply is already written, so an error can only be
 // logged.
-func (e *Executor) startScheduledSave() {
+func (e *Executor) startDeferredBGSave() {
 	if err := e.node.Save(context.Background(), false); err != nil {
 		e.log.Warn("BGSAVE inside MULTI did not start", "err", err)
 	}
@@ -309,12 +309,12 @@ func (e *Executor) planMulti(part *batchPart, handle StoreHandle) Error {
 	for i := range t.cmds {
 		p := &part.plan[i]
 		*c = candidate{ex: e, session: s, args: t.cmds[i].Args, store: handle.Store(), handle: handle, primary: handle.Primary(), writeRefusal: writeRefusal}
-		if t.committed() && t.primaryReplies[i] != nil {
+		if t.committedOnPrimary() && t.primaryReplies[i] != nil {
 			*p = planned{cmd: e.lookupCommand(s, c.args), kind: kindAnswered, limitsChecked: true}
 			continue
 		}
 		switch *p = c.planCommand(); {
-		case p.kind == kindRefused && !c.ownError && !t.committed():
+		case p.kind == kindRefused && !c.ownError && !t.committedOnPrimary():
 			return Error(p.refusal)
 		case p.kind == kindPlain && p.cmd.full == "script|load": // Load the script now, so that a later EVALSHA can be planned.
 			_, _ = s.ns.state.scripts.Load(c.args[2]) // The command reports any error when it runs.

@@ -67,7 +67,7 @@ func TestTransactionIsRefusedAsAWhole(t *testing.T) {
 		return func(t *testing.T, b *commandtest.Bench) {
 			f := commandtest.FullView(b.Node.Views.Current().Revision() + 1)
 			change(f)
-			b.Install(t, f)
+			b.InstallView(t, f)
 		}
 	}
 	for name, c := range map[string]struct {

@@ -211,7 +211,7 @@ func TestExecIsRefusedWhole(t *testing.T) {
 	expect(t, b, s, "MULTI", "+OK", "SET z 1", queued)
 	b.Node.Data.StopWrites(store.Quiesced)
 	expect(t, b, s, "EXEC", "-EXECABORT Transaction discarded because of: TRYAGAIN")
-	b.Node.Data.Resume()
+	b.Node.Data.ResumeAsPrimary()
 	expect(t, b, s, "EXISTS z", ":0", "PING", "+PONG")
 	expect(t, b, s, "MULTI", "+OK", "SET z 1", queued)
 	b.Node.SetLoading(true)

@@ -73,7 +73,7 @@ func (c *Ctx) admitSubscriptions(h *pubsub.Hub, kind pubsub.Kind, names [][]byte
 		return ""
 	})
 	if refusal == "" {
-		c.openPushes()
+		c.openPushQueue()
 	}
 	return refusal
 }
@@ -91,7 +91,7 @@ func unsubscribing(kind pubsub.Kind) func(*Ctx) {
 	return func(c *Ctx) {
 		s, names := c.Session, c.Args[1:]
 		if s.RepliesSuppressed() && s.PushQueue() == nil {
-			c.openPushes()
+			c.openPushQueue()
 		}
 		if len(names) == 0 {
 			names = s.pubsub.Names(kind)
@@ -178,9 +178,9 @@ func (s *Session) SetSubscribeBarrier(settle func() (wait func(context.Context))
 // OnNamespaceEnter registers enter, which is called whenever the session has entered a namespace.
 func (s *Session) OnNamespaceEnter(enter func(namespace uint64)) { s.auth.onEnter = enter }
 
-// checkSubscribeBarrier makes a command that publishes wait for other connections' earlier SUBSCRIBE commands, and reports
+// delayForSubscribeBarrier makes a command that publishes wait for other connections' earlier SUBSCRIBE commands, and reports
 // whether there are any.
-func (s *Session) checkSubscribeBarrier(p *planned) (waits bool) {
+func (s *Session) delayForSubscribeBarrier(p *planned) (waits bool) {
 	if s.pubsub.synced || s.pubsub.onPublish == nil || !s.isPublish(p) {
 		return false
 	}

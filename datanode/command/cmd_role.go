@@ -27,7 +27,7 @@ func roleSpecs() []family.Spec {
 // and a primary whose lease has expired may already have a successor.
 func (c *Ctx) isPrimary() bool {
 	st := c.handle.Store()
-	if !c.handle.Primary() || st.Role() != store.Primary || c.Session.outsideShard(c.handle) {
+	if !c.handle.Primary() || st.Role() != store.Primary || c.Session.onNonOwnerShard(c.handle) {
 		return false
 	}
 	return !lacksLease(st) || !reportsExpiredLease(c.ex.node) && !c.ex.disconnector.IsLeaseLost()
@@ -73,7 +73,7 @@ func role(c *Ctx) {
 // replicationFacts returns the node's status, with the replicas sorted by address. Log indexes would reveal other
 // tenants' write activity, so only an admin sees them.
 func (c *Ctx) replicationFacts() Facts {
-	if c.Session.outsideShard(c.handle) { // The node appears as a replica of the shard that isn't connected.
+	if c.Session.onNonOwnerShard(c.handle) { // The node appears as a replica of the shard that isn't connected.
 		return Facts{}
 	}
 	f := c.ex.node.Facts()
@@ -115,7 +115,7 @@ func (f *Facts) replicaLinkState() string {
 // node, as the primary.
 func (c *Ctx) primaryAddress() (host string, port int64) {
 	group := c.handle.Group()
-	if c.Session.outsideShard(c.handle) {
+	if c.Session.onNonOwnerShard(c.handle) {
 		group = c.Session.group()
 	} else if c.handle.Primary() {
 		return "", 0

@@ -40,7 +40,7 @@ func testSaves(t *testing.T) {
 	})
 	info("rdb_bgsave_in_progress:1", "rdb_current_bgsave_time_sec:0", "rdb_last_save_time:"+started)
 	at := time.Unix(1_700_000_000, 0)
-	b.Node.SaveDone(command.Saves{Last: at, Took: 3 * time.Second})
+	b.Node.SetSaves(command.Saves{Last: at, Took: 3 * time.Second})
 	info("rdb_bgsave_in_progress:0", "rdb_last_bgsave_status:ok", "rdb_last_bgsave_time_sec:3", "rdb_last_save_time:1700000000")
 	play(t, b, s, []exchange{{"LASTSAVE", fmt.Sprintf(":%d\r\n", at.Unix())}})
 	play(t, b, admin, []exchange{{"SAVE", "+OK\r\n"}})
@@ -48,7 +48,7 @@ func testSaves(t *testing.T) {
 		{"EXEC", "*3\r\n+Background saving scheduled\r\n+OK\r\n+Background saving scheduled\r\n"}})
 	info("rdb_bgsave_in_progress:1")
 	play(t, b, admin, []exchange{{"MULTI", "+OK\r\n"}, {"BGSAVE", "+QUEUED\r\n"}, {"EXEC", "*1\r\n-ERR Background save already in progress\r\n"}})
-	b.Node.SaveDone(command.Saves{Last: at})
+	b.Node.SetSaves(command.Saves{Last: at})
 	play(t, b, admin, []exchange{{"WATCH k", "+OK\r\n"}, {"SET k w", "+OK\r\n"}, {"MULTI", "+OK\r\n"}, {"BGSAVE", "+QUEUED\r\n"}, {"GET k", "+QUEUED\r\n"}, {"EXEC", "*-1\r\n"}})
 	info("rdb_bgsave_in_progress:0")
 	for err, want := range map[error]string{

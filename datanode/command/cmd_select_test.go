@@ -16,7 +16,7 @@ func TestIgnoredSelect(t *testing.T) {
 	for _, n := range f.Namespaces {
 		n.IgnoreSelect = n.Id == commandtest.AID
 	}
-	b.Install(t, f)
+	b.InstallView(t, f)
 	const noSuchDB = "-ERR DB index is out of range\r\n"
 	const noImport = "-IMPORTAT 0 ERR only database 0 can be imported, because the namespace ignores SELECT and its clients couldn't reach other databases\r\n"
 	for _, step := range []struct {

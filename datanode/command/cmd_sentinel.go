@@ -45,8 +45,10 @@ func sentinelSpecs() []family.Spec {
 	}}
 }
 
-// needsToken reports whether the command is a SENTINEL command on a node that requires a token for them.
-func (c *candidate) needsToken() bool { return c.cmd.Group == "sentinel" && c.ex.limits.SentinelToken }
+// sentinelNeedsToken reports whether the command is a SENTINEL command on a node that requires a token for them.
+func (c *candidate) sentinelNeedsToken() bool {
+	return c.cmd.Group == "sentinel" && c.ex.limits.SentinelToken
+}
 
 // masterNames returns the master names that SENTINEL MASTERS lists for the primary.
 func (c *Ctx) masterNames() []string {

@@ -59,7 +59,7 @@ const (
 // TestSentinelWithoutToken: a client without a Sentinel password can discover the primary and the replicas, and nothing else.
 func TestSentinelWithoutToken(t *testing.T) {
 	b := commandtest.New(t)
-	b.Install(t, groupOf(101, nodeA, nodeA, nodeB, nodeC))
+	b.InstallView(t, groupOf(101, nodeA, nodeA, nodeB, nodeC))
 	c := from(t, b, "192.0.2.9:1", false)
 	for _, name := range []string{"mymaster", "whatever"} {
 		same(t, c, "SENTINEL get-master-addr-by-name "+name, "array of 2\n  \"10.0.0.1\"\n  \"6379\"")
@@ -117,7 +117,7 @@ func TestSentinelToken(t *testing.T) {
 // commands, so a data port refuses that command for this client.
 func TestSentinelIsNoServerToStackExchange(t *testing.T) {
 	b := commandtest.New(t)
-	b.Install(t, groupOf(101, nodeA, nodeA, nodeB))
+	b.InstallView(t, groupOf(101, nodeA, nodeA, nodeB))
 	for _, who := range []string{"CLIENT SETINFO lib-name SE.Redis", "CLIENT SETNAME host(SE.Redis-v2.6.122.38350)"} {
 		for _, sentinel := range []bool{false, true} {
 			c := from(t, b, "192.0.2.9:1", sentinel)
@@ -159,8 +159,8 @@ func heard(s *command.Session) string { return strings.Join(strings.Fields(pushe
 // its host has asked about, but not for other clients' names.
 func TestSwitchMaster(t *testing.T) {
 	b := commandtest.New(t)
-	b.Install(t, groupOf(101, nodeA, nodeA, nodeB))
-	b.Executor.AnnounceTopologyChanges(b.Node.Views.Current())
+	b.InstallView(t, groupOf(101, nodeA, nodeA, nodeB))
+	b.Executor.HandleTopologyChanges(b.Node.Views.Current())
 	listen := func(remote, secret, name string) *command.Session {
 		asks, listens := from(t, b, remote+":1", false), from(t, b, remote+":2", false)
 		for _, c := range []*memoryServer{asks, listens} {
@@ -175,8 +175,8 @@ func TestSwitchMaster(t *testing.T) {
 	listeners := map[string]*command.Session{
 		"shop": listen("192.0.2.1", "", "shop"), "bank": listen("192.0.2.2", "", "bank"), "own": listen("192.0.2.3", commandtest.AReadSecret, "own"),
 	}
-	b.Install(t, groupOf(102, nodeA, nodeB, nodeA))
-	b.Executor.AnnounceTopologyChanges(b.Node.Views.Current())
+	b.InstallView(t, groupOf(102, nodeA, nodeB, nodeA))
+	b.Executor.HandleTopologyChanges(b.Node.Views.Current())
 	for name, s := range listeners {
 		got := heard(s)
 		for _, other := range []string{"shop", "bank", "own", "mymaster"} {
@@ -186,8 +186,8 @@ func TestSwitchMaster(t *testing.T) {
 			}
 		}
 	}
-	b.Install(t, groupOf(103, nodeA, nodeB, nodeA)) // the primary stays the same
-	b.Executor.AnnounceTopologyChanges(b.Node.Views.Current())
+	b.InstallView(t, groupOf(103, nodeA, nodeB, nodeA)) // the primary stays the same
+	b.Executor.HandleTopologyChanges(b.Node.Views.Current())
 	for name, s := range listeners {
 		if got := heard(s); got != "" {
 			t.Errorf("%s is told %q", name, got)
@@ -208,8 +208,8 @@ func TestSentinelAnnouncesReplicas(t *testing.T) {
 		{[]string{nodeA, nodeB, nodeC}, "+slave slave [fd00::3]:6379 fd00::3 6379 @ mymaster 10.0.0.1 6379"},
 		{[]string{nodeA, nodeC}, "+sdown slave 10.0.0.2:6380 10.0.0.2 6380 @ mymaster 10.0.0.1 6379"},
 	} {
-		b.Install(t, groupOf(uint64(101+i), nodeA, step.nodes...))
-		b.Executor.AnnounceTopologyChanges(b.Node.Views.Current())
+		b.InstallView(t, groupOf(uint64(101+i), nodeA, step.nodes...))
+		b.Executor.HandleTopologyChanges(b.Node.Views.Current())
 		got := heard(c.session)
 		if channel, text, _ := strings.Cut(step.want, " "); !strings.Contains(got, channel) || !strings.Contains(got, text) || (step.want == "") != (got == "") {
 			t.Errorf("with %v: %q, want %q", step.nodes, got, step.want)
@@ -231,7 +231,7 @@ func TestAnonymousClientsLearnNothing(t *testing.T) {
 	if got := heard(c.session); got != "" {
 		t.Errorf("it is sent %q", got)
 	}
-	b.Node.Data.RecordIfCorruption(store.Damage{Err: store.ErrDamage})
+	b.Node.Data.SetReadOnlyIfCorrupt(store.Damage{Err: store.ErrDamage})
 	same(t, c, "PING", "PONG")
 }
 
@@ -254,7 +254,7 @@ func TestReplicaAsSentinel(t *testing.T) {
 		"the primary has no lease":       {command.Facts{SourceUp: true, Roster: roster(false, true)}, -1},
 	} {
 		b := commandtest.New(t)
-		b.Install(t, groupOf(101, nodeB, nodeA, nodeB, nodeC))
+		b.InstallView(t, groupOf(101, nodeB, nodeA, nodeB, nodeC))
 		b.Node.OnFacts = func(f *command.Facts) {
 			f.SourceUp, f.Roster, f.ViewAge = tt.facts.SourceUp, tt.facts.Roster, tt.facts.ViewAge
 		}
@@ -291,7 +291,7 @@ func TestAnonymousClientsAreBounded(t *testing.T) {
 // TestFailover checks the arguments and errors of FAILOVER. TO identifies the new primary by its client address.
 func TestFailover(t *testing.T) {
 	b := commandtest.New(t)
-	b.Install(t, groupOf(101, nodeA, nodeA, nodeB, nodeC))
+	b.InstallView(t, groupOf(101, nodeA, nodeA, nodeB, nodeC))
 	var got command.Switchover
 	b.Node.OnHandOver = func(call command.Switchover) (string, error) {
 		got = call
@@ -342,7 +342,7 @@ func TestPingAfterRefusedToken(t *testing.T) {
 // was told in between that the replica is up must get +sdown.
 func TestSentinelEventsFollowReplies(t *testing.T) {
 	b := commandtest.New(t)
-	b.Install(t, groupOf(101, nodeB, nodeA, nodeB, nodeC))
+	b.InstallView(t, groupOf(101, nodeB, nodeA, nodeB, nodeC))
 	serving := false
 	b.Node.OnFacts = func(f *command.Facts) {
 		f.SourceUp = true
@@ -352,7 +352,7 @@ func TestSentinelEventsFollowReplies(t *testing.T) {
 			{NodeId: "node at " + nodeC, Serving: serving},
 		}
 	}
-	b.Executor.AnnounceTopologyChanges(b.Node.Views.Current())
+	b.Executor.HandleTopologyChanges(b.Node.Views.Current())
 
 	serving = true
 	c := from(t, b, "192.0.2.9:1", true)
@@ -361,7 +361,7 @@ func TestSentinelEventsFollowReplies(t *testing.T) {
 	}
 	answer(t, c, "SUBSCRIBE", "+sdown")
 	serving = false
-	b.Executor.AnnounceTopologyChanges(b.Node.Views.Current())
+	b.Executor.HandleTopologyChanges(b.Node.Views.Current())
 	if got := heard(c.session); !strings.Contains(got, nodeC) {
 		t.Errorf("got %q, want +sdown for %s", got, nodeC)
 	}

@@ -230,7 +230,7 @@ func TestACLShowsTokens(t *testing.T) {
 	frame := commandtest.FullView(b.Node.Views.Current().Revision() + 1)
 	frame.Tokens = append(frame.Tokens, commandtest.Token("t-viewer", commandtest.DefaultID, viewerSecret, atollpb.Role_ROLE_VIEWER),
 		commandtest.Token("t-operator", commandtest.DefaultID, operatorSecret, atollpb.Role_ROLE_OPERATOR))
-	if b.Install(t, frame).Token("t-operator") == nil {
+	if b.InstallView(t, frame).Token("t-operator") == nil {
 		t.Fatal("the view with the new tokens was not installed")
 	}
 	// Viewer and operator tokens are only for the admin API. AUTH doesn't accept them.

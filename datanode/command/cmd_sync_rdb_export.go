@@ -86,7 +86,7 @@ func (c *Ctx) export(partial bool) {
 		c.Fail(err)
 		return
 	}
-	x := &rdbexport.Export{Snapshot: tx, Client: c.exportClient(tx), Options: s.replconf, PSync: partial, RedisVersion: redisVersion, Time: c.Env.Clock()}
+	x := &rdbexport.Export{Snapshot: tx, Client: c.newRDBExportClient(tx), Options: s.replconf, PSync: partial, RedisVersion: redisVersion, Time: c.Env.Clock()}
 	log, done := c.ex.log.With("session", s.ID, "remote_addr", s.Peer.Remote, "namespace_id", namespace), false
 	defer func() {
 		// Close the connection, even after a panic. The client would read an error reply as part of the file.
@@ -123,8 +123,8 @@ func (c *Ctx) beginSnapshot(tx *store.Tx, namespace uint64) error {
 	return nil
 }
 
-// exportClient returns the session's connection for an export of the snapshot tx.
-func (c *Ctx) exportClient(tx *store.Tx) rdbexport.Client {
+// newRDBExportClient returns the session's connection for an export of the snapshot tx.
+func (c *Ctx) newRDBExportClient(tx *store.Tx) rdbexport.Client {
 	s := c.Session
 	return rdbexport.Client{
 		Send: func(part []byte) error {

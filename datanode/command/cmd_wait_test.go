@@ -32,13 +32,13 @@ func TestWaitForReplicas(t *testing.T) {
 	play(t, b, s, []exchange{{"WAIT 0 0", ":0\r\n"}, {"WAIT 1 1", ":0\r\n"}, {"WAITAOF 1 0 0", "*2\r\n:1\r\n:0\r\n"}})
 	reply := begun(t, b, s, "WAIT", "2", "0")
 	play(t, b, other, []exchange{{"SET k w", "+OK\r\n"}, {"FLUSHALL", "+OK\r\n"}}) // WAIT blocks no other client
-	b.Node.Ack(1, 0)
-	b.Node.Ack(2, 0)
+	b.Node.SetReplicaAcks(1, 0)
+	b.Node.SetReplicaAcks(2, 0)
 	if got := <-reply; got != ":2\r\n" {
 		t.Errorf("WAIT answered %q", got)
 	}
 	reply = begun(t, b, s, "WAITAOF", "1", "1", "0")
-	b.Node.Ack(2, 1)
+	b.Node.SetReplicaAcks(2, 1)
 	if got := <-reply; got != "*2\r\n:1\r\n:1\r\n" {
 		t.Errorf("WAITAOF answered %q", got)
 	}
@@ -80,7 +80,7 @@ func TestWaitEnds(t *testing.T) {
 	s := b.Session(t, commandtest.AWriteSecret)
 	reply := begun(t, b, s, "WAIT", "1", "0")
 	b.Node.SetReplica(true)
-	b.Node.Ack(0, 0)
+	b.Node.SetReplicaAcks(0, 0)
 	if got := <-reply; !strings.HasPrefix(got, "-UNBLOCKED ") {
 		t.Errorf("on a node that is no primary any more it answered %q", got)
 	}

@@ -39,7 +39,7 @@ func TestWritable(t *testing.T) {
 	expect(t, replica, near, "WRITABLE", "+OK")
 	primary.Node.Data.StopWrites(store.Quiesced)
 	agree("in a promotion", "-TRYAGAIN the group's primary is being moved")
-	primary.Node.Data.RecordIfCorruption(store.Damage{Err: store.ErrDamage})
+	primary.Node.Data.SetReadOnlyIfCorrupt(store.Damage{Err: store.ErrDamage})
 	agree("damaged", "-DAMAGED this node has damaged data")
 
 	replica.Node.OnForward = nil
@@ -94,7 +94,7 @@ func TestWritableWithTooFewMembers(t *testing.T) {
 	for _, b := range benches {
 		ns := &atollpb.Namespace{Id: commandtest.AID, Name: "a", State: atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE, Durability: atollpb.Durability_DURABILITY_REPLICATED}
 		at := b.Node.Views.Current().Revision()
-		b.Install(t, &atollpb.ViewFrame{Last: true, FromRevision: at, Revision: at + 1, Namespaces: []*atollpb.Namespace{ns}})
+		b.InstallView(t, &atollpb.ViewFrame{Last: true, FromRevision: at, Revision: at + 1, Namespaces: []*atollpb.Namespace{ns}})
 	}
 	for _, b := range benches {
 		check(b, "-NOREPLICAS too few in-sync members")

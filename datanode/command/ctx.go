@@ -94,20 +94,20 @@ func (c *Ctx) Arg(i int) string { return string(c.Args[i]) }
 // The following methods implement family.Client. A command in package family can access only its transaction and these
 // methods.
 
-// Gone reports whether the connection has ended.
-func (c *Ctx) Gone() bool { return c.Session.conn.closed.Load() }
+// ClientGone reports whether the connection has ended.
+func (c *Ctx) ClientGone() bool { return c.Session.conn.closed.Load() }
 
 // Cursors returns the scan cursors of the session's namespace.
 func (c *Ctx) Cursors() *family.Cursors {
 	return c.ex.cursors.ForNamespace(c.Session.auth.grant.NamespaceID)
 }
 
-// ReplyBytes returns the client-memory setting, which is the upper bound for the size of a reply.
-func (c *Ctx) ReplyBytes() int64 { return c.ex.ConnLimits().MemoryBytes.Load() }
+// ReplyBytesMax returns the client-memory setting, which is the upper bound for the size of a reply.
+func (c *Ctx) ReplyBytesMax() int64 { return c.ex.ConnLimits().MemoryBytes.Load() }
 
-// Room returns how many more bytes the namespace may store, after subtracting the current batch's writes. A cache
+// QuotaBytesLeft returns how many more bytes the namespace may store, after subtracting the current batch's writes. A cache
 // may briefly exceed its limit by its spare room, because eviction follows.
-func (c *Ctx) Room() int64 {
+func (c *Ctx) QuotaBytesLeft() int64 {
 	r := c.Session.ns.rules
 	if r.limits.Bytes.Hard == 0 {
 		return math.MaxInt64
@@ -115,7 +115,7 @@ func (c *Ctx) Room() int64 {
 	limit := r.hard.Max().Bytes
 	switch {
 	case c.scratch != nil && c.scratch.margin >= marginOpened:
-		limit = r.ceiling(c.Session.ns.state, c.NS.Counters()).Bytes
+		limit = r.usageCeiling(c.Session.ns.state, c.NS.Counters()).Bytes
 	case r.evicts:
 		limit += limit / eviction.SpareShare
 	}

@@ -168,7 +168,7 @@ func TestCopyOfSparseValueIsLimited(t *testing.T) {
 func setFormat(t *testing.T, b *commandtest.Bench, format uint64) {
 	view := commandtest.FullView(b.Node.Views.Current().Revision() + 1)
 	view.Cluster.FormatVersion = format
-	b.Install(t, view)
+	b.InstallView(t, view)
 }
 
 // However a filter is created, it counts with its full size from the start, also after it has scaled.
@@ -248,7 +248,7 @@ func TestBloomWaitsForTheFormatVersion(t *testing.T) {
 	b := commandtest.New(t)
 	view := commandtest.FullView(101)
 	view.Cluster.FormatVersion = 2
-	b.Install(t, view)
+	b.InstallView(t, view)
 	s := b.Session(t, commandtest.AWriteSecret)
 	const want = "-ERR values of the type MBbloom-- can't be stored until"
 	if got := b.Do(t, s, "BF.LOADCHUNK", "f", "1", string(craftedBloom(1, 8, 1))); !strings.HasPrefix(got, want) {

@@ -189,7 +189,7 @@ func TestRestoreModulesIsGated(t *testing.T) {
 		"until every node": func(b *commandtest.Bench) {
 			view := commandtest.FullView(200)
 			view.Cluster.FormatVersion = 2
-			b.Install(t, view)
+			b.InstallView(t, view)
 		},
 	} {
 		b := commandtest.New(t)

@@ -140,7 +140,7 @@ func TestJSONWaitsForItsFormatVersion(t *testing.T) {
 	b := commandtest.New(t)
 	view := commandtest.FullView(1000)
 	view.Cluster.FormatVersion = 2
-	b.Install(t, view)
+	b.InstallView(t, view)
 	const refused = "-ERR values of the type ReJSON-RL can't be stored until"
 	expect(t, b, b.Session(t, commandtest.AWriteSecret), "JSON.SET k $ 1", refused, "JSON.MSET k $ 1", refused, "JSON.MERGE k $ 1", refused, "DBSIZE", ":0")
 }

@@ -17,8 +17,8 @@ func TestEveryTypeNeedsItsFormat(t *testing.T) {
 			revision++
 			view := commandtest.FullView(revision)
 			view.Cluster.FormatVersion = format
-			b.Install(t, view)
-			reply := b.Do(t, session, s.Writes(s.Key)[0]...)
+			b.InstallView(t, view)
+			reply := b.Do(t, session, s.WriteCommands(s.Key)[0]...)
 			allowed := format == s.Type.MinFormatVersion()
 			if stored := b.Do(t, session, "EXISTS", s.Key) == ":1\r\n"; stored != allowed || strings.HasPrefix(reply, "-") == allowed {
 				t.Errorf("%s at format version %d: the reply is %q, and the key exists: %t", s.Key, format, reply, stored)

@@ -189,8 +189,8 @@ func (e *Executor) TellKept(ctx context.Context) { e.RunPublishQueue(ctx) }
 // Deprecated: Use CloseIfSlowSubscriber.
 func (e *Executor) CutLate(s *Session, now time.Time) bool { return e.CloseIfSlowSubscriber(s, now) }
 
-// Deprecated: Use AnnounceTopologyChanges.
-func (e *Executor) TellPlaces(v *tenant.View) { e.AnnounceTopologyChanges(v) }
+// Deprecated: Use HandleTopologyChanges.
+func (e *Executor) TellPlaces(v *tenant.View) { e.HandleTopologyChanges(v) }
 
 // Deprecated: Use NotifyBackgroundDeletes.
 func (e *Executor) Swept(v *tenant.View, swept store.Swept) { e.NotifyBackgroundDeletes(v, swept) }
@@ -264,8 +264,8 @@ func (f *ForwardedSession) Leave() { f.Interrupt() }
 // Deprecated: Use PushQueueBytes.
 func (r *Registry) Pushed() int { return r.PushQueueBytes() }
 
-// Deprecated: Use UnbufferedBytes.
-func (r *Registry) Aside() int { return r.UnbufferedBytes() }
+// Deprecated: Use PushAndTrackingBytes.
+func (r *Registry) Aside() int { return r.PushAndTrackingBytes() }
 
 // Deprecated: Use CountRejected.
 func (r *Registry) Reject() { r.CountRejected() }
@@ -317,3 +317,31 @@ func (b *Batcher) Order() { b.SortBatches() }
 
 // Deprecated: Use TotalOpened.
 func (r *Registry) Total() uint64 { return r.TotalOpened() }
+
+// Deprecated: Use DurabilityLevel.
+func (u *PendingCommit) Level() int { return u.DurabilityLevel() }
+
+// Deprecated: Use ClientGone.
+func (c *Ctx) Gone() bool { return c.ClientGone() }
+
+// Deprecated: Use ReplyBytesMax.
+func (c *Ctx) ReplyBytes() int64 { return c.ReplyBytesMax() }
+
+// Deprecated: Use QuotaBytesLeft.
+func (c *Ctx) Room() int64 { return c.QuotaBytesLeft() }
+
+// Deprecated: Use ExecuteChargingReply.
+func (f *Forwarder) ExecuteHeld(ctx context.Context, from ForwardOrigin, args [][]byte) (reply ForwardReply, release func()) {
+	return f.ExecuteChargingReply(ctx, from, args)
+}
+
+// Deprecated: Use DetachAfterHandoff.
+func (e *Executor) Detach(s *Session, h *Handoff) { e.DetachAfterHandoff(s, h) }
+
+// Deprecated: Use ResumeAfterHandoff.
+func (e *Executor) Resume(s *Session, v *tenant.View, state *atollpb.HandoffSession) error {
+	return e.ResumeAfterHandoff(s, v, state)
+}
+
+// Deprecated: Use OnBlockingWait.
+func (s *Session) OnWait(begin func() (end func())) { s.OnBlockingWait(begin) }

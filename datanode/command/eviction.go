@@ -33,19 +33,19 @@ func newEvictionWorker(e *Executor) *eviction.Worker {
 // RunEviction runs the background worker that evicts ahead of the limits, until ctx ends.
 func (e *Executor) RunEviction(ctx context.Context) { e.eviction.Run(ctx) }
 
-// prepareCache is called before a batch in a namespace with a policy takes its locks. It returns the tracker for the
+// prepareEviction is called before a batch in a namespace with a policy takes its locks. It returns the tracker for the
 // batch's accesses.
-func (sc *scratch) prepareCache(w *eviction.Worker, s *Session, locks *store.TxOptions) *evict.Tracker {
-	c := w.Cache(&s.ns.state.cache, sc.ctx.NS, s.ns.rules.of)
-	if locks.Write && c.BeforeWrite(len(locks.Hashes), sc.ctx.crossConnection) {
+func (sc *scratch) prepareEviction(w *eviction.Worker, s *Session, locks *store.TxOptions) *evict.Tracker {
+	c := w.GetOrCreateCache(&s.ns.state.cache, sc.ctx.NS, s.ns.rules.of)
+	if locks.Write && c.PrepareForWrite(len(locks.Hashes), sc.ctx.crossConnection) {
 		sc.refill = c
 	}
 	return c.Tracker()
 }
 
-// evictSpareRoomInLoop is called after each cross-connection batch. It evicts if the batch has left a cache short of room, and
+// evictAfterSharedBatch is called after each cross-connection batch. It evicts if the batch has left a cache short of room, and
 // deletes expired keys if the sweeper is behind.
-func (sc *scratch) evictSpareRoomInLoop(handle StoreHandle) {
+func (sc *scratch) evictAfterSharedBatch(handle StoreHandle) {
 	sc.tx.ThrottleForExpiry(sc.onWait)
 	if c := sc.refill; c != nil {
 		sc.refill = nil

@@ -16,7 +16,7 @@ import (
 
 // requestExpiredKeyDeletion makes the session delete expired keys before it tries its command again, and reports whether that may help.
 func (sc *scratch) requestExpiredKeyDeletion(s *Session, need usage) bool {
-	if s.room.refusal != noRefusal || !sc.tx.CountersMayIncludeExpired() || sc.checkFitsCache(s, need) != noRefusal {
+	if s.room.refusal != noRefusal || !sc.tx.CountersMayIncludeExpired() || sc.checkFitsIfAllEvicted(s, need) != noRefusal {
 		return false
 	}
 	s.room.reserved.release()
@@ -28,7 +28,7 @@ func (sc *scratch) requestExpiredKeyDeletion(s *Session, need usage) bool {
 // expireUntilFits deletes expired keys until the session's next command fits. It returns store.ErrNoVictim if they are too few.
 func (e *Executor) expireUntilFits(ctx context.Context, s *Session, progress *atomic.Int64) error {
 	for ctx.Err() == nil {
-		fits, more, err := e.expireStep(s, progress)
+		fits, more, err := e.deleteExpiredBatch(s, progress)
 		switch {
 		case fits:
 			return nil
@@ -43,8 +43,8 @@ func (e *Executor) expireUntilFits(ctx context.Context, s *Session, progress *at
 	return ctx.Err()
 }
 
-// expireStep deletes one batch of expired keys. more reports whether any may be left.
-func (e *Executor) expireStep(s *Session, progress *atomic.Int64) (fits, more bool, err error) {
+// deleteExpiredBatch deletes one batch of expired keys. more reports whether any may be left.
+func (e *Executor) deleteExpiredBatch(s *Session, progress *atomic.Int64) (fits, more bool, err error) {
 	st := s.ns.state
 	handle, err := e.node.Acquire(st.id)
 	if err != nil {

@@ -92,7 +92,7 @@ func (sc *scratch) handleQuotaShortage(s *Session, cmd *command, refusal Error) 
 
 // requestEviction makes the session evict before it tries its command again, or returns the reason why that wouldn't help.
 func (sc *scratch) requestEviction(s *Session, need usage) Error {
-	if refusal := sc.checkFitsCache(s, need); refusal != noRefusal {
+	if refusal := sc.checkFitsIfAllEvicted(s, need); refusal != noRefusal {
 		return refusal
 	}
 	if s.room.refusal != noRefusal {
@@ -103,8 +103,8 @@ func (sc *scratch) requestEviction(s *Session, need usage) Error {
 	return noRefusal
 }
 
-// checkFitsCache returns an error if a write wouldn't fit even if all keys were evicted.
-func (sc *scratch) checkFitsCache(s *Session, need usage) Error {
+// checkFitsIfAllEvicted returns an error if a write wouldn't fit even if all keys were evicted.
+func (sc *scratch) checkFitsIfAllEvicted(s *Session, need usage) Error {
 	const format = "OOM the write needs %d %s, and the namespace's limit on %[2]s leaves room for at most %d; nothing was written or evicted"
 	limit := s.ns.rules.hard.Max()
 	if need.Keys > limit.Keys {
@@ -141,7 +141,7 @@ func (sc *scratch) checkFinalQuota(s *Session) error {
 			refusal = errLimitKeys
 		}
 	case s.room.reserved.stats != nil: // The second attempt may need a little more, which the worker then evicts.
-		refusal = sc.checkFitsCache(s, need)
+		refusal = sc.checkFitsIfAllEvicted(s, need)
 	default:
 		if refusal = sc.requestEviction(s, need); refusal == noRefusal {
 			return errRestartBatch
@@ -155,11 +155,11 @@ func (sc *scratch) checkFinalQuota(s *Session) error {
 	return nil
 }
 
-// evictInLoop is called between two cross-connection batches if a session has found its cache full. That happens again
+// evictInEventLoop is called between two cross-connection batches if a session has found its cache full. That happens again
 // and again under a heavy load, and each writer would leave the event loop, which halves the throughput. So the loop
 // makes room itself, and keeps the session if that has worked. busy reports that another goroutine is evicting, so that
 // the batch's other sessions need not try.
-func (sc *scratch) evictInLoop(s *Session, handle StoreHandle) (busy bool) {
+func (sc *scratch) evictInEventLoop(s *Session, handle StoreHandle) (busy bool) {
 	c, need := s.ns.state.cache.Load(), s.room.need
 	if c == nil || s.room.measure || s.room.expiry {
 		return false
@@ -231,7 +231,7 @@ func (e *Executor) evictUntilReserved(ctx context.Context, s *Session, c *evicti
 	}
 	// After a limit was lowered, the worker may need minutes to reach it. Until then a write evicts only as much as
 	// it adds.
-	lowered := s.ns.rules.hard.Exceeded(c.Counters(), usage{})
+	lowered := s.ns.rules.hard.WouldExceed(c.Counters(), usage{})
 	var freed usage
 	for forOthers := false; ctx.Err() == nil; {
 		reserved := st.reservedQuota()

@@ -139,7 +139,7 @@ func TestPingReportsDamageToLocalClients(t *testing.T) {
 	for _, s := range []*command.Session{near, far} {
 		play(t, b, s, []exchange{{"PING", "-NOAUTH Authentication required.\r\n"}})
 	}
-	b.Node.Data.RecordIfCorruption(store.Damage{Err: store.ErrDamage})
+	b.Node.Data.SetReadOnlyIfCorrupt(store.Damage{Err: store.ErrDamage})
 	play(t, b, near, []exchange{{"PING", "-DAMAGED …"}, {"GET k", "-NOAUTH Authentication required.\r\n"}})
 	play(t, b, open, []exchange{{"PING", "-DAMAGED …"}, {"GET k", "$-1\r\n"}})
 	play(t, b, far, []exchange{{"PING", "-NOAUTH Authentication required.\r\n"}})
@@ -161,10 +161,10 @@ func TestRevocationEndsTheSession(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			revision += 10
-			b.Install(t, commandtest.FullView(revision))
+			b.InstallView(t, commandtest.FullView(revision))
 			s := b.Session(t, commandtest.AWriteSecret)
 			tt.change.FromRevision, tt.change.Revision, tt.change.Last = revision, revision+1, true
-			b.Install(t, tt.change)
+			b.InstallView(t, tt.change)
 			if s.CredentialsValid(b.Node.Views.Current(), b.Env.NowMS()) == tt.ends {
 				t.Errorf("Holds is %v", !tt.ends)
 			}

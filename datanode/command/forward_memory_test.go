@@ -29,7 +29,7 @@ func TestForwardedMemoryIsCharged(t *testing.T) {
 		}
 	}
 	b.Do(t, s, "SET", "k", value)
-	r, release := f.ExecuteHeld(t.Context(), from, callOf("GETEX", "k"))
+	r, release := f.ExecuteChargingReply(t.Context(), from, callOf("GETEX", "k"))
 	if len(r.RESP) < len(value) {
 		t.Errorf("GETEX: %.100q", r.RESP)
 	}

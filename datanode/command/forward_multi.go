@@ -14,9 +14,9 @@ func (e *Executor) lookupCommand(s *Session, args [][]byte) *command {
 	return c.cmd
 }
 
-// needsPrimary reports whether the session's transaction must run on the primary: the session watches keys there, or a
+// multiNeedsPrimary reports whether the session's transaction must run on the primary: the session watches keys there, or a
 // queued command writes or blocks.
-func (c *candidate) needsPrimary() bool {
+func (c *candidate) multiNeedsPrimary() bool {
 	s := c.session
 	if s.primary.watches > 0 {
 		return true
@@ -26,7 +26,7 @@ func (c *candidate) needsPrimary() bool {
 		if q.cmd = c.ex.lookupCommand(s, q.args); q.cmd == nil {
 			continue
 		}
-		if q.cmd.Flags&family.FlagWrite != 0 || q.cmd.Flags&family.FlagScript != 0 && q.scriptWrites() || q.cmd.Blocks(q.args) {
+		if q.cmd.Flags&family.FlagWrite != 0 || q.cmd.Flags&family.FlagScript != 0 && q.scriptWrites() || q.cmd.MayBlock(q.args) {
 			return true
 		}
 	}
@@ -56,9 +56,9 @@ func (e *Executor) queuedForPrimary(s *Session, sources *scriptSources) (calls [
 		case cmd.Name == "hello" || cmd.Name == "auth":
 			return nil, ErrSessionsUnsupported
 		}
-		sources.recordQueued(cmd, args)
+		sources.trackScriptLoadOrFlush(cmd, args)
 		if yes, _ := cmd.runsOnPrimary(); yes {
-			if args, err = sources.rewrite(cmd, args); err != nil {
+			if args, err = sources.rewriteEvalSHA(cmd, args); err != nil {
 				return nil, err
 			}
 			calls = append(calls, args)

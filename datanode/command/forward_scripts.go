@@ -30,9 +30,9 @@ func newScriptSources(s *Session) scriptSources {
 
 func (f *scriptSources) release() { f.memory.Reset(nil) }
 
-// recordQueued records the effect of SCRIPT LOAD and SCRIPT FLUSH. Call it for each command of a transaction in order, before
+// trackScriptLoadOrFlush records the effect of SCRIPT LOAD and SCRIPT FLUSH. Call it for each command of a transaction in order, before
 // rewrite.
-func (f *scriptSources) recordQueued(cmd *command, args [][]byte) {
+func (f *scriptSources) trackScriptLoadOrFlush(cmd *command, args [][]byte) {
 	switch cmd.full {
 	case "script|load":
 		// An error is ignored here. The client gets it when SCRIPT LOAD is executed.
@@ -46,10 +46,10 @@ func (f *scriptSources) recordQueued(cmd *command, args [][]byte) {
 	}
 }
 
-// rewrite returns the arguments to send to the primary. EVALSHA becomes EVAL with the script's source. If the replica
+// rewriteEvalSHA returns the arguments to send to the primary. EVALSHA becomes EVAL with the script's source. If the replica
 // doesn't have the script, the SHA is replaced by zeros, so that the primary replies with NOSCRIPT. An error comes from
 // the memory budget.
-func (f *scriptSources) rewrite(cmd *command, args [][]byte) ([][]byte, error) {
+func (f *scriptSources) rewriteEvalSHA(cmd *command, args [][]byte) ([][]byte, error) {
 	name := "EVAL"
 	switch cmd.Name {
 	case "evalsha":
@@ -69,12 +69,12 @@ func (f *scriptSources) rewrite(cmd *command, args [][]byte) ([][]byte, error) {
 	return append([][]byte{[]byte(name), []byte(text)}, args[2:]...), nil
 }
 
-// rewriteAll calls rewrite for each command, which turns EVALSHA into EVAL. If the memory budget runs out, rewriteAll returns the
+// rewriteAllEvalSHA calls rewrite for each command, which turns EVALSHA into EVAL. If the memory budget runs out, rewriteAllEvalSHA returns the
 // commands rewritten so far and the budget's error.
-func (f *scriptSources) rewriteAll(plan []planned, cmds []redcon.Command) ([][][]byte, error) {
+func (f *scriptSources) rewriteAllEvalSHA(plan []planned, cmds []redcon.Command) ([][][]byte, error) {
 	calls := make([][][]byte, 0, len(cmds))
 	for i := range cmds {
-		args, err := f.rewrite(plan[i].cmd, cmds[i].Args)
+		args, err := f.rewriteEvalSHA(plan[i].cmd, cmds[i].Args)
 		if err != nil {
 			return calls, err
 		}

@@ -71,7 +71,7 @@ func (e *Executor) executeOnPrimary(ctx context.Context, s *Session, cmds []redc
 	} else {
 		tracked := e.beginTrackedCall(s, plan, cmds)
 		r, err := e.callPrimary(ctx, s, p, cmds[0].Args, e.forwardedClientInfo(s, tracked))
-		if took = time.Duration(r.Outcome.GetTookNs()); r.Outcome == nil && !p.cmd.Blocks(cmds[0].Args) {
+		if took = time.Duration(r.Outcome.GetTookNs()); r.Outcome == nil && !p.cmd.MayBlock(cmds[0].Args) {
 			took = e.elapsed() - began
 		}
 		if err == nil && r.Refused == "" {
@@ -119,7 +119,7 @@ func (e *Executor) callPrimary(ctx context.Context, s *Session, p *planned, args
 	o := PrimaryCallOptions{MinRevision: s.auth.view.Revision(), LastWrite: s.writes.last.Index, SilenceMax: e.limits.ForwardTimeout, Client: client}
 	ctx, done := s.conn.withTimeout(ctx, noDeadline)
 	defer done()
-	if p.cmd.Blocks(args) {
+	if p.cmd.MayBlock(args) {
 		return e.callPrimaryBlocking(ctx, s, calls, o)
 	}
 	return s.primary.session.Call(ctx, calls, o)
@@ -227,7 +227,7 @@ func (s *Session) mayWrite(p *planned) bool {
 func (e *Executor) writePrimaryReply(s *Session, p *planned, args [][]byte, g *atollpb.Group, r *ForwardReply, err error) {
 	exec := s.isExec(p)
 	switch {
-	case p.cmd.Blocks(args) && string(r.RESP) == "-"+string(errMaybe)+"\r\n":
+	case p.cmd.MayBlock(args) && string(r.RESP) == "-"+string(errMaybe)+"\r\n":
 		s.conn.drop = true // The outcome is unknown. Job workers handle a closed connection better than an unknown error.
 	case string(r.RESP) == "-"+string(errMaybe)+"\r\n" && !e.mayHaveWritten(s, p):
 		s.replyRefusal(&planned{cmd: p.cmd, refusal: string(errReadBroke)})
@@ -264,7 +264,7 @@ func (e *Executor) writePrimaryReply(s *Session, p *planned, args [][]byte, g *a
 		// A job queue's worker is nearly always in a blocking command when its primary dies. Workers reconnect when
 		// their connection closes, but often exit on an unknown error. A closed connection also means that the outcome
 		// is unknown, just as MAYBE does.
-		if s.conn.drop = p.cmd.Blocks(args); !s.conn.drop {
+		if s.conn.drop = p.cmd.MayBlock(args); !s.conn.drop {
 			s.Out.Error(string(errMaybe))
 		}
 	case exec && s.primary.watches > 0:

@@ -57,7 +57,7 @@ func (f *forwardedSessions) remove(s *Session) {
 // OpenForwardedSession opens a forwarded session for a client of a replica. The caller must Close it.
 func (e *Executor) OpenForwardedSession() *ForwardedSession {
 	f := &ForwardedSession{ex: e, s: &Session{kind: sessionForwarded, Out: family.NewReply(0)}}
-	sessionHandle{f.s}.attach()
+	sessionHandle{f.s}.initPushState()
 	e.forwardedSessions.add(f.s)
 	return f
 }

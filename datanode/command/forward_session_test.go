@@ -76,7 +76,7 @@ func TestBlockingInForwardedSession(t *testing.T) {
 		if got := popped(); got != "*2\r\n$1\r\nl\r\n$1\r\na\r\n" {
 			t.Errorf("who has stayed got %q", got)
 		}
-		primary.Node.Ack(1, 1)
+		primary.Node.SetReplicaAcks(1, 1)
 		expect(t, replica, other, "SET k v", "+OK", "WAIT 1 0", ":1", "WAIT 2 10", ":1")
 	})
 }
@@ -157,7 +157,7 @@ func TestForwardedSessionsCheckTheToken(t *testing.T) {
 	if r := g.Execute(t.Context(), from, get, command.PrimaryCallOptions{}); string(r.RESP) != "$1\r\nv\r\n" {
 		t.Errorf("before the revocation: %q", r.RESP)
 	}
-	primary.Install(t, &atollpb.ViewFrame{FromRevision: 100, Revision: 101, Last: true, RemovedTokens: []string{"t-a-rw"}})
+	primary.InstallView(t, &atollpb.ViewFrame{FromRevision: 100, Revision: 101, Last: true, RemovedTokens: []string{"t-a-rw"}})
 	if r := g.Execute(t.Context(), from, get, command.PrimaryCallOptions{}); !strings.HasPrefix(string(r.RESP), "-NOAUTH") {
 		t.Errorf("after the revocation: %q", r.RESP)
 	}

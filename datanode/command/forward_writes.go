@@ -36,8 +36,8 @@ func (r *ForwardReply) scriptCost() ScriptCost {
 	return ScriptCost{r.Outcome.GetScriptCommands(), r.Outcome.GetScriptInBytes(), r.Outcome.GetScriptOutBytes()}
 }
 
-// isFinal reports whether a retry would be refused too.
-func (r *ForwardReply) isFinal() bool {
+// isPermanentRefusal reports whether a retry would be refused too.
+func (r *ForwardReply) isPermanentRefusal() bool {
 	return r.Refused == refusedMalformed || r.Refused == refusedNotWrite
 }
 
@@ -55,7 +55,7 @@ func (e *Executor) forward(ctx context.Context, s *Session, cmds []redcon.Comman
 	}
 	sources := newScriptSources(s)
 	defer sources.release()
-	calls, refused := sources.rewriteAll(plan, cmds)
+	calls, refused := sources.rewriteAllEvalSHA(plan, cmds)
 	if cmds = cmds[:len(calls)]; len(cmds) == 0 {
 		s.Out.Error(ErrorText(refused))
 		e.stats.countRejected(s, plan[0].cmd, 1)
@@ -70,11 +70,11 @@ func (e *Executor) forward(ctx context.Context, s *Session, cmds []redcon.Comman
 	done()
 	took := f.duration(e.env.Clock())
 	rest := len(f.refused)
-	if rest > 0 && f.refused[0].isFinal() {
+	if rest > 0 && f.refused[0].isPermanentRefusal() {
 		rest = 0
 	} else if errors.Is(err, ErrNotForwarded) {
 		rest = len(calls) - f.answered
-	} else if err != nil && !s.conn.closed.Load() && f.restOnlyReads() {
+	} else if err != nil && !s.conn.closed.Load() && f.unansweredAreReadOnly() {
 		rest = len(calls) - f.answered
 	}
 	if f.answered > 0 {
@@ -194,8 +194,8 @@ func (f *forwardedBatch) stoppedAtReplyLimit() bool {
 	return len(f.refused) > 0 && f.refused[0].Refused == refusedBatchFull
 }
 
-// restOnlyReads reports whether all commands without a reply only read, and so are safe to repeat.
-func (f *forwardedBatch) restOnlyReads() bool {
+// unansweredAreReadOnly reports whether all commands without a reply only read, and so are safe to repeat.
+func (f *forwardedBatch) unansweredAreReadOnly() bool {
 	for i := f.answered + len(f.refused); i < len(f.plan); i++ {
 		if !onlyReads(f.plan[i].cmd, f.cmds[i].Args) {
 			return false

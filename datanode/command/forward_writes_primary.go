@@ -34,15 +34,15 @@ func NewForwarder(e *Executor) *Forwarder {
 // write in the client's namespace. It refuses every command unless this node is the primary and its view has at least
 // from.MinRevision.
 func (f *Forwarder) Execute(from ForwardOrigin, args [][]byte) ForwardReply {
-	reply, release := f.ExecuteHeld(context.Background(), from, args)
+	reply, release := f.ExecuteChargingReply(context.Background(), from, args)
 	release()
 	return reply
 }
 
-// ExecuteHeld is like Execute, but the reply keeps counting against the namespace's memory budget until the caller has
+// ExecuteChargingReply is like Execute, but the reply keeps counting against the namespace's memory budget until the caller has
 // sent the reply and calls release. This also limits the replies in flight, which a replica can't account for before
 // they arrive. If ctx ends while the command waits for a script, the command is refused.
-func (f *Forwarder) ExecuteHeld(ctx context.Context, from ForwardOrigin, args [][]byte) (reply ForwardReply, release func()) {
+func (f *Forwarder) ExecuteChargingReply(ctx context.Context, from ForwardOrigin, args [][]byte) (reply ForwardReply, release func()) {
 	switch {
 	case from.Probe:
 		return f.ex.answerWritableProbe(from), func() {}

@@ -309,7 +309,7 @@ func TestReadsWaitInOneHistory(t *testing.T) {
 		"a replica":          {func(*commandtest.Bench) {}, 1},
 		"the primary by now": {func(b *commandtest.Bench) { b.Node.SetReplica(false) }, 0},
 		"another history": {func(b *commandtest.Bench) {
-			b.Install(t, &atollpb.ViewFrame{FromRevision: 100, Revision: 101, Last: true,
+			b.InstallView(t, &atollpb.ViewFrame{FromRevision: 100, Revision: 101, Last: true,
 				Groups: []*atollpb.Group{{Id: 1, Primary: "node-2", Epoch: 101, HistoryId: "forced"}}})
 		}, 0},
 	} {

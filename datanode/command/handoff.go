@@ -67,7 +67,7 @@ type handoffStats struct {
 func (s *Session) AllowHandoff() { s.handoff.allowed = true }
 
 // TakeHandoff returns nil unless the last call of Execute has stopped because the session must continue on another
-// node. The caller must then pass it on and call Executor.Detach, or else call RefuseHandoff. In both cases
+// node. The caller must then pass it on and call Executor.DetachAfterHandoff, or else call RefuseHandoff. In both cases
 // it must release the result.
 func (s *Session) TakeHandoff() *Handoff {
 	h := s.handoff.ready
@@ -86,9 +86,9 @@ func (e *Executor) belongsElsewhere(s *Session, v *tenant.View, g *tenant.Grant)
 	return s.handoff.allowed && ns.OwnerGroupID() != e.groupID() && !ns.ClusterMode && !s.Peer.Sentinel && !g.IsAnonymous() && !g.IsAdmin()
 }
 
-// mustLeaveBefore reports whether a misplaced session must leave this node or wait before the command args, and
+// handOffOrHoldBefore reports whether a misplaced session must leave this node or wait before the command args, and
 // prepares that. AUTH and the like are executed here, because they may send the session elsewhere.
-func (e *Executor) mustLeaveBefore(s *Session, args [][]byte) bool {
+func (e *Executor) handOffOrHoldBefore(s *Session, args [][]byte) bool {
 	switch {
 	case s.kind.forwarded():
 		s.holdForMove(nil)
@@ -102,11 +102,11 @@ func (e *Executor) mustLeaveBefore(s *Session, args [][]byte) bool {
 	return true
 }
 
-// authenticatesLocally reports whether this node completes an authentication that yields g. If not, it has either replied
+// routeAuth reports whether this node completes an authentication that yields g. If not, it has either replied
 // with an error or arranged for another node to execute the command.
 //
 // A session with a proxy returns for every new token if it can, so that the proxy checks the token that is in use.
-func (c *Ctx) authenticatesLocally(v *tenant.View, g tenant.Grant) bool {
+func (c *Ctx) routeAuth(v *tenant.View, g tenant.Grant) bool {
 	s := c.Session
 	stays := s.multi.running || s.Subscribed() || s.boundToNode(false)
 	switch {
@@ -223,9 +223,9 @@ func (e *Executor) CancelHandoff(s *Session, v *tenant.View, h *Handoff) []redco
 	return h.Commands
 }
 
-// Detach ends a session on this node when it continues on another. Its connection's buffers still count for the
+// DetachAfterHandoff ends a session on this node when it continues on another. Its connection's buffers still count for the
 // namespace of h.Grant.
-func (e *Executor) Detach(s *Session, h *Handoff) {
+func (e *Executor) DetachAfterHandoff(s *Session, h *Handoff) {
 	e.sessions.Remove(s)
 	s.deauthenticate(e.env.Clock())
 	s.auth.grant, s.handoff.subscriptions = h.Grant, nil
@@ -241,14 +241,14 @@ func (e *Executor) CountProxy() (ended func()) {
 	return func() { e.stats.handoffs.proxies.Add(-1) }
 }
 
-// Resume gives a new session the state that another node has handed off. v must be at least as new as that node's
+// ResumeAfterHandoff gives a new session the state that another node has handed off. v must be at least as new as that node's
 // view. If the session's token is no longer valid, or it would miss messages, the error is an Error for the client.
-func (e *Executor) Resume(s *Session, v *tenant.View, state *atollpb.HandoffSession) error {
+func (e *Executor) ResumeAfterHandoff(s *Session, v *tenant.View, state *atollpb.HandoffSession) error {
 	if state.GetDb() >= databases || state.GetProtocol() < 2 || state.GetProtocol() > 3 || state.GetReplyMode() > uint32(replySkipping) {
 		return errors.New("the session's state is malformed")
 	}
 	if state.GetTokenId() != "" {
-		g, ok := v.ResumeGrant(state.GetTokenId(), state.GetTokenHash(), e.env.NowMS())
+		g, ok := v.GrantForSecretHash(state.GetTokenId(), state.GetTokenHash(), e.env.NowMS())
 		if !ok || g.IsAdmin() {
 			return errRevoked
 		}
@@ -257,7 +257,7 @@ func (e *Executor) Resume(s *Session, v *tenant.View, state *atollpb.HandoffSess
 		}
 		e.applyGrant(s, v, g)
 		s.ns.countConnection()
-		e.inheritWrites(s, state.GetWrites())
+		e.restoreWritePositions(s, state.GetWrites())
 	}
 	s.setProto(int(state.GetProtocol()))
 	s.selectDB(int(state.GetDb()))
@@ -281,10 +281,10 @@ func (e *Executor) Resume(s *Session, v *tenant.View, state *atollpb.HandoffSess
 	return e.resumeSubscriptions(s, v, state.GetSubscriptions())
 }
 
-// inheritWrites makes WAIT cover the writes that a session has made on other nodes. Writes in the owner's log keep their
+// restoreWritePositions makes WAIT cover the writes that a session has made on other nodes. Writes in the owner's log keep their
 // positions, because a failover may have lost them. Writes from before a move are part of the log that the owner's nodes
 // have applied.
-func (e *Executor) inheritWrites(s *Session, w *atollpb.HandoffWrites) {
+func (e *Executor) restoreWritePositions(s *Session, w *atollpb.HandoffWrites) {
 	if w != nil && w.GetPlacedBy() == s.place.admission.Placement.GetPlacedBy() {
 		s.writes.last, s.writes.previousEpoch = position.FromProto(w.GetLast()), position.FromProto(w.GetPreviousEpoch())
 		return

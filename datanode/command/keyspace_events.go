@@ -45,7 +45,7 @@ func (c *Ctx) setKeyspaceEvents(events keyevent.Classes) bool {
 	ctx, cancel := context.WithTimeout(c.ctx, notifySameWait)
 	defer cancel()
 	c.ctx = ctx
-	return c.requestKeyspaceEvents(events, true)
+	return c.sendKeyspaceEventsSetting(events, true)
 }
 
 // notifyGate lets one session of a namespace at a time change notify-keyspace-events through this node.
@@ -76,7 +76,7 @@ func (c *Ctx) changeKeyspaceEvents(events keyevent.Classes) bool {
 	case !st.rates.configChanges.tryCharge(1, notifyChanges, c.Env.Clock().UnixNano()):
 		c.Fail(errNotifyOften)
 		return false
-	case !c.requestKeyspaceEvents(events, false):
+	case !c.sendKeyspaceEventsSetting(events, false):
 		return false
 	}
 	gate.last = events
@@ -84,8 +84,8 @@ func (c *Ctx) changeKeyspaceEvents(events keyevent.Classes) bool {
 	return true
 }
 
-// requestKeyspaceEvents sends the setting to the metadata leader. same means that the view already shows it.
-func (c *Ctx) requestKeyspaceEvents(events keyevent.Classes, same bool) bool {
+// sendKeyspaceEventsSetting sends the setting to the metadata leader. same means that the view already shows it.
+func (c *Ctx) sendKeyspaceEventsSetting(events keyevent.Classes, same bool) bool {
 	s := c.Session
 	r, failure := c.sendNamespaceRequest(NamespaceCall{Op: NamespaceNotify, ID: s.auth.grant.NamespaceID, Events: events, TokenID: s.auth.grant.TokenID, Client: s.Peer.Remote})
 	switch {
@@ -123,10 +123,10 @@ func (c *Ctx) eventCount() int {
 func (e *Executor) NotifyBackgroundDeletes(v *tenant.View, swept store.Swept) {
 	if st, ok := e.stats.namespaces.Load(swept.Namespace); ok {
 		st.(*namespaceState).counters.CountEvicted(swept.Keys)
-		st.(*namespaceState).blocked.NoteExpired(&swept)
+		st.(*namespaceState).blocked.WakeForExpiredKeys(&swept)
 		st.(*namespaceState).tracking.InvalidateBackgroundDeletes(&swept)
 	}
-	if ns := v.Namespace(swept.Namespace); ns != nil && ns.Notify.Effective() != 0 {
+	if ns := v.Namespace(swept.Namespace); ns != nil && ns.Notify.ZeroIfDisabled() != 0 {
 		e.broker.PublishBackgroundDeletes(ns.Notify, durabilities[ns.Durability], &swept)
 	}
 }

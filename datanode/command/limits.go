@@ -52,7 +52,7 @@ type rules struct {
 // rulesOf returns the rules of a namespace, or nil if it has none. The result is cached, and shared by all sessions of
 // the namespace.
 func (st *namespaceState) rulesOf(ns *tenant.Namespace) *rules {
-	if c := st.marginCeiling.Load(); c != nil && !c.belongsTo(ns.Limits) { // The limits may return, with another usage.
+	if c := st.marginCeiling.Load(); c != nil && !c.computedFor(ns.Limits) { // The limits may return, with another usage.
 		st.marginCeiling.Store(nil)
 	}
 	if ns.Limits == nil && !ns.ReadOnly {
@@ -90,9 +90,9 @@ func cost(n int, rate uint64) int64 {
 	return int64(min(float64(n)*float64(time.Second)/float64(rate), float64(limitDebt)))
 }
 
-// paidUntil returns b.paid, the time until which the rate is used up. It first limits that time to limitDebt after now. A
+// exhaustedUntil returns b.paid, the time until which the rate is used up. It first limits that time to limitDebt after now. A
 // later time means that the clock was set back.
-func (b *rateBucket) paidUntil(now int64) int64 {
+func (b *rateBucket) exhaustedUntil(now int64) int64 {
 	paid := b.paid.Load()
 	if limit := now + limitDebt; paid > limit {
 		b.paid.CompareAndSwap(paid, limit)
@@ -105,7 +105,7 @@ func (b *rateBucket) paidUntil(now int64) int64 {
 // paid off, any n is allowed.
 func (b *rateBucket) tryCharge(n int, rate uint64, now int64) bool {
 	for {
-		paid := b.paidUntil(now)
+		paid := b.exhaustedUntil(now)
 		next := max(paid, now) + cost(n, rate)
 		if paid > now && next-now > limitBurst {
 			return false
@@ -128,7 +128,7 @@ func (b *rateBucket) charge(n int, rate uint64, now int64) {
 }
 
 // hasCapacity reports whether the rate limit allows further use now, that is, whether the burst is not yet used up.
-func (b *rateBucket) hasCapacity(now int64) bool { return b.paidUntil(now)-now < limitBurst }
+func (b *rateBucket) hasCapacity(now int64) bool { return b.exhaustedUntil(now)-now < limitBurst }
 
 // quotaReservation is the part of a namespace's key and byte quota that a batch has reserved for its writes. Other
 // batches can't use that quota until the batch ends.
@@ -373,7 +373,7 @@ func (sc *scratch) estimateGrowth(db int, cmd *command, args [][]byte) (keys, by
 func (r *rules) reserve(sc *scratch, st *namespaceState, db int, cmd *command, args [][]byte, keys, bytes int64) Error {
 	if sc.reserved.overdrawn {
 		// Large values go to the disk before the commit, so the memory budget doesn't bound them.
-		if !r.evicts && sc.tx.CounterGrowth().Bytes+bytes > r.hard.Max().Plus(r.margin()).Bytes {
+		if !r.evicts && sc.tx.CounterGrowth().Bytes+bytes > r.hard.Max().Plus(r.quotaMargin()).Bytes {
 			return family.ErrLimitBytes
 		}
 		return noRefusal
@@ -385,7 +385,7 @@ func (r *rules) reserve(sc *scratch, st *namespaceState, db int, cmd *command, a
 	// in this order no write is missed.
 	k, b := st.reservedKeys.Load(), st.reservedBytes.Load()
 	sum := sc.ctx.NS.Counters()
-	if r.checkCountLimits(sum, k, b) == noRefusal {
+	if r.checkKeyAndByteLimits(sum, k, b) == noRefusal {
 		return noRefusal
 	}
 	// The batch may have used less than it has reserved, for example by writing one key twice. Check again with its
@@ -393,7 +393,7 @@ func (r *rules) reserve(sc *scratch, st *namespaceState, db int, cmd *command, a
 	others, otherBytes := k-sc.reserved.keys, b-sc.reserved.bytes
 	grown := sc.reserved.replaceEstimates(&sc.tx, usage{Keys: max(keys, 0), Bytes: max(bytes, 0)})
 	more := otherBytes + bytes + grown.Bytes
-	refusal := r.checkCountLimits(sum, others+keys+grown.Keys, more)
+	refusal := r.checkKeyAndByteLimits(sum, others+keys+grown.Keys, more)
 	if refusal == errLimitKeys { // Keys that already exist don't count as new.
 		if keys > 0 && !cmd.CountsKeys {
 			there := keys - sc.countMissingKeys(db, args)
@@ -401,7 +401,7 @@ func (r *rules) reserve(sc *scratch, st *namespaceState, db int, cmd *command, a
 			keys -= there
 		}
 		if keys > 0 {
-			refusal = r.checkCountLimits(sum, others+keys+grown.Keys, more)
+			refusal = r.checkKeyAndByteLimits(sum, others+keys+grown.Keys, more)
 		} else { // The command adds no key, so the key limit doesn't apply.
 			refusal = r.checkByteLimit(sum, more)
 		}
@@ -424,7 +424,7 @@ func (sc *scratch) countMissingKeys(db int, args [][]byte) (n int64) {
 	return n
 }
 
-func (r *rules) checkCountLimits(now store.Counters, keys, bytes int64) Error {
+func (r *rules) checkKeyAndByteLimits(now store.Counters, keys, bytes int64) Error {
 	if l := r.limits.Keys.Hard; l != 0 && exceeds(now.Keys, keys, l) {
 		return errLimitKeys
 	}

@@ -68,8 +68,8 @@ func (c *command) movesData() bool {
 	return c.addsData() && slices.ContainsFunc(c.Keys.Uses, func(u family.KeyUse) bool { return slices.Contains(u.Flags, "delete") })
 }
 
-// margin returns by how much a request that may use the margin can exceed the limits.
-func (r *rules) margin() usage {
+// quotaMargin returns by how much a request that may use the margin can exceed the limits.
+func (r *rules) quotaMargin() usage {
 	limit := r.hard.Max()
 	return usage{Keys: max(limit.Keys/marginShare, marginKeysMin), Bytes: max(limit.Bytes/marginShare, marginBytesMin)}
 }
@@ -80,18 +80,18 @@ type marginCeiling struct {
 	top         usage
 }
 
-// belongsTo reports whether the ceiling was computed for these limits. Both may be nil.
-func (c *marginCeiling) belongsTo(l *tenant.Limits) bool {
+// computedFor reports whether the ceiling was computed for these limits. Both may be nil.
+func (c *marginCeiling) computedFor(l *tenant.Limits) bool {
 	return c != nil && l != nil && c.keys.Hard == l.Keys.Hard && c.bytes.Hard == l.Bytes.Hard
 }
 
-// ceiling returns the usage up to which requests may use the margin. That is normally the limits plus the margin. If a
+// usageCeiling returns the usage up to which requests may use the margin. That is normally the limits plus the margin. If a
 // limit was lowered far below the namespace's usage, the margin begins at that usage instead, and follows it down.
-func (r *rules) ceiling(st *namespaceState, now store.Counters) usage {
-	limit, margin := r.hard.Max(), r.margin()
+func (r *rules) usageCeiling(st *namespaceState, now store.Counters) usage {
+	limit, margin := r.hard.Max(), r.quotaMargin()
 	top := usage{Keys: max(limit.Keys, now.Keys), Bytes: max(limit.Bytes, now.Bytes)}.Plus(margin)
 	normal := limit.Plus(margin)
-	if last := st.marginCeiling.Load(); last.belongsTo(&r.limits) {
+	if last := st.marginCeiling.Load(); last.computedFor(&r.limits) {
 		top = usage{Keys: min(top.Keys, last.top.Keys), Bytes: min(top.Bytes, last.top.Bytes)}
 	} else {
 		// Usage within the normal margin may come from before a restart or a failover, and must not raise the ceiling.
@@ -113,6 +113,6 @@ func (sc *scratch) fitsMargin(s *Session, need, total usage) bool {
 		return false
 	}
 	now := sc.ctx.NS.Counters()
-	top := s.ns.rules.ceiling(s.ns.state, now)
+	top := s.ns.rules.usageCeiling(s.ns.state, now)
 	return (need.Keys == 0 || now.Keys+total.Keys <= top.Keys) && (need.Bytes == 0 || now.Bytes+total.Bytes <= top.Bytes)
 }

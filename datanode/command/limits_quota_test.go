@@ -159,7 +159,7 @@ func TestUnflushAsksTheLimits(t *testing.T) {
 	s := b.Session(t, commandtest.AWriteSecret)
 	bound(t, b, &atollpb.Limits{Keys: hard(4)})
 	expect(t, b, s, "MSET a 1 b 2 c 3", "+OK", "FLUSHDB", "+OK", "SELECT 1", "+OK", "MSET d 1 e 2", "+OK", "UNFLUSH", "-LIMIT keys:", "UNFLUSH LIST", "*1")
-	flush := b.Node.Data.Namespace(commandtest.AID).DetachedFlushes()[0].Flush
+	flush := b.Node.Data.Namespace(commandtest.AID).UndoableFlushDBs()[0].Flush
 	if refused := b.Executor.Unflush(t.Context(), commandtest.AID, flush); !strings.HasPrefix(refused, "LIMIT keys:") {
 		t.Errorf("an operator's unflush: %q", refused)
 	}
@@ -186,7 +186,7 @@ func TestUnflushesOfOneTransactionAddUp(t *testing.T) {
 		expect(t, b, s, fmt.Sprint("SELECT ", db), "+OK", "MSET a 1 b 2", "+OK", "FLUSHDB", "+OK")
 	}
 	expect(t, b, s, "MULTI", "+OK")
-	for _, a := range b.Node.Data.Namespace(commandtest.AID).DetachedFlushes() {
+	for _, a := range b.Node.Data.Namespace(commandtest.AID).UndoableFlushDBs() {
 		expect(t, b, s, fmt.Sprint("UNFLUSH ", a.Flush), "+QUEUED")
 	}
 	expect(t, b, s, "EXEC", "-EXECABORT Transaction discarded because of: LIMIT keys:")
@@ -231,7 +231,7 @@ func TestFailedUnflushMakesNoRoom(t *testing.T) {
 		s := b.Session(t, commandtest.AWriteSecret)
 		bound(t, b, tt.limits)
 		expect(t, b, s, tt.flushed, "+OK", "FLUSHDB", "+OK")
-		unflush := fmt.Sprint("UNFLUSH ", b.Node.Data.Namespace(commandtest.AID).DetachedFlushes()[0].Flush)
+		unflush := fmt.Sprint("UNFLUSH ", b.Node.Data.Namespace(commandtest.AID).UndoableFlushDBs()[0].Flush)
 		expect(t, b, s, "MULTI", "+OK", unflush, "+QUEUED", "DEL a b c", "+QUEUED", tt.written, "+QUEUED")
 		for range 10 {
 			expect(t, b, s, unflush, "+QUEUED") // fails: the flush is already undone

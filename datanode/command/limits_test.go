@@ -22,7 +22,7 @@ func settle(t testing.TB, b *commandtest.Bench, change func(a *atollpb.Namespace
 	v := b.Node.Views.Current()
 	a := &atollpb.Namespace{Id: commandtest.AID, Name: "a", State: atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE, Durability: atollpb.Durability_DURABILITY_ASYNC}
 	change(a)
-	b.Install(t, &atollpb.ViewFrame{FromRevision: v.Revision(), Revision: v.Revision() + 1, Last: true, Namespaces: []*atollpb.Namespace{a}})
+	b.InstallView(t, &atollpb.ViewFrame{FromRevision: v.Revision(), Revision: v.Revision() + 1, Last: true, Namespaces: []*atollpb.Namespace{a}})
 }
 
 func bound(t testing.TB, b *commandtest.Bench, l *atollpb.Limits) {
@@ -460,7 +460,7 @@ func TestBatcherRequiresNewestView(t *testing.T) {
 		t.Fatal("no lease")
 	}
 	v := b.Node.Views.Current()
-	b.Install(t, &atollpb.ViewFrame{FromRevision: v.Revision(), Revision: v.Revision() + 1, Last: true, RemovedTokens: []string{"t-a-rw"}})
+	b.InstallView(t, &atollpb.ViewFrame{FromRevision: v.Revision(), Revision: v.Revision() + 1, Last: true, RemovedTokens: []string{"t-a-rw"}})
 	if added(j, s, pipelineOf("SET k v")) {
 		t.Error("a revoked session's command joined")
 	}
@@ -474,7 +474,7 @@ func TestRevokedIsRefusedAgain(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	v := b.Node.Views.Current()
-	b.Install(t, &atollpb.ViewFrame{FromRevision: v.Revision(), Revision: v.Revision() + 1, Last: true, RemovedTokens: []string{"t-a-rw"}})
+	b.InstallView(t, &atollpb.ViewFrame{FromRevision: v.Revision(), Revision: v.Revision() + 1, Last: true, RemovedTokens: []string{"t-a-rw"}})
 	j := b.Executor.NewBatcher()
 	if !j.Begin() {
 		t.Fatal("no lease")
@@ -504,7 +504,7 @@ func TestRevokedWhileAuthenticating(t *testing.T) {
 			if looks++; looks == 2 { // the first clock read comes before AUTH takes the view
 				before := b.Node.Views.Current()
 				f.FromRevision, f.Revision, f.Last = before.Revision(), before.Revision()+1, true
-				v := b.Install(t, f)
+				v := b.InstallView(t, f)
 				b.Executor.CloseRevokedSessions(v, []uint64{commandtest.AID}, time.Now())
 			}
 			return time.Now()
@@ -533,7 +533,7 @@ func TestTokenExpiresInAPipeline(t *testing.T) {
 	v := b.Node.Views.Current()
 	token := commandtest.Token("t-short", commandtest.AID, "short-secret", atollpb.Role_ROLE_READ_WRITE)
 	token.ExpiresMs = now.UnixMilli() + 15_000
-	b.Install(t, &atollpb.ViewFrame{FromRevision: v.Revision(), Revision: v.Revision() + 1, Last: true, Tokens: []*atollpb.Token{token}})
+	b.InstallView(t, &atollpb.ViewFrame{FromRevision: v.Revision(), Revision: v.Revision() + 1, Last: true, Tokens: []*atollpb.Token{token}})
 	s := b.Session(t, "short-secret")
 	got := b.Pipeline(t, s, []string{"SLOW"}, []string{"SET", "k", "v"}, []string{"SLOW"}, []string{"SET", "k", "w"}, []string{"GET", "k"})
 	if closing, _ := s.Closing(); !strings.HasPrefix(got, "+OK\r\n+OK\r\n+OK\r\n-NOAUTH ") || !closing {
@@ -559,7 +559,7 @@ func TestRevokedSessionsEnd(t *testing.T) {
 	end := func(f *atollpb.ViewFrame) {
 		before := b.Node.Views.Current()
 		f.FromRevision, f.Revision, f.Last = before.Revision(), before.Revision()+1, true
-		b.Install(t, f)
+		b.InstallView(t, f)
 		v, ids, ok := b.Node.Views.ChangedNamespaces(before)
 		if !ok {
 			t.Fatal("nothing is known of the change")
@@ -578,7 +578,7 @@ func TestRevokedSessionsEnd(t *testing.T) {
 	b.Executor.CloseRevokedSessions(b.Node.Views.Current(), ids, time.Now())
 	check(0, 0, 0)
 	v := b.Node.Views.Current() // one view changes several namespaces before their sessions are checked
-	b.Install(t, &atollpb.ViewFrame{FromRevision: v.Revision(), Revision: v.Revision() + 1, Last: true, RemovedTokens: []string{"t-a-rw"}, RemovedNamespaces: []uint64{commandtest.BID}})
+	b.InstallView(t, &atollpb.ViewFrame{FromRevision: v.Revision(), Revision: v.Revision() + 1, Last: true, RemovedTokens: []string{"t-a-rw"}, RemovedNamespaces: []uint64{commandtest.BID}})
 	b.Executor.CloseRevokedSessions(b.Node.Views.Current(), ids, time.Now())
 	check(3, 0, 3)
 	end(&atollpb.ViewFrame{Namespaces: []*atollpb.Namespace{{Id: commandtest.AID, Name: "a", State: atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE, Suspended: true}}})

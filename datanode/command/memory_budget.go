@@ -39,10 +39,10 @@ func (s *Session) reserveBufferMemory(n int) bool {
 	return ok
 }
 
-// dropReply discards a reply that didn't fit into the reply buffer. at is the offset at which the reply begins.
-// dropReply returns the error to send instead, which is only suitable for a command that has changed no data. It also
+// dropOversizedReply discards a reply that didn't fit into the reply buffer. at is the offset at which the reply begins.
+// dropOversizedReply returns the error to send instead, which is only suitable for a command that has changed no data. It also
 // marks the connection for closing, unless the namespace's memory budget caused the overflow.
-func (s *Session) dropReply(at int) error {
+func (s *Session) dropOversizedReply(at int) error {
 	err := s.Out.Err()
 	if s.Out.Rewind(at); err != nil {
 		return err
@@ -58,7 +58,7 @@ func (part *batchPart) handleOverflow(i, at int, others bool) error {
 	s, p := part.session, &part.plan[i]
 	switch {
 	case part.isMulti:
-		return s.dropReply(part.replyStart)
+		return s.dropOversizedReply(part.replyStart)
 	case p.kind != kindData || p.flags&family.FlagWrite == 0:
 		s.replaceOversizedReply(at, p.flags)
 		p.failed = true
@@ -66,7 +66,7 @@ func (part *batchPart) handleOverflow(i, at int, others bool) error {
 	}
 	part.done, p.end = i+1, at
 	if !others && i == 0 {
-		return s.dropReply(at)
+		return s.dropOversizedReply(at)
 	}
 	s.Out.Rewind(at)
 	if others {
@@ -93,10 +93,10 @@ func (s *Session) Abandon() {
 	s.FreeBuffers()
 }
 
-// makeRoomForError clears an earlier overflow of the reply buffer, so that a failed batch's error can be written.
-func (s *Session) makeRoomForError() {
+// clearReplyOverflow clears an earlier overflow of the reply buffer, so that a failed batch's error can be written.
+func (s *Session) clearReplyOverflow() {
 	if s.Out.Overflowed() {
-		_ = s.dropReply(s.Out.Len()) // The client gets the batch's error instead.
+		_ = s.dropOversizedReply(s.Out.Len()) // The client gets the batch's error instead.
 	}
 }
 

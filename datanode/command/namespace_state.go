@@ -95,7 +95,7 @@ func (e *Executor) connectionsMax(v *tenant.View, namespace uint64) uint64 {
 	if limit := v.Namespace(namespace).ConnectionsMax(); limit != 0 {
 		return limit
 	}
-	if tenants := v.Len() - 1; tenants < 2 || namespace == v.Cluster().GetDefaultNamespaceId() { // Admins are in the default namespace.
+	if tenants := v.NamespaceCount() - 1; tenants < 2 || namespace == v.Cluster().GetDefaultNamespaceId() { // Admins are in the default namespace.
 		return 0
 	}
 	all := uint64(e.ConnLimits().MaxClients.Load())

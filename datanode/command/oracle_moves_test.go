@@ -17,7 +17,7 @@ import (
 func TestOracleThroughAnotherGroup(t *testing.T) {
 	sizetest.LongOnly(t)
 	dial := compare.Redis(t, oneNode...)
-	oracleOverNetwork(t, dial, false, movetest.Start(t).HandedOff)
+	oracleOverNetwork(t, dial, false, movetest.Start(t).DialViaNonOwner)
 }
 
 var moveOneIn = flag.Int("oracle.move-one-in", 20, "TestOracleWithMoves moves the namespace before one in this many commands")
@@ -27,7 +27,7 @@ func TestOracleWithMoves(t *testing.T) {
 	sizetest.LongOnly(t)
 	dial := compare.Redis(t, oneNode...)
 	c, seed := movetest.Start(t), seedtest.Seed(t)
-	oracleOverNetwork(t, dial, true, func(t *testing.T) compare.Conn { return c.Moving(t, seed, *moveOneIn) })
+	oracleOverNetwork(t, dial, true, func(t *testing.T) compare.Conn { return c.DialMovingNamespace(t, seed, *moveOneIn) })
 }
 
 func oracleOverNetwork(t *testing.T, dial func() compare.Conn, moves bool, open func(*testing.T) compare.Conn) {

@@ -107,7 +107,7 @@ func TestOracleOfSentinel(t *testing.T) {
 		f.Followers = []command.FollowerFacts{{NodeID: "node at " + replica, RESPAddr: replica}}
 		f.Roster = []*atollpb.RosterEntry{{NodeId: commandtest.NodeID, Serving: true}, {NodeId: "node at " + replica, Serving: true}}
 	}
-	b.Install(t, groupOf(101, primary, primary, replica))
+	b.InstallView(t, groupOf(101, primary, primary, replica))
 	atoll := from(t, b, "192.0.2.9:1", true)
 	for _, hello := range []string{"2", "3"} {
 		answer(t, redis, "HELLO", hello)
@@ -175,7 +175,7 @@ func compareRoles(t *testing.T, b *commandtest.Bench, primary string, redisPrima
 	answer(t, redisReplica, "REPLICAOF", host, port)
 	eventually(t, "replica without its primary", func() bool { return strings.Contains(answer(t, redisReplica, "ROLE").String(), `"connect"`) })
 	up = false
-	b.Install(t, groupOf(102, primary, gone, primary))
+	b.InstallView(t, groupOf(102, primary, gone, primary))
 	check("a replica that has lost its primary", redisReplica)
 	b.Node.OnFacts = facts
 }

@@ -52,9 +52,11 @@ const (
 
 func (r stopReason) isWait() bool { return r >= waitPause }
 
-// replicaWaits reports whether a primary refuses a forwarded command for this reason, and leaves the waiting to the
+// leavesWaitToReplica reports whether a primary refuses a forwarded command for this reason, and leaves the waiting to the
 // client's replica.
-func (r stopReason) replicaWaits() bool { return r == waitPrimary || r == waitSeal || r == waitArrival }
+func (r stopReason) leavesWaitToReplica() bool {
+	return r == waitPrimary || r == waitSeal || r == waitArrival
+}
 
 // stopAttempt ends the current attempt.
 func (s *Session) stopAttempt(reason stopReason) { s.outcome = outcome{reason: reason} }

@@ -76,7 +76,7 @@ func (e *Executor) applyPlacement(s *Session, v *tenant.View, ns *tenant.Namespa
 	if !entered && movedSince(&p.admission, ns) {
 		s.writes = sessionWrites{}
 		p.watchLost = p.watchLost || s.multi.watched.Len() > 0 || s.primary.watches > 0
-		subscribes := s.subscribesAtOwner(ns)
+		subscribes := s.hasOwnerOnlySubscriptions(ns)
 		s.conn.closing = s.conn.closing || s.boundToNode(ns.ClusterMode) || subscribes && !e.belongsElsewhere(s, v, &s.auth.grant)
 		s.handoff.mustRelocate.Store(subscribes)
 	}
@@ -92,9 +92,9 @@ func (e *Executor) applyPlacement(s *Session, v *tenant.View, ns *tenant.Namespa
 	}
 }
 
-// arrivingMove returns the move that brings or has brought a namespace to this node's group, or 0 if there is none or it
+// incomingMoveID returns the move that brings or has brought a namespace to this node's group, or 0 if there is none or it
 // began before this process.
-func (e *Executor) arrivingMove(ns *tenant.Namespace) (move uint64) {
+func (e *Executor) incomingMoveID(ns *tenant.Namespace) (move uint64) {
 	if open := ns.Placement.GetMove(); open.GetTarget() == e.groupID() {
 		move = open.GetId()
 	} else if ns.OwnerGroupID() == e.groupID() {
@@ -111,7 +111,7 @@ func (e *Executor) arrivingMove(ns *tenant.Namespace) (move uint64) {
 // nil.
 func (e *Executor) prepareForIncomingMove(st *namespaceState, ns *tenant.Namespace) {
 	if ns != nil {
-		st.hub.RetainForMove(e.arrivingMove(ns), func() {
+		st.hub.RetainForMove(e.incomingMoveID(ns), func() {
 			st.scripts.Flush()
 			e.pauses.Clear(st.id)
 		})
@@ -215,11 +215,11 @@ func (s *Session) holdIfMoving(refused string) bool {
 	return true
 }
 
-// awaitMove waits for a new view or a short time, after which a held command is planned again. If the command may wait no
+// backOffDuringMove waits for a new view or a short time, after which a held command is planned again. If the command may wait no
 // longer, it makes that attempt fail instead.
-func (e *Executor) awaitMove(ctx context.Context, s *Session, reason stopReason) {
+func (e *Executor) backOffDuringMove(ctx context.Context, s *Session, reason stopReason) {
 	r, p, now := &s.request, &s.place, e.env.Clock()
-	e.stopWaiting(s)
+	e.removeWaiter(s)
 	if now.Sub(p.holdEnded) > holdGap {
 		p.holdBegan = now
 		e.stats.handoffs.held.Add(1)
@@ -248,7 +248,7 @@ func (e *Executor) awaitMove(ctx context.Context, s *Session, reason stopReason)
 func (e *Executor) HandleNamespaceMoves(v *tenant.View, namespaces []uint64, all bool) {
 	e.firstRevision.CompareAndSwap(0, v.Revision())
 	for _, id := range namespaces {
-		if ns := v.Namespace(id); ns != nil && e.arrivingMove(ns) != 0 {
+		if ns := v.Namespace(id); ns != nil && e.incomingMoveID(ns) != 0 {
 			e.namespaceState(id)
 		}
 		if st, ok := e.stats.namespaces.Load(id); ok && !all {
@@ -266,7 +266,7 @@ func (e *Executor) handleNamespaceMove(v *tenant.View, st *namespaceState) {
 	ns := v.Namespace(st.id)
 	e.prepareForIncomingMove(st, ns)
 	st.hub.ExpireRetained(ns, v.Revision())
-	e.endClusterSubscriptions(st, ns)
+	e.closeStrandedSubscribers(st, ns)
 	if ns == nil || ns.Placement.GetPlacedBy() == 0 || st.sessionCount() == 0 && st.blocked.Len() == 0 {
 		return
 	}
@@ -287,13 +287,13 @@ func (e *Executor) handleNamespaceMove(v *tenant.View, st *namespaceState) {
 		s.info.mu.Unlock()
 		switch w := s.block.waiter.Load(); {
 		case !moved:
-		case s.boundToNode(ns.ClusterMode), s.subscribesAtOwner(ns) && (ns.ClusterMode || !s.handoff.allowed):
+		case s.boundToNode(ns.ClusterMode), s.hasOwnerOnlySubscriptions(ns) && (ns.ClusterMode || !s.handoff.allowed):
 			e.log.Debug("session ended: its namespace has moved", "session", s.ID)
 			e.stats.handoffs.closed.Add(1)
 			s.Close()
 		case w != nil:
 			w.Unblock(errMoved)
-		case s.subscribesAtOwner(ns):
+		case s.hasOwnerOnlySubscriptions(ns):
 			s.handoff.mustRelocate.Store(true)
 			s.push.Notify()
 		}

@@ -24,7 +24,7 @@ func setPlacement(t *testing.T, b *commandtest.Bench, namespace uint64, p *atoll
 			ns.Placement = p
 		}
 	}
-	b.Executor.HandleNamespaceMoves(b.Install(t, f), nil, true)
+	b.Executor.HandleNamespaceMoves(b.InstallView(t, f), nil, true)
 }
 
 const inGroup2 = "-ERR this node doesn't store the namespace, which is in group 2: connect to 127.0.0.2:6379\r\n"

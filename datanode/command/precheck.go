@@ -120,7 +120,7 @@ func checkAuthenticated(c *candidate) string {
 	if c.writeRefusal != "" && c.session.auth.grant.TokenID == "" && c.session.Peer.SameHost && c.cmd.Name == "ping" {
 		return string(c.writeRefusal) // This lets `atoll health`, which has no token, see the problem.
 	}
-	if c.session.auth.grant.Valid() || c.cmd.Scope == family.ScopeConnection && !c.needsToken() || c.allowedWithoutToken() {
+	if c.session.auth.grant.Valid() || c.cmd.Scope == family.ScopeConnection && !c.sentinelNeedsToken() || c.allowedWithoutToken() {
 		return ""
 	}
 	if c.session.Peer.SameHost && c.cmd.Name == writableName { // `atoll health` sends WRITABLE without a token.
@@ -156,14 +156,14 @@ func checkPrimary(c *candidate) string {
 		}
 	}
 	if c.session.ns.clusterMode && c.handle != nil {
-		if refusal := c.checkClusterRouting(); refusal != "" || c.forward || c.session.outsideShard(c.handle) {
+		if refusal := c.checkClusterRouting(); refusal != "" || c.forward || c.session.onNonOwnerShard(c.handle) {
 			return refusal
 		}
 	}
 	if c.ex.disconnector.IsLeaseLost() && c.primary && c.store != nil && lacksLease(c.store) {
-		return c.checkCutOff()
+		return c.refuseIfLeaseLost()
 	}
-	blocks, writes := c.cmd.Blocks(c.args), c.cmd.Flags&(family.FlagWrite|family.FlagWatch) != 0
+	blocks, writes := c.cmd.MayBlock(c.args), c.cmd.Flags&(family.FlagWrite|family.FlagWatch) != 0
 	if !c.primary && c.cmd.Flags&family.FlagScript != 0 {
 		writes = c.scriptWrites()
 	}

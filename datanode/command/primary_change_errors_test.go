@@ -55,7 +55,7 @@ func TestBlockedClientWaitsAtEveryFailover(t *testing.T) {
 		h := hold(t)
 		h.old.Node.Data.StopWrites(store.Quiesced)
 		popped := h.say(h.old.Session(t, commandtest.AWriteSecret), words("BLPOP l 0")...)
-		h.old.Node.Data.Resume()
+		h.old.Node.Data.ResumeAsPrimary()
 		time.Sleep(time.Minute)
 		found := h.losePrimary()
 		h.hand()
@@ -83,7 +83,7 @@ func TestErrorAfterWaitingForPrimary(t *testing.T) {
 			h := hold(t)
 			h.old.Node.SetReplica(true)
 			h.old.Node.ViewAge = test.viewAge
-			h.old.Install(t, &atollpb.ViewFrame{FromRevision: 100, Revision: 101, Last: true,
+			h.old.InstallView(t, &atollpb.ViewFrame{FromRevision: 100, Revision: 101, Last: true,
 				Groups: []*atollpb.Group{{Id: 1, Primary: "another", Epoch: 2, HistoryId: "history", Record: test.record}}})
 			h.losePrimary()
 			s := h.old.Session(t, commandtest.AWriteSecret)
@@ -113,11 +113,11 @@ func TestFrozenPrimaryIsNotCutOff(t *testing.T) {
 		b.Node.Data.SetCommitWaiter(forgotten{})
 		for _, gap := range []time.Duration{0, time.Minute, time.Second, time.Second} {
 			time.Sleep(gap)
-			b.Executor.AnnounceTopologyChanges(b.Node.Views.Current())
+			b.Executor.HandleTopologyChanges(b.Node.Views.Current())
 			expect(t, b, s, "GET k", "-TRYAGAIN ")
 		}
 		time.Sleep(time.Second)
-		b.Executor.AnnounceTopologyChanges(b.Node.Views.Current())
+		b.Executor.HandleTopologyChanges(b.Node.Views.Current())
 		expect(t, b, s, "GET k", "-READONLY this node can't reach its group")
 	})
 }

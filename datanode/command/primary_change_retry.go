@@ -47,9 +47,9 @@ type writeOutage struct {
 	since, last time.Time
 }
 
-// begin records a refused write, and returns when the outage began. A new outage begins if the primary has changed, or
+// recordRefusal records a refused write, and returns when the outage began. A new outage begins if the primary has changed, or
 // if no write was attempted for longer than limit.
-func (l *writeOutage) begin(at primaryTerm, now time.Time, limit time.Duration) time.Time {
+func (l *writeOutage) recordRefusal(at primaryTerm, now time.Time, limit time.Duration) time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.at != at || !l.active.Load() || now.Sub(l.last) > limit {
@@ -102,7 +102,7 @@ func (e *Executor) noteRefusalAndMayRetry(s *Session, g *atollpb.Group) bool {
 	}
 	now, r := e.env.Clock(), &s.request
 	r.refusedBy = primaryTermOf(g)
-	since := e.outage.begin(r.refusedBy, now, e.limits.HoldTimeout)
+	since := e.outage.recordRefusal(r.refusedBy, now, e.limits.HoldTimeout)
 	if !r.blockedSince.IsZero() { // A blocked command may have outlasted earlier outages, and only this one counts.
 		r.since = since
 	}
@@ -120,9 +120,9 @@ func (e *Executor) noPrimaryError(g *atollpb.Group) Error {
 	return errNoPrimary
 }
 
-// retryBatch undoes a refused batch and schedules its commands for a retry. It returns false if any of its sessions has
+// scheduleBatchRetry undoes a refused batch and schedules its commands for a retry. It returns false if any of its sessions has
 // already waited too long.
-func (e *Executor) retryBatch(parts []batchPart, handle StoreHandle) bool {
+func (e *Executor) scheduleBatchRetry(parts []batchPart, handle StoreHandle) bool {
 	for i := range parts {
 		if !e.noteRefusalAndMayRetry(parts[i].session, handle.Group()) {
 			for i := range parts {
@@ -147,7 +147,7 @@ func (e *Executor) retryBatch(parts []batchPart, handle StoreHandle) bool {
 
 // awaitPrimary waits until the session's command may be retried.
 func (e *Executor) awaitPrimary(ctx context.Context, s *Session) {
-	e.stopWaiting(s)
+	e.removeWaiter(s)
 	r, now := &s.request, e.env.Clock()
 	r.backoff.Min, r.backoff.Max = retryBackoffMin, retryBackoffMax
 	delay := r.backoff.Next()

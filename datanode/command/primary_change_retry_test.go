@@ -42,7 +42,7 @@ func (h *holding) view(epoch uint64, primary bool) {
 	h.t.Helper()
 	h.old.Node.SetReplica(!primary)
 	h.revision++
-	h.old.Install(h.t, &atollpb.ViewFrame{FromRevision: h.revision - 1, Revision: h.revision, Last: true,
+	h.old.InstallView(h.t, &atollpb.ViewFrame{FromRevision: h.revision - 1, Revision: h.revision, Last: true,
 		Groups: []*atollpb.Group{{Id: 1, Primary: "another", Epoch: epoch, HistoryId: "history"}}})
 }
 
@@ -73,7 +73,7 @@ func TestWritesAreRetriedAfterPrimaryChange(t *testing.T) {
 	const said = ":1\r\n:2\r\n+OK\r\n+QUEUED\r\n*1\r\n:3\r\n$1\r\n3\r\n"
 	lines := words("INCR n", "INCR n", "MULTI", "INCR n", "EXEC", "GET n")
 	for name, end := range map[string]func(*holding){
-		"given up":  func(h *holding) { h.old.Node.Data.Resume() },
+		"given up":  func(h *holding) { h.old.Node.Data.ResumeAsPrimary() },
 		"handed on": func(h *holding) { h.hand() },
 	} {
 		bubbletest.Run(t, func(t *testing.T) {
@@ -116,7 +116,7 @@ func TestRetryEnds(t *testing.T) {
 				t.Errorf("%q after %v, want an error after %v", got, took, want)
 			}
 		}
-		h.old.Node.Data.Resume()
+		h.old.Node.Data.ResumeAsPrimary()
 		expect(t, h.old, s, "SET k w", "+OK", "EXISTS gone", ":0")
 	})
 }

@@ -30,18 +30,18 @@ type pendingEntry struct {
 // didn't answer in time.
 func endedByEpochChange(handle StoreHandle, err error) bool {
 	g := handle.Group()
-	return errors.Is(err, store.ErrMaybe) && handle.Primary() && (handle.Store().HasPendingTransition() || handle.Newest().Group(g.GetId()).GetEpoch() != g.GetEpoch())
+	return errors.Is(err, store.ErrMaybe) && handle.Primary() && (handle.Store().RoleChangeOrClosePending() || handle.Newest().Group(g.GetId()).GetEpoch() != g.GetEpoch())
 }
 
-// awaitNextEpoch makes a session wait for the epoch after the entry's. It returns nil if the entry may be acknowledged to
+// confirmInNextEpoch makes a session wait for the epoch after the entry's. It returns nil if the entry may be acknowledged to
 // the client.
-func (e *Executor) awaitNextEpoch(ctx context.Context, s *Session, p pendingEntry) error {
-	return e.wait(ctx, s, waitNextEpoch, 0, func(ctx context.Context) error { return p.waitForNextEpoch(ctx, e.node) })
+func (e *Executor) confirmInNextEpoch(ctx context.Context, s *Session, p pendingEntry) error {
+	return e.wait(ctx, s, waitNextEpoch, 0, func(ctx context.Context) error { return p.confirmInNextEpoch(ctx, e.node) })
 }
 
-// waitForNextEpoch waits for the epoch after the entry's. It returns nil if the entry may be acknowledged to the client. The caller
+// confirmInNextEpoch waits for the epoch after the entry's. It returns nil if the entry may be acknowledged to the client. The caller
 // must hold no store handle.
-func (p *pendingEntry) waitForNextEpoch(ctx context.Context, node Node) error {
+func (p *pendingEntry) confirmInNextEpoch(ctx context.Context, node Node) error {
 	for {
 		switch acknowledged, decided := p.decideAcknowledgement(node); {
 		case acknowledged:
@@ -67,7 +67,7 @@ func (p *pendingEntry) decideAcknowledgement(node Node) (acknowledged, decided b
 	defer handle.Release()
 	g, data := handle.Group(), handle.Store()
 	switch {
-	case !handle.Primary() || data != p.data || g.GetHistoryId() != p.entry.History || p.entry.IsLost(g) || !p.entry.IsRecent(g):
+	case !handle.Primary() || data != p.data || g.GetHistoryId() != p.entry.History || p.entry.IsLost(g) || !p.entry.InCurrentOrPreviousEpoch(g):
 		return false, true
 	case data.Role() != store.Primary:
 		return false, false
@@ -77,7 +77,7 @@ func (p *pendingEntry) decideAcknowledgement(node Node) (acknowledged, decided b
 		return data.WaitDurable(p.entry.Index, p.level) == nil && data.WaitDurable(0, store.Async) == nil, true
 	}
 	// If the epoch continues, the write's wait failed for another reason.
-	return false, g.GetEpoch() == p.entry.Epoch && !data.HasPendingTransition()
+	return false, g.GetEpoch() == p.entry.Epoch && !data.RoleChangeOrClosePending()
 }
 
 // replyDependency returns the entry that the reply to a served command depends on.
@@ -117,7 +117,7 @@ func (e *Executor) resolveUnconfirmed(ctx context.Context, s *Session, start int
 	d := s.unconfirmed
 	s.unconfirmed = nil
 	sent := s.flushUpTo(start)
-	err := e.awaitNextEpoch(ctx, s, d.pendingEntry)
+	err := e.confirmInNextEpoch(ctx, s, d.pendingEntry)
 	if err == nil || s.conn.drop && s.Out.Overflowed() {
 		return start - sent
 	}

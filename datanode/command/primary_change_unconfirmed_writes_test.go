@@ -79,7 +79,7 @@ func beginEpochs(t *testing.T, b *commandtest.Bench, renewing *sync.WaitGroup, n
 	for i, epoch := range epochs {
 		g.Epochs = append(g.Epochs, &atollpb.EpochStart{Epoch: epoch, StartIndex: start + uint64(i)})
 	}
-	b.Install(t, &atollpb.ViewFrame{FromRevision: revision, Revision: revision + 1, Last: true, Groups: []*atollpb.Group{g}})
+	b.InstallView(t, &atollpb.ViewFrame{FromRevision: revision, Revision: revision + 1, Last: true, Groups: []*atollpb.Group{g}})
 	renewing.Go(func() {
 		b.Node.Data.StopWrites(store.Replica)
 		b.Node.Data.SetNextCommitWaiter(next)
@@ -198,7 +198,7 @@ func (d *deposing) Keep(uint64, store.Durability) error {
 			defer close(d.stopped)
 			d.data.StopWrites(store.Replica)
 		}()
-		for !d.data.HasPendingTransition() && d.data.Role() == store.Primary {
+		for !d.data.RoleChangeOrClosePending() && d.data.Role() == store.Primary {
 			runtime.Gosched()
 		}
 		for range 1000 {

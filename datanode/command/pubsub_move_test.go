@@ -48,7 +48,7 @@ func TestSubscriberArrivesAfterMessages(t *testing.T) {
 					list.PlacedBy--
 				}
 				s := b.Session(t, "")
-				err := b.Executor.Resume(s, b.Node.Views.Current(), &atollpb.HandoffSession{
+				err := b.Executor.ResumeAfterHandoff(s, b.Node.Views.Current(), &atollpb.HandoffSession{
 					TokenId: "t-a-rw", TokenHash: commandtest.Hash(commandtest.AWriteSecret), Protocol: 2, Subscriptions: list,
 				})
 				s.DrainPushesToReply()

@@ -15,16 +15,16 @@ type Pushes = push.Queue
 // sessionHandle is what the packages push, pubsub and tracking know of a session.
 type sessionHandle struct{ s *Session }
 
-func (h sessionHandle) Close()               { h.s.Close() }
-func (h sessionHandle) Closed() bool         { return h.s.conn.closed.Load() }
-func (h sessionHandle) UsesTLS() bool        { return h.s.Peer.TLS }
-func (h sessionHandle) FollowsPrimary() bool { return h.s.place.epoch.Load() != 0 }
-func (h sessionHandle) PlacedBy() uint64     { return h.s.place.admission.Placement.GetPlacedBy() }
-func (h sessionHandle) NamespaceID() uint64  { return h.s.sharedGrant().NamespaceID }
-func (h sessionHandle) Subscribed() bool     { return h.s.Subscribed() }
+func (h sessionHandle) Close()                    { h.s.Close() }
+func (h sessionHandle) Closed() bool              { return h.s.conn.closed.Load() }
+func (h sessionHandle) UsesTLS() bool             { return h.s.Peer.TLS }
+func (h sessionHandle) FollowsPrimary() bool      { return h.s.place.epoch.Load() != 0 }
+func (h sessionHandle) PlacementRevision() uint64 { return h.s.place.admission.Placement.GetPlacedBy() }
+func (h sessionHandle) NamespaceID() uint64       { return h.s.sharedGrant().NamespaceID }
+func (h sessionHandle) Subscribed() bool          { return h.s.Subscribed() }
 
-// attach gives the parts of a new session their handle.
-func (h sessionHandle) attach() {
+// initPushState gives the parts of a new session their handle.
+func (h sessionHandle) initPushState() {
 	h.s.push.Init(h)
 	h.s.pubsub.Init(h, &h.s.push)
 	h.s.tracking.Init(h, &h.s.push)
@@ -72,7 +72,7 @@ func (s *Session) DrainPushesToReply() bool {
 // OnPushes sets a callback that tells the connection to check its message queue. It is called when another session has
 // created the queue, and when messages arrive after PushQueue.HandToEventLoop. It runs under locks, including key locks,
 // so it must not block.
-func (s *Session) OnPushes(notify func()) { s.push.OnMessages(notify) }
+func (s *Session) OnPushes(notify func()) { s.push.SetNotifyFunc(notify) }
 
 // CloseIfSlowSubscriber closes a session whose message queue has exceeded the soft limit for too long, and reports
 // whether it did. Any goroutine may call it.
@@ -80,6 +80,6 @@ func (e *Executor) CloseIfSlowSubscriber(s *Session, now time.Time) bool {
 	return s.push.DisconnectIfSlow(now)
 }
 
-// openPushes creates the session's message queue if necessary, and charges its new messages to the session's current
+// openPushQueue creates the session's message queue if necessary, and charges its new messages to the session's current
 // namespace.
-func (c *Ctx) openPushes() { c.Session.push.OpenQueue(c.pubSubHub().Account()) }
+func (c *Ctx) openPushQueue() { c.Session.push.OpenQueue(c.pubSubHub().Account()) }

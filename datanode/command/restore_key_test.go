@@ -40,7 +40,7 @@ func TestRestoreLostWriteSaysWhy(t *testing.T) {
 	dump = small
 	b.Node.Data.StopWrites(store.Quiesced)
 	refused("TRYAGAIN", false) // after the hold timeout
-	b.Node.Data.RecordIfCorruption(store.Damage{Err: store.ErrDamage})
+	b.Node.Data.SetReadOnlyIfCorrupt(store.Damage{Err: store.ErrDamage})
 	refused("DAMAGED", false)
 }
 

@@ -24,7 +24,7 @@ import (
 // restoreFromB replaces namespace A's data with namespace B's, outside any session, as the restore of a whole namespace does.
 func restoreFromB(t *testing.T, b *commandtest.Bench) {
 	data := b.Node.Data
-	stage := data.NewStage(commandtest.AID, 0, 0)
+	stage := data.NewRestoreStage(commandtest.AID, 0, 0)
 	if _, err := data.EachRow(t.Context(), commandtest.BID, stage.Add); err != nil {
 		t.Fatal(err)
 	}
@@ -36,7 +36,7 @@ func restoreFromB(t *testing.T, b *commandtest.Bench) {
 	data.Namespace(commandtest.AID).Begin(&tx, store.TxOptions{Write: true, Exclusive: true, Patient: true})
 	defer tx.End()
 	defer tx.UseStoreListeners()()
-	if err := tx.AttachStage(stage); err != nil {
+	if err := tx.AttachRestoreStage(stage); err != nil {
 		t.Fatal(err)
 	}
 	if err := tx.Commit(store.Async); err != nil {
@@ -66,7 +66,7 @@ func TestSwappedDataIsNoticed(t *testing.T) {
 			}
 		},
 		"unflush": func(t *testing.T, b *commandtest.Bench) {
-			if refused := b.Executor.Unflush(t.Context(), commandtest.AID, b.Node.Data.Namespace(commandtest.AID).DetachedFlushes()[0].Flush); refused != "" {
+			if refused := b.Executor.Unflush(t.Context(), commandtest.AID, b.Node.Data.Namespace(commandtest.AID).UndoableFlushDBs()[0].Flush); refused != "" {
 				t.Fatal(refused)
 			}
 		},

@@ -54,12 +54,12 @@ func (e *Executor) Execute(ctx context.Context, s *Session, cmds []redcon.Comman
 	defer e.endPipeline(s)
 	for len(cmds) > 0 && !s.conn.ending() {
 		last, answered := s.outcome, 0
-		if s.kind.forwarded() && last.reason.replicaWaits() {
+		if s.kind.forwarded() && last.reason.leavesWaitToReplica() {
 			return nil
 		}
 		if s.stopAttempt(proceed); last.reason.isWait() {
 			cmd := find(e.table.byName, cmds[0].Args[0])
-			s.request.mayBlock = cmd != nil && cmd.Blocks(cmds[0].Args)
+			s.request.mayBlock = cmd != nil && cmd.MayBlock(cmds[0].Args)
 		}
 		switch last.reason {
 		case proceed, replan:
@@ -72,7 +72,7 @@ func (e *Executor) Execute(ctx context.Context, s *Session, cmds []redcon.Comman
 		case waitPrimary:
 			e.awaitPrimary(ctx, s)
 		case waitSeal, waitArrival:
-			e.awaitMove(ctx, s, last.reason)
+			e.backOffDuringMove(ctx, s, last.reason)
 		case waitRoom:
 			e.evictUntilFits(ctx, s)
 		case waitOwnWrite:
@@ -82,7 +82,7 @@ func (e *Executor) Execute(ctx context.Context, s *Session, cmds []redcon.Comman
 		default:
 			_ = e.wait(ctx, s, last.reason, last.waited, last.until) // The next attempt finds out whether the reason still holds.
 		}
-		e.finishStep(ctx, s, cmds, answered)
+		e.finishAttempt(ctx, s, cmds, answered)
 		if cmds = cmds[answered:]; len(cmds) > 0 && s.Out.Len() > e.limits.RunBytes/16 {
 			if err := flush(); err != nil {
 				return err
@@ -92,12 +92,12 @@ func (e *Executor) Execute(ctx context.Context, s *Session, cmds []redcon.Comman
 	return nil
 }
 
-// finishStep updates the session after an attempt or a wait has answered n of the commands. If n is 0, the first command
+// finishAttempt updates the session after an attempt or a wait has answered n of the commands. If n is 0, the first command
 // will be tried again.
-func (e *Executor) finishStep(ctx context.Context, s *Session, cmds []redcon.Command, n int) {
+func (e *Executor) finishAttempt(ctx context.Context, s *Session, cmds []redcon.Command, n int) {
 	switch {
 	case n > 0:
-		e.stopWaiting(s)
+		e.removeWaiter(s)
 		if s.request = (requestState{}); s.outcome.reason != waitRoom {
 			s.room.releaseRoom()
 		}
@@ -116,7 +116,7 @@ func (e *Executor) finishStep(ctx context.Context, s *Session, cmds []redcon.Com
 // endPipeline releases what an unanswered command holds when Execute returns.
 func (e *Executor) endPipeline(s *Session) {
 	s.room.releaseRoom()
-	e.stopWaiting(s)
+	e.removeWaiter(s)
 	if s.Touch(e.env.Clock()); s.conn.ending() {
 		e.BeginClose(s)
 	}
@@ -152,7 +152,7 @@ func (e *Executor) attemptBatch(ctx context.Context, s *Session, cmds []redcon.C
 			n = 1
 		}
 	default:
-		if n = e.executeBatch(s, handle, cmds, usesData(plan)); s.outcome.reason == waitKeys || s.checkServedMeanwhile(n) {
+		if n = e.executeBatch(s, handle, cmds, usesData(plan)); s.outcome.reason == waitKeys || s.keepReplyIfAlreadyServed(n) {
 			return 0
 		}
 	}
@@ -195,10 +195,10 @@ func (e *Executor) runBatchTx(sc *scratch, parts []batchPart, handle StoreHandle
 		}
 		sc.ctx.NS = s.namespaceIn(handle.Store())
 		sc.ctx.NS.SetDurability(s.ns.durability, handle.View().Revision())
-		locks := e.lockPlan(sc, parts, handle)
+		locks := e.buildTxOptions(sc, parts, handle)
 		var tracker *evict.Tracker
 		if r := s.ns.rules; r != nil && r.evicts {
-			tracker = sc.prepareCache(e.eviction, s, &locks)
+			tracker = sc.prepareEviction(e.eviction, s, &locks)
 		}
 		if !sc.ctx.NS.Begin(&sc.tx, locks) {
 			sc.abandon(parts)
@@ -245,7 +245,7 @@ func (e *Executor) callBatchCommands(sc *scratch, parts []batchPart) (err error)
 	replyBytes, prefetched := 0, 0
 	for i := range parts {
 		if i == prefetched {
-			prefetched += sc.prefetch(parts[i:])
+			prefetched += sc.prefetchIntoCPUCache(parts[i:])
 		}
 		part := &parts[i]
 		more, err := e.callSessionCommands(sc, part, e.limits.RunBytes-replyBytes, len(parts) > 1)
@@ -347,7 +347,7 @@ func (e *Executor) callCommand(sc *scratch, part *batchPart, i int, others bool)
 		args, c.Waited, p.retried = w.Call.args, true, true
 	}
 	s.tracking.BeginCommand()
-	if refusal := e.invoke(sc, c, p, args); refusal != noRefusal && part.isMulti && !s.multi.committed() {
+	if refusal := e.invoke(sc, c, p, args); refusal != noRefusal && part.isMulti && !s.multi.committedOnPrimary() {
 		return refusal
 	}
 	if s.Out.Overflowed() {
@@ -384,15 +384,15 @@ func (e *Executor) invoke(sc *scratch, c *Ctx, p *planned, args [][]byte) (refus
 	c.Out.TakeErrorFlag() // Reset both, so that only this call's errors count.
 	_ = c.Out.TakeRefusal()
 	if c.Tx != nil {
-		c.Tx.EndCommand()
+		c.Tx.ResetWorkingMemory()
 		if len(args) > argsFree {
 			c.Tx.ChargeWorking(len(args) * argBytes)
 		}
 	}
 	if r := s.ns.rules; r != nil && r.evicts && p.kind == kindData && p.cmd.countsAsKeyAccess(s) {
-		c.Tx.BeginAccess()
+		c.Tx.BeginAccessTracking()
 		p.cmd.Run(&c.Ctx)
-		c.Tx.EndAccess()
+		c.Tx.EndAccessTracking()
 	} else {
 		p.cmd.Run(&c.Ctx)
 	}

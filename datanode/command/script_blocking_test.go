@@ -31,7 +31,7 @@ func TestScriptsCallBlockingCommands(t *testing.T) {
 			t.Errorf("%s: got %q, want %q", line, got, want)
 		}
 	}
-	b.Node.Ack(1, 0)
+	b.Node.SetReplicaAcks(1, 0)
 	for line, want := range map[string]string{"WAIT 5 0": ":1\r\n", "WAIT x 0": "-ERR value is not an integer", "WAITAOF 0 5 0": "*2\r\n"} {
 		if got := call(line); !strings.HasPrefix(got, want) {
 			t.Errorf("%s: got %q, want %q", line, got, want)

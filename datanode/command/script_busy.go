@@ -92,9 +92,9 @@ func (ls *longScripts) longestFunction(now time.Duration, memory *budget.Meter) 
 	return "", nil, 0, nil
 }
 
-// findBlocking looks for a long script that holds a lock which the command needs. It returns the script's start time, and a
+// findLockHolder looks for a long script that holds a lock which the command needs. It returns the script's start time, and a
 // channel that is closed when any long script ends. The channel is nil if there is no such script.
-func (ls *longScripts) findBlocking(p *planned, db int, args [][]byte) (since time.Duration, changed <-chan struct{}) {
+func (ls *longScripts) findLockHolder(p *planned, db int, args [][]byte) (since time.Duration, changed <-chan struct{}) {
 	write, all := p.flags&family.FlagWrite != 0, p.flags&family.FlagExclusive != 0
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
@@ -118,9 +118,9 @@ func (ls *longScripts) findBlocking(p *planned, db int, args [][]byte) (since ti
 // it.
 const lockRetryInterval = 100 * time.Millisecond
 
-// checkBusyScripts returns how many of the planned commands can run without waiting for a long script. If none can, the
+// delayBehindBusyScripts returns how many of the planned commands can run without waiting for a long script. If none can, the
 // session waits, or the first command is refused because it may wait no longer.
-func (e *Executor) checkBusyScripts(s *Session, plan []planned, cmds []redcon.Command) int {
+func (e *Executor) delayBehindBusyScripts(s *Session, plan []planned, cmds []redcon.Command) int {
 	if s.batcher.planning { // Other sessions' commands could make a shared batch wait for the script, and this one with it.
 		return 0
 	}
@@ -168,11 +168,11 @@ func (ls *longScripts) oldestStart(now time.Duration) time.Duration {
 	return now
 }
 
-// findBlockingScript calls longScripts.findBlocking for a command or, for EXEC, for each queued command.
+// findBlockingScript calls longScripts.findLockHolder for a command or, for EXEC, for each queued command.
 func (e *Executor) findBlockingScript(s *Session, p *planned, args [][]byte) (since time.Duration, changed <-chan struct{}) {
 	ls := &s.ns.state.long
 	if p.kind == kindData {
-		return ls.findBlocking(p, s.DB, args)
+		return ls.findLockHolder(p, s.DB, args)
 	}
 	if s.isExec(p) {
 		for i := range s.multi.cmds {
@@ -181,7 +181,7 @@ func (e *Executor) findBlockingScript(s *Session, p *planned, args [][]byte) (si
 			if cmd == nil || !cmd.usesStore() {
 				continue
 			}
-			if since, changed = ls.findBlocking(&planned{cmd: cmd, flags: cmd.Flags}, s.DB, args); changed != nil {
+			if since, changed = ls.findLockHolder(&planned{cmd: cmd, flags: cmd.Flags}, s.DB, args); changed != nil {
 				return since, changed
 			}
 		}

@@ -371,7 +371,7 @@ func (h *scriptCall) Goes(on time.Duration) error {
 	case on > c.ex.limits.ScriptTime:
 		c.ex.log.Warn("ended a script that ran for longer than script-time", "namespace_id", c.Session.ns.state.id, "sha", h.script.SHA)
 		return errScriptTime
-	case on > scriptGrace && c.handle.Primary() && c.handle.Store().HasPendingTransition():
+	case on > scriptGrace && c.handle.Primary() && c.handle.Store().RoleChangeOrClosePending():
 		return store.ErrQuiesced // The batch is retried, like any write during a change of the primary.
 	case on > scriptGrace && c.Tx.ShouldEndSoon():
 		return errScriptAwaited

@@ -29,7 +29,7 @@ func TestLongScriptSurvivesAChangeOfRole(t *testing.T) {
 	}
 	until("-BUSY ", "EXISTS", "k")
 	b.Node.Data.StopWrites(store.Quiesced)
-	b.Node.Data.Resume()
+	b.Node.Data.ResumeAsPrimary()
 	until("+OK", "SCRIPT", "KILL")
 	if got := <-done; !strings.HasPrefix(got, "-ERR Script killed by user") {
 		t.Errorf("the script answered %q", got)

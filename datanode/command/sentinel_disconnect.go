@@ -16,10 +16,10 @@ func lacksLease(st *store.Store) bool {
 	return st.Role() == store.Primary && !st.IsDurable(0, store.Async)
 }
 
-// checkCutOff replaces checkPrimary on a primary that is cut off from its group. It refuses the data commands of this
+// refuseIfLeaseLost replaces checkPrimary on a primary that is cut off from its group. It refuses the data commands of this
 // node's own clients, and schedules their connections to be closed. Forwarded commands pass, and are left to the
 // replica that sent them.
-func (c *candidate) checkCutOff() string {
+func (c *candidate) refuseIfLeaseLost() string {
 	switch s := c.session; {
 	// In a batch shared by several connections, this command would make all replies wait for the lease. Marking the
 	// command for forwarding keeps it out of that batch.
@@ -32,10 +32,10 @@ func (c *candidate) checkCutOff() string {
 	return ""
 }
 
-// AnnounceTopologyChanges publishes Sentinel events for changes of the primary and the replicas, and closes the
+// HandleTopologyChanges publishes Sentinel events for changes of the primary and the replicas, and closes the
 // connections of clients that should move to another node. A single goroutine must call it, for each new view and about
 // once a second.
-func (e *Executor) AnnounceTopologyChanges(v *tenant.View) {
+func (e *Executor) HandleTopologyChanges(v *tenant.View) {
 	if v == nil {
 		return
 	}

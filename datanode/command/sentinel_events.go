@@ -27,7 +27,7 @@ func newAnnouncer(e *Executor) *sentinel.Announcer[*pubsub.Hub] {
 		Subscribed: func(h *pubsub.Hub) bool { return h.SubscriptionCount() > 0 },
 		Unused:     (*pubsub.Hub).Unused,
 		Publish: func(h *pubsub.Hub, tls bool, channel, text string) {
-			h.DeliverByTLS(&Message{Channel: []byte(channel), Payload: []byte(text)}, tls)
+			h.DeliverFilteredByTLS(&Message{Channel: []byte(channel), Payload: []byte(text)}, tls)
 		},
 	})
 }

@@ -12,7 +12,7 @@ import (
 // failover there and after a move, and that other clients learn nothing of that group.
 func TestSentinelPerGroup(t *testing.T) {
 	b := commandtest.New(t)
-	install := func(f *atollpb.ViewFrame) { b.Executor.AnnounceTopologyChanges(b.Install(t, f)) }
+	install := func(f *atollpb.ViewFrame) { b.Executor.HandleTopologyChanges(b.InstallView(t, f)) }
 	install(withSecondGroup(groupOf(101, nodeA, nodeA, nodeB), 2))
 	client := func(secret string) *memoryServer {
 		c := from(t, b, "192.0.2.9:1", true)

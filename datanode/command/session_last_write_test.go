@@ -20,7 +20,7 @@ func nextEpoch(t *testing.T, start uint64, primary, replica *commandtest.Bench) 
 	for _, b := range []*commandtest.Bench{primary, replica} {
 		v := commandtest.FullView(101)
 		v.Groups[0].Epoch, v.Groups[0].Epochs = 101, []*atollpb.EpochStart{{Epoch: 1, StartIndex: 1}, {Epoch: 101, StartIndex: start}}
-		b.Install(t, v)
+		b.InstallView(t, v)
 	}
 	primary.Node.Data.StopWrites(store.Replica)
 	if err := primary.Node.Data.BeginEpoch(101, primary.Node.Data.Applied().History, 101); err != nil {
@@ -34,7 +34,7 @@ func TestWaitAfterAFailover(t *testing.T) {
 		for _, between := range [][]string{nil, {"SET k w", "+OK"}} {
 			for at := range 2 {
 				primary, replica := newReplicaAndPrimary(t)
-				primary.Node.Ack(1, 1)
+				primary.Node.SetReplicaAcks(1, 1)
 				b := []*commandtest.Bench{primary, replica}[at]
 				s := b.Session(t, commandtest.AWriteSecret)
 				expect(t, b, s, "SET k v", "+OK")
@@ -68,7 +68,7 @@ func TestRetriedTransactionKeepsWatches(t *testing.T) {
 		b.Node.Data.StopWrites(store.Quiesced)
 		go func() { reply <- b.Do(t, s, "EXEC") }()
 		time.Sleep(2 * time.Second) // the key expires meanwhile
-		b.Node.Data.Resume()
+		b.Node.Data.ResumeAsPrimary()
 		if got := <-reply; got != "*-1\r\n" {
 			t.Errorf("EXEC has answered %q", got)
 		}

@@ -31,7 +31,7 @@ type boundNamespace struct {
 // configure copies the namespace's settings.
 func (b *boundNamespace) configure(ns *tenant.Namespace) {
 	b.rules = b.state.rulesOf(ns)
-	if classes := ns.Notify.Effective(); classes != b.notify {
+	if classes := ns.Notify.ZeroIfDisabled(); classes != b.notify {
 		b.notify, b.wantsEvent = classes, classes.Includes
 	}
 	b.durability, b.ignoreSelect = durabilities[ns.Durability], ns.IgnoreSelect
@@ -109,7 +109,7 @@ func (e *Executor) applyGrant(s *Session, v *tenant.View, g tenant.Grant) {
 	s.auth.grant, s.auth.view = g, v
 	ns := v.Namespace(g.NamespaceID)
 	s.ns.configure(ns)
-	s.ns.format, s.ns.clusterMode = v.Format(), s.usesClusterMode(ns)
+	s.ns.format, s.ns.clusterMode = v.FormatVersion(), s.usesClusterMode(ns)
 	e.applyPlacement(s, v, ns, entered)
 	e.shareGrant(s, g, ns.Name)
 	if tracked != nil { // Tracking goes on, but the client's cache holds keys of the old namespace.

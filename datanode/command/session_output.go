@@ -85,7 +85,7 @@ func (s *Session) flushUpTo(end int) (moved int) {
 func (s *Session) replaceOversizedReply(at int, flags family.Flags) {
 	const effects = family.FlagWrite | family.FlagShared | family.FlagAdmin | family.FlagNetwork | family.FlagScript | family.FlagInMulti
 	if flags&family.FlagReadOnly != 0 || flags&effects == 0 {
-		s.Out.ReplaceTailWithError(at, ErrorText(s.dropReply(at)))
+		s.Out.ReplaceTailWithError(at, ErrorText(s.dropOversizedReply(at)))
 		return
 	}
 	s.Out.ReplaceTailWithError(at, string(errReplyLost))

@@ -44,7 +44,7 @@ func (r *Registry) OpenWithID(id int64, p Peer, outputBytes int, now time.Time, 
 	s.output.bytesMax, s.conn.closer, s.activity.created = outputBytes, closer, now
 	s.info.proto, s.info.anonymousSince = 2, now
 	s.Touch(now)
-	sessionHandle{s}.attach()
+	sessionHandle{s}.initPushState()
 	r.total.Add(1)
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -76,9 +76,9 @@ func (r *Registry) Remove(s *Session) {
 // PushQueueBytes returns the size of all sessions' queued out-of-band messages, in bytes.
 func (r *Registry) PushQueueBytes() int { return r.pushed.Bytes() }
 
-// UnbufferedBytes returns the memory that sessions use outside their own buffers, in bytes: queued out-of-band messages, tracked
+// PushAndTrackingBytes returns the memory that sessions use outside their own buffers, in bytes: queued out-of-band messages, tracked
 // keys and deferred invalidations.
-func (r *Registry) UnbufferedBytes() int {
+func (r *Registry) PushAndTrackingBytes() int {
 	tracked := r.tracked.Stats()
 	return r.PushQueueBytes() + tracked.TableBytes + tracked.DeferredBytes
 }

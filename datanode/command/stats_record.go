@@ -181,7 +181,7 @@ func (n *nodeStats) recordDuration(c *Ctx, p *planned) {
 	case p.kind == kindStandalone && (p.flags&family.FlagBlocking != 0 || p.cmd.Name == "exec"):
 		// Waiting doesn't count as slow, and the commands of EXEC are recorded individually.
 	default:
-		if took = c.Session.workTime(took); int64(took) >= c.slowThreshold {
+		if took = c.Session.accumulateExecTime(took); int64(took) >= c.slowThreshold {
 			n.recordSlow(c.Session, p.cmd, c.Args, took)
 		}
 	}
@@ -196,7 +196,7 @@ func (n *nodeStats) recordSlow(s *Session, cmd *command, args [][]byte, took tim
 	now := n.env.Clock()
 	if us, keep := n.tunables.SlowMicros.Load(), n.tunables.SlowLen.Load(); us >= 0 && keep > 0 && took.Microseconds() >= us {
 		entry := slowlog.Entry{Namespace: s.auth.grant.NamespaceID, At: now, Took: took, Command: cmd.displayName(), Addr: s.displayAddr(), ClientName: s.Name()}
-		for a := range slowShown.Args(cmd.full, args) {
+		for a := range slowShown.DisplayArgs(cmd.full, args) {
 			entry.Args = append(entry.Args, string(a))
 		}
 		n.slow.Add(s.scopeID(), entry, keep)

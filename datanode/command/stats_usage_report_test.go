@@ -60,7 +60,7 @@ func (u *uses) addNamespaces(n int) {
 		f.Namespaces = append(f.Namespaces, &atollpb.Namespace{Id: id, Name: fmt.Sprint("n", i), State: atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE})
 		f.Tokens = append(f.Tokens, commandtest.Token(fmt.Sprint("t", i), id, fmt.Sprint("secret", i), atollpb.Role_ROLE_READ_WRITE))
 	}
-	b.Install(t, f)
+	b.InstallView(t, f)
 	for i := range n {
 		expect(t, b, b.Session(t, fmt.Sprint("secret", i)), "SET k v", "+OK")
 	}
@@ -171,14 +171,14 @@ func TestUsageForgetsNamespaces(t *testing.T) {
 	for i := range 10 {
 		v := b.Node.Views.Current()
 		id, secret := uint64(1000+i), fmt.Sprint("secret", i)
-		b.Install(t, &atollpb.ViewFrame{FromRevision: v.Revision(), Revision: v.Revision() + 1, Last: true,
+		b.InstallView(t, &atollpb.ViewFrame{FromRevision: v.Revision(), Revision: v.Revision() + 1, Last: true,
 			Namespaces: []*atollpb.Namespace{{Id: id, Name: fmt.Sprint("n", i), State: atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE}},
 			Tokens:     []*atollpb.Token{commandtest.Token(fmt.Sprint("t", i), id, secret, atollpb.Role_ROLE_READ_WRITE)}})
 		s := b.Session(t, secret)
 		expect(t, b, s, "SET k v", "+OK")
 		u.collect()
 		v = b.Node.Views.Current()
-		gone := b.Install(t, &atollpb.ViewFrame{FromRevision: v.Revision(), Revision: v.Revision() + 1, Last: true, RemovedTokens: []string{fmt.Sprint("t", i)},
+		gone := b.InstallView(t, &atollpb.ViewFrame{FromRevision: v.Revision(), Revision: v.Revision() + 1, Last: true, RemovedTokens: []string{fmt.Sprint("t", i)},
 			Namespaces: []*atollpb.Namespace{{Id: id, State: atollpb.NamespaceState_NAMESPACE_STATE_DELETED, DeletedRevision: v.Revision() + 1}}})
 		b.Executor.CloseRevokedSessions(gone, []uint64{id}, time.Now())
 		u.collect()

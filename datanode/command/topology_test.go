@@ -51,13 +51,13 @@ func TestClusterListsReplicasUntilTheyFail(t *testing.T) {
 // TestSentinelAnnouncesAnotherGroupsDeadReplica: no view announces that death, if the group has two nodes.
 func TestSentinelAnnouncesAnotherGroupsDeadReplica(t *testing.T) {
 	b := commandtest.New(t)
-	v := b.Install(t, withSecondGroup(groupOf(101, nodeA, nodeA, nodeB), 2))
-	b.Executor.AnnounceTopologyChanges(v)
+	v := b.InstallView(t, withSecondGroup(groupOf(101, nodeA, nodeA, nodeB), 2))
+	b.Executor.HandleTopologyChanges(v)
 	c := from(t, b, "192.0.2.9:1", true)
 	same(t, c, "AUTH "+commandtest.AReadSecret, "OK")
 	answer(t, c, "SUBSCRIBE", "+sdown")
 	b.Node.OnFacts = func(f *command.Facts) { f.Liveness = &atollpb.Liveness{Down: []string{"r2"}} }
-	b.Executor.AnnounceTopologyChanges(v)
+	b.Executor.HandleTopologyChanges(v)
 	if got := heard(c.session); !strings.Contains(got, "slave "+otherReplica) {
 		t.Errorf("the client is told %q", got)
 	}
@@ -103,7 +103,7 @@ func TestPortsFollowTheConnection(t *testing.T) {
 	}{{nodeA, 1}, {nodeB, 1}, {nodeA, 2}} {
 		for _, tls := range []bool{false, true} {
 			c := clusterNode(t, asked.node, asked.owner)
-			c.bench.Install(t, withTLSPorts(inClusterMode(withSecondGroup(groupOf(102, asked.node, nodeA, nodeB), asked.owner))))
+			c.bench.InstallView(t, withTLSPorts(inClusterMode(withSecondGroup(groupOf(102, asked.node, nodeA, nodeB), asked.owner))))
 			c.bench.Node.OnFacts = func(f *command.Facts) {
 				f.Liveness, f.Followers = new(atollpb.Liveness), []command.FollowerFacts{{NodeID: "node at " + nodeB, RESPAddr: nodeB}}
 			}
@@ -125,7 +125,7 @@ func TestPortsFollowTheConnection(t *testing.T) {
 // TestSentinelEventsFollowTheConnection: subscribers of one channel are told different ports.
 func TestSentinelEventsFollowTheConnection(t *testing.T) {
 	b := commandtest.New(t)
-	b.Executor.AnnounceTopologyChanges(b.Install(t, withTLSPorts(groupOf(101, nodeA, nodeA, nodeB))))
+	b.Executor.HandleTopologyChanges(b.InstallView(t, withTLSPorts(groupOf(101, nodeA, nodeA, nodeB))))
 	clients := []*memoryServer{from(t, b, "192.0.2.9:1", false), from(t, b, "192.0.2.9:2", false)}
 	clients[1].session.Peer.TLS = true
 	for _, c := range clients {
@@ -133,7 +133,7 @@ func TestSentinelEventsFollowTheConnection(t *testing.T) {
 		answer(t, c, "SUBSCRIBE", "+switch-master")
 		answer(t, c, "PSUBSCRIBE", "[-+]slave")
 	}
-	b.Executor.AnnounceTopologyChanges(b.Install(t, withTLSPorts(groupOf(102, nodeA, nodeB, nodeA))))
+	b.Executor.HandleTopologyChanges(b.InstallView(t, withTLSPorts(groupOf(102, nodeA, nodeB, nodeA))))
 	for _, c := range clients {
 		requirePorts(t, "the events", heard(c.session), c.session.Peer.TLS)
 	}

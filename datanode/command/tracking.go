@@ -21,7 +21,7 @@ func (s *Session) setTracking(mode *tracking.Mode) {
 func (sc *scratch) trackCommand(c *Ctx, cmd *command) {
 	s := c.Session
 	ended := tracking.Command{Args: c.Args, Writes: c.Flags&family.FlagWrite != 0, Scripted: s.script.running, Served: c.waiter != nil}
-	if cmd.readsKeys() && c.changes.WantsReads(&s.tracking) {
+	if cmd.readsCacheableKeys() && c.changes.WantsReads(&s.tracking) {
 		sc.positions = cmd.Keys.Positions(c.Args, sc.positions[:0])
 		ended.Read = sc.positions
 	}
@@ -35,8 +35,10 @@ func (sc *scratch) trackCommand(c *Ctx, cmd *command) {
 // commands that a script calls are tracked instead.
 const scripting = "scripting"
 
-// readsKeys reports whether clients may cache what the command reads of its keys.
-func (c *command) readsKeys() bool { return c.Flags&family.FlagReadOnly != 0 && c.Group != scripting }
+// readsCacheableKeys reports whether clients may cache what the command reads of its keys.
+func (c *command) readsCacheableKeys() bool {
+	return c.Flags&family.FlagReadOnly != 0 && c.Group != scripting
+}
 
 // resetClientCaching clears the effect of CLIENT CACHING after the command or transaction that it applied to.
 func (s *Session) resetClientCaching(cmd *command) {
@@ -60,7 +62,7 @@ func keepInvalidations(parts []batchPart, err error) bool {
 	for i := range parts {
 		if part := &parts[i]; part.done > 0 {
 			var ok bool
-			if part.replyStart, ok = part.session.tracking.SaveInvalidations(part.session.Out, part.replyStart); !ok {
+			if part.replyStart, ok = part.session.tracking.KeepInvalidationsOnRestart(part.session.Out, part.replyStart); !ok {
 				return false
 			}
 		}
@@ -81,7 +83,7 @@ func invalidateSessions(parts []batchPart) {
 // node's store. It must be called before any read from the new store.
 func (e *Executor) invalidateIfStoreReplaced(handle StoreHandle) {
 	if e.sessions.tracked.Active() {
-		e.sessions.tracked.UseStore(handle.Store())
+		e.sessions.tracked.InvalidateIfStoreReplaced(handle.Store())
 	}
 }
 

@@ -32,7 +32,7 @@ func (e *Executor) beginTrackedCall(s *Session, plan []planned, cmds []redcon.Co
 	for i := range plan {
 		o.Reads = o.Reads || c.mayReadTrackedKeys(i)
 	}
-	if args := cmds[0].Args; plan[0].cmd.Blocks(args) {
+	if args := cmds[0].Args; plan[0].cmd.MayBlock(args) {
 		o.BlockingArgs = args[1:]
 	}
 	c.Call = s.tracking.BeginForwardedCall(o)

@@ -68,7 +68,7 @@ func shipLog(t *testing.T, from, to *store.Store) {
 		check(err)
 		body, err := source.Next()
 		check(err)
-		check(to.Append(append(make([]byte, replog.RecordHeader), body...)))
+		check(to.AppendFromPrimary(append(make([]byte, replog.RecordHeader), body...)))
 		sink, err := to.Log().NewReader(next)
 		check(err)
 		check(to.ApplyTo(t.Context(), sink, next))
@@ -175,7 +175,7 @@ func TestLongTrackedKeysAreBounded(t *testing.T) {
 	b.Do(t, s, short...)
 	for i := range 40 {
 		b.Do(t, s, "EXISTS", fmt.Sprint(i, strings.Repeat("x", 60_000)))
-		if held := b.Registry.UnbufferedBytes(); held > memory/8+1000 {
+		if held := b.Registry.PushAndTrackingBytes(); held > memory/8+1000 {
 			t.Fatalf("the table holds %d bytes after %d long names, its bound is %d", held, i+1, memory/8)
 		}
 	}

@@ -233,12 +233,12 @@ func (s *Session) shownAsBlocked() bool {
 	return s.conn.wait.Load().hasFlag(listed) || s.block.waiter.Load() != nil
 }
 
-// OnWait registers begin, which is called before each wait that must end as soon as the client closes its side of the
+// OnBlockingWait registers begin, which is called before each wait that must end as soon as the client closes its side of the
 // connection, such as that of BLPOP. The function that begin returns is called when the wait ends.
-func (s *Session) OnWait(begin func() (end func())) { s.block.onWait = begin }
+func (s *Session) OnBlockingWait(begin func() (end func())) { s.block.onWait = begin }
 
-// OnDelay is like OnWait, for the other waits that may take long.
-func (s *Session) OnDelay(begin func() (end func())) { s.block.onDelay = begin }
+// OnServerDelay is like OnBlockingWait, for the other waits that may take long.
+func (s *Session) OnServerDelay(begin func() (end func())) { s.block.onDelay = begin }
 
 // sleep waits until d has passed or either channel is closed. It returns the error of ctx if that ends first.
 func sleep(ctx context.Context, d time.Duration, first, second <-chan struct{}) error {

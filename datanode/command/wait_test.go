@@ -65,7 +65,7 @@ var waitCases = map[string]struct {
 			f := withSecondGroup(inClusterMode(commandtest.FullView(101)), 1)
 			f.Groups[0].Primary, f.Groups[0].Promotion = "p2", &atollpb.Promotion{Target: commandtest.NodeID}
 			w.b.Node.SetReplica(true)
-			w.b.Install(t, f)
+			w.b.InstallView(t, f)
 		},
 		line: "SET k v", timeout: timedReply{250 * time.Millisecond, "-MOVED "}, shutdown: timedReply{0, "-MOVED "},
 	},
@@ -132,7 +132,7 @@ var waitCases = map[string]struct {
 			settle(t, w.b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_REPLICATED })
 			w.b.Node.Data.SetCommitWaiter(endingEpoch{func() {
 				revision := w.b.Node.Views.Current().Revision()
-				w.b.Install(t, &atollpb.ViewFrame{FromRevision: revision, Revision: revision + 1, Last: true, Groups: []*atollpb.Group{{
+				w.b.InstallView(t, &atollpb.ViewFrame{FromRevision: revision, Revision: revision + 1, Last: true, Groups: []*atollpb.Group{{
 					Id: 1, Primary: commandtest.NodeID, Epoch: 2, HistoryId: "history",
 					Epochs: []*atollpb.EpochStart{{Epoch: 1, StartIndex: 1}, {Epoch: 2, StartIndex: 100}},
 				}}})
@@ -169,7 +169,7 @@ func runHangingScript(t *testing.T, w *waitScene) {
 
 // connect plays the network layer's part in noticing that the client has gone, which closing gone stands for.
 func (w *waitScene) connect(t *testing.T, gone <-chan struct{}) {
-	w.s.OnWait(func() func() {
+	w.s.OnBlockingWait(func() func() {
 		stop, done := make(chan struct{}), make(chan struct{})
 		go func() {
 			defer close(done)
@@ -245,7 +245,7 @@ func testWait(t *testing.T, name, end string) {
 	if len(sent) != 1 || <-sent != "+OK\r\n" {
 		t.Error("the earlier reply wasn't sent before the wait")
 	}
-	if held := w.b.Node.Handles() + w.new.Node.Handles(); held != 0 && (name != "script" || held != 1) {
+	if held := w.b.Node.OpenHandleCount() + w.new.Node.OpenHandleCount(); held != 0 && (name != "script" || held != 1) {
 		t.Errorf("%d store handles are held", held)
 	}
 
@@ -343,7 +343,7 @@ func TestReadOfAStreamSurvivesAHalfClose(t *testing.T) {
 		h.hand()
 		s := h.old.Session(t, commandtest.AWriteSecret)
 		expect(t, h.old, s, "SET k v", "+OK")
-		s.OnWait(func() func() {
+		s.OnBlockingWait(func() func() {
 			s.Close()
 			return func() {}
 		})
@@ -359,7 +359,7 @@ func TestRetriedExecCountsOnce(t *testing.T) {
 		s := h.old.Session(t, commandtest.AWriteSecret)
 		h.old.Node.Data.StopWrites(store.Quiesced)
 		reply := h.say(s, words("MULTI", "SET k v", "EXEC")...)
-		h.old.Node.Data.Resume()
+		h.old.Node.Data.ResumeAsPrimary()
 		if got := reply() + h.old.Do(t, s, "INFO", "commandstats"); !strings.Contains(got, "*1\r\n+OK\r\n") || !strings.Contains(got, "cmdstat_exec:calls=1,") {
 			t.Errorf("got %q", got)
 		}

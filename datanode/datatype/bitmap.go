@@ -73,7 +73,7 @@ func (s Space) EditString(key []byte, from, n int64) (StringEdit, error) {
 func (e *StringEdit) WillGrow() bool { return e.from+int64(len(e.Data)) > StringLen(&e.row) }
 
 // Save writes the part back. The string keeps its expiry.
-func (e *StringEdit) Save() { e.overwrite(e.key, e.row, e.from, e.Data) }
+func (e *StringEdit) Save() { e.overwriteStringRange(e.key, e.row, e.from, e.Data) }
 
 // GrowString zero-pads the string at key to length, and reports whether it was shorter.
 func (s Space) GrowString(key []byte, length int64) (grown bool, err error) {
@@ -84,7 +84,7 @@ func (s Space) GrowString(key []byte, length int64) (grown bool, err error) {
 	if err := s.checkStringGrowth(&row, length); err != nil {
 		return false, err
 	}
-	s.overwrite(key, row, length, nil)
+	s.overwriteStringRange(key, row, length, nil)
 	return true, nil
 }
 
@@ -158,8 +158,8 @@ type BitField struct {
 	Offset int64
 }
 
-// End is the length of a string that ends with the field.
-func (f BitField) End() int64 { return (f.Offset+int64(f.Width)-1)>>3 + 1 }
+// MinStringLen is the length of a string that ends with the field.
+func (f BitField) MinStringLen() int64 { return (f.Offset+int64(f.Width)-1)>>3 + 1 }
 
 // Get returns the field's value. Bits past the end of the string are 0. An unsigned field always fits an int64.
 func (f BitField) Get(value []byte) int64 {

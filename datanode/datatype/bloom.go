@@ -29,7 +29,7 @@ type Bloom struct {
 	header BloomHeader // Nil if the key doesn't exist.
 	inline []byte      // The byte array, unless the filter is spread.
 	probes int64       // The number of bits that the command may still test.
-	// The filter counts with its full size (store.Row.CountsFullSize). One from before store.ReservedFormat doesn't, so that
+	// The filter counts with its full size (store.Row.IsChargedFullSize). One from before store.ReservedFormat doesn't, so that
 	// an upgrade doesn't change a namespace's usage.
 	reserves bool
 }
@@ -41,11 +41,11 @@ func (b *Bloom) Open(s *Space, key []byte) error {
 		return err
 	}
 	h, length := splitBloomRow(&b.row)
-	if h.FilterCount() < 1 || h.Bytes() != length {
+	if h.FilterCount() < 1 || h.BitArrayBytes() != length {
 		check(errCorrupt)
 	}
 	b.header, b.inline, b.probes = h, b.row.Data[len(h):], bloomProbesMax
-	b.reserves = s.Format >= store.ReservedFormat && (!b.row.Spread || b.row.CountsFullSize())
+	b.reserves = s.Format >= store.ReservedFormat && (!b.row.Spread || b.row.IsChargedFullSize())
 	return nil
 }
 
@@ -55,7 +55,7 @@ func (b *Bloom) Create(s *Space, key []byte, h BloomHeader, expireMS int64) erro
 	if err := h.Check(); err != nil {
 		return err
 	}
-	if err := s.checkStringGrowth(&store.Row{}, h.Bytes()); err != nil {
+	if err := s.checkStringGrowth(&store.Row{}, h.BitArrayBytes()); err != nil {
 		return err
 	}
 	b.create(s, key, h, expireMS)
@@ -74,8 +74,8 @@ func (b *Bloom) Exists() bool { return b.header != nil }
 // Header returns the filter's parameters. The result must not be modified, and is valid until the filter changes.
 func (b *Bloom) Header() BloomHeader { return b.header }
 
-// Len returns the size of all bit arrays, in bytes.
-func (b *Bloom) Len() int64 {
+// BitArrayBytes returns the size of all bit arrays, in bytes.
+func (b *Bloom) BitArrayBytes() int64 {
 	if b.row.Spread {
 		return int64(b.row.Length)
 	}
@@ -91,7 +91,7 @@ func bloomPiece(key []byte, length int64) uint8 {
 // resize gives the filter the header h, and pads its byte array to match. It spreads a filter whose array is
 // larger than a packed hash may be, and longer than the key.
 func (b *Bloom) resize(h BloomHeader) {
-	length, inline := h.Bytes(), b.inline
+	length, inline := h.BitArrayBytes(), b.inline
 	if !b.row.Spread && length > int64(max(b.Limits.forType(store.TypeHash).Bytes, len(b.key))) {
 		b.startMultiRow()
 		b.row.Piece = bloomPiece(b.key, length)
@@ -129,7 +129,7 @@ func (b *Bloom) Save() {
 	if b.changed {
 		b.put(b.key, b.keyRow())
 	} else {
-		b.Tx.Touch(b.DB, b.key)
+		b.Tx.SignalModifiedKey(b.DB, b.key)
 	}
 }
 
@@ -160,8 +160,8 @@ func (b *Bloom) SetBits(from int64, data []byte) {
 	copy(b.inline[from:], data)
 }
 
-// RemainingInFilter returns the number of bytes from offset to the end of the sub-filter that contains it, or 0 if none does.
-func (b *Bloom) RemainingInFilter(offset int64) int64 {
+// BytesLeftInSubFilter returns the number of bytes from offset to the end of the sub-filter that contains it, or 0 if none does.
+func (b *Bloom) BytesLeftInSubFilter(offset int64) int64 {
 	end := int64(0)
 	for i := range b.header.FilterCount() {
 		if end += int64(b.header.Filter(i).Bytes); offset >= 0 && offset < end {
@@ -186,7 +186,7 @@ func (s Space) copyBloom(from []byte, row store.Row, db store.DB, to []byte) sto
 	s.Tx.ChargeWorking(2 * size)
 	piece, at := make([]byte, 0, 2*size), int64(0)
 	for part := range s.StringParts(from, &row, 0, int64(row.Length)) {
-		if piece = append(piece, part...); len(piece) >= size || at+int64(len(piece)) == b.Len() {
+		if piece = append(piece, part...); len(piece) >= size || at+int64(len(piece)) == b.BitArrayBytes() {
 			b.SetBits(at, piece)
 			piece, at = piece[:0], at+int64(len(piece))
 		}

@@ -108,14 +108,14 @@ func (h BloomHeader) Options() BloomOptions {
 // Expansion returns the factor between the capacities of consecutive sub-filters.
 func (h BloomHeader) Expansion() uint32 { return binary.LittleEndian.Uint32(h[bloomAtExpansion:]) }
 
-// filterBytes returns the bytes of sub-filter i.
-func (h BloomHeader) filterBytes(i int) *[subFilterSize]byte {
+// subFilterRecord returns the bytes of sub-filter i.
+func (h BloomHeader) subFilterRecord(i int) *[subFilterSize]byte {
 	return (*[subFilterSize]byte)(h[bloomHeaderSize+i*subFilterSize:])
 }
 
 // Filter returns sub-filter i. The oldest is 0.
 func (h BloomHeader) Filter(i int) SubFilter {
-	b, le := h.filterBytes(i), binary.LittleEndian
+	b, le := h.subFilterRecord(i), binary.LittleEndian
 	return SubFilter{
 		Bytes: le.Uint64(b[:]), Items: le.Uint64(b[subAtItems:]), Capacity: le.Uint64(b[subAtCapacity:]),
 		ErrorRate: math.Float64frombits(le.Uint64(b[subAtRate:])), BitsPerItem: math.Float64frombits(le.Uint64(b[subAtPerItem:])),
@@ -123,17 +123,17 @@ func (h BloomHeader) Filter(i int) SubFilter {
 	}
 }
 
-// Bytes returns the size of all bit arrays.
-func (h BloomHeader) Bytes() (n int64) {
+// BitArrayBytes returns the size of all bit arrays.
+func (h BloomHeader) BitArrayBytes() (n int64) {
 	for i := range h.FilterCount() {
-		n += int64(binary.LittleEndian.Uint64(h.filterBytes(i)[:]))
+		n += int64(binary.LittleEndian.Uint64(h.subFilterRecord(i)[:]))
 	}
 	return n
 }
 
-// countItem counts one more item in the newest sub-filter.
-func (h BloomHeader) countItem() {
-	le, items := binary.LittleEndian, h.filterBytes(h.FilterCount() - 1)[subAtItems:]
+// incrementItemCount counts one more item in the newest sub-filter.
+func (h BloomHeader) incrementItemCount() {
+	le, items := binary.LittleEndian, h.subFilterRecord(h.FilterCount() - 1)[subAtItems:]
 	le.PutUint64(items, le.Uint64(items)+1)
 	le.PutUint64(h, h.ItemCount()+1)
 }
@@ -153,7 +153,7 @@ func (h BloomHeader) Check() error {
 	var items, size uint64
 	for i := range n {
 		f := h.Filter(i)
-		total := binary.LittleEndian.Uint64(h.filterBytes(i)[subAtBits:])
+		total := binary.LittleEndian.Uint64(h.subFilterRecord(i)[subAtBits:])
 		switch {
 		case total != 8*f.Bytes || total>>f.Log2Bits == 0 || f.Items > bloomCountMax || f.Capacity > bloomCountMax,
 			!(f.ErrorRate > 0 && f.ErrorRate < 1) || f.Hashes == 0 || float64(f.Hashes) != hashesFor(f.BitsPerItem):
@@ -177,8 +177,8 @@ func checkBloom(row store.Row) error {
 	if err := h.Check(); err != nil {
 		return fmt.Errorf("%w: a Bloom filter has an invalid header: %w", errCorrupt, err)
 	}
-	if h.Bytes() != length {
-		return fmt.Errorf("%w: a Bloom filter has %d bytes, but its header says %d", errCorrupt, length, h.Bytes())
+	if h.BitArrayBytes() != length {
+		return fmt.Errorf("%w: a Bloom filter has %d bytes, but its header says %d", errCorrupt, length, h.BitArrayBytes())
 	}
 	return nil
 }

@@ -21,7 +21,7 @@ func (r *bitRange) bit(h bloomHash, i uint64) uint64 { return r.start + (h.first
 
 // bitRangeOf returns the bits that sub-filter i uses. end is the position at which its array ends.
 func (b *Bloom) bitRangeOf(i int, end uint64) bitRange {
-	f := b.header.filterBytes(i)
+	f := b.header.subFilterRecord(i)
 	size := 8 * binary.LittleEndian.Uint64(f[:])
 	r := bitRange{end - size, size, uint64(binary.LittleEndian.Uint32(f[subAtHashes:]))}
 	if f[subAtLog2] != 0 {
@@ -33,8 +33,8 @@ func (b *Bloom) bitRangeOf(i int, end uint64) bitRange {
 	return r
 }
 
-// chargeBits counts n bits that the command looks at, and panics with a store.Refusal if they are too many.
-func (b *Bloom) chargeBits(n uint64) {
+// chargeBitProbes counts n bits that the command looks at, and panics with a store.Refusal if they are too many.
+func (b *Bloom) chargeBitProbes(n uint64) {
 	if b.probes -= int64(n) * (1 + 1<<b.row.Piece/bloomProbeBytes); b.probes < 0 {
 		panic(store.Refusal{Err: ErrBloomWork})
 	}
@@ -61,13 +61,13 @@ func (b *Bloom) Has(item []byte) bool { return b.has(hashItem(b.header.Options()
 // has starts with the newest sub-filter, which holds the most items, and leaves each at the first bit that is zero.
 func (b *Bloom) has(h bloomHash) bool {
 	b.probes += bloomProbesPerItem
-	end := 8 * uint64(b.Len())
+	end := 8 * uint64(b.BitArrayBytes())
 	for i := b.header.FilterCount() - 1; i >= 0; i-- {
 		r, ones := b.bitRangeOf(i, end), uint64(0)
 		for ones < r.hashes && b.testBit(r.bit(h, ones)) {
 			ones++
 		}
-		if b.chargeBits(ones + 1); ones == r.hashes {
+		if b.chargeBitProbes(ones + 1); ones == r.hashes {
 			return true
 		}
 		end = r.start
@@ -86,9 +86,9 @@ func (b *Bloom) Add(item []byte) (bool, error) {
 		return false, err
 	}
 	b.beginEdit()
-	b.header.countItem()
-	r := b.bitRangeOf(b.header.FilterCount()-1, 8*uint64(b.Len()))
-	b.chargeBits(r.hashes)
+	b.header.incrementItemCount()
+	r := b.bitRangeOf(b.header.FilterCount()-1, 8*uint64(b.BitArrayBytes()))
+	b.chargeBitProbes(r.hashes)
 	for i := range r.hashes {
 		b.setBit(r.bit(h, i))
 	}
@@ -100,11 +100,11 @@ func (b *Bloom) scaleIfFull() error {
 	if last.Items < last.Capacity {
 		return nil
 	}
-	next, err := b.header.nextFilter(last, b.header.FilterCount(), b.Len())
+	next, err := b.header.nextFilter(last, b.header.FilterCount(), b.BitArrayBytes())
 	if err != nil {
 		return err
 	}
-	if err := b.checkStringGrowth(&store.Row{}, b.Len()+int64(next.Bytes)); err != nil {
+	if err := b.checkStringGrowth(&store.Row{}, b.BitArrayBytes()+int64(next.Bytes)); err != nil {
 		return err
 	}
 	b.beginEdit()

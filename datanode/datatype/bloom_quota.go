@@ -22,7 +22,7 @@ func BloomGrowth(row *store.Row, items int) int64 {
 
 // growthBytes returns the bytes of the sub-filters that adding items may create.
 func (h BloomHeader) growthBytes(items int) (more int64) {
-	n, size := h.FilterCount(), h.Bytes()
+	n, size := h.FilterCount(), h.BitArrayBytes()
 	f := h.Filter(n - 1)
 	for left := int64(items) - int64(f.Capacity-min(f.Items, f.Capacity)); left > 0; left, n = left-int64(f.Capacity), n+1 {
 		var err error
@@ -38,7 +38,7 @@ func (h BloomHeader) growthBytes(items int) (more int64) {
 // MaxStoredBytes returns an upper bound on the bytes that a new filter with this header takes once all its pieces are stored.
 // That includes the sub-filters that adding items may create.
 func (h BloomHeader) MaxStoredBytes(items int) int64 {
-	return int64(len(h)) + storedBloomBytes(h.Bytes()) + h.growthBytes(items)
+	return int64(len(h)) + storedBloomBytes(h.BitArrayBytes()) + h.growthBytes(items)
 }
 
 // storedBloomBytes returns the most that length bytes of a filter count towards the quota, with the names of pieces.
@@ -47,7 +47,7 @@ func storedBloomBytes(length int64) int64 { return length + (length>>bloomPieceM
 // BloomPadding returns an upper bound on the bytes that SetBits stores in addition to n bytes of data: the names of
 // pieces, and the zeros at the start of the first. row is the filter's key row.
 func BloomPadding(row *store.Row, n int) int64 {
-	if !row.Spread || row.CountsFullSize() {
+	if !row.Spread || row.IsChargedFullSize() {
 		return 0
 	}
 	return int64(n>>row.Piece+2)*indexSize + 1<<row.Piece

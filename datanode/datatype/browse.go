@@ -139,7 +139,7 @@ func (s Space) browseBloom(key, _ []byte, visit func(Item) bool) bool {
 		name  string
 		value uint64
 	}{
-		{"items", h.ItemCount()}, {"capacity", capacity}, {"bytes", uint64(h.Bytes())},
+		{"items", h.ItemCount()}, {"capacity", capacity}, {"bytes", uint64(h.BitArrayBytes())},
 		{"filters", uint64(h.FilterCount())}, {"expansion", uint64(h.Expansion())},
 	} {
 		if !visit(pairItem([]byte(p.name), strconv.AppendUint(nil, p.value, 10), nil)) {

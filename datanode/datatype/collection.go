@@ -183,7 +183,7 @@ func (c *collection) Save() (gone bool) {
 }
 
 func (c *collection) getSubRow(s store.Sub, name []byte) ([]byte, bool) {
-	return c.Tx.GetSub(c.DB, c.key, c.row.Version, s, name)
+	return c.Tx.GetSubRow(c.DB, c.key, c.row.Version, s, name)
 }
 
 // subRowSize returns the size of an element's row (name plus value), and whether the row exists.
@@ -198,7 +198,7 @@ func (c *collection) subRowSize(name []byte) (uint64, bool) {
 // putSubRow writes one of the collection's per-element rows, and updates the collection's size. oldSize is the size of the
 // row that is replaced, or 0 for a new row.
 func (c *collection) putSubRow(s store.Sub, name, value []byte, oldSize uint64) {
-	c.Tx.PutSub(c.DB, c.key, c.row.Version, s, name, value)
+	c.Tx.PutSubRow(c.DB, c.key, c.row.Version, s, name, value)
 	if size := store.SubSize(name, value); size != oldSize {
 		c.row.Bytes += size - oldSize
 		c.changed = true
@@ -206,7 +206,7 @@ func (c *collection) putSubRow(s store.Sub, name, value []byte, oldSize uint64) 
 }
 
 func (c *collection) deleteSubRow(s store.Sub, name []byte, size uint64) {
-	c.Tx.DeleteSub(c.DB, c.key, c.row.Version, s, name)
+	c.Tx.DeleteSubRow(c.DB, c.key, c.row.Version, s, name)
 	c.row.Bytes -= size
 	c.changed = true
 }

@@ -30,7 +30,9 @@ func (z *ZSet) EachBehind(last []byte, fn func(member []byte, score float64) boo
 }
 
 // Deprecated: Use RDBValue.
-func (s Space) FileValue(key []byte, out func(form byte, part []byte) bool) { s.RDBValue(key, out) }
+func (s Space) FileValue(key []byte, out func(form byte, part []byte) bool) {
+	s.EncodeRDBValue(key, out)
+}
 
 // Deprecated: Use NextFieldExpiry.
 func (s Space) NextField(key []byte) int64 { return s.NextFieldExpiry(key) }
@@ -122,7 +124,7 @@ func (s *Stream) Destroy(g *Group) { s.DestroyGroup(g) }
 func (s *Stream) Room(n uint64) error { return s.CheckDeliverySize(n) }
 
 // Deprecated: Use ReleasedConsumer.
-func (g *Group) Released() *Consumer { return g.ReleasedConsumer() }
+func (g *Group) Released() *Consumer { return g.EnsureReleasedConsumer() }
 
 // Deprecated: Use MarkSeen.
 func (c *Consumer) Seen() { c.MarkSeen() }
@@ -133,8 +135,8 @@ func (c *Consumer) Active() { c.MarkActive() }
 // Deprecated: Use NextDeliveryCount.
 func (p *Pending) NextCount() uint64 { return p.NextDeliveryCount() }
 
-// Deprecated: Use RemainingInFilter.
-func (b *Bloom) Remaining(offset int64) int64 { return b.RemainingInFilter(offset) }
+// Deprecated: Use BytesLeftInSubFilter.
+func (b *Bloom) Remaining(offset int64) int64 { return b.BytesLeftInSubFilter(offset) }
 
 // Deprecated: Use ItemCount.
 func (h BloomHeader) Items() uint64 { return h.ItemCount() }
@@ -252,3 +254,21 @@ func (c *Consumer) Each(from StreamID, fn func(id StreamID) bool) { c.EachPendin
 
 // Deprecated: Use IsZero.
 func (a StreamID) Zero() bool { return a.IsZero() }
+
+// Deprecated: Use MinStringLen.
+func (f BitField) End() int64 { return f.MinStringLen() }
+
+// Deprecated: Use BitArrayBytes.
+func (b *Bloom) Len() int64 { return b.BitArrayBytes() }
+
+// Deprecated: Use BitArrayBytes.
+func (h BloomHeader) Bytes() (n int64) { return h.BitArrayBytes() }
+
+// Deprecated: Use StoredBytes.
+func (d *Dump) Bytes() int64 { return d.StoredBytes() }
+
+// Deprecated: Use EachRunText.
+func (h *HLL) EachRun(fn func(text string) bool) { h.EachRunText(fn) }
+
+// Deprecated: Use EntriesRead.
+func (g *GroupInfo) Read() int64 { return g.EntriesRead() }

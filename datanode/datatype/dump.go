@@ -94,7 +94,7 @@ func OpenDump(b []byte) (Dump, error) {
 	}
 	if flavour == rdb.Redis {
 		d := decoder(b)
-		d.SkipKeyPrefixes()
+		d.SkipKeyAttributes()
 		b = d.Rest
 	}
 	if len(b) == 0 {
@@ -131,8 +131,8 @@ type dumpItem struct {
 // expired reports whether the item has expired at now.
 func (i *dumpItem) expired(now int64) bool { return i.ms != 0 && i.ms <= now }
 
-// size returns the bytes of an item's rows, not counting the key's name.
-func (d *Dump) size(i *dumpItem) int {
+// itemStoredBytes returns the bytes of an item's rows, not counting the key's name.
+func (d *Dump) itemStoredBytes(i *dumpItem) int {
 	n := len(i.name) + len(i.value)
 	if d.kind == store.TypeZSet {
 		n = 2 * (n + scoreSize)
@@ -162,15 +162,15 @@ func (d *Dump) validateAndMeasure(key []byte, now int64) (size dumpSize, err err
 			size.expired++
 		} else {
 			size.items++
-			size.bytes += d.size(i)
-			size.largest = max(size.largest, d.size(i))
+			size.bytes += d.itemStoredBytes(i)
+			size.largest = max(size.largest, d.itemStoredBytes(i))
 			size.longest = max(size.longest, len(i.name), len(i.value))
 		}
 		rows := 1
 		if d.kind == store.TypeZSet {
 			rows = 2 // by member and by score
 		}
-		written += d.size(i)
+		written += d.itemStoredBytes(i)
 		if i.ms != 0 {
 			rows += 2
 			written += 2 * (len(i.name) + timeBytes)
@@ -228,10 +228,10 @@ func (d *Dump) hasDuplicates(seed maphash.Seed, hashes []uint64) bool {
 	}) != nil
 }
 
-// Bytes returns the stored size of the dump's value, or 0 if the dump is malformed.
-func (d *Dump) Bytes() int64 { return operationsOf(d.kind).size(d) }
+// StoredBytes returns the stored size of the dump's value, or 0 if the dump is malformed.
+func (d *Dump) StoredBytes() int64 { return operationsOf(d.kind).size(d) }
 
-func (d *Dump) itemBytes() int64 {
+func (d *Dump) totalItemBytes() int64 {
 	size, err := d.validateAndMeasure(nil, 0)
 	if err != nil {
 		return 0
@@ -283,7 +283,7 @@ func (s Space) restoreWith(write itemWriter, key []byte, d *Dump, expireMS int64
 	gone := size.expired > 0 && size.items == 0
 	c := collection{Space: s, key: key, row: store.Row{Type: d.kind, ExpireMS: expireMS}, packed: emptyPacked[:]}
 	if gone {
-		s.notifyWrite(s.DB, key, true)
+		s.notifyBeforeWrite(s.DB, key, true)
 	} else if err = write(d, c, size); err != nil {
 		return err
 	}

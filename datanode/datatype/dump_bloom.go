@@ -130,7 +130,7 @@ func (d *Dump) validateBloom() (BloomHeader, error) {
 	return d.readBloom(func(int64, []byte) error { return nil })
 }
 
-func (d *Dump) bloomBytes() int64 {
+func (d *Dump) bloomStoredBytes() int64 {
 	if h, err := d.readBloom(nil); err == nil {
 		return h.MaxStoredBytes(0)
 	}
@@ -139,14 +139,14 @@ func (d *Dump) bloomBytes() int64 {
 
 func (d *Dump) isBloomLarge() bool {
 	h, err := d.readBloom(nil)
-	return d.isBodyLarge() || err == nil && h.Bytes() > splitAbove
+	return d.isBodyLarge() || err == nil && h.BitArrayBytes() > splitAbove
 }
 
-// prepareBloom validates the dump of a filter, and returns a function that writes it to key.
-func (s Space) prepareBloom(key []byte, d *Dump, expireMS int64) (write func(), err error) {
+// prepareBloomRestore validates the dump of a filter, and returns a function that writes it to key.
+func (s Space) prepareBloomRestore(key []byte, d *Dump, expireMS int64) (write func(), err error) {
 	h, err := d.validateBloom()
 	if err == nil {
-		err = s.checkStringGrowth(&store.Row{}, h.Bytes())
+		err = s.checkStringGrowth(&store.Row{}, h.BitArrayBytes())
 	}
 	return func() {
 		var b Bloom
@@ -164,7 +164,7 @@ func (s Space) prepareBloom(key []byte, d *Dump, expireMS int64) (write func(), 
 func (s *splitter) splitBloom() error {
 	h, err := s.dump.validateBloom()
 	if err == nil {
-		err = s.sendEmptyHead()
+		err = s.sendPlaceholderValue()
 	}
 	if err == nil {
 		err = s.send("BF.LOADCHUNK", []byte("1"), h)

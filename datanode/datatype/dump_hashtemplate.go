@@ -6,9 +6,9 @@ import "github.com/atolldb/atoll/datanode/rdb"
 // it would then escape to the heap in every RESTORE.
 func (d *Dump) eachTemplateField(fn func(*dumpItem) error) error {
 	t := &templateDump{r: d.newReader()}
-	return t.r.Template(d.form, t, func(s rdb.EncodedString) error {
+	return t.r.HashWithTemplate(d.form, t, func(s rdb.EncodedString) error {
 		if d.form == rdb.TypeTemplatePack {
-			return t.packedValues(s, fn)
+			return t.eachPackedValue(s, fn)
 		}
 		i := dumpItem{name: t.nextName(), value: t.r.decode(s, &t.value)}
 		if i.name == nil || t.r.Err != nil {
@@ -50,7 +50,7 @@ func (t *templateDump) NameList(fields uint64) {
 // Name only validates a name. readSortedName reads it again when its value is known.
 func (t *templateDump) Name(name rdb.EncodedString) { t.r.decode(name, &t.names) }
 
-func (t *templateDump) packedValues(listpack rdb.EncodedString, fn func(*dumpItem) error) error {
+func (t *templateDump) eachPackedValue(listpack rdb.EncodedString, fn func(*dumpItem) error) error {
 	var buf []byte
 	values := packedReader{r: decoder(t.r.decode(listpack, &buf))}
 	if t.r.Err != nil {

@@ -68,13 +68,13 @@ func (d *Dump) readJSON() ([]byte, error) {
 	return text, err
 }
 
-func (d *Dump) jsonBytes() int64 {
+func (d *Dump) jsonStoredBytes() int64 {
 	text, _ := d.readJSON()
 	return int64(len(text))
 }
 
-// prepareJSON validates the dump of a document, and returns a function that writes it to key.
-func (s Space) prepareJSON(key []byte, d *Dump, expireMS int64) (write func(), err error) {
+// prepareJSONRestore validates the dump of a document, and returns a function that writes it to key.
+func (s Space) prepareJSONRestore(key []byte, d *Dump, expireMS int64) (write func(), err error) {
 	text, err := d.readJSON()
 	if err == nil {
 		err = s.CheckJSONSize(0, len(text))
@@ -86,7 +86,7 @@ func (s Space) prepareJSON(key []byte, d *Dump, expireMS int64) (write func(), e
 func (s *splitter) sendJSON() error {
 	text, err := s.dump.readJSON()
 	if err == nil {
-		err = s.sendEmptyHead()
+		err = s.sendPlaceholderValue()
 	}
 	if err != nil {
 		return err
@@ -125,7 +125,7 @@ func (r *jsonDump) add(text ...byte) {
 
 func (r *jsonDump) addWord(word string) { r.add([]byte(word)...) }
 
-func (r *jsonDump) quote(s []byte) {
+func (r *jsonDump) addQuoted(s []byte) {
 	n := len(s) + len(`""`)
 	for _, c := range s {
 		switch {
@@ -180,7 +180,7 @@ func (r *jsonDump) readNode(depth int) {
 	case null:
 		r.addWord("null")
 	case text:
-		r.quote(r.readModuleString())
+		r.addQuoted(r.readModuleString())
 	case number:
 		r.addFloat(r.ModuleDouble(), 64)
 	case integer:
@@ -194,7 +194,7 @@ func (r *jsonDump) readNode(depth int) {
 			if r.ModuleUint() != member {
 				r.Fail()
 			}
-			r.quote(r.readModuleString())
+			r.addQuoted(r.readModuleString())
 			r.add(':')
 			r.readNode(depth + 1)
 		})

@@ -70,12 +70,12 @@ func (c *cborReader) readItem(depth int) {
 	case major == cborNegative && n <= math.MaxInt64:
 		c.addInt(-1 - int64(n))
 	case major == cborText:
-		c.quote(c.in.Take(n))
+		c.addQuoted(c.in.Take(n))
 	case major == cborArray:
 		c.addContainer("[]", depth, n, func() { c.readItem(depth + 1) })
 	case major == cborMap:
 		c.addContainer("{}", depth, n, func() {
-			c.quote(c.readBytes(cborText))
+			c.addQuoted(c.readBytes(cborText))
 			c.add(':')
 			c.readItem(depth + 1)
 		})

@@ -42,13 +42,13 @@ type preview struct {
 }
 
 func (p *preview) addString(d *Dump) error {
-	return d.each(func(i *dumpItem) error { return p.quote("", i.name) })
+	return d.each(func(i *dumpItem) error { return p.addQuoted("", i.name) })
 }
 
 // addElements shows a list or a set.
 func (p *preview) addElements(d *Dump) error {
 	return p.enclose("[", "]", func() error {
-		return d.each(func(i *dumpItem) error { return p.quote(p.separator(), i.name) })
+		return d.each(func(i *dumpItem) error { return p.addQuoted(p.separator(), i.name) })
 	})
 }
 
@@ -73,7 +73,7 @@ func (p *preview) addJSON(d *Dump) error {
 func (p *preview) addBloom(d *Dump) error {
 	h, err := d.readBloom(nil)
 	if err == nil {
-		p.text = fmt.Appendf(nil, "{items: %d, sub-filters: %d, bytes: %d}", h.ItemCount(), h.FilterCount(), h.Bytes())
+		p.text = fmt.Appendf(nil, "{items: %d, sub-filters: %d, bytes: %d}", h.ItemCount(), h.FilterCount(), h.BitArrayBytes())
 	}
 	return err
 }
@@ -87,7 +87,7 @@ func (p *preview) separator() string {
 	return ", "
 }
 
-func (p *preview) quote(prefix string, s []byte) error {
+func (p *preview) addQuoted(prefix string, s []byte) error {
 	p.text = strconv.AppendQuote(append(p.text, prefix...), string(s[:min(len(s), p.limit)]))
 	if len(p.text) > p.limit {
 		return errPreviewFull
@@ -104,11 +104,11 @@ func (p *preview) enclose(opening, closing string, elements func() error) error 
 
 // addPair adds a field of a hash, or a member of a sorted set.
 func (p *preview) addPair(kind store.Type, i *dumpItem) error {
-	if err := p.quote(p.separator(), i.name); err != nil {
+	if err := p.addQuoted(p.separator(), i.name); err != nil {
 		return err
 	}
 	if kind == store.TypeHash {
-		return p.quote(": ", i.value)
+		return p.addQuoted(": ", i.value)
 	}
 	p.text = appendScoreText(append(p.text, ": "...), i.score)
 	return nil
@@ -122,7 +122,7 @@ func (p *preview) addStreamEntry(id StreamID, row []byte) error {
 	p.text = id.AppendText(append(p.text, p.separator()...))
 	return p.enclose(": [", "]", func() (err error) {
 		for err == nil && f.Len() > 0 {
-			err = p.quote(p.separator(), f.Next())
+			err = p.addQuoted(p.separator(), f.Next())
 		}
 		return err
 	})

@@ -7,17 +7,17 @@ import (
 )
 
 const (
-	// filePart is the approximate size of the parts that RDBValue passes on.
+	// filePart is the approximate size of the parts that EncodeRDBValue passes on.
 	filePart = 256 << 10
-	// fileWhole is the size below which RDBValue encodes a value in one piece.
+	// fileWhole is the size below which EncodeRDBValue encodes a value in one piece.
 	fileWhole = 1 << 20
 )
 
-// RDBValue encodes the value at key as in an RDB file, which is DUMP's encoding without the footer. It passes the
+// EncodeRDBValue encodes the value at key as in an RDB file, which is DUMP's encoding without the footer. It passes the
 // bytes to out in parts, until out returns false. Only a few parts are in memory at once, however large the value is.
 // Since out may block on the network, the transaction's memory budget is released before each call, so that a slow peer
 // doesn't hold up other transactions.
-func (s Space) RDBValue(key []byte, out func(form byte, part []byte) bool) {
+func (s Space) EncodeRDBValue(key []byte, out func(form byte, part []byte) bool) {
 	row, ok := s.Row(key)
 	if !ok {
 		return
@@ -50,8 +50,8 @@ func (s Space) RDBValue(key []byte, out func(form byte, part []byte) bool) {
 	}
 }
 
-// exportString writes a string without holding all of it in memory, if the output is streamed in parts.
-func (w *dumpWriter) exportString(s Space, key []byte) {
+// writeStringInParts writes a string without holding all of it in memory, if the output is streamed in parts.
+func (w *dumpWriter) writeStringInParts(s Space, key []byte) {
 	if !w.parts {
 		w.writeStringValue(s, key)
 		return

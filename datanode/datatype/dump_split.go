@@ -69,20 +69,20 @@ func (s *splitter) send(name string, args ...[]byte) error {
 	return s.command(append([][]byte{[]byte(name), s.key}, args...))
 }
 
-// sendEmptyHead passes an empty string to s.head, and deletes it again unless the value is a string.
-func (s *splitter) sendEmptyHead() error {
+// sendPlaceholderValue passes an empty string to s.head, and deletes it again unless the value is a string.
+func (s *splitter) sendPlaceholderValue() error {
 	if err := s.head(rdb.TypeString, []byte{0}); err != nil || s.dump.kind == store.TypeString {
 		return err
 	}
 	return s.send("DEL")
 }
 
-// eachItem validates the dump of a string, a list, a set, a sorted set or a hash, and then passes its items to add.
-func (s *splitter) eachItem(add func(*dumpItem) error) error {
+// sendItemsWith validates the dump of a string, a list, a set, a sorted set or a hash, and then passes its items to add.
+func (s *splitter) sendItemsWith(add func(*dumpItem) error) error {
 	if _, err := s.dump.validateAndMeasure(s.key, 0); err != nil {
 		return err
 	}
-	if err := s.sendEmptyHead(); err != nil {
+	if err := s.sendPlaceholderValue(); err != nil {
 		return err
 	}
 	return s.dump.each(add)
@@ -92,16 +92,16 @@ func (s *splitter) eachItem(add func(*dumpItem) error) error {
 func splitItems(command string) func(*splitter) error {
 	return func(s *splitter) error {
 		s.name = command
-		if err := s.eachItem(s.addItem); err != nil {
+		if err := s.sendItemsWith(s.addItem); err != nil {
 			return err
 		}
 		return s.flush()
 	}
 }
 
-func (s *splitter) splitString() error { return s.eachItem(s.appendParts) }
+func (s *splitter) splitString() error { return s.sendItemsWith(s.sendAppendCommands) }
 
-func (s *splitter) appendParts(i *dumpItem) error {
+func (s *splitter) sendAppendCommands(i *dumpItem) error {
 	for part := range slices.Chunk(i.name, splitBytes) {
 		if err := s.send("APPEND", part); err != nil {
 			return err
@@ -119,16 +119,16 @@ func (s *splitter) addItem(i *dumpItem) error {
 	s.ms = i.ms
 	if s.dump.kind == store.TypeZSet {
 		var text [32]byte
-		s.add(appendScoreText(text[:0], i.score))
+		s.addArg(appendScoreText(text[:0], i.score))
 	}
-	s.add(i.name)
+	s.addArg(i.name)
 	if s.dump.kind == store.TypeHash {
-		s.add(i.value)
+		s.addArg(i.value)
 	}
 	return nil
 }
 
-func (s *splitter) add(word []byte) {
+func (s *splitter) addArg(word []byte) {
 	at := len(s.bytes)
 	s.bytes = append(s.bytes, word...)
 	s.words = append(s.words, s.bytes[at:])

@@ -103,7 +103,7 @@ func (s *streamDump) visit(p rdb.StreamPart) {
 	case rdb.StreamOwnedList:
 		// The consumer's rows are charged here rather than at StreamConsumer, because the decoder has now checked the
 		// count of its pending entries. A bad count thus gives ErrDump, and not errDumpTooLarge.
-		s.countRows(2, 2*len(s.consumerName.text)+consumerRowsBytes)
+		s.chargeRows(2, 2*len(s.consumerName.text)+consumerRowsBytes)
 	case rdb.StreamOwned:
 		s.assignPending(StreamID(p.ID))
 	case rdb.StreamConsumerEnd:
@@ -128,8 +128,8 @@ func (s *streamDump) visit(p rdb.StreamPart) {
 	}
 }
 
-// countRows accounts for rows that restoring the stream would write.
-func (s *streamDump) countRows(rows, bytes int) {
+// chargeRows accounts for rows that restoring the stream would write.
+func (s *streamDump) chargeRows(rows, bytes int) {
 	s.bytes += bytes
 	s.spillBytes += bytes + rows*s.key
 	if (s.bytes > store.MaxTxBytes || s.spillBytes > store.MaxSpillBytes) && !s.r.unbounded {
@@ -179,8 +179,8 @@ func (s *streamDump) readEntry(p *packedReader, shared packedReader, fields int6
 	size := 0
 	s.row = binary.AppendUvarint(s.row[:0], 2*uint64(fields))
 	for i := int64(0); i < fields && p.r.Err == nil; i++ {
-		size += s.encodeString(names.nextListpackEntry(&s.text), keep)
-		size += s.encodeString(p.nextListpackEntry(&s.text), keep)
+		size += s.measureAndMaybeAppend(names.nextListpackEntry(&s.text), keep)
+		size += s.measureAndMaybeAppend(p.nextListpackEntry(&s.text), keep)
 	}
 	if p.nextIntEntry() != parts+fields || fields < 1 {
 		p.r.Fail()
@@ -195,7 +195,7 @@ func (s *streamDump) readEntry(p *packedReader, shared packedReader, fields int6
 	if s.entries++; s.entries == 1 {
 		s.info.First = id
 	}
-	s.countRows(1, streamIDSize+size)
+	s.chargeRows(1, streamIDSize+size)
 	if s.to != nil {
 		s.to.add(id, s.row)
 	}
@@ -205,8 +205,8 @@ func (s *streamDump) readEntry(p *packedReader, shared packedReader, fields int6
 	return true
 }
 
-// encodeString returns the size of a string in the entry's row, and appends it to the row if keep is set.
-func (s *streamDump) encodeString(text []byte, keep bool) int {
+// measureAndMaybeAppend returns the size of a string in the entry's row, and appends it to the row if keep is set.
+func (s *streamDump) measureAndMaybeAppend(text []byte, keep bool) int {
 	if keep {
 		s.row = appendChunk(s.row, text)
 	}
@@ -273,7 +273,7 @@ func (s *streamDump) reservePending(n uint64) {
 		s.r.Fail()
 		return
 	}
-	if s.countRows(2*int(n), int(n)*pendingRowsBytes); s.r.Err != nil {
+	if s.chargeRows(2*int(n), int(n)*pendingRowsBytes); s.r.Err != nil {
 		return
 	}
 	if more := int(n) - cap(s.pending); more > 0 {
@@ -284,7 +284,7 @@ func (s *streamDump) reservePending(n uint64) {
 
 func (s *streamDump) addGroup() {
 	g, name := &s.group, s.groupName.text
-	s.countRows(1, len(name)+groupRowBytes)
+	s.chargeRows(1, len(name)+groupRowBytes)
 	if s.onGroup != nil {
 		s.onGroup(name, g.last)
 	}
@@ -312,8 +312,8 @@ func (s *streamDump) assignPending(id StreamID) {
 }
 
 func (s *streamDump) addReleasedConsumer() {
-	s.countRows(2, 2*len(ReleasedConsumer)+consumerRowsBytes)
+	s.chargeRows(2, 2*len(ReleasedConsumer)+consumerRowsBytes)
 	if g := &s.group; g.to != nil {
-		g.owner = g.to.ReleasedConsumer()
+		g.owner = g.to.EnsureReleasedConsumer()
 	}
 }

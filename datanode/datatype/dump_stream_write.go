@@ -56,8 +56,8 @@ func (w *dumpWriter) writeLengths(list ...uint64) {
 	}
 }
 
-// addNumber adds a number to the listpack.
-func (w *dumpWriter) addNumber(v uint64) {
+// addListpackInt adds a number to the listpack.
+func (w *dumpWriter) addListpackInt(v uint64) {
 	w.startListpackEntry()
 	start := len(w.pack)
 	w.pack = appendPartInt(w.pack, int64(v))
@@ -69,35 +69,35 @@ func (w *dumpWriter) addStreamEntry(n *streamNode, id StreamID, f Fields) {
 	if n.entries == 0 {
 		n.from, n.row = id, append(n.row[:0], f.p...)
 		n.fields = Fields{f.left, n.row}
-		w.addNumber(0) // The number of entries. w.writeNode fills it in later.
-		w.addNumber(0)
-		w.addNumber(uint64(f.left / 2))
+		w.addListpackInt(0) // The number of entries. w.writeNode fills it in later.
+		w.addListpackInt(0)
+		w.addListpackInt(uint64(f.left / 2))
 		for names := f; names.left > 0; names.Next() {
-			w.addString(names.Next())
+			w.addListpackString(names.Next())
 		}
-		w.addNumber(0)
+		w.addListpackInt(0)
 	}
 	n.entries++
 	fields, parts := uint64(f.left/2), uint64(3)
 	same := f.sameNames(n.fields)
 	if same {
-		w.addNumber(entrySameFields)
+		w.addListpackInt(entrySameFields)
 	} else {
-		w.addNumber(0)
+		w.addListpackInt(0)
 	}
-	w.addNumber(id.MS - n.from.MS)
-	w.addNumber(id.Seq - n.from.Seq)
+	w.addListpackInt(id.MS - n.from.MS)
+	w.addListpackInt(id.Seq - n.from.Seq)
 	if !same {
-		w.addNumber(fields)
+		w.addListpackInt(fields)
 		parts += 1 + fields
 	}
 	for f.left > 0 {
 		if name := f.Next(); !same {
-			w.addString(name)
+			w.addListpackString(name)
 		}
-		w.addString(f.Next())
+		w.addListpackString(f.Next())
 	}
-	w.addNumber(parts + fields)
+	w.addListpackInt(parts + fields)
 }
 
 // sameNames reports whether two entries have the same fields in the same order.
@@ -125,7 +125,7 @@ func (w *dumpWriter) writeNode(n *streamNode) bool {
 
 func (w *dumpWriter) writeGroup(g *Group) bool {
 	w.writeString(g.name)
-	w.writeLengths(g.Last.MS, g.Last.Seq, uint64(g.Read()), g.GroupInfo.Pending)
+	w.writeLengths(g.Last.MS, g.Last.Seq, uint64(g.EntriesRead()), g.GroupInfo.Pending)
 	g.EachPending(StreamID{}, MaxStreamID, false, func(id StreamID, p Pending) bool {
 		w.b = binary.LittleEndian.AppendUint64(id.appendBigEndian(w.b), p.DeliveredMS)
 		w.writeLengths(p.Count)

@@ -37,7 +37,7 @@ type dumpWriter struct {
 	n    int    // Its number of entries.
 	more func(n int) bool
 
-	parts   bool // Set if more drains b, as RDBValue's callback does.
+	parts   bool // Set if more drains b, as EncodeRDBValue's callback does.
 	scratch []byte
 }
 
@@ -90,8 +90,8 @@ func (w *dumpWriter) writeLongString(tx *store.Tx, size int64, parts iter.Seq[[]
 	return true
 }
 
-// addString adds a string to the listpack being built.
-func (w *dumpWriter) addString(text []byte) {
+// addListpackString adds a string to the listpack being built.
+func (w *dumpWriter) addListpackString(text []byte) {
 	w.startListpackEntry()
 	w.pack = appendPart(w.pack, text)
 }
@@ -127,8 +127,8 @@ func (w *dumpWriter) writeHash(s Space, key []byte) {
 	if h.fitsListpack() {
 		w.b = append(w.b, rdb.TypeHashListpack)
 		h.Each(func(field, value []byte) bool {
-			w.addString(field)
-			w.addString(value)
+			w.addListpackString(field)
+			w.addListpackString(value)
 			return true
 		})
 		w.writeListpack()
@@ -187,7 +187,7 @@ func (w *dumpWriter) writeListNodes(l *List) (nodes uint32) {
 		if w.n > 0 && len(w.pack)+len(value) > dumpNodeBytes {
 			flush()
 		}
-		w.addString(value)
+		w.addListpackString(value)
 		return more
 	})
 	flush()
@@ -200,8 +200,8 @@ func (w *dumpWriter) writeZSet(s Space, key []byte) {
 		w.b = append(w.b, rdb.TypeZSetListpack)
 		z.Walk(z.FullSpan(), false, 0, -1, func(member []byte, score float64) bool {
 			var text [32]byte
-			w.addString(member)
-			w.addString(appendScoreText(text[:0], score))
+			w.addListpackString(member)
+			w.addListpackString(appendScoreText(text[:0], score))
 			return true
 		})
 		w.writeListpack()

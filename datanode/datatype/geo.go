@@ -84,9 +84,9 @@ func (c geoCell) corners() (low, high GeoPoint) {
 	return GeoPoint{at(lon, geoLonMax), at(lat, geoLatMax)}, GeoPoint{at(lon+1, geoLonMax), at(lat+1, geoLatMax)}
 }
 
-// move returns the cell that is the given number of columns east and rows north of c. It wraps around at the grid's
+// neighbor returns the cell that is the given number of columns east and rows north of c. It wraps around at the grid's
 // edges.
-func (c geoCell) move(east, north int) geoCell {
+func (c geoCell) neighbor(east, north int) geoCell {
 	lat, lon := gatherBits(c.bits), gatherBits(c.bits>>1)
 	wrap := func(n uint32, by int) uint32 {
 		if by == 0 {
@@ -190,10 +190,10 @@ func (g *GeoArea) ScoreRanges() []ScoreRange {
 		from.Lat = math.Copysign(math.Floor(geoLatMax), from.Lat)
 	}
 	center := from.cell(geoLatMax, steps)
-	_, north := center.move(0, 1).corners()
-	south, _ := center.move(0, -1).corners()
-	_, east := center.move(1, 0).corners()
-	west, _ := center.move(-1, 0).corners()
+	_, north := center.neighbor(0, 1).corners()
+	south, _ := center.neighbor(0, -1).corners()
+	_, east := center.neighbor(1, 0).corners()
+	west, _ := center.neighbor(-1, 0).corners()
 	if steps > 1 && (north.Lat < high.Lat || south.Lat > low.Lat || east.Lon < high.Lon || west.Lon > low.Lon) {
 		steps--
 		center = from.cell(geoLatMax, steps)
@@ -206,7 +206,7 @@ func (g *GeoArea) ScoreRanges() []ScoreRange {
 			continue
 		}
 		// In a 2x2 grid, opposite neighbours are the same cell.
-		if c := center.move(n.east, n.north); len(ranges) == 1 || c != last {
+		if c := center.neighbor(n.east, n.north); len(ranges) == 1 || c != last {
 			ranges, last = append(ranges, c.scores()), c
 		}
 	}

@@ -91,7 +91,7 @@ func TestGeoRanges(t *testing.T) {
 		inside++
 		found := 0
 		for _, r := range g.ScoreRanges() {
-			if !r.below(score) && !r.above(score) {
+			if !r.belowMin(score) && !r.aboveMax(score) {
 				found++
 			}
 		}

@@ -70,7 +70,7 @@ func (h *Hash) Set(field, value []byte) bool {
 // SetKeepTTL is Set that leaves the field's expiry as it is.
 func (h *Hash) SetKeepTTL(field, value []byte) {
 	_, there := h.FieldExpiry(field)
-	h.replace(there, field, value)
+	h.setKeepTTLIfLive(there, field, value)
 }
 
 // put is like Set, but keeps the field's expiry.
@@ -150,7 +150,7 @@ func (h *Hash) Increment(field []byte, delta int64) (int64, error) {
 		return 0, err
 	}
 	var text [20]byte
-	h.replace(ok, field, strconv.AppendInt(text[:0], sum, 10))
+	h.setKeepTTLIfLive(ok, field, strconv.AppendInt(text[:0], sum, 10))
 	return sum, nil
 }
 
@@ -166,13 +166,13 @@ func (h *Hash) IncrementFloat(field, increment []byte) ([]byte, error) {
 		return nil, err
 	}
 	h.Buf.name = sum
-	h.replace(ok, field, sum)
+	h.setKeepTTLIfLive(ok, field, sum)
 	return sum, nil
 }
 
-// replace sets a field's value. If there is set, the field is live and keeps its expiry. Otherwise any stale expiry is
+// setKeepTTLIfLive sets a field's value. If there is set, the field is live and keeps its expiry. Otherwise any stale expiry is
 // cleared.
-func (h *Hash) replace(there bool, field, value []byte) {
+func (h *Hash) setKeepTTLIfLive(there bool, field, value []byte) {
 	if there {
 		h.put(field, value)
 	} else {

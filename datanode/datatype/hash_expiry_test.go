@@ -204,7 +204,7 @@ func follow(t *testing.T, primary, replica *store.Store) {
 	for i := replica.Log().State().Last; i < last; i++ {
 		body, err := from.Next()
 		if err == nil {
-			err = replica.Append(append(make([]byte, replog.RecordHeader), body...))
+			err = replica.AppendFromPrimary(append(make([]byte, replog.RecordHeader), body...))
 		}
 		if err != nil {
 			t.Fatal(err)

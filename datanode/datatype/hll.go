@@ -249,8 +249,8 @@ func (r *HLLRegisters) Count() uint64 {
 	return hllEstimate(&histogram)
 }
 
-// EachRun calls fn with the text of PFDEBUG DECODE for the runs of the sparse form, until it returns false.
-func (h *HLL) EachRun(fn func(text string) bool) {
+// EachRunText calls fn with the text of PFDEBUG DECODE for the runs of the sparse form, until it returns false.
+func (h *HLL) EachRunText(fn func(text string) bool) {
 	for at := hllHeader; at < len(h.b); {
 		r := h.runAt(at)
 		text := "zZ"[r.size-1:r.size] + ":" + strconv.Itoa(r.length)

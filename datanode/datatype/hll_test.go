@@ -68,7 +68,7 @@ func FuzzHLL(f *testing.F) {
 		}
 		runs := 0
 		if !h.Dense() {
-			h.EachRun(func(string) bool { runs++; return true })
+			h.EachRunText(func(string) bool { runs++; return true })
 		}
 		if runs > len(b) {
 			t.Fatalf("%d runs in %d bytes", runs, len(b))

@@ -87,7 +87,7 @@ func (s Space) UpdateJSON(key []byte, old *JSON, text []byte) {
 		s.SetJSON(key, text, old.row.ExpireMS)
 		return
 	}
-	p := s.pieces(key, old.row)
+	p := s.openPieces(key, old.row)
 	for at := 0; at < end; at += size {
 		before, after := piece(old.Text, at), piece(text, at)
 		switch name := p.pieceName(int64(at / size)); {

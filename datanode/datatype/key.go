@@ -42,7 +42,7 @@ func (s Space) Expire(key []byte, at int64, when Condition) bool {
 		return true
 	}
 	if at == row.ExpireMS {
-		s.Tx.Touch(s.DB, key)
+		s.Tx.SignalModifiedKey(s.DB, key)
 	} else {
 		row.ExpireMS = at
 		s.Tx.Put(s.DB, key, row)
@@ -90,7 +90,7 @@ func (s Space) Copy(from []byte, db store.DB, to []byte) bool {
 	if row.Spread {
 		row = operationsOf(row.Type).copy(s, from, row, db, to)
 	}
-	s.notifyWrite(db, to, true)
+	s.notifyBeforeWrite(db, to, true)
 	s.Tx.Put(db, to, row)
 	return true
 }
@@ -137,7 +137,7 @@ func (s Space) copySubRows(src Space, from []byte, row *store.Row, db store.DB, 
 	row.Version = s.Tx.NewCollectionVersion()
 	for _, kind := range subsOf(row.Type) {
 		for name, value := range src.Tx.SubRows(src.DB, from, old, kind, store.Bounds{}) {
-			s.Tx.PutSub(db, to, row.Version, kind, name, value)
+			s.Tx.PutSubRow(db, to, row.Version, kind, name, value)
 		}
 	}
 }
@@ -264,7 +264,7 @@ const keyOverhead = 32
 // DiskBytes estimates the space that a key and its value take on disk, from the key row alone.
 func DiskBytes(key []byte, row *store.Row) int64 {
 	stored := row.Bytes
-	if row.CountsFullSize() {
+	if row.IsChargedFullSize() {
 		stored = min(stored, row.Count*(indexSize+1<<row.Piece))
 	}
 	return int64(keyOverhead + len(key) + len(row.Data) + int(stored))

@@ -82,23 +82,23 @@ func (s Space) NotifyInDB(db store.DB, name string, key []byte) {
 	}
 }
 
-// notifyWrite records the events that precede a write of key: "expired" if the old value has expired, and "new" if the
+// notifyBeforeWrite records the events that precede a write of key: "expired" if the old value has expired, and "new" if the
 // key doesn't exist or anew is set.
-func (s Space) notifyWrite(db store.DB, key []byte, anew bool) {
+func (s Space) notifyBeforeWrite(db store.DB, key []byte, anew bool) {
 	e := s.Events
 	if e == nil {
 		return
 	}
-	live := s.notifyExpired(db, key)
+	live := s.notifyIfExpired(db, key)
 	if anew || !live && !(e.replaces && string(e.replaced) == string(key)) {
 		e.add(s.Tx, "new", db, key)
 	}
 	e.replaces = false
 }
 
-// notifyExpired records the expiry events of an expired key that is about to be deleted or replaced. It reports whether
+// notifyIfExpired records the expiry events of an expired key that is about to be deleted or replaced. It reports whether
 // the key is live.
-func (s Space) notifyExpired(db store.DB, key []byte) (live bool) {
+func (s Space) notifyIfExpired(db store.DB, key []byte) (live bool) {
 	state := s.Tx.KeyState(db, key)
 	switch state {
 	case store.Expired:
@@ -112,14 +112,14 @@ func (s Space) notifyExpired(db store.DB, key []byte) (live bool) {
 
 // put writes a key row.
 func (s Space) put(key []byte, row store.Row) {
-	s.notifyWrite(s.DB, key, false)
+	s.notifyBeforeWrite(s.DB, key, false)
 	s.Tx.Put(s.DB, key, row)
 }
 
 // DeleteKey deletes a key and reports whether it existed. The caller records any "del" event.
 func (s Space) DeleteKey(key []byte) bool {
 	if s.Events != nil {
-		s.notifyExpired(s.DB, key)
+		s.notifyIfExpired(s.DB, key)
 	}
 	return s.Tx.Delete(s.DB, key)
 }

@@ -48,9 +48,9 @@ func (l *List) ResolveRange(start, stop int64) (from, n int64) {
 	return start, max(stop-min(start, size)+1, 0)
 }
 
-// position converts an index, which counts from the end if negative, to a position. It reports whether the position is
+// resolveIndex converts an index, which counts from the end if negative, to a position. It reports whether the position is
 // in range.
-func (l *List) position(index int64) (int64, bool) {
+func (l *List) resolveIndex(index int64) (int64, bool) {
 	size := l.Len()
 	if index < 0 {
 		index += size
@@ -60,7 +60,7 @@ func (l *List) position(index int64) (int64, bool) {
 
 // ElementAt returns the element at an index, negative ones counting from the end.
 func (l *List) ElementAt(index int64) ([]byte, bool) {
-	i, ok := l.position(index)
+	i, ok := l.resolveIndex(index)
 	if !ok {
 		return nil, false
 	}
@@ -130,7 +130,7 @@ func (l *List) eachCached(from, n int64, fn func(i int64, value []byte) bool) {
 		i++
 		return more
 	}
-	paged := func() { l.Tx.EachListElement(l.DB, l.key, l.row.Version, l.row.Head+uint64(i), end-i, next) }
+	paged := func() { l.Tx.EachCachedListElement(l.DB, l.key, l.row.Version, l.row.Head+uint64(i), end-i, next) }
 	paged()
 	// If the list is pushed to between reads, its first page isn't cached, but later ones may be.
 	if second := int64(store.PageElements - l.row.Head%store.PageElements); more && i < second && second+store.PageElements <= end {
@@ -316,7 +316,7 @@ func (l *List) PopN(front bool, n int64, fn func(value []byte) bool) {
 
 // Set replaces the element at an index, negative ones counting from the end, and reports whether there is one.
 func (l *List) Set(index int64, value []byte) bool {
-	i, ok := l.position(index)
+	i, ok := l.resolveIndex(index)
 	if !ok {
 		return false
 	}

@@ -17,7 +17,7 @@ func (l *List) Trim(from, n int64) {
 	size := l.Len()
 	switch gone := size - n; {
 	case gone == 0:
-		l.Tx.Touch(l.DB, l.key)
+		l.Tx.SignalModifiedKey(l.DB, l.key)
 	case n == 0:
 		l.clear()
 	case !l.row.Spread:
@@ -127,7 +127,7 @@ func (l *List) Insert(pivot, value []byte, behind bool) bool {
 // doesn't update the byte count, which a complete shift leaves unchanged.
 func (l *List) sequentialWriter(to, step int64) func(int64, []byte) bool {
 	return func(_ int64, value []byte) bool {
-		l.Tx.PutSub(l.DB, l.key, l.row.Version, store.SubMember, l.elementRowName(to), value)
+		l.Tx.PutSubRow(l.DB, l.key, l.row.Version, store.SubMember, l.elementRowName(to), value)
 		to += step
 		return true
 	}
@@ -206,7 +206,7 @@ func (l *List) Remove(value []byte, reverse bool, limit int64) int64 {
 		left = 0
 	}
 	for i := range m.n {
-		l.Tx.DeleteSub(l.DB, l.key, l.row.Version, store.SubMember, l.elementRowName(left+i))
+		l.Tx.DeleteSubRow(l.DB, l.key, l.row.Version, store.SubMember, l.elementRowName(left+i))
 	}
 	l.row.Bytes -= gone
 	l.recordRemoval(front, m.n)

@@ -45,12 +45,12 @@ func TestPushedListHasPages(t *testing.T) {
 	for range n {
 		push()
 	}
-	before, _ := b.store.Read()
+	before, _ := b.store.ReadStats()
 	for range rounds {
 		push()
 		read(n)
 	}
-	if after, _ := b.store.Read(); after.RowHits-before.RowHits < rounds*(n/store.PageElements) {
+	if after, _ := b.store.ReadStats(); after.RowHits-before.RowHits < rounds*(n/store.PageElements) {
 		t.Errorf("%d hits of the row cache in %d rounds", after.RowHits-before.RowHits, rounds)
 	}
 	for stop := range 2 * store.PageElements {

@@ -355,7 +355,7 @@ func TestListDamageIsNotServed(t *testing.T) {
 		b.write(t, func(s datatype.Space) {
 			r := store.Row{Type: store.TypeList, Spread: true, Version: s.Tx.NewCollectionVersion(), Count: 2, Head: 255}
 			for _, name := range []string{"\x00\x00\x00\x00\x00\x00\x00\xff", last} {
-				s.Tx.PutSub(s.DB, key, r.Version, store.SubMember, []byte(name), []byte("a"))
+				s.Tx.PutSubRow(s.DB, key, r.Version, store.SubMember, []byte(name), []byte("a"))
 				r.Bytes += store.SubSize([]byte(name), []byte("a"))
 			}
 			s.Tx.Put(s.DB, key, r)

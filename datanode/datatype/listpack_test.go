@@ -19,7 +19,7 @@ func FuzzListpack(f *testing.F) {
 		parts := strings.Split(text, ",")
 		w := dumpWriter{more: func(int) bool { return true }}
 		for _, part := range parts {
-			w.addString([]byte(part))
+			w.addListpackString([]byte(part))
 		}
 		w.writeListpack()
 		var got []string

@@ -14,8 +14,8 @@ type scanStep struct {
 	next uint32 // The cursor of the next call.
 }
 
-// includes reports whether the next member belongs to this step.
-func (s *scanStep) includes(member []byte) bool {
+// tryInclude reports whether the next member belongs to this step.
+func (s *scanStep) tryInclude(member []byte) bool {
 	if s.left > 1 {
 		s.left--
 		return true
@@ -48,12 +48,12 @@ func (h *Hash) Scan(cursor uint32, count int64, fn func(field, value []byte) boo
 	step := scanStep{left: count}
 	if h.hasExpired {
 		h.eachIncludingExpiredFrom(h.boundAtCursor(cursor), func(field, value []byte, ms int64) bool {
-			return step.includes(field) && (ms != 0 && ms <= h.Tx.Now() || fn(field, value))
+			return step.tryInclude(field) && (ms != 0 && ms <= h.Tx.Now() || fn(field, value))
 		})
 		return step.next
 	}
 	for name, value := range h.memberRows(h.boundAtCursor(cursor)) {
-		if field := h.memberFromRowName(name); !step.includes(field) || !fn(field, value) {
+		if field := h.memberFromRowName(name); !step.tryInclude(field) || !fn(field, value) {
 			break
 		}
 	}
@@ -68,7 +68,7 @@ func (s *Set) Scan(cursor uint32, count int64, fn func(member []byte) bool) (nex
 	}
 	step := scanStep{left: count}
 	for name := range s.memberRows(s.boundAtCursor(cursor)) {
-		if member := s.memberFromRowName(name); !step.includes(member) || !fn(member) {
+		if member := s.memberFromRowName(name); !step.tryInclude(member) || !fn(member) {
 			break
 		}
 	}
@@ -85,7 +85,7 @@ func (z *ZSet) Scan(cursor uint32, count int64, fn func(member []byte, score flo
 	for name, value := range z.memberRows(z.boundAtCursor(cursor)) {
 		score, err := decodeScore(value)
 		check(err)
-		if member := z.memberFromRowName(name); !step.includes(member) || !fn(member, score) {
+		if member := z.memberFromRowName(name); !step.tryInclude(member) || !fn(member, score) {
 			break
 		}
 	}

@@ -68,7 +68,7 @@ func TestStill(t *testing.T) {
 				t.Errorf("%s runs out at %d", key, row.ExpireMS)
 			}
 			var got []byte
-			s.RDBValue(key, func(form byte, part []byte) bool {
+			s.EncodeRDBValue(key, func(form byte, part []byte) bool {
 				if got == nil {
 					got = []byte{form}
 				}

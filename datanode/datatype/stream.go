@@ -101,7 +101,7 @@ func (s *Stream) Save() {
 	f := s.fields()
 	s.Buf.edit = appendNumbers(s.Buf.edit[:0], f[:]...)
 	s.row.Data = s.Buf.edit
-	s.notifyWrite(s.DB, s.key, false)
+	s.notifyBeforeWrite(s.DB, s.key, false)
 	if s.entriesChanged {
 		s.Tx.Put(s.DB, s.key, s.row)
 	} else {

@@ -39,7 +39,7 @@ type Group struct {
 	size      uint64 // The size of the group's row, or 0 if it doesn't exist yet.
 	changed   bool
 	consumers map[uint64]*Consumer // that were looked up, by number
-	released  *Consumer            // Cached result of ReleasedConsumer.
+	released  *Consumer            // Cached result of EnsureReleasedConsumer.
 }
 
 // GroupInfo is what the row of a group says.
@@ -58,8 +58,8 @@ func (g *GroupInfo) fields() [10]*uint64 {
 	return [...]*uint64{&g.number, &g.Last.MS, &g.Last.Seq, &g.read, &g.Pending, &g.Consumers, &g.next, &g.bytes, &g.top.MS, &g.top.Seq}
 }
 
-// Read returns the group's entries-read counter, or ReadUnknown.
-func (g *GroupInfo) Read() int64 { return int64(g.read) - 1 }
+// EntriesRead returns the group's entries-read counter, or ReadUnknown.
+func (g *GroupInfo) EntriesRead() int64 { return int64(g.read) - 1 }
 
 // SetLastDelivered sets the group's last delivered ID and its entries-read counter.
 func (g *Group) SetLastDelivered(last StreamID, read int64) {
@@ -146,7 +146,7 @@ func (s *Stream) DestroyGroup(g *Group) {
 	default:
 		s.Buf.from = appendMember(s.Buf.from[:0], g.number, 0)
 		s.Buf.to = appendMember(s.Buf.to[:0], g.number, 0xff)
-		s.Tx.DeleteSubs(s.DB, s.key, s.row.Version, store.SubGroup, s.Buf.from, s.Buf.to)
+		s.Tx.DeleteSubRowRange(s.DB, s.key, s.row.Version, store.SubGroup, s.Buf.from, s.Buf.to)
 	}
 	s.row.Bytes -= g.bytes
 	s.row.Groups -= g.bytes + g.size
@@ -159,13 +159,13 @@ func (s *Stream) DestroyGroup(g *Group) {
 func (g *Group) removeConsumers() {
 	s := g.s
 	for n := range g.next {
-		number := binary.BigEndian.AppendUint64(g.rowName(numberTag), n)
+		number := binary.BigEndian.AppendUint64(g.rowNamePrefix(numberTag), n)
 		name, ok := s.getSubRow(store.SubGroup, number)
 		if !ok {
 			continue
 		}
-		s.Tx.DeleteSub(s.DB, s.key, s.row.Version, store.SubGroup, number)
-		s.Tx.DeleteSub(s.DB, s.key, s.row.Version, store.SubGroup, append(g.rowName(consumerTag), name...))
+		s.Tx.DeleteSubRow(s.DB, s.key, s.row.Version, store.SubGroup, number)
+		s.Tx.DeleteSubRow(s.DB, s.key, s.row.Version, store.SubGroup, append(g.rowNamePrefix(consumerTag), name...))
 	}
 }
 
@@ -186,20 +186,20 @@ func appendMember(dst []byte, group uint64, tag byte) []byte {
 	return append(binary.BigEndian.AppendUint64(append(dst, memberTag), group), tag)
 }
 
-func (g *Group) rowName(tag byte) []byte {
+func (g *Group) rowNamePrefix(tag byte) []byte {
 	return appendMember(g.s.Buf.name[:0], g.number, tag)
 }
 
-// put writes one of the group's rows. old is the size of the row that is replaced, or 0.
-func (g *Group) put(name, value []byte, old uint64) {
+// putRow writes one of the group's rows. old is the size of the row that is replaced, or 0.
+func (g *Group) putRow(name, value []byte, old uint64) {
 	g.s.Buf.name = name
 	g.s.putGroupRow(name, value, old)
 	g.bytes += store.SubSize(name, value) - old
 	g.changed = true
 }
 
-// remove removes one of the group's rows.
-func (g *Group) remove(name []byte, size uint64) {
+// deleteRow removes one of the group's rows.
+func (g *Group) deleteRow(name []byte, size uint64) {
 	g.s.Buf.name = name
 	g.s.deleteSubRow(store.SubGroup, name, size)
 	g.s.row.Groups -= size
@@ -249,7 +249,7 @@ func (c *Consumer) MarkActive() {
 
 // Consumer returns a consumer.
 func (g *Group) Consumer(name []byte) (*Consumer, bool) {
-	value, ok := g.s.getSubRow(store.SubGroup, append(g.rowName(consumerTag), name...))
+	value, ok := g.s.getSubRow(store.SubGroup, append(g.rowNamePrefix(consumerTag), name...))
 	if !ok || g.Consumers == 0 {
 		return nil, false
 	}
@@ -280,11 +280,11 @@ func (g *Group) consumerByNumber(number uint64) *Consumer {
 	if c := g.consumers[number]; c != nil {
 		return c
 	}
-	name, ok := g.s.getSubRow(store.SubGroup, binary.BigEndian.AppendUint64(g.rowName(numberTag), number))
+	name, ok := g.s.getSubRow(store.SubGroup, binary.BigEndian.AppendUint64(g.rowNamePrefix(numberTag), number))
 	if !ok {
 		check(errCorrupt)
 	}
-	value, ok := g.s.getSubRow(store.SubGroup, append(g.rowName(consumerTag), name...))
+	value, ok := g.s.getSubRow(store.SubGroup, append(g.rowNamePrefix(consumerTag), name...))
 	if !ok {
 		check(errCorrupt)
 	}
@@ -303,7 +303,7 @@ func (g *Group) addConsumer(name []byte) *Consumer {
 	c := &Consumer{g: g, Name: name, ConsumerInfo: ConsumerInfo{number: g.next}, changed: true}
 	g.next++
 	g.GroupInfo.Consumers++
-	g.put(binary.BigEndian.AppendUint64(g.rowName(numberTag), c.number), name, 0)
+	g.putRow(binary.BigEndian.AppendUint64(g.rowNamePrefix(numberTag), c.number), name, 0)
 	g.cacheConsumer(c)
 	return c
 }
@@ -314,8 +314,8 @@ func (c *Consumer) save() {
 	}
 	f := c.fields()
 	c.g.s.Buf.edit = appendNumbers(c.g.s.Buf.edit[:0], f[:]...)
-	name := append(c.g.rowName(consumerTag), c.Name...)
-	c.g.put(name, c.g.s.Buf.edit, c.size)
+	name := append(c.g.rowNamePrefix(consumerTag), c.Name...)
+	c.g.putRow(name, c.g.s.Buf.edit, c.size)
 	c.size, c.changed = store.SubSize(name, c.g.s.Buf.edit), false
 }
 
@@ -332,9 +332,9 @@ func (g *Group) DeleteConsumer(c *Consumer) error {
 		if !ok {
 			check(errCorrupt)
 		}
-		g.remove(g.pendingRowName(id), p.size)
+		g.deleteRow(g.pendingRowName(id), p.size)
 		if few {
-			g.remove(g.consumerPendingRowName(c.number, id), ownedName)
+			g.deleteRow(g.consumerPendingRowName(c.number, id), ownedName)
 		} else {
 			g.bytes -= ownedName
 			g.s.row.Bytes -= ownedName
@@ -348,12 +348,12 @@ func (g *Group) DeleteConsumer(c *Consumer) error {
 		s.Buf.from = binary.BigEndian.AppendUint64(appendMember(s.Buf.from[:0], g.number, ownedTag), c.number)
 		s.Buf.to = append(append(s.Buf.to[:0], s.Buf.from...), MaxStreamID.appendBigEndian(nil)...)
 		s.Buf.to = append(s.Buf.to, 0)
-		s.Tx.DeleteSubs(s.DB, s.key, s.row.Version, store.SubGroup, s.Buf.from, s.Buf.to)
+		s.Tx.DeleteSubRowRange(s.DB, s.key, s.row.Version, store.SubGroup, s.Buf.from, s.Buf.to)
 	}
-	number := binary.BigEndian.AppendUint64(g.rowName(numberTag), c.number)
-	g.remove(number, store.SubSize(number, c.Name))
+	number := binary.BigEndian.AppendUint64(g.rowNamePrefix(numberTag), c.number)
+	g.deleteRow(number, store.SubSize(number, c.Name))
 	if c.size > 0 {
-		g.remove(append(g.rowName(consumerTag), c.Name...), c.size)
+		g.deleteRow(append(g.rowNamePrefix(consumerTag), c.Name...), c.size)
 	}
 	delete(g.consumers, c.number)
 	g.GroupInfo.Consumers--

@@ -31,10 +31,12 @@ func (p *Pending) IdleMS(now int64) int64 { return max(now-int64(p.DeliveredMS),
 // NextDeliveryCount returns the delivery count after one more delivery. It saturates at the count that XNACK FATAL sets.
 func (p *Pending) NextDeliveryCount() uint64 { return min(p.Count, math.MaxInt64-1) + 1 }
 
-func (g *Group) pendingRowName(id StreamID) []byte { return id.appendBigEndian(g.rowName(pendingTag)) }
+func (g *Group) pendingRowName(id StreamID) []byte {
+	return id.appendBigEndian(g.rowNamePrefix(pendingTag))
+}
 
 func (g *Group) consumerPendingRowName(consumer uint64, id StreamID) []byte {
-	return id.appendBigEndian(binary.BigEndian.AppendUint64(g.rowName(ownedTag), consumer))
+	return id.appendBigEndian(binary.BigEndian.AppendUint64(g.rowNamePrefix(ownedTag), consumer))
 }
 
 // PendingEntry returns the group's pending entry with that ID.
@@ -58,8 +60,8 @@ func (g *Group) Owner(p Pending) *Consumer { return g.consumerByNumber(p.consume
 // owner, but here every pending entry needs one.
 const ReleasedConsumer = "released"
 
-// ReleasedConsumer returns the consumer ReleasedConsumer, and creates it without a keyspace event if it is missing.
-func (g *Group) ReleasedConsumer() *Consumer {
+// EnsureReleasedConsumer returns the consumer ReleasedConsumer, and creates it without a keyspace event if it is missing.
+func (g *Group) EnsureReleasedConsumer() *Consumer {
 	if g.released == nil {
 		var ok bool
 		if g.released, ok = g.Consumer([]byte(ReleasedConsumer)); !ok {
@@ -81,7 +83,7 @@ func (g *Group) RecordDelivery(id StreamID, c *Consumer, old *Pending, delivered
 	}
 	f := p.fields()
 	var b [3 * binary.MaxVarintLen64]byte
-	g.put(g.pendingRowName(id), appendNumbers(b[:0], f[:]...), size)
+	g.putRow(g.pendingRowName(id), appendNumbers(b[:0], f[:]...), size)
 	if old != nil && old.consumer == c.number {
 		return
 	}
@@ -93,14 +95,14 @@ func (g *Group) RecordDelivery(id StreamID, c *Consumer, old *Pending, delivered
 			g.top = id
 		}
 	}
-	g.put(g.consumerPendingRowName(c.number, id), nil, 0)
+	g.putRow(g.consumerPendingRowName(c.number, id), nil, 0)
 	c.Pending++
 	c.changed = true
 }
 
 // removeFromConsumer removes a pending entry from its consumer's index.
 func (g *Group) removeFromConsumer(id StreamID, p Pending) {
-	g.remove(g.consumerPendingRowName(p.consumer, id), ownedName)
+	g.deleteRow(g.consumerPendingRowName(p.consumer, id), ownedName)
 	c := g.consumerByNumber(p.consumer)
 	c.Pending--
 	c.changed = true
@@ -108,7 +110,7 @@ func (g *Group) removeFromConsumer(id StreamID, p Pending) {
 
 // Acknowledge removes an entry from the group's pending entries.
 func (g *Group) Acknowledge(id StreamID, p Pending) {
-	g.remove(g.pendingRowName(id), p.size)
+	g.deleteRow(g.pendingRowName(id), p.size)
 	g.removeFromConsumer(id, p)
 	g.GroupInfo.Pending--
 }
@@ -174,7 +176,7 @@ func (g *Group) AdvanceLastDelivered(id StreamID) {
 		return
 	}
 	switch {
-	case g.Read() != ReadUnknown && !g.Last.Less(g.s.First) && !g.s.hasDeletionsFrom(g.Last):
+	case g.EntriesRead() != ReadUnknown && !g.Last.Less(g.s.First) && !g.s.hasDeletionsFrom(g.Last):
 		g.read++
 	case g.s.Added > 0:
 		g.read = uint64(g.s.entriesAddedThrough(id) + 1)
@@ -224,7 +226,7 @@ func (g *Group) Lag() (int64, bool) {
 	case g.Last.Less(s.First) && !s.hasDeletions(): // The group has read none of the remaining entries.
 		return s.Len(), true
 	}
-	read := g.Read()
+	read := g.EntriesRead()
 	if read == ReadUnknown || s.hasDeletionsFrom(g.Last) {
 		if read = s.entriesAddedThrough(g.Last); read == ReadUnknown {
 			return 0, false

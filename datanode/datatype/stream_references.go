@@ -45,7 +45,7 @@ func (s *Stream) NewDeleter(policy RefPolicy, opened *Group) *Deleter {
 		return d
 	}
 	s.EachGroup(func(g *Group) bool {
-		d.charge()
+		d.chargeReferenceCheck()
 		if g.Last.Less(d.read) {
 			d.read = g.Last
 		}
@@ -62,8 +62,8 @@ func (s *Stream) NewDeleter(policy RefPolicy, opened *Group) *Deleter {
 	return d
 }
 
-// charge counts one examined group or pending entry.
-func (d *Deleter) charge() {
+// chargeReferenceCheck counts one examined group or pending entry.
+func (d *Deleter) chargeReferenceCheck() {
 	if d.checks++; d.checks > ReferenceChecksMax {
 		panic(store.Refusal{Err: fmt.Errorf("%w: DELREF and ACKED may check at most %d consumer group references in one command", store.ErrTooLarge, ReferenceChecksMax)})
 	}
@@ -79,7 +79,7 @@ func (d *Deleter) Delete(id StreamID) (deleted, kept bool) {
 		}
 	case DelRef:
 		for _, g := range d.groups {
-			d.charge()
+			d.chargeReferenceCheck()
 			if p, ok := g.PendingEntry(id); ok {
 				g.Acknowledge(id, p)
 			}
@@ -91,7 +91,7 @@ func (d *Deleter) Delete(id StreamID) (deleted, kept bool) {
 // isPending reports whether an ID is in the pending list of any group.
 func (d *Deleter) isPending(id StreamID) bool {
 	for i, g := range d.groups {
-		d.charge()
+		d.chargeReferenceCheck()
 		if d.ahead != nil {
 			if d.ahead[i].has(g, id) {
 				return true
@@ -125,7 +125,7 @@ func (d *Deleter) dropReferences(c cut) {
 	var found []reference // Writing comes last, because every scan examines all that the transaction has written.
 	for _, g := range d.groups {
 		g.EachPending(s.First, last, false, func(id StreamID, p Pending) bool {
-			if d.charge(); s.Has(id) {
+			if d.chargeReferenceCheck(); s.Has(id) {
 				s.Tx.ChargeWorking(referenceMemory)
 				found = append(found, reference{g, id, p})
 			}

@@ -52,13 +52,13 @@ func (s *Stream) Trim(t Trim) uint64 {
 	}
 	// A Deleter makes its stream escape to the heap. Giving it a copy saves an allocation when XADD has no such policy.
 	escaping := *s
-	n := escaping.trimReferenced(t, most)
+	n := escaping.trimWithRefPolicy(t, most)
 	*s = escaping
 	return n
 }
 
-// trimReferenced removes up to most entries under the policy DelRef or Acked, and returns their number.
-func (s *Stream) trimReferenced(t Trim, most uint64) uint64 {
+// trimWithRefPolicy removes up to most entries under the policy DelRef or Acked, and returns their number.
+func (s *Stream) trimWithRefPolicy(t Trim, most uint64) uint64 {
 	d := s.NewDeleter(t.Refs, nil)
 	if t.Refs == Acked {
 		return d.trimAcked(t, most)
@@ -133,14 +133,14 @@ func (s *Stream) applyTrim(c cut) uint64 {
 		return 0
 	}
 	for names := c.names; len(names) > 0; names = names[streamIDSize:] {
-		s.Tx.DeleteSub(s.DB, s.key, s.row.Version, store.SubEntry, names[:streamIDSize])
+		s.Tx.DeleteSubRow(s.DB, s.key, s.row.Version, store.SubEntry, names[:streamIDSize])
 	}
 	if c.names == nil {
 		s.Buf.from, s.Buf.to = s.First.appendBigEndian(s.Buf.from[:0]), c.first.appendBigEndian(s.Buf.to[:0])
 		if c.n == s.row.Count {
 			s.Buf.to = append(s.Last.appendBigEndian(s.Buf.to[:0]), 0)
 		}
-		s.Tx.DeleteSubs(s.DB, s.key, s.row.Version, store.SubEntry, s.Buf.from, s.Buf.to)
+		s.Tx.DeleteSubRowRange(s.DB, s.key, s.row.Version, store.SubEntry, s.Buf.from, s.Buf.to)
 	}
 	s.row.Count -= c.n
 	s.row.Bytes -= c.bytes

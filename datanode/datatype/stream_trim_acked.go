@@ -58,8 +58,8 @@ func (d *Deleter) firstPending() StreamID {
 	return first
 }
 
-// skipsPending reports whether a trim steps over any number of pending entries.
-func (d *Deleter) skipsPending(t Trim) bool {
+// shouldScanPastPending reports whether a trim steps over any number of pending entries.
+func (d *Deleter) shouldScanPastPending(t Trim) bool {
 	var pending uint64
 	for _, g := range d.groups {
 		pending += g.Pending
@@ -82,7 +82,7 @@ func (d *Deleter) trimAcked(t Trim, most uint64) uint64 {
 	var firstPending StreamID // The entries before it need no check. It stays zero in a short trim.
 	var front uint64          // Number of entries that go before the first one that stays.
 	var others []StreamID     // Entries that go after it.
-	skipped, walks := 0, d.skipsPending(t)
+	skipped, walks := 0, d.shouldScanPastPending(t)
 	s.eachRow(StreamID{}, d.read, false, func(id StreamID, _ []byte) bool {
 		if !t.ByLength && !id.Less(t.Before) || !walks && skipped >= shortTrimSkips {
 			return false

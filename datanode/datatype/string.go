@@ -69,9 +69,9 @@ func (s Space) SetStringNoCopy(key, value []byte, expireMS int64) {
 
 func (s Space) setString(key, value []byte, expireMS int64, lent bool) {
 	if expireMS != 0 && expireMS <= s.Tx.Now() {
-		s.notifyWrite(s.DB, key, false)
+		s.notifyBeforeWrite(s.DB, key, false)
 		s.Tx.Delete(s.DB, key)
-		s.Tx.Touch(s.DB, key)
+		s.Tx.SignalModifiedKey(s.DB, key)
 		return
 	}
 	if s.needsPieces(key, int64(len(value)), s.Limits.stringLimit().Whole) {
@@ -93,10 +93,10 @@ func (s Space) Append(key, suffix []byte) (int64, error) {
 		return 0, err
 	}
 	if ok && len(suffix) == 0 {
-		s.Tx.Touch(s.DB, key)
+		s.Tx.SignalModifiedKey(s.DB, key)
 		return size, nil
 	}
-	return s.overwrite(key, row, size, suffix), nil
+	return s.overwriteStringRange(key, row, size, suffix), nil
 }
 
 // checkStringGrowth returns an error if the string may not grow to the length to.
@@ -126,7 +126,7 @@ func (s Space) SetRange(key []byte, offset int64, value []byte) (int64, error) {
 	if err := s.checkStringGrowth(&row, offset+int64(len(value))); err != nil {
 		return 0, err
 	}
-	return s.overwrite(key, row, offset, value), nil
+	return s.overwriteStringRange(key, row, offset, value), nil
 }
 
 // Range converts an inclusive range of Redis offsets, where negative ones count from the end, to the half-open range
@@ -162,7 +162,7 @@ func (s Space) Increment(key []byte, delta int64) (int64, error) {
 		return 0, err
 	}
 	s.Buf.edit = strconv.AppendInt(s.Buf.edit[:0], sum, 10)
-	s.putString(key, row, s.Buf.edit)
+	s.putStringKeepTTL(key, row, s.Buf.edit)
 	return sum, nil
 }
 
@@ -210,11 +210,11 @@ func (s Space) IncrementFloat(key, increment []byte) ([]byte, error) {
 		return nil, ErrTooLongHere
 	}
 	s.Buf.edit = sum
-	s.putString(key, row, sum)
+	s.putStringKeepTTL(key, row, sum)
 	return sum, nil
 }
 
-// putString writes a string that keeps the expiry of the row it replaces.
-func (s Space) putString(key []byte, old store.Row, value []byte) {
+// putStringKeepTTL writes a string that keeps the expiry of the row it replaces.
+func (s Space) putStringKeepTTL(key []byte, old store.Row, value []byte) {
 	s.put(key, store.Row{Type: store.TypeString, ExpireMS: old.ExpireMS, Data: value})
 }

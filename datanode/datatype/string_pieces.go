@@ -54,7 +54,7 @@ func (s Space) StringParts(key []byte, row *store.Row, from, to int64) iter.Seq[
 		first, end := from>>row.Piece, (to-1)>>row.Piece+1
 		if end-first <= fewPieces {
 			for i := first; i < end; i++ {
-				piece, _ := s.Tx.GetSub(s.DB, key, row.Version, store.SubMember, s.pieceName(i))
+				piece, _ := s.Tx.GetSubRow(s.DB, key, row.Version, store.SubMember, s.pieceName(i))
 				if from = yieldPiece(piece, i*size, from, to, yield); from < 0 {
 					return
 				}
@@ -127,7 +127,7 @@ const defaultSpreadKeyMax = 1 << defaultPiece / 4
 // pieces is a long string that is being changed.
 type pieces struct{ collection }
 
-func (s Space) pieces(key []byte, row store.Row) pieces {
+func (s Space) openPieces(key []byte, row store.Row) pieces {
 	p := pieces{collection{Space: s, key: key, row: row}}
 	if !row.Spread {
 		p.row.Type, p.row.Piece = cmp.Or(row.Type, store.TypeString), s.Limits.stringLimit().Piece
@@ -138,14 +138,14 @@ func (s Space) pieces(key []byte, row store.Row) pieces {
 
 // setPieces writes a long byte array of type t as fixed-size pieces with a row each. If lent is set, value isn't copied.
 func (s Space) setPieces(key []byte, t store.Type, value []byte, expireMS int64, lent bool) {
-	p := s.pieces(key, store.Row{Type: t, ExpireMS: expireMS})
+	p := s.openPieces(key, store.Row{Type: t, ExpireMS: expireMS})
 	p.row.Length = uint64(len(value))
 	for size := 1 << p.row.Piece; len(value) > 0; p.row.Count++ {
 		piece := value[:min(size, len(value))]
 		if name := s.pieceName(int64(p.row.Count)); lent {
 			s.Tx.PutMemberNoCopy(s.DB, key, p.row.Version, name, piece)
 		} else {
-			s.Tx.PutSub(s.DB, key, p.row.Version, store.SubMember, name, piece)
+			s.Tx.PutSubRow(s.DB, key, p.row.Version, store.SubMember, name, piece)
 		}
 		p.row.Bytes += indexSize + uint64(len(piece))
 		value = value[len(piece):]
@@ -153,9 +153,9 @@ func (s Space) setPieces(key []byte, t store.Type, value []byte, expireMS int64,
 	s.put(key, p.row)
 }
 
-// overwrite writes data into the string at key at offset from, and returns the new length. It zero-pads the string as
+// overwriteStringRange writes data into the string at key at offset from, and returns the new length. It zero-pads the string as
 // needed, and keeps its expiry.
-func (s Space) overwrite(key []byte, row store.Row, from int64, data []byte) int64 {
+func (s Space) overwriteStringRange(key []byte, row store.Row, from int64, data []byte) int64 {
 	end := max(StringLen(&row), from+int64(len(data)))
 	if !row.Spread && !s.needsPieces(key, end, s.Limits.stringLimit().Bytes) {
 		s.Tx.ChargeBuffer(int(end))
@@ -163,10 +163,10 @@ func (s Space) overwrite(key []byte, row store.Row, from int64, data []byte) int
 		b = append(b, make([]byte, int(end)-len(b))...)
 		copy(b[from:], data)
 		s.Buf.edit = b
-		s.putString(key, row, b)
+		s.putStringKeepTTL(key, row, b)
 		return end
 	}
-	p := s.pieces(key, row)
+	p := s.openPieces(key, row)
 	if !row.Spread {
 		p.write(0, row.Data)
 	}

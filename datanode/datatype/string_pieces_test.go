@@ -118,7 +118,7 @@ func TestPiecesOfAWrongLength(t *testing.T) {
 	b.write(t, func(s datatype.Space) {
 		s.SetString(key, value, 0)
 		row, _, _ := s.StringRow(key)
-		s.Tx.PutSub(s.DB, key, row.Version, store.SubMember, []byte{0, 0, 0, 0, 0, 0, 0, 9}, value)
+		s.Tx.PutSubRow(s.DB, key, row.Version, store.SubMember, []byte{0, 0, 0, 0, 0, 0, 0, 9}, value)
 		defer func() {
 			if d, ok := recover().(store.Damage); !ok || !errors.Is(d, store.ErrDamage) {
 				t.Errorf("%v", d)

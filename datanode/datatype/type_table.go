@@ -28,7 +28,7 @@ type operations struct {
 	dump, export func(w *dumpWriter, s Space, key []byte)
 
 	restore    func(s Space, key []byte, d *Dump, expireMS int64) error // See Space.Restore.
-	size       func(d *Dump) int64                                      // See Dump.Bytes.
+	size       func(d *Dump) int64                                      // See Dump.StoredBytes.
 	needsSplit func(d *Dump) bool                                       // See Dump.NeedsSplit.
 	split      func(s *splitter) error                                  // See Dump.Split.
 	preview    func(p *preview, d *Dump) error                          // See Dump.Preview.
@@ -38,57 +38,57 @@ var typeTable = [keytype.End]operations{
 	keytype.String: {
 		check: checkNothing, encoding: stringEncoding, items: noItems,
 		copy: Space.copyByteArray, copyPadding: stringPadding,
-		dump: (*dumpWriter).writeStringValue, export: (*dumpWriter).exportString,
-		restore: restoreItems((*Dump).restoreString), size: (*Dump).itemBytes,
+		dump: (*dumpWriter).writeStringValue, export: (*dumpWriter).writeStringInParts,
+		restore: restoreItems((*Dump).restoreString), size: (*Dump).totalItemBytes,
 		needsSplit: (*Dump).isStringLarge, split: (*splitter).splitString, preview: (*preview).addString,
 	},
 	keytype.Hash: {
 		check: checkHash, encoding: hashEncoding, items: collectionItems, browse: Space.browseHash,
 		copy: Space.copyRows, copyPadding: noPadding,
 		dump: (*dumpWriter).writeHash, export: (*dumpWriter).writeHash,
-		restore: restoreItems((*Dump).restoreHash), size: (*Dump).itemBytes,
+		restore: restoreItems((*Dump).restoreHash), size: (*Dump).totalItemBytes,
 		needsSplit: (*Dump).isBodyLarge, split: splitItems("HSET"), preview: (*preview).addPairs,
 	},
 	keytype.ZSet: {
 		check: checkScores, encoding: spreadEncoding("skiplist"), items: collectionItems, browse: Space.browseZSet,
 		copy: Space.copyRows, copyPadding: noPadding,
 		dump: (*dumpWriter).writeZSet, export: (*dumpWriter).writeZSet,
-		restore: restoreItems((*Dump).restoreZSet), size: (*Dump).itemBytes,
+		restore: restoreItems((*Dump).restoreZSet), size: (*Dump).totalItemBytes,
 		needsSplit: (*Dump).isBodyLarge, split: splitItems("ZADD"), preview: (*preview).addPairs,
 	},
 	keytype.List: {
 		check: checkItems, encoding: spreadEncoding("quicklist"), items: collectionItems, browse: Space.browseList,
 		copy: Space.copyRows, copyPadding: noPadding,
 		dump: (*dumpWriter).writeList, export: (*dumpWriter).writeList,
-		restore: restoreItems((*Dump).restoreList), size: (*Dump).itemBytes,
+		restore: restoreItems((*Dump).restoreList), size: (*Dump).totalItemBytes,
 		needsSplit: (*Dump).isBodyLarge, split: splitItems("RPUSH"), preview: (*preview).addElements,
 	},
 	keytype.Set: {
 		check: checkItems, encoding: setEncoding, items: collectionItems, browse: Space.browseSet,
 		copy: Space.copyRows, copyPadding: noPadding,
 		dump: (*dumpWriter).writeSet, export: (*dumpWriter).writeSet,
-		restore: restoreItems((*Dump).restoreSet), size: (*Dump).itemBytes,
+		restore: restoreItems((*Dump).restoreSet), size: (*Dump).totalItemBytes,
 		needsSplit: (*Dump).isBodyLarge, split: splitItems("SADD"), preview: (*preview).addElements,
 	},
 	keytype.Stream: {
 		check: checkStream, encoding: spreadEncoding("stream"), items: collectionItems, browse: Space.browseStream,
 		copy: Space.copyRows, copyPadding: noPadding,
 		dump: (*dumpWriter).writeStream, export: (*dumpWriter).writeStream,
-		restore: restoreItems((*Dump).restoreStream), size: (*Dump).itemBytes,
+		restore: restoreItems((*Dump).restoreStream), size: (*Dump).totalItemBytes,
 		needsSplit: (*Dump).isBodyLarge, split: (*splitter).splitStream, preview: (*preview).addStream,
 	},
 	keytype.JSON: {
 		check: checkJSON, encoding: moduleEncoding, items: noItems,
 		copy: Space.copyByteArray, copyPadding: noPadding,
 		dump: (*dumpWriter).writeJSON, export: (*dumpWriter).writeJSON,
-		restore: restoreModule(Space.prepareJSON), size: (*Dump).jsonBytes,
+		restore: restoreModule(Space.prepareJSONRestore), size: (*Dump).jsonStoredBytes,
 		needsSplit: (*Dump).isBodyLarge, split: (*splitter).sendJSON, preview: (*preview).addJSON,
 	},
 	keytype.Bloom: {
 		check: checkBloom, encoding: moduleEncoding, items: bloomItems, browse: Space.browseBloom,
 		copy: Space.copyBloom, copyPadding: bloomCopyPadding,
 		dump: (*dumpWriter).writeStoredBloom, export: (*dumpWriter).writeStoredBloom,
-		restore: restoreModule(Space.prepareBloom), size: (*Dump).bloomBytes,
+		restore: restoreModule(Space.prepareBloomRestore), size: (*Dump).bloomStoredBytes,
 		needsSplit: (*Dump).isBloomLarge, split: (*splitter).splitBloom, preview: (*preview).addBloom,
 	},
 }

@@ -17,7 +17,7 @@ type Span struct {
 	all      bool         // every member
 }
 
-func (z *ZSet) subRows(b store.Bounds) iter.Seq2[[]byte, []byte] {
+func (z *ZSet) scoreRows(b store.Bounds) iter.Seq2[[]byte, []byte] {
 	return z.Tx.SubRows(z.DB, z.key, z.row.Version, store.SubScore, b)
 }
 
@@ -83,13 +83,13 @@ func (z *ZSet) SpanByScore(r ScoreRange) Span {
 	n := z.buildOffsetIndex()
 	from, to := 0, n
 	for from < n {
-		if _, score := z.element(from); !r.below(score) {
+		if _, score := z.element(from); !r.belowMin(score) {
 			break
 		}
 		from++
 	}
 	for to > from {
-		if _, score := z.element(to - 1); !r.above(score) {
+		if _, score := z.element(to - 1); !r.aboveMax(score) {
 			break
 		}
 		to--
@@ -128,19 +128,19 @@ func (z *ZSet) SpanByLex(r LexRange) Span {
 		return Span{none: true}
 	}
 	if z.row.Spread {
-		return z.multiRowByLex(r)
+		return z.multiRowSpanByLex(r)
 	}
 	n := z.buildOffsetIndex()
 	from := 0
 	for from < n {
-		if member, _ := z.element(from); !r.below(member) {
+		if member, _ := z.element(from); !r.belowMin(member) {
 			break
 		}
 		from++
 	}
 	to := from
 	for to < n {
-		if member, _ := z.element(to); r.above(member) {
+		if member, _ := z.element(to); r.aboveMax(member) {
 			break
 		}
 		to++
@@ -148,9 +148,9 @@ func (z *ZSet) SpanByLex(r LexRange) Span {
 	return Span{from: from, to: to}
 }
 
-func (z *ZSet) multiRowByLex(r LexRange) Span {
+func (z *ZSet) multiRowSpanByLex(r LexRange) Span {
 	score := math.Inf(1)
-	for name := range z.subRows(store.Bounds{}) {
+	for name := range z.scoreRows(store.Bounds{}) {
 		_, score = z.parseScoreRowName(name)
 		break
 	}
@@ -230,7 +230,7 @@ func (z *ZSet) rowNameAtRank(dst []byte, rank int64) []byte {
 	if reverse {
 		rank = back
 	}
-	for name := range z.subRows(store.Bounds{Reverse: reverse}) {
+	for name := range z.scoreRows(store.Bounds{Reverse: reverse}) {
 		if rank == 0 {
 			return append(dst, name...)
 		}
@@ -269,7 +269,7 @@ func (z *ZSet) Walk(s Span, reverse bool, skip, limit int64, fn func(member []by
 			}
 			skip = 0
 		}
-		for name := range z.subRows(s.bounds) {
+		for name := range z.scoreRows(s.bounds) {
 			if skip > 0 {
 				skip--
 				continue
@@ -330,12 +330,12 @@ func (z *ZSet) DeleteSpan(s Span, reverse bool, limit int64) int64 {
 			return n
 		}
 		if gone := z.bulkDeleteCount(s, limit); gone > 0 && (z.Len()-gone)*rewriteShare < gone || z.shouldRewrite(2*uint64(gone), uint64(gone)*(z.row.Bytes/z.row.Count)) {
-			z.rewrite(s, reverse, gone)
+			z.deleteSpanByRewrite(s, reverse, gone)
 			return gone
 		}
 		var n int64
 		s.bounds.Reverse = reverse
-		for name := range z.subRows(s.bounds) { // yields the rows as they were before the first deletion
+		for name := range z.scoreRows(s.bounds) { // yields the rows as they were before the first deletion
 			z.deleteMember(z.parseScoreRowName(name))
 			if n++; n == limit {
 				break
@@ -370,7 +370,7 @@ func (z *ZSet) bulkDeleteCount(s Span, limit int64) int64 {
 	}
 	if !s.all {
 		seen := 0
-		for range z.subRows(s.bounds) {
+		for range z.scoreRows(s.bounds) {
 			if seen++; seen > rewriteFrom {
 				break
 			}
@@ -386,9 +386,9 @@ func (z *ZSet) bulkDeleteCount(s Span, limit int64) int64 {
 	return n
 }
 
-// rewrite removes the first n members of a span, or the last n in reverse, by copying all other members to new rows.
+// deleteSpanByRewrite removes the first n members of a span, or the last n in reverse, by copying all other members to new rows.
 // The old rows are deleted in the background, so this transaction needn't hold their deletions in memory.
-func (z *ZSet) rewrite(s Span, reverse bool, n int64) {
+func (z *ZSet) deleteSpanByRewrite(s Span, reverse bool, n int64) {
 	before := int64(0) // The number of members before the first one that is removed.
 	if s.bounds.From != nil {
 		before = z.rankIndex().CountBelow(s.bounds.From)

@@ -74,11 +74,11 @@ func (r ScoreRange) Empty() bool {
 	return r.Min > r.Max || r.Min == r.Max && (r.MinOpen || r.MaxOpen)
 }
 
-func (r ScoreRange) below(score float64) bool {
+func (r ScoreRange) belowMin(score float64) bool {
 	return score < r.Min || r.MinOpen && score == r.Min
 }
 
-func (r ScoreRange) above(score float64) bool {
+func (r ScoreRange) aboveMax(score float64) bool {
 	return score > r.Max || r.MaxOpen && score == r.Max
 }
 
@@ -138,7 +138,7 @@ func (r LexRange) Empty() bool {
 	return c > 0 || c == 0 && (r.minEnd == lexOpen || r.maxEnd == lexOpen)
 }
 
-func (r LexRange) below(member []byte) bool {
+func (r LexRange) belowMin(member []byte) bool {
 	switch r.minEnd {
 	case lexMinus:
 		return false
@@ -149,7 +149,7 @@ func (r LexRange) below(member []byte) bool {
 	return c < 0 || c == 0 && r.minEnd == lexOpen
 }
 
-func (r LexRange) above(member []byte) bool {
+func (r LexRange) aboveMax(member []byte) bool {
 	switch r.maxEnd {
 	case lexMinus:
 		return true

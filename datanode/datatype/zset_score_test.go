@@ -40,12 +40,12 @@ func TestParseLexRange(t *testing.T) {
 			t.Fatal(c, err)
 		}
 		for _, m := range c.in {
-			if r.below([]byte(m)) || r.above([]byte(m)) {
+			if r.belowMin([]byte(m)) || r.aboveMax([]byte(m)) {
 				t.Errorf("%s %s leaves out %q", c.low, c.high, m)
 			}
 		}
 		for _, m := range c.out {
-			if !r.below([]byte(m)) && !r.above([]byte(m)) {
+			if !r.belowMin([]byte(m)) && !r.aboveMax([]byte(m)) {
 				t.Errorf("%s %s takes in %q", c.low, c.high, m)
 			}
 		}
@@ -66,7 +66,7 @@ func FuzzParseLexRange(f *testing.F) {
 	f.Add([]byte("[a"), []byte("(b"), []byte("a"))
 	f.Fuzz(func(t *testing.T, low, high, member []byte) {
 		r, err := ParseLexRange(low, high)
-		if err == nil && r.Empty() && !r.below(member) && !r.above(member) {
+		if err == nil && r.Empty() && !r.belowMin(member) && !r.aboveMax(member) {
 			t.Fatalf("%q %q is empty and holds %q", low, high, member)
 		}
 	})

@@ -150,8 +150,8 @@ func (b *batch) removeItem(i int) {
 	}
 }
 
-// send sends the batch that is being filled.
-func (t *Target) send(ctx context.Context) error {
+// sendOpenBatch sends the batch that is being filled.
+func (t *Target) sendOpenBatch(ctx context.Context) error {
 	t.sent = append(t.sent, t.open)
 	t.open = nil
 	return t.drain(ctx, batchesMax)
@@ -160,7 +160,7 @@ func (t *Target) send(ctx context.Context) error {
 // drain sends the unsent batches, and waits until at most the given number are unanswered.
 func (t *Target) drain(ctx context.Context, most int) error {
 	for {
-		err := t.write(ctx)
+		err := t.writeUnsentBatches(ctx)
 		if err == nil && len(t.sent) <= most {
 			return nil
 		}
@@ -178,7 +178,7 @@ func (t *Target) drain(ctx context.Context, most int) error {
 	}
 }
 
-func (t *Target) write(ctx context.Context) error {
+func (t *Target) writeUnsentBatches(ctx context.Context) error {
 	if t.written == len(t.sent) {
 		return nil
 	}
@@ -281,7 +281,7 @@ func (t *Target) reconnect(ctx context.Context, cause error) error {
 			return context.Cause(ctx)
 		}
 		if cause = t.connect(ctx); cause == nil {
-			return t.resume()
+			return t.dropAppliedBatches()
 		}
 	}
 }
@@ -315,8 +315,8 @@ func (t *Target) connect(ctx context.Context) error {
 	return nil
 }
 
-// resume removes the batches that the node has already applied.
-func (t *Target) resume() error {
+// dropAppliedBatches removes the batches that the node has already applied.
+func (t *Target) dropAppliedBatches() error {
 	if len(t.sent) == 0 || t.begun && t.stored == t.sent[0].from {
 		return nil
 	}

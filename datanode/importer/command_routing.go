@@ -22,7 +22,7 @@ func (f *follower) handleCommand(ctx context.Context, name string, db int, words
 		return nil
 	case "EXEC":
 		f.inMulti = false
-		return f.send(ctx, f.old)
+		return f.sendQueued(ctx, f.old)
 	case "PING", "PUBLISH", "SPUBLISH", "SCRIPT":
 		return nil
 	}
@@ -36,7 +36,7 @@ func (f *follower) handleCommand(ctx context.Context, name string, db int, words
 	if err := f.route(name, db, words); err != nil || f.inMulti {
 		return err
 	}
-	return f.send(ctx, false)
+	return f.sendQueued(ctx, false)
 }
 
 // lastSentAt returns the approximate time at which the source sent the last command. For a file that is now, because Redis
@@ -109,9 +109,9 @@ func (f *follower) queue(target, db int, words [][]byte) {
 	f.queued[target] = append(f.queued[target], Command{db, words})
 }
 
-// send passes the queued commands to their namespaces. It skips a namespace whose position shows that it already has
+// sendQueued passes the queued commands to their namespaces. It skips a namespace whose position shows that it already has
 // these commands.
-func (f *follower) send(ctx context.Context, lenient bool) error {
+func (f *follower) sendQueued(ctx context.Context, lenient bool) error {
 	first, notes := f.Routes.Targets[0], f.notes
 	f.notes = notes[:0]
 	fresh := len(notes) > 0 && (f.copying || first.isBehind(f.stream.at))

@@ -47,10 +47,10 @@ func (i *File) Run(ctx context.Context) error {
 		return fmt.Errorf("%w. Nothing was changed", err)
 	}
 	defer i.Routes.close()
-	if err := i.begin(ctx, in.mark); err != nil {
+	if err := i.beginOrResume(ctx, in.mark); err != nil {
 		return err
 	}
-	for _, name := range in.checkMultiPartAOF() {
+	for _, name := range in.otherAOFParts() {
 		i.Routes.Targets[0].ReportUnselected("other file of the same log (name the directory to import all)", name)
 	}
 	if in.unreadDump != "" {
@@ -90,9 +90,9 @@ func (i *File) checkFirstRecord(ctx context.Context, in *input) error {
 	return context.Cause(ctx)
 }
 
-// begin opens the targets. A target that isn't in the middle of importing the same files starts over.
-func (i *File) begin(ctx context.Context, mark string) error {
-	i.Routes.assignDigests(i.Skip) // The position counts only commands that are not skipped, so it depends on Skip.
+// beginOrResume opens the targets. A target that isn't in the middle of importing the same files starts over.
+func (i *File) beginOrResume(ctx context.Context, mark string) error {
+	i.Routes.assignConfigDigests(i.Skip) // The position counts only commands that are not skipped, so it depends on Skip.
 	for _, t := range i.Routes.Targets {
 		mark := mark + " " + t.share
 		if err := t.Open(ctx); err != nil {

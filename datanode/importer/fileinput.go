@@ -69,7 +69,7 @@ func (i *File) openInput(ctx context.Context) (*input, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
-	for _, name := range log.Files() {
+	for _, name := range log.RemainingFiles() {
 		info, err := fs.Stat(in.files, name)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", path, err)
@@ -79,10 +79,10 @@ func (i *File) openInput(ctx context.Context) (*input, error) {
 		}
 	}
 	const dump = "dump.rdb"
-	if _, err := fs.Stat(in.files, dump); err == nil && !slices.Contains(log.Files(), dump) {
+	if _, err := fs.Stat(in.files, dump); err == nil && !slices.Contains(log.RemainingFiles(), dump) {
 		in.unreadDump = dump
 	}
-	i.Log.Info("reading files of the directory", "directory", path, "files", strings.Join(log.Files(), " "))
+	i.Log.Info("reading files of the directory", "directory", path, "files", strings.Join(log.RemainingFiles(), " "))
 	return in, nil
 }
 
@@ -122,17 +122,17 @@ func (in *input) close() {
 	}
 }
 
-// checkMultiPartAOF detects that the user has named only one file of a multi-part AOF. It returns the other non-empty files in
+// otherAOFParts detects that the user has named only one file of a multi-part AOF. It returns the other non-empty files in
 // the AOF manifest.
-func (in *input) checkMultiPartAOF() []string {
+func (in *input) otherAOFParts() []string {
 	if in.name == "" || in.copy != nil {
 		return nil
 	}
 	log, err := rdb.OpenLog(in.files, 0)
-	if err != nil || !slices.Contains(log.Files(), in.name) {
+	if err != nil || !slices.Contains(log.RemainingFiles(), in.name) {
 		return nil
 	}
-	return slices.DeleteFunc(log.Files(), func(name string) bool {
+	return slices.DeleteFunc(log.RemainingFiles(), func(name string) bool {
 		info, err := fs.Stat(in.files, name)
 		return name == in.name || err == nil && info.Size() == 0
 	})

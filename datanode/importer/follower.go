@@ -35,7 +35,7 @@ type follower struct {
 func (f *follower) fullSync(ctx context.Context) (*bufio.Reader, error) {
 	switch {
 	case !f.Shard:
-		if err := f.begin(ctx, Hold); err != nil {
+		if err := f.beginFromScratch(ctx, Hold); err != nil {
 			return nil, err
 		}
 	case !f.fresh:
@@ -78,8 +78,8 @@ func (f *follower) fullSync(ctx context.Context) (*bufio.Reader, error) {
 	return rest, nil
 }
 
-// begin empties the namespaces, and makes them read-only for clients until the import ends.
-func (l *Live) begin(ctx context.Context, mode Mode) error {
+// beginFromScratch empties the namespaces, and makes them read-only for clients until the import ends.
+func (l *Live) beginFromScratch(ctx context.Context, mode Mode) error {
 	l.emptied = true
 	mark := "copy " + rand.Text()
 	for _, t := range l.Routes.Targets {
@@ -123,7 +123,7 @@ func (f *follower) handleRecord(ctx context.Context, rec *rdb.Record, valkey boo
 		for i := range f.Routes.Targets {
 			f.queue(i, 0, [][]byte{[]byte("FUNCTION"), []byte("LOAD"), []byte("REPLACE"), rec.Value})
 		}
-		return f.send(ctx, false)
+		return f.sendQueued(ctx, false)
 	case rdb.Command:
 		return f.handleCommand(ctx, nameOf(rec.Args), rec.DB, rec.Args)
 	case rdb.Aux:

@@ -90,7 +90,7 @@ func (t *Target) loadInPieces(ctx context.Context, kind batchKind, v *Value, d d
 		partial = parsePosition(t.stored).pieces > 0
 		t.reportRejected(r)
 		if err = t.reconnect(ctx, nil); t.Replace && !partial {
-			t.deleteKeyBeforeUnanswered(v.DB, r)
+			t.prependKeyDeletion(v.DB, r)
 		}
 	} else if err == nil {
 		t.Done.Keys++

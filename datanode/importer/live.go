@@ -73,10 +73,10 @@ func (r *Routes) forDB(db int) (Route, error) {
 	return Route{DB: db}, nil
 }
 
-// assignDigests stores in each target a digest of the source databases that the target receives, and of any other settings
+// assignConfigDigests stores in each target a digest of the source databases that the target receives, and of any other settings
 // (terms) that affect its input. The digest is saved with the import's position. An import only resumes if the saved
 // digest matches, because with other settings the same position stands for different data.
-func (r *Routes) assignDigests(terms any) {
+func (r *Routes) assignConfigDigests(terms any) {
 	for i, t := range r.Targets {
 		own := make(map[int]int)
 		for db, to := range r.To {
@@ -109,7 +109,7 @@ var errFinished = errors.New("the import has caught up with the source")
 func (l *Live) Run(ctx context.Context) error {
 	l.retry = Retry{Peer: "the source " + l.Source.Host, Log: l.Log, Patience: l.Source.Patience}
 	for {
-		err := l.readInfo(ctx)
+		err := l.probeSource(ctx)
 		if errors.Is(err, errCluster) {
 			return l.importCluster(ctx)
 		}
@@ -138,11 +138,11 @@ func (l *Live) Targets() (all []*Target) {
 
 // importStandalone imports from a standalone server, as opposed to a Redis Cluster.
 func (l *Live) importStandalone(ctx context.Context) error {
-	l.Routes.assignDigests(nil)
+	l.Routes.assignConfigDigests(nil)
 	defer l.Routes.close()
 	err := l.follow(ctx)
 	if errors.Is(err, errFullSync) {
-		if err = l.begin(ctx, Hold); err == nil {
+		if err = l.beginFromScratch(ctx, Hold); err == nil {
 			err = l.follow(ctx)
 		}
 	}
@@ -204,7 +204,7 @@ func (l *Live) backOff(ctx context.Context, err error) error {
 func (l *Live) sourceReachable(ctx context.Context) bool {
 	ctx, done := context.WithTimeout(ctx, dialTimeout/2)
 	defer done()
-	err := l.readInfo(ctx)
+	err := l.probeSource(ctx)
 	return err == nil || busy(err)
 }
 
@@ -235,7 +235,7 @@ func (l *Live) runSession(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if err := l.readInfo(ctx); err != nil {
+	if err := l.probeSource(ctx); err != nil {
 		return err
 	}
 	s := newSpool(l.SpoolDir, l.SpoolMax)
@@ -250,7 +250,7 @@ func (l *Live) runSession(ctx context.Context) (err error) {
 	defer context.AfterFunc(ctx, func() { s.discard(context.Cause(ctx)) })()
 	l.progress.begin(r)
 	defer l.progress.end()
-	r.run()
+	r.startReceiving()
 	defer l.finishWhenCaughtUp(ctx, s)()
 	in := &stream{at: r.at}
 	f := follower{Live: l, replica: r, stream: in, began: r.at.offset, queued: make([][]Command, len(l.Routes.Targets)), old: l.oldSource}

@@ -50,7 +50,7 @@ var ErrBloom = errors.New("the Bloom filter can't be imported")
 func ReadBloom(ctx context.Context, c *Conn, key string) (v Value, complete bool, err error) {
 	var header datatype.BloomHeader
 	var arrays []byte
-	for iterator := int64(0); iterator == 0 || int64(len(arrays)) < header.Bytes(); {
+	for iterator := int64(0); iterator == 0 || int64(len(arrays)) < header.BitArrayBytes(); {
 		reply, err := c.Do(ctx, "BF.SCANDUMP", key, strconv.FormatInt(iterator, 10))
 		if err != nil {
 			return v, false, err

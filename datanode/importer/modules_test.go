@@ -37,7 +37,7 @@ func TestModulesByFormat(t *testing.T) {
 	} {
 		m, view := newMove(t, Address{}), commandtest.FullView(200)
 		view.Cluster.FormatVersion = format
-		m.node.bench.Install(t, view)
+		m.node.bench.InstallView(t, view)
 		if err := m.importFile(file); err == nil || !strings.HasSuffix(err.Error(), want.stop) {
 			t.Errorf("format %d: the import ends with %v", format, err)
 		}
@@ -128,7 +128,7 @@ func TestVerifyModules(t *testing.T) {
 func TestVerifyEveryType(t *testing.T) {
 	source, m := newMove(t, Address{}), newMove(t, Address{})
 	write := func(to *move, s keytypetest.Sample, key string) {
-		to.node.bench.Pipeline(t, to.node.bench.Session(t, commandtest.AWriteSecret), s.Writes(key)...)
+		to.node.bench.Pipeline(t, to.node.bench.Session(t, commandtest.AWriteSecret), s.WriteCommands(key)...)
 	}
 	var keys []string
 	want := map[string]string{}
@@ -180,7 +180,7 @@ func TestVerifyBoundsDocumentPipelines(t *testing.T) {
 	defer func() { _ = c.Close() }()
 	counter := &documentCounter{Conn: c.Conn}
 	in := inspector{conn: NewConn(counter), seed: maphash.MakeSeed()}
-	if _, err := in.read(t.Context(), keys); err != nil {
+	if _, err := in.digestKeys(t.Context(), keys); err != nil {
 		t.Fatal(err)
 	}
 	if want := []int{0, 8, 8, 4}; !reflect.DeepEqual(counter.counts, want) { // The first pipeline reads the types.

@@ -129,7 +129,7 @@ func (l *Live) importCluster(ctx context.Context) error {
 		config := l.Routes.Targets[0].Config
 		config.Name += " " + strconv.Itoa(s.first)
 		one.Routes.Targets = []*Target{{Config: config}}
-		one.Routes.assignDigests(layout(list))
+		one.Routes.assignConfigDigests(layout(list))
 		defer one.Routes.close()
 		targets = append(targets, one.Routes.Targets...)
 		one.locate = func(ctx context.Context) (Address, error) { return l.primaryOf(ctx, s) }
@@ -152,7 +152,7 @@ func (l *Live) importCluster(ctx context.Context) error {
 			if i == 0 {
 				mode = Hold
 			}
-			if err := s.begin(ctx, mode); err != nil {
+			if err := s.beginFromScratch(ctx, mode); err != nil {
 				return err
 			}
 			s.fresh = true

@@ -53,14 +53,14 @@ func (t *Target) handleRefusal(ctx context.Context, i int, text string) error {
 				b.removeItem(i)
 			}
 		}
-		t.deleteKeyBeforeUnanswered(db, r)
+		t.prependKeyDeletion(db, r)
 	}
 	return nil
 }
 
-// deleteKeyBeforeUnanswered deletes the key of a rejected value before all unanswered batches. A batch of values can't hold a command, so
+// prependKeyDeletion deletes the key of a rejected value before all unanswered batches. A batch of values can't hold a command, so
 // the DEL gets its own batch. That batch doesn't advance the position, and is safe to repeat.
-func (t *Target) deleteKeyBeforeUnanswered(db int, r *Refusal) {
+func (t *Target) prependKeyDeletion(db int, r *Refusal) {
 	b := &batch{kind: apply, from: t.stored, to: parsePosition(t.stored), uncounted: 1, reason: r.Text}
 	b.addCommand(deletion(db, r.Key))
 	if len(t.sent) > 0 {

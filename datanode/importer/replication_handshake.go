@@ -147,9 +147,9 @@ func (r *replica) readSnapshotHeader() (err error) {
 	return nil
 }
 
-// run copies the incoming bytes into the spool (a buffer that overflows to disk), and acknowledges the offset every
+// startReceiving copies the incoming bytes into the spool (a buffer that overflows to disk), and acknowledges the offset every
 // second. The source disconnects a replica that is silent for a minute.
-func (r *replica) run() {
+func (r *replica) startReceiving() {
 	r.runs.Go(func() {
 		_, err := io.Copy(r.spool, r.conn.R)
 		// TLS returns ErrUnexpectedEOF for a partial record, which the RDB reader would mistake for a truncated file.

@@ -125,8 +125,8 @@ func sumOf(shards []*Live) (sum Status) {
 // errCluster means that the source is a node of a Redis Cluster.
 var errCluster = errors.New("the source is a node of a Redis Cluster")
 
-// readInfo reads the source's INFO. A source that refuses INFO is treated as older than Redis 7.
-func (l *Live) readInfo(ctx context.Context) error {
+// probeSource reads the source's INFO. A source that refuses INFO is treated as older than Redis 7.
+func (l *Live) probeSource(ctx context.Context) error {
 	c, err := l.Source.Dial(ctx)
 	if err != nil {
 		return err
@@ -142,7 +142,7 @@ func (l *Live) readInfo(ctx context.Context) error {
 		return fmt.Errorf("%w: it is a Kvrocks server", errRefused)
 	}
 	l.oldSource = beforeRedis7(info["redis_version"])
-	l.countKeys(info)
+	l.recordSourceKeyCount(info)
 	switch clustered, err := InCluster(ctx, c, info); {
 	case errors.Is(err, ErrUnknown) && !l.Finish: // This run can't finish the import, and the one that does asks again.
 		l.Log.Warn("only this server is followed, although it may be a node of a cluster", "err", err)
@@ -154,8 +154,8 @@ func (l *Live) readInfo(ctx context.Context) error {
 	return nil
 }
 
-// countKeys records the number of keys in the source's selected databases, for the progress display.
-func (l *Live) countKeys(info map[string]string) {
+// recordSourceKeyCount records the number of keys in the source's selected databases, for the progress display.
+func (l *Live) recordSourceKeyCount(info map[string]string) {
 	total := int64(0)
 	for db, keys := range keyspace(info) {
 		if to, err := l.Routes.forDB(db); err == nil && to.Target >= 0 {

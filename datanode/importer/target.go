@@ -300,7 +300,7 @@ func (t *Target) setResumePoint(mark string) {
 
 // Load imports a value. It doesn't retain v.
 func (t *Target) Load(ctx context.Context, v *Value) error {
-	if t.alreadyImported() {
+	if t.skipIfImported() {
 		return nil
 	}
 	kind := loadRedis
@@ -327,7 +327,7 @@ func (t *Target) Apply(ctx context.Context, lenient bool, commands ...Command) e
 // ApplyWithResumePoint is like Apply, but also records mark as the source's resume point after the commands. An empty mark is
 // ignored.
 func (t *Target) ApplyWithResumePoint(ctx context.Context, mark string, lenient bool, commands ...Command) error {
-	if t.alreadyImported() {
+	if t.skipIfImported() {
 		return nil
 	}
 	kind := apply
@@ -355,9 +355,9 @@ func (t *Target) ApplyWithResumePoint(ctx context.Context, mark string, lenient 
 	return t.finishItem(ctx, b)
 }
 
-// alreadyImported reports whether the node already has the next value or transaction from an earlier run. If so, it advances
+// skipIfImported reports whether the node already has the next value or transaction from an earlier run. If so, it advances
 // the position past that item.
-func (t *Target) alreadyImported() bool {
+func (t *Target) skipIfImported() bool {
 	if t.skip == 0 {
 		return false
 	}
@@ -370,7 +370,7 @@ func (t *Target) alreadyImported() bool {
 // sent first.
 func (t *Target) currentBatch(ctx context.Context, kind batchKind) (*batch, error) {
 	if t.open != nil && t.open.kind != kind {
-		if err := t.send(ctx); err != nil {
+		if err := t.sendOpenBatch(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -396,7 +396,7 @@ func (t *Target) sendIfFull(ctx context.Context) error {
 	if len(t.open.body) < batchBytes {
 		return nil
 	}
-	return t.send(ctx)
+	return t.sendOpenBatch(ctx)
 }
 
 // Flush sends all buffered data and the current position, and waits until the node has applied them.
@@ -406,7 +406,7 @@ func (t *Target) Flush(ctx context.Context) error {
 	}
 	if t.open != nil {
 		t.open.to = t.given // Include what was added to the report since the last value or command.
-		if err := t.send(ctx); err != nil {
+		if err := t.sendOpenBatch(ctx); err != nil {
 			return err
 		}
 	}

@@ -54,7 +54,7 @@ func (l *Live) Verify(ctx context.Context, tell func(Difference)) (Verified, err
 	if err != nil {
 		return c.sum, fmt.Errorf("the source: %w", err)
 	}
-	l.countKeys(info)
+	l.recordSourceKeyCount(info)
 	clustered, err := InCluster(ctx, c.source.conn, info)
 	if err != nil {
 		return c.sum, err
@@ -274,11 +274,11 @@ func (c *comparison) recheck(suspects map[string]string, check check) error {
 
 // findDifferences compares keys of the source with the namespace, and returns the differences.
 func (c *comparison) findDifferences(keys []string) (map[string]string, error) {
-	want, err := c.source.read(c.ctx, keys)
+	want, err := c.source.digestKeys(c.ctx, keys)
 	if err != nil {
 		return nil, fmt.Errorf("read the source: %w", err)
 	}
-	got, err := c.target.read(c.ctx, keys)
+	got, err := c.target.digestKeys(c.ctx, keys)
 	if err != nil {
 		return nil, fmt.Errorf("read the namespace: %w", err)
 	}
@@ -316,8 +316,8 @@ func (c *comparison) findExtraKeys(keys []string) (map[string]string, error) {
 			}
 		}, "TYPE", key)
 	}
-	if err := c.source.run(c.ctx); err != nil {
+	if err := c.source.sendQueued(c.ctx); err != nil {
 		return nil, fmt.Errorf("read the source: %w", err)
 	}
-	return found, c.target.run(c.ctx)
+	return found, c.target.sendQueued(c.ctx)
 }

@@ -57,8 +57,8 @@ func (in *inspector) queueRequest(take func(reply any), args ...string) {
 	in.queue = append(in.queue, request{args: args, take: take})
 }
 
-// run sends the queued requests, including any follow-up requests that the reply handlers add.
-func (in *inspector) run(ctx context.Context) error {
+// sendQueued sends the queued requests, including any follow-up requests that the reply handlers add.
+func (in *inspector) sendQueued(ctx context.Context) error {
 	// Small enough that a write never blocks on a server that is waiting for its replies to be read.
 	const pipelineBytes = 64 << 10
 	defer in.conn.bindToContext(ctx)()
@@ -88,7 +88,7 @@ func (in *inspector) run(ctx context.Context) error {
 	return nil
 }
 
-func (in *inspector) read(ctx context.Context, keys []string) ([]content, error) {
+func (in *inspector) digestKeys(ctx context.Context, keys []string) ([]content, error) {
 	list := make([]content, len(keys))
 	for i, key := range keys {
 		c := &list[i]
@@ -106,7 +106,7 @@ func (in *inspector) read(ctx context.Context, keys []string) ([]content, error)
 			}
 		}, command, key)
 	}
-	return list, in.run(ctx)
+	return list, in.sendQueued(ctx)
 }
 
 // contentReaders has the functions that read values in pages, or bring them into a form that all servers share. The

@@ -92,7 +92,7 @@ func (in *inspector) readBloom(c *content, key string) {
 			f.BitsPerItem = 0 // It is a logarithm, whose last bit depends on the math library.
 			maphash.WriteComparable(sum, f)
 		}
-		in.readBloomBits(c, key, iterator, sum, h.Bytes() > pageBytes)
+		in.readBloomBits(c, key, iterator, sum, h.BitArrayBytes() > pageBytes)
 	}, "BF.SCANDUMP", key, "0")
 }
 

@@ -24,7 +24,7 @@ const editsChunk = 8192
 func EntryChecksum(ctx context.Context, s *store.Store, index uint64) *uint32 {
 	sum, err := s.Log().EntryChecksum(index)
 	if err != nil {
-		s.ReportUnreadableEntry(ctx, index, err)
+		s.RecoverFromUnreadableEntry(ctx, index, err)
 	}
 	return sum
 }

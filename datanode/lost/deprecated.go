@@ -1,6 +1,12 @@
 package lost
 
-import "time"
+import (
+	"context"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
 
 // Deprecated: Use Summary.
 //
@@ -33,3 +39,21 @@ func (l *List) Hashes() []uint64 { return l.UnchangedHashes() }
 
 // Deprecated: Use MarkUnchangedKeys.
 func (l *List) Mark(s State, in func(hash uint64) bool) { l.MarkUnchangedKeys(s, in) }
+
+// Deprecated: Use SetState.
+func (l *List) Set(i int, s State) { l.SetState(i, s) }
+
+// Deprecated: Use HandleOperatorRequest.
+func (m *Manager) Serve(ctx context.Context, r *atollpb.LostRequest) (*atollpb.LostResponse, error) {
+	return m.HandleOperatorRequest(ctx, r)
+}
+
+// Deprecated: Use PreserveDivergedData.
+func (m *Manager) Preserve(ctx context.Context, s *store.Store, d *atollpb.FollowDecision) error {
+	return m.PreserveDivergedData(ctx, s, d)
+}
+
+// Deprecated: Use MakeRoomForFullSync.
+func (m *Manager) FreeSpace(need uint64) (free uint64, enough bool) {
+	return m.MakeRoomForFullSync(need)
+}

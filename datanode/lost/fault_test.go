@@ -35,7 +35,7 @@ func newFixture(t *testing.T, fs vfs.FS) *fixture {
 		FS: fs, Dir: savetest.Root, NodeID: "a", ClusterID: func() string { return "c" }, Views: n.Views, Options: n.Options, Now: n.Now, Logger: logger,
 	})
 	return &fixture{n, NewManager(Config{
-		FS: fs, Dir: savetest.Root, NodeID: "a", Views: n.Views, Options: n.Options, Store: n.Current, Saves: saves,
+		FS: fs, Dir: savetest.Root, NodeID: "a", Views: n.Views, Options: n.Options, Store: n.CurrentStore, Saves: saves,
 		Values: &Values{Read: savetest.ReadString}, Now: n.Now, Logger: logger,
 	})}
 }
@@ -80,7 +80,7 @@ func (k *fixture) preservedOn(fs vfs.FS) (listed, saved bool) {
 	k.T.Helper()
 	saves := save.NewManager(save.Config{FS: fs, Dir: savetest.Root})
 	must(k.T, saves.Recover())
-	for _, name := range saves.Names("") {
+	for _, name := range saves.ListByPrefix("") {
 		path := saves.Path(name)
 		if strings.HasPrefix(name, divergedPrefix) {
 			k.verifySave(fs, path)
@@ -198,7 +198,7 @@ func TestSaveOnce(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		k := newFixture(t, vfs.NewMem())
 		for _, want := range []bool{true, false} {
-			if made, err := k.m.saveOnce(t.Context(), k.Store, divergedPrefix+"1-1-0"); made != want || err != nil {
+			if made, err := k.m.saveIfMissing(t.Context(), k.Store, divergedPrefix+"1-1-0"); made != want || err != nil {
 				t.Errorf("made a save: %v, %v; want %v", made, err, want)
 			}
 		}

@@ -110,7 +110,7 @@ func (m *Manager) buildList(ctx context.Context, s *store.Store, t tail, saved, 
 			whole = whole && all
 			return failed == nil
 		})
-		about.PlacedBy = m.placedByField(from, w.counts)
+		about.PlacedBy = m.moveIDsByNamespace(from, w.counts)
 		return errors.Join(err, failed)
 	})
 	if err = errors.Join(err, broken); err != nil {
@@ -194,7 +194,7 @@ func (m *Manager) preserveAsList(ctx context.Context, s *store.Store, suffix, re
 // snapshot alone preserves the writes.
 func (m *Manager) preserveTail(ctx context.Context, s *store.Store, t tail, suffix, reason string) error {
 	saved, name := divergedPrefix+suffix, lostPrefix+suffix
-	if _, err := m.saveOnce(ctx, s, saved); err != nil {
+	if _, err := m.saveIfMissing(ctx, s, saved); err != nil {
 		return err
 	}
 	about, whole, err := m.buildList(ctx, s, t, saved, name, reason)
@@ -211,7 +211,7 @@ func (m *Manager) preserveTail(ctx context.Context, s *store.Store, t tail, suff
 		log, text = m.cfg.Logger.Info, "this node has writes that were never acknowledged, so nothing is lost; they are preserved: see atoll lost list"
 	}
 	log(text, "keys", about.Keys, "unacknowledged", about.unacknowledged,
-		"namespaces", m.formatCounts(about), "entries", t.last-t.fork.Index, "dir", m.cfg.Saves.Path(name), "all_listed", whole, "reason", reason)
+		"namespaces", m.formatKeyCounts(about), "entries", t.last-t.fork.Index, "dir", m.cfg.Saves.Path(name), "all_listed", whole, "reason", reason)
 	return m.dropSourceSave(about, saved)
 }
 
@@ -223,8 +223,8 @@ func (m *Manager) dropSourceSave(about Summary, saved string) error {
 	return m.dropSave(saved)
 }
 
-// formatCounts formats a list's number of keys per namespace, such as "acme=200 shop=54".
-func (m *Manager) formatCounts(about Summary) string {
+// formatKeyCounts formats a list's number of keys per namespace, such as "acme=200 shop=54".
+func (m *Manager) formatKeyCounts(about Summary) string {
 	const most = 8
 	var b strings.Builder
 	v := m.cfg.Views.Current()

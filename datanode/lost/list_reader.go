@@ -122,8 +122,8 @@ func (l *List) Hash(i int) uint64 { return binary.LittleEndian.Uint64(l.index[i*
 // State returns the state of key i.
 func (l *List) State(i int) State { return State(l.states[i]) }
 
-// Set changes the state of key i in memory. Save persists it.
-func (l *List) Set(i int, s State) { l.states[i] = byte(s) }
+// SetState changes the state of key i in memory. Save persists it.
+func (l *List) SetState(i int, s State) { l.states[i] = byte(s) }
 
 // Count returns the number of keys in state s.
 func (l *List) Count(s State) int { return bytes.Count(l.states, []byte{byte(s)}) }

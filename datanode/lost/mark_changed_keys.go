@@ -40,7 +40,7 @@ func (m *Manager) refreshKeyCount() {
 func (m *Manager) recountKeys() {
 	l := &m.lists
 	counts, sum := make(map[string]keyCounts), keyCounts{}
-	for _, name := range m.cfg.Saves.Names(lostPrefix) {
+	for _, name := range m.cfg.Saves.ListByPrefix(lostPrefix) {
 		n, counted := l.counts[name]
 		if !counted {
 			list, err := Open(m.cfg.FS, m.cfg.Saves.Path(name))
@@ -60,9 +60,9 @@ func (m *Manager) recountKeys() {
 	l.unacknowledged.Store(sum.unacknowledged)
 }
 
-// refreshIfDue starts a background check of which listed keys clients have changed. The check is due if enough time has
+// markChangedKeysIfDue starts a background check of which listed keys clients have changed. The check is due if enough time has
 // passed, or enough log was written, since the last check.
-func (m *Manager) refreshIfDue(now time.Time) {
+func (m *Manager) markChangedKeysIfDue(now time.Time) {
 	l, s := &m.lists, m.cfg.Store()
 	if s == nil || l.keys.Load() == 0 {
 		return
@@ -81,7 +81,7 @@ func (m *Manager) refreshIfDue(now time.Time) {
 		defer cancel()
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		for _, name := range m.cfg.Saves.Names(lostPrefix) {
+		for _, name := range m.cfg.Saves.ListByPrefix(lostPrefix) {
 			list, err := m.openAndRefreshList(ctx, name)
 			if err == nil {
 				err = list.Close()
@@ -101,7 +101,7 @@ func (m *Manager) openAndRefreshList(ctx context.Context, name string) (*List, e
 		return nil, err
 	}
 	if err = m.markMovedKeysUnknown(name, list); err == nil && list.Count(Unchanged) > 0 {
-		if err = m.refresh(ctx, list); err == nil {
+		if err = m.markChangedKeys(ctx, list); err == nil {
 			err = list.Save()
 		}
 	}
@@ -111,9 +111,9 @@ func (m *Manager) openAndRefreshList(ctx context.Context, name string) (*List, e
 	return list, nil
 }
 
-// refresh marks the keys that the cluster has changed since the list's last refresh. If the primary's log can't tell,
+// markChangedKeys marks the keys that the cluster has changed since the list's last refresh. If the primary's log can't tell,
 // the Unchanged keys become Unknown.
-func (m *Manager) refresh(ctx context.Context, list *List) error {
+func (m *Manager) markChangedKeys(ctx context.Context, list *List) error {
 	e, err := m.dialPrimary()
 	if err != nil {
 		return err
@@ -187,7 +187,7 @@ func markKeys(list *List, s State, in func(Key) bool) error {
 			return err
 		}
 		if in(k) {
-			list.Set(i, s)
+			list.SetState(i, s)
 		}
 	}
 	return nil

@@ -62,9 +62,9 @@ func (m *Manager) markMovedKeysUnknown(name string, list *List) error {
 	return nil
 }
 
-// placedByField returns the value of Summary.PlacedBy for the store from which a list is built.
-func (m *Manager) placedByField(from *store.Store, listed map[uint64]uint64) map[uint64]uint64 {
-	if v := m.cfg.Views.Current(); v == nil || v.Format() < formatPlacedBy {
+// moveIDsByNamespace returns the value of Summary.PlacedBy for the store from which a list is built.
+func (m *Manager) moveIDsByNamespace(from *store.Store, listed map[uint64]uint64) map[uint64]uint64 {
+	if v := m.cfg.Views.Current(); v == nil || v.FormatVersion() < formatPlacedBy {
 		return nil
 	}
 	placedBy := map[uint64]uint64{}

@@ -32,9 +32,9 @@ const (
 	pageTimeMax     = 3 * time.Second // After this time a response ends, with a cursor for the next request.
 )
 
-// Serve handles an operator's request about this node's lost writes: to list them, write them back, copy them into
+// HandleOperatorRequest handles an operator's request about this node's lost writes: to list them, write them back, copy them into
 // another namespace, or remove them.
-func (m *Manager) Serve(ctx context.Context, r *atollpb.LostRequest) (*atollpb.LostResponse, error) {
+func (m *Manager) HandleOperatorRequest(ctx context.Context, r *atollpb.LostRequest) (*atollpb.LostResponse, error) {
 	if err := recipient.Of(r).Check(m.cfg.ClusterID(), m.cfg.NodeID); err != nil {
 		return nil, err
 	}
@@ -44,7 +44,7 @@ func (m *Manager) Serve(ctx context.Context, r *atollpb.LostRequest) (*atollpb.L
 	l := &m.lists
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	names := m.cfg.Saves.Names(lostPrefix)
+	names := m.cfg.Saves.ListByPrefix(lostPrefix)
 	slices.SortFunc(names, m.compareNewestFirst)
 	w := &listWalk{
 		m: m, ctx: ctx, view: m.cfg.Views.Current(), request: r, out: &atollpb.LostResponse{}, deadline: m.cfg.Now().Add(pageTimeMax),
@@ -149,7 +149,7 @@ func (w *listWalk) walk(names []string) error {
 		}
 		if i < len(names)-1 && w.request.GetOp() != atollpb.LostOp_LOST_OP_LIST {
 			for k := range w.list.Len() {
-				if w.list.State(k) != Unacknowledged || w.isCopying() || w.request.GetOverwrite() { // Otherwise it isn't written.
+				if w.list.State(k) != Unacknowledged || w.copiesToOtherNamespace() || w.request.GetOverwrite() { // Otherwise it isn't written.
 					w.newer[w.list.Hash(k)] = true
 				}
 			}
@@ -178,7 +178,7 @@ func (w *listWalk) walkList(name string, from int, done bool) (err error) {
 		err = errors.Join(w.writeBatch(), w.list.Save())
 		delete(w.m.lists.counts, name)
 	}
-	w.out.Lists = append(w.out.Lists, w.m.describe(name, w.list))
+	w.out.Lists = append(w.out.Lists, w.m.describeList(name, w.list))
 	return err
 }
 
@@ -191,7 +191,7 @@ func (w *listWalk) processKey(i int) error {
 	if w.request.GetOp() != atollpb.LostOp_LOST_OP_LIST {
 		return w.queueWriteBack(i, k)
 	}
-	shown := w.report(i, k, "")
+	shown := w.addKeyToResponse(i, k, "")
 	if w.request.GetValues() && k.What == Written {
 		shown.Value, err = w.preview(i, k)
 		w.size += len(shown.GetValue())
@@ -214,13 +214,15 @@ func (w *listWalk) preview(i int, k Key) (string, error) {
 	return w.m.cfg.Values.Preview(k.Value)
 }
 
-// isCopying reports whether the lost values are being copied into another namespace. Copying doesn't restore the original
+// copiesToOtherNamespace reports whether the lost values are being copied into another namespace. Copying doesn't restore the original
 // keys, so their states in the list don't change.
-func (w *listWalk) isCopying() bool { return w.request.GetOp() == atollpb.LostOp_LOST_OP_COPY }
+func (w *listWalk) copiesToOtherNamespace() bool {
+	return w.request.GetOp() == atollpb.LostOp_LOST_OP_COPY
+}
 
 // destination returns the namespace that a key is written to.
 func (w *listWalk) destination(k Key) uint64 {
-	if w.isCopying() {
+	if w.copiesToOtherNamespace() {
 		return w.request.GetIntoNamespaceId()
 	}
 	return k.Namespace
@@ -232,8 +234,8 @@ func (w *listWalk) responseFull() bool {
 	return len(w.out.GetKeys()) >= most || w.size >= pageBytesMax || w.m.cfg.Now().After(w.deadline)
 }
 
-// report adds key i to the response. refused is the reason why the key was not written, if any.
-func (w *listWalk) report(i int, k Key, refused string) *atollpb.LostKey {
+// addKeyToResponse adds key i to the response. refused is the reason why the key was not written, if any.
+func (w *listWalk) addKeyToResponse(i int, k Key, refused string) *atollpb.LostKey {
 	out := &atollpb.LostKey{
 		NamespaceId: k.Namespace, Db: uint32(k.DB), Key: shownKey(k.Name), What: k.What.String(), Type: typeName(k), Bytes: k.Bytes,
 		TimeMs: k.TimeMS, State: w.list.State(i).String(), Refused: refused,
@@ -246,16 +248,16 @@ func (w *listWalk) report(i int, k Key, refused string) *atollpb.LostKey {
 // queueWriteBack adds key i to the next write-back batch, or reports the key if it can't be written back.
 func (w *listWalk) queueWriteBack(i int, k Key) error {
 	switch {
-	case w.list.State(i) == Restored && !w.isCopying():
+	case w.list.State(i) == Restored && !w.copiesToOtherNamespace():
 		return nil
 	case w.newer[w.list.Hash(i)]: // Only a key's latest lost write is restored or copied.
-		w.report(i, k, "")
+		w.addKeyToResponse(i, k, "")
 		return nil
 	case k.What == Emptied:
-		w.report(i, k, "the database was emptied, or swapped with another one: repeat that operation manually if you still want it")
+		w.addKeyToResponse(i, k, "the database was emptied, or swapped with another one: repeat that operation manually if you still want it")
 		return nil
 	case k.DB == store.FunctionsDB, k.What == Written && k.Bytes == 0:
-		w.report(i, k, "its value is not in the list of lost writes: get it from the save "+w.list.About.Save)
+		w.addKeyToResponse(i, k, "its value is not in the list of lost writes: get it from the save "+w.list.About.Save)
 		return nil
 	}
 	group := tenant.GroupID(w.view.GroupOf(w.destination(k)))
@@ -291,7 +293,7 @@ func (w *listWalk) writeKeys(batch []int) error {
 		}
 		r.Keys = append(r.Keys, &atollpb.LostValue{
 			NamespaceId: w.destination(k), Db: uint32(k.DB), Key: k.Name, Removed: k.What == Removed, Dump: k.Value, ExpireMs: k.ExpireMS,
-			Overwrite: w.request.GetOverwrite(), Changed: w.isCopying() || w.list.State(i) != Unchanged, IfAbsent: w.isCopying(),
+			Overwrite: w.request.GetOverwrite(), Changed: w.copiesToOtherNamespace() || w.list.State(i) != Unchanged, IfAbsent: w.copiesToOtherNamespace(),
 			PlacedBy: w.list.About.PlacedBy[k.Namespace],
 		})
 	}
@@ -316,20 +318,20 @@ func (w *listWalk) recordResults(batch []int, got *atollpb.PutBackResponse) erro
 		i, refused := batch[at], got.GetRefusals()[uint32(at)]
 		switch result {
 		case atollpb.PutBackResult_PUT_BACK_RESULT_DONE, atollpb.PutBackResult_PUT_BACK_RESULT_SAME:
-			if !w.isCopying() {
-				w.list.Set(i, Restored)
+			if !w.copiesToOtherNamespace() {
+				w.list.SetState(i, Restored)
 			}
 			if err := w.countWritten(i); err != nil {
 				return err
 			}
 			continue
 		case atollpb.PutBackResult_PUT_BACK_RESULT_CHANGED:
-			if w.isCopying() {
+			if w.copiesToOtherNamespace() {
 				refused = "the destination already has a different value for this key"
 			} else if w.list.State(i) == Unchanged && got.GetKnown() == atollpb.Known_KNOWN_SAME {
-				w.list.Set(i, Changed)
+				w.list.SetState(i, Changed)
 			} else if w.list.State(i) == Unchanged {
-				w.list.Set(i, Unknown)
+				w.list.SetState(i, Unknown)
 			}
 		}
 		k, err := w.list.Key(i, false)
@@ -339,7 +341,7 @@ func (w *listWalk) recordResults(batch []int, got *atollpb.PutBackResponse) erro
 		if refused == "" && w.list.State(i) == Unknown {
 			refused = w.unknownReason(k)
 		}
-		w.report(i, k, refused)
+		w.addKeyToResponse(i, k, refused)
 	}
 	return nil
 }
@@ -368,7 +370,7 @@ func (w *listWalk) countWritten(i int) error {
 	return nil
 }
 
-func (m *Manager) describe(name string, l *List) *atollpb.LostList {
+func (m *Manager) describeList(name string, l *List) *atollpb.LostList {
 	out := &atollpb.LostList{
 		Name: name, MadeMs: l.About.MadeMs, Reason: l.About.Reason, Keys: l.About.Keys, Bytes: l.About.Bytes, Unchanged: uint64(l.Count(Unchanged)),
 		Changed: uint64(l.Count(Changed)), Unknown: uint64(l.Count(Unknown)), Restored: uint64(l.Count(Restored)),

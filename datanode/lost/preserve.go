@@ -28,10 +28,10 @@ const (
 	preserveMax = time.Minute
 )
 
-// Preserve keeps a copy of the data in s if the primary's decision d, a truncation or a full sync, would discard
+// PreserveDivergedData keeps a copy of the data in s if the primary's decision d, a truncation or a full sync, would discard
 // entries that the cluster may not have. s may also be the store of an unfinished full sync. If the former primary is
 // gone, that store may have the only copy of the last entries.
-func (m *Manager) Preserve(ctx context.Context, s *store.Store, d *atollpb.FollowDecision) error {
+func (m *Manager) PreserveDivergedData(ctx context.Context, s *store.Store, d *atollpb.FollowDecision) error {
 	cut := d.GetAction() == atollpb.FollowAction_FOLLOW_ACTION_CUT
 	if s == nil || !cut && !d.GetDiverged() && !d.GetUnproven() {
 		return nil
@@ -56,7 +56,7 @@ func (m *Manager) Preserve(ctx context.Context, s *store.Store, d *atollpb.Follo
 		return nil
 	}
 	name := prefix + suffix
-	switch made, err := m.saveOnce(ctx, s, name); {
+	switch made, err := m.saveIfMissing(ctx, s, name); {
 	case err != nil && d.GetUnproven() && diskfile.IsNoSpace(err):
 		m.cfg.Logger.Warn("there is no disk space to keep this node's data before a full sync replaces it", "err", err)
 	case err != nil:
@@ -78,8 +78,8 @@ func namePrefix(s *store.Store, prefix string) string {
 	return fmt.Sprintf("%s%d-%d-", prefix, st.LastEpoch, st.Last)
 }
 
-// saveOnce makes a save with the given name, unless an earlier attempt has already made it.
-func (m *Manager) saveOnce(ctx context.Context, s *store.Store, name string) (made bool, err error) {
+// saveIfMissing makes a save with the given name, unless an earlier attempt has already made it.
+func (m *Manager) saveIfMissing(ctx context.Context, s *store.Store, name string) (made bool, err error) {
 	if _, err := m.cfg.FS.Stat(m.cfg.Saves.Path(name)); err == nil {
 		return false, nil
 	}
@@ -93,17 +93,17 @@ func (m *Manager) saveOnce(ctx context.Context, s *store.Store, name string) (ma
 	}
 	ctx, cancel := context.WithTimeout(ctx, preserveMax)
 	defer cancel()
-	if err := m.cfg.Saves.SaveWholeLog(ctx, s, name); err != nil {
+	if err := m.cfg.Saves.SaveWithUnappliedLog(ctx, s, name); err != nil {
 		return false, err
 	}
-	m.countAllKeys()
+	m.recountSavesAndKeys()
 	return true, nil
 }
 
-func (m *Manager) countAllKeys() {
+func (m *Manager) recountSavesAndKeys() {
 	m.counting.Lock()
 	defer m.counting.Unlock()
-	names := m.cfg.Saves.Names(divergedPrefix)
+	names := m.cfg.Saves.ListByPrefix(divergedPrefix)
 	names = slices.DeleteFunc(names, func(name string) bool { return name == m.listing })
 	m.diverged.Store(int64(len(names)))
 	m.refreshKeyCount()
@@ -114,13 +114,13 @@ func (m *Manager) setListSource(name string) {
 	m.counting.Lock()
 	m.listing = name
 	m.counting.Unlock()
-	m.countAllKeys()
+	m.recountSavesAndKeys()
 }
 
 // dropPrecautionSaves removes the snapshots that were only taken as a precaution before a full sync (prefix "replaced-"), and
 // reports whether it removed any. If the parameter now is not nil, snapshots of that store's current state are spared.
 func (m *Manager) dropPrecautionSaves(now *store.Store) (dropped bool, err error) {
-	for _, name := range m.cfg.Saves.Names(replacedPrefix) {
+	for _, name := range m.cfg.Saves.ListByPrefix(replacedPrefix) {
 		if now != nil && strings.HasPrefix(name, namePrefix(now, replacedPrefix)) {
 			continue
 		}
@@ -132,10 +132,10 @@ func (m *Manager) dropPrecautionSaves(now *store.Store) (dropped bool, err error
 	return dropped, nil
 }
 
-// FreeSpace returns the disk's free bytes, and whether a full sync of need bytes fits. If it doesn't fit, FreeSpace first
+// MakeRoomForFullSync returns the disk's free bytes, and whether a full sync of need bytes fits. If it doesn't fit, MakeRoomForFullSync first
 // removes the precautionary snapshots from earlier full syncs. The snapshot taken for the current full sync stays: it
 // shares its files with the live store, so removing it would free nothing.
-func (m *Manager) FreeSpace(need uint64) (free uint64, enough bool) {
+func (m *Manager) MakeRoomForFullSync(need uint64) (free uint64, enough bool) {
 	fits := func() bool {
 		u, err := diskfile.Usage(m.cfg.FS, m.cfg.Dir)
 		free = u.AvailBytes
@@ -164,9 +164,9 @@ func (m *Manager) RunMaintenance(now time.Time, short bool) {
 		return
 	}
 	m.tidied = now
-	m.countAllKeys()
-	m.refreshIfDue(now)
-	for _, name := range m.cfg.Saves.Names(replacedPrefix) {
+	m.recountSavesAndKeys()
+	m.markChangedKeysIfDue(now)
+	for _, name := range m.cfg.Saves.ListByPrefix(replacedPrefix) {
 		info, err := m.cfg.FS.Stat(m.cfg.Saves.Path(name))
 		if err != nil || !short && now.Sub(info.ModTime()) < replacedMaxAge || m.cfg.Saves.ClaimDir() != nil {
 			continue
@@ -185,7 +185,7 @@ func (m *Manager) RunMaintenance(now time.Time, short bool) {
 // node's own log lacks. A failure is only logged, so that it doesn't keep this node from becoming the primary.
 func (m *Manager) PreserveStaged(ctx context.Context, s *store.Store) {
 	name, last := namePrefix(s, divergedPrefix)+"staged", s.Log().State().Last
-	if _, err := m.saveOnce(ctx, s, name); err != nil {
+	if _, err := m.saveIfMissing(ctx, s, name); err != nil {
 		m.cfg.Logger.Error("can't keep the entries of a full sync that this node's own log lacks", "last_index", last, "err", err)
 		return
 	}

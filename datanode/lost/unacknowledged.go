@@ -32,7 +32,7 @@ func (m *Manager) UnacknowledgedKeys() uint64 { return uint64(m.lists.unacknowle
 
 // awaitFailover waits for the view in which the primary's epoch has begun. Without it, all writes count as lost.
 func (m *Manager) awaitFailover(ctx context.Context, epoch uint64) {
-	if v := m.cfg.Views.Current(); v != nil && v.Format() >= unacknowledgedFormat {
+	if v := m.cfg.Views.Current(); v != nil && v.FormatVersion() >= unacknowledgedFormat {
 		ctx, cancel := context.WithTimeout(ctx, failoverViewWait)
 		defer cancel()
 		_, _ = m.cfg.Views.Wait(ctx, epoch) // The metadata service may be down, which must not keep this node from syncing.
@@ -43,7 +43,7 @@ func (m *Manager) awaitFailover(ctx context.Context, epoch uint64) {
 // returns their number. It marks none if the list may lack keys, because those may have acknowledged writes.
 func (m *Manager) markUnacknowledged(ctx context.Context, s *store.Store, t tail, dir string) (count uint64, err error) {
 	v := m.cfg.Views.Current()
-	if v == nil || v.Format() < unacknowledgedFormat || t.truncated {
+	if v == nil || v.FormatVersion() < unacknowledgedFormat || t.truncated {
 		return 0, nil
 	}
 	f := failover{view: v, self: m.cfg.NodeID}

@@ -50,7 +50,7 @@ func (r *Renewer) Run(ctx context.Context) {
 		} else {
 			backoff.Reset()
 		}
-		if r.awaitAuthorities(ctx, seen, pause); ctx.Err() != nil {
+		if r.awaitAuthorityChange(ctx, seen, pause); ctx.Err() != nil {
 			return
 		}
 	}
@@ -64,8 +64,8 @@ func (r *Renewer) authorities() [][]byte {
 	return nil
 }
 
-// awaitAuthorities waits until the view's authorities differ from seen, or for at most d.
-func (r *Renewer) awaitAuthorities(ctx context.Context, seen [][]byte, d time.Duration) {
+// awaitAuthorityChange waits until the view's authorities differ from seen, or for at most d.
+func (r *Renewer) awaitAuthorityChange(ctx context.Context, seen [][]byte, d time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, d)
 	defer cancel()
 	for range r.Views.Updates(ctx) {
@@ -106,7 +106,7 @@ func (r *Renewer) renewOnce(ctx context.Context) error {
 		return nil
 	}
 	var reply *atollpb.RenewResponse
-	_, err = r.Client.tryConn(ctx, callTimeout, func(ctx context.Context, c probe) (err error) {
+	_, err = r.Client.callAnyService(ctx, callTimeout, func(ctx context.Context, c probe) (err error) {
 		reply, err = atollpb.NewEnrolmentClient(c).Renew(ctx, &atollpb.RenewRequest{ClusterId: r.Identity.ClusterID(), NodeId: r.Identity.NodeID()})
 		return err
 	})

@@ -99,7 +99,7 @@ func TestAuthoritiesOfTheView(t *testing.T) {
 		if err == nil && i > 0 {
 			var endorsement []byte
 			if endorsement, err = authorities[i-1].Endorse(a.CA, "c1", now); err == nil {
-				err = a.SetRotation(endorsement, certs[i-1])
+				err = a.SetRotationCerts(endorsement, certs[i-1])
 			}
 		}
 		if err != nil {

@@ -24,7 +24,12 @@ func (r *Registration) Arrive(ctx context.Context, impatient bool) (*atollpb.Joi
 // Deprecated: Use KeepRegistered.
 func (r *Registration) Stay(ctx context.Context) error { return r.KeepRegistered(ctx) }
 
-// Deprecated: Use TryWithTimeout.
+// Deprecated: Use CallWithOutcomeWithin.
 func (c *Client) TryFor(ctx context.Context, each time.Duration, f func(context.Context, atollpb.MetadataClient) error) (maybe bool, err error) {
-	return c.TryWithTimeout(ctx, each, f)
+	return c.CallWithOutcomeWithin(ctx, each, f)
+}
+
+// Deprecated: Use CallWithOutcome.
+func (c *Client) Try(ctx context.Context, f func(context.Context, atollpb.MetadataClient) error) (maybe bool, err error) {
+	return c.CallWithOutcome(ctx, f)
 }

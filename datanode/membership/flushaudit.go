@@ -51,7 +51,7 @@ func (f *FlushReporter) Run(ctx context.Context) {
 			return
 		}
 		// Below cluster format 2 the service can't record flushes. The counts are kept for a later window.
-		if v := f.Views.Current(); v == nil || v.Format() < 2 {
+		if v := f.Views.Current(); v == nil || v.FormatVersion() < 2 {
 			continue
 		}
 		if !f.report(ctx, f.Flushes.TakeFlushes()) {
@@ -68,7 +68,7 @@ func (f *FlushReporter) report(ctx context.Context, list []*atollpb.Flushes) boo
 		RequestId: rand.Text(), Flushes: list,
 	}
 	for len(list) > 0 {
-		maybe, err := f.Client.Try(ctx, func(ctx context.Context, m atollpb.MetadataClient) error {
+		maybe, err := f.Client.CallWithOutcome(ctx, func(ctx context.Context, m atollpb.MetadataClient) error {
 			_, err := m.Namespaces(ctx, r)
 			return err
 		})

@@ -72,7 +72,7 @@ func OpenIdentity(dir, nodeID string) (*Identity, error) {
 		return nil, fmt.Errorf("node id: %s belongs to node %s, not %s: set that node id or omit the setting, or use another data directory", path, r.NodeID, nodeID)
 	}
 	i := &Identity{dir: dir, record: r}
-	i.publish()
+	i.updateLockFreeCopies()
 	return i, nil
 }
 
@@ -142,7 +142,7 @@ func (i *Identity) RecordJoined(r *atollpb.JoinResponse) error {
 	if err := i.record.save(i.dir); err != nil {
 		return err
 	}
-	i.publish()
+	i.updateLockFreeCopies()
 	return nil
 }
 
@@ -161,8 +161,8 @@ func (i *Identity) RecordRemoved() error {
 	return i.record.save(i.dir)
 }
 
-// publish updates the copies of the record that are read without the mutex.
-func (i *Identity) publish() {
+// updateLockFreeCopies updates the copies of the record that are read without the mutex.
+func (i *Identity) updateLockFreeCopies() {
 	cluster, joined := i.record.ClusterID, new(atollpb.JoinResponse)
 	if len(i.record.Joined) > 0 && protojson.Unmarshal(i.record.Joined, joined) != nil {
 		joined = new(atollpb.JoinResponse) // The next join replaces it.

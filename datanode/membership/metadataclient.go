@@ -103,32 +103,32 @@ func tryNextNode(err error) bool {
 
 // Call runs f on one metadata node after another until one answers. Each attempt has five seconds, or half of the time that is left.
 func (c *Client) Call(ctx context.Context, f func(context.Context, atollpb.MetadataClient) error) error {
-	_, err := c.Try(ctx, f)
+	_, err := c.CallWithOutcome(ctx, f)
 	return err
 }
 
-// Try is like Call, but after an error it also reports whether the call may have taken effect, because it reached a
+// CallWithOutcome is like Call, but after an error it also reports whether the call may have taken effect, because it reached a
 // node that didn't refuse it.
-func (c *Client) Try(ctx context.Context, f func(context.Context, atollpb.MetadataClient) error) (maybe bool, err error) {
-	return c.TryWithTimeout(ctx, callTimeout, f)
+func (c *Client) CallWithOutcome(ctx context.Context, f func(context.Context, atollpb.MetadataClient) error) (maybe bool, err error) {
+	return c.CallWithOutcomeWithin(ctx, callTimeout, f)
 }
 
-// TryWithTimeout is like Try, with the given timeout for each attempt.
-func (c *Client) TryWithTimeout(ctx context.Context, each time.Duration, f func(context.Context, atollpb.MetadataClient) error) (maybe bool, err error) {
-	return c.tryConn(ctx, each, func(ctx context.Context, p probe) error { return f(ctx, atollpb.NewMetadataClient(p)) })
+// CallWithOutcomeWithin is like CallWithOutcome, with the given timeout for each attempt.
+func (c *Client) CallWithOutcomeWithin(ctx context.Context, each time.Duration, f func(context.Context, atollpb.MetadataClient) error) (maybe bool, err error) {
+	return c.callAnyService(ctx, each, func(ctx context.Context, p probe) error { return f(ctx, atollpb.NewMetadataClient(p)) })
 }
 
 // ChangeMove sends r to one metadata node after another until one answers.
 func (c *Client) ChangeMove(ctx context.Context, r *atollpb.ChangeMoveRequest) (reply *atollpb.ChangeMoveResponse, err error) {
-	_, err = c.tryConn(ctx, callTimeout, func(ctx context.Context, p probe) (err error) {
+	_, err = c.callAnyService(ctx, callTimeout, func(ctx context.Context, p probe) (err error) {
 		reply, err = atollpb.NewMoveControlClient(p).ChangeMove(ctx, r)
 		return err
 	})
 	return reply, err
 }
 
-// tryConn is like TryWithTimeout, for any gRPC service of the metadata nodes.
-func (c *Client) tryConn(ctx context.Context, each time.Duration, f func(context.Context, probe) error) (maybe bool, err error) {
+// callAnyService is like CallWithOutcomeWithin, for any gRPC service of the metadata nodes.
+func (c *Client) callAnyService(ctx context.Context, each time.Duration, f func(context.Context, probe) error) (maybe bool, err error) {
 	errs := errNoMetadata
 	list := c.addresses()
 	for i, addr := range list {

@@ -151,8 +151,8 @@ func manifestLine(line string) (name string, seq int, kind string, ok bool) {
 	return name, seq, kind, ok && err == nil && seq >= 0 && len(kind) == 1 && strings.Contains("bih", kind)
 }
 
-// Files returns the names of the files that haven't been opened yet.
-func (l *Log) Files() []string { return l.names }
+// RemainingFiles returns the names of the files that haven't been opened yet.
+func (l *Log) RemainingFiles() []string { return l.names }
 
 // Next returns the next record, or io.EOF after the last one. Its slices are good until the next call.
 func (l *Log) Next() (Record, error) {

@@ -13,11 +13,11 @@ const argCost = 32
 
 // readCommand reads a command in RESP: an array of bulk strings.
 func (r *Reader) readCommand(rec *Record) bool {
-	n := r.readCount('*')
+	n := r.readRESPLength('*')
 	r.raw, r.args = r.raw[:0], r.args[:0]
 	var ends []int
 	for ; n > 0 && r.dec.Err == nil; n-- {
-		size := r.readCount('$')
+		size := r.readRESPLength('$')
 		if r.dec.Err == nil && (size > int64(r.max) || size+int64(len(r.raw))+argCost*int64(len(ends)) > int64(r.max)) {
 			r.dec.Err = fmt.Errorf("%w: at byte %d: a command exceeds the limit of %d bytes", ErrTooLarge, r.read, r.max)
 		}
@@ -38,8 +38,8 @@ func (r *Reader) readCommand(rec *Record) bool {
 	return true
 }
 
-// readCount reads a RESP header line of the given type, and returns its number.
-func (r *Reader) readCount(mark byte) int64 {
+// readRESPLength reads a RESP header line of the given type, and returns its number.
+func (r *Reader) readRESPLength(mark byte) int64 {
 	line := r.readLine()
 	if r.dec.Err != nil {
 		return 0

@@ -272,9 +272,9 @@ func (d *Decoder) readTextScore() (special float64, text []byte) {
 	}
 }
 
-// SkipKeyPrefixes skips what Redis 8.6 and later may write before the type byte of a payload: the no-evict flag and
+// SkipKeyAttributes skips what Redis 8.6 and later may write before the type byte of a payload: the no-evict flag and
 // the metadata of modules.
-func (d *Decoder) SkipKeyPrefixes() {
+func (d *Decoder) SkipKeyAttributes() {
 	for len(d.Rest) > 0 && (d.Rest[0] == opNoEvict || d.Rest[0] == opMetadata) {
 		if d.Uint(1) == opMetadata {
 			d.skipMetadata()

@@ -23,10 +23,10 @@ type TemplateVisitor interface {
 	Name(name EncodedString)
 }
 
-// Template reads a hash that includes its template: all field names, and then all values. It calls values for each
+// HashWithTemplate reads a hash that includes its template: all field names, and then all values. It calls values for each
 // value of TypeTemplateList, or for the one listpack of TypeTemplatePack. It returns the first error of values, or else
 // d.Err.
-func (d *Decoder) Template(t Type, v TemplateVisitor, values func(EncodedString) error) error {
+func (d *Decoder) HashWithTemplate(t Type, v TemplateVisitor, values func(EncodedString) error) error {
 	var n uint64
 	switch kind := d.Length(); kind {
 	case templateNamesPacked:
@@ -83,7 +83,7 @@ type template struct {
 // templateCost is about what a template takes beside its names.
 const templateCost = 100
 
-func (r *Reader) readTemplate() {
+func (r *Reader) readHashTemplate() {
 	id, t := r.dec.Length(), template{fields: r.dec.Length()}
 	r.raw, r.keeps = r.raw[:0], true
 	r.dec.skipStrings(t.fields)
@@ -98,9 +98,9 @@ func (r *Reader) readTemplate() {
 	r.shared.byID[id] = t
 }
 
-// resolveTemplate reads a value that refers to a template, inserts the template's names, and returns the resulting type
+// expandHashTemplateRef reads a value that refers to a template, inserts the template's names, and returns the resulting type
 // byte.
-func (r *Reader) resolveTemplate(form byte) byte {
+func (r *Reader) expandHashTemplateRef(form byte) byte {
 	var id uint64
 	if form == typeTemplatePackRef {
 		id = r.firstListpackNumber(r.readString(&r.content))

@@ -130,7 +130,7 @@ func Sum(sum uint64, b []byte) uint64 { return ^crc64.Update(^sum, table, b) }
 func (r *Reader) Next() (rec Record, err error) {
 	if !r.begun {
 		r.begun = true
-		r.open()
+		r.readHeader()
 	}
 	for r.dec.Err == nil {
 		if r.readRecord(&rec) {
@@ -159,8 +159,8 @@ func (r *Reader) fail(format string, args ...any) {
 	}
 }
 
-// open reads the file's header.
-func (r *Reader) open() {
+// readHeader reads the file's header.
+func (r *Reader) readHeader() {
 	b := r.take(9)
 	if r.dec.Err != nil {
 		return
@@ -215,7 +215,7 @@ func (r *Reader) readRecord(rec *Record) bool {
 		if r.Flavour == Valkey {
 			return r.readCommand(rec)
 		}
-		r.readTemplate()
+		r.readHashTemplate()
 	case opMetadata:
 		if r.Flavour == Valkey {
 			r.readSlotImport(rec)

@@ -11,9 +11,9 @@ func (r *Reader) readRawValue(typeByte byte) (read byte, unsupported string) {
 	d := &r.dec
 	switch t := TypeOf(typeByte, r.Flavour); t {
 	case TypeTemplatePack, TypeTemplateList:
-		_ = d.Template(t, templateSkipper{r}, func(EncodedString) error { return nil }) // The error stays in d.Err.
+		_ = d.HashWithTemplate(t, templateSkipper{r}, func(EncodedString) error { return nil }) // The error stays in d.Err.
 	case typeTemplatePackRef, typeTemplateListRef:
-		return r.resolveTemplate(typeByte), ""
+		return r.expandHashTemplateRef(typeByte), ""
 	case typeModuleEarly: // Only the module knows where the value ends.
 		if id := d.ModuleID(); d.Err == nil {
 			d.Err = fmt.Errorf("%w: the key %.100q is a value of the module %s, in an early form that can't be read or skipped without the module: delete the key at the source",

@@ -21,7 +21,9 @@ import (
 //     own or have owned the namespace, where a client may have subscribed because it was told that they have the keys.
 
 // relaysOutside reports whether all nodes take messages from other groups. v may be nil.
-func relaysOutside(v *tenant.View) bool { return v != nil && v.Format() >= rpc.FormatClusterPubSub }
+func relaysOutside(v *tenant.View) bool {
+	return v != nil && v.FormatVersion() >= rpc.FormatClusterPubSub
+}
 
 // inClusterMode returns a namespace if it is in cluster mode, and otherwise nil.
 func inClusterMode(v *tenant.View, id uint64) *tenant.Namespace {

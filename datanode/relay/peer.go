@@ -110,7 +110,7 @@ func (p *peer) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		sent, err := p.stream(ctx)
+		sent, err := p.streamBatches(ctx)
 		if ctx.Err() != nil {
 			return
 		}
@@ -125,8 +125,8 @@ func (p *peer) run(ctx context.Context) {
 	}
 }
 
-// stream sends batches until the stream breaks. It returns how many it has sent.
-func (p *peer) stream(ctx context.Context) (sent int, err error) {
+// streamBatches sends batches until the stream breaks. It returns how many it has sent.
+func (p *peer) streamBatches(ctx context.Context) (sent int, err error) {
 	c := &p.relay.cfg
 	conn, err := c.Conn(p.address)
 	if err != nil {

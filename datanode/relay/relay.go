@@ -217,7 +217,7 @@ func (r *Relay) Receive(stream grpc.ClientStreamingServer[atollpb.PublishRequest
 		}
 		for _, m := range req.GetMessages() {
 			if member || acceptsFromOutside(v, m) {
-				late.deliver(m)
+				late.deliverOrEnqueue(m)
 			}
 		}
 		r.received.Add(uint64(len(req.GetMessages())))

@@ -33,9 +33,9 @@ func newDelayQueue(r *Relay) *delayQueue {
 	return l
 }
 
-// deliver passes a message to this node's subscribers now, or queues it. If the queue is full it drops the message
+// deliverOrEnqueue passes a message to this node's subscribers now, or queues it. If the queue is full it drops the message
 // instead of blocking, because all namespaces share the stream.
-func (l *delayQueue) deliver(p *atollpb.PublishedMessage) {
+func (l *delayQueue) deliverOrEnqueue(p *atollpb.PublishedMessage) {
 	m := &Message{
 		Namespace: p.GetNamespaceId(), Channel: p.GetChannel(), Payload: p.GetPayload(), Shard: p.GetShard(), Index: p.GetAfterIndex(),
 		Relayed: true, FromPrimary: p.GetFromPrimary(),

@@ -64,8 +64,8 @@ func TestAcksCountNodes(t *testing.T) {
 		eventually(t, "the replica's acknowledgement", func() bool { return a.member.Acks(index).Written == 1 })
 		stale := &followerState{nodeID: "b"}
 		stale.ack.WrittenIndex, stale.ack.SyncedIndex = index, index
-		a.member.source.add(stale)
-		defer a.member.source.remove(stale)
+		a.member.source.addFollower(stale)
+		defer a.member.source.removeFollower(stale)
 		if acks := a.member.Acks(index); acks.Written != 1 || acks.Synced != 1 {
 			t.Errorf("one replica counts as %d that have written and %d that have fsynced", acks.Written, acks.Synced)
 		}
@@ -98,8 +98,8 @@ func TestAcksOfAFullSync(t *testing.T) {
 		index, err := a.write("k", "v", store.Async)
 		must(t, err)
 		k := &followerState{nodeID: "b"}
-		a.member.source.add(k)
-		defer a.member.source.remove(k)
+		a.member.source.addFollower(k)
+		defer a.member.source.removeFollower(k)
 		for want, epoch := range []uint64{0, c.record().Epoch} { // an acknowledgement names the epoch once the full sync is installed
 			k.receiveAcks(a.member, &ackStream{acks: []*atollpb.SinkAck{{WrittenIndex: index, SyncedIndex: index, Epoch: epoch}}})
 			if acks := a.member.Acks(index); acks.Written != want || acks.Synced != want {

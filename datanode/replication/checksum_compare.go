@@ -72,13 +72,13 @@ func (c *comparer) run(ctx context.Context, rate int64) {
 			since = min(since, time.Since(last.began))
 		}
 		c.size = max(1, uint64(float64(rate)*since.Seconds()))
-		c.step(ctx)
+		c.compareNextRange(ctx)
 	}
 }
 
-// step compares the checksum of the next key range with the followers. It does nothing without followers, or while the
+// compareNextRange compares the checksum of the next key range with the followers. It does nothing without followers, or while the
 // previous range's result has yet to be sent to a follower.
-func (c *comparer) step(ctx context.Context) {
+func (c *comparer) compareNextRange(ctx context.Context) {
 	o := c.m.source
 	o.mu.Lock()
 	s, last := o.store, o.comparing.Load()
@@ -95,7 +95,7 @@ func (c *comparer) step(ctx context.Context) {
 	} else if last != nil && !last.sent.Load() { // Every follower was already past the request's index, so repeat the range.
 		c.from = last.request.GetFrom()
 	}
-	snapshot, now := c.snapshot(ctx, s)
+	snapshot, now := c.startComparison(ctx, s)
 	if snapshot == nil {
 		return
 	}
@@ -109,12 +109,12 @@ func (c *comparer) step(ctx context.Context) {
 	now.result = &atollpb.Compared{Id: now.request.GetId(), Sum: d.Sum, Rows: d.Rows, To: d.To, Counters: countersOf(snapshot.Counters)}
 }
 
-// snapshot takes a snapshot and publishes the request that asks followers to take theirs at the same index. It retries
+// startComparison takes a snapshot and publishes the request that asks followers to take theirs at the same index. It retries
 // until the snapshot's entry is the last in the log, so that no later entry can precede the request in a stream.
 //
 // The request is published before that check, so a follower may receive a request from a failed attempt. Each attempt
 // therefore has its own id.
-func (c *comparer) snapshot(ctx context.Context, s *store.Store) (*store.ChecksumSnapshot, *comparison) {
+func (c *comparer) startComparison(ctx context.Context, s *store.Store) (*store.ChecksumSnapshot, *comparison) {
 	c.namespace = c.nextNamespace()
 	for range compareTries {
 		id := c.m.source.comparisons.Add(1)
@@ -268,7 +268,7 @@ func (in *receiver) snapshotIfRequested() {
 	}
 	snapshot, err := in.store.NewChecksumSnapshot(request.GetNamespaceId(), func(uint64) bool { return true })
 	if err != nil {
-		in.store.RecordIfCorruption(err) // NoteDamage ignores errors that don't mean damage.
+		in.store.SetReadOnlyIfCorrupt(err) // NoteDamage ignores errors that don't mean damage.
 	}
 	if snapshot == nil {
 		return

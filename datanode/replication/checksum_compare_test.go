@@ -22,7 +22,7 @@ func compareAll(t *testing.T, a, b *node) (differing int) {
 		done, _ := b.member.differences.counts()
 		last := a.member.source.comparing.Load()
 		eventually(t, "a moment between two entries", func() bool {
-			c.step(t.Context())
+			c.compareNextRange(t.Context())
 			now := a.member.source.comparing.Load()
 			return now != nil && now != last
 		})

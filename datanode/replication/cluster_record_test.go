@@ -54,7 +54,7 @@ func newGroupOn(t *testing.T, disk func() vfs.FS, ids ...string) (c *cluster, no
 		r.Primary = r.Nodes[0].Member
 		r.InSync = []group.Member{r.Primary}
 		c.put(r)
-		c.records.watch = r.NewWatch(c.records.now())
+		c.records.watch = r.NewFailoverWatch(c.records.now())
 	})
 	for _, n := range nodes {
 		c.up(n)
@@ -120,7 +120,7 @@ func (c *cluster) changeRecord(f func(group.Record) (group.Record, error)) error
 	next, err := f(c.records.record)
 	if err == nil && next.Revision == c.revision {
 		if c.put(next); next.Epoch != c.records.watch.Epoch {
-			c.records.watch = next.NewWatch(c.records.now())
+			c.records.watch = next.NewFailoverWatch(c.records.now())
 		}
 	}
 	c.mu.Unlock()
@@ -195,7 +195,7 @@ func (c *cluster) choose(gone *node) *node {
 	c.mu.Lock()
 	r := c.records
 	if gone != nil {
-		r.watch = r.watch.MarkGone(r.record, gone.id)
+		r.watch = r.watch.MarkProcessDead(r.record, gone.id)
 	}
 	next, change, ok := r.watch.ChoosePrimary(r.record, "", r.now())
 	r.watch = next

@@ -292,7 +292,7 @@ func (s *service) Follow(st grpc.BidiStreamingServer[atollpb.SinkMessage, atollp
 }
 
 func (s *service) Snapshot(r *atollpb.SnapshotRequest, st grpc.ServerStreamingServer[atollpb.SnapshotFrame]) error {
-	return s.member.Snapshot(r, &faulty{st, s.n})
+	return s.member.ServeSnapshot(r, &faulty{st, s.n})
 }
 
 // spoiling passes the data of a log stream through node.spoil.

@@ -42,7 +42,7 @@ func TestComparisonUnderLoad(t *testing.T) {
 		}
 		c := &comparer{m: a.member, size: 10_000}
 		for range cmp.Or(*comparisonsUnderLoad, sizetest.Pick(t, 40, 300)) {
-			c.step(t.Context())
+			c.compareNextRange(t.Context())
 			eventually(t, "the replicas to be told", func() bool { return a.member.source.comparing.Load() == nil || a.allCompared() })
 			for _, n := range nodes[1:] {
 				if what := n.member.Divergence(); what != "" {
@@ -62,7 +62,7 @@ func TestRetriedComparisonHasAnotherID(t *testing.T) {
 		b.stop()
 		s.StopWrites(store.Replica)
 		appendUnapplied(t, s)
-		if look, _ := c.snapshot(t.Context(), s); look != nil {
+		if look, _ := c.startComparison(t.Context(), s); look != nil {
 			look.Close()
 			t.Fatal("a snapshot was taken while the log had an entry that is not applied")
 		}
@@ -76,7 +76,7 @@ func TestRetriedComparisonHasAnotherID(t *testing.T) {
 func appendUnapplied(t *testing.T, s *store.Store) {
 	t.Helper()
 	at := s.Applied()
-	must(t, s.Append(replog.AppendHeader(nil, &replog.Entry{Kind: replog.KindData, Epoch: at.Epoch, Index: at.Index + 1})))
+	must(t, s.AppendFromPrimary(replog.AppendHeader(nil, &replog.Entry{Kind: replog.KindData, Epoch: at.Epoch, Index: at.Index + 1})))
 }
 
 // Primaries of earlier releases retry a withdrawn request at a later entry under the same id. The replica must not compare

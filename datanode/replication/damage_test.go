@@ -19,7 +19,7 @@ func TestPromiseP10DamagedReplica(t *testing.T) {
 		_, a, b := newLegacyPair(t)
 		harm := fmt.Errorf("%w: for the test", store.ErrDamage)
 		old := b.member.Store()
-		old.RecordIfCorruption(harm)
+		old.SetReadOnlyIfCorrupt(harm)
 		a.put(100, 200)
 		eventually(t, "another generation", func() bool { return b.member.Store() != old })
 		eventually(t, "the replica", func() bool { return b.ready() && b.equal(a) })
@@ -29,7 +29,7 @@ func TestPromiseP10DamagedReplica(t *testing.T) {
 		began := time.Now()
 		for range 3 { // As if the primary's data were corrupt. The backoff grows each time.
 			old = b.member.Store()
-			old.RecordIfCorruption(harm)
+			old.SetReadOnlyIfCorrupt(harm)
 			a.put(200, 201)
 			eventually(t, "yet another generation", func() bool { return b.member.Store() != old })
 		}
@@ -37,7 +37,7 @@ func TestPromiseP10DamagedReplica(t *testing.T) {
 			t.Errorf("three full syncs one behind the other took %v", took)
 		}
 
-		a.member.Store().RecordIfCorruption(harm)
+		a.member.Store().SetReadOnlyIfCorrupt(harm)
 		conn, err := b.conn("a")
 		if err != nil {
 			t.Fatal(err)

@@ -33,7 +33,7 @@ func (d demotedWaiter) Keep(index uint64, level store.Durability) error {
 	for over := time.Now().Add(d.scale.Scale(commitWaitMax)); !d.Kept(index, level); time.Sleep(leaderTick) {
 		// Give up if a role change is waiting for this transaction, because the entry may only be committed after that
 		// change.
-		if time.Now().After(over) || d.store.HasPendingTransition() {
+		if time.Now().After(over) || d.store.RoleChangeOrClosePending() {
 			return store.ErrMaybe
 		}
 	}

@@ -14,17 +14,17 @@ import (
 // can then be truncated. If Pebble already has some of the uncommitted rows, reopening doesn't help, and the node takes
 // the full sync.
 
-// shouldReopen reports whether closing s without a flush and reopening it might undo the entries that the primary lacks,
+// shouldTryRollback reports whether closing s without a flush and reopening it might undo the entries that the primary lacks,
 // which would avoid a full sync. It is false on a full disk, where the store might not open again.
-func (f *follower) shouldReopen(s *store.Store, d *atollpb.FollowDecision) bool {
+func (f *follower) shouldTryRollback(s *store.Store, d *atollpb.FollowDecision) bool {
 	g := f.m.placement().Group
 	return d.GetDiverged() && s != nil && s != f.reopened && !s.DiskFull() && s == f.m.current.Load() && g.GetRecord() != nil &&
 		s.Applied().History == g.GetHistoryId() && s.Applied().Index > s.Log().Committed()
 }
 
-// reopen closes the store without a flush and opens it again, which drops the uncommitted writes in the write buffers.
+// rollBackByReopening closes the store without a flush and opens it again, which drops the uncommitted writes in the write buffers.
 // The node answers LOADING meanwhile.
-func (f *follower) reopen(s *store.Store) error {
+func (f *follower) rollBackByReopening(s *store.Store) error {
 	m, applied := f.m, s.Applied().Index
 	why := "this former primary is rolling back its uncommitted writes"
 	m.blocked.Store(&why)

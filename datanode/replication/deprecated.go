@@ -146,7 +146,7 @@ func (m *Member) ShortOfRoom() bool { return m.LowOnSpace() }
 
 // Deprecated: Use PointInTime.
 func (m *Member) Past(ctx context.Context, at time.Time) (*save.PointInTime, error) {
-	return m.PointInTime(ctx, at)
+	return m.FindPointInTime(ctx, at)
 }
 
 // Deprecated: Use PointInTimeFromBackup.
@@ -162,3 +162,8 @@ func (m *Member) Leave(ctx context.Context) error { return m.PrepareShutdown(ctx
 
 // Deprecated: Use SaveStatus.
 func (m *Member) Saves() save.Status { return m.SaveStatus() }
+
+// Deprecated: Use ServeSnapshot.
+func (m *Member) Snapshot(r *atollpb.SnapshotRequest, stream snapshotStream) error {
+	return m.ServeSnapshot(r, stream)
+}

@@ -15,8 +15,8 @@ import (
 // drainMax is how long a primary waits for its replicas to acknowledge pending writes before its epoch is fenced.
 const drainMax = 500 * time.Millisecond
 
-// checkTarget refuses a call that is meant for another node, cluster or group.
-func (m *Member) checkTarget(clusterID, nodeID string, groupID uint32) error {
+// checkRecipient refuses a call that is meant for another node, cluster or group.
+func (m *Member) checkRecipient(clusterID, nodeID string, groupID uint32) error {
 	to := recipient.Header{ClusterID: clusterID, ToNodeID: nodeID}
 	if err := to.CheckIDs(m.cfg.ClusterID(), m.cfg.NodeID); err != nil {
 		return err
@@ -31,7 +31,7 @@ func (m *Member) checkTarget(clusterID, nodeID string, groupID uint32) error {
 // the end of its log. If this node is the epoch's primary, it first lets its pending writes finish, and acknowledges no
 // write after that. A fenced primary continues to stream its log to the replicas.
 func (m *Member) FenceEpoch(ctx context.Context, r *atollpb.PromiseRequest) (*atollpb.PromiseResponse, error) {
-	if err := m.checkTarget(r.GetClusterId(), r.GetToNodeId(), r.GetGroupId()); err != nil {
+	if err := m.checkRecipient(r.GetClusterId(), r.GetToNodeId(), r.GetGroupId()); err != nil {
 		return nil, err
 	}
 	s := m.current.Load()
@@ -57,7 +57,7 @@ func (m *Member) FenceEpoch(ctx context.Context, r *atollpb.PromiseRequest) (*at
 		return nil, status.Error(codes.Unavailable, err.Error())
 	}
 	self, vote, _, _ := m.votes.state()
-	log := s.Log().Summary()
+	log := s.Log().EpochSummary()
 	m.cfg.Logger.Info("fenced an epoch", "epoch", r.GetEpoch(), "log_epoch", log.End().Epoch, "last_index", log.Last)
 	return &atollpb.PromiseResponse{
 		Member: self.Proto(), Epoch: vote.Promised - 1, HistoryId: log.History, Epochs: group.StartMessages(log.Epochs), LastIndex: log.Last,
@@ -70,7 +70,7 @@ func waitForEntry(ctx context.Context, s *store.Store, at *atollpb.Position) err
 	if err := s.Log().Wait(ctx, at.GetIndex()); err != nil {
 		return err
 	}
-	if log := s.Log().Summary(); log.History != at.GetHistoryId() || log.End().Epoch != at.GetEpoch() {
+	if log := s.Log().EpochSummary(); log.History != at.GetHistoryId() || log.End().Epoch != at.GetEpoch() {
 		return status.Error(codes.FailedPrecondition, "this node's log differs from the primary's")
 	}
 	return nil

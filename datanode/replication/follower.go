@@ -72,7 +72,7 @@ func (m *Member) stopFollowing() {
 		m.cfg.Logger.Warn("the stream from the primary ended with an error", "err", err)
 	}
 	m.follow = nil
-	m.update(func(s *Status) { s.SourceUp, s.Syncing = false, false })
+	m.updateStatus(func(s *Status) { s.SourceUp, s.Syncing = false, false })
 }
 
 func (m *Member) followerDone() <-chan error {
@@ -88,9 +88,9 @@ func (f *follower) run(ctx context.Context) error {
 	var backoff streamBackoff
 	var ended outage.Teller
 	for {
-		began, address := f.m.cfg.Now(), f.address()
+		began, address := f.m.cfg.Now(), f.primaryAddress()
 		err := f.runStream(ctx)
-		f.m.update(func(s *Status) { s.SourceUp = false })
+		f.m.updateStatus(func(s *Status) { s.SourceUp = false })
 		switch {
 		case ctx.Err() != nil:
 			return nil
@@ -107,7 +107,7 @@ func (f *follower) run(ctx context.Context) error {
 		if small, ok := errors.AsType[spaceError](err); ok {
 			f.awaitSpace(ctx, pause, address, small.need)
 		} else {
-			f.pause(ctx, pause, address)
+			f.waitBeforeReconnect(ctx, pause, address)
 		}
 		if ctx.Err() != nil {
 			return nil
@@ -115,19 +115,19 @@ func (f *follower) run(ctx context.Context) error {
 	}
 }
 
-// pause waits for d before the next stream. It returns early if the primary's address changes.
-func (f *follower) pause(ctx context.Context, d time.Duration, address string) {
+// waitBeforeReconnect waits for d before the next stream. It returns early if the primary's address changes.
+func (f *follower) waitBeforeReconnect(ctx context.Context, d time.Duration, address string) {
 	ctx, cancel := context.WithTimeout(ctx, d)
 	defer cancel()
 	for range f.m.cfg.Views.Updates(ctx) {
-		if f.address() != address {
+		if f.primaryAddress() != address {
 			return
 		}
 	}
 }
 
-// address returns the primary's address, or "" if it isn't known.
-func (f *follower) address() string { return f.m.placement().address(f.primary) }
+// primaryAddress returns the primary's address, or "" if it isn't known.
+func (f *follower) primaryAddress() string { return f.m.placement().address(f.primary) }
 
 // serveWithoutPrimary sets the state of a replica that can't reach its primary. Like a Redis replica, it serves the
 // data that it has, unless that data is known to have diverged from the group's history.
@@ -141,9 +141,9 @@ func (f *follower) serveWithoutPrimary(err error) {
 	}
 }
 
-// checkHistory marks this node's data as diverged if the group's metadata shows that the node has applied entries that
+// detectDivergence marks this node's data as diverged if the group's metadata shows that the node has applied entries that
 // the group never kept. The check is needed because a restart forgets that a primary reported the node as diverged.
-func (f *follower) checkHistory() {
+func (f *follower) detectDivergence() {
 	s, g := f.m.current.Load(), f.m.placement().Group
 	if s == nil || g.GetHistoryId() == "" {
 		return
@@ -199,7 +199,7 @@ func (m *Member) dial(primary string) (atollpb.ReplicationClient, error) {
 // Otherwise it delivers log entries. During a full sync, the entries go to the downloaded store instead of the store
 // that is being served.
 func (f *follower) runStream(ctx context.Context) error {
-	f.checkHistory()
+	f.detectDivergence()
 	client, err := f.m.dial(f.primary)
 	if err != nil {
 		return err
@@ -217,7 +217,7 @@ func (f *follower) runStream(ctx context.Context) error {
 			pause := f.damageBackoff.Next()
 			f.m.cfg.Logger.Error("the data from the last full sync is damaged; check the primary's data with `atoll debug verify`",
 				"primary", f.primary, "next_sync_in", pause)
-			if f.pause(ctx, pause, f.address()); ctx.Err() != nil {
+			if f.waitBeforeReconnect(ctx, pause, f.primaryAddress()); ctx.Err() != nil {
 				return ctx.Err()
 			}
 		}
@@ -259,7 +259,7 @@ func (f *follower) buildHello(ctx context.Context, s *store.Store) *atollpb.Sink
 		h.Epoch = max(h.Epoch, st.LastEpoch)
 		self, vote, _, _ := f.m.votes.state()
 		h.Epoch = max(h.Epoch, vote.Promised)
-		h.Member, h.Epochs = self.Proto(), group.StartMessages(s.Log().Summary().Epochs)
+		h.Member, h.Epochs = self.Proto(), group.StartMessages(s.Log().EpochSummary().Epochs)
 		h.WrittenSum = lost.EntryChecksum(ctx, s, st.Last)
 		if h.AppliedSum = h.WrittenSum; applied.Index != st.Last {
 			h.AppliedSum = lost.EntryChecksum(ctx, s, applied.Index)
@@ -298,7 +298,7 @@ func (f *follower) applyCatchUpDecision(ctx context.Context, cancel context.Canc
 		if applied := s.Applied().Index; d.GetCutIndex() < applied {
 			return fmt.Errorf("%w: the source requested a log truncation after entry %d, but this node has already applied entry %d", errWire, d.GetCutIndex(), applied)
 		}
-		if err := f.m.lost.Preserve(ctx, s, d); err != nil {
+		if err := f.m.lost.PreserveDivergedData(ctx, s, d); err != nil {
 			return err
 		}
 		f.m.cfg.Logger.Warn("truncating the log", "after", d.GetCutIndex(), "reason", d.GetReason())
@@ -312,7 +312,7 @@ func (f *follower) applyCatchUpDecision(ctx context.Context, cancel context.Canc
 		// being served.
 		if f.staged != nil {
 			f.m.cfg.Logger.Warn("the full sync under way can't go on", "primary", f.primary, "reason", d.GetReason())
-			if err := f.m.lost.Preserve(ctx, f.staged.store, d); err != nil {
+			if err := f.m.lost.PreserveDivergedData(ctx, f.staged.store, d); err != nil {
 				return err
 			}
 			f.closeStaged()
@@ -321,8 +321,8 @@ func (f *follower) applyCatchUpDecision(ctx context.Context, cancel context.Canc
 			}
 			return errAgain
 		}
-		if f.shouldReopen(s, d) {
-			return f.reopen(s)
+		if f.shouldTryRollback(s, d) {
+			return f.rollBackByReopening(s)
 		}
 		f.m.cfg.Logger.Info("a full sync is needed", "primary", f.primary, "reason", d.GetReason(), "diverged", d.GetDiverged())
 		if f.m.current.Load() != nil {
@@ -333,7 +333,7 @@ func (f *follower) applyCatchUpDecision(ctx context.Context, cancel context.Canc
 			f.handleDivergence(d.GetReason())
 		}
 		f.m.blocked.CompareAndSwap(&f.m.starting, nil)
-		if err := f.m.lost.Preserve(ctx, f.m.current.Load(), d); err != nil {
+		if err := f.m.lost.PreserveDivergedData(ctx, f.m.current.Load(), d); err != nil {
 			return err
 		}
 		return f.downloadSnapshot(ctx, client)
@@ -348,6 +348,6 @@ func (f *follower) applyCatchUpDecision(ctx context.Context, cancel context.Canc
 	if err := f.persistFollowedPrimary(); err != nil {
 		return err
 	}
-	f.m.update(func(st *Status) { st.SourceUp, st.Heard = true, f.m.cfg.Now() })
+	f.m.updateStatus(func(st *Status) { st.SourceUp, st.Heard = true, f.m.cfg.Now() })
 	return f.receive(ctx, cancel, stream, s, d)
 }

@@ -52,10 +52,10 @@ func (b *streamBackoff) delayAfter(err error, lasted, idle time.Duration) time.D
 func (f *follower) awaitSpace(ctx context.Context, d time.Duration, address string, need uint64) {
 	ctx, cancel := context.WithTimeout(ctx, d)
 	defer cancel()
-	for ctx.Err() == nil && f.address() == address {
+	for ctx.Err() == nil && f.primaryAddress() == address {
 		if u, err := f.m.cfg.FS.GetDiskUsage(f.m.cfg.Dir); err == nil && u.AvailBytes >= need {
 			return
 		}
-		f.pause(ctx, spaceCheckEvery, address)
+		f.waitBeforeReconnect(ctx, spaceCheckEvery, address)
 	}
 }

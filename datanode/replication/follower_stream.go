@@ -46,7 +46,7 @@ func (f *follower) receive(ctx context.Context, cancel context.CancelFunc, strea
 		notify(in.syncs) // The primary adds this node to the in-sync set only after an fsync.
 	}
 	in.comparer = newFollowerComparer(in)
-	if err := s.Log().Follow(); err != nil {
+	if err := s.Log().BecomeFollower(); err != nil {
 		return localError(err)
 	}
 	var errApply, errAck error
@@ -97,10 +97,10 @@ func (in *receiver) receiveMessages(cancel context.CancelFunc, acks chan<- struc
 		silence.Reset(scale.Scale(silenceMax))
 		quiet.Reset(scale.Scale(silentAfter))
 		in.f.m.silent.Store(nil)
-		in.f.m.update(func(s *Status) { s.Heard = in.f.m.cfg.Now() })
+		in.f.m.updateStatus(func(s *Status) { s.Heard = in.f.m.cfg.Now() })
 		switch k := msg.GetKind().(type) {
 		case *atollpb.SourceMessage_Log:
-			err = u.feed(k.Log.GetData(), in.write)
+			err = u.feed(k.Log.GetData(), in.appendAndTrackRevision)
 			in.advanceCommit(k.Log.GetCommitIndex())
 			in.grantLease(k.Log.GetAsked())
 			if k.Log.GetSync() {
@@ -108,7 +108,7 @@ func (in *receiver) receiveMessages(cancel context.CancelFunc, acks chan<- struc
 			}
 		case *atollpb.SourceMessage_Heartbeat:
 			if in.store == in.f.m.current.Load() && in.store.Log().State().Last >= k.Heartbeat.GetLastIndex() {
-				in.f.m.update(func(s *Status) { s.CaughtUp = s.Heard })
+				in.f.m.updateStatus(func(s *Status) { s.CaughtUp = s.Heard })
 			}
 			in.f.m.recordReplicaList(k.Heartbeat.GetRoster())
 			in.handleComparison(k.Heartbeat)
@@ -153,8 +153,8 @@ func (m *Member) installView(a *tenant.Assembler, frame *atollpb.ViewFrame) erro
 	return err
 }
 
-// write appends one record to the log, and records which view revision the entry needs.
-func (in *receiver) write(rec []byte) error {
+// appendAndTrackRevision appends one record to the log, and records which view revision the entry needs.
+func (in *receiver) appendAndTrackRevision(rec []byte) error {
 	body := rec[replog.RecordHeader:]
 	if !replog.BodyWhole(body) {
 		return fmt.Errorf("%w: an entry has an invalid size of %d bytes", errWire, len(body))
@@ -187,9 +187,9 @@ func (in *receiver) write(rec []byte) error {
 // append adds a record to the log. It returns errFenced if this node has fenced the primary's epoch.
 func (in *receiver) append(rec []byte) error {
 	if in.epoch == 0 {
-		return in.store.Append(rec)
+		return in.store.AppendFromPrimary(rec)
 	}
-	return in.f.m.votes.runUnlessFenced(in.epoch, func() error { return in.store.Append(rec) })
+	return in.f.m.votes.runUnlessFenced(in.epoch, func() error { return in.store.AppendFromPrimary(rec) })
 }
 
 // grantLease extends the primary's lease, unless this node has fenced the primary's epoch. asked is the timestamp of

@@ -53,7 +53,7 @@ func TestPromiseP1ViewBeforeData(t *testing.T) {
 		eventually(t, "the entries", func() bool { return b.equal(a) })
 		close(stop)
 		watch.Wait()
-		if got := b.views.Current().Len(); got != 51 {
+		if got := b.views.Current().NamespaceCount(); got != 51 {
 			t.Errorf("%d namespaces, want 51", got)
 		}
 	})

@@ -64,7 +64,7 @@ func TestForkInOneEpoch(t *testing.T) {
 				eventually(t, "the replica to have what the primary has", func() bool { return b.ready() && b.equal(a) })
 				a.put(400, 410)
 				eventually(t, "the log", func() bool { return b.equal(a) })
-				kept := b.member.saves.Names(divergedPrefix)
+				kept := b.member.saves.ListByPrefix(divergedPrefix)
 				if len(kept) != 1 || b.member.DivergedSaves() != 1 {
 					t.Fatalf("kept %v", kept)
 				}
@@ -88,7 +88,7 @@ func TestForkTwice(t *testing.T) {
 			b.start()
 			eventually(t, "the replica to have what the primary has", func() bool { return b.ready() && b.equal(a) })
 			b.stop()
-			if kept := b.member.saves.Names(divergedPrefix); len(kept) != i {
+			if kept := b.member.saves.ListByPrefix(divergedPrefix); len(kept) != i {
 				t.Fatalf("after %d forks %v are kept", i, kept)
 			}
 			a.restart(rollBack)
@@ -111,8 +111,8 @@ func TestReplicaLostEntries(t *testing.T) {
 		a.put(150, 160)
 		b.start()
 		eventually(t, "the replica", func() bool { return b.ready() && b.equal(a) })
-		if b.member.number != number || len(b.member.saves.Names("")) != 0 {
-			t.Errorf("generation %d after %d, kept %v", b.member.number, number, b.member.saves.Names(""))
+		if b.member.number != number || len(b.member.saves.ListByPrefix("")) != 0 {
+			t.Errorf("generation %d after %d, kept %v", b.member.number, number, b.member.saves.ListByPrefix(""))
 		}
 	})
 }
@@ -148,14 +148,14 @@ func TestForkBelowTheLog(t *testing.T) {
 				}
 				b.start()
 				eventually(t, "the full sync", func() bool { return b.ready() && b.equal(a) })
-				kept := b.member.saves.Names("")
+				kept := b.member.saves.ListByPrefix("")
 				if restarted && (len(kept) != 1 || len(b.savedKeys(kept[0])) != 100) || !restarted && len(kept) != 0 {
 					t.Errorf("kept %v", kept)
 				}
 				if now := b.member.cfg.Now().Add(73 * time.Hour); restarted {
 					b.stop() // Tidy isn't safe for concurrent use, and the member's janitor calls it too.
 					b.member.lost.RunMaintenance(now, false)
-					if kept := b.member.saves.Names(""); len(kept) != 0 {
+					if kept := b.member.saves.ListByPrefix(""); len(kept) != 0 {
 						t.Errorf("kept %v for ever", kept)
 					}
 				}
@@ -205,12 +205,12 @@ func TestReplacedSaveMakesRoom(t *testing.T) {
 		}{{"replaced-1-7-00c0ffee", true}, {fmt.Sprintf("replaced-1-%d-00c0ffee", last), false}} {
 			must(t, k.FS.MkdirAll(k.m.saves.Path(c.save), 0o700))
 			f := &follower{m: k.m, staged: &staging{number: 2}}
-			err := (&download{f: f}).begin(&atollpb.SnapshotHeader{
+			err := (&download{f: f}).handleHeader(&atollpb.SnapshotHeader{
 				Format: snapshotFormat, SnapshotId: "s", ToIndex: 1, From: &atollpb.Position{HistoryId: "h", Epoch: 1, Index: 1},
 				Files: []*atollpb.SnapshotFile{{Name: "000001.sst", Size: 1000}},
 			})
-			if _, small := errors.AsType[spaceError](err); small == c.goes || err != nil && !small || (len(k.m.saves.Names(replacedPrefix)) == 0) != c.goes {
-				t.Errorf("%s: %v; kept %v", c.save, err, k.m.saves.Names(replacedPrefix))
+			if _, small := errors.AsType[spaceError](err); small == c.goes || err != nil && !small || (len(k.m.saves.ListByPrefix(replacedPrefix)) == 0) != c.goes {
+				t.Errorf("%s: %v; kept %v", c.save, err, k.m.saves.ListByPrefix(replacedPrefix))
 			}
 		}
 	})
@@ -247,12 +247,12 @@ func TestForkedTail(t *testing.T) {
 		eventually(t, "the end of following", func() bool { return b.member.BlockedReason() != nil && !b.member.Status().SourceUp })
 		end := s.Applied()
 		e := &replog.Entry{Kind: replog.KindData, Epoch: end.Epoch, Index: end.Index + 1, MinRevision: end.MinRevision, Payload: make([]byte, 12)}
-		must(t, s.Append(append(replog.AppendHeader(nil, e), e.Payload...)))
+		must(t, s.AppendFromPrimary(append(replog.AppendHeader(nil, e), e.Payload...)))
 		a.put(200, 210)
 		number := b.member.number
 		c.change(func() { c.disks = nil }, b)
 		eventually(t, "the replica", func() bool { return b.ready() && b.equal(a) })
-		if kept := b.member.saves.Names(divergedPrefix); b.member.number != number || len(kept) != 1 {
+		if kept := b.member.saves.ListByPrefix(divergedPrefix); b.member.number != number || len(kept) != 1 {
 			t.Errorf("generation %d after %d, kept %v", b.member.number, number, kept)
 		}
 	})
@@ -301,16 +301,16 @@ func TestAcksAreForgottenOnDemotion(t *testing.T) {
 			must(t, err)
 			s := &followerState{disk: "b/b", demoted: demoted}
 			s.ack.WrittenIndex = 7
-			o.add(s)
+			o.addFollower(s)
 			if !late {
-				o.remove(s)
+				o.removeFollower(s)
 				if o.ackedByDisk["b/b"] != 7 {
 					t.Errorf("taken: %v", o.ackedByDisk)
 				}
 			}
 			o.demote()
 			if late {
-				o.remove(s)
+				o.removeFollower(s)
 			}
 			if len(o.ackedByDisk) != 0 {
 				t.Errorf("late %v: a primary of before knows %v", late, o.ackedByDisk)

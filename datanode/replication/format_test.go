@@ -84,7 +84,7 @@ func TestSnapshotFormat(t *testing.T) {
 		n := c.add("a")
 		n.start()
 		f := &follower{m: n.member, staged: &staging{number: 9}}
-		err := (&download{f: f}).begin(&atollpb.SnapshotHeader{Format: snapshotFormat + 1})
+		err := (&download{f: f}).handleHeader(&atollpb.SnapshotHeader{Format: snapshotFormat + 1})
 		if err == nil || !strings.Contains(err.Error(), "the snapshot has format 2, this program reads format 1") {
 			t.Errorf("refused with %v", err)
 		}

@@ -66,7 +66,7 @@ func (f *follower) closeStaged() {
 		}
 		f.staged.store = nil
 	}
-	f.m.update(func(s *Status) { s.Syncing = false })
+	f.m.updateStatus(func(s *Status) { s.Syncing = false })
 }
 
 func (f *follower) removeStaged() error {
@@ -119,7 +119,7 @@ func (f *follower) openStaged() error {
 		return fmt.Errorf("open the snapshot: %s", err.Error()) // Not wrapped, because store.ErrDamage would end the process.
 	}
 	f.staged.store = s
-	f.m.update(func(s *Status) { s.Syncing = true })
+	f.m.updateStatus(func(s *Status) { s.Syncing = true })
 	return nil
 }
 
@@ -179,7 +179,7 @@ func (f *follower) downloadSnapshot(ctx context.Context, client atollpb.Replicat
 	if f.m.current.Load() == nil {
 		f.m.setState(atollpb.NodeState_NODE_STATE_SYNCING, "taking a full sync from "+f.primary)
 	}
-	f.m.update(func(s *Status) { s.Syncing = true })
+	f.m.updateStatus(func(s *Status) { s.Syncing = true })
 	r := &atollpb.SnapshotRequest{ClusterId: f.m.cfg.ClusterID(), NodeId: f.m.cfg.NodeID, ToNodeId: f.primary, WireVersion: rpc.WireVersion}
 	if h := f.staged.header; h != nil {
 		r.SnapshotId = h.GetSnapshotId()
@@ -249,7 +249,7 @@ func (t *download) run(stream grpc.ServerStreamingClient[atollpb.SnapshotFrame])
 		t.silence.Reset(fetchSilence)
 		switch k := frame.GetKind().(type) {
 		case *atollpb.SnapshotFrame_Header:
-			err = t.begin(k.Header)
+			err = t.handleHeader(k.Header)
 		case *atollpb.SnapshotFrame_View:
 			err = t.f.m.installView(&t.views, k.View)
 		case *atollpb.SnapshotFrame_Chunk:
@@ -263,9 +263,9 @@ func (t *download) run(stream grpc.ServerStreamingClient[atollpb.SnapshotFrame])
 	}
 }
 
-// begin handles the snapshot's header. If the header doesn't match the partly downloaded snapshot, the download starts
+// handleHeader handles the snapshot's header. If the header doesn't match the partly downloaded snapshot, the download starts
 // from scratch.
-func (t *download) begin(h *atollpb.SnapshotHeader) error {
+func (t *download) handleHeader(h *atollpb.SnapshotHeader) error {
 	f := t.f
 	total, err := checkHeader(h)
 	switch {
@@ -294,7 +294,7 @@ func (t *download) begin(h *atollpb.SnapshotHeader) error {
 		t.resumed += n
 	}
 	need := total - min(total, t.resumed) + f.m.cfg.Options(f.stagedDir()).ReserveBytes
-	if free, enough := f.m.lost.FreeSpace(need); !enough {
+	if free, enough := f.m.lost.MakeRoomForFullSync(need); !enough {
 		return spaceError{free: free, need: need}
 	}
 	t.crcs = make([]uint32, len(h.GetFiles()))

@@ -50,7 +50,7 @@ func (f *follower) installStaged(ctx context.Context, committed uint64) error {
 	}
 	// The sstables may hold rows of any entry up to the checkpoint's end, so a restart must be able to apply all of
 	// those entries.
-	if err := errors.Join(s.Log().Sync(), s.Log().SyncCommitted()); err != nil {
+	if err := errors.Join(s.Log().Sync(), s.Log().SyncStoredCommitIndex()); err != nil {
 		return localError(err)
 	}
 	if err := f.m.setCurrentStoreDir(n); err != nil {
@@ -65,7 +65,7 @@ func (f *follower) installStaged(ctx context.Context, committed uint64) error {
 	f.m.number, f.staged, f.installed = n, nil, s
 	f.m.blocked.Store(why)
 	f.m.differences.reset()
-	f.m.update(func(st *Status) {
+	f.m.updateStatus(func(st *Status) {
 		st.State, st.Note, st.Syncing = atollpb.NodeState_NODE_STATE_SERVING, "", false
 	})
 	f.m.fullSyncs.ended.Add(1)

@@ -58,10 +58,10 @@ func (c *checkpoint) drop(m *Member) {
 	})
 }
 
-// expireCheckpoints drops idle and expired checkpoints until ctx ends. On a full disk it drops all checkpoints, because they hold
+// runMaintenance drops idle and expired checkpoints until ctx ends. On a full disk it drops all checkpoints, because they hold
 // on to sstables that compactions have replaced. It also triggers the periodic upkeep of the writes that were preserved
 // after a failover.
-func (o *source) expireCheckpoints(ctx context.Context) {
+func (o *source) runMaintenance(ctx context.Context) {
 	for range retry.Ticks(ctx, time.Second) {
 		now := o.m.cfg.Now()
 		s := o.m.current.Load()
@@ -147,7 +147,7 @@ func (o *source) shareCheckpoint(s *store.Store, id string) *checkpoint {
 	return c
 }
 
-func (o *source) release(c *checkpoint) {
+func (o *source) releaseCheckpoint(c *checkpoint) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	c.readers--
@@ -190,9 +190,9 @@ func (m *Member) makeCheckpoint(ctx context.Context, s *store.Store) (*checkpoin
 
 type snapshotStream = grpc.ServerStreamingServer[atollpb.SnapshotFrame]
 
-// Snapshot streams a checkpoint to a follower for a full sync. It sends the header, this node's view if the follower's
+// ServeSnapshot streams a checkpoint to a follower for a full sync. It sends the header, this node's view if the follower's
 // is older, the parts of the files that the follower lacks, and finally the checksum of each complete file.
-func (m *Member) Snapshot(r *atollpb.SnapshotRequest, stream snapshotStream) error {
+func (m *Member) ServeSnapshot(r *atollpb.SnapshotRequest, stream snapshotStream) error {
 	s, demoted, err := m.source.servingStore(r.GetClusterId(), r.GetToNodeId(), r.GetWireVersion())
 	if err != nil {
 		return err
@@ -213,7 +213,7 @@ func (m *Member) Snapshot(r *atollpb.SnapshotRequest, stream snapshotStream) err
 	if err != nil {
 		return status.Errorf(codes.Unavailable, "make a checkpoint: %v", err)
 	}
-	defer m.source.release(c)
+	defer m.source.releaseCheckpoint(c)
 	if err := stream.Send(&atollpb.SnapshotFrame{Kind: &atollpb.SnapshotFrame_Header{Header: c.header}}); err != nil {
 		return err
 	}

@@ -45,7 +45,7 @@ func TestCheckpointsOnAShortDisk(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		a.member.source.release(made)
+		a.member.source.releaseCheckpoint(made)
 		kept := func() int {
 			a.member.source.mu.Lock()
 			defer a.member.source.mu.Unlock()
@@ -74,7 +74,7 @@ func TestCheckpointOfAnotherHistory(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			a.member.source.release(c)
+			a.member.source.releaseCheckpoint(c)
 			return c
 		}
 		old := open("")

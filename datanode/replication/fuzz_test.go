@@ -91,7 +91,7 @@ func FuzzSnapshotFrames(f *testing.F) {
 		tk := &download{f: fo, silence: time.NewTimer(time.Hour)}
 		defer tk.silence.Stop()
 		if have > 0 { // Resume a partial download.
-			if err := tk.begin(header("s", &atollpb.SnapshotFile{Name: "000001.sst", Size: uint64(have)}).GetHeader()); err != nil {
+			if err := tk.handleHeader(header("s", &atollpb.SnapshotFile{Name: "000001.sst", Size: uint64(have)}).GetHeader()); err != nil {
 				t.Fatal(err)
 			}
 			if err := errors.Join(tk.writeChunk(chunk(0, 0, strings.Repeat("x", int(have))).GetChunk()), tk.finishFiles()); err != nil {

@@ -60,13 +60,13 @@ func newLeaderState(m *Member, s *store.Store, p group.Primary) *leaderState {
 	r := &leaderState{m: m, store: s, self: p.Self, epoch: p.Epoch, stop: func() {}, clock: m.votes.clock, began: m.votes.clock(), p: p, lastAck: make(map[group.Member]time.Duration)}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.recompute()
+	r.recomputeCommitIndex()
 	return r
 }
 
-// recompute derives the commit index and the atomic fields from r.p, and wakes the waiting replies. The caller holds
+// recomputeCommitIndex derives the commit index and the atomic fields from r.p, and wakes the waiting replies. The caller holds
 // r.mu.
-func (r *leaderState) recompute() {
+func (r *leaderState) recomputeCommitIndex() {
 	log := r.store.Log().State()
 	r.p = r.p.RecordLocalWrite(log.Last, log.SyncedIndex)
 	written, synced := r.p.ReplicatedIndexes()
@@ -81,7 +81,7 @@ func (r *leaderState) recompute() {
 	}
 	r.store.Log().Commit(min(log.Last, group.Commits(written, synced, first)))
 
-	written, synced = r.p.ReplicaIndexes()
+	written, synced = r.p.ReplicaOnlyIndexes()
 	r.written.Store(written)
 	r.synced.Store(synced)
 	r.tooFew.Store(len(r.p.Known.InSync) < r.p.Known.MinInSync)
@@ -166,7 +166,7 @@ func (r *leaderState) recordAck(m group.Member, a *atollpb.SinkAck) {
 	defer r.mu.Unlock()
 	r.lastAck[m] = r.clock()
 	r.p = r.p.RecordAck(m, a.GetWrittenIndex(), a.GetSyncedIndex(), time.Duration(a.GetAsked()))
-	r.recompute()
+	r.recomputeCommitIndex()
 }
 
 // updateRecord installs a newer revision of the group's record, which holds the in-sync set of this epoch.
@@ -181,7 +181,7 @@ func (r *leaderState) updateRecord(record group.Record) error {
 		return err
 	}
 	r.p = next
-	r.recompute()
+	r.recomputeCommitIndex()
 	return nil
 }
 
@@ -281,7 +281,7 @@ func (r *leaderState) markSilentReplicas() error {
 		}
 	}
 	r.p = next
-	r.recompute()
+	r.recomputeCommitIndex()
 	return nil
 }
 
@@ -298,7 +298,7 @@ func (r *leaderState) nextInSyncChange() (group.Change, bool) {
 		}
 	}
 	r.p = next
-	r.recompute()
+	r.recomputeCommitIndex()
 	return change, ask && !r.ended
 }
 
@@ -313,7 +313,7 @@ func (r *leaderState) renewLease(ctx context.Context, known uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.p = r.p.RenewLease(asked)
-	r.recompute()
+	r.recomputeCommitIndex()
 }
 
 func (r *leaderState) requestInSyncChange(ctx context.Context, c group.Change) {
@@ -358,7 +358,7 @@ func (m *Member) beginLeaseRequest() (asked int64, awaited bool) {
 	if r.ended {
 		return 0, false
 	}
-	r.recompute()
+	r.recomputeCommitIndex()
 	return int64(r.clock()), len(r.pendingDurable) > 0 || len(r.p.Asked) > 0
 }
 

@@ -57,7 +57,7 @@ func (m *Member) legacyLead(ctx context.Context, g *atollpb.Group, v *tenant.Vie
 		m.setState(atollpb.NodeState_NODE_STATE_LOADING, "the group's primary has this node's id, but another data directory")
 		return nil
 	}
-	s, err := m.storeForPrimary(g)
+	s, err := m.ensureStoreForPrimary(g)
 	if err != nil {
 		return err
 	}
@@ -84,7 +84,7 @@ func (m *Member) legacyLead(ctx context.Context, g *atollpb.Group, v *tenant.Vie
 		m.setState(atollpb.NodeState_NODE_STATE_LOADING, "this node is registered at another address, "+n.GetClusterAddr()+", and is joining again")
 		return nil
 	}
-	if err := m.applyRemaining(ctx, s); err != nil {
+	if err := m.applyRemainingEntries(ctx, s); err != nil {
 		return err
 	}
 	applied = s.Applied()
@@ -121,7 +121,7 @@ func (m *Member) legacyStayPrimary(ctx context.Context, s *store.Store, g *atoll
 		if had != m.legacyStateOf(g.GetEpoch(), v) || m.cfg.BootID == "" {
 			return m.legacyRequestEpoch(ctx, s, g)
 		}
-		if err := m.applyRemaining(ctx, s); err != nil {
+		if err := m.applyRemainingEntries(ctx, s); err != nil {
 			return err
 		}
 		m.blocked.Store(nil)
@@ -129,7 +129,7 @@ func (m *Member) legacyStayPrimary(ctx context.Context, s *store.Store, g *atoll
 			return err
 		}
 		if p == nil { // During a promotion, the log's end may already have been reported as final.
-			s.Resume()
+			s.ResumeAsPrimary()
 		}
 		m.cfg.Logger.Info("goes on as the primary", "epoch", g.GetEpoch(), "index", s.Applied().Index)
 	}
@@ -140,16 +140,16 @@ func (m *Member) legacyStayPrimary(ctx context.Context, s *store.Store, g *atoll
 	m.differences.reset()
 	if p != nil {
 		s.StopWrites(store.Quiesced)
-		m.update(func(st *Status) {
+		m.updateStatus(func(st *Status) {
 			st.State, st.Note, st.Quiesced = atollpb.NodeState_NODE_STATE_SERVING, "writes are paused for the promotion of "+p.GetTarget(), p.GetRevision()
 		})
 		return nil
 	}
 	if s.Role() == store.Quiesced {
 		m.cfg.Logger.Info("the promotion was given up; taking writes again", "epoch", g.GetEpoch())
-		s.Resume()
+		s.ResumeAsPrimary()
 	}
-	m.update(func(st *Status) {
+	m.updateStatus(func(st *Status) {
 		st.State, st.Note, st.Quiesced = atollpb.NodeState_NODE_STATE_SERVING, "", 0
 	})
 	m.purgeDeletedNamespaces(s, v)

@@ -163,7 +163,7 @@ func TestForcedPromotionAppliesRemainingEntries(t *testing.T) {
 		end := s.Applied()
 		e := &replog.Entry{Kind: replog.KindData, Epoch: end.Epoch, Index: end.Index + 1, CommitIndex: end.Index, MinRevision: end.MinRevision, Payload: make([]byte, 12)}
 		rec := append(replog.AppendHeader(nil, e), e.Payload...)
-		if err := s.Append(rec); err != nil {
+		if err := s.AppendFromPrimary(rec); err != nil {
 			t.Fatal(err)
 		}
 		a.stop()

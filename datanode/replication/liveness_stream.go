@@ -14,7 +14,7 @@ const livenessEvery = time.Second
 // once, then every livenessEvery, and whenever the node fences an epoch, follows a new primary or begins to shut down.
 // The stream breaks when the process dies, so the metadata leader detects a crash quickly.
 func (m *Member) ServeLiveness(r *atollpb.AttendRequest, stream grpc.ServerStreamingServer[atollpb.AttendResponse]) error {
-	if err := m.checkTarget(r.GetClusterId(), r.GetToNodeId(), r.GetGroupId()); err != nil {
+	if err := m.checkRecipient(r.GetClusterId(), r.GetToNodeId(), r.GetGroupId()); err != nil {
 		return err
 	}
 	beat := time.NewTicker(livenessEvery)
@@ -23,7 +23,7 @@ func (m *Member) ServeLiveness(r *atollpb.AttendRequest, stream grpc.ServerStrea
 		self, vote, _, promised := m.votes.state()
 		a := &atollpb.AttendResponse{Member: self.Proto(), Obeys: vote.Promised, Stopping: m.stopping.Err() != nil, Unfit: m.unfitReason()}
 		if s := m.current.Load(); s != nil {
-			end := s.Log().Summary().End()
+			end := s.Log().EpochSummary().End()
 			a.Written = &atollpb.Position{HistoryId: end.History, Epoch: end.Epoch, Index: end.Index}
 		}
 		if err := stream.Send(a); err != nil {

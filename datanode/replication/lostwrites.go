@@ -25,7 +25,7 @@ func (m *Member) DivergedSaves() int64 { return m.lost.DivergedSaves() }
 
 // HandleLostWrites answers an operator's request about the writes that a failover has lost and this node has preserved.
 func (m *Member) HandleLostWrites(ctx context.Context, r *atollpb.LostRequest) (*atollpb.LostResponse, error) {
-	return m.lost.Serve(ctx, r)
+	return m.lost.HandleOperatorRequest(ctx, r)
 }
 
 // StreamChangedKeys streams the keys that this primary has changed after a given entry. The calling node uses them to find out

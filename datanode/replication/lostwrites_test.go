@@ -119,8 +119,8 @@ func TestLostWrites(t *testing.T) {
 		a.start()
 		a.installView()
 		eventually(t, "the old primary to follow", func() bool { return a.ready() && a.equal(b) })
-		if a.member.LostKeys() != 22 || len(a.member.saves.Names(divergedPrefix)) != 0 {
-			t.Errorf("%d keys, kept %v", a.member.LostKeys(), a.member.saves.Names(""))
+		if a.member.LostKeys() != 22 || len(a.member.saves.ListByPrefix(divergedPrefix)) != 0 {
+			t.Errorf("%d keys, kept %v", a.member.LostKeys(), a.member.saves.ListByPrefix(""))
 		}
 		lists, keys, _ := a.lostOf(atollpb.LostOp_LOST_OP_LIST, nil)
 		want := []string{"k10 removed unchanged", "k11 removed changed"}
@@ -164,7 +164,7 @@ func TestLostWrites(t *testing.T) {
 		if _, keys, restored = a.lostOf(atollpb.LostOp_LOST_OP_RESTORE, nil); !slices.Equal(keys, left) || restored != 0 || b.member.Store().Applied() != end {
 			t.Errorf("again %d, and not %v", restored, keys)
 		}
-		must(t, a.member.cfg.FS.Remove(filepath.Join(a.member.saves.Path(a.member.saves.Names(lostPrefix)[0]), "state")))
+		must(t, a.member.cfg.FS.Remove(filepath.Join(a.member.saves.Path(a.member.saves.ListByPrefix(lostPrefix)[0]), "state")))
 		left = append(left[:3:3], append([]string{"new0 written changed"}, left[3:]...)...)
 		if _, keys, restored = a.lostOf(atollpb.LostOp_LOST_OP_RESTORE, nil); !slices.Equal(keys, left) || restored != 16 || b.member.Store().Applied() != end {
 			t.Errorf("after a kill %d, and not %v", restored, keys)
@@ -173,8 +173,8 @@ func TestLostWrites(t *testing.T) {
 		if len(keys) != 0 || restored != 6 || b.get("k3") != "lost" || b.get("k11") != "" || b.get("new0") != "lost" || a.member.LostKeys() != 0 {
 			t.Errorf("insisting: %d, and not %v; %d left", restored, keys, a.member.LostKeys())
 		}
-		if a.lostOf(atollpb.LostOp_LOST_OP_REMOVE, nil); len(a.member.saves.Names("")) != 0 {
-			t.Errorf("kept %v", a.member.saves.Names(""))
+		if a.lostOf(atollpb.LostOp_LOST_OP_REMOVE, nil); len(a.member.saves.ListByPrefix("")) != 0 {
+			t.Errorf("kept %v", a.member.saves.ListByPrefix(""))
 		}
 	})
 }
@@ -234,7 +234,7 @@ func TestLostWritesOfAFullSync(t *testing.T) {
 		d.start()
 		c.force(d, "h2", b, d)
 		eventually(t, "the new primary", d.writable)
-		eventually(t, "the save", func() bool { return len(b.member.saves.Names(divergedPrefix)) == 1 })
+		eventually(t, "the save", func() bool { return len(b.member.saves.ListByPrefix(divergedPrefix)) == 1 })
 		room.Store(true)
 		eventually(t, "the next sync", func() bool { return b.ready() && b.equal(d) })
 		if got := b.get("lost"); got != "" {
@@ -274,7 +274,7 @@ func TestPromotedDuringAFullSync(t *testing.T) {
 		a.stop()
 		c.force(b, "h3", b)
 		eventually(t, "the new primary", b.writable)
-		kept := b.member.saves.Names(divergedPrefix)
+		kept := b.member.saves.ListByPrefix(divergedPrefix)
 		if got := b.get("k"); got != "1" || !slices.ContainsFunc(kept, func(name string) bool { return strings.HasSuffix(name, "staged") }) {
 			t.Errorf("k is %q, and kept are %v", got, kept)
 		}

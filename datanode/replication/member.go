@@ -190,14 +190,14 @@ func (m *Member) Status() Status {
 	return st
 }
 
-func (m *Member) update(f func(s *Status)) {
+func (m *Member) updateStatus(f func(s *Status)) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	f(&m.status)
 }
 
 func (m *Member) setState(state atollpb.NodeState, note string) {
-	m.update(func(s *Status) { s.State, s.Note = state, note })
+	m.updateStatus(func(s *Status) { s.State, s.Note = state, note })
 }
 
 // Open opens the store that the node was last serving, if any.
@@ -273,7 +273,7 @@ func (m *Member) Run(ctx context.Context) error {
 	defer m.shutdown()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // Runs before shutdown, which waits for goroutines that only end with ctx.
-	m.background.Go(func() { m.source.expireCheckpoints(ctx) })
+	m.background.Go(func() { m.source.runMaintenance(ctx) })
 	m.background.Go(func() { m.saves.RunSchedule(ctx) })
 	m.background.Go(func() { (&comparer{m: m}).run(ctx, m.cfg.ComparePerSecond) })
 	backoff := retry.Backoff{Min: retryMin, Max: retryMax}
@@ -385,7 +385,7 @@ func (m *Member) reconcileRole(ctx context.Context) error {
 	if m.stepDown() {
 		m.cfg.Logger.Info("stopped being the primary", "primary", p.Group.GetPrimary(), "epoch", p.Group.GetEpoch())
 	}
-	m.update(func(s *Status) { s.Quiesced = 0 })
+	m.updateStatus(func(s *Status) { s.Quiesced = 0 })
 	m.startFollowing(ctx, p.Group.GetPrimary())
 	return nil
 }
@@ -415,7 +415,7 @@ func (m *Member) stopServing(why string) {
 	m.stepDown()
 	m.blocked.Store(&why) // The follower may have cleared blocked before it stopped.
 	m.expelledBlock = &why
-	m.update(func(s *Status) { s.State, s.Note, s.Quiesced = atollpb.NodeState_NODE_STATE_LOADING, why, 0 })
+	m.updateStatus(func(s *Status) { s.State, s.Note, s.Quiesced = atollpb.NodeState_NODE_STATE_LOADING, why, 0 })
 }
 
 func (m *Member) shutdown() {

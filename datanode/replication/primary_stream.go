@@ -212,8 +212,8 @@ func (m *Member) ServeFollower(stream followStream) error {
 	k.ack.AppliedIndex, k.ack.ViewRevision = hello.GetAppliedIndex(), hello.GetViewRevision()
 	// The follower counts as loading until its first acknowledgement.
 	k.sentinelAddr, k.ack.Loading = hello.GetSentinelAddr(), true
-	m.source.add(k)
-	defer m.source.remove(k)
+	m.source.addFollower(k)
+	defer m.source.removeFollower(k)
 	ctx, cancel := context.WithCancel(stream.Context())
 	defer cancel()
 	go func() { // This goroutine ends because Recv fails once the handler has returned.
@@ -256,7 +256,7 @@ func (m *Member) decideCatchUp(ctx context.Context, s *store.Store, hello *atoll
 		// Read the log's end before the checksums. Otherwise an entry that is appended in between would count as common
 		// to both logs without its checksum being compared.
 		st, applied := s.Log().State(), s.Applied()
-		state := sourceState{log: knownLog(s.Log().Summary(), m.placement().Group), epoch: applied.Epoch, first: st.First, acked: taken}
+		state := sourceState{log: knownLog(s.Log().EpochSummary(), m.placement().Group), epoch: applied.Epoch, first: st.First, acked: taken}
 		state.written = lost.EntryChecksum(ctx, s, hello.GetWritten().GetIndex())
 		if state.applied = state.written; hello.GetAppliedIndex() != hello.GetWritten().GetIndex() {
 			state.applied = lost.EntryChecksum(ctx, s, hello.GetAppliedIndex())
@@ -283,14 +283,14 @@ func streamsAfter(hello *atollpb.SinkHello, d *atollpb.FollowDecision) (index ui
 	return hello.GetWritten().GetIndex(), d.GetAction() == atollpb.FollowAction_FOLLOW_ACTION_CONTINUE
 }
 
-func (o *source) add(k *followerState) {
+func (o *source) addFollower(k *followerState) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.followers[k] = struct{}{}
 	o.acked.Wake()
 }
 
-func (o *source) remove(k *followerState) {
+func (o *source) removeFollower(k *followerState) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	delete(o.followers, k)
@@ -387,7 +387,7 @@ func (m *Member) streamLog(ctx context.Context, f *sender) error {
 			if limit := m.cfg.TimeoutScale.Scale(silenceMax); f.follower.sinceLastHeard(m.cfg.Now()) > limit {
 				return status.Errorf(codes.DeadlineExceeded, "the follower has not responded for %s", limit)
 			}
-			if err := f.heartbeat(m); err != nil {
+			if err := f.sendViewAndHeartbeat(m); err != nil {
 				return err
 			}
 		}
@@ -416,7 +416,7 @@ func (m *Member) sendRemainingEntries(ctx context.Context, f *sender, r *replog.
 				break
 			}
 			if err != nil {
-				f.store.ReportUnreadableEntry(ctx, f.next, err)
+				f.store.RecoverFromUnreadableEntry(ctx, f.next, err)
 				return status.Errorf(codes.FailedPrecondition, "read the log: %v", err)
 			}
 			if err := f.sendView(m, replog.BodyMinRevision(body)); err != nil {
@@ -487,9 +487,9 @@ func (f *sender) sendView(m *Member, need uint64) error {
 	return nil
 }
 
-// heartbeat sends a heartbeat, which lists the primary and its connected replicas. It first sends the current view if
+// sendViewAndHeartbeat sends a heartbeat, which lists the primary and its connected replicas. It first sends the current view if
 // the follower lacks it, because the follower may be cut off from the metadata service.
-func (f *sender) heartbeat(m *Member) error {
+func (f *sender) sendViewAndHeartbeat(m *Member) error {
 	if err := f.sendView(m, m.cfg.Views.Revision()); err != nil {
 		return err
 	}

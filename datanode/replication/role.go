@@ -26,7 +26,7 @@ func (m *Member) applyGroupRecord(ctx context.Context, p Placement, r group.Reco
 			return nil
 		}
 		m.stopFollowing() // The record names this node, but with an earlier boot or another data directory.
-		m.awaitPrimary(r)
+		m.serveWithoutPrimary(r)
 		return nil
 	}
 	m.stopFollowing()
@@ -47,16 +47,16 @@ func (m *Member) applyGroupRecord(ctx context.Context, p Placement, r group.Reco
 
 const reasonNoPrimary = "the group is about to choose a primary"
 
-// awaitPrimary serves the node's data, if it has any, as a replica that has no primary.
+// serveWithoutPrimary serves the node's data, if it has any, as a replica that has no primary.
 //
 // The exception is a restarted node that is certain to lead again, because it is the only member of the in-sync set. Its
 // clients expect a primary's answers, so it goes on answering LOADING while its log has entries that aren't applied.
 // Those may be acknowledged writes.
-func (m *Member) awaitPrimary(r group.Record) {
+func (m *Member) serveWithoutPrimary(r group.Record) {
 	s := m.current.Load()
 	loading := s == nil
 	if !loading && m.blocked.Load() == &m.starting && len(r.InSync) == 1 && r.InSync[0].Node == m.cfg.NodeID {
-		log := s.Log().Summary()
+		log := s.Log().EpochSummary()
 		loading = log.History == r.History && s.Applied().Index < log.Last
 	}
 	if loading {
@@ -77,7 +77,7 @@ func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Re
 	} else {
 		m.stepDown()
 	}
-	s, err := m.storeForPrimary(g)
+	s, err := m.ensureStoreForPrimary(g)
 	if err != nil {
 		return err
 	}
@@ -85,7 +85,7 @@ func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Re
 	if err != nil {
 		return err
 	}
-	log := s.Log().Summary()
+	log := s.Log().EpochSummary()
 	self, vote, given, _ := m.votes.state()
 	first := s.Applied().Epoch != r.Epoch && log.End().Epoch != r.Epoch
 	p, ok := group.Begin(self, r, log, s.Log().State().SyncedIndex, vote, note, given)
@@ -97,13 +97,13 @@ func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Re
 		}
 	}
 	if !ok {
-		m.awaitPrimary(r)
+		m.serveWithoutPrimary(r)
 		return nil
 	}
 	if err := s.Log().LeadWithReplicas(); err != nil {
 		return prepareLogError(err)
 	}
-	if err := m.applyRemaining(ctx, s); err != nil {
+	if err := m.applyRemainingEntries(ctx, s); err != nil {
 		return err
 	}
 	// Persist the primary's state first, because the next call overwrites the record of which primary this node
@@ -121,7 +121,7 @@ func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Re
 	// node from leading, or comes later and ends its leadership.
 	if err := m.votes.runUnlessFenced(r.Epoch, func() error {
 		if !first {
-			s.Resume()
+			s.ResumeAsPrimary()
 		} else if err := s.BeginEpoch(r.Epoch, r.History, v.Revision()); err != nil {
 			return err
 		}
@@ -135,13 +135,13 @@ func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Re
 		return err
 	}
 	m.cfg.Logger.Info("leads the group", "epoch", r.Epoch, "history", r.History, "index", s.Applied().Index, "new", first, "opens_in", max(0, p.Opens-m.votes.clock()))
-	m.announcePrimary(ctx, now)
+	m.startServingAsPrimary(ctx, now)
 	m.purgeDeletedNamespaces(s, v)
 	return nil
 }
 
-// announcePrimary lets a new primary accept followers and clients, and starts renewing its lease.
-func (m *Member) announcePrimary(ctx context.Context, r *leaderState) {
+// startServingAsPrimary lets a new primary accept followers and clients, and starts renewing its lease.
+func (m *Member) startServingAsPrimary(ctx context.Context, r *leaderState) {
 	m.source.promote(r.store)
 	m.differences.reset()
 	m.blocked.Store(nil)
@@ -196,10 +196,10 @@ func (m *Member) BootID() string {
 	return self.Boot
 }
 
-// applyRemaining applies the entries in a new primary's log that aren't applied yet. A broken stream or a restart can
+// applyRemainingEntries applies the entries in a new primary's log that aren't applied yet. A broken stream or a restart can
 // leave such entries. In a group with an in-sync set, reads then wait until the replicas have acknowledged the entries.
 // In a legacy group, all entries in the primary's log count as committed.
-func (m *Member) applyRemaining(ctx context.Context, s *store.Store) error {
+func (m *Member) applyRemainingEntries(ctx context.Context, s *store.Store) error {
 	if err := s.Log().LeadAlone(); err != nil {
 		return prepareLogError(err)
 	}
@@ -252,8 +252,8 @@ func (m *Member) stepDown() bool {
 	return true
 }
 
-// storeForPrimary returns the node's store. If there is none, it creates the empty store of a group's first primary.
-func (m *Member) storeForPrimary(g *atollpb.Group) (*store.Store, error) {
+// ensureStoreForPrimary returns the node's store. If there is none, it creates the empty store of a group's first primary.
+func (m *Member) ensureStoreForPrimary(g *atollpb.Group) (*store.Store, error) {
 	if s := m.current.Load(); s != nil {
 		return s, nil
 	}

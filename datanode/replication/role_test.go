@@ -22,7 +22,7 @@ func TestRestartShowsWhatWasShown(t *testing.T) {
 		end := s.Applied()
 		for i := range uint64(3) {
 			e := &replog.Entry{Kind: replog.KindData, Epoch: end.Epoch, Index: end.Index + 1 + i, CommitIndex: end.Index, MinRevision: end.MinRevision, Payload: make([]byte, 12)}
-			if err := s.Append(append(replog.AppendHeader(nil, e), e.Payload...)); err != nil {
+			if err := s.AppendFromPrimary(append(replog.AppendHeader(nil, e), e.Payload...)); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -62,7 +62,7 @@ func TestReplicaAlone(t *testing.T) {
 		b.stop()
 		b.start()
 		for range 3 { // It must stay blocked over several failed connection attempts.
-			b.member.update(func(s *Status) { s.Note = "" })
+			b.member.updateStatus(func(s *Status) { s.Note = "" })
 			eventually(t, "the next stream", func() bool { return b.member.Status().Note != "" })
 			if why := b.member.BlockedReason(); why == nil {
 				t.Fatal("serves another history after a restart")

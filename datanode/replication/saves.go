@@ -25,13 +25,13 @@ func (m *Member) LowOnSpace() bool { return m.saves.LowOnSpace() }
 // RestoreWindow returns the earliest point in time that this node can restore, or the zero time if there is none.
 func (m *Member) RestoreWindow() time.Time { return m.saves.RestoreWindow() }
 
-// PointInTime prepares a point-in-time restore from this node's local snapshots and log.
-func (m *Member) PointInTime(ctx context.Context, at time.Time) (*save.PointInTime, error) {
+// FindPointInTime prepares a point-in-time restore from this node's local snapshots and log.
+func (m *Member) FindPointInTime(ctx context.Context, at time.Time) (*save.PointInTime, error) {
 	return m.saves.FindPointInTime(ctx, at)
 }
 
-// EmptyPointInTime returns a temporary store for the rows of a point-in-time restore that another group sends.
-func (m *Member) EmptyPointInTime() (*save.PointInTime, *store.Store, error) {
+// NewEmptyPointInTime returns a temporary store for the rows of a point-in-time restore that another group sends.
+func (m *Member) NewEmptyPointInTime() (*save.PointInTime, *store.Store, error) {
 	return m.saves.NewEmptyPointInTime()
 }
 

@@ -31,7 +31,7 @@ func TestSaveOfAReplica(t *testing.T) {
 		stop()
 		writer.Wait()
 		eventually(t, "the replica", func() bool { return b.equal(a) })
-		names := b.member.saves.Names("")
+		names := b.member.saves.ListByPrefix("")
 		for _, name := range names {
 			s, err := save.Open(b.mem, b.member.saves.Path(name))
 			must(t, err)

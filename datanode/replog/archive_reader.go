@@ -147,9 +147,9 @@ func (l *Files) reachesNextSegment(i int) (bool, error) {
 	return next >= l.segs[i].baseOffset && uint64(info.Size()) >= next-l.segs[i].baseOffset+headerSize, nil
 }
 
-// Read calls take with the body of each entry after the given index, in order. take must not retain the body. Read
+// ReadEntries calls take with the body of each entry after the given index, in order. take must not retain the body. Read
 // returns nil at the end of the files, ErrGone at a gap, *Damage if an entry fails its checksum, or the error of take.
-func (l *Files) Read(ctx context.Context, after uint64, take func(body []byte) error) error {
+func (l *Files) ReadEntries(ctx context.Context, after uint64, take func(body []byte) error) error {
 	next := after + 1
 	for i, s := range l.segs {
 		if l.lastIndexOf(i) < next {

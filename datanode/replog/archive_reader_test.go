@@ -16,7 +16,7 @@ func readFiles(t *testing.T, fs vfs.FS, after uint64, want func(index uint64) []
 	t.Helper()
 	files, err := OpenFiles(fs, "links")
 	must(t, err)
-	must(t, files.Read(t.Context(), after, func(body []byte) error {
+	must(t, files.ReadEntries(t.Context(), after, func(body []byte) error {
 		var e Entry
 		must(t, e.Decode(body))
 		if first == 0 {
@@ -83,7 +83,7 @@ func TestLinks(t *testing.T) {
 	if len(spans) != 1 || spans[0].First < 200 || spans[0].First > 301 || spans[0].Last != 481 || spans[0].History != "h" {
 		t.Errorf("the spans are %+v", spans)
 	}
-	if err := files.Read(t.Context(), 100, func([]byte) error { return nil }); !errors.Is(err, ErrGone) {
+	if err := files.ReadEntries(t.Context(), 100, func([]byte) error { return nil }); !errors.Is(err, ErrGone) {
 		t.Errorf("what was pruned: %v", err)
 	}
 }
@@ -204,7 +204,7 @@ func TestFilesWithAGap(t *testing.T) {
 			files, err := OpenFiles(fs, "links")
 			must(t, err)
 			last := uint64(0)
-			err = files.Read(context.Background(), 0, func(body []byte) error {
+			err = files.ReadEntries(context.Background(), 0, func(body []byte) error {
 				last++
 				if BodyIndex(body) != last {
 					t.Fatalf("entry %d after %d", BodyIndex(body), last-1)

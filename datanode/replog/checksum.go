@@ -51,7 +51,7 @@ func (l *Files) EntryChecksum(ctx context.Context, index uint64) (sum *uint32, e
 			return s.prevSum, nil
 		}
 	}
-	err = l.Read(ctx, index-1, func(body []byte) error {
+	err = l.ReadEntries(ctx, index-1, func(body []byte) error {
 		sum = new(Checksum(body))
 		return errStopReading
 	})

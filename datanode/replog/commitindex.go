@@ -52,9 +52,9 @@ type committed struct {
 	grown  chan struct{} // Closed when the commit index advances. It is nil while there is no waiter.
 }
 
-// lastWritten returns the sequence number of the commit index record that was last written to disk. Any fsync that starts
+// lastWrittenSeq returns the sequence number of the commit index record that was last written to disk. Any fsync that starts
 // later makes that record durable.
-func (c *committed) lastWritten() uint64 {
+func (c *committed) lastWrittenSeq() uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.stored.seq
@@ -144,10 +144,10 @@ func (l *Log) LeadAlone() error {
 	return nil
 }
 
-// Follow prepares the log for use on a replica, where only Commit advances the commit index. Call Follow before the
+// BecomeFollower prepares the log for use on a replica, where only Commit advances the commit index. Call BecomeFollower before the
 // first entry of each replication stream, because a commit index from an earlier epoch doesn't apply to entries that
 // arrive later. An error is a failed fsync, and the process must exit.
-func (l *Log) Follow() error {
+func (l *Log) BecomeFollower() error {
 	l.needsAcks.Store(false)
 	last := l.State().Last
 	if err := l.lowerCommitIndex(last); err != nil {
@@ -181,10 +181,10 @@ func fullIfUnwritten(err error) error {
 	return err
 }
 
-// RecordCommitted records on a replica's disk that the entries up to index are committed. Call it before applying these
+// PersistCommitIndex records on a replica's disk that the entries up to index are committed. Call it before applying these
 // entries. If it returns ErrFull, don't apply them: Pebble could receive some rows of an entry, and a restart wouldn't
 // replay the rest. Any other error is a failed fsync, and the process must exit.
-func (l *Log) RecordCommitted(index uint64) error {
+func (l *Log) PersistCommitIndex(index uint64) error {
 	l.committed.mu.Lock()
 	noted := l.committed.stored.offset
 	l.committed.mu.Unlock()
@@ -202,8 +202,8 @@ func (l *Log) storeCommitIndex(index uint64) error {
 	c.mu.Lock()
 	begun := c.file != nil
 	c.mu.Unlock()
-	if !begun { // RecordSynced creates the file that stores the commit index.
-		if err := l.RecordSynced(); err != nil {
+	if !begun { // PersistSyncWatermark creates the file that stores the commit index.
+		if err := l.PersistSyncWatermark(); err != nil {
 			return err
 		}
 	}
@@ -229,9 +229,9 @@ func (l *Log) storeCommitIndex(index uint64) error {
 	return nil
 }
 
-// SyncCommitted fsyncs the commit index that was last written to disk. It must not run concurrently with Close. After an
+// SyncStoredCommitIndex fsyncs the commit index that was last written to disk. It must not run concurrently with Close. After an
 // error the process must exit.
-func (l *Log) SyncCommitted() error {
+func (l *Log) SyncStoredCommitIndex() error {
 	c := &l.committed
 	c.mu.Lock()
 	file, seq, synced := c.file, c.stored.seq, c.synced

@@ -16,16 +16,16 @@ func committing(index, commit uint64) []byte {
 // TestCommitIndexAtOpen checks which commit index Open recovers after a process kill and after a power failure.
 func TestCommitIndexAtOpen(t *testing.T) {
 	lead := func(t *testing.T, l *Log) { must(t, l.LeadAlone()) }
-	follow := func(t *testing.T, l *Log) { must(t, l.Follow()) }
+	follow := func(t *testing.T, l *Log) { must(t, l.BecomeFollower()) }
 	show := func(to uint64) func(*testing.T, *Log) {
 		return func(t *testing.T, l *Log) {
 			l.Commit(to + 2) // The commit index may be ahead of the local log.
-			must(t, l.RecordCommitted(to))
+			must(t, l.PersistCommitIndex(to))
 		}
 	}
 	add := func(n int) func(*testing.T, *Log) { return func(t *testing.T, l *Log) { appendN(t, l, n, 10) } }
-	syncAll := func(t *testing.T, l *Log) { must(t, l.Sync()); must(t, l.SyncCommitted()) }
-	noteAll := func(t *testing.T, l *Log) { must(t, l.Sync()); must(t, l.RecordSynced()) } // as the store does before its own fsyncs
+	syncAll := func(t *testing.T, l *Log) { must(t, l.Sync()); must(t, l.SyncStoredCommitIndex()) }
+	noteAll := func(t *testing.T, l *Log) { must(t, l.Sync()); must(t, l.PersistSyncWatermark()) } // as the store does before its own fsyncs
 	for _, c := range []struct {
 		name        string
 		steps       []func(*testing.T, *Log)
@@ -60,7 +60,7 @@ func TestCommitIndexAtOpen(t *testing.T) {
 					if got := l.Committed(); got != after.want {
 						t.Errorf("after %s the commit index is %d, want %d", after.what, got, after.want)
 					}
-					must(t, l.RecordSynced())
+					must(t, l.PersistSyncWatermark())
 					must(t, l.Close())
 				}
 			}
@@ -73,9 +73,9 @@ func TestCommitIndexAtOpen(t *testing.T) {
 func TestCommitIndexOfTheFirstRelease(t *testing.T) {
 	fs := vfs.NewMem()
 	l := newTestLog(t, fs)
-	must(t, l.Follow())
+	must(t, l.BecomeFollower())
 	appendN(t, l, 5, 10)
-	must(t, l.RecordCommitted(2))
+	must(t, l.PersistCommitIndex(2))
 	must(t, l.Close())
 	l, err := reopenWith(t, fs, watermarkSlots.Name, func(b []byte) []byte { return b[:commitSlots.At/4] })
 	must(t, err)
@@ -85,21 +85,21 @@ func TestCommitIndexOfTheFirstRelease(t *testing.T) {
 	must(t, l.Close())
 }
 
-// On a full disk RecordCommitted fails, so that the caller doesn't apply the entries. It succeeds once there is space.
+// On a full disk PersistCommitIndex fails, so that the caller doesn't apply the entries. It succeeds once there is space.
 func TestNothingShownWithoutANote(t *testing.T) {
 	full := false
 	mem := vfs.NewMem()
 	makeDir(t, mem)
 	l, err := Create(testOptions(fullFS{mem, &full}), Start{History: "h"})
 	must(t, err)
-	must(t, l.Follow())
+	must(t, l.BecomeFollower())
 	appendN(t, l, 5, 10)
 	full = true
-	if err := l.RecordCommitted(3); !errors.Is(err, ErrFull) {
+	if err := l.PersistCommitIndex(3); !errors.Is(err, ErrFull) {
 		t.Errorf("noted without room: %v", err)
 	}
 	full = false
-	must(t, l.RecordCommitted(3))
+	must(t, l.PersistCommitIndex(3))
 	must(t, l.Close())
 	l, err = Open(testOptions(mem))
 	must(t, err)

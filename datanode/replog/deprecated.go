@@ -1,6 +1,10 @@
 package replog
 
-import "context"
+import (
+	"context"
+
+	"github.com/atolldb/atoll/rpc/group"
+)
 
 // Deprecated: Use EpochStart.
 //
@@ -27,11 +31,11 @@ func (l *Log) Reign() error { return l.LeadWithReplicas() }
 // Deprecated: Use LeadAlone.
 func (l *Log) Lead() error { return l.LeadAlone() }
 
-// Deprecated: Use RecordCommitted.
-func (l *Log) NoteShown(index uint64) error { return l.RecordCommitted(index) }
+// Deprecated: Use PersistCommitIndex.
+func (l *Log) NoteShown(index uint64) error { return l.PersistCommitIndex(index) }
 
-// Deprecated: Use SyncCommitted.
-func (l *Log) SyncShown() error { return l.SyncCommitted() }
+// Deprecated: Use SyncStoredCommitIndex.
+func (l *Log) SyncShown() error { return l.SyncStoredCommitIndex() }
 
 // Deprecated: Use CommitAdvanced.
 func (l *Log) CommitGrown(told uint64) <-chan struct{} { return l.CommitAdvanced(told) }
@@ -53,14 +57,14 @@ func (l *Log) Retire(floor uint64) error { return l.ApplyRetention(floor) }
 // Deprecated: Use DropThrough.
 func (l *Log) Forget(index, floor uint64) (bool, error) { return l.DropThrough(index, floor) }
 
-// Deprecated: Use RecordSynced.
-func (l *Log) NoteSynced() error { return l.RecordSynced() }
+// Deprecated: Use PersistSyncWatermark.
+func (l *Log) NoteSynced() error { return l.PersistSyncWatermark() }
 
 // Deprecated: Use TruncateAfter.
 func (l *Log) Cut(index uint64) error { return l.TruncateAfter(index) }
 
-// Deprecated: Use CheckFileExists.
-func (l *Log) Missing() error { return l.CheckFileExists() }
+// Deprecated: Use CheckNewestSegmentExists.
+func (l *Log) Missing() error { return l.CheckNewestSegmentExists() }
 
 // Deprecated: Use CommitIndexGivenLast.
 func (l *Log) CommittedOf(last uint64) uint64 { return l.CommitIndexGivenLast(last) }
@@ -73,3 +77,14 @@ func (l *Log) Link(dir string) error { return l.HardLinkSegments(dir) }
 
 // Deprecated: Use HasDroppableSegment.
 func (l *Log) Droppable(floor uint64) bool { return l.HasDroppableSegment(floor) }
+
+// Deprecated: Use ReadEntries.
+func (l *Files) Read(ctx context.Context, after uint64, take func(body []byte) error) error {
+	return l.ReadEntries(ctx, after, take)
+}
+
+// Deprecated: Use BecomeFollower.
+func (l *Log) Follow() error { return l.BecomeFollower() }
+
+// Deprecated: Use EpochSummary.
+func (l *Log) Summary() group.Log { return l.EpochSummary() }

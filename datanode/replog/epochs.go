@@ -11,9 +11,9 @@ import (
 // epochsMax is the number of most recent epochs that a log remembers.
 const epochsMax = 128
 
-// Summary returns the log's last index and the start of each epoch. Two members compare summaries to find where their
+// EpochSummary returns the log's last index and the start of each epoch. Two members compare summaries to find where their
 // logs diverge.
-func (l *Log) Summary() group.Log {
+func (l *Log) EpochSummary() group.Log {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return group.Log{History: l.history, Epochs: l.epochs[:len(l.epochs):len(l.epochs)], Last: l.state.Last}
@@ -28,7 +28,7 @@ func (l *Log) recordEpochLocked(epoch, index uint64) {
 	if len(kept) == epochsMax {
 		kept = kept[1:]
 	}
-	// This copies the slice, because callers of Summary share it.
+	// This copies the slice, because callers of EpochSummary share it.
 	l.epochs = append(kept[:len(kept):len(kept)], group.EpochStart{Epoch: epoch, Index: index})
 }
 

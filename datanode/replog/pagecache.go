@@ -25,7 +25,7 @@ const (
 // the same few megabytes are reused.
 func (l *Log) EvictFromPageCache(floor uint64, yield func()) (more bool) {
 	done := uint64(0)
-	for _, p := range l.evictableRanges(floor) {
+	for _, p := range l.takeEvictableRanges(floor) {
 		done += p.to - p.from
 		for at := p.from; at < p.to; yield() {
 			at = min(at+uncacheStep, p.to)
@@ -41,9 +41,9 @@ type segmentPart struct {
 	from, to uint64
 }
 
-// evictableRanges returns the parts of the log that can be evicted from the page cache. It marks these parts as evicted, so
+// takeEvictableRanges returns the parts of the log that can be evicted from the page cache. It marks these parts as evicted, so
 // that a later call skips them.
-func (l *Log) evictableRanges(floor uint64) (parts []segmentPart) {
+func (l *Log) takeEvictableRanges(floor uint64) (parts []segmentPart) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	floor = min(floor, l.state.SyncedIndex)

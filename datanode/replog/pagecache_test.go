@@ -26,7 +26,7 @@ func TestUncache(t *testing.T) {
 	forgotten := uint64(0)
 	want := func(floor, upTo uint64, why string) {
 		t.Helper()
-		for _, p := range l.evictableRanges(floor) {
+		for _, p := range l.takeEvictableRanges(floor) {
 			if p.from != forgotten || p.to <= p.from {
 				t.Errorf("%s: from offset %d to %d, after %d", why, p.from, p.to, forgotten)
 			}

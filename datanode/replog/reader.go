@@ -38,7 +38,7 @@ func (l *Log) NewReader(index uint64) (*Reader, error) {
 // Next returns the body of the next entry, which is valid until the next call. It returns io.EOF at the current end of
 // the log, ErrGone if retention or a truncation has removed the reader's position, and ErrDamaged for a corrupt record.
 func (r *Reader) Next() ([]byte, error) {
-	end, err := r.locate()
+	end, err := r.seekNextEntry()
 	if err != nil {
 		return nil, err
 	}
@@ -46,7 +46,7 @@ func (r *Reader) Next() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	rec, err := r.bytes(size, end)
+	rec, err := r.peek(size, end)
 	if err != nil {
 		return nil, err
 	}
@@ -63,7 +63,7 @@ func (r *Reader) Next() ([]byte, error) {
 
 // recordSize returns the size of the record at r.off, including its header. end is the end offset of the segment.
 func (r *Reader) recordSize(end uint64) (uint64, error) {
-	head, err := r.bytes(RecordHeader, end)
+	head, err := r.peek(RecordHeader, end)
 	if err != nil {
 		return 0, err
 	}
@@ -78,11 +78,11 @@ func (r *Reader) corruptionError(what string) error {
 	return &Damage{r.seg.path, r.seg.fileOffset(r.off), fmt.Sprintf("entry %d: %s", r.next, what)}
 }
 
-// locate positions r.seg and r.off at the next entry, and returns the end offset of that segment.
-func (r *Reader) locate() (end uint64, err error) {
+// seekNextEntry positions r.seg and r.off at the next entry, and returns the end offset of that segment.
+func (r *Reader) seekNextEntry() (end uint64, err error) {
 	l := r.log
 	l.mu.Lock()
-	if err := r.checkLocked(); err != nil {
+	if err := r.checkPositionLocked(); err != nil {
 		l.mu.Unlock()
 		return 0, err
 	}
@@ -91,7 +91,7 @@ func (r *Reader) locate() (end uint64, err error) {
 		return 0, io.EOF
 	}
 	i := len(l.segs) - 1
-	for l.segs[i].firstIndex > r.next { // checkLocked has made sure that the first segment ends the search.
+	for l.segs[i].firstIndex > r.next { // checkPositionLocked has made sure that the first segment ends the search.
 		i--
 	}
 	seg := l.segs[i]
@@ -136,8 +136,8 @@ func (r *Reader) skip(end uint64) error {
 	return nil
 }
 
-// bytes returns n bytes at off, reading ahead up to end.
-func (r *Reader) bytes(n, end uint64) ([]byte, error) {
+// peek returns n bytes at off, reading ahead up to end.
+func (r *Reader) peek(n, end uint64) ([]byte, error) {
 	if r.off < r.from || r.buf == nil || r.off+n > r.from+uint64(len(r.buf)) {
 		if n > end-r.off {
 			return nil, r.corruptionError("it is truncated")
@@ -158,10 +158,10 @@ func (r *Reader) bytes(n, end uint64) ([]byte, error) {
 	return r.buf[at : at+n], nil
 }
 
-// checkLocked returns ErrClosed if the log is closed, and ErrGone if the reader has lost its position. That happens if
+// checkPositionLocked returns ErrClosed if the log is closed, and ErrGone if the reader has lost its position. That happens if
 // retention has removed the next entry to read, or if a truncation has removed the last entry that was read. The log's
 // mutex must be held.
-func (r *Reader) checkLocked() error {
+func (r *Reader) checkPositionLocked() error {
 	l := r.log
 	if l.closed {
 		return ErrClosed
@@ -182,7 +182,7 @@ func (r *Reader) checkLocked() error {
 func (r *Reader) readError(err error) error {
 	r.log.mu.Lock()
 	defer r.log.mu.Unlock()
-	if err := r.checkLocked(); err != nil {
+	if err := r.checkPositionLocked(); err != nil {
 		return err
 	}
 	if errors.Is(err, errSegmentClosed) {

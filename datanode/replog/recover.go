@@ -111,7 +111,7 @@ func Open(opts Options) (*Log, error) {
 		return nil, fmt.Errorf("%w: %s holds no segment", ErrDamaged, opts.Dir)
 	}
 	r := recovery{opts: opts, log: newLog(opts)}
-	err = r.load(names)
+	err = r.openSegments(names)
 	var n watermark
 	if err == nil {
 		n, err = r.readWatermark()
@@ -121,10 +121,10 @@ func Open(opts Options) (*Log, error) {
 		err = r.applyWatermark(n)
 	}
 	if err == nil {
-		err = r.scan()
+		err = r.findLogEnd()
 	}
 	if err == nil {
-		err = r.finish()
+		err = r.cutTornTailAndSync()
 	}
 	if err != nil {
 		for _, s := range append(r.segs, r.dropped...) {
@@ -148,7 +148,7 @@ type recovery struct {
 	stop        uint64            // The offset of that record.
 }
 
-func (r *recovery) load(names []string) error {
+func (r *recovery) openSegments(names []string) error {
 	r.broken = make(map[*segment]bool)
 	for _, name := range names {
 		path := r.opts.FS.PathJoin(r.opts.Dir, name)
@@ -198,9 +198,9 @@ func (r *recovery) dropSuperseded() {
 	r.segs = kept
 }
 
-// scan finds the end of the log. It doesn't read segments that are known to be completely fsynced: readers verify their
+// findLogEnd finds the end of the log. It doesn't read segments that are known to be completely fsynced: readers verify their
 // records later.
-func (r *recovery) scan() error {
+func (r *recovery) findLogEnd() error {
 	for i, s := range r.segs {
 		var next *segment
 		if i+1 < len(r.segs) && !r.broken[r.segs[i+1]] {
@@ -208,7 +208,7 @@ func (r *recovery) scan() error {
 		}
 		switch {
 		case r.torn != nil:
-			if err := r.searchLaterSegment(s); err != nil {
+			if err := r.raiseSyncedFromSegment(s); err != nil {
 				return err
 			}
 		case r.broken[s]:
@@ -216,7 +216,7 @@ func (r *recovery) scan() error {
 			if i > 0 {
 				r.stop = r.segs[i-1].end
 			}
-			if err := r.searchLaterSegment(s); err != nil {
+			if err := r.raiseSyncedFromSegment(s); err != nil {
 				return err
 			}
 		case i > 0 && (s.firstIndex > r.segs[i-1].last+1 || s.baseOffset > r.segs[i-1].end):
@@ -226,7 +226,7 @@ func (r *recovery) scan() error {
 				return err
 			}
 		default:
-			if err := r.walk(s, next); err != nil {
+			if err := r.scanSegment(s, next); err != nil {
 				return err
 			}
 		}
@@ -261,8 +261,8 @@ func (r *recovery) setEndFromNext(s, next *segment) error {
 	return nil
 }
 
-// walk reads every record of s, up to the start of next if there is one.
-func (r *recovery) walk(s, next *segment) error {
+// scanSegment reads every record of s, up to the start of next if there is one.
+func (r *recovery) scanSegment(s, next *segment) error {
 	b, err := readAll(s.file)
 	if err != nil {
 		return err
@@ -283,7 +283,7 @@ func (r *recovery) walk(s, next *segment) error {
 		}
 		if !ok {
 			r.torn, r.stop = s, s.end
-			r.searchForRecords(b[pos:])
+			r.raiseSyncedFromRecords(b[pos:])
 			return nil
 		}
 		body := b[pos+RecordHeader : pos+n]
@@ -301,18 +301,18 @@ func (r *recovery) walk(s, next *segment) error {
 	}
 }
 
-// searchLaterSegment scans a segment that lies beyond the first invalid record. Each valid record there says how far the log
+// raiseSyncedFromSegment scans a segment that lies beyond the first invalid record. Each valid record there says how far the log
 // had been fsynced, which tells corruption apart from a torn tail.
-func (r *recovery) searchLaterSegment(s *segment) error {
+func (r *recovery) raiseSyncedFromSegment(s *segment) error {
 	b, err := readAll(s.file)
 	if err != nil {
 		return err
 	}
-	r.searchForRecords(b)
+	r.raiseSyncedFromRecords(b)
 	return nil
 }
 
-func (r *recovery) searchForRecords(b []byte) {
+func (r *recovery) raiseSyncedFromRecords(b []byte) {
 	magic := binary.LittleEndian.AppendUint32(nil, r.log.salt.magic())
 	for {
 		i := bytes.Index(b, magic)
@@ -328,8 +328,8 @@ func (r *recovery) searchForRecords(b []byte) {
 	}
 }
 
-// finish discards everything after the first invalid record, and fsyncs the rest.
-func (r *recovery) finish() error {
+// cutTornTailAndSync discards everything after the first invalid record, and fsyncs the rest.
+func (r *recovery) cutTornTailAndSync() error {
 	keep := len(r.segs)
 	if r.torn != nil {
 		keep = slices.Index(r.segs, r.torn) + 1

@@ -98,10 +98,10 @@ func (r *recovery) applyWatermark(n watermark) error {
 	return nil
 }
 
-// RecordSynced durably records how far the log is fsynced, so that recovery never mistakes damage below that offset for a
+// PersistSyncWatermark durably records how far the log is fsynced, so that recovery never mistakes damage below that offset for a
 // torn tail. It also fsyncs the stored commit index. A failed write is ignored. An error is a failed fsync, and the
 // process must exit.
-func (l *Log) RecordSynced() error {
+func (l *Log) PersistSyncWatermark() error {
 	l.watermarkMu.Lock()
 	defer l.watermarkMu.Unlock()
 	l.mu.Lock()
@@ -117,7 +117,7 @@ func (l *Log) RecordSynced() error {
 		return nil
 	}
 	if n == l.watermark {
-		return l.SyncCommitted()
+		return l.SyncStoredCommitIndex()
 	}
 	var err error
 	if l.watermarkFile == nil {
@@ -126,7 +126,7 @@ func (l *Log) RecordSynced() error {
 		err = l.writeWatermark(n)
 	}
 	if errors.Is(err, diskfile.ErrNoSync) {
-		return l.SyncCommitted() // A full disk or too many open files is tolerated. The next call retries.
+		return l.SyncStoredCommitIndex() // A full disk or too many open files is tolerated. The next call retries.
 	}
 	if err != nil {
 		return l.fail(fmt.Errorf("record how far the log is fsynced: %w", err))
@@ -138,7 +138,7 @@ func (l *Log) RecordSynced() error {
 // writeWatermark records n, the fsynced end of the log, by overwriting the older of the file's two copies.
 func (l *Log) writeWatermark(n watermark) error {
 	l.watermarkSlot = 1 - l.watermarkSlot
-	commitSeq := l.committed.lastWritten()
+	commitSeq := l.committed.lastWrittenSeq()
 	err := watermarkSlots.Overwrite(l.watermarkFile, l.watermarkSlot, uint64(l.salt), n.seq, n.offset)
 	if errors.Is(err, diskfile.ErrNoSync) {
 		l.watermarkSlot = 1 - l.watermarkSlot // The slot's content is unknown, so the next write must use it again.

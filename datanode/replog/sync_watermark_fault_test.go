@@ -16,7 +16,7 @@ func TestNoteAfterCut(t *testing.T) {
 	must(t, l.TruncateAfter(5))
 	appendN(t, l, 1, 100)
 	must(t, l.Sync())
-	must(t, l.RecordSynced())
+	must(t, l.PersistSyncWatermark())
 	must(t, l.Close())
 	l, err := Open(testOptions(fs))
 	must(t, err)
@@ -88,7 +88,7 @@ func oddLog(t *testing.T) (*oddFS, *Log) {
 func TestNoDirectory(t *testing.T) {
 	f, l := oddLog(t)
 	f.noDir = true
-	must(t, l.RecordSynced())
+	must(t, l.PersistSyncWatermark())
 	if l.watermark.offset != 0 {
 		t.Error("noted without an fsync of the directory")
 	}
@@ -98,7 +98,7 @@ func TestNoDirectory(t *testing.T) {
 	f.noDir = false
 	must(t, l.Sync())
 	must(t, l.Append(record(41, 1, "", nil)))
-	must(t, l.RecordSynced())
+	must(t, l.PersistSyncWatermark())
 	if l.watermark.offset != l.State().SyncedOffset {
 		t.Error("not noted")
 	}
@@ -117,12 +117,12 @@ func TestNoteSyncFails(t *testing.T) {
 	for _, first := range []bool{true, false} {
 		f, l := oddLog(t)
 		if !first {
-			must(t, l.RecordSynced())
+			must(t, l.PersistSyncWatermark())
 			must(t, l.Append(record(41, 1, "", nil)))
 			must(t, l.Sync())
 		}
 		f.syncErr = syscall.ENOSPC
-		if err := l.RecordSynced(); !errors.Is(err, syscall.ENOSPC) {
+		if err := l.PersistSyncWatermark(); !errors.Is(err, syscall.ENOSPC) {
 			t.Errorf("first %v: the note ends with %v", first, err)
 		}
 		f.syncErr = nil

@@ -17,7 +17,7 @@ func noted(t *testing.T, fs *vfs.MemFS, n int) *Log {
 	l := newTestLog(t, fs)
 	appendN(t, l, n, 100)
 	must(t, l.Sync())
-	must(t, l.RecordSynced())
+	must(t, l.PersistSyncWatermark())
 	return l
 }
 
@@ -76,7 +76,7 @@ func TestNoteOutlivesNoCut(t *testing.T) {
 	}
 	appendN(t, l, 1, 10)
 	must(t, l.Sync())
-	must(t, l.RecordSynced())
+	must(t, l.PersistSyncWatermark())
 	must(t, l.Close())
 	l, err = Open(testOptions(fs))
 	must(t, err)
@@ -144,12 +144,12 @@ func TestNoteOnFullDisk(t *testing.T) {
 		appendN(t, l, 2, 10)
 		must(t, l.Sync())
 		full = true
-		must(t, l.RecordSynced())
+		must(t, l.PersistSyncWatermark())
 		if l.watermark.offset == l.State().SyncedOffset {
 			t.Error("noted without room")
 		}
 		full = false
-		must(t, l.RecordSynced())
+		must(t, l.PersistSyncWatermark())
 		if l.watermark.offset != l.State().SyncedOffset {
 			t.Error("not noted with room")
 		}
@@ -166,7 +166,7 @@ func TestNoteOfUnsyncedSegment(t *testing.T) {
 	must(t, l.Sync())
 	l.opts.SegmentBytes = 1
 	appendN(t, l, 1, 10) // This starts a new segment.
-	must(t, l.RecordSynced())
+	must(t, l.PersistSyncWatermark())
 	fs = fs.CrashClone(vfs.CrashCloneCfg{})
 	must(t, l.Close())
 	l, err := Open(testOptions(fs))
@@ -204,7 +204,7 @@ func TestLostCut(t *testing.T) {
 			if c.more {
 				appendN(t, l, 1, 10)
 				must(t, l.Sync())
-				must(t, l.RecordSynced())
+				must(t, l.PersistSyncWatermark())
 			}
 			path := l.current.path
 			if c.roll {

@@ -15,7 +15,7 @@ func (l *Log) TruncateAfter(index uint64) error {
 	if err := l.truncateAfter(index); err != nil {
 		return err
 	}
-	return l.RecordSynced() // Record that the new segment exists. If it were lost unnoticed, the truncated entries would return.
+	return l.PersistSyncWatermark() // Record that the new segment exists. If it were lost unnoticed, the truncated entries would return.
 }
 
 func (l *Log) truncateAfter(index uint64) error {

@@ -121,8 +121,8 @@ func (l *Log) reportUnknownFiles(say func(Finding)) error {
 	return nil
 }
 
-// CheckFileExists returns an error if the file of the newest segment was deleted while the log is open.
-func (l *Log) CheckFileExists() error {
+// CheckNewestSegmentExists returns an error if the file of the newest segment was deleted while the log is open.
+func (l *Log) CheckNewestSegmentExists() error {
 	newest := func() *segment {
 		l.mu.Lock()
 		defer l.mu.Unlock()

@@ -45,13 +45,13 @@ func (s *Server) accept(ctx context.Context, l Listener) error {
 		} else if proxied := s.fromTrustedProxy(nc); proxied != nil {
 			s.startWithProxyHeader(ctx, l, proxied)
 		} else {
-			s.start(l, nc, command.NewPeer(nc, l.Addr()))
+			s.startConn(l, nc, command.NewPeer(nc, l.Addr()))
 		}
 	}
 }
 
-// start serves a new connection, or rejects it if there are too many clients.
-func (s *Server) start(l Listener, nc net.Conn, peer command.Peer) {
+// startConn serves a new connection, or rejects it if there are too many clients.
+func (s *Server) startConn(l Listener, nc net.Conn, peer command.Peer) {
 	peer.TLS = l.Certificates != nil
 	peer.Loopback = peer.Loopback || s.OpenHere && !peer.TLS && peer.SameHost
 	if peer.Sentinel = l.Sentinel; peer.Sentinel {
@@ -79,14 +79,14 @@ func (s *Server) start(l Listener, nc net.Conn, peer command.Peer) {
 		// server-wide lock.
 		c.joinBarrier(s.tokenlessNamespace())
 	}
-	go c.begin()
+	go c.handshakeAndServe()
 }
 
 // allNodesAcceptHandoffs reports whether every node's release accepts handoffs. Until then, a listener for balancers serves its
 // clients as the node's own address does.
 func (s *Server) allNodesAcceptHandoffs() bool {
 	v := s.Views.Current()
-	return v == nil || v.Format() >= handoffFormat
+	return v == nil || v.FormatVersion() >= handoffFormat
 }
 
 // register adds a connection on a socket, or returns nil if there are too many clients. id is the client's ID on

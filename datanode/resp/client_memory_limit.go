@@ -320,7 +320,7 @@ func largest(list []*conn, may func(*conn) bool) *conn {
 // unchargedBytes returns the clients' memory that grows without a call of chargeConn: push messages, tracked keys, the unread
 // input of handoffs' streams, and input that was read during a wait.
 func (s *Server) unchargedBytes() int {
-	return s.Sessions.UnbufferedBytes() + s.Handoffs.BufferedBytes() + int(s.readAhead.Load())
+	return s.Sessions.PushAndTrackingBytes() + s.Handoffs.BufferedBytes() + int(s.readAhead.Load())
 }
 
 // unchargedBytes returns c's part of Server.unchargedBytes, without tracked keys. A message with several recipients counts in full
@@ -413,9 +413,9 @@ func (c *conn) newSession(id int64, peer command.Peer) {
 	if c.balanced {
 		c.session.SetFollowsPrimary()
 	}
-	c.session.OnWait(c.watchForDisconnect)
-	c.session.OnDelay(c.watchWhileDelayed)
-	c.session.SetSubscribeBarrier(c.awaitPublishBarrier)
+	c.session.OnBlockingWait(c.watchForDisconnect)
+	c.session.OnServerDelay(c.readAheadWhileDelayed)
+	c.session.SetSubscribeBarrier(c.publishBarrierWaitFunc)
 	c.session.OnNamespaceEnter(c.joinBarrier)
 	c.session.OnPushes(c.wake)
 	c.session.Out.OnGrow(func() bool { return c.reportMemory() == nil })

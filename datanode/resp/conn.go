@@ -97,8 +97,8 @@ func (c *conn) claimForWorker() bool {
 	}
 }
 
-// begin is the first goroutine of a new connection.
-func (c *conn) begin() {
+// handshakeAndServe is the first goroutine of a new connection.
+func (c *conn) handshakeAndServe() {
 	if err := c.handshake(); err != nil {
 		c.server.Log.Debug("no TLS handshake", "remote_addr", c.session.Peer.Remote, "err", err)
 		c.logRefusedHeader(err)
@@ -136,7 +136,7 @@ func (c *conn) serve(cmds []redcon.Command) {
 				return
 			}
 		}
-		c.barrier.setReading(subscribes(cmds))
+		c.barrier.setMayHaveSubscribe(subscribes(cmds))
 		c.busy.Store(true)
 		if c.mem.evicted.Load() {
 			c.busy.Store(false)
@@ -216,7 +216,7 @@ func (c *conn) endPipeline() bool {
 		return false
 	}
 	if closing { // The session also closes if its last reply exceeded the memory limit and was replaced by an error.
-		_, err := c.send()
+		_, err := c.writeOrQueueReplies()
 		c.busy.Store(false)
 		if err == nil {
 			c.freeIfEvicted()
@@ -347,7 +347,7 @@ func (c *conn) closeWithError(err error) {
 			c.session.Out.Error(errMemory)
 		}
 		rest := c.reader.freeBuffers()
-		if _, err := c.send(); err == nil {
+		if _, err := c.writeOrQueueReplies(); err == nil {
 			c.freeIfEvicted()
 			c.hangUpMidCommand(rest)
 		}
@@ -373,7 +373,7 @@ const (
 // unread input would send a TCP reset, which can destroy the last reply.
 func (c *conn) hangUp() {
 	if c.finishSending() {
-		c.endWriting(hangUpBytes, hangUpWait)
+		c.closeWriteAndDrain(hangUpBytes, hangUpWait)
 	}
 }
 
@@ -385,17 +385,17 @@ func (c *conn) hangUpMidCommand(rest int) {
 	switch {
 	case !c.finishSending():
 	case c.trusted || c.session.Authenticated():
-		c.discardInput()
+		c.closeWriteAndDrainUntilIdle()
 	case rest > 0:
-		c.endWriting(int64(rest)+hangUpBytes, discardWait)
+		c.closeWriteAndDrain(int64(rest)+hangUpBytes, discardWait)
 	default:
-		c.endWriting(hangUpBytes, hangUpWait)
+		c.closeWriteAndDrain(hangUpBytes, hangUpWait)
 	}
 }
 
-// discardInput closes the sending side, and discards input until the client closes or pauses, discardMax has passed, or
+// closeWriteAndDrainUntilIdle closes the sending side, and discards input until the client closes or pauses, discardMax has passed, or
 // the server stops.
-func (c *conn) discardInput() {
+func (c *conn) closeWriteAndDrainUntilIdle() {
 	half, ok := c.nc.(interface{ CloseWrite() error })
 	if !ok || half.CloseWrite() != nil {
 		return
@@ -412,7 +412,7 @@ func (c *conn) discardInput() {
 	}
 }
 
-func (c *conn) endWriting(left int64, wait time.Duration) {
+func (c *conn) closeWriteAndDrain(left int64, wait time.Duration) {
 	half, ok := c.nc.(interface{ CloseWrite() error })
 	if !ok || half.CloseWrite() != nil {
 		return

@@ -27,11 +27,11 @@ func reserveProcessor(loops int) (raised bool) {
 // event loops. A value from the GOMAXPROCS environment variable is never replaced by Go's default.
 func (s *Server) trackCPULimit(ctx context.Context) {
 	for range retry.Ticks(ctx, processorsEvery) {
-		s.adaptProcessors()
+		s.adjustGOMAXPROCS()
 	}
 }
 
-func (s *Server) adaptProcessors() {
+func (s *Server) adjustGOMAXPROCS() {
 	loops := s.loops.Load()
 	if loops == nil || len(*loops) == 0 {
 		return

@@ -53,7 +53,7 @@ func (c *conn) handOff(h *command.Handoff) (replaced, stays bool) {
 		c.returnToProxy(h)
 		return false, false
 	}
-	watch := c.watchWhileDelayed
+	watch := c.readAheadWhileDelayed
 	if c.session.Blocked() {
 		watch = c.watchForDisconnect
 	}
@@ -72,15 +72,15 @@ func (c *conn) handOff(h *command.Handoff) (replaced, stays bool) {
 	if c.link.Store(link); c.closed() {
 		return false, false
 	}
-	s.Executor.Detach(c.session, h)
+	s.Executor.DetachAfterHandoff(c.session, h)
 	ended := s.Executor.CountProxy()
 	returned := c.proxy(link, h)
 	if ended(); !returned {
-		c.discardInput()
+		c.closeWriteAndDrainUntilIdle()
 		return false, false
 	}
 	release()
-	return c.resumeReturned(link), false
+	return c.resumeReturnedSession(link), false
 }
 
 // refuseHandoff answers n commands with the error of a failed handoff. The caller must close the connection.
@@ -90,7 +90,7 @@ func (c *conn) refuseHandoff(n int, err error) {
 		s.Log.Warn("a session could not be handed off", "remote_addr", c.session.Peer.Remote, "err", err, "suppressed", suppressed)
 	}
 	s.Executor.RefuseHandoff(c.session, n, err)
-	if _, err := c.send(); err == nil {
+	if _, err := c.writeOrQueueReplies(); err == nil {
 		c.hangUpMidCommand(0)
 	}
 }
@@ -211,9 +211,9 @@ func (c *conn) copyReplies(link *handoff.Link) error {
 	}
 }
 
-// resumeReturned continues a session that the other node has returned. That needs a new conn, because c's session has ended. It
+// resumeReturnedSession continues a session that the other node has returned. That needs a new conn, because c's session has ended. It
 // reports whether the new conn has taken over the socket.
-func (c *conn) resumeReturned(link *handoff.Link) bool {
+func (c *conn) resumeReturnedSession(link *handoff.Link) bool {
 	s := c.server
 	v, state, err := link.ReadReturnedSession(s.commands)
 	if state == nil {
@@ -221,7 +221,7 @@ func (c *conn) resumeReturned(link *handoff.Link) bool {
 	}
 	next := s.replaceProxyConn(c)
 	if err == nil {
-		err = s.Executor.Resume(next.session, v, state)
+		err = s.Executor.ResumeAfterHandoff(next.session, v, state)
 	}
 	if broken := next.reader.loadFrom(link.Stream); broken != nil { // Part of the input is lost.
 		next.close()

@@ -37,7 +37,7 @@ func (s *Server) receiveHandoff(ctx context.Context, in handoff.Inbound) {
 			return errMaxClients
 		}
 		in.OnInput(c.onStreamInput)
-		return s.Executor.Resume(c.session, v, state)
+		return s.Executor.ResumeAfterHandoff(c.session, v, state)
 	})
 	if err == nil {
 		c.serve(nil)
@@ -64,12 +64,12 @@ func (c *conn) onStreamInput() {
 // readStream blocks until the stream has input. Like socketReader, it marks the connection only for the read itself.
 func (c *conn) readStream(b []byte) (int, error) {
 	if c.stream.BufferBytes() == 0 {
-		c.barrier.setReading(false)
+		c.barrier.setMayHaveSubscribe(false)
 	}
 	if _, err := c.stream.Read(nil); err != nil {
 		return 0, err
 	}
-	c.barrier.setReading(true)
+	c.barrier.setMayHaveSubscribe(true)
 	return c.stream.Read(b)
 }
 
@@ -80,7 +80,7 @@ func (c *conn) readStream(b []byte) (int, error) {
 // So the input is buffered here until the proxy ends it.
 func (c *conn) returnToProxy(h *command.Handoff) {
 	s := c.server
-	s.Executor.Detach(c.session, h)
+	s.Executor.DetachAfterHandoff(c.session, h)
 	var sending sync.WaitGroup
 	sending.Go(func() {
 		if !c.awaitOutputSent() || s.Handoffs.ReturnSession(c.stream, h.Session) != nil {

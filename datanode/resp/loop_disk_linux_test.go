@@ -53,7 +53,7 @@ func (r *rig) dialParked(t *testing.T, n int) (clients []*client) {
 func TestDiskReadsDelayNobody(t *testing.T) {
 	r, disk := startCold(t)
 	c := r.dialParked(t, 5)
-	release := disk.Hold(t)
+	release := disk.BlockReads(t)
 	requests := []string{"GET k0\r\n", "GET k1\r\nGET k2\r\nPING\r\nGET k3\r\n", "MGET k4 k5 k6\r\n", "SET k7 new\r\n"}
 	for i, request := range requests {
 		_, _ = io.WriteString(c[i], request)
@@ -78,7 +78,7 @@ func TestMembersAreReadInParallel(t *testing.T) {
 	r, disk := startCold(t)
 	c := r.dialParked(t, 1)[0]
 	c.say("HSTRLEN h k0\r\n", 1)
-	release := disk.Hold(t)
+	release := disk.BlockReads(t)
 	_, _ = io.WriteString(c, "HMGET h k1 k2 k3\r\n")
 	until(t, "three reads in flight", func() bool { return disk.Waiting.Load() == 3 })
 	release()
@@ -92,7 +92,7 @@ func TestMembersAreReadInParallel(t *testing.T) {
 func TestConnectionEndsDuringPreload(t *testing.T) {
 	r, disk := startCold(t)
 	c := r.dialParked(t, 3)
-	release := disk.Hold(t)
+	release := disk.BlockReads(t)
 	for i := range c {
 		_, _ = fmt.Fprintf(c[i], "GET k%d\r\n", i)
 	}
@@ -108,7 +108,7 @@ func TestConnectionEndsDuringPreload(t *testing.T) {
 	c[2].say("", 2)
 	r.parkAgain(t, 1, c[2])
 
-	release = disk.Hold(t)
+	release = disk.BlockReads(t)
 	_, _ = io.WriteString(c[2], "GET k10\r\n")
 	until(t, "a read in flight", func() bool { return disk.Waiting.Load() == 1 })
 	go func() {

@@ -331,11 +331,11 @@ var errReadLimit = errors.New("already read in this iteration")
 
 func (c *conn) readInLoop(b []byte) (int, error) {
 	if c.hasRead {
-		c.barrier.setReading(false)
+		c.barrier.setMayHaveSubscribe(false)
 		return 0, errReadLimit
 	}
 	c.hasRead = true
-	c.barrier.setReading(true)
+	c.barrier.setMayHaveSubscribe(true)
 	for {
 		n, err := c.transferInLoop(syscall.SYS_READ, b)
 		switch {
@@ -344,7 +344,7 @@ func (c *conn) readInLoop(b []byte) (int, error) {
 		case err == nil:
 			return 0, io.EOF
 		case errors.Is(err, syscall.EAGAIN) || errors.Is(err, multiplex.ErrEmpty):
-			c.barrier.setReading(false)
+			c.barrier.setMayHaveSubscribe(false)
 			return 0, errAgain
 		case !errors.Is(err, syscall.EINTR):
 			return 0, err

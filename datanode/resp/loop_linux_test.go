@@ -439,7 +439,7 @@ func makeDurable(t *testing.T, r *rig) {
 	for _, ns := range view.Namespaces {
 		ns.Durability = atollpb.Durability_DURABILITY_LOCAL
 	}
-	r.Install(t, view)
+	r.InstallView(t, view)
 }
 
 // startWith serves a node with the given command table to clients that must authenticate.
@@ -545,7 +545,7 @@ func TestProcessorsAreFollowed(t *testing.T) {
 	if n := runtime.GOMAXPROCS(0); n != most+1 {
 		t.Errorf("%d processors for %d loops and all else", n, most)
 	}
-	r.server.adaptProcessors()
+	r.server.adjustGOMAXPROCS()
 	if n := runtime.GOMAXPROCS(0); n != most+1 || !r.server.raised.Load() {
 		t.Errorf("%d processors after another look", n)
 	}
@@ -553,7 +553,7 @@ func TestProcessorsAreFollowed(t *testing.T) {
 	few := (*loops)[:most-1]
 	r.server.loops.Store(&few) // as if the limit had grown
 	defer r.server.loops.Store(loops)
-	r.server.adaptProcessors()
+	r.server.adjustGOMAXPROCS()
 	if n := runtime.GOMAXPROCS(0); n != most || r.server.raised.Load() {
 		t.Errorf("%d processors where Go gives %d, which are enough", n, most)
 	}

@@ -35,10 +35,10 @@ func (c *conn) shutdownInLoop() {}
 // waiting.
 func (c *conn) peerClosed() bool { return false }
 
-// awaitPublishBarrier never waits on this platform, so a PUBLISH may overtake another connection's SUBSCRIBE.
-func (c *conn) awaitPublishBarrier() func(context.Context) { return nil }
+// publishBarrierWaitFunc never waits on this platform, so a PUBLISH may overtake another connection's SUBSCRIBE.
+func (c *conn) publishBarrierWaitFunc() func(context.Context) { return nil }
 
-func (*barrierMember) setReading(bool) {}
+func (*barrierMember) setMayHaveSubscribe(bool) {}
 
 func (*barrierMember) markExecuted() {}
 

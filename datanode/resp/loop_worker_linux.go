@@ -207,7 +207,7 @@ func (w *worker) executeUnstartedBatches(of *worker) {
 			w.replies = append(w.replies, reply{of.conns[i], r.Rests[k], r.Replies[k], r.Cold})
 		}
 		if r.Unsettled != nil {
-			w.loop.commitWaiters[r.Unsettled.Level()].send(w.loop, w.replies, r.Unsettled)
+			w.loop.commitWaiters[r.Unsettled.DurabilityLevel()].sendAfterCommit(w.loop, w.replies, r.Unsettled)
 		} else {
 			w.loop.writeReplies(w.replies, &w.io, now)
 		}
@@ -248,7 +248,7 @@ func (c *conn) prepareRead() []byte {
 	if err != nil || len(room) > rawSyscallBytes {
 		return nil
 	}
-	c.barrier.setReading(true)
+	c.barrier.setMayHaveSubscribe(true)
 	return room
 }
 
@@ -259,7 +259,7 @@ func (c *conn) deferToNextIteration() {
 		c.reader.markUnparsed()
 	}
 	if c.barrier.marked.Load() && !mentionsSubscribe(c.reader.unparsed()) {
-		c.barrier.setReading(false)
+		c.barrier.setMayHaveSubscribe(false)
 	}
 }
 
@@ -332,7 +332,7 @@ func (w *worker) addToBatches(c *conn, cmds []redcon.Command, ready bool) {
 		return
 	}
 	c.cost = connCost + len(cmds)
-	c.barrier.setReading(false)
+	c.barrier.setMayHaveSubscribe(false)
 	if verdict == command.OnDisk {
 		c.preloading = cmds
 		c.loop.preloads.Add(1)

@@ -46,7 +46,7 @@ func harmless(err error) bool {
 func (l *loop) writeReplies(replies []reply, s *ioBatch, now time.Time) {
 	for i, r := range replies {
 		switch c := r.conn; {
-		case !c.mayWriteReplies():
+		case !c.mayWriteRepliesOrClose():
 		case c.stream == nil && c.session.Out.Len() > 0 && c.session.Out.Len() <= rawSyscallBytes:
 			s.add(r, c.session.Out.Bytes())
 		default:
@@ -64,8 +64,8 @@ func (l *loop) writeReplies(replies []reply, s *ioBatch, now time.Time) {
 	}
 }
 
-// mayWriteReplies reports whether the connection's replies should be written. If not, it closes the connection.
-func (c *conn) mayWriteReplies() bool {
+// mayWriteRepliesOrClose reports whether the connection's replies should be written. If not, it closes the connection.
+func (c *conn) mayWriteRepliesOrClose() bool {
 	defer c.recoverPanic()
 	closing, drop := c.session.Closing()
 	if drop || !closing && c.reportMemory() != nil {

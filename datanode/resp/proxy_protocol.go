@@ -61,7 +61,7 @@ func (s *Server) startWithProxyHeader(ctx context.Context, l Listener, nc *net.T
 		if header.Source.IsValid() {
 			peer.Remote, peer.Local = header.Source.String(), header.Destination.String()
 		}
-		s.start(l, nc, peer)
+		s.startConn(l, nc, peer)
 	})
 }
 

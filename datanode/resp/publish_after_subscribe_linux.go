@@ -77,9 +77,9 @@ type barrierMember struct {
 	key int32
 }
 
-// setReading is called with true before a read from the socket, and with false once the data that was read is known to
+// setMayHaveSubscribe is called with true before a read from the socket, and with false once the data that was read is known to
 // contain no pending SUBSCRIBE.
-func (m *barrierMember) setReading(may bool) {
+func (m *barrierMember) setMayHaveSubscribe(may bool) {
 	m.marked.Store(may)
 	if mark := m.mark.Load(); mark != nil {
 		mark.Store(may)
@@ -90,13 +90,13 @@ func (m *barrierMember) setReading(may bool) {
 func (m *barrierMember) markExecuted() {
 	if m.marked.Load() {
 		m.rounds.Add(1)
-		m.setReading(false)
+		m.setMayHaveSubscribe(false)
 	}
 }
 
-// awaitPublishBarrier is called before a PUBLISH. It returns a function that waits for the pending SUBSCRIBEs of the
+// publishBarrierWaitFunc is called before a PUBLISH. It returns a function that waits for the pending SUBSCRIBEs of the
 // namespace's other connections, or nil if there are none.
-func (c *conn) awaitPublishBarrier() (wait func(context.Context)) {
+func (c *conn) publishBarrierWaitFunc() (wait func(context.Context)) {
 	namespace, _ := c.session.NamespaceID()
 	found, ok := c.server.barriers.Load(namespace)
 	if !ok {
@@ -126,15 +126,15 @@ func (s *Server) openBarrier(namespace uint64) (*subscribeBarrier, error) {
 		return found.(*subscribeBarrier), nil
 	}
 	for _, c := range s.listConns() { // Connections that enter the namespace later call joinBarrier themselves.
-		if b.has(c) {
+		if b.isInNamespace(c) {
 			b.add(c)
 		}
 	}
 	return b, nil
 }
 
-// has reports whether a connection is in the barrier's namespace, or will enter it with its first command.
-func (b *subscribeBarrier) has(c *conn) bool {
+// isInNamespace reports whether a connection is in the barrier's namespace, or will enter it with its first command.
+func (b *subscribeBarrier) isInNamespace(c *conn) bool {
 	namespace, _ := c.session.NamespaceID()
 	return c.link.Load() == nil && (namespace == b.namespace || namespace == 0 && c.trusted && c.server.tokenlessNamespace() == b.namespace)
 }
@@ -163,7 +163,7 @@ func (c *conn) joinBarrier(namespace uint64) {
 func (b *subscribeBarrier) add(c *conn) {
 	c.barrier.mu.Lock()
 	defer c.barrier.mu.Unlock()
-	if c.barrier.in == b || !b.has(c) {
+	if c.barrier.in == b || !b.isInNamespace(c) {
 		return
 	}
 	c.leaveBarrierLocked()
@@ -195,12 +195,12 @@ func (b *subscribeBarrier) add(c *conn) {
 	b.free = b.free[:len(b.free)-1]
 	b.conns[key] = c
 	c.barrier.in, c.barrier.key = b, key
-	mark := b.readingFlag(key)
+	mark := b.mayHaveSubscribeFlag(key)
 	c.barrier.mark.Store(mark)
 	mark.Store(true) // The connection may have read a SUBSCRIBE before it was added.
 }
 
-func (b *subscribeBarrier) readingFlag(key int32) *atomic.Bool {
+func (b *subscribeBarrier) mayHaveSubscribeFlag(key int32) *atomic.Bool {
 	return &b.marks[key/marksBlock][key%marksBlock]
 }
 
@@ -226,7 +226,7 @@ func (c *conn) leaveBarrierLocked() {
 	c.barrier.mark.Store(nil)
 	key := c.barrier.key
 	b.conns[key] = nil
-	b.readingFlag(key).Store(false)
+	b.mayHaveSubscribeFlag(key).Store(false)
 	b.free = append(b.free, key)
 	if c.stream != nil {
 		b.streams--
@@ -281,7 +281,7 @@ func (b *subscribeBarrier) findPending(by *conn) (list []pendingSubscribe) {
 	}()
 	add := func(c *conn) {
 		found = true
-		if c != by && !c.exemptFromBarrier(by) && b.has(c) {
+		if c != by && !c.exemptFromBarrier(by) && b.isInNamespace(c) {
 			list = append(list, pendingSubscribe{c, c.barrier.rounds.Load()})
 		}
 	}

@@ -98,7 +98,7 @@ func TestPublishIgnoresUnrelatedConnections(t *testing.T) {
 	}
 	in := found.(*subscribeBarrier)
 	arrived := func(c *conn) {
-		c.barrier.setReading(true)
+		c.barrier.setMayHaveSubscribe(true)
 	}
 	arrived(stranger)
 	if len(in.findPending(served)) > 0 {
@@ -117,7 +117,7 @@ func TestPublishIgnoresUnrelatedConnections(t *testing.T) {
 	if len(in.findPending(neighbour)) == 0 {
 		t.Error("the later doesn't wait for the earlier")
 	}
-	neighbour.barrier.setReading(false)
+	neighbour.barrier.setMayHaveSubscribe(false)
 	if len(in.findPending(served)) > 0 {
 		t.Error("it waits for what is executed")
 	}

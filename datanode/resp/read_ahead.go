@@ -41,9 +41,9 @@ func (c *conn) watchForDisconnect() (end func()) {
 	return c.startReadingAhead(true)
 }
 
-// watchWhileDelayed lets the server's periodic check see whether the client has gone, until end is called. That spares a client
+// readAheadWhileDelayed lets the server's periodic check see whether the client has gone, until end is called. That spares a client
 // that has closed its sending side and waits for the replies, if the delay is short.
-func (c *conn) watchWhileDelayed() (end func()) {
+func (c *conn) readAheadWhileDelayed() (end func()) {
 	if c.ahead.stop != nil {
 		return func() {}
 	}
@@ -98,7 +98,7 @@ func (c *conn) readAhead(blocked bool, stopping *atomic.Bool) error {
 			room = a.chunks[last][len(a.chunks[last]):cap(a.chunks[last])]
 		}
 		n, err := c.nc.Read(room)
-		c.barrier.setReading(false) // A PUBLISH doesn't wait for what is behind a waiting command.
+		c.barrier.setMayHaveSubscribe(false) // A PUBLISH doesn't wait for what is behind a waiting command.
 		if !full {
 			a.chunks[last] = a.chunks[last][:len(a.chunks[last])+n]
 		} else if n > 0 {

@@ -22,8 +22,8 @@ type commitWaiter struct {
 	io ioBatch // Used only by the running goroutine.
 }
 
-// send queues replies, to be sent as soon as the entry u is durable.
-func (s *commitWaiter) send(l *loop, replies []reply, u *command.PendingCommit) {
+// sendAfterCommit queues replies, to be sent as soon as the entry u is durable.
+func (s *commitWaiter) sendAfterCommit(l *loop, replies []reply, u *command.PendingCommit) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.replies = append(s.replies, replies...)

@@ -123,7 +123,7 @@ func (c *conn) flushNoWait() (unsent bool, err error) {
 	if err := c.reportMemory(); err != nil {
 		return false, err
 	}
-	if unsent, err = c.send(); err != nil {
+	if unsent, err = c.writeOrQueueReplies(); err != nil {
 		return false, err
 	}
 	if c.session.Out.Reset(keepOutput) {
@@ -133,8 +133,8 @@ func (c *conn) flushNoWait() (unsent bool, err error) {
 	return unsent, nil
 }
 
-// send writes or queues the session's buffered replies, and reports whether any replies are queued.
-func (c *conn) send() (unsent bool, err error) {
+// writeOrQueueReplies writes or queues the session's buffered replies, and reports whether any replies are queued.
+func (c *conn) writeOrQueueReplies() (unsent bool, err error) {
 	o, out := &c.out, c.session.Out
 	left := false
 	if o.writeMu.TryLock() { // Otherwise another write is in progress, and these replies are queued behind it.
@@ -282,7 +282,7 @@ func (c *conn) write(b []byte) error {
 	for first := true; first || len(b) > 0; first = false {
 		n := min(len(b), writeChunk)
 		c.out.writingSince.Store(time.Now().UnixMilli())
-		err := c.tls.finish()
+		err := c.tls.flush()
 		if err == nil && n > 0 {
 			_, err = c.nc.Write(b[:n])
 		}

@@ -25,7 +25,7 @@ var (
 func (r *rig) next(t testing.TB, f *atollpb.ViewFrame) {
 	v := r.Node.Views.Current()
 	f.FromRevision, f.Revision, f.Last = v.Revision(), v.Revision()+1, true
-	r.Install(t, f)
+	r.InstallView(t, f)
 }
 
 // Revoking a token closes its connections at once, whether idle, busy or parked. No command that is sent after the

@@ -235,7 +235,7 @@ func (s *Server) runPeriodicChecks(ctx context.Context) {
 		} else {
 			s.Executor.CloseRevokedSessions(view, touched, time.Now())
 		}
-		s.Executor.AnnounceTopologyChanges(view)
+		s.Executor.HandleTopologyChanges(view)
 		s.Executor.UnblockIfNotPrimary()
 		s.Executor.InvalidateAfterFullSync()
 		select {

@@ -191,7 +191,7 @@ func TestRevocationReachesAnIdleSession(t *testing.T) {
 	a, b := r.dial(t), r.dial(t)
 	a.say("AUTH "+commandtest.AWriteSecret+"\r\n", 1)
 	b.say("AUTH "+commandtest.BWriteSecret+"\r\n", 1)
-	r.Install(t, &atollpb.ViewFrame{FromRevision: 100, Revision: 101, Last: true, RemovedTokens: []string{"t-a-rw"}})
+	r.InstallView(t, &atollpb.ViewFrame{FromRevision: 100, Revision: 101, Last: true, RemovedTokens: []string{"t-a-rw"}})
 	if got := a.ends(); got != "" {
 		t.Errorf("got %q", got)
 	}

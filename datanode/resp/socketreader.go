@@ -38,14 +38,14 @@ func (r *socketReader) init(nc net.Conn, barrier *barrierMember) {
 // tryRead is the callback for RawConn.Read. It returns false if there is no data, and is then called again when there
 // is.
 func (r *socketReader) tryRead(fd uintptr) bool {
-	r.barrier.setReading(true)
+	r.barrier.setMayHaveSubscribe(true)
 	for {
 		if r.n, r.err = syscall.Read(int(fd), r.b); !errors.Is(r.err, syscall.EINTR) {
 			break
 		}
 	}
 	if errors.Is(r.err, syscall.EAGAIN) {
-		r.barrier.setReading(false)
+		r.barrier.setMayHaveSubscribe(false)
 		return false
 	}
 	return true

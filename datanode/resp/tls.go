@@ -40,7 +40,7 @@ func (t *tlsTransport) Write(b []byte) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if !t.nonblocking {
-		if err := t.finishLocked(); err != nil {
+		if err := t.flushLocked(); err != nil {
 			return 0, err
 		}
 		return t.Conn.Write(b)
@@ -77,17 +77,17 @@ func (t *tlsTransport) setNonblocking(v bool) {
 	t.nonblocking = v
 }
 
-// finish writes the buffered ciphertext, blocking if necessary. t is nil for a connection without TLS.
-func (t *tlsTransport) finish() error {
+// flush writes the buffered ciphertext, blocking if necessary. t is nil for a connection without TLS.
+func (t *tlsTransport) flush() error {
 	if t == nil {
 		return nil
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.finishLocked()
+	return t.flushLocked()
 }
 
-func (t *tlsTransport) finishLocked() error {
+func (t *tlsTransport) flushLocked() error {
 	if len(t.rest) == 0 {
 		return nil
 	}

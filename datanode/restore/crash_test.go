@@ -207,7 +207,7 @@ func TestVerifyDuringRestore(t *testing.T) {
 	db, key := tx.DB(0), []byte("hash")
 	hash := store.Row{Type: store.TypeHash, Spread: true, Version: tx.NewCollectionVersion(), Count: 3, ExpireMS: math.MaxInt64 / 2}
 	for _, field := range [][]byte{{'a'}, {'b'}, {'c'}} {
-		tx.PutSub(db, key, hash.Version, store.SubMember, field, field)
+		tx.PutSubRow(db, key, hash.Version, store.SubMember, field, field)
 		hash.Bytes += store.SubSize(field, field)
 	}
 	tx.Put(db, key, hash)
@@ -219,7 +219,7 @@ func TestVerifyDuringRestore(t *testing.T) {
 
 	disk := vfs.NewCrashableMem()
 	s := storetest.OpenWith(t, storetest.Options(t, disk, dir))
-	stage, rows := s.NewStage(target, from.Applied().Versions, 0), 0
+	stage, rows := s.NewRestoreStage(target, from.Applied().Versions, 0), 0
 	_, err = from.EachRow(t.Context(), source, func(db int, row, value []byte) error {
 		rows++
 		if err := errors.Join(stage.Add(db, row, value), stage.Flush(), s.SyncLog()); err != nil {

@@ -8,7 +8,9 @@ import (
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/internal/refusal"
 	"github.com/atolldb/atoll/datanode/internal/save"
+	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
+	"google.golang.org/grpc"
 )
 
 // ownBackups implements Backups with the deprecated fields of a Config.
@@ -49,4 +51,14 @@ func refusalFromText(text string) error {
 		return nil
 	}
 	return &refusal.Error{Reason: text, KeyOnly: strings.HasPrefix(text, "LIMIT ") || strings.Contains(text, "the write is too large")}
+}
+
+// Deprecated: Use HandleRequest.
+func (j *Jobs) Call(ctx context.Context, s *store.Store, r *atollpb.RestoreRequest) (*atollpb.RestoreResponse, error) {
+	return j.HandleRequest(ctx, s, r)
+}
+
+// Deprecated: Use StreamSourceRows.
+func (j *Jobs) Send(s *store.Store, r *atollpb.RestoreRequest, stream grpc.ServerStreamingServer[atollpb.PastFrame]) error {
+	return j.StreamSourceRows(s, r, stream)
 }

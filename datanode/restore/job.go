@@ -137,8 +137,8 @@ func (o *restoreJob) sourceID(then *tenant.View) (uint64, error) {
 	return n.ID, nil
 }
 
-// withSource calls use with a temporary store that has the source's data of the requested time, and then closes the job.
-func (o *restoreJob) withSource(ctx context.Context, use func(context.Context, *store.Store) error) (err error) {
+// withSourceStore calls use with a temporary store that has the source's data of the requested time, and then closes the job.
+func (o *restoreJob) withSourceStore(ctx context.Context, use func(context.Context, *store.Store) error) (err error) {
 	defer func() {
 		err = errors.Join(err, o.close())
 		if cause := context.Cause(ctx); err != nil && cause != nil && !errors.Is(err, cause) {
@@ -250,7 +250,7 @@ func checkLimit(unit string, amount, limit uint64) error {
 // copyRows copies the source's rows into staged keyspaces, which are key ranges of the target that clients can't see
 // yet.
 func (o *restoreJob) copyRows(ctx context.Context, rows *store.Store) (*store.Stage, error) {
-	stage := o.store.NewStage(o.target.ID, rows.Applied().Versions, o.view.Revision())
+	stage := o.store.NewRestoreStage(o.target.ID, rows.Applied().Versions, o.view.Revision())
 	copied, told := uint64(0), uint64(0)
 	_, err := rows.EachRow(ctx, o.source, func(db int, row, value []byte) error {
 		if copied += uint64(len(row) + len(value)); copied-told >= progressEvery {
@@ -288,7 +288,7 @@ func (o *restoreJob) commitStaged(stage *store.Stage, rows *store.Store) error {
 	defer tx.End()
 	defer tx.UseStoreListeners()() // Invalidates the caches of clients that use tracking.
 	putFunctions(&tx, functions)
-	if err := tx.AttachStage(stage); err != nil {
+	if err := tx.AttachRestoreStage(stage); err != nil {
 		return err
 	}
 	return tx.Commit(durabilityOf(o.target))

@@ -91,9 +91,9 @@ func (j *Jobs) Close() { j.runner.Close() }
 
 var errStopped = errors.New("an operator stopped the restore")
 
-// Call handles an operator's request to check, start, show or stop a restore. s is the store that this node serves as
+// HandleRequest handles an operator's request to check, start, show or stop a restore. s is the store that this node serves as
 // the primary. It returns gRPC status errors.
-func (j *Jobs) Call(ctx context.Context, s *store.Store, r *atollpb.RestoreRequest) (*atollpb.RestoreResponse, error) {
+func (j *Jobs) HandleRequest(ctx context.Context, s *store.Store, r *atollpb.RestoreRequest) (*atollpb.RestoreResponse, error) {
 	switch r.GetOp() {
 	case atollpb.RestoreOp_RESTORE_OP_SHOW:
 	case atollpb.RestoreOp_RESTORE_OP_STOP:
@@ -107,7 +107,7 @@ func (j *Jobs) Call(ctx context.Context, s *store.Store, r *atollpb.RestoreReque
 		}
 		return j.last, nil
 	case atollpb.RestoreOp_RESTORE_OP_BEGIN, atollpb.RestoreOp_RESTORE_OP_CHECK:
-		return j.begin(ctx, s, r)
+		return j.checkOrStart(ctx, s, r)
 	default:
 		return nil, status.Error(codes.InvalidArgument, "the requested operation is unknown")
 	}
@@ -120,10 +120,10 @@ func (j *Jobs) status() *atollpb.RestoreResponse {
 	return j.last
 }
 
-// begin validates a request, and starts the job unless the request is only a check.
-func (j *Jobs) begin(ctx context.Context, s *store.Store, r *atollpb.RestoreRequest) (*atollpb.RestoreResponse, error) {
+// checkOrStart validates a request, and starts the job unless the request is only a check.
+func (j *Jobs) checkOrStart(ctx context.Context, s *store.Store, r *atollpb.RestoreRequest) (*atollpb.RestoreResponse, error) {
 	out := new(atollpb.RestoreResponse)
-	err := j.prepare(ctx, s, r, func(o *restoreJob) error {
+	err := j.withValidatedJob(ctx, s, r, func(o *restoreJob) error {
 		if r.GetOp() == atollpb.RestoreOp_RESTORE_OP_CHECK {
 			return o.close()
 		}
@@ -134,7 +134,7 @@ func (j *Jobs) begin(ctx context.Context, s *store.Store, r *atollpb.RestoreRequ
 		j.last, j.running = out, r.GetSource()
 		j.cfg.Logger.Info("restore began", "id", out.GetId(), "namespace", r.GetSource(), "at", o.at.UTC(), "source_group", o.sourceGroup(), "into_id", r.GetTargetId(),
 			"only", r.GetOnly(), "token_id", r.GetTokenId())
-		j.runner.Start(func(ctx context.Context) error { return o.withSource(ctx, o.restoreFrom) }, j.end)
+		j.runner.Start(func(ctx context.Context) error { return o.withSourceStore(ctx, o.restoreFrom) }, j.recordResult)
 		return nil
 	})
 	if err != nil {
@@ -143,13 +143,13 @@ func (j *Jobs) begin(ctx context.Context, s *store.Store, r *atollpb.RestoreRequ
 	return out, nil
 }
 
-// prepare validates a request, and then calls use with the runner locked and ready. use must start or close the job.
-func (j *Jobs) prepare(ctx context.Context, s *store.Store, r *atollpb.RestoreRequest, use func(*restoreJob) error) error {
+// withValidatedJob validates a request, and then calls use with the runner locked and ready. use must start or close the job.
+func (j *Jobs) withValidatedJob(ctx context.Context, s *store.Store, r *atollpb.RestoreRequest, use func(*restoreJob) error) error {
 	view, err := j.cfg.Views.Wait(ctx, r.GetRevision())
 	if err != nil {
 		return status.FromContextError(err).Err()
 	}
-	if view.Format() < formatNeeded {
+	if view.FormatVersion() < formatNeeded {
 		return status.Error(codes.FailedPrecondition, "nodes of an earlier release are in the cluster: upgrade them first")
 	}
 	j.runner.Lock()
@@ -182,8 +182,8 @@ func (j *Jobs) updateStatusLocked(f func(r *atollpb.RestoreResponse)) {
 	f(j.last)
 }
 
-// end records the result of the job. The runner calls it with the mutex held.
-func (j *Jobs) end(err error) {
+// recordResult records the result of the job. The runner calls it with the mutex held.
+func (j *Jobs) recordResult(err error) {
 	j.updateStatusLocked(func(r *atollpb.RestoreResponse) {
 		r.EndedMs = j.cfg.Now().UnixMilli()
 		took := time.Duration(r.EndedMs-r.GetBeganMs()) * time.Millisecond

@@ -18,7 +18,7 @@ import (
 // straight into the target would save one copy, but a restore of selected keys has to read whole values, and the other
 // group would have to wait for this group's replicas.
 
-// pastStream is the receiving end of Jobs.Send.
+// pastStream is the receiving end of Jobs.StreamSourceRows.
 type pastStream = grpc.ServerStreamingClient[atollpb.PastFrame]
 
 // receiveSourceRows returns a temporary store with the rows that the source's group sends.
@@ -74,7 +74,7 @@ func (o *restoreJob) sourceGroupError(err error) error {
 
 // loadRows writes the rest of the stream into the empty store rows.
 func (o *restoreJob) loadRows(stream pastStream, header *atollpb.PastHeader, rows *store.Store) error {
-	stage, received, told := rows.NewStage(o.source, header.GetVersions(), 0), uint64(0), uint64(0)
+	stage, received, told := rows.NewRestoreStage(o.source, header.GetVersions(), 0), uint64(0), uint64(0)
 	for {
 		frame, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
@@ -105,7 +105,7 @@ func (o *restoreJob) loadRows(stream pastStream, header *atollpb.PastHeader, row
 	rows.Namespace(o.source).Begin(&tx, store.TxOptions{Write: true, Exclusive: true, Patient: true})
 	defer tx.End()
 	putFunctions(&tx, header.GetFunctions())
-	if err := tx.AttachStage(stage); err != nil {
+	if err := tx.AttachRestoreStage(stage); err != nil {
 		return err
 	}
 	if err := tx.Commit(store.Async); err != nil {

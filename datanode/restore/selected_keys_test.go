@@ -65,7 +65,7 @@ func TestRefusedKeys(t *testing.T) {
 			return result, refusal.Text(err)
 		}})
 		for _, o := range []*restoreJob{keysJob(refused), deprecated} {
-			o.jobs.end(o.restoreFrom(t.Context(), from))
+			o.jobs.recordResult(o.restoreFrom(t.Context(), from))
 			if r := o.jobs.last; r.GetState() != state || r.GetKeys() != keys || !strings.Contains(r.GetWhy(), refused.Error()) {
 				t.Errorf("after %s: %v", refused, r)
 			}

@@ -18,24 +18,24 @@ const (
 	sendProgressEvery = 250 * time.Millisecond
 )
 
-// Send streams a namespace's data of a past time to the primary of another group, which is restoring it. s is the store
+// StreamSourceRows streams a namespace's data of a past time to the primary of another group, which is restoring it. s is the store
 // that this node serves as the primary. Send counts as this node's one restore, because it needs the same temporary
 // store. It returns gRPC status errors.
-func (j *Jobs) Send(s *store.Store, r *atollpb.RestoreRequest, stream grpc.ServerStreamingServer[atollpb.PastFrame]) error {
+func (j *Jobs) StreamSourceRows(s *store.Store, r *atollpb.RestoreRequest, stream grpc.ServerStreamingServer[atollpb.PastFrame]) error {
 	if r.GetOp() != atollpb.RestoreOp_RESTORE_OP_CHECK || r.GetSourceGroup() != j.cfg.Group() || r.GetSourceBackups() {
 		return status.Errorf(codes.InvalidArgument, "invalid request: expected a request for point-in-time data of group %d", j.cfg.Group())
 	}
 	// The job hands its frames to this goroutine, so that a receiver that has stopped reading can't block Close.
 	frames, result := make(chan *atollpb.PastFrame), make(chan error, 1)
 	progress := New(j.cfg) // Holds the job's status. The restore is listed by the receiver, and not by this node.
-	err := j.prepare(stream.Context(), s, r, func(o *restoreJob) error {
+	err := j.withValidatedJob(stream.Context(), s, r, func(o *restoreJob) error {
 		o.jobs, j.running = progress, r.GetSource()
 		j.cfg.Logger.Info("sending a namespace's past to another group", "namespace", r.GetSource(), "at", o.at.UTC(), "into_id", r.GetTargetId(), "token_id", r.GetTokenId())
 		j.runner.Start(func(ctx context.Context) error {
 			ctx, cancel := context.WithCancel(ctx)
 			defer cancel()
 			defer context.AfterFunc(stream.Context(), cancel)()
-			return o.withSource(ctx, func(ctx context.Context, rows *store.Store) error { return o.sendRows(ctx, rows, frames) })
+			return o.withSourceStore(ctx, func(ctx context.Context, rows *store.Store) error { return o.sendRows(ctx, rows, frames) })
 		}, func(err error) { result <- err })
 		return nil
 	})

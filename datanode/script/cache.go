@@ -75,7 +75,7 @@ func (c *Cache) Has(sha SHA) bool {
 
 // GetOrCompile returns the script for a source text. It compiles an unknown script, and caches it if the budget allows.
 func (c *Cache) GetOrCompile(source []byte) (*Script, error) {
-	if s := c.lookup(Sum(source)); s != nil {
+	if s := c.findCachedOrRecent(Sum(source)); s != nil {
 		return s, nil
 	}
 	return c.insertCompiled(compileScript(source, c.Memory))
@@ -84,7 +84,7 @@ func (c *Cache) GetOrCompile(source []byte) (*Script, error) {
 // GetOrCompileLibrary is like GetOrCompile for the library whose code has the SHA-1 sum. It only calls code if the library must be
 // compiled.
 func (c *Cache) GetOrCompileLibrary(sum SHA, code func() []byte) (*Script, error) {
-	if s := c.lookup(sum); s != nil {
+	if s := c.findCachedOrRecent(sum); s != nil {
 		return s, nil
 	}
 	return c.insertCompiled(compileLibrary(code(), c.Memory))
@@ -98,8 +98,8 @@ func (c *Cache) insertCompiled(s *Script, code *Code, err error) (*Script, error
 	return s, nil
 }
 
-// lookup returns a cached or recent script, or nil.
-func (c *Cache) lookup(sha SHA) *Script {
+// findCachedOrRecent returns a cached or recent script, or nil.
+func (c *Cache) findCachedOrRecent(sha SHA) *Script {
 	if s := c.Find(sha); s != nil {
 		return s
 	}
@@ -160,7 +160,7 @@ func (c *Cache) Code(s *Script, source func() []byte) (*Code, error) {
 // insert caches a script and returns it, or returns the copy that another client has cached meanwhile.
 func (c *Cache) insert(s *Script, code *Code, pin bool) (*Script, error) {
 	for {
-		cached, err := c.add(s, code, pin)
+		cached, err := c.tryInsert(s, code, pin)
 		if !c.reclaimForRetry(code.bytes, err) {
 			return cached, err
 		}
@@ -173,8 +173,8 @@ func (c *Cache) reclaimForRetry(bytes int, err error) bool {
 	return ok && c.Reclaim != nil && c.Reclaim(bytes, refused)
 }
 
-// add tries once to cache a script, without reclaiming memory. If pin is set, the script is never evicted.
-func (c *Cache) add(s *Script, code *Code, pin bool) (*Script, error) {
+// tryInsert tries once to cache a script, without reclaiming memory. If pin is set, the script is never evicted.
+func (c *Cache) tryInsert(s *Script, code *Code, pin bool) (*Script, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if cached := c.by[s.SHA]; cached != nil {
@@ -183,8 +183,8 @@ func (c *Cache) add(s *Script, code *Code, pin bool) (*Script, error) {
 		}
 		return cached, nil
 	}
-	if err := c.retain(code.bytes); err != nil {
-		c.markRecent(s)
+	if err := c.chargeRetained(code.bytes); err != nil {
+		c.rememberUncached(s)
 		return s, err
 	}
 	if c.by == nil {
@@ -203,7 +203,7 @@ func (c *Cache) add(s *Script, code *Code, pin bool) (*Script, error) {
 	return s, nil
 }
 
-func (c *Cache) retain(bytes int) error {
+func (c *Cache) chargeRetained(bytes int) error {
 	if c.closed {
 		return errClosed
 	}
@@ -216,8 +216,8 @@ func (c *Cache) addBytes(bytes int) {
 	}
 }
 
-// markRecent makes a script the newest of the recent ones.
-func (c *Cache) markRecent(s *Script) {
+// rememberUncached makes a script the newest of the recent ones.
+func (c *Cache) rememberUncached(s *Script) {
 	c.recent = slices.DeleteFunc(c.recent, func(old *Script) bool { return old.SHA == s.SHA })
 	if len(c.recent) == recentMax {
 		c.recent = slices.Delete(c.recent, 0, 1)
@@ -246,7 +246,7 @@ func (c *Cache) remove(s *Script) {
 func (c *Cache) evict() {
 	s := c.used.Back().Value.(*Script)
 	c.remove(s)
-	c.markRecent(s)
+	c.rememberUncached(s)
 }
 
 // EvictHalf evicts the least recently used scripts until the evictable bytes are halved.
@@ -262,19 +262,19 @@ func (c *Cache) EvictHalf() {
 // previous charge.
 func (c *Cache) SetIndexBytes(bytes int) error {
 	for {
-		more, err := c.resizeIndex(bytes)
+		more, err := c.trySetIndexBytes(bytes)
 		if !c.reclaimForRetry(more, err) {
 			return err
 		}
 	}
 }
 
-func (c *Cache) resizeIndex(bytes int) (more int, err error) {
+func (c *Cache) trySetIndexBytes(bytes int) (more int, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if more = bytes - c.index; more <= 0 {
 		c.Memory.ReleaseRetained(-more)
-	} else if err := c.retain(more); err != nil {
+	} else if err := c.chargeRetained(more); err != nil {
 		return more, err
 	}
 	c.index = bytes
@@ -298,7 +298,7 @@ func (c *Cache) Close() {
 	c.closed = true
 	c.mu.Unlock()
 	c.Flush()
-	_, _ = c.resizeIndex(0) // shrinking never fails
+	_, _ = c.trySetIndexBytes(0) // shrinking never fails
 }
 
 // Size returns how many scripts there are, and the bytes that they take.

@@ -88,9 +88,9 @@ func compileText(source []byte, body int, name, prefix string, a *budget.Account
 	return &Code{source: text, proto: proto, bytes: entryBytes + len(text) + proto.Size()}, nil
 }
 
-// acquire charges large code to the account a while any call is running the code, because the cache may evict it and drop
+// chargeForRun charges large code to the account a while any call is running the code, because the cache may evict it and drop
 // its own charge meanwhile. Concurrent calls share one charge. Call done with the same account afterwards.
-func (c *Code) acquire(a *budget.Account) error {
+func (c *Code) chargeForRun(a *budget.Account) error {
 	if c.bytes <= budget.Free {
 		return nil
 	}
@@ -105,7 +105,7 @@ func (c *Code) acquire(a *budget.Account) error {
 	return nil
 }
 
-func (c *Code) release(a *budget.Account) {
+func (c *Code) releaseRunCharge(a *budget.Account) {
 	if c.bytes <= budget.Free {
 		return
 	}

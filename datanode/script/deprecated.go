@@ -14,8 +14,8 @@ func (c *Cache) Halve() { c.EvictHalf() }
 // Deprecated: Use ExcludeFromSharedBatches.
 func (s *Script) SetAlone() { s.ExcludeFromSharedBatches() }
 
-// Deprecated: Use NeedsOwnBatch.
-func (s *Script) Alone() bool { return s.NeedsOwnBatch() }
+// Deprecated: Use ConsumeBatchExclusion.
+func (s *Script) Alone() bool { return s.ConsumeBatchExclusion() }
 
 // Deprecated: Use ReservedBytes.
 func (e *Engine) Held() int { return e.ReservedBytes() }

@@ -85,10 +85,10 @@ func (e *Engine) Run(x *Execution) error {
 			return ErrUnknown
 		}
 	}
-	if err := code.acquire(x.Memory); err != nil {
+	if err := code.chargeForRun(x.Memory); err != nil {
 		return err
 	}
-	defer code.release(x.Memory)
+	defer code.releaseRunCharge(x.Memory)
 	s, err := e.acquireState()
 	if err != nil {
 		return err
@@ -100,11 +100,11 @@ func (e *Engine) Run(x *Execution) error {
 }
 
 func (s *state) execute(x *Execution, code *Code) error {
-	s.begin(x)
-	if err := s.reserveLists(x); err != nil {
+	s.beginExecution(x)
+	if err := s.reserveKeysAndArgv(x); err != nil {
 		return err
 	}
-	if err := errors.Join(s.lua.SetList(nameKeys, x.Keys), s.lua.SetList(nameArgs, x.Args)); err != nil {
+	if err := errors.Join(s.lua.SetGlobalArray(nameKeys, x.Keys), s.lua.SetGlobalArray(nameArgs, x.Args)); err != nil {
 		return s.clientError(err)
 	}
 	s.limits.Steps = x.Steps
@@ -170,11 +170,11 @@ func (e *Engine) acquireState() (*state, error) {
 	s.lua.Caught = caught
 	s.lua.FinishSetup(nameKeys, nameArgs)
 	s.slot.engine = e
-	s.limits = lua.Limits{Bytes: e.heapMax, Reserve: s.reserve, Stack: s.memory.Grow, Pause: s.poll}
+	s.limits = lua.Limits{Bytes: e.heapMax, Reserve: s.setReservedBytes, Stack: s.memory.Grow, Pause: s.yieldIfDue}
 	return s, s.sealEnvironments()
 }
 
-func (s *state) begin(x *Execution) {
+func (s *state) beginExecution(x *Execution) {
 	s.switchAccount(x.Memory)
 	s.queue = cmp.Or(x.Turns, &s.engine.sharedQueue)
 	s.host, s.resp, s.ended, s.reusable = x.Host, 2, nil, false
@@ -201,8 +201,8 @@ func (e *Engine) release(s *state) {
 	e.states.Put(s)
 }
 
-// poll is called by the interpreter about every 10 µs.
-func (s *state) poll() error {
+// yieldIfDue is called by the interpreter about every 10 µs.
+func (s *state) yieldIfDue() error {
 	now := time.Since(s.engine.since)
 	if now-s.paused < slice {
 		if s.long && now-s.yielded >= yieldEvery {
@@ -214,7 +214,7 @@ func (s *state) poll() error {
 	s.slot.release()
 	err := s.host.Goes(now - s.began)
 	if err == nil && !s.long {
-		err = s.reserve(s.limits.Reserved)
+		err = s.setReservedBytes(s.limits.Reserved)
 	}
 	if err != nil {
 		s.ended = err

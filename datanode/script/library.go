@@ -100,16 +100,16 @@ func (e *Engine) LoadLibrary(source []byte, x *Execution) (*datatype.Library, er
 	if err != nil {
 		return nil, err
 	}
-	if err := code.acquire(x.Memory); err != nil {
+	if err := code.chargeForRun(x.Memory); err != nil {
 		return nil, err
 	}
-	defer code.release(x.Memory)
+	defer code.releaseRunCharge(x.Memory)
 	s, err := e.acquireState()
 	if err != nil {
 		return nil, err
 	}
 	defer e.release(s)
-	s.begin(x)
+	s.beginExecution(x)
 	s.host, s.limits.Steps, s.loading = loadHost{x.Host}, 0, &loading{}
 	err = s.loadLibrary(code)
 	s.reusable = true

@@ -39,8 +39,8 @@ var ErrMemory = family.Error("ERR the script exceeds the memory limit for one sc
 // ReservedBytes returns how many bytes are reserved for the Lua values of running scripts. Short scripts with few values reserve none.
 func (e *Engine) ReservedBytes() int { return int(e.held.Load()) }
 
-// reserve sets the memory reserved for the script's Lua values to bytes, and charges or releases the difference.
-func (s *state) reserve(bytes int) error {
+// setReservedBytes sets the memory reserved for the script's Lua values to bytes, and charges or releases the difference.
+func (s *state) setReservedBytes(bytes int) error {
 	more := bytes + stateBytes - s.reserved
 	if more < 0 {
 		s.memory.Shrink(-more)
@@ -53,8 +53,8 @@ func (s *state) reserve(bytes int) error {
 	return nil
 }
 
-// reserveLists reserves room for KEYS and ARGV, which are made before the interpreter runs.
-func (s *state) reserveLists(x *Execution) error {
+// reserveKeysAndArgv reserves room for KEYS and ARGV, which are made before the interpreter runs.
+func (s *state) reserveKeysAndArgv(x *Execution) error {
 	bytes := 0
 	for _, list := range [...][][]byte{x.Keys, x.Args} {
 		for _, text := range list {
@@ -64,7 +64,7 @@ func (s *state) reserveLists(x *Execution) error {
 	if bytes <= heapFree/2 {
 		return nil
 	}
-	return s.reserve(heapFree + bytes)
+	return s.setReservedBytes(heapFree + bytes)
 }
 
 // switchAccount releases all memory that the state has charged, and makes a the account for further charges.

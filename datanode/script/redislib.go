@@ -31,14 +31,14 @@ const (
 func (s *state) registerRedisLibrary() error {
 	t := s.lua.NewTable(0, 24)
 	err := s.lua.Register(t, map[string]lua.Function{
-		"call":  func(c *lua.Call) error { return s.call(c, false) },
-		"pcall": func(c *lua.Call) error { return s.call(c, true) },
+		"call":  func(c *lua.Call) error { return s.redisCall(c, false) },
+		"pcall": func(c *lua.Call) error { return s.redisCall(c, true) },
 		"error_reply": func(c *lua.Call) error {
 			return single(c, func(text string) (string, string) { return "err", withCode(cut(text)) })
 		},
 		"status_reply":       func(c *lua.Call) error { return single(c, func(text string) (string, string) { return "ok", text }) },
 		"sha1hex":            sha1hex,
-		"log":                s.log,
+		"log":                s.redisLog,
 		"setresp":            s.setResp,
 		"acl_check_cmd":      s.aclCheck,
 		"set_repl":           setRepl,
@@ -92,10 +92,10 @@ func caught(v lua.Value) []lua.Value {
 // single implements redis.error_reply and redis.status_reply, which wrap their only argument in a table.
 func single(c *lua.Call, field func(text string) (name, value string)) error {
 	text, ok := c.Arg(1).AsString()
-	if c.Len() != 1 || !ok {
+	if c.ArgCount() != 1 || !ok {
 		return c.Return(errorTable(c.State, "ERR wrong number or type of arguments"))
 	}
-	if err := c.Alloc(len(text)); err != nil { // field may copy it
+	if err := c.ChargeAlloc(len(text)); err != nil { // field may copy it
 		return err
 	}
 	name, value := field(text)
@@ -107,7 +107,7 @@ func single(c *lua.Call, field func(text string) (name, value string)) error {
 }
 
 func sha1hex(c *lua.Call) error {
-	if c.Len() != 1 {
+	if c.ArgCount() != 1 {
 		return fail(c, "ERR wrong number of arguments")
 	}
 	text, _ := lua.ToString(c.Arg(1))
@@ -124,10 +124,10 @@ func sha1hex(c *lua.Call) error {
 	return c.Return(c.String(hex.EncodeToString(sum.Sum(nil))))
 }
 
-func (s *state) log(c *lua.Call) error {
+func (s *state) redisLog(c *lua.Call) error {
 	level, ok := c.Arg(1).AsNumber()
 	switch {
-	case c.Len() < 2:
+	case c.ArgCount() < 2:
 		return fail(c, "ERR redis.log() requires two arguments or more.")
 	case !ok:
 		return fail(c, "ERR First argument must be a number (log level).")
@@ -135,7 +135,7 @@ func (s *state) log(c *lua.Call) error {
 		return fail(c, "ERR Invalid debug level.")
 	}
 	var words []string
-	for i, size := 2, 0; i <= c.Len() && size <= logMax; i++ {
+	for i, size := 2, 0; i <= c.ArgCount() && size <= logMax; i++ {
 		if text, ok := lua.ToString(c.Arg(i)); ok {
 			words = append(words, text[:min(len(text), logMax)])
 			size += len(text) + 1
@@ -150,7 +150,7 @@ func (s *state) log(c *lua.Call) error {
 const logMax = 1024
 
 func (s *state) setResp(c *lua.Call) error {
-	if c.Len() != 1 {
+	if c.ArgCount() != 1 {
 		return fail(c, "ERR redis.setresp() requires one argument.")
 	}
 	n, _ := lua.ToNumber(c.Arg(1))
@@ -165,7 +165,7 @@ const replAll = 3
 
 // setRepl validates the argument of redis.set_repl and ignores it. Atoll always replicates all of a script's writes.
 func setRepl(c *lua.Call) error {
-	if c.Len() != 1 {
+	if c.ArgCount() != 1 {
 		return fail(c, "ERR redis.set_repl() requires two arguments.")
 	}
 	if n, _ := lua.ToNumber(c.Arg(1)); lua.ToInt(n)&^replAll != 0 {
@@ -191,11 +191,11 @@ func (s *state) aclCheck(c *lua.Call) error {
 // readArguments converts the Lua arguments to a command in s.args, or returns the reason why they are invalid. An error ends the
 // script.
 func (s *state) readArguments(c *lua.Call) (reason string, err error) {
-	if c.Len() == 0 {
+	if c.ArgCount() == 0 {
 		return "ERR Please specify at least one argument for this redis lib call", nil
 	}
 	size := 0
-	for i := 1; i <= c.Len(); i++ {
+	for i := 1; i <= c.ArgCount(); i++ {
 		v := c.Arg(i)
 		if text, ok := v.AsString(); ok {
 			size += len(text)
@@ -209,7 +209,7 @@ func (s *state) readArguments(c *lua.Call) (reason string, err error) {
 		return "", s.abort(err)
 	}
 	s.size = size
-	for i := 1; i <= c.Len(); i++ {
+	for i := 1; i <= c.ArgCount(); i++ {
 		if text, ok := c.Arg(i).AsString(); ok {
 			s.args = append(s.args, append(s.argumentBuffer(len(text)), text...))
 		} else {
@@ -270,8 +270,8 @@ func appendNumber(dst []byte, f float64) []byte {
 // callSteps is the fixed cost of a command in steps.
 const callSteps = 200
 
-// call is redis.call, and redis.pcall, which returns an error reply instead of raising it.
-func (s *state) call(c *lua.Call, protected bool) error {
+// redisCall is redis.call, and redis.pcall, which returns an error reply instead of raising it.
+func (s *state) redisCall(c *lua.Call, protected bool) error {
 	reason, err := s.readArguments(c)
 	if err != nil {
 		return err

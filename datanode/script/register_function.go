@@ -28,18 +28,18 @@ func (s *state) openEnvironments() error {
 	w.scripts = s.lua.Globals
 	w.functions, w.loading = s.lua.NewTable(0, 64), s.lua.NewTable(0, 4)
 	redis, register := s.lua.NewTable(0, 32), s.lua.NewTable(0, 16)
-	all := w.scripts.GetName("redis").AsTable()
+	all := w.scripts.GetField("redis").AsTable()
 	err := errors.Join(copyTable(redis, all), copyTable(w.functions, w.scripts), s.lua.Register(register, map[string]lua.Function{"register_function": s.registerFunction}))
 	for _, name := range scriptsOnly {
-		err = errors.Join(err, redis.SetName(name, lua.Nil))
+		err = errors.Join(err, redis.SetField(name, lua.Nil))
 	}
 	for _, name := range []string{"log", "LOG_DEBUG", "LOG_VERBOSE", "LOG_NOTICE", "LOG_WARNING", "REDIS_VERSION", "REDIS_VERSION_NUM"} {
-		err = errors.Join(err, register.SetName(name, all.GetName(name)))
+		err = errors.Join(err, register.SetField(name, all.GetField(name)))
 	}
 	for _, name := range []string{"redis", "server"} {
-		err = errors.Join(err, w.functions.SetName(name, redis.Value()), w.loading.SetName(name, register.Value()))
+		err = errors.Join(err, w.functions.SetField(name, redis.Value()), w.loading.SetField(name, register.Value()))
 	}
-	return errors.Join(err, w.functions.SetName("_G", w.functions.Value()))
+	return errors.Join(err, w.functions.SetField("_G", w.functions.Value()))
 }
 
 func copyTable(to, from *lua.Table) error {
@@ -55,9 +55,9 @@ func copyTable(to, from *lua.Table) error {
 // global an error, as it is for scripts. It must be called after lua.State.FinishSetup.
 func (s *state) sealEnvironments() error {
 	strict := s.environments.scripts.Metatable()
-	register := s.environments.loading.GetName("redis").AsTable()
+	register := s.environments.loading.GetField("redis").AsTable()
 	err := errors.Join(s.environments.functions.SetMetatable(strict), s.environments.loading.SetMetatable(strict), register.SetMetatable(strict))
-	for _, t := range []*lua.Table{s.environments.functions, s.environments.loading, register, s.environments.functions.GetName("redis").AsTable()} {
+	for _, t := range []*lua.Table{s.environments.functions, s.environments.loading, register, s.environments.functions.GetField("redis").AsTable()} {
 		t.SetReadonly(true)
 	}
 	return err
@@ -90,7 +90,7 @@ func (s *state) registerFunction(c *lua.Call) error {
 	var f datatype.Function
 	var callback lua.Value
 	var wrong string
-	switch c.Len() {
+	switch c.ArgCount() {
 	case 1:
 		if c.Arg(1).Kind() != lua.KindTable {
 			return fail(c, "ERR calling redis.register_function with a single argument is only applicable to Lua table (representing named arguments).")

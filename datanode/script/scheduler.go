@@ -36,7 +36,7 @@ func (t *slot) acquire(namespace *Turns) {
 	t.engine.slots <- struct{}{}
 	t.held.Store(namespace)
 	if t.expiry == nil {
-		t.expiry = time.AfterFunc(slotHoldMax, t.free)
+		t.expiry = time.AfterFunc(slotHoldMax, t.releaseIfHeld)
 	} else {
 		t.expiry.Reset(slotHoldMax)
 	}
@@ -46,12 +46,12 @@ func (t *slot) acquire(namespace *Turns) {
 func (t *slot) release() {
 	if t.held.Load() != nil {
 		t.expiry.Stop()
-		t.free()
+		t.releaseIfHeld()
 	}
 }
 
-// free may be called by the script and by its timer at the same time.
-func (t *slot) free() {
+// releaseIfHeld may be called by the script and by its timer at the same time.
+func (t *slot) releaseIfHeld() {
 	if namespace := t.held.Swap(nil); namespace != nil {
 		<-t.engine.slots
 		<-namespace.slots

@@ -83,9 +83,9 @@ const aloneCalls = 100
 // ExcludeFromSharedBatches keeps the script's next aloneCalls calls out of batches that are shared with other clients.
 func (s *Script) ExcludeFromSharedBatches() { s.alone.Store(aloneCalls) }
 
-// NeedsOwnBatch reports whether this call must stay out of batches that are shared with other clients. It uses up one of the
+// ConsumeBatchExclusion reports whether this call must stay out of batches that are shared with other clients. It uses up one of the
 // calls set by ExcludeFromSharedBatches.
-func (s *Script) NeedsOwnBatch() bool {
+func (s *Script) ConsumeBatchExclusion() bool {
 	return s.alone.Load() > 0 && s.alone.Add(-1) >= 0
 }
 

@@ -56,7 +56,7 @@ func (s *Store) apply(e *replog.Entry, rec []byte, in *writeBuffer) error {
 		}
 		err := buffer.Add(rec, len(rec)-len(e.Payload))
 		if err == nil {
-			err = s.observeRow(e.Payload, e.Index)
+			err = s.observeBatchRows(e.Payload, e.Index)
 		}
 		if err != nil {
 			return fmt.Errorf("apply entry %d: %w", e.Index, err)
@@ -170,10 +170,10 @@ func decodePosition(b []byte) (Applied, error) {
 	return Applied{Epoch: f(0), Index: f(1), MinRevision: f(2), Versions: f(3), History: string(b[33:])}, nil
 }
 
-// positionBatch returns a Pebble batch that records st as the last flushed log entry. The batch also stores the
+// takeFlushMetadataBatch returns a Pebble batch that records st as the last flushed log entry. The batch also stores the
 // counters that changed since the previous call. No entry may be half applied during the call, so that the log position
 // and the counters in Pebble agree after a crash.
-func (a *applyState) positionBatch(st *Applied) []byte {
+func (a *applyState) takeFlushMetadataBatch(st *Applied) []byte {
 	b := make([]byte, batchHeader)
 	count := uint32(1)
 	for _, ks := range a.dirty {

@@ -34,9 +34,9 @@ func (n *Namespace) cacheID(hash uint64, key []byte) rowcache.ID {
 	return n.store.rowCache.ID(hash, key).InGeneration(n.cacheGeneration.Load())
 }
 
-// observeRow updates the store's in-memory state for each row that a log entry writes or deletes. That state includes the
+// observeBatchRows updates the store's in-memory state for each row that a log entry writes or deletes. That state includes the
 // caches, the Bloom filter and the mapping of databases to key ranges.
-func (s *Store) observeRow(payload []byte, index uint64) error {
+func (s *Store) observeBatchRows(payload []byte, index uint64) error {
 	rows := s.applier.rows[:0]
 	var ns *Namespace // The namespace of the last cached row. Most entries have only one.
 	for r := batchrepr.Read(payload); ; {
@@ -60,7 +60,7 @@ func (s *Store) observeRow(payload []byte, index uint64) error {
 		case !good:
 		case k.ns == 0:
 			if k.kind == sysCopy && set {
-				s.applyCopyState(k, value)
+				s.resetBeforeCopyStateChange(k, value)
 			}
 			s.observeSystemRow(k, value, set)
 		case k.kind == kindKey || k.kind == kindMember:
@@ -175,7 +175,7 @@ func (s *Store) observeSystemRow(k rowKey, value []byte, set bool) {
 		s.Namespace(ns).observeCopyState(value)
 	case k.kind == sysPurged && set:
 		s.Namespace(ns).purged.Store(true)
-		s.queuePurge(ns)
+		s.queueNamespaceReclaim(ns)
 	case !ok:
 	case k.kind == sysMapping && set:
 		if ks, _, ok := decodeNumber(value); ok && n < Databases {
@@ -183,6 +183,6 @@ func (s *Store) observeSystemRow(k rowKey, value []byte, set bool) {
 			space.dbs[n].Store(space.keyspace(ks))
 		}
 	case k.kind == sysDropped:
-		s.Namespace(ns).observeDropped(n, value, set)
+		s.Namespace(ns).observeDroppedKeyspace(n, value, set)
 	}
 }

@@ -82,7 +82,7 @@ func (c *entryLocks) collect(s *Store, payload []byte) error {
 			space, db = k.ks, in.ns.databaseOf(k.ks)
 		}
 		if k.kind == kindGarbage && len(k.rest) == 8 {
-			c.setInvisible(valueID{k.ns, binary.BigEndian.Uint64(k.rest)}, kind == pebble.InternalKeyKindSet)
+			c.setHiddenFromReaders(valueID{k.ns, binary.BigEndian.Uint64(k.rest)}, kind == pebble.InternalKeyKindSet)
 		}
 		// Transactions read Redis functions without a key lock, so changing a function locks the whole namespace.
 		if k.ks == functionsDB && k.kind == kindKey {
@@ -95,9 +95,9 @@ func (c *entryLocks) collect(s *Store, payload []byte) error {
 	}
 }
 
-// setInvisible records whether the value with the given version number is hidden from readers, in which case its rows
+// setHiddenFromReaders records whether the value with the given version number is hidden from readers, in which case its rows
 // are applied without a lock.
-func (c *entryLocks) setInvisible(version valueID, invisible bool) {
+func (c *entryLocks) setHiddenFromReaders(version valueID, invisible bool) {
 	if !invisible {
 		delete(c.invisible, version)
 		return

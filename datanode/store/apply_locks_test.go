@@ -80,7 +80,7 @@ func (f *follower) applyNext(entries int) {
 	if count > 0 {
 		rec = append(binary.LittleEndian.AppendUint32(append(rec, make([]byte, 8)...), count), records...)
 	}
-	err := f.Append(rec)
+	err := f.AppendFromPrimary(rec)
 	if err == nil {
 		err = f.ApplyTo(f.t.Context(), f.to, all.Index)
 	}
@@ -355,7 +355,7 @@ func TestInvisibleRowsApplyWithoutLocks(t *testing.T) {
 		f.needs++
 	}
 	write(t, primary, 7, func(tx *store.Tx) { // Changes a sub row, but not the key row.
-		tx.PutSub(tx.DB(0), []byte("k"), version(), store.SubMember, []byte("f0001"), bytes.Repeat([]byte("w"), largeValueRowBytes))
+		tx.PutSubRow(tx.DB(0), []byte("k"), version(), store.SubMember, []byte("f0001"), bytes.Repeat([]byte("w"), largeValueRowBytes))
 	})
 	written := primary.Log().State().Last
 	var shown atomic.Bool

@@ -15,10 +15,10 @@ type replicaState struct {
 	locks entryLocks // Locks of the entry that is being applied.
 }
 
-// Append adds an entry from the primary to a replica's log, without applying it. The caller must have checked that the
+// AppendFromPrimary adds an entry from the primary to a replica's log, without applying it. The caller must have checked that the
 // node's view of the cluster metadata has reached the entry's MinRevision. If the error is ErrDiskFull or ErrLost, the
 // log is unchanged.
-func (s *Store) Append(rec []byte) error {
+func (s *Store) AppendFromPrimary(rec []byte) error {
 	if r := s.Role(); r != Replica {
 		return fmt.Errorf("append a primary's entry: %w", errNotReplica)
 	}
@@ -76,7 +76,7 @@ func (s *Store) Append(rec []byte) error {
 func (s *Store) ApplyTo(ctx context.Context, r *replog.Reader, index uint64) error {
 	s.replica.mu.Lock()
 	defer s.replica.mu.Unlock()
-	if err := s.log.RecordCommitted(index); errors.Is(err, replog.ErrFull) {
+	if err := s.log.PersistCommitIndex(index); errors.Is(err, replog.ErrFull) {
 		// While Open replays the log (s.life.ctx is nil), failing to record index is harmless. It was read from the
 		// log's own files, so the next Open will find it again.
 		if s.life.ctx != nil {

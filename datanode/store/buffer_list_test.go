@@ -46,7 +46,7 @@ func TestScanReportsReadError(t *testing.T) {
 	fs := unreadable{vfs.NewMem(), new(atomic.Bool)}
 	s := storetest.OpenWith(t, storetest.Options(t, fs, "data"))
 	for _, name := range []string{"a", "b"} {
-		write(t, s, tenant, func(tx *store.Tx) { tx.PutSub(tx.DB(0), []byte("k"), 1, store.SubGroup, []byte(name), nil) })
+		write(t, s, tenant, func(tx *store.Tx) { tx.PutSubRow(tx.DB(0), []byte("k"), 1, store.SubGroup, []byte(name), nil) })
 		if name == "b" {
 			break // This row stays in the write buffer.
 		}

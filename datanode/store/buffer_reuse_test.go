@@ -36,7 +36,7 @@ func TestReadersHoldTheirBuffers(t *testing.T) {
 		return nil
 	}
 	get := func(tx *store.Tx, i int) []byte {
-		v, _ := tx.GetSub(tx.DB(0), []byte("c"), 1, store.SubEntry, entryName(i))
+		v, _ := tx.GetSubRow(tx.DB(0), []byte("c"), 1, store.SubEntry, entryName(i))
 		return v
 	}
 	still := func(s *store.Store, tx *store.Tx) {
@@ -53,7 +53,7 @@ func TestReadersHoldTheirBuffers(t *testing.T) {
 			s := storetest.Open(t)
 			for i := range rows {
 				write(t, s, tenant, func(tx *store.Tx) {
-					tx.PutSub(tx.DB(0), []byte("c"), 1, store.SubEntry, entryName(i), []byte(value(i)))
+					tx.PutSubRow(tx.DB(0), []byte("c"), 1, store.SubEntry, entryName(i), []byte(value(i)))
 				})
 			}
 			released := s.NewestReleased()

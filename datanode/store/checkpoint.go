@@ -22,7 +22,7 @@ type Checkpoint struct {
 // the log has to be replayed on top of the copy. It doesn't block transactions or role changes, and Close cancels it.
 // The caller must release c.Pin.
 func (s *Store) Checkpoint(ctx context.Context, dir string) (c Checkpoint, err error) {
-	if !s.life.addUser() {
+	if !s.life.tryHoldOpen() {
 		return c, ErrClosed
 	}
 	defer s.life.users.Done()
@@ -78,10 +78,10 @@ type FreezePoint struct {
 	once     sync.Once
 }
 
-// NewFreezePoint creates a freeze point at the last applied entry. It returns ErrFrozen if another freeze point exists, and
+// FreezeFlushesAtApplied creates a freeze point at the last applied entry. It returns ErrFrozen if another freeze point exists, and
 // ErrClosed if the store is closed.
-func (s *Store) NewFreezePoint() (*FreezePoint, error) {
-	if !s.life.addUser() {
+func (s *Store) FreezeFlushesAtApplied() (*FreezePoint, error) {
+	if !s.life.tryHoldOpen() {
 		return nil, ErrClosed
 	}
 	s.applier.mu.Lock()
@@ -114,7 +114,7 @@ func (m *FreezePoint) Checkpoint(ctx context.Context, dir string) (c Checkpoint,
 	defer m.Release()
 	s := m.store
 	err = s.checkpoint(ctx, dir, &c, func(ctx context.Context) error {
-		_, err := s.flushUntilFrozen(ctx)
+		_, err := s.flushUpToFreezePoint(ctx)
 		c.From = *s.flusher.position.Load()
 		return err
 	})
@@ -126,7 +126,7 @@ func (m *FreezePoint) Checkpoint(ctx context.Context, dir string) (c Checkpoint,
 // with a checkpoint in PebbleDir(dir), this log makes dir a complete store. The caller must still hold the checkpoint's
 // pin.
 func (s *Store) CopyLog(ctx context.Context, dir string, from Applied, index uint64) (err error) {
-	if !s.life.addUser() {
+	if !s.life.tryHoldOpen() {
 		return ErrClosed
 	}
 	defer s.life.users.Done()

@@ -33,11 +33,11 @@ func TestFreezePointCheckpoint(t *testing.T) {
 			release = s.BlockFlushes()
 		}
 		fill(0, 150)
-		m, err := s.NewFreezePoint()
+		m, err := s.FreezeFlushesAtApplied()
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := s.NewFreezePoint(); !errors.Is(err, store.ErrFrozen) {
+		if _, err := s.FreezeFlushesAtApplied(); !errors.Is(err, store.ErrFrozen) {
 			t.Errorf("a second moment: %v", err)
 		}
 		want := dump(s, tenant, 0)

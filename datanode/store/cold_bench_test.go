@@ -81,7 +81,7 @@ func BenchmarkColdMembers(b *testing.B) {
 				tx.Put(tx.DB(0), []byte("hash"), store.Row{Type: store.TypeHash, Spread: true, Version: version, Count: members})
 			}
 			for i := range 4096 {
-				tx.PutSub(tx.DB(0), []byte("hash"), version, store.SubMember, name(from+i), fmt.Appendf(nil, "%0100d", rand.Int()))
+				tx.PutSubRow(tx.DB(0), []byte("hash"), version, store.SubMember, name(from+i), fmt.Appendf(nil, "%0100d", rand.Int()))
 			}
 		})
 	}
@@ -95,7 +95,7 @@ func BenchmarkColdMembers(b *testing.B) {
 				first := name(rand.IntN(members))
 				read(s, tenant, func(tx *store.Tx) {
 					if n == 1 {
-						tx.GetSub(tx.DB(0), []byte("hash"), version, store.SubMember, first)
+						tx.GetSubRow(tx.DB(0), []byte("hash"), version, store.SubMember, first)
 						return
 					}
 					left := n

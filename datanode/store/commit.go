@@ -98,7 +98,7 @@ func (c *committer) setRole(role Role) {
 	c.roleChanged.Wake()
 }
 
-func (c *committer) checkRole() error {
+func (c *committer) checkPrimaryLocked() error {
 	switch role := Role(c.role.Load()); {
 	case c.closed:
 		return ErrClosed
@@ -115,7 +115,7 @@ func (c *committer) checkRole() error {
 func (c *committer) checkPrimary() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.checkRole()
+	return c.checkPrimaryLocked()
 }
 
 // CheckWritable returns the error that Commit would now return for a transaction that adds data, or nil if the store accepts
@@ -127,7 +127,7 @@ func (s *Store) CheckWritable() error {
 	if s.disk.full.Load() {
 		return ErrDiskFull
 	}
-	if err := s.health.check(); err != nil {
+	if err := s.health.checkWritable(); err != nil {
 		return err
 	}
 	if !s.IsDurable(0, Async) {
@@ -149,7 +149,7 @@ func (s *Store) commit(tx *Tx) error {
 	if s.disk.full.Load() && !(tx.opts.Frees && s.disk.reserve(len(tx.entry.records))) {
 		return ErrDiskFull
 	}
-	if err := s.health.check(); err != nil {
+	if err := s.health.checkWritable(); err != nil {
 		return err
 	}
 	// Refuse the write if the primary's lease isn't valid, or if it hasn't yet heard from enough replicas. Another node
@@ -165,7 +165,7 @@ func (s *Store) commit(tx *Tx) error {
 	}
 	c := &s.committer
 	c.mu.Lock()
-	if err := c.checkRole(); err != nil {
+	if err := c.checkPrimaryLocked(); err != nil {
 		c.mu.Unlock()
 		return err
 	}
@@ -218,7 +218,7 @@ func (s *Store) leadCommitGroup(self *Tx) {
 // the duration of the group's commit.
 func (c *committer) finishGroup(self *Tx, group []*Tx, err error, took time.Duration) {
 	c.mu.Lock()
-	c.recordBlocking(group, took)
+	c.recordTimeBlockingOthers(group, took)
 	var next *Tx
 	if len(c.queue) > 0 {
 		next = c.queue[0]
@@ -304,7 +304,7 @@ func (s *Store) writeCommitGroup(group []*Tx, epoch uint64) (err error) {
 		(*k).Appending(e.Index)
 	}
 	if err := s.log.Append(buf); err != nil {
-		return s.appendFailed(err)
+		return s.handleAppendError(err)
 	}
 	if err := s.apply(e, buf, top); err != nil {
 		return s.fatal(err)
@@ -320,9 +320,9 @@ func (s *Store) writeCommitGroup(group []*Tx, epoch uint64) (err error) {
 	return nil
 }
 
-// appendFailed handles an error from a log append, and returns the error to give to the writers. A full disk or a lost
+// handleAppendError handles an error from a log append, and returns the error to give to the writers. A full disk or a lost
 // data directory only rejects writes. Any other error is fatal.
-func (s *Store) appendFailed(err error) error {
+func (s *Store) handleAppendError(err error) error {
 	if errors.Is(err, replog.ErrFull) {
 		if lost := s.checkDirs(); lost != nil {
 			return lost

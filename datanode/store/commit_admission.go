@@ -24,7 +24,7 @@ const (
 // commit.
 func (s *Store) admitLargeTx(tx *Tx) (taken bool) {
 	tx.yield()
-	tx.queue.blockedOthers = 0 // Reset the value, in case the commit is refused before recordBlocking sets it.
+	tx.queue.blockedOthers = 0 // Reset the value, in case the commit is refused before recordTimeBlockingOthers sets it.
 	select {
 	case s.committer.admission <- struct{}{}:
 		if taken = true; !s.isBacklogged(len(tx.entry.records)) {
@@ -83,9 +83,9 @@ func (tx *Tx) isLarge() bool {
 	return len(tx.entry.records) >= largeBytes || !tx.queue.deadline.IsZero()
 }
 
-// recordBlocking records, for each large transaction in group, how long its commit kept transactions of other
+// recordTimeBlockingOthers records, for each large transaction in group, how long its commit kept transactions of other
 // namespaces waiting. The caller holds c.mu.
-func (c *committer) recordBlocking(group []*Tx, took time.Duration) {
+func (c *committer) recordTimeBlockingOthers(group []*Tx, took time.Duration) {
 	for _, tx := range group {
 		tx.queue.blockedOthers = 0
 		another := func(other *Tx) bool { return other.ns != tx.ns }

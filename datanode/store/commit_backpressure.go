@@ -67,8 +67,8 @@ func (b *backpressure) reserve(ns *Namespace, bytes int) reservation {
 	return r
 }
 
-// cancel ends tx's reservation, if it has one.
-func (b *backpressure) cancel(tx *Tx) {
+// cancelReservation ends tx's reservation, if it has one.
+func (b *backpressure) cancelReservation(tx *Tx) {
 	if r := tx.queue.reservation; r.in != nil {
 		r.in.Add(-r.size)
 		tx.queue.reservation = reservation{}
@@ -78,7 +78,7 @@ func (b *backpressure) cancel(tx *Tx) {
 
 func (b *backpressure) enqueued(tx *Tx) {
 	b.queued.Add(queuedSize(len(tx.entry.records)))
-	b.cancel(tx)
+	b.cancelReservation(tx)
 }
 
 func (b *backpressure) dequeued(group []*Tx) {

@@ -23,7 +23,7 @@ func TestManySmallRows(t *testing.T) {
 			row := store.Row{Type: store.TypeHash, Spread: true, Version: tx.NewCollectionVersion()}
 			for i := range 4000 {
 				f := fmt.Appendf(nil, "%s%04d", key, i)
-				tx.PutSub(tx.DB(0), []byte(key), row.Version, store.SubMember, f, nil)
+				tx.PutSubRow(tx.DB(0), []byte(key), row.Version, store.SubMember, f, nil)
 				row.Count++
 				row.Bytes += store.SubSize(f, nil)
 			}
@@ -88,7 +88,7 @@ func TestRoleChangesAgainstApplying(t *testing.T) {
 		}
 	}
 	wg.Wait()
-	if err := replica.Append(make([]byte, 100)); err == nil {
+	if err := replica.AppendFromPrimary(make([]byte, 100)); err == nil {
 		t.Error("a primary has taken an entry of another")
 	}
 	if err := replica.ApplyTo(t.Context(), to, last+2); err == nil {

@@ -35,15 +35,15 @@ type commitWaiters struct {
 // SetCommitWaiter sets the CommitWaiter that replies wait for, with immediate effect.
 func (s *Store) SetCommitWaiter(k CommitWaiter) { s.waiter.current.Store(&k) }
 
-// SetNextCommitWaiter sets the CommitWaiter that takes effect when the store next becomes a primary, in BeginEpoch or Resume.
+// SetNextCommitWaiter sets the CommitWaiter that takes effect when the store next becomes a primary, in BeginEpoch or ResumeAsPrimary.
 // Installing the waiter earlier could deadlock. Both methods wait for the running transactions, and the new waiter
 // would make these transactions wait for the node to become primary.
 func (s *Store) SetNextCommitWaiter(k CommitWaiter) { s.waiter.next.Store(&k) }
 
-// beginLeading installs the CommitWaiter of a new primary. inherited is the index of the last entry that the log had
+// installNextCommitWaiter installs the CommitWaiter of a new primary. inherited is the index of the last entry that the log had
 // before the promotion. The store doesn't know which keys the earlier entries changed, so every read at the level
 // Replicated or above waits until the group has committed all of them. No transaction may be running.
-func (s *Store) beginLeading(inherited uint64) {
+func (s *Store) installNextCommitWaiter(inherited uint64) {
 	if k := s.waiter.next.Swap(nil); k != nil {
 		s.waiter.current.Store(k)
 	}

@@ -20,8 +20,8 @@ type health struct {
 	failed      atomic.Bool           // Options.Fatal was called.
 }
 
-// check returns an error if the store must reject all writes, including those that free space.
-func (h *health) check() error {
+// checkWritable returns an error if the store must reject all writes, including those that free space.
+func (h *health) checkWritable() error {
 	switch {
 	case h.damage.Load() != nil:
 		return ErrReadOnly
@@ -54,22 +54,22 @@ func isDamage(err error) bool {
 		oserror.IsNotExist(err) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
 }
 
-// RecordIfCorruption checks whether err means that stored data is corrupt. If so, the store rejects writes until it is
+// SetReadOnlyIfCorrupt checks whether err means that stored data is corrupt. If so, the store rejects writes until it is
 // reopened, because a write could depend on a read of corrupt data. Reads of intact data continue, since this store may
 // hold the only copy. A replica also keeps applying entries.
-func (s *Store) RecordIfCorruption(err error) {
+func (s *Store) SetReadOnlyIfCorrupt(err error) {
 	if !isDamage(err) || s.checkDirs() != nil || !s.health.damage.CompareAndSwap(nil, &err) {
 		return
 	}
 	s.opts.Logger.Error("damage was found: this store takes no writes any more; `atoll debug verify` lists what is affected", "err", err.Error())
 }
 
-// ReportUnreadableEntry must be called when the log entry at index can't be read. It first flushes the write buffers. If Pebble
+// RecoverFromUnreadableEntry must be called when the log entry at index can't be read. It first flushes the write buffers. If Pebble
 // then has all entries of the damaged log segment, the log is dropped up to the end of that segment, and replicas that
 // still need it will do a full sync. If not, the store is marked as damaged. After a failed step, the next reader that
 // reaches the entry tries again.
-func (s *Store) ReportUnreadableEntry(ctx context.Context, index uint64, why error) {
-	if errors.Is(why, replog.ErrGone) || errors.Is(why, replog.ErrClosed) || !s.life.addUser() {
+func (s *Store) RecoverFromUnreadableEntry(ctx context.Context, index uint64, why error) {
+	if errors.Is(why, replog.ErrGone) || errors.Is(why, replog.ErrClosed) || !s.life.tryHoldOpen() {
 		return
 	}
 	defer s.life.users.Done()
@@ -87,7 +87,7 @@ func (s *Store) ReportUnreadableEntry(ctx context.Context, index uint64, why err
 			"up_to_index", index, "err", errors.Join(why, err))
 	// Report damage only if the entry is still in the log. A concurrent call may have dropped it already.
 	case err == nil && index >= s.log.State().First:
-		s.RecordIfCorruption(why)
+		s.SetReadOnlyIfCorrupt(why)
 	}
 }
 
@@ -112,5 +112,5 @@ func (s *Store) onCorruption(i pebble.DataCorruptionInfo) {
 		}
 		s.opts.Logger.Error("a file of rows is damaged", args...)
 	}
-	s.RecordIfCorruption(fmt.Errorf("%w: %s: %w", ErrDamage, i.Path, i.Details))
+	s.SetReadOnlyIfCorrupt(fmt.Errorf("%w: %s: %w", ErrDamage, i.Path, i.Details))
 }

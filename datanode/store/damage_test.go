@@ -241,7 +241,7 @@ func (h *corruptor) read(o store.Options, must int, what string) (refused error)
 					if !errors.Is(err, store.ErrDamage) {
 						h.t.Fatalf("%s: %s can't be read, which is not called damage: %v", what, key, err)
 					}
-					s.RecordIfCorruption(err)
+					s.SetReadOnlyIfCorrupt(err)
 					refused = err
 					continue
 				}
@@ -365,7 +365,7 @@ func reopenStore(t *testing.T, o store.Options) *store.Store {
 			t.Error(err)
 		}
 	})
-	s.Resume()
+	s.ResumeAsPrimary()
 	return s
 }
 

@@ -118,9 +118,9 @@ func (s *Store) Gathers(d Durability) bool { return s.AwaitingReplicas(d) }
 // Deprecated: Use CheckFilesPresent.
 func (s *Store) Lost() error { return s.CheckFilesPresent() }
 
-// Deprecated: Use NewStage.
+// Deprecated: Use NewRestoreStage.
 func (s *Store) Stage(namespace, versions, revision uint64) *Stage {
-	return s.NewStage(namespace, versions, revision)
+	return s.NewRestoreStage(namespace, versions, revision)
 }
 
 // Deprecated: Use EachChange.
@@ -154,8 +154,8 @@ func (s *Store) Look(namespace uint64, at func(index uint64) bool) (*ChecksumSna
 	return s.NewChecksumSnapshot(namespace, at)
 }
 
-// Deprecated: Use HasPendingTransition.
-func (s *Store) Awaited() bool { return s.HasPendingTransition() }
+// Deprecated: Use RoleChangeOrClosePending.
+func (s *Store) Awaited() bool { return s.RoleChangeOrClosePending() }
 
 // Deprecated: Use WatchRole.
 func (s *Store) Duty() (Role, <-chan struct{}) { return s.WatchRole() }
@@ -166,14 +166,14 @@ func (s *Store) Total() Counters { return s.TotalCounters() }
 // Deprecated: Use WatchCounts.
 func (s *Store) Watches(namespace uint64) (sessions, keys int) { return s.WatchCounts(namespace) }
 
-// Deprecated: Use RecordIfCorruption.
-func (s *Store) NoteDamage(err error) { s.RecordIfCorruption(err) }
+// Deprecated: Use SetReadOnlyIfCorrupt.
+func (s *Store) NoteDamage(err error) { s.SetReadOnlyIfCorrupt(err) }
 
 // Deprecated: Use SetDurability.
 func (n *Namespace) Promise(d Durability, revision uint64) { n.SetDurability(d, revision) }
 
-// Deprecated: Use DetachedFlushes.
-func (n *Namespace) Aside() []DetachedFlush { return n.DetachedFlushes() }
+// Deprecated: Use UndoableFlushDBs.
+func (n *Namespace) Aside() []DetachedFlush { return n.UndoableFlushDBs() }
 
 // Deprecated: Use CopyState.
 func (n *Namespace) Copy() placement.Copy { return n.CopyState() }
@@ -193,21 +193,21 @@ func (n *Namespace) Still(tx *Tx) error { return n.BeginSnapshot(tx) }
 // Deprecated: Use DependencyIndex.
 func (tx *Tx) RestsOn() uint64 { return tx.DependencyIndex() }
 
-// Deprecated: Use DetachedFlushes.
-func (tx *Tx) Aside() []DetachedFlush { return tx.DetachedFlushes() }
+// Deprecated: Use UndoableFlushDBs.
+func (tx *Tx) Aside() []DetachedFlush { return tx.UndoableFlushDBs() }
 
 // Deprecated: Use AttachKeyspaces.
 func (tx *Tx) Adopt(list []DetachedDatabase) error { return tx.AttachKeyspaces(list) }
 
-// Deprecated: Use AttachStage.
-func (tx *Tx) AdoptStage(g *Stage) error { return tx.AttachStage(g) }
+// Deprecated: Use AttachRestoreStage.
+func (tx *Tx) AdoptStage(g *Stage) error { return tx.AttachRestoreStage(g) }
 
 // Deprecated: Use CanUseListPageCache.
 func (tx *Tx) Paged(db DB, key []byte) bool { return tx.CanUseListPageCache(db, key) }
 
-// Deprecated: Use EachListElement.
+// Deprecated: Use EachCachedListElement.
 func (tx *Tx) Elements(db DB, key []byte, version, from uint64, n int64, fn func(value []byte) bool) {
-	tx.EachListElement(db, key, version, from, n, fn)
+	tx.EachCachedListElement(db, key, version, from, n, fn)
 }
 
 // Deprecated: Use PlacementError.
@@ -358,8 +358,8 @@ func (tx *Tx) State(db DB, key []byte) State { return tx.KeyState(db, key) }
 // Deprecated: Use CounterGrowth.
 func (tx *Tx) Growth() Counters { return tx.CounterGrowth() }
 
-// Deprecated: Use LikelyInMemory.
-func (e *Evictor) InMemory() bool { return e.LikelyInMemory() }
+// Deprecated: Use LikelyNeedsNoDisk.
+func (e *Evictor) InMemory() bool { return e.LikelyNeedsNoDisk() }
 
 // Deprecated: Use CheckWritable.
 func (s *Store) Writable() error { return s.CheckWritable() }
@@ -375,16 +375,16 @@ func (s *Store) WriteBatch(namespace, move uint64, batch []byte) error {
 // Deprecated: Use SyncMoveBatches.
 func (s *Store) SyncBatches(namespace, move uint64) error { return s.SyncMoveBatches(namespace, move) }
 
-// Deprecated: Use ReportUnreadableEntry.
+// Deprecated: Use RecoverFromUnreadableEntry.
 func (s *Store) LogUnreadable(ctx context.Context, index uint64, why error) {
-	s.ReportUnreadableEntry(ctx, index, why)
+	s.RecoverFromUnreadableEntry(ctx, index, why)
 }
 
 // Deprecated: Use FirstCorruption.
 func (s *Store) Damaged() error { return s.FirstCorruption() }
 
-// Deprecated: Use NewFreezePoint.
-func (s *Store) Freeze() (*FreezePoint, error) { return s.NewFreezePoint() }
+// Deprecated: Use FreezeFlushesAtApplied.
+func (s *Store) Freeze() (*FreezePoint, error) { return s.FreezeFlushesAtApplied() }
 
 // Deprecated: Use SizeExceeds.
 func (tx *Tx) Full(bytes int) bool { return tx.SizeExceeds(bytes) }
@@ -419,3 +419,44 @@ func (p *Preload) Wait() { p.ReadAndWait() }
 
 // Deprecated: Use AppendHashes.
 func (w *Watched) Hashes(dst []uint64) []uint64 { return w.AppendHashes(dst) }
+
+// Deprecated: Use AppendFromPrimary.
+func (s *Store) Append(rec []byte) error { return s.AppendFromPrimary(rec) }
+
+// Deprecated: Use ResumeAsPrimary.
+func (s *Store) Resume() { s.ResumeAsPrimary() }
+
+// Deprecated: Use ReadStats.
+func (s *Store) Read() (r Stats, ok bool) { return s.ReadStats() }
+
+// Deprecated: Use BeginAccessTracking.
+func (tx *Tx) BeginAccess() { tx.BeginAccessTracking() }
+
+// Deprecated: Use EndAccessTracking.
+func (tx *Tx) EndAccess() { tx.EndAccessTracking() }
+
+// Deprecated: Use ResetWorkingMemory.
+func (tx *Tx) EndCommand() { tx.ResetWorkingMemory() }
+
+// Deprecated: Use GetSubRow.
+func (tx *Tx) GetSub(db DB, key []byte, version uint64, s Sub, name []byte) ([]byte, bool) {
+	return tx.GetSubRow(db, key, version, s, name)
+}
+
+// Deprecated: Use PutSubRow.
+func (tx *Tx) PutSub(db DB, key []byte, version uint64, s Sub, name, value []byte) {
+	tx.PutSubRow(db, key, version, s, name, value)
+}
+
+// Deprecated: Use DeleteSubRow.
+func (tx *Tx) DeleteSub(db DB, key []byte, version uint64, s Sub, name []byte) {
+	tx.DeleteSubRow(db, key, version, s, name)
+}
+
+// Deprecated: Use DeleteSubRowRange.
+func (tx *Tx) DeleteSubs(db DB, key []byte, version uint64, s Sub, from, to []byte) {
+	tx.DeleteSubRowRange(db, key, version, s, from, to)
+}
+
+// Deprecated: Use SignalModifiedKey.
+func (tx *Tx) Touch(db DB, key []byte) { tx.SignalModifiedKey(db, key) }

@@ -65,7 +65,7 @@ func (s *Store) checkDirs() error {
 		}
 	}
 	if err == nil {
-		err = s.log.CheckFileExists()
+		err = s.log.CheckNewestSegmentExists()
 	}
 	if err == nil {
 		if s.dirs.lost.Swap(nil) != nil {

@@ -20,7 +20,7 @@ type replayCanceler struct {
 	full   int                     // Number of attempts that failed because the disk was full.
 }
 
-func (r *replayCanceler) begin() (ctx context.Context, done func()) {
+func (r *replayCanceler) newReplayContext() (ctx context.Context, done func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	ctx, r.cancel = context.WithCancelCause(context.Background())
@@ -32,9 +32,9 @@ func (r *replayCanceler) begin() (ctx context.Context, done func()) {
 	}
 }
 
-// noteError counts a failed flush or compaction if the cause is a full disk, and cancels the replay after
+// cancelIfDiskStaysFull counts a failed flush or compaction if the cause is a full disk, and cancels the replay after
 // diskFullAttempts such failures.
-func (r *replayCanceler) noteError(err error) {
+func (r *replayCanceler) cancelIfDiskStaysFull(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.cancel == nil || !diskfile.IsNoSpace(err) {

@@ -54,9 +54,9 @@ func (d *reclaimQueue) add(r *removal) {
 	d.ranges = append(d.ranges, r)
 }
 
-// queuePurge queues the key range of a deleted namespace, so that its disk space is freed. It is called when the
+// queueNamespaceReclaim queues the key range of a deleted namespace, so that its disk space is freed. It is called when the
 // deletion is applied, and during Open for every namespace that was deleted earlier.
-func (s *Store) queuePurge(id uint64) {
+func (s *Store) queueNamespaceReclaim(id uint64) {
 	prefix := namespacePrefix(id)
 	s.removed.add(&removal{span: span{prefix, prefixEnd(prefix)}, purged: id})
 	s.removed.wake.notify()

@@ -45,7 +45,7 @@ func TestRemovedRowsGiveSpaceBack(t *testing.T) {
 					}
 					row := store.Row{Type: store.TypeSet, Spread: true, Version: 1 << 40, Count: uint64(i + 1)}
 					tx.Put(tx.DB(1), []byte("set"), row)
-					tx.PutSub(tx.DB(1), []byte("set"), row.Version, store.SubMember, []byte(noise(rng, 1000)), nil)
+					tx.PutSubRow(tx.DB(1), []byte("set"), row.Version, store.SubMember, []byte(noise(rng, 1000)), nil)
 				})
 				write(t, s, tenant+1, func(tx *store.Tx) { tx.Put(tx.DB(0), name(i), str("v")) })
 			}

@@ -40,7 +40,7 @@ var (
 	// ErrLost is returned by Commit if the store's files were removed or replaced while it is open. Nothing was
 	// written.
 	ErrLost = errors.New("the data directory was removed or replaced")
-	// ErrFrozen is returned by NewFreezePoint while another FreezePoint hasn't been released.
+	// ErrFrozen is returned by FreezeFlushesAtApplied while another FreezePoint hasn't been released.
 	ErrFrozen = errors.New("another checkpoint of the store is in progress")
 	// ErrDamage means that stored data is corrupt or missing.
 	ErrDamage = pebblecheck.ErrDamage

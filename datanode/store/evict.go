@@ -14,7 +14,7 @@ import (
 // Evictor deletes the keys that a namespace's tracker chooses. It finds candidates without locks, and then checks each
 // victim again under its lock. The log sees plain deletions, so replicas and recovery know nothing of eviction.
 //
-// Only LikelyInMemory and CandidateCount are safe for concurrent use.
+// Only LikelyNeedsNoDisk and CandidateCount are safe for concurrent use.
 type Evictor struct {
 	tracker *evict.Tracker
 	cursor  keyCursor
@@ -30,9 +30,9 @@ func (n *Namespace) NewEvictor(t *evict.Tracker) *Evictor {
 	return &Evictor{tracker: t, cursor: keyCursor{ns: n, tracker: t, policy: t.Policy()}}
 }
 
-// LikelyInMemory reports whether Evict is likely to need no disk: the tracker has the names of the keys, and the row cache had
+// LikelyNeedsNoDisk reports whether Evict is likely to need no disk: the tracker has the names of the keys, and the row cache had
 // nearly all of the recent victims.
-func (e *Evictor) LikelyInMemory() bool {
+func (e *Evictor) LikelyNeedsNoDisk() bool {
 	return e.missScore.Load() <= missScoreMax && e.tracker.SelectsInMemory()
 }
 
@@ -68,7 +68,7 @@ const evictKeysMax = 512
 // that the candidates are too small to give that.
 const evictShare = 16
 
-// While LikelyInMemory is true, one in missWeight victims may miss the row cache, and a few more in a burst. Even a row cache
+// While LikelyNeedsNoDisk is true, one in missWeight victims may miss the row cache, and a few more in a burst. Even a row cache
 // with free room loses a row now and then.
 const (
 	missWeight   = 64
@@ -98,7 +98,7 @@ func (e *Evictor) Evict(sc *EvictScratch, goal Counters) (freed Counters, err er
 	}
 	if epoch := n.store.Applied().Epoch; epoch != e.epoch { // Another primary may have written keys in the meantime.
 		e.epoch = epoch
-		e.tracker.InvalidateQueue()
+		e.tracker.InvalidateCandidateQueue()
 	}
 	mean := max(now.Bytes/max(now.Keys, 1), 1)
 	want := min(max(goal.Keys, (goal.Bytes+mean-1)/mean, 1), evictKeysMax)
@@ -114,7 +114,7 @@ func (e *Evictor) Evict(sc *EvictScratch, goal Counters) (freed Counters, err er
 		e.cursor.waits = nil
 		e.tracker.EndSelection(&sc.victims, keys, err == nil)
 	}()
-	defer n.store.recoverBackground(&err)
+	defer n.store.recoverAsError(&err)
 	if e.tracker.SelectVictims(&sc.victims, &e.cursor, int(want), keys); len(sc.victims.List) == 0 {
 		return freed, nil
 	}
@@ -237,7 +237,7 @@ func (c *keyCursor) Next(yield func(evict.Key) bool) (end bool) {
 		}
 		db := DB{c.ns.database(c.db), c.db}
 		for name := range c.rows(db.ks, kind, c.from) {
-			if k, ok := c.key(db, name[skip:]); ok && !yield(k) {
+			if k, ok := c.evictionCandidate(db, name[skip:]); ok && !yield(k) {
 				c.from = append(append(c.from[:0], name...), 0)
 				return false
 			}
@@ -263,8 +263,8 @@ func (c *keyCursor) rows(ks *keyspace, kind byte, from []byte) func(yield func(n
 	}
 }
 
-// key returns a candidate. ok is false for a hash that is in the expiry index only because of its fields.
-func (c *keyCursor) key(db DB, name []byte) (k evict.Key, ok bool) {
+// evictionCandidate returns a candidate. ok is false for a hash that is in the expiry index only because of its fields.
+func (c *keyCursor) evictionCandidate(db DB, name []byte) (k evict.Key, ok bool) {
 	c.row = appendKeyRow(c.row[:0], db.ks.prefix, name)
 	k = evict.Key{Hash: xxhash.Sum64(c.row), DB: db.i, Name: name}
 	if !c.policy.Volatile || db.ks.timed.Load() == 0 {
@@ -319,7 +319,7 @@ func (c *keyCursor) byExpiry(db DB, yield func(ms int64, k evict.Key) bool) {
 		if empty {
 			from, empty = bytes.Clone(name), false
 		}
-		if k, ok := c.key(db, name[expiryBytes:]); ok && !c.tracker.UsedRecently(k.Hash) && !yield(int64(binary.BigEndian.Uint64(name)), k) {
+		if k, ok := c.evictionCandidate(db, name[expiryBytes:]); ok && !c.tracker.SpareIfRecentlyUsed(k.Hash) && !yield(int64(binary.BigEndian.Uint64(name)), k) {
 			return
 		}
 	}

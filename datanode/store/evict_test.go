@@ -148,7 +148,7 @@ func TestEvictorInMemory(t *testing.T) {
 				if !tracker.SelectsInMemory() {
 					continue
 				}
-				if checked++; evictor.LikelyInMemory() != tt.want {
+				if checked++; evictor.LikelyNeedsNoDisk() != tt.want {
 					t.Fatalf("with %d keys left, LikelyInMemory is not %v", n.Counters().Keys, tt.want)
 				}
 			}

@@ -49,7 +49,7 @@ func (s *Store) sealWriteBufferLocked() {
 		return
 	}
 	s.flusher.sealedIndex = st.Index
-	l[0].position, l[0].at = s.applier.positionBatch(st), st
+	l[0].position, l[0].at = s.applier.takeFlushMetadataBatch(st), st
 	s.removed.bytes.Store(0)
 	next := append(writeBuffers{{Buffer: s.buffers.memory.New(l[0].Len()), number: l[0].number + 1}}, l...)
 	s.buffers.list.Store(&next)
@@ -75,7 +75,7 @@ func (s *Store) flushLoop(ctx context.Context) {
 // list, and the next call flushes it again.
 func (s *Store) flushSealed(ctx context.Context) error {
 	for {
-		m, err := s.flushUntilFrozen(ctx)
+		m, err := s.flushUpToFreezePoint(ctx)
 		if m == nil || err != nil {
 			return err
 		}
@@ -87,10 +87,10 @@ func (s *Store) flushSealed(ctx context.Context) error {
 	}
 }
 
-// flushUntilFrozen flushes all write buffers except the active buffer, oldest first. A checkpoint may have set a
+// flushUpToFreezePoint flushes all write buffers except the active buffer, oldest first. A checkpoint may have set a
 // FreezePoint, which forbids flushing beyond a certain log entry. On reaching a buffer beyond that entry,
-// flushUntilFrozen stops and returns the FreezePoint.
-func (s *Store) flushUntilFrozen(ctx context.Context) (*FreezePoint, error) {
+// flushUpToFreezePoint stops and returns the FreezePoint.
+func (s *Store) flushUpToFreezePoint(ctx context.Context) (*FreezePoint, error) {
 	if err := s.flusher.lock(ctx); err != nil {
 		return nil, fmt.Errorf("flush write buffer: %w", err)
 	}
@@ -126,7 +126,7 @@ func (s *Store) dropOldestBuffer() {
 // flushBuffer writes a buffer's rows, and the position of its last log entry, to Pebble atomically and durably. If the
 // disk is full or fails, it retries until ctx is canceled.
 func (s *Store) flushBuffer(ctx context.Context, l *writeBuffer) error {
-	if err := s.recordFlushIndex(ctx, l.at.Index); err != nil {
+	if err := s.persistCommitIndexForFlush(ctx, l.at.Index); err != nil {
 		return err
 	}
 	if l.position != nil { // The position is nil if an earlier call has already added it.
@@ -149,7 +149,7 @@ func (s *Store) flushBuffer(ctx context.Context, l *writeBuffer) error {
 		}
 		// Retry without a pause after the first failure. The second attempt writes a single sstable, which Pebble can
 		// ingest even if existing sstables are corrupt.
-		if s.backgroundError(err); !again {
+		if s.onBackgroundError(err); !again {
 			continue
 		}
 		if err := s.lsm.fs.backOff(ctx); err != nil {
@@ -158,12 +158,12 @@ func (s *Store) flushBuffer(ctx context.Context, l *writeBuffer) error {
 	}
 }
 
-// recordFlushIndex records in the log that the entries up to index are applied, so that the next Open applies at least
+// persistCommitIndexForFlush records in the log that the entries up to index are applied, so that the next Open applies at least
 // the entries that Pebble is about to receive. It retries while the disk is full, and the rows stay in memory until
 // then.
-func (s *Store) recordFlushIndex(ctx context.Context, index uint64) error {
+func (s *Store) persistCommitIndexForFlush(ctx context.Context, index uint64) error {
 	for {
-		err := s.log.RecordCommitted(index)
+		err := s.log.PersistCommitIndex(index)
 		if !errors.Is(err, replog.ErrFull) {
 			return err
 		}

@@ -38,7 +38,7 @@ func (s *Store) ingest(ctx context.Context, b *writebuffer.Buffer, whole bool) e
 	}
 	err := b.All(t.deleteRange, t.set)
 	if err == nil {
-		err = t.advanceRanges(nil)
+		err = t.openTablesForRangeDeletes(nil)
 	}
 	if err == nil {
 		err = t.finishTable(nil)
@@ -70,7 +70,7 @@ func (t *tableWriter) deleteRange(from, to []byte) error {
 }
 
 func (t *tableWriter) set(r writebuffer.Row) error {
-	if err := t.advanceRanges(r.Key); err != nil {
+	if err := t.openTablesForRangeDeletes(r.Key); err != nil {
 		return err
 	}
 	full := false
@@ -80,7 +80,7 @@ func (t *tableWriter) set(r writebuffer.Row) error {
 		}
 		full = t.splitter.targetBytes > 0 && t.current != nil && t.current.Raw().EstimatedSize() >= t.splitter.targetBytes
 	}
-	if err := t.advanceTo(r.Key, full); err != nil {
+	if err := t.openTableForKey(r.Key, full); err != nil {
 		return err
 	}
 	if !r.Here {
@@ -89,20 +89,20 @@ func (t *tableWriter) set(r writebuffer.Row) error {
 	return t.current.Set(r.Key, r.Value)
 }
 
-// advanceRanges advances the writer to the start of each range deletion that begins at or before key, so that an
+// openTablesForRangeDeletes advances the writer to the start of each range deletion that begins at or before key, so that an
 // sstable is open for it. A nil key stands for the end of the key space.
-func (t *tableWriter) advanceRanges(key []byte) error {
+func (t *tableWriter) openTablesForRangeDeletes(key []byte) error {
 	for ; len(t.starts) > 0 && (key == nil || bytes.Compare(t.starts[0], key) <= 0); t.starts = t.starts[1:] {
-		if err := t.advanceTo(t.starts[0], false); err != nil {
+		if err := t.openTableForKey(t.starts[0], false); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// advanceTo makes sure that the sstable that key belongs in is open. It first finishes the current sstable if that is
+// openTableForKey makes sure that the sstable that key belongs in is open. It first finishes the current sstable if that is
 // full, or if the splitter ends it before key.
-func (t *tableWriter) advanceTo(key []byte, full bool) error {
+func (t *tableWriter) openTableForKey(key []byte, full bool) error {
 	if split := t.splitter.splitBefore(key); t.current != nil && (split || full) {
 		if err := t.finishTable(key); err != nil {
 			return err

@@ -22,7 +22,7 @@ func entryName(i int) []byte { return binary.BigEndian.AppendUint64(nil, uint64(
 // putEntries writes sub rows of the collection "c".
 func putEntries(tx *store.Tx, from, to, step int) {
 	for i := from; i < to; i += step {
-		tx.PutSub(tx.DB(0), []byte("c"), 1, store.SubEntry, entryName(i), []byte("value"))
+		tx.PutSubRow(tx.DB(0), []byte("c"), 1, store.SubEntry, entryName(i), []byte("value"))
 	}
 }
 
@@ -69,7 +69,7 @@ func TestRangeOverTwoTables(t *testing.T) {
 	const first = 2*manyRows + 500
 	write(t, s, tenant, func(tx *store.Tx) {
 		tx.Put(tx.DB(0), []byte("before"), str("v"))
-		tx.DeleteSubs(tx.DB(0), []byte("c"), 1, store.SubEntry, entryName(1), entryName(3*manyRows))
+		tx.DeleteSubRowRange(tx.DB(0), []byte("c"), 1, store.SubEntry, entryName(1), entryName(3*manyRows))
 	})
 	write(t, s, tenant, func(tx *store.Tx) { putEntries(tx, first, first+2*manyRows, 2) })
 	want := []int{0}
@@ -145,7 +145,7 @@ func TestIdleTablesAreNotEnclosed(t *testing.T) {
 		}
 	}
 	removal := func(tx *store.Tx) {
-		tx.DeleteSubs(tx.DB(0), []byte("c"), 1, store.SubEntry, entryName(0), entryName(1))
+		tx.DeleteSubRowRange(tx.DB(0), []byte("c"), 1, store.SubEntry, entryName(0), entryName(1))
 	}
 	for name, last := range map[string]func(*store.Tx){"rows": keys(1, 1), "a range": removal} {
 		t.Run(name, func(t *testing.T) {
@@ -172,7 +172,7 @@ func TestSmallTablesAreBounded(t *testing.T) {
 	for i := range buffers {
 		write(t, s, tenant, func(tx *store.Tx) {
 			for k := range 100 {
-				tx.PutSub(tx.DB(0), []byte("c"), 1, store.SubEntry, entryName(100*i+k), make([]byte, 1000))
+				tx.PutSubRow(tx.DB(0), []byte("c"), 1, store.SubEntry, entryName(100*i+k), make([]byte, 1000))
 			}
 		})
 		flushBuffers(t, s)

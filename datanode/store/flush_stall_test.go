@@ -168,7 +168,7 @@ func copyLog(t *testing.T, from, to *store.Store, last uint64) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := to.Append(append(make([]byte, replog.RecordHeader), body...)); err != nil {
+		if err := to.AppendFromPrimary(append(make([]byte, replog.RecordHeader), body...)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -247,7 +247,7 @@ func TestFullReplica(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := replica.Append(append(make([]byte, replog.RecordHeader), body...)); !errors.Is(err, store.ErrDiskFull) {
+	if err := replica.AppendFromPrimary(append(make([]byte, replog.RecordHeader), body...)); !errors.Is(err, store.ErrDiskFull) {
 		t.Errorf("appended: %v", err)
 	}
 	disk.available.Store(1 << 30)

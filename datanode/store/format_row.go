@@ -40,7 +40,7 @@ type Row struct {
 	Data     []byte // The value if Spread isn't set. Otherwise the metadata of a stream or a Bloom filter.
 	Version  uint64 // If Spread: the version in the keys of the sub rows.
 	Count    uint64 // If Spread: the number of members.
-	Bytes    uint64 // If Spread: the sum of SubSize over all sub rows, or for a Bloom filter FullSizeBytes (see CountsFullSize).
+	Bytes    uint64 // If Spread: the sum of SubSize over all sub rows, or for a Bloom filter FullSizeBytes (see IsChargedFullSize).
 	Head     uint64 // Lists, if Spread: the index of the first element.
 	Length   uint64 // Byte arrays, if Spread: the length in bytes.
 	Piece    uint8  // Byte arrays, if Spread: each sub row holds up to 1<<Piece bytes.
@@ -197,7 +197,7 @@ func (r *Row) decodeFlagged(v []byte) error {
 	}
 	b = b[n:]
 	if r.Type.IsByteArray() {
-		return r.readPieces(b)
+		return r.readPieceLayout(b)
 	}
 	layout := r.Type.Layout()
 	if layout == keytype.Entries {
@@ -224,9 +224,9 @@ func (r *Row) decodeFlagged(v []byte) error {
 // pieceMax is the highest valid value of Row.Piece.
 const pieceMax = 20
 
-// readPieces decodes the last fields in the key row of a spread byte array: r.Piece, r.Length, and the metadata of a
+// readPieceLayout decodes the last fields in the key row of a spread byte array: r.Piece, r.Length, and the metadata of a
 // Bloom filter.
-func (r *Row) readPieces(b []byte) error {
+func (r *Row) readPieceLayout(b []byte) error {
 	if len(b) > 1 {
 		var n int
 		r.Piece = b[0]
@@ -244,9 +244,9 @@ func (r *Row) readPieces(b []byte) error {
 }
 
 // expired reports whether the key, or every field of a hash, has expired at now, in Unix milliseconds.
-func (r *Row) expired(now int64) bool { return r.state(now) != Live }
+func (r *Row) expired(now int64) bool { return r.expiryState(now) != Live }
 
-func (r *Row) state(now int64) State {
+func (r *Row) expiryState(now int64) State {
 	switch {
 	case r.ExpireMS != 0 && r.ExpireMS <= now:
 		return Expired
@@ -277,8 +277,8 @@ func (r *Row) FullSizeBytes() uint64 { return r.Length + (r.Length+1<<r.Piece-1)
 // ReservedFormat is the format version of the cluster from which a Bloom filter may count pieces that aren't stored.
 const ReservedFormat = 4
 
-// CountsFullSize reports whether the row is that of a spread Bloom filter that counts with its full size, although it stores a
+// IsChargedFullSize reports whether the row is that of a spread Bloom filter that counts with its full size, although it stores a
 // piece only once one of its bits is set. Setting bits then needs no further quota.
-func (r *Row) CountsFullSize() bool {
+func (r *Row) IsChargedFullSize() bool {
 	return r.Type == TypeBloom && r.Spread && r.Bytes == r.FullSizeBytes()
 }

@@ -86,7 +86,7 @@ func fillSpread(t *testing.T, s *store.Store, keys, members int) (versions map[u
 		for from := 0; from < members; from += 50_000 {
 			write(t, s, ns, func(tx *store.Tx) {
 				for i := from; i < min(from+50_000, members); i++ {
-					tx.PutSub(tx.DB(0), []byte("hash"), versions[ns], store.SubMember, fmt.Append(nil, i), nil)
+					tx.PutSubRow(tx.DB(0), []byte("hash"), versions[ns], store.SubMember, fmt.Append(nil, i), nil)
 				}
 			})
 		}
@@ -130,9 +130,9 @@ func TestFilterOfStoredRows(t *testing.T) {
 	if taken > 180 {
 		t.Errorf("%d of 16500 absent rows are taken for present", taken)
 	}
-	s.Resume()
+	s.ResumeAsPrimary()
 	write(t, s, 7, func(tx *store.Tx) {
-		tx.PutSub(tx.DB(0), []byte("hash"), versions[7], store.SubMember, []byte("late"), nil)
+		tx.PutSubRow(tx.DB(0), []byte("hash"), versions[7], store.SubMember, []byte("late"), nil)
 	})
 	if s.FilterDeniesMember(7, 0, []byte("hash"), versions[7], []byte("late")) {
 		t.Error("the filter denies a member that was written after it was built")
@@ -173,7 +173,7 @@ func TestElementsAreFound(t *testing.T) {
 	for round, value := range []string{long, "second", "third"} {
 		write(t, s, tenant, func(tx *store.Tx) {
 			for _, index := range indexes {
-				tx.PutSub(tx.DB(0), []byte("list"), 1, store.SubMember, name(index), []byte(value))
+				tx.PutSubRow(tx.DB(0), []byte("list"), 1, store.SubMember, name(index), []byte(value))
 			}
 		})
 		if round != 1 {
@@ -183,7 +183,7 @@ func TestElementsAreFound(t *testing.T) {
 		}
 		read(s, tenant, func(tx *store.Tx) {
 			for _, index := range indexes {
-				if got, ok := tx.GetSub(tx.DB(0), []byte("list"), 1, store.SubMember, name(index)); !ok || string(got) != value {
+				if got, ok := tx.GetSubRow(tx.DB(0), []byte("list"), 1, store.SubMember, name(index)); !ok || string(got) != value {
 					t.Errorf("%#x is %q, %v; want %q", index, got, ok, value)
 				}
 			}

@@ -19,16 +19,16 @@ func (tx *Tx) FlushDB(db DB) {
 func (tx *Tx) emptyDB(db DB) {
 	tx.touchWatched(db)
 	tx.notify(DB{}, nil, Everything)
-	if !tx.releaseKeyspace(db) {
+	if !tx.detachOrDropKeyspace(db) {
 		return // The keyspace is already empty, so the database keeps it.
 	}
 	tx.setKeyspace(db.i, tx.ns.keyspace(Databases+tx.NewCollectionVersion()))
 }
 
-// releaseKeyspace prepares db for being pointed at another keyspace. It discards the transaction's pending writes to
+// detachOrDropKeyspace prepares db for being pointed at another keyspace. It discards the transaction's pending writes to
 // the current keyspace. That keyspace is then either retained for a grace period or marked for deletion. If it is
-// already empty, releaseKeyspace returns false, and the database may keep it.
-func (tx *Tx) releaseKeyspace(db DB) bool {
+// already empty, detachOrDropKeyspace returns false, and the database may keep it.
+func (tx *Tx) detachOrDropKeyspace(db DB) bool {
 	old := db.ks
 	for _, s := range [...]*rowSet{&tx.keys, &tx.others} {
 		tx.eachWriteSetRow(s, old.prefix, prefixEnd(old.prefix), writeindex.Written|writeindex.Deleted, func(p *txRow) {
@@ -36,7 +36,7 @@ func (tx *Tx) releaseKeyspace(db DB) bool {
 			*p = txRow{hash: p.hash, key: p.key, loaded: true, old: p.old}
 		})
 	}
-	tx.growth.discard(old.number)
+	tx.growth.discardKeyspace(old.number)
 	for i := range tx.spill.versions {
 		// The transaction may already have committed parts of large values to the old keyspace. These values will never
 		// be completed, so their parts stay marked as garbage and are deleted with the keyspace.

@@ -78,10 +78,10 @@ func decodeDetachment(b []byte) (a *detachment, until int64, ok bool) {
 	return a, until, n > 0 && n == len(b)
 }
 
-// observeDropped updates a keyspace's in-memory state after its sysDropped row was written or deleted. That row marks a
+// observeDroppedKeyspace updates a keyspace's in-memory state after its sysDropped row was written or deleted. That row marks a
 // keyspace that no database uses. It is deleted when a database uses the keyspace again, or when all rows of the
 // keyspace are gone.
-func (n *Namespace) observeDropped(number uint64, value []byte, set bool) {
+func (n *Namespace) observeDroppedKeyspace(number uint64, value []byte, set bool) {
 	if !set {
 		n.mu.Lock()
 		defer n.mu.Unlock()
@@ -134,8 +134,8 @@ type DetachedDatabase struct {
 	ks *keyspace
 }
 
-// DetachedFlushes lists the data that is retained after FLUSHDB and FLUSHALL commands in this namespace, newest first.
-func (n *Namespace) DetachedFlushes() []DetachedFlush {
+// UndoableFlushDBs lists the data that is retained after FLUSHDB and FLUSHALL commands in this namespace, newest first.
+func (n *Namespace) UndoableFlushDBs() []DetachedFlush {
 	var list []DetachedFlush
 	for _, ks := range n.keyspaces() {
 		a := ks.detached.Load()
@@ -156,9 +156,9 @@ func (n *Namespace) DetachedFlushes() []DetachedFlush {
 	return list
 }
 
-// DetachedFlushes lists the data that is retained after FLUSHDB and FLUSHALL commands in the transaction's namespace, newest
+// UndoableFlushDBs lists the data that is retained after FLUSHDB and FLUSHALL commands in the transaction's namespace, newest
 // first.
-func (tx *Tx) DetachedFlushes() []DetachedFlush { return tx.ns.DetachedFlushes() }
+func (tx *Tx) UndoableFlushDBs() []DetachedFlush { return tx.ns.UndoableFlushDBs() }
 
 // detachKeyspace retains the current contents of db for a grace period, so that the command that empties or replaces db can be
 // undone. It returns false if the contents should be deleted at once instead.
@@ -173,7 +173,7 @@ func (tx *Tx) detachKeyspace(db DB) bool {
 		return false
 	}
 	if tx.flushID == 0 {
-		tx.flushID = tx.newFlushID()
+		tx.flushID = tx.newFlushDBID()
 	}
 	a := detachment{flushID: tx.flushID, db: db.i, since: tx.now}
 	tx.write(systemRow(sysDropped, tx.ns.id, db.ks.number), a.encode(tx.now+grace.Milliseconds()))
@@ -181,13 +181,13 @@ func (tx *Tx) detachKeyspace(db DB) bool {
 	return true
 }
 
-// newFlushID returns the id of a new FLUSHDB or FLUSHALL, which is higher than all earlier ids in the namespace.
+// newFlushDBID returns the id of a new FLUSHDB or FLUSHALL, which is higher than all earlier ids in the namespace.
 //
 // Older releases take the id from the store-wide counter behind NewCollectionVersion. Tenants can see the id, so that counter
 // reveals how many collections other tenants have created. The id is therefore based on the time in Unix milliseconds.
 // But the counter is still used while a node of an older release may become primary, because that node's ids would sort
 // before the time-based ids.
-func (tx *Tx) newFlushID() uint64 {
+func (tx *Tx) newFlushDBID() uint64 {
 	if byTime := tx.store.opts.FlushesByTime; byTime == nil || !byTime() {
 		return tx.NewCollectionVersion()
 	}
@@ -195,9 +195,9 @@ func (tx *Tx) newFlushID() uint64 {
 	return tx.ns.lastFlushID.Add(1)
 }
 
-// detachedByFlush returns the keyspaces that the namespace retains so that a FLUSHDB or FLUSHALL can be undone. It
+// keyspacesDetachedByFlushDB returns the keyspaces that the namespace retains so that a FLUSHDB or FLUSHALL can be undone. It
 // leaves out keyspaces whose grace period was ended early.
-func (n *Namespace) detachedByFlush() []*keyspace {
+func (n *Namespace) keyspacesDetachedByFlushDB() []*keyspace {
 	return slices.DeleteFunc(n.keyspaces(), func(ks *keyspace) bool {
 		a := ks.detached.Load()
 		return a == nil || a.flushID == 0 || ks.detachedUntilMS.Load() == 0
@@ -218,7 +218,7 @@ func (ks *keyspace) detachedAt() int64 {
 // expireOldestDetached limits the number of keyspaces that the namespace retains for undoing FLUSHDB or FLUSHALL. It
 // ends the grace period of the oldest keyspaces until at most the given number remain.
 func (n *Namespace) expireOldestDetached(most int) {
-	list := n.detachedByFlush()
+	list := n.keyspacesDetachedByFlushDB()
 	if len(list) <= most {
 		return
 	}
@@ -267,7 +267,7 @@ func (s *Store) expireDetachedForSpace(lacking int64) {
 	}
 	var list []*keyspace
 	for n := range s.allNamespaces {
-		list = append(list, n.detachedByFlush()...)
+		list = append(list, n.keyspacesDetachedByFlushDB()...)
 	}
 	slices.SortFunc(list, byAge)
 	for _, ks := range list {
@@ -303,7 +303,7 @@ func (tx *Tx) AttachKeyspaces(list []DetachedDatabase) error {
 	for _, d := range list {
 		old := tx.DB(d.DB)
 		tx.touchWatched(old, DB{d.ks, d.DB})
-		tx.releaseKeyspace(old)
+		tx.detachOrDropKeyspace(old)
 		tx.setKeyspace(d.DB, d.ks)
 		tx.remove(systemRow(sysDropped, tx.ns.id, d.ks.number))
 	}
@@ -324,7 +324,7 @@ func (s *Store) sweepDetached(tx *Tx, ks *keyspace, now int64) (done int, next i
 	if until := ks.detachedUntilMS.Load(); until > now {
 		return 0, until, nil
 	}
-	return 1, now, s.sweepTx(tx, ks, func() {
+	return 1, now, s.withSweepTx(tx, ks, func() {
 		// Check again under the lock, because AttachKeyspaces may have given the keyspace back to a database.
 		if ks.detached.Load() != nil && ks.detachedUntilMS.Load() <= now {
 			tx.dropKeyspace(ks)

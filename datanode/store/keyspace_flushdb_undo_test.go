@@ -70,12 +70,12 @@ func TestAdoptFlushedDatabases(t *testing.T) {
 	if c := s.Namespace(tenant).Counters(); c != (store.Counters{}) {
 		t.Errorf("what was flushed counts: %+v", c)
 	}
-	if r, _ := s.Read(); r.AsideBytes != had {
+	if r, _ := s.ReadStats(); r.AsideBytes != had {
 		t.Errorf("%d bytes are said to be kept of %d", r.AsideBytes, had)
 	}
 	exclusive(t, s, tenant, puts(0, "new"))
 	now.Add(time.Minute.Milliseconds())
-	back := s.Namespace(tenant).DetachedFlushes()
+	back := s.Namespace(tenant).UndoableFlushDBs()
 	if len(back) != 1 || len(back[0].Databases) != 2 || back[0].Databases[0].Keys != 2 || back[0].UntilMS-back[0].SinceMS != time.Hour.Milliseconds() {
 		t.Fatalf("%+v is kept", back)
 	}
@@ -86,7 +86,7 @@ func TestAdoptFlushedDatabases(t *testing.T) {
 	if got := namesIn(s, tenant, 3); !slices.Equal(got, []string{"c"}) {
 		t.Errorf("database 3 has %v", got)
 	}
-	replaced := s.Namespace(tenant).DetachedFlushes()
+	replaced := s.Namespace(tenant).UndoableFlushDBs()
 	if len(replaced) != 1 || len(replaced[0].Databases) != 1 || replaced[0].Databases[0].Keys != 1 {
 		t.Fatalf("%+v is kept in its place", replaced)
 	}
@@ -94,7 +94,7 @@ func TestAdoptFlushedDatabases(t *testing.T) {
 	if now.Add(time.Hour.Milliseconds()); err != nil {
 		t.Error(err)
 	}
-	for len(s.Namespace(tenant).DetachedFlushes()) > 0 {
+	for len(s.Namespace(tenant).UndoableFlushDBs()) > 0 {
 		s.Sweep(t.Context(), new(store.Tx))
 	}
 	in := s.Enter()
@@ -121,10 +121,10 @@ func TestListenForAll(t *testing.T) {
 		}, func() { done++ }
 	}
 	s := storetest.OpenWith(t, o)
-	g := s.NewStage(tenant, 0, 0)
+	g := s.NewRestoreStage(tenant, 0, 0)
 	exclusive(t, s, tenant, func(tx *store.Tx) error {
 		defer tx.UseStoreListeners()()
-		return tx.AttachStage(g)
+		return tx.AttachRestoreStage(g)
 	})
 	if told == 0 || done != 1 {
 		t.Errorf("told %d times, ended %d times", told, done)
@@ -138,10 +138,10 @@ func TestFlushesInALoop(t *testing.T) {
 		exclusive(t, s, tenant, puts(0, fmt.Sprint(i)))
 		exclusive(t, s, tenant, flushAll)
 	}
-	for len(s.Namespace(tenant).DetachedFlushes()) > store.DetachedMax+1 {
+	for len(s.Namespace(tenant).UndoableFlushDBs()) > store.DetachedMax+1 {
 		s.Sweep(t.Context(), new(store.Tx))
 	}
-	newest := s.Namespace(tenant).DetachedFlushes()[0]
+	newest := s.Namespace(tenant).UndoableFlushDBs()[0]
 	exclusive(t, s, tenant, func(tx *store.Tx) error { return tx.AttachKeyspaces(newest.Databases) })
 	if got := namesIn(s, tenant, 0); !slices.Equal(got, []string{"99"}) {
 		t.Errorf("the last flush gives back %v", got)
@@ -171,11 +171,11 @@ func TestLowDiskDropsDetachedKeyspaces(t *testing.T) {
 	disk.free.Store(2<<20 - 100<<10) // 100 KiB are lacking, and each detached keyspace occupies 80 KiB.
 	s.CheckSpace()
 	s.CheckSpace()
-	for len(s.Namespace(tenant).DetachedFlushes()) > 3 {
+	for len(s.Namespace(tenant).UndoableFlushDBs()) > 3 {
 		s.Sweep(t.Context(), new(store.Tx))
 	}
 	exclusive(t, s, tenant, puts(0, "taken"))
-	newest := s.Namespace(tenant).DetachedFlushes()
+	newest := s.Namespace(tenant).UndoableFlushDBs()
 	exclusive(t, s, tenant, func(tx *store.Tx) error { return tx.AttachKeyspaces(newest[len(newest)-1].Databases) })
 	if got := namesIn(s, tenant, 0); len(got) != 1 || got[0][0] != '2' {
 		t.Errorf("the oldest that is left has %.10s", got)
@@ -213,7 +213,7 @@ func TestAdoptedWhileDiskIsShort(t *testing.T) {
 		// Logged for the older keyspace, after both were selected to be dropped.
 		if strings.Contains(line, "before its grace period ends") {
 			defer close(adopted)
-			exclusive(t, s, tenant, func(tx *store.Tx) error { return tx.AttachKeyspaces(tx.DetachedFlushes()[0].Databases) })
+			exclusive(t, s, tenant, func(tx *store.Tx) error { return tx.AttachKeyspaces(tx.UndoableFlushDBs()[0].Databases) })
 		}
 	}), nil))
 	s = storetest.OpenWith(t, o)
@@ -244,7 +244,7 @@ func TestStage(t *testing.T) {
 	source := w.ns[0]
 	var g *store.Stage
 	copied := func() {
-		g = s.NewStage(tenant, from.Applied().Versions, 0)
+		g = s.NewRestoreStage(tenant, from.Applied().Versions, 0)
 		add := func() error { _, err := from.EachRow(t.Context(), source, g.Add); return err }
 		if err := from.WithoutSweeper(add); err != nil { // EachRow allows no writer, and the sweeper is one
 			t.Fatal(err)
@@ -266,7 +266,7 @@ func TestStage(t *testing.T) {
 	if in := s.Enter(); in != nil {
 		tx := new(store.Tx)
 		s.Namespace(tenant).Begin(tx, store.TxOptions{Exclusive: true, Patient: true})
-		if err := tx.AttachStage(g); !errors.Is(err, store.ErrNotDetached) {
+		if err := tx.AttachRestoreStage(g); !errors.Is(err, store.ErrNotDetached) {
 			t.Errorf("an abandoned stage is adopted: %v", err)
 		}
 		tx.End()
@@ -276,7 +276,7 @@ func TestStage(t *testing.T) {
 		t.Errorf("an abandoned stage takes more rows: %v", err)
 	}
 	copied()
-	exclusive(t, s, tenant, func(tx *store.Tx) error { return tx.AttachStage(g) })
+	exclusive(t, s, tenant, func(tx *store.Tx) error { return tx.AttachRestoreStage(g) })
 	if got := namesIn(s, tenant, 9); len(got) > 0 {
 		t.Errorf("database 9 keeps %v", got)
 	}

@@ -7,7 +7,7 @@ import (
 )
 
 // Stage loads a namespace's rows from another store, such as a backup, into new keyspaces that no database uses yet.
-// The rows stay invisible until Tx.AttachStage switches the databases over. If the Stage is abandoned, its rows are
+// The rows stay invisible until Tx.AttachRestoreStage switches the databases over. If the Stage is abandoned, its rows are
 // deleted in the background after stageGrace. A Stage isn't safe for concurrent use.
 type Stage struct {
 	ns       *Namespace
@@ -20,11 +20,11 @@ type Stage struct {
 	commitTx Tx // Commits the collected rows. It is kept so that its buffers are reused.
 }
 
-// NewStage returns an empty Stage, which loads rows from another store into a namespace. The rows of each large value
+// NewRestoreStage returns an empty Stage, which loads rows from another store into a namespace. The rows of each large value
 // carry a version number, and versions is the highest such number in the source store. This store continues above it,
 // so that the numbers stay unique. revision is the revision of the cluster metadata in which the caller found the
 // namespace.
-func (s *Store) NewStage(namespace, versions, revision uint64) *Stage {
+func (s *Store) NewRestoreStage(namespace, versions, revision uint64) *Stage {
 	storeMax(&s.versions, versions)
 	return &Stage{ns: s.Namespace(namespace), revision: revision}
 }
@@ -45,7 +45,7 @@ func (g *Stage) Add(db int, row, value []byte) error {
 		g.spaces[db], g.until = ks, 0
 	}
 	k := rowKey{ns: g.ns.id, ks: ks.number, kind: row[0], prefix: ks.prefix, rest: row[1:]}
-	if err := g.count(ks, k, value); err != nil {
+	if err := g.addToCounters(ks, k, value); err != nil {
 		return err
 	}
 	g.tx.key = append(append(g.tx.key[:0], ks.prefix...), row...)
@@ -56,8 +56,8 @@ func (g *Stage) Add(db int, row, value []byte) error {
 	return g.Flush()
 }
 
-// count adds a row to the pending counter changes of its keyspace, as accountKeyRow does for a normal transaction.
-func (g *Stage) count(ks *keyspace, k rowKey, value []byte) error {
+// addToCounters adds a row to the pending counter changes of its keyspace, as accountKeyRow does for a normal transaction.
+func (g *Stage) addToCounters(ks *keyspace, k rowKey, value []byte) error {
 	g.tx.ns = g.ns
 	d := g.tx.counterDelta(ks)
 	switch k.kind {
@@ -121,7 +121,7 @@ func (g *Stage) Flush() error {
 // and the row's value. Both slices are valid only during the call. The leftover rows of deleted or unfinished values
 // are skipped. The store must not be written to in the meantime.
 //
-// EachRow returns the highest version number that the store has given to a value. Store.NewStage needs that number to load
+// EachRow returns the highest version number that the store has given to a value. Store.NewRestoreStage needs that number to load
 // the rows into another store.
 func (s *Store) EachRow(ctx context.Context, namespace uint64, yield func(db int, row, value []byte) error) (versions uint64, err error) {
 	defer func() {
@@ -180,9 +180,9 @@ func (s *Store) eachRowOf(ctx context.Context, ks *keyspace, yield func(row, val
 	return nil
 }
 
-// AttachStage completes a restore: it replaces the contents of all databases with the rows that g has loaded. A database
+// AttachRestoreStage completes a restore: it replaces the contents of all databases with the rows that g has loaded. A database
 // for which g has no rows is emptied. The transaction must lock the whole namespace.
-func (tx *Tx) AttachStage(g *Stage) error {
+func (tx *Tx) AttachRestoreStage(g *Stage) error {
 	var list []DetachedDatabase
 	for db, ks := range g.spaces {
 		if ks != nil {

@@ -36,9 +36,9 @@ func (l *lifecycle) enter() *ReaderEpoch {
 	return in
 }
 
-// addUser registers an operation that Close must wait for, but that doesn't block role changes. The caller calls
-// l.users.Done when the operation ends. addUser returns false if the store is closed.
-func (l *lifecycle) addUser() bool {
+// tryHoldOpen registers an operation that Close must wait for, but that doesn't block role changes. The caller calls
+// l.users.Done when the operation ends. tryHoldOpen returns false if the store is closed.
+func (l *lifecycle) tryHoldOpen() bool {
 	in := l.enter()
 	if in == nil {
 		return false

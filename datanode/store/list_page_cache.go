@@ -18,7 +18,7 @@ import (
 //
 // Pages are built by read-only transactions that hold the list's lock stripe, and only on the second cache miss since
 // the page last changed. The end of a busy queue is therefore always scanned, and evicts nothing from the cache.
-// EachListElement stops at the first missing page, so repeated reads of a new range build its pages one after another.
+// EachCachedListElement stops at the first missing page, so repeated reads of a new range build its pages one after another.
 //
 // A page is encoded as the offset of its first element within the page (1 byte), followed by the length (varint) and
 // bytes of each element. An empty value records that the elements can't form a page.
@@ -44,13 +44,13 @@ func appendPageKey(dst, element []byte) []byte {
 // CanUseListPageCache reports whether the transaction may read a list from pages, which are cached groups of consecutive elements.
 // The transaction must be read-only, hold the key's lock, and not read from a snapshot.
 func (tx *Tx) CanUseListPageCache(db DB, key []byte) bool {
-	return !tx.writes() && !tx.purged && tx.snapshot == nil && tx.HoldsLock(HashKey(db.i, key))
+	return !tx.isWritable() && !tx.purged && tx.snapshot == nil && tx.HoldsLock(HashKey(db.i, key))
 }
 
-// EachListElement calls fn for up to n elements of a list, starting at the index from, until fn returns false. It reads only
+// EachCachedListElement calls fn for up to n elements of a list, starting at the index from, until fn returns false. It reads only
 // pages, which are cached groups of consecutive elements. It stops at the first page that isn't available, so the
 // caller must scan for any remaining elements. Each value is valid only during the call.
-func (tx *Tx) EachListElement(db DB, key []byte, version, from uint64, n int64, fn func(value []byte) bool) {
+func (tx *Tx) EachCachedListElement(db DB, key []byte, version, from uint64, n int64, fn func(value []byte) bool) {
 	if !tx.CanUseListPageCache(db, key) {
 		return
 	}

@@ -22,11 +22,11 @@ type pagedList struct {
 
 func (l *pagedList) put(tx *store.Tx, i int, value string) {
 	l.elements[i] = value
-	tx.PutSub(tx.DB(0), []byte("list"), 1, store.SubMember, binary.BigEndian.AppendUint64(nil, l.head+uint64(i)), []byte(value))
+	tx.PutSubRow(tx.DB(0), []byte("list"), 1, store.SubMember, binary.BigEndian.AppendUint64(nil, l.head+uint64(i)), []byte(value))
 }
 
 func (l *pagedList) remove(tx *store.Tx, i int) {
-	tx.DeleteSub(tx.DB(0), []byte("list"), 1, store.SubMember, binary.BigEndian.AppendUint64(nil, l.head+uint64(i)))
+	tx.DeleteSubRow(tx.DB(0), []byte("list"), 1, store.SubMember, binary.BigEndian.AppendUint64(nil, l.head+uint64(i)))
 	l.elements = slices.Delete(l.elements, i, i+1)
 }
 
@@ -68,7 +68,7 @@ func (l *pagedList) paged(s *store.Store, r store.TxOptions, from, n int) (got [
 	var tx store.Tx
 	s.Namespace(tenant).Begin(&tx, r)
 	defer tx.End()
-	tx.EachListElement(tx.DB(0), []byte("list"), 1, l.head+uint64(from), int64(n), func(value []byte) bool {
+	tx.EachCachedListElement(tx.DB(0), []byte("list"), 1, l.head+uint64(from), int64(n), func(value []byte) bool {
 		got = append(got, string(value))
 		return true
 	})
@@ -127,9 +127,9 @@ func TestPagesAreBuiltOnSecondMiss(t *testing.T) {
 		t.Errorf("the first read got %d elements", len(got))
 	}
 	eventually(t, "pages of the whole list", func() bool { return slices.Equal(l.paged(s, listReader(), 0, 100), l.elements) })
-	before, _ := s.Read()
+	before, _ := s.ReadStats()
 	l.paged(s, listReader(), 0, 100)
-	if after, _ := s.Read(); after.RowMisses != before.RowMisses {
+	if after, _ := s.ReadStats(); after.RowMisses != before.RowMisses {
 		t.Error("a page was made once more")
 	}
 	writer := listReader()
@@ -173,25 +173,25 @@ func TestPiecesTakeNoSlots(t *testing.T) {
 		value := bytes.Repeat([]byte{letter}, 2<<10)
 		write(t, s, tenant, func(tx *store.Tx) {
 			for i := range pieces {
-				tx.PutSub(tx.DB(0), []byte("long"), 1, store.SubMember, name(i), value)
+				tx.PutSubRow(tx.DB(0), []byte("long"), 1, store.SubMember, name(i), value)
 			}
 		})
 		return value
 	}
 	set(100, 'a') // Makes each shard allocate its initial slots.
-	before, _ := s.Read()
+	before, _ := s.ReadStats()
 	for _, letter := range []byte("bc") {
 		want := set(2000, letter)
-		if now, _ := s.Read(); letter == 'b' && now.RowBytes != before.RowBytes {
+		if now, _ := s.ReadStats(); letter == 'b' && now.RowBytes != before.RowBytes {
 			t.Errorf("the row cache has grown from %d to %d bytes", before.RowBytes, now.RowBytes)
 		}
 		read(s, tenant, func(tx *store.Tx) {
-			if got, _ := tx.GetSub(tx.DB(0), []byte("long"), 1, store.SubMember, name(0)); !bytes.Equal(got, want) {
+			if got, _ := tx.GetSubRow(tx.DB(0), []byte("long"), 1, store.SubMember, name(0)); !bytes.Equal(got, want) {
 				t.Errorf("got %.10q, want %.10q", got, want)
 			}
 		})
 	}
-	if after, _ := s.Read(); after.RowHits != before.RowHits+1 {
+	if after, _ := s.ReadStats(); after.RowHits != before.RowHits+1 {
 		t.Errorf("%d hits, want that of the second read", after.RowHits-before.RowHits)
 	}
 }

@@ -37,7 +37,7 @@ func (s *Store) syncLoop(ctx context.Context) {
 func (s *Store) syncLog() bool {
 	err := s.log.Sync()
 	if err == nil {
-		err = s.log.SyncCommitted()
+		err = s.log.SyncStoredCommitIndex()
 	}
 	if err != nil {
 		_ = s.fatal(err)
@@ -54,7 +54,7 @@ func (s *Store) syncSoon() { s.syncWake.notify() }
 
 // SyncLog fsyncs the log. It returns ErrClosed if the store is closed. After any other error the process must exit.
 func (s *Store) SyncLog() error {
-	if !s.life.addUser() {
+	if !s.life.tryHoldOpen() {
 		return ErrClosed
 	}
 	defer s.life.users.Done()

@@ -57,7 +57,7 @@ func TestTornManifest(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.Resume()
+	s.ResumeAsPrimary()
 	if _, err := s.Flush(t.Context()); err != nil { // Waits for the flush that Open starts in the background.
 		t.Fatal(err)
 	}

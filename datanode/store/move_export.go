@@ -58,7 +58,7 @@ func (s *Store) Export(namespace uint64) (x *Export, first []byte, err error) {
 		return nil, nil, ErrClosed
 	}
 	defer in.Leave()
-	defer s.recoverBackground(&err)
+	defer s.recoverAsError(&err)
 	n, tx := s.Namespace(namespace), new(Tx)
 	n.Begin(tx, TxOptions{Exclusive: true, Patient: true})
 	defer tx.End()
@@ -109,11 +109,11 @@ func (x *Export) NextRowBatch() (batch []byte, err error) {
 		return nil, nil
 	}
 	s := x.ns.store
-	if !s.life.addUser() {
+	if !s.life.tryHoldOpen() {
 		return nil, ErrClosed
 	}
 	defer s.life.users.Done()
-	defer s.recoverBackground(&err)
+	defer s.recoverAsError(&err)
 	var next []byte
 	work := yieldBudget{yield: s.opts.Yield}
 	for k, v := range s.scanRows(x.nextRow, x.endRow) {
@@ -142,9 +142,9 @@ func (x *Export) NextLogBatch() ([]byte, error) {
 	s := x.ns.store
 	work, last := yieldBudget{yield: s.opts.Yield}, s.applied.Load().Index
 	for read := 0; !x.Reached(last) && len(x.batch.records) < ExportBatchBytes && read < exportScanBytes; {
-		step := x.nextRecord
+		step := x.addNextRecordToBatch
 		if len(x.pending) == 0 {
-			step = x.nextEntry
+			step = x.loadNextEntry
 		}
 		size, err := step()
 		if err != nil {
@@ -160,9 +160,9 @@ func (x *Export) NextLogBatch() ([]byte, error) {
 	return x.encodeBatch(), nil
 }
 
-// nextEntry reads a log entry, adds its changes of the namespace's counters to the batch, and returns the size of its
+// loadNextEntry reads a log entry, adds its changes of the namespace's counters to the batch, and returns the size of its
 // header.
-func (x *Export) nextEntry() (int, error) {
+func (x *Export) loadNextEntry() (int, error) {
 	var e replog.Entry
 	body, err := x.log.Next()
 	if err == nil {
@@ -183,8 +183,8 @@ func (x *Export) nextEntry() (int, error) {
 	return len(body) - len(e.Payload), nil
 }
 
-// nextRecord adds the next pending record to the batch if it belongs to the namespace, and returns its size.
-func (x *Export) nextRecord() (int, error) {
+// addNextRecordToBatch adds the next pending record to the batch if it belongs to the namespace, and returns its size.
+func (x *Export) addNextRecordToBatch() (int, error) {
 	rest := x.pending
 	_, key, value, _, err := x.pending.Next()
 	if err != nil {

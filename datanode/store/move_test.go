@@ -134,7 +134,7 @@ func TestMoveUnderWrites(t *testing.T) {
 			if err := w.guard(w.write); err != nil {
 				t.Fatal(err)
 			}
-			for _, f := range w.s.Namespace(tenant).DetachedFlushes() { // The model doesn't follow the filled databases.
+			for _, f := range w.s.Namespace(tenant).UndoableFlushDBs() { // The model doesn't follow the filled databases.
 				w.live.detached[flushed{modelDB{tenant, 5}, f.Flush}] = map[string]value{}
 				w.live.detached[flushed{modelDB{tenant, 6}, f.Flush}] = map[string]value{}
 			}
@@ -186,7 +186,7 @@ func catchUpTo(t *testing.T, primary, replica *store.Store) {
 	for replica.Log().State().Last < last {
 		body, err := from.Next()
 		m.must(err)
-		m.must(replica.Append(append(make([]byte, replog.RecordHeader), body...)))
+		m.must(replica.AppendFromPrimary(append(make([]byte, replog.RecordHeader), body...)))
 	}
 	m.must(replica.ApplyTo(t.Context(), to, last))
 }
@@ -233,9 +233,9 @@ func TestMoveBackForgetsCachedRows(t *testing.T) {
 			t.Error("the deleted key is back")
 		}
 	})
-	before, _ := a.Read()
+	before, _ := a.ReadStats()
 	read(a, tenant+1, func(tx *store.Tx) { tx.Get(tx.DB(0), key) })
-	if after, _ := a.Read(); after.RowHits == before.RowHits {
+	if after, _ := a.ReadStats(); after.RowHits == before.RowHits {
 		t.Error("another namespace's row has left the row cache")
 	}
 }
@@ -246,13 +246,13 @@ func TestIncomingRowsAreNotCached(t *testing.T) {
 	for _, step := range (&storeMove{t: t, id: 10, from: a, to: b}).steps() {
 		step()
 	}
-	before, _ := b.Read()
+	before, _ := b.ReadStats()
 	read(b, tenant, func(tx *store.Tx) {
 		if _, ok := tx.Get(tx.DB(0), key); !ok {
 			t.Error("the key has not arrived")
 		}
 	})
-	if after, _ := b.Read(); after.RowHits != before.RowHits {
+	if after, _ := b.ReadStats(); after.RowHits != before.RowHits {
 		t.Error("the move has put its row into the row cache")
 	}
 }

@@ -69,15 +69,15 @@ func (s *Store) WriteMoveBatch(namespace, move uint64, batch []byte) error {
 	}
 	// This group must never give out a version, or a keyspace number, that the namespace already uses.
 	storeMax(&s.versions, e.Versions)
-	return s.writeIncoming(namespace, move, Async, txEntry{kind: replog.KindData, records: e.Payload[batchHeader:], count: count, deltas: e.Deltas})
+	return s.commitToIncomingCopy(namespace, move, Async, txEntry{kind: replog.KindData, records: e.Payload[batchHeader:], count: count, deltas: e.Deltas})
 }
 
 // SyncMoveBatches returns once every in-sync member has fsynced the batches that WriteMoveBatch has written for a move.
 func (s *Store) SyncMoveBatches(namespace, move uint64) error {
-	return s.writeIncoming(namespace, move, Durable, txEntry{kind: replog.KindData})
+	return s.commitToIncomingCopy(namespace, move, Durable, txEntry{kind: replog.KindData})
 }
 
-func (s *Store) writeIncoming(namespace, move uint64, d Durability, entry txEntry) error {
+func (s *Store) commitToIncomingCopy(namespace, move uint64, d Durability, entry txEntry) error {
 	return s.withMoveTx(namespace, TxOptions{Exclusive: true, Revision: move}, func(tx *Tx) error {
 		if c := tx.ns.CopyState(); c.Phase != placement.Incoming || c.Move != move {
 			return ErrCopyChanged
@@ -113,24 +113,24 @@ func checkBatch(e *replog.Entry, namespace uint64) (count uint32, err error) {
 	return count, nil
 }
 
-// forgetCopyState clears the in-memory state of a namespace when an entry that deletes its copy is applied. Unlike a purged
+// forgetDeletedCopy clears the in-memory state of a namespace when an entry that deletes its copy is applied. Unlike a purged
 // namespace, this one may come back with some of the same keys, and range deletions don't update the caches.
 //
 // The key filter and the tombstone spans stay correct, because they only say which rows don't exist. The row cache
 // can't find one namespace's rows, so the namespace gets new IDs there, and its old rows are evicted like any unused rows.
-func (s *Store) forgetCopyState(n *Namespace) {
+func (s *Store) forgetDeletedCopy(n *Namespace) {
 	n.cacheGeneration.Add(1)
 	s.forgetNamespace(n.id)
 	n.watches.bumpAll()
 	s.ranks.evictPrefix(namespacePrefix(n.id))
 }
 
-// applyCopyState is called before the new value of a namespace's sysCopy row takes effect.
-func (s *Store) applyCopyState(k rowKey, value []byte) {
+// resetBeforeCopyStateChange is called before the new value of a namespace's sysCopy row takes effect.
+func (s *Store) resetBeforeCopyStateChange(k rowKey, value []byte) {
 	id, _, _ := decodeNumber(k.rest)
 	n := s.Namespace(id)
 	if c, err := decodeCopy(value); err == nil && (c.Phase != placement.Complete || n.CopyState().Phase == placement.Dropped) {
-		s.forgetCopyState(n)
+		s.forgetDeletedCopy(n)
 	}
 }
 

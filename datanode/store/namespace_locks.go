@@ -18,7 +18,7 @@ func (n *Namespace) lock(r *TxOptions) bool {
 	if r.Script {
 		n.scripts.Add(1)
 	}
-	if n.tryLock(r) {
+	if n.acquireLocks(r) {
 		return true
 	}
 	if r.Script {
@@ -27,7 +27,7 @@ func (n *Namespace) lock(r *TxOptions) bool {
 	return false
 }
 
-func (n *Namespace) tryLock(r *TxOptions) bool {
+func (n *Namespace) acquireLocks(r *TxOptions) bool {
 	if r.Exclusive {
 		return n.gate.TryLock() || n.waitForLock(r, n.gate.Lock, n.gate.Unlock)
 	}

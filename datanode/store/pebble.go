@@ -37,7 +37,7 @@ type pebbleState struct {
 	tableOptions sstable.WriterOptions
 	opened       atomic.Bool
 
-	lastErrorLog atomic.Int64 // When backgroundError last logged, in Unix seconds.
+	lastErrorLog atomic.Int64 // When onBackgroundError last logged, in Unix seconds.
 	replay       replayCanceler
 }
 
@@ -88,7 +88,7 @@ func (s *Store) openPebble(fs *logFirstFS) error {
 		return pebble.SpanPolicy{DisableValueSeparationBySuffix: true}, nil, nil
 	}
 	o.EventListener = &pebble.EventListener{BackgroundError: func(err error) {
-		s.backgroundError(err)
+		s.onBackgroundError(err)
 		fs.pause.Store(true)
 	}, DataCorruption: s.onCorruption}
 	for i := range o.Levels {
@@ -107,10 +107,10 @@ func (s *Store) openPebble(fs *logFirstFS) error {
 	return nil
 }
 
-// backgroundError reports the failure of a flush or compaction that will be retried. It logs at most one message every
+// onBackgroundError reports the failure of a flush or compaction that will be retried. It logs at most one message every
 // errorLogSeconds.
-func (s *Store) backgroundError(err error) {
-	s.lsm.replay.noteError(err)
+func (s *Store) onBackgroundError(err error) {
+	s.lsm.replay.cancelIfDiskStaysFull(err)
 	if now, last := s.opts.Now().Unix(), s.lsm.lastErrorLog.Load(); now-last >= errorLogSeconds && s.lsm.lastErrorLog.CompareAndSwap(last, now) {
 		s.opts.Logger.Error("flush or compaction failed; retrying", "err", err.Error())
 	}

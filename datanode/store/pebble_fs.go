@@ -156,7 +156,7 @@ func (f *logFirstFS) wrap(file vfs.File, err error) (vfs.File, error) {
 func (f *logFirstFS) syncLogThen(sync func() error) (err error) {
 	if l := f.log.Load(); l != nil {
 		if err = l.Sync(); err == nil {
-			err = l.RecordSynced()
+			err = l.PersistSyncWatermark()
 		}
 	}
 	if err == nil {

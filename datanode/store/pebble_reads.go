@@ -33,11 +33,11 @@ type readStart struct {
 	waits uint64 // Number of file reads that had waited for the disk.
 }
 
-func (r *pebbleReads) start() readStart { return readStart{time.Now(), r.files.DiskWaits()} }
+func (r *pebbleReads) startTiming() readStart { return readStart{time.Now(), r.files.DiskWaits()} }
 
-// waitedSince reports whether a read of Pebble that has just ended has probably waited for the disk. It can err
+// waitedForDiskSince reports whether a read of Pebble that has just ended has probably waited for the disk. It can err
 // both ways: all namespaces share the count of waits, and a read that joins another's read of the same block adds none.
-func (r *pebbleReads) waitedSince(began readStart) bool {
+func (r *pebbleReads) waitedForDiskSince(began readStart) bool {
 	return r.files.DiskWaits() != began.waits && time.Since(began.time) > slowReadTime
 }
 
@@ -83,7 +83,7 @@ func (s *Store) readPebble(key []byte, f func(value []byte)) {
 		return
 	}
 	value, closer, err := s.db.Get(key)
-	if s.reads.bottom.record(key, err == nil); errors.Is(err, pebble.ErrNotFound) {
+	if s.reads.bottom.recordRead(key, err == nil); errors.Is(err, pebble.ErrNotFound) {
 		return
 	}
 	if err != nil {
@@ -108,7 +108,7 @@ func (s *Store) seekRow(it *pebble.Iterator, key []byte, f func(value []byte)) {
 	if err := it.Error(); err != nil {
 		panicOnReadError("seek row", err)
 	}
-	if s.reads.bottom.record(key, exists); !exists {
+	if s.reads.bottom.recordRead(key, exists); !exists {
 		return
 	}
 	value, err := it.ValueAndErr()
@@ -137,8 +137,8 @@ const (
 
 func (b *bottomFilters) areUseful() bool { return b.absentShare.Load() > b.cacheShare.Load() }
 
-// record counts a read. It ignores sub rows, because the filters only know their collection.
-func (b *bottomFilters) record(key []byte, exists bool) {
+// recordRead counts a read. It ignores sub rows, because the filters only know their collection.
+func (b *bottomFilters) recordRead(key []byte, exists bool) {
 	if isSubRow(key) {
 		return
 	}

@@ -16,9 +16,9 @@ func TestMissingMemberDoesNotScanTombstones(t *testing.T) {
 	s, rng, key := storetest.Open(t), rand.New(rand.NewPCG(seedtest.Seed(t), 0)), []byte("hash")
 	defer s.KeepTombstones()()
 	write(t, s, tenant, func(tx *store.Tx) {
-		tx.DeleteSub(tx.DB(0), key, version, store.SubMember, []byte("0")) // The sstable's range then includes the missing members.
+		tx.DeleteSubRow(tx.DB(0), key, version, store.SubMember, []byte("0")) // The sstable's range then includes the missing members.
 		for range deleted {
-			tx.DeleteSub(tx.DB(0), key, version, store.SubMember, []byte("z"+noise(rng, 400)))
+			tx.DeleteSubRow(tx.DB(0), key, version, store.SubMember, []byte("z"+noise(rng, 400)))
 		}
 	})
 	flushBuffers(t, s)
@@ -38,7 +38,7 @@ func TestMissingMemberDoesNotScanTombstones(t *testing.T) {
 	read(s, tenant, func(tx *store.Tx) {
 		tx.Get(tx.DB(0), key)
 		tx.Get(tx.DB(0), []byte("another key")) // A transaction with several keys opens an iterator.
-		check("transaction", 1, lookupsEach, func() { tx.GetSub(tx.DB(0), key, version, store.SubMember, []byte("b")) })
-		check("empty name", 0, lookupsEach, func() { tx.GetSub(tx.DB(0), key, version, store.SubMember, nil) })
+		check("transaction", 1, lookupsEach, func() { tx.GetSubRow(tx.DB(0), key, version, store.SubMember, []byte("b")) })
+		check("empty name", 0, lookupsEach, func() { tx.GetSubRow(tx.DB(0), key, version, store.SubMember, nil) })
 	})
 }

@@ -112,7 +112,7 @@ func (p *Preload) CollectionVersion(db int, key []byte) (version uint64, ok bool
 		version, ok = r.Version, err == nil && r.Spread && r.Bytes <= r.Count*preloadMemberMax
 	}
 	p.key = appendKeyRow(p.key[:0], p.ns.database(db).prefix, key)
-	if p.ns.store.rowCache.PeekWholeKeyRow(p.ns.cacheID(xxhash.Sum64(p.key), p.key), decode); !ok {
+	if p.ns.store.rowCache.PeekCollectionMainRow(p.ns.cacheID(xxhash.Sum64(p.key), p.key), decode); !ok {
 		p.ns.store.peekBuffered(p.key, decode)
 	}
 	return version, ok
@@ -172,7 +172,7 @@ func (r *preloadRequest) read(chunk [][]byte) {
 	c := chunkReader{ns: r.queue.ns, flushes: s.buffers.load().flushCount(), shared: len(chunk) > 1}
 	defer c.points.close()
 	for _, key := range chunk {
-		if r.bytes.Load() >= requestValueBytesMax || s.HasPendingTransition() {
+		if r.bytes.Load() >= requestValueBytesMax || s.RoleChangeOrClosePending() {
 			return
 		}
 		r.bytes.Add(int64(c.preloadRow(key)))
@@ -194,7 +194,7 @@ type chunkReader struct {
 
 // preloadRow reads a row from Pebble into the table of preloaded rows, and returns the size of its value.
 func (c *chunkReader) preloadRow(key []byte) (size int) {
-	s, began := c.ns.store, c.ns.store.reads.start()
+	s, began := c.ns.store, c.ns.store.reads.startTiming()
 	row := preloadedRow{state: rowAbsent, flushes: c.flushes}
 	defer func() {
 		if failure := recover(); failure != nil {
@@ -204,7 +204,7 @@ func (c *chunkReader) preloadRow(key []byte) (size int) {
 				s.opts.Logger.Error("preloading a row panicked", "panic", failure, "stack", string(debug.Stack()))
 			}
 		}
-		c.recordLookup(s.reads.waitedSince(began))
+		c.recordLookup(s.reads.waitedForDiskSince(began))
 		s.reads.preloaded.put(key, row)
 	}()
 	c.points.read(s, key, c.shared, func(value []byte) {

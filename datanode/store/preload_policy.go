@@ -33,5 +33,5 @@ func (w *preloadWaste) addLookup(waited bool) {
 
 // WantsPreload reports whether a Preload is worth its cost, because the namespace's reads often wait for the disk.
 func (n *Namespace) WantsPreload() bool {
-	return n.preloadWaste.score.Load() < wasteMax && n.store.reads.files.RecentlyWaited()
+	return n.preloadWaste.score.Load() < wasteMax && n.store.reads.files.RecentlyWaitedForDisk()
 }

@@ -63,7 +63,7 @@ func getCold(s *store.Store, i int) (value string, exists bool) {
 func TestPreloadReadsInParallel(t *testing.T) {
 	const keys = 16
 	s, disk := openCold(t, keys)
-	release, before, done := disk.Hold(t), disk.Reads.Load(), make(chan struct{})
+	release, before, done := disk.BlockReads(t), disk.Reads.Load(), make(chan struct{})
 	preloadOf(s, tenant, 0, keys).Start(func() { close(done) })
 	eventually(t, "all reads are in flight", func() bool { return disk.Waiting.Load() == keys })
 	release()
@@ -135,7 +135,7 @@ func TestLargePreloadSharesIterators(t *testing.T) {
 func TestUnorderedPreloadUsesAllLoaders(t *testing.T) {
 	const keys = store.LoadersMax
 	s, disk := openCold(t, keys)
-	disk.Hold(t)
+	disk.BlockReads(t)
 	p := preloadOf(s, tenant, 1, keys)
 	p.AddKey(0, coldKey(0), false)
 	p.Start(func() {})
@@ -178,7 +178,7 @@ func TestFlushDuringPreloadLeavesNoStaleRow(t *testing.T) {
 func TestPreloadsAreServedRoundRobin(t *testing.T) {
 	const keys = 4 * store.LoadersMax
 	s, disk := openCold(t, keys)
-	release := disk.Hold(t)
+	release := disk.BlockReads(t)
 	for from := 0; from < keys; from += store.LoadersMax {
 		preloadOf(s, tenant, from, from+store.LoadersMax).Start(func() {})
 	}
@@ -306,7 +306,7 @@ func TestFailedReadInAChunk(t *testing.T) {
 func TestCloseEndsPreloads(t *testing.T) {
 	const keys = 2 * store.LoadersMax
 	s, disk := openCold(t, keys)
-	release := disk.Hold(t)
+	release := disk.BlockReads(t)
 	var finished atomic.Int64
 	for i := range keys {
 		preloadOf(s, tenant, i, i+1).Start(func() { finished.Add(1) })

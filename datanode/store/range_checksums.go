@@ -52,7 +52,7 @@ var checksumSpans = [...]span{
 // returns false or the store is closed. The caller should close the snapshot soon, because it pins write buffers and
 // sstables.
 func (s *Store) NewChecksumSnapshot(namespace uint64, at func(index uint64) bool) (*ChecksumSnapshot, error) {
-	if !s.life.addUser() {
+	if !s.life.tryHoldOpen() {
 		return nil, nil
 	}
 	s.applier.mu.Lock()
@@ -101,7 +101,7 @@ func (l *ChecksumSnapshot) Digest(ctx context.Context, from []byte, rows, size u
 			r := v.row()
 			if v.pebble.err != nil {
 				err := fmt.Errorf("read rows to compare them: %w", v.pebble.err)
-				l.store.RecordIfCorruption(err)
+				l.store.SetReadOnlyIfCorrupt(err)
 				return d, err
 			}
 			if r == nil {

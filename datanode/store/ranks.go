@@ -57,13 +57,13 @@ func (tx *Tx) Ranks(db DB, key []byte, version uint64, s Sub, from []byte, rows 
 	}
 	r.index = tx.rankIndex(r.prefix, rows-int64(changes.Written-changes.Deleted))
 	if changes.Written+changes.Deleted >= ownRanksMin {
-		r.makePrivate()
+		r.cloneIndexForTx()
 	}
 	return r
 }
 
-// makePrivate gives the transaction a copy of the index, and adds the transaction's changes to it.
-func (r *Ranks) makePrivate() {
+// cloneIndexForTx gives the transaction a copy of the index, and adds the transaction's changes to it.
+func (r *Ranks) cloneIndexForTx() {
 	tx := r.tx
 	tx.ChargeUntilEnd(r.index.Bytes() + len(r.prefix) + rankedBytes)
 	r.index, r.private = r.index.Clone(), true
@@ -113,7 +113,7 @@ type fenceRange struct {
 	below, end int64 // The number of rows before from, and before to.
 }
 
-func (r *Ranks) indexedRange(b fence.Block) fenceRange {
+func (r *Ranks) rankRangeOfBlock(b fence.Block) fenceRange {
 	s := fenceRange{below: b.Below + r.uncommittedBelow(b.From), end: r.rows}
 	if b.From != "" {
 		s.from = []byte(b.From)
@@ -135,11 +135,11 @@ type fenceCandidate struct {
 // boundaries are much shorter than a member, because they need only the prefix that separates two adjacent rows.
 const nameMax = 256
 
-// walk scans the rows within b, passes over the first skip rows, and returns the name of the next row. The name is nil
+// skipAndCountRows scans the rows within b, passes over the first skip rows, and returns the name of the next row. The name is nil
 // if the rows run out first, or if skip is -1. The result rows is the number of rows that were passed. candidates lists
 // the positions along the way that could be added to the rank index.
-func (r *Ranks) walk(b Bounds, skip int64) (name []byte, rows int64, candidates []fenceCandidate) {
-	step := r.index.BlockRows()
+func (r *Ranks) skipAndCountRows(b Bounds, skip int64) (name []byte, rows int64, candidates []fenceCandidate) {
+	step := r.index.TargetBlockRows()
 	next := step
 	var last []byte
 	for at := range r.rowNames(b) {
@@ -195,8 +195,8 @@ func (r *Ranks) addIndexPositions(candidates []fenceCandidate, below int64, reve
 
 // CountBelow returns the number of rows that sort before name.
 func (r *Ranks) CountBelow(name []byte) int64 {
-	s := r.indexedRange(r.index.Find(name))
-	_, rows, candidates := r.walk(Bounds{From: s.from, To: name}, -1)
+	s := r.rankRangeOfBlock(r.index.Find(name))
+	_, rows, candidates := r.skipAndCountRows(Bounds{From: s.from, To: name}, -1)
 	r.addIndexPositions(candidates, s.below, false)
 	return s.below + rows
 }
@@ -207,7 +207,7 @@ func (r *Ranks) At(rank int64) []byte {
 	if rank < 0 || rank >= r.rows {
 		return nil
 	}
-	s := r.indexedRange(r.index.At(rank))
+	s := r.rankRangeOfBlock(r.index.At(rank))
 	b, below := Bounds{From: s.from}, s.below
 	if max(rank-s.below, s.below-rank) > max(rank-s.end, s.end-rank) {
 		b, below = Bounds{From: s.to}, s.end
@@ -216,17 +216,17 @@ func (r *Ranks) At(rank int64) []byte {
 	if skip < 0 {
 		b, skip = Bounds{To: b.From, Reverse: true}, below-1-rank
 	}
-	name, _, candidates := r.walk(b, skip)
+	name, _, candidates := r.skipAndCountRows(b, skip)
 	r.addIndexPositions(candidates, below, b.Reverse)
 	return name
 }
 
-// worthIndexing reports whether a query that starts inside the block s of the rank index should scan from the start of
+// shouldScanFromBlockStart reports whether a query that starts inside the block s of the rank index should scan from the start of
 // that block. Such a scan may be longer than a direct scan of the given number of rows. But it knows the ranks of the
 // rows that it passes, so it can refine the index. That is worthwhile if s is short, or if direct scans have already
 // cost enough.
-func (r *Ranks) worthIndexing(s fenceRange, rows int64) bool {
-	return s.end-s.below <= max(rows, 2*r.index.BlockRows()) || r.index.ShouldSplit()
+func (r *Ranks) shouldScanFromBlockStart(s fenceRange, rows int64) bool {
+	return s.end-s.below <= max(rows, 2*r.index.TargetBlockRows()) || r.index.ResetScanCostIfSplitDue()
 }
 
 // Count returns the number of rows within the bounds. It may also scan rows outside of the bounds, if that refines the
@@ -239,19 +239,19 @@ func (r *Ranks) Count(b Bounds) int64 {
 		}
 		return end
 	}
-	s := r.indexedRange(r.index.Find(b.From))
+	s := r.rankRangeOfBlock(r.index.Find(b.From))
 	if b.To != nil {
 		if s.to == nil || bytes.Compare(b.To, s.to) < 0 {
-			if r.worthIndexing(s, 0) {
+			if r.shouldScanFromBlockStart(s, 0) {
 				return r.CountBelow(b.To) - r.CountBelow(b.From)
 			}
-			_, rows, _ := r.walk(b, -1)
+			_, rows, _ := r.skipAndCountRows(b, -1)
 			r.index.AddScanCost(rows)
 			return rows
 		}
 		end = r.CountBelow(b.To)
 	}
-	_, rows, candidates := r.walk(Bounds{From: b.From, To: s.to}, -1)
+	_, rows, candidates := r.skipAndCountRows(Bounds{From: b.From, To: s.to}, -1)
 	r.addIndexPositions(candidates, s.end-rows, false)
 	return end - (s.end - rows)
 }
@@ -265,8 +265,8 @@ func (r *Ranks) Skip(b Bounds, rows int64) (rest Bounds, ok bool) {
 	}
 	var name []byte
 	switch {
-	case start != nil && !r.worthIndexing(r.indexedRange(r.index.Find(start)), rows):
-		name, _, _ = r.walk(b, rows)
+	case start != nil && !r.shouldScanFromBlockStart(r.rankRangeOfBlock(r.index.Find(start)), rows):
+		name, _, _ = r.skipAndCountRows(b, rows)
 		r.index.AddScanCost(rows)
 	default:
 		if start != nil {

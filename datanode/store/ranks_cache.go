@@ -26,7 +26,7 @@ type rankCache struct {
 type rankedSet struct {
 	prefix string
 	index  *fence.Index
-	bytes  int // The set's memory as of the last updateSize.
+	bytes  int // The set's memory as of the last updateSizeAndEvict.
 }
 
 const (
@@ -56,7 +56,7 @@ func (t *rankCache) open(prefix []byte, rows int64) *fence.Index {
 	// The count can be wrong if the primary runs an older release, which may log a write of a row that already exists.
 	if s.index == nil || s.index.RowCount() != rows {
 		s.index = fence.New(rows)
-		t.updateSize(s)
+		t.updateSizeAndEvict(s)
 	}
 	return s.index
 }
@@ -66,11 +66,11 @@ func (t *rankCache) accountIndexGrowth(prefix []byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if e := t.sets[string(prefix)]; e != nil {
-		t.updateSize(e.Value.(*rankedSet))
+		t.updateSizeAndEvict(e.Value.(*rankedSet))
 	}
 }
 
-func (t *rankCache) updateSize(s *rankedSet) {
+func (t *rankCache) updateSizeAndEvict(s *rankedSet) {
 	bytes := s.index.Bytes() + len(s.prefix) + rankedBytes
 	t.bytes += bytes - s.bytes
 	s.bytes = bytes

@@ -29,10 +29,10 @@ const rankedVersion = 3
 func (m *ranked) flip(tx *store.Tx, name string) {
 	i, exists := slices.BinarySearch(m.names, name)
 	if exists {
-		tx.DeleteSub(tx.DB(0), rankedKey, rankedVersion, store.SubScore, []byte(name))
+		tx.DeleteSubRow(tx.DB(0), rankedKey, rankedVersion, store.SubScore, []byte(name))
 		m.names, m.bytes = slices.Delete(m.names, i, i+1), m.bytes-uint64(len(name))
 	} else {
-		tx.PutSub(tx.DB(0), rankedKey, rankedVersion, store.SubScore, []byte(name), nil)
+		tx.PutSubRow(tx.DB(0), rankedKey, rankedVersion, store.SubScore, []byte(name), nil)
 		m.names, m.bytes = slices.Insert(m.names, i, name), m.bytes+uint64(len(name))
 	}
 }
@@ -119,7 +119,7 @@ func TestRanks(t *testing.T) {
 		read(primary, tenant, func(tx *store.Tx) { m.ask(t, tx) })
 		primary.StopWrites(store.Quiesced)
 		catchUp(t, primary, replica, m.rng)
-		primary.Resume()
+		primary.ResumeAsPrimary()
 		read(replica, tenant, func(tx *store.Tx) { m.ask(t, tx) })
 	}
 	if err := replica.Close(); err != nil {
@@ -191,7 +191,7 @@ func TestRankCacheEvicts(t *testing.T) {
 	for version := range uint64(sets) {
 		write(t, s, tenant, func(tx *store.Tx) {
 			for i := range rows {
-				tx.PutSub(tx.DB(0), rankedKey, version, store.SubScore, fmt.Appendf(nil, "%06d", i), nil)
+				tx.PutSubRow(tx.DB(0), rankedKey, version, store.SubScore, fmt.Appendf(nil, "%06d", i), nil)
 			}
 		})
 	}

@@ -68,7 +68,7 @@ func TestRejoin(t *testing.T) {
 		w.rollBackTo(common)
 		if shown := primary.Applied().Index; shown > fork { // Part of the tail was flushed, so the node needs a full sync.
 			primary = newMember(t, w)
-		} else if err := errors.Join(primary.Log().TruncateAfter(shown), primary.Log().Follow()); err != nil {
+		} else if err := errors.Join(primary.Log().TruncateAfter(shown), primary.Log().BecomeFollower()); err != nil {
 			t.Fatal(err)
 		} else {
 			cuts++
@@ -87,7 +87,7 @@ func loseTail(t *testing.T, w *workload, primary *member) {
 		t.Fatal(err)
 	}
 	before, errBefore := look.Digest(t.Context(), []byte{1}, 1<<40, 1<<40)
-	primary.Resume()
+	primary.ResumeAsPrimary()
 	w.s = primary.Store
 	for range 1 + w.rng.IntN(8) {
 		w.step()

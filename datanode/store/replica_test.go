@@ -44,7 +44,7 @@ func TestReplicaEqualsPrimary(t *testing.T) {
 		catchUp(t, w.s, replica, rng)
 		sameRows(t, w.s, replica)
 		sameDigests(t, w.s, replica, rng)
-		w.s.Resume()
+		w.s.ResumeAsPrimary()
 	}
 	w.compare()
 	primary := w.s
@@ -75,7 +75,7 @@ func catchUp(t *testing.T, primary, replica *store.Store, rng *rand.Rand) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := replica.Append(append(make([]byte, replog.RecordHeader), body...)); err != nil {
+		if err := replica.AppendFromPrimary(append(make([]byte, replog.RecordHeader), body...)); err != nil {
 			t.Fatal(err)
 		}
 		if rng.IntN(4) == 0 || i+1 == last {

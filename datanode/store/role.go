@@ -10,7 +10,7 @@ import (
 // Role is a store's role in replication. It decides which kind of writes the store accepts.
 type Role uint8
 
-// The roles. Commit can write only on a primary, and Append only on a replica.
+// The roles. Commit can write only on a primary, and AppendFromPrimary only on a replica.
 const (
 	Replica Role = iota
 	Primary
@@ -43,7 +43,7 @@ func (s *Store) BeginEpoch(epoch uint64, history string, revision uint64) error 
 		return fmt.Errorf("begin epoch: the new epoch %d must be greater than the current epoch %d", epoch, st.Epoch)
 	}
 	if err := s.log.LeadAlone(); err != nil {
-		return s.appendFailed(err)
+		return s.handleAppendError(err)
 	}
 	e := &replog.Entry{
 		Kind: replog.KindEpoch, Epoch: epoch, Index: st.Index + 1, CommitIndex: s.log.CommitIndexGivenLast(st.Index),
@@ -54,7 +54,7 @@ func (s *Store) BeginEpoch(epoch uint64, history string, revision uint64) error 
 		return fmt.Errorf("begin epoch: %w", err)
 	}
 	if err := s.log.Append(rec); err != nil {
-		return s.appendFailed(err)
+		return s.handleAppendError(err)
 	}
 	if err := s.log.Sync(); err != nil {
 		return s.fatal(err)
@@ -62,15 +62,15 @@ func (s *Store) BeginEpoch(epoch uint64, history string, revision uint64) error 
 	if err := s.apply(e, nil, nil); err != nil {
 		return s.fatal(err)
 	}
-	s.beginLeading(st.Index)
+	s.installNextCommitWaiter(st.Index)
 	c.epoch = epoch
 	c.setRole(Primary)
 	return nil
 }
 
-// Resume makes the store the primary again, in the epoch of its last log entry. It is used after a planned switchover
+// ResumeAsPrimary makes the store the primary again, in the epoch of its last log entry. It is used after a planned switchover
 // was abandoned, or after the process restarted without a reboot of the machine.
-func (s *Store) Resume() {
+func (s *Store) ResumeAsPrimary() {
 	s.replica.mu.Lock()
 	defer s.replica.mu.Unlock()
 	s.life.stopping.Add(1)
@@ -81,13 +81,13 @@ func (s *Store) Resume() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	st := s.applied.Load()
-	s.beginLeading(st.Index)
+	s.installNextCommitWaiter(st.Index)
 	c.epoch = st.Epoch
 	c.setRole(Primary)
 }
 
 // StopWrites makes the store stop accepting writes, and gives it a new role: Replica for a demotion, or Quiesced for a pause
-// that Resume can end. When StopWrites returns, no commit is in progress, so the end of the log is final.
+// that ResumeAsPrimary can end. When StopWrites returns, no commit is in progress, so the end of the log is final.
 func (s *Store) StopWrites(to Role) {
 	s.life.stopping.Add(1)
 	defer s.life.stopping.Add(-1)
@@ -102,9 +102,9 @@ func (s *Store) StopWrites(to Role) {
 	}
 }
 
-// HasPendingTransition reports whether a role change or Close is waiting for the running transactions to end. New transactions are
+// RoleChangeOrClosePending reports whether a role change or Close is waiting for the running transactions to end. New transactions are
 // blocked in the meantime, so a long transaction should abort if it can.
-func (s *Store) HasPendingTransition() bool {
+func (s *Store) RoleChangeOrClosePending() bool {
 	return s.life.stopping.Load() > 0 || s.life.closing.Load()
 }
 

@@ -188,10 +188,10 @@ func (c *pebbleCursor) seek(lower, upper []byte, reverse bool) {
 	}
 	c.steps = c.stepCount()
 	c.skipped = c.steps
-	c.read()
+	c.loadCurrentRow()
 }
 
-func (c *pebbleCursor) read() {
+func (c *pebbleCursor) loadCurrentRow() {
 	if !c.ok {
 		c.err = c.it.Error()
 		return
@@ -222,7 +222,7 @@ func (c *pebbleCursor) Next() {
 		c.skipped += max(0, n-c.steps-1)
 		c.steps = n
 	}
-	c.read()
+	c.loadCurrentRow()
 }
 
 // stepCount returns the number of internal keys, including tombstones, that Pebble has stepped over since the last

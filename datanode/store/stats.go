@@ -18,10 +18,10 @@ type Stats struct {
 	Lost             bool
 }
 
-// Read returns the store's current Stats, or false if the store is closed. It iterates over all namespaces, but blocks
+// ReadStats returns the store's current Stats, or false if the store is closed. It iterates over all namespaces, but blocks
 // no transaction.
-func (s *Store) Read() (r Stats, ok bool) {
-	if !s.life.addUser() {
+func (s *Store) ReadStats() (r Stats, ok bool) {
+	if !s.life.tryHoldOpen() {
 		return r, false
 	}
 	defer s.life.users.Done()

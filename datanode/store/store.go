@@ -353,7 +353,7 @@ func (s *Store) replay(whole bool) error {
 		return fmt.Errorf("replay: %w", err)
 	}
 	began := s.opts.Now()
-	ctx, done := s.lsm.replay.begin()
+	ctx, done := s.lsm.replay.newReplayContext()
 	defer done()
 	if err := s.ApplyTo(ctx, r, to); err != nil {
 		return fmt.Errorf("replay: %w", cmp.Or(context.Cause(ctx), err))

@@ -214,7 +214,7 @@ func TestDeletedCollectionIsSwept(t *testing.T) {
 		row := store.Row{Type: store.TypeHash, Spread: true, Version: version}
 		for i := range 500 {
 			f := fmt.Appendf(nil, "f%03d", i)
-			tx.PutSub(db, key, version, store.SubMember, f, f)
+			tx.PutSubRow(db, key, version, store.SubMember, f, f)
 			row.Count++
 			row.Bytes += store.SubSize(f, f)
 		}
@@ -382,7 +382,7 @@ func TestWritesNeedTheRole(t *testing.T) {
 	if err := try(); err != store.ErrQuiesced {
 		t.Errorf("quiesced: %v", err)
 	}
-	s.Resume()
+	s.ResumeAsPrimary()
 	if err := try(); err != nil {
 		t.Errorf("resumed: %v", err)
 	}

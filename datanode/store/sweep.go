@@ -128,7 +128,7 @@ func (n *Namespace) keyspaces() []*keyspace {
 // sweepKeyspace deletes one batch of a keyspace's expired keys and garbage. It returns the number of items deleted, and
 // the time at which there will be more to delete, in Unix milliseconds.
 func (s *Store) sweepKeyspace(tx *Tx, ks *keyspace, now int64) (done int, next int64, err error) {
-	defer s.recoverBackground(&err)
+	defer s.recoverAsError(&err)
 	next = math.MaxInt64
 	if ks.dropped.Load() {
 		return 1, next, s.sweepDroppedKeyspace(tx, ks)
@@ -160,15 +160,15 @@ func (s *Store) sweepKeyspace(tx *Tx, ks *keyspace, now int64) (done int, next i
 	return done, next, nil
 }
 
-// recoverBackground is deferred around background work, and turns the store's deliberate panics into an error.
-func (s *Store) recoverBackground(err *error) {
+// recoverAsError is deferred around background work, and turns the store's deliberate panics into an error.
+func (s *Store) recoverAsError(err *error) {
 	switch r := recover().(type) {
 	case nil:
 	case Refusal:
 		*err = r.Err
 	case Damage:
 		*err = r.Err
-		s.RecordIfCorruption(r.Err)
+		s.SetReadOnlyIfCorrupt(r.Err)
 	default:
 		panic(r)
 	}
@@ -197,9 +197,9 @@ type SweptKey struct {
 // retried later.
 var errScript = errors.New("a script holds the locks")
 
-// sweepTx runs f in a write transaction and commits it. Role changes wait for the transaction, so the rows that f has
+// withSweepTx runs f in a write transaction and commits it. Role changes wait for the transaction, so the rows that f has
 // read are still current at the commit.
-func (s *Store) sweepTx(tx *Tx, ks *keyspace, f func()) error {
+func (s *Store) withSweepTx(tx *Tx, ks *keyspace, f func()) error {
 	in := s.Enter()
 	if in == nil {
 		return ErrClosed
@@ -208,7 +208,7 @@ func (s *Store) sweepTx(tx *Tx, ks *keyspace, f func()) error {
 	return ks.ns.runSweepTx(tx, TxOptions{}, f, nil)
 }
 
-// runSweepTx is sweepTx for a caller that has called Store.Enter. done, if not nil, is called after a successful commit,
+// runSweepTx is withSweepTx for a caller that has called Store.Enter. done, if not nil, is called after a successful commit,
 // while the locks are still held.
 func (n *Namespace) runSweepTx(tx *Tx, o TxOptions, f, done func()) error {
 	if o.Write, o.Frees = true, true; !n.Begin(tx, o) {
@@ -231,7 +231,7 @@ func (n *Namespace) runSweepTx(tx *Tx, o TxOptions, f, done func()) error {
 
 // sweepDroppedKeyspace deletes the rows of a keyspace that FLUSHDB has left behind.
 func (s *Store) sweepDroppedKeyspace(tx *Tx, ks *keyspace) error {
-	return s.sweepTx(tx, ks, func() {
+	return s.withSweepTx(tx, ks, func() {
 		tx.ranges = append(tx.ranges, span{ks.prefix, prefixEnd(ks.prefix)})
 		tx.remove(systemRow(sysDropped, ks.ns.id, ks.number))
 	})
@@ -270,7 +270,7 @@ func (s *Store) sweepGarbage(tx *Tx, ks *keyspace) (int, error) {
 			}
 			continue
 		}
-		if err := s.sweepTx(tx, ks, func() { s.sweepCollection(tx, ks, d.row, d.key) }); err != nil {
+		if err := s.withSweepTx(tx, ks, func() { s.sweepCollection(tx, ks, d.row, d.key) }); err != nil {
 			return done, err
 		}
 		done++

@@ -64,7 +64,7 @@ type dueRow struct {
 	key []byte
 }
 
-func (r *dueRow) name() []byte {
+func (r *dueRow) indexPosition() []byte {
 	return append(binary.BigEndian.AppendUint64(nil, uint64(r.ms)), r.key...)
 }
 

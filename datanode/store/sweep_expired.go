@@ -77,7 +77,7 @@ func (n *Namespace) DeleteExpired(waits func()) (freed Counters, more bool, err 
 		tx = new(Tx)
 	}
 	defer s.sweeper.txs.Put(tx)
-	defer s.recoverBackground(&err)
+	defer s.recoverAsError(&err)
 	b := expiryBatch{ks: ks, opts: TxOptions{Waits: waits}}
 	if !ks.expiryScan.TryLock() {
 		b.opts.beforeWait()
@@ -89,8 +89,8 @@ func (n *Namespace) DeleteExpired(waits func()) (freed Counters, more bool, err 
 	return b.freed, ms <= now, err
 }
 
-// recordExpiries is called after a commit. It decides how many batches ThrottleForExpiry deletes.
-func (tx *Tx) recordExpiries() {
+// updateExpiryThrottle is called after a commit. It decides how many batches ThrottleForExpiry deletes.
+func (tx *Tx) updateExpiryThrottle() {
 	e := &tx.expired
 	if e.keys+e.fields > 0 && tx.store.opts.Expired != nil {
 		tx.store.opts.Expired(tx.ns.id, e.keys, e.fields)
@@ -112,7 +112,7 @@ func (tx *Tx) ThrottleForExpiry(waits func()) {
 	}
 	tx.expired.paceNamespace = nil
 	for range tx.expired.paceBatches {
-		if _, ms := n.earliestExpiry(); ms > tx.clock-expiryLagMax.Milliseconds() || n.store.HasPendingTransition() {
+		if _, ms := n.earliestExpiry(); ms > tx.clock-expiryLagMax.Milliseconds() || n.store.RoleChangeOrClosePending() {
 			return
 		}
 		if _, more, err := n.DeleteExpired(waits); !more || err != nil { // The sweeper reports errors that last.
@@ -244,7 +244,7 @@ func (b *expiryBatch) expire(tx *Tx, db DB, r *dueRow, now int64) {
 // scheduleRevisit makes a batch at the time ms start early enough to find r again.
 func (b *expiryBatch) scheduleRevisit(r *dueRow, ms int64) {
 	b.next = min(b.next, ms)
-	if name := r.name(); bytes.Compare(name, b.rest) < 0 {
+	if name := r.indexPosition(); bytes.Compare(name, b.rest) < 0 {
 		b.rest = name
 	}
 }

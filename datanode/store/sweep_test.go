@@ -130,7 +130,7 @@ func TestSweepPassesGarbageOnce(t *testing.T) {
 		for i := range many {
 			row := store.Row{Type: store.TypeSet, Spread: true, Version: tx.NewCollectionVersion(), Count: 1, Bytes: 1}
 			tx.Put(tx.DB(0), name(i), row)
-			tx.PutSub(tx.DB(0), name(i), row.Version, store.SubMember, []byte("m"), nil)
+			tx.PutSubRow(tx.DB(0), name(i), row.Version, store.SubMember, []byte("m"), nil)
 		}
 	})
 	for _, part := range [][2]int{{many / 2, many}, {0, 10}, {10, many / 2}} {

@@ -172,7 +172,7 @@ func (s *tombstoneSpans) clone() *tombstoneSpans {
 	return &tombstoneSpans{spans: slices.Clone(s.spans)}
 }
 
-func (tx *Tx) writes() bool { return tx.opts.Write || tx.opts.Exclusive }
+func (tx *Tx) isWritable() bool { return tx.opts.Write || tx.opts.Exclusive }
 
 // tombstoneSpans returns the key ranges with the given prefix that are known to hold only tombstones, or nil if there
 // are none. A write transaction gets a private copy that reflects its own writes, and that is stored in the shared
@@ -182,7 +182,7 @@ func (tx *Tx) tombstoneSpans(prefix []byte) *tombstoneSpans {
 		return s
 	}
 	s := tx.store.tombstones.get(prefix)
-	if s == nil || !tx.writes() {
+	if s == nil || !tx.isWritable() {
 		return s
 	}
 	s = s.clone()
@@ -207,12 +207,12 @@ func (tx *Tx) addTombstoneSpan(prefix, from, to []byte, passed int) {
 	s := tx.tombstoneSpans(prefix)
 	if s == nil {
 		s = &tombstoneSpans{}
-		if tx.writes() {
+		if tx.isWritable() {
 			tx.reader.setTombstoneSpans(prefix, s)
 		}
 	}
 	s.add(tombstoneSpan{string(from), string(to), passed})
-	if !tx.writes() {
+	if !tx.isWritable() {
 		tx.store.tombstones.put(string(prefix), s)
 	}
 }

@@ -96,9 +96,9 @@ func (l keySpanList) evict() keySpanList {
 	return l
 }
 
-// propose inserts an unconfirmed span in place of the spans that it overlaps, and returns the proposal's number. From
+// addUnconfirmed inserts an unconfirmed span in place of the spans that it overlaps, and returns the proposal's number. From
 // then on, a write into the span cancels the proposal.
-func (g *keyTombstoneCache) propose(found tombstoneSpan) (number uint64) {
+func (g *keyTombstoneCache) addUnconfirmed(found tombstoneSpan) (number uint64) {
 	g.update(func(l keySpanList) keySpanList {
 		i := l.firstEndingAfter([]byte(found.from))
 		end := i
@@ -112,9 +112,9 @@ func (g *keyTombstoneCache) propose(found tombstoneSpan) (number uint64) {
 	return number
 }
 
-// confirm ends a proposal. If the second scan found the span empty, the span is confirmed and merged with adjacent
+// confirmOrRemove ends a proposal. If the second scan found the span empty, the span is confirmed and merged with adjacent
 // confirmed spans. Otherwise it is removed.
-func (g *keyTombstoneCache) confirm(number uint64, empty bool) {
+func (g *keyTombstoneCache) confirmOrRemove(number uint64, empty bool) {
 	g.update(func(l keySpanList) keySpanList {
 		i := slices.IndexFunc(l, func(k keySpan) bool { return k.proposal == number })
 		if i < 0 { // A write has canceled the proposal, or another scan's proposal has replaced it.
@@ -146,16 +146,16 @@ func (l keySpanList) next(from, to []byte) (tombstoneSpan, bool) {
 	return tombstoneSpan{}, false
 }
 
-// verifyTombstoneSpan adds a key range in which a scan found only tombstones to the cache. A key may have been written
+// cacheSpanIfStillEmpty adds a key range in which a scan found only tombstones to the cache. A key may have been written
 // there since. So the range is first listed as unconfirmed, then scanned again on a new snapshot, and confirmed only if
 // it is still empty.
-func (s *Store) verifyTombstoneSpan(found tombstoneSpan) {
+func (s *Store) cacheSpanIfStillEmpty(found tombstoneSpan) {
 	if max(len(found.from), len(found.to)) > spanKeyMax {
 		return
 	}
-	number, empty := s.keyTombstones.propose(found), false
+	number, empty := s.keyTombstones.addUnconfirmed(found), false
 	defer func() {
-		s.keyTombstones.confirm(number, empty)
+		s.keyTombstones.confirmOrRemove(number, empty)
 		// A read error is ignored here. It is reported when a command needs the damaged rows.
 		if r := recover(); r != nil {
 			if _, ok := r.(Damage); !ok {
@@ -176,7 +176,7 @@ func (tx *Tx) scanKeyRows(own ownWrites, lower, upper []byte) iter.Seq2[[]byte, 
 		var found []tombstoneSpan
 		defer func() {
 			for _, g := range found {
-				tx.store.verifyTombstoneSpan(g)
+				tx.store.cacheSpanIfStillEmpty(g)
 			}
 		}()
 		from, skippedBefore := bytes.Clone(lower), tx.reader.skipped

@@ -34,9 +34,9 @@ func (m *sparseSet) name(i int) []byte { return fmt.Appendf(nil, "%06d", i) }
 
 func (m *sparseSet) change(tx *store.Tx, i int, exists bool) {
 	if exists {
-		tx.PutSub(tx.DB(0), rankedKey, rankedVersion, store.SubMember, m.name(i), nil)
+		tx.PutSubRow(tx.DB(0), rankedKey, rankedVersion, store.SubMember, m.name(i), nil)
 	} else {
-		tx.DeleteSub(tx.DB(0), rankedKey, rankedVersion, store.SubMember, m.name(i))
+		tx.DeleteSubRow(tx.DB(0), rankedKey, rankedVersion, store.SubMember, m.name(i))
 	}
 	m.here[i] = exists
 }
@@ -123,7 +123,7 @@ func TestTombstoneSpans(t *testing.T) {
 		}
 		primary.StopWrites(store.Quiesced)
 		catchUp(t, primary, replica, m.rng)
-		primary.Resume()
+		primary.ResumeAsPrimary()
 		read(replica, tenant, look)
 	}
 	if err := replica.Close(); err != nil {
@@ -231,7 +231,7 @@ func TestTombstoneSpansCostLittle(t *testing.T) {
 	})
 	write(t, s, tenant, func(tx *store.Tx) {
 		for name := range tx.SubRows(tx.DB(0), rankedKey, rankedVersion, store.SubMember, store.Bounds{}) {
-			tx.DeleteSub(tx.DB(0), rankedKey, rankedVersion, store.SubMember, name)
+			tx.DeleteSubRow(tx.DB(0), rankedKey, rankedVersion, store.SubMember, name)
 		}
 		save(tx, 0, 0)
 		if n := tx.WritesScanned(); n > 100*100 {
@@ -246,7 +246,7 @@ func TestTombstoneSpansCostLittle(t *testing.T) {
 	write(t, s, tenant, func(tx *store.Tx) {
 		const members, long = 100, 10_000
 		for i := range members {
-			tx.PutSub(tx.DB(0), rankedKey, rankedVersion, store.SubMember, fmt.Appendf(nil, "%0*d", long, i), nil)
+			tx.PutSubRow(tx.DB(0), rankedKey, rankedVersion, store.SubMember, fmt.Appendf(nil, "%0*d", long, i), nil)
 		}
 		save(tx, members, members*long)
 	})

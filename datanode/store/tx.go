@@ -197,7 +197,7 @@ func (tx *Tx) End() {
 func (tx *Tx) releaseReservations() {
 	tx.mem.release(tx.ns)
 	if tx.queue.reservation.in != nil {
-		tx.store.committer.backpressure.cancel(tx)
+		tx.store.committer.backpressure.cancelReservation(tx)
 	}
 }
 
@@ -224,7 +224,7 @@ func (tx *Tx) release() {
 }
 
 // HoldsExclusive reports whether the transaction holds the exclusive lock of the key with the given HashKey.
-func (tx *Tx) HoldsExclusive(hash uint64) bool { return tx.writes() && tx.HoldsLock(hash) }
+func (tx *Tx) HoldsExclusive(hash uint64) bool { return tx.isWritable() && tx.HoldsLock(hash) }
 
 // HoldsLock reports whether the transaction holds the lock, shared or exclusive, of the key with the given HashKey.
 func (tx *Tx) HoldsLock(hash uint64) bool {
@@ -238,14 +238,14 @@ func (tx *Tx) HoldsLock(hash uint64) bool {
 // BlocksKey reports whether this transaction's locks would block an access to the key with the given HashKey. write says
 // whether that access is a write. Any goroutine may call BlocksKey while the transaction holds its locks.
 func (tx *Tx) BlocksKey(hash uint64, write bool) bool {
-	return tx.HoldsLock(hash) && (write || tx.writes())
+	return tx.HoldsLock(hash) && (write || tx.isWritable())
 }
 
 // ShouldEndSoon reports whether the transaction should end soon because it stalls other namespaces. That is the case while
 // the store waits to change its role or to close. It is also the case while a replica waits for locks in this namespace
 // to apply a log entry, because all namespaces share one log.
 func (tx *Tx) ShouldEndSoon() bool {
-	return tx.store.HasPendingTransition() || tx.ns.applierWaiting.Load() > 0
+	return tx.store.RoleChangeOrClosePending() || tx.ns.applierWaiting.Load() > 0
 }
 
 // IsExclusive reports whether the transaction has locked the whole namespace. Any goroutine may call it while the transaction
@@ -347,7 +347,7 @@ func (tx *Tx) Get(db DB, key []byte) (r Row, ok bool) {
 // Read is like Get, but decodes into r, which must be a zero Row. It leaves r zero if the key is missing or has
 // expired.
 func (tx *Tx) Read(db DB, key []byte, r *Row) bool {
-	p := tx.load(db, key)
+	p := tx.loadKeyRow(db, key)
 	if !p.exists {
 		return false
 	}
@@ -381,7 +381,7 @@ func (tx *Tx) put(db DB, key []byte, r *Row) {
 			m.referenced = true
 		}
 	}
-	tx.reserve(len(r.Data))
+	tx.reserveRowMemory(len(r.Data))
 	tx.setKeyRow(p, tx.keys.encodeRow(r), false)
 }
 
@@ -425,7 +425,7 @@ func (tx *Tx) Delete(db DB, key []byte) bool {
 func (tx *Tx) discardOldValue(db DB, key, value []byte, spread bool, version uint64) {
 	var old Row
 	old.mustDecode(value)
-	if count := tx.store.opts.CountFields; count != nil && old.state(tx.now) == Emptied {
+	if count := tx.store.opts.CountFields; count != nil && old.expiryState(tx.now) == Emptied {
 		tx.expired.fields += count(old)
 	}
 	if !old.Spread || (spread && version == old.Version) {
@@ -445,25 +445,25 @@ func (tx *Tx) discardOldValue(db DB, key, value []byte, spread bool, version uin
 
 // write adds a row to the write set. It is for all rows except the main row of a Redis key, which Put writes.
 func (tx *Tx) write(key, value []byte) *txRow {
-	p := tx.otherRowForWrite(key)
-	tx.reserve(len(value))
+	p := tx.nonKeyRowForWrite(key)
+	tx.reserveRowMemory(len(value))
 	p.value, p.exists, p.dirty = tx.others.Copy(value), true, true
 	return p
 }
 
 func (tx *Tx) remove(key []byte) {
-	p := tx.otherRowForWrite(key)
+	p := tx.nonKeyRowForWrite(key)
 	p.value, p.exists, p.dirty = nil, false, true
 }
 
-// otherRowForWrite returns a row of tx.others for the caller to change, and adds it if necessary.
-func (tx *Tx) otherRowForWrite(key []byte) *txRow {
+// nonKeyRowForWrite returns a row of tx.others for the caller to change, and adds it if necessary.
+func (tx *Tx) nonKeyRowForWrite(key []byte) *txRow {
 	h := xxhash.Sum64(key)
 	if p := tx.others.find(h, key); p != nil {
 		tx.others.markChanged(p)
 		return p
 	}
-	tx.charge(len(key))
+	tx.chargeMemory(len(key))
 	return tx.others.add(h, key)
 }
 
@@ -528,7 +528,7 @@ func (tx *Tx) Commit(d Durability) error {
 		tx.reportToTracker(t)
 	}
 	tx.recordReplicatedWrite()
-	tx.recordExpiries()
+	tx.updateExpiryThrottle()
 	return tx.WaitDurable(d)
 }
 

@@ -21,13 +21,13 @@ func (n *Namespace) SetEvictionTracker(t *evict.Tracker) { n.tracker.Store(t) }
 // SetEvictionTracker sets the tracker for the transaction's accesses, until End.
 func (tx *Tx) SetEvictionTracker(t *evict.Tracker) { tx.access.tracker = t }
 
-// BeginAccess starts to collect the keys that a command reads or writes. It does nothing without a tracker: a blocked
+// BeginAccessTracking starts to collect the keys that a command reads or writes. It does nothing without a tracker: a blocked
 // client's command may be served after its namespace has lost its policy.
-func (tx *Tx) BeginAccess() { tx.access.recording = tx.access.tracker != nil }
+func (tx *Tx) BeginAccessTracking() { tx.access.recording = tx.access.tracker != nil }
 
-// EndAccess records one access to each key that was used since BeginAccess and that exists now. A miss therefore leaves
+// EndAccessTracking records one access to each key that was used since BeginAccessTracking and that exists now. A miss therefore leaves
 // no record.
-func (tx *Tx) EndAccess() {
+func (tx *Tx) EndAccessTracking() {
 	a := &tx.access
 	for _, i := range a.rows {
 		if p := &tx.keys.rows[i]; p.accessed {
@@ -58,7 +58,7 @@ func (p *txRow) hasExpiry() bool {
 // reportToTracker reports the new and deleted keys of a committed transaction, which still holds its locks.
 func (tx *Tx) reportToTracker(t *evict.Tracker) {
 	if len(tx.remap) > 0 {
-		t.InvalidateQueue()
+		t.InvalidateCandidateQueue()
 	}
 	var db DB
 	for i := range tx.keys.rows {

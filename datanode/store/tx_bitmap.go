@@ -6,7 +6,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// A Bloom filter reads and sets scattered bits of a spread byte array. With GetSub and PutSub, every access would leave
+// A Bloom filter reads and sets scattered bits of a spread byte array. With GetSubRow and PutSubRow, every access would leave
 // one or two copies of a piece in the transaction's memory. TestBit and SetBit keep only the pieces that have changed,
 // and each of them once. Their parameter row is the array's key row, and bit 0 is the lowest bit of the first byte.
 
@@ -37,7 +37,7 @@ func (tx *Tx) TestBit(db DB, key []byte, row *Row, bit uint64) bool {
 // the key row afterwards.
 //
 // A piece that the transaction has already written is changed in place. It must not come from PutMemberNoCopy, and results
-// of GetSub for it become invalid.
+// of GetSubRow for it become invalid.
 func (tx *Tx) SetBit(db DB, key []byte, row *Row, bit uint64) {
 	k, hash, i := tx.locateBit(db, key, row, bit)
 	p := tx.others.find(hash, k)
@@ -51,7 +51,7 @@ func (tx *Tx) SetBit(db DB, key []byte, row *Row, bit uint64) {
 		if len(tx.reader.spans) > 0 {
 			tx.reader.splitTombstoneSpans(k)
 		}
-		tx.charge(len(k))
+		tx.chargeMemory(len(k))
 		p = tx.others.add(hash, k)
 		p.value, p.exists, p.dirty = piece, exists, true
 	}
@@ -60,14 +60,14 @@ func (tx *Tx) SetBit(db DB, key []byte, row *Row, bit uint64) {
 	}
 	p.value[i] |= 1 << (bit % 8)
 	if first && len(tx.spill.versions) > 0 {
-		tx.trackSpillable(p, db, key, row.Version)
+		tx.trackAndMaybeSpill(p, db, key, row.Version)
 	}
 }
 
 // padPiece extends the piece p, which starts at the given offset, to the full size of a piece or to the end of the array.
 func (tx *Tx) padPiece(p *txRow, row *Row, offset uint64) {
 	size := int(min(1<<row.Piece, row.Length-offset))
-	tx.reserve(size)
+	tx.reserveRowMemory(size)
 	if !p.exists {
 		row.Count++
 		row.Bytes += headSize

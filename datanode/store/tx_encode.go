@@ -64,7 +64,7 @@ func (tx *Tx) encode() error {
 	for _, p := range tx.entry.order {
 		size += len(p.key) + len(p.value) + recordLengths
 	}
-	if err := tx.chargeCopies(size); err != nil {
+	if err := tx.chargeCommitCopies(size); err != nil {
 		return err
 	}
 	b := slices.Grow(tx.entry.records, size)

@@ -25,8 +25,8 @@ func (g *txGrowth) forKeyspace(number uint64) *Counters {
 	return &g.spaces[len(g.spaces)-1].Counters
 }
 
-// count adds the change that the main row of a Redis key makes, or subtracts it if sign is -1.
-func (g *txGrowth) count(p *txRow, sign int64) {
+// addRowDelta adds the change that the main row of a Redis key makes, or subtracts it if sign is -1.
+func (g *txGrowth) addRowDelta(p *txRow, sign int64) {
 	if p.dirty {
 		k, _ := parseRowKey(p.key)
 		c := g.forKeyspace(k.ks)
@@ -35,8 +35,8 @@ func (g *txGrowth) count(p *txRow, sign int64) {
 	}
 }
 
-// discard forgets the changes to a keyspace.
-func (g *txGrowth) discard(number uint64) {
+// discardKeyspace forgets the changes to a keyspace.
+func (g *txGrowth) discardKeyspace(number uint64) {
 	g.spaces = slices.DeleteFunc(g.spaces, func(k keyspaceGrowth) bool { return k.number == number })
 }
 
@@ -46,7 +46,7 @@ func (tx *Tx) counterChanges() *txGrowth {
 		g.active = true
 		tx.reader.writesScanned += len(tx.keys.rows)
 		for i := range tx.keys.rows {
-			g.count(&tx.keys.rows[i], 1)
+			g.addRowDelta(&tx.keys.rows[i], 1)
 		}
 	}
 	return &tx.growth
@@ -56,11 +56,11 @@ func (tx *Tx) counterChanges() *txGrowth {
 func (tx *Tx) setKeyRow(p *txRow, value []byte, quiet bool) {
 	tx.keys.markChanged(p)
 	if tx.growth.active {
-		tx.growth.count(p, -1)
+		tx.growth.addRowDelta(p, -1)
 	}
 	p.value, p.exists, p.loaded, p.dirty, p.quiet = value, value != nil, true, true, quiet
 	if tx.growth.active {
-		tx.growth.count(p, 1)
+		tx.growth.addRowDelta(p, 1)
 	}
 }
 

@@ -23,7 +23,7 @@ func largeTxMax() int { return max(4, 2*runtime.GOMAXPROCS(0)) }
 // threshold is lowered so that largeTxMax transactions of this size fit into a quarter of RunsBytes.
 const hugeBytes = 32 << 20
 
-func (o *Options) hugeBytes() int {
+func (o *Options) hugeTxThresholdBytes() int {
 	if o.RunsBytes == 0 {
 		return hugeBytes
 	}
@@ -55,13 +55,13 @@ type txMemory struct {
 	peeking            bool // The row that is being read won't be retained.
 }
 
-// reserve must be called before the transaction takes n more bytes of rows into memory. It panics with a Refusal if
+// reserveRowMemory must be called before the transaction takes n more bytes of rows into memory. It panics with a Refusal if
 // that exceeds the limit for one transaction, or the namespace's memory budget.
-func (tx *Tx) reserve(n int) {
+func (tx *Tx) reserveRowMemory(n int) {
 	if most := tx.store.opts.txBytesMax(); most > 0 && tx.keys.Size+tx.others.Size+n > most && tx.mem.mayAbort() {
 		panic(Refusal{errTxMemory(most)})
 	}
-	tx.charge(n)
+	tx.chargeMemory(n)
 }
 
 // txBytesMax returns the memory limit for one transaction, or 0 if the node has no configured memory limit.
@@ -74,20 +74,20 @@ func errTxMemory(most int) error {
 // mayAbort reports whether exceeding a memory limit may abort the transaction at this point.
 func (m *txMemory) mayAbort() bool { return !m.peeking && !m.committing }
 
-// charge charges the transaction's current memory, plus n bytes, to the namespace's memory budget. It panics with a
+// chargeMemory charges the transaction's current memory, plus n bytes, to the namespace's memory budget. It panics with a
 // Refusal if the budget is exhausted.
 //
 // Two semaphores limit how many transactions may exceed a lower (large) and a higher (huge) memory threshold. When the
 // transaction first crosses a threshold, charge waits for that semaphore with the transaction's locks held. This can't
 // deadlock, because the only holder of the second semaphore needs nothing more to finish.
-func (tx *Tx) charge(n int) {
+func (tx *Tx) chargeMemory(n int) {
 	size := tx.keys.Size + tx.others.Size + tx.mem.working + tx.mem.retained + n
 	all := size + rowOverhead*(len(tx.keys.rows)+len(tx.others.rows)) +
 		writeindex.RowBytes*(tx.keys.order.index.Len()+tx.others.order.index.Len())
 	if all < arena.LargeBytes {
 		return
 	}
-	huge := all >= tx.store.opts.hugeBytes()
+	huge := all >= tx.store.opts.hugeTxThresholdBytes()
 	if !tx.mem.large && (size >= arena.LargeBytes || huge) {
 		tx.opts.acquireSlot(tx.ns.largeSlots)
 		tx.mem.large = true
@@ -105,10 +105,10 @@ func (tx *Tx) charge(n int) {
 // budget. The write buffer's own memory covers commits of ordinary size.
 const copiesFree = 4 << 20
 
-// chargeCopies is called before a commit copies n bytes of rows twice: into the transaction's records, and from there
+// chargeCommitCopies is called before a commit copies n bytes of rows twice: into the transaction's records, and from there
 // into the write buffer. The copies are charged only if the node has a memory limit and the transaction has a memory
 // account. Otherwise the only limit is MaxTxBytes.
-func (tx *Tx) chargeCopies(n int) error {
+func (tx *Tx) chargeCommitCopies(n int) error {
 	most := tx.store.opts.txBytesMax()
 	if n <= copiesFree || most == 0 || tx.opts.Memory == nil {
 		return nil
@@ -123,30 +123,30 @@ func (tx *Tx) chargeCopies(n int) error {
 // ChargeBuffer must be called before a command allocates a buffer of n bytes, such as a growing string or a collected result.
 // It checks the same limits as for n bytes of rows, and panics with a Refusal if they are exceeded. Calls are not
 // cumulative, so pass the whole size each time that a buffer grows.
-func (tx *Tx) ChargeBuffer(n int) { tx.reserve(n) }
+func (tx *Tx) ChargeBuffer(n int) { tx.reserveRowMemory(n) }
 
-// ChargeWorking must be called before a command allocates n more bytes of working memory. Calls are cumulative until EndCommand.
+// ChargeWorking must be called before a command allocates n more bytes of working memory. Calls are cumulative until ResetWorkingMemory.
 // ChargeWorking panics with a Refusal if the namespace's memory budget is exhausted.
 func (tx *Tx) ChargeWorking(n int) {
-	tx.charge(n)
+	tx.chargeMemory(n)
 	tx.mem.working += n
 }
 
-// EndCommand marks the working memory that was announced by ChargeWorking as free, so that the next command can reuse its share
+// ResetWorkingMemory marks the working memory that was announced by ChargeWorking as free, so that the next command can reuse its share
 // of the budget.
-func (tx *Tx) EndCommand() { tx.mem.working = 0 }
+func (tx *Tx) ResetWorkingMemory() { tx.mem.working = 0 }
 
 // ChargeUntilEnd charges n bytes to the memory budget until the transaction ends. Call it before allocating memory that outlives
 // the command, such as messages that wait for the commit. It panics with a Refusal if the budget is exhausted.
 func (tx *Tx) ChargeUntilEnd(n int) {
-	tx.charge(n)
+	tx.chargeMemory(n)
 	tx.mem.retained += n
 }
 
 // AddSize adds n bytes to the transaction's Size. It is for data that was derived from rows and stays in memory until the
 // transaction ends.
 func (tx *Tx) AddSize(n int) {
-	tx.reserve(n)
+	tx.reserveRowMemory(n)
 	tx.others.Size += n
 }
 

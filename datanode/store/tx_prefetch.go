@@ -69,7 +69,7 @@ func (tx *Tx) CachedCollectionVersion(db DB, key []byte) (version uint64, ok boo
 		return 0, false
 	}
 	tx.key = appendKeyRow(tx.key[:0], db.ks.prefix, key)
-	tx.store.rowCache.PeekWholeKeyRow(tx.ns.cacheID(xxhash.Sum64(tx.key), tx.key), func(value []byte) {
+	tx.store.rowCache.PeekCollectionMainRow(tx.ns.cacheID(xxhash.Sum64(tx.key), tx.key), func(value []byte) {
 		var r Row
 		err := r.decode(value)
 		version, ok = r.Version, err == nil && r.Spread
@@ -88,7 +88,7 @@ func (s *Store) prefetchValues(names []rowcache.ID) {
 	var known [prefetchAtOnce]bool
 	for some := range slices.Chunk(names, prefetchAtOnce) {
 		for i, n := range some {
-			records[i], known[i] = s.rowCache.RecordStart(n)
+			records[i], known[i] = s.rowCache.BytesToPrefetch(n)
 		}
 		for i, n := range some {
 			if known[i] {

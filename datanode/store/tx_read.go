@@ -45,7 +45,7 @@ func (tx *Tx) peekOrReadKeyRow(db DB, key []byte) (p *txRow, read bool) {
 	}
 	// The value is exempt from the memory limits, but the bookkeeping for very many keys is charged.
 	if len(tx.keys.rows) > smallSet {
-		tx.charge(0)
+		tx.chargeMemory(0)
 	}
 	return p, read
 }
@@ -53,7 +53,7 @@ func (tx *Tx) peekOrReadKeyRow(db DB, key []byte) (p *txRow, read bool) {
 // loadMeta finds the metadata of a Redis key in the transaction or the row cache, and otherwise reads the key's main
 // row. The result read reports whether this call had to read the row.
 func (tx *Tx) loadMeta(db DB, key []byte) (p *txRow, read bool) {
-	p, fresh := tx.row(db, key)
+	p, fresh := tx.findOrAddKeyRow(db, key)
 	if !fresh {
 		return p, false
 	}
@@ -66,8 +66,8 @@ func (tx *Tx) loadMeta(db DB, key []byte) (p *txRow, read bool) {
 	return p, false
 }
 
-// row returns the transaction's txRow for a key. fresh reports that the txRow was just added and is not filled in yet.
-func (tx *Tx) row(db DB, key []byte) (p *txRow, fresh bool) {
+// findOrAddKeyRow returns the transaction's txRow for a key. fresh reports that the txRow was just added and is not filled in yet.
+func (tx *Tx) findOrAddKeyRow(db DB, key []byte) (p *txRow, fresh bool) {
 	tx.key = appendKeyRow(tx.key[:0], db.ks.prefix, key)
 	h := xxhash.Sum64(tx.key)
 	if p = tx.keys.find(h, tx.key); p == nil {
@@ -79,9 +79,9 @@ func (tx *Tx) row(db DB, key []byte) (p *txRow, fresh bool) {
 	return p, fresh
 }
 
-// load returns the main row of a Redis key with its value loaded, as the transaction sees it.
-func (tx *Tx) load(db DB, key []byte) *txRow {
-	p, _ := tx.row(db, key)
+// loadKeyRow returns the main row of a Redis key with its value loaded, as the transaction sees it.
+func (tx *Tx) loadKeyRow(db DB, key []byte) *txRow {
+	p, _ := tx.findOrAddKeyRow(db, key)
 	if !p.loaded {
 		tx.readKeyRow(p, len(key))
 	}
@@ -105,7 +105,7 @@ func (tx *Tx) readKeyRow(p *txRow, userKey int) {
 	}
 	name := tx.ns.cacheID(p.hash, p.key)
 	found := tx.store.rowCache.Get(name, p.key, &tx.keys.Arena)
-	tx.reserve(0)
+	tx.reserveRowMemory(0)
 	if p.value, p.exists = found.Value, found.Exists; !found.Hit && !tx.store.filter.definitelyAbsent(p.hash, false) {
 		p.value, p.exists = tx.readUncached(&tx.keys, p.key)
 	}
@@ -146,7 +146,7 @@ func (tx *Tx) readMember(hash uint64, key []byte, metaOnly bool) ([]byte, bool) 
 	}
 	name := tx.ns.cacheID(hash, key)
 	found := tx.store.rowCache.Get(name, key, &tx.others.Arena)
-	tx.reserve(0)
+	tx.reserveRowMemory(0)
 	if found.Hit {
 		return found.Value, found.Exists
 	}
@@ -178,11 +178,11 @@ func (tx *Tx) memberSize(hash uint64, key []byte) (int, bool) {
 // for all its point reads.
 func (tx *Tx) readUncached(s *rowSet, key []byte) (value []byte, exists bool) {
 	if tx.snapshot != nil {
-		defer tx.endRead(tx.beginRead())
+		defer tx.endTimedRead(tx.beginTimedRead())
 		return tx.readSnapshot(s, key)
 	}
 	found := func(v []byte) {
-		tx.reserve(len(v))
+		tx.reserveRowMemory(len(v))
 		value, exists = s.Copy(v), true
 	}
 	if tx.reader.buffers == nil {
@@ -194,25 +194,25 @@ func (tx *Tx) readUncached(s *rowSet, key []byte) (value []byte, exists bool) {
 		}
 		return value, exists
 	}
-	began := tx.beginRead()
-	defer func() { tx.ns.preloadWaste.addLookup(tx.endRead(began)) }()
+	began := tx.beginTimedRead()
+	defer func() { tx.ns.preloadWaste.addLookup(tx.endTimedRead(began)) }()
 	several := len(tx.opts.Hashes) > 1 || len(tx.keys.rows)+len(tx.others.rows) > 1
 	tx.reader.points.read(tx.store, key, several, found)
 	return value, exists
 }
 
-// beginRead must be called before a read of Pebble, and its result passed to endRead. It calls TxOptions.Waits if the read is
+// beginTimedRead must be called before a read of Pebble, and its result passed to endTimedRead. It calls TxOptions.Waits if the read is
 // likely to wait for the disk.
-func (tx *Tx) beginRead() readStart {
-	if tx.store.reads.files.RecentlyWaited() {
+func (tx *Tx) beginTimedRead() readStart {
+	if tx.store.reads.files.RecentlyWaitedForDisk() {
 		tx.opts.beforeWait()
 	}
-	return tx.store.reads.start()
+	return tx.store.reads.startTiming()
 }
 
-// endRead reports whether a read has probably waited for the disk. If so, it counts the read and calls TxOptions.Waits.
-func (tx *Tx) endRead(began readStart) (waited bool) {
-	if waited = tx.store.reads.waitedSince(began); waited {
+// endTimedRead reports whether a read has probably waited for the disk. If so, it counts the read and calls TxOptions.Waits.
+func (tx *Tx) endTimedRead(began readStart) (waited bool) {
+	if waited = tx.store.reads.waitedForDiskSince(began); waited {
 		tx.reader.slowReads++
 		tx.opts.beforeWait()
 	}
@@ -254,7 +254,7 @@ func (tx *Tx) KeyState(db DB, key []byte) State {
 		r.ExpireMS = p.old.ExpireMS
 	}
 	tx.notifyIfExpired(db, key, &r)
-	return r.state(tx.now)
+	return r.expiryState(tx.now)
 }
 
 // RecordExpiredFields records that the transaction has removed n expired hash fields. Commit reports the total to

@@ -10,11 +10,11 @@ func (tx *Tx) ReleaseWorking(n int) { tx.mem.working -= n }
 // transaction frees the key's main row, unless it had loaded the row before. This lets a command pass over more data than
 // it may hold. Nothing that read has obtained from the transaction is valid after the call.
 func (tx *Tx) WithTemporaryRead(db DB, key []byte, read func()) {
-	p, _ := tx.row(db, key)
+	p, _ := tx.findOrAddKeyRow(db, key)
 	loaded := p.loaded
 	read()
 	// As in peek, a row keeps its value if it refers to further rows or has expiring fields.
-	if p, _ = tx.row(db, key); !loaded && p.loaded && p.exists && !p.dirty && p.old.NextMS == 0 {
+	if p, _ = tx.findOrAddKeyRow(db, key); !loaded && p.loaded && p.exists && !p.dirty && p.old.NextMS == 0 {
 		var r Row
 		if r.mustDecode(p.value); !r.Spread {
 			tx.keys.FreeLast(p.value)

@@ -102,7 +102,7 @@ func (s *rowSet) add(hash uint64, key []byte) *txRow {
 	case n == smallSet || 2*n > len(s.table):
 		s.rehash(max(64, 4*n))
 	default:
-		s.insert(n - 1)
+		s.addToHashTable(n - 1)
 	}
 	return &s.rows[n-1]
 }
@@ -136,11 +136,11 @@ func (s *rowSet) rehash(size int) {
 		clear(s.table)
 	}
 	for i := range s.rows {
-		s.insert(i)
+		s.addToHashTable(i)
 	}
 }
 
-func (s *rowSet) insert(row int) {
+func (s *rowSet) addToHashTable(row int) {
 	mask := uint64(len(s.table) - 1)
 	i := s.rows[row].hash & mask
 	for s.table[i] != 0 {

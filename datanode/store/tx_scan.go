@@ -114,13 +114,13 @@ func (tx *Tx) scan(own ownWrites, lower, upper []byte, reverse bool) iter.Seq2[[
 		tx.reader.countSkipped = false
 		start := func() {
 			v.own.seek(own.view, lower, upper, reverse)
-			began := tx.beginRead()
+			began := tx.beginTimedRead()
 			v.pebble.countSkipped = counts
 			v.seek(lower, upper, reverse)
-			tx.endRead(began)
+			tx.endTimedRead(began)
 		}
 		for start(); ; {
-			r := tx.visibleRow(v, own, lower, upper)
+			r := tx.advanceToVisibleRow(v, own, lower, upper)
 			if r == nil || !yield(r.Key, r.Value) {
 				return
 			}
@@ -144,9 +144,9 @@ func (tx *Tx) scan(own ownWrites, lower, upper []byte, reverse bool) iter.Seq2[[
 	}
 }
 
-// visibleRow returns the current row of a scan of [lower, upper), or the next one if that row is deleted. It returns nil
+// advanceToVisibleRow returns the current row of a scan of [lower, upper), or the next one if that row is deleted. It returns nil
 // at the end.
-func (tx *Tx) visibleRow(v *snapshot, own ownWrites, lower, upper []byte) *writebuffer.Row {
+func (tx *Tx) advanceToVisibleRow(v *snapshot, own ownWrites, lower, upper []byte) *writebuffer.Row {
 	for run := (deletedRun{}); ; tx.reader.skipped++ {
 		r := v.row()
 		tx.reader.skipped += v.pebble.skipped
@@ -165,18 +165,18 @@ func (tx *Tx) visibleRow(v *snapshot, own ownWrites, lower, upper []byte) *write
 		if stored {
 			if hidden, ok := own.order.hidden.Find(r.Key); ok {
 				run.add(hidden, seekSteps)
-				began := tx.beginRead()
+				began := tx.beginTimedRead()
 				v.seekPast(hidden, lower, upper)
-				tx.endRead(began)
+				tx.endTimedRead(began)
 				continue
 			}
-			if key := v.own.deleted(r.Key); key != nil {
+			if key := v.own.findDeletedKey(r.Key); key != nil {
 				run.add(writeindex.Range{From: key, To: key}, 1)
 				v.next()
 				continue
 			}
 		}
-		tx.hideRunIfExpensive(own, run)
+		tx.cacheDeletedRunIfCostly(own, run)
 		return r
 	}
 }

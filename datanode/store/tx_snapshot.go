@@ -24,7 +24,7 @@ type txSnapshot struct {
 // Tx.StoreClosing reports that the store is closing. The error is ErrClosed or an I/O error.
 func (n *Namespace) BeginSnapshot(tx *Tx) error {
 	s := n.store
-	if !s.life.addUser() {
+	if !s.life.tryHoldOpen() {
 		return ErrClosed
 	}
 	s.applier.mu.Lock()
@@ -133,7 +133,7 @@ func (tx *Tx) readSnapshot(s *rowSet, key []byte) ([]byte, bool) {
 	if r == nil || !r.Here || v.rangeDeleted(r.Key, v.layer) {
 		return nil, false
 	}
-	tx.reserve(len(r.Value))
+	tx.reserveRowMemory(len(r.Value))
 	return s.Copy(r.Value), true
 }
 

@@ -90,9 +90,9 @@ func (s *txSpill) find(version uint64) (*newVersion, int) {
 	return &s.versions[i], i
 }
 
-// trackSpillable records that the written row p may be committed early, if p is part of a value that this transaction
-// has created. Once such rows reach a threshold, trackSpillable commits them.
-func (tx *Tx) trackSpillable(p *txRow, db DB, key []byte, version uint64) {
+// trackAndMaybeSpill records that the written row p may be committed early, if p is part of a value that this transaction
+// has created. Once such rows reach a threshold, trackAndMaybeSpill commits them.
+func (tx *Tx) trackAndMaybeSpill(p *txRow, db DB, key []byte, version uint64) {
 	m, i := tx.spill.find(version)
 	if m == nil || i >= math.MaxUint16 {
 		return
@@ -148,7 +148,7 @@ func (tx *Tx) spillRows(least int) {
 		panic(Refusal{ErrPurged})
 	case tx.spill.spilledBytes > MaxSpillBytes:
 		panic(Refusal{fmt.Errorf("%w: the limit is %d bytes", ErrTooLarge, MaxSpillBytes)})
-	case tx.spill.spilledBytes > spillAbortBytes && s.HasPendingTransition():
+	case tx.spill.spilledBytes > spillAbortBytes && s.RoleChangeOrClosePending():
 		panic(Refusal{ErrQuiesced})
 	}
 	s := tx.beginSpillStep()

@@ -48,7 +48,7 @@ func putLarge(s *store.Store, key string, rows int, waits func()) (err error) {
 	r := store.Row{Type: store.TypeHash, Spread: true, Version: tx.NewCollectionVersion(), Count: uint64(rows)}
 	for i := range rows {
 		name := fmt.Appendf(nil, "f%04d", i)
-		tx.PutSub(db, []byte(key), r.Version, store.SubMember, name, value)
+		tx.PutSubRow(db, []byte(key), r.Version, store.SubMember, name, value)
 		r.Bytes += store.SubSize(name, value)
 	}
 	tx.Put(db, []byte(key), r)
@@ -131,7 +131,7 @@ func TestDroppedVersionIsSwept(t *testing.T) {
 		write(t, s, 7, func(tx *store.Tx) {
 			version := tx.NewCollectionVersion()
 			for i := range rows {
-				tx.PutSub(tx.DB(0), []byte("k"), version, store.SubMember, fmt.Append(nil, i), make([]byte, largeValueRowBytes))
+				tx.PutSubRow(tx.DB(0), []byte("k"), version, store.SubMember, fmt.Append(nil, i), make([]byte, largeValueRowBytes))
 			}
 			tx.AbandonCollectionVersion(version)
 			tx.Put(tx.DB(0), []byte("other"), store.Row{Type: store.TypeString, Data: []byte("v")})
@@ -159,8 +159,8 @@ func TestTxSeesSpilledRows(t *testing.T) {
 		db, key := tx.DB(0), []byte("from")
 		r := store.Row{Type: store.TypeZSet, Spread: true, Version: tx.NewCollectionVersion(), Count: uint64(rows)}
 		for i := range rows {
-			tx.PutSub(db, key, r.Version, store.SubMember, name(i), []byte("12345678"))
-			tx.PutSub(db, key, r.Version, store.SubScore, name(i), nil)
+			tx.PutSubRow(db, key, r.Version, store.SubMember, name(i), []byte("12345678"))
+			tx.PutSubRow(db, key, r.Version, store.SubScore, name(i), nil)
 			r.Bytes += store.SubSize(name(i), []byte("12345678")) + store.SubSize(name(i), nil)
 		}
 		tx.Put(db, key, r)
@@ -170,7 +170,7 @@ func TestTxSeesSpilledRows(t *testing.T) {
 			copied.Version = tx.NewCollectionVersion()
 			for _, kind := range []store.Sub{store.SubMember, store.SubScore} {
 				for at, value := range tx.SubRows(db, key, r.Version, kind, store.Bounds{Reverse: reverse}) {
-					tx.PutSub(db, to, copied.Version, kind, at, value)
+					tx.PutSubRow(db, to, copied.Version, kind, at, value)
 					n++
 				}
 			}
@@ -179,14 +179,14 @@ func TestTxSeesSpilledRows(t *testing.T) {
 				t.Errorf("a walk met %d rows of %d", n, 2*rows)
 			}
 		}
-		if _, exists := tx.GetSub(db, key, r.Version, store.SubMember, name(rows/2)); !exists {
+		if _, exists := tx.GetSubRow(db, key, r.Version, store.SubMember, name(rows/2)); !exists {
 			t.Error("a member is missing")
 		}
-		tx.DeleteSub(db, key, r.Version, store.SubScore, name(7))
+		tx.DeleteSubRow(db, key, r.Version, store.SubScore, name(7))
 		if n := tx.Ranks(db, key, r.Version, store.SubScore, nil, int64(rows-1)).CountBelow(name(rows / 2)); n != int64(rows/2-1) {
 			t.Errorf("%d rows lie before the middle", n)
 		}
-		tx.PutSub(db, key, r.Version, store.SubScore, name(7), nil)
+		tx.PutSubRow(db, key, r.Version, store.SubScore, name(7), nil)
 		if size := tx.Size(); size > 10<<20 {
 			t.Errorf("the run holds %d bytes", size)
 		}
@@ -213,7 +213,7 @@ func TestLargeTxSkipsAdmissionOnStop(t *testing.T) {
 		defer s.BlockAdmission()()
 		beginStop := sync.OnceFunc(func() {
 			stop <- s
-			for !s.HasPendingTransition() {
+			for !s.RoleChangeOrClosePending() {
 				runtime.Gosched()
 			}
 		})
@@ -257,7 +257,7 @@ func fillLarge(t *testing.T, s *store.Store) {
 			db, r := tx.DB(0), store.Row{Type: store.TypeHash, Spread: true, Version: tx.NewCollectionVersion(), Count: uint64(rows)}
 			for i := range rows {
 				name := fmt.Appendf(nil, "%d", i)
-				tx.PutSub(db, []byte("large"), r.Version, store.SubMember, name, nil)
+				tx.PutSubRow(db, []byte("large"), r.Version, store.SubMember, name, nil)
 				r.Bytes += store.SubSize(name, nil)
 			}
 			tx.Put(db, []byte("large"), r)

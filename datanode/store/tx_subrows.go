@@ -50,9 +50,9 @@ func (tx *Tx) subKey(db DB, key []byte, version uint64, s Sub, name []byte) []by
 	return tx.key
 }
 
-// GetSub returns the value of a sub row, which holds one part of a large value, such as a hash field. It takes the
+// GetSubRow returns the value of a sub row, which holds one part of a large value, such as a hash field. It takes the
 // transaction's own writes into account. The result is valid until End.
-func (tx *Tx) GetSub(db DB, key []byte, version uint64, s Sub, name []byte) ([]byte, bool) {
+func (tx *Tx) GetSubRow(db DB, key []byte, version uint64, s Sub, name []byte) ([]byte, bool) {
 	k := tx.subKey(db, key, version, s, name)
 	h := xxhash.Sum64(k)
 	if p := tx.others.find(h, k); p != nil {
@@ -67,7 +67,7 @@ func (tx *Tx) GetSub(db DB, key []byte, version uint64, s Sub, name []byte) ([]b
 	return tx.readMember(h, k, false)
 }
 
-// MemberSize returns the length of a member's value and whether the member exists. It is often cheaper than GetSub,
+// MemberSize returns the length of a member's value and whether the member exists. It is often cheaper than GetSubRow,
 // because the row cache knows the lengths of many more rows than it has values for.
 func (tx *Tx) MemberSize(db DB, key []byte, version uint64, name []byte) (int, bool) {
 	k := tx.subKey(db, key, version, SubMember, name)
@@ -84,10 +84,10 @@ func (s Sub) isRanked(name []byte) bool {
 	return s == SubScore || s == SubTime && len(name) > 0 && name[0] == TimeAt
 }
 
-// PutSub writes a sub row, which holds one part of a large value, such as a hash field. It copies name and value. A
+// PutSubRow writes a sub row, which holds one part of a large value, such as a hash field. It copies name and value. A
 // SubScore or TimeAt row has no value and must not exist yet, because the rank index counts each such write as a new
 // row.
-func (tx *Tx) PutSub(db DB, key []byte, version uint64, s Sub, name, value []byte) {
+func (tx *Tx) PutSubRow(db DB, key []byte, version uint64, s Sub, name, value []byte) {
 	k := tx.subKey(db, key, version, s, name)
 	if len(tx.reader.spans) > 0 {
 		tx.reader.splitTombstoneSpans(k)
@@ -104,23 +104,23 @@ func (tx *Tx) PutSub(db DB, key []byte, version uint64, s Sub, name, value []byt
 		tx.notify(db, key, Written)
 	}
 	if len(tx.spill.versions) > 0 {
-		tx.trackSpillable(p, db, key, version)
+		tx.trackAndMaybeSpill(p, db, key, version)
 	}
 }
 
-// PutMemberNoCopy writes the row of a new member of a large value. Unlike PutSub, it doesn't copy value, so the caller must
+// PutMemberNoCopy writes the row of a new member of a large value. Unlike PutSubRow, it doesn't copy value, so the caller must
 // not modify value until the transaction ends.
 func (tx *Tx) PutMemberNoCopy(db DB, key []byte, version uint64, name, value []byte) {
-	p := tx.otherRowForWrite(tx.subKey(db, key, version, SubMember, name))
-	tx.reserve(len(value))
+	p := tx.nonKeyRowForWrite(tx.subKey(db, key, version, SubMember, name))
+	tx.reserveRowMemory(len(value))
 	tx.others.Size += len(value)
 	p.value, p.exists, p.dirty = value, true, true
-	tx.trackSpillable(p, db, key, version)
+	tx.trackAndMaybeSpill(p, db, key, version)
 }
 
-// DeleteSub deletes a sub row, which holds one part of a large value, such as a hash field. A SubScore or TimeAt row
+// DeleteSubRow deletes a sub row, which holds one part of a large value, such as a hash field. A SubScore or TimeAt row
 // must exist, because the rank index counts each such deletion as one row less.
-func (tx *Tx) DeleteSub(db DB, key []byte, version uint64, s Sub, name []byte) {
+func (tx *Tx) DeleteSubRow(db DB, key []byte, version uint64, s Sub, name []byte) {
 	k := tx.subKey(db, key, version, s, name)
 	if s.isRanked(name) {
 		tx.toggleRankedRow(k, false)
@@ -133,7 +133,7 @@ func (tx *Tx) DeleteSub(db DB, key []byte, version uint64, s Sub, name []byte) {
 // insertion and a deletion of the same row cancel out and aren't logged. So each logged change alters the row count by
 // exactly one, and the index can be updated without a read.
 func (tx *Tx) toggleRankedRow(key []byte, exists bool) *txRow {
-	p := tx.otherRowForWrite(key)
+	p := tx.nonKeyRowForWrite(key)
 	if p.exists != exists || !p.dirty {
 		p.exists, p.dirty = exists, !p.dirty
 		tx.reader.rankChanged(key, exists)
@@ -141,11 +141,11 @@ func (tx *Tx) toggleRankedRow(key []byte, exists bool) *txRow {
 	return p
 }
 
-// DeleteSubs deletes a stream's entries (SubEntry) or consumer group rows (SubGroup) with names in [from, to), using
+// DeleteSubRowRange deletes a stream's entries (SubEntry) or consumer group rows (SubGroup) with names in [from, to), using
 // one range deletion. Other kinds aren't supported, because they are cached or counted row by row. Neither bound may be
 // nil. The cost depends only on the transaction's own writes in the range. After MaxRanges calls, Size reports the
 // transaction as full.
-func (tx *Tx) DeleteSubs(db DB, key []byte, version uint64, s Sub, from, to []byte) {
+func (tx *Tx) DeleteSubRowRange(db DB, key []byte, version uint64, s Sub, from, to []byte) {
 	if s == SubMember || s == SubScore || s == SubTime {
 		panic("store: DeleteSubs supports only SubEntry and SubGroup rows")
 	}

@@ -28,7 +28,7 @@ func TestDeleteSubs(t *testing.T) {
 				list += string(name)
 			}
 			for name := range tx.SubRows(db, key, version, sub, store.Bounds{Reverse: true}) {
-				if _, ok := tx.GetSub(db, key, version, sub, name); !ok {
+				if _, ok := tx.GetSubRow(db, key, version, sub, name); !ok {
 					t.Errorf("%q is walked over and not there", name)
 				}
 			}
@@ -36,22 +36,22 @@ func TestDeleteSubs(t *testing.T) {
 		}
 		run(func(db store.DB) {
 			for _, name := range []string{"a", "b", "c", "d"} {
-				tx.PutSub(db, key, version, sub, []byte(name), []byte("old"))
+				tx.PutSubRow(db, key, version, sub, []byte(name), []byte("old"))
 			}
 		})
 		run(func(db store.DB) {
-			tx.PutSub(db, key, version, sub, []byte("bb"), []byte("own"))
-			tx.PutSub(db, key, version, sub, []byte("e"), []byte("own"))
-			tx.DeleteSubs(db, key, version, sub, []byte("b"), []byte("d"))
+			tx.PutSubRow(db, key, version, sub, []byte("bb"), []byte("own"))
+			tx.PutSubRow(db, key, version, sub, []byte("e"), []byte("own"))
+			tx.DeleteSubRowRange(db, key, version, sub, []byte("b"), []byte("d"))
 			if got := names(db); got != "ade" {
 				t.Errorf("kind %d: the run sees %q", sub, got)
 			}
 			for _, name := range []string{"b", "bb", "c"} {
-				if v, ok := tx.GetSub(db, key, version, sub, []byte(name)); ok {
+				if v, ok := tx.GetSubRow(db, key, version, sub, []byte(name)); ok {
 					t.Errorf("kind %d: the run reads %q of %q", sub, v, name)
 				}
 			}
-			tx.PutSub(db, key, version, sub, []byte("c"), []byte("new"))
+			tx.PutSubRow(db, key, version, sub, []byte("c"), []byte("new"))
 			if got := names(db); got != "acde" {
 				t.Errorf("kind %d: the run sees %q after a write", sub, got)
 			}
@@ -60,7 +60,7 @@ func TestDeleteSubs(t *testing.T) {
 			if got := names(db); got != "acde" {
 				t.Errorf("kind %d: after the run there is %q", sub, got)
 			}
-			if v, _ := tx.GetSub(db, key, version, sub, []byte("c")); string(v) != "new" {
+			if v, _ := tx.GetSubRow(db, key, version, sub, []byte("c")); string(v) != "new" {
 				t.Errorf("kind %d: c is %q", sub, v)
 			}
 		})

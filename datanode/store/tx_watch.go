@@ -223,9 +223,9 @@ func (n *Namespace) databaseOf(number uint64) int {
 	return -1
 }
 
-// Touch reports a key as written to WATCH and to the listener, without changing it. Redis does the same when a command
+// SignalModifiedKey reports a key as written to WATCH and to the listener, without changing it. Redis does the same when a command
 // writes the value that a key already has.
-func (tx *Tx) Touch(db DB, key []byte) {
+func (tx *Tx) SignalModifiedKey(db DB, key []byte) {
 	tx.notify(db, key, Written)
 	all := &tx.ns.watches
 	if !all.any.Load() {

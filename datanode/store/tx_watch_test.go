@@ -12,7 +12,7 @@ import (
 // TestWatched checks which writes WATCH detects. Each case starts with the keys "a" and "spread" in database 0, and "b" in database 1.
 func TestWatched(t *testing.T) {
 	sub := func(tx *store.Tx, value string) {
-		tx.PutSub(tx.DB(0), []byte("spread"), 7, store.SubMember, []byte("m"), []byte(value))
+		tx.PutSubRow(tx.DB(0), []byte("spread"), 7, store.SubMember, []byte("m"), []byte(value))
 	}
 	for name, tt := range map[string]struct {
 		write   func(tx *store.Tx)
@@ -25,7 +25,7 @@ func TestWatched(t *testing.T) {
 		"a new key":         {func(tx *store.Tx) { tx.Put(tx.DB(0), []byte("none"), str("w")) }, []string{"none"}},
 		"of no key":         {func(tx *store.Tx) { tx.Delete(tx.DB(0), []byte("none")) }, nil},
 		"a sub row":         {func(tx *store.Tx) { sub(tx, "w") }, []string{"spread"}},
-		"a touch":           {func(tx *store.Tx) { tx.Touch(tx.DB(0), []byte("a")) }, []string{"a"}},
+		"a touch":           {func(tx *store.Tx) { tx.SignalModifiedKey(tx.DB(0), []byte("a")) }, []string{"a"}},
 		"a flush":           {func(tx *store.Tx) { tx.FlushDB(tx.DB(0)) }, []string{"a", "spread"}},
 		"a flush elsewhere": {func(tx *store.Tx) { tx.FlushDB(tx.DB(2)) }, nil},
 		"all flushed":       {func(tx *store.Tx) { tx.FlushAll() }, []string{"a", "b", "spread"}},

@@ -51,7 +51,7 @@ func (tx *Tx) orderedWrites(s *rowSet) writeindex.View {
 	for ; o.visited < len(s.rows); o.visited++ {
 		if r := tx.indexRow(s, &s.rows[o.visited]); r.State != writeindex.Unchanged {
 			o.index.Set(r)
-			tx.charge(0)
+			tx.chargeMemory(0)
 		}
 	}
 	return o.index.View()
@@ -119,10 +119,10 @@ func (c *writeCursor) seek(view writeindex.View, lower, upper []byte, reverse bo
 	}
 	*c = writeCursor{view: view, reverse: reverse, end: end}
 	c.deletion = view.Seek(from, writeindex.Search{States: writeindex.Deleted, Reverse: reverse})
-	c.move(from, reverse)
+	c.seekLiveRow(from, reverse)
 }
 
-func (c *writeCursor) move(from []byte, exclusive bool) {
+func (c *writeCursor) seekLiveRow(from []byte, exclusive bool) {
 	c.row = writebuffer.Row{}
 	r := c.view.Seek(from, writeindex.Search{States: writeindex.Live, Reverse: c.reverse, Exclusive: exclusive})
 	if r != nil && (bytes.Compare(r.Key, c.end) < 0) != c.reverse {
@@ -138,11 +138,11 @@ func (c *writeCursor) Row() *writebuffer.Row {
 	return &c.row
 }
 
-func (c *writeCursor) Next() { c.move(c.row.Key, true) }
+func (c *writeCursor) Next() { c.seekLiveRow(c.row.Key, true) }
 
-// deleted returns the write set's copy of key if the transaction has deleted that row, and otherwise nil. The keys of
+// findDeletedKey returns the write set's copy of key if the transaction has deleted that row, and otherwise nil. The keys of
 // successive calls must be in scan order.
-func (c *writeCursor) deleted(key []byte) []byte {
+func (c *writeCursor) findDeletedKey(key []byte) []byte {
 	if c.deletion != nil && precedes(c.deletion.Key, key, c.reverse) {
 		c.deletion = c.view.Seek(key, writeindex.Search{States: writeindex.Deleted, Reverse: c.reverse})
 	}
@@ -167,9 +167,9 @@ func (r *deletedRun) add(keys writeindex.Range, steps int) {
 	r.keys, r.steps = r.keys.Union(keys), r.steps+steps
 }
 
-// hideRunIfExpensive makes a run a hidden range if passing it was expensive. It doesn't after a spill, which may have stored a
+// cacheDeletedRunIfCostly makes a run a hidden range if passing it was expensive. It doesn't after a spill, which may have stored a
 // row that own still lists as deleted.
-func (tx *Tx) hideRunIfExpensive(own ownWrites, r deletedRun) {
+func (tx *Tx) cacheDeletedRunIfCostly(own ownWrites, r deletedRun) {
 	if r.steps >= hiddenSteps && own.spillCount == tx.spill.count {
 		own.order.hidden.Add(r.keys)
 	}

@@ -23,13 +23,15 @@ type subRows struct {
 }
 
 func (r subRows) put(i int, value string) {
-	r.tx.PutSub(r.tx.DB(0), r.key, rankedVersion, r.sub, rowName(i), []byte(value))
+	r.tx.PutSubRow(r.tx.DB(0), r.key, rankedVersion, r.sub, rowName(i), []byte(value))
 }
 
-func (r subRows) remove(i int) { r.tx.DeleteSub(r.tx.DB(0), r.key, rankedVersion, r.sub, rowName(i)) }
+func (r subRows) remove(i int) {
+	r.tx.DeleteSubRow(r.tx.DB(0), r.key, rankedVersion, r.sub, rowName(i))
+}
 
 func (r subRows) removeRange(from, to int) {
-	r.tx.DeleteSubs(r.tx.DB(0), r.key, rankedVersion, r.sub, rowName(from), rowName(to))
+	r.tx.DeleteSubRowRange(r.tx.DB(0), r.key, rankedVersion, r.sub, rowName(from), rowName(to))
 }
 
 func (r subRows) scan(b store.Bounds) func(func(name, value []byte) bool) {
@@ -195,7 +197,7 @@ func TestScansSeeOwnWrites(t *testing.T) {
 					m.check(t, true)
 					i := m.rng.IntN(orderedModelRows)
 					_, want := m.values[i]
-					if _, got := tx.GetSub(tx.DB(0), rankedKey, rankedVersion, sub, rowName(i)); got != want {
+					if _, got := tx.GetSubRow(tx.DB(0), rankedKey, rankedVersion, sub, rowName(i)); got != want {
 						t.Fatalf("row %d exists: %v", i, got)
 					}
 					if sub == store.SubScore {

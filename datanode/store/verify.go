@@ -43,7 +43,7 @@ func Verify(ctx context.Context, opts Options, check Check) (Verified, error) {
 	v.opts.Fatal = v.reportFatal
 	err := v.verifyTables()
 	if err == nil {
-		err = v.openAndWalk()
+		err = v.openAndVerifyRows()
 	}
 	v.emitFindings()
 	return v.sum, err
@@ -108,7 +108,7 @@ func (v *verifier) verifyTables() error {
 	return nil
 }
 
-func (v *verifier) openAndWalk() (err error) {
+func (v *verifier) openAndVerifyRows() (err error) {
 	s := newStore(v.opts)
 	s.lsm.offline = true
 	v.store = s
@@ -146,7 +146,7 @@ func (v *verifier) openAndWalk() (err error) {
 	for _, id := range s.MovedNamespaces() {
 		v.sum.Copies[id] = s.CopyState(id)
 	}
-	return v.walk()
+	return v.verifyAllRows()
 }
 
 // reportRecoveryError records an error that prevents the store from opening, and so affects all namespaces.

@@ -13,7 +13,7 @@ import (
 func (a *keyspaceAudit) checkFieldExpiries(key []byte, r Row) {
 	rows, _ := a.sumSubRows(kindTime, key, r.Version)
 	if rows != 2*r.Timed {
-		a.report("%s records %d expiring fields, but has %d expiry rows", quote(key), r.Timed, rows)
+		a.reportProblem("%s records %d expiring fields, but has %d expiry rows", quote(key), r.Timed, rows)
 		return
 	}
 	prefix := appendSubPrefix(nil, a.ks.prefix, kindTime, key, r.Version)
@@ -24,20 +24,20 @@ func (a *keyspaceAudit) checkFieldExpiries(key []byte, r Row) {
 	if err != nil {
 		return
 	}
-	defer func() { _ = it.Close() }() // The main scan in walkRange reports read errors.
+	defer func() { _ = it.Close() }() // The main scan in verifyRange reports read errors.
 	var first, last int64
 	for ok := it.First(); ok; ok = it.Next() {
 		name := it.Key()[n+1:]
 		if len(name) < 8 {
-			a.report("%s has a field expiry row that can't be read: %x", quote(key), it.Key())
+			a.reportProblem("%s has a field expiry row that can't be read: %x", quote(key), it.Key())
 			return
 		}
 		ms, field := name[:8], name[8:]
 		if v, ok := a.get(append(append(prefix[:n:n], TimeOf), field...)); !ok || !bytes.Equal(v, ms) {
-			a.report("%s lists %s as expiring at %x, but the field records %x", quote(key), quote(field), ms, v)
+			a.reportProblem("%s lists %s as expiring at %x, but the field records %x", quote(key), quote(field), ms, v)
 		}
 		if _, ok := a.get(append(members[:len(members):len(members)], field...)); !ok {
-			a.report("%s has an expiry time for %s, but no such field", quote(key), quote(field))
+			a.reportProblem("%s has an expiry time for %s, but no such field", quote(key), quote(field))
 		}
 		if last = int64(binary.BigEndian.Uint64(ms)); first == 0 {
 			first = last
@@ -47,6 +47,6 @@ func (a *keyspaceAudit) checkFieldExpiries(key []byte, r Row) {
 		last = 0
 	}
 	if first != r.NextMS || last != r.LastMS {
-		a.report("%s records that its first field expires at %d and its last at %d, but their actual times are %d and %d", quote(key), r.NextMS, r.LastMS, first, last)
+		a.reportProblem("%s records that its first field expires at %d and its last at %d, but their actual times are %d and %d", quote(key), r.NextMS, r.LastMS, first, last)
 	}
 }

@@ -13,9 +13,9 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// walk reads every row of an opened store, checks that the rows are consistent, and compares them with the stored
+// verifyAllRows reads every row of an opened store, checks that the rows are consistent, and compares them with the stored
 // counters.
-func (v *verifier) walk() error {
+func (v *verifier) verifyAllRows() error {
 	if err := v.recordTableSpans(); err != nil {
 		return err
 	}
@@ -27,7 +27,7 @@ func (v *verifier) walk() error {
 		if !ok {
 			break
 		}
-		if err := v.walkNamespace(id); err != nil {
+		if err := v.verifyNamespace(id); err != nil {
 			return err
 		}
 		at = id + 1
@@ -38,7 +38,7 @@ func (v *verifier) walk() error {
 	for n := range v.store.allNamespaces { // Also check the counters of keyspaces that have no rows.
 		for _, ks := range n.keyspaces() {
 			if !v.audited[ks] && !v.damaged[ks.ns.id] {
-				(&keyspaceAudit{v: v, ks: ks}).finish()
+				(&keyspaceAudit{v: v, ks: ks}).checkCounters()
 			}
 		}
 	}
@@ -110,16 +110,16 @@ func (v *verifier) nextNamespace(id uint64) (next uint64, ok bool) {
 	return 0, false
 }
 
-func (v *verifier) walkNamespace(id uint64) error {
+func (v *verifier) verifyNamespace(id uint64) error {
 	n := v.store.Namespace(id)
 	v.clean = make(map[*keyspace]bool)
 	prefix := namespacePrefix(id)
-	rows, broken, err := v.walkRange(n, prefix, prefixEnd(prefix))
+	rows, broken, err := v.verifyRange(n, prefix, prefixEnd(prefix))
 	// The initial seek may have failed on a damaged block of another namespace, so try each keyspace separately.
 	if broken != nil && rows == 0 {
 		broken = nil
 		for _, ks := range n.keyspaces() {
-			more, b, e := v.walkRange(n, ks.prefix, prefixEnd(ks.prefix))
+			more, b, e := v.verifyRange(n, ks.prefix, prefixEnd(ks.prefix))
 			rows, broken, err = rows+more, errors.Join(broken, b), errors.Join(err, e)
 		}
 	}
@@ -142,9 +142,9 @@ func (v *verifier) walkNamespace(id uint64) error {
 	return nil
 }
 
-// walkRange checks the rows of a namespace in [lower, upper). broken is the read error that ended the scan early, and
+// verifyRange checks the rows of a namespace in [lower, upper). broken is the read error that ended the scan early, and
 // err is a failure of the check itself.
-func (v *verifier) walkRange(n *Namespace, lower, upper []byte) (rows uint64, broken, err error) {
+func (v *verifier) verifyRange(n *Namespace, lower, upper []byte) (rows uint64, broken, err error) {
 	it, err := v.store.db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
 	if err != nil {
 		return 0, nil, fmt.Errorf("read rows: %w", err)
@@ -164,13 +164,13 @@ func (v *verifier) walkRange(n *Namespace, lower, upper []byte) (rows uint64, br
 			continue
 		}
 		if a == nil || a.ks.number != k.ks {
-			a.finish()
+			a.checkCounters()
 			a = v.newKeyspaceAudit(n.keyspace(k.ks))
 		}
 		a.checkRow(k, it.Key(), value)
 	}
 	if broken = it.Close(); broken == nil {
-		a.finish()
+		a.checkCounters()
 	} else if a != nil {
 		v.clean[a.ks] = a.countersMatch()
 	}
@@ -220,7 +220,7 @@ func (v *verifier) newKeyspaceAudit(ks *keyspace) *keyspaceAudit {
 	}
 	if _, ok := ks.database(); !ok && !a.orphaned && ks.number != functionsDB && ks.detached.Load() == nil {
 		a.orphaned = true
-		a.report("keyspace %d has rows, but is not used by any database and isn't marked for deletion", ks.number)
+		a.reportProblem("keyspace %d has rows, but is not used by any database and isn't marked for deletion", ks.number)
 	}
 	return a
 }
@@ -232,7 +232,7 @@ func (a *keyspaceAudit) expectsAllRows() bool { return !a.orphaned && !a.staged 
 // isMoveTarget reports whether a move is copying the namespace. Its counters and mappings then don't match its rows yet.
 func (a *keyspaceAudit) isMoveTarget() bool { return a.ks.ns.CopyState().Phase == placement.Incoming }
 
-func (a *keyspaceAudit) report(format string, args ...any) {
+func (a *keyspaceAudit) reportProblem(format string, args ...any) {
 	if a.findings++; a.findings <= findingsMax {
 		a.v.reportNamespace(a.ks.ns.id, format, args...)
 	}
@@ -246,13 +246,13 @@ func (a *keyspaceAudit) checkRow(k rowKey, key, value []byte) {
 		a.checkExpiryRow(k)
 	case kindGarbage:
 		if _, w := binary.Uvarint(value); w <= 0 || len(k.rest) != 8 {
-			a.report("garbage marker %x can't be read", key)
+			a.reportProblem("garbage marker %x can't be read", key)
 		}
 		a.garbage++
 	case kindMember, kindScore, kindEntry, kindGroup, kindTime:
 		n, w := binary.Uvarint(k.rest)
 		if w <= 0 || n > uint64(len(k.rest)-w) || uint64(len(k.rest)-w)-n < 8 {
-			a.report("sub row %x can't be read", key)
+			a.reportProblem("sub row %x can't be read", key)
 			return
 		}
 		name := k.rest[w+int(n)+8:]
@@ -263,7 +263,7 @@ func (a *keyspaceAudit) checkRow(k rowKey, key, value []byte) {
 			}
 		}
 	default:
-		a.report("row %x is of the unknown kind %d", key, k.kind)
+		a.reportProblem("row %x is of the unknown kind %d", key, k.kind)
 	}
 }
 
@@ -274,7 +274,7 @@ func (a *keyspaceAudit) checkKeyRow(k rowKey, value []byte) {
 		err = a.v.check.Row(r)
 	}
 	if err != nil {
-		a.report("%s: %v", quote(k.rest), err)
+		a.reportProblem("%s: %v", quote(k.rest), err)
 		return
 	}
 	a.keys++
@@ -296,7 +296,7 @@ func (a *keyspaceAudit) checkKeyRow(k rowKey, value []byte) {
 			a.spread++
 		}
 		if top := a.v.sum.Applied.Versions; a.v.replayed && r.Version > top {
-			a.report("%s has version %d, but the highest allocated version is %d", quote(k.rest), r.Version, top)
+			a.reportProblem("%s has version %d, but the highest allocated version is %d", quote(k.rest), r.Version, top)
 		}
 	}
 }
@@ -306,7 +306,7 @@ func (a *keyspaceAudit) checkKeyRow(k rowKey, value []byte) {
 func (a *keyspaceAudit) checkExpiryRow(k rowKey) {
 	a.indexed++
 	if len(k.rest) < 8 {
-		a.report("row %x of the expiry index can't be read", k.rest)
+		a.reportProblem("row %x of the expiry index can't be read", k.rest)
 		return
 	}
 	if !a.expectsAllRows() {
@@ -315,7 +315,7 @@ func (a *keyspaceAudit) checkExpiryRow(k rowKey) {
 	ms, key := int64(binary.BigEndian.Uint64(k.rest)), k.rest[8:]
 	r, ok := a.keyRow(key)
 	if !ok || r.nextExpiry() != ms {
-		a.report("%s is in the expiry index with time %d, but expires at %d", quote(key), ms, r.nextExpiry())
+		a.reportProblem("%s is in the expiry index with time %d, but expires at %d", quote(key), ms, r.nextExpiry())
 	}
 }
 
@@ -326,13 +326,13 @@ func (a *keyspaceAudit) checkRowGroup(k rowKey, key []byte, version uint64) {
 	if !ok || !r.Spread || r.Version != version {
 		v, ok := a.get(appendGarbageRow(nil, a.ks.prefix, version))
 		if _, w := binary.Uvarint(v); !ok || w <= 0 || !bytes.Equal(v[w:], key) {
-			a.report("sub rows of %s, version %d, have no key row and no garbage marker", quote(key), version)
+			a.reportProblem("sub rows of %s, version %d, have no key row and no garbage marker", quote(key), version)
 		}
 		return
 	}
 	layout := r.Type.Layout()
 	if (layout == keytype.Entries) != (k.kind == kindEntry || k.kind == kindGroup) || layout != keytype.TimedMembers && k.kind == kindTime {
-		a.report("%s has type %d, but has rows of kind %d, which that type doesn't use", quote(key), r.Type, k.kind)
+		a.reportProblem("%s has type %d, but has rows of kind %d, which that type doesn't use", quote(key), r.Type, k.kind)
 		return
 	}
 	if k.kind == kindScore {
@@ -353,11 +353,11 @@ func (a *keyspaceAudit) checkRowGroup(k rowKey, key []byte, version uint64) {
 		_, more = a.sumSubRows(kindTime, key, version)
 		size += more
 	}
-	if members != r.Count || size != r.Bytes && !r.CountsFullSize() {
-		a.report("%s records %d members in %d bytes, but has %d members in %d bytes", quote(key), r.Count, r.Bytes, members, size)
+	if members != r.Count || size != r.Bytes && !r.IsChargedFullSize() {
+		a.reportProblem("%s records %d members in %d bytes, but has %d members in %d bytes", quote(key), r.Count, r.Bytes, members, size)
 	}
 	if (layout == keytype.ScoredMembers) != (scores > 0) || scores > 0 && scores != members {
-		a.report("%s, of type %d, has %d members and %d scores", quote(key), r.Type, members, scores)
+		a.reportProblem("%s, of type %d, has %d members and %d scores", quote(key), r.Type, members, scores)
 	}
 	switch {
 	case layout == keytype.Sequence:
@@ -373,9 +373,9 @@ func (a *keyspaceAudit) checkStream(kind byte, key []byte, r Row) {
 	rows, size := a.sumSubRows(kind, key, r.Version)
 	switch {
 	case kind == kindGroup && size != r.Groups:
-		a.report("%s records %d bytes for its consumer groups, but they take %d", quote(key), r.Groups, size)
+		a.reportProblem("%s records %d bytes for its consumer groups, but they take %d", quote(key), r.Groups, size)
 	case kind == kindEntry && (rows != r.Count || size != r.Bytes-r.Groups):
-		a.report("%s records %d entries in %d bytes, but has %d entries in %d bytes", quote(key), r.Count, r.Bytes-r.Groups, rows, size)
+		a.reportProblem("%s records %d entries in %d bytes, but has %d entries in %d bytes", quote(key), r.Count, r.Bytes-r.Groups, rows, size)
 	}
 }
 
@@ -386,7 +386,7 @@ func (a *keyspaceAudit) checkPieces(key []byte, r Row) {
 	for name, piece := range a.subRows(kindMember, key, r.Version) {
 		size := uint64(len(piece))
 		if len(name) != headSize || binary.BigEndian.Uint64(name) >= most || size > 1<<r.Piece || binary.BigEndian.Uint64(name)<<r.Piece+size > r.Length {
-			a.report("%s, a string of %d bytes in pieces of %d bytes, has an invalid piece %x of %d bytes", quote(key), r.Length, 1<<r.Piece, name, size)
+			a.reportProblem("%s, a string of %d bytes in pieces of %d bytes, has an invalid piece %x of %d bytes", quote(key), r.Length, 1<<r.Piece, name, size)
 			return
 		}
 	}
@@ -397,7 +397,7 @@ func (a *keyspaceAudit) checkList(key []byte, r Row) {
 	want := r.Head
 	for name := range a.subRows(kindMember, key, r.Version) {
 		if len(name) != headSize || binary.BigEndian.Uint64(name) != want {
-			a.report("%s, a list that starts at index %d, lacks element %d, and has row %x in its place", quote(key), r.Head, want, name)
+			a.reportProblem("%s, a list that starts at index %d, lacks element %d, and has row %x in its place", quote(key), r.Head, want, name)
 			return
 		}
 		want++
@@ -413,7 +413,7 @@ func (a *keyspaceAudit) sumSubRows(kind byte, key []byte, version uint64) (rows,
 }
 
 // subRows yields the names and values of a large collection's rows of one kind. It ignores read errors, because the main
-// scan in walkRange reports them.
+// scan in verifyRange reports them.
 func (a *keyspaceAudit) subRows(kind byte, key []byte, version uint64) iter.Seq2[[]byte, []byte] {
 	return func(yield func(name, value []byte) bool) {
 		prefix := appendSubPrefix(nil, a.ks.prefix, kind, key, version)
@@ -447,32 +447,32 @@ func (a *keyspaceAudit) get(key []byte) ([]byte, bool) {
 	return value, true
 }
 
-// finish compares the recounted totals with the keyspace's stored counters, and reports any differences.
-func (a *keyspaceAudit) finish() {
+// checkCounters compares the recounted totals with the keyspace's stored counters, and reports any differences.
+func (a *keyspaceAudit) checkCounters() {
 	if a == nil {
 		return
 	}
 	ks := a.ks
-	have, want := a.counts()
+	have, want := a.storedAndActualCounts()
 	if a.expectsAllRows() {
 		if a.indexed != a.due {
-			a.report("keyspace %d has %d keys that expire, but its expiry index has %d rows", ks.number, a.due, a.indexed)
+			a.reportProblem("keyspace %d has %d keys that expire, but its expiry index has %d rows", ks.number, a.due, a.indexed)
 		}
 		if a.spread != a.groups {
-			a.report("keyspace %d has %d collections that should have sub rows, and %d that have such rows", ks.number, a.spread, a.groups)
+			a.reportProblem("keyspace %d has %d collections that should have sub rows, and %d that have such rows", ks.number, a.spread, a.groups)
 		}
 	}
 	a.v.clean[ks] = a.countersMatch()
 	if a.v.replayed && have != want {
-		a.report("keyspace %d counts keys, bytes, expiries, hashes with expiring fields and garbage markers as %v, but its rows add up to %v", ks.number, have, want)
+		a.reportProblem("keyspace %d counts keys, bytes, expiries, hashes with expiring fields and garbage markers as %v, but its rows add up to %v", ks.number, have, want)
 	}
 	if a.findings > findingsMax {
 		a.v.reportNamespace(ks.ns.id, "and %d more findings in keyspace %d", a.findings-findingsMax, ks.number)
 	}
 }
 
-// counts returns the keyspace's stored counters (have) and the totals that were recounted from its rows (want).
-func (a *keyspaceAudit) counts() (have, want [5]int64) {
+// storedAndActualCounts returns the keyspace's stored counters (have) and the totals that were recounted from its rows (want).
+func (a *keyspaceAudit) storedAndActualCounts() (have, want [5]int64) {
 	have = [...]int64{a.ks.keys.Load(), a.ks.bytes.Load(), a.ks.expires.Load(), a.ks.timed.Load(), a.ks.garbage.Load()}
 	if a.isMoveTarget() {
 		return have, have
@@ -486,7 +486,7 @@ func (a *keyspaceAudit) counts() (have, want [5]int64) {
 // countersMatch reports whether the recounted totals match the stored counters and each other, which means that the scan has
 // found all rows of the keyspace.
 func (a *keyspaceAudit) countersMatch() bool {
-	have, want := a.counts()
+	have, want := a.storedAndActualCounts()
 	return have == want && (!a.expectsAllRows() || a.indexed == a.due && a.spread == a.groups)
 }
 

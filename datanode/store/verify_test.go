@@ -57,7 +57,7 @@ func crashedWorkload(t *testing.T, seed uint64, steps int) (_ *vfs.MemFS, _ stor
 		}
 	}
 	if noted = seed%2 == 0; noted {
-		if err := errors.Join(s.SyncLog(), s.Log().RecordSynced()); err != nil {
+		if err := errors.Join(s.SyncLog(), s.Log().PersistSyncWatermark()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -325,24 +325,24 @@ func fill(s *store.Store, ns uint64) error {
 	r := store.Row{Type: store.TypeHash, Spread: true, Version: tx.NewCollectionVersion(), Count: 3}
 	for i := range 3 {
 		name := fmt.Appendf(nil, "f%d", i)
-		tx.PutSub(db, []byte("spread"), r.Version, store.SubMember, name, []byte("v"))
+		tx.PutSubRow(db, []byte("spread"), r.Version, store.SubMember, name, []byte("v"))
 		r.Bytes += store.SubSize(name, []byte("v"))
 	}
 	tx.Put(db, []byte("spread"), r)
 	r = store.Row{Type: store.TypeList, Spread: true, Version: tx.NewCollectionVersion(), Count: 3, Head: listHead}
 	for i := range uint64(3) {
-		tx.PutSub(db, []byte("list"), r.Version, store.SubMember, index(i), []byte("v"))
+		tx.PutSubRow(db, []byte("list"), r.Version, store.SubMember, index(i), []byte("v"))
 		r.Bytes += store.SubSize(index(i), []byte("v"))
 	}
 	tx.Put(db, []byte("list"), r)
 	r = store.Row{Type: store.TypeStream, Spread: true, Version: tx.NewCollectionVersion(), Count: 3, Data: []byte("data")}
 	for i := range uint64(3) {
-		tx.PutSub(db, []byte("stream"), r.Version, store.SubEntry, index(i), []byte("v"))
+		tx.PutSubRow(db, []byte("stream"), r.Version, store.SubEntry, index(i), []byte("v"))
 		r.Bytes += store.SubSize(index(i), []byte("v"))
 	}
 	for i := range 2 {
 		name := fmt.Appendf(nil, "group%d", i)
-		tx.PutSub(db, []byte("stream"), r.Version, store.SubGroup, name, []byte("v"))
+		tx.PutSubRow(db, []byte("stream"), r.Version, store.SubGroup, name, []byte("v"))
 		r.Groups += store.SubSize(name, []byte("v"))
 	}
 	r.Bytes += r.Groups
@@ -350,18 +350,18 @@ func fill(s *store.Store, ns uint64) error {
 	r = store.Row{Type: store.TypeHash, Spread: true, Version: tx.NewCollectionVersion(), Count: 3, Timed: 2, NextMS: 1<<40 + 1}
 	for i := range int64(3) {
 		name := fmt.Sprint("f", i)
-		tx.PutSub(db, []byte("fields"), r.Version, store.SubMember, []byte(name), []byte("v"))
+		tx.PutSubRow(db, []byte("fields"), r.Version, store.SubMember, []byte(name), []byte("v"))
 		if r.Bytes += store.SubSize([]byte(name), []byte("v")); i > 0 {
 			at := timeAt(1<<40+i, name)
-			tx.PutSub(db, []byte("fields"), r.Version, store.SubTime, timeOf(name), at[1:9])
-			tx.PutSub(db, []byte("fields"), r.Version, store.SubTime, at, nil)
+			tx.PutSubRow(db, []byte("fields"), r.Version, store.SubTime, timeOf(name), at[1:9])
+			tx.PutSubRow(db, []byte("fields"), r.Version, store.SubTime, at, nil)
 			r.Bytes += store.SubSize(timeOf(name), at[1:9]) + store.SubSize(at, nil)
 		}
 	}
 	tx.Put(db, []byte("fields"), r)
 	r = store.Row{Type: store.TypeString, Spread: true, Version: tx.NewCollectionVersion(), Count: 2, Length: 17, Piece: 4}
 	for i, v := range []string{"sixteen bytes ..", "."} {
-		tx.PutSub(db, []byte("pieces"), r.Version, store.SubMember, piece(uint64(i)), []byte(v))
+		tx.PutSubRow(db, []byte("pieces"), r.Version, store.SubMember, piece(uint64(i)), []byte(v))
 		r.Bytes += store.SubSize(piece(uint64(i)), []byte(v))
 	}
 	tx.Put(db, []byte("pieces"), r)

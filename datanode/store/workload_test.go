@@ -285,7 +285,7 @@ func (w *workload) replaceDatabases(ns uint64, dbs []int, has map[string]value) 
 
 // adopt undoes a FLUSHDB or FLUSHALL for one database.
 func (w *workload) adopt(ns uint64) func(*model) {
-	for _, a := range w.s.Namespace(ns).DetachedFlushes() {
+	for _, a := range w.s.Namespace(ns).UndoableFlushDBs() {
 		for i, d := range a.Databases {
 			if d.DB == markDB || w.rng.IntN(2) == 0 {
 				continue
@@ -356,7 +356,7 @@ func (w *workload) hash(at modelDB, db store.DB, key string, seen *model) func(*
 	for range w.rng.IntN(30) {
 		f := fmt.Sprintf("f%d", w.rng.IntN(60))
 		v.fields[f] = fmt.Sprint(w.rng.IntN(1000), long)
-		w.tx.PutSub(db, []byte(key), v.version, store.SubMember, []byte(f), []byte(v.fields[f]))
+		w.tx.PutSubRow(db, []byte(key), v.version, store.SubMember, []byte(f), []byte(v.fields[f]))
 	}
 	row := store.Row{Type: store.TypeHash, Spread: true, Version: v.version, ExpireMS: v.expire, Count: uint64(len(v.fields))}
 	for f, x := range v.fields {

@@ -34,10 +34,10 @@ func TestCompactionOfRemovedRowsYields(t *testing.T) {
 		}
 	}
 	each(func(tx *store.Tx, name []byte) {
-		tx.PutSub(tx.DB(0), []byte("c"), 1, store.SubEntry, name, make([]byte, 16<<10))
+		tx.PutSubRow(tx.DB(0), []byte("c"), 1, store.SubEntry, name, make([]byte, 16<<10))
 	})
 	before := yields.Load()
-	each(func(tx *store.Tx, name []byte) { tx.DeleteSub(tx.DB(0), []byte("c"), 1, store.SubEntry, name) })
+	each(func(tx *store.Tx, name []byte) { tx.DeleteSubRow(tx.DB(0), []byte("c"), 1, store.SubEntry, name) })
 	if err := s.Compact(t.Context()); err != nil {
 		t.Fatal(err)
 	}

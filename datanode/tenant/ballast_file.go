@@ -15,24 +15,24 @@ const (
 	reserveWriteMin = 4 << 10   // A smaller write isn't worth retrying.
 )
 
-// reserveBytes returns the space needed to rewrite view.base, the file with the full view. The new file may be as large
+// ballastTargetBytes returns the space needed to rewrite view.base, the file with the full view. The new file may be as large
 // as the current view.base and view.log together, plus the new change.
-func (s *Views) reserveBytes() int64 { return 2*max(s.baseBytes, logBytesMin) + reserveExtra }
+func (s *Views) ballastTargetBytes() int64 { return 2*max(s.baseBytes, logBytesMin) + reserveExtra }
 
 // ReserveDiskSpace creates a ballast file that reserves disk space for future views, and keeps the file filled from then on.
 func (s *Views) ReserveDiskSpace() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.reserves = true; s.log != nil {
-		s.fillReserve()
+		s.growBallastFile()
 	}
 }
 
-// fillReserve grows the ballast file to its target size, or as far as the disk allows. Errors are ignored, because the
+// growBallastFile grows the ballast file to its target size, or as far as the disk allows. Errors are ignored, because the
 // next call tries again. The content is meaningless and isn't fsynced. Random bytes keep a filesystem from compressing
 // the file.
-func (s *Views) fillReserve() {
-	if s.reserved >= s.reserveBytes() {
+func (s *Views) growBallastFile() {
+	if s.reserved >= s.ballastTargetBytes() {
 		return
 	}
 	f, err := s.fs.OpenReadWrite(s.fs.PathJoin(s.dir, reserveName), diskCategory)
@@ -46,7 +46,7 @@ func (s *Views) fillReserve() {
 	}
 	s.reserved = st.Size()
 	random := rand.NewChaCha8([32]byte{})
-	for b := make([]byte, 768<<10); s.reserved < s.reserveBytes(); {
+	for b := make([]byte, 768<<10); s.reserved < s.ballastTargetBytes(); {
 		_, _ = random.Read(b) // This never fails.
 		n, err := f.WriteAt(b, s.reserved)
 		if s.reserved += int64(n); err == nil {
@@ -58,8 +58,8 @@ func (s *Views) fillReserve() {
 	}
 }
 
-// releaseReserve deletes the ballast file if err means that the disk is full, and reports whether a retry may succeed.
-func (s *Views) releaseReserve(err error) bool {
+// deleteBallastIfDiskFull deletes the ballast file if err means that the disk is full, and reports whether a retry may succeed.
+func (s *Views) deleteBallastIfDiskFull(err error) bool {
 	if !diskfile.IsNoSpace(err) {
 		return false
 	}

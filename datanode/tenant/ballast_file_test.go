@@ -88,7 +88,7 @@ func TestViewsOnAFullDisk(t *testing.T) {
 	}
 	disk.room = 1 << 30
 	install(t, s, nth(t, last+1))
-	if s.reserved < s.reserveBytes() {
-		t.Errorf("the spare holds %d bytes where there is room again, want %d", s.reserved, s.reserveBytes())
+	if s.reserved < s.ballastTargetBytes() {
+		t.Errorf("the spare holds %d bytes where there is room again, want %d", s.reserved, s.ballastTargetBytes())
 	}
 }

@@ -75,3 +75,14 @@ func (g *Grant) Hash() []byte { return g.SecretHash() }
 
 // Deprecated: Use DefaultNamespace.
 func (v *View) Default() *Namespace { return v.DefaultNamespace() }
+
+// Deprecated: Use GrantForSecretHash.
+func (v *View) ResumeGrant(tokenID string, hash []byte, nowMS int64) (g Grant, ok bool) {
+	return v.GrantForSecretHash(tokenID, hash, nowMS)
+}
+
+// Deprecated: Use FormatVersion.
+func (v *View) Format() uint64 { return v.FormatVersion() }
+
+// Deprecated: Use NamespaceCount.
+func (v *View) Len() int { return v.NamespaceCount() }

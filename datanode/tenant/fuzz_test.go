@@ -110,8 +110,8 @@ func FuzzFrames(f *testing.F) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if c != nil && (c.View().Revision() != v.Revision() || c.View().Len() != v.Len()) {
-				t.Errorf("sent on, the view of revision %d with %d namespaces became %d with %d", v.Revision(), v.Len(), c.View().Revision(), c.View().Len())
+			if c != nil && (c.View().Revision() != v.Revision() || c.View().NamespaceCount() != v.NamespaceCount()) {
+				t.Errorf("sent on, the view of revision %d with %d namespaces became %d with %d", v.Revision(), v.NamespaceCount(), c.View().Revision(), c.View().NamespaceCount())
 			}
 		}
 	})

@@ -119,7 +119,7 @@ func (w *Watcher) installFromStream(ctx context.Context, address string) (progre
 		for range frames {
 		}
 	}()
-	return w.install(frames, failed)
+	return w.installFrames(frames, failed)
 }
 
 func (w *Watcher) request() *atollpb.WatchRequest {
@@ -147,8 +147,8 @@ func receive(ctx context.Context, stream grpc.ServerStreamingClient[atollpb.View
 	}
 }
 
-// install assembles changes, and installs all that have arrived with one fsync.
-func (w *Watcher) install(frames <-chan *atollpb.ViewFrame, failed <-chan error) (progress bool, err error) {
+// installFrames assembles changes, and installs all that have arrived with one fsync.
+func (w *Watcher) installFrames(frames <-chan *atollpb.ViewFrame, failed <-chan error) (progress bool, err error) {
 	var a Assembler
 	silence := time.NewTimer(watchSilenceMax)
 	defer silence.Stop()

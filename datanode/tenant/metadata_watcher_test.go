@@ -110,8 +110,8 @@ func testWatcherFollows(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if v.NamespaceByName("n104") == nil || v.Len() != 7 {
-		t.Errorf("the view has %d namespaces", v.Len())
+	if v.NamespaceByName("n104") == nil || v.NamespaceCount() != 7 {
+		t.Errorf("the view has %d namespaces", v.NamespaceCount())
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -168,7 +168,7 @@ func TestWatcherEndsWhenTheDiskFails(t *testing.T) {
 	}
 	views.broken = errors.New("disk")
 	w := &Watcher{Views: views, Log: slog.New(slog.DiscardHandler)}
-	if _, err := w.install(frames, nil); !errors.Is(err, views.broken) {
+	if _, err := w.installFrames(frames, nil); !errors.Is(err, views.broken) {
 		t.Errorf("got %v", err)
 	}
 }

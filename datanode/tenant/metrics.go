@@ -12,7 +12,7 @@ func Metrics(views func() *Views) []prometheus.Collector {
 		of("atoll_view_revision", "Revision of the node's view of the metadata. 0 until it has a view.", func(s *Views) float64 { return float64(s.Revision()) }),
 		of("atoll_view_namespaces", "Namespaces in the node's view of the metadata.", func(s *Views) float64 {
 			if v := s.Current(); v != nil {
-				return float64(v.Len())
+				return float64(v.NamespaceCount())
 			}
 			return 0
 		}),

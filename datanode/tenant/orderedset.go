@@ -16,8 +16,8 @@ type index[T any] struct {
 	len    int
 }
 
-// same reports whether x and y share their storage, which means that no update lies between them.
-func (x index[T]) same(y index[T]) bool {
+// sharesStorage reports whether x and y share their storage, which means that no update lies between them.
+func (x index[T]) sharesStorage(y index[T]) bool {
 	return x.len == y.len && (x.len == 0 || &x.chunks[0] == &y.chunks[0])
 }
 
@@ -74,9 +74,9 @@ func (x index[T]) all() iter.Seq[*T] {
 	}
 }
 
-// update returns a new index without the removed items, and with the changed items inserted or replaced. It only copies
+// withChanges returns a new index without the removed items, and with the changed items inserted or replaced. It only copies
 // the list of chunks and the affected chunks. If changed has equal items, the last one wins.
-func (x index[T]) update(changed, removed []*T, compare func(a, b *T) int) index[T] {
+func (x index[T]) withChanges(changed, removed []*T, compare func(a, b *T) int) index[T] {
 	if len(changed)+len(removed) == 0 {
 		return x
 	}
@@ -94,7 +94,7 @@ func (x index[T]) update(changed, removed []*T, compare func(a, b *T) int) index
 			c = mergeChunk(c, put[:p], drop[:d], compare)
 			put, drop = put[p:], drop[d:]
 		}
-		out.append(c)
+		out.appendChunk(c)
 	}
 	return out
 }
@@ -143,8 +143,8 @@ func mergeChunk[T any](c, put, drop []*T, compare func(a, b *T) int) []*T {
 	return append(out, put...)
 }
 
-// append adds a chunk at the end, and splits it if it is too long.
-func (x *index[T]) append(c []*T) {
+// appendChunk adds a chunk at the end, and splits it if it is too long.
+func (x *index[T]) appendChunk(c []*T) {
 	x.len += len(c)
 	last := len(x.chunks) - 1
 	switch {

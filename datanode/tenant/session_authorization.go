@@ -53,9 +53,9 @@ func (g *Grant) MayOpenSession() bool {
 // SecretHash returns the hash of the token's secret, which identifies the grant to another node together with TokenID.
 func (g *Grant) SecretHash() []byte { return g.hash[:] }
 
-// ResumeGrant returns the grant of a session that another node has authenticated. ok is false if the token is no longer
+// GrantForSecretHash returns the grant of a session that another node has authenticated. ok is false if the token is no longer
 // valid at nowMS, or has another secret than the one with the given hash.
-func (v *View) ResumeGrant(tokenID string, hash []byte, nowMS int64) (g Grant, ok bool) {
+func (v *View) GrantForSecretHash(tokenID string, hash []byte, nowMS int64) (g Grant, ok bool) {
 	g, ok = v.TokenGrant(tokenID, nowMS)
 	return g, ok && bytes.Equal(g.hash[:], hash)
 }

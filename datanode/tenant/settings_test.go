@@ -133,8 +133,8 @@ func TestClosedDefaultNamespace(t *testing.T) {
 	}
 	frame.Cluster.RequireToken, frame.Cluster.FormatVersion = true, 2
 	v, err := v.apply(delta(t, 10, 11, frame))
-	if err != nil || v.Format() != 2 {
-		t.Fatal(v.Format(), err)
+	if err != nil || v.FormatVersion() != 2 {
+		t.Fatal(v.FormatVersion(), err)
 	}
 	if _, ok := v.AnonymousGrant(); ok {
 		t.Error("a local peer gets in without a token")
@@ -190,7 +190,7 @@ func TestNamespaceInGrace(t *testing.T) {
 	if _, err := v.Authenticate("a", []byte("five"), 0); !errors.Is(err, ErrWrongPass) {
 		t.Errorf("AUTH: %v", err)
 	}
-	if v.NamespaceByName("a") != nil || v.Len() != 2 {
+	if v.NamespaceByName("a") != nil || v.NamespaceCount() != 2 {
 		t.Error("it has its name")
 	}
 	if n := v.Namespace(5); n == nil || n.Active() || n.Deleted() {

@@ -43,10 +43,10 @@ func (v *View) Revision() uint64 { return v.revision }
 // Cluster returns the cluster-wide settings.
 func (v *View) Cluster() *atollpb.ClusterInfo { return v.cluster }
 
-// Format returns the cluster's data format version, which is at least 1. Every node can read this format, so any node
+// FormatVersion returns the cluster's data format version, which is at least 1. Every node can read this format, so any node
 // may write it. The version only increases, except that restoring the metadata from an older backup lowers it for a
 // while. Data in the newer format stays readable during that time.
-func (v *View) Format() uint64 { return max(v.cluster.GetFormatVersion(), 1) }
+func (v *View) FormatVersion() uint64 { return max(v.cluster.GetFormatVersion(), 1) }
 
 // Node returns the node of that id, or nil.
 func (v *View) Node(id string) *atollpb.Node { return v.nodes[id] }
@@ -119,10 +119,12 @@ func (v *View) Tombstones() iter.Seq[*Namespace] { return v.deleted.all() }
 
 // SameTombstones reports in constant time whether both views have the same deleted namespaces. It may return false for
 // equal sets, but never true for different sets.
-func (v *View) SameTombstones(other *View) bool { return other != nil && v.deleted.same(other.deleted) }
+func (v *View) SameTombstones(other *View) bool {
+	return other != nil && v.deleted.sharesStorage(other.deleted)
+}
 
-// Len returns the number of namespaces that Namespaces yields.
-func (v *View) Len() int { return v.byName.len }
+// NamespaceCount returns the number of namespaces that Namespaces yields.
+func (v *View) NamespaceCount() int { return v.byName.len }
 
 // Token returns the token of that id, or nil.
 func (v *View) Token(id string) *Token {

@@ -241,9 +241,9 @@ func (v *View) changeNamespaces(c *Change) {
 			named = append(named, n)
 		}
 	}
-	v.byID = v.byID.update(c.namespaces, gone, compareID)
-	v.byName = v.byName.update(named, unnamed, compareName)
-	v.deleted = v.deleted.update(deleted, undeleted, compareID)
+	v.byID = v.byID.withChanges(c.namespaces, gone, compareID)
+	v.byName = v.byName.withChanges(named, unnamed, compareName)
+	v.deleted = v.deleted.withChanges(deleted, undeleted, compareID)
 }
 
 // changeTokens applies the added and removed tokens of c to a view that isn't published yet.
@@ -260,9 +260,9 @@ func (v *View) changeTokens(c *Change) {
 			stale = append(stale, old)
 		}
 	}
-	v.tokens = v.tokens.update(c.tokens, gone, compareToken)
-	v.byHash = v.byHash.update(c.tokens, stale, compareHash)
-	v.byOwner = v.byOwner.update(c.tokens, stale, compareOwner)
+	v.tokens = v.tokens.withChanges(c.tokens, gone, compareToken)
+	v.byHash = v.byHash.withChanges(c.tokens, stale, compareHash)
+	v.byOwner = v.byOwner.withChanges(c.tokens, stale, compareOwner)
 }
 
 // View returns the view that a full change describes, or nil for a delta.

@@ -71,7 +71,7 @@ func (h *history) markCurrent(v *View, nowMS int64) {
 }
 
 func keepsHistory(v *View) bool {
-	return v != nil && v.Format() >= historyFormat && v.cluster.GetBackups() != nil
+	return v != nil && v.FormatVersion() >= historyFormat && v.cluster.GetBackups() != nil
 }
 
 func (h *history) trim(nowMS int64) {

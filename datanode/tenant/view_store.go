@@ -61,7 +61,7 @@ func OpenViews(fsys vfs.FS, dir string) (*Views, error) {
 		return s, nil
 	}
 	err = s.startLog(v, dirty) // Start a new log, so that nothing is appended after a torn record.
-	if err != nil && s.releaseReserve(err) {
+	if err != nil && s.deleteBallastIfDiskFull(err) {
 		err = s.startLog(v, dirty)
 	}
 	if err != nil {
@@ -159,7 +159,7 @@ func (s *Views) Install(changes ...*Change) (*View, error) {
 		return v, nil
 	}
 	err := s.persist(v, full, fresh)
-	if err != nil && s.releaseReserve(err) {
+	if err != nil && s.deleteBallastIfDiskFull(err) {
 		// Rewrite the full view, because the first attempt may have left a partial record in the log.
 		err = s.persist(v, true, fresh)
 	}
@@ -172,7 +172,7 @@ func (s *Views) Install(changes ...*Change) (*View, error) {
 	s.state.Store(&viewState{view: v, changed: make(chan struct{})})
 	close(old.changed)
 	if s.reserves {
-		s.fillReserve()
+		s.growBallastFile()
 	}
 	return v, nil
 }
@@ -180,7 +180,7 @@ func (s *Views) Install(changes ...*Change) (*View, error) {
 // persist makes v durable, by appending the changes to view.log or by rewriting the full view in view.base.
 func (s *Views) persist(v *View, full bool, changes []*Change) error {
 	if !full && s.logBytes < max(s.baseBytes, logBytesMin) {
-		return s.append(changes)
+		return s.appendToLog(changes)
 	}
 	return s.startLog(v, true)
 }
@@ -209,7 +209,7 @@ func (s *Views) startLog(v *View, base bool) (err error) {
 	return nil
 }
 
-func (s *Views) append(changes []*Change) error {
+func (s *Views) appendToLog(changes []*Change) error {
 	var err error
 	s.buf, err = appendRecord(s.buf[:0], changeFrames(changes))
 	if err != nil {

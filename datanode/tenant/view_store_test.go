@@ -236,7 +236,7 @@ func BenchmarkRestart(b *testing.B) {
 	b.ReportAllocs()
 	for b.Loop() {
 		v, _, err := load(mem, "")
-		if err != nil || v.Len() != 100_000 {
+		if err != nil || v.NamespaceCount() != 100_000 {
 			b.Fatal(err)
 		}
 	}

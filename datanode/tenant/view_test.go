@@ -229,8 +229,8 @@ func TestChangesMakeTheView(t *testing.T) {
 					}
 				}
 			}
-			if v.Len() != living {
-				t.Fatalf("%d names, want %d", v.Len(), living)
+			if v.NamespaceCount() != living {
+				t.Fatalf("%d names, want %d", v.NamespaceCount(), living)
 			}
 			for id, tk := range m.tokens {
 				if got := v.Token(id); got == nil || got.NamespaceID != tk.NamespaceId {

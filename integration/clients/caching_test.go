@@ -31,8 +31,8 @@ func TestClientSideCaching(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	primary := cluster.StartServer(t)
-	primary.ExtendLease()
-	replica := primary.JoinData()
+	primary.UseLongLease()
+	replica := primary.StartDataNode()
 	replica.WaitReady()
 	token := primary.CreateNamespace("acme")
 	var clients []*cachingClient
@@ -75,7 +75,7 @@ func TestClientSideCaching(t *testing.T) {
 	readers.Wait()
 
 	for _, c := range clients {
-		primary.Until("shown by "+c.name, func(ctx context.Context) error {
+		primary.RetryUntil("shown by "+c.name, func(ctx context.Context) error {
 			for i := range keys {
 				key := strconv.Itoa(i)
 				want, err := writer.Get(ctx, key).Result()

@@ -74,7 +74,7 @@ func writeWithAll(t *testing.T, clients []follower, step string, primary *cluste
 		if err := f.set(key); err != nil {
 			t.Fatalf("%s: %v", key, err)
 		}
-		primary.Until("having "+key, func(ctx context.Context) error {
+		primary.RetryUntil("having "+key, func(ctx context.Context) error {
 			_, err := primary.Do(ctx, token, "GET", key)
 			return err
 		})

@@ -30,7 +30,7 @@ func TestProgramsGo(t *testing.T) {
 	var nodes []*cluster.Process
 	if *programsAddr == "" {
 		s := cluster.StartServer(t)
-		replica := s.JoinData()
+		replica := s.StartDataNode()
 		replica.WaitReady()
 		nodes = []*cluster.Process{s, replica}
 	}

@@ -23,7 +23,7 @@ func TestPrograms(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	s := cluster.StartServer(t)
-	replica := s.JoinData()
+	replica := s.StartDataNode()
 	replica.WaitReady()
 	for _, p := range []struct {
 		name, run string

@@ -66,7 +66,7 @@ func awaitInstances(p *cluster.Process, addr, subcommand string, want ...string)
 	if subcommand != "MASTERS" {
 		line += " mymaster"
 	}
-	p.Until(fmt.Sprintf("answering %s at %s with %v", line, addr, want), func(context.Context) error {
+	p.RetryUntil(fmt.Sprintf("answering %s at %s with %v", line, addr, want), func(context.Context) error {
 		got, err := askAt(addr, line)
 		if err != nil {
 			return err
@@ -133,8 +133,8 @@ func TestSentinelOffersServingReplicas(t *testing.T) {
 	value := make([]byte, 16<<20) // takes minutes to copy at the primary's --sync-rate
 	_, _ = rand.Read(value)
 	cluster.Must(t, primary.Redis("").Set(t.Context(), "large", value, 0).Err())
-	loads := g.Meta.JoinData()
-	asked.Until("knowing the new node", func(context.Context) error {
+	loads := g.Meta.StartDataNode()
+	asked.RetryUntil("knowing the new node", func(context.Context) error {
 		got, err := askAt(asked.RESPAddr, "SENTINEL REPLICAS x")
 		if err == nil && len(got[0].List) != 3 {
 			err = fmt.Errorf("it lists %v", got)
@@ -155,7 +155,7 @@ func TestPrimaryKeepsClientsWithoutMetadata(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	g := cluster.StartGroup(t, 2)
-	g.Meta.ExtendLease()
+	g.Meta.UseLongLease()
 	primary := g.Nodes[g.AwaitInSync()]
 	client := openSession(t, primary.RESPAddr, "SET k v")
 	cluster.Must(t, g.Meta.Cmd.Process.Signal(syscall.SIGSTOP))

@@ -123,7 +123,7 @@ func startAcross(t *testing.T, far *farMachine) (g *cluster.Group, at sentinels)
 		n := cluster.NewProcess(t, "data", "--join", g.Meta.ClusterAddr, "--sentinel-addr", own, "--allow-plaintext")
 		n.RESPAddr, n.ClusterAddr, n.Program, n.HTTPAddr, n.TokenDir = addrAt(t, clients), addrAt(t, clusterHost), program, g.Meta.HTTPAddr, g.Meta.TokenDir
 		n.Start()
-		g.Nodes, g.IDs = append(g.Nodes, n), append(g.IDs, g.Meta.IDOf(n))
+		g.Nodes, g.IDs = append(g.Nodes, n), append(g.IDs, g.Meta.AwaitNodeID(n))
 		at.resp, at.own = append(at.resp, n.RESPAddr), append(at.own, own)
 	}
 	return g, at

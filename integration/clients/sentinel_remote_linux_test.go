@@ -119,7 +119,7 @@ func followFromCutOff(t *testing.T, far *farMachine, g *cluster.Group, at sentin
 	for _, addr := range []string{at.resp[0], at.own[0]} {
 		awaitInstances(old, addr, "MASTERS")
 	}
-	old.Until("answering", func(context.Context) error {
+	old.RetryUntil("answering", func(context.Context) error {
 		got, err := askAt(old.RESPAddr, "AUTH "+at.tenant.Password, "SENTINEL get-master-addr-by-name x", "SENTINEL master x", "ROLE", "INFO replication", "HELLO 2")
 		if err != nil { // it may have closed the connection
 			return err
@@ -149,7 +149,7 @@ func followFromCutOff(t *testing.T, far *farMachine, g *cluster.Group, at sentin
 	}
 
 	far.reconnect()
-	old.Until("forwarding writes", func(ctx context.Context) error {
+	old.RetryUntil("forwarding writes", func(ctx context.Context) error {
 		_, err := old.Do(ctx, at.tenant.Password, "SET", "k", "v")
 		return err
 	})

@@ -105,7 +105,7 @@ func TestSentinelClients(t *testing.T) {
 				t.Errorf("%s, round %d: %v", f.name, round, err)
 			}
 			// A write that went to the former primary reaches this node by replication.
-			primary.Until("the one that has "+key, func(ctx context.Context) error {
+			primary.RetryUntil("the one that has "+key, func(ctx context.Context) error {
 				n, err := c.Exists(ctx, key).Result()
 				if n != 1 {
 					err = errors.Join(err, errors.New("it has no such key"))
@@ -123,15 +123,15 @@ func TestSentinelReplicas(t *testing.T) {
 	t.Parallel()
 	cluster.TolerateStalls(t)
 	s := cluster.StartServer(t)
-	s.ExtendLease()
-	replica := s.JoinData()
+	s.UseLongLease()
+	replica := s.StartDataNode()
 	replica.WaitReady()
-	ids := []string{s.IDOf(replica), s.IDOf(s)}
+	ids := []string{s.AwaitNodeID(replica), s.AwaitNodeID(s)}
 	addrs, token := []string{s.RESPAddr, replica.RESPAddr}, s.CreateNamespace("shop")
 	goRedis := redis.NewFailoverClient(&redis.FailoverOptions{MasterName: "x", SentinelAddrs: addrs, Password: token, ReplicaOnly: true, ConnMaxLifetime: time.Millisecond})
 	defer goRedis.Close()
 	var rueidisClient rueidis.Client
-	s.Until("naming a replica that is up", func(context.Context) (err error) {
+	s.RetryUntil("naming a replica that is up", func(context.Context) (err error) {
 		rueidisClient, err = rueidis.NewClient(rueidis.ClientOption{
 			InitAddress: addrs, Password: token, ReplicaOnly: true, DisableCache: true, Sentinel: rueidis.SentinelOption{MasterSet: "x"},
 		})
@@ -281,10 +281,10 @@ func TestFailoverCommand(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	s := cluster.StartServer(t)
-	s.ExtendLease()
-	replica := s.JoinData()
+	s.UseLongLease()
+	replica := s.StartDataNode()
 	replica.WaitReady()
-	s.IDOf(replica)
+	s.AwaitNodeID(replica)
 	leads := func(p *cluster.Process) bool {
 		text, err := p.Do(t.Context(), s.AdminToken(), "INFO", "replication")
 		return err == nil && strings.Contains(fmt.Sprint(text), "role:master")

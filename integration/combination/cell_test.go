@@ -43,7 +43,7 @@ func newCell(r *run, f form, via route) *cell {
 	for _, node := range []*cluster.Process{r.site.primary, r.site.replicas[0]} {
 		c.subscribe(node)
 		// A scan on a replica must find the data.
-		node.Until("having the namespace's data", func(context.Context) error {
+		node.RetryUntil("having the namespace's data", func(context.Context) error {
 			if reply, err := c.send(node.RESPAddr, []string{"DBSIZE"}); err != nil || reply[0][0] != strconv.Itoa(stableKeys+2) {
 				return fmt.Errorf("DBSIZE: %q, %w", reply, err)
 			}

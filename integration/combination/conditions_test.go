@@ -127,7 +127,7 @@ func revoke(r *run) func() {
 
 // awaitRefusal waits until the primary would refuse a write with the given error code.
 func (r *run) awaitRefusal(code string) {
-	r.site.home.Meta.Until("answering "+code, func(context.Context) error {
+	r.site.home.Meta.RetryUntil("answering "+code, func(context.Context) error {
 		if _, err := r.cells[0].operate("WRITABLE"); err == nil || !strings.Contains(err.Error(), code) {
 			return fmt.Errorf("the error of WRITABLE is %w", err)
 		}
@@ -189,8 +189,8 @@ func move(r *run) func() {
 			return err
 		})
 		for _, c := range r.cells {
-			r.site.home.Meta.Until("moving "+c.name, func(ctx context.Context) error {
-				m, err := r.site.admin.Move(ctx, c.name)
+			r.site.home.Meta.RetryUntil("moving "+c.name, func(ctx context.Context) error {
+				m, err := r.site.admin.MoveStatus(ctx, c.name)
 				if err == nil && m.State != "done" {
 					err = fmt.Errorf("the move is %+v", m)
 				}
@@ -218,7 +218,7 @@ func isolatePrimary(r *run) func() {
 		}
 	}
 	signal(syscall.SIGSTOP)
-	r.site.primary.Until("having lost its lease", func(ctx context.Context) error {
+	r.site.primary.RetryUntil("having lost its lease", func(ctx context.Context) error {
 		if _, err := r.site.primary.Do(ctx, "", "SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster"); err == nil {
 			return errors.New("it still names a primary")
 		}

@@ -166,8 +166,8 @@ func TestHTTPDataNodeDown(t *testing.T) {
 	b.Get("/namespaces/copy").Want(http.StatusNotFound)
 
 	data.Restart()
-	data.Until("reachable", func(ctx context.Context) error {
-		_, err := g.Meta.Admin().CountKeys(ctx, "acme", adminapi.KeyQuery{})
+	data.RetryUntil("reachable", func(ctx context.Context) error {
+		_, err := g.Meta.Admin().CountKeysPage(ctx, "acme", adminapi.KeyQuery{})
 		return err
 	})
 	httpWantKeys(t, data, token, 2)

@@ -21,16 +21,16 @@ func TestRejoinRaisesNoDivergedAlert(t *testing.T) {
 	meta, metrics := cluster.NewProcess(t, "meta"), porttest.Addr(t)
 	meta.Start()
 	meta.WaitReady()
-	a := meta.JoinData("--node-id", "data-1", "--metrics-addr", metrics)
+	a := meta.StartDataNode("--node-id", "data-1", "--metrics-addr", metrics)
 	a.WaitReady()
-	b := meta.JoinData("--node-id", "data-2")
+	b := meta.StartDataNode("--node-id", "data-2")
 	b.WaitReady()
 	token := meta.CreateNamespace("acme")
 	write := func(p *cluster.Process, args ...any) {
-		p.Until("taking a write", func(ctx context.Context) error { _, err := p.Do(ctx, token, args...); return err })
+		p.RetryUntil("taking a write", func(ctx context.Context) error { _, err := p.Do(ctx, token, args...); return err })
 	}
 	write(a, "SET", "common", "1")
-	b.Until("level", func(ctx context.Context) error { _, err := b.Do(ctx, token, "GET", "common"); return err })
+	b.RetryUntil("level", func(ctx context.Context) error { _, err := b.Do(ctx, token, "GET", "common"); return err })
 	b.Kill()
 	mset := []any{"MSET"}
 	for i := range lostKeys {
@@ -39,8 +39,8 @@ func TestRejoinRaisesNoDivergedAlert(t *testing.T) {
 	write(a, mset...)
 	a.Kill()
 	b.Start()
-	meta.Until("led by the other node", func(ctx context.Context) error {
-		if g, _, err := meta.GroupOf(ctx); err != nil || g.Primary == "data-2" {
+	meta.RetryUntil("led by the other node", func(ctx context.Context) error {
+		if g, _, err := meta.FirstGroupAndNodes(ctx); err != nil || g.Primary == "data-2" {
 			return err
 		}
 		_, err := meta.Admin().Promote(ctx, 1, adminapi.Promote{Target: "data-2", AcceptLoss: true})
@@ -48,7 +48,7 @@ func TestRejoinRaisesNoDivergedAlert(t *testing.T) {
 	})
 	write(b, "SET", "newer", "1")
 	a.Start()
-	a.Until("listing its lost writes", func(ctx context.Context) error {
+	a.RetryUntil("listing its lost writes", func(ctx context.Context) error {
 		text, err := cluster.HTTPGet(ctx, "http://"+metrics+"/metrics")
 		switch {
 		case err != nil:

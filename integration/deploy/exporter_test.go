@@ -33,7 +33,7 @@ func exported(t *testing.T, p *cluster.Process, token string) map[string]float64
 		}
 	}()
 	var text string
-	p.Until("exported", func(ctx context.Context) (err error) {
+	p.RetryUntil("exported", func(ctx context.Context) (err error) {
 		text, err = cluster.HTTPGet(ctx, "http://"+addr+"/metrics")
 		return err
 	})

@@ -89,7 +89,7 @@ func startMonitored(t *testing.T) *monitored {
 	t.Helper()
 	m := &monitored{addrs: porttest.Addrs(t, 2)}
 	m.server = cluster.StartServer(t, "--metrics-addr", m.addrs[0])
-	m.replica = m.server.JoinData("--metrics-addr", m.addrs[1])
+	m.replica = m.server.StartDataNode("--metrics-addr", m.addrs[1])
 	m.replica.WaitReady()
 	m.token = m.server.CreateNamespace("acme")
 	ctx := context.Background()
@@ -138,7 +138,7 @@ func TestDocumentedMetricsExist(t *testing.T) {
 	place := t.TempDir() // removed after the nodes have ended
 	cluster.TolerateStalls(t)
 	m := startMonitored(t)
-	m.server.ExtendLease()
+	m.server.UseLongLease()
 	m.server.MustCLI("backup", "schedule", "--to", place)
 	told := map[string]string{}
 	for _, line := range regexp.MustCompile("(?m)^\\| `(\\w+)` \\| (\\w+) ").FindAllStringSubmatch(cluster.ReadText("../../deploy/METRICS.md"), -1) {
@@ -146,7 +146,7 @@ func TestDocumentedMetricsExist(t *testing.T) {
 	}
 	var served map[string]string
 	// The metrics of followers, groups and backups appear a little later.
-	m.replica.Until("told of by every metric", func(context.Context) error {
+	m.replica.RetryUntil("told of by every metric", func(context.Context) error {
 		served = m.kinds(t)
 		for name := range told {
 			if served[name] == "" {
@@ -315,7 +315,7 @@ func TestPrometheus(t *testing.T) {
 	m.server.MustCLI("backup", "schedule", "--to", place)
 	p := startPrometheus(t, m.addrs)
 	alerts := readAlerts(t)
-	m.server.Until("scraped, with every rule evaluated", func(ctx context.Context) error {
+	m.server.RetryUntil("scraped, with every rule evaluated", func(ctx context.Context) error {
 		health, err := p.rules(ctx)
 		if err != nil {
 			return err
@@ -330,7 +330,7 @@ func TestPrometheus(t *testing.T) {
 		}
 		return nil
 	})
-	m.server.Until("shown in every panel", func(ctx context.Context) error {
+	m.server.RetryUntil("shown in every panel", func(ctx context.Context) error {
 		empty := map[string]bool{}
 		for _, expr := range readPanels(t) {
 			n, err := p.query(ctx, expr)
@@ -346,7 +346,7 @@ func TestPrometheus(t *testing.T) {
 		}
 		return nil
 	})
-	m.server.Until("well without an alert", func(ctx context.Context) error {
+	m.server.RetryUntil("well without an alert", func(ctx context.Context) error {
 		for _, a := range alerts {
 			if n, err := p.query(ctx, a.Expr); n > 0 || err != nil {
 				return fmt.Errorf("%s is raised (%v)", a.Alert, err)
@@ -357,7 +357,7 @@ func TestPrometheus(t *testing.T) {
 	m.replica.Kill()
 	for _, name := range []string{"AtollDown", "AtollNodeMissing"} {
 		i := slices.IndexFunc(alerts, func(a alert) bool { return a.Alert == name })
-		m.server.Until("missed by "+name, func(ctx context.Context) error {
+		m.server.RetryUntil("missed by "+name, func(ctx context.Context) error {
 			n, err := p.query(ctx, alerts[i].Expr)
 			if n == 0 {
 				return fmt.Errorf("%s isn't raised: %v", name, err)

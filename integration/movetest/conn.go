@@ -40,40 +40,40 @@ type movingConn struct {
 	scripts           []string // The texts that may be in the script cache.
 }
 
-// Moving returns a connection to group 1's node, for a new namespace. Before a command, with a chance of one in oneIn,
+// DialMovingNamespace returns a connection to group 1's node, for a new namespace. Before a command, with a chance of one in oneIn,
 // the namespace moves to a random other group. The choices depend on the seed and on the test's name.
-func (c *Cluster) Moving(t *testing.T, seed uint64, oneIn int) compare.Conn {
+func (c *Cluster) DialMovingNamespace(t *testing.T, seed uint64, oneIn int) compare.Conn {
 	t.Helper()
 	h := fnv.New64a()
 	_, _ = h.Write([]byte(t.Name()))
 	m := &movingConn{t: t, cluster: c, oneIn: oneIn, rng: rand.New(rand.NewPCG(seed, h.Sum64()))}
 	m.owner = 1 + m.rng.Uint32N(groups)
-	m.name, m.conn = c.open(t, m.owner)
+	m.name, m.conn = c.dialNewNamespace(t, m.owner)
 	return m
 }
 
 // Do implements compare.Conn.
 func (m *movingConn) Do(commands ...[]string) (replies []compare.Value, err error) {
 	for _, args := range commands {
-		o := m.choose(args)
+		o := m.decideMove(args)
 		if o == moved {
 			if err := m.move(); err != nil {
 				return nil, fmt.Errorf("move before %q: %w", args, err)
 			}
 		}
-		m.cluster.count(o)
+		m.cluster.countOutcome(o)
 		reply, err := m.send(args)
 		if err != nil {
 			return nil, err
 		}
-		m.observe(args, reply[0])
+		m.trackSessionState(args, reply[0])
 		replies = append(replies, reply[0])
 	}
 	return replies, nil
 }
 
-// choose decides whether to move before a command.
-func (m *movingConn) choose(args []string) outcome {
+// decideMove decides whether to move before a command.
+func (m *movingConn) decideMove(args []string) outcome {
 	switch {
 	case m.rng.IntN(m.oneIn) != 0:
 		return notSampled
@@ -92,8 +92,8 @@ func continuesScan(args []string) bool {
 	return strings.EqualFold(args[0], "SCAN") && len(args) > 1 && args[1] != "0"
 }
 
-// observe follows the session's state.
-func (m *movingConn) observe(args []string, reply compare.Value) {
+// trackSessionState follows the session's state.
+func (m *movingConn) trackSessionState(args []string, reply compare.Value) {
 	switch name := strings.ToUpper(args[0]); {
 	case name == "MULTI" && reply.Text == "OK":
 		m.inMulti = true
@@ -113,7 +113,7 @@ func (m *movingConn) observe(args []string, reply compare.Value) {
 // move moves the namespace. The script cache stays behind, so move loads its scripts again, as a client does after
 // NOSCRIPT.
 func (m *movingConn) move() error {
-	loads, err := m.cachedScripts()
+	loads, err := m.scriptReloadCommands()
 	if err != nil {
 		return err
 	}
@@ -140,8 +140,8 @@ func (m *movingConn) send(commands ...[]string) ([]compare.Value, error) {
 	return m.conn.Do(commands...)
 }
 
-// cachedScripts returns the commands that load the scripts which are in the cache now, and forgets the other scripts.
-func (m *movingConn) cachedScripts() (loads [][]string, err error) {
+// scriptReloadCommands returns the commands that load the scripts which are in the cache now, and forgets the other scripts.
+func (m *movingConn) scriptReloadCommands() (loads [][]string, err error) {
 	if len(m.scripts) == 0 {
 		return nil, nil
 	}

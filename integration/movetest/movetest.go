@@ -49,7 +49,7 @@ func Start(t *testing.T) *Cluster {
 		}
 		for _, g := range c.groups {
 			g.Nodes[0].Kill()
-			if found := g.Nodes[0].Verify().Findings; len(found) > 0 {
+			if found := g.Nodes[0].VerifyDataDir().Findings; len(found) > 0 {
 				t.Errorf("the store of group %d: %+v", g.ID, found)
 			}
 		}
@@ -57,15 +57,15 @@ func Start(t *testing.T) *Cluster {
 	return c
 }
 
-// HandedOff returns a connection to group 1's node, for a new namespace in group 2.
-func (c *Cluster) HandedOff(t *testing.T) compare.Conn {
+// DialViaNonOwner returns a connection to group 1's node, for a new namespace in group 2.
+func (c *Cluster) DialViaNonOwner(t *testing.T) compare.Conn {
 	t.Helper()
-	_, conn := c.open(t, 2)
+	_, conn := c.dialNewNamespace(t, 2)
 	return conn
 }
 
-// open creates a namespace in a group, and connects to it through group 1's node.
-func (c *Cluster) open(t *testing.T, group uint32) (name string, conn compare.Conn) {
+// dialNewNamespace creates a namespace in a group, and connects to it through group 1's node.
+func (c *Cluster) dialNewNamespace(t *testing.T, group uint32) (name string, conn compare.Conn) {
 	t.Helper()
 	c.mu.Lock()
 	c.opened++
@@ -104,7 +104,7 @@ func (c *Cluster) move(ctx context.Context, name string, to uint32) error {
 		}
 		return nil
 	})
-	move, statusErr := c.admin.Move(context.WithoutCancel(ctx), name)
+	move, statusErr := c.admin.MoveStatus(context.WithoutCancel(ctx), name)
 	if !errors.Is(err, errEnded) || statusErr != nil {
 		return fmt.Errorf("the move is %+v: %w", move, errors.Join(err, statusErr))
 	}
@@ -115,7 +115,7 @@ func (c *Cluster) move(ctx context.Context, name string, to uint32) error {
 	return nil
 }
 
-func (c *Cluster) count(o outcome) {
+func (c *Cluster) countOutcome(o outcome) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.counts[o]++

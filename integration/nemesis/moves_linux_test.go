@@ -295,7 +295,7 @@ func (r *moveRun) move(m *mover) error {
 		for request, deadline := move.Revision, time.Now().Add(2*readyWait); move.Revision != request || !move.Ended(); {
 			retry.Sleep(r.t.Context(), 3*pollEvery)
 			if err := r.pollAdmin(func(ctx context.Context, a *adminapi.Client) (err error) {
-				move, err = a.Move(ctx, m.name)
+				move, err = a.MoveStatus(ctx, m.name)
 				return err
 			}); err != nil || time.Now().After(deadline) {
 				return fmt.Errorf("the move doesn't end: %+v, %w", move, err)

@@ -4,7 +4,7 @@ package planted
 var commandBugs = []bug{
 	{"command/noreserve", "runs don't know of what others are about to add", "datanode/command TestLimitsOvershootNothing", "", []edit{
 		{"datanode/command/limits.go", `sc.reserved.stats = st`, `if planted {
-		return r.checkCountLimits(sc.ctx.NS.Counters(), keys, bytes)
+		return r.checkKeyAndByteLimits(sc.ctx.NS.Counters(), keys, bytes)
 	}
 	sc.reserved.stats = st`},
 	}},

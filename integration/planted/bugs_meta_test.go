@@ -36,7 +36,7 @@ var metaBugs = []bug{
 	v.Promised = max(v.Promised, epoch+1)`},
 	}},
 	{"group/norenewal", "the present primary can't get a new epoch", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
-		{"rpc/group/failover.go", `if !r.MayLead(p.Member) || r.isFollowing`, `if !r.MayLead(p.Member) || planted && p.Member == r.Primary || r.isFollowing`},
+		{"rpc/group/failover.go", `if !r.MayLead(p.Member) || r.isFollowerOnly`, `if !r.MayLead(p.Member) || planted && p.Member == r.Primary || r.isFollowerOnly`},
 	}},
 	{"group/opensatonce", "a new primary answers while the one before it still may", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
 		{"rpc/group/lease.go", `return g.Last + r.FailoverAfter`, `if planted {

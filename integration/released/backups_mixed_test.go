@@ -38,7 +38,7 @@ func TestUpgradeWithBackups(t *testing.T) {
 		id, other := fmt.Sprint("data-", i), data[1-i]
 		meta.PromoteWithRetries(id)
 		other.Stop()
-		meta.Until(id+" makes the backups", func(ctx context.Context) error {
+		meta.RetryUntil(id+" makes the backups", func(ctx context.Context) error {
 			all, err := meta.Admin().Backups(ctx)
 			if err == nil && all.State.Node != id {
 				err = fmt.Errorf("%s does", all.State.Node)
@@ -49,7 +49,7 @@ func TestUpgradeWithBackups(t *testing.T) {
 			_ = os.Chtimes(name, time.Time{}, time.Now().Add(-72*time.Hour)) // it may be gone by now
 		}
 		for range 2 {
-			data[i].Until("written to", func(ctx context.Context) error {
+			data[i].RetryUntil("written to", func(ctx context.Context) error {
 				_, err := data[i].Do(ctx, token, "SET", "k", turn)
 				return err
 			})

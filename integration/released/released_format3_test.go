@@ -54,7 +54,7 @@ func addSecondGroup(t *testing.T, meta *cluster.Process) *cluster.Process {
 	p.Program, p.HTTPAddr, p.TokenDir = meta.Program, meta.HTTPAddr, meta.Dir
 	p.Restart()
 	move := []string{"ns", "move", movedNamespace, "--to", "2", "--force"} // The first group has more members.
-	meta.Until("ready to move", func(context.Context) error {
+	meta.RetryUntil("ready to move", func(context.Context) error {
 		if _, stderr, err := meta.CLI(append(move, "--dry-run")...); err != nil {
 			return fmt.Errorf("%w: %s", err, stderr)
 		}

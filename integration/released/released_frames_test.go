@@ -155,7 +155,7 @@ func talk(t *testing.T, r release, program string) {
 	first.MustCLI("group", "promote", "1", "data-3")
 	_, _, err = first.CLI("tls", "renew") // not MustCLI: it reports the nodes that have not renewed yet
 	cluster.Must(t, err)
-	first.Until("renewed", func(context.Context) error {
+	first.RetryUntil("renewed", func(context.Context) error {
 		_, _, err := first.CLI("tls", "finish")
 		return err
 	})

@@ -169,7 +169,7 @@ func openCluster(t *testing.T, r release, program, dir string) []string {
 func sound(p *cluster.Process) {
 	p.T.Helper()
 	if p.Program == "" {
-		if v := p.Verify(); len(v.Findings) > 0 {
+		if v := p.VerifyDataDir(); len(v.Findings) > 0 {
 			p.T.Errorf("debug verify finds %+v", v.Findings)
 		}
 	}
@@ -232,7 +232,7 @@ func keysOf(t *testing.T, r release, p *cluster.Process) []string {
 	for _, name := range r.namespaces() {
 		for _, db := range releasedDatabases {
 			reader := &keyReader{t: t, c: p.Redis(secretOf(name), func(o *redis.Options) { o.DB, o.Protocol = db, 2 })}
-			p.Until("serving", func(ctx context.Context) error { return reader.c.Ping(ctx).Err() })
+			p.RetryUntil("serving", func(ctx context.Context) error { return reader.c.Ping(ctx).Err() })
 			keys := reader.c.Scan(t.Context(), 0, "", 1000).Iterator()
 			for keys.Next(t.Context()) {
 				reader.at = fmt.Sprintf("key %s/%d %q", name, db, keys.Val())

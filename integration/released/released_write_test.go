@@ -130,7 +130,7 @@ func writeCluster(t *testing.T, r release, old, out string) {
 	}
 	replica := nodes[2]
 	cluster.Must(t, nodes[1].Redis(secretOf("acme")).Set(t.Context(), "after", "the full sync", 0).Err())
-	replica.Until("up to date", func(ctx context.Context) error {
+	replica.RetryUntil("up to date", func(ctx context.Context) error {
 		return replica.Redis(secretOf("acme")).Get(ctx, "after").Err()
 	})
 	names := []string{"meta", "primary", "replica"}
@@ -182,7 +182,7 @@ func fillKeys(t *testing.T, r release, p *cluster.Process) {
 			c := p.Redis(secretOf(name), func(o *redis.Options) { o.DB = db })
 			do := func(args ...any) {
 				t.Helper()
-				p.Until("writing", func(ctx context.Context) error { return c.Do(ctx, args...).Err() })
+				p.RetryUntil("writing", func(ctx context.Context) error { return c.Do(ctx, args...).Err() })
 			}
 			if name == cacheNamespace {
 				fillCache(do)

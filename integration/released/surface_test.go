@@ -442,7 +442,7 @@ func (s *surface) metrics(p, d *cluster.Process) {
 	token := p.CreateNamespace("acme")
 	p.MustCLI("ns", "update", "acme", "--limit", "keys=10:5", "--limit", "bytes=1GiB", "--wait", "10s")
 	for _, node := range []*cluster.Process{p, d} {
-		node.Until("serving", func(ctx context.Context) error { return node.Redis(token).Set(ctx, "k", "v", 0).Err() })
+		node.RetryUntil("serving", func(ctx context.Context) error { return node.Redis(token).Set(ctx, "k", "v", 0).Err() })
 		_, err := node.Do(s.t.Context(), token, "INCR", "k")
 		if err == nil {
 			s.t.Error("a text was counted up")

@@ -62,7 +62,7 @@ func (m *mixed) offersFormat3() {
 				m.t.Fatalf("a write to a full cache through data-%d: %v", i, err)
 			}
 		}
-		d.Until("having evicted", func(ctx context.Context) error {
+		d.RetryUntil("having evicted", func(ctx context.Context) error {
 			keys, err := c.DBSize(ctx).Result()
 			if err == nil && (keys == 0 || keys > keysMax) {
 				err = fmt.Errorf("the cache has %d keys", keys)

@@ -85,7 +85,7 @@ func (m *mixed) upgrade(p *cluster.Process) {
 // create creates a namespace and waits until every data node has it. It retries while the metadata service elects a leader.
 func (m *mixed) create(through *cluster.Process, name string) (created adminapi.CreatedNamespace) {
 	m.t.Helper()
-	through.Until("making a namespace", func(ctx context.Context) (err error) {
+	through.RetryUntil("making a namespace", func(ctx context.Context) (err error) {
 		created, err = through.Admin().CreateNamespace(ctx, adminapi.CreateNamespace{Name: name, Token: &adminapi.CreateToken{}},
 			adminapi.WithIdempotencyKey("the-creation-of-"+name), adminapi.WaitApplied(10*time.Second))
 		return errors.Join(err, m.lags(created.LaggingNodes))
@@ -119,7 +119,7 @@ func (m *mixed) check() {
 				m.t.Errorf("%s on data-%d: %v", name, i, err)
 			}
 		}
-		through.Until("revoking a token", func(ctx context.Context) error {
+		through.RetryUntil("revoking a token", func(ctx context.Context) error {
 			revoked, err := through.Admin().RevokeToken(ctx, name, created.Token.ID, adminapi.WithIdempotencyKey("the-revocation-in-"+name), adminapi.WaitApplied(10*time.Second))
 			return errors.Join(err, m.lags(revoked.LaggingNodes))
 		})
@@ -130,8 +130,8 @@ func (m *mixed) check() {
 		}
 	}
 	for _, w := range m.writers {
-		before := w.Count()
-		cluster.WaitFor(m.t, func() bool { return w.Count() > before+10 })
+		before := w.AckedCount()
+		cluster.WaitFor(m.t, func() bool { return w.AckedCount() > before+10 })
 	}
 }
 
@@ -144,7 +144,7 @@ func betweenPrimaries(err error) bool {
 // checks that features of later versions are refused.
 func (m *mixed) waitsFor(at *cluster.Process, want ...string) {
 	m.t.Helper()
-	at.Until(fmt.Sprintf("waiting for %v", want), func(ctx context.Context) error {
+	at.RetryUntil(fmt.Sprintf("waiting for %v", want), func(ctx context.Context) error {
 		c, err := at.Admin().Cluster(ctx)
 		var names []string
 		for _, n := range c.WaitsFor {
@@ -190,7 +190,7 @@ func (m *mixed) waitsFor(at *cluster.Process, want ...string) {
 func (m *mixed) lead(id string) {
 	m.t.Helper()
 	p := m.meta[0]
-	p.Until("led by "+id, func(ctx context.Context) error {
+	p.RetryUntil("led by "+id, func(ctx context.Context) error {
 		c, err := p.Admin().Cluster(ctx)
 		if err == nil && c.LeaderID != id {
 			_, err = p.Admin().TransferLeadership(ctx, adminapi.Transfer{Target: id})
@@ -205,7 +205,7 @@ func (m *mixed) lead(id string) {
 func (m *mixed) finish(old string) {
 	m.t.Helper()
 	first := m.meta[0]
-	first.Until("at the latest format version", func(ctx context.Context) error {
+	first.RetryUntil("at the latest format version", func(ctx context.Context) error {
 		c, err := first.Admin().Cluster(ctx)
 		if err == nil && (c.FormatVersion != rpc.FormatNewest || len(c.WaitsFor) > 0) {
 			err = fmt.Errorf("format version %d, waiting for %v", c.FormatVersion, c.WaitsFor)
@@ -213,12 +213,12 @@ func (m *mixed) finish(old string) {
 		return err
 	})
 	m.check()
-	m.data[0].Until("functions can be loaded", func(ctx context.Context) error {
+	m.data[0].RetryUntil("functions can be loaded", func(ctx context.Context) error {
 		_, err := m.data[0].Do(ctx, m.token, "FUNCTION", "LOAD", "REPLACE", functionsCode)
 		return err
 	})
 	for _, d := range m.data {
-		d.Until("functions are there", func(ctx context.Context) error {
+		d.RetryUntil("functions are there", func(ctx context.Context) error {
 			_, err := d.Do(ctx, m.token, "FCALL", "writes", 1, "k", "v")
 			return err
 		})
@@ -324,7 +324,7 @@ func upgradeBySnapshots(t *testing.T, old string, format uint64) {
 		p.Start()
 		p.WaitReady()
 		m.meta = append(m.meta, p)
-		p.Until("knowing the tenant", func(ctx context.Context) error {
+		p.RetryUntil("knowing the tenant", func(ctx context.Context) error {
 			_, err := p.Admin().Namespace(ctx, "tenant")
 			return err
 		})

@@ -31,7 +31,7 @@ func TestUpgradeDrain(t *testing.T) {
 			}
 		}
 		m.lead("meta-0")
-		m.meta[1].Until("showing the group", func(context.Context) error { // it queries a leader that runs the released program
+		m.meta[1].RetryUntil("showing the group", func(context.Context) error { // it queries a leader that runs the released program
 			if _, stderr, err := m.meta[1].CLI("group", "status"); err != nil {
 				return errors.New(stderr)
 			}
@@ -57,7 +57,7 @@ func (m *mixed) replace(through, p *cluster.Process, id string) {
 // a second. The command reports that, and drain then retries, as an operator would.
 func (m *mixed) drain(through *cluster.Process, id string) {
 	m.t.Helper()
-	through.Until("draining "+id, func(context.Context) error {
+	through.RetryUntil("draining "+id, func(context.Context) error {
 		stdout, stderr, err := through.CLI("node", "drain", id, "-o", "json")
 		if strings.Contains(stderr, "was given up") {
 			return errors.New(stderr)

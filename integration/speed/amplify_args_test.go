@@ -206,7 +206,7 @@ func amplifyFixture(t *testing.T, command, group string) ([][]string, bool) {
 	}
 	for _, s := range keytypetest.Samples(t) {
 		if s.Large && s.Type.Info().APIName == group {
-			return s.Writes("k"), true
+			return s.WriteCommands("k"), true
 		}
 	}
 	return nil, false

@@ -174,7 +174,7 @@ func (n *cappedNode) try(t *testing.T, name string, setup [][]string, request []
 	if !n.Running() {
 		t.Skip("the node has ended in an earlier test")
 	}
-	n.Until(name+": the keys are made", func(context.Context) error { // This fails while closed connections still hold memory.
+	n.RetryUntil(name+": the keys are made", func(context.Context) error { // This fails while closed connections still hold memory.
 		errs, err := n.exchange(n.token, encodeCommands(append([][]string{{"FLUSHALL"}}, setup...)...))
 		if errs != "" {
 			return errors.New(errs)
@@ -193,7 +193,7 @@ func (n *cappedNode) try(t *testing.T, name string, setup [][]string, request []
 		t.Fatalf("%s from %d connections: %v; the node runs: %v", name, connections, err, n.Running())
 	}
 	// The commands of closed connections keep running.
-	n.Until(name+": the commands have ended", func(ctx context.Context) error {
+	n.RetryUntil(name+": the commands have ended", func(ctx context.Context) error {
 		if connections == 1 {
 			return nil
 		}
@@ -221,7 +221,7 @@ func (n *cappedNode) try(t *testing.T, name string, setup [][]string, request []
 // released waits until the tenant has released all of its memory budget.
 func (n *cappedNode) released(t *testing.T) {
 	cluster.Must(t, n.tenant.ScriptFlush(t.Context()).Err())
-	n.Until("the tenant's budget is free", func(ctx context.Context) error {
+	n.RetryUntil("the tenant's budget is free", func(ctx context.Context) error {
 		// Usage may stay above 0, since the tenant's function libraries stay compiled.
 		if used := n.tenant.InfoMap(ctx, "memory").Item("Memory", "memory_budget_used"); len(used) == 0 || len(used) > 5 {
 			return fmt.Errorf("memory_budget_used is %q", used)

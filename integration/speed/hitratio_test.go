@@ -67,7 +67,7 @@ func TestHitRatio(t *testing.T) {
 	steady := runCaches(t, g.Nodes[primary], pairs, 2*batches)
 	g.Nodes[primary].Kill()
 	primary = 1 - primary
-	g.Nodes[primary].Until("taking writes", func(ctx context.Context) error {
+	g.Nodes[primary].RetryUntil("taking writes", func(ctx context.Context) error {
 		_, err := g.Nodes[primary].Do(ctx, "", "SET", "k", "v")
 		return err
 	})

@@ -134,7 +134,7 @@ func fillConsole(t *testing.T, server *cluster.Process, namespaces int) {
 	}
 	// A node reports 1,000 namespaces a second, and in the order in which they were used.
 	for i := min(namespaces-1, 999); i < namespaces; i += 1000 {
-		server.Until("reporting the usage of "+name(i), func(ctx context.Context) error {
+		server.RetryUntil("reporting the usage of "+name(i), func(ctx context.Context) error {
 			n, err := admin.Namespace(ctx, name(i))
 			if err == nil && (n.Usage == nil || n.Usage.Keys == nil || *n.Usage.Keys == 0) {
 				err = errors.New("no keys are reported")

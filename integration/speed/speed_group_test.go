@@ -127,7 +127,7 @@ func reportFailover(g *cluster.Group, w io.Writer, when string) {
 	for _, n := range g.Nodes {
 		before = append(before, syncs(n))
 	}
-	was, _, err := g.Meta.GroupOf(g.T.Context())
+	was, _, err := g.Meta.FirstGroupAndNodes(g.T.Context())
 	if err != nil {
 		g.T.Fatal(err)
 	}

@@ -91,13 +91,13 @@ func fillStrings(t *testing.T, p *cluster.Process, token string, keys int) {
 func (m *mover) move() (took time.Duration) {
 	m.owner = 1 - m.owner
 	var began time.Time
-	m.meta.Until("accepting the move", func(ctx context.Context) error { // It waits for the reports of both primaries.
+	m.meta.RetryUntil("accepting the move", func(ctx context.Context) error { // It waits for the reports of both primaries.
 		began = time.Now()
 		_, err := m.admin.MoveNamespace(ctx, "acme", adminapi.MoveNamespace{To: uint32(m.owner + 1), BytesPerSecond: *speedMoveRate << 20})
 		return err
 	})
 	for ; ; time.Sleep(cluster.PollEvery) { // The controller ends a move that makes no progress.
-		move, err := m.admin.Move(m.t.Context(), "acme")
+		move, err := m.admin.MoveStatus(m.t.Context(), "acme")
 		if err != nil || move.Ended() && move.State != adminapi.MoveDone {
 			m.t.Fatalf("the move is %+v: %v", move, err)
 		}

@@ -19,7 +19,7 @@ func testSpeedNamespaces(t *testing.T) {
 	meta := cluster.NewProcess(t, "meta")
 	meta.Start()
 	meta.WaitReady()
-	data := meta.JoinData()
+	data := meta.StartDataNode()
 	data.WaitReady()
 	last := fmt.Sprintf("the-secret-of-%08d", *speedNamespaces)
 	before := residentMiB(t, data)
@@ -83,7 +83,7 @@ func createTenants(t *testing.T, admin *adminapi.Client, callers, first, last in
 // awaitToken waits until a node serves the token.
 func awaitToken(p *cluster.Process, token string) {
 	p.T.Helper()
-	p.Until("serving the token", func(ctx context.Context) error {
+	p.RetryUntil("serving the token", func(ctx context.Context) error {
 		_, err := p.Do(ctx, token, "DBSIZE")
 		return err
 	})

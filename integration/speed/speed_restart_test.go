@@ -28,7 +28,7 @@ func testSpeedRestart(t *testing.T) {
 	first := func() float64 {
 		began := time.Now()
 		p.Start()
-		p.Until("the first GET", func(ctx context.Context) error {
+		p.RetryUntil("the first GET", func(ctx context.Context) error {
 			got, err := p.Do(ctx, "", "GET", fmt.Sprintf("key:%012d", keys-1))
 			if err == nil && len(fmt.Sprint(got)) != 100 {
 				t.Fatalf("GET: %q", got)

@@ -33,8 +33,8 @@ func NewClient(t testing.TB, base string) *Client {
 	return &Client{Jar: jar, t: t, base: base, transport: transport}
 }
 
-// At returns a client of another server that shares this client's cookies.
-func (c *Client) At(base string) *Client {
+// WithBaseURL returns a client of another server that shares this client's cookies.
+func (c *Client) WithBaseURL(base string) *Client {
 	return &Client{Jar: c.Jar, t: c.t, base: base, transport: c.transport}
 }
 

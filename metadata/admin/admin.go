@@ -122,7 +122,7 @@ func New(c Config) (http.Handler, error) {
 	origins.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		writeProblem(w, newProblem(adminapi.CodeForbidden, "cross-origin requests from browsers are not allowed"))
 	}))
-	handler := origins.Handler(a.guardOperation(mux))
+	handler := origins.Handler(a.authMiddleware(mux))
 	if a.Metrics != nil {
 		handler = a.Metrics.Instrument(handler, func(r *http.Request) string {
 			_, pattern := mux.Handler(r)
@@ -151,7 +151,7 @@ func (a *api) registerAll(mux *http.ServeMux) *huma.OpenAPI {
 	a.registerTokens(h)
 	a.registerNodes(h)
 	a.registerLostWrites(h)
-	a.registerFlushes(h)
+	a.registerUndoFlush(h)
 	a.registerTenantData(h)
 	a.registerRestores(h)
 	a.registerMoves(h)

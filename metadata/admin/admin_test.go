@@ -175,7 +175,7 @@ func newWorldOf(t *testing.T, format uint64) *world {
 	for i, id := range []string{"n1", "n2"} {
 		w.must(&raftfsm.RegisterNode{
 			NodeID: id, Incarnation: "i1", RESPAddr: fmt.Sprintf("127.0.0.1:%d", 6379+i), ClusterAddr: fmt.Sprintf("127.0.0.1:%d", 7379+i),
-			Version: "1", NewHistoryID: "h1", FormatVersion: fsm.State().FormatVersionField(format), Boot: fsm.State().BootIDField("b1"),
+			Version: "1", NewHistoryID: "h1", FormatVersion: fsm.State().FormatVersionForCommand(format), Boot: fsm.State().BootIDForCommand("b1"),
 		})
 	}
 	w.serve(0)

@@ -56,9 +56,9 @@ func callerOf(ctx context.Context) caller {
 // secured reports whether a path requires a token.
 func secured(path string) bool { return strings.HasPrefix(path, "/v1/") }
 
-// guardOperation wraps every operation, and checks the Host header and the token. A request that matches no operation gets an
+// authMiddleware wraps every operation, and checks the Host header and the token. A request that matches no operation gets an
 // error in the API's JSON format.
-func (a *api) guardOperation(mux *http.ServeMux) http.Handler {
+func (a *api) authMiddleware(mux *http.ServeMux) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "no-store")
 		w.Header().Set("X-Content-Type-Options", "nosniff")

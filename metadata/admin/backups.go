@@ -58,7 +58,7 @@ func (a *api) scheduleBackups(ctx context.Context, in *scheduleBackupsInput) (*r
 			return nil, invalidAt("body.place", "%s", err)
 		}
 		if body.Place != "" {
-			if err := a.checkDestination(ctx, body.Place, strings.TrimRight(body.Place, "/") != strings.TrimRight(old.GetPlace(), "/")); err != nil {
+			if err := a.checkBackupDestination(ctx, body.Place, strings.TrimRight(body.Place, "/") != strings.TrimRight(old.GetPlace(), "/")); err != nil {
 				return nil, err
 			}
 		}
@@ -161,8 +161,8 @@ func (a *api) verifyBackup(ctx context.Context, in *backupInput) (*reply[adminap
 	return &reply[adminapi.BackupState]{backupStateJSON(answers[0])}, nil
 }
 
-// requestBackupFromNode fills in the common fields of a backup request, and sends the request to a data node.
-func (a *api) requestBackupFromNode(ctx context.Context, n *atollpb.Node, r *atollpb.BackupsRequest) (*atollpb.BackupsResponse, error) {
+// sendBackupRequest fills in the common fields of a backup request, and sends the request to a data node.
+func (a *api) sendBackupRequest(ctx context.Context, n *atollpb.Node, r *atollpb.BackupsRequest) (*atollpb.BackupsResponse, error) {
 	conn, err := a.DataConn(n.ClusterAddr)
 	if err != nil {
 		return nil, a.toProblem(err)

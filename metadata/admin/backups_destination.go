@@ -11,10 +11,10 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// checkDestination checks that all data nodes see the same storage at the backup destination. For a new destination,
+// checkBackupDestination checks that all data nodes see the same storage at the backup destination. For a new destination,
 // one node writes a marker file (the claim) there, and every node must then see that file. The marker is never written
 // again to the destination in use, because a missing marker there means that the volume isn't mounted.
-func (a *api) checkDestination(ctx context.Context, destination string, isNew bool) error {
+func (a *api) checkBackupDestination(ctx context.Context, destination string, isNew bool) error {
 	// Earlier releases can't probe a destination. The node that makes the first backup then writes the cluster's marker
 	// file there.
 	if callerOf(ctx).state.Format() < 3 {
@@ -34,7 +34,7 @@ func (a *api) checkDestination(ctx context.Context, destination string, isNew bo
 		return newProblem(adminapi.CodePrecondition, "%s no longer contains the cluster's backups: mount the right volume there; to start over in this destination, "+
 			"run atoll backup schedule --off first", destination)
 	}
-	if _, err := a.requestBackupFromNode(ctx, nodes[0], &atollpb.BackupsRequest{Op: atollpb.BackupsOp_BACKUPS_OP_CLAIM, Place: destination}); err != nil {
+	if _, err := a.sendBackupRequest(ctx, nodes[0], &atollpb.BackupsRequest{Op: atollpb.BackupsOp_BACKUPS_OP_CLAIM, Place: destination}); err != nil {
 		return err
 	}
 	if _, blind, err = a.testDestinationFromNodes(ctx, nodes, destination); err == nil && blind != "" {
@@ -43,7 +43,7 @@ func (a *api) checkDestination(ctx context.Context, destination string, isNew bo
 	// Remove the marker file (the claim) again, because the node that wrote it may be the node whose volume isn't
 	// mounted. If the removal fails too, the next attempt reports the leftover file.
 	if err != nil {
-		_, _ = a.requestBackupFromNode(ctx, nodes[0], &atollpb.BackupsRequest{Op: atollpb.BackupsOp_BACKUPS_OP_UNCLAIM, Place: destination})
+		_, _ = a.sendBackupRequest(ctx, nodes[0], &atollpb.BackupsRequest{Op: atollpb.BackupsOp_BACKUPS_OP_UNCLAIM, Place: destination})
 	}
 	return err
 }
@@ -79,7 +79,7 @@ func (a *api) testDestinationFromNodes(ctx context.Context, nodes []*atollpb.Nod
 	var all sync.WaitGroup
 	for i, n := range nodes {
 		all.Go(func() {
-			got[i], errs[i] = a.requestBackupFromNode(ctx, n, &atollpb.BackupsRequest{Op: atollpb.BackupsOp_BACKUPS_OP_PROBE, Place: destination})
+			got[i], errs[i] = a.sendBackupRequest(ctx, n, &atollpb.BackupsRequest{Op: atollpb.BackupsOp_BACKUPS_OP_PROBE, Place: destination})
 		})
 	}
 	all.Wait()

@@ -55,7 +55,7 @@ func (a *api) sendBackupRequests(ctx context.Context, group uint32, op atollpb.B
 		got.node = n.Id
 		asking.Go(func() {
 			var err error
-			if got.BackupsResponse, err = a.requestBackupFromNode(ctx, n, &atollpb.BackupsRequest{Op: op, Name: name}); err != nil {
+			if got.BackupsResponse, err = a.sendBackupRequest(ctx, n, &atollpb.BackupsRequest{Op: op, Name: name}); err != nil {
 				got.err = a.toProblem(err)
 			}
 		})

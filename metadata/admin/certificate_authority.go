@@ -51,7 +51,7 @@ func nextAuthority(state *raftfsm.State, now time.Time) (*raftfsm.BeginAuthority
 	record, clusterID := state.Authority(), state.Cluster().GetClusterId()
 	current, err := mtls.ReadAuthority(record.Cert, record.Key)
 	if err == nil {
-		err = current.SetRotation(record.Endorsement)
+		err = current.SetRotationCerts(record.Endorsement)
 	}
 	if err != nil {
 		return nil, err

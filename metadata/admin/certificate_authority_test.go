@@ -37,7 +37,7 @@ func TestAuthority(t *testing.T) {
 	w, ctx := newWorld(t), t.Context()
 	_, errBegin := w.client.BeginCARotation(ctx)
 	_, errFinish := w.client.FinishCARotation(ctx, adminapi.FinishAuthority{})
-	_, errShow := w.client.Authority(ctx)
+	_, errShow := w.client.CertificateAuthority(ctx)
 	for _, err := range []error{errBegin, errFinish, errShow} {
 		if codeOf(err) != adminapi.CodePrecondition {
 			t.Errorf("without an authority: %v", err)
@@ -50,7 +50,7 @@ func TestAuthority(t *testing.T) {
 	}
 	show := func(unrenewed []string, nodes ...string) adminapi.Authority {
 		t.Helper()
-		a, err := w.client.Authority(ctx)
+		a, err := w.client.CertificateAuthority(ctx)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -122,7 +122,7 @@ func checkEndorsed(t *testing.T, record *atollpb.CertificateAuthority) {
 	}
 	next, err := mtls.ReadAuthority(record.Next.Cert, record.Next.Key)
 	if err == nil {
-		err = next.SetRotation(record.Next.Endorsement, record.Cert)
+		err = next.SetRotationCerts(record.Next.Endorsement, record.Cert)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -143,7 +143,7 @@ func TestRolesOfTheAuthority(t *testing.T) {
 			t.Fatal(err)
 		}
 		c := w.clientFor(made.Token.Secret)
-		if _, err := c.Authority(ctx); err != nil {
+		if _, err := c.CertificateAuthority(ctx); err != nil {
 			t.Errorf("%s: %v", role, err)
 		}
 		_, errBegin := c.BeginCARotation(ctx)

@@ -92,7 +92,7 @@ func (a *api) updateGroup(ctx context.Context, in *updateGroupInput) (*tagged[ad
 	if _, err := in.groupOf(callerOf(ctx).state); err != nil {
 		return nil, err
 	}
-	revision, err := in.revision()
+	revision, err := in.expectedRevision()
 	if err != nil {
 		return nil, err
 	}

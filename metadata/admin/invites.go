@@ -45,7 +45,7 @@ func (a *api) createInvite(ctx context.Context, in *createInviteInput) (*reply[a
 	ttl := cmp.Or(time.Duration(in.Body.TTLMs)*time.Millisecond, inviteTTL)
 	command := &raftfsm.CreateInvite{
 		ID: token.InviteID, Hash: hash[:], Roles: inviteRoles(in.Body.Role), NodeID: in.Body.NodeID,
-		UsesMax: uint64(max(in.Body.Uses, 1)), ExpiresMs: a.Now().Add(ttl).UnixMilli(), Group: callerOf(ctx).state.GroupField(in.Body.Group),
+		UsesMax: uint64(max(in.Body.Uses, 1)), ExpiresMs: a.Now().Add(ttl).UnixMilli(), Group: callerOf(ctx).state.GroupIDForCommand(in.Body.Group),
 	}
 
 	result, state, err := a.proposeAndRead(ctx, command, in.ChangeParams)

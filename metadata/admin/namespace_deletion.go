@@ -16,8 +16,8 @@ func (a *api) registerDeletedNamespaces(h huma.API) {
 	const all, one = "/v1/deleted-namespaces", "/v1/deleted-namespaces/{id}"
 	register(h, http.MethodGet, all, "list-deleted-namespaces", "List the deleted namespaces that are in their grace period or not yet purged by every node", a.listDeletedNamespaces)
 	register(h, http.MethodGet, one, "get-deleted-namespace", "Show a deleted namespace", a.getDeletedNamespace)
-	register(h, http.MethodPost, one+"/undelete", "undelete-namespace", "Undelete a namespace during its grace period, without its old tokens", a.undelete)
-	register(h, http.MethodPost, one+"/purge", "purge-namespace", "End a deleted namespace's grace period and delete its data now", a.purge)
+	register(h, http.MethodPost, one+"/undelete", "undelete-namespace", "Undelete a namespace during its grace period, without its old tokens", a.undeleteNamespace)
+	register(h, http.MethodPost, one+"/purge", "purge-namespace", "End a deleted namespace's grace period and delete its data now", a.purgeNamespace)
 }
 
 type deleteNamespaceInput struct {
@@ -33,7 +33,7 @@ func (a *api) deleteNamespace(ctx context.Context, in *deleteNamespaceInput) (*r
 	if err != nil {
 		return nil, err
 	}
-	revision, err := in.revision()
+	revision, err := in.expectedRevision()
 	if err != nil {
 		return nil, err
 	}
@@ -97,8 +97,8 @@ type undeleteInput struct {
 	Body adminapi.Undelete
 }
 
-func (a *api) undelete(ctx context.Context, in *undeleteInput) (*tagged[adminapi.CreatedNamespace], error) {
-	revision, err := in.revision()
+func (a *api) undeleteNamespace(ctx context.Context, in *undeleteInput) (*tagged[adminapi.CreatedNamespace], error) {
+	revision, err := in.expectedRevision()
 	if err != nil {
 		return nil, err
 	}
@@ -121,8 +121,8 @@ type purgeInput struct {
 	MatchParams
 }
 
-func (a *api) purge(ctx context.Context, in *purgeInput) (*reply[adminapi.DeletedNamespaceReply], error) {
-	revision, err := in.revision()
+func (a *api) purgeNamespace(ctx context.Context, in *purgeInput) (*reply[adminapi.DeletedNamespaceReply], error) {
+	revision, err := in.expectedRevision()
 	if err != nil {
 		return nil, err
 	}

@@ -214,7 +214,7 @@ func (a *api) updateNamespace(ctx context.Context, in *updateNamespaceInput) (*t
 
 // buildUpdateNamespaceCommand converts the request to an UpdateNamespace command.
 func (a *api) buildUpdateNamespaceCommand(ctx context.Context, id uint64, in *updateNamespaceInput) (*raftfsm.UpdateNamespace, error) {
-	revision, err := in.revision()
+	revision, err := in.expectedRevision()
 	if err != nil {
 		return nil, err
 	}

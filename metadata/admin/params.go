@@ -117,8 +117,8 @@ func refuseIgnoredInput(ctx huma.Context, next func(huma.Context)) {
 	next(ctx)
 }
 
-// revision parses If-Match. It returns the revision that the record must have, or 0 for any revision.
-func (p MatchParams) revision() (uint64, error) {
+// expectedRevision parses If-Match. It returns the revision that the record must have, or 0 for any revision.
+func (p MatchParams) expectedRevision() (uint64, error) {
 	if p.IfMatch == "" || p.IfMatch == "*" {
 		return 0, nil
 	}

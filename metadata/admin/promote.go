@@ -159,14 +159,14 @@ func (c candidates) checkLosslessPromotion(target string) error {
 // countMissingEntries returns how many log entries the target lacks, compared with the node that has reported the longest log.
 func (c candidates) countMissingEntries(target string) (lost uint64) {
 	for id := range c.reports {
-		n, _ := c.isAhead(id, target)
+		n, _ := c.entriesAhead(id, target)
 		lost = max(lost, n)
 	}
 	return lost
 }
 
-// isAhead reports whether a node's last report shows more of the log than the target's, and by how many entries.
-func (c candidates) isAhead(id, target string) (entries uint64, is bool) {
+// entriesAhead reports whether a node's last report shows more of the log than the target's, and by how many entries.
+func (c candidates) entriesAhead(id, target string) (entries uint64, is bool) {
 	has, ok := c.logEnd(id)
 	at, known := c.logEnd(target)
 	if !ok || !known || !later(has, at) {
@@ -185,7 +185,7 @@ func (c candidates) checkForcedPromotion(target string) error {
 	lossless := c.group.Record != nil && c.checkLosslessPromotion(target) == nil
 	var better []string
 	for _, id := range append([]string{c.group.Primary}, c.group.Replicas...) {
-		_, ahead := c.isAhead(id, target)
+		_, ahead := c.entriesAhead(id, target)
 		mayBeAhead := !c.isLive(id) && !lossless && (slices.Contains(c.group.InSync, id) || c.reports[id].GetWritten() == nil)
 		if id != target && (ahead || mayBeAhead) && (c.isLive(id) || id != c.group.Primary) {
 			better = append(better, id)
@@ -195,7 +195,7 @@ func (c candidates) checkForcedPromotion(target string) error {
 		return nil
 	}
 	best := slices.MaxFunc(better, c.compare)
-	entries, _ := c.isAhead(best, target)
+	entries, _ := c.entriesAhead(best, target)
 	insist := fmt.Sprintf("use --insist to promote node %q anyway", target)
 	if !c.isLive(best) {
 		return fmt.Errorf("%s; start it and promote it instead; %s", c.describeUnresponsive(best, target, lossless), insist)
@@ -228,7 +228,7 @@ func (c candidates) describeUnresponsive(id, target string, lossless bool) strin
 	r := c.reports[id]
 	report := "it has not reported to this metadata leader"
 	if r.GetWritten() != nil {
-		entries, _ := c.isAhead(id, target)
+		entries, _ := c.entriesAhead(id, target)
 		report = fmt.Sprintf("its last report, %s ago, had %d entries that node %q lacks, and it may have more", r.Age.Round(time.Second), entries, target)
 	}
 	stake := "acknowledged async and local writes are at stake"

@@ -60,7 +60,7 @@ func TestP8FailedAccess(t *testing.T) {
 		}
 		_, listed := w.client.Keys(t.Context(), "acme", adminapi.KeyQuery{})
 		_, completed := w.client.Commands(t.Context(), "acme")
-		_, deleted := w.client.DeleteKeys(t.Context(), "acme", adminapi.DeleteKeys{Prefix: "a"})
+		_, deleted := w.client.DeleteKeysPage(t.Context(), "acme", adminapi.DeleteKeys{Prefix: "a"})
 		_, ran := w.client.RunCommand(t.Context(), "acme", adminapi.RunCommand{Command: "DEL a"})
 		all := errors.Join(listed, completed, deleted, ran)
 		if codeOf(listed) != c.read || codeOf(completed) != c.read || codeOf(deleted) != c.write || codeOf(ran) != c.write || strings.Contains(all.Error(), "connection") {

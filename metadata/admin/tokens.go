@@ -156,7 +156,7 @@ func (a *api) tokenRef(ctx context.Context, in *TokenInput, p ChangeParams, m Ma
 	} else if !a.isRetry(ctx, p) {
 		return ref, err
 	}
-	ref.ExpectedRevision, err = m.revision()
+	ref.ExpectedRevision, err = m.expectedRevision()
 	return ref, err
 }
 

@@ -15,16 +15,16 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// registerFlushes registers the operations that list and undo FLUSHALL and FLUSHDB. They are forwarded to the primary
+// registerUndoFlush registers the operations that list and undo FLUSHALL and FLUSHDB. They are forwarded to the primary
 // of the namespace's group, which retains the flushed data.
-func (a *api) registerFlushes(h huma.API) {
+func (a *api) registerUndoFlush(h huma.API) {
 	const path = "/v1/namespaces/{name}"
 	register(h, http.MethodGet, path+"/flushes", "list-flushes", "List the FLUSHALL and FLUSHDB calls that can be undone", a.listFlushes)
 	register(h, http.MethodPost, path+"/unflush", "unflush-namespace", "Undo a FLUSHALL or FLUSHDB", a.undoFlush)
 }
 
 func (a *api) listFlushes(ctx context.Context, in *NamespaceInput) (*reply[adminapi.FlushedData], error) {
-	return a.fetchUndoableFlushes(ctx, in.Name, 0)
+	return a.listOrUndoFlushes(ctx, in.Name, 0)
 }
 
 type unflushInput struct {
@@ -33,12 +33,12 @@ type unflushInput struct {
 }
 
 func (a *api) undoFlush(ctx context.Context, in *unflushInput) (*reply[adminapi.FlushedData], error) {
-	return a.fetchUndoableFlushes(ctx, in.Name, in.Body.Flush)
+	return a.listOrUndoFlushes(ctx, in.Name, in.Body.Flush)
 }
 
-// fetchUndoableFlushes asks the primary for the flushes of a namespace that can still be undone. If flush is not 0, the primary
+// listOrUndoFlushes asks the primary for the flushes of a namespace that can still be undone. If flush is not 0, the primary
 // first undoes that flush.
-func (a *api) fetchUndoableFlushes(ctx context.Context, name string, flush uint64) (*reply[adminapi.FlushedData], error) {
+func (a *api) listOrUndoFlushes(ctx context.Context, name string, flush uint64) (*reply[adminapi.FlushedData], error) {
 	n, err := namespaceNamed(ctx, name)
 	if err != nil {
 		return nil, err

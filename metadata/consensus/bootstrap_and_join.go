@@ -33,7 +33,7 @@ func (n *Node) Run(ctx context.Context) error {
 		case errors.Is(err, ErrForeign), errors.Is(err, ErrTaken):
 			return err
 		}
-		reasons.record(n.log, err)
+		reasons.logSetupError(n.log, err)
 		select {
 		case <-ctx.Done():
 		case <-n.failed:
@@ -50,8 +50,8 @@ type reasons map[string]int
 // reasonsMax bounds the map, because error texts may contain ephemeral port numbers.
 const reasonsMax = 64
 
-// record counts and logs an error. A nil error resets the counts.
-func (r reasons) record(log *slog.Logger, err error) {
+// logSetupError counts and logs an error. A nil error resets the counts.
+func (r reasons) logSetupError(log *slog.Logger, err error) {
 	if err == nil || len(r) == reasonsMax {
 		clear(r)
 	}
@@ -93,7 +93,7 @@ func (n *Node) reconcile(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := n.updateVoterCount(); err != nil {
+	if err := n.adaptToVoterCount(); err != nil {
 		return err
 	}
 	if err := n.ensureVoter(ctx, cluster); err != nil {
@@ -212,8 +212,8 @@ func (n *Node) initialiseCluster(ctx context.Context) error {
 	return err
 }
 
-// updateVoterCount adapts Raft's timeouts to the number of voters, and stores that number for the next start.
-func (n *Node) updateVoterCount() error {
+// adaptToVoterCount adapts Raft's timeouts to the number of voters, and stores that number for the next start.
+func (n *Node) adaptToVoterCount() error {
 	voters := len(n.raftVoters())
 	if voters == 0 {
 		return nil

@@ -37,11 +37,11 @@ func (a *adaptor) Apply(log *raft.Log) any {
 		a.fatal(err)
 		return err
 	}
-	a.wake()
+	a.wakeWaiters()
 	return outcome
 }
 
-func (a *adaptor) wake() {
+func (a *adaptor) wakeWaiters() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.waiters > 0 {
@@ -96,7 +96,7 @@ func (a *adaptor) Restore(r io.ReadCloser) error {
 	if err := a.fsm.Restore(r); err != nil {
 		return err
 	}
-	a.wake()
+	a.wakeWaiters()
 	return a.restored(r)
 }
 

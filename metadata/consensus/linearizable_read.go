@@ -80,7 +80,7 @@ func (n *Node) localReadIndex() (uint64, error) {
 // awaitRaft calls ask and waits for its future. It returns ErrStopped once Close has begun or the node has failed.
 func (n *Node) awaitRaft(ask func() raft.Future) error {
 	answered := make(chan error, 1)
-	if !n.runRaftCall(func() { answered <- ask().Error() }) {
+	if !n.startRaftCall(func() { answered <- ask().Error() }) {
 		return ErrStopped
 	}
 	select {

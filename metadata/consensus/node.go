@@ -57,7 +57,7 @@ type Node struct {
 
 	failed    chan struct{} // closed when the node stops after a fatal error
 	closing   chan struct{} // closed when Close begins
-	closeMu   sync.RWMutex  // Keeps runRaftCall from starting a goroutine once Close has begun.
+	closeMu   sync.RWMutex  // Keeps startRaftCall from starting a goroutine once Close has begun.
 	failure   atomic.Pointer[error]
 	once      sync.Once
 	wg        sync.WaitGroup
@@ -318,10 +318,10 @@ func (n *Node) stopError() error {
 	}
 }
 
-// runRaftCall runs f, which calls Raft and waits for the future, in a new goroutine. It returns false without running f once
+// startRaftCall runs f, which calls Raft and waits for the future, in a new goroutine. It returns false without running f once
 // Close has begun. Close waits for these goroutines before it shuts Raft down, because Raft never resolves some futures
 // after its shutdown.
-func (n *Node) runRaftCall(f func()) bool {
+func (n *Node) startRaftCall(f func()) bool {
 	n.closeMu.RLock()
 	defer n.closeMu.RUnlock()
 	select {

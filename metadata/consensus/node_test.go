@@ -191,21 +191,21 @@ func TestReasonsAreWarnedOfOnce(t *testing.T) {
 	log := slog.New(slog.NewTextHandler(lines, nil))
 	r := reasons{}
 	for range 10 {
-		r.record(log, errors.New("one"))
-		r.record(log, errors.New("two"))
+		r.logSetupError(log, errors.New("one"))
+		r.logSetupError(log, errors.New("two"))
 	}
 	if len(lines) != 2 {
 		t.Errorf("%d lines", len(lines))
 	}
-	r.record(log, nil) // a success resets the counts
+	r.logSetupError(log, nil) // a success resets the counts
 	for range 10 {
-		r.record(log, errors.New("one"))
+		r.logSetupError(log, errors.New("one"))
 	}
 	if len(lines) != 3 {
 		t.Errorf("%d lines after a while without one", len(lines))
 	}
 	for i := range 2 * reasonsMax {
-		r.record(log, errors.New(strings.Repeat("x", i)))
+		r.logSetupError(log, errors.New(strings.Repeat("x", i)))
 	}
 	if len(r) > reasonsMax {
 		t.Errorf("%d reasons are kept", len(r))

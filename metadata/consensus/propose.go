@@ -146,7 +146,7 @@ func (n *Node) proposeLocally(ctx context.Context, data []byte) (raftfsm.Outcome
 		err     error
 	}
 	answered := make(chan answer, 1)
-	taken := n.runRaftCall(func() {
+	taken := n.startRaftCall(func() {
 		outcome, err := outcomeOf(n.raft.Apply(data, wait))
 		answered <- answer{outcome, err}
 	})

@@ -107,7 +107,7 @@ func (c *Controller) runBackupAssignment(ctx context.Context) {
 				continue
 			}
 			all.Go(func() {
-				err := c.assignBackups(ctx, node)
+				err := c.renewBackupAssignment(ctx, node)
 				if err == nil || ctx.Err() != nil {
 					return
 				}
@@ -122,7 +122,7 @@ func (c *Controller) runBackupAssignment(ctx context.Context) {
 	}
 }
 
-func (c *Controller) assignBackups(ctx context.Context, node *atollpb.Node) error {
+func (c *Controller) renewBackupAssignment(ctx context.Context, node *atollpb.Node) error {
 	ctx, cancel := context.WithTimeout(ctx, backupAssignTimeout)
 	defer cancel()
 	conn, err := c.node.Peers().Conn(node.ClusterAddr)

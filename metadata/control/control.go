@@ -145,9 +145,9 @@ func (c *Controller) leaderTerm() (uint64, bool) {
 	return term, true
 }
 
-// forwardTarget returns a client of the leader, to which a follower forwards a data node's request. A request is
+// leaderToForwardTo returns a client of the leader, to which a follower forwards a data node's request. A request is
 // forwarded only once, because two nodes may each believe that the other is the leader. Errors are gRPC statuses.
-func (c *Controller) forwardTarget(forwarded bool) (atollpb.MetadataClient, error) {
+func (c *Controller) leaderToForwardTo(forwarded bool) (atollpb.MetadataClient, error) {
 	_, leader, err := c.node.LeaderClient()
 	if err == nil && forwarded {
 		err = consensus.ErrNoLeader
@@ -165,7 +165,7 @@ func (c *Controller) HandleReport(ctx context.Context, r *atollpb.ReportRequest)
 		return nil, status.Errorf(codes.FailedPrecondition, "node %q %v", r.Report.GetNodeId(), consensus.ErrForeign)
 	}
 	if _, ok := c.leaderTerm(); !ok {
-		leader, err := c.forwardTarget(r.Forwarded)
+		leader, err := c.leaderToForwardTo(r.Forwarded)
 		if err != nil {
 			return nil, err
 		}

@@ -176,7 +176,7 @@ func (fc *failoverController) requestPromise(ctx context.Context, id string, r *
 // the proposal conflicts with a concurrent change of the in-sync set, it chooses again.
 func (fc *failoverController) proposePrimary(ctx context.Context, epoch uint64, target string) bool {
 	for ctx.Err() == nil {
-		_, r, ok := fc.groupRecord()
+		_, r, ok := fc.refreshFailoverConfig()
 		if !ok || r.Epoch != epoch {
 			return true
 		}
@@ -237,9 +237,9 @@ func (fc *failoverController) setStuck(why string) {
 	}
 }
 
-// checkPrimaryContact marks the group as stuck if its primary is unreachable and can't be replaced, because failover is
+// markStuckIfPrimaryLost marks the group as stuck if its primary is unreachable and can't be replaced, because failover is
 // off or no other member is in sync. It clears the mark when the primary responds.
-func (fc *failoverController) checkPrimaryContact(r group.Record) {
+func (fc *failoverController) markStuckIfPrimaryLost(r group.Record) {
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
 	a := fc.nodes[r.Primary.Node]

@@ -130,10 +130,10 @@ func (fc *failoverController) resetLeaseTimer() {
 	fc.log.Warn("the metadata leader was paused; restarting the primary's lease timer")
 }
 
-// groupRecord returns the group and its failover configuration from the current metadata, or false if the group has no such
+// refreshFailoverConfig returns the group and its failover configuration from the current metadata, or false if the group has no such
 // configuration. If the epoch has changed, it resets fc.watch, the in-memory failover state. The caller must not hold
 // mu.
-func (fc *failoverController) groupRecord() (*atollpb.Group, group.Record, bool) {
+func (fc *failoverController) refreshFailoverConfig() (*atollpb.Group, group.Record, bool) {
 	g := fc.state().Group(fc.id)
 	r, ok := group.RecordOf(g)
 	if !ok {
@@ -142,7 +142,7 @@ func (fc *failoverController) groupRecord() (*atollpb.Group, group.Record, bool)
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
 	if fc.watch.Epoch != r.Epoch {
-		fc.watch, fc.stuck = r.NewWatch(fc.now()), ""
+		fc.watch, fc.stuck = r.NewFailoverWatch(fc.now()), ""
 	}
 	return g, r, true
 }
@@ -150,7 +150,7 @@ func (fc *failoverController) groupRecord() (*atollpb.Group, group.Record, bool)
 // step performs the most urgent action for the group. busy means that the action is unfinished and must be retried with
 // backoff. Otherwise the next step is due after wait, or at the next event.
 func (fc *failoverController) step(ctx context.Context) (wait time.Duration, busy bool) {
-	g, r, ok := fc.groupRecord()
+	g, r, ok := fc.refreshFailoverConfig()
 	fc.watchNodes(ctx, r) // Without a record, this closes the stream to the group's last node.
 	if !ok {
 		return idleStepInterval, false
@@ -167,7 +167,7 @@ func (fc *failoverController) step(ctx context.Context) (wait time.Duration, bus
 	if cause != "" {
 		return 0, !fc.failOver(ctx, r, cause, reason)
 	}
-	fc.checkPrimaryContact(r)
+	fc.markStuckIfPrimaryLost(r)
 	if g.Promotion == nil {
 		fc.beginAutoSwitchover(ctx, r)
 	}
@@ -202,7 +202,7 @@ func (fc *failoverController) proposeChange(ctx context.Context, c group.Change)
 
 // fillGroupState fills in s with this leader's knowledge of the group.
 func (fc *failoverController) fillGroupState(s *GroupState) {
-	_, r, ok := fc.groupRecord()
+	_, r, ok := fc.refreshFailoverConfig()
 	if !ok {
 		return
 	}

@@ -67,7 +67,7 @@ func (fc *failoverController) recordProposedPrimary(r group.Record, c group.Chan
 
 // recordFailoverComplete completes and logs the progress report after the new epoch has been committed.
 func (fc *failoverController) recordFailoverComplete(was group.Record) {
-	_, r, _ := fc.groupRecord()
+	_, r, _ := fc.refreshFailoverConfig()
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
 	f := fc.last

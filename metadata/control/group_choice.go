@@ -55,7 +55,7 @@ func ChooseGroup(ctx context.Context, state *raftfsm.State, readReports func(con
 		if g := state.Group(requested); g != nil && !raftfsm.GroupHasLabels(g, c.GroupSelector) {
 			return refuse("group_selector", "group %d lacks the labels of group_selector: see atoll group list", requested)
 		}
-		return state.GroupField(requested), nil
+		return state.GroupIDForCommand(requested), nil
 	}
 	var candidates []*atollpb.Group
 	matching := 0
@@ -74,7 +74,7 @@ func ChooseGroup(ctx context.Context, state *raftfsm.State, readReports func(con
 	case len(candidates) == 0:
 		return refuse("group", "no group accepts new namespaces: each of the %d eligible groups is draining or has no nodes (see atoll group list)", matching)
 	case len(candidates) == 1:
-		return state.GroupField(candidates[0].Id), nil
+		return state.GroupIDForCommand(candidates[0].Id), nil
 	}
 	reports, err := readReports(ctx)
 	if err != nil {

@@ -27,7 +27,7 @@ func (c *Controller) routeGroupRequest(clusterID string, id uint32, forwarded bo
 	}
 	term, ok := c.leaderTerm()
 	if !ok {
-		leader, err := c.forwardTarget(forwarded)
+		leader, err := c.leaderToForwardTo(forwarded)
 		return nil, 0, leader, err
 	}
 	if c.node.State().Group(id).GetRecord() == nil {
@@ -64,7 +64,7 @@ func (c *Controller) HandleLease(ctx context.Context, r *atollpb.LeaseRequest) (
 // grantLease renews the primary's lease, unless its epoch has ended or a successor has been proposed. The caller must
 // have confirmed its Raft leadership after the request arrived.
 func (fc *failoverController) grantLease(r *atollpb.LeaseRequest) bool {
-	_, record, ok := fc.groupRecord()
+	_, record, ok := fc.refreshFailoverConfig()
 	if !ok || group.MemberOf(r.Primary) != record.Primary {
 		return false
 	}
@@ -115,7 +115,7 @@ func unavailable(err error) error {
 
 // validateChangeRequest validates a primary's request and returns the change to propose, or the reason for refusing it.
 func (fc *failoverController) validateChangeRequest(r *atollpb.ChangeGroupRequest) (c group.Change, refused string) {
-	_, record, _ := fc.groupRecord()
+	_, record, _ := fc.refreshFailoverConfig()
 	c = group.Change{Revision: r.RecordRevision, Member: group.MemberOf(r.Member)}
 	if primary := group.MemberOf(r.Primary); primary != record.Primary || r.Epoch != record.Epoch {
 		return c, fmt.Sprintf("node %s isn't the primary of epoch %d: node %s is the primary, in epoch %d", primary.Node, r.Epoch, record.Primary.Node, record.Epoch)

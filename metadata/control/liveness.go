@@ -103,7 +103,7 @@ func (fc *failoverController) streamLiveness(ctx context.Context, id string) (an
 // attempt to connect. A refused connection proves that the primary is gone only if no member's promise to reject that
 // primary has arrived since. Otherwise the primary may have restarted and obtained a lease in between.
 func (fc *failoverController) streamEnded(id string, answered, refused bool, promiseCount uint64) {
-	_, r, ok := fc.groupRecord()
+	_, r, ok := fc.refreshFailoverConfig()
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
 	a := fc.nodes[id]
@@ -117,7 +117,7 @@ func (fc *failoverController) streamEnded(id string, answered, refused bool, pro
 		changed := a.contact != atollpb.Contact_CONTACT_REFUSED
 		a.setContact(atollpb.Contact_CONTACT_REFUSED)
 		if ok && promiseCount == fc.promiseCount {
-			next := fc.watch.MarkGone(r, id)
+			next := fc.watch.MarkProcessDead(r, id)
 			changed = changed || next.Gone != fc.watch.Gone
 			fc.watch = next
 		}

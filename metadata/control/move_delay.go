@@ -68,7 +68,7 @@ func (d MoveDelays) Reason(n *atollpb.Namespace, reports []Report) (why string, 
 	return "", MoveWaits
 }
 
-// queuedReason makes the checks of moveScheduler.step.
+// queuedReason makes the checks of moveScheduler.planCommands.
 func (d MoveDelays) queuedReason(n *atollpb.Namespace, reports []Report) (string, MoveDelayKind) {
 	request := n.Placement.Request
 	if len(d.running) >= movesRunningMax {

@@ -40,7 +40,7 @@ func (c *Controller) runMoves(ctx context.Context) {
 				scheduler = &moveScheduler{term: term, stallMax: c.config.TimeoutScale.Scale(moveStallMax), blockedMax: c.config.TimeoutScale.Scale(moveBlockedMax)}
 			}
 			reports := func(ids []uint64) []Report { return c.localReports(&atollpb.ReportsRequest{NamespaceIds: ids}) }
-			for _, command := range scheduler.step(c.node.State(), reports, time.Now()) {
+			for _, command := range scheduler.planCommands(c.node.State(), reports, time.Now()) {
 				if abort, ok := command.(*raftfsm.AbortMove); c.propose(ctx, term, command) && ok {
 					c.log.Warn("move aborted", "namespace_id", abort.NamespaceID, "final", abort.Final, "reason", abort.Reason)
 				}
@@ -78,8 +78,8 @@ type moveTimer struct {
 	blocked  time.Time // when a queued move was first found unable to open, or zero if it can open
 }
 
-// step returns the commands to propose. reports returns the nodes' reports with the usage of the given namespaces.
-func (s *moveScheduler) step(state *raftfsm.State, reports func(ids []uint64) []Report, now time.Time) (commands []raftfsm.Command) {
+// planCommands returns the commands to propose. reports returns the nodes' reports with the usage of the given namespaces.
+func (s *moveScheduler) planCommands(state *raftfsm.State, reports func(ids []uint64) []Report, now time.Time) (commands []raftfsm.Command) {
 	s.previous, s.timers = s.timers, map[moveStage]moveTimer{}
 	var running []*atollpb.Namespace
 	var latest []Report

@@ -74,7 +74,7 @@ func (r *moveRig) after(d time.Duration) {
 	r.t.Helper()
 	r.now = r.now.Add(d)
 	for {
-		commands := r.scheduler.step(r.fsm.State(), func([]uint64) []Report { return r.reports }, r.now)
+		commands := r.scheduler.planCommands(r.fsm.State(), func([]uint64) []Report { return r.reports }, r.now)
 		if len(commands) == 0 {
 			return
 		}

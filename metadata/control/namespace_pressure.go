@@ -86,7 +86,7 @@ func (c *Controller) NamespacesByPressure(ctx context.Context, search string, la
 			ranking.Set(s)
 		}
 	}
-	return ranking.TopOf(limit, all), nil
+	return ranking.TopAmong(limit, all), nil
 }
 
 func idsOf(found nameindex.Result) (ids []uint64) {
@@ -133,7 +133,7 @@ func (c *Controller) localNamespacesByPressure(q *atollpb.PressureQuery) []uint6
 	if ids, ok := c.ranker.ranking.Top(int(q.Limit), found.Cost, query.Matches); ok {
 		return ids
 	}
-	return c.ranker.ranking.TopOf(int(q.Limit), idsOf(found))
+	return c.ranker.ranking.TopAmong(int(q.Limit), idsOf(found))
 }
 
 // runRanking maintains the ranking until ctx ends.
@@ -200,14 +200,14 @@ func (c *Controller) updateRanking(forRequest bool) {
 				r.ranking.Remove(id)
 			}
 		}
-		c.rankReports(scores)
+		c.scoreNamespaces(scores)
 	case forRequest:
 		scores := make(map[uint64]*pressure.Score, state.NamespaceCount())
 		for n := range state.Namespaces("") {
 			scores[n.Id] = &pressure.Score{Namespace: n}
 		}
 		r.ranking = pressure.NewRanking()
-		c.rankReports(scores)
+		c.scoreNamespaces(scores)
 	default:
 		c.discardRanking()
 	}
@@ -238,9 +238,9 @@ func (c *Controller) rankedNodes(state *raftfsm.State, now time.Time) (nodes []r
 	return nodes
 }
 
-// rankReports adds the nodes' reports to empty scores, and puts these into the ranking. Leases need mu too, so it is held only
+// scoreNamespaces adds the nodes' reports to empty scores, and puts these into the ranking. Leases need mu too, so it is held only
 // to copy one node's pointers; a stored NamespaceUse never changes. The caller must hold ranker.mu.
-func (c *Controller) rankReports(scores map[uint64]*pressure.Score) {
+func (c *Controller) scoreNamespaces(scores map[uint64]*pressure.Score) {
 	var uses []*atollpb.NamespaceUse
 	for _, node := range c.ranker.nodes {
 		uses = uses[:0]

@@ -75,7 +75,7 @@ func (c *Controller) accumulateUsage(state *raftfsm.State, r *atollpb.NodeReport
 	}
 	r.TokenUses, r.NamespaceUses, r.UsesBegin = nil, nil, false
 	if len(u.tokens)+len(u.namespaces) >= u.sweepAt {
-		u.sweep(state)
+		u.pruneDeleted(state)
 	}
 	return u
 }
@@ -86,16 +86,16 @@ func sameUse(a, b *atollpb.NamespaceUse) bool {
 		a.OutBytesPerSecond == b.OutBytesPerSecond && slices.Equal(a.OverSoft, b.OverSoft)
 }
 
-// sweep removes the entries of namespaces and tokens that no longer exist.
-func (u *nodeUsage) sweep(state *raftfsm.State) {
+// pruneDeleted removes the entries of namespaces and tokens that no longer exist.
+func (u *nodeUsage) pruneDeleted(state *raftfsm.State) {
 	maps.DeleteFunc(u.tokens, func(id string, _ *atollpb.TokenUse) bool { return state.Token(id) == nil })
 	maps.DeleteFunc(u.namespaces, func(id uint64, _ *atollpb.NamespaceUse) bool { return state.Namespace(id) == nil })
 	u.sweepAt = max(sweepMin, 2*(len(u.tokens)+len(u.namespaces)))
 }
 
-// addToReport returns a copy of the report that includes the usage statistics that r asks for. If r asks for none, it returns
+// reportWithUsage returns a copy of the report that includes the usage statistics that r asks for. If r asks for none, it returns
 // the report itself.
-func (u *nodeUsage) addToReport(report *atollpb.NodeReport, state *raftfsm.State, r *atollpb.ReportsRequest) *atollpb.NodeReport {
+func (u *nodeUsage) reportWithUsage(report *atollpb.NodeReport, state *raftfsm.State, r *atollpb.ReportsRequest) *atollpb.NodeReport {
 	ids := r.NamespaceIds
 	if r.NamespaceId != 0 {
 		ids = []uint64{r.NamespaceId}

@@ -28,7 +28,7 @@ func (c *Controller) Run(ctx context.Context) {
 		c.mu.Unlock()
 		changed, leader := c.node.Feed().Changed(), c.node.LeaderChanged()
 		if term, ok := c.leaderTerm(); ok {
-			c.step(ctx, term)
+			c.stepPromotionsAndPurges(ctx, term)
 		}
 		select {
 		case <-ctx.Done():
@@ -40,9 +40,9 @@ func (c *Controller) Run(ctx context.Context) {
 	}
 }
 
-// step runs one iteration of the controllers that act on the data nodes' status reports. Their proposals are valid only
+// stepPromotionsAndPurges runs one iteration of the controllers that act on the data nodes' status reports. Their proposals are valid only
 // in the given Raft term.
-func (c *Controller) step(ctx context.Context, term uint64) {
+func (c *Controller) stepPromotionsAndPurges(ctx context.Context, term uint64) {
 	state := c.node.State()
 	reports := c.localReports(&atollpb.ReportsRequest{})
 	c.stepLegacyPromotions(ctx, term, state, reports)

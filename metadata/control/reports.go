@@ -76,7 +76,7 @@ func (c *Controller) localReports(r *atollpb.ReportsRequest) []Report {
 		}
 		age, report := now.Sub(last.at), last.report
 		if last.uses != nil {
-			report = last.uses.addToReport(report, state, r)
+			report = last.uses.reportWithUsage(report, state, r)
 		}
 		reports = append(reports, Report{report, age, age <= c.livenessTimeout()})
 	}

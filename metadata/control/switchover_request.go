@@ -85,7 +85,7 @@ func (fc *failoverController) switchoverResponse(target, why string, err error) 
 	if err != nil {
 		return nil, unavailable(err)
 	}
-	g, _, _ := fc.groupRecord()
+	g, _, _ := fc.refreshFailoverConfig()
 	r := &atollpb.HandOverResponse{Revision: g.GetEpoch(), Primary: g.GetPrimary()}
 	if target != "" && target != r.Primary {
 		r.Refused = cmp.Or(why, "the switchover was abandoned")
@@ -104,7 +104,7 @@ func (fc *failoverController) switchoverFailure(promotion uint64) string {
 // empty if nothing needs to be done: the named target is already the primary, or no target is named and the requesting
 // node is not the primary.
 func (fc *failoverController) switchoverTarget(r *atollpb.HandOverRequest) (target, why string) {
-	_, record, _ := fc.groupRecord()
+	_, record, _ := fc.refreshFailoverConfig()
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
 	switch {

@@ -100,7 +100,7 @@ type AuditFilter struct {
 
 // Audit returns the audit records that match a filter, oldest first.
 func (c *Client) Audit(ctx context.Context, f AuditFilter) ([]audit.Record, error) {
-	list, err := c.LabelledAudit(ctx, f)
+	list, err := c.AuditWithTokenLabels(ctx, f)
 	var records []audit.Record
 	for i := range list {
 		records = append(records, list[i].Record)
@@ -108,8 +108,8 @@ func (c *Client) Audit(ctx context.Context, f AuditFilter) ([]audit.Record, erro
 	return records, err
 }
 
-// LabelledAudit is Audit with the labels of tokens.
-func (c *Client) LabelledAudit(ctx context.Context, f AuditFilter) ([]LabelledRecord, error) {
+// AuditWithTokenLabels is Audit with the labels of tokens.
+func (c *Client) AuditWithTokenLabels(ctx context.Context, f AuditFilter) ([]LabelledRecord, error) {
 	all := []LabelledRecord{}
 	for {
 		page, err := c.AuditPage(ctx, f)
@@ -148,11 +148,11 @@ var ErrReset = errors.New("the requested changes are no longer available: list t
 // WatchAudit calls f with each audit record after the given revision, or with future records only if after is 0. It runs
 // until the context ends, f returns an error, or the stream breaks. ErrReset means that some records were missed.
 func (c *Client) WatchAudit(ctx context.Context, after uint64, f func(audit.Record) error) error {
-	return c.WatchLabelledAudit(ctx, after, func(r LabelledRecord) error { return f(r.Record) })
+	return c.WatchAuditWithTokenLabels(ctx, after, func(r LabelledRecord) error { return f(r.Record) })
 }
 
-// WatchLabelledAudit is WatchAudit with the labels of tokens.
-func (c *Client) WatchLabelledAudit(ctx context.Context, after uint64, f func(LabelledRecord) error) error {
+// WatchAuditWithTokenLabels is WatchAudit with the labels of tokens.
+func (c *Client) WatchAuditWithTokenLabels(ctx context.Context, after uint64, f func(LabelledRecord) error) error {
 	return stream(ctx, c, "/v1/events", after, "audit", "the record of a change", f)
 }
 

@@ -149,7 +149,7 @@ func (g GroupBackups) List(ctx context.Context) (Backups, error) {
 
 // Show is like Client.ShowBackup.
 func (g GroupBackups) Show(ctx context.Context, name string) (Backup, error) {
-	return call[Backup](ctx, g.client, http.MethodGet, at(backupsPath).withID("backup", name).withSuffix(g.query), nil)
+	return call[Backup](ctx, g.client, http.MethodGet, at(backupsPath).withPathSegment("backup", name).withSuffix(g.query), nil)
 }
 
 // Run is like Client.RunBackup.
@@ -159,5 +159,5 @@ func (g GroupBackups) Run(ctx context.Context) (BackupState, error) {
 
 // Verify is like Client.VerifyBackup.
 func (g GroupBackups) Verify(ctx context.Context, name string) (BackupState, error) {
-	return call[BackupState](ctx, g.client, http.MethodPost, at(backupsPath).withID("backup", name).withSuffix("/verify"+g.query), nil)
+	return call[BackupState](ctx, g.client, http.MethodPost, at(backupsPath).withPathSegment("backup", name).withSuffix("/verify"+g.query), nil)
 }

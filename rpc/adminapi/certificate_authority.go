@@ -51,8 +51,8 @@ type ChangedAuthority struct {
 
 const authorityPath = "/v1/cluster/authority"
 
-// Authority returns the cluster's certificate authority, and which nodes have renewed their certificates.
-func (c *Client) Authority(ctx context.Context) (Authority, error) {
+// CertificateAuthority returns the cluster's certificate authority, and which nodes have renewed their certificates.
+func (c *Client) CertificateAuthority(ctx context.Context) (Authority, error) {
 	return call[Authority](ctx, c, http.MethodGet, at(authorityPath), nil)
 }
 

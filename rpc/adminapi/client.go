@@ -248,9 +248,9 @@ func at(path string) target { return target{path: path} }
 // withSuffix appends a constant suffix to the path, without escaping it.
 func (t target) withSuffix(path string) target { return target{t.path + path, t.err} }
 
-// withID appends a caller-supplied value as a path segment. It rejects "", "." and "..", because servers and proxies remove
+// withPathSegment appends a caller-supplied value as a path segment. It rejects "", "." and "..", because servers and proxies remove
 // such segments, and the request would then address another resource.
-func (t target) withID(field, value string) target {
+func (t target) withPathSegment(field, value string) target {
 	if value == "" || value == "." || value == ".." {
 		return target{t.path, errors.Join(t.err, fmt.Errorf("%s %q is not valid, because it can't be used in an HTTP path", field, value))}
 	}
@@ -274,9 +274,9 @@ func pages[T any](to target, fetch func(target) ([]T, string, error)) ([]T, erro
 	}
 }
 
-func namespace(name string) target { return at("/v1/namespaces").withID("namespace", name) }
+func namespace(name string) target { return at("/v1/namespaces").withPathSegment("namespace", name) }
 
-func node(id string) target { return at("/v1/nodes").withID("node id", id) }
+func node(id string) target { return at("/v1/nodes").withPathSegment("node id", id) }
 
 // Nodes returns the registered data nodes.
 func (c *Client) Nodes(ctx context.Context) (NodeList, error) {
@@ -328,7 +328,7 @@ func (c *Client) Alive(ctx context.Context) error {
 
 // RemoveMetadataNode takes a stopped metadata node out of the cluster.
 func (c *Client) RemoveMetadataNode(ctx context.Context, id string) (Change, error) {
-	return call[Change](ctx, c, http.MethodDelete, at("/v1/metadata-nodes").withID("node id", id), nil)
+	return call[Change](ctx, c, http.MethodDelete, at("/v1/metadata-nodes").withPathSegment("node id", id), nil)
 }
 
 // TransferLeadership makes another metadata node the Raft leader.

@@ -7,7 +7,7 @@ import (
 )
 
 func deleted(id uint64) target {
-	return at("/v1/deleted-namespaces").withID("id", strconv.FormatUint(id, 10))
+	return at("/v1/deleted-namespaces").withPathSegment("id", strconv.FormatUint(id, 10))
 }
 
 // CreateNamespace makes a namespace.
@@ -83,7 +83,7 @@ func (c *Client) PurgeNamespace(ctx context.Context, id uint64, opts ...Option) 
 }
 
 func token(name, id string) target {
-	return namespace(name).withSuffix("/tokens").withID("token id", id)
+	return namespace(name).withSuffix("/tokens").withPathSegment("token id", id)
 }
 
 // CreateToken makes a token of a namespace.

@@ -22,9 +22,9 @@ func (c *Client) Events(ctx context.Context, after uint64, f func(audit.Record) 
 	return c.WatchAudit(ctx, after, f)
 }
 
-// Deprecated: Use WatchLabelledAudit.
+// Deprecated: Use WatchAuditWithTokenLabels.
 func (c *Client) LabelledEvents(ctx context.Context, after uint64, f func(LabelledRecord) error) error {
-	return c.WatchLabelledAudit(ctx, after, f)
+	return c.WatchAuditWithTokenLabels(ctx, after, f)
 }
 
 // Deprecated: Use WatchChanges.
@@ -66,3 +66,26 @@ func (c *Client) Unflush(ctx context.Context, name string, in Unflush) (FlushedD
 func (c *Client) Flushes(ctx context.Context, name string) (FlushedData, error) {
 	return c.UndoableFlushes(ctx, name)
 }
+
+// Deprecated: Use AuditWithTokenLabels.
+func (c *Client) LabelledAudit(ctx context.Context, f AuditFilter) ([]LabelledRecord, error) {
+	return c.AuditWithTokenLabels(ctx, f)
+}
+
+// Deprecated: Use CertificateAuthority.
+func (c *Client) Authority(ctx context.Context) (Authority, error) {
+	return c.CertificateAuthority(ctx)
+}
+
+// Deprecated: Use CountKeysPage.
+func (c *Client) CountKeys(ctx context.Context, name string, q KeyQuery) (KeyCount, error) {
+	return c.CountKeysPage(ctx, name, q)
+}
+
+// Deprecated: Use DeleteKeysPage.
+func (c *Client) DeleteKeys(ctx context.Context, name string, in DeleteKeys) (KeyCount, error) {
+	return c.DeleteKeysPage(ctx, name, in)
+}
+
+// Deprecated: Use MoveStatus.
+func (c *Client) Move(ctx context.Context, name string) (Move, error) { return c.MoveStatus(ctx, name) }

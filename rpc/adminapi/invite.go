@@ -51,7 +51,7 @@ type CreatedInvite struct {
 	JoinToken string `json:"join_token,omitempty" doc:"returned only here, and in the response to a retry with the same Idempotency-Key"`
 }
 
-func invite(id string) target { return at("/v1/invites").withID("invite id", id) }
+func invite(id string) target { return at("/v1/invites").withPathSegment("invite id", id) }
 
 // CreateInvite makes an invitation.
 func (c *Client) CreateInvite(ctx context.Context, in CreateInvite, opts ...Option) (CreatedInvite, error) {

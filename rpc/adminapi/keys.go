@@ -125,12 +125,12 @@ func (c *Client) LargestKeys(ctx context.Context, name string, db uint32) (Large
 	return call[LargestKeys](ctx, c, http.MethodGet, namespace(name).withSuffix("/keys/largest?"+KeyQuery{DB: db}.values().Encode()), nil)
 }
 
-// CountKeys performs one step of counting the keys with a prefix. q.Type must be empty.
-func (c *Client) CountKeys(ctx context.Context, name string, q KeyQuery) (KeyCount, error) {
+// CountKeysPage performs one step of counting the keys with a prefix. q.Type must be empty.
+func (c *Client) CountKeysPage(ctx context.Context, name string, q KeyQuery) (KeyCount, error) {
 	return call[KeyCount](ctx, c, http.MethodGet, namespace(name).withSuffix("/keys/count?"+q.values().Encode()), nil)
 }
 
-// DeleteKeys performs one step of deleting the keys with a prefix.
-func (c *Client) DeleteKeys(ctx context.Context, name string, in DeleteKeys) (KeyCount, error) {
+// DeleteKeysPage performs one step of deleting the keys with a prefix.
+func (c *Client) DeleteKeysPage(ctx context.Context, name string, in DeleteKeys) (KeyCount, error) {
 	return call[KeyCount](ctx, c, http.MethodPost, namespace(name).withSuffix("/keys/delete"), in)
 }

@@ -105,15 +105,15 @@ func (c *Client) CancelMove(ctx context.Context, name string, opts ...Option) (M
 	return call[MoveReply](ctx, c, http.MethodDelete, namespace(name).withSuffix("/move"), nil, opts...)
 }
 
-// Move returns a namespace's latest move.
-func (c *Client) Move(ctx context.Context, name string) (Move, error) {
+// MoveStatus returns a namespace's latest move.
+func (c *Client) MoveStatus(ctx context.Context, name string) (Move, error) {
 	return call[Move](ctx, c, http.MethodGet, namespace(name).withSuffix("/move"), nil)
 }
 
-// LatestMove returns the latest move of the namespace that m belongs to, even if that has been renamed since. ok is false if
+// RefreshMove returns the latest move of the namespace that m belongs to, even if that has been renamed since. ok is false if
 // the namespace has been deleted.
-func (c *Client) LatestMove(ctx context.Context, m Move) (latest Move, ok bool, err error) {
-	latest, err = c.Move(ctx, m.Namespace)
+func (c *Client) RefreshMove(ctx context.Context, m Move) (latest Move, ok bool, err error) {
+	latest, err = c.MoveStatus(ctx, m.Namespace)
 	if p, refused := errors.AsType[*Problem](err); err == nil && latest.NamespaceID != m.NamespaceID || refused && p.Code() == CodeNotFound {
 		var page MoveList
 		page, err = call[MoveList](ctx, c, http.MethodGet, at(fmt.Sprintf("/v1/moves?all=true&limit=1&after=%d", m.NamespaceID-1)), nil)

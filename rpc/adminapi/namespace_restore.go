@@ -70,5 +70,5 @@ func (c *Client) GroupRestores(ctx context.Context, group uint32) (RestoreList, 
 // StopRestore cancels a running restore, which leaves the namespace as it was. It has no effect on a restore that has
 // ended.
 func (c *Client) StopRestore(ctx context.Context, id string) (Restore, error) {
-	return call[Restore](ctx, c, http.MethodDelete, at("/v1/restores").withID("restore id", id), nil)
+	return call[Restore](ctx, c, http.MethodDelete, at("/v1/restores").withPathSegment("restore id", id), nil)
 }

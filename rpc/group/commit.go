@@ -15,9 +15,9 @@ func (p Primary) ReplicatedIndexes() (written, synced uint64) {
 	return written, synced
 }
 
-// ReplicaIndexes returns the highest log indexes that are written and fsynced on all replicas that the primary waits for.
+// ReplicaOnlyIndexes returns the highest log indexes that are written and fsynced on all replicas that the primary waits for.
 // Unlike ReplicatedIndexes, it ignores the primary's own log.
-func (p Primary) ReplicaIndexes() (written, synced uint64) {
+func (p Primary) ReplicaOnlyIndexes() (written, synced uint64) {
 	p.Last, p.Synced = math.MaxUint64, math.MaxUint64
 	return p.ReplicatedIndexes()
 }

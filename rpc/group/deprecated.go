@@ -9,8 +9,8 @@ import (
 // Deprecated: Use ReplicatedIndexes.
 func (p Primary) Held() (written, synced uint64) { return p.ReplicatedIndexes() }
 
-// Deprecated: Use ReplicaIndexes.
-func (p Primary) Others() (written, synced uint64) { return p.ReplicaIndexes() }
+// Deprecated: Use ReplicaOnlyIndexes.
+func (p Primary) Others() (written, synced uint64) { return p.ReplicaOnlyIndexes() }
 
 // Deprecated: Use IsCommitted.
 func (p Primary) Keeps(index uint64, durable bool) bool { return p.IsCommitted(index, durable) }
@@ -55,8 +55,8 @@ func (p Primary) Miss(m Member) Primary { return p.MarkUnresponsive(m) }
 // Deprecated: Use UpdateRecord.
 func (p Primary) Learn(r Record) Primary { return p.UpdateRecord(r) }
 
-// Deprecated: Use NewWatch.
-func (r Record) Watch(now time.Duration) Watch { return r.NewWatch(now) }
+// Deprecated: Use NewFailoverWatch.
+func (r Record) Watch(now time.Duration) Watch { return r.NewFailoverWatch(now) }
 
 // Deprecated: Use CheckJoin.
 func (r Record) Admits(m Member) error { return r.CheckJoin(m) }
@@ -91,8 +91,8 @@ func (w Watch) Confirm(r Record, epoch uint64, now time.Duration) (Watch, bool) 
 	return w.GrantLease(r, epoch, now)
 }
 
-// Deprecated: Use MarkGone.
-func (w Watch) Lost(r Record, node string) Watch { return w.MarkGone(r, node) }
+// Deprecated: Use MarkProcessDead.
+func (w Watch) Lost(r Record, node string) Watch { return w.MarkProcessDead(r, node) }
 
 // Deprecated: Use FailoverDue.
 func (w Watch) Due(r Record, refused bool, now time.Duration) bool {

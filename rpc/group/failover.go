@@ -16,9 +16,9 @@ type Watch struct {
 	Promises []Promise
 }
 
-// NewWatch returns a new Watch for the record's epoch. It assumes that a previous metadata leader granted a lease just
+// NewFailoverWatch returns a new Watch for the record's epoch. It assumes that a previous metadata leader granted a lease just
 // now.
-func (r Record) NewWatch(now time.Duration) Watch { return Watch{Epoch: r.Epoch, Leased: now} }
+func (r Record) NewFailoverWatch(now time.Duration) Watch { return Watch{Epoch: r.Epoch, Leased: now} }
 
 // GrantLease decides whether to grant the primary's request for a lease. The caller must have confirmed its Raft
 // leadership after the request arrived; otherwise a deposed leader could extend a deposed primary's lease. No lease is
@@ -31,9 +31,9 @@ func (w Watch) GrantLease(r Record, epoch uint64, now time.Duration) (Watch, boo
 	return w, true
 }
 
-// MarkGone records that a node's process is gone, because its port refuses connections. The node can't be chosen as primary
+// MarkProcessDead records that a node's process is gone, because its port refuses connections. The node can't be chosen as primary
 // until it again promises to reject the old primary, and reports its log.
-func (w Watch) MarkGone(r Record, node string) Watch {
+func (w Watch) MarkProcessDead(r Record, node string) Watch {
 	w.Promises = slices.DeleteFunc(slices.Clone(w.Promises), func(p Promise) bool { return p.Member.Node == node })
 	w.Gone = w.Gone || node == r.Primary.Node
 	return w
@@ -101,7 +101,7 @@ func (w Watch) mostUpToDatePromise(r Record) (best Promise, found bool) {
 		return best, false
 	}
 	for _, p := range w.Promises {
-		if !r.MayLead(p.Member) || r.isFollowing(p.Member) && !r.AllStale() || p.Log.History != r.History && !r.wasForced(p.Member) {
+		if !r.MayLead(p.Member) || r.isFollowerOnly(p.Member) && !r.AllStale() || p.Log.History != r.History && !r.isForcedPrimary(p.Member) {
 			continue
 		}
 		end, had := p.Log.End(), best.Log.End()

@@ -187,9 +187,9 @@ func (r Record) ForcePrimary(m Member, history string, revision uint64) Record {
 	return r
 }
 
-// wasForced reports whether m is the primary, and its epoch is the first under the group's current history id, as after a
+// isForcedPrimary reports whether m is the primary, and its epoch is the first under the group's current history id, as after a
 // forced promotion. m's log may then still have the previous history id.
-func (r Record) wasForced(m Member) bool {
+func (r Record) isForcedPrimary(m Member) bool {
 	return m.Node == r.Primary.Node && len(r.Epochs) == 1 && r.Epochs[0] == EpochStart{r.Epoch, 1}
 }
 
@@ -265,7 +265,7 @@ func (r Record) primaryRebooted() bool {
 	})
 }
 
-func (r Record) isFollowing(m Member) bool {
+func (r Record) isFollowerOnly(m Member) bool {
 	return slices.ContainsFunc(r.Nodes, func(n Node) bool { return n.Member == m && n.Follows })
 }
 

@@ -113,12 +113,12 @@ func TestChoose(t *testing.T) {
 		{"power cut of all", off, true, []Promise{told(a2, 5, 6), told(b2, 5, 7), told(c2, 5, 1)}, "", time.Second, "b"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			w := tt.record.NewWatch(time.Second)
+			w := tt.record.NewFailoverWatch(time.Second)
 			for _, p := range tt.promises {
 				w = w.RecordPromise(p)
 			}
 			if tt.gone {
-				w = w.MarkGone(tt.record, "a")
+				w = w.MarkProcessDead(tt.record, "a")
 				for _, p := range tt.promises {
 					if p.Member.Node == "a" {
 						w.Promises = append(w.Promises, p)
@@ -149,12 +149,12 @@ func TestForced(t *testing.T) {
 	b := r.InSync[1]
 	r = r.ForcePrimary(b, "new", 9)
 	old := Log{History: "h", Epochs: []EpochStart{{5, 1}}, Last: 7}
-	w := r.NewWatch(0).RecordPromise(Promise{Member: r.InSync[0], Epoch: 9, Log: old}).RecordPromise(Promise{Member: trio().InSync[2], Epoch: 9, Log: old})
+	w := r.NewFailoverWatch(0).RecordPromise(Promise{Member: r.InSync[0], Epoch: 9, Log: old}).RecordPromise(Promise{Member: trio().InSync[2], Epoch: 9, Log: old})
 	_, c, ok := w.ChoosePrimary(r, "", 0)
 	if !ok || c.Member != b {
 		t.Fatalf("chosen: %v, %+v", ok, c)
 	}
-	if r, err := r.Apply(c, 10); err != nil || r.Primary != b || r.History != "new" || !r.wasForced(b) || r.Epoch != 10 {
+	if r, err := r.Apply(c, 10); err != nil || r.Primary != b || r.History != "new" || !r.isForcedPrimary(b) || r.Epoch != 10 {
 		t.Errorf("%v, %+v", err, r)
 	}
 }

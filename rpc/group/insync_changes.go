@@ -37,14 +37,14 @@ func (p *Primary) beginAddingReplicas() {
 	written, _ := p.ReplicatedIndexes()
 	needs := max(written, p.Began)
 	for _, peer := range p.Peers {
-		if peer.Silent || peer.Confirmed == 0 || peer.Written < needs || p.waitsFor(peer.Member) || p.Known.CheckJoin(peer.Member) != nil {
+		if peer.Silent || peer.Confirmed == 0 || peer.Written < needs || p.needsAcksFrom(peer.Member) || p.Known.CheckJoin(peer.Member) != nil {
 			continue
 		}
 		p.Asked = append(p.Asked, Ask{Member: peer.Member, Needs: needs})
 	}
 }
 
-func (p *Primary) waitsFor(m Member) bool {
+func (p *Primary) needsAcksFrom(m Member) bool {
 	return slices.Contains(p.Known.InSync, m) || slices.ContainsFunc(p.Asked, func(a Ask) bool { return a.Member == m })
 }
 
@@ -53,7 +53,7 @@ func (p *Primary) waitsFor(m Member) bool {
 // waiting for the member until it sees a later revision of the set without that member.
 func (p *Primary) removableMember() (Member, bool) {
 	for _, peer := range p.Peers {
-		if !peer.Silent || !p.waitsFor(peer.Member) {
+		if !peer.Silent || !p.needsAcksFrom(peer.Member) {
 			continue
 		}
 		if _, err := p.Known.inSyncWithout(peer.Member, false); err == nil {

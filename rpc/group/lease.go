@@ -58,9 +58,9 @@ func (g Given) RecordLease(epoch uint64, now time.Duration) Given {
 	return g
 }
 
-// servingStart returns when this node, as the primary of the record's epoch, may start serving: after every lease that it
+// earliestServingTime returns when this node, as the primary of the record's epoch, may start serving: after every lease that it
 // granted has expired. If the previous primary is known to have stopped, only the leases of older epochs count.
-func (g Given) servingStart(r Record) time.Duration {
+func (g Given) earliestServingTime(r Record) time.Duration {
 	switch {
 	case r.Before.Epoch == 0, r.Before.Ended && r.Before.Opened:
 		return 0

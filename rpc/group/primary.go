@@ -65,7 +65,7 @@ func Begin(self Member, r Record, own Log, synced uint64, v Vote, note Note, giv
 	if r.Primary != self || !v.AcceptsEpoch(r.Epoch) {
 		return Primary{}, false
 	}
-	p = Primary{Self: self, Epoch: r.Epoch, Known: r, Last: own.Last, Synced: synced, Began: own.Last, Opens: given.servingStart(r)}
+	p = Primary{Self: self, Epoch: r.Epoch, Known: r, Last: own.Last, Synced: synced, Began: own.Last, Opens: given.earliestServingTime(r)}
 	before := r.Before
 	switch {
 	case note.Self == self && note.Epoch == r.Epoch:

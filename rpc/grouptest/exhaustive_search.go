@@ -22,31 +22,31 @@ func Search(setup Setup, depth, states int, heal bool) Found {
 	first := New(s)
 	k := newStateHasher(s.Nodes)
 	seen := newKeys()
-	seen.add(k.key(first))
+	seen.add(k.canonicalHash(first))
 	t := &tree{states: []from{{}}, worlds: []*World{first}, ids: []uint32{0}}
 	next := first.clone()
 	found := Found{}
-	steps := s.steps()
+	steps := s.candidateSteps()
 	for low := 0; found.Depth < depth && low < len(t.states); found.Depth++ {
 		high := len(t.states)
 		for id := low; id < high; id++ {
-			w := t.world(uint32(id))
+			w := t.replayTo(uint32(id))
 			for _, step := range steps {
-				next.copy(w)
+				next.copyFrom(w)
 				if !next.Do(step) {
 					continue
 				}
 				found.Steps++
-				why := next.Check()
-				if why == "" && !seen.add(k.key(next)) {
+				why := next.CheckInvariants()
+				if why == "" && !seen.add(k.canonicalHash(next)) {
 					continue
 				}
 				t.states = append(t.states, from{uint32(id), step})
 				if why == "" && heal {
-					why = next.heals()
+					why = next.checkAllRecoveries()
 				}
 				if why != "" {
-					found.States, found.Violation = len(t.states), &Violation{s, t.path(uint32(len(t.states) - 1)), why}
+					found.States, found.Violation = len(t.states), &Violation{s, t.stepsTo(uint32(len(t.states) - 1)), why}
 					return found
 				}
 			}
@@ -77,7 +77,7 @@ type from struct {
 	step  Step
 }
 
-func (t *tree) world(id uint32) *World {
+func (t *tree) replayTo(id uint32) *World {
 	t.way = t.way[:0]
 	for at := id; at != 0; at = t.states[at].state {
 		t.way = append(t.way, at)
@@ -91,13 +91,13 @@ func (t *tree) world(id uint32) *World {
 		at := t.way[len(t.way)-known]
 		w := t.worlds[known-1].clone()
 		w.Do(t.states[at].step)
-		w.Check()
+		w.CheckInvariants()
 		t.ids, t.worlds = append(t.ids, at), append(t.worlds, w)
 	}
 	return t.worlds[len(t.worlds)-1]
 }
 
-func (t *tree) path(id uint32) []Step {
+func (t *tree) stepsTo(id uint32) []Step {
 	var steps []Step
 	for ; id != 0; id = t.states[id].state {
 		steps = append(steps, t.states[id].step)
@@ -106,9 +106,9 @@ func (t *tree) path(id uint32) []Step {
 	return steps
 }
 
-// steps lists the steps that a search tries in each state. There are no network steps: a delayed or lost message is
+// candidateSteps lists the steps that a search tries in each state. There are no network steps: a delayed or lost message is
 // modelled as a step that runs later or never, and a lost acknowledgement as a ship step with the unheard flag.
-func (s *Setup) steps() (all []Step) {
+func (s *Setup) candidateSteps() (all []Step) {
 	for a := range uint8(s.Nodes) {
 		for _, kind := range s.Writes {
 			all = append(all, Step{op: write, a: a, n: uint16(strings.IndexRune(" ard", kind))})

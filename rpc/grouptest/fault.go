@@ -21,13 +21,13 @@ func (w *World) stepMetadata(s Step) bool {
 			return false
 		}
 		if c.Kind == group.Lead {
-			w.elected(c)
+			w.recordElection(c)
 		}
-		w.commit(r)
+		w.commitRecord(r)
 	case end:
 		planned := s.n == 1 && w.operations < w.Operations
 		promised := slices.ContainsFunc(w.watch.Promises, func(p group.Promise) bool { return p.Member == w.nodes[s.a].Member })
-		if w.done() || promised || !w.nodes[s.a].up || w.inSet(ids[s.a]).Node == "" || !planned && !w.watch.FailoverDue(w.record, w.refused(), w.clock) {
+		if w.epochLimitReached() || promised || !w.nodes[s.a].up || w.inSyncMember(ids[s.a]).Node == "" || !planned && !w.watch.FailoverDue(w.record, w.epochIsFenced(), w.clock) {
 			return false
 		}
 		if planned {
@@ -35,21 +35,21 @@ func (w *World) stepMetadata(s Step) bool {
 		}
 		w.send(message{kind: askEnd, from: w.Nodes, to: int(s.a), epoch: w.record.Epoch})
 	case lost:
-		if w.done() || w.nodes[s.a].up || w.watch.Gone && int(s.a) == w.primary() {
+		if w.epochLimitReached() || w.nodes[s.a].up || w.watch.Gone && int(s.a) == w.primary() {
 			return false
 		}
-		w.watch = w.watch.MarkGone(w.record, ids[s.a])
+		w.watch = w.watch.MarkProcessDead(w.record, ids[s.a])
 	case choose, switchover:
 		target := ""
 		if s.op == switchover {
 			target = ids[s.a]
 		}
 		next, c, ok := w.watch.ChoosePrimary(w.record, target, w.clock)
-		if !ok || w.done() || slices.ContainsFunc(w.pending, func(d group.Change) bool { return d.Kind == group.Lead && d.Revision == c.Revision }) {
+		if !ok || w.epochLimitReached() || slices.ContainsFunc(w.pending, func(d group.Change) bool { return d.Kind == group.Lead && d.Revision == c.Revision }) {
 			return false
 		}
 		w.watch = next
-		if w.request(c); w.search && w.FailoverAfter == 0 { // Commit at once: no step in between can affect the outcome.
+		if w.requestChange(c); w.search && w.FailoverAfter == 0 { // Commit at once: no step in between can affect the outcome.
 			return w.stepMetadata(Step{op: commit, n: uint16(len(w.pending) - 1)})
 		}
 	case term:
@@ -59,7 +59,7 @@ func (w *World) stepMetadata(s Step) bool {
 		// A proposal of the previous Raft leader is either committed before the new leader reads the state, or never
 		// committed. So drop the pending ones.
 		w.pending = slices.DeleteFunc(slices.Clone(w.pending), func(c group.Change) bool { return c.Kind == group.Lead })
-		w.watch = w.record.NewWatch(w.clock)
+		w.watch = w.record.NewFailoverWatch(w.clock)
 	default:
 		return w.stepOperator(s)
 	}
@@ -71,26 +71,26 @@ func (w *World) stepOperator(s Step) bool {
 		return false
 	}
 	next, err := w.record, error(nil)
-	switch last := !w.Whole(int(s.a)); { // The simulated operator never removes the last member that has all entries.
+	switch last := !w.CanContinueWithout(int(s.a)); { // The simulated operator never removes the last member that has all entries.
 	case s.op == minimum && s.n > 0 && int(s.n) != w.record.MinInSync:
 		next, err = w.record.Configure(int(s.n), w.record.FailoverAfter*time.Duration(4+s.a)/4, w.revision+1)
 	case s.op == takeOut && !last:
-		next, err = w.record.Apply(group.Change{Kind: group.Remove, Revision: w.record.Revision, Member: w.inSet(ids[s.a]), Operator: true}, w.revision+1)
+		next, err = w.record.Apply(group.Change{Kind: group.Remove, Revision: w.record.Revision, Member: w.inSyncMember(ids[s.a]), Operator: true}, w.revision+1)
 	case s.op == forget && !last:
 		next, err = w.record.RemoveNode(ids[s.a], w.revision+1)
 	}
 	if err != nil || next.Revision == w.record.Revision {
 		return false
 	}
-	w.commit(next)
+	w.commitRecord(next)
 	w.operations++
 	return true
 }
 
-// done reports whether the group has reached the setup's limit of epochs.
-func (w *World) done() bool { return w.elections+1 >= w.Epochs }
+// epochLimitReached reports whether the group has reached the setup's limit of epochs.
+func (w *World) epochLimitReached() bool { return w.elections+1 >= w.Epochs }
 
-func (w *World) inSet(id string) group.Member {
+func (w *World) inSyncMember(id string) group.Member {
 	for _, m := range w.record.InSync {
 		if m.Node == id {
 			return m
@@ -101,8 +101,8 @@ func (w *World) inSet(id string) group.Member {
 
 func (w *World) primary() int { return slices.Index(ids[:], w.record.Primary.Node) }
 
-// refused reports whether a running node has fenced off the current epoch.
-func (w *World) refused() bool {
+// epochIsFenced reports whether a running node has fenced off the current epoch.
+func (w *World) epochIsFenced() bool {
 	for i := range w.nodes {
 		if n := &w.nodes[i]; n.up && !n.vote.AcceptsEpoch(w.record.Epoch) {
 			return true
@@ -129,7 +129,7 @@ func (w *World) stepFault(s Step) bool {
 		}
 		w.faults++
 		w.cuts++
-		n.power(int(s.n))
+		n.cutPower(int(s.n))
 	case blackout:
 		if w.faults == w.Faults {
 			return false
@@ -137,7 +137,7 @@ func (w *World) stepFault(s Step) bool {
 		w.faults++
 		w.cuts++
 		for i := range w.nodes {
-			w.nodes[i].power(int(s.n) >> (2 * i) & 3)
+			w.nodes[i].cutPower(int(s.n) >> (2 * i) & 3)
 		}
 	case wipe:
 		if w.faults == w.Faults || !w.survivesWipe(int(s.a)) {
@@ -155,12 +155,12 @@ func (w *World) stepFault(s Step) bool {
 		}
 		n.up, n.paused, n.given = true, false, group.Began(n.clock)
 		w.applyRecord(n) // The node starts from its stored copy of the record.
-		w.register(int(s.a))
+		w.sendJoinRequest(int(s.a))
 	case register:
 		if !n.up || n.paused || !w.record.IsStale(n.Member) {
 			return false
 		}
-		w.register(int(s.a))
+		w.sendJoinRequest(int(s.a))
 	case pause:
 		n.paused = !n.paused
 	}
@@ -188,7 +188,7 @@ func (w *World) survivesWipe(gone int) bool {
 	return safe
 }
 
-func (w *World) register(i int) {
+func (w *World) sendJoinRequest(i int) {
 	w.send(message{kind: askToJoin, from: i, to: w.Nodes, member: w.nodes[i].Member})
 }
 
@@ -197,8 +197,8 @@ func (n *node) kill() {
 	n.up, n.paused, n.lead, n.given = false, false, nil, group.Given{}
 }
 
-// power simulates a power cut. The argument kept is the most unsynced entries that survive.
-func (n *node) power(kept int) {
+// cutPower simulates a power cut. The argument kept is the most unsynced entries that survive.
+func (n *node) cutPower(kept int) {
 	n.kill()
 	n.boot++
 	n.Boot = numbers[n.boot]

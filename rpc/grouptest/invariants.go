@@ -14,14 +14,14 @@ type requiredEntry struct {
 	acknowledged bool
 }
 
-func (w *World) violate(format string, args ...any) {
+func (w *World) recordViolation(format string, args ...any) {
 	if w.violation == "" {
 		w.violation = fmt.Sprintf(format, args...)
 	}
 }
 
-// require records that the entry at position i became visible to clients on a node, so the group must not lose it.
-func (w *World) require(i int, e entry, at *node) {
+// markEntryRequired records that the entry at position i became visible to clients on a node, so the group must not lose it.
+func (w *World) markEntryRequired(i int, e entry, at *node) {
 	if e.kind == epochBegins || e.kind != durable && e.epoch < w.since {
 		return
 	}
@@ -33,49 +33,49 @@ func (w *World) require(i int, e entry, at *node) {
 		w.required = slices.Clone(w.required)
 		w.required[i] = requiredEntry{entry: e}
 	case had.entry != e:
-		w.violate("entry %d was acknowledged or seen as %v, and is seen at %s as %v", i+1, had.entry, at.Node, e)
+		w.recordViolation("entry %d was acknowledged or seen as %v, and is seen at %s as %v", i+1, had.entry, at.Node, e)
 	}
 }
 
-// Check describes the first violated guarantee, or returns "". It must be called after every step. It assumes that
+// CheckInvariants describes the first violated guarantee, or returns "". It must be called after every step. It assumes that
 // primaries reply as early as they may, which is the worst case.
-func (w *World) Check() string {
+func (w *World) CheckInvariants() string {
 	answering := -1
 	for i := range w.nodes {
 		n := &w.nodes[i]
 		if !n.leads() || n.paused || n.clock < n.lead.Opens {
 			continue
 		}
-		w.reply(n)
+		w.ackCommittedWrites(n)
 		if w.FailoverAfter == 0 || !n.lead.HoldsLease(n.clock) {
 			continue
 		}
 		if answering >= 0 {
-			w.violate("%s and %s both answer by a lease", w.nodes[answering].Node, n.Node)
+			w.recordViolation("%s and %s both answer by a lease", w.nodes[answering].Node, n.Node)
 		}
 		answering = i
-		w.checkHasRequired(n, "answers")
+		w.checkHasRequiredEntries(n, "answers")
 	}
 	// The primary in the group's record must have all required entries, unless it has lost power since its election.
 	if p := &w.nodes[w.primary()]; p.Member == w.record.Primary {
-		w.checkHasRequired(p, "was made primary")
+		w.checkHasRequiredEntries(p, "was made primary")
 	}
 	w.checkLogsMatch()
 	for i := range w.nodes {
 		if n := &w.nodes[i]; n.rows > len(n.log) {
-			w.violate("%s has cut entries that it has applied", n.Node)
+			w.recordViolation("%s has cut entries that it has applied", n.Node)
 		}
 	}
 	return w.violation
 }
 
-// reply simulates a primary sending every reply that it is allowed to send.
-func (w *World) reply(n *node) {
+// ackCommittedWrites simulates a primary sending every reply that it is allowed to send.
+func (w *World) ackCommittedWrites(n *node) {
 	for i, e := range n.log {
 		if e.kind != replicated && e.kind != durable || e.kind == replicated && e.epoch < w.since || !n.lead.IsCommitted(uint64(i+1), e.kind == durable) {
 			continue
 		}
-		w.require(i, e, n)
+		w.markEntryRequired(i, e, n)
 		if e.epoch != n.lead.Epoch || w.required[i].acknowledged || !n.lead.MayAcknowledge(uint64(i+1), e.kind == durable, n.clock) {
 			continue
 		}
@@ -88,16 +88,16 @@ func (w *World) reply(n *node) {
 			}
 		}
 		if copies < n.lead.Known.MinInSync && w.cuts+w.wiped == 0 {
-			w.violate("entry %d, %v, was acknowledged with %d copies", i+1, e, copies)
+			w.recordViolation("entry %d, %v, was acknowledged with %d copies", i+1, e, copies)
 		}
 	}
 }
 
-// checkHasRequired checks that a node has all required entries.
-func (w *World) checkHasRequired(n *node, does string) {
+// checkHasRequiredEntries checks that a node has all required entries.
+func (w *World) checkHasRequiredEntries(n *node, does string) {
 	for i, e := range w.required {
 		if e.epoch != 0 && (len(n.log) <= i || n.log[i] != e.entry) {
-			w.violate("%s %s without entry %d, %v, which was acknowledged or seen", n.Node, does, i+1, e.entry)
+			w.recordViolation("%s %s without entry %d, %v, which was acknowledged or seen", n.Node, does, i+1, e.entry)
 			return
 		}
 	}
@@ -110,16 +110,16 @@ func (w *World) checkLogsMatch() {
 			x, y := w.nodes[a].log, w.nodes[b].log
 			for i := range min(len(x), len(y)) {
 				if x[i].epoch == y[i].epoch && x[i] != y[i] {
-					w.violate("%s and %s have two entries %d of epoch %d", w.nodes[a].Node, w.nodes[b].Node, i+1, x[i].epoch)
+					w.recordViolation("%s and %s have two entries %d of epoch %d", w.nodes[a].Node, w.nodes[b].Node, i+1, x[i].epoch)
 				}
 			}
 		}
 	}
 }
 
-// elected updates the required entries when a new primary is elected. After the whole in-sync set has lost power, only
+// recordElection updates the required entries when a new primary is elected. After the whole in-sync set has lost power, only
 // `durable` entries must survive.
-func (w *World) elected(c group.Change) {
+func (w *World) recordElection(c group.Change) {
 	w.elections++
 	n := &w.nodes[slices.Index(ids[:], c.Member.Node)]
 	// If the in-sync set fell below min_insync without an operator or a disk loss, the protocol is at fault. No loss of

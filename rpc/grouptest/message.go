@@ -37,8 +37,8 @@ type message struct {
 	promise         group.Promise
 }
 
-// link returns the bit of World.cut for the connection between a and b.
-func (w *World) link(a, b int) uint32 {
+// linkBit returns the bit of World.cut for the connection between a and b.
+func (w *World) linkBit(a, b int) uint32 {
 	return 1 << (min(a, b)*(w.Nodes+1) + max(a, b))
 }
 
@@ -57,11 +57,11 @@ func (w *World) send(m message) {
 
 // deliver passes a message to its receiver. It returns false if the receiver is unreachable, down or paused.
 func (w *World) deliver(m message) bool {
-	if w.cut&w.link(m.from, m.to) != 0 {
+	if w.cut&w.linkBit(m.from, m.to) != 0 {
 		return false
 	}
 	if m.to == w.Nodes {
-		w.serve(m)
+		w.handleMetadataMessage(m)
 		return true
 	}
 	n := &w.nodes[m.to]
@@ -70,7 +70,7 @@ func (w *World) deliver(m message) bool {
 	}
 	switch m.kind {
 	case stream:
-		w.follow(m)
+		w.handleStreamMessage(m)
 	case ack:
 		if n.leads() && n.lead.Epoch == m.epoch {
 			p := n.lead.RecordAck(m.member, m.written, m.synced, m.asked)
@@ -83,16 +83,16 @@ func (w *World) deliver(m message) bool {
 		}
 	case askEnd:
 		n.vote, n.synced = n.vote.Fence(m.epoch), len(n.log)
-		n.wrote()
+		n.recordLocalWrite()
 		w.send(message{kind: promise, from: m.to, to: m.from, promise: group.Promise{
-			Member: n.Member, Epoch: m.epoch, Log: n.summary(), Opened: n.lead != nil && n.lead.Epoch == m.epoch && n.lead.NoteEarlierLeasesExpired(n.clock).Settled,
+			Member: n.Member, Epoch: m.epoch, Log: n.logSummary(), Opened: n.lead != nil && n.lead.Epoch == m.epoch && n.lead.NoteEarlierLeasesExpired(n.clock).Settled,
 		}})
 	}
 	return true
 }
 
-// serve handles a message to the metadata service.
-func (w *World) serve(m message) {
+// handleMetadataMessage handles a message to the metadata service.
+func (w *World) handleMetadataMessage(m message) {
 	switch m.kind {
 	case askLease:
 		next, ok := w.watch.GrantLease(w.record, m.epoch, w.clock)
@@ -104,45 +104,45 @@ func (w *World) serve(m message) {
 	case askToJoin:
 		n := &w.nodes[m.from]
 		if m.member == n.Member { // Ignore requests from an earlier boot or disk of the node.
-			w.commit(w.record.Register(group.Node{Member: m.member}, w.revision+1))
+			w.commitRecord(w.record.Register(group.Node{Member: m.member}, w.revision+1))
 		}
 	}
 }
 
-// follow handles a primary's stream message on a member, which aligns its log with the primary's, appends entries and
+// handleStreamMessage handles a primary's stream message on a member, which aligns its log with the primary's, appends entries and
 // acknowledges them.
-func (w *World) follow(m message) {
+func (w *World) handleStreamMessage(m message) {
 	n := &w.nodes[m.to]
 	if !n.vote.AcceptsEpoch(m.epoch) || n.lead != nil && n.lead.Epoch >= m.epoch {
 		return
 	}
 	if n.vote.Followed != m.epoch {
-		n.join(m)
+		n.alignLogWithPrimary(m)
 	} else if take := min(m.most, len(m.log)-len(n.log)); take > 0 {
 		n.append(m.log[len(n.log) : len(n.log)+take]...)
 	}
 	applied := int(min(m.commit, uint64(len(n.log))))
 	n.rows = max(n.rows, applied)
 	for i, e := range n.log[:applied] {
-		w.require(i, e, n)
+		w.markEntryRequired(i, e, n)
 	}
 	n.given = n.given.RecordLease(m.epoch, n.clock)
 	if !m.unheard {
-		w.send(w.acknowledge(m.to, m.from, m.asked))
+		w.send(w.buildAck(m.to, m.from, m.asked))
 	}
 }
 
-func (w *World) acknowledge(from, to int, asked time.Duration) message {
+func (w *World) buildAck(from, to int, asked time.Duration) message {
 	n := &w.nodes[from]
 	return message{
 		kind: ack, from: from, to: to, epoch: n.vote.Followed, member: n.Member, asked: asked, written: uint64(len(n.log)), synced: uint64(n.synced),
 	}
 }
 
-// join makes the node's log a prefix of the primary's log.
-func (n *node) join(m message) {
+// alignLogWithPrimary makes the node's log a prefix of the primary's log.
+func (n *node) alignLogWithPrimary(m message) {
 	n.lead = nil
-	switch how, after := group.Joins(n.summary(), summary(m.log), uint64(n.rows)); how {
+	switch how, after := group.Joins(n.logSummary(), summary(m.log), uint64(n.rows)); how {
 	case group.Cut:
 		n.log = n.log[:after]
 		n.synced = min(n.synced, len(n.log))
@@ -160,10 +160,10 @@ func (w *World) stepNetwork(s Step) bool {
 		if int(s.a) == b {
 			return false
 		}
-		w.cut ^= w.link(int(s.a), b)
+		w.cut ^= w.linkBit(int(s.a), b)
 		return true
 	}
-	i := w.find(s)
+	i := w.messageIndex(s)
 	if i < 0 {
 		return false
 	}
@@ -178,9 +178,9 @@ func (w *World) stepNetwork(s Step) bool {
 	return true
 }
 
-// find returns the index in w.net of the message that a step refers to: the n-th message from a to b. Counting per link
+// messageIndex returns the index in w.net of the message that a step refers to: the n-th message from a to b. Counting per link
 // keeps the meaning of most steps stable when a schedule is shrunk.
-func (w *World) find(s Step) int {
+func (w *World) messageIndex(s Step) int {
 	n := int(s.n)
 	for i, m := range w.net {
 		if m.from != int(s.a) || m.to != int(s.b) {
@@ -194,8 +194,8 @@ func (w *World) find(s Step) int {
 	return -1
 }
 
-// stepOfMessage is the inverse of find.
-func (w *World) stepOfMessage(i int) (a, b uint8, n uint16) {
+// stepArgsForMessage is the inverse of find.
+func (w *World) stepArgsForMessage(i int) (a, b uint8, n uint16) {
 	m := w.net[i]
 	for _, other := range w.net[:i] {
 		if other.from == m.from && other.to == m.to {

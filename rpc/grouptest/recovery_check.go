@@ -7,10 +7,10 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-// Heal ends all faults, except that the node gone (-1 for none) stays down forever, and gives the group time to
+// CheckRecovery ends all faults, except that the node gone (-1 for none) stays down forever, and gives the group time to
 // recover. The remaining nodes must then have identical logs with all required entries, and accept durable writes. Heal
 // describes what is still wrong, or returns "".
-func (w *World) Heal(gone int) string {
+func (w *World) CheckRecovery(gone int) string {
 	w = w.clone()
 	setup := *w.Setup
 	setup.instant, setup.search, setup.healing, setup.Epochs, setup.Entries = true, false, true, 1<<30, 1<<30
@@ -20,11 +20,11 @@ func (w *World) Heal(gone int) string {
 	}
 	why := ""
 	for range 12 {
-		if why = w.recover(gone); why == "" || w.Check() != "" {
+		if why = w.runRecoveryRound(gone); why == "" || w.CheckInvariants() != "" {
 			break
 		}
 	}
-	if broken := w.Check(); broken != "" {
+	if broken := w.CheckInvariants(); broken != "" {
 		return "once all works again: " + broken
 	}
 	if why != "" && gone >= 0 {
@@ -36,10 +36,10 @@ func (w *World) Heal(gone int) string {
 	return ""
 }
 
-// recover runs one round of the background work of all nodes and the metadata service. It describes what has not
+// runRecoveryRound runs one round of the background work of all nodes and the metadata service. It describes what has not
 // recovered yet, or returns "".
-func (w *World) recover(gone int) string {
-	w.pass(w.record.FailoverAfter * 5 / 4) // Long enough for the slowest clock.
+func (w *World) runRecoveryRound(gone int) string {
+	w.advanceClocks(w.record.FailoverAfter * 5 / 4) // Long enough for the slowest clock.
 	for i := range w.nodes {
 		if i != gone {
 			w.nodes[i].paused = false
@@ -51,12 +51,12 @@ func (w *World) recover(gone int) string {
 		w.Do(Step{op: learn, a: uint8(i)})
 	}
 	w.Do(Step{op: ask, a: uint8(w.primary())})
-	due := w.refused()
+	due := w.epochIsFenced()
 	if w.FailoverAfter > 0 { // Without leases, Watch.FailoverDue would always treat the primary as unresponsive.
 		due = w.watch.FailoverDue(w.record, due, w.clock)
 	}
 	if p := &w.nodes[w.primary()]; due || !p.leads() || p.lead.Epoch != w.record.Epoch {
-		w.replace()
+		w.electNewPrimary()
 	}
 	at := w.primary()
 	p := &w.nodes[at]
@@ -76,8 +76,8 @@ func (w *World) recover(gone int) string {
 	return w.checkRecovered(at, gone)
 }
 
-// replace elects a new primary.
-func (w *World) replace() {
+// electNewPrimary elects a new primary.
+func (w *World) electNewPrimary() {
 	for i := range w.nodes {
 		w.Do(Step{op: end, a: uint8(i)})
 	}
@@ -89,7 +89,7 @@ func (w *World) replace() {
 	for i := range w.nodes {
 		w.Do(Step{op: learn, a: uint8(i)})
 	}
-	w.pass(w.record.FailoverAfter * 5 / 4)
+	w.advanceClocks(w.record.FailoverAfter * 5 / 4)
 }
 
 // replicate copies the primary's log to all members and fsyncs it there.
@@ -139,9 +139,9 @@ func (w *World) checkRecovered(at, gone int) string {
 	return ""
 }
 
-// Whole reports whether the group can continue without the node gone: another in-sync member must be known to have all
+// CanContinueWithout reports whether the group can continue without the node gone: another in-sync member must be known to have all
 // entries.
-func (w *World) Whole(gone int) bool {
+func (w *World) CanContinueWithout(gone int) bool {
 	return slices.ContainsFunc(w.record.InSync, func(m group.Member) bool {
 		i := slices.Index(ids[:], m.Node)
 		return i != gone && !w.record.IsStale(m) && w.nodes[i].Member == m

@@ -61,23 +61,23 @@ func Simulate(seed uint64, length int) *Violation {
 	odds, total := odds(r)
 	w := New(v.Setup)
 	for tries := 0; len(v.Steps) < length && tries < 20*length; tries++ {
-		s := w.pick(r, &odds, total)
+		s := w.randomStep(r, &odds, total)
 		if !w.Do(s) {
 			continue
 		}
 		v.Steps = append(v.Steps, s)
-		if v.Why = w.Check(); v.Why != "" {
-			return v.shorten()
+		if v.Why = w.CheckInvariants(); v.Why != "" {
+			return v.shrink()
 		}
 	}
-	if v.Why = w.heals(); v.Why != "" {
-		return v.shorten()
+	if v.Why = w.checkAllRecoveries(); v.Why != "" {
+		return v.shrink()
 	}
 	return nil
 }
 
-// pick draws a random step. Steps that only a primary can take mostly go to the current primary.
-func (w *World) pick(r *rand.Rand, odds *[ops]int, total int) Step {
+// randomStep draws a random step. Steps that only a primary can take mostly go to the current primary.
+func (w *World) randomStep(r *rand.Rand, odds *[ops]int, total int) Step {
 	at, o := r.IntN(total), op(0)
 	for at >= odds[o] {
 		at -= odds[o]
@@ -87,18 +87,18 @@ func (w *World) pick(r *rand.Rand, odds *[ops]int, total int) Step {
 	switch o {
 	case write:
 		s.n = uint16(strings.IndexByte(" ard", w.Writes[r.IntN(len(w.Writes))]))
-		s.a = w.likely(r, s.a)
+		s.a = w.preferPrimary(r, s.a)
 	case ship:
-		s.a, s.n = w.likely(r, s.a), [...]uint16{0, 1, 2, 100, 100}[r.IntN(5)]
+		s.a, s.n = w.preferPrimary(r, s.a), [...]uint16{0, 1, 2, 100, 100}[r.IntN(5)]
 	case decide, miss, ask:
-		s.a = w.likely(r, s.a)
+		s.a = w.preferPrimary(r, s.a)
 	case link:
 		s.b = uint8(r.IntN(w.Nodes + 1))
 	case commit:
 		s.n = uint16(r.IntN(max(1, len(w.pending))))
 	case deliver, repeat, drop:
 		if len(w.net) > 0 {
-			s.a, s.b, s.n = w.stepOfMessage(r.IntN(len(w.net)))
+			s.a, s.b, s.n = w.stepArgsForMessage(r.IntN(len(w.net)))
 		}
 	case power:
 		s.n = uint16(r.IntN(3))
@@ -114,21 +114,21 @@ func (w *World) pick(r *rand.Rand, odds *[ops]int, total int) Step {
 	return s
 }
 
-func (w *World) likely(r *rand.Rand, other uint8) uint8 {
+func (w *World) preferPrimary(r *rand.Rand, other uint8) uint8 {
 	if r.IntN(4) > 0 {
 		return uint8(w.primary())
 	}
 	return other
 }
 
-// heals checks that the group recovers with all nodes, and without each node that it should be able to lose.
-func (w *World) heals() string {
-	if why := w.Heal(-1); why != "" {
+// checkAllRecoveries checks that the group recovers with all nodes, and without each node that it should be able to lose.
+func (w *World) checkAllRecoveries() string {
+	if why := w.CheckRecovery(-1); why != "" {
 		return why
 	}
 	for i := range w.nodes {
-		if w.Whole(i) {
-			if why := w.Heal(i); why != "" {
+		if w.CanContinueWithout(i) {
+			if why := w.CheckRecovery(i); why != "" {
 				return why
 			}
 		}
@@ -136,24 +136,24 @@ func (w *World) heals() string {
 	return ""
 }
 
-// run replays steps in a new World up to the first violation. It returns the steps that had an effect, and the
+// replay replays steps in a new World up to the first violation. It returns the steps that had an effect, and the
 // violation.
-func (v *Violation) run(steps []Step) (took []Step, why string) {
+func (v *Violation) replay(steps []Step) (took []Step, why string) {
 	w := New(v.Setup)
 	for _, s := range steps {
 		if !w.Do(s) {
 			continue
 		}
-		if took = append(took, s); w.Check() != "" {
+		if took = append(took, s); w.CheckInvariants() != "" {
 			return took, w.violation
 		}
 	}
-	return took, w.heals()
+	return took, w.checkAllRecoveries()
 }
 
-// shorten shrinks the schedule by removing ever smaller runs of steps, as long as a guarantee is still violated.
-func (v *Violation) shorten() *Violation {
-	best, why := v.run(v.Steps)
+// shrink shrinks the schedule by removing ever smaller runs of steps, as long as a guarantee is still violated.
+func (v *Violation) shrink() *Violation {
+	best, why := v.replay(v.Steps)
 	if why == "" {
 		panic("a schedule doesn't do the same again: " + v.Why)
 	}
@@ -161,7 +161,7 @@ func (v *Violation) shorten() *Violation {
 		shorter := false
 		for at := 0; at+size <= len(best); {
 			rest := slices.Concat(best[:at], best[at+size:])
-			if took, broken := v.run(rest); broken != "" {
+			if took, broken := v.replay(rest); broken != "" {
 				best, why, shorter = took, broken, true
 			} else {
 				at += size
@@ -183,7 +183,7 @@ func (v *Violation) String() string {
 	w := New(v.Setup)
 	for i, s := range v.Steps {
 		w.Do(s)
-		w.Check()
+		w.CheckInvariants()
 		fmt.Fprintf(&b, "%3d. %-44s %s\n", i+1, s, w)
 	}
 	return b.String()

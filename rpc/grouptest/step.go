@@ -96,14 +96,14 @@ func (w *World) Do(s Step) bool {
 	case kill, power, blackout, wipe, start, register, pause:
 		return w.stepFault(s)
 	case pass:
-		w.pass(time.Duration(s.n) * time.Millisecond)
+		w.advanceClocks(time.Duration(s.n) * time.Millisecond)
 		return true
 	}
 	return w.stepNetwork(s)
 }
 
-// pass advances all clocks by d, each with its own drift.
-func (w *World) pass(d time.Duration) {
+// advanceClocks advances all clocks by d, each with its own drift.
+func (w *World) advanceClocks(d time.Duration) {
 	w.clock += d
 	for i := range w.nodes {
 		w.nodes[i].clock += d + d*w.nodes[i].drift/100
@@ -118,16 +118,16 @@ func (w *World) stepNode(s Step, n *node) bool {
 			return false
 		}
 		n.synced = len(n.log)
-		n.wrote()
+		n.recordLocalWrite()
 		return true
 	case learn:
-		return w.learn(int(s.a))
+		return w.deliverRecord(int(s.a))
 	}
 	if n.lead == nil {
 		return false
 	}
 	if s.op == ship { // A fenced primary still sends the entries that it has.
-		return s.a != s.b && w.ship(s)
+		return s.a != s.b && w.sendLog(s)
 	}
 	if !n.leads() {
 		return false
@@ -140,20 +140,20 @@ func (w *World) stepNode(s Step, n *node) bool {
 		}
 		n.append(entry{n.lead.Epoch, n.boot, k})
 		n.rows = len(n.log)
-		n.wrote()
+		n.recordLocalWrite()
 	case decide:
-		return w.decide(n)
+		return w.requestNextInSyncChange(n)
 	case miss:
-		return s.a != s.b && w.miss(n, ids[s.b])
+		return s.a != s.b && w.markUnresponsive(n, ids[s.b])
 	case ask:
 		w.send(message{kind: askLease, from: int(s.a), to: w.Nodes, epoch: n.lead.Epoch, member: n.Member, asked: n.clock})
 	}
 	return true
 }
 
-// miss makes a primary notice that a node is silent, in every boot of that node that the primary tracks. In a search,
+// markUnresponsive makes a primary notice that a node is silent, in every boot of that node that the primary tracks. In a search,
 // the primary reacts at once and then clears the silent flag, so that the flag doesn't multiply the states.
-func (w *World) miss(n *node, id string) bool {
+func (w *World) markUnresponsive(n *node, id string) bool {
 	p := *n.lead
 	for _, peer := range n.lead.Peers {
 		if peer.Member.Node == id {
@@ -174,7 +174,7 @@ func (w *World) miss(n *node, id string) bool {
 	if !w.search {
 		return true
 	}
-	changed := w.decide(n)
+	changed := w.requestNextInSyncChange(n)
 	p = *n.lead
 	p.Peers = slices.Clone(p.Peers)
 	for i := range p.Peers {
@@ -184,13 +184,13 @@ func (w *World) miss(n *node, id string) bool {
 	return changed
 }
 
-// learn delivers the group's current record to a node, if the change concerns that node.
-func (w *World) learn(i int) bool {
+// deliverRecord delivers the group's current record to a node, if the change concerns that node.
+func (w *World) deliverRecord(i int) bool {
 	n := &w.nodes[i]
 	known := n.view.Revision == w.record.Revision && (n.lead != nil || n.view.Primary != n.Member)
 	// Only the old and the new primary act on the group's configuration. Replicas just follow a primary.
 	concerned := n.lead != nil || n.view.Primary == n.Member || w.record.Primary == n.Member
-	if known || !concerned || w.cut&w.link(i, w.Nodes) != 0 {
+	if known || !concerned || w.cut&w.linkBit(i, w.Nodes) != 0 {
 		return false
 	}
 	r := w.record
@@ -207,7 +207,7 @@ func (w *World) applyRecord(n *node) {
 		n.lead, n.note = &p, p.PersistentState()
 		return
 	}
-	p, ok := group.Begin(n.Member, r, n.summary(), uint64(n.synced), n.vote, n.note, n.given)
+	p, ok := group.Begin(n.Member, r, n.logSummary(), uint64(n.synced), n.vote, n.note, n.given)
 	if !ok {
 		if n.lead != nil && r.Epoch > n.lead.Epoch {
 			n.lead = nil
@@ -216,15 +216,15 @@ func (w *World) applyRecord(n *node) {
 	}
 	n.lead, n.note, n.rows = &p, p.PersistentState(), len(n.log)
 	if n.vote.Followed != r.Epoch {
-		w.begin(n)
+		w.beginEpoch(n)
 	}
 }
 
-// begin runs when a node first leads an epoch. A real primary writes an entry at this point, and so does the simulation
+// beginEpoch runs when a node first leads an epoch. A real primary writes an entry at this point, and so does the simulation
 // if BeginEntries is set.
-func (w *World) begin(n *node) {
+func (w *World) beginEpoch(n *node) {
 	if last := n.view.Epochs[len(n.view.Epochs)-1]; last.Index != uint64(len(n.log)+1) {
-		w.violate("%s begins its epoch at %d, and the record has %d", n.Node, len(n.log)+1, last.Index)
+		w.recordViolation("%s begins its epoch at %d, and the record has %d", n.Node, len(n.log)+1, last.Index)
 	}
 	if n.inherited = 0; n.vote.Followed == n.view.Before.Epoch && n.vote.Source == n.view.Before.Primary {
 		n.inherited = len(n.log)
@@ -233,12 +233,12 @@ func (w *World) begin(n *node) {
 	if w.BeginEntries {
 		n.append(entry{n.view.Epoch, n.boot, epochBegins})
 		n.rows = len(n.log)
-		n.wrote()
+		n.recordLocalWrite()
 	}
 }
 
-// ship sends the primary's whole log. The receiver appends the next entries that it lacks.
-func (w *World) ship(s Step) bool {
+// sendLog sends the primary's whole log. The receiver appends the next entries that it lacks.
+func (w *World) sendLog(s Step) bool {
 	n := &w.nodes[s.a]
 	w.send(message{
 		kind: stream, from: int(s.a), to: int(s.b), epoch: n.lead.Epoch, member: n.Member, asked: n.clock, log: slices.Clip(n.log), commit: w.commitIndex(n),
@@ -259,23 +259,23 @@ func (w *World) commitIndex(n *node) uint64 {
 	return group.Commits(written, synced, first)
 }
 
-// decide makes a primary request its next change of the group's record, if there is one.
-func (w *World) decide(n *node) bool {
+// requestNextInSyncChange makes a primary request its next change of the group's record, if there is one.
+func (w *World) requestNextInSyncChange(n *node) bool {
 	p, c, ok := n.lead.NoteEarlierLeasesExpired(n.clock).NextInSyncChange()
 	changed := !slices.Equal(p.Asked, n.lead.Asked) || w.FailoverAfter > 0 && p.Settled != n.lead.Settled
 	n.lead, n.note = &p, p.PersistentState()
 	if !ok || slices.ContainsFunc(w.pending, func(d group.Change) bool { return d.Kind == c.Kind && d.Revision == c.Revision && d.Member == c.Member }) {
 		return changed
 	}
-	w.request(c)
+	w.requestChange(c)
 	return true
 }
 
 // pendingMax limits the requests in flight to the metadata service. Beyond it, the oldest request is dropped.
 const pendingMax = 3
 
-// request sends a change to the metadata service.
-func (w *World) request(c group.Change) {
+// requestChange sends a change to the metadata service.
+func (w *World) requestChange(c group.Change) {
 	pending := w.pending
 	if len(pending) == pendingMax {
 		pending = pending[1:]

@@ -87,7 +87,7 @@ type Setup struct {
 
 	instant bool // Each message is delivered at once or never.
 	search  bool // Skip steps that add states without affecting the outcome.
-	healing bool // Set during Heal: the metadata service knows which nodes are down, and adds none of them to the in-sync set.
+	healing bool // Set during CheckRecovery: the metadata service knows which nodes are down, and adds none of them to the in-sync set.
 }
 
 // ids are the members' names, predefined to avoid allocations.
@@ -112,7 +112,7 @@ func New(s *Setup) *World {
 	}
 	members := r.InSync
 	r.InSync, r.Primary = members[:s.Nodes-s.Outside], members[0]
-	w.record, w.watch = r, r.NewWatch(w.clock)
+	w.record, w.watch = r, r.NewFailoverWatch(w.clock)
 	for i := range w.nodes {
 		w.nodes[i] = node{
 			Member: members[i], boot: 1, up: true, clock: 1, view: &r,
@@ -133,18 +133,18 @@ func (w *World) clone() *World {
 	return &c
 }
 
-// copy overwrites w with a copy of from, reusing w's memory.
-func (w *World) copy(from *World) {
+// copyFrom overwrites w with a copy of from, reusing w's memory.
+func (w *World) copyFrom(from *World) {
 	nodes := w.nodes
 	copy(nodes, from.nodes)
 	*w = *from
 	w.nodes = nodes
 }
 
-// commit makes r the group's current record.
-func (w *World) commit(r group.Record) {
+// commitRecord makes r the group's current record.
+func (w *World) commitRecord(r group.Record) {
 	if r.Epoch != w.record.Epoch {
-		w.watch = r.NewWatch(w.clock)
+		w.watch = r.NewFailoverWatch(w.clock)
 	}
 	w.record = r
 	w.revision = max(w.revision, r.Revision)
@@ -155,7 +155,7 @@ func (w *World) commit(r group.Record) {
 	})
 }
 
-func (n *node) summary() group.Log { return summary(n.log) }
+func (n *node) logSummary() group.Log { return summary(n.log) }
 
 // summary returns the length of a log and the index at which each of its epochs begins.
 func summary(log []entry) group.Log {
@@ -176,8 +176,8 @@ func (n *node) leads() bool {
 // append adds entries to a copy of the log.
 func (n *node) append(e ...entry) { n.log = append(slices.Clip(n.log), e...) }
 
-// wrote passes the log's written and synced length to the node's leader state, if it has one.
-func (n *node) wrote() {
+// recordLocalWrite passes the log's written and synced length to the node's leader state, if it has one.
+func (n *node) recordLocalWrite() {
 	if n.lead != nil {
 		p := n.lead.RecordLocalWrite(uint64(len(n.log)), uint64(n.synced))
 		n.lead = &p

@@ -1,7 +1,7 @@
 package keyevent
 
 // Deprecated: Use Effective.
-func (c Classes) Told() Classes { return c.Effective() }
+func (c Classes) Told() Classes { return c.ZeroIfDisabled() }
 
 // Deprecated: Use Includes.
 func (c Classes) Tells(event string) bool { return c.Includes(event) }

@@ -69,9 +69,9 @@ func (c Classes) String() string {
 	return b.String()
 }
 
-// Effective returns c if c enables any notification, and 0 otherwise. A notification needs both a channel type (Keyspace or
+// ZeroIfDisabled returns c if c enables any notification, and 0 otherwise. A notification needs both a channel type (Keyspace or
 // Keyevent) and an event class.
-func (c Classes) Effective() Classes {
+func (c Classes) ZeroIfDisabled() Classes {
 	if c&ways == 0 || c&^ways == 0 {
 		return 0
 	}

@@ -23,7 +23,7 @@ func TestClasses(t *testing.T) {
 
 func TestNothingIsToldWithoutAWay(t *testing.T) {
 	for text, told := range map[string]bool{"": false, "KE": false, "A": false, "xmn": false, "Ex": true, "Kn": true, "KEA": true} {
-		if c, err := Parse(text); err != nil || (c.Effective() != 0) != told {
+		if c, err := Parse(text); err != nil || (c.ZeroIfDisabled() != 0) != told {
 			t.Errorf("%q tells: %t (%v)", text, !told, err)
 		}
 	}

@@ -79,9 +79,9 @@ func ReadAuthority(cert, key []byte) (*Authority, error) {
 	return &Authority{CA: ca, key: ec}, nil
 }
 
-// SetRotation stores the certificates of a CA rotation, all in DER. endorsement is the certificate in which the previous CA
+// SetRotationCerts stores the certificates of a CA rotation, all in DER. endorsement is the certificate in which the previous CA
 // names this CA as its successor. trusted are the other CAs that are still trusted.
-func (a *Authority) SetRotation(endorsement []byte, trusted ...[]byte) error {
+func (a *Authority) SetRotationCerts(endorsement []byte, trusted ...[]byte) error {
 	a.endorsement, a.trusted = nil, nil
 	if len(endorsement) > 0 {
 		cert, err := x509.ParseCertificate(endorsement)

@@ -41,10 +41,10 @@ func (c *cluster) endorses(by *Authority, n *cluster, during bool) *Authority {
 	a := n.authority()
 	endorsement, err := by.Endorse(a.CA, c.id, time.Now())
 	if err == nil {
-		err = a.SetRotation(endorsement)
+		err = a.SetRotationCerts(endorsement)
 	}
 	if err == nil && during {
-		err = a.SetRotation(endorsement, by.CA.Raw)
+		err = a.SetRotationCerts(endorsement, by.CA.Raw)
 	}
 	if err != nil {
 		c.t.Fatal(err)
@@ -211,7 +211,7 @@ func TestServerTellsReplaced(t *testing.T) {
 	host := c.identity("m1", time.Now(), Meta)
 	renew(t, host, a)
 	leaf := c.identity("d1", time.Now(), Data).current.Load()
-	if _, err := host.check([]*x509.Certificate{leaf.leaf, leaf.ca}); !errors.Is(err, ErrForeign) || !strings.Contains(err.Error(), "has replaced") {
+	if _, err := host.verifyPeer([]*x509.Certificate{leaf.leaf, leaf.ca}); !errors.Is(err, ErrForeign) || !strings.Contains(err.Error(), "has replaced") {
 		t.Error(err)
 	}
 }
@@ -236,25 +236,25 @@ func TestEndorsements(t *testing.T) {
 		return certs
 	}
 	fine := shown(goodNext)
-	if p, err := node.check(fine); err != nil || p.NodeID != "m1" {
+	if p, err := node.verifyPeer(fine); err != nil || p.NodeID != "m1" {
 		t.Errorf("a good one: %v", err)
 	}
 	_, theirs := stranger.next(true)
 	others := shown(theirs)
-	if _, err := node.check(others); !errors.Is(err, ErrForeign) {
+	if _, err := node.verifyPeer(others); !errors.Is(err, ErrForeign) {
 		t.Errorf("endorsed by a stranger: %v", err)
 	}
-	if _, err := node.check([]*x509.Certificate{others[0], others[1], fine[2], fine[3]}); !errors.Is(err, ErrForeign) {
+	if _, err := node.verifyPeer([]*x509.Certificate{others[0], others[1], fine[2], fine[3]}); !errors.Is(err, ErrForeign) {
 		t.Errorf("endorsed is another: %v", err)
 	}
-	if _, err := node.check([]*x509.Certificate{others[0], others[1], others[2], fine[3]}); !errors.Is(err, ErrForeign) {
+	if _, err := node.verifyPeer([]*x509.Certificate{others[0], others[1], others[2], fine[3]}); !errors.Is(err, ErrForeign) {
 		t.Errorf("with the authority beside it: %v", err)
 	}
-	if _, err := node.check(fine[:2]); !errors.Is(err, ErrForeign) {
+	if _, err := node.verifyPeer(fine[:2]); !errors.Is(err, ErrForeign) {
 		t.Errorf("without an endorsement: %v", err)
 	}
 	// A node certificate can't serve as an endorsement, and an endorsement can't serve as a node certificate.
-	if _, err := node.check([]*x509.Certificate{others[0], others[1], node.current.Load().leaf, fine[3]}); !errors.Is(err, ErrForeign) {
+	if _, err := node.verifyPeer([]*x509.Certificate{others[0], others[1], node.current.Load().leaf, fine[3]}); !errors.Is(err, ErrForeign) {
 		t.Errorf("by a node: %v", err)
 	}
 	if _, err := NameOf(fine[2]); err == nil {
@@ -264,13 +264,13 @@ func TestEndorsements(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := theirs.SetRotation(elsewhere, c.cert); err != nil {
+	if err := theirs.SetRotationCerts(elsewhere, c.cert); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := node.check(shown(theirs)); !errors.Is(err, ErrForeign) {
+	if _, err := node.verifyPeer(shown(theirs)); !errors.Is(err, ErrForeign) {
 		t.Errorf("endorsed for another cluster: %v", err)
 	}
-	if _, err := node.check(nil); !errors.Is(err, ErrForeign) {
+	if _, err := node.verifyPeer(nil); !errors.Is(err, ErrForeign) {
 		t.Error(err)
 	}
 }
@@ -306,7 +306,7 @@ func TestTokensOverAReplacement(t *testing.T) {
 	c := newCluster(t, "c1", now)
 	n, during := c.next(true)
 	after := n.authority()
-	if err := after.SetRotation(during.endorsement.Raw); err != nil {
+	if err := after.SetRotationCerts(during.endorsement.Raw); err != nil {
 		t.Fatal(err)
 	}
 	for name, tt := range map[string]struct {

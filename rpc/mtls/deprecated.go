@@ -8,9 +8,9 @@ import (
 	"github.com/atolldb/atoll/rpc"
 )
 
-// Deprecated: Use SetRotation.
+// Deprecated: Use SetRotationCerts.
 func (a *Authority) Follow(endorsement []byte, trusted ...[]byte) error {
-	return a.SetRotation(endorsement, trusted...)
+	return a.SetRotationCerts(endorsement, trusted...)
 }
 
 // Deprecated: Use IsOrReplaces.

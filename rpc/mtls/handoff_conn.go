@@ -28,7 +28,7 @@ func (c *HandoffConn) Close() error {
 // checkHandoffConn checks that the peer of a finished handshake is a data node, and that it speaks the handoff protocol.
 func (i *Identity) checkHandoffConn(conn *tls.Conn) (net.Conn, error) {
 	s := conn.ConnectionState()
-	p, err := i.check(s.PeerCertificates)
+	p, err := i.verifyPeer(s.PeerCertificates)
 	switch {
 	case err != nil:
 		return nil, err

@@ -300,7 +300,7 @@ func TestStrangers(t *testing.T) {
 
 // foreignTo reports whether i accepts o's certificates, so that only o can reject the handshake.
 func (i *Identity) foreignTo(o *Identity) bool {
-	_, err := i.check(o.certificates())
+	_, err := i.verifyPeer(o.certificates())
 	return err == nil
 }
 

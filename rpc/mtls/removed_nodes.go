@@ -37,20 +37,20 @@ func (l *NodeList) Update(nodes iter.Seq[*atollpb.Node]) {
 	}
 }
 
-// noteLockout records that a metadata node, which this process has dialed, no longer accepts the certificate in m.
+// recordCertRejected records that a metadata node, which this process has dialed, no longer accepts the certificate in m.
 //
 // Other peers don't count. Anyone can connect and present a copy of a node's certificates, which are checked before the
 // peer has proved that it has the key. And a data node may be ahead of metadata that was restored from a backup.
-func (i *Identity) noteLockout(m *material) {
+func (i *Identity) recordCertRejected(m *material) {
 	select {
 	case i.lockouts <- m:
 	default: // The next handshake reports it again.
 	}
 }
 
-// AwaitLockout returns ErrReplaced once a metadata node has shown that the cluster no longer accepts this process's
+// AwaitCertRejected returns ErrReplaced once a metadata node has shown that the cluster no longer accepts this process's
 // current certificate. It returns nil when ctx ends. At most one goroutine may call it.
-func (i *Identity) AwaitLockout(ctx context.Context) error {
+func (i *Identity) AwaitCertRejected(ctx context.Context) error {
 	for {
 		select {
 		case <-ctx.Done():

@@ -72,7 +72,7 @@ func (a Access) Options() []grpc.ServerOption {
 
 func (a Access) unary(ctx context.Context, request any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	p := PeerOf(ctx)
-	err := a.check(ctx, p, info.FullMethod)
+	err := a.authorize(ctx, p, info.FullMethod)
 	if err == nil {
 		err = checkClaim(p, request)
 	}
@@ -85,7 +85,7 @@ func (a Access) unary(ctx context.Context, request any, info *grpc.UnaryServerIn
 
 func (a Access) stream(server any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
 	p := PeerOf(stream.Context())
-	if err := a.check(stream.Context(), p, info.FullMethod); err != nil {
+	if err := a.authorize(stream.Context(), p, info.FullMethod); err != nil {
 		a.Refused(stream.Context(), p, info.FullMethod, err)
 		return err
 	}
@@ -135,7 +135,7 @@ func (s *checkedStream) recheck() error {
 	if now.UnixNano() < next || !s.next.CompareAndSwap(next, now.Add(recheckEvery).UnixNano()) {
 		return nil
 	}
-	err := s.access.check(s.Context(), s.peer, s.method)
+	err := s.access.authorize(s.Context(), s.peer, s.method)
 	if err != nil {
 		s.next.Store(0) // Make the stream's other direction check, and fail, too.
 		s.access.Refused(s.Context(), s.peer, s.method, err)
@@ -143,8 +143,8 @@ func (s *checkedStream) recheck() error {
 	return err
 }
 
-// check verifies that the caller's role may call the method and that the caller is still enrolled.
-func (a Access) check(ctx context.Context, p Peer, method string) error {
+// authorize verifies that the caller's role may call the method and that the caller is still enrolled.
+func (a Access) authorize(ctx context.Context, p Peer, method string) error {
 	roles, open, ok := mayCall(method)
 	switch {
 	case open:

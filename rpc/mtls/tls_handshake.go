@@ -49,8 +49,8 @@ func verify(certs []*x509.Certificate, pool *x509.CertPool, now time.Time) (Peer
 	return p, err
 }
 
-// check verifies a peer of this identity's own cluster.
-func (i *Identity) check(certs []*x509.Certificate) (Peer, error) {
+// verifyPeer verifies a peer of this identity's own cluster.
+func (i *Identity) verifyPeer(certs []*x509.Certificate) (Peer, error) {
 	m := i.current.Load()
 	if m == nil {
 		return Peer{}, ErrNoIdentity
@@ -74,7 +74,7 @@ func (i *Identity) serverConfig(hello *tls.ClientHelloInfo) (*tls.Config, error)
 			if len(s.PeerCertificates) == 0 {
 				return nil
 			}
-			_, err := i.check(s.PeerCertificates)
+			_, err := i.verifyPeer(s.PeerCertificates)
 			return err
 		},
 	}, nil
@@ -91,9 +91,9 @@ func (i *Identity) clientConfig(ctx context.Context, proto string, ok func(Peer)
 		MinVersion: tls.VersionTLS13, NextProtos: []string{proto}, Certificates: []tls.Certificate{m.tls},
 		InsecureSkipVerify: true, // VerifyConnection verifies the peer, ignoring host names.
 		VerifyConnection: func(s tls.ConnectionState) error {
-			p, err := i.check(s.PeerCertificates)
+			p, err := i.verifyPeer(s.PeerCertificates)
 			if errors.Is(err, ErrReplaced) && p.Has(Meta) {
-				i.noteLockout(m)
+				i.recordCertRejected(m)
 			}
 			if err == nil && ok != nil {
 				err = ok(p)
@@ -167,7 +167,7 @@ func (i *Identity) routeConn(conn *tls.Conn) (net.Conn, rpc.Part, error) {
 		routed, err := i.checkHandoffConn(conn)
 		return routed, rpc.PartHandoff, err
 	case protoRaft:
-		p, err := i.check(s.PeerCertificates)
+		p, err := i.verifyPeer(s.PeerCertificates)
 		if err == nil && !p.Has(Meta) {
 			err = fmt.Errorf("%w: node %q is not a metadata node, so it may not use Raft", ErrForeign, p.NodeID)
 		}
@@ -231,7 +231,7 @@ func (c serverCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials.
 		limited, err := c.anonymous.admit(conn)
 		return limited, infoOf(Peer{}), err
 	}
-	p, err := c.i.check(certs)
+	p, err := c.i.verifyPeer(certs)
 	return c.i.track(conn, p), infoOf(p), err
 }
 
@@ -284,7 +284,7 @@ func (c clientCredentials) Clone() credentials.TransportCredentials { return c }
 
 // ClientCredentials returns gRPC's credentials for connections to processes of the cluster.
 func (i *Identity) ClientCredentials() credentials.TransportCredentials {
-	return clientCredentials{track: i.track, who: i.check, config: func(ctx context.Context) (*tls.Config, error) {
+	return clientCredentials{track: i.track, who: i.verifyPeer, config: func(ctx context.Context) (*tls.Config, error) {
 		return i.clientConfig(ctx, protoGRPC, nil)
 	}}
 }

@@ -108,7 +108,7 @@ func (r *run) loop(ctx context.Context) error {
 			}
 		}
 		for i := range max(n, 0) {
-			if err := r.serve(r.conns[events[i].Fd], events[i].Events); err != nil {
+			if err := r.handleEvents(r.conns[events[i].Fd], events[i].Events); err != nil {
 				return err
 			}
 		}
@@ -117,8 +117,8 @@ func (r *run) loop(ctx context.Context) error {
 	return nil
 }
 
-// serve handles a connection that has become readable or writable.
-func (r *run) serve(c *conn, events uint32) error {
+// handleEvents handles a connection that has become readable or writable.
+func (r *run) handleEvents(c *conn, events uint32) error {
 	if events&unix.EPOLLOUT != 0 {
 		return r.flush(c)
 	}

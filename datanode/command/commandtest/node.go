@@ -78,7 +78,7 @@ type Node struct {
 	SaveFails error
 	saves     command.Saves
 	acked     command.Acks
-	changed   chan struct{} // Closed by the next call of Ack.
+	changed   chan struct{} // Closed by the next call of SetReplicaAcks.
 }
 
 // Bench is a test fixture: a Node with an executor.
@@ -150,7 +150,7 @@ func newOn(tb testing.TB, data *store.Store, specs []family.Spec, limits command
 		}
 	})
 	b := &Bench{Node: &Node{saves: command.Saves{Took: -1}, Views: views, Data: data}, Registry: command.NewRegistry()}
-	b.Install(tb, FullView(100))
+	b.InstallView(tb, FullView(100))
 	began := time.Now()
 	if limits.HoldTimeout == 0 {
 		limits.HoldTimeout = -1 // Return refusals at once, instead of waiting for a new primary.
@@ -163,8 +163,8 @@ func newOn(tb testing.TB, data *store.Store, specs []family.Spec, limits command
 	return b
 }
 
-// Install applies a view frame to the node, and returns the new view.
-func (b *Bench) Install(tb testing.TB, f *atollpb.ViewFrame) *tenant.View {
+// InstallView applies a view frame to the node, and returns the new view.
+func (b *Bench) InstallView(tb testing.TB, f *atollpb.ViewFrame) *tenant.View {
 	tb.Helper()
 	var a tenant.Assembler
 	c, err := a.Add(f)
@@ -218,18 +218,18 @@ func Token(id string, namespace uint64, secret string, role atollpb.Role) *atoll
 }
 
 // SetLoading sets whether the node acts as if it had no view or data yet.
-func (n *Node) SetLoading(v bool) { n.set(func() { n.loading = v }) }
+func (n *Node) SetLoading(v bool) { n.withLock(func() { n.loading = v }) }
 
-// Acquired returns the namespace of the last call of Acquire.
-func (n *Node) Acquired() (namespace uint64) {
-	n.set(func() { namespace = n.acquired })
+// LastAcquiredNamespace returns the namespace of the last call of Acquire.
+func (n *Node) LastAcquiredNamespace() (namespace uint64) {
+	n.withLock(func() { namespace = n.acquired })
 	return namespace
 }
 
 // SetReplica makes the node a replica.
-func (n *Node) SetReplica(v bool) { n.set(func() { n.replica = v }) }
+func (n *Node) SetReplica(v bool) { n.withLock(func() { n.replica = v }) }
 
-func (n *Node) set(f func()) {
+func (n *Node) withLock(f func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	f()
@@ -274,15 +274,15 @@ func (n *Node) Acquire(namespace uint64) (command.StoreHandle, error) {
 	return &storeHandle{n, v, in}, nil
 }
 
-// Handles returns the number of store handles that have not been released.
-func (n *Node) Handles() int { return int(n.handles.Load()) }
+// OpenHandleCount returns the number of store handles that have not been released.
+func (n *Node) OpenHandleCount() int { return int(n.handles.Load()) }
 
 // Changed implements command.Node.
 func (n *Node) Changed() <-chan struct{} { return n.Views.Changed() }
 
 // WaitApplied implements command.Node.
 func (n *Node) WaitApplied(ctx context.Context, index uint64) error {
-	n.set(func() { n.WaitedFor = append(n.WaitedFor, index) })
+	n.withLock(func() { n.WaitedFor = append(n.WaitedFor, index) })
 	if n.OnWaitApplied != nil {
 		return n.OnWaitApplied(index)
 	}
@@ -318,7 +318,7 @@ func (n *Node) Publish(m *command.Message) {
 
 // Namespaces implements command.Node.
 func (n *Node) Namespaces(ctx context.Context, call command.NamespaceCall) (command.NamespaceResult, error) {
-	n.set(func() { n.Calls = append(n.Calls, call) })
+	n.withLock(func() { n.Calls = append(n.Calls, call) })
 	if err := n.stall(ctx); err != nil {
 		return command.NamespaceResult{}, err
 	}
@@ -328,9 +328,9 @@ func (n *Node) Namespaces(ctx context.Context, call command.NamespaceCall) (comm
 	return n.OnNamespaces(call)
 }
 
-// Ack sets how many replicas have acknowledged everything.
-func (n *Node) Ack(written, synced int) {
-	n.set(func() {
+// SetReplicaAcks sets how many replicas have acknowledged everything.
+func (n *Node) SetReplicaAcks(written, synced int) {
+	n.withLock(func() {
 		n.acked.Written, n.acked.Synced = written, synced
 		if n.changed != nil {
 			close(n.changed)
@@ -358,7 +358,7 @@ func (n *Node) Settled(index uint64, d store.Durability) error {
 	return n.Data.WaitDurable(index, d)
 }
 
-// Save implements command.Node. It starts a save, which the test ends with SaveDone, or it fails with SaveFails.
+// Save implements command.Node. It starts a save, which the test ends with SetSaves, or it fails with SaveFails.
 func (n *Node) Save(_ context.Context, wait bool) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -384,8 +384,8 @@ func (n *Node) HandOver(ctx context.Context, call command.Switchover) (refused s
 	return n.OnHandOver(call)
 }
 
-// SaveDone sets the state that Saves returns.
-func (n *Node) SaveDone(s command.Saves) { n.set(func() { n.saves = s }) }
+// SetSaves sets the state that Saves returns.
+func (n *Node) SetSaves(s command.Saves) { n.withLock(func() { n.saves = s }) }
 
 // Saves implements command.Node.
 func (n *Node) Saves() command.Saves {

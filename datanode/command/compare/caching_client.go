@@ -74,8 +74,8 @@ func (k *Cacher) Do(commands ...[]string) ([]Value, error) {
 	return replies, nil
 }
 
-// Listen processes the invalidations that arrive within the given time.
-func (k *Cacher) Listen(within time.Duration) error {
+// ReadInvalidations processes the invalidations that arrive within the given time.
+func (k *Cacher) ReadInvalidations(within time.Duration) error {
 	if err := k.SetReadDeadline(time.Now().Add(within)); err != nil {
 		return err
 	}
@@ -121,7 +121,7 @@ func (k *Cacher) cache(key string, v Value) error {
 // takes longer than within.
 func (k *Cacher) AwaitConsistent(ask Conn, within time.Duration) error {
 	for end := time.Now().Add(within); ; {
-		if err := k.Listen(10 * time.Millisecond); err != nil {
+		if err := k.ReadInvalidations(10 * time.Millisecond); err != nil {
 			return err
 		}
 		wrong := ""

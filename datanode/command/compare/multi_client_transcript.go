@@ -140,7 +140,7 @@ func (p *clients) receive(b *strings.Builder, name string, end bool) error {
 		if end && err != nil {
 			p.names = slices.DeleteFunc(p.names, func(n string) bool { return n == name })
 			delete(p.by, name)
-			return errors.Join(c.Close(), p.awaitRemoval(name))
+			return errors.Join(c.Close(), p.awaitServerDisconnect(name))
 		}
 		if err != nil {
 			return err
@@ -162,9 +162,9 @@ func (p *clients) receive(b *strings.Builder, name string, end bool) error {
 	}
 }
 
-// awaitRemoval waits until the server has removed a connection that has quit, if the transcript uses its id. The client
+// awaitServerDisconnect waits until the server has removed a connection that has quit, if the transcript uses its id. The client
 // sees the connection close before the server removes it.
-func (p *clients) awaitRemoval(name string) error {
+func (p *clients) awaitServerDisconnect(name string) error {
 	id := p.ids[name]
 	if id == "" {
 		return nil

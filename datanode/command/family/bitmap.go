@@ -232,7 +232,7 @@ func parseFields(args [][]byte, readOnly bool) (calls []fieldCall, length int64,
 			if call.operand, ok = datatype.ParseInt(args[i]); !ok {
 				return nil, 0, ErrNotInteger
 			}
-			length = max(length, call.field.End())
+			length = max(length, call.field.MinStringLen())
 			i++
 		}
 		calls = append(calls, call)
@@ -270,15 +270,15 @@ func bitfieldCommand(c *Ctx, w *dataCall) {
 	}
 	key, space := c.Args[1], w.Space
 	if length == 0 { // The call only reads.
-		space = w.countedSpace(c)
+		space = w.spaceWithHitStats(c)
 	}
 	row, _, err := space.StringRow(key)
 	if err != nil {
 		c.Fail(err)
 		return
 	}
-	space = w.uncountedSpace()
-	if !c.Out.fits(len(calls) * headerBytesMax) {
+	space = w.spaceWithoutHitStats()
+	if !c.Out.ensureRoom(len(calls) * headerBytesMax) {
 		return // The reply won't fit, so stop before anything is written.
 	}
 	longer, err := space.GrowString(key, length)
@@ -300,7 +300,7 @@ func bitfieldCommand(c *Ctx, w *dataCall) {
 		if !whole {
 			f := &calls[i].field
 			from := f.Offset >> 3
-			edit, _ = space.EditString(key, from, max(min(f.End(), datatype.StringLen(&row))-from, 0))
+			edit, _ = space.EditString(key, from, max(min(f.MinStringLen(), datatype.StringLen(&row))-from, 0))
 			f.Offset &= 7
 		}
 		n, changed, ok := calls[i].apply(edit.Data)

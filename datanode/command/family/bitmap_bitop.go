@@ -127,7 +127,7 @@ func bitopCommand(c *Ctx, w *dataCall) {
 		return
 	}
 	keys, length := c.Args[3:], 0
-	rows, space := allocate[store.Row](c, len(keys)), w.countedSpace(c)
+	rows, space := allocate[store.Row](c, len(keys)), w.spaceWithHitStats(c)
 	for i, key := range keys {
 		var err error
 		if rows[i], _, err = space.StringRow(key); err != nil {

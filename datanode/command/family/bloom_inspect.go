@@ -33,7 +33,7 @@ func bfInfoCommand(c *Ctx, w *dataCall) {
 	}
 	figures := []bloomFigure{
 		{"CAPACITY", "Capacity", capacity, true},
-		{"SIZE", "Size", bloomOverhead + subFilterOverhead*int64(h.FilterCount()) + b.Len(), true},
+		{"SIZE", "Size", bloomOverhead + subFilterOverhead*int64(h.FilterCount()) + b.BitArrayBytes(), true},
 		{"FILTERS", "Number of filters", int64(h.FilterCount()), true},
 		{"ITEMS", "Number of items inserted", int64(h.ItemCount()), true},
 		{"EXPANSION", "Expansion rate", int64(h.Expansion()), h.Options()&datatype.BloomNonScaling == 0},
@@ -96,7 +96,7 @@ func bfScanDumpCommand(c *Ctx, w *dataCall) {
 		return
 	}
 	from := cursor - bloomHeaderCursor
-	n := min(b.RemainingInFilter(from), bloomChunkBytes)
+	n := min(b.BytesLeftInSubFilter(from), bloomChunkBytes)
 	if n == 0 {
 		c.Out.Int(0)
 		c.Out.Bulk(nil)
@@ -127,9 +127,9 @@ func bfLoadChunkCommand(c *Ctx, w *dataCall) {
 		}
 	case cursor <= 0 || cursor < size:
 		err = datatype.ErrBloomData
-	case b.RemainingInFilter(from) == 0:
+	case b.BytesLeftInSubFilter(from) == 0:
 		err = datatype.ErrBloomOffset
-	case b.RemainingInFilter(from) < size:
+	case b.BytesLeftInSubFilter(from) < size:
 		err = datatype.ErrBloomChunk
 	default:
 		b.SetBits(from, chunk)

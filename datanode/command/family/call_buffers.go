@@ -61,15 +61,15 @@ func (r *Reply) bulkStrings(list *stringList) {
 // index.
 const wordBytes = 24
 
-// addFound appends a string to w.found, and reports whether a reply with all collected strings is still within the
+// collectForReply appends a string to w.found, and reports whether a reply with all collected strings is still within the
 // output limit. If not, the connection will be closed, and the command should stop.
-func (c *Ctx) addFound(w *dataCall, b []byte) bool {
+func (c *Ctx) collectForReply(w *dataCall, b []byte) bool {
 	if f := &w.found; len(f.ends) == cap(f.ends) || len(b) > cap(f.bytes)-len(f.bytes) {
 		size := len(f.bytes) + len(b) + wordBytes*f.len()
 		w.Tx.ChargeBuffer(size + size/4) // append grows a large slice by a quarter.
 	}
 	w.found.add(b)
-	return c.Out.fits(len(w.found.bytes) + bulkOverhead*w.found.len())
+	return c.Out.ensureRoom(len(w.found.bytes) + bulkOverhead*w.found.len())
 }
 
 // stringListRetainBytes is the largest capacity that a stringList retains for the next command.
@@ -103,17 +103,17 @@ func onData(run func(*Ctx, *dataCall)) func(*Ctx) {
 	}
 }
 
-// countedSpace returns a Space whose lookups count as keyspace hits and misses. A write command uses it for the keys that it
+// spaceWithHitStats returns a Space whose lookups count as keyspace hits and misses. A write command uses it for the keys that it
 // reads.
-func (w *dataCall) countedSpace(c *Ctx) datatype.Space {
+func (w *dataCall) spaceWithHitStats(c *Ctx) datatype.Space {
 	s := w.Space
 	s.Looks = &c.Looks
 	return s
 }
 
-// uncountedSpace returns a Space whose lookups don't count as hits or misses, for keys that the command has already looked
+// spaceWithoutHitStats returns a Space whose lookups don't count as hits or misses, for keys that the command has already looked
 // up.
-func (w *dataCall) uncountedSpace() datatype.Space {
+func (w *dataCall) spaceWithoutHitStats() datatype.Space {
 	s := w.Space
 	s.Looks = nil
 	return s

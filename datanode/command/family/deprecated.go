@@ -74,3 +74,6 @@ func (r *Reply) BulkOf(n int64, parts iter.Seq[[]byte]) { r.BulkFromParts(n, par
 
 // Deprecated: Use MayHaveKeys.
 func (k *Keys) Any() bool { return k.MayHaveKeys() }
+
+// Deprecated: Use MayBlock.
+func (s *Spec) Blocks(args [][]byte) bool { return s.MayBlock(args) }

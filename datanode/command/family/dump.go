@@ -17,7 +17,7 @@ func dumpSpecs() []Spec {
 func dumpCommand(c *Ctx, w *dataCall) {
 	dump, ok := w.Dump(nil, c.Args[1], func(n int) bool {
 		w.Tx.ChargeBuffer(n)
-		return c.Out.fits(n)
+		return c.Out.ensureRoom(n)
 	})
 	c.Out.bulkOrNull(dump, ok)
 }
@@ -30,7 +30,7 @@ func restoreUnsent(tx *store.Tx, _ int, args [][]byte) (keys, bytes int64) {
 		return 0, 0
 	}
 	d.ChargeTo(tx)
-	return 0, max(0, d.Bytes()-int64(len(args[3])))
+	return 0, max(0, d.StoredBytes()-int64(len(args[3])))
 }
 
 // restoreOptions holds the options of RESTORE.

@@ -78,7 +78,7 @@ func georadiusUnsent(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {
 
 func geosearch(c *Ctx, w *dataCall, form geoForm) {
 	g := &geoSearch{form: form}
-	if !g.open(c, w) || !g.parse(c) {
+	if !g.openAndParsePositional(c, w) || !g.parse(c) {
 		return
 	}
 	if g.there {
@@ -96,15 +96,15 @@ func geosearch(c *Ctx, w *dataCall, form geoForm) {
 	}
 }
 
-// open opens the source key and parses GEORADIUS' positional arguments, or replies with an error. As in Redis, the
+// openAndParsePositional opens the source key and parses GEORADIUS' positional arguments, or replies with an error. As in Redis, the
 // center member is looked up before the later arguments are parsed.
-func (g *geoSearch) open(c *Ctx, w *dataCall) bool {
+func (g *geoSearch) openAndParsePositional(c *Ctx, w *dataCall) bool {
 	key := c.Args[1]
 	if g.form == geoSearchStore {
 		key, g.target, g.stores = c.Args[2], c.Args[1], true
 	}
 	var err error
-	if g.source, err = w.countedSpace(c).ZSet(key); err != nil {
+	if g.source, err = w.spaceWithHitStats(c).ZSet(key); err != nil {
 		c.Fail(err)
 		return false
 	}
@@ -115,13 +115,13 @@ func (g *geoSearch) open(c *Ctx, w *dataCall) bool {
 		g.area.Center, ok = c.parseGeoPosition(2)
 		return ok && g.parseRadius(c, 4)
 	case g.form == geoRadiusByMember && g.there:
-		return g.parseCenter(c, 2) && g.parseRadius(c, 3)
+		return g.parseCenterMember(c, 2) && g.parseRadius(c, 3)
 	}
 	return true
 }
 
-// parseCenter sets the search's center to the position of the member in Args[at], or replies with an error.
-func (g *geoSearch) parseCenter(c *Ctx, at int) bool {
+// parseCenterMember sets the search's center to the position of the member in Args[at], or replies with an error.
+func (g *geoSearch) parseCenterMember(c *Ctx, at int) bool {
 	score, ok := g.source.Score(c.Args[at])
 	if !ok {
 		c.fail("ERR could not decode requested zset member")
@@ -271,7 +271,7 @@ func (g *geoSearch) parseSearchOption(c *Ctx, at int) (words int, ok bool) {
 		g.from, g.shape, g.byPolygon = true, true, true
 		return g.parsePolygon(c, at)
 	case is(arg, "FROMMEMBER") && left >= 1 && (!g.from || g.fromMember):
-		if g.there && !g.parseCenter(c, at+1) {
+		if g.there && !g.parseCenterMember(c, at+1) {
 			return 0, false
 		}
 		g.from, g.fromMember = true, true
@@ -356,7 +356,7 @@ func (g *geoSearch) addHit(c *Ctx, w *dataCall, hit geoHit) bool {
 	case g.stores || g.hits.n > 0:
 		return g.bytes <= store.MaxTxBytes
 	}
-	return c.Out.fits(g.bytes + bulkOverhead*g.hits.Len())
+	return c.Out.ensureRoom(g.bytes + bulkOverhead*g.hits.Len())
 }
 
 func (g *geoSearch) reply(c *Ctx) {

@@ -87,7 +87,7 @@ func (c *Ctx) parseFieldExpiry(i int, unit expireUnit) (at int64, ok bool) {
 	if at, ok = c.parseIntInRange(i, 0, math.MaxInt64, "ERR invalid expire time, must be >= 0"); !ok {
 		return 0, false
 	}
-	if at, ok = c.unixMS(at, unit); ok && at > datatype.FieldTimeMax {
+	if at, ok = c.expiryToUnixMS(at, unit); ok && at > datatype.FieldTimeMax {
 		return 0, c.failInvalidExpiry()
 	}
 	return at, ok

@@ -151,7 +151,7 @@ func hsetexpireCommand(c *Ctx, w *dataCall) {
 		c.fail("ERR Invalid number of arguments: field-value pairs must be complete")
 		return
 	}
-	at, ok := c.unixMS(seconds, expireEX)
+	at, ok := c.expiryToUnixMS(seconds, expireEX)
 	if !ok {
 		return
 	}

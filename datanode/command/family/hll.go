@@ -87,7 +87,7 @@ func pfcountCommand(c *Ctx, w *dataCall) {
 }
 
 func cacheCount(w *dataCall, key []byte, n uint64) {
-	if h, err := w.uncountedSpace().EditHLL(key); err == nil {
+	if h, err := w.spaceWithoutHitStats().EditHLL(key); err == nil {
 		h.SetCachedCount(n)
 		h.Save()
 	}
@@ -110,7 +110,7 @@ func mergeHLLs(c *Ctx, space datatype.Space, into *datatype.HLLRegisters) bool {
 
 func pfmergeCommand(c *Ctx, w *dataCall) {
 	var merged datatype.HLLRegisters
-	if !mergeHLLs(c, w.countedSpace(c), &merged) {
+	if !mergeHLLs(c, w.spaceWithHitStats(c), &merged) {
 		return
 	}
 	dense := false
@@ -179,9 +179,9 @@ func decodeHLL(c *Ctx, h *datatype.HLLEdit) {
 		return
 	}
 	var text []byte
-	h.EachRun(func(run string) bool {
+	h.EachRunText(func(run string) bool {
 		text = append(append(text, run...), ' ')
-		return c.Out.fits(len(text))
+		return c.Out.ensureRoom(len(text))
 	})
 	c.Out.BulkString(strings.TrimSuffix(string(text), " "))
 }

@@ -121,8 +121,8 @@ func onJSON(run func(*jsonCall) error) func(*Ctx) {
 	return onData(func(c *Ctx, w *dataCall) {
 		j, start := &w.json, c.Out.Len()
 		j.Ctx, j.space = c, &w.Space
-		j.Begin(c.Tx)
-		j.GrantSteps(totalBytes(c.Args))
+		j.Reset(c.Tx)
+		j.GrantStepsForBytes(totalBytes(c.Args))
 		if err := jsondoc.Catch(func() error { return run(j) }); err != nil {
 			c.Out.Truncate(start)
 			c.Fail(jsonError(err))
@@ -175,13 +175,13 @@ func (j *jsonCall) parseInts(first int, targets ...*int64) error {
 // open reads the document at key into j.doc.
 func (j *jsonCall) open(key []byte) error {
 	err := j.space.JSON(key, &j.doc)
-	j.GrantSteps(len(j.doc.Text))
+	j.GrantStepsForBytes(len(j.doc.Text))
 	j.SpendSteps(len(j.doc.Text) / 8)
 	return err
 }
 
-// parse parses a path into j.path, and refuses a projection.
-func (j *jsonCall) parse(path []byte) error {
+// parsePath parses a path into j.path, and refuses a projection.
+func (j *jsonCall) parsePath(path []byte) error {
 	err := j.path.Parse(&j.Scanner, path)
 	if j.path.IsProjection() {
 		return errJSONProjection
@@ -194,7 +194,7 @@ func (j *jsonCall) findMatches(path []byte) ([]jsondoc.Node, error) {
 	if err := j.open(j.Args[1]); err != nil || j.doc.Text == nil {
 		return nil, cmp.Or[error](err, errJSONNoKey)
 	}
-	if err := j.parse(path); err != nil {
+	if err := j.parsePath(path); err != nil {
 		return nil, err
 	}
 	return j.Select(&j.path, j.doc.Text), nil

@@ -5,18 +5,18 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/jsonpath"
 )
 
-func jsonArrAppend(j *jsonCall) error { return j.insert(j.Args[3:], nil) }
+func jsonArrAppend(j *jsonCall) error { return j.insertIntoArrays(j.Args[3:], nil) }
 
 func jsonArrInsert(j *jsonCall) error {
 	var index int64
 	if err := j.parseInts(3, &index); err != nil {
 		return err
 	}
-	return j.insert(j.Args[4:], &index)
+	return j.insertIntoArrays(j.Args[4:], &index)
 }
 
-// insert inserts values into arrays before index, or at their end if index is nil.
-func (j *jsonCall) insert(args [][]byte, index *int64) error {
+// insertIntoArrays inserts values into arrays before index, or at their end if index is nil.
+func (j *jsonCall) insertIntoArrays(args [][]byte, index *int64) error {
 	values := []byte("[")
 	for _, arg := range args {
 		value, err := j.Compact(arg)
@@ -27,12 +27,12 @@ func (j *jsonCall) insert(args [][]byte, index *int64) error {
 	}
 	values = j.AppendByte(values, ']')
 	depth, values := j.Depth(values), values[1:len(values)-1]
-	return j.editAndCount(j.Args[2], jsonEdit{kinds: jsondoc.Array, noMatch: errJSONNoArray, shifts: index != nil,
+	return j.editAndReplyCounts(j.Args[2], jsonEdit{kinds: jsondoc.Array, noMatch: errJSONNoArray, shifts: index != nil,
 		edit: func(dst []byte, n jsondoc.Node, old jsondoc.Value, r *jsonResult) ([]byte, error) {
 			checkJSONDepth(n, depth)
 			length := j.Len(old)
 			if r.count = length + len(args); index == nil {
-				return j.AppendWithItem(dst, old, nil, values), nil
+				return j.AppendContainerPlusItem(dst, old, nil, values), nil
 			}
 			at := *index
 			if at < 0 {
@@ -51,7 +51,7 @@ func jsonArrTrim(j *jsonCall) error {
 	if err := j.parseInts(3, &start, &stop); err != nil {
 		return err
 	}
-	return j.editAndCount(j.Args[2], jsonEdit{kinds: jsondoc.Array, noMatch: errJSONNoArray, shifts: true,
+	return j.editAndReplyCounts(j.Args[2], jsonEdit{kinds: jsondoc.Array, noMatch: errJSONNoArray, shifts: true,
 		edit: func(dst []byte, _ jsondoc.Node, old jsondoc.Value, r *jsonResult) ([]byte, error) {
 			length := j.Len(old)
 			from, to := clampIndex(start, length), min(clampIndex(stop, length)+1, length)

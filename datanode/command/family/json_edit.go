@@ -82,8 +82,8 @@ func (j *jsonCall) isEditedAfter(a, b jsondoc.Node) bool {
 	return len(v) != len(b.Value)
 }
 
-// editAndCount runs an edit whose results are counts.
-func (j *jsonCall) editAndCount(path []byte, e jsonEdit) error {
+// editAndReplyCounts runs an edit whose results are counts.
+func (j *jsonCall) editAndReplyCounts(path []byte, e jsonEdit) error {
 	text, results, err := j.applyEdit(path, e)
 	if err != nil {
 		return err
@@ -203,7 +203,7 @@ func jsonStrAppend(j *jsonCall) error {
 	if err == nil && !suffix.Is(jsondoc.String) {
 		err = errJSONExpected + "string"
 	}
-	return j.editAndCount(path, jsonEdit{kinds: jsondoc.String, noMatch: errJSONNoPath + " or not a string",
+	return j.editAndReplyCounts(path, jsonEdit{kinds: jsondoc.String, noMatch: errJSONNoPath + " or not a string",
 		edit: func(dst []byte, _ jsondoc.Node, old jsondoc.Value, r *jsonResult) ([]byte, error) {
 			if err != nil { // As in Redis, a bad suffix is only an error if a string matches.
 				return nil, err

@@ -98,9 +98,9 @@ func jsonGet(j *jsonCall) error {
 	var text jsondoc.Value
 	var err error
 	if len(o.paths) > 1 {
-		text, err = j.textOfPaths(o.paths)
+		text, err = j.textOfMatchesByPath(o.paths)
 	} else if err = j.path.Parse(&j.Scanner, o.paths[0]); err == nil {
-		text, err = j.textOfPath()
+		text, err = j.textOfMatches()
 	}
 	if err == nil {
 		j.replyText(text, &o.layout)
@@ -108,8 +108,8 @@ func jsonGet(j *jsonCall) error {
 	return err
 }
 
-// textOfPath returns the first match of a legacy path, and otherwise an array of all matches.
-func (j *jsonCall) textOfPath() (jsondoc.Value, error) {
+// textOfMatches returns the first match of a legacy path, and otherwise an array of all matches.
+func (j *jsonCall) textOfMatches() (jsondoc.Value, error) {
 	switch nodes := j.Select(&j.path, j.doc.Text); {
 	case !j.path.Legacy || j.path.IsProjection():
 		j.text = j.AppendNodes(j.text[:0], nodes)
@@ -120,9 +120,9 @@ func (j *jsonCall) textOfPath() (jsondoc.Value, error) {
 	return nil, errJSONNoPath
 }
 
-// textOfPaths returns an object with a member for each path. One JSONPath among them makes all results arrays. As in
+// textOfMatchesByPath returns an object with a member for each path. One JSONPath among them makes all results arrays. As in
 // Redis, malformed paths are left out.
-func (j *jsonCall) textOfPaths(paths [][]byte) (jsondoc.Value, error) {
+func (j *jsonCall) textOfMatchesByPath(paths [][]byte) (jsondoc.Value, error) {
 	legacy := true
 	for _, path := range paths {
 		legacy = legacy && jsonpath.IsLegacy(path)
@@ -135,7 +135,7 @@ func (j *jsonCall) textOfPaths(paths [][]byte) (jsondoc.Value, error) {
 			return nil, err
 		}
 		j.path.Legacy = legacy
-		text, err := j.textOfPath()
+		text, err := j.textOfMatches()
 		if err != nil {
 			return nil, err
 		}
@@ -247,7 +247,7 @@ func jsonMGet(j *jsonCall) error {
 				j.Out.Null()
 				return
 			}
-			text, err := j.textOfPath()
+			text, err := j.textOfMatches()
 			j.Out.bulkOrNull(text, err == nil)
 		})
 		j.dropBuffers()

@@ -46,17 +46,17 @@ func jsonMoreMatches(tx *store.Tx, db int, key, path []byte) (n int64) {
 	if jsonpath.IsPlain(path) {
 		return 0
 	}
-	defer tx.EndCommand()
+	defer tx.ResetWorkingMemory()
 	var (
 		e   jsonpath.Evaluator
 		p   jsonpath.Path
 		doc datatype.JSON
 	)
-	e.Begin(tx)
+	e.Reset(tx)
 	space := datatype.Space{Tx: tx, DB: tx.DB(db), Buf: new(datatype.Buffers)}
 	_ = jsondoc.Catch(func() error { // The command itself reports any error.
 		if p.Parse(&e.Scanner, path) == nil && !p.IsStatic() && space.JSON(key, &doc) == nil && doc.Text != nil {
-			e.GrantSteps(len(doc.Text) + len(path))
+			e.GrantStepsForBytes(len(doc.Text) + len(path))
 			n = int64(max(0, len(e.Select(&p, doc.Text))-1))
 		}
 		return nil

@@ -22,7 +22,7 @@ func (j *jsonCall) runQuery(at int, q jsonQuery, reply func(jsondoc.Value)) erro
 	if err := j.open(j.Args[at]); err != nil {
 		return err
 	}
-	err := j.parse(j.pathAt(at + 1))
+	err := j.parsePath(j.pathAt(at + 1))
 	switch {
 	case j.doc.Text == nil && j.path.Legacy:
 		return j.errorOrReplyNil(q.legacyNoKey)

@@ -85,7 +85,7 @@ func (j *jsonCall) applyWrite(doc jsondoc.Value, w *jsonWrite) (jsondoc.Value, e
 	if w.precision != 0 {
 		value = j.AppendRounded(nil, value, w.precision)
 	}
-	err = j.parse(w.path)
+	err = j.parsePath(w.path)
 	switch root := err == nil && j.path.IsRoot(); {
 	case doc == nil && w.xx, doc != nil && root && w.nx:
 		return nil, nil
@@ -114,7 +114,7 @@ func (j *jsonCall) applyWrite(doc jsondoc.Value, w *jsonWrite) (jsondoc.Value, e
 	nodes = j.Select(&parent, doc)
 	return j.Rewrite(doc, nodes, jsondoc.Object, func(dst []byte, object jsondoc.Value, i int) []byte {
 		checkJSONDepth(nodes[i], 1+j.Depth(value))
-		return j.AppendWithItem(dst, object, name, value)
+		return j.AppendContainerPlusItem(dst, object, name, value)
 	}), nil
 }
 
@@ -152,7 +152,7 @@ type jsonDraft struct {
 // left without a match is no error.
 func (j *jsonCall) applyWriteToDraft(d *jsonDraft, w *jsonWrite) (jsondoc.Value, error) {
 	if d.changed {
-		j.GrantSteps(len(d.text)) // Each write passes over the document again.
+		j.GrantStepsForBytes(len(d.text)) // Each write passes over the document again.
 	}
 	text, err := j.applyWrite(d.text, w)
 	unmatched := errors.Is(err, errJSONNoElement) || errors.Is(err, errJSONNotStatic)

@@ -108,7 +108,7 @@ func expire(c *Ctx, w *dataCall, unit expireUnit) {
 	if !ok {
 		return
 	}
-	if at, ok = c.unixMS(at, unit); ok {
+	if at, ok = c.expiryToUnixMS(at, unit); ok {
 		c.Out.Int(bit(w.Expire(c.Args[1], at, when)))
 	}
 }
@@ -239,7 +239,7 @@ func copyCommand(c *Ctx, w *dataCall) {
 		return
 	}
 	db := c.Tx.DB(target)
-	there := w.countedSpace(c).Exists(from)
+	there := w.spaceWithHitStats(c).Exists(from)
 	if there && !replace {
 		_, taken := c.Tx.Get(db, to)
 		there = !taken

@@ -489,7 +489,7 @@ func lposCommand(c *Ctx, w *dataCall) {
 			c.Tx.ChargeBuffer(2 * 8 * len(found))
 		}
 		found = append(found, i)
-		return int64(len(found)) != o.count && c.Out.fits(intOverhead*len(found))
+		return int64(len(found)) != o.count && c.Out.ensureRoom(intOverhead*len(found))
 	})
 	switch {
 	case o.counted:

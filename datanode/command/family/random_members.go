@@ -78,7 +78,7 @@ func (r *randomSource) pickBySeeking(c *Ctx, w *dataCall, o randomOptions, count
 			different[string(name)] = true
 		}
 		order = append(order, len(order))
-		if !c.addFound(w, name) || o.with && !c.addFound(w, value) {
+		if !c.collectForReply(w, name) || o.with && !c.collectForReply(w, value) {
 			break
 		}
 	}
@@ -101,7 +101,7 @@ func replyRandom(c *Ctx, w *dataCall, o randomOptions, r randomSource, reply fun
 		total = min(o.count, n)
 		batch = total
 	}
-	if !c.Out.fitsBulks(total) {
+	if !c.Out.checkRoomForBulks(total) {
 		return
 	}
 	w.Tx.ChargeWorking(int(min(batch, total)) * pickBytes)
@@ -153,7 +153,7 @@ func gather(c *Ctx, w *dataCall, o randomOptions, r *randomSource, count int64) 
 	next := 0
 	r.walk(func(name, value []byte) bool {
 		if at == wanted[next] {
-			if !c.addFound(w, name) || o.with && !c.addFound(w, value) {
+			if !c.collectForReply(w, name) || o.with && !c.collectForReply(w, value) {
 				return false
 			}
 			next++

@@ -172,8 +172,8 @@ func (r *Reply) Truncate(n int) {
 	}
 }
 
-// fits reports whether n more payload bytes stay within the limit.
-func (r *Reply) fits(n int) bool {
+// ensureRoom reports whether n more payload bytes stay within the limit.
+func (r *Reply) ensureRoom(n int) bool {
 	if !r.over && len(r.buf)+n <= r.room {
 		return true
 	}
@@ -181,7 +181,7 @@ func (r *Reply) fits(n int) bool {
 }
 
 // Reserve makes room for n more bytes that the caller is collecting elsewhere, and reports whether they fit.
-func (r *Reply) Reserve(n int) bool { return r.fits(n) }
+func (r *Reply) Reserve(n int) bool { return r.ensureRoom(n) }
 
 // extend makes room for n more payload bytes.
 func (r *Reply) extend(n int) bool {
@@ -222,9 +222,9 @@ func (r *Reply) extend(n int) bool {
 // bulkOverhead is the minimum RESP framing around a bulk string, in bytes.
 const bulkOverhead = len("$0\r\n\r\n")
 
-// fitsBulks reports whether n bulk strings could fit within the limit if they were all empty. If not, the Reply
+// checkRoomForBulks reports whether n bulk strings could fit within the limit if they were all empty. If not, the Reply
 // overflows.
-func (r *Reply) fitsBulks(n int64) bool {
+func (r *Reply) checkRoomForBulks(n int64) bool {
 	if r.limit > 0 && n > int64(r.limit/bulkOverhead) {
 		r.over = true
 	}
@@ -236,14 +236,14 @@ func (r *Reply) OK() { r.SimpleString("OK") }
 
 // SimpleString writes a simple string; line breaks in it become spaces.
 func (r *Reply) SimpleString(s string) {
-	if r.fits(len(s)) {
+	if r.ensureRoom(len(s)) {
 		r.buf = redcon.AppendString(r.buf, s)
 	}
 }
 
 // Error writes an error; text starts with its code. Line breaks in it become spaces.
 func (r *Reply) Error(text string) {
-	if r.fits(len(text)) {
+	if r.ensureRoom(len(text)) {
 		r.countError(text)
 		r.buf = redcon.AppendError(r.buf, text)
 	}
@@ -251,14 +251,14 @@ func (r *Reply) Error(text string) {
 
 // Int writes an integer.
 func (r *Reply) Int(n int64) {
-	if r.fits(0) {
+	if r.ensureRoom(0) {
 		r.buf = redcon.AppendInt(r.buf, n)
 	}
 }
 
 // Bulk writes a bulk string.
 func (r *Reply) Bulk(b []byte) {
-	if r.fits(len(b)) {
+	if r.ensureRoom(len(b)) {
 		r.buf = append(appendPieces(appendLength(r.buf, len(b)), b), '\r', '\n')
 	}
 }
@@ -292,7 +292,7 @@ func appendLength(dst []byte, n int) []byte {
 
 // BulkFromParts writes a bulk string of n bytes, which come in parts.
 func (r *Reply) BulkFromParts(n int64, parts iter.Seq[[]byte]) {
-	if !r.fits(int(n)) {
+	if !r.ensureRoom(int(n)) {
 		return
 	}
 	r.buf = appendLength(r.buf, int(n))
@@ -304,7 +304,7 @@ func (r *Reply) BulkFromParts(n int64, parts iter.Seq[[]byte]) {
 
 // BulkString writes a bulk string.
 func (r *Reply) BulkString(s string) {
-	if r.fits(len(s)) {
+	if r.ensureRoom(len(s)) {
 		r.buf = redcon.AppendBulkString(r.buf, s)
 	}
 }
@@ -317,7 +317,7 @@ func (r *Reply) BulkInt(n int64) {
 
 // Null writes the absent value: $-1 in RESP2, _ in RESP3.
 func (r *Reply) Null() {
-	if !r.fits(0) {
+	if !r.ensureRoom(0) {
 		return
 	}
 	if r.proto >= 3 {
@@ -349,7 +349,7 @@ func (r *Reply) NullArray() {
 		r.Null()
 		return
 	}
-	if r.fits(0) {
+	if r.ensureRoom(0) {
 		r.buf = append(r.buf, '*', '-', '1', '\r', '\n')
 	}
 }
@@ -391,7 +391,7 @@ func (r *Reply) Push(n int) {
 
 // writeHeader writes the header of an aggregate.
 func (r *Reply) writeHeader(kind byte, n int) {
-	if !r.fits(0) {
+	if !r.ensureRoom(0) {
 		return
 	}
 	r.buf = append(r.buf, kind)
@@ -442,7 +442,7 @@ func (r *Reply) double(text []byte) {
 		r.Bulk(text)
 		return
 	}
-	if r.fits(len(text)) {
+	if r.ensureRoom(len(text)) {
 		r.buf = append(r.buf, ',')
 		r.buf = append(r.buf, text...)
 		r.buf = append(r.buf, '\r', '\n')
@@ -472,7 +472,7 @@ func (r *Reply) Bool(v bool) {
 		r.Int(n)
 		return
 	}
-	if r.fits(0) {
+	if r.ensureRoom(0) {
 		r.buf = append(r.buf, '#', c, '\r', '\n')
 	}
 }
@@ -483,7 +483,7 @@ func (r *Reply) Verbatim(format, text string) {
 		r.BulkString(text)
 		return
 	}
-	if !r.fits(len(text)) {
+	if !r.ensureRoom(len(text)) {
 		return
 	}
 	r.writeHeader('=', len(text)+4)
@@ -499,7 +499,7 @@ func (r *Reply) BigNumber(digits string) {
 		r.BulkString(digits)
 		return
 	}
-	if r.fits(len(digits)) {
+	if r.ensureRoom(len(digits)) {
 		r.buf = append(r.buf, '(')
 		r.buf = append(r.buf, digits...)
 		r.buf = append(r.buf, '\r', '\n')
@@ -508,7 +508,7 @@ func (r *Reply) BigNumber(digits string) {
 
 // Raw writes bytes that are already encoded in the session's RESP version.
 func (r *Reply) Raw(b []byte) {
-	if r.fits(len(b)) {
+	if r.ensureRoom(len(b)) {
 		r.buf = append(r.buf, b...)
 	}
 }

@@ -20,7 +20,7 @@ func scanSpecs() []Spec {
 func keysCommand(c *Ctx, w *dataCall) {
 	m := datatype.NewPattern(c.Args[1])
 	for key := range w.Tx.Keys(w.DB, store.KeyBounds{Prefix: m.Prefix}) {
-		if m.Match(key) && !c.addFound(w, key) || m.Tired {
+		if m.Match(key) && !c.collectForReply(w, key) || m.Tired {
 			break
 		}
 	}
@@ -192,7 +192,7 @@ func (o *scanOptions) scanKeys(c *Ctx, w *dataCall, after []byte) (last []byte) 
 			c.Looks.Hits++
 			match = strings.EqualFold(row.Type.Name(), o.ofType)
 		}
-		if o.Tired || match && !c.addFound(w, key) {
+		if o.Tired || match && !c.collectForReply(w, key) {
 			return nil
 		}
 		if seen++; seen >= o.count && len(key) <= cursorNameMax {
@@ -267,7 +267,7 @@ func scanCollection(c *Ctx, w *dataCall, s scanTarget, scan func(cursor uint32, 
 		if !o.Match(name) {
 			return !o.Tired
 		}
-		return c.addFound(w, name) && (!pairs || c.addFound(w, value))
+		return c.collectForReply(w, name) && (!pairs || c.collectForReply(w, value))
 	})
 	if o.Tired {
 		c.Fail(ErrPattern)

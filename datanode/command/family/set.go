@@ -134,7 +134,7 @@ func spopCommand(c *Ctx, w *dataCall) {
 		return
 	}
 	count = min(count, s.Len())
-	if !c.Out.fitsBulks(count) {
+	if !c.Out.checkRoomForBulks(count) {
 		return
 	}
 	if counted && count > 0 && count == s.Len() {
@@ -158,7 +158,7 @@ func popInto(c *Ctx, w *dataCall, s *datatype.Set, count int64) bool {
 	case count == 0:
 		return true
 	case count == s.Len():
-		datatype.InSetOrder(s.Each, func(member []byte) bool { return c.addFound(w, member) })
+		datatype.InSetOrder(s.Each, func(member []byte) bool { return c.collectForReply(w, member) })
 		if c.Out.Overflowed() {
 			return false
 		}
@@ -199,7 +199,7 @@ func srandmemberCommand(c *Ctx, w *dataCall) {
 		return
 	}
 	if o.counted && o.count >= s.Len() { // As in Redis, this lists the whole set.
-		datatype.InSetOrder(s.Each, func(member []byte) bool { return c.addFound(w, member) })
+		datatype.InSetOrder(s.Each, func(member []byte) bool { return c.collectForReply(w, member) })
 		c.Out.Array(w.found.len())
 		c.Out.bulkStrings(&w.found)
 		return
@@ -219,7 +219,7 @@ func randomMembers(c *Ctx, s *datatype.Set) *randomSource {
 
 // openSets opens the sets at some keys, or replies with an error.
 func openSets(c *Ctx, w *dataCall, keys [][]byte) ([]datatype.Set, bool) {
-	sets, space := allocate[datatype.Set](c, len(keys))[:0], w.countedSpace(c)
+	sets, space := allocate[datatype.Set](c, len(keys))[:0], w.spaceWithHitStats(c)
 	seen := map[string]bool{}
 	for i, key := range keys {
 		set, err := space.Set(key)

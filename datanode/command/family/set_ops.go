@@ -95,7 +95,7 @@ func replySets(c *Ctx, w *dataCall, operation setOperation) {
 		return
 	}
 	result := func(fn func(member []byte) bool) { operation(sets, fn) }
-	datatype.InSetOrder(result, func(member []byte) bool { return c.addFound(w, member) })
+	datatype.InSetOrder(result, func(member []byte) bool { return c.collectForReply(w, member) })
 	c.Out.Set(w.found.len())
 	c.Out.bulkStrings(&w.found)
 }
@@ -116,16 +116,16 @@ func storeSets(c *Ctx, w *dataCall, operation setOperation, event string) {
 		target.AddNew(member)
 		return true
 	})
-	if !w.clearDestination(c, c.Args[1], target.Len()) {
+	if !w.clearDestOrReplyZero(c, c.Args[1], target.Len()) {
 		return
 	}
 	target.SaveAndNotify(event)
 	c.Out.Int(target.Len())
 }
 
-// clearDestination removes the old value of a destination key, to make way for a result of n elements. If n is 0, it deletes
+// clearDestOrReplyZero removes the old value of a destination key, to make way for a result of n elements. If n is 0, it deletes
 // the key, replies 0 and returns false.
-func (w *dataCall) clearDestination(c *Ctx, key []byte, n int64) bool {
+func (w *dataCall) clearDestOrReplyZero(c *Ctx, key []byte, n int64) bool {
 	if n == 0 {
 		w.DeleteKeyAndNotify(key)
 		c.Out.Int(0)

@@ -243,7 +243,7 @@ func sortCommand(c *Ctx, w *dataCall) {
 		c.fail(code)
 		return
 	}
-	o := &sorter{sortCall: s, space: w.countedSpace(c)}
+	o := &sorter{sortCall: s, space: w.spaceWithHitStats(c)}
 	if err := o.open(c.Args[1]); err != nil {
 		c.Fail(err)
 		return
@@ -272,7 +272,7 @@ func sortCommand(c *Ctx, w *dataCall) {
 		return
 	}
 	shown, from := n*int64(max(1, len(o.gets))), c.Out.Len()
-	if !c.Out.fitsBulks(shown) {
+	if !c.Out.checkRoomForBulks(shown) {
 		return
 	}
 	c.Out.Array(int(shown))
@@ -328,7 +328,7 @@ func (o *sorter) sort(c *Ctx, first, shown int64) bool {
 			o.items.add(item)
 		}
 		o.seen++
-		more = o.chargeAndCheckLimits() && (!whole || c.Out.fits(o.bytes+bulkOverhead*o.items.Len()))
+		more = o.chargeAndCheckLimits() && (!whole || c.Out.ensureRoom(o.bytes+bulkOverhead*o.items.Len()))
 		return more
 	})
 	switch {
@@ -393,7 +393,7 @@ func (o *sorter) store(c *Ctx, w *dataCall, walk func(func(element []byte) bool)
 		c.Fail(store.ErrTooLarge)
 		return
 	}
-	if !w.clearDestination(c, key, list.Len()) {
+	if !w.clearDestOrReplyZero(c, key, list.Len()) {
 		return
 	}
 	list.SaveAndNotify("sortstore")

@@ -142,8 +142,8 @@ func Help(since string) Spec {
 		Summary: "Lists the subcommands."}
 }
 
-// Blocks reports whether a call with these arguments may block.
-func (s *Spec) Blocks(args [][]byte) bool {
+// MayBlock reports whether a call with these arguments may block.
+func (s *Spec) MayBlock(args [][]byte) bool {
 	return s.Flags&FlagBlocking != 0 && (s.Waits == nil || s.Waits(args))
 }
 

@@ -149,7 +149,7 @@ func (o *streamAddOptions) parse(c *Ctx, add bool) bool {
 				return false
 			}
 			o.Limit, o.limited = uint64(n), true
-		case o.refs.accept(arg):
+		case o.refs.tryParse(arg):
 			o.Refs = o.refs.policy
 		case add && (is(arg, "IDMP") || is(arg, "IDMPAUTO")):
 			c.fail(errXaddIdmp)

@@ -26,9 +26,9 @@ type claim struct {
 	justID   bool
 }
 
-// assign assigns an entry to the consumer's pending list, and writes it to the reply. old is nil if the entry wasn't
+// assignAndReply assigns an entry to the consumer's pending list, and writes it to the reply. old is nil if the entry wasn't
 // pending.
-func (o *claim) assign(c *Ctx, id datatype.StreamID, old *datatype.Pending, f datatype.Fields) {
+func (o *claim) assignAndReply(c *Ctx, id datatype.StreamID, old *datatype.Pending, f datatype.Fields) {
 	p := datatype.Pending{Count: 1}
 	if old != nil {
 		p = *old
@@ -105,7 +105,7 @@ func (o *claimOptions) parse(c *Ctx) (ok bool) {
 }
 
 func xclaimCommand(c *Ctx, w *dataCall) {
-	s, ok := openStream(c, w.countedSpace(c), c.Args[1])
+	s, ok := openStream(c, w.spaceWithHitStats(c), c.Args[1])
 	if !ok {
 		return
 	}
@@ -130,7 +130,7 @@ func xclaimCommand(c *Ctx, w *dataCall) {
 		return
 	}
 	if g.Last.Less(o.last) {
-		g.SetLastDelivered(o.last, g.Read())
+		g.SetLastDelivered(o.last, g.EntriesRead())
 	}
 	cl := claim{s: &s, g: g, consumer: seenConsumer(g, c.Args[3]), minIdle: minIdle, at: uint64(o.delivered), retries: o.retries, justID: o.justID}
 	start, n := c.Out.Len(), 0
@@ -155,12 +155,12 @@ func (o *claim) claimOne(c *Ctx, id datatype.StreamID, force bool) bool {
 		}
 		return false
 	case !pending && force:
-		o.assign(c, id, nil, f)
+		o.assignAndReply(c, id, nil, f)
 		return true
 	case !pending || p.IdleMS(c.Tx.StartTime()) < o.minIdle:
 		return false
 	}
-	o.assign(c, id, &p, f)
+	o.assignAndReply(c, id, &p, f)
 	return true
 }
 
@@ -172,7 +172,7 @@ const (
 )
 
 func xautoclaimCommand(c *Ctx, w *dataCall) {
-	s, err := w.countedSpace(c).Stream(c.Args[1])
+	s, err := w.spaceWithHitStats(c).Stream(c.Args[1])
 	minIdle, ok := c.parseIntAtLeast(4, math.MinInt64, errAutoIdle)
 	if !ok {
 		return
@@ -248,7 +248,7 @@ func (o *claim) claimIdle(c *Ctx, w *dataCall, from datatype.StreamID, count int
 			w.found.add(id.AppendText(nil))
 			count--
 		case p.IdleMS(now) >= o.minIdle:
-			o.assign(c, id, &p, f)
+			o.assignAndReply(c, id, &p, f)
 			n++
 			count--
 		}

@@ -15,8 +15,8 @@ type refOption struct {
 	given  bool
 }
 
-// accept reports whether arg is such an option and the first of its kind, and if so records it.
-func (o *refOption) accept(arg []byte) bool {
+// tryParse reports whether arg is such an option and the first of its kind, and if so records it.
+func (o *refOption) tryParse(arg []byte) bool {
 	switch {
 	case o.given:
 		return false
@@ -57,7 +57,7 @@ type deleteOptions struct {
 func (o *deleteOptions) parse(c *Ctx, at int) (ok bool) {
 	for i := at; i < len(c.Args); i++ {
 		switch {
-		case o.accept(c.Args[i]):
+		case o.tryParse(c.Args[i]):
 		case is(c.Args[i], "IDS") && i+1 < len(c.Args):
 			if o.ids, ok = c.parseIDList(i, "ERR Number of IDs must be a positive integer", "ERR The `numids` parameter must match the number of arguments"); !ok {
 				return false
@@ -82,20 +82,20 @@ func xdelexCommand(c *Ctx, w *dataCall) {
 	case !s.KeyExists():
 		o.replyNoneFound(c)
 	case c.checkExactIDs(o.ids):
-		o.delete(c, w, &s, nil)
+		o.deleteAndReply(c, w, &s, nil)
 	}
 }
 
 func xackdelCommand(c *Ctx, w *dataCall) {
 	var o deleteOptions
-	s, ok := openStream(c, w.countedSpace(c), c.Args[1])
+	s, ok := openStream(c, w.spaceWithHitStats(c), c.Args[1])
 	if !ok || !o.parse(c, 3) {
 		return
 	}
 	if g, ok := s.Group(c.Args[2]); !ok {
 		o.replyNoneFound(c)
 	} else if c.checkExactIDs(o.ids) {
-		o.delete(c, w, &s, g)
+		o.deleteAndReply(c, w, &s, g)
 	}
 }
 
@@ -106,9 +106,9 @@ func (o *deleteOptions) replyNoneFound(c *Ctx) {
 	}
 }
 
-// delete deletes the entries, and replies with the result for each. If g isn't nil, it only deletes entries that are
+// deleteAndReply deletes the entries, and replies with the result for each. If g isn't nil, it only deletes entries that are
 // pending in that group, and acknowledges them first.
-func (o *deleteOptions) delete(c *Ctx, w *dataCall, s *datatype.Stream, g *datatype.Group) {
+func (o *deleteOptions) deleteAndReply(c *Ctx, w *dataCall, s *datatype.Stream, g *datatype.Group) {
 	d, before := s.NewDeleter(o.policy, g), s.Len()
 	c.Out.Array(len(o.ids))
 	for _, arg := range o.ids {

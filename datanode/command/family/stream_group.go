@@ -207,7 +207,7 @@ func xgroupDelconsumerCommand(c *Ctx, w *dataCall) {
 }
 
 func xackCommand(c *Ctx, w *dataCall) {
-	s, ok := openStream(c, w.countedSpace(c), c.Args[1])
+	s, ok := openStream(c, w.spaceWithHitStats(c), c.Args[1])
 	if !ok {
 		return
 	}

@@ -35,7 +35,7 @@ func (r *Reply) idField(name string, id datatype.StreamID) {
 // groupCounts writes a group's entries-read and lag fields.
 func groupCounts(c *Ctx, g *datatype.Group) {
 	c.Out.BulkString("entries-read")
-	c.Out.intOrNull(g.Read(), g.Read() != datatype.ReadUnknown)
+	c.Out.intOrNull(g.EntriesRead(), g.EntriesRead() != datatype.ReadUnknown)
 	c.Out.BulkString("lag")
 	c.Out.intOrNull(g.Lag())
 }

@@ -83,7 +83,7 @@ func xnackCommand(c *Ctx, w *dataCall) {
 		} else if o.silent && count > 0 {
 			count--
 		}
-		g.RecordDelivery(id, g.ReleasedConsumer(), old, 0, count)
+		g.RecordDelivery(id, g.EnsureReleasedConsumer(), old, 0, count)
 		released++
 	}
 	g.Save()

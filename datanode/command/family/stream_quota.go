@@ -15,7 +15,7 @@ const groupFree = 256
 // groupQuota is the number of bytes that a call may add to a stream's consumers and to its pending lists.
 type groupQuota struct{ consumers, pending int64 }
 
-func (c *Ctx) groupQuota(s *datatype.Stream) groupQuota {
+func (c *Ctx) remainingGroupQuota(s *datatype.Stream) groupQuota {
 	if !c.Bounded {
 		return groupQuota{math.MaxInt64, math.MaxInt64}
 	}
@@ -31,7 +31,7 @@ func (c *Ctx) checkGroupQuota(s *datatype.Stream, g *datatype.Group, consumer []
 	if !c.Bounded {
 		return true
 	}
-	room, refusal := c.groupQuota(s), Error("")
+	room, refusal := c.remainingGroupQuota(s), Error("")
 	if _, ok := g.Consumer(consumer); !ok {
 		refusal = c.Client.RefuseName(consumer)
 		if refusal == "" && room.consumers < datatype.ConsumerBytes(consumer) {

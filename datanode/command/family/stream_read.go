@@ -37,7 +37,7 @@ func xreadgroupCommand(c *Ctx, w *dataCall) { readStreams(c, w, &streamRead{grou
 // is blocked, "$" keeps the value that it had when the command arrived.
 func readStreams(c *Ctx, w *dataCall, r *streamRead) {
 	at, ok := r.parse(c)
-	if !ok || !r.resolveIDs(c, w.countedSpace(c), at) {
+	if !ok || !r.resolveIDs(c, w.spaceWithHitStats(c), at) {
 		return
 	}
 	switch {
@@ -84,7 +84,7 @@ func (r *streamRead) tryReply(c *Ctx, w *dataCall) bool {
 		if !c.mayReadKey(key) {
 			continue
 		}
-		s, err := w.countedSpace(c).Stream(key)
+		s, err := w.spaceWithHitStats(c).Stream(key)
 		if err != nil && r.skipsWrongType(c) {
 			continue
 		}

@@ -14,9 +14,9 @@ const (
 	groupReplyShare = 8
 )
 
-// countAndCheckFull counts an entry that was just written, and reports whether XREADGROUP's reply should end. Each key still gets at
+// countEntryAndCheckReplyFull counts an entry that was just written, and reports whether XREADGROUP's reply should end. Each key still gets at
 // least one entry, or a client that reads its pending entries would conclude that there are none.
-func (r *streamRead) countAndCheckFull(c *Ctx) bool {
+func (r *streamRead) countEntryAndCheckReplyFull(c *Ctx) bool {
 	r.entries++
 	return r.entries >= groupEntriesMax || int64(c.Out.Len()-r.start) >= c.Client.ReplyBytes()/groupReplyShare
 }
@@ -44,7 +44,7 @@ func (r *streamRead) checkPendingEntriesFit(c *Ctx, w *dataCall) bool {
 			if isNew && !r.noAck {
 				more = undelivered(&s, g, 1)
 			}
-			if more > 0 && r.claims && c.groupQuota(&s).pending < datatype.PendingBytes && len(r.claimable(c, &s, g)) > 0 {
+			if more > 0 && r.claims && c.remainingGroupQuota(&s).pending < datatype.PendingBytes && len(r.claimable(c, &s, g)) > 0 {
 				more = 0 // Claiming needs no space, and lets the consumer free some.
 			}
 			if !c.checkGroupQuota(&s, g, r.consumer, int64(more)) {
@@ -112,7 +112,7 @@ func (r *streamRead) writeGroupEntries(c *Ctx, s *datatype.Stream, after datatyp
 		n = r.deliver(c, s, g, consumer, claimed)
 	} else {
 		r.claims = false // Redis ignores CLAIM for this key and all that follow.
-		n = r.writePendingEntries(c, s, g, consumer, after)
+		n = r.redeliverPendingEntries(c, s, g, consumer, after)
 	}
 	g.Save()
 	s.Save()
@@ -159,12 +159,12 @@ func (r *streamRead) deliver(c *Ctx, s *datatype.Stream, g *datatype.Group, cons
 		e := &claimed[n]
 		f, _ := s.Get(e.id)
 		r.writeGroupEntry(c, e.id, f, e.IdleMS(c.Tx.StartTime()), e.Count)
-		more = int64(n+1) != r.count && !r.countAndCheckFull(c) && !c.Out.Overflowed()
+		more = int64(n+1) != r.count && !r.countEntryAndCheckReplyFull(c) && !c.Out.Overflowed()
 	}
 	claimed = claimed[:n]
 	most := int64(math.MaxInt64)
 	if !r.noAck {
-		most = c.groupQuota(s).pending / datatype.PendingBytes
+		most = c.remainingGroupQuota(s).pending / datatype.PendingBytes
 	}
 	var ids []datatype.StreamID
 	// Whatever the quota, the consumer gets one entry, because a group that can't read could never free space.
@@ -173,7 +173,7 @@ func (r *streamRead) deliver(c *Ctx, s *datatype.Stream, g *datatype.Group, cons
 			r.writeGroupEntry(c, id, f, 0, 0)
 			ids = append(ids, id)
 			n++
-			return int64(n) != r.count && int64(len(ids)) < most && !r.countAndCheckFull(c) && !c.Out.Overflowed()
+			return int64(n) != r.count && int64(len(ids)) < most && !r.countEntryAndCheckReplyFull(c) && !c.Out.Overflowed()
 		})
 	}
 	if c.Out.Overflowed() { // The client won't get the entries, so they must not become pending.
@@ -198,8 +198,8 @@ func (r *streamRead) deliver(c *Ctx, s *datatype.Stream, g *datatype.Group, cons
 	return n
 }
 
-// writePendingEntries writes the consumer's pending entries after an id.
-func (r *streamRead) writePendingEntries(c *Ctx, s *datatype.Stream, g *datatype.Group, consumer *datatype.Consumer, after datatype.StreamID) (n int) {
+// redeliverPendingEntries writes the consumer's pending entries after an id.
+func (r *streamRead) redeliverPendingEntries(c *Ctx, s *datatype.Stream, g *datatype.Group, consumer *datatype.Consumer, after datatype.StreamID) (n int) {
 	from, ok := after.Next()
 	if !ok {
 		return 0
@@ -216,7 +216,7 @@ func (r *streamRead) writePendingEntries(c *Ctx, s *datatype.Stream, g *datatype
 			c.Out.NullArray()
 		}
 		n++
-		return int64(n) != r.count && !r.countAndCheckFull(c) && !c.Out.Overflowed()
+		return int64(n) != r.count && !r.countEntryAndCheckReplyFull(c) && !c.Out.Overflowed()
 	})
 	return n
 }

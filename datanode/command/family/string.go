@@ -39,7 +39,7 @@ func stringSpecs() []Spec {
 // replyValue replies with the string at key, or with nil if the key is missing. It returns false if it has replied with
 // an error instead.
 func replyValue(c *Ctx, w *dataCall, key []byte) bool {
-	space := w.countedSpace(c)
+	space := w.spaceWithHitStats(c)
 	row, ok, err := space.StringRow(key)
 	switch {
 	case err != nil:
@@ -366,11 +366,11 @@ func (c *Ctx) parseExpiry(i int, unit expireUnit) (int64, bool) {
 	if n <= 0 {
 		return 0, c.failInvalidExpiry()
 	}
-	return c.unixMS(n, unit)
+	return c.expiryToUnixMS(n, unit)
 }
 
-// unixMS converts an expiry time to Unix milliseconds, or replies with an error if that overflows.
-func (c *Ctx) unixMS(n int64, unit expireUnit) (int64, bool) {
+// expiryToUnixMS converts an expiry time to Unix milliseconds, or replies with an error if that overflows.
+func (c *Ctx) expiryToUnixMS(n int64, unit expireUnit) (int64, bool) {
 	if unit == expireEX || unit == expireEXAT {
 		if n > math.MaxInt64/1000 || n < math.MinInt64/1000 {
 			return 0, c.failInvalidExpiry()
@@ -474,7 +474,7 @@ func getexCommand(c *Ctx, w *dataCall) {
 		return
 	}
 	key := c.Args[1]
-	space := w.countedSpace(c)
+	space := w.spaceWithHitStats(c)
 	row, there, err := space.StringRow(key)
 	switch {
 	case err != nil:

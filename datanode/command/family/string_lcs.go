@@ -56,7 +56,7 @@ func lcsCommand(c *Ctx, w *dataCall) {
 		c.fail(errLCSMemory)
 		return
 	}
-	space := w.uncountedSpace()
+	space := w.spaceWithoutHitStats()
 	a, _, _ := space.String(c.Args[1])
 	b, _, _ := space.String(c.Args[2])
 	if o.length {

@@ -18,7 +18,7 @@ const (
 // array.
 func unflushCommand(c *Ctx, w *dataCall) {
 	if len(c.Args) == 2 && is(c.Args[1], "LIST") {
-		list := w.Tx.DetachedFlushes()
+		list := w.Tx.UndoableFlushDBs()
 		c.Out.Array(len(list))
 		for i := range list {
 			replyDetached(c, &list[i])
@@ -40,7 +40,7 @@ func unflushCommand(c *Ctx, w *dataCall) {
 
 // chooseFlush returns the flush that a call of UNFLUSH names, or the newest one.
 func chooseFlush(tx *store.Tx, args [][]byte) (*store.DetachedFlush, Error) {
-	list := tx.DetachedFlushes()
+	list := tx.UndoableFlushDBs()
 	switch {
 	case len(args) > 2:
 		return nil, ErrSyntax

@@ -166,7 +166,7 @@ func (o *zsetOperation) parse(c *Ctx, w *dataCall, at int, stores bool) bool {
 		return false
 	}
 	o.sources, o.aggregate = allocate[source](c, int(n)), aggregateSum
-	space := w.countedSpace(c)
+	space := w.spaceWithHitStats(c)
 	for i := range o.sources {
 		s := &o.sources[i]
 		s.weight = 1
@@ -235,13 +235,13 @@ func (o *zsetOperation) parseAggregate(word []byte) bool {
 	return true
 }
 
-// sort orders the sources by size, smallest first. This also fixes the order in which scores are summed.
-func (o *zsetOperation) sort() {
+// sortSourcesBySize orders the sources by size, smallest first. This also fixes the order in which scores are summed.
+func (o *zsetOperation) sortSourcesBySize() {
 	slices.SortStableFunc(o.sources, func(a, b source) int { return cmp.Compare(a.len(), b.len()) })
 }
 
 func zinter(o *zsetOperation, fn func(member []byte, score float64) bool) {
-	o.sort()
+	o.sortSourcesBySize()
 	o.sources[0].each(func(member []byte, score float64) bool {
 		for i := range o.sources[1:] {
 			more, ok := o.sources[1+i].weightedScore(member)
@@ -256,7 +256,7 @@ func zinter(o *zsetOperation, fn func(member []byte, score float64) bool) {
 
 // zunion calls fn for each distinct member, with its score aggregated over all sources that contain it.
 func zunion(o *zsetOperation, fn func(member []byte, score float64) bool) {
-	o.sort()
+	o.sortSourcesBySize()
 	sources := make([]datatype.Members, len(o.sources))
 	for i := range o.sources {
 		sources[i] = o.sources[i].members()
@@ -295,7 +295,7 @@ func replyZSets(c *Ctx, w *dataCall, o *zsetOperation) {
 	var scores []float64
 	o.combine(o, func(member []byte, score float64) bool {
 		scores = append(scores, score)
-		return c.addFound(w, member)
+		return c.collectForReply(w, member)
 	})
 	order := make([]int, w.found.len())
 	for i := range order {
@@ -328,7 +328,7 @@ func storeScored(c *Ctx, w *dataCall, key []byte, event string, find func(add fu
 		z.AddNew(member, score)
 		return true
 	})
-	if !w.clearDestination(c, key, z.Len()) {
+	if !w.clearDestOrReplyZero(c, key, z.Len()) {
 		return
 	}
 	z.SaveAndNotify(event)
@@ -357,7 +357,7 @@ func zrangestoreCommand(c *Ctx, w *dataCall) {
 	if !ok {
 		return
 	}
-	z, err := w.countedSpace(c).ZSet(c.Args[2])
+	z, err := w.spaceWithHitStats(c).ZSet(c.Args[2])
 	if err != nil {
 		c.Fail(err)
 		return

@@ -163,7 +163,7 @@ func zrange(c *Ctx, w *dataCall, o rangeOptions, free bool) {
 		if o.withScores {
 			scores = append(scores, score)
 		}
-		return c.addFound(w, member)
+		return c.collectForReply(w, member)
 	})
 	replyMembers(c, o, int64(w.found.len()), func(fn func([]byte, float64) bool) {
 		for i := range w.found.len() {

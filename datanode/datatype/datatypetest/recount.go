@@ -52,7 +52,7 @@ func Recount(tx *store.Tx, db store.DB) (store.Counters, error) {
 			return c, fmt.Errorf("hash %q: %w", key, err)
 		}
 		sum += times
-		if members != row.Count || sum != row.Bytes && !row.CountsFullSize() || layout == keytype.ScoredMembers && scores != members || layout != keytype.ScoredMembers && scores != 0 {
+		if members != row.Count || sum != row.Bytes && !row.IsChargedFullSize() || layout == keytype.ScoredMembers && scores != members || layout != keytype.ScoredMembers && scores != 0 {
 			return c, fmt.Errorf("%q says %d members of %d bytes, and has %d and %d scores of %d bytes", key, row.Count, row.Bytes, members, scores, sum)
 		}
 		if row.Count == 0 && !row.Type.IsByteArray() { // An array of only zero bytes may have no rows.

@@ -28,7 +28,7 @@ func recountTimes(tx *store.Tx, db store.DB, key []byte, row store.Row) (size ui
 		last = ms
 	}
 	for field := range of {
-		if _, ok := tx.GetSub(db, key, row.Version, store.SubMember, []byte(field)); !ok {
+		if _, ok := tx.GetSubRow(db, key, row.Version, store.SubMember, []byte(field)); !ok {
 			return size, fmt.Errorf("field %q has a time, and isn't there", field)
 		}
 	}

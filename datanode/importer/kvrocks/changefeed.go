@@ -90,9 +90,9 @@ func (f *feed) record(c change) {
 	}
 }
 
-// begin records the identity of the source's server process, and the current end of its write-ahead log.
-func (f *feed) begin(ctx context.Context) error {
-	return f.link.Do(ctx, func(c *importer.Conn) error {
+// startAtLogEnd records the identity of the source's server process, and the current end of its write-ahead log.
+func (f *feed) startAtLogEnd(ctx context.Context) error {
+	return f.link.DoWithRetry(ctx, func(c *importer.Conn) error {
 		info, err := scan.ReadInfo(ctx, c)
 		if err != nil {
 			return err
@@ -126,7 +126,7 @@ func (f *feed) poll(ctx context.Context) (changed bool, err error) {
 	f.polling.Lock()
 	defer f.polling.Unlock()
 	if !f.follows {
-		err := f.link.Do(ctx, func(c *importer.Conn) error {
+		err := f.link.DoWithRetry(ctx, func(c *importer.Conn) error {
 			info, err := scan.ReadInfo(ctx, c)
 			if err = cmp.Or(err, info.CheckReplicaLink()); err == nil {
 				changed, f.writes = info.ChangeFingerprint() != f.writes || info.ChangeFingerprint() == "", info.ChangeFingerprint()
@@ -137,7 +137,7 @@ func (f *feed) poll(ctx context.Context) (changed bool, err error) {
 	}
 	for end := uint64(0); ; {
 		var u updates
-		if err := f.link.Do(ctx, func(c *importer.Conn) (err error) { u, err = f.pollOnce(ctx, c); return loading(err) }); err != nil {
+		if err := f.link.DoWithRetry(ctx, func(c *importer.Conn) (err error) { u, err = f.pollOnce(ctx, c); return loading(err) }); err != nil {
 			return false, err
 		}
 		end = cmp.Or(end, u.latest)

@@ -50,10 +50,10 @@ func (a *attempt) run(ctx context.Context, fromScratch bool) error {
 		return err
 	}
 	if slices.ContainsFunc(a.tenants, func(t *tenant) bool { return t.Ending }) {
-		return a.end(ctx)
+		return a.endImport(ctx)
 	}
 	began := a.Now()
-	if err := a.begin(ctx, fromScratch); errors.Is(err, importer.ErrElsewhere) {
+	if err := a.beginOrResume(ctx, fromScratch); errors.Is(err, importer.ErrElsewhere) {
 		return lateError{err}
 	} else if err != nil {
 		return err
@@ -70,7 +70,7 @@ func (a *attempt) run(ctx context.Context, fromScratch bool) error {
 	if err := each(ctx, a.tenants, (*tenant).importLibraries); err != nil {
 		return err
 	}
-	return a.end(ctx)
+	return a.endImport(ctx)
 }
 
 // addNamespace creates the tenant that copies a namespace, and makes the change feed collect the namespace's changes from now
@@ -85,10 +85,10 @@ func (a *attempt) addNamespace(n Namespace) *tenant {
 	return t
 }
 
-// begin starts or resumes the import of each namespace. It records the log's position before the first key is read.
-func (a *attempt) begin(ctx context.Context, fromScratch bool) error {
+// beginOrResume starts or resumes the import of each namespace. It records the log's position before the first key is read.
+func (a *attempt) beginOrResume(ctx context.Context, fromScratch bool) error {
 	f := a.feed
-	if err := f.begin(ctx); err != nil {
+	if err := f.startAtLogEnd(ctx); err != nil {
 		return err
 	}
 	first := f.seen
@@ -117,7 +117,7 @@ func (a *attempt) begin(ctx context.Context, fromScratch bool) error {
 		if resumes(t) {
 			return t.resume(ctx)
 		}
-		return t.start(ctx, first)
+		return t.startFromScratch(ctx, first)
 	})
 }
 
@@ -160,7 +160,7 @@ func (a *attempt) followChanges(ctx context.Context, began time.Time) error {
 	}
 	for since := a.Now(); ; {
 		now := a.Now()
-		changed, err := a.sourceChanged(ctx)
+		changed, err := a.pollSourceChanges(ctx)
 		if a.final = a.Finish && !changed; err == nil {
 			err = each(ctx, a.tenants, (*tenant).catchUp)
 		}
@@ -170,7 +170,7 @@ func (a *attempt) followChanges(ctx context.Context, began time.Time) error {
 		if a.current.Store(&now); changed {
 			since = a.Now()
 		} else if a.Finish && now.Sub(since) >= idleTime {
-			if done, err := a.finalize(ctx); done || err != nil {
+			if done, err := a.runFinalPass(ctx); done || err != nil {
 				return err
 			}
 			since = a.Now()
@@ -181,8 +181,8 @@ func (a *attempt) followChanges(ctx context.Context, began time.Time) error {
 	}
 }
 
-// sourceChanged reports whether keys, namespaces or tokens have changed since the last call.
-func (a *attempt) sourceChanged(ctx context.Context) (bool, error) {
+// pollSourceChanges reports whether keys, namespaces or tokens have changed since the last call.
+func (a *attempt) pollSourceChanges(ctx context.Context) (bool, error) {
 	keys, err := a.feed.poll(ctx)
 	if err != nil {
 		return false, err
@@ -191,9 +191,9 @@ func (a *attempt) sourceChanged(ctx context.Context) (bool, error) {
 	return keys || namespaces, err
 }
 
-// finalize runs once the source seems idle: it copies what is left and verifies the targets. done is true if the source
+// runFinalPass runs once the source seems idle: it copies what is left and verifies the targets. done is true if the source
 // hasn't changed meanwhile.
-func (a *attempt) finalize(ctx context.Context) (done bool, err error) {
+func (a *attempt) runFinalPass(ctx context.Context) (done bool, err error) {
 	if !a.feed.follows {
 		if err := each(ctx, a.tenants, (*tenant).secondPass); err != nil {
 			return false, err
@@ -203,11 +203,11 @@ func (a *attempt) finalize(ctx context.Context) (done bool, err error) {
 	if a.Check != nil {
 		verdict = a.Check(ctx)
 	}
-	if changed, err := a.sourceChanged(ctx); changed || err != nil {
+	if changed, err := a.pollSourceChanges(ctx); changed || err != nil {
 		return false, err
 	}
 	// Another history may end at the same sequence number, and a poll would show nothing of it.
-	if err := a.feed.link.Do(ctx, func(c *importer.Conn) error { return loading(a.feed.checkHistory(ctx, c)) }); err != nil {
+	if err := a.feed.link.DoWithRetry(ctx, func(c *importer.Conn) error { return loading(a.feed.checkHistory(ctx, c)) }); err != nil {
 		return false, err
 	}
 	return true, verdict
@@ -216,7 +216,7 @@ func (a *attempt) finalize(ctx context.Context) (done bool, err error) {
 // syncNamespaces adopts the source's current namespaces and tokens, and reports whether they have changed.
 func (a *attempt) syncNamespaces(ctx context.Context) (changed bool, err error) {
 	server, defaultKeys := *a.Server, false
-	err = a.feed.link.Do(ctx, func(c *importer.Conn) (err error) {
+	err = a.feed.link.DoWithRetry(ctx, func(c *importer.Conn) (err error) {
 		if server.Namespaces, err = namespacesOf(ctx, c); err == nil && !a.defaultKeys {
 			defaultKeys, err = scan.HasKeys(ctx, c)
 		}
@@ -254,7 +254,7 @@ func (a *attempt) syncNamespaces(ctx context.Context) (changed bool, err error) 
 		if err := t.open(ctx); err != nil {
 			return err
 		}
-		return t.start(ctx, a.feed.seen)
+		return t.startFromScratch(ctx, a.feed.seen)
 	})
 	if err == nil && len(added) > 0 {
 		err = a.copyNamespaces(ctx)
@@ -266,9 +266,9 @@ func named(list []Namespace, name string) bool {
 	return slices.ContainsFunc(list, func(n Namespace) bool { return n.Name == name })
 }
 
-// end makes the namespaces writable for clients. It first records in every namespace that the import is ending, so that
+// endImport makes the namespaces writable for clients. It first records in every namespace that the import is ending, so that
 // an interrupted run can finish the job.
-func (a *attempt) end(ctx context.Context) error {
+func (a *attempt) endImport(ctx context.Context) error {
 	held := slices.DeleteFunc(slices.Clone(a.tenants), func(t *tenant) bool {
 		_, begun := t.target.ResumePoint()
 		return !begun // An earlier run has already made this namespace writable.
@@ -278,7 +278,7 @@ func (a *attempt) end(ctx context.Context) error {
 			return nil
 		}
 		t.Ending = true
-		return t.begin(ctx, importer.Beside)
+		return t.beginTargetImport(ctx, importer.Beside)
 	})
 	if err != nil {
 		return err

@@ -42,12 +42,12 @@ func TestOtherHistory(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w, primary := fromReplica(t)
 			restore := primary.Backup()
-			primary.Lines("ta", "SET k1 undone", "SET k7 undone", "SET k8 same")
+			primary.DoLines("ta", "SET k1 undone", "SET k7 undone", "SET k8 same")
 			w.source.AwaitSync()
 			rewrite := func() {
 				restore()
 				w.source.AwaitSync()
-				primary.Lines("ta", append([]string{"SET k2 new", "SET k6 new", "SET k8 same"}, tt.more...)...)
+				primary.DoLines("ta", append([]string{"SET k2 new", "SET k6 new", "SET k8 same"}, tt.more...)...)
 				w.source.AwaitSync()
 			}
 			if !tt.running {
@@ -108,13 +108,13 @@ func threePages() []string {
 // these writes, so the stored fingerprint still matches.
 func TestOtherHistoryAfterKillDuringCopy(t *testing.T) {
 	w, primary := fromReplica(t)
-	primary.Lines("ta", append(threePages(), "DEL k10")...)
-	restore := primary.LaggingCopy()
+	primary.DoLines("ta", append(threePages(), "DEL k10")...)
+	restore := primary.BackupKeepingLog()
 	w.killDuringCopy(0, func(ctx context.Context, pages int64, request string) {
 		if asks(request, "STRICT") { // The feed lags, and sees none of the following writes.
 			<-ctx.Done()
 		} else if asks(request, "SCAN") && pages == 1 {
-			primary.Lines("ta", "SET k1 undone", "SET k10 undone", "DEL k100")
+			primary.DoLines("ta", "SET k1 undone", "SET k10 undone", "DEL k100")
 		}
 	})
 	if got := w.node.Do(t, w.node.Session(t, secrets["a"]), "GET", "k10"); !strings.Contains(got, "undone") {
@@ -130,7 +130,7 @@ func TestOtherHistoryAfterKillDuringCopy(t *testing.T) {
 // An initial copy from a replica resumes after the last page that a poll has followed.
 func TestReplicaResumesCopy(t *testing.T) {
 	w, primary := fromReplica(t)
-	primary.Lines("ta", threePages()...)
+	primary.DoLines("ta", threePages()...)
 	w.source.AwaitSync()
 	w.killDuringCopy(time.Second, func(context.Context, int64, string) {})
 	var src *kvrocks.Source
@@ -144,10 +144,10 @@ func TestReplicaResumesCopy(t *testing.T) {
 // An import from a replica whose history is unchanged resumes, and copies only what has changed.
 func TestReplicaResumes(t *testing.T) {
 	w, primary := fromReplica(t)
-	primary.Lines("ta", slices.Repeat([]string{"SET k1 " + strings.Repeat("v", 9000)}, 40)...)
+	primary.DoLines("ta", slices.Repeat([]string{"SET k1 " + strings.Repeat("v", 9000)}, 40)...)
 	w.source.AwaitSync()
 	w.interrupt()
-	primary.Lines("ta", slices.Repeat([]string{"SET k2 new"}, 1500)...)
+	primary.DoLines("ta", slices.Repeat([]string{"SET k2 new"}, 1500)...)
 	w.source.AwaitSync()
 	var src *kvrocks.Source
 	w.adjust = func(s *kvrocks.Source) { src = s }
@@ -178,7 +178,7 @@ func TestLargeKeyIsReadLessOften(t *testing.T) {
 		}
 		if asks(request, "POLLUPDATES") && following.Load() {
 			if n := polls.Add(1); n <= pushes {
-				w.source.Lines("ta", fmt.Sprint("RPUSH list ", n), fmt.Sprint("SET k1 ", n))
+				w.source.DoLines("ta", fmt.Sprint("RPUSH list ", n), fmt.Sprint("SET k1 ", n))
 			} else if n > pushes+2 {
 				stop()
 			}
@@ -193,7 +193,7 @@ func TestLargeKeyIsReadLessOften(t *testing.T) {
 		t.Errorf("the list was read %d times, and a small key is %q", reads.Load(), got)
 	}
 	w.before, w.adjust = nil, nil
-	if err := w.run(t.Context(), true, func() { w.source.Lines("ta", "RPUSH list last") }); err != nil {
+	if err := w.run(t.Context(), true, func() { w.source.DoLines("ta", "RPUSH list last") }); err != nil {
 		t.Fatal(err)
 	}
 	if got := w.node.Do(t, s, "LLEN", "list"); got != fmt.Sprintf(":%d\r\n", 1000+pushes+1) {

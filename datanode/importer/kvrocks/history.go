@@ -133,7 +133,7 @@ func (f *feed) continuesFrom(ctx context.Context, stored fingerprint) (same bool
 	if stored.Sum == "" || stored.End > f.history.End {
 		return !f.replica && stored.End <= f.history.End, nil
 	}
-	err = f.link.Do(ctx, func(c *importer.Conn) error {
+	err = f.link.DoWithRetry(ctx, func(c *importer.Conn) error {
 		now, err := stored.reread(ctx, c)
 		same = now == stored || now.Sum == "" && !f.replica
 		return loading(err)

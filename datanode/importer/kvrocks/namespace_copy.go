@@ -54,12 +54,12 @@ func (t *tenant) open(ctx context.Context) error {
 	return nil
 }
 
-// start empties the target and begins a new copy. seen is a sequence number of the source's log. Later changes are
+// startFromScratch empties the target and begins a new copy. seen is a sequence number of the source's log. Later changes are
 // picked up from the log.
-func (t *tenant) start(ctx context.Context, seen uint64) error {
+func (t *tenant) startFromScratch(ctx context.Context, seen uint64) error {
 	t.position = position{Version: positionVersion, Process: t.attempt.feed.at, Seen: seen, History: t.attempt.feed.history}
 	t.taken = seen
-	return t.begin(ctx, importer.Hold)
+	return t.beginTargetImport(ctx, importer.Hold)
 }
 
 // resume continues from the stored position. Keys that the target received after that position are sent again, possibly
@@ -68,14 +68,14 @@ func (t *tenant) resume(ctx context.Context) error {
 	if t.taken, t.copied = t.Seen, t.At; t.Whole {
 		t.attempt.copied.Add(1)
 	}
-	if err := t.begin(ctx, importer.Beside); err != nil || t.Whole || !t.attempt.feed.mayRollBack() {
+	if err := t.beginTargetImport(ctx, importer.Beside); err != nil || t.Whole || !t.attempt.feed.mayRollBack() {
 		return err
 	}
 	// The keys after At may come from writes that History doesn't cover, and that a full sync has undone.
 	return scan.DeleteKeys(ctx, t.target, func(key string) bool { return len(t.At) == 0 || key > string(t.At) })
 }
 
-func (t *tenant) begin(ctx context.Context, mode importer.Mode) error {
+func (t *tenant) beginTargetImport(ctx context.Context, mode importer.Mode) error {
 	if err := t.target.Begin(ctx, mode, t.encode()); err != nil {
 		return err
 	}
@@ -94,7 +94,7 @@ func (t *tenant) rewind() {
 
 // withSource calls fn with a connection to the source, retries after temporary errors, and adapts the batch size.
 func (t *tenant) withSource(ctx context.Context, fn func() error) error {
-	return t.link.Do(ctx, func(c *importer.Conn) error {
+	return t.link.DoWithRetry(ctx, func(c *importer.Conn) error {
 		t.reader.Conn = c
 		err := fn()
 		if t.count = min(2*t.count, scanCount); err != nil {
@@ -157,7 +157,7 @@ func (t *tenant) advancePosition(ctx context.Context) error {
 	if t.At, t.Whole = t.copied, t.cursor.Done; t.Whole {
 		t.attempt.copied.Add(1)
 	}
-	if _, err := t.reread(ctx); err != nil {
+	if _, err := t.copyChangedKeys(ctx); err != nil {
 		return err
 	}
 	return t.sendPosition(ctx, t.Whole)
@@ -190,7 +190,7 @@ func (t *tenant) copyPage(ctx context.Context, keys []string) error {
 			return &scan.TargetError{Err: err}
 		}
 	}
-	if err := t.reader.Read(ctx, keys); err != nil {
+	if err := t.reader.CopyKeys(ctx, keys); err != nil {
 		return err
 	}
 	t.copied = last
@@ -203,7 +203,7 @@ const idleMark = time.Minute
 
 // catchUp copies the keys that have changed in a namespace whose initial copy is complete.
 func (t *tenant) catchUp(ctx context.Context) error {
-	changed, err := t.reread(ctx)
+	changed, err := t.copyChangedKeys(ctx)
 	if err == nil && (changed || t.attempt.Now().Sub(t.marked) > idleMark) {
 		err = t.sendPosition(ctx, true)
 	}
@@ -213,8 +213,8 @@ func (t *tenant) catchUp(ctx context.Context) error {
 	return t.copy(ctx) // Copies again if the namespace was flushed; otherwise does nothing.
 }
 
-// reread reads the changed keys again, and reports whether the position should be stored.
-func (t *tenant) reread(ctx context.Context) (changed bool, err error) {
+// copyChangedKeys reads the changed keys again, and reports whether the position should be stored.
+func (t *tenant) copyChangedKeys(ctx context.Context) (changed bool, err error) {
 	c, seen, history := t.attempt.feed.take(t.name)
 	if t.attempt.feed.follows {
 		t.History = history
@@ -228,7 +228,7 @@ func (t *tenant) reread(ctx context.Context) (changed bool, err error) {
 	if !t.Whole { // Keys that the scan has not reached yet will be read by the scan.
 		keys = keys[:upTo(keys, t.Last)]
 	}
-	keys = t.dueKeys(keys, seen)
+	keys = t.takeDueKeys(keys, seen)
 	changed, t.lagging = len(c.keys) > 0 || len(keys) > 0 || t.lagging, len(keys) > 0
 	if len(keys) > 0 { // The target must have the new History no later than the values.
 		if err := t.target.SetResumePoint(ctx, t.encode()); err != nil {
@@ -241,7 +241,7 @@ func (t *tenant) reread(ctx context.Context) (changed bool, err error) {
 		n := 0
 		err := t.withSource(ctx, func() error {
 			n = min(len(keys), t.count)
-			return t.reader.Read(ctx, keys[:n])
+			return t.reader.CopyKeys(ctx, keys[:n])
 		})
 		if err != nil {
 			return false, err
@@ -252,13 +252,13 @@ func (t *tenant) reread(ctx context.Context) (changed bool, err error) {
 	return changed, nil
 }
 
-// dueKeys returns the keys to read now, out of the changed ones and those that were postponed before. The changes reach up to the
+// takeDueKeys returns the keys to read now, out of the changed ones and those that were postponed before. The changes reach up to the
 // sequence number seen.
 //
 // It advances Seen only to before the changes of these keys, so a resumed import reads them again. A postponed key needs
 // that because the target lacks its change. The others need it because their values may be newer than History, and belong
 // to a history that the source later abandons.
-func (t *tenant) dueKeys(changed []string, seen uint64) (keys []string) {
+func (t *tenant) takeDueKeys(changed []string, seen uint64) (keys []string) {
 	since := make(map[string]uint64, len(changed))
 	for _, key := range changed {
 		since[key] = t.taken
@@ -268,7 +268,7 @@ func (t *tenant) dueKeys(changed []string, seen uint64) (keys []string) {
 	t.attempt.postponed.Add(-int64(len(t.postponed)))
 	t.Seen, t.postponed = t.taken, map[string]uint64{}
 	for key, before := range since {
-		if t.Seen = min(t.Seen, before); t.attempt.final || t.reader.ShouldRead(key) {
+		if t.Seen = min(t.Seen, before); t.attempt.final || t.reader.RereadDue(key) {
 			keys = append(keys, key)
 		} else {
 			t.postponed[key] = before
@@ -284,7 +284,7 @@ func (t *tenant) dueKeys(changed []string, seen uint64) (keys []string) {
 func (t *tenant) sendPosition(ctx context.Context, flush bool) error {
 	defer t.addCopiedKeyCount()
 	t.marked = t.attempt.Now()
-	t.tally.Report(t.target)
+	t.tally.FlushToReport(t.target)
 	if err := t.target.SetResumePoint(ctx, t.encode()); err != nil || !flush {
 		return err
 	}

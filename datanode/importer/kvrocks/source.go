@@ -143,7 +143,7 @@ func (s *Source) newLink(namespace string) scan.Link {
 func (s *Source) Compare(ctx context.Context, n Namespace, c *scan.Comparison) error {
 	link, target := s.newLink(n.Name), s.Target(n)
 	defer link.Close()
-	return link.Do(ctx, func(source *importer.Conn) error { return c.CompareDatabase(ctx, source, 0, target, 0) })
+	return link.DoWithRetry(ctx, func(source *importer.Conn) error { return c.CompareDatabase(ctx, source, 0, target, 0) })
 }
 
 // Status is the progress of an import.

@@ -47,7 +47,7 @@ var secrets = map[string]string{kvrockstest.Default: commandtest.AdminSecret, "a
 func newWorld(t *testing.T, o kvrockstest.Options) *world {
 	o.Password = "admin"
 	w := &world{t: t, source: kvrockstest.Start(t, o), node: commandtest.New(t), log: slog.New(slog.NewTextHandler(t.Output(), nil))}
-	w.source.Lines("admin", "NAMESPACE ADD a ta", "NAMESPACE ADD b tb")
+	w.source.DoLines("admin", "NAMESPACE ADD a ta", "NAMESPACE ADD b tb")
 	return w
 }
 
@@ -186,7 +186,7 @@ func (w *world) fill(keys int) {
 		for i := range keys {
 			lines = append(lines, fmt.Sprintf("SET k%d %03d", i, i))
 		}
-		w.source.Lines(token, lines...)
+		w.source.DoLines(token, lines...)
 	}
 }
 
@@ -204,7 +204,7 @@ func (w *world) write(ctx context.Context) {
 				lines = append(lines, fmt.Sprintf("SET %s 0%d", key, i))
 			}
 		}
-		w.source.Lines([]string{"admin", "ta", "tb"}[rand.IntN(3)], lines...)
+		w.source.DoLines([]string{"admin", "ta", "tb"}[rand.IntN(3)], lines...)
 		time.Sleep(5 * time.Millisecond) // Otherwise FLUSHDB would come faster than the importer can copy.
 	}
 }
@@ -316,12 +316,12 @@ func TestCopiesAnew(t *testing.T) {
 	for name, harm := range map[string]func(*world){
 		"a restart":              func(w *world) { w.source.Restart() },
 		"no log and idle source": (*world).dropLog,
-		"a gap in the log":       func(w *world) { w.dropLog(); w.source.Lines("ta", "SET k1 x") },
+		"a gap in the log":       func(w *world) { w.dropLog(); w.source.DoLines("ta", "SET k1 x") },
 		"a full sync":            func(*world) { loading.Store(true) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t, withoutLogArchive)
-			if strings.Contains(name, "log") && !w.source.Has(t, "FLUSHMEMTABLE") {
+			if strings.Contains(name, "log") && !w.source.HasCommand(t, "FLUSHMEMTABLE") {
 				t.Skip("the log can't be dropped without FLUSHMEMTABLE")
 			}
 			w.fill(300)
@@ -334,7 +334,7 @@ func TestCopiesAnew(t *testing.T) {
 			copied := 0
 			err := w.run(t.Context(), true, func() {
 				if copied++; copied == 1 {
-					w.source.Lines("ta", "DEL k7")
+					w.source.DoLines("ta", "DEL k7")
 					harm(w)
 				}
 			})
@@ -370,17 +370,17 @@ func TestWithoutLog(t *testing.T) {
 	w.before = func(request string) string {
 		if asks(request, "EXISTS") { // the end of a second pass
 			late.Do(func() {
-				w.source.Lines("admin", "SET k0 late")
-				w.source.Lines("ta", "SET k0 late")
-				w.source.Lines("tb", "SET k0 late")
+				w.source.DoLines("admin", "SET k0 late")
+				w.source.DoLines("ta", "SET k0 late")
+				w.source.DoLines("tb", "SET k0 late")
 			})
 		}
 		return ""
 	}
 	err := w.run(t.Context(), true, func() {
-		w.source.Lines("ta", "DEL k3")
-		w.source.Lines("tb", "SET k4 new")
-		w.source.Lines("admin", "FLUSHDB")
+		w.source.DoLines("ta", "DEL k3")
+		w.source.DoLines("tb", "SET k4 new")
+		w.source.DoLines("admin", "FLUSHDB")
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -402,7 +402,7 @@ func TestWritersOutrunTheLog(t *testing.T) {
 			arrived, lag = w.node.Do(t, w.node.Session(t, secrets["a"]), "EXISTS", "k5") == ":1\r\n", src.Status().Lag
 			polls++
 			busy.Store(!arrived && polls < 10)
-			w.source.Lines("ta", slices.Repeat([]string{"SET k5 x"}, 1100)...) // more than one poll returns
+			w.source.DoLines("ta", slices.Repeat([]string{"SET k5 x"}, 1100)...) // more than one poll returns
 		}
 		return ""
 	}
@@ -419,7 +419,7 @@ func TestWritersOutrunTheLog(t *testing.T) {
 func TestTokenReplacedAtLogin(t *testing.T) {
 	w := newWorld(t, kvrockstest.Options{})
 	w.fill(3)
-	replace := sync.OnceFunc(func() { w.source.Lines("admin", "NAMESPACE SET a new") })
+	replace := sync.OnceFunc(func() { w.source.DoLines("admin", "NAMESPACE SET a new") })
 	w.before = func(request string) string {
 		if asks(request, "AUTH") && asks(request, "ta") {
 			replace()
@@ -429,7 +429,7 @@ func TestTokenReplacedAtLogin(t *testing.T) {
 	if err := w.run(t.Context(), true, nil); err != nil {
 		t.Fatal(err)
 	}
-	w.source.Lines("admin", "NAMESPACE SET a ta")
+	w.source.DoLines("admin", "NAMESPACE SET a ta")
 	w.compare()
 }
 
@@ -459,7 +459,7 @@ func TestCheckBeforeOpening(t *testing.T) {
 	w.adjust = func(s *kvrocks.Source) {
 		s.Check = func(context.Context) error {
 			if checks++; checks == 1 {
-				w.source.Lines("ta", "SET k1 late")
+				w.source.DoLines("ta", "SET k1 late")
 				return nil
 			}
 			return differs

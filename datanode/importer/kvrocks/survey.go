@@ -13,7 +13,7 @@ func (s *Source) FindUnsupportedKeys(ctx context.Context, n Namespace, left func
 	link, cursor := s.newLink(n.Name), scan.Cursor{}
 	defer link.Close()
 	reader := scan.Reader{Modules: true, Left: left, Now: s.Now}
-	return link.Do(ctx, func(c *importer.Conn) error {
+	return link.DoWithRetry(ctx, func(c *importer.Conn) error {
 		reader.Conn = c
 		return reader.FindUnsupportedKeys(ctx, &cursor)
 	})
@@ -23,7 +23,7 @@ func (s *Source) FindUnsupportedKeys(ctx context.Context, n Namespace, left func
 func (s *Source) ReadExtras(ctx context.Context, n Namespace) (extras scan.Extras, err error) {
 	link := s.newLink(n.Name)
 	defer link.Close()
-	err = link.Do(ctx, func(c *importer.Conn) error {
+	err = link.DoWithRetry(ctx, func(c *importer.Conn) error {
 		extras, err = scan.ReadExtras(ctx, c)
 		return err
 	})

@@ -138,12 +138,12 @@ func (c *Comparison) CompareDatabase(ctx context.Context, source *importer.Conn,
 
 func (x *comparer) compare(ctx context.Context, keys []string) error {
 	x.source.digests, x.target.digests = map[string]digest{}, map[string]digest{}
-	if err := x.source.Read(ctx, keys); err != nil {
+	if err := x.source.CopyKeys(ctx, keys); err != nil {
 		return err
 	}
 	keys = slices.DeleteFunc(keys, func(key string) bool { _, served := x.source.digests[key]; return !served })
 	x.target.noPending = x.source.noPending
-	if err := x.target.Read(ctx, keys); err != nil {
+	if err := x.target.CopyKeys(ctx, keys); err != nil {
 		return err
 	}
 	for _, key := range keys {

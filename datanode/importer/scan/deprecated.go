@@ -33,3 +33,14 @@ func (r *Reader) Next(ctx context.Context, c *Cursor, count int, visit func(keys
 
 // Deprecated: Use EstimatedKeyCount.
 func (i Info) Keys() (keys int64) { return i.EstimatedKeyCount() }
+
+// Deprecated: Use CopyKeys.
+func (r *Reader) Read(ctx context.Context, keys []string) error { return r.CopyKeys(ctx, keys) }
+
+// Deprecated: Use DoWithRetry.
+func (l *Link) Do(ctx context.Context, fn func(*importer.Conn) error) error {
+	return l.DoWithRetry(ctx, fn)
+}
+
+// Deprecated: Use FlushToReport.
+func (t *Tally) Report(target *importer.Target) { t.FlushToReport(target) }

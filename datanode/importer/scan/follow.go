@@ -45,7 +45,7 @@ func (s *Source) followChanges(ctx context.Context) error {
 			since, last = s.Now(), writes
 		}
 		if s.Finish && s.Now().Sub(since) >= idleTime {
-			if done, err := s.finalize(ctx, writes); err != nil || done {
+			if done, err := s.runFinalPass(ctx, writes); err != nil || done {
 				return err
 			}
 			since = s.Now()
@@ -69,11 +69,11 @@ func (s *Source) writeCounters(ctx context.Context) (string, error) {
 	return strings.Join(all, "\n"), nil
 }
 
-// finalize makes the last pass over a source that seems idle. done is true if the source's write counters still equal
+// runFinalPass makes the last pass over a source that seems idle. done is true if the source's write counters still equal
 // the argument before.
-func (s *Source) finalize(ctx context.Context, before string) (done bool, err error) {
+func (s *Source) runFinalPass(ctx context.Context, before string) (done bool, err error) {
 	for _, n := range s.nodes {
-		if done, err := n.finalize(ctx); err != nil || !done {
+		if done, err := n.runFinalPass(ctx); err != nil || !done {
 			return false, err
 		}
 	}
@@ -87,9 +87,9 @@ func (s *Source) finalize(ctx context.Context, before string) (done bool, err er
 	return true, s.flush(ctx)
 }
 
-// completeImport copies the function libraries, and runs each target's CheckLibraries. After a failed check, the next import starts
+// copyLibrariesAndVerify copies the function libraries, and runs each target's CheckLibraries. After a failed check, the next import starts
 // over.
-func (s *Source) completeImport(ctx context.Context) error {
+func (s *Source) copyLibrariesAndVerify(ctx context.Context) error {
 	if s.hosts != nil {
 		primaries, err := s.Primaries(ctx)
 		if err != nil {
@@ -115,7 +115,7 @@ func (s *Source) completeImport(ctx context.Context) error {
 }
 
 func (s *Source) flush(ctx context.Context) error {
-	defer s.countKeys()
+	defer s.updateCopiedKeyCount()
 	for _, t := range s.Targets {
 		if err := t.Flush(ctx); err != nil {
 			return err
@@ -124,9 +124,9 @@ func (s *Source) flush(ctx context.Context) error {
 	return nil
 }
 
-// end makes the targets writable for clients. It first records in every target that the import is ending, so that an
+// endImport makes the targets writable for clients. It first records in every target that the import is ending, so that an
 // interrupted run can finish the job.
-func (s *Source) end(ctx context.Context) error {
+func (s *Source) endImport(ctx context.Context) error {
 	for _, t := range s.Targets {
 		if mark, begun := t.ResumePoint(); begun && mark != markEnding {
 			if err := t.Begin(ctx, importer.Beside, markEnding); err != nil {

@@ -57,9 +57,9 @@ type hash struct {
 	err    error    // the first error reply to HPEXPIRETIME
 }
 
-// loadHashes reads the expiries of the hashes' fields, and sends the hashes to the target. It returns the keys that are no
+// copyHashes reads the expiries of the hashes' fields, and sends the hashes to the target. It returns the keys that are no
 // longer hashes.
-func (r *Reader) loadHashes(ctx context.Context, hashes []*hash) (changed []string, err error) {
+func (r *Reader) copyHashes(ctx context.Context, hashes []*hash) (changed []string, err error) {
 	if err := r.readFieldExpiries(ctx, hashes); err != nil {
 		return nil, err
 	}
@@ -77,7 +77,7 @@ func (r *Reader) loadHashes(ctx context.Context, hashes []*hash) (changed []stri
 			h.err = fmt.Errorf("HPEXPIRETIME: %w", h.err)
 		}
 		if h.err == nil {
-			h.err = r.loadHash(ctx, h)
+			h.err = r.sendHash(ctx, h)
 		}
 		if err := r.handleKeyError(ctx, h.key, h.err); err != nil {
 			return nil, err
@@ -134,7 +134,7 @@ func (h *hash) addExpiries(reply any, fields int) {
 	}
 }
 
-func (r *Reader) loadHash(ctx context.Context, h *hash) error {
+func (r *Reader) sendHash(ctx context.Context, h *hash) error {
 	k := typed{h.key, "hash"}
 	if 2*len(h.times) != len(h.items) || slices.Max(h.times) == 0 {
 		v, err := r.encode(rdb.TypeHash, h.items)

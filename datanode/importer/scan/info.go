@@ -37,7 +37,7 @@ func (i Info) IsKvrocks() bool { return i["kvrocks_version"] != "" }
 func (i Info) IsReplica() bool { return i["role"] == "slave" }
 
 // CheckReplicaLink returns an error if the server is a replica that is disconnected from its primary. Such a replica looks idle
-// although the primary may be accepting writes. Link.Do retries after this error, as it does for an unreachable server.
+// although the primary may be accepting writes. Link.DoWithRetry retries after this error, as it does for an unreachable server.
 func (i Info) CheckReplicaLink() error {
 	if i.IsReplica() && i["master_link_status"] == "down" {
 		return importer.ReplyError("MASTERDOWN the source is a replica that is not connected to its primary, and may lack writes (if the primary is gone, promote it)")

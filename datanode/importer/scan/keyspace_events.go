@@ -168,8 +168,8 @@ func (e *events) awaitDelivered(ctx context.Context) error {
 
 const heardWithin = 10 * time.Second
 
-// take returns and clears the changed keys. missed reports that events may have been lost since the last call.
-func (e *events) take() (changed map[dbKey]struct{}, missed bool, err error) {
+// takeChangedKeys returns and clears the changed keys. missed reports that events may have been lost since the last call.
+func (e *events) takeChangedKeys() (changed map[dbKey]struct{}, missed bool, err error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	changed, missed = e.changed, e.missed

@@ -14,14 +14,14 @@ const (
 	postponeMax = time.Minute
 )
 
-// ShouldRead reports whether a changed key should be read now. It is false for a large key that was read recently.
-func (r *Reader) ShouldRead(key string) bool {
+// RereadDue reports whether a changed key should be read now. It is false for a large key that was read recently.
+func (r *Reader) RereadDue(key string) bool {
 	at, large := r.notBefore[key]
 	return !large || !r.Now().Before(at)
 }
 
-// recordValueSize records that a value of the given size has just been read.
-func (r *Reader) recordValueSize(key string, bytes int) {
+// delayRereadIfLarge records that a value of the given size has just been read.
+func (r *Reader) delayRereadIfLarge(key string, bytes int) {
 	if bytes < largeBytes {
 		delete(r.notBefore, key)
 		return
@@ -35,5 +35,5 @@ func (r *Reader) recordValueSize(key string, bytes int) {
 
 // forgetExpiredDelays drops the records of large keys whose delay has passed.
 func (r *Reader) forgetExpiredDelays() {
-	maps.DeleteFunc(r.notBefore, func(key string, _ time.Time) bool { return r.ShouldRead(key) })
+	maps.DeleteFunc(r.notBefore, func(key string, _ time.Time) bool { return r.RereadDue(key) })
 }

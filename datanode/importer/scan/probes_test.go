@@ -60,7 +60,7 @@ func leftOut(t *testing.T, s *scan.Source) (kinds string) {
 
 func TestKvrocksDatabasesWithoutConfig(t *testing.T) {
 	k := kvrockstest.StartStandIn(t, kvrockstest.Options{Without: []string{"CONFIG"}, Config: map[string]string{"redis-databases": "6"}})
-	k.Lines("", "SET k zero", "SELECT 5", "SET k five")
+	k.DoLines("", "SET k zero", "SELECT 5", "SET k five")
 	s, to := finishing(t, dialing(k))
 	leftOut(t, s)
 	to.expect([][2]string{{"GET k", "zero"}, {"SELECT 5", "+OK"}, {"GET k", "five"}})
@@ -118,7 +118,7 @@ func TestRenamedCommandsAreReported(t *testing.T) {
 		more  map[string]string
 	}{"FUNCTION": {kvrockstest.Start, nil}, "FT._LIST": {kvrockstest.Start, nil}, "HPEXPIRETIME": {kvrockstest.StartStandIn, fields}} {
 		k := tt.start(t, kvrockstest.Options{Without: []string{command}, Config: tt.more})
-		k.Lines("", "HSET h f v")
+		k.DoLines("", "HSET h f v")
 		s, to := finishing(t, dialing(k))
 		if got := leftOut(t, s); !strings.Contains(got, command) || strings.Count(got, "\n") != 1 {
 			t.Errorf("without %s the import leaves out %q", command, got)
@@ -131,8 +131,8 @@ func TestRenamedCommandsAreReported(t *testing.T) {
 func TestKvrocksFieldExpiries(t *testing.T) {
 	for mode, want := range map[string]string{"field-expiration": ":4102444800000 :-1", "legacy": ":-1 :-1"} {
 		k := kvrockstest.StartStandIn(t, kvrockstest.Options{Config: map[string]string{"hash-encoding-mode": mode}})
-		if k.Lines("", "HSET h a 1 b 2"); mode != "legacy" {
-			k.Lines("", "HPEXPIREAT h 4102444800000 FIELDS 1 a")
+		if k.DoLines("", "HSET h a 1 b 2"); mode != "legacy" {
+			k.DoLines("", "HPEXPIREAT h 4102444800000 FIELDS 1 a")
 		}
 		s, to := finishing(t, dialing(k))
 		if got := leftOut(t, s); got != "" {

@@ -18,7 +18,7 @@ func (r *Reader) Prune(ctx context.Context, there *importer.Conn) error {
 	return target.walk(ctx, func(keys []string) error {
 		absent, err := r.missingKeys(ctx, keys)
 		for _, key := range absent {
-			if err := r.handleDeleted(ctx, key); err != nil {
+			if err := r.deleteFromTarget(ctx, key); err != nil {
 				return err
 			}
 		}
@@ -36,7 +36,7 @@ func DeleteKeys(ctx context.Context, t *importer.Target, match func(key string) 
 	r := Reader{Conn: there, Target: t, probed: true}
 	return r.walk(ctx, func(keys []string) error {
 		for _, key := range slices.DeleteFunc(keys, func(key string) bool { return !match(key) }) {
-			if err := r.handleDeleted(ctx, key); err != nil {
+			if err := r.deleteFromTarget(ctx, key); err != nil {
 				return err
 			}
 		}

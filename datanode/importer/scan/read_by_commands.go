@@ -41,8 +41,8 @@ const changedMost = 100
 // typed is a key with its type, as TYPE returns it.
 type typed struct{ key, kind string }
 
-// readByType reads keys by the commands of their types.
-func (r *Reader) readByType(ctx context.Context, keys []string) error {
+// copyByType reads keys by the commands of their types.
+func (r *Reader) copyByType(ctx context.Context, keys []string) error {
 	if len(keys) == 0 {
 		return nil
 	}
@@ -54,12 +54,12 @@ func (r *Reader) readByType(ctx context.Context, keys []string) error {
 		if err != nil {
 			return err
 		}
-		changed, large, err := r.readSimpleValues(ctx, plain)
+		changed, large, err := r.copySimpleValues(ctx, plain)
 		if err != nil {
 			return err
 		}
 		for _, k := range append(others, large...) {
-			if err := r.readComplexValue(ctx, k); errors.Is(err, errChanged) {
+			if err := r.copyComplexValue(ctx, k); errors.Is(err, errChanged) {
 				changed = append(changed, k.key)
 			} else if err := r.handleKeyError(ctx, k.key, err); err != nil {
 				return err
@@ -88,8 +88,8 @@ func (r *Reader) readTypes(ctx context.Context, keys []string) (plain, others []
 		case !ok:
 			return r.handleCommandError(ctx, "TYPE", keys[i], unexpected(v))
 		case kind == "none":
-			return r.handleDeleted(ctx, keys[i])
-		case r.surveying && r.importable(kind):
+			return r.deleteFromTarget(ctx, keys[i])
+		case r.surveying && r.alwaysImportable(kind):
 		case isPlain:
 			plain = append(plain, typed{keys[i], kind})
 		default:
@@ -100,9 +100,9 @@ func (r *Reader) readTypes(ctx context.Context, keys []string) (plain, others []
 	return plain, others, err
 }
 
-// readSimpleValues reads values and expiries in one pipeline. It returns the keys whose type has changed, and the
+// copySimpleValues reads values and expiries in one pipeline. It returns the keys whose type has changed, and the
 // values that must be read one by one: bitmaps that GET refuses, and hashes that don't fit into the batch.
-func (r *Reader) readSimpleValues(ctx context.Context, keys []typed) (changed []string, large []typed, err error) {
+func (r *Reader) copySimpleValues(ctx context.Context, keys []typed) (changed []string, large []typed, err error) {
 	commands := make([][]string, 0, 2*len(keys))
 	for _, k := range keys {
 		t := plainTypes[k.kind]
@@ -131,7 +131,7 @@ func (r *Reader) readSimpleValues(ctx context.Context, keys []typed) (changed []
 		case refusal != nil:
 			return r.handleCommandError(ctx, t.command, k.key, refusal)
 		case len(items) == 0: // A collection can't be empty, so the key was just deleted.
-			return r.handleDeleted(ctx, k.key)
+			return r.deleteFromTarget(ctx, k.key)
 		case k.kind == rdb.ModuleJSON && r.Modules && importer.FitsDocument([]byte(items[0])):
 			return r.sendToTarget(ctx, k, "", r.jsonValue([]byte(items[0])), expiry)
 		case k.kind == "hash" && r.fieldExpiries != noExpiries && held > 2*batchBytes:
@@ -153,7 +153,7 @@ func (r *Reader) readSimpleValues(ctx context.Context, keys []typed) (changed []
 	if err != nil {
 		return nil, nil, err
 	}
-	replaced, err := r.loadHashes(ctx, hashes)
+	replaced, err := r.copyHashes(ctx, hashes)
 	return append(changed, replaced...), large, err
 }
 
@@ -189,14 +189,14 @@ func readItems(c *importer.Conn) (items []string, err error) {
 	return items, nil
 }
 
-// readComplexValue reads a value that takes several commands, or reports that it can't be read.
-func (r *Reader) readComplexValue(ctx context.Context, k typed) error {
+// copyComplexValue reads a value that takes several commands, or reports that it can't be read.
+func (r *Reader) copyComplexValue(ctx context.Context, k typed) error {
 	v, as, err := importer.Value{}, "", errUnreadable
 	switch k.kind {
 	case "stream":
 		v, err = r.readStream(ctx, k.key)
 	case "hash":
-		changed, _, err := r.readSimpleValues(ctx, []typed{k})
+		changed, _, err := r.copySimpleValues(ctx, []typed{k})
 		if len(changed) > 0 {
 			return errChanged
 		}

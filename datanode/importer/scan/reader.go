@@ -109,9 +109,9 @@ func (r *Reader) detectServerKind(ctx context.Context) error {
 	return nil
 }
 
-// Read copies the current values of keys to the target, and deletes from the target the keys that don't exist in the
+// CopyKeys copies the current values of keys to the target, and deletes from the target the keys that don't exist in the
 // source. It ignores keys that another node of a cluster serves.
-func (r *Reader) Read(ctx context.Context, keys []string) error {
+func (r *Reader) CopyKeys(ctx context.Context, keys []string) error {
 	if err := r.detectServerKind(ctx); err != nil {
 		return err
 	}
@@ -120,9 +120,9 @@ func (r *Reader) Read(ctx context.Context, keys []string) error {
 		return err
 	}
 	r.forgetExpiredDelays()
-	read := r.readByDump
+	read := r.copyByDump
 	if r.kvrocks || r.canonical || r.surveying {
-		read = r.readByType
+		read = r.copyByType
 	}
 	for len(keys) > 0 {
 		n := r.batchSize(keys)
@@ -134,9 +134,9 @@ func (r *Reader) Read(ctx context.Context, keys []string) error {
 	return nil
 }
 
-// readByDump reads keys with DUMP. If the source rejects DUMP for a key, or its reply is damaged, the key is read with the
+// copyByDump reads keys with DUMP. If the source rejects DUMP for a key, or its reply is damaged, the key is read with the
 // commands of its type.
-func (r *Reader) readByDump(ctx context.Context, keys []string) error {
+func (r *Reader) copyByDump(ctx context.Context, keys []string) error {
 	commands := make([][]string, 0, 2*len(keys))
 	for _, key := range keys {
 		commands = append(commands, []string{"DUMP", key}, []string{r.expiryCommand(), key})
@@ -151,7 +151,7 @@ func (r *Reader) readByDump(ctx context.Context, keys []string) error {
 		key := keys[i/2]
 		switch dump := dump.(type) {
 		case nil:
-			return r.handleDeleted(ctx, key)
+			return r.deleteFromTarget(ctx, key)
 		case []byte:
 			value, err := openDump(key, dump)
 			if err != nil {
@@ -174,7 +174,7 @@ func (r *Reader) readByDump(ctx context.Context, keys []string) error {
 	if err != nil {
 		return err
 	}
-	return r.readByType(ctx, refused)
+	return r.copyByType(ctx, refused)
 }
 
 // footer is the size of the version and checksum at the end of a DUMP payload.
@@ -206,21 +206,21 @@ func (r *Reader) sendToTarget(ctx context.Context, k typed, as string, v importe
 	case err != nil:
 		return r.handleCommandError(ctx, r.expiryCommand(), k.key, err)
 	case gone:
-		return r.handleDeleted(ctx, k.key)
+		return r.deleteFromTarget(ctx, k.key)
 	case as != "":
 		if err := r.reportLeftOut(Left{Key: k.key, Type: k.kind, As: as}); err != nil {
 			return err
 		}
 	}
 	r.bytes += len(v.Body)
-	r.recordValueSize(k.key, len(v.Body))
+	r.delayRereadIfLarge(k.key, len(v.Body))
 	v.DB, v.Key, v.ExpireMS = r.DB, []byte(k.key), at
 	return targetError(r.Target.Load(ctx, &v))
 }
 
 // skipKey reports a key as left out. It also deletes the key from the target, which may have an earlier value.
 func (r *Reader) skipKey(ctx context.Context, l Left) error {
-	if err := r.handleDeleted(ctx, l.Key); err != nil {
+	if err := r.deleteFromTarget(ctx, l.Key); err != nil {
 		return err
 	}
 	return r.reportLeftOut(l)
@@ -264,8 +264,8 @@ func unexpected(v any) error {
 	return fmt.Errorf("%w: %.100q", errUnexpected, fmt.Sprint(v))
 }
 
-func (r *Reader) handleDeleted(ctx context.Context, key string) error {
-	r.recordValueSize(key, 0)
+func (r *Reader) deleteFromTarget(ctx context.Context, key string) error {
+	r.delayRereadIfLarge(key, 0)
 	return targetError(r.Target.Apply(ctx, false, importer.Command{DB: r.DB, Args: [][]byte{[]byte("DEL"), []byte(key)}}))
 }
 

@@ -88,7 +88,7 @@ func (r *restorer) read(c *importer.Conn, keys ...string) map[string]string {
 	r.t.Helper()
 	left := map[string]string{}
 	reader := scan.Reader{Conn: c, Target: r, Modules: r.modules, Now: time.Now, Left: func(l scan.Left) error { left[l.Key] = l.Kind(); return nil }}
-	if err := reader.Read(r.t.Context(), keys); err != nil {
+	if err := reader.CopyKeys(r.t.Context(), keys); err != nil {
 		r.t.Fatal(err)
 	}
 	return left
@@ -110,11 +110,11 @@ func TestReadsEveryType(t *testing.T) {
 	for version, without := range map[string][]string{"current": nil, "2.9": {"XPENDING"}, "2.7": {"XPENDING", "DUMP", "PEXPIRETIME", "BITFIELD_RO"}} {
 		t.Run(version, func(t *testing.T) {
 			k, to := kvrockstest.Start(t, kvrockstest.Options{Without: without}), newRestorer(t)
-			k.Lines("", lines...)
+			k.DoLines("", lines...)
 			k.Do("", []string{"SET", "empty", ""})
 			want := map[string]string{"bloom": "Bloom filter", "hll": "HyperLogLog", "ints": "sorted integers as set"}
 			for _, newer := range []struct{ command, key, kind string }{{"TDIGEST.CREATE", "digest", "t-digest"}, {"TS.CREATE", "series", "time series"}} {
-				if k.Has(t, newer.command) {
+				if k.HasCommand(t, newer.command) {
 					k.Do("", []string{newer.command, newer.key})
 					want[newer.key] = newer.kind
 				}
@@ -155,7 +155,7 @@ func TestReadsEveryType(t *testing.T) {
 // A target that can't store JSON documents gets their text as strings.
 func TestDocumentsAsStrings(t *testing.T) {
 	k, to := kvrockstest.Start(t, kvrockstest.Options{}), newRestorer(t)
-	k.Lines("", `JSON.SET json $ {"a":1}`)
+	k.DoLines("", `JSON.SET json $ {"a":1}`)
 	to.modules = false
 	if left := to.read(dial(t, k), "json"); left["json"] != "JSON document as string" {
 		t.Errorf("left out or converted: %v", left)
@@ -169,7 +169,7 @@ func TestDeepDocumentAsString(t *testing.T) {
 	for _, without := range [][]string{nil, {"DUMP"}} {
 		k, to := kvrockstest.Start(t, kvrockstest.Options{Without: without}), newRestorer(t)
 		deep := strings.Repeat("[", 128) + strings.Repeat("]", 128)
-		k.Lines("", "JSON.SET deep $ "+deep, "JSON.SET flat $ 1")
+		k.DoLines("", "JSON.SET deep $ "+deep, "JSON.SET flat $ 1")
 		c := dial(t, k)
 		if without != nil {
 			c = importer.NewConn(censored{c.Conn, []string{"kvrocks_version"}})
@@ -184,7 +184,7 @@ func TestDeepDocumentAsString(t *testing.T) {
 // Strings that look like numbers must be imported unchanged, although Kvrocks' DUMP encodes them as integers.
 func TestNumbersStayText(t *testing.T) {
 	k, to := kvrockstest.Start(t, kvrockstest.Options{}), newRestorer(t)
-	k.Lines("", "SET a 007", "SET b 0612345678", "SET c -0", "SET d 00", "SET e +5", "HSET h 007 x zip 01234", "SADD s 1 01", "ZADD z 1 1 2 01", "RPUSH l 007",
+	k.DoLines("", "SET a 007", "SET b 0612345678", "SET c -0", "SET d 00", "SET e +5", "HSET h 007 x zip 01234", "SADD s 1 01", "ZADD z 1 1 2 01", "RPUSH l 007",
 		"SETBIT bits 2 1", "SETBIT bits 3 1", "SETBIT bits 10 1", "SETBIT bits 11 1")
 	to.read(dial(t, k), "a", "b", "c", "d", "e", "h", "s", "z", "l", "bits")
 	to.expect([][2]string{
@@ -195,7 +195,7 @@ func TestNumbersStayText(t *testing.T) {
 // Each consumer must end up in its own group only, although Kvrocks' XINFO CONSUMERS also lists the consumers of later groups.
 func TestConsumersStayInTheirGroups(t *testing.T) {
 	k, to := kvrockstest.Start(t, kvrockstest.Options{}), newRestorer(t)
-	k.Lines("", "XADD st 1-1 a b", "XGROUP CREATE st g1 0", "XGROUP CREATE st g2 0", "XGROUP CREATE st a-long-name 0", "XGROUP CREATE st e 0",
+	k.DoLines("", "XADD st 1-1 a b", "XGROUP CREATE st g1 0", "XGROUP CREATE st g2 0", "XGROUP CREATE st a-long-name 0", "XGROUP CREATE st e 0",
 		"XREADGROUP GROUP g1 reader COUNT 1 STREAMS st >", "XGROUP CREATECONSUMER st g1 both", "XGROUP CREATECONSUMER st g2 both", "XGROUP CREATECONSUMER st g2 second",
 		"XGROUP CREATECONSUMER st a-long-name third")
 	to.read(dial(t, k), "st")
@@ -252,9 +252,9 @@ func (c hookConn) Write(p []byte) (int, error) {
 // Between TYPE and the read of the value, a list becomes empty, and other keys change their type.
 func TestKeysChangeWhileRead(t *testing.T) {
 	k, to := kvrockstest.Start(t, kvrockstest.Options{}), newRestorer(t)
-	k.Lines("", "RPUSH queue job", "HSET other f v", "XADD stream 1-1 f v")
+	k.DoLines("", "RPUSH queue job", "HSET other f v", "XADD stream 1-1 f v")
 	to.expect([][2]string{{"RPUSH queue old", ":1"}})
-	change := sync.OnceFunc(func() { k.Lines("", "LPOP queue", "DEL other stream", "SADD other m", "SET stream text") })
+	change := sync.OnceFunc(func() { k.DoLines("", "LPOP queue", "DEL other stream", "SADD other m", "SET stream text") })
 	to.read(importer.NewConn(hookConn{dial(t, k).Conn, "LRANGE", change}), "queue", "other", "stream")
 	to.expect([][2]string{{"EXISTS queue", ":0"}, {"SMEMBERS other", "m"}, {"GET stream", "text"}})
 }
@@ -269,7 +269,7 @@ func TestLargeBitmap(t *testing.T) {
 	for range 40 {
 		lines = append(lines, fmt.Sprintf("SETBIT bm %d 1", rng.IntN([]int{200, 20_000, 20_000_000}[rng.IntN(3)])))
 	}
-	k.Lines("", append(lines, "SETBIT zeros 9000000 0")...)
+	k.DoLines("", append(lines, "SETBIT zeros 9000000 0")...)
 	left := to.read(dial(t, k), "bm", "tail", "zeros")
 	for _, line := range lines {
 		to.b.Do(t, to.s, strings.Fields(strings.Replace(line, " ", " want-", 1))...)
@@ -287,7 +287,7 @@ func TestLargeBitmap(t *testing.T) {
 		t.Errorf("left out: %v", left)
 	}
 	old := kvrockstest.Start(t, kvrockstest.Options{Config: small, Without: []string{"BITFIELD_RO"}})
-	old.Lines("", lines[0])
+	old.DoLines("", lines[0])
 	if left := to.read(dial(t, old), "bm"); left["bm"] == "" {
 		t.Error("without BITFIELD_RO the bitmap isn't reported")
 	}
@@ -296,7 +296,7 @@ func TestLargeBitmap(t *testing.T) {
 // Kvrocks' BITFIELD and GETBIT use different bit orders, so an import can't preserve the results of both. The key must be reported.
 func TestBitfieldsAreReported(t *testing.T) {
 	k, to := kvrockstest.StartReal(t, kvrockstest.Options{}), newRestorer(t)
-	if got := k.Lines("", "BITFIELD counters SET u8 0 1", "GETBIT counters 0"); got != int64(1) {
+	if got := k.DoLines("", "BITFIELD counters SET u8 0 1", "GETBIT counters 0"); got != int64(1) {
 		t.Skip("this Kvrocks orders bits as Redis does")
 	}
 	if left := to.read(dial(t, k), "counters"); !strings.Contains(left["counters"], "BITFIELD") {
@@ -322,7 +322,7 @@ func TestWalkWhileKeysAreDeleted(t *testing.T) {
 			for i := range keys {
 				lines = append(lines, "SET "+name(i)+" v")
 			}
-			k.Lines("", lines...)
+			k.DoLines("", lines...)
 			r, visited := scan.Reader{Conn: dial(t, k)}, map[string]bool{}
 			for c := (scan.Cursor{}); !c.Done; {
 				err := r.VisitNextPage(t.Context(), &c, count, func(page []string) error {

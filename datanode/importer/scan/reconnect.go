@@ -22,9 +22,9 @@ type Link struct {
 	conn *importer.Conn
 }
 
-// Do calls fn until it succeeds, fails with a permanent error, or has kept failing for longer than Patience. fn must be
+// DoWithRetry calls fn until it succeeds, fails with a permanent error, or has kept failing for longer than Patience. fn must be
 // safe to repeat.
-func (l *Link) Do(ctx context.Context, fn func(*importer.Conn) error) error {
+func (l *Link) DoWithRetry(ctx context.Context, fn func(*importer.Conn) error) error {
 	retry := importer.Retry{Peer: "the source", Log: l.Log, Patience: l.Patience}
 	for {
 		err := l.Open(ctx)
@@ -58,7 +58,7 @@ func (l *Link) Open(ctx context.Context) error {
 	return err
 }
 
-// Close ends the connection. The next Do opens another one.
+// Close ends the connection. The next DoWithRetry opens another one.
 func (l *Link) Close() {
 	if l.conn != nil {
 		_ = l.conn.Close()

@@ -59,8 +59,8 @@ func (t *Tally) Add(l Left) {
 	}
 }
 
-// Report adds the keys recorded since the last call to the target's report.
-func (t *Tally) Report(target *importer.Target) {
+// FlushToReport adds the keys recorded since the last call to the target's report.
+func (t *Tally) FlushToReport(target *importer.Target) {
 	for _, l := range t.pending {
 		l.report(target)
 	}

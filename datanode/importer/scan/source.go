@@ -69,7 +69,7 @@ func (s *Source) Run(ctx context.Context) error {
 		ending = ending || mark == markEnding
 	}
 	if ending {
-		return s.end(ctx)
+		return s.endImport(ctx)
 	}
 	defer s.close()
 	if err := s.connect(ctx); err != nil {
@@ -113,10 +113,10 @@ func (s *Source) Run(ctx context.Context) error {
 	if err := s.followChanges(ctx); err != nil {
 		return err
 	}
-	if err := s.completeImport(ctx); err != nil {
+	if err := s.copyLibrariesAndVerify(ctx); err != nil {
 		return err
 	}
-	return s.end(ctx)
+	return s.endImport(ctx)
 }
 
 // connect finds the servers to read. These first connections are not retried: a wrong address or password ends the import before it has changed anything.
@@ -129,7 +129,7 @@ func (s *Source) connect(ctx context.Context) error {
 	info, err := first.info(ctx)
 	clustered := false
 	if err == nil {
-		err = first.link.Do(ctx, func(c *importer.Conn) (err error) {
+		err = first.link.DoWithRetry(ctx, func(c *importer.Conn) (err error) {
 			clustered, err = importer.InCluster(ctx, c, info)
 			return err
 		})
@@ -192,7 +192,7 @@ func (s *Source) close() {
 	}
 }
 
-func (s *Source) countKeys() {
+func (s *Source) updateCopiedKeyCount() {
 	values := int64(0)
 	for _, t := range s.Targets {
 		values += t.Done.Keys

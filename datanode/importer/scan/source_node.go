@@ -39,7 +39,7 @@ func (s *Source) newNode(dial func(context.Context) (*importer.Conn, error)) *no
 
 // withDB calls fn with a connection that has selected a database.
 func (n *node) withDB(ctx context.Context, db int, fn func(*importer.Conn) error) error {
-	return n.link.Do(ctx, func(c *importer.Conn) error {
+	return n.link.DoWithRetry(ctx, func(c *importer.Conn) error {
 		if n.selected != db {
 			if _, err := c.Do(ctx, "SELECT", strconv.Itoa(db)); err != nil {
 				return fmt.Errorf("SELECT %d: %w", db, err)
@@ -51,7 +51,7 @@ func (n *node) withDB(ctx context.Context, db int, fn func(*importer.Conn) error
 }
 
 func (n *node) info(ctx context.Context) (info Info, err error) {
-	err = n.link.Do(ctx, func(c *importer.Conn) error {
+	err = n.link.DoWithRetry(ctx, func(c *importer.Conn) error {
 		if info, err = ReadInfo(ctx, c); err != nil {
 			return err
 		}
@@ -63,7 +63,7 @@ func (n *node) info(ctx context.Context) (info Info, err error) {
 // subscribe subscribes to the server's events, if it publishes them.
 func (n *node) subscribe(ctx context.Context) error {
 	var setting string
-	err := n.link.Do(ctx, func(c *importer.Conn) (err error) {
+	err := n.link.DoWithRetry(ctx, func(c *importer.Conn) (err error) {
 		setting, err = Setting(ctx, c, "notify-keyspace-events")
 		return err
 	})
@@ -143,7 +143,7 @@ func (n *node) reader(db int) (*Reader, error) {
 			}
 		}
 		n.tallies[i].Add(l)
-		n.tallies[i].Report(n.Targets[i])
+		n.tallies[i].FlushToReport(n.Targets[i])
 		return nil
 	}}
 	return n.readers[db], nil
@@ -169,7 +169,7 @@ func (n *node) withReader(ctx context.Context, db int, fn func(*Reader) error) e
 	if r == nil {
 		return err
 	}
-	defer n.countKeys()
+	defer n.updateCopiedKeyCount()
 	return n.withDB(ctx, db, func(c *importer.Conn) error {
 		r.Conn = c
 		return fn(r)
@@ -202,7 +202,7 @@ func (n *node) copyAll(ctx context.Context, prune bool) error {
 		}
 		for c := (Cursor{}); !c.Done; {
 			err := n.withReader(ctx, db, func(r *Reader) error {
-				return r.VisitNextPage(ctx, &c, batchKeys, func(keys []string) error { return r.Read(ctx, keys) })
+				return r.VisitNextPage(ctx, &c, batchKeys, func(keys []string) error { return r.CopyKeys(ctx, keys) })
 			})
 			if err == nil && n.heard != nil && n.heard.pendingCount() > changedMax {
 				_, err = n.copyChanges(ctx, false)
@@ -227,7 +227,7 @@ func (n *node) copyChanges(ctx context.Context, final bool) (int, error) {
 	if n.heard == nil {
 		return 0, nil
 	}
-	changed, missed, err := n.heard.take()
+	changed, missed, err := n.heard.takeChangedKeys()
 	if err != nil {
 		return 0, err
 	}
@@ -236,7 +236,7 @@ func (n *node) copyChanges(ctx context.Context, final bool) (int, error) {
 	maps.Copy(changed, n.postponed)
 	clear(n.postponed)
 	for p := range changed {
-		if r := n.readers[p.db]; r != nil && !final && !r.ShouldRead(p.key) {
+		if r := n.readers[p.db]; r != nil && !final && !r.RereadDue(p.key) {
 			n.postponed[p] = struct{}{}
 			delete(changed, p)
 		}
@@ -251,7 +251,7 @@ func (n *node) copyKeys(ctx context.Context, places map[dbKey]struct{}) error {
 	}
 	for db, keys := range byDB {
 		for some := range slices.Chunk(keys, batchKeys) {
-			if err := n.withReader(ctx, db, func(r *Reader) error { return r.Read(ctx, some) }); err != nil {
+			if err := n.withReader(ctx, db, func(r *Reader) error { return r.CopyKeys(ctx, some) }); err != nil {
 				return err
 			}
 		}
@@ -259,10 +259,10 @@ func (n *node) copyKeys(ctx context.Context, places map[dbKey]struct{}) error {
 	return nil
 }
 
-// finalize copies the changes that keyspace events don't report. If no event was lost, only streams are reread.
+// runFinalPass copies the changes that keyspace events don't report. If no event was lost, only streams are reread.
 // Otherwise all keys are reread. A replica is always read in full, because a full sync replaces its keys without
 // events. done is true if no further event has arrived.
-func (n *node) finalize(ctx context.Context) (done bool, err error) {
+func (n *node) runFinalPass(ctx context.Context) (done bool, err error) {
 	info, err := n.info(ctx)
 	if err != nil {
 		return false, err

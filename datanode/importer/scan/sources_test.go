@@ -41,10 +41,10 @@ func hooked(t *testing.T, k *kvrockstest.Instance, command string, before func()
 // Kvrocks' INFO has none of Redis' write counters. A write at the end of each of the first passes must still not be lost.
 func TestFinishWaitsForKvrocks(t *testing.T) {
 	k, passes := kvrockstest.Start(t, kvrockstest.Options{}), 0
-	k.Lines("", "SET k 0")
+	k.DoLines("", "SET k 0")
 	s, to := finishing(t, hooked(t, k, "EXISTS", func() {
 		if passes++; passes <= 3 {
-			k.Lines("", fmt.Sprint("SET k ", passes))
+			k.DoLines("", fmt.Sprint("SET k ", passes))
 		}
 	}))
 	if err := s.Run(t.Context()); err != nil {
@@ -58,7 +58,7 @@ func TestFinishIgnoresMessages(t *testing.T) {
 	k, looks := kvrockstest.Start(t, kvrockstest.Options{}), 0
 	ctx, giveUp := context.WithCancel(t.Context())
 	s, _ := finishing(t, hooked(t, k, "INFO", func() {
-		if k.Lines("", "PUBLISH __sentinel__:hello text"); looks == 30 {
+		if k.DoLines("", "PUBLISH __sentinel__:hello text"); looks == 30 {
 			giveUp()
 		}
 		looks++
@@ -72,7 +72,7 @@ func TestFinishIgnoresMessages(t *testing.T) {
 func TestKvrocksDatabases(t *testing.T) {
 	// Numbered databases need Kvrocks 2.15 or later.
 	k := kvrockstest.StartStandIn(t, kvrockstest.Options{Config: map[string]string{"redis-databases": "20"}})
-	k.Lines("", "SET k zero", "SELECT 5", "SET k five")
+	k.DoLines("", "SET k zero", "SELECT 5", "SET k five")
 	s, to := finishing(t, func(ctx context.Context) (*importer.Conn, error) { return k.Dial(ctx, "") })
 	if err := s.Run(t.Context()); err != nil {
 		t.Fatal(err)

@@ -12,15 +12,15 @@ import (
 func (r *Reader) FindUnsupportedKeys(ctx context.Context, c *Cursor) error {
 	r.Target, r.surveying = discard{}, true
 	for !c.Done {
-		if err := r.VisitNextPage(ctx, c, batchKeys, func(keys []string) error { return r.Read(ctx, keys) }); err != nil {
+		if err := r.VisitNextPage(ctx, c, batchKeys, func(keys []string) error { return r.CopyKeys(ctx, keys) }); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// importable reports whether every value of a type can be imported, so that a survey needn't read it.
-func (r *Reader) importable(kind string) bool {
+// alwaysImportable reports whether every value of a type can be imported, so that a survey needn't read it.
+func (r *Reader) alwaysImportable(kind string) bool {
 	_, plain := plainTypes[kind]
 	return plain && kind != "bitmap" && (kind != "hash" || r.fieldExpiries != hiddenExpiries)
 }

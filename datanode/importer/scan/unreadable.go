@@ -17,7 +17,7 @@ const unreadableKey = "unreadable key"
 var (
 	// errUnexpected means that a reply doesn't have the form that its command should return.
 	errUnexpected = errors.New("the source sent an unexpected reply")
-	// errReconnect makes Link.Do repeat its function at once, on a new connection.
+	// errReconnect makes Link.DoWithRetry repeat its function at once, on a new connection.
 	errReconnect = errors.New("the connection is unusable after a malformed reply")
 )
 

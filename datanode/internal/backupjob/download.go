@@ -82,7 +82,7 @@ func (f *Fetch) Run(ctx context.Context, dir string) (got FetchResult, err error
 	if err != nil {
 		return got, err
 	}
-	newest, err := f.find(ctx, repo)
+	newest, err := f.findBackup(ctx, repo)
 	if err != nil {
 		return got, fmt.Errorf("%s: %w", f.Place, err)
 	}
@@ -122,7 +122,7 @@ func (f *Fetch) divergedBeforeTarget(ctx context.Context, repo *backup.Repo, b b
 	}
 	var e replog.Entry
 	errRead := errors.New("the entry is read")
-	err := repo.Read(ctx, b.Index-1, func(body []byte) error { return cmp.Or(e.Decode(body), errRead) })
+	err := repo.ReadEntries(ctx, b.Index-1, func(body []byte) error { return cmp.Or(e.Decode(body), errRead) })
 	return errors.Is(err, errRead) && e.TimeMS <= f.At.UnixMilli()
 }
 
@@ -138,7 +138,7 @@ func (f *Fetch) download(ctx context.Context, repo *backup.Repo, b backup.Backup
 	return FetchResult{FetchedBackup: fetched, DataUntil: b.Made, MetadataUntil: b.Made}, nil
 }
 
-func (f *Fetch) find(ctx context.Context, repo *backup.Repo) (backup.Backup, error) {
+func (f *Fetch) findBackup(ctx context.Context, repo *backup.Repo) (backup.Backup, error) {
 	if f.At.IsZero() {
 		return repo.Find(ctx, f.Name)
 	}
@@ -173,7 +173,7 @@ func (f *Fetch) downloadAndRollForward(ctx context.Context, repo *backup.Repo, b
 	f.entriesOf.Store(entriesUpTo(spans, b, toMS))
 	var broken error // Why the last read of the log ended early.
 	read := func(ctx context.Context, after uint64, take func(body []byte) error) error {
-		err := repo.Read(ctx, after, func(body []byte) error {
+		err := repo.ReadEntries(ctx, after, func(body []byte) error {
 			f.entries.Store(max(f.entries.Load(), int64(replog.BodyIndex(body)-got.Index)))
 			return take(body)
 		})
@@ -196,7 +196,7 @@ func (f *Fetch) downloadAndRollForward(ctx context.Context, repo *backup.Repo, b
 		if err := search.run(ctx, series); err != nil {
 			return nil, time.Time{}, err
 		}
-		if err := f.compareWithGroups(ctx, &search, toMS); err != nil {
+		if err := f.checkOtherGroupArchives(ctx, &search, toMS); err != nil {
 			return nil, time.Time{}, err
 		}
 		got.Until, got.DataUntil, got.MetadataUntil = r.Last, time.UnixMilli(search.atMS), time.UnixMilli(search.knownMS)

@@ -50,7 +50,7 @@ func (b *Scheduler) shipLog(ctx context.Context) {
 			}
 			w = newLogWriter(b.node, repo, rows)
 		}
-		gap, err := w.step(ctx)
+		gap, err := w.uploadViewsAndEntries(ctx)
 		if ctx.Err() != nil {
 			return
 		}
@@ -94,12 +94,12 @@ func (w *logWriter) close() {
 	}
 }
 
-// step uploads the new views and log entries, and reports whether the archived log has a gap.
+// uploadViewsAndEntries uploads the new views and log entries, and reports whether the archived log has a gap.
 //
 // It first picks the last entry to upload, then uploads the views, and then the entries. So whenever the node stops,
 // the backup has the views that its entries need (guarantee P1). The entries are uploaded even if the views couldn't
 // be, because a restore creates records for unknown namespaces.
-func (w *logWriter) step(ctx context.Context) (gap bool, err error) {
+func (w *logWriter) uploadViewsAndEntries(ctx context.Context) (gap bool, err error) {
 	end := w.logEnd()
 	w.limit = end.Index
 	if err := w.rows.SyncLog(); err != nil {
@@ -138,7 +138,7 @@ func (w *logWriter) uploadViews(ctx context.Context, end backup.LogEnd) (err err
 		}
 	}
 	if h.Whole {
-		w.series = w.repo.NewSeries(h.Steps[0].AtMS)
+		w.series = w.repo.NewMetadataSeries(h.Steps[0].AtMS)
 	}
 	w.revision = h.Revision
 	if err = w.series.Append(ctx, changes, h.UntilMS, end); err != nil {

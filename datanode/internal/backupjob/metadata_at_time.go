@@ -48,7 +48,7 @@ func (s *viewSearch) run(ctx context.Context, list []backup.Series) error {
 		if s.done() {
 			break
 		}
-		if err := s.read(ctx, series); unreadable(err) {
+		if err := s.readSeries(ctx, series); unreadable(err) {
 			s.broken = cmp.Or(s.broken, err)
 		} else if err != nil {
 			return err
@@ -60,7 +60,7 @@ func (s *viewSearch) run(ctx context.Context, list []backup.Series) error {
 	return nil
 }
 
-func (s *viewSearch) read(ctx context.Context, series backup.Series) error {
+func (s *viewSearch) readSeries(ctx context.Context, series backup.Series) error {
 	var v *tenant.View
 	for _, object := range series.Objects {
 		data, err := s.repo.ReadMetadata(ctx, object)
@@ -79,7 +79,7 @@ func (s *viewSearch) read(ctx context.Context, series backup.Series) error {
 				s.view = v
 				s.advanceKnownTime(series.StartMS)
 			}
-			if !s.consider(steps[i], v) {
+			if !s.considerChange(steps[i], v) {
 				return nil
 			}
 		}
@@ -93,9 +93,9 @@ func (s *viewSearch) read(ctx context.Context, series backup.Series) error {
 	return series.Missing
 }
 
-// consider considers one recorded change of the view, where v is the view after that change. It reports whether later
+// considerChange considers one recorded change of the view, where v is the view after that change. It reports whether later
 // changes in the same series can still affect the result.
-func (s *viewSearch) consider(step tenant.Step, v *tenant.View) bool {
+func (s *viewSearch) considerChange(step tenant.Step, v *tenant.View) bool {
 	if v.Revision() <= s.view.Revision() {
 		return true
 	}

@@ -73,7 +73,7 @@ func TestViewAtPointInTime(t *testing.T) {
 				}
 				data, err := tenant.EncodeSteps(steps)
 				must(err)
-				must(repo.NewSeries(s.steps[0].atMS).Append(t.Context(), data, s.untilMS, backup.LogEnd{}))
+				must(repo.NewMetadataSeries(s.steps[0].atMS).Append(t.Context(), data, s.untilMS, backup.LogEnd{}))
 			}
 			list, err := repo.ListMetadataSeries(t.Context(), 100)
 			must(err)

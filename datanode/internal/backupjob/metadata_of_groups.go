@@ -15,16 +15,16 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// compareWithGroups looks for newer views, up to toMS, in the archives of the other groups. It records in s.broken if
+// checkOtherGroupArchives looks for newer views, up to toMS, in the archives of the other groups. It records in s.broken if
 // such a view gives this group a namespace that its own archive doesn't know, since that namespace would be empty.
 //
 // For the first group it also adopts the newest view, because a restored cluster takes its metadata from there. With an
 // older view than another group's data, that cluster would serve a namespace from the group that the namespace has
 // left, accept revoked tokens, and reuse the IDs of namespaces that the other group has rows of.
-func (f *Fetch) compareWithGroups(ctx context.Context, s *viewSearch, toMS int64) error {
+func (f *Fetch) checkOtherGroupArchives(ctx context.Context, s *viewSearch, toMS int64) error {
 	newest := *s
 	own := max(f.Group, placement.FirstGroup)
-	if err := newest.catchUpWithGroups(ctx, f, own, toMS); err != nil {
+	if err := newest.searchOtherGroupArchives(ctx, f, own, toMS); err != nil {
 		return err
 	}
 	var unknown []string
@@ -42,8 +42,8 @@ func (f *Fetch) compareWithGroups(ctx context.Context, s *viewSearch, toMS int64
 	return nil
 }
 
-// catchUpWithGroups advances the search to the newest view that a group other than own has archived.
-func (s *viewSearch) catchUpWithGroups(ctx context.Context, f *Fetch, own uint32, toMS int64) error {
+// searchOtherGroupArchives advances the search to the newest view that a group other than own has archived.
+func (s *viewSearch) searchOtherGroupArchives(ctx context.Context, f *Fetch, own uint32, toMS int64) error {
 	root, err := openRepo(f.Config, f.Place, placement.FirstGroup)
 	if err != nil {
 		return err

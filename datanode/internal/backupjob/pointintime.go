@@ -70,7 +70,7 @@ func (b *Scheduler) FetchPointInTime(ctx context.Context, group uint32, at time.
 	stopReports()
 	if err == nil {
 		var pointInTime *save.PointInTime
-		if pointInTime, err = b.node.Member.PointInTimeFromBackup(ctx, repo.Read, at); err == nil {
+		if pointInTime, err = b.node.Member.PointInTimeFromBackup(ctx, repo.ReadEntries, at); err == nil {
 			if group != b.node.Member.GroupID() {
 				pointInTime.MarkFromOtherGroup()
 			}

@@ -19,8 +19,8 @@ const viewWait = 5 * time.Second
 // errNoSchedule refuses requests that need a backup destination before one is configured.
 var errNoSchedule = status.Error(codes.FailedPrecondition, "no backup destination is configured: use atoll backup schedule")
 
-// Handle answers a request from the metadata leader. Its errors are gRPC statuses.
-func (b *Scheduler) Handle(ctx context.Context, r *atollpb.BackupsRequest) (*atollpb.BackupsResponse, error) {
+// HandleRequest answers a request from the metadata leader. Its errors are gRPC statuses.
+func (b *Scheduler) HandleRequest(ctx context.Context, r *atollpb.BackupsRequest) (*atollpb.BackupsResponse, error) {
 	if err := recipient.Of(r).Check(b.node.Identity.ClusterID(), b.node.ID); err != nil {
 		return nil, err
 	}
@@ -83,7 +83,7 @@ func (b *Scheduler) handleBackupRequest(ctx context.Context, r *atollpb.BackupsR
 	if r.Op == atollpb.BackupsOp_BACKUPS_OP_LIST {
 		out.State = b.State() // Read the state first, so that the list contains the backup that the state mentions.
 		err := listStored(ctx, repo, out)
-		if errors.Is(err, backup.ErrUnclaimed) && b.mayClaim(schedule) {
+		if errors.Is(err, backup.ErrUnclaimed) && b.mayClaimDestination(schedule) {
 			return nil
 		}
 		return asStatus(withDestination(schedule.Place, err))

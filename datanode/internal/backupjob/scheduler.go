@@ -316,7 +316,7 @@ func (b *Scheduler) backup(ctx context.Context, repo *backup.Repo, p *backup.Pro
 		}
 	})
 	defer stopWatch()
-	m, made, err := repo.Run(ctx, temp.Dir, backup.Store{NodeID: b.node.ID, Incarnation: b.node.Identity.Incarnation(), Generation: temp.Generation}, backup.At{
+	m, made, err := repo.CreateBackup(ctx, temp.Dir, backup.Store{NodeID: b.node.ID, Incarnation: b.node.Identity.Incarnation(), Generation: temp.Generation}, backup.At{
 		MadeMs: temp.Made.UnixMilli(), ClusterID: temp.ClusterID, History: temp.History, Epoch: temp.Epoch, Index: temp.Index,
 	}, p)
 	if errors.Is(context.Cause(ctx), store.ErrDiskFull) {

@@ -60,7 +60,7 @@ func (b *Scheduler) handleDestinationRequest(ctx context.Context, r *atollpb.Bac
 // write to it.
 func (b *Scheduler) checkDestinationOwner(ctx context.Context, repo *backup.Repo, s *atollpb.BackupSchedule) error {
 	err := repo.CheckMayWrite(ctx)
-	if errors.Is(err, backup.ErrUnclaimed) && b.mayClaim(s) {
+	if errors.Is(err, backup.ErrUnclaimed) && b.mayClaimDestination(s) {
 		if err = repo.Claim(ctx, repo.Cluster); err == nil {
 			err = repo.CheckMayWrite(ctx)
 		}
@@ -68,11 +68,11 @@ func (b *Scheduler) checkDestinationOwner(ctx context.Context, repo *backup.Repo
 	return withDestination(s.Place, err)
 }
 
-// mayClaim reports whether this node may mark an unowned backup destination as this cluster's. It may only right after
+// mayClaimDestination reports whether this node may mark an unowned backup destination as this cluster's. It may only right after
 // the schedule was set, and only below cluster format 3, which doesn't mark destinations in advance. Otherwise a
 // missing mark indicates a mistake, such as an empty mount point.
-func (b *Scheduler) mayClaim(s *atollpb.BackupSchedule) bool {
-	return b.node.Views.Current().Format() < 3 && time.Since(time.UnixMilli(s.SetMs)) < lateClaimFor
+func (b *Scheduler) mayClaimDestination(s *atollpb.BackupSchedule) bool {
+	return b.node.Views.Current().FormatVersion() < 3 && time.Since(time.UnixMilli(s.SetMs)) < lateClaimFor
 }
 
 // withDestination prefixes a non-nil error with the backup destination.

@@ -31,7 +31,7 @@ func (f *Fetch) Plan(ctx context.Context) (s Survey, err error) {
 	if err != nil {
 		return s, err
 	}
-	b, err := f.find(ctx, root)
+	b, err := f.findBackup(ctx, root)
 	if err != nil {
 		return s, fmt.Errorf("%s: %w", f.Place, err)
 	}
@@ -49,7 +49,7 @@ func (f *Fetch) Plan(ctx context.Context) (s Survey, err error) {
 	if err := search.runFromBackup(ctx); err != nil {
 		return s, err
 	}
-	if err := search.catchUpWithGroups(ctx, f, placement.FirstGroup, search.atMS); err != nil {
+	if err := search.searchOtherGroupArchives(ctx, f, placement.FirstGroup, search.atMS); err != nil {
 		return s, err
 	}
 	s = Survey{View: search.view, History: manifest.History, Archives: map[uint32]Archive{}}
@@ -71,7 +71,7 @@ func (f *Fetch) planGroup(ctx context.Context, group uint32, toMS int64) (Archiv
 	if err != nil {
 		return Archive{}, err
 	}
-	b, err := f.find(ctx, repo)
+	b, err := f.findBackup(ctx, repo)
 	if err != nil {
 		return Archive{}, err
 	}

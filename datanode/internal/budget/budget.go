@@ -49,8 +49,8 @@ type pool struct{ limit, used int }
 // namespaceLimit is the most that one namespace may hold.
 func (p *pool) namespaceLimit() int { return p.limit / 4 * 3 }
 
-// check returns an error unless a namespace that holds own bytes may take n more.
-func (p *pool) check(own, n int) error {
+// checkRoom returns an error unless a namespace that holds own bytes may take n more.
+func (p *pool) checkRoom(own, n int) error {
 	if n > p.namespaceLimit()-own {
 		return &Error{Max: p.namespaceLimit()}
 	}
@@ -103,7 +103,7 @@ func (a *Account) Charge(n int) error {
 }
 
 func (a *Account) charge(n int) error {
-	if err := a.node.all.check(a.used, n); err != nil {
+	if err := a.node.all.checkRoom(a.used, n); err != nil {
 		return err
 	}
 	a.used += n
@@ -130,7 +130,7 @@ func (a *Account) ChargeRetained(n int) error {
 	}
 	a.node.mu.Lock()
 	defer a.node.mu.Unlock()
-	if err := a.node.retained.check(a.retained, n); err != nil {
+	if err := a.node.retained.checkRoom(a.retained, n); err != nil {
 		return err
 	}
 	if err := a.charge(n); err != nil {

@@ -26,6 +26,6 @@
 //   - Records are hints. A race may lose an access, but the caller checks each victim against the store.
 //   - Recording an access takes no lock and doesn't allocate.
 //   - A complete queue lists every key that may be evicted. The caller reports each new key with Add, and calls
-//     InvalidateQueue if keys have appeared in any other way.
+//     InvalidateCandidateQueue if keys have appeared in any other way.
 //   - Trackers share nothing but the Pool, which gives each of them a fair share of the memory.
 package evict

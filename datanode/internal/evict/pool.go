@@ -88,9 +88,9 @@ func (t *Tracker) queueBytesFor(keys int64) int64 {
 	return 2*keys*(entryHeader+t.nameBytes.Load()) + queueBytesMin
 }
 
-// splitShare divides the tracker's share between the table and the queue. The queue only saves time, so it gets nothing
+// tableAndQueueBudgets divides the tracker's share between the table and the queue. The queue only saves time, so it gets nothing
 // unless the table has enough.
-func (t *Tracker) splitShare(keys int64) (tableBytes, queueBytes int64) {
+func (t *Tracker) tableAndQueueBudgets(keys int64) (tableBytes, queueBytes int64) {
 	share := t.pool.share.Load() - trackerBytes
 	if queueBytes = t.queueBytesFor(keys); t.policy.Order == TTL || keys*slotsPerKeyMin*slotBytes+queueBytes > share {
 		queueBytes = 0
@@ -98,8 +98,8 @@ func (t *Tracker) splitShare(keys int64) (tableBytes, queueBytes int64) {
 	return max(min(tableBytesFor(keys), share-queueBytes)/bucketBytes, 1) * bucketBytes, queueBytes
 }
 
-// setPoolBytes changes the memory that the tracker has taken from the pool. It returns false if the pool has too little.
-func (t *Tracker) setPoolBytes(tableBytes, queueBytes int64) bool {
+// tryResizeReservation changes the memory that the tracker has taken from the pool. It returns false if the pool has too little.
+func (t *Tracker) tryResizeReservation(tableBytes, queueBytes int64) bool {
 	was, now := t.held.Load(), trackerBytes+tableBytes+queueBytes
 	if was < 0 {
 		return false
@@ -117,7 +117,7 @@ func (t *Tracker) NeedsResize(keys int64) bool {
 	if tableBytesFor(keys) <= have+have/4 {
 		return false
 	}
-	want, _ := t.splitShare(keys)
+	want, _ := t.tableAndQueueBudgets(keys)
 	return want > have+have/4 && t.pool.Used()+want-have <= t.pool.limit
 }
 
@@ -125,7 +125,7 @@ func (t *Tracker) NeedsResize(keys int64) bool {
 // the table if that changes, and accesses during that time may be lost.
 func (t *Tracker) Resize(keys int64) {
 	old := t.table.Load()
-	want, wantQueue := t.splitShare(keys)
+	want, wantQueue := t.tableAndQueueBudgets(keys)
 	queueBytes, _, _ := t.names.status()
 	over := trackerBytes+old.bytes()+queueBytes > t.pool.share.Load()
 	if over && queueBytes > wantQueue || queueBytes > 4*wantQueue {
@@ -136,8 +136,8 @@ func (t *Tracker) Resize(keys int64) {
 	if over && shrinks { // Go a little further, so that a share that keeps sinking doesn't cause a copy every time.
 		want = max(want-want/8, bucketBytes) / bucketBytes * bucketBytes
 	}
-	if !shrinks && !t.NeedsResize(keys) || !t.setPoolBytes(want, queueBytes) {
-		t.setPoolBytes(old.bytes(), queueBytes)
+	if !shrinks && !t.NeedsResize(keys) || !t.tryResizeReservation(want, queueBytes) {
+		t.tryResizeReservation(old.bytes(), queueBytes)
 		return
 	}
 	next, by := &table{buckets: make([]bucket, want/bucketBytes)}, t.ranking()
@@ -153,10 +153,10 @@ func (t *Tracker) Resize(keys int64) {
 	t.names.drop()
 }
 
-// startQueue begins a new queue at the start of a pass, if the tracker's share has room for it.
-func (t *Tracker) startQueue(keys int64) {
+// startCandidateQueue begins a new queue at the start of a pass, if the tracker's share has room for it.
+func (t *Tracker) startCandidateQueue(keys int64) {
 	t.names.drop()
-	if _, bytes := t.splitShare(keys); bytes > 0 && t.setPoolBytes(t.table.Load().bytes(), bytes) {
+	if _, bytes := t.tableAndQueueBudgets(keys); bytes > 0 && t.tryResizeReservation(t.table.Load().bytes(), bytes) {
 		t.names.start(bytes)
 	}
 }

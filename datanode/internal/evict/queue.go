@@ -46,8 +46,8 @@ func (q *queue) reset(buf []byte) {
 	q.active.Store(buf != nil)
 }
 
-// finish marks the queue as complete, unless it was dropped since start.
-func (q *queue) finish() {
+// markComplete marks the queue as complete, unless it was dropped since start.
+func (q *queue) markComplete() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.complete = q.buf != nil

@@ -72,7 +72,7 @@ type selection struct {
 	passKeys, passBytes int64 // The keys that the cursor has yielded in this pass, and the length of their names.
 	fruitless           int64 // Candidates since the last victim.
 	evictions           int64 // Evictions in this ageing period.
-	// For the order TTL: UsedRecently protects the keys with this stamp or a later one, up to sparesLeft times.
+	// For the order TTL: SpareIfRecentlyUsed protects the keys with this stamp or a later one, up to sparesLeft times.
 	newFrom    uint64
 	sparesLeft int
 }
@@ -103,13 +103,13 @@ func (t *Tracker) SelectVictims(v *Victims, c Cursor, want int, keys int64) {
 	}
 	s.exact, s.ignore = keys <= ExactKeys, t.policy.Order == Random
 	if t.fruitless <= min(2*keys, patience) {
-		s.setThreshold(keys)
+		s.estimateColdThreshold(keys)
 	}
 	// A race between two records can cost the queue a name. If many are missing, the cursor builds a new queue.
 	if _, count, complete := t.names.status(); complete && int64(count) > keys-keys/4-1 {
-		t.searchQueue(&s, count)
+		t.findVictimsInQueue(&s, count)
 	} else {
-		t.searchStore(&s, c, keys)
+		t.findVictimsInStore(&s, c, keys)
 	}
 	if t.fruitless += int64(s.examined); len(v.List) > 0 {
 		t.fruitless = 0
@@ -142,9 +142,9 @@ func (t *Tracker) selectByExpiry(s *search, c Cursor, keys int64) {
 	}
 }
 
-// UsedRecently reports whether a key was used so recently that the cursor for the order TTL must leave it out. Only Cursor.Next
+// SpareIfRecentlyUsed reports whether a key was used so recently that the cursor for the order TTL must leave it out. Only Cursor.Next
 // may call it.
-func (t *Tracker) UsedRecently(hash uint64) bool {
+func (t *Tracker) SpareIfRecentlyUsed(hash uint64) bool {
 	if _, r := t.table.Load().find(hash); t.sparesLeft == 0 || r.state() != candidate || r.stamp() < t.newFrom {
 		return false
 	}
@@ -167,9 +167,9 @@ func (s *search) protectNewest(keys int64) {
 	s.newFrom = stamps[n-max(1, n*min(keys, recorded)/recorded/newShare)]
 }
 
-// setThreshold estimates the rank up to which the coldest keys go. It counts from the hot end, because the table may
+// estimateColdThreshold estimates the rank up to which the coldest keys go. It counts from the hot end, because the table may
 // also have records of keys that vanished without notice, for example by FLUSHDB. These records soon are the coldest.
-func (s *search) setThreshold(keys int64) {
+func (s *search) estimateColdThreshold(keys int64) {
 	cold, recorded := int64(s.want), s.tab.candidates.Load()
 	switch {
 	case s.exact:
@@ -242,8 +242,8 @@ func (s *search) hasEnough() bool {
 	return !s.exact && len(s.out.List) >= s.want || s.examined >= candidatesMax
 }
 
-// searchQueue examines each of the queue's count keys at most once.
-func (t *Tracker) searchQueue(s *search, count int) {
+// findVictimsInQueue examines each of the queue's count keys at most once.
+func (t *Tracker) findVictimsInQueue(s *search, count int) {
 	keep := func(k Key) bool {
 		s.examined++
 		_, r := s.tab.find(k.Hash)
@@ -256,15 +256,15 @@ func (t *Tracker) searchQueue(s *search, count int) {
 	}
 }
 
-// searchStore examines the cursor's next keys. If the names fit into memory, a pass also fills the queue, which then
+// findVictimsInStore examines the cursor's next keys. If the names fit into memory, a pass also fills the queue, which then
 // replaces the cursor.
-func (t *Tracker) searchStore(s *search, c Cursor, keys int64) {
+func (t *Tracker) findVictimsInStore(s *search, c Cursor, keys int64) {
 	if s.exact {
 		t.passKeys, t.passBytes = 0, 0
 	}
 	if t.passKeys == 0 {
 		c.Rewind()
-		t.startQueue(keys)
+		t.startCandidateQueue(keys)
 	}
 	end := c.Next(func(k Key) bool {
 		s.examined++
@@ -279,7 +279,7 @@ func (t *Tracker) searchStore(s *search, c Cursor, keys int64) {
 	}
 	if end {
 		t.passKeys, t.passBytes = 0, 0
-		t.names.finish()
+		t.names.markComplete()
 	}
 }
 

@@ -131,8 +131,8 @@ func (t *Tracker) Remove(hash uint64, evicted bool) {
 	}
 }
 
-// InvalidateQueue must be called when keys have appeared without a call of Add.
-func (t *Tracker) InvalidateQueue() { t.names.drop() }
+// InvalidateCandidateQueue must be called when keys have appeared without a call of Add.
+func (t *Tracker) InvalidateCandidateQueue() { t.names.drop() }
 
 // IdleSeconds returns the seconds since a key's last access. Without a record, that is the age of the tracker.
 func (t *Tracker) IdleSeconds(hash uint64, nowMS int64) int64 {
@@ -154,15 +154,15 @@ func (t *Tracker) Frequency(hash uint64) int64 {
 
 // SetIdleSeconds sets a key's last access to the given number of seconds ago, at most a year.
 func (t *Tracker) SetIdleSeconds(hash uint64, expires bool, seconds, nowMS int64) {
-	t.put(hash, expires, t.stampOf(nowMS-min(seconds, historyMS/1000)*1000), 0)
+	t.setAccessRecord(hash, expires, t.stampOf(nowMS-min(seconds, historyMS/1000)*1000), 0)
 }
 
 // SetFrequency sets a key's hits from a value on the scale of OBJECT FREQ.
 func (t *Tracker) SetFrequency(hash uint64, expires bool, frequency, nowMS int64) {
-	t.put(hash, expires, t.nextStamp(nowMS), counterOf(hitsAt(frequency)))
+	t.setAccessRecord(hash, expires, t.nextStamp(nowMS), counterOf(hitsAt(frequency)))
 }
 
-func (t *Tracker) put(hash uint64, expires bool, stamp, counter uint64) {
+func (t *Tracker) setAccessRecord(hash uint64, expires bool, stamp, counter uint64) {
 	tab, by := t.table.Load(), t.ranking()
 	r := newRecord(t.stateOf(expires), stamp, counter, by.period)
 	if slot, _ := tab.find(hash); slot != nil {

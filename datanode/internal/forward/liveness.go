@@ -37,8 +37,8 @@ type liveness struct {
 	probed time.Time
 }
 
-// probeDue reports whether the caller should send a probe. At most one is sent per interval, however many calls wait.
-func (l *liveness) probeDue(interval time.Duration) bool {
+// tryClaimProbe reports whether the caller should send a probe. At most one is sent per interval, however many calls wait.
+func (l *liveness) tryClaimProbe(interval time.Duration) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if time.Since(l.probed) < interval {
@@ -82,7 +82,7 @@ func (c *Client) awaitUnresponsive(ctx context.Context, to *target, interval tim
 	defer tick.Stop()
 	for missed := 0; missed < silentChecks; missed++ {
 		answers := to.alive.answers.Load()
-		if to.alive.probeDue(interval / 2) {
+		if to.alive.tryClaimProbe(interval / 2) {
 			probes.Go(func() { c.probe(ctx, to, silentChecks*interval) })
 		}
 		select {

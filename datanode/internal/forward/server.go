@@ -70,7 +70,7 @@ func (s *Server) Forward(stream atollpb.Replication_ForwardServer) error {
 		reply, previous := command.ForwardReply{Refused: refused}, release
 		release = func() {}
 		if refused == "" {
-			reply, release = s.forwarder.ExecuteHeld(stream.Context(), command.ForwardOrigin{
+			reply, release = s.forwarder.ExecuteChargingReply(stream.Context(), command.ForwardOrigin{
 				NamespaceID: r.GetNamespaceId(), TokenID: r.GetTokenId(), DB: int(r.GetDb()), Proto: int(r.GetProtocol()),
 				MinRevision: r.GetMinRevision(), Probe: r.GetProbe(), Client: r.GetClient(),
 			}, r.GetArgs())
@@ -85,10 +85,10 @@ func (s *Server) Forward(stream atollpb.Replication_ForwardServer) error {
 	}
 }
 
-// Session serves one forwarded session, which runs a replica client's WATCH, transactions and blocking commands. It
+// ServeSession serves one forwarded session, which runs a replica client's WATCH, transactions and blocking commands. It
 // keeps reading the stream while a command executes, because the client may disconnect, or be unblocked by CLIENT
 // UNBLOCK.
-func (s *Server) Session(stream atollpb.Replication_SessionServer) error {
+func (s *Server) ServeSession(stream atollpb.Replication_SessionServer) error {
 	first, err := stream.Recv()
 	if err != nil {
 		return err

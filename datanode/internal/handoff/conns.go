@@ -25,8 +25,8 @@ type dialedConn struct {
 	err   error
 }
 
-// open opens a stream to a node. Sessions that arrive together share one attempt to connect.
-func (s *Service) open(ctx context.Context, v *tenant.View, nodeID string) (*multiplex.Stream, error) {
+// openStream opens a stream to a node. Sessions that arrive together share one attempt to connect.
+func (s *Service) openStream(ctx context.Context, v *tenant.View, nodeID string) (*multiplex.Stream, error) {
 	s.mu.Lock()
 	d, found := s.dialed[nodeID]
 	if !found {
@@ -41,7 +41,7 @@ func (s *Service) open(ctx context.Context, v *tenant.View, nodeID string) (*mul
 			delete(s.dialed, nodeID)
 		}
 		if d.nc, d.err = s.dial(ctx, v, nodeID); d.err == nil {
-			d.conn, d.err = s.start(d.nc, nil, forget)
+			d.conn, d.err = s.startConn(d.nc, nil, forget)
 		}
 		if d.err != nil {
 			forget()
@@ -90,11 +90,11 @@ func (s *Service) checkPeer(ctx context.Context, nc net.Conn) error {
 
 // Serve takes a connection that another node has opened, and calls accept for each of its streams. Neither may block.
 func (s *Service) Serve(nc net.Conn, accept func(Inbound)) {
-	_, _ = s.start(nc, func(stream *multiplex.Stream) { accept(Inbound{stream, nc}) }, func() {}) // It only fails after Close.
+	_, _ = s.startConn(nc, func(stream *multiplex.Stream) { accept(Inbound{stream, nc}) }, func() {}) // It only fails after Close.
 }
 
-// start runs a connection in the background, and calls ended when that has ended.
-func (s *Service) start(nc net.Conn, accept func(*multiplex.Stream), ended func()) (*multiplex.Conn, error) {
+// startConn runs a connection in the background, and calls ended when that has ended.
+func (s *Service) startConn(nc net.Conn, accept func(*multiplex.Stream), ended func()) (*multiplex.Conn, error) {
 	conn := multiplex.New(nc, multiplex.Config{Heartbeat: s.cfg.TimeoutScale.Scale(heartbeat), Accept: accept, Held: &s.held})
 	s.mu.Lock()
 	defer s.mu.Unlock()

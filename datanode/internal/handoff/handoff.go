@@ -111,7 +111,7 @@ func (s *Service) Send(ctx context.Context, h *command.Handoff, abandoned func()
 			if h.Session.GetBalanced() && !response.GetFollowsPrimary() {
 				link.pinned = group
 			}
-			return s.add(link), nil
+			return s.addLink(link), nil
 		}
 		if _, final := errors.AsType[command.Error](err); final {
 			return nil, err
@@ -135,7 +135,7 @@ func unreachable(g *atollpb.Group) command.Error {
 func (s *Service) trySend(ctx context.Context, v *tenant.View, nodeID string, session *atollpb.HandoffSession, response *atollpb.HandoffResponse) (*multiplex.Stream, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.TimeoutScale.Scale(attemptTimeout))
 	defer cancel()
-	stream, err := s.open(ctx, v, nodeID)
+	stream, err := s.openStream(ctx, v, nodeID)
 	if err != nil {
 		return nil, fmt.Errorf("connect to node %s: %w", nodeID, err)
 	}

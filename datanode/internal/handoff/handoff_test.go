@@ -26,7 +26,7 @@ func connect(t *testing.T, s *Service, accept func(Inbound)) *multiplex.Stream {
 	t.Cleanup(s.Close)
 	near, far := net.Pipe()
 	s.Serve(far, accept)
-	conn, err := s.start(near, nil, func() {})
+	conn, err := s.startConn(near, nil, func() {})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -72,7 +72,7 @@ func TestReceive(t *testing.T) {
 					receiver.Go(func() {
 						defer in.Close()
 						_ = s.Receive(t.Context(), in, func(v *tenant.View, state *atollpb.HandoffSession) error {
-							return b.Executor.Resume(session, v, state)
+							return b.Executor.ResumeAfterHandoff(session, v, state)
 						})
 					})
 				})
@@ -91,10 +91,10 @@ func TestReceive(t *testing.T) {
 func TestLinkStopsAtARevocation(t *testing.T) {
 	b := commandtest.New(t)
 	s := New(Config{Views: b.Node.Views, Log: slog.New(slog.DiscardHandler)})
-	link := s.add(&Link{Stream: connect(t, s, func(Inbound) {}), service: s, grant: *b.Session(t, commandtest.AWriteSecret).Grant()})
+	link := s.addLink(&Link{Stream: connect(t, s, func(Inbound) {}), service: s, grant: *b.Session(t, commandtest.AWriteSecret).Grant()})
 	f := commandtest.FullView(b.Node.Views.Revision() + 1)
 	f.Tokens = f.Tokens[:1]
-	b.Install(t, f)
+	b.InstallView(t, f)
 	if _, err := link.Write([]byte("PING\r\n")); !errors.Is(err, errRevoked) {
 		t.Errorf("the write got %v", err)
 	}
@@ -112,7 +112,7 @@ func TestBalancedLinkToEarlierRelease(t *testing.T) {
 				_ = errors.Join(readMessage(in, new(atollpb.HandoffRequest)), writeMessage(in, &atollpb.HandoffResponse{FollowsPrimary: returns}))
 			})
 		})
-		conn, _ := s.start(near, nil, func() {})
+		conn, _ := s.startConn(near, nil, func() {})
 		s.dialed[commandtest.NodeID] = &dialedConn{ready: make(chan struct{}), conn: conn, nc: near}
 		close(s.dialed[commandtest.NodeID].ready)
 		h := &command.Handoff{Grant: *b.Session(t, commandtest.AWriteSecret).Grant(), Session: &atollpb.HandoffSession{Balanced: true}}
@@ -121,7 +121,7 @@ func TestBalancedLinkToEarlierRelease(t *testing.T) {
 			t.Fatal(err)
 		}
 		at := b.Node.Views.Revision()
-		b.Install(t, &atollpb.ViewFrame{FromRevision: at, Revision: at + 1, Last: true, Groups: []*atollpb.Group{{Id: 1, Primary: "next", Epoch: 2}}})
+		b.InstallView(t, &atollpb.ViewFrame{FromRevision: at, Revision: at + 1, Last: true, Groups: []*atollpb.Group{{Id: 1, Primary: "next", Epoch: 2}}})
 		if _, err := link.Write([]byte("GET k\r\n")); (err == nil) != returns {
 			t.Errorf("the receiver returns sessions: %t, and the write got %v", returns, err)
 		}

@@ -29,7 +29,7 @@ type Link struct {
 	pinned *atollpb.Group
 }
 
-func (s *Service) add(l *Link) *Link {
+func (s *Service) addLink(l *Link) *Link {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.links[l] = struct{}{}
@@ -83,7 +83,7 @@ func (l *Link) Close() {
 	_ = l.Stream.Close()
 }
 
-func (s *Service) list() []*Link {
+func (s *Service) listLinks() []*Link {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Collect(maps.Keys(s.links))
@@ -96,7 +96,7 @@ func (s *Service) Run(ctx context.Context) {
 		v, touched, ok := s.cfg.Views.ChangedNamespaces(seen)
 		seen = v
 		slices.Sort(touched)
-		for _, l := range s.list() {
+		for _, l := range s.listLinks() {
 			// A link that is newer than v may have a token that v doesn't know, so the check takes the current view.
 			_, changed := slices.BinarySearch(touched, l.grant.NamespaceID)
 			if current := s.cfg.Views.Current(); (changed || !ok) && l.isTokenRevoked(current) || l.hasPinnedPrimaryChanged(current) {

@@ -47,8 +47,8 @@ const TooDeep = "recursion limit exceeded"
 // *SyntaxError, ErrEncoding, ErrSize or, for a large text with duplicates at many levels, ErrWork.
 func Compact(dst, src []byte) ([]byte, error) {
 	var s Scanner
-	s.Begin(uncharged{})
-	s.GrantSteps(len(src))
+	s.Reset(uncharged{})
+	s.GrantStepsForBytes(len(src))
 	err := Catch(func() (err error) {
 		dst, err = s.compact(dst, src)
 		return err

@@ -87,7 +87,7 @@ func (s *Scanner) Rewrite(doc Value, nodes []Node, kinds Kind, edit Edit) Value 
 	s.SpendSteps(len(r.pending) * sortSteps)
 	slices.SortFunc(r.pending, func(a, b int) int { return cmp.Or(byPosition(nodes[a], nodes[b]), a-b) })
 	r.out = Grow(s, r.out, len(doc)+len(doc)/8+64) // Most edits fit without another allocation.
-	r.copy(0, len(doc))
+	r.copyWithEdits(0, len(doc))
 	return r.out
 }
 
@@ -100,26 +100,26 @@ type rewriter struct {
 	out, scratch []byte
 }
 
-// next returns the offset of the next node to edit, or the length of the document.
-func (r *rewriter) next() int {
+// nextEditOffset returns the offset of the next node to edit, or the length of the document.
+func (r *rewriter) nextEditOffset() int {
 	if len(r.pending) == 0 {
 		return len(r.doc)
 	}
 	return len(r.doc) - len(r.nodes[r.pending[0]].Value)
 }
 
-// copy appends doc[from:to] to the output, with the nodes in that range edited.
-func (r *rewriter) copy(from, to int) {
-	for at := r.next(); at < to; at = r.next() {
+// copyWithEdits appends doc[from:to] to the output, with the nodes in that range edited.
+func (r *rewriter) copyWithEdits(from, to int) {
+	for at := r.nextEditOffset(); at < to; at = r.nextEditOffset() {
 		r.out = r.Append(r.out, r.doc[from:at])
 		start, same := len(r.out), r.pending
 		old := r.Text(r.nodes[same[0]])
-		for r.next() == at {
+		for r.nextEditOffset() == at {
 			r.pending = r.pending[1:]
 		}
 		same, from = same[:len(same)-len(r.pending)], at+len(old)
-		if r.next() < from {
-			r.copy(at, from)
+		if r.nextEditOffset() < from {
+			r.copyWithEdits(at, from)
 		}
 		for _, i := range same {
 			if len(r.out) > start { // The output already has a newer version of the value.
@@ -146,9 +146,9 @@ func (s *Scanner) AppendItem(dst []byte, name, item Value) []byte {
 	return s.Append(dst, item)
 }
 
-// AppendWithItem appends a copy of an array or an object that has one more item at its end. name is nil for an array, and
+// AppendContainerPlusItem appends a copy of an array or an object that has one more item at its end. name is nil for an array, and
 // item may then be several elements with commas between them. No text may follow container or item.
-func (s *Scanner) AppendWithItem(dst []byte, container, name, item Value) []byte {
+func (s *Scanner) AppendContainerPlusItem(dst []byte, container, name, item Value) []byte {
 	last := len(container) - 1
 	return s.AppendByte(s.AppendItem(s.Append(dst, container[:last]), name, item), container[last])
 }

@@ -21,8 +21,8 @@ func (unlimited) ChargeWorking(int) {}
 
 func newScanner() *jsondoc.Scanner {
 	var s jsondoc.Scanner
-	s.Begin(unlimited{})
-	s.GrantSteps(jsondoc.BytesMax)
+	s.Reset(unlimited{})
+	s.GrantStepsForBytes(jsondoc.BytesMax)
 	return &s
 }
 
@@ -129,7 +129,7 @@ func TestCalculate(t *testing.T) {
 
 func TestStepsHaveAMaximum(t *testing.T) {
 	s := newScanner()
-	s.GrantSteps(math.MaxInt)
+	s.GrantStepsForBytes(math.MaxInt)
 	s.SpendSteps(jsondoc.StepsMax)
 	if err := jsondoc.Catch(func() error { s.SpendSteps(1); return nil }); !errors.Is(err, jsondoc.ErrWork) {
 		t.Errorf("a step beyond the maximum gives %v", err)

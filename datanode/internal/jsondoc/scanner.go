@@ -49,11 +49,11 @@ type Scanner struct {
 	left, allowed int
 }
 
-// Begin prepares the Scanner for a command.
-func (s *Scanner) Begin(memory Memory) { *s = Scanner{memory, StepsBase, StepsBase} }
+// Reset prepares the Scanner for a command.
+func (s *Scanner) Reset(memory Memory) { *s = Scanner{memory, StepsBase, StepsBase} }
 
-// GrantSteps grants the steps for n bytes of arguments or of a document.
-func (s *Scanner) GrantSteps(n int) {
+// GrantStepsForBytes grants the steps for n bytes of arguments or of a document.
+func (s *Scanner) GrantStepsForBytes(n int) {
 	more := min(n, (StepsMax-s.allowed)/StepsPerByte) * StepsPerByte
 	s.left, s.allowed = s.left+more, s.allowed+more
 }

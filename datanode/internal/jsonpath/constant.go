@@ -71,7 +71,7 @@ func asConstant(x *expression) *expression {
 func (e *Evaluator) evaluateConstant(x *expression) operand {
 	o, ok := e.constants[x]
 	if !ok {
-		o = e.evaluateRetained(func() operand { return e.evaluate(x, e.root) })
+		o = e.evaluateInOwnBuffers(func() operand { return e.evaluate(x, e.root) })
 		if e.constants == nil {
 			e.constants = make(map[*expression]operand)
 		}
@@ -80,8 +80,8 @@ func (e *Evaluator) evaluateConstant(x *expression) operand {
 	return o
 }
 
-// evaluateRetained computes an operand in buffers of its own, which no filter truncates.
-func (e *Evaluator) evaluateRetained(compute func() operand) operand {
+// evaluateInOwnBuffers computes an operand in buffers of its own, which no filter truncates.
+func (e *Evaluator) evaluateInOwnBuffers(compute func() operand) operand {
 	e.ChargeWorking(constantBytes)
 	stack, computed := e.stack, e.computed
 	e.stack, e.computed = nil, nil

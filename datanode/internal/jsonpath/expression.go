@@ -49,26 +49,26 @@ func (e *Evaluator) anyMatch(o operand, test func(operand) bool) bool {
 	return false
 }
 
-// value returns a scalar operand. No text may follow v.
-func (e *Evaluator) value(v jsondoc.Value) operand {
+// pushValue returns a scalar operand. No text may follow v.
+func (e *Evaluator) pushValue(v jsondoc.Value) operand {
 	e.push(jsondoc.Node{Value: v})
 	return operand{kind: scalar, nodes: e.stack[len(e.stack)-1:]}
 }
 
-func (e *Evaluator) boolean(b bool) operand {
+func (e *Evaluator) pushBool(b bool) operand {
 	if b {
-		return e.value(jsondoc.Value("true"))
+		return e.pushValue(jsondoc.Value("true"))
 	}
-	return e.value(jsondoc.Value("false"))
+	return e.pushValue(jsondoc.Value("false"))
 }
 
-func (e *Evaluator) number(n jsondoc.Number) operand {
+func (e *Evaluator) pushNumber(n jsondoc.Number) operand {
 	if !n.Finite() {
 		return operand{}
 	}
 	start := len(e.computed)
 	e.computed = e.AppendNumber(e.computed, n)
-	return e.value(e.computed[start:])
+	return e.pushValue(e.computed[start:])
 }
 
 // operandText returns the text of an operand's value. A list becomes an array.
@@ -89,7 +89,7 @@ func (e *Evaluator) elements(o operand) (list operand, ok bool) {
 	case o.constant == nil:
 		return e.pushElements(o.nodes[0]), true
 	case o.constant.elements.constant == nil:
-		o.constant.elements = e.evaluateRetained(func() operand { return e.pushElements(o.nodes[0]) })
+		o.constant.elements = e.evaluateInOwnBuffers(func() operand { return e.pushElements(o.nodes[0]) })
 	}
 	return o.constant.elements, true
 }
@@ -107,7 +107,7 @@ func (e *Evaluator) evaluate(x *expression, current jsondoc.Node) operand {
 	e.SpendSteps(jsondoc.ValueSteps)
 	switch x.operator {
 	case "":
-		return e.value(x.literal)
+		return e.pushValue(x.literal)
 	case "const":
 		return e.evaluateConstant(x.operands[0])
 	case "$", "@":
@@ -129,9 +129,9 @@ func (e *Evaluator) evaluate(x *expression, current jsondoc.Node) operand {
 		if !a.hasKind(jsondoc.Numeric) || !b.hasKind(jsondoc.Numeric) {
 			return operand{}
 		}
-		return e.number(jsondoc.Calculate(e.Number(a.singleValue()), x.operator[0], e.Number(b.singleValue())))
+		return e.pushNumber(jsondoc.Calculate(e.Number(a.singleValue()), x.operator[0], e.Number(b.singleValue())))
 	}
-	return e.boolean(e.evaluateCondition(x, current))
+	return e.pushBool(e.evaluateCondition(x, current))
 }
 
 // evaluateCondition evaluates x as a condition.
@@ -237,7 +237,7 @@ func (e *Evaluator) compareValues(operator string, a, b jsondoc.Value) bool {
 	case kind != b.Kind():
 		return false
 	case operator == "=~":
-		return kind == jsondoc.String && e.matches(a, b, false)
+		return kind == jsondoc.String && e.matchesRegexp(a, b, false)
 	case kind == jsondoc.Numeric:
 		order = e.Number(a).Compare(e.Number(b))
 	case operator == "==":

@@ -11,8 +11,8 @@ import (
 func (e *Evaluator) call(name string, args []operand) operand {
 	switch {
 	case name == "match" || name == "search":
-		return e.boolean(len(args) >= 2 && args[0].hasKind(jsondoc.String) && args[1].hasKind(jsondoc.String) &&
-			e.matches(args[0].singleValue(), args[1].singleValue(), name == "match"))
+		return e.pushBool(len(args) >= 2 && args[0].hasKind(jsondoc.String) && args[1].hasKind(jsondoc.String) &&
+			e.matchesRegexp(args[0].singleValue(), args[1].singleValue(), name == "match"))
 	case name == "concat" && len(args) > 0:
 		return e.concat(args)
 	case name == "append" && len(args) == 2:
@@ -31,10 +31,10 @@ func (e *Evaluator) callUnary(name string, arg operand) operand {
 	switch name {
 	case "length":
 		if n, ok := e.length(arg); ok {
-			return e.number(jsondoc.Int(int64(n)))
+			return e.pushNumber(jsondoc.Int(int64(n)))
 		}
 	case "count":
-		return e.number(jsondoc.Int(int64(len(arg.nodes))))
+		return e.pushNumber(jsondoc.Int(int64(len(arg.nodes))))
 	case "value":
 		if len(arg.nodes) == 1 && arg.kind != scalar {
 			return operand{kind: matched, nodes: arg.nodes}
@@ -95,7 +95,7 @@ func (e *Evaluator) applyRounding(name string, n jsondoc.Number) operand {
 	default:
 		n = jsondoc.Int(int64(math.Floor(n.Float)))
 	}
-	return e.number(n)
+	return e.pushNumber(n)
 }
 
 // aggregate computes a statistic of an array or a list, which must have only numbers, and at least one.
@@ -128,7 +128,7 @@ func (e *Evaluator) aggregate(name string, o operand) operand {
 		}
 		result = math.Sqrt(squares / float64(len(nodes)))
 	}
-	return e.number(jsondoc.Number{Float: result})
+	return e.pushNumber(jsondoc.Number{Float: result})
 }
 
 // elementAt returns an element of an array or a list. A negative index counts from the end.
@@ -153,7 +153,7 @@ func (e *Evaluator) keys(o operand) operand {
 	for _, n := range o.nodes {
 		if n.Value.Is(jsondoc.Object) {
 			for name := range e.Items(n.Value) {
-				e.value(name)
+				e.pushValue(name)
 			}
 		}
 	}
@@ -170,7 +170,7 @@ func (e *Evaluator) appendElement(o, last operand) operand {
 	start := len(e.stack)
 	e.SpendSteps(len(nodes) * jsondoc.ValueSteps)
 	e.stack = append(jsondoc.Grow(&e.Scanner, e.stack, len(nodes)), nodes...)
-	e.value(e.operandText(last))
+	e.pushValue(e.operandText(last))
 	return operand{kind: sequence, nodes: e.stack[start:]}
 }
 
@@ -185,5 +185,5 @@ func (e *Evaluator) concat(args []operand) operand {
 		e.computed = e.Append(e.computed, text[1:len(text)-1])
 	}
 	e.computed = e.AppendByte(e.computed, '"')
-	return e.value(e.computed[start:])
+	return e.pushValue(e.computed[start:])
 }

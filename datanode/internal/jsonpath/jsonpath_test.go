@@ -30,7 +30,7 @@ func FuzzPath(f *testing.F) {
 			return
 		}
 		var e jsonpath.Evaluator
-		e.Begin(unlimited{})
+		e.Reset(unlimited{})
 		e.SpendSteps(jsondoc.StepsBase - 1<<20) // Keeps each input quick.
 		err = jsondoc.Catch(func() error {
 			var p jsonpath.Path

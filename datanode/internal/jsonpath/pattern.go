@@ -37,9 +37,9 @@ type patternKey struct {
 	whole bool
 }
 
-// matches reports whether a regular expression matches a part of the subject, or the whole subject. As in Redis, an
+// matchesRegexp reports whether a regular expression matches a part of the subject, or the whole subject. As in Redis, an
 // invalid expression matches nothing.
-func (e *Evaluator) matches(subject, expression jsondoc.Value, whole bool) bool {
+func (e *Evaluator) matchesRegexp(subject, expression jsondoc.Value, whole bool) bool {
 	expression = e.TrimTrailingText(expression)
 	p, known := e.patterns[patternKey{string(expression), whole}]
 	if !known {

@@ -35,7 +35,7 @@ func TestPatternsAsRegexp(t *testing.T) {
 		text, _ := json.Marshal([]any{source, subjects})
 		doc, err := jsondoc.Compact(nil, text)
 		var e jsonpath.Evaluator
-		e.Begin(unlimited{})
+		e.Reset(unlimited{})
 		if err != nil || p.Parse(&e.Scanner, []byte("$[1][?@=~$[0]]")) != nil {
 			t.Fatalf("%s: %v", text, err)
 		}

@@ -26,7 +26,7 @@ func (e *Evaluator) Select(p *Path, doc jsondoc.Value) []jsondoc.Node {
 	}
 	result := e.evaluate(p.projection, e.root)
 	if result.kind == matched && len(result.nodes) > 1 {
-		return e.value(e.operandText(result)).nodes
+		return e.pushValue(e.operandText(result)).nodes
 	}
 	return result.nodes
 }
@@ -60,12 +60,12 @@ func (e *Evaluator) walk(n jsondoc.Node, steps []step) {
 	if len(steps) == 0 {
 		e.push(n)
 	} else if n.Value.Is(jsondoc.Container) {
-		e.apply(n, &steps[0], steps[1:])
+		e.applyStep(n, &steps[0], steps[1:])
 	}
 }
 
-// apply walks the rest of a path from each node that s selects from the array or object n.
-func (e *Evaluator) apply(n jsondoc.Node, s *step, rest []step) {
+// applyStep walks the rest of a path from each node that s selects from the array or object n.
+func (e *Evaluator) applyStep(n jsondoc.Node, s *step, rest []step) {
 	switch s.selector {
 	case selectName:
 		if member := e.Member(n.Value, s.name); member != nil {
@@ -81,7 +81,7 @@ func (e *Evaluator) apply(n jsondoc.Node, s *step, rest []step) {
 	case selectUnion:
 		for i := range s.union {
 			e.SpendSteps(jsondoc.ValueSteps)
-			e.apply(n, &s.union[i], rest)
+			e.applyStep(n, &s.union[i], rest)
 		}
 	case selectSlice:
 		e.applySlice(n, s, rest)
@@ -89,7 +89,7 @@ func (e *Evaluator) apply(n jsondoc.Node, s *step, rest []step) {
 		e.walk(n, rest)
 		for name, item := range e.Items(n.Value) {
 			if item.Is(jsondoc.Container) {
-				e.apply(n.Child(name, item), s, rest)
+				e.applyStep(n.Child(name, item), s, rest)
 			}
 		}
 	case selectAll, selectFilter:

@@ -19,7 +19,7 @@ var errBehind = errors.New("the target can't catch up (raise the move's rate, or
 
 // markBehind records that the copy doesn't gain on the namespace's writes from the given time on, unless that began earlier.
 func (s *sender) markBehind(at time.Time) {
-	s.update(func() {
+	s.withLock(func() {
 		if s.behindAt.IsZero() || at.Before(s.behindAt) {
 			s.behindAt = at
 		}
@@ -29,7 +29,7 @@ func (s *sender) markBehind(at time.Time) {
 // clearBehind records that the copy is not behind.
 func (s *sender) clearBehind() {
 	s.backlog = backlog{}
-	s.update(func() { s.behindAt = time.Time{} })
+	s.withLock(func() { s.behindAt = time.Time{} })
 }
 
 // resetBehindTimer gives a copy that is behind the whole of behindMax again. The caller holds Worker.mu.
@@ -41,7 +41,7 @@ func (s *sender) resetBehindTimer() {
 
 // checkBehindTimeout fails once the copy has been behind for behindMax.
 func (s *sender) checkBehindTimeout() (err error) {
-	s.update(func() {
+	s.withLock(func() {
 		if since(s.behindAt) > behindMax {
 			err = fmt.Errorf("%w: it has been behind for %v", errBehind, behindMax)
 		}
@@ -56,9 +56,9 @@ type backlog struct {
 	low  uint64 // The last number since the peak for which shrinks was true.
 }
 
-// isShrinking reports whether the backlog is a tenth below its lowest since the peak. A backlog that only goes up and down
+// recordSize reports whether the backlog is a tenth below its lowest since the peak. A backlog that only goes up and down
 // doesn't count.
-func (b *backlog) isShrinking(entries uint64) bool {
+func (b *backlog) recordSize(entries uint64) bool {
 	switch {
 	case entries > b.peak:
 		b.peak, b.low = entries, entries
@@ -76,18 +76,18 @@ type growthSample struct {
 	rowBytes       int64 // Sent since then.
 }
 
-// watchGrowth records whether the namespace grows faster than its rows are sent. It is called for each batch of rows.
+// sampleNamespaceGrowth records whether the namespace grows faster than its rows are sent. It is called for each batch of rows.
 //
 // A new row beyond the export's position is sent twice, in the log and as a row. If the namespace only appends, as a stream
 // does, the copy then never reaches the last row, although the log keeps up. With scattered keys it does get there, so
 // this is reported, and doesn't abort the attempt.
-func (s *sender) watchGrowth(rowBytes int) {
+func (s *sender) sampleNamespaceGrowth(rowBytes int) {
 	g := &s.growth
 	if g.rowBytes += int64(rowBytes); time.Since(g.at) < growthSampleEvery {
 		return
 	}
 	size := s.primary.store.Usage(s.namespace).Bytes
-	s.update(func() {
+	s.withLock(func() {
 		if g.at.IsZero() || size-g.namespaceBytes < g.rowBytes {
 			s.outgrownAt = time.Time{}
 		} else if s.outgrownAt.IsZero() {

@@ -56,7 +56,7 @@ func (l *link) startDeadline(d time.Duration, what string) *time.Timer {
 // connect opens the first stream, and waits until the target has begun an empty copy.
 func (l *link) connect(ctx context.Context) error {
 	defer l.startDeadline(connectTimeout, fmt.Sprintf("the primary of group %d didn't answer", l.target)).Stop()
-	l.resumable = l.primary.view.Format() >= rpc.FormatMoveResume
+	l.resumable = l.primary.view.FormatVersion() >= rpc.FormatMoveResume
 	return targetError(l.handshake(ctx, false))
 }
 
@@ -139,8 +139,8 @@ func (l *link) resume(ctx context.Context, cause error) (err error) {
 	defer l.startDeadline(resumeTimeout, fmt.Sprintf("the connection to the primary of group %d broke, and was not restored", l.target)).Stop()
 	log := l.worker.cfg.Log.With("namespace_id", l.namespace, "move", l.move)
 	log.Warn("the connection to the target of a move broke; reconnecting", "err", cause)
-	l.update(func() { l.disconnectedAt = time.Now() })
-	defer l.update(func() { l.disconnectedAt = time.Time{} })
+	l.withLock(func() { l.disconnectedAt = time.Now() })
+	defer l.withLock(func() { l.disconnectedAt = time.Time{} })
 	err = cause
 	for backoff := (retry.Backoff{Min: 20 * time.Millisecond, Max: time.Second}); broken(err) && backoff.Wait(ctx); {
 		err = l.handshake(ctx, true)

@@ -65,7 +65,7 @@ func (w *Worker) stopSending(id uint64) {
 
 // setRate applies the bound of the move's request. A new bound gets its own time to catch up.
 func (s *sender) setRate(r *atollpb.MoveRequest) {
-	s.update(func() {
+	s.withLock(func() {
 		bound := cmp.Or(r.GetBytesPerSecond(), uint64(s.worker.cfg.BytesPerSecond))
 		if bound != s.bytesPerSecond {
 			s.resetBehindTimer()
@@ -76,7 +76,7 @@ func (s *sender) setRate(r *atollpb.MoveRequest) {
 
 // rateLimit returns the bound on the rate in bytes per second, or 0 if there is none.
 func (s *sender) rateLimit() (bytesPerSecond uint64) {
-	s.update(func() { bytesPerSecond = s.bytesPerSecond })
+	s.withLock(func() { bytesPerSecond = s.bytesPerSecond })
 	return bytesPerSecond
 }
 
@@ -134,7 +134,7 @@ func (s *sender) copyRows(ctx context.Context, batch []byte) (err error) {
 		if err := s.sendBatch(ctx, batch); err != nil {
 			return err
 		}
-		s.watchGrowth(len(batch))
+		s.sampleNamespaceGrowth(len(batch))
 		switch sent, err := s.sendLog(ctx, store.ExportBatchBytes); {
 		case err != nil:
 			return err
@@ -161,8 +161,8 @@ func (s *sender) sendLog(ctx context.Context, most int) (sent int, err error) {
 			return sent, err
 		}
 		sent += len(batch)
-		if s.backlog.isShrinking(s.export.Backlog()) {
-			s.update(s.resetBehindTimer)
+		if s.backlog.recordSize(s.export.Backlog()) {
+			s.withLock(s.resetBehindTimer)
 		}
 	}
 	return sent, nil
@@ -170,7 +170,7 @@ func (s *sender) sendLog(ctx context.Context, most int) (sent int, err error) {
 
 // catchUp returns once the target is so close that the source may seal.
 func (s *sender) catchUp(ctx context.Context) error {
-	s.update(func() { s.phase, s.outgrownAt = atollpb.MovePhase_MOVE_PHASE_CATCHING_UP, time.Time{} })
+	s.withLock(func() { s.phase, s.outgrownAt = atollpb.MovePhase_MOVE_PHASE_CATCHING_UP, time.Time{} })
 	s.worker.cfg.Log.Info("sent the rows of a namespace; catching up with its log", "namespace_id", s.namespace, "move", s.move)
 	longest := s.worker.cfg.TimeoutScale.Scale(roundMax)
 	for r := (rounds{longest: longest}); ; {
@@ -183,7 +183,7 @@ func (s *sender) catchUp(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		s.update(func() { s.lagBytes = uint64(sent) })
+		s.withLock(func() { s.lagBytes = uint64(sent) })
 		if s.rateLimit() != bound { // Rounds at different rates can't be compared.
 			r = rounds{longest: longest}
 		}
@@ -228,7 +228,7 @@ func (s *sender) finish(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("seal the namespace: %w", err)
 	}
-	s.update(func() { s.phase, s.sealedAt, s.lagBytes = atollpb.MovePhase_MOVE_PHASE_SEALED, began, 0 })
+	s.withLock(func() { s.phase, s.sealedAt, s.lagBytes = atollpb.MovePhase_MOVE_PHASE_SEALED, began, 0 })
 	s.worker.cfg.Log.Info("sealed a namespace; its commands wait for the switch", "namespace_id", s.namespace, "move", s.move)
 	if _, err := s.sendLog(ctx, math.MaxInt); err != nil {
 		return err
@@ -247,7 +247,7 @@ func (s *sender) sendBatch(ctx context.Context, batch []byte) error {
 		if err = cmp.Or(err, s.checkBehindTimeout()); err != nil {
 			return err
 		}
-		s.update(func() { s.copied += uint64(n) })
+		s.withLock(func() { s.copied += uint64(n) })
 		rest -= n
 	}
 	return s.link.sendBatch(ctx, batch)

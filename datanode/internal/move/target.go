@@ -48,9 +48,9 @@ func (w *Worker) Receive(stream atollpb.Transfer_MoveServer) error {
 	if err := to.Check(w.cfg.ClusterID(), w.cfg.NodeID); err != nil {
 		return err
 	}
-	find := w.begin
+	find := w.beginReceiving
 	if h.GetResume() {
-		find = w.resume
+		find = w.resumeReceiving
 	}
 	r, err := find(stream.Context(), h)
 	if err != nil {
@@ -64,7 +64,7 @@ func (w *Worker) Receive(stream atollpb.Transfer_MoveServer) error {
 		return status.Error(codes.Unavailable, err.Error())
 	}
 	// The source asks for the abort too, but it may be dead.
-	if r.isOpen() && !r.awaitEnd(stream.Context()) {
+	if r.isMoveInProgress() && !r.awaitAbortBySource(stream.Context()) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(stream.Context()), w.cfg.TimeoutScale.Scale(sealTimeout))
 		defer cancel()
 		r.abort(ctx, fmt.Errorf("node %s of the target group: %w", w.cfg.NodeID, err))
@@ -72,8 +72,8 @@ func (w *Worker) Receive(stream atollpb.Transfer_MoveServer) error {
 	return status.Error(codes.Aborted, err.Error())
 }
 
-// begin checks that this node is the target of the move, and replaces any older copy by an empty, incoming one.
-func (w *Worker) begin(ctx context.Context, h *atollpb.MoveHello) (*receiver, error) {
+// beginReceiving checks that this node is the target of the move, and replaces any older copy by an empty, incoming one.
+func (w *Worker) beginReceiving(ctx context.Context, h *atollpb.MoveHello) (*receiver, error) {
 	v, err := w.cfg.Views.Wait(ctx, h.GetMoveId())
 	if err != nil {
 		return nil, fmt.Errorf("wait for view %d: %w", h.GetMoveId(), err)
@@ -96,13 +96,13 @@ func (w *Worker) begin(ctx context.Context, h *atollpb.MoveHello) (*receiver, er
 	}
 	r := &receiver{transfer: w.newTransfer(p, id, h.GetMoveId(), a.History), incoming: incoming, resumable: h.GetResumable()}
 	if r.resumable {
-		r.update(func() { w.receiving[id] = r })
+		r.withLock(func() { w.receiving[id] = r })
 	}
 	return r, nil
 }
 
-// resume returns the transfer that this process has begun for the move.
-func (w *Worker) resume(_ context.Context, h *atollpb.MoveHello) (*receiver, error) {
+// resumeReceiving returns the transfer that this process has begun for the move.
+func (w *Worker) resumeReceiving(_ context.Context, h *atollpb.MoveHello) (*receiver, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	r := w.receiving[h.GetNamespaceId()]
@@ -112,22 +112,22 @@ func (w *Worker) resume(_ context.Context, h *atollpb.MoveHello) (*receiver, err
 	return r, nil
 }
 
-// isOpen reports whether the node's newest view shows the move as open.
-func (t *transfer) isOpen() bool {
+// isMoveInProgress reports whether the node's newest view shows the move as open.
+func (t *transfer) isMoveInProgress() bool {
 	a, _ := primary{view: t.worker.cfg.Views.Current()}.placementOf(t.namespace)
 	return a.History == t.history && a.Placement.GetMove().GetId() == t.move
 }
 
-// awaitEnd gives a source that has closed the stream the time to abort the move with its own reason, such as a timeout.
+// awaitAbortBySource gives a source that has closed the stream the time to abort the move with its own reason, such as a timeout.
 // It reports whether the move has ended.
-func (t *transfer) awaitEnd(stream context.Context) bool {
+func (t *transfer) awaitAbortBySource(stream context.Context) bool {
 	if stream.Err() == nil {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(stream), sourceAbortWait)
 	defer cancel()
 	for range t.worker.cfg.Views.Updates(ctx) {
-		if !t.isOpen() {
+		if !t.isMoveInProgress() {
 			return true
 		}
 	}
@@ -152,7 +152,7 @@ func (r *receiver) receive(stream atollpb.Transfer_MoveServer) error {
 		if err != nil {
 			return fmt.Errorf("%w: %s", errBroken, status.Convert(err).Message())
 		}
-		if ack, err = r.handle(stream.Context(), number, f); err == nil && isEnd(f) {
+		if ack, err = r.handleFrame(stream.Context(), number, f); err == nil && isEnd(f) {
 			_ = stream.Send(ack) // The source may have seen the switch, and closed the stream.
 			return nil
 		}
@@ -165,8 +165,8 @@ func isEnd(f *atollpb.MoveFrame) bool {
 	return ok
 }
 
-// handle carries out a frame of the stream with the given number. It returns the acknowledgement, if one is due.
-func (r *receiver) handle(ctx context.Context, stream int, f *atollpb.MoveFrame) (ack *atollpb.MoveAck, err error) {
+// handleFrame carries out a frame of the stream with the given number. It returns the acknowledgement, if one is due.
+func (r *receiver) handleFrame(ctx context.Context, stream int, f *atollpb.MoveFrame) (ack *atollpb.MoveAck, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if stream != r.streams {
@@ -178,7 +178,7 @@ func (r *receiver) handle(ctx context.Context, stream int, f *atollpb.MoveFrame)
 			return nil, nil
 		}
 	case *atollpb.MoveFrame_Sync:
-		r.update(func() { r.phase = atollpb.MovePhase_MOVE_PHASE_CATCHING_UP })
+		r.withLock(func() { r.phase = atollpb.MovePhase_MOVE_PHASE_CATCHING_UP })
 		err = whenConfirmed(ctx, func() error { return r.primary.store.SyncMoveBatches(r.namespace, r.move) })
 	case *atollpb.MoveFrame_EndPauseMs:
 		err = r.completeCopy(ctx, r.incoming, time.Duration(k.EndPauseMs)*time.Millisecond)
@@ -200,7 +200,7 @@ func (r *receiver) writeBatch(ctx context.Context, number uint64, batch []byte) 
 		return err
 	}
 	r.written = number
-	r.update(func() { r.copied += uint64(len(batch)) })
+	r.withLock(func() { r.copied += uint64(len(batch)) })
 	return nil
 }
 
@@ -214,7 +214,7 @@ func (t *transfer) completeCopy(ctx context.Context, incoming placement.Copy, pa
 	if err := t.primary.store.SetCopyState(t.namespace, t.move, incoming, placement.Arrive(incoming)); err != nil {
 		return fmt.Errorf("complete the copy: %w", err)
 	}
-	t.update(func() { t.phase, t.sealedAt = atollpb.MovePhase_MOVE_PHASE_ARRIVED, sealedAt })
+	t.withLock(func() { t.phase, t.sealedAt = atollpb.MovePhase_MOVE_PHASE_ARRIVED, sealedAt })
 	t.worker.cfg.Log.Info("the copy of a namespace is complete; asking for the switch", "namespace_id", t.namespace, "move", t.move)
 	// Don't depend on the stream, which the source closes as soon as its own view shows the switch.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), t.worker.cfg.TimeoutScale.Scale(sealTimeout))

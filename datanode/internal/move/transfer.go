@@ -52,9 +52,9 @@ func since(t time.Time) time.Duration {
 
 // trackTransfer lists a transfer in the node's reports until the result is called.
 func (w *Worker) trackTransfer(t *transfer) (untrack func()) {
-	t.update(func() { w.transfers[t]++ })
+	t.withLock(func() { w.transfers[t]++ })
 	return func() {
-		t.update(func() {
+		t.withLock(func() {
 			if w.transfers[t]--; w.transfers[t] == 0 {
 				delete(w.transfers, t)
 			}
@@ -67,8 +67,8 @@ func (w *Worker) trackTransfer(t *transfer) (untrack func()) {
 	}
 }
 
-// update calls f under the lock that guards the transfer's progress.
-func (t *transfer) update(f func()) {
+// withLock calls f under the lock that guards the transfer's progress.
+func (t *transfer) withLock(f func()) {
 	t.worker.mu.Lock()
 	defer t.worker.mu.Unlock()
 	f()

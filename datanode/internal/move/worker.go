@@ -137,7 +137,7 @@ func (w *Worker) queueChangedNamespaces() {
 	w.primary = now
 	w.mu.Lock()
 	touched, w.ended = append(touched, w.ended...), nil
-	maps.DeleteFunc(w.receiving, func(_ uint64, r *receiver) bool { return !r.isOpen() })
+	maps.DeleteFunc(w.receiving, func(_ uint64, r *receiver) bool { return !r.isMoveInProgress() })
 	w.mu.Unlock()
 	if now.store == was.store && now.epoch == was.epoch && known && now.store != nil {
 		for _, id := range touched {

@@ -33,8 +33,8 @@ const (
 // disk is a data node's directory, with methods for the saves in it.
 type disk struct{ generation.Dir }
 
-// saves returns the names of the saves that SAVE and BGSAVE made, oldest first.
-func (d disk) saves() ([]string, error) { return d.savesIn(d.Path(RequestedDir)) }
+// requestedSaves returns the names of the saves that SAVE and BGSAVE made, oldest first.
+func (d disk) requestedSaves() ([]string, error) { return d.savesIn(d.Path(RequestedDir)) }
 
 func (d disk) savesIn(dir string) ([]string, error) {
 	names, err := d.FS.List(dir)
@@ -53,7 +53,7 @@ func (d disk) savesIn(dir string) ([]string, error) {
 // pruneSaves removes the oldest saves of SAVE and BGSAVE until at most retain are left. It never removes the new save,
 // whose name is in made, even if the clock was set back.
 func (d disk) pruneSaves(retain int, made string) error {
-	names, err := d.saves()
+	names, err := d.requestedSaves()
 	if err != nil {
 		return err
 	}
@@ -90,7 +90,7 @@ func (d disk) recoverSaves() (last time.Time, index uint64, err error) {
 			return last, 0, err
 		}
 	}
-	names, err := d.saves()
+	names, err := d.requestedSaves()
 	if err != nil || len(names) == 0 {
 		return last, 0, err
 	}
@@ -117,8 +117,8 @@ func (m *Manager) Path(name string) string { return m.disk.Path(RequestedDir, na
 // called ClaimDir. A restart removes the path.
 func (m *Manager) TempPath() string { return m.Path(savingDir) }
 
-// Names returns the names in saves/ that begin with prefix, or nothing if the directory can't be read.
-func (m *Manager) Names(prefix string) []string {
+// ListByPrefix returns the names in saves/ that begin with prefix, or nothing if the directory can't be read.
+func (m *Manager) ListByPrefix(prefix string) []string {
 	names, _ := m.cfg.FS.List(m.disk.Path(RequestedDir))
 	return slices.DeleteFunc(names, func(name string) bool { return !strings.HasPrefix(name, prefix) })
 }

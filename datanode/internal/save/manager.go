@@ -173,7 +173,7 @@ func (m *Manager) StartSave() (<-chan error, error) {
 	result := make(chan error, 1)
 	var man *manifest
 	m.jobs.Start(func(ctx context.Context) (err error) {
-		man, err = m.writeRequested(ctx, s, frozen)
+		man, err = m.writeRequestedSave(ctx, s, frozen)
 		return err
 	}, func(err error) {
 		m.status.Busy, m.status.Failed, m.status.Took = false, err != nil, m.cfg.Now().Sub(m.status.Began)
@@ -185,8 +185,8 @@ func (m *Manager) StartSave() (<-chan error, error) {
 	return result, nil
 }
 
-// writeRequested writes a requested save, and then removes the oldest ones.
-func (m *Manager) writeRequested(ctx context.Context, s *store.Store, frozen frozenState) (*manifest, error) {
+// writeRequestedSave writes a requested save, and then removes the oldest ones.
+func (m *Manager) writeRequestedSave(ctx context.Context, s *store.Store, frozen frozenState) (*manifest, error) {
 	defer frozen.Release()
 	began := m.cfg.Now()
 	name, man, err := m.writeSave(ctx, s, frozen)

@@ -138,7 +138,7 @@ func Open(fs vfs.FS, dir string) (*Saved, error) {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	for _, f := range s.man.Files {
-		if err := s.check(f); err != nil {
+		if err := s.verifyFile(f); err != nil {
 			return nil, fmt.Errorf("%s: %w", f.path(fs, dir), err)
 		}
 	}
@@ -151,7 +151,7 @@ func Open(fs vfs.FS, dir string) (*Saved, error) {
 	return s, nil
 }
 
-func (s *Saved) check(f savedFile) error {
+func (s *Saved) verifyFile(f savedFile) error {
 	path := f.path(s.fs, s.dir)
 	info, err := s.fs.Stat(path)
 	if errors.Is(err, os.ErrNotExist) {

@@ -141,7 +141,7 @@ func (m *Manager) restoreCandidates(current uint64) ([]candidate, error) {
 	if !slices.ContainsFunc(scheduled, func(a ScheduledSet) bool { return a.Generation == current }) {
 		scheduled = append(scheduled, ScheduledSet{Generation: current})
 	}
-	names, err := m.disk.saves()
+	names, err := m.disk.requestedSaves()
 	if err != nil {
 		return nil, err
 	}
@@ -184,7 +184,7 @@ func (p *PointInTime) useCandidate(ctx context.Context, c *candidate) (ok bool, 
 	if epochOf(starts, p.save.man.To) != p.save.man.Epoch {
 		return false, nil
 	}
-	p.read = log.Read
+	p.read = log.ReadEntries
 	if c.current {
 		return true, nil
 	}
@@ -298,7 +298,7 @@ func (m *Manager) checkpointCurrentStore(ctx context.Context, dir string) error 
 		return err
 	}
 	m.preempt() // A store supports only one snapshot of this kind at a time, so cancel any background save.
-	at, err := s.NewFreezePoint()
+	at, err := s.FreezeFlushesAtApplied()
 	if errors.Is(err, store.ErrFrozen) {
 		return ErrBusy
 	}
@@ -361,7 +361,7 @@ type applier struct {
 
 // newApplier returns an applier for a store whose log ends at the entry last.
 func newApplier(s *store.Store, last, namespace uint64) (*applier, error) {
-	if err := s.Log().Follow(); err != nil {
+	if err := s.Log().BecomeFollower(); err != nil {
 		return nil, err
 	}
 	r, err := s.Log().NewReader(last + 1)
@@ -372,7 +372,7 @@ func (a *applier) apply(ctx context.Context, e *replog.Entry) (err error) {
 	if a.rec, err = store.AppendNamespaceEntry(a.rec[:0], e, a.namespace); err != nil {
 		return err
 	}
-	if err := a.store.Append(a.rec); err != nil {
+	if err := a.store.AppendFromPrimary(a.rec); err != nil {
 		return err
 	}
 	a.last = e.Index

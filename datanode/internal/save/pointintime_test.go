@@ -128,7 +128,7 @@ func putMembers(tx *store.Tx, db int, key string, v modelValue) {
 	r := store.Row{Type: store.TypeHash, Spread: true, Version: tx.NewCollectionVersion(), Count: uint64(v.members), ExpireMS: v.expires}
 	for i := range v.members {
 		name := fmt.Appendf(nil, "%04d", i)
-		tx.PutSub(tx.DB(db), []byte(key), r.Version, store.SubMember, name, []byte(v.data))
+		tx.PutSubRow(tx.DB(db), []byte(key), r.Version, store.SubMember, name, []byte(v.data))
 		r.Bytes += store.SubSize(name, []byte(v.data))
 	}
 	tx.Put(tx.DB(db), []byte(key), r)
@@ -262,7 +262,7 @@ func TestPointInTime(t *testing.T) {
 func (w *historyWriter) checkAdvanced(first, last int64) {
 	t := w.T
 	t.Helper()
-	names, err := w.m.disk.saves()
+	names, err := w.m.disk.requestedSaves()
 	must(t, err)
 	at := first + w.rnd.Int64N(last-first+1)
 	w.then.Store(at)
@@ -274,7 +274,7 @@ func (w *historyWriter) checkAdvanced(first, last int64) {
 		if err != nil {
 			return err
 		}
-		return files.Read(ctx, after, take)
+		return files.ReadEntries(ctx, after, take)
 	}
 	fetched, err := w.m.CreateFetchDir()
 	must(t, err)

@@ -17,7 +17,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// LogReader calls take with the body of each log entry after the given index, like replog.Files.Read.
+// LogReader calls take with the body of each log entry after the given index, like replog.Files.ReadEntries.
 type LogReader func(ctx context.Context, after uint64, take func(body []byte) error) error
 
 // checkContinuesSave returns ErrForked if the log and the save disagree about the save's last entry. It compares the
@@ -107,7 +107,7 @@ func Advance(ctx context.Context, fs vfs.FS, dir string, o store.Options, read L
 	} else if err != nil {
 		return err
 	}
-	if err := r.apply(ctx, o, read, man, toMS); err != nil {
+	if err := r.rollForward(ctx, o, read, man, toMS); err != nil {
 		return fmt.Errorf("replay the log onto the save: %w", err)
 	}
 	view, made, err := finish(r)
@@ -170,8 +170,8 @@ func DiscardUnfinished(fs vfs.FS, dir string) error {
 	return fs.Remove(fs.PathJoin(dir, advancingFile))
 }
 
-// apply opens the save's store, applies the entries up to toMS, records the result in r, and closes the store.
-func (r *Replayed) apply(ctx context.Context, o store.Options, read LogReader, man *manifest, toMS int64) (err error) {
+// rollForward opens the save's store, applies the entries up to toMS, records the result in r, and closes the store.
+func (r *Replayed) rollForward(ctx context.Context, o store.Options, read LogReader, man *manifest, toMS int64) (err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	o.Fatal = func(err error) { cancel(err) }

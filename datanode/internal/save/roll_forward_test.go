@@ -29,7 +29,7 @@ func (k *fixture) advanceToEnd(dir string, frozen *fixture) error {
 		if err != nil {
 			return err
 		}
-		return files.Read(ctx, after, take)
+		return files.ReadEntries(ctx, after, take)
 	}
 	return Advance(k.T.Context(), k.FS, dir, k.Options(dir), read, math.MaxInt64, func(r Replayed) (*tenant.View, time.Time, error) {
 		return frozen.Views.Current(), r.Last, nil
@@ -62,7 +62,7 @@ func TestAdvancePowerCuts(t *testing.T) {
 		k := newFixture(t, errorfs.Wrap(mem, f))
 		k.Fill(0, 20)
 		dir := k.mustSave()
-		k.NextView()
+		k.InstallNextView()
 		k.Fill(20, 40)
 		f.Armed.Store(true)
 		must(t, k.advanceToEnd(dir, k))

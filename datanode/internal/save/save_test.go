@@ -44,7 +44,7 @@ func withManager(n *savetest.Node) *fixture {
 	k := &fixture{Node: n}
 	k.m = NewManager(Config{
 		FS: n.FS, Dir: savetest.Root, NodeID: "a", ClusterID: func() string { return "c" }, Views: n.Views, Options: n.Options,
-		Store: n.Current, Blocked: func() bool { return k.blocked }, Retain: 2, Now: n.Now, Logger: slog.New(slog.DiscardHandler),
+		Store: n.CurrentStore, Blocked: func() bool { return k.blocked }, Retain: 2, Now: n.Now, Logger: slog.New(slog.DiscardHandler),
 	})
 	n.T.Cleanup(k.m.Close)
 	return k
@@ -69,7 +69,7 @@ func (k *fixture) save() error {
 func (k *fixture) mustSave() string {
 	k.T.Helper()
 	must(k.T, k.save())
-	names, err := k.m.disk.saves()
+	names, err := k.m.disk.requestedSaves()
 	must(k.T, err)
 	return k.m.disk.Path(RequestedDir, names[len(names)-1])
 }
@@ -126,7 +126,7 @@ func (k *fixture) fillBehindPebble(from int) int {
 	const keys = 4000 // This fills more than one write buffer, but less than two.
 	_, err := k.Store.Flush(k.T.Context())
 	must(k.T, err)
-	moment, err := k.Store.NewFreezePoint()
+	moment, err := k.Store.FreezeFlushesAtApplied()
 	must(k.T, err)
 	defer moment.Release()
 	k.Fill(from, from+keys)
@@ -152,7 +152,7 @@ func TestSave(t *testing.T) {
 		writer.Go(func() {
 			for i := keys; ctx.Err() == nil; i++ {
 				if i%500 == 0 {
-					k.NextView()
+					k.InstallNextView()
 				}
 				if err := k.Put(i); err != nil {
 					t.Error(err)
@@ -210,11 +210,11 @@ func TestSave(t *testing.T) {
 func TestPromiseP1Save(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		k := newFixture(t, vfs.NewMem())
-		must(t, k.PutAt(0, 2))
+		must(t, k.PutAtRevision(0, 2))
 		if err := k.save(); !errors.Is(err, errNotServing) {
 			t.Errorf("a save without its view: %v", err)
 		}
-		k.NextView()
+		k.InstallNextView()
 		s, err := Open(k.FS, k.mustSave())
 		must(t, err)
 		if s.View().Revision() != 2 || s.RevisionUpperBound() != 2 {
@@ -233,7 +233,7 @@ func TestSaveExcludesLaterWrites(t *testing.T) {
 			must(t, err)
 			k.Fill(n, n+1000)
 			must(t, <-done)
-			names, err := k.m.disk.saves()
+			names, err := k.m.disk.requestedSaves()
 			must(t, err)
 			if got := k.keys(k.m.disk.Path(RequestedDir, names[len(names)-1])); got != n {
 				t.Errorf("a save that was asked for at %d keys has %d", n, got)
@@ -282,7 +282,7 @@ func TestSaveRetention(t *testing.T) {
 			k.AheadMS.Add(10)
 			made = append(made, k.mustSave())
 		}
-		names, err := k.m.disk.saves()
+		names, err := k.m.disk.requestedSaves()
 		must(t, err)
 		if len(names) != 2 || !strings.HasSuffix(made[3], names[1]) || !strings.HasSuffix(made[2], names[0]) {
 			t.Errorf("made %v, kept %v", made, names)
@@ -290,7 +290,7 @@ func TestSaveRetention(t *testing.T) {
 		last := k.m.Status().Last
 		k.AheadMS.Add(-3_600_000) // Set the clock back, so that the new save has the oldest name.
 		must(t, k.save())
-		if names, _ = k.m.disk.saves(); len(names) != 2 || !strings.HasSuffix(made[3], names[1]) {
+		if names, _ = k.m.disk.requestedSaves(); len(names) != 2 || !strings.HasSuffix(made[3], names[1]) {
 			t.Errorf("kept %v after the clock was set back", names)
 		}
 		for _, left := range []string{savingDir, removedDir} {
@@ -323,7 +323,7 @@ func TestSaveIsRefused(t *testing.T) {
 		}
 		k.blocked = false
 		must(t, k.save())
-		k.Store.RecordIfCorruption(fmt.Errorf("%w: for the test", store.ErrDamage))
+		k.Store.SetReadOnlyIfCorrupt(fmt.Errorf("%w: for the test", store.ErrDamage))
 		if _, err := k.m.StartSave(); !errors.Is(err, store.ErrReadOnly) || !k.m.Status().Failed {
 			t.Errorf("of damaged data: %v, %+v", err, k.m.Status())
 		}
@@ -395,7 +395,7 @@ func saveWithFault(t *testing.T, f *savetest.Fault) {
 		}
 		must(t, k.save()) // The next save must succeed.
 	}
-	names, listed := k.m.disk.saves()
+	names, listed := k.m.disk.requestedSaves()
 	must(t, listed)
 	if !slices.ContainsFunc(names, func(n string) bool { return strings.HasSuffix(first, n) }) && len(names) < 2 {
 		t.Errorf("the earlier save is gone; there are %v", names)
@@ -439,7 +439,7 @@ func TestSavePowerCuts(t *testing.T) {
 			d := disk{generation.Dir{FS: fs, Root: savetest.Root}}
 			_, _, err := d.recoverSaves()
 			must(t, err)
-			names, err := d.saves()
+			names, err := d.requestedSaves()
 			must(t, err)
 			if len(names) == 0 {
 				t.Errorf("seed %d, cut %d: there is no save at all", seed, i)
@@ -450,7 +450,7 @@ func TestSavePowerCuts(t *testing.T) {
 				}
 			}
 		}
-		names, err := disk{generation.Dir{FS: cuts[len(cuts)-1], Root: savetest.Root}}.saves()
+		names, err := disk{generation.Dir{FS: cuts[len(cuts)-1], Root: savetest.Root}}.requestedSaves()
 		if must(t, err); len(names) != 1 || !strings.HasSuffix(names[0], fmt.Sprint(k.Store.Applied().Index)) {
 			t.Errorf("after it was reported there is %v", names)
 		}

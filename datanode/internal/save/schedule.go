@@ -134,7 +134,7 @@ func (m *Manager) RunSchedule(ctx context.Context) {
 	a := &scheduler{m: m}
 	a.removeLeftovers()
 	for range retry.Ticks(ctx, scheduleTick) {
-		err := a.step()
+		err := a.tick()
 		if err != nil && !a.failing {
 			a.m.cfg.Logger.Warn("can't make or keep scheduled saves; retrying", "err", err)
 		}
@@ -154,9 +154,9 @@ func (a *scheduler) removeLeftovers() {
 	}
 }
 
-// step runs once per tick. It collects the result of a finished save, frees disk space, or starts a save that is due.
-func (a *scheduler) step() error {
-	defer a.updateWindow()
+// tick runs once per tick. It collects the result of a finished save, frees disk space, or starts a save that is due.
+func (a *scheduler) tick() error {
+	defer a.updateRestoreWindow()
 	now := a.m.cfg.Now()
 	list, err := a.m.disk.scheduledSaves()
 	if err != nil {
@@ -194,7 +194,7 @@ func (a *scheduler) step() error {
 	}
 	generation := a.m.disk.NumberOf(s)
 	if !now.Before(a.notBefore) && (a.early || a.isDue(list, generation, s.Applied().Index, now)) {
-		return a.begin(s, now)
+		return a.startSave(s, now)
 	}
 	if slices.ContainsFunc(list, func(g ScheduledSet) bool { return g.Generation == generation && len(g.Saves) > 0 }) {
 		a.linked = s // Keep linking the log for the existing saves, even while the next save is delayed.
@@ -225,8 +225,8 @@ func (a *scheduler) isDue(list []ScheduledSet, generation, index uint64, now tim
 	return true
 }
 
-// begin starts a scheduled save. It starts linking the log first, so that no entry after the save is missed.
-func (a *scheduler) begin(s *store.Store, now time.Time) error {
+// startSave starts a scheduled save. It starts linking the log first, so that no entry after the save is missed.
+func (a *scheduler) startSave(s *store.Store, now time.Time) error {
 	fs, d := a.m.cfg.FS, a.m.disk
 	dir := d.Path(scheduledDir, strconv.FormatUint(a.m.disk.NumberOf(s), 10))
 	if err := fs.MkdirAll(fs.PathJoin(dir, scheduledLogDir), 0o700); err != nil {
@@ -332,9 +332,9 @@ func (m *Manager) RestoreWindow() time.Time {
 	return time.Time{}
 }
 
-// updateWindow updates RestoreWindow. Saves from before the last full sync don't count, because the full sync has left
+// updateRestoreWindow updates RestoreWindow. Saves from before the last full sync don't count, because the full sync has left
 // a gap in the log.
-func (a *scheduler) updateWindow() {
+func (a *scheduler) updateRestoreWindow() {
 	list, err := a.m.disk.scheduledSaves()
 	if err != nil { // step reports this error.
 		return

@@ -74,11 +74,11 @@ func (a *scheduler) bytesUsed(list []ScheduledSet) (int64, error) {
 	for _, g := range list {
 		tables, segments := sizes{}, sizes{}
 		for _, s := range g.Saves {
-			if err := a.add(tables, store.PebbleDir(s.Dir, a.m.cfg.FS.PathJoin)); err != nil {
+			if err := a.recordFileSizes(tables, store.PebbleDir(s.Dir, a.m.cfg.FS.PathJoin)); err != nil {
 				return 0, err
 			}
 		}
-		if err := a.add(segments, g.LogDir); err != nil {
+		if err := a.recordFileSizes(segments, g.LogDir); err != nil {
 			return 0, err
 		}
 		if current != nil && a.m.disk.NumberOf(current) == g.Generation {
@@ -98,8 +98,8 @@ func (a *scheduler) bytesUsed(list []ScheduledSet) (int64, error) {
 	return total, nil
 }
 
-// add records the sizes of the files in dir. It skips files that were removed meanwhile.
-func (a *scheduler) add(to sizes, dir string) error {
+// recordFileSizes records the sizes of the files in dir. It skips files that were removed meanwhile.
+func (a *scheduler) recordFileSizes(to sizes, dir string) error {
 	names, err := a.m.cfg.FS.List(dir)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("size of scheduled saves: %w", err)

@@ -28,13 +28,13 @@ func newScheduledFixture(t *testing.T, fs vfs.FS) (*fixture, *scheduler) {
 
 // stepUntilIdle steps the scheduler until no save is running.
 func (a *scheduler) stepUntilIdle() error {
-	err := a.step()
+	err := a.tick()
 	for a.running != nil {
 		done := a.running
 		made := make(chan error, 1)
 		made <- <-done
 		a.running = made
-		err = errors.Join(err, a.step())
+		err = errors.Join(err, a.tick())
 	}
 	return err
 }
@@ -97,7 +97,7 @@ func TestScheduledSaveIsPreempted(t *testing.T) {
 		k, a := newScheduledFixture(t, vfs.NewMem())
 		k.Fill(0, 100)
 		for range 20 {
-			must(t, a.step())
+			must(t, a.tick())
 			if k.keys(k.mustSave()) != 100 {
 				t.Fatal("the save isn't what was there")
 			}
@@ -184,7 +184,7 @@ func TestScheduledSavesKeepTheirLog(t *testing.T) {
 				a = &scheduler{m: k.m}
 			}
 			a.notBefore = k.m.cfg.Now().Add(lowSpaceWait)
-			must(t, a.step())
+			must(t, a.tick())
 			for range 10 { // These writes start new segments.
 				k.Store.Namespace(1).Begin(&k.tx, store.TxOptions{Write: true, Exclusive: true})
 				k.tx.Put(k.tx.DB(0), savetest.Key(0), store.Row{Type: store.TypeString, Data: make([]byte, 1<<20)})
@@ -192,7 +192,7 @@ func TestScheduledSavesKeepTheirLog(t *testing.T) {
 				k.tx.End()
 				must(t, err)
 			}
-			must(t, a.step())
+			must(t, a.tick())
 			list, last := k.scheduledSaves(k.FS), k.Store.Log().State().Last
 			if len(list) != 1 || len(list[0].Saves) != 1 || len(list[0].Log) != 1 || list[0].Log[0].Last != last {
 				t.Errorf("after a start: %v, there is %+v, the last entry is %d", started, list, last)
@@ -299,7 +299,7 @@ func TestScheduledSavePowerCuts(t *testing.T) {
 			k.Fill(n*300, n*300+300)
 			k.hour()
 			must(t, k.Store.SyncLog())
-			must(t, a.step())
+			must(t, a.tick())
 			done := a.running
 			err := <-done
 			must(t, err)
@@ -307,7 +307,7 @@ func TestScheduledSavePowerCuts(t *testing.T) {
 			ended <- nil
 			a.running = ended
 			f.Armed.Store(n == 1)
-			must(t, a.step())
+			must(t, a.tick())
 			f.Armed.Store(false)
 		}
 		cuts = append(cuts, cut{mem.CrashClone(vfs.CrashCloneCfg{}), k.Store.Log().State().SyncedIndex})
@@ -326,7 +326,7 @@ func TestScheduledSavePowerCuts(t *testing.T) {
 				files, err := replog.OpenFiles(c.fs, list[0].LogDir)
 				must(t, err)
 				last := s.Index
-				err = files.Read(t.Context(), s.Index, func(body []byte) error { last = replog.BodyIndex(body); return nil })
+				err = files.ReadEntries(t.Context(), s.Index, func(body []byte) error { last = replog.BodyIndex(body); return nil })
 				if err != nil || last < c.last {
 					t.Errorf("seed %d, cut %d: the log goes from %d to %d, and was fsynced up to %d: %v", seed, i, s.Index, last, c.last, err)
 				}

@@ -100,7 +100,7 @@ func (m *Manager) publishSave(temp, path string, man *manifest) error {
 type frozenState struct {
 	*store.FreezePoint
 	view      *tenant.View
-	last      store.Applied // The save's last entry. SaveWholeLog sets it to the end of the log, which may not be applied.
+	last      store.Applied // The save's last entry. SaveWithUnappliedLog sets it to the end of the log, which may not be applied.
 	parentDir string        // The directory in which the save is created.
 	name      string        // If empty, the save is named after its time and last index.
 }
@@ -113,7 +113,7 @@ type frozenState struct {
 func (m *Manager) takeSnapshot(s *store.Store) (frozenState, error) {
 	for {
 		v := m.cfg.Views.Current()
-		at, err := s.NewFreezePoint()
+		at, err := s.FreezeFlushesAtApplied()
 		if err != nil {
 			return frozenState{}, err
 		}
@@ -158,26 +158,26 @@ func listSave(fs vfs.FS, dir string) ([]savedFile, error) {
 
 func isTable(name string) bool { return strings.HasSuffix(name, ".sst") }
 
-// SaveWholeLog makes a save with the given name that also includes the log entries which s has not applied. The caller
+// SaveWithUnappliedLog makes a save with the given name that also includes the log entries which s has not applied. The caller
 // must have called ClaimDir, and nothing may append to s or apply entries meanwhile.
-func (m *Manager) SaveWholeLog(ctx context.Context, s *store.Store, name string) error {
+func (m *Manager) SaveWithUnappliedLog(ctx context.Context, s *store.Store, name string) error {
 	frozen, err := m.takeSnapshot(s)
 	if err != nil {
 		return err
 	}
 	defer frozen.Release()
 	frozen.name = name
-	if frozen.view, frozen.last, err = m.wholeLogView(ctx, s, frozen.At); err != nil {
+	if frozen.view, frozen.last, err = m.awaitViewForLogEnd(ctx, s, frozen.At); err != nil {
 		return err
 	}
 	_, _, err = m.writeSave(ctx, s, frozen)
 	return err
 }
 
-// wholeLogView returns the position of the log's last entry, and a view that is new enough for all entries. It waits
+// awaitViewForLogEnd returns the position of the log's last entry, and a view that is new enough for all entries. It waits
 // for that view if necessary. The parameter "at" is the last applied entry. Nothing may append or apply entries
 // meanwhile.
-func (m *Manager) wholeLogView(ctx context.Context, s *store.Store, at store.Applied) (*tenant.View, store.Applied, error) {
+func (m *Manager) awaitViewForLogEnd(ctx context.Context, s *store.Store, at store.Applied) (*tenant.View, store.Applied, error) {
 	r, err := s.Log().NewReader(at.Index + 1)
 	if err != nil {
 		return nil, at, err

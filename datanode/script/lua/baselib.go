@@ -35,7 +35,7 @@ func openBase(s *State) error {
 	if err != nil {
 		return err
 	}
-	s.next = s.Globals.GetName("next")
+	s.next = s.Globals.GetField("next")
 	s.next.function().iterator = iteratorNext
 	s.ipairs = s.NewFunction("ipairs' iterator", ipairsNext)
 	s.ipairs.function().iterator = iteratorIpairs
@@ -46,10 +46,10 @@ func openBase(s *State) error {
 }
 
 func baseAssert(c *Call) error {
-	if c.Any(1).IsTruthy() {
+	if c.AnyArg(1).IsTruthy() {
 		return c.returnArguments(1)
 	}
-	message := c.StrOr(2, "assertion failed!")
+	message := c.StringArgOr(2, "assertion failed!")
 	if c.err != nil {
 		return c.err
 	}
@@ -65,11 +65,11 @@ func (c *Call) returnArguments(i int) error {
 }
 
 func baseCollect(c *Call) error {
-	option := c.StrOr(1, "collect")
-	c.IntOr(2, 0)
+	option := c.StringArgOr(1, "collect")
+	c.IntArgOr(2, 0)
 	switch option {
 	case "count":
-		return c.Return(Number(float64(c.LiveBytes()) / 1024))
+		return c.Return(Number(float64(c.RecountLiveBytes()) / 1024))
 	case "step":
 		return c.Return(False) // no collection cycle has finished
 	case "collect", "stop", "restart":
@@ -83,10 +83,10 @@ func baseCollect(c *Call) error {
 	return c.ArgError(1, "invalid option '"+option+"'")
 }
 
-func baseGCInfo(c *Call) error { return c.Return(number(float64(c.LiveBytes() / 1024))) }
+func baseGCInfo(c *Call) error { return c.Return(number(float64(c.RecountLiveBytes() / 1024))) }
 
 func baseError(c *Call) error {
-	v, level := c.Arg(1), c.Int32Or(2, 1)
+	v, level := c.Arg(1), c.Int32ArgOr(2, 1)
 	if c.err != nil {
 		return c.err
 	}
@@ -97,7 +97,7 @@ func baseError(c *Call) error {
 }
 
 func baseGetMetatable(c *Call) error {
-	meta := c.metatable(c.Any(1))
+	meta := c.metatable(c.AnyArg(1))
 	if meta == nil {
 		return c.Return(Nil)
 	}
@@ -108,7 +108,7 @@ func baseGetMetatable(c *Call) error {
 }
 
 func baseSetMetatable(c *Call) error {
-	t, meta := c.Table(1), c.Arg(2)
+	t, meta := c.TableArg(1), c.Arg(2)
 	if c.err != nil {
 		return c.err
 	}
@@ -124,12 +124,12 @@ func baseSetMetatable(c *Call) error {
 	return c.Return(c.Arg(1))
 }
 
-func baseRawEqual(c *Call) error { return c.Return(Bool(c.rawEqual(c.Any(1), c.Any(2)))) }
+func baseRawEqual(c *Call) error { return c.Return(Bool(c.rawEqual(c.AnyArg(1), c.AnyArg(2)))) }
 
-func baseRawGet(c *Call) error { return c.Return(c.Table(1).Get(c.Any(2))) }
+func baseRawGet(c *Call) error { return c.Return(c.TableArg(1).Get(c.AnyArg(2))) }
 
 func baseRawSet(c *Call) error {
-	t, key, value := c.Table(1), c.Any(2), c.Any(3)
+	t, key, value := c.TableArg(1), c.AnyArg(2), c.AnyArg(3)
 	if c.err != nil {
 		return c.err
 	}
@@ -140,7 +140,7 @@ func baseRawSet(c *Call) error {
 }
 
 func baseNext(c *Call) error {
-	t := c.Table(1)
+	t := c.TableArg(1)
 	if c.err != nil {
 		return c.err
 	}
@@ -155,18 +155,18 @@ func baseNext(c *Call) error {
 }
 
 func basePairs(c *Call) error {
-	c.Table(1)
+	c.TableArg(1)
 	return c.Return(c.next, c.Arg(1), Nil)
 }
 
 func baseIpairs(c *Call) error {
-	c.Table(1)
+	c.TableArg(1)
 	return c.Return(c.ipairs, c.Arg(1), number(0))
 }
 
 func ipairsNext(c *Call) error {
-	i := c.Int32(2) + 1
-	v := c.Table(1).GetInt(i)
+	i := c.Int32Arg(2) + 1
+	v := c.TableArg(1).GetInt(i)
 	if c.err == nil && v.bits == tagNil {
 		return c.Return()
 	}
@@ -174,16 +174,16 @@ func ipairsNext(c *Call) error {
 }
 
 func baseLoadString(c *Call) error {
-	source := c.Str(1)
-	name := c.StrOr(2, source)
+	source := c.StringArg(1)
+	name := c.StringArgOr(2, source)
 	if c.err != nil {
 		return c.err
 	}
-	return c.load(source, name)
+	return c.loadChunk(source, name)
 }
 
 func baseLoad(c *Call) error {
-	name, reader := c.StrOr(2, "=(load)"), c.functionArg(1)
+	name, reader := c.StringArgOr(2, "=(load)"), c.functionArg(1)
 	if c.err != nil {
 		return c.err
 	}
@@ -210,7 +210,7 @@ func baseLoad(c *Call) error {
 	}
 	c.PinValue(source)
 	defer c.UnpinValue()
-	return c.load(source.text(), name)
+	return c.loadChunk(source.text(), name)
 }
 
 // returnLoadError returns nil and the error message to the script, if the error is one that scripts can catch.
@@ -225,11 +225,11 @@ func (c *Call) returnLoadError(err error) error {
 // stepsPerToken is the approximate cost of compiling one token.
 const stepsPerToken = 20
 
-func (c *Call) load(source, name string) error {
+func (c *Call) loadChunk(source, name string) error {
 	if err := c.ChargeSteps(len(source) >> 2); err != nil {
 		return err
 	}
-	if err := c.Alloc(len(name)); err != nil {
+	if err := c.ChargeAlloc(len(name)); err != nil {
 		return err
 	}
 	held := 0 // The function isn't reachable yet, so a heap walk wouldn't count it.
@@ -246,21 +246,21 @@ func (c *Call) load(source, name string) error {
 	}
 	p.chargeToState()
 	p.loaded += len(name)
-	if err := c.Alloc(p.Size() + len(name)); err != nil {
+	if err := c.ChargeAlloc(p.Size() + len(name)); err != nil {
 		return err
 	}
 	return c.Return(c.NewClosure(p))
 }
 
 func baseToNumber(c *Call) error {
-	base := c.Int32Or(2, 10)
+	base := c.Int32ArgOr(2, 10)
 	if base == 10 {
-		if f, ok := c.toNumber(c.Any(1)); ok {
+		if f, ok := c.toNumber(c.AnyArg(1)); ok {
 			return c.Return(Number(f))
 		}
 		return c.Return(Nil)
 	}
-	text := c.Str(1)
+	text := c.StringArg(1)
 	c.steps -= len(text) >> 2
 	if c.err != nil {
 		return c.err
@@ -275,7 +275,7 @@ func baseToNumber(c *Call) error {
 }
 
 func baseToString(c *Call) error {
-	return c.returnOrError(c.ToText(c.Any(1)))
+	return c.returnOrError(c.ToText(c.AnyArg(1)))
 }
 
 // ToText implements tostring. It returns the result of __tostring, which need not be a string, or else the value's
@@ -324,17 +324,17 @@ var kindTexts = [...]Value{
 	Constant("userdata"), Constant("thread"),
 }
 
-func baseType(c *Call) error { return c.Return(kindTexts[c.Any(1).Kind()]) }
+func baseType(c *Call) error { return c.Return(kindTexts[c.AnyArg(1).Kind()]) }
 
 const resultsMax = 8000 // Most results of a Go function, as in C Lua.
 
 func baseUnpack(c *Call) error {
-	t := c.Table(1)
-	from, to := c.Int32Or(2, 1), 0
+	t := c.TableArg(1)
+	from, to := c.Int32ArgOr(2, 1), 0
 	if c.Arg(3).IsNil() {
 		to = t.Len()
 	} else {
-		to = c.Int32(3)
+		to = c.Int32Arg(3)
 	}
 	if c.err != nil || from > to {
 		return c.Return()
@@ -344,7 +344,7 @@ func baseUnpack(c *Call) error {
 		return c.Errorf("too many results to unpack")
 	}
 	at := c.base - 1
-	if err := c.thread.reserve(at + n); err != nil {
+	if err := c.thread.ensureStack(at + n); err != nil {
 		return err
 	}
 	for i := range n {
@@ -358,7 +358,7 @@ func baseSelect(c *Call) error {
 	if text, ok := c.Arg(1).AsString(); ok && strings.HasPrefix(text, "#") {
 		return c.Return(number(float64(c.count - 1)))
 	}
-	i := c.Int32(1)
+	i := c.Int32Arg(1)
 	if c.err != nil {
 		return c.err
 	}
@@ -374,20 +374,20 @@ func baseSelect(c *Call) error {
 }
 
 func basePcall(c *Call) error {
-	if c.Any(1); c.err != nil {
+	if c.AnyArg(1); c.err != nil {
 		return c.err
 	}
-	t, level := c.thread, c.callStackLevel()
+	t, level := c.thread, c.saveCallStack()
 	if err := c.callAt(c.base, c.count-1, -1); err != nil {
-		return c.returnFailure(level, err)
+		return c.returnCaughtError(level, err)
 	}
 	t.stack[c.base-1] = True // right before the results
 	c.results = 1 + t.top - c.base
 	return nil
 }
 
-// returnFailure returns false and the error value to the script, if the error is one that scripts can catch.
-func (c *Call) returnFailure(l level, err error) error {
+// returnCaughtError returns false and the error value to the script, if the error is one that scripts can catch.
+func (c *Call) returnCaughtError(l level, err error) error {
 	v, ok := c.catchableValue(err)
 	if !ok {
 		return err
@@ -400,10 +400,10 @@ func (c *Call) returnFailure(l level, err error) error {
 }
 
 func baseXpcall(c *Call) error {
-	if c.Any(2); c.err != nil {
+	if c.AnyArg(2); c.err != nil {
 		return c.err
 	}
-	level := c.callStackLevel()
+	level := c.saveCallStack()
 	results, err := c.Call(c.Arg(1))
 	if err == nil {
 		return c.Return(append([]Value{True}, results...)...)
@@ -420,5 +420,5 @@ func baseXpcall(c *Call) error {
 			return c.Return(False, v)
 		}
 	}
-	return c.returnFailure(level, errHandling)
+	return c.returnCaughtError(level, errHandling)
 }

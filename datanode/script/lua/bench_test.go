@@ -80,7 +80,7 @@ func prepareCall(b *testing.B, program string) (run func()) {
 		b.Fatal(err)
 	}
 	redis := s.NewTable(0, 1)
-	if err := s.Register(redis, map[string]Function{"call": func(c *Call) error { return c.Return(Number(float64(c.Len()))) }}); err != nil {
+	if err := s.Register(redis, map[string]Function{"call": func(c *Call) error { return c.Return(Number(float64(c.ArgCount()))) }}); err != nil {
 		b.Fatal(err)
 	}
 	if err := s.Globals.Set(Constant("redis"), redis.Value()); err != nil {
@@ -92,7 +92,7 @@ func prepareCall(b *testing.B, program string) (run func()) {
 	key := [][]byte{[]byte("key")}
 	return func() {
 		s.Reset()
-		if s.SetList(keys, key) != nil || s.SetList(argv, nil) != nil {
+		if s.SetGlobalArray(keys, key) != nil || s.SetGlobalArray(argv, nil) != nil {
 			b.Fatal("no memory")
 		}
 		if _, err := s.Run(p, Limits{Steps: 1e9, Bytes: 1 << 26}); err != nil {

@@ -22,7 +22,7 @@ func openBit(s *State) error {
 	one := func(f func(b uint32) uint32) Function {
 		return func(c *Call) error { return c.returnBits(f(c.bitsArg(1))) }
 	}
-	return s.registerEntries("bit", []entry{
+	return s.registerOrderedLibrary("bit", []entry{
 		{"tobit", one(func(b uint32) uint32 { return b })},
 		{"bnot", one(func(b uint32) uint32 { return ^b })},
 		{"band", fold(func(a, b uint32) uint32 { return a & b })},
@@ -38,10 +38,10 @@ func openBit(s *State) error {
 	})
 }
 
-// registerEntries registers functions as a global table, in this order.
-func (s *State) registerEntries(name string, entries []entry) error {
+// registerOrderedLibrary registers functions as a global table, in this order.
+func (s *State) registerOrderedLibrary(name string, entries []entry) error {
 	t := s.NewTable(0, len(entries))
-	if err := s.fill(t, entries); err != nil {
+	if err := s.addFunctions(t, entries); err != nil {
 		return err
 	}
 	return s.Globals.Set(Constant(name), t.Value())
@@ -51,7 +51,7 @@ func (s *State) registerEntries(name string, entries []entry) error {
 // constant so large that the sum has no fractional bits, so that results also match BitOp's beyond 2^51.
 func (c *Call) bitsArg(i int) uint32 {
 	const rounder = 1<<52 + 1<<51
-	return uint32(^Number(c.Number(i) + rounder).bits)
+	return uint32(^Number(c.NumberArg(i) + rounder).bits)
 }
 
 func (c *Call) returnBits(b uint32) error { return c.Return(number(float64(int32(b)))) }

@@ -104,7 +104,7 @@ func (b *Buffer) String() (Value, error) {
 	if b.err != nil {
 		return Nil, b.err
 	}
-	if err := b.state.Alloc(strHead + len(b.bytes)); err != nil {
+	if err := b.state.ChargeAlloc(strHead + len(b.bytes)); err != nil {
 		return Nil, err
 	}
 	return copyString(viewBytes(b.bytes)), nil

@@ -5,7 +5,7 @@ import "math"
 // Call is one call of a Go function from Lua. It provides the arguments, and the methods to return results, raise
 // errors and call Lua functions. It is valid until the function returns.
 //
-// The typed argument accessors (Number, Str, Table) record the first error and return a zero value. A function can
+// The typed argument accessors (NumberArg, StringArg, TableArg) record the first error and return a zero value. A function can
 // therefore read all its arguments and check Err once, before it has any effect. Return checks Err too.
 type Call struct {
 	*State
@@ -16,8 +16,8 @@ type Call struct {
 	err     error
 }
 
-// Len returns the number of arguments.
-func (c *Call) Len() int { return c.count }
+// ArgCount returns the number of arguments.
+func (c *Call) ArgCount() int { return c.count }
 
 // Arg returns an argument, or Nil if it is missing. Arguments are numbered from 1.
 func (c *Call) Arg(i int) Value {
@@ -30,16 +30,16 @@ func (c *Call) Arg(i int) Value {
 // FirstArgError returns the error for the first argument that had the wrong type.
 func (c *Call) FirstArgError() error { return c.err }
 
-// Any returns a required argument of any type, including nil.
-func (c *Call) Any(i int) Value {
+// AnyArg returns a required argument of any type, including nil.
+func (c *Call) AnyArg(i int) Value {
 	if i > c.count {
 		c.fail(c.ArgError(i, "value expected"))
 	}
 	return c.Arg(i)
 }
 
-// Number returns an argument that is a number or a string that converts to one.
-func (c *Call) Number(i int) float64 {
+// NumberArg returns an argument that is a number or a string that converts to one.
+func (c *Call) NumberArg(i int) float64 {
 	v := c.Arg(i)
 	if v.isNumber() {
 		return v.float()
@@ -51,30 +51,30 @@ func (c *Call) Number(i int) float64 {
 	return f
 }
 
-// Int is Number without its fraction, as C casts it.
-func (c *Call) Int(i int) int { return ToInt(c.Number(i)) }
+// IntArg is Number without its fraction, as C casts it.
+func (c *Call) IntArg(i int) int { return ToInt(c.NumberArg(i)) }
 
-// IntOr is Int, or other where the argument is nil or missing.
-func (c *Call) IntOr(i, other int) int {
+// IntArgOr is IntArg, or other where the argument is nil or missing.
+func (c *Call) IntArgOr(i, other int) int {
 	if c.Arg(i).IsNil() {
 		return other
 	}
-	return c.Int(i)
+	return c.IntArg(i)
 }
 
-// Int32 is like Int, but truncates to 32 bits as luaL_checkint does.
-func (c *Call) Int32(i int) int { return int(int32(c.Int(i))) }
+// Int32Arg is like IntArg, but truncates to 32 bits as luaL_checkint does.
+func (c *Call) Int32Arg(i int) int { return int(int32(c.IntArg(i))) }
 
-// Int32Or is Int32, or other where the argument is nil or missing.
-func (c *Call) Int32Or(i, other int) int {
+// Int32ArgOr is Int32Arg, or other where the argument is nil or missing.
+func (c *Call) Int32ArgOr(i, other int) int {
 	if c.Arg(i).IsNil() {
 		return other
 	}
-	return c.Int32(i)
+	return c.Int32Arg(i)
 }
 
-// Str returns the text of an argument that is a string or a number.
-func (c *Call) Str(i int) string {
+// StringArg returns the text of an argument that is a string or a number.
+func (c *Call) StringArg(i int) string {
 	v := c.Arg(i)
 	if v.bits == tagString {
 		return v.text()
@@ -86,16 +86,16 @@ func (c *Call) Str(i int) string {
 	return text
 }
 
-// StrOr is Str, or other where the argument is nil or missing.
-func (c *Call) StrOr(i int, other string) string {
+// StringArgOr is StringArg, or other where the argument is nil or missing.
+func (c *Call) StringArgOr(i int, other string) string {
 	if c.Arg(i).IsNil() {
 		return other
 	}
-	return c.Str(i)
+	return c.StringArg(i)
 }
 
-// Table returns an argument that is a table. For any other type it returns an empty table and sets FirstArgError.
-func (c *Call) Table(i int) *Table {
+// TableArg returns an argument that is a table. For any other type it returns an empty table and sets FirstArgError.
+func (c *Call) TableArg(i int) *Table {
 	if t := c.Arg(i).AsTable(); t != nil {
 		return t
 	}
@@ -146,7 +146,7 @@ func (c *Call) Return(results ...Value) error {
 		return c.err
 	}
 	at := c.base - 1
-	if err := c.thread.reserve(at + len(results)); err != nil {
+	if err := c.thread.ensureStack(at + len(results)); err != nil {
 		return err
 	}
 	stack := c.thread.stack[at : at+len(results)]

@@ -140,7 +140,7 @@ func (b *builder) needsBool(list jumps) bool {
 	return false
 }
 
-func (b *builder) dropValues(list jumps) {
+func (b *builder) dropJumpValues(list jumps) {
 	for pc := list.first; pc >= 0; pc = b.nextJump(pc) {
 		b.patchTestRegister(pc, noRegister)
 	}

@@ -74,7 +74,7 @@ func (b *builder) loadVariable(e *expression) {
 	case isIndexed:
 		b.freeRegister(e.key)
 		b.freeRegister(e.info)
-		if i, ok := b.stringConstant(e.key); ok {
+		if i, ok := b.asStringConstant(e.key); ok {
 			e.info = b.emit(opField, 0, e.info, i)
 		} else {
 			e.info = b.emit(opIndex, 0, e.info, inC(e.key))
@@ -85,8 +85,8 @@ func (b *builder) loadVariable(e *expression) {
 	}
 }
 
-// stringConstant reports whether an operand is a string constant, and which.
-func (b *builder) stringConstant(operand int) (int, bool) {
+// asStringConstant reports whether an operand is a string constant, and which.
+func (b *builder) asStringConstant(operand int) (int, bool) {
 	if operand < constantB {
 		return 0, false
 	}
@@ -231,14 +231,14 @@ func (b *builder) store(variable, e *expression) {
 
 func (b *builder) emitStore(table, key, value int) {
 	op := opSetIndex
-	if _, ok := b.stringConstant(key); ok {
+	if _, ok := b.asStringConstant(key); ok {
 		op = opSetField
 	}
 	b.emit(op, table, key, inC(value))
 }
 
-// index turns e into the expression e[key].
-func (b *builder) index(e, key *expression) {
+// makeIndexed turns e into the expression e[key].
+func (b *builder) makeIndexed(e, key *expression) {
 	e.key = b.toOperand(key)
 	e.kind = isIndexed
 }
@@ -284,7 +284,7 @@ func (b *builder) goIfTrue(e *expression) {
 	switch e.kind {
 	case isConstant, isNumeral, isTrue:
 	case isJump:
-		b.invert(e)
+		b.invertCondition(e)
 		exit = jumps{e.info, e.info}
 	default:
 		exit = b.jumpIf(e, false)
@@ -309,7 +309,7 @@ func (b *builder) goIfFalse(e *expression) {
 	e.ifFalse = noJumps
 }
 
-func (b *builder) invert(e *expression) {
+func (b *builder) invertCondition(e *expression) {
 	test := b.jumpControl(e.info)
 	test.setA(1 - test.a())
 }
@@ -339,7 +339,7 @@ func (b *builder) emitNot(e *expression) {
 	case isConstant, isNumeral, isTrue:
 		e.kind = isFalse
 	case isJump:
-		b.invert(e)
+		b.invertCondition(e)
 	default:
 		if e.kind != isFixed {
 			b.reserveRegisters(1)
@@ -349,8 +349,8 @@ func (b *builder) emitNot(e *expression) {
 		e.kind, e.info = isMovable, b.emit(opNot, 0, e.info, 0)
 	}
 	e.ifTrue, e.ifFalse = e.ifFalse, e.ifTrue
-	b.dropValues(e.ifFalse)
-	b.dropValues(e.ifTrue)
+	b.dropJumpValues(e.ifFalse)
+	b.dropJumpValues(e.ifTrue)
 }
 
 // beginBinary prepares the left side of a binary operator before the right one is read.

@@ -52,7 +52,7 @@ func compile(source, name string, depth int, charge func(tokens, bytes int) erro
 	c.next()
 	c.parseChunk()
 	c.check(tokenEOF)
-	return c.close(), nil
+	return c.closeFunction(), nil
 }
 
 // compiler parses statements and expressions, and emits instructions through its builder.
@@ -72,7 +72,7 @@ func (c *compiler) openFunction(line int) {
 	}
 }
 
-func (c *compiler) close() *Proto {
+func (c *compiler) closeFunction() *Proto {
 	c.removeLocals(0)
 	c.emit(opReturn, 0, 1, 0)
 	p := c.Proto
@@ -235,7 +235,7 @@ func (c *compiler) parseBody(method bool, line int) expression {
 	c.expect(')')
 	c.parseChunk()
 	c.expectClosing(tokenEnd, tokenFunction, line)
-	p := c.close()
+	p := c.closeFunction()
 	c.functions = append(c.functions, p)
 	return newExpression(isMovable, c.emit(opFunction, 0, 0, len(c.functions)-1))
 }

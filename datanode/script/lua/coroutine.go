@@ -32,7 +32,7 @@ func (c *Call) newCoroutine() *thread {
 	if f.bits != tagClosure {
 		c.fail(c.ArgError(1, "Lua function expected"))
 	}
-	_ = c.Alloc(threadBytes + (firstStack+window)*valueBytes) // The next check reports a failure.
+	_ = c.ChargeAlloc(threadBytes + (firstStack+window)*valueBytes) // The next check reports a failure.
 	co := newThread(c.State)
 	co.stack[0] = f
 	co.top = 1
@@ -85,7 +85,7 @@ func coroutineResume(c *Call) error {
 		return c.Return(False, v)
 	}
 	at := c.base - 1
-	if err := c.thread.reserve(at + 1 + len(results)); err != nil {
+	if err := c.thread.ensureStack(at + 1 + len(results)); err != nil {
 		return err
 	}
 	c.thread.stack[at] = True
@@ -141,7 +141,7 @@ func (c *Call) resume(co *thread, from int) ([]Value, error) {
 		return co.stack[co.frame.base:co.frame.top], nil
 	}
 	co.status = statusDead
-	co.close(0)
+	co.closeUpvalues(0)
 	co.stack, co.frame, co.top = nil, &co.root, 0
 	return nil, err
 }
@@ -152,7 +152,7 @@ func (t *thread) resume(args []Value) error {
 	if f != &t.root {
 		slot = f.slot
 	}
-	if err := t.reserve(slot + 1 + len(args)); err != nil {
+	if err := t.ensureStack(slot + 1 + len(args)); err != nil {
 		return err
 	}
 	if f == &t.root {
@@ -160,7 +160,7 @@ func (t *thread) resume(args []Value) error {
 		return t.callInPlace(0, len(args), -1)
 	}
 	copy(t.stack[slot:], args)
-	t.pop()
+	t.popFrame()
 	t.adjustResults(slot, len(args), f.want)
 	return t.run()
 }

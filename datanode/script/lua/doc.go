@@ -10,7 +10,7 @@
 //	if err := s.OpenLibraries(); err != nil { ... }
 //	s.FinishSetup(keys)
 //	p, err := lua.Compile("return 1 + 1", "@user_script")
-//	err = s.SetList(keys, [][]byte{[]byte("a key")})
+//	err = s.SetGlobalArray(keys, [][]byte{[]byte("a key")})
 //	results, err := s.Run(p, lua.Limits{Steps: 1e9, Bytes: 64 << 20})
 //	s.Reset()
 //
@@ -18,7 +18,7 @@
 // be pooled. Stop ends a running script from any goroutine.
 //
 // The embedding package adds its own functions before FinishSetup, with NewTable, Register and SetGlobal. After each Reset it
-// sets the per-script globals with SetGlobal, or with SetList for arrays of strings; their names are passed to FinishSetup.
+// sets the per-script globals with SetGlobal, or with SetGlobalArray for arrays of strings; their names are passed to FinishSetup.
 // Run fails with an *Error that the script raised, which includes the position, or with a *Killed.
 //
 // # Functions in Go

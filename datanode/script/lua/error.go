@@ -99,7 +99,7 @@ func (t *thread) runtimeError(format string, args ...any) error {
 func (s *State) formatError(position, format string, args ...any) Value {
 	const copies = 3
 	for _, arg := range args {
-		if text, ok := arg.(string); ok && s.Alloc(copies*len(text)) != nil {
+		if text, ok := arg.(string); ok && s.ChargeAlloc(copies*len(text)) != nil {
 			return Nil
 		}
 	}

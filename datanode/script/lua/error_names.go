@@ -64,8 +64,8 @@ func (p *Proto) lastWriter(reg, pc int) int {
 	return last
 }
 
-// nameOf says what the value in a register is: its kind (local, global, field, upvalue, method) and name, or "".
-func (f *frame) nameOf(reg, pc int) (kind, name string) {
+// describeRegister says what the value in a register is: its kind (local, global, field, upvalue, method) and name, or "".
+func (f *frame) describeRegister(reg, pc int) (kind, name string) {
 	p := f.closure.proto
 	if name := p.localName(reg, pc); name != "" {
 		return "local", name
@@ -79,7 +79,7 @@ func (f *frame) nameOf(reg, pc int) (kind, name string) {
 		return "global", p.constants[i.c()].text()
 	case opMove:
 		if i.b() < i.a() {
-			return f.nameOf(i.b(), pc)
+			return f.describeRegister(i.b(), pc)
 		}
 	case opField:
 		return "field", p.constants[i.c()].text()
@@ -112,7 +112,7 @@ func (t *thread) calledName(f *frame) (kind, name string) {
 	switch i.op() {
 	case opCall, opTailCall, opForEach:
 		t.state.steps -= caller.pc >> 2
-		return caller.nameOf(i.a(), caller.pc-1)
+		return caller.describeRegister(i.a(), caller.pc-1)
 	}
 	return "", ""
 }
@@ -121,7 +121,7 @@ func (t *thread) calledName(f *frame) (kind, name string) {
 func (t *thread) operandError(what string, v Value, reg int) error {
 	if f := t.frame; f.closure != nil && reg >= 0 {
 		t.state.steps -= f.pc >> 2 // a script that makes errors in a loop pays for the search
-		if kind, name := f.nameOf(reg, f.pc-1); kind != "" {
+		if kind, name := f.describeRegister(reg, f.pc-1); kind != "" {
 			return t.runtimeError("attempt to %s %s '%s' (a %s value)", what, kind, name, v.Kind())
 		}
 	}

@@ -14,7 +14,7 @@ func Example() {
 		fmt.Println(err)
 		return
 	}
-	shout := func(c *lua.Call) error { return c.Return(c.String(strings.ToUpper(c.Str(1)) + "!")) }
+	shout := func(c *lua.Call) error { return c.Return(c.String(strings.ToUpper(c.StringArg(1)) + "!")) }
 	if err := s.SetGlobal(lua.Constant("shout"), s.NewFunction("shout", shout)); err != nil {
 		fmt.Println(err)
 		return

@@ -48,9 +48,9 @@ type entry struct {
 	call Function
 }
 
-func (s *State) fill(t *Table, entries []entry) error {
+func (s *State) addFunctions(t *Table, entries []entry) error {
 	for _, e := range entries {
-		if err := t.SetName(e.name, s.NewFunction(e.name, e.call)); err != nil {
+		if err := t.SetField(e.name, s.NewFunction(e.name, e.call)); err != nil {
 			return err
 		}
 	}
@@ -79,18 +79,18 @@ func (t *Table) each(f func(key, value Value) error) error {
 func (s *State) newJSONLibrary(j *jsonConfig) (*Table, error) {
 	t := s.NewTable(0, 0)
 	integer := func(setting *int32, least, most int) Function {
-		return taking(1, func(c *Call) error { return c.Return(c.integerSetting(1, setting, least, most)) })
+		return taking(1, func(c *Call) error { return c.Return(c.getOrSetInteger(1, setting, least, most)) })
 	}
 	option := func(setting *int32, names ...string) Function {
-		return taking(1, func(c *Call) error { return c.Return(c.optionSetting(1, setting, names...)) })
+		return taking(1, func(c *Call) error { return c.Return(c.getOrSetOption(1, setting, names...)) })
 	}
-	err := s.fill(t, []entry{
+	err := s.addFunctions(t, []entry{
 		{"encode", func(c *Call) error { return jsonEncode(c, j) }},
 		{"decode", func(c *Call) error { return jsonDecode(c, j) }},
 		{"encode_sparse_array", taking(3, func(c *Call) error {
-			convert := c.optionSetting(1, &j.sparseConvert, "off", "on")
-			ratio := c.integerSetting(2, &j.sparseRatio, 0, math.MaxInt32)
-			return c.Return(convert, ratio, c.integerSetting(3, &j.sparseSafe, 0, math.MaxInt32))
+			convert := c.getOrSetOption(1, &j.sparseConvert, "off", "on")
+			ratio := c.getOrSetInteger(2, &j.sparseRatio, 0, math.MaxInt32)
+			return c.Return(convert, ratio, c.getOrSetInteger(3, &j.sparseSafe, 0, math.MaxInt32))
 		})},
 		{"encode_max_depth", integer(&j.encodeDepth, 1, math.MaxInt32)},
 		{"decode_max_depth", integer(&j.decodeDepth, 1, math.MaxInt32)},
@@ -112,7 +112,7 @@ func (s *State) newJSONLibrary(j *jsonConfig) (*Table, error) {
 		value Value
 	}{{"null", jsonNull.Value()}, {"_NAME", s.String("cjson")}, {"_VERSION", s.String("2.1.0")}} {
 		if err == nil {
-			err = t.SetName(field.name, field.value)
+			err = t.SetField(field.name, field.value)
 		}
 	}
 	return t, err
@@ -131,9 +131,9 @@ func taking(most int, f Function) Function {
 // hasSetterArg reports whether the argument of a setter was given.
 func (c *Call) hasSetterArg(i int) bool { return c.err == nil && !c.Arg(i).IsNil() }
 
-func (c *Call) integerSetting(i int, setting *int32, least, most int) Value {
+func (c *Call) getOrSetInteger(i int, setting *int32, least, most int) Value {
 	if c.hasSetterArg(i) {
-		n := c.Int32(i)
+		n := c.Int32Arg(i)
 		if c.err == nil && (n < least || n > most) {
 			c.fail(c.ArgError(1, fmt.Sprintf("expected integer between %d and %d", least, most)))
 		}
@@ -144,8 +144,8 @@ func (c *Call) integerSetting(i int, setting *int32, least, most int) Value {
 	return number(float64(*setting))
 }
 
-// optionSetting is a setting that also accepts true and false.
-func (c *Call) optionSetting(i int, setting *int32, names ...string) Value {
+// getOrSetOption is a setting that also accepts true and false.
+func (c *Call) getOrSetOption(i int, setting *int32, names ...string) Value {
 	if c.hasSetterArg(i) {
 		switch v := c.Arg(i); v.bits {
 		case tagTrue:
@@ -153,7 +153,7 @@ func (c *Call) optionSetting(i int, setting *int32, names ...string) Value {
 		case tagFalse:
 			*setting = 0
 		default:
-			name := c.Str(i)
+			name := c.StringArg(i)
 			at := slices.Index(names, name)
 			if c.err == nil && at < 0 {
 				c.fail(c.ArgError(i, "invalid option '"+name+"'"))

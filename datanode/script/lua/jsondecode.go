@@ -49,7 +49,7 @@ func jsonDecode(c *Call, config *jsonConfig) error {
 	if c.count != 1 {
 		return c.ArgError(1, "expected 1 argument")
 	}
-	text := c.Str(1)
+	text := c.StringArg(1)
 	if c.err != nil {
 		return c.err
 	}
@@ -65,17 +65,17 @@ func jsonDecode(c *Call, config *jsonConfig) error {
 	}
 	c.thread.stack[c.base-1] = v // This makes the value reachable for heap walks.
 	if v.bits == tagTable {
-		if err := d.fill(v.table(), 1, 1); err != nil {
+		if err := d.decodeTableContents(v.table(), 1, 1); err != nil {
 			return err
 		}
 	}
 	if d.next(); d.token != jsonEnd {
-		return d.expected("the end")
+		return d.unexpectedTokenError("the end")
 	}
 	return c.Return(v)
 }
 
-func (d *jsonDecoder) expected(what string) error {
+func (d *jsonDecoder) unexpectedTokenError(what string) error {
 	found := jsonTokenNames[d.token]
 	if d.token == jsonError {
 		found = d.piece
@@ -110,12 +110,12 @@ func (d *jsonDecoder) decodeValue(depth, slots int) (Value, error) {
 		t := d.call.NewTable(0, 0)
 		return t.Value(), d.call.ChargeSteps(4)
 	}
-	return Nil, d.expected("value")
+	return Nil, d.unexpectedTokenError("value")
 }
 
-// fill reads the rest of an object or array into t. slots is the number of stack slots that C Lua would be using before
+// decodeTableContents reads the rest of an object or array into t. slots is the number of stack slots that C Lua would be using before
 // this table, which is tracked to reproduce its nesting limit.
-func (d *jsonDecoder) fill(t *Table, depth, slots int) error {
+func (d *jsonDecoder) decodeTableContents(t *Table, depth, slots int) error {
 	if d.token == jsonArray {
 		return d.decodeArray(t, depth, slots)
 	}
@@ -132,7 +132,7 @@ func (d *jsonDecoder) decodeArray(t *Table, depth, slots int) error {
 			err = t.SetInt(i, v)
 		}
 		if err == nil && v.bits == tagTable {
-			err = d.fill(v.table(), depth+1, slots+1)
+			err = d.decodeTableContents(v.table(), depth+1, slots+1)
 		}
 		if err != nil {
 			return err
@@ -143,7 +143,7 @@ func (d *jsonDecoder) decodeArray(t *Table, depth, slots int) error {
 		case jsonComma:
 			d.next()
 		default:
-			return d.expected("comma or array end")
+			return d.unexpectedTokenError("comma or array end")
 		}
 	}
 }
@@ -154,14 +154,14 @@ func (d *jsonDecoder) decodeObject(t *Table, depth, slots int) error {
 	}
 	for {
 		if d.token != jsonString {
-			return d.expected("object key string")
+			return d.unexpectedTokenError("object key string")
 		}
 		key, err := d.call.newString(d.piece)
 		if err != nil {
 			return err
 		}
 		if d.next(); d.token != jsonColon {
-			return d.expected("colon")
+			return d.unexpectedTokenError("colon")
 		}
 		d.next()
 		v, err := d.decodeValue(depth+1, slots+2)
@@ -169,7 +169,7 @@ func (d *jsonDecoder) decodeObject(t *Table, depth, slots int) error {
 			err = t.Set(key, v)
 		}
 		if err == nil && v.bits == tagTable {
-			err = d.fill(v.table(), depth+1, slots+2)
+			err = d.decodeTableContents(v.table(), depth+1, slots+2)
 		}
 		if err != nil {
 			return err
@@ -180,7 +180,7 @@ func (d *jsonDecoder) decodeObject(t *Table, depth, slots int) error {
 		case jsonComma:
 			d.next()
 		default:
-			return d.expected("comma or object end")
+			return d.unexpectedTokenError("comma or object end")
 		}
 	}
 }
@@ -199,17 +199,17 @@ func (d *jsonDecoder) next() {
 	}
 	switch c := d.text[i]; c {
 	case '{':
-		d.singleCharToken(jsonObject)
+		d.readSingleCharToken(jsonObject)
 	case '}':
-		d.singleCharToken(jsonObjectEnd)
+		d.readSingleCharToken(jsonObjectEnd)
 	case '[':
-		d.singleCharToken(jsonArray)
+		d.readSingleCharToken(jsonArray)
 	case ']':
-		d.singleCharToken(jsonArrayEnd)
+		d.readSingleCharToken(jsonArrayEnd)
 	case ':':
-		d.singleCharToken(jsonColon)
+		d.readSingleCharToken(jsonColon)
 	case ',':
-		d.singleCharToken(jsonComma)
+		d.readSingleCharToken(jsonComma)
 	case '"':
 		d.readString()
 	case '-', '0', '1', '2', '3', '4', '5', '6', '7', '8', '9':
@@ -223,7 +223,7 @@ func (d *jsonDecoder) next() {
 	}
 }
 
-func (d *jsonDecoder) singleCharToken(token jsonToken) {
+func (d *jsonDecoder) readSingleCharToken(token jsonToken) {
 	d.token = token
 	d.at++
 }
@@ -379,11 +379,11 @@ func (d *jsonDecoder) readString() {
 		d.at = i + 1
 		return
 	}
-	d.readEscaped(i)
+	d.readEscapedString(i)
 }
 
-// readEscaped reads a string with escapes, of which the first is at i.
-func (d *jsonDecoder) readEscaped(i int) {
+// readEscapedString reads a string with escapes, of which the first is at i.
+func (d *jsonDecoder) readEscapedString(i int) {
 	d.out.Reset()
 	for {
 		d.out.AppendString(d.text[d.at:i])
@@ -413,7 +413,7 @@ func (d *jsonDecoder) readEscape() bool {
 	}
 	const letters, means = `"\/btnfr`, "\"\\/\b\t\n\f\r"
 	if letter == 'u' {
-		r, size := d.readRune()
+		r, size := d.parseUnicodeEscape()
 		if size == 0 {
 			d.fail("invalid unicode escape code")
 			return false
@@ -433,8 +433,8 @@ func (d *jsonDecoder) readEscape() bool {
 	return true
 }
 
-// readRune reads "\uXXXX", or two of them that are one character. The size is 0 for anything else.
-func (d *jsonDecoder) readRune() (r rune, size int) {
+// parseUnicodeEscape reads "\uXXXX", or two of them that are one character. The size is 0 for anything else.
+func (d *jsonDecoder) parseUnicodeEscape() (r rune, size int) {
 	r, ok := hexRune(d.text[d.at:])
 	if !ok {
 		return 0, 0

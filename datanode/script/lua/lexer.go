@@ -102,11 +102,11 @@ const (
 // chargeMemory is called before the compiler takes n more bytes.
 func (l *lexer) chargeMemory(n int) {
 	if l.bytes += n; l.bytes >= bytesPerCharge {
-		l.chargeSteps()
+		l.flushCharges()
 	}
 }
 
-func (l *lexer) chargeSteps() {
+func (l *lexer) flushCharges() {
 	if l.charge != nil {
 		if err := l.charge(l.tokens, l.bytes); err != nil {
 			panic(syntaxError{err})
@@ -157,13 +157,13 @@ func (l *lexer) byteAt(offset int) int {
 
 func (l *lexer) read() token {
 	if l.tokens++; l.tokens >= tokensPerCharge {
-		l.chargeSteps()
+		l.flushCharges()
 	}
 	for l.at < len(l.source) {
 		c := l.source[l.at]
 		switch {
 		case c == '\n' || c == '\r':
-			l.newline()
+			l.skipNewline()
 		case c == ' ' || c >= '\t' && c <= '\f':
 			l.at++
 		case c == '-' && l.byteAt(1) == '-':
@@ -193,7 +193,7 @@ func (l *lexer) read() token {
 	return tokenEOF
 }
 
-func (l *lexer) newline() {
+func (l *lexer) skipNewline() {
 	c := l.source[l.at]
 	l.at++
 	if next := l.byteAt(0); (next == '\n' || next == '\r') && next != int(c) {
@@ -305,7 +305,7 @@ func (l *lexer) readLongString(level int, what string) string {
 	start := l.at
 	l.at += level + 2
 	if c := l.byteAt(0); c == '\n' || c == '\r' {
-		l.newline()
+		l.skipNewline()
 	}
 	text := l.buffer[:0]
 	for {
@@ -324,7 +324,7 @@ func (l *lexer) readLongString(level int, what string) string {
 			l.at++
 		case '\n', '\r':
 			text = append(text, '\n')
-			l.newline()
+			l.skipNewline()
 		default:
 			text = append(text, c)
 			l.at++
@@ -367,7 +367,7 @@ func (l *lexer) readEscape(text []byte) []byte {
 	case c == -1:
 		return text // The caller then reports the unfinished string.
 	case c == '\n' || c == '\r':
-		l.newline()
+		l.skipNewline()
 		return append(text, '\n')
 	case !isDigit(byte(c)):
 		l.at++

@@ -17,7 +17,7 @@ func openMath(s *State) error {
 		"log": naturalLogarithm, "log10": decimalLogarithm, "rad": func(x float64) float64 { return x * (math.Pi / 180) }, "sin": signed(math.Sin),
 		"sinh": math.Sinh, "sqrt": math.Sqrt, "tan": signed(math.Tan), "tanh": math.Tanh,
 	} {
-		functions[name] = func(c *Call) error { return c.Return(Number(f(c.Number(1)))) }
+		functions[name] = func(c *Call) error { return c.Return(Number(f(c.NumberArg(1)))) }
 	}
 	t, err := s.registerLibrary("math", functions)
 	if err != nil {
@@ -33,8 +33,8 @@ func openMath(s *State) error {
 // names the same argument when both are invalid.
 func binaryMath(f func(x, y float64) float64) Function {
 	return func(c *Call) error {
-		y := c.Number(2)
-		return c.Return(Number(f(c.Number(1), y)))
+		y := c.NumberArg(2)
+		return c.Return(Number(f(c.NumberArg(1), y)))
 	}
 }
 
@@ -46,17 +46,17 @@ func signed(f func(float64) float64) func(float64) float64 {
 }
 
 func mathFrexp(c *Call) error {
-	fraction, exponent := math.Frexp(c.Number(1))
+	fraction, exponent := math.Frexp(c.NumberArg(1))
 	return c.Return(Number(fraction), number(float64(exponent)))
 }
 
 func mathLdexp(c *Call) error {
-	exponent := c.Int32(2)
-	return c.Return(Number(math.Ldexp(c.Number(1), exponent)))
+	exponent := c.Int32Arg(2)
+	return c.Return(Number(math.Ldexp(c.NumberArg(1), exponent)))
 }
 
 func mathModf(c *Call) error {
-	x := c.Number(1)
+	x := c.NumberArg(1)
 	if math.IsInf(x, 0) {
 		return c.Return(Number(x), number(math.Copysign(0, x)))
 	}
@@ -65,9 +65,9 @@ func mathModf(c *Call) error {
 }
 
 func mathMax(c *Call) error {
-	most := c.Number(1)
+	most := c.NumberArg(1)
 	for i := 2; i <= c.count; i++ {
-		if x := c.Number(i); x > most {
+		if x := c.NumberArg(i); x > most {
 			most = x
 		}
 	}
@@ -75,9 +75,9 @@ func mathMax(c *Call) error {
 }
 
 func mathMin(c *Call) error {
-	least := c.Number(1)
+	least := c.NumberArg(1)
 	for i := 2; i <= c.count; i++ {
-		if x := c.Number(i); x < least {
+		if x := c.NumberArg(i); x < least {
 			least = x
 		}
 	}
@@ -91,9 +91,9 @@ func mathRandom(c *Call) error {
 	case 0:
 		return c.Return(Number(r))
 	case 1:
-		high = c.Int32(1)
+		high = c.Int32Arg(1)
 	case 2:
-		low, high = c.Int32(1), c.Int32(2)
+		low, high = c.Int32Arg(1), c.Int32Arg(2)
 	default:
 		return c.Errorf("wrong number of arguments")
 	}
@@ -105,7 +105,7 @@ func mathRandom(c *Call) error {
 }
 
 func mathRandomSeed(c *Call) error {
-	if n := c.Int32(1); c.err == nil {
+	if n := c.Int32Arg(1); c.err == nil {
 		c.random.seed(int32(n))
 	}
 	return c.Return()

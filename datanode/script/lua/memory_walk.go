@@ -26,15 +26,15 @@ func (s *State) recountMemory(n int) error {
 	}
 	s.walkAt = max(s.bytesMax, s.bytes+max(s.bytesMax/walkShare, walkPause))
 	if s.reserve != nil {
-		return s.reserveRoom(n)
+		return s.reserveUntilNextRecount(n)
 	}
 	return nil
 }
 
-// reserveRoom reserves memory for the values until the next walk. It asks for twice the live size before the n new
+// reserveUntilNextRecount reserves memory for the values until the next walk. It asks for twice the live size before the n new
 // bytes, so that a growing script needs only a few walks. If that is refused, it asks for an eighth more than the
 // current size.
-func (s *State) reserveRoom(n int) error {
+func (s *State) reserveUntilNextRecount(n int) error {
 	s.walkAt = min(s.walkAt, s.bytes+max(s.bytes-n, s.slack))
 	s.slack = min(2*s.slack, walkPause)
 	if s.reserve(s.walkAt) == nil {
@@ -47,8 +47,8 @@ func (s *State) reserveRoom(n int) error {
 	return nil
 }
 
-// LiveBytes walks all reachable values and returns their size in bytes, which collectgarbage("count") reports.
-func (s *State) LiveBytes() int {
+// RecountLiveBytes walks all reachable values and returns their size in bytes, which collectgarbage("count") reports.
+func (s *State) RecountLiveBytes() int {
 	s.bytes = s.countLiveBytes() + s.held
 	return s.bytes
 }

@@ -47,7 +47,7 @@ func TestCounted(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		real, counted := heap()-before, s.LiveBytes()
+		real, counted := heap()-before, s.RecountLiveBytes()
 		if real > counted+counted/2+1<<18 {
 			t.Errorf("%s: %d bytes that are counted as %d", program, real, counted)
 		}

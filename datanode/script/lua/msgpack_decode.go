@@ -10,11 +10,11 @@ type unpacker struct {
 
 func packUnpack(c *Call) error { return unpackValues(c, 0, 0) }
 
-func packUnpackOne(c *Call) error { return unpackValues(c, 1, c.Int32Or(2, 0)) }
+func packUnpackOne(c *Call) error { return unpackValues(c, 1, c.Int32ArgOr(2, 0)) }
 
 func packUnpackLimit(c *Call) error {
-	limit := c.Int32(2)
-	return unpackValues(c, limit, c.Int32Or(3, 0))
+	limit := c.Int32Arg(2)
+	return unpackValues(c, limit, c.Int32ArgOr(3, 0))
 }
 
 // unpackValues decodes up to limit values, starting at offset. The script receives the next offset (-1 at the end of
@@ -23,7 +23,7 @@ func unpackValues(c *Call, limit, offset int) error {
 	if c.err != nil {
 		return c.err
 	}
-	data := c.Str(1)
+	data := c.StringArg(1)
 	switch {
 	case c.err != nil:
 		return c.err
@@ -51,7 +51,7 @@ func unpackValues(c *Call, limit, offset int) error {
 		}
 		c.thread.stack[u.from] = next
 	}
-	return u.done()
+	return u.returnAll()
 }
 
 // take returns the next n bytes, or false and an error where there are fewer.

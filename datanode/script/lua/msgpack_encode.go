@@ -9,7 +9,7 @@ import (
 // openPack registers the "cmsgpack" library as in lua-cmsgpack 0.4.0: MessagePack without the later bin and ext types.
 func openPack(s *State) error {
 	t := s.NewTable(0, 0)
-	err := s.fill(t, []entry{
+	err := s.addFunctions(t, []entry{
 		{"pack", packPack}, {"unpack", packUnpack}, {"unpack_one", packUnpackOne}, {"unpack_limit", packUnpackLimit},
 	})
 	for _, field := range [][2]string{

@@ -168,7 +168,7 @@ func (c *compiler) parsePrimary() expression {
 		case '[':
 			c.toAnyRegister(&e)
 			key := c.parseIndex()
-			c.index(&e, &key)
+			c.makeIndexed(&e, &key)
 		case ':':
 			c.next()
 			key := newExpression(isConstant, c.textConstant(c.expectName()))
@@ -188,7 +188,7 @@ func (c *compiler) parseField(e *expression) {
 	c.toAnyRegister(e)
 	c.next()
 	key := newExpression(isConstant, c.textConstant(c.expectName()))
-	c.index(e, &key)
+	c.makeIndexed(e, &key)
 }
 
 func (c *compiler) parseIndex() expression {

@@ -179,7 +179,7 @@ func (c *compiler) parseNumericFor(name string, line int) {
 		c.emit(opConstant, c.free, 0, c.constant(number(1)))
 		c.reserveRegisters(1)
 	}
-	c.loopBody(base, line, 1, true)
+	c.parseForBody(base, line, 1, true)
 }
 
 func (c *compiler) parseToNextRegister() {
@@ -204,10 +204,10 @@ func (c *compiler) parseGenericFor(name string) {
 	c.adjustAssignment(3, count, &last)
 	c.reserveRegisters(3)
 	c.free -= 3 // The registers were reserved only to leave room for calling the generator.
-	c.loopBody(base, line, n-3, false)
+	c.parseForBody(base, line, n-3, false)
 }
 
-func (c *compiler) loopBody(base, line, names int, counting bool) {
+func (c *compiler) parseForBody(base, line, names int, counting bool) {
 	// The hidden variables come into scope first, the others within the body.
 	first := len(c.locals) - names
 	c.activateRange(first-3, first)

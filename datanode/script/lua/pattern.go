@@ -75,7 +75,7 @@ func (m *matcher) match(s, p, depth int) int {
 		case '(':
 			return m.startCapture(s, p+1, depth)
 		case ')':
-			return m.close(s, p+1, depth)
+			return m.endCapture(s, p+1, depth)
 		case '$':
 			if end == len(m.pattern) {
 				if s == len(m.text) {
@@ -90,7 +90,7 @@ func (m *matcher) match(s, p, depth int) int {
 		case '%':
 			next := m.peek(p + 1)
 			if next == 'b' || next == 'f' || isDigit(next) {
-				if s, p = m.matchSpecial(s, p+1); s < 0 {
+				if s, p = m.matchPercentItem(s, p+1); s < 0 {
 					return noMatch
 				}
 				continue
@@ -270,9 +270,9 @@ func (m *matcher) inSet(c byte, p, end int) bool {
 	return !in
 }
 
-// matchSpecial matches a %b, %f or back reference item, where p is the position after the "%". It returns the next positions
+// matchPercentItem matches a %b, %f or back reference item, where p is the position after the "%". It returns the next positions
 // in the text and in the pattern.
-func (m *matcher) matchSpecial(s, p int) (int, int) {
+func (m *matcher) matchPercentItem(s, p int) (int, int) {
 	switch m.pattern[p] {
 	case 'b':
 		if p+2 >= len(m.pattern) {
@@ -353,8 +353,8 @@ func (m *matcher) startCapture(s, p, depth int) int {
 	return e
 }
 
-// close ends the capture that was begun last and is still open.
-func (m *matcher) close(s, p, depth int) int {
+// endCapture ends the capture that was begun last and is still open.
+func (m *matcher) endCapture(s, p, depth int) int {
 	i := m.level - 1
 	for i >= 0 && m.captures[i].size != sizeOpen {
 		i--

@@ -50,7 +50,7 @@ func sandbox(t testing.TB) *State {
 	}
 	s.Caught = func(v Value) []Value { // Redis' pcall returns the text of an error reply.
 		if t := v.AsTable(); t != nil {
-			reason := t.GetName("err")
+			reason := t.GetField("err")
 			if _, ok := ToString(reason); ok {
 				return []Value{reason}
 			}

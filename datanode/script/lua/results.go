@@ -16,7 +16,7 @@ func (c *Call) resultList() resultList { return resultList{call: c, from: c.thre
 func (r *resultList) push(v Value) {
 	t := r.call.thread
 	if r.err == nil {
-		r.err = t.reserve(r.from + r.count + 1)
+		r.err = t.ensureStack(r.from + r.count + 1)
 	}
 	if r.err != nil {
 		return
@@ -49,8 +49,8 @@ func (r *resultList) pop() Value {
 	return v
 }
 
-// done makes the collected values the function's results.
-func (r *resultList) done() error {
+// returnAll makes the collected values the function's results.
+func (r *resultList) returnAll() error {
 	c := r.call
 	if err := cmp.Or(c.ChargeSteps(1), r.err, c.err); err != nil {
 		return err

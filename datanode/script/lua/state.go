@@ -82,7 +82,7 @@ type State struct {
 	ids        uint32
 
 	program   closure  // the closure that Run executes
-	lists     []*Table // reusable tables for SetList
+	lists     []*Table // reusable tables for SetGlobalArray
 	listsUsed int      // number of lists in use since Reset
 	running   *thread
 	main      *thread
@@ -156,9 +156,9 @@ func (s *State) kill(reason error) error {
 	return s.killed
 }
 
-// Alloc charges n bytes that are about to be allocated for values. If it returns an error, the caller must not allocate
+// ChargeAlloc charges n bytes that are about to be allocated for values. If it returns an error, the caller must not allocate
 // them.
-func (s *State) Alloc(n int) error {
+func (s *State) ChargeAlloc(n int) error {
 	s.bytes += n
 	if s.bytes > s.walkAt {
 		return s.recountMemory(n)
@@ -166,12 +166,12 @@ func (s *State) Alloc(n int) error {
 	return nil
 }
 
-// realloc is like Alloc, for n bytes that replace old bytes. Only the new bytes count while both exist; otherwise a
+// chargeRealloc is like ChargeAlloc, for n bytes that replace old bytes. Only the new bytes count while both exist; otherwise a
 // table could not grow once it filled a third of the memory limit.
-func (s *State) realloc(old, n int) error {
+func (s *State) chargeRealloc(old, n int) error {
 	s.bytes -= old
 	s.held -= old
-	err := s.Alloc(n)
+	err := s.ChargeAlloc(n)
 	s.held += old
 	return err
 }
@@ -184,7 +184,7 @@ func (s *State) ChargeTemporary(n int) error {
 		s.bytes += n
 		return nil
 	}
-	if err := s.Alloc(n); err != nil {
+	if err := s.ChargeAlloc(n); err != nil {
 		s.held -= n
 		return err
 	}
@@ -208,7 +208,7 @@ func (s *State) String(text string) Value {
 	if len(text) <= 1 {
 		return shortText(text)
 	}
-	if s.Alloc(strHead+len(text)) != nil {
+	if s.ChargeAlloc(strHead+len(text)) != nil {
 		return shortText("")
 	}
 	s.steps -= len(text) >> 6
@@ -222,7 +222,7 @@ func (s *State) StringFromBytes(text []byte) Value { return s.String(viewBytes(t
 func (s *State) NewTable(array, hash int) *Table {
 	s.ids++
 	t := &Table{state: s, id: s.ids}
-	if s.Alloc(tableBytes) == nil && (array > 0 || hash > 0) {
+	if s.ChargeAlloc(tableBytes) == nil && (array > 0 || hash > 0) {
 		_ = t.resize(array, hash) // If this fails for lack of memory, a later Set fails too.
 	}
 	return t
@@ -254,7 +254,7 @@ const (
 // live.
 func (s *State) NewFunction(name string, f Function, refs ...Value) Value {
 	s.ids++
-	_ = s.Alloc(functionBytes + valueBytes*len(refs)) // The next check reports a failure.
+	_ = s.ChargeAlloc(functionBytes + valueBytes*len(refs)) // The next check reports a failure.
 	return (&function{name: name, call: f, refs: refs, id: s.ids}).value()
 }
 
@@ -291,11 +291,11 @@ func (s *State) EnterRecursion(depth int) error {
 	if depth <= s.levels {
 		return nil
 	}
-	return s.growStack(depth)
+	return s.chargeStackGrowth(depth)
 }
 
-// growStack doubles the number of charged levels, just as Go doubles a stack.
-func (s *State) growStack(depth int) error {
+// chargeStackGrowth doubles the number of charged levels, just as Go doubles a stack.
+func (s *State) chargeStackGrowth(depth int) error {
 	levels := max(2*s.levels, depth)
 	if s.chargeStack != nil {
 		if err := s.chargeStack((levels - s.levels) * levelBytes); err != nil {

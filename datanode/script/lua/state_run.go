@@ -22,8 +22,8 @@ func (s *State) NewClosure(p *Proto) Value {
 // RunFunction is like Run, for a function value from an earlier run, such as a callback that a script passed to a Go
 // function.
 func (s *State) RunFunction(f Value, limits Limits, args ...Value) ([]Value, error) {
-	s.begin(limits)
-	level := s.callStackLevel()
+	s.beginRun(limits)
+	level := s.saveCallStack()
 	results, err := s.call(f, args, -1)
 	if err == nil && s.killed != nil { // the last allocation was refused, and no check came after it
 		err = s.killed
@@ -36,8 +36,8 @@ func (s *State) RunFunction(f Value, limits Limits, args ...Value) ([]Value, err
 	return results, nil
 }
 
-// begin sets the counters for a run.
-func (s *State) begin(limits Limits) {
+// beginRun sets the counters for a run.
+func (s *State) beginRun(limits Limits) {
 	s.killed = nil
 	s.stepsLeft = unlimited
 	if limits.Steps > 0 {
@@ -90,7 +90,7 @@ type level struct {
 	held      int
 }
 
-func (s *State) callStackLevel() level {
+func (s *State) saveCallStack() level {
 	t := s.running
 	return level{t, t.frame, t.depth, s.natives, s.callDepth, s.held}
 }
@@ -101,7 +101,7 @@ func (s *State) unwind(l level) {
 	if t.full && l.depth < callsMax {
 		t.full, t.limit = false, callsMax
 	}
-	t.close(l.frame.base)
+	t.closeUpvalues(l.frame.base)
 	t.frame, t.depth = l.frame, l.depth
 	s.running = t
 	s.natives, s.callDepth = l.natives, l.callDepth
@@ -133,7 +133,7 @@ func (s *State) FinishSetup(given ...Value) {
 	}
 	strict := s.NewTable(0, 1)
 	_ = strict.Set(eventNames[eventIndex], s.NewFunction("missing global", func(c *Call) error {
-		name := c.Str(2)
+		name := c.StringArg(2)
 		return c.Errorf("Script attempted to access nonexistent global variable '%s'", name)
 	}))
 	s.Globals.meta = strict
@@ -144,7 +144,7 @@ func (s *State) FinishSetup(given ...Value) {
 			s.strings = t
 		}
 	}
-	s.sealed = &seal{globals: *s.Globals, stringMeta: s.stringMeta, ids: s.ids, bytes: s.LiveBytes()}
+	s.sealed = &seal{globals: *s.Globals, stringMeta: s.stringMeta, ids: s.ids, bytes: s.RecountLiveBytes()}
 	s.sealed.globals.array = append([]Value(nil), s.Globals.array...)
 	s.sealed.globals.nodes = append([]node(nil), s.Globals.nodes...)
 }
@@ -167,10 +167,10 @@ func (s *State) SetGlobal(name, value Value) error {
 	return err
 }
 
-// SetList sets a global, such as KEYS or ARGV, to an array of strings. It is cheaper than a new table, because the
+// SetGlobalArray sets a global, such as KEYS or ARGV, to an array of strings. It is cheaper than a new table, because the
 // table is reused after Reset, which invalidates all of a script's values. A run's limits don't apply before it starts,
 // so the caller must limit the size of texts.
-func (s *State) SetList(name Value, texts [][]byte) error {
+func (s *State) SetGlobalArray(name Value, texts [][]byte) error {
 	size := 0 // the size of C Lua's array part after this many insertions
 	if len(texts) > 0 {
 		size = 1 << bits.Len(uint(len(texts)-1))
@@ -180,7 +180,7 @@ func (s *State) SetList(name Value, texts [][]byte) error {
 	}
 	t := s.lists[s.listsUsed]
 	s.listsUsed++
-	if err := s.Alloc(tableBytes + size*valueBytes); err != nil {
+	if err := s.ChargeAlloc(tableBytes + size*valueBytes); err != nil {
 		return err
 	}
 	s.ids++
@@ -263,7 +263,7 @@ const (
 
 // reset empties a thread, and frees a stack or frame list that has grown unusually large.
 func (t *thread) reset() {
-	t.close(0)
+	t.closeUpvalues(0)
 	t.frame, t.depth, t.top = &t.root, 0, 0
 	t.full, t.limit = false, callsFirst
 	if len(t.stack) > reusedStackMax {

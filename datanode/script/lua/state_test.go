@@ -103,7 +103,7 @@ func TestSetList(t *testing.T) {
 			list[i] = []byte(texts[i])
 		}
 		s.Reset()
-		if err := s.SetList(keys, list); err != nil {
+		if err := s.SetGlobalArray(keys, list); err != nil {
 			t.Fatal(err)
 		}
 		results, err := s.Run(compiled(t, `
@@ -149,7 +149,7 @@ func TestFunctionsInGo(t *testing.T) {
 		t.Fatal(err)
 	}
 	err := s.Register(s.Globals, map[string]Function{
-		"twice": func(c *Call) error { return c.Return(Number(2 * c.Number(1))) },
+		"twice": func(c *Call) error { return c.Return(Number(2 * c.NumberArg(1))) },
 		"apply": func(c *Call) error {
 			results, err := c.Call(c.Arg(1), c.Arg(2), True)
 			if err != nil {
@@ -158,11 +158,11 @@ func TestFunctionsInGo(t *testing.T) {
 			return c.Return(results...)
 		},
 		"fail":    func(c *Call) error { return fmt.Errorf("no such key") },
-		"failAt":  func(c *Call) error { return c.Errorf("no such key %d", c.Int(1)) },
+		"failAt":  func(c *Call) error { return c.Errorf("no such key %d", c.IntArg(1)) },
 		"nothing": func(c *Call) error { return nil },
 		"options": func(c *Call) error {
-			t := c.Table(1)
-			return c.Return(t.GetName("a"), t.GetInt(1), c.String(c.StrOr(2, "default")), number(float64(c.IntOr(3, 7))))
+			t := c.TableArg(1)
+			return c.Return(t.GetField("a"), t.GetInt(1), c.String(c.StringArgOr(2, "default")), number(float64(c.IntArgOr(3, 7))))
 		},
 	})
 	if err != nil {

@@ -80,7 +80,7 @@ func (m *matcher) writeCaptures(to *[groupsMax]Value, start, end int) (int, erro
 	return n, m.call.ChargeTemporary(-held)
 }
 
-func (m *matcher) returnValues(start, end int) error {
+func (m *matcher) returnCaptures(start, end int) error {
 	if m.level <= 1 {
 		return m.call.returnOrError(m.captureValue(0, start, end))
 	}
@@ -93,9 +93,9 @@ func (m *matcher) returnValues(start, end int) error {
 }
 
 func (c *Call) patternSearchArgs() (text, pattern string, from int) {
-	text, pattern = c.Str(1), c.Str(2)
+	text, pattern = c.StringArg(1), c.StringArg(2)
 	c.steps -= len(pattern) >> 3
-	return text, pattern, min(max(position(c.IntOr(3, 1), len(text))-1, 0), len(text))
+	return text, pattern, min(max(position(c.IntArgOr(3, 1), len(text))-1, 0), len(text))
 }
 
 func stringFind(c *Call) error {
@@ -149,11 +149,11 @@ func stringMatch(c *Call) error {
 	if end < 0 {
 		return c.Return(Nil)
 	}
-	return m.returnValues(start, end)
+	return m.returnCaptures(start, end)
 }
 
 func stringGmatch(c *Call) error {
-	text, pattern := c.Str(1), c.Str(2)
+	text, pattern := c.StringArg(1), c.StringArg(2)
 	if c.err != nil {
 		return c.err
 	}
@@ -172,6 +172,6 @@ func stringGmatch(c *Call) error {
 		if at = end; end == start {
 			at++
 		}
-		return m.returnValues(start, end)
+		return m.returnCaptures(start, end)
 	}, c.Arg(1), c.Arg(2)))
 }

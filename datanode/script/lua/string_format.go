@@ -18,7 +18,7 @@ type directive struct {
 const itemMax = 512 // Size limit of a formatted number. The longest, with "%99.99f", has 410 bytes.
 
 func stringFormat(c *Call) error {
-	format := c.Str(1)
+	format := c.StringArg(1)
 	if c.err != nil {
 		return c.err
 	}
@@ -46,20 +46,20 @@ func stringFormat(c *Call) error {
 			return c.ArgError(argument, "no value")
 		}
 		var d directive
-		size, err := d.read(c, format)
+		size, err := d.parse(c, format)
 		if err != nil {
 			return err
 		}
 		format = format[size:]
-		if err := d.write(c, &b, argument); err != nil {
+		if err := d.formatArgument(c, &b, argument); err != nil {
 			return err
 		}
 	}
 	return c.returnOrError(b.String())
 }
 
-// read reads what follows a "%", and returns its size.
-func (d *directive) read(c *Call, format string) (int, error) {
+// parse reads what follows a "%", and returns its size.
+func (d *directive) parse(c *Call, format string) (int, error) {
 	i := 0
 	for ; i < len(format); i++ {
 		switch format[i] {
@@ -102,19 +102,19 @@ flagged:
 	return i + 1, nil
 }
 
-func (d *directive) write(c *Call, b *Buffer, argument int) error {
+func (d *directive) formatArgument(c *Call, b *Buffer, argument int) error {
 	switch d.verb {
 	case 'd', 'i', 'o', 'u', 'x', 'X', 'e', 'E', 'f', 'g', 'G', 'c':
-		f := c.Number(argument)
+		f := c.NumberArg(argument)
 		if c.err == nil && b.Grow(itemMax) {
 			b.bytes = d.appendNumber(b.bytes, f)
 		}
 	case 'q':
-		text := c.Str(argument)
+		text := c.StringArg(argument)
 		c.steps -= len(text) >> 2
 		writeQuoted(b, text)
 	case 's':
-		text := c.Str(argument)
+		text := c.StringArg(argument)
 		c.steps -= len(text) >> 5
 		if d.precision < 0 && len(text) >= 100 {
 			b.AppendString(text) // C Lua copies a long string unchanged, including zero bytes.

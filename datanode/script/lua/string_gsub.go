@@ -9,8 +9,8 @@ type substitution struct {
 }
 
 func stringGsub(c *Call) error {
-	text, pattern, by := c.Str(1), c.Str(2), c.Arg(3)
-	most := c.Int32Or(4, len(text)+1)
+	text, pattern, by := c.StringArg(1), c.StringArg(2), c.Arg(3)
+	most := c.Int32ArgOr(4, len(text)+1)
 	if c.err != nil {
 		return c.err
 	}
@@ -18,7 +18,7 @@ func stringGsub(c *Call) error {
 	g.begin(c, text, pattern)
 	switch by.Kind() {
 	case KindNumber, KindString:
-		g.plain = c.Str(3)
+		g.plain = c.StringArg(3)
 	case KindTable, KindFunction:
 	default:
 		return c.ArgError(3, "string/function/table expected")
@@ -52,7 +52,7 @@ func (g *substitution) replace(most int) (n, copied int, err error) {
 		}
 		n++
 		g.out.AppendString(g.text[copied:start])
-		if err := g.add(start, end); err != nil {
+		if err := g.appendReplacement(start, end); err != nil {
 			return 0, 0, err
 		}
 		if err := g.call.ChargeSteps(1 + (end-copied)>>6); err != nil {
@@ -72,8 +72,8 @@ func (g *substitution) replace(most int) (n, copied int, err error) {
 	return n, copied, nil
 }
 
-// add writes the replacement for one match.
-func (g *substitution) add(start, end int) error {
+// appendReplacement writes the replacement for one match.
+func (g *substitution) appendReplacement(start, end int) error {
 	var v Value
 	var err error
 	switch g.by.bits {
@@ -91,7 +91,7 @@ func (g *substitution) add(start, end int) error {
 		}
 		v, err = g.call.Call1(g.by, args[:count]...)
 	default:
-		return g.expand(start, end)
+		return g.expandTemplate(start, end)
 	}
 	if err != nil {
 		return err
@@ -106,8 +106,8 @@ func (g *substitution) add(start, end int) error {
 	return nil
 }
 
-// expand writes the replacement's text, in which "%1" stands for a capture.
-func (g *substitution) expand(start, end int) error {
+// expandTemplate writes the replacement's text, in which "%1" stands for a capture.
+func (g *substitution) expandTemplate(start, end int) error {
 	from := 0
 	g.call.steps -= len(g.plain) >> 2
 	for i := 0; i < len(g.plain); i++ {

@@ -20,7 +20,7 @@ func (c *Call) allocString(n int) (Value, []byte, error) {
 	if n > StringMax {
 		return Nil, nil, c.kill(ErrMemory)
 	}
-	if err := c.Alloc(strHead + n); err != nil {
+	if err := c.ChargeAlloc(strHead + n); err != nil {
 		return Nil, nil, err
 	}
 	if err := c.ChargeSteps(1 + n>>6); err != nil {
@@ -59,11 +59,11 @@ func position(i, n int) int {
 	return max(i, 0)
 }
 
-func stringLen(c *Call) error { return c.Return(number(float64(len(c.Str(1))))) }
+func stringLen(c *Call) error { return c.Return(number(float64(len(c.StringArg(1))))) }
 
 func stringSub(c *Call) error {
-	text := c.Str(1)
-	from, to := max(position(c.Int(2), len(text)), 1), min(position(c.IntOr(3, -1), len(text)), len(text))
+	text := c.StringArg(1)
+	from, to := max(position(c.IntArg(2), len(text)), 1), min(position(c.IntArgOr(3, -1), len(text)), len(text))
 	if from > to {
 		return c.returnText("")
 	}
@@ -71,9 +71,9 @@ func stringSub(c *Call) error {
 }
 
 func stringByte(c *Call) error {
-	text := c.Str(1)
-	from := position(c.IntOr(2, 1), len(text))
-	to := min(position(c.IntOr(3, from), len(text)), len(text))
+	text := c.StringArg(1)
+	from := position(c.IntArgOr(2, 1), len(text))
+	to := min(position(c.IntArgOr(3, from), len(text)), len(text))
 	from = max(from, 1)
 	if c.err != nil || from > to {
 		return c.Return()
@@ -83,7 +83,7 @@ func stringByte(c *Call) error {
 		return c.Errorf("stack overflow (string slice too long)")
 	}
 	at := c.base - 1
-	if err := c.thread.reserve(at + n); err != nil {
+	if err := c.thread.ensureStack(at + n); err != nil {
 		return err
 	}
 	for i := range n {
@@ -99,7 +99,7 @@ func stringChar(c *Call) error {
 		return err
 	}
 	for i := range text {
-		n := c.Int32(i + 1)
+		n := c.Int32Arg(i + 1)
 		if c.err != nil {
 			return c.err
 		}
@@ -120,7 +120,7 @@ func stringDump(c *Call) error {
 
 // stringMap returns the argument with each byte replaced.
 func stringMap(c *Call, replace func(to []byte, text string)) error {
-	text := c.Str(1)
+	text := c.StringArg(1)
 	if c.err != nil {
 		return c.err
 	}
@@ -166,7 +166,7 @@ func stringReverse(c *Call) error {
 }
 
 func stringRep(c *Call) error {
-	text, n := c.Str(1), max(c.Int32(2), 0)
+	text, n := c.StringArg(1), max(c.Int32Arg(2), 0)
 	if c.err != nil {
 		return c.err
 	}

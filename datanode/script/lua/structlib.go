@@ -8,7 +8,7 @@ import (
 )
 
 func openStruct(s *State) error {
-	return s.registerEntries("struct", []entry{{"pack", structPack}, {"unpack", structUnpack}, {"size", structSize}})
+	return s.registerOrderedLibrary("struct", []entry{{"pack", structPack}, {"unpack", structUnpack}, {"size", structSize}})
 }
 
 const (
@@ -28,9 +28,9 @@ type layout struct {
 	padding int // alignment bytes before the current option
 }
 
-// next reads the next option, and computes its padding for the given offset in the data. It returns false at the end of
+// nextOption reads the next option, and computes its padding for the given offset in the data. It returns false at the end of
 // the format or after an error.
-func (l *layout) next(offset int) bool {
+func (l *layout) nextOption(offset int) bool {
 	if l.format == "" || l.call.err != nil || l.call.ChargeSteps(2) != nil {
 		return false
 	}
@@ -110,14 +110,16 @@ func (l *layout) order() endian.ByteOrder {
 	return endian.LittleEndian
 }
 
-func (c *Call) newPackLayout() layout { return layout{call: c, format: beforeZero(c.Str(1)), align: 1} }
+func (c *Call) newPackLayout() layout {
+	return layout{call: c, format: beforeZero(c.StringArg(1)), align: 1}
+}
 
 func structPack(c *Call) error {
 	l := c.newPackLayout()
 	b := c.NewBuffer()
 	defer b.Free()
 	argument := 2
-	for b.err == nil && l.next(b.Len()) {
+	for b.err == nil && l.nextOption(b.Len()) {
 		if !b.Grow(l.padding + structIntegerSize) {
 			break
 		}
@@ -138,7 +140,7 @@ func structPack(c *Call) error {
 			if argument > c.count {
 				return c.ArgError(argument, "string expected, got nil")
 			}
-			text := c.Str(argument)
+			text := c.StringArg(argument)
 			if l.size == 0 {
 				l.size = len(text)
 			}
@@ -173,7 +175,7 @@ func (c *Call) numberToPack(i int) float64 {
 		c.fail(c.ArgError(i, "number expected, got nil"))
 		return 0
 	}
-	return c.Number(i)
+	return c.NumberArg(i)
 }
 
 // toInteger is how lua_struct casts a number.
@@ -219,13 +221,13 @@ func within(data string, at, n int) bool {
 
 func structUnpack(c *Call) error {
 	l := c.newPackLayout()
-	data, at := c.Str(2), c.IntOr(3, 1)
+	data, at := c.StringArg(2), c.IntArgOr(3, 1)
 	if c.err == nil && at == 0 {
 		c.fail(c.ArgError(3, "offset must be 1 or greater"))
 	}
 	at--
 	r := c.resultList()
-	for l.next(at) {
+	for l.nextOption(at) {
 		at += l.padding
 		if !within(data, at, l.size) {
 			return c.ArgError(2, "data string too short")
@@ -271,13 +273,13 @@ func structUnpack(c *Call) error {
 		at += l.size
 	}
 	r.push(number(float64(at + 1)))
-	return r.done()
+	return r.returnAll()
 }
 
 func structSize(c *Call) error {
 	l := c.newPackLayout()
 	size := 0
-	for l.next(size) {
+	for l.nextOption(size) {
 		size += l.padding
 		switch {
 		case l.option == 's':

@@ -70,8 +70,8 @@ func (t *Table) GetInt(key int) Value {
 	return t.getNumber(float64(key))
 }
 
-// GetName is like Get, with a Go string as the key.
-func (t *Table) GetName(key string) Value {
+// GetField is like Get, with a Go string as the key.
+func (t *Table) GetField(key string) Value {
 	if len(t.nodes) == 0 {
 		return Nil
 	}
@@ -108,7 +108,7 @@ func (t *Table) findNumber(f float64) *node {
 			return n
 		}
 		if n.next == 0 {
-			t.charge(walked)
+			t.chargeLongSearch(walked)
 			return nil
 		}
 		i += uint32(n.next)
@@ -126,9 +126,9 @@ func (t *Table) getString(key *str) Value {
 	return n.value
 }
 
-// getConstantString is the fast path for a string constant key: it compares addresses only. That finds nearly all keys that are
+// findStringByAddress is the fast path for a string constant key: it compares addresses only. That finds nearly all keys that are
 // present; on nil the caller must do a full lookup.
-func (t *Table) getConstantString(key Value) *node {
+func (t *Table) findStringByAddress(key Value) *node {
 	if len(t.nodes) == 0 {
 		return nil
 	}
@@ -154,22 +154,22 @@ func (t *Table) findString(key *str) *node {
 			if k := n.key.str(); k == key {
 				return n
 			} else if k.hash == hash && k.len == key.len {
-				t.charge(int(k.len >> 6)) // A script could craft long keys with equal hashes.
+				t.chargeLongSearch(int(k.len >> 6)) // A script could craft long keys with equal hashes.
 				if equalTexts(k.text(), key.text()) {
 					return n
 				}
 			}
 		}
 		if n.next == 0 {
-			t.charge(walked)
+			t.chargeLongSearch(walked)
 			return nil
 		}
 		i += uint32(n.next)
 	}
 }
 
-// charge charges the steps of a long search, so that a script pays for deliberately colliding keys.
-func (t *Table) charge(steps int) {
+// chargeLongSearch charges the steps of a long search, so that a script pays for deliberately colliding keys.
+func (t *Table) chargeLongSearch(steps int) {
 	if steps > 8 {
 		t.state.steps -= steps
 	}
@@ -252,8 +252,8 @@ func (t *Table) SetInt(key int, value Value) error {
 	return t.Set(number(float64(key)), value)
 }
 
-// SetName is like Set, with a Go string as the key.
-func (t *Table) SetName(key string, value Value) error { return t.Set(t.state.String(key), value) }
+// SetField is like Set, with a Go string as the key.
+func (t *Table) SetField(key string, value Value) error { return t.Set(t.state.String(key), value) }
 
 // add puts in a key that the table doesn't have.
 func (t *Table) add(key, value Value) error {
@@ -291,7 +291,7 @@ func (t *Table) nodeForNewKey(key Value) *node {
 	if main.value.bits == tagNil {
 		return main // Reuse the node, and keep its link in the chain.
 	}
-	free := t.freeNode()
+	free := t.nextFreeNode()
 	if free < 0 {
 		return nil
 	}
@@ -317,7 +317,7 @@ func (t *Table) nodeForNewKey(key Value) *node {
 	return main
 }
 
-func (t *Table) freeNode() int {
+func (t *Table) nextFreeNode() int {
 	for t.free > 0 {
 		t.free--
 		if t.nodes[t.free].key.bits == tagNil {
@@ -375,7 +375,7 @@ func (t *Table) resize(array, hash int) error {
 		return errTableSize
 	}
 	oldArray, oldNodes := t.array, t.nodes
-	if err := t.state.realloc(t.size(), nodes*nodeBytes+array*valueBytes); err != nil {
+	if err := t.state.chargeRealloc(t.size(), nodes*nodeBytes+array*valueBytes); err != nil {
 		return err
 	}
 	t.nodes, t.free = nil, int32(nodes)
@@ -455,17 +455,17 @@ func (t *Table) Next(key Value) (next, value Value, err error) {
 	start := i // Skipping empty slots is charged in steps.
 	for ; i < len(t.array); i++ {
 		if t.array[i].bits != tagNil {
-			t.charge((i - start) >> 3)
+			t.chargeLongSearch((i - start) >> 3)
 			return number(float64(i + 1)), t.array[i], nil
 		}
 	}
 	for ; i < len(t.array)+len(t.nodes); i++ {
 		if n := &t.nodes[i-len(t.array)]; n.value.bits != tagNil {
-			t.charge((i - start) >> 3)
+			t.chargeLongSearch((i - start) >> 3)
 			return n.key, n.value, nil
 		}
 	}
-	t.charge((i - start) >> 3)
+	t.chargeLongSearch((i - start) >> 3)
 	return Nil, Nil, nil
 }
 

@@ -9,12 +9,12 @@ func openTable(s *State) error {
 }
 
 func tableConcat(c *Call) error {
-	t, separator := c.Table(1), c.StrOr(2, "")
-	from, to := c.Int32Or(3, 1), 0
+	t, separator := c.TableArg(1), c.StringArgOr(2, "")
+	from, to := c.Int32ArgOr(3, 1), 0
 	if c.Arg(4).IsNil() {
 		to = t.Len()
 	} else {
-		to = c.Int32(4)
+		to = c.Int32Arg(4)
 	}
 	if c.err != nil {
 		return c.err
@@ -40,7 +40,7 @@ func tableConcat(c *Call) error {
 }
 
 func tableForeach(c *Call) error {
-	t, f := c.Table(1), c.functionArg(2)
+	t, f := c.TableArg(1), c.functionArg(2)
 	for key, value, err := t.Next(Nil); c.err == nil; key, value, err = t.Next(key) {
 		if err != nil {
 			return err
@@ -57,7 +57,7 @@ func tableForeach(c *Call) error {
 }
 
 func tableForeachi(c *Call) error {
-	t, f := c.Table(1), c.functionArg(2)
+	t, f := c.TableArg(1), c.functionArg(2)
 	if c.err != nil {
 		return c.err
 	}
@@ -78,17 +78,17 @@ func (c *Call) functionArg(i int) Value {
 	return c.Arg(i)
 }
 
-func tableGetn(c *Call) error { return c.Return(number(float64(c.Table(1).Len()))) }
+func tableGetn(c *Call) error { return c.Return(number(float64(c.TableArg(1).Len()))) }
 
 func tableSetn(c *Call) error {
-	if c.Table(1); c.err != nil {
+	if c.TableArg(1); c.err != nil {
 		return c.err
 	}
 	return c.Errorf("'setn' is obsolete")
 }
 
 func tableMaxn(c *Call) error {
-	t, most := c.Table(1), 0.0
+	t, most := c.TableArg(1), 0.0
 	for i := len(t.array); i > 0; i-- {
 		if t.array[i-1].bits != tagNil {
 			most = float64(i)
@@ -105,7 +105,7 @@ func tableMaxn(c *Call) error {
 }
 
 func tableInsert(c *Call) error {
-	t := c.Table(1)
+	t := c.TableArg(1)
 	if c.err != nil {
 		return c.err
 	}
@@ -114,7 +114,7 @@ func tableInsert(c *Call) error {
 	switch c.count {
 	case 2:
 	case 3:
-		if at = c.Int32(2); c.err != nil {
+		if at = c.Int32Arg(2); c.err != nil {
 			return c.err
 		}
 		end = max(end, at)
@@ -138,9 +138,9 @@ func tableInsert(c *Call) error {
 }
 
 func tableRemove(c *Call) error {
-	t := c.Table(1)
+	t := c.TableArg(1)
 	end := t.Len()
-	at := c.Int32Or(2, end)
+	at := c.Int32ArgOr(2, end)
 	if c.err != nil || at < 1 || at > end {
 		return c.Return()
 	}
@@ -160,7 +160,7 @@ func tableRemove(c *Call) error {
 }
 
 func tableSort(c *Call) error {
-	t := c.Table(1)
+	t := c.TableArg(1)
 	s := sorter{call: c, table: t, order: c.Arg(2)}
 	if s.order.bits != tagNil {
 		c.functionArg(2)

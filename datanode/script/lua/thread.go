@@ -67,14 +67,14 @@ func newThread(s *State) *thread {
 	return t
 }
 
-// reserve grows the stack to hold the values below index end, plus window more slots.
-func (t *thread) reserve(end int) error {
+// ensureStack grows the stack to hold the values below index end, plus window more slots.
+func (t *thread) ensureStack(end int) error {
 	if end <= t.used {
 		return nil
 	}
 	if end+window > len(t.stack) {
 		size := max(2*len(t.stack), end+2*window)
-		if err := t.state.Alloc(size * valueBytes); err != nil {
+		if err := t.state.ChargeAlloc(size * valueBytes); err != nil {
 			return err
 		}
 		t.state.bytes -= len(t.stack) * valueBytes
@@ -89,8 +89,8 @@ func (t *thread) reserve(end int) error {
 	return nil
 }
 
-// push adds a frame for a function whose slot and arguments are in the stack.
-func (t *thread) push() (*frame, error) {
+// pushFrame adds a frame for a function whose slot and arguments are in the stack.
+func (t *thread) pushFrame() (*frame, error) {
 	if t.depth >= t.limit {
 		if t.depth >= 2*t.limit {
 			return nil, errHandling
@@ -102,7 +102,7 @@ func (t *thread) push() (*frame, error) {
 	}
 	f := t.frame.next
 	if f == nil {
-		if err := t.state.Alloc(frameBytes); err != nil {
+		if err := t.state.ChargeAlloc(frameBytes); err != nil {
 			return nil, err
 		}
 		f = &frame{prev: t.frame}
@@ -113,7 +113,7 @@ func (t *thread) push() (*frame, error) {
 	return f, nil
 }
 
-func (t *thread) pop() {
+func (t *thread) popFrame() {
 	t.depth--
 	t.frame = t.frame.prev
 }
@@ -126,11 +126,11 @@ func (t *thread) enterFunction(c *closure, slot, args, want int) (*frame, error)
 		base += args
 	}
 	if base+p.registers > t.used {
-		if err := t.reserve(base + p.registers); err != nil {
+		if err := t.ensureStack(base + p.registers); err != nil {
 			return nil, err
 		}
 	}
-	f, err := t.push()
+	f, err := t.pushFrame()
 	if err != nil {
 		return nil, err
 	}
@@ -165,7 +165,7 @@ func (t *thread) makeArgTable(f *frame) error {
 
 // callNative calls a Go function. Afterwards its results start at slot, padded to want values, and t.top is their end.
 func (t *thread) callNative(fn *function, slot, args, want int) error {
-	f, err := t.push()
+	f, err := t.pushFrame()
 	if err != nil {
 		return err
 	}
@@ -186,7 +186,7 @@ func (t *thread) callNative(fn *function, slot, args, want int) error {
 	if err != nil {
 		return err // Keep the frame, so that error handlers can find the position.
 	}
-	t.pop()
+	t.popFrame()
 	t.adjustResults(slot, c.results, want)
 	return nil
 }
@@ -203,7 +203,7 @@ func (t *thread) adjustResults(slot, got, want int) {
 func (s *State) call(f Value, args []Value, want int) ([]Value, error) {
 	t := s.running
 	slot := t.frame.top
-	if err := t.reserve(slot + 2 + len(args)); err != nil {
+	if err := t.ensureStack(slot + 2 + len(args)); err != nil {
 		return nil, err
 	}
 	t.stack[slot] = f
@@ -251,8 +251,8 @@ func (t *thread) callInPlace(slot, args, want int) error {
 	return t.run()
 }
 
-// close closes the open upvalues at or above a stack index, by copying their values out of the stack.
-func (t *thread) close(from int) {
+// closeUpvalues closes the open upvalues at or above a stack index, by copying their values out of the stack.
+func (t *thread) closeUpvalues(from int) {
 	for u := t.open; u != nil && int(u.index) >= from; u = t.open {
 		u.closed = *u.value
 		u.value, u.thread = &u.closed, nil

@@ -66,13 +66,13 @@ func (t *thread) run() error {
 				*f.closure.upvalues[uint16(i>>16)].value = *a
 				continue
 			case opGlobal:
-				if n := s.Globals.getConstantString(constants[i>>32]); n != nil && n.value.bits != tagNil {
+				if n := s.Globals.findStringByAddress(constants[i>>32]); n != nil && n.value.bits != tagNil {
 					*a = n.value
 					continue
 				}
 			case opField:
 				if b := &registers[uint8(i>>16)]; b.bits == tagTable {
-					if n := b.table().getConstantString(constants[i>>32]); n != nil && n.value.bits != tagNil {
+					if n := b.table().findStringByAddress(constants[i>>32]); n != nil && n.value.bits != tagNil {
 						*a = n.value
 						continue
 					}
@@ -80,7 +80,7 @@ func (t *thread) run() error {
 			case opSetField:
 				if a.bits == tagTable {
 					h := a.table()
-					if n := h.getConstantString(constants[uint16(i>>16)&^constantB]); n != nil && n.value.bits != tagNil && !h.readonly {
+					if n := h.findStringByAddress(constants[uint16(i>>16)&^constantB]); n != nil && n.value.bits != tagNil && !h.readonly {
 						n.value = *operandC(registers, constants, i)
 						continue
 					}
@@ -111,7 +111,7 @@ func (t *thread) run() error {
 				} else if b.bits != tagString {
 					break
 				}
-				if n := h.getConstantString(*operandC(registers, constants, i)); n != nil && n.value.bits != tagNil {
+				if n := h.findStringByAddress(*operandC(registers, constants, i)); n != nil && n.value.bits != tagNil {
 					registers[uint8(i>>8)+1] = b
 					*a = n.value
 					continue

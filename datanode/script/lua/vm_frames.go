@@ -22,9 +22,9 @@ func (t *thread) executeCall(f *frame, i instruction) error {
 		return err
 	}
 	// A tail call reuses its caller's frame, so tail recursion needs constant stack space.
-	t.close(f.slot)
+	t.closeUpvalues(f.slot)
 	copy(t.stack[f.slot:], t.stack[slot:slot+1+args])
-	t.pop()
+	t.popFrame()
 	tails, want, entered := f.tails, f.want, f.entered
 	next, err := t.enterFunction(fn.closure(), f.slot, args, want)
 	if err != nil {
@@ -42,7 +42,7 @@ func (t *thread) executeReturn(f *frame, i instruction) {
 		n = t.top - from
 	}
 	if t.open != nil {
-		t.close(f.slot)
+		t.closeUpvalues(f.slot)
 	}
 	if n == 1 && f.want == 1 {
 		t.stack[f.slot] = t.stack[from]
@@ -54,7 +54,7 @@ func (t *thread) executeReturn(f *frame, i instruction) {
 		copy(t.stack[f.slot:], t.stack[from:from+n])
 		t.adjustResults(f.slot, n, f.want)
 	}
-	t.pop()
+	t.popFrame()
 }
 
 // resolveCallable prepares to call a value that isn't a function. It puts the value's __call metamethod into the slot, and
@@ -68,7 +68,7 @@ func (t *thread) resolveCallable(slot, args int, i *instruction) error {
 		}
 		return t.operandError("call", v, i.a())
 	}
-	if err := t.reserve(slot + 2 + args); err != nil {
+	if err := t.ensureStack(slot + 2 + args); err != nil {
 		return err
 	}
 	copy(t.stack[slot+1:], t.stack[slot:slot+1+args])
@@ -79,7 +79,7 @@ func (t *thread) resolveCallable(slot, args int, i *instruction) error {
 func (t *thread) newClosure(f *frame, p *Proto) Value {
 	s := t.state
 	s.ids++
-	_ = s.Alloc(closureBytes + 8*len(p.captures)) // The next check reports a failure.
+	_ = s.ChargeAlloc(closureBytes + 8*len(p.captures)) // The next check reports a failure.
 	c := &closure{proto: p, id: s.ids}
 	if len(p.captures) > 0 {
 		if c.upvalues = c.few[:]; len(p.captures) > len(c.few) {
@@ -101,7 +101,7 @@ func (t *thread) loadVarargs(f *frame, i instruction) error {
 	at, n := f.base+i.a(), i.b()-1
 	if n < 0 {
 		n = f.varargs
-		if err := t.reserve(at + n); err != nil {
+		if err := t.ensureStack(at + n); err != nil {
 			return err
 		}
 		t.state.steps -= n
@@ -130,7 +130,7 @@ func (t *thread) storeList(f *frame, i instruction) error {
 	return nil
 }
 
-func (t *thread) prepareLoop(start, limit, step *Value) error {
+func (t *thread) prepareNumericFor(start, limit, step *Value) error {
 	for _, part := range [...]struct {
 		v    *Value
 		name string
@@ -148,11 +148,11 @@ func (t *thread) prepareLoop(start, limit, step *Value) error {
 	return nil
 }
 
-// iterate gets the next values of a for ... in loop, and goes back to its body unless the first is nil.
-func (t *thread) iterate(f *frame, a, n int) error {
+// stepGenericFor gets the next values of a for ... in loop, and goes back to its body unless the first is nil.
+func (t *thread) stepGenericFor(f *frame, a, n int) error {
 	at := f.base + a
 	if fn := t.stack[at]; fn.bits == tagGo && fn.function().iterator != notIterator && t.stack[at+1].bits == tagTable {
-		if err := t.iterateTable(t.stack[at:at+3+max(n, 2)], fn.function().iterator); err != nil {
+		if err := t.stepTableIterator(t.stack[at:at+3+max(n, 2)], fn.function().iterator); err != nil {
 			return err
 		}
 		clear(t.stack[at+5 : at+3+max(n, 2)])
@@ -170,8 +170,8 @@ func (t *thread) iterate(f *frame, a, n int) error {
 	return nil
 }
 
-// iterateTable performs one step of a pairs() or ipairs() loop without a function call.
-func (t *thread) iterateTable(loop []Value, iterator iterator) error {
+// stepTableIterator performs one step of a pairs() or ipairs() loop without a function call.
+func (t *thread) stepTableIterator(loop []Value, iterator iterator) error {
 	h, last := loop[1].table(), loop[2]
 	if iterator == iteratorNext {
 		var err error

@@ -43,17 +43,17 @@ func (t *thread) executeSlow(f *frame, i instruction) error {
 		f.branch(holds == (i.a() != 0))
 		return nil
 	case opForPrepare:
-		if err := t.prepareLoop(a, &t.stack[f.base+i.a()+1], &t.stack[f.base+i.a()+2]); err != nil {
+		if err := t.prepareNumericFor(a, &t.stack[f.base+i.a()+1], &t.stack[f.base+i.a()+2]); err != nil {
 			return err
 		}
 		f.pc = i.c()
 		return nil
 	case opForEach:
-		return t.iterate(f, i.a(), i.c())
+		return t.stepGenericFor(f, i.a(), i.c())
 	case opList:
 		return t.storeList(f, i)
 	case opClose:
-		t.close(f.base + i.a())
+		t.closeUpvalues(f.base + i.a())
 		return nil
 	case opFunction:
 		v = t.newClosure(f, f.closure.proto.functions[i.c()])

@@ -70,19 +70,19 @@ func (x *Index) Bytes() int {
 	return x.bytes
 }
 
-// BlockRows returns the target number of rows in a block.
-func (x *Index) BlockRows() int64 { return step(x.RowCount()) }
+// TargetBlockRows returns the target number of rows in a block.
+func (x *Index) TargetBlockRows() int64 { return step(x.RowCount()) }
 
 func step(rows int64) int64 { return max(blockRows, rows/blocksMax) }
 
 // AddScanCost records that a scan has read the given number of rows without improving the index, because the rank at which the
-// scan started was unknown. ShouldSplit uses the total.
+// scan started was unknown. ResetScanCostIfSplitDue uses the total.
 func (x *Index) AddScanCost(rows int64) { x.owed.Add(rows) }
 
-// ShouldSplit reports whether the scans that didn't improve the index (see AddScanCost) have together read as many rows as the
+// ResetScanCostIfSplitDue reports whether the scans that didn't improve the index (see AddScanCost) have together read as many rows as the
 // collection has. If so, it resets that total. The caller should then scan from the start of a block, however distant,
 // so that it can split the block. At this point such a scan at most doubles the total cost.
-func (x *Index) ShouldSplit() bool {
+func (x *Index) ResetScanCostIfSplitDue() bool {
 	owed := x.owed.Load()
 	return owed >= x.RowCount() && x.owed.CompareAndSwap(owed, 0)
 }

@@ -15,7 +15,7 @@ import (
 type SlowDisk struct {
 	vfs.FS
 	Reads      atomic.Int64 // Reads that have started.
-	Waiting    atomic.Int64 // Reads that Hold is holding up.
+	Waiting    atomic.Int64 // Reads that BlockReads is holding up.
 	ReadAheads atomic.Int64 // Pebble's requests to read ahead.
 	Failure    atomic.Pointer[error]
 	// DuringNextRead, if set, is cleared and called by the next read.
@@ -52,8 +52,8 @@ func OpenCold(tb testing.TB, fill func(*store.Store)) (*store.Store, *SlowDisk) 
 // AdvanceClock sets the clock of the disk's store, which otherwise stands still, to the current time.
 func (d *SlowDisk) AdvanceClock() { d.now.Store(new(time.Now())) }
 
-// Hold makes reads wait until release is called, which the test's cleanup does at the latest.
-func (d *SlowDisk) Hold(tb testing.TB) (release func()) {
+// BlockReads makes reads wait until release is called, which the test's cleanup does at the latest.
+func (d *SlowDisk) BlockReads(tb testing.TB) (release func()) {
 	d.gate.Lock()
 	release = sync.OnceFunc(d.gate.Unlock)
 	tb.Cleanup(release)

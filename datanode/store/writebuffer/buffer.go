@@ -55,7 +55,7 @@ type Buffer struct {
 	newestViewed uint32 // The number of the newest entry that a View may see.
 	bytes        int
 
-	next    [addAtOnce]record // Scratch space for the rows that putAll adds next.
+	next    [addAtOnce]record // Scratch space for the rows that putPendingRows adds next.
 	touched uint64
 }
 
@@ -133,7 +133,7 @@ func (b *Buffer) Add(entry []byte, batch int) error {
 	r := batchrepr.Read(payload)
 	for n, all := 0, 0; ; all++ {
 		if n == addAtOnce {
-			b.putAll(n)
+			b.putPendingRows(n)
 			n = 0
 		}
 		if long && all%readersWait == readersWait-1 {
@@ -146,11 +146,11 @@ func (b *Buffer) Add(entry []byte, batch int) error {
 		case err != nil:
 			return fmt.Errorf("read a batch: %w", err)
 		case !ok:
-			b.putAll(n)
+			b.putPendingRows(n)
 			b.entries++
 			return nil
 		case kind == pebble.InternalKeyKindRangeDelete:
-			b.putAll(n)
+			b.putPendingRows(n)
 			n = 0
 			b.deleteRange(key, value)
 		default:
@@ -160,9 +160,9 @@ func (b *Buffer) Add(entry []byte, batch int) error {
 	}
 }
 
-// putAll adds the first n rows of b.next. The slots, rows and records that their lookups need are seldom in the CPU
-// cache. So putAll first loads them for all n rows, which lets the cache misses overlap.
-func (b *Buffer) putAll(n int) {
+// putPendingRows adds the first n rows of b.next. The slots, rows and records that their lookups need are seldom in the CPU
+// cache. So putPendingRows first loads them for all n rows, which lets the cache misses overlap.
+func (b *Buffer) putPendingRows(n int) {
 	var numbers [addAtOnce]uint32
 	mask := uint32(len(b.slots) - 1)
 	for i := range b.next[:n] {

@@ -66,7 +66,7 @@ const rangeDeletedAddr = 1 << 63
 func (c *Cursor) Start(v View, bounds Bounds) {
 	c.v, c.bounds, c.step = v, bounds, stepMin
 	c.fill()
-	c.read()
+	c.loadCurrentRow()
 }
 
 // Clear drops the cursor's references to the view and its rows, so that they can be garbage collected.
@@ -91,10 +91,10 @@ func (c *Cursor) Next() {
 		}
 		c.fill()
 	}
-	c.read()
+	c.loadCurrentRow()
 }
 
-func (c *Cursor) read() {
+func (c *Cursor) loadCurrentRow() {
 	if c.next == c.n {
 		return
 	}
@@ -112,9 +112,9 @@ func (c *Cursor) fill() {
 	defer b.mu.Unlock()
 	c.n, c.next = 0, 0
 	if c.bounds.Reverse {
-		b.sorted.descend(c.bounds.To, c.bounds.From, c.add)
+		b.sorted.descend(c.bounds.To, c.bounds.From, c.addVisibleVersion)
 	} else {
-		b.sorted.ascend(c.bounds.From, c.bounds.To, c.add)
+		b.sorted.ascend(c.bounds.From, c.bounds.To, c.addVisibleVersion)
 	}
 	for _, at := range c.addrs[:c.n] {
 		prefetch.Line(&c.v.chunks[at&^rangeDeletedAddr>>32][uint32(at)])
@@ -123,9 +123,9 @@ func (c *Cursor) fill() {
 	c.step = min(16*c.step, stepMax)
 }
 
-// add appends to the batch the version of a row that the view sees, if there is one. It returns false if the batch is
+// addVisibleVersion appends to the batch the version of a row that the view sees, if there is one. It returns false if the batch is
 // full.
-func (c *Cursor) add(number uint32) bool {
+func (c *Cursor) addVisibleVersion(number uint32) bool {
 	if c.n == c.step {
 		return false
 	}

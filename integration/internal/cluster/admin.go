@@ -86,8 +86,8 @@ func (p *Process) MustCLI(args ...string) string {
 	return stdout
 }
 
-// GroupOf returns the cluster's first group, and all nodes by id.
-func (p *Process) GroupOf(ctx context.Context) (adminapi.Group, map[string]adminapi.Node, error) {
+// FirstGroupAndNodes returns the cluster's first group, and all nodes by id.
+func (p *Process) FirstGroupAndNodes(ctx context.Context) (adminapi.Group, map[string]adminapi.Node, error) {
 	c := p.Admin()
 	list, err := c.Groups(ctx)
 	if err != nil {
@@ -107,12 +107,12 @@ func (p *Process) GroupOf(ctx context.Context) (adminapi.Group, map[string]admin
 	return list.Groups[0], byID, nil
 }
 
-// IDOf waits until the data node d reports that it is serving, and returns its id.
-func (p *Process) IDOf(d *Process) string {
+// AwaitNodeID waits until the data node d reports that it is serving, and returns its id.
+func (p *Process) AwaitNodeID(d *Process) string {
 	p.T.Helper()
 	id := ""
-	d.Until("registered", func(ctx context.Context) error {
-		_, nodes, err := p.GroupOf(ctx)
+	d.RetryUntil("registered", func(ctx context.Context) error {
+		_, nodes, err := p.FirstGroupAndNodes(ctx)
 		for _, n := range nodes {
 			if n.ClusterAddr == d.ClusterAddr && n.Report != nil && n.Report.State == "serving" {
 				id = n.ID
@@ -142,8 +142,8 @@ type VerifyReport struct {
 	} `json:"metadata"`
 }
 
-// Verify runs `atoll debug verify` on the data directory. The process must not be running.
-func (p *Process) Verify() VerifyReport {
+// VerifyDataDir runs `atoll debug verify` on the data directory. The process must not be running.
+func (p *Process) VerifyDataDir() VerifyReport {
 	p.T.Helper()
 	stdout, stderr, err := p.CLI("debug", "verify", "--data-dir", p.Dir, "--output", "json")
 	var v VerifyReport
@@ -161,7 +161,7 @@ func Save(t *testing.T, p *Process) string {
 	t.Helper()
 	_, err := p.Do(t.Context(), p.AdminToken(), "BGSAVE")
 	Must(t, err)
-	p.Until("saved", func(ctx context.Context) error {
+	p.RetryUntil("saved", func(ctx context.Context) error {
 		text, err := p.Do(ctx, p.AdminToken(), "INFO", "persistence")
 		if info := fmt.Sprint(text); err == nil && (!strings.Contains(info, "rdb_bgsave_in_progress:0") || !strings.Contains(info, "rdb_last_bgsave_status:ok")) {
 			err = errors.New(info)

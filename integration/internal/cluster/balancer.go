@@ -16,13 +16,13 @@ func StartBalancedGroup(t *testing.T, count int, args ...string) *Group {
 	t.Helper()
 	g := StartGroup(t, 0)
 	for range count {
-		g.JoinBalanced(args...)
+		g.JoinWithBalancerAddr(args...)
 	}
 	return g
 }
 
-// JoinBalanced is like Join, and gives the node a BalancerAddr.
-func (g *Group) JoinBalanced(args ...string) *Process {
+// JoinWithBalancerAddr is like Join, and gives the node a BalancerAddr.
+func (g *Group) JoinWithBalancerAddr(args ...string) *Process {
 	g.T.Helper()
 	addr := porttest.Addrs(g.T, 1)[0]
 	n := g.Join(append([]string{"--balancer-addr", addr}, args...)...)

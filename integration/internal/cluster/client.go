@@ -154,8 +154,8 @@ func (w *Writer) Run(ctx context.Context) {
 	}
 }
 
-// Count returns the number of acknowledged writes. Acked may only be read after Run has returned.
-func (w *Writer) Count() int {
+// AckedCount returns the number of acknowledged writes. Acked may only be read after Run has returned.
+func (w *Writer) AckedCount() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return len(w.Acked)

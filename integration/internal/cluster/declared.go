@@ -40,13 +40,13 @@ func Declare(t *testing.T, kind string, metas, data int) *Declared {
 		p.Args = append(p.Args, d.args(fmt.Sprintf("meta-%d", i+1))...)
 	}
 	for range data {
-		d.AddData()
+		d.AddDataNode()
 	}
 	return d
 }
 
-// AddData prepares another data node, without starting it.
-func (d *Declared) AddData(args ...string) *Process {
+// AddDataNode prepares another data node, without starting it.
+func (d *Declared) AddDataNode(args ...string) *Process {
 	p := NewProcess(d.T, "data", append(d.args(fmt.Sprintf("data-%d", len(d.Data)+1)), args...)...)
 	p.HTTPAddr, p.TokenDir = d.Metas[0].HTTPAddr, d.Metas[0].Dir
 	d.Data = append(d.Data, p)
@@ -117,7 +117,7 @@ func (p *Process) Probe(ctx context.Context, path string) (string, error) {
 // WaitProbe waits until a probe answers "ok", or a reason that contains want.
 func (p *Process) WaitProbe(path, want string) {
 	p.T.Helper()
-	p.Until(fmt.Sprintf("answering %s with %q", path, want), func(ctx context.Context) error {
+	p.RetryUntil(fmt.Sprintf("answering %s with %q", path, want), func(ctx context.Context) error {
 		got, err := p.Probe(ctx, path)
 		if err == nil && (!strings.Contains(got, want) || (got == "ok") != (want == "ok")) {
 			err = fmt.Errorf("it answers %q", got)

@@ -24,7 +24,7 @@ var tolerant sync.Map
 
 // TolerateStalls lengthens the timeouts of all nodes that the test creates from now on, so that a stall of the machine
 // doesn't fail a switchover or take a replica out of sync. A Group also gets a long primary lease. For other clusters,
-// call ExtendLease. Binaries of earlier releases keep their fixed timeouts.
+// call UseLongLease. Binaries of earlier releases keep their fixed timeouts.
 func TolerateStalls(t testing.TB) {
 	tolerant.Store(t, true)
 	t.Cleanup(func() { tolerant.Delete(t) })
@@ -57,9 +57,9 @@ func (g *Group) Join(args ...string) *Process {
 	if g.id() != 1 {
 		args = append([]string{"--group", strconv.Itoa(int(g.ID))}, args...)
 	}
-	n := g.Meta.JoinData(args...)
+	n := g.Meta.StartDataNode(args...)
 	n.WaitReady()
-	g.Nodes, g.IDs = append(g.Nodes, n), append(g.IDs, g.Meta.IDOf(n))
+	g.Nodes, g.IDs = append(g.Nodes, n), append(g.IDs, g.Meta.AwaitNodeID(n))
 	if len(g.Nodes) == 1 && n.scaled {
 		g.Update(adminapi.UpdateGroup{FailoverAfterMs: LongFailoverAfterMs})
 	}
@@ -70,7 +70,7 @@ func (g *Group) Join(args ...string) *Process {
 func (g *Group) Await(what string, ok func(adminapi.GroupStatus) bool) (primary int) {
 	g.T.Helper()
 	admin := g.Meta.Admin()
-	g.Meta.Until(what, func(ctx context.Context) error {
+	g.Meta.RetryUntil(what, func(ctx context.Context) error {
 		s, err := admin.Group(ctx, g.id())
 		if primary = slices.Index(g.IDs, s.Primary); err == nil && (primary < 0 || !ok(s)) {
 			err = fmt.Errorf("the group is %+v", s)
@@ -103,7 +103,7 @@ func (p *Process) Promote(id string) {
 	p.T.Helper()
 	admin := p.Admin()
 	group, arg := p.groupOfNode(id)
-	p.Until("having "+id+" in sync", func(ctx context.Context) error {
+	p.RetryUntil("having "+id+" in sync", func(ctx context.Context) error {
 		s, err := admin.Group(ctx, group)
 		ready := func(m adminapi.GroupMember) bool {
 			return m.ID == id && m.InSync && !m.Restarted && m.State == "serving"
@@ -120,7 +120,7 @@ func (p *Process) Promote(id string) {
 // binaries of earlier releases. It retries, since a switchover in such a cluster fails if a node stalls for a second.
 func (p *Process) PromoteWithRetries(id string) {
 	p.T.Helper()
-	p.Until("led by "+id, func(context.Context) error {
+	p.RetryUntil("led by "+id, func(context.Context) error {
 		_, stderr, err := p.CLI("group", "promote", "1", id)
 		if err != nil && !strings.Contains(stderr, "is the primary already") {
 			return fmt.Errorf("%w: %s", err, stderr)
@@ -133,14 +133,14 @@ func (p *Process) PromoteWithRetries(id string) {
 }
 
 // DisableFailover is for tests of what happens when a primary is down and is not replaced. To survive the stalls of a
-// busy machine, use ExtendLease instead.
+// busy machine, use UseLongLease instead.
 func (p *Process) DisableFailover() {
 	p.T.Helper()
 	p.UpdateGroup(adminapi.UpdateGroup{Failover: new(false)})
 }
 
-// ExtendLease leaves failover on, with a lease that outlasts the stalls of a busy machine.
-func (p *Process) ExtendLease() {
+// UseLongLease leaves failover on, with a lease that outlasts the stalls of a busy machine.
+func (p *Process) UseLongLease() {
 	p.T.Helper()
 	p.UpdateGroup(adminapi.UpdateGroup{FailoverAfterMs: LongFailoverAfterMs})
 }
@@ -154,7 +154,7 @@ func (p *Process) UpdateGroup(in adminapi.UpdateGroup) {
 func (p *Process) updateGroup(id uint32, in adminapi.UpdateGroup) {
 	p.T.Helper()
 	admin := p.Admin()
-	p.Until("changing the group", func(ctx context.Context) error {
+	p.RetryUntil("changing the group", func(ctx context.Context) error {
 		_, err := admin.UpdateGroup(ctx, id, in, adminapi.WaitApplied(ReadyWait))
 		return err
 	})

@@ -19,7 +19,7 @@ var MetaNodes sync.Map
 func (p *Process) Invite(in adminapi.CreateInvite) string {
 	p.T.Helper()
 	token := ""
-	p.Until("inviting", func(ctx context.Context) error {
+	p.RetryUntil("inviting", func(ctx context.Context) error {
 		out, err := p.Admin().CreateInvite(ctx, in)
 		token = out.JoinToken
 		return err

@@ -55,7 +55,7 @@ func (g *Group) id() uint32 { return max(g.ID, 1) }
 func (p *Process) groupOfNode(node string) (id uint32, arg string) {
 	p.T.Helper()
 	admin := p.Admin()
-	p.Until("knowing "+node, func(ctx context.Context) error {
+	p.RetryUntil("knowing "+node, func(ctx context.Context) error {
 		n, err := admin.Node(ctx, node)
 		id = n.Group
 		return err

@@ -32,7 +32,7 @@ type Process struct {
 	Kind                            string // server, meta or data
 	Dir                             string
 	RESPAddr, HTTPAddr, ClusterAddr string
-	BalancerAddr                    string // Set by Group.JoinBalanced.
+	BalancerAddr                    string // Set by Group.JoinWithBalancerAddr.
 	Args                            []string
 	TokenDir                        string // The data directory that has the admin token.
 	JoinToken                       string // If empty, Start creates a join token when it needs one.
@@ -83,8 +83,8 @@ func StartServer(t testing.TB, args ...string) *Process {
 	return p
 }
 
-// JoinData starts a data node that joins this node's cluster. It doesn't wait until the new node is ready.
-func (p *Process) JoinData(args ...string) *Process {
+// StartDataNode starts a data node that joins this node's cluster. It doesn't wait until the new node is ready.
+func (p *Process) StartDataNode(args ...string) *Process {
 	p.T.Helper()
 	d := NewProcess(p.T, "data", append([]string{"--join", p.ClusterAddr}, args...)...)
 	d.HTTPAddr, d.TokenDir = p.HTTPAddr, p.TokenDir
@@ -160,7 +160,7 @@ const NoExitSleep = "atexit_sleep_ms=0"
 // WaitReady waits until the node serves requests.
 func (p *Process) WaitReady() {
 	p.T.Helper()
-	p.Until("ready", func(ctx context.Context) error {
+	p.RetryUntil("ready", func(ctx context.Context) error {
 		if p.Kind != "data" {
 			if err := GetReady(ctx, p.HTTPAddr); err != nil {
 				return err
@@ -184,8 +184,8 @@ func GetReady(ctx context.Context, addr string) error {
 	return c.Ready(ctx)
 }
 
-// Until calls f until it returns nil. It fails the test if the process exits first, or after ReadyWait.
-func (p *Process) Until(what string, f func(context.Context) error) {
+// RetryUntil calls f until it returns nil. It fails the test if the process exits first, or after ReadyWait.
+func (p *Process) RetryUntil(what string, f func(context.Context) error) {
 	p.T.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), ReadyWait)
 	defer cancel()
@@ -250,7 +250,7 @@ func (p *Process) Log() string {
 // WaitLog waits until the process has logged a line that contains text.
 func (p *Process) WaitLog(text string) {
 	p.T.Helper()
-	p.Until("logging "+text, func(context.Context) error {
+	p.RetryUntil("logging "+text, func(context.Context) error {
 		if !strings.Contains(p.Log(), text) {
 			return errors.New("not logged yet")
 		}

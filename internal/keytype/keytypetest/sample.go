@@ -50,8 +50,8 @@ func Samples(tb testing.TB) (list []Sample) {
 	return list
 }
 
-// Writes returns the commands that create the value at key.
-func (s Sample) Writes(key string) [][]string {
+// WriteCommands returns the commands that create the value at key.
+func (s Sample) WriteCommands(key string) [][]string {
 	commands := s.commands("small", key)
 	if s.Large {
 		commands = append(commands, s.commands("large", key)...)
@@ -59,8 +59,8 @@ func (s Sample) Writes(key string) [][]string {
 	return commands
 }
 
-// Reads returns the commands that read the value at key.
-func (s Sample) Reads(key string) [][]string { return s.commands("read", key) }
+// ReadCommands returns the commands that read the value at key.
+func (s Sample) ReadCommands(key string) [][]string { return s.commands("read", key) }
 
 func (s Sample) commands(purpose, key string) (commands [][]string) {
 	for line := range strings.Lines(s.text) {

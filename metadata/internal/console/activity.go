@@ -76,8 +76,8 @@ func roundUp(v float64) float64 {
 	}
 }
 
-// draw returns the chart of a measure. Its line has gaps where nothing is known.
-func (m measure) draw(h adminapi.History) chart {
+// buildChart returns the chart of a measure. Its line has gaps where nothing is known.
+func (m measure) buildChart(h adminapi.History) chart {
 	c, step, span := chart{Title: m.title}, time.Duration(h.StepMs)*time.Millisecond, h.To.Sub(h.From)
 	if step <= 0 || span < step {
 		return c
@@ -130,7 +130,7 @@ func showActivity(r *request) error {
 	page.Charts = loadSection(r, func(ctx context.Context) (charts []chart, _ error) {
 		history, err := r.api.UsageHistory(ctx, r.Name)
 		for _, m := range measures() {
-			charts = append(charts, m.draw(history))
+			charts = append(charts, m.buildChart(history))
 		}
 		for _, p := range history.Points {
 			page.Unused = page.Unused && p.Keys == 0 && p.CommandsPerSecond == 0

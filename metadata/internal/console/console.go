@@ -84,7 +84,7 @@ func New(config Config) (*Console, error) {
 
 // ServeHTTP serves the console's pages, and passes all other requests on to the API.
 func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	r = c.withoutBase(r)
+	r = c.stripBasePath(r)
 	_, pattern := c.mux.Handler(r)
 	known := pattern != "" && path.Clean(r.URL.Path) == r.URL.Path
 	wantsPage := r.Method == http.MethodGet && strings.Contains(r.Header.Get("Accept"), "text/html") && !isAPIPath(r.URL.Path)
@@ -103,7 +103,7 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.Set("Cache-Control", "no-store")
 	r.Body = http.MaxBytesReader(w, r.Body, formBytesMax)
 	switch {
-	case !c.config.KnowsHost(r.Host) && !c.isExternal(r.Host):
+	case !c.config.KnowsHost(r.Host) && !c.isProxyHost(r.Host):
 		http.Error(w, fmt.Sprintf("The host %q is not one of this node's names. Use its IP address or its --advertise-host, or set --console-url or --http-hosts.", r.Host),
 			http.StatusMisdirectedRequest)
 	case c.origins.Check(r) != nil:
@@ -115,13 +115,13 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// isExternal reports whether a Host header names the reverse proxy. Proxies often leave out the port.
-func (c *Console) isExternal(hostport string) bool {
+// isProxyHost reports whether a Host header names the reverse proxy. Proxies often leave out the port.
+func (c *Console) isProxyHost(hostport string) bool {
 	return c.external.Host != "" && strings.EqualFold((&url.URL{Host: hostport}).Hostname(), c.external.Hostname())
 }
 
-// withoutBase returns a request whose path lacks the base path. Some proxies have removed it already, and others don't.
-func (c *Console) withoutBase(r *http.Request) *http.Request {
+// stripBasePath returns a request whose path lacks the base path. Some proxies have removed it already, and others don't.
+func (c *Console) stripBasePath(r *http.Request) *http.Request {
 	if c.base == "" || !strings.HasPrefix(r.URL.Path+"/", c.base+"/") {
 		return r
 	}

@@ -17,8 +17,8 @@ type scanPage struct {
 	Err      error
 }
 
-// scan advances a count or a deletion by a bounded number of steps.
-func (p *scanPage) scan(step func(adminapi.KeyQuery) (adminapi.KeyCount, error)) (complete bool) {
+// advance advances a count or a deletion by a bounded number of steps.
+func (p *scanPage) advance(step func(adminapi.KeyQuery) (adminapi.KeyCount, error)) (complete bool) {
 	for range stepsPerRequest {
 		var got adminapi.KeyCount
 		if got, p.Err = step(p.KeyQuery); p.Err != nil {
@@ -32,7 +32,9 @@ func (p *scanPage) scan(step func(adminapi.KeyQuery) (adminapi.KeyCount, error))
 }
 
 func (p *scanPage) count(r *request) (complete bool) {
-	return p.scan(func(q adminapi.KeyQuery) (adminapi.KeyCount, error) { return r.api.CountKeys(r.Context(), r.Name, q) })
+	return p.advance(func(q adminapi.KeyQuery) (adminapi.KeyCount, error) {
+		return r.api.CountKeysPage(r.Context(), r.Name, q)
+	})
 }
 
 // RateLimited reports whether the last step was refused by a rate limit, so that it can be repeated after a pause.
@@ -96,8 +98,8 @@ func deleteKeys(r *request) *form {
 	}
 	f.submit = func() error {
 		page.Deleting, page.Action = true, r.currentURL()
-		if page.scan(func(q adminapi.KeyQuery) (adminapi.KeyCount, error) {
-			return r.api.DeleteKeys(r.Context(), r.Name, adminapi.DeleteKeys{DB: q.DB, Prefix: q.Prefix, After: q.After})
+		if page.advance(func(q adminapi.KeyQuery) (adminapi.KeyCount, error) {
+			return r.api.DeleteKeysPage(r.Context(), r.Name, adminapi.DeleteKeys{DB: q.DB, Prefix: q.Prefix, After: q.After})
 		}) {
 			return r.redirectWithNotice(f.Cancel, adminapi.Change{}, "Deleted %s.", plural(page.Count, "key"))
 		}

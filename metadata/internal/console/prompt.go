@@ -23,7 +23,7 @@ type promptPage struct {
 func showPrompt(r *request, failure error) error {
 	page := promptPage{DB: r.FormValue("db"), NamespaceID: r.formNamespaceID()}
 	if r.Method == http.MethodPost {
-		page.Err = page.run(r, failure)
+		page.Err = page.runCommand(r, failure)
 	}
 	if failure == nil && r.Header.Get(refreshHeader) == "" { // The script keeps the list that it has.
 		list, err := r.api.Commands(r.Context(), r.Name)
@@ -36,7 +36,7 @@ func showPrompt(r *request, failure error) error {
 	return nil
 }
 
-func (p *promptPage) run(r *request, failure error) error {
+func (p *promptPage) runCommand(r *request, failure error) error {
 	line := strings.TrimSpace(r.PostFormValue("command"))
 	if line == "" {
 		return failure

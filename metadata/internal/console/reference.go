@@ -96,7 +96,7 @@ func showReference(r *request) error {
 			op := page.Doc.Paths[p][method]
 			op.Method, op.Path = strings.ToUpper(method), p
 			if op.OperationID == r.FormValue("operation") {
-				page.describe(op)
+				page.setOperation(op)
 			}
 			for _, tag := range op.Tags {
 				page.ByTag[tag] = append(page.ByTag[tag], op)
@@ -109,7 +109,7 @@ func showReference(r *request) error {
 	return nil
 }
 
-func (p *referencePage) describe(op *apiOperation) {
+func (p *referencePage) setOperation(op *apiOperation) {
 	p.Operation, p.Request, p.Response = op, p.Doc.describeBody(op.RequestBody), p.Doc.describeBody(op.Responses["200"])
 	for _, param := range op.Parameters {
 		p.Parameters = append(p.Parameters, apiField{param.Name, param.In + ", " + param.Schema.typeName(), param.Description, param.Required})

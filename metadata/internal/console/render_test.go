@@ -42,7 +42,7 @@ func TestChart(t *testing.T) {
 				h.Points = append(h.Points, adminapi.HistoryPoint{At: from.Add(time.Duration(i) * time.Minute), CommandsPerSecond: v})
 			}
 		}
-		c := measures()[0].draw(h)
+		c := measures()[0].buildChart(h)
 		c.Title = ""
 		return c
 	}
@@ -61,7 +61,7 @@ func TestChart(t *testing.T) {
 	}
 	idle := adminapi.History{From: from, To: from.Add(time.Minute), StepMs: 60_000, Points: []adminapi.HistoryPoint{{At: from}}}
 	for _, m := range measures() {
-		if c := m.draw(idle); strings.Contains(c.Line+c.Values, "NaN") || c.Alarming || m.draw(adminapi.History{}).Known {
+		if c := m.buildChart(idle); strings.Contains(c.Line+c.Values, "NaN") || c.Alarming || m.buildChart(adminapi.History{}).Known {
 			t.Errorf("an idle namespace has the chart %+v", c)
 		}
 	}

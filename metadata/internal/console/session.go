@@ -45,7 +45,7 @@ type cookies struct {
 	namePrefix string
 }
 
-func (c *Console) cookies() (cookies, error) {
+func (c *Console) cookieCodec() (cookies, error) {
 	secret := c.config.Secret()
 	if secret == nil {
 		return cookies{}, problem(http.StatusServiceUnavailable, "This metadata node has not joined a cluster yet.")
@@ -65,7 +65,7 @@ func (c *Console) cookies() (cookies, error) {
 
 // setCookie stores a value in the browser. A negative life deletes the cookie.
 func setCookie[T session | notice](r *request, name string, value T, life time.Duration) error {
-	c, err := r.console.cookies()
+	c, err := r.console.cookieCodec()
 	if err != nil {
 		return err
 	}
@@ -95,7 +95,7 @@ func (r *request) proxiedFromHTTPS() bool {
 
 // readCookie returns the value that setCookie has stored. ok is false if the cookie is missing or was changed.
 func readCookie[T session | notice](r *request, name string) (value T, ok bool, err error) {
-	c, err := r.console.cookies()
+	c, err := r.console.cookieCodec()
 	if err != nil {
 		return value, false, err
 	}

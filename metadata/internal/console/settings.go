@@ -24,7 +24,7 @@ func showSettings(r *request) error {
 	}
 	page := settingsPage{showGeneralSettings(r.Namespace), r.Namespace.Move, cluster.DefaultNamespaceID == r.Namespace.ID}
 	if page.Move != nil && !page.Move.Ended() {
-		if withProgress, err := r.api.Move(r.Context(), r.Name); err == nil {
+		if withProgress, err := r.api.MoveStatus(r.Context(), r.Name); err == nil {
 			page.Move = &withProgress
 		}
 	}

@@ -69,7 +69,7 @@ func signIn(r *request) {
 		render(r, statusOf(page.Err), "sign_in", page)
 		return
 	}
-	r.redirect(r.console.ownURL(page.Next))
+	r.redirect(r.console.sameOriginURL(page.Next))
 }
 
 // returnPath returns the page to which the user returns after signing in, or nothing for the home page.
@@ -80,9 +80,9 @@ func (r *request) returnPath() string {
 	return r.URL.RequestURI()
 }
 
-// ownURL returns the URL of the console's page with this path and query. It ignores a scheme and a host, so that a link
+// sameOriginURL returns the URL of the console's page with this path and query. It ignores a scheme and a host, so that a link
 // to the sign-in page can't send the user to another site.
-func (c *Console) ownURL(pathAndQuery string) string {
+func (c *Console) sameOriginURL(pathAndQuery string) string {
 	u, err := url.Parse(pathAndQuery)
 	if err != nil {
 		return c.url()

@@ -35,24 +35,24 @@ func (f *finder) checkGroupBackups(subject string, plan *atollpb.BackupSchedule,
 	node, s := control.BackupState(reports)
 	if !s.Tends {
 		if f.Now.Sub(time.UnixMilli(plan.SetMs)) > backupStartMax {
-			f.add(notReported, subject, "no data node is assigned to make the backups", "a serving data node takes over within seconds; if none does, see the metadata leader's log")
+			f.addProblem(notReported, subject, "no data node is assigned to make the backups", "a serving data node takes over within seconds; if none does, see the metadata leader's log")
 		}
 		return
 	}
 	if s.Error != "" && s.Error != s.PruneError {
-		f.add(backupFailing, subject, "the last attempt failed on node "+node+": "+s.Error, "fix the backup storage or its credentials, then run atoll backup run")
+		f.addProblem(backupFailing, subject, "the last attempt failed on node "+node+": "+s.Error, "fix the backup storage or its credentials, then run atoll backup run")
 	}
 	if s.PruneError != "" {
-		f.add(backupUnprunable, subject, "old backups can't be removed, so the storage keeps growing: "+s.PruneError, "fix the cause, then run atoll backup run")
+		f.addProblem(backupUnprunable, subject, "old backups can't be removed, so the storage keeps growing: "+s.PruneError, "fix the cause, then run atoll backup run")
 	}
 	if len(s.Damaged) > 0 {
-		f.add(backupDamaged, subject, fmt.Sprintf("backup %s has damaged objects, such as %s", s.Verified, s.Damaged[0]), "make a new backup with atoll backup run, then check it with atoll backup verify")
+		f.addProblem(backupDamaged, subject, fmt.Sprintf("backup %s has damaged objects, such as %s", s.Verified, s.Damaged[0]), "make a new backup with atoll backup run, then check it with atoll backup verify")
 	}
 	if _, overdue := control.BackupAge(plan, s, f.Now); overdue {
 		newest := "no backup is known"
 		if s.LastMs != 0 {
 			newest = "the newest backup is " + rounded(f.Now.Sub(time.UnixMilli(s.LastMs))) + " old"
 		}
-		f.add(backupOverdue, subject, newest+", and one is due every "+rounded(millis(plan.EveryMs)), "run atoll backup run, which makes a backup or reports why it can't")
+		f.addProblem(backupOverdue, subject, newest+", and one is due every "+rounded(millis(plan.EveryMs)), "run atoll backup run, which makes a backup or reports why it can't")
 	}
 }

@@ -22,20 +22,20 @@ func (f *finder) checkVoters() {
 		restart := "start it: changes and failovers need a majority of the metadata nodes. If it is permanently gone, run atoll meta remove " + v.ID
 		switch {
 		case v.Silent > 0:
-			f.add(metadataNodeDown, subject, "has not answered the leader for "+rounded(v.Silent), restart)
+			f.addProblem(metadataNodeDown, subject, "has not answered the leader for "+rounded(v.Silent), restart)
 		case !v.Reached:
-			f.add(metadataNodeDown, subject, "does not answer", restart)
+			f.addProblem(metadataNodeDown, subject, "does not answer", restart)
 		case v.Health == nil:
-			f.add(notReported, subject, "runs an earlier release, which does not report its disk and certificates", "upgrade it")
+			f.addProblem(notReported, subject, "runs an earlier release, which does not report its disk and certificates", "upgrade it")
 		case v.Health.Stopped != "":
-			f.add(metadataNodeDown, subject, "has stopped: "+v.Health.Stopped, "read its log, fix the cause and restart it")
+			f.addProblem(metadataNodeDown, subject, "has stopped: "+v.Health.Stopped, "read its log, fix the cause and restart it")
 		case v.Health.DiskFull:
-			f.add(metadataDiskFull, subject, "its disk is full, so it can't store changes", "grow the volume of its --data-dir, or free space there")
+			f.addProblem(metadataDiskFull, subject, "its disk is full, so it can't store changes", "grow the volume of its --data-dir, or free space there")
 		}
 		f.checkCertificates(subject, v.Health.GetCertificates())
 	}
 	if len(f.Voters) == 2 {
-		f.add(twoMetadataNodes, "", "there are two metadata nodes, and the loss of either stops changes and failovers",
+		f.addProblem(twoMetadataNodes, "", "there are two metadata nodes, and the loss of either stops changes and failovers",
 			"add a third (atoll node invite --role meta), or remove one (atoll meta remove)")
 	}
 }
@@ -53,9 +53,9 @@ func (f *finder) checkCertificates(subject string, list []*atollpb.CertificateLi
 func (f *finder) checkExpiry(subject, what string, notAfter time.Time, notice time.Duration, action string) {
 	switch left := notAfter.Sub(f.Now); {
 	case left < 0:
-		f.add(certificateExpired, subject, what+" expired "+rounded(-left)+" ago", action)
+		f.addProblem(certificateExpired, subject, what+" expired "+rounded(-left)+" ago", action)
 	case left < notice:
-		f.add(certificateExpires, subject, what+" expires in "+rounded(left), action)
+		f.addProblem(certificateExpires, subject, what+" expires in "+rounded(left), action)
 	}
 }
 
@@ -65,12 +65,12 @@ func (f *finder) checkAuthority() {
 		return
 	}
 	if a.Next != nil {
-		f.add(authorityRotation, "", "the certificate authority is being replaced, and the old one is still trusted",
+		f.addProblem(authorityRotation, "", "the certificate authority is being replaced, and the old one is still trusted",
 			"atoll tls show lists the nodes that have yet to renew; then run atoll tls finish")
 	}
 	cert, err := x509.ParseCertificate(a.Cert)
 	if err != nil {
-		f.add(notReported, "", "the certificate authority can't be read: "+err.Error(), "see atoll tls show")
+		f.addProblem(notReported, "", "the certificate authority can't be read: "+err.Error(), "see atoll tls show")
 		return
 	}
 	f.checkExpiry("", "the certificate authority", cert.NotAfter, authorityNotice, "run atoll tls renew, then atoll tls finish")
@@ -84,6 +84,6 @@ func (f *finder) checkUpgrade() {
 	for _, b := range f.Behind {
 		ids = append(ids, b.NodeID)
 	}
-	f.add(upgradePending, "", fmt.Sprintf("the cluster stays at format version %d because of %s", f.State.Format(), strings.Join(ids, ", ")),
+	f.addProblem(upgradePending, "", fmt.Sprintf("the cluster stays at format version %d because of %s", f.State.Format(), strings.Join(ids, ", ")),
 		"upgrade, start or remove these nodes: newer features are refused until then")
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// checkCopies reports a namespace whose record disagrees with the groups' data. It advises an assignment, which discards
+// checkNamespaceCopies reports a namespace whose record disagrees with the groups' data. It advises an assignment, which discards
 // the other copies, only if the groups that may have a better copy have reported.
-func (f *finder) checkCopies(n *atollpb.Namespace) {
+func (f *finder) checkNamespaceCopies(n *atollpb.Namespace) {
 	c := control.CopiesOf(f.State, f.Reports, n)
 	subject, owner := "namespace "+n.Name, placement.Owner(n.Placement)
 	newest, conflict := placement.Newest(c.ByGroup)
@@ -28,27 +28,27 @@ func (f *finder) checkCopies(n *atollpb.Namespace) {
 	switch automatic := control.PlanRestored(n, c); {
 	case c.Adopting, automatic != nil && !c.Refused:
 	case automatic != nil:
-		f.add(namespaceRefused, subject, fmt.Sprintf("%s; group %d has the newest complete copy", refused, automatic.Group), "wait a few seconds: the metadata leader assigns it to that group")
+		f.addProblem(namespaceRefused, subject, fmt.Sprintf("%s; group %d has the newest complete copy", refused, automatic.Group), "wait a few seconds: the metadata leader assigns it to that group")
 	case slices.Contains(missing, owner):
 		if len(c.Stray) > 0 {
-			f.add(strayCopy, subject, fmt.Sprintf("is in group %d, and the groups %v keep copies that may be the only ones%s", owner, c.Stray, unknown), bringBack)
+			f.addProblem(strayCopy, subject, fmt.Sprintf("is in group %d, and the groups %v keep copies that may be the only ones%s", owner, c.Stray, unknown), bringBack)
 		}
 	case c.Refused && len(missing) > 0:
-		f.add(namespaceRefused, subject, refused+", and another group may have the newest copy"+unknown, bringBack)
+		f.addProblem(namespaceRefused, subject, refused+", and another group may have the newest copy"+unknown, bringBack)
 	case conflict != nil:
 		var move uint64
 		for _, g := range conflict {
 			move = max(move, c.ByGroup[g].Move)
 		}
-		f.add(namespaceConflict, subject, fmt.Sprintf("has copies in the groups %v, and any of them may have its latest writes, depending on how move %d ended; its owner is group %d%s", conflict, move, owner, unknown),
+		f.addProblem(namespaceConflict, subject, fmt.Sprintf("has copies in the groups %v, and any of them may have its latest writes, depending on how move %d ended; its owner is group %d%s", conflict, move, owner, unknown),
 			fmt.Sprintf("atoll ns suspend %s, find the current copy as docs/namespace-moves.md describes, then %sGROUP --force and atoll ns resume %[1]s", n.Name, assign))
 	case c.Refused && newest != 0:
-		f.add(namespaceRefused, subject, fmt.Sprintf("%s; group %d has the newest complete copy", refused, newest), fmt.Sprint(assign, newest))
+		f.addProblem(namespaceRefused, subject, fmt.Sprintf("%s; group %d has the newest complete copy", refused, newest), fmt.Sprint(assign, newest))
 	case c.Refused:
-		f.add(namespaceRefused, subject, refused+", and no group has a complete copy",
+		f.addProblem(namespaceRefused, subject, refused+", and no group has a complete copy",
 			fmt.Sprintf("restore the group that had it, or accept an empty namespace: %s%d --begin-empty", assign, owner))
 	case len(c.Stray) > 0:
-		f.add(strayCopy, subject, fmt.Sprintf("is in group %d, and the groups %v keep copies that the metadata doesn't list%s", owner, c.Stray, unknown),
+		f.addProblem(strayCopy, subject, fmt.Sprintf("is in group %d, and the groups %v keep copies that the metadata doesn't list%s", owner, c.Stray, unknown),
 			fmt.Sprintf("%s%d discards them", assign, owner))
 	}
 }

@@ -104,7 +104,7 @@ type finder struct {
 	found   []adminapi.ClusterProblem
 }
 
-func (f *finder) add(k Kind, subject, summary, action string) {
+func (f *finder) addProblem(k Kind, subject, summary, action string) {
 	f.found = append(f.found, adminapi.ClusterProblem{Code: k.Code, Severity: k.Severity, Subject: subject, Summary: summary, Action: action})
 }
 

@@ -23,7 +23,7 @@ func (f *finder) checkGroup(g *atollpb.Group) {
 		return
 	}
 	if f.Groups[g.Id] == nil {
-		f.add(notReported, subject, "the metadata leader did not report whether it can reach the group's members", "try again in a few seconds")
+		f.addProblem(notReported, subject, "the metadata leader did not report whether it can reach the group's members", "try again in a few seconds")
 	}
 	replicated := f.replicatedNamespaces(g)
 	if withPrimary {
@@ -32,23 +32,23 @@ func (f *finder) checkGroup(g *atollpb.Group) {
 	switch {
 	case r.MinInSync >= 2:
 	case len(r.Nodes) >= 2 && r.MinSet:
-		f.add(minInSyncLow, subject, "min-insync is 1, so a replicated or durable write can be acknowledged with a single copy",
+		f.addProblem(minInSyncLow, subject, "min-insync is 1, so a replicated or durable write can be acknowledged with a single copy",
 			fmt.Sprintf("atoll group update %d --min-insync 2", g.Id))
 	case replicated != "":
-		f.add(minInSyncLow, subject, "only the primary is in sync, so the writes of "+replicated+" are acknowledged with a single copy",
+		f.addProblem(minInSyncLow, subject, "only the primary is in sync, so the writes of "+replicated+" are acknowledged with a single copy",
 			"add a data node (atoll node invite), or wait until it has caught up")
 	}
 	switch {
 	case len(r.Nodes) < 2:
 	case r.Failover == group.Off:
-		f.add(failoverOff, subject, "failover is off, so a failed primary is not replaced", fmt.Sprintf("atoll group update %d --failover on", g.Id))
+		f.addProblem(failoverOff, subject, "failover is off, so a failed primary is not replaced", fmt.Sprintf("atoll group update %d --failover on", g.Id))
 	case r.Failover == group.Arming:
-		f.add(failoverOff, subject, "automatic failover is not active yet, because the primary has not confirmed the setting",
+		f.addProblem(failoverOff, subject, "automatic failover is not active yet, because the primary has not confirmed the setting",
 			"make sure that node "+g.Primary+" is running and can reach the metadata nodes")
 	}
 	for _, n := range r.Nodes {
 		if n.Draining && f.isServing(n.Node) {
-			f.add(nodeDraining, "node "+n.Node, "is drained, and can't take over as the primary", "restart it, or run atoll node drain "+n.Node+" --undo")
+			f.addProblem(nodeDraining, "node "+n.Node, "is drained, and can't take over as the primary", "restart it, or run atoll node drain "+n.Node+" --undo")
 		}
 	}
 }
@@ -61,17 +61,17 @@ func (f *finder) checkPrimary(subject string, g *atollpb.Group) bool {
 	}
 	switch r := f.reports[g.Primary]; {
 	case raftfsm.AwaitsData(g):
-		f.add(noPrimary, subject, "is waiting for its data to be restored",
+		f.addProblem(noPrimary, subject, "is waiting for its data to be restored",
 			fmt.Sprintf("start its data nodes with --from PLACE; only if its backups are lost, start one with --group %d --begin-empty", g.Id))
 	case g.Primary == "":
-		f.add(noPrimary, subject, "no data node has joined", "start one: atoll data --join ADDR, with a token from atoll node invite")
+		f.addProblem(noPrimary, subject, "no data node has joined", "start one: atoll data --join ADDR, with a token from atoll node invite")
 	case f.Groups[g.Id].GetStuck() != "":
-		f.add(noPrimary, subject, "has no primary that answers: "+f.Groups[g.Id].Stuck, "start these nodes; if their disks are lost, run atoll group promote --accept-loss")
+		f.addProblem(noPrimary, subject, "has no primary that answers: "+f.Groups[g.Id].Stuck, "start these nodes; if their disks are lost, run atoll group promote --accept-loss")
 	case f.State.Node(g.Primary) == nil || f.isDown(g.Primary):
-		f.add(noPrimary, subject, "its primary, node "+g.Primary+", is down or cut off", wait)
+		f.addProblem(noPrimary, subject, "its primary, node "+g.Primary+", is down or cut off", wait)
 	case !f.hasReported(g.Primary): // checkNode reports this case
 	case !f.isServing(g.Primary):
-		f.add(noPrimary, subject, "its primary, node "+g.Primary+", is "+stateText(r), "wait, or see atoll node show "+g.Primary+" and its log")
+		f.addProblem(noPrimary, subject, "its primary, node "+g.Primary+", is "+stateText(r), "wait, or see atoll node show "+g.Primary+" and its log")
 	default:
 		return true
 	}
@@ -97,10 +97,10 @@ func (f *finder) checkInSync(subject string, g *atollpb.Group, r group.Record, r
 	why := fmt.Sprintf("fewer than min-insync (%d) members answer the primary", r.MinInSync)
 	action := fmt.Sprintf("bring back the missing members (atoll group status), or accept fewer copies: atoll group update %d --min-insync %d", g.Id, max(1, r.MinInSync-1))
 	if replicated == "" {
-		f.add(tooFewInSync, subject, why+", so replicated and durable namespaces could not write", action)
+		f.addProblem(tooFewInSync, subject, why+", so replicated and durable namespaces could not write", action)
 		return
 	}
-	f.add(writesRefused, subject, "writes to "+replicated+" are refused with NOREPLICAS: "+why, action)
+	f.addProblem(writesRefused, subject, "writes to "+replicated+" are refused with NOREPLICAS: "+why, action)
 }
 
 // replicatedNamespaces lists the names of the group's namespaces with durability `replicated` or `durable`. It returns
@@ -138,10 +138,10 @@ func (f *finder) checkReplica(id string, g *atollpb.Group) {
 	i := slices.IndexFunc(r.Nodes, func(n group.Node) bool { return n.Node == id })
 	switch report := f.reports[id]; {
 	case report.Syncing:
-		f.add(replicaNotInSync, "node "+id, "is in a full sync, and serves out-of-date data meanwhile", "wait for it; its log shows the progress")
+		f.addProblem(replicaNotInSync, "node "+id, "is in a full sync, and serves out-of-date data meanwhile", "wait for it; its log shows the progress")
 	case report.Health != nil && !report.Health.Following:
-		f.add(replicaNotInSync, "node "+id, "does not receive the primary's log, and serves old data", "check its log, and its network to node "+g.Primary)
+		f.addProblem(replicaNotInSync, "node "+id, "does not receive the primary's log, and serves old data", "check its log, and its network to node "+g.Primary)
 	case recorded && i >= 0 && !r.Nodes[i].Draining && !slices.Contains(r.InSync, r.Nodes[i].Member):
-		f.add(replicaNotInSync, "node "+id, "is not in sync, so it can't take over as the primary", "atoll group status shows its lag; if that grows, check its disk and CPU")
+		f.addProblem(replicaNotInSync, "node "+id, "is not in sync, so it can't take over as the primary", "atoll group status shows its lag; if that grows, check its disk and CPU")
 	}
 }

@@ -15,10 +15,10 @@ func (f *finder) checkMoveDelays() {
 		summary := fmt.Sprintf("its move to group %d %s", n.Placement.Request.Target, why)
 		switch kind {
 		case control.MoveBehind:
-			f.add(moveBehind, "namespace "+n.Name, summary,
+			f.addProblem(moveBehind, "namespace "+n.Name, summary,
 				fmt.Sprintf("raise the rate with atoll ns move %s --rate RATE, or lower the namespace's writes; otherwise the attempt may be aborted after 5 minutes", n.Name))
 		case control.MoveBlocked:
-			f.add(moveBlocked, "namespace "+n.Name, summary, fmt.Sprintf("fix the cause, or cancel the move with atoll ns move %s --cancel", n.Name))
+			f.addProblem(moveBlocked, "namespace "+n.Name, summary, fmt.Sprintf("fix the cause, or cancel the move with atoll ns move %s --cancel", n.Name))
 		case control.MoveWaits:
 		}
 	}

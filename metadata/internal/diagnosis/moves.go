@@ -12,7 +12,7 @@ import (
 func (f *finder) checkMoves() {
 	for n := range f.State.NamespacesByMoveState(placement.Failed) {
 		if r := n.Placement.Request; n.State == atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE {
-			f.add(moveFailed, "namespace "+n.Name, fmt.Sprintf("has not moved to group %d: %s", r.Target, r.Error),
+			f.addProblem(moveFailed, "namespace "+n.Name, fmt.Sprintf("has not moved to group %d: %s", r.Target, r.Error),
 				fmt.Sprintf("fix the cause and run atoll ns move %s --to %d again, or cancel the move with --cancel", n.Name, r.Target))
 		}
 	}
@@ -26,7 +26,7 @@ func (f *finder) checkMoves() {
 	}
 	for _, id := range slices.Sorted(maps.Keys(stray)) {
 		if n := f.State.Namespace(id); n.GetState() == atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE {
-			f.checkCopies(n)
+			f.checkNamespaceCopies(n)
 		}
 	}
 }

@@ -107,10 +107,10 @@ func (f *finder) checkLimits(n *atollpb.Namespace, use namespaceUse) {
 	action := "compare usage and limits with atoll ns show " + n.Name + "; raise a limit with atoll ns update " + n.Name + " --limit"
 	switch ago := f.Now.Sub(use.refusedAt); {
 	case len(reached) > 0:
-		f.add(namespaceAtLimit, "namespace "+n.Name, "is at its hard limit: "+strings.Join(reached, ", "), action)
+		f.addProblem(namespaceAtLimit, "namespace "+n.Name, "is at its hard limit: "+strings.Join(reached, ", "), action)
 	// A rejection from before the namespace's last change is ignored, because that change may have raised the limit.
 	case ago < refusalWindow && use.refusedAt.UnixMilli() > n.ModifiedMs:
-		f.add(namespaceAtLimit, "namespace "+n.Name, "a hard limit refused a command "+rounded(ago)+" ago", action)
+		f.addProblem(namespaceAtLimit, "namespace "+n.Name, "a hard limit refused a command "+rounded(ago)+" ago", action)
 	}
 }
 
@@ -118,8 +118,8 @@ func (f *finder) checkImport(name string, idle time.Duration, use namespaceUse) 
 	action := "run the import again to resume it, or abandon it with atoll ns end-import " + name
 	switch {
 	case use.connections == 0 && idle >= importAbandonedMin:
-		f.add(importStalled, "namespace "+name, "refuses writes because of an abandoned import: no importer is connected", action)
+		f.addProblem(importStalled, "namespace "+name, "refuses writes because of an abandoned import: no importer is connected", action)
 	case idle >= importStallMax:
-		f.add(importStalled, "namespace "+name, "refuses writes because of an import that has not advanced for "+rounded(idle), "unless its source is just idle, "+action)
+		f.addProblem(importStalled, "namespace "+name, "refuses writes because of an import that has not advanced for "+rounded(idle), "unless its source is just idle, "+action)
 	}
 }

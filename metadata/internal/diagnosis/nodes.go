@@ -68,21 +68,21 @@ func (f *finder) checkNode(id string) {
 		if f.State.IsGroupDrained(g.GetId()) {
 			action = fmt.Sprintf("group %d is drained, so remove its nodes, the primary last: atoll node remove %s", g.Id, id)
 		}
-		f.add(nodeDown, subject, summary, action)
+		f.addProblem(nodeDown, subject, summary, action)
 		return
 	case !f.hasReported(id):
-		f.add(notReported, subject, "has not reported to this metadata leader yet", "try again in a few seconds")
+		f.addProblem(notReported, subject, "has not reported to this metadata leader yet", "try again in a few seconds")
 		return
 	case id == g.GetPrimary(): // checkPrimary checks the primary's state
 	case !f.isServing(id):
-		f.add(nodeNotServing, subject, "is "+stateText(r), "wait for a start or a full sync to end; otherwise see its log")
+		f.addProblem(nodeNotServing, subject, "is "+stateText(r), "wait for a start or a full sync to end; otherwise see its log")
 	default:
 		f.checkReplica(id, g)
 	}
 	liveMax := f.TimeoutScale.Scale(control.LiveMax)
 	if contact, since := f.contactState(id); since > liveMax && since > r.Age+liveMax &&
 		(contact == atollpb.Contact_CONTACT_REFUSED || contact == atollpb.Contact_CONTACT_SILENT) {
-		f.add(nodeUnreachable, subject, "sends reports, but the metadata leader can't connect to it, so it can't take part in a failover",
+		f.addProblem(nodeUnreachable, subject, "sends reports, but the metadata leader can't connect to it, so it can't take part in a failover",
 			"check the firewall and the address that it advertises, "+f.State.Node(id).ClusterAddr)
 	}
 	f.checkStore(subject, r)
@@ -92,7 +92,7 @@ func (f *finder) checkNode(id string) {
 
 func (f *finder) checkStore(subject string, r control.Report) {
 	if r.LostKeys > 0 {
-		f.add(lostWrites, subject, fmt.Sprintf("holds %d keys whose writes were lost in a failover", r.LostKeys),
+		f.addProblem(lostWrites, subject, fmt.Sprintf("holds %d keys whose writes were lost in a failover", r.LostKeys),
 			"inspect them with atoll lost show "+r.NodeId+", then run atoll lost restore or atoll lost remove")
 	}
 	h := r.Health
@@ -101,28 +101,28 @@ func (f *finder) checkStore(subject string, r control.Report) {
 		if r.Note != "" {
 			summary += "; it is " + stateText(r)
 		}
-		f.add(notReported, subject, summary, "upgrade it")
+		f.addProblem(notReported, subject, summary, "upgrade it")
 		return
 	}
 	const makeRoom = "grow the volume of its --data-dir, or remove saves or data; the DISK table of atoll status shows what takes the space"
 	switch {
 	case h.DiskFull:
-		f.add(diskFull, subject, "its disk is full, so it refuses writes that add data", makeRoom)
+		f.addProblem(diskFull, subject, "its disk is full, so it refuses writes that add data", makeRoom)
 	case h.DiskLow:
-		f.add(diskLow, subject, "its disk is nearly full, so it keeps no scheduled saves", makeRoom)
+		f.addProblem(diskLow, subject, "its disk is nearly full, so it keeps no scheduled saves", makeRoom)
 	}
 	if h.Damaged {
-		f.add(damaged, subject, "found damaged data, and refuses writes", "if the node is a replica, it resyncs automatically; if it is the primary, "+
+		f.addProblem(damaged, subject, "found damaged data, and refuses writes", "if the node is a replica, it resyncs automatically; if it is the primary, "+
 			"replace it with atoll group promote. Don't restart the node before that, and check its disk")
 	}
 	if h.DirectoryLost {
-		f.add(directoryLost, subject, "its data directory was removed or replaced, so it refuses writes", "don't restart it: move the directory back, or promote a replica")
+		f.addProblem(directoryLost, subject, "its data directory was removed or replaced, so it refuses writes", "don't restart it: move the directory back, or promote a replica")
 	}
 	if h.Differs != "" {
-		f.add(copiesDiffer, subject, h.Differs, "its log names the keys; find out which copy is right, and resync the other (docs/incidents.md, AtollCopiesDiffer)")
+		f.addProblem(copiesDiffer, subject, h.Differs, "its log names the keys; find out which copy is right, and resync the other (docs/incidents.md, AtollCopiesDiffer)")
 	}
 	if h.DivergedSaves > 0 {
-		f.add(lostWrites, subject, fmt.Sprintf("keeps %d saves with writes that the primary lacks", h.DivergedSaves),
+		f.addProblem(lostWrites, subject, fmt.Sprintf("keeps %d saves with writes that the primary lacks", h.DivergedSaves),
 			"copy what you need from data/saves/diverged-* (atoll server --from opens one), then remove them")
 	}
 }
@@ -130,11 +130,11 @@ func (f *finder) checkStore(subject string, r control.Report) {
 func (f *finder) checkLagAndSkew(subject string, r control.Report) {
 	for oldest := range f.State.Audit(r.ViewRevision) { // the first change that the node lacks
 		if lag := f.Now.Sub(oldest.At); lag > viewLagMax && r.ViewRevision > 0 && r.ViewRevision < f.State.Revision() {
-			f.add(viewBehind, subject, "has not applied the metadata changes of the last "+rounded(lag)+", so revoked tokens may still work there", "check its log, and its network to the metadata nodes")
+			f.addProblem(viewBehind, subject, "has not applied the metadata changes of the last "+rounded(lag)+", so revoked tokens may still work there", "check its log, and its network to the metadata nodes")
 		}
 		break
 	}
 	if skew := time.UnixMilli(r.TimeMs).Add(r.Age).Sub(f.Now).Abs(); r.TimeMs != 0 && skew > clockSkewMax {
-		f.add(clockSkew, subject, "its clock differs from the metadata service's by "+rounded(skew), "synchronize the clocks, because the expiry of keys and tokens depends on them")
+		f.addProblem(clockSkew, subject, "its clock differs from the metadata service's by "+rounded(skew), "synchronize the clocks, because the expiry of keys and tokens depends on them")
 	}
 }

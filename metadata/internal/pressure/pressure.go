@@ -151,8 +151,8 @@ func (r *Ranking) Top(limit, budget int, matches func(*atollpb.Namespace) bool) 
 	return ids, true
 }
 
-// TopOf returns the first limit of the given namespaces.
-func (r *Ranking) TopOf(limit int, ids []uint64) (top []uint64) {
+// TopAmong returns the first limit of the given namespaces.
+func (r *Ranking) TopAmong(limit int, ids []uint64) (top []uint64) {
 	var scores []*Score
 	for _, id := range ids {
 		if s := r.byID[id]; s != nil {

@@ -19,7 +19,7 @@ func TestRanking(t *testing.T) {
 	check := func(wantTop, wantAtLimit []uint64) {
 		t.Helper()
 		top, _ := r.Top(9, 9, everything)
-		if sorted := r.TopOf(9, []uint64{1, 2, 3}); !slices.Equal(top, wantTop) || !slices.Equal(sorted, wantTop) || !slices.Equal(r.AtLimit(), wantAtLimit) {
+		if sorted := r.TopAmong(9, []uint64{1, 2, 3}); !slices.Equal(top, wantTop) || !slices.Equal(sorted, wantTop) || !slices.Equal(r.AtLimit(), wantAtLimit) {
 			t.Errorf("the order is %v or %v, and %v are at a limit; want %v and %v", top, sorted, r.AtLimit(), wantTop, wantAtLimit)
 		}
 	}

@@ -130,9 +130,9 @@ func (n *Node) CheckPeers(ctx context.Context) error {
 	if _, ok := n.config.Identity.OwnName(); !ok {
 		return nil
 	}
-	s, answers := n.describeSelf(), n.askAll(ctx, checkWait)
+	s, answers := n.describeSelf(), n.queryPeers(ctx, checkWait)
 	var err error
-	if n.confirmed, err = s.verifyMajority(answers); err != nil {
+	if n.confirmed, err = s.checkMajorityInSameCluster(answers); err != nil {
 		return err
 	}
 	switch d := s.decideNextStep(answers); {
@@ -150,7 +150,7 @@ func (n *Node) CheckPeers(ctx context.Context) error {
 // directory of another cluster that was started before its peers.
 func (n *Node) VerifyCluster(ctx context.Context) (err error) {
 	for !n.confirmed && err == nil && retry.Sleep(ctx, verifyEvery) {
-		n.confirmed, err = n.describeSelf().verifyMajority(n.askAll(ctx, askWait))
+		n.confirmed, err = n.describeSelf().checkMajorityInSameCluster(n.queryPeers(ctx, askWait))
 	}
 	return err
 }
@@ -161,7 +161,7 @@ func (n *Node) Join(ctx context.Context) error {
 	defer n.waiting.Store(nil)
 	backoff, logged := retry.Backoff{Min: retryMin, Max: retryMax}, time.Now()
 	for {
-		d := n.describeSelf().decideNextStep(n.askAll(ctx, askWait))
+		d := n.describeSelf().decideNextStep(n.queryPeers(ctx, askWait))
 		// A metadata node that has the cluster's state signs its own certificate, for example after a restore.
 		if now, _ := n.config.Identity.Certificates(); now != n.initial {
 			return nil

@@ -32,8 +32,8 @@ type decision struct {
 	lockedOut bool // One of members says that the cluster doesn't accept this node's current certificate.
 }
 
-// verifyMajority reports whether most peers belong to this node's cluster, and fails if most belong to other clusters.
-func (s self) verifyMajority(answers []answer) (confirmed bool, err error) {
+// checkMajorityInSameCluster reports whether most peers belong to this node's cluster, and fails if most belong to other clusters.
+func (s self) checkMajorityInSameCluster(answers []answer) (confirmed bool, err error) {
 	same, others, example := 0, 0, answer{}
 	for _, a := range answers {
 		switch id := a.GetClusterId(); {
@@ -53,7 +53,7 @@ func (s self) verifyMajority(answers []answer) (confirmed bool, err error) {
 
 // decideNextStep returns the next step of a node that needs a certificate.
 func (s self) decideNextStep(answers []answer) decision {
-	if _, err := s.verifyMajority(answers); err != nil {
+	if _, err := s.checkMajorityInSameCluster(answers); err != nil {
 		return decision{fatal: err}
 	}
 	var d decision

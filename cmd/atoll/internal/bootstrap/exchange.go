@@ -30,8 +30,8 @@ type answer struct {
 	err error
 }
 
-// askAll asks all peers at once which cluster they belong to. The answers are in the order of the peers.
-func (n *Node) askAll(ctx context.Context, wait time.Duration) []answer {
+// queryPeers asks all peers at once which cluster they belong to. The answers are in the order of the peers.
+func (n *Node) queryPeers(ctx context.Context, wait time.Duration) []answer {
 	ctx, cancel := context.WithTimeout(ctx, n.config.TimeoutScale.Scale(wait))
 	defer cancel()
 	answers := make([]answer, len(n.config.Peers))
@@ -104,7 +104,7 @@ func (n *Node) serve(ctx context.Context, conn net.Conn) error {
 	if err := read(conn, request); err != nil {
 		return err
 	}
-	response, err := n.respond(ctx, request)
+	response, err := n.buildResponse(ctx, request)
 	if err != nil {
 		response = &atollpb.BootstrapResponse{Error: strings.ToValidUTF8(err.Error(), "")}
 	}
@@ -112,7 +112,7 @@ func (n *Node) serve(ctx context.Context, conn net.Conn) error {
 	return err
 }
 
-func (n *Node) respond(ctx context.Context, r *atollpb.BootstrapRequest) (*atollpb.BootstrapResponse, error) {
+func (n *Node) buildResponse(ctx context.Context, r *atollpb.BootstrapRequest) (*atollpb.BootstrapResponse, error) {
 	meta := n.meta.Load()
 	if meta == nil { // Until its directory is open, the node can't tell that it belongs to no cluster.
 		return nil, errors.New("the node is still starting")

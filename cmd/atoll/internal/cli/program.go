@@ -113,7 +113,7 @@ func (p *Program) Command(use, short string, args cobra.PositionalArgs, keys []s
 			if err != nil {
 				return err
 			}
-			conf.ExposeInContainer(config.NetworkDevicesDir)
+			conf.BindAllInterfacesInContainer(config.NetworkDevicesDir)
 			return f(c.Context(), conf, args)
 		},
 	}

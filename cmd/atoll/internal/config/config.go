@@ -39,7 +39,7 @@ type Config struct {
 	values      map[string]any    // By key. The types are string, []string, bool, int64 and time.Duration.
 	Source      map[string]string // By key: the flag, variable or file that set the value. Absent for a default.
 	UnknownVars []string          // ATOLL_ variables that match no key.
-	Exposed     []string          // Address keys that ExposeInContainer has set to all interfaces.
+	Exposed     []string          // Address keys that BindAllInterfacesInContainer has set to all interfaces.
 }
 
 // Load builds the configuration and validates every value. Flags override the environment, which overrides the file,

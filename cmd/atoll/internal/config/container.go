@@ -9,10 +9,10 @@ import (
 // ContainerKey is the key that turns on container mode. Atoll's images set it.
 const ContainerKey = "container"
 
-// ExposeInContainer makes the default RESP and HTTP addresses listen on all interfaces in container mode, because
+// BindAllInterfacesInContainer makes the default RESP and HTTP addresses listen on all interfaces in container mode, because
 // published ports can't reach a container's loopback interface. It leaves explicitly set addresses alone, and does
 // nothing if allow-plaintext was explicitly set to false. Clients outside the container still need a token.
-func (c *Config) ExposeInContainer(networks string) {
+func (c *Config) BindAllInterfacesInContainer(networks string) {
 	if !c.Bool(ContainerKey) || c.Source["allow-plaintext"] != "" && !c.Bool("allow-plaintext") || usesHostNetwork(networks) {
 		return
 	}

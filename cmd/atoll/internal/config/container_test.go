@@ -34,7 +34,7 @@ func TestContainerDefaults(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		c.ExposeInContainer(tt.networks)
+		c.BindAllInterfacesInContainer(tt.networks)
 		if c.Text("resp-addr") != tt.resp || c.Text("http-addr") != tt.http {
 			t.Errorf("%s: resp %q, http %q", tt.name, c.Text("resp-addr"), c.Text("http-addr"))
 		}

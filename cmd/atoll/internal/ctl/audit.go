@@ -23,7 +23,7 @@ func AuditCommand(p *cli.Program) *cobra.Command {
 func auditList(p *cli.Program) *cobra.Command {
 	var filter adminapi.AuditFilter
 	c := adminCommand(p, "list", "List audit records, oldest first", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
-		list, err := a.client.LabelledAudit(ctx, filter)
+		list, err := a.client.AuditWithTokenLabels(ctx, filter)
 		if err != nil {
 			return err
 		}
@@ -110,7 +110,7 @@ func countsText(r *audit.Record, token func(string) string, of string, words ...
 func auditFollow(p *cli.Program) *cobra.Command {
 	var after uint64
 	c := untimedAdminCommand(p, "follow", "Print audit records as they are written, until interrupted", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
-		err := a.client.WatchLabelledAudit(ctx, after, func(r adminapi.LabelledRecord) error {
+		err := a.client.WatchAuditWithTokenLabels(ctx, after, func(r adminapi.LabelledRecord) error {
 			if a.Text("output") == "json" {
 				return json.NewEncoder(cli.EscapeWriter{W: a.Stdout}).Encode(r)
 			}

@@ -33,7 +33,7 @@ func backupShow(p *cli.Program) *cobra.Command {
 	var group uint32
 	return withBackupGroup(&group, adminCommand(p, "show [NAME]", "Show a backup (default: the newest of each group)", cobra.MaximumNArgs(1), nil,
 		func(ctx context.Context, a *adminCall, args []string) error {
-			groups, err := a.backupGroups(ctx, group, args)
+			groups, err := a.groupsForBackupCommand(ctx, group, args)
 			if err != nil {
 				return err
 			}

@@ -18,9 +18,9 @@ func withBackupGroup(group *uint32, c *cobra.Command) *cobra.Command {
 	return c
 }
 
-// backupGroups returns the groups that a backup command asks, one request each. The single group 0 leaves the choice to
+// groupsForBackupCommand returns the groups that a backup command asks, one request each. The single group 0 leaves the choice to
 // the server: the cluster has one group, or names holds the name of a backup, which the server finds in any group.
-func (a *adminCall) backupGroups(ctx context.Context, only uint32, names []string) ([]uint32, error) {
+func (a *adminCall) groupsForBackupCommand(ctx context.Context, only uint32, names []string) ([]uint32, error) {
 	if only != 0 || argOr(names, "latest") != "latest" {
 		return []uint32{only}, nil
 	}

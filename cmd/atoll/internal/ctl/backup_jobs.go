@@ -36,20 +36,20 @@ type backupJob struct {
 	progress func(now adminapi.BackupState) cli.Progress
 }
 
-// startJob starts a job, and returns a function that waits for it. The jobs of all groups are started before the command
+// startBackupJob starts a job, and returns a function that waits for it. The jobs of all groups are started before the command
 // waits for the first, so that they run concurrently.
-func (a *adminCall) startJob(ctx context.Context, job backupJob) (wait func() (adminapi.Backups, error)) {
+func (a *adminCall) startBackupJob(ctx context.Context, job backupJob) (wait func() (adminapi.Backups, error)) {
 	began, err := callWithTimeout(ctx, a, job.start)
 	return func() (adminapi.Backups, error) {
 		if err != nil {
 			return adminapi.Backups{}, err
 		}
-		return a.awaitJob(ctx, job, began)
+		return a.awaitBackupJob(ctx, job, began)
 	}
 }
 
-// awaitJob polls until the node that accepted a job has finished it. It starts the job again if the request was lost.
-func (a *adminCall) awaitJob(ctx context.Context, job backupJob, began adminapi.BackupState) (all adminapi.Backups, err error) {
+// awaitBackupJob polls until the node that accepted a job has finished it. It starts the job again if the request was lost.
+func (a *adminCall) awaitBackupJob(ctx context.Context, job backupJob, began adminapi.BackupState) (all adminapi.Backups, err error) {
 	var shown atomic.Pointer[cli.Progress]
 	shown.Store(new(job.progress(began)))
 	defer a.ShowProgress(ctx, func() cli.Progress { return *shown.Load() })()
@@ -114,7 +114,7 @@ func runJob(group adminapi.GroupBackups) backupJob {
 func (a *adminCall) runBackups(ctx context.Context, groups []uint32) ([]adminapi.Backup, error) {
 	waits := map[uint32]func() (adminapi.Backups, error){}
 	for _, group := range groups {
-		waits[group] = a.startJob(ctx, runJob(a.client.GroupBackups(group)))
+		waits[group] = a.startBackupJob(ctx, runJob(a.client.GroupBackups(group)))
 	}
 	return eachBackupGroup(groups, func(group uint32) (adminapi.Backup, error) {
 		all, err := waits[group]()
@@ -133,7 +133,7 @@ func (a *adminCall) runBackups(ctx context.Context, groups []uint32) ([]adminapi
 func backupRun(p *cli.Program) *cobra.Command {
 	var group uint32
 	c := untimedAdminCommand(p, "run", "Make a backup of each group now, and wait for them", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
-		groups, err := a.backupGroups(ctx, group, nil)
+		groups, err := a.groupsForBackupCommand(ctx, group, nil)
 		if err != nil {
 			return err
 		}
@@ -171,7 +171,7 @@ func (a *adminCall) verifyBackups(ctx context.Context, groups []uint32, name str
 	started, notStarted := eachBackupGroup(groups, func(group uint32) (uint32, error) {
 		b, err := a.showBackup(ctx, group, name)
 		if err == nil {
-			backups[b.Group], waits[b.Group] = b, a.startJob(ctx, verifyJob(a.client.GroupBackups(b.Group), b.Name))
+			backups[b.Group], waits[b.Group] = b, a.startBackupJob(ctx, verifyJob(a.client.GroupBackups(b.Group), b.Name))
 		}
 		return b.Group, err
 	})
@@ -206,7 +206,7 @@ func (a *adminCall) verifyBackups(ctx context.Context, groups []uint32, name str
 func backupVerify(p *cli.Program) *cobra.Command {
 	var group uint32
 	c := untimedAdminCommand(p, "verify [NAME]", "Read a backup (default: the newest of each group) and verify its checksums", cobra.MaximumNArgs(1), nil, func(ctx context.Context, a *adminCall, args []string) error {
-		groups, err := a.backupGroups(ctx, group, args)
+		groups, err := a.groupsForBackupCommand(ctx, group, args)
 		if err != nil {
 			return err
 		}

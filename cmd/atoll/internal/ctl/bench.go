@@ -148,7 +148,7 @@ func runBench(ctx context.Context, p *cli.Program, f *benchFlags) ([]*benchLine,
 				l.B, l.Ratio, l.P99Ratio = new(benchServer), new(benchSpread), new(benchSpread)
 			}
 			for round := range f.rounds {
-				if err := l.measure(ctx, f, round); err != nil {
+				if err := l.runRound(ctx, f, round); err != nil {
 					return nil, err
 				}
 			}
@@ -165,7 +165,7 @@ func prepareServers(ctx context.Context, p *cli.Program, f *benchFlags) error {
 	for _, server := range f.targets() {
 		if f.fill {
 			fmt.Fprintf(p.Stderr, "filling %s with %d keys\n", server.addr, f.keys)
-			if _, err := f.run(ctx, server, "fill", 16, int64(f.keys), 0); err != nil {
+			if _, err := f.runWorkload(ctx, server, "fill", 16, int64(f.keys), 0); err != nil {
 				return err
 			}
 		}
@@ -173,7 +173,7 @@ func prepareServers(ctx context.Context, p *cli.Program, f *benchFlags) error {
 			if !f.warm {
 				break
 			}
-			if _, err := f.run(ctx, server, name, slices.Max(f.pipelines), f.requests, 0); err != nil {
+			if _, err := f.runWorkload(ctx, server, name, slices.Max(f.pipelines), f.requests, 0); err != nil {
 				return err
 			}
 		}
@@ -190,7 +190,7 @@ func (f *benchFlags) targets() []benchTarget {
 	return []benchTarget{{f.a, f.tokenA}, {f.b, f.tokenB}}
 }
 
-func (f *benchFlags) run(ctx context.Context, server benchTarget, workload string, pipeline int, requests int64, round int) (*loadgen.Result, error) {
+func (f *benchFlags) runWorkload(ctx context.Context, server benchTarget, workload string, pipeline int, requests int64, round int) (*loadgen.Result, error) {
 	w, err := loadgen.Named(workload, f.keys, f.size)
 	if err != nil {
 		return nil, err
@@ -215,13 +215,13 @@ func (f *benchFlags) run(ctx context.Context, server benchTarget, workload strin
 	return r, nil
 }
 
-// measure runs one round.
-func (l *benchLine) measure(ctx context.Context, f *benchFlags, round int) error {
+// runRound runs one round.
+func (l *benchLine) runRound(ctx context.Context, f *benchFlags, round int) error {
 	servers := f.targets()
 	results := make([]*loadgen.Result, len(servers))
 	for i := range servers {
 		at := (i + round) % len(servers)
-		r, err := f.run(ctx, servers[at], l.Workload, l.Pipeline, f.requests, round+1)
+		r, err := f.runWorkload(ctx, servers[at], l.Workload, l.Pipeline, f.requests, round+1)
 		if err != nil {
 			return err
 		}

@@ -120,7 +120,7 @@ func (b *bundler) writeTo(ctx context.Context, w io.Writer) (err error) {
 	for _, why := range slices.Sorted(maps.Keys(lacks)) {
 		fmt.Fprintf(b.Stderr, "atoll: not in the bundle: %s: %s\n", strings.Join(lacks[why], ", "), why)
 	}
-	fmt.Fprintf(b.Stderr, "atoll: the log is not in the bundle: attach the output of %s\n", b.logCommand())
+	fmt.Fprintf(b.Stderr, "atoll: the log is not in the bundle: attach the output of %s\n", b.showLogsCommand())
 	return addFile(archive, "errors.txt", []byte(missing.String()))
 }
 
@@ -133,8 +133,8 @@ func missingReason(err error) string {
 	return err.Error()
 }
 
-// logCommand returns the command that prints the log of this machine's node.
-func (b *bundler) logCommand() string {
+// showLogsCommand returns the command that prints the log of this machine's node.
+func (b *bundler) showLogsCommand() string {
 	if !b.config.Bool(config.ContainerKey) {
 		return "`journalctl -u 'atoll-*'`, or of whatever collects the process's stderr"
 	}

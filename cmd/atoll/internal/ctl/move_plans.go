@@ -47,7 +47,7 @@ func groupDrain(p *cli.Program) *cobra.Command {
 				return err
 			}
 			if !undo {
-				return a.runPlan(ctx, f, func(ctx context.Context, in adminapi.PlanMoves, o ...adminapi.Option) (adminapi.MovePlan, error) {
+				return a.runMovePlan(ctx, f, func(ctx context.Context, in adminapi.PlanMoves, o ...adminapi.Option) (adminapi.MovePlan, error) {
 					return a.client.DrainGroup(ctx, id, in, o...)
 				})
 			}
@@ -79,7 +79,9 @@ of the group.
 func clusterBalance(p *cli.Program) *cobra.Command {
 	var f planFlags
 	c := untimedAdminCommand(p, "balance", "Move namespaces to even out the groups' bytes and load", cobra.NoArgs, nil,
-		func(ctx context.Context, a *adminCall, _ []string) error { return a.runPlan(ctx, f, a.client.Balance) })
+		func(ctx context.Context, a *adminCall, _ []string) error {
+			return a.runMovePlan(ctx, f, a.client.Balance)
+		})
 	c.Long = c.Short + `.
 
 A group's share of the bytes follows the size of its disks, and all groups have the same share of the commands per
@@ -90,8 +92,8 @@ second. Namespaces leave the groups that are more than 10% above either share. D
 	return c
 }
 
-// runPlan requests a plan, prints it, and waits for its moves.
-func (a *adminCall) runPlan(ctx context.Context, f planFlags, send func(context.Context, adminapi.PlanMoves, ...adminapi.Option) (adminapi.MovePlan, error)) (err error) {
+// runMovePlan requests a plan, prints it, and waits for its moves.
+func (a *adminCall) runMovePlan(ctx context.Context, f planFlags, send func(context.Context, adminapi.PlanMoves, ...adminapi.Option) (adminapi.MovePlan, error)) (err error) {
 	if f.in.GroupSelector, err = parseLabels("--group-selector", f.selector); err != nil {
 		return err
 	}
@@ -111,7 +113,7 @@ func (a *adminCall) runPlan(ctx context.Context, f planFlags, send func(context.
 		return err
 	}
 	if !a.StructuredOutput() {
-		if err := a.printPlan(plan); err != nil {
+		if err := a.printMovePlan(plan); err != nil {
 			return err
 		}
 	}
@@ -128,15 +130,15 @@ func (a *adminCall) runPlan(ctx context.Context, f planFlags, send func(context.
 	if a.StructuredOutput() {
 		err = errors.Join(err, a.print(plan, nil))
 	}
-	a.warnDeletedNamespaces(plan.Deleted)
+	a.warnGroupRemovalBlocked(plan.Deleted)
 	return errors.Join(err, skippedError(plan.Skipped))
 }
 
 // namedMax is the most namespaces or groups that one kind of message about a plan names.
 const namedMax = 10
 
-// warnDeletedNamespaces names the deleted namespaces that block the removal of a drained group.
-func (a *adminCall) warnDeletedNamespaces(deleted []adminapi.DeletedNamespace) {
+// warnGroupRemovalBlocked names the deleted namespaces that block the removal of a drained group.
+func (a *adminCall) warnGroupRemovalBlocked(deleted []adminapi.DeletedNamespace) {
 	for _, d := range deleted[:min(len(deleted), namedMax)] {
 		fmt.Fprintf(a.Stderr, "atoll: the deleted namespace %q blocks the removal of the group until %s: purge it (atoll ns purge %d), or undelete it and drain again\n",
 			d.Name, units.FormatTime(*d.PurgeAt), d.ID)
@@ -146,7 +148,7 @@ func (a *adminCall) warnDeletedNamespaces(deleted []adminapi.DeletedNamespace) {
 	}
 }
 
-func (a *adminCall) printPlan(plan adminapi.MovePlan) error {
+func (a *adminCall) printMovePlan(plan adminapi.MovePlan) error {
 	if len(plan.Moves) == 0 {
 		_, err := fmt.Fprintln(a.Stdout, "no moves")
 		return err

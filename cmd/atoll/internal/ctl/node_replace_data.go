@@ -37,9 +37,9 @@ func nodeReplaceData(p *cli.Program) *cobra.Command {
 				return err
 			}
 			if _, err := os.Stat(filepath.Join(d.Path, "data")); err != nil {
-				return a.reportAlreadyMoved(d)
+				return a.reportDataAlreadyReplaced(d)
 			}
-			primary, err := a.primaryToSyncFrom(ctx, d, acceptLoss)
+			primary, err := a.ensureOtherPrimary(ctx, d, acceptLoss)
 			if err != nil {
 				return a.addAdvice(err)
 			}
@@ -68,9 +68,9 @@ refuses to run if the group has no other copy.`
 	return c
 }
 
-// reportAlreadyMoved handles "atoll node replace-data" on a node that has no data. An earlier run of the command may
+// reportDataAlreadyReplaced handles "atoll node replace-data" on a node that has no data. An earlier run of the command may
 // have moved the data away, and been killed before printing its result.
-func (a *adminCall) reportAlreadyMoved(d *datadir.Dir) error {
+func (a *adminCall) reportDataAlreadyReplaced(d *datadir.Dir) error {
 	oldData := d.NewestReplacedDir()
 	if oldData == "" {
 		return fmt.Errorf("data directory %s has no data to replace: start the node", d.Path)
@@ -84,9 +84,9 @@ func (a *adminCall) printReplacedData(r replaceResult, advice string) error {
 	return a.print(r, t)
 }
 
-// primaryToSyncFrom returns the primary that the node can sync from. If the node is itself the primary, the most up-to-date
+// ensureOtherPrimary returns the primary that the node can sync from. If the node is itself the primary, the most up-to-date
 // replica is promoted first.
-func (a *adminCall) primaryToSyncFrom(ctx context.Context, d *datadir.Dir, acceptLoss bool) (string, error) {
+func (a *adminCall) ensureOtherPrimary(ctx context.Context, d *datadir.Dir, acceptLoss bool) (string, error) {
 	asking, cancel := context.WithTimeout(ctx, a.Duration("timeout"))
 	defer cancel()
 	list, err := a.client.Nodes(asking)

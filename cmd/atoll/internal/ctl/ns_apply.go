@@ -60,7 +60,7 @@ func nsApply(p *cli.Program) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			err = a.executeSteps(ctx, f, steps)
+			err = a.confirmAndApplySteps(ctx, f, steps)
 			if a.StructuredOutput() { // Print even after an error, since the new tokens' secrets are shown nowhere else.
 				err = errors.Join(err, a.print(stepRecords(steps), nil))
 			}
@@ -129,7 +129,7 @@ func (a *adminCall) planApply(ctx context.Context, f applyFlags) ([]applyStep, e
 	if err != nil {
 		return nil, err
 	}
-	if err := a.checkOwners(ctx, want, have); err != nil {
+	if err := a.checkOwnerGroups(ctx, want, have); err != nil {
 		return nil, err
 	}
 	existing, err := a.loadClusterTokens(ctx, want, have, f.prune)
@@ -146,17 +146,17 @@ func (a *adminCall) planApply(ctx context.Context, f applyFlags) ([]applyStep, e
 	for i := range steps {
 		steps[i].result = &stepResult{}
 	}
-	return steps, a.noteDeletedNamespaces(ctx, steps)
+	return steps, a.annotateReusedNames(ctx, steps)
 }
 
-// executeSteps shows the steps, checks them, asks for confirmation, and applies them.
-func (a *adminCall) executeSteps(ctx context.Context, f applyFlags, steps []applyStep) error {
+// confirmAndApplySteps shows the steps, checks them, asks for confirmation, and applies them.
+func (a *adminCall) confirmAndApplySteps(ctx context.Context, f applyFlags, steps []applyStep) error {
 	if !a.StructuredOutput() {
 		if err := writeSteps(a.Stdout, steps, cli.IsTerminal(a.Stdout)); err != nil {
 			return err
 		}
 	}
-	if err := a.dryRun(ctx, steps); err != nil || len(steps) == 0 {
+	if err := a.dryRunSteps(ctx, steps); err != nil || len(steps) == 0 {
 		return err
 	}
 	if f.exitCode {
@@ -179,7 +179,7 @@ func (a *adminCall) executeSteps(ctx context.Context, f applyFlags, steps []appl
 			return err
 		}
 	}
-	return a.apply(ctx, steps)
+	return a.applySteps(ctx, steps)
 }
 
 // diffNamespaces returns the steps that make the cluster match the manifest, in file order, with deletions last.
@@ -211,9 +211,9 @@ func diffNamespaces(want manifest, have []adminapi.Namespace, existing clusterTo
 	return steps, nil
 }
 
-// noteDeletedNamespaces adds a note to each create step that reuses the name of a deleted namespace which can still be
+// annotateReusedNames adds a note to each create step that reuses the name of a deleted namespace which can still be
 // undeleted. A user who reverts the manifest in git probably wants the old data back.
-func (a *adminCall) noteDeletedNamespaces(ctx context.Context, steps []applyStep) error {
+func (a *adminCall) annotateReusedNames(ctx context.Context, steps []applyStep) error {
 	if !slices.ContainsFunc(steps, func(s applyStep) bool { return s.create != nil }) {
 		return nil
 	}

@@ -9,9 +9,9 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// checkOwners returns an error if the manifest's group or group-selector disagrees with the owner of an existing
+// checkOwnerGroups returns an error if the manifest's group or group-selector disagrees with the owner of an existing
 // namespace. Applying a file never moves a namespace.
-func (a *adminCall) checkOwners(ctx context.Context, want manifest, have []adminapi.Namespace) error {
+func (a *adminCall) checkOwnerGroups(ctx context.Context, want manifest, have []adminapi.Namespace) error {
 	labels := map[uint32]map[string]string{}
 	if slices.ContainsFunc(want.Namespaces, func(d namespaceSpec) bool { return len(d.GroupSelector) > 0 }) {
 		ctx, cancel := a.withTimeout(ctx)

@@ -79,7 +79,7 @@ func (a *adminCall) stepRequests(s applyStep) []applyRequest {
 	}
 	for _, t := range s.tokens {
 		list = append(list, applyRequest{canDryRun: s.create == nil && t.create != nil, send: func(ctx context.Context, o ...adminapi.Option) (adminapi.Change, error) {
-			return a.changeToken(ctx, s, t, o)
+			return a.applyTokenStep(ctx, s, t, o)
 		}})
 	}
 	if s.Action == "delete" {
@@ -91,9 +91,9 @@ func (a *adminCall) stepRequests(s applyStep) []applyRequest {
 	return list
 }
 
-// send sends one request. If the outcome is unknown, it retries with the same idempotency key, since a new token's
+// sendWithRetries sends one request. If the outcome is unknown, it retries with the same idempotency key, since a new token's
 // secret would otherwise be lost.
-func (a *adminCall) send(ctx context.Context, c applyRequest, options ...adminapi.Option) (adminapi.Change, error) {
+func (a *adminCall) sendWithRetries(ctx context.Context, c applyRequest, options ...adminapi.Option) (adminapi.Change, error) {
 	for tries := 3; ; tries-- {
 		within, cancel := a.withTimeout(ctx)
 		change, err := c.send(within, options...)
@@ -104,9 +104,9 @@ func (a *adminCall) send(ctx context.Context, c applyRequest, options ...adminap
 	}
 }
 
-// dryRun validates every step with a dry run before anything is changed. It can't validate requests to a namespace that
+// dryRunSteps validates every step with a dry run before anything is changed. It can't validate requests to a namespace that
 // doesn't exist yet, and only warns if the token has no permission for dry runs.
-func (a *adminCall) dryRun(ctx context.Context, steps []applyStep) error {
+func (a *adminCall) dryRunSteps(ctx context.Context, steps []applyStep) error {
 	_, err := forEachParallel(steps, func(s applyStep) error {
 		if s.create != nil && s.update != nil && s.update.NotifyEvents != nil {
 			if _, err := keyevent.Parse(*s.update.NotifyEvents); err != nil {
@@ -117,7 +117,7 @@ func (a *adminCall) dryRun(ctx context.Context, steps []applyStep) error {
 			if !c.canDryRun {
 				continue
 			}
-			if _, err := a.send(ctx, c, adminapi.DryRun()); err != nil {
+			if _, err := a.sendWithRetries(ctx, c, adminapi.DryRun()); err != nil {
 				return s.wrapError(err)
 			}
 		}
@@ -140,9 +140,9 @@ func (a *adminCall) dryRun(ctx context.Context, steps []applyStep) error {
 
 func (s applyStep) wrapError(err error) error { return fmt.Errorf("%s %s: %w", s.Action, s.Name, err) }
 
-// apply executes the steps, with deletions after all others. Only the last request waits for the data nodes, since a
+// applySteps executes the steps, with deletions after all others. Only the last request waits for the data nodes, since a
 // node that has applied it has also applied all earlier ones.
-func (a *adminCall) apply(ctx context.Context, steps []applyStep) error {
+func (a *adminCall) applySteps(ctx context.Context, steps []applyStep) error {
 	last := len(steps) - 1
 	firstDelete := 0
 	for firstDelete < last && steps[firstDelete].Action != "delete" {
@@ -165,7 +165,7 @@ func (a *adminCall) applyStep(ctx context.Context, s applyStep, wait bool) error
 		if wait && i == len(changes)-1 {
 			options = a.requestOptions()
 		}
-		change, err := a.send(ctx, c, options...)
+		change, err := a.sendWithRetries(ctx, c, options...)
 		if err != nil {
 			return s.wrapError(err)
 		}

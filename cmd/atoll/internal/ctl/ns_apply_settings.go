@@ -54,7 +54,7 @@ func (d namespaceSpec) updateStep(n adminapi.Namespace) applyStep {
 			d.diffLabels(&n, &s)
 		case setting.Limits:
 			d.diffLimits(&n, &s)
-		case setting.Group: // Applying a file never moves a namespace; see checkOwners.
+		case setting.Group: // Applying a file never moves a namespace; see checkOwnerGroups.
 		case setting.Selector:
 			if d.GroupSelector != nil && !maps.Equal(d.GroupSelector, n.GroupSelector) {
 				s.update.GroupSelector = &d.GroupSelector

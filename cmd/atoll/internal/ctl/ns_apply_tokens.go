@@ -205,8 +205,8 @@ func (a *adminCall) warnIfRevoked(namespace, id string, err error) bool {
 	return true
 }
 
-// changeToken creates, updates or revokes one token of a namespace. A new token is added to the step's result.
-func (a *adminCall) changeToken(ctx context.Context, s applyStep, t tokenStep, options []adminapi.Option) (adminapi.Change, error) {
+// applyTokenStep creates, updates or revokes one token of a namespace. A new token is added to the step's result.
+func (a *adminCall) applyTokenStep(ctx context.Context, s applyStep, t tokenStep, options []adminapi.Option) (adminapi.Change, error) {
 	namespace := s.Name
 	switch {
 	case t.update != nil:

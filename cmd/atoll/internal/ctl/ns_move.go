@@ -135,7 +135,7 @@ func (a *adminCall) awaitMoves(ctx context.Context, moves []adminapi.Move) error
 				return fmt.Errorf("the move continues in the background: see atoll ns moves: %w", ctx.Err())
 			}
 			call, cancel := a.withTimeout(ctx)
-			now, exists, err := a.client.LatestMove(call, *m)
+			now, exists, err := a.client.RefreshMove(call, *m)
 			cancel()
 			switch {
 			case err == nil && (!exists || now.Revision != m.Revision):

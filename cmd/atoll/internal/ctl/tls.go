@@ -32,7 +32,7 @@ with its data, using a new join token (atoll node invite --for ID).`
 func tlsShow(p *cli.Program) *cobra.Command {
 	return adminCommand(p, "show", "Show the certificate authority, and which nodes have certificates from it", cobra.NoArgs, nil,
 		func(ctx context.Context, a *adminCall, _ []string) error {
-			out, err := a.client.Authority(ctx)
+			out, err := a.client.CertificateAuthority(ctx)
 			if err != nil {
 				return err
 			}

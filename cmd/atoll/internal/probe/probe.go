@@ -107,9 +107,9 @@ func (s *Server) serveSafeToStop(w http.ResponseWriter, r *http.Request) {
 	}
 	switch {
 	case isLocal(r):
-		s.reserve(w, r, wait, func() bool { return true })
+		s.reserveStop(w, r, wait, func() bool { return true })
 	case r.Header.Get("Authorization") != "":
-		s.reserveWithToken(w, r, wait)
+		s.reserveStopAsAdmin(w, r, wait)
 	default:
 		respond(w, repeat(r.Context(), s.waiters, wait, func() error { return s.cachedSafeToStop(r.Context()) }))
 	}

@@ -81,8 +81,8 @@ func isLocal(r *http.Request) bool {
 	return err == nil && (remote.Addr().IsLoopback() || ok && local.IP.Equal(remote.Addr().AsSlice()))
 }
 
-// reserveWithToken reserves the stop for a caller that has sent an admin token.
-func (s *Server) reserveWithToken(w http.ResponseWriter, r *http.Request, wait time.Duration) {
+// reserveStopAsAdmin reserves the stop for a caller that has sent an admin token.
+func (s *Server) reserveStopAsAdmin(w http.ResponseWriter, r *http.Request, wait time.Duration) {
 	if !s.config.AllowPlaintext {
 		http.Error(w, "probe-addr has no TLS, so it accepts tokens only with allow-plaintext: call it from the node's machine", http.StatusForbidden)
 		return
@@ -90,7 +90,7 @@ func (s *Server) reserveWithToken(w http.ResponseWriter, r *http.Request, wait t
 	scheme, secret, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 	authorized := func() bool { return strings.EqualFold(scheme, "Bearer") && s.config.IsAdminToken(secret) }
 	if authorized() {
-		s.reserve(w, r, wait, authorized)
+		s.reserveStop(w, r, wait, authorized)
 		return
 	}
 	if delay, _ := s.guesses.RecordFailure(r.RemoteAddr, "", time.Now()); delay > 0 {
@@ -100,8 +100,8 @@ func (s *Server) reserveWithToken(w http.ResponseWriter, r *http.Request, wait t
 	http.Error(w, errBadToken.Error(), http.StatusUnauthorized)
 }
 
-// reserve answers once it has reserved the stop, the time is over, or the caller is no longer authorized.
-func (s *Server) reserve(w http.ResponseWriter, r *http.Request, wait time.Duration, authorized func() bool) {
+// reserveStop answers once it has reserved the stop, the time is over, or the caller is no longer authorized.
+func (s *Server) reserveStop(w http.ResponseWriter, r *http.Request, wait time.Duration, authorized func() bool) {
 	ctx := r.Context()
 	err := repeat(ctx, s.reservers, wait, func() error {
 		if !authorized() {

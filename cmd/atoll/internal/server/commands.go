@@ -57,7 +57,7 @@ func nodeCommand(p *cli.Program, use, short string, keys []string, meta, data bo
 		// Files with tenant data, including Pebble's, must be accessible only to their owner, even when copied
 		// elsewhere.
 		syscall.Umask(0o077)
-		n.container = n.containerMemory()
+		n.container = n.containerMemoryLimit()
 		n.setMemoryLimit(p.Environ, data)
 		err := n.open(ctx, meta, data)
 		if err == nil {

@@ -34,8 +34,8 @@ func memoryLimit(c *config.Config, environ []string, data bool, container int64)
 	return bound
 }
 
-// containerMemory returns the memory limit of the cgroups that the process is in, 0 if there is none.
-func (n *node) containerMemory() int64 {
+// containerMemoryLimit returns the memory limit of the cgroups that the process is in, 0 if there is none.
+func (n *node) containerMemoryLimit() int64 {
 	limit, err := memlimit.FromCgroup()
 	switch {
 	case err == nil:

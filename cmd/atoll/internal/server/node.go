@@ -83,7 +83,7 @@ func (n *node) open(ctx context.Context, meta, data bool) (err error) {
 	}
 	var source *restoreJob
 	if data {
-		if source, err = n.openSource(ctx, meta); err != nil {
+		if source, err = n.openRestoreSource(ctx, meta); err != nil {
 			return err
 		}
 	}
@@ -217,7 +217,7 @@ func (n *node) run(ctx context.Context) error {
 	}
 	served := n.startTask(cancel, "serve the cluster port", func() error { return n.grpc.Serve(n.mux.GRPCListener()) })
 	enrolled := n.startTask(cancel, "join the cluster", func() error { return n.enrollAndVerifyCluster(ctx) })
-	reloaded := n.startTask(cancel, "reload certificates", func() error { n.reloadCertificates(metaCtx); return nil })
+	reloaded := n.startTask(cancel, "reload certificates", func() error { n.runCertificateReloader(metaCtx); return nil })
 	metaDone, dataDone := closed(), closed()
 	var warning sync.WaitGroup
 	defer warning.Wait()
@@ -267,7 +267,7 @@ func (n *node) enrollAndVerifyCluster(ctx context.Context) error {
 		return err
 	}
 	// A node that is locked out would learn neither of revocations nor of its own removal.
-	return n.identity.AwaitLockout(ctx)
+	return n.identity.AwaitCertRejected(ctx)
 }
 
 // switchoverWait is how long a primary's shutdown waits for a replica to take over.
@@ -297,9 +297,9 @@ func (n *node) transferLeadership(ctx context.Context, done <-chan error) {
 	}
 }
 
-// reloadCertificates reloads the certificates when their files change, and on SIGHUP, which would otherwise kill the
+// runCertificateReloader reloads the certificates when their files change, and on SIGHUP, which would otherwise kill the
 // process.
-func (n *node) reloadCertificates(ctx context.Context) {
+func (n *node) runCertificateReloader(ctx context.Context) {
 	hup := make(chan os.Signal, 1)
 	signal.Notify(hup, syscall.SIGHUP)
 	defer signal.Stop(hup)

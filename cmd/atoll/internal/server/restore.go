@@ -62,9 +62,9 @@ func isDestination(path string) bool {
 	return !filepath.IsAbs(path) || err == nil && info.IsDir()
 }
 
-// open checks the restore's source as far as is possible without a data directory. A save (a local snapshot) is
+// checkSource checks the restore's source as far as is possible without a data directory. A save (a local snapshot) is
 // verified completely. For a backup destination, only the point in time and the access and encryption keys are checked.
-func (r *restoreJob) open(ctx context.Context, c *config.Config) (err error) {
+func (r *restoreJob) checkSource(ctx context.Context, c *config.Config) (err error) {
 	if isDestination(r.origin.From) {
 		r.fetch, err = newFetch(c, r.origin.From, r.origin.PointInTime)
 		return err
@@ -124,7 +124,7 @@ func (r *restoreJob) run(ctx context.Context) (restored metadata.Restored, err e
 		err = r.eachDir(unmark)
 	}
 	if err == nil {
-		r.report(restored)
+		r.logResult(restored)
 	}
 	return restored, err
 }
@@ -139,7 +139,7 @@ func (r *restoreJob) restoreDirs(ctx context.Context) (restored metadata.Restore
 	if r.fetch != nil {
 		at = r.fetch.At
 		r.logPlan(ctx)
-		if err := r.fetchSave(ctx, fetching); err != nil {
+		if err := r.downloadBackup(ctx, fetching); err != nil {
 			return restored, err
 		}
 	}
@@ -162,7 +162,7 @@ func (r *restoreJob) restoreDirs(ctx context.Context) (restored metadata.Restore
 	return restored, errors.Join(err, os.RemoveAll(fetching))
 }
 
-func (r *restoreJob) fetchSave(ctx context.Context, dir string) (err error) {
+func (r *restoreJob) downloadBackup(ctx context.Context, dir string) (err error) {
 	r.log.Info("fetching the backup and the archived log", "from", r.origin.From)
 	if r.fetched, err = runFetch(ctx, r.program, r.fetch, dir); err != nil {
 		return err
@@ -176,12 +176,12 @@ func (r *restoreJob) fetchSave(ctx context.Context, dir string) (err error) {
 	return r.openSave(ctx, dir)
 }
 
-func (r *restoreJob) report(restored metadata.Restored) {
+func (r *restoreJob) logResult(restored metadata.Restored) {
 	if r.joinsEmpty {
 		r.log.Info("another node has restored the group's data, so this node joins empty and syncs from it", "group", r.group)
 		return
 	}
-	defer r.reportUnserved()
+	defer r.logUnservedNamespaces()
 	if r.claim != nil {
 		r.log.Info("restored the data of a group", "from", r.origin.From, "group", r.group)
 		return

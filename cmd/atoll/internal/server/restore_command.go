@@ -47,7 +47,7 @@ func BackupRestoreCommand(p *cli.Program) *cobra.Command {
 			if err := r.checkBothDirs(metaDir, c.Text("data-dir")); err != nil {
 				return err
 			}
-			if err := r.open(ctx, c); err != nil {
+			if err := r.checkSource(ctx, c); err != nil {
 				return err
 			}
 			if r.data, err = datadir.Open(c.Text("data-dir"), c.Text("node-id")); err != nil {

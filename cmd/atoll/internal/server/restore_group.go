@@ -44,7 +44,7 @@ func (r *restoreJob) restoreGroupDir(ctx context.Context, fetching string) error
 		if r.fetch.Group = r.group; r.fetch.At.IsZero() && claim.AtMs != 0 {
 			r.fetch.At = time.UnixMilli(claim.AtMs)
 		}
-		if err := r.fetchSave(ctx, fetching); err != nil {
+		if err := r.downloadBackup(ctx, fetching); err != nil {
 			return fmt.Errorf("group %d: %w", r.group, err)
 		}
 	}
@@ -74,8 +74,8 @@ func (r *restoreJob) needsAssignment(n datanode.Unserved) bool {
 	return r.claim == nil && r.save.Group() != placement.FirstGroup && r.lacksOwnerCopy(n)
 }
 
-// reportUnserved logs each namespace that refuses commands after the restore, and what to do about it.
-func (r *restoreJob) reportUnserved() {
+// logUnservedNamespaces logs each namespace that refuses commands after the restore, and what to do about it.
+func (r *restoreJob) logUnservedNamespaces() {
 	for _, n := range r.save.UnservedNamespaces() {
 		action := "start the other groups' data nodes with --from PLACE"
 		switch {

@@ -11,9 +11,9 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/datadir"
 )
 
-// openSource checks the source in --from before anything is created. It returns nil if --from is not set, or if the
+// openRestoreSource checks the source in --from before anything is created. It returns nil if --from is not set, or if the
 // data directory was already restored from that source.
-func (n *node) openSource(ctx context.Context, meta bool) (*restoreJob, error) {
+func (n *node) openRestoreSource(ctx context.Context, meta bool) (*restoreJob, error) {
 	c := n.config
 	if c.Text("from") == "" && c.Text("from-at") != "" {
 		return nil, fmt.Errorf("--from-at (%s) needs --from", config.EnvName("from-at"))
@@ -24,7 +24,7 @@ func (n *node) openSource(ctx context.Context, meta bool) (*restoreJob, error) {
 	if meta && len(c.List("join")) > 0 {
 		return nil, config.KeyError("from", errors.New("--from starts a new cluster, and --join joins an existing one: give one of them"))
 	}
-	from, needsRestore, err := n.restoreSource()
+	from, needsRestore, err := n.restoreSourcePath()
 	if err != nil {
 		return nil, config.KeyError("from", err)
 	}
@@ -39,14 +39,14 @@ func (n *node) openSource(ctx context.Context, meta bool) (*restoreJob, error) {
 	if !meta {
 		r.claim, r.group = n.askWhichGroupToJoin, uint32(c.Int("group"))
 	}
-	if err := r.open(ctx, c); err != nil {
+	if err := r.checkSource(ctx, c); err != nil {
 		return nil, config.KeyError("from", err)
 	}
 	return r, nil
 }
 
-// restoreSource returns the path of --from, and whether the data directory still needs to be restored from it.
-func (n *node) restoreSource() (path string, needsRestore bool, err error) {
+// restoreSourcePath returns the path of --from, and whether the data directory still needs to be restored from it.
+func (n *node) restoreSourcePath() (path string, needsRestore bool, err error) {
 	if path, err = sourcePath(n.config.Text("from")); err != nil {
 		return "", false, err
 	}
@@ -62,7 +62,7 @@ func (n *node) restoreSource() (path string, needsRestore bool, err error) {
 
 // restore runs a restore into this process's data directory.
 func (n *node) restore(ctx context.Context, r *restoreJob) error {
-	_, needsRestore, err := n.restoreSource() // Check again, now that the directory is locked.
+	_, needsRestore, err := n.restoreSourcePath() // Check again, now that the directory is locked.
 	if err == nil && !needsRestore {
 		err = errors.New("another process has initialized the data directory in the meantime: start again")
 	}

@@ -57,7 +57,7 @@ func TestFrom(t *testing.T) {
 				}
 			}
 			n := fromNode(t, dir, tt.from)
-			path, needsRestore, err := n.restoreSource()
+			path, needsRestore, err := n.restoreSourcePath()
 			switch {
 			case tt.refuse != "":
 				if err == nil || !strings.Contains(err.Error(), tt.refuse) {
@@ -75,11 +75,11 @@ func TestFrom(t *testing.T) {
 	// The save must not be inside the data directory, whose contents may be deleted.
 	dir := t.TempDir()
 	for _, inside := range []string{dir, filepath.Join(dir, "data", "saves", "x")} {
-		if _, _, err := fromNode(t, dir, inside).restoreSource(); err == nil || !strings.Contains(err.Error(), "in the data directory") {
+		if _, _, err := fromNode(t, dir, inside).restoreSourcePath(); err == nil || !strings.Contains(err.Error(), "in the data directory") {
 			t.Errorf("%s: %v", inside, err)
 		}
 	}
-	if _, _, err := fromNode(t, filepath.Join(dir, "copy"), filepath.Join(dir, "..copy")).restoreSource(); err != nil {
+	if _, _, err := fromNode(t, filepath.Join(dir, "copy"), filepath.Join(dir, "..copy")).restoreSourcePath(); err != nil {
 		t.Errorf("beside it: %v", err)
 	}
 }

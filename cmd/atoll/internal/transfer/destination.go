@@ -29,8 +29,8 @@ type destination struct {
 	id uint64
 }
 
-// connect connects to a data node without authenticating.
-func (d *destination) connect(ctx context.Context) (*importer.Conn, error) {
+// dialWithoutAuth connects to a data node without authenticating.
+func (d *destination) dialWithoutAuth(ctx context.Context) (*importer.Conn, error) {
 	raw, err := cli.DialTrusted(ctx, d.Config)
 	if err != nil {
 		return nil, err
@@ -46,7 +46,7 @@ func (d *destination) dial(ctx context.Context) (*importer.Conn, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for made := false; ; made = true {
-		c, err := d.connect(ctx)
+		c, err := d.dialWithoutAuth(ctx)
 		if err != nil {
 			return nil, err
 		}

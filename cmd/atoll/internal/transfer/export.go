@@ -47,8 +47,8 @@ func (r exportResult) MarshalJSON() ([]byte, error) {
 	return append(b, '}'), err
 }
 
-// warn tells the user if the file needs modules. A server without them refuses the whole file.
-func (r exportResult) warn(out io.Writer) {
+// warnIfModulesNeeded tells the user if the file needs modules. A server without them refuses the whole file.
+func (r exportResult) warnIfModulesNeeded(out io.Writer) {
 	var counts, products []string
 	for t, info := range keytype.All() {
 		if r.modules[t] == 0 {
@@ -83,7 +83,7 @@ func ExportCommand(p *cli.Program) *cobra.Command {
 			if file == "-" {
 				done, err := e.writeTo(ctx, p.Stdout)
 				if err == nil {
-					done.warn(p.Stderr)
+					done.warnIfModulesNeeded(p.Stderr)
 				}
 				return err
 			}
@@ -91,7 +91,7 @@ func ExportCommand(p *cli.Program) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			done.warn(p.Stderr)
+			done.warnIfModulesNeeded(p.Stderr)
 			t := cli.Row([]string{"FILE", "KEYS", "BYTES"}, done.File, done.Keys, cli.ByteSize(done.Bytes))
 			return p.Print(c, done, t)
 		})

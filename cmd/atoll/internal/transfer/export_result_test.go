@@ -13,7 +13,7 @@ func TestExportResultCountsModules(t *testing.T) {
 	check := func(wantJSON, wantWarning string) {
 		t.Helper()
 		var warning strings.Builder
-		r.warn(&warning)
+		r.warnIfModulesNeeded(&warning)
 		if got, err := json.Marshal(r); err != nil || string(got) != wantJSON || warning.String() != wantWarning {
 			t.Errorf("got %s (%v) and %q, want %s and %q", got, err, &warning, wantJSON, wantWarning)
 		}

@@ -109,7 +109,7 @@ func importKvrocks(ctx context.Context, p *cli.Program, c *config.Config, f *imp
 	if err := k.checkLibraries(ctx); err != nil {
 		return err
 	}
-	if err := k.prepare(ctx, k.migrations); err != nil {
+	if err := k.createNamespaces(ctx, k.migrations); err != nil {
 		return err
 	}
 	if err = k.run(ctx); finished(err) {
@@ -192,7 +192,7 @@ func (k *kvrocksRun) selectNamespaces(ctx context.Context, server *kvrocks.Serve
 			m = k.newMigration(n, cmp.Or(to, n.Name))
 		}
 		if m.from = n; n.Name == kvrocks.Default && to == "" {
-			if wanted, err := k.wantsDefault(ctx, m); err != nil {
+			if wanted, err := k.shouldImportDefault(ctx, m); err != nil {
 				return nil, err
 			} else if !wanted {
 				continue
@@ -217,9 +217,9 @@ func (k *kvrocksRun) newMigration(n kvrocks.Namespace, to string) *migration {
 	return m
 }
 
-// wantsDefault reports whether to import the default namespace. That is the case if the namespace has keys in Kvrocks,
+// shouldImportDefault reports whether to import the default namespace. That is the case if the namespace has keys in Kvrocks,
 // or an unfinished import in Atoll.
-func (k *kvrocksRun) wantsDefault(ctx context.Context, m *migration) (bool, error) {
+func (k *kvrocksRun) shouldImportDefault(ctx context.Context, m *migration) (bool, error) {
 	if some, err := k.source.HasKeys(ctx, m.from); some || err != nil {
 		return some, err
 	}
@@ -230,11 +230,11 @@ func (k *kvrocksRun) wantsDefault(ctx context.Context, m *migration) (bool, erro
 	return n.Importing, err
 }
 
-// prepare creates the namespaces and tokens. Nothing is rolled back after an error, and repeating the command continues
+// createNamespaces creates the namespaces and tokens. Nothing is rolled back after an error, and repeating the command continues
 // from there.
-func (k *kvrocksRun) prepare(ctx context.Context, migrations []*migration) error {
+func (k *kvrocksRun) createNamespaces(ctx context.Context, migrations []*migration) error {
 	for _, m := range migrations {
-		secret, err := m.prepare(ctx)
+		secret, err := m.ensureNamespaceAndToken(ctx)
 		if secret != "" {
 			fmt.Fprintf(k.Stdout, "The new token of %s, shown only now: %s\n", m.to, secret)
 		}
@@ -260,7 +260,7 @@ func (k *kvrocksRun) applySourceChange(ctx context.Context, server *kvrocks.Serv
 		k.source.Log.Info("the source has a new namespace or token", "namespace", m.from.Name, "to", m.to)
 	}
 	k.migrations = migrations
-	return k.namespaces(), k.prepare(ctx, changed)
+	return k.namespaces(), k.createNamespaces(ctx, changed)
 }
 
 func (k *kvrocksRun) namespaces() (list []kvrocks.Namespace) {

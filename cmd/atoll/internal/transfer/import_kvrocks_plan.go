@@ -58,7 +58,7 @@ func planMigrations(ctx context.Context, admin *adminapi.Client, migrations []*m
 		if slices.ContainsFunc(list, func(n adminapi.Namespace) bool { return n.Name == m.to }) {
 			m.refusal = m.planForExisting(ctx, replace)
 		} else if _, err := admin.CreateNamespace(ctx, m.createRequest(), adminapi.DryRun()); err != nil {
-			m.refusal = fmt.Errorf("%w (%s)", err, m.advice(ctx))
+			m.refusal = fmt.Errorf("%w (%s)", err, m.suggestFlag(ctx))
 		}
 	}
 	var refusals []error
@@ -76,9 +76,9 @@ func planMigrations(ctx context.Context, admin *adminapi.Client, migrations []*m
 	return errors.Join(refusals...)
 }
 
-// advice suggests a flag for a namespace that Atoll refused to create: --rename if the name is the problem, and
+// suggestFlag suggests a flag for a namespace that Atoll refused to create: --rename if the name is the problem, and
 // otherwise --new-token.
-func (m *migration) advice(ctx context.Context) string {
+func (m *migration) suggestFlag(ctx context.Context) string {
 	if _, err := m.admin.CreateNamespace(ctx, adminapi.CreateNamespace{Name: m.to}, adminapi.DryRun()); err != nil {
 		return fmt.Sprintf("--rename %q imports it under another name", m.from.Name+"=NEW")
 	}
@@ -143,7 +143,7 @@ func (m *migration) checkToken(ctx context.Context, made []adminapi.Token) (acce
 		m.needsToken = m.newToken && !slices.ContainsFunc(made, func(t adminapi.Token) bool { return t.Label == labelNewToken })
 		return false, nil
 	}
-	c, err := m.connect(ctx)
+	c, err := m.dialWithoutAuth(ctx)
 	if err != nil {
 		return false, err
 	}
@@ -215,8 +215,8 @@ func printMigrations(p *cli.Program, c *config.Config, migrations []*migration) 
 	return nil
 }
 
-// prepare creates or updates the namespace and its token, and returns the secret if it has generated one. It is safe to repeat.
-func (m *migration) prepare(ctx context.Context) (generated string, err error) {
+// ensureNamespaceAndToken creates or updates the namespace and its token, and returns the secret if it has generated one. It is safe to repeat.
+func (m *migration) ensureNamespaceAndToken(ctx context.Context) (generated string, err error) {
 	creation, wait := m.createRequest(), adminapi.WaitApplied(cli.TemporaryWait)
 	var token *adminapi.CreatedToken
 	switch {

@@ -22,7 +22,7 @@ func (k *kvrocksRun) surveySource(ctx context.Context) error {
 	note := func(l scan.Left) error {
 		stops = stops || k.flags.checkLeaveOutAllowed(l) != nil
 		tally.Add(l)
-		tally.Report(&report)
+		tally.FlushToReport(&report)
 		return nil
 	}
 	var done atomic.Int64
@@ -48,7 +48,7 @@ func (k *kvrocksRun) surveySource(ctx context.Context) error {
 		}
 	}
 	stop()
-	tally.Report(&report)
+	tally.FlushToReport(&report)
 	if notes := importer.ReportOf([]*importer.Target{&report}); len(notes) > 0 {
 		fmt.Fprintln(k.Stderr, "The import would report:")
 		for _, n := range notes {

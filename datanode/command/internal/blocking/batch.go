@@ -19,9 +19,9 @@ type Batch[C any] struct {
 // HasReadyKeys reports whether Serve has anything to do.
 func (b *Batch[C]) HasReadyKeys() bool { return len(b.ready) > 0 }
 
-// NoteWrite is called after a client's command that may have written the keys. own is that client's waiter, if the
+// MarkWrittenKeysReady is called after a client's command that may have written the keys. own is that client's waiter, if the
 // command was a retry, or nil.
-func (b *Batch[C]) NoteWrite(q *Queues[C], tx *store.Tx, own *Waiter[C], keys []Key) {
+func (b *Batch[C]) MarkWrittenKeysReady(q *Queues[C], tx *store.Tx, own *Waiter[C], keys []Key) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if own != nil && own.onlyDue && own.state == Waiting {
@@ -32,14 +32,14 @@ func (b *Batch[C]) NoteWrite(q *Queues[C], tx *store.Tx, own *Waiter[C], keys []
 	}
 }
 
-// NoteServed is called after the batch has executed a waiter's command. Only its destination keys can have become ready.
-func (b *Batch[C]) NoteServed(tx *store.Tx, w *Waiter[C]) {
-	b.NoteWrite(w.in, tx, nil, w.destinations)
+// MarkDestinationsReady is called after the batch has executed a waiter's command. Only its destination keys can have become ready.
+func (b *Batch[C]) MarkDestinationsReady(tx *store.Tx, w *Waiter[C]) {
+	b.MarkWrittenKeysReady(w.in, tx, nil, w.destinations)
 }
 
-// NoteAnyWrite is called after a command that may have written any key. The keys are served in the order of the arrival
+// MarkAllServableKeysReady is called after a command that may have written any key. The keys are served in the order of the arrival
 // of their first waiters.
-func (b *Batch[C]) NoteAnyWrite(q *Queues[C], tx *store.Tx) {
+func (b *Batch[C]) MarkAllServableKeysReady(q *Queues[C], tx *store.Tx) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	before := len(b.ready)
@@ -122,13 +122,13 @@ func (b *Batch[C]) Serve(q *Queues[C], s *Server[C]) {
 	for b.begun < len(b.ready) {
 		k := b.ready[b.begun]
 		b.begun++
-		for w := q.claim(b, s.Own, k, nil); w != nil; {
+		for w := q.claimNextWaiter(b, s.Own, k, nil); w != nil; {
 			t, exists := typeOf(s.Tx, k)
 			fits := (w.on.Gone || exists && t == w.on.Type) && s.Allowed(&w.Call)
 			var next *Waiter[C]
-			if fits && (b.servedBytes > s.BytesMax || !w.locksCovered(s.Tx)) {
+			if fits && (b.servedBytes > s.BytesMax || !w.canExecuteIn(s.Tx)) {
 				if !w.takes { // No later waiter may overtake one that removes elements.
-					next = q.claim(b, s.Own, k, w)
+					next = q.claimNextWaiter(b, s.Own, k, w)
 				}
 				q.unclaim(w, true)
 				w = next
@@ -136,7 +136,7 @@ func (b *Batch[C]) Serve(q *Queues[C], s *Server[C]) {
 			}
 			served := fits && b.tryWaiter(s, w, k)
 			if q.mayServeMore(s.Tx, k) {
-				next = q.claim(b, s.Own, k, w)
+				next = q.claimNextWaiter(b, s.Own, k, w)
 			}
 			if !served {
 				q.unclaim(w, false)
@@ -164,11 +164,11 @@ func (b *Batch[C]) tryWaiter(s *Server[C], w *Waiter[C], k Key) bool {
 	return true
 }
 
-// claim reserves the next free waiter of key k, so that the batch b can serve it. It returns nil if there is none.
+// claimNextWaiter reserves the next free waiter of key k, so that the batch b can serve it. It returns nil if there is none.
 // The search starts behind the waiter after, or at the front of the queue if after is nil. It skips own, the waiter of the
 // client that wrote the key. It stops at a waiter that is retrying a command that removes elements, because that
 // retry will serve the waiters behind it.
-func (q *Queues[C]) claim(b *Batch[C], own *Waiter[C], k Key, after *Waiter[C]) *Waiter[C] {
+func (q *Queues[C]) claimNextWaiter(b *Batch[C], own *Waiter[C], k Key, after *Waiter[C]) *Waiter[C] {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	line := q.keys[k]
@@ -222,9 +222,9 @@ func (q *Queues[C]) mayServeMore(tx *store.Tx, k Key) bool {
 	return exists && line.kinds[t] > 0
 }
 
-// locksCovered reports whether the transaction may execute the blocked command. That requires locks on all other keys that
+// canExecuteIn reports whether the transaction may execute the blocked command. That requires locks on all other keys that
 // the command writes, such as BLMOVE's destination. A command that has panicked before is never executed.
-func (w *Waiter[C]) locksCovered(tx *store.Tx) bool {
+func (w *Waiter[C]) canExecuteIn(tx *store.Tx) bool {
 	if w.panicked {
 		return false
 	}

@@ -20,14 +20,14 @@
 //     serve a retrying waiter. If the batch's outcome is unknown, the waiters' connections are closed, because a retry
 //     could take a second element.
 //   - A served waiter gets that reply and no other, even if the batch that enqueued it has failed since
-//     (Withdraw).
+//     (CancelAndWait).
 //   - The other keys that a waiter writes, such as BLMOVE's destination, are locked too. A batch looks for such waiters
 //     when it plans its locks (AppendDestinationLocks), and can't serve one that arrives later. That waiter retries its own
 //     command and keeps its place: no other client that takes elements is served before it.
 //   - A client stops waiting only while no batch is serving it. A timeout, CLIENT UNBLOCK or a closed connection
 //     doesn't interrupt a claimed waiter. If the batch then fails, a timeout or a closed connection takes effect.
 //   - A waiter's arguments point into its connection's buffer, so the connection's goroutine waits until no batch uses
-//     them (Withdraw).
+//     them (CancelAndWait).
 //   - A waiter whose command has panicked is never again served by another session's batch. Otherwise every push to its
 //     key would fail.
 package blocking
@@ -131,9 +131,9 @@ func (q *Queues[C]) dequeue(w *Waiter[C], state State) {
 	w.wake()
 }
 
-// NoteExpired is called after the background expiry has deleted keys. It wakes the blocked clients whose commands must
+// WakeForExpiredKeys is called after the background expiry has deleted keys. It wakes the blocked clients whose commands must
 // react when one of these keys is deleted.
-func (q *Queues[C]) NoteExpired(swept *store.Swept) {
+func (q *Queues[C]) WakeForExpiredKeys(swept *store.Swept) {
 	if q.total.Load() == 0 {
 		return
 	}

@@ -103,7 +103,7 @@ func (w *Waiter[C]) Sleep(ctx context.Context, now time.Time) {
 	if ctx.Err() != nil {
 		w.Cancel()
 	}
-	for done := ctx.Done(); !w.shouldWake(); {
+	for done := ctx.Done(); !w.beginRetryOrCheckDone(); {
 		select {
 		case <-w.signal:
 		case <-over:
@@ -117,8 +117,8 @@ func (w *Waiter[C]) Sleep(ctx context.Context, now time.Time) {
 	}
 }
 
-// shouldWake reports whether Sleep must return, and begins a retry that was requested.
-func (w *Waiter[C]) shouldWake() bool {
+// beginRetryOrCheckDone reports whether Sleep must return, and begins a retry that was requested.
+func (w *Waiter[C]) beginRetryOrCheckDone() bool {
 	w.in.mu.Lock()
 	defer w.in.mu.Unlock()
 	if w.state == Waiting && w.retry {
@@ -179,8 +179,8 @@ func (w *Waiter[C]) Cancel() {
 	}
 }
 
-// Withdraw is like Cancel, but waits for a batch that is serving the waiter. It reports whether the waiter was served.
-func (w *Waiter[C]) Withdraw() (served bool) {
+// CancelAndWait is like Cancel, but waits for a batch that is serving the waiter. It reports whether the waiter was served.
+func (w *Waiter[C]) CancelAndWait() (served bool) {
 	for w.Cancel(); ; <-w.signal {
 		if state, _ := w.State(); state != claimed && state != answered {
 			return state == Served

@@ -89,8 +89,8 @@ func (r *Reader) Keys(prefix []byte, ofType string) (list adminapi.KeyList, err 
 	return list, err
 }
 
-// Count performs one step of counting the keys with a prefix.
-func (r *Reader) Count(prefix []byte) (c adminapi.KeyCount, err error) {
+// CountKeysPage performs one step of counting the keys with a prefix.
+func (r *Reader) CountKeysPage(prefix []byte) (c adminapi.KeyCount, err error) {
 	c.Next, err = r.scanFromCursor(prefix, countKeysMax, func([]byte, *store.Row) bool {
 		c.Count++
 		return true

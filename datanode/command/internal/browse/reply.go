@@ -16,7 +16,7 @@ var replyKinds = map[byte]string{'+': adminapi.ReplyStatus, '-': adminapi.ReplyE
 // Reply converts the beginning of a RESP2 reply, which must be complete and valid.
 func Reply(resp []byte) adminapi.Reply {
 	c := replyCutter{rest: resp, values: replyValuesMax, bytes: replyBytesMax}
-	return c.next(0)
+	return c.nextValue(0)
 }
 
 type replyCutter struct {
@@ -24,7 +24,7 @@ type replyCutter struct {
 	values, bytes int // How much more may be shown.
 }
 
-func (c *replyCutter) token() respclient.Token {
+func (c *replyCutter) nextToken() respclient.Token {
 	t, size := respclient.Next(c.rest)
 	c.rest = c.rest[max(size, 0):]
 	return t
@@ -32,8 +32,8 @@ func (c *replyCutter) token() respclient.Token {
 
 func (c *replyCutter) full() bool { return c.values <= 0 || c.bytes <= 0 }
 
-func (c *replyCutter) next(depth int) adminapi.Reply {
-	t := c.token()
+func (c *replyCutter) nextValue(depth int) adminapi.Reply {
+	t := c.nextToken()
 	c.values--
 	switch {
 	case t.N < 0:
@@ -44,11 +44,11 @@ func (c *replyCutter) next(depth int) adminapi.Reply {
 	}
 	array := adminapi.Reply{Kind: adminapi.ReplyArray}
 	for len(array.Items) < t.N && !c.full() && depth < replyDepthMax {
-		array.Items = append(array.Items, c.next(depth+1))
+		array.Items = append(array.Items, c.nextValue(depth+1))
 	}
 	array.More = uint64(t.N - len(array.Items))
 	for skip := t.N - len(array.Items); skip > 0 && !c.full(); skip-- { // The items are nested too deeply.
-		if t := c.token(); t.Kind == '*' {
+		if t := c.nextToken(); t.Kind == '*' {
 			skip += max(t.N, 0)
 		}
 	}

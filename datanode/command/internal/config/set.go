@@ -18,9 +18,9 @@ type Change struct {
 	values []int64
 }
 
-// Parse checks the arguments of CONFIG SET, which are alternating names and values. As in Redis, all names are checked
+// ParseConfigSet checks the arguments of CONFIG SET, which are alternating names and values. As in Redis, all names are checked
 // before any value is parsed. The refusal is empty if the arguments are valid.
-func (t *Tunables) Parse(args [][]byte, fixed *Fixed) (c Change, refusal family.Error) {
+func (t *Tunables) ParseConfigSet(args [][]byte, fixed *Fixed) (c Change, refusal family.Error) {
 	if len(args)%2 != 0 {
 		return Change{}, family.ErrSyntax
 	}

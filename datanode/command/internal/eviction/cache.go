@@ -134,25 +134,25 @@ func (c *Cache) spareRoom(l Limits, now store.Counters) Usage {
 	return spare
 }
 
-// BeforeWrite is called before a batch that may add up to newKeys keys takes its locks. It wakes the worker if the cache
+// PrepareForWrite is called before a batch that may add up to newKeys keys takes its locks. It wakes the worker if the cache
 // is short of room. If the batch runs in an event loop, it may report instead that the loop must call RestoreSpareRoom afterwards.
-func (c *Cache) BeforeWrite(newKeys int, inLoop bool) (refill bool) {
+func (c *Cache) PrepareForWrite(newKeys int, inLoop bool) (refill bool) {
 	l, now := c.Limits(), c.Counters()
 	keys := now.Keys + int64(newKeys)
 	crowded := c.tracker.NeedsResize(keys)
 	switch {
 	case crowded && keys <= resizeKeysMax:
-		c.tryResize(keys)
-	case !crowded && inLoop && c.eventLoopsEvict(l, now):
+		c.tryResizeTracker(keys)
+	case !crowded && inLoop && c.shouldEvictInEventLoop(l, now):
 		return true
-	case crowded || l.Exceeded(now, c.spareRoom(l, now)):
+	case crowded || l.WouldExceed(now, c.spareRoom(l, now)):
 		c.worker.enqueue(c)
 	}
 	return false
 }
 
-// tryResize adapts the tracker's memory, unless another goroutine is evicting, which does that too.
-func (c *Cache) tryResize(keys int64) {
+// tryResizeTracker adapts the tracker's memory, unless another goroutine is evicting, which does that too.
+func (c *Cache) tryResizeTracker(keys int64) {
 	if c.tryLock() {
 		c.tracker.Resize(keys)
 		c.Unlock()
@@ -182,13 +182,13 @@ func (c *Cache) evictBatchWith(handle Handle, more Usage, waits func()) (freed U
 	c.setLimits(ns.Limits)
 	l, now := LimitsOf(ns.Limits), c.Counters()
 	spare := c.spareRoom(l, now)
-	if !l.Exceeded(now, more.Plus(spare)) {
+	if !l.WouldExceed(now, more.Plus(spare)) {
 		return freed, false, nil
 	}
 	expired, expiredLeft, err := c.data.DeleteExpired(waits)
 	freed, now = c.noteFreed(expired), c.Counters()
 	// Evict can skip the keys that a script has locked, so ErrLocked doesn't end the step.
-	if !errors.Is(err, store.ErrLocked) && (err != nil || expiredLeft) || !l.Exceeded(now, more.Plus(spare)) {
+	if !errors.Is(err, store.ErrLocked) && (err != nil || expiredLeft) || !l.WouldExceed(now, more.Plus(spare)) {
 		return freed, true, err
 	}
 	goal := l.excess(now, more.Plus(spare).Plus(spare.half()))

@@ -42,8 +42,10 @@ func (l Limits) excess(now store.Counters, more Usage) Usage {
 	return Usage{now.Keys + more.Keys - limit.Keys, now.Bytes + more.Bytes - limit.Bytes}
 }
 
-// Exceeded reports whether the counters would exceed a limit after adding more.
-func (l Limits) Exceeded(now store.Counters, more Usage) bool { return l.excess(now, more).positive() }
+// WouldExceed reports whether the counters would exceed a limit after adding more.
+func (l Limits) WouldExceed(now store.Counters, more Usage) bool {
+	return l.excess(now, more).positive()
+}
 
 // LacksRoom reports whether adding total would exceed a limit that matters to a write, which adds need.
 func (l Limits) LacksRoom(now store.Counters, need, total Usage) bool {

@@ -22,7 +22,7 @@ func TestLimits(t *testing.T) {
 		{"one byte too many", Limits{0, 1099}, Usage{1, 100}, true, true},
 		{"too many keys, and a write that adds none", Limits{5, 0}, Usage{0, 100}, true, false},
 	} {
-		exceeded, lacks := tt.limits.Exceeded(now, tt.need), tt.limits.LacksRoom(now, tt.need, tt.need)
+		exceeded, lacks := tt.limits.WouldExceed(now, tt.need), tt.limits.LacksRoom(now, tt.need, tt.need)
 		if exceeded != tt.exceeded || lacks != tt.lacks {
 			t.Errorf("%s: exceeded is %v, and lacks is %v", tt.name, exceeded, lacks)
 		}

@@ -12,13 +12,13 @@ import (
 // lockWait is how long an event loop waits for another goroutine that is evicting.
 const lockWait = 10 * time.Millisecond
 
-// eventLoopsEvict reports whether event loops restore the spare room after their own writes, without the worker.
+// shouldEvictInEventLoop reports whether event loops restore the spare room after their own writes, without the worker.
 //
 // A large batch and a step of eviction each lock a good part of the namespace's stripes, so the worker would only take
 // turns with the loop, and move the store's memory between two cores. The worker is better if victims must be read from
 // the disk, or if there is far more to evict than the writes have added, as after a limit was lowered.
-func (c *Cache) eventLoopsEvict(l Limits, now store.Counters) bool {
-	return c.full.Load() && !l.Exceeded(now, Usage{}) && c.evictor.LikelyInMemory()
+func (c *Cache) shouldEvictInEventLoop(l Limits, now store.Counters) bool {
+	return c.full.Load() && !l.WouldExceed(now, Usage{}) && c.evictor.LikelyNeedsNoDisk()
 }
 
 // RestoreSpareRoom does one step of eviction if a batch has left the cache short of room, and wakes the worker if that was too
@@ -30,7 +30,7 @@ func (c *Cache) RestoreSpareRoom(handle Handle, waits func()) {
 	if needed, err := c.evictAndUnlock(handle, Usage{}, waits); !needed || err != nil {
 		return
 	}
-	if l, now := c.Limits(), c.Counters(); l.Exceeded(now, c.spareRoom(l, now).half()) {
+	if l, now := c.Limits(), c.Counters(); l.WouldExceed(now, c.spareRoom(l, now).half()) {
 		c.worker.enqueue(c)
 	}
 }

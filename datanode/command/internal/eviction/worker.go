@@ -63,9 +63,9 @@ func NewWorker(node Node, memoryBytes int64) *Worker {
 // Pool returns the memory that the caches share for their access records.
 func (w *Worker) Pool() *evict.Pool { return w.pool }
 
-// Cache returns the cache of a namespace for which Enabled is true, and creates it on first use. slot and data are
+// GetOrCreateCache returns the cache of a namespace for which Enabled is true, and creates it on first use. slot and data are
 // those of ns.
-func (w *Worker) Cache(slot *Slot, data *store.Namespace, ns *tenant.Namespace) *Cache {
+func (w *Worker) GetOrCreateCache(slot *Slot, data *store.Namespace, ns *tenant.Namespace) *Cache {
 	c := slot.Load()
 	if !c.isFor(data, ns) {
 		c = w.open(slot, data, ns)
@@ -150,21 +150,21 @@ func (w *Worker) Run(ctx context.Context) {
 			changed, opened = nil, nil
 			timer.Reset(reviewDelay)
 		case <-timer.C:
-			if changed, opened = w.node.Changed(), w.opened; w.reviewCaches() {
+			if changed, opened = w.node.Changed(), w.opened; w.reconcileCaches() {
 				timer.Reset(reviewEvery)
 			}
 		case <-w.wake:
 			if c := w.dequeue(); c != nil {
-				w.evictAhead(c)
+				w.evictBackgroundBatch(c)
 				w.node.Yield()
 			}
 		}
 	}
 }
 
-// evictAhead gives a cache one step of eviction, and queues it again if it may need more. After an error, the next
+// evictBackgroundBatch gives a cache one step of eviction, and queues it again if it may need more. After an error, the next
 // write or review queues it.
-func (w *Worker) evictAhead(c *Cache) {
+func (w *Worker) evictBackgroundBatch(c *Cache) {
 	if !c.tryLock() { // A writer is evicting.
 		return
 	}
@@ -174,24 +174,24 @@ func (w *Worker) evictAhead(c *Cache) {
 	}
 }
 
-// reviewCaches does what no write triggers. It closes the caches of namespaces that have lost their policy or moved to
+// reconcileCaches does what no write triggers. It closes the caches of namespaces that have lost their policy or moved to
 // another group, divides the memory among the others, and queues those that exceed their limits, as after a limit was
 // lowered. It reports whether another review will be needed if the view stays the same.
-func (w *Worker) reviewCaches() (again bool) {
-	caches, again := w.reviewLimits()
+func (w *Worker) reconcileCaches() (again bool) {
+	caches, again := w.reconcileWithView()
 	needs := make([]int64, len(caches))
 	for i, c := range caches {
 		needs[i] = c.tracker.BytesNeeded(c.Counters().Keys)
 	}
 	w.pool.RecomputeShare(needs)
 	for _, c := range caches {
-		c.tryResize(c.Counters().Keys)
+		c.tryResizeTracker(c.Counters().Keys)
 	}
 	return again
 }
 
-// reviewLimits is the part of reviewCaches that needs a store handle. It returns the open caches.
-func (w *Worker) reviewLimits() (caches []*Cache, again bool) {
+// reconcileWithView is the part of reconcileCaches that needs a store handle. It returns the open caches.
+func (w *Worker) reconcileWithView() (caches []*Cache, again bool) {
 	handle, err := w.node.Acquire(0)
 	if err != nil {
 		return nil, true
@@ -206,8 +206,8 @@ func (w *Worker) reviewLimits() (caches []*Cache, again bool) {
 			continue
 		}
 		again = true
-		if handle.Primary() && LimitsOf(ns.Limits).Exceeded(data.Usage(ns.ID), Usage{}) {
-			w.enqueue(w.Cache(w.node.Slot(ns.ID), data.Namespace(ns.ID), ns))
+		if handle.Primary() && LimitsOf(ns.Limits).WouldExceed(data.Usage(ns.ID), Usage{}) {
+			w.enqueue(w.GetOrCreateCache(w.node.Slot(ns.ID), data.Namespace(ns.ID), ns))
 		}
 	}
 	w.mu.Lock()
@@ -220,7 +220,7 @@ func (w *Worker) reviewLimits() (caches []*Cache, again bool) {
 			w.close(c)
 		default:
 			l, now := LimitsOf(ns.Limits), c.Counters()
-			if spare := c.spareRoom(l, now); !l.Exceeded(now, Usage{4 * spare.Keys, 4 * spare.Bytes}) {
+			if spare := c.spareRoom(l, now); !l.WouldExceed(now, Usage{4 * spare.Keys, 4 * spare.Bytes}) {
 				c.full.Store(false)
 			}
 		}

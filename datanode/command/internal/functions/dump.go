@@ -11,7 +11,7 @@ import (
 // Dump returns the payload of FUNCTION DUMP, which has all libraries in Redis' format.
 func (s Store) Dump() []byte {
 	var dump []byte
-	rows := s.rows()
+	rows := s.storedLibraries()
 	for lib := range s.Index().libraries.values() {
 		code, _ := rows.Code(lib.Name)
 		s.Tx.ChargeBuffer(2 * (len(dump) + len(code))) // Twice the size, because append may copy the dump.

@@ -29,7 +29,7 @@ func (s Store) WriteList(out *family.Reply, pattern []byte, withCode bool) {
 		out.Map(fields)
 		writeLibrary(out, lib)
 		if withCode {
-			code, _ := s.rows().Code(lib.Name)
+			code, _ := s.storedLibraries().Code(lib.Name)
 			out.BulkString("library_code")
 			out.Bulk(code)
 		}

@@ -26,7 +26,7 @@ func Cached(ns *store.Namespace) *Index {
 	return x
 }
 
-func (s Store) rows() datatype.Libraries {
+func (s Store) storedLibraries() datatype.Libraries {
 	return datatype.Space{Tx: s.Tx, Limits: s.Packing, Buf: new(datatype.Buffers)}.Libraries()
 }
 
@@ -36,7 +36,7 @@ func (s Store) Index() *Index {
 		return x
 	}
 	x := new(Index)
-	for _, lib := range s.rows().All() {
+	for _, lib := range s.storedLibraries().All() {
 		x.add(&lib)
 	}
 	// The error is ignored, because stored functions must stay callable and deletable when the memory budget is
@@ -49,7 +49,7 @@ func (s Store) Index() *Index {
 // Compile returns a function's library from the namespace's cache, or compiles its stored code.
 func (s Store) Compile(f *Function) (*script.Script, *script.Code, error) {
 	source := func() []byte {
-		code, _ := s.rows().Code(f.library.Name)
+		code, _ := s.storedLibraries().Code(f.library.Name)
 		return code
 	}
 	library, err := s.Compiled.GetOrCompileLibrary(f.library.Sum, source)
@@ -64,7 +64,7 @@ func (s Store) Compile(f *Function) (*script.Script, *script.Code, error) {
 func (s Store) Delete(name string) bool {
 	// Use the index only if it is cached. Building it would fail on an unreadable library, which must stay deletable.
 	x, cached := s.Tx.FunctionIndex().(*Index)
-	if !s.rows().Delete(name) {
+	if !s.storedLibraries().Delete(name) {
 		return false
 	}
 	if cached {
@@ -114,7 +114,7 @@ func (s Store) storeLibraries(kept *Index, added []Loaded) error {
 	if err := s.Compiled.SetIndexBytes(kept.size()); err != nil {
 		return err
 	}
-	rows := s.rows()
+	rows := s.storedLibraries()
 	if flush {
 		for lib := range old.libraries.values() {
 			if !kept.HasLibrary(lib.Name) {

@@ -52,7 +52,7 @@ func (w *Writer) Namespace(n Namespace) {
 		}
 	}
 	if w.Admin {
-		w.WriteField("namespaces", n.View.Len())
+		w.WriteField("namespaces", n.View.NamespaceCount())
 	}
 }
 

@@ -32,8 +32,8 @@ const (
 	AdminOnly
 )
 
-// Sections writes those of the sections that the client has asked for and may see. names are the arguments of INFO.
-func (w *Writer) Sections(sections []Section, names [][]byte) {
+// WriteRequestedSections writes those of the sections that the client has asked for and may see. names are the arguments of INFO.
+func (w *Writer) WriteRequestedSections(sections []Section, names [][]byte) {
 	for _, s := range sections {
 		if (s.Flags&AdminOnly != 0 && !w.Admin) || !s.isRequested(names) {
 			continue

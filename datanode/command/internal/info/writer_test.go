@@ -23,7 +23,7 @@ func TestSections(t *testing.T) {
 		{true, "unknown", nil},
 	} {
 		w := &Writer{Admin: tt.admin}
-		w.Sections([]Section{
+		w.WriteRequestedSections([]Section{
 			{"Plain", 0, func() { w.WriteBoolField("on", true) }},
 			{"Rare", OnRequest, func() { w.WriteBoolField("off", false) }},
 			{"Secret", AdminOnly, func() { w.WriteField("n", 7) }},

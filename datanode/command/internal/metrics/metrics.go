@@ -117,7 +117,7 @@ func (m *Collector) Collect(c chan<- prometheus.Metric) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	all := maps.Collect(s.Namespaces)
-	chosen := m.chooseLabelled(s, all)
+	chosen := m.chooseNamespacesToLabel(s, all)
 	m.relabel(chosen, all)
 	for id, name := range chosen {
 		now := new(stats.Totals)
@@ -128,11 +128,11 @@ func (m *Collector) Collect(c chan<- prometheus.Metric) {
 		m.emit(c, name, s.Families, now, s.gauges(id, all[id]))
 	}
 	m.emitOthers(c, s, chosen, all)
-	m.crowded = m.crowded || len(chosen) < s.View.Len()
+	m.crowded = m.crowded || len(chosen) < s.View.NamespaceCount()
 }
 
-// chooseLabelled selects the namespaces that get their own label in this scrape, and returns their names by ID.
-func (m *Collector) chooseLabelled(s Source, all map[uint64]*Namespace) map[uint64]string {
+// chooseNamespacesToLabel selects the namespaces that get their own label in this scrape, and returns their names by ID.
+func (m *Collector) chooseNamespacesToLabel(s Source, all map[uint64]*Namespace) map[uint64]string {
 	type candidate struct {
 		id       uint64
 		commands uint64
@@ -228,7 +228,7 @@ func (m *Collector) emitOthers(c chan<- prometheus.Metric, s Source, chosen map[
 			now.counters.Bytes += n.Bytes
 		}
 	}
-	if len(chosen) == s.View.Len() && sum == (stats.Totals{}) {
+	if len(chosen) == s.View.NamespaceCount() && sum == (stats.Totals{}) {
 		return
 	}
 	m.emit(c, otherNamespaces, s.Families, &sum, now)

@@ -78,9 +78,9 @@ func (w Entry) MergeUnordered(other Entry, g *atollpb.Group) Entry {
 	return w.Merge(other)
 }
 
-// IsRecent reports whether the entry belongs to the group's current or previous epoch. If it is older, another node may
+// InCurrentOrPreviousEpoch reports whether the entry belongs to the group's current or previous epoch. If it is older, another node may
 // have been the primary in between, and the batch may have read data that was already overwritten.
-func (w Entry) IsRecent(g *atollpb.Group) bool {
+func (w Entry) InCurrentOrPreviousEpoch(g *atollpb.Group) bool {
 	return g.GetEpoch() == w.Epoch || IsPreviousEpoch(g, w.Epoch)
 }
 

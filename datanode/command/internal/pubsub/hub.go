@@ -141,9 +141,9 @@ func (h *Hub) Deliver(m *Message) (receivers, bytes int) {
 	return h.send(m, only)
 }
 
-// DeliverByTLS queues a message only for the subscribers with TLS, or only for those without, and doesn't retain it. It is
+// DeliverFilteredByTLS queues a message only for the subscribers with TLS, or only for those without, and doesn't retain it. It is
 // for Sentinel events, which name different ports for the two.
-func (h *Hub) DeliverByTLS(m *Message, tls bool) {
+func (h *Hub) DeliverFilteredByTLS(m *Message, tls bool) {
 	h.send(m, func(c Conn) bool { return c.UsesTLS() == tls })
 }
 

@@ -29,9 +29,9 @@ type client struct {
 	tls, follows bool
 }
 
-func (c *client) UsesTLS() bool        { return c.tls }
-func (c *client) FollowsPrimary() bool { return c.follows }
-func (c *client) PlacedBy() uint64     { return 0 }
+func (c *client) UsesTLS() bool             { return c.tls }
+func (c *client) FollowsPrimary() bool      { return c.follows }
+func (c *client) PlacementRevision() uint64 { return 0 }
 
 func newClient(h *Hub) *client {
 	c := &client{hub: h}
@@ -83,7 +83,7 @@ func TestDeliver(t *testing.T) {
 	h.Deliver(message("news", "all"))
 	h.Deliver(&Message{Channel: []byte("news"), Payload: []byte("shard"), Shard: true})
 	h.Deliver(&Message{Channel: []byte("news"), Payload: []byte("relayed"), Relayed: true, FromPrimary: true})
-	h.DeliverByTLS(message("news", "tls"), true)
+	h.DeliverFilteredByTLS(message("news", "tls"), true)
 	plain.expect(t, "message news all smessage news shard message news relayed")
 	other.expect(t, "pmessage n* news all pmessage n* news tls")
 	if n := h.broker.Delivered.Load(); n != 5 {

@@ -47,8 +47,8 @@ type retainedMessages struct {
 	expires  time.Time // Zero until the move has been switched.
 }
 
-// forEpoch reports whether the messages are retained for a new primary's subscribers, and not for those of a move.
-func (r *retainedMessages) forEpoch() bool { return r.epoch.Load() > r.move.Load() }
+// forNewPrimary reports whether the messages are retained for a new primary's subscribers, and not for those of a move.
+func (r *retainedMessages) forNewPrimary() bool { return r.epoch.Load() > r.move.Load() }
 
 // RetainForMove begins to retain the messages of a namespace that arrives by the given move. It acts once for each move,
 // and then calls prepare. Other callers for the same move wait until prepare has returned.
@@ -120,7 +120,7 @@ func (h *Hub) dropRetainedLocked() {
 // retain adds a message to the retained ones, or drops them all if it doesn't fit. The caller holds their lock.
 func (h *Hub) retain(m *Message) {
 	r, node, size := &h.retained, h.broker.cfg.Pushes, m.Size()
-	if r.forEpoch() && m.Relayed { // Subscribers may have got it on the former primary.
+	if r.forNewPrimary() && m.Relayed { // Subscribers may have got it on the former primary.
 		return
 	}
 	if !r.active.Load() || r.bytes+size > retainedBytesMax || int64(node.Bytes()+size) > node.BytesMax()/2 {
@@ -162,9 +162,9 @@ func (s *Subscriber) ResumeSubscriptions(h *Hub, a Arrival) bool {
 	r := &h.retained
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	complete := r.forEpoch() && r.epoch.Load() == a.Epoch && a.FromPreviousEpoch
+	complete := r.forNewPrimary() && r.epoch.Load() == a.Epoch && a.FromPreviousEpoch
 	if past := a.Placement.GetPast(); moved {
-		complete = !r.forEpoch() && r.move.Load() == a.Placement.GetPlacedBy() && a.Placement.GetAssignment() == nil &&
+		complete = !r.forNewPrimary() && r.move.Load() == a.Placement.GetPlacedBy() && a.Placement.GetAssignment() == nil &&
 			len(past) > 0 && past[len(past)-1].GetPlacedBy() == a.List.GetPlacedBy()
 	}
 	if !complete || !r.active.Load() {

@@ -16,8 +16,8 @@ type Conn interface {
 	// FollowsPrimary reports whether the connection changes its node whenever the primary does. Any goroutine may call
 	// it, also under locks.
 	FollowsPrimary() bool
-	// PlacedBy returns the revision of the namespace's placement, as the connection's current command sees it.
-	PlacedBy() uint64
+	// PlacementRevision returns the revision of the namespace's placement, as the connection's current command sees it.
+	PlacementRevision() uint64
 }
 
 // Subscriber is a connection's side of pub/sub. Only the goroutine that executes the connection's commands may call its
@@ -100,7 +100,7 @@ func (s *Subscriber) Subscribe(h *Hub, kind Kind, name []byte) bool {
 	s.subs.bytes += len(name) + subscriptionOverhead
 	if !s.Subscribed() {
 		h.subscribers.Add(1)
-		s.subs.placedBy = s.conn.PlacedBy()
+		s.subs.placedBy = s.conn.PlacementRevision()
 	}
 	s.counts[kind].Add(1)
 	return true

@@ -65,9 +65,9 @@ func (t *topic) send(kind Kind, m *Message, account *push.Account, only func(Con
 		}
 		receivers++
 		switch to := sub.subscriber.pushes; {
-		case to.Disconnected(): // Don't encode a copy for each of its patterns.
+		case to.DisconnectedAsSlow(): // Don't encode a copy for each of its patterns.
 		case len(m.Payload) > push.HardBytesMax:
-			to.Disconnect()
+			to.DisconnectAsSlow()
 		default:
 			resp3 := to.RESP3()
 			encoded := forms.GetOrEncode(resp3, account, func() []byte { return m.encode(kind, t.name, resp3) })

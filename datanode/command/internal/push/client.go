@@ -44,11 +44,11 @@ type Client struct {
 // Init sets the connection. It must be called before the client gets a queue.
 func (c *Client) Init(conn Conn) { c.conn = conn }
 
-// OnMessages sets the callback that tells the connection to check its queue. It must be called before other goroutines
+// SetNotifyFunc sets the callback that tells the connection to check its queue. It must be called before other goroutines
 // use the client, and notify must not block.
-func (c *Client) OnMessages(notify func()) { c.notify = notify }
+func (c *Client) SetNotifyFunc(notify func()) { c.notify = notify }
 
-// Notify calls the callback of OnMessages, if there is one.
+// Notify calls the callback of SetNotifyFunc, if there is one.
 func (c *Client) Notify() {
 	if c.notify != nil {
 		c.notify()
@@ -105,7 +105,7 @@ func (c *Client) Account() *Account { return c.Queue().account.Load() }
 // long, or its share of the node's memory, Send disconnects the client instead. The client must have a queue.
 func (c *Client) Send(m *Message, limit int) bool {
 	if !c.Queue().add(m, limit) {
-		c.Disconnect()
+		c.DisconnectAsSlow()
 		return false
 	}
 	return true
@@ -118,16 +118,16 @@ func (c *Client) SendBytes(resp []byte) {
 	c.Send(m, HardBytesMax)
 }
 
-// Disconnect closes the connection of a client that has a queue, but doesn't read its messages fast enough.
-func (c *Client) Disconnect() {
+// DisconnectAsSlow closes the connection of a client that has a queue, but doesn't read its messages fast enough.
+func (c *Client) DisconnectAsSlow() {
 	if !c.tooSlow.Swap(true) {
 		c.Account().node.disconnected.Add(1)
 		c.conn.Close()
 	}
 }
 
-// Disconnected reports whether Disconnect was called.
-func (c *Client) Disconnected() bool { return c.tooSlow.Load() }
+// DisconnectedAsSlow reports whether DisconnectAsSlow was called.
+func (c *Client) DisconnectedAsSlow() bool { return c.tooSlow.Load() }
 
 // DisconnectIfSlow disconnects the client if its queue has exceeded SoftBytesMax for too long, and reports whether it
 // did.
@@ -136,7 +136,7 @@ func (c *Client) DisconnectIfSlow(now time.Time) bool {
 	if q == nil || !q.overSoftLimitTooLong(now) {
 		return false
 	}
-	c.Disconnect()
+	c.DisconnectAsSlow()
 	return true
 }
 

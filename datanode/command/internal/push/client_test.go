@@ -33,7 +33,7 @@ func TestOverflowDisconnectsOnce(t *testing.T) {
 func TestOpenFromOutside(t *testing.T) {
 	account, notified := &Account{node: newNode(1<<30, time.Now)}, 0
 	var c Client
-	c.OnMessages(func() { notified++ })
+	c.SetNotifyFunc(func() { notified++ })
 	if c.OpenQueueForRedirect(account) || c.Queue() != nil {
 		t.Error("a RESP2 client got a queue")
 	}

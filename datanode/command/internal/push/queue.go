@@ -169,7 +169,7 @@ func (q *Queue) Wait() bool {
 }
 
 // HandToEventLoop hands the queue from the writer goroutine to the event loop. Wait returns false, and from now on the
-// callback of Client.OnMessages is called when there are messages for Client.DrainAndPause.
+// callback of Client.SetNotifyFunc is called when there are messages for Client.DrainAndPause.
 func (q *Queue) HandToEventLoop() {
 	q.mu.Lock()
 	defer q.mu.Unlock()

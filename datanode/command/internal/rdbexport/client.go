@@ -25,8 +25,8 @@ type Client struct {
 	Sleep   func(time.Duration)
 }
 
-// wait blocks until at most unsentMax bytes are unsent and the output rate limit allows more.
-func (c *Client) wait() error {
+// waitUntilWritable blocks until at most unsentMax bytes are unsent and the output rate limit allows more.
+func (c *Client) waitUntilWritable() error {
 	for since := c.Clock(); ; c.Sleep(pollInterval) {
 		if err := c.Err(); err != nil {
 			return err
@@ -51,7 +51,7 @@ func (s sender) Write(b []byte) (int, error) {
 		rest = rest[len(part):]
 		if e.err = e.Client.Send(part); e.err == nil {
 			e.bytes += len(part)
-			e.err = e.Client.wait()
+			e.err = e.Client.waitUntilWritable()
 		}
 	}
 	if e.err != nil {

@@ -100,7 +100,7 @@ func (e *Export) writeDatabase(w *rdb.Writer, db int) {
 	e.space.DB = e.Snapshot.DB(db)
 	for key, row := range e.Snapshot.SnapshotKeys(e.space.DB) {
 		head := false
-		e.space.RDBValue(key, func(form byte, part []byte) bool {
+		e.space.EncodeRDBValue(key, func(form byte, part []byte) bool {
 			if !head {
 				w.Key(key, row.ExpireMS, form)
 				head = true

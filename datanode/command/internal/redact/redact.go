@@ -38,10 +38,10 @@ var secretSettings = [...]string{"masteruser", "masterauth", "requirepass", "tls
 // Limits limits how much of a command is shown to other clients: the number of arguments, and the bytes of each.
 type Limits struct{ Count, Bytes int }
 
-// Args yields a command's arguments for display. Secrets are redacted, and long arguments are truncated as in Redis' slow
+// DisplayArgs yields a command's arguments for display. Secrets are redacted, and long arguments are truncated as in Redis' slow
 // log. Each slice is valid until the next slice is yielded. name is the command's name in lower case, with its
 // subcommand if it has one, as in "config|set".
-func (l Limits) Args(name string, args [][]byte) iter.Seq[[]byte] {
+func (l Limits) DisplayArgs(name string, args [][]byte) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		shown := len(args)
 		if shown > l.Count {

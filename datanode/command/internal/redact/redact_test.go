@@ -16,7 +16,7 @@ func TestArgs(t *testing.T) {
 		{"mget", "MGET a b c d e", "MGET a b c ... (2 more arguments)"},
 	} {
 		var got []string
-		for a := range (Limits{Count: 5, Bytes: 8}).Args(c.name, bytes.Fields([]byte(c.args))) {
+		for a := range (Limits{Count: 5, Bytes: 8}).DisplayArgs(c.name, bytes.Fields([]byte(c.args))) {
 			got = append(got, string(a))
 		}
 		if strings.Join(got, " ") != c.want {

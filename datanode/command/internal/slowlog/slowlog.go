@@ -64,7 +64,7 @@ func (l *Logs) Add(scope uint64, e Entry, keep int64) {
 	r := l.rings[scope]
 	if r == nil {
 		if len(l.rings) >= namespacesMax {
-			l.forgetOldest()
+			l.evictStalestLog()
 		}
 		r = new(ring)
 		l.rings[scope] = r
@@ -76,7 +76,7 @@ func (l *Logs) Add(scope uint64, e Entry, keep int64) {
 	r.bytes += e.bytes
 	l.bytes += e.bytes
 	for int64(len(r.entries)) > keep {
-		l.drop(r)
+		l.dropOldestEntry(r)
 	}
 	for l.bytes > bytesMax { // Drop from the largest log, so that one tenant can't push out another's entries.
 		largest := r
@@ -85,20 +85,20 @@ func (l *Logs) Add(scope uint64, e Entry, keep int64) {
 				largest = other
 			}
 		}
-		l.drop(largest)
+		l.dropOldestEntry(largest)
 	}
 }
 
-// drop removes the oldest entry from one namespace's slow log.
-func (l *Logs) drop(r *ring) {
+// dropOldestEntry removes the oldest entry from one namespace's slow log.
+func (l *Logs) dropOldestEntry(r *ring) {
 	r.bytes -= r.entries[0].bytes
 	l.bytes -= r.entries[0].bytes
 	r.entries[0] = Entry{}
 	r.entries = r.entries[1:]
 }
 
-// forgetOldest deletes the log whose newest entry is the oldest.
-func (l *Logs) forgetOldest() {
+// evictStalestLog deletes the log whose newest entry is the oldest.
+func (l *Logs) evictStalestLog() {
 	var oldest uint64
 	last := int64(-1)
 	for scope, r := range l.rings {

@@ -69,9 +69,9 @@ type owners struct {
 	floor atomic.Uint64
 }
 
-// allocate allocates per-command counters for a namespace; commands is the size of the command table. It returns nil if
+// allocateCommandCounters allocates per-command counters for a namespace; commands is the size of the command table. It returns nil if
 // the list is full and the namespace is not busy enough.
-func (o *owners) allocate(ns *Namespace, commands int) *byCommand {
+func (o *owners) allocateCommandCounters(ns *Namespace, commands int) *byCommand {
 	n := ns.Load(Commands)
 	if n < o.floor.Load() {
 		return nil

@@ -20,8 +20,8 @@ type familyTimes struct {
 	nanos   atomic.Uint64
 }
 
-// observe counts n commands of a family. took is their total time.
-func (ns *Namespace) observe(family, n int, took time.Duration) {
+// recordFamilyLatency counts n commands of a family. took is their total time.
+func (ns *Namespace) recordFamilyLatency(family, n int, took time.Duration) {
 	f := ns.families[family].Load()
 	if f == nil {
 		ns.families[family].CompareAndSwap(nil, new(familyTimes))

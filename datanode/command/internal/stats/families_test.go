@@ -10,7 +10,7 @@ func BenchmarkObserve(b *testing.B) {
 	ns := new(Namespace)
 	b.ReportAllocs()
 	for b.Loop() {
-		ns.observe(3, 1, 150*time.Microsecond)
+		ns.recordFamilyLatency(3, 1, 150*time.Microsecond)
 	}
 }
 
@@ -18,9 +18,9 @@ func BenchmarkObserve(b *testing.B) {
 func TestObserve(t *testing.T) {
 	ns := new(Namespace)
 	for _, d := range durationBounds {
-		ns.observe(0, 1, d)
+		ns.recordFamilyLatency(0, 1, d)
 	}
-	ns.observe(0, 2, 3*time.Hour)
+	ns.recordFamilyLatency(0, 2, 3*time.Hour)
 	s := ns.Totals()
 	for i, n := range s.Families[0].buckets {
 		if want := uint64(1 + i/len(durationBounds)); n != want {

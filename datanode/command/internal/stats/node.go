@@ -33,7 +33,7 @@ func (n *Node) CountCalls(ns *Namespace, cmd CommandID, calls, failed int, took 
 	if ns == nil {
 		return
 	}
-	ns.observe(cmd.Family, calls, took)
+	ns.recordFamilyLatency(cmd.Family, calls, took)
 	if c := n.commandCounters(ns, cmd.Index); c != nil {
 		c.add(calls, failed, took)
 	}
@@ -55,7 +55,7 @@ func (n *Node) CountRejected(ns *Namespace, cmd CommandID, calls int) {
 func (n *Node) commandCounters(ns *Namespace, index int) *Command {
 	b := ns.byCommand.Load()
 	if b == nil {
-		if b = n.owners.allocate(ns, len(n.commands)); b == nil {
+		if b = n.owners.allocateCommandCounters(ns, len(n.commands)); b == nil {
 			return nil
 		}
 	}

@@ -60,7 +60,7 @@ func (c *Changes) Bytes() int { return cap(c.names) }
 // EndCommand after each command. The caller holds the batch's locks.
 func (c *Changes) Listen(ns *Namespace, tx *store.Tx) bool {
 	if c.Report != nil {
-		c.Report.restart()
+		c.Report.reset()
 	} else if ns.sessions.Load() == 0 {
 		return false
 	}

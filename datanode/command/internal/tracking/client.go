@@ -118,10 +118,10 @@ func (c *Client) WriteOwnInvalidations(out *family.Reply, silenced bool, at int)
 	c.WriteInvalidations(out, silenced, false)
 }
 
-// SaveInvalidations saves the invalidations between the replies of a batch that is about to be restarted, and so
+// KeepInvalidationsOnRestart saves the invalidations between the replies of a batch that is about to be restarted, and so
 // discards its replies. It moves them to offset start, where the replies begin, and returns the offset at which they
 // end. ok is false if they are lost, because the buffer has overflowed.
-func (c *Client) SaveInvalidations(out *family.Reply, start int) (end int, ok bool) {
+func (c *Client) KeepInvalidationsOnRestart(out *family.Reply, start int) (end int, ok bool) {
 	t := c.tracker.Load()
 	if t == nil || len(t.inline) == 0 {
 		return start, true

@@ -25,7 +25,7 @@
 //     value, the client would cache a value that is no longer tracked.
 //   - When an error replaces a batch's replies, the invalidations between them are lost too. So all sessions of a
 //     failed batch are told to drop their whole cache (Client.InvalidateAll). A batch that is merely restarted, for
-//     example because its script accessed an undeclared key, keeps its invalidations instead (Client.SaveInvalidations).
+//     example because its script accessed an undeclared key, keeps its invalidations instead (Client.KeepInvalidationsOnRestart).
 //   - A batch checks whether any client is tracking only after it has its locks. If it checked earlier, a client could
 //     turn tracking on and read the old value in between.
 //
@@ -37,7 +37,7 @@
 // forward.go explains how a replica tracks the keys that its clients read on the primary.
 //
 // The tracking state is valid for one store. A full sync replaces the store, and any key may have changed. So all
-// clients are told to drop their caches before the first read from the new store (Node.UseStore), and a client whose
+// clients are told to drop their caches before the first read from the new store (Node.InvalidateIfStoreReplaced), and a client whose
 // batch was still reading from the old store is told again.
 //
 // Namespaces share nothing except the size limit of the tables (table.go). As in Redis, keys are tracked by

@@ -29,7 +29,7 @@ const (
 type Mode struct {
 	Redirect                         int64 // The ID of the session that receives the invalidations; 0 for no redirection.
 	Broadcast, OptIn, OptOut, NoLoop bool
-	Prefixes                         []string // The BCAST prefixes, which Merge sorts.
+	Prefixes                         []string // The BCAST prefixes, which ValidateAndMerge sorts.
 }
 
 // Bytes estimates the memory that the prefixes take. m may be nil.
@@ -57,9 +57,9 @@ func (m *Mode) RedirectID() int64 {
 	return m.Redirect
 }
 
-// Merge checks the new tracking options m. before holds the session's current options, and may be nil. Merge returns
+// ValidateAndMerge checks the new tracking options m. before holds the session's current options, and may be nil. Merge returns
 // an error if m is invalid or conflicts with before. Otherwise it adds the prefixes of before to m and returns "".
-func (m *Mode) Merge(before *Mode) family.Error {
+func (m *Mode) ValidateAndMerge(before *Mode) family.Error {
 	switch {
 	case !m.Broadcast && len(m.Prefixes) > 0:
 		return errTrackingPrefix

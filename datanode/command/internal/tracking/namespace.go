@@ -77,7 +77,7 @@ func (t *tracker) setMode(mode *Mode) {
 	switch {
 	case before == nil && mode != nil:
 		if len(ns.trackers) == 0 {
-			ns.table.begin(ns)
+			ns.table.register(ns)
 			ns.trackers = make(map[*tracker]struct{})
 		}
 		ns.trackers[t] = struct{}{}
@@ -87,7 +87,7 @@ func (t *tracker) setMode(mode *Mode) {
 		ns.node.clients.Add(-1)
 		ns.sessions.Add(-1)
 		if delete(ns.trackers, t); len(ns.trackers) == 0 {
-			ns.table.end()
+			ns.table.unregister()
 			ns.recent.Store(nil)
 		}
 	}

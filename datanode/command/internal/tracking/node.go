@@ -47,7 +47,7 @@ type Node struct {
 	tables map[*table]struct{} // The tables of the namespaces that have clients with tracking on.
 	large  *table              // The last result of largestTable.
 
-	storeMu sync.Mutex                  // Serializes UseStore.
+	storeMu sync.Mutex                  // Serializes InvalidateIfStoreReplaced.
 	store   atomic.Pointer[store.Store] // The store from which clients have read their cached keys.
 }
 
@@ -120,11 +120,11 @@ func (n *Node) makeRoom(added int) {
 // IsCurrentStore reports whether the clients' caches are valid for st.
 func (n *Node) IsCurrentStore(st *store.Store) bool { return n.store.Load() == st }
 
-// UseStore tells all clients to drop their caches if st is not the store that they have read from, because a full sync
+// InvalidateIfStoreReplaced tells all clients to drop their caches if st is not the store that they have read from, because a full sync
 // has replaced it. It must be called before any read from a new store while the node is active, and before a client
 // turns tracking on. While the clients are being notified, IsCurrentStore is false for every store, so that each batch
 // that ends in the meantime notifies its own clients again.
-func (n *Node) UseStore(st *store.Store) {
+func (n *Node) InvalidateIfStoreReplaced(st *store.Store) {
 	if n.IsCurrentStore(st) {
 		return
 	}

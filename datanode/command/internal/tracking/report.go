@@ -38,8 +38,8 @@ func NewReport(client *atollpb.ForwardClient) *Report {
 	return &Report{reads: client.GetReportReads(), writes: client.GetReportWrites()}
 }
 
-// restart discards what an earlier attempt at the command has recorded.
-func (r *Report) restart() { *r = Report{reads: r.reads, writes: r.writes} }
+// reset discards what an earlier attempt at the command has recorded.
+func (r *Report) reset() { *r = Report{reads: r.reads, writes: r.writes} }
 
 // record adds the keys that one call has changed and read. The batch holds their locks.
 func (r *Report) record(ch *Changes, cmd *Command) {

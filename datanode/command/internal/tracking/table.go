@@ -44,8 +44,8 @@ type keyReaders struct {
 	ended bool
 }
 
-// begin prepares and registers a namespace's table when the first session turns tracking on.
-func (t *table) begin(of *Namespace) {
+// register prepares and registers a namespace's table when the first session turns tracking on.
+func (t *table) register(of *Namespace) {
 	if t.shards == nil {
 		t.of, t.seed, t.shards = of, maphash.MakeSeed(), make([]shard, shards)
 	}
@@ -58,8 +58,8 @@ func (t *table) begin(of *Namespace) {
 	n.tables[t] = struct{}{}
 }
 
-// end empties and unregisters the table when the last session turns tracking off.
-func (t *table) end() {
+// unregister empties and unregisters the table when the last session turns tracking off.
+func (t *table) unregister() {
 	t.clear()
 	n := t.of.node
 	n.mu.Lock()
@@ -124,9 +124,9 @@ func (c *keyReaders) add(who *tracker) {
 	}
 }
 
-// all returns the clients to notify of a change to the key. by is the session that made the change. If that session has
+// toNotify returns the clients to notify of a change to the key. by is the session that made the change. If that session has
 // itself read the key with NOLOOP, it is not notified, and is returned as own instead.
-func (c *keyReaders) all(by *Client) (to []*tracker, own *tracker) {
+func (c *keyReaders) toNotify(by *Client) (to []*tracker, own *tracker) {
 	for _, t := range c.list {
 		if mode := t.mode.Load(); mode != nil && mode.NoLoop && t.client == by {
 			own = t
@@ -178,7 +178,7 @@ func (t *table) takeReaders(key []byte, what store.Change, by *Client) (to []*tr
 	if c == nil || c.ended && what != store.Written {
 		return nil
 	}
-	to, own := c.all(by)
+	to, own := c.toNotify(by)
 	t.drop(part, key, c)
 	if own != nil {
 		t.put(part, key, &keyReaders{last: own, list: []*tracker{own}})
@@ -207,7 +207,7 @@ func (t *table) evict() (key string, to []*tracker, ok bool) {
 		part := &t.shards[t.next.Add(1)%shards]
 		part.mu.Lock()
 		for key, c := range part.keys {
-			to, _ = c.all(nil)
+			to, _ = c.toNotify(nil)
 			t.drop(part, []byte(key), c)
 			part.mu.Unlock()
 			return key, to, true

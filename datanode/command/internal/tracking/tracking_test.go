@@ -138,8 +138,8 @@ func TestEvictionAndNewStoreInvalidate(t *testing.T) {
 	}
 	c.queue.DiscardQueued()
 	next := new(store.Store)
-	f.node.UseStore(next)
-	f.node.UseStore(next)
+	f.node.InvalidateIfStoreReplaced(next)
+	f.node.InvalidateIfStoreReplaced(next)
 	c.expect(t, "_")
 }
 

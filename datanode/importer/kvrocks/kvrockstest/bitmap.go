@@ -8,7 +8,7 @@ import (
 // bitmapTooLarge is the error of GET and DUMP for a bitmap above max-bitmap-to-string-mb.
 const bitmapTooLarge = "ERR Operation aborted: The size of the bitmap string exceeds the configuration item max-bitmap-to-string-mb"
 
-func (s *Server) tooLarge(v *Value) bool {
+func (s *Server) isBitmapTooLarge(v *Value) bool {
 	return v.kind == "bitmap" && int64(len(v.text)) > number(s.setting("max-bitmap-to-string-mb"))<<20
 }
 

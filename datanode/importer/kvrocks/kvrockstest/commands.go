@@ -41,7 +41,7 @@ func commands() map[string]command {
 		"json.get":       {2, false, 207, ofKind("ReJSON-RL", func(c *client, v *Value, _ []string) { c.bulk(v.text) })},
 		"sirangebyvalue": {7, false, 0, ofKind("sortedint", sortedInts)},
 		"xrange":         {4, false, 0, ofKind("stream", streamRange)},
-		"xpending":       {6, false, 210, ofKind("stream", func(c *client, v *Value, args []string) { v.stream.group(args[2]).pending(c.writer, args) })},
+		"xpending":       {6, false, 210, ofKind("stream", func(c *client, v *Value, args []string) { v.stream.group(args[2]).writePending(c.writer, args) })},
 		"xinfo":          {3, false, 0, (*Server).streamInfo},
 		"pttl":           {2, false, 0, onKey(timeLeft)},
 		"getbit":         {3, false, 0, ofKind("bitmap", getBit)},
@@ -112,7 +112,7 @@ func (s *Server) selectDB(c *client, args []string) {
 		if !slices.ContainsFunc(s.namespaces, func(n *namespace) bool { return n.name == name }) {
 			s.namespaces = append(s.namespaces, &namespace{name: name, rows: map[string]row{}})
 		}
-		c.in = s.find(name)
+		c.in = s.findNamespace(name)
 	}
 	c.simple("OK")
 }
@@ -147,7 +147,7 @@ func (s *Server) setting(name string) string {
 
 func (s *Server) config(c *client, args []string) {
 	if value := s.setting(args[2]); value != "" {
-		c.bulks(args[2], value)
+		c.bulkArray(args[2], value)
 		return
 	}
 	c.array(0)
@@ -163,7 +163,7 @@ func (s *Server) namespaceCommand(c *client, args []string) {
 		for _, n := range slices.SortedFunc(slices.Values(s.namespaces[1:]), func(a, b *namespace) int { return strings.Compare(a.token, b.token) }) {
 			list = append(list, n.name, n.token)
 		}
-		c.bulks(append(list, Default, s.Password)...)
+		c.bulkArray(append(list, Default, s.Password)...)
 	case verb == "get" && i > 0:
 		c.bulk(s.namespaces[i].token)
 	case verb == "get":
@@ -219,7 +219,7 @@ func (s *Server) scan(c *client, args []string) {
 	}
 	c.array(2)
 	c.bulk(next)
-	c.bulks(keys...)
+	c.bulkArray(keys...)
 }
 
 func (s *Server) exists(c *client, args []string) {
@@ -269,7 +269,7 @@ const wrongType = "ERR Invalid argument: WRONGTYPE Operation against a key holdi
 
 func get(s *Server, c *client, r row, _ []string) {
 	switch {
-	case s.tooLarge(&r.value):
+	case s.isBitmapTooLarge(&r.value):
 		c.fail(bitmapTooLarge)
 	case r.value.kind == "string", r.value.kind == "bitmap":
 		c.bulk(r.value.text)
@@ -279,7 +279,7 @@ func get(s *Server, c *client, r row, _ []string) {
 }
 
 func dump(s *Server, c *client, r row, _ []string) {
-	if s.tooLarge(&r.value) {
+	if s.isBitmapTooLarge(&r.value) {
 		c.fail(bitmapTooLarge)
 		return
 	}
@@ -311,7 +311,7 @@ func ofKind(kind string, run func(*client, *Value, []string)) func(*Server, *cli
 }
 
 // items replies with all elements of a collection.
-func items(c *client, v *Value, _ []string) { c.bulks(v.items...) }
+func items(c *client, v *Value, _ []string) { c.bulkArray(v.items...) }
 
 func scored(c *client, v *Value, _ []string) {
 	c.array(2 * len(v.items))
@@ -320,7 +320,7 @@ func scored(c *client, v *Value, _ []string) {
 		if math.IsInf(v.scores[i], 0) {
 			score = strings.ToLower(strings.TrimPrefix(score, "+"))
 		}
-		c.bulks2(item, score)
+		c.bulkPair(item, score)
 	}
 }
 
@@ -335,7 +335,7 @@ func sortedInts(c *client, v *Value, args []string) {
 			found = append(found, item)
 		}
 	}
-	c.bulks(found...)
+	c.bulkArray(found...)
 }
 
 func (s *Server) streamInfo(c *client, args []string) {
@@ -350,11 +350,11 @@ func (s *Server) streamInfo(c *client, args []string) {
 	}
 	switch st := r.value.stream; strings.ToLower(args[1]) {
 	case "stream":
-		st.info(c.writer, args)
+		st.writeInfo(c.writer, args)
 	case "groups":
-		st.groups(c.writer)
+		st.writeGroups(c.writer)
 	default:
-		st.consumers(c.writer, args[3])
+		st.writeConsumers(c.writer, args[3])
 	}
 }
 
@@ -374,7 +374,7 @@ func (s *Server) pollUpdates(c *client, args []string) {
 		c.fail("ERR value is not an integer or out of range")
 		return
 	}
-	batches, refusal := s.since(after, most, strict)
+	batches, refusal := s.batchesSince(after, most, strict)
 	if refusal != "" {
 		c.fail(refusal)
 		return

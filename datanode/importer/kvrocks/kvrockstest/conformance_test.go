@@ -207,7 +207,7 @@ func TestConformance(t *testing.T) {
 	k := kvrockstest.StartReal(t, o)
 	has := map[string]bool{"": true}
 	for _, command := range []string{"FLUSHMEMTABLE", "TDIGEST.CREATE", "TS.CREATE"} {
-		has[command] = k.Has(t, command)
+		has[command] = k.HasCommand(t, command)
 	}
 	original, standIn := connect(t, k), connect(t, kvrockstest.StartStandIn(t, o))
 	for line := range strings.Lines(strings.TrimSpace(script)) {
@@ -234,13 +234,13 @@ func TestConformanceOfRoles(t *testing.T) {
 	replies := func(start func(testing.TB, kvrockstest.Options) *kvrockstest.Instance) (all []string) {
 		node := start(t, kvrockstest.Options{Without: []string{"CONFIG"}, Config: map[string]string{"cluster-enabled": "yes"}})
 		primary := start(t, kvrockstest.Options{})
-		primary.Lines("", "SET a 1")
+		primary.DoLines("", "SET a 1")
 		replica, restore := primary.StartReplica(), primary.Backup()
-		primary.Lines("", "SET b 1", "SET c 1")
+		primary.DoLines("", "SET b 1", "SET c 1")
 		replica.AwaitSync()
 		restore()
 		replica.AwaitSync()
-		primary.Lines("", "SET d 1")
+		primary.DoLines("", "SET d 1")
 		replica.AwaitSync()
 		for _, c := range []*client{connect(t, node), connect(t, replica)} {
 			all = append(all, c.ask("CONFIG GET cluster-enabled"), c.ask("INFO all"), c.ask("POLLUPDATES 1 MAX 9 STRICT FORMAT RAW"))

@@ -34,8 +34,8 @@ func appendString(b []byte, s []byte) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
 }
 
-// record appends a put or delete record for a column family.
-func (b *batch) record(tag byte, family uint64, parts ...[]byte) {
+// appendRecord appends a put or delete record for a column family.
+func (b *batch) appendRecord(tag byte, family uint64, parts ...[]byte) {
 	if b.records = append(b.records, tag); family != 0 {
 		b.records = binary.AppendUvarint(b.records, family)
 	} else {
@@ -47,8 +47,10 @@ func (b *batch) record(tag byte, family uint64, parts ...[]byte) {
 	b.count++
 }
 
-// note appends a log data record, which doesn't count as a write.
-func (b *batch) note(text string) { b.records = appendString(append(b.records, tagLog), []byte(text)) }
+// appendLogData appends a log data record, which doesn't count as a write.
+func (b *batch) appendLogData(text string) {
+	b.records = appendString(append(b.records, tagLog), []byte(text))
+}
 
 // rowKey returns the RocksDB key of a Redis key in familyKeys.
 func (s *Server) rowKey(namespace, key string) []byte {
@@ -62,29 +64,29 @@ func (s *Server) memberKey(namespace, key, member string) []byte {
 	return append(binary.BigEndian.AppendUint64(append(b, key...), 7), member...)
 }
 
-// written appends to the log the batch that Kvrocks writes for a changed value. The argument known is true if only
+// logWrite appends to the log the batch that Kvrocks writes for a changed value. The argument known is true if only
 // existing members changed.
-func (s *Server) written(namespace, key string, v *Value, expireMS int64, known bool) {
-	b, row := &batch{}, binary.BigEndian.AppendUint64([]byte{0x80 + v.number()}, uint64(expireMS))
+func (s *Server) logWrite(namespace, key string, v *Value, expireMS int64, known bool) {
+	b, row := &batch{}, binary.BigEndian.AppendUint64([]byte{0x80 + v.typeCode()}, uint64(expireMS))
 	if v.kind == "string" {
-		b.note("1")
-		b.record(tagPut, familyKeys, s.rowKey(namespace, key), append(row, v.text...))
-		s.append(b)
+		b.appendLogData("1")
+		b.appendRecord(tagPut, familyKeys, s.rowKey(namespace, key), append(row, v.text...))
+		s.appendToLog(b)
 		return
 	}
-	b.note(string('0' + rune(v.number())))
+	b.appendLogData(string('0' + rune(v.typeCode())))
 	family := uint64(familyMembers)
 	if v.kind == "stream" {
 		family = familyStreams
 	}
-	b.record(tagPut, family, s.memberKey(namespace, key, "member"), []byte("value"))
+	b.appendRecord(tagPut, family, s.memberKey(namespace, key, "member"), []byte("value"))
 	if !known { // Updating an existing member leaves the key's metadata row unchanged.
-		b.record(tagPut, familyKeys, s.rowKey(namespace, key), append(row, make([]byte, 16)...))
+		b.appendRecord(tagPut, familyKeys, s.rowKey(namespace, key), append(row, make([]byte, 16)...))
 	}
-	s.append(b)
+	s.appendToLog(b)
 }
 
-func (s *Server) append(b *batch) {
+func (s *Server) appendToLog(b *batch) {
 	if b.sequence = s.sequence + 1; s.Logs != 0 && len(s.log) >= s.Logs {
 		s.log = slices.Delete(s.log, 0, len(s.log)-s.Logs+1)
 	}
@@ -92,9 +94,9 @@ func (s *Server) append(b *batch) {
 	s.log = append(s.log, b)
 }
 
-// since returns the batches after a sequence number, limited to the count in most. On failure it returns the text of
+// batchesSince returns the batches after a sequence number, limited to the count in most. On failure it returns the text of
 // Kvrocks' error reply.
-func (s *Server) since(after uint64, most int, strict bool) ([]*batch, string) {
+func (s *Server) batchesSince(after uint64, most int, strict bool) ([]*batch, string) {
 	next := after + 1
 	switch {
 	case next == s.sequence+1:

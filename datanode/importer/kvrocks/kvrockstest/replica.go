@@ -76,15 +76,15 @@ func (k *Instance) Backup() (restore func()) {
 		if err := change(); err != nil {
 			k.tb.Fatal(err)
 		}
-		k.run()
+		k.startProcess()
 	}
 	whileStopped(func() error { return os.CopyFS(backup, os.DirFS(db)) })
 	return func() { whileStopped(func() error { return errors.Join(os.RemoveAll(db), os.Rename(backup, db)) }) }
 }
 
-// LaggingCopy is like Backup, but restore leaves the log of the writes before the copy. That is what a replica has after a
+// BackupKeepingLog is like Backup, but restore leaves the log of the writes before the copy. That is what a replica has after a
 // full sync from a lagging server that has taken over its primary's address. The test is skipped with a real server.
-func (k *Instance) LaggingCopy() (restore func()) {
+func (k *Instance) BackupKeepingLog() (restore func()) {
 	k.tb.Helper()
 	if k.Real() {
 		k.tb.Skip("only the stand-in can move a primary's address to another server")
@@ -115,6 +115,6 @@ func (s *Server) backup() (restore func()) {
 			n.keys, n.rows = was.keys, was.rows
 		}
 		s.mu.Unlock()
-		s.Replace(sequence)
+		s.SimulateNewProcess(sequence)
 	}
 }

@@ -87,7 +87,7 @@ func New(tb testing.TB) *Server {
 	s.work.Go(func() { s.accept(l) })
 	tb.Cleanup(func() {
 		_ = l.Close()
-		s.Cut()
+		s.CloseConnections()
 		s.work.Wait()
 	})
 	return s
@@ -96,8 +96,8 @@ func New(tb testing.TB) *Server {
 // Addr returns the server's address.
 func (s *Server) Addr() string { return s.listener.Addr().String() }
 
-// Cut closes all client connections.
-func (s *Server) Cut() {
+// CloseConnections closes all client connections.
+func (s *Server) CloseConnections() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for c := range s.conns {
@@ -105,22 +105,22 @@ func (s *Server) Cut() {
 	}
 }
 
-// Commands returns how often a command was called.
-func (s *Server) Commands(name string) int {
+// CallCount returns how often a command was called.
+func (s *Server) CallCount(name string) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.commands[name]
 }
 
-// Add makes a namespace.
-func (s *Server) Add(name, token string) {
+// AddNamespace makes a namespace.
+func (s *Server) AddNamespace(name, token string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.namespaces = append(s.namespaces, &namespace{name: name, token: token, rows: map[string]row{}})
 }
 
-// find returns the named namespace, which must exist.
-func (s *Server) find(name string) *namespace {
+// findNamespace returns the named namespace, which must exist.
+func (s *Server) findNamespace(name string) *namespace {
 	i := slices.IndexFunc(s.namespaces, func(n *namespace) bool { return n.name == name })
 	return s.namespaces[i]
 }
@@ -129,16 +129,16 @@ func (s *Server) find(name string) *namespace {
 func (s *Server) Put(namespace, key string, v Value, expireMS int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	n := s.find(namespace)
+	n := s.findNamespace(namespace)
 	was := n.put(key, v, expireMS)
-	s.written(namespace, key, &v, expireMS, was.value.kind == v.kind && was.expireMS == expireMS && len(was.value.items) == len(v.items))
+	s.logWrite(namespace, key, &v, expireMS, was.value.kind == v.kind && was.expireMS == expireMS && len(was.value.items) == len(v.items))
 }
 
-// Load writes a key and discards the log, as if the write were older than the log's retention.
-func (s *Server) Load(namespace, key string, v Value, expireMS int64) {
+// PutAndDiscardLog writes a key and discards the log, as if the write were older than the log's retention.
+func (s *Server) PutAndDiscardLog(namespace, key string, v Value, expireMS int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.find(namespace).put(key, v, expireMS)
+	s.findNamespace(namespace).put(key, v, expireMS)
 	s.sequence++
 	s.log = nil
 }
@@ -157,7 +157,7 @@ func (n *namespace) put(key string, v Value, expireMS int64) (was row) {
 func (s *Server) Delete(namespace, key string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.remove(s.find(namespace), key)
+	s.remove(s.findNamespace(namespace), key)
 }
 
 func (s *Server) remove(n *namespace, key string) {
@@ -165,17 +165,17 @@ func (s *Server) remove(n *namespace, key string) {
 		n.keys = slices.Delete(n.keys, i, i+1)
 		delete(n.rows, key)
 		b := &batch{}
-		b.note("0")
-		b.record(tagDelete, familyKeys, s.rowKey(n.name, key))
-		s.append(b)
+		b.appendLogData("0")
+		b.appendRecord(tagDelete, familyKeys, s.rowKey(n.name, key))
+		s.appendToLog(b)
 	}
 }
 
-// Forget deletes a key without logging the deletion.
-func (s *Server) Forget(namespace, key string) {
+// DeleteUnlogged deletes a key without logging the deletion.
+func (s *Server) DeleteUnlogged(namespace, key string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	n := s.find(namespace)
+	n := s.findNamespace(namespace)
 	if i, found := slices.BinarySearch(n.keys, key); found {
 		n.keys = slices.Delete(n.keys, i, i+1)
 		delete(n.rows, key)
@@ -186,7 +186,7 @@ func (s *Server) Forget(namespace, key string) {
 func (s *Server) Flush(namespace string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.flush(s.find(namespace))
+	s.flush(s.findNamespace(namespace))
 }
 
 func (s *Server) flush(n *namespace) {
@@ -194,13 +194,13 @@ func (s *Server) flush(n *namespace) {
 	b, from := &batch{}, s.rowKey(n.name, "")
 	to := slices.Clone(from)
 	to[len(to)-1]++
-	b.record(tagDeleteRange, familyKeys, from, to)
-	s.append(b)
+	b.appendRecord(tagDeleteRange, familyKeys, from, to)
+	s.appendToLog(b)
 }
 
-// Replace simulates another process taking over the address, such as a promoted replica or a restored backup. The
+// SimulateNewProcess simulates another process taking over the address, such as a promoted replica or a restored backup. The
 // process ID changes, and the log restarts at the given sequence number.
-func (s *Server) Replace(sequence uint64) {
+func (s *Server) SimulateNewProcess(sequence uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.process++
@@ -290,11 +290,11 @@ func (n *namespace) row(key string) (row, bool) {
 
 func u64(n uint64) string { return strconv.FormatUint(n, 10) }
 
-// Strings returns the keys of a namespace whose values are strings.
-func (s *Server) Strings(namespace string) map[string]string {
+// StringValues returns the keys of a namespace whose values are strings.
+func (s *Server) StringValues(namespace string) map[string]string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	n, found := s.find(namespace), map[string]string{}
+	n, found := s.findNamespace(namespace), map[string]string{}
 	for key := range n.rows {
 		if r, ok := n.row(key); ok && r.value.kind == "string" {
 			found[key] = r.value.text

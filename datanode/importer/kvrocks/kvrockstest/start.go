@@ -97,12 +97,12 @@ func StartReal(tb testing.TB, o Options) *Instance {
 	if err := errors.Join(l.Close(), os.WriteFile(filepath.Join(k.dir, "kvrocks.conf"), []byte(strings.Join(lines, "\n")+"\n"), 0o600)); err != nil {
 		tb.Fatal(err)
 	}
-	k.run()
+	k.startProcess()
 	return k
 }
 
-// run starts the real server's process, and waits until it takes connections.
-func (k *Instance) run() {
+// startProcess starts the real server's process, and waits until it takes connections.
+func (k *Instance) startProcess() {
 	k.tb.Helper()
 	log := filepath.Join(k.dir, "output")
 	// Kill the server when the test process ends, even in a crash: cat returns when its stdin pipe closes, and the
@@ -138,9 +138,9 @@ func (k *Instance) Addr() string { return k.addr }
 // Real reports whether the server is a real Kvrocks.
 func (k *Instance) Real() bool { return k.standIn == nil }
 
-// Has reports whether the server has a command, which older versions lack. If not, it records a skipped subtest with the
+// HasCommand reports whether the server has a command, which older versions lack. If not, it records a skipped subtest with the
 // command's name. The command is sent without arguments.
-func (k *Instance) Has(t *testing.T, command string) bool {
+func (k *Instance) HasCommand(t *testing.T, command string) bool {
 	t.Helper()
 	_, err := k.do(k.options.Password, [][]string{{command}})
 	if importer.UnknownCommand(err) {
@@ -154,13 +154,13 @@ func (k *Instance) Restart() {
 	k.tb.Helper()
 	if k.Real() {
 		k.stop()
-		k.run()
+		k.startProcess()
 		return
 	}
 	k.standIn.mu.Lock()
 	k.standIn.process++
 	k.standIn.mu.Unlock()
-	k.standIn.Cut()
+	k.standIn.CloseConnections()
 }
 
 // Dial connects, and logs in unless the token is empty.
@@ -203,8 +203,8 @@ func (k *Instance) do(token string, commands [][]string) (last any, err error) {
 	return last, nil
 }
 
-// Lines is Do for commands whose words are separated by spaces.
-func (k *Instance) Lines(token string, lines ...string) any {
+// DoLines is Do for commands whose words are separated by spaces.
+func (k *Instance) DoLines(token string, lines ...string) any {
 	k.tb.Helper()
 	commands := make([][]string, len(lines))
 	for i, line := range lines {

@@ -79,10 +79,10 @@ func streamRange(c *client, v *Value, args []string) {
 	if len(args) == 6 {
 		most = int(number(args[5]))
 	}
-	v.stream.entries(c.writer, args[2], most)
+	v.stream.writeEntries(c.writer, args[2], most)
 }
 
-func (s *Stream) entries(w *writer, start string, most int) (found []Entry) {
+func (s *Stream) writeEntries(w *writer, start string, most int) (found []Entry) {
 	from, out := rangeStart(start)
 	for _, e := range s.Entries {
 		if c := e.ID.compare(from); (c > 0 || c == 0 && !out) && len(found) < most {
@@ -93,13 +93,13 @@ func (s *Stream) entries(w *writer, start string, most int) (found []Entry) {
 	for _, e := range found {
 		w.array(2)
 		w.bulk(e.ID.String())
-		w.bulks(e.Fields...)
+		w.bulkArray(e.Fields...)
 	}
 	return found
 }
 
-// info answers XINFO STREAM key [FULL COUNT n]. Without FULL, it fails if the first or the last entry was destroyed.
-func (s *Stream) info(w *writer, args []string) {
+// writeInfo answers XINFO STREAM key [FULL COUNT n]. Without FULL, it fails if the first or the last entry was destroyed.
+func (s *Stream) writeInfo(w *writer, args []string) {
 	ids := slices.Clone(s.destroyed)
 	for _, e := range s.Entries {
 		ids = append(ids, e.ID)
@@ -120,14 +120,14 @@ func (s *Stream) info(w *writer, args []string) {
 	}
 	w.bulk("length")
 	w.integer(int64(len(ids)))
-	w.bulks2("last-generated-id", s.Last.String())
-	w.bulks2("max-deleted-entry-id", s.MaxDeleted.String())
+	w.bulkPair("last-generated-id", s.Last.String())
+	w.bulkPair("max-deleted-entry-id", s.MaxDeleted.String())
 	w.bulk("entries-added")
 	w.integer(int64(s.Added))
-	w.bulks2("recorded-first-entry-id", first.String())
+	w.bulkPair("recorded-first-entry-id", first.String())
 	if full {
 		w.bulk("entries")
-		s.entries(w, "-", int(number(args[5])))
+		s.writeEntries(w, "-", int(number(args[5])))
 		return
 	}
 	for i, name := range []string{"first-entry", "last-entry"} {
@@ -138,15 +138,15 @@ func (s *Stream) info(w *writer, args []string) {
 		e := s.Entries[i*(len(s.Entries)-1)]
 		w.array(2)
 		w.bulk(e.ID.String())
-		w.bulks(e.Fields...)
+		w.bulkArray(e.Fields...)
 	}
 }
 
-func (s *Stream) groups(w *writer) {
+func (s *Stream) writeGroups(w *writer) {
 	w.array(len(s.Groups))
 	for _, g := range s.Groups {
 		w.array(12)
-		w.bulks2("name", g.Name)
+		w.bulkPair("name", g.Name)
 		w.bulk("consumers")
 		w.integer(int64(len(g.Consumers)))
 		w.bulk("pending")
@@ -155,7 +155,7 @@ func (s *Stream) groups(w *writer) {
 			count -= n
 		}
 		w.unsigned(uint64(count))
-		w.bulks2("last-delivered-id", g.Last.String())
+		w.bulkPair("last-delivered-id", g.Last.String())
 		if w.bulk("entries-read"); g.Read < 0 {
 			w.null()
 		} else {
@@ -175,8 +175,8 @@ func (s *Stream) group(name string) *Group {
 	return &s.Groups[i]
 }
 
-// consumers answers XINFO CONSUMERS. Kvrocks also lists the consumers of all later groups.
-func (s *Stream) consumers(w *writer, group string) {
+// writeConsumers answers XINFO CONSUMERS. Kvrocks also lists the consumers of all later groups.
+func (s *Stream) writeConsumers(w *writer, group string) {
 	n := 0
 	groups := slices.DeleteFunc(slices.Clone(s.Groups), func(g Group) bool { return compareShortlex(g.Name, group) < 0 })
 	for _, g := range groups {
@@ -184,14 +184,14 @@ func (s *Stream) consumers(w *writer, group string) {
 	}
 	w.array(n)
 	for _, g := range groups {
-		g.consumers(w)
+		g.writeConsumers(w)
 	}
 }
 
-func (g *Group) consumers(w *writer) {
+func (g *Group) writeConsumers(w *writer) {
 	for _, c := range g.Consumers {
 		w.array(8)
-		w.bulks2("name", c.Name)
+		w.bulkPair("name", c.Name)
 		w.bulk("pending")
 		n := -g.repeatedAcks[c.Name]
 		for _, p := range g.Pending {
@@ -207,8 +207,8 @@ func (g *Group) consumers(w *writer) {
 	}
 }
 
-// pending answers XPENDING key group start + count.
-func (g *Group) pending(w *writer, args []string) {
+// writePending answers XPENDING key group start + count.
+func (g *Group) writePending(w *writer, args []string) {
 	from, _ := rangeStart(args[3])
 	most, _ := strconv.Atoi(args[5])
 	var found []Pending
@@ -220,7 +220,7 @@ func (g *Group) pending(w *writer, args []string) {
 	w.array(len(found))
 	for _, p := range found {
 		w.array(4)
-		w.bulks2(p.ID.String(), p.Consumer)
+		w.bulkPair(p.ID.String(), p.Consumer)
 		w.integer(time.Now().UnixMilli() - p.DeliveredMS)
 		w.integer(p.Count)
 	}

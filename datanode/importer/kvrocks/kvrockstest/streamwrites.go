@@ -81,7 +81,7 @@ func compareShortlex(a, b string) int {
 func streamGroup(c *client, v *Value, args []string) {
 	s := v.stream
 	if strings.EqualFold(args[2], "createconsumer") {
-		s.group(args[4]).join(args[5])
+		s.group(args[4]).addConsumer(args[5])
 		c.integer(1)
 		return
 	}
@@ -99,7 +99,7 @@ func streamGroup(c *client, v *Value, args []string) {
 	c.simple("OK")
 }
 
-func (g *Group) join(consumer string) {
+func (g *Group) addConsumer(consumer string) {
 	if i, found := slices.BinarySearchFunc(g.Consumers, consumer, func(c Consumer, name string) int { return compareShortlex(c.Name, name) }); !found {
 		g.Consumers = slices.Insert(g.Consumers, i, Consumer{Name: consumer})
 	}
@@ -109,11 +109,11 @@ func (g *Group) join(consumer string) {
 // as args[1].
 func streamRead(c *client, v *Value, args []string) {
 	g := v.stream.group(args[3])
-	g.join(args[4])
+	g.addConsumer(args[4])
 	c.array(1)
 	c.array(2)
 	c.bulk(args[1])
-	for _, e := range v.stream.entries(c.writer, "("+g.Last.String(), int(number(args[6]))) {
+	for _, e := range v.stream.writeEntries(c.writer, "("+g.Last.String(), int(number(args[6]))) {
 		g.Pending, g.Last = append(g.Pending, Pending{e.ID, args[4], time.Now().UnixMilli(), 1}), e.ID
 		g.Read++ // As in Kvrocks, the count starts at -1, so it is one too low.
 	}

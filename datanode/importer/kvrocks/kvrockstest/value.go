@@ -74,7 +74,7 @@ func SortedInts(ids ...uint64) Value {
 // Opaque returns a value of a type whose content no command can read: MBbloom--, hyperloglog, TDIS-TYPE or timeseries.
 func Opaque(kind string) Value { return Value{kind: kind} }
 
-func (v *Value) number() byte { return byte(slices.Index(kinds, v.kind)) }
+func (v *Value) typeCode() byte { return byte(slices.Index(kinds, v.kind)) }
 
 // dump returns the DUMP payload of the value. ok is false if this Kvrocks version can't dump its type.
 func (v *Value) dump(version int) (b []byte, ok bool) {

@@ -44,7 +44,7 @@ func writeCommands() map[string]command {
 			c.in.indexes = append(c.in.indexes, args[1])
 			c.simple("OK")
 		}},
-		"ft._list": {1, false, 0, func(_ *Server, c *client, _ []string) { c.bulks(c.in.indexes...) }},
+		"ft._list": {1, false, 0, func(_ *Server, c *client, _ []string) { c.bulkArray(c.in.indexes...) }},
 	}
 }
 
@@ -84,7 +84,7 @@ func update(kind string, change func(*client, *Value, []string)) func(*Server, *
 			return
 		}
 		c.in.put(args[1], r.value, r.expireMS)
-		s.written(c.in.name, args[1], &r.value, r.expireMS, exists && size == len(r.value.items))
+		s.logWrite(c.in.name, args[1], &r.value, r.expireMS, exists && size == len(r.value.items))
 	}
 }
 
@@ -109,7 +109,7 @@ func (s *Server) set(c *client, args []string) {
 		at = map[string]int64{"EX": now + 1000*n, "PX": now + n, "PXAT": n}[strings.ToUpper(args[3])]
 	}
 	c.in.put(args[1], v, at)
-	s.written(c.in.name, args[1], &v, at, false)
+	s.logWrite(c.in.name, args[1], &v, at, false)
 	c.simple("OK")
 }
 
@@ -131,7 +131,7 @@ func (s *Server) expireAt(c *client, args []string) {
 		return
 	}
 	c.in.put(args[1], r.value, number(args[2]))
-	s.written(c.in.name, args[1], &r.value, number(args[2]), false)
+	s.logWrite(c.in.name, args[1], &r.value, number(args[2]), false)
 	c.integer(1)
 }
 
@@ -146,8 +146,8 @@ func (s *Server) flushMemTable(c *client, _ []string) {
 // publish implements PUBLISH. Kvrocks writes the message to its log, which is how replicas receive it.
 func (s *Server) publish(c *client, args []string) {
 	b := &batch{}
-	b.record(tagPut, familyMessages, []byte(args[1]), []byte(args[2]))
-	s.append(b)
+	b.appendRecord(tagPut, familyMessages, []byte(args[1]), []byte(args[2]))
+	s.appendToLog(b)
 	c.integer(0)
 }
 
@@ -161,7 +161,7 @@ func (s *Server) function(c *client, args []string) {
 	}
 	c.array(len(s.libraries))
 	for _, code := range s.libraries {
-		c.bulks("library_name", name(code), "library_code", code)
+		c.bulkArray("library_name", name(code), "library_code", code)
 	}
 }
 

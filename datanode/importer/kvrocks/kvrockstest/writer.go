@@ -14,15 +14,15 @@ type writer struct{ *bufio.Writer }
 
 func (w *writer) line(kind byte, rest string) { _, _ = fmt.Fprintf(w, "%c%s\r\n", kind, rest) }
 
-func (w *writer) simple(s string)    { w.line('+', s) }
-func (w *writer) fail(s string)      { w.line('-', s) }
-func (w *writer) integer(n int64)    { w.line(':', strconv.FormatInt(n, 10)) }
-func (w *writer) unsigned(n uint64)  { w.line(':', u64(n)) }
-func (w *writer) array(n int)        { w.line('*', strconv.Itoa(n)) }
-func (w *writer) null()              { w.line('$', "-1") }
-func (w *writer) bulks2(a, b string) { w.bulk(a); w.bulk(b) }
-func (w *writer) bulk(s string)      { w.line('$', strconv.Itoa(len(s))); _, _ = w.WriteString(s + "\r\n") }
-func (w *writer) bulks(list ...string) {
+func (w *writer) simple(s string)      { w.line('+', s) }
+func (w *writer) fail(s string)        { w.line('-', s) }
+func (w *writer) integer(n int64)      { w.line(':', strconv.FormatInt(n, 10)) }
+func (w *writer) unsigned(n uint64)    { w.line(':', u64(n)) }
+func (w *writer) array(n int)          { w.line('*', strconv.Itoa(n)) }
+func (w *writer) null()                { w.line('$', "-1") }
+func (w *writer) bulkPair(a, b string) { w.bulk(a); w.bulk(b) }
+func (w *writer) bulk(s string)        { w.line('$', strconv.Itoa(len(s))); _, _ = w.WriteString(s + "\r\n") }
+func (w *writer) bulkArray(list ...string) {
 	w.array(len(list))
 	for _, s := range list {
 		w.bulk(s)

@@ -52,7 +52,7 @@ func New(t *testing.T, fs vfs.FS, clock func(dir string) func() time.Time) *Node
 	var err error
 	k.Views, err = tenant.OpenViews(fs, Root)
 	must(t, err)
-	k.NextView()
+	k.InstallNextView()
 	must(t, k.Disk.Prepare())
 	k.Store, err = store.Create(k.Options(k.Disk.StorePath(1)), replog.Start{History: "h"})
 	must(t, err)
@@ -84,8 +84,8 @@ func (k *Node) Now() time.Time {
 	return time.Now().Add(time.Duration(k.AheadMS.Load()) * time.Millisecond)
 }
 
-// Current returns the store, as the configuration of a manager needs it.
-func (k *Node) Current() *store.Store { return k.Store }
+// CurrentStore returns the store, as the configuration of a manager needs it.
+func (k *Node) CurrentStore() *store.Store { return k.Store }
 
 // ReadString returns a string's raw value. It stands in for the DUMP encoding in a list of lost writes.
 func ReadString(s *store.Store, e store.Edit, _ int) (store.Type, []byte, int64, error) {
@@ -99,8 +99,8 @@ func ReadString(s *store.Store, e store.Edit, _ int) (store.Type, []byte, int64,
 	return r.Type, bytes.Clone(r.Data), r.ExpireMS, nil
 }
 
-// NextView installs a view of the next revision.
-func (k *Node) NextView() {
+// InstallNextView installs a view of the next revision.
+func (k *Node) InstallNextView() {
 	k.T.Helper()
 	var a tenant.Assembler
 	c, err := a.Add(&atollpb.ViewFrame{
@@ -114,10 +114,10 @@ func (k *Node) NextView() {
 }
 
 // Put writes Key(i) in one log entry, which needs the current view.
-func (k *Node) Put(i int) error { return k.PutAt(i, k.Views.Current().Revision()) }
+func (k *Node) Put(i int) error { return k.PutAtRevision(i, k.Views.Current().Revision()) }
 
-// PutAt is Put with an entry that needs the given view.
-func (k *Node) PutAt(i int, revision uint64) error {
+// PutAtRevision is Put with an entry that needs the given view.
+func (k *Node) PutAtRevision(i int, revision uint64) error {
 	key := Key(i)
 	k.Store.Namespace(1).Begin(&k.tx, store.TxOptions{Write: true, Hashes: []uint64{store.HashKey(0, key)}, Revision: revision})
 	defer k.tx.End()

@@ -86,7 +86,7 @@ func (d *directReader) read(f *nativeFile, p []byte, offset int64) (int, error) 
 	size := min(roundUp(skip+len(p), sector), readBytesMax)
 	buffer := d.getAlignedBuffer(size)
 	defer d.recycle(buffer)
-	f.reader.noteWait()
+	f.reader.recordDiskWait()
 	n, err := d.queue.read(f.fd, buffer[:size], offset-int64(skip))
 	switch {
 	case errors.Is(err, syscall.EINVAL) && sector == smallSector:

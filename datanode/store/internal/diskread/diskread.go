@@ -27,7 +27,7 @@ import (
 const (
 	// slowRead is the duration above which a plain pread is assumed to have waited for the disk.
 	slowRead = 100 * time.Microsecond
-	// activeFor is how long RecentlyWaited stays true after a read has waited for the disk.
+	// activeFor is how long RecentlyWaitedForDisk stays true after a read has waited for the disk.
 	activeFor = time.Second
 )
 
@@ -65,8 +65,8 @@ func (r *Reader) SetDirect(direct bool) { r.wantDirect.Store(direct) }
 // DiskWaits returns the number of reads that have waited for the disk.
 func (r *Reader) DiskWaits() uint64 { return r.waits.Load() }
 
-// RecentlyWaited reports whether a read has waited for the disk in the last second. If none has, it costs one atomic load.
-func (r *Reader) RecentlyWaited() bool {
+// RecentlyWaitedForDisk reports whether a read has waited for the disk in the last second. If none has, it costs one atomic load.
+func (r *Reader) RecentlyWaitedForDisk() bool {
 	until := r.activeUntil.Load()
 	if until == 0 {
 		return false
@@ -74,8 +74,8 @@ func (r *Reader) RecentlyWaited() bool {
 	return int64(r.now().Sub(r.started)) < until || !r.activeUntil.CompareAndSwap(until, 0)
 }
 
-// noteWait records a read that waits for the disk, or has just waited.
-func (r *Reader) noteWait() {
+// recordDiskWait records a read that waits for the disk, or has just waited.
+func (r *Reader) recordDiskWait() {
 	r.waits.Add(1)
 	r.activeUntil.Store(int64(r.now().Sub(r.started) + activeFor))
 }
@@ -94,7 +94,7 @@ func (f *plainFile) ReadAt(p []byte, offset int64) (int, error) {
 	began := time.Now()
 	n, err := f.File.ReadAt(p, offset)
 	if time.Since(began) > slowRead {
-		f.reader.noteWait()
+		f.reader.recordDiskWait()
 	}
 	return n, err
 }

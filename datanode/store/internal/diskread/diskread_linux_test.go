@@ -144,14 +144,14 @@ func TestRejectedAlignment(t *testing.T) {
 
 func TestActiveFollowsWaits(t *testing.T) {
 	f := newFixture(t)
-	if f.expect(t, 0, 100); f.RecentlyWaited() && !f.file.noProbe.Load() {
+	if f.expect(t, 0, 100); f.RecentlyWaitedForDisk() && !f.file.noProbe.Load() {
 		t.Error("a read from the page cache counts as a wait")
 	}
 	f.needDirect(t)
-	if !f.RecentlyWaited() {
+	if !f.RecentlyWaitedForDisk() {
 		t.Error("a direct read doesn't count as a wait")
 	}
-	if f.clock = f.clock.Add(activeFor); f.RecentlyWaited() {
+	if f.clock = f.clock.Add(activeFor); f.RecentlyWaitedForDisk() {
 		t.Error("the disk is still active")
 	}
 }

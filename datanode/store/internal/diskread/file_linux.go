@@ -73,7 +73,7 @@ func (f *nativeFile) readBuffered(p []byte, offset int64) (int, error) {
 		return 0, errRetry
 	}
 	// Linux 5.9 and 5.10 may return 0 instead of EAGAIN, so only a blocking read can find the end of the file.
-	f.reader.noteWait()
+	f.reader.recordDiskWait()
 	return blockingRead(f.fd, p, offset)
 }
 

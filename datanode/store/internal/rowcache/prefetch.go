@@ -13,10 +13,10 @@ func (c *Cache) PrefetchSlots(names []ID) {
 	}
 }
 
-// RecordStart returns the first bytes of the memory that holds a row's cached key and value, or nil if the row has no
+// BytesToPrefetch returns the first bytes of the memory that holds a row's cached key and value, or nil if the row has no
 // value in the slabs. The slice may only be prefetched, never read, because the shard is no longer locked. known
 // reports whether the row is in the cache at all.
-func (c *Cache) RecordStart(n ID) (start []byte, known bool) {
+func (c *Cache) BytesToPrefetch(n ID) (start []byte, known bool) {
 	s := c.lock(n)
 	defer s.mu.Unlock()
 	e := s.table.find(n)
@@ -27,9 +27,9 @@ func (c *Cache) RecordStart(n ID) (start []byte, known bool) {
 	return r[:min(len(r), prefetchRecordBytes)], true
 }
 
-// PeekWholeKeyRow calls f with a row's value if the row is cached with the kind WholeKeyRow, as the main row of a large
+// PeekCollectionMainRow calls f with a row's value if the row is cached with the kind WholeKeyRow, as the main row of a large
 // collection is. f runs under the shard's lock. The row isn't marked as recently used.
-func (c *Cache) PeekWholeKeyRow(n ID, f func(value []byte)) {
+func (c *Cache) PeekCollectionMainRow(n ID, f func(value []byte)) {
 	s := c.lock(n)
 	defer s.mu.Unlock()
 	if e := s.table.find(n); e != nil && e.flags&rowNeedsValue != 0 && e.record != 0 {

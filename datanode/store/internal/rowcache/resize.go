@@ -41,9 +41,9 @@ func (s *shard) grow() {
 
 func (s *shard) missBalanceMax() int { return int(s.limit) * ways / slotsPerMiss }
 
-// countMiss records a cache miss. slot is true if a slot alone would have avoided the miss, and false if the value was
+// rebalanceOnMiss records a cache miss. slot is true if a slot alone would have avoided the miss, and false if the value was
 // needed. Once value misses dominate, the shard returns the memory that its slot table took from the slabs.
-func (s *shard) countMiss(slot bool) {
+func (s *shard) rebalanceOnMiss(slot bool) {
 	if slot {
 		s.missBalance = min(s.missBalance+1, s.missBalanceMax())
 		return

@@ -260,7 +260,7 @@ func (c *Cache) Fill(n ID, key []byte, f Read) {
 	// More memory wouldn't avoid the other misses: list pages mostly miss because writes drop them, and long values
 	// never fit.
 	if f.Meta.Exists && f.Kind != ElementRow && len(f.Value) < recordMax {
-		s.countMiss(f.MetaOnly && f.Kind != WholeKeyRow || f.Meta.fitsInline(f.Value))
+		s.rebalanceOnMiss(f.MetaOnly && f.Kind != WholeKeyRow || f.Meta.fitsInline(f.Value))
 	}
 	if s.seq != f.Seq {
 		return
@@ -390,11 +390,11 @@ func (s *shard) dropValue(e *slot) {
 	}
 }
 
-// relocate is called for each record of a slab that is being compacted, and reports whether to keep the record. b is
+// relocateOrEvict is called for each record of a slab that is being compacted, and reports whether to keep the record. b is
 // the hash of the record's row. The parameters from and to are the record's old and new address, where a new address of
 // 0 means that there is no room. Only a record that was read since the last compaction is kept, and its slot then gets
 // the new address.
-func (s *shard) relocate(b uint64, from, to uint32) bool {
+func (s *shard) relocateOrEvict(b uint64, from, to uint32) bool {
 	e := s.table.ownerOf(b, from)
 	if e == nil { // No slot refers to the record any more.
 		return false

@@ -110,7 +110,7 @@ func (s *slabs) compact(i, room int, owner *shard) {
 		if kept+size <= room {
 			to = s.address(i, kept)
 		}
-		if owner.relocate(binary.LittleEndian.Uint64(slab[at:]), s.address(i, at), to) {
+		if owner.relocateOrEvict(binary.LittleEndian.Uint64(slab[at:]), s.address(i, at), to) {
 			copy(slab[kept:], slab[at:at+size])
 			kept += size
 		}
