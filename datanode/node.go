@@ -231,7 +231,7 @@ func (n *Node) run(ctx context.Context) error {
 		})
 	}
 	if !n.cfg.KeepJoining {
-		start("stay in the cluster", n.meta.AwaitRemoval)
+		start("cluster membership", n.meta.AwaitRemoval)
 	}
 	if n.cfg.Identity != nil {
 		start("disconnect removed nodes", unfailing(n.disconnectRemovedNodes))

@@ -11,7 +11,7 @@ import (
 )
 
 // errLoading leaves out the node's note, which may quote an error with a tenant's key. Probes need no token.
-var errLoading = errors.New("loading: the node can't serve its data yet, and atoll node list says why")
+var errLoading = errors.New("loading: the node can't serve its data yet: run atoll node list to see the reason")
 
 // Ready returns nil if the node should get new clients, and reports whether it is the primary. A node that is loading,
 // cut off or draining is not ready.

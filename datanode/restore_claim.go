@@ -39,7 +39,7 @@ func ClaimGroup(ctx context.Context, identity *mtls.Identity, join []string, r *
 		case status.Code(err) == codes.Unimplemented:
 			return &atollpb.ClaimGroupResponse{GroupId: r.GroupId}, nil
 		case membership.Refused(err):
-			return nil, fmt.Errorf("the cluster refused the request for this node's group: %s", status.Convert(err).Message())
+			return nil, fmt.Errorf("the cluster refused to assign this node to a group: %s", status.Convert(err).Message())
 		case !warned && backoff.Peek() == backoff.Max:
 			log.Warn("can't ask the cluster for this node's group yet", "err", err)
 			warned = true

@@ -155,7 +155,7 @@ func readOnly(s *store.Store) string {
 	case lost != nil:
 		return lost.Error()
 	case s.FirstCorruption() != nil:
-		return "damaged data was found: see the log and atoll debug verify"
+		return "damaged data was found: see the node's log output, and check its data directory with atoll debug verify"
 	case s.DiskFull():
 		return "the disk is full"
 	}

@@ -74,7 +74,7 @@ func (n *Node) Invite(ctx context.Context, r *atollpb.BootstrapRequest) (token m
 	case state.Authority() == nil:
 		return token, errNotYet
 	case state.Format() < secretFormat:
-		return token, errors.New("cluster-secret admits nodes only after all nodes are upgraded: until then, start this node without it, and with a join token")
+		return token, errors.New("a node can join with cluster-secret only after all nodes are upgraded: until then, start this node with a join token (atoll node invite) instead of cluster-secret")
 	}
 	if !slices.Contains(r.GetRoles(), mtls.Meta) {
 		if err := n.checkExpectedVotersJoined(); err != nil {
@@ -110,7 +110,7 @@ func (n *Node) ensureGroup(ctx context.Context, state *raftfsm.State, r *atollpb
 	case id == 0 || state.Group(id) != nil:
 		return state, nil
 	case state.Node(r.GetNodeId()) != nil:
-		return nil, fmt.Errorf("group: the node is in group %d, not %d", state.GroupOfNode(r.GetNodeId()).GetId(), id)
+		return nil, fmt.Errorf("group: the node is in group %d, not %d, and can't change groups: correct its --group setting", state.GroupOfNode(r.GetNodeId()).GetId(), id)
 	case id != max(cluster.GetLastGroupId(), placement.FirstGroup)+1 || cluster.GetLastGroupIdUnsure():
 		return nil, fmt.Errorf("group: group %d doesn't exist, and is created automatically only if its id is known to be the next unused one: correct the setting, or run atoll group create %d", id, id)
 	}

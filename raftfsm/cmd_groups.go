@@ -39,7 +39,7 @@ func (c *CreateGroup) apply(t *txn) (Result, *Error) {
 	switch {
 	case c.ID == 0 && cluster.LastGroupIdUnsure: // A group with a forgotten group's id would share its backup folder.
 		return Result{}, refuse(CodePrecondition, "id",
-			"the metadata was restored from a backup, which lacks any later group: give an id above %d, and above every group that the cluster has had (see the folder groups/ of the backup destination)", last)
+			"the group id can't be chosen automatically, because the metadata was restored from a backup and doesn't know of groups that were created later: give an id above %d, and above every group id that the cluster has ever used (see the folder groups/ of the backup destination)", last)
 	case t.Group(group.Id) != nil:
 		return Result{}, refuse(CodeExists, "id", "group %d already exists", group.Id)
 	case group.Id <= last || group.Id > GroupIDMax:

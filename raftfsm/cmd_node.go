@@ -104,7 +104,7 @@ func (c *RegisterNode) apply(t *txn) (Result, *Error) {
 	// came with an empty disk instead of the restored disk, it would serve every namespace as empty.
 	if node == nil && group.Primary == c.NodeID && group.PrimaryIncarnation != c.Incarnation && t.Format() >= 3 {
 		return Result{}, refuse(CodePrecondition, "incarnation",
-			"node %q is registered with the restored data, but was started with another data directory: start it on the directory that the restore wrote", c.NodeID)
+			"node %q is the primary of a restored cluster, but was started with a data directory that doesn't hold the restored data: start it on the directory that the restore wrote", c.NodeID)
 	}
 	if c.HasData {
 		group = t.addFormerHistory(group, c.DataHistoryID)

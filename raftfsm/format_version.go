@@ -75,7 +75,7 @@ func (r reader) CheckFormatReadable(nodeID string, newest uint64) *Error {
 		return nil
 	}
 	return refuse(CodeUpgradePending, "format_version",
-		"node %q runs a program that reads format versions up to %d, and the cluster has version %d: start it with the program that the other nodes run",
+		"node %q runs a program that reads format versions up to %d, and the cluster has version %d: upgrade the node to the release that the other nodes run",
 		nodeID, newest, r.Format())
 }
 

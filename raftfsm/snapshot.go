@@ -288,7 +288,7 @@ func (r *snapshotReader) readRecord() (byte, []byte, error) {
 	}
 	n, err := binary.ReadUvarint(r)
 	if err != nil || n > recordBytesMax {
-		return 0, nil, fmt.Errorf("record length: %w", ErrSnapshotCorrupt)
+		return 0, nil, fmt.Errorf("a record's length is unreadable or too large: %w", ErrSnapshotCorrupt)
 	}
 	r.count++
 	var payload []byte
@@ -313,7 +313,7 @@ func (r *snapshotReader) readTrailer() error {
 		return err
 	}
 	if binary.LittleEndian.Uint64(b[:8]) != r.count || binary.LittleEndian.Uint32(b[8:]) != sum {
-		return fmt.Errorf("checksum: %w", ErrSnapshotCorrupt)
+		return fmt.Errorf("the checksum or the record count doesn't match: %w", ErrSnapshotCorrupt)
 	}
 	if _, err := r.r.ReadByte(); err != io.EOF {
 		return fmt.Errorf("bytes after the trailer: %w", ErrSnapshotCorrupt)

@@ -52,7 +52,7 @@ func (r *Repo) owner(ctx context.Context) (string, error) {
 		return "", nil
 	}
 	if id = bytes.TrimSpace(id); err == nil && len(id) == 0 {
-		err = fmt.Errorf("%w (its file %q is empty)", ErrOwned, ownerObject)
+		err = fmt.Errorf("%w (the destination's file %q, which should contain the id of its cluster, is empty)", ErrOwned, ownerObject)
 	}
 	return string(id), err
 }
@@ -65,7 +65,7 @@ func (r *Repo) checkOwnedBy(ctx context.Context, cluster string) error {
 	case owner == "":
 		return ErrUnclaimed
 	case owner != cluster:
-		return fmt.Errorf("%w (%q)", ErrOwned, owner)
+		return fmt.Errorf("%w (the other cluster's id is %q)", ErrOwned, owner)
 	}
 	return nil
 }
@@ -170,7 +170,7 @@ func (r *Repo) checkExistingBackupsOwner(ctx context.Context, cluster string) er
 	}
 	m, err := r.Manifest(ctx, list[len(list)-1])
 	if err == nil && m.ClusterID != cluster {
-		err = fmt.Errorf("%w (%q)", ErrOwned, m.ClusterID)
+		err = fmt.Errorf("%w (the other cluster's id is %q)", ErrOwned, m.ClusterID)
 	}
 	return err
 }

@@ -270,7 +270,7 @@ func (r *Repo) markDamaged(ctx context.Context, damaged []*Damaged) error {
 			continue
 		}
 		if _, err := r.write(ctx, damagedDir+d.Object, int64(len(d.What)), content([]byte(d.What))); err != nil {
-			return fmt.Errorf("mark a damaged table: %w", err)
+			return fmt.Errorf("mark an sstable in the backup as damaged: %w", err)
 		}
 	}
 	return nil

@@ -72,7 +72,7 @@ func (r *Repo) listLogParts(ctx context.Context) ([]part, error) {
 		return p, ok
 	})
 	if err != nil {
-		return nil, fmt.Errorf("list the log's parts: %w", err)
+		return nil, fmt.Errorf("list the files of the archived log: %w", err)
 	}
 	slices.SortFunc(list, func(a, b part) int {
 		return cmp.Or(cmp.Compare(a.epoch, b.epoch), cmp.Compare(a.last, b.last), cmp.Compare(a.to, b.to), strings.Compare(a.object, b.object))

@@ -88,9 +88,9 @@ func setMode(path string, mode fs.FileMode) {
 func (d *directory) addAdvice(err error) error {
 	switch {
 	case errors.Is(err, syscall.EROFS):
-		return permanentError{fmt.Errorf("%w: mount it for writing; under systemd, add ReadWritePaths=%s to the unit", err, d.root)}
+		return permanentError{fmt.Errorf("%w: mount the backup volume read-write; under systemd, add ReadWritePaths=%s to the unit", err, d.root)}
 	case errors.Is(err, fs.ErrPermission):
-		return permanentError{fmt.Errorf("%w: this process has user id %d and group id %d; for several users, give %s a common group and mode 2770", err, os.Getuid(), os.Getgid(), d.root)}
+		return permanentError{fmt.Errorf("%w: this process has user id %d and group id %d; if the nodes run as different users, give the directory %s a group that they all belong to, and mode 2770", err, os.Getuid(), os.Getgid(), d.root)}
 	}
 	return err
 }

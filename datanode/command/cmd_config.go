@@ -51,7 +51,7 @@ func configGet(c *Ctx) {
 // All other settings are fixed when the node starts.
 func configSet(c *Ctx) {
 	for i := 2; i < len(c.Args); i += 2 {
-		const hint = "can't set immutable config: it belongs to the namespace, and an operator changes it with atoll ns update NAME "
+		const hint = "can't set immutable config: this is a setting of the namespace, which an operator can change with atoll ns update NAME "
 		switch {
 		case is(c.Args[i], "maxmemory"):
 			c.Fail(config.Refusal(c.Args[i], hint+"--limit bytes=SIZE"))

@@ -39,7 +39,7 @@ import (
 
 const (
 	errSealed     = Error("TRYAGAIN the namespace is being moved to another group, nothing was executed")
-	errNotArrived = Error("LOADING the namespace's data has not arrived on this node, nothing was executed")
+	errNotArrived = Error("LOADING the namespace's data has not arrived on this node, nothing was executed: try again, and see atoll status if the error persists")
 	// errMoved ends the wait of a blocked command, which is then planned again. No client sees it.
 	errMoved = Error("UNBLOCKED the namespace has moved")
 )

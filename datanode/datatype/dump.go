@@ -69,7 +69,7 @@ func (d *Dump) newReader() dumpReader {
 }
 
 // errDumpTooLarge is for a value that one command can't write.
-var errDumpTooLarge = fmt.Errorf("%w: a restored value may be at most %d bytes, and at most %d bytes when the key's name is counted once per element",
+var errDumpTooLarge = fmt.Errorf("%w: a restored value may be at most %d bytes, and its elements, each of which is stored with a copy of the key's name, may total at most %d bytes",
 	store.ErrTooLarge, store.MaxTxBytes, store.MaxSpillBytes)
 
 // openFooter verifies a dump's footer. It returns the bytes before the footer, and whether Redis or Valkey wrote the

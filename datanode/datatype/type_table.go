@@ -96,7 +96,7 @@ var typeTable = [keytype.End]operations{
 // checkType returns an error unless this program knows the type of a stored row.
 func checkType(t store.Type) error {
 	if t == keytype.None || t >= keytype.End {
-		return fmt.Errorf("%w: the value of type %d is invalid", errCorrupt, t)
+		return fmt.Errorf("%w: the value has the unknown type %d", errCorrupt, t)
 	}
 	return nil
 }

@@ -139,7 +139,7 @@ func (l *Live) probeSource(ctx context.Context) error {
 	case err != nil && !Refused(err):
 		return err
 	case info["kvrocks_version"] != "":
-		return fmt.Errorf("%w: it is a Kvrocks server", errRefused)
+		return fmt.Errorf("%w: it is a Kvrocks server, so import it with a kvrocks:// address or with --scan", errRefused)
 	}
 	l.oldSource = beforeRedis7(info["redis_version"])
 	l.recordSourceKeyCount(info)

@@ -24,7 +24,7 @@ import (
 const formatPlacedBy = 4
 
 // errMoved is the reason why a lost write is not written back to a namespace that has moved.
-var errMoved = errors.New("the namespace has moved between groups, so the key may have changed since the failover: compare it with --into, or use --overwrite")
+var errMoved = errors.New("the namespace has moved between groups, so the key may have changed since the failover: use --into to copy the lost value into another namespace for comparison, or --overwrite to replace the current value")
 
 // listedNamespace identifies a namespace's keys in one list.
 type listedNamespace struct {

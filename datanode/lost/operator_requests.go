@@ -254,7 +254,7 @@ func (w *listWalk) queueWriteBack(i int, k Key) error {
 		w.addKeyToResponse(i, k, "")
 		return nil
 	case k.What == Emptied:
-		w.addKeyToResponse(i, k, "the database was emptied, or swapped with another one: repeat that operation manually if you still want it")
+		w.addKeyToResponse(i, k, "the lost write emptied the database or swapped it with another one, and can't be written back: repeat that operation manually if you still want it")
 		return nil
 	case k.DB == store.FunctionsDB, k.What == Written && k.Bytes == 0:
 		w.addKeyToResponse(i, k, "its value is not in the list of lost writes: get it from the save "+w.list.About.Save)
@@ -351,7 +351,7 @@ func (w *listWalk) unknownReason(k Key) string {
 	if hasMoved(w.view, &w.list.About, k.Namespace) {
 		return errMoved.Error()
 	}
-	return "the primary's log no longer shows whether the key has changed since the failover: compare it with --into, or use --overwrite"
+	return "the primary's log no longer shows whether the key has changed since the failover: use --into to copy the lost value into another namespace for comparison, or --overwrite to replace the current value"
 }
 
 // countWritten adds a successfully written key to the response's total and to the count of its destination namespace.

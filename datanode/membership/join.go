@@ -53,7 +53,7 @@ func (r *Registration) Join(ctx context.Context) (reply *atollpb.JoinResponse, e
 	// A metadata node of an older release ignores the requested group.
 	if got, want := reply.GetGroup().GetId(), request.GetGroupId(); got != 0 && want != 0 && got != want {
 		return nil, status.Errorf(codes.FailedPrecondition,
-			"this node is set to join group %d, but the metadata service has put it in group %d: upgrade the cluster first, and remove the node (atoll node remove)", want, got)
+			"this node is set to join group %d, but the metadata service has put it in group %d: metadata nodes of an earlier release ignore the requested group, so upgrade the cluster, and remove this node (atoll node remove) before it joins again", want, got)
 	}
 	return reply, err
 }

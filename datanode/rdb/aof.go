@@ -53,7 +53,7 @@ func OpenLog(folder fs.FS, valueMax int) (*Log, error) {
 		case err != nil:
 			return nil, err
 		case len(names) > 1:
-			return nil, fmt.Errorf("%w: the directory has several append-only logs: %s", ErrFormat, strings.Join(names, ", "))
+			return nil, fmt.Errorf("%w: the directory has several AOF manifests (%s): move the manifests that you don't want to import to another directory", ErrFormat, strings.Join(names, ", "))
 		case len(names) == 1:
 			l.names, l.Manifest = nil, true
 			return l, l.readManifest(names[0])
@@ -73,7 +73,7 @@ func OpenLog(folder fs.FS, valueMax int) (*Log, error) {
 			return nil, fmt.Errorf("%w: the directory has several files, so name the one to import: %s", ErrFormat, strings.Join(l.names, ", "))
 		}
 	}
-	return nil, fmt.Errorf("%w: there is no manifest, no file *.aof and no file *.rdb", ErrFormat)
+	return nil, fmt.Errorf("%w: the directory has no AOF manifest, no *.aof file and no *.rdb file", ErrFormat)
 }
 
 // OpenLogFile opens a single file of commands.
@@ -120,7 +120,7 @@ func (l *Log) readManifest(name string) error {
 		}
 	}
 	if len(bases) > 1 || len(bases)+len(parts) == 0 {
-		return fmt.Errorf("%w: %s lists %d base files and %d incremental files", ErrFormat, name, len(bases), len(parts))
+		return fmt.Errorf("%w: %s lists %d base files and %d incremental files, but a manifest must list at least one file and at most one base file", ErrFormat, name, len(bases), len(parts))
 	}
 	slices.SortStableFunc(parts, func(a, b part) int { return a.seq - b.seq })
 	for _, p := range append(bases, parts...) {

@@ -63,12 +63,12 @@ func TestLog(t *testing.T) {
 		{"a cut RDB file", map[string]string{"appendonly.aof": base[:15]}, `appendonly.aof: not a complete, valid RDB file: it ends after 15 bytes`},
 		{"damage", map[string]string{"appendonly.aof": words("SET a b") + "\x00\x00\x00\x00\n"}, `0 [SET a b] | appendonly.aof: not a complete, valid RDB file: at byte 32: a command has "\x00\x00\x00\x00" where * and a number were expected`},
 		{"a bad manifest", map[string]string{"x.manifest": "file ../a seq 1 type i"}, `not a complete, valid RDB file: line 1 of x.manifest is invalid: "file ../a seq 1 type i"`},
-		{"an empty manifest", map[string]string{"x.manifest": "# nothing\n"}, `not a complete, valid RDB file: x.manifest lists 0 base files and 0 incremental files`},
+		{"an empty manifest", map[string]string{"x.manifest": "# nothing\n"}, `not a complete, valid RDB file: x.manifest lists 0 base files and 0 incremental files, but a manifest must list at least one file and at most one base file`},
 		{"offsets in the manifest", map[string]string{"x.manifest": "file a seq 1 type i startoffset 0 endoffset 9\r\nseq 2 type i file \"b c\"", "a": words("DEL a"), "b c": ""}, `0 [DEL a]`},
 		{"an RDB file", map[string]string{"dump.rdb": base, "temp-12.rdb": ""}, `2 a="\x01v"`},
 		{"one from redis-cli --rdb -", map[string]string{"x.rdb": base + strings.Repeat("0a", 20)}, `2 a="\x01v"`},
 		{"two RDB files", map[string]string{"a.rdb": base, "b.rdb": base}, `not a complete, valid RDB file: the directory has several files, so name the one to import: a.rdb, b.rdb`},
-		{"nothing", map[string]string{"redis.conf": ""}, `not a complete, valid RDB file: there is no manifest, no file *.aof and no file *.rdb`},
+		{"nothing", map[string]string{"redis.conf": ""}, `not a complete, valid RDB file: the directory has no AOF manifest, no *.aof file and no *.rdb file`},
 	} {
 		folder := fstest.MapFS{}
 		for name, data := range test.files {

@@ -171,12 +171,12 @@ func (r *Reader) readHeader() {
 	case string(b[:6]) == "VALKEY":
 		r.Flavour, digits = Valkey, string(b[6:])
 	default:
-		r.fail("it begins with %q", b)
+		r.fail("the file begins with %q, which is not an RDB header", b)
 		return
 	}
 	v, err := strconv.Atoi(digits)
 	if err != nil {
-		r.fail("it begins with %q", b)
+		r.fail("the file begins with %q, which is not an RDB header", b)
 		return
 	}
 	if r.Version = v; r.Flavour == Redis && v > versionMax || r.Flavour == Valkey && v > valkeyVersionMax {
@@ -235,7 +235,7 @@ func (r *Reader) readRecord(rec *Record) bool {
 	case opDatabase:
 		n := r.dec.Length()
 		if n > math.MaxInt32 {
-			r.fail("database %d", n)
+			r.fail("the database number %d is out of range", n)
 		}
 		r.db = int(n)
 	case opAux:
@@ -310,7 +310,7 @@ func (r *Reader) take(n uint64) []byte {
 		return r.raw[from:]
 	}
 	if n > uint64(r.max) {
-		r.dec.Err = fmt.Errorf("%w: at byte %d: it has %d bytes, and the limit is %d", ErrTooLarge, r.read, n, r.max)
+		r.dec.Err = fmt.Errorf("%w: at byte %d: a string has %d bytes, and the limit is %d", ErrTooLarge, r.read, n, r.max)
 		return nil
 	}
 	if uint64(cap(r.text)) < n && n <= takeStep {

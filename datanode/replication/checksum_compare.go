@@ -312,7 +312,7 @@ func (d *differences) compare(m *Member, request *atollpb.Comparison, mine, thei
 	end, to := store.DescribeRow(theirs.GetTo())
 	args := []any{"index", request.GetIndex()}
 	if !rows {
-		d.description = fmt.Sprintf("this replica's rows differ from the primary's: namespace %d, %s", ns, from)
+		d.description = fmt.Sprintf("this replica's rows differ from the primary's in the range that starts at namespace %d, %s", ns, from)
 		args = append(args, "namespace_id", ns, "from", from, "to_namespace_id", end, "to", to, "rows", mine.GetRows(), "primary_rows", theirs.GetRows())
 	}
 	if !counters {

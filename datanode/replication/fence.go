@@ -22,7 +22,7 @@ func (m *Member) checkRecipient(clusterID, nodeID string, groupID uint32) error 
 		return err
 	}
 	if groupID != m.GroupID() {
-		return status.Errorf(codes.FailedPrecondition, "group_id: this node is in group %d", m.GroupID())
+		return status.Errorf(codes.FailedPrecondition, "group_id: the request is for another group; this node is in group %d", m.GroupID())
 	}
 	return nil
 }

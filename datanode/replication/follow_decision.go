@@ -47,7 +47,7 @@ func decide(s sourceState, h *atollpb.SinkHello) *atollpb.FollowDecision {
 		return d
 	case at.GetHistoryId() != s.log.History:
 		d.Diverged = true
-		d.Reason = fmt.Sprintf("the follower's history %s is not %s", at.GetHistoryId(), s.log.History)
+		d.Reason = fmt.Sprintf("the follower's replication history id is %s, but the primary's is %s", at.GetHistoryId(), s.log.History)
 		return d
 	}
 	end, known := group.Fork(logOf(h), s.log)
@@ -88,7 +88,7 @@ func cutOf(s sourceState, h *atollpb.SinkHello, end uint64) (cut *uint64, diverg
 	case !beyond && !differ(s.written, h.WrittenSum):
 		return nil, ""
 	case beyond && (applied > end || h.GetWasPrimaryBeyond()):
-		return nil, fmt.Sprintf("the follower has applied entries beyond %d, where its epoch %d ended", end, at.GetEpoch())
+		return nil, fmt.Sprintf("the follower has applied entries after entry %d, which is the last entry that it shares with the primary; its log ends in epoch %d", end, at.GetEpoch())
 	case same(s.applied, h.AppliedSum): // The follower never applied the entries after this index.
 		return &applied, ""
 	case beyond && !differ(s.applied, h.AppliedSum): // A checksum is unknown, as when either node runs an earlier release.

@@ -54,7 +54,7 @@ func reasonNewerData(group uint32) string {
 func (m *Member) legacyLead(ctx context.Context, g *atollpb.Group, v *tenant.View) error {
 	if g.GetPrimaryIncarnation() != m.cfg.Incarnation {
 		m.stepDown() // Another data directory has joined under this node's id.
-		m.setState(atollpb.NodeState_NODE_STATE_LOADING, "the group's primary has this node's id, but another data directory")
+		m.setState(atollpb.NodeState_NODE_STATE_LOADING, "the group's primary is registered under this node's id, but with a different data directory")
 		return nil
 	}
 	s, err := m.ensureStoreForPrimary(g)

@@ -401,7 +401,7 @@ func (m *Member) expulsionReason(p Placement, v *tenant.View) string {
 	case n == nil:
 		return "this node was removed from the cluster: restart it to join again"
 	case n.GetIncarnation() != m.cfg.Incarnation:
-		return "another data directory has joined with this node's id: stop one of the two processes"
+		return "a process with a different data directory has joined the cluster under this node's id: stop one of the two processes"
 	}
 	return ""
 }

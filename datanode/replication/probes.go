@@ -43,7 +43,7 @@ func (s ProbeState) Ready() error {
 	case !s.hearsPrimary && !s.hearsMetadata:
 		return errors.New("cut off: this replica can reach neither its primary nor the metadata service")
 	case s.node(s.self.Node).Draining:
-		return errors.New("draining: see atoll node drain")
+		return errors.New("draining: atoll node drain was run for this node; restart the node, or repeat that command with --undo")
 	case s.hasRecord && !s.Primary && !slices.Contains(s.record.InSync, s.self):
 		return errors.New("catching up: this replica is not in sync")
 	}

@@ -44,7 +44,7 @@ func Verify(ctx context.Context, c VerifyConfig) (store.Verified, error) {
 	}
 	names, err := c.FS.List(d.Path(generation.StoresDir))
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return store.Verified{}, fmt.Errorf("list generations: %w", err)
+		return store.Verified{}, fmt.Errorf("list the store directories: %w", err)
 	}
 	for _, name := range names {
 		if _, err := strconv.ParseUint(name, 10, 64); err != nil {
@@ -65,7 +65,7 @@ func Verify(ctx context.Context, c VerifyConfig) (store.Verified, error) {
 	dir := d.StorePath(n)
 	inside, err := c.FS.List(dir)
 	if err != nil {
-		say(dir, fmt.Sprintf("%s refers to it, but it can't be read: %v", generation.CurrentFile, err), true)
+		say(dir, fmt.Sprintf("the file %s names this directory as the current store, but it can't be read: %v", generation.CurrentFile, err), true)
 		return store.Verified{}, nil
 	}
 	for _, name := range inside {

@@ -188,7 +188,7 @@ func (l *Log) undoWrite(seg *segment, n int, cause error) error {
 	}
 	var zero [RecordHeader]byte
 	if _, err := seg.file.WriteAt(zero[:], seg.fileOffset(seg.end)); err != nil {
-		return l.fail(fmt.Errorf("write log: %w; undo the write: %w", cause, err))
+		return l.fail(fmt.Errorf("write log: %w; removing the partial write failed too: %w", cause, err))
 	}
 	return fmt.Errorf("%w: %w", ErrFull, cause)
 }

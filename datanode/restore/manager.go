@@ -150,7 +150,7 @@ func (j *Jobs) withValidatedJob(ctx context.Context, s *store.Store, r *atollpb.
 		return status.FromContextError(err).Err()
 	}
 	if view.FormatVersion() < formatNeeded {
-		return status.Error(codes.FailedPrecondition, "nodes of an earlier release are in the cluster: upgrade them first")
+		return status.Error(codes.FailedPrecondition, "this restore needs a newer release than some nodes of the cluster run: upgrade them first")
 	}
 	j.runner.Lock()
 	defer j.runner.Unlock()

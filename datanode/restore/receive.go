@@ -57,7 +57,7 @@ func (o *restoreJob) receiveSourceRows(ctx context.Context) (rows *store.Store, 
 func (o *restoreJob) openSourceStream(ctx context.Context) (pastStream, error) {
 	primary := o.view.Node(o.view.Group(o.sourceGroup()).GetPrimary())
 	if primary == nil {
-		return nil, errors.New("it has no primary")
+		return nil, errors.New("that group has no primary")
 	}
 	conn, err := o.jobs.cfg.Conn(primary.GetClusterAddr())
 	if err != nil {

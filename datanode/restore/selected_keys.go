@@ -137,7 +137,7 @@ func (o *restoreJob) writeKey(ctx context.Context, n *store.Namespace, db int, k
 func (o *restoreJob) overwriteKey(ctx context.Context, from datatype.Space, key []byte, row *store.Row) error {
 	switch size := max(int64(row.Bytes), datatype.StringLen(row)); {
 	case size > store.MaxSpillBytes:
-		reason := fmt.Sprintf("the write is too large: the value has %d bytes, and the limit for restoring single keys is %d; restore the whole namespace into a new one", size, store.MaxSpillBytes)
+		reason := fmt.Sprintf("the write is too large: the value has %d bytes, and the limit for restoring single keys is %d; to get this key back, restore the whole namespace into a new namespace (--into, without --only)", size, store.MaxSpillBytes)
 		return &refusal.Error{Reason: reason, KeyOnly: true}
 	case size > dumpMax:
 		return o.jobs.cfg.Keys.CopyKeyFromStore(ctx, o.target.ID, from, key)

@@ -123,7 +123,7 @@ const depthMax = 4000
 // replyMax bounds the number of values in a reply, because a table can refer to the same table many times.
 const replyMax = 100_000_000
 
-var errReplySize = family.Error("ERR the script returns too many values; nothing was written")
+var errReplySize = family.Error("ERR the script's reply has more than " + strconv.Itoa(replyMax) + " values, counting those of nested tables; nothing was written")
 
 // writer writes what a script returns.
 type writer struct {

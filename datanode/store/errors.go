@@ -14,7 +14,7 @@ var (
 	ErrQuiesced = errors.New("writes are paused for a promotion")
 	// ErrPrimaryUnconfirmed is returned by Commit while the node can't be sure that it is still the primary, because it
 	// has no lease or hasn't yet heard from enough replicas. Nothing was written.
-	ErrPrimaryUnconfirmed = errors.New("the group may have another primary")
+	ErrPrimaryUnconfirmed = errors.New("this node can't confirm that it is still the primary of its group")
 	// ErrDiskFull is returned by Commit when free disk space is below Options.ReserveBytes. Nothing was written.
 	ErrDiskFull = errors.New("the disk is full")
 	// ErrMaybe is returned by Commit when the write may or may not have happened.
@@ -30,7 +30,7 @@ var (
 	ErrImporting = errors.New("the namespace is being imported")
 	// ErrCopyChanged is returned by the steps of a move if the namespace's placement.Copy isn't in the state that the
 	// step needs. Nothing was written.
-	ErrCopyChanged = errors.New("the move state of this group's copy of the namespace changed during the operation")
+	ErrCopyChanged = errors.New("this group's copy of the namespace is no longer in the state that this step of the move requires")
 	// errNotReplica is returned when a store that isn't a replica is asked to append or apply a primary's entries.
 	errNotReplica = errors.New("this node is not a replica")
 	// ErrClosed is returned by Commit after Close. Nothing was written.

@@ -71,7 +71,7 @@ func (g *Stage) addToCounters(ks *keyspace, k rowKey, value []byte) error {
 		c.add(m, 1)
 		d.Keys, d.Bytes, d.Expires, d.Timed = d.Keys+c.Keys, d.Bytes+c.Bytes, d.Expires+c.Expires, d.Timed+c.Timed
 	case kindGarbage:
-		return fmt.Errorf("stage rows: %w", ErrDamage)
+		return fmt.Errorf("stage rows: %w: the rows to restore include a marker for deleted data", ErrDamage)
 	}
 	return nil
 }

@@ -147,7 +147,7 @@ func DescribeRow(row []byte) (namespace uint64, text string) {
 	case !ok:
 		return 0, fmt.Sprintf("row %x", row[:min(len(row), 32)])
 	case k.ns == 0:
-		return 0, fmt.Sprintf("the node's row %x", row[:min(len(row), 32)])
+		return 0, fmt.Sprintf("system row %x", row[:min(len(row), 32)])
 	}
 	key := k.rest
 	if name, _ := k.userKey(); name != nil {

@@ -246,13 +246,13 @@ func (a *keyspaceAudit) checkRow(k rowKey, key, value []byte) {
 		a.checkExpiryRow(k)
 	case kindGarbage:
 		if _, w := binary.Uvarint(value); w <= 0 || len(k.rest) != 8 {
-			a.reportProblem("garbage marker %x can't be read", key)
+			a.reportProblem("garbage marker %x, which marks the rows of a removed value for deletion, can't be read", key)
 		}
 		a.garbage++
 	case kindMember, kindScore, kindEntry, kindGroup, kindTime:
 		n, w := binary.Uvarint(k.rest)
 		if w <= 0 || n > uint64(len(k.rest)-w) || uint64(len(k.rest)-w)-n < 8 {
-			a.reportProblem("sub row %x can't be read", key)
+			a.reportProblem("row %x, which holds part of a large value, has a malformed key", key)
 			return
 		}
 		name := k.rest[w+int(n)+8:]
@@ -326,7 +326,7 @@ func (a *keyspaceAudit) checkRowGroup(k rowKey, key []byte, version uint64) {
 	if !ok || !r.Spread || r.Version != version {
 		v, ok := a.get(appendGarbageRow(nil, a.ks.prefix, version))
 		if _, w := binary.Uvarint(v); !ok || w <= 0 || !bytes.Equal(v[w:], key) {
-			a.reportProblem("sub rows of %s, version %d, have no key row and no garbage marker", quote(key), version)
+			a.reportProblem("rows of the value of %s, version %d, are orphaned: they have no key row and no garbage marker that would get them deleted", quote(key), version)
 		}
 		return
 	}
@@ -459,7 +459,7 @@ func (a *keyspaceAudit) checkCounters() {
 			a.reportProblem("keyspace %d has %d keys that expire, but its expiry index has %d rows", ks.number, a.due, a.indexed)
 		}
 		if a.spread != a.groups {
-			a.reportProblem("keyspace %d has %d collections that should have sub rows, and %d that have such rows", ks.number, a.spread, a.groups)
+			a.reportProblem("keyspace %d has %d collections whose members should be stored in separate rows, but %d that have such rows", ks.number, a.spread, a.groups)
 		}
 	}
 	a.v.clean[ks] = a.countersMatch()

@@ -71,12 +71,12 @@ func (a *Assembler) Add(f *atollpb.ViewFrame) (*Change, error) {
 	c := a.change
 	if f.GetRevision() != c.Revision || f.GetFromRevision() != c.From {
 		a.change = nil
-		return nil, fmt.Errorf("%w: revision %d follows %d", ErrFrames, f.GetRevision(), c.Revision)
+		return nil, fmt.Errorf("%w: a frame of revision %d arrived before the update to revision %d was complete", ErrFrames, f.GetRevision(), c.Revision)
 	}
 	c.add(f)
 	if c.recordCount() > changeItemsMax {
 		a.change = nil
-		return nil, fmt.Errorf("%w: more than %d records", ErrFrames, changeItemsMax)
+		return nil, fmt.Errorf("%w: the update has more than the maximum of %d records", ErrFrames, changeItemsMax)
 	}
 	if !f.GetLast() {
 		return nil, nil

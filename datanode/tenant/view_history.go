@@ -164,7 +164,7 @@ func EncodeSteps(steps []Step) (b []byte, err error) {
 
 // DecodeSteps reads what EncodeSteps has returned. Errors are ErrDamage, ErrFormat and ErrFrames.
 func DecodeSteps(b []byte) (steps []Step, err error) {
-	const name, timesBytes = "the history of views", 16
+	const name, timesBytes = "the history of metadata changes", 16
 	if err := checkHeader(b, stepsMagic, name); err != nil {
 		return nil, err
 	}

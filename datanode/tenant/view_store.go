@@ -74,7 +74,7 @@ func OpenViews(fsys vfs.FS, dir string) (*Views, error) {
 func (s *Views) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.broken = fmt.Errorf("install view: %w", context.Canceled)
+	s.broken = fmt.Errorf("apply a metadata update: %w", context.Canceled)
 	if s.log == nil {
 		return nil
 	}
@@ -128,7 +128,7 @@ func (s *Views) Wait(ctx context.Context, revision uint64) (*View, error) {
 			return v, nil
 		}
 	}
-	return nil, fmt.Errorf("wait for view %d: %w", revision, ctx.Err())
+	return nil, fmt.Errorf("wait for metadata revision %d: %w", revision, ctx.Err())
 }
 
 // Install applies changes in order, writes and fsyncs the result, and makes it the current view. It skips changes that
@@ -148,7 +148,7 @@ func (s *Views) Install(changes ...*Change) (*View, error) {
 	for _, c := range changes {
 		next, err := v.apply(c)
 		if err != nil {
-			return nil, fmt.Errorf("install view %d: %w", c.Revision, err)
+			return nil, fmt.Errorf("apply metadata revision %d: %w", c.Revision, err)
 		}
 		if next == v {
 			continue
@@ -164,7 +164,7 @@ func (s *Views) Install(changes ...*Change) (*View, error) {
 		err = s.persist(v, true, fresh)
 	}
 	if err != nil {
-		s.broken = fmt.Errorf("install view %d: %w", v.revision, err)
+		s.broken = fmt.Errorf("apply metadata revision %d: %w", v.revision, err)
 		return nil, s.broken
 	}
 	s.retainRecentDeltas(old.view, fresh)

@@ -57,7 +57,7 @@ func checkHeader(b []byte, magic, name string) error {
 		return fmt.Errorf("%w: %s has an invalid header", ErrDamage, name)
 	}
 	if v := binary.LittleEndian.Uint32(b[8:]); v != fileFormat {
-		return fmt.Errorf("%w: %s has format %d, this version knows %d", ErrFormat, name, v, fileFormat)
+		return fmt.Errorf("%w: %s has format %d, but this program reads format %d", ErrFormat, name, v, fileFormat)
 	}
 	return nil
 }
@@ -75,7 +75,7 @@ func appendRecord(b []byte, frames func(func(*atollpb.ViewFrame) bool)) ([]byte,
 	}
 	body := b[start+recordBytes:]
 	if len(body) > recordsMax {
-		return nil, fmt.Errorf("encode view: %d bytes exceed %d", len(body), recordsMax)
+		return nil, fmt.Errorf("encode the metadata: it takes %d bytes, and the limit is %d", len(body), recordsMax)
 	}
 	h := b[start:]
 	binary.LittleEndian.PutUint32(h, uint32(len(body)))

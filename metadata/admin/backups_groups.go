@@ -49,7 +49,7 @@ func (a *api) sendBackupRequests(ctx context.Context, group uint32, op atollpb.B
 		got.group = id
 		n := control.BackupNode(state, reports[id])
 		if n == nil {
-			got.err = newProblem(adminapi.CodeUnavailable, "no data node is live and serving, so none can manage the backups")
+			got.err = newProblem(adminapi.CodeUnavailable, "backup requests are handled by a data node, but no data node is live and serving: see atoll status")
 			continue
 		}
 		got.node = n.Id
@@ -65,7 +65,7 @@ func (a *api) sendBackupRequests(ctx context.Context, group uint32, op atollpb.B
 		return got.err != nil && got.err.Code() == adminapi.CodeUnavailable && state.IsGroupDrained(got.group)
 	}
 	if answers = slices.DeleteFunc(answers, stopped); len(answers) == 0 {
-		return nil, newProblem(adminapi.CodeNotFound, "group %d is drained, and its nodes are stopped", group)
+		return nil, newProblem(adminapi.CodeNotFound, "the backups of group %d can't be accessed, because the group is drained, and its nodes are stopped", group)
 	}
 	if i := slices.IndexFunc(answers, func(got backupAnswer) bool { return got.err == nil }); i >= 0 && name != "" {
 		return answers[i : i+1], nil

@@ -115,7 +115,7 @@ func (a *api) explainUpgradePending(ctx context.Context, p *problem) *problem {
 	for i, b := range behind {
 		names[i] = b.NodeID
 	}
-	p.Detail += ": it waits for " + strings.Join(names, ", ")
+	p.Detail += "; the cluster's upgrade is not finished: it waits for " + strings.Join(names, ", ")
 	return p
 }
 

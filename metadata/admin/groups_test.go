@@ -56,7 +56,7 @@ func TestPromotionKeepsWhatIsThere(t *testing.T) {
 		{name: "the best one", n1: 9, n2: 9, n3: 9, primary: "n2"},
 		{name: "not in sync", n1: 9, n2: 9, n3: 5, in: adminapi.Promote{Target: "n3"}, refused: `node "n3" is not in sync, and may lack acknowledged replicated or durable writes: the in-sync nodes are n1 (the primary, serving), n2 (serving)`},
 		{name: "nobody in sync", n1: 9, n2: 9, n3: 9, silent: "n2", refused: "group 1 has no node that can become primary: the in-sync nodes are n1 (the primary, serving), n2 (silent)"},
-		{name: "a live primary has more", n1: 143, n2: 9, n3: 9, in: adminapi.Promote{Target: "n2", AcceptLoss: true}, refused: `node "n1" is live and has 134 entries that node "n2" lacks, which would be lost: it is the primary, and without --accept-loss nothing is lost; use --insist to promote node "n2" anyway`},
+		{name: "a live primary has more", n1: 143, n2: 9, n3: 9, in: adminapi.Promote{Target: "n2", AcceptLoss: true}, refused: `node "n1" is live and has 134 entries that node "n2" lacks, which would be lost: it is the current primary, so omit --accept-loss to switch over without losing writes; use --insist to promote node "n2" anyway`},
 		{name: "a live replica has more", n1: 150, n2: 143, n3: 9, silent: "n1", in: adminapi.Promote{Target: "n3", AcceptLoss: true}, refused: `node "n2" is live and has 134 entries that node "n3" lacks, which would be lost: promote it instead; use --insist`},
 		{name: "insisted on", n1: 150, n2: 143, n3: 9, silent: "n1", in: adminapi.Promote{Target: "n3", AcceptLoss: true, Insist: true}, primary: "n3", lost: 141},
 		{name: "the best of the rest", n1: 150, n2: 9, n3: 12, silent: "n1", in: adminapi.Promote{AcceptLoss: true}, primary: "n3", lost: 138},

@@ -73,7 +73,7 @@ func (a *api) drainGroup(ctx context.Context, in *drainGroupInput) (*reply[admin
 func (a *api) planMoves(ctx context.Context, drained uint32, in *PlanInput) (*movePlan, error) {
 	state, selector := callerOf(ctx).state, labelsOf(in.Body.GroupSelector)
 	if !slices.ContainsFunc(slices.Collect(state.Groups()), func(g *atollpb.Group) bool { return raftfsm.GroupHasLabels(g, selector) }) {
-		return nil, newProblem(adminapi.CodePrecondition, "no group has the labels of group_selector: see atoll group list")
+		return nil, newProblem(adminapi.CodePrecondition, "no group has the labels that group_selector requires: see atoll group list")
 	}
 	reports, err := a.Control.Reports(ctx)
 	if err != nil {

@@ -72,7 +72,7 @@ func (a *api) listNamespaces(ctx context.Context, in *listNamespacesInput) (*rep
 // namespacesByPressure iterates over the matching namespaces: first those under the most pressure, and then the others by name.
 func (a *api) namespacesByPressure(ctx context.Context, in *listNamespacesInput, labels []raftfsm.SetLabel) (_ *raftfsm.State, _ iter.Seq[*atollpb.Namespace], err error) {
 	if in.After != "" || in.State != "" {
-		return nil, nil, invalidAt("query.sort", "the parameter pressure can't be combined with the parameters after or state, because it returns a single page of all namespaces that are not deleted")
+		return nil, nil, invalidAt("query.sort", "sort=pressure can't be combined with the parameters after or state, because it returns a single page of all namespaces that are not deleted")
 	}
 	var top []uint64
 	if a.ByPressure != nil {

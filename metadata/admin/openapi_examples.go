@@ -248,7 +248,7 @@ func newExampleRecords() (r exampleRecords) {
 	r.addBackups(at)
 	r.lost = adminapi.LostWrites{
 		Lists: []adminapi.LostList{{
-			MadeAt: hour, Reason: "the follower's history 0f8d2c4b6a1e3957 is not 3c5a7e9b1d2f4068", Keys: 254, Bytes: 30480, Unchanged: 250, Changed: 4,
+			MadeAt: hour, Reason: "the follower's replication history id is 0f8d2c4b6a1e3957, but the primary's is 3c5a7e9b1d2f4068", Keys: 254, Bytes: 30480, Unchanged: 250, Changed: 4,
 			Namespaces: []adminapi.LostNamespace{{Name: r.bare.Name, Keys: 254}},
 		}},
 		Keys: []adminapi.LostKey{{Namespace: r.bare.Name, Key: "order:8812", What: "written", Type: "hash", Bytes: 120, At: at, State: "changed"}},

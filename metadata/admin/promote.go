@@ -29,7 +29,7 @@ func (a *api) promote(ctx context.Context, in *promoteInput) (*reply[adminapi.Pr
 		return nil, err
 	}
 	if in.Body.Insist && !in.Body.AcceptLoss {
-		return nil, newProblem(adminapi.CodeInvalid, "insist requires accept_loss; a promotion that loses no writes needs neither")
+		return nil, newProblem(adminapi.CodeInvalid, "insist requires accept_loss: set both to force a promotion that may lose writes, or omit insist")
 	}
 	o, target, lost := a.proposeOptions(ctx, in.ChangeParams), in.Body.Target, uint64(0)
 	// a retry gets the remembered result, whatever the group's state is now
@@ -202,7 +202,7 @@ func (c candidates) checkForcedPromotion(target string) error {
 	}
 	instead := "promote it instead"
 	if best == c.group.Primary {
-		instead = "it is the primary, and without --accept-loss nothing is lost"
+		instead = "it is the current primary, so omit --accept-loss to switch over without losing writes"
 	}
 	return fmt.Errorf("node %q is live and has %d entries that node %q lacks, which would be lost: %s; %s", best, entries, target, instead, insist)
 }

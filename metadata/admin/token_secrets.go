@@ -105,7 +105,7 @@ func parseHash(tokenKey []byte, in *adminapi.CreateToken) ([]byte, *raftfsm.Erro
 	case err != nil || len(hash) != raftfsm.HashBytes:
 		return nil, invalid("hash", "hash is malformed: copy it from the list of tokens")
 	case key != consensus.TokenKeyID(tokenKey):
-		return nil, invalid("hash", "hash was computed with token key %s, but this cluster uses token key %s", key, consensus.TokenKeyID(tokenKey))
+		return nil, invalid("hash", "hash was computed with token key %s, but this cluster uses token key %s: a hash from another cluster can't be imported, so give the token's secret instead", key, consensus.TokenKeyID(tokenKey))
 	}
 	return hash, nil
 }

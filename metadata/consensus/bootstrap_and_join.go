@@ -239,7 +239,7 @@ func (n *Node) checkNotReplaced(ctx context.Context) error {
 		return err
 	}
 	if m := metadataNode(state.Cluster(), n.config.NodeID); m != nil && m.Incarnation != n.incarnation {
-		return fmt.Errorf("%w: the cluster has replaced %s with another directory: start metadata node %q with that directory", ErrTaken, n.config.Dir, m.Id)
+		return fmt.Errorf("%w: the directory %s is out of date, because metadata node %q has since rejoined the cluster with a new directory: start the node with the new directory", ErrTaken, n.config.Dir, m.Id)
 	}
 	return nil
 }

@@ -68,7 +68,7 @@ func openIdentity(c *Config) (identity, error) {
 		return identity{}, fmt.Errorf("read metadata identity %s: %w", path, err)
 	}
 	if id.Incarnation == "" {
-		return identity{}, fmt.Errorf("metadata identity %s has no incarnation: it is damaged", path)
+		return identity{}, fmt.Errorf("metadata identity file %s is damaged: its incarnation field is empty", path)
 	}
 	if id.NodeID != c.NodeID {
 		return identity{}, fmt.Errorf("metadata directory %s belongs to node %q, not to %q: %w", c.Dir, id.NodeID, c.NodeID, ErrForeign)

@@ -121,7 +121,7 @@ func (n *Node) removeVoter(ctx context.Context, id string, o ProposeOptions) err
 	}
 	if target.ID != "" {
 		if n.voterReachable(ctx, target) {
-			return voterRefusal(raftfsm.CodePrecondition, "metadata node %q is live, and would join again: stop it first", id)
+			return voterRefusal(raftfsm.CodePrecondition, "metadata node %q is live, and would rejoin the cluster after its removal: stop it first", id)
 		}
 		live := 0
 		for _, server := range others {

@@ -109,7 +109,7 @@ func PlanAssignment(state *raftfsm.State, n *atollpb.Namespace, c Copies, to uin
 	case slices.Contains(c.Unknown, owner):
 		return nil, fmt.Errorf("its owner, group %d, has not reported whether it has a copy, and may be serving it: start that group's primary, or remove its nodes", owner)
 	case slices.Contains(c.Unknown, to) || len(c.Unknown) > 0 && !force:
-		return nil, fmt.Errorf("the groups %v have not reported their copies, and may have a newer one: start their primaries (forcing the assignment skips all groups except %d)", c.Unknown, to)
+		return nil, fmt.Errorf("the groups %v have not reported their copies, and may have a newer one: start their primaries (with --force, only the target, group %d, and the current owner must have reported)", c.Unknown, to)
 	case c.Adopting:
 		return nil, fmt.Errorf("group %d is still applying an earlier assignment of the namespace: wait until it has finished", owner)
 	case serves && to != owner && !slices.Contains(conflict, to):
@@ -123,11 +123,11 @@ func PlanAssignment(state *raftfsm.State, n *atollpb.Namespace, c Copies, to uin
 		if missing := c.UnreportedGroups(n.Placement); len(missing) > 0 {
 			return nil, fmt.Errorf("group %d has no complete copy of it, and the groups %v may have one: start or restore them first", to, missing)
 		}
-		return nil, fmt.Errorf("no group has a complete copy of it: use begin_empty to start it without keys in group %d", to)
+		return nil, fmt.Errorf("no group has a complete copy of it: use --begin-empty to recreate it as an empty namespace in group %d", to)
 	case conflict != nil && !force:
-		return nil, fmt.Errorf("any of the groups %v may have its latest writes: force the assignment to keep only the copy of group %d", conflict, to)
+		return nil, fmt.Errorf("any of the groups %v may have its latest writes: use --force to keep the copy in group %d and discard the others", conflict, to)
 	case newest != 0 && newest != to && !force:
-		return nil, fmt.Errorf("group %d has a newer copy than group %d, which would be discarded: assign it to group %d, or force the assignment", newest, to, newest)
+		return nil, fmt.Errorf("group %d has a newer copy than group %d, and that newer copy would be discarded: assign the namespace to group %d, or use --force", newest, to, newest)
 	}
 	return c.assignCommand(n, to, beginEmpty), nil
 }

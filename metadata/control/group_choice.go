@@ -53,7 +53,7 @@ func ChooseGroup(ctx context.Context, state *raftfsm.State, readReports func(con
 	}
 	if requested != 0 { // The state machine checks everything but the selector.
 		if g := state.Group(requested); g != nil && !raftfsm.GroupHasLabels(g, c.GroupSelector) {
-			return refuse("group_selector", "group %d lacks the labels of group_selector: see atoll group list", requested)
+			return refuse("group_selector", "group %d lacks the labels that group_selector requires: see atoll group list", requested)
 		}
 		return state.GroupIDForCommand(requested), nil
 	}
@@ -70,7 +70,7 @@ func ChooseGroup(ctx context.Context, state *raftfsm.State, readReports func(con
 	}
 	switch {
 	case matching == 0:
-		return refuse("group_selector", "no group has the labels of group_selector: see atoll group list")
+		return refuse("group_selector", "no group has the labels that group_selector requires: see atoll group list")
 	case len(candidates) == 0:
 		return refuse("group", "no group accepts new namespaces: each of the %d eligible groups is draining or has no nodes (see atoll group list)", matching)
 	case len(candidates) == 1:

@@ -72,7 +72,7 @@ func (d MoveDelays) Reason(n *atollpb.Namespace, reports []Report) (why string, 
 func (d MoveDelays) queuedReason(n *atollpb.Namespace, reports []Report) (string, MoveDelayKind) {
 	request := n.Placement.Request
 	if len(d.running) >= movesRunningMax {
-		return fmt.Sprintf("is queued: %d moves are running in the cluster", len(d.running)), MoveWaits
+		return fmt.Sprintf("is queued: %d moves are running in the cluster, which is the maximum", len(d.running)), MoveWaits
 	}
 	if g := busyGroup(d.running, request); g != 0 {
 		return fmt.Sprintf("is queued: %d moves are running from or to group %d", movesPerGroupMax, g), MoveWaits
@@ -101,7 +101,7 @@ func delayOfRunning(p *atollpb.MoveProgress, target uint32) (string, MoveDelayKi
 	if p.BytesPerSecond > 0 {
 		rate = "at up to " + units.FormatSize(int64(min(p.BytesPerSecond, math.MaxInt64))) + " per second"
 	}
-	return fmt.Sprintf("can't catch up: %s, it has been behind the namespace's writes for %v", rate, behind.Round(time.Second)), MoveBehind
+	return fmt.Sprintf("can't catch up: copying %s, it has lagged behind the namespace's new writes for %v", rate, behind.Round(time.Second)), MoveBehind
 }
 
 // busyGroup returns the source or target of a request if that takes part in movesPerGroupMax running moves, or else 0.

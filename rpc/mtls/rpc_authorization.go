@@ -150,7 +150,7 @@ func (a Access) authorize(ctx context.Context, p Peer, method string) error {
 	case open:
 		return nil
 	case !ok:
-		return status.Errorf(codes.Unimplemented, "%s is unknown", method)
+		return status.Errorf(codes.Unimplemented, "the RPC method %s is unknown", method)
 	case !p.HasCertificate():
 		return status.Error(codes.Unauthenticated, "the caller presented no certificate: a new node needs a join token to get one (atoll node invite)")
 	case !slices.ContainsFunc(roles, p.Has):

@@ -55,7 +55,7 @@ const (
 
 var errLongName = Error(fmt.Sprintf("ERR a name is too long, nothing was written: keys, members, fields, groups and consumers may be at most %d bytes long", datatype.NameMax))
 
-var errJSONWork = Error(fmt.Sprintf("LIMIT JSON work: the command takes too long, nothing was written; the limit is %d steps plus %d for each "+
+var errJSONWork = Error(fmt.Sprintf("LIMIT JSON work: the command needs too many processing steps, nothing was written; the limit is %d steps plus %d for each "+
 	"byte of its arguments and documents, up to %d", jsondoc.StepsBase, jsondoc.StepsPerByte, jsondoc.StepsMax))
 
 // failures maps the errors of package datatype to error replies.

@@ -102,7 +102,7 @@ func (f *feed) startAtLogEnd(ctx context.Context) error {
 		}
 		f.at, f.replica = processOf(info, f.now()), info.IsReplica()
 		if f.seen, err = strconv.ParseUint(info["sequence"], 10, 64); err != nil {
-			return fmt.Errorf("the source's INFO has no sequence: %w", err)
+			return fmt.Errorf("the source's INFO has no valid sequence field: %w", err)
 		}
 		if f.follows {
 			f.tail, err = readTail(ctx, c, f.seen-min(f.seen, tailBatches), f.seen)

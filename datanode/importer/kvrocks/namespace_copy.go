@@ -49,7 +49,7 @@ func (t *tenant) open(ctx context.Context) error {
 	}
 	t.reader.Modules = t.target.SupportsModuleTypes()
 	if mark, begun := t.target.ResumePoint(); begun && json.Unmarshal([]byte(mark), &t.position) != nil {
-		return fmt.Errorf("the namespace has a different unfinished import, at position %.100q", mark)
+		return fmt.Errorf("the namespace has a different unfinished import, at position %.100q: end that import with atoll ns end-import NAME, then repeat this command with --replace", mark)
 	}
 	return nil
 }

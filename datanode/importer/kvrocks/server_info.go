@@ -40,7 +40,7 @@ func Look(ctx context.Context, c *importer.Conn) (*Server, error) {
 		return nil, asAdmin(err)
 	}
 	if !info.IsKvrocks() {
-		return nil, errors.New("the source is not a Kvrocks, since its INFO has no kvrocks_version: import it as redis://")
+		return nil, errors.New("the source is not a Kvrocks server (its INFO has no kvrocks_version): import it with a redis:// address")
 	}
 	if err := info.CheckReplicaLink(); err != nil {
 		return nil, err
@@ -50,7 +50,7 @@ func Look(ctx context.Context, c *importer.Conn) (*Server, error) {
 		return nil, cmp.Or(err, errors.New("the source is a cluster, which has slots and no namespaces: "+byScan+" --into NAMESPACE, which reads all its nodes"))
 	}
 	if n, err := scan.KvrocksDatabases(ctx, c); err != nil || n > 0 {
-		return nil, cmp.Or(err, fmt.Errorf("the source has %d numbered databases instead of namespaces (redis-databases): %s, and --into or --map", n, byScan))
+		return nil, cmp.Or(err, fmt.Errorf("the source has %d numbered databases instead of namespaces (its redis-databases setting): %s, and choose the destination with --into or --map", n, byScan))
 	}
 	s := &Server{Version: info["kvrocks_version"], Keys: info.EstimatedKeyCount()}
 	if s.Namespaces, err = namespacesOf(ctx, c); err != nil {

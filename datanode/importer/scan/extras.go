@@ -29,7 +29,7 @@ func ReadExtras(ctx context.Context, c *importer.Conn) (e Extras, err error) {
 		if err != nil {
 			e.refused = append(e.refused, Left{Key: name, Type: "function library", Reason: err.Error()})
 		} else if code != libraries[name] {
-			e.notes = append(e.notes, Left{Key: name, Type: "function library that passes flags to register_function", As: "one that names its arguments"})
+			e.notes = append(e.notes, Left{Key: name, Type: "function library that passes flags to register_function", As: "a library with an adapter for that call"})
 		}
 		e.libraries = append(e.libraries, code)
 	}

@@ -108,7 +108,7 @@ func (f *Fetch) Run(ctx context.Context, dir string) (got FetchResult, err error
 		}
 		if !ok {
 			got, err = f.download(ctx, repo, newest, dir)
-			got.Broken = fmt.Errorf("the log doesn't continue from the backup %s, or from an earlier one", newest.Name)
+			got.Broken = fmt.Errorf("the log doesn't continue from the backup %s or from any earlier backup, so no log entries were replayed", newest.Name)
 			return got, err
 		}
 	}

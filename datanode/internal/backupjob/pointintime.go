@@ -58,7 +58,7 @@ func (b *Scheduler) FetchPointInTime(ctx context.Context, group uint32, at time.
 		return nil, err
 	}
 	if repo == nil {
-		return nil, errors.New("the backup no longer exists")
+		return nil, errors.New("the backup that this point-in-time restore would start from no longer exists")
 	}
 	dir, err := b.node.Member.CreateFetchDir()
 	if err != nil {

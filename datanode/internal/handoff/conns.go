@@ -66,7 +66,7 @@ func (s *Service) openStream(ctx context.Context, v *tenant.View, nodeID string)
 func (s *Service) dial(ctx context.Context, v *tenant.View, nodeID string) (net.Conn, error) {
 	node := v.Node(nodeID)
 	if node == nil {
-		return nil, errors.New("the node is not in this node's copy of the metadata")
+		return nil, errors.New("that node is not listed in the local copy of the cluster's metadata")
 	}
 	if s.cfg.Identity == nil {
 		return rpc.DialHandoff(ctx, node.GetClusterAddr())

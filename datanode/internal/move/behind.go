@@ -15,7 +15,7 @@ const (
 )
 
 // errBehind means that the namespace changes faster than the move can transfer it.
-var errBehind = errors.New("the target can't catch up (raise the move's rate, or lower the namespace's writes)")
+var errBehind = errors.New("the target can't catch up with the namespace's writes (raise the rate with atoll ns move NAME --rate RATE, or reduce the writes)")
 
 // markBehind records that the copy doesn't gain on the namespace's writes from the given time on, unless that began earlier.
 func (s *sender) markBehind(at time.Time) {
@@ -43,7 +43,7 @@ func (s *sender) resetBehindTimer() {
 func (s *sender) checkBehindTimeout() (err error) {
 	s.withLock(func() {
 		if since(s.behindAt) > behindMax {
-			err = fmt.Errorf("%w: it has been behind for %v", errBehind, behindMax)
+			err = fmt.Errorf("%w: the copy has been behind for %v", errBehind, behindMax)
 		}
 	})
 	return err

@@ -226,7 +226,7 @@ func (s *sender) finish(ctx context.Context) error {
 		err = s.primary.store.SetCopyState(s.namespace, s.primary.view.Revision(), c, sealed)
 	}
 	if err != nil {
-		return fmt.Errorf("seal the namespace: %w", err)
+		return fmt.Errorf("pause the namespace for the switch to the target group: %w", err)
 	}
 	s.withLock(func() { s.phase, s.sealedAt, s.lagBytes = atollpb.MovePhase_MOVE_PHASE_SEALED, began, 0 })
 	s.worker.cfg.Log.Info("sealed a namespace; its commands wait for the switch", "namespace_id", s.namespace, "move", s.move)

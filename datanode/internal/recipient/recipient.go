@@ -41,9 +41,9 @@ func (h Header) Check(clusterID, nodeID string) error {
 func (h Header) CheckIDs(clusterID, nodeID string) error {
 	switch {
 	case h.ClusterID == "" || h.ClusterID != clusterID:
-		return status.Errorf(codes.FailedPrecondition, "cluster_id: this node belongs to cluster %s", clusterID)
+		return status.Errorf(codes.FailedPrecondition, "cluster_id: the request is not addressed to this node's cluster: this node belongs to cluster %s", clusterID)
 	case h.ToNodeID != nodeID:
-		return status.Errorf(codes.FailedPrecondition, "to_node_id: this is node %s", nodeID)
+		return status.Errorf(codes.FailedPrecondition, "to_node_id: the request is addressed to another node, but reached node %s", nodeID)
 	}
 	return nil
 }

@@ -128,7 +128,7 @@ func Open(fs vfs.FS, dir string) (*Saved, error) {
 	path := fs.PathJoin(dir, manifestFile)
 	b, err := diskfile.Read(fs, path)
 	if errors.Is(err, os.ErrNotExist) {
-		return nil, fmt.Errorf("%w: there is no %s: give a directory that BGSAVE or backup fetch has made, unchanged, or a backup destination that has backups", ErrNotASave, path)
+		return nil, fmt.Errorf("%w: there is no %s: give an unmodified directory created by BGSAVE or atoll backup fetch, or a backup destination that contains backups", ErrNotASave, path)
 	}
 	if err != nil {
 		return nil, err

@@ -387,7 +387,7 @@ func (a *applier) apply(ctx context.Context, e *replog.Entry) (err error) {
 func (p *PointInTime) CheckDiskSpace(bytes uint64) error {
 	u, err := diskfile.Usage(p.m.cfg.FS, p.m.cfg.Dir)
 	if need := p.m.cfg.Options(p.m.cfg.Dir).ReserveBytes + restoreSpaceFactor*bytes; err == nil && u.AvailBytes < need {
-		return fmt.Errorf("%w: a copy of %d bytes needs %d bytes free, but the disk has %d", store.ErrDiskFull, bytes, need, u.AvailBytes)
+		return fmt.Errorf("%w: restoring %d bytes needs %d bytes of free space, including the disk reserve, but only %d bytes are free", store.ErrDiskFull, bytes, need, u.AvailBytes)
 	}
 	return nil // An error is ignored, because an in-memory file system can't report its usage.
 }

@@ -122,7 +122,7 @@ func (m *Manager) takeSnapshot(s *store.Store) (frozenState, error) {
 		}
 		at.Release()
 		if m.cfg.Views.Current() == v { // If the view has changed, an entry and its view arrived between the two reads, so retry.
-			return frozenState{}, fmt.Errorf("%w: the data needs metadata revision %d", errNotServing, at.At.MinRevision)
+			return frozenState{}, fmt.Errorf("%w: the data needs metadata revision %d, which this node has not received yet", errNotServing, at.At.MinRevision)
 		}
 	}
 }

@@ -146,7 +146,7 @@ func Drain(source uint32, targets []Group, namespaces []Namespace, movesMax int)
 		case best == nil:
 			plan = append(plan, Move{n, 0, fmt.Sprintf("no group has the %d bytes free that it needs, which is twice its size", roomFactor*n.Bytes)})
 		case movesMax == 0:
-			plan = append(plan, Move{n, 0, "the plan has its maximum number of moves: drain the group again"})
+			plan = append(plan, Move{n, 0, "the plan has reached its maximum number of moves (--moves-max): drain the group again to move the remaining namespaces"})
 		default:
 			best.add(n)
 			received[best.ID]++

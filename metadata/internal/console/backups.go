@@ -85,7 +85,7 @@ func scheduleBackups(r *request) *form {
 			}
 			n, err := strconv.Atoi(f.value(counts[i]))
 			if err != nil || n == 0 && to == &keepLast { // The API would take that 0 for an absent value.
-				return invalid(counts[i], errors.New("enter a whole number; at least one of the latest backups must be kept"))
+				return invalid(counts[i], errors.New("enter a whole number; the number of latest backups to keep must be at least 1"))
 			}
 			*to = &n
 		}

@@ -42,9 +42,9 @@ func (f *finder) checkVoters() {
 
 func (f *finder) checkCertificates(subject string, list []*atollpb.CertificateLife) {
 	for _, c := range list {
-		action := "replace the files of " + c.Port + "-tls-cert: the node reloads them"
+		action := "replace the certificate and key files that --" + c.Port + "-tls-cert and --" + c.Port + "-tls-key name: the node reloads them without a restart"
 		if c.Port == "cluster" {
-			action = "see the node's log for why it can't renew the certificate; once that has expired, the node needs a new join token (atoll node invite --for ID)"
+			action = "see the node's log for why it can't renew the certificate; if the certificate expires, the node needs a new join token (atoll node invite --for ID)"
 		}
 		f.checkExpiry(subject, "its "+c.Port+" certificate", time.UnixMilli(c.NotAfterMs), millis(c.NotAfterMs-c.NotBeforeMs)/certificateLifeShare, action)
 	}
@@ -84,6 +84,6 @@ func (f *finder) checkUpgrade() {
 	for _, b := range f.Behind {
 		ids = append(ids, b.NodeID)
 	}
-	f.addProblem(upgradePending, "", fmt.Sprintf("the cluster stays at format version %d because of %s", f.State.Format(), strings.Join(ids, ", ")),
+	f.addProblem(upgradePending, "", fmt.Sprintf("the cluster stays at format version %d because these nodes are down or run an earlier release: %s", f.State.Format(), strings.Join(ids, ", ")),
 		"upgrade, start or remove these nodes: newer features are refused until then")
 }

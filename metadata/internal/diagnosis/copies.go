@@ -49,6 +49,6 @@ func (f *finder) checkNamespaceCopies(n *atollpb.Namespace) {
 			fmt.Sprintf("restore the group that had it, or accept an empty namespace: %s%d --begin-empty", assign, owner))
 	case len(c.Stray) > 0:
 		f.addProblem(strayCopy, subject, fmt.Sprintf("is in group %d, and the groups %v keep copies that the metadata doesn't list%s", owner, c.Stray, unknown),
-			fmt.Sprintf("%s%d discards them", assign, owner))
+			fmt.Sprintf("to discard those copies, run %s%d", assign, owner))
 	}
 }

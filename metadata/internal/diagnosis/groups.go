@@ -36,7 +36,7 @@ func (f *finder) checkGroup(g *atollpb.Group) {
 			fmt.Sprintf("atoll group update %d --min-insync 2", g.Id))
 	case replicated != "":
 		f.addProblem(minInSyncLow, subject, "only the primary is in sync, so the writes of "+replicated+" are acknowledged with a single copy",
-			"add a data node (atoll node invite), or wait until it has caught up")
+			"add a data node (atoll node invite), or wait until a replica has caught up")
 	}
 	switch {
 	case len(r.Nodes) < 2:
@@ -97,7 +97,7 @@ func (f *finder) checkInSync(subject string, g *atollpb.Group, r group.Record, r
 	why := fmt.Sprintf("fewer than min-insync (%d) members answer the primary", r.MinInSync)
 	action := fmt.Sprintf("bring back the missing members (atoll group status), or accept fewer copies: atoll group update %d --min-insync %d", g.Id, max(1, r.MinInSync-1))
 	if replicated == "" {
-		f.addProblem(tooFewInSync, subject, why+", so replicated and durable namespaces could not write", action)
+		f.addProblem(tooFewInSync, subject, why+", so writes with the durability replicated or durable would be refused (no namespace in the group uses these at present)", action)
 		return
 	}
 	f.addProblem(writesRefused, subject, "writes to "+replicated+" are refused with NOREPLICAS: "+why, action)

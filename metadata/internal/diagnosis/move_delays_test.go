@@ -25,7 +25,7 @@ func TestFindMoveDelays(t *testing.T) {
 		"a burst of writes": {running(&atollpb.MoveProgress{BehindMs: 2000}), ""},
 		"behind": {
 			running(&atollpb.MoveProgress{BehindMs: 20_000, BytesPerSecond: 1 << 20}),
-			"move_behind: its move to group 2 can't catch up: at up to 1MiB per second, .* for 20s; .*atoll ns move acme --rate.*",
+			"move_behind: its move to group 2 can't catch up: copying at up to 1MiB per second, .* for 20s; .*atoll ns move acme --rate.*",
 		},
 		"disconnected": {
 			running(&atollpb.MoveProgress{BehindMs: 20_000, DisconnectedMs: 20_000}),

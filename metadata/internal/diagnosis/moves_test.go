@@ -61,7 +61,7 @@ func TestFindMoveProblems(t *testing.T) {
 		{"a failed move of a deleted namespace", func(c twoGroups) { c.failMove(); c.apply(&raftfsm.DeleteNamespace{ID: c.acme, PurgeAtMs: 1 << 50}) }, ""},
 		{
 			"an incomplete stray copy", func(c twoGroups) { c.stray(c.p2, placement.Incoming, 3, 0) },
-			`stray_copy: is in group 1, and the groups \[2\] keep .*; atoll ns assign acme --to 1 discards them`,
+			`stray_copy: is in group 1, and the groups \[2\] keep .*; to discard those copies, run atoll ns assign acme --to 1`,
 		},
 		{
 			"an unsealed copy beside the one that is served", func(c twoGroups) { c.stray(c.p2, placement.Complete, 3, 0) },

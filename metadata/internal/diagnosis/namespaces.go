@@ -120,6 +120,6 @@ func (f *finder) checkImport(name string, idle time.Duration, use namespaceUse) 
 	case use.connections == 0 && idle >= importAbandonedMin:
 		f.addProblem(importStalled, "namespace "+name, "refuses writes because of an abandoned import: no importer is connected", action)
 	case idle >= importStallMax:
-		f.addProblem(importStalled, "namespace "+name, "refuses writes because of an import that has not advanced for "+rounded(idle), "unless its source is just idle, "+action)
+		f.addProblem(importStalled, "namespace "+name, "refuses writes because of an import that has not advanced for "+rounded(idle), "if the import's source server simply has no new writes, do nothing; otherwise "+action)
 	}
 }

@@ -75,7 +75,7 @@ func (f *finder) checkNode(id string) {
 		return
 	case id == g.GetPrimary(): // checkPrimary checks the primary's state
 	case !f.isServing(id):
-		f.addProblem(nodeNotServing, subject, "is "+stateText(r), "wait for a start or a full sync to end; otherwise see its log")
+		f.addProblem(nodeNotServing, subject, "is "+stateText(r), "if the node is starting or in a full sync, wait until it has finished; otherwise see its log")
 	default:
 		f.checkReplica(id, g)
 	}
@@ -119,7 +119,7 @@ func (f *finder) checkStore(subject string, r control.Report) {
 		f.addProblem(directoryLost, subject, "its data directory was removed or replaced, so it refuses writes", "don't restart it: move the directory back, or promote a replica")
 	}
 	if h.Differs != "" {
-		f.addProblem(copiesDiffer, subject, h.Differs, "its log names the keys; find out which copy is right, and resync the other (docs/incidents.md, AtollCopiesDiffer)")
+		f.addProblem(copiesDiffer, subject, h.Differs, "the node's log lists the keys that differ; find out which node has the correct data, and resync the other node (docs/incidents.md, AtollCopiesDiffer)")
 	}
 	if h.DivergedSaves > 0 {
 		f.addProblem(lostWrites, subject, fmt.Sprintf("keeps %d saves with writes that the primary lacks", h.DivergedSaves),

@@ -45,7 +45,7 @@ func (s self) checkMajorityInSameCluster(answers []answer) (confirmed bool, err 
 		}
 	}
 	if others > len(answers)/2 {
-		return false, fmt.Errorf("--data-dir: the directory belongs to cluster %s, but the nodes of --join belong to another (%s has %s): use this node's own directory, or an empty one",
+		return false, fmt.Errorf("--data-dir: the directory belongs to cluster %s, but most nodes in --join belong to another cluster (%s is in cluster %s): use this node's own directory, or an empty one",
 			s.clusterID, example.addr, example.GetClusterId())
 	}
 	return same > len(answers)/2, nil
@@ -86,7 +86,7 @@ func (s self) decideNextStep(answers []answer) decision {
 	case len(problems) > 0:
 		return decision{wait: fmt.Errorf("no cluster is reachable, and a new one is created only when all nodes in --join answer and agree: %s", oneLine(problems))}
 	case len(clusters) > 0:
-		return decision{wait: errors.New("this node belongs to a cluster that no other node in --join knows")}
+		return decision{wait: errors.New("this node belongs to a cluster that no other node in --join knows: check --join, and the --data-dir of those nodes")}
 	}
 	return s.decideFounder(answers)
 }

@@ -77,13 +77,13 @@ func UnknownCommand(c *cobra.Command, args []string) error {
 	}
 	path := c.CommandPath()
 	if hint := commandHints[path+" "+args[0]]; hint != "" {
-		return fmt.Errorf("there is no %s %s: %s", path, args[0], hint)
+		return fmt.Errorf("unknown command \"%s %s\": %s", path, args[0], hint)
 	}
 	c.SuggestionsMinimumDistance = 2
 	if like := c.SuggestionsFor(args[0]); len(like) > 0 {
-		return fmt.Errorf("there is no %s %s: did you mean %s?", path, args[0], strings.Join(like, " or "))
+		return fmt.Errorf("unknown command \"%s %s\": did you mean %s?", path, args[0], strings.Join(like, " or "))
 	}
-	return fmt.Errorf("there is no %s %s: see %s --help", path, args[0], path)
+	return fmt.Errorf("unknown command \"%s %s\": see %s --help", path, args[0], path)
 }
 
 // flagError reports a mistyped subcommand in preference to the unknown flag that results from it.

@@ -175,7 +175,7 @@ func loadFile(name string) (*koanf.Koanf, error) {
 	for found, value := range k.Raw() {
 		key := Hyphenate(found)
 		if _, ok := FindKey(key); !ok || key == FileKey {
-			return nil, fmt.Errorf("config file %s: there is no key %q", name, found)
+			return nil, fmt.Errorf("config file %s: unknown key %q", name, found)
 		}
 		if _, twice := values[key]; twice {
 			return nil, fmt.Errorf("config file %s: %s is set twice, with hyphens and with underscores", name, key)

@@ -108,8 +108,8 @@ func TestConfigRefusals(t *testing.T) {
 		{"", "", "--console-url=https://ops.example.com/a;b", []string{"--console-url", "invalid path"}},
 		{"", "", "--data-dir=", []string{"--data-dir", "it is empty"}},
 		{"", "ATOLL_ADMIN_ADDR=", "", []string{"--admin-addr", "it is empty"}},
-		{"resp-adr: x", "", "", []string{`no key "resp-adr"`}},
-		{"config: x", "", "", []string{`no key "config"`}},
+		{"resp-adr: x", "", "", []string{`unknown key "resp-adr"`}},
+		{"config: x", "", "", []string{`unknown key "config"`}},
 		{"resp-addr: [", "", "", []string{"config file"}},
 		{"", "ATOLL_CONFIG=/does/not/exist", "", []string{"/does/not/exist", "doesn't exist"}},
 	}

@@ -78,7 +78,7 @@ func (c *Config) deriveMemorySettings() error {
 			_, ok := c.divideMemoryBudget(int64(n) * mebibyte)
 			return ok
 		})
-		return fmt.Errorf("%s is not enough memory for block-cache, row-cache, write-buffer and client-memory: set at least %s, or 0", units.FormatSize(memory), units.FormatSize(int64(least)*mebibyte))
+		return fmt.Errorf("%s is not enough memory for block-cache, row-cache, write-buffer and client-memory: set at least %s, or 0 for no memory budget", units.FormatSize(memory), units.FormatSize(int64(least)*mebibyte))
 	}
 	if _, set := c.Source["memory-limit"]; !set {
 		shares["memory-limit"] = SoftLimit(memory) / mebibyte * mebibyte

@@ -40,7 +40,7 @@ func (k Key) parseFromFile(raw any) (any, error) {
 		return k.Parse(raw)
 	case k.secret && trimmed == "" && k.Name != "join-token":
 		// Taking it for unset would silently turn a feature off. A node that needs a join token says so itself.
-		return nil, errors.New("it is a blank line")
+		return nil, errors.New("the value is a blank line: give the secret, or leave the setting unset")
 	case k.Name == dataDirKey:
 		if _, err := os.Stat(text); err == nil { // A node that has its data there must not start empty.
 			return text, nil

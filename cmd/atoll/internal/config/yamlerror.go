@@ -25,7 +25,7 @@ func YAMLError(err error) error {
 			found := strings.TrimSpace(yamlKind(m[2]) + " " + strings.ReplaceAll(m[3], "`", `"`))
 			line = m[1] + found + " was found where " + goKind(m[4]) + " is expected"
 		} else if m := yamlUnknown.FindStringSubmatch(line); m != nil {
-			line = m[1] + `there is no key "` + m[2] + `"`
+			line = m[1] + `unknown key "` + m[2] + `"`
 		}
 		lines[i] = line
 	}

@@ -159,7 +159,7 @@ func (a *adminCall) warnLagging(c adminapi.Change) {
 		fmt.Fprintf(a.Stderr, "atoll: not yet applied by %s: the change is committed, and they will catch up\n", strings.Join(late, ", "))
 	}
 	if len(c.UnreachableNodes) > 0 {
-		fmt.Fprintf(a.Stderr, "atoll: the metadata service can't reach %s: until it can, they may act on the state before the change\n", strings.Join(c.UnreachableNodes, ", "))
+		fmt.Fprintf(a.Stderr, "atoll: the metadata service can't reach %s: those nodes may keep using the old state until they reconnect and receive the change\n", strings.Join(c.UnreachableNodes, ", "))
 	}
 }
 

@@ -220,13 +220,13 @@ func TestUsage(t *testing.T) {
 	a := newAPI(t, answer(200, `{}`))
 	for line, want := range map[string]string{
 		"ns show":            "received 0; usage: atoll ns show NAME",
-		"ns crate x":         "there is no atoll ns crate: did you mean create?",
+		"ns crate x":         `unknown command "atoll ns crate": did you mean create?`,
 		"ns nonsense":        "see atoll ns --help",
-		"nonsense":           "there is no atoll nonsense: see atoll --help",
+		"nonsense":           `unknown command "atoll nonsense": see atoll --help`,
 		"meta add x":         "atoll node invite",
 		"meta snapshot x":    "atoll meta backup",
 		"tls init":           "when it starts",
-		"ns lst --label a=b": "there is no atoll ns lst: did you mean list?",
+		"ns lst --label a=b": `unknown command "atoll ns lst": did you mean list?`,
 		"ns list --labl a=b": "unknown flag: --labl",
 	} {
 		if _, stderr, code := a.cli("", strings.Fields(line)...); code != 1 || !strings.Contains(stderr, want) {

@@ -54,7 +54,7 @@ func debugVerify(p *cli.Program) *cobra.Command {
 				return err
 			}
 			if n := len(r.Findings); n > 0 {
-				return fmt.Errorf("%s: %d findings", c.Text("data-dir"), n)
+				return fmt.Errorf("data directory %s failed verification, with %d findings", c.Text("data-dir"), n)
 			}
 			return nil
 		})
@@ -122,7 +122,7 @@ func verifyDir(ctx context.Context, path string) (r verifyReport, err error) {
 		case "tls":
 			err = mtls.Verify(part, d.NodeID, func(file, what string) { r.add(file, -1, what, nil) })
 		case datadir.RestoringFile:
-			r.add(part, -1, "a start with --from was interrupted: the directory is incomplete", []string{"*"})
+			r.add(part, -1, "a restore (--from or atoll backup restore) was interrupted: the directory is incomplete", []string{"*"})
 		case datadir.ProbeDir:
 			r.add(part, -1, "atoll node replace-data was interrupted: the node's next start moves its data back from this directory", []string{"*"})
 		case datadir.MarkerFile, datadir.LockFile, datadir.AdminTokenFile, datadir.AdminTokenFile + metadata.AskedSuffix, datadir.OriginFile:

@@ -63,7 +63,7 @@ func (a *adminCall) listLostWrites(ctx context.Context) error {
 		}
 	}
 	if len(silent) > 0 {
-		fmt.Fprintf(a.Stderr, "atoll: %s: unreachable; their lost writes, if any, are listed once they are back\n", strings.Join(silent, ", "))
+		fmt.Fprintf(a.Stderr, "atoll: these nodes are unreachable: %s; their lost writes, if any, can be listed once they are back\n", strings.Join(silent, ", "))
 	}
 	return a.print(all, t)
 }

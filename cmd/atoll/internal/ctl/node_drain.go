@@ -113,7 +113,7 @@ func (d *drain) drainDataNode(ctx context.Context) error {
 	}
 	out, err := d.client.UpdateNode(ctx, d.id, adminapi.UpdateNode{Draining: new(true)}, cli.WithNewKey())
 	if out.HoldsUp > 0 {
-		fmt.Fprintf(d.Stderr, "atoll: %d namespaces refuse writes while %s is down: they are replicated or durable, and without it fewer than %d members are in sync (group update %d --min-insync)\n",
+		fmt.Fprintf(d.Stderr, "atoll: %d namespaces with the durability replicated or durable will refuse writes while %s is down, because fewer than %d members will be in sync. To keep them writable, add a replica, or lower the minimum with atoll group update %d --min-insync N\n",
 			out.HoldsUp, d.id, d.group.MinInSync, d.group.ID)
 	}
 	return err

@@ -138,7 +138,7 @@ func (a *adminCall) forcePromotion(ctx context.Context, to adminapi.Node) error 
 	// The error may suggest --insist, a flag that only "atoll group promote" has.
 	if cli.HasCode(err, adminapi.CodePrecondition) {
 		return fmt.Errorf("nothing was changed: choose the next primary with atoll group promote, then run this command again. "+
-			"atoll group promote %s --accept-loss is refused: %w", to.ID, err)
+			"This command tried atoll group promote %s --accept-loss, which was refused: %w", to.ID, err)
 	}
 	if err != nil {
 		return err

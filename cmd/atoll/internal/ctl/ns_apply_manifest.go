@@ -140,7 +140,7 @@ func (d *expirySpec) UnmarshalYAML(n *yaml.Node) error {
 		return nil
 	}
 	if _, err := units.ParseDuration(n.Value); err == nil {
-		return fmt.Errorf("line %d: expires-at must be a time such as 2030-01-01T00:00:00Z, or never: for a lifetime write ttl: %s", n.Line, n.Value)
+		return fmt.Errorf("line %d: expires-at must be a time such as 2030-01-01T00:00:00Z, or never; to give a duration instead, write ttl: %s", n.Line, n.Value)
 	}
 	text := strings.Replace(n.Value, " ", "T", 1) // YAML also allows a space between date and time.
 	at, err := time.Parse(time.RFC3339, text)

@@ -93,7 +93,7 @@ func (d *manifest) read(file string, data []byte) error {
 		root := contentOf(&node)
 		for i := 0; i < len(root); i += 2 {
 			if _, ok := doc.Rest[root[i].Value]; ok && !strings.HasPrefix(config.Hyphenate(root[i].Value), "x-") {
-				return fmt.Errorf("line %d: there is no key %q", root[i].Line, root[i].Value)
+				return fmt.Errorf("line %d: unknown key %q", root[i].Line, root[i].Value)
 			}
 		}
 		found = true

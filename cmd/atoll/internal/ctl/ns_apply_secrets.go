@@ -105,7 +105,7 @@ func (a *adminCall) checkSecrets(ctx context.Context, want manifest, existing cl
 			case cli.HasCode(err, adminapi.CodeTokenExists) && strings.Contains(err.Error(), id):
 			// The secret is unused, belongs to another token, or was revoked.
 			case err == nil, cli.HasCode(err, adminapi.CodeTokenExists), cli.HasCode(err, adminapi.CodePrecondition):
-				return fmt.Errorf("%s: token %s exists with another secret: correct the file's secret, or change the token's with atoll token rotate %s %s --secret -",
+				return fmt.Errorf("%s: token %s exists with another secret: correct the secret that the file refers to, or change the token's secret with atoll token rotate %s %s --secret -",
 					n.location, t.name(), n.Name, id)
 			case cli.HasCode(err, adminapi.CodeForbidden):
 				fmt.Fprintf(a.Stderr, "atoll: %s: the secret of token %s was not compared: %v\n", n.Name, t.name(), err)

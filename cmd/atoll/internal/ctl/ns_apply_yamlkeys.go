@@ -148,7 +148,7 @@ func hyphenateKeys(n *yaml.Node, known map[string]bool, visited map[*yaml.Node]b
 		case key.Value == "secret":
 			return fmt.Errorf("line %d: secrets are not allowed in this file: set the token's secret-file or secret-env instead", key.Line)
 		default:
-			return fmt.Errorf("line %d: there is no key %q", key.Line, key.Value)
+			return fmt.Errorf("line %d: unknown key %q", key.Line, key.Value)
 		}
 	}
 	for _, m := range merged {

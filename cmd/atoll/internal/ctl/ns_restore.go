@@ -115,7 +115,7 @@ func (a *adminCall) restoreNamespace(ctx context.Context, name string, in admina
 		return err
 	}
 	if in.Into == "" && (flags.token.firstSetFlag() != "" || flags.token.none) {
-		return errors.New("the token flags need --into: a restore in place doesn't change the namespace's tokens")
+		return errors.New("--secret, --role, --token-label, --ttl and --no-token need --into: a restore in place doesn't change the namespace's tokens")
 	}
 	begun, err := callWithTimeout(ctx, a, func(ctx context.Context) (adminapi.BegunRestore, error) {
 		return a.client.RestoreNamespace(ctx, name, in, a.requestOptions()...)

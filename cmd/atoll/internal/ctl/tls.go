@@ -108,7 +108,7 @@ func (a *adminCall) printRotationHints(of adminapi.Authority, removed []string) 
 	case of.Next != nil:
 		fmt.Fprintln(a.Stderr, "atoll: every node has renewed its certificate: now run atoll tls finish")
 	case late != "":
-		fmt.Fprintf(a.Stderr, "atoll: these nodes are locked out: %s; invite them again (atoll node invite --for ID), or remove them\n", late)
+		fmt.Fprintf(a.Stderr, "atoll: these nodes are locked out, because their certificates are not from the current certificate authority: %s; invite them again (atoll node invite --for ID), or remove them\n", late)
 	}
 	if len(removed) > 0 {
 		fmt.Fprintf(a.Stderr, "atoll: these nodes were removed, but their certificates stay valid until the certificate authority is replaced: %s\n", strings.Join(removed, ", "))

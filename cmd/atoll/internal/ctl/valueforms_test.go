@@ -40,8 +40,8 @@ func TestUnderscoresInDeclarations(t *testing.T) {
 	for text, want := range map[string]string{
 		"namespaces: [{name: a, read-only: true, read_only: false}]":             "already defined",
 		"namespaces: [{name: a, limits: {value-bytes: 1, value_bytes: 2}}]":      "is set twice",
-		"namespaces: [{name: a, read_onyl: true}]":                               `there is no key "read_onyl"`,
-		"x-a: &a {colour: red}\nnamespaces: [{<<: *a, name: a}]":                 `line 1: there is no key "colour"`,
+		"namespaces: [{name: a, read_onyl: true}]":                               `unknown key "read_onyl"`,
+		"x-a: &a {colour: red}\nnamespaces: [{<<: *a, name: a}]":                 `line 1: unknown key "colour"`,
 		"namespaces: [&a {<<: *a, name: a}]":                                     "contains itself",
 		"namespaces: [{name: a, tokens: [{label: x, expires-at: 90d}]}]":         "write ttl: 90d",
 		"namespaces: [{name: a, tokens: [{label: x, ttl: 90}]}]":                 "did you mean 90s?",

@@ -45,7 +45,7 @@ func (o Origin) NeedsRestore(dir string) (bool, error) {
 		var was Origin
 		switch err := json.Unmarshal(data, &was); {
 		case err != nil, was.Format != OriginFormat:
-			return false, fmt.Errorf("data directory %s: its %s can't be read: start without --from, which requires an empty directory", dir, OriginFile)
+			return false, fmt.Errorf("data directory %s: its %s can't be read: to use the data that is there, start without --from; to restore again, use an empty or new directory", dir, OriginFile)
 		case was.From != o.From:
 			return false, fmt.Errorf("data directory %s was made from another save, %s: use an empty or new directory", dir, was.From)
 		case was.PointInTime != o.PointInTime && !o.AnyTime:
@@ -73,7 +73,7 @@ func nodeSubdirs() []string { return []string{"meta", "data", FetchingDir} }
 // contents.
 func checkOutside(path, dir string) error {
 	if Within(path, dir) {
-		return fmt.Errorf("the save is in the data directory %s: use an empty or new directory", dir)
+		return fmt.Errorf("the source of the restore is in the data directory %s, where the restore could delete it: use another data directory, empty or new", dir)
 	}
 	return nil
 }
@@ -87,7 +87,7 @@ func Within(path, dir string) bool {
 // CheckComplete fails if the directory was left by an interrupted restore.
 func (d *Dir) CheckComplete() error {
 	if _, err := os.Lstat(filepath.Join(d.Path, RestoringFile)); err == nil {
-		return fmt.Errorf("data directory %s: a start with --from was interrupted: repeat that start or the backup restore, or empty the directory", d.Path)
+		return fmt.Errorf("data directory %s: a restore into this directory was interrupted: start the node with --from again, repeat atoll backup restore, or empty the directory", d.Path)
 	}
 	return nil
 }

@@ -67,7 +67,7 @@ func requestStop(ctx context.Context, addr string, wait time.Duration) (reserved
 	case response.StatusCode != http.StatusOK:
 		return "", fmt.Errorf("%s returned HTTP status %s: check that this address is the node's probe-addr", addr, response.Status)
 	case reserved == "":
-		return "", fmt.Errorf("%s has not reserved the stop: it runs an earlier release, or is on another machine", addr)
+		return "", fmt.Errorf("the node at %s is safe to stop, but has not reserved the stop, so another node may stop at the same time: it runs an earlier release, or this command was not run on its machine", addr)
 	}
 	return reserved, nil
 }

@@ -84,7 +84,7 @@ func isLocal(r *http.Request) bool {
 // reserveStopAsAdmin reserves the stop for a caller that has sent an admin token.
 func (s *Server) reserveStopAsAdmin(w http.ResponseWriter, r *http.Request, wait time.Duration) {
 	if !s.config.AllowPlaintext {
-		http.Error(w, "probe-addr has no TLS, so it accepts tokens only with allow-plaintext: call it from the node's machine", http.StatusForbidden)
+		http.Error(w, "probe-addr has no TLS, so it accepts tokens only if allow-plaintext is set: send the request from the node's own machine, where no token is needed", http.StatusForbidden)
 		return
 	}
 	scheme, secret, _ := strings.Cut(r.Header.Get("Authorization"), " ")

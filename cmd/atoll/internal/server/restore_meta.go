@@ -23,7 +23,7 @@ func metaRestoreCommand(p *cli.Program) *cobra.Command {
 		[]string{config.FileKey, "data-dir", "node-id", "cluster-addr", "http-addr", "log-level", "log-format", "output"},
 		func(_ context.Context, c *config.Config, args []string) (err error) {
 			if floor == 0 {
-				return errors.New("--floor: give the highest view revision of any data node (INFO node: view_revision), or a number above it")
+				return errors.New("--floor is missing: give the highest metadata revision that any data node has seen (view_revision in the output of INFO node), or a number above it")
 			}
 			backup, err := os.Open(args[0])
 			if err != nil {

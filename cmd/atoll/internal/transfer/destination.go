@@ -59,7 +59,7 @@ func (d *destination) dial(ctx context.Context) (*importer.Conn, error) {
 		}
 		err = d.createToken(ctx)
 		if problem, ok := errors.AsType[*adminapi.Problem](err); ok && problem.Status < 500 {
-			return nil, fmt.Errorf("%w: the token doesn't belong to %s, and can't create a temporary token there: %w", importer.ErrEntry, d.namespace, err)
+			return nil, fmt.Errorf("%w: the token doesn't belong to %s, and using it as an admin token to create a temporary token for that namespace failed: %w", importer.ErrEntry, d.namespace, err)
 		} else if err != nil {
 			return nil, fmt.Errorf("create a token for %s: %w", d.namespace, err)
 		}

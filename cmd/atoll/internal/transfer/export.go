@@ -299,7 +299,7 @@ func (e *export) createTemporaryToken(ctx context.Context) (err error) {
 		return err
 	}
 	if e.tempToken, err = cli.NewTemporaryToken(ctx, e.admin, e.namespace, "read-only", cli.LabelExport, cli.TemporaryTTLMax); err != nil {
-		return fmt.Errorf("the token doesn't belong to %s, and can't create a temporary token there: %w", e.namespace, err)
+		return fmt.Errorf("the token doesn't belong to %s, and using it as an admin token to create a temporary token for that namespace failed: %w", e.namespace, err)
 	}
 	e.token = e.tempToken.Secret
 	return nil

@@ -105,7 +105,7 @@ func (f *importFlags) destinations() (names []string, to map[int]importer.Route,
 			at, err = strconv.Atoi(number)
 		}
 		if err != nil || db < 0 || at < 0 || at > 15 || name == "" {
-			return nil, nil, fmt.Errorf("--map %s: expected DATABASE=NAMESPACE or DATABASE=NAMESPACE/0 to /15", route)
+			return nil, nil, fmt.Errorf("--map %s: expected DATABASE=NAMESPACE or DATABASE=NAMESPACE/N, where N is a database of the namespace, 0 to 15", route)
 		}
 		if !slices.Contains(names, name) {
 			names = append(names, name)

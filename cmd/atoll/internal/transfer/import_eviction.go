@@ -45,14 +45,14 @@ func carryEviction(ctx context.Context, out io.Writer, f *importFlags, source *i
 	m, err := readMemorySettings(ctx, source)
 	switch {
 	case err != nil:
-		fmt.Fprintf(out, "The source's maxmemory and maxmemory-policy are not carried over: %v. For a cache: atoll ns update %s --eviction POLICY --limit bytes=SIZE\n", err, name)
+		fmt.Fprintf(out, "The source's maxmemory and maxmemory-policy are not carried over: %v. To use the namespace as a cache, run atoll ns update %s --eviction POLICY --limit bytes=SIZE\n", err, name)
 		return
 	case m.kvrocksBytes > 0:
 		fmt.Fprintf(out, "The source's max-db-size of %s is not carried over, since it limits a whole server's files. To limit a namespace: atoll ns update %s --limit bytes=SIZE\n",
 			units.FormatSize(m.kvrocksBytes), name)
 		return
 	case m.bytes == 0 && m.policy.Evicts():
-		fmt.Fprintf(out, "The source's policy %s is not carried over: its maxmemory is 0, so it evicts nothing. For a cache: atoll ns update %s --eviction %[1]s --limit bytes=SIZE\n",
+		fmt.Fprintf(out, "The source's policy %s is not carried over: its maxmemory is 0, so it evicts nothing. To use the namespace as a cache, run atoll ns update %s --eviction %[1]s --limit bytes=SIZE\n",
 			m.policy.Name(), name)
 		return
 	case m.bytes == 0:

@@ -129,7 +129,7 @@ func (k *kvrocksRun) close(ctx context.Context) {
 func (k *kvrocksRun) connect(ctx context.Context, source importer.Address, log *slog.Logger) error {
 	conn, err := source.Dial(ctx)
 	if err != nil {
-		return fmt.Errorf("the source: %w", err)
+		return fmt.Errorf("connect to the source: %w", err)
 	}
 	defer func() { _ = conn.Close() }()
 	server, err := kvrocks.Look(ctx, conn)

@@ -210,7 +210,7 @@ func printMigrations(p *cli.Program, c *config.Config, migrations []*migration) 
 		return err
 	}
 	if short > 0 {
-		fmt.Fprintf(p.Stderr, "%d tokens are shorter than %d bytes. They work here, too, and are easier to guess: replace them when you can, with atoll token rotate.\n", short, secretBytesUsual)
+		fmt.Fprintf(p.Stderr, "%d tokens are shorter than %d bytes. Atoll accepts them, but short tokens are easier to guess: replace them when you can, with atoll token rotate.\n", short, secretBytesUsual)
 	}
 	return nil
 }
