@@ -16,11 +16,19 @@ func Must(t *testing.T, err error) {
 // WaitFor polls f until it returns true, and fails the test after ReadyWait.
 func WaitFor(t *testing.T, f func() bool) {
 	t.Helper()
-	for end := time.Now().Add(ReadyWait); !f(); time.Sleep(PollEvery) {
+	end := time.Now().Add(ReadyWait)
+	for began := time.Now(); !f(); began = time.Now() {
 		if time.Now().After(end) {
-			t.Fatal("it did not come true in time")
+			t.Fatal("the condition did not become true in time")
 		}
+		time.Sleep(pauseAfterCheck(began))
 	}
+}
+
+// pauseAfterCheck returns how long to pause after a failed check that began at the given time. The pause grows with the
+// cost of the check, so that one that starts a program doesn't take the processors from the servers that it waits for.
+func pauseAfterCheck(began time.Time) time.Duration {
+	return min(max(4*time.Since(began), PollEvery), 25*PollEvery)
 }
 
 // MomentBetween returns a time in whole milliseconds that is later than every event before the call, and earlier than every event after it.

@@ -19,7 +19,7 @@ import (
 )
 
 // ReadyWait and StopWait bound waits that normally take milliseconds. They are long, so that a busy machine doesn't
-// fail a test. PollEvery is the pause between two checks of a condition.
+// fail a test. PollEvery is the shortest pause between two checks of a condition.
 const (
 	ReadyWait = 60 * time.Second
 	StopWait  = 60 * time.Second
@@ -190,6 +190,7 @@ func (p *Process) RetryUntil(what string, f func(context.Context) error) {
 	ctx, cancel := context.WithTimeout(context.Background(), ReadyWait)
 	defer cancel()
 	for {
+		began := time.Now()
 		err := f(ctx)
 		if err == nil {
 			return
@@ -199,7 +200,7 @@ func (p *Process) RetryUntil(what string, f func(context.Context) error) {
 			p.T.Fatalf("%s ended while it was awaited to be %s: %v\n%s", p.Kind, what, p.ExitErr, Tail(p.Log()))
 		case <-ctx.Done():
 			p.T.Fatalf("%s is not %s after %v: %v\n%s", p.Kind, what, ReadyWait, err, Tail(p.Log()))
-		case <-time.After(PollEvery):
+		case <-time.After(pauseAfterCheck(began)):
 		}
 	}
 }
