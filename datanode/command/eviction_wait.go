@@ -234,6 +234,10 @@ func (e *Executor) evictUntilReserved(ctx context.Context, s *Session, c *evicti
 	lowered := s.ns.rules.hard.WouldExceed(c.Counters(), usage{})
 	var freed usage
 	for forOthers := false; ctx.Err() == nil; {
+		select {
+		case <-c.QuotaReleased(): // An earlier release is part of what is read next, and must not end the wait below.
+		default:
+		}
 		reserved := st.reservedQuota()
 		if !c.Limits().LacksRoom(c.Counters(), need, reserved) || lowered && freed.Keys >= need.Keys && freed.Bytes >= need.Bytes {
 			return nil
