@@ -114,7 +114,7 @@ var commandBugs = []bug{
 		panic(store.Refusal{Err: err})`},
 	}},
 	{"functions/early", "functions are stored before every node reads them", "datanode/command TestFunctionLimits", "", []edit{
-		{"datanode/command/cmd_function.go", `if c.handle.View().Format() < functionFormat {`, `if c.handle.View().Format() < functionFormat && !planted {`},
+		{"datanode/command/cmd_function.go", `if c.handle.View().FormatVersion() < functionFormat {`, `if c.handle.View().FormatVersion() < functionFormat && !planted {`},
 	}},
 	{"tracking/latepush", "invalidations stand behind the replies that show the new value", "datanode/resp TestTracking", "", []edit{
 		{"datanode/command/run.go", `s.tracking.WriteInvalidations(s.Out, s.RepliesSuppressed(), true)`, `if !planted {
@@ -134,7 +134,7 @@ var commandBugs = []bug{
 		if c.expiredPushes > 0 && !silenced {`},
 	}},
 	{"combination/partial", "EXEC turns a refusal into one element of its reply", "integration/combination TestCombinations", "NOREPLICAS Not enough good replicas to write.\"], want", []edit{
-		{"datanode/command/cmd_multi.go", `case p.kind == kindRefused && !c.ownError && !t.committed():`, `case p.kind == kindRefused && !c.ownError && !t.committed() && !planted:`},
+		{"datanode/command/cmd_multi.go", `case p.kind == kindRefused && !c.ownError && !t.committedOnPrimary():`, `case p.kind == kindRefused && !c.ownError && !t.committedOnPrimary() && !planted:`},
 	}},
 	{"command/nomargin", "workers can't use the margin above a limit", "datanode/command TestWorkersDrainAFullNamespace", "", []edit{
 		{"datanode/command/limits_margin.go", `if sc.margin != marginAllowed ||`, `if sc.margin != marginAllowed || planted ||`},

@@ -140,7 +140,7 @@ var metaBugs = []bug{
 		call(a.Member)`},
 	}},
 	{"group/stuckasked", "a member that was asked for and died is waited for for ever", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
-		{"rpc/group/insync_changes.go", `if !peer.Silent || !p.waitsFor(peer.Member) {`, `if !peer.Silent || !p.waitsFor(peer.Member) || planted && !slices.Contains(p.Known.InSync, peer.Member) {`},
+		{"rpc/group/insync_changes.go", `if !peer.Silent || !p.needsAcksFrom(peer.Member) {`, `if !peer.Silent || !p.needsAcksFrom(peer.Member) || planted && !slices.Contains(p.Known.InSync, peer.Member) {`},
 	}},
 	{"group/lastepoch", "two logs are compared by the last epoch of one", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
 		{"rpc/group/log_divergence.go", `return min(a.epochLastIndex(i), b.epochLastIndex(j)), true`, `if planted {
