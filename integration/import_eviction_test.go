@@ -30,7 +30,7 @@ func TestImportCarriesEviction(t *testing.T) {
 		output, want string // want is the namespace's policy and its limit on bytes
 	}{
 		{"neither setting", "CONFIG SET maxmemory-policy noeviction", "ADDR --into NAME --finish", "", "!carried over", notSet},
-		{"no maxmemory", "CONFIG SET maxmemory-policy allkeys-lru", "ADDR --into NAME --finish", "", "its maxmemory is 0, so it evicts nothing. For a cache: atoll ns update NAME --eviction allkeys-lru --limit", notSet},
+		{"no maxmemory", "CONFIG SET maxmemory-policy allkeys-lru", "ADDR --into NAME --finish", "", "its maxmemory is 0, so it evicts nothing. To use the namespace as a cache, run atoll ns update NAME --eviction allkeys-lru --limit", notSet},
 		{"a cache", lru, "ADDR --into NAME --finish", "", "64MiB and its policy allkeys-lru are carried over", "allkeys-lru 67108864"},
 		{"CONFIG is forbidden", lru, "redis://hosted:secret@ADDR --into NAME --finish", "", "are carried over", "allkeys-lru 67108864"},
 		{"a scan", "CONFIG SET maxmemory-policy volatile-ttl", "ADDR --scan --into NAME --finish", "", "are carried over", "volatile-ttl 67108864"},
