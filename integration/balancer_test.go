@@ -185,7 +185,10 @@ func TestP12PoolBehindHAProxy(t *testing.T) {
 	cluster.TolerateStalls(t)
 	g := startBalanced(t, "--trusted-proxies", "127.0.0.1")
 	addr := cluster.StartHAProxy(t, "send-proxy-v2", g.Nodes[0].BalancerAddr, g.Nodes[1].BalancerAddr, g.Nodes[2].BalancerAddr)
-	pool := redis.NewClient(&redis.Options{Addr: addr, Password: g.token, MaxRetries: -1, PoolSize: 6, PoolFIFO: true, ReadTimeout: cluster.ReadyWait})
+	connect := func() *redis.Client {
+		return redis.NewClient(&redis.Options{Addr: addr, Password: g.token, MaxRetries: -1, PoolSize: 6, PoolFIFO: true, ReadTimeout: cluster.ReadyWait})
+	}
+	pool := connect()
 	defer pool.Close()
 
 	ctx, stop := context.WithCancel(t.Context())
@@ -219,6 +222,17 @@ func TestP12PoolBehindHAProxy(t *testing.T) {
 	for range sizetest.Pick(t, 3, 12) {
 		work()
 		g.switchOver()
+		// A node shows its sessions each other's writes, so only a connection that has come later can reveal that the pool has
+		// stayed behind.
+		late := connect()
+		for range 50 {
+			written, err := late.Incr(t.Context(), "late").Result()
+			cluster.Must(t, err)
+			if read, err := pool.Get(t.Context(), "late").Int64(); read != written {
+				t.Fatalf("read %d after a new connection's write of %d: %v", read, written, err)
+			}
+		}
+		late.Close()
 	}
 	work()
 	if sizetest.Pick(t, false, true) {
