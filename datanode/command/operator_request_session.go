@@ -2,10 +2,12 @@ package command
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"strconv"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/internal/refusal"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/tidwall/redcon"
@@ -28,6 +30,27 @@ func (e *Executor) newInternalSession(ctx context.Context, db int) internalSessi
 	i := internalSession{e, ctx, &Session{kind: sessionInternal, Out: family.NewReply(0), DB: db}}
 	i.s.Out.SetProto(2)
 	return i
+}
+
+// internalAttemptsMax limits the attempts at an operator's request.
+const internalAttemptsMax = 10
+
+// withInternalSession calls write with an internal session in a database of a namespace. It tries again with a new session if
+// write asks for that, or has failed because the session was closed. Every new view closes the session, because it has
+// no token to renew.
+func withInternalSession(ctx context.Context, e *Executor, namespace uint64, db int, write func(*internalSession) (again bool, err error)) error {
+	for try := 1; ; try++ {
+		i := e.newInternalSession(ctx, db)
+		if refused := i.enterNamespace(namespace); refused != "" {
+			return &refusal.Error{Reason: refused}
+		}
+		again, err := write(&i)
+		again = again || err != nil && i.s.conn.closing
+		i.s.deauthenticate(e.env.Clock()) // This also ends a WATCH.
+		if !again || try == internalAttemptsMax {
+			return err
+		}
+	}
 }
 
 // enterNamespace gives the session read and write access to a namespace. It returns the reason if that is impossible.
@@ -77,13 +100,12 @@ func refusalText(reply []byte) string {
 
 // Unflush restores the data that a FLUSHDB or FLUSHALL has deleted. It returns the reason if that is refused.
 func (e *Executor) Unflush(ctx context.Context, namespace, flush uint64) (refused string) {
-	i := e.newInternalSession(ctx, 0)
-	defer func() { i.s.deauthenticate(e.env.Clock()) }()
-	if refused := i.enterNamespace(namespace); refused != "" {
-		return refused
-	}
-	if out := i.run(words("UNFLUSH", strconv.AppendUint(nil, flush, 10))); out[0] == '-' {
-		return refusalText(out)
-	}
-	return ""
+	err := withInternalSession(ctx, e, namespace, 0, func(i *internalSession) (again bool, err error) {
+		refused = ""
+		if out := i.run(words("UNFLUSH", strconv.AppendUint(nil, flush, 10))); out[0] == '-' {
+			refused = refusalText(out)
+		}
+		return i.s.revoked(), nil // Only then has the command certainly not run.
+	})
+	return cmp.Or(refusal.Text(err), refused)
 }

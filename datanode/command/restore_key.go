@@ -16,27 +16,6 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// restoreAttemptsMax limits the attempts to restore a key.
-const restoreAttemptsMax = 10
-
-// restoreKey calls write with an internal session in a database of a namespace. It tries again with a new session if
-// write asks for that, or has failed because the session was closed. Every new view closes the session, because it has
-// no token to renew.
-func restoreKey(ctx context.Context, e *Executor, namespace uint64, db int, write func(*internalSession) (again bool, err error)) error {
-	for try := 1; ; try++ {
-		i := e.newInternalSession(ctx, db)
-		if refused := i.enterNamespace(namespace); refused != "" {
-			return &refusal.Error{Reason: refused}
-		}
-		again, err := write(&i)
-		again = again || err != nil && i.s.conn.closing
-		i.s.deauthenticate(e.env.Clock()) // This also ends a WATCH.
-		if !again || try == restoreAttemptsMax {
-			return err
-		}
-	}
-}
-
 // refusalOf converts the error reply to an internal session's command. A closed session may have no reply.
 func refusalOf(reply []byte) error {
 	reason := cmp.Or(strings.TrimPrefix(refusalText(reply), execAborted), "the namespace changed during the operation")
@@ -53,7 +32,7 @@ func refusalOf(reply []byte) error {
 // detects every newer write. An error comes with the result PUT_BACK_RESULT_REFUSED, and is a *refusal.Error unless it is
 // that of the callback.
 func (e *Executor) RestoreLostWrite(ctx context.Context, v *atollpb.LostValue, changed func() (bool, error)) (result atollpb.PutBackResult, err error) {
-	err = restoreKey(ctx, e, v.GetNamespaceId(), int(v.GetDb()), func(i *internalSession) (again bool, err error) {
+	err = withInternalSession(ctx, e, v.GetNamespaceId(), int(v.GetDb()), func(i *internalSession) (again bool, err error) {
 		result, err = i.writeLostValue(v, changed)
 		return result == atollpb.PutBackResult_PUT_BACK_RESULT_CHANGED && v.GetOverwrite(), err
 	})
@@ -155,7 +134,7 @@ func (e *Executor) CopyKeyFromStore(ctx context.Context, namespace uint64, from 
 			c.Out.OK()
 		}
 	}
-	return restoreKey(ctx, e, namespace, from.DB.Index(), func(i *internalSession) (again bool, err error) {
+	return withInternalSession(ctx, e, namespace, from.DB.Index(), func(i *internalSession) (again bool, err error) {
 		i.s.fixedCommand = &restore
 		if out := i.run(words("RESTORE", key, []byte("0"), nil)); !bytes.Equal(out, []byte("+OK\r\n")) {
 			return false, refusalOf(out)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command"
@@ -301,6 +302,25 @@ func TestUnflushThatTimesOutIsRefused(t *testing.T) {
 		if refused := b.Executor.Unflush(ctx, commandtest.AID, 1); !strings.HasPrefix(refused, "TRYAGAIN ") {
 			t.Errorf("the refusal is %q", refused)
 		}
+	})
+}
+
+// An operator's request has no token, so a new view ends its session. The request must go on in a new one.
+func TestUnflushOutlastsANewView(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		b := commandtest.New(t)
+		s := b.Session(t, commandtest.AWriteSecret)
+		expect(t, b, s, "SET k v", "+OK", "FLUSHALL", "+OK", "CLIENT PAUSE 3600000 WRITE", "+OK")
+		flush := b.Node.Data.Namespace(commandtest.AID).UndoableFlushDBs()[0].Flush
+		refused := make(chan string)
+		go func() { refused <- b.Executor.Unflush(t.Context(), commandtest.AID, flush) }()
+		synctest.Wait()
+		settle(t, b, func(*atollpb.Namespace) {})
+		expect(t, b, s, "CLIENT UNPAUSE", "+OK")
+		if got := <-refused; got != "" {
+			t.Errorf("the request was refused: %s", got)
+		}
+		expect(t, b, s, "EXISTS k", ":1")
 	})
 }
 
