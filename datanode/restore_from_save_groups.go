@@ -19,7 +19,7 @@ func groupOfHistory(v *tenant.View, history string) (uint32, error) {
 		several = several || g.Id != placement.FirstGroup
 	}
 	if several {
-		return 0, fmt.Errorf("the saved metadata doesn't say which group has the log history %s: restore an earlier point in time", history)
+		return 0, fmt.Errorf("can't tell which group the save belongs to, because no group in its metadata has the replication history id %s: restore an earlier point in time", history)
 	}
 	return placement.FirstGroup, nil
 }

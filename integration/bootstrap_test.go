@@ -68,7 +68,7 @@ func TestBootstrap(t *testing.T) {
 		p.Start()
 		p.WaitProbe("/healthz", "ok")
 	}
-	d.Up()
+	d.StartAll()
 	id := oneCluster(d)
 	if got := d.Metas[2].AdminToken(); got != cluster.DeclaredAdminToken {
 		t.Errorf("the admin token is %q", got)
@@ -78,7 +78,7 @@ func TestBootstrap(t *testing.T) {
 	for _, p := range sizetest.Pick(t, []*cluster.Process{d.Metas[0], d.Data[0]}, d.All()) {
 		p.WaitProbe("/safe-to-stop", "ok")
 		p.Wipe()
-		d.Up()
+		d.StartAll()
 		if now := oneCluster(d); now != id {
 			t.Fatalf("the cluster's id has changed from %s to %s", id, now)
 		}
@@ -93,7 +93,7 @@ func TestBootstrapNeverFoundsTwice(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	d := cluster.Declare(t, "meta", 3, 0)
-	d.Up()
+	d.StartAll()
 	id, first := oneCluster(d), d.Metas[0]
 	for _, p := range d.Metas {
 		p.Kill()
@@ -101,7 +101,7 @@ func TestBootstrapNeverFoundsTwice(t *testing.T) {
 	first.Wipe()
 	first.Start()
 	first.WaitProbe("/readyz", "a new one is created only when all nodes in --join answer")
-	d.Up()
+	d.StartAll()
 	if now := oneCluster(d); now != id {
 		t.Fatalf("the cluster's id has changed from %s to %s", id, now)
 	}
@@ -126,12 +126,12 @@ func TestBootstrapServers(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	d := cluster.Declare(t, "server", 3, 0)
-	d.Up()
+	d.StartAll()
 	id, token := oneCluster(d), writeValue(d.Metas[0], d.Metas[0])
 	for _, p := range d.Metas {
 		p.WaitProbe("/safe-to-stop", "ok")
 		p.Wipe()
-		d.Up()
+		d.StartAll()
 		requireValue(p, token)
 		if now := oneCluster(d); now != id {
 			t.Fatalf("the cluster's id has changed from %s to %s", id, now)
@@ -145,13 +145,13 @@ func TestBootstrapGroupsAndRemovedNodes(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	d := cluster.Declare(t, "meta", 1, 1)
-	d.Up()
+	d.StartAll()
 	meta, replica := d.Metas[0], d.AddDataNode()
 	third := d.AddDataNode("--group", "3")
 	third.Start()
 	third.WaitProbe("/readyz", "group 3 doesn't exist")
 	d.AddDataNode("--group", "2")
-	d.Up()
+	d.StartAll()
 	if groups, err := meta.Admin().Groups(t.Context()); err != nil || len(groups.Groups) != 3 || groups.Groups[2].Primary != "data-3" {
 		t.Fatalf("groups: %+v, %v", groups, err)
 	}
@@ -161,7 +161,7 @@ func TestBootstrapGroupsAndRemovedNodes(t *testing.T) {
 		_, _, err := meta.CLI("node", "remove", "data-2")
 		return err
 	})
-	d.Up()
+	d.StartAll()
 	meta.StartDataNode().WaitReady()
 
 	// A node that is set to another group than its own waits, and creates none.
@@ -202,9 +202,9 @@ func TestBootstrapRefusesForeignDirectory(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	d, other := cluster.Declare(t, "meta", 1, 0), cluster.Declare(t, "meta", 1, 1)
-	other.Up()
+	other.StartAll()
 	writeValue(other.Metas[0], other.Data[0])
-	d.Up()
+	d.StartAll()
 	for _, p := range slices.Backward(other.All()) {
 		p.Stop()
 		before := filesOf(t, p.Dir)
@@ -221,7 +221,7 @@ func TestBootstrapRefusesForeignDirectory(t *testing.T) {
 	d.Metas[0].Stop()
 	data.Start()
 	data.WaitLog("atoll runs")
-	d.Up()
+	d.StartAll()
 	data.WaitFailure("--data-dir: the directory belongs to cluster")
 
 	data.Args = append(data.Args, "--discard-data")
@@ -252,7 +252,7 @@ func TestBootstrapRefusesDifferingSettings(t *testing.T) {
 	odd.WaitFailure("its bootstrap-expect is 3, and this node's is 1")
 
 	odd.Args = right
-	d.Up()
+	d.StartAll()
 	oneCluster(d)
 	data := d.AddDataNode()
 	data.SetFlag("--cluster-secret", strings.Repeat("x", 32))
@@ -296,14 +296,14 @@ func TestSecretFilesAsEditorsSaveThem(t *testing.T) {
 		d.Data[i].SetFlag("--cluster-secret", "")
 		d.Data[i].Args = append(d.Data[i].Args, "--cluster-secret-file", file)
 	}
-	d.Up()
+	d.StartAll()
 }
 
 // TestAdminTokenOutlastsTheMetadataDirectory checks that the first admin token doesn't overwrite a member's later one.
 func TestAdminTokenOutlastsTheMetadataDirectory(t *testing.T) {
 	t.Parallel()
 	d := cluster.Declare(t, "meta", 1, 1)
-	d.Up()
+	d.StartAll()
 	p, later := d.Metas[0], "a-token-of-token-recover"
 	p.Stop()
 	cluster.Must(t, os.RemoveAll(filepath.Join(p.Dir, "meta")))

@@ -47,7 +47,7 @@ func TestVoterAtAnothersAddressCountsOnce(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	d := cluster.Declare(t, "meta", 5, 0)
-	d.Up()
+	d.StartAll()
 	oneCluster(d)
 	c, err := d.Metas[0].Admin().Cluster(t.Context())
 	cluster.Must(t, err)

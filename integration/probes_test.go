@@ -34,7 +34,7 @@ func TestProbesOfDataNodes(t *testing.T) {
 	t.Parallel()
 	d := cluster.Declare(t, "meta", 1, 3)
 	meta := d.Metas[0]
-	d.Up()
+	d.StartAll()
 	meta.UseLongLease()
 	primary, replicas := probedPrimary(d.Data)
 	replicas[0].WaitProbe("/readyz/primary", "not a primary")
@@ -48,7 +48,7 @@ func TestProbesOfDataNodes(t *testing.T) {
 		got, _ := primary.Probe(t.Context(), "/safe-to-stop?wait=1m")
 		waited <- got
 	}()
-	d.Up()
+	d.StartAll()
 	if got := <-waited; got != "ok" {
 		t.Errorf("the waiting probe got %q", got)
 	}
@@ -77,7 +77,7 @@ func TestProbesOfMetadataNodes(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	d := cluster.Declare(t, "meta", 3, 0)
-	d.Up()
+	d.StartAll()
 	for _, p := range d.Metas {
 		p.WaitProbe("/safe-to-stop", "ok")
 	}
@@ -99,7 +99,7 @@ func TestShutdownDelay(t *testing.T) {
 	for range 2 {
 		d.AddDataNode("--shutdown-delay", "10m")
 	}
-	d.Up()
+	d.StartAll()
 	d.Metas[0].UseLongLease()
 	token := d.Metas[0].CreateNamespace("acme")
 	primary, replicas := probedPrimary(d.Data)
@@ -119,7 +119,7 @@ func TestStoppingNodesDontCount(t *testing.T) {
 		c := cluster.Declare(t, kind, 3, 0)
 		stopping := c.Metas[2]
 		stopping.Args = append(stopping.Args, "--shutdown-delay", "10m")
-		c.Up()
+		c.StartAll()
 		for _, p := range c.Metas {
 			p.WaitProbe("/safe-to-stop", "ok")
 		}
@@ -137,7 +137,7 @@ func TestProbesWhileOpening(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	d := cluster.Declare(t, "meta", 1, 1)
-	d.Up()
+	d.StartAll()
 	p := d.Data[0]
 	p.Stop()
 	file := filepath.Join(p.Dir, "data", "identity.json")
@@ -152,7 +152,7 @@ func TestStoppingLeaderTransfersLeadership(t *testing.T) {
 	t.Parallel()
 	cluster.TolerateStalls(t)
 	d := cluster.Declare(t, "meta", 3, 0)
-	d.Up()
+	d.StartAll()
 	founder := d.Metas[0] // With the long timeouts, it is still the leader.
 	founder.WaitProbe("/safe-to-stop", "ok")
 	before := len(founder.Log())

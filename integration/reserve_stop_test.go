@@ -16,7 +16,7 @@ func TestOnlyOneNodeMayStop(t *testing.T) {
 	t.Parallel()
 	cluster.TolerateStalls(t)
 	d := cluster.Declare(t, "meta", 3, 3)
-	d.Up()
+	d.StartAll()
 	d.Metas[0].UseLongLease()
 	for _, kind := range []struct {
 		nodes   []*cluster.Process
@@ -51,7 +51,7 @@ func TestOnlyOneNodeMayStop(t *testing.T) {
 		if first.Stop(); len(passed) > 0 {
 			t.Fatal("another wait has ended")
 		}
-		d.Up()
+		d.StartAll()
 		if second := <-passed; second == nil {
 			t.Error("no other node may stop after the first is back")
 		}
@@ -65,7 +65,7 @@ func TestReserveStopCommand(t *testing.T) {
 	t.Parallel()
 	cluster.TolerateStalls(t)
 	d := cluster.Declare(t, "server", 3, 0)
-	d.Up()
+	d.StartAll()
 	first, second := d.Metas[0], d.Metas[1]
 	first.UseLongLease()
 	first.WaitProbe("/safe-to-stop", "ok")

@@ -98,6 +98,9 @@ func Open(_ context.Context, c Config) (*Node, error) {
 		c.tune(&config)
 	}
 	raft, err := consensus.Open(config)
+	if errors.Is(err, consensus.ErrDamage) {
+		err = fmt.Errorf("%w: if a majority of the metadata nodes is running, let this node rejoin with an empty directory (atoll node invite --role meta --for %s)", err, c.NodeID)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("open metadata node: %w", err)
 	}

@@ -182,7 +182,7 @@ func TestCopyKeyFromUnreadableStore(t *testing.T) {
 		if refused == "" && reads > 0 {
 			break
 		}
-		if !strings.HasPrefix(refused, "ERR read the key from the source of the restore") {
+		if !strings.HasPrefix(refused, "ERR the saved copy of the key is unreadable") {
 			t.Fatalf("after %d reads it is refused with %q", reads, refused)
 		}
 		rows := 0

@@ -41,7 +41,7 @@ var (
 	// ErrDumpEarly: a FUNCTION DUMP payload has the format of a Redis 7.0 release candidate.
 	ErrDumpEarly = errors.New("the function dump has the unsupported format of a Redis 7.0 release candidate")
 	// ErrSource: the store that a key is copied from is damaged or unreadable.
-	ErrSource = errors.New("read the key from the source of the restore")
+	ErrSource = errors.New("the saved copy of the key is unreadable")
 
 	// errCorrupt: a stored value doesn't parse. Commands never return it: check turns it into a store.Damage panic.
 	errCorrupt = errors.New("a stored value is damaged")

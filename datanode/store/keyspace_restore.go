@@ -33,10 +33,10 @@ func (s *Store) NewRestoreStage(namespace, versions, revision uint64) *Stage {
 // they were added.
 func (g *Stage) Add(db int, row, value []byte) error {
 	if db < 0 || db >= Databases {
-		return fmt.Errorf("stage rows: database %d is out of range: the highest is %d", db, Databases-1)
+		return fmt.Errorf("copy the data to restore: database %d is out of range: the highest is %d", db, Databases-1)
 	}
 	if len(row) == 0 {
-		return fmt.Errorf("stage rows: %w: a row has no key", ErrDamage)
+		return fmt.Errorf("copy the data to restore: %w: a row has no key", ErrDamage)
 	}
 	ks := g.spaces[db]
 	if ks == nil {
@@ -64,14 +64,14 @@ func (g *Stage) addToCounters(ks *keyspace, k rowKey, value []byte) error {
 	case kindKey:
 		r, err := decodeRow(value)
 		if err != nil {
-			return fmt.Errorf("stage rows: %s: %w", quote(k.rest), err)
+			return fmt.Errorf("copy the data to restore: %s: %w", quote(k.rest), err)
 		}
 		var c Counters
 		m, _ := metaOf(len(k.rest), value, &r)
 		c.add(m, 1)
 		d.Keys, d.Bytes, d.Expires, d.Timed = d.Keys+c.Keys, d.Bytes+c.Bytes, d.Expires+c.Expires, d.Timed+c.Timed
 	case kindGarbage:
-		return fmt.Errorf("stage rows: %w: the rows to restore include a marker for deleted data", ErrDamage)
+		return fmt.Errorf("copy the data to restore: %w: its rows include a marker for deleted data", ErrDamage)
 	}
 	return nil
 }

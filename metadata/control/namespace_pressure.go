@@ -178,7 +178,7 @@ func (c *Controller) updateRanking(forRequest bool) {
 	}
 	state, changes, ok := nameindex.Changes(c.node, r.revision)
 	c.mu.Lock()
-	nodes, reported := c.rankedNodes(state, now), c.rescore
+	nodes, reported := c.reportingNodes(state, now), c.rescore
 	c.rescore = map[uint64]struct{}{}
 	c.mu.Unlock()
 	ok = ok && r.ranking != nil && slices.Equal(nodes, r.nodes)
@@ -224,8 +224,8 @@ func newScores(state *raftfsm.State, ids []uint64) map[uint64]*pressure.Score {
 	return scores
 }
 
-// rankedNodes lists the registered nodes that have reported. The caller must hold mu.
-func (c *Controller) rankedNodes(state *raftfsm.State, now time.Time) (nodes []rankedNode) {
+// reportingNodes lists the registered nodes that have reported. The caller must hold mu.
+func (c *Controller) reportingNodes(state *raftfsm.State, now time.Time) (nodes []rankedNode) {
 	primaries := map[string]uint32{}
 	for g := range state.Groups() {
 		primaries[g.Primary] = g.Id

@@ -232,8 +232,8 @@ func xackCommand(c *Ctx, w *dataCall) {
 	c.Out.Int(acknowledged)
 }
 
-// pendingQuery holds the arguments of XPENDING after the group.
-type pendingQuery struct {
+// xpendingArgs holds the arguments of XPENDING after the group.
+type xpendingArgs struct {
 	minIdle, count int64
 	from, to       datatype.StreamID
 	consumer       []byte
@@ -241,7 +241,7 @@ type pendingQuery struct {
 }
 
 // parse reads the arguments, or replies with an error.
-func (q *pendingQuery) parse(c *Ctx) (ok bool) {
+func (q *xpendingArgs) parse(c *Ctx) (ok bool) {
 	n, at := len(c.Args), 3
 	if n < 6 || n > 9 {
 		c.fail(ErrSyntax)
@@ -273,7 +273,7 @@ func (q *pendingQuery) parse(c *Ctx) (ok bool) {
 }
 
 func xpendingCommand(c *Ctx, w *dataCall) {
-	var q pendingQuery
+	var q xpendingArgs
 	if len(c.Args) != 3 && !q.parse(c) {
 		return
 	}
@@ -320,7 +320,7 @@ func pendingSummary(c *Ctx, g *datatype.Group) {
 	c.Out.insertArray(start, n)
 }
 
-func (q *pendingQuery) reply(c *Ctx, g *datatype.Group) {
+func (q *xpendingArgs) reply(c *Ctx, g *datatype.Group) {
 	start, n := c.Out.Len(), int64(0)
 	write := func(id datatype.StreamID, p datatype.Pending) bool {
 		idle := p.IdleMS(c.Tx.StartTime())

@@ -139,7 +139,7 @@ func (s *Source) connect(ctx context.Context) error {
 	}
 	s.close()
 	if s.Primaries == nil {
-		return errors.New("the source is a node of a cluster, and has only some of the keys")
+		return errors.New("can't import from a single node of a cluster, which has only some of the keys: name all its primaries")
 	}
 	primaries, err := s.Primaries(ctx)
 	if err != nil {

@@ -318,7 +318,8 @@ func (m *Manager) checkpointCurrentStore(ctx context.Context, dir string) error 
 func (p *PointInTime) replayLog(ctx context.Context, namespace uint64, progress func(done uint64)) error {
 	from := p.save.man.To
 	if at := p.store.Applied(); at.Index != from || at.Epoch != p.save.man.Epoch {
-		return fmt.Errorf("%s: %w: it ends at entry %d, but its manifest says %d", p.save.dir, ErrDamage, at.Index, from)
+		return fmt.Errorf("%s: %w: it ends at entry %d of epoch %d, but its manifest says entry %d of epoch %d",
+			p.save.dir, ErrDamage, at.Index, at.Epoch, from, p.save.man.Epoch)
 	}
 	a, err := newApplier(p.store, from, namespace)
 	if err != nil {

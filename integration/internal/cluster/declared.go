@@ -67,8 +67,8 @@ func (d *Declared) args(id string) []string {
 // All returns the metadata nodes, followed by the data nodes.
 func (d *Declared) All() []*Process { return slices.Concat(d.Metas, d.Data) }
 
-// Up starts the nodes that aren't running, and waits until all are ready.
-func (d *Declared) Up() {
+// StartAll starts the nodes that aren't running, and waits until all are ready.
+func (d *Declared) StartAll() {
 	d.T.Helper()
 	for _, p := range d.All() {
 		if !p.Running() {

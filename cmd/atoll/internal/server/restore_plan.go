@@ -73,7 +73,7 @@ func missingFromPlan(plan datanode.RestorePlan) error {
 	if len(missing) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%w: the destination has no backup of %s; everything else can be restored", cli.ErrIncomplete, strings.Join(missing, ", "))
+	return fmt.Errorf("%w: there is no backup of %s; everything else can be restored", cli.ErrIncomplete, strings.Join(missing, ", "))
 }
 
 // printPlan implements "atoll backup restore --dry-run".
