@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command"
@@ -314,7 +313,7 @@ func TestUnflushOutlastsANewView(t *testing.T) {
 		flush := b.Node.Data.Namespace(commandtest.AID).UndoableFlushDBs()[0].Flush
 		refused := make(chan string)
 		go func() { refused <- b.Executor.Unflush(t.Context(), commandtest.AID, flush) }()
-		synctest.Wait()
+		bubbletest.Wait()
 		settle(t, b, func(*atollpb.Namespace) {})
 		expect(t, b, s, "CLIENT UNPAUSE", "+OK")
 		if got := <-refused; got != "" {
