@@ -147,9 +147,10 @@ func (p *Process) Running() bool {
 	}
 }
 
-// Environ returns the test's environment without Atoll's variables, followed by more.
+// Environ returns the test's environment without Atoll's variables, followed by more. It also leaves out GOGC, so that
+// the program uses memory as it does for users.
 func Environ(more ...string) []string {
-	env := slices.DeleteFunc(os.Environ(), func(s string) bool { return strings.HasPrefix(s, "ATOLL_") })
+	env := slices.DeleteFunc(os.Environ(), func(s string) bool { return strings.HasPrefix(s, "ATOLL_") || strings.HasPrefix(s, "GOGC=") })
 	return append(append(env, "GORACE="+strings.TrimSpace(os.Getenv("GORACE")+" "+NoExitSleep)), more...)
 }
 
@@ -251,12 +252,15 @@ func (p *Process) Log() string {
 // WaitLog waits until the process has logged a line that contains text.
 func (p *Process) WaitLog(text string) {
 	p.T.Helper()
-	p.RetryUntil("logging "+text, func(context.Context) error {
-		if !strings.Contains(p.Log(), text) {
-			return errors.New("not logged yet")
+	for end := time.Now().Add(ReadyWait); ; time.Sleep(PollEvery) {
+		running := p.Running() // Read first, because the text may be the process's last words.
+		if strings.Contains(p.Log(), text) {
+			return
 		}
-		return nil
-	})
+		if !running || time.Now().After(end) {
+			p.T.Fatalf("%s has not logged %q (running: %t):\n%s", p.Kind, text, running, Tail(p.Log()))
+		}
+	}
 }
 
 // WaitFailure waits until the process exits by itself. It requires a non-zero exit code, and a last line that contains
