@@ -24,7 +24,7 @@ stage_install() {
   if ((${#missing[@]})); then
     [ "$(id -u)" = 0 ] || as_root=(sudo -n)
     "${as_root[@]}" apt-get update -q
-    "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -qy --no-install-recommends "${missing[@]}"
+    "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -qy --no-install-recommends -o Dpkg::Options::=--force-unsafe-io "${missing[@]}"
   fi
   go version
 }
@@ -39,7 +39,7 @@ go_test() {
 
 # Lists the packages for the race detector: all but those that have no concurrency and those that only drive other processes.
 concurrent_packages() {
-  go list ./... | grep -vE '/(integration|datanode/script/lua|datanode/rdb|rpc/grouptest)(/|$)'
+  go list ./... | grep -vE '/(integration|datanode/script/lua|datanode/rdb|internal/placement|rpc/grouptest)(/|$)'
 }
 
 # Runs one stage, and prints the time that it took.

@@ -69,7 +69,7 @@ func (p *process) start() {
 	defer log.Close()
 	cmd := exec.Command(p.program, append([]string{p.kind, "--node-id", p.id(), "--data-dir", p.dir(), "--allow-plaintext"}, p.args...)...)
 	cmd.Stdout, cmd.Stderr = log, log
-	cmd.Env = append(slices.DeleteFunc(os.Environ(), func(s string) bool { return strings.HasPrefix(s, "ATOLL_") }), p.env...)
+	cmd.Env = append(slices.DeleteFunc(os.Environ(), func(s string) bool { return strings.HasPrefix(s, "ATOLL_") || strings.HasPrefix(s, "GOGC=") }), p.env...)
 	if p.token != "" {
 		cmd.Env = append(cmd.Env, "ATOLL_JOIN_TOKEN="+p.token)
 	}
