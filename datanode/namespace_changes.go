@@ -61,7 +61,7 @@ func (n *Node) Namespaces(ctx context.Context, call command.NamespaceCall) (comm
 	}
 	if result.Status == command.NamespaceOK {
 		if _, err := n.views.Wait(ctx, reply.GetRevision()); err != nil {
-			return result, fmt.Errorf("wait for metadata revision %d: %w", reply.GetRevision(), err)
+			return result, err
 		}
 	}
 	return result, nil

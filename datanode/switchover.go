@@ -37,7 +37,7 @@ func (n *Node) HandOver(ctx context.Context, call command.Switchover) (refused s
 		return fmt.Sprintf("node %s is still the primary", oldPrimary), nil
 	}
 	if _, err := n.views.Wait(ctx, reply.GetRevision()); err != nil {
-		return "", fmt.Errorf("wait for metadata revision %d: %w", reply.GetRevision(), err)
+		return "", err
 	}
 	return "", nil
 }

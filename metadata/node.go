@@ -99,7 +99,7 @@ func Open(_ context.Context, c Config) (*Node, error) {
 	}
 	raft, err := consensus.Open(config)
 	if errors.Is(err, consensus.ErrDamage) {
-		err = fmt.Errorf("%w: if a majority of the metadata nodes is running, let this node rejoin with an empty directory (atoll node invite --role meta --for %s)", err, c.NodeID)
+		err = fmt.Errorf(`%w: see "A metadata node's disk is lost" in docs/incidents.md`, err)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("open metadata node: %w", err)

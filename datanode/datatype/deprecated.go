@@ -29,7 +29,7 @@ func (z *ZSet) EachBehind(last []byte, fn func(member []byte, score float64) boo
 	}
 }
 
-// Deprecated: Use RDBValue.
+// Deprecated: Use EncodeRDBValue.
 func (s Space) FileValue(key []byte, out func(form byte, part []byte) bool) {
 	s.EncodeRDBValue(key, out)
 }
@@ -123,7 +123,7 @@ func (s *Stream) Destroy(g *Group) { s.DestroyGroup(g) }
 // Deprecated: Use CheckDeliverySize.
 func (s *Stream) Room(n uint64) error { return s.CheckDeliverySize(n) }
 
-// Deprecated: Use ReleasedConsumer.
+// Deprecated: Use EnsureReleasedConsumer.
 func (g *Group) Released() *Consumer { return g.EnsureReleasedConsumer() }
 
 // Deprecated: Use MarkSeen.

@@ -144,7 +144,7 @@ func (m *Member) SaveAside(ctx context.Context) (*save.Temporary, error) { retur
 // Deprecated: Use LowOnSpace.
 func (m *Member) ShortOfRoom() bool { return m.LowOnSpace() }
 
-// Deprecated: Use PointInTime.
+// Deprecated: Use FindPointInTime.
 func (m *Member) Past(ctx context.Context, at time.Time) (*save.PointInTime, error) {
 	return m.FindPointInTime(ctx, at)
 }

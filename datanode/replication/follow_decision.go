@@ -88,7 +88,7 @@ func cutOf(s sourceState, h *atollpb.SinkHello, end uint64) (cut *uint64, diverg
 	case !beyond && !differ(s.written, h.WrittenSum):
 		return nil, ""
 	case beyond && (applied > end || h.GetWasPrimaryBeyond()):
-		return nil, fmt.Sprintf("the follower has applied entries after entry %d, which is the last entry that it shares with the primary; its log ends in epoch %d", end, at.GetEpoch())
+		return nil, fmt.Sprintf("the follower has applied, or written as the primary, entries after entry %d, which is the last entry that it shares with the primary; its log ends in epoch %d", end, at.GetEpoch())
 	case same(s.applied, h.AppliedSum): // The follower never applied the entries after this index.
 		return &applied, ""
 	case beyond && !differ(s.applied, h.AppliedSum): // A checksum is unknown, as when either node runs an earlier release.

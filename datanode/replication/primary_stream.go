@@ -143,7 +143,7 @@ func (o *source) servingStore(clusterID, nodeID string, wireVersion uint32) (*st
 // PrimaryStore returns the primary's store for a call from another node. It returns a gRPC status error if the wire version,
 // cluster id or node id doesn't match, or this node is not the primary.
 //
-// The metadata names a node as the primary, and callers turn to it, shortly before it has taken that role. In that case
+// Callers turn to a new primary shortly before it has taken that role. If this node's view already names it as the primary,
 // the call waits for at most promotionWaitMax.
 func (m *Member) PrimaryStore(ctx context.Context, clusterID, toNodeID string, wireVersion uint32) (*store.Store, error) {
 	ctx, cancel := context.WithTimeout(ctx, m.cfg.TimeoutScale.Scale(promotionWaitMax))

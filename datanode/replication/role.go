@@ -142,9 +142,9 @@ func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Re
 
 // startServingAsPrimary lets a new primary accept followers and clients, and starts renewing its lease.
 func (m *Member) startServingAsPrimary(ctx context.Context, r *leaderState) {
+	m.blocked.Store(nil) // Before promote wakes the calls that wait for it.
 	m.source.promote(r.store)
 	m.differences.reset()
-	m.blocked.Store(nil)
 	m.setState(atollpb.NodeState_NODE_STATE_SERVING, "")
 	m.background.Go(func() { r.run(ctx) })
 }

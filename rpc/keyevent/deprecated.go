@@ -1,6 +1,6 @@
 package keyevent
 
-// Deprecated: Use Effective.
+// Deprecated: Use ZeroIfDisabled.
 func (c Classes) Told() Classes { return c.ZeroIfDisabled() }
 
 // Deprecated: Use Includes.

@@ -139,7 +139,7 @@ func (s *Source) connect(ctx context.Context) error {
 	}
 	s.close()
 	if s.Primaries == nil {
-		return errors.New("can't import from a single node of a cluster, which has only some of the keys: name all its primaries")
+		return errors.New("can't import from a single node of a cluster, which has only some of the keys: set Source.Primaries")
 	}
 	primaries, err := s.Primaries(ctx)
 	if err != nil {

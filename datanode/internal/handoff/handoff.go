@@ -241,7 +241,7 @@ func readMessage(r io.Reader, m proto.Message) error {
 	}
 	size := binary.BigEndian.Uint32(head[:])
 	if size > messageBytesMax {
-		return fmt.Errorf("pass a client session to another node: its state has %d bytes, and the limit is %d", size, messageBytesMax)
+		return fmt.Errorf("read a session handoff message from another node: it has %d bytes, and the limit is %d", size, messageBytesMax)
 	}
 	b := make([]byte, size)
 	if _, err := io.ReadFull(r, b); err != nil {

@@ -76,7 +76,7 @@ func (w *Worker) Receive(stream atollpb.Transfer_MoveServer) error {
 func (w *Worker) beginReceiving(ctx context.Context, h *atollpb.MoveHello) (*receiver, error) {
 	v, err := w.cfg.Views.Wait(ctx, h.GetMoveId())
 	if err != nil {
-		return nil, fmt.Errorf("wait for metadata revision %d: %w", h.GetMoveId(), err)
+		return nil, err
 	}
 	p, id := w.primaryState(v), h.GetNamespaceId()
 	if p.store == nil {
