@@ -297,7 +297,7 @@ func TestRejoinAfterForcedAuthorityChange(t *testing.T) {
 	}
 	lacks := func(want ...string) {
 		t.Helper()
-		first.RetryUntil("told who has not renewed", func(ctx context.Context) error {
+		first.RetryUntil("listing the nodes that have not renewed", func(ctx context.Context) error {
 			a, err := first.Admin().CertificateAuthority(ctx)
 			if err == nil && !slices.Equal(a.Unrenewed, want) {
 				err = fmt.Errorf("not renewed: %v, want %v", a.Unrenewed, want)

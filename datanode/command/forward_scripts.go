@@ -69,8 +69,8 @@ func (f *scriptSources) rewriteEvalSHA(cmd *command, args [][]byte) ([][]byte, e
 	return append([][]byte{[]byte(name), []byte(text)}, args[2:]...), nil
 }
 
-// rewriteAllEvalSHA calls rewrite for each command, which turns EVALSHA into EVAL. If the memory budget runs out, rewriteAllEvalSHA returns the
-// commands rewritten so far and the budget's error.
+// rewriteAllEvalSHA replaces each EVALSHA in cmds with an EVAL. If the memory budget is exhausted, it returns the commands
+// rewritten so far and the budget's error.
 func (f *scriptSources) rewriteAllEvalSHA(plan []planned, cmds []redcon.Command) ([][][]byte, error) {
 	calls := make([][][]byte, 0, len(cmds))
 	for i := range cmds {
