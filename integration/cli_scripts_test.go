@@ -304,6 +304,9 @@ type verb struct {
 	examples []string
 }
 
+// commandLine matches a command under one of the headings that follow "Usage:" in a help text.
+var commandLine = regexp.MustCompile(`^  [a-z]`)
+
 // verbs lists the commands below path by walking the program's --help output.
 func verbs(t *testing.T, path string) []verb {
 	t.Helper()
@@ -313,16 +316,16 @@ func verbs(t *testing.T, path string) []verb {
 	if err != nil {
 		t.Fatalf("%s --help: %v\n%s", path, err, out)
 	}
-	v, section := verb{path: path}, ""
+	v, section, usage := verb{path: path}, "", false
 	var below []verb
 	for line := range strings.Lines(string(out)) {
 		line = strings.TrimRight(line, "\n")
 		switch {
 		case line != "" && line[0] != ' ':
-			section = line
+			section, usage = line, usage || line == "Usage:"
 		case section == "Examples:" && line != "":
 			v.examples = append(v.examples, strings.TrimSpace(line))
-		case section == "Available Commands:" && line != "":
+		case usage && section != "Usage:" && commandLine.MatchString(line):
 			if name := strings.Fields(line)[0]; name != "help" {
 				below = append(below, verbs(t, path+" "+name)...)
 			}

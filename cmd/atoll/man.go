@@ -20,6 +20,7 @@ func manCommand(p *cli.Program) *cobra.Command {
 				return fmt.Errorf("manual pages: %w", err)
 			}
 			root := commandTree(p)
+			root.InitDefaultCompletionCmd() // Cobra adds this command only to a tree that it executes.
 			root.DisableAutoGenTag = true
 			header := &doc.GenManHeader{Section: "1", Source: "Atoll " + cli.Version, Manual: "Atoll"}
 			if err := doc.GenManTree(root, header, args[0]); err != nil {

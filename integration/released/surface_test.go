@@ -118,7 +118,10 @@ func writeSurface(t *testing.T, r release) {
 // surfaceOf lists a program's interfaces, from the running binary, its source and its protobuf descriptors.
 func surfaceOf(t *testing.T, program, source string, files *protoregistry.Files) []string {
 	t.Helper()
-	s := &surface{t: t, program: program}
+	s := &surface{t: t, program: program, helpFlag: "--help"}
+	if exec.Command(program, "--help-all").Run() == nil {
+		s.helpFlag = "--help-all"
+	}
 	s.commands("atoll")
 	s.keys()
 	s.messages(files)
@@ -137,9 +140,10 @@ func surfaceOf(t *testing.T, program, source string, files *protoregistry.Files)
 }
 
 type surface struct {
-	t       *testing.T
-	program string
-	lines   []string
+	t        *testing.T
+	program  string
+	helpFlag string // The flag that lists all flags. Releases up to 0.2.0 have no --help-all.
+	lines    []string
 }
 
 func (s *surface) add(format string, args ...any) {
@@ -158,25 +162,26 @@ func (s *surface) run(environ []string, args ...string) string {
 }
 
 var (
+	notAList       = regexp.MustCompile(`(?m)^(Examples|Aliases):\n(.+\n)*`)
 	subcommandLine = regexp.MustCompile(`(?m)^  ([a-z][\w-]*) +\S`)
-	flagLine       = regexp.MustCompile(`(?m)^ +(?:(-\w), )?--([\w-]+)(?: (\S+(?: \S+)*))?(?:  +.*)?$`)
+	flagLine       = regexp.MustCompile(`(?m)^  (?:(-\w), |    )--([\w-]+)(?: (\S+(?: \S+)*))?(?:  +.*)?$`)
 )
 
-// commands adds a CLI command, its flags with their types, and recursively its subcommands, all parsed from --help.
+// commands adds a CLI command, its flags with their types, and recursively its subcommands, all parsed from the help.
 func (s *surface) commands(path string) {
 	s.t.Helper()
-	help := s.run(cluster.Environ(), append(strings.Fields(path)[1:], "--help")...)
+	help := s.run(cluster.Environ(), append(strings.Fields(path)[1:], s.helpFlag)...)
 	s.add("command %s", path)
-	_, flags, _ := strings.Cut(help, "\nFlags:\n")
-	for _, m := range flagLine.FindAllStringSubmatch(flags, -1) {
+	_, lists, _ := strings.Cut(help, "\nUsage:\n")
+	_, lists, _ = strings.Cut(lists, "\n\n")
+	lists = notAList.ReplaceAllString(lists, "")
+	for _, m := range flagLine.FindAllStringSubmatch(lists, -1) {
 		s.add("flag %s --%s %s", path, m[2], m[3])
 		if m[1] != "" {
 			s.add("flag %s %s", path, m[1])
 		}
 	}
-	_, list, _ := strings.Cut(help, "\nAvailable Commands:\n")
-	list, _, _ = strings.Cut(list, "\n\n")
-	for _, m := range subcommandLine.FindAllStringSubmatch(list, -1) {
+	for _, m := range subcommandLine.FindAllStringSubmatch(lists, -1) {
 		s.commands(path + " " + m[1])
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/cmd/atoll/internal/help"
 )
 
 // Execute runs one command line against the command tree, and returns the process's exit code. An error is printed as
@@ -51,14 +52,16 @@ func NewRoot(p *Program, commands ...*cobra.Command) *cobra.Command {
 	root.SetFlagErrorFunc(flagError)
 	root.SetOut(p.Stdout)
 	root.SetErr(p.Stderr)
+	help.Install(root)
 	config.AcceptValueForms(root)
 	return root
 }
 
-// Group returns a command that only has subcommands. Run by itself, it prints its help.
+// Group returns a command that only has subcommands. Run by itself, it prints its help, which lists them in the
+// given order.
 func Group(use, short string, commands ...*cobra.Command) *cobra.Command {
 	c := &cobra.Command{Use: use, Short: short, Args: UnknownCommand, RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
-	c.AddCommand(commands...)
+	help.AddCommands(c, commands...)
 	return c
 }
 

@@ -104,6 +104,14 @@ func AddFlags(flags *pflag.FlagSet, names []string) {
 	}
 }
 
+// KeyOf returns the key that a flag sets. It returns false for a command's own flag, even one with the name of a key.
+func KeyOf(f *pflag.Flag) (Key, bool) {
+	if _, ok := f.Value.(*flagValue); !ok {
+		return Key{}, false
+	}
+	return FindKey(f.Name)
+}
+
 // usage returns the key's help text, followed by its choices or bounds.
 func (k Key) usage() string {
 	switch {

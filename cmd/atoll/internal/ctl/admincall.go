@@ -18,6 +18,7 @@ import (
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/cmd/atoll/internal/help"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -40,6 +41,7 @@ func adminCommand(p *cli.Program, use, short string, args cobra.PositionalArgs, 
 	})
 	if slices.Contains(keys, "wait") {
 		c.Flags().StringVar(&key, "idempotency-key", "", "key of 16 to 128 characters; repeating the command with the same key applies the change once and returns the same result (default: generated)")
+		help.SetTopic(c.Flags(), "idempotency-key", config.TopicConnection)
 	}
 	return c
 }

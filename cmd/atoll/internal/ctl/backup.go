@@ -19,8 +19,8 @@ import (
 // BackupCommand builds the "atoll backup" command, which covers data and metadata. "atoll meta backup" covers only the
 // metadata.
 func BackupCommand(p *cli.Program) *cobra.Command {
-	return cli.Group("backup", "Schedule, inspect and restore backups of the cluster's data and metadata",
-		backupSchedule(p), backupList(p), backupShow(p), backupRun(p), backupVerify(p), backupKey(p))
+	return cli.Group("backup", "Schedule, inspect and restore backups of data and metadata",
+		backupSchedule(p), backupRun(p), backupList(p), backupShow(p), backupVerify(p), backupKey(p))
 }
 
 func backupList(p *cli.Program) *cobra.Command {

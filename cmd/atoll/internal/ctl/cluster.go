@@ -34,7 +34,7 @@ func ClusterCommand(p *cli.Program) *cobra.Command {
 	update.Flags().StringVar(&requireToken, "require-token", "",
 		"on (the default namespace requires a token, and clients without one are disconnected) or off (clients on a node's own machine need none)")
 	update.Flags().StringVar(&durability, "default-durability", "", "durability of new namespaces that don't set their own: async, local, replicated or durable")
-	return cli.Group("cluster", "Change the cluster's settings, which atoll status shows, balance its groups, and generate its secret", update, clusterBalance(p), clusterSecret(p))
+	return cli.Group("cluster", "Change cluster settings, balance groups, or generate a secret", update, clusterBalance(p), clusterSecret(p))
 }
 
 func clusterTable(c adminapi.Cluster) *cli.Table {

@@ -24,7 +24,7 @@ import (
 func DebugCommand(p *cli.Program) *cobra.Command {
 	pebble := cli.Group("pebble", "Run Pebble's tools on a stopped node's store, in DATA-DIR/data/generations/N/pebble", datanode.InspectCommands()...)
 	pebble.Long = pebble.Short + ".\nThe tools exit with 0 even if they print errors. Use debug verify to check a data directory."
-	return cli.Group("debug", "Check a stopped node's files, or collect diagnostics from a running node", debugVerify(p), debugBundle(p), pebble)
+	return cli.Group("debug", "Collect diagnostics, or check a stopped node's files", debugBundle(p), debugVerify(p), pebble)
 }
 
 // finding is one problem that "atoll debug verify" reports.

@@ -25,8 +25,8 @@ func GroupCommand(p *cli.Program) *cobra.Command {
 		}
 		return a.print(list.Groups, groupTable(list.Groups...))
 	})
-	return cli.Group("group", "Create, inspect and configure replication groups, and change their primaries",
-		groupCreate(p), list, groupStatus(p), groupUpdate(p), groupPromote(p), groupDrain(p), groupRemove(p))
+	return cli.Group("group", "Manage replication groups, and change their primaries",
+		list, groupStatus(p), groupPromote(p), groupUpdate(p), groupCreate(p), groupDrain(p), groupRemove(p))
 }
 
 func groupTable(list ...adminapi.Group) *cli.Table {

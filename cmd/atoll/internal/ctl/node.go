@@ -16,7 +16,6 @@ import (
 // NodeCommand builds the "atoll node" command.
 func NodeCommand(p *cli.Program) *cobra.Command {
 	return cli.Group("node", "Inspect, drain, remove and invite nodes",
-		nodeInvite(p), nodeInvites(p), nodeUninvite(p),
 		adminCommand(p, "list", "List the data nodes", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
 			list, err := a.client.Nodes(ctx)
 			if err != nil {
@@ -34,7 +33,8 @@ func NodeCommand(p *cli.Program) *cobra.Command {
 			}
 			return a.print(n, nodeDetails(n))
 		}),
-		nodeUpdate(p), nodeDrain(p), probe.ReserveStopCommand(p), nodeRemove(p), nodeReplaceData(p))
+		nodeInvite(p), nodeInvites(p), nodeUninvite(p),
+		nodeUpdate(p), nodeDrain(p), nodeRemove(p), probe.ReserveStopCommand(p), nodeReplaceData(p))
 }
 
 // nodeTable lists nodes. If members is not nil, it adds each node's in-sync state and lag.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -15,14 +16,18 @@ import (
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/cmd/atoll/internal/help"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
 // NamespaceCommand builds the "atoll ns" command.
 func NamespaceCommand(p *cli.Program) *cobra.Command {
-	return cli.Group("ns", "Manage namespaces", nsCreate(p), nsList(p), nsShow(p), nsUpdate(p), nsApply(p), nsRename(p), nsSuspend(p),
-		nsResume(p), nsReadOnly(p), nsDelete(p), nsUndelete(p), nsPurge(p), nsUnflush(p), nsRestore(p), nsClone(p), nsRestores(p), nsEndImport(p),
-		nsMove(p), nsMoves(p), nsAssign(p))
+	return cli.Group("ns", "Manage namespaces: each tenant has one, with its own keys", slices.Concat(
+		help.Under("Create and change", nsCreate(p), nsList(p), nsShow(p), nsUpdate(p), nsApply(p), nsRename(p), nsClone(p)),
+		help.Under("Restrict and delete", nsSuspend(p), nsResume(p), nsReadOnly(p), nsDelete(p), nsPurge(p)),
+		help.Under("Recover", nsRestore(p), nsRestores(p), nsUndelete(p), nsUnflush(p), nsEndImport(p)),
+		help.Under("Move between groups", nsMove(p), nsMoves(p), nsAssign(p)),
+	)...)
 }
 
 func namespaceTable(list ...adminapi.Namespace) *cli.Table {

@@ -25,7 +25,7 @@ const historyFile = ".atoll_history"
 func RedisCLICommand(p *cli.Program) *cobra.Command {
 	keys := []string{config.FileKey, "data-dir", "resp-addr", "resp-tls-addr", "resp-tls-cert", "resp-socket", "admin-addr", "ca", "token"}
 	var namespace namespaceFlags
-	c := p.Command("cli [flags] [--] [COMMAND [ARG...]]", "Send Redis commands to a node, from a prompt, the arguments or stdin", noFlagsAfterCommand, keys,
+	c := p.Command("cli [flags] [--] [COMMAND [ARG...]]", "Send Redis commands from a prompt, the arguments or stdin", noFlagsAfterCommand, keys,
 		func(ctx context.Context, c *config.Config, args []string) error {
 			if err := namespace.check(); err != nil {
 				return err

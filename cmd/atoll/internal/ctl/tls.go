@@ -13,7 +13,7 @@ import (
 
 // TLSCommand builds the "atoll tls" command.
 func TLSCommand(p *cli.Program) *cobra.Command {
-	c := cli.Group("tls", "Inspect the cluster's certificates, and rotate its certificate authority",
+	c := cli.Group("tls", "Inspect and rotate the certificates used between nodes",
 		tlsShow(p), tlsRenew(p), tlsFinish(p))
 	c.Long = c.Short + `.
 

@@ -18,7 +18,7 @@ import (
 
 // TokenCommand builds the "atoll token" command.
 func TokenCommand(p *cli.Program) *cobra.Command {
-	return cli.Group("token", "Manage the tokens of a namespace", tokenCreate(p), tokenList(p), tokenUpdate(p), tokenRotate(p), tokenRevoke(p), tokenRecover(p))
+	return cli.Group("token", "Manage tokens, the passwords of tenants and operators", tokenCreate(p), tokenList(p), tokenUpdate(p), tokenRotate(p), tokenRevoke(p), tokenRecover(p))
 }
 
 func tokenCreate(p *cli.Program) *cobra.Command {

@@ -12,14 +12,17 @@ import (
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/cmd/atoll/internal/help"
 )
 
 // Command builds the "atoll server" command, which runs a metadata node and a data node in one process.
 func Command(p *cli.Program) *cobra.Command {
-	c := nodeCommand(p, "server", "Run a metadata node and a data node in one process", config.DataKeys(append(config.MetaKeys(), "from", "from-at", "from-accept-loss")...), true, true)
+	c := nodeCommand(p, "server", "Run a complete server: a metadata node and a data node", config.DataKeys(append(config.MetaKeys(), "from", "from-at", "from-accept-loss")...), true, true)
 	c.Long = c.Short + `.
 
-With --from, it starts a new cluster on an empty data directory, with the namespaces, tokens and data of a backup
+It needs no flags, and then listens only on this machine. Each flag is also an environment variable (ATOLL_DATA_DIR)
+and a key of the --config file. To start from a backup, see --from in --help-all.`
+	help.AddDetails(c, `With --from, it starts a new cluster on an empty data directory, with the namespaces, tokens and data of a backup
 destination or a save. A destination is restored as by backup fetch: to the end of its archived log, or to --from-at.
 BGSAVE writes saves to DATA-DIR/data/saves. The source is verified, and never modified.
 
@@ -28,15 +31,15 @@ the restored time work, even if they were revoked later. A new admin token is wr
 same --from: they continue with the data directory's current contents.
 
 If the cluster had several groups, the log begins with a plan for all of them, and this process has group 1. Start every
-other data node with --from too: the cluster gives it a group, and the point in time.`
+other data node with --from too: the cluster gives it a group, and the point in time.`)
 	return c
 }
 
-// MetaCommand builds the "atoll meta" command, which runs a metadata node, and its "restore" subcommand.
+// MetaCommand builds the "atoll meta" command, which runs a metadata node.
 func MetaCommand(p *cli.Program) *cobra.Command {
-	c := nodeCommand(p, "meta", "Run a metadata node; without --join, it starts a new cluster", config.NodeKeys(append(config.MetaKeys(), "secret-bytes-min")...), true, false)
+	c := nodeCommand(p, "meta", "Run a metadata node, or manage the metadata nodes", config.NodeKeys(append(config.MetaKeys(), "secret-bytes-min")...), true, false)
+	c.Long = c.Short + ".\n\nWithout a command, it runs a metadata node. Without --join, that node starts a new cluster."
 	c.Args = cli.UnknownCommand
-	c.AddCommand(metaRestoreCommand(p))
 	return c
 }
 

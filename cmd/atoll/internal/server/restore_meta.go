@@ -17,7 +17,8 @@ import (
 	"github.com/atolldb/atoll/metadata"
 )
 
-func metaRestoreCommand(p *cli.Program) *cobra.Command {
+// MetaRestoreCommand builds the "atoll meta restore" command.
+func MetaRestoreCommand(p *cli.Program) *cobra.Command {
 	var floor uint64
 	c := p.Command("restore FILE", "Rebuild a lost metadata service from a backup, as one node with a new data directory", cobra.ExactArgs(1),
 		[]string{config.FileKey, "data-dir", "node-id", "cluster-addr", "http-addr", "log-level", "log-format", "output"},

@@ -58,7 +58,7 @@ const sourcePassword = "ATOLL_SOURCE_PASSWORD"
 func ImportCommand(p *cli.Program) *cobra.Command {
 	var f importFlags
 	keys := config.AdminKeys("resp-addr", "resp-tls-addr", "resp-tls-cert", "resp-socket")
-	c := p.Command("import SOURCE", "Import and follow a running Redis, Valkey or Kvrocks, or import their files", cobra.ExactArgs(1), keys, func(ctx context.Context, c *config.Config, args []string) error {
+	c := p.Command("import SOURCE", "Import from a running Redis, Valkey or Kvrocks, or their files", cobra.ExactArgs(1), keys, func(ctx context.Context, c *config.Config, args []string) error {
 		err := importFrom(ctx, p, c, &f, args[0])
 		if errors.Is(err, errImportInterrupted) && !f.finish && filePath(args[0]) == "" {
 			return nil // Without --finish, an interrupt is the normal way to stop.

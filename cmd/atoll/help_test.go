@@ -1,0 +1,185 @@
+package main
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+)
+
+var (
+	flagLine    = regexp.MustCompile(`(?m)^  (?:-\w, |    )--([\w-]+)`)
+	headingLine = regexp.MustCompile(`(?m)^(\S.*):$`)
+)
+
+// stdoutOf runs a command line that must succeed, and returns its output.
+func stdoutOf(t *testing.T, line string, more ...string) string {
+	t.Helper()
+	var stdout, stderr bytes.Buffer
+	args := append(strings.Fields(line)[1:], more...)
+	code := cli.Execute(t.Context(), commandTree, args, nil, strings.NewReader(""), &stdout, &stderr)
+	if code != 0 || stderr.Len() > 0 && !slices.Contains(args, "__complete") { // Completion explains its directive on stderr.
+		t.Fatalf("%q: exit code %d, %s", args, code, &stderr)
+	}
+	return stdout.String()
+}
+
+// matches returns the first group of each match in the part of a help text that follows the description.
+func matches(re *regexp.Regexp, help string) (found []string) {
+	_, lists, _ := strings.Cut(help, "\nUsage:\n")
+	for _, m := range re.FindAllStringSubmatch(lists, -1) {
+		found = append(found, m[1])
+	}
+	return found
+}
+
+// allCommands returns every command of the program, each with its inherited flags.
+func allCommands() []*cobra.Command {
+	root := commandTree(&cli.Program{})
+	root.InitDefaultCompletionCmd()
+	all := []*cobra.Command{root}
+	for i := 0; i < len(all); i++ {
+		all[i].InitDefaultHelpFlag()
+		all = append(all, all[i].Commands()...)
+	}
+	return all
+}
+
+func TestEveryFlagAndCommandIsInHelpManualAndCompletion(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	stdoutOf(t, "atoll man", dir)
+	for _, c := range allCommands() {
+		path := c.CommandPath()
+		help := stdoutOf(t, path, "--help-all")
+		manual, err := os.ReadFile(filepath.Join(dir, strings.ReplaceAll(path, " ", "-")+".1"))
+		if err != nil {
+			t.Error(err)
+		}
+		complete := strings.Replace(path, "atoll", "atoll __complete", 1)
+		listed, offered := matches(flagLine, help), "\n"+stdoutOf(t, complete, "--")
+		c.Flags().VisitAll(func(f *pflag.Flag) {
+			if f.Annotations[cobra.BashCompOneRequiredFlag] != nil { // Cobra offers no other flag until this one is given.
+				offered += stdoutOf(t, complete, "--"+f.Name+"=x", "--")
+			}
+		})
+		c.Flags().VisitAll(func(f *pflag.Flag) {
+			if !slices.Contains(listed, f.Name) {
+				t.Errorf("%s --help-all lacks --%s", path, f.Name)
+			}
+			if !regexp.MustCompile(`\\fB--` + f.Name + `\\fP`).Match(manual) {
+				t.Errorf("the manual page of %s lacks --%s", path, f.Name)
+			}
+			if !strings.Contains(offered, "\n--"+f.Name+"\t") {
+				t.Errorf("the completion of %s lacks --%s", path, f.Name)
+			}
+		})
+		if !c.HasSubCommands() {
+			continue
+		}
+		help, offered = stdoutOf(t, path, "--help"), "\n"+stdoutOf(t, complete, "")
+		for _, sub := range c.Commands() {
+			if !strings.Contains(help, "\n  "+sub.Name()+" ") || !strings.Contains(offered, "\n"+sub.Name()+"\t") {
+				t.Errorf("the help or the completion of %s lacks %s", path, sub.Name())
+			}
+		}
+	}
+}
+
+// Only the commands that take a node's configuration leave flags out of --help, and they say how many.
+func TestShortHelp(t *testing.T) {
+	t.Parallel()
+	const flagsMax, helpFlags = 18, 2
+	for _, c := range allCommands() {
+		path := c.CommandPath()
+		help := stdoutOf(t, path, "--help")
+		shown := matches(flagLine, help)
+		omitted := len(matches(flagLine, stdoutOf(t, path, "--help-all"))) - helpFlags - len(shown)
+		switch path {
+		case "atoll server", "atoll data", "atoll meta", "atoll config":
+			if len(shown) > flagsMax || !slices.Contains(shown, "data-dir") || !slices.Contains(shown, "join") {
+				t.Errorf("%s --help shows %d flags: %v", path, len(shown), shown)
+			}
+			if want := fmt.Sprintf("There are %d more flags: %s --help-all", omitted, path); !strings.Contains(help, want) {
+				t.Errorf("%s --help doesn't say %q", path, want)
+			}
+		default:
+			if omitted != 0 {
+				t.Errorf("%s --help leaves out %d flags", path, omitted)
+			}
+		}
+	}
+}
+
+func TestWaysToAskForHelp(t *testing.T) {
+	t.Parallel()
+	for line, same := range map[string]string{
+		"atoll":                                   "atoll --help",
+		"atoll help":                              "atoll --help",
+		"atoll server -h":                         "atoll server --help",
+		"atoll help server":                       "atoll server --help",
+		"atoll help ns create":                    "atoll ns create --help",
+		"atoll --help-all config":                 "atoll config --help-all",
+		"atoll config --help_all":                 "atoll config --help-all",
+		"atoll config --help --help-all=false":    "atoll config --help",
+		"atoll version --help-all=false":          "atoll version",
+		"atoll config --token hunter2 --help-all": "atoll config --help-all",
+	} {
+		if got, want := stdoutOf(t, line), stdoutOf(t, same); got != want {
+			t.Errorf("%s differs from %s:\n%s", line, same, got)
+		}
+	}
+}
+
+func TestHelpOrder(t *testing.T) {
+	t.Parallel()
+	for path, want := range map[string]string{
+		"atoll":              "Run, Tenants, Cluster, Data, Other, Flags",
+		"atoll server":       "Examples, Node, Memory, Redis clients, Admin API and console, Cluster, Metrics and logs",
+		"atoll ns":           "Create and change, Restrict and delete, Recover, Move between groups",
+		"atoll ns create":    "Examples, Flags, Connection flags, Output flags",
+		"atoll ns rename":    "Examples, Connection flags, Output flags",
+		"atoll backup list":  "Examples, Flags, Connection flags, Output flags", // Its --group is not the configuration key.
+		"atoll debug verify": "Examples, Flags, Output flags",
+	} {
+		if got := strings.Join(matches(headingLine, stdoutOf(t, path, "--help")), ", "); got != want {
+			t.Errorf("%s --help has the headings %s, want %s", path, got, want)
+		}
+	}
+	if help := stdoutOf(t, "atoll --help"); !regexp.MustCompile(`\nRun:\n  server .*\n  data `).MatchString(help) {
+		t.Errorf("the commands don't begin with server and data:\n%s", help)
+	}
+}
+
+// Indented lines of a description, usage lines, examples and single words are not wrapped, and may be wider.
+func TestHelpFitsEightyColumns(t *testing.T) {
+	t.Parallel()
+	for _, c := range allCommands() {
+		for line := range strings.Lines(stdoutOf(t, c.CommandPath(), "--help-all")) {
+			line = strings.TrimSuffix(line, "\n")
+			verbatim := line != "" && line[0] == ' ' && strings.Contains(c.Long+"\n  "+c.UseLine()+"\n"+c.Example, line)
+			if len(line) > 80 && !verbatim && len(strings.Fields(line)) > 1 {
+				t.Errorf("%s --help-all has a line of %d columns: %s", c.CommandPath(), len(line), line)
+			}
+		}
+	}
+}
+
+func TestEveryKeyHasATopic(t *testing.T) {
+	t.Parallel()
+	for _, k := range config.Keys() {
+		if !slices.Contains(config.Topics(), k.Topic) {
+			t.Errorf("the row of %s in keys.go needs a Topic that config.Topics lists, or no help shows the flag", k.Name)
+		}
+	}
+}

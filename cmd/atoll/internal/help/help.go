@@ -1,0 +1,134 @@
+// Package help prints --help and --help-all. Both list commands and flags under headings, with the common ones first.
+// The --help of a command that takes a node's configuration leaves out the keys that few people need.
+//
+// No flag or command is marked as hidden, because cobra would then also drop it from manual pages and shell completion.
+package help
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+// The annotations that this package sets on commands and flags.
+const (
+	positionAnnotation = "atoll-position" // A command's position in its parent's help, counted from 1.
+	briefAnnotation    = "atoll-brief"    // A command's description without its details.
+	topicAnnotation    = "atoll-topic"    // The topic of a flag that is not a configuration key.
+)
+
+// Install makes root and all its subcommands accept --help-all, and print their help with this package.
+func Install(root *cobra.Command) {
+	flags := root.PersistentFlags()
+	brief := flags.BoolP("help", "h", false, "show the help, with the flags that most people need")
+	all := flags.Bool("help-all", false, "show the help, with all flags")
+	f := flags.Lookup("help-all")
+	f.Value = helpAllFlag{f.Value, brief}
+	root.SetHelpFunc(func(c *cobra.Command, _ []string) {
+		fmt.Fprint(c.OutOrStdout(), render(c, *all, widthOf(c.OutOrStdout())))
+	})
+}
+
+// helpAllFlag also sets --help, which makes cobra print the help before it checks arguments and required flags.
+type helpAllFlag struct {
+	pflag.Value
+	help *bool
+}
+
+func (f helpAllFlag) Set(s string) error {
+	err := f.Value.Set(s)
+	*f.help = *f.help || f.String() == "true"
+	return err
+}
+
+// Under puts commands under a heading in the help of the parent that AddCommands gives them, and returns them.
+func Under(heading string, commands ...*cobra.Command) []*cobra.Command {
+	for _, c := range commands {
+		c.GroupID = heading
+	}
+	return commands
+}
+
+// AddCommands adds subcommands that the help lists in the given order. Cobra itself sorts them by name, unless a global
+// variable is changed.
+func AddCommands(parent *cobra.Command, commands ...*cobra.Command) {
+	for _, c := range commands {
+		if c.GroupID != "" && !parent.ContainsGroup(c.GroupID) {
+			parent.AddGroup(&cobra.Group{ID: c.GroupID, Title: c.GroupID})
+		}
+		parent.AddCommand(c)
+		annotate(c, positionAnnotation, strconv.Itoa(len(parent.Commands())))
+	}
+}
+
+// AddDetails appends paragraphs to a command's description that only --help-all and the manual page show.
+func AddDetails(c *cobra.Command, details string) {
+	annotate(c, briefAnnotation, c.Long)
+	c.Long += "\n\n" + details
+}
+
+func annotate(c *cobra.Command, name, value string) {
+	if c.Annotations == nil {
+		c.Annotations = map[string]string{}
+	}
+	c.Annotations[name] = value
+}
+
+// render returns a command's help, in lines of at most width columns. Usage lines and examples are never wrapped.
+func render(c *cobra.Command, all bool, width int) string {
+	p := &page{width: width}
+	description := cmp.Or(c.Long, c.Short)
+	if !all {
+		description = cmp.Or(c.Annotations[briefAnnotation], description)
+	}
+	p.writeText(description)
+	p.WriteString("\nUsage:\n")
+	if !c.HasAvailableSubCommands() || configuresNode(c) { // Of the parents, only atoll meta does something by itself.
+		p.WriteString("  " + c.UseLine() + "\n")
+	}
+	if c.HasAvailableSubCommands() {
+		p.WriteString("  " + c.CommandPath() + " COMMAND\n")
+	}
+	if c.HasExample() {
+		p.WriteString("\nExamples:\n" + c.Example + "\n")
+	}
+	p.writeRows(commandRows(c))
+	flags, omitted := flagRows(c, all)
+	p.writeRows(flags)
+
+	var hints []string
+	if omitted > 0 {
+		hints = append(hints, fmt.Sprintf("There are %d more flags: %s --help-all shows them.", omitted, c.CommandPath()))
+	}
+	if c.HasAvailableSubCommands() {
+		hints = append(hints, c.CommandPath()+" COMMAND --help describes a command.")
+	}
+	if !c.HasParent() {
+		hints = append(hints, "The manual begins at docs/README.md.")
+	}
+	if len(hints) > 0 {
+		p.WriteString("\n" + strings.Join(hints, "\n") + "\n")
+	}
+	return p.String()
+}
+
+// commandRows returns the subcommands in the order of AddCommands. Those that cobra or Pebble added follow by name.
+func commandRows(parent *cobra.Command) (rows []row) {
+	commands := slices.Clone(parent.Commands())
+	position := func(c *cobra.Command) int {
+		n, _ := strconv.Atoi(c.Annotations[positionAnnotation])
+		return cmp.Or(n, len(commands)+1)
+	}
+	slices.SortStableFunc(commands, func(a, b *cobra.Command) int { return position(a) - position(b) })
+	for _, c := range commands {
+		if c.IsAvailableCommand() || c.Name() == "help" {
+			rows = append(rows, row{cmp.Or(c.GroupID, "Commands"), "  " + c.Name(), c.Short})
+		}
+	}
+	return rows
+}
