@@ -36,6 +36,11 @@ func (s *Server) fromTrustedProxy(nc net.Conn) *net.TCPConn {
 
 // startWithProxyHeader reads the optional PROXY header of a trusted proxy's connection on a new goroutine, and then serves the
 // connection. The session is created only after the header, because its addresses must never change.
+//
+// The server peeks at the socket to see whether a header is there, and then reads exactly the header. TLS and the event
+// loops therefore get the plain socket, with no buffer in front of it. Until then the connection has only a goroutine, for
+// at most the authentication timeout. Waiting connections may use the slots that are free below MaxClients, and always
+// headerWaitsSpare. Beyond that the oldest is closed.
 func (s *Server) startWithProxyHeader(ctx context.Context, l Listener, nc *net.TCPConn) {
 	s.mu.Lock()
 	entry := s.headerWaits.PushBack(nc)
