@@ -13,6 +13,10 @@ import (
 
 // reclaimQueue tracks the deleted rows that still take disk space. It also lists the deleted namespaces whose space has
 // been freed.
+//
+// A keyspace's new writes cancel its own deletions in the count that triggers a flush. A tenant whose keys expire or are
+// evicted as fast as it writes would otherwise make the store flush early all the time. Its deletions still count towards
+// a compaction.
 type reclaimQueue struct {
 	bytes atomic.Int64 // Estimated size of the rows deleted, and not replaced, since the active write buffer was started.
 	wake  signal
