@@ -8,7 +8,8 @@ import (
 
 const (
 	// behindMax is how long the source goes on without gaining on the namespace's writes. It gives an operator the time
-	// to raise the rate before all that has been copied is discarded.
+	// to raise the rate before all that has been copied is discarded. The source reports for how long it has been behind.
+	// That time starts again when the rate changes, and whenever the unread part of the log has shrunk by a tenth.
 	behindMax = 5 * time.Minute
 	// growthSampleEvery is the interval over which the namespace's growth is compared with the rows that were sent.
 	growthSampleEvery = 5 * time.Second
