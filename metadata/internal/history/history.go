@@ -4,6 +4,9 @@
 // so an idle namespace costs nothing. To tell an idle step from one about which nothing is known, a Store also records
 // how much of each step every node's reports have covered. Rates are divided by that time and not by the length of the
 // step, so they are right for the step in progress, and for a step in which reports were lost.
+//
+// A step has a point only if a member of the namespace's group reported during it, or any node if the namespace has been
+// moved.
 package history
 
 import (
@@ -20,7 +23,8 @@ import (
 const (
 	// Step is the interval that one point covers, and Span is how far back the history goes.
 	Step, Span = 30 * time.Second, time.Hour
-	// BytesMax bounds the memory of all namespaces' points.
+	// BytesMax bounds the memory of all namespaces' points. A namespace that is active all the time takes 5 kB. The map
+	// that finds the histories doesn't shrink, so a few MiB more can remain after a burst of very many active namespaces.
 	BytesMax = 32 << 20
 
 	steps = int32(Span / Step)
