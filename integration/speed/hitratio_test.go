@@ -47,6 +47,9 @@ const (
 // a key stays cached for several ticks of Redis' LRU clock, which counts seconds, and the run covers several periods of
 // its LFU decay, which counts minutes. And Redis' maxmemory is corrected all the time, so that it holds as many keys as
 // the namespace does on average.
+//
+// After a warm-up, the hit ratios are measured for two phases. Then the primary is killed, and one more phase is measured on its
+// successor. The default cache turns over in 7 to 20 seconds; a larger one needs longer to recover from a failover.
 func TestHitRatio(t *testing.T) {
 	if !*hitRatio {
 		t.Skip("needs -hitratio: it takes minutes")

@@ -33,6 +33,7 @@ func hitRatioTraces(capacity, shiftEvery int) []namedTrace {
 			}
 		}, false},
 		// Half of the requests go to a hot set that fits the cache, and the others to keys that are never read again.
+		// No policy can therefore exceed a hit ratio of 50%.
 		{"scan", func(r *rand.Rand) trace {
 			hot := capacity * 8 / 10
 			cursor := hot

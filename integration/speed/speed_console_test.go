@@ -19,7 +19,7 @@ import (
 )
 
 // testSpeedConsole compares how long the console's pages take with 100 namespaces and with many. Both servers run at
-// the same time, and are asked in turn.
+// the same time, and one client asks them in turn over loopback. Each namespace has limits, labels and a key.
 func testSpeedConsole(t *testing.T) {
 	start := func(namespaces int) func(page string) float64 {
 		server := cluster.StartServer(t)

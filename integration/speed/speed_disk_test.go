@@ -23,6 +23,15 @@ const (
 )
 
 // testSpeedDisk measures a server whose data is 5 and 25 times as large as its container's memory, and one whose files the kernel caches.
+//
+// The container's limit also bounds the kernel's cache of the server's files. Keys have distinct values of 250 random bytes. Fifty
+// connections send one command at a time, and draw keys evenly, except in the workload zipf: Zipf 0.99 with 95% reads. A round starts on an
+// idle server, so the rates of writes are those of a burst. Bytes and processor time include the compactions that follow a round.
+//
+// There are three rivals. Kvrocks has the same keys and an equal container (startKvrocksContainer). The floor server answers each request
+// after one direct read of Atoll's files (readFloor). redis-server has no memory limit, and always the keys of the smaller size.
+//
+// Before the warm-up after a restart is timed, the files are evicted from the page cache.
 func testSpeedDisk(t *testing.T) {
 	image := cluster.BuildImage(t) + ":test"
 	redis := diskTarget{keys: redisMultiple * *speedMemory * diskKeysPerMiB}
@@ -218,6 +227,9 @@ func medianOf(runs []diskRun, field func(diskRun) float64) float64 {
 
 // compareNeighbour measures a neighbour's GET of one cached key: alone, beside GETs from the disk, and beside GETs of cached keys at the
 // same rate.
+//
+// The neighbour sends a GET about every millisecond. A second line corrects its p99 for the requests that a stall has omitted, and so also
+// shows the stalls of the machine itself.
 func (b *diskBench) compareNeighbour(atoll diskTarget, name string, conn *cluster.RawClient) {
 	defer conn.Close()
 	expectReply(b.t, conn, "SET", "k", "v")

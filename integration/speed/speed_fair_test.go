@@ -61,7 +61,7 @@ func respOf(words ...string) string {
 //
 // There are two baselines. The same storm on redis-server shows a server that runs commands sequentially, without tenant isolation. The
 // "floor" shows the latency that the machine itself adds: the storm goes to Atoll, and the quiet client to a separate redis-server that
-// preempts Atoll immediately.
+// preempts Atoll immediately. The storm runs up to 1.4 times as fast there, since Atoll has no other tenant to yield to.
 func testSpeedFair(t *testing.T) {
 	var p *cluster.Process
 	var redis, apart fairTarget
@@ -74,6 +74,7 @@ func testSpeedFair(t *testing.T) {
 	loud, quiet := fairTarget{p.RESPAddr, p.CreateNamespace("loud")}, fairTarget{p.RESPAddr, p.CreateNamespace("quiet")}
 	w := table(t, "storm of another namespace\tcommands/s\tp50 of SET, us\tp99, us\ttimes\tfloor: commands/s\tp99, us\ttimes\tredis: commands/s\tp50, us\tp99, us\ttimes\ttarget of times")
 	var alone []weather
+	var lines []fairLine
 	for i, s := range storms() {
 		here, floor, there := s.weather(t, i, loud, quiet), s.weather(t, i, loud, apart), s.weather(t, i, redis, redis)
 		if s.conns == 0 {
@@ -81,7 +82,17 @@ func testSpeedFair(t *testing.T) {
 		}
 		fmt.Fprintf(w, "%s\t%.0f\t%.0f\t%.0f\t%.1f\t%.0f\t%.0f\t%.1f\t%.0f\t%.0f\t%.0f\t%.1f\tat most 3\n", s.name, here.rate, here.p50, here.p99, here.p99/alone[0].p99,
 			floor.rate, floor.p99, floor.p99/alone[1].p99, there.rate, there.p50, there.p99, there.p99/alone[2].p99)
+		lines = append(lines, fairLine{s.name, here.p99, floor.p99, there.p99})
 	}
+	saveResults(t, "fair", redis.addr, lines)
+}
+
+// fairLine is the quiet client's p99 beside one storm, in microseconds.
+type fairLine struct {
+	Storm string  `json:"storm"`
+	Atoll float64 `json:"atoll_p99_us"`
+	Floor float64 `json:"floor_p99_us"`
+	Rival float64 `json:"rival_p99_us"`
 }
 
 // preferRedis raises redis-server's scheduling priority above all processes without a real-time policy.

@@ -24,6 +24,9 @@ var (
 )
 
 // testSpeedMoves measures moves of a namespace between two groups. All nodes share this machine's processors and disk.
+//
+// The namespace holds strings of 100 random hexadecimal digits. Moves have no rate bound unless -speed.move-rate sets one. Each subtest
+// counts the attempts that were aborted and repeated.
 func testSpeedMoves(t *testing.T) {
 	t.Run("pause", testSpeedMovePause)
 	t.Run("copy", testSpeedMoveCopy)
@@ -163,6 +166,10 @@ func percentile(values []time.Duration, percent int) time.Duration {
 }
 
 // testSpeedMovePause measures the longest wait of a client in each move between groups of three.
+//
+// Eight connections to the source's primary each send a SET, and wait a millisecond after its reply. A move's pause is the longest wait
+// for any reply, from before the request until a write after the move has been answered. It includes the handoff, and any stall during the
+// copy. With fewer than 100 moves, the p99 is the maximum.
 func testSpeedMovePause(t *testing.T) {
 	w := table(t, "keys\tmoves\taborted attempts\twrites/s\tpause, ms: p50\tp99\tmost\ttarget")
 	for _, size := range []struct{ keys, moves int }{{1000, *speedMoves}, {*speedMoveKeys, max(*speedMoves/10, 1)}} {
@@ -183,6 +190,9 @@ func testSpeedMovePause(t *testing.T) {
 
 // testSpeedMoveCopy compares a move with `ns clone` of the same namespace, and records the primaries' peak memory during
 // the moves. Each round uses a new cluster.
+//
+// The cluster has two groups of one and no clients, and the move and the clone alternate in order. A move lasts from its request until it
+// is reported as done. Peak memory is the highest VmHWM of each primary.
 func testSpeedMoveCopy(t *testing.T) {
 	var moved, cloned, ratios, movedCPU, clonedCPU []float64
 	var peakMiB [2]float64 // Of the source and the target.
@@ -240,6 +250,10 @@ func (m *mover) processorSeconds() (sum float64) {
 
 // testSpeedMoveNeighbour compares another tenant's p99 during a move with its p99 just before. The tenant stays in the
 // first group, which is the source and the target in turn.
+//
+// The tenant is a tenth as large as the namespace that moves, and its baseline is taken once the nodes are idle. It sends either GET and
+// SET on eight connections without a pause, or one GET every millisecond. The latter is timed from when it was due, so a stall counts for
+// every request that it delays.
 func testSpeedMoveNeighbour(t *testing.T) {
 	m := startMover(t, 1, *speedMoveKeys)
 	keys, token := max(*speedMoveKeys/10, 1), m.groups[0].CreateNamespace("neighbour")
@@ -310,6 +324,11 @@ func compareCommands(t *testing.T, a, b *cluster.Process, aToken, bToken, head, 
 }
 
 // testSpeedBuilds compares a server of this build with one of the build that -speed.beside names.
+//
+// Commit 9905bb8f is the last with a single group. To measure what groups cost, compare with it:
+//
+//	mkdir /tmp/one-group && git archive 9905bb8f | tar -x -C /tmp/one-group && go build -C /tmp/one-group -o atoll ./cmd/atoll
+//	go test ./integration/speed -run 'TestSpeed$/^builds$' -speed -speed.run 1s -speed.beside /tmp/one-group/atoll -v
 func testSpeedBuilds(t *testing.T) {
 	if *speedBeside == "" {
 		t.Skip("needs -speed.beside")
@@ -322,6 +341,9 @@ func testSpeedBuilds(t *testing.T) {
 
 // testSpeedScaling compares a primary in a cluster of four groups with that of a cluster of one. The namespace has been
 // moved to its group, so its commands take every check of the placement.
+//
+// The other groups are idle. Equal processor time for a command means that throughput grows with the number of groups when each has its
+// own machines.
 func testSpeedScaling(t *testing.T) {
 	groups, lone := cluster.StartGroups(t, 1, 1, 1, 1), cluster.StartGroup(t, 1)
 	m := &mover{t: t, meta: groups[0].Meta, admin: groups[0].Meta.Admin(), token: groups[0].CreateNamespace("acme")}

@@ -12,7 +12,7 @@ import (
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
-// testSpeedSizing measures the costs of docs/scaling.md that need real processes: what a data node costs the metadata
+// testSpeedSizing measures the costs of a large cluster (see README.md) that need real processes: what a data node costs the metadata
 // leader, and what a namespace and a change of the metadata cost a node.
 func testSpeedSizing(t *testing.T) {
 	t.Run("idle", testSpeedIdleNodes)

@@ -131,6 +131,8 @@ func percent(list []gap, row string) int {
 
 // testSpeedTails traces a server under pipelined writes, and compares the longest 1% of the gaps with all gaps. A row with a larger share
 // in the long gaps is a cause of tail latency.
+//
+// A trace can't tell a goroutine's work from its wait for the kernel's scheduler, so both count for the same row.
 func testSpeedTails(t *testing.T) {
 	cluster.NeedProgram(t, "curl")
 	workloads, rows := []string{"set", "incr", "hset", "lpush", "mset"}, slices.Clone(loopStates)

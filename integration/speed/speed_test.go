@@ -43,8 +43,8 @@ func TestSpeed(t *testing.T) {
 		t.Skip("the race detector is on: it would be measured")
 	}
 	cluster.NeedProgram(t, "redis-server")
-	t.Run("commands", func(t *testing.T) { testSpeedCommands(t, speedTargets()) })
-	t.Run("types", func(t *testing.T) { testSpeedCommands(t, speedTypeTargets()) })
+	t.Run("commands", func(t *testing.T) { testSpeedCommands(t, "commands", speedTargets()) })
+	t.Run("types", func(t *testing.T) { testSpeedCommands(t, "types", speedTypeTargets()) })
 	t.Run("parts", testSpeedParts)
 	t.Run("tails", testSpeedTails)
 	t.Run("disk", testSpeedDisk)
@@ -144,7 +144,12 @@ func bench(p *cluster.Process, args ...string) (lines []benchLine) {
 }
 
 // testSpeedCommands compares Atoll with redis-server using `atoll bench`.
-func testSpeedCommands(t *testing.T, targets []speedTarget) {
+//
+// Fifty connections send each workload one command at a time, and then 16 at a time. redis-server persists nothing. All values are the
+// same 100 bytes, so Atoll's files compress well, and the default number of keys fits into its caches. One server takes all workloads in
+// turn, so HSET and MSET meet a row cache that is full of the other workloads' rows. LRANGE reads one range that nobody changes, which the
+// row cache has.
+func testSpeedCommands(t *testing.T, subtest string, targets []speedTarget) {
 	p := cluster.StartServer(t)
 	redisAddr, _ := cluster.StartRedis(t, *speedRedis)
 	var workloads []string
@@ -169,4 +174,5 @@ func testSpeedCommands(t *testing.T, targets []speedTarget) {
 		fmt.Fprintf(w, "%s\t-P %d\t%.0f\t%.0f\t%.2f (%.2f-%.2f)\tat least %.2f\t%.0f\t%.0f\t%.2f\n", l.Workload, l.Pipeline,
 			l.A.Rate, l.B.Rate, l.Ratio.Median, l.Ratio.Least, l.Ratio.Most, least, l.A.P99, l.B.P99, l.P99Ratio.Median)
 	}
+	saveResults(t, subtest, redisAddr, lines)
 }
