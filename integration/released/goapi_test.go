@@ -24,7 +24,7 @@ const modulePath = "github.com/atolldb/atoll"
 var growing = []string{"rpc.FormatNewest", "store.TypesEnd", "script.Version"}
 
 // TestGoAPI compares the exported Go names with those of each release. Where two releases conflict, for example in a function's signature,
-// the later release wins, and the changelog must name the declaration.
+// the later release wins, and the declaration must be listed in contradicted.
 func TestGoAPI(t *testing.T) {
 	t.Parallel()
 	var apis []*apidiff.Module
@@ -32,21 +32,17 @@ func TestGoAPI(t *testing.T) {
 		apis = append(apis, loadAPI(t, r.source(t)))
 	}
 	current, latest := loadAPI(t, "../.."), apis[len(apis)-1]
-	changelog, err := os.ReadFile("../../CHANGELOG.md")
-	if err != nil {
-		t.Fatal(err)
-	}
 	for i, r := range releases {
 		contradictions := incompatible(apis[i], latest, current)
 		for name, change := range incompatible(apis[i], current, current) {
-			_, contradicted := contradictions[name]
-			contradicted = contradicted || contradictions[strings.TrimSuffix(name, path.Ext(name))] == "removed"
+			_, conflicts := contradictions[name]
+			conflicts = conflicts || contradictions[strings.TrimSuffix(name, path.Ext(name))] == "removed"
 			switch {
 			case slices.Contains(growing, name) && strings.HasPrefix(change, "value changed"):
-			case !contradicted, change == "removed" && strings.Count(name, ".") == 1:
+			case !conflicts, change == "removed" && strings.Count(name, ".") == 1:
 				t.Errorf("%s of %s: %s; keep the name in the package's deprecated.go", name, r.commit, change)
-			case !strings.Contains(string(changelog), "`"+name+"`"):
-				t.Errorf("%s of %s: %s; name it in CHANGELOG.md", name, r.commit, change)
+			case !slices.Contains(contradicted, name):
+				t.Errorf("%s of %s: %s; add it to the list contradicted", name, r.commit, change)
 			}
 		}
 	}
