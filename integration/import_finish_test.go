@@ -142,7 +142,7 @@ func TestImportLargeTransaction(t *testing.T) {
 	}
 }
 
-// TestImportWithSentinel follows the steps of docs/moving.md with a source that Sentinels monitor. The import must finish, and the
+// TestImportWithSentinel follows the steps of docs/migrate.md with a source that Sentinels monitor. The import must finish, and the
 // Sentinels must not start a failover.
 func TestImportWithSentinel(t *testing.T) {
 	sizetest.LongOnly(t)

@@ -99,7 +99,7 @@ func Open(_ context.Context, c Config) (*Node, error) {
 	}
 	raft, err := consensus.Open(config)
 	if errors.Is(err, consensus.ErrDamage) {
-		err = fmt.Errorf(`%w: see "A metadata node's disk is lost" in docs/incidents.md`, err)
+		err = fmt.Errorf("%w: see docs/incidents.md#a-nodes-disk-is-lost-or-damaged", err)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("open metadata node: %w", err)

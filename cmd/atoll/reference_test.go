@@ -15,31 +15,33 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 )
 
-var update = flag.Bool("update", false, "write CONFIG.md anew")
+const referenceFile = "../../docs/reference/configuration.md"
 
-// TestConfigReference checks that CONFIG.md matches the configuration table.
+var update = flag.Bool("update", false, "rewrite "+referenceFile)
+
+// TestConfigReference checks that the reference page matches the configuration table.
 func TestConfigReference(t *testing.T) {
 	want := reference()
 	if *update {
-		if err := os.WriteFile("CONFIG.md", []byte(want), 0o644); err != nil {
+		if err := os.WriteFile(referenceFile, []byte(want), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
-	got, err := os.ReadFile("CONFIG.md")
+	got, err := os.ReadFile(referenceFile)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if string(got) != want {
-		t.Error("CONFIG.md is not what the table of keys says: run go test ./cmd/atoll -run TestConfigReference -update")
+		t.Error("docs/reference/configuration.md is not what the table of keys says: run go test ./cmd/atoll -run TestConfigReference -update")
 	}
 }
 
-// reference renders CONFIG.md: the table of configuration keys, with the commands that accept each key.
+// reference renders the page: the table of configuration keys, with the commands that accept each key.
 func reference() string {
 	var b strings.Builder
 	b.WriteString(`# Configuration
 
-Generated from the table in internal/config/keys.go by ` + "`go test ./cmd/atoll -run TestConfigReference -update`" + `.
+Generated from the table in cmd/atoll/internal/config/keys.go by ` + "`go test ./cmd/atoll -run TestConfigReference -update`" + `.
 
 Each key is a flag (` + "`--resp-addr`" + `), an environment variable (` + "`ATOLL_RESP_ADDR`" + `) and a key of the YAML file that
 ` + "`--config`" + ` names (` + "`resp-addr: 127.0.0.1:6379`" + `). Flags override the environment, which overrides the file, which

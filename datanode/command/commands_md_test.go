@@ -13,22 +13,24 @@ import (
 	"github.com/atolldb/atoll/datanode/command/family"
 )
 
-var updateReference = flag.Bool("update", false, "write COMMANDS.md anew")
+const referenceFile = "../../docs/reference/commands.md"
 
-// TestCommandReference checks that COMMANDS.md matches the command table.
+var updateReference = flag.Bool("update", false, "rewrite "+referenceFile)
+
+// TestCommandReference checks that the reference page matches the command table.
 func TestCommandReference(t *testing.T) {
 	want := commandReference()
 	if *updateReference {
-		if err := os.WriteFile("COMMANDS.md", []byte(want), 0o644); err != nil {
+		if err := os.WriteFile(referenceFile, []byte(want), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
-	got, err := os.ReadFile("COMMANDS.md")
+	got, err := os.ReadFile(referenceFile)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if string(got) != want {
-		t.Error("COMMANDS.md is not what the table says: run go test ./datanode/command -run TestCommandReference -update")
+		t.Error("docs/reference/commands.md is not what the table says: run go test ./datanode/command -run TestCommandReference -update")
 	}
 }
 
@@ -36,7 +38,7 @@ func TestCommandReference(t *testing.T) {
 func commandReference() string {
 	var b strings.Builder
 	b.WriteString("# Commands\n\nThis page is generated from the command table by `go test ./datanode/command -run TestCommandReference -update`.\n" +
-		"[Compatibility](../../docs/compatibility.md) lists the differences from Redis.\n\n" +
+		"[Compatibility](compatibility.md) lists the differences from Redis.\n\n" +
 		"- **Syntax.** A word in capitals is a literal keyword, and any other word stands for a value. `[x]` is optional, `[x ...]` may occur any\n" +
 		"  number of times, and `(x|y)` is a required choice.\n" +
 		"- **Access.** `anybody` may send the command, even before `AUTH`. A `tenant` command needs a session in a namespace, and works within\n" +

@@ -24,7 +24,7 @@ func TestJSONTranscripts(t *testing.T) {
 
 func bulkReply(text string) string { return fmt.Sprintf("$%d\r\n%s\r\n", len(text), text) }
 
-// These are the differences from Redis that docs/json.md lists, and the forms that only Kvrocks has.
+// These are the differences from Redis that docs/reference/json.md lists, and the forms that only Kvrocks has.
 func TestJSONBeyondRedis(t *testing.T) {
 	b := commandtest.New(t)
 	expect(t, b, b.Session(t, commandtest.AWriteSecret),

@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-// replicaUser creates a user with the ACL permissions that docs/moving.md requires.
+// replicaUser creates a user with the ACL permissions that docs/migrate.md requires.
 const replicaUser = "ACL SETUSER mover on >secret +psync +replconf +ping +info +auth"
 
 // certify creates a self-signed certificate for each host name or IP address. It returns the redis-server options for each

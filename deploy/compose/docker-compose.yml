@@ -1,5 +1,5 @@
 # Three metadata nodes and three data nodes on one machine, with HAProxy as the one address for Redis clients, the admin
-# API and the console. ./up builds the image, starts this file and schedules backups; ../README.md describes the rest. It
+# API and the console. ./up builds the image, starts this file and schedules backups; docs/install.md#docker-compose describes the rest. It
 # works with docker-compose 1.29, and uses nothing that compose v2 lacks.
 #
 # Ports are published on the loopback alone, because clients speak plain text. The nodes speak TLS among themselves.

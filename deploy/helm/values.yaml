@@ -1,4 +1,4 @@
-# docs/kubernetes.md is the manual. values.schema.json rejects unknown keys.
+# docs/install.md#kubernetes is the manual. values.schema.json rejects unknown keys.
 
 # cluster: metadata nodes and groups of data nodes. single: one pod that runs `atoll server` with the settings under
 # `data`, for trials. A release can't change its mode.
@@ -18,7 +18,7 @@ clusterDomain: cluster.local
 # generates one. Set it if the chart is rendered without access to the cluster, as by `helm template` or Argo CD.
 existingSecret: ""
 
-# Keys of cmd/atoll/CONFIG.md for all nodes. meta.config, data.config and a group's config override them.
+# Keys of docs/reference/configuration.md for all nodes. meta.config, data.config and a group's config override them.
 config:
   log-level: info
 
@@ -86,21 +86,21 @@ clients:
   port: 6379
   annotations: {}
   followPrimary: true # tenants' sessions run on the primary; if false, each pod serves the connections that it gets; images without balancer-addr need false
-  tlsSecret: "" # a Secret with tls.crt and tls.key; the port then accepts only TLS; docs/kubernetes.md lists the names to cover
+  tlsSecret: "" # a Secret with tls.crt and tls.key; the port then accepts only TLS; docs/install.md#kubernetes lists the names to cover
 
 # The Service for the admin API and the console.
 api:
   type: ClusterIP
   port: 8379
   annotations: {}
-  tlsSecret: "" # a Secret with tls.crt, tls.key and ca.crt; docs/kubernetes.md lists the names to cover
+  tlsSecret: "" # a Secret with tls.crt, tls.key and ca.crt; docs/reference/deployment.md#the-helm-chart lists the names to cover
   consoleURL: "" # the address at which an Ingress publishes the console
   hosts: [] # names by which the API is called, besides those of the Service
 
 backup:
   s3Secret: "" # a Secret with the keys access-key and secret-key
   keySecret: "" # a Secret with the key backup-key, from `atoll backup key`; turns on encryption
-  existingClaim: "" # a ReadWriteMany claim, which every data node mounts at /var/backups; fsGroup may not apply to it: see docs/kubernetes.md
+  existingClaim: "" # a ReadWriteMany claim, which every data node mounts at /var/backups; fsGroup may not apply to it: see docs/reference/deployment.md#the-helm-chart
   # Flags of `atoll backup schedule`, which a hook runs: to, every, keep, keep-daily, keep-weekly.
   schedule: {}
 

@@ -45,23 +45,10 @@ contents:
   - src: deploy/package/data.yaml
     dst: /etc/atoll/data.yaml
     type: config|noreplace
-  # The pages lie as in the repository, so that their links lead to each other.
-  - src: cmd/atoll/CONFIG.md
-    dst: /usr/share/doc/atoll/cmd/atoll/CONFIG.md
-  - src: cmd/atoll/CONFIG.md
-    dst: /usr/share/doc/atoll/CONFIG.md
-  - src: datanode/command/COMMANDS.md
-    dst: /usr/share/doc/atoll/datanode/command/COMMANDS.md
-  - src: deploy/*.md
-    dst: /usr/share/doc/atoll/deploy/
-  - src: deploy/prometheus/*.yml
-    dst: /usr/share/doc/atoll/deploy/prometheus/
-  - src: deploy/grafana/atoll.json
-    dst: /usr/share/doc/atoll/deploy/grafana/atoll.json
-  - src: README.md
-    dst: /usr/share/doc/atoll/README.md
-  - src: docs/*.md
-    dst: /usr/share/doc/atoll/docs/
+  - src: ${BUILD}/doc
+    dst: /usr/share/doc/atoll
+    type: tree
+    expand: true
   - src: LICENSE
     dst: /usr/share/doc/atoll/copyright
 scripts:

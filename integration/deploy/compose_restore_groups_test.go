@@ -6,7 +6,7 @@ import (
 	"github.com/atolldb/atoll/integration/internal/cluster"
 )
 
-// TestComposeRestoreGroups loses all volumes of a cluster with two groups, and restores it as deploy/README.md says.
+// TestComposeRestoreGroups loses all volumes of a cluster with two groups, and restores it as docs/reference/deployment.md says.
 func TestComposeRestoreGroups(t *testing.T) {
 	c := startComposed(t)
 	token := c.create("acme")

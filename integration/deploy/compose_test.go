@@ -15,7 +15,7 @@ import (
 )
 
 // TestComposeOneAddress writes through HAProxy while each container is killed, restarted and wiped in turn. No
-// acknowledged write may be lost, and a restart may cause no error. The pauses are logged, for docs/performance.md.
+// acknowledged write may be lost, and a restart may cause no error. The pauses are logged, for integration/speed/README.md.
 func TestComposeOneAddress(t *testing.T) {
 	began := time.Now()
 	c := startComposed(t)
@@ -164,7 +164,7 @@ func TestCompose(t *testing.T) {
 	}
 }
 
-// TestComposeGroups adds the second group as deploy/README.md says, moves a namespace there under load, and kills that
+// TestComposeGroups adds the second group as docs/reference/deployment.md says, moves a namespace there under load, and kills that
 // group's primary. No acknowledged write may be lost, and the nodes of both groups must serve the namespace.
 func TestComposeGroups(t *testing.T) {
 	c := startComposed(t)

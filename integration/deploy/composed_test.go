@@ -326,7 +326,7 @@ func (c *composed) sentinel(token string) {
 	}
 }
 
-// startComposed starts a new cluster with the README's command.
+// startComposed starts a new cluster with the manual's command.
 func startComposed(t *testing.T) *composed {
 	t.Helper()
 	c := newComposed(t)

@@ -106,6 +106,14 @@ func TestPackage(t *testing.T) {
 			t.Errorf("%s: %v\n%s", script, err, out)
 		}
 	}
+	// TestPackageLinks follows the links in what this script copies.
+	manual := filepath.Join(dir, "manual")
+	if out, err := exec.Command("../../deploy/package/manual", manual).CombinedOutput(); err != nil {
+		t.Fatalf("manual: %v\n%s", err, out)
+	}
+	if out, err := exec.Command("diff", "-r", "-x", "copyright", manual, filepath.Join(root, "usr/share/doc/atoll")).CombinedOutput(); err != nil {
+		t.Errorf("the package's manual differs: %v\n%s", err, out)
+	}
 	for _, kind := range []string{"server", "meta", "data"} {
 		for _, path := range []string{"lib/systemd/system/atoll-" + kind + ".service", "usr/share/man/man1/atoll-" + kind + ".1.gz"} {
 			if _, err := os.Stat(filepath.Join(root, path)); err != nil {

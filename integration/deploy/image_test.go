@@ -17,7 +17,7 @@ import (
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
-// TestImage runs the image with only a published port, as deploy/README.md shows. A client from outside needs a token,
+// TestImage runs the image with only a published port, as docs/install.md shows. A client from outside needs a token,
 // and a client on the container's loopback interface doesn't.
 func TestImage(t *testing.T) {
 	if !*testCompose {

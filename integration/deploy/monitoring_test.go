@@ -131,7 +131,7 @@ func (m *monitored) kinds(t *testing.T) map[string]string {
 	return all
 }
 
-// TestDocumentedMetricsExist compares the metrics in the alerts, the dashboard and METRICS.md with those that nodes
+// TestDocumentedMetricsExist compares the metrics in the alerts, the dashboard and the reference with those that nodes
 // serve.
 func TestDocumentedMetricsExist(t *testing.T) {
 	t.Parallel()
@@ -141,7 +141,7 @@ func TestDocumentedMetricsExist(t *testing.T) {
 	m.server.UseLongLease()
 	m.server.MustCLI("backup", "schedule", "--to", place)
 	told := map[string]string{}
-	for _, line := range regexp.MustCompile("(?m)^\\| `(\\w+)` \\| (\\w+) ").FindAllStringSubmatch(cluster.ReadText("../../deploy/METRICS.md"), -1) {
+	for _, line := range regexp.MustCompile("(?m)^\\| `(\\w+)` \\| (\\w+) ").FindAllStringSubmatch(cluster.ReadText("../../docs/reference/metrics.md"), -1) {
 		told[line[1]] = line[2]
 	}
 	var served map[string]string
@@ -150,14 +150,14 @@ func TestDocumentedMetricsExist(t *testing.T) {
 		served = m.kinds(t)
 		for name := range told {
 			if served[name] == "" {
-				return fmt.Errorf("METRICS.md tells of %s, which nobody serves", name)
+				return fmt.Errorf("the reference lists %s, which nobody serves", name)
 			}
 		}
 		return nil
 	})
 	for name, kind := range served {
 		if strings.HasPrefix(name, "atoll_") && told[name] != kind {
-			t.Errorf("METRICS.md calls %s a %q, and it is a %s", name, told[name], kind)
+			t.Errorf("the reference calls %s a %q, and it is a %s", name, told[name], kind)
 		}
 	}
 	names := regexp.MustCompile(`\b(?:atoll|go|process)_[a-z0-9_]+`)
@@ -197,25 +197,26 @@ func TestDashboardCoversOperations(t *testing.T) {
 	}
 }
 
-// TestIncidents checks that every alert has a heading in docs/incidents.md, and that no heading names an unknown alert.
-func TestIncidents(t *testing.T) {
-	missing := map[string]bool{}
+// TestRunbooks checks that every alert links to its own runbook, and that every runbook belongs to an alert.
+func TestRunbooks(t *testing.T) {
+	const page = "docs/reference/alerts.md"
+	var alerts, runbooks []string
 	for _, a := range readAlerts(t) {
-		missing[a.Alert] = true
-	}
-	for line := range strings.Lines(cluster.ReadText("../../docs/incidents.md")) {
-		if !strings.HasPrefix(line, "#") {
-			continue
-		}
-		for _, name := range regexp.MustCompile(`\bAtoll[A-Z]\w+`).FindAllString(line, -1) {
-			if !missing[name] {
-				t.Errorf("%s is no alert, or has another heading: %s", name, line)
-			}
-			delete(missing, name)
+		alerts = append(alerts, a.Alert)
+		want := "https://github.com/atolldb/atoll/blob/main/" + page + "#" + strings.ToLower(a.Alert)
+		if got := a.Annotations["runbook_url"]; got != want {
+			t.Errorf("%s has the runbook_url %q, want %s", a.Alert, got, want)
 		}
 	}
-	for name := range missing {
-		t.Errorf("%s has no heading", name)
+	for line := range strings.Lines(cluster.ReadText("../../" + page)) {
+		if name, ok := strings.CutPrefix(line, "### "); ok {
+			runbooks = append(runbooks, strings.TrimSpace(name))
+		}
+	}
+	slices.Sort(alerts)
+	slices.Sort(runbooks)
+	if !slices.Equal(alerts, runbooks) {
+		t.Errorf("the alerts are\n%q\nand %s has runbooks for\n%q", alerts, page, runbooks)
 	}
 }
 

@@ -120,7 +120,7 @@ func testTLS(t *testing.T, c *cluster) {
 	secret, pool := newCertificate(t, "atoll", "atoll-api", "atoll-api."+namespace+".svc", "*.atoll-nodes."+namespace+".svc.cluster.local")
 	backupKey := newSecret("backup", map[string]string{"backup-key": docker(t, "run", "--rm", "--network=none", c.image, "backup", "key")})
 	c.user = append(c.user, secret, backupKey)
-	// The shared volume belongs to root, and has the directory that docs/kubernetes.md asks for.
+	// The shared volume belongs to root, and has the directory that docs/reference/deployment.md asks for.
 	place := filepath.Join(c.claimDir("backups"), "atoll")
 	check(t, errors.Join(os.MkdirAll(place, 0o755), os.Chown(place, 65532, 65532)))
 	c.apply(t, `

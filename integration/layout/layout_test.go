@@ -26,6 +26,7 @@ var rules = []struct {
 	{"comments", checkComments},
 	{"pages", checkPages},
 	{"links", checkLinks},
+	{"mentions", checkMentions},
 	{"test names", checkTestNames},
 	{"module", checkModule},
 }
@@ -132,7 +133,10 @@ func TestRulesCanFail(t *testing.T) {
 
 		{"pages", "README.md", strings.Repeat("\n", readmeLinesMax+1), "lines, above"},
 		{"pages", "README.md", strings.Repeat("\n", readmeLinesMax), ""},
-		{"pages", "docs/a.md", strings.Repeat("\n", readmeLinesMax+1), ""},
+		{"pages", indexPage, strings.Repeat("a\n", manualWordsMax), ""},
+		{"pages", indexPage, strings.Repeat("a\n", manualWordsMax+1), "words, above"},
+		{"pages", "docs/reference/a.md", "", "doesn't link to docs/reference/a.md"},
+		{"pages", "docs/contributing/a.md", strings.Repeat("a\n", manualWordsMax+1), ""},
 
 		{"links", "docs/a.md", "See [b](b.md).", "docs/b.md: no such file"},
 		{"links", "docs/a.md", "See [b]( ../../b.md \"B\").", "../b.md: no such file"},
@@ -142,6 +146,11 @@ func TestRulesCanFail(t *testing.T) {
 		{"links", "docs/a.md", "# One\n[x](#one-1)", "no heading #one-1 in docs/a.md"},
 		{"links", "docs/a.md", "# One\n```sh\n# two\n```\n[x](#two)", "no heading #two"},
 		{"links", "docs/a.md", "[x](https://example.com/a.md#b) `[y](b.md)`\n```\n[z](b.md)\n```\n", ""},
+
+		{"mentions", "rpc/a.go", file("a", `const c = "see GONE.md"`), "GONE.md: no such file"},
+		{"mentions", "rpc/a.go", file("a", "// See docs/gone.md.\n"), "docs/gone.md: no such file"},
+		{"mentions", "rpc/a.go", file("a", "// See Parquet's BloomFilter.md.\n"), ""},
+		{"mentions", "deploy/a.yml", "runbook_url: " + repositoryURL + "docs/gone.md#a", "links docs/gone.md: no such file"},
 
 		{"test names", "docs/a.md", "`TestGone` checks it.", "there is no TestGone"},
 		{"test names", "docs/a.md", "Tests check it.", ""},

@@ -203,12 +203,14 @@ type tree struct {
 	folders []string // at the root
 	sources []source
 	pages   map[string][]byte // Markdown files
+
+	deployment map[string][]byte // configuration files below deploy/
 }
 
-// readTree parses every Go file of a repository, and reads its Markdown files. Data directories, testdata and dot-folders are
-// skipped.
+// readTree parses every Go file of a repository, and reads its Markdown and deployment files. Data directories, testdata and
+// dot-folders are skipped.
 func readTree(root fs.FS) (*tree, error) {
-	t := &tree{root: root, pages: map[string][]byte{}}
+	t := &tree{root: root, pages: map[string][]byte{}, deployment: map[string][]byte{}}
 	err := fs.WalkDir(root, ".", func(name string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -226,12 +228,18 @@ func readTree(root fs.FS) (*tree, error) {
 			}
 			return nil
 		}
-		if path.Ext(base) != ".md" && path.Ext(base) != ".go" {
+		deployment := strings.HasPrefix(name, "deploy/") && slices.Contains([]string{".yml", ".yaml", ".json", ".service", ".txt"}, path.Ext(base)) &&
+			!strings.HasPrefix(name, "deploy/compose/backups/")
+		if path.Ext(base) != ".md" && path.Ext(base) != ".go" && !deployment {
 			return nil
 		}
 		text, err := fs.ReadFile(root, name)
 		if err != nil {
 			return err
+		}
+		if deployment {
+			t.deployment[name] = text
+			return nil
 		}
 		if path.Ext(base) == ".md" {
 			t.pages[name] = text

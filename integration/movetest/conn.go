@@ -14,7 +14,7 @@ import (
 )
 
 // outcome says what happened at a point between two commands. A move is skipped only where "What clients see" in
-// docs/namespace-moves.md says that it changes a reply.
+// docs/connect.md says that it changes a reply.
 type outcome string
 
 const (

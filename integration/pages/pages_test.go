@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"io/fs"
 	"net"
 	"os"
 	"os/exec"
@@ -107,39 +108,38 @@ func sameOutput(got, shown string) bool {
 // made matches values that are generated in each run, such as ids and secrets, and that a later command may use.
 var made = regexp.MustCompile(`atoll_[0-9A-Za-z]{40}|atollj_[0-9A-Za-z_-]+|tok_[0-9a-z]{26}|node-[0-9a-z]{10}|\d{8}T\d{6}\.\d{3}Z-\d+|\b(?:[0-9a-f]{16}){1,4}\b`)
 
-// TestPages runs the commands of the README and of each page under docs/ in a fresh directory, and compares their output with the page. It
-// only substitutes free ports and a prebuilt binary.
+// TestPages runs the commands of the README, the manual and the reference, each page in a fresh directory, and compares their output with
+// the page. It only substitutes free ports and a prebuilt binary.
 func TestPages(t *testing.T) {
-	for _, tool := range []string{"redis-cli", "curl", "jq", "bash"} {
-		cluster.NeedProgram(t, tool)
-	}
-	pages, err := filepath.Glob("../../docs/*.md")
-	if err != nil || len(pages) == 0 {
-		t.Fatalf("pages %q, %v", pages, err)
-	}
-	binary := programtest.Path(t)
-	for _, page := range append(pages, "../../README.md") {
-		text, err := os.ReadFile(page)
-		if err != nil {
-			t.Fatal(err)
+	pages := []string{"README.md"}
+	for _, pattern := range []string{"docs/*.md", "docs/reference/*.md"} {
+		found, err := fs.Glob(os.DirFS("../.."), pattern)
+		if err != nil || len(found) == 0 {
+			t.Fatalf("%s: pages %q, %v", pattern, found, err)
 		}
-		steps := pageSteps(string(text))
-		if len(steps) == 0 {
+		pages = append(pages, found...)
+	}
+	for _, page := range pages {
+		if len(pageSteps(cluster.ReadText("../../"+page))) == 0 {
 			continue
 		}
-		t.Run(strings.TrimSuffix(filepath.Base(page), ".md"), func(t *testing.T) {
-			if filepath.Base(page) != "README.md" {
+		t.Run(strings.TrimSuffix(strings.TrimPrefix(page, "docs/"), ".md"), func(t *testing.T) {
+			if page != "README.md" {
 				sizetest.LongOnly(t)
 			}
 			t.Parallel()
-			r := &reader{t: t, binary: binary, page: filepath.Base(page), root: t.TempDir(), ports: map[string]string{}}
-			r.anew()
-			for _, s := range steps {
-				r.do(s)
-			}
-			r.stopAll()
+			newReader(t).follow(page)
 		})
 	}
+}
+
+// TestTourAfterReadme follows the README and then the tour in one directory, as a new user does.
+func TestTourAfterReadme(t *testing.T) {
+	sizetest.LongOnly(t)
+	t.Parallel()
+	r := newReader(t)
+	r.follow("README.md")
+	r.follow("docs/start.md")
 }
 
 // TestReadme checks that the README has the commands that a new user needs first.
@@ -195,6 +195,30 @@ type reader struct {
 	ports   map[string]string // maps the page's ports to the free ports used instead
 	names   []string          // pairs: a generated value as the page shows it, then the value in this run
 	servers []*serverRun
+}
+
+func newReader(t *testing.T) *reader {
+	t.Helper()
+	for _, tool := range []string{"redis-cli", "curl", "jq", "openssl", "bash"} {
+		cluster.NeedProgram(t, tool)
+	}
+	r := &reader{t: t, binary: programtest.Path(t), root: t.TempDir(), ports: map[string]string{}}
+	r.anew()
+	return r
+}
+
+// follow executes the steps of a page, and then stops its servers.
+func (r *reader) follow(page string) {
+	r.t.Helper()
+	r.page = page
+	steps := pageSteps(cluster.ReadText("../../" + page))
+	if len(steps) == 0 {
+		r.t.Fatalf("%s has no commands", page)
+	}
+	for _, s := range steps {
+		r.do(s)
+	}
+	r.stopAll()
 }
 
 // serverRun is a server process that a page has started.

@@ -22,7 +22,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// The cluster of BenchmarkSizing, which docs/scaling.md works out.
+// The cluster of BenchmarkSizing, which integration/speed/README.md works out.
 const (
 	sizingGroups     = 100
 	sizingNodes      = 3 * sizingGroups

@@ -41,7 +41,7 @@ func (f *finder) checkNamespaceCopies(n *atollpb.Namespace) {
 			move = max(move, c.ByGroup[g].Move)
 		}
 		f.addProblem(namespaceConflict, subject, fmt.Sprintf("has copies in the groups %v, and any of them may have its latest writes, depending on how move %d ended; its owner is group %d%s", conflict, move, owner, unknown),
-			fmt.Sprintf("atoll ns suspend %s, find the current copy as docs/namespace-moves.md describes, then %sGROUP --force and atoll ns resume %[1]s", n.Name, assign))
+			fmt.Sprintf("atoll ns suspend %s, find the current copy as docs/reference/groups.md#when-copies-conflict describes, then %sGROUP --force and atoll ns resume %[1]s", n.Name, assign))
 	case c.Refused && newest != 0:
 		f.addProblem(namespaceRefused, subject, fmt.Sprintf("%s; group %d has the newest complete copy", refused, newest), fmt.Sprint(assign, newest))
 	case c.Refused:

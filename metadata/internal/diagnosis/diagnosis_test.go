@@ -256,7 +256,7 @@ func TestSummarizeBoundsTheList(t *testing.T) {
 
 // Summarize takes the verdict from the first problem, so the kinds must be ordered by severity.
 func TestKindsAreOrderedAndDocumented(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/status.md")
+	page, err := os.ReadFile("../../../docs/reference/status.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -268,7 +268,7 @@ func TestKindsAreOrderedAndDocumented(t *testing.T) {
 		}
 		last = rank
 		if !strings.Contains(string(page), fmt.Sprintf("| `%s` | %s |", k.Code, k.Severity)) {
-			t.Errorf("docs/status.md lacks %s as %s", k.Code, k.Severity)
+			t.Errorf("docs/reference/status.md lacks %s as %s", k.Code, k.Severity)
 		}
 	}
 }

@@ -5,7 +5,7 @@ import "github.com/atolldb/atoll/rpc/adminapi"
 // Kind is a kind of problem. Alerts and scripts depend on its code, so a released code keeps its spelling and meaning.
 type Kind struct{ Code, Severity string }
 
-// The kinds of problems. docs/status.md describes them.
+// The kinds of problems. docs/reference/status.md describes them.
 var (
 	noPrimary          = Kind{"no_primary", adminapi.SeverityCritical}
 	writesRefused      = Kind{"replicated_writes_refused", adminapi.SeverityCritical}

@@ -119,7 +119,7 @@ func (f *finder) checkStore(subject string, r control.Report) {
 		f.addProblem(directoryLost, subject, "its data directory was removed or replaced, so it refuses writes", "don't restart it: move the directory back, or promote a replica")
 	}
 	if h.Differs != "" {
-		f.addProblem(copiesDiffer, subject, h.Differs, "the node's log lists the keys that differ; find out which node has the correct data, and resync the other node (docs/incidents.md, AtollCopiesDiffer)")
+		f.addProblem(copiesDiffer, subject, h.Differs, "the node's log lists the keys that differ; find out which node has the correct data, and resync the other node (see docs/reference/alerts.md#atollcopiesdiffer)")
 	}
 	if h.DivergedSaves > 0 {
 		f.addProblem(lostWrites, subject, fmt.Sprintf("keeps %d saves with writes that the primary lacks", h.DivergedSaves),

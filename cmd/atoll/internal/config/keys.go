@@ -21,7 +21,7 @@ const (
 )
 
 // Key is one row of the configuration table. It defines the flag --name, the variable ATOLL_NAME and the YAML key, how
-// their values are validated, and their entries in --help and CONFIG.md.
+// their values are validated, and their entries in --help and docs/reference/configuration.md.
 type Key struct {
 	Name     string
 	Topic    Topic // The heading under which the help lists the flag. Every key needs one.

@@ -52,7 +52,7 @@ func untimedAdminCommand(p *cli.Program, use, short string, args cobra.Positiona
 	c := p.Command(use, short, args, config.AdminKeys(keys...), func(ctx context.Context, c *config.Config, args []string) error {
 		// Warn first, since a mistyped variable may be the cause of a later error.
 		for _, name := range c.UnknownVars {
-			fmt.Fprintf(p.Stderr, "atoll: %s: this environment variable is not a known setting, see CONFIG.md\n", name)
+			fmt.Fprintf(p.Stderr, "atoll: %s: this environment variable is not a known setting, see docs/reference/configuration.md\n", name)
 		}
 		token, err := cli.AdminToken(c)
 		if err != nil { // The token file is also missing if no server has ever run, which is the more useful error.

@@ -21,7 +21,7 @@ func ConfigCommand(p *cli.Program) *cobra.Command {
 	c := p.Command("config", "Show the effective configuration, and where each value comes from", cobra.NoArgs, names,
 		func(_ context.Context, c *config.Config, _ []string) error {
 			for _, name := range c.UnknownVars {
-				fmt.Fprintf(p.Stderr, "atoll: %s: this environment variable is not a known setting, see CONFIG.md\n", name)
+				fmt.Fprintf(p.Stderr, "atoll: %s: this environment variable is not a known setting, see docs/reference/configuration.md\n", name)
 			}
 			list := c.Settings(changed)
 			t := &cli.Table{Header: []string{"KEY", "VALUE", "FROM"}}

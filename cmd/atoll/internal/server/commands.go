@@ -55,7 +55,7 @@ func nodeCommand(p *cli.Program, use, short string, keys []string, meta, data bo
 		}
 		n := &node{program: p, config: c, log: newLog(c, p.Stderr)}
 		for _, name := range c.UnknownVars {
-			n.log.Warn("there is no such variable: see CONFIG.md", "name", name)
+			n.log.Warn("there is no such variable: see docs/reference/configuration.md", "name", name)
 		}
 		// Files with tenant data, including Pebble's, must be accessible only to their owner, even when copied
 		// elsewhere.

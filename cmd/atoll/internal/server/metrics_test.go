@@ -17,11 +17,11 @@ import (
 	"github.com/atolldb/atoll/rpc/metric"
 )
 
-const metricsFile = "../../../../deploy/METRICS.md"
+const metricsFile = "../../../../docs/reference/metrics.md"
 
-var update = flag.Bool("update", false, "rewrite METRICS.md")
+var update = flag.Bool("update", false, "rewrite "+metricsFile)
 
-// TestMetricsReference checks that METRICS.md matches the registry's descriptors.
+// TestMetricsReference checks that the reference page matches the registry's descriptors.
 func TestMetricsReference(t *testing.T) {
 	want := metricsReference(t)
 	if *update {
@@ -34,7 +34,7 @@ func TestMetricsReference(t *testing.T) {
 		t.Fatal(err)
 	}
 	if string(got) != want {
-		t.Error("deploy/METRICS.md is not what the registry says: run go test ./cmd/atoll/internal/server -run TestMetricsReference -update")
+		t.Error("docs/reference/metrics.md is not what the registry says: run go test ./cmd/atoll/internal/server -run TestMetricsReference -update")
 	}
 }
 
@@ -76,7 +76,7 @@ Generated from the registry's descriptors by ` + "`go test ./cmd/atoll/internal/
 
 With ` + "`metrics-addr`" + ` a process serves these at ` + "`/metrics`" + ` in Prometheus' form, with those of the Go runtime (` + "`go_*`" + `) and of the
 process (` + "`process_*`" + `). Counters reset when a process restarts. ` + "`namespace`" + ` is a namespace's name, or ` + "`_other`" + ` for all that have no
-label of their own: see ` + "`metrics-namespaces`" + ` in [CONFIG.md](../cmd/atoll/CONFIG.md). A renamed namespace continues under its new name.
+label of their own: see ` + "`metrics-namespaces`" + ` in [Configuration](configuration.md). A renamed namespace continues under its new name.
 `)
 	for _, part := range []struct {
 		title string
