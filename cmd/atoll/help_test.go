@@ -148,6 +148,7 @@ func TestHelpOrder(t *testing.T) {
 		"atoll server":       "Examples, Node, Memory, Redis clients, Admin API and console, Cluster, Metrics and logs",
 		"atoll ns":           "Create and change, Restrict and delete, Recover, Move between groups",
 		"atoll ns create":    "Examples, Flags, Connection flags, Output flags",
+		"atoll cli":          "Examples, Flags, Connection flags",
 		"atoll ns rename":    "Examples, Connection flags, Output flags",
 		"atoll backup list":  "Examples, Flags, Connection flags, Output flags", // Its --group is not the configuration key.
 		"atoll debug verify": "Examples, Flags, Output flags",
@@ -180,6 +181,17 @@ func TestEveryKeyHasATopic(t *testing.T) {
 	for _, k := range config.Keys() {
 		if !slices.Contains(config.Topics(), k.Topic) {
 			t.Errorf("the row of %s in keys.go needs a Topic that config.Topics lists, or no help shows the flag", k.Name)
+		}
+	}
+}
+
+// The keys resp-addr and data-dir mean something else to a client than to a server.
+func TestConnectionFlagsDescribeTheClient(t *testing.T) {
+	t.Parallel()
+	for _, c := range allCommands() {
+		help := strings.Join(strings.Fields(stdoutOf(t, c.CommandPath(), "--help")), " ")
+		if _, flags, ok := strings.Cut(help, "Connection flags:"); ok && (strings.Contains(flags, "to listen on") || strings.Contains(flags, "created if")) {
+			t.Errorf("%s describes its connection flags as a server's: %s", c.CommandPath(), flags)
 		}
 	}
 }

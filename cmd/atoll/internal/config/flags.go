@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -77,27 +78,33 @@ func (f boundedFlag) Set(s string) error {
 // flagValue is the flag of a configuration key. It only stores the text, which Load validates.
 type flagValue struct {
 	text string
-	kind kind
+	key  Key
 }
 
 func (v *flagValue) String() string { return v.text }
 
 func (v *flagValue) Set(s string) error { v.text = s; return nil }
 
-func (v *flagValue) Type() string { return string(v.kind) }
+func (v *flagValue) Type() string { return string(v.key.Kind) }
 
-// AddFlags adds a flag for each of the named configuration keys.
+// AddFlags adds a flag for each of the named configuration keys. To a command that calls a node, keys such as
+// data-dir and resp-addr say how to reach that node, so they get the topic and the help of connection flags.
 func AddFlags(flags *pflag.FlagSet, names []string) {
+	configuresNode := !slices.ContainsFunc(NodeKeys(), func(name string) bool { return !slices.Contains(names, name) })
+	callsNode := !configuresNode && (slices.Contains(names, "timeout") || slices.Contains(names, "token"))
 	for _, name := range names {
 		k, ok := FindKey(name)
 		if !ok {
 			panic("no config key " + name)
 		}
+		if callsNode && k.Topic != TopicOutput {
+			k.Topic, k.Help = TopicConnection, cmp.Or(k.clientHelp, k.Help)
+		}
 		short := ""
 		if name == "output" {
 			short = "o"
 		}
-		f := flags.VarPF(&flagValue{text: k.Default, kind: k.Kind}, k.Name, short, k.usage())
+		f := flags.VarPF(&flagValue{text: k.Default, key: k}, k.Name, short, k.usage())
 		if k.Kind == kindBool {
 			f.NoOptDefVal = "true"
 		}
@@ -106,10 +113,11 @@ func AddFlags(flags *pflag.FlagSet, names []string) {
 
 // KeyOf returns the key that a flag sets. It returns false for a command's own flag, even one with the name of a key.
 func KeyOf(f *pflag.Flag) (Key, bool) {
-	if _, ok := f.Value.(*flagValue); !ok {
+	v, ok := f.Value.(*flagValue)
+	if !ok {
 		return Key{}, false
 	}
-	return FindKey(f.Name)
+	return v.key, true
 }
 
 // usage returns the key's help text, followed by its choices or bounds.

@@ -33,6 +33,8 @@ type Key struct {
 	optional bool // The address or the list of names may be empty.
 	secret   bool // The value is never printed.
 	Help     string
+
+	clientHelp string // Replaces Help in commands that use the key to reach a node.
 }
 
 // FileKey is the key that names the config file. It can't be set in the file itself.
@@ -41,15 +43,15 @@ const FileKey = "config"
 // table has one row for each configuration key.
 var table = []Key{
 	{Name: FileKey, Topic: TopicNode, Common: true, Kind: kindText, Help: "YAML configuration file; flags and environment variables override it"},
-	{Name: "data-dir", Topic: TopicNode, Common: true, Kind: kindText, Default: "./atoll-data", Help: "directory for all of this node's data; created if it doesn't exist"},
+	{Name: "data-dir", Topic: TopicNode, Common: true, Kind: kindText, Default: "./atoll-data", Help: "directory for all of this node's data; created if it doesn't exist", clientHelp: "data directory of a node on this machine"},
 	{Name: "node-id", Topic: TopicNode, Common: true, Kind: kindID, Help: "id of this node in the cluster; generated at the first start if not set, and stored in the data directory"},
-	{Name: "resp-addr", Topic: TopicClients, Common: true, Kind: kindAddr, Default: "127.0.0.1:6379", optional: true, Help: "address to listen on for Redis clients without TLS; empty disables it"},
-	{Name: "resp-tls-addr", Topic: TopicClients, Common: true, Kind: kindAddr, optional: true, Help: "address to listen on for Redis clients with TLS; empty disables it"},
-	{Name: "resp-tls-cert", Topic: TopicClients, Common: true, Kind: kindText, Help: "PEM certificate chain for resp-tls-addr; the certificate, key and CA files are reloaded when they change"},
+	{Name: "resp-addr", Topic: TopicClients, Common: true, Kind: kindAddr, Default: "127.0.0.1:6379", optional: true, Help: "address to listen on for Redis clients without TLS; empty disables it", clientHelp: "address of a data node's port for Redis clients without TLS"},
+	{Name: "resp-tls-addr", Topic: TopicClients, Common: true, Kind: kindAddr, optional: true, Help: "address to listen on for Redis clients with TLS; empty disables it", clientHelp: "address of a data node's port for Redis clients with TLS"},
+	{Name: "resp-tls-cert", Topic: TopicClients, Common: true, Kind: kindText, Help: "PEM certificate chain for resp-tls-addr; the certificate, key and CA files are reloaded when they change", clientHelp: "PEM certificate of the node at resp-tls-addr, which is then trusted without a CA"},
 	{Name: "resp-tls-key", Topic: TopicClients, Common: true, Kind: kindText, Help: "PEM private key of the certificate"},
 	{Name: "resp-tls-client-ca", Topic: TopicClients, Kind: kindText, Help: "PEM file of the CAs that sign client certificates"},
 	{Name: "resp-tls-clients", Topic: TopicClients, Kind: kindEnum, Default: "off", Choices: []string{"off", "optional", "required"}, Help: "whether clients of resp-tls-addr must present a certificate signed by resp-tls-client-ca"},
-	{Name: "resp-socket", Topic: TopicClients, Kind: kindText, Help: "path of a unix socket for Redis clients, which count as local clients; empty disables it"},
+	{Name: "resp-socket", Topic: TopicClients, Kind: kindText, Help: "path of a unix socket for Redis clients, which count as local clients; empty disables it", clientHelp: "path of a data node's unix socket"},
 	{Name: "resp-socket-mode", Topic: TopicClients, Kind: kindMode, Default: "700", Min: "0", max: "777", Help: "file permissions of the unix socket; quote the value in a YAML file"},
 	{Name: "sentinel-addr", Topic: TopicRouting, Kind: kindAddr, optional: true, Help: "address to listen on for Redis Sentinel clients, with TLS if resp-addr is empty; the other Redis ports also answer SENTINEL, which is enough for most clients; empty disables it"},
 	{Name: "sentinel-names", Topic: TopicRouting, Kind: kindNames, Default: "mymaster", Help: "master names that SENTINEL MASTERS lists, for clients that search that list; SENTINEL commands that take a master name accept any name"},
@@ -57,7 +59,7 @@ var table = []Key{
 	{Name: "balancer-addr", Topic: TopicRouting, Kind: kindAddr, optional: true, Help: "address to listen on for Redis clients that come through a load balancer, without TLS; a tenant's session runs on the primary and follows it, and every client needs a token; empty disables it"},
 	{Name: "balancer-tls-addr", Topic: TopicRouting, Kind: kindAddr, optional: true, Help: "like balancer-addr, with TLS and the settings of resp-tls-cert, resp-tls-key and resp-tls-clients; empty disables it"},
 	{Name: "trusted-proxies", Topic: TopicRouting, Kind: kindNames, optional: true, Help: "IP addresses, CIDR ranges or host names of load balancers that may send a PROXY protocol header on the Redis ports; their connections never count as local"},
-	{Name: "http-addr", Topic: TopicAdmin, Common: true, Kind: kindAddr, Default: "127.0.0.1:8379", Help: "address to listen on for the admin HTTP API"},
+	{Name: "http-addr", Topic: TopicAdmin, Common: true, Kind: kindAddr, Default: "127.0.0.1:8379", Help: "address to listen on for the admin HTTP API", clientHelp: "address of the metadata node's admin HTTP API"},
 	{Name: "http-tls-cert", Topic: TopicAdmin, Kind: kindText, Help: "PEM certificate chain for http-addr, which then accepts only TLS; the certificate and key files are reloaded when they change"},
 	{Name: "http-tls-key", Topic: TopicAdmin, Kind: kindText, Help: "PEM private key of the certificate"},
 	{Name: "http-hosts", Topic: TopicAdmin, Kind: kindNames, optional: true, Help: "further host names by which the admin API and the console may be called, such as that of a load balancer; IP addresses, localhost and advertise-host always work"},

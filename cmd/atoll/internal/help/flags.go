@@ -59,18 +59,15 @@ func configuresNode(c *cobra.Command) bool {
 	return !slices.ContainsFunc(config.NodeKeys(), func(name string) bool { return c.Flags().Lookup(name) == nil })
 }
 
-// topicOf returns the heading of a flag. To an operator's command that calls a node, and therefore has a timeout, keys
-// such as data-dir and resp-addr say how to reach that node. To one that works on files, they are its own flags.
+// topicOf returns the heading of a flag. To a command that only works on files, keys such as data-dir are its own flags.
 func topicOf(c *cobra.Command, f *pflag.Flag) config.Topic {
 	switch key, isKey := config.KeyOf(f); {
 	case f.Name == "help", f.Name == "help-all":
 		return helpTopic
 	case !isKey:
 		return cmp.Or(config.Topic(strings.Join(f.Annotations[topicAnnotation], "")), ownTopic)
-	case configuresNode(c), key.Topic == config.TopicOutput:
+	case configuresNode(c), key.Topic == config.TopicConnection, key.Topic == config.TopicOutput:
 		return key.Topic
-	case c.Flags().Lookup("timeout") != nil:
-		return config.TopicConnection
 	}
 	return ownTopic
 }
