@@ -19,6 +19,7 @@ import (
 
 var (
 	flagLine    = regexp.MustCompile(`(?m)^  (?:-\w, |    )--([\w-]+)`)
+	serverWords = regexp.MustCompile(`to listen on|that serves|created if|disables it|reloaded`)
 	headingLine = regexp.MustCompile(`(?m)^(\S.*):$`)
 )
 
@@ -128,6 +129,7 @@ func TestWaysToAskForHelp(t *testing.T) {
 		"atoll help":                              "atoll --help",
 		"atoll server -h":                         "atoll server --help",
 		"atoll help server":                       "atoll server --help",
+		"atoll help server --help-all":            "atoll server --help-all",
 		"atoll help ns create":                    "atoll ns create --help",
 		"atoll --help-all config":                 "atoll config --help-all",
 		"atoll config --help_all":                 "atoll config --help-all",
@@ -145,7 +147,7 @@ func TestHelpOrder(t *testing.T) {
 	t.Parallel()
 	for path, want := range map[string]string{
 		"atoll":              "Run, Tenants, Cluster, Data, Other, Flags",
-		"atoll server":       "Examples, Node, Memory, Redis clients, Admin API and console, Cluster, Metrics and logs",
+		"atoll server":       "Examples, Node, Memory, Redis clients, Sentinel and load balancers, Admin API and console, Cluster, Metrics and logs",
 		"atoll ns":           "Create and change, Restrict and delete, Recover, Move between groups",
 		"atoll ns create":    "Examples, Flags, Connection flags, Output flags",
 		"atoll cli":          "Examples, Flags, Connection flags",
@@ -190,7 +192,7 @@ func TestConnectionFlagsDescribeTheClient(t *testing.T) {
 	t.Parallel()
 	for _, c := range allCommands() {
 		help := strings.Join(strings.Fields(stdoutOf(t, c.CommandPath(), "--help")), " ")
-		if _, flags, ok := strings.Cut(help, "Connection flags:"); ok && (strings.Contains(flags, "to listen on") || strings.Contains(flags, "created if")) {
+		if _, flags, ok := strings.Cut(help, "Connection flags:"); ok && serverWords.MatchString(flags) {
 			t.Errorf("%s describes its connection flags as a server's: %s", c.CommandPath(), flags)
 		}
 	}

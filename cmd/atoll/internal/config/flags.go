@@ -87,18 +87,26 @@ func (v *flagValue) Set(s string) error { v.text = s; return nil }
 
 func (v *flagValue) Type() string { return string(v.key.Kind) }
 
-// AddFlags adds a flag for each of the named configuration keys. To a command that calls a node, keys such as
-// data-dir and resp-addr say how to reach that node, so they get the topic and the help of connection flags.
+// AddFlags adds a flag for each of the named configuration keys, and decides how the help lists it.
+//
+// A command that takes a node's whole configuration lists each key as the table says. Any other command shows all its
+// keys. If it calls a node, keys such as data-dir and resp-addr say how to reach that node, and are its connection
+// flags. If it only works on files, they have no topic, like its own flags.
 func AddFlags(flags *pflag.FlagSet, names []string) {
 	configuresNode := !slices.ContainsFunc(NodeKeys(), func(name string) bool { return !slices.Contains(names, name) })
-	callsNode := !configuresNode && (slices.Contains(names, "timeout") || slices.Contains(names, "token"))
+	callsNode := slices.ContainsFunc(names, func(name string) bool { return name == "timeout" || name == "token" || name == "probe-addr" })
 	for _, name := range names {
 		k, ok := FindKey(name)
 		if !ok {
 			panic("no config key " + name)
 		}
-		if callsNode && k.Topic != TopicOutput {
+		k.Common = k.Common || !configuresNode
+		switch {
+		case configuresNode, k.Topic == TopicOutput:
+		case callsNode:
 			k.Topic, k.Help = TopicConnection, cmp.Or(k.clientHelp, k.Help)
+		default:
+			k.Topic = ""
 		}
 		short := ""
 		if name == "output" {

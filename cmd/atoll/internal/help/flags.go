@@ -43,8 +43,8 @@ func flagRows(c *cobra.Command, all bool) (rows []row, omitted int) {
 	for _, topic := range slices.Concat([]config.Topic{ownTopic}, config.Topics(), []config.Topic{helpTopic}) {
 		for _, f := range flags {
 			switch key, isKey := config.KeyOf(f); {
-			case f.Hidden, topicOf(c, f) != topic, topic == helpTopic && !all:
-			case isKey && !key.Common && configuresNode(c) && !all:
+			case f.Hidden, topicOf(f) != topic, topic == helpTopic && !all:
+			case isKey && !key.Common && !all:
 				omitted++
 			default:
 				rows = append(rows, flagRow(topic, f))
@@ -54,22 +54,13 @@ func flagRows(c *cobra.Command, all bool) (rows []row, omitted int) {
 	return rows, omitted
 }
 
-// configuresNode reports whether a command takes a node's whole configuration, as server, data, meta and config do.
-func configuresNode(c *cobra.Command) bool {
-	return !slices.ContainsFunc(config.NodeKeys(), func(name string) bool { return c.Flags().Lookup(name) == nil })
-}
-
-// topicOf returns the heading of a flag. To a command that only works on files, keys such as data-dir are its own flags.
-func topicOf(c *cobra.Command, f *pflag.Flag) config.Topic {
-	switch key, isKey := config.KeyOf(f); {
-	case f.Name == "help", f.Name == "help-all":
+// topicOf returns the heading of a flag.
+func topicOf(f *pflag.Flag) config.Topic {
+	if f.Name == "help" || f.Name == "help-all" {
 		return helpTopic
-	case !isKey:
-		return cmp.Or(config.Topic(strings.Join(f.Annotations[topicAnnotation], "")), ownTopic)
-	case configuresNode(c), key.Topic == config.TopicConnection, key.Topic == config.TopicOutput:
-		return key.Topic
 	}
-	return ownTopic
+	key, _ := config.KeyOf(f)
+	return cmp.Or(key.Topic, config.Topic(strings.Join(f.Annotations[topicAnnotation], "")), ownTopic)
 }
 
 // flagRow lets pflag format a flag's names, type and default, and splits that line at the gap between its columns.

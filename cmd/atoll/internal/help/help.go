@@ -30,6 +30,12 @@ func Install(root *cobra.Command) {
 	f := flags.Lookup("help-all")
 	f.Value = helpAllFlag{f.Value, brief}
 	root.SetHelpFunc(func(c *cobra.Command, _ []string) {
+		if c.Name() == "help" && c.Flags().NArg() > 0 { // as in atoll help server --help-all
+			if named, _, err := root.Find(c.Flags().Args()); err == nil {
+				c = named
+				c.InitDefaultHelpFlag()
+			}
+		}
 		fmt.Fprint(c.OutOrStdout(), render(c, *all, widthOf(c.OutOrStdout())))
 	})
 }
@@ -88,7 +94,7 @@ func render(c *cobra.Command, all bool, width int) string {
 	}
 	p.writeText(description)
 	p.WriteString("\nUsage:\n")
-	if !c.HasAvailableSubCommands() || configuresNode(c) { // Of the parents, only atoll meta does something by itself.
+	if !c.HasAvailableSubCommands() || c.Flags().Lookup("data-dir") != nil { // Of the parents, only atoll meta does something by itself.
 		p.WriteString("  " + c.UseLine() + "\n")
 	}
 	if c.HasAvailableSubCommands() {
@@ -109,7 +115,7 @@ func render(c *cobra.Command, all bool, width int) string {
 		hints = append(hints, c.CommandPath()+" COMMAND --help describes a command.")
 	}
 	if !c.HasParent() {
-		hints = append(hints, "The manual begins at docs/README.md.")
+		hints = append(hints, "The manual begins at docs/README.md, in the source or in /usr/share/doc/atoll.")
 	}
 	if len(hints) > 0 {
 		p.WriteString("\n" + strings.Join(hints, "\n") + "\n")
