@@ -23,7 +23,7 @@ const (
 )
 
 // QueuePrefetch queues a key that the transaction is about to read or write for prefetching. Call Prefetch after the last
-// Expect.
+// key.
 func (tx *Tx) QueuePrefetch(db DB, key []byte) {
 	if len(key) <= PrefetchNameMax && len(tx.prefetchQueue) < prefetchRowsMax {
 		tx.key = appendKeyRow(tx.key[:0], db.ks.prefix, key)

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"testing"
 	"unicode"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
 )
 
 const (
@@ -31,6 +33,7 @@ var (
 // package's configuration files name must be there too.
 func TestPackageLinks(t *testing.T) {
 	t.Parallel()
+	cluster.NeedProgram(t, "bash")
 	dir := t.TempDir()
 	if out, err := exec.CommandContext(t.Context(), "../../deploy/package/manual", dir).CombinedOutput(); err != nil {
 		t.Fatalf("deploy/package/manual: %v\n%s", err, out)
@@ -107,7 +110,7 @@ type mention struct {
 	message      bool // The name is in a string of the program, so users see it.
 }
 
-// mentionsOf returns every page that the program's strings and the deployment files name, and the pages below docs/ that comments name.
+// mentionsOf returns every page that the program's strings name, and the pages of the manual that comments and deployment files name.
 func mentionsOf(t *tree) (all []mention) {
 	for _, s := range t.sources {
 		for _, comment := range s.file.Comments {
@@ -130,7 +133,9 @@ func mentionsOf(t *tree) (all []mention) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(t.deployment)) {
 		for _, target := range pageName.FindAllString(string(t.deployment[name]), -1) {
-			all = append(all, mention{file: name, target: target})
+			if strings.Contains(target, "docs/") || strings.HasPrefix(target, packageDocs) {
+				all = append(all, mention{file: name, target: target})
+			}
 		}
 	}
 	return all

@@ -204,8 +204,11 @@ type tree struct {
 	sources []source
 	pages   map[string][]byte // Markdown files
 
-	deployment map[string][]byte // configuration files below deploy/
+	deployment map[string][]byte // the other files below deploy/
 }
+
+// runtimeFolders hold what a server or the compose cluster writes when it runs in a checkout.
+var runtimeFolders = []string{"atoll-data", "atoll-data-2", "deploy/compose/backups", "deploy/compose/keys", "deploy/compose/join"}
 
 // readTree parses every Go file of a repository, and reads its Markdown and deployment files. Data directories, testdata and
 // dot-folders are skipped.
@@ -220,7 +223,7 @@ func readTree(root fs.FS) (*tree, error) {
 			if name == "." {
 				return nil
 			}
-			if strings.HasPrefix(base, ".") || base == "testdata" || name == "atoll-data" {
+			if strings.HasPrefix(base, ".") || base == "testdata" || slices.Contains(runtimeFolders, name) {
 				return fs.SkipDir
 			}
 			if !strings.Contains(name, "/") {
@@ -228,8 +231,7 @@ func readTree(root fs.FS) (*tree, error) {
 			}
 			return nil
 		}
-		deployment := strings.HasPrefix(name, "deploy/") && slices.Contains([]string{".yml", ".yaml", ".json", ".service", ".txt"}, path.Ext(base)) &&
-			!strings.HasPrefix(name, "deploy/compose/backups/")
+		deployment := strings.HasPrefix(name, "deploy/") && path.Ext(base) != ".md" && path.Ext(base) != ".go"
 		if path.Ext(base) != ".md" && path.Ext(base) != ".go" && !deployment {
 			return nil
 		}

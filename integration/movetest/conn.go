@@ -13,8 +13,8 @@ import (
 	"github.com/atolldb/atoll/datanode/command/compare"
 )
 
-// outcome says what happened at a point between two commands. A move is skipped only where "What clients see" in
-// docs/connect.md says that it changes a reply.
+// outcome says what happened at a point between two commands. A move is skipped only where the table at
+// docs/connect.md#during-a-switchover-or-a-move says that it changes a reply.
 type outcome string
 
 const (

@@ -199,7 +199,7 @@ type reader struct {
 
 func newReader(t *testing.T) *reader {
 	t.Helper()
-	for _, tool := range []string{"redis-cli", "curl", "jq", "openssl", "bash"} {
+	for _, tool := range []string{"redis-cli", "curl", "jq", "bash"} {
 		cluster.NeedProgram(t, tool)
 	}
 	r := &reader{t: t, binary: programtest.Path(t), root: t.TempDir(), ports: map[string]string{}}
@@ -214,6 +214,9 @@ func (r *reader) follow(page string) {
 	steps := pageSteps(cluster.ReadText("../../" + page))
 	if len(steps) == 0 {
 		r.t.Fatalf("%s has no commands", page)
+	}
+	if slices.ContainsFunc(steps, func(s step) bool { return strings.Contains(s.command, "openssl ") }) {
+		cluster.NeedProgram(r.t, "openssl")
 	}
 	for _, s := range steps {
 		r.do(s)

@@ -42,7 +42,7 @@ func TestGoAPI(t *testing.T) {
 			case !conflicts, change == "removed" && strings.Count(name, ".") == 1:
 				t.Errorf("%s of %s: %s; keep the name in the package's deprecated.go", name, r.commit, change)
 			case !slices.Contains(contradicted, name):
-				t.Errorf("%s of %s: %s; add it to the list contradicted", name, r.commit, change)
+				t.Errorf("%s of %s: %s; list it in goapi_contradicted_test.go", name, r.commit, change)
 			}
 		}
 	}

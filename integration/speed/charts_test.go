@@ -14,30 +14,34 @@ import (
 	"github.com/atolldb/atoll/integration/internal/cluster"
 )
 
-var update = flag.Bool("update", false, "rewrite the charts and the table of commands in docs/performance.md from testdata")
+var update = flag.Bool("update", false, "rewrite the charts and the tables of commands in the README and the manual from testdata")
 
-// TestPublishedFigures checks that the charts and the table of commands in docs/performance.md show the results in testdata.
+// TestPublishedFigures checks that the charts and the tables of commands in the README and the manual show the results in testdata.
 func TestPublishedFigures(t *testing.T) {
 	redis, valkey := publishedResults[benchLine](t, "commands", "redis-server"), publishedResults[benchLine](t, "commands", "Valkey")
 	if !slices.EqualFunc(redis.Rows, valkey.Rows, func(a, b benchLine) bool { return a.Workload == b.Workload && a.Pipeline == b.Pipeline }) {
 		t.Fatal("the results beside redis-server and Valkey have different workloads: measure both again")
 	}
-	const docs = "../../docs/"
-	page := cluster.ReadText(docs + "performance.md")
-	oldTable := regexp.MustCompile(`(?m)^\| command \|.*\n(\|.*\n)*`).FindString(page)
-	if oldTable == "" {
-		t.Fatal("docs/performance.md has no table of commands")
+	const root = "../../"
+	replace := func(name, pattern, with string) string {
+		page := cluster.ReadText(root + name)
+		old := regexp.MustCompile(pattern).FindString(page)
+		if old == "" {
+			t.Fatalf("%s has no table of commands", name)
+		}
+		return strings.Replace(page, old, with, 1)
 	}
 	for name, want := range map[string]string{
-		"performance.md":             strings.Replace(page, oldTable, commandsTable(redis.Rows), 1),
-		"images/commands.svg":        commandsChart(redis, valkey),
-		"images/noisy-neighbour.svg": neighbourChart(publishedResults[fairLine](t, "fair", "redis-server")),
+		"README.md":                       replace("README.md", `(?m)^\| 1 million keys.*\n.*\n`, readmeRows(redis.Rows, valkey.Rows)),
+		"docs/performance.md":             replace("docs/performance.md", `(?m)^\| command \|.*\n(\|.*\n)*`, commandsTable(redis.Rows)),
+		"docs/images/commands.svg":        commandsChart(redis, valkey),
+		"docs/images/noisy-neighbour.svg": neighbourChart(publishedResults[fairLine](t, "fair", "redis-server")),
 	} {
 		if *update {
-			cluster.Must(t, os.WriteFile(docs+name, []byte(want), 0o644))
+			cluster.Must(t, os.WriteFile(root+name, []byte(want), 0o644))
 		}
-		if cluster.ReadText(docs+name) != want {
-			t.Errorf("docs/%s doesn't match testdata: run go test ./integration/speed -run TestPublishedFigures -update", name)
+		if cluster.ReadText(root+name) != want {
+			t.Errorf("%s doesn't match testdata: run go test ./integration/speed -run TestPublishedFigures -update", name)
 		}
 	}
 }
@@ -51,13 +55,32 @@ func commandName(workload string) string {
 func commandsTable(lines []benchLine) string {
 	var b strings.Builder
 	b.WriteString("| command | per second (p99) | 16 at a time |\n|---|---|---|\n")
-	cell := func(l benchLine) string { return fmt.Sprintf("%.0f,000 (%.1f ms)", l.A.Rate/1000, l.A.P99/1000) }
+	cell := func(l benchLine) string { return fmt.Sprintf("%s (%.1f ms)", thousands(l.A.Rate), l.A.P99/1000) }
 	for i, l := range lines[:len(lines)/2] {
 		if slices.Contains([]string{"set", "get", "hset"}, l.Workload) {
 			fmt.Fprintf(&b, "| `%s` | %s | %s |\n", commandName(l.Workload), cell(l), cell(lines[len(lines)/2+i]))
 		}
 	}
 	return b.String()
+}
+
+// readmeRows returns the README's rows for cached data: GET and SET, without and with pipelines.
+func readmeRows(redis, valkey []benchLine) string {
+	cell := func(workload string, pipelined bool) string {
+		i := slices.IndexFunc(redis, func(l benchLine) bool { return l.Workload == workload && (l.Pipeline > 1) == pipelined })
+		return fmt.Sprintf("%s (%.2f of Redis, %.2f of Valkey)", thousands(redis[i].A.Rate), redis[i].Ratio.Median, valkey[i].Ratio.Median)
+	}
+	return fmt.Sprintf("| 1 million keys, **all cached** | %s | %s |\n| the same, pipelines of 16 | %s | %s |\n",
+		cell("get", false), cell("set", false), cell("get", true), cell("set", true))
+}
+
+// thousands rounds a rate to thousands, and separates its digits by commas.
+func thousands(rate float64) string {
+	n := int(math.Round(rate / 1000))
+	if n >= 1000 {
+		return fmt.Sprintf("%d,%03d,000", n/1000, n%1000)
+	}
+	return fmt.Sprintf("%d,000", n)
 }
 
 // The servers' colours are from Okabe and Ito's palette, which colour-blind readers can tell apart.
