@@ -24,7 +24,7 @@ const (
 // Topics returns all topics, in the order in which the help lists them.
 func Topics() []Topic {
 	return []Topic{
-		TopicNode, TopicMemory, TopicClients, TopicAdmin, TopicCluster, TopicMonitoring, TopicBackup,
-		TopicRouting, TopicLimits, TopicTenants, TopicReplication, TopicStorage, TopicConnection, TopicOutput,
+		TopicNode, TopicMemory, TopicClients, TopicRouting, TopicAdmin, TopicCluster, TopicMonitoring, TopicBackup,
+		TopicLimits, TopicTenants, TopicReplication, TopicStorage, TopicConnection, TopicOutput,
 	}
 }
