@@ -234,6 +234,22 @@ func TestValuesArrive(t *testing.T) {
 	}
 }
 
+// TestManualValues renders the values that the manual shows, all together.
+func TestManualValues(t *testing.T) {
+	t.Parallel()
+	_, section, _ := strings.Cut(readFile(t, "../../docs/install.md"), "\n## Kubernetes\n")
+	section, _, _ = strings.Cut(section, "\n## ")
+	var values []string
+	for _, block := range strings.Split(section, "```yaml\n")[1:] {
+		block, _, _ = strings.Cut(block, "```")
+		values = append(values, block)
+	}
+	set := named[*appsv1.StatefulSet](t, render(t, "atoll", values...), "atoll-group2")
+	if got := set.Spec.Template.Spec.Containers[0].Resources.Limits.Memory().String(); got != "12Gi" {
+		t.Errorf("the second group has %s of memory, want the 12Gi of the first", got)
+	}
+}
+
 func TestPreStopHook(t *testing.T) {
 	t.Parallel()
 	hook := func(values string) *corev1.LifecycleHandler {
