@@ -5,6 +5,7 @@ import (
 	"net"
 
 	"github.com/atolldb/atoll/datanode/command/internal/config"
+	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
 // ConnLimits holds the limits on client connections. CONFIG SET can change them, so package resp loads a limit each
@@ -17,9 +18,11 @@ func (e *Executor) ConnLimits() *ConnLimits { return &e.tunables.Conns }
 // fixedSettings returns what CONFIG GET shows in addition to the tunables.
 func fixedSettings(c *Ctx) *config.Fixed {
 	s, l := c.Session, &c.ex.limits
+	ns := s.auth.view.Namespace(s.auth.grant.NamespaceID)
 	f := &config.Fixed{
 		Threads: l.Threads, BulkBytes: l.BulkBytes, ForwardWrites: l.ForwardWrites, Packing: c.Env.Data.SingleRowLimits(),
-		ClusterMode: s.ns.clusterMode, Notify: s.auth.view.Namespace(s.auth.grant.NamespaceID).Notify,
+		ClusterMode: s.ns.clusterMode, Notify: ns.Notify,
+		Fsyncs: ns.Durability == atollpb.Durability_DURABILITY_LOCAL || ns.Durability == atollpb.Durability_DURABILITY_DURABLE,
 	}
 	_, f.Port, _ = net.SplitHostPort(c.ex.node.Facts().RESPAddr)
 	f.MaxMemory, f.Policy = s.maxmemory()

@@ -25,6 +25,7 @@ type Fixed struct {
 	Packing       *datatype.Limits
 
 	ClusterMode bool
+	Fsyncs      bool   // Its durability has each write fsynced before the reply.
 	MaxMemory   int64  // The namespace's hard limit on bytes, or 0.
 	Policy      string // The name of its eviction policy.
 	Notify      keyevent.Classes
@@ -32,8 +33,12 @@ type Fixed struct {
 
 // settings describes Atoll's behavior in terms of Redis' settings.
 func (f *Fixed) settings() []setting {
+	appendfsync := "everysec"
+	if f.Fsyncs {
+		appendfsync = "always"
+	}
 	return append([]setting{
-		{"appendfsync", "everysec"},
+		{"appendfsync", appendfsync},
 		{"appendonly", "yes"},
 		{"cluster-enabled", yesNo(f.ClusterMode)},
 		{"databases", strconv.Itoa(store.Databases)},
