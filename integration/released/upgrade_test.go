@@ -268,6 +268,13 @@ func upgradeFrom(t *testing.T, old string, format uint64) {
 		m.lead("meta-1")
 		m.waitsFor(m.meta[0], "meta-2", "data-0", "data-1")
 		m.lead("meta-2") // still runs the released program
+		m.meta[0].RetryUntil("naming the old leader", func(ctx context.Context) error {
+			c, err := m.meta[0].Admin().Cluster(ctx)
+			if err == nil && !slices.ContainsFunc(c.WaitsFor, func(n adminapi.BehindNode) bool { return n.ID == "meta-2" }) {
+				err = fmt.Errorf("the upgrade waits for %v", c.WaitsFor)
+			}
+			return err
+		})
 		m.check()
 		m.meta[2].Kill() // the log now has entries of both programs
 		m.made++

@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/danielgtaylor/huma/v2"
@@ -111,9 +112,11 @@ func (a *api) explainUpgradePending(ctx context.Context, p *problem) *problem {
 		p.Detail += ": see atoll status"
 		return p
 	}
-	names := make([]string, len(behind))
-	for i, b := range behind {
-		names[i] = b.NodeID
+	var names []string
+	for _, b := range behind {
+		if !slices.Contains(names, b.NodeID) { // An atoll server is behind in both its roles.
+			names = append(names, b.NodeID)
+		}
 	}
 	p.Detail += "; the cluster's upgrade is not finished: it waits for " + strings.Join(names, ", ")
 	return p

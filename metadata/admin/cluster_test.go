@@ -13,7 +13,7 @@ import (
 // the nodes.
 func TestUpgradePending(t *testing.T) {
 	w := newWorldOf(t, 1)
-	w.waitsFor = []control.Behind{{NodeID: "m2"}, {NodeID: "n1", Format: 1}}
+	w.waitsFor = []control.Behind{{NodeID: "m2"}, {NodeID: "n1", Format: 1}, {NodeID: "m2", Format: 1}}
 	on, ctx := true, t.Context()
 	_, err := w.client.UpdateCluster(ctx, adminapi.UpdateCluster{RequireToken: &on})
 	_, suspended := w.client.UpdateNamespace(ctx, raftfsm.DefaultNamespace, adminapi.UpdateNamespace{Suspended: &on})

@@ -56,10 +56,11 @@ func (c *Controller) Behind(ctx context.Context) ([]Behind, error) {
 	if err != nil {
 		return nil, fmt.Errorf("this node's format version could not be reported to the leader: %w: %w", consensus.ErrNoLeader, err)
 	}
-	if r.FormatVersion == 0 { // The leader runs the first release, which doesn't track format versions.
-		return []Behind{{id, atollpb.NodeRole_NODE_ROLE_META, 1}}, nil
-	}
 	var list []Behind
+	// A leader of an earlier release doesn't list itself, nor other nodes of its release. The first release reports no version.
+	if r.FormatVersion < rpc.FormatNewest {
+		list = append(list, Behind{id, atollpb.NodeRole_NODE_ROLE_META, max(r.FormatVersion, 1)})
+	}
 	for _, b := range r.Behind {
 		list = append(list, Behind{b.NodeId, b.Role, b.FormatVersion})
 	}

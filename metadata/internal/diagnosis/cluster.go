@@ -3,6 +3,7 @@ package diagnosis
 import (
 	"crypto/x509"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -82,7 +83,9 @@ func (f *finder) checkUpgrade() {
 	}
 	var ids []string
 	for _, b := range f.Behind {
-		ids = append(ids, b.NodeID)
+		if !slices.Contains(ids, b.NodeID) { // An atoll server is behind in both its roles.
+			ids = append(ids, b.NodeID)
+		}
 	}
 	f.addProblem(upgradePending, "", fmt.Sprintf("the cluster stays at format version %d because these nodes are down or run an earlier release: %s", f.State.Format(), strings.Join(ids, ", ")),
 		"upgrade, start or remove these nodes: newer features are refused until then")

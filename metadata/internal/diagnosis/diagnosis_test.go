@@ -242,6 +242,14 @@ func TestFind(t *testing.T) {
 	}
 }
 
+func TestUpgradeNamesAServerOnce(t *testing.T) {
+	c := newCluster(t)
+	c.Behind = []control.Behind{{NodeID: "n2", Role: atollpb.NodeRole_NODE_ROLE_META}, {NodeID: "n2", Role: atollpb.NodeRole_NODE_ROLE_DATA}}
+	if problems := Find(c.Input); len(problems) != 1 || !strings.HasSuffix(problems[0].Summary, "release: n2") {
+		t.Errorf("%+v", problems)
+	}
+}
+
 func TestSummarizeBoundsTheList(t *testing.T) {
 	c := newCluster(t)
 	for i := range listedMax + 5 {
