@@ -91,6 +91,15 @@ groups:
           summary: 'the data directory of {{ $labels.instance }} was removed or replaced under the running node, which takes no writes'
           action: 'Don''t restart it yet: it still reads what it has open. Move the directory back if it was moved; else promote a replica, or save what you need through the running process. Its log names what is gone.'
           runbook_url: https://github.com/atolldb/atoll/blob/main/docs/reference/alerts.md#atolldirectorylost
+      - alert: AtollDiskFillingUp
+        expr: 'predict_linear(atoll_disk_free_bytes[6h], 86400) < 0 and atoll_disk_free_bytes < 0.25 * atoll_disk_capacity_bytes'
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'at the rate of the last six hours, the disk of {{ $labels.instance }} is full within a day'
+          action: 'Grow the volume, or limit or move the tenant that grows: atoll top --once --sort bytes shows the largest. Act now, because deleting single keys may not free a disk that is already full.'
+          runbook_url: https://github.com/atolldb/atoll/blob/main/docs/reference/alerts.md#atolldiskfillingup
       - alert: AtollDiskFull
         expr: 'atoll_store_disk_full == 1'
         labels:

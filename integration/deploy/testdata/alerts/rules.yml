@@ -113,3 +113,17 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="AtollDown",alertstate="firing",instance="b2:9379",job="atoll",severity="critical"}', value: 1}
           - {labels: 'ALERTS{alertname="AtollDown",alertstate="firing",instance="c1:9379",job="atoll",severity="critical"}', value: 1}
+  - name: one disk fills up, one is fuller and steady, and one fills quickly but is still mostly empty
+    interval: 5m
+    input_series:
+      - {series: 'atoll_disk_free_bytes{instance="filling"}', values: '240-1x96'}
+      - {series: 'atoll_disk_free_bytes{instance="steady"}', values: '100x96'}
+      - {series: 'atoll_disk_free_bytes{instance="new"}', values: '990-5x96'}
+      - {series: 'atoll_disk_capacity_bytes{instance="filling"}', values: '1000x96'}
+      - {series: 'atoll_disk_capacity_bytes{instance="steady"}', values: '1000x96'}
+      - {series: 'atoll_disk_capacity_bytes{instance="new"}', values: '1000x96'}
+    promql_expr_test:
+      - expr: 'ALERTS{alertname="AtollDiskFillingUp"}'
+        eval_time: 7h
+        exp_samples:
+          - {labels: 'ALERTS{alertname="AtollDiskFillingUp",alertstate="firing",instance="filling",severity="warning"}', value: 1}
