@@ -9,6 +9,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 
@@ -94,6 +95,7 @@ func (c *dyingConn) Write(b []byte) (int, error) {
 // and serves that connection no further, as after a protocol error.
 func (n *node) refusing(t *testing.T, refuse func(words []string) string) *Target {
 	s := n.bench.Session(t, commandtest.AWriteSecret)
+	var mu sync.Mutex // All connections share s, and one that the import has replaced may still be executing a command.
 	a := Address{Network: "tcp", Host: listen(t, func(c net.Conn) {
 		for in := NewConn(c); ; {
 			v, err := in.ReadReply()
@@ -109,7 +111,10 @@ func (n *node) refusing(t *testing.T, refuse func(words []string) string) *Targe
 				_, _ = io.Copy(io.Discard, c)
 				return
 			}
-			_, _ = io.WriteString(c, n.bench.Do(t, s, words...))
+			mu.Lock()
+			reply := n.bench.Do(t, s, words...)
+			mu.Unlock()
+			_, _ = io.WriteString(c, reply)
 		}
 	})}
 	target := n.target("s")
