@@ -287,8 +287,8 @@ func (r *reader) learn(shown, got string) {
 // obey executes a mark.
 //
 // "anew" stops all servers and continues in an empty directory. "stop WORD" sends Ctrl-C to the most recently started server whose command
-// contains WORD; without WORD, any server matches. "kill WORD" sends SIGKILL instead. "file NAME" writes the following block to a file. "do
-// COMMAND" runs a command that the page doesn't show, to set up or break what the page describes.
+// contains WORD; without WORD, any server matches. "kill WORD" sends SIGKILL instead. "file NAME" writes the following block to a file, with
+// free ports. "do COMMAND" runs a command that the page doesn't show, to set up or break what the page describes.
 func (r *reader) obey(s step) {
 	r.t.Helper()
 	verb, word, _ := strings.Cut(s.mark, " ")
@@ -301,7 +301,7 @@ func (r *reader) obey(s step) {
 		r.anew()
 		return
 	case "file":
-		if err := os.WriteFile(filepath.Join(r.dir(), word), []byte(s.output), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(r.dir(), word), []byte(pagePort.ReplaceAllStringFunc(s.output, r.port)), 0o600); err != nil {
 			r.t.Fatal(err)
 		}
 		return
