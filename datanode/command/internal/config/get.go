@@ -25,7 +25,7 @@ type Fixed struct {
 	Packing       *datatype.Limits
 
 	ClusterMode bool
-	Fsyncs      bool   // Its durability has each write fsynced before the reply.
+	Fsyncs      bool   // The namespace's durability fsyncs each write before the reply.
 	MaxMemory   int64  // The namespace's hard limit on bytes, or 0.
 	Policy      string // The name of its eviction policy.
 	Notify      keyevent.Classes
