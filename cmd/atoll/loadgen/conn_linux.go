@@ -1,10 +1,12 @@
 package loadgen
 
 import (
-	"bytes"
+	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"strings"
@@ -16,58 +18,121 @@ import (
 
 // conn is one connection, with a socket that never blocks.
 type conn struct {
-	fd      int
-	number  int32  // Identifies the connection in epoll events.
-	out     []byte // The encoded pipeline; out[written:] is not sent yet.
-	written int
-	in      []byte // received and not parsed
-	waiting int    // replies that are still to come
-	batch   int    // number of commands in the pipeline
-	sent    time.Duration
-	blocked bool // the socket's send buffer is full
+	socket
+	tls     *tls.Conn // Encrypts into socket, and decrypts from it; nil without TLS.
+	number  int32     // Identifies the connection in epoll events.
+	in      []byte    // received and not parsed
+	blocked bool      // the socket's send buffer is full
+
+	tenant   *tenant
+	consumer bool // It waits for jobs or messages, and sends no operations.
+	waiting  int  // replies that are still to come; 0 while a consumer waits for a job
+	counted  int  // operations of the pipeline that are complete with its last reply
+	sent     time.Duration
+	then     commands // sent when all replies have arrived
+}
+
+// socket is the transport below TLS. It is a connection of Go's poller during the handshake and the setup commands. After detach it is
+// a bare descriptor: Write only buffers, and Read fails with EAGAIN, which crypto/tls treats as temporary.
+type socket struct {
+	net.Conn
+	detached bool
+	fd       int
+	out      []byte // out[written:] is not sent yet.
+	written  int
+	drained  bool // Another read would only return EAGAIN.
+}
+
+func (s *socket) Write(b []byte) (int, error) {
+	if !s.detached {
+		return s.Conn.Write(b)
+	}
+	s.out = append(s.out, b...)
+	return len(b), nil
+}
+
+func (s *socket) Read(b []byte) (int, error) {
+	if !s.detached {
+		return s.Conn.Read(b)
+	}
+	if s.drained {
+		return 0, unix.EAGAIN
+	}
+	n, err := unix.Read(s.fd, b)
+	if n == 0 && err == nil {
+		err = io.EOF
+	}
+	s.drained = n < len(b)
+	return max(n, 0), err
+}
+
+// detach takes the socket out of Go's poller.
+func (s *socket) detach() error {
+	defer s.Close() // The duplicated descriptor stays open.
+	file, err := s.Conn.(interface{ File() (*os.File, error) }).File()
+	if err != nil {
+		return fmt.Errorf("duplicate the socket: %w", err)
+	}
+	defer file.Close()
+	if s.fd, err = unix.FcntlInt(file.Fd(), unix.F_DUPFD_CLOEXEC, 0); err != nil {
+		return fmt.Errorf("duplicate the socket: %w", err)
+	}
+	s.detached = true
+	return unix.SetNonblock(s.fd, true)
 }
 
 // setupTimeout is the timeout for connecting, and for each setup command before the load starts.
 const setupTimeout = 10 * time.Second
 
-// open connects and authenticates.
-func (l *Load) open(ctx context.Context) (net.Conn, error) {
+// token returns the token of a namespace.
+func (l *Load) token(namespace int) string {
+	if len(l.Tokens) == 0 {
+		return l.Token
+	}
+	return l.Tokens[namespace]
+}
+
+// open connects, authenticates, and sends setup commands.
+func (l *Load) open(ctx context.Context, token string, setup ...[]string) (*conn, error) {
 	network := "tcp"
 	if strings.Contains(l.Addr, "/") {
 		network = "unix"
 	}
 	d := net.Dialer{Timeout: setupTimeout}
 	nc, err := d.DialContext(ctx, network, l.Addr)
-	if err != nil || l.Token == "" {
-		return nc, err
-	}
-	reply, err := call(ctx, nc, "AUTH", l.Token)
-	if err == nil && !strings.HasPrefix(reply, "+") {
-		err = errors.New(strings.TrimSpace(reply[1:]))
-	}
-	if err != nil {
-		return nil, errors.Join(fmt.Errorf("authenticate: %w", err), nc.Close())
-	}
-	return nc, nil
-}
-
-// dial opens a connection, and takes the socket out of Go's poller.
-func dial(ctx context.Context, l *Load) (*conn, error) {
-	nc, err := l.open(ctx)
 	if err != nil {
 		return nil, err
 	}
-	defer nc.Close() // The duplicated descriptor stays open.
-	file, err := nc.(interface{ File() (*os.File, error) }).File()
-	if err != nil {
-		return nil, fmt.Errorf("duplicate the socket: %w", err)
+	c := &conn{socket: socket{Conn: nc}, in: make([]byte, 0, 16<<10)}
+	if l.TLS != nil {
+		config := l.TLS.Clone()
+		host, _, _ := net.SplitHostPort(l.Addr)
+		config.ServerName = cmp.Or(config.ServerName, host, "localhost")
+		c.tls = tls.Client(&c.socket, config)
 	}
-	defer file.Close()
-	fd, err := unix.FcntlInt(file.Fd(), unix.F_DUPFD_CLOEXEC, 0)
-	if err != nil {
-		return nil, fmt.Errorf("duplicate the socket: %w", err)
+	if token != "" {
+		setup = append([][]string{{"AUTH", token}}, setup...)
+	} else if c.tls != nil {
+		setup = append([][]string{{"PING"}}, setup...) // The first command makes the handshake.
 	}
-	return &conn{fd: fd, in: make([]byte, 0, 16<<10)}, unix.SetNonblock(fd, true)
+	for _, args := range setup {
+		reply, err := call(ctx, c.stream(), args...)
+		if err == nil && reply[0] == '-' {
+			err = errors.New(strings.TrimSpace(reply[1:]))
+		}
+		if err != nil {
+			return nil, errors.Join(fmt.Errorf("%s: %w", strings.Replace(args[0], "AUTH", "authenticate", 1), err), nc.Close())
+		}
+	}
+	return c, nil
+}
+
+// stream returns the layer that carries RESP.
+func (c *conn) stream() net.Conn {
+	if c.tls != nil {
+		return c.tls
+	}
+	return &c.socket
 }
 
 // call sends one command and waits for its reply, until the context ends or setupTimeout expires.
@@ -88,13 +153,23 @@ func call(ctx context.Context, nc net.Conn, args ...string) (string, error) {
 		if n > 0 {
 			return string(in[:n]), nil
 		}
-		buf := make([]byte, 16<<10)
+		buf := make([]byte, 1<<10)
 		n, err := nc.Read(buf)
 		if err != nil {
 			return "", errors.Join(err, ctx.Err())
 		}
 		in = append(in, buf[:n]...)
 	}
+}
+
+// encrypt replaces the commands in c.out[from:] by their TLS records, if the connection has TLS. It uses and returns scratch.
+func (c *conn) encrypt(from int, scratch []byte) ([]byte, error) {
+	if c.tls == nil {
+		return scratch, nil
+	}
+	scratch, c.out = append(scratch[:0], c.out[from:]...), c.out[:from]
+	_, err := c.tls.Write(scratch)
+	return scratch, err
 }
 
 // flush writes as much pending output as the socket accepts, and reports whether all of it is written.
@@ -116,42 +191,26 @@ func (c *conn) flush() (bool, error) {
 	return true, nil
 }
 
-// receive reads from the socket once, and reports whether all replies to the pipeline have arrived.
-func (c *conn) receive(r *Result) (bool, error) {
-	if len(c.in) == cap(c.in) {
-		c.in = append(make([]byte, 0, 2*cap(c.in)), c.in...)
-	}
-	free := c.in[len(c.in):cap(c.in)]
-	n, err := unix.Read(c.fd, free)
-	switch {
-	case err == unix.EAGAIN || err == unix.EINTR:
-		return false, nil
-	case err != nil:
-		return false, fmt.Errorf("read: %w", err)
-	case n == 0:
-		return false, ErrClosed
-	}
-	c.in = c.in[:len(c.in)+n]
-	at := 0
-	for c.waiting > 0 {
-		n := respclient.Length(c.in[at:], replyMax)
-		if n == 0 {
-			break
+// receive appends to c.in what has arrived. It reads until the socket is drained, since epoll knows nothing of the bytes that
+// crypto/tls has buffered.
+func (c *conn) receive() error {
+	c.drained = false
+	for stream := c.stream(); ; {
+		if len(c.in) == cap(c.in) {
+			c.in = append(make([]byte, 0, 2*cap(c.in)), c.in...)
 		}
-		if n < 0 {
-			return false, fmt.Errorf("read a reply: unknown type %q", c.in[at])
+		n, err := stream.Read(c.in[len(c.in):cap(c.in)])
+		c.in = c.in[:len(c.in)+n]
+		switch err {
+		case nil:
+		case unix.EAGAIN, unix.EINTR:
+			return nil
+		case io.EOF, io.ErrUnexpectedEOF:
+			return ErrClosed
+		default:
+			return fmt.Errorf("read: %w", err)
 		}
-		if c.in[at] == '-' {
-			r.Errors++
-			if r.Error == "" {
-				r.Error = string(bytes.TrimSpace(c.in[at+1 : at+n]))
-			}
-		}
-		c.waiting--
-		at += n
 	}
-	c.in = append(c.in[:0], c.in[at:]...)
-	return c.waiting == 0 && c.batch > 0, nil
 }
 
 // replyMax bounds the bytes of a bulk string and the values of an aggregate in a reply.

@@ -5,6 +5,7 @@ package loadgen
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"time"
@@ -21,26 +22,37 @@ type Load struct {
 	Rate     float64 // most commands per second; 0 sends as fast as the server answers
 	Workload Workload
 	Seed     uint64
+
+	TLS *tls.Config // nil: no TLS
+	// Namespaces is the number of tenants, among which the connections and the workload's keys are divided; 0 means 1. If there
+	// are several, the keys of each have their own prefix, so that a server without namespaces keeps them apart too.
+	Namespaces int
+	Tokens     []string // for AUTH, one for each namespace; empty: all use Token
+
+	lostAfter time.Duration // Replaces the constant of that name, if it is not 0.
 }
 
 // The bounds of a load.
 const (
-	ConnsMax    = 10_000
-	PipelineMax = 1_024
+	ConnsMax      = 10_000
+	PipelineMax   = 1_024
+	NamespacesMax = 10_000
 )
 
-// Result holds the measurements of a run.
+// Result holds the measurements of a run. It counts operations: most are one command, but a transaction, a job that a consumer
+// has received and a message that one subscriber has received are one operation each.
 type Result struct {
 	Requests int64
 	Took     time.Duration
-	Latency  Histogram     // from writing a pipeline to its last reply
+	Latency  Histogram     // from writing a pipeline to its last reply, or a job or message to its arrival at a consumer
 	Gap      time.Duration // the longest time in which no reply came
 	CPU      time.Duration // CPU time of the server's process; 0 if unknown
 	Errors   int64         // error replies
 	Error    string        // the first error reply
+	Lost     int64         // jobs and messages that the server accepted and did not deliver
 }
 
-// Rate is commands per second.
+// Rate is operations per second.
 func (r *Result) Rate() float64 { return float64(r.Requests) / r.Took.Seconds() }
 
 // ErrClosed says that the server ended a connection.
@@ -48,13 +60,31 @@ var ErrClosed = errors.New("the server closed a connection")
 
 // Run connects, sends the load and disconnects. If the context ends first, Run returns its error.
 func (l *Load) Run(ctx context.Context) (*Result, error) {
-	switch {
-	case l.Conns < 1 || l.Conns > ConnsMax:
-		return nil, fmt.Errorf("connections: %d is not between 1 and %d", l.Conns, ConnsMax)
-	case l.Pipeline < 1 || l.Pipeline > PipelineMax:
-		return nil, fmt.Errorf("pipeline: %d is not between 1 and %d", l.Pipeline, PipelineMax)
-	case l.Requests <= 0 && l.Duration <= 0:
-		return nil, errors.New("the load has no end: set a number of requests or a duration")
+	if err := l.Check(); err != nil {
+		return nil, err
 	}
 	return l.run(ctx)
+}
+
+// Check validates the load without connecting.
+func (l *Load) Check() error {
+	connsMin := max(l.Namespaces, 1)
+	if l.Workload.delivery != nil {
+		connsMin *= 2 // A producer and a consumer.
+	}
+	switch {
+	case l.Conns < 1 || l.Conns > ConnsMax:
+		return fmt.Errorf("connections: %d is not between 1 and %d", l.Conns, ConnsMax)
+	case l.Pipeline < 1 || l.Pipeline > PipelineMax:
+		return fmt.Errorf("pipeline: %d is not between 1 and %d", l.Pipeline, PipelineMax)
+	case l.Requests <= 0 && l.Duration <= 0:
+		return errors.New("the load has no end: set a number of requests or a duration")
+	case l.Namespaces < 0 || l.Namespaces > NamespacesMax:
+		return fmt.Errorf("namespaces: %d is not between 1 and %d", l.Namespaces, NamespacesMax)
+	case len(l.Tokens) > 0 && len(l.Tokens) < l.Namespaces:
+		return fmt.Errorf("tokens: %d are too few for %d namespaces", len(l.Tokens), l.Namespaces)
+	case l.Conns < connsMin && !l.Workload.skewed:
+		return fmt.Errorf("connections: %s needs at least %d for this number of namespaces", l.Workload.Name, connsMin)
+	}
+	return nil
 }

@@ -220,10 +220,13 @@ func TestLoadTellsWhatWentWrong(t *testing.T) {
 	}
 }
 
-// Every workload generates complete commands, and uses the configured number of keys.
+// Every workload of single commands generates complete commands, and uses the configured number of keys.
 func TestWorkloads(t *testing.T) {
 	for _, name := range Names() {
 		w := named(t, name, 5)
+		if w.delivery != nil || w.transactions {
+			continue
+		}
 		keys, r := map[string]bool{}, random(9)
 		for range 2000 {
 			b := w.appendCommand(nil, &r)

@@ -23,12 +23,12 @@ func (l *Load) serverPID(ctx context.Context) int {
 	if !l.sameHost() {
 		return 0
 	}
-	nc, err := l.open(ctx)
+	nc, err := l.open(ctx, l.token(0))
 	if err != nil {
 		return 0
 	}
 	defer nc.Close()
-	reply, err := call(ctx, nc, "INFO", "server")
+	reply, err := call(ctx, nc.stream(), "INFO", "server")
 	if err != nil {
 		return 0
 	}

@@ -1,26 +1,42 @@
 package loadgen
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"runtime"
 	"time"
 
+	"github.com/atolldb/atoll/internal/respclient"
 	"golang.org/x/sys/unix"
 )
 
 // run is the state of a running load.
 type run struct {
-	load   *Load
-	conns  []*conn
-	epoll  int
-	rand   random
-	began  time.Time
-	now    time.Duration // since began
-	result Result
-	asked  int64   // commands that were sent
-	paused []*conn // connections that wait because of Load.Rate
+	load    *Load
+	conns   []*conn
+	epoll   int
+	rand    random
+	began   time.Time
+	now     time.Duration // since began
+	result  Result
+	asked   int64   // operations that were sent
+	busy    int     // connections that wait for replies, without the consumers that wait for a job
+	paused  []*conn // connections that wait because of Load.Rate or the backlog
+	scratch []byte
+
+	tenants    []*tenant
+	popularity *zipf // Draws the tenant of each pipeline in a skewed workload; otherwise nil.
+
+	// backlog is the number of jobs and messages that were sent and have not arrived. Producers pause at backlogMax. Without that
+	// bound, the latency of a job would only measure how long the producers have been faster than the consumers.
+	backlog, backlogMax int64
+	progress            time.Duration // when the last pipeline was answered, or the last job arrived
 }
+
+// lostAfter is how long a run without progress waits for its backlog, which then counts as lost.
+const lostAfter = 10 * time.Second
 
 func (l *Load) run(ctx context.Context) (*Result, error) {
 	// Dedicate a thread to the connections. It blocks in epoll and never parks in Go's scheduler, and no other
@@ -28,7 +44,7 @@ func (l *Load) run(ctx context.Context) (*Result, error) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	r := &run{load: l, rand: random(l.Seed*0x9e3779b97f4a7c15 + 1)}
-	defer r.close()
+	defer r.close(ctx)
 	if err := r.connect(ctx); err != nil {
 		return nil, err
 	}
@@ -43,49 +59,23 @@ func (l *Load) run(ctx context.Context) (*Result, error) {
 	return &r.result, nil
 }
 
-func (r *run) connect(ctx context.Context) error {
-	var err error
-	if r.epoll, err = unix.EpollCreate1(unix.EPOLL_CLOEXEC); err != nil {
-		r.epoll = -1
-		return fmt.Errorf("create an epoll instance: %w", err)
-	}
-	for range r.load.Conns {
-		c, err := dial(ctx, r.load)
-		if err != nil {
-			return err
-		}
-		c.number = int32(len(r.conns))
-		r.conns = append(r.conns, c)
-		event := unix.EpollEvent{Events: unix.EPOLLIN, Fd: c.number}
-		if err := unix.EpollCtl(r.epoll, unix.EPOLL_CTL_ADD, c.fd, &event); err != nil {
-			return fmt.Errorf("watch a connection: %w", err)
-		}
-	}
-	return nil
-}
-
-func (r *run) close() {
-	for _, c := range r.conns {
-		_ = unix.Close(c.fd)
-	}
-	if r.epoll >= 0 {
-		_ = unix.Close(r.epoll)
-	}
-}
-
 // loop sends a pipeline on each connection, and sends the next pipeline as soon as the previous one is answered.
 func (r *run) loop(ctx context.Context) error {
 	r.began = time.Now()
-	for _, c := range r.conns {
+	for _, c := range r.senders() {
 		if err := r.send(c); err != nil {
 			return err
 		}
 	}
 	events := make([]unix.EpollEvent, 512)
 	last := time.Duration(0)
-	for r.result.Requests < r.asked || len(r.paused) > 0 {
+	for r.busy > 0 || len(r.paused) > 0 || (r.backlog > 0 && r.result.Errors == 0) {
 		if err := ctx.Err(); err != nil {
 			return err
+		}
+		if r.busy == 0 && r.backlog > 0 && r.now-r.progress > cmp.Or(r.load.lostAfter, lostAfter) {
+			r.result.Lost = r.backlog
+			break
 		}
 		timeoutMS := 1000
 		if len(r.paused) > 0 {
@@ -100,17 +90,13 @@ func (r *run) loop(ctx context.Context) error {
 			r.result.Gap = max(r.result.Gap, r.now-last)
 			last = r.now
 		}
-		for len(r.paused) > 0 && !r.aheadOfRate() {
-			c := r.paused[0]
-			r.paused = r.paused[1:]
-			if err := r.send(c); err != nil {
-				return err
-			}
-		}
 		for i := range max(n, 0) {
 			if err := r.handleEvents(r.conns[events[i].Fd], events[i].Events); err != nil {
 				return err
 			}
+		}
+		if err := r.resume(); err != nil {
+			return err
 		}
 	}
 	r.result.Took = time.Since(r.began)
@@ -122,42 +108,161 @@ func (r *run) handleEvents(c *conn, events uint32) error {
 	if events&unix.EPOLLOUT != 0 {
 		return r.flush(c)
 	}
-	answered, err := c.receive(&r.result)
-	if err != nil || !answered {
+	if err := c.receive(); err != nil {
 		return err
 	}
-	took := time.Since(r.began) - c.sent
-	r.result.Latency.Add(took, int64(c.batch))
-	r.result.Requests += int64(c.batch)
+	at := 0
+	for c.waiting > 0 || c.consumer {
+		n := respclient.Length(c.in[at:], replyMax)
+		if n == 0 {
+			break
+		}
+		if n < 0 {
+			return fmt.Errorf("read a reply: unknown type %q", c.in[at])
+		}
+		if err := r.handleReply(c, c.in[at:at+n]); err != nil {
+			return err
+		}
+		at += n
+	}
+	c.in = append(c.in[:0], c.in[at:]...)
+	return nil
+}
+
+// handleReply counts a reply, and sends the connection's next commands if it was the last of a pipeline.
+func (r *run) handleReply(c *conn, reply []byte) error {
+	r.countError(reply)
+	if c.waiting == 0 {
+		return r.consume(c, reply)
+	}
+	if c.waiting--; c.waiting > 0 {
+		return nil
+	}
+	r.busy--
+	r.progress = r.now
+	if c.consumer {
+		return r.write(c, c.tenant.take, 0)
+	}
+	if then := c.then; then.count > 0 {
+		c.then.count = 0
+		return r.write(c, then.text, then.count)
+	}
+	r.count(time.Since(r.began)-c.sent, c.counted)
 	return r.send(c)
 }
 
-// aheadOfRate reports whether another command would exceed Load.Rate.
-func (r *run) aheadOfRate() bool {
-	return r.load.Rate > 0 && float64(r.asked) > r.load.Rate*r.now.Seconds()
+func (r *run) count(took time.Duration, operations int) {
+	if operations > 0 {
+		r.result.Latency.Add(took, int64(operations))
+		r.result.Requests += int64(operations)
+	}
 }
 
-// send writes the next pipeline of a connection, unless the load has ended or is ahead of its rate.
-func (r *run) send(c *conn) error {
-	c.batch, c.waiting = 0, 0
-	n := int64(r.load.Pipeline)
-	if r.load.Requests > 0 {
-		n = min(n, r.load.Requests-r.asked)
+func (r *run) countError(reply []byte) {
+	if reply[0] == '*' && r.load.Workload.transactions {
+		reply = reply[bytes.Index(reply, []byte("\n-"))+1:]
 	}
-	if n <= 0 || (r.load.Duration > 0 && r.now >= r.load.Duration) {
+	if reply[0] != '-' {
+		return
+	}
+	if r.result.Errors++; r.result.Error == "" {
+		line, _, _ := bytes.Cut(reply[1:], []byte("\r\n"))
+		r.result.Error = string(line)
+	}
+}
+
+// consume handles what a waiting consumer receives: a job, a message, the null of a timeout, or an error.
+func (r *run) consume(c *conn, reply []byte) error {
+	if reply[0] == '-' {
 		return nil
 	}
-	if r.aheadOfRate() {
+	if took, ok := ageOfJob(reply, time.Since(r.began)); ok {
+		r.count(took, 1)
+		r.backlog--
+		r.progress = r.now
+		if acknowledge := c.tenant.delivery.acknowledge; acknowledge != nil {
+			c.then.text = acknowledge(&c.tenant.Workload, c.then.text[:0], reply)
+			return r.write(c, c.then.text, 1)
+		}
+	}
+	return r.write(c, c.tenant.take, 0)
+}
+
+// ended reports whether the load sends no further operations. A workload with consumers ends at its first error, since the number of
+// jobs to wait for is then unknown.
+func (r *run) ended() bool {
+	l := r.load
+	return (l.Requests > 0 && r.asked >= l.Requests) || (l.Duration > 0 && r.now >= l.Duration) || (l.Workload.delivery != nil && r.result.Errors > 0)
+}
+
+// mustPause reports whether another operation would exceed Load.Rate, or the consumers are too far behind.
+func (r *run) mustPause() bool {
+	return (r.load.Rate > 0 && float64(r.asked) > r.load.Rate*r.now.Seconds()) || r.backlog >= r.backlogMax
+}
+
+// resume lets paused connections send.
+func (r *run) resume() error {
+	for len(r.paused) > 0 && (r.ended() || !r.mustPause()) {
+		c := r.paused[0]
+		r.paused = r.paused[1:]
+		if err := r.send(c); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// send writes the next pipeline of a connection, unless the load has ended or must pause.
+func (r *run) send(c *conn) error {
+	if r.ended() {
+		return nil
+	}
+	if r.mustPause() {
 		r.paused = append(r.paused, c)
 		return nil
 	}
-	c.out = c.out[:0]
-	for range n {
-		c.out = r.load.Workload.appendCommand(c.out, &r.rand)
+	if r.popularity != nil {
+		c.tenant.idle = append(c.tenant.idle, c)
+		c = r.takeIdle()
 	}
-	c.batch, c.waiting = int(n), int(n)
+	w, n := &c.tenant.Workload, int64(r.load.Pipeline)
+	if r.load.Requests > 0 {
+		n = min(n, r.load.Requests-r.asked)
+	}
+	if w.Name == "fill" && len(r.tenants) > 1 { // A fast namespace must not use up the requests of a slow one.
+		if n = min(n, int64(w.Keys-w.next)); n == 0 {
+			return nil
+		}
+	}
+	from := len(c.out)
+	w.batch = batch{now: time.Since(r.began), then: commands{text: c.then.text[:0]}}
+	for range n {
+		c.out = w.appendCommand(c.out, &r.rand)
+	}
 	r.asked += n
+	r.backlog += int64(w.batch.deliveries)
+	c.counted, c.then = int(n)-w.batch.produced, w.batch.then
 	c.sent = time.Since(r.began)
+	return r.start(c, from, int(n)+w.batch.moreReplies)
+}
+
+// write sends commands, if there are any, and expects a number of replies to them.
+func (r *run) write(c *conn, text []byte, replies int) error {
+	if len(text) == 0 {
+		return nil
+	}
+	c.out = append(c.out, text...)
+	return r.start(c, len(c.out)-len(text), replies)
+}
+
+// start sends the commands in c.out[from:], and expects a number of replies to them.
+func (r *run) start(c *conn, from, replies int) (err error) {
+	if c.waiting = replies; replies > 0 {
+		r.busy++
+	}
+	if r.scratch, err = c.encrypt(from, r.scratch); err != nil {
+		return fmt.Errorf("encrypt: %w", err)
+	}
 	return r.flush(c)
 }
 

@@ -2,6 +2,7 @@ package loadgen
 
 import (
 	"crypto/sha1" //nolint:gosec // Redis names scripts so
+	"crypto/subtle"
 	"fmt"
 	"slices"
 	"strconv"
@@ -22,6 +23,19 @@ type Workload struct {
 	letters random // Generates the distinct values.
 	zipf    *zipf
 	sha     string // SHA-1 of the workload's script.
+	noise   []byte // Random bytes from which large distinct values are made.
+
+	delivery     *delivery // How jobs or messages reach their consumers; nil if the workload has none.
+	transactions bool      // Error replies may be nested in the reply to EXEC.
+	skewed       bool      // Each operation chooses its namespace by popularity.
+	script       string    // A script that is loaded before the run.
+
+	// A run has a copy of the workload for each namespace.
+	prefix       string // Begins every key.
+	queue        string // The key of the queue, or the start of the channels' names.
+	consumers    int
+	streamLength int   // Where a stream is trimmed: beyond the largest backlog.
+	batch        batch // What the operations of the current pipeline need besides one reply each.
 }
 
 // Fixed sizes that some workloads use.
@@ -35,7 +49,9 @@ const (
 )
 
 // workloads returns the table of all workloads.
-func workloads() []Workload { return append(commandWorkloads(), diskWorkloads()...) }
+func workloads() []Workload {
+	return slices.Concat(commandWorkloads(), diskWorkloads(), applicationWorkloads())
+}
 
 // diskWorkloads returns the workloads that are meant for more keys than the server's memory holds.
 func diskWorkloads() []Workload {
@@ -43,7 +59,7 @@ func diskWorkloads() []Workload {
 		{Name: "mget", make: func(w *Workload, b []byte, r *random) []byte {
 			b = appendHead(b, 1+mgetKeys, "MGET")
 			for range mgetKeys {
-				b = appendKey(b, "key:", r.intN(w.Keys))
+				b = w.appendKey(b, "key:", r.intN(w.Keys))
 			}
 			return b
 		}},
@@ -52,14 +68,14 @@ func diskWorkloads() []Workload {
 				w.zipf = newZipf(w.Keys)
 			}
 			if r.intN(100) < zipfWritePercent {
-				return appendBulk(appendKey(appendHead(b, 3, "SET"), "key:", w.zipf.randomKey(r)), w.nextValue())
+				return appendBulk(w.appendKey(appendHead(b, 3, "SET"), "key:", w.zipf.randomKey(r)), w.nextValue())
 			}
-			return appendKey(appendHead(b, 2, "GET"), "key:", w.zipf.randomKey(r))
+			return w.appendKey(appendHead(b, 2, "GET"), "key:", w.zipf.randomKey(r))
 		}},
 		// The new keys sort between those of the fill workload, so that a server can't tell from their range that they are new.
 		{Name: "set-new", make: func(w *Workload, b []byte, r *random) []byte {
 			var name [64]byte
-			key := strconv.AppendInt(append(appendDigits(append(name[:0], "key:"...), r.intN(w.Keys)), ':'), int64(r.intN(1<<31-1)), 36)
+			key := strconv.AppendInt(append(appendDigits(append(append(name[:0], w.prefix...), "key:"...), r.intN(w.Keys)), ':'), int64(r.intN(1<<31-1)), 36)
 			return appendBulk(appendBulk(appendHead(b, 3, "SET"), key), w.nextValue())
 		}},
 	}
@@ -68,85 +84,85 @@ func diskWorkloads() []Workload {
 // commandWorkloads returns the workloads that measure one command or script each.
 func commandWorkloads() []Workload {
 	return []Workload{
-		{Name: "set", make: func(w *Workload, b []byte, r *random) []byte {
-			return appendBulk(appendKey(appendHead(b, 3, "SET"), "key:", r.intN(w.Keys)), w.nextValue())
-		}},
-		{Name: "get", make: func(w *Workload, b []byte, r *random) []byte {
-			return appendKey(appendHead(b, 2, "GET"), "key:", r.intN(w.Keys))
-		}},
+		{Name: "set", make: set},
+		{Name: "get", make: get},
 		{Name: "get-hot", make: func(w *Workload, b []byte, r *random) []byte {
-			return appendKey(appendHead(b, 2, "GET"), "key:", r.intN(min(w.Keys, hotKeys)))
+			return w.appendKey(appendHead(b, 2, "GET"), "key:", r.intN(min(w.Keys, hotKeys)))
 		}},
 		{Name: "incr", make: func(w *Workload, b []byte, r *random) []byte {
-			return appendKey(appendHead(b, 2, "INCR"), "counter:", r.intN(w.Keys))
+			return w.appendKey(appendHead(b, 2, "INCR"), "counter:", r.intN(w.Keys))
 		}},
 		{Name: "hset", make: func(w *Workload, b []byte, r *random) []byte {
-			b = appendKey(appendHead(b, 4, "HSET"), "hash:", r.intN(collections))
-			return appendBulk(appendKey(b, "field:", r.intN(members)), w.nextValue())
+			b = w.appendKey(appendHead(b, 4, "HSET"), "hash:", r.intN(collections))
+			return appendBulk(appendNumbered(b, "field:", r.intN(members)), w.nextValue())
 		}},
 		{Name: "hset-one", make: func(w *Workload, b []byte, r *random) []byte {
-			b = appendKey(appendHead(b, 4, "HSET"), "onehash:", 0)
-			return appendBulk(appendKey(b, "field:", r.intN(w.Keys)), w.nextValue())
+			b = w.appendKey(appendHead(b, 4, "HSET"), "onehash:", 0)
+			return appendBulk(appendNumbered(b, "field:", r.intN(w.Keys)), w.nextValue())
 		}},
 		{Name: "zadd", make: func(w *Workload, b []byte, r *random) []byte {
-			b = appendKey(appendHead(b, 4, "ZADD"), "zset:", r.intN(collections))
-			return appendKey(appendScore(b, r.intN(1_000_000)), "member:", r.intN(members))
+			b = w.appendKey(appendHead(b, 4, "ZADD"), "zset:", r.intN(collections))
+			return appendNumbered(appendScore(b, r.intN(1_000_000)), "member:", r.intN(members))
 		}},
 		{Name: "zadd-one", make: scoreOne},
 		// As in redis-benchmark, the list workloads share one list: the pushes fill it for the later reads and pops.
 		{Name: "lpush", make: func(w *Workload, b []byte, _ *random) []byte {
-			return appendBulk(appendBulk(appendHead(b, 3, "LPUSH"), "onelist"), w.nextValue())
+			return appendBulk(w.appendName(appendHead(b, 3, "LPUSH"), "onelist"), w.nextValue())
 		}},
 		{Name: "rpush", make: func(w *Workload, b []byte, _ *random) []byte {
-			return appendBulk(appendBulk(appendHead(b, 3, "RPUSH"), "onelist"), w.nextValue())
+			return appendBulk(w.appendName(appendHead(b, 3, "RPUSH"), "onelist"), w.nextValue())
 		}},
-		{Name: "lrange-100", make: func(_ *Workload, b []byte, _ *random) []byte {
-			return appendBulk(appendBulk(appendBulk(appendHead(b, 4, "LRANGE"), "onelist"), "0"), "99")
+		{Name: "lrange-100", make: func(w *Workload, b []byte, _ *random) []byte {
+			return appendBulk(appendBulk(w.appendName(appendHead(b, 4, "LRANGE"), "onelist"), "0"), "99")
 		}},
-		{Name: "lrange-600", make: func(_ *Workload, b []byte, _ *random) []byte {
-			return appendBulk(appendBulk(appendBulk(appendHead(b, 4, "LRANGE"), "onelist"), "0"), "599")
+		{Name: "lrange-600", make: func(w *Workload, b []byte, _ *random) []byte {
+			return appendBulk(appendBulk(w.appendName(appendHead(b, 4, "LRANGE"), "onelist"), "0"), "599")
 		}},
-		{Name: "lpop", make: func(_ *Workload, b []byte, _ *random) []byte { return appendBulk(appendHead(b, 2, "LPOP"), "onelist") }},
-		{Name: "rpop", make: func(_ *Workload, b []byte, _ *random) []byte { return appendBulk(appendHead(b, 2, "RPOP"), "onelist") }},
+		{Name: "lpop", make: func(w *Workload, b []byte, _ *random) []byte {
+			return w.appendName(appendHead(b, 2, "LPOP"), "onelist")
+		}},
+		{Name: "rpop", make: func(w *Workload, b []byte, _ *random) []byte {
+			return w.appendName(appendHead(b, 2, "RPOP"), "onelist")
+		}},
 		{Name: "sadd", make: addOne},
 		// Alternate SPOP with SADD, or the set would soon be empty.
 		{Name: "spop", make: func(w *Workload, b []byte, r *random) []byte {
 			if w.next++; w.next%2 == 0 {
 				return addOne(w, b, r)
 			}
-			return appendBulk(appendHead(b, 2, "SPOP"), "oneset")
+			return w.appendName(appendHead(b, 2, "SPOP"), "oneset")
 		}},
 		{Name: "zpopmin", make: func(w *Workload, b []byte, r *random) []byte {
 			if w.next++; w.next%2 == 0 {
 				return scoreOne(w, b, r)
 			}
-			return appendKey(appendHead(b, 2, "ZPOPMIN"), "onezset:", 0)
+			return w.appendKey(appendHead(b, 2, "ZPOPMIN"), "onezset:", 0)
 		}},
 		// Appends to a single stream, which is never trimmed.
 		{Name: "xadd", make: func(w *Workload, b []byte, _ *random) []byte {
-			return appendBulk(appendBulk(appendBulk(appendBulk(appendHead(b, 5, "XADD"), "onestream"), "*"), "field"), w.nextValue())
+			return appendBulk(appendBulk(appendBulk(w.appendName(appendHead(b, 5, "XADD"), "onestream"), "*"), "field"), w.nextValue())
 		}},
 		// Nearly every item is new, so it has to be written. With one key, a single Bloom filter gets all items.
 		{Name: "bf-add", make: func(w *Workload, b []byte, r *random) []byte {
-			return appendKey(appendKey(appendHead(b, 3, "BF.ADD"), "bloom:", r.intN(w.Keys)), "item:", r.intN(1<<31-1))
+			return appendNumbered(w.appendKey(appendHead(b, 3, "BF.ADD"), "bloom:", r.intN(w.Keys)), "item:", r.intN(1<<31-1))
 		}},
 		{Name: "mset", make: func(w *Workload, b []byte, r *random) []byte {
 			b = appendHead(b, 1+2*msetKeys, "MSET")
 			for range msetKeys {
-				b = appendBulk(appendKey(b, "key:", r.intN(w.Keys)), w.nextValue())
+				b = appendBulk(w.appendKey(b, "key:", r.intN(w.Keys)), w.nextValue())
 			}
 			return b
 		}},
 		{Name: "script-incr", make: func(w *Workload, b []byte, r *random) []byte {
-			return appendKey(w.appendScriptCall(b, scriptIncr), "counter:", r.intN(w.Keys))
+			return w.appendKey(w.appendScriptCall(b, scriptIncr), "counter:", r.intN(w.Keys))
 		}},
 		{Name: "script-20", make: func(w *Workload, b []byte, r *random) []byte {
-			return appendKey(w.appendScriptCall(b, script20), "hash:", r.intN(collections))
+			return w.appendKey(w.appendScriptCall(b, script20), "hash:", r.intN(collections))
 		}},
 		{Name: "ping", make: func(_ *Workload, b []byte, _ *random) []byte { return appendHead(b, 1, "PING") }},
 		// Sets every key in order, so that the read workloads find their keys.
 		{Name: "fill", make: func(w *Workload, b []byte, _ *random) []byte {
-			b = appendBulk(appendKey(appendHead(b, 3, "SET"), "key:", w.next%w.Keys), w.nextValue())
+			b = appendBulk(w.appendKey(appendHead(b, 3, "SET"), "key:", w.next%w.Keys), w.nextValue())
 			w.next++
 			return b
 		}},
@@ -176,20 +192,32 @@ func (w *Workload) appendScriptCall(b []byte, text string) []byte {
 		return appendBulk(appendBulk(appendHead(b, 4, "EVAL"), text), "1")
 	}
 	if w.sha == "" {
-		w.sha = fmt.Sprintf("%x", sha1.Sum([]byte(text))) //nolint:gosec // Redis names scripts so
+		w.sha = scriptName(text)
 	}
 	return appendBulk(appendBulk(appendHead(b, 4, "EVALSHA"), w.sha), "1")
 }
 
+func scriptName(text string) string {
+	return fmt.Sprintf("%x", sha1.Sum([]byte(text))) //nolint:gosec // Redis names scripts so
+}
+
+func set(w *Workload, b []byte, r *random) []byte {
+	return appendBulk(w.appendKey(appendHead(b, 3, "SET"), "key:", r.intN(w.Keys)), w.nextValue())
+}
+
+func get(w *Workload, b []byte, r *random) []byte {
+	return w.appendKey(appendHead(b, 2, "GET"), "key:", r.intN(w.Keys))
+}
+
 // addOne appends a SADD command for the single set that the set workloads share.
 func addOne(w *Workload, b []byte, r *random) []byte {
-	return appendKey(appendBulk(appendHead(b, 3, "SADD"), "oneset"), "member:", r.intN(w.Keys))
+	return appendNumbered(w.appendName(appendHead(b, 3, "SADD"), "oneset"), "member:", r.intN(w.Keys))
 }
 
 // scoreOne appends a ZADD command for the single sorted set that the workloads share.
 func scoreOne(w *Workload, b []byte, r *random) []byte {
-	b = appendKey(appendHead(b, 4, "ZADD"), "onezset:", 0)
-	return appendKey(appendScore(b, r.intN(1_000_000)), "member:", r.intN(w.Keys))
+	b = w.appendKey(appendHead(b, 4, "ZADD"), "onezset:", 0)
+	return appendNumbered(appendScore(b, r.intN(1_000_000)), "member:", r.intN(w.Keys))
 }
 
 // Names returns the workload names that Named accepts.
@@ -218,6 +246,9 @@ func Named(name string, keys, size int) (Workload, error) {
 	w.value = make([]byte, size)
 	w.letters = 1
 	w.fillRandomValue()
+	if size >= largeValueBytes {
+		w.noise = newNoise(size, &w.letters)
+	}
 	return w, nil
 }
 
@@ -231,8 +262,28 @@ func (w *Workload) fillRandomValue() {
 	}
 }
 
+// Drawing every letter of a large value would cost more than a server spends on the value. It is instead the XOR of two windows
+// into random bytes, each at one of noiseOffsets offsets. Unlike plain windows, such values have no substrings in common.
+const (
+	largeValueBytes = 4 << 10
+	noiseOffsets    = 64 << 10
+)
+
+// newNoise returns two halves of five random bits a byte, which is the entropy of fillRandomValue. Their XOR is printable.
+func newNoise(size int, r *random) []byte {
+	noise := make([]byte, 2*(size+noiseOffsets))
+	for i := range len(noise) / 2 {
+		noise[i], noise[len(noise)/2+i] = '@'|byte(r.intN(32)), byte(r.intN(32))
+	}
+	return noise
+}
+
 func (w *Workload) nextValue() []byte {
-	if w.Distinct {
+	switch {
+	case w.Distinct && w.noise != nil:
+		first, second := w.noise[w.letters.intN(noiseOffsets):], w.noise[len(w.noise)/2+w.letters.intN(noiseOffsets):]
+		subtle.XORBytes(w.value, first[:w.Size], second)
+	case w.Distinct:
 		w.fillRandomValue()
 	}
 	return w.value
@@ -260,21 +311,29 @@ func appendHead(b []byte, args int, name string) []byte {
 }
 
 func appendBulk[T []byte | string](b []byte, v T) []byte {
-	b = append(b, '$')
-	b = strconv.AppendInt(b, int64(len(v)), 10)
-	b = append(b, "\r\n"...)
-	b = append(b, v...)
-	return append(b, "\r\n"...)
+	return append(append(appendLength(b, len(v)), v...), "\r\n"...)
+}
+
+// appendLength appends the line that starts a bulk string of n bytes.
+func appendLength(b []byte, n int) []byte {
+	return append(strconv.AppendInt(append(b, '$'), int64(n), 10), "\r\n"...)
 }
 
 // keyDigits is how many digits a number in a key has, as in redis-benchmark's keys.
 const keyDigits = 12
 
-func appendKey(b []byte, prefix string, n int) []byte {
-	b = append(b, '$')
-	b = strconv.AppendInt(b, int64(len(prefix)+keyDigits), 10)
-	b = append(b, "\r\n"...)
-	return append(appendDigits(append(b, prefix...), n), "\r\n"...)
+// appendKey appends a numbered key of the workload's namespace.
+func (w *Workload) appendKey(b []byte, name string, n int) []byte {
+	b = append(appendLength(b, len(w.prefix)+len(name)+keyDigits), w.prefix...)
+	return append(appendDigits(append(b, name...), n), "\r\n"...)
+}
+
+// appendName appends a key of the workload's namespace that has no number.
+func (w *Workload) appendName(b []byte, name string) []byte { return appendBulk(b, w.prefix+name) }
+
+// appendNumbered appends a bulk string that ends with a number.
+func appendNumbered[T []byte | string](b []byte, start T, n int) []byte {
+	return append(appendDigits(append(appendLength(b, len(start)+keyDigits), start...), n), "\r\n"...)
 }
 
 // appendDigits appends n with keyDigits digits.

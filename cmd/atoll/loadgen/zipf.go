@@ -29,6 +29,9 @@ func newZipf(keys int) *zipf {
 	return z
 }
 
+// probability returns the share of the draws that a rank gets.
+func (z *zipf) probability(rank int) float64 { return math.Pow(float64(rank+1), -zipfExponent) / z.sum }
+
 // randomRank draws a key's rank by popularity, counted from 0.
 func (z *zipf) randomRank(r *random) int {
 	u := float64(r.intN(1<<53)) / (1 << 53)

@@ -12,7 +12,7 @@ import (
 
 // NewAdminClient returns a client for the admin API at admin-addr.
 func NewAdminClient(c *config.Config, token string) (*adminapi.Client, error) {
-	tlsConfig, err := clientTLS(c)
+	tlsConfig, err := ClientTLS(c)
 	if err != nil {
 		return nil, err
 	}

@@ -63,7 +63,7 @@ func DialTrusted(ctx context.Context, c *config.Config) (net.Conn, error) {
 	if !a.useTLS {
 		return a.Dial(ctx, nil)
 	}
-	tlsConfig, err := clientTLS(c)
+	tlsConfig, err := ClientTLS(c)
 	if err != nil {
 		return nil, err
 	}
@@ -103,8 +103,8 @@ func ownCertificate(path string) []byte {
 	return nil
 }
 
-// clientTLS returns a TLS configuration that trusts the CAs in --ca, or the system's CAs.
-func clientTLS(c *config.Config) (*tls.Config, error) {
+// ClientTLS returns a TLS configuration that trusts the CAs in --ca, or the system's CAs.
+func ClientTLS(c *config.Config) (*tls.Config, error) {
 	file := c.Text("ca")
 	if file == "" {
 		return &tls.Config{MinVersion: tls.VersionTLS12}, nil

@@ -18,19 +18,24 @@ import (
 
 // benchFlags are the flags of the "atoll bench" command.
 type benchFlags struct {
-	a, b           string
-	tokenA, tokenB string
-	workloads      []string
-	pipelines      []int
-	conns          int
-	keys, size     int
-	rounds         int
-	duration       time.Duration
-	requests       int64
-	rate           int
-	seed           uint64
-	fill, warm     bool
-	distinct       bool
+	a, b             string
+	tokenA, tokenB   string
+	workloads        []string
+	pipelines        []int
+	conns            int
+	keys, size       int
+	rounds           int
+	duration         time.Duration
+	requests         int64
+	rate             int
+	seed             uint64
+	fill, warm       bool
+	distinct         bool
+	tlsA, tlsB       bool
+	namespaces       int
+	tokensA, tokensB string // File names.
+
+	servers []benchTarget
 }
 
 func (f *benchFlags) register(flags *pflag.FlagSet) {
@@ -38,6 +43,11 @@ func (f *benchFlags) register(flags *pflag.FlagSet) {
 	flags.StringVar(&f.b, "b", "", "the second server, to compare the first with (default: none)")
 	flags.StringVar(&f.tokenA, "a-token", "", "token or password of the first server; other users of this machine can see it")
 	flags.StringVar(&f.tokenB, "b-token", "", "token or password of the second server; other users of this machine can see it")
+	flags.BoolVar(&f.tlsA, "a-tls", false, "connect to the first server with TLS; --ca verifies its certificate")
+	flags.BoolVar(&f.tlsB, "b-tls", false, "connect to the second server with TLS; --ca verifies its certificate")
+	flags.IntVar(&f.namespaces, "namespaces", 1, "tenants among which the connections and keys are divided, 1 to 10000; without their tokens, key prefixes stand in")
+	flags.StringVar(&f.tokensA, "a-tokens", "", "file with a token of each namespace of the first server, one per line")
+	flags.StringVar(&f.tokensB, "b-tokens", "", "file with a token of each namespace of the second server, one per line")
 	flags.StringSliceVar(&f.workloads, "workloads", []string{"set", "get", "get-hot", "incr", "hset", "hset-one", "zadd", "zadd-one", "mset"},
 		"workloads to run, from "+strings.Join(loadgen.Names(), ", "))
 	flags.IntSliceVarP(&f.pipelines, "pipelines", "P", []int{1, 16}, "pipeline depths: commands that a connection sends before it waits for replies")
@@ -88,9 +98,9 @@ type benchSpread struct {
 // BenchCommand builds the "atoll bench" command.
 func BenchCommand(p *cli.Program) *cobra.Command {
 	var f benchFlags
-	c := p.Command("bench", "Measure a RESP server, or compare two in alternating rounds", cobra.NoArgs, []string{"output"},
+	c := p.Command("bench", "Measure a RESP server, or compare two in alternating rounds", cobra.NoArgs, []string{"output", "ca"},
 		func(ctx context.Context, conf *config.Config, _ []string) error {
-			lines, err := runBench(ctx, p, &f)
+			lines, err := runBench(ctx, p, conf, &f)
 			if err != nil {
 				return err
 			}
@@ -110,6 +120,8 @@ func (f *benchFlags) check() error {
 		return errors.New("--a: the server address is empty")
 	case f.rounds < 1:
 		return fmt.Errorf("--rounds is %d: it must be at least 1", f.rounds)
+	case f.namespaces < 1:
+		return fmt.Errorf("--namespaces is %d: it must be at least 1", f.namespaces)
 	case f.requests < 0:
 		return fmt.Errorf("--requests is %d: it must not be negative", f.requests)
 	case f.rate < 0:
@@ -120,7 +132,12 @@ func (f *benchFlags) check() error {
 		return errors.New("nothing to measure: --workloads and --pipelines must each have at least one value")
 	}
 	for _, name := range f.workloads {
-		if _, err := loadgen.Named(name, f.keys, f.size); err != nil {
+		w, err := loadgen.Named(name, f.keys, f.size)
+		if err != nil {
+			return err
+		}
+		l := loadgen.Load{Conns: f.conns, Pipeline: 1, Requests: 1, Workload: w, Namespaces: f.namespaces}
+		if err := l.Check(); err != nil {
 			return err
 		}
 	}
@@ -133,8 +150,11 @@ func (f *benchFlags) check() error {
 }
 
 // runBench measures every workload at every pipeline depth, and prints progress on stderr.
-func runBench(ctx context.Context, p *cli.Program, f *benchFlags) ([]*benchLine, error) {
+func runBench(ctx context.Context, p *cli.Program, conf *config.Config, f *benchFlags) ([]*benchLine, error) {
 	if err := f.check(); err != nil {
+		return nil, err
+	}
+	if err := f.findServers(conf); err != nil {
 		return nil, err
 	}
 	if err := prepareServers(ctx, p, f); err != nil {
@@ -162,7 +182,10 @@ func runBench(ctx context.Context, p *cli.Program, f *benchFlags) ([]*benchLine,
 
 // prepareServers fills the servers and warms them up.
 func prepareServers(ctx context.Context, p *cli.Program, f *benchFlags) error {
-	for _, server := range f.targets() {
+	for _, server := range f.servers {
+		if f.namespaces > 1 && server.tokens == nil {
+			fmt.Fprintf(p.Stderr, "%s has no tokens of namespaces, so key prefixes stand in for them\n", server.addr)
+		}
 		if f.fill {
 			fmt.Fprintf(p.Stderr, "filling %s with %d keys\n", server.addr, f.keys)
 			if _, err := f.runWorkload(ctx, server, "fill", 16, int64(f.keys), 0); err != nil {
@@ -181,15 +204,6 @@ func prepareServers(ctx context.Context, p *cli.Program, f *benchFlags) error {
 	return nil
 }
 
-type benchTarget struct{ addr, token string }
-
-func (f *benchFlags) targets() []benchTarget {
-	if f.b == "" {
-		return []benchTarget{{f.a, f.tokenA}}
-	}
-	return []benchTarget{{f.a, f.tokenA}, {f.b, f.tokenB}}
-}
-
 func (f *benchFlags) runWorkload(ctx context.Context, server benchTarget, workload string, pipeline int, requests int64, round int) (*loadgen.Result, error) {
 	w, err := loadgen.Named(workload, f.keys, f.size)
 	if err != nil {
@@ -198,8 +212,11 @@ func (f *benchFlags) runWorkload(ctx context.Context, server benchTarget, worklo
 	w.Distinct = f.distinct
 	l := &loadgen.Load{
 		Addr: server.addr, Token: server.token, Conns: f.conns, Pipeline: pipeline, Requests: requests, Workload: w, Seed: f.seed<<32 + uint64(round),
+		TLS: server.tls, Namespaces: f.namespaces, Tokens: server.tokens,
 	}
-	if workload != "fill" {
+	if workload == "fill" {
+		l.Conns = max(l.Conns, f.namespaces)
+	} else {
 		l.Rate = float64(f.rate)
 	}
 	if requests == 0 {
@@ -212,12 +229,15 @@ func (f *benchFlags) runWorkload(ctx context.Context, server benchTarget, worklo
 	if r.Errors > 0 {
 		return nil, fmt.Errorf("%s on %s: %d of %d commands were refused: %s", workload, server.addr, r.Errors, r.Requests, r.Error)
 	}
+	if r.Lost > 0 {
+		return nil, fmt.Errorf("%s on %s: %d jobs or messages were accepted and never delivered", workload, server.addr, r.Lost)
+	}
 	return r, nil
 }
 
 // runRound runs one round.
 func (l *benchLine) runRound(ctx context.Context, f *benchFlags, round int) error {
-	servers := f.targets()
+	servers := f.servers
 	results := make([]*loadgen.Result, len(servers))
 	for i := range servers {
 		at := (i + round) % len(servers)
