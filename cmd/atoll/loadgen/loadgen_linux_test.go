@@ -27,6 +27,11 @@ func serve(t *testing.T, slowly bool, reply func(args []string) string) (addr st
 	if err != nil {
 		t.Fatal(err)
 	}
+	return serveOn(t, l, slowly, reply)
+}
+
+// serveOn is like serve, for a given listener.
+func serveOn(t *testing.T, l net.Listener, slowly bool, reply func(args []string) string) (addr string, got func() [][]string) {
 	var mu sync.Mutex
 	var commands [][]string
 	var wg sync.WaitGroup

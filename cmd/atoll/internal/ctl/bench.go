@@ -29,6 +29,7 @@ type benchFlags struct {
 	requests         int64
 	rate             int
 	seed             uint64
+	create           bool
 	fill, warm       bool
 	distinct         bool
 	tlsA, tlsB       bool
@@ -46,6 +47,7 @@ func (f *benchFlags) register(flags *pflag.FlagSet) {
 	flags.BoolVar(&f.tlsA, "a-tls", false, "connect to the first server with TLS; --ca verifies its certificate")
 	flags.BoolVar(&f.tlsB, "b-tls", false, "connect to the second server with TLS; --ca verifies its certificate")
 	flags.IntVar(&f.namespaces, "namespaces", 1, "tenants among which the connections and keys are divided, 1 to 10000; without their tokens, key prefixes stand in")
+	flags.BoolVar(&f.create, "create-namespaces", false, "create the first server's namespaces through the admin API, and delete them with their data afterwards")
 	flags.StringVar(&f.tokensA, "a-tokens", "", "file with a token of each namespace of the first server, one per line")
 	flags.StringVar(&f.tokensB, "b-tokens", "", "file with a token of each namespace of the second server, one per line")
 	flags.StringSliceVar(&f.workloads, "workloads", []string{"set", "get", "get-hot", "incr", "hset", "hset-one", "zadd", "zadd-one", "mset"},
@@ -98,7 +100,8 @@ type benchSpread struct {
 // BenchCommand builds the "atoll bench" command.
 func BenchCommand(p *cli.Program) *cobra.Command {
 	var f benchFlags
-	c := p.Command("bench", "Measure a RESP server, or compare two in alternating rounds", cobra.NoArgs, []string{"output", "ca"},
+	keys := []string{config.FileKey, "data-dir", "admin-addr", "ca", "token", "output"}
+	c := p.Command("bench", "Measure a RESP server, or compare two in alternating rounds", cobra.NoArgs, keys,
 		func(ctx context.Context, conf *config.Config, _ []string) error {
 			lines, err := runBench(ctx, p, conf, &f)
 			if err != nil {
@@ -106,9 +109,13 @@ func BenchCommand(p *cli.Program) *cobra.Command {
 			}
 			return p.Print(conf, lines, benchTable(lines, f.b != ""))
 		})
-	c.Long = "Measures a RESP server, or compares two in alternating rounds. It writes keys that begin with key:, counter:, hash:,\n" +
-		"zset:, onehash: and onezset:, and doesn't delete them. Figures are medians of the rounds. cpu_us is the server's CPU\n" +
-		"time per command, which is known only if the server runs on this machine. The machine should otherwise be idle."
+	c.Long = `Measures a RESP server, or compares two in alternating rounds. It writes keys that begin with key:, counter:, hash:,
+zset:, limit:, one and the like, and doesn't delete them. Figures are medians of the rounds. cpu_us is the server's CPU
+time per command, which is known only if the server runs on this machine. The machine should otherwise be idle.
+
+The workloads cache, set-get, limiter, list-queue, stream-queue, pubsub and mixed send what applications do. They count a
+transaction, a consumed job or a delivered message as one command. A job or message is timed from its producer to its
+consumer. An error reply, or a job or message that never arrives, fails the benchmark.`
 	f.register(c.Flags())
 	return c
 }
@@ -122,6 +129,8 @@ func (f *benchFlags) check() error {
 		return fmt.Errorf("--rounds is %d: it must be at least 1", f.rounds)
 	case f.namespaces < 1:
 		return fmt.Errorf("--namespaces is %d: it must be at least 1", f.namespaces)
+	case f.create && (f.tokenA != "" || f.tokensA != ""):
+		return errors.New("--create-namespaces can't be combined with --a-token or --a-tokens; give an admin's token with --token")
 	case f.requests < 0:
 		return fmt.Errorf("--requests is %d: it must not be negative", f.requests)
 	case f.rate < 0:
@@ -156,6 +165,20 @@ func runBench(ctx context.Context, p *cli.Program, conf *config.Config, f *bench
 	}
 	if err := f.findServers(conf); err != nil {
 		return nil, err
+	}
+	if f.create {
+		var stop context.CancelFunc
+		ctx, stop = untilHangup(ctx)
+		defer stop()
+		namespaces, err := newBenchNamespaces(conf, f.namespaces)
+		if err != nil {
+			return nil, err
+		}
+		defer namespaces.delete(ctx, p)
+		fmt.Fprintf(p.Stderr, "creating %d namespaces whose names begin with %s\n", f.namespaces, namespaces.prefix)
+		if f.servers[0].tokens, err = namespaces.create(ctx); err != nil {
+			return nil, cli.ExplainUnreachable(ctx, conf, cli.ExplainEndedLogin(conf, err))
+		}
 	}
 	if err := prepareServers(ctx, p, f); err != nil {
 		return nil, err
