@@ -14,26 +14,37 @@ import (
 	"github.com/atolldb/atoll/integration/internal/cluster"
 )
 
-var update = flag.Bool("update", false, "rewrite the charts and the tables of commands in the README and the manual from testdata")
+var update = flag.Bool("update", false, "rewrite the charts and the generated tables in the README and the manual from testdata")
 
-// TestPublishedFigures checks that the charts and the tables of commands in the README and the manual show the results in testdata.
+// TestPublishedFigures checks that the charts and the generated tables in the README and the manual show the results in testdata.
 func TestPublishedFigures(t *testing.T) {
 	redis, valkey := publishedResults[benchLine](t, "commands", "redis-server"), publishedResults[benchLine](t, "commands", "Valkey")
 	if !slices.EqualFunc(redis.Rows, valkey.Rows, func(a, b benchLine) bool { return a.Workload == b.Workload && a.Pipeline == b.Pipeline }) {
 		t.Fatal("the results beside redis-server and Valkey have different workloads: measure both again")
 	}
 	const root = "../../"
-	replace := func(name, pattern, with string) string {
+	replace := func(name string, tables map[string]string) string { // The keys are patterns.
 		page := cluster.ReadText(root + name)
-		old := regexp.MustCompile(pattern).FindString(page)
-		if old == "" {
-			t.Fatalf("%s has no table of commands", name)
+		for pattern, with := range tables {
+			old := regexp.MustCompile("(?m)^" + pattern).FindString(page)
+			if old == "" {
+				t.Fatalf("%s has no table that matches %s", name, pattern)
+			}
+			page = strings.Replace(page, old, with, 1)
 		}
-		return strings.Replace(page, old, with, 1)
+		return page
 	}
+	const rows = `.*\n(\|.*\n)*`
 	for name, want := range map[string]string{
-		"README.md":                       replace("README.md", `(?m)^\| 1 million keys.*\n.*\n`, readmeRows(redis.Rows, valkey.Rows)),
-		"docs/performance.md":             replace("docs/performance.md", `(?m)^\| command \|.*\n(\|.*\n)*`, commandsTable(redis.Rows)),
+		"README.md": replace("README.md", map[string]string{
+			`\| 1 million keys.*\n.*\n`: readmeRows(redis.Rows, valkey.Rows),
+			`\| workload \|` + rows:     readmeApplications(t),
+		}),
+		"docs/performance.md": replace("docs/performance.md", map[string]string{
+			`\| command \|` + rows:         commandsTable(redis.Rows),
+			`\| workload \|` + rows:        applicationsTable(t),
+			`\| idle connection \|` + rows: idleTable(t),
+		}),
 		"docs/images/commands.svg":        commandsChart(redis, valkey),
 		"docs/images/noisy-neighbour.svg": neighbourChart(publishedResults[fairLine](t, "fair", "redis-server")),
 	} {
@@ -60,6 +71,46 @@ func commandsTable(lines []benchLine) string {
 		if slices.Contains([]string{"set", "get", "hset"}, l.Workload) {
 			fmt.Fprintf(&b, "| `%s` | %s | %s |\n", commandName(l.Workload), cell(l), cell(lines[len(lines)/2+i]))
 		}
+	}
+	return b.String()
+}
+
+// applicationsTable returns the lines of the subtest applications.
+func applicationsTable(t *testing.T) string {
+	var b strings.Builder
+	b.WriteString("| workload | per second | ratio | p99 | the other server's p99 |\n|---|---|---|---|---|\n")
+	for _, a := range applications() {
+		l := a.published(t)
+		rate := thousands(l.A.Rate)
+		if hundreds := int(math.Round(l.A.Rate / 100)); hundreds < 100 {
+			rate = strings.TrimPrefix(fmt.Sprintf("%d,%d00", hundreds/10, hundreds%10), "0,")
+		}
+		fmt.Fprintf(&b, "| %s | %s | %.2f | %.1f ms | %.1f ms |\n", a.label, rate, l.Ratio.Median, l.A.P99/1000, l.B.P99/1000)
+	}
+	return b.String()
+}
+
+// readmeApplications returns the ratios of the subtest applications in two columns, since the README has few lines to spare.
+func readmeApplications(t *testing.T) string {
+	lines := applications()
+	rows := make([]string, (len(lines)+1)/2)
+	for i := range 2 * len(rows) {
+		if i < len(lines) {
+			rows[i%len(rows)] += fmt.Sprintf("| %s | %.2f ", lines[i].label, lines[i].published(t).Ratio.Median)
+		} else {
+			rows[i%len(rows)] += "| | "
+		}
+	}
+	return "| workload | ratio to Redis | workload | ratio |\n|---|---|---|---|\n" + strings.Join(rows, "|\n") + "|\n"
+}
+
+// idleTable returns the lines of the subtest idle.
+func idleTable(t *testing.T) string {
+	var b strings.Builder
+	b.WriteString("| idle connection | Atoll | redis-server |\n|---|---|---|\n")
+	for _, kind := range idleKinds() {
+		l := publishedResults[idleLine](t, "idle/"+kind.name, "redis-server").Rows[0]
+		fmt.Fprintf(&b, "| %s | %.1f KiB | %.1f KiB |\n", kind.label, l.Atoll, l.Rival)
 	}
 	return b.String()
 }

@@ -14,9 +14,10 @@ import (
 	"github.com/atolldb/atoll/integration/internal/cluster"
 )
 
-var speedResults = flag.String("speed.results", "", "a directory for the figures of the subtests commands, types and fair, as JSON; testdata has the published ones")
+var speedResults = flag.String("speed.results", "", "a directory for the figures of the subtests commands, types, applications, idle and fair, as JSON; testdata has the published ones")
 
-// results is the file that one run of a subtest writes. Row is benchLine for commands, and fairLine for fair.
+// results is the file that one run of a subtest writes. Row is benchLine for commands and applications, idleLine for idle, and fairLine
+// for fair.
 type results[Row any] struct {
 	Date    string `json:"date"`
 	Rival   string `json:"rival"` // The server that Atoll was compared with: redis-server or Valkey.
@@ -45,8 +46,9 @@ func saveResults[Row any](t *testing.T, subtest, rivalAddr string, rows []Row) {
 	r.Rival, r.Version = serverVersion(t, rivalAddr)
 	text, err := json.MarshalIndent(r, "", "  ")
 	cluster.Must(t, err)
-	cluster.Must(t, os.MkdirAll(*speedResults, 0o755))
-	cluster.Must(t, os.WriteFile(resultsPath(*speedResults, subtest, r.Rival), append(text, '\n'), 0o644))
+	path := resultsPath(*speedResults, subtest, r.Rival)
+	cluster.Must(t, os.MkdirAll(filepath.Dir(path), 0o755))
+	cluster.Must(t, os.WriteFile(path, append(text, '\n'), 0o644))
 }
 
 // publishedResults reads a subtest's results from testdata.

@@ -32,6 +32,7 @@ var (
 	speedRestartKeys = flag.Int("speed.restart-keys", 5_000_000, "keys of the restarts, of the failover, and of the full sync that cp is compared with")
 	speedNamespaces  = flag.Int("speed.namespaces", 100_000, "namespaces to create")
 	speedRedis       = flag.String("speed.redis", "redis-server", "the program to compare with, such as valkey-server")
+	speedValkey      = flag.String("speed.valkey", "valkey-server", "the program to compare the pipelined lines of the subtest applications with")
 	speedBeside      = flag.String("speed.beside", "", "another build of the program, to be measured in the same run as this one")
 )
 
@@ -45,6 +46,8 @@ func TestSpeed(t *testing.T) {
 	cluster.NeedProgram(t, "redis-server")
 	t.Run("commands", func(t *testing.T) { testSpeedCommands(t, "commands", speedTargets()) })
 	t.Run("types", func(t *testing.T) { testSpeedCommands(t, "types", speedTypeTargets()) })
+	t.Run("applications", testSpeedApplications)
+	t.Run("idle", testSpeedIdle)
 	t.Run("parts", testSpeedParts)
 	t.Run("tails", testSpeedTails)
 	t.Run("disk", testSpeedDisk)
