@@ -227,6 +227,30 @@ func (s *Stream) Each(from, to StreamID, reverse bool, fn func(id StreamID, f Fi
 	s.eachRow(from, to, reverse, func(id StreamID, value []byte) bool { return fn(id, s.fieldsOf(value)) })
 }
 
+// peekedMax is the number of entries that a forward read looks up by ID before it starts a scan, which costs as much as dozens of
+// lookups in memory. The readers of a busy stream mostly want a recent entry with the next sequence number.
+const peekedMax = 16
+
+// peek returns an entry's row if it is recent enough to be in memory.
+func (s *Stream) peek(id StreamID) ([]byte, bool) {
+	return s.Tx.PeekSubRow(s.DB, s.key, s.row.Version, store.SubEntry, s.entryRowName(id))
+}
+
+// HasAfter reports whether there is an entry with a higher ID.
+func (s *Stream) HasAfter(id StreamID) (found bool) {
+	if !id.Less(s.Last) {
+		return false
+	}
+	if _, found = s.peek(s.Last); !found {
+		from, _ := id.Next()
+		s.eachRow(from, s.Last, false, func(StreamID, []byte) bool {
+			found = true
+			return false
+		})
+	}
+	return found
+}
+
 func (s *Stream) eachRow(from, to StreamID, reverse bool, fn func(id StreamID, value []byte) bool) {
 	if from.Less(s.First) {
 		from = s.First // Skip the tombstones of trimmed entries.
@@ -236,6 +260,16 @@ func (s *Stream) eachRow(from, to StreamID, reverse bool, fn func(id StreamID, v
 	}
 	if s.row.Count == 0 || to.Less(from) {
 		return
+	}
+	for i := 0; i < peekedMax && !reverse; i++ {
+		value, ok := s.peek(from)
+		if !ok {
+			break
+		}
+		if !fn(from, value) || from == to {
+			return
+		}
+		from, _ = from.Next()
 	}
 	s.Buf.from = from.appendBigEndian(s.Buf.from[:0])
 	s.Buf.to = append(to.appendBigEndian(s.Buf.to[:0]), 0)

@@ -38,7 +38,8 @@ type Group struct {
 	GroupInfo
 	size      uint64 // The size of the group's row, or 0 if it doesn't exist yet.
 	changed   bool
-	consumers map[uint64]*Consumer // that were looked up, by number
+	first     *Consumer            // The first consumer that was looked up. Most commands need no other.
+	consumers map[uint64]*Consumer // The further ones, by number.
 	released  *Consumer            // Cached result of EnsureReleasedConsumer.
 }
 
@@ -90,6 +91,14 @@ func (s *Stream) Group(name []byte) (*Group, bool) {
 	return s.decodeGroup(name, value), true
 }
 
+// HasGroup reports whether the stream has a consumer group of that name.
+func (s *Stream) HasGroup(name []byte) (ok bool) {
+	if s.Groups > 0 {
+		_, ok = s.getSubRow(store.SubGroup, s.groupRowName(name))
+	}
+	return ok
+}
+
 func (s *Stream) decodeGroup(name, value []byte) *Group {
 	info, err := readGroup(value)
 	check(err)
@@ -111,6 +120,9 @@ func (g *Group) Name() []byte { return g.name }
 
 // Save writes the group's row, and those of consumers that have changed.
 func (g *Group) Save() {
+	if g.first != nil {
+		g.first.save()
+	}
 	for _, c := range g.consumers {
 		c.save()
 	}
@@ -129,7 +141,6 @@ func (g *Group) Save() {
 func (s *Stream) putGroupRow(name, value []byte, old uint64) {
 	s.putSubRow(store.SubGroup, name, value, old)
 	s.row.Groups += store.SubSize(name, value) - old
-	s.changed = true
 }
 
 // groupRows is the number of consumers or pending entries up to which rows are deleted one by one. A range deletion
@@ -194,8 +205,9 @@ func (g *Group) rowNamePrefix(tag byte) []byte {
 func (g *Group) putRow(name, value []byte, old uint64) {
 	g.s.Buf.name = name
 	g.s.putGroupRow(name, value, old)
-	g.bytes += store.SubSize(name, value) - old
-	g.changed = true
+	if size := store.SubSize(name, value); size != old {
+		g.bytes, g.changed = g.bytes+size-old, true
+	}
 }
 
 // deleteRow removes one of the group's rows.
@@ -260,7 +272,7 @@ func (g *Group) Consumer(name []byte) (*Consumer, bool) {
 func (g *Group) decodeConsumer(name, value []byte) *Consumer {
 	info, err := readConsumer(value)
 	check(err)
-	if c := g.consumers[info.number]; c != nil {
+	if c := g.cachedConsumer(info.number); c != nil {
 		return c
 	}
 	c := &Consumer{g: g, Name: name, ConsumerInfo: info, size: memberPrefix + 1 + store.SubSize(name, value)}
@@ -268,7 +280,18 @@ func (g *Group) decodeConsumer(name, value []byte) *Consumer {
 	return c
 }
 
+func (g *Group) cachedConsumer(number uint64) *Consumer {
+	if g.first != nil && g.first.number == number {
+		return g.first
+	}
+	return g.consumers[number]
+}
+
 func (g *Group) cacheConsumer(c *Consumer) {
+	if g.first == nil {
+		g.first = c
+		return
+	}
 	if g.consumers == nil {
 		g.consumers = make(map[uint64]*Consumer)
 	}
@@ -277,10 +300,10 @@ func (g *Group) cacheConsumer(c *Consumer) {
 
 // consumerByNumber returns the consumer with the given number. Pending entries refer to their consumers by number.
 func (g *Group) consumerByNumber(number uint64) *Consumer {
-	if c := g.consumers[number]; c != nil {
+	if c := g.cachedConsumer(number); c != nil {
 		return c
 	}
-	name, ok := g.s.getSubRow(store.SubGroup, binary.BigEndian.AppendUint64(g.rowNamePrefix(numberTag), number))
+	name, ok := g.s.Tx.GetConstantSubRow(g.s.DB, g.s.key, g.s.row.Version, binary.BigEndian.AppendUint64(g.rowNamePrefix(numberTag), number))
 	if !ok {
 		check(errCorrupt)
 	}
@@ -355,7 +378,9 @@ func (g *Group) DeleteConsumer(c *Consumer) error {
 	if c.size > 0 {
 		g.deleteRow(append(g.rowNamePrefix(consumerTag), c.Name...), c.size)
 	}
-	delete(g.consumers, c.number)
+	if delete(g.consumers, c.number); g.first != nil && g.first.number == c.number {
+		g.first = nil
+	}
 	g.GroupInfo.Consumers--
 	g.changed = true
 	return nil

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
 	"github.com/atolldb/atoll/datanode/store/internal/writeindex"
 	"github.com/cespare/xxhash/v2"
 )
@@ -65,6 +66,43 @@ func (tx *Tx) GetSubRow(db DB, key []byte, version uint64, s Sub, name []byte) (
 		return tx.readUncached(&tx.others, k)
 	}
 	return tx.readMember(h, k, false)
+}
+
+// PeekSubRow is like GetSubRow, but never reads Pebble and copies nothing. It only finds a row that is in the transaction or in a
+// write buffer, so false doesn't mean that the row is missing. The result is valid until the transaction's next write.
+func (tx *Tx) PeekSubRow(db DB, key []byte, version uint64, s Sub, name []byte) ([]byte, bool) {
+	k := tx.subKey(db, key, version, s, name)
+	if p := tx.others.findKey(k); p != nil {
+		return p.value, p.exists
+	}
+	if _, hidden := tx.others.order.hidden.Find(k); hidden || tx.snapshot != nil {
+		return nil, false
+	}
+	if tx.reader.buffers == nil {
+		tx.reader.buffers = *tx.store.buffers.pinAll()
+	}
+	value, exists, _ := tx.reader.buffers.get(k)
+	return value, exists
+}
+
+// GetConstantSubRow is like GetSubRow for a SubGroup row that is never overwritten, and that no caller asks for once it is deleted.
+// Writes of such rows don't update the row cache, and only this restriction makes it safe to cache them.
+func (tx *Tx) GetConstantSubRow(db DB, key []byte, version uint64, name []byte) ([]byte, bool) {
+	k := tx.subKey(db, key, version, SubGroup, name)
+	h := xxhash.Sum64(k)
+	if tx.purged || tx.snapshot != nil || tx.others.find(h, k) != nil {
+		return tx.GetSubRow(db, key, version, SubGroup, name)
+	}
+	id := tx.ns.cacheID(h, k)
+	found := tx.store.rowCache.Get(id, k, &tx.others.Arena)
+	if tx.reserveRowMemory(0); found.Exists {
+		return found.Value, true
+	}
+	value, exists := tx.readUncached(&tx.others, k)
+	if exists {
+		tx.store.rowCache.Fill(id, k, rowcache.Read{Value: value, Meta: memberMeta(value, true), Kind: rowcache.MemberRow, Seq: found.Seq})
+	}
+	return value, exists
 }
 
 // MemberSize returns the length of a member's value and whether the member exists. It is often cheaper than GetSubRow,

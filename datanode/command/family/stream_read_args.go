@@ -145,7 +145,7 @@ func (r *streamRead) resolveIDs(c *Ctx, space datatype.Space, at int) bool {
 		}
 		ok := false
 		if r.grouped {
-			if _, ok := s.Group(r.group); !ok {
+			if !s.HasGroup(r.group) {
 				c.Out.Error("NOGROUP No such key '" + cText(key) + "' or consumer group '" + cText(r.group) + "' in XREADGROUP with GROUP option")
 				return false
 			}

@@ -12,6 +12,8 @@ const (
 	groupEntriesMax = 100_000
 	// XREADGROUP stops adding entries once its reply has reached 1/groupReplyShare of the client-memory setting.
 	groupReplyShare = 8
+	// fewEntries is a number of entries whose delivery fits in a transaction even with the longest key.
+	fewEntries = 16
 )
 
 // countEntryAndCheckReplyFull counts an entry that was just written, and reports whether XREADGROUP's reply should end. Each key still gets at
@@ -25,6 +27,9 @@ func (r *streamRead) countEntryAndCheckReplyFull(c *Ctx) bool {
 // It runs before anything is written. It tries a cheap upper bound first, and only counts the entries if that bound is
 // too large.
 func (r *streamRead) checkPendingEntriesFit(c *Ctx, w *dataCall) bool {
+	if !c.Bounded && len(r.keys) == 1 && r.count > 0 && r.count <= fewEntries {
+		return true
+	}
 	var sum uint64
 	for i, key := range r.keys {
 		if !c.mayReadKey(key) {
@@ -41,8 +46,8 @@ func (r *streamRead) checkPendingEntriesFit(c *Ctx, w *dataCall) bool {
 		}
 		if c.Bounded {
 			more := uint64(0)
-			if isNew && !r.noAck {
-				more = undelivered(&s, g, 1)
+			if isNew && !r.noAck && s.HasAfter(g.Last) {
+				more = 1
 			}
 			if more > 0 && r.claims && c.remainingGroupQuota(&s).pending < datatype.PendingBytes && len(r.claimable(c, &s, g)) > 0 {
 				more = 0 // Claiming needs no space, and lets the consumer free some.
@@ -96,7 +101,7 @@ func (r *streamRead) writeGroupEntries(c *Ctx, s *datatype.Stream, after datatyp
 	}
 	var claimed []idleEntry
 	if after == newEntries {
-		waits := r.blocks && undelivered(s, g, 1) == 0
+		waits := r.blocks && !s.HasAfter(g.Last)
 		// Every write to the stream retries its blocked readers. Unless XNACK has released an entry, they leave the scan
 		// of the pending list to their timers.
 		if !waits || !c.Served || r.claims && hasReleased(s, g) {
@@ -166,7 +171,7 @@ func (r *streamRead) deliver(c *Ctx, s *datatype.Stream, g *datatype.Group, cons
 	if !r.noAck {
 		most = c.remainingGroupQuota(s).pending / datatype.PendingBytes
 	}
-	var ids []datatype.StreamID
+	ids := make([]datatype.StreamID, 0, fewEntries)
 	// Whatever the quota, the consumer gets one entry, because a group that can't read could never free space.
 	if from, ok := g.Last.Next(); ok && more && (most > 0 || n == 0) {
 		s.Each(from, datatype.MaxStreamID, false, func(id datatype.StreamID, f datatype.Fields) bool {
