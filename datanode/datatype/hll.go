@@ -96,6 +96,25 @@ func (e *HLLEdit) Save() {
 	e.SetString(e.key, e.b, e.expire)
 }
 
+// AddToDenseHLL adds elements to the HyperLogLog at key without copying it, and reports whether that changed a register. ok is
+// false, and nothing is done, unless the key holds a dense HyperLogLog in one row.
+func (s Space) AddToDenseHLL(key []byte, elements [][]byte) (changed, ok bool) {
+	row, _, _ := s.StringRow(key)
+	h := HLL{row.Data}
+	if !isHLL(h.b, int64(len(h.b))) || !h.Dense() {
+		return false, false
+	}
+	for _, element := range elements {
+		register, zeros := hllPlace(element)
+		if !changed && h.denseAt(register) < zeros {
+			h.b, changed = s.Tx.EditData(s.DB, key, 0), true
+			h.InvalidateCachedCount()
+		}
+		h.setDense(register, zeros)
+	}
+	return changed, true
+}
+
 func appendEmptyHLL(dst []byte) []byte {
 	dst = append(dst, hllMagic...)
 	dst = append(dst, hllSparse, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0)

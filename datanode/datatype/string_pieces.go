@@ -54,7 +54,7 @@ func (s Space) StringParts(key []byte, row *store.Row, from, to int64) iter.Seq[
 		first, end := from>>row.Piece, (to-1)>>row.Piece+1
 		if end-first <= fewPieces {
 			for i := first; i < end; i++ {
-				piece, _ := s.Tx.GetSubRow(s.DB, key, row.Version, store.SubMember, s.pieceName(i))
+				piece, _ := s.Tx.GetPiece(s.DB, key, row.Version, s.pieceName(i))
 				if from = yieldPiece(piece, i*size, from, to, yield); from < 0 {
 					return
 				}
@@ -158,12 +158,10 @@ func (s Space) setPieces(key []byte, t store.Type, value []byte, expireMS int64,
 func (s Space) overwriteStringRange(key []byte, row store.Row, from int64, data []byte) int64 {
 	end := max(StringLen(&row), from+int64(len(data)))
 	if !row.Spread && !s.needsPieces(key, end, s.Limits.stringLimit().Bytes) {
-		s.Tx.ChargeBuffer(int(end))
-		b := append(s.Buf.edit[:0], row.Data...)
-		b = append(b, make([]byte, int(end)-len(b))...)
-		copy(b[from:], data)
-		s.Buf.edit = b
-		s.putStringKeepTTL(key, row, b)
+		if row.Type == store.TypeNone {
+			s.putStringKeepTTL(key, row, nil)
+		}
+		copy(s.Tx.EditData(s.DB, key, int(end))[from:], data)
 		return end
 	}
 	p := s.openPieces(key, row)
@@ -183,24 +181,23 @@ func (p *pieces) write(from int64, data []byte) {
 		part := data[:min(int(size)-at, len(data))]
 		data, from = data[len(part):], from+int64(len(part))
 		name := p.pieceName(i)
-		var old []byte
-		was, there := p.subRowSize(name)
-		switch {
-		case !there && allZero(part):
-			continue
-		case there && len(part) < int(size):
-			old, _ = p.getSubRow(store.SubMember, name)
+		var was uint64
+		if len(part) == int(size) {
+			was, _ = p.subRowSize(name)
+		} else if old, ok := p.Tx.GetPiece(p.DB, p.key, p.row.Version, name); ok {
+			was = store.SubSize(name, old)
 		}
-		if at > 0 || len(part) < len(old) {
-			b := append(p.Buf.edit[:0], old...)
-			b = append(b, make([]byte, max(at+len(part)-len(b), 0))...)
-			copy(b[at:], part)
-			p.Buf.edit, part = b, b
-		}
-		if !there {
+		if was == 0 {
+			if allZero(part) {
+				continue
+			}
 			p.row.Count++
 		}
-		p.putSubRow(store.SubMember, name, part, was)
+		if len(part) == int(size) {
+			p.putSubRow(store.SubMember, name, part, was)
+		} else if now := indexSize + uint64(p.Tx.WritePiece(p.DB, p.key, p.row.Version, name, at, part)); now != was {
+			p.row.Bytes, p.changed = p.row.Bytes+now-was, true
+		}
 	}
 }
 

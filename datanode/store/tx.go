@@ -6,6 +6,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/internal/budget"
 	"github.com/atolldb/atoll/datanode/replog"
+	"github.com/atolldb/atoll/datanode/store/internal/arena"
 	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
 	"github.com/atolldb/atoll/internal/placement"
 	"github.com/cespare/xxhash/v2"
@@ -340,7 +341,7 @@ func (p *txRow) expired(now int64) bool {
 }
 
 // Get returns the row of a key, or false if the key is missing or has expired. The row's Data must not be modified, and
-// is valid until End.
+// is valid until End, unless the caller opts in to the reuse of memory (tx_edit.go).
 func (tx *Tx) Get(db DB, key []byte) (r Row, ok bool) {
 	ok = tx.Read(db, key, &r)
 	return r, ok
@@ -382,6 +383,12 @@ func (tx *Tx) put(db DB, key []byte, r *Row) {
 		if m, _ := tx.spill.find(r.Version); m != nil {
 			m.referenced = true
 		}
+	}
+	if n := len(r.Data); p.dirty && !r.Spread && n >= reuseBytesMin && n < arena.LargeBytes {
+		b, reusable := tx.valueBuffer(&tx.keys, p, n+rowHeaderMax)
+		tx.setKeyRow(p, appendRow(b, r), false)
+		p.reusable = reusable
+		return
 	}
 	tx.reserveRowMemory(len(r.Data))
 	tx.setKeyRow(p, tx.keys.encodeRow(r), false)
@@ -463,6 +470,7 @@ func (tx *Tx) nonKeyRowForWrite(key []byte) *txRow {
 	h := xxhash.Sum64(key)
 	if p := tx.others.find(h, key); p != nil {
 		tx.others.markChanged(p)
+		p.reusable = false
 		return p
 	}
 	tx.chargeMemory(len(key))

@@ -41,19 +41,23 @@ func (tx *Tx) TestBit(db DB, key []byte, row *Row, bit uint64) bool {
 func (tx *Tx) SetBit(db DB, key []byte, row *Row, bit uint64) {
 	k, hash, i := tx.locateBit(db, key, row, bit)
 	p := tx.others.find(hash, k)
-	first := p == nil
-	if first {
+	if p == nil {
 		piece, exists := tx.readMember(hash, k, false)
 		if isSet(piece, i, bit) {
 			tx.others.FreeLast(piece)
 			return
 		}
+		tx.chargeMemory(len(k))
+		p = tx.others.add(hash, k)
+		p.value, p.exists = piece, exists
+	}
+	first := !p.dirty
+	if first {
 		if len(tx.reader.spans) > 0 {
 			tx.reader.splitTombstoneSpans(k)
 		}
-		tx.chargeMemory(len(k))
-		p = tx.others.add(hash, k)
-		p.value, p.exists, p.dirty = piece, exists, true
+		tx.others.markChanged(p)
+		p.dirty = true
 	}
 	if i >= len(p.value) {
 		tx.padPiece(p, row, bit/8-uint64(i))

@@ -58,7 +58,7 @@ func (tx *Tx) setKeyRow(p *txRow, value []byte, quiet bool) {
 	if tx.growth.active {
 		tx.growth.addRowDelta(p, -1)
 	}
-	p.value, p.exists, p.loaded, p.dirty, p.quiet = value, value != nil, true, true, quiet
+	p.value, p.exists, p.loaded, p.dirty, p.quiet, p.reusable = value, value != nil, true, true, quiet, false
 	if tx.growth.active {
 		tx.growth.addRowDelta(p, 1)
 	}

@@ -15,6 +15,8 @@ type rowSet struct {
 	rows  []txRow
 	table []int32 // An open-addressing hash table of row indexes plus 1. It is used only from smallSet rows on.
 	order writeOrder
+	// replaced is the memory of a value that the current command has replaced, and spare that of an earlier command's (tx_edit.go).
+	replaced, spare []byte
 	arena.Arena
 }
 
@@ -30,6 +32,7 @@ type txRow struct {
 	// accessed is set while the row is listed in txAccess.rows.
 	accessed bool
 	indexed  bool // The set's ordered index reflects the row.
+	reusable bool // Nothing else shares the memory of value, up to its capacity, so it may be overwritten (tx_edit.go).
 	// versionSlot is set if the row is part of a large value that this transaction created, and may therefore be
 	// committed early. It is that value's index in txSpill.versions plus 1, or else 0.
 	versionSlot uint16
@@ -43,6 +46,7 @@ const (
 
 func (s *rowSet) reset() {
 	s.Reset()
+	s.replaced, s.spare = nil, nil
 	s.order.reset()
 	if cap(s.rows) > rowsMax {
 		s.rows, s.table = nil, nil

@@ -67,7 +67,7 @@ func (tx *Tx) indexRow(s *rowSet, p *txRow) writeindex.Row {
 		r.State = writeindex.Written
 	case p.dirty:
 		r.State = writeindex.Deleted
-	case p.exists && s == &tx.others: // See toggleRankedRow. The stored row may be in a hidden range by now.
+	case p.exists && s == &tx.others: // See toggleRankedRow and GetPiece. The stored row may be in a hidden range by now.
 		r.State = writeindex.Restored
 	}
 	return r

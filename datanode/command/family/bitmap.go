@@ -289,8 +289,8 @@ func bitfieldCommand(c *Ctx, w *dataCall) {
 	if longer {
 		row, _, _ = space.StringRow(key)
 	}
-	var edit datatype.StringEdit // Covers the whole string if it is stored in one row, and otherwise one field's bytes.
-	whole := length > 0 && !row.Spread
+	var edit datatype.StringEdit // Covers one field's bytes, or the whole string if each write would copy it.
+	whole := length > 0 && len(row.Data) > store.EditInPlaceMax
 	if whole {
 		edit, _ = space.EditString(key, 0, datatype.StringLen(&row))
 	}

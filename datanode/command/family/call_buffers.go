@@ -96,6 +96,7 @@ func onData(run func(*Ctx, *dataCall)) func(*Ctx) {
 			w.Looks = &c.Looks
 		}
 		run(c, w)
+		c.Tx.ReuseReplacedValues()
 		w.Space = datatype.Space{}
 		w.buffers.Trim()
 		w.found.reset()

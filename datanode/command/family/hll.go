@@ -40,26 +40,34 @@ func pfmergeUnsent(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {
 }
 
 func pfaddCommand(c *Ctx, w *dataCall) {
-	h, err := w.EditHLL(c.Args[1])
-	if err != nil {
-		c.Fail(err)
-		return
+	changed, err := addToHLL(w, c.Args[1], c.Args[2:])
+	if changed {
+		w.Notify("pfadd", c.Args[1])
 	}
-	changed := h.Made
-	for _, element := range c.Args[2:] {
+	c.replyInt(bit(changed), err)
+}
+
+func addToHLL(w *dataCall, key []byte, elements [][]byte) (changed bool, err error) {
+	if changed, ok := w.AddToDenseHLL(key, elements); ok {
+		return changed, nil
+	}
+	h, err := w.EditHLL(key)
+	if err != nil {
+		return false, err
+	}
+	changed = h.Made
+	for _, element := range elements {
 		higher, err := h.Add(element)
 		if err != nil {
-			c.Fail(err)
-			return
+			return false, err
 		}
 		changed = changed || higher
 	}
 	if changed {
 		h.InvalidateCachedCount()
 		h.Save()
-		w.Notify("pfadd", c.Args[1])
 	}
-	c.Out.Int(bit(changed))
+	return changed, nil
 }
 
 // pfcountCommand implements PFCOUNT. Like Redis, it caches the count of a single key in the HyperLogLog's header. It
