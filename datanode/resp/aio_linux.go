@@ -47,7 +47,7 @@ type aioBatcher struct {
 // socketIO is one socket read or write in a batch. n and err hold the result.
 type socketIO struct {
 	fd  int
-	b   []byte // Not empty, and at most rawSyscallBytes long.
+	b   []byte // Not empty, and at most about rawSyscallBytes long.
 	n   int
 	err error
 }

@@ -21,8 +21,11 @@ import (
 )
 
 // parkAfter is the number of pipelines for which a connection stays on its own goroutine before it may return to an
-// event loop.
-const parkAfter = 64
+// event loop. It returns earlier if it sends nothing for quietSweeps of the server's periodic checks.
+const (
+	parkAfter   = 64
+	quietSweeps = 2
+)
 
 // streamFD is the value of conn.fd while an event loop serves a stream, which has no descriptor.
 const streamFD = -1
@@ -56,6 +59,9 @@ type conn struct {
 	preloading      []redcon.Command // Commands that were read, and wait for their rows to be read from the disk.
 	coldScore       int              // Grows with each batch that waits for the disk, and shrinks with each other batch.
 	parkDelay       int              // Number of pipelines left before the connection may move to an event loop.
+	parkIn          atomic.Int32     // Sweeps left until a goroutine that waits for input moves to an event loop, or 0 for never.
+	parkRequested   atomic.Bool      // parkIn has counted down.
+	noInput         bool             // The connection was claimed because of a wake, so its socket needn't be read.
 
 	in     socketReader
 	ahead  readAhead
@@ -132,10 +138,11 @@ func (c *conn) serve(cmds []redcon.Command) {
 	for len(cmds) > 0 || !c.server.draining.Load() || c.session.MustRelocate() {
 		if len(cmds) == 0 {
 			var ok bool
-			if cmds, ok = c.nextPipeline(); !ok {
+			if cmds, ok, takenOver = c.nextPipeline(); !ok {
 				return
 			}
 		}
+		listened := c.session.IsSubscriberOrMonitor()
 		c.barrier.setMayHaveSubscribe(subscribes(cmds))
 		c.busy.Store(true)
 		if c.mem.evicted.Load() {
@@ -160,11 +167,10 @@ func (c *conn) serve(cmds []redcon.Command) {
 		if err != nil || !c.endPipeline() {
 			return
 		}
-		if c.startPushes() {
-			continue
-		}
 		if c.reader.isOversized() {
 			c.parkDelay = parkAfter // A client that sends large commands would delay the other connections of an event loop.
+		} else if !listened && c.session.IsSubscriberOrMonitor() {
+			c.parkDelay = 0 // A new subscriber is unlikely to send more pipelines.
 		}
 		if takenOver = c.moveToEventLoop(); takenOver {
 			return
@@ -175,12 +181,18 @@ func (c *conn) serve(cmds []redcon.Command) {
 }
 
 // nextPipeline reads the next pipeline, which is empty if the session must follow its namespace first. ok is false if the
-// connection must be closed.
-func (c *conn) nextPipeline() (cmds []redcon.Command, ok bool) {
+// connection must be closed, or if it was so quiet that it has been parked.
+func (c *conn) nextPipeline() (cmds []redcon.Command, ok, parked bool) {
 	for !c.session.MustRelocate() {
-		cmds, err := c.reader.Next(c.trusted || c.session.Authenticated())
+		known := c.trusted || c.session.Authenticated()
+		if known && hasLoops {
+			c.parkIn.Store(quietSweeps)
+		}
+		cmds, err := c.reader.Next(known)
+		c.parkIn.Store(0)
+		quiet := c.parkRequested.Swap(false)
 		if err == nil {
-			return cmds, true
+			return cmds, true, false
 		}
 		if c.session.MustRelocate() && errors.Is(err, os.ErrDeadlineExceeded) {
 			_ = c.raw.SetReadDeadline(time.Time{}) // If this cancels the wakeup for a shutdown, serve still notices that.
@@ -189,7 +201,12 @@ func (c *conn) nextPipeline() (cmds []redcon.Command, ok bool) {
 		if c.resumeAfterWake(err) {
 			if c.server.draining.Load() {
 				c.hangUp()
-				return nil, false
+				return nil, false, false
+			}
+			if quiet && !c.reader.isOversized() {
+				if c.parkDelay = 0; c.moveToEventLoop() {
+					return nil, false, true
+				}
 			}
 			// Another session may have created this session's push queue and interrupted the read.
 			if p := c.session.PushQueue(); p != nil {
@@ -202,10 +219,18 @@ func (c *conn) nextPipeline() (cmds []redcon.Command, ok bool) {
 		if c.server.draining.Load() {
 			c.hangUp()
 		}
-		return nil, false
+		return nil, false, false
 	}
 	c.server.Executor.Relocate(c.session, c.server.Views.Current())
-	return nil, true
+	return nil, true, false
+}
+
+// parkIfQuiet counts a sweep, and wakes a goroutine that has waited for input long enough to move to an event loop.
+func (c *conn) parkIfQuiet() {
+	if left := c.parkIn.Load(); left > 0 && c.parkIn.CompareAndSwap(left, left-1) && left == 1 {
+		c.parkRequested.Store(true)
+		c.wake()
+	}
 }
 
 // endPipeline sends the replies of a pipeline, and reports whether the connection stays open.
@@ -281,7 +306,7 @@ func (c *conn) wake() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.fd != 0 {
-		c.loop.postEvent(c)
+		c.loop.postWake(c)
 		return
 	}
 	_ = c.raw.SetReadDeadline(time.Unix(1, 0))

@@ -19,6 +19,7 @@ import (
 )
 
 const (
+	hasLoops = true
 	// loopEvents is the number of epoll events that one iteration of a loop handles.
 	loopEvents = 128
 	// An iteration stops reading once it has iterationCommands commands, which take a few milliseconds to execute.
@@ -78,6 +79,7 @@ type loop struct {
 	tenants       map[uint64]*loopTenant
 	iteration     uint64  // Number of the last iteration that schedule has planned.
 	posted        []*conn // Connections to serve although they have no event.
+	woken         []*conn // Like posted, but their sockets needn't be read.
 	requeued      []*conn // Connections that need another iteration. They stay in stateClaimed.
 	polling       bool
 	blocked       bool // The polling worker is blocked in epoll_wait.
@@ -188,6 +190,14 @@ func (l *loop) postEvent(c *conn) {
 	l.wakePoller()
 }
 
+// postWake queues a connection for the next iteration, for another reason than its input (conn.wake).
+func (l *loop) postWake(c *conn) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.woken = append(l.woken, c)
+	l.wakePoller()
+}
+
 // requeue queues a connection that the caller is serving for the next iteration. The caller must not touch it
 // afterwards.
 func (l *loop) requeue(c *conn) {
@@ -198,7 +208,7 @@ func (l *loop) requeue(c *conn) {
 }
 
 // moveToEventLoop tries to move the connection from its goroutine to an event loop. The connection must be authenticated or local,
-// and have no TLS and no unsent replies. If it returns true, the caller must not touch c again.
+// and have no unsent replies. If it returns true, the caller must not touch c again.
 func (c *conn) moveToEventLoop() bool {
 	s := c.server
 	if c.parkDelay > 0 || !c.out.idle() || len(c.ahead.chunks) > 0 {
@@ -207,7 +217,7 @@ func (c *conn) moveToEventLoop() bool {
 	}
 	c.parkDelay = parkAfter
 	raw := rawConn(c.raw)
-	if raw == nil && c.stream == nil || c.nc != c.raw || !(c.trusted || c.session.Authenticated()) {
+	if raw == nil && c.stream == nil || !(c.trusted || c.session.Authenticated()) {
 		return false
 	}
 	s.startLoops.Do(func() { s.loops.Store(new(newLoops(s))) })
@@ -240,7 +250,9 @@ func (c *conn) moveToEventLoop() bool {
 		return false
 	}
 	_ = c.raw.Close() // This removes the socket from Go's poller. The duplicate descriptor keeps it open.
-	c.fd, c.loop = fd, l
+	if c.fd, c.loop = fd, l; c.tls != nil {
+		c.tls.parked = true
+	}
 	c.mu.Unlock()
 	c.state.Store(stateIdle)
 	l.postEvent(c) // Input that arrived in the meantime, or is already buffered, causes no event.
@@ -297,7 +309,11 @@ func (c *conn) toGoPoller() error {
 	if err != nil {
 		return err
 	}
-	c.raw, c.nc = nc, nc
+	if c.raw = nc; c.tls != nil {
+		c.tls.attach(nc, &c.barrier)
+	} else {
+		c.nc = nc
+	}
 	c.in.init(nc, &c.barrier)
 	c.out.writer.init(nc)
 	if c.ended {
@@ -308,6 +324,9 @@ func (c *conn) toGoPoller() error {
 
 // closeInLoop closes a connection that the calling event loop worker is serving.
 func (c *conn) closeInLoop() {
+	if c.tls != nil {
+		c.sendCloseNotify()
+	}
 	c.mu.Lock()
 	if fd := c.detachFromLoop(); fd != streamFD {
 		_ = syscall.Close(fd)
@@ -337,7 +356,7 @@ func (c *conn) readInLoop(b []byte) (int, error) {
 	c.hasRead = true
 	c.barrier.setMayHaveSubscribe(true)
 	for {
-		n, err := c.transferInLoop(syscall.SYS_READ, b)
+		n, err := c.readPlaintext(b)
 		switch {
 		case n > 0:
 			return n, nil
@@ -350,6 +369,14 @@ func (c *conn) readInLoop(b []byte) (int, error) {
 			return 0, err
 		}
 	}
+}
+
+// readPlaintext reads the client's input without blocking. Its results are those of a read from a non-blocking socket.
+func (c *conn) readPlaintext(b []byte) (int, error) {
+	if c.tls != nil {
+		return c.readAndDecrypt(b)
+	}
+	return c.transferInLoop(syscall.SYS_READ, b)
 }
 
 // transferInLoop reads from or writes to the connection's socket or stream, without blocking.
@@ -374,7 +401,7 @@ func (l *loop) poll(w *worker) bool {
 	}
 	l.polling = true
 	for !l.closed {
-		wait := len(l.posted) == 0 && len(l.requeued) == 0
+		wait := len(l.posted) == 0 && len(l.woken) == 0 && len(l.requeued) == 0
 		l.blocked, l.signaled = wait, false
 		l.mu.Unlock()
 		n := l.epollWait(w.events[:], wait)
@@ -438,4 +465,12 @@ func (l *loop) claimConns(w *worker, n int) {
 			w.claimed = append(w.claimed, c)
 		}
 	}
+	for _, c := range l.woken {
+		if c.claimForWorker() {
+			c.noInput = true
+			w.claimed = append(w.claimed, c)
+		}
+	}
+	clear(l.woken)
+	l.woken = l.woken[:0]
 }

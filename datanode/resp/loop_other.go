@@ -16,6 +16,8 @@ type (
 	barrierMember struct{}
 )
 
+const hasLoops = false
+
 func newLoops(*Server) []*loop { return nil }
 
 func closeLoops([]*loop) {}
@@ -26,6 +28,8 @@ func (*Server) Yield() { runtime.Gosched() }
 func (c *conn) moveToEventLoop() bool { return false }
 
 func (*loop) postEvent(*conn) {}
+
+func (*loop) postWake(*conn) {}
 
 func (c *conn) readInLoop([]byte) (int, error) { return 0, errors.ErrUnsupported }
 

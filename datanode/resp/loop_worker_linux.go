@@ -24,6 +24,7 @@ type worker struct {
 	claimed    []*conn
 	tenants    []*loopTenant // The namespaces of the connections that this worker serves. Guarded by the loop's mutex.
 	replies    []reply
+	pushed     []reply // The connections that have no commands in this iteration, but push messages.
 	io         ioBatch
 	conns      []*conn // The connections whose commands were added to batcher, in that order.
 	commands   int     // Number of commands that were added to batcher.
@@ -170,6 +171,9 @@ func (w *worker) iterate() {
 			w.loop.requeue(c)
 		}
 	}
+	w.loop.writeReplies(w.pushed, &w.io, now)
+	clear(w.pushed)
+	w.pushed = w.pushed[:0]
 	if ready {
 		if len(w.conns) > 0 {
 			w.execute()
@@ -227,8 +231,13 @@ func (w *worker) read(conns []*conn) (n int) {
 	w.loop.reads.transfer(syscall.SYS_READ, s.list[:s.n])
 	for i, t := range s.list[:s.n] {
 		c := s.of[i].conn
-		c.reader.advance(max(t.n, 0))
-		if c.hasRead = t.n > 0; !harmless(t.err) {
+		if c.tls != nil {
+			c.receivedCiphertext(t.n)
+		} else {
+			c.reader.advance(max(t.n, 0))
+			c.hasRead = t.n > 0
+		}
+		if !harmless(t.err) {
 			c.reader.err = t.err
 		}
 	}
@@ -241,8 +250,12 @@ func (w *worker) read(conns []*conn) (n int) {
 func (c *conn) prepareRead() []byte {
 	defer c.recoverPanic()
 	c.hasRead = false
-	if c.stream != nil || c.preloading != nil || !c.reader.needsInput() || c.server.draining.Load() {
+	if c.noInput || c.stream != nil || c.preloading != nil || !c.reader.needsInput() || c.server.draining.Load() {
 		return nil
+	}
+	if c.tls != nil {
+		c.barrier.setMayHaveSubscribe(true)
+		return c.tls.inputBuffer()
 	}
 	room, err := c.reader.readBuffer()
 	if err != nil || len(room) > rawSyscallBytes {
@@ -258,7 +271,7 @@ func (c *conn) deferToNextIteration() {
 	if c.hasRead {
 		c.reader.markUnparsed()
 	}
-	if c.barrier.marked.Load() && !mentionsSubscribe(c.reader.unparsed()) {
+	if c.barrier.marked.Load() && c.tls == nil && !mentionsSubscribe(c.reader.unparsed()) {
 		c.barrier.setMayHaveSubscribe(false)
 	}
 }
@@ -267,17 +280,22 @@ func (c *conn) deferToNextIteration() {
 // moves the connection to a goroutine. ready is false while the node can't serve commands.
 func (w *worker) collectCommands(c *conn, ready bool, now time.Time) {
 	defer c.recoverPanic()
-	cmds := c.preloading
-	c.preloading = nil
-	if c.server.draining.Load() || c.session.MustRelocate() {
+	cmds, noInput := c.preloading, c.noInput
+	c.preloading, c.noInput = nil, false
+	if c.server.draining.Load() || c.session.MustRelocate() || c.hasPushBacklog() {
 		c.moveToGoroutine(cmds)
 		return
 	}
 	var err error
-	if cmds == nil {
+	if noInput {
+		err = errAgain
+	} else if cmds == nil {
 		cmds, err = c.reader.Next(c.trusted || c.session.Authenticated())
 	}
 	switch {
+	case c.tls.hasUnsent(): // crypto/tls has answered a key update, or reports an error.
+		c.moveToGoroutine(cmds)
+		return
 	case errors.Is(err, errReadLimit): // Only part of a command has arrived.
 		c.session.Touch(now)
 		if c.reader.isOversized() {
@@ -287,18 +305,7 @@ func (w *worker) collectCommands(c *conn, ready bool, now time.Time) {
 		w.loop.requeue(c)
 		return
 	case errors.Is(err, errAgain):
-		if c.shrinkRequested.CompareAndSwap(true, false) {
-			_ = c.shrink() // Usage can only shrink, so this evicts nothing.
-		}
-		if p := c.session.PushQueue(); p != nil {
-			p.HandToEventLoop() // Another session may have created the push queue. Make new messages wake this event loop.
-			if c.session.DrainPushesToReply() {
-				w.loop.writeReplies([]reply{{conn: c}}, &w.io, now)
-				return
-			}
-			p.ResumeDelivery()
-		}
-		w.loop.releaseConn(c)
+		w.collectPushes(c)
 		return
 	case errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET):
 		c.closeInLoop()
@@ -309,6 +316,30 @@ func (w *worker) collectCommands(c *conn, ready bool, now time.Time) {
 	}
 	c.session.Touch(now)
 	w.addToBatches(c, cmds, ready)
+}
+
+// hasPushBacklog reports whether so many push messages are queued that a goroutine should send them. A loop would copy
+// them for each receiver, whereas the goroutine writes them from the queue.
+func (c *conn) hasPushBacklog() bool {
+	p := c.session.PushQueue()
+	return p != nil && p.Bytes() > rawSyscallBytes
+}
+
+// collectPushes serves a connection without input. Its push messages are written together with other connections'.
+func (w *worker) collectPushes(c *conn) {
+	if c.shrinkRequested.CompareAndSwap(true, false) {
+		_ = c.shrink() // Usage can only shrink, so this evicts nothing.
+	}
+	if p := c.session.PushQueue(); p != nil {
+		p.HandToEventLoop() // Another session may have created the push queue. Make new messages wake this event loop.
+		if c.session.DrainPushesToReply() {
+			w.commands += connCost
+			w.pushed = append(w.pushed, reply{conn: c})
+			return
+		}
+		p.ResumeDelivery()
+	}
+	w.loop.releaseConn(c)
 }
 
 // addToBatches adds a connection's commands to the iteration's batches. If they have to wait for the disk, it requeues the connection
@@ -322,6 +353,9 @@ func (w *worker) addToBatches(c *conn, cmds []redcon.Command, ready bool) {
 		// commands.
 		c.closeInLoop()
 		return
+	}
+	if c.session.IsSubscriberOrMonitor() {
+		c.session.DrainPushesToReply() // Messages that have already arrived go before the replies.
 	}
 	verdict := command.Refused
 	if ready {

@@ -22,11 +22,29 @@ type ioBatch struct {
 	of    [batchMax]reply
 	n     int
 	bytes int
+	// ciphertext holds the encrypted replies of TLS connections. The buffers are reused from batch to batch.
+	ciphertext [batchMax][]byte
 }
 
 func (s *ioBatch) add(r reply, b []byte) {
 	s.list[s.n], s.of[s.n] = socketIO{fd: r.conn.fd, b: b}, r
 	s.n, s.bytes = s.n+1, s.bytes+len(b)
+}
+
+// addReplies adds a write of the connection's buffered replies. If they can't be encrypted, it closes the connection.
+func (s *ioBatch) addReplies(r reply) {
+	c := r.conn
+	defer c.recoverPanic()
+	b := c.session.Out.Bytes()
+	if c.tls != nil {
+		var err error
+		if b, err = c.encrypt(s.ciphertext[s.n][:0], b); err != nil {
+			c.closeInLoop()
+			return
+		}
+		s.ciphertext[s.n] = b
+	}
+	s.add(r, b)
 }
 
 func (s *ioBatch) full() bool { return s.n == batchMax || s.bytes >= batchBytes }
@@ -48,7 +66,9 @@ func (l *loop) writeReplies(replies []reply, s *ioBatch, now time.Time) {
 		switch c := r.conn; {
 		case !c.mayWriteRepliesOrClose():
 		case c.stream == nil && c.session.Out.Len() > 0 && c.session.Out.Len() <= rawSyscallBytes:
-			s.add(r, c.session.Out.Bytes())
+			s.addReplies(r)
+		case c.tls != nil: // Encrypting large replies would delay the loop, so they are left to a goroutine.
+			l.handleWriteResult(r, 0, nil, now)
 		default:
 			n, err := c.transferInLoop(syscall.SYS_WRITE, c.session.Out.Bytes())
 			l.handleWriteResult(r, n, err, now)
@@ -58,6 +78,9 @@ func (l *loop) writeReplies(replies []reply, s *ioBatch, now time.Time) {
 		}
 		l.writes.transfer(syscall.SYS_WRITE, s.list[:s.n])
 		for k, t := range s.list[:s.n] {
+			if c := s.of[k].conn; c.tls != nil { // The transport keeps what the socket has refused.
+				c.tls.rest, t.n = append(c.tls.rest, t.b[max(t.n, 0):]...), c.session.Out.Len()
+			}
 			l.handleWriteResult(s.of[k], t.n, t.err, now)
 		}
 		s.clear()
@@ -86,7 +109,7 @@ func (l *loop) handleWriteResult(r reply, n int, err error, now time.Time) {
 	}
 	c.session.Touch(now)
 	out, n := c.session.Out, max(n, 0)
-	if closing, _ := c.session.Closing(); n < out.Len() || closing || c.recordDiskWait(r.cold) || len(r.rest) > 0 {
+	if closing, _ := c.session.Closing(); n < out.Len() || c.tls.hasUnsent() || closing || c.recordDiskWait(r.cold) || len(r.rest) > 0 {
 		out.DiscardSent(n)
 		c.moveToGoroutine(r.rest)
 		return

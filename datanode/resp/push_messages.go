@@ -3,14 +3,9 @@ package resp
 import "time"
 
 // startPushes starts the goroutine that sends the session's push messages, if the session has a push queue and the
-// goroutine isn't running. It reports whether the session is a subscriber or a monitor. Such sessions receive messages
-// all the time, and never move to an event loop.
-func (c *conn) startPushes() bool {
-	p := c.session.PushQueue()
-	if p == nil {
-		return false
-	}
-	if !c.pushes {
+// goroutine isn't running.
+func (c *conn) startPushes() {
+	if p := c.session.PushQueue(); p != nil && !c.pushes {
 		c.pushes = true
 		p.HandToWriter()
 		c.out.routines.Go(func() {
@@ -22,7 +17,6 @@ func (c *conn) startPushes() bool {
 			}
 		})
 	}
-	return c.session.IsSubscriberOrMonitor()
 }
 
 // stopPushes stops the goroutine that sends push messages, so that an event loop can take over that job. It returns

@@ -146,8 +146,8 @@ func (c *conn) writeOrQueueReplies() (unsent bool, err error) {
 			}
 			c.session.Touch(time.Now())
 			out.DiscardSent(n)
-			left = c.tls != nil && len(c.tls.rest) > 0
 		}
+		left = c.tls.hasUnsent()
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()

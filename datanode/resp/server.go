@@ -256,6 +256,7 @@ func (s *Server) checkAllConns(view *tenant.View, now time.Time) {
 	s.sweepBarriers(false)
 	s.enforceMemoryLimit()
 	for _, c := range list {
+		c.parkIfQuiet()
 		if reason := c.stuckReason(now); reason != "" {
 			s.Sessions.CountStuck()
 			if suppressed, ok := s.stuckLog.allow(now); ok {

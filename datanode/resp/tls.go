@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/atolldb/atoll/rpc/tlsfiles"
@@ -23,6 +24,9 @@ var errHandshakeBytes = errors.New("the TLS handshake exceeds its size limit")
 
 // tlsTransport sits between crypto/tls and the socket. It limits how much is read during the handshake. It also adds
 // non-blocking writes, which crypto/tls lacks, by buffering the ciphertext that the socket doesn't accept.
+//
+// While the connection is parked, the transport doesn't use the socket at all. The event loop transfers the ciphertext, in
+// batches with other connections' bytes: Read takes it from unread, and Write appends it to rest.
 type tlsTransport struct {
 	net.Conn
 	left int // Bytes that may still be read, or negative after the handshake.
@@ -33,20 +37,52 @@ type tlsTransport struct {
 	writer      nonblockingWriter
 
 	in socketReader
+
+	parked bool
+	unread []byte             // Ciphertext that an event loop has read, and crypto/tls hasn't. It is a part of input.
+	input  *[recordBytes]byte // From ciphertextBuffers. It is nil between reads.
+}
+
+// ciphertextBuffers pools the buffers into which event loops read ciphertext, so that an idle connection has none.
+var ciphertextBuffers = sync.Pool{New: func() any { return new([recordBytes]byte) }}
+
+// attach points the transport at a socket, which a goroutine serves.
+func (t *tlsTransport) attach(socket net.Conn, barrier *barrierMember) {
+	t.Conn, t.parked = socket, false
+	t.writer.init(socket)
+	t.in.init(socket, barrier)
+}
+
+// setUnread replaces the unread ciphertext, and frees the buffer if there is none.
+func (t *tlsTransport) setUnread(b []byte) {
+	if t.unread = b; len(b) == 0 {
+		ciphertextBuffers.Put(t.input)
+		t.unread, t.input = nil, nil
+	}
+}
+
+// hasUnsent reports whether ciphertext is buffered for writing. t is nil for a connection without TLS.
+func (t *tlsTransport) hasUnsent() bool {
+	if t == nil {
+		return false
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return len(t.rest) > 0
 }
 
 // Write writes b after any buffered ciphertext.
 func (t *tlsTransport) Write(b []byte) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if !t.nonblocking {
+	if !t.nonblocking && !t.parked {
 		if err := t.flushLocked(); err != nil {
 			return 0, err
 		}
 		return t.Conn.Write(b)
 	}
 	n := 0
-	if len(t.rest) == 0 {
+	if len(t.rest) == 0 && !t.parked {
 		var err error
 		if n, err = t.writer.tryWrite(b); err != nil {
 			return n, err
@@ -97,13 +133,18 @@ func (t *tlsTransport) flushLocked() error {
 }
 
 func (t *tlsTransport) Read(b []byte) (int, error) {
-	if t.left < 0 && t.in.raw != nil {
+	switch {
+	case len(t.unread) > 0:
+		n := copy(b, t.unread)
+		t.setUnread(t.unread[n:])
+		return n, nil
+	case t.parked:
+		return 0, syscall.EAGAIN // This is a temporary net.Error, after which crypto/tls can continue.
+	case t.left < 0 && t.in.raw != nil:
 		return t.in.Read(b)
-	}
-	if t.left < 0 {
+	case t.left < 0:
 		return t.Conn.Read(b)
-	}
-	if t.left == 0 {
+	case t.left == 0:
 		return 0, errHandshakeBytes
 	}
 	n, err := t.Conn.Read(b[:min(len(b), t.left)])
@@ -114,12 +155,11 @@ func (t *tlsTransport) Read(b []byte) (int, error) {
 // useTLS makes c a TLS connection.
 func (c *conn) useTLS(certificates *tlsfiles.Certificates) {
 	config := certificates.Current()
-	c.tls = &tlsTransport{Conn: c.raw, left: handshakeBytes}
+	c.tls = &tlsTransport{left: handshakeBytes}
 	if config.ClientAuth != tls.NoClientCert {
 		c.tls.left = handshakeChainBytes
 	}
-	c.tls.writer.init(c.raw)
-	c.tls.in.init(c.raw, &c.barrier)
+	c.tls.attach(c.raw, &c.barrier)
 	c.nc = tls.Server(c.tls, config)
 }
 
