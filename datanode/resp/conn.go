@@ -56,7 +56,8 @@ type conn struct {
 	state           atomic.Int32     // One of the state constants below.
 	hup             atomic.Bool      // Epoll has reported that the client closed the connection or its sending side.
 	shrinkRequested atomic.Bool      // The server's periodic check has asked the connection to shrink its buffers.
-	preloading      []redcon.Command // Commands that were read, and wait for their rows to be read from the disk.
+	preloading      []redcon.Command // Commands that were read, and wait for their rows or for the subscribe barrier.
+	passedBarrier   bool             // The commands in preloading have waited for the subscribe barrier.
 	coldScore       int              // Grows with each batch that waits for the disk, and shrinks with each other batch.
 	parkDelay       int              // Number of pipelines left before the connection may move to an event loop.
 	parkIn          atomic.Int32     // Sweeps left until a goroutine that waits for input moves to an event loop, or 0 for never.

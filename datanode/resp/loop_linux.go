@@ -286,6 +286,7 @@ func (c *conn) detachFromLoop() int {
 // moveToGoroutine moves the connection from its event loop to a new goroutine, which starts by executing cmds. Only the worker
 // that is serving the connection may call it.
 func (c *conn) moveToGoroutine(cmds []redcon.Command) {
+	c.passedBarrier = false
 	if err := c.toGoPoller(); err != nil {
 		c.server.Log.Warn("connection dropped: it can't be polled", "session", c.session.ID, "err", err)
 		c.stopSenders()

@@ -24,6 +24,7 @@ type worker struct {
 	claimed    []*conn
 	tenants    []*loopTenant // The namespaces of the connections that this worker serves. Guarded by the loop's mutex.
 	replies    []reply
+	publishers publishers
 	pushed     []reply // The connections that have no commands in this iteration, but push messages.
 	io         ioBatch
 	conns      []*conn // The connections whose commands were added to batcher, in that order.
@@ -171,15 +172,17 @@ func (w *worker) iterate() {
 			w.loop.requeue(c)
 		}
 	}
+	w.passBarriers()
 	w.loop.writeReplies(w.pushed, &w.io, now)
 	clear(w.pushed)
 	w.pushed = w.pushed[:0]
 	if ready {
-		if len(w.conns) > 0 {
+		if len(w.conns) > 0 || len(w.publishers.list) > 0 {
 			w.execute()
 		}
 		w.batcher.End()
 	}
+	w.publishers.clear()
 	clear(w.conns)
 	w.conns = w.conns[:0]
 	clear(w.claimed)
@@ -217,6 +220,7 @@ func (w *worker) executeUnstartedBatches(of *worker) {
 		}
 		clear(w.replies)
 	})
+	w.executePublishers(of)
 }
 
 // read reads from a prefix of conns in one I/O batch, and returns the length of that prefix. If a connection yields no
@@ -357,16 +361,21 @@ func (w *worker) addToBatches(c *conn, cmds []redcon.Command, ready bool) {
 	if c.session.IsSubscriberOrMonitor() {
 		c.session.DrainPushesToReply() // Messages that have already arrived go before the replies.
 	}
+	if ready && c.session.Authenticated() && onlyPublishes(cmds) {
+		w.addPublisher(c, cmds)
+		return
+	}
 	verdict := command.Refused
 	if ready {
 		verdict = w.batcher.Offer(c.session, cmds)
 	}
 	if verdict == command.Refused {
+		c.barrier.setMayHaveSubscribe(subscribes(cmds))
 		c.moveToGoroutine(cmds)
 		return
 	}
 	c.cost = connCost + len(cmds)
-	c.barrier.setMayHaveSubscribe(false)
+	c.markNoSubscribe()
 	if verdict == command.OnDisk {
 		c.preloading = cmds
 		c.loop.preloads.Add(1)

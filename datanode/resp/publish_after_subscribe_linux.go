@@ -44,14 +44,16 @@ const (
 // A publisher checks the sockets first and the marks second, so it can't miss a SUBSCRIBE that moves from one to the
 // other. The epoll instance is level-triggered, because an edge-triggered one could miss data.
 //
+// A scan that finds nothing clears every PUBLISH that was read before the scan began. An event loop therefore scans once for
+// all the publishers that a namespace has in an iteration.
+//
 // Only namespaces that publish have a barrier. It contains only that namespace's connections, so no tenant waits for
 // another.
 type subscribeBarrier struct {
 	namespace uint64
 	ep        int // The epoll descriptor.
 	used      atomic.Bool
-	unused    int           // Consecutive sweeps without a PUBLISH. Only the sweep goroutine uses it.
-	scans     atomic.Uint64 // Number of scans that have started.
+	unused    int // Consecutive sweeps without a PUBLISH. Only the sweep goroutine uses it.
 
 	mu      sync.Mutex // Guards the fields below.
 	closed  bool
@@ -69,7 +71,7 @@ type barrierMember struct {
 	// marked is true while the connection has read data that may contain a SUBSCRIBE, and hasn't executed it yet.
 	marked    atomic.Bool
 	mark      atomic.Pointer[atomic.Bool] // The barrier's copy of marked, which is faster to scan. It may lag.
-	rounds    atomic.Uint32               // Number of executed pipelines that contained a SUBSCRIBE.
+	rounds    atomic.Uint32               // Number of executed pipelines that may have contained a SUBSCRIBE.
 	waitOrder atomic.Uint64               // Nonzero while this connection's PUBLISH waits. Later waits have higher numbers.
 
 	mu  sync.Mutex // Guards the fields below. It is locked before subscribeBarrier.mu.
@@ -97,6 +99,11 @@ func (m *barrierMember) markExecuted() {
 // publishBarrierWaitFunc is called before a PUBLISH. It returns a function that waits for the pending SUBSCRIBEs of the
 // namespace's other connections, or nil if there are none.
 func (c *conn) publishBarrierWaitFunc() (wait func(context.Context)) {
+	return c.barrierWaitFuncSince(c.server.barrierScans.Load())
+}
+
+// barrierWaitFuncSince is publishBarrierWaitFunc for a PUBLISH that had been read when Server.barrierScans was since.
+func (c *conn) barrierWaitFuncSince(since uint64) (wait func(context.Context)) {
 	namespace, _ := c.session.NamespaceID()
 	found, ok := c.server.barriers.Load(namespace)
 	if !ok {
@@ -108,7 +115,7 @@ func (c *conn) publishBarrierWaitFunc() (wait func(context.Context)) {
 	}
 	b := found.(*subscribeBarrier)
 	b.used.Store(true)
-	if len(b.findPending(c)) == 0 {
+	if len(b.findPendingSince(c, since)) == 0 {
 		return nil
 	}
 	return func(ctx context.Context) { b.wait(ctx, c) }
@@ -266,14 +273,18 @@ func (b *subscribeBarrier) wait(ctx context.Context, by *conn) {
 }
 
 // findPending returns the connections that may have a pending SUBSCRIBE. It leaves out the publisher's own connection (by).
-func (b *subscribeBarrier) findPending(by *conn) (list []pendingSubscribe) {
-	before := b.scans.Load()
+func (b *subscribeBarrier) findPending(by *conn) []pendingSubscribe {
+	return b.findPendingSince(by, by.server.barrierScans.Load())
+}
+
+// findPendingSince is findPending for a PUBLISH that had been read when Server.barrierScans was since.
+func (b *subscribeBarrier) findPendingSince(by *conn, since uint64) (list []pendingSubscribe) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.closed || b.clean > before { // Another scan, which started after this call, found no SUBSCRIBE.
+	if b.closed || b.clean > since {
 		return nil
 	}
-	number, found := b.scans.Add(1), false
+	number, found := by.server.barrierScans.Add(1), false
 	defer func() {
 		if !found {
 			b.clean = number

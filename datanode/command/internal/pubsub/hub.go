@@ -194,6 +194,19 @@ func (h *Hub) matchingTopics(m *Message) (exact *topic, patterns []*topic, compl
 	return exact, patterns, true
 }
 
+// DeliveryCost returns an upper bound for the time that Deliver takes, roughly in microseconds. It matches no patterns.
+func (h *Hub) DeliveryCost(channel, payload []byte) int {
+	const stepsPerUnit, receiversPerUnit, bytesPerUnit = 256, 8, 4 << 10
+	h.mu.RLock()
+	patterns, steps := len(h.topics[Pattern]), h.patternBytes*(len(channel)+1)
+	h.mu.RUnlock()
+	receivers := h.SubscriptionCount()
+	if patterns == 0 && receivers > receiversPerUnit {
+		receivers = max(h.TopicSubscriberCount(Channel, channel), h.TopicSubscriberCount(Shard, channel))
+	}
+	return 1 + steps/stepsPerUnit + receivers/receiversPerUnit + (1+patterns)*len(payload)/bytesPerUnit
+}
+
 // ReceiverCount returns the number of subscriptions that m currently matches.
 func (h *Hub) ReceiverCount(m *Message) (n int) {
 	exact, patterns, _ := h.matchingTopics(m)
