@@ -272,6 +272,7 @@ func (c *conn) unregister() {
 	s := c.server
 	s.Sessions.Remove(c.session)
 	c.leaveBarrier()
+	c.barrier.setMayHaveSubscribe(false) // A PUBLISH may already be waiting for the last read.
 	s.releaseConnMemory(c)
 	c.stopReadingAhead() // A panic may have skipped the end of a wait.
 	c.chargeReadAhead(-c.ahead.held.Load())

@@ -180,3 +180,15 @@ func TestPublishWaitsForNoSlowReader(t *testing.T) {
 	until(t, "end of what it has sent", func() bool { return !served.hasUnreadInput() })
 	until(t, "publisher that goes on", func() bool { return len(in.findPending(by)) == 0 })
 }
+
+// A connection is marked while it reads the end of its input. A PUBLISH that has found the mark stops waiting at the close.
+func TestClosedConnectionHasNoMark(t *testing.T) {
+	r := start(t, true, Limits{})
+	c := r.dial(t)
+	served := r.conn(c)
+	_ = c.Close()
+	until(t, "end of the connection", func() bool { return len(r.server.listConns()) == 0 })
+	if served.barrier.marked.Load() {
+		t.Error("a PUBLISH would wait for the closed connection until barrierWaitMax")
+	}
+}
