@@ -75,7 +75,7 @@ func (c *conn) reportMemory() error {
 	if c.mem.evicted.Load() {
 		return errEvicted
 	}
-	size := c.reader.bufferBytes() - startBytes + c.session.MemoryBytes()
+	size := max(0, c.reader.bufferBytes()-startBytes) + c.session.MemoryBytes()
 	anonymous := !c.trusted && !c.session.Authenticated()
 	if size == c.mem.reported && anonymous == c.mem.reportedAnonymous {
 		return nil

@@ -287,6 +287,7 @@ func (c *conn) detachFromLoop() int {
 // that is serving the connection may call it.
 func (c *conn) moveToGoroutine(cmds []redcon.Command) {
 	c.passedBarrier = false
+	c.reader.acquireBuffer()
 	if err := c.toGoPoller(); err != nil {
 		c.server.Log.Warn("connection dropped: it can't be polled", "session", c.session.ID, "err", err)
 		c.stopSenders()

@@ -339,7 +339,7 @@ func TestStopBehindARead(t *testing.T) {
 	_, _ = io.WriteString(c, "SELECT 1\r\n")
 	var cmds []redcon.Command
 	for end := time.Now().Add(time.Minute); len(cmds) == 0 && time.Now().Before(end); time.Sleep(time.Millisecond) {
-		parked.hasRead = false
+		parked.prepareRead()
 		cmds, _ = parked.reader.Next(true)
 	}
 	r.server.draining.Store(true)

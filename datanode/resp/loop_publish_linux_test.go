@@ -3,6 +3,7 @@ package resp
 import (
 	"fmt"
 	"io"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -173,5 +174,31 @@ func TestLargeMessageLeavesTheLoop(t *testing.T) {
 	}
 	if c.say("", 7) != message("c", payload) {
 		t.Error("the message is damaged")
+	}
+}
+
+// An idle subscriber has no goroutine and no read buffer, and gets a buffer for its next command.
+func TestIdleSubscribersAreSmall(t *testing.T) {
+	r := start(t, true, Limits{})
+	const n = 100
+	first := r.dial(t)
+	first.say("SUBSCRIBE c\r\n", 6)
+	r.parked(t, 1)
+	before := runtime.NumGoroutine()
+	for range n - 1 {
+		r.dial(t).say("SUBSCRIBE c\r\n", 6)
+	}
+	r.parked(t, n)
+	until(t, "end of the subscribers' goroutines", func() bool { return runtime.NumGoroutine() < before+n/2 })
+	until(t, "release of the read buffers", func() bool {
+		buffers := 0
+		for _, c := range r.held(t) {
+			buffers += cap(c.reader.buf)
+			c.loop.requeue(c)
+		}
+		return buffers == 0
+	})
+	if got := first.say("UNSUBSCRIBE\r\n", 6); !strings.HasSuffix(got, ":0\r\n") {
+		t.Errorf("got %q", got)
 	}
 }

@@ -253,6 +253,9 @@ func (w *worker) read(conns []*conn) (n int) {
 // nil if the connection should skip the batched read and be handled by worker.collectCommands alone.
 func (c *conn) prepareRead() []byte {
 	defer c.recoverPanic()
+	if !c.noInput {
+		c.reader.acquireBuffer()
+	}
 	c.hasRead = false
 	if c.noInput || c.stream != nil || c.preloading != nil || !c.reader.needsInput() || c.server.draining.Load() {
 		return nil
@@ -309,6 +312,9 @@ func (w *worker) collectCommands(c *conn, ready bool, now time.Time) {
 		w.loop.requeue(c)
 		return
 	case errors.Is(err, errAgain):
+		if !noInput {
+			c.reader.releaseIdleBuffer()
+		}
 		w.collectPushes(c)
 		return
 	case errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET):
