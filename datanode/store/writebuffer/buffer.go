@@ -163,10 +163,16 @@ func (b *Buffer) Add(entry []byte, batch int) error {
 // putPendingRows adds the first n rows of b.next. The slots, rows and records that their lookups need are seldom in the CPU
 // cache. So putPendingRows first loads them for all n rows, which lets the cache misses overlap.
 func (b *Buffer) putPendingRows(n int) {
-	var numbers [addAtOnce]uint32
+	var slots [addAtOnce]uint64
 	mask := uint32(len(b.slots) - 1)
 	for i := range b.next[:n] {
-		numbers[i] = uint32(b.slots[b.next[i].hash&mask])
+		slots[i] = b.slots[b.next[i].hash&mask]
+	}
+	var numbers [addAtOnce]uint32 // The index plus 1 of the row that each key probably overwrites, or 0.
+	for i, v := range slots[:n] {
+		if uint32(v>>32) == b.next[i].hash {
+			numbers[i] = uint32(v)
+		}
 	}
 	var addrs [addAtOnce]uint64
 	for i, number := range numbers[:n] {

@@ -61,22 +61,30 @@ func headOf(key []byte) head {
 	return head{word(key), word(key[min(8, len(key)):]), word(key[min(16, len(key)):])}
 }
 
-// find returns the index of the leaf that a key belongs to. The binary search is branch-free, because the CPU would
-// mispredict half of the comparisons.
+// find returns the index of the leaf that a key belongs to.
 func (o *sortedIndex) find(key []byte) (leaf int) {
-	h := headOf(key)
+	var found [1]int
+	o.findAll([][]byte{key}, []head{headOf(key)}, found[:])
+	return found[0]
+}
+
+// findAll stores the index of each key's leaf in found, which must be zero. heads are the heads of the keys. The binary
+// searches are branch-free, because the CPU would mispredict half of the comparisons, and they advance together, so that
+// their cache misses overlap.
+func (o *sortedIndex) findAll(keys [][]byte, heads []head, found []int) {
 	for n := len(o.heads); n > 1; n -= n / 2 {
-		mid := leaf + n/2
-		low := &o.heads[mid]
-		c, below := bits.Sub64(h.c, low.c, 0)
-		b, below := bits.Sub64(h.b, low.b, below)
-		a, below := bits.Sub64(h.a, low.a, below)
-		if a|b|c == 0 && bytes.Compare(key, o.lowerBounds[mid]) < 0 {
-			below = 1
+		for k := range heads {
+			mid := found[k] + n/2
+			h, low := &heads[k], &o.heads[mid]
+			c, below := bits.Sub64(h.c, low.c, 0)
+			b, below := bits.Sub64(h.b, low.b, below)
+			a, below := bits.Sub64(h.a, low.a, below)
+			if a|b|c == 0 && bytes.Compare(keys[k], o.lowerBounds[mid]) < 0 {
+				below = 1
+			}
+			found[k] += n / 2 & int(below-1)
 		}
-		leaf += n / 2 & int(below-1)
 	}
-	return leaf
 }
 
 // belongsToLeaf reports whether a key belongs to a leaf.
@@ -104,17 +112,24 @@ func (o *sortedIndex) copyKeyIfShort(key []byte) []byte {
 // modified afterwards. A leaf and the end of its rows are seldom in the CPU cache, so addAll prefetches them for all
 // keys before it inserts any.
 func (o *sortedIndex) addAll(keys [][]byte, first uint32) {
-	if len(o.leaves) == 0 && len(keys) > 0 {
+	if len(keys) == 0 {
+		return
+	}
+	if len(o.leaves) == 0 {
 		o.lowerBounds, o.heads, o.leaves = [][]byte{nil}, []head{{}}, []*leaf{o.memory.newLeaf(nil)}
 	}
+	for o.sequential && o.belongsToLeaf(o.last, keys[0]) { // Appends to a list or a stream go to the same leaf, and can skip the search.
+		o.add(o.last, keys[0], first)
+		if keys, first = keys[1:], first+1; len(keys) == 0 {
+			return
+		}
+	}
+	var heads [addAtOnce]head
 	var found [addAtOnce]int
 	for k, key := range keys {
-		i := o.last
-		if !o.sequential || !o.belongsToLeaf(i, key) { // Appends to a list or a stream go to the same leaf, and can skip the search.
-			i = o.find(key)
-		}
-		found[k], o.last, o.sequential = i, i, i == o.last
+		heads[k] = headOf(key)
 	}
+	o.findAll(keys, heads[:len(keys)], found[:])
 	for _, i := range found[:len(keys)] {
 		prefetch.Line(o.leaves[i])
 	}
@@ -126,9 +141,10 @@ func (o *sortedIndex) addAll(keys [][]byte, first uint32) {
 	leaves := len(o.leaves)
 	for k, key := range keys {
 		i := found[k]
-		if len(o.leaves) != leaves { // A split has shifted the leaves, so the index in found may be stale.
+		if len(o.leaves) != leaves && !o.belongsToLeaf(i, key) { // A split has shifted the leaves.
 			i = o.find(key)
 		}
+		o.last, o.sequential = i, i == o.last
 		o.add(i, key, first+uint32(k))
 	}
 }
