@@ -71,7 +71,9 @@ func (e *Events) add(tx *store.Tx, name string, db store.DB, key []byte) {
 
 // Notify records a keyspace event for key, if events are being collected.
 func (s Space) Notify(name string, key []byte) {
-	s.NotifyInDB(s.DB, name, key)
+	if s.Events != nil {
+		s.NotifyInDB(s.DB, name, key)
+	}
 }
 
 // NotifyInDB is Notify for a key of another database.
@@ -84,7 +86,7 @@ func (s Space) NotifyInDB(db store.DB, name string, key []byte) {
 
 // notifyBeforeWrite records the events that precede a write of key: "expired" if the old value has expired, and "new" if the
 // key doesn't exist or anew is set.
-func (s Space) notifyBeforeWrite(db store.DB, key []byte, anew bool) {
+func (s *Space) notifyBeforeWrite(db store.DB, key []byte, anew bool) {
 	e := s.Events
 	if e == nil {
 		return
@@ -111,7 +113,7 @@ func (s Space) notifyIfExpired(db store.DB, key []byte) (live bool) {
 }
 
 // put writes a key row.
-func (s Space) put(key []byte, row store.Row) {
+func (s *Space) put(key []byte, row store.Row) {
 	s.notifyBeforeWrite(s.DB, key, false)
 	s.Tx.Put(s.DB, key, row)
 }

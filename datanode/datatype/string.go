@@ -67,7 +67,7 @@ func (s Space) SetStringNoCopy(key, value []byte, expireMS int64) {
 	s.setString(key, value, expireMS, true)
 }
 
-func (s Space) setString(key, value []byte, expireMS int64, lent bool) {
+func (s *Space) setString(key, value []byte, expireMS int64, lent bool) {
 	if expireMS != 0 && expireMS <= s.Tx.Now() {
 		s.notifyBeforeWrite(s.DB, key, false)
 		s.Tx.Delete(s.DB, key)
@@ -215,6 +215,6 @@ func (s Space) IncrementFloat(key, increment []byte) ([]byte, error) {
 }
 
 // putStringKeepTTL writes a string that keeps the expiry of the row it replaces.
-func (s Space) putStringKeepTTL(key []byte, old store.Row, value []byte) {
+func (s *Space) putStringKeepTTL(key []byte, old store.Row, value []byte) {
 	s.put(key, store.Row{Type: store.TypeString, ExpireMS: old.ExpireMS, Data: value})
 }

@@ -115,7 +115,7 @@ func (s Space) pieceName(i int64) []byte {
 
 // needsPieces reports whether a string of that length is split into pieces. Each piece's row repeats the key, so a string
 // with a long key stays whole.
-func (s Space) needsPieces(key []byte, length int64, limit int) bool {
+func (s *Space) needsPieces(key []byte, length int64, limit int) bool {
 	return length > int64(limit) && len(key) <= max(keyMin, 1<<s.Limits.stringLimit().Piece/4)
 }
 
