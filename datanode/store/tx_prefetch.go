@@ -82,7 +82,7 @@ const prefetchAtOnce = 32
 
 // prefetchValues prefetches the cached value of each row into the CPU cache. For a row that isn't in the row cache, it
 // prefetches the row's block of the Bloom filter instead. It looks up a group of rows before it issues their
-// prefetches, because each lookup takes a lock, which would stall until earlier prefetches complete.
+// prefetches, because a prefetch that misses the TLB would delay the next lookup.
 func (s *Store) prefetchValues(names []rowcache.ID) {
 	var records [prefetchAtOnce][]byte
 	var known [prefetchAtOnce]bool

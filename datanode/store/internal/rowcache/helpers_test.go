@@ -54,15 +54,16 @@ func (r testCache) Meta(hash uint64, key []byte, kind Kind) (fits func(value []b
 func (r testCache) Check() (values int, err error) {
 	for i := range r.c.shards {
 		s := &r.c.shards[i]
-		if len(s.slabs.slabs) > s.slabs.limit {
-			return 0, fmt.Errorf("%d slabs, the limit is %d", len(s.slabs.slabs), s.slabs.limit)
+		if len(s.slabs.ends) > s.slabs.limit {
+			return 0, fmt.Errorf("%d slabs, the limit is %d", len(s.slabs.ends), s.slabs.limit)
 		}
 		places, taken := map[uint32]bool{}, uint64(0)
 		if s.table == nil {
 			continue
 		}
-		for j, tag := range s.table.tags {
-			e := &s.table.slots[j]
+		for j := range len(s.table.groups) * ways {
+			g := &s.table.groups[j/ways]
+			e, tag := &g.slots[j%ways], uint16(g.tags[j%ways/4]>>(j%4*16))
 			if e.flags != 0 {
 				taken++
 			}

@@ -1,5 +1,7 @@
 package rowcache
 
+import "math/bits"
+
 // prefetchRecordBytes is how many bytes of a cached row are prefetched. When a longer row is copied, the CPU's hardware
 // prefetcher takes over.
 const prefetchRecordBytes = 192
@@ -14,17 +16,31 @@ func (c *Cache) PrefetchSlots(names []ID) {
 }
 
 // BytesToPrefetch returns the first bytes of the memory that holds a row's cached key and value, or nil if the row has no
-// value in the slabs. The slice may only be prefetched, never read, because the shard is no longer locked. known
-// reports whether the row is in the cache at all.
+// value in the slabs. known reports whether the row is in the cache at all.
+//
+// It takes no lock, because a lock would keep the cache misses of consecutive calls from overlapping. So it races with
+// writers, and its results are only hints: the slice may be prefetched, but never read. The race is harmless, because it
+// reads nothing larger than a word, and any address that a slot has ever held lies within s.slabs.slabs.
+//
+//go:norace
 func (c *Cache) BytesToPrefetch(n ID) (start []byte, known bool) {
-	s := c.lock(n)
-	defer s.mu.Unlock()
-	e := s.table.find(n)
-	if e == nil || e.record == 0 {
-		return nil, e != nil
+	s := c.shard(n)
+	t := s.published.Load()
+	if t == nil {
+		return nil, false
 	}
-	r := s.slabs.at(e.record)
-	return r[:min(len(r), prefetchRecordBytes)], true
+	g, _ := t.locate(n.seeded)
+	found := g.waysWithTag(n.tag())
+	if found == 0 {
+		return nil, false
+	}
+	if record := g.slots[bits.TrailingZeros32(found)%ways].record; record != 0 {
+		at := int(record-1) * recordUnit
+		if slab := s.slabs.slabs[at/slabBytes]; slab != nil {
+			start = slab[at%slabBytes : min(at%slabBytes+prefetchRecordBytes, slabBytes)]
+		}
+	}
+	return start, true
 }
 
 // PeekCollectionMainRow calls f with a row's value if the row is cached with the kind WholeKeyRow, as the main row of a large

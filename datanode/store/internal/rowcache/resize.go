@@ -12,9 +12,11 @@ package rowcache
 // takes a few milliseconds.
 
 const (
-	// tradeAtLoad is added to shard.growsAt to give the load factor, in 1,024ths, at which the slot table takes memory
-	// from the values. The sum is 50 to 75%, where slot groups begin to overflow.
-	tradeAtLoad = 192
+	// tradeAtLoad is added to half of shard.growsAt to give the load factor, in 1,024ths, at which the slot table takes
+	// memory from the values. The sum is 50 to 62%, where slot groups begin to overflow.
+	tradeAtLoad = 352
+	// excessLoadMax is how far the load factor may rise, in 1,024ths, while the table waits for Prefault to double it.
+	excessLoadMax = 32
 	// slotsPerMiss bounds shard.missBalance: its magnitude is at most the configured number of slots divided by
 	// slotsPerMiss.
 	slotsPerMiss = 8
@@ -23,20 +25,38 @@ const (
 // slotsBytes returns the memory of a slot table with the given number of groups.
 func slotsBytes(groups uint64) int { return int(groups) * ways * (slotBytes + tagBytes) }
 
-// grow doubles the slot table if its load factor is high enough and the memory is available, or can be taken from the
-// slabs.
-func (s *shard) grow() {
-	groups := s.table.groups()
-	load := s.used << 10 / (groups * ways)
+// excessLoad returns by how many 1,024ths the load factor exceeds that at which the slot table doubles. The result is
+// positive only if the memory is available, or can be taken from the slabs.
+func (s *shard) excessLoad() int {
+	groups := s.table.groupCount()
+	load := int(s.used << 10 / (groups * ways))
 	switch {
-	case groups < s.limit && load > s.growsAt:
-	case groups == s.limit && s.tradableSlabs > 0 && s.missBalance >= 0 && load > s.growsAt+tradeAtLoad:
+	case groups < s.limit:
+		return load - s.growsAt
+	case groups == s.limit && s.tradableSlabs > 0 && s.missBalance >= 0:
+		return load - (s.growsAt/2 + tradeAtLoad)
+	}
+	return 0
+}
+
+// grow has Prefault double a crowded slot table, or doubles the table itself if that takes too long.
+func (s *shard) grow() {
+	switch excess := s.excessLoad(); {
+	case excess > excessLoadMax:
+		s.growTo(newSlotTable(2*s.table.groupCount(), nil))
+	case excess > 0 && !s.crowded:
+		s.crowded = true
+		s.spare.crowded <- s
+	}
+}
+
+// growTo replaces the slot table by one of twice its size. Beyond the configured size, it gives up slabs in exchange.
+func (s *shard) growTo(next *slotTable) {
+	if next.groupCount() > s.limit {
 		s.missBalance = s.missBalanceMax()
 		s.slabs.shrink(s.slabs.limit-s.tradableSlabs, s)
-	default:
-		return
 	}
-	s.resize(2 * groups)
+	s.replaceTable(next)
 }
 
 func (s *shard) missBalanceMax() int { return int(s.limit) * ways / slotsPerMiss }
@@ -49,14 +69,14 @@ func (s *shard) rebalanceOnMiss(slot bool) {
 		return
 	}
 	s.missBalance = max(s.missBalance-1, -s.missBalanceMax())
-	if s.missBalance == -s.missBalanceMax() && s.table.groups() > s.limit {
-		s.resize(s.limit)
+	if s.missBalance == -s.missBalanceMax() && s.table.groupCount() > s.limit {
+		s.replaceTable(newSlotTable(s.limit, nil))
 		s.slabs.limit += s.tradableSlabs
 	}
 }
 
-// resize replaces the shard's slot table by one with the given number of groups. Rows that don't fit are evicted.
-func (s *shard) resize(groups uint64) {
-	s.table, s.used = s.table.resized(groups)
-	s.published.Store(s.table)
+// replaceTable moves the shard's rows to an empty slot table. Rows that don't fit are evicted.
+func (s *shard) replaceTable(next *slotTable) {
+	s.table, s.used = next, s.table.copyTo(next)
+	s.published.Store(next)
 }

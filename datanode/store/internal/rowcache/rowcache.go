@@ -28,14 +28,16 @@ type Cache struct {
 	seed   maphash.Seed
 	shift  uint
 	shards []shard
+	spare  spareMemory
 }
 
 const (
-	shardsMax       = 128
-	slotBytes       = 32
-	InlineBytes     = 8 // The length of the longest value that is stored in the slot itself.
-	initialGroups   = 4 // The number of slot groups that a shard starts with.
-	doorkeeperSlots = 4096
+	shardsMax          = 128
+	slotBytes          = 32
+	InlineBytes        = 8 // The length of the longest value that is stored in the slot itself.
+	initialGroups      = 2 // The number of slot groups that a shard starts with.
+	doorkeeperSlots    = 4096
+	shardsPerSpareSlab = 32 // Prefault has a slab ready for this many shards, and one more.
 	// WriteThroughMax is the length of the longest value that a write adds to the cache. Longer values are added only
 	// by reads, because a few large writes would evict thousands of rows.
 	WriteThroughMax = 1 << 10
@@ -73,6 +75,9 @@ type slot struct {
 	small  uint16 // The length of the inline value in word.
 }
 
+// id returns the ID of the slot's row, with only the bits that the table uses.
+func (e *slot) id() ID { return ID{e.seeded, uint64(e.hash)} }
+
 func (e *slot) meta() Meta {
 	m := Meta{Exists: e.flags&rowExists != 0, Bytes: int64(e.bytes)}
 	if e.flags&rowInline == 0 {
@@ -101,13 +106,15 @@ type shard struct {
 	missBalance   int // Recent misses that lacked a slot, minus those that lacked a value.
 	// growsAt is the load factor, in 1,024ths, at which the slot table doubles. It differs between shards because they
 	// fill at the same rate. If all of them doubled at once, a few commands would have to wait for all the allocations.
-	growsAt   uint64
+	growsAt   int
+	crowded   bool                      // The shard is in spare.crowded, or Prefault is doubling its table.
 	used      uint64                    // The number of slots in use.
 	table     *slotTable                // Allocated when the shard is first locked.
 	published atomic.Pointer[slotTable] // The same table, for prefetching without the lock.
 	// Fingerprints of recently missed rows. A full cache admits a row only at its second miss.
 	doorkeeper []uint32
 	slabs      slabs
+	spare      *spareMemory
 
 	hits, misses uint64 // Counted by Get.
 }
@@ -120,13 +127,15 @@ func New(values, slots int) *Cache {
 		n, shift = 2*n, shift-1
 	}
 	c := &Cache{seed: maphash.MakeSeed(), shift: shift, shards: make([]shard, n)}
+	c.spare = spareMemory{slabs: make(chan *[slabBytes]byte, n/shardsPerSpareSlab), crowded: make(chan *shard, n)}
 	for i := range c.shards {
 		s := &c.shards[i]
-		s.limit, s.growsAt = 1, uint64(320+256*i/n)
+		s.limit, s.growsAt, s.spare = 1, 320+256*i/n, &c.spare
 		for s.limit*2*ways*slotBytes <= uint64(slots/n) {
 			s.limit *= 2
 		}
 		s.slabs.limit = max((values-slots/slotBytes*tagBytes)/n/slabBytes, 2)
+		s.slabs.slabs = make([]*[slabBytes]byte, s.slabs.limit)
 		if trade := (slotsBytes(s.limit) + slabBytes - 1) / slabBytes; s.slabs.limit-trade >= max(trade, 2) {
 			s.tradableSlabs = trade
 		}
@@ -154,7 +163,7 @@ func (c *Cache) lock(n ID) *shard {
 	s := c.shard(n)
 	s.mu.Lock()
 	if s.table == nil {
-		s.table, s.doorkeeper = newSlotTable(min(initialGroups, s.limit)), make([]uint32, doorkeeperSlots)
+		s.table, s.doorkeeper = newSlotTable(min(initialGroups, s.limit), nil), make([]uint32, doorkeeperSlots)
 		s.published.Store(s.table)
 	}
 	return s
@@ -373,7 +382,7 @@ func (s *shard) store(e *slot, key, value []byte, m Meta) {
 	}
 	if e.record == 0 || !s.slabs.overwrite(e.record, key, value) {
 		e.record = 0 // Clear the address first, because append may compact a slab and move other records there.
-		e.record = s.slabs.append(e.seeded, key, value, s)
+		e.record = s.slabs.append(e, key, value, s)
 	}
 	if e.record == 0 {
 		s.dropValue(e)
@@ -390,15 +399,10 @@ func (s *shard) dropValue(e *slot) {
 	}
 }
 
-// relocateOrEvict is called for each record of a slab that is being compacted, and reports whether to keep the record. b is
-// the hash of the record's row. The parameters from and to are the record's old and new address, where a new address of
-// 0 means that there is no room. Only a record that was read since the last compaction is kept, and its slot then gets
-// the new address.
-func (s *shard) relocateOrEvict(b uint64, from, to uint32) bool {
-	e := s.table.ownerOf(b, from)
-	if e == nil { // No slot refers to the record any more.
-		return false
-	}
+// relocateOrEvict is called for the slot of each record in a slab that is being compacted, and reports whether to keep the
+// record. The parameter to is the record's new address, or 0 if there is no room. Only a record that was read since the last
+// compaction is kept, and its slot then gets the new address.
+func (s *shard) relocateOrEvict(e *slot, to uint32) bool {
 	if to == 0 || e.flags&rowHot == 0 {
 		s.dropValue(e)
 		return false
@@ -414,9 +418,9 @@ func (c *Cache) Stats() (hits, misses uint64, size int64) {
 		s := &c.shards[i]
 		s.mu.Lock()
 		hits, misses = hits+s.hits, misses+s.misses
-		size += int64(len(s.slabs.slabs)) * slabBytes
+		size += int64(len(s.slabs.ends)) * slabBytes
 		if s.table != nil {
-			size += int64(slotsBytes(s.table.groups()))
+			size += int64(slotsBytes(s.table.groupCount()))
 		}
 		s.mu.Unlock()
 	}

@@ -10,13 +10,14 @@ import (
 // slabs stores values in a ring of fixed-size slabs. Records are appended to the head slab. When all slabs are full,
 // the oldest is compacted and reused. A record's layout, with sizes in bytes, is
 //
-//	seeded hash (8) | key length (2) | record size in recordUnits (2) | value length (4) | key | value
+//	seeded hash (8) | key length (2) | record size in recordUnits (2) | value length (2) | tag (2) | key | value
 //
 // A record's address, called its place, is its offset from the start of the first slab in recordUnits, plus one.
 type slabs struct {
 	limit int
-	slabs [][]byte
-	ends  []int // The number of bytes in use in each slab.
+	// The slabs, followed by nil elements. The slice itself never changes, so that BytesToPrefetch needs no lock.
+	slabs []*[slabBytes]byte
+	ends  []int // The number of bytes in use in each allocated slab.
 	head  int   // The index of the slab that new records are appended to.
 }
 
@@ -30,7 +31,7 @@ const (
 
 // full reports whether all slabs are allocated and nearly filled, so that new records evict old ones.
 func (s *slabs) full() bool {
-	return len(s.slabs) == s.limit && s.ends[len(s.slabs)-1] > slabBytes-recordMax
+	return len(s.ends) == s.limit && s.ends[len(s.ends)-1] > slabBytes-recordMax
 }
 
 func (s *slabs) address(slab, offset int) uint32 {
@@ -47,7 +48,7 @@ func recordSize(r []byte) int { return int(binary.LittleEndian.Uint16(r[10:])) *
 // read returns a record's key and value without copying them.
 func (s *slabs) read(place uint32) (key, value []byte) {
 	r := s.at(place)
-	k, v := int(binary.LittleEndian.Uint16(r[8:])), int(binary.LittleEndian.Uint32(r[12:]))
+	k, v := int(binary.LittleEndian.Uint16(r[8:])), int(binary.LittleEndian.Uint16(r[12:]))
 	return r[recordHeader : recordHeader+k], r[recordHeader+k : recordHeader+k+v]
 }
 
@@ -58,27 +59,28 @@ func (s *slabs) overwrite(place uint32, key, value []byte) bool {
 	if k != len(key) || recordHeader+k+len(value) > recordSize(r) || !bytes.Equal(r[recordHeader:recordHeader+k], key) {
 		return false
 	}
-	binary.LittleEndian.PutUint32(r[12:], uint32(len(value)))
+	binary.LittleEndian.PutUint16(r[12:], uint16(len(value)))
 	copy(r[recordHeader+k:], value)
 	return true
 }
 
-// append writes a record for the row with hash b, and returns the record's address, or 0 if the record is too large. To
-// make room, append may compact a slab, and then calls owner.relocate for each record in that slab.
-func (s *slabs) append(b uint64, key, value []byte, owner *shard) uint32 {
+// append writes a record for the row in slot e, and returns the record's address, or 0 if the record is too large. To
+// make room, append may compact a slab, and then calls owner.relocateOrEvict for each record in that slab.
+func (s *slabs) append(e *slot, key, value []byte, owner *shard) uint32 {
 	need := (recordHeader + len(key) + len(value) + recordUnit - 1) / recordUnit * recordUnit
 	if need > recordMax {
 		return 0
 	}
-	if len(s.slabs) == 0 || s.ends[s.head]+need > slabBytes {
+	if len(s.ends) == 0 || s.ends[s.head]+need > slabBytes {
 		s.advanceHead(owner)
 	}
 	at := s.ends[s.head]
 	r := s.slabs[s.head][at:]
-	binary.LittleEndian.PutUint64(r, b)
+	binary.LittleEndian.PutUint64(r, e.seeded)
 	binary.LittleEndian.PutUint16(r[8:], uint16(len(key)))
 	binary.LittleEndian.PutUint16(r[10:], uint16(need/recordUnit))
-	binary.LittleEndian.PutUint32(r[12:], uint32(len(value)))
+	binary.LittleEndian.PutUint16(r[12:], uint16(len(value)))
+	binary.LittleEndian.PutUint16(r[14:], e.id().tag())
 	copy(r[recordHeader+copy(r[recordHeader:], key):], value)
 	s.ends[s.head] += need
 	prefetch.Slice(r[need:min(len(r), need+prefetchRecordBytes)]) // The next record goes to memory that has long been unused.
@@ -88,16 +90,16 @@ func (s *slabs) append(b uint64, key, value []byte, owner *shard) uint32 {
 // advanceHead advances the head to another slab. It allocates a new slab while the limit allows. Otherwise it compacts the
 // oldest slab, keeping only the records that were read recently.
 func (s *slabs) advanceHead(owner *shard) {
-	if len(s.slabs) < s.limit {
-		s.slabs, s.ends = append(s.slabs, make([]byte, slabBytes)), append(s.ends, 0)
-		s.head = len(s.slabs) - 1
+	if len(s.ends) < s.limit {
+		s.head = len(s.ends)
+		s.slabs[s.head], s.ends = owner.spare.takeSlab(), append(s.ends, 0)
 		return
 	}
 	s.head = (s.head + 1) % s.limit
 	s.compact(s.head, survivorBytes, owner)
 }
 
-// compact moves the records that owner.relocate wants to keep, up to room bytes, to the start of slab i, and discards
+// compact moves the records that owner.relocateOrEvict wants to keep, up to room bytes, to the start of slab i, and discards
 // the others.
 func (s *slabs) compact(i, room int, owner *shard) {
 	slab, kept := s.slabs[i], 0
@@ -110,7 +112,8 @@ func (s *slabs) compact(i, room int, owner *shard) {
 		if kept+size <= room {
 			to = s.address(i, kept)
 		}
-		if owner.relocateOrEvict(binary.LittleEndian.Uint64(slab[at:]), s.address(i, at), to) {
+		e := owner.table.ownerOf(binary.LittleEndian.Uint64(slab[at:]), binary.LittleEndian.Uint16(slab[at+14:]), s.address(i, at))
+		if e != nil && owner.relocateOrEvict(e, to) {
 			copy(slab[kept:], slab[at:at+size])
 			kept += size
 		}
@@ -122,12 +125,12 @@ func (s *slabs) compact(i, room int, owner *shard) {
 // shrink lowers the limit on the number of slabs, and evicts the records of the slabs that it frees.
 func (s *slabs) shrink(limit int, owner *shard) {
 	s.limit = limit
-	if len(s.slabs) <= limit {
+	if len(s.ends) <= limit {
 		return
 	}
-	for i := limit; i < len(s.slabs); i++ {
+	for i := limit; i < len(s.ends); i++ {
 		s.compact(i, 0, owner)
 	}
 	clear(s.slabs[limit:])
-	s.slabs, s.ends, s.head = s.slabs[:limit], s.ends[:limit], min(s.head, limit-1)
+	s.ends, s.head = s.ends[:limit], min(s.head, limit-1)
 }
