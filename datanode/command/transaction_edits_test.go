@@ -65,3 +65,18 @@ func TestSmallEditsReuseMemory(t *testing.T) {
 		})
 	}
 }
+
+// A change of a long string invalidates WATCH even if it leaves the key row as it is, or writes no row at all.
+func TestEditOfPieceInvalidatesWatch(t *testing.T) {
+	node := commandtest.New(t)
+	watcher, writer := node.Session(t, commandtest.AWriteSecret), node.Session(t, commandtest.AWriteSecret)
+	node.Do(t, writer, "SETRANGE", "k", "100000", "value")
+	for _, edit := range [][]string{{"SETBIT", "k", "800000", "1"}, {"SETRANGE", "k", "100001", "x"}, {"SETRANGE", "k", "0", "\x00"}} {
+		node.Do(t, watcher, "WATCH", "k")
+		node.Do(t, writer, edit...)
+		node.Do(t, watcher, "MULTI")
+		if reply := node.Do(t, watcher, "EXEC"); reply != "*-1\r\n" {
+			t.Errorf("after %q, EXEC replied %q", edit, reply)
+		}
+	}
+}

@@ -27,16 +27,33 @@ func putBit(value []byte, offset int64, bit byte) {
 // SetBit sets a bit of the string at key and returns its old value. The string is zero-padded as needed, and keeps its
 // expiry.
 func (s Space) SetBit(key []byte, offset int64, bit byte) (old byte, err error) {
-	value, err := s.EditString(key, offset>>3, 1)
+	at := offset >> 3
+	row, _, err := s.StringRow(key)
+	if err == nil {
+		err = s.checkStringGrowth(&row, at+1)
+	}
 	if err != nil {
 		return 0, err
 	}
-	old = Bit(value.Data, offset&7)
-	if old == bit && !value.WillGrow() {
+	stored, i := row.Data, at
+	if row.Spread {
+		stored, _ = s.Tx.GetPiece(s.DB, key, row.Version, s.pieceName(at>>row.Piece))
+		i &= 1<<row.Piece - 1
+	}
+	var b [1]byte
+	isStored := i < int64(len(stored))
+	if isStored {
+		b[0] = stored[i]
+	}
+	if old = Bit(b[:], offset&7); old == bit && at < StringLen(&row) {
 		return bit, nil // nothing is written
 	}
-	putBit(value.Data, offset&7, bit)
-	value.Save()
+	putBit(b[:], offset&7, bit)
+	if isStored && row.Spread { // The key row stays as it is.
+		s.Tx.WritePiece(s.DB, key, &row, s.pieceName(at>>row.Piece), int(i), b[:])
+	} else {
+		s.overwriteStringRange(key, row, at, b[:])
+	}
 	s.Notify("setbit", key)
 	return old, nil
 }

@@ -169,8 +169,12 @@ func (s Space) overwriteStringRange(key []byte, row store.Row, from int64, data 
 		p.write(0, row.Data)
 	}
 	p.write(from, data)
-	p.row.Length = uint64(end)
-	s.put(key, p.row)
+	if p.changed || p.row.Length != uint64(end) {
+		p.row.Length = uint64(end)
+		s.put(key, p.row)
+	} else {
+		s.Tx.SignalModifiedKey(s.DB, key) // Zeros in a missing piece write no row.
+	}
 	return end
 }
 
@@ -195,7 +199,7 @@ func (p *pieces) write(from int64, data []byte) {
 		}
 		if len(part) == int(size) {
 			p.putSubRow(store.SubMember, name, part, was)
-		} else if now := indexSize + uint64(p.Tx.WritePiece(p.DB, p.key, p.row.Version, name, at, part)); now != was {
+		} else if now := indexSize + uint64(p.Tx.WritePiece(p.DB, p.key, &p.row, name, at, part)); now != was {
 			p.row.Bytes, p.changed = p.row.Bytes+now-was, true
 		}
 	}

@@ -385,7 +385,7 @@ func (tx *Tx) put(db DB, key []byte, r *Row) {
 		}
 	}
 	if n := len(r.Data); p.dirty && !r.Spread && n >= reuseBytesMin && n < arena.LargeBytes {
-		b, reusable := tx.valueBuffer(&tx.keys, p, n+rowHeaderMax)
+		b, reusable := tx.valueBuffer(&tx.keys, p, n+rowHeaderMax, n+rowHeaderMax+n/4)
 		tx.setKeyRow(p, appendRow(b, r), false)
 		p.reusable = reusable
 		return

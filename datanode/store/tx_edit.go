@@ -23,14 +23,14 @@ const EditInPlaceMax = arena.LargeBytes - rowHeaderMax - 1
 // reuseBytesMin is the size of Row.Data from which Put reuses memory.
 const reuseBytesMin = 64
 
-// valueBuffer returns an empty buffer with room for n bytes, for the next value of p. The caller must then replace p.value, and
-// set p.reusable to reusable.
-func (tx *Tx) valueBuffer(s *rowSet, p *txRow, n int) (b []byte, reusable bool) {
+// valueBuffer returns an empty buffer with room for n bytes, for the next value of p. If p has changed before, it may be growing,
+// so a new buffer gets room for ample bytes. The caller must then replace p.value, and set p.reusable to reusable.
+func (tx *Tx) valueBuffer(s *rowSet, p *txRow, n, ample int) (b []byte, reusable bool) {
 	if b = s.spare; n <= cap(b) {
 		s.spare = nil
 	} else {
-		if p.dirty && n+n/4 < arena.LargeBytes { // A row that changes repeatedly may be growing.
-			n += n / 4
+		if p.dirty && ample < arena.LargeBytes {
+			n = max(n, ample)
 		}
 		tx.reserveRowMemory(n)
 		b = s.Zeros(n)
@@ -50,11 +50,11 @@ func (tx *Tx) ReuseReplacedValues() {
 }
 
 // editableValue returns p's value, zero-padded to at least n bytes, in memory that the caller may change.
-func (tx *Tx) editableValue(s *rowSet, p *txRow, n int) (value []byte, reusable bool) {
+func (tx *Tx) editableValue(s *rowSet, p *txRow, n, ample int) (value []byte, reusable bool) {
 	value, reusable = p.value, p.reusable
 	n = max(n, len(value))
 	if !reusable || n > cap(value) {
-		value, reusable = tx.valueBuffer(s, p, n)
+		value, reusable = tx.valueBuffer(s, p, n, ample)
 		value = append(value, p.value...)
 	}
 	clear(value[len(value):n])
@@ -68,7 +68,7 @@ func (tx *Tx) EditData(db DB, key []byte, n int) []byte {
 	var r Row
 	r.mustDecode(p.value)
 	header := len(p.value) - len(r.Data)
-	value, reusable := tx.editableValue(&tx.keys, p, header+n)
+	value, reusable := tx.editableValue(&tx.keys, p, header+n, header+n+n/4)
 	tx.setKeyRow(p, value, false)
 	p.reusable = reusable
 	tx.notify(db, key, Written)
@@ -99,9 +99,9 @@ func (tx *Tx) loadPiece(k []byte) *txRow {
 }
 
 // WritePiece copies data into a piece of a byte array at the given offset, and returns the piece's new length. It creates or
-// zero-pads the piece as needed. Earlier results for the piece become invalid.
-func (tx *Tx) WritePiece(db DB, key []byte, version uint64, name []byte, offset int, data []byte) int {
-	k := tx.subKey(db, key, version, SubMember, name)
+// zero-pads the piece as needed. row is the array's key row. Earlier results for the piece become invalid.
+func (tx *Tx) WritePiece(db DB, key []byte, row *Row, name []byte, offset int, data []byte) int {
+	k := tx.subKey(db, key, row.Version, SubMember, name)
 	p := tx.loadPiece(k)
 	if p == nil {
 		p = tx.nonKeyRowForWrite(k)
@@ -109,14 +109,14 @@ func (tx *Tx) WritePiece(db DB, key []byte, version uint64, name []byte, offset 
 	if len(tx.reader.spans) > 0 {
 		tx.reader.splitTombstoneSpans(k)
 	}
-	value, reusable := tx.editableValue(&tx.others, p, offset+len(data))
+	value, reusable := tx.editableValue(&tx.others, p, offset+len(data), 1<<row.Piece)
 	copy(value[offset:], data)
 	grew := !p.dirty || cap(value) != cap(p.value)
 	tx.others.markChanged(p)
 	p.value, p.exists, p.dirty, p.reusable = value, true, true, reusable
 	tx.notify(db, key, Written)
 	if grew && len(tx.spill.versions) > 0 {
-		tx.trackAndMaybeSpill(p, db, key, version)
+		tx.trackAndMaybeSpill(p, db, key, row.Version)
 	}
 	return len(value)
 }
