@@ -168,6 +168,7 @@ func TestLargeMessageLeavesTheLoop(t *testing.T) {
 	payload := strings.Repeat("m", 100_000)
 	r.dial(t).say("PUBLISH c "+payload+"\r\n", 1)
 	w := newWorker(held.loop)
+	held.noInput = true
 	if w.collectCommands(held, true, time.Now()); len(w.pushed) > 0 {
 		t.Error("the loop has copied the message")
 		w.loop.writeReplies(w.pushed, &w.io, time.Now())
