@@ -83,6 +83,7 @@ type commitRequest struct {
 	wake   chan bool // Receives true to lead the next group, or false when another leader has committed.
 	err    error     // The result of the group's commit.
 	queued bool      // Guarded by committer.mu.
+	inSet  bool      // A CommitSet has taken care of the log append, and err is the result.
 	// deadline limits how long admission control may delay this commit. It is set only for a commit that writes part of
 	// a large value ahead of the rest of its transaction.
 	deadline      time.Time
@@ -136,7 +137,20 @@ func (s *Store) CheckWritable() error {
 	return s.committer.checkPrimary()
 }
 
+// commit appends an encoded transaction to the log, and applies it.
 func (s *Store) commit(tx *Tx) error {
+	if err := s.checkCommit(tx); err != nil {
+		return err
+	}
+	if tx.isLarge() && s.admitLargeTx(tx) {
+		defer s.releaseAdmission(tx)
+	}
+	s.commitInOrder([]*Tx{tx})
+	return tx.queue.err
+}
+
+// checkCommit returns an error if the store must refuse an encoded transaction.
+func (s *Store) checkCommit(tx *Tx) error {
 	if len(tx.entry.records) > MaxTxBytes {
 		return fmt.Errorf("%w: it has %d bytes, and the limit is %d", ErrTooLarge, len(tx.entry.records), MaxTxBytes)
 	}
@@ -157,44 +171,57 @@ func (s *Store) commit(tx *Tx) error {
 	if !s.IsDurable(0, Async) || s.AwaitingReplicas(tx.durability) {
 		return ErrPrimaryUnconfirmed
 	}
-	if tx.queue.wake == nil {
-		tx.queue.wake = make(chan bool, 1)
-	}
-	if tx.isLarge() && s.admitLargeTx(tx) {
-		defer s.releaseAdmission(tx)
-	}
+	return nil
+}
+
+// commitInOrder puts transactions into the commit queue, and returns when each has its result in queue.err. They stay in order
+// in the queue, so the next leader among them is always the one that this goroutine is waiting for.
+func (s *Store) commitInOrder(txs []*Tx) {
 	c := &s.committer
 	c.mu.Lock()
 	if err := c.checkPrimaryLocked(); err != nil {
 		c.mu.Unlock()
-		return err
+		for _, tx := range txs {
+			tx.queue.err = err
+		}
+		return
 	}
-	tx.queue.err, tx.queue.queued = nil, true
-	c.queue = append(c.queue, tx)
-	c.backpressure.enqueued(tx)
-	if !c.busy && !tx.opts.Gathered && !tx.isLarge() {
+	for _, tx := range txs {
+		if tx.queue.wake == nil {
+			tx.queue.wake = make(chan bool, 1)
+		}
+		tx.queue.err, tx.queue.queued = nil, true
+		c.queue = append(c.queue, tx)
+		c.backpressure.enqueued(tx)
+	}
+	first := txs[0]
+	if !c.busy && len(txs) == 1 && !first.opts.Gathered && !first.isLarge() {
 		// Yield once, so that other runnable connections can join this group instead of each paying for a log append.
 		// One of them may become the leader in the meantime.
 		c.mu.Unlock()
 		runtime.Gosched()
 		c.mu.Lock()
 	}
-	if c.busy || !tx.queue.queued {
+	if c.busy || !first.queue.queued {
 		c.mu.Unlock()
-		tx.opts.beforeWait()
-		if lead := <-tx.queue.wake; !lead {
-			return tx.queue.err
-		}
 	} else {
 		c.busy = true
-		i := slices.Index(c.queue, tx)
-		// Move tx to the front, because a leader must be in its own group. Transactions that are still yielding may be
-		// queued ahead of it.
-		c.queue[0], c.queue[i] = tx, c.queue[0]
+		// Move the transaction to the front, because a leader must be in its own group. Transactions that are still
+		// yielding may be queued ahead of it.
+		i := slices.Index(c.queue, first)
+		c.queue[0], c.queue[i] = first, c.queue[0]
 		c.mu.Unlock()
+		s.leadCommitGroup(first)
+		txs = txs[1:]
 	}
-	s.leadCommitGroup(tx)
-	return tx.queue.err
+	for _, tx := range txs {
+		if len(tx.queue.wake) == 0 {
+			tx.opts.beforeWait()
+		}
+		if lead := <-tx.queue.wake; lead {
+			s.leadCommitGroup(tx)
+		}
+	}
 }
 
 // leadCommitGroup commits one group, which contains self, and then wakes the next leader.

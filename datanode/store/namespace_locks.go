@@ -73,6 +73,9 @@ func stripesOf(hashes []uint64, stripes int) []uint64 {
 // scriptLockTimeout unless r.Patient is set. Waiting for a mutex can't be canceled, so a helper goroutine does the
 // waiting, and unlocks again if it gets the lock too late.
 func (n *Namespace) waitForLock(r *TxOptions, lock, unlock func()) bool {
+	if r.NoWait {
+		return false
+	}
 	r.beforeWait()
 	if r.Patient || n.scripts.Load() == 0 {
 		lock()

@@ -53,6 +53,8 @@ type TxOptions struct {
 	// Patient makes Begin wait indefinitely for locks that a script holds. Otherwise Begin gives up after a few
 	// milliseconds.
 	Patient bool
+	// NoWait makes Begin give up at once if a lock is taken or the commit queue is full. A caller that holds other transactions' locks must set it.
+	NoWait bool
 	// Waits, if not nil, is called before the transaction blocks on another transaction or on Pebble, and before or
 	// after a read from the disk.
 	Waits func()
@@ -146,10 +148,14 @@ func (db DB) Index() int { return db.i }
 // Begin starts a transaction on the namespace and takes its locks. The caller must call Store.Enter before Begin, and
 // Leave after End, so that role changes, replication and Close can wait for the transaction.
 //
-// Begin returns false, and starts nothing, if a script holds a needed lock and r.Patient is not set. It also does so
+// Begin returns false, and starts nothing, if it gives up waiting for a lock (see r.Patient and r.NoWait). It also does so
 // if this node must not serve the namespace under r.Admission. Tx.PlacementError tells the two cases apart.
 func (n *Namespace) Begin(tx *Tx, r TxOptions) bool {
 	if b := &n.store.committer.backpressure; r.Write && b.mustWait() {
+		if r.NoWait {
+			tx.opts = r
+			return false
+		}
 		*tx = Tx{} // Free the buffers of the previous transaction, since thousands of writers may be waiting.
 		r.beforeWait()
 		tx.queue.reservation = b.reserve(n, r.Bytes)
@@ -176,7 +182,7 @@ func (n *Namespace) Begin(tx *Tx, r TxOptions) bool {
 	tx.purged = n.purged.Load()
 	tx.clock, tx.isImport = n.store.opts.Now().UnixMilli(), false
 	tx.now = tx.clock
-	tx.dependsOn = 0
+	tx.dependsOn, tx.queue.inSet = 0, false
 	tx.entry.kind, tx.entry.subject, tx.index, tx.reader.slowReads, tx.reader.writesScanned = replog.KindData, 0, 0, 0, 0
 	tx.expired = txExpiry{batchesAtBegin: n.expiry.batches.Load()}
 	return true
@@ -486,68 +492,4 @@ func (tx *Tx) counterDelta(ks *keyspace) *replog.Delta {
 	}
 	tx.entry.deltas = append(tx.entry.deltas, replog.Delta{Namespace: tx.ns.id, Keyspace: ks.number})
 	return &tx.entry.deltas[len(tx.entry.deltas)-1]
-}
-
-// Commit appends the transaction's writes to the log, possibly in one entry with those of other transactions. It
-// returns once they are applied and have reached durability d. With Local, a write transaction that changed nothing
-// still waits until the data that it read is fsynced. After Commit, only End, LogIndex and DependencyIndex may be called.
-//
-// After ErrMaybe the outcome is unknown. After ErrNotPrimary, ErrPrimaryUnconfirmed, ErrQuiesced, ErrDiskFull, ErrLost,
-// ErrReadOnly, ErrTooLarge, ErrPurged, ErrImporting, ErrClosed, placement.ErrSealed, placement.ErrNotArrived or a
-// *budget.Error, the writes have not taken effect.
-func (tx *Tx) Commit(d Durability) error {
-	if len(tx.ranges) == 0 && !anyDirty(&tx.keys) && !anyDirty(&tx.others) {
-		if tx.opts.Write {
-			// If this node is no longer the primary, the reads may have been stale.
-			if err := tx.store.committer.checkPrimary(); err != nil {
-				return err
-			}
-		}
-		if len(tx.changes.touched) > 0 {
-			tx.bumpWatches()
-		}
-		tx.publishTombstoneSpans()
-		tx.dependsOn = tx.readDependency()
-		return tx.WaitDurable(d)
-	}
-	if !tx.opts.Write && !tx.opts.Exclusive {
-		panic("store: a read-only transaction has written")
-	}
-	if tx.ns.purged.Load() {
-		return ErrPurged
-	}
-	if tx.ns.importing.Load() && !tx.isImport {
-		return ErrImporting
-	}
-	tx.mem.committing = true
-	if err := tx.spillBeforeCommit(); err != nil {
-		return err
-	}
-	tx.removeGarbageMarkers()
-	if err := tx.encode(); err != nil {
-		return err
-	}
-	tx.reader.close() // Open iterators pin sstables, and the commit may wait for Pebble to free disk space.
-	if err := tx.store.commit(tx); err != nil {
-		return err
-	}
-	tx.ns.reportDiskUse(0, uint64(len(tx.entry.records)))
-	tx.bumpWatches()
-	tx.publishTombstoneSpans()
-	tx.publishFunctionIndex()
-	if t := tx.ns.tracker.Load(); t != nil {
-		tx.reportToTracker(t)
-	}
-	tx.recordReplicatedWrite()
-	tx.updateExpiryThrottle()
-	return tx.WaitDurable(d)
-}
-
-func anyDirty(s *rowSet) bool {
-	for i := range s.rows {
-		if s.rows[i].dirty {
-			return true
-		}
-	}
-	return false
 }
