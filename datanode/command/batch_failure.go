@@ -10,9 +10,17 @@ import (
 )
 
 // errSplit means that a batch shared by several sessions must be executed again as one batch per session, so that a
-// failure affects only the session that caused it. The causes are a panic, an oversized reply, and a full disk that
-// refuses only some of the commands.
+// failure affects only the session that caused it. The causes are a panic, an oversized reply, a transaction that the
+// server refuses, and a full disk that refuses only some of the commands.
 var errSplit = errors.New("the shared batch failed and must be retried for each session")
+
+// splitIfSharedTransaction returns the error of a batch in which the part's commands have failed with err.
+func (part *batchPart) splitIfSharedTransaction(sc *scratch, err error) error {
+	if part.isMulti && sc.crossConnection {
+		return errSplit
+	}
+	return err
+}
 
 // restartBatch retries a failed batch, either at once or later, if nothing was committed and another attempt can
 // succeed. If it returns false, the caller must reply with err. onlyFrees is true if no command of the batch adds data.
@@ -29,7 +37,13 @@ func (e *Executor) restartBatch(
 			parts[i].session.Out.ResetErrorCounts()
 		}
 		for i := range parts {
-			e.runBatchTx(sc, parts[i:i+1], handle, data)
+			switch part := &parts[i]; {
+			case part.isMulti && sc.crossConnection:
+				part.session.request.ownBatch = true
+				part.withdraw()
+			case part.hasCommandsLeft():
+				e.runBatchTx(sc, parts[i:i+1], handle, data)
+			}
 		}
 	default:
 		return false
@@ -70,10 +84,11 @@ func (e *Executor) failBatch(sc *scratch, parts []batchPart, err error) {
 		s.cancelAttemptStop(waitKeys) // The error is the blocking command's reply.
 		s.multi.published = nil
 		s.clearReplyOverflow()
-		if part.isMulti {
-			part.failMulti(err)
-		} else {
+		switch {
+		case !part.isMulti:
 			e.replaceReplies(sc, part, err)
+		case part.done > 0 || !sc.crossConnection: // Otherwise the batch has ended before the transaction, which runs in the next.
+			part.failMulti(err)
 		}
 	}
 }
@@ -126,7 +141,7 @@ func (e *Executor) recoverCommand(sc *scratch, parts []batchPart, err *error) {
 	r := recover()
 	switch {
 	case r == nil:
-	case len(parts) > 1:
+	case len(parts) > 1, parts[0].isMulti && sc.crossConnection:
 		*err = errSplit
 	default:
 		part := &parts[0]

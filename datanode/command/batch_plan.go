@@ -83,7 +83,8 @@ func (e *Executor) plan(dst []planned, c *candidate, s *Session, handle StoreHan
 		}
 		dst = append(dst, p)
 		bytes += len(cmds[i].Raw)
-		if alone || p.mayBlock(cmds[i].Args) || len(dst) >= limit || bytes >= e.limits.RunBytes || s.output.mode == replySkipping {
+		endsMulti := p.kind == kindRefused && p.cmd != nil && p.cmd.Name == "exec" // The next commands must not be queued.
+		if alone || endsMulti || p.mayBlock(cmds[i].Args) || len(dst) >= limit || bytes >= e.limits.RunBytes || s.output.mode == replySkipping {
 			break
 		}
 	}
@@ -120,7 +121,7 @@ func (c *command) usesStore() bool {
 // buildTxOptions returns the options of the batch's store transaction, including the hashes of all keys to lock.
 func (e *Executor) buildTxOptions(sc *scratch, parts []batchPart, handle StoreHandle) store.TxOptions {
 	sc.hashes = sc.hashes[:0]
-	r := store.TxOptions{Revision: handle.View().Revision(), Frees: true, Gathered: sc.awaitIndex != nil, Waits: sc.onWait, Memory: parts[0].session.MemoryAccount()}
+	r := store.TxOptions{Revision: handle.View().Revision(), Frees: true, Gathered: sc.crossConnection, Waits: sc.onWait, Memory: parts[0].session.MemoryAccount()}
 	sc.admission = parts[0].session.place.admission // A copy, because AUTH in a transaction changes the session's.
 	r.Admission, r.Yields = &sc.admission, parts[0].session.ns.restrictions.executionLimit() != 0
 	for i := range parts {

@@ -1,6 +1,9 @@
 package command
 
 import (
+	"errors"
+	"time"
+
 	"github.com/atolldb/atoll/datanode/command/internal/blocking"
 	"github.com/atolldb/atoll/datanode/command/internal/eviction"
 	"github.com/atolldb/atoll/datanode/command/internal/stats"
@@ -27,21 +30,21 @@ type scratch struct {
 	// hadNoWrite is true if a batch shared by several connections has written nothing since the Batcher reset this
 	// field. As for a read, the node must then confirm that it is still the primary before it sends the replies.
 	hadNoWrite bool
-	// awaitIndex is set if several connections share the batch. It receives the index of the log entry that must be
-	// durable before the replies are sent, and the caller does the waiting. If awaitIndex is nil, the batch itself
-	// waits.
-	awaitIndex *uint64
-	onWait     func() // If not nil, the store calls this before the transaction has to wait.
-	blocking   blocking.Batch[blockedCall]
-	events     datatype.Events
-	changes    tracking.Changes
-	nowNS      int64 // Start of the batch in Unix nanoseconds. It is only set if a session has limits.
-	reserved   quotaReservation
-	margin     marginUse
-	timing     batchTiming
-	refill     *eviction.Cache // The cache in which the event loop evicts after the batch, if it is short of room.
-	script     *scriptCall     // State of the last script call, reused by the next call.
-	denials    []pendingDenial
+	// crossConnection is set for a Batcher's batches. They don't wait until their writes are durable. Instead awaitIndex
+	// receives the index of the log entry that the replies depend on, and the caller does the waiting.
+	crossConnection bool
+	awaitIndex      uint64
+	onWait          func() // If not nil, the store calls this before the transaction has to wait.
+	blocking        blocking.Batch[blockedCall]
+	events          datatype.Events
+	changes         tracking.Changes
+	nowNS           int64 // Start of the batch in Unix nanoseconds. It is only set if a session has limits.
+	reserved        quotaReservation
+	margin          marginUse
+	timing          batchTiming
+	refill          *eviction.Cache // The cache in which the event loop evicts after the batch, if it is short of room.
+	script          *scriptCall     // State of the last script call, reused by the next call.
+	denials         []pendingDenial
 }
 
 // batchPart holds one session's commands in a batch, including commands that will only get an error reply.
@@ -56,9 +59,13 @@ type batchPart struct {
 	// isMulti is true if the commands are a MULTI/EXEC transaction. They then take effect together or not at all, and
 	// their replies form one array.
 	isMulti bool
-	// rest holds the session's commands that a batch shared by several connections did not execute. The Batcher's
-	// caller must execute them.
-	rest []redcon.Command
+	took    time.Duration // The part's share of the batch's duration.
+
+	// The remaining fields are only used by a Batcher.
+	number   int              // The session's position in the order of the iteration's offers.
+	offered  []redcon.Command // All commands that were offered, beginning with those in cmds, or with their EXEC.
+	answered int              // The number of commands in offered that have their replies.
+	exec     planned          // The plan for EXEC, if isMulti is true.
 }
 
 // beginBatch prepares the context that the commands of a batch share.
@@ -73,7 +80,7 @@ func (e *Executor) beginBatch(sc *scratch, parts []batchPart, handle StoreHandle
 		parts[i].replyStart, parts[i].done = parts[i].session.Out.Len(), 0
 	}
 	sc.margin = marginUndecided
-	sc.ctx = Ctx{Env: e.env, ex: e, handle: handle, scratch: sc, crossConnection: sc.awaitIndex != nil}
+	sc.ctx = Ctx{Env: e.env, ex: e, handle: handle, scratch: sc, crossConnection: sc.crossConnection}
 	sc.ctx.shared = sc.ctx.crossConnection || len(parts) > 1 || len(parts[0].plan) > 1 && !parts[0].isMulti
 	sc.ctx.Ctx.Env, sc.ctx.Client = &e.env.Data, &sc.ctx
 }
@@ -85,7 +92,7 @@ func (sc *scratch) endBatch(st *namespaceState, err error) {
 		if err == nil {
 			st.counters.CountLookups(&sc.ctx.Looks)
 		}
-		if n := sc.ctx.Limited; n > 0 {
+		if n := sc.ctx.Limited; n > 0 && !errors.Is(err, errSplit) {
 			st.counters.Add(stats.Limited, uint64(n))
 		}
 	}

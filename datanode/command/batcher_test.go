@@ -268,7 +268,8 @@ func TestCommandsExcludedFromSharedBatches(t *testing.T) {
 		}
 		j.Execute(new(command.BatchScratch), nil, func(command.BatchResult) { t.Errorf("%s is executed", what) })
 	}
-	for _, line := range []string{"SELECT 1", "KEYS *", "FLUSHDB", "HELLO 3", "AUTH x", "ZRANGE z 0 -1", "SCAN 0", "CLIENT REPLY OFF", "ZRANK z m", "ZPOPMIN z 1000000", "MULTI"} {
+	for _, line := range []string{"SELECT 1", "KEYS *", "FLUSHDB", "HELLO 3", "AUTH x", "ZRANGE z 0 -1", "SCAN 0", "CLIENT REPLY OFF", "ZRANK z m", "ZPOPMIN z 1000000", "WATCH k",
+		"XREAD STREAMS s 0", "XREAD COUNT 100 STREAMS s t 0 0", "XREADGROUP GROUP g c COUNT 1 CLAIM 5 STREAMS s >", "BLMPOP 0 1 l LEFT COUNT 1000"} {
 		s := b.Session(t, commandtest.AWriteSecret)
 		refuses(line, s, line)
 		refuses(line+" behind GET", s, "GET k", line)

@@ -14,7 +14,7 @@ import (
 
 // A command such as BLPOP that finds nothing enqueues its session as a waiter, and the batch that later writes the key
 // executes the command. Package blocking explains why, and has the queues. This file has the code that runs in a batch, and
-// blocking_wait.go the code that runs on the blocked client's own goroutine.
+// blocking_wait.go the code that runs on the blocked client's own goroutine. batcher_blocking.go does without that goroutine.
 
 const errUnblockedBy = Error("UNBLOCKED client unblocked via CLIENT UNBLOCK")
 
@@ -26,6 +26,8 @@ type blockedCall struct {
 	cmd     *command
 	args    [][]byte      // They point into the connection's buffer, which isn't reused during the wait.
 	spent   time.Duration // The total execution time of the command's attempts, for the slow log.
+	// suspended is true if the wait was left to an event loop before. Only the session's own goroutine uses it.
+	suspended bool
 
 	// The batch that serves the command sets the remaining fields.
 	out         *Reply
@@ -68,8 +70,8 @@ func (c *Ctx) Block(on family.On) {
 		queues := &s.ns.state.blocked
 		w := queues.NewWaiter(call, s.DB, on, call.cmd.Flags&family.FlagWrite != 0, deadline)
 		s.stopAttempt(waitKeys)
+		queues.Add(w) // Other goroutines may end the waiter as soon as they see it, so it must be queued first.
 		s.block.waiter.Store(w)
-		queues.Add(w)
 		c.ex.blocked.Add(1)
 	}
 }

@@ -22,17 +22,25 @@ type blockState struct {
 }
 
 // awaitServed waits until the session's blocked command is served, times out or is cancelled, and writes the reply. It
-// returns the number of commands answered: 1, or 0 if the command must be tried again. The caller must not hold a store
-// handle.
+// returns the number of commands answered: 1, or 0 if the command must be tried again. If the outcome is still waitKeys, the
+// command goes on waiting, and an event loop should take it. The caller must not hold a store handle.
 func (e *Executor) awaitServed(ctx context.Context, s *Session) int {
-	w := s.block.waiter.Load()
+	w, sleepMax, ended := s.block.waiter.Load(), time.Duration(0), false
+	if s.Suspension.Wake != nil && !w.Call.suspended && s.PushQueue() == nil {
+		sleepMax = suspendAfter
+	}
 	_ = e.wait(ctx, s, waitKeys, 0, func(ctx context.Context) error { // The waiter's state is the result.
 		if w.Bytes() > waiterLarge && s.output.flush() != nil { // Flushing makes the network layer count that memory.
 			w.Cancel()
 		}
-		w.Sleep(ctx, e.env.Clock())
+		ended = w.Sleep(ctx, e.env.Clock(), sleepMax)
 		return nil
 	})
+	if !ended {
+		w.Call.suspended = true
+		s.stopAttempt(waitKeys)
+		return 0
+	}
 	start, interrupted := s.Out.Len(), s.conn.closed.Load() || s.conn.hurried.Load() || ctx.Err() != nil
 	switch state, refusal := w.State(); {
 	case state == blocking.Retrying:
@@ -54,26 +62,37 @@ func (e *Executor) awaitServed(ctx context.Context, s *Session) int {
 		e.removeWaiter(s)
 		return 0
 	}
-	s.resetClientCaching(w.Call.cmd)
-	s.finishReplies(start, w.Call.cmd.Flags)
+	w.Call.finishReply(start)
 	return 1
+}
+
+// finishReply is called when the command has its reply, which begins at offset start.
+func (c *blockedCall) finishReply(start int) {
+	c.session.resetClientCaching(c.cmd)
+	c.session.finishReplies(start, c.cmd.Flags)
 }
 
 // replyToServedWaiter writes the reply to a blocked command that another session's batch has executed. It first waits until
 // that batch is committed. If the outcome of the commit is unknown, the connection is closed, because retrying the
 // command could pop a second element.
 func (e *Executor) replyToServedWaiter(ctx context.Context, s *Session, call *blockedCall) {
-	if call.entry.Index > 0 {
-		s.recordWrite(call.entry)
-	}
 	if (call.unconfirmed || !e.awaitCommit(call.dependsOn, s.ns.durability)) && e.confirmInNextEpoch(ctx, s, call.replyDependency()) != nil {
 		s.conn.drop = true
 		return
 	}
-	s.Out.RawReply(call.out.Bytes())
-	e.stats.countTraffic(s, nil, call.out.Len(), 0)
-	if int64(call.spent) >= e.tunables.SlowThreshold() {
-		e.stats.recordSlow(s, call.cmd, call.args, call.spent)
+	call.writeReply(e)
+}
+
+// writeReply gives the session the reply that another session's batch has written.
+func (c *blockedCall) writeReply(e *Executor) {
+	s := c.session
+	if c.entry.Index > 0 {
+		s.recordWrite(c.entry)
+	}
+	s.Out.RawReply(c.out.Bytes())
+	e.stats.countTraffic(s, nil, c.out.Len(), 0)
+	if int64(c.spent) >= e.tunables.SlowThreshold() {
+		e.stats.recordSlow(s, c.cmd, c.args, c.spent)
 	}
 }
 

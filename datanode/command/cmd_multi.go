@@ -39,9 +39,11 @@ type transaction struct {
 	resent  bool // EXEC was held by a move on another node, and has come here with the queued commands.
 	running bool // EXEC is executing the commands.
 	cmds    []redcon.Command
-	flags   family.Flags // Union of the queued commands' flags.
-	writes  bool         // A queued command writes or publishes, so CLIENT PAUSE WRITE delays EXEC.
-	bytes   int          // Memory used by cmds.
+	raw     chunk[byte]   // Memory for the contents of the queued arguments.
+	args    chunk[[]byte] // Memory for the lists of queued arguments.
+	flags   family.Flags  // Union of the queued commands' flags.
+	writes  bool          // A queued command writes or publishes, so CLIENT PAUSE WRITE delays EXEC.
+	bytes   int           // Memory used by cmds.
 	// publishes is true if a queued command publishes a message.
 	publishes bool
 	watched   store.Watched
@@ -54,6 +56,25 @@ type transaction struct {
 	// subscriptionChanges and before are used to undo the transaction's changes to the session if it fails.
 	subscriptionChanges []pubsub.Change
 	before              connSettings
+}
+
+// chunk hands out short slices of a longer one, so that queueing a command rarely allocates. Its length is the part in use.
+type chunk[T any] []T
+
+// The number of elements in a chunk doubles from chunkMin to chunkMax.
+const chunkMin, chunkMax = 32, 2048
+
+// take returns n unused elements.
+func (c *chunk[T]) take(n int) []T {
+	if n > chunkMax/8 { // It would leave too much of the previous chunk unused.
+		return make([]T, n)
+	}
+	if len(*c)+n > cap(*c) {
+		*c = make([]T, 0, max(n, chunkMin, min(2*cap(*c), chunkMax)))
+	}
+	from := len(*c)
+	*c = (*c)[:from+n]
+	return (*c)[from : from+n : from+n]
 }
 
 // committedOnPrimary reports whether the primary has already committed the transaction, so that this replica can't refuse it.
@@ -229,7 +250,7 @@ func (s *Session) queueForExec(cmd *command, c *redcon.Command) {
 			s.Out.Error(string(ErrClientMemory))
 			return
 		}
-		raw, args := make([]byte, 0, size), make([][]byte, len(c.Args))
+		raw, args := t.raw.take(size)[:0], t.args.take(len(c.Args))
 		for i, a := range c.Args {
 			raw = append(raw, a...)
 			args[i] = raw[len(raw)-len(a) : len(raw) : len(raw)]

@@ -160,7 +160,8 @@ const (
 //
 // Deprecated: Use Offer.
 func (b *Batcher) Add(s *Session, cmds []redcon.Command) bool {
-	return b.offer(s, cmds, preloadRoundsMax) == Added
+	s.batcher.preloads = preloadRoundsMax
+	return b.Offer(s, cmds) == Added
 }
 
 // Deprecated: Use NewBatcher.

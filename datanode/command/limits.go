@@ -217,7 +217,8 @@ func (e *Executor) checkLimits(sc *scratch, s *Session, p *planned, cmd *redcon.
 	}
 	// MULTI is never refused, because the rest of a pipelined transaction would then be executed command by command.
 	if refusal != "" && p.cmd.Name != "multi" {
-		if refusal != errNSReadOnly {
+		triedAgain := sc.crossConnection && s.multi.open && s.multi.running // See batcher_multi.go.
+		if refusal != errNSReadOnly && !triedAgain {
 			s.ns.state.counters.Add(stats.Limited, 1)
 		}
 		p.kind, p.refusal = kindRefused, string(refusal)
@@ -277,7 +278,7 @@ func refuseAdding(parts []batchPart, frees bool) bool {
 			}
 		}
 	}
-	if frees || others == 0 || parts[0].isMulti { // A retry would not help.
+	if frees || others == 0 || len(parts) == 1 && parts[0].isMulti { // A retry would not help.
 		return false
 	}
 	for i := range parts {

@@ -2,11 +2,8 @@ package command
 
 import (
 	"context"
-	"errors"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/position"
-	"github.com/atolldb/atoll/datanode/internal/evict"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/tidwall/redcon"
 )
@@ -19,13 +16,13 @@ import (
 //
 //  1. Execute cuts the pipeline that package resp has read into batches. After each attempt it acts on the outcome
 //     (outcome.go): it goes on, waits (wait.go), or leaves the session to be handed off.
-//  2. attempt acquires a store handle, and has the commands of the next batch admitted (admission.go).
-//  3. transact preloads the rows that are on disk (batch_preload.go), locks the keys of all planned commands, and opens
-//     the transaction.
+//  2. attemptBatch acquires a store handle, and has the commands of the next batch admitted (admission.go).
+//  3. runBatchTx preloads the rows that are on disk (batch_preload.go), and takes the batch through the steps in batch.go.
+//     The first locks the keys of all planned commands, and opens the transaction.
 //  4. callBatchCommands, callSessionCommands and callCommand check the namespace's limits for each command, and invoke calls its function.
 //     SET's is in family/string.go. It writes rows into the transaction and +OK into the session's reply buffer.
-//  5. commit writes the transaction as one log entry, and waits until it is as durable as the namespace requires.
-//  6. transact releases the locks and records statistics. The caller of Execute then sends the replies.
+//  5. batch.commitAndUnlock writes the transaction as one log entry, and waits until it is as durable as the namespace requires.
+//  6. batch.finish records statistics. The caller of Execute then sends the replies.
 //
 // A batch has one part for each session. Execute makes batches of one part. A Batcher (batcher.go) combines the
 // commands of many connections, and enters the path at step 3.
@@ -46,7 +43,7 @@ import (
 // eviction_wait.go has writes to a full cache, and placement.go has namespaces that move or are in another group.
 
 // Execute runs the commands of one pipeline in order and writes their replies to s.Out. It calls flush between two
-// batches if many bytes are buffered, and returns flush's error.
+// batches if many bytes are buffered, and returns flush's error. It may leave a blocked command in s.Suspension.
 func (e *Executor) Execute(ctx context.Context, s *Session, cmds []redcon.Command, flush func() error) error {
 	all := len(cmds)
 	s.activity.commands.Add(uint64(all))
@@ -79,7 +76,11 @@ func (e *Executor) Execute(ctx context.Context, s *Session, cmds []redcon.Comman
 		case waitOwnWrite:
 			answered = e.awaitForwardedWrites(ctx, s)
 		case waitKeys:
-			answered = e.awaitServed(ctx, s)
+			if answered = e.awaitServed(ctx, s); s.outcome.reason == waitKeys {
+				s.Suspension.cmds = cmds
+				s.activity.commands.Add(-uint64(len(cmds))) // They are counted when they run.
+				return nil
+			}
 		default:
 			_ = e.wait(ctx, s, last.reason, last.waited, last.until) // The next attempt finds out whether the reason still holds.
 		}
@@ -118,7 +119,9 @@ func (e *Executor) finishAttempt(ctx context.Context, s *Session, cmds []redcon.
 func (e *Executor) endPipeline(s *Session) {
 	s.turn.End()
 	s.room.releaseRoom()
-	e.removeWaiter(s)
+	if s.Suspension.cmds == nil {
+		e.removeWaiter(s)
+	}
 	if s.Touch(e.env.Clock()); s.conn.ending() {
 		e.BeginClose(s)
 	}
@@ -184,63 +187,17 @@ func (e *Executor) executeBatch(s *Session, handle StoreHandle, cmds []redcon.Co
 // session's commands, and all sessions belong to one namespace. If data is false, no command uses the store, and there
 // is no transaction. A batch may end early, so batchPart.done says how many commands were executed.
 func (e *Executor) runBatchTx(sc *scratch, parts []batchPart, handle StoreHandle, data bool) {
-	began, s, onlyFrees := e.elapsed(), parts[0].session, false
-	if data && sc.awaitIndex == nil { // A Batcher has already preloaded its rows.
+	b, began := batch{ex: e, sc: sc, parts: parts, handle: handle, data: data}, e.elapsed()
+	if data && !sc.crossConnection { // A Batcher has already preloaded its rows.
 		sc.preloader.preloadNow(e, &parts[0], handle.Store())
 	}
-	e.beginBatch(sc, parts, handle)
-	if data {
-		if s.ns.notify != 0 {
-			sc.events.Begin(s.ns.wantsEvent)
-			defer sc.events.End()
-			sc.ctx.Events = &sc.events
-		}
-		sc.ctx.NS = s.namespaceIn(handle.Store())
-		sc.ctx.NS.SetDurability(s.ns.durability, handle.View().Revision())
-		locks := e.buildTxOptions(sc, parts, handle)
-		var tracker *evict.Tracker
-		if r := s.ns.restrictions; r != nil && r.evicts {
-			tracker = sc.prepareEviction(e.eviction, s, &locks)
-		}
-		if !sc.ctx.NS.Begin(&sc.tx, locks) {
-			sc.abandon(parts)
-			return
-		}
-		sc.tx.SetEvictionTracker(tracker)
-		sc.ctx.Tx, onlyFrees = &sc.tx, locks.Frees
-		if sc.changes.Listen(&s.ns.state.tracking, &sc.tx) {
-			sc.ctx.changes = &sc.changes
-		}
+	if !b.begin(true) {
+		sc.abandon(parts)
+		return
 	}
-
-	err := sc.callAndMeasure(parts)
-	if data && err == nil {
-		err = e.commit(sc, parts)
-	}
-	sc.endBatch(s.ns.state, err)
-
-	if data && err != nil && e.deferUnconfirmed(sc, parts, handle, err) {
-		err = nil
-	}
-	if sc.ctx.changes != nil && !(e.sessions.tracked.IsCurrentStore(handle.Store()) && keepInvalidations(parts, err)) {
-		defer invalidateSessions(parts)
-	}
-	sc.ctx = Ctx{}
-	if err != nil {
-		denials := sc.denials
-		sc.denials = nil // A restarted batch meets its denials again.
-		if e.restartBatch(sc, parts, handle, data, onlyFrees, err) {
-			return
-		}
-		sc.denials = denials
-		e.failBatch(sc, parts, err)
-	} else if data && sc.tx.LogIndex() > 0 {
-		for i := range parts {
-			parts[i].session.recordWrite(position.In(handle.Store(), sc.tx.LogIndex()))
-		}
-	}
-	sc.flushDenials(e)
-	e.stats.recordBatch(parts, e.elapsed()-began)
+	b.err = sc.callAndMeasure(parts)
+	b.commitAndUnlock()
+	b.finish(e.elapsed() - began)
 }
 
 // callBatchCommands calls the commands of all sessions in a batch, and stops early if the replies or the written rows get large.
@@ -255,7 +212,7 @@ func (e *Executor) callBatchCommands(sc *scratch, parts []batchPart) (err error)
 		part := &parts[i]
 		more, err := e.callSessionCommands(sc, part, e.limits.RunBytes-replyBytes, len(parts) > 1)
 		if err != nil {
-			return err
+			return part.splitIfSharedTransaction(sc, err)
 		}
 		if replyBytes += part.session.Out.Len() - part.replyStart; !more {
 			break
@@ -335,6 +292,9 @@ func (e *Executor) callSessionCommands(sc *scratch, part *batchPart, room int, o
 	}
 	if sc.blocking.HasReadyKeys() {
 		e.serveWaiters(sc, s)
+	}
+	if part.isMulti {
+		return s.Out.Len()-part.replyStart <= room && (c.Tx == nil || !sc.tx.SizeExceeds(e.limits.RunBytes)), nil
 	}
 	return true, nil
 }
@@ -419,38 +379,4 @@ func (e *Executor) invoke(sc *scratch, c *Ctx, p *planned, args [][]byte) (refus
 		e.feedMonitors(s, p.cmd, c.Args)
 	}
 	return refusal
-}
-
-// commit commits the batch's transaction and waits until it is durable. A batch that several connections share doesn't
-// wait. It only records the log index that its replies depend on, and the event loop waits for that entry.
-func (e *Executor) commit(sc *scratch, parts []batchPart) (err error) {
-	defer e.recoverCommit(parts, &err)
-	s := parts[0].session
-	if sc.awaitIndex == nil {
-		publishes := len(s.multi.published) > 0
-		err = e.commitAndPublish(sc, s, s.ns.durability)
-		if errors.Is(err, store.ErrMaybe) && !sc.tx.Wrote() && !publishes {
-			return errReadUnconfirmed
-		}
-		return err
-	}
-	err = e.commitAndPublish(sc, s, store.Later)
-	sc.hadNoWrite = sc.hadNoWrite || sc.tx.LogIndex() == 0
-	if err == nil && s.ns.durability != store.Async {
-		*sc.awaitIndex = max(*sc.awaitIndex, sc.tx.DependencyIndex())
-	}
-	return err
-}
-
-// commitAndPublish commits, and queues the batch's keyspace events and messages while it still holds the locks. The
-// events of a key are therefore in the order of its writes.
-func (e *Executor) commitAndPublish(sc *scratch, s *Session, durability store.Durability) error {
-	if sc.ctx.eventCount() == 0 && len(s.multi.published) == 0 {
-		return sc.tx.Commit(durability)
-	}
-	if err := sc.tx.Commit(store.Later); err != nil {
-		return err
-	}
-	e.publishEvents(sc, s)
-	return sc.tx.WaitDurable(durability)
 }

@@ -23,6 +23,8 @@ type Session struct {
 	DB   int // The selected database, 0 to 15.
 	Out  *Reply
 	Peer Peer
+	// Suspension is used by the network layer.
+	Suspension Suspension
 
 	// The connection and its identity.
 	kind     sessionKind

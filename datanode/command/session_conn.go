@@ -37,6 +37,9 @@ func (s *Session) Close() {
 	if w := s.conn.wait.Load(); w != nil {
 		w.cancel(errClientGone)
 	}
+	if w := s.block.waiter.Load(); w != nil {
+		w.Unblock(noRefusal)
+	}
 	s.InterruptWaits()
 }
 
@@ -47,13 +50,16 @@ func (s *Session) InterruptWaits() {
 	if w := s.conn.wait.Load(); w != nil && w.long.Load() {
 		w.cancel(errShutdown)
 	}
+	if s.Suspension.Wake != nil && s.block.waiter.Load() != nil {
+		s.Suspension.Wake()
+	}
 }
 
 // Waiting reports whether one of the session's commands is waiting for an event or a timer. A wait that is part of
 // ordinary work only counts after a second. Any goroutine may call it.
 func (s *Session) Waiting() bool {
 	w := s.conn.wait.Load()
-	return w != nil && w.long.Load()
+	return w != nil && w.long.Load() || s.block.waiter.Load() != nil
 }
 
 const noDeadline = time.Duration(math.MaxInt64)

@@ -20,7 +20,8 @@ func (n *nodeStats) recordSessionCommands(part *batchPart, each time.Duration) {
 	if part.done == 1 && part.plan[0].kind == kindStandalone && part.plan[0].flags&family.FlagBlocking != 0 {
 		each = 0 // WAIT and WAITAOF only wait, which doesn't count as execution time.
 	}
-	part.session.forwarded.took = each * time.Duration(part.done)
+	part.took = each * time.Duration(part.done)
+	part.session.forwarded.took = part.took
 	n.countCommands(part.session, part.plan[:part.done], each)
 	if !part.isMulti { // In a transaction, the requests were counted when they were queued, and EXEC counts the reply.
 		n.countTraffic(part.session, part.cmds[:part.done], part.session.Out.Len()-part.replyStart, part.refusedBytes())

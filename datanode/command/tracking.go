@@ -102,7 +102,10 @@ func (e *Executor) InvalidateAfterFullSync() {
 // BeginClose must be called as soon as a connection is certain to close, before its last reply is sent, because the
 // session stays registered for a while. Clients that redirect their invalidations to the session are told that the
 // redirection is broken: at once if messages are still undelivered, and otherwise at their next invalidation.
+//
+// BeginClose also ends a blocked command. It waits if a batch is serving that command.
 func (e *Executor) BeginClose(s *Session) {
+	e.removeWaiter(s)
 	if s.push.BeginClose() && s.ns.state != nil {
 		s.ns.state.tracking.BreakRedirects(&s.tracking, s.ID)
 	}

@@ -418,5 +418,8 @@ func (c *conn) newSession(id int64, peer command.Peer) {
 	c.session.SetSubscribeBarrier(c.publishBarrierWaitFunc)
 	c.session.OnNamespaceEnter(c.joinBarrier)
 	c.session.OnPushes(c.wake)
+	if hasLoops {
+		c.session.Suspension.Wake = c.wakeInLoop
+	}
 	c.session.Out.OnGrow(func() bool { return c.reportMemory() == nil })
 }

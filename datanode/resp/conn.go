@@ -56,8 +56,9 @@ type conn struct {
 	state           atomic.Int32     // One of the state constants below.
 	hup             atomic.Bool      // Epoll has reported that the client closed the connection or its sending side.
 	shrinkRequested atomic.Bool      // The server's periodic check has asked the connection to shrink its buffers.
-	preloading      []redcon.Command // Commands that were read, and wait for their rows or for the subscribe barrier.
-	passedBarrier   bool             // The commands in preloading have waited for the subscribe barrier.
+	pending         []redcon.Command // Commands that were read, and that a later iteration offers again.
+	blocked         bool             // The first pending command is blocked on keys, and the connection is released until it is woken.
+	passedBarrier   bool             // The commands in pending have waited for the subscribe barrier.
 	coldScore       int              // Grows with each batch that waits for the disk, and shrinks with each other batch.
 	parkDelay       int              // Number of pipelines left before the connection may move to an event loop.
 	parkIn          atomic.Int32     // Sweeps left until a goroutine that waits for input moves to an event loop, or 0 for never.
@@ -155,7 +156,12 @@ func (c *conn) serve(cmds []redcon.Command) {
 		}
 		err := c.server.Executor.Execute(c.server.commands, c.session, cmds, c.flush)
 		c.barrier.markExecuted()
-		cmds = nil
+		if cmds = c.session.Suspension.Take(); cmds != nil {
+			if takenOver = c.moveBlockedToEventLoop(cmds); takenOver {
+				return
+			}
+			continue
+		}
 		if h := c.session.TakeHandoff(); h != nil {
 			var stays bool
 			if takenOver, stays = c.handOff(h); !stays {
@@ -224,6 +230,16 @@ func (c *conn) nextPipeline() (cmds []redcon.Command, ok, parked bool) {
 	}
 	c.server.Executor.Relocate(c.session, c.server.Views.Current())
 	return nil, true, false
+}
+
+// moveBlockedToEventLoop is moveToEventLoop for a connection whose next command is blocked on keys.
+func (c *conn) moveBlockedToEventLoop(cmds []redcon.Command) bool {
+	c.pending, c.blocked, c.parkDelay = cmds, true, 0
+	if !c.reader.isOversized() && c.moveToEventLoop() {
+		return true
+	}
+	c.pending, c.blocked = nil, false
+	return false
 }
 
 // parkIfQuiet counts a sweep, and wakes a goroutine that has waited for input long enough to move to an event loop.
@@ -312,6 +328,15 @@ func (c *conn) wake() {
 		return
 	}
 	_ = c.raw.SetReadDeadline(time.Unix(1, 0))
+}
+
+// wakeInLoop is like wake, but does nothing if the connection has a goroutine. That goroutine's wait has its own signal.
+func (c *conn) wakeInLoop() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.fd != 0 {
+		c.loop.postWake(c)
+	}
 }
 
 const (

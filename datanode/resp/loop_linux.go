@@ -51,8 +51,9 @@ const (
 //
 //   - Only one worker polls at a time, and it claims each ready connection (conn.claimForWorker). Only the worker that holds the
 //     claim touches the connection.
-//   - Work that is known to block is moved to a goroutine (conn.moveToGoroutine): blocking or slow commands, large requests, and
+//   - Work that is known to block is moved to a goroutine (conn.moveToGoroutine): slow commands, large requests, and
 //     replies that the socket doesn't accept at once.
+//   - A connection whose command is blocked on keys is released, and its waiter wakes it (loop.releaseBlocked).
 //   - A connection whose commands need rows from the disk stays claimed while the store preloads them, and is then
 //     requeued.
 //   - Replies that must wait for an fsync or for replicas go to a commitWaiter.
@@ -336,8 +337,16 @@ func (c *conn) closeInLoop() {
 		_ = c.stream.Close()
 	}
 	c.mu.Unlock()
-	c.stopSenders()
-	c.unregister()
+	end := func() {
+		c.stopSenders()
+		c.unregister()
+	}
+	if c.session.Waiting() { // Ending a blocked command waits for a batch that is serving it.
+		c.session.Close()
+		go end()
+	} else {
+		end()
+	}
 }
 
 // shutdownInLoop shuts down the socket of a connection that an event loop serves. The loop then closes the connection.

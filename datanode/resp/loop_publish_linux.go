@@ -73,7 +73,7 @@ func (w *worker) passBarriers() {
 		}
 		wait := c.barrierWaitFuncSince(since)
 		if wait != nil {
-			c.preloading, c.passedBarrier = r.rest, true
+			c.pending, c.passedBarrier = r.rest, true
 			l.workers.Go(func() {
 				wait(l.server.commands)
 				l.requeue(c)

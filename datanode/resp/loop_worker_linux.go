@@ -211,7 +211,7 @@ func (w *worker) executeUnstartedBatches(of *worker) {
 		now := time.Now()
 		w.replies = w.replies[:0]
 		for k, i := range r.Numbers {
-			w.replies = append(w.replies, reply{of.conns[i], r.Rests[k], r.Replies[k], r.Cold})
+			w.replies = append(w.replies, reply{conn: of.conns[i], rest: r.Rests[k], n: r.Replies[k], cold: r.Cold, offerAgain: true})
 		}
 		if r.Unsettled != nil {
 			w.loop.commitWaiters[r.Unsettled.DurabilityLevel()].sendAfterCommit(w.loop, w.replies, r.Unsettled)
@@ -257,7 +257,7 @@ func (c *conn) prepareRead() []byte {
 		c.reader.acquireBuffer()
 	}
 	c.hasRead = false
-	if c.noInput || c.stream != nil || c.preloading != nil || !c.reader.needsInput() || c.server.draining.Load() {
+	if c.noInput || c.stream != nil || c.pending != nil || !c.reader.needsInput() || c.server.draining.Load() {
 		return nil
 	}
 	if c.tls != nil {
@@ -287,16 +287,21 @@ func (c *conn) deferToNextIteration() {
 // moves the connection to a goroutine. ready is false while the node can't serve commands.
 func (w *worker) collectCommands(c *conn, ready bool, now time.Time) {
 	defer c.recoverPanic()
-	cmds, noInput := c.preloading, c.noInput
-	c.preloading, c.noInput = nil, false
+	cmds, noInput := c.pending, c.noInput
+	if c.blocked && !noInput {
+		c.state.Store(stateAgain) // The socket can't be read before the pending commands are answered, so keep its event.
+	}
+	c.pending, c.noInput, c.blocked = nil, false, false
 	if c.server.draining.Load() || c.session.MustRelocate() || c.hasPushBacklog() {
 		c.moveToGoroutine(cmds)
 		return
 	}
 	var err error
-	if noInput {
+	switch {
+	case cmds != nil:
+	case noInput:
 		err = errAgain
-	} else if cmds == nil {
+	default:
 		cmds, err = c.reader.Next(c.trusted || c.session.Authenticated())
 	}
 	switch {
@@ -372,18 +377,23 @@ func (w *worker) addToBatches(c *conn, cmds []redcon.Command, ready bool) {
 		return
 	}
 	verdict := command.Refused
-	if ready {
+	subscribes := subscribes(cmds) // The barrier relies on a pipeline with a SUBSCRIBE being executed as a whole.
+	if ready && !subscribes {
 		verdict = w.batcher.Offer(c.session, cmds)
 	}
 	if verdict == command.Refused {
-		c.barrier.setMayHaveSubscribe(subscribes(cmds))
+		c.barrier.setMayHaveSubscribe(subscribes)
 		c.moveToGoroutine(cmds)
 		return
 	}
 	c.cost = connCost + len(cmds)
 	c.markNoSubscribe()
+	if verdict == command.Blocked {
+		c.loop.releaseBlocked(c, cmds)
+		return
+	}
 	if verdict == command.OnDisk {
-		c.preloading = cmds
+		c.pending = cmds
 		c.loop.preloads.Add(1)
 		w.batcher.Preload(func() {
 			c.loop.preloads.Add(-1)
@@ -417,4 +427,24 @@ func (l *loop) releaseConn(c *conn) {
 		c.state.Store(stateClaimed)
 	}
 	l.requeue(c)
+}
+
+// releaseBlocked is releaseConn for a connection whose first command is blocked on keys. The loop can't read behind that command,
+// whose arguments are in the read buffer. So a client that sends more, or leaves, is served by a goroutine (read_ahead.go).
+func (l *loop) releaseBlocked(c *conn, cmds []redcon.Command) {
+	c.pending, c.blocked = cmds, true
+	more := c.hup.Load() || c.reader.mayHaveMore()
+	if !more && c.state.CompareAndSwap(stateClaimed, stateIdle) {
+		return
+	}
+	c.state.Store(stateClaimed) // Clear the event. The checks below find any input or hang-up that has caused it.
+	if c.peerClosed() {
+		c.session.Close() // A client that has gone must not take an element.
+	} else if !more && !c.hasUnreadInput() {
+		c.noInput = true // The event may have been the end of the wait.
+		l.requeue(c)
+		return
+	}
+	c.pending, c.blocked = nil, false
+	c.moveToGoroutine(cmds)
 }

@@ -14,6 +14,8 @@ type reply struct {
 	rest []redcon.Command // Commands that were read but not executed.
 	n    int              // Number of commands that were executed, each with one reply.
 	cold bool
+	// offerAgain is true if rest may share a batch in the next iteration. Otherwise it needs a goroutine.
+	offerAgain bool
 }
 
 // ioBatch collects socket reads or writes for an aioBatcher. list[i] belongs to the connection of[i].
@@ -109,18 +111,23 @@ func (l *loop) handleWriteResult(r reply, n int, err error, now time.Time) {
 	}
 	c.session.Touch(now)
 	out, n := c.session.Out, max(n, 0)
-	if closing, _ := c.session.Closing(); n < out.Len() || c.tls.hasUnsent() || closing || c.recordDiskWait(r.cold) || len(r.rest) > 0 {
+	if closing, _ := c.session.Closing(); n < out.Len() || c.tls.hasUnsent() || closing || c.recordDiskWait(r.cold) || len(r.rest) > 0 && !r.offerAgain {
 		out.DiscardSent(n)
 		c.moveToGoroutine(r.rest)
 		return
 	}
-	c.busy.Store(false)
+	c.busy.Store(len(r.rest) > 0)
 	if out.Reset(keepOutput) {
 		// Memory use has only shrunk. If the connection was evicted, the goroutine that evicted it also closes it.
 		_ = c.reportMemory()
 	}
 	if p := c.session.PushQueue(); p != nil {
 		p.ResumeDelivery()
+	}
+	if len(r.rest) > 0 {
+		c.pending = r.rest
+		l.requeue(c)
+		return
 	}
 	l.releaseConn(c)
 }

@@ -22,8 +22,9 @@ func forms() []form {
 	return []form{
 		{name: "command", writes: true, send: command},
 		{name: "pipeline", writes: true, needsConnection: true, send: pipeline},
-		{name: "MULTI", writes: true, needsConnection: true, send: func(q *request) { transaction(q) }},
-		{name: "WATCH", writes: true, needsConnection: true, send: func(q *request) { transaction(q, []string{"WATCH", q.key("a")}) }},
+		{name: "MULTI", writes: true, needsConnection: true, send: func(q *request) { transaction(q, true) }},
+		{name: "short MULTI", writes: true, needsConnection: true, send: func(q *request) { transaction(q, false) }},
+		{name: "WATCH", writes: true, needsConnection: true, send: func(q *request) { transaction(q, true, []string{"WATCH", q.key("a")}) }},
 		{name: "script", writes: true, send: func(q *request) { call(q, "EVAL", scriptBody) }},
 		{name: "function", writes: true, send: func(q *request) { call(q, "FCALL", "both") }},
 		{name: "blocking command", writes: true, needsConnection: true, send: blockingCommand},
@@ -69,9 +70,14 @@ func pipeline(q *request) {
 	q.wrote(q.expect(replies[3], "1"), b)
 }
 
-func transaction(q *request, before ...[]string) {
+// transaction sends two writes in MULTI. Unless it publishes between them, it shares its batch with other connections.
+func transaction(q *request, publishes bool, before ...[]string) {
 	a, b := q.key("a"), q.key("b")
-	replies := q.exchange(append(before, []string{"MULTI"}, push(a), []string{"PUBLISH", channel, q.id}, push(b), []string{"EXEC"})...)
+	between := []string{"LLEN", a}
+	if publishes {
+		between = []string{"PUBLISH", channel, q.id}
+	}
+	replies := q.exchange(append(before, []string{"MULTI"}, push(a), between, push(b), []string{"EXEC"})...)
 	exec, refused := replies[len(replies)-1], false
 	for i, reply := range replies[:len(replies)-1] {
 		if i <= len(before) {
@@ -90,7 +96,7 @@ func transaction(q *request, before ...[]string) {
 		exec = []string{watchFailed}
 	}
 	failure := q.expect(exec, "1", anyNumber, "1")
-	q.publishes = true
+	q.publishes = publishes
 	q.wrote(failure, a, b)
 }
 

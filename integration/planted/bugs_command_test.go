@@ -64,8 +64,8 @@ var commandBugs = []bug{
 		{"datanode/command/forward_session.go", `running.Err() == nil; {`, `running.Err() == nil && (by != nil || !planted); {`},
 	}},
 	{"wait/caching", "CLIENT CACHING outlasts a command that was blocked", "datanode/command TestClientCachingEndsWithABlockedCommand", "", []edit{
-		{"datanode/command/blocking_wait.go", `s.resetClientCaching(w.Call.cmd)`, `if !planted {
-		s.resetClientCaching(w.Call.cmd)
+		{"datanode/command/blocking_wait.go", `c.session.resetClientCaching(c.cmd)`, `if !planted {
+		c.session.resetClientCaching(c.cmd)
 	}`},
 	}},
 	{"command/onehub", "all namespaces have the same channels", "datanode/command TestP6Channels", "", []edit{
@@ -85,7 +85,7 @@ var commandBugs = []bug{
 		{"datanode/command/internal/push/queue.go", `q.held = true`, `q.held = !planted`},
 	}},
 	{"command/tellearly", "events of keys are told before their run is committed", "datanode/command TestFailedBatchPublishesNoEvents", "", []edit{
-		{"datanode/command/run.go", `if err := sc.tx.Commit(store.Later); err != nil {`, `if planted {
+		{"datanode/command/batch.go", `if err := sc.tx.Commit(store.Later); err != nil {`, `if planted {
 		e.publishEvents(sc, s)
 		return sc.tx.Commit(durability)
 	}
@@ -95,7 +95,7 @@ var commandBugs = []bug{
 		{"datanode/command/internal/pubsub/after_commit.go", `if !on.needsReplicas() {`, `if !on.needsReplicas() || planted {`},
 	}},
 	{"command/telllate", "events of keys are told when the locks of their run are given up", "datanode/command TestEventsComeInTheOrderOfWrites", "", []edit{
-		{"datanode/command/run.go", `e.publishEvents(sc, s)
+		{"datanode/command/batch.go", `e.publishEvents(sc, s)
 	return sc.tx.WaitDurable(durability)`, `if planted {
 		_ = sc.tx.WaitDurable(store.Local)
 	}

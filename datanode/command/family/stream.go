@@ -16,7 +16,7 @@ func streamSpecs() []Spec {
 		{Name: "xinfo", Arity: -2, Since: "5.0.0", Summary: "Subcommands that describe streams.", Subs: xinfoSpecs()},
 		{Name: "xlen", Arity: 2, Flags: flagsReadFast, Keys: At("1 RO"), Since: "5.0.0", Summary: "Counts the entries of a stream.", Run: onData(xlenCommand)},
 		{Name: "xrange", Arity: -4, Flags: flagsRead, Keys: At("1 RO access"), Since: "5.0.0", Summary: "Lists the entries between two ids, oldest first.", Run: onData(xrangeCommand)},
-		{Name: "xread", Arity: -4, Flags: flagsRead | FlagBlocking, Keys: At("STREAMS>1..-1/2 RO access").WithFinder(streamKeys), Since: "5.0.0", Summary: "Reads the entries after an id from one or more streams, and optionally blocks until there are some.", Run: onData(xreadCommand), Waits: streamsWait},
+		{Name: "xread", Arity: -4, Flags: flagsRead | FlagBlocking, Keys: At("STREAMS>1..-1/2 RO access").WithFinder(streamKeys), Since: "5.0.0", Summary: "Reads the entries after an id from one or more streams, and optionally blocks until there are some.", Run: onData(xreadCommand), Waits: streamsWait, More: shortStreamRead},
 		{Name: "xrevrange", Arity: -4, Flags: flagsRead, Keys: At("1 RO access"), Since: "5.0.0", Summary: "Lists the entries between two ids, newest first.", Run: onData(xrevrangeCommand)},
 		{Name: "xsetid", Arity: -3, Flags: flagsGrowFast, Keys: At("1 RW update"), Since: "5.0.0", Summary: "Sets a stream's last id, and optionally its counters.", Run: onData(xsetidCommand)},
 		{Name: "xtrim", Arity: -4, Flags: flagsWrite, Keys: At("1 RW delete"), Since: "5.0.0", Summary: "Removes the oldest entries of a stream.", Run: onData(xtrimCommand)},

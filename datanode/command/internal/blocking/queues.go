@@ -129,6 +129,7 @@ func (q *Queues[C]) dequeue(w *Waiter[C], state State) {
 		q.timed.Add(-1)
 	}
 	w.wake()
+	w.stopWatching()
 }
 
 // WakeForExpiredKeys is called after the background expiry has deleted keys. It wakes the blocked clients whose commands must

@@ -13,7 +13,7 @@ const KeyOverhead = 256
 
 // Waiter is a client that is blocked on keys, for example in BLPOP.
 type Waiter[C any] struct {
-	// Call belongs to the batch that is serving the waiter, and otherwise to the waiter's own goroutine.
+	// Call belongs to the batch that is serving the waiter, and otherwise to the waiter's session.
 	Call C
 
 	in           *Queues[C]
@@ -39,6 +39,8 @@ type Waiter[C any] struct {
 	// onlyDue is set for a retry that only the On.Retry timer has caused. A write clears it if it stops serving a key's
 	// queue at this waiter, because the retry must then go on to serve the waiters behind it.
 	onlyDue bool
+	watcher func()      // Set by Watch, and called in addition to signal.
+	timeout *time.Timer // Ends a watched waiter at its deadline.
 }
 
 // State says how far a waiter has come.
@@ -91,14 +93,20 @@ func (w *Waiter[C]) State() (State, family.Error) {
 }
 
 // Sleep waits until the waiter is Served, has Ended, or is Retrying, which means that it must retry its own command. The end
-// of ctx ends the waiter, unless a batch is serving it. Only the waiter's own goroutine may call Sleep.
-func (w *Waiter[C]) Sleep(ctx context.Context, now time.Time) {
-	var over, due <-chan time.Time
+// of ctx ends the waiter, unless a batch is serving it. If suspendAfter isn't 0 and Watch can take over, Sleep returns false after that
+// time. Only the waiter's own goroutine may call Sleep.
+func (w *Waiter[C]) Sleep(ctx context.Context, now time.Time, suspendAfter time.Duration) bool {
+	w.in.mu.Lock()
+	w.stopWatching()
+	w.in.mu.Unlock()
+	var over, due, suspend <-chan time.Time
 	if !w.deadline.IsZero() {
 		over = time.After(w.deadline.Sub(now))
 	}
 	if w.retryAfter > 0 {
 		due = time.After(w.retryAfter)
+	} else if suspendAfter > 0 {
+		suspend = time.After(suspendAfter)
 	}
 	if ctx.Err() != nil {
 		w.Cancel()
@@ -111,9 +119,40 @@ func (w *Waiter[C]) Sleep(ctx context.Context, now time.Time) {
 		case <-due:
 			w.beginDueRetry()
 		case <-done:
-			done = nil
+			done, suspend = nil, nil
 			w.Cancel()
+		case <-suspend:
+			return false
 		}
+	}
+	return true
+}
+
+// Watch is the form of Sleep that needs no goroutine. If the waiter must go on waiting, Watch returns true, and calls notify once
+// that may have changed. notify runs under locks. After false, the waiter is Served or has Ended, or its session must call Sleep.
+func (w *Waiter[C]) Watch(notify func(), clock func() time.Time) bool {
+	w.in.mu.Lock()
+	defer w.in.mu.Unlock()
+	if w.state == Served || w.state == Ended || w.state == Waiting && w.retry || w.retryAfter > 0 {
+		return false
+	}
+	if w.watcher == nil && !w.deadline.IsZero() {
+		w.timeout = time.AfterFunc(w.deadline.Sub(clock()), func() {
+			w.in.mu.Lock()
+			defer w.in.mu.Unlock()
+			if w.watcher != nil { // Otherwise the session may be retrying the command.
+				w.cancelLocked()
+			}
+		})
+	}
+	w.watcher = notify
+	return true
+}
+
+// stopWatching undoes Watch. The caller holds w.in.mu.
+func (w *Waiter[C]) stopWatching() {
+	if w.watcher = nil; w.timeout != nil {
+		w.timeout.Stop()
 	}
 }
 
@@ -136,6 +175,13 @@ func (w *Waiter[C]) beginDueRetry() {
 		return
 	}
 	w.state, w.onlyDue = Retrying, true
+}
+
+// RequestRetry tells the waiter to retry its own command, unless it is served first.
+func (w *Waiter[C]) RequestRetry() {
+	w.in.mu.Lock()
+	defer w.in.mu.Unlock()
+	w.requestRetry()
 }
 
 // requestRetry tells a waiter to retry its own command. The caller holds w.in.mu.
@@ -166,11 +212,15 @@ func (w *Waiter[C]) Unblock(refusal family.Error) bool {
 	return true
 }
 
-// Cancel ends the wait from the waiter's own goroutine. If a batch has reserved the waiter, the wait ends once that batch
+// Cancel ends the wait on behalf of the waiter's session. If a batch has reserved the waiter, the wait ends once that batch
 // has failed to serve it.
 func (w *Waiter[C]) Cancel() {
 	w.in.mu.Lock()
 	defer w.in.mu.Unlock()
+	w.cancelLocked()
+}
+
+func (w *Waiter[C]) cancelLocked() {
 	switch w.state {
 	case Waiting, Retrying:
 		w.in.dequeue(w, Ended)
@@ -188,8 +238,12 @@ func (w *Waiter[C]) CancelAndWait() (served bool) {
 	}
 }
 
-// wake signals the waiter's goroutine without blocking. Signals that arrive while one is pending are merged.
+// wake signals the waiter's goroutine without blocking. Signals that arrive while one is pending are merged. The caller
+// holds w.in.mu.
 func (w *Waiter[C]) wake() {
+	if w.watcher != nil {
+		w.watcher()
+	}
 	select {
 	case w.signal <- struct{}{}:
 	default:

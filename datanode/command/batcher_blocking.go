@@ -1,0 +1,81 @@
+package command
+
+import (
+	"context"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/command/internal/blocking"
+	"github.com/atolldb/atoll/datanode/command/internal/position"
+	"github.com/tidwall/redcon"
+)
+
+// Blocked clients without a goroutine.
+//
+// A command such as BLPOP runs in a cross-connection batch like any other. If it blocks, it stays unanswered, with waitKeys as its
+// session's outcome, and the event loop offers it again whenever its waiter signals. The Batcher answers the two ordinary ends of
+// a wait: the command was served, or it has timed out. For every other end it refuses the offer, and Executor.Execute continues
+// the same wait on a goroutine.
+//
+// While the waiter is queued, other goroutines may serve it, and read the session's grant and namespace to do so. These must
+// therefore not be renewed until the wait has ended.
+
+// suspendAfter is how long a command blocks on its connection's goroutine before Executor.Execute returns without a reply. It is
+// long enough that moving the connection to an event loop and back costs little in comparison.
+const suspendAfter = 100 * time.Millisecond
+
+// Suspension lets a session's blocked command wait without a goroutine.
+type Suspension struct {
+	// Wake is called when a command for which Offer has returned Blocked must be offered again. It runs under locks, so it must
+	// not block. If Wake is nil, commands only wait inside Executor.Execute.
+	Wake func()
+	cmds []redcon.Command
+}
+
+// Take returns the commands that Executor.Execute has left unanswered because the first is blocked. The caller offers them to a
+// Batcher, or passes them to Execute again, which then waits to the end.
+func (p *Suspension) Take() (cmds []redcon.Command) {
+	cmds, p.cmds = p.cmds, nil
+	return cmds
+}
+
+// offerBlocked implements Offer for a session whose first command is blocked.
+func (b *Batcher) offerBlocked(s *Session, cmds []redcon.Command) Verdict {
+	w, data := s.block.waiter.Load(), b.handle.Store()
+	if s.conn.ending() || s.conn.closed.Load() || s.conn.hurried.Load() || s.PushQueue() != nil || s.Suspension.Wake == nil {
+		return Refused
+	}
+	if w.Watch(s.Suspension.Wake, b.ex.env.Clock) {
+		w.Call.suspended = true
+		return Blocked
+	}
+	call, start, kind := &w.Call, s.Out.Len(), groupAnswered
+	switch state, refusal := w.State(); {
+	case state == blocking.Served && !call.unconfirmed && b.handle.Primary() && s.ns.store == data && call.entry == position.In(data, call.entry.Index):
+		call.writeReply(b.ex)
+		kind, s.batcher.served = groupServed, true
+	case state == blocking.Ended && refusal == noRefusal:
+		s.Out.NullArray()
+	default:
+		return Refused
+	}
+	s.stopAttempt(proceed)
+	call.finishReply(start)
+	b.ex.finishAttempt(context.Background(), s, cmds, 1)
+	part := b.nextPart(len(b.groups))
+	part.session, part.offered, part.answered = s, cmds, 1
+	s.batcher.writes = append(s.batcher.writes, false)
+	g := b.add(part, kind)
+	g.awaitIndex = max(g.awaitIndex, call.dependsOn)
+	return Added
+}
+
+// withdrawBlocked is called for a cross-connection batch that has failed. Its blocked commands must not be executed again, because
+// another batch may be serving them by now. But they may have missed elements that the failed batch had taken, so they retry.
+func withdrawBlocked(parts []batchPart) {
+	for i := range parts {
+		if w := parts[i].session.block.waiter.Load(); w != nil {
+			w.RequestRetry()
+			parts[i].withdraw()
+		}
+	}
+}

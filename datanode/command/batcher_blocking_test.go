@@ -1,0 +1,134 @@
+package command_test
+
+import (
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/atolldb/atoll/datanode/command"
+	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+func popped(list, element string) string {
+	return "*2\r\n$1\r\n" + list + "\r\n$1\r\n" + element + "\r\n"
+}
+
+// blockInLoop takes a client to the point at which an event loop releases it.
+func blockInLoop(t *testing.T, j *command.Batcher, c *loopClient) {
+	t.Helper()
+	iterate(t, j, c)
+	if iterate(t, j, c); c.verdict != command.Blocked || c.Out.Len() > 0 || !c.Waiting() {
+		t.Fatalf("the verdict is %d, with the reply %q", c.verdict, c.take())
+	}
+}
+
+func TestBlockedClientsAreServedInALoop(t *testing.T) {
+	b := commandtest.New(t)
+	j := b.Executor.NewBatcher()
+	first, second := newLoopClient(t, b, commandtest.AWriteSecret, "BLPOP l 0", "LLEN l"), newLoopClient(t, b, commandtest.AWriteSecret, "BLPOP l 0")
+	blockInLoop(t, j, first)
+	producer, before := newLoopClient(t, b, commandtest.AWriteSecret, "RPUSH l a b c"), lastIndex(b)
+	iterate(t, j, second, producer) // The second client blocks, and is served, in one batch.
+	<-first.woken
+	iterate(t, j, first, second)
+	iterate(t, j, first)
+	if got := producer.take() + first.take() + second.take(); got != ":3\r\n"+popped("l", "a")+":1\r\n"+popped("l", "b") || lastIndex(b) != before+1 {
+		t.Errorf("%d log entries, and the replies %q", lastIndex(b)-before, got)
+	}
+	if info := b.Do(t, producer.Session, "INFO", "clients", "commandstats"); !strings.Contains(info, "blocked_clients:0") || !strings.Contains(info, "cmdstat_blpop:calls=2,") {
+		t.Errorf("INFO has %q", info)
+	}
+}
+
+func TestBlockedClientTimesOutInALoop(t *testing.T) {
+	b := commandtest.New(t)
+	j, c := b.Executor.NewBatcher(), newLoopClient(t, b, commandtest.AWriteSecret, "BLPOP l 0.001")
+	blockInLoop(t, j, c)
+	<-c.woken
+	if iterate(t, j, c); c.verdict != command.Added || c.take() != "*-1\r\n" {
+		t.Errorf("the verdict is %d", c.verdict)
+	}
+	expect(t, b, c.Session, "RPUSH l a", ":1", "LLEN l", ":1")
+}
+
+// TestUnusualEndsOfAWaitInALoop: Execute answers these, and the client takes no element.
+func TestUnusualEndsOfAWaitInALoop(t *testing.T) {
+	for name, end := range map[string]struct {
+		cause func(*commandtest.Bench, *command.Session)
+		reply string
+	}{
+		"close": {func(_ *commandtest.Bench, s *command.Session) { s.Close() }, ""},
+		"unblock": {func(b *commandtest.Bench, s *command.Session) {
+			expect(t, b, b.Session(t, commandtest.AWriteSecret), "CLIENT UNBLOCK "+strconv.FormatInt(s.ID, 10)+" ERROR", ":1")
+		}, "-UNBLOCKED"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := commandtest.New(t)
+			j, c := b.Executor.NewBatcher(), newLoopClient(t, b, commandtest.AWriteSecret, "BLPOP l 0")
+			blockInLoop(t, j, c)
+			end.cause(b, c.Session)
+			<-c.woken
+			expect(t, b, b.Session(t, commandtest.AWriteSecret), "RPUSH l a", ":1", "LLEN l", ":1")
+			if iterate(t, j, c); c.verdict != command.Refused {
+				t.Errorf("the verdict is %d", c.verdict)
+			}
+			if got := c.finishAlone(t, b); !strings.HasPrefix(got, end.reply) || (got == "") != (end.reply == "") {
+				t.Errorf("got %q", got)
+			}
+		})
+	}
+}
+
+// TestBlockedInAFailedBatch: a command has blocked because an earlier one took the last element, and the batch is then discarded.
+func TestBlockedInAFailedBatch(t *testing.T) {
+	b := withCommand(t, "bad", func(*family.Ctx) { panic("broken") })
+	thief := newLoopClient(t, b, commandtest.AWriteSecret, "MULTI", "LPOP l", "EXEC")
+	blocked, bad := newLoopClient(t, b, commandtest.AWriteSecret, "BLPOP l 0"), newLoopClient(t, b, commandtest.AWriteSecret, "BAD k")
+	s := b.Session(t, commandtest.AWriteSecret)
+	expect(t, b, s, "RPUSH l a", ":1")
+	j := b.Executor.NewBatcher()
+	iterate(t, j, thief, blocked, bad)
+	if iterate(t, j, blocked); blocked.verdict != command.Refused {
+		t.Fatalf("the verdict is %d, although the list has an element", blocked.verdict)
+	}
+	if got := blocked.finishAlone(t, b); got != popped("l", "a") {
+		t.Errorf("got %q", got)
+	}
+	expect(t, b, s, "RPUSH l b", ":1", "LLEN l", ":1")
+}
+
+// TestServedReplyWaitsForTheCommit: if the push isn't confirmed, the connection closes, because a retry could take a second element.
+func TestServedReplyWaitsForTheCommit(t *testing.T) {
+	b := commandtest.New(t)
+	settle(t, b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_REPLICATED })
+	b.Node.Data.SetCommitWaiter(tooFewLater{})
+	j, c := b.Executor.NewBatcher(), newLoopClient(t, b, commandtest.AWriteSecret, "BLPOP l 0")
+	blockInLoop(t, j, c)
+	producer := newLoopClient(t, b, commandtest.AWriteSecret, "RPUSH l a")
+	iterate(t, j, producer)
+	producer.commit.Abandon()
+	if iterate(t, j, c); c.commit == nil {
+		t.Fatalf("%q may be sent at once", c.take())
+	}
+	if c.FailUnconfirmedReplies(c.replies, c.commit.Wait()) {
+		t.Errorf("the connection stays open, with %q", c.take())
+	}
+}
+
+// TestExecuteSuspendsALongWait: the command keeps its place in the queue, and is counted once.
+func TestExecuteSuspendsALongWait(t *testing.T) {
+	b := commandtest.New(t)
+	c := newLoopClient(t, b, commandtest.AWriteSecret, "SELECT 0", "BLPOP l 0")
+	if got := c.finishAlone(t, b); got != "+OK\r\n" {
+		t.Fatalf("got %q", got)
+	}
+	if c.pending = c.Suspension.Take(); len(c.pending) != 1 {
+		t.Fatalf("%d commands are left", len(c.pending))
+	}
+	expect(t, b, b.Session(t, commandtest.AWriteSecret), "RPUSH l a", ":1", "LLEN l", ":0")
+	if iterate(t, b.Executor.NewBatcher(), c); c.take() != popped("l", "a") {
+		t.Errorf("the verdict is %d", c.verdict)
+	}
+}

@@ -1,0 +1,459 @@
+package command
+
+import (
+	"fmt"
+	"runtime/debug"
+	"slices"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/store"
+	"github.com/tidwall/redcon"
+)
+
+// Rounds of batches.
+//
+// The simple way is to execute an iteration's batches one by one: lock, call the commands, commit, send the replies. But with
+// many tenants most batches have one command, which then pays for a log append and a write to its socket by itself. So small
+// batches form a round. Each runs its commands and keeps its locks. When the round ends, one log append commits them all
+// (store.CommitSet), and their replies are sent together. Each batch still has its own result and its own durability.
+//
+// What must hold:
+//
+//   - No goroutine waits for a lock while a round that it has added to is open, or two event loops could deadlock. A batch
+//     that finds a lock taken ends the round first. Whatever may take locks after a commit, such as a retry or eviction, runs
+//     when all of the round's batches have released theirs.
+//   - A tenant doesn't wait for another's long batch. A batch that isn't small ends the round before it starts.
+//   - The round belongs to the Batcher. If a batch stalls, the worker that takes over ends the round, and sends its replies.
+
+const (
+	// sharedBatchCommandsMax limits the commands in a batch that several connections share, because each command's
+	// reply waits for the whole batch.
+	sharedBatchCommandsMax = 512
+	// sharedBatchBytesMax limits the total size of the commands in a batch that several connections share. The rows of
+	// a larger batch would be evicted from the CPU's caches before the commit.
+	sharedBatchBytesMax = 128 << 10
+	// BatchResult.Cold is set if a batch has waited for the disk more than once per coldRatio commands.
+	coldRatio = 8
+	// scratchRetainBytes is the most transaction memory that a Batcher retains for reuse by one batch, and
+	// scratchRetainSmallBytes the most for each of the further batches of a round.
+	scratchRetainBytes      = 4 << 20
+	scratchRetainSmallBytes = 128 << 10
+
+	// A round ends at roundCostMax, and a batch that costs more than half of that doesn't join others. The unit is about a
+	// microsecond: one for each command and for each costBytes of arguments, more for a script, and sessionCost for each reply.
+	roundCostMax = 80
+	sessionCost  = 4
+	scriptCost   = 8
+	costBytes    = 512
+)
+
+// BatchResult describes executed batches, whose replies are in the sessions' buffers. The slices have one element for
+// each session, and are only valid during the call that receives them.
+type BatchResult struct {
+	Numbers []int // The sessions' numbers, counted from 0 in the order in which Offer has added them.
+	// Rests are the commands that were not answered. The caller first sends the earlier replies, and then offers them again
+	// or passes them to Executor.Execute.
+	Rests   [][]redcon.Command
+	Replies []int // The number of replies that depend on the batch.
+	// Cold is true if so many commands waited for the disk that they would run faster on separate goroutines, where
+	// their reads overlap.
+	Cold bool
+	// Unsettled is not nil if the replies must wait for a commit. The replies may be sent once PendingCommit.Wait has
+	// returned nil.
+	Unsettled *PendingCommit
+}
+
+// BatchScratch is the working memory that one goroutine reuses across its calls of Batcher.Execute.
+type BatchScratch struct {
+	batcher *Batcher
+	waits   func()
+	done    func(BatchResult)
+
+	ending  []*partRange // The round that is being ended.
+	commits store.CommitSet
+	result  BatchResult
+}
+
+// round holds the ranges whose first batch has run, and whose replies have not been sent.
+type round struct {
+	ranges []*partRange
+	cost   int
+}
+
+// partRange is the execution of consecutive parts of a group. It normally needs one batch.
+type partRange struct {
+	scratch
+	group    *batchGroup
+	parts    []batchPart
+	commands int
+	step     rangeStep
+	first    batch
+	took     time.Duration // The duration of first.
+}
+
+// rangeStep is the next step of a partRange.
+type rangeStep uint8
+
+const (
+	stepAnswer rangeStep = iota // Execute any commands that are left, and hand over the replies.
+	stepCommit                  // Commit the first batch, which still holds its locks.
+	stepFinish                  // Finish the first batch.
+	stepNone                    // The sessions belong to the caller again.
+)
+
+// Execute executes the iteration's batches, except those that another goroutine has started. It calls done whenever replies are
+// ready in the sessions' buffers. If waits is not nil, it is called before a batch has to wait in the store (see store.TxOptions).
+func (b *Batcher) Execute(sc *BatchScratch, waits func(), done func(r BatchResult)) {
+	sc.batcher, sc.waits, sc.done = b, waits, done
+	sc.endRound() // A stalled worker may have left one open.
+	for i := int(b.next.Add(1)) - 1; i < len(b.groups); i = int(b.next.Add(1)) - 1 {
+		g := &b.groups[i]
+		for parts := g.parts; len(parts) > 0; {
+			n, cost := g.nextRange(parts)
+			sc.start(g, parts[:n], cost)
+			parts = parts[n:]
+		}
+	}
+	sc.endRound()
+	sc.batcher, sc.waits, sc.done = nil, nil, nil
+}
+
+// nextRange returns how many of the parts are executed before any of their replies is sent, and their cost. For reads, the
+// range ends after a session whose last replies were large. That session's next replies are likely to be large too, and
+// should be sent while they are still in the CPU's cache.
+func (g *batchGroup) nextRange(parts []batchPart) (n, cost int) {
+	for i := range parts {
+		part := &parts[i]
+		if g.kind == groupReads && part.session.Out.RecentlyLarge() {
+			return i + 1, roundCostMax
+		}
+		cost += sessionCost
+		for k := 0; k < len(part.plan) && cost < roundCostMax; k++ {
+			if cost += 1 + len(part.cmds[k].Raw)/costBytes; part.plan[k].script != nil {
+				cost += scriptCost
+			}
+		}
+	}
+	return len(parts), cost
+}
+
+// start executes the commands of some of a group's parts, and adds them to the round.
+func (sc *BatchScratch) start(g *batchGroup, parts []batchPart, cost int) {
+	b := sc.batcher
+	if cost > roundCostMax/2 {
+		sc.endRound()
+	}
+	r := b.takeRange()
+	r.group, r.parts, r.commands, r.step = g, parts, 0, stepAnswer
+	for i := range parts {
+		r.commands += len(parts[i].plan)
+	}
+	r.crossConnection, r.diskReads, r.awaitIndex, r.hadNoWrite, r.onWait = true, 0, g.awaitIndex, false, sc.waits
+	if g.kind == groupReads || g.kind == groupWrites {
+		r.runRecovering(b.ex, func() { sc.runFirstBatch(r) })
+	}
+	b.mu.Lock()
+	b.round.ranges = append(b.round.ranges, r)
+	b.round.cost += cost
+	full := b.round.cost >= roundCostMax
+	b.mu.Unlock()
+	if full {
+		sc.endRound()
+	}
+}
+
+// runFirstBatch runs as many of the commands as fit into one batch. It leaves a small commit to the end of the round.
+func (sc *BatchScratch) runFirstBatch(r *partRange) {
+	e, first := sc.batcher.ex, &r.first
+	*first = batch{ex: e, sc: &r.scratch, parts: r.parts[:countPartsInBatch(r.parts, e.limits.RunBytes)], handle: sc.batcher.handle, data: true}
+	began := e.elapsed()
+	if !first.begin(false) {
+		sc.endRound()
+		if began = e.elapsed(); !first.begin(true) {
+			r.abandon(first.parts)
+			return
+		}
+	}
+	inSet := false
+	if first.err = r.callAndMeasure(first.parts); first.err == nil {
+		inSet, first.err = prepareForSet(first)
+	}
+	if r.step = stepCommit; !inSet {
+		r.step = stepFinish
+		first.commitAndUnlock()
+	}
+	r.took = e.elapsed() - began
+}
+
+func prepareForSet(b *batch) (joins bool, err error) {
+	defer b.ex.recoverCommit(b.parts, &err)
+	return store.PrepareForSet(&b.sc.tx), nil
+}
+
+// countPartsInBatch returns how many of the parts fit into one batch.
+func countPartsInBatch(parts []batchPart, bytesMax int) (n int) {
+	for commands, bytes := 0, 0; n < len(parts) && commands < sharedBatchCommandsMax && bytes < min(sharedBatchBytesMax, bytesMax); n++ {
+		part := &parts[n]
+		commands += len(part.cmds)
+		for i := range part.cmds {
+			bytes += len(part.cmds[i].Raw)
+		}
+	}
+	return n
+}
+
+// endRound commits the batches of the open round, and hands over their replies.
+func (sc *BatchScratch) endRound() {
+	b, e := sc.batcher, sc.batcher.ex
+	// The other ranges stay in the round during the commit, so that another worker can answer them if it stalls.
+	if sc.takeFromRound(func(r *partRange) bool { return r.step == stepCommit }); len(sc.ending) > 0 {
+		sc.commitTogether(sc.ending)
+	}
+	if sc.takeFromRound(func(r *partRange) bool { return r.step != stepCommit }); len(sc.ending) == 0 {
+		return
+	}
+	for _, r := range sc.ending {
+		if r.step == stepFinish && r.first.err != nil { // A retry may wait for locks.
+			continue
+		}
+		r.runRecovering(e, r.finishFirstBatch)
+		if !r.hasCommandsLeft() {
+			sc.addResult(r)
+		}
+	}
+	sc.deliver()
+	for _, r := range sc.ending {
+		r.runRecovering(e, func() { b.executeRemaining(r) })
+		if r.step != stepNone {
+			sc.addResult(r)
+			sc.deliver()
+		}
+	}
+	b.keepRanges(sc.ending)
+	clear(sc.ending)
+	sc.ending = sc.ending[:0]
+}
+
+// takeFromRound moves the selected ranges from the open round to sc.ending.
+func (sc *BatchScratch) takeFromRound(selected func(*partRange) bool) {
+	b := sc.batcher
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.round.cost = 0
+	b.round.ranges = slices.DeleteFunc(b.round.ranges, func(r *partRange) bool {
+		if !selected(r) {
+			return false
+		}
+		sc.ending, r.onWait = append(sc.ending, r), sc.waits
+		return true
+	})
+}
+
+// commitTogether commits the first batches of the ranges with one log append, and releases their locks.
+func (sc *BatchScratch) commitTogether(ranges []*partRange) {
+	e := sc.batcher.ex
+	began := e.elapsed()
+	for _, r := range ranges {
+		sc.commits.Add(&r.tx, sc.waits)
+	}
+	sc.commits.Append()
+	share := (e.elapsed() - began) / time.Duration(len(ranges))
+	for _, r := range ranges {
+		r.step, r.took = stepFinish, r.took+share
+		r.runRecovering(e, r.first.commitAndUnlock)
+	}
+}
+
+// finishFirstBatch finishes the first batch, if that is the next step.
+func (r *partRange) finishFirstBatch() {
+	if r.step == stepFinish {
+		r.step = stepAnswer
+		r.first.finish(r.took)
+		advanceParts(r.first.ex, r.first.parts)
+	}
+}
+
+func (r *partRange) hasCommandsLeft() bool {
+	for i := range r.parts {
+		if r.parts[i].hasCommandsLeft() {
+			return true
+		}
+	}
+	return false
+}
+
+// executeRemaining does the work that may need locks: it retries a failed batch, evicts, and runs the commands that didn't fit into
+// the first batch.
+func (b *Batcher) executeRemaining(r *partRange) {
+	r.finishFirstBatch()
+	r.evictAfterSharedBatch(b.handle)
+	for parts, n := r.parts, len(r.first.parts); len(parts) > 0; {
+		b.withdrawStoppedParts(&r.scratch, parts[:n])
+		// Skip sessions with no commands left, or the next batch would wait for the same lock again.
+		for len(parts) > 0 && !parts[0].hasCommandsLeft() {
+			parts = parts[1:]
+		}
+		if n = countPartsInBatch(parts, b.ex.limits.RunBytes); n > 0 {
+			b.ex.runBatchTx(&r.scratch, parts[:n], b.handle, true)
+			advanceParts(b.ex, parts[:n])
+			r.evictAfterSharedBatch(b.handle)
+		}
+	}
+}
+
+func (part *batchPart) hasCommandsLeft() bool { return len(part.plan) > 0 }
+
+// advanceParts removes the commands that a batch has executed from its parts.
+func advanceParts(e *Executor, parts []batchPart) {
+	for i := range parts {
+		switch part := &parts[i]; {
+		case part.isMulti:
+			if part.done > 0 {
+				part.finishTransaction(&e.stats)
+			}
+		case part.session.block.waiter.Load() != nil: // The command has no reply yet.
+			part.withdraw()
+		case part.done == len(part.plan):
+			part.answered += part.done
+			part.cmds, part.plan = nil, part.plan[:0]
+		default:
+			part.answered += part.done
+			part.cmds, part.plan = part.cmds[part.done:], part.plan[part.done:]
+		}
+		parts[i].done = 0
+	}
+}
+
+// withdrawStoppedParts is called after a batch that has ended early. It withdraws the commands that can't run in the next one.
+func (b *Batcher) withdrawStoppedParts(sc *scratch, parts []batchPart) {
+	busy := false
+	for i := range parts {
+		part, s := &parts[i], parts[i].session
+		if !part.hasCommandsLeft() {
+			continue
+		}
+		if s.outcome.reason == waitRoom && !busy {
+			busy = sc.evictInEventLoop(s, b.handle)
+		}
+		if s.Out.Overflowed() || !b.mayShareBatch(s) || s.Out.Len() > b.ex.limits.RunBytes/16 {
+			s.request.ownBatch = true // The next offer is refused.
+			part.withdraw()
+		}
+	}
+}
+
+// withdraw leaves the part's remaining commands to the Batcher's caller.
+func (part *batchPart) withdraw() {
+	if part.isMulti {
+		part.session.multi.running = false
+	}
+	part.cmds, part.plan, part.isMulti, part.done = nil, part.plan[:0], false, 0
+}
+
+// addResult adds the sessions of a range to the next BatchResult, after which they belong to the caller. If the range is cold, or must
+// wait for its commit, the sessions with replies get a result of their own.
+func (sc *BatchScratch) addResult(r *partRange) {
+	answered := false
+	for i := range r.parts {
+		if part := &r.parts[i]; part.answered > 0 {
+			answered = true
+		} else {
+			sc.addSession(part)
+		}
+	}
+	if answered {
+		cold, pending := r.diskReads*coldRatio > r.commands, sc.batcher.pendingCommit(r)
+		if cold || pending != nil {
+			sc.deliver()
+			defer sc.deliver()
+		}
+		sc.result.Cold, sc.result.Unsettled = cold, pending
+		for i := range r.parts {
+			if part := &r.parts[i]; part.answered > 0 {
+				sc.addSession(part)
+			}
+		}
+	}
+	r.step, r.parts = stepNone, nil
+}
+
+func (sc *BatchScratch) addSession(part *batchPart) {
+	s, rest, to := part.session, part.offered[part.answered:], &sc.result
+	sc.batcher.ex.logOverflowed(s)
+	s.activity.commands.Add(-uint64(len(rest))) // Unanswered commands are counted when they run.
+	if s.block.waiter.Load() != nil {
+		s.stopAttempt(waitKeys) // A failure of the batch may have set another outcome.
+	}
+	if len(rest) == 0 || s.conn.ending() || s.Out.Overflowed() {
+		rest = nil
+	}
+	to.Numbers, to.Rests, to.Replies = append(to.Numbers, part.number), append(to.Rests, rest), append(to.Replies, part.answered)
+}
+
+// pendingCommit returns what the replies of a partRange must wait for, or nil.
+func (b *Batcher) pendingCommit(r *partRange) *PendingCommit {
+	g := r.group
+	st, level, needsLease := b.handle.Store(), g.level, g.kind == groupWrites && r.hadNoWrite
+	if g.kind == groupReads {
+		level |= store.Seen
+	}
+	if g.kind == groupAnswered || st.IsDurable(r.awaitIndex, level) && (!needsLease || st.IsDurable(0, store.Async)) {
+		return nil
+	}
+	return &PendingCommit{handle: b.retainHandle(), index: r.awaitIndex, level: level, needsLease: needsLease, ex: b.ex}
+}
+
+// deliver passes the collected result to the caller of Execute.
+func (sc *BatchScratch) deliver() {
+	if r := &sc.result; len(r.Numbers) > 0 {
+		sc.done(*r)
+		clear(r.Rests)
+		*r = BatchResult{Numbers: r.Numbers[:0], Rests: r.Rests[:0], Replies: r.Replies[:0]}
+	}
+}
+
+// runRecovering calls step, and recovers from a panic outside of any command, so that the process and the worker's other connections
+// survive. It is unknown how far the batch got, so its connections are dropped without replies.
+func (r *partRange) runRecovering(e *Executor, step func()) {
+	defer func() {
+		if cause := recover(); cause != nil {
+			e.log.Error("batch panicked", "panic", fmt.Sprint(cause), "stack", string(debug.Stack()))
+			for i := range r.parts {
+				r.parts[i].session.conn.drop = true
+				r.parts[i].withdraw()
+			}
+			r.reserved.release()
+			*r = partRange{group: r.group, parts: r.parts}
+			if r.parts == nil {
+				r.step = stepNone
+			}
+		}
+	}()
+	step()
+}
+
+// takeRange returns an unused partRange.
+func (b *Batcher) takeRange() *partRange {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	n := len(b.idle)
+	if n == 0 {
+		return new(partRange)
+	}
+	r := b.idle[n-1]
+	b.idle[n-1], b.idle = nil, b.idle[:n-1]
+	return r
+}
+
+// keepRanges keeps the ranges of an ended round for reuse. The first of them is used first again, so it gets the large batches,
+// and only it may keep large buffers.
+func (b *Batcher) keepRanges(ended []*partRange) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for i, r := range slices.Backward(ended) {
+		if held := r.tx.RetainedBytes(); held <= scratchRetainSmallBytes || i == 0 && held <= scratchRetainBytes {
+			r.first, r.group, r.onWait = batch{}, nil, nil
+			b.idle = append(b.idle, r)
+		}
+	}
+}
