@@ -19,6 +19,7 @@ var hotCommands = []string{
 	"LPUSH list 0123456789; LPOP list", "RPUSH list 0123456789; RPOP list", "LRANGE list 0 99", "LINDEX list 50", "LMOVE list list LEFT RIGHT", "XADD stream * field 0123456789", "XADD stream MAXLEN ~ 1000 * field 0123456789", "XADD stream MAXLEN 1000 * field 0123456789",
 	"SETBIT large 4000000 1; SETBIT large 4000000 0", "GETBIT large 4000000", "GETRANGE large 500000 500100", "STRLEN large",
 	"LPUSH spread 0123456789; LPOP spread", "RPUSH spread 0123456789; RPOP spread", "LRANGE spread 0 99", "LINDEX spread 50", "LMOVE spread spread LEFT RIGHT",
+	"LPUSH edited 0123456789; LPOP edited", "RPUSH edited 0123456789; RPOP edited", "LRANGE edited 0 99", "LINDEX edited 1900",
 }
 
 // runner creates the data that the hot commands read. It returns a function that turns a line of semicolon-separated commands into a
@@ -37,11 +38,14 @@ func runner(tb testing.TB) func(line string) func() {
 		b.Do(tb, s, "SADD", "spreadset", fmt.Sprint("member", i))
 	}
 	var elements []string
-	for i := range 1000 {
+	for i := range 2000 {
 		elements = append(elements, fmt.Sprint("element", i))
 	}
-	for name, n := range map[string]int{"short": 20, "list": 100, "spread": 1000} {
+	for name, n := range map[string]int{"short": 20, "list": 100, "spread": 1000, "edited": 2000} {
 		b.Do(tb, s, append([]string{"RPUSH", name}, elements[:n]...)...)
+	}
+	for i := 30; i < 1980; i += 30 { // Each removal leaves a gap.
+		b.Do(tb, s, "LREM", "edited", "1", elements[i])
 	}
 	return func(line string) func() {
 		var cmds []redcon.Command
@@ -129,13 +133,13 @@ func TestHotPathsAllocateNothing(t *testing.T) {
 		}
 		return least
 	}
-	for _, line := range []string{"GET string", "HGET hash field2", "HGETALL hash", "HMGET hash field1 field2", "SISMEMBER set member2", "SISMEMBER spreadset member2", "SCARD set", "ZSCORE zset member2", "MGET string string string", "EXISTS string", "TTL string", "STRLEN string", "LINDEX list 50", "LRANGE list 0 99", "LINDEX spread 50", "LLEN spread"} {
+	for _, line := range []string{"GET string", "HGET hash field2", "HGETALL hash", "HMGET hash field1 field2", "SISMEMBER set member2", "SISMEMBER spreadset member2", "SCARD set", "ZSCORE zset member2", "MGET string string string", "EXISTS string", "TTL string", "STRLEN string", "LINDEX list 50", "LRANGE list 0 99", "LINDEX spread 50", "LLEN spread", "LINDEX edited 1900"} {
 		if n := measure(line); n > 1 {
 			t.Errorf("%s allocates %v times", line, n)
 		}
 	}
 	set := measure("SET string abc")
-	for _, line := range []string{"INCR counter", "HSET hash field1 value", "HINCRBY hash n 1", "SADD set member1", "ZINCRBY zset 1 member2", "SETEX string 100 abc", "APPEND string x", "LPUSH short 1; LPOP short", "RPUSH short 1; RPOP short", "LPUSH spread 1; LPOP spread", "LMOVE spread spread LEFT RIGHT", "XADD stream * field value"} {
+	for _, line := range []string{"INCR counter", "HSET hash field1 value", "HINCRBY hash n 1", "SADD set member1", "ZINCRBY zset 1 member2", "SETEX string 100 abc", "APPEND string x", "LPUSH short 1; LPOP short", "RPUSH short 1; RPOP short", "LPUSH spread 1; LPOP spread", "RPUSH edited 1; RPOP edited", "LMOVE spread spread LEFT RIGHT", "XADD stream * field value"} {
 		if n := measure(line); n > set+1 { // a commit's allocations vary by one
 			t.Errorf("%s allocates %v times, and SET %v", line, n, set)
 		}

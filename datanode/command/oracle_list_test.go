@@ -1,6 +1,58 @@
 package command_test
 
-import "pgregory.net/rapid"
+import (
+	"strconv"
+	"testing"
+
+	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/compare"
+	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/store"
+	"pgregory.net/rapid"
+)
+
+// TestOracleListsWithGaps compares lists that were edited in the middle, so that their indexes have gaps. Below the format
+// version that brings gaps, no list may have any.
+func TestOracleListsWithGaps(t *testing.T) {
+	dial := compare.Redis(t, oneNode...)
+	setChecks(t, 5, len(families))
+	for _, format := range []uint64{store.ListGapsFormat - 1, store.ListGapsFormat} {
+		o := &oracle{redis: dial(), atoll: newMemoryServer(t, datatype.LimitsOf(4, 90)), proto: 2}
+		setFormat(t, o.atoll.bench, format)
+		withGaps := 0
+		o.afterPipeline = func(*rapid.T, []step) {
+			var tx store.Tx
+			o.atoll.store().Namespace(commandtest.AID).Begin(&tx, store.TxOptions{})
+			defer tx.End()
+			for _, row := range tx.Keys(tx.DB(0), store.KeyBounds{}) {
+				if row.Type == store.TypeList && row.Spread && len(row.Data) > 0 {
+					withGaps++
+				}
+			}
+		}
+		rapid.Check(t, func(t *rapid.T) { o.check(t, editedListStep) })
+		if (withGaps > 0) != (format >= store.ListGapsFormat) {
+			t.Errorf("at format version %d, a list had gaps %d times", format, withGaps)
+		}
+	}
+}
+
+// editedListStep is like listStep, but also makes long lists and edits them in the middle.
+func editedListStep(t *rapid.T) []step {
+	k := one(t, "list", "a", "b", "c", "d")
+	if rapid.IntRange(0, 3).Draw(t, "edit") > 0 {
+		return listStep(t)
+	}
+	push := []string{"RPUSH", k}
+	for i := range rapid.SampledFrom([]int{8, 20, 200}).Draw(t, "length") {
+		push = append(push, strconv.Itoa(i), item(t))
+	}
+	pivot := strconv.Itoa(rapid.IntRange(0, 7).Draw(t, "pivot"))
+	return []step{
+		exact("DEL", k), exact(push...), exact("LINSERT", k, "AFTER", pivot, item(t)), exact("LREM", k, one(t, "times", "0", "2", "-3"), item(t)),
+		exact("SORT", k, "BY", "nosort", "LIMIT", one(t, "offset", "0", "3"), "30", one(t, "order", "ASC", "DESC")),
+	}
+}
 
 // item draws a list element: usually one of a few, so that they repeat, and sometimes a large or unusual one.
 func item(t *rapid.T) string {

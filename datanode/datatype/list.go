@@ -9,8 +9,8 @@ import (
 // List is a list that one command has opened. Read and modify it, and then call Save. A call of Trim or PopN must not
 // be combined with any other change before Save.
 //
-// A large list has one row per element, named by an 8-byte big-endian index. Indexes are consecutive and the key's main
-// row holds the first one, so any position is reached without a scan.
+// A large list has one row per element, named by an 8-byte big-endian index. The key's main row holds the first index and
+// any gaps between the indexes (list_gaps.go), so any position is reached without a scan.
 type List struct{ collection }
 
 const indexSize = 8
@@ -24,14 +24,10 @@ func (s Space) List(key []byte) (l List, err error) {
 // NewList starts a new list that replaces the value at key when it is saved.
 func (s Space) NewList(key []byte) List { return List{s.newCollection(key, store.TypeList)} }
 
-// appendRowName appends the row name of the element at position i.
-func (l *List) appendRowName(dst []byte, i int64) []byte {
-	return binary.BigEndian.AppendUint64(dst, l.row.Head+uint64(i))
-}
-
+// elementRowName returns the row name of the element at position i. It is valid until the next name is made.
 func (l *List) elementRowName(i int64) []byte {
-	l.Buf.name = l.appendRowName(l.Buf.name[:0], i)
-	return l.Buf.name
+	index, _, _ := l.locate(i)
+	return l.rowName(index)
 }
 
 // ResolveRange converts an inclusive range of Redis indexes, where negative ones count from the end, to a start position and a
@@ -65,14 +61,14 @@ func (l *List) ElementAt(index int64) ([]byte, bool) {
 		return nil, false
 	}
 	if l.row.Spread {
-		return l.element(i), true
+		return l.element(l.elementRowName(i)), true
 	}
 	return l.seek(i).data, true
 }
 
-// element reads the row of the element at position i, which must be in range.
-func (l *List) element(i int64) []byte {
-	value, ok := l.getSubRow(store.SubMember, l.elementRowName(i))
+// element reads the row of an element, which must exist.
+func (l *List) element(name []byte) []byte {
+	value, ok := l.getSubRow(store.SubMember, name)
 	if !ok {
 		check(errCorrupt)
 	}
@@ -93,15 +89,12 @@ func (l *List) seek(i int64) items {
 }
 
 // Each calls fn for the n elements from position from, backwards if reverse is set, until fn returns false. The
-// elements must exist. The value is only valid during the call. In a write transaction, a list with one row per element
-// is read through a single iterator, which doesn't see what fn writes.
+// elements must exist. The value is only valid during the call. fn must not change the list.
 func (l *List) Each(from, n int64, reverse bool, fn func(i int64, value []byte) bool) {
 	switch {
 	case n <= 0:
-	case l.row.Spread && !reverse && n <= pagedMax && l.row.Bytes/l.row.Count <= pagedBytes && l.Tx.CanUseListPageCache(l.DB, l.key):
-		l.eachCached(from, n, fn)
 	case l.row.Spread:
-		l.eachRow(from, n, reverse, fn)
+		l.eachRun(from, from+n, reverse, fn)
 	case reverse:
 		l.eachReverse(from, n, fn)
 	default:
@@ -121,42 +114,71 @@ func (l *List) Each(from, n int64, reverse bool, fn func(i int64, value []byte) 
 // elements average at most pagedBytes. Larger ranges would evict too much from the row cache.
 const pagedMax, pagedBytes = 1024, 400
 
+// eachRun is Each for the positions [from, to) of a spread list. It reads each run of consecutive indexes separately,
+// which skips the deleted rows in the gaps.
+func (l *List) eachRun(from, to int64, reverse bool, fn func(i int64, value []byte) bool) {
+	cached := !reverse && to-from <= pagedMax && l.row.Bytes/l.row.Count <= pagedBytes && l.Tx.CanUseListPageCache(l.DB, l.key)
+	for more := true; more && from < to; {
+		i := from
+		if reverse {
+			i = to - 1
+		}
+		index, first, end := l.locate(i)
+		first, end = max(first, from), min(end, to)
+		if first >= end {
+			check(errCorrupt) // The key row counts fewer elements than the caller expects.
+		}
+		if cached {
+			more = l.eachCached(index, first, end-first, fn)
+		} else {
+			more = l.eachRow(index-uint64(i-first), first, end-first, reverse, fn)
+		}
+		if reverse {
+			to = first
+		} else {
+			from = end
+		}
+	}
+}
+
 // eachCached iterates forwards like eachRow, but through the row cache, which speeds up repeated reads of a range. It
 // may open several iterators, so fn must not write.
-func (l *List) eachCached(from, n int64, fn func(i int64, value []byte) bool) {
+func (l *List) eachCached(index uint64, from, n int64, fn func(i int64, value []byte) bool) bool {
 	i, end, more := from, from+n, true
+	base := index - uint64(from)
 	next := func(value []byte) bool {
 		more = fn(i, value)
 		i++
 		return more
 	}
-	paged := func() { l.Tx.EachCachedListElement(l.DB, l.key, l.row.Version, l.row.Head+uint64(i), end-i, next) }
+	paged := func() { l.Tx.EachCachedListElement(l.DB, l.key, l.row.Version, base+uint64(i), end-i, next) }
 	paged()
 	// If the list is pushed to between reads, its first page isn't cached, but later ones may be.
 	if second := int64(store.PageElements - l.row.Head%store.PageElements); more && i < second && second+store.PageElements <= end {
-		l.eachRow(i, second-i, false, func(_ int64, value []byte) bool { return next(value) })
+		l.eachRow(base+uint64(i), i, second-i, false, func(_ int64, value []byte) bool { return next(value) })
 		if more {
 			paged()
 		}
 	}
-	if more && i < end {
-		l.eachRow(i, end-i, false, fn)
-	}
+	return more && (i == end || l.eachRow(base+uint64(i), i, end-i, false, fn))
 }
 
-func (l *List) eachRow(from, n int64, reverse bool, fn func(i int64, value []byte) bool) {
-	l.Buf.from, l.Buf.to = l.appendRowName(l.Buf.from[:0], from), l.appendRowName(l.Buf.to[:0], from+n)
+// eachRow calls fn for n rows at consecutive indexes. The first has the given index, and is at position from. The result
+// is false if fn has returned false.
+func (l *List) eachRow(index uint64, from, n int64, reverse bool, fn func(i int64, value []byte) bool) bool {
+	l.Buf.from = binary.BigEndian.AppendUint64(l.Buf.from[:0], index)
+	l.Buf.to = binary.BigEndian.AppendUint64(l.Buf.to[:0], index+uint64(n))
 	b := store.Bounds{From: l.Buf.from, To: l.Buf.to, Reverse: reverse}
 	i, step := from, int64(1)
 	if reverse {
 		i, step = from+n-1, -1
 	}
 	for name, value := range l.Tx.SubRows(l.DB, l.key, l.row.Version, store.SubMember, b) {
-		if len(name) != indexSize || binary.BigEndian.Uint64(name) != l.row.Head+uint64(i) {
+		if len(name) != indexSize || binary.BigEndian.Uint64(name) != index+uint64(i-from) {
 			check(errCorrupt)
 		}
 		if !fn(i, value) {
-			return
+			return false
 		}
 		i += step
 		n--
@@ -164,6 +186,7 @@ func (l *List) eachRow(from, n int64, reverse bool, fn func(i int64, value []byt
 	if n != 0 {
 		check(errCorrupt) // the key row counts more elements than there are
 	}
+	return true
 }
 
 // eachReverse iterates backwards over a range of a list that is stored in one row. It first finds the elements' offsets in
@@ -218,9 +241,8 @@ func (l *List) Push(front bool, values ...[]byte) {
 			l.append(v)
 			continue
 		}
-		l.row.Head--
-		l.putSubRow(store.SubMember, l.elementRowName(0), v, 0)
-		l.row.Count++
+		l.row.Head, l.row.Count = l.row.Head-1, l.row.Count+1
+		l.putSubRow(store.SubMember, l.rowName(l.row.Head), v, 0)
 	}
 }
 
@@ -256,8 +278,9 @@ func (l *List) Pop(front bool) ([]byte, bool) {
 		i = 0
 	}
 	if l.row.Spread {
-		value := l.element(i)
-		l.deleteSubRow(store.SubMember, l.elementRowName(i), indexSize+uint64(len(value)))
+		name := l.elementRowName(i)
+		value := l.element(name)
+		l.deleteSubRow(store.SubMember, name, indexSize+uint64(len(value)))
 		l.recordRemoval(front, 1)
 		return value, true
 	}
@@ -271,13 +294,18 @@ func (l *List) Pop(front bool) ([]byte, bool) {
 	return w.data, true
 }
 
-// recordRemoval updates the list's count and first index after the rows of n elements were deleted at one end.
+// recordRemoval updates the list's count, first index and gaps after the rows of n elements were deleted at one end.
 func (l *List) recordRemoval(front bool, n int64) {
-	l.row.Count -= uint64(n)
-	if front {
-		l.row.Head += uint64(n)
-	}
 	l.changed = true
+	from, to, outermost := int64(0), l.Len()-n, l.Len()-1
+	if front {
+		from, to, outermost = n, l.Len(), 0
+	}
+	if _, first, end := l.locate(outermost); n >= end-first && n < l.Len() { // A whole run is gone, and its gap with it.
+		l.dropGapsOutside(from, to)
+		return
+	}
+	l.row.Head, l.row.Count = l.row.Head+uint64(from), uint64(to-from)
 }
 
 // PopN calls fn for n elements at the front or the back, which must exist, and then removes them. If fn returns false,
@@ -329,10 +357,11 @@ func (l *List) Set(index int64, value []byte) bool {
 		}
 		l.convertToRows()
 	}
-	size, ok := l.subRowSize(l.elementRowName(i))
+	name := l.elementRowName(i)
+	size, ok := l.subRowSize(name)
 	if !ok {
 		check(errCorrupt)
 	}
-	l.putSubRow(store.SubMember, l.elementRowName(i), value, size)
+	l.putSubRow(store.SubMember, name, value, size)
 	return true
 }

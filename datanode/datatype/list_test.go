@@ -25,8 +25,10 @@ func TestListModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		b.write(t, func(s datatype.Space) { s.Tx.FlushAll() })
 		var model []string
+		format := rapid.Uint64Range(store.ListGapsFormat-1, store.ListGapsFormat).Draw(t, "format")
 		for range rapid.IntRange(1, 12).Draw(t, "runs") {
 			b.write(t, func(s datatype.Space) {
+				s.Format = format
 				for range rapid.IntRange(1, 4).Draw(t, "commands") {
 					l, err := s.List(key)
 					if err != nil {

@@ -37,7 +37,7 @@ type Row struct {
 	ExpireMS int64  // When the key expires, in Unix milliseconds, or 0 for never.
 	NextMS   int64  // Hashes: when the next field expires, in Unix milliseconds, or 0 if no field has an expiry.
 	LastMS   int64  // Hashes in which every field has an expiry: when the last field, and thus the hash, expires. Otherwise 0.
-	Data     []byte // The value if Spread isn't set. Otherwise the metadata of a stream or a Bloom filter.
+	Data     []byte // The value if Spread isn't set. Otherwise the metadata of a stream or a Bloom filter, or the gaps of a list.
 	Version  uint64 // If Spread: the version in the keys of the sub rows.
 	Count    uint64 // If Spread: the number of members.
 	Bytes    uint64 // If Spread: the sum of SubSize over all sub rows, or for a Bloom filter FullSizeBytes (see IsChargedFullSize).
@@ -56,8 +56,9 @@ type Row struct {
 //     0 if some fields never expire.
 //  4. Without tagSpread: Data, which ends the value.
 //  5. With tagSpread: Version (8 bytes), Count and Bytes (varints), and a part that depends on the layout. A list has
-//     Head (8 bytes). A byte array has Piece (1 byte) and Length (varint), and a Bloom filter then has Data. A stream,
-//     which always has tagSpread, has Groups (varint) and Data. A hash with tagTimed has Timed (varint).
+//     Head (8 bytes) and Data (see format_list.go). A byte array has Piece (1 byte) and Length (varint), and a Bloom
+//     filter then has Data. A stream, which always has tagSpread, has Groups (varint) and Data. A hash with tagTimed has
+//     Timed (varint).
 const (
 	tagType   = 0x0f
 	tagSpread = 0x10
@@ -103,7 +104,7 @@ func appendRow(b []byte, r *Row) []byte {
 	case keytype.HeaderAndBytes:
 		b = append(binary.AppendUvarint(append(b, r.Piece), r.Length), r.Data...)
 	case keytype.Sequence:
-		b = binary.BigEndian.AppendUint64(b, r.Head)
+		b = append(binary.BigEndian.AppendUint64(b, r.Head), r.Data...)
 	case keytype.Entries:
 		b = append(binary.AppendUvarint(b, r.Groups), r.Data...)
 	case keytype.TimedMembers:
@@ -200,6 +201,9 @@ func (r *Row) decodeFlagged(v []byte) error {
 		return r.readPieceLayout(b)
 	}
 	layout := r.Type.Layout()
+	if layout == keytype.Sequence {
+		return r.readListLayout(b)
+	}
 	if layout == keytype.Entries {
 		if r.Groups, n = binary.Uvarint(b); n <= 0 || r.Groups > r.Bytes {
 			return fmt.Errorf("%w: a stream's key row has an invalid size for its consumer groups", ErrDamage)
@@ -213,9 +217,7 @@ func (r *Row) decodeFlagged(v []byte) error {
 		}
 		b = b[n:]
 	}
-	if layout == keytype.Sequence && len(b) == headSize {
-		r.Head, b = binary.BigEndian.Uint64(b), nil
-	} else if layout == keytype.Sequence || len(b) > 0 {
+	if len(b) > 0 {
 		return fmt.Errorf("%w: a key row has an invalid length", ErrDamage)
 	}
 	return nil

@@ -20,8 +20,8 @@ import (
 // the page last changed. The end of a busy queue is therefore always scanned, and evicts nothing from the cache.
 // EachCachedListElement stops at the first missing page, so repeated reads of a new range build its pages one after another.
 //
-// A page is encoded as the offset of its first element within the page (1 byte), followed by the length (varint) and
-// bytes of each element. An empty value records that the elements can't form a page.
+// A page has an entry for each index up to that of its last element: the element's length plus one (varint) and its bytes,
+// or 0 if no element has the index. An empty value records that the elements can't form a page.
 
 const (
 	// PageElements is the maximum number of elements in a page. A page covers the indexes from one multiple of
@@ -48,8 +48,8 @@ func (tx *Tx) CanUseListPageCache(db DB, key []byte) bool {
 }
 
 // EachCachedListElement calls fn for up to n elements of a list, starting at the index from, until fn returns false. It reads only
-// pages, which are cached groups of consecutive elements. It stops at the first page that isn't available, so the
-// caller must scan for any remaining elements. Each value is valid only during the call.
+// pages, which are cached groups of consecutive elements. It stops at the first page that isn't available, and at the
+// first index without an element, so the caller must scan for any remaining elements. Each value is valid only during the call.
 func (tx *Tx) EachCachedListElement(db DB, key []byte, version, from uint64, n int64, fn func(value []byte) bool) {
 	if !tx.CanUseListPageCache(db, key) {
 		return
@@ -61,15 +61,15 @@ func (tx *Tx) EachCachedListElement(db DB, key []byte, version, from uint64, n i
 		index := from + uint64(taken)
 		memory.Reset()
 		page := tx.listPageAt(db, key, version, index, &memory)
-		if len(page) == 0 || index%PageElements < uint64(page[0]) {
-			break
-		}
-		before, skip := taken, int(index%PageElements)-int(page[0])
-		for rest := page[1:]; len(rest) > 0 && taken < n; skip-- {
+		before, skip := taken, int(index%PageElements)
+		for rest := page; len(rest) > 0 && taken < n; skip-- {
 			size, width := binary.Uvarint(rest)
-			value := rest[width : width+int(size)]
-			if rest = rest[width+int(size):]; skip > 0 {
+			value := rest[width : width+int(max(size, 1)-1)]
+			if rest = rest[width+len(value):]; skip > 0 {
 				continue
+			}
+			if size == 0 {
+				return
 			}
 			if taken++; !fn(value) {
 				return
@@ -104,7 +104,7 @@ func (tx *Tx) listPageAt(db DB, key []byte, version, index uint64, into *arena.A
 }
 
 // appendPage scans the elements of the page that begins at index first, and encodes them into page, which must be
-// empty. The result is empty if the elements are too large, or if an element in the middle is missing. The latter is
+// empty. The result is empty if the elements are too large, or if a row's name is malformed. The latter is
 // corruption, which the caller's own scan will report.
 func (tx *Tx) appendPage(page []byte, db DB, key []byte, version, first uint64) []byte {
 	b := Bounds{From: binary.BigEndian.AppendUint64(nil, first), To: binary.BigEndian.AppendUint64(nil, first+PageElements)}
@@ -113,13 +113,10 @@ func (tx *Tx) appendPage(page []byte, db DB, key []byte, version, first uint64) 
 		if len(name) != headSize || len(page)+len(value) > pageBytes {
 			return page[:0]
 		}
-		place := name[headSize-1] % PageElements
-		if len(page) == 0 {
-			page = append(page, place)
-		} else if place != next {
-			return page[:0]
+		for ; next < name[headSize-1]%PageElements; next++ {
+			page = append(page, 0)
 		}
-		page, next = append(binary.AppendUvarint(page, uint64(len(value))), value...), place+1
+		page, next = append(binary.AppendUvarint(page, uint64(len(value))+1), value...), next+1
 	}
 	return page
 }

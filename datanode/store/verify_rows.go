@@ -392,15 +392,26 @@ func (a *keyspaceAudit) checkPieces(key []byte, r Row) {
 	}
 }
 
-// checkList checks that a list's elements have consecutive indexes that start at r.Head.
+// checkList checks that a list's elements have the indexes that its key row records.
 func (a *keyspaceAudit) checkList(key []byte, r Row) {
-	want := r.Head
+	var runs [][2]uint64
+	if err := r.walkListRuns(func(index, count uint64) bool {
+		runs = append(runs, [2]uint64{index, count})
+		return true
+	}); err != nil {
+		a.reportProblem("%s: %v", quote(key), err)
+		return
+	}
+	var want, left uint64
 	for name := range a.subRows(kindMember, key, r.Version) {
+		if left == 0 && len(runs) > 0 {
+			want, left, runs = runs[0][0], runs[0][1], runs[1:]
+		}
 		if len(name) != headSize || binary.BigEndian.Uint64(name) != want {
 			a.reportProblem("%s, a list that starts at index %d, lacks element %d, and has row %x in its place", quote(key), r.Head, want, name)
 			return
 		}
-		want++
+		want, left = want+1, left-1
 	}
 }
 

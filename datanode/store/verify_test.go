@@ -186,6 +186,8 @@ func TestVerifyFindsWrongRows(t *testing.T) {
 			return errors.Join(db.Delete(c.Sub(ns, 0, []byte("list"), 2, false, index(1)), pebble.NoSync),
 				db.Set(c.Sub(ns, 0, []byte("list"), 2, false, index(9)), []byte("v"), pebble.NoSync))
 		}, "lacks element"},
+		{"an element in a list's recorded gap", func(db *pebble.DB) error { return addGap(db, c.Key(ns, 0, []byte("list")), 4, 1) }, "lacks element"},
+		{"a list's empty gap", func(db *pebble.DB) error { return addGap(db, c.Key(ns, 0, []byte("list")), 4, 0) }, "invalid gaps"},
 		{"a list's odd index", func(db *pebble.DB) error {
 			return errors.Join(db.Delete(c.Sub(ns, 0, []byte("list"), 2, false, index(2)), pebble.NoSync),
 				db.Set(c.Sub(ns, 0, []byte("list"), 2, false, index(2)[:7]), []byte("vv"), pebble.NoSync))
@@ -305,6 +307,16 @@ func setHead(db *pebble.DB, key []byte, head uint64) error {
 		return err
 	}
 	v = binary.BigEndian.AppendUint64(slices.Clone(v[:len(v)-8]), head)
+	return errors.Join(closer.Close(), db.Set(key, v, pebble.NoSync))
+}
+
+// addGap appends an encoded gap to a list's key row.
+func addGap(db *pebble.DB, key []byte, gap ...byte) error {
+	v, closer, err := db.Get(key)
+	if err != nil {
+		return err
+	}
+	v = slices.Concat(v, gap)
 	return errors.Join(closer.Close(), db.Set(key, v, pebble.NoSync))
 }
 

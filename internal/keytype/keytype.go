@@ -98,7 +98,7 @@ type Layout uint8
 const (
 	Bytes          Layout = iota + 1 // An array of bytes, in pieces.
 	HeaderAndBytes                   // Like Bytes, with metadata in the key row.
-	Sequence                         // Elements at consecutive indexes.
+	Sequence                         // Elements at ascending indexes, with any gaps recorded in the key row.
 	Members                          // Members with a value, which may be empty.
 	TimedMembers                     // Like Members, with an index of the members' expiry times.
 	ScoredMembers                    // Like Members, with an index of the members' scores.

@@ -37,8 +37,8 @@ func Recount(tx *store.Tx, db store.DB) (store.Counters, error) {
 		var sum uint64
 		members, scores := uint64(0), uint64(0)
 		for name, value := range tx.SubRows(db, key, row.Version, store.SubMember, store.Bounds{}) {
-			if index := binary.BigEndian.AppendUint64(nil, row.Head+members); layout == keytype.Sequence && !bytes.Equal(name, index) {
-				return c, fmt.Errorf("element %d of list %q is at %x, want %x", members, key, name, index)
+			if layout == keytype.Sequence && !bytes.Equal(name, elementName(&row, members)) {
+				return c, fmt.Errorf("element %d of list %q is at %x, want %x", members, key, name, elementName(&row, members))
 			}
 			sum += store.SubSize(name, value)
 			members++
@@ -62,6 +62,17 @@ func Recount(tx *store.Tx, db store.DB) (store.Counters, error) {
 	return c, nil
 }
 
+// elementName returns the name of the row that holds a list's element at a position, or nil if the list is shorter.
+func elementName(r *store.Row, position uint64) []byte {
+	for index, count := range r.ListRuns {
+		if position < count {
+			return binary.BigEndian.AppendUint64(nil, index+position)
+		}
+		position -= count
+	}
+	return nil
+}
+
 // rowSize is the length of a key row's value.
 func rowSize(r store.Row) int {
 	n := 1
@@ -81,7 +92,7 @@ func rowSize(r store.Row) int {
 	case keytype.Bytes, keytype.HeaderAndBytes:
 		n += 1 + len(binary.AppendUvarint(nil, r.Length)) + len(r.Data)
 	case keytype.Sequence:
-		n += 8 // the index of the first element
+		n += 8 + len(r.Data) // the index of the first element, and the gaps
 	case keytype.Entries:
 		n += len(binary.AppendUvarint(nil, r.Groups)) + len(r.Data)
 	}
