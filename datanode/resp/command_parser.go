@@ -13,6 +13,7 @@ import (
 	"slices"
 	"unsafe"
 
+	"github.com/atolldb/atoll/datanode/internal/bufferpool"
 	"github.com/tidwall/redcon"
 )
 
@@ -76,6 +77,7 @@ type Reader struct {
 	filled bool // The last read filled the buffer.
 	capped bool // The buffer may hold complete commands that Next hasn't returned yet.
 	coming int  // Bytes by which the buffers are about to grow.
+	recent int  // Bytes that the last oversized buffer held, up to wideBytes/growMost. It is 0 after an idle period.
 	err    error
 	grown  func() error // Called before each read and each large allocation. An error stops the Reader.
 	yield  func()       // Called between the pieces of a long copy.
@@ -177,9 +179,10 @@ func (r *Reader) readBuffer() ([]byte, error) {
 	pending := r.end - r.start
 	switch {
 	case len(r.buf) > keepBytes && pending < startBytes && r.argumentEnd() <= keepBytes:
+		r.recent = min(r.end, wideBytes/growMost)
 		r.resize(max(startBytes, r.argumentEnd()))
 		r.cmds, r.words = nil, nil // Their arguments would keep the large buffer alive.
-	case r.filled && len(r.buf) < keepBytes:
+	case r.filled && len(r.buf) < keepBytes && r.argumentEnd() <= keepBytes:
 		r.resize(2 * len(r.buf)) // The client sends more than the buffer takes in one read.
 	case r.start > 0:
 		r.end, r.start = copy(r.buf, r.buf[r.start:r.end]), 0
@@ -189,7 +192,7 @@ func (r *Reader) readBuffer() ([]byte, error) {
 			return nil, ProtocolError("too big query")
 		}
 		size := min(r.nextBufferSize(), r.limits.QueryBytes)
-		if err := r.reportBufferSize(bufferSize(size) - cap(r.buf)); err != nil {
+		if err := r.reportBufferSize(bufferpool.Capacity(size) - cap(r.buf)); err != nil {
 			return nil, err
 		}
 		r.resize(size)
@@ -213,7 +216,8 @@ func (r *Reader) reportBufferSize(n int) error {
 
 // nextBufferSize returns the next size for a full buffer. If the current argument doesn't fit, the buffer grows toward that
 // argument's size in big steps, to copy little. A step is at most a factor of growMost, so that announcing a huge
-// length doesn't allocate anything before the data arrives.
+// length doesn't allocate anything before the data arrives. The factor also applies to the last large command, so a client
+// that keeps sending such commands needs only one step for each.
 func (r *Reader) nextBufferSize() int {
 	size := 2 * len(r.buf)
 	if len(r.buf) >= largeBytes {
@@ -223,7 +227,7 @@ func (r *Reader) nextBufferSize() int {
 		if w >= wideBytes {
 			w += keepBytes
 		}
-		size = min(w, growMost*len(r.buf))
+		size = min(bufferpool.Capacity(w), growMost*max(len(r.buf), r.recent))
 	}
 	return size
 }
@@ -242,14 +246,14 @@ func (r *Reader) bufferBytes() int {
 // freeBuffers frees the buffers for good, and returns how many bytes of the current argument have not arrived yet.
 func (r *Reader) freeBuffers() int {
 	rest := max(0, r.argumentEnd()-(r.end-r.start))
-	freeBuffer(r.buf)
+	bufferpool.Put(r.buf)
 	r.buf, r.start, r.end, r.cmds, r.words, r.marks = nil, 0, 0, nil, nil, nil
 	return rest
 }
 
 // shrink frees unused buffer space. It invalidates the commands that Next returned.
 func (r *Reader) shrink() {
-	r.cmds, r.words, r.filled = nil, nil, false
+	r.cmds, r.words, r.filled, r.recent = nil, nil, false, 0
 	if r.args == 0 {
 		r.marks = nil
 	}
@@ -260,9 +264,9 @@ func (r *Reader) shrink() {
 
 // resize moves the unparsed bytes to a new buffer and frees the old one, which must no longer be referenced.
 func (r *Reader) resize(size int) {
-	old, b := r.buf, newBuffer(max(size, r.end-r.start))
+	old, b := r.buf, bufferpool.Get(max(size, r.end-r.start))
 	r.end, r.start, r.buf = copyPieces(b, old[r.start:r.end], r.yield), 0, b
-	freeBuffer(old)
+	bufferpool.Put(old)
 }
 
 // argumentEnd returns the offset, relative to start, at which the current argument ends. It is 0 between arguments.

@@ -127,6 +127,53 @@ func TestReaderFreesLargeBuffers(t *testing.T) {
 	}
 }
 
+// oneByOne is a client that repeats a command, and waits for the reply before it sends the next.
+type oneByOne struct {
+	endless
+	reads int
+}
+
+func (o *oneByOne) Read(b []byte) (int, error) {
+	o.reads++
+	return o.endless.Read(b)
+}
+
+// From its second large command on, a connection needs one read for the command's start and one for the rest.
+func TestReaderExpectsLargeCommands(t *testing.T) {
+	src := &oneByOne{endless: endless{text: []byte("*5\r\n$3\r\nSET\r\n$1\r\nk\r\n$102400\r\n" + strings.Repeat("v", 102400) + "\r\n$2\r\nEX\r\n$1\r\n9\r\n")}}
+	r := NewReader(src, ReaderLimits{})
+	reads := func() int {
+		src.reads = 0
+		if cmds, err := r.Next(true); err != nil || len(cmds) != 1 || !bytes.Equal(cmds[0].Raw, src.text) {
+			t.Fatalf("%d commands, %v", len(cmds), err)
+		}
+		return src.reads
+	}
+	first := reads()
+	if second, third := reads(), reads(); first <= 2 || second != 2 || third != 2 {
+		t.Errorf("the commands took %d, %d and %d reads", first, second, third)
+	}
+	r.shrink()
+	if n := reads(); n != first {
+		t.Errorf("%d reads after an idle period, and %d at first", n, first)
+	}
+}
+
+// An announced length allocates little, even after a huge command.
+func TestReaderBoundsAnnouncedLength(t *testing.T) {
+	for _, c := range []struct{ before, most int }{{1, growMost * startBytes}, {100_000, 500_000}, {8_000_000, wideBytes}} {
+		r := NewReader(io.MultiReader(
+			strings.NewReader(fmt.Sprintf("*1\r\n$%d\r\n%s\r\n", c.before, strings.Repeat("v", c.before))),
+			strings.NewReader("*1\r\n$100000000\r\n"+strings.Repeat("v", startBytes))), ReaderLimits{})
+		if _, err := r.Next(true); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := r.Next(true); !errors.Is(err, io.EOF) || len(r.buf) > c.most {
+			t.Errorf("after a command of %d bytes, the buffer grows to %d: %v", c.before, len(r.buf), err)
+		}
+	}
+}
+
 // endless is a reader that repeats a pipeline forever.
 type endless struct {
 	text []byte

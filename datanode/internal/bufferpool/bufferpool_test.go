@@ -1,4 +1,4 @@
-package resp
+package bufferpool
 
 import (
 	"testing"
@@ -8,7 +8,7 @@ import (
 
 func TestSizeClasses(t *testing.T) {
 	before, last := 0, -1
-	for size := keepBytes + 1; size < sizetest.Pick(t, 2<<20, 64<<20); size += size/53 + 1 {
+	for size := smallBytes + 1; size < sizetest.Pick(t, 2<<20, 64<<20); size += size/53 + 1 {
 		rounded, class := sizeClass(size)
 		if rounded < size || rounded > size+size/8+1 {
 			t.Errorf("%d bytes become %d", size, rounded)
@@ -20,10 +20,10 @@ func TestSizeClasses(t *testing.T) {
 			t.Errorf("classes %d and %d have %d and %d bytes", last, class, before, rounded)
 		}
 		before, last = rounded, class
-		if b := newBuffer(size); len(b) != size || cap(b) != rounded {
+		if b := Get(size); len(b) != size || cap(b) != rounded {
 			t.Errorf("a buffer of %d bytes has %d of %d", size, len(b), cap(b))
 		} else {
-			freeBuffer(b)
+			Put(b)
 		}
 	}
 }
