@@ -58,10 +58,10 @@ func (s *rowSet) reset() {
 	s.rows = s.rows[:0]
 }
 
-// encodeRow encodes r into the arena and returns the encoding. A large row gets its own allocation.
+// encodeRow encodes r into the arena and returns the encoding. A large row gets its own buffer.
 func (s *rowSet) encodeRow(r *Row) []byte {
 	if len(r.Data) >= arena.LargeBytes {
-		b := appendRow(make([]byte, 0, len(r.Data)+rowHeaderMax), r)
+		b := appendRow(s.Large(len(r.Data)+rowHeaderMax), r)
 		s.Size += len(b)
 		return b
 	}

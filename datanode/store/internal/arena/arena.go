@@ -1,12 +1,16 @@
 // Package arena provides the reusable memory that a transaction copies keys and values into.
 package arena
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/atolldb/atoll/datanode/internal/bufferpool"
+)
 
 const (
 	// RetainMax is the largest buffer, in bytes, that Reset keeps for reuse.
 	RetainMax = 1 << 20
-	// LargeBytes is the size from which a value gets its own allocation.
+	// LargeBytes is the size from which a value gets its own buffer.
 	LargeBytes = 64 << 10
 )
 
@@ -14,13 +18,27 @@ const (
 type Arena struct {
 	Buf  []byte // The current buffer. A caller may append to it after Reserve.
 	Size int    // Bytes in use since Reset, including large values and earlier buffers.
+
+	borrowed      [][]byte // Buffers of large values, which Reset returns to the pool.
+	borrowedBytes int
+}
+
+// Large returns an empty slice with room for a large value of n bytes, and doesn't add to Size. Only the first RetainMax
+// bytes come from the pool, because they stay in memory until Reset, even if the caller drops them and stops counting them.
+func (a *Arena) Large(n int) []byte {
+	if a.borrowedBytes+n > RetainMax {
+		return make([]byte, 0, n)
+	}
+	b := bufferpool.Get(n)
+	a.borrowed, a.borrowedBytes = append(a.borrowed, b), a.borrowedBytes+n
+	return b[:0:n]
 }
 
 // Copy returns a copy of b.
 func (a *Arena) Copy(b []byte) []byte {
 	a.Size += len(b)
 	if len(b) >= LargeBytes {
-		return append(make([]byte, 0, len(b)), b...)
+		return append(a.Large(len(b)), b...)
 	}
 	a.Reserve(len(b))
 	n := len(a.Buf)
@@ -61,5 +79,8 @@ func (a *Arena) Reset() {
 	if cap(a.Buf) > RetainMax {
 		a.Buf = nil
 	}
-	a.Buf, a.Size = a.Buf[:0], 0
+	for _, b := range a.borrowed {
+		bufferpool.Put(b)
+	}
+	a.Buf, a.Size, a.borrowed, a.borrowedBytes = a.Buf[:0], 0, nil, 0
 }
