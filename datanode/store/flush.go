@@ -30,6 +30,8 @@ type flusher struct {
 	frozen        atomic.Pointer[FreezePoint] // If set, no newer entry is flushed.
 	sealedIndex   uint64                      // The last entry that is flushed or queued for a flush. Guarded by applyState.mu.
 	tablesWritten int                         // Numbers the temporary sstables. Guarded by sem.
+
+	shortQueueUntil atomic.Int64 // Until then, in Unix seconds, all flushes use writeBackBytes.
 }
 
 // sealWriteBuffer closes the active write buffer between two entries and starts a new one. The sealed buffer is flushed in the

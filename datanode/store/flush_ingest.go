@@ -15,7 +15,12 @@ import (
 
 const (
 	// writeBackBytes is the interval at which write-back of a new sstable is started, so that the final fsync is short.
+	// Each write-back first waits for the previous one.
 	writeBackBytes = 512 << 10
+	// writeBackLargeBytes is that interval for large rows (see writeBackInterval).
+	writeBackLargeBytes = 4 << 20
+	// fsyncQuietSeconds is how long flushes keep the disk's queue short after a caller has waited for an fsync of the log.
+	fsyncQuietSeconds = 60
 	// yieldEvery is the number of rows that a long loop processes between two checks for cancellation.
 	yieldEvery = 256
 )
@@ -28,7 +33,7 @@ const (
 // the single sstable includes the row with the flushed log position. That row has the smallest key of the store, so no
 // existing sstable encloses the new sstable.
 func (s *Store) ingest(ctx context.Context, b *writebuffer.Buffer, whole bool) error {
-	t := &tableWriter{s: s, ctx: ctx}
+	t := &tableWriter{s: s, ctx: ctx, writeBack: s.writeBackInterval(b)}
 	if !whole && b.Size() >= s.opts.WriteBufferBytes/singleTableShare {
 		levels, err := s.db.SSTables()
 		if err != nil {
@@ -52,6 +57,21 @@ func (s *Store) ingest(ctx context.Context, b *writebuffer.Buffer, whole bool) e
 	return err
 }
 
+// writeBackInterval returns the bytes between two write-backs in the flush of b. Large rows take so little CPU time that the
+// waits for the disk limit their flush, so they get a longer interval. But the log's fsyncs then queue behind more data,
+// which is only acceptable while no client waits for them.
+func (s *Store) writeBackInterval(b *writebuffer.Buffer) int {
+	if b.Size() >= b.Len()*blockBytes && s.opts.Now().Unix() >= s.flusher.shortQueueUntil.Load() {
+		return writeBackLargeBytes
+	}
+	return writeBackBytes
+}
+
+// noteFsyncWait records that a caller is about to wait for an fsync of the log.
+func (s *Store) noteFsyncWait() {
+	s.flusher.shortQueueUntil.Store(s.opts.Now().Unix() + fsyncQuietSeconds)
+}
+
 // tableWriter writes the rows of one write buffer as sstables that don't overlap.
 type tableWriter struct {
 	s            *Store
@@ -62,6 +82,7 @@ type tableWriter struct {
 	paths        []string
 	current      *sstable.Writer // Writes the last file in paths. It is nil between two sstables.
 	rows         int
+	writeBack    int // The interval of write-backs, in bytes.
 }
 
 func (t *tableWriter) deleteRange(from, to []byte) error {
@@ -126,12 +147,12 @@ func (t *tableWriter) openTable() error {
 	t.s.flusher.tablesWritten++
 	path := fs.PathJoin(fs.dir, fmt.Sprintf("temporary.%06d%s", t.s.flusher.tablesWritten, newTableSuffix))
 	// Bypass logFirstFS.Create, whose pause after a failure is meant for Pebble's own retries.
-	f, err := fs.wrap(fs.FS.Create(path, vfs.WriteCategoryUnspecified))
+	f, err := fs.wrapTable(fs.FS.Create(path, vfs.WriteCategoryUnspecified))
 	if err != nil {
 		return err
 	}
 	t.paths = append(t.paths, path)
-	f = vfs.NewSyncingFile(f, vfs.SyncingFileOptions{BytesPerSync: writeBackBytes})
+	f = vfs.NewSyncingFile(f, vfs.SyncingFileOptions{BytesPerSync: t.writeBack})
 	t.current = sstable.NewWriter(objstorageprovider.NewFileWritable(f), t.s.lsm.tableOptions)
 	return nil
 }

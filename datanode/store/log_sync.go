@@ -58,6 +58,7 @@ func (s *Store) SyncLog() error {
 		return ErrClosed
 	}
 	defer s.life.users.Done()
+	s.noteFsyncWait()
 	return s.log.Sync()
 }
 
@@ -73,6 +74,7 @@ func (s *Store) SyncLog() error {
 func (s *Store) WaitDurable(index uint64, d Durability) error {
 	level := d &^ Seen
 	if index != 0 && (level == Local || level == Durable) {
+		s.noteFsyncWait()
 		if err := s.log.SyncTo(index); err != nil {
 			return s.fatal(err)
 		}

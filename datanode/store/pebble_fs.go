@@ -22,9 +22,12 @@ import (
 // bloomPolicy uses 10 bits per key, so about 1% of the lookups of missing keys read a data block.
 const bloomPolicy = bloom.FilterPolicy(10)
 
-// logFirstFS is the filesystem that Pebble uses. It fsyncs the log before every fsync of a Pebble file, so that no
+// logFirstFS is the filesystem that Pebble uses. It fsyncs the log before every fsync of a Pebble file or directory, so that no
 // write becomes durable in Pebble before its log entry does. Otherwise a power failure could leave Pebble ahead of the
 // log, and log indexes would be reused for different entries.
+//
+// New sstables are exempt, because a flush or compaction would wait for the latest writes once for each of its files. Their
+// rows count only when the MANIFEST lists them, and Pebble fsyncs the directory before it writes that record.
 type logFirstFS struct {
 	vfs.FS
 	log    atomic.Pointer[replog.Log] // Nil while OpenSnapshot hasn't created the log yet.
@@ -70,6 +73,9 @@ func (f *logFirstFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, err
 	file, err := f.FS.Create(name, c)
 	if number, ok := pebblecheck.ManifestNumber(f.PathBase(name)); ok && err == nil && f.PathDir(name) == f.dir {
 		return &manifestFile{logFirstFile{File: file, fs: f}, number, 0}, nil
+	}
+	if strings.HasSuffix(name, ".sst") && f.PathDir(name) == f.dir {
+		return f.wrapTable(file, err)
 	}
 	return f.wrap(file, err)
 }
@@ -151,8 +157,14 @@ func (f *logFirstFS) wrap(file vfs.File, err error) (vfs.File, error) {
 	return &logFirstFile{File: file, fs: f}, nil
 }
 
-// syncLogThen fsyncs the log and then calls sync. A failure of either is fatal, because the contents of the disk are
-// unknown after a failed fsync.
+func (f *logFirstFS) wrapTable(file vfs.File, err error) (vfs.File, error) {
+	if err != nil {
+		return nil, err
+	}
+	return &tableFile{logFirstFile{File: file, fs: f}}, nil
+}
+
+// syncLogThen fsyncs the log and then calls sync. A failure of either is fatal.
 func (f *logFirstFS) syncLogThen(sync func() error) (err error) {
 	if l := f.log.Load(); l != nil {
 		if err = l.Sync(); err == nil {
@@ -162,15 +174,18 @@ func (f *logFirstFS) syncLogThen(sync func() error) (err error) {
 	if err == nil {
 		err = sync()
 	}
+	return f.checkSync(err)
+}
+
+// checkSync returns the result of an fsync. A failure is fatal, because the contents of the disk are then unknown.
+func (f *logFirstFS) checkSync(err error) error {
 	if err != nil {
 		f.fatal(fmt.Errorf("fsync: %w", err))
 	}
 	return err
 }
 
-// logFirstFile is a file whose Sync and SyncData fsync the log first. SyncTo needs no such treatment, because it only
-// starts the write-back of an sstable. An sstable's rows count as durable only once the MANIFEST lists it, and the
-// MANIFEST's fsync does fsync the log first.
+// logFirstFile is a file whose Sync and SyncData fsync the log first.
 type logFirstFile struct {
 	vfs.File
 	fs        *logFirstFS
@@ -193,6 +208,15 @@ func (f *logFirstFile) Sync() error { return f.fs.syncLogThen(f.File.Sync) }
 
 // SyncData implements vfs.File.
 func (f *logFirstFile) SyncData() error { return f.fs.syncLogThen(f.File.SyncData) }
+
+// tableFile is a new sstable, whose fsyncs don't wait for the log.
+type tableFile struct{ logFirstFile }
+
+// Sync implements vfs.File.
+func (f *tableFile) Sync() error { return f.fs.checkSync(f.File.Sync()) }
+
+// SyncData implements vfs.File.
+func (f *tableFile) SyncData() error { return f.fs.checkSync(f.File.SyncData()) }
 
 // pebbleLogger forwards Pebble's log messages to slog. Pebble calls Fatalf when it can't continue, so Fatalf ends the
 // process through fatal.
