@@ -40,7 +40,11 @@ func (s *slabs) address(slab, offset int) uint32 {
 
 func (s *slabs) at(place uint32) []byte {
 	n := int(place-1) * recordUnit
-	return s.slabs[n/slabBytes][n%slabBytes:]
+	slab := s.slabs[n/slabBytes]
+	if slab == nil { // The compiler's own check would load the slab's first byte, which misses the CPU cache.
+		panic("rowcache: a record is in a freed slab")
+	}
+	return slab[n%slabBytes:]
 }
 
 func recordSize(r []byte) int { return int(binary.LittleEndian.Uint16(r[10:])) * recordUnit }
@@ -75,7 +79,7 @@ func (s *slabs) append(e *slot, key, value []byte, owner *shard) uint32 {
 		s.advanceHead(owner)
 	}
 	at := s.ends[s.head]
-	r := s.slabs[s.head][at:]
+	r := s.at(s.address(s.head, at))
 	binary.LittleEndian.PutUint64(r, e.seeded)
 	binary.LittleEndian.PutUint16(r[8:], uint16(len(key)))
 	binary.LittleEndian.PutUint16(r[10:], uint16(need/recordUnit))
