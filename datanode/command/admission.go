@@ -33,8 +33,8 @@ func (e *Executor) admit(s *Session, handle StoreHandle, cmds []redcon.Command) 
 		return nil
 	}
 	s.push.DrainAndPause(s.Out) // Messages that have already arrived go before the replies.
-	part := &s.scratch.parts[0]
-	part.plan = e.plan(part.plan[:0], &s.scratch.candidate, s, handle, cmds, e.limits.RunCommands)
+	part := &s.scratch.get().parts[0]
+	part.plan = e.plan(part.plan[:0], &s.scratch.get().candidate, s, handle, cmds, e.limits.RunCommands)
 	if s.kind == sessionForwardedWrite && !e.admitForwardedWrite(s, handle, &part.plan[0]) {
 		return nil
 	}

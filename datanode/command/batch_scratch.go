@@ -3,6 +3,7 @@ package command
 import (
 	"errors"
 	"time"
+	"unsafe"
 
 	"github.com/atolldb/atoll/datanode/command/internal/blocking"
 	"github.com/atolldb/atoll/datanode/command/internal/eviction"
@@ -45,6 +46,27 @@ type scratch struct {
 	refill          *eviction.Cache // The cache in which the event loop evicts after the batch, if it is short of room.
 	script          *scriptCall     // State of the last script call, reused by the next call.
 	denials         []pendingDenial
+}
+
+// lazyScratch is a session's own scratch. It is allocated on first use, because a session in an event loop needs none, and it would
+// be more than half of an idle session's memory.
+type lazyScratch struct{ sc *scratch }
+
+func (l *lazyScratch) get() *scratch {
+	if l.sc == nil {
+		l.sc = new(scratch)
+	}
+	return l.sc
+}
+
+// memoryBytes returns the size of the buffers that batches have grown.
+func (l *lazyScratch) memoryBytes() int {
+	sc := l.sc
+	if sc == nil {
+		return 0
+	}
+	return sc.events.BufferBytes() + sc.tx.RetainedBytes() + cap(sc.spare) + sc.changes.Bytes() +
+		cap(sc.parts[0].plan)*int(unsafe.Sizeof(planned{})) + (cap(sc.hashes)+cap(sc.positions))*int(unsafe.Sizeof(0))
 }
 
 // batchPart holds one session's commands in a batch, including commands that will only get an error reply.

@@ -25,18 +25,8 @@ type blockState struct {
 // returns the number of commands answered: 1, or 0 if the command must be tried again. If the outcome is still waitKeys, the
 // command goes on waiting, and an event loop should take it. The caller must not hold a store handle.
 func (e *Executor) awaitServed(ctx context.Context, s *Session) int {
-	w, sleepMax, ended := s.block.waiter.Load(), time.Duration(0), false
-	if s.Suspension.Wake != nil && !w.Call.suspended && s.PushQueue() == nil {
-		sleepMax = suspendAfter
-	}
-	_ = e.wait(ctx, s, waitKeys, 0, func(ctx context.Context) error { // The waiter's state is the result.
-		if w.Bytes() > waiterLarge && s.output.flush() != nil { // Flushing makes the network layer count that memory.
-			w.Cancel()
-		}
-		ended = w.Sleep(ctx, e.env.Clock(), sleepMax)
-		return nil
-	})
-	if !ended {
+	w := s.block.waiter.Load()
+	if !s.Suspension.sleep(ctx, e, s, w) {
 		w.Call.suspended = true
 		s.stopAttempt(waitKeys)
 		return 0
@@ -64,6 +54,25 @@ func (e *Executor) awaitServed(ctx context.Context, s *Session) int {
 	}
 	w.Call.finishReply(start)
 	return 1
+}
+
+// sleep waits on the session's goroutine until the waiter must be answered or retried. It returns false if the wait is suspended before.
+func (p *Suspension) sleep(ctx context.Context, e *Executor, s *Session, w *waiter) (ended bool) {
+	var sleepMax time.Duration
+	if p.Wake != nil && !w.Call.suspended && s.PushQueue() == nil {
+		if p.AtOnce && s.Out.Len() == 0 {
+			return false
+		}
+		sleepMax = suspendAfter
+	}
+	_ = e.wait(ctx, s, waitKeys, 0, func(ctx context.Context) error { // The waiter's state is the result.
+		if w.Bytes() > waiterLarge && s.output.flush() != nil { // Flushing makes the network layer count that memory.
+			w.Cancel()
+		}
+		ended = w.Sleep(ctx, e.env.Clock(), sleepMax)
+		return nil
+	})
+	return ended
 }
 
 // finishReply is called when the command has its reply, which begins at offset start.
@@ -134,7 +143,7 @@ func (s *Session) keepReplyIfAlreadyServed(answered int) bool {
 	if w == nil || answered == 0 && s.outcome.reason != waitPrimary || !w.CancelAndWait() {
 		return false
 	}
-	s.Out.Truncate(s.scratch.parts[0].replyStart)
+	s.Out.Truncate(s.scratch.get().parts[0].replyStart)
 	s.Out.ResetErrorCounts()
 	s.stopAttempt(waitKeys) // The wait finds the reply at once.
 	return true

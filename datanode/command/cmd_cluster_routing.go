@@ -105,9 +105,9 @@ func (c *candidate) checkTransactionRouting() string {
 // slot returns the slot of the command's keys or shard channels, or earlier if it has none. ok is false if they are in
 // several slots, or in another slot than earlier, which may be noSlot.
 func (c *candidate) slot(earlier int) (slot int, ok bool) {
-	sc := &c.session.scratch
-	sc.positions = c.cmd.Keys.Positions(c.args, sc.positions[:0])
-	for _, at := range sc.positions {
+	s := c.session
+	s.keyPositions = c.cmd.Keys.Positions(c.args, s.keyPositions[:0])
+	for _, at := range s.keyPositions {
 		if slot = slotmap.KeySlot(c.args[at]); earlier != noSlot && slot != earlier {
 			return 0, false
 		}

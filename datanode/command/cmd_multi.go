@@ -315,8 +315,8 @@ func (e *Executor) executeMulti(s *Session, handle StoreHandle) {
 			part[0].failMulti(refusal)
 			return
 		}
-		e.runBatchTx(&s.scratch, part[:], handle, t.watched.Len() > 0 || usesData(part[0].plan))
-		s.scratch.tx.ThrottleForExpiry(nil)
+		e.runBatchTx(s.scratch.get(), part[:], handle, t.watched.Len() > 0 || usesData(part[0].plan))
+		s.scratch.get().tx.ThrottleForExpiry(nil)
 	}
 }
 
@@ -324,7 +324,7 @@ func (e *Executor) executeMulti(s *Session, handle StoreHandle) {
 // refusal. The prechecks have passed when the commands were queued, but replicas, roles and rights may have changed since.
 func (e *Executor) planMulti(part *batchPart, handle StoreHandle) Error {
 	s := part.session
-	t, c, writeRefusal := &s.multi, &s.scratch.candidate, storeWriteRefusal(handle.Store())
+	t, c, writeRefusal := &s.multi, &s.scratch.get().candidate, storeWriteRefusal(handle.Store())
 	defer func() { *c = candidate{} }()
 	part.plan = make([]planned, len(t.cmds))
 	for i := range t.cmds {
@@ -336,8 +336,8 @@ func (e *Executor) planMulti(part *batchPart, handle StoreHandle) Error {
 		}
 		switch *p = c.planCommand(); {
 		case p.kind == kindRefused && !c.ownError && !t.committedOnPrimary():
-			c.logRefusal(&s.scratch, p.refusal)
-			s.scratch.flushDenials(e)
+			c.logRefusal(s.scratch.get(), p.refusal)
+			s.scratch.get().flushDenials(e)
 			return Error(p.refusal)
 		case p.kind == kindPlain && p.cmd.full == "script|load": // Load the script now, so that a later EVALSHA can be planned.
 			_, _ = s.ns.state.scripts.Load(c.args[2]) // The command reports any error when it runs.

@@ -10,7 +10,7 @@ import (
 // executeStandalone executes a command that works on the session or waits for another process, and releases the handle.
 func (e *Executor) executeStandalone(ctx context.Context, s *Session, handle StoreHandle, cmds []redcon.Command, plan []planned) {
 	part, p := batchPart{session: s, cmds: cmds, plan: plan, replyStart: s.Out.Len(), done: 1}, &plan[0]
-	began, sc := e.elapsed(), &s.scratch
+	began, sc := e.elapsed(), s.scratch.get()
 	if s.ns.restrictions != nil {
 		sc.nowNS = e.env.Clock().UnixNano()
 		e.checkLimits(sc, s, p, &cmds[0])

@@ -44,7 +44,7 @@ func (r *ForwardReply) isPermanentRefusal() bool {
 // forward sends the planned writes to the primary, up to the first one that the namespace's limits refuse. It returns
 // the number of commands answered. The remaining commands have had no effect, and the caller tries them again.
 func (e *Executor) forward(ctx context.Context, s *Session, cmds []redcon.Command) int {
-	plan := s.scratch.parts[0].plan
+	plan := s.scratch.get().parts[0].plan
 	if s.ns.restrictions != nil {
 		var refusal Error
 		if cmds, refusal = e.checkLimitsBeforeForward(s, plan, cmds); len(cmds) == 0 {

@@ -63,7 +63,7 @@ func (f *Forwarder) ExecuteChargingReply(ctx context.Context, from ForwardOrigin
 func (s *Session) reset(from ForwardOrigin) {
 	s.deauthenticate(time.Time{}) // The time is unused, because the session has no authentication timeout.
 	s.conn.closing, s.conn.drop, s.request, s.DB = false, false, requestState{}, from.DB
-	s.forwarded.refused, s.scratch.dependsOn = "", 0
+	s.forwarded.refused, s.scratch.get().dependsOn = "", 0
 	s.Out.Reset(replyRetainBytes)
 	s.Out.SetProto(max(2, min(from.Proto, 3)))
 	s.adoptClientState(from.Client)
@@ -84,7 +84,7 @@ func (f *Forwarder) execute(ctx context.Context, s *Session, from ForwardOrigin,
 		return ForwardReply{Refused: cmp.Or(s.forwarded.refused, refusedAbandoned)}
 	}
 	// The index is set even if the write changed nothing, since the client may next read what the write saw.
-	return ForwardReply{RESP: s.takeReply(), Index: s.scratch.dependsOn, Epoch: s.forwarded.epoch, Outcome: s.forwardOutcome()}
+	return ForwardReply{RESP: s.takeReply(), Index: s.scratch.get().dependsOn, Epoch: s.forwarded.epoch, Outcome: s.forwardOutcome()}
 }
 
 // executeForwarded executes one command of a replica's client, and leaves the reply in s.Out. If ok is false, the command
@@ -187,7 +187,7 @@ func (s *Session) adoptClientState(client *atollpb.ForwardClient) {
 		s.Out.SetProto(proto)
 		s.Out.ChargeTo(s.MemoryAccount())
 	}
-	s.scratch.changes.Report = tracking.NewReport(client)
+	s.scratch.get().changes.Report = tracking.NewReport(client)
 }
 
 // useNamespaceBudget charges the session's future arguments and replies to its namespace's memory budget.
@@ -214,7 +214,7 @@ const largeReply = 256 << 10
 // forwardOutcome returns the last command's execution time, accessed keys and script cost, which the replica gets with the
 // reply.
 func (s *Session) forwardOutcome() *atollpb.ForwardOutcome {
-	sc := &s.scratch
+	sc := s.scratch.get()
 	o := &atollpb.ForwardOutcome{
 		TookNs: int64(s.forwarded.took), Keys: sc.changes.Report.Proto(&sc.tx),
 		ScriptCommands: s.forwarded.scriptCost.Commands, ScriptInBytes: s.forwarded.scriptCost.InBytes, ScriptOutBytes: s.forwarded.scriptCost.OutBytes,

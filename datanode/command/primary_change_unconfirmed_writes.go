@@ -100,7 +100,7 @@ type unconfirmedBatch struct {
 // place of its later reply.
 func (e *Executor) deferUnconfirmed(sc *scratch, parts []batchPart, handle StoreHandle, err error) bool {
 	s := parts[0].session
-	if sc != &s.scratch || s.outcome.reason == waitKeys || !endedByEpochChange(handle, err) || sc.tx.LogIndex() == 0 {
+	if sc.crossConnection || s.outcome.reason == waitKeys || !endedByEpochChange(handle, err) || sc.tx.LogIndex() == 0 {
 		return false
 	}
 	s.unconfirmed = &unconfirmedBatch{
@@ -130,7 +130,7 @@ func (e *Executor) resolveUnconfirmed(ctx context.Context, s *Session, start int
 		d.part.failMulti(refusal)
 		s.multi = transaction{}
 	} else {
-		e.replaceReplies(&s.scratch, &d.part, refusal)
+		e.replaceReplies(s.scratch.get(), &d.part, refusal)
 	}
 	s.tracking.InvalidateAll()
 	return start - sent

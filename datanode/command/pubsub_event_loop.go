@@ -30,9 +30,9 @@ func (b *Batcher) Publish(s *Session, cmds []redcon.Command) (n, cost int) {
 		}
 	}()
 	for ; n < len(cmds) && b.mayShareBatch(s); n++ {
-		cmd, part := cmds[n:n+1], &s.scratch.parts[0]
+		cmd, part := cmds[n:n+1], &s.scratch.get().parts[0]
 		s.batcher.planning = true
-		part.plan = e.plan(part.plan[:0], &s.scratch.candidate, s, b.handle, cmd, 1)
+		part.plan = e.plan(part.plan[:0], &s.scratch.get().candidate, s, b.handle, cmd, 1)
 		p := &part.plan[0]
 		if p.kind != kindStandalone || p.flags&publishes != publishes {
 			break

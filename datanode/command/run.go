@@ -174,7 +174,7 @@ func (e *Executor) attemptBatch(ctx context.Context, s *Session, cmds []redcon.C
 // commands executed.
 func (e *Executor) executeBatch(s *Session, handle StoreHandle, cmds []redcon.Command, data bool) int {
 	defer handle.Release()
-	sc := &s.scratch
+	sc := s.scratch.get()
 	part := &sc.parts[0]
 	part.session, part.cmds = s, cmds
 	e.runBatchTx(sc, sc.parts[:], handle, data)

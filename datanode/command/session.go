@@ -70,7 +70,8 @@ type Session struct {
 	prepaid      bool        // The session's commands have already been charged to the namespace's rates.
 	apiRefusal   *apiProblem // Why admitAPI has ended the session.
 	batcher      batcherState
-	scratch      scratch
+	scratch      lazyScratch
+	keyPositions []int // Working memory of prechecks.
 }
 
 // authState is a session's authentication.
@@ -208,15 +209,14 @@ func (s *Session) hasToken() bool {
 // batches. Only the goroutine that executes the session's commands may call MemoryBytes, but it may do so in the middle of a
 // batch.
 func (s *Session) MemoryBytes() int {
-	sc, names := &s.scratch, s.pubsub.Bytes()+s.tracking.Mode().Bytes()
-	return names + s.primary.bytes + s.Out.BufferBytes() + sc.events.BufferBytes() + s.multi.memoryBytes() + s.block.waiter.Load().Bytes() + sc.tx.RetainedBytes() + cap(sc.spare) + sc.changes.Bytes() + cap(sc.parts[0].plan)*int(unsafe.Sizeof(planned{})) +
-		(cap(sc.hashes)+cap(sc.positions))*int(unsafe.Sizeof(0))
+	return s.pubsub.Bytes() + s.tracking.Mode().Bytes() + s.primary.bytes + s.Out.BufferBytes() + s.multi.memoryBytes() +
+		s.block.waiter.Load().Bytes() + s.scratch.memoryBytes() + cap(s.keyPositions)*int(unsafe.Sizeof(0))
 }
 
 // FreeBuffers frees the session's reply and scratch buffers. It may only be called between pipelines.
 func (s *Session) FreeBuffers() {
 	s.Out.Reset(0)
-	s.scratch = scratch{}
+	s.scratch, s.keyPositions = lazyScratch{}, nil
 }
 
 // NamespaceID returns the ID of the session's namespace, or 0 if it has none. spared is true if the connection is exempt from

@@ -166,7 +166,7 @@ func (e *Executor) failWaitIfWritesLost(s *Session, p *planned, start int) {
 // awaitForwardedWrites waits until this replica has applied the writes that hasUnappliedWrite has found, and then returns 0 so
 // that the commands are planned again. If the wait fails, it refuses all planned commands, and returns their number.
 func (e *Executor) awaitForwardedWrites(ctx context.Context, s *Session) int {
-	w, plan := &s.writes, s.scratch.parts[0].plan
+	w, plan := &s.writes, s.scratch.get().parts[0].plan
 	err := e.wait(ctx, s, waitOwnWrite, 0, func(ctx context.Context) error {
 		return e.awaitApplied(ctx, s, max(w.awaited.Index, w.shared.Index))
 	})

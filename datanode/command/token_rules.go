@@ -57,7 +57,7 @@ func (c *candidate) ruleDenial() permission.Denial {
 	if rules == nil {
 		return permission.Denial{}
 	}
-	d := cmd.needs.Check(rules, c.args, &s.scratch.positions)
+	d := cmd.needs.Check(rules, c.args, &s.keyPositions)
 	if d.Reason == permission.Allowed || c.exemptFromRules(d) {
 		return permission.Denial{}
 	}
@@ -66,7 +66,7 @@ func (c *candidate) ruleDenial() permission.Denial {
 	}
 	switch cmd.Name { // The replica has checked its client's command, but sends these on its own account.
 	case "eval", "eval_ro": // An EVALSHA arrives as an EVAL (forward_scripts.go).
-		return c.ex.table.byName[strings.Replace(cmd.Name, "eval", "evalsha", 1)].needs.Check(rules, c.args, &s.scratch.positions)
+		return c.ex.table.byName[strings.Replace(cmd.Name, "eval", "evalsha", 1)].needs.Check(rules, c.args, &s.keyPositions)
 	case "multi": // If it were refused, the transaction's commands would run one by one.
 		return permission.Denial{}
 	}

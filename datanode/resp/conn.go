@@ -154,6 +154,7 @@ func (c *conn) serve(cmds []redcon.Command) {
 			// commands.
 			return
 		}
+		c.session.Suspension.AtOnce = c.parkDelay == 0
 		err := c.server.Executor.Execute(c.server.commands, c.session, cmds, c.flush)
 		c.barrier.markExecuted()
 		if cmds = c.session.Suspension.Take(); cmds != nil {
