@@ -250,7 +250,7 @@ func (o *sortedIndex) sort(l *leaf) {
 			o.setPrefix(l, p)
 		}
 	}
-	if len(l.rows)-l.sorted > few {
+	if len(l.rows)-l.sorted > max(few, l.sorted/2) {
 		slices.SortFunc(l.rows, o.compare)
 	} else {
 		for i := l.sorted; i < len(l.rows); i++ {
