@@ -95,6 +95,9 @@ func (s *Store) openPebble(fs *logFirstFS) error {
 		o.Levels[i].BlockSize = blockBytes
 		o.Levels[i].FilterPolicy = bloomPolicy
 	}
+	// Pebble's defaults begin at 2 MiB. A compaction of large values then spends a third of its time in the fsyncs of its
+	// sstables, and L0 fills up until writers stall.
+	o.TargetFileSizes = [...]int64{8 << 20, 16 << 20, 16 << 20, 16 << 20, 32 << 20, 64 << 20, 128 << 20}
 	o.EnsureDefaults()
 	db, err := pebble.Open(fs.dir, o)
 	if err != nil {
