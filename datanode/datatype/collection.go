@@ -22,7 +22,8 @@ type Space struct {
 	Buf    *Buffers
 	// Longest is the maximum length in bytes to which a string may grow. 0 means MaxStringBytes.
 	Longest int64
-	// Format is the cluster's format version. It must be set to create or change a Bloom filter, and to edit a list.
+	// Format is the cluster's format version. It must be set to create or change a Bloom filter.
+	// Below ListGapsFormat, list edits leave no gaps.
 	Format uint64
 	// Looks counts keyspace hits and misses. If it is nil, they aren't counted.
 	Looks *Lookups

@@ -94,7 +94,7 @@ func (l *List) Each(from, n int64, reverse bool, fn func(i int64, value []byte) 
 	switch {
 	case n <= 0:
 	case l.row.Spread:
-		l.eachRun(from, from+n, reverse, fn)
+		l.eachSpread(from, from+n, reverse, fn)
 	case reverse:
 		l.eachReverse(from, n, fn)
 	default:
@@ -114,9 +114,9 @@ func (l *List) Each(from, n int64, reverse bool, fn func(i int64, value []byte) 
 // elements average at most pagedBytes. Larger ranges would evict too much from the row cache.
 const pagedMax, pagedBytes = 1024, 400
 
-// eachRun is Each for the positions [from, to) of a spread list. It reads each run of consecutive indexes separately,
+// eachSpread is Each for the positions [from, to) of a spread list. It reads each run of consecutive indexes separately,
 // which skips the deleted rows in the gaps.
-func (l *List) eachRun(from, to int64, reverse bool, fn func(i int64, value []byte) bool) {
+func (l *List) eachSpread(from, to int64, reverse bool, fn func(i int64, value []byte) bool) {
 	cached := !reverse && to-from <= pagedMax && l.row.Bytes/l.row.Count <= pagedBytes && l.Tx.CanUseListPageCache(l.DB, l.key)
 	for more := true; more && from < to; {
 		i := from
@@ -153,7 +153,8 @@ func (l *List) eachCached(index uint64, from, n int64, fn func(i int64, value []
 	}
 	paged := func() { l.Tx.EachCachedListElement(l.DB, l.key, l.row.Version, base+uint64(i), end-i, next) }
 	paged()
-	// If the list is pushed to between reads, its first page isn't cached, but later ones may be.
+	// If the list is pushed to between reads, its first page isn't cached, but later ones may be. second is the position at
+	// which the second page begins. It is meaningful only for the first run, and at worst costs a later run one more scan.
 	if second := int64(store.PageElements - l.row.Head%store.PageElements); more && i < second && second+store.PageElements <= end {
 		l.eachRow(base+uint64(i), i, second-i, false, func(_ int64, value []byte) bool { return next(value) })
 		if more {

@@ -28,25 +28,26 @@ func (l *List) Trim(from, n int64) {
 		l.endEdit(cutPacked(l.packed, end, len(l.packed), int(size-from-n)))
 		l.endEdit(cutPacked(l.packed, packedHeader, start, int(from)))
 	case n*rewriteShare < gone || l.shouldRewrite(uint64(gone), uint64(gone)*(l.row.Bytes/l.row.Count)):
-		l.rewrite(math.MaxInt64, func(old *List, keep func(i int64, value []byte) bool) { old.Each(from, n, false, keep) })
+		l.rewrite(0, func(old *List, keep func(i int64, value []byte) bool) { old.Each(from, n, false, keep) })
 	default:
 		l.removeFromEnd(false, size-from-n)
 		l.removeFromEnd(true, from)
 	}
 }
 
-// rewrite replaces the list's elements with those that fn passes to keep, in order. It leaves a wide gap after every
-// runLength elements. The new rows get a new version number and are written to disk in steps, which doesn't block other
-// writers. The old rows are deleted in the background.
-func (l *List) rewrite(runLength int64, fn func(old *List, keep func(i int64, value []byte) bool)) {
+// rewrite replaces the list's elements with those that fn passes to keep, in order. fn may add at most one element.
+// rewrite leaves up to the given number of wide, evenly spaced gaps (0 for none). The new rows get a new version number and
+// are written to disk in steps, which doesn't block other writers. The old rows are deleted in the background.
+func (l *List) rewrite(gaps int, fn func(old *List, keep func(i int64, value []byte) bool)) {
 	// The callback makes these copies escape to the heap. l itself must stay on the caller's stack, because every LPOP
 	// has a List.
 	old, next := *l, *l
 	next.startMultiRow()
 	var layout store.ListLayout
 	var i int64
+	runLength := old.Len()/int64(gaps+1) + 1
 	fn(&old, func(_ int64, value []byte) bool {
-		index := store.ListHead + uint64(i+i/runLength*runLength*gapWidth)
+		index := store.ListHead + uint64(i+i/runLength*runLength*gapIndexesPerElement)
 		next.putSubRow(store.SubMember, next.rowName(index), value, 0)
 		layout.Append(index, 1)
 		i++
@@ -99,14 +100,14 @@ func (l *List) Insert(pivot, value []byte, behind bool) bool {
 		return true
 	}
 	l.convertToRows()
-	if segments := l.planInsert(at); !l.movesTooMuch(segments, 0) {
+	if segments := l.planInsert(at); l.chooseSide(segments, 0) {
 		l.moveSegments(segments)
 		l.putSubRow(store.SubMember, l.elementRowName(at), value, 0)
 		return true
 	}
 	size := l.Len()
 	// Evenly spaced gaps keep the next insertions from rewriting the list again.
-	l.rewrite(size/int64(l.gapsAllowed()/2+1)+1, func(old *List, keep func(int64, []byte) bool) {
+	l.rewrite(l.gapsAllowed()/2, func(old *List, keep func(int64, []byte) bool) {
 		old.Each(0, at, false, keep)
 		keep(at, value)
 		old.Each(at, size-at, false, keep)
@@ -161,7 +162,7 @@ func (l *List) Remove(value []byte, reverse bool, limit int64) int64 {
 	case m.n == l.Len():
 		l.clear()
 	case m.positions == nil || !l.removeInPlace(m.positions, len(value)):
-		l.rewrite(math.MaxInt64, func(old *List, keep func(int64, []byte) bool) {
+		l.rewrite(0, func(old *List, keep func(int64, []byte) bool) {
 			old.Each(0, old.Len(), false, func(i int64, v []byte) bool {
 				return i >= m.first && i <= m.last && string(v) == string(value) || keep(i, v)
 			})
@@ -175,7 +176,7 @@ func (l *List) Remove(value []byte, reverse bool, limit int64) int64 {
 func (l *List) removeInPlace(positions []int64, size int) bool {
 	segments := l.split(positions, true)
 	l.closeGaps(segments)
-	if l.movesTooMuch(segments, int64(len(positions))) {
+	if !l.chooseSide(segments, int64(len(positions))) {
 		return false
 	}
 	for _, i := range positions {

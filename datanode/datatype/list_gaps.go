@@ -1,6 +1,7 @@
 package datatype
 
 import (
+	"cmp"
 	"encoding/binary"
 	"slices"
 
@@ -19,20 +20,20 @@ import (
 //     insertion point, so further insertions nearby are cheap.
 //  3. The longest segments stay where they are. All others move next to a neighbor, which closes the gap between the two.
 //     That keeps the number of gaps at or below gapsMax.
-//  4. The rows whose index has changed are moved. If they are too many, the list is rewritten instead.
+//  4. The rows whose index has changed are moved. If that is too much work, the other side of the list moves instead.
+//     If that is too much work as well, the list is rewritten.
 //
-// Removing one element therefore moves at most 1/gapsMax of the list, and never more than the shorter side. The first
-// insertion into a list without wide gaps moves the shorter side or rewrites the list, and later ones cost about as much
-// as removals.
+// Removing one element therefore moves at most 1/gapsMax of the list, and normally no more than the shorter side. LINSERT
+// into a long part of a list that has no gaps yet may rewrite the list. Near a wide gap, it costs about as much as a removal.
 //
 // Below store.ListGapsFormat no gaps are allowed, so only the longest segment stays in place.
 
 const (
 	// gapsMax is the most gaps that a list has. Each adds about 4 bytes to the key row, which every push and pop writes.
 	gapsMax = 64
-	// gapWidth is the number of indexes that a new gap gets for each element that was moved to make it. It is small, so
-	// that indexes stay near store.ListHead, where the store's caches recognize them as those of a list.
-	gapWidth = 16
+	// gapIndexesPerElement is the number of indexes that a new gap gets for each element that was moved to make it. It is
+	// small, so that indexes stay near store.ListHead, where the store's caches recognize them as those of a list.
+	gapIndexesPerElement = 16
 )
 
 // segment is a part of a list whose elements have consecutive indexes, both before and after a change.
@@ -40,6 +41,7 @@ type segment struct {
 	from, to uint64 // The index of the first element before and after the change.
 	count    uint64
 	anchored bool // Closing gaps doesn't move the segment.
+	added    bool // The segment is an inserted element. It has no row to move, so from must equal to.
 }
 
 // segmentBytes is the memory that planning a change needs for one segment and its position.
@@ -113,7 +115,7 @@ func (l *List) planInsert(position int64) []segment {
 	if l.gapsAllowed() > 0 {
 		makeRoom(segments, k)
 	}
-	added := segment{to: segments[0].to - 1, count: 1}
+	added := segment{to: segments[0].to - 1, count: 1, added: true}
 	if k > 0 {
 		added.to = segments[k-1].to + segments[k-1].count
 	}
@@ -125,22 +127,24 @@ func (l *List) planInsert(position int64) []segment {
 
 // makeRoom shifts segments so that at least one index is free before segments[k].
 func makeRoom(segments []segment, k int) {
-	left, leftMoved, down := nearestGap(segments, k, -1)
-	right, rightMoved, up := nearestGap(segments, k, 1)
+	left, leftMoved, leftShift := nearestGap(segments, k, -1)
+	right, rightMoved, rightShift := nearestGap(segments, k, 1)
 	if leftMoved < rightMoved {
 		for i := left; i < k; i++ {
-			segments[i].to -= down
+			segments[i].to -= leftShift
 		}
 		return
 	}
 	for i := k; i < right; i++ {
-		segments[i].to += up
+		segments[i].to += rightShift
 	}
 }
 
-// nearestGap searches from the start of segments[k] in the direction of step, and returns the gap before segments[i], the
-// number of elements on the way to it, and the width to take from it. It passes over a gap that is narrower than that
-// number of elements, since the next insertions would soon have to move them again.
+// nearestGap searches for a gap from the start of segments[k], in the direction of step. The gap that it finds is before
+// segments[i], or at an end of the list if i is 0 or len(segments). moved is the number of elements on the way to the gap.
+// width is the number of indexes to take from the gap.
+//
+// It passes over a gap that has fewer than moved indexes, since the next insertions would soon move those elements again.
 func nearestGap(segments []segment, k, step int) (i int, moved, width uint64) {
 	for i = k; i > 0 && i < len(segments); i += step {
 		if width = segments[i].from - segments[i-1].from - segments[i-1].count; width >= max(moved, 1) {
@@ -148,13 +152,14 @@ func nearestGap(segments []segment, k, step int) (i int, moved, width uint64) {
 		}
 		moved += segments[min(i, i+step)].count
 	}
-	return i, moved, 1 + gapWidth*moved
+	return i, moved, 1 + gapIndexesPerElement*moved
 }
 
-// closeGaps moves short segments next to a neighbor, until no more gaps are left than allowed. A segment that is no larger
-// than a single-row list always moves, because that costs less than a gap in the key row.
+// closeGaps moves short segments next to a neighbor, until no more gaps are left than allowed. A segment always moves if
+// its bytes, plus rowWeight for each element, are within the size limit of a single-row list. That costs less than a gap
+// in the key row. The bytes are estimated from the list's average.
 func (l *List) closeGaps(segments []segment) {
-	few := uint64(l.Limits.forType(store.TypeList).Bytes) / (rowWeight + l.row.Bytes/l.row.Count)
+	alwaysMoveMax := uint64(l.Limits.forType(store.TypeList).Bytes) / (rowWeight + l.row.Bytes/l.row.Count)
 	first := len(segments)
 	for gaps := range min(l.gapsAllowed()+1, len(segments)) {
 		longest, count := 0, uint64(0)
@@ -163,7 +168,7 @@ func (l *List) closeGaps(segments []segment) {
 				longest, count = i, s.count
 			}
 		}
-		if gaps > 0 && count <= few {
+		if gaps > 0 && count <= alwaysMoveMax {
 			break
 		}
 		segments[longest].anchored, first = true, min(first, longest)
@@ -178,13 +183,31 @@ func (l *List) closeGaps(segments []segment) {
 	}
 }
 
+// chooseSide reports whether a planned change is cheap enough to make in place. The plan counts elements, so it may move a
+// few very large ones. In that case chooseSide shifts the whole plan, so that the other end of the list moves.
+func (l *List) chooseSide(segments []segment, deleted int64) bool {
+	if !l.movesTooMuch(segments, deleted) {
+		return true
+	}
+	first, last := segments[0], segments[len(segments)-1]
+	shift := cmp.Or(first.from-first.to, last.from-last.to) // Negative shifts wrap around.
+	for i := range segments {
+		s := &segments[i]
+		if s.to += shift; s.added {
+			s.from = s.to
+		}
+	}
+	return shift != 0 && !l.movesTooMuch(segments, deleted)
+}
+
 // movesTooMuch reports whether the list is better rewritten than changed in place, by moving segments and deleting a
 // number of rows. It reads the rows that would move, because they may be much larger than the list's average.
 func (l *List) movesTooMuch(segments []segment, deleted int64) bool {
 	rows, bytes := uint64(deleted), uint64(0)
 	for _, s := range segments {
 		if s.from != s.to {
-			rows += s.count
+			// moveRows writes every element, and deletes the old rows that the segment doesn't overwrite.
+			rows += s.count + min(s.count, max(s.from, s.to)-min(s.from, s.to))
 		}
 	}
 	if !l.shouldRewrite(rows, l.row.Bytes) {

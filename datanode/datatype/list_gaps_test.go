@@ -269,6 +269,52 @@ func TestListGapsRewrite(t *testing.T) {
 	}
 }
 
+// A move to unused indexes writes and deletes a row for each element, so it may be too much work where a move by one index isn't.
+func TestListMoveCountsDeletedRows(t *testing.T) {
+	for format, want := range map[uint64]bool{store.ListGapsFormat - 1: false, store.ListGapsFormat: true} {
+		e := newEditedList(t, datatype.DefaultLimits)
+		e.format = format
+		e.fill(t, 19200)
+		e.write(t, func(s datatype.Space) {
+			before, after := e.edit(s, func(l *datatype.List) { e.insert(l, 9600, false, e.fresh()) })
+			if got := before.Version != after.Version; got != want {
+				t.Errorf("format %d: rewritten is %v, want %v", format, got, want)
+			}
+			e.compare(t, s)
+		})
+	}
+}
+
+// A change beside a few very large elements moves the many small ones on its other side, and doesn't rewrite the list.
+func TestListMovesTheLighterSide(t *testing.T) {
+	for _, format := range []uint64{store.ListGapsFormat - 1, store.ListGapsFormat} {
+		for front, at := range map[bool]int{true: 6, false: 998} {
+			for _, insert := range []bool{true, false} {
+				e := newEditedList(t, datatype.DefaultLimits)
+				e.format = format
+				e.fill(t, 1000)
+				e.write(t, func(s datatype.Space) {
+					e.edit(s, func(l *datatype.List) {
+						for range 5 {
+							e.push(l, front, e.fresh()+strings.Repeat("-", 1<<20))
+						}
+					})
+				})
+				e.write(t, func(s datatype.Space) {
+					before, after := e.edit(s, func(l *datatype.List) { e.insertOrRemove(l, insert, at) })
+					if before.Version != after.Version || s.Tx.Size() >= 1<<20 {
+						t.Errorf("format %d, position %d, insert %v: the large elements were written again", format, at, insert)
+					}
+				})
+				e.read(e.key, func(s datatype.Space) { e.compare(t, s) })
+				if err := datatypetest.Check(e.store, namespace, 0); err != nil {
+					t.Fatal(err)
+				}
+			}
+		}
+	}
+}
+
 // Wherever elements are inserted and removed, a change writes a small share of the list on average, and the indexes stay near
 // the first one.
 func TestListGapsCosts(t *testing.T) {
