@@ -3,6 +3,7 @@ package command
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"unsafe"
 
@@ -100,6 +101,9 @@ func (s *Session) restoreSettings(to connSettings) {
 	s.setName(to.name)
 	s.setTracking(to.tracking)
 }
+
+// queueGrowthMax limits the unused room for commands that a transaction reserves beyond what append would.
+const queueGrowthMax = 16 << 10
 
 // queuedArgOverhead is the memory that a queued argument uses in addition to its contents, in bytes.
 const queuedArgOverhead = int(unsafe.Sizeof([]byte{}))
@@ -254,6 +258,9 @@ func (s *Session) queueForExec(cmd *command, c *redcon.Command) {
 		for i, a := range c.Args {
 			raw = append(raw, a...)
 			args[i] = raw[len(raw)-len(a) : len(raw) : len(raw)]
+		}
+		if len(t.cmds) == cap(t.cmds) { // append would grow a long list in small steps, and copy it many times.
+			t.cmds = slices.Grow(t.cmds, min(len(t.cmds), queueGrowthMax))
 		}
 		t.cmds = append(t.cmds, redcon.Command{Raw: raw, Args: args})
 		t.bytes += held

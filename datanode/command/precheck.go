@@ -88,7 +88,11 @@ func checkKnown(c *candidate) string {
 	if c.cmd = c.session.fixedCommand; c.cmd != nil {
 		return ""
 	}
-	if c.cmd = find(c.ex.table.byName, c.args[0]); c.cmd == nil {
+	if c.cmd = c.session.lastFound; c.cmd == nil || !is(c.args[0], c.cmd.Name) {
+		c.cmd = find(c.ex.table.byName, c.args[0])
+		c.session.lastFound = c.cmd
+	}
+	if c.cmd == nil {
 		return unknownCommand(c.args)
 	}
 	if c.cmd.subs == nil || len(c.args) < 2 {

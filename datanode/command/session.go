@@ -71,7 +71,8 @@ type Session struct {
 	apiRefusal   *apiProblem // Why admitAPI has ended the session.
 	batcher      batcherState
 	scratch      lazyScratch
-	keyPositions []int // Working memory of prechecks.
+	lastFound    *command // The result of the last lookup by name. Pipelines and transactions often repeat a command.
+	keyPositions []int    // Working memory of prechecks.
 }
 
 // authState is a session's authentication.
