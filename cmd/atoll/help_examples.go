@@ -116,7 +116,7 @@ func examples() map[string]string {
 		"cli":    "atoll cli SET greeting hello\natoll cli --token the-secret-of-acme DBSIZE\natoll cli --namespace acme DBSIZE\natoll cli < commands.txt",
 		"bench": "atoll bench --a 127.0.0.1:6379 --workloads set,get --pipelines 16 --keys 100 --requests 1000 --rounds 1\n" +
 			"atoll bench --a 127.0.0.1:6379 --b 127.0.0.1:6390 --workloads get --pipelines 1 --keys 100 --requests 200 --rounds 2\n" +
-			"atoll bench --a 127.0.0.1:6379 --workloads cache,limiter,list-queue,mixed --namespaces 5 --create-namespaces --pipelines 1 --keys 100 --requests 200 --rounds 1",
+			"atoll bench --a 127.0.0.1:6379 --workloads cache,limiter,list-queue,mixed --pipelines 1 --keys 100 --requests 200 --rounds 1",
 		"import": "atoll import redis://192.0.2.7:6379 --into acme --finish\natoll import rediss://reader@192.0.2.7:6379 --map 0=shop/3 --finish\n" +
 			"atoll import redis://192.0.2.7:6379 --into acme --verify",
 		"config":       "atoll config\natoll config --changed --config atoll.yaml --idle-timeout 90s",

@@ -38,7 +38,7 @@ func TestPublishedFigures(t *testing.T) {
 	for name, want := range map[string]string{
 		"README.md": replace("README.md", map[string]string{
 			`\| 1 million keys.*\n.*\n`: readmeRows(redis.Rows, valkey.Rows),
-			`\| workload \|` + rows:     readmeApplications(t),
+			`\| workload \|` + rows:     applicationsTable(t),
 		}),
 		"docs/performance.md": replace("docs/performance.md", map[string]string{
 			`\| command \|` + rows:         commandsTable(redis.Rows),
@@ -88,20 +88,6 @@ func applicationsTable(t *testing.T) string {
 		fmt.Fprintf(&b, "| %s | %s | %.2f | %.1f ms | %.1f ms |\n", a.label, rate, l.Ratio.Median, l.A.P99/1000, l.B.P99/1000)
 	}
 	return b.String()
-}
-
-// readmeApplications returns the ratios of the subtest applications in two columns, since the README has few lines to spare.
-func readmeApplications(t *testing.T) string {
-	lines := applications()
-	rows := make([]string, (len(lines)+1)/2)
-	for i := range 2 * len(rows) {
-		if i < len(lines) {
-			rows[i%len(rows)] += fmt.Sprintf("| %s | %.2f ", lines[i].label, lines[i].published(t).Ratio.Median)
-		} else {
-			rows[i%len(rows)] += "| | "
-		}
-	}
-	return "| workload | ratio to Redis | workload | ratio |\n|---|---|---|---|\n" + strings.Join(rows, "|\n") + "|\n"
 }
 
 // idleTable returns the lines of the subtest idle.

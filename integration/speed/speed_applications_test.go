@@ -39,16 +39,17 @@ type application struct {
 
 func applications() []application {
 	return []application{
-		{name: "cache", label: "`SET EX` and `GET`", workload: "cache", floor: 1.16},
-		{name: "tenants", label: "the same, each connection in its own namespace", workload: "cache", floor: 1, namespaces: 50},
-		{name: "tls", label: "the same over TLS, in one namespace", workload: "cache", floor: 1.05, tls: true},
-		{name: "limiter", label: "`MULTI`, `INCR`, `EXPIRE`, `EXEC`", workload: "limiter", floor: 1},
+		{name: "cache", label: "`SET EX` and `GET` in one namespace", workload: "cache", floor: 1.16},
+		{name: "tenants", label: "`SET EX` and `GET`, each connection in its own namespace", workload: "cache", floor: 1, namespaces: 50},
+		{name: "tls", label: "`SET EX` and `GET` over TLS", workload: "cache", floor: 1.05, tls: true},
+		{name: "limiter", label: "rate limiter: `MULTI`, `INCR`, `EXPIRE`, `EXEC`", workload: "limiter", floor: 1},
 		{name: "list-queue", label: "jobs: `LPUSH` and `BRPOP`", workload: "list-queue", floor: 0.95},
 		{name: "stream-queue", label: "jobs: `XADD`, `XREADGROUP` and `XACK`", workload: "stream-queue", floor: 0.85},
-		{name: "pubsub", label: "messages delivered to subscribers", workload: "pubsub", floor: 0.95},
+		{name: "pubsub", label: "pub/sub: messages delivered to subscribers", workload: "pubsub", floor: 0.95},
 		{name: "large", label: "`SET` and `GET` of 100 KB, beside Redis with `appendonly yes`", workload: "set-get", floor: 0.8, large: true},
 		{name: "mixed", label: "1,000 tenants with caches, rate limiters, locks and queues", workload: "mixed", namespaces: 1000},
-		{name: "mixed-group", label: "the same on three nodes at `replicated`, beside Redis with two replicas", workload: "mixed", namespaces: 1000, group: true},
+		{name: "mixed-group", workload: "mixed", namespaces: 1000, group: true,
+			label: "1,000 tenants on three nodes at `replicated`, beside Redis, which doesn't wait for its two replicas"},
 		{name: "hset", label: "pipelines of 16 `HSET`, beside Valkey", workload: "hset", floor: 0.8, pipelined: true},
 		{name: "mset", label: "pipelines of 16 `MSET`, beside Valkey", workload: "mset", floor: 0.8, pipelined: true},
 		{name: "incr", label: "pipelines of 16 `INCR`, beside Valkey", workload: "incr", floor: 0.8, pipelined: true},
@@ -79,8 +80,8 @@ func (a application) load() []string {
 // testSpeedApplications compares Atoll with redis-server under the loads that applications send, using `atoll bench`.
 //
 // Each line is a subtest with new servers and its own file of results. Fifty connections use 100,000 keys with distinct values of 100 bytes,
-// or 2,000 keys of 100 KB. On redis-server, key prefixes stand in for namespaces. It persists nothing except beside large values, and doesn't
-// wait for its replicas, while Atoll at replicated does. With -speed.beside, the other build takes its place in every line.
+// or 2,000 keys of 100 KB. On redis-server, key prefixes are used instead of namespaces. It persists nothing except beside large values,
+// and doesn't wait for its replicas, while Atoll at replicated does. With -speed.beside, the other build takes its place in every line.
 func testSpeedApplications(t *testing.T) {
 	const p99RatioMax = 2
 	w := table(t, "workload\tbeside\tatoll/s\tpeer/s\tratio (least-most)\tfloor\tatoll p99 us\tpeer p99 us\tratio\tatoll cpu us\tpeer cpu us\tmisses")
@@ -88,7 +89,10 @@ func testSpeedApplications(t *testing.T) {
 		t.Run(a.name, func(t *testing.T) {
 			cert := newCertificate(t)
 			peer, peerName := a.startPeer(t, cert)
-			args := slices.Concat(a.load(), peer.flags("--b"), []string{"--ca", cert.file, "--rounds", strconv.Itoa(*speedRounds), "--duration", speedRun.String()})
+			args := slices.Concat(a.load(), peer.flags("--b"), []string{"--rounds", strconv.Itoa(*speedRounds), "--duration", speedRun.String()})
+			if a.tls {
+				args = append(args, "--ca", cert.file)
+			}
 			p, atoll := a.startAtoll(t, "", cert)
 			l := bench(p, append(args, atoll.flags("--a")...)...)[0]
 

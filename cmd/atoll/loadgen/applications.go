@@ -57,11 +57,11 @@ type delivery struct {
 
 // batch collects what the operations of a pipeline need besides one reply each.
 type batch struct {
-	now         time.Duration // Since the start of the run.
+	stamp       time.Duration // The time stamp of its jobs.
 	moreReplies int
 	produced    int      // Operations that are counted when they reach a consumer.
 	deliveries  int      // How often they will reach one.
-	then        commands // A second round trip, which completes the operations.
+	followUp    commands // A second round trip, which completes the operations.
 }
 
 // commands are encoded commands.
@@ -73,8 +73,8 @@ type commands struct {
 const (
 	channels = 8
 	group    = "workers"
-	// streamLengthMin is the least number of entries that a stream keeps.
-	streamLengthMin = 10_000
+	// streamLengthMin is the least number of entries that a stream keeps. It is small so that even a short run on a slow server trims.
+	streamLengthMin = 1_000
 	// scriptUnlock releases a lock unless it has expired and has another owner by now.
 	scriptUnlock = "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end return 0"
 )
@@ -110,10 +110,10 @@ func limit(w *Workload, b []byte, r *random) []byte {
 
 // lock appends the command that takes a lock, and schedules its release for the second round trip.
 func lock(w *Workload, b []byte, r *random) []byte {
-	key, owner, then := r.intN(w.Keys), r.intN(1<<31-1), &w.batch.then
-	then.text = appendBulk(appendBulk(appendHead(then.text, 5, "EVALSHA"), w.sha), "1")
-	then.text = appendNumbered(w.appendKey(then.text, "lock:", key), "owner:", owner)
-	then.count++
+	key, owner, followUp := r.intN(w.Keys), r.intN(1<<31-1), &w.batch.followUp
+	followUp.text = appendBulk(appendBulk(appendHead(followUp.text, 5, "EVALSHA"), w.sha), "1")
+	followUp.text = appendNumbered(w.appendKey(followUp.text, "lock:", key), "owner:", owner)
+	followUp.count++
 	b = appendNumbered(w.appendKey(appendHead(b, 6, "SET"), "lock:", key), "owner:", owner)
 	return appendBulk(appendBulk(appendBulk(b, "NX"), "PX"), "30000")
 }
@@ -125,21 +125,24 @@ func pushJob(w *Workload, b []byte, _ *random) []byte {
 // stampPeriod is the period of a job's time stamp, which has keyDigits digits of microseconds.
 const stampPeriod = 1e12 * time.Microsecond
 
+// stampAt returns the time stamp for a time since the start of the run.
+func stampAt(now time.Duration) time.Duration { return (now % stampPeriod).Truncate(time.Microsecond) }
+
 // appendJob appends a value that will reach a number of consumers. Its last bytes are the time at which it is sent.
 func (w *Workload) appendJob(b []byte, deliveries int) []byte {
 	w.batch.produced++
 	w.batch.deliveries += deliveries
-	return appendNumbered(b, w.nextValue()[:max(w.Size-keyDigits, 0)], int((w.batch.now % stampPeriod).Microseconds()))
+	return appendNumbered(b, w.nextValue()[:max(w.Size-keyDigits, 0)], int(w.batch.stamp.Microseconds()))
 }
 
-// ageOfJob returns how long ago the job or message at the end of a reply was sent. ok is false if the reply has none.
-func ageOfJob(reply []byte, now time.Duration) (age time.Duration, ok bool) {
+// stampOfJob returns the time stamp of the job or message at the end of a reply. ok is false if the reply has none.
+func stampOfJob(reply []byte) (stamp time.Duration, ok bool) {
 	end := len(reply) - len("\r\n")
 	if end < keyDigits {
 		return 0, false
 	}
 	us, err := strconv.ParseInt(string(reply[end-keyDigits:end]), 10, 64)
-	return (now - time.Duration(us)*time.Microsecond) % stampPeriod, err == nil
+	return time.Duration(us) * time.Microsecond, err == nil
 }
 
 // acknowledgeEntry appends the XACK for the single entry in a reply to XREADGROUP.

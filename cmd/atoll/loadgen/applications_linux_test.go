@@ -73,8 +73,8 @@ func TestQueuesCountConsumedJobs(t *testing.T) {
 			t.Run(fmt.Sprintf("%s, pipeline %d", name, pipeline), func(t *testing.T) {
 				addr, got := serve(t, pipeline == 1, newFakeQueue(t).reply)
 				r := mustRun(t, &Load{Addr: addr, Conns: 10, Pipeline: pipeline, Requests: 200, Workload: named(t, name, 1)})
-				if r.Requests != 200 || r.Latency.total != 200 || r.Errors != 0 || r.Lost != 0 {
-					t.Errorf("%d jobs, %d latencies, %d errors, %d lost; want 200 jobs", r.Requests, r.Latency.total, r.Errors, r.Lost)
+				if r.Requests != 200 || r.Latency.total != 200 || r.Errors != 0 || r.Lost != 0 || r.Mismatch {
+					t.Errorf("%d jobs, %d latencies, %d errors, %d lost, mismatch %v; want 200 jobs", r.Requests, r.Latency.total, r.Errors, r.Lost, r.Mismatch)
 				}
 				if r.Latency.Max() <= 0 || r.Latency.Max() > r.Took+time.Microsecond {
 					t.Errorf("the longest latency is %s in a run of %s", r.Latency.Max(), r.Took)
@@ -116,6 +116,46 @@ func TestLostJobs(t *testing.T) {
 			t.Errorf("%d jobs were sent and %d lost, want 10", q.pushed.Load(), r.Lost)
 		}
 	})
+}
+
+// The server delivers the first job again instead of the later ones, so that the count of jobs is right.
+func TestDuplicateJobs(t *testing.T) {
+	q := newFakeQueue(t)
+	var first atomic.Pointer[[]string]
+	addr, _ := serve(t, false, func(args []string) string {
+		if args[0] == "LPUSH" {
+			first.CompareAndSwap(nil, &args)
+			args = *first.Load()
+		}
+		return q.reply(args)
+	})
+	r := mustRun(t, &Load{Addr: addr, Conns: 2, Pipeline: 1, Requests: 20, Workload: named(t, "list-queue", 1)})
+	if r.Requests != 20 || r.Lost != 0 || !r.Mismatch {
+		t.Errorf("%d jobs, %d lost, mismatch %v; want 20 jobs and a mismatch", r.Requests, r.Lost, r.Mismatch)
+	}
+}
+
+// A stream is short, so that every run trims it, but longer than the backlog, so that no job is trimmed before it is read.
+func TestStreamLength(t *testing.T) {
+	for pipeline, want := range map[int]string{1: "1000", 200: "4000"} {
+		addr, got := serve(t, false, newFakeQueue(t).reply)
+		mustRun(t, &Load{Addr: addr, Conns: 10, Pipeline: pipeline, Requests: 1, Workload: named(t, "stream-queue", 1)})
+		if args := only(got(), "XADD")[0]; args[4] != want {
+			t.Errorf("pipeline %d: sent %q, want a length of %s", pipeline, args, want)
+		}
+	}
+}
+
+// The fake server doesn't read while it writes a reply, and both directions carry more than the sockets' buffers hold.
+func TestRepliesAreReadWhileAWriteIsBlocked(t *testing.T) {
+	w, err := Named("set", 1, 1<<20)
+	if err != nil {
+		t.Fatal(err)
+	}
+	addr, _ := serve(t, false, func(args []string) string { return bulk(args[len(args)-1]) })
+	if r := mustRun(t, &Load{Addr: addr, Conns: 1, Pipeline: 64, Requests: 64, Workload: w}); r.Requests != 64 {
+		t.Errorf("%d commands were answered, want 64", r.Requests)
+	}
 }
 
 // The run must not wait for jobs that the server has refused, or that no consumer can take.
@@ -200,8 +240,8 @@ func TestMixed(t *testing.T) {
 	const tenants, operations = 20, 5000
 	addr, got := serve(t, false, newFakeQueue(t).reply)
 	r := mustRun(t, &Load{Addr: addr, Conns: 4, Pipeline: 2, Requests: operations, Namespaces: tenants, Workload: named(t, "mixed", 1e6)})
-	if r.Requests != operations || r.Errors != 0 || r.Lost != 0 {
-		t.Errorf("%d operations, %d errors, %d lost", r.Requests, r.Errors, r.Lost)
+	if r.Requests != operations || r.Errors != 0 || r.Lost != 0 || r.Mismatch {
+		t.Errorf("%d operations, %d errors, %d lost, mismatch %v", r.Requests, r.Errors, r.Lost, r.Mismatch)
 	}
 	commands := got()
 	for name, percent := range map[string]int{"GET": 50, "SET": 20, "EXEC": 20, "LPUSH": 10, "EVALSHA": 5} {
@@ -242,9 +282,12 @@ func TestTLS(t *testing.T) {
 		return serveOn(t, l, slowly, reply)
 	}
 	t.Run("many records for one reply", func(t *testing.T) {
-		addr, _ := serveTLS(t, true, newFakeQueue(t).reply)
+		addr, got := serveTLS(t, true, newFakeQueue(t).reply)
 		if r := mustRun(t, &Load{Addr: addr, TLS: trusted, Conns: 4, Pipeline: 3, Requests: 100, Workload: named(t, "stream-queue", 1)}); r.Requests != 100 {
 			t.Errorf("%d jobs, want 100", r.Requests)
+		}
+		if pings := only(got(), "PING"); len(pings) > 0 {
+			t.Errorf("sent %q", pings)
 		}
 	})
 	t.Run("more than the socket's buffer holds", func(t *testing.T) {
@@ -265,7 +308,7 @@ func TestTLS(t *testing.T) {
 		}
 	})
 	t.Run("a connection that ends", func(t *testing.T) {
-		addr, _ := serveTLS(t, false, func(args []string) string { return map[string]string{"PING": "+PONG\r\n"}[args[0]] })
+		addr, _ := serveTLS(t, false, func([]string) string { return "" })
 		l := &Load{Addr: addr, TLS: trusted, Conns: 1, Pipeline: 1, Requests: 1, Workload: named(t, "get", 1)}
 		if _, err := l.Run(t.Context()); !errors.Is(err, ErrClosed) {
 			t.Errorf("%v, want %v", err, ErrClosed)

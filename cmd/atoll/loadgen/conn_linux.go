@@ -24,12 +24,12 @@ type conn struct {
 	in      []byte    // received and not parsed
 	blocked bool      // the socket's send buffer is full
 
-	tenant   *tenant
-	consumer bool // It waits for jobs or messages, and sends no operations.
-	waiting  int  // replies that are still to come; 0 while a consumer waits for a job
-	counted  int  // operations of the pipeline that are complete with its last reply
-	sent     time.Duration
-	then     commands // sent when all replies have arrived
+	tenant     *tenant
+	consumer   bool // It waits for jobs or messages, and sends no operations.
+	waiting    int  // replies that are still to come; 0 while a consumer waits for a job
+	operations int  // operations of the pipeline that are complete with its last reply
+	sent       time.Duration
+	followUp   commands // sent when all replies have arrived
 }
 
 // socket is the transport below TLS. It is a connection of Go's poller during the handshake and the setup commands. After detach it is
@@ -84,16 +84,8 @@ func (s *socket) detach() error {
 // setupTimeout is the timeout for connecting, and for each setup command before the load starts.
 const setupTimeout = 10 * time.Second
 
-// token returns the token of a namespace.
-func (l *Load) token(namespace int) string {
-	if len(l.Tokens) == 0 {
-		return l.Token
-	}
-	return l.Tokens[namespace]
-}
-
-// open connects, authenticates, and sends setup commands.
-func (l *Load) open(ctx context.Context, token string, setup ...[]string) (*conn, error) {
+// open connects, authenticates with the token of a namespace, and sends setup commands.
+func (l *Load) open(ctx context.Context, namespace int, setup ...[]string) (*conn, error) {
 	network := "tcp"
 	if strings.Contains(l.Addr, "/") {
 		network = "unix"
@@ -104,16 +96,32 @@ func (l *Load) open(ctx context.Context, token string, setup ...[]string) (*conn
 		return nil, err
 	}
 	c := &conn{socket: socket{Conn: nc}, in: make([]byte, 0, 16<<10)}
+	if err := l.prepare(ctx, c, namespace, setup); err != nil {
+		_ = nc.Close()
+		return nil, err
+	}
+	return c, nil
+}
+
+// prepare makes the TLS handshake, and sends AUTH and the setup commands.
+func (l *Load) prepare(ctx context.Context, c *conn, namespace int, setup [][]string) error {
 	if l.TLS != nil {
 		config := l.TLS.Clone()
 		host, _, _ := net.SplitHostPort(l.Addr)
 		config.ServerName = cmp.Or(config.ServerName, host, "localhost")
 		c.tls = tls.Client(&c.socket, config)
+		handshake, cancel := context.WithTimeout(ctx, setupTimeout)
+		defer cancel()
+		if err := c.tls.HandshakeContext(handshake); err != nil {
+			return fmt.Errorf("TLS handshake: %w", err)
+		}
+	}
+	token, authenticate := l.Token, "authenticate"
+	if len(l.Tokens) > 0 {
+		token, authenticate = l.Tokens[namespace], fmt.Sprint("authenticate with token ", namespace+1)
 	}
 	if token != "" {
 		setup = append([][]string{{"AUTH", token}}, setup...)
-	} else if c.tls != nil {
-		setup = append([][]string{{"PING"}}, setup...) // The first command makes the handshake.
 	}
 	for _, args := range setup {
 		reply, err := call(ctx, c.stream(), args...)
@@ -121,10 +129,10 @@ func (l *Load) open(ctx context.Context, token string, setup ...[]string) (*conn
 			err = errors.New(strings.TrimSpace(reply[1:]))
 		}
 		if err != nil {
-			return nil, errors.Join(fmt.Errorf("%s: %w", strings.Replace(args[0], "AUTH", "authenticate", 1), err), nc.Close())
+			return fmt.Errorf("%s: %w", strings.Replace(args[0], "AUTH", authenticate, 1), err)
 		}
 	}
-	return c, nil
+	return nil
 }
 
 // stream returns the layer that carries RESP.

@@ -16,10 +16,10 @@ type Load struct {
 	Addr     string // host:port, or the path of a unix socket
 	Token    string // for AUTH; empty: none
 	Conns    int    // concurrent connections, 1 to 10,000
-	Pipeline int    // commands that a connection sends before it waits for their replies, 1 to 1,024
-	Requests int64  // total number of commands; 0 runs until Duration has passed
+	Pipeline int    // operations that a connection sends before it waits for their replies, 1 to 1,024
+	Requests int64  // total number of operations; 0 runs until Duration has passed
 	Duration time.Duration
-	Rate     float64 // most commands per second; 0 sends as fast as the server answers
+	Rate     float64 // most operations per second; 0 sends as fast as the server answers
 	Workload Workload
 	Seed     uint64
 
@@ -29,7 +29,7 @@ type Load struct {
 	Namespaces int
 	Tokens     []string // for AUTH, one for each namespace; empty: all use Token
 
-	lostAfter time.Duration // Replaces the constant of that name, if it is not 0.
+	lostAfter time.Duration // 0 means lostAfterDefault.
 }
 
 // The bounds of a load.
@@ -50,6 +50,8 @@ type Result struct {
 	Errors   int64         // error replies
 	Error    string        // the first error reply
 	Lost     int64         // jobs and messages that the server accepted and did not deliver
+	// Mismatch says that the jobs or messages that arrived are not those that were sent, as when some are delivered twice.
+	Mismatch bool
 }
 
 // Rate is operations per second.

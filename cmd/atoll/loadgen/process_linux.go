@@ -23,7 +23,7 @@ func (l *Load) serverPID(ctx context.Context) int {
 	if !l.sameHost() {
 		return 0
 	}
-	nc, err := l.open(ctx, l.token(0))
+	nc, err := l.open(ctx, 0)
 	if err != nil {
 		return 0
 	}

@@ -21,7 +21,7 @@ type run struct {
 	began   time.Time
 	now     time.Duration // since began
 	result  Result
-	asked   int64   // operations that were sent
+	sent    int64   // operations that were sent
 	busy    int     // connections that wait for replies, without the consumers that wait for a job
 	paused  []*conn // connections that wait because of Load.Rate or the backlog
 	scratch []byte
@@ -32,11 +32,14 @@ type run struct {
 	// backlog is the number of jobs and messages that were sent and have not arrived. Producers pause at backlogMax. Without that
 	// bound, the latency of a job would only measure how long the producers have been faster than the consumers.
 	backlog, backlogMax int64
-	progress            time.Duration // when the last pipeline was answered, or the last job arrived
+	lastProgress        time.Duration // when the last pipeline was answered, or the last job arrived
+	// backlogStamps is the sum of the time stamps that were sent, less those that have arrived. In the count alone, a job that
+	// arrives twice would make up for one that is lost.
+	backlogStamps time.Duration
 }
 
-// lostAfter is how long a run without progress waits for its backlog, which then counts as lost.
-const lostAfter = 10 * time.Second
+// lostAfterDefault is how long a run without progress waits for its backlog, which then counts as lost.
+const lostAfterDefault = 10 * time.Second
 
 func (l *Load) run(ctx context.Context) (*Result, error) {
 	// Dedicate a thread to the connections. It blocks in epoll and never parks in Go's scheduler, and no other
@@ -73,7 +76,7 @@ func (r *run) loop(ctx context.Context) error {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		if r.busy == 0 && r.backlog > 0 && r.now-r.progress > cmp.Or(r.load.lostAfter, lostAfter) {
+		if r.busy == 0 && r.backlog > 0 && r.now-r.lastProgress > cmp.Or(r.load.lostAfter, lostAfterDefault) {
 			r.result.Lost = r.backlog
 			break
 		}
@@ -100,13 +103,16 @@ func (r *run) loop(ctx context.Context) error {
 		}
 	}
 	r.result.Took = time.Since(r.began)
+	r.result.Mismatch = r.result.Errors == 0 && r.result.Lost == 0 && (r.backlog != 0 || r.backlogStamps != 0)
 	return nil
 }
 
 // handleEvents handles a connection that has become readable or writable.
 func (r *run) handleEvents(c *conn, events uint32) error {
 	if events&unix.EPOLLOUT != 0 {
-		return r.flush(c)
+		if err := r.flush(c); err != nil {
+			return err
+		}
 	}
 	if err := c.receive(); err != nil {
 		return err
@@ -139,15 +145,15 @@ func (r *run) handleReply(c *conn, reply []byte) error {
 		return nil
 	}
 	r.busy--
-	r.progress = r.now
+	r.lastProgress = r.now
 	if c.consumer {
 		return r.write(c, c.tenant.take, 0)
 	}
-	if then := c.then; then.count > 0 {
-		c.then.count = 0
-		return r.write(c, then.text, then.count)
+	if followUp := c.followUp; followUp.count > 0 {
+		c.followUp.count = 0
+		return r.write(c, followUp.text, followUp.count)
 	}
-	r.count(time.Since(r.began)-c.sent, c.counted)
+	r.count(time.Since(r.began)-c.sent, c.operations)
 	return r.send(c)
 }
 
@@ -176,13 +182,14 @@ func (r *run) consume(c *conn, reply []byte) error {
 	if reply[0] == '-' {
 		return nil
 	}
-	if took, ok := ageOfJob(reply, time.Since(r.began)); ok {
-		r.count(took, 1)
+	if stamp, ok := stampOfJob(reply); ok {
+		r.count((time.Since(r.began)-stamp)%stampPeriod, 1)
 		r.backlog--
-		r.progress = r.now
+		r.backlogStamps -= stamp
+		r.lastProgress = r.now
 		if acknowledge := c.tenant.delivery.acknowledge; acknowledge != nil {
-			c.then.text = acknowledge(&c.tenant.Workload, c.then.text[:0], reply)
-			return r.write(c, c.then.text, 1)
+			c.followUp.text = acknowledge(&c.tenant.Workload, c.followUp.text[:0], reply)
+			return r.write(c, c.followUp.text, 1)
 		}
 	}
 	return r.write(c, c.tenant.take, 0)
@@ -192,12 +199,12 @@ func (r *run) consume(c *conn, reply []byte) error {
 // jobs to wait for is then unknown.
 func (r *run) ended() bool {
 	l := r.load
-	return (l.Requests > 0 && r.asked >= l.Requests) || (l.Duration > 0 && r.now >= l.Duration) || (l.Workload.delivery != nil && r.result.Errors > 0)
+	return (l.Requests > 0 && r.sent >= l.Requests) || (l.Duration > 0 && r.now >= l.Duration) || (l.Workload.delivery != nil && r.result.Errors > 0)
 }
 
 // mustPause reports whether another operation would exceed Load.Rate, or the consumers are too far behind.
 func (r *run) mustPause() bool {
-	return (r.load.Rate > 0 && float64(r.asked) > r.load.Rate*r.now.Seconds()) || r.backlog >= r.backlogMax
+	return (r.load.Rate > 0 && float64(r.sent) > r.load.Rate*r.now.Seconds()) || r.backlog >= r.backlogMax
 }
 
 // resume lets paused connections send.
@@ -227,7 +234,7 @@ func (r *run) send(c *conn) error {
 	}
 	w, n := &c.tenant.Workload, int64(r.load.Pipeline)
 	if r.load.Requests > 0 {
-		n = min(n, r.load.Requests-r.asked)
+		n = min(n, r.load.Requests-r.sent)
 	}
 	if w.Name == "fill" && len(r.tenants) > 1 { // A fast namespace must not use up the requests of a slow one.
 		if n = min(n, int64(w.Keys-w.next)); n == 0 {
@@ -235,13 +242,14 @@ func (r *run) send(c *conn) error {
 		}
 	}
 	from := len(c.out)
-	w.batch = batch{now: time.Since(r.began), then: commands{text: c.then.text[:0]}}
+	w.batch = batch{stamp: stampAt(time.Since(r.began)), followUp: commands{text: c.followUp.text[:0]}}
 	for range n {
 		c.out = w.appendCommand(c.out, &r.rand)
 	}
-	r.asked += n
+	r.sent += n
 	r.backlog += int64(w.batch.deliveries)
-	c.counted, c.then = int(n)-w.batch.produced, w.batch.then
+	r.backlogStamps += time.Duration(w.batch.deliveries) * w.batch.stamp
+	c.operations, c.followUp = int(n)-w.batch.produced, w.batch.followUp
 	c.sent = time.Since(r.began)
 	return r.start(c, from, int(n)+w.batch.moreReplies)
 }
@@ -266,7 +274,8 @@ func (r *run) start(c *conn, from, replies int) (err error) {
 	return r.flush(c)
 }
 
-// flush writes pending output. If the socket's buffer is full, it makes epoll report when the socket is writable again.
+// flush writes pending output. If the socket's buffer is full, it makes epoll report when the socket is writable again. Replies are
+// still read meanwhile, because a server may stop reading until it has sent them.
 func (r *run) flush(c *conn) error {
 	done, err := c.flush()
 	if err != nil || done == !c.blocked {
@@ -274,7 +283,7 @@ func (r *run) flush(c *conn) error {
 	}
 	event := unix.EpollEvent{Events: unix.EPOLLIN, Fd: c.number}
 	if !done {
-		event.Events = unix.EPOLLOUT
+		event.Events |= unix.EPOLLOUT
 	}
 	c.blocked = !done
 	if err := unix.EpollCtl(r.epoll, unix.EPOLL_CTL_MOD, c.fd, &event); err != nil {

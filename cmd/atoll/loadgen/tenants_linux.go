@@ -15,9 +15,9 @@ import (
 // tenant is the part of a run that uses one namespace.
 type tenant struct {
 	Workload
-	token string
-	take  []byte  // The command with which a consumer waits for a job; empty for subscribers.
-	idle  []*conn // The connections that can send operations and are not in use.
+	number int     // The index of its token in Load.Tokens.
+	take   []byte  // The command with which a consumer waits for a job; empty for subscribers.
+	idle   []*conn // The connections that can send operations and are not in use.
 }
 
 // connect opens the connections of all tenants, and leaves the consumers waiting.
@@ -34,7 +34,7 @@ func (r *run) connect(ctx context.Context) error {
 	// Each run has its own queue, because the server may not have noticed yet that the previous run's consumers are gone.
 	queue := "queue:" + rand.Text()[:8]
 	for i := range namespaces {
-		t := &tenant{Workload: l.Workload, token: l.token(i)}
+		t := &tenant{Workload: l.Workload, number: i}
 		if namespaces > 1 {
 			t.prefix = fmt.Sprintf("t%d:", i)
 			t.Keys = max(share(t.Keys, namespaces, i), 1)
@@ -75,7 +75,7 @@ func (r *run) connectTenant(ctx context.Context, t *tenant, senders int) error {
 		t.take = respclient.AppendCommand(nil, d.take(&t.Workload)...)
 	}
 	for i := range t.consumers + senders {
-		c, err := r.load.open(ctx, t.token, t.setup(i)...)
+		c, err := r.load.open(ctx, t.number, t.setup(i)...)
 		if err != nil {
 			return err
 		}
@@ -133,7 +133,7 @@ func (r *run) close(ctx context.Context) {
 		if t.delivery == nil || t.delivery.create == nil {
 			return
 		}
-		c, err := r.load.open(ctx, t.token, []string{"DEL", t.queue})
+		c, err := r.load.open(ctx, t.number, []string{"DEL", t.queue})
 		if err != nil {
 			return
 		}

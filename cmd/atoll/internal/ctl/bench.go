@@ -2,6 +2,7 @@ package ctl
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"slices"
@@ -29,25 +30,25 @@ type benchFlags struct {
 	requests         int64
 	rate             int
 	seed             uint64
-	create           bool
 	fill, warm       bool
 	distinct         bool
 	tlsA, tlsB       bool
 	namespaces       int
 	tokensA, tokensB string // File names.
 
+	isSet   func(flag string) bool // Reports whether the command line has a flag.
 	servers []benchTarget
 }
 
 func (f *benchFlags) register(flags *pflag.FlagSet) {
+	f.isSet = flags.Changed
 	flags.StringVar(&f.a, "a", "127.0.0.1:6379", "the first server: host:port, or the path of a unix socket")
 	flags.StringVar(&f.b, "b", "", "the second server, to compare the first with (default: none)")
 	flags.StringVar(&f.tokenA, "a-token", "", "token or password of the first server; other users of this machine can see it")
 	flags.StringVar(&f.tokenB, "b-token", "", "token or password of the second server; other users of this machine can see it")
 	flags.BoolVar(&f.tlsA, "a-tls", false, "connect to the first server with TLS; --ca verifies its certificate")
 	flags.BoolVar(&f.tlsB, "b-tls", false, "connect to the second server with TLS; --ca verifies its certificate")
-	flags.IntVar(&f.namespaces, "namespaces", 1, "tenants among which the connections and keys are divided, 1 to 10000; without their tokens, key prefixes stand in")
-	flags.BoolVar(&f.create, "create-namespaces", false, "create the first server's namespaces through the admin API, and delete them with their data afterwards")
+	flags.IntVar(&f.namespaces, "namespaces", 1, "tenants among which the connections and keys are divided, 1 to 10000; without their tokens, key prefixes are used instead of namespaces")
 	flags.StringVar(&f.tokensA, "a-tokens", "", "file with a token of each namespace of the first server, one per line")
 	flags.StringVar(&f.tokensB, "b-tokens", "", "file with a token of each namespace of the second server, one per line")
 	flags.StringSliceVar(&f.workloads, "workloads", []string{"set", "get", "get-hot", "incr", "hset", "hset-one", "zadd", "zadd-one", "mset"},
@@ -100,8 +101,7 @@ type benchSpread struct {
 // BenchCommand builds the "atoll bench" command.
 func BenchCommand(p *cli.Program) *cobra.Command {
 	var f benchFlags
-	keys := []string{config.FileKey, "data-dir", "admin-addr", "ca", "token", "output"}
-	c := p.Command("bench", "Measure a RESP server, or compare two in alternating rounds", cobra.NoArgs, keys,
+	c := p.Command("bench", "Measure a RESP server, or compare two in alternating rounds", cobra.NoArgs, []string{"output", "ca"},
 		func(ctx context.Context, conf *config.Config, _ []string) error {
 			lines, err := runBench(ctx, p, conf, &f)
 			if err != nil {
@@ -115,7 +115,7 @@ time per command, which is known only if the server runs on this machine. The ma
 
 The workloads cache, set-get, limiter, list-queue, stream-queue, pubsub and mixed send what applications do. They count a
 transaction, a consumed job or a delivered message as one command. A job or message is timed from its producer to its
-consumer. An error reply, or a job or message that never arrives, fails the benchmark.`
+consumer. An error reply, or a job or message that is lost or arrives twice, fails the benchmark.`
 	f.register(c.Flags())
 	return c
 }
@@ -129,8 +129,10 @@ func (f *benchFlags) check() error {
 		return fmt.Errorf("--rounds is %d: it must be at least 1", f.rounds)
 	case f.namespaces < 1:
 		return fmt.Errorf("--namespaces is %d: it must be at least 1", f.namespaces)
-	case f.create && (f.tokenA != "" || f.tokensA != ""):
-		return errors.New("--create-namespaces can't be combined with --a-token or --a-tokens; give an admin's token with --token")
+	case f.b == "" && (f.tlsB || f.tokensB != ""):
+		return errors.New("--b-tls and --b-tokens need a second server: add --b")
+	case f.isSet("ca") && !f.tlsA && !f.tlsB:
+		return errors.New("--ca is used only with TLS: add --a-tls or --b-tls")
 	case f.requests < 0:
 		return fmt.Errorf("--requests is %d: it must not be negative", f.requests)
 	case f.rate < 0:
@@ -163,22 +165,8 @@ func runBench(ctx context.Context, p *cli.Program, conf *config.Config, f *bench
 	if err := f.check(); err != nil {
 		return nil, err
 	}
-	if err := f.findServers(conf); err != nil {
+	if err := f.loadTargets(conf); err != nil {
 		return nil, err
-	}
-	if f.create {
-		var stop context.CancelFunc
-		ctx, stop = untilHangup(ctx)
-		defer stop()
-		namespaces, err := newBenchNamespaces(conf, f.namespaces)
-		if err != nil {
-			return nil, err
-		}
-		defer namespaces.delete(ctx, p)
-		fmt.Fprintf(p.Stderr, "creating %d namespaces whose names begin with %s\n", f.namespaces, namespaces.prefix)
-		if f.servers[0].tokens, err = namespaces.create(ctx); err != nil {
-			return nil, cli.ExplainUnreachable(ctx, conf, cli.ExplainEndedLogin(conf, err))
-		}
 	}
 	if err := prepareServers(ctx, p, f); err != nil {
 		return nil, err
@@ -207,7 +195,7 @@ func runBench(ctx context.Context, p *cli.Program, conf *config.Config, f *bench
 func prepareServers(ctx context.Context, p *cli.Program, f *benchFlags) error {
 	for _, server := range f.servers {
 		if f.namespaces > 1 && server.tokens == nil {
-			fmt.Fprintf(p.Stderr, "%s has no tokens of namespaces, so key prefixes stand in for them\n", server.addr)
+			fmt.Fprintf(p.Stderr, "no namespace tokens were given for %s, so key prefixes are used instead of namespaces\n", server.addr)
 		}
 		if f.fill {
 			fmt.Fprintf(p.Stderr, "filling %s with %d keys\n", server.addr, f.keys)
@@ -246,14 +234,20 @@ func (f *benchFlags) runWorkload(ctx context.Context, server benchTarget, worklo
 		l.Duration = f.duration
 	}
 	r, err := l.Run(ctx)
+	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
+		err = fmt.Errorf("%w; use --ca to name the PEM file of the certificate authority", err)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("%s on %s: %w", workload, server.addr, err)
 	}
 	if r.Errors > 0 {
-		return nil, fmt.Errorf("%s on %s: %d of %d commands were refused: %s", workload, server.addr, r.Errors, r.Requests, r.Error)
+		return nil, fmt.Errorf("%s on %s: the server refused %d of the commands: %s", workload, server.addr, r.Errors, r.Error)
 	}
 	if r.Lost > 0 {
 		return nil, fmt.Errorf("%s on %s: %d jobs or messages were accepted and never delivered", workload, server.addr, r.Lost)
+	}
+	if r.Mismatch {
+		return nil, fmt.Errorf("%s on %s: jobs or messages were delivered twice, or differ from those that were sent", workload, server.addr)
 	}
 	return r, nil
 }

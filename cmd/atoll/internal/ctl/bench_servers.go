@@ -1,17 +1,12 @@
 package ctl
 
 import (
-	"context"
-	"crypto/rand"
 	"crypto/tls"
-	"errors"
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
-	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
 // benchTarget is a server that "atoll bench" measures.
@@ -21,8 +16,8 @@ type benchTarget struct {
 	tls         *tls.Config // nil without TLS.
 }
 
-// findServers sets f.servers, and reads the files that their flags name.
-func (f *benchFlags) findServers(conf *config.Config) error {
+// loadTargets sets f.servers, and reads the files that their flags name.
+func (f *benchFlags) loadTargets(conf *config.Config) error {
 	for _, s := range []struct {
 		flag, addr, token, file string
 		tls                     bool
@@ -41,7 +36,7 @@ func (f *benchFlags) findServers(conf *config.Config) error {
 			if s.token != "" {
 				return fmt.Errorf("%s-token and %[1]s-tokens can't be combined", s.flag)
 			}
-			if server.tokens, err = readTokens(s.file, f.namespaces); err != nil {
+			if server.tokens, err = f.readTokens(s.file); err != nil {
 				return fmt.Errorf("%s-tokens: %w", s.flag, err)
 			}
 		}
@@ -50,64 +45,30 @@ func (f *benchFlags) findServers(conf *config.Config) error {
 	return nil
 }
 
-// readTokens returns the first n lines of a file that are not empty.
-func readTokens(file string, n int) ([]string, error) {
+// readTokens returns a token for each namespace, from the first lines of a file that are not blank.
+func (f *benchFlags) readTokens(file string) ([]string, error) {
 	text, err := config.ReadText(file)
-	if err != nil {
-		return nil, err
+	if err != nil { // The name may be a token that was given by mistake.
+		return nil, fmt.Errorf("read the file: %w", config.StripPath(err))
 	}
-	tokens := strings.FieldsFunc(string(text), func(r rune) bool { return r == '\r' || r == '\n' })
-	if len(tokens) < n {
-		return nil, fmt.Errorf("%s has %d tokens, but --namespaces is %d", file, len(tokens), n)
+	var tokens []string
+	numbers := map[string]int{}
+	for line := range strings.Lines(string(text)) {
+		token := strings.TrimSpace(line)
+		if token == "" {
+			continue
+		}
+		tokens = append(tokens, token)
+		if first, ok := numbers[token]; ok {
+			return nil, fmt.Errorf("token %d in %s repeats token %d", len(tokens), file, first)
+		}
+		numbers[token] = len(tokens)
 	}
-	return tokens[:n], nil
-}
-
-// benchNamespaces are the temporary namespaces of --create-namespaces. Their names begin with a random prefix.
-type benchNamespaces struct {
-	admin   *adminapi.Client
-	timeout time.Duration // Of one request.
-	prefix  string
-	count   int
-	created []string // Includes a namespace whose creation has an unknown outcome.
-}
-
-func newBenchNamespaces(conf *config.Config, count int) (*benchNamespaces, error) {
-	admin, _, err := cli.ConnectAdmin(conf)
-	return &benchNamespaces{admin: admin, timeout: conf.Duration("timeout"), prefix: "bench-" + strings.ToLower(rand.Text()[:8]) + "-", count: count}, err
-}
-
-// create creates the namespaces and returns their tokens. A signal doesn't cancel a request, which could then be applied after delete.
-func (n *benchNamespaces) create(ctx context.Context) (tokens []string, err error) {
-	for len(tokens) < n.count && ctx.Err() == nil {
-		in, options := adminapi.CreateNamespace{Name: fmt.Sprint(n.prefix, len(tokens)), Token: &adminapi.CreateToken{}}, []adminapi.Option{cli.WithNewKey()}
-		if len(tokens) == n.count-1 { // Nodes apply changes in order.
-			options = append(options, adminapi.WaitApplied(cli.TemporaryWait))
-		}
-		call, cancel := context.WithTimeout(context.WithoutCancel(ctx), n.timeout)
-		out, err := n.admin.CreateNamespace(call, in, options...)
-		cancel()
-		if err == nil || errors.Is(err, adminapi.ErrMaybe) {
-			n.created = append(n.created, in.Name)
-		}
-		if err != nil {
-			return nil, fmt.Errorf("create the namespace %s: %w", in.Name, err)
-		}
-		tokens = append(tokens, out.Token.Secret)
+	switch {
+	case len(tokens) < f.namespaces:
+		return nil, fmt.Errorf("%s has %d tokens, but --namespaces is %d", file, len(tokens), f.namespaces)
+	case len(tokens) > 1 && !f.isSet("namespaces"):
+		return nil, fmt.Errorf("%s has %d tokens: say with --namespaces how many to use", file, len(tokens))
 	}
-	return tokens, ctx.Err()
-}
-
-// delete deletes the namespaces without a grace period, even if ctx has ended, and closes the client.
-func (n *benchNamespaces) delete(ctx context.Context, p *cli.Program) {
-	defer n.admin.Close()
-	for _, name := range n.created {
-		call, cancel := context.WithTimeout(context.WithoutCancel(ctx), n.timeout)
-		_, err := n.admin.DeleteNamespace(call, name, cli.WithNewKey(), adminapi.AtOnce())
-		cancel()
-		if err != nil && !cli.HasCode(err, adminapi.CodeNotFound) {
-			fmt.Fprintf(p.Stderr, "atoll: namespaces whose names begin with %s are left: delete %s: %v\n", n.prefix, name, err)
-			return
-		}
-	}
+	return tokens[:f.namespaces], nil
 }
