@@ -38,8 +38,7 @@ type Group struct {
 	GroupInfo
 	size      uint64 // The size of the group's row, or 0 if it doesn't exist yet.
 	changed   bool
-	first     *Consumer            // The first consumer that was looked up. Most commands need no other.
-	consumers map[uint64]*Consumer // The further ones, by number.
+	consumers map[uint64]*Consumer // The consumers that were looked up, by number.
 	released  *Consumer            // Cached result of EnsureReleasedConsumer.
 }
 
@@ -120,9 +119,6 @@ func (g *Group) Name() []byte { return g.name }
 
 // Save writes the group's row, and those of consumers that have changed.
 func (g *Group) Save() {
-	if g.first != nil {
-		g.first.save()
-	}
 	for _, c := range g.consumers {
 		c.save()
 	}
@@ -272,7 +268,7 @@ func (g *Group) Consumer(name []byte) (*Consumer, bool) {
 func (g *Group) decodeConsumer(name, value []byte) *Consumer {
 	info, err := readConsumer(value)
 	check(err)
-	if c := g.cachedConsumer(info.number); c != nil {
+	if c := g.consumers[info.number]; c != nil {
 		return c
 	}
 	c := &Consumer{g: g, Name: name, ConsumerInfo: info, size: memberPrefix + 1 + store.SubSize(name, value)}
@@ -280,18 +276,7 @@ func (g *Group) decodeConsumer(name, value []byte) *Consumer {
 	return c
 }
 
-func (g *Group) cachedConsumer(number uint64) *Consumer {
-	if g.first != nil && g.first.number == number {
-		return g.first
-	}
-	return g.consumers[number]
-}
-
 func (g *Group) cacheConsumer(c *Consumer) {
-	if g.first == nil {
-		g.first = c
-		return
-	}
 	if g.consumers == nil {
 		g.consumers = make(map[uint64]*Consumer)
 	}
@@ -300,7 +285,7 @@ func (g *Group) cacheConsumer(c *Consumer) {
 
 // consumerByNumber returns the consumer with the given number. Pending entries refer to their consumers by number.
 func (g *Group) consumerByNumber(number uint64) *Consumer {
-	if c := g.cachedConsumer(number); c != nil {
+	if c := g.consumers[number]; c != nil {
 		return c
 	}
 	name, ok := g.s.Tx.GetConstantSubRow(g.s.DB, g.s.key, g.s.row.Version, binary.BigEndian.AppendUint64(g.rowNamePrefix(numberTag), number))
@@ -378,9 +363,7 @@ func (g *Group) DeleteConsumer(c *Consumer) error {
 	if c.size > 0 {
 		g.deleteRow(append(g.rowNamePrefix(consumerTag), c.Name...), c.size)
 	}
-	if delete(g.consumers, c.number); g.first != nil && g.first.number == c.number {
-		g.first = nil
-	}
+	delete(g.consumers, c.number)
 	g.GroupInfo.Consumers--
 	g.changed = true
 	return nil

@@ -65,6 +65,8 @@ var newerValues = []struct {
 	{"stream of Redis 8.6", "REDIS0013", "\x1a\x01k" + streamBody("\x02C\x01d"+ms(1)+ms(1)+"\x01"+strings.Repeat("\x00", 7)+"\x05"+strings.Repeat("\x00", 7)+"\x02", "",
 		"\x40\x64\x0a\x01\x02me\x02\x01x\x05\x01\x01y\x05\x02\x02\x00"), "stream 5-1 5-2 g:c=5-1 g:d=5-2"},
 	{"stream of Redis 8.8", "REDIS0014", "\x1b\x01k" + streamBody("\x01C", "R", "\x40\x64\x0a\x00\x00\x00"), "stream 5-1 5-2 g:c=5-1 g:released=5-2"},
+	{"stream with a consumer named released", "REDIS0014", "\x1b\x01k" + streamBody("\x02\x08released"+ms(1)+ms(1)+"\x00\x06worker"+ms(1)+ms(1)+"\x01"+big(5)+big(1),
+		"R", "\x40\x64\x0a\x00\x00\x00"), "stream 5-1 5-2 g:released=5-2 g:worker=5-1"},
 	{"stream with nothing released", "REDIS0014", "\x1b\x01k\x00\x00\x05\x02\x00\x00\x00\x00\x02\x00\x00\x00\x00\x00\x00", "stream"},
 	{"array", "REDIS0014", "\x1c\x01k\x04\x01\x05\x00\x00\x01a\x01\x01" + ms(5) + "\x02\x02" + ms(5) + "\x40\xff\x03\x01b", "skipped array"},
 	{"hash of a template", "REDIS0015\xf2\x05\x02\x01a\x01b", "\x20\x01k\x05\xc0\x01\xc0\x02", "hash a=1@0 b=2@0"},
