@@ -21,6 +21,8 @@ const (
 	HeavyBytes       = heavyBytes
 	CloseFlush       = closeFlush
 	SublevelsMax     = sublevelsMax
+
+	SpillThresholdBytes = spillThresholdBytes
 )
 
 // L0Full exports l0Full.

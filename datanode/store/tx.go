@@ -108,11 +108,14 @@ type Tx struct {
 
 	// The read and write sets.
 	keys    rowSet // The main rows of the Redis keys that were read or written.
-	others  rowSet // All other rows that were written.
+	others  rowSet // All other rows that were written, and the pieces of byte arrays that were only read.
 	ranges  []span // Range deletions, which are applied before the other writes.
 	remap   []remap
 	growth  txGrowth
 	flushID uint64 // The id of the FLUSHDB or FLUSHALL that is being executed, or 0.
+
+	// replaced is the memory of a key row that the current command has replaced, and spare that of an earlier command's (tx_edit.go).
+	replaced, spare []byte
 
 	key, page     []byte        // Scratch space.
 	prefetchQueue []rowcache.ID // Rows that the next Prefetch prefetches.
@@ -219,6 +222,7 @@ func (tx *Tx) release() {
 	}
 	tx.keys.reset()
 	tx.others.reset()
+	tx.replaced, tx.spare = nil, nil
 	tx.growth = txGrowth{spaces: tx.growth.spaces[:0]}
 	tx.spill.reset(tx.store)
 	clear(tx.ranges)
@@ -391,9 +395,7 @@ func (tx *Tx) put(db DB, key []byte, r *Row) {
 		}
 	}
 	if n := len(r.Data); p.dirty && !r.Spread && n >= reuseBytesMin && n < arena.LargeBytes {
-		b, reusable := tx.valueBuffer(&tx.keys, p, n+rowHeaderMax, n+rowHeaderMax+n/4)
-		tx.setKeyRow(p, appendRow(b, r), false)
-		p.reusable = reusable
+		tx.putReusingMemory(p, r)
 		return
 	}
 	tx.reserveRowMemory(len(r.Data))

@@ -71,14 +71,12 @@ func (tx *Tx) SetBit(db DB, key []byte, row *Row, bit uint64) {
 // padPiece extends the piece p, which starts at the given offset, to the full size of a piece or to the end of the array.
 func (tx *Tx) padPiece(p *txRow, row *Row, offset uint64) {
 	size := int(min(1<<row.Piece, row.Length-offset))
-	tx.reserveRowMemory(size)
+	padded, reusable := tx.editableValue(&tx.others, p, size, size)
 	if !p.exists {
 		row.Count++
 		row.Bytes += headSize
 	}
 	row.Bytes += uint64(size - len(p.value))
-	padded := tx.others.Zeros(size)
-	copy(padded, p.value)
 	tx.others.markChanged(p)
-	p.value, p.exists = padded, true
+	p.value, p.exists, p.reusable = padded, true, reusable
 }

@@ -15,7 +15,8 @@ import (
 //     stays intact, because a command such as LPOP replies from it after writing the new one.
 //
 // What must hold: only the memory of a row with txRow.reusable is overwritten, and a caller has to opt in, by calling one of
-// this file's methods. A value of arena.LargeBytes or more is never reusable.
+// this file's methods. Package command/family opts in for every data command: its onData calls ReuseReplacedValues after each.
+// A value of arena.LargeBytes or more is never reusable.
 
 // EditInPlaceMax is the length in bytes up to which EditData certainly changes a value in place. It leaves room for the row's header.
 const EditInPlaceMax = arena.LargeBytes - rowHeaderMax - 1
@@ -24,37 +25,44 @@ const EditInPlaceMax = arena.LargeBytes - rowHeaderMax - 1
 const reuseBytesMin = 64
 
 // valueBuffer returns an empty buffer with room for n bytes, for the next value of p. If p has changed before, it may be growing,
-// so a new buffer gets room for ample bytes. The caller must then replace p.value, and set p.reusable to reusable.
-func (tx *Tx) valueBuffer(s *rowSet, p *txRow, n, ample int) (b []byte, reusable bool) {
-	if b = s.spare; n <= cap(b) {
-		s.spare = nil
+// so the buffer gets room for growthCapacity bytes. The caller must then replace p.value, and set p.reusable to reusable.
+func (tx *Tx) valueBuffer(s *rowSet, p *txRow, n, growthCapacity int) (b []byte, reusable bool) {
+	if p.dirty && growthCapacity < arena.LargeBytes {
+		n = max(n, growthCapacity)
+	}
+	tx.reserveRowMemory(n)
+	return s.Zeros(n)[:0], n < arena.LargeBytes
+}
+
+// putReusingMemory sets the key row p to r, which it encodes into tx.spare if it fits there.
+func (tx *Tx) putReusingMemory(p *txRow, r *Row) {
+	b, reusable := tx.spare[:0], true
+	if n := len(r.Data) + rowHeaderMax; n <= cap(b) {
+		tx.spare = nil
 	} else {
-		if p.dirty && ample < arena.LargeBytes {
-			n = max(n, ample)
-		}
-		tx.reserveRowMemory(n)
-		b = s.Zeros(n)
+		b, reusable = tx.valueBuffer(&tx.keys, p, n, n+len(r.Data)/4)
 	}
 	if p.reusable {
-		s.replaced = p.value
+		tx.replaced = p.value
 	}
-	return b[:0], n < arena.LargeBytes
+	tx.setKeyRow(p, appendRow(b, r), false)
+	p.reusable = reusable
 }
 
 // ReuseReplacedValues lets the transaction overwrite values that it has written and replaced since. Call it between two
 // commands, because all earlier results of Get and Read for a key that was written afterwards become invalid.
 func (tx *Tx) ReuseReplacedValues() {
-	if s := &tx.keys; s.replaced != nil {
-		s.spare, s.replaced = s.replaced, nil
+	if tx.replaced != nil {
+		tx.spare, tx.replaced = tx.replaced, nil
 	}
 }
 
 // editableValue returns p's value, zero-padded to at least n bytes, in memory that the caller may change.
-func (tx *Tx) editableValue(s *rowSet, p *txRow, n, ample int) (value []byte, reusable bool) {
+func (tx *Tx) editableValue(s *rowSet, p *txRow, n, growthCapacity int) (value []byte, reusable bool) {
 	value, reusable = p.value, p.reusable
 	n = max(n, len(value))
 	if !reusable || n > cap(value) {
-		value, reusable = tx.valueBuffer(s, p, n, ample)
+		value, reusable = tx.valueBuffer(s, p, n, growthCapacity)
 		value = append(value, p.value...)
 	}
 	clear(value[len(value):n])
@@ -111,11 +119,11 @@ func (tx *Tx) WritePiece(db DB, key []byte, row *Row, name []byte, offset int, d
 	}
 	value, reusable := tx.editableValue(&tx.others, p, offset+len(data), 1<<row.Piece)
 	copy(value[offset:], data)
-	grew := !p.dirty || cap(value) != cap(p.value)
+	newBuffer := !p.dirty || cap(value) != cap(p.value)
 	tx.others.markChanged(p)
 	p.value, p.exists, p.dirty, p.reusable = value, true, true, reusable
 	tx.notify(db, key, Written)
-	if grew && len(tx.spill.versions) > 0 {
+	if newBuffer && len(tx.spill.versions) > 0 {
 		tx.trackAndMaybeSpill(p, db, key, row.Version)
 	}
 	return len(value)

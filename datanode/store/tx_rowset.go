@@ -15,8 +15,6 @@ type rowSet struct {
 	rows  []txRow
 	table []int32 // An open-addressing hash table of row indexes plus 1. It is used only from smallSet rows on.
 	order writeOrder
-	// replaced is the memory of a value that the current command has replaced, and spare that of an earlier command's (tx_edit.go).
-	replaced, spare []byte
 	arena.Arena
 }
 
@@ -32,11 +30,19 @@ type txRow struct {
 	// accessed is set while the row is listed in txAccess.rows.
 	accessed bool
 	indexed  bool // The set's ordered index reflects the row.
-	reusable bool // Nothing else shares the memory of value, up to its capacity, so it may be overwritten (tx_edit.go).
+	reusable bool // The transaction owns the memory of value, up to its capacity, and may overwrite it (tx_edit.go).
 	// versionSlot is set if the row is part of a large value that this transaction created, and may therefore be
 	// committed early. It is that value's index in txSpill.versions plus 1, or else 0.
 	versionSlot uint16
 	old         rowcache.Meta // For the main row of a Redis key, its metadata before the transaction.
+}
+
+// memoryBytes returns the bytes that the row's key and current value take. A reusable value may grow to its capacity at any time.
+func (p *txRow) memoryBytes() int {
+	if p.reusable {
+		return len(p.key) + cap(p.value)
+	}
+	return len(p.key) + len(p.value)
 }
 
 const (
@@ -46,7 +52,6 @@ const (
 
 func (s *rowSet) reset() {
 	s.Reset()
-	s.replaced, s.spare = nil, nil
 	s.order.reset()
 	if cap(s.rows) > rowsMax {
 		s.rows, s.table = nil, nil
@@ -117,7 +122,7 @@ func (s *rowSet) deleteFunc(gone func(*txRow) bool) {
 	kept := s.rows[:0]
 	for i := range s.rows {
 		if p := &s.rows[i]; gone(p) {
-			s.Size -= len(p.key) + len(p.value)
+			s.Size -= p.memoryBytes()
 		} else {
 			p.indexed = false
 			kept = append(kept, *p)

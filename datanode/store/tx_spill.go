@@ -100,7 +100,7 @@ func (tx *Tx) trackAndMaybeSpill(p *txRow, db DB, key []byte, version uint64) {
 	if m.ks == nil {
 		m.ks, m.key = db.ks, append([]byte(nil), key...)
 	}
-	size := len(p.key) + len(p.value) + recordLengths
+	size := p.memoryBytes() + recordLengths
 	m.pendingBytes += size
 	tx.spill.pendingBytes += size
 	p.versionSlot = uint16(i + 1)

@@ -52,7 +52,8 @@ func (tx *Tx) subKey(db DB, key []byte, version uint64, s Sub, name []byte) []by
 }
 
 // GetSubRow returns the value of a sub row, which holds one part of a large value, such as a hash field. It takes the
-// transaction's own writes into account. The result is valid until End.
+// transaction's own writes into account. The result is valid until End, but for a piece of a byte array only until WritePiece
+// or SetBit changes that piece.
 func (tx *Tx) GetSubRow(db DB, key []byte, version uint64, s Sub, name []byte) ([]byte, bool) {
 	k := tx.subKey(db, key, version, s, name)
 	h := xxhash.Sum64(k)
@@ -69,7 +70,8 @@ func (tx *Tx) GetSubRow(db DB, key []byte, version uint64, s Sub, name []byte) (
 }
 
 // PeekSubRow is like GetSubRow, but never reads Pebble and copies nothing. It only finds a row that is in the transaction or in a
-// write buffer, so false doesn't mean that the row is missing. The result is valid until the transaction's next write.
+// write buffer, so false doesn't mean that the row is missing. The result is valid until the transaction's next write,
+// because a write may spill, which unpins the write buffers.
 func (tx *Tx) PeekSubRow(db DB, key []byte, version uint64, s Sub, name []byte) ([]byte, bool) {
 	k := tx.subKey(db, key, version, s, name)
 	if p := tx.others.findKey(k); p != nil {

@@ -66,3 +66,24 @@ func TestDeleteSubs(t *testing.T) {
 		})
 	}
 }
+
+// PeekSubRow doesn't find a row of the write buffer that the transaction has deleted with a range.
+func TestPeekSubRowSeesRangeDeletions(t *testing.T) {
+	s := storetest.Open(t)
+	key, row := []byte("k"), store.Row{Type: store.TypeStream, Spread: true}
+	write(t, s, tenant, func(tx *store.Tx) {
+		row.Version = tx.NewCollectionVersion()
+		for _, name := range []string{"a", "b"} {
+			tx.PutSubRow(tx.DB(0), key, row.Version, store.SubEntry, []byte(name), []byte("v"))
+		}
+		tx.Put(tx.DB(0), key, row)
+	})
+	write(t, s, tenant, func(tx *store.Tx) {
+		tx.DeleteSubRowRange(tx.DB(0), key, row.Version, store.SubEntry, []byte("a"), []byte("b"))
+		for name, want := range map[string]bool{"a": false, "b": true} {
+			if _, found := tx.PeekSubRow(tx.DB(0), key, row.Version, store.SubEntry, []byte(name)); found != want {
+				t.Errorf("row %s: found is %v, want %v", name, found, want)
+			}
+		}
+	})
+}

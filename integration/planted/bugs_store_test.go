@@ -162,6 +162,16 @@ var storeBugs = []bug{
 	{"store/sweepmaking", "the sweeper takes rows that a run commits ahead for garbage", "datanode/store TestLargeValuesSpill", "", []edit{
 		{"datanode/store/sweep.go", `s.spilling.Load(version); spilling {`, `s.spilling.Load(version); spilling && !planted {`},
 	}},
+	{"store/reusedearly", "a replaced value is overwritten before its command ends", "datanode/datatype TestPutKeepsValuesOfTheSameCommand", "", []edit{
+		{"datanode/store/tx_edit.go", `tx.replaced = p.value`, `if planted {
+			tx.spare = p.value
+		} else {
+			tx.replaced = p.value
+		}`},
+	}},
+	{"store/peekdeleted", "PeekSubRow ignores the transaction's range deletions", "datanode/store TestPeekSubRowSeesRangeDeletions", "", []edit{
+		{"datanode/store/tx_subrows.go", `hidden || tx.snapshot != nil {`, `hidden && !planted || tx.snapshot != nil {`},
+	}},
 	{"store/momentpassed", "Pebble gets newer rows than those of a moment that is held", "datanode/store TestFreezePointCheckpoint", "", []edit{
 		{"datanode/store/flush.go", `l[len(l)-1].at.Index > m.At.Index {`, `l[len(l)-1].at.Index > m.At.Index && !planted {`},
 	}},
