@@ -86,9 +86,6 @@ func (s Space) EditString(key []byte, from, n int64) (StringEdit, error) {
 	return StringEdit{Space: s, key: key, row: row, from: from, Data: b}, nil
 }
 
-// WillGrow reports whether Save will make the string longer.
-func (e *StringEdit) WillGrow() bool { return e.from+int64(len(e.Data)) > StringLen(&e.row) }
-
 // Save writes the part back. The string keeps its expiry.
 func (e *StringEdit) Save() { e.overwriteStringRange(e.key, e.row, e.from, e.Data) }
 

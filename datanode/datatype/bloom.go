@@ -118,7 +118,7 @@ func (b *Bloom) setData(data []byte, headerSize int) {
 // beginEdit prepares the header, and the byte array of a filter that isn't spread, for a change in place.
 func (b *Bloom) beginEdit() {
 	if !b.editable {
-		b.Buf.part = append(b.Buf.part[:0], b.row.Data...) // Not Buf.edit, which pieces.write uses.
+		b.Buf.part = append(b.Buf.part[:0], b.row.Data...)
 		b.setData(b.Buf.part, len(b.header))
 	}
 }

@@ -179,8 +179,8 @@ func (s Space) Equal(key []byte, row *store.Row, value []byte) bool {
 // Deprecated: Use StringDigest.
 func (s Space) Digest(key []byte, row *store.Row) uint64 { return s.StringDigest(key, row) }
 
-// Deprecated: Use WillGrow.
-func (e *StringEdit) Grown() bool { return e.WillGrow() }
+// Deprecated: Compare the end of the edited part with StringLen.
+func (e *StringEdit) Grown() bool { return e.from+int64(len(e.Data)) > StringLen(&e.row) }
 
 // Deprecated: Use AppendFilter.
 func (h BloomHeader) Append(f SubFilter) BloomHeader { return h.AppendFilter(f) }

@@ -227,9 +227,9 @@ func (s *Stream) Each(from, to StreamID, reverse bool, fn func(id StreamID, f Fi
 	s.eachRow(from, to, reverse, func(id StreamID, value []byte) bool { return fn(id, s.fieldsOf(value)) })
 }
 
-// peekedMax is the number of entries that a forward read looks up by ID before it starts a scan, which costs as much as dozens of
-// lookups in memory. The readers of a busy stream mostly want a recent entry with the next sequence number.
-const peekedMax = 16
+// pointLookupsMax is the number of entries that a forward read looks up by ID before it starts a scan, which costs as much as
+// dozens of lookups in memory. The readers of a busy stream mostly want a recent entry with the next sequence number.
+const pointLookupsMax = 16
 
 // peek returns an entry's row if it is recent enough to be in memory.
 func (s *Stream) peek(id StreamID) ([]byte, bool) {
@@ -261,7 +261,7 @@ func (s *Stream) eachRow(from, to StreamID, reverse bool, fn func(id StreamID, v
 	if s.row.Count == 0 || to.Less(from) {
 		return
 	}
-	for i := 0; i < peekedMax && !reverse; i++ {
+	for i := 0; i < pointLookupsMax && !reverse; i++ {
 		value, ok := s.peek(from)
 		if !ok {
 			break

@@ -69,7 +69,7 @@ func changeString(t *rapid.T, s datatype.Space, key, model []byte) []byte {
 		}
 	case 5:
 		edit, err := s.EditString(key, int64(at), 20)
-		if err != nil || !bytes.Equal(edit.Data, grown(at + 20)[at:at+20]) || edit.WillGrow() != (at+20 > len(model)) {
+		if err != nil || !bytes.Equal(edit.Data, grown(at + 20)[at:at+20]) || edit.Grown() != (at+20 > len(model)) {
 			t.Fatalf("%q, %v", edit.Data, err)
 		}
 		edit.Data[7]++

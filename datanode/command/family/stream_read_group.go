@@ -12,8 +12,8 @@ const (
 	groupEntriesMax = 100_000
 	// XREADGROUP stops adding entries once its reply has reached 1/groupReplyShare of the client-memory setting.
 	groupReplyShare = 8
-	// fewEntries is a number of entries whose delivery fits in a transaction even with the longest key.
-	fewEntries = 16
+	// alwaysFitsEntries is a number of entries whose delivery fits in a transaction even with the longest key.
+	alwaysFitsEntries = 16
 )
 
 // countEntryAndCheckReplyFull counts an entry that was just written, and reports whether XREADGROUP's reply should end. Each key still gets at
@@ -27,7 +27,7 @@ func (r *streamRead) countEntryAndCheckReplyFull(c *Ctx) bool {
 // It runs before anything is written. It tries a cheap upper bound first, and only counts the entries if that bound is
 // too large.
 func (r *streamRead) checkPendingEntriesFit(c *Ctx, w *dataCall) bool {
-	if !c.Bounded && len(r.keys) == 1 && r.count > 0 && r.count <= fewEntries {
+	if !c.Bounded && len(r.keys) == 1 && r.count > 0 && r.count <= alwaysFitsEntries {
 		return true
 	}
 	var sum uint64
@@ -171,7 +171,7 @@ func (r *streamRead) deliver(c *Ctx, s *datatype.Stream, g *datatype.Group, cons
 	if !r.noAck {
 		most = c.remainingGroupQuota(s).pending / datatype.PendingBytes
 	}
-	ids := make([]datatype.StreamID, 0, fewEntries)
+	ids := make([]datatype.StreamID, 0, alwaysFitsEntries)
 	// Whatever the quota, the consumer gets one entry, because a group that can't read could never free space.
 	if from, ok := g.Last.Next(); ok && more && (most > 0 || n == 0) {
 		s.Each(from, datatype.MaxStreamID, false, func(id datatype.StreamID, f datatype.Fields) bool {

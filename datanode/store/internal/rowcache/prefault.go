@@ -10,8 +10,8 @@ func (c *Cache) Prefault(ctx context.Context, yield func()) {
 		select {
 		case <-ctx.Done():
 			return
-		case s := <-c.spare.crowded:
-			s.growWithoutFaults(yield)
+		case s := <-c.spare.growthQueue:
+			s.growInBackground(yield)
 		case c.spare.slabs <- slab:
 			slab = newSlab()
 		}
@@ -20,8 +20,8 @@ func (c *Cache) Prefault(ctx context.Context, yield func()) {
 
 // spareMemory connects the shards with Prefault.
 type spareMemory struct {
-	slabs   chan *[slabBytes]byte
-	crowded chan *shard // The shards whose slot table should grow. It has room for all shards.
+	slabs       chan *[slabBytes]byte
+	growthQueue chan *shard // The shards whose slot table should grow. It has room for all shards.
 }
 
 func (m *spareMemory) takeSlab() *[slabBytes]byte {
@@ -43,8 +43,8 @@ func newSlab() *[slabBytes]byte {
 	return slab
 }
 
-// growWithoutFaults doubles the slot table if it is still crowded. It allocates the new table without the shard's lock.
-func (s *shard) growWithoutFaults(yield func()) {
+// growInBackground doubles the slot table if it is still crowded. It allocates the new table without the shard's lock.
+func (s *shard) growInBackground(yield func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if table := s.table; s.excessLoad() > 0 {
@@ -55,5 +55,5 @@ func (s *shard) growWithoutFaults(yield func()) {
 			s.growTo(next)
 		}
 	}
-	s.crowded = false
+	s.growthQueued = false
 }

@@ -44,9 +44,9 @@ func (s *shard) grow() {
 	switch excess := s.excessLoad(); {
 	case excess > excessLoadMax:
 		s.growTo(newSlotTable(2*s.table.groupCount(), nil))
-	case excess > 0 && !s.crowded:
-		s.crowded = true
-		s.spare.crowded <- s
+	case excess > 0 && !s.growthQueued:
+		s.growthQueued = true
+		s.spare.growthQueue <- s
 	}
 }
 

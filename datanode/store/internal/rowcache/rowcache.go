@@ -20,7 +20,8 @@ import (
 // them.
 //
 // The cache is never stale. Every applied row passes through Update, and Fill discards the result of a read if the
-// shard has seen a write since the miss.
+// shard has seen a write since the miss. The exception is the rows of store.Tx.GetConstantSubRow, which bypass Update: they
+// are never overwritten, and no caller asks for one after its deletion.
 //
 // A row is identified by 96 bits of hash. 64 of them use a random seed in each process, so a client can't construct a
 // collision.
@@ -106,11 +107,11 @@ type shard struct {
 	missBalance   int // Recent misses that lacked a slot, minus those that lacked a value.
 	// growsAt is the load factor, in 1,024ths, at which the slot table doubles. It differs between shards because they
 	// fill at the same rate. If all of them doubled at once, a few commands would have to wait for all the allocations.
-	growsAt   int
-	crowded   bool                      // The shard is in spare.crowded, or Prefault is doubling its table.
-	used      uint64                    // The number of slots in use.
-	table     *slotTable                // Allocated when the shard is first locked.
-	published atomic.Pointer[slotTable] // The same table, for prefetching without the lock.
+	growsAt      int
+	growthQueued bool                      // The shard is in spare.growthQueue, or Prefault is doubling its table.
+	used         uint64                    // The number of slots in use.
+	table        *slotTable                // Allocated when the shard is first locked.
+	published    atomic.Pointer[slotTable] // The same table, for prefetching without the lock.
 	// Fingerprints of recently missed rows. A full cache admits a row only at its second miss.
 	doorkeeper []uint32
 	slabs      slabs
@@ -127,7 +128,7 @@ func New(values, slots int) *Cache {
 		n, shift = 2*n, shift-1
 	}
 	c := &Cache{seed: maphash.MakeSeed(), shift: shift, shards: make([]shard, n)}
-	c.spare = spareMemory{slabs: make(chan *[slabBytes]byte, n/shardsPerSpareSlab), crowded: make(chan *shard, n)}
+	c.spare = spareMemory{slabs: make(chan *[slabBytes]byte, n/shardsPerSpareSlab), growthQueue: make(chan *shard, n)}
 	for i := range c.shards {
 		s := &c.shards[i]
 		s.limit, s.growsAt, s.spare = 1, 320+256*i/n, &c.spare
