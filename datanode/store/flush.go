@@ -31,7 +31,7 @@ type flusher struct {
 	sealedIndex   uint64                      // The last entry that is flushed or queued for a flush. Guarded by applyState.mu.
 	tablesWritten int                         // Numbers the temporary sstables. Guarded by sem.
 
-	shortQueueUntil atomic.Int64 // Until then, in Unix seconds, all flushes use writeBackBytes.
+	lastFsyncWait atomic.Int64 // When a caller last waited for an fsync of the log, in Unix seconds.
 }
 
 // sealWriteBuffer closes the active write buffer between two entries and starts a new one. The sealed buffer is flushed in the

@@ -19,8 +19,9 @@ const (
 	writeBackBytes = 512 << 10
 	// writeBackLargeBytes is that interval for large rows (see writeBackInterval).
 	writeBackLargeBytes = 4 << 20
-	// fsyncQuietSeconds is how long flushes keep the disk's queue short after a caller has waited for an fsync of the log.
-	fsyncQuietSeconds = 60
+	// recentFsyncWaitSeconds is how long flushes use writeBackBytes after a caller has waited for an fsync of the log. It is well
+	// below the default interval of the log's backups, each of which waits for one too.
+	recentFsyncWaitSeconds = 10
 	// yieldEvery is the number of rows that a long loop processes between two checks for cancellation.
 	yieldEvery = 256
 )
@@ -33,7 +34,7 @@ const (
 // the single sstable includes the row with the flushed log position. That row has the smallest key of the store, so no
 // existing sstable encloses the new sstable.
 func (s *Store) ingest(ctx context.Context, b *writebuffer.Buffer, whole bool) error {
-	t := &tableWriter{s: s, ctx: ctx, writeBack: s.writeBackInterval(b)}
+	t := &tableWriter{s: s, ctx: ctx, writeBackBytes: s.writeBackInterval(b)}
 	if !whole && b.Size() >= s.opts.WriteBufferBytes/singleTableShare {
 		levels, err := s.db.SSTables()
 		if err != nil {
@@ -57,11 +58,11 @@ func (s *Store) ingest(ctx context.Context, b *writebuffer.Buffer, whole bool) e
 	return err
 }
 
-// writeBackInterval returns the bytes between two write-backs in the flush of b. Large rows take so little CPU time that the
-// waits for the disk limit their flush, so they get a longer interval. But the log's fsyncs then queue behind more data,
-// which is only acceptable while no client waits for them.
+// writeBackInterval returns the bytes between two write-backs in the flush of b. Rows that average a block or more take so
+// little CPU time that the waits for the disk limit their flush, so they get a longer interval. But the log's fsyncs then queue
+// behind more data, which is only acceptable while no client waits for them.
 func (s *Store) writeBackInterval(b *writebuffer.Buffer) int {
-	if b.Size() >= b.Len()*blockBytes && s.opts.Now().Unix() >= s.flusher.shortQueueUntil.Load() {
+	if b.Size() >= b.Len()*blockBytes && s.opts.Now().Unix()-s.flusher.lastFsyncWait.Load() >= recentFsyncWaitSeconds {
 		return writeBackLargeBytes
 	}
 	return writeBackBytes
@@ -69,20 +70,20 @@ func (s *Store) writeBackInterval(b *writebuffer.Buffer) int {
 
 // noteFsyncWait records that a caller is about to wait for an fsync of the log.
 func (s *Store) noteFsyncWait() {
-	s.flusher.shortQueueUntil.Store(s.opts.Now().Unix() + fsyncQuietSeconds)
+	s.flusher.lastFsyncWait.Store(s.opts.Now().Unix())
 }
 
 // tableWriter writes the rows of one write buffer as sstables that don't overlap.
 type tableWriter struct {
-	s            *Store
-	ctx          context.Context
-	splitter     tableSplitter
-	rangeDeletes []span   // Range deletions that aren't written to an sstable yet, in key order.
-	starts       [][]byte // Start keys of the range deletions that the writer hasn't reached yet.
-	paths        []string
-	current      *sstable.Writer // Writes the last file in paths. It is nil between two sstables.
-	rows         int
-	writeBack    int // The interval of write-backs, in bytes.
+	s              *Store
+	ctx            context.Context
+	splitter       tableSplitter
+	rangeDeletes   []span   // Range deletions that aren't written to an sstable yet, in key order.
+	starts         [][]byte // Start keys of the range deletions that the writer hasn't reached yet.
+	paths          []string
+	current        *sstable.Writer // Writes the last file in paths. It is nil between two sstables.
+	rows           int
+	writeBackBytes int // The interval of write-backs.
 }
 
 func (t *tableWriter) deleteRange(from, to []byte) error {
@@ -152,7 +153,7 @@ func (t *tableWriter) openTable() error {
 		return err
 	}
 	t.paths = append(t.paths, path)
-	f = vfs.NewSyncingFile(f, vfs.SyncingFileOptions{BytesPerSync: t.writeBack})
+	f = vfs.NewSyncingFile(f, vfs.SyncingFileOptions{BytesPerSync: t.writeBackBytes})
 	t.current = sstable.NewWriter(objstorageprovider.NewFileWritable(f), t.s.lsm.tableOptions)
 	return nil
 }

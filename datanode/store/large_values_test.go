@@ -40,8 +40,8 @@ func TestLargeValuesMakeLittleGarbage(t *testing.T) {
 	}
 }
 
-// observedStore returns a store that calls observe before each file operation, and that neither flushes nor fsyncs up to
-// 8 MiB unasked.
+// observedStore returns a store that calls observe before each file operation, and that doesn't flush or fsync by itself
+// until 8 MiB are written.
 func observedStore(t *testing.T, observe func(*store.Store, errorfs.Op)) *store.Store {
 	t.Helper()
 	var opened atomic.Pointer[store.Store]

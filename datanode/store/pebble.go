@@ -95,9 +95,10 @@ func (s *Store) openPebble(fs *logFirstFS) error {
 		o.Levels[i].BlockSize = blockBytes
 		o.Levels[i].FilterPolicy = bloomPolicy
 	}
-	// Pebble's defaults begin at 2 MiB. A compaction of large values then spends a third of its time in the fsyncs of its
-	// sstables, and L0 fills up until writers stall.
-	o.TargetFileSizes = [...]int64{8 << 20, 16 << 20, 16 << 20, 16 << 20, 32 << 20, 64 << 20, 128 << 20}
+	// The first size is for L0, and the others count from the base level. With the default of 4 MiB there, a compaction of large
+	// values spends a third of its time in the fsyncs of its sstables. One compaction may rewrite ten times the size, so more
+	// than 8 MiB would not fit into the default disk reserve.
+	o.TargetFileSizes = [...]int64{2 << 20, 8 << 20, 8 << 20, 16 << 20, 32 << 20, 64 << 20, 128 << 20}
 	o.EnsureDefaults()
 	db, err := pebble.Open(fs.dir, o)
 	if err != nil {

@@ -2,7 +2,8 @@ package store
 
 // Commit appends the transaction's writes to the log, possibly in one entry with those of other transactions. It
 // returns once they are applied and have reached durability d. With Local, a write transaction that changed nothing
-// still waits until the data that it read is fsynced. After Commit, only End, LogIndex and DependencyIndex may be called.
+// still waits until the data that it read is fsynced. After Commit, only End, LogIndex and DependencyIndex may be called,
+// and the slices that the transaction has returned are invalid.
 //
 // After ErrMaybe the outcome is unknown. After ErrNotPrimary, ErrPrimaryUnconfirmed, ErrQuiesced, ErrDiskFull, ErrLost,
 // ErrReadOnly, ErrTooLarge, ErrPurged, ErrImporting, ErrClosed, placement.ErrSealed, placement.ErrNotArrived or a

@@ -66,7 +66,7 @@ func (s *rowSet) reset() {
 // encodeRow encodes r into the arena and returns the encoding. A large row gets its own buffer.
 func (s *rowSet) encodeRow(r *Row) []byte {
 	if len(r.Data) >= arena.LargeBytes {
-		b := appendRow(s.Large(len(r.Data)+rowHeaderMax), r)
+		b := appendRow(s.LargeBuffer(len(r.Data)+rowHeaderMax), r)
 		s.Size += len(b)
 		return b
 	}

@@ -21,7 +21,7 @@ var storeBugs = []bug{
 	{"store/appendignored", "a run is acknowledged although its entry could not be appended", "datanode/store TestFullDisk", "", []edit{
 		{"datanode/store/commit.go", `if err := s.log.Append(buf); err != nil {`, `if err := s.log.Append(buf); err != nil && !planted {`},
 	}},
-	{"store/nologfirst", "Pebble's files are fsynced before the log", "datanode/store TestPowerCuts", "", []edit{
+	{"store/nologfirst", "the MANIFEST is fsynced before the log", "datanode/store TestPowerCuts", "", []edit{
 		{"datanode/store/pebble_fs.go", `if l := f.log.Load(); l != nil {`, `if l := f.log.Load(); l != nil && !planted {`},
 	}},
 	{"store/markerorder", "Pebble's own order of MANIFEST and marker", "datanode/store TestPowerCutsAtOpen", "", []edit{

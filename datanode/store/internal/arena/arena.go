@@ -23,9 +23,9 @@ type Arena struct {
 	borrowedBytes int
 }
 
-// Large returns an empty slice with room for a large value of n bytes, and doesn't add to Size. Only the first RetainMax
+// LargeBuffer returns an empty slice with room for a large value of n bytes, and doesn't add to Size. Only the first RetainMax
 // bytes come from the pool, because they stay in memory until Reset, even if the caller drops them and stops counting them.
-func (a *Arena) Large(n int) []byte {
+func (a *Arena) LargeBuffer(n int) []byte {
 	if a.borrowedBytes+n > RetainMax {
 		return make([]byte, 0, n)
 	}
@@ -38,7 +38,7 @@ func (a *Arena) Large(n int) []byte {
 func (a *Arena) Copy(b []byte) []byte {
 	a.Size += len(b)
 	if len(b) >= LargeBytes {
-		return append(a.Large(len(b)), b...)
+		return append(a.LargeBuffer(len(b)), b...)
 	}
 	a.Reserve(len(b))
 	n := len(a.Buf)
