@@ -351,7 +351,7 @@ func (p *txRow) expired(now int64) bool {
 }
 
 // Get returns the row of a key, or false if the key is missing or has expired. The row's Data must not be modified, and
-// is valid until End, unless the caller opts in to the reuse of memory (tx_edit.go).
+// is valid until Commit or End, unless the caller opts in to the reuse of memory (tx_edit.go).
 func (tx *Tx) Get(db DB, key []byte) (r Row, ok bool) {
 	ok = tx.Read(db, key, &r)
 	return r, ok

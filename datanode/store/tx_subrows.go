@@ -52,7 +52,7 @@ func (tx *Tx) subKey(db DB, key []byte, version uint64, s Sub, name []byte) []by
 }
 
 // GetSubRow returns the value of a sub row, which holds one part of a large value, such as a hash field. It takes the
-// transaction's own writes into account. The result is valid until End, but for a piece of a byte array only until WritePiece
+// transaction's own writes into account. The result is valid until Commit or End, but for a piece of a byte array only until WritePiece
 // or SetBit changes that piece.
 func (tx *Tx) GetSubRow(db DB, key []byte, version uint64, s Sub, name []byte) ([]byte, bool) {
 	k := tx.subKey(db, key, version, s, name)
