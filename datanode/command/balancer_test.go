@@ -111,3 +111,26 @@ func TestP12NoPublishWithoutTheLease(t *testing.T) {
 		t.Errorf("a subscriber received %q", got)
 	}
 }
+
+// A PUBLISH that an event loop finds to have waited too long for the lease is refused, and the session's later commands aren't.
+func TestRefusedPublishInALoop(t *testing.T) {
+	b := commandtest.New(t)
+	s := balancedSession(t, b)
+	b.Node.Data.SetCommitWaiter(unleased{})
+	expect(t, b, s, "PUBLISH news one", "-TRYAGAIN ") // After this timeout, later commands don't wait.
+	cmds, batcher := pipelineOf("PUBLISH news one"), b.Executor.NewBatcher()
+	batcher.Begin()
+	n, _ := batcher.Publish(s, cmds, func() {})
+	batcher.End()
+	if n == 0 {
+		expect(t, b, s, "PUBLISH news one", "-TRYAGAIN ")
+	}
+	b.Node.Data.SetCommitWaiter(leased{})
+	expect(t, b, s, "SET k v", "+OK")
+}
+
+// leased is the CommitWaiter of a primary that has its lease again.
+type leased struct{ unleased }
+
+func (leased) Kept(uint64, store.Durability) bool  { return true }
+func (leased) Keep(uint64, store.Durability) error { return nil }

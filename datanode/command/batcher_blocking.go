@@ -28,9 +28,9 @@ type Suspension struct {
 	// Wake is called when a command for which Offer has returned Blocked must be offered again. It runs under locks, so it must
 	// not block. If Wake is nil, commands only wait inside Executor.Execute.
 	Wake func()
-	// AtOnce makes Executor.Execute return as soon as a command has blocked, instead of after suspendAfter.
-	AtOnce bool
-	cmds   []redcon.Command
+	// Immediate makes Executor.Execute return as soon as a command has blocked, instead of after suspendAfter.
+	Immediate bool
+	cmds      []redcon.Command
 }
 
 // Take returns the commands that Executor.Execute has left unanswered because the first is blocked. The caller offers them to a

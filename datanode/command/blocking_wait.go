@@ -60,7 +60,7 @@ func (e *Executor) awaitServed(ctx context.Context, s *Session) int {
 func (p *Suspension) sleep(ctx context.Context, e *Executor, s *Session, w *waiter) (ended bool) {
 	var sleepMax time.Duration
 	if p.Wake != nil && !w.Call.suspended && s.PushQueue() == nil {
-		if p.AtOnce && s.Out.Len() == 0 {
+		if p.Immediate && s.Out.Len() == 0 {
 			return false
 		}
 		sleepMax = suspendAfter

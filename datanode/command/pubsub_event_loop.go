@@ -15,10 +15,11 @@ const loopPublishCostMax = 512
 // Publish executes a session's leading PUBLISH and SPUBLISH commands, and returns their number and their cost, roughly in
 // microseconds. It stops before a command that must wait, is refused, or would delay the event loop; the caller must pass the
 // rest to Executor.Execute. The caller must already have waited for other connections' SUBSCRIBE commands (see
-// Session.SetSubscribeBarrier). Several goroutines may call Publish between Begin and End.
+// Session.SetSubscribeBarrier). Several goroutines may call Publish between Begin and End. Publish calls stalls if it is about
+// to wait for another goroutine's delivery.
 //
 // The commands join no batch, because a batch may be executed again, and a message can't be taken back.
-func (b *Batcher) Publish(s *Session, cmds []redcon.Command) (n, cost int) {
+func (b *Batcher) Publish(s *Session, cmds []redcon.Command, stalls func()) (n, cost int) {
 	e := b.ex
 	s.pubsub.synced, s.writes.sharedKnown = true, false
 	defer func() {
@@ -37,8 +38,12 @@ func (b *Batcher) Publish(s *Session, cmds []redcon.Command) (n, cost int) {
 		if p.kind != kindStandalone || p.flags&publishes != publishes {
 			break
 		}
+		if s.ns.state.hub.Busy() {
+			stalls()
+		}
 		cost += s.ns.state.hub.DeliveryCost(cmd[0].Args[1], cmd[0].Args[2])
-		if cost > loopPublishCostMax || e.countRunnableOrDelay(s, b.handle, part.plan, cmd) == 0 {
+		// Admission may turn the command into a refusal, which only Executor.Execute clears from the session's request state.
+		if cost > loopPublishCostMax || e.countRunnableOrDelay(s, b.handle, part.plan, cmd) == 0 || p.kind != kindStandalone {
 			s.stopAttempt(proceed) // Executor.Execute admits the command again.
 			break
 		}

@@ -128,8 +128,8 @@ func (s *Server) newConn(socket net.Conn, peer command.Peer, id int64, setUp fun
 	c.out.progress = make(chan struct{}, 1)
 	c.in.init(c.raw, &c.barrier)
 	c.out.writer.init(c.raw)
-	c.reader = &Reader{src: c, limits: s.Limits.Reader, bulk: -1, grown: c.reportMemory, yield: s.Yield}
-	c.reader.acquireBuffer()
+	c.reader = NewReader(c, s.Limits.Reader)
+	c.reader.grown, c.reader.yield = c.reportMemory, s.Yield
 	c.newSession(id, peer)
 	s.conns[c] = struct{}{}
 	if !c.trusted {

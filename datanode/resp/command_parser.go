@@ -96,7 +96,9 @@ type Reader struct {
 // NewReader returns a Reader that reads from src.
 func NewReader(src io.Reader, limits ReaderLimits) *Reader {
 	limits.setDefaults()
-	return &Reader{src: src, limits: limits, buf: make([]byte, startBytes), bulk: -1, yield: func() {}}
+	r := &Reader{src: src, limits: limits, bulk: -1, yield: func() {}}
+	r.acquireBuffer()
+	return r
 }
 
 // Next returns the complete commands in the buffer, and reads until there is at least one. They are valid until the

@@ -61,9 +61,10 @@ type conn struct {
 	passedBarrier   bool             // The commands in pending have waited for the subscribe barrier.
 	coldScore       int              // Grows with each batch that waits for the disk, and shrinks with each other batch.
 	parkDelay       int              // Number of pipelines left before the connection may move to an event loop.
-	parkIn          atomic.Int32     // Sweeps left until a goroutine that waits for input moves to an event loop, or 0 for never.
-	parkRequested   atomic.Bool      // parkIn has counted down.
-	noInput         bool             // The connection was claimed because of a wake, so its socket needn't be read.
+	skipRead        bool             // The connection was claimed because of a wake, so its socket needn't be read.
+	// sweepsUntilPark counts down to 1 while the connection's goroutine waits for input, and the connection then moves to an event
+	// loop. It is 0 at other times.
+	sweepsUntilPark atomic.Int32
 
 	in     socketReader
 	ahead  readAhead
@@ -144,7 +145,7 @@ func (c *conn) serve(cmds []redcon.Command) {
 				return
 			}
 		}
-		listened := c.session.IsSubscriberOrMonitor()
+		wasSubscriber := c.session.IsSubscriberOrMonitor()
 		c.barrier.setMayHaveSubscribe(subscribes(cmds))
 		c.busy.Store(true)
 		if c.mem.evicted.Load() {
@@ -154,9 +155,9 @@ func (c *conn) serve(cmds []redcon.Command) {
 			// commands.
 			return
 		}
-		c.session.Suspension.AtOnce = c.parkDelay == 0
+		c.session.Suspension.Immediate = c.parkDelay == 0
 		err := c.server.Executor.Execute(c.server.commands, c.session, cmds, c.flush)
-		c.barrier.markExecuted()
+		c.barrier.markPipelineChecked()
 		if cmds = c.session.Suspension.Take(); cmds != nil {
 			if takenOver = c.moveBlockedToEventLoop(cmds); takenOver {
 				return
@@ -177,7 +178,7 @@ func (c *conn) serve(cmds []redcon.Command) {
 		}
 		if c.reader.isOversized() {
 			c.parkDelay = parkAfter // A client that sends large commands would delay the other connections of an event loop.
-		} else if !listened && c.session.IsSubscriberOrMonitor() {
+		} else if !wasSubscriber && c.session.IsSubscriberOrMonitor() {
 			c.parkDelay = 0 // A new subscriber is unlikely to send more pipelines.
 		}
 		if takenOver = c.moveToEventLoop(); takenOver {
@@ -192,13 +193,12 @@ func (c *conn) serve(cmds []redcon.Command) {
 // connection must be closed, or if it was so quiet that it has been parked.
 func (c *conn) nextPipeline() (cmds []redcon.Command, ok, parked bool) {
 	for !c.session.MustRelocate() {
-		known := c.trusted || c.session.Authenticated()
-		if known && hasLoops {
-			c.parkIn.Store(quietSweeps)
+		authenticated := c.trusted || c.session.Authenticated()
+		if authenticated && hasLoops {
+			c.sweepsUntilPark.Store(1 + quietSweeps)
 		}
-		cmds, err := c.reader.Next(known)
-		c.parkIn.Store(0)
-		quiet := c.parkRequested.Swap(false)
+		cmds, err := c.reader.Next(authenticated)
+		quiet := c.sweepsUntilPark.Swap(0) == 1
 		if err == nil {
 			return cmds, true, false
 		}
@@ -245,8 +245,7 @@ func (c *conn) moveBlockedToEventLoop(cmds []redcon.Command) bool {
 
 // parkIfQuiet counts a sweep, and wakes a goroutine that has waited for input long enough to move to an event loop.
 func (c *conn) parkIfQuiet() {
-	if left := c.parkIn.Load(); left > 0 && c.parkIn.CompareAndSwap(left, left-1) && left == 1 {
-		c.parkRequested.Store(true)
+	if left := c.sweepsUntilPark.Load(); left > 1 && c.sweepsUntilPark.CompareAndSwap(left, left-1) && left == 2 {
 		c.wake()
 	}
 }

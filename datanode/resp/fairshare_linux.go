@@ -14,10 +14,11 @@ type loopTenant struct {
 // iterationCost, and leaves the others to the next iteration. This bounds how long one tenant can delay another.
 //
 // The unit of cost is one pipelined command, which takes about a microsecond. Each connection adds connCost for its
-// read and write system calls.
+// read and write system calls. Push messages add one unit for every bytesPerCost bytes.
 const (
 	iterationCost = 512
 	connCost      = 16
+	bytesPerCost  = 1 << 10
 )
 
 // register adds a connection to the loop's tables.

@@ -223,7 +223,7 @@ func (c *conn) moveToEventLoop() bool {
 	}
 	s.startLoops.Do(func() { s.loops.Store(new(newLoops(s))) })
 	loops := *s.loops.Load()
-	if len(loops) == 0 || !c.stopPushes() {
+	if len(loops) == 0 || !c.stopPushes() || c.tls != nil && !c.isTLSDrained() {
 		return false
 	}
 	c.session.FreeBuffers()
@@ -361,7 +361,7 @@ var errReadLimit = errors.New("already read in this iteration")
 
 func (c *conn) readInLoop(b []byte) (int, error) {
 	if c.hasRead {
-		c.barrier.setMayHaveSubscribe(false)
+		c.barrier.setMayHaveSubscribe(c.mayHaveUndecrypted())
 		return 0, errReadLimit
 	}
 	c.hasRead = true
@@ -478,7 +478,7 @@ func (l *loop) claimConns(w *worker, n int) {
 	}
 	for _, c := range l.woken {
 		if c.claimForWorker() {
-			c.noInput = true
+			c.skipRead = true
 			w.claimed = append(w.claimed, c)
 		}
 	}

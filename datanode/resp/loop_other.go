@@ -44,7 +44,7 @@ func (c *conn) publishBarrierWaitFunc() func(context.Context) { return nil }
 
 func (*barrierMember) setMayHaveSubscribe(bool) {}
 
-func (*barrierMember) markExecuted() {}
+func (*barrierMember) markPipelineChecked() {}
 
 func (c *conn) joinBarrier(uint64) {}
 

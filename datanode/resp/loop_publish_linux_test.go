@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -72,7 +73,7 @@ func TestQuietConnectionIsParked(t *testing.T) {
 	c.say("PING\r\n", 1)
 	r.parked(t, 1)
 	served := r.conn(c)
-	until(t, "wait for input", func() bool { return served.parkIn.Load() > 0 || r.parkedNow() == 1 })
+	until(t, "wait for input", func() bool { return served.sweepsUntilPark.Load() > 0 || r.parkedNow() == 1 })
 	active := served.session.LastActive()
 	r.parked(t, 1)
 	if !served.session.LastActive().Equal(active) {
@@ -96,19 +97,105 @@ func parkedPublishers(t *testing.T, n int) (r *rig, clients []*client, conns []*
 	return r, clients, r.held(t)
 }
 
-// The publishers of an iteration share one scan of the namespace's sockets.
-func TestPublishersShareAScan(t *testing.T) {
-	r, clients, conns := parkedPublishers(t, 20)
-	for _, c := range clients {
-		_, _ = io.WriteString(c, "PUBLISH c m\r\n")
+// A namespace's publishers share one wait, which also takes over a scan that is too long for the loop.
+func TestPublishersShareAWait(t *testing.T) {
+	const publishers = 5
+	for name, tt := range map[string]struct {
+		others int
+		input  string
+		waits  uint64
+	}{
+		"few sockets":  {2, "PING\r\n", 0},
+		"many sockets": {20, "PING\r\n", 1},
+		"subscriber":   {1, "SUBSCRIBE other\r\n", 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r, clients, conns := parkedPublishers(t, publishers+tt.others)
+			for i := publishers; i < len(clients); i++ {
+				clients[i].say(tt.input, 0)
+				until(t, "arrival of the command", conns[i].hasUnreadInput)
+			}
+			for _, c := range clients[:publishers] {
+				c.say("PUBLISH c m\r\n", 0)
+			}
+			before := r.server.barrierWaits.Load()
+			iterate(t, slices.Clone(conns[:publishers])...)
+			until(t, "wait", func() bool { return r.server.barrierWaits.Load()-before >= tt.waits })
+			for _, c := range conns[publishers:] {
+				c.loop.requeue(c)
+			}
+			for _, c := range clients[:publishers] {
+				c.say("", 1)
+			}
+			if n := r.server.barrierWaits.Load() - before; n != tt.waits {
+				t.Errorf("%d waits", n)
+			}
+		})
 	}
-	before := r.server.barrierScans.Load()
-	iterate(t, conns...)
-	for _, c := range clients {
-		c.say("", 1)
+}
+
+// Of the publishers that share a wait, one with a SUBSCRIBE behind its PUBLISH proceeds before the others.
+func TestPublisherWithPendingSubscribe(t *testing.T) {
+	_, clients, conns := parkedPublishers(t, 2)
+	w := newWorker(conns[0].loop)
+	for i, channel := range []string{"c", "other"} {
+		clients[i].say("PUBLISH "+channel+" m\r\n", 0)
+		until(t, "arrival of the PUBLISH", conns[i].hasUnreadInput)
+		conns[i].prepareRead()
+		w.collectCommands(conns[i], true, time.Now())
 	}
-	if n := r.server.barrierScans.Load() - before; n != 1 {
-		t.Errorf("%d scans", n)
+	clients[1].say("SUBSCRIBE c\r\n", 0)
+	until(t, "event of the SUBSCRIBE", func() bool { return conns[1].hasUnreadInput() && conns[1].state.Load() == stateAgain })
+	began := time.Now()
+	w.iterate()
+	if got := clients[0].say("", 1); got != ":1\r\n" && time.Since(began) < barrierWaitMax {
+		t.Errorf("PUBLISH answered %q", got)
+	}
+}
+
+// pushInLoop publishes a payload to the server's only client, which is parked and subscribes to c, and collects the message.
+func pushInLoop(t *testing.T, r *rig, payload string) (*worker, *conn) {
+	t.Helper()
+	r.parked(t, 1)
+	held := r.held(t)[0]
+	r.dial(t).say("PUBLISH c "+payload+"\r\n", 1)
+	w := newWorker(held.loop)
+	held.skipRead = true
+	w.collectCommands(held, true, time.Now())
+	return w, held
+}
+
+// A message counts as work by its size, and the subscriber doesn't keep the buffer that it was copied to.
+func TestSubscriberKeepsNoCopy(t *testing.T) {
+	r := start(t, true, Limits{})
+	c := r.dial(t)
+	c.say("SUBSCRIBE c\r\n", 6)
+	payload := strings.Repeat("m", 30_000)
+	w, held := pushInLoop(t, r, payload)
+	if held.cost <= connCost || w.commands != held.cost {
+		t.Errorf("the message costs the connection %d, and the iteration %d", held.cost, w.commands)
+	}
+	w.loop.writeReplies(w.pushed, &w.io, time.Now())
+	if c.say("", 7) != message("c", payload) {
+		t.Error("the message is damaged")
+	}
+	until(t, "claim", func() bool { return held.state.CompareAndSwap(stateIdle, stateClaimed) })
+	defer held.loop.requeue(held)
+	if n := held.session.Out.BufferBytes(); n > 4<<10 {
+		t.Errorf("the subscriber keeps %d bytes", n)
+	}
+}
+
+// A subscriber is closed if a message doesn't fit into its output buffer.
+func TestLostMessageClosesSubscriber(t *testing.T) {
+	r := start(t, true, Limits{OutputBytes: 1000})
+	c := r.dial(t)
+	c.say("SUBSCRIBE c\r\n", 6)
+	w, _ := pushInLoop(t, r, strings.Repeat("m", 2000))
+	w.loop.writeReplies(w.pushed, &w.io, time.Now())
+	_, _ = io.WriteString(c, "PING\r\n")
+	if line, err := c.r.ReadString('\n'); err == nil {
+		t.Errorf("the subscriber goes on with %q", line)
 	}
 }
 
@@ -163,13 +250,8 @@ func TestLargeMessageLeavesTheLoop(t *testing.T) {
 	r := start(t, true, Limits{})
 	c := r.dial(t)
 	c.say("SUBSCRIBE c\r\n", 6)
-	r.parked(t, 1)
-	held := r.held(t)[0]
 	payload := strings.Repeat("m", 100_000)
-	r.dial(t).say("PUBLISH c "+payload+"\r\n", 1)
-	w := newWorker(held.loop)
-	held.noInput = true
-	if w.collectCommands(held, true, time.Now()); len(w.pushed) > 0 {
+	if w, _ := pushInLoop(t, r, payload); len(w.pushed) > 0 {
 		t.Error("the loop has copied the message")
 		w.loop.writeReplies(w.pushed, &w.io, time.Now())
 	}

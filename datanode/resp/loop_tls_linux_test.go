@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/compare"
 	"github.com/atolldb/atoll/rpc/tlsfiles"
 )
@@ -47,12 +48,97 @@ func startTLS(t *testing.T) *rig {
 func parkedTLS(t *testing.T, version uint16) (*rig, *client, *corked) {
 	t.Helper()
 	r := startTLS(t)
-	socket := &corked{Conn: r.dial(t).Conn}
-	nc := tls.Client(socket, &tls.Config{InsecureSkipVerify: true, MaxVersion: version, DynamicRecordSizingDisabled: true})
-	c := &client{nc, bufio.NewReader(nc), t}
+	c, socket := dialCorked(t, r, version)
 	c.say("PING\r\n", 1)
 	r.parked(t, 1)
 	return r, c, socket
+}
+
+// dialCorked returns a TLS client that has finished its handshake, and its socket.
+func dialCorked(t *testing.T, r *rig, version uint16) (*client, *corked) {
+	t.Helper()
+	socket := &corked{Conn: r.dial(t).Conn}
+	nc := tls.Client(socket, &tls.Config{InsecureSkipVerify: true, MaxVersion: version, DynamicRecordSizingDisabled: true})
+	if err := nc.Handshake(); err != nil {
+		t.Fatal(err)
+	}
+	_ = socket.SetDeadline(time.Now().Add(time.Minute))
+	return &client{nc, bufio.NewReader(nc), t}, socket
+}
+
+// sendRecords sends one record for each text, all in one write.
+func (c *corked) sendRecords(from *client, texts ...string) {
+	_, _ = c.Write(c.records(func() {
+		for _, text := range texts {
+			from.say(text, 0)
+		}
+	}))
+}
+
+// A record that crypto/tls has buffered on the connection's goroutine is served, although the Reader has a command of its own left.
+func TestRecordBehindAuth(t *testing.T) {
+	cert, key := newAuthority(t).issue("server", 2)
+	r := serveTLS(t, false, Limits{}, tlsfiles.Files{Cert: cert, Key: key})
+	c, socket := dialCorked(t, r, tls.VersionTLS13)
+	socket.sendRecords(c, "AUTH "+commandtest.AWriteSecret+"\r\nPING\r\n", "GET k\r\n")
+	if got := c.say("", 3); got != "+OK\r\n+PONG\r\n$-1\r\n" {
+		t.Errorf("got %q", got)
+	}
+}
+
+// A record that arrives together with a blocking command is served after the wait, whether a goroutine or a loop has read it.
+func TestRecordBehindBlockedCommand(t *testing.T) {
+	for _, name := range []string{"goroutine", "loop"} {
+		t.Run(name, func(t *testing.T) {
+			r := startTLS(t)
+			c, socket := dialCorked(t, r, tls.VersionTLS13)
+			if name == "loop" {
+				c.say("PING\r\n", 1)
+				r.parked(t, 1)
+			}
+			socket.sendRecords(c, "BLPOP q 0.2\r\n", "PING\r\n")
+			if got := c.say("", 2); got != "*-1\r\n+PONG\r\n" {
+				t.Errorf("got %q", got)
+			}
+		})
+	}
+}
+
+// A close_notify that a loop reads together with a blocking command ends the wait, so that the client takes no element.
+func TestCloseNotifyBehindBlockedCommand(t *testing.T) {
+	_, c, socket := parkedTLS(t, tls.VersionTLS13)
+	records := socket.records(func() {
+		c.say("BLPOP q 0\r\n", 0)
+		_ = c.Conn.(*tls.Conn).CloseWrite()
+	})
+	_ = socket.SetWriteDeadline(time.Time{}) // CloseWrite has set one.
+	_, _ = socket.Write(records)
+	if got := c.ends(); got != "" {
+		t.Errorf("got %q", got)
+	}
+}
+
+// A PUBLISH keeps waiting for a connection whose SUBSCRIBE has left the socket, but didn't fit into the Reader's buffer.
+func TestUndecryptedSubscribeKeepsTheMark(t *testing.T) {
+	for _, before := range []string{strings.Repeat("PING\r\n", startBytes/5), "ECHO " + strings.Repeat("x", startBytes) + "\r\n"} {
+		r, c, socket := parkedTLS(t, tls.VersionTLS13)
+		held := r.held(t)[0]
+		socket.sendRecords(c, before+"SUBSCRIBE c\r\n")
+		until(t, "arrival of the record", held.hasUnreadInput)
+		w := newWorker(held.loop)
+		held.loop.mu.Lock()
+		held.tenant.worker = w // No other worker serves the namespace meanwhile.
+		w.tenants = append(w.tenants, held.tenant)
+		held.loop.mu.Unlock()
+		w.claimed = []*conn{held}
+		w.iterate()
+		held.loop.mu.Lock()
+		if stalled := len(w.tenants) == 0; !stalled && !held.barrier.marked.Load() {
+			t.Errorf("the mark is gone after %.4s", before)
+		}
+		held.loop.releaseNamespaces(w)
+		held.loop.mu.Unlock()
+	}
 }
 
 // A TLS connection stays parked however its records arrive, and no input is left behind in a buffer that epoll can't see.

@@ -253,11 +253,11 @@ func (w *worker) read(conns []*conn) (n int) {
 // nil if the connection should skip the batched read and be handled by worker.collectCommands alone.
 func (c *conn) prepareRead() []byte {
 	defer c.recoverPanic()
-	if !c.noInput {
+	if !c.skipRead {
 		c.reader.acquireBuffer()
 	}
 	c.hasRead = false
-	if c.noInput || c.stream != nil || c.pending != nil || !c.reader.needsInput() || c.server.draining.Load() {
+	if c.skipRead || c.stream != nil || c.pending != nil || !c.reader.needsInput() || c.server.draining.Load() {
 		return nil
 	}
 	if c.tls != nil {
@@ -287,11 +287,11 @@ func (c *conn) deferToNextIteration() {
 // moves the connection to a goroutine. ready is false while the node can't serve commands.
 func (w *worker) collectCommands(c *conn, ready bool, now time.Time) {
 	defer c.recoverPanic()
-	cmds, noInput := c.pending, c.noInput
-	if c.blocked && !noInput {
+	cmds, skipRead := c.pending, c.skipRead
+	if c.blocked && !skipRead {
 		c.state.Store(stateAgain) // The socket can't be read before the pending commands are answered, so keep its event.
 	}
-	c.pending, c.noInput, c.blocked = nil, false, false
+	c.pending, c.skipRead, c.blocked = nil, false, false
 	if c.server.draining.Load() || c.session.MustRelocate() || c.hasPushBacklog() {
 		c.moveToGoroutine(cmds)
 		return
@@ -299,7 +299,7 @@ func (w *worker) collectCommands(c *conn, ready bool, now time.Time) {
 	var err error
 	switch {
 	case cmds != nil:
-	case noInput:
+	case skipRead:
 		err = errAgain
 	default:
 		cmds, err = c.reader.Next(c.trusted || c.session.Authenticated())
@@ -317,7 +317,7 @@ func (w *worker) collectCommands(c *conn, ready bool, now time.Time) {
 		w.loop.requeue(c)
 		return
 	case errors.Is(err, errAgain):
-		if !noInput {
+		if !skipRead {
 			c.reader.releaseIdleBuffer()
 		}
 		w.collectPushes(c)
@@ -348,13 +348,27 @@ func (w *worker) collectPushes(c *conn) {
 	if p := c.session.PushQueue(); p != nil {
 		p.HandToEventLoop() // Another session may have created the push queue. Make new messages wake this event loop.
 		if c.session.DrainPushesToReply() {
-			w.commands += connCost
-			w.pushed = append(w.pushed, reply{conn: c})
+			if c.closeIfPushLost() {
+				return
+			}
+			c.cost = connCost + c.session.Out.Len()/bytesPerCost
+			w.commands += c.cost
+			w.pushed = append(w.pushed, reply{conn: c, onlyPushes: true})
 			return
 		}
 		p.ResumeDelivery()
 	}
 	w.loop.releaseConn(c)
+}
+
+// closeIfPushLost closes the connection if a push message didn't fit into its output buffer, and reports whether it did so.
+func (c *conn) closeIfPushLost() bool {
+	lost := c.session.Out.Overflowed()
+	if lost {
+		c.server.logPushOverflow(c)
+		c.closeInLoop()
+	}
+	return lost
 }
 
 // addToBatches adds a connection's commands to the iteration's batches. If they have to wait for the disk, it requeues the connection
@@ -369,8 +383,9 @@ func (w *worker) addToBatches(c *conn, cmds []redcon.Command, ready bool) {
 		c.closeInLoop()
 		return
 	}
-	if c.session.IsSubscriberOrMonitor() {
-		c.session.DrainPushesToReply() // Messages that have already arrived go before the replies.
+	// Messages that have already arrived go before the replies.
+	if c.session.IsSubscriberOrMonitor() && c.session.DrainPushesToReply() && c.closeIfPushLost() {
+		return
 	}
 	if ready && c.session.Authenticated() && onlyPublishes(cmds) {
 		w.addPublisher(c, cmds)
@@ -433,15 +448,16 @@ func (l *loop) releaseConn(c *conn) {
 // whose arguments are in the read buffer. So a client that sends more, or leaves, is served by a goroutine (read_ahead.go).
 func (l *loop) releaseBlocked(c *conn, cmds []redcon.Command) {
 	c.pending, c.blocked = cmds, true
-	more := c.hup.Load() || c.reader.mayHaveMore()
+	ended := c.tls != nil && c.tls.ended
+	more := ended || c.hup.Load() || c.reader.mayHaveMore()
 	if !more && c.state.CompareAndSwap(stateClaimed, stateIdle) {
 		return
 	}
 	c.state.Store(stateClaimed) // Clear the event. The checks below find any input or hang-up that has caused it.
-	if c.peerClosed() {
+	if ended || c.peerClosed() {
 		c.session.Close() // A client that has gone must not take an element.
 	} else if !more && !c.hasUnreadInput() {
-		c.noInput = true // The event may have been the end of the wait.
+		c.skipRead = true // The event may have been the end of the wait.
 		l.requeue(c)
 		return
 	}

@@ -8,6 +8,10 @@ import (
 	"github.com/tidwall/redcon"
 )
 
+// keepPushOutput replaces keepOutput after a write of push messages alone. One message may have been copied to thousands of
+// subscribers, which never count as idle while messages keep arriving.
+const keepPushOutput = 4 << 10
+
 // reply refers to an event loop's connection whose replies are ready in its session's output buffer.
 type reply struct {
 	conn *conn
@@ -16,6 +20,7 @@ type reply struct {
 	cold bool
 	// offerAgain is true if rest may share a batch in the next iteration. Otherwise it needs a goroutine.
 	offerAgain bool
+	onlyPushes bool // The buffer holds push messages, and no replies.
 }
 
 // ioBatch collects socket reads or writes for an aioBatcher. list[i] belongs to the connection of[i].
@@ -117,7 +122,11 @@ func (l *loop) handleWriteResult(r reply, n int, err error, now time.Time) {
 		return
 	}
 	c.busy.Store(len(r.rest) > 0)
-	if out.Reset(keepOutput) {
+	keep := keepOutput
+	if r.onlyPushes {
+		keep = keepPushOutput
+	}
+	if out.Reset(keep) {
 		// Memory use has only shrunk. If the connection was evicted, the goroutine that evicted it also closes it.
 		_ = c.reportMemory()
 	}

@@ -3,6 +3,7 @@ package resp
 import (
 	"context"
 	"fmt"
+	"math"
 	"runtime"
 	"slices"
 	"sync"
@@ -44,8 +45,8 @@ const (
 // A publisher checks the sockets first and the marks second, so it can't miss a SUBSCRIBE that moves from one to the
 // other. The epoll instance is level-triggered, because an edge-triggered one could miss data.
 //
-// A scan that finds nothing clears every PUBLISH that was read before the scan began. An event loop therefore scans once for
-// all the publishers that a namespace has in an iteration.
+// A scan that finds nothing lets every PUBLISH proceed that was read before the scan began. The publishers that a namespace has
+// in an iteration of an event loop therefore share one scan and, if necessary, one wait.
 //
 // Only namespaces that publish have a barrier. It contains only that namespace's connections, so no tenant waits for
 // another.
@@ -57,7 +58,6 @@ type subscribeBarrier struct {
 
 	mu      sync.Mutex // Guards the fields below.
 	closed  bool
-	clean   uint64  // Number of the last scan that found no SUBSCRIBE at all.
 	conns   []*conn // Indexed by key, which is the user data of the connection's epoll events.
 	free    []int32 // Unused keys.
 	streams int     // The number of connections that have a stream in place of a socket.
@@ -88,8 +88,8 @@ func (m *barrierMember) setMayHaveSubscribe(may bool) {
 	}
 }
 
-// markExecuted records that the commands that were read have been executed.
-func (m *barrierMember) markExecuted() {
+// markPipelineChecked records that the commands that were read have been executed, or contain no SUBSCRIBE.
+func (m *barrierMember) markPipelineChecked() {
 	if m.marked.Load() {
 		m.rounds.Add(1)
 		m.setMayHaveSubscribe(false)
@@ -99,26 +99,22 @@ func (m *barrierMember) markExecuted() {
 // publishBarrierWaitFunc is called before a PUBLISH. It returns a function that waits for the pending SUBSCRIBEs of the
 // namespace's other connections, or nil if there are none.
 func (c *conn) publishBarrierWaitFunc() (wait func(context.Context)) {
-	return c.barrierWaitFuncSince(c.server.barrierScans.Load())
+	if b := c.namespaceBarrier(); b != nil && len(b.findPending(c)) == 0 {
+		return nil
+	}
+	return func(ctx context.Context) { c.server.waitForSubscribes(ctx, []*conn{c}, func(*conn) {}) }
 }
 
-// barrierWaitFuncSince is publishBarrierWaitFunc for a PUBLISH that had been read when Server.barrierScans was since.
-func (c *conn) barrierWaitFuncSince(since uint64) (wait func(context.Context)) {
+// namespaceBarrier returns the barrier of a publisher's namespace, or nil if there is none yet.
+func (c *conn) namespaceBarrier() *subscribeBarrier {
 	namespace, _ := c.session.NamespaceID()
 	found, ok := c.server.barriers.Load(namespace)
 	if !ok {
-		return func(ctx context.Context) {
-			if b, err := c.server.openBarrier(namespace); err == nil { // Without a barrier, the PUBLISH just doesn't wait.
-				b.wait(ctx, c)
-			}
-		}
+		return nil
 	}
 	b := found.(*subscribeBarrier)
 	b.used.Store(true)
-	if len(b.findPendingSince(c, since)) == 0 {
-		return nil
-	}
-	return func(ctx context.Context) { b.wait(ctx, c) }
+	return b
 }
 
 // openBarrier returns the barrier of a namespace, and creates it if necessary.
@@ -251,48 +247,89 @@ type pendingSubscribe struct {
 	rounds uint32 // The connection's barrierMember.rounds when the SUBSCRIBE was found.
 }
 
-// wait blocks the publishing connection (by) until the other connections have executed the SUBSCRIBEs that they have
-// received so far, or until barrierWaitMax has passed. For a connection that keeps subscribing, wait covers at most two
-// pipelines: the pipeline already read, and the pipeline still in the socket.
-func (b *subscribeBarrier) wait(ctx context.Context, by *conn) {
-	by.barrier.waitOrder.Store(by.server.barrierWaits.Add(1))
-	defer by.barrier.waitOrder.Store(0)
-	list, end := b.findPending(by), time.Now().Add(barrierWaitMax)
+// waitForSubscribes blocks until the connections of the publishers' namespace have executed the SUBSCRIBEs that they have received
+// so far, or until barrierWaitMax has passed. It calls proceed once for each publisher, even if it panics.
+func (s *Server) waitForSubscribes(ctx context.Context, publishers []*conn, proceed func(*conn)) {
+	order, end := s.barrierWaits.Add(1), time.Now().Add(barrierWaitMax)
+	for _, c := range publishers {
+		c.barrier.waitOrder.Store(order)
+	}
+	isWaiting := func(c *conn) bool { return c.barrier.waitOrder.Load() == order }
+	release := func(c *conn) {
+		if c.barrier.waitOrder.CompareAndSwap(order, 0) {
+			proceed(c)
+		}
+	}
+	defer func() {
+		for _, c := range publishers {
+			release(c)
+		}
+	}()
+	b := publishers[0].namespaceBarrier()
+	if b == nil {
+		namespace, _ := publishers[0].session.NamespaceID()
+		var err error
+		if b, err = s.openBarrier(namespace); err != nil {
+			return // Without a barrier, the PUBLISH just doesn't wait.
+		}
+	}
+	// A publisher may have a SUBSCRIBE behind its own PUBLISH. It then proceeds first, and the remaining publishers wait for it.
+	var own, others []pendingSubscribe
+	for _, p := range b.scanAll(order) {
+		if isWaiting(p.conn) {
+			own = append(own, p)
+		} else {
+			others = append(others, p)
+		}
+	}
+	b.wait(ctx, others, order, end)
+	for _, p := range own {
+		release(p.conn)
+	}
+	if slices.ContainsFunc(publishers, isWaiting) {
+		b.wait(ctx, own, order, end)
+	}
+}
+
+// wait blocks until the listed SUBSCRIBEs have been executed, or until end. For a connection that keeps subscribing, it covers at most
+// two pipelines: the pipeline already read, and the pipeline still in the socket. order is the publisher's waitOrder.
+func (b *subscribeBarrier) wait(ctx context.Context, list []pendingSubscribe, order uint64, end time.Time) {
+	isDone := func(p pendingSubscribe) bool {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		return p.conn.barrier.rounds.Load()-p.rounds >= 2 || p.conn.exemptFromBarrier(order) || !b.mayHaveUnreadSubscribe(p.conn) && !p.conn.barrier.marked.Load()
+	}
 	for spins := 0; len(list) > 0 && ctx.Err() == nil; spins++ {
 		if spins < barrierSpins {
 			runtime.Gosched()
 		} else if time.Sleep(50 * time.Microsecond); time.Now().After(end) {
 			return
 		}
-		b.mu.Lock()
-		list = slices.DeleteFunc(list, func(p pendingSubscribe) bool {
-			return p.conn.barrier.rounds.Load()-p.rounds >= 2 || p.conn.exemptFromBarrier(by) || !b.mayHaveUnreadSubscribe(p.conn) && !p.conn.barrier.marked.Load()
-		})
-		b.mu.Unlock()
+		list = slices.DeleteFunc(list, isDone)
 	}
 }
 
 // findPending returns the connections that may have a pending SUBSCRIBE. It leaves out the publisher's own connection (by).
 func (b *subscribeBarrier) findPending(by *conn) []pendingSubscribe {
-	return b.findPendingSince(by, by.server.barrierScans.Load())
+	return slices.DeleteFunc(b.scanAll(by.barrier.waitOrder.Load()), func(p pendingSubscribe) bool { return p.conn == by })
 }
 
-// findPendingSince is findPending for a PUBLISH that had been read when Server.barrierScans was since.
-func (b *subscribeBarrier) findPendingSince(by *conn, since uint64) (list []pendingSubscribe) {
+// scanAll is scan without a limit, for a caller that doesn't hold b.mu.
+func (b *subscribeBarrier) scanAll(order uint64) []pendingSubscribe {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.closed || b.clean > since {
-		return nil
+	list, _ := b.scan(order, math.MaxInt)
+	return list
+}
+
+// scan returns the connections that may have a pending SUBSCRIBE, for a publisher with the given waitOrder. It gives up if more
+// than peeksMax connections have unread input. b.mu must be held.
+func (b *subscribeBarrier) scan(order uint64, peeksMax int) (list []pendingSubscribe, complete bool) {
+	if b.closed {
+		return nil, true
 	}
-	number, found := by.server.barrierScans.Add(1), false
-	defer func() {
-		if !found {
-			b.clean = number
-		}
-	}()
 	add := func(c *conn) {
-		found = true
-		if c != by && !c.exemptFromBarrier(by) && b.isInNamespace(c) {
+		if !c.exemptFromBarrier(order) && b.isInNamespace(c) {
 			list = append(list, pendingSubscribe{c, c.barrier.rounds.Load()})
 		}
 	}
@@ -300,18 +337,29 @@ func (b *subscribeBarrier) findPendingSince(by *conn, since uint64) (list []pend
 	for left := len(b.conns); left > 0; left -= len(b.events) {
 		// The call doesn't block, so a raw system call can skip the Go scheduler.
 		n, _, errno := syscall.RawSyscall6(syscall.SYS_EPOLL_PWAIT, uintptr(b.ep), uintptr(unsafe.Pointer(&b.events[0])), uintptr(len(b.events)), 0, 0, 0)
-		for i := 0; errno == 0 && i < int(n); i++ {
-			if c := b.conns[b.events[i].Fd]; c != nil && b.mayHaveUnreadSubscribe(c) {
+		if errno != 0 {
+			break
+		}
+		if peeksMax -= int(n); peeksMax < 0 {
+			return nil, false
+		}
+		for _, e := range b.events[:n] {
+			if c := b.conns[e.Fd]; c != nil && b.mayHaveUnreadSubscribe(c) {
 				add(c)
 			}
 		}
-		if errno != 0 || int(n) < len(b.events) {
+		if int(n) < len(b.events) {
 			break
 		}
 	}
 	for i := 0; b.streams > 0 && i < len(b.conns); i++ {
-		if c := b.conns[i]; c != nil && c.stream != nil && b.mayHaveUnreadSubscribe(c) {
-			add(c)
+		if c := b.conns[i]; c != nil && c.stream != nil && c.hasUnreadInput() {
+			if peeksMax--; peeksMax < 0 {
+				return nil, false
+			}
+			if b.mayHaveUnreadSubscribe(c) {
+				add(c)
+			}
 		}
 	}
 	for i, block := range b.marks {
@@ -324,14 +372,14 @@ func (b *subscribeBarrier) findPendingSince(by *conn, since uint64) (list []pend
 			}
 		}
 	}
-	return list
+	return list, true
 }
 
-// exemptFromBarrier reports whether the publishing connection (by) should skip waiting for c. It should if c is blocked in a
+// exemptFromBarrier reports whether a publisher whose waitOrder is own should skip waiting for c. It should if c is blocked in a
 // command, has been stalled by a slow client for more than aheadWait, or is itself a waiting publisher. Of two waiting
 // publishers, only the later waits for the earlier, which prevents a deadlock.
-func (c *conn) exemptFromBarrier(by *conn) bool {
-	own, other, since := by.barrier.waitOrder.Load(), c.barrier.waitOrder.Load(), c.out.blockedSince.Load()
+func (c *conn) exemptFromBarrier(own uint64) bool {
+	other, since := c.barrier.waitOrder.Load(), c.out.blockedSince.Load()
 	return c.session.Waiting() || since != 0 && time.Now().UnixMilli()-since > aheadWait.Milliseconds() || other != 0 && (own == 0 || own < other)
 }
 

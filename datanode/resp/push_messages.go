@@ -41,9 +41,13 @@ func (c *conn) stopPushes() bool {
 func (c *conn) stopSenders() {
 	c.server.Executor.BeginClose(c.session)
 	if p := c.session.PushQueue(); p != nil && p.Close() {
-		if suppressed, ok := c.server.pushOverflowLog.allow(time.Now()); ok {
-			c.server.Log.Warn("connection cut: its queue of push messages overflowed", "session", c.session.ID, "remote_addr", c.session.Peer.Remote, "suppressed", suppressed)
-		}
+		c.server.logPushOverflow(c)
 	}
 	c.out.routines.Wait()
+}
+
+func (s *Server) logPushOverflow(c *conn) {
+	if suppressed, ok := s.pushOverflowLog.allow(time.Now()); ok {
+		s.Log.Warn("connection cut: its queue of push messages overflowed", "session", c.session.ID, "remote_addr", c.session.Peer.Remote, "suppressed", suppressed)
+	}
 }

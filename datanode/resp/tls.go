@@ -39,6 +39,7 @@ type tlsTransport struct {
 	in socketReader
 
 	parked bool
+	ended  bool               // An event loop has read a close_notify or a damaged record, which the Reader has not seen yet.
 	unread []byte             // Ciphertext that an event loop has read, and crypto/tls hasn't. It is a part of input.
 	input  *[recordBytes]byte // From ciphertextBuffers. It is nil between reads.
 }

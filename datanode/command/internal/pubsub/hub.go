@@ -194,7 +194,22 @@ func (h *Hub) matchingTopics(m *Message) (exact *topic, patterns []*topic, compl
 	return exact, patterns, true
 }
 
-// DeliveryCost returns an upper bound for the time that Deliver takes, roughly in microseconds. It matches no patterns.
+// Busy reports whether Deliver would have to wait for one of the hub's locks right now.
+func (h *Hub) Busy() bool {
+	for _, mu := range [...]*sync.Mutex{&h.retained.mu, &h.order} {
+		if !mu.TryLock() {
+			return true
+		}
+		mu.Unlock()
+	}
+	if !h.mu.TryRLock() {
+		return true
+	}
+	h.mu.RUnlock()
+	return false
+}
+
+// DeliveryCost estimates the time that Deliver takes, roughly in microseconds. It matches no patterns.
 func (h *Hub) DeliveryCost(channel, payload []byte) int {
 	const stepsPerUnit, receiversPerUnit, bytesPerUnit = 256, 8, 4 << 10
 	h.mu.RLock()
