@@ -118,6 +118,20 @@ func TestSharedTransactionIsAtomic(t *testing.T) {
 	}
 }
 
+// TestOversizedReplyOfASharedTransaction: the client gets an error before its connection closes, and nothing is written.
+func TestOversizedReplyOfASharedTransaction(t *testing.T) {
+	b := commandtest.New(t)
+	other := b.Session(t, commandtest.AWriteSecret)
+	expect(t, b, other, "SET k "+strings.Repeat("v", 100<<10), "+OK")
+	c := newLoopClient(t, b, commandtest.AWriteSecret, "MULTI", "SET written 1", "GET k", "EXEC")
+	c.Out.OnGrow(func() bool { return false })
+	iterate(t, b.Executor.NewBatcher(), c)
+	if got := c.finishAlone(t, b); !strings.HasPrefix(got, twoQueued+"-EXECABORT") {
+		t.Errorf("got %.200q", got)
+	}
+	expect(t, b, other, "EXISTS written", ":0")
+}
+
 // TestWatchedTransactionSeesItsNeighbours: a write earlier in the same iteration aborts a transaction that watches the key.
 func TestWatchedTransactionSeesItsNeighbours(t *testing.T) {
 	b := commandtest.New(t)

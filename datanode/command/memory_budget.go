@@ -57,6 +57,9 @@ func (s *Session) dropOversizedReply(at int) error {
 func (part *batchPart) handleOverflow(i, at int, others bool) error {
 	s, p := part.session, &part.plan[i]
 	switch {
+	case part.isMulti && others: // The transaction is tried again by itself.
+		s.Out.Rewind(part.replyStart)
+		return errSplit
 	case part.isMulti:
 		return s.dropOversizedReply(part.replyStart)
 	case p.kind != kindData || p.flags&family.FlagWrite == 0:

@@ -210,7 +210,7 @@ func (e *Executor) callBatchCommands(sc *scratch, parts []batchPart) (err error)
 			prefetched += sc.prefetchIntoCPUCache(parts[i:])
 		}
 		part := &parts[i]
-		more, err := e.callSessionCommands(sc, part, e.limits.RunBytes-replyBytes, len(parts) > 1)
+		more, err := e.callSessionCommands(sc, part, e.limits.RunBytes-replyBytes, len(parts) > 1 || part.isMulti && sc.crossConnection)
 		if err != nil {
 			return part.splitIfSharedTransaction(sc, err)
 		}
@@ -225,7 +225,7 @@ func (e *Executor) callBatchCommands(sc *scratch, parts []batchPart) (err error)
 }
 
 // callSessionCommands calls one session's commands until their replies exceed room bytes or the transaction gets large. more
-// reports whether the batch may go on. others is true if the batch also has commands of other sessions.
+// reports whether the batch may go on. others is true if the batch may also have commands of other sessions.
 func (e *Executor) callSessionCommands(sc *scratch, part *batchPart, room int, others bool) (more bool, err error) {
 	c, s := &sc.ctx, part.session
 	c.bindSession(s)
