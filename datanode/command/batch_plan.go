@@ -158,7 +158,7 @@ func (e *Executor) buildTxOptions(sc *scratch, parts []batchPart, handle StoreHa
 			}
 		}
 	}
-	if b := &parts[0].session.ns.state.blocked; r.Write && !r.Exclusive && b.Len() > 0 {
+	if b := &parts[0].session.ns.state.blocked; r.Write && !r.Exclusive && b.HasDestinations() {
 		sc.hashes = b.AppendDestinationLocks(sc.hashes, sc.plannedKeys(parts))
 	}
 	r.Hashes = sc.hashes

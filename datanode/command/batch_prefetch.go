@@ -51,6 +51,23 @@ func (sc *scratch) prefetchIntoCPUCache(parts []batchPart) (n int) {
 	return n
 }
 
+// prefetchSmallGroups prefetches for the groups that have too few keys to do that themselves, as most have if there are many tenants.
+// It takes each command's first argument for its key.
+func (b *Batcher) prefetchSmallGroups() {
+	for i := range b.groups {
+		g := &b.groups[i]
+		for k := 0; k < len(g.parts) && g.commands < prefetchKeysMin; k++ {
+			part := &g.parts[k]
+			for n := range part.plan {
+				if p, args := &part.plan[n], part.cmds[n].Args; p.kind == kindData && p.script == nil && len(args) > 1 {
+					b.prefetch.Add(g.ns, part.session.DB, args[1])
+				}
+			}
+		}
+	}
+	b.prefetch.Run()
+}
+
 // dataCall is a command that uses the store, with its arguments.
 type dataCall struct {
 	cmd  *command

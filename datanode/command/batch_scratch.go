@@ -45,6 +45,7 @@ type scratch struct {
 	timing          batchTiming
 	refill          *eviction.Cache // The cache in which the event loop evicts after the batch, if it is short of room.
 	script          *scriptCall     // State of the last script call, reused by the next call.
+	waiterCall      *waiterCall
 	denials         []pendingDenial
 }
 

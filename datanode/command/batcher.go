@@ -53,6 +53,7 @@ type Batcher struct {
 	nowMS     int64
 	candidate candidate
 	preloader preloader
+	prefetch  store.KeyPrefetch
 	queueing  scratch      // For the commands that Offer executes itself.
 	groups    []batchGroup // The groups of this iteration. Elements beyond the length are retained for reuse.
 	added     int          // Number of sessions added in this iteration.
@@ -317,10 +318,14 @@ func groupKindOf(plan []planned) (kind groupKind, short bool) {
 	return kind, true
 }
 
-// SortBatches sorts the iteration's batches so that those with fewer commands run first. Call it before Execute.
+// SortBatches sorts the iteration's batches so that those with fewer commands run first, and prefetches their keys. Call it
+// before Execute.
 func (b *Batcher) SortBatches() {
 	if len(b.groups) > 1 {
 		slices.SortStableFunc(b.groups, func(x, y batchGroup) int { return x.commands - y.commands })
+	}
+	if len(b.groups) >= prefetchKeysMin {
+		b.prefetchSmallGroups()
 	}
 }
 

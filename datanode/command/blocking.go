@@ -128,14 +128,25 @@ func (e *Executor) serveWaiters(sc *scratch, s *Session) {
 	})
 }
 
+// waiterCall is the memory that a batch reuses for each blocked command that it executes.
+type waiterCall struct {
+	ctx  Ctx
+	plan planned
+}
+
 // executeWaiter executes a blocked client's command on key k. replied is false if the command has found nothing.
 func (e *Executor) executeWaiter(sc *scratch, r *restrictions, w *waiter, k blocking.Key) (replyBytes int, replied bool) {
 	call, s := &w.Call, w.Call.session
 	call.releaseReply()
 	call.out = s.Out.NewEmpty()
 	call.out.ChargeTo(s.MemoryAccount())
-	c := sc.ctx
-	c.Client = &c
+	if sc.waiterCall == nil {
+		sc.waiterCall = new(waiterCall)
+	}
+	defer func() { *sc.waiterCall = waiterCall{} }()
+	c, p := &sc.waiterCall.ctx, &sc.waiterCall.plan
+	*c, *p = sc.ctx, planned{cmd: call.cmd, flags: call.cmd.Flags, kind: kindData}
+	c.Client = c
 	c.bindSession(s)
 	c.Out, c.waiter, c.Waited, c.Served, c.ServedKey = call.out, w, true, true, k.Name
 	if d := sc.waiterDenial(call); d.Reason != permission.Allowed {
@@ -151,7 +162,7 @@ func (e *Executor) executeWaiter(sc *scratch, r *restrictions, w *waiter, k bloc
 		}
 	}
 	if refusal == noRefusal {
-		e.invoke(sc, &c, &planned{cmd: call.cmd, flags: call.cmd.Flags, kind: kindData}, call.args)
+		e.invoke(sc, c, p, call.args)
 		sc.ctx.since, sc.ctx.Limited = c.since, c.Limited
 	} else {
 		s.ns.state.counters.Add(stats.Limited, 1)

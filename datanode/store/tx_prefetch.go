@@ -61,6 +61,31 @@ func (tx *Tx) prefetchMetadata() {
 	tx.prefetchQueue = tx.prefetchQueue[:0]
 }
 
+// KeyPrefetch prefetches keys of several namespaces of one store, for transactions that have too few keys to prefetch their own. It
+// takes no locks. The zero value is ready for use.
+type KeyPrefetch struct {
+	store *Store
+	row   []byte
+	queue []rowcache.ID
+}
+
+// Add queues a key of the namespace's database db.
+func (p *KeyPrefetch) Add(n *Namespace, db int, key []byte) {
+	if ks := n.dbs[db].Load(); ks != nil && len(key) <= PrefetchNameMax && len(p.queue) < prefetchRowsMax {
+		p.row = appendKeyRow(p.row[:0], ks.prefix, key)
+		p.store, p.queue = n.store, append(p.queue, n.cacheID(xxhash.Sum64(p.row), p.row))
+	}
+}
+
+// Run prefetches the queued keys, and empties the queue.
+func (p *KeyPrefetch) Run() {
+	if p.store != nil {
+		p.store.rowCache.PrefetchSlots(p.queue)
+		p.store.prefetchValues(p.queue)
+	}
+	p.store, p.queue = nil, p.queue[:0]
+}
+
 // CachedCollectionVersion returns the version number that is part of the row keys of a large collection's members. It returns
 // false if the collection at key is stored inline or isn't in the row cache. The result ignores the transaction's own
 // writes, so use it only for prefetching.

@@ -73,6 +73,7 @@ func (r *streamRead) skipsWrongType(c *Ctx) bool { return !r.grouped && c.Waited
 func (r *streamRead) tryReply(c *Ctx, w *dataCall) bool {
 	start, streams := c.Out.Len(), 0
 	r.start, r.entries = start, 0
+	defer func() { w.stream = datatype.Stream{} }()
 	read := r.writeEntries
 	if r.grouped {
 		if !r.checkPendingEntriesFit(c, w) {
@@ -84,8 +85,8 @@ func (r *streamRead) tryReply(c *Ctx, w *dataCall) bool {
 		if !c.mayReadKey(key) {
 			continue
 		}
-		s, err := w.spaceWithHitStats(c).Stream(key)
-		if err != nil && r.skipsWrongType(c) {
+		var err error
+		if w.stream, err = w.spaceWithHitStats(c).Stream(key); err != nil && r.skipsWrongType(c) {
 			continue
 		}
 		if err != nil {
@@ -97,7 +98,7 @@ func (r *streamRead) tryReply(c *Ctx, w *dataCall) bool {
 			c.Out.Array(2)
 		}
 		c.Out.Bulk(key)
-		if read(c, &s, r.after[i]) {
+		if read(c, &w.stream, r.after[i]) {
 			streams++
 		} else {
 			c.Out.Truncate(from)

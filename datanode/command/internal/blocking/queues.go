@@ -50,18 +50,22 @@ func (k Key) hash() uint64 { return store.HashKey(k.DB, []byte(k.Name)) }
 
 // Queues holds the waiters of one namespace. The zero value is ready for use.
 type Queues[C any] struct {
-	total atomic.Int32 // Number of waiters. Most batches only check that it is zero.
-	timed atomic.Int32 // Number of waiters that have a timeout.
-	mu    sync.Mutex
-	last  uint64
-	keys  map[Key]*queue[C]
-	ends  int // Number of keys with a waiter that must be woken if the key is deleted.
+	total  atomic.Int32 // Number of waiters. Most batches only check that it is zero.
+	timed  atomic.Int32 // Number of waiters that have a timeout.
+	movers atomic.Int32 // Number of waiters that write another key, as BLMOVE does.
+	mu     sync.Mutex
+	last   uint64
+	keys   map[Key]*queue[C]
+	ends   int // Number of keys with a waiter that must be woken if the key is deleted.
 	// kinds counts the waiters of all keys by the data type that they wait for.
 	kinds [store.TypesEnd]int
 }
 
 // Len returns the number of waiters.
 func (q *Queues[C]) Len() int { return int(q.total.Load()) }
+
+// HasDestinations reports whether a waiter writes another key, so that a batch must call AppendDestinationLocks.
+func (q *Queues[C]) HasDestinations() bool { return q.movers.Load() > 0 }
 
 // LenWithTimeout returns the number of waiters that have a timeout.
 func (q *Queues[C]) LenWithTimeout() int { return int(q.timed.Load()) }
@@ -99,6 +103,9 @@ func (q *Queues[C]) Add(w *Waiter[C]) {
 	}
 	q.kinds[w.on.Type]++
 	q.total.Add(1)
+	if len(w.destinations) > 0 {
+		q.movers.Add(1)
+	}
 	if !w.deadline.IsZero() {
 		q.timed.Add(1)
 	}
@@ -125,6 +132,9 @@ func (q *Queues[C]) dequeue(w *Waiter[C], state State) {
 	}
 	q.kinds[w.on.Type]--
 	q.total.Add(-1)
+	if len(w.destinations) > 0 {
+		q.movers.Add(-1)
+	}
 	if !w.deadline.IsZero() {
 		q.timed.Add(-1)
 	}
