@@ -40,6 +40,15 @@ func (p *Suspension) Take() (cmds []redcon.Command) {
 	return cmds
 }
 
+// CopyOfBlocked returns a copy of cmds that doesn't refer to the connection's buffer, if they consist of the session's blocked
+// command and that is short. Otherwise it returns nil.
+func CopyOfBlocked(s *Session, cmds []redcon.Command) []redcon.Command {
+	if call := &s.block.waiter.Load().Call; len(cmds) == 1 && call.copied != nil {
+		return []redcon.Command{{Raw: call.copied, Args: call.args}}
+	}
+	return nil
+}
+
 // offerBlocked implements Offer for a session whose first command is blocked.
 func (b *Batcher) offerBlocked(s *Session, cmds []redcon.Command) Verdict {
 	w, data := s.block.waiter.Load(), b.handle.Store()

@@ -124,7 +124,7 @@ func TestOversizedReplyOfASharedTransaction(t *testing.T) {
 	other := b.Session(t, commandtest.AWriteSecret)
 	expect(t, b, other, "SET k "+strings.Repeat("v", 100<<10), "+OK")
 	c := newLoopClient(t, b, commandtest.AWriteSecret, "MULTI", "SET written 1", "GET k", "EXEC")
-	c.Out.OnGrow(func() bool { return false })
+	c.Out = family.NewReply(64 << 10)
 	iterate(t, b.Executor.NewBatcher(), c)
 	if got := c.finishAlone(t, b); !strings.HasPrefix(got, twoQueued+"-EXECABORT") {
 		t.Errorf("got %.200q", got)

@@ -18,13 +18,17 @@ import (
 
 const errUnblockedBy = Error("UNBLOCKED client unblocked via CLIENT UNBLOCK")
 
+// copiedBytesMax is the size up to which a blocked command is copied, so that its connection can do without a read buffer.
+const copiedBytesMax = 1 << 10
+
 type waiter = blocking.Waiter[blockedCall]
 
 // blockedCall is a command that is blocked on keys.
 type blockedCall struct {
 	session *Session
 	cmd     *command
-	args    [][]byte      // They point into the connection's buffer, which isn't reused during the wait.
+	args    [][]byte      // Unless they are copied, they point into the connection's buffer, which isn't reused during the wait.
+	copied  []byte        // The contents of args, if the command is short.
 	spent   time.Duration // The total execution time of the command's attempts, for the slow log.
 	// suspended is true if the wait was left to an event loop before. Only the session's own goroutine uses it.
 	suspended bool
@@ -62,6 +66,10 @@ func (c *Ctx) Block(on family.On) {
 		call := blockedCall{session: s, cmd: find(c.ex.table.byName, c.Args[0]), args: c.Args}
 		if on.Args != nil {
 			call.args = on.Args
+		}
+		if size := argumentsSize(call.args, 0); size+queuedArgOverhead*len(call.args) <= copiedBytesMax {
+			copied := copyCommand(call.args, make([]byte, 0, size), make([][]byte, len(call.args)))
+			call.args, call.copied = copied.Args, copied.Raw
 		}
 		var deadline time.Time
 		if s.request.blockedFor(c.Env.Clock()); on.Timeout > 0 {

@@ -254,15 +254,10 @@ func (s *Session) queueForExec(cmd *command, c *redcon.Command) {
 			s.Out.Error(string(ErrClientMemory))
 			return
 		}
-		raw, args := t.raw.take(size)[:0], t.args.take(len(c.Args))
-		for i, a := range c.Args {
-			raw = append(raw, a...)
-			args[i] = raw[len(raw)-len(a) : len(raw) : len(raw)]
-		}
 		if len(t.cmds) == cap(t.cmds) { // append would grow a long list in small steps, and copy it many times.
 			t.cmds = slices.Grow(t.cmds, min(len(t.cmds), queueGrowthMax))
 		}
-		t.cmds = append(t.cmds, redcon.Command{Raw: raw, Args: args})
+		t.cmds = append(t.cmds, copyCommand(c.Args, t.raw.take(size)[:0], t.args.take(len(c.Args))))
 		t.bytes += held
 		t.flags |= cmd.Flags
 		t.publishes = t.publishes || cmd.Flags&publishes == publishes
@@ -270,6 +265,15 @@ func (s *Session) queueForExec(cmd *command, c *redcon.Command) {
 	}
 	s.activity.queued.Add(1)
 	s.Out.SimpleString("QUEUED")
+}
+
+// copyCommand copies the contents of a command's arguments into the capacity of raw, and their slices into args.
+func copyCommand(from [][]byte, raw []byte, args [][]byte) redcon.Command {
+	for i, a := range from {
+		raw = append(raw, a...)
+		args[i] = raw[len(raw)-len(a) : len(raw) : len(raw)]
+	}
+	return redcon.Command{Raw: raw, Args: args}
 }
 
 func exec(c *Ctx) {

@@ -2,6 +2,7 @@ package resp
 
 import (
 	"io"
+	"strings"
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
@@ -55,6 +56,26 @@ func TestBlockedConnectionIsParked(t *testing.T) {
 	_, _ = io.WriteString(sends, "LLEN q\r\n")
 	producer.say("RPUSH q a b\r\n", 1)
 	if got := sends.say("", 6); got != "*2\r\n$1\r\nq\r\n$1\r\na\r\n:1\r\n" {
+		t.Errorf("got %q", got)
+	}
+}
+
+// A blocked connection gives up its read buffer, so other connections overwrite the command that was in it.
+func TestBlockedCommandOutlivesItsBuffer(t *testing.T) {
+	r := start(t, false, Limits{Threads: 1})
+	worker, producer := r.as(t, commandtest.AWriteSecret), r.as(t, commandtest.AWriteSecret)
+	r.parked(t, 2)
+	served := blockedInLoop(t, r, worker, "*6\r\n$6\r\nBLMOVE\r\n$1\r\nq\r\n$4\r\ndone\r\n$4\r\nLEFT\r\n$4\r\nLEFT\r\n$1\r\n0\r\n")
+	until(t, "claim", func() bool { return served.state.CompareAndSwap(stateIdle, stateClaimed) })
+	if served.reader.buf != nil {
+		t.Error("the connection has kept its buffer")
+	}
+	served.state.Store(stateIdle)
+	for range 20 {
+		r.as(t, commandtest.BWriteSecret).say("SET k "+strings.Repeat("x", 200)+"\r\n", 1)
+	}
+	producer.say("RPUSH q a\r\n", 1)
+	if got := worker.say("", 2) + worker.say("LLEN done\r\n", 1); got != "$1\r\na\r\n:1\r\n" {
 		t.Errorf("got %q", got)
 	}
 }

@@ -445,8 +445,12 @@ func (l *loop) releaseConn(c *conn) {
 }
 
 // releaseBlocked is releaseConn for a connection whose first command is blocked on keys. The loop can't read behind that command,
-// whose arguments are in the read buffer. So a client that sends more, or leaves, is served by a goroutine (read_ahead.go).
+// whose arguments may be in the read buffer. So a client that sends more, or leaves, is served by a goroutine (read_ahead.go).
 func (l *loop) releaseBlocked(c *conn, cmds []redcon.Command) {
+	if copied := command.CopyOfBlocked(c.session, cmds); copied != nil {
+		cmds = copied
+		c.reader.releaseIdleBuffer()
+	}
 	c.pending, c.blocked = cmds, true
 	ended := c.tls != nil && c.tls.ended
 	more := ended || c.hup.Load() || c.reader.mayHaveMore()

@@ -26,7 +26,7 @@
 //     command and keeps its place: no other client that takes elements is served before it.
 //   - A client stops waiting only while no batch is serving it. A timeout, CLIENT UNBLOCK or a closed connection
 //     doesn't interrupt a claimed waiter. If the batch then fails, a timeout or a closed connection takes effect.
-//   - A waiter's arguments point into its connection's buffer, so the connection's goroutine waits until no batch uses
+//   - A waiter's arguments may point into its connection's buffer, so the connection's goroutine waits until no batch uses
 //     them (CancelAndWait).
 //   - A waiter whose command has panicked is never again served by another session's batch. Otherwise every push to its
 //     key would fail.

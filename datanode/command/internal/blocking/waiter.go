@@ -74,6 +74,7 @@ func (q *Queues[C]) NewWaiter(call C, db int, on family.On, takes bool, deadline
 	for _, key := range on.Also {
 		w.destinations = append(w.destinations, Key{db, string(key)})
 	}
+	w.on.Keys, w.on.Also, w.on.Args = nil, nil, nil // They point into the connection's buffer.
 	return w
 }
 
