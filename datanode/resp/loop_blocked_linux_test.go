@@ -2,6 +2,7 @@ package resp
 
 import (
 	"io"
+	"slices"
 	"strings"
 	"testing"
 
@@ -11,7 +12,8 @@ import (
 // blockedInLoop sends a command that blocks, and waits until the connection is idle in a loop.
 func blockedInLoop(t *testing.T, r *rig, c *client, text string) *conn {
 	t.Helper()
-	served := r.conn(c)
+	all := r.server.listConns() // rig.conn would take the connection out of its loop.
+	served := all[slices.IndexFunc(all, func(s *conn) bool { return s.session.Peer.Remote == c.LocalAddr().String() })]
 	_, _ = io.WriteString(c, text)
 	until(t, "wait in a loop", func() bool { return served.session.Waiting() && served.state.Load() == stateIdle })
 	return served
@@ -70,7 +72,7 @@ func TestBlockedCommandOutlivesItsBuffer(t *testing.T) {
 	if served.reader.buf != nil {
 		t.Error("the connection has kept its buffer")
 	}
-	served.state.Store(stateIdle)
+	served.loop.requeue(served)
 	for range 20 {
 		r.as(t, commandtest.BWriteSecret).say("SET k "+strings.Repeat("x", 200)+"\r\n", 1)
 	}

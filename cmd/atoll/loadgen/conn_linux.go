@@ -209,11 +209,11 @@ func (c *conn) receive() error {
 		}
 		n, err := stream.Read(c.in[len(c.in):cap(c.in)])
 		c.in = c.in[:len(c.in)+n]
-		switch err {
-		case nil:
-		case unix.EAGAIN, unix.EINTR:
+		switch {
+		case err == nil:
+		case errors.Is(err, unix.EAGAIN), errors.Is(err, unix.EINTR):
 			return nil
-		case io.EOF, io.ErrUnexpectedEOF:
+		case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 			return ErrClosed
 		default:
 			return fmt.Errorf("read: %w", err)
