@@ -175,6 +175,6 @@ var commandBugs = []bug{
 		{"datanode/command/batch_plan.go", `if alone || endsMulti ||`, `if alone || endsMulti && !planted ||`},
 	}},
 	{"resp/blockedevent", "input that arrives with the end of a wait is never read", "datanode/resp TestInputArrivesWithTheEndOfAWait", "", []edit{
-		{"datanode/resp/loop_worker_linux.go", `if c.blocked && !skipRead {`, `if c.blocked && !skipRead && !planted {`},
+		{"datanode/resp/loop_collect_linux.go", `if c.blocked && !skipRead {`, `if c.blocked && !skipRead && !planted {`},
 	}},
 }

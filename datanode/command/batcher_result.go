@@ -1,0 +1,84 @@
+package command
+
+import (
+	"github.com/atolldb/atoll/datanode/store"
+	"github.com/tidwall/redcon"
+)
+
+// BatchResult describes executed batches, whose replies are in the sessions' buffers. The slices have one element for
+// each session, and are only valid during the call that receives them.
+type BatchResult struct {
+	Numbers []int // The sessions' numbers, counted from 0 in the order in which Offer has added them.
+	// Rests are the commands that were not answered. The caller first sends the earlier replies, and then offers them again
+	// or passes them to Executor.Execute.
+	Rests   [][]redcon.Command
+	Replies []int // The number of replies that depend on the batch.
+	// Cold is true if so many commands waited for the disk that they would run faster on separate goroutines, where
+	// their reads overlap.
+	Cold bool
+	// Unsettled is not nil if the replies must wait for a commit. The replies may be sent once PendingCommit.Wait has
+	// returned nil.
+	Unsettled *PendingCommit
+}
+
+// addResult adds the sessions of a range to the next BatchResult, after which they belong to the caller. If the range is cold, or must
+// wait for its commit, the sessions with replies get a result of their own.
+func (sc *BatchScratch) addResult(r *partRange) {
+	answered := false
+	for i := range r.parts {
+		if part := &r.parts[i]; part.answered > 0 {
+			answered = true
+		} else {
+			sc.addSession(part)
+		}
+	}
+	if answered {
+		cold, pending := r.diskReads*coldRatio > r.commands, sc.batcher.pendingCommit(r)
+		if cold || pending != nil {
+			sc.deliver()
+			defer sc.deliver()
+		}
+		sc.result.Cold, sc.result.Unsettled = cold, pending
+		for i := range r.parts {
+			if part := &r.parts[i]; part.answered > 0 {
+				sc.addSession(part)
+			}
+		}
+	}
+	r.step, r.parts = stepNone, nil
+}
+
+func (sc *BatchScratch) addSession(part *batchPart) {
+	s, rest, to := part.session, part.offered[part.answered:], &sc.result
+	sc.batcher.ex.logOverflowed(s)
+	s.activity.commands.Add(-uint64(len(rest))) // Unanswered commands are counted when they run.
+	if s.block.waiter.Load() != nil {
+		s.stopAttempt(waitKeys) // A failure of the batch may have set another outcome.
+	}
+	if len(rest) == 0 || s.conn.ending() || s.Out.Overflowed() {
+		rest = nil
+	}
+	to.Numbers, to.Rests, to.Replies = append(to.Numbers, part.number), append(to.Rests, rest), append(to.Replies, part.answered)
+}
+
+// pendingCommit returns what the replies of a partRange must wait for, or nil.
+func (b *Batcher) pendingCommit(r *partRange) *PendingCommit {
+	g := r.group
+	st, level, needsLease := b.handle.Store(), g.level, g.kind == groupWrites && r.hadNoWrite
+	if g.kind == groupReads {
+		level |= store.Seen
+	}
+	if g.kind == groupAnswered || st.IsDurable(r.awaitIndex, level) && (!needsLease || st.IsDurable(0, store.Async)) {
+		return nil
+	}
+	return &PendingCommit{handle: b.retainHandle(), index: r.awaitIndex, level: level, needsLease: needsLease, ex: b.ex}
+}
+
+// deliver passes the collected result to the caller of Execute.
+func (sc *BatchScratch) deliver() {
+	if r := &sc.result; len(r.Numbers) > 0 {
+		sc.done(*r)
+		clear(r.Rests)
+		*r = BatchResult{Numbers: r.Numbers[:0], Rests: r.Rests[:0], Replies: r.Replies[:0]}
+	}
+}
