@@ -10,6 +10,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/internal/programtest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/tidwall/redcon"
 )
@@ -231,6 +232,9 @@ func TestStalledCommitDoesNotHoldReads(t *testing.T) {
 
 // TestIterationsReuseTheirMemory: the allocations of an iteration don't grow with its sessions or its transactions.
 func TestIterationsReuseTheirMemory(t *testing.T) {
+	if programtest.Race() {
+		t.Skip("the race detector makes sync.Pool drop items")
+	}
 	b := commandtest.New(t)
 	j, scratch := b.Executor.NewBatcher(), new(command.BatchScratch)
 	pipelines := [][]redcon.Command{pipelineOf("GET k"), pipelineOf(slices.Repeat([]string{"GET k"}, 16)...), pipelineOf("MULTI", "GET k", "TTL k", "EXEC")}
