@@ -51,6 +51,9 @@ func saveResults[Row any](t *testing.T, subtest, rivalAddr string, rows []Row) {
 	cluster.Must(t, os.WriteFile(path, append(text, '\n'), 0o644))
 }
 
+// publishedRoundsMin is the least number of rounds of a published figure. The median of fewer is too noisy.
+const publishedRoundsMin = 5
+
 // publishedResults reads a subtest's results from testdata.
 func publishedResults[Row any](t *testing.T, subtest, rival string) *results[Row] {
 	t.Helper()
@@ -58,6 +61,9 @@ func publishedResults[Row any](t *testing.T, subtest, rival string) *results[Row
 	cluster.Must(t, err)
 	var r results[Row]
 	cluster.Must(t, json.Unmarshal(text, &r))
+	if r.Rounds < publishedRoundsMin {
+		t.Fatalf("%s has %d rounds: measure it again with at least %d", resultsPath("testdata", subtest, rival), r.Rounds, publishedRoundsMin)
+	}
 	return &r
 }
 
