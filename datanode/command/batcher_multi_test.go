@@ -70,12 +70,12 @@ func TestSharedTransactionsMatchSeparateOnes(t *testing.T) {
 			iterate(t, j, one...)
 		}
 		for i := range one {
-			want := ""
+			var want strings.Builder
 			for _, line := range sent[i] {
-				want += alone.Do(t, other[i].Session, strings.Fields(line)...)
+				want.WriteString(alone.Do(t, other[i].Session, strings.Fields(line)...))
 			}
-			if got := one[i].finishAlone(t, batched); got != want {
-				t.Fatalf("seed %d: %q of session %d: together %q, alone %q", seed, sent[i], i, got, want)
+			if got := one[i].finishAlone(t, batched); got != want.String() {
+				t.Fatalf("seed %d: %q of session %d: together %q, alone %q", seed, sent[i], i, got, want.String())
 			}
 		}
 	}

@@ -209,16 +209,16 @@ func TestNamespacesShareConnectionsAndKeys(t *testing.T) {
 		return "+OK\r\n"
 	})
 	mustRun(t, &Load{Addr: addr, Conns: 4, Pipeline: 2, Requests: 100, Namespaces: 3, Tokens: []string{"a", "b", "c"}, Workload: named(t, "fill", 100)})
-	var tokens string
+	var tokens strings.Builder
 	for _, args := range only(got(), "AUTH")[:4] {
-		tokens += args[1]
+		tokens.WriteString(args[1])
 	}
 	keys := map[string]bool{}
 	for _, args := range only(got(), "SET") {
 		keys[args[1]] = true
 	}
-	if tokens != "aabc" || len(keys) != 100 || !keys["t0:key:000000000033"] || !keys["t2:key:000000000032"] {
-		t.Errorf("the tokens are %q, and the %d keys %v", tokens, len(keys), keys)
+	if tokens.String() != "aabc" || len(keys) != 100 || !keys["t0:key:000000000033"] || !keys["t2:key:000000000032"] {
+		t.Errorf("the tokens are %q, and the %d keys %v", tokens.String(), len(keys), keys)
 	}
 }
 
