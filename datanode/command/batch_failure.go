@@ -38,6 +38,9 @@ func (e *Executor) restartBatch(
 		}
 		for i := range parts {
 			switch part := &parts[i]; {
+			case part.finalErr != nil:
+				part.failMulti(part.finalErr)
+				part.done = len(part.plan)
 			case part.isMulti && sc.crossConnection:
 				part.session.request.ownBatch = true
 				part.withdraw()

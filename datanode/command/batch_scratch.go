@@ -89,6 +89,7 @@ type batchPart struct {
 	offered  []redcon.Command // All commands that were offered, beginning with those in cmds, or with their EXEC.
 	answered int              // The number of commands in offered that have their replies.
 	exec     planned          // The plan for EXEC, if isMulti is true.
+	finalErr error            // The error of a transaction that can't be tried again, because its connection is closing.
 }
 
 // beginBatch prepares the context that the commands of a batch share.

@@ -330,7 +330,7 @@ func (part *batchPart) withdraw() {
 	if part.isMulti {
 		part.session.multi.running = false
 	}
-	part.cmds, part.plan, part.isMulti, part.done = nil, part.plan[:0], false, 0
+	part.cmds, part.plan, part.isMulti, part.done, part.finalErr = nil, part.plan[:0], false, 0, nil
 }
 
 // runRecovering calls step, and recovers from a panic outside of any command, so that the process and the worker's other connections

@@ -125,11 +125,11 @@ func TestOversizedReplyOfASharedTransaction(t *testing.T) {
 	expect(t, b, other, "SET k "+strings.Repeat("v", 100<<10), "+OK")
 	c := newLoopClient(t, b, commandtest.AWriteSecret, "MULTI", "SET written 1", "GET k", "EXEC")
 	c.Out = family.NewReply(64 << 10)
-	iterate(t, b.Executor.NewBatcher(), c)
-	if got := c.finishAlone(t, b); !strings.HasPrefix(got, twoQueued+"-EXECABORT") {
+	iterate(t, b.Executor.NewBatcher(), newLoopClient(t, b, commandtest.AWriteSecret, "INCR n"), c)
+	if got := c.take(); !strings.HasPrefix(got, twoQueued+"-EXECABORT") { // The connection may be evicted, so there is no second attempt.
 		t.Errorf("got %.200q", got)
 	}
-	expect(t, b, other, "EXISTS written", ":0")
+	expect(t, b, other, "EXISTS written", ":0", "GET n", "$1\r\n1")
 }
 
 // TestWatchedTransactionSeesItsNeighbours: a write earlier in the same iteration aborts a transaction that watches the key.

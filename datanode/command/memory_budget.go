@@ -57,8 +57,10 @@ func (s *Session) dropOversizedReply(at int) error {
 func (part *batchPart) handleOverflow(i, at int, others bool) error {
 	s, p := part.session, &part.plan[i]
 	switch {
-	case part.isMulti && others: // The transaction is tried again by itself.
-		s.Out.Rewind(part.replyStart)
+	case part.isMulti && others:
+		if err := s.dropOversizedReply(part.replyStart); s.conn.closing { // Otherwise the transaction is tried again by itself.
+			part.finalErr = err
+		}
 		return errSplit
 	case part.isMulti:
 		return s.dropOversizedReply(part.replyStart)
