@@ -145,6 +145,37 @@ func TestRoundsDoNotDeadlock(t *testing.T) {
 	loops.Wait()
 }
 
+// TestLockWaitEndsTheRound: the earlier batches are answered before a batch begins to wait for a lock.
+func TestLockWaitEndsTheRound(t *testing.T) {
+	entered, leave := make(chan struct{}), make(chan struct{})
+	b := withCommand(t, "stall", func(c *family.Ctx) {
+		close(entered)
+		<-leave
+		c.Out.OK()
+	})
+	holder := newLoopClient(t, b, commandtest.BWriteSecret, "STALL k")
+	quick, waiting, j := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.BWriteSecret), b.Executor.NewBatcher()
+	var other sync.WaitGroup
+	defer other.Wait()
+	other.Go(func() { iterate(t, b.Executor.NewBatcher(), holder) })
+	<-entered
+	release := sync.OnceFunc(func() { close(leave) })
+	defer release()
+	if !j.Begin() || !added(j, quick, pipelineOf("SET k v")) || !added(j, waiting, pipelineOf("SET k v")) {
+		t.Fatal("the commands don't join")
+	}
+	defer j.End()
+	var answered, beforeWait []int
+	waits := sync.OnceFunc(func() {
+		beforeWait = slices.Clone(answered)
+		release()
+	})
+	j.Execute(new(command.BatchScratch), waits, func(r command.BatchResult) { answered = append(answered, r.Numbers...) })
+	if !slices.Equal(beforeWait, []int{0}) {
+		t.Errorf("before the wait, the sessions %v were answered", beforeWait)
+	}
+}
+
 // TestStalledBatchDoesNotHoldItsRound: the worker that takes over commits and answers the batches that precede a stalled one.
 func TestStalledBatchDoesNotHoldItsRound(t *testing.T) {
 	entered, leave := make(chan struct{}), make(chan struct{})

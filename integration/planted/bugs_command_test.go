@@ -157,14 +157,14 @@ var commandBugs = []bug{
 	{"command/forgetwrites", "a session that follows the primary forgets where its writes are", "datanode/command TestWaitAfterFollowingThePrimary", "", []edit{
 		{"datanode/command/handoff.go", `if w != nil && w.GetPlacedBy() ==`, `if !planted && w != nil && w.GetPlacedBy() ==`},
 	}},
-	{"command/roundlocks", "a batch waits for a lock while its round holds others", "datanode/command TestRoundsDoNotDeadlock", "", []edit{
+	{"command/roundlocks", "a batch waits for a lock while its round holds others", "datanode/command TestLockWaitEndsTheRound", "", []edit{
 		{"datanode/command/batch.go", `locks.NoWait = !mayWait`, `locks.NoWait = !mayWait && !planted`},
 	}},
 	{"command/sharedwatch", "a transaction with watched keys shares a batch", "datanode/command TestWatchedTransactionSeesItsNeighbours", "", []edit{
 		{"datanode/command/batcher_multi.go", `t.watched.Len() > 0 ||`, `t.watched.Len() > 0 && !planted ||`},
 	}},
-	{"command/splitmulti", "a refused transaction is executed again without its refused command", "datanode/command TestSharedTransactionIsAtomic", "", []edit{
-		{"datanode/command/batch_failure.go", `case part.isMulti && sc.crossConnection:`, `case part.isMulti && sc.crossConnection && !planted:`},
+	{"command/splitmulti", "a refused transaction fails the other sessions of its batch", "datanode/command TestSharedTransactionIsAtomic", "", []edit{
+		{"datanode/command/batch_failure.go", `if part.isMulti && sc.crossConnection {`, `if part.isMulti && sc.crossConnection && !planted {`},
 	}},
 	{"command/blockedfailed", "a command that has blocked in a failed batch doesn't retry", "datanode/command TestBlockedInAFailedBatch", "", []edit{
 		{"datanode/command/batcher_blocking.go", `w.RequestRetry()`, `if !planted {
