@@ -149,7 +149,7 @@ func (b *Batcher) Offer(s *Session, cmds []redcon.Command) Verdict {
 	if !b.mayShareBatch(s) {
 		return Refused
 	}
-	part := b.nextPart(len(b.groups)) // Plan into a new group for now. The right group depends on the plan.
+	part := b.nextPart(len(b.groups)) // The plan decides the group, so the part begins in an unused one.
 	part.session, s.writes.sharedKnown, s.batcher.planning = s, false, true
 	verdict := b.offerPart(part, cmds, preloads)
 	if s.batcher.planning = false; verdict != Added {
