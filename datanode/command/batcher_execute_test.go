@@ -10,7 +10,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/internal/programtest"
+	"github.com/atolldb/atoll/internal/race"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/tidwall/redcon"
 )
@@ -263,7 +263,7 @@ func TestStalledCommitDoesNotHoldReads(t *testing.T) {
 
 // TestIterationsReuseTheirMemory: the allocations of an iteration don't grow with its sessions or its transactions.
 func TestIterationsReuseTheirMemory(t *testing.T) {
-	if programtest.Race() {
+	if race.Enabled {
 		t.Skip("the race detector makes sync.Pool drop items")
 	}
 	b := commandtest.New(t)

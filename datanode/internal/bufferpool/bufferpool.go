@@ -7,6 +7,8 @@ package bufferpool
 import (
 	"math/bits"
 	"sync"
+
+	"github.com/atolldb/atoll/internal/race"
 )
 
 // smallBytes is the size up to which buffers are allocated instead of pooled.
@@ -47,7 +49,7 @@ func Get(size int) []byte {
 // Put returns a buffer from Get to the pool. Nothing may refer to it any more.
 func Put(b []byte) {
 	if cap(b) > smallBytes {
-		if clearsBuffers {
+		if race.Enabled { // So that tests notice later uses of the buffer.
 			clear(b)
 		}
 		_, class := sizeClass(cap(b))

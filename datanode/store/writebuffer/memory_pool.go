@@ -5,6 +5,8 @@ import (
 	"math/bits"
 	"sync"
 	"sync/atomic"
+
+	"github.com/atolldb/atoll/internal/race"
 )
 
 // Memory recycles memory between the write buffers of one store.
@@ -117,7 +119,7 @@ func (b *Buffer) Release() {
 
 func (m *Memory) recycle(chunks [][]byte, leaves []*leaf, x index) {
 	for _, c := range chunks {
-		if clearsChunks {
+		if race.Enabled {
 			clear(c)
 		}
 		m.chunks.Put(&c)

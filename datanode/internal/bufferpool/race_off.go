@@ -1,5 +1,0 @@
-//go:build !race
-
-package bufferpool
-
-const clearsBuffers = false
