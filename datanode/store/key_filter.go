@@ -237,7 +237,14 @@ func (s *Store) fillFilter(ctx context.Context, b *filterBits) (members int64, e
 			err = fmt.Errorf("scan rows: %w", e)
 		}
 	}()
-	work := yieldBudget{yield: s.opts.Yield}
+	// A row is added after the next one has been read, so that its block is in the CPU cache by then. The initial hash of 0 is harmless.
+	work, pending := yieldBudget{yield: s.opts.Yield}, uint64(0)
+	defer func() { b.add(pending) }()
+	add := func(hash uint64) {
+		prefetch.Slice(b.block(hash))
+		b.add(pending)
+		pending = hash
+	}
 	for ok := it.First(); ok; {
 		if v := it.LazyValue(); work.countRowAndYield(len(it.Key())+v.Len()) && ctx.Err() != nil {
 			return 0, ctx.Err()
@@ -246,10 +253,10 @@ func (s *Store) fillFilter(ctx context.Context, b *filterBits) (members int64, e
 		switch {
 		case !good || k.ns == 0:
 		case k.kind == kindKey:
-			b.add(xxhash.Sum64(it.Key()))
+			add(xxhash.Sum64(it.Key()))
 		case k.kind == kindMember && b.members && isElement(it.Key()):
 		case k.kind == kindMember && b.members:
-			b.add(xxhash.Sum64(it.Key()))
+			add(xxhash.Sum64(it.Key()))
 			members++
 		default: // The rows that the filter covers sort first in each database, so skip to the next database.
 			ok = it.SeekGE(prefixEnd(keyspacePrefix(k.ns, k.ks)))
