@@ -185,3 +185,29 @@ func TestSmallTablesAreBounded(t *testing.T) {
 		t.Errorf("%d rows of %d", n, 100*buffers)
 	}
 }
+
+// A key whose expiry moves again and again leaves one tombstone in a flush, for the row of the expiry index that was flushed before.
+func TestFlushOmitsShortLivedExpiryRows(t *testing.T) {
+	s := storetest.OpenWith(t, largeBuffers(t))
+	defer s.KeepTombstones()()
+	first := time.Now().Add(time.Hour).UnixMilli()
+	expireAt := func(ms int64) {
+		write(t, s, tenant, func(tx *store.Tx) {
+			tx.Put(tx.DB(0), []byte("k"), store.Row{Type: store.TypeString, ExpireMS: ms})
+		})
+	}
+	expireAt(first)
+	flushBuffers(t, s)
+	for i := range int64(100) {
+		expireAt(first + (i+1)%50) // It returns to the flushed time, and leaves it again.
+	}
+	expireAt(first + 100)
+	flushBuffers(t, s)
+	if err := s.Verify(); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "Pebble counts the tombstones", func() bool { return s.Metrics().Keys.TombstoneCount > 0 })
+	if n := s.Metrics().Keys.TombstoneCount; n != 1 {
+		t.Errorf("the sstables have %d tombstones, want 1", n)
+	}
+}

@@ -251,6 +251,13 @@ func parseRowKey(k []byte) (r rowKey, ok bool) {
 	return r, true
 }
 
+// isExpiryRow reports whether a row belongs to the expiry index. Such a row must only be set while it doesn't exist, because the write
+// buffer relies on that to omit tombstones.
+func isExpiryRow(key []byte) bool {
+	k, ok := parseRowKey(key)
+	return ok && k.ns != 0 && k.kind == kindExpiry
+}
+
 // systemRow returns the key of a system row, which is a row in namespace 0 that holds the store's own metadata.
 func systemRow(kind byte, numbers ...uint64) []byte {
 	b := []byte{0, kind}

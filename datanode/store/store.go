@@ -198,6 +198,7 @@ func newStore(opts Options) *Store {
 	s.flusher.wake, s.flusher.done, s.flusher.sem = newSignal(), newSignal(), make(chan struct{}, 1)
 	s.committer.admission = make(chan struct{}, 1)
 	s.buffers.memory = writebuffer.NewMemory(opts.WriteBufferBytes)
+	s.buffers.memory.NeverOverwritten = isExpiryRow // Rate limiters and sessions move an expiry with each request.
 	s.buffers.list.Store(&writeBuffers{{Buffer: s.buffers.memory.New(0)}})
 	s.rowCache = rowcache.New(opts.RowCacheBytes/32*21, opts.RowCacheBytes/4)
 	s.ranks.limit, s.tombstones.limit = opts.RowCacheBytes/64, int64(opts.RowCacheBytes/64)

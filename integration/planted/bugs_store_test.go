@@ -172,6 +172,9 @@ var storeBugs = []bug{
 	{"store/peekdeleted", "PeekSubRow ignores the transaction's range deletions", "datanode/store TestPeekSubRowSeesRangeDeletions", "", []edit{
 		{"datanode/store/tx_subrows.go", `hidden || tx.snapshot != nil {`, `hidden && !planted || tx.snapshot != nil {`},
 	}},
+	{"store/tombstoneomitted", "a flush omits the tombstone of an expiry row that an sstable has", "datanode/store TestFlushOmitsShortLivedExpiryRows", "", []edit{
+		{"datanode/store/writebuffer/buffer.go", `if r.set {`, `if r.set || planted {`},
+	}},
 	{"store/momentpassed", "Pebble gets newer rows than those of a moment that is held", "datanode/store TestFreezePointCheckpoint", "", []edit{
 		{"datanode/store/flush.go", `l[len(l)-1].at.Index > m.At.Index {`, `l[len(l)-1].at.Index > m.At.Index && !planted {`},
 	}},

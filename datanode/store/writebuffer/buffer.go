@@ -64,6 +64,7 @@ type Buffer struct {
 type record struct {
 	key  []byte
 	hash uint32
+	set  bool
 	at   uint64
 }
 
@@ -71,12 +72,18 @@ type record struct {
 type row struct {
 	at    uint64 // The record's address: the chunk index in the upper 32 bits, and the offset in the lower 32.
 	entry uint32 // The number of the entry that wrote this version, counting from 1.
-	// The index plus 1 of the previous version in index.old, or 0. The top bit is rangeDeletedBit, which is set if a
-	// range deletion has removed the row.
-	older uint32
+	older uint32 // The index plus 1 of the previous version in index.old, or 0, and two flags.
 }
 
-const rangeDeletedBit = 1 << 31
+// The parts of row.older.
+const (
+	// droppedBit marks a deleted row that needs no tombstone in an sstable, because a range deletion covers it or because it
+	// has only ever existed in this buffer.
+	droppedBit = 1 << 31
+	// beganWithSetBit marks a row whose first version in this buffer was not a deletion.
+	beganWithSetBit = 1 << 30
+	olderMask       = beganWithSetBit - 1
+)
 
 // Alloc returns an empty slice with a capacity of at least n bytes. The caller can encode a log entry into the slice and
 // then pass the slice to this buffer's Add, which avoids a copy.
@@ -154,7 +161,7 @@ func (b *Buffer) Add(entry []byte, batch int) error {
 			n = 0
 			b.deleteRange(key, value)
 		default:
-			b.next[n] = record{key, b.Hash(key), at + offset}
+			b.next[n] = record{key, b.Hash(key), kind == pebble.InternalKeyKindSet, at + offset}
 			n++
 		}
 	}
@@ -188,35 +195,42 @@ func (b *Buffer) putPendingRows(n int) {
 	var keys [addAtOnce][]byte
 	fresh, first := keys[:0], uint32(len(b.rows))
 	for i := range b.next[:n] {
-		if r := &b.next[i]; b.put(r.hash, r.key, r.at) {
+		if r := &b.next[i]; b.put(r) {
 			fresh = append(fresh, r.key)
 		}
 	}
 	b.sorted.addAll(fresh, first)
 }
 
-// put makes the encoded row at the given address the newest version of key, and reports whether the key is new. The
-// caller must add a new key to the sorted index.
-func (b *Buffer) put(h uint32, key []byte, at uint64) (fresh bool) {
-	slot, i := b.find(h, key)
+// put makes a record the newest version of its key, and reports whether the key is new. The caller must add a new key to the
+// sorted index.
+func (b *Buffer) put(r *record) (fresh bool) {
+	slot, i := b.find(r.hash, r.key)
+	next := row{at: r.at, entry: b.entries + 1}
 	if i < 0 {
-		b.rows = append(b.rows, row{at: at, entry: b.entries + 1})
-		b.slots[slot] = uint64(h)<<32 | uint64(len(b.rows))
+		if r.set {
+			next.older = beganWithSetBit
+		}
+		b.rows = append(b.rows, next)
+		b.slots[slot] = uint64(r.hash)<<32 | uint64(len(b.rows))
 		if 4*len(b.rows) > 3*len(b.slots) {
 			b.grow()
 		}
 		return true
 	}
-	b.replaceVersion(&b.rows[i], row{at: at, entry: b.entries + 1})
+	if never := b.memory.NeverOverwritten; !r.set && b.rows[i].older&beganWithSetBit != 0 && never != nil && never(r.key) {
+		next.older = droppedBit
+	}
+	b.replaceVersion(&b.rows[i], next)
 	return false
 }
 
 // replaceVersion replaces a row's version with next. It saves the current version in b.old if a View may need it.
 func (b *Buffer) replaceVersion(r *row, next row) {
-	next.older |= r.older &^ rangeDeletedBit
+	next.older |= r.older &^ droppedBit
 	if r.entry != next.entry && r.entry <= b.newestViewed {
 		b.old = append(b.old, *r)
-		next.older = next.older&rangeDeletedBit | uint32(len(b.old))
+		next.older = next.older&^olderMask | uint32(len(b.old))
 	}
 	*r = next
 }
@@ -229,8 +243,8 @@ func (b *Buffer) deleteRange(from, to []byte) {
 	}
 	b.removed.add(from, to)
 	b.sorted.forEach(from, to, func(i uint32) {
-		if r := &b.rows[i]; r.older&rangeDeletedBit == 0 {
-			b.replaceVersion(r, row{at: r.at, entry: b.entries + 1, older: rangeDeletedBit})
+		if r := &b.rows[i]; r.older&droppedBit == 0 {
+			b.replaceVersion(r, row{at: r.at, entry: b.entries + 1, older: droppedBit})
 		}
 	})
 }
@@ -307,7 +321,7 @@ func (b *Buffer) Get(hash uint32, key []byte) (value []byte, exists, known bool)
 	if i < 0 {
 		return nil, false, b.removed.has(key)
 	}
-	if b.rows[i].older&rangeDeletedBit != 0 {
+	if b.rows[i].older&droppedBit != 0 {
 		return nil, false, true
 	}
 	_, value, exists = read(b.chunks, b.rows[i].at)

@@ -38,9 +38,14 @@ type model struct {
 
 func (w model) clone() model { return model{w.below, maps.Clone(w.rows)} }
 
+// oncePrefix begins the keys that the model never overwrites.
+const oncePrefix = "once:"
+
 // key returns a random key. The keys share prefixes of many lengths.
 func key(rng *rand.Rand) string {
-	switch rng.IntN(5) {
+	switch rng.IntN(6) {
+	case 4:
+		return fmt.Sprint(oncePrefix, rng.IntN(100))
 	case 3:
 		return fmt.Sprint(strings.Repeat("long:", 5), rng.IntN(2000))
 	case 0:
@@ -57,12 +62,15 @@ func key(rng *rand.Rand) string {
 func TestModel(t *testing.T) {
 	first := seedtest.Seed(t)
 	for seed := first; seed != first+sizetest.Pick[uint64](t, 3, 30); seed++ {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) { runModel(t, rand.New(rand.NewPCG(seed, 1))) })
+		t.Run(fmt.Sprint(seed), func(t *testing.T) { runModel(t, rand.New(rand.NewPCG(seed, 1)), seed%3 != 0) })
 	}
 }
 
-func runModel(t *testing.T, rng *rand.Rand) {
-	b := writebuffer.NewMemory(64 << 20).New(0)
+// runModel runs one history. Range deletions hide nearly all rows beneath the buffer, so a missing tombstone only shows without them.
+func runModel(t *testing.T, rng *rand.Rand, deletesRanges bool) {
+	memory := writebuffer.NewMemory(64 << 20)
+	memory.NeverOverwritten = func(key []byte) bool { return bytes.HasPrefix(key, []byte(oncePrefix)) }
+	b := memory.New(0)
 	w := model{map[string]string{}, map[string]string{}}
 	for range 200 { // Rows beneath the buffer, which range deletions may hide.
 		w.below[key(rng)] = "below"
@@ -77,12 +85,12 @@ func runModel(t *testing.T, rng *rand.Rand) {
 	for i := range 300 {
 		var e batch
 		for range rng.IntN(size) {
-			switch k := key(rng); rng.IntN(30) {
-			case 0:
+			switch k, choice := key(rng), rng.IntN(30); {
+			case choice == 0 && deletesRanges:
 				to := key(rng)
 				e.add(pebble.InternalKeyKindRangeDelete, k, to)
 				maps.DeleteFunc(w.rows, func(key, _ string) bool { return key >= k && key < to })
-			case 1, 2, 3, 4:
+			case choice <= 4, w.rows[k] != "" && memory.NeverOverwritten([]byte(k)):
 				e.add(pebble.InternalKeyKindDelete, k)
 				delete(w.rows, k)
 			default:

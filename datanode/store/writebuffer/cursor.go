@@ -44,7 +44,7 @@ type Cursor struct {
 	v      View
 	bounds Bounds
 	behind []byte          // Holds the key at which a forward scan resumes.
-	addrs  [stepMax]uint64 // The record addresses of the current batch of rows, possibly marked with rangeDeletedAddr.
+	addrs  [stepMax]uint64 // The record addresses of the current batch of rows, possibly marked with droppedAddr.
 	n      int             // The number of valid elements of addrs.
 	next   int             // The index of the current row in addrs.
 	step   int
@@ -59,8 +59,8 @@ const (
 	stepMax = 256
 )
 
-// rangeDeletedAddr is set in the address of a row that a range deletion has removed.
-const rangeDeletedAddr = 1 << 63
+// droppedAddr is set in the address of a row that has droppedBit.
+const droppedAddr = 1 << 63
 
 // Start starts a scan of v, and moves to the first row within the bounds.
 func (c *Cursor) Start(v View, bounds Bounds) {
@@ -99,8 +99,8 @@ func (c *Cursor) loadCurrentRow() {
 		return
 	}
 	at := c.addrs[c.next]
-	c.row.Key, c.row.Value, c.row.Here = read(c.v.chunks, at&^rangeDeletedAddr)
-	if at&rangeDeletedAddr != 0 {
+	c.row.Key, c.row.Value, c.row.Here = read(c.v.chunks, at&^droppedAddr)
+	if at&droppedAddr != 0 {
 		c.row.Value, c.row.Here = nil, false
 	}
 }
@@ -117,7 +117,7 @@ func (c *Cursor) fill() {
 		b.sorted.ascend(c.bounds.From, c.bounds.To, c.addVisibleVersion)
 	}
 	for _, at := range c.addrs[:c.n] {
-		prefetch.Line(&c.v.chunks[at&^rangeDeletedAddr>>32][uint32(at)])
+		prefetch.Line(&c.v.chunks[at&^droppedAddr>>32][uint32(at)])
 	}
 	c.more = c.n == c.step
 	c.step = min(16*c.step, stepMax)
@@ -132,22 +132,22 @@ func (c *Cursor) addVisibleVersion(number uint32) bool {
 	b := c.v.b
 	r := &b.rows[number]
 	for r.entry > c.v.entries {
-		older := r.older &^ rangeDeletedBit
+		older := r.older & olderMask
 		if older == 0 {
 			return true
 		}
 		r = &b.old[older-1]
 	}
 	c.addrs[c.n] = r.at
-	if r.older&rangeDeletedBit != 0 {
-		c.addrs[c.n] |= rangeDeletedAddr
+	if r.older&droppedBit != 0 {
+		c.addrs[c.n] |= droppedAddr
 	}
 	c.n++
 	return true
 }
 
 // All iterates over the whole buffer, for a flush. It first passes every range deletion to the callback removed. It
-// then passes every row to the callback set, in key order, except for the rows that a range deletion covers. No rows
+// then passes every row to the callback set, in key order, except for deleted rows that need no tombstone. No rows
 // may be added to the buffer any more. The lock is held for only a few hundred rows at a time, so readers aren't
 // blocked for long.
 func (b *Buffer) All(removed func(from, to []byte) error, set func(Row) error) error {
@@ -156,9 +156,9 @@ func (b *Buffer) All(removed func(from, to []byte) error, set func(Row) error) e
 			return err
 		}
 	}
-	addrs := make([]uint64, 0, leafRows)
+	addrs, scratch := make([]uint64, 0, leafRows), make([]sortKey, leafRows)
 	for _, l := range b.sorted.leaves {
-		addrs = b.appendRecordAddrs(l, addrs[:0])
+		addrs = b.appendRecordAddrs(addrs[:0], l, scratch)
 		for _, at := range addrs { // Prefetch the records, which are scattered over the buffer.
 			r := b.chunks[at>>32][uint32(at):]
 			prefetch.Slice(r[:min(len(r), prefetchRecordBytes)])
@@ -177,16 +177,23 @@ func (b *Buffer) All(removed func(from, to []byte) error, set func(Row) error) e
 // prefetchRecordBytes is how much of each record All prefetches.
 const prefetchRecordBytes = 128
 
-// appendRecordAddrs appends the record addresses of a leaf's rows in key order, except for the rows that a range deletion has
-// removed.
-func (b *Buffer) appendRecordAddrs(l *leaf, addrs []uint64) []uint64 {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.sorted.sort(l)
-	for _, p := range l.rows {
-		if v := &b.rows[p.row]; v.older&rangeDeletedBit == 0 {
-			addrs = append(addrs, v.at)
+// appendRecordAddrs appends the record addresses of a leaf's rows in key order. It leaves out dropped rows before it sorts, because
+// they can be the majority.
+func (b *Buffer) appendRecordAddrs(addrs []uint64, l *leaf, scratch []sortKey) []uint64 {
+	b.mu.RLock()
+	defer b.mu.RUnlock()
+	live := leaf{rows: scratch[:0], tight: true}
+	for i, p := range l.rows {
+		if b.rows[p.row].older&droppedBit != 0 {
+			continue
 		}
+		if live.rows = append(live.rows, p); i < l.sorted {
+			live.sorted++
+		}
+	}
+	b.sorted.sort(&live)
+	for _, p := range live.rows {
+		addrs = append(addrs, b.rows[p.row].at)
 	}
 	return addrs
 }

@@ -29,6 +29,10 @@ import (
 // With the race detector on, recycled chunks are zeroed, so that a test that reads a released buffer is likely to fail.
 // Chunks and leaves that stay unused for two garbage collection cycles are freed.
 type Memory struct {
+	// NeverOverwritten, if not nil, reports whether a row is only ever set while it doesn't exist. If a buffer sets such a row and then
+	// deletes it, no older copy can exist, so the flush writes no tombstone. Set it before the first call of New.
+	NeverOverwritten func(key []byte) bool
+
 	seed       maphash.Seed
 	chunkBytes int
 
