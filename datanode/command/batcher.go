@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -318,11 +319,11 @@ func groupKindOf(plan []planned) (kind groupKind, short bool) {
 	return kind, true
 }
 
-// SortBatches sorts the iteration's batches so that those with fewer commands run first, and prefetches their keys. Call it
-// before Execute.
+// SortBatches sorts the iteration's batches so that those with fewer commands run first, and prefetches their keys. Among equals, reads
+// come before writes, so that fewer rounds need a log append. Call it before Execute.
 func (b *Batcher) SortBatches() {
 	if len(b.groups) > 1 {
-		slices.SortStableFunc(b.groups, func(x, y batchGroup) int { return x.commands - y.commands })
+		slices.SortStableFunc(b.groups, func(x, y batchGroup) int { return cmp.Or(x.commands-y.commands, int(x.kind)-int(y.kind)) })
 	}
 	if len(b.groups) >= prefetchKeysMin {
 		b.prefetchSmallGroups()
