@@ -66,13 +66,17 @@ type Buffers struct {
 	time      []byte  // The name of an expiry row of a hash.
 	index     []int32 // where the elements of a packed list or sorted set start, or sizes of elements
 	popSample popSample
+	group     Group // The first consumer group that was opened since Trim, if group.s is set.
 }
 
 // keepBytes is the most that a buffer keeps from one command to the next.
 const keepBytes = 64 << 10
 
-// Trim frees the buffers that have grown beyond keepBytes.
+// Trim ends a command's use of the buffers, and frees those that have grown beyond keepBytes.
 func (b *Buffers) Trim() {
+	if b.group.s != nil {
+		b.group = Group{}
+	}
 	for _, p := range [...]*[]byte{&b.edit, &b.part, &b.name, &b.member, &b.from, &b.to, &b.time} {
 		if cap(*p) > keepBytes {
 			*p = nil

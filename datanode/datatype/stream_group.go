@@ -38,7 +38,8 @@ type Group struct {
 	GroupInfo
 	size      uint64 // The size of the group's row, or 0 if it doesn't exist yet.
 	changed   bool
-	consumers map[uint64]*Consumer // The consumers that were looked up, by number.
+	first     Consumer             // The first consumer that was looked up, if first.g is set. Most commands need no other.
+	consumers map[uint64]*Consumer // The other consumers that were looked up or created, by number.
 	released  *Consumer            // Cached result of EnsureReleasedConsumer.
 }
 
@@ -101,7 +102,12 @@ func (s *Stream) HasGroup(name []byte) (ok bool) {
 func (s *Stream) decodeGroup(name, value []byte) *Group {
 	info, err := readGroup(value)
 	check(err)
-	return &Group{s: s, name: name, GroupInfo: info, size: 1 + store.SubSize(name, value)}
+	g := &s.Buf.group
+	if g.s != nil {
+		g = new(Group)
+	}
+	g.s, g.name, g.GroupInfo, g.size = s, name, info, 1+store.SubSize(name, value)
+	return g
 }
 
 // CreateGroup creates a group. The stream must exist, and must not have a group of that name.
@@ -119,6 +125,7 @@ func (g *Group) Name() []byte { return g.name }
 
 // Save writes the group's row, and those of consumers that have changed.
 func (g *Group) Save() {
+	g.first.save()
 	for _, c := range g.consumers {
 		c.save()
 	}
@@ -268,12 +275,24 @@ func (g *Group) Consumer(name []byte) (*Consumer, bool) {
 func (g *Group) decodeConsumer(name, value []byte) *Consumer {
 	info, err := readConsumer(value)
 	check(err)
-	if c := g.consumers[info.number]; c != nil {
+	if c := g.loadedConsumer(info.number); c != nil {
 		return c
 	}
-	c := &Consumer{g: g, Name: name, ConsumerInfo: info, size: memberPrefix + 1 + store.SubSize(name, value)}
-	g.cacheConsumer(c)
+	c := &g.first
+	if c.g != nil {
+		c = &Consumer{ConsumerInfo: info}
+		g.cacheConsumer(c)
+	}
+	*c = Consumer{g: g, Name: name, ConsumerInfo: info, size: memberPrefix + 1 + store.SubSize(name, value)}
 	return c
+}
+
+// loadedConsumer returns a consumer that this command has already loaded, or nil.
+func (g *Group) loadedConsumer(number uint64) *Consumer {
+	if g.first.g != nil && g.first.number == number {
+		return &g.first
+	}
+	return g.consumers[number]
 }
 
 func (g *Group) cacheConsumer(c *Consumer) {
@@ -285,7 +304,7 @@ func (g *Group) cacheConsumer(c *Consumer) {
 
 // consumerByNumber returns the consumer with the given number. Pending entries refer to their consumers by number.
 func (g *Group) consumerByNumber(number uint64) *Consumer {
-	if c := g.consumers[number]; c != nil {
+	if c := g.loadedConsumer(number); c != nil {
 		return c
 	}
 	name, ok := g.s.Tx.GetConstantSubRow(g.s.DB, g.s.key, g.s.row.Version, binary.BigEndian.AppendUint64(g.rowNamePrefix(numberTag), number))
@@ -363,6 +382,7 @@ func (g *Group) DeleteConsumer(c *Consumer) error {
 	if c.size > 0 {
 		g.deleteRow(append(g.rowNamePrefix(consumerTag), c.Name...), c.size)
 	}
+	c.changed = false // Save must not write its row again.
 	delete(g.consumers, c.number)
 	g.GroupInfo.Consumers--
 	g.changed = true

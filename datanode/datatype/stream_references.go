@@ -24,7 +24,7 @@ const ReferenceChecksMax = 1_000_000
 
 // groupMemory is the approximate memory of a loaded Group without its name, and referenceMemory that of a reference, in
 // bytes.
-const groupMemory, referenceMemory = 256, 64
+const groupMemory, referenceMemory = 320, 64
 
 // Deleter deletes entries of one stream according to a RefPolicy. When done, call Deleter.Save and then Stream.Save.
 // Beyond ReferenceChecksMax, its methods panic with a store.Refusal, so that the command changes nothing.

@@ -23,7 +23,7 @@ type Env struct {
 // dataCall is the pooled working state of one data command: access to the data types in the client's database, and
 // reusable buffers.
 type dataCall struct {
-	stream datatype.Stream // The stream that XREAD or XREADGROUP is reading, which would otherwise be allocated.
+	stream datatype.Stream // The stream of XREAD, XREADGROUP or XACK, which would otherwise be allocated.
 	datatype.Space
 	buffers datatype.Buffers
 	found   stringList

@@ -55,7 +55,8 @@ func NewReply(limit int) *Reply { return &Reply{proto: 2, limit: limit, room: fi
 
 // NewEmpty returns an empty Reply with the same protocol and limit.
 func (r *Reply) NewEmpty() *Reply {
-	return &Reply{proto: r.proto, limit: r.limit, room: firstRoom(r.limit)}
+	const typicalBytes = 256 // Growing to this size would take six allocations.
+	return &Reply{buf: make([]byte, 0, typicalBytes), proto: r.proto, limit: r.limit, room: firstRoom(r.limit)}
 }
 
 func firstRoom(limit int) int {

@@ -207,8 +207,9 @@ func xgroupDelconsumerCommand(c *Ctx, w *dataCall) {
 }
 
 func xackCommand(c *Ctx, w *dataCall) {
-	s, ok := openStream(c, w.spaceWithHitStats(c), c.Args[1])
-	if !ok {
+	s, ok := &w.stream, false
+	defer func() { *s = datatype.Stream{} }()
+	if *s, ok = openStream(c, w.spaceWithHitStats(c), c.Args[1]); !ok {
 		return
 	}
 	g, ok := s.Group(c.Args[2])
