@@ -1,6 +1,7 @@
 package command_test
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -130,5 +131,48 @@ func TestExecuteSuspendsALongWait(t *testing.T) {
 	expect(t, b, b.Session(t, commandtest.AWriteSecret), "RPUSH l a", ":1", "LLEN l", ":0")
 	if iterate(t, b.Executor.NewBatcher(), c); c.take() != popped("l", "a") {
 		t.Errorf("the verdict is %d", c.verdict)
+	}
+}
+
+// An entry is delivered to the first blocked consumer of each group, and the work doesn't grow with the other consumers.
+func TestNewEntryTriesFewConsumersOfEachGroup(t *testing.T) {
+	specs, calls := slices.Clone(command.All()), 0
+	spec := &specs[slices.IndexFunc(specs, func(s family.Spec) bool { return s.Name == "xreadgroup" })]
+	run := spec.Run
+	spec.Run = func(c *family.Ctx) {
+		calls++
+		run(c)
+	}
+	b := commandtest.NewWith(t, specs, command.Limits{})
+	j, producer := b.Executor.NewBatcher(), b.Session(t, commandtest.AWriteSecret)
+	expect(t, b, producer, "XGROUP CREATE s a $ MKSTREAM", "+OK", "XGROUP CREATE s b $", "+OK")
+	var consumers []*loopClient
+	for _, group := range strings.Fields("a a a a a b a b b b") {
+		c := newLoopClient(t, b, commandtest.AWriteSecret, "XREADGROUP GROUP "+group+" c COUNT 1 BLOCK 0 STREAMS s >")
+		blockInLoop(t, j, c)
+		consumers = append(consumers, c)
+	}
+	for i, want := range [][]int{{0, 5}, {1, 7}} {
+		calls = 0
+		b.Do(t, producer, "XADD", "s", "*", "job", "1")
+		if calls != 4 {
+			t.Errorf("entry %d has caused %d calls of XREADGROUP, want two for each group", i, calls)
+		}
+		iterate(t, j, consumers...)
+		var served []int
+		for k, c := range consumers {
+			if strings.Contains(c.take(), "job") {
+				served = append(served, k)
+			}
+		}
+		if !slices.Equal(served, want) {
+			t.Errorf("entry %d has gone to the consumers %v, want %v", i, served, want)
+		}
+	}
+	expect(t, b, producer, "XGROUP DESTROY s a", ":1")
+	for _, k := range []int{2, 3, 4, 6} {
+		if iterate(t, j, consumers[k]); !strings.HasPrefix(consumers[k].take(), "-NOGROUP") {
+			t.Errorf("consumer %d has missed the end of its group", k)
+		}
 	}
 }

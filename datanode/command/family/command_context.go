@@ -82,6 +82,9 @@ type On struct {
 	// Retry, unless zero, is the time after which the command is retried although none of its keys was written. Only
 	// the client's own attempts set it, not those inside another client's batch.
 	Retry time.Duration
+	// Group, unless empty, names the clients that wait for the same elements of a key. Once one of them has found nothing, a write
+	// doesn't try the others.
+	Group string
 }
 
 // mayReadKey reports whether a blocking command may read one of its keys. When the command is retried inside another

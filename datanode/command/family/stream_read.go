@@ -43,8 +43,12 @@ func readStreams(c *Ctx, w *dataCall, r *streamRead) {
 	switch {
 	case r.tryReply(c, w):
 	case r.blocks:
-		c.Client.Block(On{Keys: r.keys, Type: store.TypeStream, Timeout: milliseconds(r.blockMS), None: (*Reply).NullArray,
-			Args: r.resolvedArgs(c.Args, at), Gone: r.grouped, Retry: r.nextClaim})
+		on := On{Keys: r.keys, Type: store.TypeStream, Timeout: milliseconds(r.blockMS), None: (*Reply).NullArray,
+			Args: r.resolvedArgs(c.Args, at), Gone: r.grouped, Retry: r.nextClaim}
+		if !r.claims { // What a consumer can claim depends on its own arguments.
+			on.Group = string(r.group)
+		}
+		c.Client.Block(on)
 	default:
 		c.Out.NullArray()
 	}

@@ -14,6 +14,9 @@ type Batch[C any] struct {
 	begun       int          // Number of keys in ready whose waiters are being or have been served.
 	served      []*Waiter[C] // Waiters that get their replies if the batch commits.
 	servedBytes int          // The total size of these replies.
+	// drained has each On.Group that has found nothing in the key that is being served. Without it, each XADD would execute
+	// the command of every idle worker.
+	drained map[string]bool
 }
 
 // HasReadyKeys reports whether Serve has anything to do.
@@ -122,6 +125,7 @@ func (b *Batch[C]) Serve(q *Queues[C], s *Server[C]) {
 	for b.begun < len(b.ready) {
 		k := b.ready[b.begun]
 		b.begun++
+		clear(b.drained)
 		for w := q.claimNextWaiter(b, s.Own, k, nil); w != nil; {
 			t, exists := typeOf(s.Tx, k)
 			fits := (w.on.Gone || exists && t == w.on.Type) && s.Allowed(&w.Call)
@@ -155,6 +159,12 @@ func (b *Batch[C]) tryWaiter(s *Server[C], w *Waiter[C], k Key) bool {
 	w.panicked = false
 	if !replied {
 		b.served = b.served[:len(b.served)-1]
+		if w.on.Group != "" {
+			if b.drained == nil {
+				b.drained = make(map[string]bool)
+			}
+			b.drained[w.on.Group] = true
+		}
 		return false
 	}
 	b.servedBytes += bytes
@@ -177,7 +187,8 @@ func (q *Queues[C]) claimNextWaiter(b *Batch[C], own *Waiter[C], k Key, after *W
 	}
 	el := line.Front()
 	if after != nil {
-		el = after.queueEntries[k].Next()
+		i, _ := slices.BinarySearchFunc(after.keys, k, compareNames)
+		el = after.queueEntries[i].Next()
 	}
 	for ; el != nil; el = el.Next() {
 		switch w := el.Value.(*Waiter[C]); {
@@ -189,7 +200,7 @@ func (q *Queues[C]) claimNextWaiter(b *Batch[C], own *Waiter[C], k Key, after *W
 			w.retry = true
 		case w.state == answered && w.batch != b:
 			w.skipped = true
-		case w.state == Waiting:
+		case w.state == Waiting && !b.drained[w.on.Group]:
 			w.state, w.batch, w.skipped = claimed, b, false
 			return w
 		}
@@ -258,5 +269,6 @@ func (b *Batch[C]) UnclaimServed(restarted bool) {
 
 func (b *Batch[C]) reset() {
 	clear(b.served)
+	clear(b.drained)
 	b.ready, b.begun, b.served, b.servedBytes = b.ready[:0], 0, b.served[:0], 0
 }

@@ -90,13 +90,13 @@ func (q *Queues[C]) Add(w *Waiter[C]) {
 	if q.keys == nil {
 		q.keys = make(map[Key]*queue[C])
 	}
-	for _, k := range w.keys {
+	for i, k := range w.keys {
 		line := q.keys[k]
 		if line == nil {
 			line = new(queue[C])
 			q.keys[k] = line
 		}
-		w.queueEntries[k] = line.PushBack(w)
+		w.queueEntries[i] = line.PushBack(w)
 		if line.updateCounts(w, 1); w.on.Gone && line.gone == 1 {
 			q.ends++
 		}
@@ -117,9 +117,9 @@ func (q *Queues[C]) Add(w *Waiter[C]) {
 func (q *Queues[C]) dequeue(w *Waiter[C], state State) {
 	pass := w.state == Retrying || w.retry
 	w.state = state
-	for _, k := range w.keys {
+	for i, k := range w.keys {
 		line := q.keys[k]
-		line.Remove(w.queueEntries[k])
+		line.Remove(w.queueEntries[i])
 		if line.updateCounts(w, -1); w.on.Gone && line.gone == 0 {
 			q.ends--
 		}

@@ -3,6 +3,8 @@ package blocking
 import (
 	"container/list"
 	"context"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
@@ -21,13 +23,13 @@ type Waiter[C any] struct {
 	on           family.On
 	takes        bool // The command removes elements, so no later waiter may overtake it.
 	bytes        int
-	keys         []Key
-	destinations []Key // Other keys that the command writes, such as BLMOVE's destination.
-	queueEntries map[Key]*list.Element
-	deadline     time.Time     // Zero means no timeout.
-	signal       chan struct{} // Wakes the waiter's goroutine, which then checks state and retry.
-	retryAfter   time.Duration // On.Retry of the client's own latest attempt. Only that attempt writes it.
-	panicked     bool          // The command has panicked, so no other client's batch may call it. Belongs with Call.
+	keys         []Key           // Sorted by name, without duplicates.
+	destinations []Key           // Other keys that the command writes, such as BLMOVE's destination.
+	queueEntries []*list.Element // The waiter's place in the queue of each of keys.
+	deadline     time.Time       // Zero means no timeout.
+	signal       chan struct{}   // Wakes the waiter's goroutine, which then checks state and retry.
+	retryAfter   time.Duration   // On.Retry of the client's own latest attempt. Only that attempt writes it.
+	panicked     bool            // The command has panicked, so no other client's batch may call it. Belongs with Call.
 
 	// The remaining fields are guarded by in.mu.
 	state           State
@@ -61,22 +63,23 @@ const (
 func (q *Queues[C]) NewWaiter(call C, db int, on family.On, takes bool, deadline time.Time) *Waiter[C] {
 	w := &Waiter[C]{
 		Call: call, in: q, on: on, takes: takes, deadline: deadline, retryAfter: on.Retry,
-		signal: make(chan struct{}, 1), queueEntries: make(map[Key]*list.Element, len(on.Keys)),
+		signal: make(chan struct{}, 1), keys: make([]Key, len(on.Keys)), bytes: len(on.Group),
 	}
-	for _, key := range on.Keys {
-		k := Key{db, string(key)}
-		if _, twice := w.queueEntries[k]; !twice {
-			w.queueEntries[k] = nil
-			w.keys = append(w.keys, k)
-		}
+	for i, key := range on.Keys {
+		w.keys[i] = Key{db, string(key)}
 		w.bytes += len(key) + KeyOverhead
 	}
+	slices.SortFunc(w.keys, compareNames)
+	w.keys = slices.Compact(w.keys)
+	w.queueEntries = make([]*list.Element, len(w.keys))
 	for _, key := range on.Also {
 		w.destinations = append(w.destinations, Key{db, string(key)})
 	}
 	w.on.Keys, w.on.Also, w.on.Args = nil, nil, nil // They point into the connection's buffer.
 	return w
 }
+
+func compareNames(a, b Key) int { return strings.Compare(a.Name, b.Name) }
 
 // Bytes returns the memory that the waiter uses. w may be nil.
 func (w *Waiter[C]) Bytes() int {
