@@ -111,8 +111,7 @@ func limit(w *Workload, b []byte, r *random) []byte {
 // lock appends the command that takes a lock, and schedules its release for the second round trip.
 func lock(w *Workload, b []byte, r *random) []byte {
 	key, owner, followUp := r.intN(w.Keys), r.intN(1<<31-1), &w.batch.followUp
-	followUp.text = appendBulk(appendBulk(appendHead(followUp.text, 5, "EVALSHA"), w.sha), "1")
-	followUp.text = appendNumbered(w.appendKey(followUp.text, "lock:", key), "owner:", owner)
+	followUp.text = appendNumbered(w.appendKey(w.appendScriptCall(followUp.text, 1), "lock:", key), "owner:", owner)
 	followUp.count++
 	b = appendNumbered(w.appendKey(appendHead(b, 6, "SET"), "lock:", key), "owner:", owner)
 	return appendBulk(appendBulk(appendBulk(b, "NX"), "PX"), "30000")

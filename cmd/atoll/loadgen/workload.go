@@ -153,11 +153,11 @@ func commandWorkloads() []Workload {
 			}
 			return b
 		}},
-		{Name: "script-incr", make: func(w *Workload, b []byte, r *random) []byte {
-			return w.appendKey(w.appendScriptCall(b, scriptIncr), "counter:", r.intN(w.Keys))
+		{Name: "script-incr", script: scriptIncr, sha: scriptName(scriptIncr), make: func(w *Workload, b []byte, r *random) []byte {
+			return w.appendKey(w.appendScriptCall(b, 0), "counter:", r.intN(w.Keys))
 		}},
-		{Name: "script-20", make: func(w *Workload, b []byte, r *random) []byte {
-			return w.appendKey(w.appendScriptCall(b, script20), "hash:", r.intN(collections))
+		{Name: "script-20", script: script20, sha: scriptName(script20), make: func(w *Workload, b []byte, r *random) []byte {
+			return w.appendKey(w.appendScriptCall(b, 0), "hash:", r.intN(collections))
 		}},
 		{Name: "ping", make: func(_ *Workload, b []byte, _ *random) []byte { return appendHead(b, 1, "PING") }},
 		// Sets every key in order, so that the read workloads find their keys.
@@ -182,19 +182,9 @@ end
 return {sum, KEYS[1]}`
 )
 
-// scriptSent is the number of initial calls that use EVAL. By then the server has cached the script, and all
-// connections can use EVALSHA.
-const scriptSent = 1000
-
-// appendScriptCall appends an EVAL or EVALSHA command, up to but not including its single key.
-func (w *Workload) appendScriptCall(b []byte, text string) []byte {
-	if w.next++; w.next <= scriptSent {
-		return appendBulk(appendBulk(appendHead(b, 4, "EVAL"), text), "1")
-	}
-	if w.sha == "" {
-		w.sha = scriptName(text)
-	}
-	return appendBulk(appendBulk(appendHead(b, 4, "EVALSHA"), w.sha), "1")
+// appendScriptCall appends an EVALSHA of the workload's script, up to but not including its single key and its arguments.
+func (w *Workload) appendScriptCall(b []byte, arguments int) []byte {
+	return appendBulk(appendBulk(appendHead(b, 4+arguments, "EVALSHA"), w.sha), "1")
 }
 
 func scriptName(text string) string {
