@@ -44,7 +44,7 @@ func TestSoak(t *testing.T) {
 		t.Skip("needs -soak: it runs for that long")
 	}
 	metrics := porttest.Addr(t)
-	server, p := startAtollContainer(t, cluster.BuildImage(t)+":test", "--metrics-addr", metrics)
+	server, p := startAtollContainer(t, []string{cluster.BuildImage(t) + ":test"}, "--metrics-addr", metrics)
 	s := &soak{client: p.Redis(""), began: time.Now(), lifetime: *soakFor / soakLifetimes, live: int64(*soakMultiple * *speedMemory * diskKeysPerMiB)}
 	ctx, stop := context.WithCancel(t.Context())
 	var clients sync.WaitGroup

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -48,13 +49,14 @@ func startContainer(t *testing.T, addr, dir string, options ...string) *containe
 }
 
 // startAtollContainer starts `atoll server` with the container's memory. The process is never started; it only holds the addresses.
-func startAtollContainer(t *testing.T, image string, args ...string) (*container, *cluster.Process) {
+// image is the image's name, which options of `docker run` may precede.
+func startAtollContainer(t *testing.T, image []string, args ...string) (*container, *cluster.Process) {
 	t.Helper()
 	p := cluster.NewProcess(t, "server")
-	return startContainer(t, p.RESPAddr, p.Dir, append([]string{
-		image, "server", "--memory", fmt.Sprint(*speedMemory, "MiB"), "--auto-saves-every", "0",
+	return startContainer(t, p.RESPAddr, p.Dir, slices.Concat(image, []string{
+		"server", "--memory", fmt.Sprint(*speedMemory, "MiB"), "--auto-saves-every", "0",
 		"--resp-addr", p.RESPAddr, "--http-addr", p.HTTPAddr, "--cluster-addr", p.ClusterAddr,
-	}, args...)...), p
+	}, args)...), p
 }
 
 // startKvrocksContainer starts -speed.kvrocks. Its defaults need several GiB, so its block cache gets half of the memory, and its write

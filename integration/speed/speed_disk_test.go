@@ -29,7 +29,8 @@ const (
 // idle server, so the rates of writes are those of a burst. Bytes and processor time include the compactions that follow a round.
 //
 // There are three rivals. Kvrocks has the same keys and an equal container (startKvrocksContainer). The floor server answers each request
-// after one direct read of Atoll's files (readFloor). redis-server has no memory limit, and always the keys of the smaller size.
+// after one direct read of Atoll's files (readFloor). redis-server has no memory limit, and always the keys of the smaller size. The build
+// that -speed.beside names is a fourth rival, in an equal container.
 //
 // Before the warm-up after a restart is timed, the files are evicted from the page cache.
 func testSpeedDisk(t *testing.T) {
@@ -63,20 +64,26 @@ func testSpeedDisk(t *testing.T) {
 }
 
 func testSpeedOnDisk(t *testing.T, image string, keys int, redis diskTarget) {
-	server, p := startAtollContainer(t, image)
+	server, p := startAtollContainer(t, []string{image})
 	b, atoll := newDiskBench(t, p, keys), diskTarget{addr: server.addr, pid: server.pid, keys: keys}
 	b.fill(atoll)
-	var kvrocks []diskRival
+	var rivals []diskRival
 	if *speedKvrocks != "" {
 		c := startKvrocksContainer(t, image)
-		kvrocks = append(kvrocks, diskRival{"Kvrocks", diskTarget{addr: c.addr, pid: c.pid, keys: keys}, "1"})
-		b.fill(kvrocks[0].diskTarget)
+		rivals = append(rivals, diskRival{"Kvrocks", diskTarget{addr: c.addr, pid: c.pid, keys: keys}, "1"})
 	} else {
 		t.Log("Kvrocks isn't measured: -speed.kvrocks is not set")
 	}
+	if *speedBeside != "" {
+		c, _ := startAtollContainer(t, []string{"--entrypoint", "/other", "-v", *speedBeside + ":/other:ro", image})
+		rivals = append(rivals, diskRival{"the other build", diskTarget{addr: c.addr, pid: c.pid, keys: keys}, "0.95"})
+	}
+	for _, rival := range rivals {
+		b.fill(rival.diskTarget)
+	}
 	warm := func(workload string, runs time.Duration) {
-		for _, k := range kvrocks {
-			b.run(k.diskTarget, workload, "--duration", (runs * *speedRun).String())
+		for _, rival := range rivals {
+			b.run(rival.diskTarget, workload, "--duration", (runs * *speedRun).String())
 		}
 		b.run(atoll, workload, "--duration", (runs * *speedRun).String())
 	}
@@ -84,11 +91,11 @@ func testSpeedOnDisk(t *testing.T, image string, keys int, redis diskTarget) {
 	// The writes come first, so that the reads meet more than the single level that the fill has left.
 	for _, workload := range []string{"set", "set-new"} {
 		warm(workload, 5)
-		b.compare(atoll, workload, kvrocks...)
+		b.compare(atoll, workload, rivals...)
 	}
 	warm("get", 5)
 	floor, stop := startReadFloor(t, server.tables())
-	b.compare(atoll, "get", append(kvrocks, diskRival{"floor server", diskTarget{addr: floor, keys: keys}, "0.5"})...)
+	b.compare(atoll, "get", append(rivals, diskRival{"floor server", diskTarget{addr: floor, keys: keys}, "0.5"})...)
 	stop()
 	b.compareMGET(atoll)
 	b.compareNeighbour(atoll, "another tenant", dialTenant(t, p, p.CreateNamespace("neighbour")))
@@ -97,7 +104,7 @@ func testSpeedOnDisk(t *testing.T, image string, keys int, redis diskTarget) {
 	b.compareNeighbour(atoll, "a separate redis-server", apart)
 
 	warm("zipf", 20)
-	steady := b.compare(atoll, "zipf", append(kvrocks, diskRival{fmt.Sprintf("redis-server, %d keys", redis.keys), redis, "0.6"})...)
+	steady := b.compare(atoll, "zipf", append(rivals, diskRival{fmt.Sprintf("redis-server, %d keys", redis.keys), redis, "0.6"})...)
 	peak := server.count("status", "VmHWM:")
 	server.restart()
 	atoll.pid = server.pid
