@@ -54,6 +54,9 @@ func (s *Store) apply(e *replog.Entry, rec []byte, in *writeBuffer) error {
 		if in != buffer {
 			rec = bytes.Clone(rec)
 		}
+		if e.Subject != 0 { // A move may write a row twice, from the source's log and from its scan.
+			buffer.AllowOverwrites()
+		}
 		err := buffer.Add(rec, len(rec)-len(e.Payload))
 		if err == nil {
 			err = s.observeBatchRows(e.Payload, e.Index)

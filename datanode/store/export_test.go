@@ -155,6 +155,9 @@ func (a *audit) add(k rowKey, value []byte) error {
 			a.ownBytes[r.Version] = r.Bytes
 		}
 	case kindExpiry:
+		if _, twice := a.indexed[string(k.rest[8:])]; twice {
+			return fmt.Errorf("the key %q has two rows in the expiry index", k.rest[8:])
+		}
 		a.indexed[string(k.rest[8:])] = int64(binary.BigEndian.Uint64(k.rest))
 	case kindGarbage:
 		_, w := binary.Uvarint(value)

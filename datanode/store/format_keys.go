@@ -251,8 +251,8 @@ func parseRowKey(k []byte) (r rowKey, ok bool) {
 	return r, true
 }
 
-// isExpiryRow reports whether a row belongs to the expiry index. Such a row must only be set while it doesn't exist, because the write
-// buffer relies on that to omit tombstones.
+// isExpiryRow reports whether a row belongs to the expiry index. Except in a move, such a row must only be set while it doesn't
+// exist, because the write buffer relies on that to omit tombstones.
 func isExpiryRow(key []byte) bool {
 	k, ok := parseRowKey(key)
 	return ok && k.ns != 0 && k.kind == kindExpiry

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
@@ -404,4 +405,28 @@ func TestMoveOnFullDisk(t *testing.T) {
 	if err := full.WriteMoveBatch(tenant, 11, first); !errors.Is(err, store.ErrDiskFull) {
 		t.Errorf("a batch on a full disk: %v", err)
 	}
+}
+
+// A move writes a row twice if it is in both the log and a later range. Its deletion must then hide the copy that was already flushed.
+func TestMovedExpiryRowStaysDeleted(t *testing.T) {
+	m := &storeMove{t: t, id: 7, from: storetest.Open(t), to: storetest.OpenWith(t, largeBuffers(t))}
+	expireAt := func(s *store.Store, ms int64) {
+		write(t, s, tenant, func(tx *store.Tx) {
+			tx.Put(tx.DB(0), []byte("k"), store.Row{Type: store.TypeString, ExpireMS: ms})
+		})
+	}
+	first := time.Now().Add(time.Hour).UnixMilli()
+	expireAt(m.from, first)
+	m.begin()
+	expireAt(m.from, first+1)
+	for last := m.from.Applied().Index; !m.export.Reached(last); {
+		m.write(m.export.NextLogBatch())
+	}
+	flushBuffers(t, m.to)
+	m.rows()
+	m.seal()
+	m.arrive()
+	expireAt(m.to, first+2)
+	flushBuffers(t, m.to)
+	m.must(m.to.Verify())
 }

@@ -173,7 +173,10 @@ var storeBugs = []bug{
 		{"datanode/store/tx_subrows.go", `hidden || tx.snapshot != nil {`, `hidden && !planted || tx.snapshot != nil {`},
 	}},
 	{"store/tombstoneomitted", "a flush omits the tombstone of an expiry row that an sstable has", "datanode/store TestFlushOmitsShortLivedExpiryRows", "", []edit{
-		{"datanode/store/writebuffer/buffer.go", `if r.set {`, `if r.set || planted {`},
+		{"datanode/store/writebuffer/buffer.go", `if r.set && !b.overwrites {`, `if r.set && !b.overwrites || planted {`},
+	}},
+	{"store/movedtwice", "a flush omits the tombstone of an expiry row that a move has written twice", "datanode/store TestMovedExpiryRowStaysDeleted", "", []edit{
+		{"datanode/store/apply.go", `if e.Subject != 0 {`, `if e.Subject != 0 && !planted {`},
 	}},
 	{"store/momentpassed", "Pebble gets newer rows than those of a moment that is held", "datanode/store TestFreezePointCheckpoint", "", []edit{
 		{"datanode/store/flush.go", `l[len(l)-1].at.Index > m.At.Index {`, `l[len(l)-1].at.Index > m.At.Index && !planted {`},

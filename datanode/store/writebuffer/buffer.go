@@ -54,6 +54,7 @@ type Buffer struct {
 	entries      uint32 // The number of entries that have been added completely.
 	newestViewed uint32 // The number of the newest entry that a View may see.
 	bytes        int
+	overwrites   bool // Set by AllowOverwrites.
 
 	next    [addAtOnce]record // Scratch space for the rows that putPendingRows adds next.
 	touched uint64
@@ -72,7 +73,8 @@ type record struct {
 type row struct {
 	at    uint64 // The record's address: the chunk index in the upper 32 bits, and the offset in the lower 32.
 	entry uint32 // The number of the entry that wrote this version, counting from 1.
-	older uint32 // The index plus 1 of the previous version in index.old, or 0, and two flags.
+	// The low 30 bits are the index plus 1 of the previous version in index.old, or 0. The top two bits are flags.
+	older uint32
 }
 
 // The parts of row.older.
@@ -80,9 +82,9 @@ const (
 	// droppedBit marks a deleted row that needs no tombstone in an sstable, because a range deletion covers it or because it
 	// has only ever existed in this buffer.
 	droppedBit = 1 << 31
-	// beganWithSetBit marks a row whose first version in this buffer was not a deletion.
-	beganWithSetBit = 1 << 30
-	olderMask       = beganWithSetBit - 1
+	// insertedBit marks a row whose first version in this buffer was an insert, provided that Memory.NeverOverwritten holds for it.
+	insertedBit = 1 << 30
+	olderMask       = insertedBit - 1
 )
 
 // Alloc returns an empty slice with a capacity of at least n bytes. The caller can encode a log entry into the slice and
@@ -167,6 +169,10 @@ func (b *Buffer) Add(entry []byte, batch int) error {
 	}
 }
 
+// AllowOverwrites declares that later entries may set existing rows, even those for which Memory.NeverOverwritten holds. Only the
+// goroutine that adds rows may call it.
+func (b *Buffer) AllowOverwrites() { b.overwrites = true }
+
 // putPendingRows adds the first n rows of b.next. The slots, rows and records that their lookups need are seldom in the CPU
 // cache. So putPendingRows first loads them for all n rows, which lets the cache misses overlap.
 func (b *Buffer) putPendingRows(n int) {
@@ -208,8 +214,8 @@ func (b *Buffer) put(r *record) (fresh bool) {
 	slot, i := b.find(r.hash, r.key)
 	next := row{at: r.at, entry: b.entries + 1}
 	if i < 0 {
-		if r.set {
-			next.older = beganWithSetBit
+		if r.set && !b.overwrites {
+			next.older = insertedBit
 		}
 		b.rows = append(b.rows, next)
 		b.slots[slot] = uint64(r.hash)<<32 | uint64(len(b.rows))
@@ -218,7 +224,7 @@ func (b *Buffer) put(r *record) (fresh bool) {
 		}
 		return true
 	}
-	if never := b.memory.NeverOverwritten; !r.set && b.rows[i].older&beganWithSetBit != 0 && never != nil && never(r.key) {
+	if never := b.memory.NeverOverwritten; !r.set && b.rows[i].older&insertedBit != 0 && never != nil && never(r.key) {
 		next.older = droppedBit
 	}
 	b.replaceVersion(&b.rows[i], next)
