@@ -9,7 +9,8 @@ import "github.com/atolldb/atoll/datanode/command/family"
 // none, so the transaction is atomic. What must hold:
 //
 //   - If the server refuses one of the commands, or the batch must be split for another reason, the batch is discarded.
-//     Executor.Execute then runs the transaction again, and writes the error if there is one.
+//     Executor.Execute then runs the transaction again, and writes the error if there is one. Only a transaction whose
+//     connection is closing gets its error at once (batchPart.finalErr).
 //   - A transaction with watched keys never shares a batch, because it wouldn't notice the uncommitted writes of earlier parts.
 //   - Its commands are short data commands, and no monitor sees them, so discarding them leaves no trace.
 

@@ -280,10 +280,12 @@ func (g *Group) decodeConsumer(name, value []byte) *Consumer {
 	}
 	c := &g.first
 	if c.g != nil {
-		c = &Consumer{ConsumerInfo: info}
-		g.cacheConsumer(c)
+		c = new(Consumer)
 	}
 	*c = Consumer{g: g, Name: name, ConsumerInfo: info, size: memberPrefix + 1 + store.SubSize(name, value)}
+	if c != &g.first {
+		g.cacheConsumer(c)
+	}
 	return c
 }
 

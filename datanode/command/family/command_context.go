@@ -82,8 +82,8 @@ type On struct {
 	// Retry, unless zero, is the time after which the command is retried although none of its keys was written. Only
 	// the client's own attempts set it, not those inside another client's batch.
 	Retry time.Duration
-	// Group, unless empty, names the clients that wait for the same elements of a key. Once one of them has found nothing, a write
-	// doesn't try the others.
+	// Group is the consumer group of an XREADGROUP, or empty. Once one of its blocked consumers finds nothing in a key, the batch
+	// skips the others. So a consumer that has lost its permission gets the error only when it is its turn.
 	Group string
 }
 

@@ -176,8 +176,8 @@ func (b *Batch[C]) tryWaiter(s *Server[C], w *Waiter[C], k Key) bool {
 
 // claimNextWaiter reserves the next free waiter of key k, so that the batch b can serve it. It returns nil if there is none.
 // The search starts behind the waiter after, or at the front of the queue if after is nil. It skips own, the waiter of the
-// client that wrote the key. It stops at a waiter that is retrying a command that removes elements, because that
-// retry will serve the waiters behind it.
+// client that wrote the key, and the consumers of drained groups. It stops at a waiter that is retrying a command that removes
+// elements, because that retry will serve the waiters behind it.
 func (q *Queues[C]) claimNextWaiter(b *Batch[C], own *Waiter[C], k Key, after *Waiter[C]) *Waiter[C] {
 	q.mu.Lock()
 	defer q.mu.Unlock()
