@@ -173,11 +173,17 @@ func gapsOf(row store.Row) (n int) {
 	return n - 1
 }
 
-// A list with gaps behaves like a slice, and has exact counters. The test fails unless it has reached each kind of transition.
+// A list with gaps behaves like a slice, and has exact counters. The test goes on until it has reached each kind of transition.
 func TestListGapsModel(t *testing.T) {
 	e := newEditedList(t, datatype.LimitsOf(5, 200))
-	reached := map[string]int{}
-	for round := range sizetest.Pick(t, 8, 24) {
+	unreached := []string{
+		"insert: more gaps", "insert: fewer gaps", "insert: most gaps", "remove: more gaps", "remove: fewer gaps", "remove: most gaps",
+		"remove many: more gaps", "rotate: fewer gaps", "trim: fewer gaps", "push: most gaps", "set: most gaps",
+	}
+	for round, least := 0, sizetest.Pick(t, 8, 24); round < least || len(unreached) > 0; round++ {
+		if round == 200 {
+			t.Fatalf("%q weren't reached", unreached)
+		}
 		e.write(t, func(s datatype.Space) { s.Tx.FlushAll() })
 		// The large elements make some changes large enough for a rewrite.
 		shape := []struct{ size, padding, steps int }{{900, 0, 300}, {3, 0, 100}, {60, 0, 200}, {60, 100_000, 15}}[round%4]
@@ -192,7 +198,8 @@ func TestListGapsModel(t *testing.T) {
 				for range 1 + e.rng.IntN(3) {
 					var name string
 					before, after := e.edit(s, func(l *datatype.List) { name = e.change(t, l) })
-					reached[name+": "+transition(t, before, after, e.format)]++
+					name += ": " + transition(t, before, after, e.format)
+					unreached = slices.DeleteFunc(unreached, func(u string) bool { return u == name })
 				}
 				e.compare(t, s)
 			})
@@ -202,14 +209,6 @@ func TestListGapsModel(t *testing.T) {
 			if err := datatypetest.Check(e.store, namespace, 0); err != nil {
 				t.Fatal(err)
 			}
-		}
-	}
-	for _, name := range []string{
-		"insert: more gaps", "insert: fewer gaps", "insert: most gaps", "remove: more gaps", "remove: fewer gaps", "remove: most gaps",
-		"remove many: more gaps", "rotate: fewer gaps", "trim: fewer gaps", "push: most gaps", "set: most gaps",
-	} {
-		if reached[name] == 0 {
-			t.Errorf("%q wasn't reached: %v", name, reached)
 		}
 	}
 }
