@@ -84,7 +84,7 @@ const (
 	droppedBit = 1 << 31
 	// insertedBit marks a row whose first version in this buffer was an insert, provided that Memory.NeverOverwritten holds for it.
 	insertedBit = 1 << 30
-	olderMask       = insertedBit - 1
+	olderMask   = insertedBit - 1
 )
 
 // Alloc returns an empty slice with a capacity of at least n bytes. The caller can encode a log entry into the slice and
