@@ -147,7 +147,7 @@ func TestNewEntryTriesFewConsumersOfEachGroup(t *testing.T) {
 	j, producer := b.Executor.NewBatcher(), b.Session(t, commandtest.AWriteSecret)
 	expect(t, b, producer, "XGROUP CREATE s a $ MKSTREAM", "+OK", "XGROUP CREATE s b $", "+OK")
 	var consumers []*loopClient
-	for _, group := range strings.Fields("a a a a a b a b b b") {
+	for group := range strings.FieldsSeq("a a a a a b a b b b") {
 		c := newLoopClient(t, b, commandtest.AWriteSecret, "XREADGROUP GROUP "+group+" c COUNT 1 BLOCK 0 STREAMS s >")
 		blockInLoop(t, j, c)
 		consumers = append(consumers, c)
