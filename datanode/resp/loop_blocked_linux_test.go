@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 )
@@ -101,6 +102,7 @@ func TestInputArrivesWithTheEndOfAWait(t *testing.T) {
 	w := newWorker(held.loop)
 	w.claimed = []*conn{held}
 	w.iterate()
+	_ = worker.SetReadDeadline(time.Now().Add(time.Minute)) // A lost event must fail the test, not hang it.
 	if got := worker.say("", 6); got != "*2\r\n$1\r\nq\r\n$1\r\na\r\n+PONG\r\n" {
 		t.Errorf("got %q", got)
 	}
