@@ -64,6 +64,8 @@ type Batcher struct {
 	shared *sharedHandle // Wraps handle once a PendingCommit needs it too.
 	round  round
 	idle   []*partRange // Retained for their buffers.
+	// idleMax is the number of ranges in the largest round so far.
+	idleMax int
 }
 
 // batcherState is a session's state for batches that it shares with other connections.

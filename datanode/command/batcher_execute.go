@@ -367,12 +367,18 @@ func (b *Batcher) takeRange() *partRange {
 }
 
 // keepRanges keeps the ranges of an ended round for reuse. The first of them is used first again, so it gets the large batches,
-// and only it may keep large buffers.
+// and only it may keep large buffers. Hundreds of workers may help with a stalled iteration, so the Batcher keeps no more than one
+// round needs.
 func (b *Batcher) keepRanges(ended []*partRange) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	large := func(r *partRange) bool { return r.tx.RetainedBytes() > scratchRetainSmallBytes }
+	b.idleMax = min(max(b.idleMax, len(ended)), roundCostMax/sessionCost)
 	for i, r := range slices.Backward(ended) {
-		if held := r.tx.RetainedBytes(); held <= scratchRetainSmallBytes || i == 0 && held <= scratchRetainBytes {
+		if len(b.idle) == b.idleMax {
+			return
+		}
+		if !large(r) || i == 0 && r.tx.RetainedBytes() <= scratchRetainBytes && !slices.ContainsFunc(b.idle, large) {
 			r.first, r.group, r.onWait = batch{}, nil, nil
 			b.idle = append(b.idle, r)
 		}
