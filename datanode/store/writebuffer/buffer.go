@@ -82,7 +82,8 @@ const (
 	// droppedBit marks a deleted row that needs no tombstone in an sstable, because a range deletion covers it or because it
 	// has only ever existed in this buffer.
 	droppedBit = 1 << 31
-	// insertedBit marks a row whose first version in this buffer was an insert, provided that Memory.NeverOverwritten holds for it.
+	// insertedBit marks a row whose first record in this buffer set it, before any call of AllowOverwrites. If
+	// Memory.NeverOverwritten holds for its key, the row didn't exist before.
 	insertedBit = 1 << 30
 	olderMask   = insertedBit - 1
 )

@@ -178,7 +178,7 @@ func (b *Buffer) All(removed func(from, to []byte) error, set func(Row) error) e
 const prefetchRecordBytes = 128
 
 // appendRecordAddrs appends the record addresses of a leaf's rows in key order. It leaves out dropped rows before it sorts, because
-// they can be the majority.
+// they can be the majority. It sorts a copy, which is marked tight so that sort changes nothing else and the read lock is enough.
 func (b *Buffer) appendRecordAddrs(addrs []uint64, l *leaf, scratch []sortKey) []uint64 {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
