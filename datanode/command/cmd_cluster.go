@@ -8,6 +8,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/slotmap"
 	"github.com/atolldb/atoll/datanode/command/internal/topology"
+	"github.com/atolldb/atoll/internal/hashslot"
 )
 
 // CLUSTER describes the group that owns the session's namespace as a Redis Cluster with one shard. Package slotmap
@@ -45,7 +46,7 @@ type clusterSubcommand struct {
 func clusterSubcommands() []clusterSubcommand {
 	return []clusterSubcommand{
 		{"info", "", "Returns the state of the cluster.", func(c *Ctx) { c.slotMap().WriteInfo(c.Out) }},
-		{"keyslot", "key", "Returns the hash slot of a key.", func(c *Ctx) { c.Out.Int(int64(slotmap.KeySlot(c.Args[2]))) }},
+		{"keyslot", "key", "Returns the hash slot of a key.", func(c *Ctx) { c.Out.Int(int64(hashslot.Of(c.Args[2]))) }},
 		{"myid", "", "Returns this node's id.", func(c *Ctx) { c.Out.BulkString(topology.RunID(c.ex.node.Facts().NodeID)) }},
 		{"myshardid", "", "Returns the shard's id.", clusterShardID},
 		{"nodes", "", "Describes the nodes, one on each line.", describeCluster((*slotmap.Map).WriteNodes)},
@@ -107,7 +108,7 @@ func (c *Ctx) slotMap() *slotmap.Map {
 	s, v, status := c.Session, c.handle.View(), topologyStatus(c.ex.node.Facts(), c.ex.disconnector.IsLeaseLost())
 	m := &slotmap.Map{Shards: []slotmap.Shard{{
 		Group: status.Describe(v.GroupOf(s.auth.grant.NamespaceID), v.Node, s.Peer.TLS),
-		Slots: []slotmap.Range{{First: 0, Last: slotmap.SlotCount - 1}},
+		Slots: []hashslot.Range{hashslot.All()},
 	}}}
 	if s.onNonOwnerShard(c.handle) {
 		m.Outsider = topology.NewNode(v.Node(status.NodeID), s.Peer.TLS)

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/slotmap"
 	"github.com/atolldb/atoll/datanode/command/internal/topology"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/hashslot"
 )
 
 // Cluster mode: redirecting commands.
@@ -108,7 +108,7 @@ func (c *candidate) slot(earlier int) (slot int, ok bool) {
 	s := c.session
 	s.keyPositions = c.cmd.Keys.Positions(c.args, s.keyPositions[:0])
 	for _, at := range s.keyPositions {
-		if slot = slotmap.KeySlot(c.args[at]); earlier != noSlot && slot != earlier {
+		if slot = hashslot.Of(c.args[at]); earlier != noSlot && slot != earlier {
 			return 0, false
 		}
 		earlier = slot

@@ -151,6 +151,10 @@ func (s *Store) Namespace(id uint64) *Namespace {
 	return got.(*Namespace)
 }
 
+// Shard returns the in-memory state of a shard, and creates it on first use. The store knows nothing of tenants: each of
+// its namespaces is one shard.
+func (s *Store) Shard(id placement.ShardID) *Namespace { return s.Namespace(uint64(id)) }
+
 // allNamespaces yields every namespace that the store has in memory, in no particular order.
 func (s *Store) allNamespaces(yield func(*Namespace) bool) {
 	s.namespaces.Range(func(_, n any) bool { return yield(n.(*Namespace)) })

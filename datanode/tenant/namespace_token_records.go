@@ -33,9 +33,10 @@ type Namespace struct {
 	IgnoreSelect     bool // SELECT answers OK and changes nothing
 	// Eviction is the eviction policy. With any policy but noeviction, Limits has a hard limit on keys or bytes.
 	Eviction atollpb.EvictionPolicy
-	// Placement says which group stores the namespace. It is nil for a namespace that has always been in group 1.
+	// Placement says which group stores the root shard, which holds all keys unless the namespace is Sharded. It is nil for a
+	// namespace that has always been in group 1.
 	Placement   *atollpb.Placement
-	ClusterMode bool // Clients see a Redis Cluster with one shard.
+	ClusterMode bool // Clients see a Redis Cluster.
 
 	extras *namespaceExtras // Nil for most namespaces.
 }
@@ -46,6 +47,8 @@ type namespaceExtras struct {
 	labels    []*atollpb.Label
 	purgeAtMS int64
 	other     *atollpb.Namespace // See OtherSettings.
+	// All shards by id, and the active ones by slot. Both are nil if there is only the root shard.
+	shards, activeShards []placement.Shard
 }
 
 // OtherSettings returns the part of the namespace's record for which Namespace has no fields, so that a new setting needs
@@ -58,8 +61,9 @@ func (n *Namespace) OtherSettings() *atollpb.Namespace {
 	return n.extras.other
 }
 
-// OwnerGroupID returns the ID of the group that serves the namespace.
-func (n *Namespace) OwnerGroupID() uint32 { return placement.Owner(n.Placement) }
+// OwnerGroupID returns the ID of the group that serves the namespace. If there are several shards, it is the group of
+// slot 0, where the sessions of plain clients run.
+func (n *Namespace) OwnerGroupID() uint32 { return n.ShardOfSlot(0).Owner() }
 
 // Active reports whether the namespace is in the active state. An active namespace may still be suspended.
 func (n *Namespace) Active() bool { return n.State == atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE }
@@ -158,6 +162,9 @@ func fromNamespace(m *atollpb.Namespace) *Namespace {
 	if other := remainder(m, n.proto()); other != nil {
 		n.extras = cmp.Or(n.extras, &namespaceExtras{})
 		n.extras.other = other
+	}
+	if len(m.GetShards()) > 0 { // Their records are among the other settings.
+		n.extras.shards, n.extras.activeShards = placement.AllShards(m), placement.ActiveShards(m)
 	}
 	return n
 }

@@ -27,9 +27,10 @@ var (
 type View struct {
 	revision uint64
 	cluster  *atollpb.ClusterInfo
-	byID     index[Namespace] // Includes tombstones.
-	byName   index[Namespace] // Excludes tombstones and namespaces in their grace period.
-	deleted  index[Namespace] // Only tombstones, by ID.
+	byID     index[Namespace]       // Includes tombstones.
+	byName   index[Namespace]       // Excludes tombstones and namespaces in their grace period.
+	deleted  index[Namespace]       // Only tombstones, by ID.
+	shards   index[placement.Shard] // By ID, without root shards.
 	tokens   index[Token]
 	byHash   index[Token]
 	byOwner  index[Token]

@@ -191,6 +191,7 @@ func (v *View) withChange(c *Change) *View {
 	if c.cluster != nil {
 		out.cluster = c.cluster
 	}
+	out.changeShards(c)
 	out.changeNamespaces(c)
 	out.changeTokens(c)
 	if len(c.nodes)+len(c.removedNodes) > 0 || out.nodes == nil {

@@ -21,6 +21,8 @@ const FirstGroup = 1
 var (
 	// ErrOtherGroup means that another group owns the namespace.
 	ErrOtherGroup = errors.New("the namespace is in another group")
+	// ErrInactive means that the shard is not active, so that its slots belong to other shards.
+	ErrInactive = errors.New("the shard is not active")
 	// ErrSealed means that a move is about to be switched, or to be aborted and have its seal cleared.
 	ErrSealed = errors.New("the namespace is being moved to another group")
 	// ErrNotArrived means that the group owns the namespace, but this node doesn't have its rows. That is temporary on
@@ -79,13 +81,15 @@ type Admission struct {
 	Placement *atollpb.Placement // May be nil.
 }
 
-// Check returns nil if a node may execute an admitted command on its copy. Otherwise it returns ErrOtherGroup,
-// ErrNotArrived or ErrSealed. The copy must not change until the command has committed.
+// Check returns nil if a node may execute an admitted command on its copy. Otherwise it returns ErrInactive,
+// ErrOtherGroup, ErrNotArrived or ErrSealed. The copy must not change until the command has committed.
 //
 // A seal holds even if the view shows that its move was aborted, until the primary has cleared it in the log. So a
 // sealed copy has never been written since its seal, which Newest relies on.
 func Check(a Admission, c Copy) error {
 	switch {
+	case a.Placement.GetState() != Active:
+		return ErrInactive
 	case Owner(a.Placement) != a.Group:
 		return ErrOtherGroup
 	case c.Phase != Complete || c.Move != a.Placement.GetPlacedBy():

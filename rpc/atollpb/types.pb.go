@@ -264,6 +264,58 @@ func (Role) EnumDescriptor() ([]byte, []int) {
 	return file_atoll_v1_types_proto_rawDescGZIP(), []int{3}
 }
 
+type ShardState int32
+
+const (
+	ShardState_SHARD_STATE_ACTIVE  ShardState = 0 // the only state in which a shard is served; each slot has exactly one active shard
+	ShardState_SHARD_STATE_PENDING ShardState = 1 // the child of a split that has not been switched yet
+	ShardState_SHARD_STATE_RETIRED ShardState = 2 // its children have replaced it
+	ShardState_SHARD_STATE_UNUSED  ShardState = 3 // never served: the child of an abandoned split, or the root of a namespace created with shards
+)
+
+// Enum value maps for ShardState.
+var (
+	ShardState_name = map[int32]string{
+		0: "SHARD_STATE_ACTIVE",
+		1: "SHARD_STATE_PENDING",
+		2: "SHARD_STATE_RETIRED",
+		3: "SHARD_STATE_UNUSED",
+	}
+	ShardState_value = map[string]int32{
+		"SHARD_STATE_ACTIVE":  0,
+		"SHARD_STATE_PENDING": 1,
+		"SHARD_STATE_RETIRED": 2,
+		"SHARD_STATE_UNUSED":  3,
+	}
+)
+
+func (x ShardState) Enum() *ShardState {
+	p := new(ShardState)
+	*p = x
+	return p
+}
+
+func (x ShardState) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ShardState) Descriptor() protoreflect.EnumDescriptor {
+	return file_atoll_v1_types_proto_enumTypes[4].Descriptor()
+}
+
+func (ShardState) Type() protoreflect.EnumType {
+	return &file_atoll_v1_types_proto_enumTypes[4]
+}
+
+func (x ShardState) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ShardState.Descriptor instead.
+func (ShardState) EnumDescriptor() ([]byte, []int) {
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{4}
+}
+
 type MoveState int32
 
 const (
@@ -306,11 +358,11 @@ func (x MoveState) String() string {
 }
 
 func (MoveState) Descriptor() protoreflect.EnumDescriptor {
-	return file_atoll_v1_types_proto_enumTypes[4].Descriptor()
+	return file_atoll_v1_types_proto_enumTypes[5].Descriptor()
 }
 
 func (MoveState) Type() protoreflect.EnumType {
-	return &file_atoll_v1_types_proto_enumTypes[4]
+	return &file_atoll_v1_types_proto_enumTypes[5]
 }
 
 func (x MoveState) Number() protoreflect.EnumNumber {
@@ -319,7 +371,7 @@ func (x MoveState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MoveState.Descriptor instead.
 func (MoveState) EnumDescriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{4}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{5}
 }
 
 type Failover int32
@@ -355,11 +407,11 @@ func (x Failover) String() string {
 }
 
 func (Failover) Descriptor() protoreflect.EnumDescriptor {
-	return file_atoll_v1_types_proto_enumTypes[5].Descriptor()
+	return file_atoll_v1_types_proto_enumTypes[6].Descriptor()
 }
 
 func (Failover) Type() protoreflect.EnumType {
-	return &file_atoll_v1_types_proto_enumTypes[5]
+	return &file_atoll_v1_types_proto_enumTypes[6]
 }
 
 func (x Failover) Number() protoreflect.EnumNumber {
@@ -368,7 +420,7 @@ func (x Failover) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Failover.Descriptor instead.
 func (Failover) EnumDescriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{5}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{6}
 }
 
 // Limit is a namespace's quota for one resource. 0 means unlimited.
@@ -598,9 +650,12 @@ type Namespace struct {
 	IgnoreSelect     bool                   `protobuf:"varint,16,opt,name=ignore_select,json=ignoreSelect,proto3" json:"ignore_select,omitempty"`         // SELECT answers OK and changes nothing: clients stay in database 0
 	Eviction         EvictionPolicy         `protobuf:"varint,17,opt,name=eviction,proto3,enum=atoll.v1.EvictionPolicy" json:"eviction,omitempty"`        // any but noeviction comes with a hard limit on keys or bytes
 	Placement        *Placement             `protobuf:"bytes,18,opt,name=placement,proto3" json:"placement,omitempty"`                                    // since format version 3; unset: the namespace is in group 1, and has never moved
-	ClusterMode      bool                   `protobuf:"varint,19,opt,name=cluster_mode,json=clusterMode,proto3" json:"cluster_mode,omitempty"`            // since format version 3; clients see a Redis Cluster with one shard
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	ClusterMode      bool                   `protobuf:"varint,19,opt,name=cluster_mode,json=clusterMode,proto3" json:"cluster_mode,omitempty"`            // since format version 3; clients see a Redis Cluster
+	// Since format version 4. The shards other than the root shard, in every state, sorted by id. The root shard has the namespace's id
+	// and all slots, and its placement is the field above.
+	Shards        []*Shard `protobuf:"bytes,20,rep,name=shards,proto3" json:"shards,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Namespace) Reset() {
@@ -766,25 +821,111 @@ func (x *Namespace) GetClusterMode() bool {
 	return false
 }
 
-// Placement says which group stores a namespace. Package internal/placement has the rules.
+func (x *Namespace) GetShards() []*Shard {
+	if x != nil {
+		return x.Shards
+	}
+	return nil
+}
+
+// Shard is the keys of a namespace in a fixed range of hash slots. It is the unit that is stored, placed and moved.
+type Shard struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"` // from the same sequence as the ids of namespaces
+	FirstSlot     uint32                 `protobuf:"varint,2,opt,name=first_slot,json=firstSlot,proto3" json:"first_slot,omitempty"`
+	LastSlot      uint32                 `protobuf:"varint,3,opt,name=last_slot,json=lastSlot,proto3" json:"last_slot,omitempty"` // inclusive
+	Parent        uint64                 `protobuf:"varint,4,opt,name=parent,proto3" json:"parent,omitempty"`                     // the shard from which it is split; 0: the namespace was created with it
+	Placement     *Placement             `protobuf:"bytes,5,opt,name=placement,proto3" json:"placement,omitempty"`                // its selector is empty, because the root shard's holds for the whole namespace
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Shard) Reset() {
+	*x = Shard{}
+	mi := &file_atoll_v1_types_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Shard) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Shard) ProtoMessage() {}
+
+func (x *Shard) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_types_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Shard.ProtoReflect.Descriptor instead.
+func (*Shard) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *Shard) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *Shard) GetFirstSlot() uint32 {
+	if x != nil {
+		return x.FirstSlot
+	}
+	return 0
+}
+
+func (x *Shard) GetLastSlot() uint32 {
+	if x != nil {
+		return x.LastSlot
+	}
+	return 0
+}
+
+func (x *Shard) GetParent() uint64 {
+	if x != nil {
+		return x.Parent
+	}
+	return 0
+}
+
+func (x *Shard) GetPlacement() *Placement {
+	if x != nil {
+		return x.Placement
+	}
+	return nil
+}
+
+// Placement says which group stores a shard. Package internal/placement has the rules.
 type Placement struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Owner         uint32                 `protobuf:"varint,1,opt,name=owner,proto3" json:"owner,omitempty"`                       // the group that serves the namespace; 0 means 1
-	PlacedBy      uint64                 `protobuf:"varint,2,opt,name=placed_by,json=placedBy,proto3" json:"placed_by,omitempty"` // the move that brought the namespace to its owner; 0: it was created there
-	Request       *MoveRequest           `protobuf:"bytes,3,opt,name=request,proto3" json:"request,omitempty"`                    // the latest move that an operator has asked for; unset: none
-	Move          *Move                  `protobuf:"bytes,4,opt,name=move,proto3" json:"move,omitempty"`                          // the attempt that is in progress; unset: none
-	Stale         []*StaleCopy           `protobuf:"bytes,5,rep,name=stale,proto3" json:"stale,omitempty"`                        // at most one for each group, sorted by group
-	Past          []*PastOwner           `protobuf:"bytes,6,rep,name=past,proto3" json:"past,omitempty"`                          // oldest first, bounded
-	Assignment    *Assignment            `protobuf:"bytes,7,opt,name=assignment,proto3" json:"assignment,omitempty"`              // set if placed_by is the revision of an operator's assignment, and not of a move
-	Selector      []*Label               `protobuf:"bytes,8,rep,name=selector,proto3" json:"selector,omitempty"`                  // sorted by key; the namespace moves only to groups with all of these labels
-	Restored      *RestoredPlacement     `protobuf:"bytes,9,opt,name=restored,proto3" json:"restored,omitempty"`                  // since format version 4; set in a restored cluster until the groups' copies agree with this record
+	Owner         uint32                 `protobuf:"varint,1,opt,name=owner,proto3" json:"owner,omitempty"`                           // the group that serves the namespace; 0 means 1
+	PlacedBy      uint64                 `protobuf:"varint,2,opt,name=placed_by,json=placedBy,proto3" json:"placed_by,omitempty"`     // the move that brought the namespace to its owner; 0: it was created there
+	Request       *MoveRequest           `protobuf:"bytes,3,opt,name=request,proto3" json:"request,omitempty"`                        // the latest move that an operator has asked for; unset: none
+	Move          *Move                  `protobuf:"bytes,4,opt,name=move,proto3" json:"move,omitempty"`                              // the attempt that is in progress; unset: none
+	Stale         []*StaleCopy           `protobuf:"bytes,5,rep,name=stale,proto3" json:"stale,omitempty"`                            // at most one for each group, sorted by group
+	Past          []*PastOwner           `protobuf:"bytes,6,rep,name=past,proto3" json:"past,omitempty"`                              // oldest first, bounded
+	Assignment    *Assignment            `protobuf:"bytes,7,opt,name=assignment,proto3" json:"assignment,omitempty"`                  // set if placed_by is the revision of an operator's assignment, and not of a move
+	Selector      []*Label               `protobuf:"bytes,8,rep,name=selector,proto3" json:"selector,omitempty"`                      // sorted by key; the namespace moves only to groups with all of these labels
+	Restored      *RestoredPlacement     `protobuf:"bytes,9,opt,name=restored,proto3" json:"restored,omitempty"`                      // since format version 4; set in a restored cluster until the groups' copies agree with this record
+	State         ShardState             `protobuf:"varint,10,opt,name=state,proto3,enum=atoll.v1.ShardState" json:"state,omitempty"` // since format version 4, as is the next
+	RetiredMs     int64                  `protobuf:"varint,11,opt,name=retired_ms,json=retiredMs,proto3" json:"retired_ms,omitempty"` // Unix milliseconds of the switch that retired the shard and activated its children
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Placement) Reset() {
 	*x = Placement{}
-	mi := &file_atoll_v1_types_proto_msgTypes[4]
+	mi := &file_atoll_v1_types_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -796,7 +937,7 @@ func (x *Placement) String() string {
 func (*Placement) ProtoMessage() {}
 
 func (x *Placement) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[4]
+	mi := &file_atoll_v1_types_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -809,7 +950,7 @@ func (x *Placement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Placement.ProtoReflect.Descriptor instead.
 func (*Placement) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{4}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Placement) GetOwner() uint32 {
@@ -875,6 +1016,20 @@ func (x *Placement) GetRestored() *RestoredPlacement {
 	return nil
 }
 
+func (x *Placement) GetState() ShardState {
+	if x != nil {
+		return x.State
+	}
+	return ShardState_SHARD_STATE_ACTIVE
+}
+
+func (x *Placement) GetRetiredMs() int64 {
+	if x != nil {
+		return x.RetiredMs
+	}
+	return 0
+}
+
 // RestoredPlacement is what a cluster that was restored from backups remembers of a namespace's moves. The groups' backups end at
 // different times, so any of them may have the newest copy.
 type RestoredPlacement struct {
@@ -887,7 +1042,7 @@ type RestoredPlacement struct {
 
 func (x *RestoredPlacement) Reset() {
 	*x = RestoredPlacement{}
-	mi := &file_atoll_v1_types_proto_msgTypes[5]
+	mi := &file_atoll_v1_types_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -899,7 +1054,7 @@ func (x *RestoredPlacement) String() string {
 func (*RestoredPlacement) ProtoMessage() {}
 
 func (x *RestoredPlacement) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[5]
+	mi := &file_atoll_v1_types_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -912,7 +1067,7 @@ func (x *RestoredPlacement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoredPlacement.ProtoReflect.Descriptor instead.
 func (*RestoredPlacement) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{5}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *RestoredPlacement) GetOwners() []*PastOwner {
@@ -939,7 +1094,7 @@ type Assignment struct {
 
 func (x *Assignment) Reset() {
 	*x = Assignment{}
-	mi := &file_atoll_v1_types_proto_msgTypes[6]
+	mi := &file_atoll_v1_types_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -951,7 +1106,7 @@ func (x *Assignment) String() string {
 func (*Assignment) ProtoMessage() {}
 
 func (x *Assignment) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[6]
+	mi := &file_atoll_v1_types_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -964,7 +1119,7 @@ func (x *Assignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Assignment.ProtoReflect.Descriptor instead.
 func (*Assignment) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{6}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Assignment) GetBeginEmpty() bool {
@@ -988,7 +1143,7 @@ type Move struct {
 
 func (x *Move) Reset() {
 	*x = Move{}
-	mi := &file_atoll_v1_types_proto_msgTypes[7]
+	mi := &file_atoll_v1_types_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1000,7 +1155,7 @@ func (x *Move) String() string {
 func (*Move) ProtoMessage() {}
 
 func (x *Move) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[7]
+	mi := &file_atoll_v1_types_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1013,7 +1168,7 @@ func (x *Move) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Move.ProtoReflect.Descriptor instead.
 func (*Move) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{7}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Move) GetId() uint64 {
@@ -1072,7 +1227,7 @@ type MoveRequest struct {
 
 func (x *MoveRequest) Reset() {
 	*x = MoveRequest{}
-	mi := &file_atoll_v1_types_proto_msgTypes[8]
+	mi := &file_atoll_v1_types_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1084,7 +1239,7 @@ func (x *MoveRequest) String() string {
 func (*MoveRequest) ProtoMessage() {}
 
 func (x *MoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[8]
+	mi := &file_atoll_v1_types_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1097,7 +1252,7 @@ func (x *MoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveRequest.ProtoReflect.Descriptor instead.
 func (*MoveRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{8}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *MoveRequest) GetRevision() uint64 {
@@ -1197,7 +1352,7 @@ type StaleCopy struct {
 
 func (x *StaleCopy) Reset() {
 	*x = StaleCopy{}
-	mi := &file_atoll_v1_types_proto_msgTypes[9]
+	mi := &file_atoll_v1_types_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1209,7 +1364,7 @@ func (x *StaleCopy) String() string {
 func (*StaleCopy) ProtoMessage() {}
 
 func (x *StaleCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[9]
+	mi := &file_atoll_v1_types_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1222,7 +1377,7 @@ func (x *StaleCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StaleCopy.ProtoReflect.Descriptor instead.
 func (*StaleCopy) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{9}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *StaleCopy) GetGroup() uint32 {
@@ -1265,7 +1420,7 @@ type PastOwner struct {
 
 func (x *PastOwner) Reset() {
 	*x = PastOwner{}
-	mi := &file_atoll_v1_types_proto_msgTypes[10]
+	mi := &file_atoll_v1_types_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1277,7 +1432,7 @@ func (x *PastOwner) String() string {
 func (*PastOwner) ProtoMessage() {}
 
 func (x *PastOwner) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[10]
+	mi := &file_atoll_v1_types_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1290,7 +1445,7 @@ func (x *PastOwner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PastOwner.ProtoReflect.Descriptor instead.
 func (*PastOwner) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{10}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *PastOwner) GetGroup() uint32 {
@@ -1333,7 +1488,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_atoll_v1_types_proto_msgTypes[11]
+	mi := &file_atoll_v1_types_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1345,7 +1500,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[11]
+	mi := &file_atoll_v1_types_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1358,7 +1513,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{11}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Token) GetId() string {
@@ -1458,7 +1613,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_atoll_v1_types_proto_msgTypes[12]
+	mi := &file_atoll_v1_types_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1470,7 +1625,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[12]
+	mi := &file_atoll_v1_types_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1483,7 +1638,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{12}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Node) GetId() string {
@@ -1574,7 +1729,7 @@ type EpochStart struct {
 
 func (x *EpochStart) Reset() {
 	*x = EpochStart{}
-	mi := &file_atoll_v1_types_proto_msgTypes[13]
+	mi := &file_atoll_v1_types_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1586,7 +1741,7 @@ func (x *EpochStart) String() string {
 func (*EpochStart) ProtoMessage() {}
 
 func (x *EpochStart) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[13]
+	mi := &file_atoll_v1_types_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1599,7 +1754,7 @@ func (x *EpochStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EpochStart.ProtoReflect.Descriptor instead.
 func (*EpochStart) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{13}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *EpochStart) GetEpoch() uint64 {
@@ -1627,7 +1782,7 @@ type Promotion struct {
 
 func (x *Promotion) Reset() {
 	*x = Promotion{}
-	mi := &file_atoll_v1_types_proto_msgTypes[14]
+	mi := &file_atoll_v1_types_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1639,7 +1794,7 @@ func (x *Promotion) String() string {
 func (*Promotion) ProtoMessage() {}
 
 func (x *Promotion) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[14]
+	mi := &file_atoll_v1_types_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1652,7 +1807,7 @@ func (x *Promotion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Promotion.ProtoReflect.Descriptor instead.
 func (*Promotion) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{14}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Promotion) GetTarget() string {
@@ -1688,7 +1843,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_atoll_v1_types_proto_msgTypes[15]
+	mi := &file_atoll_v1_types_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1700,7 +1855,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[15]
+	mi := &file_atoll_v1_types_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1713,7 +1868,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{15}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Member) GetNode() string {
@@ -1749,7 +1904,7 @@ type GroupNode struct {
 
 func (x *GroupNode) Reset() {
 	*x = GroupNode{}
-	mi := &file_atoll_v1_types_proto_msgTypes[16]
+	mi := &file_atoll_v1_types_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1761,7 +1916,7 @@ func (x *GroupNode) String() string {
 func (*GroupNode) ProtoMessage() {}
 
 func (x *GroupNode) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[16]
+	mi := &file_atoll_v1_types_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1774,7 +1929,7 @@ func (x *GroupNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupNode.ProtoReflect.Descriptor instead.
 func (*GroupNode) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{16}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *GroupNode) GetMember() *Member {
@@ -1811,7 +1966,7 @@ type GroupTerm struct {
 
 func (x *GroupTerm) Reset() {
 	*x = GroupTerm{}
-	mi := &file_atoll_v1_types_proto_msgTypes[17]
+	mi := &file_atoll_v1_types_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1823,7 +1978,7 @@ func (x *GroupTerm) String() string {
 func (*GroupTerm) ProtoMessage() {}
 
 func (x *GroupTerm) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[17]
+	mi := &file_atoll_v1_types_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1836,7 +1991,7 @@ func (x *GroupTerm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupTerm.ProtoReflect.Descriptor instead.
 func (*GroupTerm) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{17}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *GroupTerm) GetEpoch() uint64 {
@@ -1885,7 +2040,7 @@ type GroupRecord struct {
 
 func (x *GroupRecord) Reset() {
 	*x = GroupRecord{}
-	mi := &file_atoll_v1_types_proto_msgTypes[18]
+	mi := &file_atoll_v1_types_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1897,7 +2052,7 @@ func (x *GroupRecord) String() string {
 func (*GroupRecord) ProtoMessage() {}
 
 func (x *GroupRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[18]
+	mi := &file_atoll_v1_types_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1910,7 +2065,7 @@ func (x *GroupRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupRecord.ProtoReflect.Descriptor instead.
 func (*GroupRecord) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{18}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *GroupRecord) GetRevision() uint64 {
@@ -2001,7 +2156,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_atoll_v1_types_proto_msgTypes[19]
+	mi := &file_atoll_v1_types_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2013,7 +2168,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[19]
+	mi := &file_atoll_v1_types_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2026,7 +2181,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{19}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Group) GetId() uint32 {
@@ -2152,7 +2307,7 @@ type RestoredGroup struct {
 
 func (x *RestoredGroup) Reset() {
 	*x = RestoredGroup{}
-	mi := &file_atoll_v1_types_proto_msgTypes[20]
+	mi := &file_atoll_v1_types_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2164,7 +2319,7 @@ func (x *RestoredGroup) String() string {
 func (*RestoredGroup) ProtoMessage() {}
 
 func (x *RestoredGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[20]
+	mi := &file_atoll_v1_types_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2177,7 +2332,7 @@ func (x *RestoredGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoredGroup.ProtoReflect.Descriptor instead.
 func (*RestoredGroup) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{20}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RestoredGroup) GetNodes() []string {
@@ -2206,7 +2361,7 @@ type MetadataNode struct {
 
 func (x *MetadataNode) Reset() {
 	*x = MetadataNode{}
-	mi := &file_atoll_v1_types_proto_msgTypes[21]
+	mi := &file_atoll_v1_types_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2218,7 +2373,7 @@ func (x *MetadataNode) String() string {
 func (*MetadataNode) ProtoMessage() {}
 
 func (x *MetadataNode) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[21]
+	mi := &file_atoll_v1_types_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2231,7 +2386,7 @@ func (x *MetadataNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetadataNode.ProtoReflect.Descriptor instead.
 func (*MetadataNode) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{21}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *MetadataNode) GetId() string {
@@ -2294,7 +2449,7 @@ type ClusterInfo struct {
 
 func (x *ClusterInfo) Reset() {
 	*x = ClusterInfo{}
-	mi := &file_atoll_v1_types_proto_msgTypes[22]
+	mi := &file_atoll_v1_types_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2306,7 +2461,7 @@ func (x *ClusterInfo) String() string {
 func (*ClusterInfo) ProtoMessage() {}
 
 func (x *ClusterInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[22]
+	mi := &file_atoll_v1_types_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2319,7 +2474,7 @@ func (x *ClusterInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterInfo.ProtoReflect.Descriptor instead.
 func (*ClusterInfo) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{22}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ClusterInfo) GetClusterId() string {
@@ -2441,7 +2596,7 @@ type SignInRule struct {
 
 func (x *SignInRule) Reset() {
 	*x = SignInRule{}
-	mi := &file_atoll_v1_types_proto_msgTypes[23]
+	mi := &file_atoll_v1_types_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2453,7 +2608,7 @@ func (x *SignInRule) String() string {
 func (*SignInRule) ProtoMessage() {}
 
 func (x *SignInRule) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[23]
+	mi := &file_atoll_v1_types_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2466,7 +2621,7 @@ func (x *SignInRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignInRule.ProtoReflect.Descriptor instead.
 func (*SignInRule) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{23}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *SignInRule) GetName() string {
@@ -2519,7 +2674,7 @@ type BackupSchedule struct {
 
 func (x *BackupSchedule) Reset() {
 	*x = BackupSchedule{}
-	mi := &file_atoll_v1_types_proto_msgTypes[24]
+	mi := &file_atoll_v1_types_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2531,7 +2686,7 @@ func (x *BackupSchedule) String() string {
 func (*BackupSchedule) ProtoMessage() {}
 
 func (x *BackupSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[24]
+	mi := &file_atoll_v1_types_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2544,7 +2699,7 @@ func (x *BackupSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupSchedule.ProtoReflect.Descriptor instead.
 func (*BackupSchedule) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{24}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *BackupSchedule) GetPlace() string {
@@ -2601,7 +2756,7 @@ type Position struct {
 
 func (x *Position) Reset() {
 	*x = Position{}
-	mi := &file_atoll_v1_types_proto_msgTypes[25]
+	mi := &file_atoll_v1_types_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2613,7 +2768,7 @@ func (x *Position) String() string {
 func (*Position) ProtoMessage() {}
 
 func (x *Position) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[25]
+	mi := &file_atoll_v1_types_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2626,7 +2781,7 @@ func (x *Position) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Position.ProtoReflect.Descriptor instead.
 func (*Position) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{25}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Position) GetHistoryId() string {
@@ -2670,7 +2825,7 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\x17execution_ms_per_second\x18\b \x01(\v2\x0f.atoll.v1.LimitR\x14executionMsPerSecond\"/\n" +
 	"\x05Label\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value\"\xce\x05\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value\"\xf7\x05\n" +
 	"\tNamespace\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12.\n" +
@@ -2695,7 +2850,15 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\rignore_select\x18\x10 \x01(\bR\fignoreSelect\x124\n" +
 	"\beviction\x18\x11 \x01(\x0e2\x18.atoll.v1.EvictionPolicyR\beviction\x121\n" +
 	"\tplacement\x18\x12 \x01(\v2\x13.atoll.v1.PlacementR\tplacement\x12!\n" +
-	"\fcluster_mode\x18\x13 \x01(\bR\vclusterMode\"\x83\x03\n" +
+	"\fcluster_mode\x18\x13 \x01(\bR\vclusterMode\x12'\n" +
+	"\x06shards\x18\x14 \x03(\v2\x0f.atoll.v1.ShardR\x06shards\"\x9e\x01\n" +
+	"\x05Shard\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1d\n" +
+	"\n" +
+	"first_slot\x18\x02 \x01(\rR\tfirstSlot\x12\x1b\n" +
+	"\tlast_slot\x18\x03 \x01(\rR\blastSlot\x12\x16\n" +
+	"\x06parent\x18\x04 \x01(\x04R\x06parent\x121\n" +
+	"\tplacement\x18\x05 \x01(\v2\x13.atoll.v1.PlacementR\tplacement\"\xce\x03\n" +
 	"\tPlacement\x12\x14\n" +
 	"\x05owner\x18\x01 \x01(\rR\x05owner\x12\x1b\n" +
 	"\tplaced_by\x18\x02 \x01(\x04R\bplacedBy\x12/\n" +
@@ -2707,7 +2870,11 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"assignment\x18\a \x01(\v2\x14.atoll.v1.AssignmentR\n" +
 	"assignment\x12+\n" +
 	"\bselector\x18\b \x03(\v2\x0f.atoll.v1.LabelR\bselector\x127\n" +
-	"\brestored\x18\t \x01(\v2\x1b.atoll.v1.RestoredPlacementR\brestored\"X\n" +
+	"\brestored\x18\t \x01(\v2\x1b.atoll.v1.RestoredPlacementR\brestored\x12*\n" +
+	"\x05state\x18\n" +
+	" \x01(\x0e2\x14.atoll.v1.ShardStateR\x05state\x12\x1d\n" +
+	"\n" +
+	"retired_ms\x18\v \x01(\x03R\tretiredMs\"X\n" +
 	"\x11RestoredPlacement\x12+\n" +
 	"\x06owners\x18\x01 \x03(\v2\x13.atoll.v1.PastOwnerR\x06owners\x12\x16\n" +
 	"\x06groups\x18\x02 \x03(\rR\x06groups\"-\n" +
@@ -2908,7 +3075,13 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\vROLE_VIEWER\x10\x04\x12\x11\n" +
 	"\rROLE_OPERATOR\x10\x05\x12\x0e\n" +
 	"\n" +
-	"ROLE_OWNER\x10\x06*\x9c\x01\n" +
+	"ROLE_OWNER\x10\x06*n\n" +
+	"\n" +
+	"ShardState\x12\x16\n" +
+	"\x12SHARD_STATE_ACTIVE\x10\x00\x12\x17\n" +
+	"\x13SHARD_STATE_PENDING\x10\x01\x12\x17\n" +
+	"\x13SHARD_STATE_RETIRED\x10\x02\x12\x16\n" +
+	"\x12SHARD_STATE_UNUSED\x10\x03*\x9c\x01\n" +
 	"\tMoveState\x12\x1a\n" +
 	"\x16MOVE_STATE_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11MOVE_STATE_QUEUED\x10\x01\x12\x16\n" +
@@ -2933,91 +3106,96 @@ func file_atoll_v1_types_proto_rawDescGZIP() []byte {
 	return file_atoll_v1_types_proto_rawDescData
 }
 
-var file_atoll_v1_types_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_atoll_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_atoll_v1_types_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
+var file_atoll_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_atoll_v1_types_proto_goTypes = []any{
 	(NamespaceState)(0),       // 0: atoll.v1.NamespaceState
 	(Durability)(0),           // 1: atoll.v1.Durability
 	(EvictionPolicy)(0),       // 2: atoll.v1.EvictionPolicy
 	(Role)(0),                 // 3: atoll.v1.Role
-	(MoveState)(0),            // 4: atoll.v1.MoveState
-	(Failover)(0),             // 5: atoll.v1.Failover
-	(*Limit)(nil),             // 6: atoll.v1.Limit
-	(*Limits)(nil),            // 7: atoll.v1.Limits
-	(*Label)(nil),             // 8: atoll.v1.Label
-	(*Namespace)(nil),         // 9: atoll.v1.Namespace
-	(*Placement)(nil),         // 10: atoll.v1.Placement
-	(*RestoredPlacement)(nil), // 11: atoll.v1.RestoredPlacement
-	(*Assignment)(nil),        // 12: atoll.v1.Assignment
-	(*Move)(nil),              // 13: atoll.v1.Move
-	(*MoveRequest)(nil),       // 14: atoll.v1.MoveRequest
-	(*StaleCopy)(nil),         // 15: atoll.v1.StaleCopy
-	(*PastOwner)(nil),         // 16: atoll.v1.PastOwner
-	(*Token)(nil),             // 17: atoll.v1.Token
-	(*Node)(nil),              // 18: atoll.v1.Node
-	(*EpochStart)(nil),        // 19: atoll.v1.EpochStart
-	(*Promotion)(nil),         // 20: atoll.v1.Promotion
-	(*Member)(nil),            // 21: atoll.v1.Member
-	(*GroupNode)(nil),         // 22: atoll.v1.GroupNode
-	(*GroupTerm)(nil),         // 23: atoll.v1.GroupTerm
-	(*GroupRecord)(nil),       // 24: atoll.v1.GroupRecord
-	(*Group)(nil),             // 25: atoll.v1.Group
-	(*RestoredGroup)(nil),     // 26: atoll.v1.RestoredGroup
-	(*MetadataNode)(nil),      // 27: atoll.v1.MetadataNode
-	(*ClusterInfo)(nil),       // 28: atoll.v1.ClusterInfo
-	(*SignInRule)(nil),        // 29: atoll.v1.SignInRule
-	(*BackupSchedule)(nil),    // 30: atoll.v1.BackupSchedule
-	(*Position)(nil),          // 31: atoll.v1.Position
+	(ShardState)(0),           // 4: atoll.v1.ShardState
+	(MoveState)(0),            // 5: atoll.v1.MoveState
+	(Failover)(0),             // 6: atoll.v1.Failover
+	(*Limit)(nil),             // 7: atoll.v1.Limit
+	(*Limits)(nil),            // 8: atoll.v1.Limits
+	(*Label)(nil),             // 9: atoll.v1.Label
+	(*Namespace)(nil),         // 10: atoll.v1.Namespace
+	(*Shard)(nil),             // 11: atoll.v1.Shard
+	(*Placement)(nil),         // 12: atoll.v1.Placement
+	(*RestoredPlacement)(nil), // 13: atoll.v1.RestoredPlacement
+	(*Assignment)(nil),        // 14: atoll.v1.Assignment
+	(*Move)(nil),              // 15: atoll.v1.Move
+	(*MoveRequest)(nil),       // 16: atoll.v1.MoveRequest
+	(*StaleCopy)(nil),         // 17: atoll.v1.StaleCopy
+	(*PastOwner)(nil),         // 18: atoll.v1.PastOwner
+	(*Token)(nil),             // 19: atoll.v1.Token
+	(*Node)(nil),              // 20: atoll.v1.Node
+	(*EpochStart)(nil),        // 21: atoll.v1.EpochStart
+	(*Promotion)(nil),         // 22: atoll.v1.Promotion
+	(*Member)(nil),            // 23: atoll.v1.Member
+	(*GroupNode)(nil),         // 24: atoll.v1.GroupNode
+	(*GroupTerm)(nil),         // 25: atoll.v1.GroupTerm
+	(*GroupRecord)(nil),       // 26: atoll.v1.GroupRecord
+	(*Group)(nil),             // 27: atoll.v1.Group
+	(*RestoredGroup)(nil),     // 28: atoll.v1.RestoredGroup
+	(*MetadataNode)(nil),      // 29: atoll.v1.MetadataNode
+	(*ClusterInfo)(nil),       // 30: atoll.v1.ClusterInfo
+	(*SignInRule)(nil),        // 31: atoll.v1.SignInRule
+	(*BackupSchedule)(nil),    // 32: atoll.v1.BackupSchedule
+	(*Position)(nil),          // 33: atoll.v1.Position
 }
 var file_atoll_v1_types_proto_depIdxs = []int32{
-	6,  // 0: atoll.v1.Limits.keys:type_name -> atoll.v1.Limit
-	6,  // 1: atoll.v1.Limits.bytes:type_name -> atoll.v1.Limit
-	6,  // 2: atoll.v1.Limits.connections:type_name -> atoll.v1.Limit
-	6,  // 3: atoll.v1.Limits.commands_per_second:type_name -> atoll.v1.Limit
-	6,  // 4: atoll.v1.Limits.in_bytes_per_second:type_name -> atoll.v1.Limit
-	6,  // 5: atoll.v1.Limits.out_bytes_per_second:type_name -> atoll.v1.Limit
-	6,  // 6: atoll.v1.Limits.value_bytes:type_name -> atoll.v1.Limit
-	6,  // 7: atoll.v1.Limits.execution_ms_per_second:type_name -> atoll.v1.Limit
+	7,  // 0: atoll.v1.Limits.keys:type_name -> atoll.v1.Limit
+	7,  // 1: atoll.v1.Limits.bytes:type_name -> atoll.v1.Limit
+	7,  // 2: atoll.v1.Limits.connections:type_name -> atoll.v1.Limit
+	7,  // 3: atoll.v1.Limits.commands_per_second:type_name -> atoll.v1.Limit
+	7,  // 4: atoll.v1.Limits.in_bytes_per_second:type_name -> atoll.v1.Limit
+	7,  // 5: atoll.v1.Limits.out_bytes_per_second:type_name -> atoll.v1.Limit
+	7,  // 6: atoll.v1.Limits.value_bytes:type_name -> atoll.v1.Limit
+	7,  // 7: atoll.v1.Limits.execution_ms_per_second:type_name -> atoll.v1.Limit
 	0,  // 8: atoll.v1.Namespace.state:type_name -> atoll.v1.NamespaceState
 	1,  // 9: atoll.v1.Namespace.durability:type_name -> atoll.v1.Durability
-	8,  // 10: atoll.v1.Namespace.labels:type_name -> atoll.v1.Label
-	7,  // 11: atoll.v1.Namespace.limits:type_name -> atoll.v1.Limits
+	9,  // 10: atoll.v1.Namespace.labels:type_name -> atoll.v1.Label
+	8,  // 11: atoll.v1.Namespace.limits:type_name -> atoll.v1.Limits
 	2,  // 12: atoll.v1.Namespace.eviction:type_name -> atoll.v1.EvictionPolicy
-	10, // 13: atoll.v1.Namespace.placement:type_name -> atoll.v1.Placement
-	14, // 14: atoll.v1.Placement.request:type_name -> atoll.v1.MoveRequest
-	13, // 15: atoll.v1.Placement.move:type_name -> atoll.v1.Move
-	15, // 16: atoll.v1.Placement.stale:type_name -> atoll.v1.StaleCopy
-	16, // 17: atoll.v1.Placement.past:type_name -> atoll.v1.PastOwner
-	12, // 18: atoll.v1.Placement.assignment:type_name -> atoll.v1.Assignment
-	8,  // 19: atoll.v1.Placement.selector:type_name -> atoll.v1.Label
-	11, // 20: atoll.v1.Placement.restored:type_name -> atoll.v1.RestoredPlacement
-	16, // 21: atoll.v1.RestoredPlacement.owners:type_name -> atoll.v1.PastOwner
-	4,  // 22: atoll.v1.MoveRequest.state:type_name -> atoll.v1.MoveState
-	3,  // 23: atoll.v1.Token.role:type_name -> atoll.v1.Role
-	21, // 24: atoll.v1.GroupNode.member:type_name -> atoll.v1.Member
-	21, // 25: atoll.v1.GroupTerm.primary:type_name -> atoll.v1.Member
-	21, // 26: atoll.v1.GroupRecord.primary:type_name -> atoll.v1.Member
-	23, // 27: atoll.v1.GroupRecord.before:type_name -> atoll.v1.GroupTerm
-	21, // 28: atoll.v1.GroupRecord.in_sync:type_name -> atoll.v1.Member
-	5,  // 29: atoll.v1.GroupRecord.failover:type_name -> atoll.v1.Failover
-	22, // 30: atoll.v1.GroupRecord.nodes:type_name -> atoll.v1.GroupNode
-	19, // 31: atoll.v1.Group.epochs:type_name -> atoll.v1.EpochStart
-	20, // 32: atoll.v1.Group.promotion:type_name -> atoll.v1.Promotion
-	24, // 33: atoll.v1.Group.record:type_name -> atoll.v1.GroupRecord
-	8,  // 34: atoll.v1.Group.labels:type_name -> atoll.v1.Label
-	26, // 35: atoll.v1.Group.restored:type_name -> atoll.v1.RestoredGroup
-	27, // 36: atoll.v1.ClusterInfo.metadata_nodes:type_name -> atoll.v1.MetadataNode
-	1,  // 37: atoll.v1.ClusterInfo.default_durability:type_name -> atoll.v1.Durability
-	30, // 38: atoll.v1.ClusterInfo.backups:type_name -> atoll.v1.BackupSchedule
-	29, // 39: atoll.v1.ClusterInfo.sign_in_rules:type_name -> atoll.v1.SignInRule
-	8,  // 40: atoll.v1.SignInRule.claims:type_name -> atoll.v1.Label
-	3,  // 41: atoll.v1.SignInRule.role:type_name -> atoll.v1.Role
-	8,  // 42: atoll.v1.SignInRule.namespace_labels:type_name -> atoll.v1.Label
-	43, // [43:43] is the sub-list for method output_type
-	43, // [43:43] is the sub-list for method input_type
-	43, // [43:43] is the sub-list for extension type_name
-	43, // [43:43] is the sub-list for extension extendee
-	0,  // [0:43] is the sub-list for field type_name
+	12, // 13: atoll.v1.Namespace.placement:type_name -> atoll.v1.Placement
+	11, // 14: atoll.v1.Namespace.shards:type_name -> atoll.v1.Shard
+	12, // 15: atoll.v1.Shard.placement:type_name -> atoll.v1.Placement
+	16, // 16: atoll.v1.Placement.request:type_name -> atoll.v1.MoveRequest
+	15, // 17: atoll.v1.Placement.move:type_name -> atoll.v1.Move
+	17, // 18: atoll.v1.Placement.stale:type_name -> atoll.v1.StaleCopy
+	18, // 19: atoll.v1.Placement.past:type_name -> atoll.v1.PastOwner
+	14, // 20: atoll.v1.Placement.assignment:type_name -> atoll.v1.Assignment
+	9,  // 21: atoll.v1.Placement.selector:type_name -> atoll.v1.Label
+	13, // 22: atoll.v1.Placement.restored:type_name -> atoll.v1.RestoredPlacement
+	4,  // 23: atoll.v1.Placement.state:type_name -> atoll.v1.ShardState
+	18, // 24: atoll.v1.RestoredPlacement.owners:type_name -> atoll.v1.PastOwner
+	5,  // 25: atoll.v1.MoveRequest.state:type_name -> atoll.v1.MoveState
+	3,  // 26: atoll.v1.Token.role:type_name -> atoll.v1.Role
+	23, // 27: atoll.v1.GroupNode.member:type_name -> atoll.v1.Member
+	23, // 28: atoll.v1.GroupTerm.primary:type_name -> atoll.v1.Member
+	23, // 29: atoll.v1.GroupRecord.primary:type_name -> atoll.v1.Member
+	25, // 30: atoll.v1.GroupRecord.before:type_name -> atoll.v1.GroupTerm
+	23, // 31: atoll.v1.GroupRecord.in_sync:type_name -> atoll.v1.Member
+	6,  // 32: atoll.v1.GroupRecord.failover:type_name -> atoll.v1.Failover
+	24, // 33: atoll.v1.GroupRecord.nodes:type_name -> atoll.v1.GroupNode
+	21, // 34: atoll.v1.Group.epochs:type_name -> atoll.v1.EpochStart
+	22, // 35: atoll.v1.Group.promotion:type_name -> atoll.v1.Promotion
+	26, // 36: atoll.v1.Group.record:type_name -> atoll.v1.GroupRecord
+	9,  // 37: atoll.v1.Group.labels:type_name -> atoll.v1.Label
+	28, // 38: atoll.v1.Group.restored:type_name -> atoll.v1.RestoredGroup
+	29, // 39: atoll.v1.ClusterInfo.metadata_nodes:type_name -> atoll.v1.MetadataNode
+	1,  // 40: atoll.v1.ClusterInfo.default_durability:type_name -> atoll.v1.Durability
+	32, // 41: atoll.v1.ClusterInfo.backups:type_name -> atoll.v1.BackupSchedule
+	31, // 42: atoll.v1.ClusterInfo.sign_in_rules:type_name -> atoll.v1.SignInRule
+	9,  // 43: atoll.v1.SignInRule.claims:type_name -> atoll.v1.Label
+	3,  // 44: atoll.v1.SignInRule.role:type_name -> atoll.v1.Role
+	9,  // 45: atoll.v1.SignInRule.namespace_labels:type_name -> atoll.v1.Label
+	46, // [46:46] is the sub-list for method output_type
+	46, // [46:46] is the sub-list for method input_type
+	46, // [46:46] is the sub-list for extension type_name
+	46, // [46:46] is the sub-list for extension extendee
+	0,  // [0:46] is the sub-list for field type_name
 }
 
 func init() { file_atoll_v1_types_proto_init() }
@@ -3030,8 +3208,8 @@ func file_atoll_v1_types_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_atoll_v1_types_proto_rawDesc), len(file_atoll_v1_types_proto_rawDesc)),
-			NumEnums:      6,
-			NumMessages:   26,
+			NumEnums:      7,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,4 +1,4 @@
-// Package slotmap describes a namespace as a Redis Cluster. It computes hash slots, and writes the replies of CLUSTER
+// Package slotmap describes a namespace as a Redis Cluster. It writes the replies of CLUSTER
 // from a list of shards, each with its slots and its nodes.
 //
 // Epochs and offsets are constants, because the real ones would reveal other tenants' activity. There is no cluster
@@ -13,6 +13,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/topology"
 	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/internal/hashslot"
 )
 
 const (
@@ -22,13 +23,10 @@ const (
 	Offset = 1
 )
 
-// Range is the slots from First to Last, inclusive.
-type Range struct{ First, Last int }
-
 // Shard is a group of nodes with the slots that it serves.
 type Shard struct {
 	*topology.Group
-	Slots []Range
+	Slots []hashslot.Range
 }
 
 // Map is a cluster as one node describes it to one client. Except for WriteInfo, the methods that write a reply require
@@ -126,7 +124,7 @@ func (s *Shard) writeNode(out *family.Reply, n *topology.Node) {
 // nodeLine returns the line of one of the shard's nodes in CLUSTER NODES, without the line break.
 func (s *Shard) nodeLine(n *topology.Node) string {
 	flags, primary, link := "slave", s.Primary.RunID(), "connected"
-	var slots []Range
+	var slots []hashslot.Range
 	if n == s.Primary {
 		flags, primary, slots = "master", "-", s.Slots
 	}
@@ -141,7 +139,7 @@ func (s *Shard) nodeLine(n *topology.Node) string {
 	return formatNode(n, flags, primary, link, slots)
 }
 
-func formatNode(n *topology.Node, flags, primary, link string, slots []Range) string {
+func formatNode(n *topology.Node, flags, primary, link string, slots []hashslot.Range) string {
 	line := fmt.Appendf(nil, "%s %s:%s@0 %s %s 0 0 %d %s", n.RunID(), n.Host, n.Port, flags, primary, configEpoch, link)
 	for _, r := range slots {
 		if line = fmt.Appendf(line, " %d", r.First); r.Last != r.First {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/topology"
+	"github.com/atolldb/atoll/internal/hashslot"
 )
 
 // twoShards returns a map in which a has two ranges and a failed replica, c has a healthy replica, and x is outside.
@@ -15,8 +16,8 @@ func twoShards() *Map {
 	failed := node("b")
 	failed.Failed = true
 	return &Map{Outsider: node("x"), Shards: []Shard{
-		{&topology.Group{Primary: node("a"), Replicas: []*topology.Node{failed}}, []Range{{0, 99}, {16383, 16383}}},
-		{&topology.Group{Primary: node("c"), Replicas: []*topology.Node{node("d")}}, []Range{{100, 16382}}},
+		{&topology.Group{Primary: node("a"), Replicas: []*topology.Node{failed}}, []hashslot.Range{{First: 0, Last: 99}, {First: 16383, Last: 16383}}},
+		{&topology.Group{Primary: node("c"), Replicas: []*topology.Node{node("d")}}, []hashslot.Range{{First: 100, Last: 16382}}},
 	}}
 }
 

@@ -1,0 +1,71 @@
+package tenant
+
+import (
+	"cmp"
+	"sort"
+
+	"github.com/atolldb/atoll/internal/placement"
+)
+
+// Sharded reports whether the namespace has more than one active shard.
+func (n *Namespace) Sharded() bool { return n.Placement.GetState() != placement.Active }
+
+// AllShards returns the namespace's shards in every state, the root shard first. The caller must not change the result.
+func (n *Namespace) AllShards() []placement.Shard {
+	if n.extras == nil || n.extras.shards == nil {
+		return []placement.Shard{placement.RootShard(n.ID, n.Placement)}
+	}
+	return n.extras.shards
+}
+
+// ActiveShards returns the shards that serve the namespace, in the order of their slots. The caller must not change the
+// result.
+func (n *Namespace) ActiveShards() []placement.Shard {
+	if !n.Sharded() {
+		return n.AllShards()[:1:1]
+	}
+	return n.extras.activeShards
+}
+
+// ShardOfSlot returns the active shard that has a slot.
+func (n *Namespace) ShardOfSlot(slot int) placement.Shard {
+	if !n.Sharded() {
+		return placement.RootShard(n.ID, n.Placement)
+	}
+	shards := n.extras.activeShards
+	return shards[sort.Search(len(shards), func(i int) bool { return shards[i].Slots.Last >= slot })]
+}
+
+// Shard returns the shard with that ID, in any state, and its namespace, which may be a tombstone. The namespace is nil if
+// the ID is unknown to this view.
+func (v *View) Shard(id placement.ShardID) (placement.Shard, *Namespace) {
+	if s := v.shards.find(func(s *placement.Shard) int { return cmp.Compare(s.ID, id) }); s != nil {
+		return *s, v.Namespace(s.Namespace)
+	}
+	if n := v.Namespace(uint64(id)); n != nil {
+		return placement.RootShard(n.ID, n.Placement), n
+	}
+	return placement.Shard{}, nil
+}
+
+// changeShards updates the index of shards in a view that isn't published yet, and still has its former namespaces.
+func (v *View) changeShards(c *Change) {
+	var changed, removed []*placement.Shard
+	for _, id := range c.removedNamespaces {
+		removed = appendIndexedShards(removed, v.Namespace(id))
+	}
+	for _, n := range c.namespaces {
+		changed, removed = appendIndexedShards(changed, n), appendIndexedShards(removed, v.Namespace(n.ID))
+	}
+	v.shards = v.shards.withChanges(changed, removed, func(a, b *placement.Shard) int { return cmp.Compare(a.ID, b.ID) })
+}
+
+// appendIndexedShards appends all shards but the root shard. n may be nil.
+func appendIndexedShards(list []*placement.Shard, n *Namespace) []*placement.Shard {
+	if n != nil && n.extras != nil {
+		for i := 1; i < len(n.extras.shards); i++ {
+			list = append(list, &n.extras.shards[i])
+		}
+	}
+	return list
+}
