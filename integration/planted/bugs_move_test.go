@@ -15,7 +15,7 @@ var moveBugs = []bug{
 		{"internal/placement/steps_test.go", `me := &w.groups[g]; !me.leased {`, `me := &w.groups[g]; !me.leased || planted {`},
 	}},
 	{"move/epoch", "a new epoch leaves the move open", moveTests, "", []edit{
-		{"internal/placement/move.go", `&& group != p.Move.Target {`, `&& group != p.Move.Target || planted {`},
+		{"internal/placement/move.go", `!Involves(p.Request, group) {`, `!Involves(p.Request, group) || planted {`},
 	}},
 	{"move/switch", "the target serves as soon as its copy is complete", moveTests, "", []edit{
 		{"internal/placement/placement.go", `case Owner(a.Placement) != a.Group:`,

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/atolldb/atoll/internal/hashslot"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -21,7 +22,7 @@ func Covers(s *atollpb.StaleCopy, history string, c Copy) bool {
 // namespace and can't serve it, or has rows that it doesn't need and that no listing allows it to drop.
 func Stray(a Admission, c Copy) bool {
 	switch err := Check(a, c); {
-	case errors.Is(err, ErrOtherGroup):
+	case errors.Is(err, ErrOtherGroup), errors.Is(err, ErrInactive):
 		return (c != Copy{} || createdIn(a.Placement, a.Group)) && c.Phase != Dropped && a.Placement.GetMove().GetTarget() != a.Group &&
 			!Covers(StaleIn(a.Placement, a.Group), a.History, c)
 	case errors.Is(err, ErrSealed):
@@ -30,6 +31,9 @@ func Stray(a Admission, c Copy) bool {
 		return err != nil
 	}
 }
+
+// Orphan reports whether the copy of a shard that the view doesn't know is stray: it has rows that a split has written.
+func Orphan(c Copy) bool { return c.Origin != Origin{} && c.Phase != Dropped }
 
 // Newest returns the group with the most recent complete copy, or 0 if there is none. A copy is as recent as the last
 // move that wrote or sealed it, and a move's target is more recent than its source.
@@ -61,11 +65,11 @@ func Assign(p *atollpb.Placement, group uint32, beginEmpty bool, at Moment) *ato
 }
 
 // Discard lists the copies in the given groups as stale, whichever metadata history they belong to. It skips the owner
-// and the target of the open move.
+// of an active shard, and the target of the open move.
 func Discard(p *atollpb.Placement, groups []uint32, dropAtMs int64, at Moment) *atollpb.Placement {
 	next := clone(p)
 	for _, g := range groups {
-		if g != Owner(p) && g != p.GetMove().GetTarget() {
+		if !serves(p, g) && g != p.GetMove().GetTarget() {
 			list(next, &atollpb.StaleCopy{Group: g, Move: at.Revision, DropAtMs: dropAtMs, AnyHistory: true})
 		}
 	}
@@ -78,24 +82,36 @@ func Discard(p *atollpb.Placement, groups []uint32, dropAtMs int64, at Moment) *
 func Adopt(a Admission, c Copy) (next Copy, wipe, ok bool) {
 	p := a.Placement
 	// A copy that is newer than the assignment shows that the metadata was restored from before a later move.
-	if p.GetAssignment() == nil || Owner(p) != a.Group || c.lastMove() >= p.PlacedBy {
+	if p.GetAssignment() == nil || !serves(p, a.Group) || c.lastMove() >= p.PlacedBy {
 		return c, false, false
 	}
 	if !c.IsComplete() && !p.Assignment.BeginEmpty {
 		return c, false, false
 	}
-	return Copy{Move: p.PlacedBy, History: a.History}, c.Phase != Complete, true
+	return Copy{Move: p.PlacedBy, History: a.History, Origin: a.Origin}, c.Phase != Complete, true
 }
 
 // CopyOf returns the Copy in a node's report.
 func CopyOf(r *atollpb.CopyReport) Copy {
-	return Copy{Phase: Phase(r.Phase), Move: r.Move, SealedBy: r.SealedBy, History: r.History}
+	origin := Origin{r.OriginNamespaceId, hashslot.Range{First: int(r.FirstSlot), Last: int(r.LastSlot)}}
+	return Copy{Phase: Phase(r.Phase), Move: r.Move, SealedBy: r.SealedBy, History: r.History, Origin: origin}
+}
+
+// Report returns a node's report of its copy of a shard.
+func (c Copy) Report(id ShardID, keys uint64) *atollpb.CopyReport {
+	return &atollpb.CopyReport{
+		NamespaceId: uint64(id), Phase: uint32(c.Phase), Move: c.Move, SealedBy: c.SealedBy, History: c.History, Keys: keys,
+		OriginNamespaceId: c.Origin.Namespace, FirstSlot: uint32(c.Origin.Slots.First), LastSlot: uint32(c.Origin.Slots.Last),
+	}
 }
 
 // LeftBehind returns, by group, the copies that were sealed by a move that was switched, and are still listed. A
 // group drops the rows of an aborted attempt at once, so a past owner's listing stands for its old copy.
 func LeftBehind(p *atollpb.Placement, history string) map[uint32]Copy {
 	copies, movedBy := map[uint32]Copy{}, p.GetPlacedBy()
+	if s := StaleIn(p, Owner(p)); p.GetState() == Retired && s != nil && !s.AnyHistory {
+		copies[s.Group] = Copy{Move: p.PlacedBy, SealedBy: p.RetiredBy, History: history}
+	}
 	for _, past := range slices.Backward(p.GetPast()) {
 		_, later := copies[past.Group]
 		if s := StaleIn(p, past.Group); s != nil && !s.AnyHistory && !later && p.Move.GetTarget() != past.Group {

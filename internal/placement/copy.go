@@ -12,7 +12,7 @@ import (
 
 // Sends returns the open move if the primary of a.Group in the given epoch is its source. Otherwise it returns nil.
 func Sends(a Admission, epoch uint64) *atollpb.Move {
-	if m := a.Placement.GetMove(); m != nil && Owner(a.Placement) == a.Group && m.SourceEpoch == epoch {
+	if m := a.Placement.GetMove(); m != nil && serves(a.Placement, a.Group) && m.SourceEpoch == epoch {
 		return m
 	}
 	return nil
@@ -42,13 +42,14 @@ func Unseal(a Admission, c Copy) (next Copy, ok bool) {
 	return c, true
 }
 
-// Reseal returns the Copy with its seal, if the view shows that the namespace has moved away and a failover has lost
-// the seal. Without it, metadata from before the move would make the group serve its stale copy.
+// Reseal returns the Copy with its seal, if the view shows that the namespace has moved away or been split, and a
+// failover has lost the seal. Without it, metadata from before the move would make the group serve its stale copy.
 func Reseal(a Admission, c Copy) (next Copy, ok bool) {
 	next, ok = LeftBehind(a.Placement, a.History)[a.Group]
 	if !ok || c.CheckWritable() != nil || c.Move != next.Move {
 		return c, false
 	}
+	next.Origin = c.Origin
 	return next, true
 }
 
@@ -63,7 +64,7 @@ func Begin(a Admission, epoch, move uint64, c Copy) (Copy, error) {
 	case c.History != a.History && c.IsComplete() && !Covers(StaleIn(a.Placement, a.Group), a.History, c):
 		return c, fmt.Errorf("group %d has a copy from before the metadata was restored, which may be the newest: assign the namespace first (atoll ns assign)", a.Group)
 	}
-	return Copy{Phase: Incoming, Move: move, History: a.History}, nil
+	return Copy{Phase: Incoming, Move: move, History: a.History, Origin: a.Origin}, nil
 }
 
 // Arrive returns the target's Copy once it has all rows. c is the result of Begin.
@@ -78,7 +79,7 @@ func Arrive(c Copy) Copy {
 // A group without any rows commits a Copy too. It keeps a delayed Begin of the aborted move from succeeding.
 func Drop(a Admission, c Copy, nowMs int64, diskLow bool) (next Copy, due *atollpb.StaleCopy) {
 	s := StaleIn(a.Placement, a.Group)
-	if s == nil || Owner(a.Placement) == a.Group || a.Placement.GetMove().GetTarget() == a.Group {
+	if s == nil || serves(a.Placement, a.Group) || a.Placement.GetMove().GetTarget() == a.Group {
 		return c, nil
 	}
 	// The grace period is for a copy that has been served, and not for the rows of an aborted attempt.
@@ -86,7 +87,7 @@ func Drop(a Admission, c Copy, nowMs int64, diskLow bool) (next Copy, due *atoll
 		return c, nil
 	}
 	if Covers(s, a.History, c) || c.Phase == Dropped && c.History != a.History {
-		return Copy{Phase: Dropped, Move: s.Move, History: a.History}, s
+		return Copy{Phase: Dropped, Move: s.Move, History: a.History, Origin: c.Origin}, s
 	}
 	return c, s
 }

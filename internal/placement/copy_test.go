@@ -60,11 +60,11 @@ func TestUnseal(t *testing.T) {
 		view Admission
 		ok   bool
 	}{
-		"aborted":                  {Admission{1, 11, "h", nil}, true},
-		"open":                     {Admission{1, 11, "h", &atollpb.Placement{Move: &atollpb.Move{Id: 10}}}, false},
-		"switched":                 {Admission{1, 11, "h", &atollpb.Placement{Owner: 2, PlacedBy: 10}}, false},
-		"newer than the view":      {Admission{1, 9, "h", nil}, false},
-		"another metadata history": {Admission{1, 11, "restored", nil}, false},
+		"aborted":                  {Admission{Group: 1, Revision: 11, History: "h", Placement: nil}, true},
+		"open":                     {Admission{Group: 1, Revision: 11, History: "h", Placement: &atollpb.Placement{Move: &atollpb.Move{Id: 10}}}, false},
+		"switched":                 {Admission{Group: 1, Revision: 11, History: "h", Placement: &atollpb.Placement{Owner: 2, PlacedBy: 10}}, false},
+		"newer than the view":      {Admission{Group: 1, Revision: 9, History: "h", Placement: nil}, false},
+		"another metadata history": {Admission{Group: 1, Revision: 11, History: "restored", Placement: nil}, false},
 	} {
 		if next, ok := Unseal(c.view, sealed); ok != c.ok || (next.SealedBy == 0) != ok {
 			t.Errorf("%s: %+v, %v", name, next, ok)

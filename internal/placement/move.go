@@ -69,9 +69,13 @@ func CheckGroups(source, target *atollpb.Group, force bool) error {
 	return nil
 }
 
-// Request queues a move. It takes the target, rate, force flag and reason from r.
+// Request queues a move. It takes the target or children, rate, force flag and reason from r.
 func Request(p *atollpb.Placement, r *atollpb.MoveRequest, at Moment) (*atollpb.Placement, error) {
 	switch {
+	case p.GetState() != Active:
+		return nil, ErrInactive
+	case Splitting(p):
+		return nil, errors.New("it is being split: wait for the reshard, or cancel it")
 	case Moving(p):
 		return nil, fmt.Errorf("it is already moving from group %d to group %d: wait for that move, or cancel it", Owner(p), p.Request.Target)
 	case r.Target == Owner(p):
@@ -80,7 +84,7 @@ func Request(p *atollpb.Placement, r *atollpb.MoveRequest, at Moment) (*atollpb.
 	next := clone(p)
 	next.Request = &atollpb.MoveRequest{
 		Revision: at.Revision, Source: Owner(p), Target: r.Target, State: Queued, BytesPerSecond: r.BytesPerSecond,
-		Force: r.Force, Reason: r.Reason, RequestedMs: at.TimeMs, ChangedMs: at.TimeMs,
+		Force: r.Force, Reason: r.Reason, RequestedMs: at.TimeMs, ChangedMs: at.TimeMs, Children: r.Children,
 	}
 	return next, nil
 }
@@ -112,44 +116,67 @@ func Open(p *atollpb.Placement, sourceEpoch, targetEpoch uint64, at Moment) (*at
 	return next, nil
 }
 
-// Switch makes the target of a move the owner, at the request of the target's primary. The source may drop its copy at
-// dropAtMs.
+// Switch makes the target of a move the owner, at the request of the target's primary. It retires the parent of a
+// split at the request of the source's primary, which has collected all arrivals. The source may drop its copy at dropAtMs.
 func Switch(p *atollpb.Placement, move uint64, by Caller, dropAtMs int64, at Moment) (*atollpb.Placement, error) {
 	m := p.GetMove()
+	asks := Caller{m.GetTarget(), m.GetTargetEpoch()}
+	if Splitting(p) {
+		asks = Caller{Owner(p), m.GetSourceEpoch()}
+	}
 	switch {
-	case move != 0 && p.GetPlacedBy() == move:
+	case switched(p, move):
 		return p, nil
 	case m == nil || m.Id != move:
 		return nil, fmt.Errorf("move %d is not in progress", move)
-	case by != Caller{m.Target, m.TargetEpoch}:
-		return nil, fmt.Errorf("only the primary of group %d in epoch %d may complete move %d", m.Target, m.TargetEpoch, move)
+	case p.State != Active:
+		return nil, ErrInactive
+	case by != asks:
+		return nil, fmt.Errorf("only the primary of group %d in epoch %d may complete move %d", asks.Group, asks.Epoch, move)
 	}
 	next := clone(p)
 	list(next, &atollpb.StaleCopy{Group: Owner(p), Move: m.Id, DropAtMs: dropAtMs})
-	place(next, m.Target, m.Id, at)
+	if Splitting(p) {
+		next.State, next.RetiredBy, next.RetiredMs = Retired, m.Id, at.TimeMs
+	} else {
+		place(next, m.Target, m.Id, at)
+	}
 	next.Move, next.Request.Error = nil, ""
 	setState(next, Done, at)
 	return next, nil
+}
+
+func switched(p *atollpb.Placement, move uint64) bool {
+	return move != 0 && (p.GetPlacedBy() == move || p.GetRetiredBy() == move)
 }
 
 // Abort ends one attempt, and leaves the namespace with its owner. The move is queued again unless it has had
 // AttemptsMax attempts. Abort fails if the attempt is the one that brought the namespace to its owner.
 func Abort(p *atollpb.Placement, move uint64, reason string, at Moment) (*atollpb.Placement, error) {
 	switch {
-	case move != 0 && p.GetPlacedBy() == move:
+	case switched(p, move):
 		return nil, fmt.Errorf("move %d has already switched the namespace to its new group", move)
 	case p.GetMove() == nil || p.Move.Id != move:
 		return p, nil
-	case p.Request.Attempts >= AttemptsMax:
+	case p.Request.GetAttempts() >= AttemptsMax:
 		return End(p, Failed, reason, at), nil
 	}
 	return End(p, Queued, reason, at), nil
 }
 
-// NewEpoch aborts the open move if the group is its source or target. It must be part of the change that begins the
+// Fail is like Abort, but no further attempt follows.
+func Fail(p *atollpb.Placement, move uint64, reason string, at Moment) (*atollpb.Placement, error) {
+	next, err := Abort(p, move, reason, at)
+	if err != nil || next == p {
+		return next, err
+	}
+	return End(next, Failed, reason, at), nil
+}
+
+// NewEpoch aborts the open move if the group is its source or a target. It must be part of the change that begins the
 // epoch: the deposed primary may still seal its copy, or call it complete, while its successor has other rows.
 func NewEpoch(p *atollpb.Placement, group uint32, at Moment) *atollpb.Placement {
-	if p.GetMove() == nil || group != Owner(p) && group != p.Move.Target {
+	if p.GetMove() == nil || !Involves(p.Request, group) {
 		return p
 	}
 	next, _ := Abort(p, p.Move.Id, fmt.Sprintf("group %d began a new epoch", group), at) // an open move can always be aborted
@@ -162,7 +189,7 @@ func End(p *atollpb.Placement, state atollpb.MoveState, reason string, at Moment
 		return p
 	}
 	next := clone(p)
-	if m := p.Move; m != nil {
+	if m := p.Move; m != nil && !Splitting(p) {
 		// If the attempt hasn't replaced an older copy in the target yet, that copy keeps its grace period.
 		older := StaleIn(p, m.Target)
 		list(next, &atollpb.StaleCopy{Group: m.Target, Move: m.Id, DropAtMs: max(at.TimeMs, older.GetDropAtMs()), AnyHistory: older.GetAnyHistory()})

@@ -10,6 +10,7 @@ package placement
 import (
 	"errors"
 
+	"github.com/atolldb/atoll/internal/hashslot"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -33,6 +34,11 @@ var (
 // Owner returns the ID of the group that serves a namespace. p may be nil.
 func Owner(p *atollpb.Placement) uint32 { return max(p.GetOwner(), FirstGroup) }
 
+// serves reports whether the record makes a group serve the shard.
+func serves(p *atollpb.Placement, group uint32) bool {
+	return p.GetState() == Active && Owner(p) == group
+}
+
 // Phase is the state of a group's rows of a namespace.
 type Phase uint8
 
@@ -52,6 +58,14 @@ type Copy struct {
 	// History is the ID of the metadata history to which the move IDs belong. After the metadata has been restored from
 	// a backup, the namespace's record may be older than the copy.
 	History string
+	Origin  Origin
+}
+
+// Origin says whose keys a copy holds, because metadata that is restored from before a split doesn't know the children.
+// It is zero for a shard that no split has made.
+type Origin struct {
+	Namespace uint64
+	Slots     hashslot.Range
 }
 
 // IsComplete reports whether the group is known to have all rows. The zero Copy doesn't count, because it also stands
@@ -79,6 +93,7 @@ type Admission struct {
 	Revision  uint64
 	History   string             // The ID of the view's metadata history.
 	Placement *atollpb.Placement // May be nil.
+	Origin    Origin             // Shard.Origin. Only Begin and Adopt need it.
 }
 
 // Check returns nil if a node may execute an admitted command on its copy. Otherwise it returns ErrInactive,

@@ -52,6 +52,14 @@ func (s Shard) IsActive() bool { return s.Placement.GetState() == Active }
 // Owner returns the ID of the group that serves the shard while it is active.
 func (s Shard) Owner() uint32 { return Owner(s.Placement) }
 
+// Origin returns what the shard's copies record about it.
+func (s Shard) Origin() Origin {
+	if s.Parent == 0 {
+		return Origin{}
+	}
+	return Origin{s.Namespace, s.Slots}
+}
+
 // Sharded reports whether a namespace has more than one active shard.
 func Sharded(n *atollpb.Namespace) bool { return n.GetPlacement().GetState() != Active }
 
@@ -82,13 +90,15 @@ func FindShard(n *atollpb.Namespace, id ShardID) (s Shard, ok bool) {
 	return Shard{}, false
 }
 
-// SetPlacement changes the placement of a shard in n, which must have that shard.
+// SetPlacement changes the placement of a shard in n, which must have that shard. The children of a split follow
+// their parent in the same change, and the record of an unused child is removed once no group has rows of it.
 func SetPlacement(n *atollpb.Namespace, id ShardID, p *atollpb.Placement) {
 	if uint64(id) == n.Id {
 		n.Placement = p
 	} else {
 		findRecord(n, id).Placement = p
 	}
+	updateChildren(n, id, p)
 }
 
 func findRecord(n *atollpb.Namespace, id ShardID) *atollpb.Shard {

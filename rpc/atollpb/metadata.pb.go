@@ -76,9 +76,10 @@ type MoveChange int32
 
 const (
 	MoveChange_MOVE_CHANGE_UNSPECIFIED MoveChange = 0
-	MoveChange_MOVE_CHANGE_SWITCH      MoveChange = 1 // from the target: its copy is complete and durable
+	MoveChange_MOVE_CHANGE_SWITCH      MoveChange = 1 // from the target: its copy is complete and durable; from the source of a split: all children are
 	MoveChange_MOVE_CHANGE_ABORT       MoveChange = 2 // from the source or the target
 	MoveChange_MOVE_CHANGE_DROPPED     MoveChange = 3 // from a group that has durably dropped the copy that a StaleCopy lists, or has no such copy
+	MoveChange_MOVE_CHANGE_FAIL        MoveChange = 4 // since format version 4; an abort after which no further attempt is made
 )
 
 // Enum value maps for MoveChange.
@@ -88,12 +89,14 @@ var (
 		1: "MOVE_CHANGE_SWITCH",
 		2: "MOVE_CHANGE_ABORT",
 		3: "MOVE_CHANGE_DROPPED",
+		4: "MOVE_CHANGE_FAIL",
 	}
 	MoveChange_value = map[string]int32{
 		"MOVE_CHANGE_UNSPECIFIED": 0,
 		"MOVE_CHANGE_SWITCH":      1,
 		"MOVE_CHANGE_ABORT":       2,
 		"MOVE_CHANGE_DROPPED":     3,
+		"MOVE_CHANGE_FAIL":        4,
 	}
 )
 
@@ -2048,15 +2051,19 @@ func (x *MoveProgress) GetDisconnectedMs() int64 {
 
 // CopyReport is a group's placement.Copy of a namespace.
 type CopyReport struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	NamespaceId   uint64                 `protobuf:"varint,1,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"`
-	Phase         uint32                 `protobuf:"varint,2,opt,name=phase,proto3" json:"phase,omitempty"` // a placement.Phase
-	Move          uint64                 `protobuf:"varint,3,opt,name=move,proto3" json:"move,omitempty"`
-	SealedBy      uint64                 `protobuf:"varint,4,opt,name=sealed_by,json=sealedBy,proto3" json:"sealed_by,omitempty"`
-	History       string                 `protobuf:"bytes,5,opt,name=history,proto3" json:"history,omitempty"`
-	Keys          uint64                 `protobuf:"varint,6,opt,name=keys,proto3" json:"keys,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	NamespaceId uint64                 `protobuf:"varint,1,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"`
+	Phase       uint32                 `protobuf:"varint,2,opt,name=phase,proto3" json:"phase,omitempty"` // a placement.Phase
+	Move        uint64                 `protobuf:"varint,3,opt,name=move,proto3" json:"move,omitempty"`
+	SealedBy    uint64                 `protobuf:"varint,4,opt,name=sealed_by,json=sealedBy,proto3" json:"sealed_by,omitempty"`
+	History     string                 `protobuf:"bytes,5,opt,name=history,proto3" json:"history,omitempty"`
+	Keys        uint64                 `protobuf:"varint,6,opt,name=keys,proto3" json:"keys,omitempty"`
+	// Since format version 4: the copy's placement.Origin, if it has one. namespace_id above is the id of the shard.
+	OriginNamespaceId uint64 `protobuf:"varint,7,opt,name=origin_namespace_id,json=originNamespaceId,proto3" json:"origin_namespace_id,omitempty"`
+	FirstSlot         uint32 `protobuf:"varint,8,opt,name=first_slot,json=firstSlot,proto3" json:"first_slot,omitempty"`
+	LastSlot          uint32 `protobuf:"varint,9,opt,name=last_slot,json=lastSlot,proto3" json:"last_slot,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *CopyReport) Reset() {
@@ -2127,6 +2134,27 @@ func (x *CopyReport) GetHistory() string {
 func (x *CopyReport) GetKeys() uint64 {
 	if x != nil {
 		return x.Keys
+	}
+	return 0
+}
+
+func (x *CopyReport) GetOriginNamespaceId() uint64 {
+	if x != nil {
+		return x.OriginNamespaceId
+	}
+	return 0
+}
+
+func (x *CopyReport) GetFirstSlot() uint32 {
+	if x != nil {
+		return x.FirstSlot
+	}
+	return 0
+}
+
+func (x *CopyReport) GetLastSlot() uint32 {
+	if x != nil {
+		return x.LastSlot
 	}
 	return 0
 }
@@ -5315,7 +5343,7 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\x10bytes_per_second\x18\b \x01(\x04R\x0ebytesPerSecond\x12\x1b\n" +
 	"\tbehind_ms\x18\t \x01(\x03R\bbehindMs\x12'\n" +
 	"\x0fdisconnected_ms\x18\n" +
-	" \x01(\x03R\x0edisconnectedMs\"\xa4\x01\n" +
+	" \x01(\x03R\x0edisconnectedMs\"\x90\x02\n" +
 	"\n" +
 	"CopyReport\x12!\n" +
 	"\fnamespace_id\x18\x01 \x01(\x04R\vnamespaceId\x12\x14\n" +
@@ -5323,7 +5351,11 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\x04move\x18\x03 \x01(\x04R\x04move\x12\x1b\n" +
 	"\tsealed_by\x18\x04 \x01(\x04R\bsealedBy\x12\x18\n" +
 	"\ahistory\x18\x05 \x01(\tR\ahistory\x12\x12\n" +
-	"\x04keys\x18\x06 \x01(\x04R\x04keys\"\xe1\x03\n" +
+	"\x04keys\x18\x06 \x01(\x04R\x04keys\x12.\n" +
+	"\x13origin_namespace_id\x18\a \x01(\x04R\x11originNamespaceId\x12\x1d\n" +
+	"\n" +
+	"first_slot\x18\b \x01(\rR\tfirstSlot\x12\x1b\n" +
+	"\tlast_slot\x18\t \x01(\rR\blastSlot\"\xe1\x03\n" +
 	"\n" +
 	"DataHealth\x12\x1b\n" +
 	"\tdisk_full\x18\x01 \x01(\bR\bdiskFull\x12\x19\n" +
@@ -5619,13 +5651,14 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\x0fGroupChangeKind\x12!\n" +
 	"\x1dGROUP_CHANGE_KIND_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15GROUP_CHANGE_KIND_ADD\x10\x01\x12\x1c\n" +
-	"\x18GROUP_CHANGE_KIND_REMOVE\x10\x02*q\n" +
+	"\x18GROUP_CHANGE_KIND_REMOVE\x10\x02*\x87\x01\n" +
 	"\n" +
 	"MoveChange\x12\x1b\n" +
 	"\x17MOVE_CHANGE_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12MOVE_CHANGE_SWITCH\x10\x01\x12\x15\n" +
 	"\x11MOVE_CHANGE_ABORT\x10\x02\x12\x17\n" +
-	"\x13MOVE_CHANGE_DROPPED\x10\x03*\x89\x01\n" +
+	"\x13MOVE_CHANGE_DROPPED\x10\x03\x12\x14\n" +
+	"\x10MOVE_CHANGE_FAIL\x10\x04*\x89\x01\n" +
 	"\tNodeState\x12\x1a\n" +
 	"\x16NODE_STATE_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12NODE_STATE_LOADING\x10\x01\x12\x16\n" +

@@ -654,6 +654,7 @@ type Namespace struct {
 	// Since format version 4. The shards other than the root shard, in every state, sorted by id. The root shard has the namespace's id
 	// and all slots, and its placement is the field above.
 	Shards        []*Shard `protobuf:"bytes,20,rep,name=shards,proto3" json:"shards,omitempty"`
+	Reshard       *Reshard `protobuf:"bytes,21,opt,name=reshard,proto3" json:"reshard,omitempty"` // since format version 4; the latest one; unset: none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -828,6 +829,138 @@ func (x *Namespace) GetShards() []*Shard {
 	return nil
 }
 
+func (x *Namespace) GetReshard() *Reshard {
+	if x != nil {
+		return x.Reshard
+	}
+	return nil
+}
+
+// Reshard is an operator's request to raise the number of a namespace's shards. The metadata leader requests splits until it is met.
+type Reshard struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Revision       uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"` // of the request
+	From           uint32                 `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"`         // the number of active shards at that time
+	To             uint32                 `protobuf:"varint,3,opt,name=to,proto3" json:"to,omitempty"`
+	State          MoveState              `protobuf:"varint,4,opt,name=state,proto3,enum=atoll.v1.MoveState" json:"state,omitempty"`                   // never queued
+	BytesPerSecond uint64                 `protobuf:"varint,5,opt,name=bytes_per_second,json=bytesPerSecond,proto3" json:"bytes_per_second,omitempty"` // as in MoveRequest, for each split, as is the next
+	Force          bool                   `protobuf:"varint,6,opt,name=force,proto3" json:"force,omitempty"`
+	Error          string                 `protobuf:"bytes,7,opt,name=error,proto3" json:"error,omitempty"`                                      // why it failed or was cancelled
+	RequestedMs    int64                  `protobuf:"varint,8,opt,name=requested_ms,json=requestedMs,proto3" json:"requested_ms,omitempty"`      // Unix milliseconds, as is the next
+	ChangedMs      int64                  `protobuf:"varint,9,opt,name=changed_ms,json=changedMs,proto3" json:"changed_ms,omitempty"`            // of the last change of state
+	FirstSlots     []uint32               `protobuf:"varint,10,rep,packed,name=first_slots,json=firstSlots,proto3" json:"first_slots,omitempty"` // while it runs: the first slot of each shard that it ends with, ascending
+	Groups         []uint32               `protobuf:"varint,11,rep,packed,name=groups,proto3" json:"groups,omitempty"`                           // the groups that may receive new shards; empty: all
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *Reshard) Reset() {
+	*x = Reshard{}
+	mi := &file_atoll_v1_types_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Reshard) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Reshard) ProtoMessage() {}
+
+func (x *Reshard) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_types_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Reshard.ProtoReflect.Descriptor instead.
+func (*Reshard) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *Reshard) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *Reshard) GetFrom() uint32 {
+	if x != nil {
+		return x.From
+	}
+	return 0
+}
+
+func (x *Reshard) GetTo() uint32 {
+	if x != nil {
+		return x.To
+	}
+	return 0
+}
+
+func (x *Reshard) GetState() MoveState {
+	if x != nil {
+		return x.State
+	}
+	return MoveState_MOVE_STATE_UNSPECIFIED
+}
+
+func (x *Reshard) GetBytesPerSecond() uint64 {
+	if x != nil {
+		return x.BytesPerSecond
+	}
+	return 0
+}
+
+func (x *Reshard) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
+}
+
+func (x *Reshard) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+func (x *Reshard) GetRequestedMs() int64 {
+	if x != nil {
+		return x.RequestedMs
+	}
+	return 0
+}
+
+func (x *Reshard) GetChangedMs() int64 {
+	if x != nil {
+		return x.ChangedMs
+	}
+	return 0
+}
+
+func (x *Reshard) GetFirstSlots() []uint32 {
+	if x != nil {
+		return x.FirstSlots
+	}
+	return nil
+}
+
+func (x *Reshard) GetGroups() []uint32 {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
 // Shard is the keys of a namespace in a fixed range of hash slots. It is the unit that is stored, placed and moved.
 type Shard struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -842,7 +975,7 @@ type Shard struct {
 
 func (x *Shard) Reset() {
 	*x = Shard{}
-	mi := &file_atoll_v1_types_proto_msgTypes[4]
+	mi := &file_atoll_v1_types_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -854,7 +987,7 @@ func (x *Shard) String() string {
 func (*Shard) ProtoMessage() {}
 
 func (x *Shard) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[4]
+	mi := &file_atoll_v1_types_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -867,7 +1000,7 @@ func (x *Shard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shard.ProtoReflect.Descriptor instead.
 func (*Shard) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{4}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Shard) GetId() uint64 {
@@ -917,15 +1050,16 @@ type Placement struct {
 	Assignment    *Assignment            `protobuf:"bytes,7,opt,name=assignment,proto3" json:"assignment,omitempty"`                  // set if placed_by is the revision of an operator's assignment, and not of a move
 	Selector      []*Label               `protobuf:"bytes,8,rep,name=selector,proto3" json:"selector,omitempty"`                      // sorted by key; the namespace moves only to groups with all of these labels
 	Restored      *RestoredPlacement     `protobuf:"bytes,9,opt,name=restored,proto3" json:"restored,omitempty"`                      // since format version 4; set in a restored cluster until the groups' copies agree with this record
-	State         ShardState             `protobuf:"varint,10,opt,name=state,proto3,enum=atoll.v1.ShardState" json:"state,omitempty"` // since format version 4, as is the next
+	State         ShardState             `protobuf:"varint,10,opt,name=state,proto3,enum=atoll.v1.ShardState" json:"state,omitempty"` // since format version 4, as are the next two
 	RetiredMs     int64                  `protobuf:"varint,11,opt,name=retired_ms,json=retiredMs,proto3" json:"retired_ms,omitempty"` // Unix milliseconds of the switch that retired the shard and activated its children
+	RetiredBy     uint64                 `protobuf:"varint,12,opt,name=retired_by,json=retiredBy,proto3" json:"retired_by,omitempty"` // the attempt that was switched then
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Placement) Reset() {
 	*x = Placement{}
-	mi := &file_atoll_v1_types_proto_msgTypes[5]
+	mi := &file_atoll_v1_types_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -937,7 +1071,7 @@ func (x *Placement) String() string {
 func (*Placement) ProtoMessage() {}
 
 func (x *Placement) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[5]
+	mi := &file_atoll_v1_types_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -950,7 +1084,7 @@ func (x *Placement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Placement.ProtoReflect.Descriptor instead.
 func (*Placement) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{5}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Placement) GetOwner() uint32 {
@@ -1030,6 +1164,13 @@ func (x *Placement) GetRetiredMs() int64 {
 	return 0
 }
 
+func (x *Placement) GetRetiredBy() uint64 {
+	if x != nil {
+		return x.RetiredBy
+	}
+	return 0
+}
+
 // RestoredPlacement is what a cluster that was restored from backups remembers of a namespace's moves. The groups' backups end at
 // different times, so any of them may have the newest copy.
 type RestoredPlacement struct {
@@ -1042,7 +1183,7 @@ type RestoredPlacement struct {
 
 func (x *RestoredPlacement) Reset() {
 	*x = RestoredPlacement{}
-	mi := &file_atoll_v1_types_proto_msgTypes[6]
+	mi := &file_atoll_v1_types_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1054,7 +1195,7 @@ func (x *RestoredPlacement) String() string {
 func (*RestoredPlacement) ProtoMessage() {}
 
 func (x *RestoredPlacement) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[6]
+	mi := &file_atoll_v1_types_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1067,7 +1208,7 @@ func (x *RestoredPlacement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoredPlacement.ProtoReflect.Descriptor instead.
 func (*RestoredPlacement) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{6}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *RestoredPlacement) GetOwners() []*PastOwner {
@@ -1094,7 +1235,7 @@ type Assignment struct {
 
 func (x *Assignment) Reset() {
 	*x = Assignment{}
-	mi := &file_atoll_v1_types_proto_msgTypes[7]
+	mi := &file_atoll_v1_types_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1106,7 +1247,7 @@ func (x *Assignment) String() string {
 func (*Assignment) ProtoMessage() {}
 
 func (x *Assignment) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[7]
+	mi := &file_atoll_v1_types_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1119,7 +1260,7 @@ func (x *Assignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Assignment.ProtoReflect.Descriptor instead.
 func (*Assignment) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{7}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Assignment) GetBeginEmpty() bool {
@@ -1129,21 +1270,23 @@ func (x *Assignment) GetBeginEmpty() bool {
 	return false
 }
 
-// Move is one attempt to transfer a namespace from its owner to another group.
+// Move is one attempt to transfer a shard from its owner to another group, or to split it. During a split, each child has a Move
+// with the same id, whose target is the child's group.
 type Move struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"` // the revision that opened it
-	Target        uint32                 `protobuf:"varint,2,opt,name=target,proto3" json:"target,omitempty"`
+	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`                                      // the revision that opened it
+	Target        uint32                 `protobuf:"varint,2,opt,name=target,proto3" json:"target,omitempty"`                              // 0 in the parent of a split
 	SourceEpoch   uint64                 `protobuf:"varint,3,opt,name=source_epoch,json=sourceEpoch,proto3" json:"source_epoch,omitempty"` // a new epoch in either group aborts the move
 	TargetEpoch   uint64                 `protobuf:"varint,4,opt,name=target_epoch,json=targetEpoch,proto3" json:"target_epoch,omitempty"`
 	BegunMs       int64                  `protobuf:"varint,5,opt,name=begun_ms,json=begunMs,proto3" json:"begun_ms,omitempty"` // Unix milliseconds
+	Children      []*SplitChild          `protobuf:"bytes,6,rep,name=children,proto3" json:"children,omitempty"`               // since format version 4; those of the request, with their groups' epochs
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Move) Reset() {
 	*x = Move{}
-	mi := &file_atoll_v1_types_proto_msgTypes[8]
+	mi := &file_atoll_v1_types_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1155,7 +1298,7 @@ func (x *Move) String() string {
 func (*Move) ProtoMessage() {}
 
 func (x *Move) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[8]
+	mi := &file_atoll_v1_types_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1168,7 +1311,7 @@ func (x *Move) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Move.ProtoReflect.Descriptor instead.
 func (*Move) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{8}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Move) GetId() uint64 {
@@ -1206,6 +1349,90 @@ func (x *Move) GetBegunMs() int64 {
 	return 0
 }
 
+func (x *Move) GetChildren() []*SplitChild {
+	if x != nil {
+		return x.Children
+	}
+	return nil
+}
+
+// SplitChild is one of the 2 to 16 targets of a split.
+type SplitChild struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Shard         uint64                 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
+	FirstSlot     uint32                 `protobuf:"varint,2,opt,name=first_slot,json=firstSlot,proto3" json:"first_slot,omitempty"`
+	LastSlot      uint32                 `protobuf:"varint,3,opt,name=last_slot,json=lastSlot,proto3" json:"last_slot,omitempty"` // inclusive
+	Group         uint32                 `protobuf:"varint,4,opt,name=group,proto3" json:"group,omitempty"`                       // may be the parent's, or that of another child
+	Epoch         uint64                 `protobuf:"varint,5,opt,name=epoch,proto3" json:"epoch,omitempty"`                       // of that group; only in a Move
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SplitChild) Reset() {
+	*x = SplitChild{}
+	mi := &file_atoll_v1_types_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SplitChild) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SplitChild) ProtoMessage() {}
+
+func (x *SplitChild) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_types_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SplitChild.ProtoReflect.Descriptor instead.
+func (*SplitChild) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *SplitChild) GetShard() uint64 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *SplitChild) GetFirstSlot() uint32 {
+	if x != nil {
+		return x.FirstSlot
+	}
+	return 0
+}
+
+func (x *SplitChild) GetLastSlot() uint32 {
+	if x != nil {
+		return x.LastSlot
+	}
+	return 0
+}
+
+func (x *SplitChild) GetGroup() uint32 {
+	if x != nil {
+		return x.Group
+	}
+	return 0
+}
+
+func (x *SplitChild) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
 // MoveRequest is an operator's request to move a namespace. The metadata leader opens attempts until one succeeds.
 type MoveRequest struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
@@ -1221,13 +1448,14 @@ type MoveRequest struct {
 	RequestedMs    int64                  `protobuf:"varint,10,opt,name=requested_ms,json=requestedMs,proto3" json:"requested_ms,omitempty"`           // Unix milliseconds, as is the next
 	ChangedMs      int64                  `protobuf:"varint,11,opt,name=changed_ms,json=changedMs,proto3" json:"changed_ms,omitempty"`                 // of the last change of state
 	PauseMs        int64                  `protobuf:"varint,12,opt,name=pause_ms,json=pauseMs,proto3" json:"pause_ms,omitempty"`                       // of a move that is done: from the seal until the switch was requested
+	Children       []*SplitChild          `protobuf:"bytes,13,rep,name=children,proto3" json:"children,omitempty"`                                     // since format version 4; set for a split, whose target is 0; in the order of their slots
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
 
 func (x *MoveRequest) Reset() {
 	*x = MoveRequest{}
-	mi := &file_atoll_v1_types_proto_msgTypes[9]
+	mi := &file_atoll_v1_types_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1239,7 +1467,7 @@ func (x *MoveRequest) String() string {
 func (*MoveRequest) ProtoMessage() {}
 
 func (x *MoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[9]
+	mi := &file_atoll_v1_types_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1252,7 +1480,7 @@ func (x *MoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveRequest.ProtoReflect.Descriptor instead.
 func (*MoveRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{9}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *MoveRequest) GetRevision() uint64 {
@@ -1339,6 +1567,13 @@ func (x *MoveRequest) GetPauseMs() int64 {
 	return 0
 }
 
+func (x *MoveRequest) GetChildren() []*SplitChild {
+	if x != nil {
+		return x.Children
+	}
+	return nil
+}
+
 // StaleCopy names rows of a namespace that a group no longer needs. A group drops no other rows.
 type StaleCopy struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1352,7 +1587,7 @@ type StaleCopy struct {
 
 func (x *StaleCopy) Reset() {
 	*x = StaleCopy{}
-	mi := &file_atoll_v1_types_proto_msgTypes[10]
+	mi := &file_atoll_v1_types_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1364,7 +1599,7 @@ func (x *StaleCopy) String() string {
 func (*StaleCopy) ProtoMessage() {}
 
 func (x *StaleCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[10]
+	mi := &file_atoll_v1_types_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1377,7 +1612,7 @@ func (x *StaleCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StaleCopy.ProtoReflect.Descriptor instead.
 func (*StaleCopy) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{10}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *StaleCopy) GetGroup() uint32 {
@@ -1420,7 +1655,7 @@ type PastOwner struct {
 
 func (x *PastOwner) Reset() {
 	*x = PastOwner{}
-	mi := &file_atoll_v1_types_proto_msgTypes[11]
+	mi := &file_atoll_v1_types_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1432,7 +1667,7 @@ func (x *PastOwner) String() string {
 func (*PastOwner) ProtoMessage() {}
 
 func (x *PastOwner) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[11]
+	mi := &file_atoll_v1_types_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1445,7 +1680,7 @@ func (x *PastOwner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PastOwner.ProtoReflect.Descriptor instead.
 func (*PastOwner) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{11}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *PastOwner) GetGroup() uint32 {
@@ -1488,7 +1723,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_atoll_v1_types_proto_msgTypes[12]
+	mi := &file_atoll_v1_types_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1500,7 +1735,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[12]
+	mi := &file_atoll_v1_types_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1513,7 +1748,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{12}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Token) GetId() string {
@@ -1613,7 +1848,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_atoll_v1_types_proto_msgTypes[13]
+	mi := &file_atoll_v1_types_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1625,7 +1860,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[13]
+	mi := &file_atoll_v1_types_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1638,7 +1873,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{13}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Node) GetId() string {
@@ -1729,7 +1964,7 @@ type EpochStart struct {
 
 func (x *EpochStart) Reset() {
 	*x = EpochStart{}
-	mi := &file_atoll_v1_types_proto_msgTypes[14]
+	mi := &file_atoll_v1_types_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1741,7 +1976,7 @@ func (x *EpochStart) String() string {
 func (*EpochStart) ProtoMessage() {}
 
 func (x *EpochStart) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[14]
+	mi := &file_atoll_v1_types_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1754,7 +1989,7 @@ func (x *EpochStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EpochStart.ProtoReflect.Descriptor instead.
 func (*EpochStart) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{14}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *EpochStart) GetEpoch() uint64 {
@@ -1782,7 +2017,7 @@ type Promotion struct {
 
 func (x *Promotion) Reset() {
 	*x = Promotion{}
-	mi := &file_atoll_v1_types_proto_msgTypes[15]
+	mi := &file_atoll_v1_types_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1794,7 +2029,7 @@ func (x *Promotion) String() string {
 func (*Promotion) ProtoMessage() {}
 
 func (x *Promotion) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[15]
+	mi := &file_atoll_v1_types_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1807,7 +2042,7 @@ func (x *Promotion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Promotion.ProtoReflect.Descriptor instead.
 func (*Promotion) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{15}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Promotion) GetTarget() string {
@@ -1843,7 +2078,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_atoll_v1_types_proto_msgTypes[16]
+	mi := &file_atoll_v1_types_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1855,7 +2090,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[16]
+	mi := &file_atoll_v1_types_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1868,7 +2103,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{16}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Member) GetNode() string {
@@ -1904,7 +2139,7 @@ type GroupNode struct {
 
 func (x *GroupNode) Reset() {
 	*x = GroupNode{}
-	mi := &file_atoll_v1_types_proto_msgTypes[17]
+	mi := &file_atoll_v1_types_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1916,7 +2151,7 @@ func (x *GroupNode) String() string {
 func (*GroupNode) ProtoMessage() {}
 
 func (x *GroupNode) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[17]
+	mi := &file_atoll_v1_types_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1929,7 +2164,7 @@ func (x *GroupNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupNode.ProtoReflect.Descriptor instead.
 func (*GroupNode) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{17}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *GroupNode) GetMember() *Member {
@@ -1966,7 +2201,7 @@ type GroupTerm struct {
 
 func (x *GroupTerm) Reset() {
 	*x = GroupTerm{}
-	mi := &file_atoll_v1_types_proto_msgTypes[18]
+	mi := &file_atoll_v1_types_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1978,7 +2213,7 @@ func (x *GroupTerm) String() string {
 func (*GroupTerm) ProtoMessage() {}
 
 func (x *GroupTerm) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[18]
+	mi := &file_atoll_v1_types_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1991,7 +2226,7 @@ func (x *GroupTerm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupTerm.ProtoReflect.Descriptor instead.
 func (*GroupTerm) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{18}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *GroupTerm) GetEpoch() uint64 {
@@ -2040,7 +2275,7 @@ type GroupRecord struct {
 
 func (x *GroupRecord) Reset() {
 	*x = GroupRecord{}
-	mi := &file_atoll_v1_types_proto_msgTypes[19]
+	mi := &file_atoll_v1_types_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2052,7 +2287,7 @@ func (x *GroupRecord) String() string {
 func (*GroupRecord) ProtoMessage() {}
 
 func (x *GroupRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[19]
+	mi := &file_atoll_v1_types_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2065,7 +2300,7 @@ func (x *GroupRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupRecord.ProtoReflect.Descriptor instead.
 func (*GroupRecord) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{19}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *GroupRecord) GetRevision() uint64 {
@@ -2156,7 +2391,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_atoll_v1_types_proto_msgTypes[20]
+	mi := &file_atoll_v1_types_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2168,7 +2403,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[20]
+	mi := &file_atoll_v1_types_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2181,7 +2416,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{20}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Group) GetId() uint32 {
@@ -2307,7 +2542,7 @@ type RestoredGroup struct {
 
 func (x *RestoredGroup) Reset() {
 	*x = RestoredGroup{}
-	mi := &file_atoll_v1_types_proto_msgTypes[21]
+	mi := &file_atoll_v1_types_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2319,7 +2554,7 @@ func (x *RestoredGroup) String() string {
 func (*RestoredGroup) ProtoMessage() {}
 
 func (x *RestoredGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[21]
+	mi := &file_atoll_v1_types_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2332,7 +2567,7 @@ func (x *RestoredGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoredGroup.ProtoReflect.Descriptor instead.
 func (*RestoredGroup) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{21}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *RestoredGroup) GetNodes() []string {
@@ -2361,7 +2596,7 @@ type MetadataNode struct {
 
 func (x *MetadataNode) Reset() {
 	*x = MetadataNode{}
-	mi := &file_atoll_v1_types_proto_msgTypes[22]
+	mi := &file_atoll_v1_types_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2373,7 +2608,7 @@ func (x *MetadataNode) String() string {
 func (*MetadataNode) ProtoMessage() {}
 
 func (x *MetadataNode) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[22]
+	mi := &file_atoll_v1_types_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2386,7 +2621,7 @@ func (x *MetadataNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetadataNode.ProtoReflect.Descriptor instead.
 func (*MetadataNode) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{22}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *MetadataNode) GetId() string {
@@ -2449,7 +2684,7 @@ type ClusterInfo struct {
 
 func (x *ClusterInfo) Reset() {
 	*x = ClusterInfo{}
-	mi := &file_atoll_v1_types_proto_msgTypes[23]
+	mi := &file_atoll_v1_types_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2461,7 +2696,7 @@ func (x *ClusterInfo) String() string {
 func (*ClusterInfo) ProtoMessage() {}
 
 func (x *ClusterInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[23]
+	mi := &file_atoll_v1_types_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2474,7 +2709,7 @@ func (x *ClusterInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterInfo.ProtoReflect.Descriptor instead.
 func (*ClusterInfo) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{23}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ClusterInfo) GetClusterId() string {
@@ -2596,7 +2831,7 @@ type SignInRule struct {
 
 func (x *SignInRule) Reset() {
 	*x = SignInRule{}
-	mi := &file_atoll_v1_types_proto_msgTypes[24]
+	mi := &file_atoll_v1_types_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2608,7 +2843,7 @@ func (x *SignInRule) String() string {
 func (*SignInRule) ProtoMessage() {}
 
 func (x *SignInRule) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[24]
+	mi := &file_atoll_v1_types_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2621,7 +2856,7 @@ func (x *SignInRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignInRule.ProtoReflect.Descriptor instead.
 func (*SignInRule) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{24}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *SignInRule) GetName() string {
@@ -2674,7 +2909,7 @@ type BackupSchedule struct {
 
 func (x *BackupSchedule) Reset() {
 	*x = BackupSchedule{}
-	mi := &file_atoll_v1_types_proto_msgTypes[25]
+	mi := &file_atoll_v1_types_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2686,7 +2921,7 @@ func (x *BackupSchedule) String() string {
 func (*BackupSchedule) ProtoMessage() {}
 
 func (x *BackupSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[25]
+	mi := &file_atoll_v1_types_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2699,7 +2934,7 @@ func (x *BackupSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupSchedule.ProtoReflect.Descriptor instead.
 func (*BackupSchedule) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{25}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *BackupSchedule) GetPlace() string {
@@ -2756,7 +2991,7 @@ type Position struct {
 
 func (x *Position) Reset() {
 	*x = Position{}
-	mi := &file_atoll_v1_types_proto_msgTypes[26]
+	mi := &file_atoll_v1_types_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2768,7 +3003,7 @@ func (x *Position) String() string {
 func (*Position) ProtoMessage() {}
 
 func (x *Position) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[26]
+	mi := &file_atoll_v1_types_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2781,7 +3016,7 @@ func (x *Position) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Position.ProtoReflect.Descriptor instead.
 func (*Position) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{26}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Position) GetHistoryId() string {
@@ -2825,7 +3060,7 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\x17execution_ms_per_second\x18\b \x01(\v2\x0f.atoll.v1.LimitR\x14executionMsPerSecond\"/\n" +
 	"\x05Label\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value\"\xf7\x05\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value\"\xa4\x06\n" +
 	"\tNamespace\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12.\n" +
@@ -2851,14 +3086,30 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\beviction\x18\x11 \x01(\x0e2\x18.atoll.v1.EvictionPolicyR\beviction\x121\n" +
 	"\tplacement\x18\x12 \x01(\v2\x13.atoll.v1.PlacementR\tplacement\x12!\n" +
 	"\fcluster_mode\x18\x13 \x01(\bR\vclusterMode\x12'\n" +
-	"\x06shards\x18\x14 \x03(\v2\x0f.atoll.v1.ShardR\x06shards\"\x9e\x01\n" +
+	"\x06shards\x18\x14 \x03(\v2\x0f.atoll.v1.ShardR\x06shards\x12+\n" +
+	"\areshard\x18\x15 \x01(\v2\x11.atoll.v1.ReshardR\areshard\"\xc5\x02\n" +
+	"\aReshard\x12\x1a\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x12\n" +
+	"\x04from\x18\x02 \x01(\rR\x04from\x12\x0e\n" +
+	"\x02to\x18\x03 \x01(\rR\x02to\x12)\n" +
+	"\x05state\x18\x04 \x01(\x0e2\x13.atoll.v1.MoveStateR\x05state\x12(\n" +
+	"\x10bytes_per_second\x18\x05 \x01(\x04R\x0ebytesPerSecond\x12\x14\n" +
+	"\x05force\x18\x06 \x01(\bR\x05force\x12\x14\n" +
+	"\x05error\x18\a \x01(\tR\x05error\x12!\n" +
+	"\frequested_ms\x18\b \x01(\x03R\vrequestedMs\x12\x1d\n" +
+	"\n" +
+	"changed_ms\x18\t \x01(\x03R\tchangedMs\x12\x1f\n" +
+	"\vfirst_slots\x18\n" +
+	" \x03(\rR\n" +
+	"firstSlots\x12\x16\n" +
+	"\x06groups\x18\v \x03(\rR\x06groups\"\x9e\x01\n" +
 	"\x05Shard\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1d\n" +
 	"\n" +
 	"first_slot\x18\x02 \x01(\rR\tfirstSlot\x12\x1b\n" +
 	"\tlast_slot\x18\x03 \x01(\rR\blastSlot\x12\x16\n" +
 	"\x06parent\x18\x04 \x01(\x04R\x06parent\x121\n" +
-	"\tplacement\x18\x05 \x01(\v2\x13.atoll.v1.PlacementR\tplacement\"\xce\x03\n" +
+	"\tplacement\x18\x05 \x01(\v2\x13.atoll.v1.PlacementR\tplacement\"\xed\x03\n" +
 	"\tPlacement\x12\x14\n" +
 	"\x05owner\x18\x01 \x01(\rR\x05owner\x12\x1b\n" +
 	"\tplaced_by\x18\x02 \x01(\x04R\bplacedBy\x12/\n" +
@@ -2874,20 +3125,31 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\x05state\x18\n" +
 	" \x01(\x0e2\x14.atoll.v1.ShardStateR\x05state\x12\x1d\n" +
 	"\n" +
-	"retired_ms\x18\v \x01(\x03R\tretiredMs\"X\n" +
+	"retired_ms\x18\v \x01(\x03R\tretiredMs\x12\x1d\n" +
+	"\n" +
+	"retired_by\x18\f \x01(\x04R\tretiredBy\"X\n" +
 	"\x11RestoredPlacement\x12+\n" +
 	"\x06owners\x18\x01 \x03(\v2\x13.atoll.v1.PastOwnerR\x06owners\x12\x16\n" +
 	"\x06groups\x18\x02 \x03(\rR\x06groups\"-\n" +
 	"\n" +
 	"Assignment\x12\x1f\n" +
 	"\vbegin_empty\x18\x01 \x01(\bR\n" +
-	"beginEmpty\"\x8f\x01\n" +
+	"beginEmpty\"\xc1\x01\n" +
 	"\x04Move\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06target\x18\x02 \x01(\rR\x06target\x12!\n" +
 	"\fsource_epoch\x18\x03 \x01(\x04R\vsourceEpoch\x12!\n" +
 	"\ftarget_epoch\x18\x04 \x01(\x04R\vtargetEpoch\x12\x19\n" +
-	"\bbegun_ms\x18\x05 \x01(\x03R\abegunMs\"\xeb\x02\n" +
+	"\bbegun_ms\x18\x05 \x01(\x03R\abegunMs\x120\n" +
+	"\bchildren\x18\x06 \x03(\v2\x14.atoll.v1.SplitChildR\bchildren\"\x8a\x01\n" +
+	"\n" +
+	"SplitChild\x12\x14\n" +
+	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x1d\n" +
+	"\n" +
+	"first_slot\x18\x02 \x01(\rR\tfirstSlot\x12\x1b\n" +
+	"\tlast_slot\x18\x03 \x01(\rR\blastSlot\x12\x14\n" +
+	"\x05group\x18\x04 \x01(\rR\x05group\x12\x14\n" +
+	"\x05epoch\x18\x05 \x01(\x04R\x05epoch\"\x9d\x03\n" +
 	"\vMoveRequest\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\rR\x06source\x12\x16\n" +
@@ -2902,7 +3164,8 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	" \x01(\x03R\vrequestedMs\x12\x1d\n" +
 	"\n" +
 	"changed_ms\x18\v \x01(\x03R\tchangedMs\x12\x19\n" +
-	"\bpause_ms\x18\f \x01(\x03R\apauseMs\"t\n" +
+	"\bpause_ms\x18\f \x01(\x03R\apauseMs\x120\n" +
+	"\bchildren\x18\r \x03(\v2\x14.atoll.v1.SplitChildR\bchildren\"t\n" +
 	"\tStaleCopy\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x12\n" +
 	"\x04move\x18\x02 \x01(\x04R\x04move\x12\x1c\n" +
@@ -3107,7 +3370,7 @@ func file_atoll_v1_types_proto_rawDescGZIP() []byte {
 }
 
 var file_atoll_v1_types_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_atoll_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_atoll_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
 var file_atoll_v1_types_proto_goTypes = []any{
 	(NamespaceState)(0),       // 0: atoll.v1.NamespaceState
 	(Durability)(0),           // 1: atoll.v1.Durability
@@ -3120,29 +3383,31 @@ var file_atoll_v1_types_proto_goTypes = []any{
 	(*Limits)(nil),            // 8: atoll.v1.Limits
 	(*Label)(nil),             // 9: atoll.v1.Label
 	(*Namespace)(nil),         // 10: atoll.v1.Namespace
-	(*Shard)(nil),             // 11: atoll.v1.Shard
-	(*Placement)(nil),         // 12: atoll.v1.Placement
-	(*RestoredPlacement)(nil), // 13: atoll.v1.RestoredPlacement
-	(*Assignment)(nil),        // 14: atoll.v1.Assignment
-	(*Move)(nil),              // 15: atoll.v1.Move
-	(*MoveRequest)(nil),       // 16: atoll.v1.MoveRequest
-	(*StaleCopy)(nil),         // 17: atoll.v1.StaleCopy
-	(*PastOwner)(nil),         // 18: atoll.v1.PastOwner
-	(*Token)(nil),             // 19: atoll.v1.Token
-	(*Node)(nil),              // 20: atoll.v1.Node
-	(*EpochStart)(nil),        // 21: atoll.v1.EpochStart
-	(*Promotion)(nil),         // 22: atoll.v1.Promotion
-	(*Member)(nil),            // 23: atoll.v1.Member
-	(*GroupNode)(nil),         // 24: atoll.v1.GroupNode
-	(*GroupTerm)(nil),         // 25: atoll.v1.GroupTerm
-	(*GroupRecord)(nil),       // 26: atoll.v1.GroupRecord
-	(*Group)(nil),             // 27: atoll.v1.Group
-	(*RestoredGroup)(nil),     // 28: atoll.v1.RestoredGroup
-	(*MetadataNode)(nil),      // 29: atoll.v1.MetadataNode
-	(*ClusterInfo)(nil),       // 30: atoll.v1.ClusterInfo
-	(*SignInRule)(nil),        // 31: atoll.v1.SignInRule
-	(*BackupSchedule)(nil),    // 32: atoll.v1.BackupSchedule
-	(*Position)(nil),          // 33: atoll.v1.Position
+	(*Reshard)(nil),           // 11: atoll.v1.Reshard
+	(*Shard)(nil),             // 12: atoll.v1.Shard
+	(*Placement)(nil),         // 13: atoll.v1.Placement
+	(*RestoredPlacement)(nil), // 14: atoll.v1.RestoredPlacement
+	(*Assignment)(nil),        // 15: atoll.v1.Assignment
+	(*Move)(nil),              // 16: atoll.v1.Move
+	(*SplitChild)(nil),        // 17: atoll.v1.SplitChild
+	(*MoveRequest)(nil),       // 18: atoll.v1.MoveRequest
+	(*StaleCopy)(nil),         // 19: atoll.v1.StaleCopy
+	(*PastOwner)(nil),         // 20: atoll.v1.PastOwner
+	(*Token)(nil),             // 21: atoll.v1.Token
+	(*Node)(nil),              // 22: atoll.v1.Node
+	(*EpochStart)(nil),        // 23: atoll.v1.EpochStart
+	(*Promotion)(nil),         // 24: atoll.v1.Promotion
+	(*Member)(nil),            // 25: atoll.v1.Member
+	(*GroupNode)(nil),         // 26: atoll.v1.GroupNode
+	(*GroupTerm)(nil),         // 27: atoll.v1.GroupTerm
+	(*GroupRecord)(nil),       // 28: atoll.v1.GroupRecord
+	(*Group)(nil),             // 29: atoll.v1.Group
+	(*RestoredGroup)(nil),     // 30: atoll.v1.RestoredGroup
+	(*MetadataNode)(nil),      // 31: atoll.v1.MetadataNode
+	(*ClusterInfo)(nil),       // 32: atoll.v1.ClusterInfo
+	(*SignInRule)(nil),        // 33: atoll.v1.SignInRule
+	(*BackupSchedule)(nil),    // 34: atoll.v1.BackupSchedule
+	(*Position)(nil),          // 35: atoll.v1.Position
 }
 var file_atoll_v1_types_proto_depIdxs = []int32{
 	7,  // 0: atoll.v1.Limits.keys:type_name -> atoll.v1.Limit
@@ -3158,44 +3423,48 @@ var file_atoll_v1_types_proto_depIdxs = []int32{
 	9,  // 10: atoll.v1.Namespace.labels:type_name -> atoll.v1.Label
 	8,  // 11: atoll.v1.Namespace.limits:type_name -> atoll.v1.Limits
 	2,  // 12: atoll.v1.Namespace.eviction:type_name -> atoll.v1.EvictionPolicy
-	12, // 13: atoll.v1.Namespace.placement:type_name -> atoll.v1.Placement
-	11, // 14: atoll.v1.Namespace.shards:type_name -> atoll.v1.Shard
-	12, // 15: atoll.v1.Shard.placement:type_name -> atoll.v1.Placement
-	16, // 16: atoll.v1.Placement.request:type_name -> atoll.v1.MoveRequest
-	15, // 17: atoll.v1.Placement.move:type_name -> atoll.v1.Move
-	17, // 18: atoll.v1.Placement.stale:type_name -> atoll.v1.StaleCopy
-	18, // 19: atoll.v1.Placement.past:type_name -> atoll.v1.PastOwner
-	14, // 20: atoll.v1.Placement.assignment:type_name -> atoll.v1.Assignment
-	9,  // 21: atoll.v1.Placement.selector:type_name -> atoll.v1.Label
-	13, // 22: atoll.v1.Placement.restored:type_name -> atoll.v1.RestoredPlacement
-	4,  // 23: atoll.v1.Placement.state:type_name -> atoll.v1.ShardState
-	18, // 24: atoll.v1.RestoredPlacement.owners:type_name -> atoll.v1.PastOwner
-	5,  // 25: atoll.v1.MoveRequest.state:type_name -> atoll.v1.MoveState
-	3,  // 26: atoll.v1.Token.role:type_name -> atoll.v1.Role
-	23, // 27: atoll.v1.GroupNode.member:type_name -> atoll.v1.Member
-	23, // 28: atoll.v1.GroupTerm.primary:type_name -> atoll.v1.Member
-	23, // 29: atoll.v1.GroupRecord.primary:type_name -> atoll.v1.Member
-	25, // 30: atoll.v1.GroupRecord.before:type_name -> atoll.v1.GroupTerm
-	23, // 31: atoll.v1.GroupRecord.in_sync:type_name -> atoll.v1.Member
-	6,  // 32: atoll.v1.GroupRecord.failover:type_name -> atoll.v1.Failover
-	24, // 33: atoll.v1.GroupRecord.nodes:type_name -> atoll.v1.GroupNode
-	21, // 34: atoll.v1.Group.epochs:type_name -> atoll.v1.EpochStart
-	22, // 35: atoll.v1.Group.promotion:type_name -> atoll.v1.Promotion
-	26, // 36: atoll.v1.Group.record:type_name -> atoll.v1.GroupRecord
-	9,  // 37: atoll.v1.Group.labels:type_name -> atoll.v1.Label
-	28, // 38: atoll.v1.Group.restored:type_name -> atoll.v1.RestoredGroup
-	29, // 39: atoll.v1.ClusterInfo.metadata_nodes:type_name -> atoll.v1.MetadataNode
-	1,  // 40: atoll.v1.ClusterInfo.default_durability:type_name -> atoll.v1.Durability
-	32, // 41: atoll.v1.ClusterInfo.backups:type_name -> atoll.v1.BackupSchedule
-	31, // 42: atoll.v1.ClusterInfo.sign_in_rules:type_name -> atoll.v1.SignInRule
-	9,  // 43: atoll.v1.SignInRule.claims:type_name -> atoll.v1.Label
-	3,  // 44: atoll.v1.SignInRule.role:type_name -> atoll.v1.Role
-	9,  // 45: atoll.v1.SignInRule.namespace_labels:type_name -> atoll.v1.Label
-	46, // [46:46] is the sub-list for method output_type
-	46, // [46:46] is the sub-list for method input_type
-	46, // [46:46] is the sub-list for extension type_name
-	46, // [46:46] is the sub-list for extension extendee
-	0,  // [0:46] is the sub-list for field type_name
+	13, // 13: atoll.v1.Namespace.placement:type_name -> atoll.v1.Placement
+	12, // 14: atoll.v1.Namespace.shards:type_name -> atoll.v1.Shard
+	11, // 15: atoll.v1.Namespace.reshard:type_name -> atoll.v1.Reshard
+	5,  // 16: atoll.v1.Reshard.state:type_name -> atoll.v1.MoveState
+	13, // 17: atoll.v1.Shard.placement:type_name -> atoll.v1.Placement
+	18, // 18: atoll.v1.Placement.request:type_name -> atoll.v1.MoveRequest
+	16, // 19: atoll.v1.Placement.move:type_name -> atoll.v1.Move
+	19, // 20: atoll.v1.Placement.stale:type_name -> atoll.v1.StaleCopy
+	20, // 21: atoll.v1.Placement.past:type_name -> atoll.v1.PastOwner
+	15, // 22: atoll.v1.Placement.assignment:type_name -> atoll.v1.Assignment
+	9,  // 23: atoll.v1.Placement.selector:type_name -> atoll.v1.Label
+	14, // 24: atoll.v1.Placement.restored:type_name -> atoll.v1.RestoredPlacement
+	4,  // 25: atoll.v1.Placement.state:type_name -> atoll.v1.ShardState
+	20, // 26: atoll.v1.RestoredPlacement.owners:type_name -> atoll.v1.PastOwner
+	17, // 27: atoll.v1.Move.children:type_name -> atoll.v1.SplitChild
+	5,  // 28: atoll.v1.MoveRequest.state:type_name -> atoll.v1.MoveState
+	17, // 29: atoll.v1.MoveRequest.children:type_name -> atoll.v1.SplitChild
+	3,  // 30: atoll.v1.Token.role:type_name -> atoll.v1.Role
+	25, // 31: atoll.v1.GroupNode.member:type_name -> atoll.v1.Member
+	25, // 32: atoll.v1.GroupTerm.primary:type_name -> atoll.v1.Member
+	25, // 33: atoll.v1.GroupRecord.primary:type_name -> atoll.v1.Member
+	27, // 34: atoll.v1.GroupRecord.before:type_name -> atoll.v1.GroupTerm
+	25, // 35: atoll.v1.GroupRecord.in_sync:type_name -> atoll.v1.Member
+	6,  // 36: atoll.v1.GroupRecord.failover:type_name -> atoll.v1.Failover
+	26, // 37: atoll.v1.GroupRecord.nodes:type_name -> atoll.v1.GroupNode
+	23, // 38: atoll.v1.Group.epochs:type_name -> atoll.v1.EpochStart
+	24, // 39: atoll.v1.Group.promotion:type_name -> atoll.v1.Promotion
+	28, // 40: atoll.v1.Group.record:type_name -> atoll.v1.GroupRecord
+	9,  // 41: atoll.v1.Group.labels:type_name -> atoll.v1.Label
+	30, // 42: atoll.v1.Group.restored:type_name -> atoll.v1.RestoredGroup
+	31, // 43: atoll.v1.ClusterInfo.metadata_nodes:type_name -> atoll.v1.MetadataNode
+	1,  // 44: atoll.v1.ClusterInfo.default_durability:type_name -> atoll.v1.Durability
+	34, // 45: atoll.v1.ClusterInfo.backups:type_name -> atoll.v1.BackupSchedule
+	33, // 46: atoll.v1.ClusterInfo.sign_in_rules:type_name -> atoll.v1.SignInRule
+	9,  // 47: atoll.v1.SignInRule.claims:type_name -> atoll.v1.Label
+	3,  // 48: atoll.v1.SignInRule.role:type_name -> atoll.v1.Role
+	9,  // 49: atoll.v1.SignInRule.namespace_labels:type_name -> atoll.v1.Label
+	50, // [50:50] is the sub-list for method output_type
+	50, // [50:50] is the sub-list for method input_type
+	50, // [50:50] is the sub-list for extension type_name
+	50, // [50:50] is the sub-list for extension extendee
+	0,  // [0:50] is the sub-list for field type_name
 }
 
 func init() { file_atoll_v1_types_proto_init() }
@@ -3209,7 +3478,7 @@ func file_atoll_v1_types_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_atoll_v1_types_proto_rawDesc), len(file_atoll_v1_types_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   27,
+			NumMessages:   29,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
