@@ -27,7 +27,7 @@ func (tx *Tx) emptyDB(db DB) {
 
 // detachOrDropKeyspace prepares db for being pointed at another keyspace. It discards the transaction's pending writes to
 // the current keyspace. That keyspace is then either retained for a grace period or marked for deletion. If it is
-// already empty, detachOrDropKeyspace returns false, and the database may keep it.
+// empty and not retained, detachOrDropKeyspace returns false, and the database may keep it.
 func (tx *Tx) detachOrDropKeyspace(db DB) bool {
 	old := db.ks
 	for _, s := range [...]*rowSet{&tx.keys, &tx.others} {
@@ -44,12 +44,13 @@ func (tx *Tx) detachOrDropKeyspace(db DB) bool {
 	}
 	// Reset the counter changes, because the pending writes were discarded.
 	*tx.counterDelta(old) = replog.Delta{Namespace: tx.ns.id, Keyspace: old.number}
+	if tx.detachKeyspace(db) {
+		return true
+	}
 	if old.keys.Load() == 0 && old.garbage.Load() == 0 {
 		return false
 	}
-	if !tx.detachKeyspace(db) {
-		tx.dropKeyspace(old)
-	}
+	tx.dropKeyspace(old)
 	return true
 }
 
@@ -80,7 +81,7 @@ func (tx *Tx) FlushAll() {
 	tx.flushID = 0
 	tx.notify(DB{}, nil, Everything)
 	for i := range Databases {
-		if db := tx.DB(i); db.ks.keys.Load() != 0 || db.ks.garbage.Load() != 0 || len(tx.keys.rows) > 0 {
+		if db := tx.DB(i); db.ks.keys.Load() != 0 || db.ks.garbage.Load() != 0 || len(tx.keys.rows) > 0 || tx.sharesFlush(db) {
 			tx.emptyDB(db)
 		}
 	}

@@ -29,6 +29,9 @@ type detachment struct {
 	flushID uint64 // Identifies the FLUSHDB or FLUSHALL that detached the keyspace. It is 0 for a restore.
 	db      int    // The database that the keyspace belonged to, or is staged for.
 	since   int64  // When the keyspace was detached, in Unix milliseconds.
+	// The fields of a SharedFlush. They are stored only if slots is not 0.
+	slots  uint16
+	undoes uint64
 }
 
 const (
@@ -49,7 +52,11 @@ func (a *detachment) encode(until int64) []byte {
 	b := binary.AppendVarint(nil, until)
 	b = binary.AppendUvarint(b, a.flushID)
 	b = binary.AppendUvarint(b, uint64(a.db))
-	return binary.AppendVarint(b, a.since)
+	b = binary.AppendVarint(b, a.since)
+	if a.slots != 0 {
+		b = binary.AppendUvarint(binary.BigEndian.AppendUint16(b, a.slots), a.undoes)
+	}
+	return b
 }
 
 // decodeDetachment decodes the value of a sysDropped row, which marks a keyspace that no database uses. until is the
@@ -74,7 +81,10 @@ func decodeDetachment(b []byte) (a *detachment, until int64, ok bool) {
 		return nil, 0, false
 	}
 	a.db, b = int(db), b[n:]
-	a.since, n = binary.Varint(b)
+	if a.since, n = binary.Varint(b); n > 0 && len(b) > n+2 {
+		a.slots, b = binary.BigEndian.Uint16(b[n:]), b[n+2:]
+		a.undoes, n = binary.Uvarint(b)
+	}
 	return a, until, n > 0 && n == len(b)
 }
 
@@ -125,6 +135,9 @@ type DetachedFlush struct {
 	SinceMS   int64  // When the command ran, in Unix milliseconds.
 	UntilMS   int64  // When the data will be deleted, in Unix milliseconds. Low disk space may end the grace period sooner.
 	Databases []DetachedDatabase
+	// Slots and Undoes are those of a SharedFlush, and 0 for a flush of a namespace that had one shard.
+	Slots  int
+	Undoes uint64
 }
 
 // DetachedDatabase is the retained content of one database.
@@ -145,7 +158,7 @@ func (n *Namespace) UndoableFlushDBs() []DetachedFlush {
 		i := slices.IndexFunc(list, func(l DetachedFlush) bool { return l.Flush == a.flushID })
 		if i < 0 {
 			i = len(list)
-			list = append(list, DetachedFlush{Flush: a.flushID, SinceMS: a.since, UntilMS: ks.detachedUntilMS.Load()})
+			list = append(list, DetachedFlush{Flush: a.flushID, SinceMS: a.since, UntilMS: ks.detachedUntilMS.Load(), Slots: int(a.slots), Undoes: a.undoes})
 		}
 		list[i].Databases = append(list[i].Databases, DetachedDatabase{a.db, ks.counters(), ks})
 	}
@@ -169,15 +182,26 @@ func (tx *Tx) detachKeyspace(db DB) bool {
 	}
 	// tx.ExpirySuspended means that an import from another server is running. Data that an import discards came from that server,
 	// and needs no grace period.
-	if grace <= 0 || tx.ExpirySuspended() || db.ks.keys.Load() == 0 {
+	if grace <= 0 || tx.ExpirySuspended() {
 		return false
 	}
-	if tx.flushID == 0 {
-		tx.flushID = tx.newFlushDBID()
+	a := detachment{db: db.i, since: tx.now}
+	switch {
+	case tx.sharesFlush(db):
+		a.flushID, a.slots, a.undoes = tx.opts.Flush.Number, uint16(tx.opts.Flush.Slots), tx.opts.Flush.Undoes
+		if len(tx.remap) == 0 { // Once for all databases.
+			tx.ns.expireOldestFlushes(sharedFlushesMax - 1)
+		}
+	case db.ks.keys.Load() == 0:
+		return false
+	default:
+		if tx.flushID == 0 {
+			tx.flushID = tx.newFlushDBID()
+		}
+		a.flushID = tx.flushID
+		tx.ns.expireOldestDetached(detachedMax)
 	}
-	a := detachment{flushID: tx.flushID, db: db.i, since: tx.now}
 	tx.write(systemRow(sysDropped, tx.ns.id, db.ks.number), a.encode(tx.now+grace.Milliseconds()))
-	tx.ns.expireOldestDetached(detachedMax)
 	return true
 }
 
@@ -275,7 +299,7 @@ func (s *Store) expireDetachedForSpace(lacking int64) {
 			return
 		}
 		size, a := ks.bytes.Load(), ks.detached.Load()
-		if a == nil { // The keyspace was reattached or dropped after it was listed.
+		if a == nil || size == 0 { // The keyspace was reattached or dropped after it was listed, or would free nothing.
 			continue
 		}
 		s.disk.earlyExpiry.bytes.Add(size)

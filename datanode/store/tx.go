@@ -64,6 +64,8 @@ type TxOptions struct {
 	// against the namespace's placement.Copy. Without it, the transaction may read any copy, and may write only to a copy that is
 	// complete and not sealed.
 	Admission *placement.Admission
+	// Flush, if not nil, makes the transaction's FlushDB, FlushAll or AttachKeyspaces part of a flush of several shards.
+	Flush *SharedFlush
 
 	anyCopy bool          // The transaction belongs to a move or a purge, and may write whatever the state of the copy.
 	refused error         // Set if Begin fails because of Admission.
