@@ -89,19 +89,25 @@ func groupNotFound(id uint32) *Error {
 	return refuse(CodeNotFound, "group", "group %d was not found", id)
 }
 
-// checkGroupUnused returns an error if a group owns a namespace, including one that can still be undeleted, or if a
-// namespace is being moved to it.
+// checkGroupUnused returns an error if a group owns a shard, including one that can still be undeleted, or if a
+// shard is being moved or split into it.
 func (r reader) checkGroupUnused(id uint32) *Error {
 	var owned []*atollpb.Namespace
 	for n := range r.AllNamespaces() {
-		p := n.Placement
-		queued := p.GetRequest().GetState() == atollpb.MoveState_MOVE_STATE_QUEUED
-		switch {
-		case isTombstone(n):
-		case placement.Owner(p) == id:
+		if isTombstone(n) {
+			continue
+		}
+		if slices.Contains(OwnerGroupIDs(n), id) {
 			owned = append(owned, n)
-		case p.GetMove().GetTarget() == id, queued && p.Request.Target == id:
-			return refuse(CodePrecondition, "group", "namespace %q is being moved to group %d: cancel the move first", n.Name, id)
+			continue
+		}
+		for _, s := range AllShards(n) {
+			switch p := s.Placement; {
+			case p.GetState() == placement.Pending && s.Owner() == id:
+				return refuse(CodePrecondition, "group", "namespace %q is being split into group %d: cancel the reshard first", n.Name, id)
+			case p.GetMove().GetTarget() == id, p.GetRequest().GetState() == placement.Queued && p.Request.Target == id:
+				return refuse(CodePrecondition, "group", "%v is being moved to group %d: cancel the move first", s, id)
+			}
 		}
 	}
 	if i := slices.IndexFunc(owned, isActive); i >= 0 {
@@ -129,8 +135,10 @@ func (t *txn) removeLastPrimary(group *atollpb.Group) *Error {
 // forgetStaleCopies unlists the copies that a group without nodes was to drop. They have left with its nodes.
 func (t *txn) forgetStaleCopies(group uint32) {
 	for _, n := range slices.Collect(t.AllNamespaces()) {
-		if stale := placement.StaleIn(n.Placement, group); stale != nil {
-			t.putPlacement(n, placement.Unlist(n.Placement, group, stale.Move))
+		for _, s := range AllShards(n) {
+			if stale := placement.StaleIn(s.Placement, group); stale != nil {
+				t.putPlacement(s, placement.Unlist(s.Placement, group, stale.Move))
+			}
 		}
 	}
 }

@@ -8,15 +8,16 @@ import (
 	"slices"
 	"strings"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
+// Moves and assignments apply to shards. The fields of their commands that are named after a namespace's id hold a
+// shard's id, which is the same number unless the namespace is sharded.
+
 // The limits of the commands about moves.
 const (
-	MovesMax           = 1024 // namespaces in one command
+	MovesMax           = 1024 // shards in one command
 	MoveReasonBytesMax = 256
 	// MoveRateMin is the lowest bound on a move's rate, in bytes per second. A slower copy would look stalled.
 	MoveRateMin = 64 << 10
@@ -33,17 +34,33 @@ func MoveReason(text string) string {
 	}, text)
 }
 
-// NamespacesByMoveState iterates over the namespaces whose latest move has the given state, oldest request first.
-func (r reader) NamespacesByMoveState(state atollpb.MoveState) iter.Seq[*atollpb.Namespace] {
-	return all[*atollpb.Namespace](r, tableNamespaces, indexMove, []byte{byte(state)})
+// ShardsByMoveState iterates over the shards whose latest move has the given state, oldest request first.
+func (r reader) ShardsByMoveState(state atollpb.MoveState) iter.Seq[Shard] {
+	return func(yield func(Shard) bool) {
+		// The index returns a namespace once for each of these shards, in the order of their keys.
+		remaining := map[uint64][]Shard{}
+		for n := range all[*atollpb.Namespace](r, tableNamespaces, indexMove, []byte{byte(state)}) {
+			shards := remaining[n.Id]
+			if shards == nil {
+				shards = slices.DeleteFunc(AllShards(n), func(s Shard) bool { return moveKey(s.Shard) == nil || s.Placement.Request.State != state })
+				slices.SortFunc(shards, func(a, b Shard) int { return slices.Compare(moveKey(a.Shard), moveKey(b.Shard)) })
+			}
+			if len(shards) > 1 {
+				remaining[n.Id] = shards[1:]
+			}
+			if !yield(shards[0]) {
+				return
+			}
+		}
+	}
 }
 
-// MovingNamespaces iterates over the namespaces with a running move, and then over those with a queued one.
-func (r reader) MovingNamespaces() iter.Seq[*atollpb.Namespace] {
-	return func(yield func(*atollpb.Namespace) bool) {
+// MovingShards iterates over the shards with a running move, and then over those with a queued one.
+func (r reader) MovingShards() iter.Seq[Shard] {
+	return func(yield func(Shard) bool) {
 		for _, state := range []atollpb.MoveState{placement.Running, placement.Queued} {
-			for n := range r.NamespacesByMoveState(state) {
-				if !yield(n) {
+			for s := range r.ShardsByMoveState(state) {
+				if !yield(s) {
 					return
 				}
 			}
@@ -51,49 +68,42 @@ func (r reader) MovingNamespaces() iter.Seq[*atollpb.Namespace] {
 	}
 }
 
-// moveKey is a namespace's key in indexMove.
-func moveKey(n *atollpb.Namespace) ([]byte, bool) {
-	r := n.GetPlacement().GetRequest()
-	if r == nil {
-		return nil, false
+// moveKey is a shard's key in indexMove.
+func moveKey(s placement.Shard) []byte {
+	r := s.Placement.GetRequest()
+	if r == nil || !s.IsActive() {
+		return nil
 	}
-	return slices.Concat([]byte{byte(r.State)}, idKey(r.Revision), idKey(n.Id)), true
+	return slices.Concat([]byte{byte(r.State)}, idKey(r.Revision), idKey(uint64(s.ID)))
 }
 
 func (t *txn) revisionAndTime() placement.Moment {
 	return placement.Moment{Revision: t.index, TimeMs: t.timeMs}
 }
 
-// putPlacement stores a namespace's next placement, unless it equals the present one.
-func (t *txn) putPlacement(n *atollpb.Namespace, next *atollpb.Placement) {
-	if !proto.Equal(n.Placement, next) {
-		n = clone(n)
-		n.Placement = next
-		t.putNamespace(n)
-	}
-}
-
 // abortMovesOf aborts the open moves from and to a group that begins a new epoch.
 func (t *txn) abortMovesOf(group uint32) {
-	for _, n := range slices.Collect(t.NamespacesByMoveState(placement.Running)) {
-		t.putPlacement(n, placement.NewEpoch(n.Placement, group, t.revisionAndTime()))
+	for _, s := range slices.Collect(t.ShardsByMoveState(placement.Running)) {
+		t.putPlacement(s, placement.NewEpoch(s.Placement, group, t.revisionAndTime()))
 	}
 }
 
-// cancelMove cancels a namespace's queued or running move, and returns the namespace's new record.
+// cancelMove cancels the queued or running moves of a namespace's shards, and returns the namespace's new record.
 func (t *txn) cancelMove(n *atollpb.Namespace, reason string) *atollpb.Namespace {
-	t.putPlacement(n, placement.End(n.Placement, placement.Cancelled, reason, t.revisionAndTime()))
+	for _, s := range ActiveShards(n) {
+		t.putPlacement(s, placement.End(s.Placement, placement.Cancelled, reason, t.revisionAndTime()))
+	}
 	return t.Namespace(n.Id)
 }
 
 // cancelAllMoves cancels every queued or running move.
 func (t *txn) cancelAllMoves(reason string) {
-	for _, n := range slices.Collect(t.MovingNamespaces()) {
-		t.cancelMove(n, reason)
+	for _, s := range slices.Collect(t.MovingShards()) {
+		t.cancelMove(t.Namespace(s.Namespace), reason)
 	}
 }
 
-// MoveOrder names a namespace and the group to which it should move.
+// MoveOrder names a shard and the group to which it should move.
 type MoveOrder struct {
 	NamespaceID uint64
 	Target      uint32
@@ -139,60 +149,60 @@ func (c *RequestMoves) apply(t *txn) (Result, *Error) {
 	}
 	result := t.result()
 	if len(c.Moves) == 1 {
-		result.NamespaceID = c.Moves[0].NamespaceID
+		result.NamespaceID = t.Shard(placement.ShardID(c.Moves[0].NamespaceID)).Namespace
 	}
 	return result, nil
 }
 
 func (c *RequestMoves) queueMove(t *txn, m MoveOrder) *Error {
-	n, refusal := t.activeNamespace(m.NamespaceID, 0)
+	s, refusal := t.activeShard(m.NamespaceID, 0)
 	if refusal = cmp.Or(refusal, validateText("reason", m.Reason, MoveReasonBytesMax)); refusal != nil {
 		return refusal
 	}
-	if n.Id == t.Cluster().DefaultNamespaceId {
+	if s.Namespace == t.Cluster().DefaultNamespaceId {
 		return refuse(CodeForbidden, "namespace", "the default namespace can't be moved: it stays in group %d", placement.FirstGroup)
 	}
 	request := &atollpb.MoveRequest{Target: m.Target, BytesPerSecond: c.BytesPerSecond, Force: c.Force, Reason: m.Reason}
-	next, err := placement.Request(n.Placement, request, t.revisionAndTime())
+	next, err := placement.Request(s.Placement, request, t.revisionAndTime())
 	if err != nil {
-		return cannotMove(n, err)
+		return cannotMove(s, err)
 	}
-	if refusal := t.checkMove(n, request); refusal != nil {
+	if refusal := t.checkMove(s, request); refusal != nil {
 		return refusal
 	}
-	t.putPlacement(n, next)
+	t.putPlacement(s, next)
 	return nil
 }
 
-// CheckMove returns an error if the records of the groups rule out a move at present. It is checked both when the move
+// CheckShardMove returns an error if the records of the groups rule out a move at present. It is checked both when the move
 // is requested and when an attempt is opened. The error wraps placement.ErrNotReady if it may go away by itself.
-func (r reader) CheckMove(n *atollpb.Namespace, request *atollpb.MoveRequest) error {
-	source, target := r.OwnerGroup(n), r.Group(request.Target)
+func (r reader) CheckShardMove(s Shard, request *atollpb.MoveRequest) error {
+	source, target := r.Group(s.Owner()), r.Group(request.Target)
 	switch {
 	case source == nil:
 		return errors.New("the group that owns it was not found")
 	case target == nil:
 		return fmt.Errorf("group %d was not found", request.Target)
-	case !MatchesSelector(n, target):
+	case !MatchesSelector(s.Tenant, target):
 		return fmt.Errorf("group %d lacks the labels that the namespace's group selector requires (see atoll ns update --group-selector)", target.Id)
 	}
 	return placement.CheckGroups(source, target, request.Force)
 }
 
-// checkMove returns the error of CheckMove as a refusal.
-func (t *txn) checkMove(n *atollpb.Namespace, r *atollpb.MoveRequest) *Error {
-	err, code := t.CheckMove(n, r), CodePrecondition
+// checkMove returns the error of CheckShardMove as a refusal.
+func (t *txn) checkMove(s Shard, r *atollpb.MoveRequest) *Error {
+	err, code := t.CheckShardMove(s, r), CodePrecondition
 	if err == nil {
 		return nil
 	}
 	if t.Group(r.Target) == nil {
 		code = CodeNotFound
 	}
-	return refuse(code, "to", "namespace %q stays in group %d: %v", n.Name, placement.Owner(n.Placement), err)
+	return refuse(code, "to", "%v stays in group %d: %v", s, s.Owner(), err)
 }
 
-func cannotMove(n *atollpb.Namespace, err error) *Error {
-	return refuse(CodePrecondition, "namespace", "namespace %q: %v", n.Name, err)
+func cannotMove(s Shard, err error) *Error {
+	return refuse(CodePrecondition, "namespace", "%v: %v", s, err)
 }
 
 func validateMoveRate(bytesPerSecond uint64) *Error {
@@ -214,21 +224,21 @@ func (c *SetMoveRate) encodeOrDecode(f *fields) {
 }
 
 func (c *SetMoveRate) apply(t *txn) (Result, *Error) {
-	n, refusal := t.activeNamespace(c.NamespaceID, 0)
+	s, refusal := t.activeShard(c.NamespaceID, 0)
 	if refusal = cmp.Or(refusal, validateMoveRate(c.BytesPerSecond)); refusal != nil {
 		return Result{}, refusal
 	}
-	next, err := placement.SetRate(n.Placement, c.BytesPerSecond)
+	next, err := placement.SetRate(s.Placement, c.BytesPerSecond)
 	if err != nil {
-		return Result{}, cannotMove(n, err)
+		return Result{}, cannotMove(s, err)
 	}
-	t.putPlacement(n, next)
+	t.putPlacement(s, next)
 	result := t.result()
-	result.NamespaceID = n.Id
+	result.NamespaceID = s.Namespace
 	return result, nil
 }
 
-// CancelMoves withdraws queued, running or failed moves. It is refused if one of the namespaces has no such move, which
+// CancelMoves withdraws queued, running or failed moves. It is refused if one of the shards has no such move, which
 // includes a move that has just been switched.
 type CancelMoves struct {
 	NamespaceIDs []uint64 // at most MovesMax
@@ -241,15 +251,15 @@ func (c *CancelMoves) apply(t *txn) (Result, *Error) {
 		return Result{}, refuse(CodeInvalid, "namespaces", "namespaces has %d elements: the maximum is %d", len(c.NamespaceIDs), MovesMax)
 	}
 	for _, id := range c.NamespaceIDs {
-		n, refusal := t.activeNamespace(id, 0)
+		s, refusal := t.activeShard(id, 0)
 		if refusal != nil {
 			return Result{}, refusal
 		}
-		next, err := placement.Cancel(n.Placement, t.revisionAndTime())
+		next, err := placement.Cancel(s.Placement, t.revisionAndTime())
 		if err != nil {
-			return Result{}, cannotMove(n, err)
+			return Result{}, cannotMove(s, err)
 		}
-		t.putPlacement(n, next)
+		t.putPlacement(s, next)
 	}
 	return t.result(), nil
 }
@@ -276,29 +286,29 @@ func (c *AssignNamespace) encodeOrDecode(f *fields) {
 }
 
 func (c *AssignNamespace) apply(t *txn) (Result, *Error) {
-	n, refusal := t.activeNamespace(c.ID, c.ExpectedRevision)
+	s, refusal := t.activeShard(c.ID, c.ExpectedRevision)
 	if refusal != nil {
 		return Result{}, refusal
 	}
-	next := n.Placement
+	next := s.Placement
 	switch {
 	case c.Group == 0:
 	case t.Group(c.Group) == nil:
 		return Result{}, refuse(CodeNotFound, "to", "group %d was not found", c.Group)
-	case n.Id == t.Cluster().DefaultNamespaceId && c.Group != placement.FirstGroup:
+	case s.Namespace == t.Cluster().DefaultNamespaceId && c.Group != placement.FirstGroup:
 		return Result{}, refuse(CodeForbidden, "to", "the default namespace can't leave group %d", placement.FirstGroup)
 	default:
 		next = placement.Assign(next, c.Group, c.BeginEmpty, t.revisionAndTime())
 		// The previous owner may still come back with its copy, which it reports only if it is remembered.
-		if t.RestoredFromBackups() && AwaitsData(t.OwnerGroup(n)) && next.Restored == nil {
+		if t.RestoredFromBackups() && AwaitsData(t.Group(s.Owner())) && next.Restored == nil {
 			next.Restored = placement.AfterRestore(next)
 		}
 	}
 	if known := slices.DeleteFunc(slices.Clone(c.Discard), func(g uint32) bool { return t.Group(g) == nil }); len(known) > 0 {
 		next = placement.Discard(next, known, c.DropAtMs, t.revisionAndTime())
 	}
-	t.putPlacement(n, next)
+	t.putPlacement(s, next)
 	result := t.result()
-	result.NamespaceID = n.Id
+	result.NamespaceID = s.Namespace
 	return result, nil
 }

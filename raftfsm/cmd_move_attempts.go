@@ -13,11 +13,14 @@ type MoveRef struct {
 	Attempts    uint32 // MoveRequest.attempts
 }
 
-// MoveRefOf returns the reference to the present state of a namespace's move.
-func MoveRefOf(n *atollpb.Namespace) MoveRef {
-	r := n.GetPlacement().GetRequest()
-	return MoveRef{n.Id, r.GetRevision(), r.GetAttempts()}
+// MoveRef returns the reference to the present state of the shard's move.
+func (s Shard) MoveRef() MoveRef {
+	r := s.Placement.GetRequest()
+	return MoveRef{uint64(s.ID), r.GetRevision(), r.GetAttempts()}
 }
+
+// MoveRefOf returns the MoveRef of a namespace that has one shard.
+func MoveRefOf(n *atollpb.Namespace) MoveRef { return RootShard(n).MoveRef() }
 
 func (r *MoveRef) encodeOrDecode(f *fields) {
 	f.u64(&r.NamespaceID)
@@ -25,32 +28,32 @@ func (r *MoveRef) encodeOrDecode(f *fields) {
 	enum(f, &r.Attempts)
 }
 
-// findMovingNamespace returns the namespace, if its move is still queued or running with the same number of attempts.
-func (r *MoveRef) findMovingNamespace(t *txn) (*atollpb.Namespace, *Error) {
-	n := t.Namespace(r.NamespaceID)
-	if n == nil || !placement.Moving(n.Placement) || MoveRefOf(n) != *r {
-		return nil, refuse(CodeConflict, "move", "the move of namespace %d has changed since this request was made", r.NamespaceID)
+// findMovingShard returns the shard, if its move is still queued or running with the same number of attempts.
+func (r *MoveRef) findMovingShard(t *txn) (Shard, *Error) {
+	s := t.Shard(placement.ShardID(r.NamespaceID))
+	if !placement.Moving(s.Placement) || s.MoveRef() != *r {
+		return s, refuse(CodeConflict, "move", "the move of namespace %d has changed since this request was made", r.NamespaceID)
 	}
-	return n, nil
+	return s, nil
 }
 
 // OpenMove starts the next attempt of a queued move. The attempt's id is the command's revision.
 type OpenMove struct{ MoveRef }
 
 func (c *OpenMove) apply(t *txn) (Result, *Error) {
-	n, refusal := c.findMovingNamespace(t)
+	s, refusal := c.findMovingShard(t)
 	if refusal != nil {
 		return Result{}, refusal
 	}
-	request := n.Placement.Request
-	if refusal := t.checkMove(n, request); refusal != nil {
+	request := s.Placement.Request
+	if refusal := t.checkMove(s, request); refusal != nil {
 		return Result{}, refusal
 	}
-	next, err := placement.Open(n.Placement, t.OwnerGroup(n).Epoch, t.Group(request.Target).Epoch, t.revisionAndTime())
+	next, err := placement.Open(s.Placement, t.Group(s.Owner()).Epoch, t.Group(request.Target).Epoch, t.revisionAndTime())
 	if err != nil {
-		return Result{}, cannotMove(n, err)
+		return Result{}, cannotMove(s, err)
 	}
-	t.putPlacement(n, next)
+	t.putPlacement(s, next)
 	return t.result(), nil
 }
 
@@ -75,7 +78,7 @@ func (c *AbortMove) action() string {
 }
 
 func (c *AbortMove) apply(t *txn) (Result, *Error) {
-	n, refusal := c.findMovingNamespace(t)
+	s, refusal := c.findMovingShard(t)
 	if refusal == nil {
 		refusal = validateText("reason", c.Reason, MoveReasonBytesMax)
 	}
@@ -83,14 +86,14 @@ func (c *AbortMove) apply(t *txn) (Result, *Error) {
 		return Result{}, refusal
 	}
 	if c.Final {
-		t.putPlacement(n, placement.End(n.Placement, placement.Failed, c.Reason, t.revisionAndTime()))
+		t.putPlacement(s, placement.End(s.Placement, placement.Failed, c.Reason, t.revisionAndTime()))
 		return t.result(), nil
 	}
-	next, err := placement.Abort(n.Placement, n.Placement.Move.GetId(), c.Reason, t.revisionAndTime())
+	next, err := placement.Abort(s.Placement, s.Placement.Move.GetId(), c.Reason, t.revisionAndTime())
 	if err != nil {
-		return Result{}, cannotMove(n, err)
+		return Result{}, cannotMove(s, err)
 	}
-	t.putPlacement(n, next)
+	t.putPlacement(s, next)
 	return t.result(), nil
 }
 
@@ -134,19 +137,19 @@ func (c *ChangeMove) action() string {
 }
 
 func (c *ChangeMove) apply(t *txn) (Result, *Error) {
-	n, group := t.Namespace(c.NamespaceID), t.Group(c.GroupID)
+	s, group := t.Shard(placement.ShardID(c.NamespaceID)), t.Group(c.GroupID)
 	switch {
 	case c.MetadataHistoryID != t.Cluster().GetMetadataHistoryId():
 		return Result{}, refuse(CodePrecondition, "metadata_history_id", "move %d belongs to another metadata history", c.MoveID)
 	case group == nil || group.Primary != c.NodeID || group.Epoch != c.Epoch:
 		return Result{}, refuse(CodePrecondition, "epoch", "node %q is not the primary of group %d in epoch %d", c.NodeID, c.GroupID, c.Epoch)
-	case n == nil:
+	case s.Tenant == nil:
 		return Result{}, refuse(CodeNotFound, "namespace", "namespace %d was not found", c.NamespaceID)
 	}
 	if refusal := validateText("reason", c.Reason, MoveReasonBytesMax); refusal != nil {
 		return Result{}, refusal
 	}
-	p := n.Placement
+	p := s.Placement
 	var next *atollpb.Placement
 	var err error
 	switch c.Change {
@@ -166,8 +169,8 @@ func (c *ChangeMove) apply(t *txn) (Result, *Error) {
 		return Result{}, refuse(CodeInvalid, "change", "the kind of change, %d, is unknown", c.Change)
 	}
 	if err != nil {
-		return Result{}, cannotMove(n, err)
+		return Result{}, cannotMove(s, err)
 	}
-	t.putPlacement(n, next)
+	t.putPlacement(s, next)
 	return t.result(), nil
 }

@@ -25,10 +25,13 @@ type CreateNamespace struct {
 	Group         uint32                 // The owner; 0 means the first group. Added in version 5 of the command.
 	ClusterMode   bool
 	GroupSelector []SetLabel // The labels that a group needs for the namespace to move there.
+	// Shards is empty, or has at least two shards in the order of their slots. Group must then be that of the first.
+	// Added in version 7 of the command.
+	Shards []NewShard
 }
 
 // createNamespaceFormats returns the format version that each version of CreateNamespace needs. The list is append-only.
-func createNamespaceFormats() []uint64 { return []uint64{1, 1, 2, 3, 3, 4} }
+func createNamespaceFormats() []uint64 { return []uint64{1, 1, 2, 3, 3, 4, 4} }
 
 func (c *CreateNamespace) encodeOrDecode(f *fields) {
 	f.str(&c.Name)
@@ -54,6 +57,9 @@ func (c *CreateNamespace) encodeOrDecode(f *fields) {
 			c.Tokens[i].encodeOrDecodeRules(f)
 		}
 	}
+	if f.version >= 7 {
+		list(f, &c.Shards, func(s *NewShard) { s.encodeOrDecode(f) })
+	}
 }
 
 func (c *CreateNamespace) requiredFormat(reader) uint64 {
@@ -77,7 +83,7 @@ func (c *CreateNamespace) apply(t *txn) (Result, *Error) {
 	if err := cmp.Or(setLabels("namespace", &namespace.Labels, c.Labels), setLimits(t.Format(), namespace, c.Limits), setSelector(namespace, c.GroupSelector)); err != nil {
 		return Result{}, err
 	}
-	if err := validateEviction(namespace, "eviction"); err != nil {
+	if err := cmp.Or(validateEviction(namespace, "eviction"), t.addInitialShards(namespace, c.Shards)); err != nil {
 		return Result{}, err
 	}
 	t.putNamespace(namespace)
@@ -210,7 +216,7 @@ func (c *UpdateNamespace) apply(t *txn) (Result, *Error) {
 	if err := setLimits(t.Format(), namespace, c.Limits); err != nil {
 		return Result{}, err
 	}
-	if err := c.setEviction(namespace); err != nil {
+	if err := cmp.Or(c.setEviction(namespace), validateAllShares(namespace)); err != nil {
 		return Result{}, err
 	}
 	if c.SetSelector {
@@ -251,7 +257,7 @@ func (c *UpdateNamespace) setEviction(namespace *atollpb.Namespace) *Error {
 
 func (c *UpdateNamespace) validate(t *txn, old *atollpb.Namespace) *Error {
 	if err := cmp.Or(
-		t.checkDurabilityAvailable(placement.Owner(old.Placement), "durability", c.Durability),
+		t.checkDurabilityOfShards(old, c.Durability),
 		validateSwitch("suspended", c.Suspended),
 		validateSwitch("read_only", c.ReadOnly),
 		validateSwitch("ignore_select", c.IgnoreSelect),

@@ -159,6 +159,7 @@ func commandTable() []entry {
 		{57, []uint64{4}, func() Command { return new(SettleNamespaces) }},
 		{58, []uint64{4}, func() Command { return new(SetSignInRule) }},
 		{59, []uint64{4}, func() Command { return new(RemoveSignInRule) }},
+		{60, []uint64{4}, func() Command { return new(ReserveShardID) }},
 	}
 }
 

@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"cmp"
 	"iter"
 
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -24,8 +25,8 @@ func ValidateDurability(d atollpb.Durability) *Error {
 // Deprecated: Use NodesWithOldCertificates.
 func (r reader) Unrenewed() []string { return r.NodesWithOldCertificates() }
 
-// Deprecated: Use MovingNamespaces.
-func (r reader) Moving() iter.Seq[*atollpb.Namespace] { return r.MovingNamespaces() }
+// Deprecated: Use MovingShards.
+func (r reader) Moving() iter.Seq[*atollpb.Namespace] { return tenantsOf(r.MovingShards()) }
 
 // Deprecated: Use UnpurgedNodes.
 func (r reader) Unpurged(tombstone *atollpb.Namespace) []*atollpb.Node {
@@ -65,9 +66,9 @@ func (s *State) Recall(requestID string, digest Digest) (Outcome, bool) {
 	return s.LookupRequest(requestID, digest)
 }
 
-// Deprecated: Use NamespacesByMoveState.
+// Deprecated: Use ShardsByMoveState.
 func (r reader) MovesIn(state atollpb.MoveState) iter.Seq[*atollpb.Namespace] {
-	return r.NamespacesByMoveState(state)
+	return tenantsOf(r.ShardsByMoveState(state))
 }
 
 // Deprecated: Use DeletedNamespaces.
@@ -84,3 +85,18 @@ func (s *State) ReplicatedCount(group uint32) int { return s.ReplicatedNamespace
 
 // Deprecated: Use GroupIDForCommand.
 func (r reader) GroupField(id uint32) uint32 { return r.GroupIDForCommand(id) }
+
+// Deprecated: Use CheckShardMove.
+func (r reader) CheckMove(n *atollpb.Namespace, request *atollpb.MoveRequest) error {
+	return r.CheckShardMove(RootShard(n), request)
+}
+
+// tenantsOf iterates over the namespaces of the root shards among shards.
+func tenantsOf(shards iter.Seq[Shard]) iter.Seq[*atollpb.Namespace] {
+	return func(yield func(*atollpb.Namespace) bool) {
+		shards(func(s Shard) bool { return !s.IsRoot() || yield(s.Tenant) })
+	}
+}
+
+// Deprecated: Use ReplicatedGroupIDs.
+func ReplicatedIn(n *atollpb.Namespace) uint32 { return cmp.Or(ReplicatedGroupIDs(n)...) }

@@ -102,7 +102,7 @@ func TestBulkRequestIsAllOrNothing(t *testing.T) {
 	if err := restored.Restore(bytes.NewReader(dump(t, m.State()))); err != nil {
 		t.Fatal(err)
 	}
-	if got := slices.Collect(restored.State().MovingNamespaces()); len(got) != 2 || got[0].Id != m.id || got[1].Id != other {
+	if got := slices.Collect(restored.State().MovingShards()); len(got) != 2 || got[0].Namespace != m.id || got[1].Namespace != other {
 		t.Errorf("moving after a snapshot: %v", got)
 	}
 }

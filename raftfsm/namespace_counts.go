@@ -3,7 +3,6 @@ package raftfsm
 import (
 	"maps"
 
-	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -11,13 +10,13 @@ import (
 // counts are immutable.
 type namespaceCounts struct {
 	active            int
-	owned, replicated map[uint32]int // by the group that owns them
+	owned, replicated map[uint32]int // by each group that owns a shard of them
 }
 
 // NamespaceCount returns the number of namespaces that are not deleted.
 func (s *State) NamespaceCount() int { return s.counts.active }
 
-// ReplicatedNamespaceCount returns the number of active namespaces for which ReplicatedIn returns this group.
+// ReplicatedNamespaceCount returns the number of active namespaces for which ReplicatedGroupIDs includes this group.
 func (s *State) ReplicatedNamespaceCount(group uint32) int { return s.counts.replicated[group] }
 
 // IsGroupDrained reports whether a group is draining and owns no active namespace, so that no client depends on it. The first
@@ -26,13 +25,13 @@ func (s *State) IsGroupDrained(group uint32) bool {
 	return s.Group(group).GetDraining() && s.counts.owned[group] == 0
 }
 
-// ReplicatedIn returns the group that owns a namespace with durability replicated or durable, whose writes wait for
-// replicas. It returns 0 for other namespaces.
-func ReplicatedIn(n *atollpb.Namespace) uint32 {
-	if n.Durability < atollpb.Durability_DURABILITY_REPLICATED {
-		return 0
+// ReplicatedGroupIDs returns the groups that serve a namespace with durability replicated or durable, whose writes wait for
+// replicas. It returns nil for other namespaces.
+func ReplicatedGroupIDs(n *atollpb.Namespace) []uint32 {
+	if !guaranteed(n.Durability) {
+		return nil
 	}
-	return placement.Owner(n.Placement)
+	return OwnerGroupIDs(n)
 }
 
 // countNamespaces counts the namespaces of a state that was loaded, and not built by commands.
@@ -57,8 +56,10 @@ func (c *namespaceCounts) add(n *atollpb.Namespace, by int) {
 		return
 	}
 	c.active += by
-	c.owned[placement.Owner(n.Placement)] += by
-	if group := ReplicatedIn(n); group != 0 {
+	for _, group := range OwnerGroupIDs(n) {
+		c.owned[group] += by
+	}
+	for _, group := range ReplicatedGroupIDs(n) {
 		c.replicated[group] += by
 	}
 }

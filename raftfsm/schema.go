@@ -6,6 +6,7 @@ import (
 
 	"github.com/hashicorp/go-memdb"
 
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/audit"
 )
@@ -29,7 +30,9 @@ const (
 	indexDeleted   = "deleted"   // Deleted namespaces whose rows are being erased.
 	indexGrace     = "grace"     // Deleted namespaces that can still be undeleted, by id.
 	indexDue       = "due"       // Deleted namespaces that can still be undeleted, by purge time.
-	indexMove      = "move"      // Namespaces with a requested move, by its state and revision.
+	indexMove      = "move"      // Namespaces by the state and revision of each shard's requested move.
+	indexShard     = "shard"     // Namespaces by the id of each shard but the root shard.
+	indexSharded   = "sharded"   // Active namespaces with several shards, by id.
 	indexHash      = "hash"      // of tokens
 	indexNamespace = "namespace" // of tokens
 	indexRevision  = "revision"  // of requests
@@ -106,20 +109,23 @@ func newDB() (*memdb.MemDB, error) {
 		indexID: func(r *audit.Record) ([]byte, bool) { return idKey(r.Revision), true },
 	})
 	auditTable.Indexes[indexSubject] = &memdb.IndexSchema{Name: indexSubject, AllowMissing: true, Indexer: subjectIndex{}}
+	namespaces := table(tableNamespaces, map[string]func(ns) ([]byte, bool){
+		indexID:      func(n ns) ([]byte, bool) { return idKey(n.Id), true },
+		indexName:    func(n ns) ([]byte, bool) { return []byte(n.Name), isActive(n) },
+		indexDeleted: func(n ns) ([]byte, bool) { return idKey(n.Id), isTombstone(n) },
+		indexGrace:   func(n ns) ([]byte, bool) { return idKey(n.Id), inGrace(n) },
+		indexSharded: func(n ns) ([]byte, bool) { return idKey(n.Id), isActive(n) && placement.Sharded(n) },
+		indexDue: func(n ns) ([]byte, bool) {
+			return append(idKey(uint64(n.PurgeAtMs)), idKey(n.Id)...), inGrace(n)
+		},
+	})
+	namespaces.Indexes[indexMove] = &memdb.IndexSchema{Name: indexMove, Unique: true, AllowMissing: true, Indexer: shardIndex{shardKey: moveKey}}
+	namespaces.Indexes[indexShard] = &memdb.IndexSchema{Name: indexShard, Unique: true, AllowMissing: true, Indexer: shardIndex{shardKey: shardIDKey}}
 	return memdb.NewMemDB(&memdb.DBSchema{Tables: map[string]*memdb.TableSchema{
 		tableCluster: table(tableCluster, map[string]func(*atollpb.ClusterInfo) ([]byte, bool){
 			indexID: func(*atollpb.ClusterInfo) ([]byte, bool) { return []byte{0}, true },
 		}),
-		tableNamespaces: table(tableNamespaces, map[string]func(ns) ([]byte, bool){
-			indexID:      func(n ns) ([]byte, bool) { return idKey(n.Id), true },
-			indexName:    func(n ns) ([]byte, bool) { return []byte(n.Name), isActive(n) },
-			indexDeleted: func(n ns) ([]byte, bool) { return idKey(n.Id), isTombstone(n) },
-			indexGrace:   func(n ns) ([]byte, bool) { return idKey(n.Id), inGrace(n) },
-			indexMove:    moveKey,
-			indexDue: func(n ns) ([]byte, bool) {
-				return append(idKey(uint64(n.PurgeAtMs)), idKey(n.Id)...), inGrace(n)
-			},
-		}),
+		tableNamespaces: namespaces,
 		tableTokens: table(tableTokens, map[string]func(token) ([]byte, bool){
 			indexID:        func(t token) ([]byte, bool) { return []byte(t.Id), true },
 			indexHash:      func(t token) ([]byte, bool) { return t.Hash, true },

@@ -6,7 +6,6 @@ import (
 
 	"github.com/hashicorp/go-memdb"
 
-	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -226,9 +225,9 @@ func (r reader) GroupOfNode(nodeID string) *atollpb.Group {
 	return r.Group(firstGroup)
 }
 
-// OwnerGroup returns the group that owns a namespace.
+// OwnerGroup returns the group that owns a namespace or, if that has several shards, its slot 0.
 func (r reader) OwnerGroup(n *atollpb.Namespace) *atollpb.Group {
-	return r.Group(placement.Owner(n.GetPlacement()))
+	return r.Group(OwnerGroupIDs(n)[0])
 }
 
 // Groups iterates over the groups by id.

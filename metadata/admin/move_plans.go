@@ -191,7 +191,7 @@ func (a *api) queueMoves(ctx context.Context, plan *movePlan, in *PlanInput) (*r
 		n := state.Namespace(usage.ID)
 		p := n.GetPlacement()
 		if queued && p.GetRequest().GetRevision() == result.Revision || placement.Moving(p) && placement.Owner(p) == plan.command.Drain {
-			out.Moves = append(out.Moves, adminapi.PlannedMove{Move: *moveJSON(n, nil), Bytes: usage.Bytes, CommandsPerSecond: usage.Load})
+			out.Moves = append(out.Moves, adminapi.PlannedMove{Move: *moveJSON(raftfsm.RootShard(n), nil), Bytes: usage.Bytes, CommandsPerSecond: usage.Load})
 		}
 	}
 	for n := range state.NamespacesInGracePeriod(0) {

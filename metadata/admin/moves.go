@@ -23,7 +23,7 @@ const discardGraceMin = 24 * time.Hour
 
 func (a *api) registerMoves(h huma.API) {
 	const one = "/v1/namespaces/{name}"
-	register(h, http.MethodPost, one+"/move", "move-namespace", "Move a namespace to another group", a.moveNamespace)
+	register(h, http.MethodPost, one+"/move", "move-namespace", "Move a namespace, or one of its shards, to another group", a.moveNamespace)
 	register(h, http.MethodGet, one+"/move", "get-move", "Show a namespace's latest move", a.getMove)
 	register(h, http.MethodPatch, one+"/move", "update-move", "Change the rate of a queued or running move", a.updateMove)
 	register(h, http.MethodDelete, one+"/move", "cancel-move", "Cancel a namespace's move", a.cancelMove)
@@ -32,23 +32,20 @@ func (a *api) registerMoves(h huma.API) {
 }
 
 type moveInput struct {
-	NamespaceInput
+	ShardInput
 	ChangeParams
 	TrialParams
 	Body adminapi.MoveNamespace
 }
 
 func (a *api) moveNamespace(ctx context.Context, in *moveInput) (*reply[adminapi.MoveReply], error) {
-	id, err := namespaceToChange(ctx, in.Name, in.ChangeParams)
-	if err != nil {
+	s, err := in.find(ctx)
+	if err != nil && !a.isRetry(ctx, in.ChangeParams) {
 		return nil, err
 	}
-	command := &raftfsm.RequestMoves{Moves: []raftfsm.MoveOrder{{NamespaceID: id, Target: in.Body.To}}, BytesPerSecond: in.Body.BytesPerSecond, Force: in.Body.Force}
+	command := &raftfsm.RequestMoves{Moves: []raftfsm.MoveOrder{{NamespaceID: uint64(s.ID), Target: in.Body.To}}, BytesPerSecond: in.Body.BytesPerSecond, Force: in.Body.Force}
 	var out adminapi.MoveReply
 	if !a.isRetry(ctx, in.ChangeParams) {
-		if _, err := namespaceNamed(ctx, in.Name); err != nil {
-			return nil, err
-		}
 		if out.Bytes, err = a.checkMoves(ctx, command); err != nil {
 			return nil, err
 		}
@@ -57,7 +54,7 @@ func (a *api) moveNamespace(ctx context.Context, in *moveInput) (*reply[adminapi
 	if err != nil {
 		return nil, err
 	}
-	return a.moveReply(ctx, out, result.NamespaceID, result, in.ChangeParams)
+	return a.moveReply(ctx, out, cmp.Or(in.Shard, result.NamespaceID), result, in.ChangeParams)
 }
 
 // isRetry reports whether the request has been applied before. Its checks against the nodes' reports no longer hold then.
@@ -68,7 +65,7 @@ func (a *api) isRetry(ctx context.Context, p ChangeParams) bool {
 }
 
 // checkMoves refuses moves that the state machine would refuse, or that the data nodes rule out. It returns the size of
-// the namespaces in bytes.
+// the shards in bytes.
 func (a *api) checkMoves(ctx context.Context, c *raftfsm.RequestMoves) (size uint64, err error) {
 	state := callerOf(ctx).state
 	if _, _, refusal := state.DryRun(c, a.Now().UnixMilli()); refusal != nil {
@@ -76,19 +73,20 @@ func (a *api) checkMoves(ctx context.Context, c *raftfsm.RequestMoves) (size uin
 	}
 	var ids []uint64
 	for _, m := range c.Moves {
-		ids = append(ids, m.NamespaceID)
+		ids = append(ids, state.Shard(placement.ShardID(m.NamespaceID)).Namespace)
 	}
-	reports, err := a.Control.UsesOf(ctx, ids)
+	slices.Sort(ids)
+	reports, err := a.Control.UsesOf(ctx, slices.Compact(ids))
 	if err != nil {
 		return 0, a.toProblem(err)
 	}
 	restores := map[uint32][]*atollpb.RestoreResponse{} // by source group
 	for _, m := range c.Moves {
-		n := state.Namespace(m.NamespaceID)
-		source := state.OwnerGroup(n)
+		s := state.Shard(placement.ShardID(m.NamespaceID))
+		source := state.Group(s.Owner())
 		request := &atollpb.MoveRequest{Target: m.Target, Force: c.Force}
-		if err := control.CheckMove(state, reports, n, request, []uint64{n.Id}); err != nil {
-			return 0, newProblem(adminapi.CodePrecondition, "namespace %q stays in group %d: %v", n.Name, source.Id, err)
+		if err := control.CheckShardMove(state, reports, s, request, []raftfsm.Shard{s}); err != nil {
+			return 0, newProblem(adminapi.CodePrecondition, "%v stays in group %d: %v", s, source.Id, err)
 		}
 		if _, asked := restores[source.Id]; !asked {
 			if restores[source.Id], err = a.groupRestores(ctx, source); err != nil {
@@ -96,11 +94,11 @@ func (a *api) checkMoves(ctx context.Context, c *raftfsm.RequestMoves) (size uin
 			}
 		}
 		for _, r := range restores[source.Id] {
-			if r.TargetId == n.Id && (r.State == atollpb.RestoreState_RESTORE_STATE_RUNNING || r.State == atollpb.RestoreState_RESTORE_STATE_QUEUED) {
-				return 0, newProblem(adminapi.CodePrecondition, "namespace %q stays in group %d: restore %s is writing to it; wait for the restore to finish, or stop it", n.Name, source.Id, r.Id)
+			if (r.TargetId == s.Namespace || r.TargetId == uint64(s.ID)) && (r.State == atollpb.RestoreState_RESTORE_STATE_RUNNING || r.State == atollpb.RestoreState_RESTORE_STATE_QUEUED) {
+				return 0, newProblem(adminapi.CodePrecondition, "%v stays in group %d: restore %s is writing to it; wait for the restore to finish, or stop it", s, source.Id, r.Id)
 			}
 		}
-		size += control.NamespaceBytes(state, reports, n)
+		size += control.ShardBytes(state, reports, s)
 	}
 	return size, nil
 }
@@ -110,7 +108,7 @@ func (a *api) moveReply(ctx context.Context, out adminapi.MoveReply, id uint64, 
 	if err != nil {
 		return nil, err
 	}
-	move := moveJSON(state.Namespace(id), nil)
+	move := moveJSON(state.Shard(placement.ShardID(id)), nil)
 	if move == nil {
 		return nil, newProblem(adminapi.CodeNotFound, "the change was applied at revision %d, but the namespace was then deleted", result.Revision)
 	}
@@ -119,67 +117,67 @@ func (a *api) moveReply(ctx context.Context, out adminapi.MoveReply, id uint64, 
 }
 
 type updateMoveInput struct {
-	NamespaceInput
+	ShardInput
 	ChangeParams
 	TrialParams
 	Body adminapi.UpdateMove
 }
 
 func (a *api) updateMove(ctx context.Context, in *updateMoveInput) (*reply[adminapi.MoveReply], error) {
-	id, err := namespaceToChange(ctx, in.Name, in.ChangeParams)
+	s, err := in.find(ctx)
+	if err != nil && !a.isRetry(ctx, in.ChangeParams) {
+		return nil, err
+	}
+	changed, result, err := a.proposeOrDryRun(ctx, &raftfsm.SetMoveRate{NamespaceID: uint64(s.ID), BytesPerSecond: in.Body.BytesPerSecond}, in.ChangeParams, in.TrialParams)
 	if err != nil {
 		return nil, err
 	}
-	changed, result, err := a.proposeOrDryRun(ctx, &raftfsm.SetMoveRate{NamespaceID: id, BytesPerSecond: in.Body.BytesPerSecond}, in.ChangeParams, in.TrialParams)
-	if err != nil {
-		return nil, withNamespaceName(ctx, in.Name, err)
-	}
-	return a.moveReply(changed, adminapi.MoveReply{}, result.NamespaceID, result, in.ChangeParams)
+	return a.moveReply(changed, adminapi.MoveReply{}, cmp.Or(in.Shard, result.NamespaceID), result, in.ChangeParams)
 }
 
 type cancelMoveInput struct {
-	NamespaceInput
+	ShardInput
 	ChangeParams
 	TrialParams
 }
 
 func (a *api) cancelMove(ctx context.Context, in *cancelMoveInput) (*reply[adminapi.MoveReply], error) {
-	n, err := namespaceNamed(ctx, in.Name)
+	s, err := in.find(ctx)
 	if err != nil {
 		return nil, err
 	}
-	ctx, result, err := a.proposeOrDryRun(ctx, &raftfsm.CancelMoves{NamespaceIDs: []uint64{n.Id}}, in.ChangeParams, in.TrialParams)
+	ctx, result, err := a.proposeOrDryRun(ctx, &raftfsm.CancelMoves{NamespaceIDs: []uint64{uint64(s.ID)}}, in.ChangeParams, in.TrialParams)
 	if err != nil {
 		return nil, err
 	}
-	return a.moveReply(ctx, adminapi.MoveReply{}, n.Id, result, in.ChangeParams)
+	return a.moveReply(ctx, adminapi.MoveReply{}, uint64(s.ID), result, in.ChangeParams)
 }
 
-func (a *api) getMove(ctx context.Context, in *NamespaceInput) (*reply[adminapi.Move], error) {
-	n, err := namespaceNamed(ctx, in.Name)
+func (a *api) getMove(ctx context.Context, in *ShardInput) (*reply[adminapi.Move], error) {
+	s, err := in.find(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if n.GetPlacement().GetRequest() == nil {
-		return nil, newProblem(adminapi.CodeNotFound, "no move has been requested for namespace %q", n.Name)
+	if s.Placement.GetRequest() == nil {
+		return nil, newProblem(adminapi.CodeNotFound, "no move has been requested for %v", s)
 	}
 	describe, err := a.moveDescriber(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return &reply[adminapi.Move]{describe(n)}, nil
+	return &reply[adminapi.Move]{describe(s)}, nil
 }
 
-// moveDescriber returns a function that describes a namespace's latest move, which must exist, with its progress and delay.
-func (a *api) moveDescriber(ctx context.Context) (func(*atollpb.Namespace) adminapi.Move, error) {
+// moveDescriber returns a function that describes a shard's latest move, which must exist, with its progress and delay.
+func (a *api) moveDescriber(ctx context.Context) (func(raftfsm.Shard) adminapi.Move, error) {
 	delays := control.NewMoveDelays(callerOf(ctx).state)
 	reports, err := a.Control.UsesOf(ctx, delays.WatchedNamespaces())
 	if err != nil {
 		return nil, a.toProblem(err)
 	}
-	return func(n *atollpb.Namespace) adminapi.Move {
-		move := *moveJSON(n, reports)
-		move.Delay, _ = delays.Reason(n, reports)
+	return func(s raftfsm.Shard) adminapi.Move {
+		move := *moveJSON(s, reports)
+		move.Delay, _ = delays.Reason(s, reports)
 		return move
 	}, nil
 }
@@ -199,36 +197,39 @@ func (a *api) listMoves(ctx context.Context, in *listMovesInput) (*reply[adminap
 		return nil, err
 	}
 	state := callerOf(ctx).state
-	found := slices.AppendSeq(slices.Collect(state.MovingNamespaces()), state.NamespacesByMoveState(placement.Failed))
+	found := slices.AppendSeq(slices.Collect(state.MovingShards()), state.ShardsByMoveState(placement.Failed))
 	if in.All {
-		found = slices.AppendSeq(slices.AppendSeq(found, state.NamespacesByMoveState(placement.Done)), state.NamespacesByMoveState(placement.Cancelled))
+		found = slices.AppendSeq(slices.AppendSeq(found, state.ShardsByMoveState(placement.Done)), state.ShardsByMoveState(placement.Cancelled))
 	}
-	found = slices.DeleteFunc(found, func(n *atollpb.Namespace) bool {
-		return n.Id <= after || n.State != atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE
+	found = slices.DeleteFunc(found, func(s raftfsm.Shard) bool {
+		return uint64(s.ID) <= after || s.Tenant.State != atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE
 	})
-	slices.SortFunc(found, func(a, b *atollpb.Namespace) int { return cmp.Compare(a.Id, b.Id) })
+	slices.SortFunc(found, func(a, b raftfsm.Shard) int { return cmp.Compare(a.ID, b.ID) })
 	out := adminapi.MoveList{Revision: state.Revision()}
 	out.Moves, out.Next = paginate(slices.Values(found), in.Limit,
-		func(n *atollpb.Namespace) (adminapi.Move, bool) { return describe(n), true },
-		func(m adminapi.Move) string { return strconv.FormatUint(m.NamespaceID, 10) })
+		func(s raftfsm.Shard) (adminapi.Move, bool) { return describe(s), true },
+		func(m adminapi.Move) string { return strconv.FormatUint(m.ShardID(), 10) })
 	return &reply[adminapi.MoveList]{out}, nil
 }
 
-// moveJSON describes a namespace's latest move. It returns nil if there is none.
-func moveJSON(n *atollpb.Namespace, reports []control.Report) *adminapi.Move {
-	r := n.GetPlacement().GetRequest()
-	if r == nil {
+// moveJSON describes a shard's latest move. It returns nil if there is none.
+func moveJSON(s raftfsm.Shard, reports []control.Report) *adminapi.Move {
+	r := s.Placement.GetRequest()
+	if r == nil || !s.IsActive() {
 		return nil
 	}
 	out := &adminapi.Move{
-		Namespace: n.Name, NamespaceID: n.Id, Revision: r.Revision, From: r.Source, To: r.Target, State: word(r.State.String(), "MOVE_STATE_"),
+		Namespace: s.Tenant.Name, NamespaceID: s.Namespace, Revision: r.Revision, From: r.Source, To: r.Target, State: word(r.State.String(), "MOVE_STATE_"),
 		Attempts: r.Attempts, Error: r.Error, Reason: r.Reason, BytesPerSecond: r.BytesPerSecond, Force: r.Force, PauseMs: r.PauseMs,
 		RequestedAt: timeOf(r.RequestedMs), ChangedAt: timeOf(r.ChangedMs),
+	}
+	if !s.IsRoot() {
+		out.Shard = uint64(s.ID)
 	}
 	var both atollpb.MoveProgress // Each primary knows a part.
 	for _, report := range reports {
 		for _, p := range report.Moves {
-			if report.Live && p.NamespaceId == n.Id && p.MoveId == n.Placement.Move.GetId() {
+			if report.Live && p.NamespaceId == uint64(s.ID) && p.MoveId == s.Placement.Move.GetId() {
 				both.Phase, both.LagBytes = max(both.Phase, p.Phase), max(both.LagBytes, p.LagBytes)
 				both.BytesCopied, both.BytesExpected = max(both.BytesCopied, p.BytesCopied), max(both.BytesExpected, p.BytesExpected)
 			}
@@ -243,27 +244,27 @@ func moveJSON(n *atollpb.Namespace, reports []control.Report) *adminapi.Move {
 }
 
 type assignInput struct {
-	NamespaceInput
+	ShardInput
 	ChangeParams
 	TrialParams
 	Body adminapi.AssignNamespace
 }
 
 func (a *api) assignNamespace(ctx context.Context, in *assignInput) (*reply[adminapi.AssignedNamespace], error) {
-	n, err := namespaceNamed(ctx, in.Name)
+	s, err := in.find(ctx)
 	if err != nil {
 		return nil, err
 	}
-	out, command := adminapi.AssignedNamespace{Group: in.Body.To}, &raftfsm.AssignNamespace{ID: n.Id}
+	out, command := adminapi.AssignedNamespace{Group: in.Body.To}, &raftfsm.AssignNamespace{ID: uint64(s.ID)}
 	if !a.isRetry(ctx, in.ChangeParams) {
 		reports, err := a.Control.ReportsNow(ctx)
 		if err != nil {
 			return nil, a.toProblem(err)
 		}
 		state := callerOf(ctx).state
-		copies := control.CopiesOf(state, reports, n)
-		if command, err = control.PlanAssignment(state, n, copies, in.Body.To, in.Body.BeginEmpty, in.Body.Force); err != nil {
-			return nil, newProblem(adminapi.CodePrecondition, "namespace %q was not assigned: %v", n.Name, err)
+		copies := control.CopiesOfShard(state, reports, s)
+		if command, err = control.PlanShardAssignment(state, s, copies, in.Body.To, in.Body.BeginEmpty, in.Body.Force); err != nil {
+			return nil, newProblem(adminapi.CodePrecondition, "%v was not assigned: %v", s, err)
 		}
 		command.DropAtMs = a.Now().Add(max(a.DeleteGrace, discardGraceMin)).UnixMilli()
 		if out.Empty, out.Discarded = !copies.ByGroup[in.Body.To].IsComplete(), command.Discard; len(out.Discarded) > 0 {

@@ -6,7 +6,6 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
-	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -49,8 +48,8 @@ func (a *api) createNamespace(ctx context.Context, in *createNamespaceInput) (*t
 	}
 	command.Tokens = made.asSlice()
 	if !a.isRetry(ctx, in.ChangeParams) {
-		if command.Group, err = control.ChooseGroup(ctx, callerOf(ctx).state, a.Control.Reports, command, in.Body.Group); err != nil {
-			return nil, a.toProblem(err)
+		if ctx, err = a.placeNamespace(ctx, command, in); err != nil {
+			return nil, err
 		}
 	}
 

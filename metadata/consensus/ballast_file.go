@@ -114,7 +114,7 @@ func (d *disk) releaseReserve() bool {
 // disk, so that the reserved disk space remains for failovers, revocations and deletions.
 func deferrable(c raftfsm.Command) bool {
 	switch c.(type) {
-	case *raftfsm.CreateNamespace, *raftfsm.UpdateNamespace, *raftfsm.UndeleteNamespace,
+	case *raftfsm.CreateNamespace, *raftfsm.UpdateNamespace, *raftfsm.UndeleteNamespace, *raftfsm.ReserveShardID,
 		*raftfsm.CreateToken, *raftfsm.ReplaceTokens, *raftfsm.CreateInvite, *raftfsm.RecordRefusals, *raftfsm.RecordAccess:
 		return true
 	}

@@ -12,7 +12,7 @@ import (
 // strayCopiesMax is the length at which a primary cuts off NodeReport.stray_copies.
 const strayCopiesMax = 1024
 
-// Copies is what the metadata and the primaries' reports say about the groups' copies of one namespace.
+// Copies is what the metadata and the primaries' reports say about the groups' copies of one shard.
 type Copies struct {
 	Refused  bool                      // The owner's primary has reported that it can't serve the namespace.
 	Adopting bool                      // It will serve the namespace once it has carried out an assignment.
@@ -49,9 +49,9 @@ func reportedCopy(p *atollpb.Placement, r *atollpb.CopyReport) placement.Copy {
 	return c
 }
 
-// CopiesOf gathers the copies of a namespace.
-func CopiesOf(state *raftfsm.State, reports []Report, n *atollpb.Namespace) Copies {
-	p, history := n.Placement, state.Cluster().GetMetadataHistoryId()
+// CopiesOfShard gathers the copies of a shard.
+func CopiesOfShard(state *raftfsm.State, reports []Report, s raftfsm.Shard) Copies {
+	p, history := s.Placement, state.Cluster().GetMetadataHistoryId()
 	c := Copies{ByGroup: placement.LeftBehind(p, history)}
 	for g := range state.Groups() {
 		if state.Node(g.Primary) == nil && len(g.Replicas) == 0 {
@@ -62,11 +62,11 @@ func CopiesOf(state *raftfsm.State, reports []Report, n *atollpb.Namespace) Copi
 			continue
 		}
 		report := primaryReport(g, reports)
-		stray, owns := strayCopy(report, n.Id), g.Id == placement.Owner(p)
+		stray, owns := strayCopy(report, uint64(s.ID)), g.Id == placement.Owner(p)
 		all := report.StrayCopies
-		cutOff := stray == nil && len(all) >= strayCopiesMax && all[len(all)-1].NamespaceId < n.Id
+		cutOff := stray == nil && len(all) >= strayCopiesMax && all[len(all)-1].NamespaceId < uint64(s.ID)
 		switch {
-		case !hasCheckedCopies(g, report) || report.ViewRevision < n.ModifiedRevision || cutOff:
+		case !hasCheckedCopies(g, report) || report.ViewRevision < s.Tenant.ModifiedRevision || cutOff:
 			c.Unknown = append(c.Unknown, g.Id)
 		case stray != nil && owns:
 			c.Refused, c.ByGroup[g.Id] = true, reportedCopy(p, stray)
@@ -95,11 +95,11 @@ func CopiesOf(state *raftfsm.State, reports []Report, n *atollpb.Namespace) Copi
 	return c
 }
 
-// PlanAssignment returns the command that makes the group `to` the owner of a namespace, or the reason why that isn't
+// PlanShardAssignment returns the command that makes the group `to` the owner of a shard, or the reason why that isn't
 // safe. An assignment has no seal, so the present owner must have reported that it doesn't serve the namespace, or that
 // it has seen its suspension. If `to` serves the namespace already, the command only discards stray copies.
-func PlanAssignment(state *raftfsm.State, n *atollpb.Namespace, c Copies, to uint32, beginEmpty, force bool) (*raftfsm.AssignNamespace, error) {
-	owner := placement.Owner(n.Placement)
+func PlanShardAssignment(state *raftfsm.State, s raftfsm.Shard, c Copies, to uint32, beginEmpty, force bool) (*raftfsm.AssignNamespace, error) {
+	owner := s.Owner()
 	newest, conflict := placement.Newest(c.ByGroup)
 	_, hasCopy := c.ByGroup[owner]
 	serves := hasCopy && !c.Refused
@@ -114,13 +114,13 @@ func PlanAssignment(state *raftfsm.State, n *atollpb.Namespace, c Copies, to uin
 		return nil, fmt.Errorf("group %d is still applying an earlier assignment of the namespace: wait until it has finished", owner)
 	case serves && to != owner && !slices.Contains(conflict, to):
 		return nil, fmt.Errorf("group %d is serving it: use atoll ns move instead", owner)
-	case serves && to != owner && !n.Suspended:
-		return nil, fmt.Errorf("group %d serves it: suspend it first (atoll ns suspend %s), and resume it after the assignment", owner, n.Name)
-	case !c.ByGroup[to].IsComplete() && !beginEmpty && (!force || placement.StaleIn(n.Placement, to) == nil):
+	case serves && to != owner && !s.Tenant.Suspended:
+		return nil, fmt.Errorf("group %d serves it: suspend it first (atoll ns suspend %s), and resume it after the assignment", owner, s.Tenant.Name)
+	case !c.ByGroup[to].IsComplete() && !beginEmpty && (!force || placement.StaleIn(s.Placement, to) == nil):
 		if newest != 0 || conflict != nil {
 			return nil, fmt.Errorf("group %d has no complete copy of it: atoll status names the groups that do", to)
 		}
-		if missing := c.UnreportedGroups(n.Placement); len(missing) > 0 {
+		if missing := c.UnreportedGroups(s.Placement); len(missing) > 0 {
 			return nil, fmt.Errorf("group %d has no complete copy of it, and the groups %v may have one: start or restore them first", to, missing)
 		}
 		return nil, fmt.Errorf("no group has a complete copy of it: use --begin-empty to recreate it as an empty namespace in group %d", to)
@@ -129,15 +129,15 @@ func PlanAssignment(state *raftfsm.State, n *atollpb.Namespace, c Copies, to uin
 	case newest != 0 && newest != to && !force:
 		return nil, fmt.Errorf("group %d has a newer copy than group %d, and that newer copy would be discarded: assign the namespace to group %d, or use --force", newest, to, newest)
 	}
-	return c.assignCommand(n, to, beginEmpty), nil
+	return c.assignCommand(s, to, beginEmpty), nil
 }
 
 // assignCommand returns the command that makes the group `to` the owner, and discards all other reported copies.
-func (c Copies) assignCommand(n *atollpb.Namespace, to uint32, beginEmpty bool) *raftfsm.AssignNamespace {
-	owner := placement.Owner(n.Placement)
+func (c Copies) assignCommand(s raftfsm.Shard, to uint32, beginEmpty bool) *raftfsm.AssignNamespace {
+	owner := s.Owner()
 	_, hasCopy := c.ByGroup[owner]
 	// A primary adopts the zero Copy only with BeginEmpty, and keeps its rows.
-	command := &raftfsm.AssignNamespace{ID: n.Id, ExpectedRevision: n.ModifiedRevision, BeginEmpty: beginEmpty || c.ByGroup[to].History == unmovedHistory}
+	command := &raftfsm.AssignNamespace{ID: uint64(s.ID), ExpectedRevision: s.Tenant.ModifiedRevision, BeginEmpty: beginEmpty || c.ByGroup[to].History == unmovedHistory}
 	command.Discard = slices.DeleteFunc(slices.Clone(c.Stray), func(g uint32) bool { return g == to })
 	if !hasCopy || c.Refused || to != owner {
 		command.Group = to

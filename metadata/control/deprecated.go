@@ -31,3 +31,27 @@ func (c *Controller) AtLimit(ctx context.Context, state *raftfsm.State) (ids []u
 func (c *Controller) HandleHandOver(ctx context.Context, r *atollpb.HandOverRequest, o consensus.ProposeOptions) (*atollpb.HandOverResponse, error) {
 	return c.HandleSwitchover(ctx, r, o)
 }
+
+// Deprecated: Use CopiesOfShard.
+func CopiesOf(state *raftfsm.State, reports []Report, n *atollpb.Namespace) Copies {
+	return CopiesOfShard(state, reports, raftfsm.RootShard(n))
+}
+
+// Deprecated: Use PlanShardAssignment.
+func PlanAssignment(state *raftfsm.State, n *atollpb.Namespace, c Copies, to uint32, beginEmpty, force bool) (*raftfsm.AssignNamespace, error) {
+	return PlanShardAssignment(state, raftfsm.RootShard(n), c, to, beginEmpty, force)
+}
+
+// Deprecated: Use CheckShardMove.
+func CheckMove(state *raftfsm.State, reports []Report, n *atollpb.Namespace, r *atollpb.MoveRequest, arriving []uint64) error {
+	var shards []raftfsm.Shard
+	for _, id := range arriving {
+		shards = append(shards, raftfsm.RootShard(state.Namespace(id)))
+	}
+	return CheckShardMove(state, reports, raftfsm.RootShard(n), r, shards)
+}
+
+// Deprecated: Use ShardBytes.
+func NamespaceBytes(state *raftfsm.State, reports []Report, n *atollpb.Namespace) uint64 {
+	return ShardBytes(state, reports, raftfsm.RootShard(n))
+}

@@ -1,9 +1,11 @@
 package control
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"hash/crc32"
+	"maps"
 	"slices"
 	"strings"
 
@@ -42,25 +44,39 @@ func RoomOf(g *atollpb.Group, reports []Report) Room {
 	return room
 }
 
-// ChooseGroup returns the value of c.Group for a new namespace. requested is the group that the caller asks for, or 0.
-// In that case the result is one of the roomiest groups among those that have the selector's labels, have a primary,
-// and are not draining.
+// GroupChoice describes new shards of one namespace that need groups.
+type GroupChoice struct {
+	Name      string // of the namespace
+	Selector  []raftfsm.SetLabel
+	Requested uint32 // The group for all of them, or 0.
+	Count     int
+	Placed    map[uint32]int // The number of the namespace's other shards in each group; may be nil.
+}
+
+// ChooseGroup returns the value of c.Group for a new namespace with one shard. See ChooseGroups.
+func ChooseGroup(ctx context.Context, state *raftfsm.State, readReports func(context.Context) ([]Report, error), c *raftfsm.CreateNamespace, requested uint32) (uint32, error) {
+	groups, err := ChooseGroups(ctx, state, readReports, GroupChoice{Name: c.Name, Selector: c.GroupSelector, Requested: requested, Count: 1})
+	return cmp.Or(groups...), err
+}
+
+// ChooseGroups returns a group for each new shard. Unless a group is requested, it spreads them by room over the groups
+// that have the selector's labels, have a primary, and are not draining.
 //
 // readReports is called only if there is a choice, so a cluster with one group doesn't depend on it.
-func ChooseGroup(ctx context.Context, state *raftfsm.State, readReports func(context.Context) ([]Report, error), c *raftfsm.CreateNamespace, requested uint32) (uint32, error) {
-	refuse := func(field, format string, args ...any) (uint32, error) {
-		return 0, &raftfsm.Error{Code: raftfsm.CodePrecondition, Field: field, Message: fmt.Sprintf(format, args...)}
+func ChooseGroups(ctx context.Context, state *raftfsm.State, readReports func(context.Context) ([]Report, error), c GroupChoice) ([]uint32, error) {
+	refuse := func(field, format string, args ...any) ([]uint32, error) {
+		return nil, &raftfsm.Error{Code: raftfsm.CodePrecondition, Field: field, Message: fmt.Sprintf(format, args...)}
 	}
-	if requested != 0 { // The state machine checks everything but the selector.
-		if g := state.Group(requested); g != nil && !raftfsm.GroupHasLabels(g, c.GroupSelector) {
+	if requested := c.Requested; requested != 0 { // The state machine checks everything but the selector.
+		if g := state.Group(requested); g != nil && !raftfsm.GroupHasLabels(g, c.Selector) {
 			return refuse("group_selector", "group %d lacks the labels that group_selector requires: see atoll group list", requested)
 		}
-		return state.GroupIDForCommand(requested), nil
+		return slices.Repeat([]uint32{state.GroupIDForCommand(requested)}, c.Count), nil
 	}
 	var candidates []*atollpb.Group
 	matching := 0
 	for g := range state.Groups() {
-		if !raftfsm.GroupHasLabels(g, c.GroupSelector) {
+		if !raftfsm.GroupHasLabels(g, c.Selector) {
 			continue
 		}
 		// The first group takes namespaces even before its first node has joined.
@@ -74,19 +90,20 @@ func ChooseGroup(ctx context.Context, state *raftfsm.State, readReports func(con
 	case len(candidates) == 0:
 		return refuse("group", "no group accepts new namespaces: each of the %d eligible groups is draining or has no nodes (see atoll group list)", matching)
 	case len(candidates) == 1:
-		return state.GroupIDForCommand(candidates[0].Id), nil
+		return slices.Repeat([]uint32{state.GroupIDForCommand(candidates[0].Id)}, c.Count), nil
 	}
 	reports, err := readReports(ctx)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
-	return roomiest(candidates, reports, c.Name).Id, nil
+	return spreadByRoom(candidates, reports, c), nil
 }
 
-// roomiest returns the group for a new namespace. An empty namespace takes no room, so a burst of them would all go to
-// the group with the most. The name's hash therefore picks among the groups with at least four fifths of that room.
+// spreadByRoom gives each shard in turn to a group that has the most room for each of its shards of the namespace. An
+// empty shard takes no room, so a burst of new namespaces would all go to the same group. Four fifths of the most room
+// therefore count as the same. Among such groups, the name's hash picks one of those with the fewest shards.
 // Groups that don't serve writes at present are chosen only if there is no other.
-func roomiest(groups []*atollpb.Group, reports []Report, name string) *atollpb.Group {
+func spreadByRoom(groups []*atollpb.Group, reports []Report, c GroupChoice) []uint32 {
 	rooms := map[*atollpb.Group]Room{}
 	for _, g := range groups {
 		rooms[g] = RoomOf(g, reports)
@@ -98,10 +115,17 @@ func roomiest(groups []*atollpb.Group, reports []Report, name string) *atollpb.G
 	}
 	prefer(func(g *atollpb.Group) bool { return g.Primary != "" })
 	prefer(func(g *atollpb.Group) bool { return rooms[g].Serving && !rooms[g].Full })
-	var most uint64
-	for _, g := range groups {
-		most = max(most, rooms[g].FreeBytes)
+	eligible, placed, chosen := groups, map[uint32]int{}, make([]uint32, c.Count)
+	maps.Copy(placed, c.Placed)
+	room := func(g *atollpb.Group) uint64 { return rooms[g].FreeBytes / uint64(placed[g.Id]+1) }
+	for i := range chosen {
+		groups = eligible
+		most := room(slices.MaxFunc(groups, func(a, b *atollpb.Group) int { return cmp.Compare(room(a), room(b)) }))
+		prefer(func(g *atollpb.Group) bool { return room(g) >= most-most/5 })
+		fewest := placed[slices.MinFunc(groups, func(a, b *atollpb.Group) int { return placed[a.Id] - placed[b.Id] }).Id]
+		prefer(func(g *atollpb.Group) bool { return placed[g.Id] == fewest })
+		chosen[i] = groups[crc32.ChecksumIEEE([]byte(c.Name))%uint32(len(groups))].Id
+		placed[chosen[i]]++
 	}
-	prefer(func(g *atollpb.Group) bool { return rooms[g].FreeBytes >= most-most/5 })
-	return groups[crc32.ChecksumIEEE([]byte(name))%uint32(len(groups))]
+	return chosen
 }

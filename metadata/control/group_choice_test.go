@@ -28,7 +28,7 @@ func TestRoomiest(t *testing.T) {
 	} {
 		count := map[uint32]int{}
 		for i := range 100 {
-			count[roomiest(groups, tt.reports, fmt.Sprint("tenant-", i)).Id]++
+			count[spreadByRoom(groups, tt.reports, GroupChoice{Name: fmt.Sprint("tenant-", i), Count: 1})[0]]++
 		}
 		if len(count) != len(tt.want) || slices.ContainsFunc(tt.want, func(g uint32) bool { return count[g] < 40 }) {
 			t.Errorf("%s: the groups got %v namespaces, want them spread over %v", tt.name, count, tt.want)

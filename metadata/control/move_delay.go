@@ -33,35 +33,35 @@ const (
 // MoveDelays explains why moves stay queued or don't advance.
 type MoveDelays struct {
 	state   *raftfsm.State
-	running []*atollpb.Namespace
+	running []raftfsm.Shard
 }
 
 // NewMoveDelays returns the MoveDelays of a state.
 func NewMoveDelays(state *raftfsm.State) MoveDelays {
-	return MoveDelays{state, slices.Collect(state.NamespacesByMoveState(placement.Running))}
+	return MoveDelays{state, slices.Collect(state.ShardsByMoveState(placement.Running))}
 }
 
 // WatchedNamespaces returns the namespaces whose usage Reason needs in the reports.
 func (d MoveDelays) WatchedNamespaces() (ids []uint64) {
-	for n := range d.state.NamespacesByMoveState(placement.Queued) {
-		if len(ids) < raftfsm.MovesMax && len(d.running) < movesRunningMax && busyGroup(d.running, n.Placement.Request) == 0 {
-			ids = append(ids, arrivingWith(n, d.running)...)
+	for s := range d.state.ShardsByMoveState(placement.Queued) {
+		if len(ids) < raftfsm.MovesMax && len(d.running) < movesRunningMax && busyGroup(d.running, s.Placement.Request) == 0 {
+			ids = append(ids, namespaceIDs(arrivingWith(s, d.running))...)
 		}
 	}
 	slices.Sort(ids)
 	return slices.Compact(ids)
 }
 
-// Reason returns why a namespace's move is delayed, as a sentence without a subject, or "" if it isn't.
-func (d MoveDelays) Reason(n *atollpb.Namespace, reports []Report) (why string, kind MoveDelayKind) {
-	switch n.GetPlacement().GetRequest().GetState() {
+// Reason returns why a shard's move is delayed, as a sentence without a subject, or "" if it isn't.
+func (d MoveDelays) Reason(s raftfsm.Shard, reports []Report) (why string, kind MoveDelayKind) {
+	switch s.Placement.GetRequest().GetState() {
 	case placement.Queued:
-		return d.queuedReason(n, reports)
+		return d.queuedReason(s, reports)
 	case placement.Running:
-		source := primaryReport(d.state.OwnerGroup(n), reports)
+		source := primaryReport(d.state.Group(s.Owner()), reports)
 		for _, p := range source.GetMoves() {
-			if source.Live && p.NamespaceId == n.Id && p.MoveId == n.Placement.Move.Id {
-				return delayOfRunning(p, n.Placement.Move.Target)
+			if source.Live && p.NamespaceId == uint64(s.ID) && p.MoveId == s.Placement.Move.Id {
+				return delayOfRunning(p, s.Placement.Move.Target)
 			}
 		}
 	}
@@ -69,16 +69,16 @@ func (d MoveDelays) Reason(n *atollpb.Namespace, reports []Report) (why string, 
 }
 
 // queuedReason makes the checks of moveScheduler.planCommands.
-func (d MoveDelays) queuedReason(n *atollpb.Namespace, reports []Report) (string, MoveDelayKind) {
-	request := n.Placement.Request
+func (d MoveDelays) queuedReason(s raftfsm.Shard, reports []Report) (string, MoveDelayKind) {
+	request := s.Placement.Request
 	if len(d.running) >= movesRunningMax {
 		return fmt.Sprintf("is queued: %d moves are running in the cluster, which is the maximum", len(d.running)), MoveWaits
 	}
 	if g := busyGroup(d.running, request); g != 0 {
 		return fmt.Sprintf("is queued: %d moves are running from or to group %d", movesPerGroupMax, g), MoveWaits
 	}
-	arriving := arrivingWith(n, d.running)
-	switch err := CheckMove(d.state, reports, n, request, arriving); {
+	arriving := arrivingWith(s, d.running)
+	switch err := CheckShardMove(d.state, reports, s, request, arriving); {
 	case errors.Is(err, errFull) && len(arriving) > 1:
 		return fmt.Sprintf("is waiting until the other move to group %d has ended, because %v", request.Target, err), MoveWaits
 	case err != nil:
@@ -105,11 +105,11 @@ func delayOfRunning(p *atollpb.MoveProgress, target uint32) (string, MoveDelayKi
 }
 
 // busyGroup returns the source or target of a request if that takes part in movesPerGroupMax running moves, or else 0.
-func busyGroup(running []*atollpb.Namespace, r *atollpb.MoveRequest) uint32 {
+func busyGroup(running []raftfsm.Shard, r *atollpb.MoveRequest) uint32 {
 	for _, group := range []uint32{r.Source, r.Target} {
 		count := 0
-		for _, n := range running {
-			if other := n.Placement.Request; other.Source == group || other.Target == group {
+		for _, s := range running {
+			if other := s.Placement.Request; other.Source == group || other.Target == group {
 				count++
 			}
 		}
@@ -120,13 +120,13 @@ func busyGroup(running []*atollpb.Namespace, r *atollpb.MoveRequest) uint32 {
 	return 0
 }
 
-// arrivingWith returns the ids of a queued namespace and of the running ones with the same target.
-func arrivingWith(n *atollpb.Namespace, running []*atollpb.Namespace) []uint64 {
-	ids := []uint64{n.Id}
+// arrivingWith returns a queued shard and the running ones with the same target.
+func arrivingWith(s raftfsm.Shard, running []raftfsm.Shard) []raftfsm.Shard {
+	arriving := []raftfsm.Shard{s}
 	for _, other := range running {
-		if other.Placement.Request.Target == n.Placement.Request.Target {
-			ids = append(ids, other.Id)
+		if other.Placement.Request.Target == s.Placement.Request.Target {
+			arriving = append(arriving, other)
 		}
 	}
-	return ids
+	return arriving
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -12,7 +13,7 @@ import (
 func (r *moveRig) wantDelay(id uint64, text string, kind MoveDelayKind) {
 	r.t.Helper()
 	state := r.fsm.State()
-	if why, got := NewMoveDelays(state).Reason(state.Namespace(id), r.reports); got != kind || !strings.Contains(why, text) || text == "" && why != "" {
+	if why, got := NewMoveDelays(state).Reason(state.Shard(placement.ShardID(id)), r.reports); got != kind || !strings.Contains(why, text) || text == "" && why != "" {
 		r.t.Errorf("the delay is %q of kind %d, want %q of kind %d", why, got, text, kind)
 	}
 }

@@ -81,17 +81,17 @@ type moveTimer struct {
 // planCommands returns the commands to propose. reports returns the nodes' reports with the usage of the given namespaces.
 func (s *moveScheduler) planCommands(state *raftfsm.State, reports func(ids []uint64) []Report, now time.Time) (commands []raftfsm.Command) {
 	s.previous, s.timers = s.timers, map[moveStage]moveTimer{}
-	var running []*atollpb.Namespace
+	var running []raftfsm.Shard
 	var latest []Report
 	examined := 0
-	for n := range state.MovingNamespaces() {
-		request := n.Placement.Request
+	for shard := range state.MovingShards() {
+		request := shard.Placement.Request
 		if request.State == placement.Running {
 			if latest == nil {
 				latest = reports(nil)
 			}
-			if why := s.stuckReason(state, latest, n, now); why != "" {
-				commands = append(commands, &raftfsm.AbortMove{MoveRef: raftfsm.MoveRefOf(n), Reason: raftfsm.MoveReason(why)})
+			if why := s.stuckReason(state, latest, shard, now); why != "" {
+				commands = append(commands, &raftfsm.AbortMove{MoveRef: shard.MoveRef(), Reason: raftfsm.MoveReason(why)})
 			}
 		} else {
 			if len(running) >= movesRunningMax || examined == raftfsm.MovesMax {
@@ -101,7 +101,7 @@ func (s *moveScheduler) planCommands(state *raftfsm.State, reports func(ids []ui
 				continue
 			}
 			examined++
-			command := s.nextCommand(state, reports, n, running, now)
+			command := s.nextCommand(state, reports, shard, running, now)
 			if command != nil {
 				commands = append(commands, command)
 			}
@@ -109,7 +109,7 @@ func (s *moveScheduler) planCommands(state *raftfsm.State, reports func(ids []ui
 				continue
 			}
 		}
-		running = append(running, n)
+		running = append(running, shard)
 	}
 	return commands
 }
@@ -123,20 +123,20 @@ func (s *moveScheduler) stageTimer(stage moveStage, now time.Time) moveTimer {
 
 // stuckReason returns the reason to abort a running attempt, or "". A dead primary without replicas gets no successor, so no
 // new epoch would abort its move.
-func (s *moveScheduler) stuckReason(state *raftfsm.State, reports []Report, n *atollpb.Namespace, now time.Time) string {
+func (s *moveScheduler) stuckReason(state *raftfsm.State, reports []Report, shard raftfsm.Shard, now time.Time) string {
 	var progress uint64
-	for _, id := range []uint32{placement.Owner(n.Placement), n.Placement.Move.Target} {
+	for _, id := range []uint32{shard.Owner(), shard.Placement.Move.Target} {
 		primary := primaryReport(state.Group(id), reports)
 		if !primary.Live {
 			return fmt.Sprintf("the primary of group %d has stopped reporting", id)
 		}
 		for _, p := range primary.GetMoves() {
-			if p.NamespaceId == n.Id && p.MoveId == n.Placement.Move.Id {
+			if p.NamespaceId == uint64(shard.ID) && p.MoveId == shard.Placement.Move.Id {
 				progress += uint64(p.Phase) + p.BytesCopied
 			}
 		}
 	}
-	stage := moveStage{raftfsm.MoveRefOf(n), true}
+	stage := moveStage{shard.MoveRef(), true}
 	t := s.stageTimer(stage, now)
 	if progress > t.progress {
 		t.since, t.progress = now, progress
@@ -149,15 +149,15 @@ func (s *moveScheduler) stuckReason(state *raftfsm.State, reports []Report, n *a
 }
 
 // nextCommand returns the command that opens or fails a queued move, or nil if the move has to wait.
-func (s *moveScheduler) nextCommand(state *raftfsm.State, reports func([]uint64) []Report, n *atollpb.Namespace, running []*atollpb.Namespace, now time.Time) raftfsm.Command {
-	stage, request := moveStage{raftfsm.MoveRefOf(n), false}, n.Placement.Request
+func (s *moveScheduler) nextCommand(state *raftfsm.State, reports func([]uint64) []Report, shard raftfsm.Shard, running []raftfsm.Shard, now time.Time) raftfsm.Command {
+	stage, request := moveStage{shard.MoveRef(), false}, shard.Placement.Request
 	t := s.stageTimer(stage, now)
 	defer func() { s.timers[stage] = t }()
 	if request.Attempts > 0 && now.Sub(t.since) < min(moveBackoffMin<<(request.Attempts-1), moveBackoffMax) {
 		return nil
 	}
-	arriving := arrivingWith(n, running)
-	err := CheckMove(state, reports(arriving), n, request, arriving)
+	arriving := arrivingWith(shard, running)
+	err := CheckShardMove(state, reports(namespaceIDs(arriving)), shard, request, arriving)
 	if err == nil {
 		t.blocked = time.Time{}
 		return &raftfsm.OpenMove{MoveRef: stage.MoveRef}
@@ -176,33 +176,33 @@ func (s *moveScheduler) nextCommand(state *raftfsm.State, reports func([]uint64)
 	return &raftfsm.AbortMove{MoveRef: stage.MoveRef, Final: true, Reason: raftfsm.MoveReason(err.Error())}
 }
 
-// CheckMove returns an error if the groups or their nodes' reports rule out a move at present. The target needs room
-// for the namespaces in arriving, whose usage must be in the reports. The error wraps placement.ErrNotReady if it may
+// CheckShardMove returns an error if the groups or their nodes' reports rule out a move at present. The target needs room
+// for the shards in arriving, whose namespaces' usage must be in the reports. The error wraps placement.ErrNotReady if it may
 // go away by itself.
-func CheckMove(state *raftfsm.State, reports []Report, n *atollpb.Namespace, r *atollpb.MoveRequest, arriving []uint64) error {
-	if err := state.CheckMove(n, r); err != nil {
+func CheckShardMove(state *raftfsm.State, reports []Report, shard raftfsm.Shard, r *atollpb.MoveRequest, arriving []raftfsm.Shard) error {
+	if err := state.CheckShardMove(shard, r); err != nil {
 		return err
 	}
-	source, target := state.OwnerGroup(n), state.Group(r.Target)
+	source, target := state.Group(shard.Owner()), state.Group(r.Target)
 	for _, g := range []*atollpb.Group{source, target} {
 		if p := primaryReport(g, reports); !p.Live || p.State < atollpb.NodeState_NODE_STATE_SERVING {
 			return fmt.Errorf("group %d is %w: its primary, node %q, is not serving", g.Id, placement.ErrNotReady, g.Primary)
 		}
 	}
 	// The attempt would replace the target's stale copy, which may be the only one left.
-	if strayCopy(primaryReport(source, reports), n.Id) != nil {
+	if strayCopy(primaryReport(source, reports), uint64(shard.ID)) != nil {
 		return fmt.Errorf("group %d is %w: it doesn't have the namespace's data (see atoll status)", source.Id, placement.ErrNotReady)
 	}
 	// A move would make the owner's copy look newer than a stray one, or would replace that.
 	for _, r := range reports {
-		if c := strayCopy(r, n.Id); r.Live && c != nil && reportedCopy(n.Placement, c).IsComplete() {
+		if c := strayCopy(r, uint64(shard.ID)); r.Live && c != nil && reportedCopy(shard.Placement, c).IsComplete() {
 			return fmt.Errorf("group %d is %w: it has a copy of the namespace that the metadata doesn't list; "+
 				"keep or discard that copy with atoll ns assign", state.GroupOfNode(r.NodeId).Id, placement.ErrNotReady)
 		}
 	}
 	var size uint64
-	for _, id := range arriving {
-		size += NamespaceBytes(state, reports, state.Namespace(id))
+	for _, other := range arriving {
+		size += ShardBytes(state, reports, other)
 	}
 	for _, node := range append([]string{target.Primary}, target.Replicas...) {
 		report := find(reports, node)
@@ -215,16 +215,6 @@ func CheckMove(state *raftfsm.State, reports []Report, n *atollpb.Namespace, r *
 		}
 	}
 	return nil
-}
-
-// NamespaceBytes returns a namespace's size as its owner's primary reports it, or 0.
-func NamespaceBytes(state *raftfsm.State, reports []Report, n *atollpb.Namespace) uint64 {
-	for _, use := range primaryReport(state.OwnerGroup(n), reports).GetNamespaceUses() {
-		if use.NamespaceId == n.GetId() {
-			return use.Bytes
-		}
-	}
-	return 0
 }
 
 // primaryReport returns the report of a group's primary. It is not live if the group has no registered primary.

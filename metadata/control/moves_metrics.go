@@ -25,10 +25,10 @@ func moves(controller func() *Controller) prometheus.Collector {
 		}
 		for _, state := range []atollpb.MoveState{placement.Queued, placement.Running, placement.Failed} {
 			var r movesReading
-			for n := range c.node.State().NamespacesByMoveState(state) {
-				if n.State == atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE {
+			for s := range c.node.State().ShardsByMoveState(state) {
+				if s.Tenant.State == atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE {
 					r.count++
-					r.oldest = max(r.oldest, time.Since(time.UnixMilli(n.Placement.Request.RequestedMs)))
+					r.oldest = max(r.oldest, time.Since(time.UnixMilli(s.Placement.Request.RequestedMs)))
 				}
 			}
 			emit(r, strings.ToLower(strings.TrimPrefix(state.String(), "MOVE_STATE_")))

@@ -97,7 +97,7 @@ func TestMovesAreBoundedPerGroup(t *testing.T) {
 	r.after(0)
 	r.elect()
 	r.after(0)
-	if running := slices.Collect(r.fsm.State().NamespacesByMoveState(placement.Running)); len(running) != 3 {
+	if running := slices.Collect(r.fsm.State().ShardsByMoveState(placement.Running)); len(running) != 3 {
 		t.Fatalf("%d moves run", len(running))
 	}
 	r.want(third, placement.Queued, 0, "")

@@ -69,7 +69,7 @@ func settleRestored(state *raftfsm.State, reports []Report, unsettled []uint64, 
 		switch n := state.Namespace(id); {
 		case n.State != atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE: // Primaries report on it once it is undeleted.
 		case stray[id]:
-			if command := PlanRestored(n, CopiesOf(state, reports, n)); command != nil {
+			if command := PlanRestored(raftfsm.RootShard(n), CopiesOfShard(state, reports, raftfsm.RootShard(n))); command != nil {
 				command.DropAtMs = now.Add(restoredGrace).UnixMilli()
 				commands = append(commands, command)
 			}
@@ -87,8 +87,8 @@ func settleRestored(state *raftfsm.State, reports []Report, unsettled []uint64, 
 // PlanRestored returns the assignment that the metadata leader makes by itself for a namespace of a restored cluster.
 // It returns nil if there is nothing to do, if a group that may have a newer copy is missing, or if an operator has to
 // decide.
-func PlanRestored(n *atollpb.Namespace, c Copies) *raftfsm.AssignNamespace {
-	p, owner := n.Placement, placement.Owner(n.Placement)
+func PlanRestored(s raftfsm.Shard, c Copies) *raftfsm.AssignNamespace {
+	p, owner := s.Placement, s.Owner()
 	if _, known := c.ByGroup[owner]; !known || c.Adopting || p.GetRestored() == nil {
 		return nil
 	}
@@ -97,7 +97,7 @@ func PlanRestored(n *atollpb.Namespace, c Copies) *raftfsm.AssignNamespace {
 		if to == 0 || !placement.AsRestored(p) || len(c.UnreportedGroups(p)) > 0 {
 			return nil
 		}
-		return c.assignCommand(n, to, false)
+		return c.assignCommand(s, to, false)
 	}
 	// The owner may have accepted writes since the restore, so it keeps the namespace. A complete copy of a later attempt
 	// may have writes that the owner lacks, which is a conflict.
@@ -108,5 +108,5 @@ func PlanRestored(n *atollpb.Namespace, c Copies) *raftfsm.AssignNamespace {
 	if len(outdated) == 0 {
 		return nil
 	}
-	return &raftfsm.AssignNamespace{ID: n.Id, ExpectedRevision: n.ModifiedRevision, Discard: outdated}
+	return &raftfsm.AssignNamespace{ID: uint64(s.ID), ExpectedRevision: s.Tenant.ModifiedRevision, Discard: outdated}
 }

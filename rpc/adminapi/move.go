@@ -1,6 +1,7 @@
 package adminapi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,10 +18,11 @@ const (
 	MoveCancelled = "cancelled"
 )
 
-// Move is the latest request to move a namespace to another group.
+// Move is the latest request to move a namespace, or one of its shards, to another group.
 type Move struct {
 	Namespace      string        `json:"namespace" example:"acme"`
 	NamespaceID    uint64        `json:"namespace_id"`
+	Shard          uint64        `json:"shard,omitempty" doc:"id of the shard that moves; absent if the namespace has only one"`
 	Revision       uint64        `json:"revision" doc:"revision of the request, which identifies it"`
 	From           uint32        `json:"from" doc:"the source group"`
 	To             uint32        `json:"to" doc:"the target group"`
@@ -36,6 +38,9 @@ type Move struct {
 	ChangedAt      time.Time     `json:"changed_at" doc:"time of the last change of state"`
 	Progress       *MoveProgress `json:"progress,omitempty" doc:"of a running move, once a primary has reported it; not set within a namespace"`
 }
+
+// ShardID returns the id of the shard that moves. A namespace's only shard has the namespace's id.
+func (m Move) ShardID() uint64 { return cmp.Or(m.Shard, m.NamespaceID) }
 
 // Ended reports whether the move is neither queued nor running.
 func (m Move) Ended() bool { return m.State != MoveQueued && m.State != MoveRunning }
@@ -67,7 +72,7 @@ type MoveReply struct {
 	Bytes uint64 `json:"bytes,omitempty" doc:"size of the namespace's keys and values when the move was requested"`
 }
 
-// MoveList is one page of moves, ordered by namespace id.
+// MoveList is one page of moves, ordered by the id of the shard, or else of the namespace.
 type MoveList struct {
 	Revision uint64 `json:"revision"`
 	Moves    []Move `json:"moves"`
@@ -107,21 +112,26 @@ func (c *Client) CancelMove(ctx context.Context, name string, opts ...Option) (M
 
 // MoveStatus returns a namespace's latest move.
 func (c *Client) MoveStatus(ctx context.Context, name string) (Move, error) {
-	return call[Move](ctx, c, http.MethodGet, namespace(name).withSuffix("/move"), nil)
+	return c.ShardMoveStatus(ctx, name, 0)
 }
 
-// RefreshMove returns the latest move of the namespace that m belongs to, even if that has been renamed since. ok is false if
-// the namespace has been deleted.
+// ShardMoveStatus returns a shard's latest move. See WithShard.
+func (c *Client) ShardMoveStatus(ctx context.Context, name string, shard uint64) (Move, error) {
+	return call[Move](ctx, c, http.MethodGet, namespace(name).withSuffix("/move"), nil, WithShard(shard))
+}
+
+// RefreshMove returns the latest move of the shard that m belongs to, even if its namespace has been renamed since. ok is
+// false if the namespace has been deleted, or the shard has been split.
 func (c *Client) RefreshMove(ctx context.Context, m Move) (latest Move, ok bool, err error) {
-	latest, err = c.MoveStatus(ctx, m.Namespace)
-	if p, refused := errors.AsType[*Problem](err); err == nil && latest.NamespaceID != m.NamespaceID || refused && p.Code() == CodeNotFound {
+	latest, err = c.ShardMoveStatus(ctx, m.Namespace, m.Shard)
+	if p, refused := errors.AsType[*Problem](err); err == nil && latest.ShardID() != m.ShardID() || refused && p.Code() == CodeNotFound {
 		var page MoveList
-		page, err = call[MoveList](ctx, c, http.MethodGet, at(fmt.Sprintf("/v1/moves?all=true&limit=1&after=%d", m.NamespaceID-1)), nil)
+		page, err = call[MoveList](ctx, c, http.MethodGet, at(fmt.Sprintf("/v1/moves?all=true&limit=1&after=%d", m.ShardID()-1)), nil)
 		if latest = (Move{}); len(page.Moves) > 0 {
 			latest = page.Moves[0]
 		}
 	}
-	return latest, err == nil && latest.NamespaceID == m.NamespaceID, err
+	return latest, err == nil && latest.ShardID() == m.ShardID(), err
 }
 
 // AllMoves includes the moves that are done or cancelled in a list.

@@ -15,10 +15,11 @@ type Namespace struct {
 	NotifyEvents     string            `json:"notify_events,omitempty" doc:"the classes of keyspace notifications published in the namespace, in the format of Redis' notify-keyspace-events" example:"xE"`
 	IgnoreSelect     bool              `json:"ignore_select,omitempty" doc:"SELECT replies OK but has no effect, as in Kvrocks, so clients stay in database 0"`
 	Eviction         string            `json:"eviction,omitempty" doc:"which keys are deleted to stay within the hard limits on bytes and keys, as in Redis' maxmemory-policy; absent for noeviction" example:"allkeys-lru"`
-	Group            uint32            `json:"group,omitempty" doc:"id of the group that owns the namespace; absent only in replies of releases that have a single group" example:"1"`
+	Group            uint32            `json:"group,omitempty" doc:"id of the group that owns the namespace or, with several shards, its slot 0; absent only in replies of releases that have a single group" example:"1"`
 	GroupSelector    map[string]string `json:"group_selector,omitempty" doc:"the namespace moves only to groups with all of these labels" example:"{\"disk\":\"nvme\"}"`
-	ClusterMode      bool              `json:"cluster_mode,omitempty" doc:"clients see a Redis Cluster with one shard, and get MOVED from nodes that don't serve the namespace"`
+	ClusterMode      bool              `json:"cluster_mode,omitempty" doc:"clients see a Redis Cluster, and get MOVED from nodes that don't serve the namespace"`
 	Move             *Move             `json:"move,omitempty" doc:"the latest move to another group that was requested"`
+	Shards           []Shard           `json:"shards,omitempty" doc:"the shards in the order of their slots; absent if there is only one"`
 	CreatedAt        time.Time         `json:"created_at"`
 	ModifiedAt       time.Time         `json:"modified_at"`
 	ModifiedRevision uint64            `json:"modified_revision" doc:"revision of the last change; enclosed in quotes, it is the ETag"`
@@ -95,7 +96,8 @@ type CreateNamespace struct {
 	// Without Group and GroupSelector, the namespace goes to one of the groups with the most room.
 	Group         uint32            `json:"group,omitempty" minimum:"1" maximum:"1000000" doc:"id of the group that is to own the namespace; the default is one of the groups with the most room" example:"1"`
 	GroupSelector map[string]string `json:"group_selector,omitempty" doc:"only a group with all of these labels may own the namespace" example:"{\"disk\":\"nvme\"}"`
-	ClusterMode   bool              `json:"cluster_mode,omitempty" doc:"clients see a Redis Cluster with one shard, and get MOVED from nodes that don't serve the namespace"`
+	ClusterMode   bool              `json:"cluster_mode,omitempty" doc:"clients see a Redis Cluster, and get MOVED from nodes that don't serve the namespace"`
+	Shards        uint32            `json:"shards,omitempty" minimum:"1" maximum:"256" doc:"number of shards, which are spread over the groups by room unless group is given; the default is 1. With more, most commands need their keys in one hash slot" example:"1"`
 }
 
 // CreatedNamespace is the response to CreateNamespace and Undelete.
@@ -122,7 +124,7 @@ type UpdateNamespace struct {
 	// GroupSelector doesn't move the namespace, even if its present group lacks the labels.
 	GroupSelector *map[string]string `json:"group_selector,omitempty" doc:"replaces the labels that a group needs for the namespace to move there; an empty object allows all groups" example:"{\"disk\":\"nvme\"}"`
 	// ClusterMode is for applications that are configured for Redis Cluster.
-	ClusterMode *bool `json:"cluster_mode,omitempty" doc:"clients see a Redis Cluster with one shard, and get MOVED from nodes that don't serve the namespace"`
+	ClusterMode *bool `json:"cluster_mode,omitempty" doc:"clients see a Redis Cluster, and get MOVED from nodes that don't serve the namespace"`
 }
 
 // UpdatedNamespace is the response to UpdateNamespace.

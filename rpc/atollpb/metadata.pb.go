@@ -2814,8 +2814,10 @@ type NamespaceUse struct {
 	LoggedBytesPerSecond   uint64 `protobuf:"varint,14,opt,name=logged_bytes_per_second,json=loggedBytesPerSecond,proto3" json:"logged_bytes_per_second,omitempty"`
 	LatencyP99Ns           uint64 `protobuf:"varint,15,opt,name=latency_p99_ns,json=latencyP99Ns,proto3" json:"latency_p99_ns,omitempty"`
 	LatencyMeanNs          uint64 `protobuf:"varint,16,opt,name=latency_mean_ns,json=latencyMeanNs,proto3" json:"latency_mean_ns,omitempty"`
-	unknownFields          protoimpl.UnknownFields
-	sizeCache              protoimpl.SizeCache
+	// For a sharded namespace, all active shards that the node serves or replicates. keys and bytes above are their sums.
+	Shards        []*ShardUse `protobuf:"bytes,17,rep,name=shards,proto3" json:"shards,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NamespaceUse) Reset() {
@@ -2960,6 +2962,98 @@ func (x *NamespaceUse) GetLatencyMeanNs() uint64 {
 	return 0
 }
 
+func (x *NamespaceUse) GetShards() []*ShardUse {
+	if x != nil {
+		return x.Shards
+	}
+	return nil
+}
+
+// ShardUse is one shard's part of a NamespaceUse.
+type ShardUse struct {
+	state                protoimpl.MessageState `protogen:"open.v1"`
+	ShardId              uint64                 `protobuf:"varint,1,opt,name=shard_id,json=shardId,proto3" json:"shard_id,omitempty"`
+	Keys                 uint64                 `protobuf:"varint,2,opt,name=keys,proto3" json:"keys,omitempty"`
+	Bytes                uint64                 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	CommandsPerSecond    uint64                 `protobuf:"varint,4,opt,name=commands_per_second,json=commandsPerSecond,proto3" json:"commands_per_second,omitempty"`
+	ExecutionNsPerSecond uint64                 `protobuf:"varint,5,opt,name=execution_ns_per_second,json=executionNsPerSecond,proto3" json:"execution_ns_per_second,omitempty"`
+	LimitedMs            int64                  `protobuf:"varint,6,opt,name=limited_ms,json=limitedMs,proto3" json:"limited_ms,omitempty"` // when a write was last refused at the shard's share of a limit, by the node's clock; 0: never
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
+}
+
+func (x *ShardUse) Reset() {
+	*x = ShardUse{}
+	mi := &file_atoll_v1_metadata_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShardUse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShardUse) ProtoMessage() {}
+
+func (x *ShardUse) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_metadata_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShardUse.ProtoReflect.Descriptor instead.
+func (*ShardUse) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *ShardUse) GetShardId() uint64 {
+	if x != nil {
+		return x.ShardId
+	}
+	return 0
+}
+
+func (x *ShardUse) GetKeys() uint64 {
+	if x != nil {
+		return x.Keys
+	}
+	return 0
+}
+
+func (x *ShardUse) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *ShardUse) GetCommandsPerSecond() uint64 {
+	if x != nil {
+		return x.CommandsPerSecond
+	}
+	return 0
+}
+
+func (x *ShardUse) GetExecutionNsPerSecond() uint64 {
+	if x != nil {
+		return x.ExecutionNsPerSecond
+	}
+	return 0
+}
+
+func (x *ShardUse) GetLimitedMs() int64 {
+	if x != nil {
+		return x.LimitedMs
+	}
+	return 0
+}
+
 // NamespaceActivity counts what a namespace did during an interval.
 type NamespaceActivity struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2978,7 +3072,7 @@ type NamespaceActivity struct {
 
 func (x *NamespaceActivity) Reset() {
 	*x = NamespaceActivity{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[24]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2990,7 +3084,7 @@ func (x *NamespaceActivity) String() string {
 func (*NamespaceActivity) ProtoMessage() {}
 
 func (x *NamespaceActivity) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[24]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3003,7 +3097,7 @@ func (x *NamespaceActivity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamespaceActivity.ProtoReflect.Descriptor instead.
 func (*NamespaceActivity) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{24}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *NamespaceActivity) GetCommands() uint64 {
@@ -3080,7 +3174,7 @@ type ReportRequest struct {
 
 func (x *ReportRequest) Reset() {
 	*x = ReportRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[25]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3092,7 +3186,7 @@ func (x *ReportRequest) String() string {
 func (*ReportRequest) ProtoMessage() {}
 
 func (x *ReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[25]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3105,7 +3199,7 @@ func (x *ReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRequest.ProtoReflect.Descriptor instead.
 func (*ReportRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{25}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ReportRequest) GetClusterId() string {
@@ -3139,7 +3233,7 @@ type ReportResponse struct {
 
 func (x *ReportResponse) Reset() {
 	*x = ReportResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[26]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3151,7 +3245,7 @@ func (x *ReportResponse) String() string {
 func (*ReportResponse) ProtoMessage() {}
 
 func (x *ReportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[26]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3164,7 +3258,7 @@ func (x *ReportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportResponse.ProtoReflect.Descriptor instead.
 func (*ReportResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{26}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ReportResponse) GetRevision() uint64 {
@@ -3191,7 +3285,7 @@ type Liveness struct {
 
 func (x *Liveness) Reset() {
 	*x = Liveness{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[27]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3203,7 +3297,7 @@ func (x *Liveness) String() string {
 func (*Liveness) ProtoMessage() {}
 
 func (x *Liveness) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[27]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3216,7 +3310,7 @@ func (x *Liveness) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Liveness.ProtoReflect.Descriptor instead.
 func (*Liveness) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{27}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Liveness) GetDown() []string {
@@ -3242,7 +3336,7 @@ type BeginEpochRequest struct {
 
 func (x *BeginEpochRequest) Reset() {
 	*x = BeginEpochRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[28]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3254,7 +3348,7 @@ func (x *BeginEpochRequest) String() string {
 func (*BeginEpochRequest) ProtoMessage() {}
 
 func (x *BeginEpochRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[28]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3267,7 +3361,7 @@ func (x *BeginEpochRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginEpochRequest.ProtoReflect.Descriptor instead.
 func (*BeginEpochRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{28}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *BeginEpochRequest) GetClusterId() string {
@@ -3335,7 +3429,7 @@ type BeginEpochResponse struct {
 
 func (x *BeginEpochResponse) Reset() {
 	*x = BeginEpochResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[29]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3347,7 +3441,7 @@ func (x *BeginEpochResponse) String() string {
 func (*BeginEpochResponse) ProtoMessage() {}
 
 func (x *BeginEpochResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[29]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3360,7 +3454,7 @@ func (x *BeginEpochResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginEpochResponse.ProtoReflect.Descriptor instead.
 func (*BeginEpochResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{29}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *BeginEpochResponse) GetRevision() uint64 {
@@ -3391,7 +3485,7 @@ type NamespacesRequest struct {
 
 func (x *NamespacesRequest) Reset() {
 	*x = NamespacesRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[30]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3403,7 +3497,7 @@ func (x *NamespacesRequest) String() string {
 func (*NamespacesRequest) ProtoMessage() {}
 
 func (x *NamespacesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[30]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3416,7 +3510,7 @@ func (x *NamespacesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamespacesRequest.ProtoReflect.Descriptor instead.
 func (*NamespacesRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{30}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *NamespacesRequest) GetClusterId() string {
@@ -3517,7 +3611,7 @@ type Flushes struct {
 
 func (x *Flushes) Reset() {
 	*x = Flushes{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[31]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3529,7 +3623,7 @@ func (x *Flushes) String() string {
 func (*Flushes) ProtoMessage() {}
 
 func (x *Flushes) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[31]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3542,7 +3636,7 @@ func (x *Flushes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Flushes.ProtoReflect.Descriptor instead.
 func (*Flushes) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{31}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Flushes) GetNamespaceId() uint64 {
@@ -3591,7 +3685,7 @@ type WrittenBack struct {
 
 func (x *WrittenBack) Reset() {
 	*x = WrittenBack{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[32]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3603,7 +3697,7 @@ func (x *WrittenBack) String() string {
 func (*WrittenBack) ProtoMessage() {}
 
 func (x *WrittenBack) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[32]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3616,7 +3710,7 @@ func (x *WrittenBack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WrittenBack.ProtoReflect.Descriptor instead.
 func (*WrittenBack) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{32}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *WrittenBack) GetCount() uint64 {
@@ -3643,7 +3737,7 @@ type DataAccess struct {
 
 func (x *DataAccess) Reset() {
 	*x = DataAccess{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[33]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3655,7 +3749,7 @@ func (x *DataAccess) String() string {
 func (*DataAccess) ProtoMessage() {}
 
 func (x *DataAccess) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[33]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3668,7 +3762,7 @@ func (x *DataAccess) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataAccess.ProtoReflect.Descriptor instead.
 func (*DataAccess) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{33}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *DataAccess) GetAccess() string {
@@ -3690,7 +3784,7 @@ type NamespacesResponse struct {
 
 func (x *NamespacesResponse) Reset() {
 	*x = NamespacesResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[34]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3702,7 +3796,7 @@ func (x *NamespacesResponse) String() string {
 func (*NamespacesResponse) ProtoMessage() {}
 
 func (x *NamespacesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[34]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3715,7 +3809,7 @@ func (x *NamespacesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamespacesResponse.ProtoReflect.Descriptor instead.
 func (*NamespacesResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{34}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *NamespacesResponse) GetResult() NamespacesResult {
@@ -3756,7 +3850,7 @@ type ProposeRequest struct {
 
 func (x *ProposeRequest) Reset() {
 	*x = ProposeRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[35]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3768,7 +3862,7 @@ func (x *ProposeRequest) String() string {
 func (*ProposeRequest) ProtoMessage() {}
 
 func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[35]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3781,7 +3875,7 @@ func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeRequest.ProtoReflect.Descriptor instead.
 func (*ProposeRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{35}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ProposeRequest) GetClusterId() string {
@@ -3808,7 +3902,7 @@ type ProposeResponse struct {
 
 func (x *ProposeResponse) Reset() {
 	*x = ProposeResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[36]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3820,7 +3914,7 @@ func (x *ProposeResponse) String() string {
 func (*ProposeResponse) ProtoMessage() {}
 
 func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[36]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3833,7 +3927,7 @@ func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeResponse.ProtoReflect.Descriptor instead.
 func (*ProposeResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{36}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ProposeResponse) GetRevision() uint64 {
@@ -3863,7 +3957,7 @@ type ReadIndexRequest struct {
 
 func (x *ReadIndexRequest) Reset() {
 	*x = ReadIndexRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[37]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3875,7 +3969,7 @@ func (x *ReadIndexRequest) String() string {
 func (*ReadIndexRequest) ProtoMessage() {}
 
 func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[37]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3888,7 +3982,7 @@ func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
 func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{37}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ReadIndexRequest) GetClusterId() string {
@@ -3932,7 +4026,7 @@ type ReadIndexResponse struct {
 
 func (x *ReadIndexResponse) Reset() {
 	*x = ReadIndexResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[38]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3944,7 +4038,7 @@ func (x *ReadIndexResponse) String() string {
 func (*ReadIndexResponse) ProtoMessage() {}
 
 func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[38]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3957,7 +4051,7 @@ func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexResponse.ProtoReflect.Descriptor instead.
 func (*ReadIndexResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{38}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ReadIndexResponse) GetIndex() uint64 {
@@ -4011,7 +4105,7 @@ type AddVoterRequest struct {
 
 func (x *AddVoterRequest) Reset() {
 	*x = AddVoterRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[39]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4023,7 +4117,7 @@ func (x *AddVoterRequest) String() string {
 func (*AddVoterRequest) ProtoMessage() {}
 
 func (x *AddVoterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[39]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4036,7 +4130,7 @@ func (x *AddVoterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddVoterRequest.ProtoReflect.Descriptor instead.
 func (*AddVoterRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{39}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *AddVoterRequest) GetClusterId() string {
@@ -4104,7 +4198,7 @@ type AddVoterResponse struct {
 
 func (x *AddVoterResponse) Reset() {
 	*x = AddVoterResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[40]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4116,7 +4210,7 @@ func (x *AddVoterResponse) String() string {
 func (*AddVoterResponse) ProtoMessage() {}
 
 func (x *AddVoterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[40]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4129,7 +4223,7 @@ func (x *AddVoterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddVoterResponse.ProtoReflect.Descriptor instead.
 func (*AddVoterResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{40}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *AddVoterResponse) GetClusterId() string {
@@ -4152,7 +4246,7 @@ type ChangeVotersRequest struct {
 
 func (x *ChangeVotersRequest) Reset() {
 	*x = ChangeVotersRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[41]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4164,7 +4258,7 @@ func (x *ChangeVotersRequest) String() string {
 func (*ChangeVotersRequest) ProtoMessage() {}
 
 func (x *ChangeVotersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[41]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4177,7 +4271,7 @@ func (x *ChangeVotersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeVotersRequest.ProtoReflect.Descriptor instead.
 func (*ChangeVotersRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{41}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ChangeVotersRequest) GetClusterId() string {
@@ -4223,7 +4317,7 @@ type ChangeVotersResponse struct {
 
 func (x *ChangeVotersResponse) Reset() {
 	*x = ChangeVotersResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[42]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4235,7 +4329,7 @@ func (x *ChangeVotersResponse) String() string {
 func (*ChangeVotersResponse) ProtoMessage() {}
 
 func (x *ChangeVotersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[42]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4248,7 +4342,7 @@ func (x *ChangeVotersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeVotersResponse.ProtoReflect.Descriptor instead.
 func (*ChangeVotersResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{42}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{43}
 }
 
 type ReportsRequest struct {
@@ -4266,7 +4360,7 @@ type ReportsRequest struct {
 
 func (x *ReportsRequest) Reset() {
 	*x = ReportsRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[43]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4278,7 +4372,7 @@ func (x *ReportsRequest) String() string {
 func (*ReportsRequest) ProtoMessage() {}
 
 func (x *ReportsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[43]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4291,7 +4385,7 @@ func (x *ReportsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportsRequest.ProtoReflect.Descriptor instead.
 func (*ReportsRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{43}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ReportsRequest) GetClusterId() string {
@@ -4349,7 +4443,7 @@ type PressureQuery struct {
 
 func (x *PressureQuery) Reset() {
 	*x = PressureQuery{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[44]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4361,7 +4455,7 @@ func (x *PressureQuery) String() string {
 func (*PressureQuery) ProtoMessage() {}
 
 func (x *PressureQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[44]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4374,7 +4468,7 @@ func (x *PressureQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PressureQuery.ProtoReflect.Descriptor instead.
 func (*PressureQuery) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{44}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *PressureQuery) GetSearch() string {
@@ -4421,7 +4515,7 @@ type UsagePoint struct {
 
 func (x *UsagePoint) Reset() {
 	*x = UsagePoint{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[45]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4433,7 +4527,7 @@ func (x *UsagePoint) String() string {
 func (*UsagePoint) ProtoMessage() {}
 
 func (x *UsagePoint) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[45]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4446,7 +4540,7 @@ func (x *UsagePoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsagePoint.ProtoReflect.Descriptor instead.
 func (*UsagePoint) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{45}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *UsagePoint) GetAtMs() int64 {
@@ -4510,7 +4604,7 @@ type ReportsResponse struct {
 
 func (x *ReportsResponse) Reset() {
 	*x = ReportsResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[46]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4522,7 +4616,7 @@ func (x *ReportsResponse) String() string {
 func (*ReportsResponse) ProtoMessage() {}
 
 func (x *ReportsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[46]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4535,7 +4629,7 @@ func (x *ReportsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportsResponse.ProtoReflect.Descriptor instead.
 func (*ReportsResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{46}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ReportsResponse) GetEntries() []*ReportsResponse_Entry {
@@ -4578,7 +4672,7 @@ type FormatOf struct {
 
 func (x *FormatOf) Reset() {
 	*x = FormatOf{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[47]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4590,7 +4684,7 @@ func (x *FormatOf) String() string {
 func (*FormatOf) ProtoMessage() {}
 
 func (x *FormatOf) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[47]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4603,7 +4697,7 @@ func (x *FormatOf) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormatOf.ProtoReflect.Descriptor instead.
 func (*FormatOf) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{47}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *FormatOf) GetNodeId() string {
@@ -4638,7 +4732,7 @@ type FollowsRequest struct {
 
 func (x *FollowsRequest) Reset() {
 	*x = FollowsRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[48]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4650,7 +4744,7 @@ func (x *FollowsRequest) String() string {
 func (*FollowsRequest) ProtoMessage() {}
 
 func (x *FollowsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[48]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4663,7 +4757,7 @@ func (x *FollowsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowsRequest.ProtoReflect.Descriptor instead.
 func (*FollowsRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{48}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *FollowsRequest) GetClusterId() string {
@@ -4698,7 +4792,7 @@ type FollowsResponse struct {
 
 func (x *FollowsResponse) Reset() {
 	*x = FollowsResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[49]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4710,7 +4804,7 @@ func (x *FollowsResponse) String() string {
 func (*FollowsResponse) ProtoMessage() {}
 
 func (x *FollowsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[49]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4723,7 +4817,7 @@ func (x *FollowsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowsResponse.ProtoReflect.Descriptor instead.
 func (*FollowsResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{49}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *FollowsResponse) GetFollows() bool {
@@ -4757,7 +4851,7 @@ type GroupRequest struct {
 
 func (x *GroupRequest) Reset() {
 	*x = GroupRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[50]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4769,7 +4863,7 @@ func (x *GroupRequest) String() string {
 func (*GroupRequest) ProtoMessage() {}
 
 func (x *GroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[50]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4782,7 +4876,7 @@ func (x *GroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupRequest.ProtoReflect.Descriptor instead.
 func (*GroupRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{50}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *GroupRequest) GetClusterId() string {
@@ -4813,7 +4907,7 @@ type GroupState struct {
 
 func (x *GroupState) Reset() {
 	*x = GroupState{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[51]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4825,7 +4919,7 @@ func (x *GroupState) String() string {
 func (*GroupState) ProtoMessage() {}
 
 func (x *GroupState) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[51]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4838,7 +4932,7 @@ func (x *GroupState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupState.ProtoReflect.Descriptor instead.
 func (*GroupState) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{51}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *GroupState) GetGroupId() uint32 {
@@ -4887,7 +4981,7 @@ type MemberState struct {
 
 func (x *MemberState) Reset() {
 	*x = MemberState{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[52]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4899,7 +4993,7 @@ func (x *MemberState) String() string {
 func (*MemberState) ProtoMessage() {}
 
 func (x *MemberState) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[52]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4912,7 +5006,7 @@ func (x *MemberState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberState.ProtoReflect.Descriptor instead.
 func (*MemberState) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{52}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *MemberState) GetNodeId() string {
@@ -4995,7 +5089,7 @@ type ReportsResponse_Entry struct {
 
 func (x *ReportsResponse_Entry) Reset() {
 	*x = ReportsResponse_Entry{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[56]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5007,7 +5101,7 @@ func (x *ReportsResponse_Entry) String() string {
 func (*ReportsResponse_Entry) ProtoMessage() {}
 
 func (x *ReportsResponse_Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[56]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5020,7 +5114,7 @@ func (x *ReportsResponse_Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportsResponse_Entry.ProtoReflect.Descriptor instead.
 func (*ReportsResponse_Entry) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{46, 0}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{47, 0}
 }
 
 func (x *ReportsResponse_Entry) GetReport() *NodeReport {
@@ -5057,7 +5151,7 @@ type GroupState_Failover struct {
 
 func (x *GroupState_Failover) Reset() {
 	*x = GroupState_Failover{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[57]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5069,7 +5163,7 @@ func (x *GroupState_Failover) String() string {
 func (*GroupState_Failover) ProtoMessage() {}
 
 func (x *GroupState_Failover) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[57]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5082,7 +5176,7 @@ func (x *GroupState_Failover) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupState_Failover.ProtoReflect.Descriptor instead.
 func (*GroupState_Failover) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{51, 0}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{52, 0}
 }
 
 func (x *GroupState_Failover) GetCause() string {
@@ -5424,7 +5518,7 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\btoken_id\x18\x01 \x01(\tR\atokenId\x12 \n" +
 	"\flast_used_ms\x18\x02 \x01(\x03R\n" +
 	"lastUsedMs\x12 \n" +
-	"\vconnections\x18\x03 \x01(\rR\vconnections\"\x94\x05\n" +
+	"\vconnections\x18\x03 \x01(\rR\vconnections\"\xc0\x05\n" +
 	"\fNamespaceUse\x12!\n" +
 	"\fnamespace_id\x18\x01 \x01(\x04R\vnamespaceId\x12\x12\n" +
 	"\x04keys\x18\x02 \x01(\x04R\x04keys\x12\x14\n" +
@@ -5443,7 +5537,16 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\x1adisk_read_bytes_per_second\x18\r \x01(\x04R\x16diskReadBytesPerSecond\x125\n" +
 	"\x17logged_bytes_per_second\x18\x0e \x01(\x04R\x14loggedBytesPerSecond\x12$\n" +
 	"\x0elatency_p99_ns\x18\x0f \x01(\x04R\flatencyP99Ns\x12&\n" +
-	"\x0flatency_mean_ns\x18\x10 \x01(\x04R\rlatencyMeanNs\"\x8e\x03\n" +
+	"\x0flatency_mean_ns\x18\x10 \x01(\x04R\rlatencyMeanNs\x12*\n" +
+	"\x06shards\x18\x11 \x03(\v2\x12.atoll.v1.ShardUseR\x06shards\"\xd5\x01\n" +
+	"\bShardUse\x12\x19\n" +
+	"\bshard_id\x18\x01 \x01(\x04R\ashardId\x12\x12\n" +
+	"\x04keys\x18\x02 \x01(\x04R\x04keys\x12\x14\n" +
+	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\x12.\n" +
+	"\x13commands_per_second\x18\x04 \x01(\x04R\x11commandsPerSecond\x125\n" +
+	"\x17execution_ns_per_second\x18\x05 \x01(\x04R\x14executionNsPerSecond\x12\x1d\n" +
+	"\n" +
+	"limited_ms\x18\x06 \x01(\x03R\tlimitedMs\"\x8e\x03\n" +
 	"\x11NamespaceActivity\x12\x1a\n" +
 	"\bcommands\x18\x01 \x01(\x04R\bcommands\x12!\n" +
 	"\fexecution_ns\x18\x02 \x01(\x04R\vexecutionNs\x12\x12\n" +
@@ -5730,7 +5833,7 @@ func file_atoll_v1_metadata_proto_rawDescGZIP() []byte {
 }
 
 var file_atoll_v1_metadata_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_atoll_v1_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 58)
+var file_atoll_v1_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 59)
 var file_atoll_v1_metadata_proto_goTypes = []any{
 	(GroupChangeKind)(0),          // 0: atoll.v1.GroupChangeKind
 	(MoveChange)(0),               // 1: atoll.v1.MoveChange
@@ -5764,67 +5867,68 @@ var file_atoll_v1_metadata_proto_goTypes = []any{
 	(*FollowerReport)(nil),        // 29: atoll.v1.FollowerReport
 	(*TokenUse)(nil),              // 30: atoll.v1.TokenUse
 	(*NamespaceUse)(nil),          // 31: atoll.v1.NamespaceUse
-	(*NamespaceActivity)(nil),     // 32: atoll.v1.NamespaceActivity
-	(*ReportRequest)(nil),         // 33: atoll.v1.ReportRequest
-	(*ReportResponse)(nil),        // 34: atoll.v1.ReportResponse
-	(*Liveness)(nil),              // 35: atoll.v1.Liveness
-	(*BeginEpochRequest)(nil),     // 36: atoll.v1.BeginEpochRequest
-	(*BeginEpochResponse)(nil),    // 37: atoll.v1.BeginEpochResponse
-	(*NamespacesRequest)(nil),     // 38: atoll.v1.NamespacesRequest
-	(*Flushes)(nil),               // 39: atoll.v1.Flushes
-	(*WrittenBack)(nil),           // 40: atoll.v1.WrittenBack
-	(*DataAccess)(nil),            // 41: atoll.v1.DataAccess
-	(*NamespacesResponse)(nil),    // 42: atoll.v1.NamespacesResponse
-	(*ProposeRequest)(nil),        // 43: atoll.v1.ProposeRequest
-	(*ProposeResponse)(nil),       // 44: atoll.v1.ProposeResponse
-	(*ReadIndexRequest)(nil),      // 45: atoll.v1.ReadIndexRequest
-	(*ReadIndexResponse)(nil),     // 46: atoll.v1.ReadIndexResponse
-	(*AddVoterRequest)(nil),       // 47: atoll.v1.AddVoterRequest
-	(*AddVoterResponse)(nil),      // 48: atoll.v1.AddVoterResponse
-	(*ChangeVotersRequest)(nil),   // 49: atoll.v1.ChangeVotersRequest
-	(*ChangeVotersResponse)(nil),  // 50: atoll.v1.ChangeVotersResponse
-	(*ReportsRequest)(nil),        // 51: atoll.v1.ReportsRequest
-	(*PressureQuery)(nil),         // 52: atoll.v1.PressureQuery
-	(*UsagePoint)(nil),            // 53: atoll.v1.UsagePoint
-	(*ReportsResponse)(nil),       // 54: atoll.v1.ReportsResponse
-	(*FormatOf)(nil),              // 55: atoll.v1.FormatOf
-	(*FollowsRequest)(nil),        // 56: atoll.v1.FollowsRequest
-	(*FollowsResponse)(nil),       // 57: atoll.v1.FollowsResponse
-	(*GroupRequest)(nil),          // 58: atoll.v1.GroupRequest
-	(*GroupState)(nil),            // 59: atoll.v1.GroupState
-	(*MemberState)(nil),           // 60: atoll.v1.MemberState
-	nil,                           // 61: atoll.v1.DataHealth.ImportIdleMsEntry
-	nil,                           // 62: atoll.v1.NamespaceActivity.LatenciesEntry
-	nil,                           // 63: atoll.v1.ReadIndexResponse.SilentMsEntry
-	(*ReportsResponse_Entry)(nil), // 64: atoll.v1.ReportsResponse.Entry
-	(*GroupState_Failover)(nil),   // 65: atoll.v1.GroupState.Failover
-	(*Member)(nil),                // 66: atoll.v1.Member
-	(*Group)(nil),                 // 67: atoll.v1.Group
-	(*Node)(nil),                  // 68: atoll.v1.Node
-	(*MetadataNode)(nil),          // 69: atoll.v1.MetadataNode
-	(*ClusterInfo)(nil),           // 70: atoll.v1.ClusterInfo
-	(*Namespace)(nil),             // 71: atoll.v1.Namespace
-	(*Token)(nil),                 // 72: atoll.v1.Token
-	(*Position)(nil),              // 73: atoll.v1.Position
-	(*Label)(nil),                 // 74: atoll.v1.Label
-	(NodeRole)(0),                 // 75: atoll.v1.NodeRole
+	(*ShardUse)(nil),              // 32: atoll.v1.ShardUse
+	(*NamespaceActivity)(nil),     // 33: atoll.v1.NamespaceActivity
+	(*ReportRequest)(nil),         // 34: atoll.v1.ReportRequest
+	(*ReportResponse)(nil),        // 35: atoll.v1.ReportResponse
+	(*Liveness)(nil),              // 36: atoll.v1.Liveness
+	(*BeginEpochRequest)(nil),     // 37: atoll.v1.BeginEpochRequest
+	(*BeginEpochResponse)(nil),    // 38: atoll.v1.BeginEpochResponse
+	(*NamespacesRequest)(nil),     // 39: atoll.v1.NamespacesRequest
+	(*Flushes)(nil),               // 40: atoll.v1.Flushes
+	(*WrittenBack)(nil),           // 41: atoll.v1.WrittenBack
+	(*DataAccess)(nil),            // 42: atoll.v1.DataAccess
+	(*NamespacesResponse)(nil),    // 43: atoll.v1.NamespacesResponse
+	(*ProposeRequest)(nil),        // 44: atoll.v1.ProposeRequest
+	(*ProposeResponse)(nil),       // 45: atoll.v1.ProposeResponse
+	(*ReadIndexRequest)(nil),      // 46: atoll.v1.ReadIndexRequest
+	(*ReadIndexResponse)(nil),     // 47: atoll.v1.ReadIndexResponse
+	(*AddVoterRequest)(nil),       // 48: atoll.v1.AddVoterRequest
+	(*AddVoterResponse)(nil),      // 49: atoll.v1.AddVoterResponse
+	(*ChangeVotersRequest)(nil),   // 50: atoll.v1.ChangeVotersRequest
+	(*ChangeVotersResponse)(nil),  // 51: atoll.v1.ChangeVotersResponse
+	(*ReportsRequest)(nil),        // 52: atoll.v1.ReportsRequest
+	(*PressureQuery)(nil),         // 53: atoll.v1.PressureQuery
+	(*UsagePoint)(nil),            // 54: atoll.v1.UsagePoint
+	(*ReportsResponse)(nil),       // 55: atoll.v1.ReportsResponse
+	(*FormatOf)(nil),              // 56: atoll.v1.FormatOf
+	(*FollowsRequest)(nil),        // 57: atoll.v1.FollowsRequest
+	(*FollowsResponse)(nil),       // 58: atoll.v1.FollowsResponse
+	(*GroupRequest)(nil),          // 59: atoll.v1.GroupRequest
+	(*GroupState)(nil),            // 60: atoll.v1.GroupState
+	(*MemberState)(nil),           // 61: atoll.v1.MemberState
+	nil,                           // 62: atoll.v1.DataHealth.ImportIdleMsEntry
+	nil,                           // 63: atoll.v1.NamespaceActivity.LatenciesEntry
+	nil,                           // 64: atoll.v1.ReadIndexResponse.SilentMsEntry
+	(*ReportsResponse_Entry)(nil), // 65: atoll.v1.ReportsResponse.Entry
+	(*GroupState_Failover)(nil),   // 66: atoll.v1.GroupState.Failover
+	(*Member)(nil),                // 67: atoll.v1.Member
+	(*Group)(nil),                 // 68: atoll.v1.Group
+	(*Node)(nil),                  // 69: atoll.v1.Node
+	(*MetadataNode)(nil),          // 70: atoll.v1.MetadataNode
+	(*ClusterInfo)(nil),           // 71: atoll.v1.ClusterInfo
+	(*Namespace)(nil),             // 72: atoll.v1.Namespace
+	(*Token)(nil),                 // 73: atoll.v1.Token
+	(*Position)(nil),              // 74: atoll.v1.Position
+	(*Label)(nil),                 // 75: atoll.v1.Label
+	(NodeRole)(0),                 // 76: atoll.v1.NodeRole
 }
 var file_atoll_v1_metadata_proto_depIdxs = []int32{
-	66, // 0: atoll.v1.LeaseRequest.primary:type_name -> atoll.v1.Member
-	66, // 1: atoll.v1.ChangeGroupRequest.primary:type_name -> atoll.v1.Member
+	67, // 0: atoll.v1.LeaseRequest.primary:type_name -> atoll.v1.Member
+	67, // 1: atoll.v1.ChangeGroupRequest.primary:type_name -> atoll.v1.Member
 	0,  // 2: atoll.v1.ChangeGroupRequest.kind:type_name -> atoll.v1.GroupChangeKind
-	66, // 3: atoll.v1.ChangeGroupRequest.member:type_name -> atoll.v1.Member
+	67, // 3: atoll.v1.ChangeGroupRequest.member:type_name -> atoll.v1.Member
 	1,  // 4: atoll.v1.ChangeMoveRequest.change:type_name -> atoll.v1.MoveChange
-	67, // 5: atoll.v1.JoinResponse.group:type_name -> atoll.v1.Group
-	68, // 6: atoll.v1.JoinResponse.nodes:type_name -> atoll.v1.Node
-	69, // 7: atoll.v1.JoinResponse.metadata_nodes:type_name -> atoll.v1.MetadataNode
-	70, // 8: atoll.v1.ViewFrame.cluster:type_name -> atoll.v1.ClusterInfo
-	71, // 9: atoll.v1.ViewFrame.namespaces:type_name -> atoll.v1.Namespace
-	72, // 10: atoll.v1.ViewFrame.tokens:type_name -> atoll.v1.Token
-	68, // 11: atoll.v1.ViewFrame.nodes:type_name -> atoll.v1.Node
-	67, // 12: atoll.v1.ViewFrame.groups:type_name -> atoll.v1.Group
+	68, // 5: atoll.v1.JoinResponse.group:type_name -> atoll.v1.Group
+	69, // 6: atoll.v1.JoinResponse.nodes:type_name -> atoll.v1.Node
+	70, // 7: atoll.v1.JoinResponse.metadata_nodes:type_name -> atoll.v1.MetadataNode
+	71, // 8: atoll.v1.ViewFrame.cluster:type_name -> atoll.v1.ClusterInfo
+	72, // 9: atoll.v1.ViewFrame.namespaces:type_name -> atoll.v1.Namespace
+	73, // 10: atoll.v1.ViewFrame.tokens:type_name -> atoll.v1.Token
+	69, // 11: atoll.v1.ViewFrame.nodes:type_name -> atoll.v1.Node
+	68, // 12: atoll.v1.ViewFrame.groups:type_name -> atoll.v1.Group
 	2,  // 13: atoll.v1.NodeReport.state:type_name -> atoll.v1.NodeState
-	73, // 14: atoll.v1.NodeReport.written:type_name -> atoll.v1.Position
+	74, // 14: atoll.v1.NodeReport.written:type_name -> atoll.v1.Position
 	30, // 15: atoll.v1.NodeReport.token_uses:type_name -> atoll.v1.TokenUse
 	31, // 16: atoll.v1.NodeReport.namespace_uses:type_name -> atoll.v1.NamespaceUse
 	29, // 17: atoll.v1.NodeReport.followers:type_name -> atoll.v1.FollowerReport
@@ -5836,69 +5940,70 @@ var file_atoll_v1_metadata_proto_depIdxs = []int32{
 	21, // 23: atoll.v1.NodeReport.load:type_name -> atoll.v1.NodeLoad
 	31, // 24: atoll.v1.NodeLoad.busiest:type_name -> atoll.v1.NamespaceUse
 	3,  // 25: atoll.v1.MoveProgress.phase:type_name -> atoll.v1.MovePhase
-	61, // 26: atoll.v1.DataHealth.import_idle_ms:type_name -> atoll.v1.DataHealth.ImportIdleMsEntry
+	62, // 26: atoll.v1.DataHealth.import_idle_ms:type_name -> atoll.v1.DataHealth.ImportIdleMsEntry
 	26, // 27: atoll.v1.DataHealth.certificates:type_name -> atoll.v1.CertificateLife
 	26, // 28: atoll.v1.MetadataHealth.certificates:type_name -> atoll.v1.CertificateLife
-	32, // 29: atoll.v1.NamespaceUse.activity:type_name -> atoll.v1.NamespaceActivity
-	62, // 30: atoll.v1.NamespaceActivity.latencies:type_name -> atoll.v1.NamespaceActivity.LatenciesEntry
-	20, // 31: atoll.v1.ReportRequest.report:type_name -> atoll.v1.NodeReport
-	35, // 32: atoll.v1.ReportResponse.liveness:type_name -> atoll.v1.Liveness
-	4,  // 33: atoll.v1.NamespacesRequest.op:type_name -> atoll.v1.NamespacesOp
-	39, // 34: atoll.v1.NamespacesRequest.flushes:type_name -> atoll.v1.Flushes
-	5,  // 35: atoll.v1.NamespacesResponse.result:type_name -> atoll.v1.NamespacesResult
-	55, // 36: atoll.v1.ReadIndexResponse.behind:type_name -> atoll.v1.FormatOf
-	63, // 37: atoll.v1.ReadIndexResponse.silent_ms:type_name -> atoll.v1.ReadIndexResponse.SilentMsEntry
-	6,  // 38: atoll.v1.ChangeVotersRequest.op:type_name -> atoll.v1.VotersOp
-	52, // 39: atoll.v1.ReportsRequest.pressure:type_name -> atoll.v1.PressureQuery
-	74, // 40: atoll.v1.PressureQuery.labels:type_name -> atoll.v1.Label
-	32, // 41: atoll.v1.UsagePoint.activity:type_name -> atoll.v1.NamespaceActivity
-	64, // 42: atoll.v1.ReportsResponse.entries:type_name -> atoll.v1.ReportsResponse.Entry
-	53, // 43: atoll.v1.ReportsResponse.history:type_name -> atoll.v1.UsagePoint
-	75, // 44: atoll.v1.FormatOf.role:type_name -> atoll.v1.NodeRole
-	25, // 45: atoll.v1.FollowsResponse.health:type_name -> atoll.v1.MetadataHealth
-	60, // 46: atoll.v1.GroupState.members:type_name -> atoll.v1.MemberState
-	65, // 47: atoll.v1.GroupState.last:type_name -> atoll.v1.GroupState.Failover
-	7,  // 48: atoll.v1.MemberState.contact:type_name -> atoll.v1.Contact
-	66, // 49: atoll.v1.MemberState.member:type_name -> atoll.v1.Member
-	73, // 50: atoll.v1.MemberState.written:type_name -> atoll.v1.Position
-	20, // 51: atoll.v1.ReportsResponse.Entry.report:type_name -> atoll.v1.NodeReport
-	8,  // 52: atoll.v1.Metadata.Join:input_type -> atoll.v1.JoinRequest
-	18, // 53: atoll.v1.Metadata.Watch:input_type -> atoll.v1.WatchRequest
-	33, // 54: atoll.v1.Metadata.Report:input_type -> atoll.v1.ReportRequest
-	36, // 55: atoll.v1.Metadata.BeginEpoch:input_type -> atoll.v1.BeginEpochRequest
-	9,  // 56: atoll.v1.Metadata.Lease:input_type -> atoll.v1.LeaseRequest
-	11, // 57: atoll.v1.Metadata.ChangeGroup:input_type -> atoll.v1.ChangeGroupRequest
-	15, // 58: atoll.v1.Metadata.HandOver:input_type -> atoll.v1.HandOverRequest
-	38, // 59: atoll.v1.Metadata.Namespaces:input_type -> atoll.v1.NamespacesRequest
-	13, // 60: atoll.v1.MoveControl.ChangeMove:input_type -> atoll.v1.ChangeMoveRequest
-	43, // 61: atoll.v1.Consensus.Propose:input_type -> atoll.v1.ProposeRequest
-	45, // 62: atoll.v1.Consensus.ReadIndex:input_type -> atoll.v1.ReadIndexRequest
-	47, // 63: atoll.v1.Consensus.AddVoter:input_type -> atoll.v1.AddVoterRequest
-	51, // 64: atoll.v1.Consensus.Reports:input_type -> atoll.v1.ReportsRequest
-	49, // 65: atoll.v1.Consensus.ChangeVoters:input_type -> atoll.v1.ChangeVotersRequest
-	56, // 66: atoll.v1.Consensus.Follows:input_type -> atoll.v1.FollowsRequest
-	58, // 67: atoll.v1.Consensus.Group:input_type -> atoll.v1.GroupRequest
-	17, // 68: atoll.v1.Metadata.Join:output_type -> atoll.v1.JoinResponse
-	19, // 69: atoll.v1.Metadata.Watch:output_type -> atoll.v1.ViewFrame
-	34, // 70: atoll.v1.Metadata.Report:output_type -> atoll.v1.ReportResponse
-	37, // 71: atoll.v1.Metadata.BeginEpoch:output_type -> atoll.v1.BeginEpochResponse
-	10, // 72: atoll.v1.Metadata.Lease:output_type -> atoll.v1.LeaseResponse
-	12, // 73: atoll.v1.Metadata.ChangeGroup:output_type -> atoll.v1.ChangeGroupResponse
-	16, // 74: atoll.v1.Metadata.HandOver:output_type -> atoll.v1.HandOverResponse
-	42, // 75: atoll.v1.Metadata.Namespaces:output_type -> atoll.v1.NamespacesResponse
-	14, // 76: atoll.v1.MoveControl.ChangeMove:output_type -> atoll.v1.ChangeMoveResponse
-	44, // 77: atoll.v1.Consensus.Propose:output_type -> atoll.v1.ProposeResponse
-	46, // 78: atoll.v1.Consensus.ReadIndex:output_type -> atoll.v1.ReadIndexResponse
-	48, // 79: atoll.v1.Consensus.AddVoter:output_type -> atoll.v1.AddVoterResponse
-	54, // 80: atoll.v1.Consensus.Reports:output_type -> atoll.v1.ReportsResponse
-	50, // 81: atoll.v1.Consensus.ChangeVoters:output_type -> atoll.v1.ChangeVotersResponse
-	57, // 82: atoll.v1.Consensus.Follows:output_type -> atoll.v1.FollowsResponse
-	59, // 83: atoll.v1.Consensus.Group:output_type -> atoll.v1.GroupState
-	68, // [68:84] is the sub-list for method output_type
-	52, // [52:68] is the sub-list for method input_type
-	52, // [52:52] is the sub-list for extension type_name
-	52, // [52:52] is the sub-list for extension extendee
-	0,  // [0:52] is the sub-list for field type_name
+	33, // 29: atoll.v1.NamespaceUse.activity:type_name -> atoll.v1.NamespaceActivity
+	32, // 30: atoll.v1.NamespaceUse.shards:type_name -> atoll.v1.ShardUse
+	63, // 31: atoll.v1.NamespaceActivity.latencies:type_name -> atoll.v1.NamespaceActivity.LatenciesEntry
+	20, // 32: atoll.v1.ReportRequest.report:type_name -> atoll.v1.NodeReport
+	36, // 33: atoll.v1.ReportResponse.liveness:type_name -> atoll.v1.Liveness
+	4,  // 34: atoll.v1.NamespacesRequest.op:type_name -> atoll.v1.NamespacesOp
+	40, // 35: atoll.v1.NamespacesRequest.flushes:type_name -> atoll.v1.Flushes
+	5,  // 36: atoll.v1.NamespacesResponse.result:type_name -> atoll.v1.NamespacesResult
+	56, // 37: atoll.v1.ReadIndexResponse.behind:type_name -> atoll.v1.FormatOf
+	64, // 38: atoll.v1.ReadIndexResponse.silent_ms:type_name -> atoll.v1.ReadIndexResponse.SilentMsEntry
+	6,  // 39: atoll.v1.ChangeVotersRequest.op:type_name -> atoll.v1.VotersOp
+	53, // 40: atoll.v1.ReportsRequest.pressure:type_name -> atoll.v1.PressureQuery
+	75, // 41: atoll.v1.PressureQuery.labels:type_name -> atoll.v1.Label
+	33, // 42: atoll.v1.UsagePoint.activity:type_name -> atoll.v1.NamespaceActivity
+	65, // 43: atoll.v1.ReportsResponse.entries:type_name -> atoll.v1.ReportsResponse.Entry
+	54, // 44: atoll.v1.ReportsResponse.history:type_name -> atoll.v1.UsagePoint
+	76, // 45: atoll.v1.FormatOf.role:type_name -> atoll.v1.NodeRole
+	25, // 46: atoll.v1.FollowsResponse.health:type_name -> atoll.v1.MetadataHealth
+	61, // 47: atoll.v1.GroupState.members:type_name -> atoll.v1.MemberState
+	66, // 48: atoll.v1.GroupState.last:type_name -> atoll.v1.GroupState.Failover
+	7,  // 49: atoll.v1.MemberState.contact:type_name -> atoll.v1.Contact
+	67, // 50: atoll.v1.MemberState.member:type_name -> atoll.v1.Member
+	74, // 51: atoll.v1.MemberState.written:type_name -> atoll.v1.Position
+	20, // 52: atoll.v1.ReportsResponse.Entry.report:type_name -> atoll.v1.NodeReport
+	8,  // 53: atoll.v1.Metadata.Join:input_type -> atoll.v1.JoinRequest
+	18, // 54: atoll.v1.Metadata.Watch:input_type -> atoll.v1.WatchRequest
+	34, // 55: atoll.v1.Metadata.Report:input_type -> atoll.v1.ReportRequest
+	37, // 56: atoll.v1.Metadata.BeginEpoch:input_type -> atoll.v1.BeginEpochRequest
+	9,  // 57: atoll.v1.Metadata.Lease:input_type -> atoll.v1.LeaseRequest
+	11, // 58: atoll.v1.Metadata.ChangeGroup:input_type -> atoll.v1.ChangeGroupRequest
+	15, // 59: atoll.v1.Metadata.HandOver:input_type -> atoll.v1.HandOverRequest
+	39, // 60: atoll.v1.Metadata.Namespaces:input_type -> atoll.v1.NamespacesRequest
+	13, // 61: atoll.v1.MoveControl.ChangeMove:input_type -> atoll.v1.ChangeMoveRequest
+	44, // 62: atoll.v1.Consensus.Propose:input_type -> atoll.v1.ProposeRequest
+	46, // 63: atoll.v1.Consensus.ReadIndex:input_type -> atoll.v1.ReadIndexRequest
+	48, // 64: atoll.v1.Consensus.AddVoter:input_type -> atoll.v1.AddVoterRequest
+	52, // 65: atoll.v1.Consensus.Reports:input_type -> atoll.v1.ReportsRequest
+	50, // 66: atoll.v1.Consensus.ChangeVoters:input_type -> atoll.v1.ChangeVotersRequest
+	57, // 67: atoll.v1.Consensus.Follows:input_type -> atoll.v1.FollowsRequest
+	59, // 68: atoll.v1.Consensus.Group:input_type -> atoll.v1.GroupRequest
+	17, // 69: atoll.v1.Metadata.Join:output_type -> atoll.v1.JoinResponse
+	19, // 70: atoll.v1.Metadata.Watch:output_type -> atoll.v1.ViewFrame
+	35, // 71: atoll.v1.Metadata.Report:output_type -> atoll.v1.ReportResponse
+	38, // 72: atoll.v1.Metadata.BeginEpoch:output_type -> atoll.v1.BeginEpochResponse
+	10, // 73: atoll.v1.Metadata.Lease:output_type -> atoll.v1.LeaseResponse
+	12, // 74: atoll.v1.Metadata.ChangeGroup:output_type -> atoll.v1.ChangeGroupResponse
+	16, // 75: atoll.v1.Metadata.HandOver:output_type -> atoll.v1.HandOverResponse
+	43, // 76: atoll.v1.Metadata.Namespaces:output_type -> atoll.v1.NamespacesResponse
+	14, // 77: atoll.v1.MoveControl.ChangeMove:output_type -> atoll.v1.ChangeMoveResponse
+	45, // 78: atoll.v1.Consensus.Propose:output_type -> atoll.v1.ProposeResponse
+	47, // 79: atoll.v1.Consensus.ReadIndex:output_type -> atoll.v1.ReadIndexResponse
+	49, // 80: atoll.v1.Consensus.AddVoter:output_type -> atoll.v1.AddVoterResponse
+	55, // 81: atoll.v1.Consensus.Reports:output_type -> atoll.v1.ReportsResponse
+	51, // 82: atoll.v1.Consensus.ChangeVoters:output_type -> atoll.v1.ChangeVotersResponse
+	58, // 83: atoll.v1.Consensus.Follows:output_type -> atoll.v1.FollowsResponse
+	60, // 84: atoll.v1.Consensus.Group:output_type -> atoll.v1.GroupState
+	69, // [69:85] is the sub-list for method output_type
+	53, // [53:69] is the sub-list for method input_type
+	53, // [53:53] is the sub-list for extension type_name
+	53, // [53:53] is the sub-list for extension extendee
+	0,  // [0:53] is the sub-list for field type_name
 }
 
 func init() { file_atoll_v1_metadata_proto_init() }
@@ -5914,7 +6019,7 @@ func file_atoll_v1_metadata_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_atoll_v1_metadata_proto_rawDesc), len(file_atoll_v1_metadata_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   58,
+			NumMessages:   59,
 			NumExtensions: 0,
 			NumServices:   3,
 		},

@@ -6,26 +6,26 @@ import (
 
 	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/metadata/control"
-	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/raftfsm"
 )
 
 // checkNamespaceCopies reports a namespace whose record disagrees with the groups' data. It advises an assignment, which discards
 // the other copies, only if the groups that may have a better copy have reported.
-func (f *finder) checkNamespaceCopies(n *atollpb.Namespace) {
-	c := control.CopiesOf(f.State, f.Reports, n)
-	subject, owner := "namespace "+n.Name, placement.Owner(n.Placement)
+func (f *finder) checkNamespaceCopies(s raftfsm.Shard) {
+	c := control.CopiesOfShard(f.State, f.Reports, s)
+	subject, owner := shardSubject(s), s.Owner()
 	newest, conflict := placement.Newest(c.ByGroup)
-	assign := fmt.Sprintf("atoll ns assign %s --to ", n.Name)
-	missing, unknown := c.UnreportedGroups(n.Placement), ""
+	assign := fmt.Sprintf("atoll ns assign %s --to ", shardArguments(s))
+	missing, unknown := c.UnreportedGroups(s.Placement), ""
 	if len(missing) > 0 {
 		unknown = fmt.Sprintf(" (the groups %v have not reported their copies)", missing)
 	}
 	refused := fmt.Sprintf("is not served by its owner, group %d", owner)
 	bringBack := fmt.Sprintf("start or restore the groups %v, and keep all copies until then", missing)
-	if placement.AsRestored(n.Placement) {
+	if placement.AsRestored(s.Placement) {
 		bringBack = fmt.Sprintf("start or restore the groups %v: the group with the newest complete copy then serves it, without a further command", missing)
 	}
-	switch automatic := control.PlanRestored(n, c); {
+	switch automatic := control.PlanRestored(s, c); {
 	case c.Adopting, automatic != nil && !c.Refused:
 	case automatic != nil:
 		f.addProblem(namespaceRefused, subject, fmt.Sprintf("%s; group %d has the newest complete copy", refused, automatic.Group), "wait a few seconds: the metadata leader assigns it to that group")
@@ -41,7 +41,7 @@ func (f *finder) checkNamespaceCopies(n *atollpb.Namespace) {
 			move = max(move, c.ByGroup[g].Move)
 		}
 		f.addProblem(namespaceConflict, subject, fmt.Sprintf("has copies in the groups %v, and any of them may have its latest writes, depending on how move %d ended; its owner is group %d%s", conflict, move, owner, unknown),
-			fmt.Sprintf("atoll ns suspend %s, find the current copy as docs/reference/groups.md#when-copies-conflict describes, then %sGROUP --force and atoll ns resume %[1]s", n.Name, assign))
+			fmt.Sprintf("atoll ns suspend %s, find the current copy as docs/reference/groups.md#when-copies-conflict describes, then %sGROUP --force and atoll ns resume %[1]s", s.Tenant.Name, assign))
 	case c.Refused && newest != 0:
 		f.addProblem(namespaceRefused, subject, fmt.Sprintf("%s; group %d has the newest complete copy", refused, newest), fmt.Sprint(assign, newest))
 	case c.Refused:

@@ -116,7 +116,7 @@ func (f *finder) replicatedNamespaces(g *atollpb.Group) string {
 	}
 	var names []string
 	for n := range candidates {
-		if raftfsm.ReplicatedIn(n) != g.Id {
+		if !slices.Contains(raftfsm.ReplicatedGroupIDs(n), g.Id) {
 			continue
 		}
 		if names = append(names, n.Name); len(names) == namesMax {

@@ -10,15 +10,15 @@ import (
 // most moves of a drain do that for long.
 func (f *finder) checkMoveDelays() {
 	delays := control.NewMoveDelays(f.State)
-	for n := range f.State.MovingNamespaces() {
-		why, kind := delays.Reason(n, f.Reports)
-		summary := fmt.Sprintf("its move to group %d %s", n.Placement.Request.Target, why)
+	for s := range f.State.MovingShards() {
+		why, kind := delays.Reason(s, f.Reports)
+		summary := fmt.Sprintf("its move to group %d %s", s.Placement.Request.Target, why)
 		switch kind {
 		case control.MoveBehind:
-			f.addProblem(moveBehind, "namespace "+n.Name, summary,
-				fmt.Sprintf("raise the rate with atoll ns move %s --rate RATE, or lower the namespace's writes; otherwise the attempt may be aborted after 5 minutes", n.Name))
+			f.addProblem(moveBehind, shardSubject(s), summary,
+				fmt.Sprintf("raise the rate with atoll ns move %s --rate RATE, or lower the namespace's writes; otherwise the attempt may be aborted after 5 minutes", shardArguments(s)))
 		case control.MoveBlocked:
-			f.addProblem(moveBlocked, "namespace "+n.Name, summary, fmt.Sprintf("fix the cause, or cancel the move with atoll ns move %s --cancel", n.Name))
+			f.addProblem(moveBlocked, shardSubject(s), summary, fmt.Sprintf("fix the cause, or cancel the move with atoll ns move %s --cancel", shardArguments(s)))
 		case control.MoveWaits:
 		}
 	}

@@ -6,14 +6,15 @@ import (
 	"slices"
 
 	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
 func (f *finder) checkMoves() {
-	for n := range f.State.NamespacesByMoveState(placement.Failed) {
-		if r := n.Placement.Request; n.State == atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE {
-			f.addProblem(moveFailed, "namespace "+n.Name, fmt.Sprintf("has not moved to group %d: %s", r.Target, r.Error),
-				fmt.Sprintf("fix the cause and run atoll ns move %s --to %d again, or cancel the move with --cancel", n.Name, r.Target))
+	for s := range f.State.ShardsByMoveState(placement.Failed) {
+		if r := s.Placement.Request; s.Tenant.State == atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE {
+			f.addProblem(moveFailed, shardSubject(s), fmt.Sprintf("has not moved to group %d: %s", r.Target, r.Error),
+				fmt.Sprintf("fix the cause and run atoll ns move %s --to %d again, or cancel the move with --cancel", shardArguments(s), r.Target))
 		}
 	}
 	stray := map[uint64]bool{}
@@ -25,8 +26,24 @@ func (f *finder) checkMoves() {
 		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(stray)) {
-		if n := f.State.Namespace(id); n.GetState() == atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE {
-			f.checkNamespaceCopies(n)
+		if s := f.State.Shard(placement.ShardID(id)); s.IsActive() && s.Tenant.GetState() == atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE {
+			f.checkNamespaceCopies(s)
 		}
 	}
+}
+
+// shardSubject returns the subject of a problem with a shard.
+func shardSubject(s raftfsm.Shard) string {
+	if s.IsRoot() {
+		return "namespace " + s.Tenant.Name
+	}
+	return fmt.Sprintf("namespace %s shard %d", s.Tenant.Name, s.ID)
+}
+
+// shardArguments returns the arguments that name a shard on the command line.
+func shardArguments(s raftfsm.Shard) string {
+	if s.IsRoot() {
+		return s.Tenant.Name
+	}
+	return fmt.Sprintf("%s --shard %d", s.Tenant.Name, s.ID)
 }

@@ -36,13 +36,13 @@ func NewQuery(search string, labels []raftfsm.SetLabel) Query {
 	return Query{search: strings.ToLower(search), labels: labels}
 }
 
-// ReplicatedIn selects the namespaces for which raftfsm.ReplicatedIn returns this group.
+// ReplicatedIn selects the namespaces for which raftfsm.ReplicatedGroupIDs includes this group.
 func ReplicatedIn(group uint32) Query { return Query{replicatedIn: group} }
 
 // Matches reports whether the query selects a namespace.
 func (q Query) Matches(n *atollpb.Namespace) bool {
 	return (q.search == "" || strings.Contains(strings.ToLower(n.Name), q.search)) && raftfsm.HasLabels(n, q.labels) &&
-		(q.replicatedIn == 0 || raftfsm.ReplicatedIn(n) == q.replicatedIn)
+		(q.replicatedIn == 0 || slices.Contains(raftfsm.ReplicatedGroupIDs(n), q.replicatedIn))
 }
 
 // Source is a metadata node's local state and its recent changes.
@@ -158,7 +158,9 @@ func (x *Index) appendBlocks(blocks []block, after string, namespaces []*atollpb
 			for _, l := range n.Labels {
 				f.add(x.hashLabel(l.Key, l.Value))
 			}
-			f.add(maphash.Comparable(x.seed, raftfsm.ReplicatedIn(n)))
+			for _, group := range raftfsm.ReplicatedGroupIDs(n) {
+				f.add(maphash.Comparable(x.seed, group))
+			}
 			after = n.Name
 		}
 	}

@@ -139,6 +139,7 @@ func readSecret(source string, r io.Reader) (string, error) {
 
 func nsCreate(p *cli.Program) *cobra.Command {
 	var token firstTokenFlags
+	var shards uint32
 	var settings settingFlags[adminapi.CreateNamespace]
 	c := adminCommand(p, "create NAME", "Create a namespace with a first token", cobra.ExactArgs(1), []string{"wait"},
 		func(ctx context.Context, a *adminCall, args []string) error {
@@ -146,7 +147,7 @@ func nsCreate(p *cli.Program) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			in.Name = args[0]
+			in.Name, in.Shards = args[0], shards
 			if in.Token, err = token.request(a); err != nil {
 				return err
 			}
@@ -158,6 +159,7 @@ func nsCreate(p *cli.Program) *cobra.Command {
 		})
 	c.Long = c.Short + ".\n\nNAME is 1 to 255 bytes of UTF-8 without spaces, '/', or control and format characters. It can't be '*', 'default',\n'.' or '..', or start with '__'."
 	token.register(c.Flags(), "don't create a token")
+	c.Flags().Uint32Var(&shards, "shards", 0, "number of shards")
 	settings = addCreateFlags(c.Flags())
 	return c
 }
