@@ -113,6 +113,11 @@ func (s *Store) applyDelta(d *replog.Delta) {
 	}
 }
 
+// cancelCounters sets d to the change that brings the keyspace's counters to zero.
+func (ks *keyspace) cancelCounters(d *replog.Delta) {
+	d.Keys, d.Bytes, d.Expires, d.Garbage, d.Timed = -ks.keys.Load(), -ks.bytes.Load(), -ks.expires.Load(), -ks.garbage.Load(), -ks.timed.Load()
+}
+
 func (ks *keyspace) encodeCounters() []byte {
 	values := [...]int64{ks.keys.Load(), ks.bytes.Load(), ks.expires.Load(), ks.garbage.Load()}
 	if values == [4]int64{} {

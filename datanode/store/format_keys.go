@@ -33,8 +33,7 @@ import (
 //
 // Namespace 0 holds the system rows, which are the store's own metadata. Their keys are 0, a sys kind, and varints.
 //
-// The kinds are part of the stored format, so existing numbers must never change. A namespace that is sharded by slot
-// would get new kinds.
+// The kinds are part of the stored format, so existing numbers must never change.
 const (
 	kindKey     = 0x01
 	kindMember  = 0x02

@@ -337,8 +337,7 @@ func (tx *Tx) AttachKeyspaces(list []DetachedDatabase) error {
 // dropKeyspace marks a keyspace for deletion and zeroes its counters, as part of this transaction. Its rows are deleted
 // later, in the background.
 func (tx *Tx) dropKeyspace(ks *keyspace) {
-	d := tx.counterDelta(ks)
-	d.Keys, d.Bytes, d.Expires, d.Garbage, d.Timed = -ks.keys.Load(), -ks.bytes.Load(), -ks.expires.Load(), -ks.garbage.Load(), -ks.timed.Load()
+	ks.cancelCounters(tx.counterDelta(ks))
 	tx.write(systemRow(sysDropped, tx.ns.id, ks.number), nil)
 }
 

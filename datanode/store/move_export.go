@@ -49,23 +49,32 @@ type Export struct {
 	pending batchrepr.Reader // The records of that entry that are not in a batch yet.
 	batch   txEntry
 	header  []byte // Scratch space for the start of a batch.
+
+	children []exportChild // Empty unless the export is for a split (split_export.go).
 }
 
 // Export starts an export of a namespace, and returns its first batch. The caller must close the Export.
 func (s *Store) Export(namespace uint64) (x *Export, first []byte, err error) {
+	return NewExport(s.Namespace(namespace), nil)
+}
+
+// NewExport is like Store.Export. For a split, children are the new shards in the order of their slots, and each batch
+// must go through Divide.
+func NewExport(n *Namespace, children []placement.Shard) (x *Export, first []byte, err error) {
+	s, namespace := n.store, n.id
 	in := s.Enter()
 	if in == nil {
 		return nil, nil, ErrClosed
 	}
 	defer in.Leave()
 	defer s.recoverAsError(&err)
-	n, tx := s.Namespace(namespace), new(Tx)
+	tx := new(Tx)
 	n.Begin(tx, TxOptions{Exclusive: true, Patient: true})
 	defer tx.End()
 	if tx.purged {
 		return nil, nil, ErrPurged
 	}
-	x = &Export{ns: n, nextRow: namespacePrefix(namespace), index: s.applied.Load().Index}
+	x = &Export{ns: n, nextRow: namespacePrefix(namespace), index: s.applied.Load().Index, children: newExportChildren(children)}
 	for _, kind := range [...]byte{sysMapping, sysDropped, sysImport} {
 		prefix := systemRow(kind, namespace)
 		for k, v := range s.scanRows(prefix, prefixEnd(prefix)) {
@@ -87,19 +96,22 @@ func (s *Store) Export(namespace uint64) (x *Export, first []byte, err error) {
 	if err != nil {
 		return nil, nil, fmt.Errorf("retain the log: %w", err)
 	}
-	return x, x.encodeBatch(), nil
+	return x, x.encodeBatch(&x.batch, noteNewRows), nil
 }
 
 // Close releases the log that the export has retained.
 func (x *Export) Close() { x.pin.Release() }
 
 // encodeBatch returns the collected records and counter changes as the body of a log entry, and starts a new batch.
-func (x *Export) encodeBatch() []byte {
-	e := replog.Entry{Kind: replog.KindData, Index: x.index, Versions: x.ns.store.versions.Load(), Deltas: x.batch.deltas}
+func (x *Export) encodeBatch(b *txEntry, splitNote string) []byte {
+	e := replog.Entry{Kind: replog.KindData, Index: x.index, Versions: x.ns.store.versions.Load(), Deltas: b.deltas}
+	if x.isSplit() {
+		e.Note = []byte(splitNote)
+	}
 	x.header = append(replog.AppendHeader(x.header[:0], &e), make([]byte, batchHeader)...)
-	binary.LittleEndian.PutUint32(x.header[len(x.header)-4:], x.batch.count)
-	batch := slices.Concat(x.header[replog.RecordHeader:], x.batch.records)
-	x.batch.reset()
+	binary.LittleEndian.PutUint32(x.header[len(x.header)-4:], b.count)
+	batch := slices.Concat(x.header[replog.RecordHeader:], b.records)
+	b.reset()
 	return batch
 }
 
@@ -117,7 +129,7 @@ func (x *Export) NextRowBatch() (batch []byte, err error) {
 	var next []byte
 	work := yieldBudget{yield: s.opts.Yield}
 	for k, v := range s.scanRows(x.nextRow, x.endRow) {
-		if len(x.batch.records) >= exportRowsBytes {
+		if len(x.batch.records) >= exportRowsBytes*max(len(x.children), 1) {
 			next = bytes.Clone(k)
 			break
 		}
@@ -125,7 +137,7 @@ func (x *Export) NextRowBatch() (batch []byte, err error) {
 		work.countRowAndYield(len(k) + len(v))
 	}
 	x.nextRow = next
-	return x.encodeBatch(), nil
+	return x.encodeBatch(&x.batch, noteNewRows), nil
 }
 
 // Reached reports whether the batches so far include all log entries up to index.
@@ -157,11 +169,11 @@ func (x *Export) NextLogBatch() ([]byte, error) {
 	if x.batch.count == 0 && len(x.batch.deltas) == 0 {
 		return nil, nil
 	}
-	return x.encodeBatch(), nil
+	return x.encodeBatch(&x.batch, noteChanges), nil
 }
 
-// loadNextEntry reads a log entry, adds its changes of the namespace's counters to the batch, and returns the size of its
-// header.
+// loadNextEntry reads a log entry, adds its changes of the namespace's counters to the batch, and returns the size of the
+// part that is not left pending.
 func (x *Export) loadNextEntry() (int, error) {
 	var e replog.Entry
 	body, err := x.log.Next()
@@ -173,6 +185,10 @@ func (x *Export) loadNextEntry() (int, error) {
 	}
 	if e.Kind == replog.KindPurge && e.Subject == x.ns.id {
 		return 0, ErrPurged
+	}
+	if e.Subject != 0 && e.Subject != x.ns.id { // Such as the batch of a child that stays in this group.
+		x.index = e.Index
+		return len(body), nil
 	}
 	for i, d := range e.Deltas {
 		if d.Namespace == x.ns.id {
@@ -186,7 +202,7 @@ func (x *Export) loadNextEntry() (int, error) {
 // addNextRecordToBatch adds the next pending record to the batch if it belongs to the namespace, and returns its size.
 func (x *Export) addNextRecordToBatch() (int, error) {
 	rest := x.pending
-	_, key, value, _, err := x.pending.Next()
+	kind, key, value, _, err := x.pending.Next()
 	if err != nil {
 		return 0, fmt.Errorf("read entry %d: %w", x.index, err)
 	}
@@ -197,6 +213,7 @@ func (x *Export) addNextRecordToBatch() (int, error) {
 		if c, err := decodeCopy(value); err != nil || c.Phase != placement.Complete {
 			return 0, ErrCopyChanged
 		}
+	case x.isSplit() && kind != pebble.InternalKeyKindRangeDelete && x.isAheadOfScan(key):
 	default:
 		x.batch.records = append(x.batch.records, record...)
 		x.batch.count++

@@ -56,7 +56,7 @@ func (s *Store) withMoveTx(namespace uint64, opts TxOptions, f func(*Tx) error) 
 	return f(tx)
 }
 
-// WriteMoveBatch writes a batch of another group's Export to the copy that the given move is filling. It returns
+// WriteMoveBatch writes a batch of an Export to the copy that the given move or split is filling. It returns
 // ErrCopyChanged if the store has no such copy. The caller must not be between Enter and Leave.
 func (s *Store) WriteMoveBatch(namespace, move uint64, batch []byte) error {
 	var e replog.Entry
@@ -69,21 +69,26 @@ func (s *Store) WriteMoveBatch(namespace, move uint64, batch []byte) error {
 	}
 	// This group must never give out a version, or a keyspace number, that the namespace already uses.
 	storeMax(&s.versions, e.Versions)
-	return s.commitToIncomingCopy(namespace, move, Async, txEntry{kind: replog.KindData, records: e.Payload[batchHeader:], count: count, deltas: e.Deltas})
+	return s.commitToIncomingCopy(namespace, move, Async, string(e.Note), txEntry{kind: replog.KindData, records: e.Payload[batchHeader:], count: count, deltas: e.Deltas})
 }
 
 // SyncMoveBatches returns once every in-sync member has fsynced the batches that WriteMoveBatch has written for a move.
 func (s *Store) SyncMoveBatches(namespace, move uint64) error {
-	return s.commitToIncomingCopy(namespace, move, Durable, txEntry{kind: replog.KindData})
+	return s.commitToIncomingCopy(namespace, move, Durable, "", txEntry{kind: replog.KindData})
 }
 
-func (s *Store) commitToIncomingCopy(namespace, move uint64, d Durability, entry txEntry) error {
+func (s *Store) commitToIncomingCopy(namespace, move uint64, d Durability, splitNote string, entry txEntry) error {
 	return s.withMoveTx(namespace, TxOptions{Exclusive: true, Revision: move}, func(tx *Tx) error {
 		if c := tx.ns.CopyState(); c.Phase != placement.Incoming || c.Move != move {
 			return ErrCopyChanged
 		}
 		entry.subject = namespace
 		tx.entry, tx.durability = entry, d
+		if splitNote != "" {
+			if err := countChildBatch(tx, splitNote == noteNewRows); err != nil {
+				return err
+			}
+		}
 		if err := s.commit(tx); err != nil {
 			return err
 		}

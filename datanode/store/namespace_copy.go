@@ -5,28 +5,41 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/atolldb/atoll/internal/hashslot"
 	"github.com/atolldb/atoll/internal/placement"
 )
 
 // A namespace that a move has touched has a sysCopy row, which holds a placement.Copy: a version byte, the phase, Move
-// and SealedBy as varints, and the metadata history's ID. The row is written only by exclusive transactions, so it
-// doesn't change while a transaction holds the namespace's gate.
-const copyVersion = 1
+// and SealedBy as varints, and the metadata history's ID. In version 2, which only the children of splits use, three more
+// varints precede that ID: the namespace, first slot and last slot of Origin. The row is written only by exclusive
+// transactions, so it doesn't change while a transaction holds the namespace's gate.
+const copyVersion, copyVersionOrigin = 1, 2
 
 func encodeCopy(c placement.Copy) []byte {
-	b := binary.AppendUvarint([]byte{copyVersion, byte(c.Phase)}, c.Move)
-	return append(binary.AppendUvarint(b, c.SealedBy), c.History...)
+	b, numbers := []byte{copyVersion, byte(c.Phase)}, []uint64{c.Move, c.SealedBy}
+	if o := c.Origin; o != (placement.Origin{}) {
+		b[0], numbers = copyVersionOrigin, append(numbers, o.Namespace, uint64(o.Slots.First), uint64(o.Slots.Last))
+	}
+	for _, n := range numbers {
+		b = binary.AppendUvarint(b, n)
+	}
+	return append(b, c.History...)
 }
 
 func decodeCopy(b []byte) (c placement.Copy, err error) {
-	if len(b) > 2 && b[0] == copyVersion && placement.Phase(b[1]) <= placement.Dropped {
-		c.Phase = placement.Phase(b[1])
-		var n, m int
-		if c.Move, n = binary.Uvarint(b[2:]); n > 0 {
-			if c.SealedBy, m = binary.Uvarint(b[2+n:]); m > 0 {
-				c.History = string(b[2+n+m:])
-				return c, nil
-			}
+	if len(b) > 2 && (b[0] == copyVersion || b[0] == copyVersionOrigin) && placement.Phase(b[1]) <= placement.Dropped {
+		rest, valid := b[2:], true
+		next := func() uint64 {
+			n, width := binary.Uvarint(rest)
+			rest, valid = rest[max(width, 0):], valid && width > 0
+			return n
+		}
+		c = placement.Copy{Phase: placement.Phase(b[1]), Move: next(), SealedBy: next()}
+		if b[0] == copyVersionOrigin {
+			c.Origin = placement.Origin{Namespace: next(), Slots: hashslot.Range{First: int(next()), Last: int(next())}}
+		}
+		if c.History = string(rest); valid {
+			return c, nil
 		}
 	}
 	return placement.Copy{}, fmt.Errorf("%w: invalid state record of a namespace's copy: %x", ErrDamage, b)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store/internal/pebblecheck"
+	"github.com/atolldb/atoll/internal/hashslot"
 	"github.com/atolldb/atoll/internal/placement"
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/spf13/cobra"
@@ -20,6 +21,8 @@ type Check struct {
 	Namespaces []uint64               // The IDs of the namespaces that the caller expects to have rows.
 	Row        func(Row) error        // If not nil, validates a value that is stored inline in its key's row.
 	Say        func(f replog.Finding) // Called for each problem that is found.
+	// Slots, if not nil, returns the hash slots in which a shard may have keys.
+	Slots func(placement.ShardID) hashslot.Range
 }
 
 // Verified summarizes what Verify has read.

@@ -8,6 +8,7 @@ import (
 	"iter"
 
 	"github.com/atolldb/atoll/datanode/replog"
+	"github.com/atolldb/atoll/internal/hashslot"
 	"github.com/atolldb/atoll/internal/keytype"
 	"github.com/atolldb/atoll/internal/placement"
 	"github.com/cockroachdb/pebble/v2"
@@ -196,6 +197,7 @@ type keyspaceAudit struct {
 	// the rows of its members and its row in the expiry index.
 	staged   bool
 	findings int
+	slots    hashslot.Range
 
 	keys, bytes, expires, timed, garbage int64
 	// The number of keys that expire or have expiring fields, and the number of rows in the expiry index.
@@ -210,7 +212,10 @@ type keyspaceAudit struct {
 const findingsMax = 20 // The most findings that are reported for one keyspace.
 
 func (v *verifier) newKeyspaceAudit(ks *keyspace) *keyspaceAudit {
-	a := &keyspaceAudit{v: v, ks: ks, orphaned: ks.dropped.Load()}
+	a := &keyspaceAudit{v: v, ks: ks, orphaned: ks.dropped.Load(), slots: hashslot.All()}
+	if v.check.Slots != nil && ks.number != functionsDB {
+		a.slots = v.check.Slots(placement.ShardID(ks.ns.id))
+	}
 	v.audited[ks] = true
 	if set := ks.detached.Load(); set != nil {
 		a.staged = set.flushID == 0
@@ -276,6 +281,9 @@ func (a *keyspaceAudit) checkKeyRow(k rowKey, value []byte) {
 	if err != nil {
 		a.reportProblem("%s: %v", quote(k.rest), err)
 		return
+	}
+	if slot := hashslot.Of(k.rest); !a.slots.Contains(slot) {
+		a.reportProblem("%s is in slot %d, but is stored in shard %d, which has the slots %v", quote(k.rest), slot, k.ns, a.slots)
 	}
 	a.keys++
 	a.bytes += rowBytes(len(k.rest), value, &r)
