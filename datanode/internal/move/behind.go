@@ -87,7 +87,7 @@ func (s *sender) sampleNamespaceGrowth(rowBytes int) {
 	if g.rowBytes += int64(rowBytes); time.Since(g.at) < growthSampleEvery {
 		return
 	}
-	size := s.primary.store.Usage(s.namespace).Bytes
+	size := s.primary.usage(s.shard).Bytes
 	s.withLock(func() {
 		if g.at.IsZero() || size-g.namespaceBytes < g.rowBytes {
 			s.outgrownAt = time.Time{}

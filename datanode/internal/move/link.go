@@ -7,6 +7,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -21,25 +22,24 @@ const (
 	// peer, it stays below the minute after which the metadata leader aborts a move without progress.
 	resumeTimeout = 40 * time.Second
 
-	// The source retains at most this much that the target hasn't acknowledged, and one more batch. The number of batches
-	// also keeps the unread acknowledgements within gRPC's flow-control window.
+	// The source retains at most this much that its targets haven't acknowledged, and one more batch for each. The number of
+	// batches on one link also keeps the unread acknowledgements within gRPC's flow-control window.
 	windowBytesMax   = 2 << 20
 	windowBatchesMax = 256
 )
 
-// link carries a sender's frames to the target's primary, over one stream after the other.
+// link carries a sender's frames to one target's primary, over one stream after the other.
 //
 // A batch carries changes to counters, so the target must write each exactly once. When a stream breaks, the source
 // can't know which batches have arrived. It therefore numbers them, and retains each until the target acknowledges it.
 // On a new stream the target first stops writing for the old one, and then names the last batch that it has written.
 // Both numbers exist only in memory, so a process that has restarted can't resume.
 type link struct {
-	*transfer
-	target uint32
-	fail   context.CancelCauseFunc // Ends the attempt's context.
+	source *sender
+	target uint32            // The group, which in a split may be the source's own.
+	shard  placement.ShardID // The shard that the target writes.
 	// resumable is false if the target may run an earlier release, which doesn't acknowledge batches.
 	resumable bool
-	sealed    bool // Clients are waiting, so a broken stream ends the attempt.
 
 	stream      atollpb.Transfer_MoveClient
 	acked, sent uint64   // The numbers of the last batch that the target has written, and of the last one on this stream.
@@ -47,22 +47,16 @@ type link struct {
 	windowBytes int
 }
 
-// startDeadline fails the attempt unless the timer is stopped within d.
-func (l *link) startDeadline(d time.Duration, what string) *time.Timer {
-	d = l.worker.cfg.TimeoutScale.Scale(d)
-	return time.AfterFunc(d, func() { l.fail(fmt.Errorf("%s within %v", what, d)) })
-}
-
 // connect opens the first stream, and waits until the target has begun an empty copy.
 func (l *link) connect(ctx context.Context) error {
-	defer l.startDeadline(connectTimeout, fmt.Sprintf("the primary of group %d didn't answer", l.target)).Stop()
-	l.resumable = l.primary.view.FormatVersion() >= rpc.FormatMoveResume
+	defer l.source.startDeadline(connectTimeout, fmt.Sprintf("the primary of group %d didn't answer", l.target)).Stop()
+	l.resumable = l.source.primary.view.FormatVersion() >= rpc.FormatMoveResume
 	return targetError(l.handshake(ctx, false))
 }
 
 // handshake opens a stream, and learns which batches the target has.
 func (l *link) handshake(ctx context.Context, resume bool) error {
-	v, cfg := l.primary.view, &l.worker.cfg
+	v, cfg := l.source.primary.view, &l.source.worker.cfg
 	node := v.Node(v.Group(l.target).GetPrimary())
 	if node == nil {
 		return fmt.Errorf("group %d has no primary", l.target)
@@ -75,8 +69,8 @@ func (l *link) handshake(ctx context.Context, resume bool) error {
 		return err
 	}
 	if err := l.send(&atollpb.MoveFrame{Kind: &atollpb.MoveFrame_Hello{Hello: &atollpb.MoveHello{
-		ClusterId: cfg.ClusterID(), ToNodeId: node.GetId(), WireVersion: rpc.WireVersion, MetadataHistoryId: l.history,
-		NamespaceId: l.namespace, MoveId: l.move, Resumable: l.resumable, Resume: resume,
+		ClusterId: cfg.ClusterID(), ToNodeId: node.GetId(), WireVersion: rpc.WireVersion, MetadataHistoryId: l.source.history,
+		NamespaceId: uint64(l.shard), MoveId: l.source.move, Resumable: l.resumable, Resume: resume,
 	}}}); err != nil {
 		return err
 	}
@@ -92,7 +86,7 @@ func (l *link) sendBatch(ctx context.Context, batch []byte) error {
 	}
 	l.window, l.windowBytes = append(l.window, batch), l.windowBytes+len(batch)
 	return l.withResume(ctx, func() (err error) {
-		for err == nil && (l.windowBytes > windowBytesMax || len(l.window) > windowBatchesMax) {
+		for err == nil && (l.windowBytes > windowBytesMax/len(l.source.links) || len(l.window) > windowBatchesMax) {
 			err = l.readAck()
 		}
 		return err
@@ -122,7 +116,7 @@ func (l *link) withResume(ctx context.Context, step func() error) error {
 		if err == nil {
 			err = step()
 		}
-		if !broken(err) || !l.resumable || l.sealed {
+		if !broken(err) || !l.resumable || l.source.sealed {
 			return targetError(err)
 		}
 		if err := l.resume(ctx, err); err != nil {
@@ -136,17 +130,16 @@ func broken(err error) bool { return status.Code(err) == codes.Unavailable }
 
 // resume replaces a stream that has ended with the error cause.
 func (l *link) resume(ctx context.Context, cause error) (err error) {
-	defer l.startDeadline(resumeTimeout, fmt.Sprintf("the connection to the primary of group %d broke, and was not restored", l.target)).Stop()
-	log := l.worker.cfg.Log.With("namespace_id", l.namespace, "move", l.move)
-	log.Warn("the connection to the target of a move broke; reconnecting", "err", cause)
-	l.withLock(func() { l.disconnectedAt = time.Now() })
-	defer l.withLock(func() { l.disconnectedAt = time.Time{} })
+	defer l.source.startDeadline(resumeTimeout, fmt.Sprintf("the connection to the primary of group %d broke, and was not restored", l.target)).Stop()
+	l.source.log.Warn("the connection to the target of a move broke; reconnecting", "err", cause)
+	l.source.withLock(func() { l.source.disconnectedAt = time.Now() })
+	defer l.source.withLock(func() { l.source.disconnectedAt = time.Time{} })
 	err = cause
 	for backoff := (retry.Backoff{Min: 20 * time.Millisecond, Max: time.Second}); broken(err) && backoff.Wait(ctx); {
 		err = l.handshake(ctx, true)
 	}
 	if err == nil {
-		log.Info("resumed the copy of a namespace", "batches_written", l.acked)
+		l.source.log.Info("resumed the copy of a namespace", "batches_written", l.acked)
 	}
 	return err
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"sync"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/store"
@@ -28,21 +29,33 @@ const (
 // It copies the rows, and then catches up in rounds. A round sends the log that was written during the round before,
 // and ends when the target's in-sync members have fsynced it. What follows the seal is one more such round, so the
 // duration of a round predicts the clients' pause, whatever the size of the namespace.
+//
+// A split takes the same steps with several targets, and each step ends when all of them have acknowledged it.
 type sender struct {
 	transfer
-	link    link
-	cancel  context.CancelFunc
-	limiter *rate.Limiter
-	export  *store.Export
-	backlog backlog
-	growth  growthSample
+	children []placement.Shard       // Empty unless the move is a split.
+	links    []*link                 // One for each child, or one for the target of a move.
+	sealed   bool                    // Clients are waiting, so a broken stream ends the attempt.
+	fail     context.CancelCauseFunc // Ends the attempt's context.
+	cancel   context.CancelFunc
+	limiter  *rate.Limiter
+	export   *store.Export
+	backlog  backlog
+	growth   growthSample
 }
 
-// startSending starts the open move of a namespace. The sender stays listed until the view shows the end of the move,
+// startSending starts the open move of a shard. The sender stays listed until the view shows the end of the move,
 // so that a failed attempt isn't started again.
-func (w *Worker) startSending(ctx context.Context, id uint64, a placement.Admission) {
+func (w *Worker) startSending(ctx context.Context, id placement.ShardID, a placement.Admission) {
 	s := &sender{transfer: w.newTransfer(w.primary, id, a.Placement.Move.Id, a.History)}
-	s.expected = uint64(max(w.primary.store.Usage(id).Bytes, 0))
+	s.expected = uint64(max(w.primary.usage(id).Bytes, 0))
+	for _, c := range a.Placement.Move.Children {
+		child, _ := w.primary.view.Shard(placement.ShardID(c.Shard))
+		s.children, s.links = append(s.children, child), append(s.links, &link{source: s, target: c.Group, shard: child.ID})
+	}
+	if !s.isSplit() {
+		s.links = []*link{{source: s, target: a.Placement.Move.Target, shard: id}}
+	}
 	s.setRate(a.Placement.Request)
 	ctx, s.cancel = context.WithCancel(ctx)
 	w.sending[id] = s
@@ -51,16 +64,45 @@ func (w *Worker) startSending(ctx context.Context, id uint64, a placement.Admiss
 		// Close the stream only after the abort. Otherwise the target may report the broken stream as the reason first.
 		attempt, fail := context.WithCancelCause(ctx)
 		defer fail(nil)
-		s.link = link{transfer: &s.transfer, target: a.Placement.Move.Target, fail: fail}
+		s.fail = fail
 		if err := s.run(attempt); ctx.Err() == nil {
 			s.abort(ctx, cmp.Or(context.Cause(attempt), err))
 		}
 	})
 }
 
-func (w *Worker) stopSending(id uint64) {
+func (w *Worker) stopSending(id placement.ShardID) {
 	w.sending[id].cancel()
 	delete(w.sending, id)
+}
+
+func (s *sender) isSplit() bool { return len(s.children) > 0 }
+
+// startDeadline fails the attempt unless the timer is stopped within d.
+func (s *sender) startDeadline(d time.Duration, what string) *time.Timer {
+	d = s.worker.cfg.TimeoutScale.Scale(d)
+	return time.AfterFunc(d, func() { s.fail(fmt.Errorf("%s within %v", what, d)) })
+}
+
+// onAllLinks takes a step on all links in parallel. In a split the first error ends the attempt at once, so that a slow
+// target doesn't delay the abort.
+func (s *sender) onAllLinks(step func(*link) error) error {
+	var steps sync.WaitGroup
+	errs := make([]error, len(s.links))
+	for i, l := range s.links {
+		steps.Go(func() {
+			if errs[i] = step(l); errs[i] != nil && s.isSplit() {
+				s.fail(errs[i])
+			}
+		})
+	}
+	steps.Wait()
+	return cmp.Or(errs...)
+}
+
+// sendToAll sends a frame that isn't a batch to all targets, and waits for their acknowledgements.
+func (s *sender) sendToAll(ctx context.Context, f *atollpb.MoveFrame) error {
+	return s.onAllLinks(func(l *link) error { return l.sendAndAwaitAck(ctx, f) })
 }
 
 // setRate applies the bound of the move's request. A new bound gets its own time to catch up.
@@ -85,15 +127,19 @@ func (s *sender) run(ctx context.Context) (err error) {
 	if _, _, err := s.prepareSeal(); err != nil {
 		return err
 	}
-	if err := s.link.connect(ctx); err != nil {
+	if err := s.onAllLinks(func(l *link) error { return l.connect(ctx) }); err != nil {
 		return err
 	}
 	var first []byte
-	if s.export, first, err = s.primary.store.Export(s.namespace); err != nil {
+	if s.export, first, err = store.NewExport(s.primary.store.Shard(s.shard), s.children); err != nil {
 		return fmt.Errorf("start the export: %w", err)
 	}
 	defer s.export.Close()
-	s.worker.cfg.Log.Info("sending a namespace to another group", "namespace_id", s.namespace, "move", s.move, "target", s.link.target, "bytes", s.expected)
+	if s.isSplit() {
+		s.log.Info("splitting a shard", "children", len(s.children), "bytes", s.expected)
+	} else {
+		s.log.Info("sending a namespace to another group", "target", s.links[0].target, "bytes", s.expected)
+	}
 	if err := s.copyRows(ctx, first); err != nil {
 		return err
 	}
@@ -103,7 +149,7 @@ func (s *sender) run(ctx context.Context) (err error) {
 	if err := s.catchUp(ctx); err != nil {
 		return err
 	}
-	defer s.link.startDeadline(sealTimeout, "the namespace was paused for the switch to the target group, but the switch didn't finish").Stop()
+	defer s.startDeadline(sealTimeout, "the namespace was paused for the switch to the target group, but the switch didn't finish").Stop()
 	if err := s.finish(ctx); err != nil {
 		return err
 	}
@@ -121,24 +167,25 @@ func (s *sender) checkLease() error {
 
 // prepareSeal returns the group's copy, and that copy with this move's seal. It fails if the move can't go on.
 func (s *sender) prepareSeal() (c, sealed placement.Copy, err error) {
-	a, _ := s.primary.placementOf(s.namespace)
-	c = s.primary.store.CopyState(s.namespace)
+	a, _ := s.primary.placementOf(s.shard)
+	c = s.primary.copyState(s.shard)
 	sealed, err = placement.Seal(a, s.primary.epoch, s.move, c)
-	return c, sealed, err
+	return c, sealed, cmp.Or(err, s.checkNoRestore())
 }
 
 // copyRows sends the first batch and then all rows. It sends the log along with them, so that a long copy doesn't need
 // a long log.
 func (s *sender) copyRows(ctx context.Context, batch []byte) (err error) {
+	logShare := store.ExportBatchBytes * len(s.links) // A batch of rows grows with the targets too.
 	for batch != nil {
 		if err := s.sendBatch(ctx, batch); err != nil {
 			return err
 		}
 		s.sampleNamespaceGrowth(len(batch))
-		switch sent, err := s.sendLog(ctx, store.ExportBatchBytes); {
+		switch sent, err := s.sendLog(ctx, logShare); {
 		case err != nil:
 			return err
-		case sent < store.ExportBatchBytes:
+		case sent < logShare:
 			s.clearBehind()
 		default:
 			s.markBehind(time.Now())
@@ -171,14 +218,14 @@ func (s *sender) sendLog(ctx context.Context, most int) (sent int, err error) {
 // catchUp returns once the target is so close that the source may seal.
 func (s *sender) catchUp(ctx context.Context) error {
 	s.withLock(func() { s.phase, s.outgrownAt = atollpb.MovePhase_MOVE_PHASE_CATCHING_UP, time.Time{} })
-	s.worker.cfg.Log.Info("sent the rows of a namespace; catching up with its log", "namespace_id", s.namespace, "move", s.move)
+	s.log.Info("sent the rows of a namespace; catching up with its log")
 	longest := s.worker.cfg.TimeoutScale.Scale(roundMax)
 	for r := (rounds{longest: longest}); ; {
 		began, bound := time.Now(), s.rateLimit()
 		s.markBehind(began.Add(max(r.shortest, longest)))
 		sent, err := s.sendLog(ctx, math.MaxInt)
 		if err == nil {
-			err = s.link.sendAndAwaitAck(ctx, &atollpb.MoveFrame{Kind: &atollpb.MoveFrame_Sync{Sync: true}})
+			err = s.sendToAll(ctx, &atollpb.MoveFrame{Kind: &atollpb.MoveFrame_Sync{Sync: true}})
 		}
 		if err != nil {
 			return err
@@ -217,23 +264,28 @@ func (r *rounds) recordRound(sentBytes int, took time.Duration) (seal, gained bo
 	return took <= roundGoal || steady && took <= r.longest, gained
 }
 
-// finish seals the copy, sends the rest of the log, and waits until the target has asked for the switch.
+// finish seals the copy, sends the rest of the log, and waits until the switch has been requested. The target of a
+// move does that itself. In a split, only the source knows when all children have arrived.
 func (s *sender) finish(ctx context.Context) error {
 	began := time.Now()
-	s.link.sealed = true
+	s.sealed = true
 	c, sealed, err := s.prepareSeal()
 	if err = cmp.Or(err, ctx.Err()); err == nil {
-		err = s.primary.store.SetCopyState(s.namespace, s.primary.view.Revision(), c, sealed)
+		err = s.primary.setCopyState(s.shard, s.primary.view.Revision(), c, sealed)
 	}
 	if err != nil {
 		return fmt.Errorf("pause the namespace for the switch to the target group: %w", err)
 	}
 	s.withLock(func() { s.phase, s.sealedAt, s.lagBytes = atollpb.MovePhase_MOVE_PHASE_SEALED, began, 0 })
-	s.worker.cfg.Log.Info("sealed a namespace; its commands wait for the switch", "namespace_id", s.namespace, "move", s.move)
+	s.log.Info("sealed a namespace; its commands wait for the switch")
 	if _, err := s.sendLog(ctx, math.MaxInt); err != nil {
 		return err
 	}
-	return s.link.sendAndAwaitAck(ctx, &atollpb.MoveFrame{Kind: &atollpb.MoveFrame_EndPauseMs{EndPauseMs: time.Since(began).Milliseconds()}})
+	err = s.sendToAll(ctx, &atollpb.MoveFrame{Kind: &atollpb.MoveFrame_EndPauseMs{EndPauseMs: time.Since(began).Milliseconds()}})
+	if err != nil || !s.isSplit() {
+		return err
+	}
+	return s.requestSwitch(ctx, began)
 }
 
 // sendBatch sends a batch, which may be nil, at the move's rate. The progress advances during the wait, so that a slow
@@ -250,14 +302,14 @@ func (s *sender) sendBatch(ctx context.Context, batch []byte) error {
 		s.withLock(func() { s.copied += uint64(n) })
 		rest -= n
 	}
-	return s.link.sendBatch(ctx, batch)
+	return s.export.Divide(batch, func(target int, part []byte) error { return s.links[target].sendBatch(ctx, part) })
 }
 
 // awaitRate waits until the rate allows some of the given bytes, and returns their number. The wait is short, so that a
 // new rate takes effect at once. After the seal clients are waiting, and the rate has no bound.
 func (s *sender) awaitRate(ctx context.Context, bytes int) (int, error) {
 	bound := s.rateLimit()
-	if bound == 0 || s.link.sealed {
+	if bound == 0 || s.sealed {
 		return bytes, nil
 	}
 	if s.limiter == nil || s.limiter.Limit() != rate.Limit(bound) {

@@ -26,6 +26,7 @@ type receiver struct {
 	transfer
 	incoming  placement.Copy
 	resumable bool
+	isChild   bool // Of a split.
 
 	// mu is held while a frame is handled. A broken stream may still deliver frames after its successor has begun.
 	mu      sync.Mutex
@@ -78,7 +79,7 @@ func (w *Worker) beginReceiving(ctx context.Context, h *atollpb.MoveHello) (*rec
 	if err != nil {
 		return nil, err
 	}
-	p, id := w.primaryState(v), h.GetNamespaceId()
+	p, id := w.primaryState(v), placement.ShardID(h.GetNamespaceId())
 	if p.store == nil {
 		return nil, errors.New("this node is not the primary")
 	}
@@ -86,15 +87,16 @@ func (w *Worker) beginReceiving(ctx context.Context, h *atollpb.MoveHello) (*rec
 	if a.History != h.GetMetadataHistoryId() {
 		return nil, errors.New("the move belongs to a different metadata history, as after a restore of the metadata")
 	}
-	c := p.store.CopyState(id)
+	c := p.copyState(id)
 	incoming, err := placement.Begin(a, p.epoch, h.GetMoveId(), c)
 	if err == nil {
-		err = whenConfirmed(ctx, func() error { return p.store.SetCopyState(id, a.Revision, c, incoming) })
+		err = whenConfirmed(ctx, func() error { return p.setCopyState(id, a.Revision, c, incoming) })
 	}
 	if err != nil {
 		return nil, err
 	}
 	r := &receiver{transfer: w.newTransfer(p, id, h.GetMoveId(), a.History), incoming: incoming, resumable: h.GetResumable()}
+	r.isChild = a.Placement.GetState() == placement.Pending
 	if r.resumable {
 		r.withLock(func() { w.receiving[id] = r })
 	}
@@ -105,7 +107,7 @@ func (w *Worker) beginReceiving(ctx context.Context, h *atollpb.MoveHello) (*rec
 func (w *Worker) resumeReceiving(_ context.Context, h *atollpb.MoveHello) (*receiver, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	r := w.receiving[h.GetNamespaceId()]
+	r := w.receiving[placement.ShardID(h.GetNamespaceId())]
 	if r == nil || r.move != h.GetMoveId() || r.history != h.GetMetadataHistoryId() {
 		return nil, errors.New("the target node has restarted, or the move has ended, so the transfer has to start again")
 	}
@@ -114,7 +116,7 @@ func (w *Worker) resumeReceiving(_ context.Context, h *atollpb.MoveHello) (*rece
 
 // isMoveInProgress reports whether the node's newest view shows the move as open.
 func (t *transfer) isMoveInProgress() bool {
-	a, _ := primary{view: t.worker.cfg.Views.Current()}.placementOf(t.namespace)
+	a, _ := primary{view: t.worker.cfg.Views.Current()}.placementOf(t.shard)
 	return a.History == t.history && a.Placement.GetMove().GetId() == t.move
 }
 
@@ -179,9 +181,9 @@ func (r *receiver) handleFrame(ctx context.Context, stream int, f *atollpb.MoveF
 		}
 	case *atollpb.MoveFrame_Sync:
 		r.withLock(func() { r.phase = atollpb.MovePhase_MOVE_PHASE_CATCHING_UP })
-		err = whenConfirmed(ctx, func() error { return r.primary.store.SyncMoveBatches(r.namespace, r.move) })
+		err = r.endRound(ctx)
 	case *atollpb.MoveFrame_EndPauseMs:
-		err = r.completeCopy(ctx, r.incoming, time.Duration(k.EndPauseMs)*time.Millisecond)
+		err = r.completeCopy(ctx, time.Duration(k.EndPauseMs)*time.Millisecond)
 	default:
 		err = errors.New("the source sent an unexpected message")
 	}
@@ -196,7 +198,7 @@ func (r *receiver) writeBatch(ctx context.Context, number uint64, batch []byte) 
 	if r.resumable && number != r.written+1 {
 		return fmt.Errorf("the source sent batch %d after batch %d", number, r.written)
 	}
-	if err := whenConfirmed(ctx, func() error { return r.primary.store.WriteMoveBatch(r.namespace, r.move, batch) }); err != nil {
+	if err := whenConfirmed(ctx, func() error { return r.primary.store.WriteMoveBatch(uint64(r.shard), r.move, batch) }); err != nil {
 		return err
 	}
 	r.written = number
@@ -204,25 +206,36 @@ func (r *receiver) writeBatch(ctx context.Context, number uint64, batch []byte) 
 	return nil
 }
 
-// completeCopy completes the copy durably, and asks for the switch. paused is the time since the source's seal.
-func (t *transfer) completeCopy(ctx context.Context, incoming placement.Copy, paused time.Duration) error {
+// endRound makes the batches so far durable. The copy is consistent at this point, and the source may seal next.
+func (r *receiver) endRound(ctx context.Context) error {
+	if child, ns := r.worker.cfg.Views.Current().Shard(r.shard); r.isChild {
+		if err := checkShare(ns, child, r.primary.usage(r.shard)); err != nil {
+			return err
+		}
+	}
+	return whenConfirmed(ctx, func() error { return r.primary.store.SyncMoveBatches(uint64(r.shard), r.move) })
+}
+
+// completeCopy completes the copy durably. Unless it is the child of a split, whose source collects all arrivals, it then asks
+// for the switch. paused is the time since the source's seal.
+func (r *receiver) completeCopy(ctx context.Context, paused time.Duration) error {
 	sealedAt := time.Now().Add(-paused)
 	// An entry of a later epoch must not complete the copy: rows may have been lost in between.
-	if epoch := t.primary.store.Applied().Epoch; epoch != t.primary.epoch {
+	if epoch := r.primary.store.Applied().Epoch; epoch != r.primary.epoch {
 		return fmt.Errorf("the target group's primary changed or restarted during the move (epoch %d)", epoch)
 	}
-	if err := t.primary.store.SetCopyState(t.namespace, t.move, incoming, placement.Arrive(incoming)); err != nil {
+	if err := r.primary.setCopyState(r.shard, r.move, r.incoming, placement.Arrive(r.incoming)); err != nil {
 		return fmt.Errorf("complete the copy: %w", err)
 	}
-	t.withLock(func() { t.phase, t.sealedAt = atollpb.MovePhase_MOVE_PHASE_ARRIVED, sealedAt })
-	t.worker.cfg.Log.Info("the copy of a namespace is complete; asking for the switch", "namespace_id", t.namespace, "move", t.move)
+	if r.isChild {
+		return nil
+	}
 	// Don't depend on the stream, which the source closes as soon as its own view shows the switch.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), t.worker.cfg.TimeoutScale.Scale(sealTimeout))
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.worker.cfg.TimeoutScale.Scale(sealTimeout))
 	defer cancel()
-	err := t.requestWithRetry(ctx, &atollpb.ChangeMoveRequest{Change: atollpb.MoveChange_MOVE_CHANGE_SWITCH, PauseMs: time.Since(sealedAt).Milliseconds()})
-	if err != nil {
+	if err := r.requestSwitch(ctx, sealedAt); err != nil {
 		return fmt.Errorf("request the switch to this group: %w", err)
 	}
-	t.worker.cfg.Log.Info("a namespace has moved to this group", "namespace_id", t.namespace, "move", t.move, "pause", time.Since(sealedAt))
+	r.log.Info("a namespace has moved to this group", "pause", time.Since(sealedAt))
 	return nil
 }

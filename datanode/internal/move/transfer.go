@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"log/slog"
 	"maps"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -17,13 +19,14 @@ import (
 // straysMax limits the stray copies in one report. The others are reported as operators resolve these.
 const straysMax = 1024
 
-// transfer is one primary's side of one attempt to move a namespace.
+// transfer is one primary's side of one attempt to move or split a shard.
 type transfer struct {
-	worker    *Worker
-	primary   primary // Its view shows the move as open.
-	namespace uint64
-	move      uint64
-	history   string
+	worker  *Worker
+	primary primary // Its view shows the move as open.
+	shard   placement.ShardID
+	move    uint64
+	history string
+	log     *slog.Logger
 
 	// Guarded by Worker.mu.
 	phase            atollpb.MovePhase
@@ -33,13 +36,16 @@ type transfer struct {
 
 	// Only the source sets these. They are guarded by Worker.mu too.
 	bytesPerSecond uint64    // The bound on the rate, or 0.
-	behindAt       time.Time // Since when the copy hasn't gained on the namespace's writes. It may be zero, or in the future.
-	outgrownAt     time.Time // Since when the namespace has grown faster than its rows are sent, or zero.
+	behindAt       time.Time // Since when the copy hasn't gained on the shard's writes. It may be zero, or in the future.
+	outgrownAt     time.Time // Since when the shard has grown faster than its rows are sent, or zero.
 	disconnectedAt time.Time // Zero unless the stream is being replaced.
 }
 
-func (w *Worker) newTransfer(p primary, namespace, move uint64, history string) transfer {
-	return transfer{worker: w, primary: p, namespace: namespace, move: move, history: history, phase: atollpb.MovePhase_MOVE_PHASE_COPYING}
+func (w *Worker) newTransfer(p primary, shard placement.ShardID, move uint64, history string) transfer {
+	return transfer{
+		worker: w, primary: p, shard: shard, move: move, history: history, phase: atollpb.MovePhase_MOVE_PHASE_COPYING,
+		log: w.logger(p.view, shard).With("move", move),
+	}
 }
 
 // since returns the time that has passed since t, or 0 if t is zero or in the future.
@@ -58,7 +64,7 @@ func (w *Worker) trackTransfer(t *transfer) (untrack func()) {
 			if w.transfers[t]--; w.transfers[t] == 0 {
 				delete(w.transfers, t)
 			}
-			w.ended = append(w.ended, t.namespace)
+			w.ended = append(w.ended, t.shard)
 		})
 		select {
 		case w.transferEnded <- struct{}{}:
@@ -84,19 +90,22 @@ func whenConfirmed(ctx context.Context, write func() error) error {
 	}
 }
 
-// abort asks the metadata service to end the attempt. The controller then decides whether to try again.
+// abort asks the metadata service to end the attempt. Unless the cause is permanent, the controller decides whether to try again.
 func (t *transfer) abort(ctx context.Context, cause error) {
-	log := t.worker.cfg.Log.With("namespace_id", t.namespace, "move", t.move)
-	log.Warn("giving up this attempt to move a namespace", "err", cause)
-	err := t.requestWithRetry(ctx, &atollpb.ChangeMoveRequest{Change: atollpb.MoveChange_MOVE_CHANGE_ABORT, Reason: strings.ToValidUTF8(cause.Error(), "?")})
+	t.log.Warn("giving up this attempt to move a namespace", "err", cause)
+	change := atollpb.MoveChange_MOVE_CHANGE_ABORT
+	if isPermanent(cause) {
+		change = atollpb.MoveChange_MOVE_CHANGE_FAIL
+	}
+	err := t.requestWithRetry(ctx, &atollpb.ChangeMoveRequest{Change: change, Reason: strings.ToValidUTF8(cause.Error(), "?")})
 	if err != nil && ctx.Err() == nil {
-		log.Info("the move was not aborted", "err", err)
+		t.log.Info("the move was not aborted", "err", err)
 	}
 }
 
 // requestWithRetry sends a request about the move until the metadata service answers, or ctx ends.
 func (t *transfer) requestWithRetry(ctx context.Context, r *atollpb.ChangeMoveRequest) error {
-	r.NamespaceId, r.MoveId = t.namespace, t.move
+	r.NamespaceId, r.MoveId = uint64(t.shard), t.move
 	for backoff := (retry.Backoff{Min: 10 * time.Millisecond, Max: time.Second}); ; {
 		err := t.worker.sendChangeMoveRequest(ctx, t.primary, r)
 		if _, refused := errors.AsType[refusal](err); err == nil || refused || !backoff.Wait(ctx) {
@@ -105,23 +114,29 @@ func (t *transfer) requestWithRetry(ctx context.Context, r *atollpb.ChangeMoveRe
 	}
 }
 
-// setCopyMismatch records whether the group's copy of a namespace disagrees with the view. Only Run calls it.
-func (w *Worker) setCopyMismatch(id uint64, stray bool) {
+// requestSwitch asks the metadata service to complete the move.
+func (t *transfer) requestSwitch(ctx context.Context, sealedAt time.Time) error {
+	t.withLock(func() { t.phase, t.sealedAt = atollpb.MovePhase_MOVE_PHASE_ARRIVED, sealedAt })
+	t.log.Info("the copy of a namespace is complete; asking for the switch")
+	return t.requestWithRetry(ctx, &atollpb.ChangeMoveRequest{Change: atollpb.MoveChange_MOVE_CHANGE_SWITCH, PauseMs: time.Since(sealedAt).Milliseconds()})
+}
+
+// recordIfStray records whether the group's copy of a shard disagrees with the view. Only Run calls it.
+func (w *Worker) recordIfStray(id placement.ShardID) {
+	a, ok := w.primary.placementOf(id)
+	_, ns := w.primary.view.Shard(id)
+	c := w.primary.copyState(id)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if !stray {
+	if ok && placement.Stray(a, c) || ns == nil && placement.Orphan(c) {
+		w.strays[id] = c.Report(id, uint64(max(w.primary.usage(id).Keys, 0)))
+	} else {
 		delete(w.strays, id)
-		return
-	}
-	c := w.primary.store.CopyState(id)
-	w.strays[id] = &atollpb.CopyReport{
-		NamespaceId: id, Phase: uint32(c.Phase), Move: c.Move, SealedBy: c.SealedBy, History: c.History,
-		Keys: uint64(max(w.primary.store.Usage(id).Keys, 0)),
 	}
 }
 
 // Report returns the progress of this node's transfers, and its copies that disagree with the view. Both lists are
-// sorted by namespace. pending is true until the worker has checked all copies in the present epoch and metadata history.
+// sorted by shard. pending is true until the worker has checked all copies in the present epoch and metadata history.
 func (w *Worker) Report() (moves []*atollpb.MoveProgress, strays []*atollpb.CopyReport, pending bool) {
 	now := w.primaryState(w.cfg.Views.Current())
 	w.mu.Lock()
@@ -131,7 +146,7 @@ func (w *Worker) Report() (moves []*atollpb.MoveProgress, strays []*atollpb.Copy
 		now.view.Cluster().GetMetadataHistoryId() != was.view.Cluster().GetMetadataHistoryId())
 	for t := range w.transfers {
 		moves = append(moves, &atollpb.MoveProgress{
-			NamespaceId: t.namespace, MoveId: t.move, Phase: t.phase, BytesCopied: t.copied, BytesExpected: t.expected, LagBytes: t.lagBytes,
+			NamespaceId: uint64(t.shard), MoveId: t.move, Phase: t.phase, BytesCopied: t.copied, BytesExpected: t.expected, LagBytes: t.lagBytes,
 			PauseMs: since(t.sealedAt).Milliseconds(), BytesPerSecond: t.bytesPerSecond,
 			BehindMs: max(since(t.behindAt), since(t.outgrownAt)).Milliseconds(), DisconnectedMs: since(t.disconnectedAt).Milliseconds(),
 		})

@@ -1,6 +1,6 @@
-// Package move is the data nodes' part of moving a namespace to another group. On each primary a Worker follows the
-// view. It sends and receives the namespaces of open moves, clears the seals of aborted moves, drops stale copies, and
-// carries out assignments. Package placement makes the decisions, and package store does the reading and writing.
+// Package move is the data nodes' part of moving a shard to another group, and of splitting it. On each primary a Worker
+// follows the view. It sends and receives the shards of open moves, clears the seals of aborted moves, drops stale copies,
+// and carries out assignments. Package placement makes the decisions, and package store does the reading and writing.
 package move
 
 import (
@@ -34,6 +34,8 @@ type Config struct {
 	Conn func(address string) (grpc.ClientConnInterface, error)
 	// Change makes one attempt to send a request to the metadata service.
 	Change func(context.Context, *atollpb.ChangeMoveRequest) (*atollpb.ChangeMoveResponse, error)
+	// Restoring, if not nil, reports whether a restore on this node writes to a namespace.
+	Restoring func(namespace uint64) bool
 	// BytesPerSecond bounds a move whose request has no bound of its own. 0 means no bound.
 	BytesPerSecond int64
 	TimeoutScale   rpc.TimeoutScale
@@ -46,30 +48,30 @@ type Worker struct {
 	cfg Config
 
 	// Only Run accesses these fields.
-	primary primary           // Its view is the last one whose changes are in pending.
-	pending map[uint64]bool   // The namespaces that need another look even if their record doesn't change.
-	drops   map[uint64]uint64 // For each drop that the in-sync set may still lack, an index of the log at or after its entry.
-	sending map[uint64]*sender
+	primary primary                      // Its view is the last one whose changes are in pending.
+	pending map[placement.ShardID]bool   // The shards that need another look even if their record doesn't change.
+	drops   map[placement.ShardID]uint64 // For each drop that the in-sync set may still lack, an index of the log at or after its entry.
+	sending map[placement.ShardID]*sender
 	senders sync.WaitGroup
 
 	transferEnded chan struct{} // Wakes Run.
 
 	mu        sync.Mutex
-	transfers map[*transfer]int              // Those in progress, in either direction, with the number of their goroutines.
-	receiving map[uint64]*receiver           // The transfers that a source may resume, by namespace.
-	strays    map[uint64]*atollpb.CopyReport // By namespace.
-	checked   primary                        // The store, epoch and view for which all copies have been checked.
-	// The namespaces whose transfer has ended since Run last looked. The transfer may have changed the copy after the
+	transfers map[*transfer]int                         // Those in progress, in either direction, with the number of their goroutines.
+	receiving map[placement.ShardID]*receiver           // The transfers that a source may resume, by shard.
+	strays    map[placement.ShardID]*atollpb.CopyReport // By shard.
+	checked   primary                                   // The store, epoch and view for which all copies have been checked.
+	// The shards whose transfer has ended since Run last looked. The transfer may have changed the copy after the
 	// last change of the view, as a late seal does.
-	ended []uint64
+	ended []placement.ShardID
 }
 
 // NewWorker returns a Worker. Call Run on it.
 func NewWorker(c Config) *Worker {
 	return &Worker{
-		cfg: c, pending: make(map[uint64]bool), sending: make(map[uint64]*sender), transferEnded: make(chan struct{}, 1),
-		drops: make(map[uint64]uint64), transfers: make(map[*transfer]int), receiving: make(map[uint64]*receiver),
-		strays: make(map[uint64]*atollpb.CopyReport),
+		cfg: c, pending: make(map[placement.ShardID]bool), sending: make(map[placement.ShardID]*sender), transferEnded: make(chan struct{}, 1),
+		drops: make(map[placement.ShardID]uint64), transfers: make(map[*transfer]int), receiving: make(map[placement.ShardID]*receiver),
+		strays: make(map[placement.ShardID]*atollpb.CopyReport),
 	}
 }
 
@@ -90,15 +92,31 @@ func (w *Worker) primaryState(v *tenant.View) primary {
 	return primary{store: s, group: w.cfg.GroupID(), epoch: s.Applied().Epoch, view: v}
 }
 
-// placementOf returns what the view says about a namespace. ok is false if the namespace is unknown or deleted.
-func (p primary) placementOf(namespace uint64) (a placement.Admission, ok bool) {
+// placementOf returns what the view says about a shard. ok is false if the shard is unknown or deleted.
+func (p primary) placementOf(id placement.ShardID) (a placement.Admission, ok bool) {
 	a = placement.Admission{Group: p.group, Revision: p.view.Revision(), History: p.view.Cluster().GetMetadataHistoryId()}
-	ns := p.view.Namespace(namespace)
+	shard, ns := p.view.Shard(id)
 	if ns == nil || ns.Deleted() {
 		return a, false
 	}
-	a.Placement = ns.Placement
+	a.Placement, a.Origin = shard.Placement, shard.Origin()
 	return a, true
+}
+
+func (p primary) copyState(id placement.ShardID) placement.Copy { return p.store.CopyState(uint64(id)) }
+
+func (p primary) usage(id placement.ShardID) store.Counters { return p.store.Usage(uint64(id)) }
+
+func (p primary) setCopyState(id placement.ShardID, revision uint64, from, to placement.Copy) error {
+	return p.store.SetCopyState(uint64(id), revision, from, to)
+}
+
+// logger returns a logger that names a shard's namespace, and the shard unless it is the root.
+func (w *Worker) logger(v *tenant.View, id placement.ShardID) *slog.Logger {
+	if shard, ns := v.Shard(id); ns != nil && !shard.IsRoot() {
+		return w.cfg.Log.With("namespace_id", ns.ID, "shard_id", uint64(id))
+	}
+	return w.cfg.Log.With("namespace_id", uint64(id))
 }
 
 // Run works until ctx ends.
@@ -113,7 +131,7 @@ func (w *Worker) Run(ctx context.Context) {
 			_, roleChanged = s.WatchRole()
 			committed = s.Log().CommitAdvanced(s.Log().Committed())
 		}
-		w.queueChangedNamespaces()
+		w.queueChangedShards()
 		if w.reconcile(ctx); len(w.drops) == 0 {
 			committed = nil
 		}
@@ -129,23 +147,32 @@ func (w *Worker) Run(ctx context.Context) {
 	}
 }
 
-// queueChangedNamespaces adds the namespaces whose records have changed to pending. It goes through all namespaces only in a new
+// queueChangedShards adds the shards whose records have changed to pending. It goes through all shards only in a new
 // epoch, or if the view's recent changes are no longer known.
-func (w *Worker) queueChangedNamespaces() {
+func (w *Worker) queueChangedShards() {
 	v, touched, known := w.cfg.Views.ChangedNamespaces(w.primary.view)
 	was, now := w.primary, w.primaryState(v)
 	w.primary = now
 	w.mu.Lock()
-	touched, w.ended = append(touched, w.ended...), nil
-	maps.DeleteFunc(w.receiving, func(_ uint64, r *receiver) bool { return !r.isMoveInProgress() })
+	for _, id := range w.ended {
+		w.pending[id] = true
+	}
+	for id, r := range w.strays {
+		if slices.Contains(touched, r.OriginNamespaceId) { // The purge of a namespace includes children that its record lacks.
+			w.pending[id] = true
+		}
+	}
+	w.ended = nil
+	maps.DeleteFunc(w.receiving, func(_ placement.ShardID, r *receiver) bool { return !r.isMoveInProgress() })
 	w.mu.Unlock()
 	if now.store == was.store && now.epoch == was.epoch && known && now.store != nil {
 		for _, id := range touched {
-			w.pending[id] = true
+			w.queueShards(was.view.Namespace(id)) // A shard may have left the record.
+			w.queueShards(v.Namespace(id))
 		}
 		return
 	}
-	if now.store != was.store || now.epoch != was.epoch {
+	if now.store == nil || now.store != was.store || now.epoch != was.epoch {
 		for id := range w.sending {
 			w.stopSending(id)
 		}
@@ -161,22 +188,31 @@ func (w *Worker) queueChangedNamespaces() {
 	}
 	for ns := range v.AllNamespaces() {
 		if ns.Placement != nil {
-			w.pending[ns.ID] = true
+			w.queueShards(ns)
 		}
 	}
 	for _, id := range now.store.MovedNamespaces() {
-		w.pending[id] = true
+		w.pending[placement.ShardID(id)] = true
 	}
 }
 
-// reconcile brings the pending namespaces in line with the view. It reports stray copies, and starts and stops
+func (w *Worker) queueShards(ns *tenant.Namespace) {
+	if ns == nil {
+		return
+	}
+	for _, s := range ns.AllShards() {
+		w.pending[s.ID] = true
+	}
+}
+
+// reconcile brings the pending shards in line with the view. It reports stray copies, and starts and stops
 // transfers first, because the other steps wait for the disk and for the metadata service. Of those steps, clearing seals
 // comes first, because clients wait for it.
 func (w *Worker) reconcile(ctx context.Context) {
 	p, ids := w.primary, slices.Sorted(maps.Keys(w.pending))
 	for _, id := range ids {
-		a, ok := p.placementOf(id)
-		w.setCopyMismatch(id, ok && placement.Stray(a, p.store.CopyState(id))) // A report without it would say that all is well.
+		a, _ := p.placementOf(id)
+		w.recordIfStray(id) // A report without it would say that all is well.
 		m := placement.Sends(a, p.epoch)
 		if s := w.sending[id]; s != nil && (s.move != m.GetId() || s.history != a.History) {
 			w.stopSending(id)
@@ -192,13 +228,13 @@ func (w *Worker) reconcile(ctx context.Context) {
 	w.mu.Unlock()
 	began := time.Now()
 	for _, id := range p.sortSealedFirst(ids) {
-		// Don't let many slow steps delay the next transfer. The remaining namespaces stay pending.
+		// Don't let many slow steps delay the next transfer. The remaining shards stay pending.
 		if ctx.Err() != nil || time.Since(began) > recheckEvery && w.cfg.Views.Current() != p.view {
 			return
 		}
 		again, err := w.reconcileCopy(ctx, id)
 		if err != nil && ctx.Err() == nil && !errors.Is(err, store.ErrPrimaryUnconfirmed) {
-			w.cfg.Log.Warn("can't update this group's copy of a namespace yet; retrying", "namespace_id", id, "err", err)
+			w.logger(w.primary.view, id).Warn("can't update this group's copy of a namespace yet; retrying", "err", err)
 		}
 		if err == nil && !again {
 			delete(w.pending, id)
@@ -206,12 +242,12 @@ func (w *Worker) reconcile(ctx context.Context) {
 	}
 }
 
-// sortSealedFirst moves the namespaces whose seal is to be cleared to the front.
-func (p primary) sortSealedFirst(ids []uint64) []uint64 {
+// sortSealedFirst moves the shards whose seal is to be cleared to the front.
+func (p primary) sortSealedFirst(ids []placement.ShardID) []placement.ShardID {
 	front := 0
 	for i, id := range ids {
 		a, _ := p.placementOf(id)
-		if _, ok := placement.Unseal(a, p.store.CopyState(id)); ok {
+		if _, ok := placement.Unseal(a, p.copyState(id)); ok {
 			ids[front], ids[i] = ids[i], ids[front]
 			front++
 		}
@@ -219,17 +255,17 @@ func (p primary) sortSealedFirst(ids []uint64) []uint64 {
 	return ids
 }
 
-// reconcileCopy takes the steps that the view asks of the group's copy of a namespace. again is true if time alone may
+// reconcileCopy takes the steps that the view asks of the group's copy of a shard. again is true if time alone may
 // make another step due.
-func (w *Worker) reconcileCopy(ctx context.Context, id uint64) (again bool, err error) {
+func (w *Worker) reconcileCopy(ctx context.Context, id placement.ShardID) (again bool, err error) {
 	p, droppedAt := w.primary, w.drops[id]
 	delete(w.drops, id)
 	a, ok := p.placementOf(id)
 	if !ok {
 		return false, nil
 	}
-	defer func() { w.setCopyMismatch(id, placement.Stray(a, p.store.CopyState(id))) }()
-	c := p.store.CopyState(id)
+	defer w.recordIfStray(id)
+	c := p.copyState(id)
 	if next, ok := placement.Unseal(a, c); ok {
 		return false, w.unseal(ctx, id, a, c, next)
 	}
@@ -239,15 +275,15 @@ func (w *Worker) reconcileCopy(ctx context.Context, id uint64) (again bool, err 
 	next, due := placement.Drop(a, c, w.cfg.Now().UnixMilli(), p.store.DiskLow())
 	if due == nil {
 		if next, ok := placement.Reseal(a, c); ok {
-			err = p.store.SetCopyState(id, a.Revision, c, next)
+			err = p.setCopyState(id, a.Revision, c, next)
 		}
 		return placement.StaleIn(a.Placement, a.Group) != nil, err
 	}
 	// An unchanged copy may come from an attempt that failed before its entry was fsynced.
 	if next == c {
 		err = p.store.WaitDurable(p.store.Applied().Index, store.Local)
-	} else if err = p.store.SetCopyState(id, a.Revision, c, next); err == nil {
-		w.cfg.Log.Info("dropped a stale copy of a namespace", "namespace_id", id, "move", due.Move)
+	} else if err = p.setCopyState(id, a.Revision, c, next); err == nil {
+		w.logger(w.primary.view, id).Info("dropped a stale copy of a namespace", "move", due.Move)
 	}
 	if err != nil {
 		return true, err
@@ -261,34 +297,34 @@ func (w *Worker) reconcileCopy(ctx context.Context, id uint64) (again bool, err 
 		w.drops[id] = droppedAt
 		return true, nil
 	}
-	return false, w.sendChangeMoveRequest(ctx, p, &atollpb.ChangeMoveRequest{NamespaceId: id, MoveId: due.Move, Change: atollpb.MoveChange_MOVE_CHANGE_DROPPED})
+	return false, w.sendChangeMoveRequest(ctx, p, &atollpb.ChangeMoveRequest{NamespaceId: uint64(id), MoveId: due.Move, Change: atollpb.MoveChange_MOVE_CHANGE_DROPPED})
 }
 
 // unseal clears the seal of an aborted move. Clients are waiting, so a new primary does it as soon as it has its lease.
-func (w *Worker) unseal(ctx context.Context, id uint64, a placement.Admission, c, next placement.Copy) error {
+func (w *Worker) unseal(ctx context.Context, id placement.ShardID, a placement.Admission, c, next placement.Copy) error {
 	ctx, cancel := context.WithTimeout(ctx, recheckEvery)
 	defer cancel()
-	if err := whenConfirmed(ctx, func() error { return w.primary.store.SetCopyState(id, a.Revision, c, next) }); err != nil {
+	if err := whenConfirmed(ctx, func() error { return w.primary.setCopyState(id, a.Revision, c, next) }); err != nil {
 		return err
 	}
-	w.cfg.Log.Info("a move was aborted after its seal; this group serves the namespace again", "namespace_id", id, "move", c.SealedBy)
+	w.logger(w.primary.view, id).Info("a move was aborted after its seal; this group serves the namespace again", "move", c.SealedBy)
 	return nil
 }
 
-// applyAssignment carries out an assignment of a namespace to this group, by an operator or after a restore.
-func (w *Worker) applyAssignment(id uint64, a placement.Admission, c, next placement.Copy, wipe bool) error {
+// applyAssignment carries out an assignment of a shard to this group, by an operator or after a restore.
+func (w *Worker) applyAssignment(id placement.ShardID, a placement.Admission, c, next placement.Copy, wipe bool) error {
 	if wipe && c.Phase != placement.Dropped {
 		dropped := c
 		dropped.Phase = placement.Dropped
-		if err := w.primary.store.SetCopyState(id, a.Revision, c, dropped); err != nil {
+		if err := w.primary.setCopyState(id, a.Revision, c, dropped); err != nil {
 			return err
 		}
 		c = dropped
 	}
-	if err := w.primary.store.SetCopyState(id, a.Revision, c, next); err != nil {
+	if err := w.primary.setCopyState(id, a.Revision, c, next); err != nil {
 		return err
 	}
-	w.cfg.Log.Warn("this group now serves a namespace that was assigned to it", "namespace_id", id, "empty", wipe)
+	w.logger(w.primary.view, id).Warn("this group now serves a namespace that was assigned to it", "empty", wipe)
 	return nil
 }
 
