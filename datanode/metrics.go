@@ -41,7 +41,7 @@ func (n *Node) stateMetrics() prometheus.Collector {
 func (n *Node) importMetrics() prometheus.Collector {
 	return metric.New(nil, func(emit func(float64, ...string)) {
 		if s := n.member.Store(); s != nil {
-			emit(float64(len(s.ImportingNamespaces())))
+			emit(float64(len(n.lockingImports(s))))
 		}
 	}, metric.Of("atoll_namespaces_importing", "Namespaces that refuse writes until their import ends. atoll status lists them.", func(n float64) float64 { return n }))
 }

@@ -3,6 +3,7 @@ package datanode
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/atolldb/atoll/datanode/membership"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -51,7 +53,7 @@ func (r *reportSource) Report() *atollpb.NodeReport {
 	report.Moves, report.StrayCopies, report.StrayCopiesPending = r.n.moves.Report()
 	report.Health = r.n.healthFacts()
 	if s := r.n.member.Store(); s != nil {
-		report.Health.ImportIdleMs = r.imports.idleTimes(s, report.ImportingNamespaces, time.Now())
+		report.Health.ImportIdleMs = r.imports.idleTimes(r.n.lockingImports(s), time.Now())
 	}
 	if d := r.n.disk.Load(); d != nil {
 		report.Disk, report.Health.DiskLow = d.use, d.low
@@ -132,10 +134,7 @@ func (n *Node) buildReport(purges *purgeReport) *atollpb.NodeReport {
 	log, applied := s.Log().State(), s.Applied()
 	r.Written = &atollpb.Position{HistoryId: applied.History, Epoch: log.LastEpoch, Index: log.Last}
 	r.SyncedIndex, r.CommitIndex, r.AppliedIndex = log.SyncedIndex, log.Committed, applied.Index
-	// The stale or incoming copy of a move has the import's rows too, but the import goes on in the owner.
-	r.ImportingNamespaces = slices.DeleteFunc(s.ImportingNamespaces(), func(id uint64) bool {
-		return v != nil && v.Namespace(id) != nil && v.Namespace(id).OwnerGroupID() != n.member.GroupID()
-	})
+	r.ImportingNamespaces = slices.Sorted(maps.Keys(n.lockingImports(s)))
 	if from := n.member.RestoreWindow(); !from.IsZero() {
 		r.RestoreWindowMs = from.UnixMilli()
 	}
@@ -171,7 +170,7 @@ func readOnly(s *store.Store) string {
 type purgeReport struct {
 	store *store.Store
 	view  *tenant.View
-	gone  int // Number of namespaces that the store had purged when list was computed.
+	gone  int // Number of shards that the store had purged when list was computed.
 	list  []uint64
 	index uint64 // The log has the purges in list at or before this index.
 }
@@ -190,13 +189,17 @@ func (p *purgeReport) purgedNamespaceIDs(s *store.Store, v *tenant.View, self st
 	return p.list
 }
 
-// unrecordedPurges returns the namespaces in gone, which is sorted, whose tombstones don't list the node self yet.
+// unrecordedPurges returns the namespaces whose shards are all in gone, which is sorted, and whose tombstones don't list the node self yet.
 func unrecordedPurges(v *tenant.View, gone []uint64, self string) (list []uint64) {
 	if len(gone) == 0 {
 		return nil
 	}
+	remains := func(s placement.Shard) bool {
+		_, ok := slices.BinarySearch(gone, uint64(s.ID))
+		return !ok
+	}
 	for ns := range v.Tombstones() {
-		if _, ok := slices.BinarySearch(gone, ns.ID); ok && !slices.Contains(ns.PurgedBy, self) {
+		if !slices.ContainsFunc(ns.AllShards(), remains) && !slices.Contains(ns.PurgedBy, self) {
 			list = append(list, ns.ID)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/mtls"
 )
@@ -27,6 +28,24 @@ func (n *Node) healthFacts() *atollpb.DataHealth {
 	return h
 }
 
+// lockingImports returns, by namespace, the imports of the shards in this group that an import has locked. The stale or
+// incoming copy of a move has the import's rows too, but the import goes on in the owner.
+func (n *Node) lockingImports(s *store.Store) map[uint64][]store.Import {
+	v, imports := n.views.Current(), make(map[uint64][]store.Import)
+	for _, namespace := range s.ImportingNamespaces() {
+		id := placement.ShardID(namespace)
+		if v != nil {
+			if shard, ns := v.Shard(id); ns != nil {
+				if namespace = ns.ID; !shard.IsActive() || shard.Owner() != n.member.GroupID() {
+					continue
+				}
+			}
+		}
+		imports[namespace] = append(imports[namespace], s.Shard(id).Imports()...)
+	}
+	return imports
+}
+
 // importProgress records, for each namespace that is importing data from Redis, when the import last advanced.
 type importProgress map[uint64]importPositions
 
@@ -37,16 +56,16 @@ type importPositions struct {
 
 // idleTimes returns, for each of the namespaces, the milliseconds since its imports were first seen at their current
 // positions.
-func (p *importProgress) idleTimes(s *store.Store, namespaces []uint64, now time.Time) map[uint64]int64 {
+func (p *importProgress) idleTimes(namespaces map[uint64][]store.Import, now time.Time) map[uint64]int64 {
 	if len(namespaces) == 0 {
 		*p = nil
 		return nil
 	}
 	same := func(a, b store.Import) bool { return a.Name == b.Name && bytes.Equal(a.Position, b.Position) }
 	next, idle := importProgress{}, map[uint64]int64{}
-	for _, id := range namespaces {
+	for id, imports := range namespaces {
 		last, known := (*p)[id]
-		if imports := s.Namespace(id).Imports(); !known || !slices.EqualFunc(imports, last.imports, same) {
+		if !known || !slices.EqualFunc(imports, last.imports, same) {
 			last = importPositions{imports, now}
 		}
 		next[id], idle[id] = last, now.Sub(last.since).Milliseconds()

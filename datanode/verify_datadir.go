@@ -15,6 +15,7 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -60,9 +61,9 @@ func Verify(ctx context.Context, dir, nodeID string, say func(Finding)) (Verifie
 	got, err := replication.Verify(ctx, replication.VerifyConfig{
 		FS: vfs.Default, Dir: dir, HadData: hadData,
 		Options: options,
-		Check:   store.Check{Namespaces: view.NamespaceIDs(), Row: datatype.CheckRow, Say: v.reportWithNames},
+		Check:   store.Check{Namespaces: view.ShardIDs(), Slots: view.SlotsOf, Row: datatype.CheckRow, Say: v.reportWithNames},
 	})
-	v.sum.Index, v.sum.Entries, v.sum.Tables, v.sum.Rows, v.sum.Namespaces = got.Applied.Index, got.Entries, got.Tables, got.Rows, len(got.Namespaces)
+	v.sum.Index, v.sum.Entries, v.sum.Tables, v.sum.Rows, v.sum.Namespaces = got.Applied.Index, got.Entries, got.Tables, got.Rows, len(v.namesOf(got.Namespaces))
 	v.checkUnknownNamespaces(got)
 	return v.sum, err
 }
@@ -85,23 +86,28 @@ func (v *verifier) reportFileProblem(name, what string, all bool) {
 
 // reportWithNames reports a finding of the store or the log, with namespace ids replaced by names.
 func (v *verifier) reportWithNames(f replog.Finding) {
-	out := Finding{File: f.File, Offset: f.Offset, What: f.What}
-	for _, id := range f.Namespaces {
-		out.Namespaces = append(out.Namespaces, v.nameOf(id))
-	}
+	out := Finding{File: f.File, Offset: f.Offset, What: f.What, Namespaces: v.namesOf(f.Namespaces)}
 	if f.All {
 		out.Namespaces = []string{"*"}
 	}
 	v.say(out)
 }
 
-func (v *verifier) nameOf(id uint64) string {
-	if v.view != nil {
-		if ns := v.view.Namespace(id); ns != nil {
-			return ns.Name
+// namesOf returns one name for each namespace that has any of the shards.
+func (v *verifier) namesOf(shards []uint64) (names []string) {
+	seen := make(map[*tenant.Namespace]bool)
+	for _, id := range shards {
+		var ns *tenant.Namespace
+		if v.view != nil {
+			_, ns = v.view.Shard(placement.ShardID(id))
+		}
+		if ns == nil {
+			names = append(names, fmt.Sprintf("id %d", id))
+		} else if !seen[ns] {
+			names, seen[ns] = append(names, ns.Name), true
 		}
 	}
-	return fmt.Sprintf("id %d", id)
+	return names
 }
 
 // checkIdentity checks identity.json, and returns whether that file says that the node has data.
@@ -140,8 +146,8 @@ func (v *verifier) checkUnknownNamespaces(got store.Verified) {
 		return
 	}
 	for _, id := range got.Namespaces {
-		if v.view.Namespace(id) == nil {
-			v.say(Finding{File: v.dir, Offset: -1, Namespaces: []string{v.nameOf(id)},
+		if _, ns := v.view.Shard(placement.ShardID(id)); ns == nil {
+			v.say(Finding{File: v.dir, Offset: -1, Namespaces: v.namesOf([]uint64{id}),
 				What: fmt.Sprintf("there are rows of namespace %d, which is not in the node's stored metadata of revision %d", id, v.view.Revision())})
 		}
 	}

@@ -141,10 +141,10 @@ func (c *comparer) startComparison(ctx context.Context, s *store.Store) (*store.
 	return nil, nil
 }
 
-// nextNamespace returns the id of the namespace after c.namespace, wrapping around. It returns 0 if there are no
+// nextNamespace returns the id of the shard after c.namespace, wrapping around. It returns 0 if there are no
 // namespaces.
 func (c *comparer) nextNamespace() uint64 {
-	ids := c.m.cfg.Views.Current().NamespaceIDs()
+	ids := c.m.cfg.Views.Current().ShardIDs()
 	if len(ids) == 0 {
 		return 0
 	}

@@ -3,6 +3,7 @@ package replication
 import (
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"slices"
 )
 
 // purgedView records that a store has erased the rows of all namespaces that a view lists as deleted.
@@ -11,7 +12,7 @@ type purgedView struct {
 	view  *tenant.View
 }
 
-// purgeDeletedNamespaces erases the rows of the view's deleted namespaces, by writing one log entry for each namespace that isn't erased
+// purgeDeletedNamespaces erases the rows of the view's deleted namespaces, by writing one log entry for each shard that isn't erased
 // yet. It skips a damaged store. A failure doesn't keep the node from being the primary: the error is logged once, and
 // Run retries.
 func (m *Member) purgeDeletedNamespaces(s *store.Store, v *tenant.View) {
@@ -29,7 +30,7 @@ func (m *Member) purgeDeletedNamespaces(s *store.Store, v *tenant.View) {
 		if s.WasPurged(n.ID) {
 			continue
 		}
-		if err := s.PurgeNamespace(n.ID, n.DeletedRevision); err != nil {
+		if err := purgeShards(s, n); err != nil {
 			if m.unpurged = true; !failed {
 				m.cfg.Logger.Warn("can't purge a deleted namespace yet; retrying", "namespace_id", n.ID, "err", err)
 			}
@@ -38,4 +39,19 @@ func (m *Member) purgeDeletedNamespaces(s *store.Store, v *tenant.View) {
 		m.cfg.Logger.Info("purged a deleted namespace", "namespace_id", n.ID, "revision", n.DeletedRevision)
 	}
 	m.purged = purgedView{s, v}
+}
+
+// purgeShards erases a deleted namespace's shards in every state, and the children of splits that restored metadata doesn't
+// list. The root shard comes last, so that its purge stands for all.
+func purgeShards(s *store.Store, n *tenant.Namespace) error {
+	ids := slices.DeleteFunc(s.MovedNamespaces(), func(id uint64) bool { return s.CopyState(id).Origin.Namespace != n.ID })
+	for _, shard := range slices.Backward(n.AllShards()) {
+		ids = append(ids, uint64(shard.ID))
+	}
+	for _, id := range ids {
+		if err := s.PurgeNamespace(id, n.DeletedRevision); err != nil {
+			return err
+		}
+	}
+	return nil
 }

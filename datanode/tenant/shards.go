@@ -2,8 +2,10 @@ package tenant
 
 import (
 	"cmp"
+	"slices"
 	"sort"
 
+	"github.com/atolldb/atoll/internal/hashslot"
 	"github.com/atolldb/atoll/internal/placement"
 )
 
@@ -46,6 +48,29 @@ func (v *View) Shard(id placement.ShardID) (placement.Shard, *Namespace) {
 		return placement.RootShard(n.ID, n.Placement), n
 	}
 	return placement.Shard{}, nil
+}
+
+// ShardIDs returns the ids under which a store may have rows, in ascending order: those of all shards in every state,
+// also of tombstones. v may be nil.
+func (v *View) ShardIDs() []uint64 {
+	ids := v.NamespaceIDs()
+	if v != nil {
+		for s := range v.shards.all() {
+			ids = append(ids, uint64(s.ID))
+		}
+	}
+	slices.Sort(ids)
+	return ids
+}
+
+// SlotsOf returns the slots of a shard, or all slots if the shard is unknown. v may be nil.
+func (v *View) SlotsOf(id placement.ShardID) hashslot.Range {
+	if v != nil {
+		if s, n := v.Shard(id); n != nil {
+			return s.Slots
+		}
+	}
+	return hashslot.All()
 }
 
 // changeShards updates the index of shards in a view that isn't published yet, and still has its former namespaces.
