@@ -41,7 +41,7 @@ func (n *Node) buildServer() error {
 	limits.TimeoutScale, limits.EvictionBytes = n.cfg.TimeoutScale, n.cfg.EvictionBytes
 	ex := command.NewExecutor(command.Config{
 		Node: n, GroupID: n.member.GroupID, Sessions: sessions, Specs: command.All(), Env: env, Limits: limits, Version: n.cfg.Version, Shutdown: n.cfg.Shutdown,
-		Yield: n.yield, Log: n.cfg.Log, LeadingEpoch: n.leadingEpoch,
+		Yield: n.yield, Log: n.cfg.Log, LeadingEpoch: n.leadingEpoch, View: n.views.Current,
 	})
 	n.relay = relay.New(relay.Config{
 		JoinedGroup: n.groupID, NodeID: n.cfg.NodeID, ClusterID: n.identity.ClusterID, Views: n.views, Conn: n.conns.Get,

@@ -29,24 +29,41 @@ import (
 // SetFollowsPrimary marks a session that has come through a balancer. Call it before the session's first command.
 func (s *Session) SetFollowsPrimary() { s.handoff.balanced = true }
 
-// followsPrimary reports whether the session must run on the primary if it has grant g. Admins work with single nodes.
+// runsAtHome reports whether ns is sharded and the session is a plain client's. Such a session follows the primary of the group that
+// has slot 0, on whichever listener it came.
+func (s *Session) runsAtHome(ns *tenant.Namespace) bool {
+	return ns != nil && ns.Sharded() && !ns.ClusterMode && s.kind == sessionClient && !s.Peer.Sentinel
+}
+
+// followsPrimary reports whether the session, whose grant is g, must run on the primary.
 func (s *Session) followsPrimary(g *tenant.Grant) bool {
-	return s.handoff.balanced && s.handoff.allowed && g.Valid() && !g.IsAdmin() && !g.IsAnonymous()
+	return (s.handoff.balanced || s.handoff.atHome.Load()) && s.mayFollow(g)
+}
+
+// followsPrimaryIn is like followsPrimary, for a grant or a record of its namespace that the session may not have yet.
+func (s *Session) followsPrimaryIn(ns *tenant.Namespace, g *tenant.Grant) bool {
+	return (s.handoff.balanced || s.runsAtHome(ns)) && s.mayFollow(g)
+}
+
+// mayFollow reports whether the session can be handed off with grant g. Admins work with single nodes.
+func (s *Session) mayFollow(g *tenant.Grant) bool {
+	return s.handoff.allowed && g.Valid() && !g.IsAdmin() && !g.IsAnonymous()
 }
 
 // mayBeOnWrongNode reports whether the session's commands may have to leave this node, or to wait until it is the primary.
 func (s *Session) mayBeOnWrongNode(handle StoreHandle) bool {
-	return s.place.foreign || s.followsPrimary(&s.auth.grant) && (!handle.Primary() || handle.Store().Role() != store.Primary)
+	return s.place.foreign || s.followsPrimary(&s.auth.grant) && (!s.ns.shards.home().local || !handle.Primary() || handle.Store().Role() != store.Primary)
 }
 
-// recordPrimaryEpoch records the epoch of the owner's primary, for a session that follows it.
-func (s *Session) recordPrimaryEpoch(owner *atollpb.Group, isPrimary bool) {
+// recordPrimaryEpoch records the epoch of the owner's primary, for a session that follows it. followed is false if the session
+// only begins to do so.
+func (s *Session) recordPrimaryEpoch(owner *atollpb.Group, isPrimary, followed bool) {
 	switch last := s.place.epoch.Load(); {
 	case !s.followsPrimary(&s.auth.grant):
 		s.place.epoch.Store(0)
 	case isPrimary:
 		// If another node was the primary in between, its messages were not delivered here.
-		s.conn.closing = s.conn.closing || s.Subscribed() && last != owner.GetEpoch() && !position.IsPreviousEpoch(owner, last)
+		s.conn.closing = s.conn.closing || followed && s.Subscribed() && last != owner.GetEpoch() && !position.IsPreviousEpoch(owner, last)
 		s.place.epoch.Store(owner.GetEpoch())
 	}
 }
@@ -69,26 +86,31 @@ func (e *Executor) WakeOnPrimaryChange(v *tenant.View, all bool) {
 	}
 	e.followedEpoch = epoch
 	for st := range e.namespaceStates {
-		owner := v.GroupOf(st.id)
-		here := owner.GetPrimary() == e.nodeID()
-		behind := func(s *Session) bool {
-			if !s.handoff.balanced {
-				return false
-			}
-			g := s.sharedGrant()
-			return s.followsPrimary(&g) && (!here || s.place.epoch.Load() < owner.GetEpoch())
+		e.wakeFollowers(v, st)
+	}
+}
+
+// wakeFollowers is the part of WakeOnPrimaryChange for one namespace.
+func (e *Executor) wakeFollowers(v *tenant.View, st *namespaceState) {
+	ns, owner := v.Namespace(st.id), v.GroupOf(st.id)
+	here := owner.GetPrimary() == e.nodeID()
+	behind := func(s *Session) bool {
+		if !s.handoff.balanced && !s.runsAtHome(ns) {
+			return false
 		}
-		for _, s := range st.sessionsWhere(behind) {
-			if !here && s.Subscribed() && s.pubsub.sentinelEvents.Load() {
-				// It must hear of the new primary from this node, so it stays until its next command, as a replica's subscriber.
-				s.place.epoch.Store(0)
-				continue
-			}
-			s.handoff.mustRelocate.Store(true)
-			if w := s.block.waiter.Load(); w != nil && !here {
-				w.Unblock(errMoved)
-			}
-			s.push.Notify()
+		g := s.sharedGrant()
+		return s.followsPrimaryIn(ns, &g) && (!here || s.place.epoch.Load() < owner.GetEpoch())
+	}
+	for _, s := range st.sessionsWhere(behind) {
+		if !here && s.Subscribed() && s.pubsub.sentinelEvents.Load() {
+			// It must hear of the new primary from this node, so it stays until its next command, as a replica's subscriber.
+			s.place.epoch.Store(0)
+			continue
 		}
+		s.handoff.mustRelocate.Store(true)
+		if w := s.block.waiter.Load(); w != nil && !here {
+			w.Unblock(errMoved)
+		}
+		s.push.Notify()
 	}
 }

@@ -1,6 +1,8 @@
 package command
 
 import (
+	"cmp"
+
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/script"
 	"github.com/atolldb/atoll/datanode/store"
@@ -18,6 +20,8 @@ type planned struct {
 	failed        bool           // The command was executed and replied with an error.
 	retried       bool           // The command was blocked before, and was counted on its first attempt.
 	monitored     bool           // The command has already been sent to MONITOR clients.
+	unshardable   bool           // The command has run a script that a sharded namespace would have aborted.
+	shard         *activeShard   // Set if the command needs a certain shard of a sharded namespace.
 	end           int            // Offset in the reply buffer at which the command's reply ends.
 	script        *script.Script // The Lua script or function that the command runs. If it is nil, refusal may say why.
 }
@@ -44,6 +48,7 @@ func (c *candidate) planCommand() planned {
 		return p // The zero kind is kindRefused.
 	}
 	p.flags = c.flags(c.store) // This reads the arguments, so it must follow the arity check.
+	p.shard = c.shard
 	multi := &c.session.multi
 	switch {
 	case c.inPrimarySession:
@@ -51,7 +56,7 @@ func (c *candidate) planCommand() planned {
 	case c.forward:
 		p.kind = kindForward
 	case multi.open && !multi.running && c.cmd.Flags&family.FlagInMulti == 0:
-		p.kind = kindQueue
+		p.kind, p.shard = kindQueue, nil
 	case !multi.running && p.flags&(family.FlagSession|family.FlagNetwork) != 0:
 		p.kind = kindStandalone
 	case !c.cmd.usesStore():
@@ -68,6 +73,7 @@ func (c *candidate) planCommand() planned {
 // that can't join the batch, after limit commands, or when the batch has reached its size limit.
 func (e *Executor) plan(dst []planned, c *candidate, s *Session, handle StoreHandle, cmds []redcon.Command, limit int) []planned {
 	bytes, primary, writeRefusal := 0, handle.Primary(), storeWriteRefusal(handle.Store())
+	var shard *activeShard
 	for i := range cmds {
 		*c = candidate{ex: e, session: s, args: cmds[i].Args, store: handle.Store(), handle: handle, primary: primary, writeRefusal: writeRefusal}
 		p := c.planCommand()
@@ -81,12 +87,18 @@ func (e *Executor) plan(dst []planned, c *candidate, s *Session, handle StoreHan
 		if i > 0 && (alone || first || (p.kind == kindForward) != (dst[0].kind == kindForward)) {
 			break
 		}
+		if shard = cmp.Or(shard, p.shard); p.shard != nil && p.shard != shard {
+			break
+		}
 		dst = append(dst, p)
 		bytes += len(cmds[i].Raw)
 		endsMulti := p.kind == kindRefused && p.cmd != nil && p.cmd.Name == "exec" // The next commands must not be queued.
 		if alone || endsMulti || p.mayBlock(cmds[i].Args) || len(dst) >= limit || bytes >= e.limits.RunBytes || s.output.mode == replySkipping {
 			break
 		}
+	}
+	if shard != nil { // The prechecks of a later command may have chosen another.
+		s.bindShard(shard)
 	}
 	*c = candidate{} // Drop the arguments, which would keep the connection's buffer alive.
 	return dst
@@ -158,7 +170,7 @@ func (e *Executor) buildTxOptions(sc *scratch, parts []batchPart, handle StoreHa
 			}
 		}
 	}
-	if b := &parts[0].session.ns.state.blocked; r.Write && !r.Exclusive && b.HasDestinations() {
+	if b := &parts[0].session.ns.shard.blocked; r.Write && !r.Exclusive && b.HasDestinations() {
 		sc.hashes = b.AppendDestinationLocks(sc.hashes, sc.plannedKeys(parts))
 	}
 	r.Hashes = sc.hashes

@@ -25,11 +25,13 @@ type waiter = blocking.Waiter[blockedCall]
 
 // blockedCall is a command that is blocked on keys.
 type blockedCall struct {
-	session *Session
-	cmd     *command
-	args    [][]byte      // Unless they are copied, they point into the connection's buffer, which isn't reused during the wait.
-	copied  []byte        // The contents of args, if the command is short.
-	spent   time.Duration // The total execution time of the command's attempts, for the slow log.
+	session  *Session
+	shard    *activeShard
+	revision uint64 // Of the view that shard comes from.
+	cmd      *command
+	args     [][]byte      // Unless they are copied, they point into the connection's buffer, which isn't reused during the wait.
+	copied   []byte        // The contents of args, if the command is short.
+	spent    time.Duration // The total execution time of the command's attempts, for the slow log.
 	// suspended is true if the wait was left to an event loop before. Only the session's own goroutine uses it.
 	suspended bool
 
@@ -58,12 +60,13 @@ func (c *Ctx) Block(on family.On) {
 		on.None(c.Out)
 	case !c.handle.Primary():
 		c.Fail(errReadOnly)
-	case s.block.waiter.Load() != nil:
+	case s.block.waiter.Load() != nil && s.block.waiter.Load().Call.shard.ID == s.ns.shard.ID:
 		s.stopAttempt(waitKeys)
 		s.block.waiter.Load().Resume(on.Retry)
 	default:
+		c.ex.removeWaiter(s)                                    // A retry may have come from a shard that has been split.
 		c.Tx.ChargeWorking(len(on.Keys) * blocking.KeyOverhead) // During the wait, this memory counts as the session's buffers.
-		call := blockedCall{session: s, cmd: find(c.ex.table.byName, c.Args[0]), args: c.Args}
+		call := blockedCall{session: s, shard: s.ns.shard, revision: s.place.admission.Revision, cmd: find(c.ex.table.byName, c.Args[0]), args: c.Args}
 		if on.Args != nil {
 			call.args = on.Args
 		}
@@ -75,7 +78,7 @@ func (c *Ctx) Block(on family.On) {
 		if s.request.blockedFor(c.Env.Clock()); on.Timeout > 0 {
 			deadline = s.request.blockedSince.Add(on.Timeout)
 		}
-		queues := &s.ns.state.blocked
+		queues := &s.ns.shard.blocked
 		w := queues.NewWaiter(call, s.DB, on, call.cmd.Flags&family.FlagWrite != 0, deadline)
 		s.stopAttempt(waitKeys)
 		queues.Add(w) // Other goroutines may end the waiter as soon as they see it, so it must be queued first.
@@ -86,7 +89,7 @@ func (c *Ctx) Block(on family.On) {
 
 // noteWrite is called after a write command, so that the batch serves the clients that are blocked on its keys.
 func (sc *scratch) noteWrite(c *Ctx, cmd *command) {
-	switch queues := &c.Session.ns.state.blocked; {
+	switch queues := &c.Session.ns.shard.blocked; {
 	case c.Flags&family.FlagExclusive != 0:
 		sc.blocking.MarkAllServableKeysReady(queues, &sc.tx)
 	case c.waiter != nil:
@@ -129,7 +132,7 @@ func (sc *scratch) plannedKeys(parts []batchPart) (keys []blocking.Key) {
 
 // serveWaiters serves the clients that are blocked on the keys that session s has written in the batch so far.
 func (e *Executor) serveWaiters(sc *scratch, s *Session) {
-	sc.blocking.Serve(&s.ns.state.blocked, &blocking.Server[blockedCall]{
+	sc.blocking.Serve(&s.ns.shard.blocked, &blocking.Server[blockedCall]{
 		Tx: &sc.tx, Own: s.block.waiter.Load(), BytesMax: e.limits.RunBytes,
 		Allowed: func(c *blockedCall) bool { return c.session.CredentialsValid(sc.ctx.handle.View(), sc.tx.Now()) },
 		Execute: func(w *waiter, k blocking.Key) (int, bool) { return e.executeWaiter(sc, s.ns.restrictions, w, k) },

@@ -24,10 +24,10 @@ func (e *Executor) delayPausedCommands(s *Session, plan []planned) (n int) {
 	return n
 }
 
-// WritesPaused reports whether CLIENT PAUSE stops a namespace's writes. Its keys must not change during the pause, so even
+// WritesPaused reports whether CLIENT PAUSE stops a shard's writes. Its keys must not change during the pause, so even
 // expired keys must not be deleted.
-func (e *Executor) WritesPaused(namespace uint64) bool {
-	return e.pauses.Any() && e.pauses.Applies(namespace, e.env.NowMS())
+func (e *Executor) WritesPaused(shard uint64) bool {
+	return e.pauses.Any() && e.pauses.Applies(tenantOf(e.view(), shard), e.env.NowMS())
 }
 
 // pausable reports whether a pause delays the command. all is true for CLIENT PAUSE ALL. CLIENT PAUSE, CLIENT UNPAUSE,

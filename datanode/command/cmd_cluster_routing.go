@@ -10,6 +10,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/internal/topology"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/hashslot"
+	"github.com/atolldb/atoll/internal/placement"
 )
 
 // Cluster mode: redirecting commands.
@@ -48,9 +49,9 @@ func (s *Session) usesClusterMode(ns *tenant.Namespace) bool {
 	return ns.ClusterMode && !s.auth.grant.IsAdmin() && !s.Peer.Sentinel && s.kind == sessionClient
 }
 
-// onNonOwnerShard reports whether the session is in cluster mode, and the handle's group doesn't own its namespace.
+// onNonOwnerShard reports whether the session is in cluster mode, and the handle's group owns no shard of its namespace.
 func (s *Session) onNonOwnerShard(handle StoreHandle) bool {
-	return s.ns.clusterMode && handle.View().GroupOf(s.auth.grant.NamespaceID) != handle.Group()
+	return s.ns.clusterMode && handle.View().Group(s.ns.shards.first.Owner()) != handle.Group()
 }
 
 // checkClusterRouting is the precheck of a session in cluster mode. It refuses a command whose keys are in several slots, and
@@ -59,6 +60,9 @@ func (c *candidate) checkClusterRouting() string {
 	s := c.session
 	if s.multi.running || c.cmd.Flags&family.FlagInMulti != 0 && c.cmd.Name != "exec" && c.cmd.Name != "watch" {
 		return "" // EXEC has been routed for the commands that it runs.
+	}
+	if c.shard != nil && c.primary {
+		return "" // checkShard has checked the slots.
 	}
 	if c.cmd.Name == "exec" {
 		return c.checkTransactionRouting()
@@ -142,15 +146,19 @@ func (c *command) runsOnNonOwnerShard() bool {
 	return c.Group == "connection" || c.Group == "cluster" || c.Group == "sentinel"
 }
 
-// redirectError returns the error that sends a client to the primary of its namespace's owner.
+// redirectError returns the error that sends a client to the primary that serves a slot. For noSlot, that is this
+// group's primary if the group has a shard.
 func (c *candidate) redirectError(slot int) string {
-	v := c.handle.View()
-	host, port := topology.SplitAddress(c.session.primaryAddress(v, v.GroupOf(c.session.auth.grant.NamespaceID)))
+	v, shards := c.handle.View(), c.session.ns.shards
+	if slot == noSlot {
+		slot = shards.first.Slots.First
+	}
+	host, port := topology.SplitAddress(c.session.primaryAddress(v, v.Group(shards.ofSlot(slot).Owner())))
 	if host == "" {
 		return string(errClusterDown)
 	}
 	// As in Redis, an IPv6 address has no brackets.
-	return movedPrefix + strconv.Itoa(max(slot, 0)) + " " + host + ":" + port
+	return movedPrefix + strconv.Itoa(slot) + " " + host + ":" + port
 }
 
 // isRoutingError reports whether a refusal comes from route. As in Redis, EXEC replies with it unchanged.
@@ -167,8 +175,7 @@ const redirectDelay = 250 * time.Millisecond
 // Nodes learn of a switchover or a move at slightly different times. If the old primary learns first, the two nodes
 // send clients to each other, and a client uses up its few redirections within a millisecond.
 func (e *Executor) holdIfBecomingPrimary(s *Session, handle StoreHandle, plan []planned) (waits bool) {
-	moved := slices.ContainsFunc(plan, func(p planned) bool { return strings.HasPrefix(p.refusal, movedPrefix) })
-	if !moved || !s.nodeMayBecomePrimary(e, handle) {
+	if !slices.ContainsFunc(plan, func(p planned) bool { return s.nodeMayBecomePrimary(e, handle, p.refusal) }) {
 		return false
 	}
 	waited := s.request.waited(e.env.Clock())
@@ -181,11 +188,18 @@ func (e *Executor) holdIfBecomingPrimary(s *Session, handle StoreHandle, plan []
 	return true
 }
 
-// nodeMayBecomePrimary reports whether a move or a switchover in progress would make this node the namespace's primary.
-func (s *Session) nodeMayBecomePrimary(e *Executor, handle StoreHandle) bool {
-	if s.onNonOwnerShard(handle) {
-		move := handle.View().Namespace(s.auth.grant.NamespaceID).Placement.GetMove()
-		return handle.Primary() && move.GetTarget() == tenant.GroupID(handle.Group())
+// nodeMayBecomePrimary reports whether refusal is a redirection for a slot that a move, a split or a switchover in progress would bring
+// to this node.
+func (s *Session) nodeMayBecomePrimary(e *Executor, handle StoreHandle, refusal string) bool {
+	target, moved := strings.CutPrefix(refusal, movedPrefix)
+	if !moved {
+		return false
+	}
+	number, _, _ := strings.Cut(target, " ")
+	if slot, _ := strconv.Atoi(number); !s.ns.shards.ofSlot(slot).local {
+		return handle.Primary() && slices.ContainsFunc(s.ns.shards.of.AllShards(), func(shard placement.Shard) bool {
+			return shard.Slots.Contains(slot) && shard.Placement.GetMove().GetTarget() == e.groupID()
+		})
 	}
 	p := handle.Group().GetPromotion()
 	return p != nil && p.GetTarget() == e.node.Facts().NodeID

@@ -99,6 +99,16 @@ func (w *infoWriter) server() {
 }
 
 func (w *infoWriter) clients() {
+	var watching, watched, blocked, timed, keys, wokenIfDeleted int
+	for st := range w.namespaces {
+		for id, shard := range st.shardStates {
+			sessions, n := w.handle.Store().WatchCounts(uint64(id))
+			watching, watched = watching+sessions, watched+n
+			blocked, timed = blocked+shard.blocked.Len(), timed+shard.blocked.LenWithTimeout()
+			n, woken := shard.blocked.CountKeys()
+			keys, wokenIfDeleted = keys+n, wokenIfDeleted+woken
+		}
+	}
 	if w.Admin {
 		w.WriteField("connected_clients", w.ex.sessions.Len())
 	} else {
@@ -108,23 +118,13 @@ func (w *infoWriter) clients() {
 	if w.Admin {
 		w.WriteField("blocked_clients", w.ex.blocked.Load()+w.ex.delayed.Load())
 	} else {
-		w.WriteField("blocked_clients", int64(w.Session.ns.state.blocked.Len())+w.Session.ns.state.delayed.Load())
+		w.WriteField("blocked_clients", int64(blocked)+w.Session.ns.state.delayed.Load())
 	}
 	w.WriteField("tracking_clients", w.sum(func(st *namespaceState) int { return st.tracking.ClientCount() }))
 	w.WriteField("pubsub_clients", w.sum(func(st *namespaceState) int { return st.hub.SubscriberCount() }))
-	watching, watched := 0, 0
-	for st := range w.namespaces {
-		sessions, keys := w.handle.Store().WatchCounts(st.id)
-		watching, watched = watching+sessions, watched+keys
-	}
 	w.WriteField("watching_clients", watching)
 	w.WriteField("total_watched_keys", watched)
-	w.WriteField("clients_in_timeout_table", w.sum(func(st *namespaceState) int { return st.blocked.LenWithTimeout() }))
-	keys, wokenIfDeleted := 0, 0
-	for st := range w.namespaces {
-		k, woken := st.blocked.CountKeys()
-		keys, wokenIfDeleted = keys+k, wokenIfDeleted+woken
-	}
+	w.WriteField("clients_in_timeout_table", timed)
 	w.WriteField("total_blocking_keys", keys)
 	w.WriteField("total_blocking_keys_on_nokey", wokenIfDeleted)
 }

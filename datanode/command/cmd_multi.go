@@ -9,6 +9,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
+	"github.com/atolldb/atoll/datanode/command/internal/slotspan"
 	"github.com/atolldb/atoll/datanode/command/internal/tracking"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/store"
@@ -48,6 +49,8 @@ type transaction struct {
 	// publishes is true if a queued command publishes a message.
 	publishes bool
 	watched   store.Watched
+	// These are the slots of the queued commands and of the watched keys. They are also kept while there is one shard, which may be split.
+	queuedSpan, watchedSpan slotspan.Span
 	// published holds the messages that the running commands have published. They are delivered after the commit.
 	published []pubsub.Pending
 	// primaryReplies is set on a replica that has forwarded the transaction. It has one element for each queued
@@ -162,6 +165,9 @@ func watch(c *Ctx) {
 		next := datatype.Space{Tx: c.Tx, DB: c.DB}.NextFieldExpiry(key)
 		c.Session.multi.watched.Watch(c.Tx, c.DB, key, next)
 	}
+	var span slotspan.Span
+	c.Session.addToSpan(&span, c.planned.cmd, c.Args)
+	c.Session.multi.watchedSpan.Merge(&span)
 	c.Session.activity.watchedKeys.Store(int32(c.Session.multi.watched.Len()))
 	c.Out.OK()
 }
@@ -176,7 +182,7 @@ func unwatch(c *Ctx) {
 func (s *Session) unwatch() {
 	s.resetPrimarySession()
 	s.multi.watched.Release()
-	s.place.watchLost = false
+	s.place.watchLost, s.multi.watchedSpan = false, slotspan.Span{}
 	s.activity.watchedKeys.Store(0)
 }
 
@@ -198,7 +204,7 @@ func checkTransaction(c *candidate) string {
 	case c.cmd.Flags&family.FlagNoMulti != 0:
 		return string(errNoMulti)
 	case c.cmd.Name != "exec" || t.aborted || c.primary || !c.multiNeedsPrimary():
-	case !c.ex.limits.ForwardWrites:
+	case !c.ex.limits.ForwardWrites || c.session.ns.sharded:
 		return string(errReadOnly)
 	default:
 		c.inPrimarySession = true
@@ -258,6 +264,7 @@ func (s *Session) queueForExec(cmd *command, c *redcon.Command) {
 			t.cmds = slices.Grow(t.cmds, min(len(t.cmds), queueGrowthMax))
 		}
 		t.cmds = append(t.cmds, copyCommand(c.Args, t.raw.take(size)[:0], t.args.take(len(c.Args))))
+		s.addToSpan(&t.queuedSpan, cmd, t.cmds[len(t.cmds)-1].Args)
 		t.bytes += held
 		t.flags |= cmd.Flags
 		t.publishes = t.publishes || cmd.Flags&publishes == publishes

@@ -113,7 +113,7 @@ func (c *Ctx) beginSnapshot(tx *store.Tx, namespace uint64) error {
 		return err
 	}
 	defer handle.Release()
-	ns := handle.Store().Namespace(namespace)
+	ns := c.Session.namespaceIn(handle.Store())
 	before := ns.CopyState()
 	if err := placement.Check(c.Session.place.admission, before); err != nil {
 		return err

@@ -3,9 +3,11 @@ package command
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -64,8 +66,9 @@ func checkWritable(handle StoreHandle, namespace uint64) error {
 		}
 		return nil
 	}
+	owned := func(s placement.Shard) bool { return s.Owner() == handle.Group().GetId() }
 	for ns := range v.Namespaces() {
-		if ns.Durability >= atollpb.Durability_DURABILITY_REPLICATED && ns.OwnerGroupID() == handle.Group().GetId() {
+		if ns.Durability >= atollpb.Durability_DURABILITY_REPLICATED && slices.ContainsFunc(ns.ActiveShards(), owned) {
 			return errTooFewInSync
 		}
 	}

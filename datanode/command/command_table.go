@@ -9,6 +9,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/permission"
 	"github.com/atolldb/atoll/datanode/command/internal/reference"
+	"github.com/atolldb/atoll/datanode/command/internal/slotspan"
 	"github.com/atolldb/atoll/datanode/command/internal/stats"
 )
 
@@ -45,6 +46,7 @@ type command struct {
 	subs   map[string]*command
 	access access
 	needs  permission.Needs
+	slots  slotspan.Rule
 }
 
 // Table finds commands by name. It is immutable.
@@ -96,7 +98,7 @@ func (t *Table) add(s family.Spec, into map[string]*command, prefix string) *com
 		s.Run = onSession(help)
 	}
 	c := &command{Spec: s, full: prefix + s.Name, order: len(t.list), family: group}
-	c.access, c.needs = accessOf(c), permission.NeedsOf(&c.Spec, c.full)
+	c.access, c.needs, c.slots = accessOf(c), permission.NeedsOf(&c.Spec, c.full), slotspan.RuleOf(&c.Spec, c.full)
 	into[s.Name] = c
 	t.list = append(t.list, c)
 	return c

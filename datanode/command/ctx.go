@@ -19,7 +19,7 @@ import (
 type Ctx struct {
 	family.Ctx
 	Env *Env
-	// NS is the session's namespace in the store. It is nil if the call has no transaction.
+	// NS is the batch's shard in the store. It is nil if the call has no transaction.
 	NS      *store.Namespace
 	Session *Session
 
@@ -115,7 +115,7 @@ func (c *Ctx) QuotaBytesLeft() int64 {
 	limit := r.hard.Max().Bytes
 	switch {
 	case c.scratch != nil && c.scratch.margin >= marginOpened:
-		limit = r.usageCeiling(c.Session.ns.state, c.NS.Counters()).Bytes
+		limit = r.usageCeiling(c.NS.Counters()).Bytes
 	case r.evicts:
 		limit += limit / eviction.SpareShare
 	}

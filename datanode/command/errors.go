@@ -79,6 +79,7 @@ var failures = []struct {
 	{store.ErrDamage, errDamage},
 	{store.ErrUnreadable, errUnreadable},
 	{placement.ErrSealed, errSealed},
+	{placement.ErrInactive, errSealed},
 	{placement.ErrNotArrived, errNotArrived},
 	{ErrNotForwarded, errNoPrimary},
 	{ErrSaving, errSaving},

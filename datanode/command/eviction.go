@@ -9,6 +9,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/evict"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/placement"
 )
 
 // This file connects batches to package eviction, whose comment gives the overview. eviction_wait.go has the path of a
@@ -22,7 +23,7 @@ func newEvictionWorker(e *Executor) *eviction.Worker {
 	return eviction.NewWorker(eviction.Node{
 		Acquire:    func(namespace uint64) (eviction.Handle, error) { return e.node.Acquire(namespace) },
 		Changed:    func() <-chan struct{} { return e.node.Changed() },
-		Slot:       func(namespace uint64) *eviction.Slot { return &e.namespaceState(namespace).cache },
+		Slot:       func(s placement.Shard) *eviction.Slot { return &e.namespaceState(s.Namespace).shardState(s.ID).cache },
 		Paused:     e.WritesPaused,
 		Durability: func(ns *tenant.Namespace) store.Durability { return durabilities[ns.Durability] },
 		NowMS:      e.env.NowMS,
@@ -36,7 +37,7 @@ func (e *Executor) RunEviction(ctx context.Context) { e.eviction.Run(ctx) }
 // prepareEviction is called before a batch in a namespace with a policy takes its locks. It returns the tracker for the
 // batch's accesses.
 func (sc *scratch) prepareEviction(w *eviction.Worker, s *Session, locks *store.TxOptions) *evict.Tracker {
-	c := w.GetOrCreateCache(&s.ns.state.cache, sc.ctx.NS, s.ns.restrictions.of)
+	c := w.GetOrCreateCache(&s.ns.shard.cache, sc.ctx.NS, s.ns.shards.of, s.ns.shard.Shard)
 	if locks.Write && c.PrepareForWrite(len(locks.Hashes), sc.ctx.crossConnection) {
 		sc.refill = c
 	}

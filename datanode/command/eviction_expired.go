@@ -45,8 +45,8 @@ func (e *Executor) expireUntilFits(ctx context.Context, s *Session, progress *at
 
 // deleteExpiredBatch deletes one batch of expired keys. more reports whether any may be left.
 func (e *Executor) deleteExpiredBatch(s *Session, progress *atomic.Int64) (fits, more bool, err error) {
-	st := s.ns.state
-	handle, err := e.node.Acquire(st.id)
+	st := s.ns.shard
+	handle, err := e.node.Acquire(st.Namespace)
 	if err != nil {
 		return false, false, eviction.ErrNotEvicting
 	}
@@ -54,7 +54,7 @@ func (e *Executor) deleteExpiredBatch(s *Session, progress *atomic.Int64) (fits,
 	if !handle.Primary() {
 		return false, false, eviction.ErrNotEvicting
 	}
-	data := handle.Store().Namespace(st.id)
+	data := handle.Store().Shard(st.ID)
 	freed, more, err := data.DeleteExpired(nil)
 	if freed.Keys > 0 || freed.Bytes > 0 {
 		progress.Add(1)

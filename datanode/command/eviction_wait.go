@@ -126,7 +126,7 @@ func (sc *scratch) checkFinalQuota(s *Session) error {
 	st, grown := s.ns.state, sc.tx.CounterGrowth()
 	need := usage{Keys: max(grown.Keys, 0), Bytes: max(grown.Bytes, 0)}
 	sc.reserved.add(max(need.Keys-sc.reserved.keys, 0), max(need.Bytes-sc.reserved.bytes, 0))
-	others := st.reservedQuota().Plus(usage{Keys: -sc.reserved.keys, Bytes: -sc.reserved.bytes})
+	others := s.ns.shard.reservedQuota().Plus(usage{Keys: -sc.reserved.keys, Bytes: -sc.reserved.bytes})
 	refusal := noRefusal
 	switch {
 	case !s.ns.restrictions.hard.LacksRoom(sc.ctx.NS.Counters(), need, others.Plus(need)):
@@ -160,19 +160,19 @@ func (sc *scratch) checkFinalQuota(s *Session) error {
 // makes room itself, and keeps the session if that has worked. busy reports that another goroutine is evicting, so that
 // the batch's other sessions need not try.
 func (sc *scratch) evictInEventLoop(s *Session, handle StoreHandle) (busy bool) {
-	c, need := s.ns.state.cache.Load(), s.room.need
+	c, need := s.ns.shard.cache.Load(), s.room.need
 	if c == nil || s.room.measure || s.room.expiry {
 		return false
 	}
 	ok, busy := c.EvictInLoop(handle, need, sc.onWait)
-	if ok && !s.ns.restrictions.hard.LacksRoom(c.Counters(), need, s.ns.state.reservedQuota().Plus(need)) {
+	if ok && !s.ns.restrictions.hard.LacksRoom(c.Counters(), need, s.ns.shard.reservedQuota().Plus(need)) {
 		s.stopAttempt(proceed)
 	}
 	return busy
 }
 
 // reservedQuota returns the quota that batches and waiting writers have reserved.
-func (st *namespaceState) reservedQuota() usage {
+func (st *shardState) reservedQuota() usage {
 	return usage{Keys: st.reservedKeys.Load(), Bytes: st.reservedBytes.Load()}
 }
 
@@ -182,7 +182,7 @@ func (st *namespaceState) reservedQuota() usage {
 // hold no lock and no store handle.
 func (e *Executor) evictUntilFits(ctx context.Context, s *Session) {
 	var err error
-	if c := s.ns.state.cache.Load(); s.room.expiry {
+	if c := s.ns.shard.cache.Load(); s.room.expiry {
 		var progress atomic.Int64
 		err = e.waitWhileFreeing(ctx, s, &progress, func(ctx context.Context) error { return e.expireUntilFits(ctx, s, &progress) })
 	} else if c != nil && !s.room.growthUnknown() {
@@ -224,7 +224,7 @@ func (e *Executor) evictUntilReserved(ctx context.Context, s *Session, c *evicti
 		return err
 	}
 	defer c.Unlock()
-	st, need := s.ns.state, s.room.need
+	st, need := s.ns.shard.shardState, s.room.need
 	if s.room.reserved.stats == nil {
 		s.room.reserved.stats, s.room.reserved.waiting = st, true
 		s.room.reserved.add(need.Keys, need.Bytes)
@@ -254,7 +254,7 @@ func (e *Executor) evictUntilReserved(ctx context.Context, s *Session, c *evicti
 			continue
 		case err == nil, errors.Is(err, store.ErrLocked):
 		case errors.Is(err, store.ErrNoVictim) && reserved != need && !forOthers: // Other writes may bring victims.
-		case errors.Is(err, eviction.ErrNotEvicting) && e.WritesPaused(st.id) && !e.pauses.Applies(s.scopeID(), e.env.NowMS()):
+		case errors.Is(err, eviction.ErrNotEvicting) && e.WritesPaused(s.ns.state.id) && !e.pauses.Applies(s.scopeID(), e.env.NowMS()):
 			// CLIENT PAUSE stops eviction but not an admin's session, so the write waits here for the pause to end.
 		default:
 			return err

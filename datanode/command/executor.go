@@ -27,6 +27,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/budget"
 	"github.com/atolldb/atoll/datanode/internal/evict"
 	"github.com/atolldb/atoll/datanode/script"
+	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/guess"
@@ -37,6 +38,7 @@ type Executor struct {
 	node              Node
 	nodeID            func() string
 	groupID           func() uint32
+	view              func() *tenant.View
 	leadingEpoch      func() uint64
 	followedEpoch     uint64 // The group's epoch at the last call of WakeOnPrimaryChange.
 	table             *Table
@@ -131,6 +133,8 @@ type Config struct {
 	// LeadingEpoch returns the epoch in which this node's store is the primary, or 0 if it is a replica. It must not block,
 	// and may be nil.
 	LeadingEpoch func() uint64
+	// View returns the node's newest view, or nil if it has none. It must not block. It may be nil if no namespace is sharded.
+	View func() *tenant.View
 }
 
 // NewExecutor returns an executor for the commands in c.Specs. Limits that are zero get their defaults.
@@ -162,6 +166,9 @@ func NewExecutor(c Config) *Executor {
 	}
 	if e.leadingEpoch = c.LeadingEpoch; e.leadingEpoch == nil {
 		e.leadingEpoch = func() uint64 { return 0 }
+	}
+	if e.view = c.View; e.view == nil {
+		e.view = func() *tenant.View { return nil }
 	}
 	if e.yield = c.Yield; e.yield == nil {
 		e.yield = runtime.Gosched

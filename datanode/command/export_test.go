@@ -6,6 +6,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/blocking"
 	"github.com/atolldb/atoll/datanode/script"
+	"github.com/atolldb/atoll/internal/placement"
 )
 
 // NamespaceStates returns the number of namespaces for which the executor has counters.
@@ -18,7 +19,7 @@ func (e *Executor) NamespaceStates() (n int) {
 }
 
 // Retry makes the blocked sessions of the session's namespace retry their commands, as a batch does that fails to serve them.
-func (s *Session) Retry() { s.ns.state.blocked.RetryAll() }
+func (s *Session) Retry() { s.ns.shard.blocked.RetryAll() }
 
 // DroppedMessages returns how many messages published by writes were dropped.
 func (e *Executor) DroppedMessages() uint64 { return e.broker.Dropped.Load() }
@@ -57,3 +58,6 @@ func (e *Executor) RunForOperator(ctx context.Context, namespace uint64, args ..
 
 // SetMeterLimit sets the limit on execution time as a view does that the session has not seen yet.
 func (s *Session) SetMeterLimit(limit uint64) { s.ns.state.execution.SetLimit(limit) }
+
+// SetPinnedShard makes the session's requests run on one shard.
+func (s *Session) SetPinnedShard(id placement.ShardID) { s.place.pinned = id }

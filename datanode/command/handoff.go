@@ -41,8 +41,9 @@ func (h *Handoff) Release() { h.namespace.proxies.Add(-1) }
 
 // handoffState is a session's part in handoffs.
 type handoffState struct {
-	allowed  bool // The network layer can hand this session off.
-	balanced bool // The client has connected to a listener for balancers, on this node or on its proxy.
+	allowed  bool        // The network layer can hand this session off.
+	balanced bool        // The client has connected to a listener for balancers, on this node or on its proxy.
+	atHome   atomic.Bool // The result of runsAtHome for the session's namespace.
 	ready    *Handoff
 	requeue  uint32 // The number of coming commands that the previous node has already answered with QUEUED.
 	// proxyToken is the ID of the token that the session's proxy checks. It is empty if the client has connected to this node.
@@ -79,10 +80,10 @@ func (s *Session) TakeHandoff() *Handoff {
 
 // belongsElsewhere reports whether a session with grant g belongs on another node.
 func (e *Executor) belongsElsewhere(s *Session, v *tenant.View, g *tenant.Grant) bool {
-	if s.followsPrimary(g) {
+	ns := v.Namespace(g.NamespaceID)
+	if s.followsPrimaryIn(ns, g) {
 		return v.GroupOf(g.NamespaceID).GetPrimary() != e.nodeID()
 	}
-	ns := v.Namespace(g.NamespaceID)
 	return s.handoff.allowed && ns.OwnerGroupID() != e.groupID() && !ns.ClusterMode && !s.Peer.Sentinel && !g.IsAnonymous() && !g.IsAdmin()
 }
 
@@ -176,7 +177,7 @@ func (s *Session) handoffSnapshot() *atollpb.HandoffSession {
 		Protocol: uint32(s.Out.Proto()), Db: uint32(s.DB), Name: s.info.name, LibName: s.info.libName, LibVersion: s.info.libVer,
 		ReplyMode: uint32(s.output.mode), NoTouch: s.noTouch.Load(), CapaRedirect: s.info.redirect, Balanced: s.handoff.balanced,
 		WatchLost: s.place.watchLost || s.multi.watched.Len() > 0 || s.primary.watches > 0,
-		Writes:    s.writes.handoffPositions(s.place.admission.Placement),
+		Writes:    s.writes.handoffPositions(s.ns.homePlacement()),
 	}
 	if g := &s.auth.grant; g.TokenID != "" && !g.IsAdmin() {
 		state.TokenId, state.TokenHash = g.TokenID, slices.Clone(g.SecretHash())
@@ -190,7 +191,7 @@ func (s *Session) handoffSnapshot() *atollpb.HandoffSession {
 	case t.aborted:
 		state.Multi = atollpb.HandoffMulti_HANDOFF_MULTI_ABORTED
 	// An EXEC that was sent before a move ended is held and passed on like any other command.
-	case s.request.held || t.resent || s.handoff.balanced:
+	case s.request.held || t.resent || s.handoff.balanced || s.ns.sharded:
 		state.Multi = atollpb.HandoffMulti_HANDOFF_MULTI_QUEUED
 	default:
 		state.Multi = atollpb.HandoffMulti_HANDOFF_MULTI_LOST
@@ -285,7 +286,7 @@ func (e *Executor) ResumeAfterHandoff(s *Session, v *tenant.View, state *atollpb
 // positions, because a failover may have lost them. Writes from before a move are part of the log that the owner's nodes
 // have applied.
 func (e *Executor) restoreWritePositions(s *Session, w *atollpb.HandoffWrites) {
-	if w != nil && w.GetPlacedBy() == s.place.admission.Placement.GetPlacedBy() {
+	if w != nil && w.GetPlacedBy() == s.ns.homePlacement().GetPlacedBy() {
 		s.writes.last, s.writes.previousEpoch = position.FromProto(w.GetLast()), position.FromProto(w.GetPreviousEpoch())
 		return
 	}
@@ -310,7 +311,7 @@ func (w *sessionWrites) handoffPositions(at *atollpb.Placement) *atollpb.Handoff
 func (e *Executor) requeueInTransaction(s *Session, c *redcon.Command) {
 	s.handoff.requeue--
 	start := s.Out.Len()
-	if cmd := e.lookupCommand(s, c.Args); cmd != nil {
+	if cmd := e.lookupCommand(s, c.Args); cmd != nil && cmd.ArityOK(len(c.Args)) {
 		s.queueForExec(cmd, c)
 	} else {
 		s.multi.aborted = true

@@ -8,6 +8,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/keyevent"
 )
 
@@ -121,9 +122,11 @@ func (c *Ctx) eventCount() int {
 // NotifyBackgroundDeletes is called after the store's background expiry or eviction has deleted keys or hash fields, while the keys are
 // still locked. It notifies blocked clients, invalidates clients' cached keys and publishes keyspace events.
 func (e *Executor) NotifyBackgroundDeletes(v *tenant.View, swept store.Swept) {
+	shard := placement.ShardID(swept.Namespace)
+	swept.Namespace = tenantOf(v, swept.Namespace)
 	if st, ok := e.stats.namespaces.Load(swept.Namespace); ok {
 		st.(*namespaceState).counters.CountEvicted(swept.Keys)
-		st.(*namespaceState).blocked.WakeForExpiredKeys(&swept)
+		st.(*namespaceState).shardState(shard).blocked.WakeForExpiredKeys(&swept)
 		st.(*namespaceState).tracking.InvalidateBackgroundDeletes(&swept)
 	}
 	if ns := v.Namespace(swept.Namespace); ns != nil && ns.Notify.ZeroIfDisabled() != 0 {

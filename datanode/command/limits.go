@@ -10,6 +10,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/internal/stats"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/tidwall/redcon"
 )
 
@@ -40,34 +41,30 @@ const (
 // restrictions are a namespace's limits and read-only state, against which each command is checked. The sessions of a writable
 // namespace without limits have nil restrictions.
 type restrictions struct {
-	of       *tenant.Namespace // The namespace record from which the restrictions were built.
+	shard    *shardState
 	readOnly bool
-	limits   tenant.Limits
+	limits   tenant.Limits   // With the shard's share of the hard limits on keys and bytes.
 	hard     eviction.Limits // The hard limits on keys and bytes.
 	// counted is true if there is a hard limit on the number of keys or on stored bytes.
 	counted bool
 	evicts  bool // The namespace has an eviction policy.
 }
 
-// restrictionsOf returns the restrictions of a namespace, or nil if it has none. The result is cached, and shared by all sessions of
-// the namespace.
-func (st *namespaceState) restrictionsOf(ns *tenant.Namespace) *restrictions {
-	if c := st.marginCeiling.Load(); c != nil && !c.computedFor(ns.Limits) { // The limits may return, with another usage.
+// newRestrictions returns the restrictions of a shard of ns, or nil if it has none.
+func (st *shardState) newRestrictions(ns *tenant.Namespace, shard placement.Shard) *restrictions {
+	r := &restrictions{readOnly: ns.ReadOnly, shard: st}
+	if ns.Limits != nil {
+		r.limits, r.hard = *ns.Limits, eviction.LimitsOf(ns.Limits, shard.Slots)
+		r.limits.Keys.Hard, r.limits.Bytes.Hard = shard.Slots.Share(r.limits.Keys.Hard), shard.Slots.Share(r.limits.Bytes.Hard)
+		r.counted = r.limits.Keys.Hard != 0 || r.limits.Bytes.Hard != 0
+		r.evicts = r.counted && eviction.Enabled(ns)
+	}
+	if !st.marginCeiling.Load().computedFor(&r.limits) { // The limits may return, with another usage.
 		st.marginCeiling.Store(nil)
 	}
 	if ns.Limits == nil && !ns.ReadOnly {
 		return nil
 	}
-	if r := st.restrictions.Load(); r != nil && r.of == ns {
-		return r
-	}
-	r := &restrictions{of: ns, readOnly: ns.ReadOnly}
-	if ns.Limits != nil {
-		r.limits, r.hard = *ns.Limits, eviction.LimitsOf(ns.Limits)
-		r.counted = r.limits.Keys.Hard != 0 || r.limits.Bytes.Hard != 0
-		r.evicts = r.counted && eviction.Enabled(ns)
-	}
-	st.restrictions.Store(r)
 	return r
 }
 
@@ -130,10 +127,10 @@ func (b *rateBucket) charge(n int, rate uint64, now int64) {
 // hasCapacity reports whether the rate limit allows further use now, that is, whether the burst is not yet used up.
 func (b *rateBucket) hasCapacity(now int64) bool { return b.exhaustedUntil(now)-now < limitBurst }
 
-// quotaReservation is the part of a namespace's key and byte quota that a batch has reserved for its writes. Other
+// quotaReservation is the part of a shard's key and byte quota that a batch has reserved for its writes. Other
 // batches can't use that quota until the batch ends.
 type quotaReservation struct {
-	stats       *namespaceState
+	stats       *shardState
 	keys, bytes int64
 	// grown is how many bytes the transaction adds to the namespace, and size is the transaction's own size. Both are
 	// as of the last measurement by extendToActual or replaceEstimates.
@@ -208,7 +205,7 @@ func (e *Executor) checkLimits(sc *scratch, s *Session, p *planned, cmd *redcon.
 		// A MULTI or a script with a batch of its own may run for long. Quota that it reserved would make other
 		// writers wait, or fail, for all that time.
 		if s.ns.restrictions.counted && s.multi.running && !sc.ctx.shared && p.cmd.addsData() && !sc.tx.Importing() {
-			sc.reserved.stats, sc.reserved.overdrawn = s.ns.state, true
+			sc.reserved.stats, sc.reserved.overdrawn = s.ns.shard.shardState, true
 		}
 		refusal = s.ns.restrictions.checkAndReserveQuota(sc, s.ns.state, s.DB, p.cmd, cmd.Args)
 		if isQuotaError(refusal) && !sc.reserved.overdrawn {
@@ -337,18 +334,18 @@ func (r *restrictions) checkAndReserveQuota(sc *scratch, st *namespaceState, db 
 		if refusal := r.checkValueSize(st, names); refusal != noRefusal || bytes == 0 || !r.counted {
 			return refusal
 		}
-		return r.reserve(sc, st, db, cmd, args, 0, bytes)
+		return r.reserve(sc, db, cmd, args, 0, bytes)
 	case r.counted && cmd.Exchange != nil:
 		keys, bytes, ok := cmd.Exchange(&sc.tx, args)
 		if ok {
-			sc.reserved.stats, sc.reserved.exchanged = st, true
+			sc.reserved.stats, sc.reserved.exchanged = r.shard, true
 		}
 		if keys > 0 || bytes > 0 {
-			return r.reserve(sc, st, db, cmd, args, keys, bytes)
+			return r.reserve(sc, db, cmd, args, keys, bytes)
 		}
 	case r.counted && cmd.addsData() && (cmd.Prepaid == nil || !cmd.Prepaid(&sc.tx, db, args)):
 		keys, bytes := sc.estimateGrowth(db, cmd, args)
-		return r.reserve(sc, st, db, cmd, args, keys, bytes)
+		return r.reserve(sc, db, cmd, args, keys, bytes)
 	}
 	return noRefusal
 }
@@ -371,7 +368,7 @@ func (sc *scratch) estimateGrowth(db int, cmd *command, args [][]byte) (keys, by
 // reserve reserves quota for the keys and bytes that a command is expected to add. An amount is negative if the command
 // frees space. That helps this command to pass the check, but other batches can't use the freed quota yet, because the
 // command may still fail.
-func (r *restrictions) reserve(sc *scratch, st *namespaceState, db int, cmd *command, args [][]byte, keys, bytes int64) Error {
+func (r *restrictions) reserve(sc *scratch, db int, cmd *command, args [][]byte, keys, bytes int64) Error {
 	if sc.reserved.overdrawn {
 		// Large values go to the disk before the commit, so the memory budget doesn't bound them.
 		if !r.evicts && sc.tx.CounterGrowth().Bytes+bytes > r.hard.Max().Plus(r.quotaMargin()).Bytes {
@@ -379,12 +376,12 @@ func (r *restrictions) reserve(sc *scratch, st *namespaceState, db int, cmd *com
 		}
 		return noRefusal
 	}
-	sc.reserved.stats = st
+	sc.reserved.stats = r.shard
 	sc.reserved.extendToActual(&sc.tx)
 	sc.reserved.add(max(keys, 0), max(bytes, 0))
 	// Read the reservations before the counters. A batch releases its reservation only after its writes are counted, so
 	// in this order no write is missed.
-	k, b := st.reservedKeys.Load(), st.reservedBytes.Load()
+	k, b := r.shard.reservedKeys.Load(), r.shard.reservedBytes.Load()
 	sum := sc.ctx.NS.Counters()
 	if r.checkKeyAndByteLimits(sum, k, b) == noRefusal {
 		return noRefusal

@@ -80,18 +80,18 @@ type marginCeiling struct {
 	top         usage
 }
 
-// computedFor reports whether the ceiling was computed for these limits. Both may be nil.
+// computedFor reports whether the ceiling was computed for these limits. c may be nil.
 func (c *marginCeiling) computedFor(l *tenant.Limits) bool {
-	return c != nil && l != nil && c.keys.Hard == l.Keys.Hard && c.bytes.Hard == l.Bytes.Hard
+	return c != nil && c.keys.Hard == l.Keys.Hard && c.bytes.Hard == l.Bytes.Hard
 }
 
 // usageCeiling returns the usage up to which requests may use the margin. That is normally the limits plus the margin. If a
 // limit was lowered far below the namespace's usage, the margin begins at that usage instead, and follows it down.
-func (r *restrictions) usageCeiling(st *namespaceState, now store.Counters) usage {
+func (r *restrictions) usageCeiling(now store.Counters) usage {
 	limit, margin := r.hard.Max(), r.quotaMargin()
 	top := usage{Keys: max(limit.Keys, now.Keys), Bytes: max(limit.Bytes, now.Bytes)}.Plus(margin)
 	normal := limit.Plus(margin)
-	if last := st.marginCeiling.Load(); last.computedFor(&r.limits) {
+	if last := r.shard.marginCeiling.Load(); last.computedFor(&r.limits) {
 		top = usage{Keys: min(top.Keys, last.top.Keys), Bytes: min(top.Bytes, last.top.Bytes)}
 	} else {
 		// Usage within the normal margin may come from before a restart or a failover, and must not raise the ceiling.
@@ -102,7 +102,7 @@ func (r *restrictions) usageCeiling(st *namespaceState, now store.Counters) usag
 			top.Bytes = normal.Bytes
 		}
 	}
-	st.marginCeiling.Store(&marginCeiling{r.limits.Keys, r.limits.Bytes, top})
+	r.shard.marginCeiling.Store(&marginCeiling{r.limits.Keys, r.limits.Bytes, top})
 	return top
 }
 
@@ -113,6 +113,6 @@ func (sc *scratch) fitsMargin(s *Session, need, total usage) bool {
 		return false
 	}
 	now := sc.ctx.NS.Counters()
-	top := s.ns.restrictions.usageCeiling(s.ns.state, now)
+	top := s.ns.restrictions.usageCeiling(now)
 	return (need.Keys == 0 || now.Keys+total.Keys <= top.Keys) && (need.Bytes == 0 || now.Bytes+total.Bytes <= top.Bytes)
 }

@@ -7,8 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/command/internal/blocking"
-	"github.com/atolldb/atoll/datanode/command/internal/eviction"
 	"github.com/atolldb/atoll/datanode/command/internal/exectime"
 	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
 	"github.com/atolldb/atoll/datanode/command/internal/sentinel"
@@ -27,14 +25,11 @@ type namespaceState struct {
 	counters  stats.Namespace
 	execution exectime.Meter
 
-	restrictions                atomic.Pointer[restrictions] // A cache for restrictionsOf.
-	rates                       namespaceRates
-	reservedKeys, reservedBytes atomic.Int64  // Quota that running batches and waiting writers have reserved.
-	waitingKeys, waitingBytes   atomic.Int64  // The part of the reserved quota that belongs to waiting writers.
-	cache                       eviction.Slot // Empty unless the namespace has an eviction policy.
-	marginCeiling               atomic.Pointer[marginCeiling]
+	shards      atomic.Pointer[shardMap] // A cache for shardMapOf.
+	root        shardState
+	otherShards sync.Map // Maps a placement.ShardID to its *shardState.
 
-	blocked     blocking.Queues[blockedCall]
+	rates       namespaceRates
 	delayed     atomic.Int64 // The number of sessions that wait for anything other than keys.
 	proxies     atomic.Int64 // The number of connections that this node hands off, or has handed off, to the owner.
 	scripts     script.Cache
@@ -46,7 +41,7 @@ type namespaceState struct {
 	masterNames sentinel.Names
 	notify      notifyGate
 	tracking    tracking.Namespace
-	placedBy    atomic.Uint64 // The last move that handleNamespaceMove has seen.
+	mapVersion  atomic.Uint64 // The last shardMap.version that handleNamespaceMove has seen.
 
 	apiOwnRequests   atomic.Int64 // The tenant's own requests of the admin API that are in progress.
 	apiOtherRequests atomic.Int64 // Such requests of other callers.
@@ -203,7 +198,7 @@ func (e *Executor) CloseRevokedSessions(v *tenant.View, namespaces []uint64, now
 		}
 		st.(*namespaceState).usage.MarkForReport() // The namespace's limits may have changed.
 		if ns := v.Namespace(id); ns != nil {      // A running export doesn't look at new views.
-			st.(*namespaceState).execution.SetLimit(st.(*namespaceState).restrictionsOf(ns).executionLimit())
+			st.(*namespaceState).execution.SetLimit(st.(*namespaceState).shardMapOf(ns, e.groupID()).first.restrictions.executionLimit())
 		}
 		for _, s := range st.(*namespaceState).sessionsWhere(revoked) {
 			e.log.Debug("session ended: its token or namespace is gone, or its rules no longer allow it to listen", "session", s.ID)

@@ -9,6 +9,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/internal/refusal"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/tidwall/redcon"
 )
@@ -35,13 +36,13 @@ func (e *Executor) newInternalSession(ctx context.Context, db int) internalSessi
 // internalAttemptsMax limits the attempts at an operator's request.
 const internalAttemptsMax = 10
 
-// withInternalSession calls write with an internal session in a database of a namespace. It tries again with a new session if
+// withInternalSession calls write with an internal session in a database of a shard. It tries again with a new session if
 // write asks for that, or has failed because the session was closed. Every new view closes the session, because it has
 // no token to renew.
-func withInternalSession(ctx context.Context, e *Executor, namespace uint64, db int, write func(*internalSession) (again bool, err error)) error {
+func withInternalSession(ctx context.Context, e *Executor, shard uint64, db int, write func(*internalSession) (again bool, err error)) error {
 	for try := 1; ; try++ {
 		i := e.newInternalSession(ctx, db)
-		if refused := i.enterNamespace(namespace); refused != "" {
+		if refused := i.enterShard(placement.ShardID(shard)); refused != "" {
 			return &refusal.Error{Reason: refused}
 		}
 		again, err := write(&i)
@@ -53,26 +54,29 @@ func withInternalSession(ctx context.Context, e *Executor, namespace uint64, db 
 	}
 }
 
-// enterNamespace gives the session read and write access to a namespace. It returns the reason if that is impossible.
-func (i *internalSession) enterNamespace(namespace uint64) (refused string) {
-	handle, err := i.ex.node.Acquire(namespace)
+// enterShard gives the session read and write access to a shard, and pins it there. It returns the reason if that is impossible.
+func (i *internalSession) enterShard(id placement.ShardID) (refused string) {
+	handle, err := i.ex.node.Acquire(tenantOf(i.ex.view(), uint64(id)))
 	if err != nil {
 		return ErrorText(err)
 	}
 	defer handle.Release()
 	v := handle.View()
-	ns := v.Namespace(namespace)
+	shard, ns := v.Shard(id)
 	switch {
 	case !handle.Primary():
 		return string(errReadOnly)
 	case ns == nil || !ns.Active():
 		return "the namespace is deleted"
-	case ns.OwnerGroupID() != i.ex.groupID():
-		return otherGroupError(v, namespace, false)
+	case !shard.IsActive():
+		return string(errPinnedShard)
+	case shard.Owner() != i.ex.groupID():
+		return otherGroupError(v, shard, false)
 	case i.s.DB < 0 || i.s.DB >= databases:
 		return refusedMalformed
 	}
 	i.ex.applyGrant(i.s, v, tenant.Grant{NamespaceID: ns.ID, Role: atollpb.Role_ROLE_READ_WRITE})
+	i.s.place.pinned = id
 	return ""
 }
 

@@ -4,12 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
+	"github.com/atolldb/atoll/datanode/command/internal/slotspan"
 	"github.com/atolldb/atoll/datanode/command/internal/topology"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/hashslot"
 	"github.com/atolldb/atoll/internal/placement"
 )
 
@@ -54,8 +58,9 @@ const (
 
 // placeState is what a session knows about the group that serves its namespace.
 type placeState struct {
-	admission placement.Admission     // From the view in which the session's grant was last checked.
-	foreign   bool                    // Another group owns the namespace.
+	admission placement.Admission     // For the current shard, from the view in which the session's grant was last checked.
+	pinned    placement.ShardID       // If not 0, all requests run on this shard. It may change between calls of Execute.
+	foreign   bool                    // This node's group owns no shard of the namespace.
 	watchLost bool                    // The session watched keys before a move, so its next EXEC must not run.
 	export    atomic.Pointer[command] // SYNC or PSYNC while it runs, or nil.
 	// epoch is the last epoch in which this node was the primary of a session that follows the primary. It is 0 for others.
@@ -64,41 +69,66 @@ type placeState struct {
 	holdBegan, holdEnded time.Time
 }
 
-// movedSince reports whether a namespace has changed its group, or its copy, since an earlier admission.
-func movedSince(a *placement.Admission, ns *tenant.Namespace) bool {
-	return ns.OwnerGroupID() != placement.Owner(a.Placement) || ns.Placement.GetPlacedBy() != a.Placement.GetPlacedBy()
-}
-
-// applyPlacement records where the session's namespace is in view v. entered is true if the session was in another
+// applyPlacement records where the shards of the session's namespace are in view v. entered is true if the session was in another
 // namespace before.
 func (e *Executor) applyPlacement(s *Session, v *tenant.View, ns *tenant.Namespace, entered bool) {
-	p := &s.place
-	if !entered && movedSince(&p.admission, ns) {
-		s.writes = sessionWrites{}
-		p.watchLost = p.watchLost || s.multi.watched.Len() > 0 || s.primary.watches > 0
-		subscribes := s.hasOwnerOnlySubscriptions(ns)
-		s.conn.closing = s.conn.closing || s.boundToNode(ns.ClusterMode) || subscribes && !e.belongsElsewhere(s, v, &s.auth.grant)
-		s.handoff.mustRelocate.Store(subscribes)
-	}
-	if ns.Placement != p.admission.Placement {
+	p, was, now := &s.place, s.ns.shards, s.ns.state.shardMapOf(ns, e.groupID())
+	followed := s.followsPrimary(&s.auth.grant)
+	s.handoff.atHome.Store(s.runsAtHome(ns))
+	if s.ns.shards = now; was != now {
+		if !entered {
+			e.followShards(s, v, was)
+		}
 		e.prepareForIncomingMove(s.ns.state, ns)
-		p.holdEnded = time.Time{}
+		if ns.Sharded() || ns.Placement != p.admission.Placement {
+			p.holdEnded = time.Time{}
+		}
 	}
-	p.admission = placement.Admission{Group: e.groupID(), Revision: v.Revision(), History: v.Cluster().GetMetadataHistoryId(), Placement: ns.Placement}
-	p.foreign = ns.OwnerGroupID() != p.admission.Group
-	if s.handoff.balanced {
-		owner := v.Group(ns.OwnerGroupID())
-		s.recordPrimaryEpoch(owner, owner.GetPrimary() == e.nodeID())
+	if !s.multi.running {
+		s.bindShard(now.first)
+	} else if same := now.find(s.ns.shard.ID); same != nil { // AUTH in a transaction must not change the shard of its batch.
+		s.bindShard(same)
+	}
+	p.admission = placement.Admission{Group: now.group, Revision: v.Revision(), History: v.Cluster().GetMetadataHistoryId(), Placement: s.ns.shard.Placement}
+	p.foreign = !now.first.local || ns.Sharded() && s.kind.forwarded() // A replica with an older view must route the command again.
+	if followed || s.handoff.balanced || ns.Sharded() {
+		home := v.Group(ns.OwnerGroupID())
+		s.recordPrimaryEpoch(home, home.GetPrimary() == e.nodeID(), followed)
 	}
 }
 
-// incomingMoveID returns the move that brings or has brought a namespace to this node's group, or 0 if there is none or it
-// began before this process.
+// followShards gives up the session's state that the moves and splits since an earlier shard map have made invalid.
+func (e *Executor) followShards(s *Session, v *tenant.View, was *shardMap) {
+	now, ns := s.ns.shards, s.ns.shards.of
+	if now.replaces(was.ofSlot(s.multi.watchedSpan.Slots.First)) {
+		s.place.watchLost = s.place.watchLost || s.multi.watched.Len() > 0 || s.primary.watches > 0
+		s.multi.watchedSpan = slotspan.Span{}
+	}
+	moved, leaves := now.homeMovedSince(was), e.belongsElsewhere(s, v, &s.auth.grant)
+	if ns.Sharded() && !s.followsPrimary(&s.auth.grant) { // The session uses whichever shards this group has.
+		moved = was.first.local && !now.first.local
+	}
+	if moved {
+		s.writes = sessionWrites{}
+		subscribes := s.hasOwnerOnlySubscriptions(ns)
+		s.conn.closing = s.conn.closing || s.boundToNode(ns.ClusterMode) || subscribes && !leaves
+		s.handoff.mustRelocate.Store(subscribes)
+	} else if !leaves {
+		s.pubsub.UpdatePlacement()
+	}
+	if s.ns.clusterMode && ns.Sharded() && now.version != was.version {
+		elsewhere := func(channel []byte) bool { return !now.ofSlot(hashslot.Of(channel)).local }
+		s.conn.closing = s.conn.closing || slices.ContainsFunc(s.pubsub.Names(pubsub.Shard), elsewhere)
+	}
+}
+
+// incomingMoveID returns the move or split that brings or has brought a namespace's slot 0 to this node's group, or 0 if there is none
+// or it began before this process. In a sharded namespace it only counts from its switch on.
 func (e *Executor) incomingMoveID(ns *tenant.Namespace) (move uint64) {
 	if open := ns.Placement.GetMove(); open.GetTarget() == e.groupID() {
 		move = open.GetId()
-	} else if ns.OwnerGroupID() == e.groupID() {
-		move = ns.Placement.GetPlacedBy()
+	} else if home := ns.ShardOfSlot(0); home.Owner() == e.groupID() {
+		move = home.Placement.GetPlacedBy()
 	}
 	if first := e.firstRevision.Load(); first == 0 || move <= first {
 		return 0
@@ -112,8 +142,11 @@ func (e *Executor) incomingMoveID(ns *tenant.Namespace) (move uint64) {
 func (e *Executor) prepareForIncomingMove(st *namespaceState, ns *tenant.Namespace) {
 	if ns != nil {
 		st.hub.RetainForMove(e.incomingMoveID(ns), func() {
-			st.scripts.Flush()
-			e.pauses.Clear(st.id)
+			// Clients of a sharded namespace may have been using this node all along.
+			if from, _ := st.shardMapOf(ns, e.groupID()).formerHome(); !ns.Sharded() || !ns.ClusterMode && from != e.groupID() {
+				st.scripts.Flush()
+				e.pauses.Clear(st.id)
+			}
 		})
 	}
 }
@@ -137,7 +170,7 @@ func (c *candidate) checkOwner() string {
 	case s.request.gaveUp != "" && (needsOwner || c.cmd.Name == "exec"):
 		return string(s.request.gaveUp)
 	case s.place.foreign && !s.staysOnNode() && (needsOwner || c.needsChannels()):
-		return otherGroupError(s.auth.view, s.auth.grant.NamespaceID, s.Peer.TLS)
+		return otherGroupError(s.auth.view, s.ns.shard.Shard, s.Peer.TLS)
 	}
 	return ""
 }
@@ -153,10 +186,14 @@ func (c *candidate) needsChannels() bool {
 	return c.cmd.Flags&family.FlagPubSub != 0
 }
 
-// otherGroupError returns the error reply that directs a client to the group that owns its namespace.
-func otherGroupError(v *tenant.View, namespace uint64, tls bool) string {
-	text := fmt.Sprintf("ERR this node doesn't store the namespace, which is in group %d", v.Namespace(namespace).OwnerGroupID())
-	if addr := topology.ClientAddress(v.Node(v.GroupOf(namespace).GetPrimary()), tls); addr != "" {
+// otherGroupError returns the error reply that directs a client to the group that owns a shard.
+func otherGroupError(v *tenant.View, shard placement.Shard, tls bool) string {
+	what := "the namespace"
+	if !shard.IsRoot() {
+		what = fmt.Sprintf("shard %d of the namespace", shard.ID)
+	}
+	text := fmt.Sprintf("ERR this node doesn't store %s, which is in group %d", what, shard.Owner())
+	if addr := topology.ClientAddress(v.Node(v.Group(shard.Owner()).GetPrimary()), tls); addr != "" {
 		return text + ": connect to " + addr
 	}
 	return text + ": that group has no primary"
@@ -267,35 +304,43 @@ func (e *Executor) handleNamespaceMove(v *tenant.View, st *namespaceState) {
 	e.prepareForIncomingMove(st, ns)
 	st.hub.ExpireRetained(ns, v.Revision())
 	e.closeStrandedSubscribers(st, ns)
-	if ns == nil || ns.Placement.GetPlacedBy() == 0 || st.sessionCount() == 0 && st.blocked.Len() == 0 {
+	if ns == nil || !ns.Sharded() && ns.Placement.GetPlacedBy() == 0 {
 		return
 	}
-	if by := ns.Placement.GetPlacedBy(); st.placedBy.Swap(by) != by && ns.ClusterMode {
+	now := st.shardMapOf(ns, e.groupID())
+	if st.mapVersion.Swap(now.version) != now.version && ns.ClusterMode {
 		st.tracking.InvalidateAll()
 	}
-	if ns.OwnerGroupID() != e.groupID() && e.pauses.Any() {
+	if (!now.first.local || !now.home().local && !ns.ClusterMode) && e.pauses.Any() {
 		e.pauses.Clear(st.id) // Paused sessions follow too.
 	}
-	sessions := st.orderedSessions()
-	if st.blocked.Len() > 0 {
-		sessions = append(sessions, e.forwardedSessions.all()...)
+	for _, s := range st.orderedSessions() {
+		e.notifyOfMove(s, now, v.Revision())
 	}
-	for _, s := range sessions {
-		s.info.mu.Lock()
-		a := &s.info.admission
-		moved := s.info.grant.NamespaceID == st.id && a.Revision <= v.Revision() && movedSince(a, ns)
-		s.info.mu.Unlock()
-		switch w := s.block.waiter.Load(); {
-		case !moved:
-		case s.boundToNode(ns.ClusterMode), s.hasOwnerOnlySubscriptions(ns) && (ns.ClusterMode || !s.handoff.allowed):
-			e.log.Debug("session ended: its namespace has moved", "session", s.ID)
-			e.stats.handoffs.closed.Add(1)
-			s.Close()
-		case w != nil:
-			w.Unblock(errMoved)
-		case s.hasOwnerOnlySubscriptions(ns):
-			s.handoff.mustRelocate.Store(true)
-			s.push.Notify()
-		}
+	if ns.Sharded() {
+		e.wakeFollowers(v, st)
+	}
+	for _, shard := range st.shardStates {
+		shard.blocked.UnblockWhere(errMoved, func(c *blockedCall) bool { return c.revision <= v.Revision() && now.replaces(c.shard) })
+	}
+}
+
+// notifyOfMove wakes or closes a listening session that has not seen the shard map now, which comes from the view of that revision.
+func (e *Executor) notifyOfMove(s *Session, now *shardMap, revision uint64) {
+	ns := now.of
+	s.info.mu.Lock()
+	was, older := s.info.shards, s.info.grant.NamespaceID == ns.ID && s.info.revision <= revision
+	s.info.mu.Unlock()
+	if !older || was == nil || was.version == now.version && !now.replaces(was.home()) {
+		return
+	}
+	switch bound, subscribes := s.boundToNode(ns.ClusterMode), s.hasOwnerOnlySubscriptions(ns); {
+	case !ns.Sharded() && (bound || subscribes && (ns.ClusterMode || !s.handoff.allowed)):
+		e.log.Debug("session ended: its namespace has moved", "session", s.ID)
+		e.stats.handoffs.closed.Add(1)
+		s.Close()
+	case bound || subscribes: // followShards decides what becomes of the session.
+		s.handoff.mustRelocate.Store(true)
+		s.push.Notify()
 	}
 }

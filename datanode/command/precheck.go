@@ -21,11 +21,12 @@ type candidate struct {
 	store            *store.Store // The store that the batch will use.
 	handle           StoreHandle  // Nil while the node is loading, and for a script's command.
 	primary          bool
-	writeRefusal     Error    // The result of storeWriteRefusal; empty if the store accepts writes.
-	cmd              *command // Set by checkKnown.
-	forward          bool     // Set by checkPrimary if the command must be forwarded to the primary.
-	inPrimarySession bool     // Set instead of forward if the command needs a session on the primary.
-	ownError         bool     // The refusal is the command's own error, so it doesn't abort EXEC.
+	writeRefusal     Error        // The result of storeWriteRefusal; empty if the store accepts writes.
+	cmd              *command     // Set by checkKnown.
+	shard            *activeShard // Set by checkShard if it has chosen a shard of this group.
+	forward          bool         // Set by checkPrimary if the command must be forwarded to the primary.
+	inPrimarySession bool         // Set instead of forward if the command needs a session on the primary.
+	ownError         bool         // The refusal is the command's own error, so it doesn't abort EXEC.
 }
 
 // storeWriteRefusal returns the error for writes to a store that is damaged or has lost its directory, and otherwise
@@ -155,6 +156,11 @@ func checkRole(c *candidate) string {
 }
 
 func checkPrimary(c *candidate) string {
+	if s := c.session; s.ns.sharded || s.place.pinned != 0 {
+		if refusal := c.checkShard(); refusal != "" {
+			return refusal
+		}
+	}
 	if s := c.session; s.place.foreign || s.request.gaveUp != "" {
 		if refusal := c.checkOwner(); refusal != "" {
 			return refusal
@@ -172,7 +178,7 @@ func checkPrimary(c *candidate) string {
 	if !c.primary && c.cmd.Flags&family.FlagScript != 0 {
 		writes = c.scriptWrites()
 	}
-	forwards := c.ex.limits.ForwardWrites
+	forwards := c.ex.limits.ForwardWrites && !c.session.ns.sharded
 	switch {
 	case c.primary || !writes && !blocks || c.cmd.Flags&family.FlagNetwork != 0 && !(blocks && forwards):
 	case !forwards || c.session.multi.running && c.cmd.Flags&family.FlagNetwork == 0:

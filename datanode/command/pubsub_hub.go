@@ -59,7 +59,7 @@ func (e *Executor) RunPublishQueue(ctx context.Context) { e.broker.Run(ctx) }
 func (e *Executor) countPushBytes(st *namespaceState, bytes int) {
 	st.counters.Add(stats.OutBytes, uint64(bytes))
 	st.usage.MarkForReport()
-	if r := st.restrictions.Load(); r != nil && r.limits.OutBytes.Hard != 0 {
-		st.rates.outBytes.charge(bytes, r.limits.OutBytes.Hard, e.env.Clock().UnixNano())
+	if m := st.shards.Load(); m != nil && m.of.Limits != nil && m.of.Limits.OutBytes.Hard != 0 {
+		st.rates.outBytes.charge(bytes, m.of.Limits.OutBytes.Hard, e.env.Clock().UnixNano())
 	}
 }

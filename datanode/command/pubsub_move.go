@@ -61,8 +61,10 @@ func (e *Executor) resumeSubscriptions(s *Session, v *tenant.View, list *atollpb
 		return nil
 	}
 	c, h, group := Ctx{Session: s, ex: e}, &s.ns.state.hub, s.group()
+	formerGroup, formerPlacement := s.ns.shards.formerHome()
 	arrival := pubsub.Arrival{
-		List: list, Placement: s.place.admission.Placement, Epoch: group.GetEpoch(), FromPreviousEpoch: position.IsPreviousEpoch(group, list.GetEpoch()),
+		List: list, Placement: s.ns.homePlacement(), FromPreviousPlacement: formerGroup != 0 && formerPlacement == list.GetPlacedBy(),
+		Epoch: group.GetEpoch(), FromPreviousEpoch: position.IsPreviousEpoch(group, list.GetEpoch()),
 		Admit: func(kind pubsub.Kind, names [][]byte) bool {
 			return !s.place.foreign && s.maySubscribe(kind, names) && c.admitSubscriptions(h, kind, names) == ""
 		},

@@ -20,7 +20,7 @@ func (h sessionHandle) Close()                    { h.s.Close() }
 func (h sessionHandle) Closed() bool              { return h.s.conn.closed.Load() }
 func (h sessionHandle) UsesTLS() bool             { return h.s.Peer.TLS }
 func (h sessionHandle) FollowsPrimary() bool      { return h.s.place.epoch.Load() != 0 }
-func (h sessionHandle) PlacementRevision() uint64 { return h.s.place.admission.Placement.GetPlacedBy() }
+func (h sessionHandle) PlacementRevision() uint64 { return h.s.ns.homePlacement().GetPlacedBy() }
 func (h sessionHandle) NamespaceID() uint64       { return h.s.sharedGrant().NamespaceID }
 func (h sessionHandle) Subscribed() bool          { return h.s.Subscribed() }
 
@@ -61,7 +61,7 @@ func (e *Executor) initPushes() {
 			return nil
 		},
 		Namespace: func(id uint64) *tracking.Namespace {
-			if st, ok := e.stats.namespaces.Load(id); ok {
+			if st, ok := e.stats.namespaces.Load(tenantOf(e.view(), id)); ok {
 				return &st.(*namespaceState).tracking
 			}
 			return nil

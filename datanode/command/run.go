@@ -372,7 +372,7 @@ func (e *Executor) invoke(sc *scratch, c *Ctx, p *planned, args [][]byte) (refus
 	if c.waiterNotServed {
 		return refusal
 	}
-	if c.Tx != nil && c.Flags&family.FlagWrite != 0 && s.ns.state.blocked.Len() > 0 && !c.importBlocksWrites() {
+	if c.Tx != nil && c.Flags&family.FlagWrite != 0 && s.ns.shard.blocked.Len() > 0 && !c.importBlocksWrites() {
 		sc.noteWrite(c, p.cmd)
 	}
 	if !c.Waited && !p.monitored && e.sessions.monitors.Active() { // MONITOR showed a blocked command when it arrived.

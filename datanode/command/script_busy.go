@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -9,6 +10,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/internal/budget"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/tidwall/redcon"
 )
 
@@ -31,6 +33,7 @@ type longScripts struct {
 // longScript is a script that has been running for more than a millisecond, and that SCRIPT KILL can end.
 type longScript struct {
 	script *scriptCall // Nil while the script is not in the list.
+	shard  placement.ShardID
 	since  time.Duration
 	killed atomic.Bool
 }
@@ -94,7 +97,7 @@ func (ls *longScripts) longestFunction(now time.Duration, memory *budget.Meter) 
 
 // findLockHolder looks for a long script that holds a lock which the command needs. It returns the script's start time, and a
 // channel that is closed when any long script ends. The channel is nil if there is no such script.
-func (ls *longScripts) findLockHolder(p *planned, db int, args [][]byte) (since time.Duration, changed <-chan struct{}) {
+func (ls *longScripts) findLockHolder(shard placement.ShardID, p *planned, db int, args [][]byte) (since time.Duration, changed <-chan struct{}) {
 	write, all := p.flags&family.FlagWrite != 0, p.flags&family.FlagExclusive != 0
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
@@ -104,7 +107,7 @@ func (ls *longScripts) findLockHolder(p *planned, db int, args [][]byte) (since 
 		for _, at := range p.cmd.Keys.Positions(args, nil) {
 			bars = bars || tx.BlocksKey(store.HashKey(db, args[at]), write)
 		}
-		if bars {
+		if bars && l.shard == shard {
 			if ls.changed == nil {
 				ls.changed = make(chan struct{})
 			}
@@ -170,9 +173,9 @@ func (ls *longScripts) oldestStart(now time.Duration) time.Duration {
 
 // findBlockingScript calls longScripts.findLockHolder for a command or, for EXEC, for each queued command.
 func (e *Executor) findBlockingScript(s *Session, p *planned, args [][]byte) (since time.Duration, changed <-chan struct{}) {
-	ls := &s.ns.state.long
+	ls, shard := &s.ns.state.long, cmp.Or(p.shard, s.ns.shard).ID
 	if p.kind == kindData {
-		return ls.findLockHolder(p, s.DB, args)
+		return ls.findLockHolder(shard, p, s.DB, args)
 	}
 	if s.isExec(p) {
 		for i := range s.multi.cmds {
@@ -181,7 +184,7 @@ func (e *Executor) findBlockingScript(s *Session, p *planned, args [][]byte) (si
 			if cmd == nil || !cmd.usesStore() {
 				continue
 			}
-			if since, changed = ls.findLockHolder(&planned{cmd: cmd, flags: cmd.Flags}, s.DB, args); changed != nil {
+			if since, changed = ls.findLockHolder(shard, &planned{cmd: cmd, flags: cmd.Flags}, s.DB, args); changed != nil {
 				return since, changed
 			}
 		}

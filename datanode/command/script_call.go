@@ -10,6 +10,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/monitor"
 	"github.com/atolldb/atoll/datanode/command/internal/permission"
+	"github.com/atolldb/atoll/datanode/command/internal/slotspan"
 	"github.com/atolldb/atoll/datanode/script"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/tidwall/redcon"
@@ -81,7 +82,8 @@ type scriptCall struct {
 	ctx       Ctx // The context for the commands that the script calls.
 	outer     *Ctx
 	script    *script.Script
-	writes    bool // The script is allowed to write.
+	writes    bool          // The script is allowed to write.
+	declared  slotspan.Span // The slots of the script's keys, or of its transaction.
 	call      planned
 	cmd       redcon.Command
 	positions []int
@@ -106,6 +108,11 @@ func (c *Ctx) runScript(x *script.Execution) {
 	}
 	h.ctx, h.outer, h.script, h.writes = *c, c, x.Script, c.Flags&family.FlagWrite != 0
 	h.ctx.Client, h.ctx.Scripted = &h.ctx, true
+	if c.Session.multi.open {
+		h.declared = c.Session.multi.span()
+	} else {
+		c.Session.addToSpan(&h.declared, c.planned.cmd, c.Args)
+	}
 	x.Host = h
 	if c.shared {
 		x.Steps = sharedSteps
@@ -189,6 +196,9 @@ func (h *scriptCall) Call(args [][]byte, out *family.Reply) (err error) {
 			c.ex.stats.countRejected(s, p.cmd, 1)
 		}
 		return nil
+	}
+	if refusal := h.checkSlots(args); refusal != noRefusal {
+		return refusal
 	}
 	if h.restart = h.mustRestart(args); h.restart {
 		return errRestartBatch
@@ -363,7 +373,7 @@ func (h *scriptCall) Log(level int, text string) {
 func (h *scriptCall) Goes(on time.Duration) error {
 	c := &h.ctx
 	if h.long.script == nil {
-		h.long.script, h.long.since = h, c.ex.elapsed()-on
+		h.long.script, h.long.shard, h.long.since = h, c.Session.ns.shard.ID, c.ex.elapsed()-on
 		c.Session.ns.state.long.add(&h.long)
 		c.ex.stats.longScripts.Add(1)
 	}

@@ -12,7 +12,6 @@ import (
 	"github.com/atolldb/atoll/datanode/command/internal/rdbexport"
 	"github.com/atolldb/atoll/datanode/command/internal/tracking"
 	"github.com/atolldb/atoll/datanode/tenant"
-	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -154,7 +153,8 @@ type clientInfoState struct {
 	libName, libVer string
 	grant           tenant.Grant
 	namespace       string // The namespace's name.
-	admission       placement.Admission
+	shards          *shardMap
+	revision        uint64    // Of the view that shards comes from.
 	anonymousSince  time.Time // Since when the session has been unauthenticated.
 	db, proto       int
 	noEvict         bool
@@ -192,10 +192,13 @@ func (s *Session) CredentialsValid(v *tenant.View, nowMS int64) bool {
 	return ok && s.mayGoOnListening(g.Rules)
 }
 
-// group returns the record of the group that stores the session's namespace, or nil if the session has no view.
+// group returns the record of the group that stores the session's current shard, or nil if the session has no view.
 func (s *Session) group() *atollpb.Group {
 	if s.auth.view == nil {
 		return nil
+	}
+	if s.ns.sharded {
+		return s.auth.view.Group(s.ns.shard.Owner())
 	}
 	return s.auth.view.GroupOf(s.auth.grant.NamespaceID)
 }

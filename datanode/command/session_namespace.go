@@ -16,6 +16,9 @@ import (
 // unauthenticated. applyGrant updates it whenever the view changes.
 type boundNamespace struct {
 	state        *namespaceState
+	shards       *shardMap
+	shard        *activeShard // The current shard (shard_admission.go), to which data and restrictions belong.
+	sharded      bool
 	data         *store.Namespace // Use Session.namespaceIn, which notices a new store.
 	store        *store.Store     // The store that data belongs to.
 	durability   store.Durability
@@ -30,11 +33,18 @@ type boundNamespace struct {
 
 // configure copies the namespace's settings.
 func (b *boundNamespace) configure(ns *tenant.Namespace) {
-	b.restrictions = b.state.restrictionsOf(ns)
 	if classes := ns.Notify.ZeroIfDisabled(); classes != b.notify {
 		b.notify, b.wantsEvent = classes, classes.Includes
 	}
-	b.durability, b.ignoreSelect = durabilities[ns.Durability], ns.IgnoreSelect
+	b.durability, b.ignoreSelect, b.sharded = durabilities[ns.Durability], ns.IgnoreSelect, ns.Sharded()
+}
+
+// homePlacement returns the placement of the shard that has slot 0, which may be nil.
+func (b *boundNamespace) homePlacement() *atollpb.Placement {
+	if b.shards == nil {
+		return nil
+	}
+	return b.shards.home().Placement
 }
 
 // countConnection increments the namespace's connection counter, unless this connection was last counted in the same
@@ -54,10 +64,10 @@ var durabilities = map[atollpb.Durability]store.Durability{
 	atollpb.Durability_DURABILITY_DURABLE:    store.Durable,
 }
 
-// namespaceIn returns the session's namespace in st. The result is cached until the node's store is replaced.
+// namespaceIn returns the session's current shard in st. The result is cached until the node's store is replaced.
 func (s *Session) namespaceIn(st *store.Store) *store.Namespace {
 	if s.ns.store != st {
-		s.ns.data, s.ns.store = st.Namespace(s.auth.grant.NamespaceID), st
+		s.ns.data, s.ns.store = st.Shard(s.ns.shard.ID), st
 	}
 	return s.ns.data
 }
@@ -101,7 +111,6 @@ func (e *Executor) applyGrant(s *Session, v *tenant.View, g tenant.Grant) {
 		s.endNamespaceSubscriptions()
 		tracked = s.tracking.Reset()
 		s.unwatch()
-		s.ns.data, s.ns.store = nil, nil
 		s.ns.state = e.namespaceState(g.NamespaceID)
 		s.writes.clearReadBarrier()
 	}
@@ -127,7 +136,7 @@ func (e *Executor) applyGrant(s *Session, v *tenant.View, g tenant.Grant) {
 func (e *Executor) shareGrant(s *Session, g tenant.Grant, namespace string) {
 	s.info.mu.Lock()
 	entered := s.info.grant.NamespaceID != g.NamespaceID
-	s.info.grant, s.info.namespace, s.info.admission = g, namespace, s.place.admission
+	s.info.grant, s.info.namespace, s.info.shards, s.info.revision = g, namespace, s.ns.shards, s.place.admission.Revision
 	s.info.mu.Unlock()
 	if s.monitoring.Load() {
 		e.sessions.monitors.SetGrant(&s.push, g)
@@ -159,6 +168,7 @@ func (s *Session) deauthenticate(now time.Time) {
 	s.info.grant, s.info.namespace = tenant.Grant{}, ""
 	s.auth.grant, s.auth.view, s.ns.data, s.ns.store, s.ns.state, s.ns.restrictions = tenant.Grant{}, nil, nil, nil, nil, nil
 	s.writes.clearReadBarrier()
+	s.ns.shards, s.ns.shard, s.ns.sharded = nil, nil, false
 	s.ns.clusterMode, s.replicaReads, s.place.foreign = false, false, false
 	s.discardMulti()
 }

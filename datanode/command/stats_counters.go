@@ -22,16 +22,16 @@ func (n *nodeStats) init(commands int, c *Config, tunables *config.Tunables, sta
 	})
 }
 
-// CountExpired counts keys and hash fields of a namespace that were deleted because they had expired.
-func (e *Executor) CountExpired(namespace uint64, keys, fields int) {
-	st := e.namespaceState(namespace)
+// CountExpired counts keys and hash fields of a shard that were deleted because they had expired.
+func (e *Executor) CountExpired(shard uint64, keys, fields int) {
+	st := e.namespaceState(tenantOf(e.view(), shard))
 	st.counters.Add(stats.ExpiredKeys, uint64(keys))
 	st.counters.Add(stats.ExpiredFields, uint64(fields))
 }
 
-// CountDiskUse counts bytes that the store has read from the disk, and has logged, for a namespace.
-func (e *Executor) CountDiskUse(namespace, read, logged uint64) {
-	st := e.namespaceState(namespace)
+// CountDiskUse counts bytes that the store has read from the disk, and has logged, for a shard.
+func (e *Executor) CountDiskUse(shard, read, logged uint64) {
+	st := e.namespaceState(tenantOf(e.view(), shard))
 	st.counters.Add(stats.DiskReadBytes, read)
 	st.counters.Add(stats.LoggedBytes, logged)
 	st.usage.MarkForReport()

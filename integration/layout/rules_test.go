@@ -103,6 +103,7 @@ var layers = []layer{
 	{"datanode/command/internal/functions", []string{"datanode/command/internal/reference", "datanode/command/family", "datanode/script", "datanode/datatype", "datanode/store"}},
 	{"datanode/command/internal/rdbexport", []string{"datanode/command/family", "datanode/rdb", "datanode/datatype", "datanode/store"}},
 	{"datanode/command/internal/topology", []string{"rpc/atollpb"}},
+	{"datanode/command/internal/slotspan", []string{"datanode/command/family"}},
 	{"datanode/command/internal/slotmap", []string{"datanode/command/internal/topology", "datanode/command/family", "datanode/datatype"}},
 	{"datanode/command/internal/sentinel", []string{"rpc/atollpb", "datanode/command/internal/topology", "datanode/command/family", "datanode/tenant"}},
 	{"datanode/command/internal/eviction", []string{"rpc/atollpb", "datanode/internal/evict", "datanode/tenant", "datanode/store"}},

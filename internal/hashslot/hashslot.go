@@ -11,14 +11,22 @@ const Count = 16384
 
 // Of returns a key's hash slot as the Redis Cluster specification defines it: the CRC-16/XMODEM of the key, or of
 // its hash tag, which is the text between the first { and the next } unless that is empty.
-func Of(key []byte) int {
+func Of(key []byte) int { return OfTag(Tag(key)) }
+
+// Tag returns the part of a key that decides its slot: its hash tag, or else the whole key.
+func Tag(key []byte) []byte {
 	if open := bytes.IndexByte(key, '{'); open >= 0 {
 		if n := bytes.IndexByte(key[open+1:], '}'); n > 0 {
-			key = key[open+1 : open+1+n]
+			return key[open+1 : open+1+n]
 		}
 	}
+	return key
+}
+
+// OfTag returns the slot for a result of Tag.
+func OfTag(tag []byte) int {
 	var crc uint16
-	for _, b := range key { // One byte of the division by x^16 + x^12 + x^5 + 1, without a table.
+	for _, b := range tag { // One byte of the division by x^16 + x^12 + x^5 + 1, without a table.
 		x := crc>>8 ^ uint16(b)
 		x ^= x >> 4
 		crc = crc<<8 ^ x<<12 ^ x<<5 ^ x

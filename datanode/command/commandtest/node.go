@@ -161,7 +161,7 @@ func newOn(tb testing.TB, data *store.Store, specs []family.Spec, limits command
 	b.Env = &command.Env{Clock: time.Now, Elapsed: func() time.Duration { return time.Since(began) }}
 	b.Executor = command.NewExecutor(command.Config{
 		Node: b.Node, Sessions: b.Registry, Specs: specs, Env: b.Env, Limits: limits,
-		Version: "test", Yield: runtime.Gosched, Log: slog.New(slog.DiscardHandler),
+		View: views.Current, Version: "test", Yield: runtime.Gosched, Log: slog.New(slog.DiscardHandler),
 	})
 	return b
 }

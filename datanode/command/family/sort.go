@@ -3,6 +3,7 @@ package family
 import (
 	"bytes"
 	"cmp"
+	"iter"
 	"unsafe"
 
 	"github.com/atolldb/atoll/datanode/datatype"
@@ -132,6 +133,26 @@ func DenySortPatterns(spec *Spec, args [][]byte) Error {
 		return "ERR GET option of SORT denied due to insufficient ACL permissions."
 	}
 	return ""
+}
+
+// SortPatternPrefixes yields the text before the "*" of each pattern with which a call of SORT or SORT_RO reads other keys.
+func SortPatternPrefixes(args [][]byte) iter.Seq[[]byte] {
+	return func(yield func([]byte) bool) {
+		if sortFlags(args) == 0 {
+			return
+		}
+		for i := 2; i+1 < len(args); i++ {
+			switch {
+			case is(args[i], "STORE"):
+				i++
+			case is(args[i], "BY"), is(args[i], "GET"):
+				i++
+				if p := parsePattern(args[i]); p.reads && !yield(p.before) {
+					return
+				}
+			}
+		}
+	}
 }
 
 // sortFlags makes a SORT whose patterns read other keys lock the whole namespace, because those keys aren't known in

@@ -101,7 +101,7 @@ func (s *Service) Send(ctx context.Context, h *command.Handoff, abandoned func()
 			h.Session.BlockedNs = blocked + int64(time.Since(began))
 		}
 		group := v.GroupOf(h.Grant.NamespaceID)
-		if h.Session.GetBalanced() && group.GetPrimary() == s.cfg.NodeID {
+		if ns := v.Namespace(h.Grant.NamespaceID); (h.Session.GetBalanced() || ns != nil && ns.Sharded()) && group.GetPrimary() == s.cfg.NodeID {
 			return nil, ErrHere
 		}
 		var response atollpb.HandoffResponse

@@ -37,6 +37,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/store"
 )
 
@@ -48,7 +49,7 @@ type Key struct {
 
 func (k Key) hash() uint64 { return store.HashKey(k.DB, []byte(k.Name)) }
 
-// Queues holds the waiters of one namespace. The zero value is ready for use.
+// Queues holds the waiters of one shard. The zero value is ready for use.
 type Queues[C any] struct {
 	total  atomic.Int32 // Number of waiters. Most batches only check that it is zero.
 	timed  atomic.Int32 // Number of waiters that have a timeout.
@@ -171,6 +172,23 @@ func (q *Queues[C]) RetryAll() {
 	defer q.mu.Unlock()
 	for _, line := range q.keys {
 		line.retryLeadingWaiters()
+	}
+}
+
+// UnblockWhere calls Waiter.Unblock for the waiters whose commands match. match must not use the queues.
+func (q *Queues[C]) UnblockWhere(refusal family.Error, match func(*C) bool) {
+	var found []*Waiter[C]
+	q.mu.Lock()
+	for _, line := range q.keys {
+		for el := line.Front(); el != nil; el = el.Next() {
+			if w := el.Value.(*Waiter[C]); match(&w.Call) {
+				found = append(found, w)
+			}
+		}
+	}
+	q.mu.Unlock()
+	for _, w := range found {
+		w.Unblock(refusal)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/evict"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -41,17 +42,17 @@ func Enabled(ns *tenant.Namespace) bool {
 	return known && ns.Limits != nil
 }
 
-// Slot holds a namespace's current Cache, so that a batch finds it without a lock. Only the Worker changes it.
+// Slot holds a shard's current Cache, so that a batch finds it without a lock. Only the Worker changes it.
 type Slot struct{ cache atomic.Pointer[Cache] }
 
 // Load returns the cache, or nil if the namespace has none.
 func (s *Slot) Load() *Cache { return s.cache.Load() }
 
-// Cache is the eviction state of one namespace. A new policy or a new store gets a new Cache.
+// Cache is the eviction state of one shard. A new policy or a new store gets a new Cache.
 type Cache struct {
 	worker   *Worker
 	slot     *Slot
-	id       uint64
+	shard    placement.Shard // Its placement may be out of date.
 	data     *store.Namespace
 	policy   atollpb.EvictionPolicy
 	revision uint64                        // Of the namespace's record with that policy.
@@ -72,11 +73,11 @@ type Cache struct {
 // Tracker returns the tracker in which batches record their accesses to keys.
 func (c *Cache) Tracker() *evict.Tracker { return c.tracker }
 
-// Counters returns the size of the namespace's data.
+// Counters returns the size of the shard's data.
 func (c *Cache) Counters() store.Counters { return c.data.Counters() }
 
-// Limits returns the namespace's limits, as the last batch or step of eviction has seen them.
-func (c *Cache) Limits() Limits { return LimitsOf(c.limits.Load()) }
+// Limits returns the shard's limits, as the last batch or step of eviction has seen them.
+func (c *Cache) Limits() Limits { return LimitsOf(c.limits.Load(), c.shard.Slots) }
 
 func (c *Cache) setLimits(l *tenant.Limits) {
 	if c.limits.Load() != l { // Most batches only read the shared cache line.
@@ -164,7 +165,7 @@ func (c *Cache) tryResizeTracker(keys int64) {
 // or comes from the store. The caller holds the cache's lock, but no store handle.
 func (c *Cache) EvictBatch(more Usage) (freed Usage, needed bool, err error) {
 	c.tracker.Resize(c.Counters().Keys)
-	handle, err := c.worker.node.Acquire(c.id)
+	handle, err := c.worker.node.Acquire(c.shard.Namespace)
 	if err != nil {
 		return freed, false, ErrNotEvicting
 	}
@@ -174,13 +175,13 @@ func (c *Cache) EvictBatch(more Usage) (freed Usage, needed bool, err error) {
 
 // evictBatchWith is EvictBatch for a caller that holds a store handle. waits is as in store.TxOptions.
 func (c *Cache) evictBatchWith(handle Handle, more Usage, waits func()) (freed Usage, needed bool, err error) {
-	w, ns := c.worker, handle.View().Namespace(c.id)
+	w, ns := c.worker, handle.View().Namespace(c.shard.Namespace)
 	if !handle.Primary() || !Enabled(ns) || ns.ReadOnly || ns.Suspended || ns.Eviction != c.policy || c.slot.Load() != c ||
-		handle.Store().Namespace(ns.ID) != c.data || w.node.Paused(ns.ID) {
+		handle.Store().Shard(c.shard.ID) != c.data || w.node.Paused(ns.ID) {
 		return freed, false, ErrNotEvicting
 	}
 	c.setLimits(ns.Limits)
-	l, now := LimitsOf(ns.Limits), c.Counters()
+	l, now := LimitsOf(ns.Limits, c.shard.Slots), c.Counters()
 	spare := c.spareRoom(l, now)
 	if !l.WouldExceed(now, more.Plus(spare)) {
 		return freed, false, nil

@@ -5,6 +5,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/hashslot"
 )
 
 // A full cache keeps 1/SpareShare of its limits free, up to the two bounds below. Once less is free, eviction continues
@@ -24,11 +25,13 @@ func (u Usage) Plus(o Usage) Usage { return Usage{u.Keys + o.Keys, u.Bytes + o.B
 func (u Usage) half() Usage    { return Usage{u.Keys / 2, u.Bytes / 2} }
 func (u Usage) positive() bool { return u.Keys > 0 || u.Bytes > 0 }
 
-// Limits are a namespace's hard limits on keys and bytes. The zero value has no limits.
+// Limits are a shard's hard limits on keys and bytes. The zero value has no limits.
 type Limits struct{ keys, bytes uint64 }
 
-// LimitsOf returns the hard limits on keys and bytes in l.
-func LimitsOf(l *tenant.Limits) Limits { return Limits{l.Keys.Hard, l.Bytes.Hard} }
+// LimitsOf returns the share of the hard limits on keys and bytes in l that belongs to a shard with these slots.
+func LimitsOf(l *tenant.Limits, slots hashslot.Range) Limits {
+	return Limits{slots.Share(l.Keys.Hard), slots.Share(l.Bytes.Hard)}
+}
 
 // Max returns the largest usage that the limits allow. A missing limit is far above any usage.
 func (l Limits) Max() Usage {

@@ -10,6 +10,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/evict"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -32,7 +33,7 @@ type Handle interface {
 type Node struct {
 	Acquire    func(namespace uint64) (Handle, error) // The namespace is 0 for a review of all caches.
 	Changed    func() <-chan struct{}                 // Returns a channel that is closed at the next view.
-	Slot       func(namespace uint64) *Slot
+	Slot       func(placement.Shard) *Slot
 	Paused     func(namespace uint64) bool // Reports whether CLIENT PAUSE holds the namespace's writes.
 	Durability func(*tenant.Namespace) store.Durability
 	NowMS      func() int64
@@ -48,14 +49,14 @@ type Worker struct {
 	opened  chan struct{} // Signaled when a cache is created.
 
 	mu     sync.Mutex
-	caches map[uint64]*Cache
+	caches map[placement.ShardID]*Cache
 	queue  []*Cache
 }
 
 // NewWorker returns a worker whose caches share memoryBytes for their access records.
 func NewWorker(node Node, memoryBytes int64) *Worker {
 	return &Worker{
-		node: node, pool: evict.NewPool(memoryBytes), caches: make(map[uint64]*Cache),
+		node: node, pool: evict.NewPool(memoryBytes), caches: make(map[placement.ShardID]*Cache),
 		wake: make(chan struct{}, 1), opened: make(chan struct{}, 1),
 	}
 }
@@ -63,12 +64,12 @@ func NewWorker(node Node, memoryBytes int64) *Worker {
 // Pool returns the memory that the caches share for their access records.
 func (w *Worker) Pool() *evict.Pool { return w.pool }
 
-// GetOrCreateCache returns the cache of a namespace for which Enabled is true, and creates it on first use. slot and data are
-// those of ns.
-func (w *Worker) GetOrCreateCache(slot *Slot, data *store.Namespace, ns *tenant.Namespace) *Cache {
+// GetOrCreateCache returns the cache of a shard of ns, for which Enabled must be true, and creates it on first use. slot and data are
+// those of the shard.
+func (w *Worker) GetOrCreateCache(slot *Slot, data *store.Namespace, ns *tenant.Namespace, shard placement.Shard) *Cache {
 	c := slot.Load()
 	if !c.isFor(data, ns) {
-		c = w.open(slot, data, ns)
+		c = w.open(slot, data, ns, shard)
 	}
 	c.setLimits(ns.Limits)
 	return c
@@ -80,22 +81,22 @@ func (c *Cache) isFor(data *store.Namespace, ns *tenant.Namespace) bool {
 	return c != nil && c.data == data && (c.policy == ns.Eviction || c.revision > ns.ModifiedRevision)
 }
 
-func (w *Worker) open(slot *Slot, data *store.Namespace, ns *tenant.Namespace) *Cache {
+func (w *Worker) open(slot *Slot, data *store.Namespace, ns *tenant.Namespace, shard placement.Shard) *Cache {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if c := slot.Load(); c.isFor(data, ns) {
 		return c
 	}
-	if old := w.caches[ns.ID]; old != nil {
+	if old := w.caches[shard.ID]; old != nil {
 		w.close(old)
 	}
-	c := &Cache{worker: w, slot: slot, id: ns.ID, data: data, policy: ns.Eviction, revision: ns.ModifiedRevision}
+	c := &Cache{worker: w, slot: slot, shard: shard, data: data, policy: ns.Eviction, revision: ns.ModifiedRevision}
 	c.lock, c.released = make(chan struct{}, 1), make(chan struct{}, 1)
 	c.limits.Store(ns.Limits)
 	c.tracker = w.pool.NewTracker(policies[ns.Eviction], data.Counters().Keys, w.node.NowMS())
 	c.evictor = data.NewEvictor(c.tracker)
 	data.SetEvictionTracker(c.tracker)
-	w.caches[ns.ID] = c
+	w.caches[shard.ID] = c
 	slot.cache.Store(c)
 	signal(w.opened) // If ns is from an old view, only a review closes the cache again.
 	return c
@@ -103,7 +104,7 @@ func (w *Worker) open(slot *Slot, data *store.Namespace, ns *tenant.Namespace) *
 
 // close frees the memory of a cache. The caller holds w.mu.
 func (w *Worker) close(c *Cache) {
-	delete(w.caches, c.id)
+	delete(w.caches, c.shard.ID)
 	c.slot.cache.Store(nil)
 	c.data.SetEvictionTracker(nil)
 	c.tracker.Close()
@@ -174,7 +175,7 @@ func (w *Worker) evictBackgroundBatch(c *Cache) {
 	}
 }
 
-// reconcileCaches does what no write triggers. It closes the caches of namespaces that have lost their policy or moved to
+// reconcileCaches does what no write triggers. It closes the caches of shards that have lost their policy, were split, or have moved to
 // another group, divides the memory among the others, and queues those that exceed their limits, as after a limit was
 // lowered. It reports whether another review will be needed if the view stays the same.
 func (w *Worker) reconcileCaches() (again bool) {
@@ -198,28 +199,28 @@ func (w *Worker) reconcileWithView() (caches []*Cache, again bool) {
 	}
 	defer handle.Release()
 	view, data := handle.View(), handle.Store()
-	evictsHere := func(ns *tenant.Namespace) bool {
-		return Enabled(ns) && ns.OwnerGroupID() == tenant.GroupID(handle.Group())
-	}
+	servedHere := func(s placement.Shard) bool { return s.IsActive() && s.Owner() == tenant.GroupID(handle.Group()) }
 	for ns := range view.Namespaces() {
-		if !evictsHere(ns) {
+		if !Enabled(ns) {
 			continue
 		}
-		again = true
-		if handle.Primary() && LimitsOf(ns.Limits).WouldExceed(data.Usage(ns.ID), Usage{}) {
-			w.enqueue(w.GetOrCreateCache(w.node.Slot(ns.ID), data.Namespace(ns.ID), ns))
+		for _, s := range ns.ActiveShards() {
+			again = again || servedHere(s)
+			if servedHere(s) && handle.Primary() && LimitsOf(ns.Limits, s.Slots).WouldExceed(data.Usage(uint64(s.ID)), Usage{}) {
+				w.enqueue(w.GetOrCreateCache(w.node.Slot(s), data.Shard(s.ID), ns, s))
+			}
 		}
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for id, c := range w.caches {
-		ns := view.Namespace(id)
+		shard, ns := view.Shard(id)
 		switch {
 		case c.revision > view.Revision(): // A batch with a newer view has opened the cache.
-		case !evictsHere(ns) || ns.Eviction != c.policy || data.Namespace(id) != c.data:
+		case !Enabled(ns) || !servedHere(shard) || ns.Eviction != c.policy || data.Shard(id) != c.data:
 			w.close(c)
 		default:
-			l, now := LimitsOf(ns.Limits), c.Counters()
+			l, now := LimitsOf(ns.Limits, shard.Slots), c.Counters()
 			if spare := c.spareRoom(l, now); !l.WouldExceed(now, Usage{4 * spare.Keys, 4 * spare.Bytes}) {
 				c.full.Store(false)
 			}

@@ -140,11 +140,20 @@ func (s *Subscriber) TakeSubscriptions(epoch uint64) *atollpb.HandoffSubscriptio
 	}
 }
 
+// UpdatePlacement records that the connection has stayed on its node through a split, and so has missed no message.
+func (s *Subscriber) UpdatePlacement() {
+	if s.Subscribed() {
+		s.subs.placedBy = s.conn.PlacementRevision()
+	}
+}
+
 // Arrival describes a subscriber that has come from another node.
 type Arrival struct {
 	List      *atollpb.HandoffSubscriptions // The result of TakeSubscriptions on that node.
-	Placement *atollpb.Placement            // The namespace's current placement.
+	Placement *atollpb.Placement            // The current placement of the namespace's slot 0.
 	Epoch     uint64                        // The group's current epoch.
+	// FromPreviousPlacement is true if the placement in List directly precedes Placement.
+	FromPreviousPlacement bool
 	// FromPreviousEpoch is true if the epoch in List directly precedes Epoch.
 	FromPreviousEpoch bool
 	// Admit calls Subscriber.CheckLimitsAndReserve and opens the connection's queue. It reports whether the names were admitted.
@@ -163,9 +172,8 @@ func (s *Subscriber) ResumeSubscriptions(h *Hub, a Arrival) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	complete := r.forNewPrimary() && r.epoch.Load() == a.Epoch && a.FromPreviousEpoch
-	if past := a.Placement.GetPast(); moved {
-		complete = !r.forNewPrimary() && r.move.Load() == a.Placement.GetPlacedBy() && a.Placement.GetAssignment() == nil &&
-			len(past) > 0 && past[len(past)-1].GetPlacedBy() == a.List.GetPlacedBy()
+	if moved {
+		complete = !r.forNewPrimary() && r.move.Load() == a.Placement.GetPlacedBy() && a.Placement.GetAssignment() == nil && a.FromPreviousPlacement
 	}
 	if !complete || !r.active.Load() {
 		return false
