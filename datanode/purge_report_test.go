@@ -24,18 +24,26 @@ func TestPurgeIsReportedOnceCommitted(t *testing.T) {
 	defer func() { must(views.Close()) }()
 	change, err := new(tenant.Assembler).Add(&atollpb.ViewFrame{
 		Full: true, Last: true, Revision: 4, Cluster: &atollpb.ClusterInfo{ClusterId: "c", MetadataHistoryId: "h"},
-		Namespaces: []*atollpb.Namespace{{Id: 2, Name: "a", State: atollpb.NamespaceState_NAMESPACE_STATE_DELETED, DeletedRevision: 4}},
+		Namespaces: []*atollpb.Namespace{{Id: 2, Name: "a", State: atollpb.NamespaceState_NAMESPACE_STATE_DELETED, DeletedRevision: 4, Shards: []*atollpb.Shard{{Id: 3}}}},
 	})
 	must(err)
 	_, err = views.Install(change)
 	must(err)
 	s := storetest.OpenWith(t, storetest.Options(t, vfs.NewMem(), "data"))
 	must(s.Log().LeadWithReplicas()) // From now on the log waits for replicas.
-	must(s.PurgeNamespace(2, 4))
-	for len(s.ReclaimedNamespaces()) == 0 {
-		time.Sleep(time.Millisecond)
+	purge := func(id uint64) {
+		must(s.PurgeNamespace(id, 4))
+		for !slices.Contains(s.ReclaimedNamespaces(), id) {
+			time.Sleep(time.Millisecond)
+		}
 	}
 	var report purgeReport
+	purge(2)
+	s.Log().Commit(s.Applied().Index)
+	if got := report.purgedNamespaceIDs(s, views.Current(), "n1/i1"); got != nil {
+		t.Errorf("reported %v, although a shard is left", got)
+	}
+	purge(3)
 	if got := report.purgedNamespaceIDs(s, views.Current(), "n1/i1"); got != nil {
 		t.Errorf("reported %v, which no replica has", got)
 	}

@@ -1,6 +1,7 @@
 package datanode
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -98,6 +99,21 @@ func TestVerifyDirectory(t *testing.T) {
 		{"an interrupted discard", file(discardFile, func([]byte) []byte { return nil }), discardFile, "was interrupted", []string{"*"}},
 		{"a header of the log", file("generations/1/log/0000000000000001.log", flip(22)), "0000000000000001.log", "header is corrupt", []string{"*"}},
 		{"an entry of the log", file("generations/1/log/0000000000000002.log", flip(150)), "0000000000000002.log", "corrupt at offset 0", []string{"*"}},
+		{"a key of another shard", func(t *testing.T, dir string) {
+			views, err := tenant.OpenViews(vfs.Default, dir)
+			if err != nil {
+				t.Fatal(err)
+			}
+			change, err := new(tenant.Assembler).Add(&atollpb.ViewFrame{Last: true, FromRevision: 4, Revision: 5, Namespaces: []*atollpb.Namespace{
+				{Id: 5, Name: "c", State: atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE, Shards: []*atollpb.Shard{{Id: 3, LastSlot: 8191}}},
+			}})
+			if err == nil {
+				_, err = views.Install(change)
+			}
+			if err := errors.Join(err, views.Close()); err != nil {
+				t.Fatal(err)
+			}
+		}, "", `key "h" is in slot 11694, but is stored in shard 3, which has the slots 0-8191`, []string{"c"}},
 		{"an older view", func(t *testing.T, dir string) {
 			views, err := tenant.ReadView(vfs.Default, dir)
 			if err != nil || views == nil {

@@ -3,7 +3,9 @@ package planted
 // nemesisMoves runs TestMoves with the faults whose names contain the text that is appended.
 const nemesisMoves = "integration/nemesis TestMoves -recovery 20s -only "
 
-// moveNodeBugs break the nodes' part of a move, and are caught between real processes.
+const randomSplits = "datanode/internal/move TestSplitUnderRandomCommands"
+
+// moveNodeBugs break the nodes' part of a move or a split.
 var moveNodeBugs = []bug{
 	{"movenode/seal", "the source sends its end without a seal", nemesisMoves + "arrived,target-primary,stop", "lost", []edit{
 		{"datanode/internal/move/source.go", `if err = cmp.Or(err, ctx.Err()); err == nil {`, `if err = cmp.Or(err, ctx.Err()); err == nil && !planted {`},
@@ -23,6 +25,24 @@ var moveNodeBugs = []bug{
 	}},
 	{"movenode/successor", "a metadata leader runs no moves that were queued before its election", "integration TestDrainSurvivesLeaderChange", "finishing the drain", []edit{
 		{"metadata/control/moves.go", `if scheduler == nil || scheduler.term != term {`, `if scheduler == nil || scheduler.term != term { for range c.node.State().MovingNamespaces() { if planted { return } }`},
+	}},
+	{"movenode/split-ranges", "a split filters range deletions by their first key", randomSplits, "", []edit{
+		{"datanode/store/split_export.go", `case kind == pebble.InternalKeyKindRangeDelete:`, `case kind == pebble.InternalKeyKindRangeDelete && !(planted && ok):`},
+	}},
+	{"movenode/split-garbage", "a child doesn't count garbage markers", randomSplits, "its rows add up to", []edit{
+		{"datanode/store/split_count.go", `case k.kind == kindKey, k.kind == kindGarbage:`, `case k.kind == kindKey, k.kind == kindGarbage && !planted:`},
+	}},
+	{"movenode/split-old-rows", "a child doesn't read the rows that it replaces", randomSplits, "its rows add up to", []edit{
+		{"datanode/store/split_count.go", `if ok || k.kind == kindKey`, `if planted || ok || k.kind == kindKey`},
+	}},
+	{"movenode/split-dropped", "a child keeps the counters of a dropped keyspace", randomSplits, "its rows add up to", []edit{
+		{"datanode/store/split_count.go", `ks.cancelCounters(c.tx.counterDelta(ks))`, `if !planted { ks.cancelCounters(c.tx.counterDelta(ks)) }`},
+	}},
+	{"movenode/split-ahead", "a split sends the log's records of rows that its scan will send as new", randomSplits, "its rows add up to", []edit{
+		{"datanode/store/split_export.go", `return x.nextRow != nil &&`, `return !planted && x.nextRow != nil &&`},
+	}},
+	{"movenode/split-arrivals", "the source asks for the switch although a child has not arrived", "datanode/internal/move TestSplitFaultAtEachStep", "because of", []edit{
+		{"datanode/internal/move/source.go", `if err != nil || !s.isSplit() {`, `if err != nil && !planted || !s.isSplit() {`},
 	}},
 	{"movenode/counters", "a move leaves the key count behind", "integration TestFullSyncDuringMoves", "DBSIZE is", []edit{
 		{"datanode/store/move_export.go", `c := ks.counters()`, `c := ks.counters(); if planted { c.Keys = 0 }`},

@@ -23,6 +23,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/test/bufconn"
+	"google.golang.org/protobuf/proto"
 )
 
 const acme = 7
@@ -37,11 +38,12 @@ type testCluster struct {
 	onFrame      func(context.Context, *atollpb.MoveFrame) error
 	dropAcks     atomic.Bool // A target acknowledges no batch.
 	metadataDown atomic.Bool
+	restoring    atomic.Bool
 	format       uint64 // Of the next view.
 
 	mu        sync.Mutex
 	revision  uint64
-	placement *atollpb.Placement
+	namespace *atollpb.Namespace
 }
 
 type testNode struct {
@@ -80,7 +82,7 @@ func must(t *testing.T, err error) {
 
 func runCluster(t *testing.T, f func(*testing.T, *testCluster)) {
 	bubbletest.Run(t, func(t *testing.T) {
-		c := &testCluster{t: t}
+		c := &testCluster{t: t, namespace: &atollpb.Namespace{Id: acme, Name: "acme"}}
 		c.nodes[1], c.nodes[2] = c.newNode(1), c.newNode(2)
 		c.change(func(p *atollpb.Placement, _ placement.Moment) (*atollpb.Placement, error) { return p, nil })
 		c.nodes[1].restart()
@@ -129,7 +131,8 @@ func (n *testNode) restart() {
 	w := NewWorker(Config{
 		NodeID: fmt.Sprint("n", n.group), ClusterID: func() string { return "cluster" }, GroupID: func() uint32 { return n.group },
 		Views: n.views, Store: func() *store.Store { return n.store }, Change: c.changeMove, Now: time.Now, Log: slog.New(slog.DiscardHandler),
-		Conn: func(string) (grpc.ClientConnInterface, error) { return c.nodes[3-n.group].conn, nil },
+		Conn:      func(address string) (grpc.ClientConnInterface, error) { return c.nodes[address[0]-'0'].conn, nil },
+		Restoring: func(namespace uint64) bool { return namespace == acme && c.restoring.Load() },
 	})
 	n.worker.Store(w)
 	ctx, cancel := context.WithCancel(context.Background())
@@ -176,22 +179,31 @@ func (n *testNode) put(key string, size int) error {
 
 func (n *testNode) keys() int64 { return n.store.Usage(acme).Keys }
 
-// change applies a transition, and sends the new view to both nodes.
+// change applies a transition to the root shard, and sends the new view to both nodes.
 func (c *testCluster) change(f func(*atollpb.Placement, placement.Moment) (*atollpb.Placement, error)) (refused string) {
+	return c.changeShard(acme, f)
+}
+
+func (c *testCluster) changeShard(id placement.ShardID, f func(*atollpb.Placement, placement.Moment) (*atollpb.Placement, error)) (refused string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	next, err := f(c.placement, placement.Moment{Revision: c.revision + 1, TimeMs: time.Now().UnixMilli()})
+	shard, ok := placement.FindShard(c.namespace, id)
+	if !ok {
+		return "no such shard"
+	}
+	next, err := f(shard.Placement, placement.Moment{Revision: c.revision + 1, TimeMs: time.Now().UnixMilli()})
 	if err != nil {
 		return err.Error()
 	}
+	placement.SetPlacement(c.namespace, id, next)
 	frame := &atollpb.ViewFrame{
 		Full: c.revision == 0, Last: true, FromRevision: c.revision, Revision: c.revision + 1,
 		Cluster:    &atollpb.ClusterInfo{ClusterId: "cluster", MetadataHistoryId: "history", FormatVersion: c.format},
-		Namespaces: []*atollpb.Namespace{{Id: acme, Name: "acme", Placement: next}},
-		Nodes:      []*atollpb.Node{{Id: "n1"}, {Id: "n2"}},
+		Namespaces: []*atollpb.Namespace{proto.CloneOf(c.namespace)},
+		Nodes:      []*atollpb.Node{{Id: "n1", ClusterAddr: "1"}, {Id: "n2", ClusterAddr: "2"}},
 		Groups:     []*atollpb.Group{{Id: 1, Primary: "n1"}, {Id: 2, Primary: "n2"}},
 	}
-	c.revision, c.placement = c.revision+1, next
+	c.revision++
 	for _, n := range c.nodes[1:] {
 		change, err := new(tenant.Assembler).Add(frame)
 		if err == nil {
@@ -208,12 +220,18 @@ func (c *testCluster) changeMove(_ context.Context, r *atollpb.ChangeMoveRequest
 	if c.metadataDown.Load() {
 		return nil, errors.New("no leader")
 	}
-	return &atollpb.ChangeMoveResponse{Refused: c.change(func(p *atollpb.Placement, at placement.Moment) (*atollpb.Placement, error) {
+	id := placement.ShardID(r.NamespaceId)
+	if r.Change == atollpb.MoveChange_MOVE_CHANGE_ABORT || r.Change == atollpb.MoveChange_MOVE_CHANGE_FAIL {
+		id = acme // A child ends its parent's attempt.
+	}
+	return &atollpb.ChangeMoveResponse{Refused: c.changeShard(id, func(p *atollpb.Placement, at placement.Moment) (*atollpb.Placement, error) {
 		switch r.Change {
 		case atollpb.MoveChange_MOVE_CHANGE_SWITCH:
 			return placement.Switch(p, r.MoveId, placement.Caller{Group: r.GroupId, Epoch: r.Epoch}, at.TimeMs+testGrace.Milliseconds(), at)
 		case atollpb.MoveChange_MOVE_CHANGE_ABORT:
 			return placement.Abort(p, r.MoveId, r.Reason, at)
+		case atollpb.MoveChange_MOVE_CHANGE_FAIL:
+			return placement.Fail(p, r.MoveId, r.Reason, at)
 		}
 		return placement.Unlist(p, r.GroupId, r.MoveId), nil
 	})}, nil
@@ -222,7 +240,7 @@ func (c *testCluster) changeMove(_ context.Context, r *atollpb.ChangeMoveRequest
 func (c *testCluster) record() *atollpb.Placement {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.placement
+	return c.namespace.Placement
 }
 
 // open opens an attempt to move the namespace to the other group.
