@@ -46,13 +46,16 @@ func Newest(copies map[uint32]Copy) (newest uint32, conflict []uint32) {
 	if len(groups) == 0 {
 		return 0, nil
 	}
-	newest = slices.MaxFunc(groups, func(a, b uint32) int {
-		return cmp.Or(cmp.Compare(copies[a].lastMove(), copies[b].lastMove()), cmp.Compare(copies[a].Move, copies[b].Move))
-	})
+	newest = slices.MaxFunc(groups, func(a, b uint32) int { return compareAge(copies[a], copies[b]) })
 	if conflict = slices.DeleteFunc(groups, func(g uint32) bool { return g != newest && copies[g].SealedBy != 0 }); len(conflict) > 1 {
 		return 0, conflict
 	}
 	return newest, nil
+}
+
+// compareAge orders copies from the oldest to the most recent.
+func compareAge(a, b Copy) int {
+	return cmp.Or(cmp.Compare(a.lastMove(), b.lastMove()), cmp.Compare(a.Move, b.Move))
 }
 
 // Assign makes a group the owner without a move, and cancels any move. The group's primary then adopts the copy that it

@@ -2,7 +2,6 @@ package placement
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 
 	"github.com/atolldb/atoll/internal/hashslot"
@@ -23,12 +22,14 @@ func IsSplit(r *atollpb.MoveRequest) bool { return len(r.GetChildren()) > 0 }
 // Splitting reports whether a split of the shard is queued or running.
 func Splitting(p *atollpb.Placement) bool { return Moving(p) && IsSplit(p.Request) }
 
-// Resharding reports whether a reshard of the namespace is in progress, which it also is between two of its splits.
-func Resharding(n *atollpb.Namespace) bool { return n.GetReshard().GetState() == Running }
-
 // SlotsOf returns the slots of a split's child.
 func SlotsOf(c *atollpb.SplitChild) hashslot.Range {
 	return hashslot.Range{First: int(c.FirstSlot), Last: int(c.LastSlot)}
+}
+
+// Child returns the child of a split that is to be at a location.
+func (l Location) Child() *atollpb.SplitChild {
+	return &atollpb.SplitChild{Shard: uint64(l.Shard), FirstSlot: uint32(l.Slots.First), LastSlot: uint32(l.Slots.Last), Group: l.Group}
 }
 
 // Targets returns the groups that receive rows in a move or split, in ascending order.
@@ -48,19 +49,6 @@ func Involves(r *atollpb.MoveRequest, group uint32) bool {
 	return r.GetSource() == group || slices.Contains(Targets(r), group)
 }
 
-// CheckChildren returns an error unless there are at least two children, whose slots are the parent's, in order.
-func CheckChildren(parent hashslot.Range, children []*atollpb.SplitChild) error {
-	next, ordered := parent.First, true
-	for _, c := range children {
-		ordered = ordered && SlotsOf(c).First == next && c.FirstSlot <= c.LastSlot
-		next = SlotsOf(c).Last + 1
-	}
-	if len(children) < 2 || !ordered || next != parent.Last+1 {
-		return fmt.Errorf("the slots %v must be divided in order among at least two children", parent)
-	}
-	return nil
-}
-
 // OpenAttempt is Open for a move or a split. epochOf returns a group's present epoch, or 0 for the group 0.
 func OpenAttempt(p *atollpb.Placement, epochOf func(group uint32) uint64, at Moment) (*atollpb.Placement, error) {
 	next, err := Open(p, epochOf(Owner(p)), epochOf(p.GetRequest().GetTarget()), at)
@@ -75,7 +63,7 @@ func OpenAttempt(p *atollpb.Placement, epochOf func(group uint32) uint64, at Mom
 func updateChildren(n *atollpb.Namespace, parent ShardID, p *atollpb.Placement) {
 	for _, c := range p.GetRequest().GetChildren() {
 		if Moving(p) && findRecord(n, ShardID(c.Shard)) == nil {
-			addRecord(n, parent, c, Pending)
+			addRecord(n, parent, Location{ShardID(c.Shard), SlotsOf(c), c.Group}, Pending)
 		}
 	}
 	for _, s := range n.Shards {
@@ -86,8 +74,11 @@ func updateChildren(n *atollpb.Namespace, parent ShardID, p *atollpb.Placement) 
 	n.Shards = slices.DeleteFunc(n.Shards, func(s *atollpb.Shard) bool { return s.Placement.GetState() == Unused && len(s.Placement.Stale) == 0 })
 }
 
-func addRecord(n *atollpb.Namespace, parent ShardID, c *atollpb.SplitChild, state atollpb.ShardState) *atollpb.Shard {
-	s := &atollpb.Shard{Id: c.Shard, FirstSlot: c.FirstSlot, LastSlot: c.LastSlot, Parent: uint64(parent), Placement: &atollpb.Placement{Owner: c.Group, State: state}}
+func addRecord(n *atollpb.Namespace, parent ShardID, l Location, state atollpb.ShardState) *atollpb.Shard {
+	s := &atollpb.Shard{
+		Id: uint64(l.Shard), FirstSlot: uint32(l.Slots.First), LastSlot: uint32(l.Slots.Last), Parent: uint64(parent),
+		Placement: &atollpb.Placement{Owner: l.Group, State: state},
+	}
 	n.Shards = append(n.Shards, s)
 	slices.SortFunc(n.Shards, func(a, b *atollpb.Shard) int { return cmp.Compare(a.Id, b.Id) })
 	return s
