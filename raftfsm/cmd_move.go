@@ -84,20 +84,27 @@ func (t *txn) revisionAndTime() placement.Moment {
 // abortMovesOf aborts the open moves from and to a group that begins a new epoch.
 func (t *txn) abortMovesOf(group uint32) {
 	for _, s := range slices.Collect(t.ShardsByMoveState(placement.Running)) {
+		s = t.Shard(s.ID) // A split that fails cancels the other splits of its reshard.
 		t.putPlacement(s, placement.NewEpoch(s.Placement, group, t.revisionAndTime()))
 	}
 }
 
-// cancelMove cancels the queued or running moves of a namespace's shards, and returns the namespace's new record.
+// cancelMove cancels a namespace's reshard and its shards' queued or running moves, and returns the namespace's new record.
 func (t *txn) cancelMove(n *atollpb.Namespace, reason string) *atollpb.Namespace {
-	for _, s := range ActiveShards(n) {
+	if placement.Resharding(n) {
+		t.cancelReshard(n, reason)
+	}
+	for _, s := range ActiveShards(t.Namespace(n.Id)) {
 		t.putPlacement(s, placement.End(s.Placement, placement.Cancelled, reason, t.revisionAndTime()))
 	}
 	return t.Namespace(n.Id)
 }
 
-// cancelAllMoves cancels every queued or running move.
+// cancelAllMoves cancels every reshard, and every queued or running move.
 func (t *txn) cancelAllMoves(reason string) {
+	for _, n := range slices.Collect(t.ReshardingNamespaces()) {
+		t.cancelReshard(n, reason)
+	}
 	for _, s := range slices.Collect(t.MovingShards()) {
 		t.cancelMove(t.Namespace(s.Namespace), reason)
 	}
@@ -162,6 +169,9 @@ func (c *RequestMoves) queueMove(t *txn, m MoveOrder) *Error {
 	if s.Namespace == t.Cluster().DefaultNamespaceId {
 		return refuse(CodeForbidden, "namespace", "the default namespace can't be moved: it stays in group %d", placement.FirstGroup)
 	}
+	if placement.Resharding(s.Tenant) {
+		return errResharding(s.Tenant)
+	}
 	request := &atollpb.MoveRequest{Target: m.Target, BytesPerSecond: c.BytesPerSecond, Force: c.Force, Reason: m.Reason}
 	next, err := placement.Request(s.Placement, request, t.revisionAndTime())
 	if err != nil {
@@ -177,16 +187,21 @@ func (c *RequestMoves) queueMove(t *txn, m MoveOrder) *Error {
 // CheckShardMove returns an error if the records of the groups rule out a move at present. It is checked both when the move
 // is requested and when an attempt is opened. The error wraps placement.ErrNotReady if it may go away by itself.
 func (r reader) CheckShardMove(s Shard, request *atollpb.MoveRequest) error {
-	source, target := r.Group(s.Owner()), r.Group(request.Target)
-	switch {
-	case source == nil:
-		return errors.New("the group that owns it was not found")
-	case target == nil:
-		return fmt.Errorf("group %d was not found", request.Target)
-	case !MatchesSelector(s.Tenant, target):
-		return fmt.Errorf("group %d lacks the labels that the namespace's group selector requires (see atoll ns update --group-selector)", target.Id)
+	for _, id := range placement.Targets(request) {
+		source, target := r.Group(s.Owner()), r.Group(id)
+		switch {
+		case source == nil:
+			return errors.New("the group that owns it was not found")
+		case target == nil:
+			return fmt.Errorf("group %d was not found", id)
+		case !MatchesSelector(s.Tenant, target):
+			return fmt.Errorf("group %d lacks the labels that the namespace's group selector requires (see atoll ns update --group-selector)", target.Id)
+		}
+		if err := placement.CheckGroups(source, target, request.Force); err != nil {
+			return err
+		}
 	}
-	return placement.CheckGroups(source, target, request.Force)
+	return nil
 }
 
 // checkMove returns the error of CheckShardMove as a refusal.
@@ -274,6 +289,9 @@ type AssignNamespace struct {
 	BeginEmpty bool     // accept that Group has no complete copy
 	Discard    []uint32 // the groups whose copies are listed as stale
 	DropAtMs   int64    // when those may be dropped, in Unix milliseconds
+	// Since version 2, for metadata from before a split.
+	Children       []placement.Location // the orphans that replace the shard, in the order of their slots
+	DiscardOrphans []placement.Location // further copies to list as stale, of any of the namespace's shards
 }
 
 func (c *AssignNamespace) encodeOrDecode(f *fields) {
@@ -283,6 +301,10 @@ func (c *AssignNamespace) encodeOrDecode(f *fields) {
 	f.boolean(&c.BeginEmpty)
 	list(f, &c.Discard, func(g *uint32) { enum(f, g) })
 	f.i64(&c.DropAtMs)
+	if f.version >= 2 {
+		locations(f, &c.Children)
+		locations(f, &c.DiscardOrphans)
+	}
 }
 
 func (c *AssignNamespace) apply(t *txn) (Result, *Error) {
@@ -308,6 +330,9 @@ func (c *AssignNamespace) apply(t *txn) (Result, *Error) {
 		next = placement.Discard(next, known, c.DropAtMs, t.revisionAndTime())
 	}
 	t.putPlacement(s, next)
+	if refusal := c.assignOrphans(t, t.Shard(s.ID)); refusal != nil {
+		return Result{}, refusal
+	}
 	result := t.result()
 	result.NamespaceID = s.Namespace
 	return result, nil

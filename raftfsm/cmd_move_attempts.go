@@ -49,7 +49,7 @@ func (c *OpenMove) apply(t *txn) (Result, *Error) {
 	if refusal := t.checkMove(s, request); refusal != nil {
 		return Result{}, refusal
 	}
-	next, err := placement.Open(s.Placement, t.Group(s.Owner()).Epoch, t.Group(request.Target).Epoch, t.revisionAndTime())
+	next, err := placement.OpenAttempt(s.Placement, func(group uint32) uint64 { return t.Group(group).GetEpoch() }, t.revisionAndTime())
 	if err != nil {
 		return Result{}, cannotMove(s, err)
 	}
@@ -131,6 +131,8 @@ func (c *ChangeMove) action() string {
 		return "switch-move"
 	case atollpb.MoveChange_MOVE_CHANGE_ABORT:
 		return "abort-move"
+	case atollpb.MoveChange_MOVE_CHANGE_FAIL:
+		return "fail-move"
 	default:
 		return "drop-stale-copy"
 	}
@@ -149,21 +151,30 @@ func (c *ChangeMove) apply(t *txn) (Result, *Error) {
 	if refusal := validateText("reason", c.Reason, MoveReasonBytesMax); refusal != nil {
 		return Result{}, refusal
 	}
+	fails := c.Change == atollpb.MoveChange_MOVE_CHANGE_FAIL && t.Format() >= placement.ShardsFormat
+	aborts := fails || c.Change == atollpb.MoveChange_MOVE_CHANGE_ABORT
+	if aborts && s.Placement.GetState() == placement.Pending {
+		s = t.Shard(s.Parent)
+	}
 	p := s.Placement
 	var next *atollpb.Placement
 	var err error
-	switch c.Change {
-	case atollpb.MoveChange_MOVE_CHANGE_SWITCH:
+	switch {
+	case c.Change == atollpb.MoveChange_MOVE_CHANGE_SWITCH:
 		next, err = placement.Switch(p, c.MoveID, placement.Caller{Group: c.GroupID, Epoch: c.Epoch}, c.DropAtMs, t.revisionAndTime())
 		if err == nil && next != p {
 			next.Request.PauseMs = c.PauseMs
 		}
-	case atollpb.MoveChange_MOVE_CHANGE_ABORT:
-		if m := p.GetMove(); m.GetId() == c.MoveID && c.GroupID != m.GetTarget() && c.GroupID != placement.Owner(p) {
+	case aborts:
+		if m := p.GetMove(); m.GetId() == c.MoveID && (m == nil || !placement.Involves(p.Request, c.GroupID)) && c.GroupID != placement.Owner(p) {
 			return Result{}, refuse(CodePrecondition, "group", "group %d is neither the source nor the target of move %d", c.GroupID, c.MoveID)
 		}
-		next, err = placement.Abort(p, c.MoveID, c.Reason, t.revisionAndTime())
-	case atollpb.MoveChange_MOVE_CHANGE_DROPPED:
+		end := placement.Abort
+		if fails {
+			end = placement.Fail
+		}
+		next, err = end(p, c.MoveID, c.Reason, t.revisionAndTime())
+	case c.Change == atollpb.MoveChange_MOVE_CHANGE_DROPPED:
 		next = placement.Unlist(p, c.GroupID, c.MoveID)
 	default:
 		return Result{}, refuse(CodeInvalid, "change", "the kind of change, %d, is unknown", c.Change)

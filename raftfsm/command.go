@@ -151,7 +151,7 @@ func commandTable() []entry {
 		{49, []uint64{3}, func() Command { return new(OpenMove) }},
 		{50, []uint64{3}, func() Command { return new(AbortMove) }},
 		{51, []uint64{3}, func() Command { return new(ChangeMove) }},
-		{52, []uint64{3}, func() Command { return new(AssignNamespace) }},
+		{52, []uint64{3, 4}, func() Command { return new(AssignNamespace) }},
 		{53, []uint64{3}, func() Command { return new(RecordAccess) }},
 		{54, []uint64{4}, func() Command { return new(RecordRequest) }},
 		{55, []uint64{4}, func() Command { return new(SetMoveRate) }},
@@ -160,6 +160,9 @@ func commandTable() []entry {
 		{58, []uint64{4}, func() Command { return new(SetSignInRule) }},
 		{59, []uint64{4}, func() Command { return new(RemoveSignInRule) }},
 		{60, []uint64{4}, func() Command { return new(ReserveShardID) }},
+		{61, []uint64{4}, func() Command { return new(RequestReshard) }},
+		{62, []uint64{4}, func() Command { return new(RequestSplit) }},
+		{63, []uint64{4}, func() Command { return new(UpdateReshard) }},
 	}
 }
 

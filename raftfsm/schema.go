@@ -32,6 +32,7 @@ const (
 	indexDue       = "due"       // Deleted namespaces that can still be undeleted, by purge time.
 	indexMove      = "move"      // Namespaces by the state and revision of each shard's requested move.
 	indexShard     = "shard"     // Namespaces by the id of each shard but the root shard.
+	indexReshard   = "reshard"   // Namespaces whose reshard is in progress, by id.
 	indexSharded   = "sharded"   // Active namespaces with several shards, by id.
 	indexHash      = "hash"      // of tokens
 	indexNamespace = "namespace" // of tokens
@@ -114,6 +115,7 @@ func newDB() (*memdb.MemDB, error) {
 		indexName:    func(n ns) ([]byte, bool) { return []byte(n.Name), isActive(n) },
 		indexDeleted: func(n ns) ([]byte, bool) { return idKey(n.Id), isTombstone(n) },
 		indexGrace:   func(n ns) ([]byte, bool) { return idKey(n.Id), inGrace(n) },
+		indexReshard: func(n ns) ([]byte, bool) { return idKey(n.Id), placement.Resharding(n) },
 		indexSharded: func(n ns) ([]byte, bool) { return idKey(n.Id), isActive(n) && placement.Sharded(n) },
 		indexDue: func(n ns) ([]byte, bool) {
 			return append(idKey(uint64(n.PurgeAtMs)), idKey(n.Id)...), inGrace(n)

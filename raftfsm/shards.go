@@ -123,6 +123,7 @@ func (t *txn) putPlacement(s Shard, next *atollpb.Placement) {
 	if !proto.Equal(s.Placement, next) {
 		n := clone(t.Namespace(s.Namespace))
 		placement.SetPlacement(n, s.ID, next)
+		placement.SettleReshard(n, next, t.revisionAndTime())
 		t.putNamespace(n)
 	}
 }
@@ -214,12 +215,17 @@ func ValidateShares(limits *atollpb.Limits, slots hashslot.Range) *Error {
 	return cmp.Or(check("keys", limits.GetKeys().GetHard()), check("bytes", limits.GetBytes().GetHard()))
 }
 
-// validateAllShares checks a namespace's limits against its smallest active or pending shard.
+// validateAllShares checks a namespace's limits against its smallest active or planned shard.
 func validateAllShares(n *atollpb.Namespace) *Error {
 	smallest := hashslot.All()
 	for _, s := range placement.AllShards(n) {
 		if s.Placement.GetState() != placement.Unused && s.Slots.Len() < smallest.Len() {
 			smallest = s.Slots
+		}
+	}
+	for _, l := range placement.Planned(n.Reshard, hashslot.All()) {
+		if l.Slots.Len() < smallest.Len() {
+			smallest = l.Slots
 		}
 	}
 	return ValidateShares(n.Limits, smallest)

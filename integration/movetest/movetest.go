@@ -115,6 +115,17 @@ func (c *Cluster) move(ctx context.Context, name string, to uint32) error {
 	return nil
 }
 
+// DialResharding returns a connection to group 1's node for a new namespace, and a function that raises the number of its
+// shards. That returns once the metadata names the new shards, which the nodes may not know yet.
+func (c *Cluster) DialResharding(t *testing.T) (conn compare.Conn, reshard func(shards int) error) {
+	t.Helper()
+	name, conn := c.dialNewNamespace(t, 1)
+	return conn, func(shards int) error {
+		_, err := cluster.Reshard(t.Context(), c.admin, name, shards)
+		return err
+	}
+}
+
 func (c *Cluster) countOutcome(o outcome) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

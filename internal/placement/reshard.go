@@ -7,7 +7,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// A reshard fixes the ranges that it ends with when it is requested. The next splits then follow from the namespace's
+// A reshard fixes the ranges and groups that it ends with when it is requested. The next splits then follow from the namespace's
 // record alone, so any metadata leader can continue it.
 
 // Resharding reports whether a reshard of the namespace is in progress, which it also is between two of its splits.
@@ -34,19 +34,31 @@ func FirstSlots(active []Shard, count int) (firsts []uint32) {
 	return firsts
 }
 
-// NextSplit returns the slots of the children into which a reshard splits a shard, or nil if the shard stays. If one
+// Planned returns the slots and groups of the shards that a running reshard makes of a shard's slots. r may be nil.
+func Planned(r *atollpb.Reshard, within hashslot.Range) (shards []Location) {
+	for i, first := range r.GetFirstSlots() {
+		if !within.Contains(int(first)) {
+			continue
+		}
+		if shards != nil {
+			shards[len(shards)-1].Slots.Last = int(first) - 1
+		}
+		shards = append(shards, Location{Slots: hashslot.Range{First: int(first), Last: within.Last}, Group: r.Groups[i]})
+	}
+	return shards
+}
+
+// NextSplit returns the children into which a reshard splits a shard, without ids, or nil if the shard stays. If one
 // split isn't enough, as few children as possible need a second one, since their keys are copied twice.
-func NextSplit(r *atollpb.Reshard, parent hashslot.Range) (children []hashslot.Range) {
-	firsts := slices.DeleteFunc(slices.Clone(r.GetFirstSlots()), func(slot uint32) bool { return !parent.Contains(int(slot)) })
-	if len(firsts) < 2 {
+func NextSplit(r *atollpb.Reshard, parent hashslot.Range) (children []Location) {
+	planned := Planned(r, parent)
+	if len(planned) < 2 {
 		return nil
 	}
-	for len(firsts) > 0 {
-		child, later := hashslot.Range{First: int(firsts[0]), Last: parent.Last}, ChildrenMax-len(children)-1
-		if firsts = firsts[max(len(firsts)-later*ChildrenMax, 1):]; len(firsts) > 0 {
-			child.Last = int(firsts[0]) - 1
-		}
-		children = append(children, child)
+	for later := ChildrenMax - 1; len(planned) > 0; later-- {
+		child, count := planned[0], max(len(planned)-later*ChildrenMax, 1)
+		child.Slots.Last = planned[count-1].Slots.Last
+		children, planned = append(children, child), planned[count:]
 	}
 	return children
 }
@@ -63,7 +75,8 @@ func SettleReshard(n *atollpb.Namespace, p *atollpb.Placement, at Moment) {
 // EndReshard gives the reshard in n, which must have one, the state Done, Failed or Cancelled, and cancels its queued and
 // running splits. Cancelling also dismisses a failed split. The splits that are done stay.
 func EndReshard(n *atollpb.Namespace, state atollpb.MoveState, reason string, at Moment) {
-	n.Reshard.State, n.Reshard.Error, n.Reshard.ChangedMs, n.Reshard.FirstSlots = state, reason, at.TimeMs, nil
+	n.Reshard.State, n.Reshard.Error, n.Reshard.ChangedMs = state, reason, at.TimeMs
+	n.Reshard.FirstSlots, n.Reshard.Groups = nil, nil
 	for _, s := range ActiveShards(n) {
 		if IsSplit(s.Placement.GetRequest()) && (Moving(s.Placement) || state == Cancelled) {
 			next, _ := Cancel(s.Placement, at) // Only a split that is done can't be cancelled, and its shard is retired.

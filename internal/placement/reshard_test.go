@@ -15,7 +15,7 @@ func TestReshardReachesAnyCount(t *testing.T) {
 			active = append(active, Shard{Slots: r})
 		}
 		for to := from + 1; to <= ShardsMax; to++ {
-			reshard, count, next := &atollpb.Reshard{FirstSlots: FirstSlots(active, to)}, 0, 0
+			reshard, count, next := &atollpb.Reshard{FirstSlots: FirstSlots(active, to), Groups: make([]uint32, to)}, 0, 0
 			var visit func(r hashslot.Range, depth int)
 			visit = func(r hashslot.Range, depth int) {
 				children := NextSplit(reshard, r)
@@ -23,7 +23,7 @@ func TestReshardReachesAnyCount(t *testing.T) {
 					t.Fatalf("%d to %d: %v has the children %v at depth %d", from, to, r, children, depth)
 				}
 				for _, c := range children {
-					visit(c, depth+1)
+					visit(c.Slots, depth+1)
 				}
 				if children != nil {
 					return

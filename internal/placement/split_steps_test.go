@@ -52,7 +52,7 @@ func (w *splitWorld) steps() []splitStep {
 		{"restarts in its epoch", fault, func(g *splitGroup) { clear(g.receiving) }},
 		{"fails over and loses its tail", fault, w.failover},
 		{"is forced to promote a replica that lacks the pending children", fault, w.force},
-		{"the metadata is restored", fault, func(*splitGroup) { w.restore() }},
+		{"the metadata is restored", []int{0, 0, 0, 1}, func(*splitGroup) { w.restore() }},
 	}
 }
 

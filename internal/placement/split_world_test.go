@@ -276,7 +276,7 @@ func TestSimulateSplits(t *testing.T) {
 			urn = append(urn, slices.Repeat([]splitStep{s}, s.weights[w.IntN(len(s.weights))])...)
 		}
 		why := ""
-		for left := 100 + w.IntN(900); left > 0 && why == ""; left-- {
+		for left := 100 + w.IntN(2400); left > 0 && why == ""; left-- {
 			s, g := urn[w.IntN(len(urn))], w.groups[w.IntN(splitGroups)]
 			before, revision := *g, w.now().revision
 			before.primary = maps.Clone(g.primary)

@@ -171,6 +171,7 @@ func (a *api) registerAll(mux *http.ServeMux) *huma.OpenAPI {
 	a.registerTenantData(h)
 	a.registerRestores(h)
 	a.registerMoves(h)
+	a.registerReshards(h)
 	a.registerMovePlans(h)
 	a.registerInvites(h)
 	a.registerGroups(h)

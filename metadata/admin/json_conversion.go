@@ -88,7 +88,7 @@ func namespaceJSON(n *atollpb.Namespace) adminapi.Namespace {
 		ID: n.Id, Name: n.Name, State: stateWord(n), Durability: durabilityWord(n.Durability),
 		Limits: limitsJSON(n.Limits), NotifyEvents: n.NotifyEvents,
 		CreatedAt: timeOf(n.CreatedMs), ModifiedAt: timeOf(cmp.Or(n.ModifiedMs, n.CreatedMs)), ModifiedRevision: n.ModifiedRevision,
-		Labels: labelsJSON(n.Labels), Group: raftfsm.OwnerGroupIDs(n)[0], Move: moveJSON(raftfsm.RootShard(n), nil), Shards: shardsJSON(n),
+		Labels: labelsJSON(n.Labels), Group: raftfsm.OwnerGroupIDs(n)[0], Move: moveJSON(raftfsm.RootShard(n), nil), Shards: shardsJSON(n), Reshard: reshardJSON(n),
 		GroupSelector: labelsJSON(n.Placement.GetSelector()),
 	}
 	copySwitches(&out, n)

@@ -226,6 +226,10 @@ func moveJSON(s raftfsm.Shard, reports []control.Report) *adminapi.Move {
 	if !s.IsRoot() {
 		out.Shard = uint64(s.ID)
 	}
+	for _, c := range r.Children {
+		out.Split = cmp.Or(out.Split, &adminapi.Split{})
+		out.Split.Children = append(out.Split.Children, childJSON(c))
+	}
 	var both atollpb.MoveProgress // Each primary knows a part.
 	for _, report := range reports {
 		for _, p := range report.Moves {
@@ -252,8 +256,11 @@ type assignInput struct {
 
 func (a *api) assignNamespace(ctx context.Context, in *assignInput) (*reply[adminapi.AssignedNamespace], error) {
 	s, err := in.find(ctx)
-	if err != nil {
+	if err != nil && !a.isRetry(ctx, in.ChangeParams) {
 		return nil, err
+	}
+	if in.Body.Children == (in.Body.To != 0) {
+		return nil, newProblem(adminapi.CodeInvalid, "exactly one of to and children is required")
 	}
 	out, command := adminapi.AssignedNamespace{Group: in.Body.To}, &raftfsm.AssignNamespace{ID: uint64(s.ID)}
 	if !a.isRetry(ctx, in.ChangeParams) {
@@ -263,11 +270,33 @@ func (a *api) assignNamespace(ctx context.Context, in *assignInput) (*reply[admi
 		}
 		state := callerOf(ctx).state
 		copies := control.CopiesOfShard(state, reports, s)
-		if command, err = control.PlanShardAssignment(state, s, copies, in.Body.To, in.Body.BeginEmpty, in.Body.Force); err != nil {
+		if in.Body.Children {
+			command, err = control.PlanChildren(state, s, copies, in.Body.BeginEmpty, in.Body.Force)
+		} else {
+			command, err = control.PlanShardAssignment(state, s, copies, in.Body.To, in.Body.BeginEmpty, in.Body.Force)
+			out.Empty = !copies.ByGroup[in.Body.To].IsComplete()
+		}
+		if err != nil {
 			return nil, newProblem(adminapi.CodePrecondition, "%v was not assigned: %v", s, err)
 		}
+		for i, l := range command.Children {
+			if l.Shard == 0 {
+				var empty []raftfsm.NewShard
+				if ctx, empty, err = a.newShards(ctx, []uint32{l.Group}, in.TrialParams); err != nil {
+					return nil, err
+				}
+				command.Children[i].Shard, out.Empty = empty[0].ID, true
+			}
+			out.Group, out.Children = command.Children[0].Group, append(out.Children, childJSON(command.Children[i].Child()))
+		}
 		command.DropAtMs = a.Now().Add(max(a.DeleteGrace, discardGraceMin)).UnixMilli()
-		if out.Empty, out.Discarded = !copies.ByGroup[in.Body.To].IsComplete(), command.Discard; len(out.Discarded) > 0 {
+		out.Discarded = slices.Clone(command.Discard)
+		for _, l := range command.DiscardOrphans {
+			if !slices.Contains(out.Discarded, l.Group) {
+				out.Discarded = append(out.Discarded, l.Group)
+			}
+		}
+		if len(out.Discarded) > 0 {
 			out.DropAt = new(timeOf(command.DropAtMs))
 		}
 	}

@@ -29,7 +29,9 @@ func (w *world) addMoveTarget() (source, target *control.Report) {
 // prepareMove sets up what the example of an operation on moves needs.
 func (w *world) prepareMove(operation string) {
 	w.addMoveTarget()
-	if operation != "move-namespace" {
+	if strings.HasSuffix(operation, "-reshard") {
+		w.must(&raftfsm.RequestReshard{NamespaceID: w.State().NamespaceByName("acme").Id, From: 1, Groups: []uint32{1, 2}})
+	} else if operation != "move-namespace" && operation != "reshard-namespace" {
 		w.must(&raftfsm.RequestMoves{Moves: []raftfsm.MoveOrder{{NamespaceID: w.State().NamespaceByName("acme").Id, Target: 2}}, Force: true})
 	}
 }

@@ -34,7 +34,7 @@ var tags = []struct {
 	{"Sign-in", "Signing in with an OpenID Connect provider, and the rules that give roles to its people and jobs.", []string{"/sign-in"}},
 	{"Recovery", "Point-in-time restores, undoing a flush or a deletion, and the writes that a failover lost.",
 		[]string{"/restore", "/flushes", "/unflush", "/deleted-namespaces", "/lost"}},
-	{"Moves", "Moving a namespace to another group.", []string{"/move", "/assign"}},
+	{"Moves", "Moving a namespace to another group, and splitting it into shards.", []string{"/move", "/reshard", "/assign"}},
 	{"Data", "A namespace's keys, commands and slow log.", []string{"/keys", "/commands", "/slowlog"}},
 	{"Namespaces", "Tenants, with their limits, durability and usage.", []string{"/namespaces"}},
 	{"Nodes", "Data nodes, metadata nodes, and the join tokens that admit them.", []string{"/nodes", "/metadata-nodes", "/invites"}},

@@ -17,3 +17,11 @@ func examplePlan(change adminapi.Change, reason string) adminapi.MovePlan {
 	}
 	return adminapi.MovePlan{Change: change, Moves: []adminapi.PlannedMove{{Move: move, Bytes: 123456, CommandsPerSecond: 800}}}
 }
+
+func exampleReshard(change adminapi.Change, state string) adminapi.ReshardReply {
+	m := exampleMove(state)
+	return adminapi.ReshardReply{Change: change, Reshard: adminapi.Reshard{
+		Namespace: m.Namespace, NamespaceID: m.NamespaceID, Revision: m.Revision, From: 1, To: 2, Shards: 1, State: state,
+		BytesPerSecond: m.BytesPerSecond, RequestedAt: m.RequestedAt, ChangedAt: m.ChangedAt,
+	}}
+}

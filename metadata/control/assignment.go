@@ -1,6 +1,7 @@
 package control
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 
@@ -20,6 +21,9 @@ type Copies struct {
 	Stray    []uint32                  // the groups other than the owner that have a stray copy
 	Unknown  []uint32                  // the groups with nodes whose primary has not reported on the namespace's present record
 	Awaited  []uint32                  // the groups of a restored cluster that no node with their data has joined yet
+
+	Orphans     []placement.Found // the stray copies of unknown or inactive shards with its slots
+	HasChildren bool              // Some of them may have its latest writes.
 }
 
 // unmovedHistory marks the copy of the group in which a namespace was created, if it has keys although no move has
@@ -52,7 +56,8 @@ func reportedCopy(p *atollpb.Placement, r *atollpb.CopyReport) placement.Copy {
 // CopiesOfShard gathers the copies of a shard.
 func CopiesOfShard(state *raftfsm.State, reports []Report, s raftfsm.Shard) Copies {
 	p, history := s.Placement, state.Cluster().GetMetadataHistoryId()
-	c := Copies{ByGroup: placement.LeftBehind(p, history)}
+	c := Copies{ByGroup: placement.LeftBehind(p, history), Orphans: orphansOf(state, reports, s)}
+	c.HasChildren = hasChildren(state, s, c.Orphans)
 	for g := range state.Groups() {
 		if state.Node(g.Primary) == nil && len(g.Replicas) == 0 {
 			delete(c.ByGroup, g.Id)
@@ -112,6 +117,8 @@ func PlanShardAssignment(state *raftfsm.State, s raftfsm.Shard, c Copies, to uin
 		return nil, fmt.Errorf("the groups %v have not reported their copies, and may have a newer one: start their primaries (with --force, only the target, group %d, and the current owner must have reported)", c.Unknown, to)
 	case c.Adopting:
 		return nil, fmt.Errorf("group %d is still applying an earlier assignment of the namespace: wait until it has finished", owner)
+	case c.HasChildren && !force:
+		return nil, errors.New("it has children that the metadata doesn't list, which may have later writes: use --children instead of --to, or --force to discard them")
 	case serves && to != owner && !slices.Contains(conflict, to):
 		return nil, fmt.Errorf("group %d is serving it: use atoll ns move instead", owner)
 	case serves && to != owner && !s.Tenant.Suspended:
@@ -129,7 +136,11 @@ func PlanShardAssignment(state *raftfsm.State, s raftfsm.Shard, c Copies, to uin
 	case newest != 0 && newest != to && !force:
 		return nil, fmt.Errorf("group %d has a newer copy than group %d, and that newer copy would be discarded: assign the namespace to group %d, or use --force", newest, to, newest)
 	}
-	return c.assignCommand(s, to, beginEmpty), nil
+	command := c.assignCommand(s, to, beginEmpty)
+	for _, f := range c.Orphans {
+		command.DiscardOrphans = append(command.DiscardOrphans, f.Location)
+	}
+	return command, nil
 }
 
 // assignCommand returns the command that makes the group `to` the owner, and discards all other reported copies.

@@ -61,7 +61,7 @@ func (d MoveDelays) Reason(s raftfsm.Shard, reports []Report) (why string, kind 
 		source := primaryReport(d.state.Group(s.Owner()), reports)
 		for _, p := range source.GetMoves() {
 			if source.Live && p.NamespaceId == uint64(s.ID) && p.MoveId == s.Placement.Move.Id {
-				return delayOfRunning(p, s.Placement.Move.Target)
+				return delayOfRunning(p, targetText(s.Placement.Request))
 			}
 		}
 	}
@@ -80,7 +80,7 @@ func (d MoveDelays) queuedReason(s raftfsm.Shard, reports []Report) (string, Mov
 	arriving := arrivingWith(s, d.running)
 	switch err := CheckShardMove(d.state, reports, s, request, arriving); {
 	case errors.Is(err, errFull) && len(arriving) > 1:
-		return fmt.Sprintf("is waiting until the other move to group %d has ended, because %v", request.Target, err), MoveWaits
+		return fmt.Sprintf("is waiting until the other move to %s has ended, because %v", targetText(request), err), MoveWaits
 	case err != nil:
 		return fmt.Sprintf("can't start, because %v", err), MoveBlocked
 	case request.Attempts > 0:
@@ -89,9 +89,17 @@ func (d MoveDelays) queuedReason(s raftfsm.Shard, reports []Report) (string, Mov
 	return "", MoveWaits
 }
 
-func delayOfRunning(p *atollpb.MoveProgress, target uint32) (string, MoveDelayKind) {
+func targetText(r *atollpb.MoveRequest) string {
+	targets := placement.Targets(r)
+	if len(targets) > 1 {
+		return fmt.Sprint("one of the groups ", targets)
+	}
+	return fmt.Sprint("group ", targets[0])
+}
+
+func delayOfRunning(p *atollpb.MoveProgress, target string) (string, MoveDelayKind) {
 	if d := time.Duration(p.DisconnectedMs) * time.Millisecond; d >= moveDisconnectedMin {
-		return fmt.Sprintf("has had no connection to the primary of group %d for %v", target, d.Round(time.Second)), MoveBlocked
+		return fmt.Sprintf("has had no connection to the primary of %s for %v", target, d.Round(time.Second)), MoveBlocked
 	}
 	behind := time.Duration(p.BehindMs) * time.Millisecond
 	if behind < moveBehindMin {
@@ -106,10 +114,10 @@ func delayOfRunning(p *atollpb.MoveProgress, target uint32) (string, MoveDelayKi
 
 // busyGroup returns the source or target of a request if that takes part in movesPerGroupMax running moves, or else 0.
 func busyGroup(running []raftfsm.Shard, r *atollpb.MoveRequest) uint32 {
-	for _, group := range []uint32{r.Source, r.Target} {
+	for _, group := range append([]uint32{r.Source}, placement.Targets(r)...) {
 		count := 0
 		for _, s := range running {
-			if other := s.Placement.Request; other.Source == group || other.Target == group {
+			if placement.Involves(s.Placement.Request, group) {
 				count++
 			}
 		}
@@ -120,11 +128,11 @@ func busyGroup(running []raftfsm.Shard, r *atollpb.MoveRequest) uint32 {
 	return 0
 }
 
-// arrivingWith returns a queued shard and the running ones with the same target.
+// arrivingWith returns a queued shard and the running ones that share a target with it.
 func arrivingWith(s raftfsm.Shard, running []raftfsm.Shard) []raftfsm.Shard {
-	arriving := []raftfsm.Shard{s}
+	arriving, targets := []raftfsm.Shard{s}, placement.Targets(s.Placement.Request)
 	for _, other := range running {
-		if other.Placement.Request.Target == s.Placement.Request.Target {
+		if slices.ContainsFunc(placement.Targets(other.Placement.Request), func(g uint32) bool { return slices.Contains(targets, g) }) {
 			arriving = append(arriving, other)
 		}
 	}

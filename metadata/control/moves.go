@@ -39,6 +39,10 @@ func (c *Controller) runMoves(ctx context.Context) {
 			if scheduler == nil || scheduler.term != term {
 				scheduler = &moveScheduler{term: term, stallMax: c.config.TimeoutScale.Scale(moveStallMax), blockedMax: c.config.TimeoutScale.Scale(moveBlockedMax)}
 			}
+			propose := func(ctx context.Context, command raftfsm.Command) (raftfsm.Result, error) {
+				return c.node.ProposeInTerm(ctx, term, command)
+			}
+			c.succeededOrLog(ctx, &raftfsm.RequestSplit{}, requestSplits(ctx, c.node.State(), propose))
 			reports := func(ids []uint64) []Report { return c.localReports(&atollpb.ReportsRequest{NamespaceIds: ids}) }
 			for _, command := range scheduler.planCommands(c.node.State(), reports, time.Now()) {
 				if abort, ok := command.(*raftfsm.AbortMove); c.propose(ctx, term, command) && ok {
@@ -125,7 +129,7 @@ func (s *moveScheduler) stageTimer(stage moveStage, now time.Time) moveTimer {
 // new epoch would abort its move.
 func (s *moveScheduler) stuckReason(state *raftfsm.State, reports []Report, shard raftfsm.Shard, now time.Time) string {
 	var progress uint64
-	for _, id := range []uint32{shard.Owner(), shard.Placement.Move.Target} {
+	for _, id := range append([]uint32{shard.Owner()}, placement.Targets(shard.Placement.Request)...) {
 		primary := primaryReport(state.Group(id), reports)
 		if !primary.Live {
 			return fmt.Sprintf("the primary of group %d has stopped reporting", id)
@@ -183,8 +187,9 @@ func CheckShardMove(state *raftfsm.State, reports []Report, shard raftfsm.Shard,
 	if err := state.CheckShardMove(shard, r); err != nil {
 		return err
 	}
-	source, target := state.Group(shard.Owner()), state.Group(r.Target)
-	for _, g := range []*atollpb.Group{source, target} {
+	source := state.Group(shard.Owner())
+	for _, id := range append([]uint32{source.Id}, placement.Targets(r)...) {
+		g := state.Group(id)
 		if p := primaryReport(g, reports); !p.Live || p.State < atollpb.NodeState_NODE_STATE_SERVING {
 			return fmt.Errorf("group %d is %w: its primary, node %q, is not serving", g.Id, placement.ErrNotReady, g.Primary)
 		}
@@ -200,10 +205,27 @@ func CheckShardMove(state *raftfsm.State, reports []Report, shard raftfsm.Shard,
 				"keep or discard that copy with atoll ns assign", state.GroupOfNode(r.NodeId).Id, placement.ErrNotReady)
 		}
 	}
-	var size uint64
-	for _, other := range arriving {
-		size += ShardBytes(state, reports, other)
+	if hasChildren(state, shard, orphansOf(state, reports, shard)) {
+		return fmt.Errorf("it is %w: it has children that the metadata doesn't list (see atoll status)", placement.ErrNotReady)
 	}
+	for _, id := range placement.Targets(r) {
+		var size uint64
+		for _, other := range arriving {
+			request := r
+			if other.ID != shard.ID && placement.Moving(other.Placement) {
+				request = other.Placement.Request
+			}
+			size += bytesTo(id, other, request, ShardBytes(state, reports, other))
+		}
+		if err := checkRoom(state.Group(id), reports, size, "the namespaces that are moving there"); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkRoom returns an error that wraps errFull unless all members of a group can take size more bytes of the named data.
+func checkRoom(target *atollpb.Group, reports []Report, size uint64, data string) error {
 	for _, node := range append([]string{target.Primary}, target.Replicas...) {
 		report := find(reports, node)
 		if report.GetHealth().GetDiskFull() || report.State == atollpb.NodeState_NODE_STATE_READ_ONLY {
@@ -211,7 +233,7 @@ func CheckShardMove(state *raftfsm.State, reports []Report, shard raftfsm.Shard,
 		}
 		// The rows are in the target's log as well as in its tables for a while.
 		if disk := report.GetDisk(); disk.GetCapacityBytes() > 0 && disk.FreeBytes < 2*size {
-			return fmt.Errorf("group %d is %w: node %q has %d bytes free, and needs %d, twice the size of the namespaces that are moving there", target.Id, errFull, node, disk.FreeBytes, 2*size)
+			return fmt.Errorf("group %d is %w: node %q has %d bytes free, and needs %d, twice the size of %s", target.Id, errFull, node, disk.FreeBytes, 2*size, data)
 		}
 	}
 	return nil

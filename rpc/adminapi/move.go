@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
+	"strings"
 	"time"
 )
 
@@ -25,7 +27,8 @@ type Move struct {
 	Shard          uint64        `json:"shard,omitempty" doc:"id of the shard that moves; absent if the namespace has only one"`
 	Revision       uint64        `json:"revision" doc:"revision of the request, which identifies it"`
 	From           uint32        `json:"from" doc:"the source group"`
-	To             uint32        `json:"to" doc:"the target group"`
+	To             uint32        `json:"to" doc:"the target group; 0 for a split"`
+	Split          *Split        `json:"split,omitempty" doc:"set if this is a split, which is a part of a reshard"`
 	State          string        `json:"state" enum:"queued,running,done,failed,cancelled" doc:"queued: waiting for its first or next attempt; in every state but done, the source still owns the namespace"`
 	Attempts       uint32        `json:"attempts" doc:"number of attempts that have begun"`
 	Error          string        `json:"error,omitempty" doc:"why the last attempt was aborted, or why the move has ended"`
@@ -44,6 +47,18 @@ func (m Move) ShardID() uint64 { return cmp.Or(m.Shard, m.NamespaceID) }
 
 // Ended reports whether the move is neither queued nor running.
 func (m Move) Ended() bool { return m.State != MoveQueued && m.State != MoveRunning }
+
+// Targets returns the target group of a move, or the groups of a split's children, separated by commas.
+func (m Move) Targets() string {
+	if m.Split == nil {
+		return fmt.Sprint(m.To)
+	}
+	var groups []string
+	for _, c := range m.Split.Children {
+		groups = append(groups, fmt.Sprint(c.Group))
+	}
+	return strings.Join(slices.Compact(groups), ",")
+}
 
 // MoveProgress is the progress of a move's present attempt.
 type MoveProgress struct {
@@ -81,7 +96,8 @@ type MoveList struct {
 
 // AssignNamespace names the group whose copy of a namespace counts.
 type AssignNamespace struct {
-	To         uint32 `json:"to" minimum:"1" maximum:"2147483647" doc:"the group that is to own the namespace" example:"1"`
+	To         uint32 `json:"to,omitempty" minimum:"1" maximum:"2147483647" doc:"the group that is to own the namespace; required without children" example:"1"`
+	Children   bool   `json:"children,omitempty" doc:"replace it by the children of splits that restored metadata doesn't know"`
 	BeginEmpty bool   `json:"begin_empty,omitempty" doc:"if the group has no complete copy, start the namespace without keys"`
 	Force      bool   `json:"force,omitempty" doc:"go ahead although another group has, or may have, a newer copy"`
 }
@@ -89,10 +105,11 @@ type AssignNamespace struct {
 // AssignedNamespace is the response to AssignNamespace.
 type AssignedNamespace struct {
 	Change
-	Group     uint32     `json:"group" doc:"the namespace's owner"`
-	Empty     bool       `json:"empty,omitempty" doc:"the group is not known to have a complete copy"`
-	Discarded []uint32   `json:"discarded,omitempty" doc:"the groups whose copies will be dropped"`
-	DropAt    *time.Time `json:"drop_at,omitempty" doc:"when those are dropped, unless a disk needs the room earlier"`
+	Group     uint32       `json:"group" doc:"the namespace's owner"`
+	Empty     bool         `json:"empty,omitempty" doc:"the group is not known to have a complete copy"`
+	Children  []ChildShard `json:"children,omitempty" doc:"the shards that have replaced it"`
+	Discarded []uint32     `json:"discarded,omitempty" doc:"the groups whose copies will be dropped"`
+	DropAt    *time.Time   `json:"drop_at,omitempty" doc:"when those are dropped, unless a disk needs the room earlier"`
 }
 
 // MoveNamespace queues a move, which then runs in the background.

@@ -18,6 +18,7 @@ type Namespace struct {
 	Group            uint32            `json:"group,omitempty" doc:"id of the group that owns the namespace or, with several shards, its slot 0; absent only in replies of releases that have a single group" example:"1"`
 	GroupSelector    map[string]string `json:"group_selector,omitempty" doc:"the namespace moves only to groups with all of these labels" example:"{\"disk\":\"nvme\"}"`
 	ClusterMode      bool              `json:"cluster_mode,omitempty" doc:"clients see a Redis Cluster, and get MOVED from nodes that don't serve the namespace"`
+	Reshard          *Reshard          `json:"reshard,omitempty" doc:"the latest request for more shards"`
 	Move             *Move             `json:"move,omitempty" doc:"the latest move to another group that was requested"`
 	Shards           []Shard           `json:"shards,omitempty" doc:"the shards in the order of their slots; absent if there is only one"`
 	CreatedAt        time.Time         `json:"created_at"`

@@ -849,7 +849,7 @@ type Reshard struct {
 	RequestedMs    int64                  `protobuf:"varint,8,opt,name=requested_ms,json=requestedMs,proto3" json:"requested_ms,omitempty"`      // Unix milliseconds, as is the next
 	ChangedMs      int64                  `protobuf:"varint,9,opt,name=changed_ms,json=changedMs,proto3" json:"changed_ms,omitempty"`            // of the last change of state
 	FirstSlots     []uint32               `protobuf:"varint,10,rep,packed,name=first_slots,json=firstSlots,proto3" json:"first_slots,omitempty"` // while it runs: the first slot of each shard that it ends with, ascending
-	Groups         []uint32               `protobuf:"varint,11,rep,packed,name=groups,proto3" json:"groups,omitempty"`                           // the groups that may receive new shards; empty: all
+	Groups         []uint32               `protobuf:"varint,11,rep,packed,name=groups,proto3" json:"groups,omitempty"`                           // while it runs: the group of each of those shards
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }

@@ -35,6 +35,8 @@ func (f *finder) checkNamespaceCopies(s raftfsm.Shard) {
 		}
 	case c.Refused && len(missing) > 0:
 		f.addProblem(namespaceRefused, subject, refused+", and another group may have the newest copy"+unknown, bringBack)
+	case c.HasChildren:
+		f.reportChildren(s, c, unknown)
 	case conflict != nil:
 		var move uint64
 		for _, g := range conflict {
@@ -50,5 +52,26 @@ func (f *finder) checkNamespaceCopies(s raftfsm.Shard) {
 	case len(c.Stray) > 0:
 		f.addProblem(strayCopy, subject, fmt.Sprintf("is in group %d, and the groups %v keep copies that the metadata doesn't list%s", owner, c.Stray, unknown),
 			fmt.Sprintf("to discard those copies, run %s%d", assign, owner))
+	case len(c.Orphans) > 0:
+		f.addProblem(strayCopy, subject, fmt.Sprintf("has %d copies left over from splits, which the metadata doesn't list%s", len(c.Orphans), unknown),
+			fmt.Sprintf("to discard those copies, run %s%d", assign, owner))
 	}
+}
+
+// reportChildren reports a shard of metadata that was restored from before the shard's split.
+func (f *finder) reportChildren(s raftfsm.Shard, c control.Copies, unknown string) {
+	cover, certain := c.NewestCover(f.State, s)
+	kind, summary := namespaceRefused, "has children from a split that the metadata doesn't know"
+	assign := "atoll ns assign " + shardArguments(s)
+	action := assign + " --children"
+	if gaps := placement.Gaps(s.Slots, cover); gaps != nil {
+		summary, action = fmt.Sprintf("%s, and no group has the slots %v", summary, gaps), action+" --begin-empty"
+	} else if cover[0].Shard == s.ID {
+		summary, action, certain = summary+", which are incomplete or older", fmt.Sprint(assign, " --to ", cover[0].Group), false
+	}
+	if !certain {
+		kind, summary = namespaceConflict, summary+"; which copy has its latest writes depends on how the split ended"
+		action = fmt.Sprintf("atoll ns suspend %s, check the choice as docs/reference/shards.md#metadata-from-before-a-split describes, then %s --force and atoll ns resume %[1]s", s.Tenant.Name, action)
+	}
+	f.addProblem(kind, shardSubject(s), summary+unknown, action)
 }

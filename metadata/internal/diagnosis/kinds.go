@@ -40,6 +40,7 @@ var (
 	namespaceAtLimit   = Kind{"namespace_at_limit", adminapi.SeverityWarning}
 	namespaceDominates = Kind{"namespace_dominates_node", adminapi.SeverityWarning}
 	importStalled      = Kind{"import_stalled", adminapi.SeverityWarning}
+	reshardFailed      = Kind{"reshard_failed", adminapi.SeverityWarning}
 	moveFailed         = Kind{"move_failed", adminapi.SeverityWarning}
 	moveBehind         = Kind{"move_behind", adminapi.SeverityWarning}
 	moveBlocked        = Kind{"move_blocked", adminapi.SeverityWarning}
@@ -57,6 +58,6 @@ func Kinds() []Kind {
 		notReported,
 		nodeDown, nodeNotServing, nodeUnreachable, metadataNodeDown, tooFewInSync, replicaNotInSync, minInSyncLow, failoverOff, nodeDraining, lostWrites,
 		diskLow, viewBehind, clockSkew, backupFailing, backupOverdue, backupDamaged, backupUnprunable, namespaceAtLimit, namespaceDominates, importStalled,
-		moveFailed, moveBehind, moveBlocked, strayCopy, certificateExpires, authorityRotation, twoMetadataNodes, upgradePending,
+		moveFailed, reshardFailed, moveBehind, moveBlocked, strayCopy, certificateExpires, authorityRotation, twoMetadataNodes, upgradePending,
 	}
 }

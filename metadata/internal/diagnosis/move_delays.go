@@ -3,6 +3,7 @@ package diagnosis
 import (
 	"fmt"
 
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/metadata/control"
 )
 
@@ -13,12 +14,16 @@ func (f *finder) checkMoveDelays() {
 	for s := range f.State.MovingShards() {
 		why, kind := delays.Reason(s, f.Reports)
 		summary := fmt.Sprintf("its move to group %d %s", s.Placement.Request.Target, why)
+		verb, arguments := "move", shardArguments(s)
+		if placement.Splitting(s.Placement) {
+			summary, verb, arguments = "its split "+why, "reshard", s.Tenant.Name
+		}
 		switch kind {
 		case control.MoveBehind:
 			f.addProblem(moveBehind, shardSubject(s), summary,
-				fmt.Sprintf("raise the rate with atoll ns move %s --rate RATE, or lower the namespace's writes; otherwise the attempt may be aborted after 5 minutes", shardArguments(s)))
+				fmt.Sprintf("raise the rate with atoll ns %s %s --rate RATE, or lower the namespace's writes; otherwise the attempt may be aborted after 5 minutes", verb, arguments))
 		case control.MoveBlocked:
-			f.addProblem(moveBlocked, shardSubject(s), summary, fmt.Sprintf("fix the cause, or cancel the move with atoll ns move %s --cancel", shardArguments(s)))
+			f.addProblem(moveBlocked, shardSubject(s), summary, fmt.Sprintf("fix the cause, or cancel the %s with atoll ns %[1]s %s --cancel", verb, arguments))
 		case control.MoveWaits:
 		}
 	}

@@ -6,27 +6,34 @@ import (
 	"slices"
 
 	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
 func (f *finder) checkMoves() {
 	for s := range f.State.ShardsByMoveState(placement.Failed) {
-		if r := s.Placement.Request; s.Tenant.State == atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE {
+		switch r := s.Placement.Request; {
+		case s.Tenant.State != atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE:
+		case placement.IsSplit(r):
+			f.addProblem(reshardFailed, shardSubject(s), "has not been split: "+r.Error,
+				fmt.Sprintf("fix the cause and run atoll ns reshard %s --shards %d again, or dismiss the reshard with --cancel", s.Tenant.Name, s.Tenant.Reshard.GetTo()))
+		default:
 			f.addProblem(moveFailed, shardSubject(s), fmt.Sprintf("has not moved to group %d: %s", r.Target, r.Error),
 				fmt.Sprintf("fix the cause and run atoll ns move %s --to %d again, or cancel the move with --cancel", shardArguments(s), r.Target))
 		}
 	}
-	stray := map[uint64]bool{}
+	stray := map[placement.ShardID]raftfsm.Shard{}
 	for g := range f.State.Groups() {
 		if f.reportIsCurrent(g.Primary) {
 			for _, c := range f.reports[g.Primary].StrayCopies {
-				stray[c.NamespaceId] = true
+				s, _ := control.ShardOfStray(f.State, g.Id, c)
+				stray[s.ID] = s
 			}
 		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(stray)) {
-		if s := f.State.Shard(placement.ShardID(id)); s.IsActive() && s.Tenant.GetState() == atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE {
+		if s := stray[id]; s.Tenant.GetState() == atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE {
 			f.checkNamespaceCopies(s)
 		}
 	}

@@ -26,7 +26,7 @@ func NamespaceCommand(p *cli.Program) *cobra.Command {
 		help.Under("Create and change", nsCreate(p), nsList(p), nsShow(p), nsUpdate(p), nsApply(p), nsRename(p), nsClone(p)),
 		help.Under("Restrict and delete", nsSuspend(p), nsResume(p), nsReadOnly(p), nsDelete(p), nsPurge(p)),
 		help.Under("Recover", nsRestore(p), nsRestores(p), nsUndelete(p), nsUnflush(p), nsEndImport(p)),
-		help.Under("Move between groups", nsMove(p), nsMoves(p), nsAssign(p)),
+		help.Under("Move between groups", nsMove(p), nsReshard(p), nsMoves(p), nsAssign(p)),
 	)...)
 }
 

@@ -187,11 +187,14 @@ func moveTable(moves ...adminapi.Move) *cli.Table {
 		default:
 			parts = []string{m.Delay}
 		}
+		if m.Split != nil {
+			parts = slices.Insert(parts, 0, fmt.Sprintf("split into %d shards", len(m.Split.Children)))
+		}
 		if m.Error != "" && !m.Ended() {
 			m.Error = "the last attempt was aborted: " + m.Error
 		}
 		detail := strings.Join(slices.DeleteFunc(append(parts, m.Error), func(part string) bool { return part == "" }), "; ")
-		t.Add(m.Namespace, m.From, m.To, m.State, m.Attempts, detail)
+		t.Add(m.Namespace, m.From, m.Targets(), m.State, m.Attempts, detail)
 	}
 	return t
 }
@@ -239,7 +242,7 @@ func nsAssign(p *cli.Program) *cobra.Command {
 	var dryRun bool
 	c := adminCommand(p, "assign NAME", "Choose the group whose copy of a namespace counts, after a disaster", cobra.ExactArgs(1), []string{"wait"},
 		func(ctx context.Context, a *adminCall, args []string) error {
-			if in.To == 0 {
+			if in.To == 0 && !in.Children {
 				return errors.New("--to is missing: give the id of the group whose copy to use; atoll status shows which group has the newest copy")
 			}
 			options := a.requestOptions()
@@ -261,6 +264,9 @@ func nsAssign(p *cli.Program) *cobra.Command {
 			if dryRun {
 				fmt.Fprintln(a.Stderr, "atoll: dry run: nothing was changed")
 			}
+			if in.Children {
+				return a.print(out, childrenTable(out.Children, false))
+			}
 			return a.print(out, cli.Row([]string{"NAMESPACE", "GROUP", "DATA", "COPIES TO DROP"}, args[0], out.Group, data, discarded))
 		})
 	c.Long = c.Short + `.
@@ -274,6 +280,7 @@ the namespace already, that is all that happens.
 If atoll status lists namespace_conflict, you have to choose the copy, and need --force. To take the namespace from a
 group that serves it, suspend it first, and resume it afterwards.`
 	c.Flags().Uint32Var(&in.To, "to", 0, "id of the group that is to own the namespace")
+	c.Flags().BoolVar(&in.Children, "children", false, "instead of --to: replace it by the children of splits that restored metadata doesn't know")
 	c.Flags().BoolVar(&in.BeginEmpty, "begin-empty", false, "if the group has no complete copy, start the namespace without keys")
 	c.Flags().BoolVar(&in.Force, "force", false, "go ahead although another group has, or may have, a newer copy")
 	c.Flags().BoolVar(&dryRun, "dry-run", false, "check the request and change nothing")

@@ -112,7 +112,10 @@ func describeSetting(t *cli.Table, s setting.Setting, n *adminapi.Namespace) {
 			t.Add(s.Name, labelsText(n.GroupSelector))
 		}
 		// A move is no setting, but belongs with the rows about placement.
-		if m := n.Move; m != nil && (!m.Ended() || m.State == adminapi.MoveFailed) {
+		if r := n.Reshard; r != nil && (r.State == adminapi.MoveRunning || r.State == adminapi.MoveFailed) {
+			t.Add("reshard", fmt.Sprintf("to %d shards: %s", r.To, r.State))
+		}
+		if m := n.Move; m != nil && m.To != 0 && (!m.Ended() || m.State == adminapi.MoveFailed) {
 			t.Add("move", fmt.Sprintf("to group %d: %s", m.To, m.State))
 		}
 	}
