@@ -83,6 +83,13 @@ type lostMetadata struct {
 // node of the group rolledBack, unless that is 0, also returns to its state before the move. If the source is to have
 // dropped its copy by then, grace is false.
 func loseMetadata(t *testing.T, rolledBack int, grace bool) lostMetadata {
+	return loseMetadataAfter(t, rolledBack, grace, func(meta *cluster.Process) {
+		untilOutput(meta, "acme", "ns", "move", "acme", "--to", "2", "--dry-run")
+		meta.MustCLI("ns", "move", "acme", "--to", "2")
+	})
+}
+
+func loseMetadataAfter(t *testing.T, rolledBack int, grace bool, relocate func(meta *cluster.Process)) lostMetadata {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	groups := cluster.StartGroups(t, 1, 1)
@@ -105,8 +112,7 @@ func loseMetadata(t *testing.T, rolledBack int, grace bool) lostMetadata {
 		meta.WaitReady()
 	}
 	meta.MustCLI("meta", "backup", backup)
-	untilOutput(meta, "acme", "ns", "move", "acme", "--to", "2", "--dry-run")
-	meta.MustCLI("ns", "move", "acme", "--to", "2")
+	relocate(meta)
 	untilValue(target, token, "key", "old")
 	_, err = target.Do(t.Context(), token, "SET", "key", "new")
 	cluster.Must(t, err)

@@ -125,6 +125,9 @@ func drawMove(t *rapid.T, s *State) Command {
 		&CancelMoves{NamespaceIDs: []uint64{n.Id}},
 		&SetMoveRate{NamespaceID: n.Id, BytesPerSecond: uint64(id) * MoveRateMin},
 		&OpenMove{MoveRefOf(n)},
+		&RequestReshard{NamespaceID: n.Id, From: 1, Groups: []uint32{1, id}, BytesPerSecond: MoveRateMin, Force: true},
+		&RequestSplit{Parent: placement.ShardID(n.Id), Children: []NewShard{{placement.ShardID(s.AppliedIndex() - 1), 1}, {placement.ShardID(s.AppliedIndex()), id}}},
+		&UpdateReshard{NamespaceID: n.Id, Cancel: id == 1},
 		&AbortMove{MoveRef: MoveRefOf(n), Final: id == 1, Reason: "r"},
 		&AssignNamespace{ID: n.Id, Group: id, BeginEmpty: true, Discard: []uint32{3 - id}, DropAtMs: 7},
 		&ChangeMove{
