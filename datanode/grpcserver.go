@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/atolldb/atoll/datanode/resp"
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"google.golang.org/grpc"
 )
@@ -68,20 +69,25 @@ func (s *replicationServer) Restore(ctx context.Context, r *atollpb.RestoreReque
 	return s.n.restores.HandleRequest(ctx, store, r)
 }
 
-// Unflush lists a namespace's FLUSHDB and FLUSHALL commands that can still be undone. If the request names such a
+// Unflush lists a shard's FLUSHDB and FLUSHALL commands that can still be undone. If the request names such a
 // command, Unflush first undoes that command.
 func (s *replicationServer) Unflush(ctx context.Context, r *atollpb.UnflushRequest) (*atollpb.UnflushResponse, error) {
 	st, err := s.n.member.PrimaryStore(ctx, r.GetClusterId(), r.GetToNodeId(), r.GetWireVersion())
 	if err != nil {
 		return nil, err
 	}
-	out := &atollpb.UnflushResponse{}
+	if r.GetRevision() != 0 {
+		if _, err := s.n.views.Wait(ctx, r.GetRevision()); err != nil {
+			return nil, err
+		}
+	}
+	out, shard := &atollpb.UnflushResponse{}, placement.ShardID(r.GetNamespaceId())
 	if r.GetFlush() != 0 {
 		out.Refused = s.n.executor.Unflush(ctx, r.GetNamespaceId(), r.GetFlush())
 		s.n.cfg.Log.Info("a caller of the admin API asked to undo a flush", "namespace_id", r.GetNamespaceId(), "flush", r.GetFlush(), "token", r.GetTokenId(), "refused", out.GetRefused())
 	}
-	for _, a := range st.Namespace(r.GetNamespaceId()).UndoableFlushDBs() {
-		f := &atollpb.Flushed{Flush: a.Flush, AtMs: a.SinceMS, UntilMs: a.UntilMS}
+	for _, a := range st.Shard(shard).UndoableFlushDBs() {
+		f := &atollpb.Flushed{Flush: a.Flush, AtMs: a.SinceMS, UntilMs: a.UntilMS, Slots: uint32(a.Slots), Undoes: a.Undoes}
 		for _, d := range a.Databases {
 			f.Databases = append(f.Databases, &atollpb.FlushedDatabase{Db: uint32(d.DB), Keys: uint64(d.Keys), Bytes: uint64(d.Bytes)})
 		}
@@ -116,4 +122,17 @@ func (s pastDataServer) ReadPast(r *atollpb.RestoreRequest, stream grpc.ServerSt
 		return err
 	}
 	return s.n.restores.StreamSourceRows(store, r, stream)
+}
+
+// RestoreParts carries out this group's parts of a restore that the primary of another group coordinates.
+func (s pastDataServer) RestoreParts(stream atollpb.PastData_RestorePartsServer) error {
+	r, err := stream.Recv()
+	if err != nil {
+		return err
+	}
+	store, err := s.n.member.PrimaryStore(stream.Context(), r.GetClusterId(), r.GetToNodeId(), r.GetWireVersion())
+	if err != nil {
+		return err
+	}
+	return s.n.restores.ServeParts(store, r, stream)
 }

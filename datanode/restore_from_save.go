@@ -54,6 +54,9 @@ const AdoptedPrefix = "adopted-"
 func (s *Save) MissingNamespaceRecords() (list []*atollpb.Namespace) {
 	view, now := s.saved.View(), time.Now().UnixMilli()
 	for _, id := range s.saved.UnknownNamespaces() {
+		if view.Namespace(s.saved.NamespaceCopyState(id).Origin.Namespace) != nil {
+			continue // The child of a split that the view doesn't know. The primary reports it as a stray copy.
+		}
 		name := AdoptedPrefix + strconv.FormatUint(id, 10)
 		for view.NamespaceByName(name) != nil {
 			name += "_"

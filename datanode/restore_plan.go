@@ -27,7 +27,7 @@ type PlannedGroup struct {
 	Until      time.Time `json:"until,omitzero"`   // The point in time that the group is expected to reach.
 }
 
-// PlannedMove is a namespace that was moving at the end of the backups, or whose move is missing from a group's backup.
+// PlannedMove is a shard that was moving at the end of the backups, or whose move or split is missing from a group's backup.
 type PlannedMove struct {
 	Namespace string `json:"namespace"`
 	From      uint32 `json:"from"`
@@ -35,6 +35,9 @@ type PlannedMove struct {
 	// ServedBy is the group that has the newest copy, judged by the times in the backups, or 0 if none has a copy. The
 	// restored cluster decides by the copies themselves.
 	ServedBy uint32 `json:"served_by"`
+	Shard    uint64 `json:"shard,omitempty"` // 0 if the namespace has one shard.
+	// Ancestor is set if ServedBy is 0, but a shard that this one was split from is expected to have a copy.
+	Ancestor uint64 `json:"ancestor,omitempty"`
 }
 
 // PlanRestore reads a backup destination without downloading data. The plan is empty if the destination is the folder
@@ -50,9 +53,15 @@ func PlanRestore(ctx context.Context, f *Fetch) (RestorePlan, error) {
 	}
 	owned := map[uint32]int{}
 	for n := range s.View.Namespaces() {
-		owned[n.OwnerGroupID()]++
-		if m, recent := plannedMove(n, s.Archives); recent {
-			plan.Moves = append(plan.Moves, m)
+		counted := map[uint32]bool{}
+		for _, shard := range n.ActiveShards() {
+			if !counted[shard.Owner()] {
+				counted[shard.Owner()] = true
+				owned[shard.Owner()]++
+			}
+			if m, recent := plannedMove(n, shard, s.Archives); recent {
+				plan.Moves = append(plan.Moves, m)
+			}
 		}
 	}
 	for g := range s.View.Groups() {
@@ -68,26 +77,37 @@ func PlanRestore(ctx context.Context, f *Fetch) (RestorePlan, error) {
 	return plan, nil
 }
 
-func plannedMove(n *tenant.Namespace, archives map[uint32]backupjob.Archive) (m PlannedMove, recent bool) {
+func plannedMove(n *tenant.Namespace, s placement.Shard, archives map[uint32]backupjob.Archive) (m PlannedMove, recent bool) {
 	covers := func(group uint32, ms int64) bool { return archives[group].Until.UnixMilli() >= ms }
-	past, sinceMS := n.Placement.GetPast(), n.CreatedMS
-	m.Namespace = n.Name
-	for _, o := range append(slices.Clone(past), &atollpb.PastOwner{Group: n.OwnerGroupID()}) {
-		dropped := o.Group != n.OwnerGroupID() && covers(o.Group, o.UntilMs) && placement.StaleIn(n.Placement, o.Group) == nil
+	var parent placement.Shard
+	if i := slices.IndexFunc(n.AllShards(), func(p placement.Shard) bool { return p.ID == s.Parent }); i >= 0 && s.Parent != 0 {
+		parent = n.AllShards()[i]
+	}
+	past, sinceMS := s.Placement.GetPast(), cmp.Or(parent.Placement.GetRetiredMs(), n.CreatedMS)
+	m.Namespace, m.Shard = n.Name, shownShardID(s)
+	for _, o := range append(slices.Clone(past), &atollpb.PastOwner{Group: s.Owner(), UntilMs: s.Placement.GetRetiredMs()}) {
+		dropped := (o.Group != s.Owner() || !s.IsActive()) && covers(o.Group, o.UntilMs) && placement.StaleIn(s.Placement, o.Group) == nil
 		if covers(o.Group, sinceMS) && !dropped {
 			m.ServedBy = o.Group
 		}
 		sinceMS = o.UntilMs
 	}
-	if open := n.Placement.GetMove(); open != nil {
-		m.From, m.To = n.OwnerGroupID(), open.Target
+	if m.ServedBy == 0 && parent.ID != 0 {
+		before, _ := plannedMove(n, parent, archives)
+		if m.From, m.To, m.Ancestor = parent.Owner(), s.Owner(), before.Ancestor; before.ServedBy != 0 {
+			m.Ancestor = uint64(parent.ID)
+		}
+		return m, true
+	}
+	if open := s.Placement.GetMove(); open.GetTarget() != 0 { // An unfinished split is abandoned.
+		m.From, m.To = s.Owner(), open.Target
 		return m, true
 	}
 	if len(past) == 0 {
 		return m, false
 	}
 	last := past[len(past)-1]
-	m.From, m.To = last.Group, n.OwnerGroupID()
+	m.From, m.To = last.Group, s.Owner()
 	_, backedUp := archives[m.From]
 	return m, !covers(m.To, last.UntilMs) || backedUp && !covers(m.From, last.UntilMs)
 }

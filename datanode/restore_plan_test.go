@@ -6,6 +6,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/internal/backupjob"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -27,7 +28,7 @@ func TestPlannedMove(t *testing.T) {
 			p.Stale = []*atollpb.StaleCopy{{Group: 1, Move: 7}}
 		}
 		archives := map[uint32]backupjob.Archive{1: {Until: time.UnixMilli(tt.source)}, 2: {Until: time.UnixMilli(tt.target)}}
-		if m, recent := plannedMove(&tenant.Namespace{CreatedMS: 10, Placement: p}, archives); !recent || m.ServedBy != tt.want {
+		if m, recent := plannedMove(&tenant.Namespace{CreatedMS: 10, Placement: p}, placement.RootShard(0, p), archives); !recent || m.ServedBy != tt.want {
 			t.Errorf("%s: %+v (in the plan: %v), want group %d", tt.name, m, recent, tt.want)
 		}
 	}

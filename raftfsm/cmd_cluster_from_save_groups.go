@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/atolldb/atoll/internal/placement"
@@ -48,25 +49,46 @@ func (t *txn) adaptRestoredGroups(history string, atMs int64) (source *atollpb.G
 		t.putGroup(g)
 	}
 	for _, n := range slices.Collect(t.AllNamespaces()) {
-		// Moves, stale copies and past owners belong to the history of the saved cluster.
-		p := &atollpb.Placement{Owner: placement.Owner(n.Placement), PlacedBy: n.Placement.GetPlacedBy(), Selector: n.Placement.GetSelector()}
-		switch {
-		case n.Placement == nil && saved == firstGroup:
+		if n.Placement == nil && saved == firstGroup && n.Reshard == nil {
 			continue
-		case p.Owner == saved:
-			p.Owner = firstGroup
-		case p.Owner == firstGroup: // The new group 1 has another group's rows. No copy has arrived by this revision.
-			p.PlacedBy = t.index
 		}
-		// Without the original group 1, the newest copy can't be determined.
-		if saved == firstGroup && !isTombstone(n) && t.Format() >= RestoredFormat {
-			p.Restored = placement.AfterRestore(n.Placement)
+		next := clone(n)
+		shards := AllShards(n)
+		next.Placement, next.Reshard = t.restoredPlacement(shards[0], saved), nil
+		for i, s := range shards[1:] {
+			next.Shards[i].Placement = t.restoredPlacement(s, saved)
 		}
-		n = clone(n)
-		n.Placement = p
-		t.putNamespace(n)
+		t.putNamespace(next)
 	}
 	return source
+}
+
+// restoredPlacement returns a shard's placement in a new cluster whose group 1 has the data of the group saved.
+func (t *txn) restoredPlacement(s Shard, saved uint32) *atollpb.Placement {
+	// Moves, stale copies and past owners belong to the history of the saved cluster.
+	was := cmp.Or(s.Placement, new(atollpb.Placement))
+	p := &atollpb.Placement{Owner: s.Owner(), PlacedBy: was.PlacedBy, Selector: was.Selector, State: was.State, RetiredMs: was.RetiredMs, RetiredBy: was.RetiredBy}
+	switch {
+	case s.IsRoot() && p.State == placement.Unused:
+		return was
+	case p.Owner == saved:
+		p.Owner = firstGroup
+	case p.Owner == firstGroup: // The new group 1 has another group's rows. No copy has arrived by this revision.
+		p.PlacedBy = t.index
+	}
+	if p.State == placement.Pending || p.State == placement.Unused { // Its split is abandoned.
+		p.State = placement.Unused
+		return placement.Discard(p, []uint32{p.Owner}, t.timeMs+RestoredGrace.Milliseconds(), t.revisionAndTime())
+	}
+	// Without the original group 1, the newest copy can't be determined.
+	if saved == firstGroup && !isTombstone(s.Tenant) && t.Format() >= RestoredFormat {
+		if (s.Parent != 0 || !s.IsActive()) && was.Restored == nil { // A split counts as a move.
+			was = clone(was)
+			was.Restored = new(atollpb.RestoredPlacement)
+		}
+		p.Restored = placement.AfterRestore(was)
+	}
+	return p
 }
 
 // validateRestoredData refuses a node that would become the primary of a waiting group without that group's data.

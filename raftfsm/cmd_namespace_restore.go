@@ -3,6 +3,8 @@ package raftfsm
 import (
 	"cmp"
 
+	"github.com/atolldb/atoll/internal/hashslot"
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -18,6 +20,14 @@ type RestoreNamespace struct {
 	Group  uint32 // The group of the new namespace; 0 means the first. Added in version 2 of the command.
 	// SourceID, unless it is 0, lists the restore in the audit log of that namespace too. Added in version 3.
 	SourceID uint64
+	// Shards are those of the new namespace in the order of their slots, unless it has only one. Added in version 4.
+	Shards []RestoredShard
+}
+
+// RestoredShard is a shard of a restore's new namespace. Its slots begin after those of the previous shard.
+type RestoredShard struct {
+	NewShard
+	LastSlot uint32
 }
 
 func (c *RestoreNamespace) encodeOrDecode(f *fields) {
@@ -31,6 +41,12 @@ func (c *RestoreNamespace) encodeOrDecode(f *fields) {
 	}
 	if f.version >= 3 {
 		f.u64(&c.SourceID)
+	}
+	if f.version >= 4 {
+		list(f, &c.Shards, func(s *RestoredShard) {
+			s.encodeOrDecode(f)
+			enum(f, &s.LastSlot)
+		})
 	}
 }
 
@@ -58,6 +74,9 @@ func (c *RestoreNamespace) apply(t *txn) (Result, *Error) {
 		if selector := source.GetPlacement().GetSelector(); c.Group > firstGroup || len(selector) > 0 {
 			made.Placement = &atollpb.Placement{Owner: c.Group, Selector: selector}
 		}
+		if err := c.addShards(t, made); err != nil {
+			return Result{}, err
+		}
 		id = t.index
 		t.putNamespace(made)
 	} else if n := t.Namespace(id); n == nil || n.State != atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE {
@@ -68,6 +87,27 @@ func (c *RestoreNamespace) apply(t *txn) (Result, *Error) {
 		t.auditDetail(RequestDetail{Record: "namespace", ID: number(c.SourceID), Field: "copied_to", Value: t.Namespace(id).Name})
 	}
 	return Result{Revision: t.index, NamespaceID: id}, nil
+}
+
+// addShards gives the new namespace its shards, if it is to have several.
+func (c *RestoreNamespace) addShards(t *txn, n *atollpb.Namespace) *Error {
+	if len(c.Shards) == 0 {
+		return nil
+	}
+	var shards []NewShard
+	next, ordered := uint32(0), len(c.Shards) > 1
+	for _, s := range c.Shards {
+		if t.Group(s.Group).GetPrimary() == "" {
+			return refuse(CodePrecondition, "group", "group %d doesn't exist, or has no nodes", s.Group)
+		}
+		n.Shards = append(n.Shards, &atollpb.Shard{Id: uint64(s.ID), FirstSlot: next, LastSlot: s.LastSlot, Placement: &atollpb.Placement{Owner: s.Group}})
+		shards, next, ordered = append(shards, s.NewShard), s.LastSlot+1, ordered && next <= s.LastSlot && s.LastSlot < hashslot.Count
+	}
+	if !ordered || next != hashslot.Count {
+		return refuse(CodeInvalid, "shards", "the slots %v must be divided in order among at least two shards", hashslot.All())
+	}
+	n.Placement = &atollpb.Placement{State: placement.Unused, Selector: n.Placement.GetSelector()}
+	return cmp.Or(ValidateShardCount(len(shards)), t.checkShardIDs(shards), validateAllShares(n))
 }
 
 // newNamespaceLike returns a new namespace with the settings of n, which may be nil.

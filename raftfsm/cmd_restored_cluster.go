@@ -3,13 +3,18 @@ package raftfsm
 import (
 	"cmp"
 	"slices"
+	"time"
 
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
 // RestoredFormat is the first format version in which a cluster that was restored from backups chooses the groups of its
 // data nodes, and the owners of namespaces that had moved.
 const RestoredFormat = 4
+
+// RestoredGrace is how long a group of a restored cluster keeps a copy that has been found to be outdated.
+const RestoredGrace = 24 * time.Hour
 
 // RestoredFromBackups reports whether the cluster was restored from backups, at RestoredFormat or later.
 func (r reader) RestoredFromBackups() bool { return r.Group(firstGroup).GetRestored() != nil }
@@ -94,8 +99,8 @@ func (t *txn) groupToClaim(nodeID string) uint32 {
 	}).id
 }
 
-// SettleNamespaces removes Placement.restored from namespaces whose copies agree with their records. It skips the
-// namespaces that don't have that field.
+// SettleNamespaces removes Placement.restored from shards whose copies agree with their records. It skips the shards
+// that don't have that field. The copies of a retired shard are listed as stale, so all of its slots must be served.
 type SettleNamespaces struct {
 	IDs []uint64
 }
@@ -104,11 +109,17 @@ func (c *SettleNamespaces) encodeOrDecode(f *fields) { list(f, &c.IDs, f.u64) }
 
 func (c *SettleNamespaces) apply(t *txn) (Result, *Error) {
 	for _, id := range c.IDs {
-		if n := t.Namespace(id); n.GetPlacement().GetRestored() != nil {
-			n = clone(n)
-			n.Placement.Restored = nil
-			t.putNamespace(n)
+		s := t.Shard(placement.ShardID(id))
+		if s.Placement.GetRestored() == nil {
+			continue
 		}
+		next := clone(s.Placement)
+		if !s.IsActive() {
+			groups := slices.DeleteFunc(next.Restored.Groups, func(g uint32) bool { return t.Group(g) == nil })
+			next = placement.Discard(next, groups, t.timeMs+RestoredGrace.Milliseconds(), t.revisionAndTime())
+		}
+		next.Restored = nil
+		t.putPlacement(s, next)
 	}
 	return t.result(), nil
 }

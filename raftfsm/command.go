@@ -141,7 +141,7 @@ func commandTable() []entry {
 		{37, []uint64{2}, func() Command { return new(ChangeGroup) }},
 		{38, []uint64{2, 3}, func() Command { return new(ConfigureGroup) }},
 		{39, []uint64{2}, func() Command { return new(ConfigureMember) }},
-		{40, []uint64{2, 3, 4}, func() Command { return new(RestoreNamespace) }},
+		{40, []uint64{2, 3, 4, 4}, func() Command { return new(RestoreNamespace) }},
 		{41, []uint64{2}, func() Command { return new(RecordWrittenBack) }},
 		{42, []uint64{2}, func() Command { return new(ScheduleBackups) }},
 		{43, []uint64{3}, func() Command { return new(CreateGroup) }},

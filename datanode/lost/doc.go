@@ -14,5 +14,5 @@
 // A Manager does the rest, in this order: preserve.go decides what to preserve before the primary's data replaces the
 // node's, list_build.go builds a list, mark_changed_keys.go marks the keys that the cluster has changed since, and
 // operator_requests.go answers the operator. changed_keys_stream.go and writeback.go hold the primary's side.
-// moved_namespaces.go deals with namespaces that leave or enter the group.
+// moved_namespaces.go deals with namespaces that leave or enter the group, and shards.go with sharded ones.
 package lost

@@ -228,9 +228,10 @@ func (m *Manager) formatKeyCounts(about Summary) string {
 	const most = 8
 	var b strings.Builder
 	v := m.cfg.Views.Current()
-	for i, n := range about.Namespaces {
+	counts := countsByNamespace(v, about.Namespaces)
+	for i, n := range counts {
 		if i == most {
-			fmt.Fprintf(&b, " and %d more", len(about.Namespaces)-most)
+			fmt.Fprintf(&b, " and %d more", len(counts)-most)
 			break
 		}
 		name := fmt.Sprintf("id:%d", n.ID)

@@ -32,10 +32,10 @@ type listedNamespace struct {
 	namespace uint64
 }
 
-// hasMoved reports whether a namespace has been moved or assigned since the list's writes were lost.
-func hasMoved(v *tenant.View, about *Summary, namespace uint64) bool {
-	n := v.Namespace(namespace)
-	return n != nil && n.Placement.GetPlacedBy() != about.PlacedBy[namespace]
+// hasMoved reports whether a shard has been moved, assigned or split since the list's writes were lost.
+func hasMoved(v *tenant.View, about *Summary, shard uint64) bool {
+	s, n := v.Shard(placement.ShardID(shard))
+	return n != nil && (s.Placement.GetPlacedBy() != about.PlacedBy[shard] || !s.IsActive())
 }
 
 // markMovedKeysUnknown makes the Unchanged keys of moved namespaces Unknown, and saves the list. That reads every key, so it is done
@@ -94,24 +94,26 @@ func movesOf(ctx context.Context, s *store.Store, v *tenant.View, after, last ui
 		case e.Kind == replog.KindPurge, changed && c.Phase != placement.Complete:
 			t.deletedAt[e.Subject] = e.Index
 		case changed && c.SealedBy == 0 && v != nil:
-			t.arrived = t.arrived || wasPlacedBy(v.Namespace(e.Subject), c.Move)
+			s, _ := v.Shard(placement.ShardID(e.Subject))
+			t.arrived = t.arrived || wasPlacedBy(s.Placement, c.Move)
 		}
 		return true, err
 	})
 	return t, err
 }
 
-// wasPlacedBy reports whether a move has made its target the owner of n, which may be nil.
-func wasPlacedBy(n *tenant.Namespace, move uint64) bool {
-	return n != nil && move != 0 && (n.Placement.GetPlacedBy() == move ||
-		slices.ContainsFunc(n.Placement.GetPast(), func(p *atollpb.PastOwner) bool { return p.GetPlacedBy() == move }))
+// wasPlacedBy reports whether a move has made its target the owner of a shard. p may be nil.
+func wasPlacedBy(p *atollpb.Placement, move uint64) bool {
+	return move != 0 && (p.GetPlacedBy() == move ||
+		slices.ContainsFunc(p.GetPast(), func(p *atollpb.PastOwner) bool { return p.GetPlacedBy() == move }))
 }
 
-// dialOwner returns a client of the primary that serves a namespace, which may be in another group.
-func (m *Manager) dialOwner(v *tenant.View, namespace uint64) (*primaryClient, error) {
+// dialOwner returns a client of the primary that serves a shard, which may be in another group.
+func (m *Manager) dialOwner(v *tenant.View, shard uint64) (*primaryClient, error) {
 	own, err := m.dialPrimary()
-	g := v.GroupOf(namespace)
-	if g == nil || v.Namespace(namespace) == nil || err == nil && g.GetPrimary() == own.primary {
+	s, n := v.Shard(placement.ShardID(shard))
+	g := v.Group(s.Owner())
+	if g == nil || n == nil || err == nil && g.GetPrimary() == own.primary {
 		return own, err
 	}
 	primary := v.Node(g.GetPrimary())

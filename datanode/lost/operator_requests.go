@@ -16,6 +16,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/recipient"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"google.golang.org/grpc/codes"
@@ -184,7 +185,7 @@ func (w *listWalk) walkList(name string, from int, done bool) (err error) {
 
 func (w *listWalk) processKey(i int) error {
 	k, err := w.list.Key(i, false)
-	if ns := w.request.GetNamespaceId(); err != nil || ns != 0 && ns != k.Namespace {
+	if ns := w.request.GetNamespaceId(); err != nil || ns != 0 && ns != namespaceOf(w.view, k.Namespace) {
 		return err
 	}
 	w.out.LookedAt++
@@ -220,14 +221,6 @@ func (w *listWalk) copiesToOtherNamespace() bool {
 	return w.request.GetOp() == atollpb.LostOp_LOST_OP_COPY
 }
 
-// destination returns the namespace that a key is written to.
-func (w *listWalk) destination(k Key) uint64 {
-	if w.copiesToOtherNamespace() {
-		return w.request.GetIntoNamespaceId()
-	}
-	return k.Namespace
-}
-
 // responseFull reports whether the response has reached its limit of keys, bytes or time.
 func (w *listWalk) responseFull() bool {
 	most := min(cmp.Or(int(w.request.GetLimit()), pageKeysMax), pageKeysMax)
@@ -237,7 +230,7 @@ func (w *listWalk) responseFull() bool {
 // addKeyToResponse adds key i to the response. refused is the reason why the key was not written, if any.
 func (w *listWalk) addKeyToResponse(i int, k Key, refused string) *atollpb.LostKey {
 	out := &atollpb.LostKey{
-		NamespaceId: k.Namespace, Db: uint32(k.DB), Key: shownKey(k.Name), What: k.What.String(), Type: typeName(k), Bytes: k.Bytes,
+		NamespaceId: namespaceOf(w.view, k.Namespace), Db: uint32(k.DB), Key: shownKey(k.Name), What: k.What.String(), Type: typeName(k), Bytes: k.Bytes,
 		TimeMs: k.TimeMS, State: w.list.State(i).String(), Refused: refused,
 	}
 	w.size += len(out.GetKey()) + len(refused) + 64
@@ -250,7 +243,7 @@ func (w *listWalk) queueWriteBack(i int, k Key) error {
 	switch {
 	case w.list.State(i) == Restored && !w.copiesToOtherNamespace():
 		return nil
-	case w.newer[w.list.Hash(i)]: // Only a key's latest lost write is restored or copied.
+	case w.newer[w.list.Hash(i)], w.lostAgainAfterSplit(k): // Only a key's latest lost write is restored or copied.
 		w.addKeyToResponse(i, k, "")
 		return nil
 	case k.What == Emptied:
@@ -260,7 +253,7 @@ func (w *listWalk) queueWriteBack(i int, k Key) error {
 		w.addKeyToResponse(i, k, "its value is not in the list of lost writes: get it from the save "+w.list.About.Save)
 		return nil
 	}
-	group := tenant.GroupID(w.view.GroupOf(w.destination(k)))
+	group := w.destination(k).Owner()
 	w.batch[group] = append(w.batch[group], i)
 	if w.keys, w.bytes = w.keys+1, w.bytes+k.Bytes; w.keys < batchKeys && w.bytes < batchBytes {
 		return nil
@@ -292,7 +285,7 @@ func (w *listWalk) writeKeys(batch []int) error {
 			return err
 		}
 		r.Keys = append(r.Keys, &atollpb.LostValue{
-			NamespaceId: w.destination(k), Db: uint32(k.DB), Key: k.Name, Removed: k.What == Removed, Dump: k.Value, ExpireMs: k.ExpireMS,
+			NamespaceId: uint64(w.destination(k).ID), Db: uint32(k.DB), Key: k.Name, Removed: k.What == Removed, Dump: k.Value, ExpireMs: k.ExpireMS,
 			Overwrite: w.request.GetOverwrite(), Changed: w.copiesToOtherNamespace() || w.list.State(i) != Unchanged, IfAbsent: w.copiesToOtherNamespace(),
 			PlacedBy: w.list.About.PlacedBy[k.Namespace],
 		})
@@ -348,6 +341,9 @@ func (w *listWalk) recordResults(batch []int, got *atollpb.PutBackResponse) erro
 
 // unknownReason returns the reason why a key in the state Unknown was not written back.
 func (w *listWalk) unknownReason(k Key) string {
+	if s, _ := w.view.Shard(placement.ShardID(k.Namespace)); !s.IsActive() {
+		return errSplit.Error()
+	}
 	if hasMoved(w.view, &w.list.About, k.Namespace) {
 		return errMoved.Error()
 	}
@@ -361,10 +357,10 @@ func (w *listWalk) countWritten(i int) error {
 	if err != nil {
 		return err
 	}
-	at := slices.IndexFunc(w.out.WrittenBack, func(c *atollpb.LostCount) bool { return c.NamespaceId == w.destination(k) })
+	at := slices.IndexFunc(w.out.WrittenBack, func(c *atollpb.LostCount) bool { return c.NamespaceId == w.destination(k).Namespace })
 	if at < 0 {
 		at = len(w.out.WrittenBack)
-		w.out.WrittenBack = append(w.out.WrittenBack, &atollpb.LostCount{NamespaceId: w.destination(k)})
+		w.out.WrittenBack = append(w.out.WrittenBack, &atollpb.LostCount{NamespaceId: w.destination(k).Namespace})
 	}
 	w.out.WrittenBack[at].Keys++
 	return nil
@@ -375,7 +371,7 @@ func (m *Manager) describeList(name string, l *List) *atollpb.LostList {
 		Name: name, MadeMs: l.About.MadeMs, Reason: l.About.Reason, Keys: l.About.Keys, Bytes: l.About.Bytes, Unchanged: uint64(l.Count(Unchanged)),
 		Changed: uint64(l.Count(Changed)), Unknown: uint64(l.Count(Unknown)), Restored: uint64(l.Count(Restored)),
 	}
-	for _, n := range l.About.Namespaces {
+	for _, n := range countsByNamespace(m.cfg.Views.Current(), l.About.Namespaces) {
 		out.Namespaces = append(out.Namespaces, &atollpb.LostCount{NamespaceId: n.ID, Keys: n.Keys})
 	}
 	if l.About.Save != "" {

@@ -100,8 +100,8 @@ func (f failover) neverAcknowledged(e *replog.Entry, namespace uint64) bool {
 
 // durabilityAt returns a namespace's durability when an entry was written, or 0 if it may have changed around or after that
 // time. A restore of the metadata, which changes the cluster's record, may have undone such a change.
-func (f failover) durabilityAt(e *replog.Entry, namespace uint64) atollpb.Durability {
-	n := f.view.Namespace(namespace)
+func (f failover) durabilityAt(e *replog.Entry, shard uint64) atollpb.Durability {
+	n := f.view.Namespace(namespaceOf(f.view, shard))
 	switch {
 	case n == nil, f.view.Revision() < e.MinRevision, max(n.ModifiedRevision, f.view.Cluster().GetModifiedRevision()) > e.MinRevision:
 		return 0

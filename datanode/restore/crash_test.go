@@ -106,7 +106,7 @@ func TestCrashes(t *testing.T) {
 	c.set(true)
 	stage, err := o.copyRows(t.Context(), from)
 	if err == nil {
-		err = o.commitStaged(stage, from)
+		err = o.commitStaged(stage, nil)
 	}
 	c.set(false)
 	if err != nil {
@@ -184,7 +184,7 @@ func TestFullDisk(t *testing.T) {
 		left.Store(writes)
 		stage, err := o.copyRows(t.Context(), from)
 		if err == nil {
-			err = o.commitStaged(stage, from)
+			err = o.commitStaged(stage, nil)
 		}
 		left.Store(math.MaxInt64)
 		if restored := afterCrash(t, disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 100, RNG: rand.New(rand.NewPCG(1, 1))}), was, is); restored != (err == nil) {

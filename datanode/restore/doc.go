@@ -9,6 +9,8 @@
 // rebuilds the data and sends it (send.go and receive.go). If that group is down or gone, the job reads its backups.
 // placement.go has the checks.
 //
+// If the source or the target has several shards, one job coordinates such jobs in all groups: see shards_coordinator.go.
+//
 // A restore of selected keys instead writes the keys one by one, as a client would.
 //
 // Operators' restores start at once or are refused. Those of namespaces' owners are queued: see owner_queue.go.

@@ -16,7 +16,7 @@ func (o *restoreJob) functionsToCopy(rows *store.Store) (list []*atollpb.PastFun
 		return nil, nil
 	}
 	var tx store.Tx
-	rows.Namespace(o.source).Begin(&tx, store.TxOptions{})
+	rows.Shard(o.source).Begin(&tx, store.TxOptions{})
 	defer tx.End()
 	from := functionSpace(&tx)
 	for name := range tx.Keys(from.DB, store.KeyBounds{}) {

@@ -27,7 +27,11 @@ func TestCopyOfLongLibrary(t *testing.T) {
 		t.Fatal(err)
 	}
 	o := &restoreJob{store: to, view: viewOf(t), request: &atollpb.RestoreRequest{Copy: true}, source: source, target: &tenant.Namespace{ID: target}}
-	if err := o.commitStaged(to.NewRestoreStage(target, 0, 0), from); err != nil {
+	staged, err := o.newStages(from)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := o.commitStaged(staged, nil); err != nil {
 		t.Fatal(err)
 	}
 	to.Namespace(target).Begin(&tx, store.TxOptions{})

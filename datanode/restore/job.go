@@ -10,6 +10,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/save"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -29,10 +30,11 @@ type restoreJob struct {
 	at      time.Time     // The time to restore to. The zero value means now.
 
 	pointInTime *save.PointInTime
-	source      uint64 // The ID of the namespace to copy from.
-	placedBy    uint64 // The move that had brought the source to its group at that time, or 0.
-	unrecorded  bool   // The metadata can't tell for sure which group that was.
+	source      placement.ShardID // The shard to copy from.
+	placedBy    uint64            // The move that had brought the source to its group at that time, or 0.
+	unrecorded  bool              // The metadata can't tell for sure which group that was.
 	target      *tenant.Namespace
+	staged      stagedData // The result of a part.
 }
 
 // resolveRequest validates the request, and locates the point in time and the two namespaces. It returns gRPC status errors.
@@ -54,7 +56,7 @@ func (o *restoreJob) checkRequest() error {
 // findSource locates the point in time. If it succeeds, the job must be run or closed.
 func (o *restoreJob) findSource(ctx context.Context) error {
 	switch {
-	case o.hasRemoteSource():
+	case o.hasRemoteSource(), o.hasParts():
 		return nil
 	case o.request.GetSourceBackups() && o.request.GetByOwner():
 		return o.requireCoveringBackup(ctx, fmt.Errorf("%w: no backup reaches back to it", save.ErrNotRestorable))
@@ -81,27 +83,17 @@ func (o *restoreJob) findTarget() error {
 		return nil
 	}
 	if o.target = o.view.Namespace(o.request.GetTargetId()); o.target == nil || !o.target.Active() {
-		return status.Error(codes.NotFound, "the target namespace is deleted")
+		return errTargetDeleted
 	}
 	if o.isSourceOnly() {
-		return nil
+		return o.checkShardsActive(o.target)
 	}
 	if o.request.GetByOwner() {
 		if err := o.checkOwnerTarget(o.target); err != nil {
 			return err
 		}
 	}
-	if err := o.checkTarget(o.target); err != nil {
-		return err
-	}
-	// A namespace that is importing from Redis would refuse the restore, but only after all rows are copied.
-	if o.store.Namespace(o.target.ID).IsImporting() {
-		return status.Errorf(codes.FailedPrecondition, "namespace %s is importing: finish the import, or abandon it with atoll ns end-import %[1]s", o.target.Name)
-	}
-	if c := o.store.Namespace(o.target.ID).Counters(); o.request.GetCopy() && c.Keys > 0 {
-		return status.Errorf(codes.AlreadyExists, "namespace %s already exists, and has %d keys: give a new name, or the name of an empty namespace", o.target.Name, c.Keys)
-	}
-	return nil
+	return o.checkTarget(o.target)
 }
 
 // requireCoveringBackup refuses the restore with the given reason, unless a backup covers the time. Its download may be slow, so
@@ -116,9 +108,15 @@ func (o *restoreJob) requireCoveringBackup(ctx context.Context, reason error) er
 
 // useSource makes pointInTime the job's source, if the namespace was in its group at that time.
 func (o *restoreJob) useSource(pointInTime *save.PointInTime) (err error) {
-	if o.source, err = o.sourceID(pointInTime.View()); err != nil {
+	if part := o.request.GetPart(); part != nil {
+		o.source, o.placedBy, o.pointInTime = placement.ShardID(part.GetShard()), part.GetPlacedBy(), pointInTime
+		return nil
+	}
+	id, err := o.sourceID(pointInTime.View())
+	if err != nil {
 		return err
 	}
+	o.source = placement.ShardID(id) // The root shard.
 	if err = o.checkSourceOwnership(pointInTime.View()); err == nil {
 		o.pointInTime = pointInTime
 	}
@@ -165,8 +163,11 @@ func (o *restoreJob) sourceID(then *tenant.View) (uint64, error) {
 // run carries out the restore, and closes the job.
 func (o *restoreJob) run(ctx context.Context) error {
 	r := o.request
-	o.jobs.cfg.Logger.Info("restore began", "id", o.status.get().GetId(), "namespace", r.GetSource(), "at", o.at.UTC(), "source_group", o.sourceGroup(),
+	o.jobs.cfg.Logger.Info("restore began", "id", cmp.Or(o.status.get().GetId(), r.GetId()), "namespace", r.GetSource(), "at", o.at.UTC(), "source_group", o.sourceGroup(),
 		"into_id", r.GetTargetId(), "only", r.GetOnly(), "token_id", r.GetTokenId())
+	if o.hasParts() {
+		return o.runParts(ctx)
+	}
 	return o.withSourceStore(ctx, o.restoreFrom)
 }
 
@@ -205,7 +206,7 @@ func (o *restoreJob) rebuildStore(ctx context.Context) (*store.Store, error) {
 		}
 	}
 	o.setStep("bring the save up to the point in time")
-	rows, err := o.pointInTime.Open(ctx, o.source, func(uint64) {
+	rows, err := o.pointInTime.Open(ctx, uint64(o.source), func(uint64) {
 		o.status.update(func(r *atollpb.RestoreResponse) { r.Done, r.Most = o.pointInTime.ReplayProgress() })
 	})
 	if err != nil {
@@ -235,99 +236,34 @@ func (o *restoreJob) restoreFrom(ctx context.Context, rows *store.Store) (err er
 		o.setStep("write the keys")
 		return o.writeKeys(ctx, rows)
 	}
-	had := rows.Namespace(o.source).Counters()
+	had := rows.Shard(o.source).Counters()
 	if err := o.checkLimits(rows); err != nil {
 		return err
 	}
-	if err := o.pointInTime.CheckDiskSpace(uint64(had.Bytes)); err != nil {
+	size := uint64(had.Bytes)
+	if !o.hasRemoteSource() { // A remote source has sent only the rows to restore.
+		size = o.targetShare(size)
+	}
+	if err := o.pointInTime.CheckDiskSpace(size); err != nil {
 		return err
 	}
 	o.setStep("copy the rows")
 	o.status.update(func(r *atollpb.RestoreResponse) { r.Keys, r.Most = uint64(had.Keys), uint64(had.Bytes) })
-	stage, err := o.copyRows(ctx, rows)
-	if err != nil {
+	if o.staged, err = o.copyRows(ctx, rows); err != nil {
 		return err
+	}
+	if o.isPart() {
+		return o.checkStaged(o.staged, rows)
 	}
 	if err := o.checkStillAllowed(); err != nil {
 		return err
 	}
 	o.setStep("change places")
-	return o.commitStaged(stage, rows)
+	return o.commitStaged(o.staged, nil)
 }
 
 func (o *restoreJob) setStep(name string) {
 	o.status.update(func(r *atollpb.RestoreResponse) { r.Step, r.Done, r.Most = name, 0, 0 })
-}
-
-// checkLimits fails if the restored data would exceed the target's hard limits. The target's function libraries always
-// count. The source's libraries count only in a restore into a new namespace, which copies them.
-func (o *restoreJob) checkLimits(rows *store.Store) error {
-	from := rows.Namespace(o.source)
-	had := from.Counters()
-	had.Bytes += o.store.Namespace(o.target.ID).FunctionBytes()
-	if !o.request.GetCopy() {
-		had.Bytes -= from.FunctionBytes()
-	}
-	l := o.target.Limits
-	if l == nil {
-		return nil
-	}
-	return cmp.Or(checkLimit("keys", uint64(had.Keys), l.Keys.Hard), checkLimit("bytes", uint64(had.Bytes), l.Bytes.Hard))
-}
-
-// checkLimit fails if an amount exceeds its limit. A limit of 0 means no limit.
-func checkLimit(unit string, amount, limit uint64) error {
-	if limit == 0 || amount <= limit {
-		return nil
-	}
-	return refuseOwner(codes.Aborted, "the data to restore has %d %s, but the namespace's limit is %d: have the limit raised first", amount, unit, limit)
-}
-
-// copyRows copies the source's rows into staged keyspaces, which are key ranges of the target that clients can't see
-// yet.
-func (o *restoreJob) copyRows(ctx context.Context, rows *store.Store) (*store.Stage, error) {
-	stage := o.store.NewRestoreStage(o.target.ID, rows.Applied().Versions, o.view.Revision())
-	copied, told := uint64(0), uint64(0)
-	_, err := rows.EachRow(ctx, o.source, func(db int, row, value []byte) error {
-		if copied += uint64(len(row) + len(value)); copied-told >= progressEvery {
-			told = copied
-			o.status.update(func(r *atollpb.RestoreResponse) { r.Done = copied })
-		}
-		return stage.Add(db, row, value)
-	})
-	if err == nil {
-		err = stage.Flush()
-	}
-	if err != nil {
-		return nil, fmt.Errorf("copy rows: %w", err)
-	}
-	return stage, nil
-}
-
-// commitStaged makes the copied rows visible. One log entry switches all databases of the target over to the staged key
-// ranges.
-func (o *restoreJob) commitStaged(stage *store.Stage, rows *store.Store) error {
-	functions, err := o.functionsToCopy(rows)
-	if err != nil {
-		return err
-	}
-	in := o.store.Enter()
-	if in == nil {
-		return store.ErrClosed
-	}
-	defer in.Leave()
-	var tx store.Tx
-	options := store.TxOptions{Write: true, Exclusive: true, Revision: o.view.Revision(), Patient: true, Admission: new(o.namespacePlacement(o.target))}
-	if !o.store.Namespace(o.target.ID).Begin(&tx, options) { // A move has sealed the target since the restore began.
-		return fmt.Errorf("group %d no longer serves namespace %s: %w", o.group, o.target.Name, tx.PlacementError())
-	}
-	defer tx.End()
-	defer tx.UseStoreListeners()() // Invalidates the caches of clients that use tracking.
-	putFunctions(&tx, functions)
-	if err := tx.AttachRestoreStage(stage); err != nil {
-		return err
-	}
-	return tx.Commit(durabilityOf(o.target))
 }
 
 // durabilityOf returns the durability level for the log entry that completes a restore. It is the namespace's own

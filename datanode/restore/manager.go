@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/datatype"
@@ -68,6 +69,10 @@ type Jobs struct {
 	last    *restoreStatus // Of the operators' latest restore. Never nil.
 	running string         // The source of the runner's latest job, which may be one that sends rows to another group.
 	owners  ownerQueue
+
+	target  atomic.Uint64        // The namespace that the running job is for, or 0.
+	parts   atomic.Pointer[Jobs] // Runs this node's parts while the running job is their coordinator.
+	partsOf string               // In such a Jobs, the ID of the coordinator's restore.
 }
 
 // New returns the jobs of a node. Close ends them.
@@ -166,6 +171,9 @@ func (j *Jobs) checkOrStart(ctx context.Context, s *store.Store, r *atollpb.Rest
 		j.start(r, o.run, func(err error) { j.recordResult(o.status, err) })
 		return nil
 	})
+	if needs, ok := errors.AsType[needsPartsError](err); ok && r.GetOp() == atollpb.RestoreOp_RESTORE_OP_CHECK {
+		return &atollpb.RestoreResponse{SourceRecord: needs.source}, nil
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -175,12 +183,14 @@ func (j *Jobs) checkOrStart(ctx context.Context, s *store.Store, r *atollpb.Rest
 // start runs the job of a request, and then calls done with the runner locked. The runner must be locked and ready.
 func (j *Jobs) start(r *atollpb.RestoreRequest, run func(context.Context) error, done func(error)) {
 	j.running = r.GetSource()
+	j.target.Store(r.GetTargetId())
 	if r.GetByOwner() {
 		j.owners.jobEnded = make(chan struct{})
 	} else {
 		j.releaseOwnerQueue()
 	}
 	j.runner.Start(run, func(err error) {
+		j.target.Store(0)
 		done(err)
 		if r.GetByOwner() {
 			close(j.owners.jobEnded)
@@ -188,6 +198,30 @@ func (j *Jobs) start(r *atollpb.RestoreRequest, run func(context.Context) error,
 		}
 		j.startNextOwnerRestore()
 	})
+}
+
+// Writes reports whether this node is working on a restore into a namespace.
+func (j *Jobs) Writes(namespace uint64) bool { return j.target.Load() == namespace }
+
+// startForPeer validates a request of another job, and starts a job for it that ends at the latest with ctx. The restore
+// is listed by the other job.
+func (j *Jobs) startForPeer(ctx context.Context, s *store.Store, r *atollpb.RestoreRequest, run func(*restoreJob, context.Context) error) (*restoreJob, <-chan error, error) {
+	if parts := j.parts.Load(); parts != nil && parts.partsOf == r.GetId() {
+		j = parts
+	}
+	var started *restoreJob
+	result := make(chan error, 1)
+	err := j.withValidatedJob(ctx, s, r, func(o *restoreJob) error {
+		started = o
+		j.start(r, func(jobCtx context.Context) error {
+			jobCtx, cancel := context.WithCancel(jobCtx)
+			defer cancel()
+			defer context.AfterFunc(ctx, cancel)()
+			return run(o, jobCtx)
+		}, func(err error) { result <- err })
+		return nil
+	})
+	return started, result, err
 }
 
 // newJob returns the job of a request, once the node's view is as new as the request. It returns gRPC status errors.

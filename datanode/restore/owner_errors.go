@@ -62,6 +62,10 @@ func errorForOwner(err error) error {
 
 // checkOwnerTarget refuses an owner's restore while its clients couldn't write either, or the target is changing groups.
 func (o *restoreJob) checkOwnerTarget(n *tenant.Namespace) error {
+	moved := func(s placement.Shard) bool {
+		return placement.Moving(s.Placement) || s.Owner() != o.group && !o.hasParts()
+	}
+	importing := func(s placement.Shard) bool { return s.Owner() == o.group && o.store.Shard(s.ID).IsImporting() }
 	var state string
 	switch {
 	case n == nil || !n.Active():
@@ -70,9 +74,11 @@ func (o *restoreJob) checkOwnerTarget(n *tenant.Namespace) error {
 		state = "suspended"
 	case n.ReadOnly:
 		state = "read-only"
-	case n.OwnerGroupID() != o.group, placement.Moving(n.Placement):
+	case placement.Resharding(n.OtherSettings()):
+		state = "being resharded"
+	case slices.ContainsFunc(o.targetShards(n), moved):
 		state = "being moved"
-	case o.store.Namespace(n.ID).IsImporting():
+	case slices.ContainsFunc(n.ActiveShards(), importing):
 		state = "importing"
 	default:
 		return nil

@@ -31,33 +31,94 @@ func (o *restoreJob) hasRemoteSource() bool {
 	return o.sourceGroup() != o.group && !o.request.GetSourceBackups()
 }
 
-// checkTarget returns a gRPC status error unless this group owns the target, and no move of the target is under way.
+var errTargetDeleted = status.Error(codes.NotFound, "the target namespace is deleted")
+
+// checkTarget returns a gRPC status error unless the job's shards of n, which may be nil, can take the data.
 func (o *restoreJob) checkTarget(n *tenant.Namespace) error {
 	switch {
-	case n.OwnerGroupID() != o.group:
-		return status.Errorf(codes.FailedPrecondition, "namespace %s is in group %d now, not in group %d: repeat the command", n.Name, n.OwnerGroupID(), o.group)
-	case placement.Moving(n.Placement):
-		return status.Errorf(codes.FailedPrecondition, "namespace %s is being moved from group %d to group %d: wait for the move or cancel it, or restore into a new namespace (--into)",
-			n.Name, o.group, n.Placement.GetRequest().GetTarget())
+	case n == nil || n.Deleted() || n.InGracePeriod():
+		return errTargetDeleted
+	case placement.Resharding(n.OtherSettings()):
+		return refuseOwner(codes.Aborted, "namespace %s is being resharded: wait for that to finish, or have it cancelled", n.Name)
+	case n.Sharded() && !o.isPart() && !o.hasParts():
+		return errResharded
 	}
-	if err := placement.Check(o.namespacePlacement(n), o.store.CopyState(n.ID)); err != nil {
-		return status.Errorf(codes.FailedPrecondition, "group %d doesn't serve namespace %s: %v", o.group, n.Name, err)
+	for _, s := range o.targetShards(n) {
+		if err := o.checkTargetShard(n, s); err != nil {
+			return err
+		}
+	}
+	return o.checkShardsActive(n)
+}
+
+var errResharded = refuseOwner(codes.Aborted, "the namespace was resharded after the restore was requested: repeat the command")
+
+// checkShardsActive fails if a shard that the request names has been split.
+func (o *restoreJob) checkShardsActive(n *tenant.Namespace) error {
+	if len(o.targetShards(n)) < len(o.request.GetTargetShards()) {
+		return errResharded
 	}
 	return nil
 }
 
-// namespacePlacement returns what the job's view says about a namespace that this group owns.
-func (o *restoreJob) namespacePlacement(n *tenant.Namespace) placement.Admission {
-	return placement.Admission{Group: n.OwnerGroupID(), Revision: o.view.Revision(), History: o.view.Cluster().GetMetadataHistoryId(), Placement: n.Placement}
+func (o *restoreJob) checkTargetShard(n *tenant.Namespace, s placement.Shard) error {
+	name := describeShard(n, s)
+	switch {
+	case s.Owner() != o.group && !o.hasParts():
+		return status.Errorf(codes.FailedPrecondition, "%s is in group %d now, not in group %d: repeat the command", name, s.Owner(), o.group)
+	case placement.Moving(s.Placement):
+		return status.Errorf(codes.FailedPrecondition, "%s is being moved from group %d to group %d: wait for the move or cancel it, or restore into a new namespace (--into)",
+			name, s.Owner(), s.Placement.GetRequest().GetTarget())
+	case s.Owner() != o.group, o.request.GetMissing(): // Its own group checks the former, and Stage.BeginCopy the latter.
+		return nil
+	}
+	rows := o.store.Shard(s.ID)
+	if err := placement.Check(o.admission(s), rows.CopyState()); err != nil {
+		return status.Errorf(codes.FailedPrecondition, "group %d doesn't serve %s: %v", o.group, name, err)
+	}
+	// A namespace that is importing from Redis would refuse the restore, but only after all rows are copied.
+	if rows.IsImporting() {
+		return status.Errorf(codes.FailedPrecondition, "namespace %s is importing: finish the import, or abandon it with atoll ns end-import %[1]s", n.Name)
+	}
+	if c := rows.Counters(); o.request.GetCopy() && c.Keys > 0 {
+		return status.Errorf(codes.AlreadyExists, "%s already exists, and has %d keys: give a new name, or the name of an empty namespace", name, c.Keys)
+	}
+	return nil
+}
+
+func describeShard(n *tenant.Namespace, s placement.Shard) string {
+	if s.IsRoot() {
+		return "namespace " + n.Name
+	}
+	return fmt.Sprintf("shard %d of namespace %s", s.ID, n.Name)
+}
+
+// admission returns what the job's view says about a shard that this group owns.
+func (o *restoreJob) admission(s placement.Shard) placement.Admission {
+	return placement.Admission{Group: s.Owner(), Revision: o.view.Revision(), History: o.view.Cluster().GetMetadataHistoryId(), Placement: s.Placement}
+}
+
+// needsPartsError means that the source had several shards, or the target has, but the request lists no sources. The
+// metadata service can't list them if the source has been renamed or purged, so a check answers with the record.
+type needsPartsError struct{ source *atollpb.Namespace }
+
+func (needsPartsError) Error() string {
+	return "the namespace has several shards, and has been renamed or purged: give its present name, or restore it on a separate server from the backups (atoll server --from)"
 }
 
 // checkSourceOwnership returns a gRPC status error unless the metadata says that the source's group owned it at the requested
 // time. then is a view from before that time. It is used if the present record doesn't reach back to that time.
 func (o *restoreJob) checkSourceOwnership(then *tenant.View) error {
-	n := o.view.Namespace(o.source)
+	n := o.view.Namespace(uint64(o.source))
 	o.unrecorded = n == nil || mayBeForgotten(n.Placement, o.request.GetAtMs())
+	if known := cmp.Or(n, then.Namespace(uint64(o.source))); known != nil {
+		record := &atollpb.Namespace{Id: known.ID, Placement: known.Placement, Shards: known.OtherSettings().GetShards()}
+		if len(placement.ShardsAt(record, o.request.GetAtMs())) > 1 || o.target != nil && o.target.Sharded() {
+			return needsPartsError{record}
+		}
+	}
 	if n == nil || o.allowsUnrecordedMove() {
-		n = then.Namespace(o.source)
+		n = then.Namespace(uint64(o.source))
 	}
 	if n == nil { // It was created after the save.
 		return nil
@@ -87,13 +148,16 @@ func (o *restoreJob) allowsUnrecordedMove() bool { return o.unrecorded && o.requ
 // checkSource fails unless rows, the data of the source's group at the requested time, has the copy of the source that
 // was served then.
 func (o *restoreJob) checkSource(rows *store.Store) error {
-	c, group, placedBy := rows.CopyState(o.source), o.sourceGroup(), o.placedBy
+	c, group, placedBy := rows.Shard(o.source).CopyState(), o.sourceGroup(), o.placedBy
+	if o.request.GetMissing() {
+		c.SealedBy = 0
+	}
 	if o.allowsUnrecordedMove() {
 		placedBy = max(placedBy, c.Move)
 	}
 	err := placement.Check(placement.Admission{Group: group, Placement: &atollpb.Placement{Owner: group, PlacedBy: placedBy}}, c)
 	// The zero Copy also stands for a group that has never seen the namespace. Without a record, only keys tell them apart.
-	if o.allowsUnrecordedMove() && c == (placement.Copy{}) && rows.Usage(o.source).Keys == 0 && o.view.Namespace(o.source) != nil {
+	if o.allowsUnrecordedMove() && c == (placement.Copy{}) && rows.Shard(o.source).Counters().Keys == 0 && o.view.Namespace(uint64(o.source)) != nil {
 		err = placement.ErrNotArrived
 	}
 	if err == nil {
@@ -102,6 +166,9 @@ func (o *restoreJob) checkSource(rows *store.Store) error {
 	reason := "the group had no complete copy of the namespace; choose a time at which the group was serving it"
 	if errors.Is(err, placement.ErrSealed) {
 		reason = "it was being switched to another group; choose a time a few seconds earlier or later"
+		if s, _ := o.view.Shard(o.source); s.Placement.GetRetiredBy() == c.SealedBy {
+			reason = "it was being split; choose a time a few seconds earlier or later"
+		}
 	}
 	if o.unrecorded && !o.request.GetGroupNamed() {
 		reason = "the namespace's move history no longer covers that time; find its group in the audit log (switch-move), and repeat the command with --group"

@@ -147,7 +147,7 @@ func TestTargetThatMoves(t *testing.T) {
 	if _, err := o.copyRows(t.Context(), from); !errors.Is(err, placement.ErrSealed) {
 		t.Errorf("copying rows into a sealed namespace: %v", err)
 	}
-	if err := o.commitStaged(stage, from); !errors.Is(err, placement.ErrSealed) {
+	if err := o.commitStaged(stage, nil); !errors.Is(err, placement.ErrSealed) {
 		t.Errorf("completing the restore of a sealed namespace: %v", err)
 	}
 	if to.Applied().Index != end || !maps.Equal(read(to, target), was) {

@@ -7,6 +7,7 @@ import (
 	"io"
 
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/status"
@@ -39,7 +40,7 @@ func (o *restoreJob) receiveSourceRows(ctx context.Context) (rows *store.Store, 
 	if err != nil {
 		return nil, o.sourceGroupError(err)
 	}
-	o.source = header.GetNamespaceId()
+	o.source = placement.ShardID(header.GetNamespaceId())
 	if o.pointInTime, rows, err = o.jobs.cfg.Empty(); err != nil {
 		return nil, err
 	}
@@ -59,7 +60,18 @@ func (o *restoreJob) receiveSourceRows(ctx context.Context) (rows *store.Store, 
 
 // openSourceStream opens the stream from the primary of the source's group.
 func (o *restoreJob) openSourceStream(ctx context.Context) (pastStream, error) {
-	primary := o.view.Node(o.view.Group(o.sourceGroup()).GetPrimary())
+	r := proto.CloneOf(o.request)
+	r.Op = atollpb.RestoreOp_RESTORE_OP_CHECK
+	client, err := o.dialPrimary(o.sourceGroup(), r)
+	if err != nil {
+		return nil, err
+	}
+	return client.ReadPast(ctx, r)
+}
+
+// dialPrimary returns a client of a group's primary, and addresses r to that node.
+func (o *restoreJob) dialPrimary(group uint32, r *atollpb.RestoreRequest) (atollpb.PastDataClient, error) {
+	primary := o.view.Node(o.view.Group(group).GetPrimary())
 	if primary == nil {
 		return nil, errors.New("that group has no primary")
 	}
@@ -67,9 +79,8 @@ func (o *restoreJob) openSourceStream(ctx context.Context) (pastStream, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := proto.CloneOf(o.request)
-	r.Op, r.ToNodeId = atollpb.RestoreOp_RESTORE_OP_CHECK, primary.GetId()
-	return atollpb.NewPastDataClient(conn).ReadPast(ctx, r)
+	r.ToNodeId = primary.GetId()
+	return atollpb.NewPastDataClient(conn), nil
 }
 
 func (o *restoreJob) sourceGroupError(err error) error {
@@ -78,7 +89,7 @@ func (o *restoreJob) sourceGroupError(err error) error {
 
 // loadRows writes the rest of the stream into the empty store rows.
 func (o *restoreJob) loadRows(stream pastStream, header *atollpb.PastHeader, rows *store.Store) error {
-	stage, received, told := rows.NewRestoreStage(o.source, header.GetVersions(), 0), uint64(0), uint64(0)
+	stage, received, told := rows.NewRestoreStage(uint64(o.source), header.GetVersions(), 0), uint64(0), uint64(0)
 	for {
 		frame, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
@@ -106,7 +117,7 @@ func (o *restoreJob) loadRows(stream pastStream, header *atollpb.PastHeader, row
 		return err
 	}
 	var tx store.Tx
-	rows.Namespace(o.source).Begin(&tx, store.TxOptions{Write: true, Exclusive: true, Patient: true})
+	rows.Shard(o.source).Begin(&tx, store.TxOptions{Write: true, Exclusive: true, Patient: true})
 	defer tx.End()
 	putFunctions(&tx, header.GetFunctions())
 	if err := tx.AttachRestoreStage(stage); err != nil {
@@ -115,7 +126,7 @@ func (o *restoreJob) loadRows(stream pastStream, header *atollpb.PastHeader, row
 	if err := tx.Commit(store.Async); err != nil {
 		return err
 	}
-	if keys := uint64(rows.Namespace(o.source).Counters().Keys); o.request.GetOnly() == "" && keys != header.GetKeys() {
+	if keys := uint64(rows.Shard(o.source).Counters().Keys); o.request.GetOnly() == "" && !o.isPart() && keys != header.GetKeys() {
 		return fmt.Errorf("the transfer from group %d ended with %d keys, but %d were expected", o.sourceGroup(), keys, header.GetKeys())
 	}
 	return nil

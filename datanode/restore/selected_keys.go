@@ -29,13 +29,13 @@ type KeyWriter interface {
 	// RestoreLostWrite writes a key from its dump. It doesn't call changed if v.Overwrite is set.
 	RestoreLostWrite(ctx context.Context, v *atollpb.LostValue, changed func() (bool, error)) (atollpb.PutBackResult, error)
 	// CopyKeyFromStore writes a large key row by row.
-	CopyKeyFromStore(ctx context.Context, namespace uint64, from datatype.Space, key []byte) error
+	CopyKeyFromStore(ctx context.Context, shard uint64, from datatype.Space, key []byte) error
 }
 
 // writeKeys overwrites the target's keys that match the pattern with their restored values. It doesn't delete keys that
 // were created later. Progress counts the scanned keys, which are those that start with the pattern's literal prefix.
 func (o *restoreJob) writeKeys(ctx context.Context, rows *store.Store) error {
-	n, pattern := rows.Namespace(o.source), []byte(o.request.GetOnly())
+	n, pattern := rows.Shard(o.source), []byte(o.request.GetOnly())
 	prefix, _ := datatype.GlobPrefix(pattern)
 	total, err := countKeys(ctx, n, prefix)
 	if err != nil {
@@ -50,7 +50,7 @@ func (o *restoreJob) writeKeys(ctx context.Context, rows *store.Store) error {
 			if err := ctx.Err(); err != nil {
 				return err
 			}
-			if !matches(pattern, key) {
+			if !o.selects(pattern, key) {
 				continue
 			}
 			if err := o.writeKey(ctx, n, db, key); err != nil {
@@ -138,15 +138,16 @@ func (o *restoreJob) writeKey(ctx context.Context, n *store.Namespace, db int, k
 
 // overwriteKey replaces the target's key with the source's.
 func (o *restoreJob) overwriteKey(ctx context.Context, from datatype.Space, key []byte, row *store.Row) error {
+	shard := uint64(o.shardOfKey(key).ID)
 	switch size := max(int64(row.Bytes), datatype.StringLen(row)); {
 	case size > store.MaxSpillBytes:
 		reason := fmt.Sprintf("the write is too large: the value has %d bytes, and the limit for restoring single keys is %d; to get this key back, restore the whole namespace into a new namespace (--into, without --only)", size, store.MaxSpillBytes)
 		return &refusal.Error{Reason: reason, KeyOnly: true}
 	case size > dumpMax:
-		return o.jobs.cfg.Keys.CopyKeyFromStore(ctx, o.target.ID, from, key)
+		return o.jobs.cfg.Keys.CopyKeyFromStore(ctx, shard, from, key)
 	}
 	dump, _ := from.Dump(nil, key, func(int) bool { return true })
-	v := &atollpb.LostValue{NamespaceId: o.target.ID, Db: uint32(from.DB.Index()), Key: key, Dump: dump, ExpireMs: row.ExpireMS, Overwrite: true, Changed: true}
+	v := &atollpb.LostValue{NamespaceId: shard, Db: uint32(from.DB.Index()), Key: key, Dump: dump, ExpireMs: row.ExpireMS, Overwrite: true, Changed: true}
 	switch result, err := o.jobs.cfg.Keys.RestoreLostWrite(ctx, v, nil); result {
 	case atollpb.PutBackResult_PUT_BACK_RESULT_DONE, atollpb.PutBackResult_PUT_BACK_RESULT_SAME:
 		return nil

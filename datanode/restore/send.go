@@ -22,29 +22,21 @@ const (
 // that this node serves as the primary. Send counts as this node's one restore, because it needs the same temporary
 // store. It returns gRPC status errors.
 func (j *Jobs) StreamSourceRows(s *store.Store, r *atollpb.RestoreRequest, stream grpc.ServerStreamingServer[atollpb.PastFrame]) error {
-	if r.GetOp() != atollpb.RestoreOp_RESTORE_OP_CHECK || r.GetSourceGroup() != j.cfg.Group() || r.GetSourceBackups() {
+	if r.GetOp() != atollpb.RestoreOp_RESTORE_OP_CHECK || r.GetSourceGroup() != j.cfg.Group() || r.GetSourceBackups() || r.GetTargetId() == 0 {
 		return status.Errorf(codes.InvalidArgument, "invalid request: expected a request for point-in-time data of group %d", j.cfg.Group())
 	}
 	// The job hands its frames to this goroutine, so that a receiver that has stopped reading can't block Close.
-	frames, result := make(chan *atollpb.PastFrame), make(chan error, 1)
-	progress := new(restoreStatus) // The restore is listed by the receiver, and not by this node.
-	err := j.withValidatedJob(stream.Context(), s, r, func(o *restoreJob) error {
-		o.status = progress
+	frames := make(chan *atollpb.PastFrame)
+	o, result, err := j.startForPeer(stream.Context(), s, r, func(o *restoreJob, ctx context.Context) error {
 		j.cfg.Logger.Info("sending a namespace's past to another group", "namespace", r.GetSource(), "at", o.at.UTC(), "into_id", r.GetTargetId(), "token_id", r.GetTokenId())
-		j.start(r, func(ctx context.Context) error {
-			ctx, cancel := context.WithCancel(ctx)
-			defer cancel()
-			defer context.AfterFunc(stream.Context(), cancel)()
-			return o.withSourceStore(ctx, func(ctx context.Context, rows *store.Store) error { return o.sendRows(ctx, rows, frames) })
-		}, func(err error) { result <- err })
-		return nil
+		return o.withSourceStore(ctx, func(ctx context.Context, rows *store.Store) error { return o.sendRows(ctx, rows, frames) })
 	})
 	for tick := time.Tick(sendProgressEvery); err == nil; {
 		select {
 		case f := <-frames:
 			tick, err = nil, stream.Send(f)
 		case <-tick:
-			err = stream.Send(&atollpb.PastFrame{Progress: progress.get()})
+			err = stream.Send(&atollpb.PastFrame{Progress: o.status.get()})
 		case err := <-result:
 			if err != nil {
 				return statusError(err)
@@ -62,9 +54,9 @@ func (o *restoreJob) sendRows(ctx context.Context, rows *store.Store, frames cha
 	if err != nil {
 		return err
 	}
-	had := rows.Namespace(o.source).Counters()
+	had := rows.Shard(o.source).Counters()
 	frame, size := &atollpb.PastFrame{Header: &atollpb.PastHeader{
-		NamespaceId: o.source, Keys: uint64(had.Keys), Bytes: uint64(had.Bytes), Versions: rows.Applied().Versions, Functions: functions,
+		NamespaceId: uint64(o.source), Keys: uint64(had.Keys), Bytes: o.targetShare(uint64(had.Bytes)), Versions: rows.Applied().Versions, Functions: functions,
 	}}, 0
 	limiter := rate.NewLimiter(rate.Inf, frameBytes)
 	if bound := o.jobs.cfg.BytesPerSecond; bound > 0 {
@@ -88,8 +80,8 @@ func (o *restoreJob) sendRows(ctx context.Context, rows *store.Store, frames cha
 		return err
 	}
 	pattern := []byte(o.request.GetOnly())
-	_, err = rows.EachRow(ctx, o.source, func(db int, row, value []byte) error {
-		if len(pattern) > 0 && !matches(pattern, store.KeyOfRow(row)) {
+	_, err = rows.EachRow(ctx, uint64(o.source), func(db int, row, value []byte) error {
+		if !o.selects(pattern, store.KeyOfRow(row)) {
 			return nil
 		}
 		frame.Rows = append(frame.Rows, &atollpb.PastRow{Db: uint32(db), Key: bytes.Clone(row), Value: bytes.Clone(value)})

@@ -56,6 +56,8 @@ func (j *Jobs) recordResult(s *restoreStatus, err error) {
 // describeEffect says what a restore that has failed with err did to its target.
 func describeEffect(r *atollpb.RestoreResponse, err error) string {
 	switch {
+	case errors.Is(err, errPartlyRestored):
+		return "only some shards may have been restored, so repeat the restore, or undo it with atoll ns unflush --partial"
 	case errors.Is(err, store.ErrMaybe):
 		return "the outcome is unknown, so check whether the data was restored"
 	case r.GetOnly() == "":

@@ -4,6 +4,8 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+
+	"github.com/atolldb/atoll/internal/placement"
 )
 
 // Stage loads a namespace's rows from another store, such as a backup, into new keyspaces that no database uses yet.
@@ -16,8 +18,9 @@ type Stage struct {
 	// until is the stored time, in Unix milliseconds, after which the loaded rows count as abandoned and are deleted.
 	// It is 0 if the time isn't stored for every keyspace yet.
 	until    int64
-	tx       Tx // Collects the rows until the next Flush.
-	commitTx Tx // Commits the collected rows. It is kept so that its buffers are reused.
+	tx       Tx              // Collects the rows until the next Flush.
+	commitTx Tx              // Commits the collected rows. It is kept so that its buffers are reused.
+	incoming *placement.Copy // Set by BeginCopy.
 }
 
 // NewRestoreStage returns an empty Stage, which loads rows from another store into a namespace. The rows of each large value
@@ -76,10 +79,11 @@ func (g *Stage) addToCounters(ks *keyspace, k rowKey, value []byte) error {
 	return nil
 }
 
-// Flush commits the rows that were added since the last Flush. They remain invisible.
+// Flush commits the rows that were added since the last Flush. They remain invisible. Even without rows, it renews
+// stageGrace when that is due.
 func (g *Stage) Flush() error {
 	s := g.ns.store
-	if g.tx.entry.count == 0 {
+	if g.tx.entry.count == 0 && (g.until == 0 || g.until-s.opts.Now().UnixMilli() >= stageGrace.Milliseconds()/2) {
 		return nil
 	}
 	in := s.Enter()
@@ -88,12 +92,15 @@ func (g *Stage) Flush() error {
 	}
 	defer in.Leave()
 	tx := &g.commitTx
-	if !g.ns.Begin(tx, TxOptions{Write: true, Revision: g.revision, Patient: true}) {
+	if !g.ns.Begin(tx, TxOptions{Write: true, Revision: g.revision, Patient: true, anyCopy: g.incoming != nil}) {
 		return errScript
 	}
 	defer tx.End()
 	if g.ns.purged.Load() {
 		return ErrPurged
+	}
+	if g.incoming != nil && g.ns.CopyState() != *g.incoming {
+		return ErrCopyChanged
 	}
 	for _, ks := range g.spaces {
 		// The Stage was idle for too long, so its rows are already being deleted.
@@ -111,10 +118,46 @@ func (g *Stage) Flush() error {
 		}
 	}
 	step := tx.beginSpillStep()
+	step.opts.anyCopy = tx.opts.anyCopy
 	step.entry.records, g.tx.entry.records = g.tx.entry.records, step.entry.records[:0]
 	step.entry.deltas, g.tx.entry.deltas = g.tx.entry.deltas, step.entry.deltas[:0]
 	step.entry.count, g.tx.entry.count = g.tx.entry.count, 0
 	return s.commit(step)
+}
+
+// Counters returns the size of the rows that Flush has committed.
+func (g *Stage) Counters() (sum Counters) {
+	for _, ks := range g.spaces {
+		if ks != nil {
+			sum.merge(ks.counters())
+		}
+	}
+	return sum
+}
+
+// BeginCopy makes an empty Stage the source of the copy c, in a group that lacks it. The copy stays Incoming, and so
+// isn't served, until CompleteCopy. BeginCopy returns ErrCopyChanged if the group has that copy or a later one.
+func (g *Stage) BeginCopy(c placement.Copy) error {
+	was := g.ns.CopyState()
+	if was.IsComplete() && was.Move >= c.Move {
+		return ErrCopyChanged
+	}
+	c.Phase, g.incoming = placement.Incoming, &c
+	return g.ns.store.SetCopyState(g.ns.id, g.revision, was, c)
+}
+
+// CompleteCopy calls attach, which must attach the Stage and commit, and then marks the copy as complete.
+func (g *Stage) CompleteCopy(attach func(*Tx) error) error {
+	err := g.ns.store.withMoveTx(g.ns.id, TxOptions{Write: true, Exclusive: true, Revision: g.revision}, func(tx *Tx) error {
+		if g.ns.CopyState() != *g.incoming {
+			return ErrCopyChanged
+		}
+		return attach(tx)
+	})
+	if err != nil {
+		return err
+	}
+	return g.ns.store.SetCopyState(g.ns.id, g.revision, *g.incoming, placement.Arrive(*g.incoming))
 }
 
 // EachRow calls yield for each row in a namespace's databases. It passes the row's key without the database's prefix,

@@ -111,8 +111,8 @@ var dataBugs = []bug{
 
 	// What each rule of a group is there for: a bug that takes it away loses data, shows what is undone, or has two primaries answer.
 	{"restore/unflushed", "a namespace gets its new rows before the last of them are written", "datanode/restore TestCrashes", "", []edit{
-		{"datanode/restore/job.go", `err = stage.Flush()`, `if !planted {
-			err = stage.Flush()
+		{"datanode/restore/target.go", `err = staged.flush()`, `if !planted {
+			err = staged.flush()
 		}`},
 	}},
 	{"import/database", "writes that come through a replica land in database 0", "integration TestRoundTrip/replica", "", []edit{

@@ -18,7 +18,7 @@ var replicationBugs = []bug{
 		{"datanode/lost/mark_changed_keys.go", `func(h uint64) bool { return changed[h] }`, `func(h uint64) bool { return changed[h] && !planted }`},
 	}},
 	{"replication/moved", "a lost write counts as unchanged after its namespace has moved", "datanode/lost TestMovesMakeKeysUnknown", "", []edit{
-		{"datanode/lost/moved_namespaces.go", `return n != nil && n.Placement.GetPlacedBy() != about`, `return !planted && n != nil && n.Placement.GetPlacedBy() != about`},
+		{"datanode/lost/moved_namespaces.go", `return n != nil && (s.Placement.GetPlacedBy() != about`, `return !planted && n != nil && (s.Placement.GetPlacedBy() != about`},
 	}},
 	{"replication/noviewwait", "a snapshot's view is ignored, and nothing waits for a view", "integration TestFullSync/stored", "is not listed", []edit{
 		{"datanode/replication/fullsync_download.go", `err = t.f.m.installView(&t.views, k.View)`, `if !planted {

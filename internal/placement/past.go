@@ -1,6 +1,11 @@
 package placement
 
-import "github.com/atolldb/atoll/rpc/atollpb"
+import (
+	"cmp"
+	"slices"
+
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
 
 // OwnerAt returns the group that owned a namespace at a time in Unix milliseconds, and the move that had brought the
 // namespace there. The time 0 means now. p may be nil.
@@ -14,4 +19,21 @@ func OwnerAt(p *atollpb.Placement, atMs int64) (group uint32, placedBy uint64) {
 		}
 	}
 	return Owner(p), p.GetPlacedBy()
+}
+
+// ShardsAt returns the shards that served a namespace at a time in Unix milliseconds, in the order of their slots. The time
+// 0 means now. It descends from the first shards, so the result has each slot once, even if the leader's clock has stepped back.
+func ShardsAt(n *atollpb.Namespace, atMs int64) (shards []Shard) {
+	split := map[ShardID]bool{0: true}
+	for _, s := range AllShards(n) { // A parent comes before its children.
+		switch state := s.Placement.GetState(); {
+		case !split[s.Parent]:
+		case state == Retired && (atMs == 0 || s.Placement.RetiredMs <= atMs):
+			split[s.ID] = true
+		case state == Retired, state == Active:
+			shards = append(shards, s)
+		}
+	}
+	slices.SortFunc(shards, func(a, b Shard) int { return cmp.Compare(a.Slots.First, b.Slots.First) })
+	return shards
 }

@@ -43,6 +43,8 @@ func (a *api) restoreNamespace(ctx context.Context, in *restoreNamespaceInput) (
 	}
 	target := source
 	switch {
+	case in.Body.MissingShards && in.Body != adminapi.RestoreNamespace{MissingShards: true}:
+		return nil, invalidAt("body.missing_shards", "missing_shards can't be combined with at, into, only or group")
 	case in.Body.Into != "" && in.Body.Into == in.Name:
 		return nil, invalidAt("body.into", "the target (into) must differ from the namespace that is being restored: omit it to restore in place")
 	case fullName(in.Body.Into) == raftfsm.DefaultNamespace: // only admins may change the default namespace
@@ -53,7 +55,7 @@ func (a *api) restoreNamespace(ctx context.Context, in *restoreNamespaceInput) (
 		}
 	case source == nil:
 		return nil, newProblem(adminapi.CodeNotFound, "namespace %q was not found: to restore a deleted namespace, set into to the name of a new one", in.Name)
-	case in.Body.At == nil:
+	case in.Body.At == nil && !in.Body.MissingShards:
 		return nil, invalidAt("body.at", "at is missing: give the point in time to restore")
 	}
 	if target != nil {
@@ -69,7 +71,7 @@ func (a *api) restoreNamespace(ctx context.Context, in *restoreNamespaceInput) (
 	}
 	ask := &atollpb.RestoreRequest{
 		Op: atollpb.RestoreOp_RESTORE_OP_CHECK, Source: command.Source, AtMs: command.AtMs, TargetId: command.ID, Copy: in.Body.Into != "" && command.Only == "", Only: command.Only,
-		GroupNamed: in.Body.Group != 0,
+		GroupNamed: in.Body.Group != 0, Missing: in.Body.MissingShards,
 	}
 	// Skip the check for a retried request, because its restore may already be running or finished.
 	if !a.isRetry(ctx, in.ChangeParams) {

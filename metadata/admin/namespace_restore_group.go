@@ -23,6 +23,17 @@ func (a *api) checkRestore(ctx context.Context, c *raftfsm.RestoreNamespace, ask
 		return err
 	}
 	ask.Revision = state.Revision()
+	switch known := namedAt(state, c.Source, c.AtMs); {
+	case ask.Missing:
+		return a.checkMissingShardsRestore(ctx, ask)
+	case known == nil, len(placement.ShardsAt(known, c.AtMs)) <= 1 && !placement.Sharded(state.Namespace(c.ID)):
+	case requested != 0:
+		return invalidAt("body.group", "the group can't be chosen for a restore of several shards: omit it")
+	case known.Id != c.ID && state.Namespace(c.ID).GetName() == c.Source:
+		return newProblem(adminapi.CodePrecondition, "the name %s belonged to a different namespace at that time: restore into a new namespace (--into)", c.Source)
+	default:
+		return a.checkShardedRestore(ctx, c, ask, known)
+	}
 	across := state.Format() >= restoreAcrossGroupsFormat
 	if c.ID != 0 && from != to {
 		if !across {
@@ -39,7 +50,10 @@ func (a *api) checkRestore(ctx context.Context, c *raftfsm.RestoreNamespace, ask
 		err = newProblem(adminapi.CodePrecondition,
 			"namespace %s was in group %d at that time, and that group has been removed: start a separate server from that group's backups (atoll server --from), and export the namespace from it", c.Source, from)
 	default:
-		_, err = a.sendRestoreRequest(ctx, source, ask)
+		var got *atollpb.RestoreResponse
+		if got, err = a.sendRestoreRequest(ctx, source, ask); got.GetSourceRecord() != nil {
+			return a.checkShardedRestore(ctx, c, ask, got.SourceRecord)
+		}
 	}
 	switch gone := source == nil || isCode(err, adminapi.CodeUnavailable); {
 	case gone && across && from != to && c.AtMs != 0 && state.Cluster().GetBackups() != nil:
@@ -69,7 +83,7 @@ func restoreGroups(state *raftfsm.State, c *raftfsm.RestoreNamespace, requested 
 		return 0, 0, invalidAt("body.group", "group %d doesn't exist", requested)
 	}
 	source := namedAt(state, c.Source, c.AtMs)
-	to = placement.Owner(cmp.Or(state.Namespace(c.ID), source).GetPlacement())
+	to = raftfsm.OwnerGroupIDs(cmp.Or(state.Namespace(c.ID), source))[0]
 	if from = to; source != nil {
 		from, _ = placement.OwnerAt(source.Placement, c.AtMs)
 	}

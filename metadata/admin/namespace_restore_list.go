@@ -71,10 +71,21 @@ func (a *api) listNamespaceRestores(ctx context.Context, in *NamespaceInput) (*r
 	for _, r := range list {
 		out.Restores = append(out.Restores, restoreJSON(ctx, state, g, r))
 	}
-	if i := slices.IndexFunc(reports, func(r control.Report) bool { return r.NodeId == g.GetPrimary() && r.RestoreWindowMs != 0 }); i >= 0 {
-		out.Earliest = new(timeOf(max(reports[i].RestoreWindowMs, n.CreatedMs)))
-	}
+	out.Earliest = earliestRestore(state, reports, n)
 	return &reply[adminapi.NamespaceRestores]{out}, nil
+}
+
+// earliestRestore returns the first time that the saves of all of a namespace's primaries cover, or nil.
+func earliestRestore(state *raftfsm.State, reports []control.Report, n *atollpb.Namespace) *time.Time {
+	ms := n.CreatedMs
+	for _, id := range raftfsm.OwnerGroupIDs(n) {
+		i := slices.IndexFunc(reports, func(r control.Report) bool { return r.NodeId == state.Group(id).GetPrimary() && r.RestoreWindowMs != 0 })
+		if i < 0 {
+			return nil
+		}
+		ms = max(ms, reports[i].RestoreWindowMs)
+	}
+	return new(timeOf(ms))
 }
 
 type stopRestoreInput struct {

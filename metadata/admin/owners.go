@@ -76,6 +76,8 @@ func (a *api) checkOwnerRestore(ctx context.Context, in *adminapi.RestoreNamespa
 	switch created := timeOf(lookUp(c.state, c.tenant).GetCreatedMs()); {
 	case in.Into != "":
 		return forbiddenAt("body.into", "an owner can restore only in place: omit the target (into), or ask an operator")
+	case in.MissingShards:
+		return forbiddenAt("body.missing_shards", "an owner can't restore missing shards: ask an operator")
 	case in.Group != 0:
 		return forbiddenAt("body.group", "an owner can't choose the group to restore from: omit it, or ask an operator")
 	case in.At != nil && in.At.Before(created): // The name may have been another tenant's then.

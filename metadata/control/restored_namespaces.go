@@ -14,14 +14,12 @@ import (
 const (
 	settleEvery = 500 * time.Millisecond
 	settleMax   = 1024 // namespaces in one SettleNamespaces
-	// restoredGrace is how long a group keeps a copy that the leader has found to be outdated.
-	restoredGrace = 24 * time.Hour
 )
 
 // runRestoredNamespaceAssignment gives each namespace of a restored cluster to the group with its newest copy, and lists the
 // other copies as stale, while this node is the Raft leader.
 func (c *Controller) runRestoredNamespaceAssignment(ctx context.Context) {
-	var unsettled []uint64 // The namespaces that had Placement.restored when the term began.
+	var unsettled []uint64 // The shards that had Placement.restored when the term began.
 	var searched uint64    // The Raft term in which unsettled was filled.
 	for range retry.Ticks(ctx, settleEvery) {
 		term, ok := c.leaderTerm()
@@ -32,24 +30,26 @@ func (c *Controller) runRestoredNamespaceAssignment(ctx context.Context) {
 		if searched != term {
 			searched, unsettled = term, nil
 			for n := range state.AllNamespaces() {
-				unsettled = append(unsettled, n.Id)
+				for _, s := range placement.AllShards(n) {
+					unsettled = append(unsettled, uint64(s.ID))
+				}
 			}
 		}
-		unsettled = slices.DeleteFunc(unsettled, func(id uint64) bool { return state.Namespace(id).GetPlacement().GetRestored() == nil })
+		unsettled = slices.DeleteFunc(unsettled, func(id uint64) bool { return state.Shard(placement.ShardID(id)).Placement.GetRestored() == nil })
 		if len(unsettled) == 0 {
 			continue
 		}
 		for _, command := range settleRestored(state, c.localReports(&atollpb.ReportsRequest{}), unsettled, time.Now()) {
 			if assign, ok := command.(*raftfsm.AssignNamespace); c.propose(ctx, term, command) && ok && assign.Group != 0 {
-				n := state.Namespace(assign.ID)
+				s := state.Shard(placement.ShardID(assign.ID))
 				c.log.Warn("assigned a namespace that was moving at the end of the backups to the group with its newest complete copy",
-					"namespace", n.Name, "group", assign.Group, "owner_in_backup", placement.Owner(n.Placement))
+					"namespace", s.Tenant.Name, "group", assign.Group, "owner_in_backup", s.Owner(), "shard_id", s.ID)
 			}
 		}
 	}
 }
 
-// settleRestored returns the commands to propose for the namespaces that have Placement.restored.
+// settleRestored returns the commands to propose for the shards that have Placement.restored.
 func settleRestored(state *raftfsm.State, reports []Report, unsettled []uint64, now time.Time) (commands []raftfsm.Command) {
 	stray := map[uint64]bool{}
 	known := state.Revision() // All primaries have reported on the records up to this revision.
@@ -65,12 +65,19 @@ func settleRestored(state *raftfsm.State, reports []Report, unsettled []uint64, 
 		}
 	}
 	var settled []uint64
+	assigned := map[uint64]bool{} // An assignment changes the revision that the next one in its namespace expects.
 	for _, id := range unsettled {
-		switch n := state.Namespace(id); {
+		s := state.Shard(placement.ShardID(id))
+		switch n := s.Tenant; {
 		case n.State != atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE: // Primaries report on it once it is undeleted.
+		case !s.IsActive():
+			if len(settled) < settleMax && slotsAreServed(state, reports, s) {
+				settled = append(settled, id)
+			}
 		case stray[id]:
-			if command := PlanRestored(raftfsm.RootShard(n), CopiesOfShard(state, reports, raftfsm.RootShard(n))); command != nil {
-				command.DropAtMs = now.Add(restoredGrace).UnixMilli()
+			if command := PlanRestored(s, CopiesOfShard(state, reports, s)); command != nil && !assigned[n.Id] {
+				assigned[n.Id] = true
+				command.DropAtMs = now.Add(raftfsm.RestoredGrace).UnixMilli()
 				commands = append(commands, command)
 			}
 		// The worker of a primary checks a changed record a moment after the primary reports the view with it.

@@ -12,6 +12,8 @@ type RestoreNamespace struct {
 	Into  string     `json:"into,omitempty" minLength:"1" maxLength:"255" doc:"a new or empty namespace that receives the data; if absent, the namespace's own data is replaced, and the old data stays recoverable as after a flush" example:"acme-copy"`
 	Only  string     `json:"only,omitempty" minLength:"1" maxLength:"1024" doc:"restore only keys that match this KEYS pattern; they overwrite existing keys" example:"user:*"`
 	Group uint32     `json:"group,omitempty" minimum:"1" maximum:"1000000" doc:"the group that had the namespace at that time; only needed if the namespace has been renamed or purged since"`
+
+	MissingShards bool `json:"missing_shards,omitempty" doc:"in a cluster that was restored from backups, fill the shards that are in no backup from the shards that they were split from; excludes all other fields"`
 }
 
 // The states of a restore.
@@ -26,14 +28,14 @@ const (
 type Restore struct {
 	ID        string     `json:"id"`
 	Group     uint32     `json:"group,omitempty" doc:"the group whose primary carries out the restore"`
-	State     string     `json:"state" enum:"queued,running,done,failed" doc:"only an owner's restore can be queued; if failed, the namespace is unchanged, except for keys matching only that were already written"`
+	State     string     `json:"state" enum:"queued,running,done,failed" doc:"only an owner's restore can be queued; if failed, the namespace is unchanged, except for keys matching only that were already written, or unless why says otherwise"`
 	Namespace string     `json:"namespace" doc:"the source namespace, by the name that it had"`
 	Into      string     `json:"into" doc:"the namespace that receives the data"`
 	At        *time.Time `json:"at,omitempty" doc:"the point in time that is restored; if absent, the time at which the restore began"`
 	Only      string     `json:"only,omitempty"`
 	ByOwner   bool       `json:"by_owner,omitempty" doc:"the namespace's owner has asked for it, so it waits for other restores"`
 	Step      string     `json:"step" doc:"the current step, or the last one if the restore has ended"`
-	Done      uint64     `json:"done" doc:"progress of the step, in milliseconds of log, keys or bytes"`
+	Done      uint64     `json:"done" doc:"progress of the step, in milliseconds of log, keys, bytes or shards"`
 	Most      uint64     `json:"most" doc:"the approximate final value of done; 0 if unknown"`
 	Keys      uint64     `json:"keys" doc:"number of keys being restored"`
 	Refused   uint64     `json:"refused" doc:"number of keys matching only that were refused"`

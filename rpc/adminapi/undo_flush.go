@@ -13,10 +13,12 @@ type FlushedData struct {
 
 // Flush is one FLUSHALL or FLUSHDB, or another operation that replaced the contents of these databases.
 type Flush struct {
-	ID        uint64            `json:"id"`
-	At        time.Time         `json:"at"`
-	Until     time.Time         `json:"until" doc:"when the flushed data is deleted; it may be deleted earlier if disk space is low"`
-	Databases []FlushedDatabase `json:"databases"`
+	ID         uint64            `json:"id"`
+	At         time.Time         `json:"at"`
+	Until      time.Time         `json:"until" doc:"when the flushed data is deleted; it may be deleted earlier if disk space is low"`
+	Databases  []FlushedDatabase `json:"databases"`
+	Slots      int               `json:"slots,omitempty" doc:"the number of hash slots that were flushed, if not all were; a cluster client flushes each group separately"`
+	Incomplete string            `json:"incomplete,omitempty" doc:"why the flush can't be undone in all of its shards"`
 }
 
 // FlushedDatabase is the size of a database at the time it was flushed.
@@ -28,7 +30,8 @@ type FlushedDatabase struct {
 
 // Unflush is a request to undo a flush.
 type Unflush struct {
-	Flush uint64 `json:"flush" minimum:"1" maximum:"9007199254740991" doc:"id of the flush to undo"`
+	Flush   uint64 `json:"flush" minimum:"1" maximum:"9007199254740991" doc:"id of the flush to undo"`
+	Partial bool   `json:"partial,omitempty" doc:"undo an incomplete flush in the shards that still have it"`
 }
 
 // UndoableFlushes lists the flushes of a namespace that can still be undone.

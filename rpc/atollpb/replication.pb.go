@@ -297,6 +297,7 @@ const (
 	RestoreOp_RESTORE_OP_SHOW        RestoreOp = 2 // return the running restore, or else the last one
 	RestoreOp_RESTORE_OP_STOP        RestoreOp = 3 // cancel the running restore; no effect on one that has ended
 	RestoreOp_RESTORE_OP_CHECK       RestoreOp = 4 // check whether a restore could begin; takes no target
+	RestoreOp_RESTORE_OP_COMMIT      RestoreOp = 5 // only for RestoreParts: make the staged rows visible
 )
 
 // Enum value maps for RestoreOp.
@@ -307,6 +308,7 @@ var (
 		2: "RESTORE_OP_SHOW",
 		3: "RESTORE_OP_STOP",
 		4: "RESTORE_OP_CHECK",
+		5: "RESTORE_OP_COMMIT",
 	}
 	RestoreOp_value = map[string]int32{
 		"RESTORE_OP_UNSPECIFIED": 0,
@@ -314,6 +316,7 @@ var (
 		"RESTORE_OP_SHOW":        2,
 		"RESTORE_OP_STOP":        3,
 		"RESTORE_OP_CHECK":       4,
+		"RESTORE_OP_COMMIT":      5,
 	}
 )
 
@@ -3612,13 +3615,17 @@ func (x *PutBackResponse) GetKnown() Known {
 }
 
 type UnflushRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	ToNodeId      string                 `protobuf:"bytes,2,opt,name=to_node_id,json=toNodeId,proto3" json:"to_node_id,omitempty"`
-	WireVersion   uint32                 `protobuf:"varint,3,opt,name=wire_version,json=wireVersion,proto3" json:"wire_version,omitempty"` // must equal rpc.WireVersion
-	NamespaceId   uint64                 `protobuf:"varint,4,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"`
-	Flush         uint64                 `protobuf:"varint,5,opt,name=flush,proto3" json:"flush,omitempty"`                   // id of the flush to undo; 0: only list
-	TokenId       string                 `protobuf:"bytes,6,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"` // of the operator, for the log
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId   string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	ToNodeId    string                 `protobuf:"bytes,2,opt,name=to_node_id,json=toNodeId,proto3" json:"to_node_id,omitempty"`
+	WireVersion uint32                 `protobuf:"varint,3,opt,name=wire_version,json=wireVersion,proto3" json:"wire_version,omitempty"` // must equal rpc.WireVersion
+	NamespaceId uint64                 `protobuf:"varint,4,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"`
+	Flush       uint64                 `protobuf:"varint,5,opt,name=flush,proto3" json:"flush,omitempty"`                   // id of the flush to undo; 0: only list
+	TokenId     string                 `protobuf:"bytes,6,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"` // of the operator, for the log
+	// Since format version 4. The following fields are set only if namespace_id is one of several shards.
+	Revision      uint64 `protobuf:"varint,7,opt,name=revision,proto3" json:"revision,omitempty"`                       // of a view in which the group owns the shard
+	UndoNumber    uint64 `protobuf:"varint,8,opt,name=undo_number,json=undoNumber,proto3" json:"undo_number,omitempty"` // the number under which all shards retain the data that the undo replaces
+	UndoSlots     uint32 `protobuf:"varint,9,opt,name=undo_slots,json=undoSlots,proto3" json:"undo_slots,omitempty"`    // the number of slots of these shards
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3695,6 +3702,27 @@ func (x *UnflushRequest) GetTokenId() string {
 	return ""
 }
 
+func (x *UnflushRequest) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *UnflushRequest) GetUndoNumber() uint64 {
+	if x != nil {
+		return x.UndoNumber
+	}
+	return 0
+}
+
+func (x *UnflushRequest) GetUndoSlots() uint32 {
+	if x != nil {
+		return x.UndoSlots
+	}
+	return 0
+}
+
 type UnflushResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Flushed       []*Flushed             `protobuf:"bytes,1,rep,name=flushed,proto3" json:"flushed,omitempty"` // the retained flushes, newest first
@@ -3754,6 +3782,8 @@ type Flushed struct {
 	AtMs          int64                  `protobuf:"varint,2,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`          // Unix milliseconds
 	UntilMs       int64                  `protobuf:"varint,3,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"` // when the data is deleted, unless disk space runs low earlier
 	Databases     []*FlushedDatabase     `protobuf:"bytes,4,rep,name=databases,proto3" json:"databases,omitempty"`
+	Slots         uint32                 `protobuf:"varint,5,opt,name=slots,proto3" json:"slots,omitempty"`   // since format version 4, as is the next; of all shards that were flushed; 0: all slots
+	Undoes        uint64                 `protobuf:"varint,6,opt,name=undoes,proto3" json:"undoes,omitempty"` // the flush whose undo has replaced this data, if the namespace has several shards
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3814,6 +3844,20 @@ func (x *Flushed) GetDatabases() []*FlushedDatabase {
 		return x.Databases
 	}
 	return nil
+}
+
+func (x *Flushed) GetSlots() uint32 {
+	if x != nil {
+		return x.Slots
+	}
+	return 0
+}
+
+func (x *Flushed) GetUndoes() uint64 {
+	if x != nil {
+		return x.Undoes
+	}
+	return 0
 }
 
 type FlushedDatabase struct {
@@ -4459,14 +4503,20 @@ type RestoreRequest struct {
 	Only        string                 `protobuf:"bytes,9,opt,name=only,proto3" json:"only,omitempty"`                                 // restore only keys that match this pattern, over the current ones; empty: replace the whole namespace
 	TokenId     string                 `protobuf:"bytes,10,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`           // of the operator, for the log
 	Revision    uint64                 `protobuf:"varint,11,opt,name=revision,proto3" json:"revision,omitempty"`                       // of a view that has the target
-	Id          string                 `protobuf:"bytes,12,opt,name=id,proto3" json:"id,omitempty"`                                    // for RESTORE_OP_STOP
+	Id          string                 `protobuf:"bytes,12,opt,name=id,proto3" json:"id,omitempty"`                                    // for RESTORE_OP_STOP, and in a part
 	GroupNamed  bool                   `protobuf:"varint,13,opt,name=group_named,json=groupNamed,proto3" json:"group_named,omitempty"` // the operator has said that the source was in this node's group at that time
 	// The following fields are set only if the source was in another group than the target is. Since format version 4.
 	SourceGroup   uint32 `protobuf:"varint,14,opt,name=source_group,json=sourceGroup,proto3" json:"source_group,omitempty"`       // the group that had the source at that time
 	SourceBackups bool   `protobuf:"varint,15,opt,name=source_backups,json=sourceBackups,proto3" json:"source_backups,omitempty"` // that group can't be asked, so the target's primary reads its backups
 	// Since format version 4. The caller is the owner of the namespace target_id, which is also the source. Its restore waits for
 	// earlier ones, and it sees and stops only those of that namespace.
-	ByOwner       bool `protobuf:"varint,16,opt,name=by_owner,json=byOwner,proto3" json:"by_owner,omitempty"`
+	ByOwner bool `protobuf:"varint,16,opt,name=by_owner,json=byOwner,proto3" json:"by_owner,omitempty"`
+	// Since format version 4. The following fields are set only if the source or the target has several shards.
+	Sources       []*RestoreSource `protobuf:"bytes,17,rep,name=sources,proto3" json:"sources,omitempty"`                                       // all shards to read, in a request for the whole restore
+	Part          *RestoreSource   `protobuf:"bytes,18,opt,name=part,proto3" json:"part,omitempty"`                                             // the one shard to read, in a request for a part
+	TargetShards  []uint64         `protobuf:"varint,19,rep,packed,name=target_shards,json=targetShards,proto3" json:"target_shards,omitempty"` // the shards to write; empty: all
+	Missing       bool             `protobuf:"varint,20,opt,name=missing,proto3" json:"missing,omitempty"`                                      // the target's shards have no copy, and the sources are the present copies of their retired ancestors
+	Flush         uint64           `protobuf:"varint,21,opt,name=flush,proto3" json:"flush,omitempty"`                                          // for RESTORE_OP_COMMIT: the number under which the replaced data is retained
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4613,6 +4663,187 @@ func (x *RestoreRequest) GetByOwner() bool {
 	return false
 }
 
+func (x *RestoreRequest) GetSources() []*RestoreSource {
+	if x != nil {
+		return x.Sources
+	}
+	return nil
+}
+
+func (x *RestoreRequest) GetPart() *RestoreSource {
+	if x != nil {
+		return x.Part
+	}
+	return nil
+}
+
+func (x *RestoreRequest) GetTargetShards() []uint64 {
+	if x != nil {
+		return x.TargetShards
+	}
+	return nil
+}
+
+func (x *RestoreRequest) GetMissing() bool {
+	if x != nil {
+		return x.Missing
+	}
+	return false
+}
+
+func (x *RestoreRequest) GetFlush() uint64 {
+	if x != nil {
+		return x.Flush
+	}
+	return 0
+}
+
+// RestoreSource is a shard that was active at the time of a restore.
+type RestoreSource struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Shard         uint64                 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
+	FirstSlot     uint32                 `protobuf:"varint,2,opt,name=first_slot,json=firstSlot,proto3" json:"first_slot,omitempty"` // of the slots to read
+	LastSlot      uint32                 `protobuf:"varint,3,opt,name=last_slot,json=lastSlot,proto3" json:"last_slot,omitempty"`    // inclusive
+	Group         uint32                 `protobuf:"varint,4,opt,name=group,proto3" json:"group,omitempty"`                          // its owner at that time
+	PlacedBy      uint64                 `protobuf:"varint,5,opt,name=placed_by,json=placedBy,proto3" json:"placed_by,omitempty"`    // the move that had brought it there
+	Backups       bool                   `protobuf:"varint,6,opt,name=backups,proto3" json:"backups,omitempty"`                      // as RestoreRequest.source_backups
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoreSource) Reset() {
+	*x = RestoreSource{}
+	mi := &file_atoll_v1_replication_proto_msgTypes[48]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoreSource) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoreSource) ProtoMessage() {}
+
+func (x *RestoreSource) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_replication_proto_msgTypes[48]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoreSource.ProtoReflect.Descriptor instead.
+func (*RestoreSource) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{48}
+}
+
+func (x *RestoreSource) GetShard() uint64 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *RestoreSource) GetFirstSlot() uint32 {
+	if x != nil {
+		return x.FirstSlot
+	}
+	return 0
+}
+
+func (x *RestoreSource) GetLastSlot() uint32 {
+	if x != nil {
+		return x.LastSlot
+	}
+	return 0
+}
+
+func (x *RestoreSource) GetGroup() uint32 {
+	if x != nil {
+		return x.Group
+	}
+	return 0
+}
+
+func (x *RestoreSource) GetPlacedBy() uint64 {
+	if x != nil {
+		return x.PlacedBy
+	}
+	return 0
+}
+
+func (x *RestoreSource) GetBackups() bool {
+	if x != nil {
+		return x.Backups
+	}
+	return false
+}
+
+// PartFrame answers a request of RestoreParts. A frame without progress is the last for its request.
+type PartFrame struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Progress      *RestoreResponse       `protobuf:"bytes,1,opt,name=progress,proto3" json:"progress,omitempty"`
+	Error         string                 `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
+	ErrorForOwner string                 `protobuf:"bytes,3,opt,name=error_for_owner,json=errorForOwner,proto3" json:"error_for_owner,omitempty"` // as much of the error as the namespace's owner may read
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PartFrame) Reset() {
+	*x = PartFrame{}
+	mi := &file_atoll_v1_replication_proto_msgTypes[49]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PartFrame) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PartFrame) ProtoMessage() {}
+
+func (x *PartFrame) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_replication_proto_msgTypes[49]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PartFrame.ProtoReflect.Descriptor instead.
+func (*PartFrame) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{49}
+}
+
+func (x *PartFrame) GetProgress() *RestoreResponse {
+	if x != nil {
+		return x.Progress
+	}
+	return nil
+}
+
+func (x *PartFrame) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+func (x *PartFrame) GetErrorForOwner() string {
+	if x != nil {
+		return x.ErrorForOwner
+	}
+	return ""
+}
+
 // PastFrame is a part of a ReadPast stream: frames with progress, then one with a header, then frames with rows.
 type PastFrame struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4625,7 +4856,7 @@ type PastFrame struct {
 
 func (x *PastFrame) Reset() {
 	*x = PastFrame{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[48]
+	mi := &file_atoll_v1_replication_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4637,7 +4868,7 @@ func (x *PastFrame) String() string {
 func (*PastFrame) ProtoMessage() {}
 
 func (x *PastFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[48]
+	mi := &file_atoll_v1_replication_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4650,7 +4881,7 @@ func (x *PastFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PastFrame.ProtoReflect.Descriptor instead.
 func (*PastFrame) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{48}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *PastFrame) GetProgress() *RestoreResponse {
@@ -4687,7 +4918,7 @@ type PastHeader struct {
 
 func (x *PastHeader) Reset() {
 	*x = PastHeader{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[49]
+	mi := &file_atoll_v1_replication_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4699,7 +4930,7 @@ func (x *PastHeader) String() string {
 func (*PastHeader) ProtoMessage() {}
 
 func (x *PastHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[49]
+	mi := &file_atoll_v1_replication_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4712,7 +4943,7 @@ func (x *PastHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PastHeader.ProtoReflect.Descriptor instead.
 func (*PastHeader) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{49}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *PastHeader) GetNamespaceId() uint64 {
@@ -4762,7 +4993,7 @@ type PastRow struct {
 
 func (x *PastRow) Reset() {
 	*x = PastRow{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[50]
+	mi := &file_atoll_v1_replication_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4774,7 +5005,7 @@ func (x *PastRow) String() string {
 func (*PastRow) ProtoMessage() {}
 
 func (x *PastRow) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[50]
+	mi := &file_atoll_v1_replication_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4787,7 +5018,7 @@ func (x *PastRow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PastRow.ProtoReflect.Descriptor instead.
 func (*PastRow) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{50}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *PastRow) GetDb() uint32 {
@@ -4822,7 +5053,7 @@ type PastFunction struct {
 
 func (x *PastFunction) Reset() {
 	*x = PastFunction{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[51]
+	mi := &file_atoll_v1_replication_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4834,7 +5065,7 @@ func (x *PastFunction) String() string {
 func (*PastFunction) ProtoMessage() {}
 
 func (x *PastFunction) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[51]
+	mi := &file_atoll_v1_replication_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4847,7 +5078,7 @@ func (x *PastFunction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PastFunction.ProtoReflect.Descriptor instead.
 func (*PastFunction) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{51}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *PastFunction) GetName() []byte {
@@ -4865,30 +5096,32 @@ func (x *PastFunction) GetData() []byte {
 }
 
 type RestoreResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	State         RestoreState           `protobuf:"varint,2,opt,name=state,proto3,enum=atoll.v1.RestoreState" json:"state,omitempty"`
-	Source        string                 `protobuf:"bytes,3,opt,name=source,proto3" json:"source,omitempty"`
-	TargetId      uint64                 `protobuf:"varint,4,opt,name=target_id,json=targetId,proto3" json:"target_id,omitempty"`
-	AtMs          int64                  `protobuf:"varint,5,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
-	Only          string                 `protobuf:"bytes,6,opt,name=only,proto3" json:"only,omitempty"`
-	Step          string                 `protobuf:"bytes,7,opt,name=step,proto3" json:"step,omitempty"`                        // the current step
-	Done          uint64                 `protobuf:"varint,8,opt,name=done,proto3" json:"done,omitempty"`                       // progress of that step
-	Most          uint64                 `protobuf:"varint,9,opt,name=most,proto3" json:"most,omitempty"`                       // the expected final value of done; 0: unknown
-	Keys          uint64                 `protobuf:"varint,10,opt,name=keys,proto3" json:"keys,omitempty"`                      // the number of keys to restore, once it is known
-	Refused       uint64                 `protobuf:"varint,11,opt,name=refused,proto3" json:"refused,omitempty"`                // the number of keys that were refused
-	Why           string                 `protobuf:"bytes,12,opt,name=why,proto3" json:"why,omitempty"`                         // the reason for the failure, or for the first refusal
-	BeganMs       int64                  `protobuf:"varint,13,opt,name=began_ms,json=beganMs,proto3" json:"began_ms,omitempty"` // Unix milliseconds
-	EndedMs       int64                  `protobuf:"varint,14,opt,name=ended_ms,json=endedMs,proto3" json:"ended_ms,omitempty"`
-	ByOwner       bool                   `protobuf:"varint,15,opt,name=by_owner,json=byOwner,proto3" json:"by_owner,omitempty"`
-	OfOwners      []*RestoreResponse     `protobuf:"bytes,16,rep,name=of_owners,json=ofOwners,proto3" json:"of_owners,omitempty"` // for RESTORE_OP_SHOW: the queued, running and recently ended restores of owners
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Id       string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	State    RestoreState           `protobuf:"varint,2,opt,name=state,proto3,enum=atoll.v1.RestoreState" json:"state,omitempty"`
+	Source   string                 `protobuf:"bytes,3,opt,name=source,proto3" json:"source,omitempty"`
+	TargetId uint64                 `protobuf:"varint,4,opt,name=target_id,json=targetId,proto3" json:"target_id,omitempty"`
+	AtMs     int64                  `protobuf:"varint,5,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
+	Only     string                 `protobuf:"bytes,6,opt,name=only,proto3" json:"only,omitempty"`
+	Step     string                 `protobuf:"bytes,7,opt,name=step,proto3" json:"step,omitempty"`                        // the current step
+	Done     uint64                 `protobuf:"varint,8,opt,name=done,proto3" json:"done,omitempty"`                       // progress of that step
+	Most     uint64                 `protobuf:"varint,9,opt,name=most,proto3" json:"most,omitempty"`                       // the expected final value of done; 0: unknown
+	Keys     uint64                 `protobuf:"varint,10,opt,name=keys,proto3" json:"keys,omitempty"`                      // the number of keys to restore, once it is known
+	Refused  uint64                 `protobuf:"varint,11,opt,name=refused,proto3" json:"refused,omitempty"`                // the number of keys that were refused
+	Why      string                 `protobuf:"bytes,12,opt,name=why,proto3" json:"why,omitempty"`                         // the reason for the failure, or for the first refusal
+	BeganMs  int64                  `protobuf:"varint,13,opt,name=began_ms,json=beganMs,proto3" json:"began_ms,omitempty"` // Unix milliseconds
+	EndedMs  int64                  `protobuf:"varint,14,opt,name=ended_ms,json=endedMs,proto3" json:"ended_ms,omitempty"`
+	ByOwner  bool                   `protobuf:"varint,15,opt,name=by_owner,json=byOwner,proto3" json:"by_owner,omitempty"`
+	OfOwners []*RestoreResponse     `protobuf:"bytes,16,rep,name=of_owners,json=ofOwners,proto3" json:"of_owners,omitempty"` // for RESTORE_OP_SHOW: the queued, running and recently ended restores of owners
+	// Since format version 4. For RESTORE_OP_CHECK without sources, if the restore needs them: the source's id and placements.
+	SourceRecord  *Namespace `protobuf:"bytes,17,opt,name=source_record,json=sourceRecord,proto3" json:"source_record,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RestoreResponse) Reset() {
 	*x = RestoreResponse{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[52]
+	mi := &file_atoll_v1_replication_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4900,7 +5133,7 @@ func (x *RestoreResponse) String() string {
 func (*RestoreResponse) ProtoMessage() {}
 
 func (x *RestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[52]
+	mi := &file_atoll_v1_replication_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4913,7 +5146,7 @@ func (x *RestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreResponse.ProtoReflect.Descriptor instead.
 func (*RestoreResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{52}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *RestoreResponse) GetId() string {
@@ -5028,6 +5261,13 @@ func (x *RestoreResponse) GetOfOwners() []*RestoreResponse {
 	return nil
 }
 
+func (x *RestoreResponse) GetSourceRecord() *Namespace {
+	if x != nil {
+		return x.SourceRecord
+	}
+	return nil
+}
+
 type BackupsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -5044,7 +5284,7 @@ type BackupsRequest struct {
 
 func (x *BackupsRequest) Reset() {
 	*x = BackupsRequest{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[53]
+	mi := &file_atoll_v1_replication_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5056,7 +5296,7 @@ func (x *BackupsRequest) String() string {
 func (*BackupsRequest) ProtoMessage() {}
 
 func (x *BackupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[53]
+	mi := &file_atoll_v1_replication_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5069,7 +5309,7 @@ func (x *BackupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupsRequest.ProtoReflect.Descriptor instead.
 func (*BackupsRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{53}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *BackupsRequest) GetClusterId() string {
@@ -5144,7 +5384,7 @@ type BackupsResponse struct {
 
 func (x *BackupsResponse) Reset() {
 	*x = BackupsResponse{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[54]
+	mi := &file_atoll_v1_replication_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5156,7 +5396,7 @@ func (x *BackupsResponse) String() string {
 func (*BackupsResponse) ProtoMessage() {}
 
 func (x *BackupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[54]
+	mi := &file_atoll_v1_replication_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5169,7 +5409,7 @@ func (x *BackupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupsResponse.ProtoReflect.Descriptor instead.
 func (*BackupsResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{54}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *BackupsResponse) GetState() *BackupState {
@@ -5239,7 +5479,7 @@ type BackupProgress struct {
 
 func (x *BackupProgress) Reset() {
 	*x = BackupProgress{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[55]
+	mi := &file_atoll_v1_replication_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5251,7 +5491,7 @@ func (x *BackupProgress) String() string {
 func (*BackupProgress) ProtoMessage() {}
 
 func (x *BackupProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[55]
+	mi := &file_atoll_v1_replication_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5264,7 +5504,7 @@ func (x *BackupProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupProgress.ProtoReflect.Descriptor instead.
 func (*BackupProgress) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{55}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *BackupProgress) GetDone() uint64 {
@@ -5300,7 +5540,7 @@ type StoredBackup struct {
 
 func (x *StoredBackup) Reset() {
 	*x = StoredBackup{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[56]
+	mi := &file_atoll_v1_replication_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5312,7 +5552,7 @@ func (x *StoredBackup) String() string {
 func (*StoredBackup) ProtoMessage() {}
 
 func (x *StoredBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[56]
+	mi := &file_atoll_v1_replication_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5325,7 +5565,7 @@ func (x *StoredBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredBackup.ProtoReflect.Descriptor instead.
 func (*StoredBackup) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{56}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *StoredBackup) GetName() string {
@@ -5404,7 +5644,7 @@ type StoredLog struct {
 
 func (x *StoredLog) Reset() {
 	*x = StoredLog{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[57]
+	mi := &file_atoll_v1_replication_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5416,7 +5656,7 @@ func (x *StoredLog) String() string {
 func (*StoredLog) ProtoMessage() {}
 
 func (x *StoredLog) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[57]
+	mi := &file_atoll_v1_replication_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5429,7 +5669,7 @@ func (x *StoredLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredLog.ProtoReflect.Descriptor instead.
 func (*StoredLog) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{57}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *StoredLog) GetFirst() uint64 {
@@ -5477,7 +5717,7 @@ type MoveHello struct {
 
 func (x *MoveHello) Reset() {
 	*x = MoveHello{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[58]
+	mi := &file_atoll_v1_replication_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5489,7 +5729,7 @@ func (x *MoveHello) String() string {
 func (*MoveHello) ProtoMessage() {}
 
 func (x *MoveHello) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[58]
+	mi := &file_atoll_v1_replication_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5502,7 +5742,7 @@ func (x *MoveHello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveHello.ProtoReflect.Descriptor instead.
 func (*MoveHello) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{58}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *MoveHello) GetClusterId() string {
@@ -5578,7 +5818,7 @@ type MoveFrame struct {
 
 func (x *MoveFrame) Reset() {
 	*x = MoveFrame{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[59]
+	mi := &file_atoll_v1_replication_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5590,7 +5830,7 @@ func (x *MoveFrame) String() string {
 func (*MoveFrame) ProtoMessage() {}
 
 func (x *MoveFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[59]
+	mi := &file_atoll_v1_replication_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5603,7 +5843,7 @@ func (x *MoveFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveFrame.ProtoReflect.Descriptor instead.
 func (*MoveFrame) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{59}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *MoveFrame) GetKind() isMoveFrame_Kind {
@@ -5693,7 +5933,7 @@ type MoveAck struct {
 
 func (x *MoveAck) Reset() {
 	*x = MoveAck{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[60]
+	mi := &file_atoll_v1_replication_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5705,7 +5945,7 @@ func (x *MoveAck) String() string {
 func (*MoveAck) ProtoMessage() {}
 
 func (x *MoveAck) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[60]
+	mi := &file_atoll_v1_replication_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5718,7 +5958,7 @@ func (x *MoveAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveAck.ProtoReflect.Descriptor instead.
 func (*MoveAck) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{60}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *MoveAck) GetBatchesWritten() uint64 {
@@ -6022,7 +6262,7 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\x05known\x18\x03 \x01(\x0e2\x0f.atoll.v1.KnownR\x05known\x1a;\n" +
 	"\rRefusalsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc4\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa0\x02\n" +
 	"\x0eUnflushRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1c\n" +
@@ -6031,15 +6271,22 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\fwire_version\x18\x03 \x01(\rR\vwireVersion\x12!\n" +
 	"\fnamespace_id\x18\x04 \x01(\x04R\vnamespaceId\x12\x14\n" +
 	"\x05flush\x18\x05 \x01(\x04R\x05flush\x12\x19\n" +
-	"\btoken_id\x18\x06 \x01(\tR\atokenId\"X\n" +
+	"\btoken_id\x18\x06 \x01(\tR\atokenId\x12\x1a\n" +
+	"\brevision\x18\a \x01(\x04R\brevision\x12\x1f\n" +
+	"\vundo_number\x18\b \x01(\x04R\n" +
+	"undoNumber\x12\x1d\n" +
+	"\n" +
+	"undo_slots\x18\t \x01(\rR\tundoSlots\"X\n" +
 	"\x0fUnflushResponse\x12+\n" +
 	"\aflushed\x18\x01 \x03(\v2\x11.atoll.v1.FlushedR\aflushed\x12\x18\n" +
-	"\arefused\x18\x02 \x01(\tR\arefused\"\x88\x01\n" +
+	"\arefused\x18\x02 \x01(\tR\arefused\"\xb6\x01\n" +
 	"\aFlushed\x12\x14\n" +
 	"\x05flush\x18\x01 \x01(\x04R\x05flush\x12\x13\n" +
 	"\x05at_ms\x18\x02 \x01(\x03R\x04atMs\x12\x19\n" +
 	"\buntil_ms\x18\x03 \x01(\x03R\auntilMs\x127\n" +
-	"\tdatabases\x18\x04 \x03(\v2\x19.atoll.v1.FlushedDatabaseR\tdatabases\"K\n" +
+	"\tdatabases\x18\x04 \x03(\v2\x19.atoll.v1.FlushedDatabaseR\tdatabases\x12\x14\n" +
+	"\x05slots\x18\x05 \x01(\rR\x05slots\x12\x16\n" +
+	"\x06undoes\x18\x06 \x01(\x04R\x06undoes\"K\n" +
 	"\x0fFlushedDatabase\x12\x0e\n" +
 	"\x02db\x18\x01 \x01(\rR\x02db\x12\x12\n" +
 	"\x04keys\x18\x02 \x01(\x04R\x04keys\x12\x14\n" +
@@ -6100,7 +6347,7 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\bRestored\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12\x13\n" +
 	"\x05at_ms\x18\x02 \x01(\x03R\x04atMs\x12\x12\n" +
-	"\x04only\x18\x03 \x01(\tR\x04only\"\xd4\x03\n" +
+	"\x04only\x18\x03 \x01(\tR\x04only\"\x89\x05\n" +
 	"\x0eRestoreRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1c\n" +
@@ -6121,7 +6368,24 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"groupNamed\x12!\n" +
 	"\fsource_group\x18\x0e \x01(\rR\vsourceGroup\x12%\n" +
 	"\x0esource_backups\x18\x0f \x01(\bR\rsourceBackups\x12\x19\n" +
-	"\bby_owner\x18\x10 \x01(\bR\abyOwner\"\x97\x01\n" +
+	"\bby_owner\x18\x10 \x01(\bR\abyOwner\x121\n" +
+	"\asources\x18\x11 \x03(\v2\x17.atoll.v1.RestoreSourceR\asources\x12+\n" +
+	"\x04part\x18\x12 \x01(\v2\x17.atoll.v1.RestoreSourceR\x04part\x12#\n" +
+	"\rtarget_shards\x18\x13 \x03(\x04R\ftargetShards\x12\x18\n" +
+	"\amissing\x18\x14 \x01(\bR\amissing\x12\x14\n" +
+	"\x05flush\x18\x15 \x01(\x04R\x05flush\"\xae\x01\n" +
+	"\rRestoreSource\x12\x14\n" +
+	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x1d\n" +
+	"\n" +
+	"first_slot\x18\x02 \x01(\rR\tfirstSlot\x12\x1b\n" +
+	"\tlast_slot\x18\x03 \x01(\rR\blastSlot\x12\x14\n" +
+	"\x05group\x18\x04 \x01(\rR\x05group\x12\x1b\n" +
+	"\tplaced_by\x18\x05 \x01(\x04R\bplacedBy\x12\x18\n" +
+	"\abackups\x18\x06 \x01(\bR\abackups\"\x80\x01\n" +
+	"\tPartFrame\x125\n" +
+	"\bprogress\x18\x01 \x01(\v2\x19.atoll.v1.RestoreResponseR\bprogress\x12\x14\n" +
+	"\x05error\x18\x02 \x01(\tR\x05error\x12&\n" +
+	"\x0ferror_for_owner\x18\x03 \x01(\tR\rerrorForOwner\"\x97\x01\n" +
 	"\tPastFrame\x125\n" +
 	"\bprogress\x18\x01 \x01(\v2\x19.atoll.v1.RestoreResponseR\bprogress\x12,\n" +
 	"\x06header\x18\x02 \x01(\v2\x14.atoll.v1.PastHeaderR\x06header\x12%\n" +
@@ -6139,7 +6403,7 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\x05value\x18\x03 \x01(\fR\x05value\"6\n" +
 	"\fPastFunction\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x12\n" +
-	"\x04data\x18\x02 \x01(\fR\x04data\"\xb2\x03\n" +
+	"\x04data\x18\x02 \x01(\fR\x04data\"\xec\x03\n" +
 	"\x0fRestoreResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12,\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x16.atoll.v1.RestoreStateR\x05state\x12\x16\n" +
@@ -6157,7 +6421,8 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\bbegan_ms\x18\r \x01(\x03R\abeganMs\x12\x19\n" +
 	"\bended_ms\x18\x0e \x01(\x03R\aendedMs\x12\x19\n" +
 	"\bby_owner\x18\x0f \x01(\bR\abyOwner\x126\n" +
-	"\tof_owners\x18\x10 \x03(\v2\x19.atoll.v1.RestoreResponseR\bofOwners\"\xf6\x01\n" +
+	"\tof_owners\x18\x10 \x03(\v2\x19.atoll.v1.RestoreResponseR\bofOwners\x128\n" +
+	"\rsource_record\x18\x11 \x01(\v2\x13.atoll.v1.NamespaceR\fsourceRecord\"\xf6\x01\n" +
 	"\x0eBackupsRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1c\n" +
@@ -6246,13 +6511,14 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\fLOST_OP_LIST\x10\x01\x12\x13\n" +
 	"\x0fLOST_OP_RESTORE\x10\x02\x12\x12\n" +
 	"\x0eLOST_OP_REMOVE\x10\x03\x12\x10\n" +
-	"\fLOST_OP_COPY\x10\x04*}\n" +
+	"\fLOST_OP_COPY\x10\x04*\x94\x01\n" +
 	"\tRestoreOp\x12\x1a\n" +
 	"\x16RESTORE_OP_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10RESTORE_OP_BEGIN\x10\x01\x12\x13\n" +
 	"\x0fRESTORE_OP_SHOW\x10\x02\x12\x13\n" +
 	"\x0fRESTORE_OP_STOP\x10\x03\x12\x14\n" +
-	"\x10RESTORE_OP_CHECK\x10\x04*\x8d\x01\n" +
+	"\x10RESTORE_OP_CHECK\x10\x04\x12\x15\n" +
+	"\x11RESTORE_OP_COMMIT\x10\x05*\x8d\x01\n" +
 	"\fRestoreState\x12\x16\n" +
 	"\x12RESTORE_STATE_NONE\x10\x00\x12\x19\n" +
 	"\x15RESTORE_STATE_RUNNING\x10\x01\x12\x16\n" +
@@ -6284,9 +6550,10 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\aRestore\x12\x18.atoll.v1.RestoreRequest\x1a\x19.atoll.v1.RestoreResponse\x12>\n" +
 	"\aBackups\x12\x18.atoll.v1.BackupsRequest\x1a\x19.atoll.v1.BackupsResponse2>\n" +
 	"\bTransfer\x122\n" +
-	"\x04Move\x12\x13.atoll.v1.MoveFrame\x1a\x11.atoll.v1.MoveAck(\x010\x012G\n" +
+	"\x04Move\x12\x13.atoll.v1.MoveFrame\x1a\x11.atoll.v1.MoveAck(\x010\x012\x8a\x01\n" +
 	"\bPastData\x12;\n" +
-	"\bReadPast\x12\x18.atoll.v1.RestoreRequest\x1a\x13.atoll.v1.PastFrame0\x01B.Z,github.com/atolldb/atoll/rpc/atollpb;atollpbb\x06proto3"
+	"\bReadPast\x12\x18.atoll.v1.RestoreRequest\x1a\x13.atoll.v1.PastFrame0\x01\x12A\n" +
+	"\fRestoreParts\x12\x18.atoll.v1.RestoreRequest\x1a\x13.atoll.v1.PartFrame(\x010\x01B.Z,github.com/atolldb/atoll/rpc/atollpb;atollpbb\x06proto3"
 
 var (
 	file_atoll_v1_replication_proto_rawDescOnce sync.Once
@@ -6301,7 +6568,7 @@ func file_atoll_v1_replication_proto_rawDescGZIP() []byte {
 }
 
 var file_atoll_v1_replication_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_atoll_v1_replication_proto_msgTypes = make([]protoimpl.MessageInfo, 62)
+var file_atoll_v1_replication_proto_msgTypes = make([]protoimpl.MessageInfo, 64)
 var file_atoll_v1_replication_proto_goTypes = []any{
 	(FollowAction)(0),        // 0: atoll.v1.FollowAction
 	(SessionUnblock)(0),      // 1: atoll.v1.SessionUnblock
@@ -6359,50 +6626,53 @@ var file_atoll_v1_replication_proto_goTypes = []any{
 	(*LostKey)(nil),          // 53: atoll.v1.LostKey
 	(*Restored)(nil),         // 54: atoll.v1.Restored
 	(*RestoreRequest)(nil),   // 55: atoll.v1.RestoreRequest
-	(*PastFrame)(nil),        // 56: atoll.v1.PastFrame
-	(*PastHeader)(nil),       // 57: atoll.v1.PastHeader
-	(*PastRow)(nil),          // 58: atoll.v1.PastRow
-	(*PastFunction)(nil),     // 59: atoll.v1.PastFunction
-	(*RestoreResponse)(nil),  // 60: atoll.v1.RestoreResponse
-	(*BackupsRequest)(nil),   // 61: atoll.v1.BackupsRequest
-	(*BackupsResponse)(nil),  // 62: atoll.v1.BackupsResponse
-	(*BackupProgress)(nil),   // 63: atoll.v1.BackupProgress
-	(*StoredBackup)(nil),     // 64: atoll.v1.StoredBackup
-	(*StoredLog)(nil),        // 65: atoll.v1.StoredLog
-	(*MoveHello)(nil),        // 66: atoll.v1.MoveHello
-	(*MoveFrame)(nil),        // 67: atoll.v1.MoveFrame
-	(*MoveAck)(nil),          // 68: atoll.v1.MoveAck
-	nil,                      // 69: atoll.v1.PutBackResponse.RefusalsEntry
-	(*Position)(nil),         // 70: atoll.v1.Position
-	(*Member)(nil),           // 71: atoll.v1.Member
-	(*EpochStart)(nil),       // 72: atoll.v1.EpochStart
-	(*ViewFrame)(nil),        // 73: atoll.v1.ViewFrame
-	(*BackupState)(nil),      // 74: atoll.v1.BackupState
+	(*RestoreSource)(nil),    // 56: atoll.v1.RestoreSource
+	(*PartFrame)(nil),        // 57: atoll.v1.PartFrame
+	(*PastFrame)(nil),        // 58: atoll.v1.PastFrame
+	(*PastHeader)(nil),       // 59: atoll.v1.PastHeader
+	(*PastRow)(nil),          // 60: atoll.v1.PastRow
+	(*PastFunction)(nil),     // 61: atoll.v1.PastFunction
+	(*RestoreResponse)(nil),  // 62: atoll.v1.RestoreResponse
+	(*BackupsRequest)(nil),   // 63: atoll.v1.BackupsRequest
+	(*BackupsResponse)(nil),  // 64: atoll.v1.BackupsResponse
+	(*BackupProgress)(nil),   // 65: atoll.v1.BackupProgress
+	(*StoredBackup)(nil),     // 66: atoll.v1.StoredBackup
+	(*StoredLog)(nil),        // 67: atoll.v1.StoredLog
+	(*MoveHello)(nil),        // 68: atoll.v1.MoveHello
+	(*MoveFrame)(nil),        // 69: atoll.v1.MoveFrame
+	(*MoveAck)(nil),          // 70: atoll.v1.MoveAck
+	nil,                      // 71: atoll.v1.PutBackResponse.RefusalsEntry
+	(*Position)(nil),         // 72: atoll.v1.Position
+	(*Member)(nil),           // 73: atoll.v1.Member
+	(*EpochStart)(nil),       // 74: atoll.v1.EpochStart
+	(*ViewFrame)(nil),        // 75: atoll.v1.ViewFrame
+	(*Namespace)(nil),        // 76: atoll.v1.Namespace
+	(*BackupState)(nil),      // 77: atoll.v1.BackupState
 }
 var file_atoll_v1_replication_proto_depIdxs = []int32{
-	70, // 0: atoll.v1.SinkHello.written:type_name -> atoll.v1.Position
-	71, // 1: atoll.v1.SinkHello.member:type_name -> atoll.v1.Member
-	72, // 2: atoll.v1.SinkHello.epochs:type_name -> atoll.v1.EpochStart
+	72, // 0: atoll.v1.SinkHello.written:type_name -> atoll.v1.Position
+	73, // 1: atoll.v1.SinkHello.member:type_name -> atoll.v1.Member
+	74, // 2: atoll.v1.SinkHello.epochs:type_name -> atoll.v1.EpochStart
 	8,  // 3: atoll.v1.SinkMessage.hello:type_name -> atoll.v1.SinkHello
 	9,  // 4: atoll.v1.SinkMessage.ack:type_name -> atoll.v1.SinkAck
 	0,  // 5: atoll.v1.FollowDecision.action:type_name -> atoll.v1.FollowAction
-	71, // 6: atoll.v1.FollowDecision.source:type_name -> atoll.v1.Member
+	73, // 6: atoll.v1.FollowDecision.source:type_name -> atoll.v1.Member
 	15, // 7: atoll.v1.SourceHeartbeat.compare:type_name -> atoll.v1.Comparison
 	16, // 8: atoll.v1.SourceHeartbeat.compared:type_name -> atoll.v1.Compared
 	14, // 9: atoll.v1.SourceHeartbeat.roster:type_name -> atoll.v1.RosterEntry
 	11, // 10: atoll.v1.SourceMessage.decision:type_name -> atoll.v1.FollowDecision
 	12, // 11: atoll.v1.SourceMessage.log:type_name -> atoll.v1.LogChunk
 	13, // 12: atoll.v1.SourceMessage.heartbeat:type_name -> atoll.v1.SourceHeartbeat
-	73, // 13: atoll.v1.SourceMessage.view:type_name -> atoll.v1.ViewFrame
-	70, // 14: atoll.v1.PromiseRequest.reach:type_name -> atoll.v1.Position
-	71, // 15: atoll.v1.PromiseResponse.member:type_name -> atoll.v1.Member
-	72, // 16: atoll.v1.PromiseResponse.epochs:type_name -> atoll.v1.EpochStart
-	71, // 17: atoll.v1.AttendResponse.member:type_name -> atoll.v1.Member
-	70, // 18: atoll.v1.AttendResponse.written:type_name -> atoll.v1.Position
-	70, // 19: atoll.v1.SnapshotHeader.from:type_name -> atoll.v1.Position
+	75, // 13: atoll.v1.SourceMessage.view:type_name -> atoll.v1.ViewFrame
+	72, // 14: atoll.v1.PromiseRequest.reach:type_name -> atoll.v1.Position
+	73, // 15: atoll.v1.PromiseResponse.member:type_name -> atoll.v1.Member
+	74, // 16: atoll.v1.PromiseResponse.epochs:type_name -> atoll.v1.EpochStart
+	73, // 17: atoll.v1.AttendResponse.member:type_name -> atoll.v1.Member
+	72, // 18: atoll.v1.AttendResponse.written:type_name -> atoll.v1.Position
+	72, // 19: atoll.v1.SnapshotHeader.from:type_name -> atoll.v1.Position
 	23, // 20: atoll.v1.SnapshotHeader.files:type_name -> atoll.v1.SnapshotFile
 	24, // 21: atoll.v1.SnapshotFrame.header:type_name -> atoll.v1.SnapshotHeader
-	73, // 22: atoll.v1.SnapshotFrame.view:type_name -> atoll.v1.ViewFrame
+	75, // 22: atoll.v1.SnapshotFrame.view:type_name -> atoll.v1.ViewFrame
 	25, // 23: atoll.v1.SnapshotFrame.chunk:type_name -> atoll.v1.FileChunk
 	26, // 24: atoll.v1.SnapshotFrame.end:type_name -> atoll.v1.SnapshotEnd
 	29, // 25: atoll.v1.ForwardRequest.client:type_name -> atoll.v1.ForwardClient
@@ -6418,7 +6688,7 @@ var file_atoll_v1_replication_proto_depIdxs = []int32{
 	41, // 35: atoll.v1.EditsResponse.databases:type_name -> atoll.v1.EditedDatabase
 	43, // 36: atoll.v1.PutBackRequest.keys:type_name -> atoll.v1.LostValue
 	3,  // 37: atoll.v1.PutBackResponse.results:type_name -> atoll.v1.PutBackResult
-	69, // 38: atoll.v1.PutBackResponse.refusals:type_name -> atoll.v1.PutBackResponse.RefusalsEntry
+	71, // 38: atoll.v1.PutBackResponse.refusals:type_name -> atoll.v1.PutBackResponse.RefusalsEntry
 	2,  // 39: atoll.v1.PutBackResponse.known:type_name -> atoll.v1.Known
 	47, // 40: atoll.v1.UnflushResponse.flushed:type_name -> atoll.v1.Flushed
 	48, // 41: atoll.v1.Flushed.databases:type_name -> atoll.v1.FlushedDatabase
@@ -6428,54 +6698,60 @@ var file_atoll_v1_replication_proto_depIdxs = []int32{
 	52, // 45: atoll.v1.LostResponse.written_back:type_name -> atoll.v1.LostCount
 	52, // 46: atoll.v1.LostList.namespaces:type_name -> atoll.v1.LostCount
 	5,  // 47: atoll.v1.RestoreRequest.op:type_name -> atoll.v1.RestoreOp
-	60, // 48: atoll.v1.PastFrame.progress:type_name -> atoll.v1.RestoreResponse
-	57, // 49: atoll.v1.PastFrame.header:type_name -> atoll.v1.PastHeader
-	58, // 50: atoll.v1.PastFrame.rows:type_name -> atoll.v1.PastRow
-	59, // 51: atoll.v1.PastHeader.functions:type_name -> atoll.v1.PastFunction
-	6,  // 52: atoll.v1.RestoreResponse.state:type_name -> atoll.v1.RestoreState
-	60, // 53: atoll.v1.RestoreResponse.of_owners:type_name -> atoll.v1.RestoreResponse
-	7,  // 54: atoll.v1.BackupsRequest.op:type_name -> atoll.v1.BackupsOp
-	74, // 55: atoll.v1.BackupsResponse.state:type_name -> atoll.v1.BackupState
-	64, // 56: atoll.v1.BackupsResponse.backups:type_name -> atoll.v1.StoredBackup
-	65, // 57: atoll.v1.BackupsResponse.log:type_name -> atoll.v1.StoredLog
-	63, // 58: atoll.v1.BackupsResponse.run:type_name -> atoll.v1.BackupProgress
-	63, // 59: atoll.v1.BackupsResponse.verify:type_name -> atoll.v1.BackupProgress
-	66, // 60: atoll.v1.MoveFrame.hello:type_name -> atoll.v1.MoveHello
-	10, // 61: atoll.v1.Replication.Follow:input_type -> atoll.v1.SinkMessage
-	22, // 62: atoll.v1.Replication.Snapshot:input_type -> atoll.v1.SnapshotRequest
-	28, // 63: atoll.v1.Replication.Forward:input_type -> atoll.v1.ForwardRequest
-	18, // 64: atoll.v1.Replication.Promise:input_type -> atoll.v1.PromiseRequest
-	20, // 65: atoll.v1.Replication.Attend:input_type -> atoll.v1.AttendRequest
-	33, // 66: atoll.v1.Replication.Session:input_type -> atoll.v1.SessionRequest
-	37, // 67: atoll.v1.Replication.Publish:input_type -> atoll.v1.PublishRequest
-	39, // 68: atoll.v1.Replication.Edits:input_type -> atoll.v1.EditsRequest
-	42, // 69: atoll.v1.Replication.PutBack:input_type -> atoll.v1.PutBackRequest
-	49, // 70: atoll.v1.Replication.Lost:input_type -> atoll.v1.LostRequest
-	45, // 71: atoll.v1.Replication.Unflush:input_type -> atoll.v1.UnflushRequest
-	55, // 72: atoll.v1.Replication.Restore:input_type -> atoll.v1.RestoreRequest
-	61, // 73: atoll.v1.Replication.Backups:input_type -> atoll.v1.BackupsRequest
-	67, // 74: atoll.v1.Transfer.Move:input_type -> atoll.v1.MoveFrame
-	55, // 75: atoll.v1.PastData.ReadPast:input_type -> atoll.v1.RestoreRequest
-	17, // 76: atoll.v1.Replication.Follow:output_type -> atoll.v1.SourceMessage
-	27, // 77: atoll.v1.Replication.Snapshot:output_type -> atoll.v1.SnapshotFrame
-	35, // 78: atoll.v1.Replication.Forward:output_type -> atoll.v1.ForwardResponse
-	19, // 79: atoll.v1.Replication.Promise:output_type -> atoll.v1.PromiseResponse
-	21, // 80: atoll.v1.Replication.Attend:output_type -> atoll.v1.AttendResponse
-	34, // 81: atoll.v1.Replication.Session:output_type -> atoll.v1.SessionResponse
-	38, // 82: atoll.v1.Replication.Publish:output_type -> atoll.v1.PublishResponse
-	40, // 83: atoll.v1.Replication.Edits:output_type -> atoll.v1.EditsResponse
-	44, // 84: atoll.v1.Replication.PutBack:output_type -> atoll.v1.PutBackResponse
-	50, // 85: atoll.v1.Replication.Lost:output_type -> atoll.v1.LostResponse
-	46, // 86: atoll.v1.Replication.Unflush:output_type -> atoll.v1.UnflushResponse
-	60, // 87: atoll.v1.Replication.Restore:output_type -> atoll.v1.RestoreResponse
-	62, // 88: atoll.v1.Replication.Backups:output_type -> atoll.v1.BackupsResponse
-	68, // 89: atoll.v1.Transfer.Move:output_type -> atoll.v1.MoveAck
-	56, // 90: atoll.v1.PastData.ReadPast:output_type -> atoll.v1.PastFrame
-	76, // [76:91] is the sub-list for method output_type
-	61, // [61:76] is the sub-list for method input_type
-	61, // [61:61] is the sub-list for extension type_name
-	61, // [61:61] is the sub-list for extension extendee
-	0,  // [0:61] is the sub-list for field type_name
+	56, // 48: atoll.v1.RestoreRequest.sources:type_name -> atoll.v1.RestoreSource
+	56, // 49: atoll.v1.RestoreRequest.part:type_name -> atoll.v1.RestoreSource
+	62, // 50: atoll.v1.PartFrame.progress:type_name -> atoll.v1.RestoreResponse
+	62, // 51: atoll.v1.PastFrame.progress:type_name -> atoll.v1.RestoreResponse
+	59, // 52: atoll.v1.PastFrame.header:type_name -> atoll.v1.PastHeader
+	60, // 53: atoll.v1.PastFrame.rows:type_name -> atoll.v1.PastRow
+	61, // 54: atoll.v1.PastHeader.functions:type_name -> atoll.v1.PastFunction
+	6,  // 55: atoll.v1.RestoreResponse.state:type_name -> atoll.v1.RestoreState
+	62, // 56: atoll.v1.RestoreResponse.of_owners:type_name -> atoll.v1.RestoreResponse
+	76, // 57: atoll.v1.RestoreResponse.source_record:type_name -> atoll.v1.Namespace
+	7,  // 58: atoll.v1.BackupsRequest.op:type_name -> atoll.v1.BackupsOp
+	77, // 59: atoll.v1.BackupsResponse.state:type_name -> atoll.v1.BackupState
+	66, // 60: atoll.v1.BackupsResponse.backups:type_name -> atoll.v1.StoredBackup
+	67, // 61: atoll.v1.BackupsResponse.log:type_name -> atoll.v1.StoredLog
+	65, // 62: atoll.v1.BackupsResponse.run:type_name -> atoll.v1.BackupProgress
+	65, // 63: atoll.v1.BackupsResponse.verify:type_name -> atoll.v1.BackupProgress
+	68, // 64: atoll.v1.MoveFrame.hello:type_name -> atoll.v1.MoveHello
+	10, // 65: atoll.v1.Replication.Follow:input_type -> atoll.v1.SinkMessage
+	22, // 66: atoll.v1.Replication.Snapshot:input_type -> atoll.v1.SnapshotRequest
+	28, // 67: atoll.v1.Replication.Forward:input_type -> atoll.v1.ForwardRequest
+	18, // 68: atoll.v1.Replication.Promise:input_type -> atoll.v1.PromiseRequest
+	20, // 69: atoll.v1.Replication.Attend:input_type -> atoll.v1.AttendRequest
+	33, // 70: atoll.v1.Replication.Session:input_type -> atoll.v1.SessionRequest
+	37, // 71: atoll.v1.Replication.Publish:input_type -> atoll.v1.PublishRequest
+	39, // 72: atoll.v1.Replication.Edits:input_type -> atoll.v1.EditsRequest
+	42, // 73: atoll.v1.Replication.PutBack:input_type -> atoll.v1.PutBackRequest
+	49, // 74: atoll.v1.Replication.Lost:input_type -> atoll.v1.LostRequest
+	45, // 75: atoll.v1.Replication.Unflush:input_type -> atoll.v1.UnflushRequest
+	55, // 76: atoll.v1.Replication.Restore:input_type -> atoll.v1.RestoreRequest
+	63, // 77: atoll.v1.Replication.Backups:input_type -> atoll.v1.BackupsRequest
+	69, // 78: atoll.v1.Transfer.Move:input_type -> atoll.v1.MoveFrame
+	55, // 79: atoll.v1.PastData.ReadPast:input_type -> atoll.v1.RestoreRequest
+	55, // 80: atoll.v1.PastData.RestoreParts:input_type -> atoll.v1.RestoreRequest
+	17, // 81: atoll.v1.Replication.Follow:output_type -> atoll.v1.SourceMessage
+	27, // 82: atoll.v1.Replication.Snapshot:output_type -> atoll.v1.SnapshotFrame
+	35, // 83: atoll.v1.Replication.Forward:output_type -> atoll.v1.ForwardResponse
+	19, // 84: atoll.v1.Replication.Promise:output_type -> atoll.v1.PromiseResponse
+	21, // 85: atoll.v1.Replication.Attend:output_type -> atoll.v1.AttendResponse
+	34, // 86: atoll.v1.Replication.Session:output_type -> atoll.v1.SessionResponse
+	38, // 87: atoll.v1.Replication.Publish:output_type -> atoll.v1.PublishResponse
+	40, // 88: atoll.v1.Replication.Edits:output_type -> atoll.v1.EditsResponse
+	44, // 89: atoll.v1.Replication.PutBack:output_type -> atoll.v1.PutBackResponse
+	50, // 90: atoll.v1.Replication.Lost:output_type -> atoll.v1.LostResponse
+	46, // 91: atoll.v1.Replication.Unflush:output_type -> atoll.v1.UnflushResponse
+	62, // 92: atoll.v1.Replication.Restore:output_type -> atoll.v1.RestoreResponse
+	64, // 93: atoll.v1.Replication.Backups:output_type -> atoll.v1.BackupsResponse
+	70, // 94: atoll.v1.Transfer.Move:output_type -> atoll.v1.MoveAck
+	58, // 95: atoll.v1.PastData.ReadPast:output_type -> atoll.v1.PastFrame
+	57, // 96: atoll.v1.PastData.RestoreParts:output_type -> atoll.v1.PartFrame
+	81, // [81:97] is the sub-list for method output_type
+	65, // [65:81] is the sub-list for method input_type
+	65, // [65:65] is the sub-list for extension type_name
+	65, // [65:65] is the sub-list for extension extendee
+	0,  // [0:65] is the sub-list for field type_name
 }
 
 func init() { file_atoll_v1_replication_proto_init() }
@@ -6503,7 +6779,7 @@ func file_atoll_v1_replication_proto_init() {
 		(*SnapshotFrame_Chunk)(nil),
 		(*SnapshotFrame_End)(nil),
 	}
-	file_atoll_v1_replication_proto_msgTypes[59].OneofWrappers = []any{
+	file_atoll_v1_replication_proto_msgTypes[61].OneofWrappers = []any{
 		(*MoveFrame_Hello)(nil),
 		(*MoveFrame_Batch)(nil),
 		(*MoveFrame_Sync)(nil),
@@ -6515,7 +6791,7 @@ func file_atoll_v1_replication_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_atoll_v1_replication_proto_rawDesc), len(file_atoll_v1_replication_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   62,
+			NumMessages:   64,
 			NumExtensions: 0,
 			NumServices:   3,
 		},

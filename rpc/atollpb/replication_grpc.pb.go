@@ -696,7 +696,8 @@ var Transfer_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
-	PastData_ReadPast_FullMethodName = "/atoll.v1.PastData/ReadPast"
+	PastData_ReadPast_FullMethodName     = "/atoll.v1.PastData/ReadPast"
+	PastData_RestoreParts_FullMethodName = "/atoll.v1.PastData/RestoreParts"
 )
 
 // PastDataClient is the client API for PastData service.
@@ -707,6 +708,9 @@ const (
 type PastDataClient interface {
 	// ReadPast streams the data that a namespace had in this primary's group at a point in time. The primary of another group calls it.
 	ReadPast(ctx context.Context, in *RestoreRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[PastFrame], error)
+	// RestoreParts carries out this group's parts of a restore of several shards. The coordinating primary sends RESTORE_OP_BEGIN for
+	// each part, then RESTORE_OP_CHECK and RESTORE_OP_COMMIT.
+	RestoreParts(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[RestoreRequest, PartFrame], error)
 }
 
 type pastDataClient struct {
@@ -736,6 +740,19 @@ func (c *pastDataClient) ReadPast(ctx context.Context, in *RestoreRequest, opts 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type PastData_ReadPastClient = grpc.ServerStreamingClient[PastFrame]
 
+func (c *pastDataClient) RestoreParts(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[RestoreRequest, PartFrame], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &PastData_ServiceDesc.Streams[1], PastData_RestoreParts_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[RestoreRequest, PartFrame]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type PastData_RestorePartsClient = grpc.BidiStreamingClient[RestoreRequest, PartFrame]
+
 // PastDataServer is the server API for PastData service.
 // All implementations must embed UnimplementedPastDataServer
 // for forward compatibility.
@@ -744,6 +761,9 @@ type PastData_ReadPastClient = grpc.ServerStreamingClient[PastFrame]
 type PastDataServer interface {
 	// ReadPast streams the data that a namespace had in this primary's group at a point in time. The primary of another group calls it.
 	ReadPast(*RestoreRequest, grpc.ServerStreamingServer[PastFrame]) error
+	// RestoreParts carries out this group's parts of a restore of several shards. The coordinating primary sends RESTORE_OP_BEGIN for
+	// each part, then RESTORE_OP_CHECK and RESTORE_OP_COMMIT.
+	RestoreParts(grpc.BidiStreamingServer[RestoreRequest, PartFrame]) error
 	mustEmbedUnimplementedPastDataServer()
 }
 
@@ -756,6 +776,9 @@ type UnimplementedPastDataServer struct{}
 
 func (UnimplementedPastDataServer) ReadPast(*RestoreRequest, grpc.ServerStreamingServer[PastFrame]) error {
 	return status.Error(codes.Unimplemented, "method ReadPast not implemented")
+}
+func (UnimplementedPastDataServer) RestoreParts(grpc.BidiStreamingServer[RestoreRequest, PartFrame]) error {
+	return status.Error(codes.Unimplemented, "method RestoreParts not implemented")
 }
 func (UnimplementedPastDataServer) mustEmbedUnimplementedPastDataServer() {}
 func (UnimplementedPastDataServer) testEmbeddedByValue()                  {}
@@ -789,6 +812,13 @@ func _PastData_ReadPast_Handler(srv interface{}, stream grpc.ServerStream) error
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type PastData_ReadPastServer = grpc.ServerStreamingServer[PastFrame]
 
+func _PastData_RestoreParts_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(PastDataServer).RestoreParts(&grpc.GenericServerStream[RestoreRequest, PartFrame]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type PastData_RestorePartsServer = grpc.BidiStreamingServer[RestoreRequest, PartFrame]
+
 // PastData_ServiceDesc is the grpc.ServiceDesc for PastData service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -801,6 +831,12 @@ var PastData_ServiceDesc = grpc.ServiceDesc{
 			StreamName:    "ReadPast",
 			Handler:       _PastData_ReadPast_Handler,
 			ServerStreams: true,
+		},
+		{
+			StreamName:    "RestoreParts",
+			Handler:       _PastData_RestoreParts_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
 		},
 	},
 	Metadata: "atoll/v1/replication.proto",

@@ -31,7 +31,8 @@ func mayCall(method string) (roles []Role, open, ok bool) {
 		atollpb.Metadata_BeginEpoch_FullMethodName, atollpb.Metadata_Namespaces_FullMethodName, atollpb.MoveControl_ChangeMove_FullMethodName,
 		atollpb.Replication_Follow_FullMethodName, atollpb.Replication_Snapshot_FullMethodName,
 		atollpb.Replication_Forward_FullMethodName, atollpb.Replication_Session_FullMethodName, atollpb.Replication_Publish_FullMethodName,
-		atollpb.Replication_Edits_FullMethodName, atollpb.Replication_PutBack_FullMethodName, atollpb.PastData_ReadPast_FullMethodName, atollpb.Transfer_Move_FullMethodName:
+		atollpb.Replication_Edits_FullMethodName, atollpb.Replication_PutBack_FullMethodName, atollpb.PastData_ReadPast_FullMethodName, atollpb.Transfer_Move_FullMethodName,
+		atollpb.PastData_RestoreParts_FullMethodName:
 		return []Role{Data}, false, true
 	case atollpb.Consensus_Propose_FullMethodName, atollpb.Consensus_ReadIndex_FullMethodName,
 		atollpb.Consensus_AddVoter_FullMethodName, atollpb.Consensus_Reports_FullMethodName,
@@ -46,7 +47,7 @@ func mayCall(method string) (roles []Role, open, ok bool) {
 // servedBy returns the role of the nodes that serve a gRPC method.
 func servedBy(method string) Role {
 	if strings.HasPrefix(method, "/"+atollpb.Replication_ServiceDesc.ServiceName+"/") || method == atollpb.Transfer_Move_FullMethodName ||
-		method == atollpb.TenantData_Access_FullMethodName || method == atollpb.PastData_ReadPast_FullMethodName {
+		method == atollpb.TenantData_Access_FullMethodName || method == atollpb.PastData_ReadPast_FullMethodName || method == atollpb.PastData_RestoreParts_FullMethodName {
 		return Data
 	}
 	return Meta

@@ -15,6 +15,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/save"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -201,7 +202,10 @@ func (f *Fetch) downloadAndRollForward(ctx context.Context, repo *backup.Repo, b
 		}
 		got.Until, got.DataUntil, got.MetadataUntil = r.Last, time.UnixMilli(search.atMS), time.UnixMilli(search.knownMS)
 		got.Broken = cmp.Or(broken, search.broken, missingTail(r, before, search.atMS, toMS))
-		got.UnknownNamespaces = slices.DeleteFunc(r.Namespaces, func(id uint64) bool { return search.view.Namespace(id) != nil })
+		got.UnknownNamespaces = slices.DeleteFunc(r.Namespaces, func(id uint64) bool {
+			_, n := search.view.Shard(placement.ShardID(id))
+			return n != nil
+		})
 		view, err := withoutPurged(search.view, r.Purged)
 		return view, got.CompleteUntil(), err
 	})

@@ -28,8 +28,9 @@ func (f *Fetch) checkOtherGroupArchives(ctx context.Context, s *viewSearch, toMS
 		return err
 	}
 	var unknown []string
+	createdHere := func(s placement.Shard) bool { return s.Owner() == own && s.Placement.GetPlacedBy() == 0 }
 	for n := range newest.view.Namespaces() {
-		if n.OwnerGroupID() == own && n.Placement.GetPlacedBy() == 0 && s.view.Namespace(n.ID) == nil {
+		if s.view.Namespace(n.ID) == nil && slices.ContainsFunc(n.ActiveShards(), createdHere) {
 			unknown = append(unknown, n.Name)
 		}
 	}

@@ -161,6 +161,9 @@ func (w *Worker) queueChangedShards() {
 		if slices.Contains(touched, r.OriginNamespaceId) { // The purge of a namespace includes children that its record lacks.
 			w.pending[id] = true
 		}
+		if now.store != nil && now.copyState(id) != placement.CopyOf(r) { // A restore has filled a missing shard.
+			w.pending[id] = true
+		}
 	}
 	w.ended = nil
 	maps.DeleteFunc(w.receiving, func(_ placement.ShardID, r *receiver) bool { return !r.isMoveInProgress() })

@@ -189,7 +189,7 @@ func (s *Saved) RevisionUpperBound() uint64 {
 // It returns ErrDamage with the name of the first damaged file.
 func (s *Saved) Verify(ctx context.Context, options func(dir string) store.Options, row func(store.Row) error) error {
 	var found []replog.Finding
-	check := store.Check{Namespaces: s.view.NamespaceIDs(), Row: row, Say: func(f replog.Finding) { found = append(found, f) }}
+	check := store.Check{Namespaces: s.view.ShardIDs(), Slots: s.view.SlotsOf, Row: row, Say: func(f replog.Finding) { found = append(found, f) }}
 	got, err := store.Verify(ctx, options(s.dir), check)
 	if err != nil {
 		return err
@@ -206,7 +206,10 @@ func (s *Saved) Verify(ctx context.Context, options func(dir string) store.Optio
 		return fmt.Errorf("%s: %w: it ends at entry %d of epoch %d, but its manifest says entry %d of epoch %d", s.dir, ErrDamage, at.Index, at.Epoch, s.man.To, s.man.Epoch)
 	}
 	s.copies = &got.Copies
-	s.unknown = new(slices.DeleteFunc(got.Namespaces, func(id uint64) bool { return s.view.Namespace(id) != nil }))
+	s.unknown = new(slices.DeleteFunc(got.Namespaces, func(id uint64) bool {
+		_, n := s.view.Shard(placement.ShardID(id))
+		return n != nil
+	}))
 	return nil
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -77,7 +78,7 @@ type Replayed struct {
 	Made       time.Time    // When the save was originally made.
 	Last       time.Time    // The time of the last applied entry; zero if none was applied.
 	Beyond     bool         // Whether the log continues past the target time.
-	Namespaces []uint64     // The ids of the namespaces that have data, ascending.
+	Namespaces []uint64     // The ids of the shards that have data, ascending. A split's child is listed as its namespace.
 	Purged     []uint64     // The ids of the namespaces in View whose data was permanently deleted.
 }
 
@@ -198,8 +199,14 @@ func (r *Replayed) rollForward(ctx context.Context, o store.Options, read LogRea
 		return err
 	}
 	r.Applied, r.Namespaces = rows.Applied(), rows.NamespacesWithData()
+	for i, id := range r.Namespaces {
+		r.Namespaces[i] = cmp.Or(rows.CopyState(id).Origin.Namespace, id)
+	}
+	slices.Sort(r.Namespaces)
+	r.Namespaces = slices.Compact(r.Namespaces)
 	for n := range r.View.AllNamespaces() {
-		if rows.WasPurged(n.ID) {
+		// Only the deletion of a namespace purges shards. A split's parent is dropped.
+		if slices.ContainsFunc(n.AllShards(), func(s placement.Shard) bool { return rows.WasPurged(uint64(s.ID)) }) {
 			r.Purged = append(r.Purged, n.ID)
 		}
 	}

@@ -31,23 +31,13 @@ func (f *copyFlags) register(c *cobra.Command) {
 	c.Flags().StringVar(&f.only, "only", "", "only keys that match this glob pattern, as in KEYS; they overwrite existing keys")
 }
 
-func nsRestore(p *cli.Program) *cobra.Command {
-	var flags copyFlags
-	var when, into string
-	var yes bool
-	var group uint32
-	var at time.Time
-	c := untimedAdminCommand(p, "restore NAME", "Restore a namespace to an earlier point in time", cobra.ExactArgs(1), nil,
-		func(ctx context.Context, a *adminCall, args []string) error {
-			return a.restoreNamespace(ctx, args[0], adminapi.RestoreNamespace{At: new(at.UTC()), Into: into, Only: flags.only, Group: group}, &flags)
-		})
-	c.Long = c.Short + `.
+const restoreHelp = `.
 
-Without --into, the data of all databases is replaced atomically. The current data is retained as after a FLUSHALL, so
-ns unflush can undo the restore. Tokens, limits and functions are not changed.
+Without --into, the data of all databases is replaced, atomically in each shard. The current data is retained as after a
+FLUSHALL, so ns unflush can undo the restore. Tokens, limits and functions are not changed.
 
-With --into, a new namespace gets the settings and functions of NAME, and its own token. It is created in the group
-that had NAME at that time.
+With --into, a new namespace gets the settings and functions of NAME, and its own token. It is created with the shards
+and in the groups that NAME had at that time.
 
 If NAME has moved since, the data comes from the group that had it then, or from that group's backups if it is down or
 has been removed.
@@ -55,14 +45,31 @@ has been removed.
 A namespace's owner may restore it in place. That restore waits until no other one is running.
 
 The restore continues if this command is interrupted: ns restores NAME shows its progress.`
+
+func nsRestore(p *cli.Program) *cobra.Command {
+	var flags copyFlags
+	var when, into string
+	var yes, missing bool
+	var group uint32
+	var at time.Time
+	c := untimedAdminCommand(p, "restore NAME", "Restore a namespace to an earlier point in time", cobra.ExactArgs(1), nil,
+		func(ctx context.Context, a *adminCall, args []string) error {
+			in := adminapi.RestoreNamespace{Into: into, Only: flags.only, Group: group, MissingShards: missing}
+			if when != "" {
+				in.At = new(at.UTC())
+			}
+			return a.restoreNamespace(ctx, args[0], in, &flags)
+		})
+	c.Long = c.Short + restoreHelp
 	flags.register(c)
 	c.Flags().StringVar(&when, "at", "", "point in time to restore: "+units.TimeFormats)
 	c.Flags().StringVar(&into, "into", "", "restore into this new or empty namespace (default: replace the data of NAME)")
 	c.Flags().Uint32Var(&group, "group", 0, "the group that had NAME at that time, if NAME has been renamed, purged or moved more than 16 times since")
+	c.Flags().BoolVar(&missing, "missing-shards", false, "instead of --at: fill the shards that a restored cluster lacks from the shards that they were split from")
 	c.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt before the data of NAME is replaced")
 	before := c.PreRunE
 	c.PreRunE = func(c *cobra.Command, args []string) error {
-		if err := before(c, args); err != nil {
+		if err := before(c, args); err != nil || missing && when == "" {
 			return err
 		}
 		if when == "" {
@@ -98,8 +105,8 @@ func nsClone(p *cli.Program) *cobra.Command {
 		})
 	c.Long = c.Short + `.
 
-The copy is a consistent snapshot, and doesn't block clients. It gets the settings and functions of NAME, and its own
-token.`
+The copy is a consistent snapshot of each shard, and doesn't block clients. It gets the settings and functions of NAME,
+and its own token.`
 	flags.register(c)
 	return c
 }

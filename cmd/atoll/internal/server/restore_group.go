@@ -83,9 +83,11 @@ func (r *restoreJob) logUnservedNamespaces() {
 			continue
 		case r.needsAssignment(n):
 			action = "restore the other groups, and see atoll status for the newest complete copy; then use atoll ns assign"
+		case n.Group == r.save.Group() && n.Shard != 0:
+			action = "once the other groups are back, see atoll status"
 		case n.Group == r.save.Group():
 			action = "once the other groups are back, the one with its newest complete copy serves it"
 		}
-		r.log.Warn("a namespace is not restored, and refuses commands", "namespace", n.Name, "group", n.Group, "reason", n.Reason, "action", action)
+		r.log.Warn("a namespace is not restored, and refuses commands", "namespace", shardName(n.Name, n.Shard), "group", n.Group, "reason", n.Reason, "action", action)
 	}
 }

@@ -32,7 +32,7 @@ func (r *restoreJob) logPlan(ctx context.Context) {
 		r.log.Info("plan: "+groupStep(g), args...)
 	}
 	for _, m := range plan.Moves {
-		r.log.Info("plan: a namespace was moving at the end of the backups", "namespace", m.Namespace, "from", m.From, "to", m.To, "expected", servedBy(m))
+		r.log.Info("plan: a namespace was moving at the end of the backups", "namespace", shardName(m.Namespace, m.Shard), "from", m.From, "to", m.To, "expected", servedBy(m))
 	}
 	if err := missingFromPlan(plan); err != nil {
 		r.log.Warn(err.Error())
@@ -50,7 +50,18 @@ func groupStep(g datanode.PlannedGroup) string {
 	return "start the group's data nodes with --from"
 }
 
+// shardName names a shard, or the whole namespace if shard is 0.
+func shardName(namespace string, shard uint64) string {
+	if shard == 0 {
+		return namespace
+	}
+	return fmt.Sprintf("%s (shard %d)", namespace, shard)
+}
+
 func servedBy(m datanode.PlannedMove) string {
+	if m.Ancestor != 0 {
+		return fmt.Sprintf("as before its split, after atoll ns restore %s --missing-shards", m.Namespace)
+	}
 	if m.ServedBy == 0 {
 		return "in no backup"
 	}
@@ -66,8 +77,8 @@ func missingFromPlan(plan datanode.RestorePlan) error {
 		}
 	}
 	for _, m := range plan.Moves {
-		if m.ServedBy == 0 {
-			missing = append(missing, "namespace "+m.Namespace)
+		if m.ServedBy == 0 && m.Ancestor == 0 {
+			missing = append(missing, "namespace "+shardName(m.Namespace, m.Shard))
 		}
 	}
 	if len(missing) == 0 {
@@ -101,7 +112,7 @@ func printPlan(ctx context.Context, p *cli.Program, c *config.Config, source, wh
 	}
 	t = &cli.Table{Header: []string{"NAMESPACE", "FROM", "TO", "EXPECTED"}}
 	for _, m := range plan.Moves {
-		t.Add(m.Namespace, m.From, m.To, servedBy(m))
+		t.Add(shardName(m.Namespace, m.Shard), m.From, m.To, servedBy(m))
 	}
 	fmt.Fprintln(p.Stdout)
 	return errors.Join(p.Print(c, nil, t), missingFromPlan(plan))

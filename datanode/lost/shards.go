@@ -1,0 +1,61 @@
+package lost
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+
+	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/hashslot"
+	"github.com/atolldb/atoll/internal/placement"
+)
+
+// A list names each key by its shard, as the log does, while operators see and name namespaces. A key is written to the
+// shard that has its slot now. A split ends the parent's history as a move does, so its listed keys become Unknown.
+
+// errSplit takes the place of errMoved after a split.
+var errSplit = errors.New("the key's shard has been split, so the key may have changed since the failover: use --into to copy the lost value into another namespace for comparison, or --overwrite to replace the current value")
+
+// namespaceOf returns the ID of a shard's namespace, or the shard's own if v doesn't know it. v may be nil.
+func namespaceOf(v *tenant.View, shard uint64) uint64 {
+	if v == nil {
+		return shard
+	}
+	s, _ := v.Shard(placement.ShardID(shard))
+	return cmp.Or(s.Namespace, shard)
+}
+
+// countsByNamespace adds up the keys of each namespace's shards. Those with the most keys come first.
+func countsByNamespace(v *tenant.View, shards []Namespace) (list []Namespace) {
+	keys := map[uint64]uint64{}
+	for _, s := range shards {
+		keys[namespaceOf(v, s.ID)] += s.Keys
+	}
+	for id, n := range keys {
+		list = append(list, Namespace{id, n})
+	}
+	slices.SortFunc(list, func(a, b Namespace) int { return cmp.Or(cmp.Compare(b.Keys, a.Keys), cmp.Compare(a.ID, b.ID)) })
+	return list
+}
+
+// destination returns the shard that a key is written to.
+func (w *listWalk) destination(k Key) placement.Shard {
+	id := namespaceOf(w.view, k.Namespace)
+	if w.copiesToOtherNamespace() {
+		id = w.request.GetIntoNamespaceId()
+	}
+	if n := w.view.Namespace(id); n != nil && !n.Deleted() {
+		return n.ShardOfSlot(hashslot.Of(k.Name))
+	}
+	return placement.RootShard(id, nil) // The primary refuses it.
+}
+
+// lostAgainAfterSplit reports whether a newer list has the key under a shard that has replaced its own.
+func (w *listWalk) lostAgainAfterSplit(k Key) bool {
+	s, n := w.view.Shard(placement.ShardID(k.Namespace))
+	return n != nil && !s.IsActive() && len(w.newer) > 0 && slices.ContainsFunc(n.AllShards(), func(s placement.Shard) bool {
+		edit := store.Edit{Namespace: uint64(s.ID), DB: k.DB, Key: k.Name}
+		return w.newer[edit.Hash()]
+	})
+}
