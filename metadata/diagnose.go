@@ -72,7 +72,7 @@ func (n *Node) reportsWithUsage(ctx context.Context, state *raftfsm.State) ([]co
 		return nil, err
 	}
 	uses := map[string][]*atollpb.NamespaceUse{}
-	watched := diagnosis.Watched(slices.Concat(atLimit, control.NewMoveDelays(state).WatchedNamespaces()), reports)
+	watched := diagnosis.Watched(slices.Concat(atLimit, control.ShardedNamespaceIDs(state), control.NewMoveDelays(state).WatchedNamespaces()), reports)
 	for ids := range slices.Chunk(watched, usesPerRequest) {
 		if reports, err = n.control.UsesOf(ctx, ids); err != nil {
 			return nil, err

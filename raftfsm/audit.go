@@ -13,6 +13,8 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/audit"
 )
 
@@ -61,19 +63,24 @@ func (t *txn) appendAuditRecord(n int, p *Proposal) int {
 		Revision: t.index, At: time.UnixMilli(p.TimeMs).UTC(), Actor: p.Actor, Source: p.Source, Action: actionOf(p.Command),
 		Changes: append([]audit.FieldChange{}, t.details...), // first, so that they are never omitted
 	}
-	for i := range t.touched {
-		c, said := &t.touched[i], false
-		say := func(field, before, after string) {
-			said = true
-			if len(r.Changes) == AuditChangesMax {
-				r.Omitted++
-				return
-			}
-			r.Changes = append(r.Changes, audit.FieldChange{Record: c.record, ID: c.id, Field: field, Before: before, After: after})
+	var c touched
+	var said bool
+	say := func(field, before, after string) {
+		said = true
+		if len(r.Changes) == AuditChangesMax {
+			r.Omitted++
+			return
 		}
+		r.Changes = append(r.Changes, audit.FieldChange{Record: c.record, ID: c.id, Field: field, Before: before, After: after})
+	}
+	for _, c = range t.touched {
+		said = false
 		if compare("", c.before, c.after, false, say); !said {
 			compare("", c.before, c.after, true, say)
 		}
+	}
+	for _, c = range t.touched { // Shards come last, so that many of them don't displace the changes of tokens.
+		compareShards(shardRecords(c.before), shardRecords(c.after), say)
 	}
 	if last, err := t.txn.Last(tableAudit, indexID); err != nil {
 		panic(err) // only if the schema lacks the table
@@ -122,6 +129,9 @@ func compare(prefix string, before, after protoreflect.Message, all bool, change
 		if f.FullName() == "atoll.v1.ClusterInfo.sign_in_rules" { // Each rule is listed as a record of its own.
 			continue
 		}
+		if f.FullName() == "atoll.v1.Namespace.shards" { // See compareShards.
+			continue
+		}
 		name := prefix + string(f.Name())
 		if f.Message() != nil && !f.IsList() {
 			compare(name+".", inside(before, f), inside(after, f), all, changed)
@@ -130,6 +140,38 @@ func compare(prefix string, before, after protoreflect.Message, all bool, change
 		was, is := text(before, f, all), text(after, f, all)
 		if was != is {
 			changed(name, was, is)
+		}
+	}
+}
+
+// shardRecords returns a namespace's list of shards, or nil if m is not a namespace.
+func shardRecords(m protoreflect.Message) []*atollpb.Shard {
+	if m == nil {
+		return nil
+	}
+	n, _ := m.Interface().(*atollpb.Namespace)
+	return n.GetShards()
+}
+
+// compareShards is compare for two lists of shards, which are sorted by id. A shard that is added or removed is one change.
+func compareShards(before, after []*atollpb.Shard, changed func(field, before, after string)) {
+	name := func(s *atollpb.Shard) string { return "shards." + number(s.Id) }
+	summary := func(s *atollpb.Shard) string {
+		return fmt.Sprintf("slots %d-%d in group %d", s.FirstSlot, s.LastSlot, placement.Owner(s.Placement))
+	}
+	for len(before)+len(after) > 0 {
+		switch {
+		case len(after) == 0 || len(before) > 0 && before[0].Id < after[0].Id:
+			changed(name(before[0]), summary(before[0]), "")
+			before = before[1:]
+		case len(before) == 0 || after[0].Id < before[0].Id:
+			changed(name(after[0]), "", summary(after[0]))
+			after = after[1:]
+		default:
+			if !proto.Equal(before[0], after[0]) {
+				compare(name(after[0])+".", reflected(before[0]), reflected(after[0]), false, changed)
+			}
+			before, after = before[1:], after[1:]
 		}
 	}
 }

@@ -123,6 +123,7 @@ func drawMove(t *rapid.T, s *State) Command {
 	commands := []Command{
 		&RequestMoves{Moves: []MoveOrder{{NamespaceID: n.Id, Target: id, Reason: "r"}}, BytesPerSecond: MoveRateMin, Force: true},
 		&CancelMoves{NamespaceIDs: []uint64{n.Id}},
+		&ReserveShardID{},
 		&SetMoveRate{NamespaceID: n.Id, BytesPerSecond: uint64(id) * MoveRateMin},
 		&OpenMove{MoveRefOf(n)},
 		&RequestReshard{NamespaceID: n.Id, From: 1, Groups: []uint32{1, id}, BytesPerSecond: MoveRateMin, Force: true},

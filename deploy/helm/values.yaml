@@ -132,6 +132,7 @@ tenants: []
 #  - name: shop
 #    durability: replicated
 #    limits: {bytes: 10GiB}
+#    shards: 1 # for a new namespace; later, run `atoll ns reshard` before changing it
 #    tokens:
 #      - label: web
 #        rules: -@dangerous

@@ -47,6 +47,8 @@ func schemaOf(t *testing.T, s Setting) string {
 		return `{"type": "string"}`
 	case Labels, Selector:
 		return `{"$ref": "#/definitions/strings"}`
+	case Shards:
+		return `{"type": "integer", "minimum": 1, "maximum": 256}`
 	case Group:
 		return `{"type": "integer", "minimum": 1, "maximum": 999999}`
 	case Limits:

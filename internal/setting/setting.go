@@ -33,6 +33,7 @@ const (
 	Limits                   // Soft and hard bounds by the names in LimitNames, which an update sets or removes one by one.
 	Group                    // The id of the owning group. After the creation, only a move changes it.
 	Selector                 // Keys and values, which an update replaces as a whole.
+	Shards                   // The number of shards. After the creation, only a reshard changes it.
 )
 
 // Listing says when "atoll ns show" lists a scalar setting.

@@ -55,10 +55,10 @@ var table = []Setting{
 	},
 	{
 		Name: "cluster-mode", Field: "ClusterMode", Kind: Switch, Format: 3, Tenant: true,
-		CreateHelp: "clients see a Redis Cluster with one shard",
-		UpdateHelp: "on (clients see a Redis Cluster with one shard) or off",
-		Sample:     "false    # true: clients see a Redis Cluster with one shard",
-		Title:      "Cluster mode", FormHelp: "If on, clients see a Redis Cluster with one shard.",
+		CreateHelp: "clients see a Redis Cluster",
+		UpdateHelp: "on (clients see a Redis Cluster) or off",
+		Sample:     "false    # true: clients see a Redis Cluster",
+		Title:      "Cluster mode", FormHelp: "If on, clients see a Redis Cluster.",
 	},
 	{
 		Name: "read-only", Field: "ReadOnly", Kind: Switch, Tenant: true, Listing: ListAlways,
@@ -83,6 +83,12 @@ var table = []Setting{
 		CreateHelp: "place and later move it only among the groups with this label, KEY=VALUE; may be repeated",
 		UpdateHelp: "let it move only to groups with this label, KEY=VALUE; may be repeated, and replaces the selector; \"none\" removes the selector",
 		Title:      "Group selector", FormHelp: "The namespace is placed in, or moved to, only groups with all of these labels. One key=value on each line.",
+	},
+	{
+		Name: "shards", Field: "Shards", Kind: Shards, Format: 4, Tenant: true,
+		CreateHelp: "number of shards, up to 256, which are spread over the groups unless --group is given; with more than one,\nmost commands need their keys in one hash slot (default: 1)",
+		Sample:     "1           # up to 256; must match an existing namespace, which only ns reshard changes",
+		Title:      "Shards", FormHelp: "Up to 256, for a namespace that outgrows one group. With more than one, most commands need their keys in one hash slot. Leave it empty for one.",
 	},
 }
 

@@ -31,8 +31,8 @@ func TestRowsAreComplete(t *testing.T) {
 	for s := range All() {
 		for problem, found := range map[string]bool{
 			"no field in adminapi.Namespace":       s.state == "" && !FieldIn(s, &adminapi.Namespace{}).IsValid(),
-			"no field in adminapi.UpdateNamespace": s.Kind != Group && !FieldIn(s, &adminapi.UpdateNamespace{}).IsValid(),
-			"no flag for ns update":                s.Kind != Group && s.state == "" && s.UpdateHelp == "",
+			"no field in adminapi.UpdateNamespace": s.Kind != Group && s.Kind != Shards && !FieldIn(s, &adminapi.UpdateNamespace{}).IsValid(),
+			"no flag for ns update":                s.Kind != Group && s.Kind != Shards && s.state == "" && s.UpdateHelp == "",
 			"either a flag for ns create or a field in adminapi.CreateNamespace, but not both": s.SettableAtCreation() != (s.CreateHelp != ""),
 
 			"no sample for ns apply":          s.Kind != Selector && s.Sample == "",

@@ -63,5 +63,9 @@ func tenantView(n *adminapi.Namespace) adminapi.Namespace {
 			field.Set(setting.FieldIn(s, n))
 		}
 	}
+	out.Shards = slices.Clone(out.Shards)
+	for i := range out.Shards {
+		out.Shards[i].Group, out.Shards[i].Move = 0, nil
+	}
 	return out
 }

@@ -39,9 +39,9 @@ type drainGroupInput struct {
 
 // movePlan is the planner's input and output.
 type movePlan struct {
-	namespaces []balance.Namespace // Ordered by id.
-	command    *raftfsm.RequestMoves
-	skipped    []adminapi.Skipped
+	shards  []balance.Shard
+	command *raftfsm.RequestMoves
+	skipped []adminapi.Skipped
 }
 
 func (a *api) balanceCluster(ctx context.Context, in *PlanInput) (*reply[adminapi.MovePlan], error) {
@@ -80,20 +80,20 @@ func (a *api) planMoves(ctx context.Context, drained uint32, in *PlanInput) (*mo
 		return nil, a.toProblem(err)
 	}
 	plan := &movePlan{command: &raftfsm.RequestMoves{BytesPerSecond: in.Body.BytesPerSecond, Force: in.Body.Force, Drain: drained}}
-	if plan.namespaces, err = a.namespaceLoads(ctx, state); err != nil {
+	if plan.shards, err = a.shardLoads(ctx, state); err != nil {
 		return nil, err
 	}
 	groups, down := plannable(state, reports, selector, drained, in.Body.Force)
 	movesMax := cmp.Or(int(in.Body.MovesMax), raftfsm.MovesMax)
 	var moves []balance.Move
 	if drained == 0 {
-		moves, plan.skipped = balance.Balance(groups, plan.namespaces, movesMax), down
+		moves, plan.skipped = balance.Balance(groups, plan.shards, movesMax), down
 	} else {
-		moves = balance.Drain(drained, groups, plan.namespaces, movesMax)
+		moves = balance.Drain(drained, groups, plan.shards, movesMax)
 	}
 	for _, m := range moves {
 		if m.To == 0 {
-			plan.skipped = append(plan.skipped, adminapi.Skipped{Group: m.Group, Namespace: state.Namespace(m.ID).Name, Reason: m.Reason})
+			plan.skipped = append(plan.skipped, skippedShard(state.Shard(placement.ShardID(m.ID)), m.Group, m.Reason))
 		} else {
 			plan.command.Moves = append(plan.command.Moves, raftfsm.MoveOrder{NamespaceID: m.ID, Target: m.To, Reason: m.Reason})
 		}
@@ -126,19 +126,17 @@ func plannable(state *raftfsm.State, reports []control.Report, selector []raftfs
 	return groups, down
 }
 
-// namespaceLoads returns the active namespaces with their reported usage, ordered by id.
-func (a *api) namespaceLoads(ctx context.Context, state *raftfsm.State) ([]balance.Namespace, error) {
-	var list []balance.Namespace
+// shardLoads returns the active shards with their reported usage, ordered by namespace id and slot.
+func (a *api) shardLoads(ctx context.Context, state *raftfsm.State) ([]balance.Shard, error) {
+	var list []balance.Shard
 	var ids []uint64
+	first := map[uint64]int{}                    // The index in list of each namespace's first shard.
 	matching := make(map[string]map[uint32]bool) // The groups that match each selector.
 	for n := range state.AllNamespaces() {
 		if n.State != atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE {
 			continue
 		}
-		one := balance.Namespace{ID: n.Id, Group: placement.Owner(n.Placement), Pinned: n.Id == state.Cluster().DefaultNamespaceId}
-		if placement.Moving(n.Placement) {
-			one.Group, one.Pinned = n.Placement.Request.Target, true
-		}
+		var allows func(group uint32) bool
 		if selector := n.Placement.GetSelector(); len(selector) > 0 {
 			key := fmt.Sprint(selector)
 			if matching[key] == nil {
@@ -148,9 +146,16 @@ func (a *api) namespaceLoads(ctx context.Context, state *raftfsm.State) ([]balan
 				}
 			}
 			groups := matching[key]
-			one.Allows = func(group uint32) bool { return groups[group] }
+			allows = func(group uint32) bool { return groups[group] }
 		}
-		list, ids = append(list, one), append(ids, n.Id)
+		ids, first[n.Id] = append(ids, n.Id), len(list)
+		for _, s := range placement.ActiveShards(n) {
+			one := balance.Shard{ID: uint64(s.ID), Group: s.Owner(), Allows: allows, Pinned: n.Id == state.Cluster().DefaultNamespaceId || placement.Resharding(n)}
+			if isMoving(s.Placement) {
+				one.Group, one.Pinned = s.Placement.Request.Target, true
+			}
+			list = append(list, one)
+		}
 	}
 	for page := range slices.Chunk(ids, usagePage) {
 		reports, err := a.Control.UsesOf(ctx, page)
@@ -159,13 +164,16 @@ func (a *api) namespaceLoads(ctx context.Context, state *raftfsm.State) ([]balan
 		}
 		for _, r := range reports {
 			for _, use := range r.NamespaceUses {
-				i, found := slices.BinarySearch(ids, use.NamespaceId)
-				owner := state.OwnerGroup(state.Namespace(use.NamespaceId))
-				if !found || !r.Live || !raftfsm.HasMember(owner, r.NodeId) {
+				at, found := first[use.NamespaceId]
+				if !found || !r.Live {
 					continue
 				}
-				if list[i].Load += use.CommandsPerSecond; r.NodeId == owner.Primary {
-					list[i].Bytes = use.Bytes
+				for i, s := range placement.ActiveShards(state.Namespace(use.NamespaceId)) {
+					if part, owner := control.ShardUseIn(use, s), state.Group(s.Owner()); part != nil && raftfsm.HasMember(owner, r.NodeId) {
+						if list[at+i].Load += part.CommandsPerSecond; r.NodeId == owner.Primary {
+							list[at+i].Bytes = part.Bytes
+						}
+					}
 				}
 			}
 		}
@@ -186,16 +194,16 @@ func (a *api) queueMoves(ctx context.Context, plan *movePlan, in *PlanInput) (*r
 	}
 	// A command without moves returns the revision of the previous change, which may be another request for moves.
 	queued := len(plan.command.Moves) > 0 || result.Repeated
-	out := adminapi.MovePlan{Moves: []adminapi.PlannedMove{}, Skipped: append(plan.skipped, plan.unplannedNamespaces(state)...)}
-	for _, usage := range plan.namespaces {
-		n := state.Namespace(usage.ID)
-		p := n.GetPlacement()
-		if queued && p.GetRequest().GetRevision() == result.Revision || placement.Moving(p) && placement.Owner(p) == plan.command.Drain {
-			out.Moves = append(out.Moves, adminapi.PlannedMove{Move: *moveJSON(raftfsm.RootShard(n), nil), Bytes: usage.Bytes, CommandsPerSecond: usage.Load})
+	out := adminapi.MovePlan{Moves: []adminapi.PlannedMove{}, Skipped: append(plan.skipped, plan.unplannedShards(state)...)}
+	for _, usage := range plan.shards {
+		s := state.Shard(placement.ShardID(usage.ID))
+		p := s.Placement
+		if queued && p.GetRequest().GetRevision() == result.Revision || isMoving(p) && placement.Owner(p) == plan.command.Drain {
+			out.Moves = append(out.Moves, adminapi.PlannedMove{Move: *moveJSON(s, nil), Bytes: usage.Bytes, CommandsPerSecond: usage.Load})
 		}
 	}
 	for n := range state.NamespacesInGracePeriod(0) {
-		if placement.Owner(n.Placement) == plan.command.Drain {
+		if slices.Contains(raftfsm.OwnerGroupIDs(n), plan.command.Drain) {
 			out.Deleted = append(out.Deleted, deletedJSON(state, n))
 		}
 	}
@@ -203,20 +211,41 @@ func (a *api) queueMoves(ctx context.Context, plan *movePlan, in *PlanInput) (*r
 	return &reply[adminapi.MovePlan]{out}, nil
 }
 
-// unplannedNamespaces returns the namespaces that a drain leaves in its group although the planner hasn't skipped them. state has
+// unplannedShards returns the shards that a drain leaves in its group although the planner hasn't skipped them. state has
 // the drain.
-func (p *movePlan) unplannedNamespaces(state *raftfsm.State) (missed []adminapi.Skipped) {
-	drained, skipped := p.command.Drain, map[string]bool{}
+func (p *movePlan) unplannedShards(state *raftfsm.State) (missed []adminapi.Skipped) {
+	drained, skipped := p.command.Drain, map[adminapi.Skipped]bool{}
+	if drained == 0 {
+		return nil
+	}
 	for _, s := range p.skipped {
-		skipped[s.Namespace] = true
+		s.Reason = ""
+		skipped[s] = true
 	}
 	for n := range state.Namespaces("") {
-		switch moving := placement.Moving(n.Placement); {
-		case moving && n.Placement.Request.Target == drained:
-			missed = append(missed, adminapi.Skipped{Group: drained, Namespace: n.Name, Reason: "it is being moved to this group: cancel that move, or drain the group again"})
-		case !moving && placement.Owner(n.Placement) == drained && !skipped[n.Name] && n.Id != state.Cluster().DefaultNamespaceId:
-			missed = append(missed, adminapi.Skipped{Group: drained, Namespace: n.Name, Reason: "it arrived in the group after the plan was made: drain the group again"})
+		for _, s := range raftfsm.ActiveShards(n) {
+			arrives := placement.Moving(s.Placement) && slices.Contains(placement.Targets(s.Placement.Request), drained)
+			stays := !isMoving(s.Placement) && s.Owner() == drained
+			switch {
+			case (arrives || stays) && placement.Resharding(n):
+				missed = append(missed, skippedShard(s, drained, "the namespace is being resharded: drain the group again afterwards"))
+			case arrives:
+				missed = append(missed, skippedShard(s, drained, "it is being moved to this group: cancel that move, or drain the group again"))
+			case stays && !skipped[skippedShard(s, drained, "")] && n.Id != state.Cluster().DefaultNamespaceId:
+				missed = append(missed, skippedShard(s, drained, "it arrived in the group after the plan was made: drain the group again"))
+			}
 		}
 	}
 	return missed
+}
+
+// isMoving reports whether a shard has a queued or running move that is not a split.
+func isMoving(p *atollpb.Placement) bool { return placement.Moving(p) && !placement.Splitting(p) }
+
+func skippedShard(s raftfsm.Shard, group uint32, reason string) adminapi.Skipped {
+	out := adminapi.Skipped{Group: group, Namespace: s.Tenant.Name, Reason: reason}
+	if !s.IsRoot() {
+		out.Shard = uint64(s.ID)
+	}
+	return out
 }

@@ -227,7 +227,7 @@ func TestDrainIsOneChangeAndObeysSelectors(t *testing.T) {
 	}
 	// A plan that was made before "fast" came to the group.
 	early := &movePlan{command: &raftfsm.RequestMoves{Drain: 2}}
-	if missed := early.unplannedNamespaces(w.State()); len(missed) != 1 || missed[0].Namespace != "fast" {
+	if missed := early.unplannedShards(w.State()); len(missed) != 1 || missed[0].Namespace != "fast" {
 		t.Errorf("missed: %+v", missed)
 	}
 

@@ -6,11 +6,15 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/metadata/internal/nameindex"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
+
+// pageShardsMax ends a page of namespaces early, so that it stays within the size of a reply that clients accept.
+const pageShardsMax = 8 * placement.ShardsMax
 
 type listNamespacesInput struct {
 	PageParams
@@ -61,6 +65,13 @@ func (a *api) listNamespaces(ctx context.Context, in *listNamespacesInput) (*rep
 		one.Importing = locked
 		return one, true
 	}, name)
+	shards := 0
+	for i, n := range out.Namespaces {
+		if shards += len(n.Shards); shards > pageShardsMax && name(n) != "" {
+			out.Namespaces, out.Next = out.Namespaces[:i], name(out.Namespaces[i-1])
+			break
+		}
+	}
 	if in.Usage {
 		if err := a.addUsage(ctx, state, out.Namespaces); err != nil {
 			return nil, err

@@ -17,7 +17,7 @@ import (
 func settingJSON(s setting.Setting) string {
 	value := map[setting.Kind]string{
 		setting.Switch: "true", setting.Word: `"` + s.Example + `"`, setting.Text: `"` + s.Example + `"`,
-		setting.Labels: `{"a":"b"}`, setting.Limits: `{"keys":{"hard":5}}`, setting.Group: "1", setting.Selector: `{"a":"b"}`,
+		setting.Labels: `{"a":"b"}`, setting.Limits: `{"keys":{"hard":5}}`, setting.Group: "1", setting.Shards: "2", setting.Selector: `{"a":"b"}`,
 	}[s.Kind]
 	return fmt.Sprintf("%q:%s", s.JSONName(), value)
 }
@@ -26,6 +26,9 @@ func settingJSON(s setting.Setting) string {
 func hasSetting(t *testing.T, s setting.Setting, n adminapi.Namespace) bool {
 	if s.IsScalar() {
 		return s.Value(&n) == s.NonDefaultValue()
+	}
+	if s.Kind == setting.Shards {
+		return len(n.Shards) == 2
 	}
 	data, err := json.Marshal(n)
 	if err != nil {
@@ -54,6 +57,9 @@ func TestEverySetting(t *testing.T) {
 			if s.SettableAtCreation() {
 				change(http.MethodPost, "/v1/namespaces", "created", `"name":"created",`+settingJSON(s))
 			}
+			if s.Kind == setting.Shards { // No update changes it; shards_test.go has its cases.
+				return
+			}
 			w.must(&raftfsm.CreateNamespace{Name: "acme"})
 			if s.Kind != setting.Group {
 				change(http.MethodPatch, "/v1/namespaces/acme", "acme", settingJSON(s))
@@ -78,7 +84,7 @@ func TestEverySetting(t *testing.T) {
 // A row's Format must be the first format version in which the state machine accepts the setting.
 func TestFormatOfEverySetting(t *testing.T) {
 	for s := range setting.All() {
-		if s.Kind == setting.Group { // An older cluster has no other group to ask for.
+		if s.Kind == setting.Group || s.Kind == setting.Shards { // An update has no such fields.
 			continue
 		}
 		for format := max(s.Format, 2) - 1; format <= max(s.Format, 1); format++ {

@@ -2,8 +2,11 @@ package admin
 
 import (
 	"context"
+	"maps"
 	"slices"
 
+	"github.com/atolldb/atoll/internal/hashslot"
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/metadata/internal/pressure"
 	"github.com/atolldb/atoll/raftfsm"
@@ -11,9 +14,35 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// usageJSON combines the usage of a namespace that the live nodes have reported, or returns nil if none has. Every node
-// of the group holds the same data, so keys and bytes are taken from the primary alone.
-func usageJSON(primary string, reports []control.Report, id uint64, limits map[string]adminapi.Limit) *adminapi.NamespaceUsage {
+// setUsage adds the usage that the live nodes have reported to the description of a namespace and its shards. Every node
+// of a group holds the same data, so keys and bytes are taken from the primaries alone.
+func setUsage(out *adminapi.Namespace, state *raftfsm.State, reports []control.Report) {
+	n, usage := state.Namespace(out.ID), usageJSON(reports, out.ID, out.Limits)
+	if out.Usage = usage; usage == nil {
+		return
+	}
+	parts, total := control.LiveShardUses(state, reports, n)
+	for i, s := range out.Shards {
+		if part := parts[i]; part != nil {
+			out.Shards[i].Usage = &adminapi.ShardUsage{
+				Keys: part.Keys, Bytes: part.Bytes, CommandsPerSecond: part.CommandsPerSecond, ExecutionMsPerSecond: float64(part.ExecutionNsPerSecond) / 1e6,
+				PercentOfHard: pressure.PercentOfShares(n.Limits, hashslot.Range{First: s.FirstSlot, Last: s.LastSlot}, part),
+			}
+		}
+	}
+	if total != nil {
+		usage.Keys, usage.Bytes = &total.Keys, &total.Bytes
+		maps.Copy(usage.PercentOfHard, pressure.PercentOfShares(n.Limits, hashslot.All(), total))
+	}
+	if placement.Sharded(n) {
+		usage.OverSoft = append(usage.OverSoft, pressure.OverSoft(n, total.GetKeys(), total.GetBytes())...)
+	}
+	slices.Sort(usage.OverSoft)
+	usage.OverSoft = slices.Compact(usage.OverSoft)
+}
+
+// usageJSON sums the connections and rates of a namespace that the live nodes have reported, or returns nil if none has.
+func usageJSON(reports []control.Report, id uint64, limits map[string]adminapi.Limit) *adminapi.NamespaceUsage {
 	var out *adminapi.NamespaceUsage
 	for _, r := range reports {
 		i := slices.IndexFunc(r.GetNamespaceUses(), func(u *atollpb.NamespaceUse) bool { return u.NamespaceId == id })
@@ -28,10 +57,6 @@ func usageJSON(primary string, reports []control.Report, id uint64, limits map[s
 			"connections": uint64(use.Connections), "commands_per_second": use.CommandsPerSecond,
 			"in_bytes_per_second": use.InBytesPerSecond, "out_bytes_per_second": use.OutBytesPerSecond,
 			"execution_ms_per_second": use.ExecutionNsPerSecond / 1e6,
-		}
-		if r.NodeId == primary {
-			out.Keys, out.Bytes = &use.Keys, &use.Bytes
-			used["keys"], used["bytes"] = use.Keys, use.Bytes
 		}
 		for name, n := range used {
 			if hard := limits[name].Hard; hard > 0 {
@@ -48,10 +73,6 @@ func usageJSON(primary string, reports []control.Report, id uint64, limits map[s
 			out.LimitedAt = &at
 		}
 		out.OverSoft = append(out.OverSoft, use.OverSoft...)
-	}
-	if out != nil {
-		slices.Sort(out.OverSoft)
-		out.OverSoft = slices.Compact(out.OverSoft)
 	}
 	return out
 }
@@ -72,13 +93,12 @@ func nodeLoadJSON(state *raftfsm.State, l *atollpb.NodeLoad) *adminapi.NodeLoad 
 	return out
 }
 
-// importing reports whether data is being imported into a namespace, which locks the namespace. It uses the primary's
-// last status report.
+// importing reports whether data is being imported into a namespace, which locks the namespace. It uses the last
+// status reports of its primaries.
 func importing(state *raftfsm.State, reports []control.Report, n *atollpb.Namespace) bool {
-	primary := state.OwnerGroup(n).GetPrimary()
 	return slices.ContainsFunc(reports, func(r control.Report) bool {
 		_, locked := slices.BinarySearch(r.GetImportingNamespaces(), n.Id)
-		return locked && r.GetNodeId() == primary
+		return locked && slices.ContainsFunc(raftfsm.OwnerGroupIDs(n), func(g uint32) bool { return state.Group(g).GetPrimary() == r.GetNodeId() })
 	})
 }
 
@@ -101,8 +121,7 @@ func (a *api) addUsage(ctx context.Context, state *raftfsm.State, page []adminap
 		}
 	}
 	for i := range page {
-		primary := state.OwnerGroup(state.Namespace(page[i].ID)).GetPrimary()
-		page[i].Usage = usageJSON(primary, uses[page[i].ID], page[i].ID, page[i].Limits)
+		setUsage(&page[i], state, uses[page[i].ID])
 	}
 	return nil
 }

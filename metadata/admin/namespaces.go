@@ -122,7 +122,7 @@ func (a *api) getNamespace(ctx context.Context, in *NamespaceInput) (*tagged[adm
 	}
 	out := namespaceJSON(n)
 	out.Importing, out.ClientURL = importing(callerOf(ctx).state, reports, n), a.clientURL(callerOf(ctx).state)
-	out.Usage = usageJSON(callerOf(ctx).state.OwnerGroup(n).GetPrimary(), reports, n.Id, out.Limits)
+	setUsage(&out, callerOf(ctx).state, reports)
 	if callerOf(ctx).isTenant() {
 		return &tagged[adminapi.Namespace]{Body: tenantView(&out)}, nil
 	}

@@ -66,7 +66,7 @@ func (r *exampleRecords) createRequest() adminapi.CreateNamespace {
 	}
 	in.Name, in.Durability, in.Labels, in.Token = r.bare.Name, r.bare.Durability, r.bare.Labels, &r.asked
 	in.Limits = map[string]adminapi.SetLimit{"keys": {Soft: 800, Hard: 1000}}
-	in.Group, in.GroupSelector = 1, map[string]string{"disk": "nvme"}
+	in.Shards, in.Group, in.GroupSelector = 1, 1, map[string]string{"disk": "nvme"}
 	return in
 }
 

@@ -1,15 +1,16 @@
 package control
 
 import (
+	"math"
 	"slices"
 	"strconv"
 	"time"
 
-	"github.com/atolldb/atoll/internal/placement"
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/metric"
-	"github.com/prometheus/client_golang/prometheus"
 )
 
 // reading holds the counts of data nodes and groups for one scrape of the leader's metrics.
@@ -22,7 +23,7 @@ type reading struct {
 // failovers, only the leader reports values.
 func Metrics(controller func() *Controller) []prometheus.Collector {
 	of := metric.Of[reading]
-	return []prometheus.Collector{clocks(controller), groups(controller), groupSizes(controller), groupPrimaries(controller), drainedGroups(controller), inSync(controller), failovers(controller), moves(controller), backups(controller), groupBackups(controller), metric.New(nil, func(emit func(reading, ...string)) {
+	return []prometheus.Collector{clocks(controller), groups(controller), groupSizes(controller), shardedSizes(controller), groupPrimaries(controller), drainedGroups(controller), inSync(controller), failovers(controller), moves(controller), backups(controller), groupBackups(controller), metric.New(nil, func(emit func(reading, ...string)) {
 		c := controller()
 		if _, ok := c.leaderTerm(); !ok {
 			return
@@ -106,7 +107,9 @@ func groupSizes(controller func() *Controller) prometheus.Collector {
 		}
 		state, reports, owned := c.node.State(), c.localReports(&atollpb.ReportsRequest{}), map[uint32]int{}
 		for n := range state.Namespaces("") {
-			owned[placement.Owner(n.Placement)]++
+			for _, group := range raftfsm.OwnerGroupIDs(n) {
+				owned[group]++
+			}
 		}
 		for g := range state.Groups() {
 			if !raftfsm.Vacant(g) {
@@ -114,9 +117,26 @@ func groupSizes(controller func() *Controller) prometheus.Collector {
 			}
 		}
 	},
-		metric.Of("atoll_group_namespaces", "Namespaces that the group owns. Reported by the metadata leader.", func(s groupSize) float64 { return float64(s.namespaces) }),
+		metric.Of("atoll_group_namespaces", "Namespaces that the group owns, wholly or in part. Reported by the metadata leader.", func(s groupSize) float64 { return float64(s.namespaces) }),
 		metric.Of("atoll_group_free_bytes", "The least free disk space among the group's live members. Reported by the metadata leader.", func(s groupSize) float64 { return float64(s.FreeBytes) }),
 		metric.Of("atoll_group_draining", "1 while the group takes no new namespaces. Reported by the metadata leader.", func(s groupSize) float64 { return metric.Bool(s.draining) }),
+	)
+}
+
+// shardedSizes reports the sizes of sharded namespaces, of which each data node has only a part.
+func shardedSizes(controller func() *Controller) prometheus.Collector {
+	type size struct{ keys, bytes float64 }
+	return metric.New([]string{"namespace"}, func(emit func(size, ...string)) {
+		for n, total := range controller().shardedTotals {
+			if total != nil {
+				emit(size{float64(total.Keys), float64(total.Bytes)}, n.Name)
+			} else {
+				emit(size{math.NaN(), math.NaN()}, n.Name)
+			}
+		}
+	},
+		metric.Of("atoll_control_sharded_keys", "Keys in all shards of a sharded namespace, or NaN while a shard is not reported. Reported by the metadata leader.", func(s size) float64 { return s.keys }),
+		metric.Of("atoll_control_sharded_bytes", "Size of all shards of a sharded namespace, or NaN while a shard is not reported. Reported by the metadata leader.", func(s size) float64 { return s.bytes }),
 	)
 }
 

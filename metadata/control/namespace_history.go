@@ -30,9 +30,12 @@ func (c *Controller) localUsageHistory(id uint64) []*atollpb.UsagePoint {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	size := c.reportedNamespaceSize(n, g.GetPrimary())
+	if placement.Sharded(n) { // The reports of any group may cover a step.
+		size, moved = c.reportedSizeOfShards(state, n, "", nil), time.Now()
+	}
 	return c.history.Points(time.Now(), history.Query{
-		ID: id, Created: time.UnixMilli(n.CreatedMs), Primary: g.GetPrimary(), Members: g.GetReplicas(), Size: c.reportedNamespaceSize(n, g.GetPrimary()),
-		Moved: moved,
+		ID: id, Created: time.UnixMilli(n.CreatedMs), Primary: g.GetPrimary(), Members: g.GetReplicas(), Size: size, Moved: moved,
 	})
 }
 
@@ -52,6 +55,20 @@ func (c *Controller) reportedNamespaceSize(n *atollpb.Namespace, primary string)
 	return &history.Size{Keys: use.GetKeys(), Bytes: use.GetBytes()}
 }
 
+// reportedSizeOfShards is reportedNamespaceSize for a sharded namespace. latest replaces what is stored for one node.
+func (c *Controller) reportedSizeOfShards(state *raftfsm.State, n *atollpb.Namespace, node string, latest *atollpb.NamespaceUse) *history.Size {
+	_, total := sumShards(n, func(group uint32) *atollpb.NamespaceUse {
+		if primary := state.Group(group).GetPrimary(); primary != node {
+			return c.reports[primary].uses.forNamespace(n.Id)
+		}
+		return latest
+	})
+	if total == nil {
+		return nil
+	}
+	return &history.Size{Keys: total.Keys, Bytes: total.Bytes}
+}
+
 // addToHistory records what a report says about one namespace. group is the reporting node's group. The caller must hold
 // mu, and must not have stored the use yet.
 func (c *Controller) addToHistory(state *raftfsm.State, group *atollpb.Group, r *atollpb.NodeReport, use *atollpb.NamespaceUse, now time.Time) {
@@ -59,15 +76,26 @@ func (c *Controller) addToHistory(state *raftfsm.State, group *atollpb.Group, r 
 	// Looking up the namespace is the main cost of a report. A replica's sample needs it only to start a history.
 	if isNew, isPrimary := !c.history.Has(now, use.NamespaceId), r.NodeId == group.GetPrimary(); isNew || isPrimary {
 		n := state.Namespace(use.NamespaceId)
-		if n == nil {
+		switch {
+		case n == nil:
 			return
+		case placement.Sharded(n):
+			if isNew {
+				sample.Before = c.reportedSizeOfShards(state, n, "", nil)
+			}
+			if size := c.reportedSizeOfShards(state, n, r.NodeId, use); size != nil {
+				sample.Size, sample.Owner = *size, true
+			} else if isNew { // The history would begin with the size of a part.
+				return
+			}
+		default:
+			if isNew {
+				sample.Before = c.reportedNamespaceSize(n, state.OwnerGroup(n).GetPrimary())
+			}
+			// The target of a move reports the size as zero until its view shows that it is the owner.
+			sample.Owner = isPrimary && placement.Owner(n.Placement) == group.Id &&
+				(use.Keys > 0 || n.Placement.GetPlacedBy() == 0 || r.ViewRevision >= n.ModifiedRevision)
 		}
-		if isNew {
-			sample.Before = c.reportedNamespaceSize(n, state.OwnerGroup(n).GetPrimary())
-		}
-		// The target of a move reports the size as zero until its view shows that it is the owner.
-		sample.Owner = isPrimary && placement.Owner(n.Placement) == group.Id &&
-			(use.Keys > 0 || n.Placement.GetPlacedBy() == 0 || r.ViewRevision >= n.ModifiedRevision)
 	}
 	c.history.Add(now, use.NamespaceId, sample)
 }

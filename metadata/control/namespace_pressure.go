@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/metadata/internal/nameindex"
 	"github.com/atolldb/atoll/metadata/internal/pressure"
 	"github.com/atolldb/atoll/raftfsm"
@@ -77,7 +76,7 @@ func (c *Controller) NamespacesByLoad(ctx context.Context, sort, search string, 
 	}
 	// The leader may run an earlier release, so fetch the usage of every match.
 	found, ranking := c.names.Search(nameindex.NewQuery(search, labels), ""), pressure.NewRanking()
-	all := idsOf(found)
+	all, primaries := idsOf(found), groupsByPrimary(found.State)
 	for ids := range slices.Chunk(all, usesPerRequest) {
 		reports, err := c.UsesOf(ctx, ids)
 		if err != nil {
@@ -88,8 +87,7 @@ func (c *Controller) NamespacesByLoad(ctx context.Context, sort, search string, 
 			clock, _ := r.estimateNodeTime()
 			for _, use := range r.NamespaceUses {
 				if s := scores[use.NamespaceId]; s != nil {
-					primary := found.State.OwnerGroup(s.Namespace).GetPrimary()
-					s.Add(pressure.Use{NamespaceUse: use, Live: r.Live, Primary: r.NodeId == primary, ClockMs: clock.UnixMilli()})
+					s.Add(pressure.Use{NamespaceUse: use, Live: r.Live, PrimaryOf: primaries[r.NodeId], ClockMs: clock.UnixMilli()})
 				}
 			}
 		}
@@ -153,12 +151,15 @@ func (c *Controller) localNamespacesByPressure(q *atollpb.PressureQuery) []uint6
 	return c.ranker.ranking.TopAmong(int(q.Limit), idsOf(found))
 }
 
-// runRanking maintains the ranking until ctx ends.
+// runRanking maintains the ranking, and logs exceeded soft limits, until ctx ends.
 func (c *Controller) runRanking(ctx context.Context) {
+	minutes := time.Tick(time.Minute)
 	for {
 		select {
 		case <-ctx.Done():
 			return
+		case <-minutes:
+			c.logSoftLimits()
 		case now := <-time.After(tick):
 			c.maintainRanking(now)
 		}
@@ -241,12 +242,17 @@ func newScores(state *raftfsm.State, ids []uint64) map[uint64]*pressure.Score {
 	return scores
 }
 
-// reportingNodes lists the registered nodes that have reported. The caller must hold mu.
-func (c *Controller) reportingNodes(state *raftfsm.State, now time.Time) (nodes []rankedNode) {
+func groupsByPrimary(state *raftfsm.State) map[string]uint32 {
 	primaries := map[string]uint32{}
 	for g := range state.Groups() {
 		primaries[g.Primary] = g.Id
 	}
+	return primaries
+}
+
+// reportingNodes lists the registered nodes that have reported. The caller must hold mu.
+func (c *Controller) reportingNodes(state *raftfsm.State, now time.Time) (nodes []rankedNode) {
+	primaries := groupsByPrimary(state)
 	for node := range state.Nodes() {
 		if last, ok := c.reports[node.Id]; ok && last.report.Incarnation == node.Incarnation {
 			nodes = append(nodes, rankedNode{node.Id, last.uses, now.Sub(last.at) <= c.livenessTimeout(), primaries[node.Id]})
@@ -275,7 +281,7 @@ func (c *Controller) scoreNamespaces(scores map[uint64]*pressure.Score) {
 		clockMs := last.report.GetTimeMs() + time.Since(last.at).Milliseconds()
 		for _, use := range uses {
 			if s := scores[use.GetNamespaceId()]; s != nil && use != nil {
-				s.Add(pressure.Use{NamespaceUse: use, Live: node.live, Primary: node.primaryOf == placement.Owner(s.Namespace.Placement), ClockMs: clockMs})
+				s.Add(pressure.Use{NamespaceUse: use, Live: node.live, PrimaryOf: node.primaryOf, ClockMs: clockMs})
 			}
 		}
 	}

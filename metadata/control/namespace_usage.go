@@ -85,7 +85,10 @@ func sameUse(a, b *atollpb.NamespaceUse) bool {
 		a.CommandsPerSecond == b.CommandsPerSecond && a.InBytesPerSecond == b.InBytesPerSecond &&
 		a.OutBytesPerSecond == b.OutBytesPerSecond && slices.Equal(a.OverSoft, b.OverSoft) &&
 		a.ExecutionNsPerSecond == b.ExecutionNsPerSecond && a.DiskReadBytesPerSecond == b.DiskReadBytesPerSecond &&
-		a.LoggedBytesPerSecond == b.LoggedBytesPerSecond && a.LatencyMeanNs == b.LatencyMeanNs && a.LatencyP99Ns == b.LatencyP99Ns
+		a.LoggedBytesPerSecond == b.LoggedBytesPerSecond && a.LatencyMeanNs == b.LatencyMeanNs && a.LatencyP99Ns == b.LatencyP99Ns &&
+		slices.EqualFunc(a.Shards, b.Shards, func(a, b *atollpb.ShardUse) bool {
+			return a.ShardId == b.ShardId && a.Keys == b.Keys && a.Bytes == b.Bytes
+		})
 }
 
 // pruneDeleted removes the entries of namespaces and tokens that no longer exist.

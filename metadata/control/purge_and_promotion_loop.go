@@ -89,7 +89,7 @@ func graceOver(state *raftfsm.State, now time.Time, reports []Report) (ids []uin
 		}
 	}
 	for namespace := range state.NamespacesByPurgeTime() {
-		if namespace.PurgeAtMs <= now.UnixMilli() && down[state.OwnerGroup(namespace).GetPrimary()] {
+		if namespace.PurgeAtMs <= now.UnixMilli() && slices.ContainsFunc(raftfsm.OwnerGroupIDs(namespace), func(g uint32) bool { return down[state.Group(g).GetPrimary()] }) {
 			continue
 		}
 		late := now.Sub(time.UnixMilli(namespace.PurgeAtMs))

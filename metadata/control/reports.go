@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -53,7 +54,8 @@ func (c *Controller) requestReportsFromLeader(ctx context.Context, r *atollpb.Re
 		return nil, err
 	}
 	r.ClusterId = c.node.ClusterID()
-	response, err := leader.Reports(ctx, r)
+	const responseBytesMax = 64 << 20 // Enough for the usage of 1,000 namespaces with 256 shards each on five nodes.
+	response, err := leader.Reports(ctx, r, grpc.MaxCallRecvMsgSize(responseBytesMax))
 	if err != nil {
 		return nil, fmt.Errorf("the request to the leader for the data nodes' status reports failed: %w: %w", consensus.ErrNoLeader, err)
 	}

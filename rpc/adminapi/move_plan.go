@@ -17,12 +17,12 @@ type PlanMoves struct {
 // MovePlan is the response to PlanMoves. The moves are queued, and run in the background a few at a time.
 type MovePlan struct {
 	Change
-	Moves   []PlannedMove      `json:"moves" doc:"ordered by namespace id; for a drain, this includes the group's moves that were already under way"`
+	Moves   []PlannedMove      `json:"moves" doc:"ordered by the id of the namespace, and then by slot; for a drain, this includes the group's moves that were already under way"`
 	Skipped []Skipped          `json:"skipped,omitempty" doc:"the namespaces that a drain has to leave in the group, or the groups that a balance could not include"`
 	Deleted []DeletedNamespace `json:"deleted,omitempty" doc:"for a drain, the group's deleted namespaces that can still be undeleted; the group can't be removed until they are purged"`
 }
 
-// PlannedMove is a move with the usage of its namespace.
+// PlannedMove is a move with the usage of its shard.
 type PlannedMove struct {
 	Move
 	Bytes             uint64 `json:"bytes"`
@@ -33,6 +33,7 @@ type PlannedMove struct {
 type Skipped struct {
 	Group     uint32 `json:"group"`
 	Namespace string `json:"namespace,omitempty" doc:"absent if the whole group was left out"`
+	Shard     uint64 `json:"shard,omitempty" doc:"absent unless the namespace has several shards"`
 	Reason    string `json:"reason"`
 }
 

@@ -59,8 +59,8 @@ type SetLimit struct {
 
 // NamespaceUsage is a namespace's resource usage, as last reported by the live nodes.
 type NamespaceUsage struct {
-	Keys              *uint64  `json:"keys,omitempty" doc:"number of keys on the primary; absent while the primary is not live"`
-	Bytes             *uint64  `json:"bytes,omitempty" doc:"size of the keys and values on the primary; absent while the primary is not live"`
+	Keys              *uint64  `json:"keys,omitempty" doc:"number of keys on the primary, summed over the shards; absent unless the primary of each is live"`
+	Bytes             *uint64  `json:"bytes,omitempty" doc:"size of the keys and values on the primary, summed over the shards; absent unless the primary of each is live"`
 	Connections       uint64   `json:"connections" doc:"number of connections; like the rates, it is summed over all live nodes"`
 	CommandsPerSecond uint64   `json:"commands_per_second" doc:"command rate, measured over one second"`
 	InBytesPerSecond  uint64   `json:"in_bytes_per_second"`

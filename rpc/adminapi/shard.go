@@ -2,6 +2,7 @@ package adminapi
 
 import (
 	"net/http"
+	"slices"
 )
 
 // Shard is the keys of a namespace in a fixed range of hash slots.
@@ -21,6 +22,16 @@ type ShardUsage struct {
 	CommandsPerSecond    uint64            `json:"commands_per_second"`
 	ExecutionMsPerSecond float64           `json:"execution_ms_per_second,omitempty" doc:"time spent executing commands; 1000 is one processor"`
 	PercentOfHard        map[string]uint64 `json:"percent_of_hard,omitempty" doc:"percentage in use of the shard's share of the hard limits on keys and bytes, rounded down"`
+}
+
+// Groups returns the ids of the groups that own the namespace's shards, in ascending order.
+func (n Namespace) Groups() []uint32 {
+	groups := []uint32{max(n.Group, 1)} // Older releases don't name their only group.
+	for _, s := range n.Shards {
+		groups = append(groups, max(s.Group, 1))
+	}
+	slices.Sort(groups)
+	return slices.Compact(groups)
 }
 
 // WithShard makes a request about a move or an assignment apply to one shard. A namespace with several shards needs it. The id 0

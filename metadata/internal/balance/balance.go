@@ -1,4 +1,4 @@
-// Package balance plans which namespaces move to which groups, to drain a group or to even out the cluster. Its
+// Package balance plans which shards move to which groups, to drain a group or to even out the cluster. Its
 // functions are pure, and the same input gives the same plan.
 //
 // Each group has a fair share of two resources. Its share of the cluster's bytes is proportional to the size of its
@@ -7,7 +7,7 @@
 //
 // Finding the best assignment is bin packing, and moves are expensive, so the planner is greedy. It takes the group with
 // the highest utilization, and picks the one move that most lowers the higher utilization of source and target. A
-// namespace moves at most once in a plan, and a move must bring a clear gain, so repeated plans don't move a namespace
+// shard moves at most once in a plan, and a move must bring a clear gain, so repeated plans don't move a shard
 // back and forth.
 package balance
 
@@ -26,11 +26,11 @@ const (
 	// Fair shares are at least this large, so that a nearly empty or idle cluster counts as balanced.
 	fairBytesMin = 1 << 20
 	fairLoadMin  = 100
-	// roomFactor is how many times its size a namespace needs in free space. For a while, the target has the rows both
+	// roomFactor is how many times its size a shard needs in free space. For a while, the target has the rows both
 	// in its log and in its tables.
 	roomFactor = 2
-	// targetsTried is the number of least used groups that are tried for a namespace, among those that can take it. It
-	// keeps a plan for 100 groups and 100,000 namespaces quick.
+	// targetsTried is the number of least used groups that are tried for a shard, among those that can take it. It
+	// keeps a plan for 100 groups and 100,000 shards quick.
 	targetsTried = 4
 )
 
@@ -39,26 +39,26 @@ type Group struct {
 	ID            uint32
 	FreeBytes     uint64
 	CapacityBytes uint64 // 0 if unknown. All groups then have equal shares.
-	// Accepts reports whether namespaces of the source group may move to this group.
+	// Accepts reports whether shards of the source group may move to this group.
 	Accepts func(source uint32) bool
 }
 
-// Namespace is a namespace with its usage.
-type Namespace struct {
+// Shard is a shard with its usage. Most namespaces consist of one shard.
+type Shard struct {
 	ID     uint64
-	Group  uint32 // The owner, or the target if the namespace is moving already.
+	Group  uint32 // The owner, or the target if the shard is moving already.
 	Bytes  uint64
 	Load   uint64 // Commands per second.
 	Pinned bool   // It counts towards its group's usage, but can't be moved.
-	// Allows reports whether the namespace may move to a group. Nil allows all.
+	// Allows reports whether the shard may move to a group. Nil allows all.
 	Allows func(group uint32) bool
 }
 
-func (n Namespace) allows(g *group) bool { return n.Allows == nil || n.Allows(g.ID) }
+func (n Shard) allows(g *group) bool { return n.Allows == nil || n.Allows(g.ID) }
 
-// Move is a planned move. To is 0 if the namespace has to stay, and Reason then says why.
+// Move is a planned move. To is 0 if the shard has to stay, and Reason then says why.
 type Move struct {
-	Namespace
+	Shard
 	To     uint32
 	Reason string
 }
@@ -68,29 +68,29 @@ type group struct {
 	Group
 	bytes, load         float64
 	fairBytes, fairLoad float64
-	movable             []Namespace
+	movable             []Shard
 }
 
 // projectedUtilization returns the group's utilization if n were added (sign 1) or removed (sign -1).
-func (g *group) projectedUtilization(n Namespace, sign float64) float64 {
+func (g *group) projectedUtilization(n Shard, sign float64) float64 {
 	return max((g.bytes+sign*float64(n.Bytes))/g.fairBytes, (g.load+sign*float64(n.Load))/g.fairLoad)
 }
 
-func (g *group) currentUtilization() float64 { return g.projectedUtilization(Namespace{}, 0) }
+func (g *group) currentUtilization() float64 { return g.projectedUtilization(Shard{}, 0) }
 
-func (g *group) fits(n Namespace) bool {
+func (g *group) fits(n Shard) bool {
 	return g.CapacityBytes == 0 || g.FreeBytes/roomFactor >= n.Bytes
 }
 
-// add adds a namespace to the group. The source's disk gains nothing, because it keeps its copy for a while.
-func (g *group) add(n Namespace) {
+// add adds a shard to the group. The source's disk gains nothing, because it keeps its copy for a while.
+func (g *group) add(n Shard) {
 	g.bytes, g.load = g.bytes+float64(n.Bytes), g.load+float64(n.Load)
 	g.FreeBytes -= min(g.FreeBytes, roomFactor*n.Bytes)
 }
 
-// model sums the usage of each group, and divides the total into fair shares. The namespaces of the group with the id
+// model sums the usage of each group, and divides the total into fair shares. The shards of the group with the id
 // drained count towards the total too. Those of any other group that is not listed are ignored.
-func model(groups []Group, namespaces []Namespace, drained uint32) []*group {
+func model(groups []Group, shards []Shard, drained uint32) []*group {
 	var all []*group
 	var bytes, load, capacity float64
 	byID, sized := map[uint32]*group{}, true
@@ -99,7 +99,7 @@ func model(groups []Group, namespaces []Namespace, drained uint32) []*group {
 		all = append(all, byID[g.ID])
 		capacity, sized = capacity+float64(g.CapacityBytes), sized && g.CapacityBytes > 0
 	}
-	for _, n := range namespaces {
+	for _, n := range shards {
 		g := byID[n.Group]
 		if g != nil || n.Group == drained {
 			bytes, load = bytes+float64(n.Bytes), load+float64(n.Load)
@@ -123,14 +123,14 @@ func model(groups []Group, namespaces []Namespace, drained uint32) []*group {
 	return all
 }
 
-// Drain plans at most movesMax moves that empty the source group, largest namespace first. targets must not include the
-// source. The result has one element for each of the source's namespaces that is not pinned.
-func Drain(source uint32, targets []Group, namespaces []Namespace, movesMax int) []Move {
-	all := slices.DeleteFunc(model(targets, namespaces, source), func(g *group) bool { return !g.Accepts(source) })
-	leaving := slices.DeleteFunc(slices.Clone(namespaces), func(n Namespace) bool { return n.Group != source || n.Pinned })
-	slices.SortStableFunc(leaving, func(a, b Namespace) int { return cmp.Or(cmp.Compare(b.Bytes, a.Bytes), cmp.Compare(b.Load, a.Load)) })
+// Drain plans at most movesMax moves that empty the source group, largest shard first. targets must not include the
+// source. The result has one element for each of the source's shards that is not pinned.
+func Drain(source uint32, targets []Group, shards []Shard, movesMax int) []Move {
+	all := slices.DeleteFunc(model(targets, shards, source), func(g *group) bool { return !g.Accepts(source) })
+	leaving := slices.DeleteFunc(slices.Clone(shards), func(n Shard) bool { return n.Group != source || n.Pinned })
+	slices.SortStableFunc(leaving, func(a, b Shard) int { return cmp.Or(cmp.Compare(b.Bytes, a.Bytes), cmp.Compare(b.Load, a.Load)) })
 	var plan []Move
-	received := map[uint32]int{} // Spreads namespaces that are empty and idle.
+	received := map[uint32]int{} // Spreads shards that are empty and idle.
 	for _, n := range leaving {
 		var best *group
 		for _, g := range all {
@@ -158,8 +158,8 @@ func Drain(source uint32, targets []Group, namespaces []Namespace, movesMax int)
 }
 
 // Balance plans at most movesMax moves that even out the groups.
-func Balance(groups []Group, namespaces []Namespace, movesMax int) []Move {
-	all := model(groups, namespaces, 0)
+func Balance(groups []Group, shards []Shard, movesMax int) []Move {
+	all := model(groups, shards, 0)
 	sources := slices.Clone(all)
 	var plan []Move
 	for len(plan) < movesMax && len(sources) > 0 {
@@ -168,7 +168,7 @@ func Balance(groups []Group, namespaces []Namespace, movesMax int) []Move {
 			break
 		}
 		i, target := bestMove(source, all)
-		if target == nil { // For example, one namespace is larger than a fair share.
+		if target == nil { // For example, one shard is larger than a fair share.
 			sources = slices.DeleteFunc(sources, func(g *group) bool { return g == source })
 			continue
 		}
@@ -181,7 +181,7 @@ func Balance(groups []Group, namespaces []Namespace, movesMax int) []Move {
 	return plan
 }
 
-// bestMove returns the index of the source's namespace to move, and its target. The target is nil if no move helps.
+// bestMove returns the index of the source's shard to move, and its target. The target is nil if no move helps.
 func bestMove(source *group, all []*group) (index int, target *group) {
 	targets := slices.DeleteFunc(slices.Clone(all), func(g *group) bool { return g == source || !g.Accepts(source.ID) })
 	slices.SortStableFunc(targets, func(a, b *group) int { return cmp.Compare(a.currentUtilization(), b.currentUtilization()) })

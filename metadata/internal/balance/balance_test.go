@@ -20,15 +20,15 @@ func disks(sizes ...uint64) (groups []Group) {
 }
 
 // inFirst returns namespaces 1, 2 and so on in group 1, with these sizes in GiB.
-func inFirst(sizes ...uint64) (list []Namespace) {
+func inFirst(sizes ...uint64) (list []Shard) {
 	for i, size := range sizes {
-		list = append(list, Namespace{ID: uint64(i + 1), Group: 1, Bytes: size * gib})
+		list = append(list, Shard{ID: uint64(i + 1), Group: 1, Bytes: size * gib})
 	}
 	return list
 }
 
 // only allows the namespaces to move to a single group.
-func only(id uint32, list []Namespace) []Namespace {
+func only(id uint32, list []Shard) []Shard {
 	for i := range list {
 		list[i].Allows = func(group uint32) bool { return group == id }
 	}
@@ -51,15 +51,15 @@ func TestBalance(t *testing.T) {
 	for _, tt := range []struct {
 		name       string
 		groups     []Group
-		namespaces []Namespace
+		namespaces []Shard
 		want       string
 	}{
 		{"the fewest moves", disks(100, 100), inFirst(1, 1, 4, 2), "3>2"},
 		{"shares follow the disks", disks(100, 300), inFirst(1, 1, 1, 1), "1>2 2>2 3>2"},
 		{"one namespace can't be split", disks(100, 100), inFirst(9), ""},
-		{"a nearly empty cluster", disks(100, 100), []Namespace{{1, 1, 1000, 5, false, nil}, {2, 1, 1000, 5, false, nil}}, ""},
-		{"by load", disks(100, 100), []Namespace{{1, 1, 0, 900, false, nil}, {2, 1, 0, 800, false, nil}, {3, 2, 0, 100, false, nil}}, "2>2"},
-		{"pinned", disks(100, 100), []Namespace{{1, 1, gib, 0, true, nil}, {2, 1, gib, 0, false, nil}}, "2>2"},
+		{"a nearly empty cluster", disks(100, 100), []Shard{{1, 1, 1000, 5, false, nil}, {2, 1, 1000, 5, false, nil}}, ""},
+		{"by load", disks(100, 100), []Shard{{1, 1, 0, 900, false, nil}, {2, 1, 0, 800, false, nil}, {3, 2, 0, 100, false, nil}}, "2>2"},
+		{"pinned", disks(100, 100), []Shard{{1, 1, gib, 0, true, nil}, {2, 1, gib, 0, false, nil}}, "2>2"},
 		{"a selector", disks(100, 100, 100, 100, 100, 100), only(6, inFirst(1, 1)), "1>6"},
 		{"the target refuses", refusing, inFirst(1, 1), ""},
 		{"the target has little room", full, inFirst(2, 2, 1, 1), "3>2"},
@@ -74,7 +74,7 @@ func TestDrain(t *testing.T) {
 	for _, tt := range []struct {
 		name       string
 		targets    []Group
-		namespaces []Namespace
+		namespaces []Shard
 		movesMax   int
 		want       string
 	}{
@@ -129,9 +129,9 @@ func TestBalanceSettles(t *testing.T) {
 // BenchmarkBalance plans for 100,000 namespaces in 90 groups, beside 10 new groups.
 func BenchmarkBalance(b *testing.B) {
 	groups := disks(slices.Repeat([]uint64{4000}, 100)...)
-	var namespaces []Namespace
+	var namespaces []Shard
 	for i := range uint64(100_000) {
-		namespaces = append(namespaces, Namespace{ID: i, Group: uint32(i%90 + 1), Bytes: i % 997 << 20, Load: i % 89})
+		namespaces = append(namespaces, Shard{ID: i, Group: uint32(i%90 + 1), Bytes: i % 997 << 20, Load: i % 89})
 	}
 	for b.Loop() {
 		Balance(groups, namespaces, 1024)

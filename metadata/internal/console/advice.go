@@ -27,6 +27,9 @@ func remedies() map[string][]remedy {
 		"namespace_at_limit":       {limits},
 		"namespace_dominates_node": {{"Limit its execution time", limits.path}},
 		"namespace_conflict":       {{"Suspend the namespace", one + "/suspend"}},
+		"shard_at_limit":           {limits},
+		"shard_large":              {{"Move the shard", one + "/move"}},
+		"shard_busy":               {{"Move the shard", one + "/move"}},
 		"move_failed":              {{"Move again", one + "/move"}, cancelMove},
 		"move_behind":              {{"Limit its writes", limits.path}, cancelMove},
 		"move_blocked":             {cancelMove},
@@ -53,6 +56,7 @@ type verdict struct {
 type problemRow struct {
 	adminapi.ClusterProblem
 	Namespace, Node string // The name of the subject, if it is one of these.
+	Shard           string // The id of the namespace's shard, if that is the subject.
 	Forms           []link // The remedies that the user may use.
 }
 
@@ -67,7 +71,7 @@ func loadVerdict(ctx context.Context, r *request) (verdict, error) {
 		row := problemRow{ClusterProblem: p}
 		switch kind, name, _ := strings.Cut(p.Subject, " "); kind {
 		case "namespace":
-			row.Namespace = name
+			row.Namespace, row.Shard, _ = strings.Cut(name, " shard ") // A name has no spaces.
 		case "node":
 			row.Node = name
 		}
@@ -84,7 +88,11 @@ func loadVerdict(ctx context.Context, r *request) (verdict, error) {
 			}
 			if slices.Contains(callers[row.Namespace].Operations, m.operation()) {
 				path := strings.Replace(m.path, "{name}", row.Namespace, 1) // A name has no slashes.
-				row.Forms = append(row.Forms, link{m.label, r.console.url(strings.Split(path, "/")[1:]...)})
+				to := r.console.url(strings.Split(path, "/")[1:]...)
+				if row.Shard != "" {
+					to += "?shard=" + row.Shard
+				}
+				row.Forms = append(row.Forms, link{m.label, to})
 			}
 		}
 		out.Problems = append(out.Problems, row)

@@ -3,9 +3,11 @@ package console
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"strconv"
 	"strings"
 
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/internal/setting"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
@@ -15,7 +17,7 @@ import (
 func generalSettings() (list []setting.Setting) {
 	for s := range setting.InOrder("durability", "read-only", setting.Others) {
 		switch s.Name {
-		case "limits", "eviction", "suspended", "group":
+		case "limits", "eviction", "suspended", "group", "shards":
 		default:
 			list = append(list, s)
 		}
@@ -103,6 +105,12 @@ func (f *form) copyToCreateRequest(s setting.Setting, in *adminapi.CreateNamespa
 		bytes, bytesErr := f.parseLimit("bytes", "hard")
 		keys, keysErr := f.parseLimit("keys", "hard")
 		in.Limits, err = map[string]adminapi.SetLimit{"bytes": {Hard: bytes}, "keys": {Hard: keys}}, cmp.Or(bytesErr, keysErr)
+	case setting.Shards:
+		count, err := strconv.Atoi(f.value(name))
+		if f.value(name) != "" && (err != nil || count < 1 || count > placement.ShardsMax) {
+			return invalid(name, fmt.Errorf("enter a number from 1 to %d, or leave the field empty", placement.ShardsMax))
+		}
+		in.Shards = uint32(count)
 	case setting.Group:
 		id, err := strconv.ParseUint(f.value(name), 10, 32)
 		if f.value(name) != "" && (err != nil || id == 0) {

@@ -42,6 +42,8 @@ func caseOf(s setting.Setting) settingCase {
 		c.fields[1], c.shown, c.isSet = "a=b", "Group selector a=b", func(n adminapi.Namespace) bool { return n.GroupSelector["a"] == "b" }
 	case s.Kind == setting.Limits:
 		c = settingCase{"limits", []string{"limits.keys.hard", "5"}, "Keys 5", func(n adminapi.Namespace) bool { return n.Limits["keys"].Hard == 5 }}
+	case s.Kind == setting.Shards:
+		c = settingCase{"", []string{"shards", "2"}, "8192–16383", func(n adminapi.Namespace) bool { return len(n.Shards) == 2 }}
 	case s.Kind == setting.Group:
 		c = settingCase{"", []string{"group", "2"}, "Served by Group 2", func(n adminapi.Namespace) bool { return n.Group == 2 }}
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 
 	"github.com/atolldb/atoll/internal/units"
@@ -26,6 +27,13 @@ func showSettings(r *request) error {
 	if page.Move != nil && !page.Move.Ended() {
 		if withProgress, err := r.api.MoveStatus(r.Context(), r.Name); err == nil {
 			page.Move = &withProgress
+		}
+	}
+	for _, s := range r.Namespace.Shards {
+		if s.Move != nil && s.Move.State == adminapi.MoveRunning {
+			if withProgress, err := r.api.ShardMoveStatus(r.Context(), r.Name, s.ID); err == nil {
+				*s.Move = withProgress
+			}
 		}
 	}
 	r.Title, r.Live = "Settings", true
@@ -148,6 +156,20 @@ func deleteNamespace(r *request) *form {
 	return f
 }
 
+// requestedShard returns the shard that a form's URL names, or a namespace's only shard with the id 0. It names the shard in the form.
+func (f *form) requestedShard(r *request) (adminapi.Shard, error) {
+	if len(r.Namespace.Shards) == 0 {
+		return adminapi.Shard{Group: r.Namespace.Group}, nil
+	}
+	for _, s := range r.Namespace.Shards {
+		if strconv.FormatUint(s.ID, 10) == r.URL.Query().Get("shard") {
+			f.Effects = slices.Insert(f.Effects, 0, fmt.Sprintf("This applies only to shard %d, which has the slots %d–%d and is in group %d.", s.ID, s.FirstSlot, s.LastSlot, s.Group))
+			return s, nil
+		}
+	}
+	return adminapi.Shard{}, problem(http.StatusNotFound, "The namespace has several shards. Choose one of them on its settings page.")
+}
+
 func moveNamespace(r *request) *form {
 	f := &form{
 		Title: "Move to another group", Button: "Start move", Cancel: r.namespaceURL("settings"),
@@ -157,11 +179,15 @@ func moveNamespace(r *request) *form {
 			{Name: "bytes_per_second", Label: "Copy rate per second", Example: "the node's default", Help: "Such as 8MiB. A lower rate disturbs other namespaces less."},
 		},
 	}
-	f.load = func() error {
+	var shard adminapi.Shard
+	f.load = func() (err error) {
+		if shard, err = f.requestedShard(r); err != nil {
+			return err
+		}
 		groups, err := r.api.Groups(r.Context())
 		to := f.field("to")
 		for _, g := range groups.Groups {
-			if id := strconv.FormatUint(uint64(g.ID), 10); g.ID != r.Namespace.Group {
+			if id := strconv.FormatUint(uint64(g.ID), 10); g.ID != shard.Group {
 				to.Options = append(to.Options, option{id, fmt.Sprintf("Group %s: %s", id, cmp.Or(g.Primary, "no nodes yet"))})
 			}
 		}
@@ -179,7 +205,7 @@ func moveNamespace(r *request) *form {
 		if err != nil {
 			return invalid("bytes_per_second", err)
 		}
-		moved, err := r.api.MoveNamespace(r.Context(), r.Name, adminapi.MoveNamespace{To: uint32(to), BytesPerSecond: uint64(rate)}, f.requestOptions()...)
+		moved, err := r.api.MoveNamespace(r.Context(), r.Name, adminapi.MoveNamespace{To: uint32(to), BytesPerSecond: uint64(rate)}, f.requestOptions(adminapi.WithShard(shard.ID))...)
 		if err != nil {
 			return err
 		}
@@ -193,8 +219,13 @@ func cancelMove(r *request) *form {
 		Title: "Cancel the move", Button: "Cancel the move", Cancel: r.namespaceURL("settings"),
 		Effects: []string{"The namespace stays in its present group, and what was copied to the other group is dropped. Cancelling a move that has failed dismisses it, so that it is no longer reported as a problem."},
 	}
+	var shard adminapi.Shard
+	f.load = func() (err error) {
+		shard, err = f.requestedShard(r)
+		return err
+	}
 	f.submit = func() error {
-		cancelled, err := r.api.CancelMove(r.Context(), r.Name, f.requestOptions()...)
+		cancelled, err := r.api.CancelMove(r.Context(), r.Name, f.requestOptions(adminapi.WithShard(shard.ID))...)
 		if err != nil {
 			return err
 		}

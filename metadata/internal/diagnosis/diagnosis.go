@@ -28,7 +28,7 @@ const listedMax = 20
 type Input struct {
 	Now     time.Time
 	State   *raftfsm.State
-	Reports []control.Report               // of every data node, with usage for the namespaces that Watched returns
+	Reports []control.Report               // of every data node, with usage for the namespaces that Watched returns, and the sharded ones
 	Groups  map[uint32]*control.GroupState // a group is missing if the leader could not be asked about it
 	Voters  []Voter
 	Behind  []control.Behind // nodes that keep the cluster from raising its format version
@@ -66,6 +66,7 @@ func Find(in Input) []adminapi.ClusterProblem {
 	}
 	f.checkBackups()
 	f.checkNamespaces()
+	f.checkShards()
 	f.checkMoves()
 	f.checkMoveDelays()
 

@@ -8,6 +8,7 @@ type Kind struct{ Code, Severity string }
 // The kinds of problems. docs/reference/status.md describes them.
 var (
 	noPrimary          = Kind{"no_primary", adminapi.SeverityCritical}
+	shardDown          = Kind{"shard_down", adminapi.SeverityCritical}
 	writesRefused      = Kind{"replicated_writes_refused", adminapi.SeverityCritical}
 	diskFull           = Kind{"disk_full", adminapi.SeverityCritical}
 	damaged            = Kind{"data_damaged", adminapi.SeverityCritical}
@@ -39,6 +40,9 @@ var (
 	backupUnprunable   = Kind{"backup_unprunable", adminapi.SeverityWarning}
 	namespaceAtLimit   = Kind{"namespace_at_limit", adminapi.SeverityWarning}
 	namespaceDominates = Kind{"namespace_dominates_node", adminapi.SeverityWarning}
+	shardAtLimit       = Kind{"shard_at_limit", adminapi.SeverityWarning}
+	shardLarge         = Kind{"shard_large", adminapi.SeverityWarning}
+	shardBusy          = Kind{"shard_busy", adminapi.SeverityWarning}
 	importStalled      = Kind{"import_stalled", adminapi.SeverityWarning}
 	reshardFailed      = Kind{"reshard_failed", adminapi.SeverityWarning}
 	moveFailed         = Kind{"move_failed", adminapi.SeverityWarning}
@@ -54,10 +58,11 @@ var (
 // Kinds returns every kind, in the order in which problems are listed: by severity, the worst first.
 func Kinds() []Kind {
 	return []Kind{
-		noPrimary, writesRefused, diskFull, damaged, directoryLost, copiesDiffer, namespaceRefused, namespaceConflict, metadataDiskFull, certificateExpired,
+		noPrimary, shardDown, writesRefused, diskFull, damaged, directoryLost, copiesDiffer, namespaceRefused, namespaceConflict, metadataDiskFull, certificateExpired,
 		notReported,
 		nodeDown, nodeNotServing, nodeUnreachable, metadataNodeDown, tooFewInSync, replicaNotInSync, minInSyncLow, failoverOff, nodeDraining, lostWrites,
-		diskLow, viewBehind, clockSkew, backupFailing, backupOverdue, backupDamaged, backupUnprunable, namespaceAtLimit, namespaceDominates, importStalled,
+		diskLow, viewBehind, clockSkew, backupFailing, backupOverdue, backupDamaged, backupUnprunable, namespaceAtLimit, namespaceDominates,
+		shardAtLimit, shardLarge, shardBusy, importStalled,
 		moveFailed, reshardFailed, moveBehind, moveBlocked, strayCopy, certificateExpires, authorityRotation, twoMetadataNodes, upgradePending,
 	}
 }

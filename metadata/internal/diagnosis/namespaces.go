@@ -2,11 +2,14 @@ package diagnosis
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/metadata/control"
+	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -41,6 +44,7 @@ type namespaceUse struct {
 	connections    uint64 // on all nodes
 	connectionsMax uint64 // on the node that has the most
 	refusedAt      time.Time
+	shards         []*atollpb.ShardUse // by slot; nil unless the namespace is sharded
 }
 
 func (f *finder) namespaceUsage() map[uint64]namespaceUse {
@@ -76,18 +80,30 @@ func (f *finder) checkNamespaces() {
 	}
 	slices.SortFunc(limited, func(a, b *atollpb.Namespace) int { return strings.Compare(a.Name, b.Name) })
 	for _, n := range limited {
-		f.checkLimits(n, uses[n.Id])
+		use := uses[n.Id]
+		if placement.Sharded(n) {
+			var total *atollpb.ShardUse
+			use.shards, total = control.LiveShardUses(f.State, f.Reports, n)
+			use.keys, use.bytes = total.GetKeys(), total.GetBytes()
+		}
+		f.checkLimits(n, use)
 	}
+	idle := map[uint64]int64{} // An import is idle only if it advances in no shard.
 	for g := range f.State.Groups() {
 		if !f.reportIsCurrent(g.Primary) {
 			continue
 		}
 		r := f.reports[g.Primary]
 		for _, id := range r.ImportingNamespaces {
-			if n := f.State.Namespace(id); n.GetState() == atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE && f.State.OwnerGroup(n).GetId() == g.Id {
-				f.checkImport(n.Name, millis(r.Health.GetImportIdleMs()[id]), uses[id])
+			if n := f.State.Namespace(id); n.GetState() == atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE && slices.Contains(raftfsm.OwnerGroupIDs(n), g.Id) {
+				if least, ok := idle[id]; !ok || r.Health.GetImportIdleMs()[id] < least {
+					idle[id] = r.Health.GetImportIdleMs()[id]
+				}
 			}
 		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(idle)) {
+		f.checkImport(f.State.Namespace(id).Name, millis(idle[id]), uses[id])
 	}
 }
 
@@ -102,7 +118,7 @@ func (f *finder) checkLimits(n *atollpb.Namespace, use namespaceUse) {
 	}{
 		{"keys", use.keys, n.Limits.Keys.GetHard()}, {"bytes", use.bytes, n.Limits.Bytes.GetHard()}, {"connections", use.connectionsMax, n.Limits.Connections.GetHard()},
 	} {
-		if l.hard != 0 && l.use >= l.hard-l.hard/100 { // 99% counts as full, since another write rarely fits
+		if isFull(l.use, l.hard) {
 			reached = append(reached, fmt.Sprintf("%d of %d %s", l.use, l.hard, l.name))
 		}
 	}
@@ -110,6 +126,7 @@ func (f *finder) checkLimits(n *atollpb.Namespace, use namespaceUse) {
 	switch ago := f.Now.Sub(use.refusedAt); {
 	case len(reached) > 0:
 		f.addProblem(namespaceAtLimit, "namespace "+n.Name, "is at its hard limit: "+strings.Join(reached, ", "), action)
+	case f.checkShardLimits(n, use.shards):
 	// A rejection from before the namespace's last change is ignored, because that change may have raised the limit.
 	case ago < refusalWindow && use.refusedAt.UnixMilli() > n.ModifiedMs:
 		what := "refused"
@@ -119,6 +136,9 @@ func (f *finder) checkLimits(n *atollpb.Namespace, use namespaceUse) {
 		f.addProblem(namespaceAtLimit, "namespace "+n.Name, "a hard limit "+what+" a command "+rounded(ago)+" ago", action)
 	}
 }
+
+// isFull reports whether 99% of a hard limit is in use, since another write then rarely fits.
+func isFull(use, hard uint64) bool { return hard != 0 && use >= hard-hard/100 }
 
 // checkLoad names the namespace that takes most of a busy node. The node decides whether one does, because that needs each second's
 // figures. A hard limit on execution time means that the operator has chosen how much the namespace may take.

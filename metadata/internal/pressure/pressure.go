@@ -10,6 +10,8 @@ import (
 
 	"github.com/RaduBerinde/btreemap"
 
+	"github.com/atolldb/atoll/internal/hashslot"
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -27,8 +29,9 @@ const (
 // Use is what one node has reported about a namespace.
 type Use struct {
 	*atollpb.NamespaceUse
-	Live, Primary bool
-	ClockMs       int64 // The present time on the node's clock, in Unix milliseconds.
+	Live      bool
+	PrimaryOf uint32 // The node's group if it is the primary, and else 0.
+	ClockMs   int64  // The present time on the node's clock, in Unix milliseconds.
 }
 
 // Score is the pressure on a namespace. Set Namespace, and then call Add with each node's report.
@@ -39,7 +42,9 @@ type Score struct {
 	percent  uint64        // The highest use of any hard limit, or of one processor.
 	load     adminapi.Load // On all nodes. The order uses its execution time.
 	commands uint64        // Per second, on all nodes.
-	bytes    uint64        // The size on the primary.
+	bytes    uint64        // The size on the primaries.
+
+	keys uint64 // Of a sharded namespace, on the primaries.
 	// Some node, which need not be live or the primary, has reported a recent refusal or a hard limit that is reached.
 	recent, full bool
 }
@@ -60,7 +65,9 @@ func (s *Score) Add(u Use) {
 	if recent {
 		s.limited = 1
 	}
-	if u.Primary {
+	if placement.Sharded(s.Namespace) {
+		s.addShards(u)
+	} else if u.PrimaryOf == placement.Owner(s.Namespace.Placement) {
 		s.percent, s.bytes = max(s.percent, size), u.Bytes
 	}
 	if len(u.OverSoft) > 0 {
@@ -72,6 +79,52 @@ func (s *Score) Add(u Use) {
 	s.percent = max(s.percent, percent(executionMs, l.GetExecutionMsPerSecond()), executionMs/10)
 	s.commands += u.CommandsPerSecond
 	s.load = AddLoad(s.load, u.NamespaceUse)
+}
+
+// addShards includes the shards that a node serves. The fullest one counts, because it is the first to refuse writes.
+func (s *Score) addShards(u Use) {
+	for _, part := range u.Shards {
+		shard, ok := placement.FindShard(s.Namespace, placement.ShardID(part.ShardId))
+		if !ok || !shard.IsActive() || shard.Owner() != u.PrimaryOf {
+			continue
+		}
+		s.keys, s.bytes = s.keys+part.Keys, s.bytes+part.Bytes
+		if !s.Namespace.Eviction.Evicts() {
+			for _, used := range PercentOfShares(s.Namespace.Limits, shard.Slots, part) {
+				s.percent = max(s.percent, used)
+			}
+		}
+	}
+	if OverSoft(s.Namespace, s.keys, s.bytes) != nil {
+		s.percent = max(s.percent, overSoftPercent)
+	}
+}
+
+// PercentOfShares returns how much a shard uses of its shares of the hard limits on keys and bytes, by the limit's name.
+func PercentOfShares(l *atollpb.Limits, slots hashslot.Range, use *atollpb.ShardUse) map[string]uint64 {
+	out := map[string]uint64{}
+	if hard := l.GetKeys().GetHard(); hard != 0 {
+		out["keys"] = percent(use.Keys, &atollpb.Limit{Hard: slots.Share(hard)})
+	}
+	if hard := l.GetBytes().GetHard(); hard != 0 {
+		out["bytes"] = percent(use.Bytes, &atollpb.Limit{Hard: slots.Share(hard)})
+	}
+	return out
+}
+
+// OverSoft returns the names of the soft limits that a size exceeds. No data node knows that of a sharded namespace.
+func OverSoft(n *atollpb.Namespace, keys, bytes uint64) (names []string) {
+	// A cache grows to its hard limits and stays there, so a soft limit below one of them would warn forever.
+	exceeds := func(use uint64, l *atollpb.Limit) bool {
+		return l.GetSoft() != 0 && use > l.Soft && (l.Hard == 0 || !n.Eviction.Evicts())
+	}
+	if exceeds(keys, n.Limits.GetKeys()) {
+		names = append(names, "keys")
+	}
+	if exceeds(bytes, n.Limits.GetBytes()) {
+		names = append(names, "bytes")
+	}
+	return names
 }
 
 func percent(use uint64, l *atollpb.Limit) uint64 {

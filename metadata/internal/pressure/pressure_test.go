@@ -12,7 +12,7 @@ func TestRanking(t *testing.T) {
 	set := func(id uint64, live bool, clockMs int64, use *atollpb.NamespaceUse) {
 		n := &atollpb.Namespace{Id: id, Limits: &atollpb.Limits{Connections: &atollpb.Limit{Hard: 10}}}
 		s := &Score{Namespace: n}
-		s.Add(Use{NamespaceUse: use, Live: live, Primary: true, ClockMs: clockMs})
+		s.Add(Use{NamespaceUse: use, Live: live, PrimaryOf: 1, ClockMs: clockMs})
 		r.Set(s)
 	}
 	everything := func(*atollpb.Namespace) bool { return true }

@@ -16,7 +16,7 @@ import (
 
 const planHelp = `The metadata service runs the moves a few at a time, also if this command is interrupted or the metadata leader
 changes. The command waits for them, and fails unless all are done. ns moves shows their progress, and ns move --cancel
-cancels one.`
+cancels one. Each shard of a sharded namespace is planned and moved by itself, and is listed as NAME/SHARD.`
 
 // planFlags are the flags of the commands that plan moves.
 type planFlags struct {
@@ -155,7 +155,7 @@ func (a *adminCall) printMovePlan(plan adminapi.MovePlan) error {
 	}
 	t := &cli.Table{Header: []string{"NAMESPACE", "FROM", "TO", "BYTES", "COMMANDS/S", "REASON"}}
 	for _, m := range plan.Moves {
-		t.Add(m.Namespace, m.From, m.To, cli.ByteSize(m.Bytes), m.CommandsPerSecond, m.Reason)
+		t.Add(shardName(m.Namespace, m.Shard), m.From, m.To, cli.ByteSize(m.Bytes), m.CommandsPerSecond, m.Reason)
 	}
 	return a.print(nil, t)
 }
@@ -167,7 +167,7 @@ func skippedError(skipped []adminapi.Skipped) error {
 		if s.Namespace == "" {
 			all = append(all, fmt.Errorf("group %d was left out: %s", s.Group, s.Reason))
 		} else {
-			all = append(all, fmt.Errorf("namespace %q stays in group %d: %s", s.Namespace, s.Group, s.Reason))
+			all = append(all, fmt.Errorf("namespace %q stays in group %d: %s", shardName(s.Namespace, s.Shard), s.Group, s.Reason))
 		}
 	}
 	if len(skipped) > namedMax {

@@ -35,7 +35,7 @@ func namespaceTable(list ...adminapi.Namespace) *cli.Table {
 	for _, n := range list {
 		t.Add(n.Name, n.ID, stateText(n), n.Durability, n.CreatedAt)
 	}
-	addGroupColumn(t, list, func(n adminapi.Namespace) uint32 { return n.Group })
+	addPlacementColumns(t, list)
 	return t
 }
 
@@ -139,7 +139,6 @@ func readSecret(source string, r io.Reader) (string, error) {
 
 func nsCreate(p *cli.Program) *cobra.Command {
 	var token firstTokenFlags
-	var shards uint32
 	var settings settingFlags[adminapi.CreateNamespace]
 	c := adminCommand(p, "create NAME", "Create a namespace with a first token", cobra.ExactArgs(1), []string{"wait"},
 		func(ctx context.Context, a *adminCall, args []string) error {
@@ -147,7 +146,7 @@ func nsCreate(p *cli.Program) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			in.Name, in.Shards = args[0], shards
+			in.Name = args[0]
 			if in.Token, err = token.request(a); err != nil {
 				return err
 			}
@@ -159,7 +158,6 @@ func nsCreate(p *cli.Program) *cobra.Command {
 		})
 	c.Long = c.Short + ".\n\nNAME is 1 to 255 bytes of UTF-8 without spaces, '/', or control and format characters. It can't be '*', 'default',\n'.' or '..', or start with '__'."
 	token.register(c.Flags(), "don't create a token")
-	c.Flags().Uint32Var(&shards, "shards", 0, "number of shards")
 	settings = addCreateFlags(c.Flags())
 	return c
 }
@@ -227,7 +225,9 @@ func nsShow(p *cli.Program) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.print(n, describeNamespace(n))
+		t := describeNamespace(n)
+		describeShards(t, &n)
+		return a.print(n, t)
 	})
 }
 

@@ -37,6 +37,7 @@ type namespaceSpec struct {
 	// agree with its owner.
 	Group         *uint32           `yaml:"group,omitempty"`
 	GroupSelector map[string]string `yaml:"group-selector,omitempty"`
+	Shards        *int              `yaml:"shards,omitempty"` // It must agree with an existing namespace.
 
 	scalars  map[string]string // the values of the scalar settings that are given, by name
 	location string            // file name and line, for error messages
@@ -230,8 +231,12 @@ func specOf(n adminapi.Namespace, tokens []adminapi.Token, now time.Time) namesp
 			list = append(list, tokenSpec{ID: t.ID, Role: t.Role, Label: &t.Label, Rules: nilIfEmpty(t.Rules), User: nilIfEmpty(t.User), Expires: new(expiryOf(t)), Hash: t.Hash})
 		}
 	}
+	var shards *int
+	if len(n.Shards) > 0 {
+		shards = new(len(n.Shards))
+	}
 	return namespaceSpec{
-		Name: n.Name, Labels: &labels, Limits: &limits, Tokens: &list, Group: new(max(n.Group, 1)), GroupSelector: n.GroupSelector, scalars: scalars,
+		Name: n.Name, Labels: &labels, Limits: &limits, Tokens: &list, Group: new(max(n.Group, 1)), GroupSelector: n.GroupSelector, Shards: shards, scalars: scalars,
 	}
 }
 
@@ -254,10 +259,10 @@ func (a *adminCall) printManifest(ctx context.Context, list []adminapi.Namespace
 		return err
 	}
 	d := manifest{Namespaces: []namespaceSpec{}}
-	severalGroups := slices.ContainsFunc(list, func(n adminapi.Namespace) bool { return n.Group > 1 })
+	severalGroups := slices.ContainsFunc(list, func(n adminapi.Namespace) bool { return slices.Max(n.Groups()) > 1 })
 	for _, n := range list {
 		spec := specOf(n, tokens[n.Name], time.Now())
-		if !severalGroups {
+		if !severalGroups || len(n.Groups()) > 1 {
 			spec.Group = nil
 		}
 		d.Namespaces = append(d.Namespaces, spec)

@@ -57,6 +57,7 @@ func fullNamespace() adminapi.Namespace {
 	var n adminapi.Namespace
 	fill(reflect.ValueOf(&n).Elem())
 	n.State, n.Durability, n.NotifyEvents = adminapi.StateSuspended, "local", "xE"
+	n.Shards = make([]adminapi.Shard, 2)
 	return n
 }
 

@@ -36,6 +36,10 @@ func (d namespaceSpec) createStep() applyStep {
 			}
 		}
 	}
+	if d.Shards != nil && *d.Shards > 1 {
+		in.Shards = uint32(*d.Shards)
+		s.addChangef("shards: %d", in.Shards)
+	}
 	if d.Group != nil {
 		in.Group = *d.Group
 		s.addChangef("group: %d", in.Group)
@@ -54,7 +58,7 @@ func (d namespaceSpec) updateStep(n adminapi.Namespace) applyStep {
 			d.diffLabels(&n, &s)
 		case setting.Limits:
 			d.diffLimits(&n, &s)
-		case setting.Group: // Applying a file never moves a namespace; see checkOwnerGroups.
+		case setting.Group, setting.Shards: // Applying a file never moves or reshards a namespace; see checkOwnerGroups.
 		case setting.Selector:
 			if d.GroupSelector != nil && !maps.Equal(d.GroupSelector, n.GroupSelector) {
 				s.update.GroupSelector = &d.GroupSelector

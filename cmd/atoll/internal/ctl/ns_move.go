@@ -25,6 +25,7 @@ const (
 
 // moveFlags are the flags of "atoll ns move".
 type moveFlags struct {
+	shard                         uint64
 	to                            uint32
 	rate                          string
 	force, noWait, dryRun, cancel bool
@@ -40,7 +41,10 @@ The data is copied in the background. Clients then see one short pause, and cont
 failure interrupts is repeated.
 
 The command waits, and fails unless the namespace has moved. The move continues if the command is interrupted: ns moves
-shows its progress. --rate without --to changes the rate of a move that is queued or running, and doesn't wait.`
+shows its progress. --rate without --to changes the rate of a move that is queued or running, and doesn't wait.
+
+The shards of a sharded namespace move one by one, so each form of the command then needs --shard.`
+	addShardFlag(c.Flags(), &f.shard)
 	c.Flags().Uint32Var(&f.to, "to", 0, "id of the target group")
 	c.Flags().StringVar(&f.rate, "rate", "", "most bytes to copy per second, such as 20MiB; at least 64KiB, or 0 for the default, which is the source node's")
 	c.Flags().BoolVar(&f.force, "force", false, "accept a target with fewer in-sync members than the source's min-insync")
@@ -77,6 +81,7 @@ func (a *adminCall) moveNamespace(ctx context.Context, name string, f moveFlags)
 	if f.dryRun {
 		options = []adminapi.Option{adminapi.DryRun()}
 	}
+	options = append(options, adminapi.WithShard(f.shard))
 	out, err := callWithTimeout(ctx, a, func(ctx context.Context) (adminapi.MoveReply, error) {
 		switch {
 		case f.cancel:
@@ -92,11 +97,11 @@ func (a *adminCall) moveNamespace(ctx context.Context, name string, f moveFlags)
 	case err != nil:
 		return err
 	case f.dryRun && f.cancel:
-		return a.print(out, cli.Row([]string{"NAMESPACE", "WOULD STAY IN"}, out.Move.Namespace, out.Move.From))
+		return a.print(out, cli.Row([]string{"NAMESPACE", "WOULD STAY IN"}, shardName(out.Move.Namespace, out.Move.Shard), out.Move.From))
 	case f.to == 0 && !f.cancel:
 		return a.print(out, rateTable(out.Move, f.dryRun))
 	case f.dryRun:
-		return a.print(out, cli.Row([]string{"NAMESPACE", "FROM", "WOULD MOVE TO", "SIZE"}, out.Move.Namespace, out.Move.From, out.Move.To, units.FormatSize(int64(out.Bytes))))
+		return a.print(out, cli.Row([]string{"NAMESPACE", "FROM", "WOULD MOVE TO", "SIZE"}, shardName(out.Move.Namespace, out.Move.Shard), out.Move.From, out.Move.To, units.FormatSize(int64(out.Bytes))))
 	case f.cancel || f.noWait:
 		return a.print(out, moveTable(out.Move))
 	}
@@ -114,7 +119,7 @@ func rateTable(m adminapi.Move, dryRun bool) *cli.Table {
 	if m.BytesPerSecond != 0 {
 		rate = units.FormatSize(int64(m.BytesPerSecond)) + "/s"
 	}
-	return cli.Row([]string{"NAMESPACE", "FROM", "TO", "STATE", column}, m.Namespace, m.From, m.To, m.State, rate)
+	return cli.Row([]string{"NAMESPACE", "FROM", "TO", "STATE", column}, shardName(m.Namespace, m.Shard), m.From, m.To, m.State, rate)
 }
 
 // awaitMoves waits until the moves have ended, and updates them in place. It fails unless all of them are done.
@@ -128,7 +133,7 @@ func (a *adminCall) awaitMoves(ctx context.Context, moves []adminapi.Move) error
 		for pause := time.Duration(0); !m.Ended(); pause = movePoll {
 			progress := moveProgress(*m)
 			if len(moves) > 1 {
-				progress.Text = fmt.Sprintf("%s (%d of %d): %s", m.Namespace, i+1, len(moves), progress.Text)
+				progress.Text = fmt.Sprintf("%s (%d of %d): %s", shardName(m.Namespace, m.Shard), i+1, len(moves), progress.Text)
 			}
 			latest.Store(&progress)
 			if !retry.Sleep(ctx, pause) {
@@ -154,7 +159,7 @@ func (a *adminCall) awaitMoves(ctx context.Context, moves []adminapi.Move) error
 }
 
 func moveError(m adminapi.Move) error {
-	text := fmt.Sprintf("the move of %q to group %d has ended in the state %s", m.Namespace, m.To, m.State)
+	text := fmt.Sprintf("the move of %q to group %d has ended in the state %s", shardName(m.Namespace, m.Shard), m.To, m.State)
 	if m.Error != "" {
 		text += ": " + m.Error
 	}
@@ -194,7 +199,7 @@ func moveTable(moves ...adminapi.Move) *cli.Table {
 			m.Error = "the last attempt was aborted: " + m.Error
 		}
 		detail := strings.Join(slices.DeleteFunc(append(parts, m.Error), func(part string) bool { return part == "" }), "; ")
-		t.Add(m.Namespace, m.From, m.Targets(), m.State, m.Attempts, detail)
+		t.Add(shardName(m.Namespace, m.Shard), m.From, m.Targets(), m.State, m.Attempts, detail)
 	}
 	return t
 }
@@ -240,6 +245,7 @@ func nsMoves(p *cli.Program) *cobra.Command {
 func nsAssign(p *cli.Program) *cobra.Command {
 	var in adminapi.AssignNamespace
 	var dryRun bool
+	var shard uint64
 	c := adminCommand(p, "assign NAME", "Choose the group whose copy of a namespace counts, after a disaster", cobra.ExactArgs(1), []string{"wait"},
 		func(ctx context.Context, a *adminCall, args []string) error {
 			if in.To == 0 && !in.Children {
@@ -249,7 +255,7 @@ func nsAssign(p *cli.Program) *cobra.Command {
 			if dryRun {
 				options = []adminapi.Option{adminapi.DryRun()}
 			}
-			out, err := a.client.AssignNamespace(ctx, args[0], in, options...)
+			out, err := a.client.AssignNamespace(ctx, args[0], in, append(options, adminapi.WithShard(shard))...)
 			if err != nil {
 				return err
 			}
@@ -267,7 +273,7 @@ func nsAssign(p *cli.Program) *cobra.Command {
 			if in.Children {
 				return a.print(out, childrenTable(out.Children, false))
 			}
-			return a.print(out, cli.Row([]string{"NAMESPACE", "GROUP", "DATA", "COPIES TO DROP"}, args[0], out.Group, data, discarded))
+			return a.print(out, cli.Row([]string{"NAMESPACE", "GROUP", "DATA", "COPIES TO DROP"}, shardName(args[0], shard), out.Group, data, discarded))
 		})
 	c.Long = c.Short + `.
 
@@ -279,6 +285,7 @@ the namespace already, that is all that happens.
 
 If atoll status lists namespace_conflict, you have to choose the copy, and need --force. To take the namespace from a
 group that serves it, suspend it first, and resume it afterwards.`
+	addShardFlag(c.Flags(), &shard)
 	c.Flags().Uint32Var(&in.To, "to", 0, "id of the group that is to own the namespace")
 	c.Flags().BoolVar(&in.Children, "children", false, "instead of --to: replace it by the children of splits that restored metadata doesn't know")
 	c.Flags().BoolVar(&in.BeginEmpty, "begin-empty", false, "if the group has no complete copy, start the namespace without keys")

@@ -9,6 +9,8 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/internal/setting"
 	"github.com/atolldb/atoll/internal/units"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -76,6 +78,13 @@ func addCreateFlag(flags *pflag.FlagSet, s setting.Setting) func(*adminapi.Creat
 				}
 			}
 			return err
+		}
+	case setting.Shards:
+		count := flags.Uint32(name, 0, help)
+		config.SetBounds(flags, name, "1", strconv.Itoa(placement.ShardsMax))
+		return func(in *adminapi.CreateNamespace) error {
+			in.Shards = *count
+			return nil
 		}
 	case setting.Group:
 		var id uint32

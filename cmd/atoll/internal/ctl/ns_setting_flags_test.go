@@ -22,6 +22,8 @@ func formsOf(t *testing.T, s setting.Setting) settingForms {
 		return settingForms{"a=b", `{"a":"b"}`, "a: b", "label a b"}
 	case setting.Limits:
 		return settingForms{"keys=5", `{"keys":{"hard":5}}`, "keys: 5", "keys - of 5"}
+	case setting.Shards:
+		return settingForms{"2", "2", "2", "shards 2"}
 	case setting.Group:
 		return settingForms{"2", "2", "2", "group 2"}
 	case setting.Selector:
@@ -84,6 +86,9 @@ func TestEverySetting(t *testing.T) {
 				_, sent := run("", "", "ns", "create", "acme", "--no-token", flag)
 				want("ns create", sent, with)
 			}
+			if s.Kind == setting.Shards {
+				with = `{"name":"acme","shards":[{},{}]}`
+			}
 			shown, _ := run(with, "", "ns", "show", "acme")
 			want("ns show", shown, forms.shown)
 
@@ -94,7 +99,7 @@ func TestEverySetting(t *testing.T) {
 			diff, sent := run("", file, "ns", "apply", "-y", "-f", "-")
 			want("ns apply to a new namespace", diff, "+ create acme "+s.FlagName())
 			want("ns apply to a new namespace", sent, field)
-			if s.Kind != setting.Group {
+			if s.Kind != setting.Group && s.Kind != setting.Shards {
 				diff, sent = run(blank, file, "ns", "apply", "-y", "-f", "-")
 				want("ns apply to an existing namespace", diff, "~ update acme "+s.FlagName())
 				want("ns apply to an existing namespace", sent, "{"+field+"}")

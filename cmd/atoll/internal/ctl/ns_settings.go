@@ -104,8 +104,12 @@ func describeSetting(t *cli.Table, s setting.Setting, n *adminapi.Namespace) {
 	case setting.Limits:
 		describeUsage(t, n)
 	case setting.Group:
-		if n.Group > 1 {
+		if n.Group > 1 && len(n.Shards) == 0 {
 			t.Add(s.Name, n.Group)
+		}
+	case setting.Shards:
+		if len(n.Shards) > 0 {
+			t.Add(s.Name, len(n.Shards))
 		}
 	case setting.Selector:
 		if len(n.GroupSelector) > 0 {

@@ -58,7 +58,7 @@ func TopCommand(p *cli.Program) *cobra.Command {
 	})
 	c.Long = c.Short + `.
 
-Keys and bytes come from the primary. Connections and the last second's rates are summed over the live nodes. LIMITED
+Keys and bytes come from each shard's primary. Connections and the last second's rates are summed over the live nodes. LIMITED
 counts the commands that a hard limit has rejected or delayed.
 
 The load is that of the last 10 seconds. EXEC is the execution time as a percentage of one processor, DISK/S and LOG/S are
@@ -132,7 +132,11 @@ func (a *adminCall) printTop(s topSample) error {
 	}
 	for _, n := range s.list {
 		u := n.Usage
-		t.Add(n.Name, stateText(n), orZero(u.Keys), orZero(u.Bytes), u.Connections, u.CommandsPerSecond, u.InBytesPerSecond, u.OutBytesPerSecond, u.Limited, u.OverSoft,
+		keys, bytes := cli.CellOf(orZero(u.Keys)), cli.CellOf(orZero(u.Bytes))
+		if u.Keys == nil && len(n.Shards) > 0 { // The other shards may be serving.
+			keys, bytes = cli.CellOf("-"), cli.CellOf("-")
+		}
+		t.Add(n.Name, stateText(n), keys, bytes, u.Connections, u.CommandsPerSecond, u.InBytesPerSecond, u.OutBytesPerSecond, u.Limited, u.OverSoft,
 			plainDecimal(u.ExecutionMsPerSecond), u.DiskReadBytesPerSecond, u.LoggedBytesPerSecond, plainDecimal(u.LatencyUs), plainDecimal(u.LatencyP99Us))
 	}
 	return a.print(s.list, t)

@@ -1,0 +1,40 @@
+package console
+
+import (
+	"fmt"
+	"net/http"
+	"testing"
+
+	"github.com/atolldb/atoll/metadata/consensus"
+	"github.com/atolldb/atoll/raftfsm"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+func TestShardIsShownAndMoved(t *testing.T) {
+	t.Parallel()
+	n := newNode(t)
+	n.addTwoGroups()
+	b := n.signIn("")
+	b.Get("/new-namespace").Submit("name", "acme", "shards", "257").Want(http.StatusUnprocessableEntity, "from 1 to 256").
+		Submit("shards", "2", "group", "1").Want(http.StatusOK)
+	id := n.namespace("acme").Shards[1].ID
+	b.Get("/namespaces/acme").Want(http.StatusOK, "Not reported by its primary")
+	b.Get("/namespaces/acme/move").Want(http.StatusNotFound, "several shards")
+
+	n.fakeProblem("shard_large", fmt.Sprint("namespace acme shard ", id))
+	overview := b.Get("/").Want(http.StatusOK, fmt.Sprint("shard ", id))
+	// The groups have no running nodes, so the API's refusal shows which shard the form has named.
+	b.Get(linksIn(overview.ByID("verdict"), "button")[0]).Want(http.StatusOK, "8192–16383").
+		Submit("to", "2").Want(http.StatusConflict, fmt.Sprintf("Shard %d of namespace", id))
+
+	_, err := n.raft.Propose(t.Context(), &raftfsm.RequestMoves{Moves: []raftfsm.MoveOrder{{NamespaceID: id, Target: 2}}}, consensus.ProposeOptions{})
+	n.must(err)
+	b.Get("/namespaces/acme/settings").Want(http.StatusOK, "move to 2")
+	b.Get(fmt.Sprint("/namespaces/acme/move/cancel?shard=", id)).Submit().Want(http.StatusSeeOther)
+	if m := n.namespace("acme").Shards[1].Move; m.State != adminapi.MoveCancelled {
+		t.Errorf("the move is %+v", m)
+	}
+
+	n.fakeReplies(map[string]string{"/v1/namespaces/acme": `{"name":"acme","shards":[{"id":7,"usage":{"keys":321,"percent_of_hard":{"keys":64}}},{"id":8}]}`})
+	b.Get("/namespaces/acme").Want(http.StatusOK, "321", "Keys: 64%")
+}
