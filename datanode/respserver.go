@@ -2,6 +2,7 @@ package datanode
 
 import (
 	"cmp"
+	"context"
 	"net"
 	"strconv"
 	"time"
@@ -10,10 +11,13 @@ import (
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/internal/forward"
 	"github.com/atolldb/atoll/datanode/internal/handoff"
+	"github.com/atolldb/atoll/datanode/internal/multiplex"
 	"github.com/atolldb/atoll/datanode/internal/proxyproto"
 	"github.com/atolldb/atoll/datanode/relay"
 	"github.com/atolldb/atoll/datanode/resp"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/tlsfiles"
 )
 
@@ -41,7 +45,10 @@ func (n *Node) buildServer() error {
 	limits.TimeoutScale, limits.EvictionBytes = n.cfg.TimeoutScale, n.cfg.EvictionBytes
 	ex := command.NewExecutor(command.Config{
 		Node: n, GroupID: n.member.GroupID, Sessions: sessions, Specs: command.All(), Env: env, Limits: limits, Version: n.cfg.Version, Shutdown: n.cfg.Shutdown,
-		Yield: n.yield, Log: n.cfg.Log, LeadingEpoch: n.leadingEpoch, View: n.views.Current,
+		Yield: n.yield, Log: n.cfg.Log, LeadingEpoch: n.leadingEpoch,
+		OpenRoute: func(ctx context.Context, v *tenant.View, node string, session *atollpb.HandoffSession) (*multiplex.Stream, error) {
+			return n.server.Handoffs.OpenRoute(ctx, v, node, session)
+		}, View: n.views.Current,
 	})
 	n.relay = relay.New(relay.Config{
 		JoinedGroup: n.groupID, NodeID: n.cfg.NodeID, ClusterID: n.identity.ClusterID, Views: n.views, Conn: n.conns.Get,

@@ -38,6 +38,9 @@ func (e *Executor) admit(s *Session, handle StoreHandle, cmds []redcon.Command) 
 	if s.kind == sessionForwardedWrite && !e.admitForwardedWrite(s, handle, &part.plan[0]) {
 		return nil
 	}
+	if s.kind == sessionRouted && part.plan[0].kind == kindRouted {
+		return part.plan[:1]
+	}
 	n := e.countRunnableOrDelay(s, handle, part.plan, cmds)
 	if n > 0 {
 		part.plan = part.plan[:n]
@@ -55,6 +58,9 @@ func (e *Executor) admitSession(s *Session, handle StoreHandle, args [][]byte) b
 	e.invalidateIfStoreReplaced(handle)
 	if s.kind == sessionAPI {
 		return e.admitAPI(s, handle)
+	}
+	if s.kind == sessionRouted {
+		return admitRouted(e, s, handle, args)
 	}
 	namespace := s.auth.grant.NamespaceID
 	s.auth.inProgress = !s.auth.grant.Valid() && isAuthCommand(args)
@@ -75,7 +81,7 @@ func (e *Executor) admitSession(s *Session, handle StoreHandle, args [][]byte) b
 // answered.
 func (e *Executor) refuseWhileLoading(s *Session, cmds []redcon.Command, why error) int {
 	switch {
-	case s.kind.forwarded():
+	case s.kind.forwarded(), s.kind == sessionRouted:
 		s.stopAttempt(waitPrimary)
 		return 0
 	case s.kind == sessionAPI:

@@ -265,7 +265,7 @@ func (a *apiSession) call(args [][]byte) ([]byte, *apiProblem) {
 		return out, nil
 	}
 	switch text, cmd := Error(refusalText(out)), a.commandOf(args); {
-	case text == errMaybe:
+	case text == errMaybe, strings.HasPrefix(string(text), "MAYBE ") && cmd.route != nil:
 		return nil, &apiProblem{adminapi.CodeIndeterminate, "the change may or may not have been applied: check the data before you retry"}
 	case text == errReplyLost:
 		return nil, &apiProblem{adminapi.CodeIndeterminate, "the reply is too large to return, and the command may have been executed: check the data before you retry"}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/route"
 	"github.com/atolldb/atoll/datanode/script"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/tidwall/redcon"
@@ -21,6 +22,7 @@ type planned struct {
 	retried       bool           // The command was blocked before, and was counted on its first attempt.
 	monitored     bool           // The command has already been sent to MONITOR clients.
 	unshardable   bool           // The command has run a script that a sharded namespace would have aborted.
+	slot          int16          // For kindRouted, see candidate.routedSlot.
 	shard         *activeShard   // Set if the command needs a certain shard of a sharded namespace.
 	end           int            // Offset in the reply buffer at which the command's reply ends.
 	script        *script.Script // The Lua script or function that the command runs. If it is nil, refusal may say why.
@@ -37,12 +39,16 @@ const (
 	kindForward             // A write that this replica forwards to the primary.
 	kindPrimarySession      // Runs in the session that this replica keeps on the primary for the client.
 	kindAnswered            // A command of a MULTI that the primary has already executed and answered.
+	kindRouted              // Goes to the session's Router. In a routed session, it is the Router's settings, or must be refused.
 	kindQueue               // Is queued for EXEC.
 )
 
 // planCommand checks a command (arity, permissions and so on) and decides how to execute it. During EXEC, every command
 // runs in the transaction's batch, including commands that normally run outside a batch.
 func (c *candidate) planCommand() planned {
+	if c.session.kind == sessionRouted && route.IsSettings(c.args) {
+		return planned{kind: kindRouted, cmd: c.ex.table.byName["ping"]}
+	}
 	p := planned{refusal: c.ex.runPrechecks(c), cmd: c.cmd}
 	if p.refusal != "" {
 		return p // The zero kind is kindRefused.
@@ -51,6 +57,8 @@ func (c *candidate) planCommand() planned {
 	p.shard = c.shard
 	multi := &c.session.multi
 	switch {
+	case c.routed:
+		c.planRouted(&p)
 	case c.inPrimarySession:
 		p.kind = kindPrimarySession
 	case c.forward:
@@ -64,6 +72,9 @@ func (c *candidate) planCommand() planned {
 	default:
 		if p.kind = kindData; c.cmd.Flags&family.FlagScript != 0 {
 			c.prepareScript(&p)
+			if c.session.kind == sessionRouted && p.script == nil && c.isEvalSHA() && !multi.running { // The Router then sends the source.
+				p.kind = kindRouted
+			}
 		}
 	}
 	return p
@@ -76,15 +87,16 @@ func (e *Executor) plan(dst []planned, c *candidate, s *Session, handle StoreHan
 	var shard *activeShard
 	for i := range cmds {
 		*c = candidate{ex: e, session: s, args: cmds[i].Args, store: handle.Store(), handle: handle, primary: primary, writeRefusal: writeRefusal}
+		c.followsRouted = i > 0 && dst[0].kind == kindRouted
 		p := c.planCommand()
-		alone := p.kind == kindStandalone || p.kind == kindPrimarySession || p.kind == kindData && (p.flags&family.FlagExclusive != 0 || p.script != nil && s.request.ownBatch)
+		alone := p.needsOwnRound() || p.kind == kindStandalone || p.kind == kindPrimarySession || p.kind == kindData && (p.flags&family.FlagExclusive != 0 || p.script != nil && s.request.ownBatch)
 		if s.isExec(&p) && (s.multi.writes || e.pauses.Any() && c.queuedMayWrite()) {
 			p.flags |= family.FlagWrite // CLIENT PAUSE WRITE must delay this EXEC.
 		}
 		// Two kinds of command must be the first of their batch. WATCH must start after the earlier writes are
 		// committed, and a command that may wait must let the earlier replies be sent first.
 		first := p.mayBlock(cmds[i].Args) || p.flags&family.FlagWatch != 0
-		if i > 0 && (alone || first || (p.kind == kindForward) != (dst[0].kind == kindForward)) {
+		if i > 0 && (alone || first || (p.kind == kindForward) != (dst[0].kind == kindForward) || (p.kind == kindRouted) != c.followsRouted) {
 			break
 		}
 		if shard = cmp.Or(shard, p.shard); p.shard != nil && p.shard != shard {
@@ -106,12 +118,12 @@ func (e *Executor) plan(dst []planned, c *candidate, s *Session, handle StoreHan
 
 // mayBlock reports whether a planned command may block, or streams its reply to the connection itself.
 func (p *planned) mayBlock(args [][]byte) bool {
-	return (p.kind == kindStandalone || p.kind == kindPrimarySession || p.kind == kindData) && (p.cmd.MayBlock(args) || p.cmd.Flags&family.FlagStreams != 0)
+	return (p.kind == kindStandalone || p.kind == kindPrimarySession || p.kind == kindData || p.kind == kindRouted) && (p.cmd.MayBlock(args) || p.cmd.Flags&family.FlagStreams != 0)
 }
 
 // isExec reports whether a planned command is the EXEC of the session's open MULTI.
 func (s *Session) isExec(p *planned) bool {
-	return s.multi.open && (p.kind == kindStandalone || p.kind == kindPrimarySession) && p.cmd.Name == "exec"
+	return s.multi.open && (p.kind == kindStandalone || p.kind == kindPrimarySession || p.kind == kindRouted) && p.cmd.Name == "exec"
 }
 
 // dbAfter returns the database that is selected after command p, given that db was selected before. Within a batch,
@@ -135,6 +147,7 @@ func (e *Executor) buildTxOptions(sc *scratch, parts []batchPart, handle StoreHa
 	sc.hashes = sc.hashes[:0]
 	r := store.TxOptions{Revision: handle.View().Revision(), Frees: true, Gathered: sc.crossConnection, Waits: sc.onWait, Memory: parts[0].session.MemoryAccount()}
 	sc.admission = parts[0].session.place.admission // A copy, because AUTH in a transaction changes the session's.
+	r.Flush = parts[0].session.sharedFlush
 	r.Admission, r.Yields = &sc.admission, parts[0].session.ns.restrictions.executionLimit() != 0
 	for i := range parts {
 		part := &parts[i]

@@ -56,7 +56,7 @@ func (c *Ctx) Block(on family.On) {
 	switch {
 	case c.waiter != nil:
 		c.waiterNotServed = true
-	case s.multi.running || !s.kind.mayBlock():
+	case s.multi.running || !s.mayBlock():
 		on.None(c.Out)
 	case !c.handle.Primary():
 		c.Fail(errReadOnly)

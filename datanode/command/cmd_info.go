@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/command/internal/info"
@@ -13,7 +14,8 @@ import (
 type infoWriter struct {
 	*Ctx
 	info.Writer
-	facts Facts
+	facts  Facts
+	stored *info.Counters
 }
 
 func infoCommand(c *Ctx) {
@@ -21,7 +23,11 @@ func infoCommand(c *Ctx) {
 		infoSentinel(c)
 		return
 	}
-	w := &infoWriter{Ctx: c, facts: c.ex.node.Facts()}
+	if c.Session.kind == sessionRouted && !c.Session.multi.running {
+		c.storedCounters().Write(c.Out)
+		return
+	}
+	w := &infoWriter{Ctx: c, facts: c.ex.node.Facts(), stored: c.storedCounters()}
 	w.Admin = c.Session.auth.grant.IsAdmin()
 	sections := w.sections()
 	if c.Session.onNonOwnerShard(c.handle) { // Leave out what would describe this node's group, or a namespace without data.
@@ -29,7 +35,18 @@ func infoCommand(c *Ctx) {
 			return !slices.Contains([]string{"Server", "Clients", "Stats", "Replication", "Cluster"}, s.Title)
 		})
 	}
+	if !w.stored.Known {
+		sections = slices.DeleteFunc(sections, func(s info.Section) bool { return s.Title == "Memory" || s.Title == "Keyspace" })
+	}
 	w.reply(sections)
+}
+
+// storedCounters returns the sizes of the shards that the session's commands cover.
+func (c *Ctx) storedCounters() *info.Counters {
+	if s := c.Session; s.ns.sharded && s.place.pinned == 0 {
+		return cmp.Or(s.request.counters, new(info.Counters))
+	}
+	return info.CountersOf(c.Session.namespaceIn(c.handle.Store()))
 }
 
 func (w *infoWriter) sections() []info.Section {
@@ -49,7 +66,7 @@ func (w *infoWriter) sections() []info.Section {
 		{Title: "Errorstats", Write: func() { w.ErrorStats(w.visibleStats()) }},
 		{Title: "Latencystats", Flags: info.OnRequest, Write: func() { w.LatencyStats(w.visibleStats(), w.commandNames) }},
 		{Title: "Cluster", Write: func() { w.Cluster(w.handle.View(), w.Session.ns.clusterMode) }},
-		{Title: "Keyspace", Write: func() { w.Keyspace(w.storeNamespace()) }},
+		{Title: "Keyspace", Write: func() { w.Keyspace(w.stored) }},
 	}
 }
 
@@ -131,7 +148,7 @@ func (w *infoWriter) clients() {
 
 func (w *infoWriter) memory() {
 	m := info.Memory{
-		Stored:       w.storeNamespace().Counters().Bytes,
+		Stored:       w.stored.Total.Bytes,
 		Budget:       w.ex.budget.Limit(),
 		BudgetUsed:   w.sum(func(st *namespaceState) int { return st.memory.Used() }),
 		ScriptBytes:  w.sum(func(st *namespaceState) int { _, bytes := st.scripts.Size(); return bytes }),
@@ -204,7 +221,7 @@ func (w *infoWriter) node() {
 func (w *infoWriter) namespace() {
 	s := w.Session
 	w.Namespace(info.Namespace{
-		View: w.handle.View(), ID: s.auth.grant.NamespaceID, Data: w.storeNamespace(),
+		View: w.handle.View(), ID: s.auth.grant.NamespaceID, Stored: w.stored, Importing: w.storeNamespace().IsImporting(),
 		Counters: &s.ns.state.counters, Connections: s.ns.state.sessionCount(), Proxied: s.handoff.proxied(),
 	})
 }

@@ -52,11 +52,16 @@ func memoryDoctor(c *Ctx) {
 
 // memoryStats implements MEMORY STATS. A tenant sees the figures of its namespace.
 func memoryStats(c *Ctx) {
-	sum, admin := c.Session.namespaceIn(c.handle.Store()).Counters(), c.Session.auth.grant.IsAdmin()
-	if admin {
-		sum = c.handle.Store().TotalCounters()
+	switch stored := c.storedCounters(); {
+	case c.Session.auth.grant.IsAdmin():
+		info.MemoryStats(c.Out, c.handle.Store().TotalCounters(), true)
+	case !stored.Known:
+		c.Out.Error("ERR MEMORY STATS needs all shards of the namespace: it can't run in a transaction or script, or while a shard is down")
+	case c.Session.kind == sessionRouted:
+		stored.Write(c.Out)
+	default:
+		info.MemoryStats(c.Out, stored.Total, false)
 	}
-	info.MemoryStats(c.Out, sum, admin)
 }
 
 // memoryPurge implements MEMORY PURGE. It forces a garbage collection, which pauses the process only briefly but uses

@@ -165,11 +165,15 @@ func watch(c *Ctx) {
 		next := datatype.Space{Tx: c.Tx, DB: c.DB}.NextFieldExpiry(key)
 		c.Session.multi.watched.Watch(c.Tx, c.DB, key, next)
 	}
-	var span slotspan.Span
-	c.Session.addToSpan(&span, c.planned.cmd, c.Args)
-	c.Session.multi.watchedSpan.Merge(&span)
+	c.Session.noteWatchedSlots(c.planned.cmd, c.Args)
 	c.Session.activity.watchedKeys.Store(int32(c.Session.multi.watched.Len()))
 	c.Out.OK()
+}
+
+func (s *Session) noteWatchedSlots(watch *command, args [][]byte) {
+	var span slotspan.Span
+	s.addToSpan(&span, watch, args)
+	s.multi.watchedSpan.Merge(&span)
 }
 
 func unwatch(c *Ctx) {
@@ -181,6 +185,7 @@ func unwatch(c *Ctx) {
 
 func (s *Session) unwatch() {
 	s.resetPrimarySession()
+	s.route.router.Unwatch()
 	s.multi.watched.Release()
 	s.place.watchLost, s.multi.watchedSpan = false, slotspan.Span{}
 	s.activity.watchedKeys.Store(0)

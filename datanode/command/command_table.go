@@ -9,6 +9,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/permission"
 	"github.com/atolldb/atoll/datanode/command/internal/reference"
+	"github.com/atolldb/atoll/datanode/command/internal/route"
 	"github.com/atolldb/atoll/datanode/command/internal/slotspan"
 	"github.com/atolldb/atoll/datanode/command/internal/stats"
 )
@@ -45,6 +46,7 @@ type command struct {
 	family int    // The index of the command's group in Table.families.
 	subs   map[string]*command
 	access access
+	route  *route.Rule // Nil unless the command may span shards.
 	needs  permission.Needs
 	slots  slotspan.Rule
 }
@@ -99,6 +101,7 @@ func (t *Table) add(s family.Spec, into map[string]*command, prefix string) *com
 	}
 	c := &command{Spec: s, full: prefix + s.Name, order: len(t.list), family: group}
 	c.access, c.needs, c.slots = accessOf(c), permission.NeedsOf(&c.Spec, c.full), slotspan.RuleOf(&c.Spec, c.full)
+	c.route = route.RuleFor(c.full)
 	into[s.Name] = c
 	t.list = append(t.list, c)
 	return c

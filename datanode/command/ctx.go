@@ -97,8 +97,11 @@ func (c *Ctx) Arg(i int) string { return string(c.Args[i]) }
 // ClientGone reports whether the connection has ended.
 func (c *Ctx) ClientGone() bool { return c.Session.conn.closed.Load() }
 
-// Cursors returns the scan cursors of the session's namespace.
+// Cursors returns the scan cursors of the session's namespace, or nil in a routed session, whose cursors are inline.
 func (c *Ctx) Cursors() *family.Cursors {
+	if c.Session.kind == sessionRouted {
+		return nil
+	}
 	return c.ex.cursors.ForNamespace(c.Session.auth.grant.NamespaceID)
 }
 

@@ -62,6 +62,7 @@ type Executor struct {
 	eviction          *eviction.Worker
 	blocked           atomic.Int64  // The number of sessions that are blocked on keys.
 	firstRevision     atomic.Uint64 // The revision of the first view that HandleNamespaceMoves has seen.
+	routes            nodeRoutes
 	outage            writeOutage
 	broker            pubsub.Broker
 	forwardedSessions forwardedSessions
@@ -130,6 +131,8 @@ type Config struct {
 	Shutdown func() // Starts stopping the process and returns at once. If nil, SHUTDOWN is refused.
 	Yield    func() // Yields the processor. Long scripts and eviction call it.
 	Log      *slog.Logger
+	// OpenRoute may be nil. Commands that need several shards, or another group's, are then refused.
+	OpenRoute OpenRoute
 	// LeadingEpoch returns the epoch in which this node's store is the primary, or 0 if it is a replica. It must not block,
 	// and may be nil.
 	LeadingEpoch func() uint64
@@ -159,7 +162,7 @@ func NewExecutor(c Config) *Executor {
 		node: c.Node, table: NewTable(c.Specs), sessions: c.Sessions, env: c.Env, limits: *l,
 		log: c.Log, version: c.Version, shutdown: c.Shutdown, started: c.Env.Clock(), budget: budget.New(l.BudgetBytes),
 	}
-	e.prechecks, e.guard = prechecks(), guess.NewGuard()
+	e.prechecks, e.guard, e.routes.open = prechecks(), guess.NewGuard(), c.OpenRoute
 	e.nodeID = sync.OnceValue(func() string { return c.Node.Facts().NodeID })
 	if e.groupID = c.GroupID; e.groupID == nil {
 		e.groupID = func() uint32 { return placement.FirstGroup }

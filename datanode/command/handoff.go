@@ -176,8 +176,9 @@ func (s *Session) handoffSnapshot() *atollpb.HandoffSession {
 		RemoteAddr: s.Peer.Remote, LocalAddr: s.Peer.Local, Tls: s.Peer.TLS, ClientId: s.ID,
 		Protocol: uint32(s.Out.Proto()), Db: uint32(s.DB), Name: s.info.name, LibName: s.info.libName, LibVersion: s.info.libVer,
 		ReplyMode: uint32(s.output.mode), NoTouch: s.noTouch.Load(), CapaRedirect: s.info.redirect, Balanced: s.handoff.balanced,
-		WatchLost: s.place.watchLost || s.multi.watched.Len() > 0 || s.primary.watches > 0,
-		Writes:    s.writes.handoffPositions(s.ns.homePlacement()),
+		WatchLost:    s.place.watchLost || s.multi.watched.Len() > 0 || s.primary.watches > 0,
+		RoutedWrites: s.route.written,
+		Writes:       s.writes.handoffPositions(s.ns.homePlacement()),
 	}
 	if g := &s.auth.grant; g.TokenID != "" && !g.IsAdmin() {
 		state.TokenId, state.TokenHash = g.TokenID, slices.Clone(g.SecretHash())
@@ -245,6 +246,9 @@ func (e *Executor) CountProxy() (ended func()) {
 // ResumeAfterHandoff gives a new session the state that another node has handed off. v must be at least as new as that node's
 // view. If the session's token is no longer valid, or it would miss messages, the error is an Error for the client.
 func (e *Executor) ResumeAfterHandoff(s *Session, v *tenant.View, state *atollpb.HandoffSession) error {
+	if state.GetRouted() != nil {
+		return beginRouted(e, s, v, state)
+	}
 	if state.GetDb() >= databases || state.GetProtocol() < 2 || state.GetProtocol() > 3 || state.GetReplyMode() > uint32(replySkipping) {
 		return errors.New("the session's state is malformed")
 	}
@@ -259,6 +263,7 @@ func (e *Executor) ResumeAfterHandoff(s *Session, v *tenant.View, state *atollpb
 		e.applyGrant(s, v, g)
 		s.ns.countConnection()
 		e.restoreWritePositions(s, state.GetWrites())
+		s.route.written = state.GetRoutedWrites()
 	}
 	s.setProto(int(state.GetProtocol()))
 	s.selectDB(int(state.GetDb()))

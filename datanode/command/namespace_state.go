@@ -9,6 +9,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/internal/exectime"
 	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
+	"github.com/atolldb/atoll/datanode/command/internal/route"
 	"github.com/atolldb/atoll/datanode/command/internal/sentinel"
 	"github.com/atolldb/atoll/datanode/command/internal/stats"
 	"github.com/atolldb/atoll/datanode/command/internal/tracking"
@@ -43,6 +44,9 @@ type namespaceState struct {
 	tracking    tracking.Namespace
 	mapVersion  atomic.Uint64 // The last shardMap.version that handleNamespaceMove has seen.
 
+	routeVersion    atomic.Uint64 // The last route.MapVersion that invalidateIfRoutesChanged has seen.
+	routedExclusive chan struct{} // Holds a value while a session flushes all shards, or changes their functions.
+
 	apiOwnRequests   atomic.Int64 // The tenant's own requests of the admin API that are in progress.
 	apiOtherRequests atomic.Int64 // Such requests of other callers.
 
@@ -71,9 +75,12 @@ func (e *Executor) namespaceState(id uint64) *namespaceState {
 	if s, ok := e.stats.namespaces.Load(id); ok {
 		return s.(*namespaceState)
 	}
-	made := &namespaceState{id: id, memory: e.budget.NewAccount()}
+	made := &namespaceState{id: id, memory: e.budget.NewAccount(), routedExclusive: make(chan struct{}, 1)}
 	made.execution = exectime.Meter{Counters: &made.counters, Clock: e.elapsed, Processors: e.stats.processors}
 	made.notify.busy = make(chan struct{}, 1)
+	if v := e.view(); v != nil {
+		made.routeVersion.Store(route.MapVersion(v, id))
+	}
 	made.hub.Init(&e.broker)
 	made.tracking.Init(&e.sessions.tracked, id, made.hub.Account(), func(bytes int) { e.countPushBytes(made, bytes) })
 	e.scriptPool.Init(made.scriptCaches(), made.memory)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/info"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/retry"
 )
@@ -47,6 +48,7 @@ const (
 	waitReplicas    // WAIT or WAITAOF counts acknowledgements (cmd_wait.go).
 	waitPrimaryCall // The command is blocked on the primary (forward_session.go).
 	waitForwarded   // The primary's limit on execution time may delay the forwarded commands (execution_time.go).
+	waitShard       // The command has been routed to other shards, or will be again (shard_route.go).
 	waitNextEpoch   // The epoch has ended before the write was confirmed (primary_change_unconfirmed_writes.go).
 
 	stopReasons
@@ -93,6 +95,8 @@ type requestState struct {
 	held      bool  // The request has had to wait for a move.
 	delayed   bool  // The limit on execution time has delayed the request.
 	gaveUp    Error // The reply to the request, once it has waited for too long.
+
+	counters *info.Counters // For INFO in a sharded namespace, once the Router has collected them.
 
 	// blockedSince is when a blocking command began to wait. args are its arguments, with XREAD's $ replaced by the ID
 	// that it stood for at that time.

@@ -320,6 +320,9 @@ func (e *Executor) handleNamespaceMove(v *tenant.View, st *namespaceState) {
 	if ns.Sharded() {
 		e.wakeFollowers(v, st)
 	}
+	if !ns.ClusterMode {
+		invalidateIfRoutesChanged(v, st)
+	}
 	for _, shard := range st.shardStates {
 		shard.blocked.UnblockWhere(errMoved, func(c *blockedCall) bool { return c.revision <= v.Revision() && now.replaces(c.shard) })
 	}

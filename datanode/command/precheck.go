@@ -24,6 +24,10 @@ type candidate struct {
 	writeRefusal     Error        // The result of storeWriteRefusal; empty if the store accepts writes.
 	cmd              *command     // Set by checkKnown.
 	shard            *activeShard // Set by checkShard if it has chosen a shard of this group.
+	routed           bool         // Set by checkShard if the request goes to the session's Router.
+	routedSlot       int          // The slot of a routed request, or noSlot if its command's rule divides it.
+	otherGroup       bool         // Set by checkShard if this group's state says nothing about whether the command can run.
+	followsRouted    bool         // The previous command of the plan is routed.
 	forward          bool         // Set by checkPrimary if the command must be forwarded to the primary.
 	inPrimarySession bool         // Set instead of forward if the command needs a session on the primary.
 	ownError         bool         // The refusal is the command's own error, so it doesn't abort EXEC.
@@ -194,7 +198,7 @@ func checkPrimary(c *candidate) string {
 
 // checkMembers refuses a write that needs replicas' acknowledgements while too few of the group's nodes are reachable.
 func checkMembers(c *candidate) string {
-	if !c.primary || c.session.ns.durability < store.Replicated || c.store == nil {
+	if !c.primary || c.session.ns.durability < store.Replicated || c.store == nil || c.otherGroup {
 		return ""
 	}
 	writes := c.cmd.Flags&family.FlagWrite != 0 || c.cmd.Flags&family.FlagScript != 0 && c.scriptWrites()

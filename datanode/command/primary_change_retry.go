@@ -81,7 +81,7 @@ func isPrimaryChange(err error) bool {
 
 // canFollowNextPrimary reports whether the session's commands can continue on the next primary if this node steps down.
 func (e *Executor) canFollowNextPrimary(s *Session) bool {
-	return s.kind == sessionForwarded || e.limits.ForwardWrites || s.followsPrimary(&s.auth.grant)
+	return s.kind == sessionForwarded || s.kind == sessionRouted || e.limits.ForwardWrites || s.followsPrimary(&s.auth.grant)
 }
 
 // scheduleRetry records that the primary of g has refused the session's command, and reports whether the command will

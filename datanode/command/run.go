@@ -54,6 +54,10 @@ func (e *Executor) Execute(ctx context.Context, s *Session, cmds []redcon.Comman
 		if s.kind.forwarded() && last.reason.leavesWaitToReplica() {
 			return nil
 		}
+		if s.kind == sessionRouted && last.reason == waitPrimary {
+			refuseRouted(e, s, cmds[0].Args)
+			return nil
+		}
 		if s.stopAttempt(proceed); last.reason.isWait() {
 			cmd := find(e.table.byName, cmds[0].Args[0])
 			s.request.mayBlock = cmd != nil && cmd.MayBlock(cmds[0].Args)
@@ -61,7 +65,9 @@ func (e *Executor) Execute(ctx context.Context, s *Session, cmds []redcon.Comman
 		switch last.reason {
 		case proceed, replan:
 			answered = e.attemptBatch(ctx, s, cmds)
-			s.turn.End()
+			if s.turn.End(); s.ns.sharded && answered > 0 {
+				syncBroadcast(ctx, e, s)
+			}
 		case sendReplies:
 			s.flushBeforeWait()
 		case handOff:
@@ -145,6 +151,12 @@ func (e *Executor) attemptBatch(ctx context.Context, s *Session, cmds []redcon.C
 	cmds = cmds[:len(plan)]
 	start, n := s.Out.Len(), 0
 	switch plan[0].kind {
+	case kindRouted:
+		if s.kind == sessionRouted {
+			return applySettingsOrRefuse(e, s, handle, cmds[0].Args)
+		}
+		s.turn.End() // A routed session on this node may need it.
+		return routeClientOf(e, s).execute(ctx, handle, cmds, plan)
 	case kindPrimarySession:
 		handle.Release()
 		n = e.executeOnPrimary(ctx, s, cmds, plan)

@@ -1,6 +1,10 @@
 package command
 
-import "math"
+import (
+	"math"
+
+	"github.com/atolldb/atoll/datanode/tenant"
+)
 
 // ScriptCost is the amount that the commands called by scripts count against a namespace's rate limits.
 //
@@ -18,26 +22,30 @@ func (c *ScriptCost) add(more ScriptCost) {
 func (c *Ctx) chargeScript(called ScriptCost, reply int) {
 	called.InBytes -= min(called.InBytes, uint64(argumentsSize(c.Args, 0)))
 	called.OutBytes -= min(called.OutBytes, uint64(max(reply, 0)))
-	// A replica has forwarded the script. It gets the cost with the reply, and applies the rate limits.
-	if s := c.Session; !s.countsTowardsUsage() {
+	switch s := c.Session; {
+	case s.kind == sessionRouted:
+		reportScriptCost(s, called)
+	case !s.countsTowardsUsage(): // A replica has forwarded the script. It gets the cost with the reply, and applies the rate limits.
 		s.forwarded.scriptCost.add(called)
-	} else {
+	default:
 		c.ex.chargeScriptCost(s, called)
 	}
 }
 
 // chargeScriptCost charges a cost to the rate limiters of the session's namespace on this node.
 func (e *Executor) chargeScriptCost(s *Session, c ScriptCost) {
-	if s.ns.restrictions == nil || c == (ScriptCost{}) {
-		return
+	if s.ns.restrictions != nil && c != (ScriptCost{}) {
+		s.ns.state.rates.chargeScript(&s.ns.restrictions.limits, c, e.env.Clock().UnixNano())
 	}
-	l, st, now := &s.ns.restrictions.limits, s.ns.state, e.env.Clock().UnixNano()
+}
+
+func (r *namespaceRates) chargeScript(l *tenant.Limits, c ScriptCost, now int64) {
 	charge := func(b *rateBucket, n, rate uint64) {
 		if rate != 0 && n != 0 {
 			b.charge(int(min(n, math.MaxInt)), rate, now)
 		}
 	}
-	charge(&st.rates.commands, c.Commands, l.Commands.Hard)
-	charge(&st.rates.inBytes, c.InBytes, l.InBytes.Hard)
-	charge(&st.rates.outBytes, c.OutBytes, l.OutBytes.Hard)
+	charge(&r.commands, c.Commands, l.Commands.Hard)
+	charge(&r.inBytes, c.InBytes, l.InBytes.Hard)
+	charge(&r.outBytes, c.OutBytes, l.OutBytes.Hard)
 }

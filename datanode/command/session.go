@@ -11,6 +11,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/internal/push"
 	"github.com/atolldb/atoll/datanode/command/internal/rdbexport"
 	"github.com/atolldb/atoll/datanode/command/internal/tracking"
+	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -61,13 +62,16 @@ type Session struct {
 	// Groups.
 	place   placeState
 	handoff handoffState
+	route   routeState
+	routed  routedState
 
 	// Execution.
 	outcome      outcome
 	request      requestState
-	fixedCommand *command    // If set, an internal session executes this command whatever args[0] names.
-	prepaid      bool        // The session's commands have already been charged to the namespace's rates.
-	apiRefusal   *apiProblem // Why admitAPI has ended the session.
+	fixedCommand *command           // If set, an internal session executes this command whatever args[0] names.
+	sharedFlush  *store.SharedFlush // If set, the session's flushes are part of this flush of several shards.
+	prepaid      bool               // The session's commands have already been charged to the namespace's rates.
+	apiRefusal   *apiProblem        // Why admitAPI has ended the session.
 	batcher      batcherState
 	scratch      lazyScratch
 	lastFound    *command // The result of the last lookup by name. Pipelines and transactions often repeat a command.
@@ -185,7 +189,7 @@ func (s *Session) Touch(now time.Time) { s.activity.lastActiveMS.Store(now.UnixM
 // MONITOR mode or the export of the session. It is true for an unauthenticated session. Any goroutine may call CredentialsValid.
 func (s *Session) CredentialsValid(v *tenant.View, nowMS int64) bool {
 	g := s.sharedGrant()
-	if !g.Valid() {
+	if !g.Valid() || s.routed.servesAPI() {
 		return true
 	}
 	g, ok := v.RenewGrant(g, nowMS)
@@ -214,7 +218,7 @@ func (s *Session) hasToken() bool {
 // batch.
 func (s *Session) MemoryBytes() int {
 	return s.pubsub.Bytes() + s.tracking.Mode().Bytes() + s.primary.bytes + s.Out.BufferBytes() + s.multi.memoryBytes() +
-		s.block.waiter.Load().Bytes() + s.scratch.memoryBytes() + cap(s.keyPositions)*int(unsafe.Sizeof(0))
+		s.route.router.Bytes() + s.block.waiter.Load().Bytes() + s.scratch.memoryBytes() + cap(s.keyPositions)*int(unsafe.Sizeof(0))
 }
 
 // FreeBuffers frees the session's reply and scratch buffers. It may only be called between pipelines.

@@ -111,6 +111,7 @@ func (e *Executor) applyGrant(s *Session, v *tenant.View, g tenant.Grant) {
 		s.endNamespaceSubscriptions()
 		tracked = s.tracking.Reset()
 		s.unwatch()
+		s.route.reset()
 		s.ns.state = e.namespaceState(g.NamespaceID)
 		s.writes.clearReadBarrier()
 	}
@@ -159,6 +160,7 @@ func isAuthCommand(args [][]byte) bool {
 func (s *Session) deauthenticate(now time.Time) {
 	s.pubsub.Reset()
 	s.tracking.Reset()
+	s.route.reset()
 	s.leaveNamespace()
 	s.info.mu.Lock()
 	defer s.info.mu.Unlock()

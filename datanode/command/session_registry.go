@@ -62,6 +62,7 @@ func (r *Registry) OpenWithID(id int64, p Peer, outputBytes int, now time.Time, 
 func (r *Registry) Remove(s *Session) {
 	s.pubsub.Reset()
 	s.tracking.Reset()
+	s.route.reset()
 	s.leaveNamespace()
 	s.discardMulti()
 	r.monitors.Remove(&s.push)

@@ -109,12 +109,19 @@ func (c *candidate) checkShard() string {
 	if s.multi.running || c.handle == nil || s.ns.shards == nil {
 		return ""
 	}
-	if !c.cmd.needsShard() {
+	if c.routed, c.routedSlot = c.routesWithoutKeys(), noSlot; c.routed || !c.cmd.needsShard() {
 		s.bindShard(s.ns.shards.first)
 		return ""
 	}
 	shard, slot, refusal := c.chooseShard()
+	c.otherGroup = shard != nil && !shard.local
 	switch {
+	case refusal == noRefusal && s.place.watchLost && c.cmd.Name == "exec" && !s.ns.clusterMode: // EXEC executes nothing.
+	case c.routesByKeys(shard, refusal):
+		if c.routed = true; !s.needsOnlyOneShard(c.cmd) || len(c.args) == 2 {
+			c.routedSlot = slot
+		}
+		s.bindShard(s.ns.shards.first)
 	case refusal != noRefusal:
 		return string(refusal)
 	case shard.local:

@@ -84,7 +84,7 @@ func (s *Session) noteExecuted(last *command, executed int) {
 	if executed == 0 {
 		return
 	}
-	if s.ns.state != nil {
+	if s.ns.state != nil && s.kind != sessionRouted {
 		s.ns.state.counters.Add(stats.Commands, uint64(executed))
 	}
 	if s.activity.lastCommand.Load() != last {

@@ -61,7 +61,7 @@ func (c *candidate) ruleDenial() permission.Denial {
 	if d.Reason == permission.Allowed || c.exemptFromRules(d) {
 		return permission.Denial{}
 	}
-	if d.Reason != permission.Command || !s.kind.forwarded() || s.script.running { // No replica has checked the commands inside IMPORT APPLY.
+	if d.Reason != permission.Command || !s.kind.forwarded() && s.kind != sessionRouted || s.script.running { // No replica has checked the commands inside IMPORT APPLY.
 		return d
 	}
 	switch cmd.Name { // The replica has checked its client's command, but sends these on its own account.

@@ -77,6 +77,7 @@ var waitRules = [stopReasons]waitRule{
 	waitReplicas:    {flags: closeAtEOF | listed | unblockable},
 	waitPrimaryCall: {flags: closeAtEOF | listed | unblockable},
 	waitForwarded:   {flags: brief | listed | holdsReplies},
+	waitShard:       {flags: listed}, // The Router limits this wait.
 	waitNextEpoch:   {timeout: (*Executor).HoldTimeout, afterTimeout: errMaybe, atShutdown: errMaybe, flags: holdsReplies | listed},
 }
 

@@ -7,9 +7,13 @@ var WaitReasons = map[string]stopReason{
 	"pause": waitPause, "script": waitScript, "subscribers": waitSubscribers, "redirect": waitRedirect, "primary": waitPrimary,
 	"seal": waitSeal, "arrival": waitArrival, "room": waitRoom, "own write": waitOwnWrite, "keys": waitKeys, "execution": waitExecution,
 	"promotion": waitPromotion, "replicas": waitReplicas, "primary call": waitPrimaryCall, "next epoch": waitNextEpoch, "forwarded": waitForwarded,
+	"shard": waitShard,
 }
 
 const WaitRules = int(stopReasons - waitPause)
+
+// SetOpenRoute replaces Config.OpenRoute.
+func (e *Executor) SetOpenRoute(open OpenRoute) { e.routes.open = open }
 
 // HasWait reports whether one of the executor's sessions waits for the named reason.
 func (e *Executor) HasWait(name string) bool {

@@ -3,6 +3,7 @@ package command_test
 import (
 	"context"
 	"fmt"
+	"net"
 	"strings"
 	"testing"
 	"time"
@@ -10,7 +11,9 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/internal/multiplex"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
@@ -124,6 +127,15 @@ var waitCases = map[string]struct {
 			limitExecution(t, w.b, 100)
 		},
 		line: "SET k v", timeout: timedReply{8005 * time.Millisecond, "+OK"}, shutdown: timedReply{time.Second, "-MAYBE "}, disconnect: 3 * checkInterval,
+	},
+	"shard": {
+		prepare: func(t *testing.T, w *waitScene) {
+			w.b.InstallShards(t, nil, 1, 2)
+			w.b.Executor.SetOpenRoute(func(context.Context, *tenant.View, string, *atollpb.HandoffSession) (*multiplex.Stream, error) {
+				return nil, net.ErrClosed
+			})
+		},
+		line: "FLUSHALL", timeout: timedReply{10 * time.Second, "-TRYAGAIN "}, shutdown: timedReply{0, "-TRYAGAIN "}, disconnect: checkInterval,
 	},
 	"keys": {
 		prepare: func(*testing.T, *waitScene) {},
@@ -281,7 +293,7 @@ func testWait(t *testing.T, name, end string) {
 	}
 	<-done
 	got, took := string(w.s.Out.Bytes()), time.Since(began)
-	if _, drop := w.s.Closing(); drop || end == "disconnect" && (name == "replicas" || name == "forwarded" || c.written) { // Nobody reads the reply.
+	if _, drop := w.s.Closing(); drop || end == "disconnect" && (name == "replicas" || name == "forwarded" || name == "shard" || c.written) { // Nobody reads the reply.
 		got = ""
 	}
 	if name == "promotion" && end == "timeout" { // The replica's retries have a random backoff.

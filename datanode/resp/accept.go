@@ -110,7 +110,7 @@ func (s *Server) register(socket net.Conn, peer command.Peer, id int64, setUp fu
 func (s *Server) addConnOrDisplace(socket net.Conn, peer command.Peer, id int64, setUp func(*conn)) (c, displaced *conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if int64(len(s.conns)) >= s.Executor.ConnLimits().MaxClients.Load() {
+	if int64(len(s.conns)-s.routed) >= s.Executor.ConnLimits().MaxClients.Load() {
 		if displaced = s.takeOldestUnauthenticated(); displaced == nil {
 			return nil, nil
 		}
@@ -132,7 +132,7 @@ func (s *Server) newConn(socket net.Conn, peer command.Peer, id int64, setUp fun
 	c.reader.grown, c.reader.yield = c.reportMemory, s.Yield
 	c.newSession(id, peer)
 	s.conns[c] = struct{}{}
-	if !c.trusted {
+	if !c.trusted && !c.routed {
 		c.anonymousEntry = s.anonymous.PushBack(c)
 	}
 	return c

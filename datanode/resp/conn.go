@@ -43,6 +43,7 @@ type conn struct {
 	reader   *Reader
 	trusted  bool // The client is local, and may use the default namespace without a token if the cluster allows that.
 	balanced bool // The client has connected through a balancer.
+	routed   bool // The session executes commands on this node's shards for another session.
 	// anonymousEntry is the connection's element in Server.anonymous, if it was added there.
 	anonymousEntry *list.Element
 
@@ -173,8 +174,8 @@ func (c *conn) serve(cmds []redcon.Command) {
 		if err != nil || !c.endPipeline() {
 			return
 		}
-		if c.reader.isOversized() {
-			c.parkDelay = parkAfter // A client that sends large commands would delay the other connections of an event loop.
+		if c.session.TakeRouted() || c.reader.isOversized() {
+			c.parkDelay = parkAfter // Large commands, and those for other groups, would delay the other connections of an event loop.
 		} else if !wasSubscriber && c.session.IsSubscriberOrMonitor() {
 			c.parkDelay = 0 // A new subscriber is unlikely to send more pipelines.
 		}
@@ -290,7 +291,9 @@ func (c *conn) unregister() {
 	c.stopReadingAhead() // A panic may have skipped the end of a wait.
 	c.chargeReadAhead(-c.ahead.held.Load())
 	s.mu.Lock()
-	delete(s.conns, c)
+	if delete(s.conns, c); c.routed {
+		s.routed--
+	}
 	if c.anonymousEntry != nil {
 		s.anonymous.Remove(c.anonymousEntry) // This does nothing if it was already removed.
 	}

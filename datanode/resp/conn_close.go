@@ -163,7 +163,7 @@ func (c *conn) timeoutReason(view *tenant.View, now time.Time) string {
 	if c.server.Executor.CloseIfSlowSubscriber(c.session, now) {
 		return "the client reads its pub/sub messages or MONITOR output too slowly"
 	}
-	if c.session.Subscribed() { // Subscribers are exempt from the idle timeout.
+	if c.session.Subscribed() || c.routed { // Subscribers are exempt from the idle timeout, and a routed session ends with its client.
 		return ""
 	}
 	if idle := time.Duration(c.server.Executor.ConnLimits().IdleNanos.Load()); !c.busy.Load() && idle > 0 && now.Sub(c.session.LastActive()) > idle {

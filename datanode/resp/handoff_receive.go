@@ -33,7 +33,12 @@ func (s *Server) receiveHandoff(ctx context.Context, in handoff.Inbound) {
 			return errors.New("the node is stopping")
 		}
 		peer := command.Peer{Remote: state.GetRemoteAddr(), Local: state.GetLocalAddr(), TLS: state.GetTls()}
-		if c = s.register(in.Stream, peer, state.GetClientId(), func(c *conn) { c.stream, c.balanced = in.Stream, state.GetBalanced() }); c == nil {
+		if state.GetRouted() != nil {
+			c = s.registerRouted(in, peer)
+		} else {
+			c = s.register(in.Stream, peer, state.GetClientId(), func(c *conn) { c.stream, c.balanced = in.Stream, state.GetBalanced() })
+		}
+		if c == nil {
 			return errMaxClients
 		}
 		in.OnInput(c.onStreamInput)
@@ -47,6 +52,25 @@ func (s *Server) receiveHandoff(ctx context.Context, in handoff.Inbound) {
 	if _ = in.Close(); c != nil {
 		c.close()
 	}
+}
+
+// routedPerClient times MaxClients limits the routed sessions. They have a limit of their own, because one tenant's clients may have
+// a routed session each on their own node, and would otherwise take the connections that are left for other tenants.
+const routedPerClient = 2
+
+// registerRouted is like register, for a routed session.
+func (s *Server) registerRouted(in handoff.Inbound, peer command.Peer) *conn {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if int64(s.routed) >= routedPerClient*s.Executor.ConnLimits().MaxClients.Load() {
+		s.Sessions.CountRejected()
+		return nil
+	}
+	s.routed++
+	s.wg.Add(1)
+	c := s.newConn(in.Stream, peer, 0, func(c *conn) { c.stream, c.routed = in.Stream, true })
+	in.OnInterrupt(c.session.InterruptRouted)
+	return c
 }
 
 // onStreamInput does for a stream what an epoll event does for a socket.

@@ -73,7 +73,7 @@ func (s *Server) startWithProxyHeader(ctx context.Context, l Listener, nc *net.T
 // limitHeaderWaits closes the connections that have waited longest for their header, so that together with the clients
 // they don't use up the store's file descriptors. s.mu must be held.
 func (s *Server) limitHeaderWaits() {
-	for s.headerWaits.Len() > max(headerWaitsSpare, int(s.Executor.ConnLimits().MaxClients.Load())-len(s.conns)) {
+	for s.headerWaits.Len() > max(headerWaitsSpare, int(s.Executor.ConnLimits().MaxClients.Load())-len(s.conns)+s.routed) {
 		_ = s.headerWaits.Remove(s.headerWaits.Front()).(*net.TCPConn).Close()
 		s.Sessions.CountRejected()
 	}

@@ -89,6 +89,7 @@ type Server struct {
 	memory   memoryAccount
 	mu       sync.Mutex
 	conns    map[*conn]struct{}
+	routed   int // The number of conns with routed sessions.
 	draining atomic.Bool
 	// anonymous lists the connections that may still have to authenticate, oldest first. At MaxClients, the oldest is
 	// closed to make room.
@@ -144,6 +145,7 @@ func (s *Server) Run(ctx context.Context) error {
 	own.Go(func() { s.runPeriodicChecks(ctx) })
 	own.Go(func() { s.trackCPULimit(ctx) })
 	if s.Handoffs != nil {
+		s.Handoffs.ServeOwn(func(in handoff.Inbound) { s.acceptStream(ctx, in) })
 		own.Go(func() { s.Handoffs.Run(ctx) })
 	}
 	if s.TrustedProxies != nil {

@@ -127,8 +127,11 @@ var layers = []layer{
 		"rpc/...", "datanode/command/internal/push", "datanode/command/family", "datanode/internal/budget", "datanode/tenant", "datanode/datatype", "datanode/store",
 	}},
 	{"datanode/command/internal/tracking", []string{"rpc/atollpb", "datanode/command/internal/push", "datanode/command/family", "datanode/store"}},
+	{"datanode/command/internal/route", []string{
+		"rpc/atollpb", "datanode/command/internal/tracking", "datanode/command/family", "datanode/internal/multiplex", "datanode/script", "datanode/tenant", "datanode/store",
+	}},
 	{"datanode/command", []string{
-		"datanode/command/internal/...", "datanode/internal/refusal",
+		"datanode/command/internal/...", "datanode/internal/multiplex", "datanode/internal/refusal",
 		"rpc/...", "datanode/internal/budget", "datanode/internal/evict", "datanode/rdb", "datanode/command/family", "datanode/command/internal/reference", "datanode/script",
 		"datanode/tenant", "datanode/datatype", "datanode/store", "datanode/replog",
 	}},

@@ -180,9 +180,11 @@ type HandoffSession struct {
 	Multi         HandoffMulti          `protobuf:"varint,17,opt,name=multi,proto3,enum=atoll.v1.HandoffMulti" json:"multi,omitempty"`
 	Queued        uint32                `protobuf:"varint,18,opt,name=queued,proto3" json:"queued,omitempty"` // with HANDOFF_MULTI_QUEUED: the number of leading commands that were already answered with QUEUED
 	Subscriptions *HandoffSubscriptions `protobuf:"bytes,19,opt,name=subscriptions,proto3" json:"subscriptions,omitempty"`
-	Balanced      bool                  `protobuf:"varint,20,opt,name=balanced,proto3" json:"balanced,omitempty"` // the client came through a balancer, so a tenant's session must follow the primary
-	Tls           bool                  `protobuf:"varint,21,opt,name=tls,proto3" json:"tls,omitempty"`           // the client uses TLS, and is told the addresses of TLS ports
-	Writes        *HandoffWrites        `protobuf:"bytes,22,opt,name=writes,proto3" json:"writes,omitempty"`      // absent if the session has not written since its namespace last moved
+	Balanced      bool                  `protobuf:"varint,20,opt,name=balanced,proto3" json:"balanced,omitempty"`                                                                                                        // the client came through a balancer, so a tenant's session must follow the primary
+	Tls           bool                  `protobuf:"varint,21,opt,name=tls,proto3" json:"tls,omitempty"`                                                                                                                  // the client uses TLS, and is told the addresses of TLS ports
+	Writes        *HandoffWrites        `protobuf:"bytes,22,opt,name=writes,proto3" json:"writes,omitempty"`                                                                                                             // absent if the session has not written since its namespace last moved
+	Routed        *RouteOrigin          `protobuf:"bytes,23,opt,name=routed,proto3" json:"routed,omitempty"`                                                                                                             // since format version 4, as is the next; set if the stream starts a routed session
+	RoutedWrites  map[uint32]uint64     `protobuf:"bytes,24,rep,name=routed_writes,json=routedWrites,proto3" json:"routed_writes,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // for WAIT: the groups that the session has sent writes to, and their epochs then
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -367,6 +369,20 @@ func (x *HandoffSession) GetTls() bool {
 func (x *HandoffSession) GetWrites() *HandoffWrites {
 	if x != nil {
 		return x.Writes
+	}
+	return nil
+}
+
+func (x *HandoffSession) GetRouted() *RouteOrigin {
+	if x != nil {
+		return x.Routed
+	}
+	return nil
+}
+
+func (x *HandoffSession) GetRoutedWrites() map[uint32]uint64 {
+	if x != nil {
+		return x.RoutedWrites
 	}
 	return nil
 }
@@ -569,6 +585,399 @@ func (x *HandoffResponse) GetFollowsPrimary() bool {
 	return false
 }
 
+// RouteOrigin starts a routed session, which executes commands on the receiver's shards for a session that stays with the sender.
+// Only the token, the addresses and the name of the HandoffSession apply. See package datanode/command/internal/route.
+type RouteOrigin struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	SameNode      bool                   `protobuf:"varint,1,opt,name=same_node,json=sameNode,proto3" json:"same_node,omitempty"` // the sender is the receiver
+	AnyRole       bool                   `protobuf:"varint,2,opt,name=any_role,json=anyRole,proto3" json:"any_role,omitempty"`    // the receiver may be a replica
+	Api           *RouteAPIGrant         `protobuf:"bytes,3,opt,name=api,proto3" json:"api,omitempty"`                            // set if the sender serves a request of the admin API, whose caller it has checked
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RouteOrigin) Reset() {
+	*x = RouteOrigin{}
+	mi := &file_atoll_v1_handoff_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RouteOrigin) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RouteOrigin) ProtoMessage() {}
+
+func (x *RouteOrigin) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_handoff_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RouteOrigin.ProtoReflect.Descriptor instead.
+func (*RouteOrigin) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_handoff_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *RouteOrigin) GetSameNode() bool {
+	if x != nil {
+		return x.SameNode
+	}
+	return false
+}
+
+func (x *RouteOrigin) GetAnyRole() bool {
+	if x != nil {
+		return x.AnyRole
+	}
+	return false
+}
+
+func (x *RouteOrigin) GetApi() *RouteAPIGrant {
+	if x != nil {
+		return x.Api
+	}
+	return nil
+}
+
+type RouteAPIGrant struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	NamespaceId   uint64                 `protobuf:"varint,1,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"`
+	Role          Role                   `protobuf:"varint,2,opt,name=role,proto3,enum=atoll.v1.Role" json:"role,omitempty"`
+	SignedIn      bool                   `protobuf:"varint,3,opt,name=signed_in,json=signedIn,proto3" json:"signed_in,omitempty"` // the token's id is a person's name
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RouteAPIGrant) Reset() {
+	*x = RouteAPIGrant{}
+	mi := &file_atoll_v1_handoff_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RouteAPIGrant) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RouteAPIGrant) ProtoMessage() {}
+
+func (x *RouteAPIGrant) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_handoff_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RouteAPIGrant.ProtoReflect.Descriptor instead.
+func (*RouteAPIGrant) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_handoff_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *RouteAPIGrant) GetNamespaceId() uint64 {
+	if x != nil {
+		return x.NamespaceId
+	}
+	return 0
+}
+
+func (x *RouteAPIGrant) GetRole() Role {
+	if x != nil {
+		return x.Role
+	}
+	return Role_ROLE_UNSPECIFIED
+}
+
+func (x *RouteAPIGrant) GetSignedIn() bool {
+	if x != nil {
+		return x.SignedIn
+	}
+	return false
+}
+
+// RouteSettings precede a routed session's commands whenever they change. See route.Settings.
+type RouteSettings struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Db            uint32                 `protobuf:"varint,1,opt,name=db,proto3" json:"db,omitempty"`
+	Protocol      uint32                 `protobuf:"varint,2,opt,name=protocol,proto3" json:"protocol,omitempty"`
+	NoTouch       bool                   `protobuf:"varint,3,opt,name=no_touch,json=noTouch,proto3" json:"no_touch,omitempty"`
+	Tracking      *RouteTracking         `protobuf:"bytes,4,opt,name=tracking,proto3" json:"tracking,omitempty"` // unset: off
+	Shard         uint64                 `protobuf:"varint,5,opt,name=shard,proto3" json:"shard,omitempty"`
+	FlushNumber   uint64                 `protobuf:"varint,6,opt,name=flush_number,json=flushNumber,proto3" json:"flush_number,omitempty"`
+	FlushSlots    uint32                 `protobuf:"varint,7,opt,name=flush_slots,json=flushSlots,proto3" json:"flush_slots,omitempty"`
+	Caching       bool                   `protobuf:"varint,8,opt,name=caching,proto3" json:"caching,omitempty"`
+	BlockedNs     int64                  `protobuf:"varint,9,opt,name=blocked_ns,json=blockedNs,proto3" json:"blocked_ns,omitempty"`
+	Unwatch       bool                   `protobuf:"varint,10,opt,name=unwatch,proto3" json:"unwatch,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RouteSettings) Reset() {
+	*x = RouteSettings{}
+	mi := &file_atoll_v1_handoff_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RouteSettings) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RouteSettings) ProtoMessage() {}
+
+func (x *RouteSettings) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_handoff_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RouteSettings.ProtoReflect.Descriptor instead.
+func (*RouteSettings) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_handoff_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *RouteSettings) GetDb() uint32 {
+	if x != nil {
+		return x.Db
+	}
+	return 0
+}
+
+func (x *RouteSettings) GetProtocol() uint32 {
+	if x != nil {
+		return x.Protocol
+	}
+	return 0
+}
+
+func (x *RouteSettings) GetNoTouch() bool {
+	if x != nil {
+		return x.NoTouch
+	}
+	return false
+}
+
+func (x *RouteSettings) GetTracking() *RouteTracking {
+	if x != nil {
+		return x.Tracking
+	}
+	return nil
+}
+
+func (x *RouteSettings) GetShard() uint64 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *RouteSettings) GetFlushNumber() uint64 {
+	if x != nil {
+		return x.FlushNumber
+	}
+	return 0
+}
+
+func (x *RouteSettings) GetFlushSlots() uint32 {
+	if x != nil {
+		return x.FlushSlots
+	}
+	return 0
+}
+
+func (x *RouteSettings) GetCaching() bool {
+	if x != nil {
+		return x.Caching
+	}
+	return false
+}
+
+func (x *RouteSettings) GetBlockedNs() int64 {
+	if x != nil {
+		return x.BlockedNs
+	}
+	return 0
+}
+
+func (x *RouteSettings) GetUnwatch() bool {
+	if x != nil {
+		return x.Unwatch
+	}
+	return false
+}
+
+// RouteTracking has the options of CLIENT TRACKING.
+type RouteTracking struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Broadcast     bool                   `protobuf:"varint,1,opt,name=broadcast,proto3" json:"broadcast,omitempty"`
+	OptIn         bool                   `protobuf:"varint,2,opt,name=opt_in,json=optIn,proto3" json:"opt_in,omitempty"`
+	OptOut        bool                   `protobuf:"varint,3,opt,name=opt_out,json=optOut,proto3" json:"opt_out,omitempty"`
+	NoLoop        bool                   `protobuf:"varint,4,opt,name=no_loop,json=noLoop,proto3" json:"no_loop,omitempty"`
+	Prefixes      [][]byte               `protobuf:"bytes,5,rep,name=prefixes,proto3" json:"prefixes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RouteTracking) Reset() {
+	*x = RouteTracking{}
+	mi := &file_atoll_v1_handoff_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RouteTracking) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RouteTracking) ProtoMessage() {}
+
+func (x *RouteTracking) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_handoff_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RouteTracking.ProtoReflect.Descriptor instead.
+func (*RouteTracking) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_handoff_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *RouteTracking) GetBroadcast() bool {
+	if x != nil {
+		return x.Broadcast
+	}
+	return false
+}
+
+func (x *RouteTracking) GetOptIn() bool {
+	if x != nil {
+		return x.OptIn
+	}
+	return false
+}
+
+func (x *RouteTracking) GetOptOut() bool {
+	if x != nil {
+		return x.OptOut
+	}
+	return false
+}
+
+func (x *RouteTracking) GetNoLoop() bool {
+	if x != nil {
+		return x.NoLoop
+	}
+	return false
+}
+
+func (x *RouteTracking) GetPrefixes() [][]byte {
+	if x != nil {
+		return x.Prefixes
+	}
+	return nil
+}
+
+// RouteNotice is what a routed session sends besides replies and invalidations.
+type RouteNotice struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Refused        bool                   `protobuf:"varint,1,opt,name=refused,proto3" json:"refused,omitempty"`                                     // the session ends, and has executed none of the commands that it has not answered
+	BlockedArgs    [][]byte               `protobuf:"bytes,2,rep,name=blocked_args,json=blockedArgs,proto3" json:"blocked_args,omitempty"`           // a refused XREAD, with the ID that $ stood for
+	ScriptCommands uint64                 `protobuf:"varint,3,opt,name=script_commands,json=scriptCommands,proto3" json:"script_commands,omitempty"` // this and the next two are what a script adds to the namespace's rates
+	ScriptInBytes  uint64                 `protobuf:"varint,4,opt,name=script_in_bytes,json=scriptInBytes,proto3" json:"script_in_bytes,omitempty"`
+	ScriptOutBytes uint64                 `protobuf:"varint,5,opt,name=script_out_bytes,json=scriptOutBytes,proto3" json:"script_out_bytes,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *RouteNotice) Reset() {
+	*x = RouteNotice{}
+	mi := &file_atoll_v1_handoff_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RouteNotice) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RouteNotice) ProtoMessage() {}
+
+func (x *RouteNotice) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_handoff_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RouteNotice.ProtoReflect.Descriptor instead.
+func (*RouteNotice) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_handoff_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *RouteNotice) GetRefused() bool {
+	if x != nil {
+		return x.Refused
+	}
+	return false
+}
+
+func (x *RouteNotice) GetBlockedArgs() [][]byte {
+	if x != nil {
+		return x.BlockedArgs
+	}
+	return nil
+}
+
+func (x *RouteNotice) GetScriptCommands() uint64 {
+	if x != nil {
+		return x.ScriptCommands
+	}
+	return 0
+}
+
+func (x *RouteNotice) GetScriptInBytes() uint64 {
+	if x != nil {
+		return x.ScriptInBytes
+	}
+	return 0
+}
+
+func (x *RouteNotice) GetScriptOutBytes() uint64 {
+	if x != nil {
+		return x.ScriptOutBytes
+	}
+	return 0
+}
+
 var File_atoll_v1_handoff_proto protoreflect.FileDescriptor
 
 const file_atoll_v1_handoff_proto_rawDesc = "" +
@@ -581,7 +990,7 @@ const file_atoll_v1_handoff_proto_rawDesc = "" +
 	"\n" +
 	"to_node_id\x18\x03 \x01(\tR\btoNodeId\x12!\n" +
 	"\fmin_revision\x18\x04 \x01(\x04R\vminRevision\x122\n" +
-	"\asession\x18\x05 \x01(\v2\x18.atoll.v1.HandoffSessionR\asession\"\xd1\x05\n" +
+	"\asession\x18\x05 \x01(\v2\x18.atoll.v1.HandoffSessionR\asession\"\x92\a\n" +
 	"\x0eHandoffSession\x12\x19\n" +
 	"\btoken_id\x18\x01 \x01(\tR\atokenId\x12\x1d\n" +
 	"\n" +
@@ -612,7 +1021,12 @@ const file_atoll_v1_handoff_proto_rawDesc = "" +
 	"\rsubscriptions\x18\x13 \x01(\v2\x1e.atoll.v1.HandoffSubscriptionsR\rsubscriptions\x12\x1a\n" +
 	"\bbalanced\x18\x14 \x01(\bR\bbalanced\x12\x10\n" +
 	"\x03tls\x18\x15 \x01(\bR\x03tls\x12/\n" +
-	"\x06writes\x18\x16 \x01(\v2\x17.atoll.v1.HandoffWritesR\x06writes\"\x8f\x01\n" +
+	"\x06writes\x18\x16 \x01(\v2\x17.atoll.v1.HandoffWritesR\x06writes\x12-\n" +
+	"\x06routed\x18\x17 \x01(\v2\x15.atoll.v1.RouteOriginR\x06routed\x12O\n" +
+	"\rrouted_writes\x18\x18 \x03(\v2*.atoll.v1.HandoffSession.RoutedWritesEntryR\froutedWrites\x1a?\n" +
+	"\x11RoutedWritesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x8f\x01\n" +
 	"\rHandoffWrites\x12&\n" +
 	"\x04last\x18\x01 \x01(\v2\x12.atoll.v1.PositionR\x04last\x129\n" +
 	"\x0eprevious_epoch\x18\x02 \x01(\v2\x12.atoll.v1.PositionR\rpreviousEpoch\x12\x1b\n" +
@@ -626,7 +1040,41 @@ const file_atoll_v1_handoff_proto_rawDesc = "" +
 	"\x0fHandoffResponse\x12\x18\n" +
 	"\arefused\x18\x01 \x01(\tR\arefused\x12!\n" +
 	"\fclient_error\x18\x02 \x01(\tR\vclientError\x12'\n" +
-	"\x0ffollows_primary\x18\x03 \x01(\bR\x0efollowsPrimary*z\n" +
+	"\x0ffollows_primary\x18\x03 \x01(\bR\x0efollowsPrimary\"p\n" +
+	"\vRouteOrigin\x12\x1b\n" +
+	"\tsame_node\x18\x01 \x01(\bR\bsameNode\x12\x19\n" +
+	"\bany_role\x18\x02 \x01(\bR\aanyRole\x12)\n" +
+	"\x03api\x18\x03 \x01(\v2\x17.atoll.v1.RouteAPIGrantR\x03api\"s\n" +
+	"\rRouteAPIGrant\x12!\n" +
+	"\fnamespace_id\x18\x01 \x01(\x04R\vnamespaceId\x12\"\n" +
+	"\x04role\x18\x02 \x01(\x0e2\x0e.atoll.v1.RoleR\x04role\x12\x1b\n" +
+	"\tsigned_in\x18\x03 \x01(\bR\bsignedIn\"\xb8\x02\n" +
+	"\rRouteSettings\x12\x0e\n" +
+	"\x02db\x18\x01 \x01(\rR\x02db\x12\x1a\n" +
+	"\bprotocol\x18\x02 \x01(\rR\bprotocol\x12\x19\n" +
+	"\bno_touch\x18\x03 \x01(\bR\anoTouch\x123\n" +
+	"\btracking\x18\x04 \x01(\v2\x17.atoll.v1.RouteTrackingR\btracking\x12\x14\n" +
+	"\x05shard\x18\x05 \x01(\x04R\x05shard\x12!\n" +
+	"\fflush_number\x18\x06 \x01(\x04R\vflushNumber\x12\x1f\n" +
+	"\vflush_slots\x18\a \x01(\rR\n" +
+	"flushSlots\x12\x18\n" +
+	"\acaching\x18\b \x01(\bR\acaching\x12\x1d\n" +
+	"\n" +
+	"blocked_ns\x18\t \x01(\x03R\tblockedNs\x12\x18\n" +
+	"\aunwatch\x18\n" +
+	" \x01(\bR\aunwatch\"\x92\x01\n" +
+	"\rRouteTracking\x12\x1c\n" +
+	"\tbroadcast\x18\x01 \x01(\bR\tbroadcast\x12\x15\n" +
+	"\x06opt_in\x18\x02 \x01(\bR\x05optIn\x12\x17\n" +
+	"\aopt_out\x18\x03 \x01(\bR\x06optOut\x12\x17\n" +
+	"\ano_loop\x18\x04 \x01(\bR\x06noLoop\x12\x1a\n" +
+	"\bprefixes\x18\x05 \x03(\fR\bprefixes\"\xc5\x01\n" +
+	"\vRouteNotice\x12\x18\n" +
+	"\arefused\x18\x01 \x01(\bR\arefused\x12!\n" +
+	"\fblocked_args\x18\x02 \x03(\fR\vblockedArgs\x12'\n" +
+	"\x0fscript_commands\x18\x03 \x01(\x04R\x0escriptCommands\x12&\n" +
+	"\x0fscript_in_bytes\x18\x04 \x01(\x04R\rscriptInBytes\x12(\n" +
+	"\x10script_out_bytes\x18\x05 \x01(\x04R\x0escriptOutBytes*z\n" +
 	"\fHandoffMulti\x12\x1d\n" +
 	"\x19HANDOFF_MULTI_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15HANDOFF_MULTI_ABORTED\x10\x01\x12\x16\n" +
@@ -646,7 +1094,7 @@ func file_atoll_v1_handoff_proto_rawDescGZIP() []byte {
 }
 
 var file_atoll_v1_handoff_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_atoll_v1_handoff_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_atoll_v1_handoff_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_atoll_v1_handoff_proto_goTypes = []any{
 	(HandoffMulti)(0),            // 0: atoll.v1.HandoffMulti
 	(*HandoffRequest)(nil),       // 1: atoll.v1.HandoffRequest
@@ -654,20 +1102,32 @@ var file_atoll_v1_handoff_proto_goTypes = []any{
 	(*HandoffWrites)(nil),        // 3: atoll.v1.HandoffWrites
 	(*HandoffSubscriptions)(nil), // 4: atoll.v1.HandoffSubscriptions
 	(*HandoffResponse)(nil),      // 5: atoll.v1.HandoffResponse
-	(*Position)(nil),             // 6: atoll.v1.Position
+	(*RouteOrigin)(nil),          // 6: atoll.v1.RouteOrigin
+	(*RouteAPIGrant)(nil),        // 7: atoll.v1.RouteAPIGrant
+	(*RouteSettings)(nil),        // 8: atoll.v1.RouteSettings
+	(*RouteTracking)(nil),        // 9: atoll.v1.RouteTracking
+	(*RouteNotice)(nil),          // 10: atoll.v1.RouteNotice
+	nil,                          // 11: atoll.v1.HandoffSession.RoutedWritesEntry
+	(*Position)(nil),             // 12: atoll.v1.Position
+	(Role)(0),                    // 13: atoll.v1.Role
 }
 var file_atoll_v1_handoff_proto_depIdxs = []int32{
-	2, // 0: atoll.v1.HandoffRequest.session:type_name -> atoll.v1.HandoffSession
-	0, // 1: atoll.v1.HandoffSession.multi:type_name -> atoll.v1.HandoffMulti
-	4, // 2: atoll.v1.HandoffSession.subscriptions:type_name -> atoll.v1.HandoffSubscriptions
-	3, // 3: atoll.v1.HandoffSession.writes:type_name -> atoll.v1.HandoffWrites
-	6, // 4: atoll.v1.HandoffWrites.last:type_name -> atoll.v1.Position
-	6, // 5: atoll.v1.HandoffWrites.previous_epoch:type_name -> atoll.v1.Position
-	6, // [6:6] is the sub-list for method output_type
-	6, // [6:6] is the sub-list for method input_type
-	6, // [6:6] is the sub-list for extension type_name
-	6, // [6:6] is the sub-list for extension extendee
-	0, // [0:6] is the sub-list for field type_name
+	2,  // 0: atoll.v1.HandoffRequest.session:type_name -> atoll.v1.HandoffSession
+	0,  // 1: atoll.v1.HandoffSession.multi:type_name -> atoll.v1.HandoffMulti
+	4,  // 2: atoll.v1.HandoffSession.subscriptions:type_name -> atoll.v1.HandoffSubscriptions
+	3,  // 3: atoll.v1.HandoffSession.writes:type_name -> atoll.v1.HandoffWrites
+	6,  // 4: atoll.v1.HandoffSession.routed:type_name -> atoll.v1.RouteOrigin
+	11, // 5: atoll.v1.HandoffSession.routed_writes:type_name -> atoll.v1.HandoffSession.RoutedWritesEntry
+	12, // 6: atoll.v1.HandoffWrites.last:type_name -> atoll.v1.Position
+	12, // 7: atoll.v1.HandoffWrites.previous_epoch:type_name -> atoll.v1.Position
+	7,  // 8: atoll.v1.RouteOrigin.api:type_name -> atoll.v1.RouteAPIGrant
+	13, // 9: atoll.v1.RouteAPIGrant.role:type_name -> atoll.v1.Role
+	9,  // 10: atoll.v1.RouteSettings.tracking:type_name -> atoll.v1.RouteTracking
+	11, // [11:11] is the sub-list for method output_type
+	11, // [11:11] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_atoll_v1_handoff_proto_init() }
@@ -682,7 +1142,7 @@ func file_atoll_v1_handoff_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_atoll_v1_handoff_proto_rawDesc), len(file_atoll_v1_handoff_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   5,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

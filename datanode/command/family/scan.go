@@ -123,18 +123,6 @@ func (c *Ctx) parseCursor(at int) (number int64, ok bool) {
 	return number, ok
 }
 
-// cursorPosition returns the key after which a cursor's scan continues, or nil for cursor 0. For an unknown cursor it replies
-// with an error.
-func (c *Ctx) cursorPosition(number int64) (last []byte, ok bool) {
-	if number == 0 {
-		return nil, true
-	}
-	if last, ok = c.Client.Cursors().find(uint64(number), c.Database); !ok {
-		c.fail(errCursor)
-	}
-	return last, ok
-}
-
 // replyScan replies with the cursor and the strings in w.found.
 func replyScan(c *Ctx, w *dataCall, cursor int64) {
 	c.Out.Array(2)
@@ -154,25 +142,35 @@ func nameAfter(last []byte) []byte {
 // scanCommand implements SCAN. It examines COUNT keys in byte order, starting after the last key of the previous call.
 // So a key that exists during the whole scan is returned exactly once, whatever else is added or deleted.
 func scanCommand(c *Ctx, w *dataCall) {
-	number, ok := c.parseCursor(1)
-	if !ok {
+	cursors := c.Client.Cursors()
+	if _, ok := parseCursor(c.Args[1]); !ok && cursors != nil {
+		c.fail(errCursor)
 		return
 	}
 	o, ok := parseScanOptions(c, 2, scanKeys)
 	if !ok {
 		return
 	}
-	last, ok := c.cursorPosition(number)
-	if !ok {
-		return
+	at := ScanPosition{After: ParseInlineCursor(c.Args[1])}
+	if cursors != nil {
+		var err error
+		if at, err = cursors.Resolve(c.Args[1], c.Database); err != nil {
+			c.fail(errCursor)
+			return
+		}
 	}
-	switch last = o.scanKeys(c, w, last); {
+	switch at.After = o.scanKeys(c, w, at.After); {
 	case o.Tired:
 		c.Fail(ErrPattern)
-	case last == nil:
+	case at.After == nil:
 		replyScan(c, w, 0)
+	case cursors != nil:
+		replyScan(c, w, int64(cursors.Add(c.Database, at)))
 	default:
-		replyScan(c, w, int64(c.Client.Cursors().add(c.Database, last)))
+		c.Out.Array(2)
+		c.Out.Bulk(InlineCursor(at.After))
+		c.Out.Array(w.found.len())
+		c.Out.bulkStrings(&w.found)
 	}
 }
 

@@ -1,6 +1,7 @@
 package family
 
 import (
+	"bytes"
 	"container/list"
 	"math/rand/v2"
 	"sync"
@@ -42,7 +43,30 @@ type cursor struct {
 	number uint64
 	queue  *cursorQueue
 	db     int
-	last   []byte // The last key that the scan examined.
+	at     ScanPosition
+}
+
+// ScanPosition says where a scan continues.
+type ScanPosition struct {
+	Slot  int    // The first slot of the shard.
+	After []byte // The last key that the scan has examined in that shard, or nil.
+}
+
+// InlineCursor returns a cursor that contains the key after which a scan continues, or "0" for nil. Nodes use such cursors
+// among themselves.
+func InlineCursor(after []byte) []byte {
+	if after == nil {
+		return []byte("0")
+	}
+	return append([]byte("k"), after...)
+}
+
+// ParseInlineCursor is the inverse of InlineCursor.
+func ParseInlineCursor(cursor []byte) (after []byte) {
+	if after, ok := bytes.CutPrefix(cursor, []byte("k")); ok {
+		return after
+	}
+	return nil
 }
 
 // NewCursors returns an empty table.
@@ -55,8 +79,8 @@ func NewCursors() *Cursors {
 	}
 }
 
-// add returns a new cursor that continues after the key last, which it retains.
-func (t *Cursors) add(db int, last []byte) uint64 {
+// Add returns a new cursor for a position, which it retains.
+func (t *Cursors) Add(db int, at ScanPosition) uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.seq++
@@ -64,27 +88,39 @@ func (t *Cursors) add(db int, last []byte) uint64 {
 	if e := t.open[number]; e != nil { // The sequence has wrapped around.
 		t.remove(e)
 	}
-	t.push(&t.fresh, &cursor{number: number, db: db, last: last})
+	t.push(&t.fresh, &cursor{number: number, db: db, at: at})
 	return number
 }
 
+// Resolve returns the position of a client's cursor. The error is the reply for an invalid cursor.
+func (t *Cursors) Resolve(cursor []byte, db int) (at ScanPosition, err error) {
+	number, ok := parseCursor(cursor)
+	if ok && number != 0 {
+		at, ok = t.find(uint64(number), db)
+	}
+	if !ok {
+		return at, errCursor
+	}
+	return at, nil
+}
+
 // find returns a cursor's position. It fails if the cursor is unknown, or belongs to another database.
-func (t *Cursors) find(number uint64, db int) (last []byte, ok bool) {
+func (t *Cursors) find(number uint64, db int) (at ScanPosition, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	e := t.open[number]
 	if e == nil || e.Value.(*cursor).db != db {
-		return nil, false
+		return at, false
 	}
 	c := t.remove(e)
 	t.push(&t.used, c)
-	return c.last, true
+	return c.at, true
 }
 
 // push appends c to q, and evicts older cursors until q is within its bounds.
 func (t *Cursors) push(q *cursorQueue, c *cursor) {
 	c.queue, t.open[c.number] = q, q.PushBack(c)
-	q.bytes += len(c.last)
+	q.bytes += len(c.at.After)
 	for q.Len() > q.countMax || q.bytes > q.bytesMax && q.Len() > 1 {
 		t.remove(q.Front())
 	}
@@ -93,7 +129,7 @@ func (t *Cursors) push(q *cursorQueue, c *cursor) {
 func (t *Cursors) remove(e *list.Element) *cursor {
 	c := e.Value.(*cursor)
 	c.queue.Remove(e)
-	c.queue.bytes -= len(c.last)
+	c.queue.bytes -= len(c.at.After)
 	delete(t.open, c.number)
 	return c
 }

@@ -37,7 +37,7 @@ func FuzzCursorTable(f *testing.F) {
 		for i, step := range steps {
 			db := int(step / 2 % 3)
 			if step%2 == 0 {
-				n := table.add(db, make([]byte, int(step)*64))
+				n := table.Add(db, ScanPosition{After: make([]byte, int(step)*64)})
 				numbers, dbs[n] = append(numbers, n), db
 			} else {
 				n := numbers[int(step)*7%len(numbers)]

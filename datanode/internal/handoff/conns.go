@@ -64,6 +64,11 @@ func (s *Service) openStream(ctx context.Context, v *tenant.View, nodeID string)
 }
 
 func (s *Service) dial(ctx context.Context, v *tenant.View, nodeID string) (net.Conn, error) {
+	if accept := s.acceptOwn.Load(); accept != nil && nodeID == s.cfg.NodeID {
+		dialed, accepted := net.Pipe()
+		s.Serve(accepted, *accept)
+		return dialed, nil
+	}
 	node := v.Node(nodeID)
 	if node == nil {
 		return nil, errors.New("that node is not listed in the local copy of the cluster's metadata")
@@ -93,6 +98,9 @@ func (s *Service) Serve(nc net.Conn, accept func(Inbound)) {
 	_, _ = s.startConn(nc, func(stream *multiplex.Stream) { accept(Inbound{stream, nc}) }, func() {}) // It only fails after Close.
 }
 
+// ServeOwn is like Serve, for the streams that this node opens to itself. They don't use the network.
+func (s *Service) ServeOwn(accept func(Inbound)) { s.acceptOwn.Store(&accept) }
+
 // startConn runs a connection in the background, and calls ended when that has ended.
 func (s *Service) startConn(nc net.Conn, accept func(*multiplex.Stream), ended func()) (*multiplex.Conn, error) {
 	conn := multiplex.New(nc, multiplex.Config{Heartbeat: s.cfg.TimeoutScale.Scale(heartbeat), Accept: accept, Held: &s.held})
@@ -104,7 +112,7 @@ func (s *Service) startConn(nc net.Conn, accept func(*multiplex.Stream), ended f
 	}
 	s.conns[conn] = struct{}{}
 	s.running.Go(func() {
-		if err := conn.Run(); !errors.Is(err, io.EOF) {
+		if err := conn.Run(); !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrClosedPipe) {
 			s.cfg.Log.Warn("a connection for handoffs has failed, and its clients are disconnected", "peer_addr", nc.RemoteAddr().String(), "err", err)
 		}
 		ended()

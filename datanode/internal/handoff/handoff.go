@@ -63,9 +63,10 @@ type Config struct {
 
 // Service sends and receives one node's handoffs. It is safe for concurrent use.
 type Service struct {
-	cfg     Config
-	held    atomic.Int64
-	running sync.WaitGroup // Counts the connections.
+	cfg       Config
+	held      atomic.Int64
+	acceptOwn atomic.Pointer[func(Inbound)]
+	running   sync.WaitGroup // Counts the connections.
 
 	mu      sync.Mutex
 	links   map[*Link]struct{}
@@ -131,6 +132,11 @@ func unreachable(g *atollpb.Group) command.Error {
 	return command.Error(fmt.Sprintf("TRYAGAIN the namespace is in group %d, whose primary can't be reached, nothing was executed", tenant.GroupID(g)))
 }
 
+// OpenRoute implements command.OpenRoute.
+func (s *Service) OpenRoute(ctx context.Context, v *tenant.View, nodeID string, session *atollpb.HandoffSession) (*multiplex.Stream, error) {
+	return s.trySend(ctx, v, nodeID, session, new(atollpb.HandoffResponse))
+}
+
 // trySend makes one attempt to hand a session to a node.
 func (s *Service) trySend(ctx context.Context, v *tenant.View, nodeID string, session *atollpb.HandoffSession, response *atollpb.HandoffResponse) (*multiplex.Stream, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.TimeoutScale.Scale(attemptTimeout))
@@ -189,7 +195,7 @@ func (s *Service) Receive(ctx context.Context, in Inbound, take func(*tenant.Vie
 		if err == nil {
 			err = recipient.Of(&request).Check(v.Cluster().GetClusterId(), s.cfg.NodeID)
 		}
-		if err == nil && request.GetSession().GetProxyTokenId() == "" {
+		if err == nil && request.GetSession().GetProxyTokenId() == "" && request.GetSession().GetRouted() == nil {
 			err = errors.New("the request has no proxy_token_id")
 		}
 		if err == nil {

@@ -41,6 +41,7 @@ const (
 	frameEnd       // The sender writes nothing more.
 	frameClose     // The sender neither writes nor reads any more.
 	frameHeartbeat // The stream's ID is 0.
+	frameInterrupt // See Stream.Interrupt. It needs format version 4.
 )
 
 const (
@@ -281,7 +282,10 @@ func (c *Conn) deliver(kind byte, id uint64, length int, payload []byte) (err er
 		c.mu.Unlock()
 		return nil
 	}
+	notify := s.notify
 	switch kind {
+	case frameInterrupt:
+		notify = s.interrupt
 	case frameData:
 		err = s.receive(payload)
 	case frameCredit:
@@ -297,9 +301,8 @@ func (c *Conn) deliver(kind byte, id uint64, length int, payload []byte) (err er
 	default:
 		err = fmt.Errorf("unknown kind of frame: %d", kind)
 	}
-	notify := s.notify
 	c.mu.Unlock()
-	if kind != frameCredit {
+	if kind != frameCredit && notify != nil {
 		notify()
 	}
 	return err

@@ -29,16 +29,17 @@ type Stream struct {
 	held               atomic.Int64
 
 	// The connection's mutex guards the other fields.
-	in       buffer
-	markAt   int   // The number of buffered bytes before the mark, or -1.
-	consumed int   // Bytes that were read since the last credit frame.
-	waiting  bool  // Read waits for input.
-	readErr  error // Returned once the buffer is empty.
-	deadline time.Time
-	credit   int // Bytes that may still be sent.
-	writeErr error
-	notify   func()
-	sink     func([]byte) int
+	in        buffer
+	markAt    int   // The number of buffered bytes before the mark, or -1.
+	consumed  int   // Bytes that were read since the last credit frame.
+	waiting   bool  // Read waits for input.
+	readErr   error // Returned once the buffer is empty.
+	deadline  time.Time
+	credit    int // Bytes that may still be sent.
+	writeErr  error
+	notify    func()
+	interrupt func()
+	sink      func([]byte) int
 }
 
 // newStream registers a stream. c.mu must be held.
@@ -54,6 +55,22 @@ func (s *Stream) OnInput(notify func()) {
 	s.conn.mu.Lock()
 	defer s.conn.mu.Unlock()
 	s.notify = notify
+}
+
+// OnInterrupt sets a function that is called when the peer has called Interrupt. It must not block.
+func (s *Stream) OnInterrupt(interrupt func()) {
+	s.conn.mu.Lock()
+	defer s.conn.mu.Unlock()
+	s.interrupt = interrupt
+}
+
+// Interrupt sends the peer a signal that doesn't wait behind the stream's unread bytes.
+func (s *Stream) Interrupt() {
+	s.conn.mu.Lock()
+	defer s.conn.mu.Unlock()
+	if s.writeErr == nil {
+		s.conn.enqueue(frameInterrupt, s.id, 0, nil)
+	}
 }
 
 // SetDirectReceiver sets a function that is offered the bytes that arrive while Read waits, which saves waking that goroutine. It

@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/command/internal/stats"
-	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
 )
 
@@ -13,7 +12,8 @@ import (
 type Namespace struct {
 	View        *tenant.View
 	ID          uint64
-	Data        *store.Namespace
+	Stored      *Counters
+	Importing   bool
 	Counters    *stats.Namespace
 	Connections int
 	Proxied     bool // Another node has handed the caller's connection off to this node.
@@ -21,13 +21,19 @@ type Namespace struct {
 
 // Namespace writes the Namespace section.
 func (w *Writer) Namespace(n Namespace) {
-	ns, sum := n.View.Namespace(n.ID), n.Data.Counters()
+	ns, sum := n.View.Namespace(n.ID), n.Stored.Total
 	w.WriteField("namespace", ns.Name)
 	w.WriteField("namespace_id", ns.ID)
 	w.WriteField("namespace_durability", strings.ToLower(strings.TrimPrefix(ns.Durability.String(), "DURABILITY_")))
-	w.WriteField("namespace_keys", sum.Keys)
-	w.WriteField("namespace_bytes", sum.Bytes)
-	w.WriteField("namespace_expires", sum.Expires)
+	if ns.Sharded() {
+		w.WriteField("namespace_shards", len(ns.ActiveShards()))
+		w.WriteBoolField("namespace_size_known", n.Stored.Known)
+	}
+	if n.Stored.Known {
+		w.WriteField("namespace_keys", sum.Keys)
+		w.WriteField("namespace_bytes", sum.Bytes)
+		w.WriteField("namespace_expires", sum.Expires)
+	}
 	w.WriteField("namespace_commands", n.Counters.Load(stats.Commands))
 	w.WriteField("namespace_connections", n.Connections)
 	w.WriteField("namespace_connections_received", n.Counters.Load(stats.Connections))
@@ -37,7 +43,7 @@ func (w *Writer) Namespace(n Namespace) {
 	w.WriteField("namespace_logged_bytes", n.Counters.Load(stats.LoggedBytes))
 	w.WriteBoolField("namespace_read_only", ns.ReadOnly)
 	w.WriteBoolField("connection_proxies", n.Proxied)
-	w.WriteBoolField("namespace_importing", n.Data.IsImporting())
+	w.WriteBoolField("namespace_importing", n.Importing)
 	if l := ns.Limits; l != nil {
 		for _, bound := range []struct {
 			name string
@@ -64,9 +70,9 @@ func (w *Writer) Namespace(n Namespace) {
 // sampled. Redis estimates it from random keys, and Atoll has no cheap equivalent. The expiry index is sorted by time,
 // so the average of its first rows would be too low. Picking a random key takes up to a thousand seeks, which every
 // monitoring scrape would pay. An exact sum would add a counter to every log entry.
-func (w *Writer) Keyspace(ns *store.Namespace) {
-	for i := range store.Databases {
-		if c := ns.DBCounters(i); c.Keys > 0 {
+func (w *Writer) Keyspace(stored *Counters) {
+	for i, c := range stored.Databases {
+		if c.Keys > 0 {
 			fmt.Fprintf(w, "db%d:keys=%d,expires=%d,avg_ttl=0,subexpiry=%d\r\n", i, c.Keys, c.Expires, c.Timed)
 		}
 	}

@@ -75,9 +75,12 @@ func (c *Client) Reset() *Mode {
 }
 
 // InvalidateAll tells the client to drop its whole cache, if it has tracking on.
-func (c *Client) InvalidateAll() {
+func (c *Client) InvalidateAll() { c.Invalidate(nil) }
+
+// Invalidate is like InvalidateAll, for the given keys unless they are nil. Any goroutine may call both.
+func (c *Client) Invalidate(keys [][]byte) {
 	if t := c.tracker.Load(); t != nil {
-		t.invalidate(nil)
+		t.invalidate(keys)
 	}
 }
 

@@ -1,0 +1,252 @@
+package route
+
+import (
+	"errors"
+	"strconv"
+	"sync"
+
+	"github.com/atolldb/atoll/datanode/internal/multiplex"
+	"github.com/atolldb/atoll/datanode/script"
+	"github.com/atolldb/atoll/internal/respclient"
+	"github.com/tidwall/redcon"
+)
+
+const (
+	// A link's input buffer begins with bufferBytesMin. It keeps no buffer of more than bufferBytesKept between rounds.
+	bufferBytesMin  = 1 << 10
+	bufferBytesKept = 32 << 10
+	// linkBytes estimates the memory of a link and its stream, without buffers.
+	linkBytes = 2 << 10
+	// scriptsMax limits the scripts that a link remembers having sent.
+	scriptsMax = 64
+)
+
+// Why a link has ended.
+var (
+	errRefused = errors.New("the node no longer serves the shard")
+	errBroken  = errors.New("the connection was lost")
+)
+
+// link is a Router's stream to its routed session in one group.
+type link struct {
+	router *Router
+	node   string
+	stream *multiplex.Stream
+	ready  chan struct{} // Signals input while the link is busy.
+
+	// Only the session's goroutine uses these fields.
+	out         []byte
+	settings    Settings // As the routed session has them.
+	scripts     map[script.SHA]bool
+	attempt     uint64 // The last attempt that has used the link.
+	lastWrite   int    // The index of the last request in that attempt that may write, or -1.
+	unwatch     bool   // The routed session watches keys that the client no longer does.
+	interrupted bool
+
+	// The fields below belong to the session's goroutine while busy is true, and otherwise to the holder of mu.
+	mu      sync.Mutex
+	busy    bool
+	tracks  bool // The routed session has had tracking on.
+	in      []byte
+	start   int // The offset in in of the next value.
+	scanned int // The length of that value's complete tokens.
+	missing int // The number of its other tokens, as far as they are known.
+	err     error
+	// blockedArgs are the arguments with which a blocking command must be repeated after errRefused, or nil.
+	blockedArgs [][]byte
+}
+
+func newLink(r *Router, node string, stream *multiplex.Stream) *link {
+	l := &link{router: r, node: node, stream: stream, ready: make(chan struct{}, 1), busy: true}
+	r.buffered.Add(linkBytes)
+	stream.OnInput(l.onInput)
+	return l
+}
+
+// onInput runs on the goroutine that reads the connection between the nodes.
+func (l *link) onInput() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.busy {
+		l.readPushes()
+		return
+	}
+	select {
+	case l.ready <- struct{}{}:
+	default:
+	}
+}
+
+// acquire reserves the link's input for the session's goroutine.
+func (l *link) acquire() {
+	l.mu.Lock()
+	l.busy = true
+	l.mu.Unlock()
+}
+
+// release ends a round's use of the link.
+func (l *link) release() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.busy = false
+	l.readPushes()
+}
+
+// readPushes handles the input of a link that awaits no reply.
+func (l *link) readPushes() {
+	if l.nextReply() != nil { // It is the error with which the other node closes the session.
+		l.close(errBroken)
+	}
+	if l.start == len(l.in) && cap(l.in) > bufferBytesKept {
+		l.resize(0)
+	}
+}
+
+// close ends the link, unless it has already ended.
+func (l *link) close(why error) {
+	if l.err != nil {
+		return
+	}
+	l.err, l.start = why, len(l.in)
+	_ = l.stream.Close()
+	l.resize(0)
+	if l.router.buffered.Add(-linkBytes); l.tracks {
+		l.router.noteInvalidation()
+		l.router.client.InvalidationsLost()
+	}
+}
+
+// interrupt asks the routed session to refuse the commands that it has not executed yet, including a blocked one.
+func (l *link) interrupt() {
+	l.interrupted = true
+	l.stream.Interrupt()
+}
+
+// configure sends the settings for the next request, unless the routed session has them.
+func (l *link) configure(s Settings) {
+	if s.Unwatch, l.unwatch = l.unwatch, false; s != l.settings {
+		l.writeCommand(s.command())
+		s.Caching, s.Blocked, s.Unwatch = false, 0, false
+		l.settings, l.tracks = s, l.tracks || s.Tracking != nil
+	}
+}
+
+// knowsScript reports whether the link has sent a script before, and assumes that the caller sends it otherwise.
+func (l *link) knowsScript(sha script.SHA) bool {
+	if l.scripts[sha] {
+		return true
+	}
+	if l.scripts == nil || len(l.scripts) >= scriptsMax {
+		l.scripts = make(map[script.SHA]bool)
+	}
+	l.scripts[sha] = true
+	return false
+}
+
+func (l *link) writeCommand(args [][]byte) {
+	l.out = redcon.AppendArray(l.out, len(args))
+	for _, arg := range args {
+		l.out = append(strconv.AppendInt(append(l.out, '$'), int64(len(arg)), 10), '\r', '\n')
+		l.write(arg)
+		l.out = append(l.out, '\r', '\n')
+	}
+}
+
+// write buffers or sends bytes. If the stream has failed, the next read finds out why.
+func (l *link) write(b []byte) {
+	if len(l.out)+len(b) <= bufferBytesKept/2 {
+		l.out = append(l.out, b...)
+		return
+	}
+	l.flush()
+	_, _ = l.stream.Write(b)
+}
+
+func (l *link) flush() {
+	if len(l.out) > 0 {
+		_, _ = l.stream.Write(l.out)
+		l.out = l.out[:0]
+	}
+}
+
+// nextReply handles the push messages that have arrived, and returns the next reply, which is valid until the next call.
+// It returns nil if the reply is not complete yet, or if l.err is set.
+func (l *link) nextReply() []byte {
+	for l.err == nil {
+		switch value := l.nextValue(); {
+		case value == nil:
+			if l.err != nil || !l.fill() {
+				return nil
+			}
+		case value[0] != '>':
+			return value
+		default:
+			l.handlePush(value)
+		}
+	}
+	return nil
+}
+
+// nextValue consumes the next value in the buffer, if that is complete. It scans each token only once.
+func (l *link) nextValue() []byte {
+	rest := l.in[l.start:]
+	for l.missing = max(l.missing, 1); l.missing > 0; l.missing-- {
+		t, size := respclient.Next(rest[l.scanned:])
+		if size < 0 {
+			l.close(errMalformed)
+		}
+		if size <= 0 {
+			return nil
+		}
+		if l.scanned += size; t.Text == nil {
+			l.missing += max(t.N, 0)
+		}
+	}
+	value := rest[:l.scanned]
+	l.start, l.scanned = l.start+l.scanned, 0
+	return value
+}
+
+// fill reads from the stream without waiting, and reports whether there was input.
+func (l *link) fill() bool {
+	if l.stream.BufferBytes() == 0 && l.stream.InputContext().Err() == nil {
+		return false
+	}
+	if l.start > 0 {
+		l.in, l.start = l.in[:copy(l.in, l.in[l.start:])], 0
+	}
+	if need := len(l.in) + min(l.stream.BufferBytes(), bufferBytesKept/2); need >= cap(l.in) {
+		size := max(need+need/2, bufferBytesMin)
+		if l.busy && !l.router.mayAllocate(size) { // The other node bounds the size of a push message.
+			l.close(ErrMemory)
+			return false
+		}
+		l.resize(size)
+	}
+	n, err := l.stream.TryRead(l.in[len(l.in):cap(l.in)])
+	if l.in = l.in[:len(l.in)+n]; err != nil && !errors.Is(err, multiplex.ErrEmpty) {
+		l.close(errBroken)
+	}
+	return n > 0
+}
+
+// resize moves the unread input to a buffer of the given size.
+func (l *link) resize(size int) {
+	l.router.buffered.Add(int64(size - cap(l.in)))
+	l.in, l.start = append(make([]byte, 0, size), l.in[l.start:]...), 0
+}
+
+func (l *link) handlePush(message []byte) {
+	switch notice, keys, err := parsePush(message); {
+	case err != nil:
+		l.close(err)
+	case notice == nil:
+		l.router.noteInvalidation()
+		l.router.client.Invalidate(keys)
+	case notice.Refused:
+		l.blockedArgs = notice.BlockedArgs
+		l.close(errRefused)
+	default:
+		l.router.client.ChargeScript(notice)
+	}
+}

@@ -1,0 +1,170 @@
+package route
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"slices"
+
+	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/script"
+	"github.com/atolldb/atoll/datanode/tenant"
+)
+
+// send begins an attempt. Afterwards each part has a link, an error, or neither if it waits for the next attempt.
+func (o *round) send() {
+	o.attempts++
+	unreachable := map[uint32]error{}
+	for rest := o.parts; len(rest) > 0; {
+		parts := rest[:rest[0].call.pending]
+		rest = rest[len(parts):]
+		if !o.connect(parts, unreachable) && len(parts) > 1 {
+			break // Later requests would overtake this one in the groups that are reachable.
+		}
+		for i := range parts {
+			if p := &parts[i]; p.link != nil {
+				o.write(p)
+			}
+		}
+	}
+	for _, l := range o.used {
+		l.flush()
+	}
+}
+
+// connect gives the parts of one call their links or errors. It returns false if they must wait for the next attempt.
+func (o *round) connect(parts []part, unreachable map[uint32]error) bool {
+	var failure error
+	for i := range parts {
+		p := &parts[i]
+		if p.err != nil || o.stopped != nil {
+			p.err = cmp.Or(p.err, o.stopped)
+			continue
+		}
+		err := unreachable[p.group]
+		if err == nil {
+			if p.link, err = o.linkFor(p); err == nil {
+				continue
+			}
+		}
+		unreachable[p.group] = err
+		bestEffort := p.call.Rule != nil && p.call.Rule.bestEffort
+		if !isFinal(err) && (o.expired || bestEffort) {
+			err = Unavailable(p.group)
+		}
+		if bestEffort {
+			p.err = err
+		} else if !isFinal(failure) {
+			failure = err
+		}
+	}
+	if failure == nil {
+		return true
+	}
+	for i := range parts {
+		if parts[i].link = nil; isFinal(failure) {
+			parts[i].err = failure
+		}
+	}
+	return isFinal(failure)
+}
+
+func isFinal(err error) bool {
+	_, ok := errors.AsType[family.Error](err)
+	return ok
+}
+
+// nodeFor returns the node that executes a part in view v.
+func (o *round) nodeFor(v *tenant.View, p *part) string {
+	if o.ownShards && p.group == o.cfg.Group && !p.call.Writes { // A cluster client may ask a replica.
+		return o.cfg.NodeID
+	}
+	return v.Group(p.group).GetPrimary()
+}
+
+// linkFor returns the link for a part, and opens it if necessary. An attempt never replaces a link that it has used, since
+// the parts on the new link would overtake those on the old one.
+func (o *round) linkFor(p *part) (*link, error) {
+	l := o.links[p.group]
+	if l != nil && l.attempt == o.attempts {
+		return l, nil
+	}
+	node := o.nodeFor(o.view, p)
+	if l != nil {
+		if l.acquire(); l.node != node || l.interrupted || l.stream.InputContext().Err() != nil {
+			l.close(errBroken)
+		}
+	}
+	if l == nil || l.err != nil {
+		stream, err := o.client.Open(o.ctx, o.view, p.group, node)
+		if err != nil {
+			return nil, err
+		}
+		l = newLink(o.Router, node, stream)
+		o.links[p.group] = l
+	}
+	if l.attempt, l.lastWrite = o.attempts, -1; !slices.Contains(o.used, l) {
+		o.used = append(o.used, l)
+	}
+	return l, nil
+}
+
+// write sends a part on its link.
+func (o *round) write(p *part) {
+	l, c := p.link, p.call
+	args, changed, err := o.argumentsOf(p)
+	if err != nil {
+		p.link, p.err = nil, err
+		return
+	}
+	s := o.settings
+	s.Shard, s.Caching = p.shard, s.Caching && c.index == 0
+	if s.Tracking != nil && (o.ownShards || s.Tracking.Broadcast && l.node == o.cfg.NodeID) {
+		s.Tracking = nil // The client's own session gets these invalidations.
+	}
+	l.configure(s)
+	for _, queued := range c.Queued {
+		if l.writeCommand(queued); bytes.EqualFold(queued[0], []byte("select")) {
+			l.settings.DB = -1 // It depends on the transaction's outcome.
+		}
+	}
+	if changed || c.Encoded == nil {
+		l.writeCommand(args)
+	} else {
+		l.write(c.Encoded)
+	}
+	if c.Writes {
+		if l.lastWrite < 0 && o.cfg.Written[p.group] == 0 {
+			o.cfg.Written[p.group] = o.view.Group(p.group).GetEpoch()
+		}
+		l.lastWrite = c.index
+	}
+}
+
+// argumentsOf returns a part's command, and whether that differs from its request's.
+func (o *round) argumentsOf(p *part) (args [][]byte, changed bool, err error) {
+	switch c := p.call; {
+	case c.Queued != nil && (o.watchLost || o.watching != nil && o.watching != p.link):
+		return nil, false, ErrWatchLost
+	case p.keys != nil:
+		args = append(make([][]byte, 0, 1+len(p.keys)*c.Rule.keyStep), c.Args[0])
+		for _, at := range p.keys {
+			args = append(args, c.Args[at:at+c.Rule.keyStep]...)
+		}
+		return args, true, nil
+	// The home's cache decides what EVALSHA means. A routed session refuses a script that it lacks, and the next link
+	// sends the source.
+	case c.Script != nil && !p.link.knowsScript(c.Script.SHA):
+		source, ok := c.Script.Text()
+		if !ok {
+			return nil, false, script.ErrUnknown
+		}
+		if !o.charge(c, len(source)) {
+			return nil, false, ErrMemory
+		}
+		eval := bytes.Replace(bytes.ToLower(c.Args[0]), []byte("sha"), nil, 1)
+		return append([][]byte{eval, []byte(source)}, c.Args[2:]...), true, nil
+	default:
+		return c.Args, false, nil
+	}
+}

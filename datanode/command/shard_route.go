@@ -1,0 +1,326 @@
+package command
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/info"
+	"github.com/atolldb/atoll/datanode/command/internal/route"
+	"github.com/atolldb/atoll/datanode/command/internal/tracking"
+	"github.com/atolldb/atoll/datanode/store"
+	"github.com/tidwall/redcon"
+)
+
+// This file decides which requests of a sharded namespace go to the session's Router, and turns their results into replies.
+// Package route explains the design, and shard_route_target.go has the other end of its links.
+
+// routeState is a session's part in routing.
+type routeState struct {
+	client    *routeClient // Nil until the session first needs a Router.
+	router    *route.Router
+	written   map[uint32]uint64 // See route.Config.Written.
+	broadcast *tracking.Mode    // The BCAST mode that all groups have been given.
+}
+
+// reset ends the routed sessions of a session that leaves its namespace.
+func (r *routeState) reset() {
+	r.router.Close()
+	*r = routeState{}
+}
+
+// mayRoute reports whether the command's request can go to a Router now. A transaction is routed as a whole, at its EXEC.
+func (c *candidate) mayRoute() bool {
+	s := c.session
+	return c.ex.routes.open != nil && (s.kind == sessionClient || s.kind == sessionAPI) && s.place.pinned == 0 &&
+		!s.place.foreign && !s.Peer.Sentinel && (!s.multi.open || c.cmd.Name == "exec")
+}
+
+// routesWithoutKeys reports whether the command has no keys, and needs other shards or groups than the session's current one.
+func (c *candidate) routesWithoutKeys() bool {
+	switch s, rule := c.session, c.cmd.route; {
+	case rule == nil || rule.DividesKeys() || !c.mayRoute():
+		return false
+	case c.cmd.reportsCounters():
+		return s.request.counters == nil && (c.cmd.Name != "info" || info.NeedsCounters(c.args[1:]))
+	case c.cmd.Flags&family.FlagBlocking != 0: // WAIT and WAITAOF.
+		return len(s.route.written) > 0
+	default:
+		return !rule.AsksGroups() || !s.ns.clusterMode
+	}
+}
+
+func (c *command) reportsCounters() bool { return c.full == "info" || c.full == "memory|stats" }
+
+// routesByKeys reports whether a request with keys needs the Router, given the result of chooseShard. In a routed session
+// that means that the request must be refused.
+func (c *candidate) routesByKeys(shard *activeShard, refusal Error) bool {
+	s := c.session
+	spansShards := refusal == errCrossSlot && s.needsOnlyOneShard(c.cmd)
+	switch {
+	case s.kind == sessionRouted:
+		return spansShards || refusal == errPinnedShard || refusal == noRefusal && !shard.local
+	case s.ns.clusterMode || !c.mayRoute():
+		return false
+	case refusal != noRefusal:
+		return spansShards
+	case c.cmd.Flags&family.FlagInMulti != 0: // EXEC and WATCH go where the keys are watched.
+		return !shard.local || s.primary.watches > 0
+	}
+	// Ending a round for each local command would cost a pipeline a round trip each time.
+	return !shard.local || c.followsRouted && c.cmd.Keys.MayHaveKeys()
+}
+
+// planRouted completes the plan of a request that goes to the Router.
+func (c *candidate) planRouted(p *planned) {
+	if p.kind, p.slot = kindRouted, int16(c.routedSlot); c.cmd.Flags&family.FlagScript == 0 {
+		return
+	}
+	c.prepareScript(p) // This also caches the script of an EVAL.
+	switch {
+	case c.session.kind == sessionRouted:
+	case c.session.script.debug, p.script == nil && c.isEvalSHA(): // The command fails before it touches a key.
+		p.kind = kindData
+	case p.script == nil && c.cmd.Flags&family.FlagReadOnly == 0:
+		p.flags |= family.FlagWrite
+	}
+}
+
+// needsOwnRound reports whether a routed request can't be sent together with others.
+func (p *planned) needsOwnRound() bool {
+	return p.kind == kindRouted && (p.cmd.Flags&family.FlagInMulti != 0 || !p.cmd.Keys.MayHaveKeys())
+}
+
+// execute has the Router execute the planned requests, releases the handle, and returns the number of requests answered.
+func (c *routeClient) execute(ctx context.Context, handle StoreHandle, cmds []redcon.Command, plan []planned) int {
+	e, s, first := c.ex, c.s, &plan[0]
+	settings := c.settings()
+	if first.cmd.Name == "flushdb" || first.cmd.Name == "flushall" {
+		settings.Flush = *c.newFlush(handle.Store())
+	}
+	handle.Release()
+	if s.ns.restrictions != nil && !first.cmd.reportsCounters() {
+		var refusal Error
+		if cmds, refusal = e.checkLimitsBeforeForward(s, plan, cmds); len(cmds) == 0 {
+			return c.refuse(first, refusal)
+		}
+	}
+	sources := newScriptSources(s)
+	defer sources.release()
+	var queued [][][]byte
+	switch {
+	case s.isExec(first):
+		var err error
+		if queued, err = e.queuedForPrimary(s, &sources); errors.Is(err, ErrSessionsUnsupported) {
+			return c.refuse(first, "ERR AUTH and HELLO are not allowed in a transaction whose keys are in another group")
+		} else if err != nil {
+			return c.refuse(first, Error(ErrorText(err)))
+		}
+	case first.mayBlock(cmds[0].Args):
+		if s.request.mayBlock, settings.Blocked = true, s.request.blockedFor(e.env.Clock()); first.cmd.route != nil && s.writes.last.Index > 0 {
+			s.route.written[e.groupID()] = 0 // WAIT also covers the writes that have bypassed the Router.
+		}
+	case first.flags&family.FlagExclusive != 0 && first.cmd.route != nil:
+		// All shards must apply flushes and changes of functions in the same order.
+		if !c.awaitExclusiveTurn(ctx) {
+			return c.refuse(first, errClosingSoon)
+		}
+		defer func() { <-s.ns.state.routedExclusive }()
+	}
+	for i := range cmds {
+		s.route.router.Add(c.request(&plan[i], &cmds[i], queued))
+	}
+	c.cmds, c.plan, c.answered, c.replyBytes = cmds, plan, 0, 0
+	began := e.elapsed()
+	c.run(ctx, settings)
+	if n := c.answered; n > 0 {
+		took := e.elapsed() - began
+		if s.Blocked() {
+			took = 0
+		}
+		e.stats.countCommands(s, plan[:n], took/time.Duration(n))
+		e.stats.countTraffic(s, cmds[:n], c.replyBytes, 0)
+		s.resetClientCaching(nil)
+	}
+	c.cmds, c.plan = nil, nil
+	return c.answered
+}
+
+func (c *routeClient) settings() route.Settings {
+	s := c.s
+	return route.Settings{DB: s.DB, Proto: s.Out.Proto(), NoTouch: s.noTouch.Load(), Tracking: s.tracking.Mode(), Caching: s.tracking.Caching}
+}
+
+// run executes the requests that were added to the Router.
+func (c *routeClient) run(ctx context.Context, settings route.Settings) {
+	s, v := c.s, c.s.auth.view
+	c.used = true
+	s.route.router.Run(ctx, v, settings, s.ns.clusterMode)
+	if settings.Tracking == nil || s.ns.clusterMode {
+		return
+	}
+	// The invalidation for a new shard map may have overtaken replies that were read under the old one.
+	if now, _ := c.View(); now != v && route.MapVersion(now, s.ns.state.id) != route.MapVersion(v, s.ns.state.id) {
+		c.InvalidationsLost()
+	}
+}
+
+// newFlush numbers a flush of the shards that the session's commands cover.
+func (c *routeClient) newFlush(data *store.Store) *store.SharedFlush {
+	shards, slots := c.s.ns.shards, 0
+	for _, shard := range shards.list {
+		if shard.local || !c.s.ns.clusterMode {
+			slots += shard.Slots.Len()
+		}
+	}
+	return data.Shard(shards.first.ID).NewSharedFlush(shards.group, slots)
+}
+
+func (c *routeClient) awaitExclusiveTurn(ctx context.Context) bool {
+	return c.Wait(ctx, false, func(ctx context.Context) error {
+		select {
+		case c.s.ns.state.routedExclusive <- struct{}{}:
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}) == nil
+}
+
+// refuse answers a request without routing it.
+func (c *routeClient) refuse(p *planned, refusal Error) (answered int) {
+	start := c.s.Out.Len()
+	c.s.replyRefusal(&planned{cmd: p.cmd, refusal: string(refusal)})
+	c.s.finishReplies(start, p.flags)
+	c.ex.stats.countRejected(c.s, p.cmd, 1)
+	return 1
+}
+
+func (c *routeClient) request(p *planned, cmd *redcon.Command, queued [][][]byte) route.Request {
+	q := route.Request{
+		Args: cmd.Args, Queued: queued, Slot: int(p.slot),
+		Writes: c.ex.mayHaveWritten(c.s, p), Blocks: p.mayBlock(cmd.Args), Watches: p.flags&family.FlagWatch != 0,
+	}
+	if p.slot == noSlot {
+		q.Rule = p.cmd.route
+	}
+	if !q.Blocks && len(cmd.Raw) > 0 && cmd.Raw[0] == '*' { // The arguments of a blocked command may have been replaced.
+		q.Encoded = cmd.Raw
+	}
+	if p.script != nil && (&candidate{cmd: p.cmd}).isEvalSHA() {
+		q.Script = p.script
+	}
+	return q
+}
+
+// Answer implements route.Client.
+func (c *routeClient) Answer(i int, reply []byte, err error) {
+	e, s := c.ex, c.s
+	if c.plan == nil { // The request is that of syncBroadcast.
+		s.conn.drop = s.conn.drop || err != nil
+		return
+	}
+	p, args := &c.plan[i], c.cmds[i].Args
+	switch {
+	case p.cmd.route != nil && p.cmd.reportsCounters(): // The next attempt writes the reply.
+		s.request.counters = info.ParseCounters(route.Integers(reply))
+		return
+	case s.Blocked() && errors.Is(err, errShutdown): // The command continues on the next primary, if there is one.
+		v, _ := c.View()
+		s.request.args, s.conn.drop = s.route.router.BlockedArgs(), v.GroupOf(s.ns.state.id).GetPrimary() == e.nodeID()
+		return
+	}
+	s.push.DrainAndPause(s.Out)
+	start := s.Out.Len()
+	s.Out.TakeErrorFlag()
+	if err != nil {
+		c.writeError(p, err)
+	} else {
+		c.writeReply(p, args, reply)
+	}
+	p.failed = s.Out.TakeErrorFlag()
+	if p.cmd.route != nil && s.Blocked() {
+		c.failWaitAfterFailover(p, start)
+	}
+	if e.sessions.monitors.Active() {
+		e.feedMonitors(s, p.cmd, args)
+	}
+	c.answered, c.replyBytes = i+1, c.replyBytes+s.Out.Len()-start
+	if s.finishReplies(start, p.flags); i+1 < len(c.cmds) && s.Out.Len() > e.limits.RunBytes/16 {
+		s.flushBeforeWait()
+	}
+}
+
+func (c *routeClient) writeReply(p *planned, args [][]byte, reply []byte) {
+	switch s := c.s; {
+	case s.isExec(p):
+		if slices.ContainsFunc(s.multi.cmds, switchesTracking) { // The routed session has tracked by the former mode.
+			defer s.tracking.InvalidateAll()
+		}
+		c.ex.finishForwardedExec(s, p, reply)
+	case p.flags&family.FlagWatch != 0 && reply[0] != '-':
+		s.noteRemoteWatch(args)
+		s.noteWatchedSlots(p.cmd, args)
+		fallthrough
+	default:
+		s.Out.RawReply(reply)
+	}
+}
+
+func (c *routeClient) writeError(p *planned, err error) {
+	s := c.s
+	if s.isExec(p) {
+		defer s.discardMulti()
+	}
+	refusal, _ := errors.AsType[Error](err)
+	switch by, isUnblocked := errors.AsType[*unblocked](err); {
+	case errors.Is(err, route.ErrUnknown):
+		// Job workers handle a closed connection better than an unknown error, and it also means that the outcome is unknown.
+		s.conn.drop = s.conn.drop || s.Blocked()
+		s.Out.Error(string(errMaybe))
+	case errors.Is(err, route.ErrWatchLost), isUnblocked && by.refusal == noRefusal:
+		s.Out.NullArray()
+	case isUnblocked:
+		s.Out.Error(string(by.refusal))
+	case errors.Is(err, route.ErrMemory):
+		s.Out.Error(ErrorText(s.dropOversizedReply(s.Out.Len())))
+	default:
+		s.replyRefusal(&planned{cmd: p.cmd, refusal: string(cmp.Or(refusal, errRequestEnded))})
+	}
+}
+
+// failWaitAfterFailover replaces the reply to WAIT, which begins at offset start, if a group has changed its primary since the
+// session wrote to it. The positions of those writes have ended with the routed session.
+func (c *routeClient) failWaitAfterFailover(p *planned, start int) {
+	s, lost := c.s, false
+	if c.ex.failWaitIfWritesLost(s, p, start); p.failed {
+		return
+	}
+	v, _ := c.View()
+	for id, epoch := range s.route.written {
+		if g := v.Group(id); g != nil && epoch != 0 && epoch != g.GetEpoch() {
+			s.route.written[id], lost = 0, s.ns.durability < store.Replicated
+		}
+	}
+	if p.failed = lost; lost {
+		s.Out.Truncate(start)
+		s.Out.Error(string(errWriteLost))
+	}
+}
+
+// syncBroadcast makes every group send the invalidations of a plain client that has turned on CLIENT TRACKING BCAST. It runs
+// before the reply to that command is sent. If a group can't be reached, the connection is closed.
+func syncBroadcast(ctx context.Context, e *Executor, s *Session) {
+	mode := s.tracking.Mode()
+	if mode == nil || !mode.Broadcast || mode == s.route.broadcast || !s.handoff.atHome.Load() || e.routes.open == nil {
+		return
+	}
+	c, flushed := routeClientOf(e, s), s.output.flushed
+	s.route.broadcast, s.output.flushed = mode, s.Out.Len() // This keeps a wait from sending the reply.
+	s.route.router.Add(route.Connect())
+	c.run(ctx, c.settings())
+	s.output.flushed = flushed
+}

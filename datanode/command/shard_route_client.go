@@ -1,0 +1,133 @@
+package command
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"sync"
+
+	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/route"
+	"github.com/atolldb/atoll/datanode/internal/multiplex"
+	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/tidwall/redcon"
+)
+
+// OpenRoute makes one attempt to start a routed session on a node, which may be this one.
+type OpenRoute func(ctx context.Context, v *tenant.View, node string, session *atollpb.HandoffSession) (*multiplex.Stream, error)
+
+// nodeRoutes is what the Routers of all sessions share.
+type nodeRoutes struct {
+	open    OpenRoute
+	outages sync.Map // Maps a group's ID to its *writeOutage.
+}
+
+// routeClient implements route.Client for a session.
+type routeClient struct {
+	ex        *Executor
+	s         *Session
+	namespace *namespaceState
+	used      bool // See Session.TakeRouted.
+
+	// The requests of the current round.
+	cmds                 []redcon.Command
+	plan                 []planned
+	answered, replyBytes int
+}
+
+// routeClientOf returns a session's routeClient, and creates its Router on first use.
+func routeClientOf(e *Executor, s *Session) *routeClient {
+	r, st := &s.route, s.ns.state
+	if r.client == nil {
+		if r.written == nil {
+			r.written = make(map[uint32]uint64)
+		}
+		r.client = &routeClient{ex: e, s: s, namespace: st}
+		r.router = route.New(r.client, route.Config{
+			Namespace: st.id, NodeID: e.nodeID(), Group: e.groupID(), HoldTimeout: e.limits.HoldTimeout, Clock: e.env.Clock, Written: r.written,
+			Cursors: func() *family.Cursors { return e.cursors.ForNamespace(st.id) },
+		})
+	}
+	return r.client
+}
+
+// TakeRouted reports whether the session has sent commands to other shards since the last call. An event loop can't do that.
+func (s *Session) TakeRouted() (routed bool) {
+	if c := s.route.client; c != nil {
+		routed, c.used = c.used, false
+	}
+	return routed
+}
+
+// Open gives up at once on a group that has been unreachable for HoldTimeout. Otherwise the commands for one group would occupy
+// all connections of an application's pool.
+func (c *routeClient) Open(ctx context.Context, v *tenant.View, group uint32, node string) (*multiplex.Stream, error) {
+	e, s, g := c.ex, c.s, &c.s.auth.grant
+	origin := &atollpb.RouteOrigin{SameNode: node == e.nodeID(), AnyRole: s.ns.clusterMode && node == e.nodeID()}
+	if s.kind == sessionAPI {
+		origin.Api = &atollpb.RouteAPIGrant{NamespaceId: g.NamespaceID, Role: g.Role, SignedIn: s.auth.signedIn}
+	}
+	stream, err := e.routes.open(ctx, v, node, &atollpb.HandoffSession{
+		TokenId: g.TokenID, TokenHash: g.SecretHash(), RemoteAddr: s.displayAddr(), LocalAddr: s.Peer.Local, Name: s.Name(), Routed: origin,
+	})
+	found, _ := e.routes.outages.LoadOrStore(group, new(writeOutage))
+	outage, now := found.(*writeOutage), e.env.Clock()
+	if _, final := errors.AsType[Error](err); err == nil || final {
+		outage.end()
+		return stream, err
+	}
+	e.log.Debug("a shard's primary can't be reached", "group", group, "err", err)
+	if now.Sub(outage.recordRefusal(primaryTermOf(v.Group(group)), now, e.limits.HoldTimeout)) >= e.limits.HoldTimeout {
+		return nil, route.Unavailable(group)
+	}
+	return nil, err
+}
+
+func (c *routeClient) View() (*tenant.View, <-chan struct{}) {
+	changed := c.ex.node.Changed()
+	return cmp.Or(c.ex.view(), c.s.auth.view), changed
+}
+
+func (c *routeClient) Wait(ctx context.Context, blocked bool, until func(context.Context) error) error {
+	if blocked {
+		return c.ex.wait(ctx, c.s, waitPrimaryCall, 0, until)
+	}
+	return c.ex.wait(ctx, c.s, waitShard, 0, until)
+}
+
+func (c *routeClient) Gone() bool { return c.s.conn.closed.Load() || c.s.conn.drop }
+
+func (c *routeClient) MayAllocate(n int) bool {
+	if c.s.kind == sessionAPI { // Only its reply buffer is charged to a budget.
+		return c.s.Out.Reserve(c.s.route.router.Bytes() + n)
+	}
+	return c.s.Out.RequestMemory(n)
+}
+
+func (c *routeClient) Invalidate(keys [][]byte) { c.s.tracking.Invalidate(keys) }
+
+func (c *routeClient) InvalidationsLost() { dropCacheOrClose(c.s) }
+
+func (c *routeClient) ChargeScript(n *atollpb.RouteNotice) {
+	if r := c.namespace.shards.Load().first.restrictions; r != nil {
+		c.namespace.rates.chargeScript(&r.limits, ScriptCost{n.ScriptCommands, n.ScriptInBytes, n.ScriptOutBytes}, c.ex.env.Clock().UnixNano())
+	}
+}
+
+// dropCacheOrClose deals with a client that may have missed invalidations. Its next reads are tracked again. But a client in BCAST
+// mode may never send another command, and would miss later invalidations too. Any goroutine may call dropCacheOrClose.
+func dropCacheOrClose(s *Session) {
+	if s.tracking.InvalidateAll(); s.tracking.Mode() != nil && s.tracking.Mode().Broadcast {
+		s.Close()
+	}
+}
+
+// invalidateIfRoutesChanged deals with the tracking clients of a sharded namespace when keys get another primary in view v.
+func invalidateIfRoutesChanged(v *tenant.View, st *namespaceState) {
+	if version := route.MapVersion(v, st.id); st.routeVersion.Swap(version) != version && st.tracking.ClientCount() > 0 {
+		for _, s := range st.orderedSessions() {
+			dropCacheOrClose(s)
+		}
+	}
+}
