@@ -100,26 +100,31 @@ func (e *Executor) failBatch(sc *scratch, parts []batchPart, err error) {
 // commands that use the store are replaced: these commands had no effect or, for store.ErrMaybe, have an unknown
 // outcome. All other replies stay.
 func (e *Executor) replaceReplies(sc *scratch, part *batchPart, err error) {
+	e.replaceFailedReplies(sc, part, func(*planned) error { return err })
+}
+
+// replaceFailedReplies is like replaceReplies, but asks errorOf for each command's error. If that is nil, the reply stays.
+func (e *Executor) replaceFailedReplies(sc *scratch, part *batchPart, errorOf func(*planned) error) {
 	out, from := part.session.Out, part.replyStart
 	sc.spare = sc.spare[:0]
 	for i := range part.plan[:part.done] { // Copy only the replies that stay. The others may be large.
 		p := &part.plan[i]
-		if p.kind != kindData {
+		if p.kind != kindData || errorOf(p) == nil {
 			sc.spare = append(sc.spare, out.Bytes()[from:p.end]...)
 		}
 		from = p.end
 	}
-	text, rest := ErrorText(err), sc.spare
+	rest := sc.spare
 	out.Truncate(part.replyStart)
 	out.ResetErrorCounts()
 	from = part.replyStart
 	for i := range part.plan[:part.done] {
 		p := &part.plan[i]
-		if p.kind != kindData {
+		if p.kind != kindData || errorOf(p) == nil {
 			out.RawReply(rest[:p.end-from])
 			rest = rest[p.end-from:]
 		} else {
-			out.Error(p.failureReply(text))
+			out.Error(p.failureReply(ErrorText(errorOf(p))))
 			p.failed = true
 		}
 		from = p.end

@@ -1,8 +1,6 @@
 package command
 
 import (
-	"cmp"
-
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/route"
 	"github.com/atolldb/atoll/datanode/script"
@@ -84,7 +82,7 @@ func (c *candidate) planCommand() planned {
 // that can't join the batch, after limit commands, or when the batch has reached its size limit.
 func (e *Executor) plan(dst []planned, c *candidate, s *Session, handle StoreHandle, cmds []redcon.Command, limit int) []planned {
 	bytes, primary, writeRefusal := 0, handle.Primary(), storeWriteRefusal(handle.Store())
-	var shard *activeShard
+	var shards plannedShards
 	for i := range cmds {
 		*c = candidate{ex: e, session: s, args: cmds[i].Args, store: handle.Store(), handle: handle, primary: primary, writeRefusal: writeRefusal}
 		c.followsRouted = i > 0 && dst[0].kind == kindRouted
@@ -99,7 +97,7 @@ func (e *Executor) plan(dst []planned, c *candidate, s *Session, handle StoreHan
 		if i > 0 && (alone || first || (p.kind == kindForward) != (dst[0].kind == kindForward) || (p.kind == kindRouted) != c.followsRouted) {
 			break
 		}
-		if shard = cmp.Or(shard, p.shard); p.shard != nil && p.shard != shard {
+		if p.shard != nil && !shards.add(&p, bytes < sharedBatchBytesMax && !s.room.active) {
 			break
 		}
 		dst = append(dst, p)
@@ -109,8 +107,8 @@ func (e *Executor) plan(dst []planned, c *candidate, s *Session, handle StoreHan
 			break
 		}
 	}
-	if shard != nil { // The prechecks of a later command may have chosen another.
-		s.bindShard(shard)
+	if shards.first != nil { // The prechecks of a later command may have chosen another.
+		s.bindShard(shards.first)
 	}
 	*c = candidate{} // Drop the arguments, which would keep the connection's buffer alive.
 	return dst

@@ -56,7 +56,7 @@ func (sc *scratch) prefetchIntoCPUCache(parts []batchPart) (n int) {
 func (b *Batcher) prefetchSmallGroups() {
 	for i := range b.groups {
 		g := &b.groups[i]
-		for k := 0; k < len(g.parts) && g.commands < prefetchKeysMin; k++ {
+		for k := 0; k < len(g.parts) && g.ns != nil && g.commands < prefetchKeysMin; k++ {
 			part := &g.parts[k]
 			for n := range part.plan {
 				if p, args := &part.plan[n], part.cmds[n].Args; p.kind == kindData && p.script == nil && len(args) > 1 {

@@ -31,12 +31,15 @@ func (p *preloader) collect(e *Executor, part *batchPart, st *store.Store, round
 	db := s.DB
 	for i := range part.plan {
 		if call, args := &part.plan[i], part.cmds[i].Args; call.kind == kindData {
+			if call.shard != nil {
+				p.SetShard(st.Shard(call.shard.ID))
+			}
 			p.addCall(db, call, args)
 		} else {
 			db = part.dbAfter(call, db, args)
 		}
 	}
-	if p.RowCount() == 0 || round == 0 && !e.mayPreload(part) {
+	if p.SetShard(s.namespaceIn(st)); p.RowCount() == 0 || round == 0 && !e.mayPreload(part) {
 		p.Reset(nil)
 		return false
 	}

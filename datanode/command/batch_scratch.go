@@ -43,8 +43,9 @@ type scratch struct {
 	reserved        quotaReservation
 	margin          marginUse
 	timing          batchTiming
-	refill          *eviction.Cache // The cache in which the event loop evicts after the batch, if it is short of room.
-	script          *scriptCall     // State of the last script call, reused by the next call.
+	refill          *eviction.Cache  // The cache in which the event loop evicts after the batch, if it is short of room.
+	script          *scriptCall      // State of the last script call, reused by the next call.
+	multiShard      *multiShardBatch // Set while the commands of such a batch are called.
 	waiterCall      *waiterCall
 	denials         []pendingDenial
 }

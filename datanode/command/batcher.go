@@ -80,11 +80,12 @@ type batcherState struct {
 }
 
 // batchGroup holds commands of several sessions that can share a batch. In one iteration of the event loop, each
-// namespace has at most one group of each kind.
+// shard has at most one group of each kind.
 type batchGroup struct {
-	ns    *store.Namespace
-	kind  groupKind
-	parts []batchPart
+	tenant *namespaceState
+	ns     *store.Namespace // The shard. It is nil if the parts may be for any of the tenant's shards (batch_shards.go).
+	kind   groupKind
+	parts  []batchPart
 	// commands is the total number of commands in the parts.
 	commands   int
 	awaitIndex uint64 // For groupServed, the index of the log entry that the replies depend on.
@@ -245,8 +246,12 @@ func (b *Batcher) add(part *batchPart, kind groupKind) *batchGroup {
 	s.activity.commands.Add(uint64(len(part.offered)))
 	part.number = b.added
 	b.added++
-	ns, i := s.namespaceIn(b.handle.Store()), len(b.groups)-1
-	for i >= 0 && (b.groups[i].ns != ns || b.groups[i].kind != kind) {
+	var ns *store.Namespace
+	if !part.mayJoinOtherShards() {
+		ns = s.namespaceIn(b.handle.Store())
+	}
+	i := len(b.groups) - 1
+	for i >= 0 && (b.groups[i].tenant != s.ns.state || b.groups[i].ns != ns || b.groups[i].kind != kind) {
 		i--
 	}
 	if i >= 0 {
@@ -255,7 +260,7 @@ func (b *Batcher) add(part *batchPart, kind groupKind) *batchGroup {
 	} else {
 		i = len(b.groups)
 		b.groups = b.groups[:i+1]
-		b.groups[i].ns, b.groups[i].kind = ns, kind
+		b.groups[i].tenant, b.groups[i].ns, b.groups[i].kind = s.ns.state, ns, kind
 	}
 	g := &b.groups[i]
 	g.parts = g.parts[:len(g.parts)+1]

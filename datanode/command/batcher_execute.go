@@ -44,6 +44,8 @@ const (
 	sessionCost  = 4
 	scriptCost   = 8
 	costBytes    = 512
+	// roundTxBytesMax is the size of the largest transaction that leaves its commit to the end of the round.
+	roundTxBytesMax = 16 << 10
 )
 
 // BatchScratch is the working memory that one goroutine reuses across its calls of Batcher.Execute.
@@ -123,6 +125,10 @@ func (g *batchGroup) nextRange(parts []batchPart) (n, cost int) {
 // start executes the commands of some of a group's parts, and adds them to the round.
 func (sc *BatchScratch) start(g *batchGroup, parts []batchPart, cost int) {
 	b := sc.batcher
+	oneShard := g.ns != nil || bindToOneShard(parts)
+	if !oneShard { // Such a batch commits by itself, in executeRemaining.
+		cost = roundCostMax
+	}
 	if cost > roundCostMax/2 {
 		sc.endRound()
 	}
@@ -132,7 +138,7 @@ func (sc *BatchScratch) start(g *batchGroup, parts []batchPart, cost int) {
 		r.commands += len(parts[i].plan)
 	}
 	r.crossConnection, r.diskReads, r.awaitIndex, r.hadNoWrite, r.onWait = true, 0, g.awaitIndex, false, sc.waits
-	if g.kind == groupReads || g.kind == groupWrites {
+	if oneShard && (g.kind == groupReads || g.kind == groupWrites) {
 		r.runRecovering(b.ex, func() { sc.runFirstBatch(r) })
 	}
 	b.mu.Lock()
@@ -159,7 +165,7 @@ func (sc *BatchScratch) runFirstBatch(r *partRange) {
 	}
 	inSet := false
 	if first.err = r.callAndMeasure(first.parts); first.err == nil {
-		inSet, first.err = prepareForSet(first)
+		inSet, first.err = prepareForSet(first, roundTxBytesMax)
 	}
 	if r.step = stepCommit; !inSet {
 		r.step = stepFinish
@@ -168,9 +174,9 @@ func (sc *BatchScratch) runFirstBatch(r *partRange) {
 	r.took = e.elapsed() - began
 }
 
-func prepareForSet(b *batch) (joins bool, err error) {
+func prepareForSet(b *batch, bytesMax int) (joins bool, err error) {
 	defer b.ex.recoverCommit(b.parts, &err)
-	return store.PrepareForSet(&b.sc.tx), nil
+	return store.PrepareForSet(&b.sc.tx, bytesMax), nil
 }
 
 // countPartsInBatch returns how many of the parts fit into one batch.

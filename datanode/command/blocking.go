@@ -177,7 +177,7 @@ func (e *Executor) executeWaiter(sc *scratch, r *restrictions, w *waiter, k bloc
 		sc.ctx.since, sc.ctx.Limited = c.since, c.Limited
 	} else {
 		s.ns.state.counters.Add(stats.Limited, 1)
-		call.out.Error(string(refusal))
+		call.out.Error(string(call.shard.explainRefusal(refusal)))
 	}
 	if call.out.Overflowed() { // Restart the batch without this waiter, which then retries with its own connection's buffers.
 		call.releaseReply()

@@ -11,7 +11,7 @@ import (
 	"github.com/atolldb/atoll/internal/hashslot"
 )
 
-// CLUSTER describes the group that owns the session's namespace as a Redis Cluster with one shard. Package slotmap
+// CLUSTER describes each group that owns shards of the session's namespace as one shard of a Redis Cluster. Package slotmap
 // writes the replies, and cmd_cluster_routing.go has the redirections.
 
 func clusterModeSpecs() []family.Spec {
@@ -30,7 +30,7 @@ func clusterModeSpecs() []family.Spec {
 	return []family.Spec{
 		// The subcommands have no specs of their own, because clients would find them in COMMAND without cluster mode too.
 		{Name: "cluster", Arity: -2, Flags: family.FlagSession, Scope: family.ScopeTenant, Group: "cluster", Since: "3.0.0",
-			Summary: "In cluster mode, describes the namespace's group as a Redis Cluster with one shard.", Run: onSession(clusterCommand)},
+			Summary: "In cluster mode, describes the namespace's groups as a Redis Cluster.", Run: onSession(clusterCommand)},
 		connection("readonly", "In cluster mode, lets the connection read keys on a replica.", anyState, func(s *Session) { s.replicaReads = true }),
 		connection("readwrite", "In cluster mode, undoes READONLY.", anyState, func(s *Session) { s.replicaReads = false }),
 		connection("asking", "In cluster mode, does nothing, because slots never migrate one by one.", 0, func(*Session) {}),
@@ -70,6 +70,8 @@ func clusterCommand(c *Ctx) {
 		all[i].run(c)
 	case !isRedisClusterSubcommand(name):
 		c.Out.Error(unknownSubcommand(c.Args[1], "CLUSTER"))
+	case on && c.Session.ns.sharded:
+		c.Out.Error("ERR CLUSTER " + strings.ToUpper(name) + " is not supported: Atoll manages the nodes and the slots")
 	case on:
 		c.Out.Error("ERR CLUSTER " + strings.ToUpper(name) + " is not supported: Atoll manages the nodes, and all slots are in one shard")
 	default:
@@ -98,29 +100,30 @@ func clusterHelp(c *Ctx) {
 	}
 }
 
-// clusterShardID implements CLUSTER MYSHARDID. The id belongs to the namespace, so a move doesn't change it.
+// clusterShardID implements CLUSTER MYSHARDID. With one shard the id belongs to the namespace, so a move doesn't change it.
 func clusterShardID(c *Ctx) {
-	c.Out.BulkString(topology.RunID(c.handle.View().Cluster().GetClusterId() + "/" + strconv.FormatUint(c.Session.auth.grant.NamespaceID, 10)))
+	name := c.handle.View().Cluster().GetClusterId() + "/" + strconv.FormatUint(c.Session.auth.grant.NamespaceID, 10)
+	if c.Session.ns.sharded {
+		name += "/" + strconv.Itoa(int(c.ex.groupID()))
+	}
+	c.Out.BulkString(topology.RunID(name))
 }
 
 // slotMap returns the shards of the session's namespace.
 func (c *Ctx) slotMap() *slotmap.Map {
 	s, v, status := c.Session, c.handle.View(), topologyStatus(c.ex.node.Facts(), c.ex.disconnector.IsLeaseLost())
-	m := &slotmap.Map{Shards: []slotmap.Shard{{
-		Group: status.Describe(v.GroupOf(s.auth.grant.NamespaceID), v.Node, s.Peer.TLS),
-		Slots: []hashslot.Range{hashslot.All()},
-	}}}
+	m := slotmap.New(s.ns.shards.of.ActiveShards(), func(group uint32) *topology.Group { return status.Describe(v.Group(group), v.Node, s.Peer.TLS) })
 	if s.onNonOwnerShard(c.handle) {
 		m.Outsider = topology.NewNode(v.Node(status.NodeID), s.Peer.TLS)
 	}
 	return m
 }
 
-// describeCluster returns a subcommand that replies with write. If a primary is unknown, it replies with an error
+// describeCluster returns a subcommand that replies with write. If the primary of this node's group or of all groups is unknown, it replies with an error
 // instead, which makes a client ask another node.
 func describeCluster(write func(*slotmap.Map, *Reply)) func(*Ctx) {
 	return func(c *Ctx) {
-		if m := c.slotMap(); m.Down() {
+		if m := c.slotMap(); !m.OmitFailedShards(c.ex.groupID()) {
 			c.Fail(errClusterDown)
 		} else {
 			write(m, c.Out)

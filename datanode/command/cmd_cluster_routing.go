@@ -17,12 +17,12 @@ import (
 //
 // Normally any node executes any command: a replica forwards writes to its primary, and a node outside the namespace's
 // owner hands the session off. A client that is configured for Redis Cluster finds the right node by itself, and
-// expects MOVED from the others. So a namespace in cluster mode appears as one shard that has all slots and consists of
-// the owner's nodes. A node's part in that shard decides what it executes:
+// expects MOVED from the others. So a namespace in cluster mode appears as a cluster in which each group that owns shards is
+// one Redis shard. checkShard redirects requests for other groups' slots. Beyond that, a node's role decides what it executes:
 //
 //   - The primary executes everything.
 //   - A replica executes reads without keys, and reads with keys after READONLY. It forwards nothing.
-//   - A node of another group executes only commands about the connection, the topology, channels and cached scripts.
+//   - A node of a group without shards executes only commands about the connection, the topology, channels and cached scripts.
 //     Redis Cluster has no such nodes, so its MOVED for a command without keys, which names slot 0, is an extension.
 //
 // One shard could serve keys of any slots together. CROSSSLOT is enforced anyway, so that an application that works

@@ -149,7 +149,7 @@ func (sc *scratch) checkFinalQuota(s *Session) error {
 	}
 	if refusal != noRefusal && !sc.fitsMargin(s, need, others.Plus(need)) {
 		st.counters.Add(stats.Limited, 1)
-		return refusal
+		return s.ns.shard.explainRefusal(refusal)
 	}
 	s.room.reserved.release() // The batch's reservation replaces it. Otherwise other writers would evict for both.
 	return nil

@@ -88,6 +88,9 @@ func (sc *scratch) callAndMeasure(parts []batchPart) error {
 	for i := range parts {
 		calls += parts[i].done
 	}
+	if s.ns.sharded {
+		sc.countShardLoad(s, calls+sc.timing.slowCalls, took)
+	}
 	if calls > 0 {
 		st.execution.Observe((took-sc.timing.slowTime)/time.Duration(calls), calls)
 	}

@@ -55,6 +55,7 @@ type Executor struct {
 	announcer         *sentinel.Announcer[*pubsub.Hub]
 	disconnector      sentinel.Disconnector
 	scripts           *script.Engine
+	multiShard        sync.Pool // Of *multiShardBatch.
 	scriptPool        scriptcache.Pool
 	budget            *budget.Node
 	cursors           cursors.Tables

@@ -218,7 +218,7 @@ func (e *Executor) checkLimits(sc *scratch, s *Session, p *planned, cmd *redcon.
 		if refusal != errNSReadOnly && !triedAgain {
 			s.ns.state.counters.Add(stats.Limited, 1)
 		}
-		p.kind, p.refusal = kindRefused, string(refusal)
+		p.kind, p.refusal = kindRefused, string(s.ns.shard.explainRefusal(refusal))
 	}
 }
 

@@ -39,6 +39,7 @@ type namespaceState struct {
 	long        longScripts
 	scriptTurns script.Turns
 	hub         pubsub.Hub
+	delivering  sync.RWMutex // Shared by calls of publishAtHome, and locked by a subscriber that leaves this node.
 	masterNames sentinel.Names
 	notify      notifyGate
 	tracking    tracking.Namespace

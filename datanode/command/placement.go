@@ -285,7 +285,7 @@ func (e *Executor) backOffDuringMove(ctx context.Context, s *Session, reason sto
 func (e *Executor) HandleNamespaceMoves(v *tenant.View, namespaces []uint64, all bool) {
 	e.firstRevision.CompareAndSwap(0, v.Revision())
 	for _, id := range namespaces {
-		if ns := v.Namespace(id); ns != nil && e.incomingMoveID(ns) != 0 {
+		if ns := v.Namespace(id); ns != nil && (e.incomingMoveID(ns) != 0 || ns.Sharded() && !ns.Deleted()) {
 			e.namespaceState(id)
 		}
 		if st, ok := e.stats.namespaces.Load(id); ok && !all {

@@ -28,6 +28,9 @@ func (s *Session) Subscribed() bool { return s.pubsub.Subscribed() }
 // the write's commit.
 func (e *Executor) Publish(m *Message) int {
 	e.broker.Published.Add(1)
+	if deliversAtHome(e.view(), m.Namespace) {
+		return e.publishAtHome(m)
+	}
 	if epoch := e.leadingEpoch(); epoch != 0 {
 		m.FromPrimary = true
 		e.namespaceState(m.Namespace).hub.RetainForEpoch(epoch)
@@ -38,13 +41,19 @@ func (e *Executor) Publish(m *Message) int {
 }
 
 // PublishLocally sends a message to the subscribers on this node only, and returns their number. It is called directly
-// for messages that arrive from other nodes.
+// for messages that arrive from other nodes, and passes on those that are meant for a former home primary (pubsub_shards.go).
 func (e *Executor) PublishLocally(m *Message) int {
+	if m.Revision != 0 {
+		return e.publishAtHome(m)
+	}
 	found, ok := e.stats.namespaces.Load(m.Namespace)
 	if !ok {
 		return 0
 	}
-	st := found.(*namespaceState)
+	return e.deliver(found.(*namespaceState), m)
+}
+
+func (e *Executor) deliver(st *namespaceState, m *Message) int {
 	receivers, bytes := st.hub.Deliver(m)
 	if receivers > 0 {
 		e.countPushBytes(st, bytes)

@@ -44,7 +44,9 @@ func (s *Session) takeSubscriptions() *atollpb.HandoffSubscriptions {
 	if !s.Subscribed() {
 		return s.handoff.subscriptions
 	}
+	s.ns.state.delivering.Lock()
 	list := s.pubsub.TakeSubscriptions(s.place.epoch.Load())
+	s.ns.state.delivering.Unlock()
 	s.DrainPushesToReply()
 	return list
 }

@@ -203,6 +203,10 @@ func (e *Executor) runBatchTx(sc *scratch, parts []batchPart, handle StoreHandle
 	if data && !sc.crossConnection { // A Batcher has already preloaded its rows.
 		sc.preloader.preloadNow(e, &parts[0], handle.Store())
 	}
+	if data && !bindToOneShard(parts) {
+		b.runOnShards(began)
+		return
+	}
 	if !b.begin(true) {
 		sc.abandon(parts)
 		return
@@ -215,6 +219,9 @@ func (e *Executor) runBatchTx(sc *scratch, parts []batchPart, handle StoreHandle
 // callBatchCommands calls the commands of all sessions in a batch, and stops early if the replies or the written rows get large.
 // After an error the batch must not be committed.
 func (e *Executor) callBatchCommands(sc *scratch, parts []batchPart) (err error) {
+	if sc.multiShard != nil {
+		return sc.multiShard.callSegments()
+	}
 	defer e.recoverCommand(sc, parts, &err)
 	replyBytes, prefetched := 0, 0
 	for i := range parts {
@@ -375,7 +382,10 @@ func (e *Executor) invoke(sc *scratch, c *Ctx, p *planned, args [][]byte) (refus
 		p.cmd.Run(&c.Ctx)
 	}
 	if p.failed = c.Out.TakeErrorFlag(); p.failed {
-		refusal = c.Out.TakeRefusal()
+		if refusal = c.Out.TakeRefusal(); s.ns.sharded && refusal == family.ErrLimitBytes {
+			refusal = s.ns.shard.explainRefusal(refusal)
+			c.Out.RewordLastError(family.ErrLimitBytes, refusal)
+		}
 	}
 	if c.changes != nil {
 		sc.trackCommand(c, p.cmd)

@@ -113,6 +113,7 @@ func (c *Ctx) runScript(x *script.Execution) {
 	} else {
 		c.Session.addToSpan(&h.declared, c.planned.cmd, c.Args)
 	}
+	c.planned.unshardable = !c.Session.ns.sharded && !h.declared.OneSlot()
 	x.Host = h
 	if c.shared {
 		x.Steps = sharedSteps

@@ -2,12 +2,15 @@ package command
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"sort"
+	"strings"
 	"sync/atomic"
 
 	"github.com/atolldb/atoll/datanode/command/internal/blocking"
 	"github.com/atolldb/atoll/datanode/command/internal/eviction"
+	"github.com/atolldb/atoll/datanode/command/internal/usagereport"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/placement"
 )
@@ -19,6 +22,7 @@ type shardState struct {
 	cache                       eviction.Slot // Empty unless the namespace has an eviction policy.
 	marginCeiling               atomic.Pointer[marginCeiling]
 	blocked                     blocking.Queues[blockedCall]
+	usage                       usagereport.Shard
 }
 
 // activeShard is a shard as one record of its namespace describes it, with its state on this node.
@@ -116,6 +120,19 @@ func (m *shardMap) formerHome() (group uint32, placedBy uint64) {
 		}
 	}
 	return 0, 0
+}
+
+// explainRefusal makes a refusal for lack of room name the shard, which may be full before its namespace is, and records it for the
+// usage reports. Other refusals, and those of a namespace with one shard, stay as they are.
+func (s *activeShard) explainRefusal(refusal Error) Error {
+	if !isQuotaError(refusal) && !strings.HasPrefix(string(refusal), "OOM ") || s.IsRoot() {
+		return refusal
+	}
+	s.usage.NoteLimited()
+	if limit, _, _ := strings.Cut(string(refusal), ":"); isQuotaError(refusal) {
+		return Error(fmt.Sprintf("%s: shard %d (slots %s) has reached its share of the namespace's limit, nothing was written; delete keys or have the limit raised", limit, s.ID, s.Slots))
+	}
+	return Error(fmt.Sprintf("%s (in shard %d, which has the share of the limits for slots %s)", refusal, s.ID, s.Slots))
 }
 
 // bindShard makes shard the one on which the session's next batch runs.

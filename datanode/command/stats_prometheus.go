@@ -77,6 +77,6 @@ func NewNamespaceMetrics(source func() MetricsSource, limit int) *NamespaceMetri
 				return yield(st.id, &metrics.Namespace{Counters: &st.counters, Sessions: st.sessionCount(), HeavyNanos: st.usage.HeavyNanos()})
 			})
 		}
-		return metrics.Source{View: s.View, Store: s.Store, Families: s.Executor.table.families, Namespaces: namespaces}
+		return metrics.Source{View: s.View, Store: s.Store, Group: s.Executor.groupID(), Families: s.Executor.table.families, Namespaces: namespaces}
 	}, limit)
 }

@@ -23,6 +23,7 @@ func (n *nodeStats) recordSessionCommands(part *batchPart, each time.Duration) {
 	part.took = each * time.Duration(part.done)
 	part.session.forwarded.took = part.took
 	n.countCommands(part.session, part.plan[:part.done], each)
+	part.countUnshardable()
 	if !part.isMulti { // In a transaction, the requests were counted when they were queued, and EXEC counts the reply.
 		n.countTraffic(part.session, part.cmds[:part.done], part.session.Out.Len()-part.replyStart, part.refusedBytes())
 	}

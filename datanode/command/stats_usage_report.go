@@ -3,6 +3,7 @@ package command
 import (
 	"github.com/atolldb/atoll/datanode/command/internal/info"
 	"github.com/atolldb/atoll/datanode/command/internal/usagereport"
+	"github.com/atolldb/atoll/internal/placement"
 )
 
 // Usage builds this node's reports on the usage of tokens and namespaces. It is not safe for concurrent use.
@@ -28,6 +29,7 @@ func NewUsage(e *Executor) *Usage {
 func (n *nodeStats) initUsage(st *namespaceState) {
 	st.usage = usagereport.Namespace{
 		ID: st.id, Counters: &st.counters, Execution: &st.execution, Queue: &n.active, Connections: st.sessionCount, WithTokens: st.withTokens,
+		Shard:  func(id placement.ShardID) *usagereport.Shard { return &st.shardState(id).usage },
 		Forget: func() { n.forgetNamespace(st) },
 	}
 }

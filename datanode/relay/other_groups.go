@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -18,7 +19,9 @@ import (
 //
 //   - Shard messages stay in the owner, as they stay in their shard in Redis.
 //   - Keyspace events may be as many as the writes, and in Redis they don't leave their node. They go to the groups that
-//     own or have owned the namespace, where a client may have subscribed because it was told that they have the keys.
+//     own or have owned one of the shards, where a client may have subscribed because it was told that they have the keys.
+//
+// Without cluster mode, all subscribers of a sharded namespace are on one node, which the message names.
 
 // relaysOutside reports whether all nodes take messages from other groups. v may be nil.
 func relaysOutside(v *tenant.View) bool {
@@ -60,12 +63,42 @@ func (r *Relay) publishToOtherGroups(m *Message) {
 	}
 }
 
-// hasOwned reports whether a group is the namespace's owner, or one of the past owners that its placement remembers.
+// hasOwned reports whether a group owns one of the namespace's shards, or is a past owner that the placements remember.
 func hasOwned(group uint32, ns *tenant.Namespace) bool {
-	return group == ns.OwnerGroupID() || slices.ContainsFunc(ns.Placement.GetPast(), func(p *atollpb.PastOwner) bool { return p.GetGroup() == group })
+	return slices.ContainsFunc(ns.AllShards(), func(s placement.Shard) bool {
+		return group == s.Owner() && s.Placement.GetState() != placement.Unused ||
+			slices.ContainsFunc(s.Placement.GetPast(), func(p *atollpb.PastOwner) bool { return p.GetGroup() == group })
+	})
+}
+
+// publishToHome queues a copy of m for the one node that it names.
+func (r *Relay) publishToHome(m *Message) {
+	sent := published{at: time.Now(), size: m.size(), m: &atollpb.PublishedMessage{
+		NamespaceId: m.Namespace, Channel: bytes.Clone(m.Channel), Payload: bytes.Clone(m.Payload), Shard: m.Shard, Revision: m.Revision,
+	}}
+	for _, peers := range [...]*[]*peer{r.outsiders.Load(), r.peers.Load()} {
+		if peers == nil {
+			continue
+		}
+		if i := slices.IndexFunc(*peers, func(p *peer) bool { return p.id == m.To }); i >= 0 && (*peers)[i].add(sent) {
+			return
+		}
+	}
+	r.countDropped(m.To, 1, nil)
+}
+
+// knowsHome reports whether this node's view is new enough to decide whether m is delivered here or passed on. The home primary
+// doesn't wait for unrelated changes, which it may not get while the metadata service is down.
+func (r *Relay) knowsHome(m *Message) bool {
+	v := r.cfg.Views.Current()
+	if m.Revision <= v.Revision() {
+		return true
+	}
+	ns := v.Namespace(m.Namespace)
+	return ns != nil && ns.Sharded() && v.GroupOf(ns.ID).GetPrimary() == r.cfg.NodeID
 }
 
 // acceptsFromOutside reports whether a message from another group's node is delivered.
 func acceptsFromOutside(v *tenant.View, m *atollpb.PublishedMessage) bool {
-	return inClusterMode(v, m.GetNamespaceId()) != nil
+	return m.GetRevision() != 0 || inClusterMode(v, m.GetNamespaceId()) != nil
 }

@@ -42,6 +42,9 @@ type Message struct {
 	Index       uint64
 	Relayed     bool // The message was published on another node.
 	FromPrimary bool // The node on which it was published is the primary.
+	// If Revision is not 0, the message is only for node To, which is the primary of the namespace's slot 0 in the view of that revision.
+	To       string
+	Revision uint64
 }
 
 // size returns the bytes that a message counts for in a queue.
@@ -83,6 +86,10 @@ func New(c Config) *Relay { return &Relay{cfg: c} }
 
 // Publish queues a copy of m for the other nodes that may have subscribers. It never blocks.
 func (r *Relay) Publish(m *Message) {
+	if m.Revision != 0 {
+		r.publishToHome(m)
+		return
+	}
 	r.publishToOtherGroups(m)
 	peers := r.peers.Load()
 	if peers == nil {

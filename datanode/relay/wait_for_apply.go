@@ -38,15 +38,18 @@ func newDelayQueue(r *Relay) *delayQueue {
 func (l *delayQueue) deliverOrEnqueue(p *atollpb.PublishedMessage) {
 	m := &Message{
 		Namespace: p.GetNamespaceId(), Channel: p.GetChannel(), Payload: p.GetPayload(), Shard: p.GetShard(), Index: p.GetAfterIndex(),
-		Relayed: true, FromPrimary: p.GetFromPrimary(),
+		Relayed: true, FromPrimary: p.GetFromPrimary(), Revision: p.GetRevision(),
 	}
 	if l.enqueueUnlessDeliverable(m) {
 		l.relay.cfg.Deliver(m)
 	}
 }
 
-// isWriteApplied reports whether this node has applied the write that m announces, if any.
-func (l *delayQueue) isWriteApplied(m *Message) bool {
+// isReady reports whether this node has applied the write that m announces, or has the view that m needs.
+func (l *delayQueue) isReady(m *Message) bool {
+	if m.Revision != 0 {
+		return l.relay.knowsHome(m)
+	}
 	return m.Index == 0 || l.relay.cfg.Shows(m.Index)
 }
 
@@ -54,7 +57,7 @@ func (l *delayQueue) isWriteApplied(m *Message) bool {
 func (l *delayQueue) enqueueUnlessDeliverable(m *Message) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.perNamespace[m.Namespace] == 0 && l.isWriteApplied(m) {
+	if l.perNamespace[m.Namespace] == 0 && l.isReady(m) {
 		return true
 	}
 	if l.bytes > bytesMax {
@@ -84,9 +87,13 @@ func (l *delayQueue) run(ctx context.Context) {
 		m := l.waiting[0]
 		l.mu.Unlock()
 
-		if !l.isWriteApplied(m.Message) {
+		if !l.isReady(m.Message) {
 			ctx, cancel := context.WithDeadline(ctx, m.at.Add(ageMax))
-			_ = l.relay.cfg.WaitApplied(ctx, m.Index) // On a timeout the message is delivered anyway.
+			if m.Revision != 0 { // On a timeout the message is delivered anyway.
+				_, _ = l.relay.cfg.Views.Wait(ctx, m.Revision)
+			} else {
+				_ = l.relay.cfg.WaitApplied(ctx, m.Index)
+			}
 			cancel()
 		}
 		l.relay.cfg.Deliver(m.Message)

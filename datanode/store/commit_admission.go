@@ -71,7 +71,7 @@ func (s *Store) releaseAdmission(tx *Tx) {
 // transaction is large only because it batches the commands of many connections. Yielding would let the next batch of
 // these connections start, and that batch would block on this transaction's locks.
 func (tx *Tx) yield() {
-	if !tx.opts.Gathered || len(tx.entry.records) >= heavyBytes {
+	if !tx.opts.Gathered || len(tx.entry.records) >= HeavyBytes {
 		tx.opts.beforeWait()
 		tx.store.opts.Yield()
 	}

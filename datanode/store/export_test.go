@@ -18,7 +18,7 @@ const (
 	UnsyncedBytes    = unsyncedBytes
 	QueueBytesMax    = queueBytesMax
 	AdmissionWaitMax = admissionWaitMax
-	HeavyBytes       = heavyBytes
+	HeavyBytes       = HeavyBytes
 	CloseFlush       = closeFlush
 	SublevelsMax     = sublevelsMax
 

@@ -39,7 +39,7 @@ type Namespace struct {
 	txCount             atomic.Int32
 	scripts             atomic.Int32  // Number of script transactions that hold or wait for locks.
 	applierWaiting      atomic.Int32  // Nonzero while a replica waits for locks in this namespace to apply an entry.
-	heavySlots          chan struct{} // Semaphore for transactions of at least heavyBytes.
+	heavySlots          chan struct{} // Semaphore for transactions of at least HeavyBytes.
 	largeSlots          chan struct{} // Semaphore for transactions that hold at least arena.LargeBytes of rows.
 	hugeSlot            chan struct{} // Semaphore for the one transaction that may hold the most memory.
 	queueTurn           chan struct{} // Semaphore for the one writer that may wait for room in the commit queue.

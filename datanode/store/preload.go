@@ -68,6 +68,9 @@ func (p *Preload) Reset(ns *Namespace) {
 	p.ns, p.missing, p.bytes, p.checked = ns, nil, 0, 0
 }
 
+// SetShard makes the keys that are added next those of another shard of the same tenant. All reads count for the last shard that is set.
+func (p *Preload) SetShard(ns *Namespace) { p.ns = ns }
+
 // RowCount returns the number of rows that have to be read.
 func (p *Preload) RowCount() int { return len(p.missing) }
 

@@ -166,7 +166,7 @@ func (n *Namespace) Begin(tx *Tx, r TxOptions) bool {
 		tx.queue.reservation = b.reserve(n, r.Bytes)
 	}
 	tx.store, tx.ns, tx.opts = n.store, n, r
-	if r.Bytes >= heavyBytes {
+	if r.Bytes >= HeavyBytes {
 		tx.opts.acquireSlot(n.heavySlots) // Wait for the slot before taking any lock.
 		tx.mem.heavy = true
 	}

@@ -85,8 +85,8 @@ func (tx *Tx) prepareEntry() error {
 	return nil
 }
 
-// setTxBytesMax is the Size of the largest transaction that may join a CommitSet.
-const setTxBytesMax = 16 << 10
+// SetTxBytesMax is the Size of the largest transaction that may join a CommitSet.
+const SetTxBytesMax = 48 << 10
 
 // CommitSet lets one goroutine commit small transactions of several namespaces with a single log append. Group commit can't do
 // that, because it combines only the transactions of concurrent goroutines.
@@ -95,10 +95,10 @@ const setTxBytesMax = 16 << 10
 // for use, and so is a set after Append.
 type CommitSet struct{ txs []*Tx }
 
-// PrepareForSet encodes a transaction's writes, and reports whether it must now be added to a CommitSet. Otherwise it is too
-// large for one, or has nothing to append, and the caller calls Commit at once.
-func PrepareForSet(tx *Tx) bool {
-	if m := &tx.mem; m.heavy || m.large || m.huge || tx.opts.Exclusive || tx.SizeExceeds(setTxBytesMax) || !tx.hasWrites() {
+// PrepareForSet encodes a transaction's writes, and reports whether it must now be added to a CommitSet. Otherwise its Size exceeds
+// bytesMax, which must be at most SetTxBytesMax, or it has nothing to append, and the caller calls Commit at once.
+func PrepareForSet(tx *Tx, bytesMax int) bool {
+	if m := &tx.mem; m.heavy || m.large || m.huge || tx.opts.Exclusive || tx.SizeExceeds(bytesMax) || !tx.hasWrites() {
 		return false
 	}
 	tx.queue.err = tx.prepareEntry()

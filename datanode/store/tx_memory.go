@@ -30,9 +30,9 @@ func (o *Options) hugeTxThresholdBytes() int {
 	return min(hugeBytes, max(o.RunsBytes/4/largeTxMax(), arena.LargeBytes))
 }
 
-// heavyBytes is the total size of commands from which a transaction counts as heavy, because it occupies a CPU for
+// HeavyBytes is the total size of commands from which a transaction counts as heavy, because it occupies a CPU for
 // milliseconds.
-const heavyBytes = 256 << 10
+const HeavyBytes = 256 << 10
 
 // heavyTxMax returns how many heavy transactions may run at once in one namespace, not counting those that are waiting
 // for an fsync. It leaves one CPU for all other transactions.
@@ -182,3 +182,7 @@ func (tx *Tx) RetainedBytes() int {
 func (s *rowSet) capacityBytes() int {
 	return cap(s.Buf) + cap(s.rows)*int(unsafe.Sizeof(txRow{})) + cap(s.table)*int(unsafe.Sizeof(int32(0)))
 }
+
+// HasLargeValue reports whether the transaction is one of the few of its namespace that may hold large values at a time. Its goroutine
+// must not go on with another transaction, which could wait for the same right.
+func (tx *Tx) HasLargeValue() bool { return tx.mem.large }

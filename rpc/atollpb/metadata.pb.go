@@ -2815,9 +2815,12 @@ type NamespaceUse struct {
 	LatencyP99Ns           uint64 `protobuf:"varint,15,opt,name=latency_p99_ns,json=latencyP99Ns,proto3" json:"latency_p99_ns,omitempty"`
 	LatencyMeanNs          uint64 `protobuf:"varint,16,opt,name=latency_mean_ns,json=latencyMeanNs,proto3" json:"latency_mean_ns,omitempty"`
 	// For a sharded namespace, all active shards that the node serves or replicates. keys and bytes above are their sums.
-	Shards        []*ShardUse `protobuf:"bytes,17,rep,name=shards,proto3" json:"shards,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Shards []*ShardUse `protobuf:"bytes,17,rep,name=shards,proto3" json:"shards,omitempty"`
+	// The requests that the node has executed during the last unshardable_window_ms, and that a sharded namespace would refuse.
+	UnshardableRequests uint64 `protobuf:"varint,18,opt,name=unshardable_requests,json=unshardableRequests,proto3" json:"unshardable_requests,omitempty"`
+	UnshardableWindowMs uint64 `protobuf:"varint,19,opt,name=unshardable_window_ms,json=unshardableWindowMs,proto3" json:"unshardable_window_ms,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *NamespaceUse) Reset() {
@@ -2967,6 +2970,20 @@ func (x *NamespaceUse) GetShards() []*ShardUse {
 		return x.Shards
 	}
 	return nil
+}
+
+func (x *NamespaceUse) GetUnshardableRequests() uint64 {
+	if x != nil {
+		return x.UnshardableRequests
+	}
+	return 0
+}
+
+func (x *NamespaceUse) GetUnshardableWindowMs() uint64 {
+	if x != nil {
+		return x.UnshardableWindowMs
+	}
+	return 0
 }
 
 // ShardUse is one shard's part of a NamespaceUse.
@@ -5518,7 +5535,7 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\btoken_id\x18\x01 \x01(\tR\atokenId\x12 \n" +
 	"\flast_used_ms\x18\x02 \x01(\x03R\n" +
 	"lastUsedMs\x12 \n" +
-	"\vconnections\x18\x03 \x01(\rR\vconnections\"\xc0\x05\n" +
+	"\vconnections\x18\x03 \x01(\rR\vconnections\"\xa7\x06\n" +
 	"\fNamespaceUse\x12!\n" +
 	"\fnamespace_id\x18\x01 \x01(\x04R\vnamespaceId\x12\x12\n" +
 	"\x04keys\x18\x02 \x01(\x04R\x04keys\x12\x14\n" +
@@ -5538,7 +5555,9 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\x17logged_bytes_per_second\x18\x0e \x01(\x04R\x14loggedBytesPerSecond\x12$\n" +
 	"\x0elatency_p99_ns\x18\x0f \x01(\x04R\flatencyP99Ns\x12&\n" +
 	"\x0flatency_mean_ns\x18\x10 \x01(\x04R\rlatencyMeanNs\x12*\n" +
-	"\x06shards\x18\x11 \x03(\v2\x12.atoll.v1.ShardUseR\x06shards\"\xd5\x01\n" +
+	"\x06shards\x18\x11 \x03(\v2\x12.atoll.v1.ShardUseR\x06shards\x121\n" +
+	"\x14unshardable_requests\x18\x12 \x01(\x04R\x13unshardableRequests\x122\n" +
+	"\x15unshardable_window_ms\x18\x13 \x01(\x04R\x13unshardableWindowMs\"\xd5\x01\n" +
 	"\bShardUse\x12\x19\n" +
 	"\bshard_id\x18\x01 \x01(\x04R\ashardId\x12\x12\n" +
 	"\x04keys\x18\x02 \x01(\x04R\x04keys\x12\x14\n" +

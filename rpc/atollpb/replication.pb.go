@@ -2921,13 +2921,15 @@ func (x *ForwardResponse) GetOutcome() *ForwardOutcome {
 }
 
 type PublishedMessage struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	NamespaceId   uint64                 `protobuf:"varint,1,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"`
-	Channel       []byte                 `protobuf:"bytes,2,opt,name=channel,proto3" json:"channel,omitempty"`
-	Payload       []byte                 `protobuf:"bytes,3,opt,name=payload,proto3" json:"payload,omitempty"`
-	Shard         bool                   `protobuf:"varint,4,opt,name=shard,proto3" json:"shard,omitempty"`                                // for the subscribers of SSUBSCRIBE
-	AfterIndex    uint64                 `protobuf:"varint,5,opt,name=after_index,json=afterIndex,proto3" json:"after_index,omitempty"`    // the log entry that caused the message, whose effect a subscriber should be able to read; 0: none
-	FromPrimary   bool                   `protobuf:"varint,6,opt,name=from_primary,json=fromPrimary,proto3" json:"from_primary,omitempty"` // the sender was the primary when the message was published
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	NamespaceId uint64                 `protobuf:"varint,1,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"`
+	Channel     []byte                 `protobuf:"bytes,2,opt,name=channel,proto3" json:"channel,omitempty"`
+	Payload     []byte                 `protobuf:"bytes,3,opt,name=payload,proto3" json:"payload,omitempty"`
+	Shard       bool                   `protobuf:"varint,4,opt,name=shard,proto3" json:"shard,omitempty"`                                // for the subscribers of SSUBSCRIBE
+	AfterIndex  uint64                 `protobuf:"varint,5,opt,name=after_index,json=afterIndex,proto3" json:"after_index,omitempty"`    // the log entry that caused the message, whose effect a subscriber should be able to read; 0: none
+	FromPrimary bool                   `protobuf:"varint,6,opt,name=from_primary,json=fromPrimary,proto3" json:"from_primary,omitempty"` // the sender was the primary when the message was published
+	// Since format version 4. If not 0, the message is sent only to the primary that has slot 0 of its namespace at this revision.
+	Revision      uint64 `protobuf:"varint,7,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3002,6 +3004,13 @@ func (x *PublishedMessage) GetFromPrimary() bool {
 		return x.FromPrimary
 	}
 	return false
+}
+
+func (x *PublishedMessage) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
 }
 
 type PublishRequest struct {
@@ -6194,7 +6203,7 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x18\n" +
 	"\arefused\x18\x03 \x01(\tR\arefused\x12\x14\n" +
 	"\x05epoch\x18\x04 \x01(\x04R\x05epoch\x122\n" +
-	"\aoutcome\x18\x05 \x01(\v2\x18.atoll.v1.ForwardOutcomeR\aoutcome\"\xc3\x01\n" +
+	"\aoutcome\x18\x05 \x01(\v2\x18.atoll.v1.ForwardOutcomeR\aoutcome\"\xdf\x01\n" +
 	"\x10PublishedMessage\x12!\n" +
 	"\fnamespace_id\x18\x01 \x01(\x04R\vnamespaceId\x12\x18\n" +
 	"\achannel\x18\x02 \x01(\fR\achannel\x12\x18\n" +
@@ -6202,7 +6211,8 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\x05shard\x18\x04 \x01(\bR\x05shard\x12\x1f\n" +
 	"\vafter_index\x18\x05 \x01(\x04R\n" +
 	"afterIndex\x12!\n" +
-	"\ffrom_primary\x18\x06 \x01(\bR\vfromPrimary\"\xc1\x01\n" +
+	"\ffrom_primary\x18\x06 \x01(\bR\vfromPrimary\x12\x1a\n" +
+	"\brevision\x18\a \x01(\x04R\brevision\"\xc1\x01\n" +
 	"\x0ePublishRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +

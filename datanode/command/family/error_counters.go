@@ -1,6 +1,7 @@
 package family
 
 import (
+	"bytes"
 	"slices"
 	"strings"
 )
@@ -67,6 +68,16 @@ func (r *Reply) TakeRefusal() Error {
 		r.refusal = ""
 	}
 	return refusal
+}
+
+// RewordLastError replaces the last reply with another error of the same code, if it is the error was.
+func (r *Reply) RewordLastError(was, now Error) {
+	if !r.ensureRoom(len(now)) {
+		return
+	}
+	if rest, ok := bytes.CutSuffix(r.buf, []byte(was+"\r\n")); ok {
+		r.buf = append(rest, now+"\r\n"...)
+	}
 }
 
 // ResetErrorCounts resets the counts of error replies, for example after the replies were discarded.

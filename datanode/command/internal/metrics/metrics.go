@@ -25,6 +25,7 @@ const otherNamespaces = "_other"
 type Source struct {
 	View       *tenant.View                  // If it is nil, the scrape has no metrics.
 	Store      *store.Store                  // May be nil.
+	Group      uint32                        // This node's.
 	Families   []string                      // The names of the command families, indexed by stats.CommandID.Family.
 	Namespaces iter.Seq2[uint64, *Namespace] // Yields the namespaces that were used on this node, with their IDs.
 }
@@ -203,8 +204,13 @@ func (m *Collector) relabel(chosen map[uint64]string, all map[uint64]*Namespace)
 
 // gauges returns the current gauges of a namespace. st may be nil.
 func (s Source) gauges(id uint64, st *Namespace) (g gauges) {
-	if s.Store != nil {
-		g.counters = s.Store.Usage(id)
+	if ns := s.View.Namespace(id); ns != nil && s.Store != nil {
+		for _, shard := range ns.ActiveShards() {
+			if shard.IsRoot() || shard.Owner() == s.Group {
+				n := s.Store.Usage(uint64(shard.ID))
+				g.counters.Keys, g.counters.Bytes = g.counters.Keys+n.Keys, g.counters.Bytes+n.Bytes
+			}
+		}
 	}
 	if st != nil {
 		g.sessions = st.Sessions
@@ -229,8 +235,8 @@ func (m *Collector) emitOthers(c chan<- prometheus.Metric, s Source, chosen map[
 		sum.Subtract(o)
 	}
 	for ns := range s.View.Namespaces() {
-		if chosen[ns.ID] == "" && s.Store != nil {
-			n := s.Store.Usage(ns.ID)
+		if chosen[ns.ID] == "" {
+			n := s.gauges(ns.ID, nil).counters
 			now.counters.Keys += n.Keys
 			now.counters.Bytes += n.Bytes
 		}

@@ -19,6 +19,9 @@ type Message struct {
 	Index       uint64
 	Relayed     bool // The message was published on another node.
 	FromPrimary bool // The node on which it was published is the primary.
+	// If Revision is not 0, the message is only for node To, which is the primary of the namespace's slot 0 in the view of that revision.
+	To       string
+	Revision uint64
 }
 
 // messageOverhead is the estimated memory of a stored Message without its contents, in bytes.

@@ -14,6 +14,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/internal/topology"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/internal/hashslot"
+	"github.com/atolldb/atoll/internal/placement"
 )
 
 const (
@@ -26,11 +27,12 @@ const (
 // Shard is a group of nodes with the slots that it serves.
 type Shard struct {
 	*topology.Group
-	Slots []hashslot.Range
+	GroupID uint32
+	Slots   []hashslot.Range
 }
 
 // Map is a cluster as one node describes it to one client. Except for WriteInfo, the methods that write a reply require
-// that the cluster is not Down.
+// that every shard has a primary.
 type Map struct {
 	Shards []Shard
 	// Outsider is this node if it belongs to no shard, and otherwise nil. Tools expect CLUSTER NODES to have a line for
@@ -38,9 +40,29 @@ type Map struct {
 	Outsider *topology.Node
 }
 
-// Down reports whether a shard has no known primary.
-func (m *Map) Down() bool {
-	return slices.ContainsFunc(m.Shards, func(s Shard) bool { return s.Primary == nil })
+// New returns the map of a namespace's active shards, which must be in the order of their slots. Adjacent shards of one group form one
+// range.
+func New(shards []placement.Shard, describe func(group uint32) *topology.Group) *Map {
+	m := new(Map)
+	for _, s := range shards {
+		i := slices.IndexFunc(m.Shards, func(other Shard) bool { return other.GroupID == s.Owner() })
+		if i < 0 {
+			m.Shards = append(m.Shards, Shard{describe(s.Owner()), s.Owner(), []hashslot.Range{s.Slots}})
+		} else if slots := m.Shards[i].Slots; slots[len(slots)-1].Last+1 == s.Slots.First {
+			slots[len(slots)-1].Last = s.Slots.Last
+		} else {
+			m.Shards[i].Slots = append(slots, s.Slots)
+		}
+	}
+	return m
+}
+
+// OmitFailedShards removes the shards without a known primary, so that clients can still use the others. It returns false if none is
+// left, or if that of this node's group is among them, since the node may then be cut off.
+func (m *Map) OmitFailedShards(ownGroup uint32) bool {
+	cutOff := slices.ContainsFunc(m.Shards, func(s Shard) bool { return s.Primary == nil && s.GroupID == ownGroup })
+	m.Shards = slices.DeleteFunc(m.Shards, func(s Shard) bool { return s.Primary == nil })
+	return !cutOff && len(m.Shards) > 0
 }
 
 // nodes returns the nodes that CLUSTER NODES lists.
@@ -61,24 +83,29 @@ func portNumber(n *topology.Node) int64 {
 
 // WriteSlots writes the reply to CLUSTER SLOTS, which leaves out the replicas that have failed.
 func (m *Map) WriteSlots(out *family.Reply) {
-	ranges := 0
-	for _, s := range m.Shards {
-		ranges += len(s.Slots)
+	type entry struct {
+		hashslot.Range
+		nodes []*topology.Node
 	}
-	out.Array(ranges)
+	var entries []entry
 	for _, s := range m.Shards {
 		nodes := slices.DeleteFunc(s.Nodes(), func(n *topology.Node) bool { return n.Failed })
 		for _, r := range s.Slots {
-			out.Array(2 + len(nodes))
-			out.Int(int64(r.First))
-			out.Int(int64(r.Last))
-			for _, n := range nodes {
-				out.Array(4)
-				out.BulkString(n.Host)
-				out.Int(portNumber(n))
-				out.BulkString(n.RunID())
-				out.Map(0)
-			}
+			entries = append(entries, entry{r, nodes})
+		}
+	}
+	slices.SortFunc(entries, func(a, b entry) int { return a.First - b.First })
+	out.Array(len(entries))
+	for _, e := range entries {
+		out.Array(2 + len(e.nodes))
+		out.Int(int64(e.First))
+		out.Int(int64(e.Last))
+		for _, n := range e.nodes {
+			out.Array(4)
+			out.BulkString(n.Host)
+			out.Int(portNumber(n))
+			out.BulkString(n.RunID())
+			out.Map(0)
 		}
 	}
 }

@@ -2,6 +2,7 @@ package slotmap
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -16,8 +17,8 @@ func twoShards() *Map {
 	failed := node("b")
 	failed.Failed = true
 	return &Map{Outsider: node("x"), Shards: []Shard{
-		{&topology.Group{Primary: node("a"), Replicas: []*topology.Node{failed}}, []hashslot.Range{{First: 0, Last: 99}, {First: 16383, Last: 16383}}},
-		{&topology.Group{Primary: node("c"), Replicas: []*topology.Node{node("d")}}, []hashslot.Range{{First: 100, Last: 16382}}},
+		{&topology.Group{Primary: node("a"), Replicas: []*topology.Node{failed}}, 1, []hashslot.Range{{First: 0, Last: 99}, {First: 16383, Last: 16383}}},
+		{&topology.Group{Primary: node("c"), Replicas: []*topology.Node{node("d")}}, 2, []hashslot.Range{{First: 100, Last: 16382}}},
 	}}
 }
 
@@ -65,7 +66,10 @@ func TestInfoCountsSlotsWithoutPrimary(t *testing.T) {
 	m.Shards[0].Primary = nil
 	const want = "cluster_state:fail cluster_slots_assigned:16384 cluster_slots_ok:16283 cluster_slots_pfail:0 cluster_slots_fail:101 " +
 		"cluster_known_nodes:4 cluster_size:2 "
-	if got := reply(m.WriteInfo); !m.Down() || !strings.HasPrefix(got, want) {
-		t.Errorf("down: %v, CLUSTER INFO: %s", m.Down(), got)
+	if got := reply(m.WriteInfo); !strings.HasPrefix(got, want) {
+		t.Errorf("CLUSTER INFO: %s", got)
+	}
+	if down := slices.IndexFunc(m.Shards, func(s Shard) bool { return s.Primary == nil }); m.OmitFailedShards(m.Shards[down].GroupID) {
+		t.Error("a node that knows no primary of its own group describes the cluster")
 	}
 }

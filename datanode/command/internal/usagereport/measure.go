@@ -14,16 +14,18 @@ import (
 // measure returns a namespace's current usage, and lists and logs the soft limits that it exceeds. ns is nil if the
 // namespace was deleted.
 func (r *Reporter) measure(st *Namespace, ns *tenant.Namespace, data *store.Store, elapsed time.Duration, now time.Time) *atollpb.NamespaceUse {
-	sum := r.namespaceCounters(ns, data)
+	keys, bytes, shards := r.sizes(ns, data)
 	t := &st.reported
 	commands, in, out := st.Counters.Load(stats.Commands), st.Counters.Load(stats.InBytes), st.Counters.Load(stats.OutBytes)
 	use := &atollpb.NamespaceUse{
-		NamespaceId: st.ID, Keys: atLeast0(sum.Keys), Bytes: atLeast0(sum.Bytes), Connections: uint32(st.Connections()), Limited: st.Counters.Load(stats.Limited),
+		NamespaceId: st.ID, Keys: keys, Bytes: bytes, Shards: shards, Connections: uint32(st.Connections()), Limited: st.Counters.Load(stats.Limited),
 		CommandsPerSecond: perSecond(commands-t.commands, elapsed), InBytesPerSecond: perSecond(in-t.in, elapsed),
 		OutBytesPerSecond: perSecond(out-t.out, elapsed),
 	}
 	t.commands, t.in, t.out = commands, in, out
 	st.measureLoad(use, r.covered)
+	st.measureShards(use, r.covered, now)
+	st.unshardable.report(use, now.Sub(r.began))
 	if use.Limited != t.limited {
 		t.limited, t.limitedMS = use.Limited, now.UnixMilli()
 	}
@@ -33,9 +35,10 @@ func (r *Reporter) measure(st *Namespace, ns *tenant.Namespace, data *store.Stor
 		return use
 	}
 	l := ns.Limits
-	// A cache grows to its hard limits and stays there, so a soft limit below one of them would warn forever.
+	// A cache grows to its hard limits and stays there, so a soft limit below one of them would warn forever. Only the metadata
+	// leader knows the size of a sharded namespace.
 	softSize := func(limit tenant.Limit) uint64 {
-		if ns.Eviction.Evicts() && limit.Hard != 0 {
+		if ns.Eviction.Evicts() && limit.Hard != 0 || ns.Sharded() {
 			return 0
 		}
 		return limit.Soft
@@ -93,7 +96,8 @@ func (r *Reporter) logSoftLimit(st *Namespace, name, limit string, now time.Time
 func sameUse(a, b *atollpb.NamespaceUse) bool {
 	return b != nil && a.Keys == b.Keys && a.Bytes == b.Bytes && a.Connections == b.Connections && a.Limited == b.Limited &&
 		a.CommandsPerSecond == b.CommandsPerSecond && a.InBytesPerSecond == b.InBytesPerSecond &&
-		a.OutBytesPerSecond == b.OutBytesPerSecond && slices.Equal(a.OverSoft, b.OverSoft) && sameLoad(a, b)
+		a.OutBytesPerSecond == b.OutBytesPerSecond && slices.Equal(a.OverSoft, b.OverSoft) && sameLoad(a, b) &&
+		sameShards(a, b) && a.UnshardableRequests == b.UnshardableRequests
 }
 
 // perSecond returns the rate of n events in d. It rounds up, so that any activity gives a rate above 0.

@@ -8,6 +8,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/internal/exectime"
 	"github.com/atolldb/atoll/datanode/command/internal/stats"
 	"github.com/atolldb/atoll/internal/histogram"
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"google.golang.org/protobuf/proto"
 )
@@ -40,11 +41,14 @@ type Namespace struct {
 	WithTokens func(read func(*Tokens))
 	// Forget is called when the namespace was deleted and has no sessions left. It may be called again.
 	Forget func()
+	// Shard returns the activity of one of the shards.
+	Shard func(placement.ShardID) *Shard
 
-	marked     atomic.Bool // The namespace is already scheduled for the next report.
-	largeValue atomic.Bool // A value has exceeded the soft limit since the Reporter last checked.
-	heavyNanos atomic.Uint64
-	reported   lastReport // Only the Reporter accesses this field.
+	marked      atomic.Bool // The namespace is already scheduled for the next report.
+	largeValue  atomic.Bool // A value has exceeded the soft limit since the Reporter last checked.
+	heavyNanos  atomic.Uint64
+	unshardable unshardableCount
+	reported    lastReport // Only the Reporter accesses this field.
 }
 
 // MarkForReport schedules the namespace to be checked for the next report. It takes no lock if that is already scheduled. Any

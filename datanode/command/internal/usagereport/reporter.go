@@ -35,6 +35,7 @@ type Reporter struct {
 	GroupID func() uint32 // Returns the node's group. If it is nil, the group owns every namespace.
 
 	node       Node
+	began      time.Time     // The start of the time that the first report covers.
 	at         time.Time     // The time of the last report.
 	covered    time.Duration // See CoveredDuration.
 	cursor     uint64        // The ID of the last namespace that the rotation has reached.
@@ -63,7 +64,7 @@ func (r *Reporter) Collect(v *tenant.View, data *store.Store, now time.Time) (to
 		return nil, nil
 	}
 	if r.covered = elapsed; r.at.IsZero() {
-		r.covered = usageEvery
+		r.covered, r.began = usageEvery, now.Add(-usageEvery)
 	}
 	r.at = now
 	marks := r.node.Queue.take()
@@ -122,7 +123,9 @@ func (r *Reporter) appendNextInRotation(v *tenant.View, data *store.Store, token
 		if left == 0 || len(namespaces) >= usesMax || len(tokens) >= usesMax {
 			return tokens, namespaces
 		}
-		left--
+		if left--; ns.Sharded() && !ns.Deleted() { // Its shards may have changed without any activity. Empty ones are reported too.
+			r.node.Open(ns.ID).MarkForReport()
+		}
 		if st := r.node.Find(ns.ID); st != nil {
 			var complete bool
 			if tokens, complete = st.appendTokenUsage(v, tokens, true); !complete {
@@ -130,31 +133,25 @@ func (r *Reporter) appendNextInRotation(v *tenant.View, data *store.Store, token
 			}
 			if st.reported.use != nil && !slices.ContainsFunc(namespaces, func(n *atollpb.NamespaceUse) bool { return n.NamespaceId == ns.ID }) {
 				use := proto.CloneOf(st.reported.use) // Reuse the last reported rates. Any change to them was already reported.
-				sum := r.namespaceCounters(ns, data)
-				use.Keys, use.Bytes = atLeast0(sum.Keys), atLeast0(sum.Bytes)
+				if !ns.Sharded() {
+					use.Keys, use.Bytes, _ = r.sizes(ns, data)
+				}
+				st.unshardable.report(use, r.at.Sub(r.began))
 				namespaces = append(namespaces, use)
 				if use.Keys != st.reported.use.Keys || use.Bytes != st.reported.use.Bytes { // Changed by expiry or replication.
 					st.MarkForReport()
 				}
 			}
-		} else if sum := r.namespaceCounters(ns, data); sum.Keys > 0 {
+		} else if keys, bytes, _ := r.sizes(ns, data); keys > 0 {
 			if ns.Limits != nil {
 				r.node.Open(ns.ID).MarkForReport() // The next report checks its soft limits.
 			}
-			namespaces = append(namespaces, &atollpb.NamespaceUse{NamespaceId: ns.ID, Keys: atLeast0(sum.Keys), Bytes: atLeast0(sum.Bytes)})
+			namespaces = append(namespaces, &atollpb.NamespaceUse{NamespaceId: ns.ID, Keys: keys, Bytes: bytes})
 		}
 		r.cursor = ns.ID
 	}
 	r.cursor, r.catchingUp = 0, false
 	return tokens, namespaces
-}
-
-// namespaceCounters returns a namespace's counters, or zero if this node's rows of it are only the stale or incoming copy of a move.
-func (r *Reporter) namespaceCounters(ns *tenant.Namespace, data *store.Store) store.Counters {
-	if ns == nil || r.GroupID != nil && ns.OwnerGroupID() != r.GroupID() {
-		return store.Counters{}
-	}
-	return data.Usage(ns.ID)
 }
 
 // ResendAll starts reporting everything again. Call it when the receiver may have missed or lost earlier reports.
