@@ -103,7 +103,8 @@ func (e *Executor) plan(dst []planned, c *candidate, s *Session, handle StoreHan
 		dst = append(dst, p)
 		bytes += len(cmds[i].Raw)
 		endsMulti := p.kind == kindRefused && p.cmd != nil && p.cmd.Name == "exec" // The next commands must not be queued.
-		if alone || endsMulti || p.mayBlock(cmds[i].Args) || len(dst) >= limit || bytes >= e.limits.RunBytes || s.output.mode == replySkipping {
+		if alone || endsMulti || p.mayBlock(cmds[i].Args) || len(dst) >= limit || bytes >= e.limits.RunBytes || s.output.mode == replySkipping ||
+			s.ns.sharded && s.request.gaveUp != noRefusal { // The next command's shard may be available.
 			break
 		}
 	}
