@@ -3,10 +3,10 @@ package planted
 // commandBugs are the bugs planted in datanode/command.
 var commandBugs = []bug{
 	{"command/noreserve", "runs don't know of what others are about to add", "datanode/command TestLimitsOvershootNothing", "", []edit{
-		{"datanode/command/limits.go", `sc.reserved.stats = st`, `if planted {
+		{"datanode/command/limits.go", `sc.reserved.stats = r.shard`, `if planted {
 		return r.checkKeyAndByteLimits(sc.ctx.NS.Counters(), keys, bytes)
 	}
-	sc.reserved.stats = st`},
+	sc.reserved.stats = r.shard`},
 	}},
 	{"command/stalegrant", "a common run doesn't look whether its view is the newest", "datanode/command TestBatcherRequiresNewestView", "", []edit{
 		{"datanode/command/batcher.go", `case b.handle.Newest() != b.handle.View():`, `case b.handle.Newest() != b.handle.View() && !planted:`},

@@ -43,7 +43,7 @@ func TestRepliesForSeveralShards(t *testing.T) {
 		write func(*family.Reply)
 		want  string
 	}{
-		{"SLOTS", m.WriteSlots, "*3 *3 :0 :99 *4 a :7 A *0 *3 :16383 :16383 *4 a :7 A *0 *4 :100 :16382 *4 c :7 C *0 *4 d :7 D *0"},
+		{"SLOTS", m.WriteSlots, "*3 *3 :0 :99 *4 a :7 A *0 *4 :100 :16382 *4 c :7 C *0 *4 d :7 D *0 *3 :16383 :16383 *4 a :7 A *0"},
 		{"SHARDS", m.WriteShards, "*2 *4 slots *4 :0 :99 :16383 :16383 nodes *2 " +
 			"*14 id A port :7 ip a endpoint a role master replication-offset :1 health online " +
 			"*14 id B port :7 ip b endpoint b role replica replication-offset :0 health fail " +
