@@ -18,6 +18,7 @@ func examples() map[string]string {
 			"atoll ns create shop --durability local --label env=prod --limit keys=1000000:800000 --limit bytes=10GiB --wait 10s\n" +
 			"atoll ns create cache --eviction allkeys-lru --limit bytes=100GiB\n" +
 			"atoll ns create fast --group-selector disk=nvme --cluster-mode\n" +
+			"atoll ns create large --shards 8\n" +
 			"atoll ns create lab --secret - --role read-only --token-label dashboards --ttl 24h < secret.txt",
 		"ns list":       "atoll ns list\natoll ns list --label env=prod\natoll ns list --state suspended\natoll ns list --deleted\natoll ns list -o yaml",
 		"ns show":       "atoll ns show shop",
@@ -34,7 +35,7 @@ func examples() map[string]string {
 		"ns clone":      "atoll ns clone shop shop-test",
 		"ns restore":    "atoll ns restore shop --at 2026-12-22T09:30:00Z --into shop-then\natoll ns restore shop --at 15m --only 'user:*'\natoll ns restore shop --at 15m --yes",
 		"ns end-import": "atoll ns end-import acme",
-		"ns move":       "atoll ns move acme --to 2\natoll ns move acme --to 2 --rate 20MiB --no-wait\natoll ns move acme --rate 100MiB\natoll ns move acme --cancel",
+		"ns move":       "atoll ns move acme --to 2\natoll ns move acme --to 2 --rate 20MiB --no-wait\natoll ns move acme --rate 100MiB\natoll ns move acme --cancel\natoll ns move large --shard 17 --to 3",
 		"ns reshard":    "atoll ns reshard acme --shards 8 --dry-run\natoll ns reshard acme --shards 8 --rate 20MiB\natoll ns reshard acme --cancel",
 		"ns moves":      "atoll ns moves\natoll ns moves --all",
 		"ns assign":     "atoll ns assign acme --to 2",

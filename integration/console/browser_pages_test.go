@@ -255,6 +255,14 @@ func TestBrowserMove(t *testing.T) {
 	browserWant(b, "the group", n.Group, 2)
 	b.follow("Keys", "k")
 	browserWant(b, "the value", b.text("#value"), "v")
+
+	groups[0].Meta.MustCLI("ns", "create", "wide", "--shards", "4", "--group", "1", "--limit", "keys=1000")
+	b.open("/namespaces/wide/settings")
+	b.see("12288–16383", "Keys: 0%")
+	b.checkAppearance("shards")
+	b.followFirst("Move")
+	b.follow("Start move")
+	b.await(`document.querySelector('td[data-label="Group"]').textContent === "2"`)
 }
 
 func TestBrowserData(t *testing.T) {

@@ -57,10 +57,18 @@ func (f *finder) checkSkew(shards []raftfsm.Shard, uses []*atollpb.ShardUse) {
 		f.addProblem(shardLarge, shardSubject(shards[i]), fmt.Sprintf("holds %s in the slots %v, and the other shards %s on average",
 			units.FormatSize(int64(uses[i].Bytes)), shards[i].Slots, units.FormatSize(int64(mean))), advice(shards[i], "a large key"))
 	}
-	if i, mean := outlier(uses, (*atollpb.ShardUse).GetExecutionNsPerSecond, uint64(skewExecutionMin)); i >= 0 {
+	if i, mean := outlier(uses, (*atollpb.ShardUse).GetExecutionNsPerSecond, uint64(skewExecutionMin)); i >= 0 && f.hasLastingLoad(shards[i]) {
 		f.addProblem(shardBusy, shardSubject(shards[i]), fmt.Sprintf("executes commands on the slots %v for %d ms per second, and the other shards for %d ms on average",
 			shards[i].Slots, uses[i].ExecutionNsPerSecond/1e6, mean/1e6), advice(shards[i], "a hot key"))
 	}
+}
+
+// hasLastingLoad reports whether a shard's namespace has kept its primary busy for some seconds. A shard's own figure covers
+// one second, which a single slow command can fill.
+func (f *finder) hasLastingLoad(s raftfsm.Shard) bool {
+	return slices.ContainsFunc(f.reports[f.State.Group(s.Owner()).GetPrimary()].GetNamespaceUses(), func(u *atollpb.NamespaceUse) bool {
+		return u.NamespaceId == s.Namespace && u.ExecutionNsPerSecond >= uint64(skewExecutionMin)
+	})
 }
 
 // outlier returns the index of the shard with the highest figure and the mean of the others, or -1 if it doesn't stand out.

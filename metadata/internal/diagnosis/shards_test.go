@@ -21,7 +21,10 @@ func TestFindProblemsOfShards(t *testing.T) {
 		{"uneven but small", func(_ twoGroups, _, b use) { b.Bytes, b.ExecutionNsPerSecond = 1<<20, 1e7 }, ""},
 		{"large", func(_ twoGroups, a, b use) { a.Bytes, b.Bytes = 1<<30, 3<<30 }, "shard_large namespace wide shard B"},
 		{"beside an unreported shard", func(_ twoGroups, a, b use) { a.ShardId, b.Bytes = 0, 3<<30 }, ""},
-		{"busy", func(_ twoGroups, _, b use) { b.ExecutionNsPerSecond = 5e8 }, "shard_busy namespace wide shard B"},
+		{"one slow command", func(_ twoGroups, _, b use) { b.ExecutionNsPerSecond = 5e8 }, ""},
+		{"busy", func(c twoGroups, _, b use) {
+			b.ExecutionNsPerSecond, c.p2.NamespaceUses[0].ExecutionNsPerSecond = 5e8, 5e8
+		}, "shard_busy namespace wide shard B"},
 		{"one is full", func(_ twoGroups, _, b use) { b.Keys = 500 }, "shard_at_limit namespace wide shard B"},
 		{"one has refused", func(c twoGroups, _, b use) { b.LimitedMs = c.Now.UnixMilli() }, "shard_at_limit namespace wide shard B"},
 		{"all are full", func(_ twoGroups, a, b use) { a.Keys, b.Keys = 500, 500 }, "namespace_at_limit namespace wide"},

@@ -58,8 +58,8 @@ func TopCommand(p *cli.Program) *cobra.Command {
 	})
 	c.Long = c.Short + `.
 
-Keys and bytes come from each shard's primary. Connections and the last second's rates are summed over the live nodes. LIMITED
-counts the commands that a hard limit has rejected or delayed.
+Keys and bytes come from each shard's primary. Connections and the last second's rates are summed over the live nodes.
+LIMITED counts the commands that a hard limit has rejected or delayed.
 
 The load is that of the last 10 seconds. EXEC is the execution time as a percentage of one processor, DISK/S and LOG/S are
 the bytes read from the disk and logged, and MEAN and P99 are the execution time of a command. A narrow terminal leaves out
