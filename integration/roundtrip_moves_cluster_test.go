@@ -16,6 +16,9 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
+// firstSlotTag puts a key into slot 0, whose group counts as the owner of a sharded namespace.
+const firstSlotTag = "{06S}"
+
 // recoveryCluster has two groups, and the namespace acme, which begins in group 1. Failover is off, so that a primary
 // goes on without its replica, and changes only when the test says so.
 type recoveryCluster struct {
@@ -75,14 +78,41 @@ func (c *recoveryCluster) client(namespace string) *redis.Client {
 	c.Helper()
 	primary := c.owner(namespace).Primary()
 	client := primary.Redis(c.tokens[namespace], func(o *redis.Options) { o.Protocol = 2 })
-	primary.RetryUntil("serving "+namespace, func(ctx context.Context) error { return client.Del(ctx, "no such key").Err() })
+	primary.RetryUntil("serving "+namespace, func(ctx context.Context) error {
+return errors.Join(client.Del(ctx, "no such key"+firstSlotTag).Err(), client.DBSize(ctx).Err())
+})
 	return client
 }
 
-// move moves acme to the other group, and waits until that group serves it.
+// shards returns a namespace's shards, also if it has only one.
+func (c *recoveryCluster) shards(namespace string) []adminapi.Shard {
+	c.Helper()
+	n, err := c.meta.Admin().Namespace(c.Context(), namespace)
+	if cluster.Must(c.T, err); len(n.Shards) == 0 {
+		return []adminapi.Shard{{Group: n.Group}}
+	}
+	return n.Shards
+}
+
+// move moves acme's first shard to the other group, and waits until that group serves it.
 func (c *recoveryCluster) move() {
 	c.Helper()
-	c.meta.MustCLI("ns", "move", "acme", "--to", strconv.Itoa(int(c.other("acme").ID)))
+	c.moveShard(c.shards("acme")[0])
+}
+
+func (c *recoveryCluster) moveShard(s adminapi.Shard) {
+	c.Helper()
+	args := []string{"ns", "move", "acme", "--to", strconv.Itoa(int(3 - s.Group))}
+	if s.ID != 0 {
+		args = append(args, "--shard", fmt.Sprint(s.ID))
+	}
+	c.meta.MustCLI(args...)
+	c.client("acme")
+}
+
+func (c *recoveryCluster) reshard(shards int) {
+	c.Helper()
+	c.succeed("ns", "reshard", "acme", "--shards", strconv.Itoa(shards), "--yes")
 	c.client("acme")
 }
 
@@ -93,7 +123,7 @@ func (c *recoveryCluster) loseWrites(write func(*redis.Client)) (node string) {
 	g, client := c.owner("acme"), c.client("acme")
 	at := slices.Index(g.Nodes, g.Primary())
 	primary, replica, successor := g.Nodes[at], g.Nodes[1-at], g.IDs[1-at]
-	c.awaitReplica(client, replica)
+	c.awaitReplica(g, replica)
 	replica.Kill()
 	write(client)
 	primary.Kill()
@@ -105,22 +135,24 @@ func (c *recoveryCluster) loseWrites(write func(*redis.Client)) (node string) {
 		_, err := c.meta.Admin().Promote(ctx, g.ID, adminapi.Promote{Target: successor, AcceptLoss: true})
 		return errors.Join(err, errors.New("it was asked for just now"))
 	})
-	client = c.client("acme")
+	c.client("acme")
 	saves := scheduledSaves(primary)
 	primary.Start()
-	c.awaitReplica(client, primary)
+	c.awaitReplica(g, primary)
 	awaitScheduledSaves(primary, saves+1) // The full sync has begun a new log, which needs a save of its own.
 	return g.IDs[at]
 }
 
-// awaitReplica waits until a replica has all writes so far. The marker is in another database than the test's keys.
-func (c *recoveryCluster) awaitReplica(primary *redis.Client, replica *cluster.Process) {
+// awaitReplica waits until a replica has all writes so far. The marker is in a namespace of its own, because a replica
+// passes the reads of a sharded namespace to the primary.
+func (c *recoveryCluster) awaitReplica(g *cluster.Group, replica *cluster.Process) {
 	c.Helper()
-	marker := cluster.MomentBetween().String()
-	conn := primary.Conn()
-	defer conn.Close()
-	cluster.Must(c.T, errors.Join(conn.Select(c.Context(), 1).Err(), conn.Set(c.Context(), "marker", marker, 0).Err(), conn.Select(c.Context(), 0).Err()))
-	reader := replica.Redis(c.tokens["acme"], inDatabase(1))
+	name, marker := fmt.Sprint("marker-", g.ID), cluster.MomentBetween().String()
+	if c.tokens[name] == "" {
+		c.tokens[name] = g.CreateNamespace(name)
+	}
+	cluster.Must(c.T, c.client(name).Set(c.Context(), "marker", marker, 0).Err())
+	reader := replica.Redis(c.tokens[name])
 	replica.RetryUntil("following", func(ctx context.Context) error {
 		got, err := reader.Get(ctx, "marker").Result()
 		if err == nil && got != marker {

@@ -17,9 +17,9 @@ import (
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
 
-var historySteps = flag.Int("roundtrip.steps", 30, "steps of each history in TestRoundTripWithMoves")
+var historySteps = flag.Int("roundtrip.steps", 44, "steps of each history in TestRoundTripWithMoves")
 
-// TestRoundTripWithMoves takes a namespace through a random history of writes, moves, failovers that lose writes, and
+// TestRoundTripWithMoves takes a namespace through a random history of writes, moves, splits, failovers that lose writes, and
 // recovery commands. After each step the namespace must have the model's data. A recovery command may leave something
 // undone only if it exits non-zero and names the reason. -roundtrip.rounds sets the number of histories.
 func TestRoundTripWithMoves(t *testing.T) {
@@ -48,7 +48,7 @@ type moveHistory struct {
 
 	lostOn    string // The node that has lost writes, if any.
 	lost      map[string]*lostWrite
-	lostMoved bool // The namespace has moved since the writes were lost.
+	lostMoved bool // The namespace has moved or been split since the writes were lost.
 }
 
 type pastMoment struct {
@@ -73,7 +73,8 @@ func newMoveHistory(t *testing.T, rng *rand.Rand) *moveHistory {
 	return h
 }
 
-// play deals the steps from a shuffled deck, so that even a short history has every kind of step.
+// play deals the steps from a shuffled deck, so that even a short history has every kind of step. Splits begin
+// with the second deck.
 func (h *moveHistory) play(steps int) {
 	type step struct {
 		name string
@@ -89,7 +90,13 @@ func (h *moveHistory) play(steps int) {
 					{"failover", h.failOver}, {"ns restore --into", h.restoreInto}, {"ns clone", h.cloneToOtherGroup}, {"ns unflush", h.unflush},
 					{"lost restore --overwrite", h.overwriteWithLost}, {"lost restore --into", h.copyLost},
 				})
+			if i > 0 {
+				deck = append(deck, step{"split", h.split}, step{"move the last shard", h.moveLastShard}, step{"flush, split and unflush", h.flushAcrossSplit})
+			}
 			h.rng.Shuffle(len(deck), func(i, j int) { deck[i], deck[j] = deck[j], deck[i] })
+			if i > 0 {
+				deck = slices.Insert(deck, 0, step{"split with lost writes", func() { h.failOver(); h.split() }})
+			}
 		}
 		h.Logf("step %d, in group %d: %s", i, h.owner("acme").ID, deck[0].name)
 		deck[0].run()
@@ -140,7 +147,7 @@ func (h *moveHistory) writeKeys(client *redis.Client, count int) contents {
 	written := contents{}
 	for _, n := range h.rng.Perm(10)[:count] {
 		h.serial++
-		command := []string{"SET", fmt.Sprint("hot:", n), fmt.Sprint(h.serial)}
+		command := []string{"SET", fmt.Sprint("hot:", n, firstSlotTag), fmt.Sprint(h.serial)}
 		if n%2 == 1 {
 			command[0] = "RPUSH"
 		}
@@ -165,6 +172,25 @@ func (h *moveHistory) write() {
 func (h *moveHistory) moveAway() {
 	h.move()
 	h.lostMoved = true
+}
+
+func (h *moveHistory) split() {
+	before := h.shards("acme")
+	h.reshard(len(before) + 1 + h.rng.IntN(2))
+	h.lostMoved = h.lostMoved || h.shards("acme")[0].ID != before[0].ID
+}
+
+func (h *moveHistory) moveLastShard() {
+	shards := h.shards("acme")
+	h.moveShard(shards[len(shards)-1])
+}
+
+func (h *moveHistory) flushAcrossSplit() {
+	cluster.Must(h.T, h.client("acme").FlushAll(h.Context()).Err())
+	h.replace(contents{})
+	h.write()
+	h.split()
+	h.unflush()
 }
 
 func (h *moveHistory) failOver() {
@@ -208,7 +234,7 @@ func (h *moveHistory) restoreLost() {
 			left, undecided = true, undecided || !w.changed
 		}
 	}
-	if refused := code == 5 && strings.Contains(output, "has moved") && left && h.lostMoved; !refused && (code != 0 || undecided) {
+	if refused := code == 5 && (strings.Contains(output, "has moved") || strings.Contains(output, "has been split")) && left && h.lostMoved; !refused && (code != 0 || undecided) {
 		h.Fatalf("the exit code is %d, and the namespace has moved: %t\n%s", code, h.lostMoved, output)
 	}
 }
@@ -287,7 +313,11 @@ func (h *moveHistory) restoreInto() {
 
 func (h *moveHistory) cloneToOtherGroup() {
 	name := h.createIn(h.other("acme"))
-	h.succeed("ns", "clone", "acme", name)
+	if len(h.shards("acme")) > 1 {
+		h.succeed("ns", "clone", "acme", name, "--only", "*")
+	} else {
+		h.succeed("ns", "clone", "acme", name)
+	}
 	h.expect(name, h.data)
 }
 
