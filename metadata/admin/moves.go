@@ -80,7 +80,7 @@ func (a *api) checkMoves(ctx context.Context, c *raftfsm.RequestMoves) (size uin
 	if err != nil {
 		return 0, a.toProblem(err)
 	}
-	restores := map[uint32][]*atollpb.RestoreResponse{} // by source group
+	restores := map[uint32][]*atollpb.RestoreResponse{} // by coordinating group
 	for _, m := range c.Moves {
 		s := state.Shard(placement.ShardID(m.NamespaceID))
 		source := state.Group(s.Owner())
@@ -88,13 +88,15 @@ func (a *api) checkMoves(ctx context.Context, c *raftfsm.RequestMoves) (size uin
 		if err := control.CheckShardMove(state, reports, s, request, []raftfsm.Shard{s}); err != nil {
 			return 0, newProblem(adminapi.CodePrecondition, "%v stays in group %d: %v", s, source.Id, err)
 		}
-		if _, asked := restores[source.Id]; !asked {
-			if restores[source.Id], err = a.groupRestores(ctx, source); err != nil {
+		home := state.OwnerGroup(s.Tenant)
+		if _, asked := restores[home.GetId()]; !asked {
+			// A shard may move while the coordinating group is down. At worst, that makes a restore fail.
+			if restores[home.GetId()], err = a.groupRestores(ctx, home); err != nil && home.GetId() == source.Id {
 				return 0, err
 			}
 		}
-		for _, r := range restores[source.Id] {
-			if (r.TargetId == s.Namespace || r.TargetId == uint64(s.ID)) && (r.State == atollpb.RestoreState_RESTORE_STATE_RUNNING || r.State == atollpb.RestoreState_RESTORE_STATE_QUEUED) {
+		for _, r := range restores[home.GetId()] {
+			if r.TargetId == s.Namespace && (r.State == atollpb.RestoreState_RESTORE_STATE_RUNNING || r.State == atollpb.RestoreState_RESTORE_STATE_QUEUED) {
 				return 0, newProblem(adminapi.CodePrecondition, "%v stays in group %d: restore %s is writing to it; wait for the restore to finish, or stop it", s, source.Id, r.Id)
 			}
 		}

@@ -92,6 +92,8 @@ func (a *api) checkMissingShardsRestore(ctx context.Context, ask *atollpb.Restor
 	for _, s := range raftfsm.ActiveShards(target) {
 		if source := control.SourceOfMissingShard(state, reports, s); source != nil {
 			ask.Sources, ask.TargetShards = append(ask.Sources, source), append(ask.TargetShards, uint64(s.ID))
+		} else if control.CopiesOfShard(state, reports, s).Refused {
+			return newProblem(adminapi.CodePrecondition, "%v is not served, and can't be filled from an earlier shard: first do what atoll status advises for it", s)
 		}
 	}
 	if len(ask.Sources) == 0 {

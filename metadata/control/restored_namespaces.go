@@ -96,7 +96,7 @@ func settleRestored(state *raftfsm.State, reports []Report, unsettled []uint64, 
 // decide.
 func PlanRestored(s raftfsm.Shard, c Copies) *raftfsm.AssignNamespace {
 	p, owner := s.Placement, s.Owner()
-	if _, known := c.ByGroup[owner]; !known || c.Adopting || p.GetRestored() == nil {
+	if _, known := c.ByGroup[owner]; !known || c.Adopting || c.HasChildren || p.GetRestored() == nil {
 		return nil
 	}
 	if c.Refused {

@@ -46,6 +46,9 @@ func (f *finder) checkNamespaceCopies(s raftfsm.Shard) {
 			fmt.Sprintf("atoll ns suspend %s, find the current copy as docs/reference/groups.md#when-copies-conflict describes, then %sGROUP --force and atoll ns resume %[1]s", s.Tenant.Name, assign))
 	case c.Refused && newest != 0:
 		f.addProblem(namespaceRefused, subject, fmt.Sprintf("%s; group %d has the newest complete copy", refused, newest), fmt.Sprint(assign, newest))
+	case c.Refused && control.SourceOfMissingShard(f.State, f.Reports, s) != nil:
+		f.addProblem(namespaceRefused, subject, refused+", and only the shard that it was split from has a copy",
+			fmt.Sprintf("to get its keys back as they were before the split, run atoll ns restore %s --missing-shards", s.Tenant.Name))
 	case c.Refused:
 		f.addProblem(namespaceRefused, subject, refused+", and no group has a complete copy",
 			fmt.Sprintf("restore the group that had it, or accept an empty namespace: %s%d --begin-empty", assign, owner))
