@@ -3,7 +3,9 @@ package datanode
 import (
 	"context"
 
+	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/resp"
+	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"google.golang.org/grpc"
@@ -83,7 +85,11 @@ func (s *replicationServer) Unflush(ctx context.Context, r *atollpb.UnflushReque
 	}
 	out, shard := &atollpb.UnflushResponse{}, placement.ShardID(r.GetNamespaceId())
 	if r.GetFlush() != 0 {
-		out.Refused = s.n.executor.Unflush(ctx, r.GetNamespaceId(), r.GetFlush())
+		var undo *store.SharedFlush
+		if r.GetUndoNumber() != 0 {
+			undo = &store.SharedFlush{Number: r.GetUndoNumber(), Slots: int(r.GetUndoSlots()), Undoes: r.GetFlush()}
+		}
+		out.Refused = command.UnflushShard(ctx, s.n.executor, shard, r.GetFlush(), undo)
 		s.n.cfg.Log.Info("a caller of the admin API asked to undo a flush", "namespace_id", r.GetNamespaceId(), "flush", r.GetFlush(), "token", r.GetTokenId(), "refused", out.GetRefused())
 	}
 	for _, a := range st.Shard(shard).UndoableFlushDBs() {

@@ -58,9 +58,8 @@ func (c *recoveryCluster) fail(want string, args ...string) {
 // expectCopy runs a command that creates the namespace name, and checks its shards and keys.
 func (c *recoveryCluster) expectCopy(name string, shards int, want string, args ...string) {
 	c.Helper()
-	c.succeed(append(args, name, "--no-token")...)
 	c.tokens[name] = "the-secret-of-" + name
-	c.meta.CreateToken(name, c.tokens[name])
+	c.succeed(append(args, name, "--secret", c.tokens[name])...)
 	if c.expectAll(name, want); len(c.shards(name)) != shards {
 		c.Errorf("%s has the shards %+v, want %d", name, c.shards(name), shards)
 	}
@@ -111,6 +110,17 @@ func TestRestoreAndUnflushShards(t *testing.T) {
 		t.Errorf("the restore prints %s", out)
 	}
 	c.expectAll("acme", "halves")
+
+	// After a rename, only a save knows which shards had the name.
+	cluster.Must(t, c.groups[0].Nodes[0].Redis(c.meta.AdminToken()).Save(t.Context()).Err())
+	cloned := setSpreadKeys(t, c.client("clone"), "cloned")
+	c.succeed("ns", "rename", "clone", "renamed")
+	c.expectCopy("by-old-name", 3, "cloned", "ns", "restore", "clone", "--at", cloned, "--into")
+	n, err := c.meta.Admin().Namespace(t.Context(), "renamed")
+	cluster.Must(t, err)
+	c.succeed("ns", "delete", "renamed", "--yes")
+	c.succeed("ns", "purge", fmt.Sprint(n.ID), "--yes")
+	c.expectCopy("purged", 3, "cloned", "ns", "restore", "clone", "--at", cloned, "--into")
 
 	c.awaitArchive(2)
 	c.groups[1].Nodes[0].Kill()
@@ -207,7 +217,7 @@ func TestLostClusterAroundSplit(t *testing.T) {
 	c.nodes[0].WaitLog("splitting a shard")
 	during := c.archived()
 	c.meta.MustCLI("ns", "reshard", "mover", "--cancel")
-	c.meta.MustCLI("ns", "reshard", "mover", "--shards", "2", "--yes")
+	c.meta.Reshard("mover", 2)
 	setSpreadKeys(t, client, "after")
 	n, err := c.meta.Admin().Namespace(t.Context(), "mover")
 	if err != nil || n.Shards[0].Group == n.Shards[1].Group {
@@ -240,7 +250,7 @@ func TestLostClusterAroundSplit(t *testing.T) {
 		}
 		awaitProblems(p, `^$`)
 		expectSpreadKeys(t, client, byHalf(tt.want[n.Shards[0].Group-1], tt.want[n.Shards[1].Group-1]))
-		p.MustCLI("ns", "reshard", "mover", "--shards", "4", "--yes")
+		p.Reshard("mover", 4)
 		if keys, err := client.DBSize(t.Context()).Result(); keys != spreadKeyCount+2 {
 			t.Errorf("there are %d keys: %v", keys, err)
 		}

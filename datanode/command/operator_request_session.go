@@ -8,6 +8,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/internal/refusal"
+	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -104,8 +105,13 @@ func refusalText(reply []byte) string {
 
 // Unflush restores the data that a FLUSHDB or FLUSHALL has deleted. It returns the reason if that is refused.
 func (e *Executor) Unflush(ctx context.Context, namespace, flush uint64) (refused string) {
-	err := withInternalSession(ctx, e, namespace, 0, func(i *internalSession) (again bool, err error) {
-		refused = ""
+	return UnflushShard(ctx, e, placement.ShardID(namespace), flush, nil)
+}
+
+// UnflushShard is Executor.Unflush for one shard. If the namespace has several, undo identifies the data that is replaced.
+func UnflushShard(ctx context.Context, e *Executor, shard placement.ShardID, flush uint64, undo *store.SharedFlush) (refused string) {
+	err := withInternalSession(ctx, e, uint64(shard), 0, func(i *internalSession) (again bool, err error) {
+		refused, i.s.sharedFlush = "", undo
 		if out := i.run(words("UNFLUSH", strconv.AppendUint(nil, flush, 10))); out[0] == '-' {
 			refused = refusalText(out)
 		}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -48,4 +49,22 @@ func TestSharedFlushLeavesRecordInEmptyShard(t *testing.T) {
 			t.Errorf("after the undo, shard %d retains %+v", shard, list)
 		}
 	}
+}
+
+// A stage that waits for other shards outlives its grace period if it is flushed now and then.
+func TestIdleStageIsRenewed(t *testing.T) {
+	s, now := openGrace(t, vfs.NewMem())
+	exclusive(t, s, tenant, puts(0, "a"))
+	stage := s.NewRestoreStage(tenant+1, 0, 0)
+	if _, err := s.EachRow(t.Context(), tenant, stage.Add); err != nil {
+		t.Fatal(err)
+	}
+	for range 3 {
+		before := s.Applied().Index
+		if err := errors.Join(stage.Flush(), stage.Flush()); err != nil || s.Applied().Index != before+1 {
+			t.Fatalf("two flushes wrote %d entries, want 1: %v", s.Applied().Index-before, err)
+		}
+		now.Add((40 * time.Minute).Milliseconds())
+	}
+	exclusive(t, s, tenant+1, func(tx *store.Tx) error { return tx.AttachRestoreStage(stage) })
 }
