@@ -187,6 +187,10 @@ func TestRestoreShardsInterrupted(t *testing.T) {
 		c.expectAll("acme", want)
 	}
 
+	if n := strings.Count(first.Log()+second.Log(), "a client flushed"); n != 1 {
+		t.Errorf("the nodes have recorded one flush %d times for the audit", n)
+	}
+
 	second.Args = append(second.Args, "--flush-grace", "0s")
 	second.Kill()
 	second.Restart()

@@ -56,7 +56,8 @@ func settleRestored(state *raftfsm.State, reports []Report, unsettled []uint64, 
 	for g := range state.Groups() {
 		report := primaryReport(g, reports)
 		for _, c := range report.StrayCopies {
-			stray[c.NamespaceId] = true
+			decides, _ := ShardOfStray(state, g.Id, c)
+			stray[uint64(decides.ID)] = true
 		}
 		if hasCheckedCopies(g, report) && len(report.StrayCopies) < strayCopiesMax {
 			known = min(known, report.ViewRevision)
@@ -112,8 +113,14 @@ func PlanRestored(s raftfsm.Shard, c Copies) *raftfsm.AssignNamespace {
 		other := c.ByGroup[g]
 		return other.IsComplete() && (!placement.AsRestored(p) || other.Move >= p.PlacedBy)
 	})
-	if len(outdated) == 0 {
+	var unfinished []placement.Location // A backup may end during a split that was abandoned later.
+	for _, f := range c.Orphans {
+		if f.Phase == placement.Incoming {
+			unfinished = append(unfinished, f.Location)
+		}
+	}
+	if len(outdated)+len(unfinished) == 0 {
 		return nil
 	}
-	return &raftfsm.AssignNamespace{ID: uint64(s.ID), ExpectedRevision: s.Tenant.ModifiedRevision, Discard: outdated}
+	return &raftfsm.AssignNamespace{ID: uint64(s.ID), ExpectedRevision: s.Tenant.ModifiedRevision, Discard: outdated, DiscardOrphans: unfinished}
 }
