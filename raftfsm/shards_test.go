@@ -100,3 +100,14 @@ func TestAuditOfManyShards(t *testing.T) {
 		t.Errorf("the move: %s", text)
 	}
 }
+
+func TestGroupOfAPendingShardStays(t *testing.T) {
+	m := newSplittingCluster(t)
+	m.do(&RemoveNode{ID: "b2"})
+	m.refused(CodePrecondition, &RemoveNode{ID: "b"})
+	m.do(&UpdateReshard{NamespaceID: m.id, Cancel: true})
+	m.do(&RemoveNode{ID: "b"})
+	if shards := m.State().Namespace(m.id).Shards; len(shards) != 1 || shards[0].Placement.Owner != 1 {
+		t.Errorf("the abandoned children are %v, want only that of group 1", shards)
+	}
+}

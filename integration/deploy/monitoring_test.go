@@ -140,6 +140,7 @@ func TestDocumentedMetricsExist(t *testing.T) {
 	m := startMonitored(t)
 	m.server.UseLongLease()
 	m.server.MustCLI("backup", "schedule", "--to", place)
+	m.server.MustCLI("ns", "create", "sharded", "--shards", "2")
 	told := map[string]string{}
 	for _, line := range regexp.MustCompile("(?m)^\\| `(\\w+)` \\| (\\w+) ").FindAllStringSubmatch(cluster.ReadText("../../docs/reference/metrics.md"), -1) {
 		told[line[1]] = line[2]

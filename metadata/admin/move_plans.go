@@ -98,6 +98,13 @@ func (a *api) planMoves(ctx context.Context, drained uint32, in *PlanInput) (*mo
 			plan.command.Moves = append(plan.command.Moves, raftfsm.MoveOrder{NamespaceID: m.ID, Target: m.To, Reason: m.Reason})
 		}
 	}
+	for n := range state.ReshardingNamespaces() {
+		for _, s := range raftfsm.ActiveShards(n) {
+			if s.Owner() == drained || placement.Splitting(s.Placement) && placement.Involves(s.Placement.Request, drained) {
+				plan.skipped = append(plan.skipped, skippedShard(s, drained, "the namespace is being resharded: drain the group afterwards"))
+			}
+		}
+	}
 	if !a.isRetry(ctx, in.ChangeParams) {
 		_, err = a.checkMoves(ctx, plan.command)
 	}
@@ -224,14 +231,11 @@ func (p *movePlan) unplannedShards(state *raftfsm.State) (missed []adminapi.Skip
 	}
 	for n := range state.Namespaces("") {
 		for _, s := range raftfsm.ActiveShards(n) {
-			arrives := placement.Moving(s.Placement) && slices.Contains(placement.Targets(s.Placement.Request), drained)
-			stays := !isMoving(s.Placement) && s.Owner() == drained
 			switch {
-			case (arrives || stays) && placement.Resharding(n):
-				missed = append(missed, skippedShard(s, drained, "the namespace is being resharded: drain the group again afterwards"))
-			case arrives:
+			case skipped[skippedShard(s, drained, "")]:
+			case placement.Moving(s.Placement) && slices.Contains(placement.Targets(s.Placement.Request), drained):
 				missed = append(missed, skippedShard(s, drained, "it is being moved to this group: cancel that move, or drain the group again"))
-			case stays && !skipped[skippedShard(s, drained, "")] && n.Id != state.Cluster().DefaultNamespaceId:
+			case !isMoving(s.Placement) && s.Owner() == drained && n.Id != state.Cluster().DefaultNamespaceId:
 				missed = append(missed, skippedShard(s, drained, "it arrived in the group after the plan was made: drain the group again"))
 			}
 		}

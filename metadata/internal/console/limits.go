@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/atolldb/atoll/internal/hashslot"
 	"github.com/atolldb/atoll/internal/setting"
 	"github.com/atolldb/atoll/internal/units"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -114,7 +115,7 @@ func changeLimits(r *request) *form {
 			in.Limits[kind.Name] = &adminapi.SetLimit{Hard: hard, Soft: soft}
 		}
 		if mayDeleteKeys(*r.Namespace, in) {
-			if err := f.requireConfirmation(r, r.Name, "saving these limits deletes keys, if the namespace is above them"); err != nil {
+			if err := f.requireConfirmation(r, r.Name, "saving these limits deletes keys, if the namespace is above them, or a shard above its share"); err != nil {
 				return err
 			}
 		}
@@ -132,7 +133,15 @@ func mayDeleteKeys(n adminapi.Namespace, in adminapi.UpdateNamespace) bool {
 	return slices.ContainsFunc(limitUses(n), func(use limitUse) bool {
 		hard := in.Limits[use.Name].Hard
 		changed := n.Eviction == "" || hard != n.Limits[use.Name].Hard
-		return (use.Name == "bytes" || use.Name == "keys") && changed && hard > 0 && (use.used == nil || *use.used > hard)
+		return (use.Name == "bytes" || use.Name == "keys") && changed && hard > 0 && (use.used == nil || *use.used > hard || anyShardAbove(n, use.Name, hard))
+	})
+}
+
+// anyShardAbove reports whether a shard may be above its share of a hard limit on keys or bytes.
+func anyShardAbove(n adminapi.Namespace, limit string, hard uint64) bool {
+	return slices.ContainsFunc(n.Shards, func(s adminapi.Shard) bool {
+		share := hashslot.Range{First: s.FirstSlot, Last: s.LastSlot}.Share(hard)
+		return s.Usage == nil || limit == "keys" && s.Usage.Keys > share || limit == "bytes" && s.Usage.Bytes > share
 	})
 }
 

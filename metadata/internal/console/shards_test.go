@@ -38,3 +38,18 @@ func TestShardIsShownAndMoved(t *testing.T) {
 	n.fakeReplies(map[string]string{"/v1/namespaces/acme": `{"name":"acme","shards":[{"id":7,"usage":{"keys":321,"percent_of_hard":{"keys":64}}},{"id":8}]}`})
 	b.Get("/namespaces/acme").Want(http.StatusOK, "321", "Keys: 64%")
 }
+
+func TestLimitThatEvictsFromOneShardNeedsConfirmation(t *testing.T) {
+	n := adminapi.Namespace{Usage: &adminapi.NamespaceUsage{Keys: new(uint64(60))}, Shards: []adminapi.Shard{
+		{LastSlot: 8191, Usage: &adminapi.ShardUsage{Keys: 60}}, {FirstSlot: 8192, LastSlot: 16383, Usage: &adminapi.ShardUsage{}},
+	}}
+	in := adminapi.UpdateNamespace{Eviction: "allkeys-lru", Limits: map[string]*adminapi.SetLimit{}}
+	for _, use := range limitUses(n) {
+		in.Limits[use.Name] = &adminapi.SetLimit{}
+	}
+	for hard, want := range map[uint64]bool{100: true, 120: false} {
+		if in.Limits["keys"].Hard = hard; mayDeleteKeys(n, in) != want {
+			t.Errorf("a limit of %d keys: want %t", hard, want)
+		}
+	}
+}
