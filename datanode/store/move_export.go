@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/replog"
+	"github.com/atolldb/atoll/datanode/store/internal/arena"
 	"github.com/atolldb/atoll/internal/placement"
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/batchrepr"
@@ -51,6 +52,7 @@ type Export struct {
 	header  []byte // Scratch space for the start of a batch.
 
 	children []exportChild // Empty unless the export is for a split (split_export.go).
+	spare    []byte        // The memory of a split's previous batch, which Divide has copied.
 }
 
 // Export starts an export of a namespace, and returns its first batch. The caller must close the Export.
@@ -59,7 +61,7 @@ func (s *Store) Export(namespace uint64) (x *Export, first []byte, err error) {
 }
 
 // NewExport is like Store.Export. For a split, children are the new shards in the order of their slots, and each batch
-// must go through Divide.
+// must go through Divide before the next is read.
 func NewExport(n *Namespace, children []placement.Shard) (x *Export, first []byte, err error) {
 	s, namespace := n.store, n.id
 	in := s.Enter()
@@ -96,23 +98,33 @@ func NewExport(n *Namespace, children []placement.Shard) (x *Export, first []byt
 	if err != nil {
 		return nil, nil, fmt.Errorf("retain the log: %w", err)
 	}
-	return x, x.encodeBatch(&x.batch, noteNewRows), nil
+	return x, x.endBatch(noteNewRows), nil
 }
 
 // Close releases the log that the export has retained.
 func (x *Export) Close() { x.pin.Release() }
 
-// encodeBatch returns the collected records and counter changes as the body of a log entry, and starts a new batch.
-func (x *Export) encodeBatch(b *txEntry, splitNote string) []byte {
+// endBatch returns the collected records and counter changes, and starts a new batch.
+func (x *Export) endBatch(splitNote string) []byte {
+	batch := x.appendBatch(x.spare, &x.batch, splitNote)
+	if x.isSplit() && cap(batch) <= arena.RetainMax {
+		x.spare = batch[:0]
+	}
+	return batch
+}
+
+// appendBatch appends b to dst as the body of a log entry, and empties b.
+func (x *Export) appendBatch(dst []byte, b *txEntry, splitNote string) []byte {
 	e := replog.Entry{Kind: replog.KindData, Index: x.index, Versions: x.ns.store.versions.Load(), Deltas: b.deltas}
 	if x.isSplit() {
 		e.Note = []byte(splitNote)
 	}
 	x.header = append(replog.AppendHeader(x.header[:0], &e), make([]byte, batchHeader)...)
 	binary.LittleEndian.PutUint32(x.header[len(x.header)-4:], b.count)
-	batch := slices.Concat(x.header[replog.RecordHeader:], b.records)
+	dst = slices.Grow(dst, len(x.header)+len(b.records))
+	dst = append(append(dst, x.header[replog.RecordHeader:]...), b.records...)
 	b.reset()
-	return batch
+	return dst
 }
 
 // NextRowBatch returns a batch with the next range of rows, or nil if all rows have been returned.
@@ -137,7 +149,7 @@ func (x *Export) NextRowBatch() (batch []byte, err error) {
 		work.countRowAndYield(len(k) + len(v))
 	}
 	x.nextRow = next
-	return x.encodeBatch(&x.batch, noteNewRows), nil
+	return x.endBatch(noteNewRows), nil
 }
 
 // Reached reports whether the batches so far include all log entries up to index.
@@ -169,7 +181,7 @@ func (x *Export) NextLogBatch() ([]byte, error) {
 	if x.batch.count == 0 && len(x.batch.deltas) == 0 {
 		return nil, nil
 	}
-	return x.encodeBatch(&x.batch, noteChanges), nil
+	return x.endBatch(noteChanges), nil
 }
 
 // loadNextEntry reads a log entry, adds its changes of the namespace's counters to the batch, and returns the size of the

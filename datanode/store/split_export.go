@@ -73,7 +73,7 @@ func (x *Export) Divide(batch []byte, send func(target int, batch []byte) error)
 	}
 	sendFrom := func(i, leastBytes int) error {
 		if b := &x.children[i].batch; len(b.records) >= leastBytes {
-			return send(i, x.encodeBatch(b, string(e.Note)))
+			return send(i, x.appendBatch(nil, b, string(e.Note)))
 		}
 		return nil
 	}
