@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/internal/retry"
@@ -16,9 +17,9 @@ import (
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
 
-// TestFullSyncDuringMoves is TestFullSync on two groups. An empty node joins each group while namespaces move in both directions. From each
-// node's first reply that isn't LOADING, all 17 namespaces are listed and every token works, whichever group has its keys at that moment.
-// .ci/long runs it with 500,000 keys.
+// TestFullSyncDuringMoves is TestFullSync on two groups. An empty node joins each group while namespaces move in both directions, and
+// others have shards and are being split. From each node's first reply that isn't LOADING, all 17 namespaces are listed and every token
+// works, whichever groups have its keys at that moment. .ci/long runs it with 500,000 keys.
 func TestFullSyncDuringMoves(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -39,7 +40,11 @@ func TestFullSyncDuringMoves(t *testing.T) {
 	var names []string
 	for i := range tenants {
 		names = append(names, fmt.Sprintf("tenant-%02d", i))
-		cases[i%2].load(names[i], groups[i%2].CreateNamespace(names[i]), keysOfTenant(i, 17_000))
+		create := adminapi.CreateNamespace{Name: names[i], Group: groups[i%2].ID}
+		if i >= tenants-2 {
+			create.Group, create.Shards = 0, 3
+		}
+		cases[i%2].load(names[i], meta.CreateNamespaceWith(create), keysOfTenant(i, 17_000))
 	}
 
 	ctx, cancel := context.WithTimeout(t.Context(), 5*cluster.ReadyWait)
@@ -48,7 +53,7 @@ func TestFullSyncDuringMoves(t *testing.T) {
 	defer cancel()
 	// The slow move leaves an incomplete copy in the snapshot that the second group's new node receives.
 	slow, fast := &moveLoop{t: t, admin: meta.Admin(), bytesPerSecond: 64 << 10}, &moveLoop{t: t, admin: meta.Admin()}
-	running.Go(func() { slow.run(ctx, names[:1]) })
+	running.Go(func() { slow.run(ctx, names[:1], slow.move) })
 	second.Nodes[0].RetryUntil("receiving a namespace", func(ctx context.Context) error {
 		move, err := slow.admin.MoveStatus(ctx, names[0])
 		if err == nil && (move.Progress == nil || move.Progress.BytesCopied == 0) && !move.Ended() {
@@ -56,8 +61,10 @@ func TestFullSyncDuringMoves(t *testing.T) {
 		}
 		return err
 	})
-	running.Go(func() { fast.run(ctx, names[1:]) })
-	cluster.WaitFor(t, func() bool { return fast.done.Load() > 0 })
+	splits := &moveLoop{t: t, admin: meta.Admin()}
+	running.Go(func() { fast.run(ctx, names[1:tenants-5], fast.move) })
+	running.Go(func() { splits.run(ctx, names[tenants-5:], splits.split) })
+	cluster.WaitFor(t, func() bool { return fast.done.Load() > 0 && splits.done.Load() > 0 })
 
 	// checkBoth calls meanwhile once the clients poll the new nodes.
 	checkBoth := func(meanwhile func(*cluster.Process)) {
@@ -70,29 +77,29 @@ func TestFullSyncDuringMoves(t *testing.T) {
 		}
 		cluster.Must(t, errors.Join(<-results, <-results))
 	}
-	before := fast.done.Load()
+	before, splitsBefore := fast.done.Load(), splits.done.Load()
 	checkBoth((*cluster.Process).Start)
-	joined := fast.done.Load()
-	t.Logf("%d moves ended between the start of the new nodes and their first answers", joined-before)
+	joined, splitsJoined := fast.done.Load(), splits.done.Load()
+	t.Logf("%d moves and %d splits ended between the start of the new nodes and their first answers", joined-before, splitsJoined-splitsBefore)
 	// The new nodes go on answering correctly while namespaces arrive and leave through their primaries' logs.
-	for fast.done.Load() < joined+3 && !t.Failed() {
+	for (fast.done.Load() < joined+3 || splits.done.Load() < splitsJoined+3) && !t.Failed() {
 		checkBoth(func(*cluster.Process) {})
 	}
 }
 
-// moveLoop moves namespaces between groups 1 and 2, one at a time.
+// moveLoop moves namespaces between groups 1 and 2, or splits them, one at a time.
 type moveLoop struct {
 	t              *testing.T
 	admin          *adminapi.Client
 	bytesPerSecond uint64
-	done           atomic.Int64 // completed moves
+	done           atomic.Int64 // completed moves or splits
 }
 
-// run moves the namespaces in turn, until ctx ends.
-func (l *moveLoop) run(ctx context.Context, names []string) {
+// run calls step for the namespaces in turn, until ctx ends.
+func (l *moveLoop) run(ctx context.Context, names []string, step func(context.Context, string) error) {
 	for i := 0; ctx.Err() == nil; i++ {
-		if err := l.move(ctx, names[i%len(names)]); err != nil && ctx.Err() == nil {
-			l.t.Errorf("move %s: %v", names[i%len(names)], err)
+		if err := step(ctx, names[i%len(names)]); err != nil && ctx.Err() == nil {
+			l.t.Errorf("%s: %v", names[i%len(names)], err)
 			return
 		}
 	}
@@ -112,6 +119,19 @@ func (l *moveLoop) move(ctx context.Context, name string) error {
 	}
 	if err == nil && move.State != adminapi.MoveDone {
 		err = fmt.Errorf("the move is %+v", move)
+	}
+	if err == nil {
+		l.done.Add(1)
+	}
+	return err
+}
+
+// split gives a namespace one more shard.
+func (l *moveLoop) split(ctx context.Context, name string) error {
+	n, err := l.admin.Namespace(ctx, name)
+	if err == nil {
+		retry.Sleep(ctx, time.Duration(len(n.Shards))*10*time.Millisecond) // A fast machine must not reach the limit on shards.
+		_, err = cluster.Reshard(ctx, l.admin, name, max(len(n.Shards), 1)+1)
 	}
 	if err == nil {
 		l.done.Add(1)

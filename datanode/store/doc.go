@@ -12,7 +12,8 @@
 //   - namespace*, keyspace_*: tenants, their locks, and the mapping of their databases to key ranges.
 //   - sweep*, disk_*, log_*: background deletion, disk space, and the log's fsyncs and retention.
 //   - preload*, pebble*: reading a command's rows before it takes its locks, and how Pebble is opened and read.
-//   - move_*, evict.go, checkpoint.go: copying a namespace to another group, deleting a cache's keys, and checkpoints.
+//   - move_*, split_*: copying a shard to another group, or dividing it among new shards.
+//   - evict.go, checkpoint.go: deleting a cache's keys, and checkpoints.
 //   - lifecycle.go, role.go: opening and closing the store, and whether it takes writes or a primary's entries.
 //   - format_*: the stored encoding of keys and values.
 //   - verify*, range_checksums.go: the offline check of a store, and the comparison of replicas.

@@ -164,6 +164,7 @@ func (m *mixed) waitsFor(at *cluster.Process, want ...string) {
 	if _, stderr, err := at.CLI("ns", "move", "tenant", "--rate", "1MiB"); err == nil || !strings.Contains(stderr, "it waits for "+strings.Join(want, ", ")) {
 		m.t.Errorf("what needs format version 4: %v, %q", err, stderr)
 	}
+	m.refusesShards(at, want)
 	if m.format < 3 {
 		m.refusesFormat3(at, want)
 	}
@@ -224,6 +225,7 @@ func (m *mixed) finish(old string) {
 		})
 	}
 	m.offersFormat3()
+	m.offersShards()
 	first.MustCLI("cluster", "update", "--require-token", "on")
 	for _, d := range m.data {
 		if _, err := d.Do(m.t.Context(), "", "GET", "k"); err == nil || !strings.HasPrefix(err.Error(), "NOAUTH") {

@@ -118,9 +118,9 @@ func (m *mover) requireKeys(token string) {
 	}
 }
 
-// moveUnderWrites moves acme while clients of the source's primary overwrite its keys. It returns the longest time that
+// writeDuring calls transfer while clients of the source's primary overwrite acme's keys. It returns the longest time that
 // any of them waited for a reply, and their writes per second.
-func (m *mover) moveUnderWrites() (longest time.Duration, rate float64) {
+func (m *mover) writeDuring(transfer func()) (longest time.Duration, rate float64) {
 	const clients = 8
 	var moved atomic.Bool
 	var writing sync.WaitGroup
@@ -143,7 +143,7 @@ func (m *mover) moveUnderWrites() (longest time.Duration, rate float64) {
 			}
 		})
 	}
-	m.move()
+	transfer()
 	moved.Store(true)
 	if writing.Wait(); m.t.Failed() {
 		m.t.FailNow()
@@ -171,19 +171,24 @@ func percentile(values []time.Duration, percent int) time.Duration {
 // for any reply, from before the request until a write after the move has been answered. It includes the handoff, and any stall during the
 // copy. With fewer than 100 moves, the p99 is the maximum.
 func testSpeedMovePause(t *testing.T) {
-	w := table(t, "keys\tmoves\taborted attempts\twrites/s\tpause, ms: p50\tp99\tmost\ttarget")
+	measurePauses(t, "moves", "p50 100, p99 500", func(m *mover, _ int) (time.Duration, float64) { return m.writeDuring(func() { m.move() }) })
+}
+
+// measurePauses prints the pauses and write rates of repeated transfers of a small and of a large namespace.
+func measurePauses(t *testing.T, name, target string, transfer func(m *mover, round int) (pause time.Duration, rate float64)) {
+	w := table(t, "keys\t"+name+"\taborted attempts\twrites/s\tpause, ms: p50\tp99\tmost\ttarget")
 	for _, size := range []struct{ keys, moves int }{{1000, *speedMoves}, {*speedMoveKeys, max(*speedMoves/10, 1)}} {
 		t.Run(strconv.Itoa(size.keys), func(t *testing.T) {
 			m := startMover(t, 3, size.keys)
 			var pauses []time.Duration
 			var rates []float64
-			for range size.moves {
-				pause, rate := m.moveUnderWrites()
+			for round := range size.moves {
+				pause, rate := transfer(m, round)
 				pauses, rates = append(pauses, pause), append(rates, rate)
 			}
 			m.requireKeys(m.token)
-			fmt.Fprintf(w, "%d\t%d\t%d\t%.0f\t%d\t%d\t%d\tp50 100, p99 500\n", size.keys, size.moves, m.retries, median(rates),
-				percentile(pauses, 50).Milliseconds(), percentile(pauses, 99).Milliseconds(), slices.Max(pauses).Milliseconds())
+			fmt.Fprintf(w, "%d\t%d\t%d\t%.0f\t%d\t%d\t%d\t%s\n", size.keys, size.moves, m.retries, median(rates),
+				percentile(pauses, 50).Milliseconds(), percentile(pauses, 99).Milliseconds(), slices.Max(pauses).Milliseconds(), target)
 		})
 	}
 }

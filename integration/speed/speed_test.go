@@ -73,6 +73,7 @@ func TestSpeed(t *testing.T) {
 	t.Run("handoff", testSpeedHandoff)
 	t.Run("shards", testSpeedShards)
 	t.Run("moves", testSpeedMoves)
+	t.Run("splits", testSpeedSplits)
 	t.Run("scaling", testSpeedScaling)
 	t.Run("builds", testSpeedBuilds)
 	t.Run("sizing", testSpeedSizing)
