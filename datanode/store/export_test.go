@@ -18,7 +18,6 @@ const (
 	UnsyncedBytes    = unsyncedBytes
 	QueueBytesMax    = queueBytesMax
 	AdmissionWaitMax = admissionWaitMax
-	HeavyBytes       = HeavyBytes
 	CloseFlush       = closeFlush
 	SublevelsMax     = sublevelsMax
 
