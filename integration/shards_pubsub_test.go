@@ -79,7 +79,9 @@ func TestSubscribersFollowShards(t *testing.T) {
 		writer.expect("GET b", "(nil)")
 		writer.await("PUBSUB NUMSUB news", "news 2")
 		finish()
-		cluster.WaitFor(t, func() bool { return received[0].Load() == sent.Load() && received[1].Load() == sent.Load() || t.Failed() })
+		cluster.WaitFor(t, func() bool {
+			return received[0].Load() == sent.Load() && received[1].Load() == sent.Load() || t.Failed()
+		})
 	}
 	meta.Reshard("acme", 2, 1) // Messages on their way to a replica are best-effort, so its subscriber leaves without load.
 	during("after a split within the group", func() {})

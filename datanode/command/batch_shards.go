@@ -9,6 +9,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/position"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/placement"
 )
 
 // Batches over several shards.
@@ -39,6 +40,8 @@ type multiShardBatch struct {
 	shards   []*shardBatch // Elements beyond the length are retained for reuse.
 	segments []segment     // In the order of their execution.
 	commits  store.CommitSet
+	// byIndex finds the elements of shards by activeShard.index. All commands of a batch were planned with the same view.
+	byIndex [placement.ShardsMax]*shardBatch
 }
 
 // shardBatch is one shard's share of a multiShardBatch. Its parts are segments.
@@ -168,16 +171,15 @@ func (m *multiShardBatch) divide() bool {
 
 // batchOf returns the batch of a shard, and adds it on first use.
 func (m *multiShardBatch) batchOf(shard *activeShard) *shardBatch {
-	for _, sb := range m.shards {
-		if sb.shard.ID == shard.ID {
-			return sb
-		}
+	if sb := m.byIndex[shard.index]; sb != nil {
+		return sb
 	}
 	n := len(m.shards)
 	if m.shards = slices.Grow(m.shards, 1)[:n+1]; m.shards[n] == nil {
 		m.shards[n] = new(shardBatch)
 	}
 	sb := m.shards[n]
+	m.byIndex[shard.index] = sb
 	sb.batch = batch{ex: m.ex, sc: &sb.own, parts: sb.parts[:0], handle: m.handle, data: true}
 	sb.shard, sb.writes, sb.prefetched, sb.calls = shard, false, 0, 0
 	// As in an event loop, the commit doesn't wait until the writes are durable.
@@ -341,6 +343,7 @@ func (m *multiShardBatch) release() {
 	for _, sb := range m.shards {
 		sb.own.evictAfterSharedBatch(m.handle)
 		clear(sb.parts)
+		m.byIndex[sb.shard.index] = nil
 		sb.handle, sb.own.ctx, sb.own.denials = nil, Ctx{}, nil
 		retained += sb.own.tx.RetainedBytes()
 	}

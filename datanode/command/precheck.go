@@ -171,7 +171,7 @@ func checkPrimary(c *candidate) string {
 		}
 	}
 	if c.session.ns.clusterMode && c.handle != nil {
-		if refusal := c.checkClusterRouting(); refusal != "" || c.forward || c.session.onNonOwnerShard(c.handle) {
+		if refusal := c.checkClusterRouting(); refusal != "" || c.forward || c.shard == nil && c.session.onNonOwnerShard(c.handle) {
 			return refusal
 		}
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/slotspan"
+	"github.com/atolldb/atoll/internal/hashslot"
 )
 
 // Choosing a request's shard.
@@ -64,7 +65,12 @@ func (c *candidate) span() (span slotspan.Span) {
 
 // chooseShard returns the shard for the command's request, which may belong to another group, and one of the request's slots.
 func (c *candidate) chooseShard() (shard *activeShard, slot int, refusal Error) {
-	s, span := c.session, c.span()
+	s := c.session
+	if c.cmd.slots.Kind == slotspan.OneKey && s.place.pinned == 0 { // A shortcut for most commands.
+		slot = hashslot.Of(c.args[c.cmd.Keys.First])
+		return s.ns.shards.ofSlot(slot), slot, noRefusal
+	}
+	span := c.span()
 	switch shard = s.ns.shards.first; {
 	case s.place.pinned != 0:
 		if shard = s.ns.shards.find(s.place.pinned); shard == nil || !shard.local {

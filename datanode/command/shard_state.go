@@ -12,6 +12,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/internal/eviction"
 	"github.com/atolldb/atoll/datanode/command/internal/usagereport"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/hashslot"
 	"github.com/atolldb/atoll/internal/placement"
 )
 
@@ -31,6 +32,7 @@ type activeShard struct {
 	*shardState
 	restrictions *restrictions // Nil if the namespace has no limits and is writable.
 	local        bool          // This node's group owns the shard.
+	index        int           // In shardMap.list.
 }
 
 // shardMap holds the active shards of one record of a namespace. It is immutable, and sessions share it.
@@ -70,7 +72,7 @@ func (st *namespaceState) shardMapOf(ns *tenant.Namespace, group uint32) *shardM
 	m := &shardMap{of: ns, group: group, list: make([]activeShard, len(shards))}
 	for i, shard := range shards {
 		state := st.shardState(shard.ID)
-		if m.list[i] = (activeShard{shard, state, state.newRestrictions(ns, shard), shard.Owner() == group}); m.list[i].local {
+		if m.list[i] = (activeShard{shard, state, state.newRestrictions(ns, shard), shard.Owner() == group, i}); m.list[i].local {
 			m.first = cmp.Or(m.first, &m.list[i])
 		}
 		m.version += shard.Placement.GetPlacedBy()
@@ -84,6 +86,9 @@ func (st *namespaceState) shardMapOf(ns *tenant.Namespace, group uint32) *shardM
 func (m *shardMap) home() *activeShard { return &m.list[0] }
 
 func (m *shardMap) ofSlot(slot int) *activeShard {
+	if guess := &m.list[slot*len(m.list)/hashslot.Count]; guess.Slots.Contains(slot) { // Shards usually have equal ranges.
+		return guess
+	}
 	return &m.list[sort.Search(len(m.list), func(i int) bool { return m.list[i].Slots.Last >= slot })]
 }
 

@@ -2,12 +2,14 @@ package command_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
@@ -212,4 +214,27 @@ func TestShardsRedirectWithoutLoops(t *testing.T) {
 			t.Errorf("got %q", got)
 		}
 	})
+}
+
+// No call with the fewest arguments makes the search for slots panic, and none reaches the root shard.
+func TestShardsTakeEveryCommand(t *testing.T) {
+	b := commandtest.New(t)
+	b.InstallShards(t, nil, 1, 1, 1, 1)
+	s := b.Session(t, commandtest.AWriteSecret)
+	var call func(specs []family.Spec, prefix ...string)
+	call = func(specs []family.Spec, prefix ...string) {
+		for _, spec := range specs {
+			args := append(slices.Clone(prefix), spec.Name)
+			if call(spec.Subs, args...); !spec.Keys.MayHaveKeys() || spec.Keys.NotKey {
+				continue
+			}
+			args = append(args, slices.Repeat([]string{"1"}, max(spec.Arity, -spec.Arity)-len(args))...)
+			if got := b.Pipeline(t, s, []string{"MULTI"}, args, []string{"EXEC"}); strings.Contains(got, "CROSSSLOT") || strings.Contains(got, "EXECABORT") {
+				t.Errorf("%q: %q", args, got)
+			}
+		}
+	}
+	if call(command.All()); b.Node.Data.Usage(commandtest.AID).Keys != 0 {
+		t.Error("the root shard has keys")
+	}
 }

@@ -1,7 +1,6 @@
 package commandtest
 
 import (
-	"strconv"
 	"testing"
 
 	"github.com/atolldb/atoll/internal/hashslot"
@@ -36,13 +35,4 @@ func (b *Bench) InstallShards(tb testing.TB, change func(*atollpb.Namespace), gr
 		change(a)
 	}
 	b.Executor.HandleNamespaceMoves(b.InstallView(tb, f), nil, true)
-}
-
-// KeyInShard returns a key that begins with prefix, and belongs to shard i of n equal shards. The prefix must have no hash tag.
-func KeyInShard(prefix string, i, n int) string {
-	for k, slots := 0, hashslot.All().Divide(n)[i]; ; k++ {
-		if key := prefix + strconv.Itoa(k); slots.Contains(hashslot.Of([]byte(key))) {
-			return key
-		}
-	}
 }

@@ -17,7 +17,7 @@ type Kind uint8
 const (
 	Keyless     Kind = iota // The command uses no data, or only reads functions, which every shard has.
 	Channels                // The command uses shard channels, which have slots only in cluster mode.
-	OneKey                  // The command never has a second key.
+	OneKey                  // The command always has exactly one key.
 	Divisible               // The command treats each key by itself, as MGET does.
 	AllKeys                 // The command covers all keys, and the shards' replies can be combined.
 	ManyKeys                // The command needs its keys together.
@@ -53,7 +53,7 @@ func kindOf(spec *family.Spec) Kind {
 	switch k := &spec.Keys; {
 	case k.NotKey:
 		return Channels
-	case k.Find != nil || k.First != k.Last:
+	case k.Find != nil || k.First != k.Last || k.First >= max(spec.Arity, -spec.Arity): // The last means that the key is optional.
 		return ManyKeys
 	case k.MayHaveKeys():
 		return OneKey
