@@ -103,7 +103,7 @@ func TestAssignChildren(t *testing.T) {
 	for name, grace := range map[string]bool{"the parent is sealed": true, "the parent is dropped": false} {
 		t.Run(name, func(t *testing.T) {
 			c := loseMetadataOfSplit(t, 0, grace)
-			untilProblem(c.meta, `(?s)namespace_refused \(critical\) namespace acme: has children.*atoll ns assign acme --children`)
+			untilOutput(c.meta, `(?s)namespace_refused \(critical\) namespace acme: has children.*atoll ns assign acme --children`, "status")
 			c.refuses("use --children", "ns", "assign", "acme", "--to", "1", "--begin-empty")
 			untilOutput(c.meta, `0-4095 +2\n.*4096-8191 +2\n.*8192-16383 +2\n`, "ns", "assign", "acme", "--children")
 			untilValue(c.source, c.token, "key", "new")

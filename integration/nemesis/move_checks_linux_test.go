@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/atolldb/atoll/internal/hashslot"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -30,7 +31,7 @@ func (r *moveRun) writeFixedData(m *mover) {
 	for i := range 8 {
 		commands = append(commands, command{"SET", fmt.Sprint("text:", i), strings.Repeat(fmt.Sprintf("%20s%d", m.name, i), 1500)})
 	}
-	machine := r.members(m.owner)[0].on.number
+	machine := r.members(m.owner())[0].on.number
 	node := r.redisOn(machine, m.token, fixedDB)
 	defer node.Close()
 	r.wait("fixed data of "+m.name, func(ctx context.Context) (err error) {
@@ -96,22 +97,31 @@ func (c *cluster) flushWorkloads(t *tenant) {
 	}
 }
 
-// checkOwners checks that each namespace has rows only in the group to which it has last moved, and that the stores' counters are exact. It
-// kills the data nodes.
-func (r *moveRun) checkOwners() {
-	namespaces, keys := map[uint32]int{}, map[uint32]uint64{}
-	for _, m := range r.movers {
-		if owner := r.namespace(m.name).Group; owner != m.owner {
-			r.t.Errorf("%s is in group %d, but has last moved to group %d", m.name, owner, m.owner)
+// checkOwners checks that each shard has rows only in the group to which it has last moved, and only of its own slots, and that the stores'
+// counters are exact. It kills the data nodes.
+func (r *moveRun) checkOwners(movers []*mover) {
+	// By group. A namespace whose shards there have no keys may still have flushed rows.
+	filled, placed, keys := map[uint32]int{}, map[uint32]int{}, map[uint32]uint64{}
+	for _, m := range movers {
+		if got := shardsOf(r.namespace(m.name)); !slices.Equal(got, m.shards) || !coverAllSlots(got) {
+			r.t.Errorf("%s has the shards %v, and had %v after its last change", m.name, got, m.shards)
 		}
 		node := r.redisOn(r.machines[0].number, m.token, fixedDB)
-		r.wait("keys of "+m.name, func(ctx context.Context) error {
-			list, err := node.Keys(ctx, "*").Result()
-			keys[m.owner] += uint64(len(list))
+		var list []string
+		r.wait("keys of "+m.name, func(ctx context.Context) (err error) {
+			list, err = node.Keys(ctx, "*").Result()
 			return err
 		})
 		_ = node.Close() // no request is in flight
-		namespaces[m.owner]++
+		inGroup := map[uint32]int{}
+		for _, s := range m.shards {
+			inGroup[s.group] += len(slices.DeleteFunc(slices.Clone(list), func(key string) bool { return !s.slots.Contains(hashslot.Of([]byte(key))) }))
+		}
+		for g, n := range inGroup {
+			keys[g] += uint64(n)
+			filled[g] += min(n, 1)
+			placed[g]++
+		}
 	}
 	if err := r.pollAdmin(func(ctx context.Context, a *adminapi.Client) error {
 		list, err := a.Nodes(ctx)
@@ -130,8 +140,8 @@ func (r *moveRun) checkOwners() {
 	for _, p := range r.data {
 		var verified struct{ Data struct{ Namespaces int } }
 		out, err := exec.CommandContext(r.t.Context(), p.program, "debug", "verify", "--data-dir", p.dir(), "--output", "json").Output()
-		if want := namespaces[groupOf(p.on.number)]; cmp.Or(err, json.Unmarshal(out, &verified)) != nil || verified.Data.Namespaces != want {
-			r.t.Errorf("%s should have rows of %d namespaces, and no damage; debug verify ends with %v and prints\n%s", p.id(), want, err, out)
+		if g := groupOf(p.on.number); cmp.Or(err, json.Unmarshal(out, &verified)) != nil || verified.Data.Namespaces < filled[g] || verified.Data.Namespaces > placed[g] {
+			r.t.Errorf("%s should have rows of %d to %d namespaces, and no damage; debug verify ends with %v and prints\n%s", p.id(), filled[g], placed[g], err, out)
 		}
 	}
 }

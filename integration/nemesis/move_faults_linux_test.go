@@ -17,19 +17,21 @@ import (
 // moveStep is a point in a move at which a fault can strike.
 type moveStep struct {
 	name    string
-	message string // what a primary logs at that point
+	message string // what a primary logs at that point, with | between alternatives
 }
 
 // queued is the only step without a message. It is reached when the request for the move has been accepted.
 const queued = "queued"
 
+const switched = "switched"
+
 var moveSteps = []moveStep{
 	{queued, ""},
-	{"copying", "sending a namespace to another group"},
+	{"copying", "sending a namespace to another group|splitting a shard"},
 	{"catching-up", "sent the rows of a namespace"},
 	{"sealed", "sealed a namespace"},
 	{"arrived", "the copy of a namespace is complete"},
-	{"switched", "a namespace has moved to this group"},
+	{switched, "a namespace has moved to this group"},
 	{"dropped", "dropped a stale copy of a namespace"},
 }
 
@@ -150,7 +152,14 @@ func transferLeadership(f *trouble) {
 }
 
 func cancelMove(f *trouble, namespace string) {
-	_, _ = f.admins[f.victim-1].CancelMove(f.ctx, namespace) // refused after the switch
+	// These are refused after the switch, and for what is neither splitting nor moving.
+	a := f.admins[f.victim-1]
+	if _, err := a.CancelReshard(f.ctx, namespace); err != nil {
+		n, _ := a.Namespace(f.ctx, namespace)
+		for _, s := range shardsOf(n) {
+			_, _ = a.CancelMove(f.ctx, namespace, adminapi.WithShard(s.id))
+		}
+	}
 }
 
 // strike is the fault of one move.
@@ -208,7 +217,8 @@ var namespaceInLog = regexp.MustCompile(` namespace_id=(\d+)`)
 
 // onLog is called before a data node logs a line.
 func (o *observer) onLog(p *process, line string) {
-	i := slices.IndexFunc(moveSteps, func(s moveStep) bool { return s.message != "" && strings.Contains(line, s.message) })
+	logged := func(message string) bool { return message != "" && strings.Contains(line, message) }
+	i := slices.IndexFunc(moveSteps, func(s moveStep) bool { return slices.ContainsFunc(strings.Split(s.message, "|"), logged) })
 	match := namespaceInLog.FindStringSubmatch(line)
 	if i < 0 || match == nil {
 		return

@@ -40,6 +40,7 @@ func TestMoves(t *testing.T) {
 	}
 	r := newMoveRun(t, seeded(t))
 	defer r.report()
+	r.replaceMovers(0)
 	for round := 0; r.struck < *moves; round++ {
 		r.round(round, min(r.struck+movesOfRound, *moves))
 		if t.Failed() {
@@ -47,20 +48,22 @@ func TestMoves(t *testing.T) {
 		}
 	}
 	r.awaitComparisons()
-	r.checkOwners()
+	r.checkOwners(r.movers)
 }
 
-// moveRun is the state of TestMoves.
+// moveRun is the state of TestMoves or TestSplits.
 type moveRun struct {
 	*cluster
-	rng      *rand.Rand // Only the test's goroutine uses it.
-	movers   []*mover
-	observer observer
+	rng       *rand.Rand // Only the test's goroutine uses it.
+	movers    []*mover
+	observer  observer
+	splitting bool // begun and struck count splits instead of moves.
 
 	mu       sync.Mutex
 	lostDisk map[uint32]bool   // the groups in which a disk has lost data in this round
 	begun    int               // moves that are running, or were completed with their fault
 	struck   int               // moves that were completed with their fault
+	beside   int               // moves that were completed with their fault between splits
 	missed   int               // moves that were completed without, because their step was not seen
 	aborted  int               // attempts
 	ended    map[string]int    // requests, by their final state
@@ -71,12 +74,15 @@ type moveRun struct {
 type mover struct {
 	*tenant
 	id       uint64
-	owner    uint32
+	shards   []shard
+	current  int    // the index of the shard that moves or splits
 	digest   string // of its fixed data
 	rng      *rand.Rand
 	strikes  []strike
 	requests int
 }
+
+func (m *mover) owner() uint32 { return m.shards[m.current].group }
 
 func newMoveRun(t *testing.T, rng *rand.Rand) *moveRun {
 	r := &moveRun{
@@ -87,18 +93,24 @@ func newMoveRun(t *testing.T, rng *rand.Rand) *moveRun {
 		p.disk.onLog.Store(new(func(line string) { r.observer.onLog(p, line) }))
 	}
 	r.awaitInSync()
+	return r
+}
+
+// replaceMovers creates the namespaces that take part from a round on.
+func (r *moveRun) replaceMovers(round int) {
+	r.movers = nil
 	// The last two levels may lose no write at all, so they get more of the moves.
 	for i, durability := range slices.Concat(durabilities, durabilities[2:]) {
-		m := &mover{owner: uint32(1 + i%2), rng: rand.New(rand.NewPCG(rng.Uint64(), 5))}
-		m.tenant = r.newTenantIn(m.owner, fmt.Sprint(durability, "-", i), durability)
+		m := &mover{rng: rand.New(rand.NewPCG(r.rng.Uint64(), 5))}
+		m.tenant = r.newTenantIn(uint32(1+i%2), fmt.Sprint(durability, "-", round, "-", i), durability)
 		if m.strikes = strikes(m.name); !slices.ContainsFunc(m.strikes, func(s strike) bool { return !s.disk }) {
-			t.Fatalf("-only %q must match a fault that loses no data on a disk, because those are limited in each round", *only)
+			r.t.Fatalf("-only %q must match a fault that loses no data on a disk, because those are limited in each round", *only)
 		}
-		m.id = r.namespace(m.name).ID
+		n := r.namespace(m.name)
+		m.id, m.shards = n.ID, shardsOf(n)
 		r.writeFixedData(m)
 		r.movers = append(r.movers, m)
 	}
-	return r
 }
 
 func (c *cluster) namespace(name string) (n adminapi.Namespace) {
@@ -169,7 +181,7 @@ func (r *moveRun) round(number, goal int) {
 	cancel()
 	working.Wait()
 	exposed.changes = changes()
-	r.t.Logf("round %d: %d moves after %v, %d changes of a primary in this round", number, r.struck, r.now().Round(time.Second), len(exposed.changes))
+	r.t.Logf("round %d: %d completed after %v, %d changes of a primary in this round", number, r.struck, r.now().Round(time.Second), len(exposed.changes))
 	for _, m := range r.movers {
 		r.check(number, m.tenant, func(s step) bool { return exposed.mayLose(m.durability, span{s.call, s.end}) })
 		r.checkLedger(number, m.tenant, func(o operation) bool { return !exposed.mayLose(m.durability, span{o.call, o.end}) })
@@ -203,16 +215,20 @@ func (r *moveRun) reserveMove(goal int) bool {
 	return true
 }
 
-// moveWithFault moves a namespace to the other group, and injects one fault on the way.
+// moveWithFault moves a shard to the other group or splits it, and injects one fault on the way.
 func (r *moveRun) moveWithFault(m *mover) {
-	s, source := r.chooseStrike(m), m.owner
+	split, change := r.chooseShard(m), r.move
+	if split {
+		change = r.split
+	}
+	s, source := r.chooseStrike(m), m.owner()
 	b := r.observer.setBreakpoint(m.id, s.step)
 	resume := sync.OnceFunc(func() { close(b.resume) })
 	moved, stopWaiting := context.WithCancel(r.t.Context())
 	defer stopWaiting()
 	var moving sync.WaitGroup
 	moving.Go(func() {
-		if err := r.move(m); err != nil {
+		if err := change(m); err != nil {
 			r.t.Errorf("%s, with the fault %v: %v", m.name, s, err)
 		}
 		time.AfterFunc(dropWait, stopWaiting)
@@ -230,7 +246,10 @@ func (r *moveRun) moveWithFault(m *mover) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch {
-	case m.owner == source: // The test has failed.
+	case r.t.Failed():
+	case hit && r.splitting && !split:
+		r.begun--
+		r.beside++
 	case hit:
 		r.struck++
 		r.counts[[2]string{s.name, s.step}]++
@@ -249,7 +268,7 @@ func (r *moveRun) chooseStrike(m *mover) strike {
 	defer r.mu.Unlock()
 	for {
 		s := m.strikes[m.rng.IntN(len(m.strikes))]
-		group := m.owner
+		group := m.owner()
 		if s.victim == targetPrimary || s.victim == targetReplica {
 			group = otherGroup(group)
 		}
@@ -279,13 +298,13 @@ func (r *moveRun) inject(m *mover, s strike, source uint32, resume func()) {
 
 // move requests a move to the other group until one is done. Faults may make a request fail, and one of them cancels it.
 func (r *moveRun) move(m *mover) error {
-	target := otherGroup(m.owner)
-	for m.owner != target && !r.t.Failed() {
+	target, id := otherGroup(m.owner()), m.shards[m.current].id
+	for m.owner() != target && !r.t.Failed() {
 		m.requests++
 		key := adminapi.WithIdempotencyKey(fmt.Sprintf("request-%d-to-move-%s", m.requests, m.name))
 		var move adminapi.Move
 		if err := r.pollAdmin(func(ctx context.Context, a *adminapi.Client) error {
-			out, err := a.MoveNamespace(ctx, m.name, adminapi.MoveNamespace{To: target}, key)
+			out, err := a.MoveNamespace(ctx, m.name, adminapi.MoveNamespace{To: target}, key, adminapi.WithShard(id))
 			move = out.Move
 			return err
 		}); err != nil {
@@ -295,25 +314,31 @@ func (r *moveRun) move(m *mover) error {
 		for request, deadline := move.Revision, time.Now().Add(2*readyWait); move.Revision != request || !move.Ended(); {
 			retry.Sleep(r.t.Context(), 3*pollEvery)
 			if err := r.pollAdmin(func(ctx context.Context, a *adminapi.Client) (err error) {
-				move, err = a.MoveStatus(ctx, m.name)
+				move, err = a.ShardMoveStatus(ctx, m.name, id)
 				return err
 			}); err != nil || time.Now().After(deadline) {
 				return fmt.Errorf("the move doesn't end: %+v, %w", move, err)
 			}
 		}
-		r.mu.Lock()
-		r.ended[move.State]++
-		r.aborted += int(move.Attempts)
-		if move.State == adminapi.MoveDone {
-			m.owner = target
-			r.aborted--
-		}
-		r.mu.Unlock()
-		if move.State == adminapi.MoveFailed {
-			r.t.Logf("a move of %s has failed after %d attempts: %s", m.name, move.Attempts, move.Error)
+		if r.countRequest(m, move.State, move.Attempts, move.Error); move.State == adminapi.MoveDone {
+			m.shards[m.current].group = target
 		}
 	}
 	return nil
+}
+
+// countRequest records how a move or reshard has ended.
+func (r *moveRun) countRequest(m *mover, state string, attempts uint32, why string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.ended[state]++
+	r.aborted += int(attempts)
+	switch state {
+	case adminapi.MoveDone:
+		r.aborted--
+	case adminapi.MoveFailed:
+		r.t.Logf("a request of %s has failed after %d attempts: %s", m.name, attempts, why)
+	}
 }
 
 // pollAdmin retries an admin API request for as long as -recovery allows.
@@ -347,6 +372,10 @@ func (r *moveRun) report() {
 		fmt.Fprint(w, "\t", rows[row], "\n")
 	}
 	_ = w.Flush() // A strings.Builder doesn't fail.
-	r.t.Logf("after %v: %d moves completed with a fault, %d without; %d attempts aborted; requests %v; %d changes of the metadata leader\n%s",
-		r.now().Round(time.Second), r.struck, r.missed, r.aborted, r.ended, r.observer.elections, table.String())
+	done := fmt.Sprint(r.struck, " moves")
+	if r.splitting {
+		done = fmt.Sprintf("%d splits and %d moves", r.struck, r.beside)
+	}
+	r.t.Logf("after %v: %s completed with a fault, %d without; %d attempts aborted; requests %v; %d changes of the metadata leader\n%s",
+		r.now().Round(time.Second), done, r.missed, r.aborted, r.ended, r.observer.elections, table.String())
 }

@@ -32,7 +32,11 @@ var actions = []action{setOnce, setWait, push, take, transfer, scripted, audit}
 type roundKeys int
 
 func (r roundKeys) key(name string) string { return fmt.Sprintf("r%d:%s", r, name) }
-func (r roundKeys) account(i int) string   { return r.key(fmt.Sprint("account:", i)) }
+func (r roundKeys) account(i int) string   { return r.bank(fmt.Sprint("account:", i)) }
+
+// The keys that one request may combine share a hash tag.
+func (r roundKeys) job(name string) string  { return "{" + r.key("jobs") + "}" + name }
+func (r roundKeys) bank(name string) string { return "{" + r.key("bank") + "}" + name }
 
 func (r roundKeys) readAccounts() command {
 	get := command{"MGET"}
@@ -126,9 +130,9 @@ func (l *ledgerClient) send(o *operation) error {
 		}
 		return replies[0].Err()
 	case push:
-		return node.RPush(ctx, k.key("queue"), o.id).Err()
+		return node.RPush(ctx, k.job("queue"), o.id).Err()
 	case take:
-		job, err := node.Do(ctx, "BLMOVE", k.key("queue"), k.key("taken"), "LEFT", "RIGHT", 0.05).Text()
+		job, err := node.Do(ctx, "BLMOVE", k.job("queue"), k.job("taken"), "LEFT", "RIGHT", 0.05).Text()
 		if o.id = job; errors.Is(err, redis.Nil) {
 			return nil
 		}
@@ -143,11 +147,11 @@ func (l *ledgerClient) send(o *operation) error {
 	o.from, o.amount = l.rng.IntN(accounts), 1+l.rng.IntN(1000)
 	o.to = (o.from + 1 + l.rng.IntN(accounts-1)) % accounts
 	if o.action == scripted {
-		return node.Eval(ctx, transferScript, []string{k.account(o.from), k.account(o.to), k.key("applied")}, o.amount, o.id).Err()
+		return node.Eval(ctx, transferScript, []string{k.account(o.from), k.account(o.to), k.bank("applied")}, o.amount, o.id).Err()
 	}
 	_, err := transaction(ctx, node,
-		command{"DECRBY", k.account(o.from), o.amount}, command{"INCRBY", k.account(o.to), o.amount}, command{"HINCRBY", k.key("applied"), o.id, 1},
-		command{"SET", k.key("expiring:" + o.id), strings.Repeat("x", 4096), "PX", 500}) // fills write buffers, and makes the sweeper write entries
+		command{"DECRBY", k.account(o.from), o.amount}, command{"INCRBY", k.account(o.to), o.amount}, command{"HINCRBY", k.bank("applied"), o.id, 1},
+		command{"SET", k.bank("expiring:" + o.id), strings.Repeat("x", 4096), "PX", 500}) // fills write buffers, and makes the sweeper write entries
 	return err
 }
 
@@ -195,20 +199,23 @@ func balancesOf(reply any) (balances [accounts]int) {
 	return balances
 }
 
-// readState reads what a round's operations have left on one node. The queue and the accounts are read atomically, since an operation of unknown
+// readState reads what a round's operations have left on one node. The queue and the accounts are each read atomically, since an operation of unknown
 // outcome may still arrive.
 func (c *cluster) readState(ctx context.Context, machine int, t *tenant, k roundKeys) (state, error) {
 	node := c.redisOn(machine, t.token, ledgerDB)
 	defer node.Close()
 	s := state{once: map[string]string{}, applied: map[string]string{}}
-	results, err := transaction(ctx, node,
-		command{"LRANGE", k.key("taken"), 0, -1}, command{"LRANGE", k.key("queue"), 0, -1}, command{"HGETALL", k.key("applied")}, k.readAccounts())
+	jobs, err := transaction(ctx, node, command{"LRANGE", k.job("taken"), 0, -1}, command{"LRANGE", k.job("queue"), 0, -1})
 	if err != nil {
 		return s, err
 	}
-	taken := textsOf(results[0])
-	s.queue, s.taken, s.balances = slices.Concat(taken, textsOf(results[1])), len(taken), balancesOf(results[3])
-	for pair := range slices.Chunk(textsOf(results[2]), 2) {
+	bank, err := transaction(ctx, node, command{"HGETALL", k.bank("applied")}, k.readAccounts())
+	if err != nil {
+		return s, err
+	}
+	taken := textsOf(jobs[0])
+	s.queue, s.taken, s.balances = slices.Concat(taken, textsOf(jobs[1])), len(taken), balancesOf(bank[1])
+	for pair := range slices.Chunk(textsOf(bank[0]), 2) {
 		s.applied[pair[0]] = pair[1]
 	}
 	keys, err := node.Keys(ctx, k.key("once:*")).Result()

@@ -134,8 +134,7 @@ func (w *splitWorld) change(s Shard, p *atollpb.Placement, err error) {
 func (w *splitWorld) served(g *splitGroup) (shards []Shard) {
 	for _, admitted := range w.views[max(g.view.epochs[g.id], w.idle) : g.view.revision+1] {
 		for _, s := range AllShards(admitted.Namespace) {
-			checked, against := s, admitted
-			if Check(against.admission(g.id, checked), g.primary[checked.ID].Copy) == nil && !slices.ContainsFunc(shards, func(o Shard) bool { return o.ID == s.ID }) {
+			if Check(admitted.admission(g.id, s), g.primary[s.ID].Copy) == nil && !slices.ContainsFunc(shards, func(o Shard) bool { return o.ID == s.ID }) {
 				shards = append(shards, s)
 			}
 		}

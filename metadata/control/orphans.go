@@ -88,6 +88,8 @@ func PlanChildren(state *raftfsm.State, s raftfsm.Shard, c Copies, beginEmpty, f
 		return nil, fmt.Errorf("its children are incomplete, or older than its own copy: use --to %d --force to keep that copy", cover[0].Group)
 	case hasCopy && !c.Refused && !s.Tenant.Suspended:
 		return nil, fmt.Errorf("group %d serves it: suspend it first (atoll ns suspend %s), and resume it after the assignment", s.Owner(), s.Tenant.Name)
+	case gaps != nil && len(c.Unknown)+len(c.Awaited) > 0:
+		return nil, fmt.Errorf("the slots %v may be in the groups %v, which have not reported: start their primaries, or remove their nodes", gaps, slices.Concat(c.Unknown, c.Awaited))
 	case gaps != nil && !beginEmpty:
 		return nil, fmt.Errorf("no group has a complete copy of the slots %v: use --begin-empty to continue without their keys", gaps)
 	case !certain && !force:
