@@ -50,6 +50,15 @@ func TestReshardCommands(t *testing.T) {
 		cluster.Must(t, err)
 	}
 	untilOutput(meta, `new +0-8191 +1 .*\nnew +8192-16383 +2 `, "ns", "reshard", "acme", "--shards", "2", "--dry-run")
+	_, err := node.Do(t.Context(), token, "EVAL", "return redis.call('EXISTS', 'undeclared')", 0)
+	cluster.Must(t, err)
+	meta.RetryUntil("counting the script", func(context.Context) error {
+		_, stderr, err := meta.CLI("ns", "reshard", "acme", "--shards", "2", "--dry-run")
+		if err == nil && !regexp.MustCompile(`would have been refused in the last \w+: 1\n`).MatchString(stderr) {
+			err = errors.New(stderr)
+		}
+		return err
+	})
 	fails("pass --yes", "ns", "reshard", "acme", "--shards", "2")
 	fails("256", "ns", "reshard", "acme", "--shards", "257", "--yes")
 	fails("--shards is missing", "ns", "reshard", "acme")

@@ -338,6 +338,9 @@ func (r *moveRun) countRequest(m *mover, state string, attempts uint32, why stri
 		r.aborted--
 	case adminapi.MoveFailed:
 		r.t.Logf("a request of %s has failed after %d attempts: %s", m.name, attempts, why)
+		if strings.Contains(why, "doesn't belong to its shard") { // No fault explains that, and no further request would succeed.
+			r.t.Fail()
+		}
 	}
 }
 

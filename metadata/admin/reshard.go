@@ -112,6 +112,11 @@ func refusedCount(state *raftfsm.State, reports []control.Report, n *atollpb.Nam
 	out := &adminapi.RefusedCount{Unreported: append([]string{g.Primary}, g.Replicas...)}
 	for _, r := range reports {
 		out.Unreported = slices.DeleteFunc(out.Unreported, func(id string) bool { return r.Live && id == r.NodeId })
+		for _, use := range r.NamespaceUses {
+			if r.Live && use.NamespaceId == n.Id {
+				out.Commands, out.WindowMs = out.Commands+use.UnshardableRequests, max(out.WindowMs, int64(use.UnshardableWindowMs))
+			}
+		}
 	}
 	return out
 }
