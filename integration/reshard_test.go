@@ -131,3 +131,21 @@ func TestAssignChildren(t *testing.T) {
 		untilValue(c.source, c.token, "key", "new")
 	})
 }
+
+// An event loop executes short transactions itself, but must leave those for another group to the router.
+func TestTransactionsAfterSplit(t *testing.T) {
+	t.Parallel()
+	cluster.TolerateStalls(t)
+	groups := cluster.StartGroups(t, 1, 1)
+	token := groups[0].CreateNamespace("acme")
+	groups[0].Meta.Reshard("acme", 2, 1, 2)
+	const key, count = "a", 20 // in slot 15495
+	for range count {
+		client := groups[0].Primary().Redis(token)
+		_, err := client.TxPipelined(t.Context(), func(p redis.Pipeliner) error { return p.Incr(t.Context(), key).Err() })
+		cluster.Must(t, err)
+	}
+	if got, err := groups[0].Primary().Do(t.Context(), token, "GET", key); got != fmt.Sprint(count) {
+		t.Errorf("after %d transactions the key is %v: %v", count, got, err)
+	}
+}

@@ -178,7 +178,7 @@ func (b *Batcher) offerPart(part *batchPart, cmds []redcon.Command, preloads int
 		queued, cmds = true, cmds[part.done:]
 		admitted = len(cmds) > 0 && !s.conn.ending() && b.planAndAdmit(part, cmds)
 	}
-	if admitted && s.isExec(&part.plan[0]) {
+	if admitted && part.plan[0].kind == kindStandalone && s.isExec(&part.plan[0]) { // Other kinds run on another node.
 		// After OnDisk the caller offers all commands again, so a preload must not follow queued commands.
 		admitted = !(queued && s.namespaceIn(b.handle.Store()).WantsPreload()) && b.planTransaction(part)
 	}
