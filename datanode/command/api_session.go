@@ -12,6 +12,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/internal/permission"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/acl"
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/tidwall/redcon"
@@ -57,7 +58,7 @@ func (e *Executor) ServeAPIRequest(ctx context.Context, r *atollpb.AccessRequest
 	defer cancel()
 	a := &apiSession{e.newInternalSession(ctx, int(r.GetDb())), r}
 	a.s.kind, a.s.Peer.Remote, a.s.Out = sessionAPI, r.GetSource(), family.NewReply(apiReplyBytesMax)
-	a.s.auth.signedIn = r.GetSignedIn()
+	a.s.auth.signedIn, a.s.place.pinned = r.GetSignedIn(), placement.ShardID(r.GetShardId())
 	defer func() {
 		a.s.Out.ChargeTo(nil)
 		a.s.deauthenticate(e.env.Clock())
@@ -165,7 +166,7 @@ func (a *apiSession) open() *apiProblem {
 		}
 		if handle.View().Revision() >= a.r.GetRevision() {
 			defer handle.Release()
-			if p := a.ex.checkPrimaryForAPI(handle, g.NamespaceID); p != nil {
+			if p := a.ex.checkPrimaryForAPI(handle, a.s, g.NamespaceID); p != nil {
 				return p
 			}
 			a.ex.applyAPIGrant(a.s, handle.View(), g)
@@ -211,12 +212,17 @@ func (s *Session) displayAddr() string {
 	return s.Peer.Remote
 }
 
-// checkPrimaryForAPI returns a problem unless this node is the primary of the group that owns the namespace.
-func (e *Executor) checkPrimaryForAPI(handle StoreHandle, namespace uint64) *apiProblem {
+// checkPrimaryForAPI returns a problem unless this node is the primary of the group that owns the namespace, or the
+// shard to which the session is pinned.
+func (e *Executor) checkPrimaryForAPI(handle StoreHandle, s *Session, namespace uint64) *apiProblem {
+	shard, _ := handle.View().Shard(s.place.pinned)
+	pinned := s.place.pinned != 0
 	switch ns := handle.View().Namespace(namespace); {
 	case ns == nil || !ns.Active():
 		return &apiProblem{adminapi.CodeNotFound, "the namespace has been deleted"}
-	case ns.OwnerGroupID() != e.groupID():
+	case pinned && !shard.IsActive(), !pinned && ns.Sharded() && s.fixedCommand != nil:
+		return unavailable("the namespace has just been split")
+	case pinned && shard.Owner() != e.groupID(), !pinned && ns.OwnerGroupID() != e.groupID():
 		return unavailable("the namespace has just moved to another group")
 	case !handle.Primary():
 		return unavailable("the primary of the namespace's group is changing")
@@ -228,7 +234,7 @@ func (e *Executor) checkPrimaryForAPI(handle StoreHandle, namespace uint64) *api
 // false.
 func (e *Executor) admitAPI(s *Session, handle StoreHandle) bool {
 	id := s.auth.grant.NamespaceID
-	if s.apiRefusal = e.checkPrimaryForAPI(handle, id); s.apiRefusal == nil && handle.View().Namespace(id).Suspended {
+	if s.apiRefusal = e.checkPrimaryForAPI(handle, s, id); s.apiRefusal == nil && handle.View().Namespace(id).Suspended {
 		s.apiRefusal = &apiProblem{adminapi.CodePrecondition, "the namespace is suspended: resume it first"}
 	}
 	if _, valid := handle.View().TokenGrant(s.auth.grant.TokenID, e.env.Clock().UnixMilli()); s.apiRefusal == nil && !valid && !s.auth.signedIn { // P3

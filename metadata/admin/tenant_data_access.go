@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -94,11 +95,11 @@ func access[T any](ctx context.Context, a *api, name, audit string, r *atollpb.A
 			return nil, err
 		}
 	}
-	result, p := a.sendToPrimary(ctx, state, n, r)
+	result, p := a.sendToShards(ctx, state, n, r)
 	if p != nil && p.Code() == adminapi.CodeUnavailable { // Nothing has happened, and the namespace may have a new primary.
 		if now, err := a.Consensus.Read(ctx); err == nil {
-			if moved := now.Namespace(n.Id); moved != nil && now.OwnerGroup(moved).GetPrimary() != state.OwnerGroup(n).GetPrimary() {
-				result, p = a.sendToPrimary(ctx, now, moved, r)
+			if moved := now.Namespace(n.Id); moved != nil && (now.OwnerGroup(moved).GetPrimary() != state.OwnerGroup(n).GetPrimary() || placement.Sharded(moved) && now.Revision() != state.Revision()) {
+				result, p = a.sendToShards(ctx, now, moved, r)
 			}
 		}
 	}
@@ -112,10 +113,10 @@ func access[T any](ctx context.Context, a *api, name, audit string, r *atollpb.A
 	return &out, nil
 }
 
-// sendToPrimary completes the request, sends it to the node that state names as the namespace's primary, and returns the
+// sendToPrimary completes the request, sends it to the node that state names as a shard's primary, and returns the
 // result in JSON.
-func (a *api) sendToPrimary(ctx context.Context, state *raftfsm.State, n *atollpb.Namespace, r *atollpb.AccessRequest) ([]byte, *problem) {
-	primary := state.Node(state.OwnerGroup(n).GetPrimary())
+func (a *api) sendToPrimary(ctx context.Context, state *raftfsm.State, s placement.Shard, r *atollpb.AccessRequest) ([]byte, *problem) {
+	primary := state.Node(state.Group(s.Owner()).GetPrimary())
 	if primary == nil {
 		return nil, newProblem(adminapi.CodeUnavailable, "the namespace has no primary data node, so the request was not executed")
 	}
@@ -124,10 +125,8 @@ func (a *api) sendToPrimary(ctx context.Context, state *raftfsm.State, n *atollp
 		return nil, a.toProblem(err)
 	}
 	r.ClusterId, r.ToNodeId, r.WireVersion, r.Revision = state.Cluster().GetClusterId(), primary.Id, rpc.WireVersion, state.Revision()
-	r.NamespaceId, r.TokenId, r.Source = n.Id, callerOf(ctx).tokenID, callerOf(ctx).source
+	r.NamespaceId, r.TokenId, r.Source = s.Namespace, callerOf(ctx).tokenID, callerOf(ctx).source
 	r.SignedIn, r.Tenant = callerOf(ctx).person != nil, callerOf(ctx).isTenant()
-	ctx, cancel := context.WithTimeout(ctx, a.TimeoutScale.Scale(accessWait))
-	defer cancel()
 	var sentTo peer.Peer // gRPC leaves it empty if the request was never sent.
 	got, err := atollpb.NewTenantDataClient(conn).Access(ctx, r, grpc.Peer(&sentTo))
 	node := "the namespace's data node"
