@@ -86,7 +86,7 @@ func TestRouting(t *testing.T) {
 	groups := cluster.StartGroups(t, 1, 1)
 	for name, test := range map[string]func(*routedNamespace){
 		"commands": routeCommands, "transactions": routeTransactions, "scripts": routeScripts, "blocking": routeBlocking,
-		"tracking": routeTracking, "large": routeLargePipelines, "limits": routeAtLimits, "move": routeAcrossMove,
+		"tracking": routeTracking, "large": routeLargePipelines, "limits": routeAtLimits, "move": routeAcrossMove, "api": routeAdminAPI,
 	} {
 		t.Run(name, func(t *testing.T) { test(newRoutedNamespace(t, groups, name)) })
 	}
@@ -101,7 +101,7 @@ func routeCommands(n *routedNamespace) {
 		"MSET {near}b 3 {far}b 4", "OK", "MSET {near}b 3 {far}b", "-ERR wrong number", "MGET {far}b {near}a x {far}a", "4 1 (nil) 2",
 		"EXISTS {far}a {near}a {far}a x", "3", "DBSIZE", "4", "KEYS *b", "{near}b {far}b", "RENAME {near}a {far}c", "-CROSSSLOT",
 		"SELECT 1", "OK", "GET {far}a", "(nil)", "SET {far}a 5", "OK", "WAIT 0 0", "0", "WAITAOF 1 0 0", "1 0", "SCAN 77", "-ERR invalid cursor")
-	s.expect("INFO", "db0:keys=4,", "INFO keyspace", "db1:keys=1,", "MEMORY STATS", "keys.count 5")
+	s.expect("INFO", "db0:keys=4,", "INFO keyspace", "db1:keys=1,", "MEMORY STATS", "keys.count 5", "INFO stats", "keyspace_hits:6\r")
 	n.pipeline(s, "FLUSHDB NOW", "-ERR syntax", "FLUSHDB", "OK", "DBSIZE", "0", "SELECT 0", "OK", "DEL {near}a {far}a x", "2", "FLUSHALL", "OK",
 		"DBSIZE", "0", "CLIENT REPLY SKIP\r\nINCR {far}n\r\nINCR {far}n", "2")
 }
@@ -202,6 +202,39 @@ func routeAtLimits(n *routedNamespace) {
 	n.pipeline(s, `EVAL "for i = 1, 6000 do redis.call('GET', KEYS[1]) end" 1 {far}a`, "(nil)")
 	s.ask(n.tags.Replace("GET {far}a")) // The script's cost arrives before this reply.
 	n.pipeline(s, "GET {near}a", "-LIMIT commands")
+}
+
+// routeAdminAPI uses what the console's pages of keys and commands need.
+func routeAdminAPI(n *routedNamespace) {
+	const keys = 300
+	t, ctx, admin, s := n.t, n.t.Context(), n.meta.Admin(), n.open()
+	for i := range keys {
+		n.pipeline(s, fmt.Sprintf("SET key:%d %s", i, strings.Repeat("x", 1+i)), "OK")
+	}
+	var listed, deleted uint64
+	for after, more := "", true; more; more = after != "" {
+		page, err := admin.Keys(ctx, n.name, adminapi.KeyQuery{After: after})
+		cluster.Must(t, err)
+		if listed, after = listed+uint64(len(page.Keys)), page.Next; page.Databases[0].Keys != keys {
+			t.Errorf("the databases are %v", page.Databases)
+		}
+	}
+	largest, err := admin.LargestKeys(ctx, n.name, 0)
+	cluster.Must(t, err)
+	for after, more := "", true; more; more = after != "" {
+		step, err := admin.DeleteKeysPage(ctx, n.name, adminapi.DeleteKeys{Prefix: "key:", After: after})
+		cluster.Must(t, err)
+		deleted, after = deleted+step.Count, step.Next
+	}
+	if listed != keys || deleted != keys || largest.Total != keys || largest.Keys[0].Name.Text != "key:299" {
+		t.Errorf("%d keys were listed and %d deleted, and the largest are %+v", listed, deleted, largest)
+	}
+	_, err = admin.RunCommand(ctx, n.name, adminapi.RunCommand{Command: n.tags.Replace("MSET {near}a 1 {far}a 2")})
+	cluster.Must(t, err)
+	if value, err := admin.KeyValue(ctx, n.name, 0, n.tags.Replace("{far}a"), ""); err != nil || value.Text.Text != "2" {
+		t.Errorf("the value is %+v: %v", value, err)
+	}
+	n.pipeline(s, "DBSIZE", "2")
 }
 
 // routeAcrossMove moves a shard while clients block on it, watch it, cache it and scan it.

@@ -23,8 +23,12 @@ func infoCommand(c *Ctx) {
 		infoSentinel(c)
 		return
 	}
-	if c.Session.kind == sessionRouted && !c.Session.multi.running {
-		c.storedCounters().Write(c.Out)
+	if s := c.Session; s.kind == sessionRouted && !s.multi.running {
+		counters := c.storedCounters()
+		if s.ns.shard == s.ns.shards.first && !s.routed.origin.Load().SameNode { // Each node's statistics count once.
+			counters.IncludeStats(s.ns.state.counters.Counts())
+		}
+		counters.Write(c.Out)
 		return
 	}
 	w := &infoWriter{Ctx: c, facts: c.ex.node.Facts(), stored: c.storedCounters()}
@@ -167,7 +171,7 @@ func (w *infoWriter) persistence() {
 }
 
 func (w *infoWriter) stats() {
-	w.Stats(w.visibleStats(), w.ex.elapsed())
+	w.Stats(w.visibleStats(), w.stored, w.ex.elapsed())
 	w.WriteField("pubsub_channels", w.sum(func(st *namespaceState) int { return st.hub.TopicCount(pubsub.Channel) }))
 	w.WriteField("pubsub_patterns", w.sum(func(st *namespaceState) int { return st.hub.TopicCount(pubsub.Pattern) }))
 	w.WriteField("pubsubshard_channels", w.sum(func(st *namespaceState) int { return st.hub.TopicCount(pubsub.Shard) }))

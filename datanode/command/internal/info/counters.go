@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/stats"
 	"github.com/atolldb/atoll/datanode/store"
 )
 
@@ -13,6 +14,17 @@ type Counters struct {
 	Known     bool // False if a shard has not answered. The reply then leaves the sizes out.
 	Total     store.Counters
 	Databases [store.Databases]store.Counters
+	elsewhere [len(keyStats)]int64 // The keyStats of other nodes.
+}
+
+// keyStats are the statistics that the node with the keys counts. The client's node counts the others.
+var keyStats = [...]stats.Counter{stats.Hits, stats.Misses, stats.ExpiredKeys, stats.ExpiredFields, stats.EvictedKeys}
+
+// IncludeStats adds this node's statistics to counters that are sent to another node.
+func (c *Counters) IncludeStats(counts stats.Counts) {
+	for i, counter := range keyStats {
+		c.elsewhere[i] = int64(counts.Of[counter])
+	}
 }
 
 // CountersOf returns the counters of one shard.
@@ -29,6 +41,9 @@ func (c *Counters) fields() (list []*int64) {
 	add(&c.Total)
 	for db := range c.Databases {
 		add(&c.Databases[db])
+	}
+	for i := range c.elsewhere {
+		list = append(list, &c.elsewhere[i])
 	}
 	return list
 }
@@ -58,6 +73,6 @@ func ParseCounters(numbers []int64) *Counters {
 func NeedsCounters(sections [][]byte) bool {
 	return len(sections) == 0 || slices.ContainsFunc(sections, func(name []byte) bool {
 		return len(name) <= len("everything") &&
-			slices.Contains([]string{"default", "all", "everything", "memory", "namespace", "keyspace"}, strings.ToLower(string(name)))
+			slices.Contains([]string{"default", "all", "everything", "memory", "stats", "namespace", "keyspace"}, strings.ToLower(string(name)))
 	})
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // Stats writes the fields of the Stats section that come from the counters. now is the monotonic time.
-func (w *Writer) Stats(v stats.View, now time.Duration) {
+func (w *Writer) Stats(v stats.View, shards *Counters, now time.Duration) {
 	sum := v.Counts()
 	w.WriteField("total_connections_received", sum.Of[stats.Connections])
 	w.WriteField("total_commands_processed", sum.Of[stats.Commands])
@@ -23,6 +23,12 @@ func (w *Writer) Stats(v stats.View, now time.Duration) {
 	w.WriteField("instantaneous_output_kbps", strconv.FormatFloat(rates.OutBytes/1024, 'f', 2, 64))
 	w.WriteField("total_error_replies", sum.ErrorReplies())
 	w.WriteField("rejected_connections", sum.Of[stats.RejectedConnections])
+	if !shards.Known {
+		return
+	}
+	for i, counter := range keyStats {
+		sum.Of[counter] += uint64(shards.elsewhere[i])
+	}
 	w.WriteField("expired_keys", sum.Of[stats.ExpiredKeys])
 	w.WriteField("expired_subkeys", sum.Of[stats.ExpiredFields])
 	w.WriteField("expired_stale_perc", "0.00") // Redis estimates this by sampling keys. Atoll's expiry index needs no sampling.
