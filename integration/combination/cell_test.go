@@ -24,6 +24,7 @@ type cell struct {
 	// token is the clients' token. operator is the secret with which the test itself reads and writes.
 	token    atomic.Pointer[adminapi.CreatedToken]
 	operator string
+	shards   []adminapi.Shard // As the namespace was created with them.
 
 	mu       sync.Mutex
 	requests []*request
@@ -33,8 +34,17 @@ type cell struct {
 func newCell(r *run, f form, via route) *cell {
 	c := &cell{run: r, form: f, route: via, name: strings.ReplaceAll(r.condition.name+"."+f.name+"."+via.name, " ", "-")}
 	c.operator = r.site.home.Meta.CreateNamespaceWith(adminapi.CreateNamespace{
-		Name: c.name, Group: r.site.home.ID, Durability: "replicated", ClusterMode: via.clusterMode, Labels: map[string]string{"cell": c.name},
+		Shards: uint32(c.shardCount()),
+		Name:   c.name, Group: r.site.home.ID, Durability: "replicated", ClusterMode: via.clusterMode, Labels: map[string]string{"cell": c.name},
 	})
+	if via.sharded {
+		n, err := r.site.admin.Namespace(r.t.Context(), c.name)
+		cluster.Must(r.t, err)
+		c.shards = n.Shards
+	}
+	if via.routed {
+		cluster.Must(r.t, c.move(r.site.other, c.shards[0].ID))
+	}
 	cluster.Must(r.t, c.newToken())
 	for _, args := range [][]string{
 		{"FUNCTION", "LOAD", library},
@@ -54,6 +64,25 @@ func newCell(r *run, f form, via route) *cell {
 		})
 	}
 	return c
+}
+
+func (c *cell) shardCount() int {
+	if c.route.sharded {
+		return shardCount
+	}
+	return 1
+}
+
+// move moves a shard, or the namespace if shard is 0, and waits for the switch.
+func (c *cell) move(to *cluster.Group, shard uint64) error {
+	ctx, cancel := context.WithTimeout(c.run.t.Context(), cluster.ReadyWait)
+	defer cancel()
+	admin := c.run.site.admin
+	out, err := admin.MoveNamespace(ctx, c.name, adminapi.MoveNamespace{To: to.ID, Force: true}, adminapi.WithShard(shard))
+	for m := out.Move; err == nil && m.State != adminapi.MoveDone; m, err = admin.ShardMoveStatus(ctx, c.name, shard) {
+		time.Sleep(cluster.PollEvery)
+	}
+	return err
 }
 
 func (c *cell) newToken() error {
@@ -114,11 +143,15 @@ func (c *cell) operate(args ...string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	replies, err := c.send(s.home.Nodes[slices.Index(s.home.IDs, status.Primary)].RESPAddr, args)
+	commands := [][]string{args}
+	if c.route.routed && (args[0] == "WRITABLE" || slices.Equal(args, []string{"INFO", "clients"})) { // These describe one node.
+		commands = [][]string{{"NAMESPACE", "PIN", fmt.Sprint(c.shards[1].ID)}, args}
+	}
+	replies, err := c.send(s.home.Nodes[slices.Index(s.home.IDs, status.Primary)].RESPAddr, commands...)
 	if err != nil {
 		return nil, err
 	}
-	return replies[0], nil
+	return replies[len(replies)-1], nil
 }
 
 // persist is like operate for a time at which the cluster may still be recovering. It may execute the command twice.

@@ -67,15 +67,20 @@ func conditions() []condition {
 		{name: "low disk", startSite: startSiteInMemory, serial: true, begin: fillDisk, failures: []string{"-MISCONF "}, refuses: writes},
 		{name: "switchover", startSite: startSite, begin: switchOver, failures: newPrimary},
 		{name: "move", startSite: startSite, begin: move, failures: append(slices.Clone(newPrimary), "-TRYAGAIN the namespace has moved")},
+		{name: "split", startSite: startSite, begin: split, failures: newPrimary},
 		{name: "failover", startSite: startSite, begin: failOver, holds: true, failures: lostContact},
 		{name: "no lease", startSite: startSite, begin: isolatePrimary, holds: true, refuses: func(f form) bool { return f.name != "subscription" },
 			failures: append(slices.Clone(lostContact), "-READONLY this node can't reach", "-API "+adminapi.CodeNoLeader)},
 	}
 }
 
-// update changes the namespaces of all cells, and waits until the nodes know.
-func (r *run) update(in adminapi.UpdateNamespace) {
+// update changes the namespaces of all cells, and waits until the nodes know. A limit on keys is that of each shard.
+func (r *run) update(each adminapi.UpdateNamespace) {
 	r.eachCell(func(c *cell) error {
+		in := each
+		if keys := each.Limits["keys"]; keys != nil {
+			in.Limits = map[string]*adminapi.SetLimit{"keys": {Hard: keys.Hard * uint64(c.shardCount())}}
+		}
 		_, err := r.site.admin.UpdateNamespace(r.t.Context(), c.name, in, adminapi.WaitApplied(cluster.ReadyWait))
 		return err
 	})
@@ -96,7 +101,7 @@ func exhaustExecutionTime(r *run) func() {
 	for _, c := range r.cells {
 		scripts.Go(func() {
 			for !lifted.Load() {
-				if _, err := c.operate("EVAL", "for i = 1, 1e6 do end", "0"); err != nil {
+				if _, err := c.operate("EVAL", "for i = 1, 1e6 do end", "1", "{c}"); err != nil {
 					r.t.Errorf("%s: %v", c.name, err)
 					return
 				}
@@ -237,21 +242,26 @@ func switchOver(r *run) func() {
 func move(r *run) func() {
 	to := func(g *cluster.Group) {
 		r.eachCell(func(c *cell) error {
-			_, err := r.site.admin.MoveNamespace(r.t.Context(), c.name, adminapi.MoveNamespace{To: g.ID, Force: true})
-			return err
+			switch {
+			case !c.route.sharded:
+				return c.move(g, 0)
+			case c.route.clusterMode && c.form.name == "scan": // As in Redis Cluster, a node's scan misses the keys that leave it.
+				return c.move(g, c.shards[0].ID)
+			}
+			return c.move(g, c.shards[1].ID)
 		})
-		for _, c := range r.cells {
-			r.site.home.Meta.RetryUntil("moving "+c.name, func(ctx context.Context) error {
-				m, err := r.site.admin.MoveStatus(ctx, c.name)
-				if err == nil && m.State != "done" {
-					err = fmt.Errorf("the move is %+v", m)
-				}
-				return err
-			})
-		}
 	}
 	to(r.site.other)
 	return func() { to(r.site.home) }
+}
+
+// split splits the shard with the requests' keys. All children are in the group home.
+func split(r *run) func() {
+	r.eachCell(func(c *cell) error {
+		_, err := cluster.Reshard(r.t.Context(), r.site.admin, c.name, 2*c.shardCount(), r.site.home.ID)
+		return err
+	})
+	return nil
 }
 
 func failOver(r *run) func() {

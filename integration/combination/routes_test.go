@@ -16,7 +16,11 @@ type route struct {
 	clusterMode bool
 	api         bool // Each command is a request of the admin API.
 	person      bool // The requests come from a person of the identity provider, instead of a token.
+	sharded     bool // The namespace has shardCount shards, and the requests' keys are in the second.
+	routed      bool // The first shard, and so a plain client's session, is in the group other.
 }
+
+const shardCount = 4
 
 func routes() []route {
 	return []route{
@@ -27,6 +31,10 @@ func routes() []route {
 		{name: "cluster mode", addr: func(s *site) string { return s.primary.RESPAddr }, clusterMode: true},
 		{name: "admin API", addr: func(s *site) string { return s.home.Meta.HTTPAddr }, api: true},
 		{name: "person", addr: func(s *site) string { return s.home.Meta.HTTPAddr }, api: true, person: true},
+		{name: "local shard", addr: func(s *site) string { return s.replicas[0].RESPAddr }, sharded: true},
+		{name: "routed", addr: func(s *site) string { return s.other.Nodes[0].RESPAddr }, sharded: true, routed: true},
+		{name: "routed admin API", addr: func(s *site) string { return s.home.Meta.HTTPAddr }, api: true, sharded: true, routed: true},
+		{name: "sharded cluster", addr: func(s *site) string { return s.primary.RESPAddr }, clusterMode: true, sharded: true},
 	}
 }
 
