@@ -30,11 +30,15 @@ func TestOracleWithMoves(t *testing.T) {
 	oracleOverNetwork(t, dial, true, func(t *testing.T) compare.Conn { return c.DialMovingNamespace(t, seed, *moveOneIn) })
 }
 
-func oracleOverNetwork(t *testing.T, dial func() compare.Conn, moves bool, open func(*testing.T) compare.Conn) {
+func setNetworkChecks(t *testing.T) {
 	setChecks(t, 1, len(families)*2)
 	if os.Getenv("ATOLL_ORACLE_COMMANDS") == "" {
 		setFlag(t, "rapid.checks", "2") // Some 6,000 commands in all.
 	}
+}
+
+func oracleOverNetwork(t *testing.T, dial func() compare.Conn, moves bool, open func(*testing.T) compare.Conn) {
+	setNetworkChecks(t)
 	total := 0
 	for _, f := range families {
 		for _, proto := range []int{2, 3} {

@@ -139,6 +139,7 @@ type oracle struct {
 	proto         int
 	commands      int
 	moves         bool                           // the namespace moves, and leaves each node's statistics behind
+	shards        bool                           // the namespace is sharded, and CONFIG RESETSTAT reaches only one node
 	afterPipeline func(t *rapid.T, batch []step) // called after each pipeline, unless nil
 	// atollOnly, unless nil, returns commands that only Atoll gets before each pipeline. They must not change any reply that is compared
 	// with Redis.
@@ -168,7 +169,7 @@ func (o *oracle) check(t *rapid.T, gen func(*rapid.T) []step) {
 		}
 		o.compare(t, batch)
 	}
-	if !o.moves {
+	if !o.moves && !o.shards {
 		o.compareLookups(t)
 	}
 	o.compareDatabases(t)

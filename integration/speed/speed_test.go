@@ -71,6 +71,7 @@ func TestSpeed(t *testing.T) {
 	t.Run("accounting", testSpeedAccounting)
 	t.Run("group", testSpeedGroup)
 	t.Run("handoff", testSpeedHandoff)
+	t.Run("routing", testSpeedRouting)
 	t.Run("shards", testSpeedShards)
 	t.Run("moves", testSpeedMoves)
 	t.Run("splits", testSpeedSplits)
