@@ -52,12 +52,14 @@ type formAndRoute struct {
 
 // cellsOf returns the cells of the condition with the given index. Unless all is true, it returns a few in which each form
 // and each route occurs, and which differ from one condition to the next.
-func cellsOf(condition int, all bool) (cells []formAndRoute) {
-	possible := slices.DeleteFunc(routes(), func(r route) bool { return r.person && conditions()[condition].tokensOnly })
+func cellsOf(index int, all bool) (cells []formAndRoute) {
+	possible := slices.DeleteFunc(routes(), func(r route) bool { return r.person && conditions()[index].tokensOnly })
+	// Conditions with fewer routes don't advance the rotation, which would then skip some pairs.
+	rotation := len(slices.DeleteFunc(conditions()[:index], func(c condition) bool { return c.tokensOnly }))
 	for i, f := range forms() {
 		usable := slices.DeleteFunc(slices.Clone(possible), func(r route) bool { return r.api && f.needsConnection })
 		for k, r := range usable {
-			if all || k == (i+condition)%len(usable) {
+			if all || k == (i+rotation)%len(usable) {
 				cells = append(cells, formAndRoute{f, r})
 			}
 		}
