@@ -31,7 +31,7 @@ var moveSteps = []moveStep{
 	{"catching-up", "sent the rows of a namespace"},
 	{"sealed", "sealed a namespace"},
 	{"arrived", "the copy of a namespace is complete"},
-	{switched, "a namespace has moved to this group"},
+	{switched, "a namespace has moved to this group|a shard has been split"},
 	{"dropped", "dropped a stale copy of a namespace"},
 }
 

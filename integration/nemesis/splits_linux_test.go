@@ -84,7 +84,7 @@ func (r *moveRun) split(m *mover) error {
 		r.countRequest(m, n.Reshard.State, n.Reshard.Attempts, n.Reshard.Error)
 		m.shards = shardsOf(n)
 	}
-	r.observer.reach(m.id, switched) // No node logs the switch of a split.
+	r.observer.reach(m.id, switched) // The source may see the switch in its view before it can log it.
 	return nil
 }
 

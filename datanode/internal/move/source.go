@@ -285,7 +285,10 @@ func (s *sender) finish(ctx context.Context) error {
 	if err != nil || !s.isSplit() {
 		return err
 	}
-	return s.requestSwitch(ctx, began)
+	if err = s.requestSwitch(ctx, began); err == nil {
+		s.log.Info("a shard has been split", "pause", time.Since(began))
+	}
+	return err
 }
 
 // sendBatch sends a batch, which may be nil, at the move's rate. The progress advances during the wait, so that a slow

@@ -73,7 +73,12 @@ func (f *finder) reportChildren(s raftfsm.Shard, c control.Copies, unknown strin
 		summary, action, certain = summary+", which are incomplete or older", fmt.Sprint(assign, " --to ", cover[0].Group), false
 	}
 	if !certain {
-		kind, summary = namespaceConflict, summary+"; which copy has its latest writes depends on how the split ended"
+		var moves []uint64
+		for _, o := range c.Orphans {
+			moves = append(moves, o.Move)
+		}
+		slices.Sort(moves)
+		kind, summary = namespaceConflict, fmt.Sprintf("%s; which copy has its latest writes depends on how the moves %v ended", summary, slices.Compact(moves))
 		action = fmt.Sprintf("atoll ns suspend %s, check the choice as docs/reference/shards.md#metadata-from-before-a-split describes, then %s --force and atoll ns resume %[1]s", s.Tenant.Name, action)
 	}
 	f.addProblem(kind, shardSubject(s), summary+unknown, action)
