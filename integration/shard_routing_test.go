@@ -120,6 +120,7 @@ func routeTransactions(n *routedNamespace) {
 		n.pipeline(s, step[0], step[1])
 		increment(step[2])
 	}
+	n.pipeline(s, "WATCH {far}w", "OK", "EXEC", "-ERR EXEC without MULTI", "MULTI", "OK", "INCR {far}n", "QUEUED", "INCR", "-ERR", "EXEC", "-EXECABORT")
 	n.pipeline(s, "MULTI", "OK", "INCR {far}n", "QUEUED", "INCR {near}n", "QUEUED", "EXEC", "-CROSSSLOT",
 		"MULTI", "OK", "SELECT 1", "QUEUED", "INCR {far}n", "QUEUED", "EXEC", "OK 1", "SELECT 0", "OK", "GET {far}n", "2")
 }

@@ -67,6 +67,8 @@ func (c *candidate) routesByKeys(shard *activeShard, refusal Error) bool {
 		return false
 	case refusal != noRefusal:
 		return spansShards
+	case c.cmd.Name == "exec" && (!s.multi.open || s.multi.aborted):
+		return false
 	case c.cmd.Flags&family.FlagInMulti != 0: // EXEC and WATCH go where the keys are watched.
 		return !shard.local || s.primary.watches > 0
 	}

@@ -33,7 +33,7 @@ func routes() []route {
 		{name: "person", addr: func(s *site) string { return s.home.Meta.HTTPAddr }, api: true, person: true},
 		{name: "local shard", addr: func(s *site) string { return s.replicas[0].RESPAddr }, sharded: true},
 		{name: "routed", addr: func(s *site) string { return s.other.Nodes[0].RESPAddr }, sharded: true, routed: true},
-		{name: "routed admin API", addr: func(s *site) string { return s.home.Meta.HTTPAddr }, api: true, sharded: true, routed: true},
+		{name: "routed person", addr: func(s *site) string { return s.home.Meta.HTTPAddr }, api: true, person: true, sharded: true, routed: true},
 		{name: "sharded cluster", addr: func(s *site) string { return s.primary.RESPAddr }, clusterMode: true, sharded: true},
 	}
 }
