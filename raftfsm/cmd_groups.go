@@ -90,7 +90,7 @@ func groupNotFound(id uint32) *Error {
 }
 
 // checkGroupUnused returns an error if a group owns a shard, including one that can still be undeleted, or if a
-// shard is being moved or split into it.
+// move or a reshard is to place a shard in it.
 func (r reader) checkGroupUnused(id uint32) *Error {
 	var owned []*atollpb.Namespace
 	for n := range r.AllNamespaces() {
@@ -101,11 +101,11 @@ func (r reader) checkGroupUnused(id uint32) *Error {
 			owned = append(owned, n)
 			continue
 		}
-		for _, s := range AllShards(n) {
-			switch p := s.Placement; {
-			case p.GetState() == placement.Pending && s.Owner() == id:
-				return refuse(CodePrecondition, "group", "namespace %q is being split into group %d: cancel the reshard first", n.Name, id)
-			case p.GetMove().GetTarget() == id, p.GetRequest().GetState() == placement.Queued && p.Request.Target == id:
+		if slices.Contains(n.Reshard.GetGroups(), id) {
+			return refuse(CodePrecondition, "group", "namespace %q is being split into group %d: cancel the reshard first", n.Name, id)
+		}
+		for _, s := range ActiveShards(n) {
+			if p := s.Placement; p.GetMove().GetTarget() == id || p.GetRequest().GetState() == placement.Queued && p.Request.Target == id {
 				return refuse(CodePrecondition, "group", "%v is being moved to group %d: cancel the move first", s, id)
 			}
 		}

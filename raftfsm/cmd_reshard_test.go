@@ -78,3 +78,17 @@ func TestCommandsThatAbortASplit(t *testing.T) {
 		})
 	}
 }
+
+// A reshard chooses its groups before the splits that use them are requested.
+func TestGroupInReshardPlanIsInUse(t *testing.T) {
+	m := newMovingCluster(t)
+	m.do(&CancelMoves{NamespaceIDs: []uint64{m.id}})
+	m.do(&RequestReshard{NamespaceID: m.id, From: 1, Groups: []uint32{1, 2}})
+	if m.State().checkGroupUnused(2) == nil {
+		t.Error("group 2 may be removed, although the reshard needs it")
+	}
+	m.do(&UpdateReshard{NamespaceID: m.id, Cancel: true})
+	if refusal := m.State().checkGroupUnused(2); refusal != nil {
+		t.Errorf("after the cancellation: %v", refusal)
+	}
+}

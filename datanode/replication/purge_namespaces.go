@@ -1,9 +1,10 @@
 package replication
 
 import (
+	"slices"
+
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
-	"slices"
 )
 
 // purgedView records that a store has erased the rows of all namespaces that a view lists as deleted.
