@@ -72,7 +72,7 @@ type Jobs struct {
 
 	target  atomic.Uint64        // The namespace that the running job is for, or 0.
 	parts   atomic.Pointer[Jobs] // Runs this node's parts while the running job is their coordinator.
-	partsOf string               // In such a Jobs, the ID of the coordinator's restore.
+	partsOf string               // In such a Jobs, the partID of the coordinator's restore.
 }
 
 // New returns the jobs of a node. Close ends them.
@@ -257,9 +257,14 @@ func (j *Jobs) withValidatedJob(ctx context.Context, s *store.Store, r *atollpb.
 			return err
 		}
 	}
+	if isOwnerPart(r) {
+		j.yieldToPart(r)
+	}
 	switch err := j.runner.CheckReady(); {
 	case errors.Is(err, job.ErrClosed):
 		return errShuttingDown
+	case err != nil && isOwnerPart(r):
+		return errGroupBusy
 	case err != nil:
 		return status.Errorf(codes.Aborted, "a restore of %s is already running, and a group runs only one at a time: wait for it to finish", j.running)
 	}

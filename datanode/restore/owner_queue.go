@@ -151,18 +151,21 @@ func (j *Jobs) checkOrEnqueue(ctx context.Context, s *store.Store, r *atollpb.Re
 }
 
 // holdOwnerQueue keeps queued restores from starting between an operator's check and its next request, which would
-// interrupt them again. The runner must be locked.
+// interrupt them again, or between the attempts of an older restore's part. The runner must be locked.
 func (j *Jobs) holdOwnerQueue() {
 	if j.owners.resume != nil {
 		j.owners.resume.Reset(operatorBeginWait)
 		return
 	}
-	j.owners.resume = time.AfterFunc(operatorBeginWait, func() {
-		j.runner.Lock()
-		defer j.runner.Unlock()
-		j.releaseOwnerQueue()
-		j.startNextOwnerRestore()
-	})
+	j.owners.resume = time.AfterFunc(operatorBeginWait, j.resumeOwnerQueue)
+}
+
+// resumeOwnerQueue undoes holdOwnerQueue, and starts the next restore. It locks the runner.
+func (j *Jobs) resumeOwnerQueue() {
+	j.runner.Lock()
+	defer j.runner.Unlock()
+	j.releaseOwnerQueue()
+	j.startNextOwnerRestore()
 }
 
 // releaseOwnerQueue undoes holdOwnerQueue. The runner must be locked.
@@ -196,7 +199,7 @@ func (j *Jobs) startNextOwnerRestore() {
 			j.finishOwnerRestore(entry, err)
 			return
 		}
-		j.cfg.Logger.Info("an owner's restore was interrupted for an operator's, and will start over", "namespace", entry.request.GetSource())
+		j.cfg.Logger.Info("an owner's restore was interrupted for an operator's or an older one, and will start over", "namespace", entry.request.GetSource())
 		entry.status.update(func(r *atollpb.RestoreResponse) {
 			r.State, r.Step, r.Done, r.Most = atollpb.RestoreState_RESTORE_STATE_QUEUED, stepQueued, 0, 0
 		})

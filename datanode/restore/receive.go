@@ -84,6 +84,9 @@ func (o *restoreJob) dialPrimary(group uint32, r *atollpb.RestoreRequest) (atoll
 }
 
 func (o *restoreJob) sourceGroupError(err error) error {
+	if errors.Is(err, errGroupBusy) {
+		return err
+	}
 	return fmt.Errorf("get the data from group %d: %s", o.sourceGroup(), status.Convert(err).Message())
 }
 

@@ -3,6 +3,7 @@ package restore
 import (
 	"bytes"
 	"context"
+	"errors"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/store"
@@ -38,6 +39,9 @@ func (j *Jobs) StreamSourceRows(s *store.Store, r *atollpb.RestoreRequest, strea
 		case <-tick:
 			err = stream.Send(&atollpb.PastFrame{Progress: o.status.get()})
 		case err := <-result:
+			if isOwnerPart(r) && errors.Is(err, errInterrupted) {
+				return errGroupBusy
+			}
 			if err != nil {
 				return statusError(err)
 			}

@@ -58,7 +58,7 @@ type coordinator struct {
 // runParts carries out a restore that has parts.
 func (o *restoreJob) runParts(ctx context.Context) error {
 	jobs := New(o.jobs.cfg)
-	jobs.partsOf = o.status.get().GetId()
+	jobs.partsOf = o.status.partID()
 	o.jobs.parts.Store(jobs)
 	defer o.jobs.parts.Store(nil)
 	defer jobs.Close()
@@ -91,7 +91,7 @@ func (o *restoreJob) runParts(ctx context.Context) error {
 func (o *restoreJob) planParts(connect func(group uint32) stepFunc) *coordinator {
 	c := &coordinator{o, map[uint32]stepFunc{}, map[uint32][]*atollpb.RestoreRequest{}, map[uint32][]*atollpb.RestoreRequest{}}
 	template, targets := proto.CloneOf(o.request), o.targetShards(o.target)
-	template.Sources, template.Id, template.Revision = nil, o.status.get().GetId(), o.view.Revision()
+	template.Sources, template.Id, template.Revision = nil, o.status.partID(), o.view.Revision()
 	o.setStep("restore the shards")
 	for _, source := range o.request.GetSources() {
 		shards := map[uint32][]uint64{}
@@ -151,6 +151,9 @@ func (c *coordinator) stage(cancel context.CancelCauseFunc) error {
 func (c *coordinator) runPart(group uint32, part *atollpb.RestoreRequest) error {
 	var counted *atollpb.RestoreResponse
 	err := c.groups[group](part, func(now *atollpb.RestoreResponse) error {
+		if now.GetKeys() < counted.GetKeys() && part.GetOnly() != "" { // The keys of an interrupted attempt remain written.
+			now.Keys = counted.GetKeys()
+		}
 		c.job.status.update(func(r *atollpb.RestoreResponse) {
 			r.Keys, r.Refused, r.Why = r.Keys+now.GetKeys()-counted.GetKeys(), r.Refused+now.GetRefused()-counted.GetRefused(), cmp.Or(r.Why, now.GetWhy())
 		})

@@ -39,7 +39,7 @@ func newParticipant(ctx context.Context, j *Jobs, s *store.Store) *participant {
 func (p *participant) step(r *atollpb.RestoreRequest, report func(*atollpb.RestoreResponse) error) error {
 	switch op := r.GetOp(); {
 	case op == atollpb.RestoreOp_RESTORE_OP_BEGIN && r.GetTargetId() != 0 && r.GetPart() != nil && slotsOf(r.GetPart()).Len() > 0:
-		return p.runPart(r, report)
+		return p.runPartWithRetries(r, report)
 	case op == atollpb.RestoreOp_RESTORE_OP_CHECK:
 		return p.check()
 	case op == atollpb.RestoreOp_RESTORE_OP_COMMIT:
@@ -106,6 +106,9 @@ func (p *participant) commit(flush *store.SharedFlush) error {
 func (j *Jobs) ServeParts(s *store.Store, r *atollpb.RestoreRequest, stream atollpb.PastData_RestorePartsServer) (err error) {
 	p := newParticipant(stream.Context(), j, s)
 	defer p.close()
+	if r.GetByOwner() {
+		defer j.resumeOwnerQueue()
+	}
 	report := func(progress *atollpb.RestoreResponse) error {
 		return stream.Send(&atollpb.PartFrame{Progress: progress})
 	}
