@@ -104,7 +104,7 @@ func (e *Executor) countRunnableOrDelay(s *Session, handle StoreHandle, plan []p
 	if e.pauses.Any() {
 		plan = plan[:e.delayPausedCommands(s, plan)]
 	}
-	if st := s.ns.state; len(plan) > 0 && st != nil && (st.long.count.Load() > 0 || s.request.lockFreed != nil) {
+	if st := s.ns.state; len(plan) > 0 && st != nil && (st.long.Len() > 0 || s.request.lockFreed != nil) {
 		plan = plan[:e.delayBehindBusyScripts(s, plan, cmds)]
 	}
 	if len(plan) > 0 && s.ns.restrictions.executionLimit() != 0 {

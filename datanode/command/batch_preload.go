@@ -96,7 +96,7 @@ func (e *Executor) mayPreload(part *batchPart) bool {
 	for i := range part.plan {
 		bytes += len(part.cmds[i].Raw)
 	}
-	return (limits.OutBytes.Hard == 0 || rates.outBytes.hasCapacity(now)) &&
-		(limits.Commands.Hard == 0 || rates.preloadCommands.tryCharge(len(part.plan), limits.Commands.Hard, now)) &&
-		(limits.InBytes.Hard == 0 || rates.preloadBytes.tryCharge(bytes, limits.InBytes.Hard, now))
+	return (limits.OutBytes.Hard == 0 || rates.OutBytes.HasCapacity(now)) &&
+		(limits.Commands.Hard == 0 || rates.PreloadCommands.TryCharge(len(part.plan), limits.Commands.Hard, now)) &&
+		(limits.InBytes.Hard == 0 || rates.PreloadBytes.TryCharge(bytes, limits.InBytes.Hard, now))
 }

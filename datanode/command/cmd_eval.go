@@ -234,7 +234,7 @@ func (c *Ctx) refuseDebugger() {
 // killLongest returns the handler of SCRIPT KILL or, if function is true, of FUNCTION KILL.
 func killLongest(function bool) func(*Ctx) {
 	return func(c *Ctx) {
-		if !c.Session.ns.state.long.kill(function) {
+		if !c.Session.ns.state.long.Kill(function) {
 			c.Fail(errNotBusy)
 			return
 		}

@@ -60,7 +60,7 @@ func functionStats(c *Ctx) {
 	var memory budget.Meter
 	memory.Reset(c.Session.MemoryAccount())
 	defer memory.Reset(nil)
-	name, args, on, err := c.Session.ns.state.long.longestFunction(c.ex.elapsed(), &memory)
+	name, args, on, err := c.Session.ns.state.long.LongestFunction(c.ex.elapsed(), &memory)
 	if err != nil {
 		c.Fail(err)
 		return

@@ -159,7 +159,7 @@ func (c *Ctx) newRDBExportClient(tx *store.Tx) rdbexport.Client {
 				}
 				turnEnds = c.ex.elapsed() + execution.ShareOfWait(c.ex.elapsed()-began)
 			}
-			return s.ns.restrictions != nil && s.ns.restrictions.limits.OutBytes.Hard != 0 && !s.ns.state.rates.outBytes.hasCapacity(now.UnixNano())
+			return s.ns.restrictions != nil && s.ns.restrictions.limits.OutBytes.Hard != 0 && !s.ns.state.rates.OutBytes.HasCapacity(now.UnixNano())
 		},
 		Err: func() error {
 			if tx.StoreClosing() || s.conn.closed.Load() || s.conn.hurried.Load() {

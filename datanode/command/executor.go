@@ -15,6 +15,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/internal/eviction"
 	"github.com/atolldb/atoll/datanode/command/internal/flushaudit"
 	"github.com/atolldb/atoll/datanode/command/internal/latency"
+	"github.com/atolldb/atoll/datanode/command/internal/outage"
 	"github.com/atolldb/atoll/datanode/command/internal/pause"
 	"github.com/atolldb/atoll/datanode/command/internal/permission"
 	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
@@ -64,7 +65,7 @@ type Executor struct {
 	blocked           atomic.Int64  // The number of sessions that are blocked on keys.
 	firstRevision     atomic.Uint64 // The revision of the first view that HandleNamespaceMoves has seen.
 	routes            nodeRoutes
-	outage            writeOutage
+	outage            outage.Tracker
 	broker            pubsub.Broker
 	forwardedSessions forwardedSessions
 	delayed           atomic.Int64 // The number of sessions that wait for something other than keys, such as a pause or replicas.

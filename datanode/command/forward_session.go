@@ -170,7 +170,7 @@ func (e *Executor) callPrimaryBlocking(call context.Context, s *Session, calls [
 // call it also closes the session on the primary.
 func (e *Executor) shouldRetryCall(s *Session, p *planned, args [][]byte, g *atollpb.Group, r *ForwardReply, err error) bool {
 	if err == nil && r.Refused == "" {
-		e.outage.end()
+		e.outage.End()
 		return false
 	}
 	s.closePrimarySession()

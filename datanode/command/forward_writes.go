@@ -78,7 +78,7 @@ func (e *Executor) forward(ctx context.Context, s *Session, cmds []redcon.Comman
 		rest = len(calls) - f.answered
 	}
 	if f.answered > 0 {
-		e.outage.end()
+		e.outage.End()
 	}
 	if rest > 0 && f.answered+rest == len(calls) && (f.answered > 0 && f.stoppedAtReplyLimit() || len(f.refused) > 0 && s.holdIfMoving(f.refused[0].Refused) || e.scheduleRetry(s, f.group)) {
 		if f.answered > 0 { // The rest start a new batch without waiting.

@@ -1,4 +1,4 @@
 package command
 
 // LongScripts returns the number of long-running scripts in the session's namespace.
-func (s *Session) LongScripts() int { return int(s.ns.state.long.count.Load()) }
+func (s *Session) LongScripts() int { return s.ns.state.long.Len() }

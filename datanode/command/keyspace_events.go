@@ -40,7 +40,7 @@ func (c *Ctx) setKeyspaceEvents(events keyevent.Classes) bool {
 	if s.auth.view.Namespace(s.auth.grant.NamespaceID).Notify != events {
 		return c.changeKeyspaceEvents(events)
 	}
-	if !s.ns.state.rates.configNoOps.tryCharge(1, notifyChanges, c.Env.Clock().UnixNano()) {
+	if !s.ns.state.rates.ConfigNoOps.TryCharge(1, notifyChanges, c.Env.Clock().UnixNano()) {
 		return true
 	}
 	ctx, cancel := context.WithTimeout(c.ctx, notifySameWait)
@@ -74,7 +74,7 @@ func (c *Ctx) changeKeyspaceEvents(events keyevent.Classes) bool {
 	switch {
 	case gate.changes.Load() != before && gate.last == events:
 		return true
-	case !st.rates.configChanges.tryCharge(1, notifyChanges, c.Env.Clock().UnixNano()):
+	case !st.rates.ConfigChanges.TryCharge(1, notifyChanges, c.Env.Clock().UnixNano()):
 		c.Fail(errNotifyOften)
 		return false
 	case !c.sendKeyspaceEventsSetting(events, false):

@@ -2,8 +2,6 @@ package command
 
 import (
 	"math"
-	"sync/atomic"
-	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/eviction"
@@ -29,9 +27,6 @@ const (
 
 const (
 	argumentOverhead = 32 // The estimated bytes that storing an argument takes beyond its length.
-	limitBurst       = int64(time.Second)
-	// limitDebt is the longest time for which one large command or reply can exhaust a rate limit.
-	limitDebt = int64(time.Minute)
 	// freeGroup is the command group that is exempt from rate limits, so that clients can still connect when a limit is
 	// reached. Commands that are larger than freeBytes or have FlagPaid are not exempt.
 	freeGroup = "connection"
@@ -67,65 +62,6 @@ func (st *shardState) newRestrictions(ns *tenant.Namespace, shard placement.Shar
 	}
 	return r
 }
-
-// namespaceRates are the rate limiters of one namespace on this node.
-type namespaceRates struct {
-	commands, inBytes, outBytes   rateBucket
-	configChanges                 rateBucket // CONFIG SET notify-keyspace-events with a new value.
-	configNoOps                   rateBucket // CONFIG SET notify-keyspace-events with the current value.
-	scriptLogLines                rateBucket
-	preloadCommands, preloadBytes rateBucket // The commands, and their bytes, for which rows were preloaded.
-}
-
-// rateBucket is a rate limiter that allows a burst of one second (the generic cell rate algorithm). paid is a time in
-// Unix nanoseconds. Each use advances paid by the time that the use takes at the allowed rate. The debt is how far paid
-// lies in the future.
-type rateBucket struct{ paid atomic.Int64 }
-
-// cost returns the nanoseconds that n units take at rate units per second, capped at limitDebt.
-func cost(n int, rate uint64) int64 {
-	return int64(min(float64(n)*float64(time.Second)/float64(rate), float64(limitDebt)))
-}
-
-// exhaustedUntil returns b.paid, the time until which the rate is used up. It first limits that time to limitDebt after now. A
-// later time means that the clock was set back.
-func (b *rateBucket) exhaustedUntil(now int64) int64 {
-	paid := b.paid.Load()
-	if limit := now + limitDebt; paid > limit {
-		b.paid.CompareAndSwap(paid, limit)
-		return limit
-	}
-	return paid
-}
-
-// tryCharge reports whether the rate limit allows n more units now, and charges them if so. If earlier uses have been fully
-// paid off, any n is allowed.
-func (b *rateBucket) tryCharge(n int, rate uint64, now int64) bool {
-	for {
-		paid := b.exhaustedUntil(now)
-		next := max(paid, now) + cost(n, rate)
-		if paid > now && next-now > limitBurst {
-			return false
-		}
-		if b.paid.CompareAndSwap(paid, next) {
-			return true
-		}
-	}
-}
-
-// charge counts n units that were already used, even if they exceed the rate. They delay later uses by at most
-// limitDebt.
-func (b *rateBucket) charge(n int, rate uint64, now int64) {
-	for {
-		paid := b.paid.Load()
-		if b.paid.CompareAndSwap(paid, min(max(paid, now)+cost(n, rate), now+limitDebt)) {
-			return
-		}
-	}
-}
-
-// hasCapacity reports whether the rate limit allows further use now, that is, whether the burst is not yet used up.
-func (b *rateBucket) hasCapacity(now int64) bool { return b.exhaustedUntil(now)-now < limitBurst }
 
 // quotaReservation is the part of a shard's key and byte quota that a batch has reserved for its writes. Other
 // batches can't use that quota until the batch ends.
@@ -249,11 +185,11 @@ func (r *restrictions) chargeRates(s *Session, cmd *command, c *redcon.Command, 
 	}
 	l, st := &r.limits, s.ns.state
 	switch {
-	case l.OutBytes.Hard != 0 && !st.rates.outBytes.hasCapacity(now):
+	case l.OutBytes.Hard != 0 && !st.rates.OutBytes.HasCapacity(now):
 		return errLimitOut
-	case l.Commands.Hard != 0 && !st.rates.commands.tryCharge(1, l.Commands.Hard, now):
+	case l.Commands.Hard != 0 && !st.rates.Commands.TryCharge(1, l.Commands.Hard, now):
 		return errLimitCalls
-	case l.InBytes.Hard != 0 && !st.rates.inBytes.tryCharge(len(c.Raw), l.InBytes.Hard, now):
+	case l.InBytes.Hard != 0 && !st.rates.InBytes.TryCharge(len(c.Raw), l.InBytes.Hard, now):
 		return errLimitIn
 	}
 	return noRefusal

@@ -8,7 +8,9 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/internal/exectime"
+	"github.com/atolldb/atoll/datanode/command/internal/longscript"
 	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
+	"github.com/atolldb/atoll/datanode/command/internal/ratelimit"
 	"github.com/atolldb/atoll/datanode/command/internal/route"
 	"github.com/atolldb/atoll/datanode/command/internal/sentinel"
 	"github.com/atolldb/atoll/datanode/command/internal/stats"
@@ -30,13 +32,13 @@ type namespaceState struct {
 	root        shardState
 	otherShards sync.Map // Maps a placement.ShardID to its *shardState.
 
-	rates       namespaceRates
+	rates       ratelimit.Namespace
 	delayed     atomic.Int64 // The number of sessions that wait for anything other than keys.
 	proxies     atomic.Int64 // The number of connections that this node hands off, or has handed off, to the owner.
 	scripts     script.Cache
 	libraries   script.Cache // The compiled function libraries.
 	forwarded   forwardedWrite
-	long        longScripts
+	long        longscript.List
 	scriptTurns script.Turns
 	hub         pubsub.Hub
 	delivering  sync.RWMutex // Shared by calls of publishAtHome, and locked by a subscriber that leaves this node.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/info"
+	"github.com/atolldb/atoll/datanode/command/internal/outage"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/retry"
 )
@@ -89,7 +90,7 @@ func (s *Session) cancelAttemptStop(reason stopReason) bool {
 // reset when the request is answered.
 type requestState struct {
 	since     time.Time   // When the request was first refused or redirected.
-	refusedBy primaryTerm // The primary that refused the last attempt.
+	refusedBy outage.Term // The primary that refused the last attempt.
 	backoff   retry.Backoff
 	mayBlock  bool  // The request is a command such as BLPOP. It is set before each wait.
 	held      bool  // The request has had to wait for a move.

@@ -3,10 +3,9 @@ package command
 import (
 	"context"
 	"errors"
-	"sync"
-	"sync/atomic"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/command/internal/outage"
 	"github.com/atolldb/atoll/datanode/command/internal/topology"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -28,44 +27,6 @@ import (
 //   - No command waits longer than Limits.HoldTimeout, and the timeout doesn't restart for each command. Once the group
 //     has refused writes for that long, commands fail at once, until a write succeeds or the primary changes.
 //   - If a client disconnects, its held commands are discarded.
-
-// primaryTerm identifies a group's primary and its epoch in a view.
-type primaryTerm struct {
-	primary          string
-	epoch, promotion uint64
-}
-
-func primaryTermOf(g *atollpb.Group) primaryTerm {
-	return primaryTerm{g.GetPrimary(), g.GetEpoch(), g.GetPromotion().GetRevision()}
-}
-
-// writeOutage tracks for how long the group has been refusing writes.
-type writeOutage struct {
-	active      atomic.Bool // Writes are being refused. Successful writes only read this flag.
-	mu          sync.Mutex
-	at          primaryTerm
-	since, last time.Time
-}
-
-// recordRefusal records a refused write, and returns when the outage began. A new outage begins if the primary has changed, or
-// if no write was attempted for longer than limit.
-func (l *writeOutage) recordRefusal(at primaryTerm, now time.Time, limit time.Duration) time.Time {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.at != at || !l.active.Load() || now.Sub(l.last) > limit {
-		l.at, l.since = at, now
-		l.active.Store(true)
-	}
-	l.last = now
-	return l.since
-}
-
-// end records that a write was accepted.
-func (l *writeOutage) end() {
-	if l.active.Load() {
-		l.active.Store(false)
-	}
-}
 
 // These constants bound the backoff between retries on a primary that has refused a command. A new primary is tried at
 // once.
@@ -101,8 +62,8 @@ func (e *Executor) noteRefusalAndMayRetry(s *Session, g *atollpb.Group) bool {
 		return true
 	}
 	now, r := e.env.Clock(), &s.request
-	r.refusedBy = primaryTermOf(g)
-	since := e.outage.recordRefusal(r.refusedBy, now, e.limits.HoldTimeout)
+	r.refusedBy = outage.TermOf(g)
+	since := e.outage.RecordRefusal(r.refusedBy, now, e.limits.HoldTimeout)
 	if !r.blockedSince.IsZero() { // A blocked command may have outlasted earlier outages, and only this one counts.
 		r.since = since
 	}
@@ -176,7 +137,7 @@ func (e *Executor) canRetry(s *Session, again time.Time) (yes bool, other <-chan
 	if handle.Primary() {
 		return s.acceptsWrites(handle.Store()), other
 	}
-	return primaryTermOf(handle.Group()) != s.request.refusedBy || !e.env.Clock().Before(again), other
+	return outage.TermOf(handle.Group()) != s.request.refusedBy || !e.env.Clock().Before(again), other
 }
 
 // promotionWait is how long a forwarded command waits on a new primary that doesn't accept writes yet. The view names a

@@ -69,6 +69,6 @@ func (e *Executor) countPushBytes(st *namespaceState, bytes int) {
 	st.counters.Add(stats.OutBytes, uint64(bytes))
 	st.usage.MarkForReport()
 	if m := st.shards.Load(); m != nil && m.of.Limits != nil && m.of.Limits.OutBytes.Hard != 0 {
-		st.rates.outBytes.charge(bytes, m.of.Limits.OutBytes.Hard, e.env.Clock().UnixNano())
+		st.rates.OutBytes.Charge(bytes, m.of.Limits.OutBytes.Hard, e.env.Clock().UnixNano())
 	}
 }

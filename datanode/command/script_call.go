@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/longscript"
 	"github.com/atolldb/atoll/datanode/command/internal/monitor"
 	"github.com/atolldb/atoll/datanode/command/internal/permission"
 	"github.com/atolldb/atoll/datanode/command/internal/slotspan"
@@ -89,7 +90,7 @@ type scriptCall struct {
 	positions []int
 	panicked  any
 	restart   bool // The script needs other locks or its own batch, and must be restarted.
-	long      longScript
+	long      longscript.Script
 	cost      ScriptCost // The script's share of the rate limits. Counted only if the namespace has limits.
 	trace     monitor.Trace
 	stats     scriptStats
@@ -364,7 +365,7 @@ var scriptLevels = [...]slog.Level{slog.LevelDebug, slog.LevelDebug, slog.LevelI
 func (h *scriptCall) Log(level int, text string) {
 	c := &h.ctx
 	st := c.Session.ns.state
-	if st.rates.scriptLogLines.tryCharge(1, scriptLines, c.Env.Clock().UnixNano()) {
+	if st.rates.ScriptLogLines.TryCharge(1, scriptLines, c.Env.Clock().UnixNano()) {
 		c.ex.log.Log(context.Background(), scriptLevels[level], "script log message", "namespace_id", st.id, "text", text)
 	}
 }
@@ -373,9 +374,9 @@ func (h *scriptCall) Log(level int, text string) {
 // script.
 func (h *scriptCall) Goes(on time.Duration) error {
 	c := &h.ctx
-	if h.long.script == nil {
-		h.long.script, h.long.shard, h.long.since = h, c.Session.ns.shard.ID, c.ex.elapsed()-on
-		c.Session.ns.state.long.add(&h.long)
+	if h.long.Call == nil {
+		h.long.Call = &longscript.Call{Function: h.script.Function, Args: h.outer.Args, Tx: c.Tx, Shard: c.Session.ns.shard.ID, Since: c.ex.elapsed() - on}
+		c.Session.ns.state.long.Add(&h.long)
 		c.ex.stats.longScripts.Add(1)
 	}
 	h.stats.flush(c)
@@ -383,9 +384,9 @@ func (h *scriptCall) Goes(on time.Duration) error {
 		h.trace.Flush(&c.ex.sessions.monitors) // An operator who looks for an endless script must see it in MONITOR.
 	}
 	switch {
-	case h.long.killed.Load() && h.long.isFunction():
+	case h.long.Killed() && h.long.IsFunction():
 		return errFunctionKilled
-	case h.long.killed.Load():
+	case h.long.Killed():
 		return errScriptKilled
 	case on > c.ex.limits.ScriptTime:
 		c.ex.log.Warn("ended a script that ran for longer than script-time", "namespace_id", c.Session.ns.state.id, "sha", h.script.SHA)
@@ -400,8 +401,8 @@ func (h *scriptCall) Goes(on time.Duration) error {
 
 // removeFromLongScripts removes a script that has ended from the list of long scripts, if Goes has added it.
 func (h *scriptCall) removeFromLongScripts() {
-	if h.long.script != nil {
-		h.ctx.Session.ns.state.long.remove(&h.long)
+	if h.long.Call != nil {
+		h.ctx.Session.ns.state.long.Remove(&h.long)
 		h.ctx.ex.stats.longScripts.Add(-1)
 	}
 }

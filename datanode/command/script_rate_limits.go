@@ -1,11 +1,5 @@
 package command
 
-import (
-	"math"
-
-	"github.com/atolldb/atoll/datanode/tenant"
-)
-
 // ScriptCost is the amount that the commands called by scripts count against a namespace's rate limits.
 //
 // A script is atomic, so it can't be refused or slowed down halfway. Its cost is charged when it ends, and counts
@@ -35,17 +29,6 @@ func (c *Ctx) chargeScript(called ScriptCost, reply int) {
 // chargeScriptCost charges a cost to the rate limiters of the session's namespace on this node.
 func (e *Executor) chargeScriptCost(s *Session, c ScriptCost) {
 	if s.ns.restrictions != nil && c != (ScriptCost{}) {
-		s.ns.state.rates.chargeScript(&s.ns.restrictions.limits, c, e.env.Clock().UnixNano())
+		s.ns.state.rates.ChargeUsed(&s.ns.restrictions.limits, c.Commands, c.InBytes, c.OutBytes, e.env.Clock().UnixNano())
 	}
-}
-
-func (r *namespaceRates) chargeScript(l *tenant.Limits, c ScriptCost, now int64) {
-	charge := func(b *rateBucket, n, rate uint64) {
-		if rate != 0 && n != 0 {
-			b.charge(int(min(n, math.MaxInt)), rate, now)
-		}
-	}
-	charge(&r.commands, c.Commands, l.Commands.Hard)
-	charge(&r.inBytes, c.InBytes, l.InBytes.Hard)
-	charge(&r.outBytes, c.OutBytes, l.OutBytes.Hard)
 }

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/outage"
 	"github.com/atolldb/atoll/datanode/command/internal/route"
 	"github.com/atolldb/atoll/datanode/internal/multiplex"
 	"github.com/atolldb/atoll/datanode/tenant"
@@ -20,7 +21,7 @@ type OpenRoute func(ctx context.Context, v *tenant.View, node string, session *a
 // nodeRoutes is what the Routers of all sessions share.
 type nodeRoutes struct {
 	open    OpenRoute
-	outages sync.Map // Maps a group's ID to its *writeOutage.
+	outages sync.Map // Maps a group's ID to its *outage.Tracker.
 }
 
 // routeClient implements route.Client for a session.
@@ -71,14 +72,14 @@ func (c *routeClient) Open(ctx context.Context, v *tenant.View, group uint32, no
 	stream, err := e.routes.open(ctx, v, node, &atollpb.HandoffSession{
 		TokenId: g.TokenID, TokenHash: g.SecretHash(), RemoteAddr: s.displayAddr(), LocalAddr: s.Peer.Local, Name: s.Name(), Routed: origin,
 	})
-	found, _ := e.routes.outages.LoadOrStore(group, new(writeOutage))
-	outage, now := found.(*writeOutage), e.env.Clock()
+	found, _ := e.routes.outages.LoadOrStore(group, new(outage.Tracker))
+	tracker, now := found.(*outage.Tracker), e.env.Clock()
 	if _, final := errors.AsType[Error](err); err == nil || final {
-		outage.end()
+		tracker.End()
 		return stream, err
 	}
 	e.log.Debug("a shard's primary can't be reached", "group", group, "err", err)
-	if now.Sub(outage.recordRefusal(primaryTermOf(v.Group(group)), now, e.limits.HoldTimeout)) >= e.limits.HoldTimeout {
+	if now.Sub(tracker.RecordRefusal(outage.TermOf(v.Group(group)), now, e.limits.HoldTimeout)) >= e.limits.HoldTimeout {
 		return nil, route.Unavailable(group)
 	}
 	return nil, err
@@ -111,7 +112,7 @@ func (c *routeClient) InvalidationsLost() { dropCacheOrClose(c.s) }
 
 func (c *routeClient) ChargeScript(n *atollpb.RouteNotice) {
 	if r := c.namespace.shards.Load().first.restrictions; r != nil {
-		c.namespace.rates.chargeScript(&r.limits, ScriptCost{n.ScriptCommands, n.ScriptInBytes, n.ScriptOutBytes}, c.ex.env.Clock().UnixNano())
+		c.namespace.rates.ChargeUsed(&r.limits, n.ScriptCommands, n.ScriptInBytes, n.ScriptOutBytes, c.ex.env.Clock().UnixNano())
 	}
 }
 

@@ -129,7 +129,7 @@ func (n *nodeStats) countTraffic(s *Session, cmds []redcon.Command, out, refused
 	st.counters.Add(stats.InBytes, uint64(in))
 	st.counters.Add(stats.OutBytes, uint64(out))
 	if r := s.ns.restrictions; r != nil && r.limits.OutBytes.Hard != 0 {
-		st.rates.outBytes.charge(max(0, out-refused), r.limits.OutBytes.Hard, n.env.Clock().UnixNano())
+		st.rates.OutBytes.Charge(max(0, out-refused), r.limits.OutBytes.Hard, n.env.Clock().UnixNano())
 	}
 }
 

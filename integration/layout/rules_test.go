@@ -96,6 +96,9 @@ var layers = []layer{
 	// Command families have no access to sessions, store handles or other tenants.
 	{"datanode/command/family", []string{"datanode/internal/budget", "datanode/internal/jsondoc", "datanode/internal/jsonpath", "datanode/datatype", "datanode/store"}},
 	{"datanode/command/internal/blocking", []string{"datanode/command/family", "datanode/store"}},
+	{"datanode/command/internal/ratelimit", []string{"datanode/tenant"}},
+	{"datanode/command/internal/outage", []string{"rpc/atollpb"}},
+	{"datanode/command/internal/longscript", []string{"datanode/command/family", "datanode/internal/budget", "datanode/store"}},
 	{"datanode/command/internal/pause", nil},
 	{"datanode/command/internal/position", []string{"rpc/atollpb", "datanode/store"}},
 	{"datanode/command/internal/cursors", []string{"datanode/command/family"}},
