@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/acluser"
+	"github.com/atolldb/atoll/datanode/command/internal/clientfilter"
 	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/tenant"
@@ -141,7 +143,7 @@ func (s *Session) appendClientLine(b []byte, nowMS int64) []byte {
 	number(" watch=", int64(s.activity.watchedKeys.Load()))
 	number(" qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=", waits)
 	text(" tot-mem=0 events=r cmd=", last)
-	text(" user=", userOf(&info.grant))
+	text(" user=", acluser.NameOf(&info.grant))
 	number(" redir=", s.tracking.Mode().RedirectID())
 	number(" resp=", int64(info.proto))
 	text(" lib-name=", info.libName)
@@ -186,7 +188,7 @@ func (s *Session) sharedGrant() tenant.Grant {
 }
 
 func clientList(c *Ctx) {
-	f, refusal := c.parseClientFilter(false)
+	f, refusal := clientfilter.Parse(c.Args[2:], false, c.users())
 	if refusal != "" {
 		c.Fail(refusal)
 		return
@@ -203,13 +205,12 @@ func clientList(c *Ctx) {
 }
 
 func clientKill(c *Ctx) {
-	var f clientFilter
+	var f clientfilter.Filter
 	var refusal Error
 	byAddress := len(c.Args) == 3 // The old form, which may also close the caller's connection.
 	if byAddress {
-		test, _ := c.parseFilterCondition("addr", false, c.Args[2])
-		f.tests = map[string]clientTest{"addr": test}
-	} else if f, refusal = c.parseClientFilter(true); refusal != "" {
+		f = clientfilter.ByAddress(c.Args[2])
+	} else if f, refusal = clientfilter.Parse(c.Args[2:], true, c.users()); refusal != "" {
 		c.Fail(refusal)
 		return
 	}
@@ -267,7 +268,7 @@ func (s *Session) flags() (flags string) {
 	if s.shownAsBlocked() {
 		flags += "b"
 	}
-	flags += s.trackingFlags()
+	flags += s.tracking.Flags()
 	if s.Peer.Socket {
 		flags += "U"
 	}

@@ -4,6 +4,7 @@ import (
 	"math"
 	"net"
 
+	"github.com/atolldb/atoll/datanode/command/internal/aggregate"
 	"github.com/atolldb/atoll/datanode/command/internal/config"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -46,7 +47,7 @@ func configGet(c *Ctx) {
 		return
 	}
 	c.Out.Map(len(found) / 2)
-	writeElements(c.Out, found)
+	aggregate.Elements(c.Out, found)
 }
 
 // configSet implements CONFIG SET, and applies either all of the given settings or none. Only admins may change the

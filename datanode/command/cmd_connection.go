@@ -3,9 +3,10 @@ package command
 import (
 	"errors"
 	"slices"
-	"strings"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/aggregate"
+	"github.com/atolldb/atoll/datanode/command/internal/arg"
 	"github.com/atolldb/atoll/datanode/command/internal/rdbexport"
 	"github.com/atolldb/atoll/datanode/command/internal/stats"
 	"github.com/atolldb/atoll/datanode/datatype"
@@ -159,13 +160,13 @@ func hello(c *Ctx) {
 		role = "replica"
 	}
 	c.Out.Map(6 + int(bit(role != "")))
-	textField(c.Out, "server", "redis")
-	textField(c.Out, "version", redisVersion)
-	intField(c.Out, "proto", int64(c.Out.Proto()))
-	intField(c.Out, "id", c.Session.ID)
-	textField(c.Out, "mode", mode)
+	aggregate.TextField(c.Out, "server", "redis")
+	aggregate.TextField(c.Out, "version", redisVersion)
+	aggregate.IntField(c.Out, "proto", int64(c.Out.Proto()))
+	aggregate.IntField(c.Out, "id", c.Session.ID)
+	aggregate.TextField(c.Out, "mode", mode)
 	if role != "" {
-		textField(c.Out, "role", role)
+		aggregate.TextField(c.Out, "role", role)
 	}
 	c.Out.BulkString("modules")
 	c.Out.Array(0)
@@ -321,7 +322,7 @@ func reset(c *Ctx) {
 
 // is reports whether b equals word, ignoring case.
 func is(b []byte, word string) bool {
-	return len(b) == len(word) && strings.EqualFold(string(b), word)
+	return arg.Is(b, word)
 }
 
 // bit returns 1 for true and 0 for false.

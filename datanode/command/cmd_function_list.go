@@ -3,6 +3,7 @@ package command
 import (
 	"bytes"
 
+	"github.com/atolldb/atoll/datanode/command/internal/aggregate"
 	"github.com/atolldb/atoll/datanode/command/internal/functions"
 	"github.com/atolldb/atoll/datanode/command/internal/permission"
 	"github.com/atolldb/atoll/datanode/internal/budget"
@@ -69,13 +70,13 @@ func functionStats(c *Ctx) {
 	out.BulkString("running_script")
 	if name != "" {
 		out.Map(3)
-		textField(out, "name", name)
+		aggregate.TextField(out, "name", name)
 		if !permission.MaySeeArguments(c.Session.auth.grant.Rules) {
 			args = append(args[:2], "(redacted)")
 		}
 		out.BulkString("command")
-		writeStrings(out, args)
-		intField(out, "duration_ms", on.Milliseconds())
+		aggregate.Strings(out, args)
+		aggregate.IntField(out, "duration_ms", on.Milliseconds())
 	} else {
 		out.Null()
 	}
@@ -83,6 +84,6 @@ func functionStats(c *Ctx) {
 	out.Map(1)
 	out.BulkString("LUA")
 	out.Map(2)
-	intField(out, "libraries_count", int64(set.LibraryCount()))
-	intField(out, "functions_count", int64(set.FunctionCount()))
+	aggregate.IntField(out, "libraries_count", int64(set.LibraryCount()))
+	aggregate.IntField(out, "functions_count", int64(set.FunctionCount()))
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/aggregate"
 	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
 	"github.com/atolldb/atoll/datanode/datatype"
 )
@@ -216,7 +217,7 @@ func listChannels(kind pubsub.Kind) func(*Ctx) {
 				return
 			}
 		}
-		writeStrings(c.Out, names)
+		aggregate.Strings(c.Out, names)
 	}
 }
 

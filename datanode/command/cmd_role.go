@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/aggregate"
 	"github.com/atolldb/atoll/datanode/command/internal/slotmap"
 	"github.com/atolldb/atoll/datanode/command/internal/topology"
 	"github.com/atolldb/atoll/datanode/datatype"
@@ -38,7 +39,7 @@ func role(c *Ctx) {
 		c.Out.Array(2)
 		c.Out.BulkString("sentinel")
 		names := c.masterNames()
-		writeStrings(c.Out, names)
+		aggregate.Strings(c.Out, names)
 		return
 	}
 	f := c.replicationFacts()

@@ -56,6 +56,7 @@ type Table struct {
 	byName   map[string]*command
 	list     []*command // All commands in the order of the specs, each followed by its subcommands.
 	families []string   // The names of the command groups, in the order of the specs; at most stats.FamiliesMax.
+	catalog  *reference.Catalog
 }
 
 // nameBytesMax is the maximum length of a command's name.
@@ -65,6 +66,7 @@ const nameBytesMax = 32
 // program.
 func NewTable(specs []family.Spec) *Table {
 	t := &Table{byName: make(map[string]*command, 2*len(specs))}
+	described := make([]reference.Command, len(specs))
 	for i := range specs {
 		c := t.add(specs[i], t.byName, "")
 		for j := range c.Subs {
@@ -75,7 +77,9 @@ func NewTable(specs []family.Spec) *Table {
 			sub.Group = cmp.Or(sub.Group, c.Group)
 			t.add(sub, c.subs, c.Name+"|")
 		}
+		described[i] = c.describe()
 	}
+	t.catalog = reference.NewCatalog(described)
 	return t
 }
 

@@ -1,7 +1,6 @@
 package command
 
 import (
-	"iter"
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/command/family"
@@ -15,7 +14,7 @@ func checkNames(c *candidate) string {
 	if c.cmd.Flags&family.FlagWrite == 0 || !slices.ContainsFunc(c.args, tooLong) { // This is the common case.
 		return ""
 	}
-	for name := range c.cmd.storedNames(c.args) {
+	for name := range reference.StoredNames(&c.cmd.Spec, c.args, c.cmd.addsData()) {
 		if tooLong(name) {
 			return ErrorText(datatype.ErrLongName)
 		}
@@ -24,22 +23,3 @@ func checkNames(c *candidate) string {
 }
 
 func tooLong(name []byte) bool { return len(name) > datatype.NameMax }
-
-// storedNames yields the arguments that a write may store as names, such as keys, hash fields and set members.
-func (c *command) storedNames(args [][]byte) iter.Seq[[]byte] {
-	return func(yield func([]byte) bool) {
-		for _, k := range reference.KeysOf(&c.Spec, args) {
-			makes := slices.Contains(k.Flags, "insert") || slices.Contains(k.Flags, "update") && (c.addsData() || slices.Contains(k.Flags, "OW"))
-			if makes && !yield(args[k.Index]) {
-				return
-			}
-		}
-		for i := range c.Names.Uses {
-			for _, at := range c.Names.Uses[i].Positions(args, nil) {
-				if !yield(args[at]) {
-					return
-				}
-			}
-		}
-	}
-}

@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/arg"
 	"github.com/atolldb/atoll/datanode/command/internal/permission"
 	"github.com/atolldb/atoll/datanode/store"
 )
@@ -243,4 +244,4 @@ func unknownCommand(args [][]byte) string {
 }
 
 // printable returns at most n bytes of b.
-func printable(b []byte, n int) string { return string(b[:min(len(b), n)]) }
+func printable(b []byte, n int) string { return arg.Printable(b, n) }

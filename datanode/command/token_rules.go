@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/acluser"
 	"github.com/atolldb/atoll/datanode/command/internal/permission"
 	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
 	"github.com/atolldb/atoll/datanode/tenant"
@@ -110,7 +111,7 @@ func (sc *scratch) logDenial(e *Executor, s *Session, d permission.Denial) {
 	if d.Reason == permission.Allowed || g.IsAdmin() || s.kind == sessionAPI && g.Rules == nil {
 		return
 	}
-	sc.denials = append(sc.denials, pendingDenial{g.NamespaceID, denialEvent(s, d, userOf(g), e.env.NowMS())})
+	sc.denials = append(sc.denials, pendingDenial{g.NamespaceID, denialEvent(s, d, acluser.NameOf(g), e.env.NowMS())})
 	if len(sc.denials) > permission.EntriesMax { // A script may be denied without end.
 		sc.flushDenials(e)
 	}

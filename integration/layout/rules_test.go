@@ -99,6 +99,10 @@ var layers = []layer{
 	{"datanode/command/internal/ratelimit", []string{"datanode/tenant"}},
 	{"datanode/command/internal/outage", []string{"rpc/atollpb"}},
 	{"datanode/command/internal/longscript", []string{"datanode/command/family", "datanode/internal/budget", "datanode/store"}},
+	{"datanode/command/internal/arg", nil},
+	{"datanode/command/internal/aggregate", []string{"datanode/command/family"}},
+	{"datanode/command/internal/acluser", []string{"rpc/atollpb", "datanode/command/internal/aggregate", "datanode/command/family", "datanode/datatype", "datanode/tenant"}},
+	{"datanode/command/internal/clientfilter", []string{"datanode/command/internal/acluser", "datanode/command/internal/arg", "datanode/command/family", "datanode/datatype", "datanode/store", "datanode/tenant"}},
 	{"datanode/command/internal/pause", nil},
 	{"datanode/command/internal/position", []string{"rpc/atollpb", "datanode/store"}},
 	{"datanode/command/internal/cursors", []string{"datanode/command/family"}},
@@ -110,7 +114,7 @@ var layers = []layer{
 	{"datanode/command/internal/slotmap", []string{"datanode/command/internal/topology", "datanode/command/family", "datanode/datatype"}},
 	{"datanode/command/internal/sentinel", []string{"rpc/atollpb", "datanode/command/internal/topology", "datanode/command/family", "datanode/tenant"}},
 	{"datanode/command/internal/eviction", []string{"rpc/atollpb", "datanode/internal/evict", "datanode/tenant", "datanode/store"}},
-	{"datanode/command/internal/reference", []string{"datanode/command/family"}},
+	{"datanode/command/internal/reference", []string{"datanode/command/internal/aggregate", "datanode/command/internal/arg", "datanode/command/family", "datanode/datatype"}},
 	{"datanode/command/internal/browse", []string{"rpc/adminapi", "datanode/internal/jsondoc", "datanode/datatype", "datanode/store"}},
 	{"datanode/command/internal/config", []string{"rpc/keyevent", "datanode/command/family", "datanode/datatype", "datanode/store"}},
 	{"datanode/command/internal/flushaudit", []string{"rpc/atollpb"}},
@@ -129,7 +133,7 @@ var layers = []layer{
 	{"datanode/command/internal/pubsub", []string{
 		"rpc/...", "datanode/command/internal/push", "datanode/command/family", "datanode/internal/budget", "datanode/tenant", "datanode/datatype", "datanode/store",
 	}},
-	{"datanode/command/internal/tracking", []string{"rpc/atollpb", "datanode/command/internal/push", "datanode/command/family", "datanode/store"}},
+	{"datanode/command/internal/tracking", []string{"rpc/atollpb", "datanode/command/internal/aggregate", "datanode/command/internal/arg", "datanode/command/internal/push", "datanode/command/family", "datanode/datatype", "datanode/store"}},
 	{"datanode/command/internal/route", []string{
 		"rpc/atollpb", "datanode/command/internal/tracking", "datanode/command/family", "datanode/internal/multiplex", "datanode/script", "datanode/tenant", "datanode/store",
 	}},

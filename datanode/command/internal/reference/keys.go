@@ -1,6 +1,8 @@
 package reference
 
 import (
+	"iter"
+	"slices"
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/command/family"
@@ -69,4 +71,49 @@ func KeysOf(c *family.Spec, args [][]byte) (keys []Key) {
 		}
 	}
 	return keys
+}
+
+// WriteKeys writes the reply to COMMAND GETKEYS or, if flags is true, to COMMAND GETKEYSANDFLAGS. args is a command line
+// of cmd.
+func WriteKeys(out *family.Reply, cmd *family.Spec, args [][]byte, flags bool) {
+	switch {
+	case !cmd.Keys.MayHaveKeys() || cmd.Keys.NotKey:
+		out.Error("ERR The command has no key arguments")
+	case !cmd.ArityOK(len(args)):
+		out.Error("ERR Invalid number of arguments specified for command")
+	case len(cmd.Keys.Positions(args, nil)) == 0 && cmd.Flags&family.FlagScript == 0: // A script may have no keys.
+		out.Error("ERR Invalid arguments specified for command")
+	default:
+		keys := KeysOf(cmd, args)
+		out.Array(len(keys))
+		for _, k := range keys {
+			if flags {
+				out.Array(2)
+			}
+			out.Bulk(args[k.Index])
+			if flags {
+				WriteSet(out, k.Flags)
+			}
+		}
+	}
+}
+
+// StoredNames yields the arguments that a write may store as names, such as keys, hash fields and set members. addsData
+// is true if the command's purpose is to add data.
+func StoredNames(c *family.Spec, args [][]byte, addsData bool) iter.Seq[[]byte] {
+	return func(yield func([]byte) bool) {
+		for _, k := range KeysOf(c, args) {
+			makes := slices.Contains(k.Flags, "insert") || slices.Contains(k.Flags, "update") && (addsData || slices.Contains(k.Flags, "OW"))
+			if makes && !yield(args[k.Index]) {
+				return
+			}
+		}
+		for i := range c.Names.Uses {
+			for _, at := range c.Names.Uses[i].Positions(args, nil) {
+				if !yield(args[at]) {
+					return
+				}
+			}
+		}
+	}
 }
