@@ -55,7 +55,7 @@ func (e *Executor) admitSession(s *Session, handle StoreHandle, args [][]byte) b
 		s.stopAttempt(waitPrimary)
 		return false
 	}
-	e.invalidateIfStoreReplaced(handle)
+	e.sessions.invalidateIfStoreReplaced(handle)
 	if s.kind == sessionAPI {
 		return e.admitAPI(s, handle)
 	}

@@ -85,7 +85,7 @@ func (e *Executor) WakeOnPrimaryChange(v *tenant.View, all bool) {
 		return
 	}
 	e.followedEpoch = epoch
-	for st := range e.namespaceStates {
+	for st := range e.stats.namespaceStates {
 		e.wakeFollowers(v, st)
 	}
 }
@@ -98,7 +98,7 @@ func (e *Executor) wakeFollowers(v *tenant.View, st *namespaceState) {
 		if !s.handoff.balanced && !s.runsAtHome(ns) {
 			return false
 		}
-		g := s.sharedGrant()
+		g := s.info.sharedGrant()
 		return s.followsPrimaryIn(ns, &g) && (!here || s.place.epoch.Load() < owner.GetEpoch())
 	}
 	for _, s := range st.sessionsWhere(behind) {

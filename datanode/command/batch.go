@@ -36,7 +36,7 @@ func (b *batch) begin(mayWait bool) bool {
 	}
 	sc.ctx.NS = s.namespaceIn(b.handle.Store())
 	sc.ctx.NS.SetDurability(s.ns.durability, b.handle.View().Revision())
-	locks := e.buildTxOptions(sc, b.parts, b.handle)
+	locks := sc.buildTxOptions(b.parts, b.handle)
 	locks.NoWait = !mayWait
 	var tracker *evict.Tracker
 	if r := s.ns.restrictions; r != nil && r.evicts {
@@ -60,7 +60,7 @@ func (b *batch) commitAndUnlock() {
 		b.err = e.commit(sc, b.parts)
 	}
 	sc.endBatch(b.parts[0].session.ns.state, b.err)
-	if b.data && b.err != nil && e.deferUnconfirmed(sc, b.parts, b.handle, b.err) {
+	if b.data && b.err != nil && sc.deferUnconfirmed(b.parts, b.handle, b.err) {
 		b.err = nil
 	}
 	b.dropsCaches = sc.ctx.changes != nil && !(e.sessions.tracked.IsCurrentStore(b.handle.Store()) && keepInvalidations(b.parts, b.err))

@@ -142,7 +142,7 @@ func (c *command) usesStore() bool {
 }
 
 // buildTxOptions returns the options of the batch's store transaction, including the hashes of all keys to lock.
-func (e *Executor) buildTxOptions(sc *scratch, parts []batchPart, handle StoreHandle) store.TxOptions {
+func (sc *scratch) buildTxOptions(parts []batchPart, handle StoreHandle) store.TxOptions {
 	sc.hashes = sc.hashes[:0]
 	r := store.TxOptions{Revision: handle.View().Revision(), Frees: true, Gathered: sc.crossConnection, Waits: sc.onWait, Memory: parts[0].session.MemoryAccount()}
 	sc.admission = parts[0].session.place.admission // A copy, because AUTH in a transaction changes the session's.

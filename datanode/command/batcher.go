@@ -120,7 +120,7 @@ func (b *Batcher) Begin() bool {
 	if err != nil {
 		return false
 	}
-	b.ex.invalidateIfStoreReplaced(handle)
+	b.ex.sessions.invalidateIfStoreReplaced(handle)
 	b.handle, b.nowMS = handle, b.ex.env.NowMS()
 	b.next.Store(0)
 	return true

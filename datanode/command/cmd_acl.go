@@ -91,7 +91,7 @@ func aclLog(c *Ctx) {
 		c.Out.Error("NOPERM a read-only token can't reset the ACL log")
 		return
 	default:
-		c.ex.stats.denials.Reset(s.scopeID())
+		c.ex.stats.denials.Reset(s.auth.scopeID())
 		c.Out.OK()
 		return
 	}
@@ -99,5 +99,5 @@ func aclLog(c *Ctx) {
 		c.Fail(family.ErrNotInteger)
 		return
 	}
-	c.ex.stats.denials.WriteReply(c.Out, s.scopeID(), count, c.Env.NowMS())
+	c.ex.stats.denials.WriteReply(c.Out, s.auth.scopeID(), count, c.Env.NowMS())
 }

@@ -72,10 +72,10 @@ func checkClientName(what string, b []byte) Error {
 	return ""
 }
 
-func (s *Session) setName(name string) {
-	s.info.mu.Lock()
-	defer s.info.mu.Unlock()
-	s.info.name = name
+func (i *clientInfoState) setName(name string) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	i.name = name
 }
 
 func clientGetName(c *Ctx) {
@@ -91,7 +91,7 @@ func clientSetName(c *Ctx) {
 		c.Fail(refusal)
 		return
 	}
-	c.Session.setName(c.Arg(2))
+	c.Session.info.setName(c.Arg(2))
 	c.Out.OK()
 }
 
@@ -150,7 +150,7 @@ func (s *Session) appendClientLine(b []byte, nowMS int64) []byte {
 	text(" lib-ver=", info.libVer)
 	text(" namespace=", info.namespace)
 	number(" tot-cmds=", int64(s.activity.commands.Load()))
-	if capa := s.capabilities(); capa != "" {
+	if capa := s.info.capabilities(); capa != "" {
 		text(" capa=", capa)
 	}
 	return append(b, '\n')
@@ -170,7 +170,7 @@ func (c *Ctx) canSee(s *Session) (g tenant.Grant, ok bool) {
 		return g, false
 	}
 	own := &c.Session.auth.grant
-	g = s.sharedGrant()
+	g = s.info.sharedGrant()
 	return g, own.IsAdmin() || g.NamespaceID == own.NamespaceID && !g.IsAdmin()
 }
 
@@ -181,10 +181,10 @@ func (c *Ctx) mayKill(g *tenant.Grant) bool {
 	return g.TokenID == own.TokenID || own.HasRoleAtLeast(g)
 }
 
-func (s *Session) sharedGrant() tenant.Grant {
-	s.info.mu.Lock()
-	defer s.info.mu.Unlock()
-	return s.info.grant
+func (i *clientInfoState) sharedGrant() tenant.Grant {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	return i.grant
 }
 
 func clientList(c *Ctx) {
@@ -246,9 +246,9 @@ func clientCapa(c *Ctx) {
 	c.Out.OK()
 }
 
-// capabilities returns the letters for what the client has declared with CLIENT CAPA. The caller must hold s.info.mu.
-func (s *Session) capabilities() string {
-	if s.info.redirect {
+// capabilities returns the letters for what the client has declared with CLIENT CAPA. The caller must hold i.mu.
+func (i *clientInfoState) capabilities() string {
+	if i.redirect {
 		return "r"
 	}
 	return ""

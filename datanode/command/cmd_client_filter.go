@@ -32,7 +32,7 @@ func passesFilter(f *clientfilter.Filter, s *Session, nowMS int64) bool {
 	return f.Passes(s.ID, clientfilter.Client{
 		Remote: s.Peer.Remote, Local: s.Peer.Local, Socket: s.Peer.Socket,
 		Name: s.info.name, LibName: s.info.libName, LibVer: s.info.libVer, Grant: &s.info.grant, DB: s.info.db,
-		Subscribed: s.Subscribed(), Flags: s.flags(), Capabilities: s.capabilities(),
+		Subscribed: s.Subscribed(), Flags: s.flags(), Capabilities: s.info.capabilities(),
 		AgeSeconds: s.activity.age(nowMS), IdleSeconds: s.activity.idle(nowMS),
 	})
 }

@@ -11,7 +11,7 @@ import (
 // delayPausedCommands returns how many of the leading planned commands may run despite CLIENT PAUSE. If none may, the session waits
 // until the pause ends or changes.
 func (e *Executor) delayPausedCommands(s *Session, plan []planned) (n int) {
-	left, all, changed := e.pauses.Remaining(s.scopeID(), e.env.NowMS())
+	left, all, changed := e.pauses.Remaining(s.auth.scopeID(), e.env.NowMS())
 	if _, givesUp := e.waitLimitReached(s, waitPause, 0); givesUp || left == 0 { // A node that stops must answer what it has read.
 		return len(plan)
 	}
@@ -94,12 +94,12 @@ func clientPause(c *Ctx) {
 	if until < now {
 		until = math.MaxInt64
 	}
-	c.ex.pauses.Set(c.Session.scopeID(), until, all, now)
+	c.ex.pauses.Set(c.Session.auth.scopeID(), until, all, now)
 	c.Out.OK()
 }
 
 func clientUnpause(c *Ctx) {
-	c.ex.pauses.Clear(c.Session.scopeID())
+	c.ex.pauses.Clear(c.Session.auth.scopeID())
 	c.Out.OK()
 }
 

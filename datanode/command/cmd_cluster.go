@@ -136,8 +136,8 @@ func clusterReplicas(c *Ctx) {
 }
 
 // redisMode returns the mode that INFO and HELLO report on a data port.
-func (s *Session) redisMode() string {
-	if s.ns.clusterMode {
+func (b *boundNamespace) redisMode() string {
+	if b.clusterMode {
 		return "cluster"
 	}
 	return "standalone"

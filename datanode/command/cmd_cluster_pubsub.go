@@ -18,11 +18,11 @@ func (c *command) usesNonShardChannels() bool {
 }
 
 // channelsSpanGroups reports whether all nodes relay messages to other groups.
-func (s *Session) channelsSpanGroups() bool { return s.ns.format >= rpc.FormatClusterPubSub }
+func (b *boundNamespace) channelsSpanGroups() bool { return b.format >= rpc.FormatClusterPubSub }
 
 // noteClusterSubscriber records that a session in cluster mode is about to subscribe, if cmd does that.
 func (s *Session) noteClusterSubscriber(cmd *command) {
-	if (cmd.Name == "subscribe" || cmd.Name == "psubscribe") && s.channelsSpanGroups() && !s.handoff.balanced {
+	if (cmd.Name == "subscribe" || cmd.Name == "psubscribe") && s.ns.channelsSpanGroups() && !s.handoff.balanced {
 		s.clusterSubscriber.Store(true)
 	}
 }

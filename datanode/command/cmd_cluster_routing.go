@@ -125,7 +125,7 @@ func (c *candidate) mayRunOnThisNode(slot int) bool {
 	flags := c.cmd.Flags
 	switch {
 	case c.session.onNonOwnerShard(c.handle):
-		return c.cmd.runsOnNonOwnerShard() || c.cmd.usesNonShardChannels() && c.session.channelsSpanGroups()
+		return c.cmd.runsOnNonOwnerShard() || c.cmd.usesNonShardChannels() && c.session.ns.channelsSpanGroups()
 	case c.primary:
 		return true
 	case flags&(family.FlagWrite|family.FlagWatch) != 0, c.cmd.MayBlock(c.args), flags&family.FlagScript != 0 && c.scriptWrites():
@@ -153,7 +153,7 @@ func (c *candidate) redirectError(slot int) string {
 	if slot == noSlot {
 		slot = shards.first.Slots.First
 	}
-	host, port := topology.SplitAddress(c.session.primaryAddress(v, v.Group(shards.ofSlot(slot).Owner())))
+	host, port := topology.SplitAddress(c.session.Peer.primaryAddress(v, v.Group(shards.ofSlot(slot).Owner())))
 	if host == "" {
 		return string(errClusterDown)
 	}

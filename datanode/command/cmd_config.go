@@ -26,14 +26,14 @@ func fixedSettings(c *Ctx) *config.Fixed {
 		Fsyncs: ns.Durability == atollpb.Durability_DURABILITY_LOCAL || ns.Durability == atollpb.Durability_DURABILITY_DURABLE,
 	}
 	_, f.Port, _ = net.SplitHostPort(c.ex.node.Facts().RESPAddr)
-	f.MaxMemory, f.Policy = s.maxmemory()
+	f.MaxMemory, f.Policy = s.auth.maxmemory()
 	return f
 }
 
 // maxmemory returns the settings of the session's namespace that stand for Redis' maxmemory and maxmemory-policy: the
 // hard limit on bytes, or 0 without one, and the name of the eviction policy.
-func (s *Session) maxmemory() (bytes int64, policy string) {
-	ns := s.auth.view.Namespace(s.auth.grant.NamespaceID)
+func (a *authState) maxmemory() (bytes int64, policy string) {
+	ns := a.view.Namespace(a.grant.NamespaceID)
 	if ns.Limits != nil {
 		bytes = int64(min(ns.Limits.Bytes.Hard, math.MaxInt64))
 	}

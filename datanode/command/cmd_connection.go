@@ -97,7 +97,7 @@ func (c *Ctx) authenticate(name string, secret []byte) bool {
 	if !c.routeAuth(v, g) {
 		return false
 	}
-	if st := c.ex.namespaceState(g.NamespaceID); !c.ex.joinNamespace(c.Session, st, &g, c.ex.connectionsMax(v, g.NamespaceID)) {
+	if st := c.ex.namespaceState(g.NamespaceID); !st.join(c.Session, &g, c.ex.connectionsMax(v, g.NamespaceID)) {
 		st.counters.Add(stats.Limited, 1)
 		st.usage.MarkForReport()
 		c.Fail(errLimitConns)
@@ -147,12 +147,12 @@ func hello(c *Ctx) {
 		return
 	}
 	if o.setName {
-		c.Session.setName(o.clientName)
+		c.Session.info.setName(o.clientName)
 	}
 	if o.proto != 0 {
 		c.Session.setProto(o.proto)
 	}
-	mode, role := c.Session.redisMode(), "master"
+	mode, role := c.Session.ns.redisMode(), "master"
 	switch {
 	case sentinel:
 		mode, role = "sentinel", ""
@@ -312,7 +312,7 @@ func reset(c *Ctx) {
 	s.script.debug, s.replconf = false, rdbexport.Options{}
 	s.selectDB(0)
 	s.setProto(2)
-	s.setName("")
+	s.info.setName("")
 	s.noTouch.Store(false)
 	s.info.mu.Lock()
 	s.info.noEvict = false

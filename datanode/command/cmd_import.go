@@ -364,7 +364,7 @@ func (a *applier) apply(args [][]byte) (refusal string) {
 		cand.prepareScript(&p)
 	}
 	if c.Session.ns.restrictions != nil {
-		c.ex.checkLimits(c.scratch, c.Session, &p, &redcon.Command{Args: args})
+		c.scratch.checkLimits(c.Session, &p, &redcon.Command{Args: args})
 		if p.kind == kindRefused {
 			return p.refusal
 		}

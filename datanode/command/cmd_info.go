@@ -84,7 +84,7 @@ func (w *infoWriter) reply(sections []info.Section) {
 // instead, which would take quadratic time if every connection sends INFO.
 func (w *infoWriter) namespaces(yield func(*namespaceState) bool) {
 	if w.Admin {
-		w.ex.namespaceStates(yield)
+		w.ex.stats.namespaceStates(yield)
 	} else {
 		yield(w.Session.ns.state)
 	}
@@ -114,7 +114,7 @@ func (w *infoWriter) storeNamespace() *store.Namespace {
 
 func (w *infoWriter) server() {
 	w.Server(info.Server{
-		RedisVersion: redisVersion, AtollVersion: w.ex.version, FormatVersion: w.Session.ns.format, Mode: w.Session.redisMode(),
+		RedisVersion: redisVersion, AtollVersion: w.ex.version, FormatVersion: w.Session.ns.format, Mode: w.Session.ns.redisMode(),
 		RunID: w.facts.Incarnation, Addr: w.facts.RESPAddr, Started: w.ex.started, Now: w.Env.Clock(),
 	})
 }
@@ -158,7 +158,7 @@ func (w *infoWriter) memory() {
 		ScriptBytes:  w.sum(func(st *namespaceState) int { _, bytes := st.scripts.Size(); return bytes }),
 		LibraryBytes: w.sum(func(st *namespaceState) int { _, bytes := st.libraries.Size(); return bytes }),
 	}
-	m.Limit, m.Policy = w.Session.maxmemory()
+	m.Limit, m.Policy = w.Session.auth.maxmemory()
 	m.Scripts, _ = w.Session.ns.state.scripts.Size()
 	if set := w.functions(); set != nil {
 		m.Functions, m.Libraries, m.FunctionsKnown = set.FunctionCount(), set.LibraryCount(), true

@@ -23,14 +23,16 @@ func latencySpec() family.Spec {
 		}}
 }
 
-func latencyHistory(c *Ctx) { c.ex.stats.latency.WriteHistory(c.Out, c.Session.scopeID(), c.Args[2]) }
+func latencyHistory(c *Ctx) {
+	c.ex.stats.latency.WriteHistory(c.Out, c.Session.auth.scopeID(), c.Args[2])
+}
 
-func latencyLatest(c *Ctx) { c.ex.stats.latency.WriteLatest(c.Out, c.Session.scopeID()) }
+func latencyLatest(c *Ctx) { c.ex.stats.latency.WriteLatest(c.Out, c.Session.auth.scopeID()) }
 
-func latencyReset(c *Ctx) { c.Out.Int(c.ex.stats.latency.Reset(c.Session.scopeID(), c.Args[2:])) }
+func latencyReset(c *Ctx) { c.Out.Int(c.ex.stats.latency.Reset(c.Session.auth.scopeID(), c.Args[2:])) }
 
 func latencyGraph(c *Ctx) {
-	text, ok := c.ex.stats.latency.Graph(c.Session.scopeID(), c.Args[2])
+	text, ok := c.ex.stats.latency.Graph(c.Session.auth.scopeID(), c.Args[2])
 	if !ok {
 		c.Out.Error("ERR No samples available for event '" + printable(c.Args[2], 128) + "'")
 		return
@@ -39,7 +41,7 @@ func latencyGraph(c *Ctx) {
 }
 
 func latencyDoctor(c *Ctx) {
-	c.Out.Verbatim("txt", c.ex.stats.latency.Doctor(c.Session.scopeID(), c.ex.tunables.LatencyMS.Load()))
+	c.Out.Verbatim("txt", c.ex.stats.latency.Doctor(c.Session.auth.scopeID(), c.ex.tunables.LatencyMS.Load()))
 }
 
 // latencyHistogram implements LATENCY HISTOGRAM for the named commands and their subcommands, or for all commands if

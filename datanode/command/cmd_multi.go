@@ -101,7 +101,7 @@ func (s *Session) restoreSettings(to connSettings) {
 	s.selectDB(to.db)
 	s.setProto(to.proto)
 	s.output.mode = to.replies
-	s.setName(to.name)
+	s.info.setName(to.name)
 	s.setTracking(to.tracking)
 }
 

@@ -121,7 +121,7 @@ func (c *Ctx) primaryAddress() (host string, port int64) {
 	} else if c.handle.Primary() {
 		return "", 0
 	}
-	host, text := topology.SplitAddress(c.Session.primaryAddress(c.handle.View(), group))
+	host, text := topology.SplitAddress(c.Session.Peer.primaryAddress(c.handle.View(), group))
 	port, _ = datatype.ParseInt([]byte(text))
 	return host, port
 }

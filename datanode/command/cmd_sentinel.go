@@ -89,7 +89,7 @@ func sentinelAddress(c *Ctx) {
 // sentinelMasters implements SENTINEL MASTERS. On the data port it refuses StackExchange.Redis, which sends the command
 // as a probe and treats any server that answers as a Sentinel without data.
 func sentinelMasters(c *Ctx) {
-	if !c.Session.Peer.Sentinel && c.Session.isStackExchange() {
+	if !c.Session.Peer.Sentinel && c.Session.info.isStackExchange() {
 		c.Out.Error(unknownCommand(c.Args))
 		return
 	}
@@ -108,10 +108,10 @@ func sentinelMasters(c *Ctx) {
 
 // isStackExchange reports whether the client is StackExchange.Redis. Its newer versions set the library name, and older
 // versions only the connection name.
-func (s *Session) isStackExchange() bool {
-	s.info.mu.Lock()
-	defer s.info.mu.Unlock()
-	return s.info.libName == "SE.Redis" || strings.Contains(s.info.name, "(SE.Redis-v")
+func (i *clientInfoState) isStackExchange() bool {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	return i.libName == "SE.Redis" || strings.Contains(i.name, "(SE.Redis-v")
 }
 
 func sentinelMaster(c *Ctx) {
@@ -130,7 +130,7 @@ func sentinelReplicas(c *Ctx) {
 func sentinelOthers(c *Ctx) {
 	switch g := c.groupForMasterName(); {
 	case g == nil:
-	case c.Session.isStackExchange(): // It would connect to the listed nodes and expect Sentinels, not data servers.
+	case c.Session.info.isStackExchange(): // It would connect to the listed nodes and expect Sentinels, not data servers.
 		c.Out.Array(0)
 	default:
 		sentinel.WriteSentinels(c.Out, g, c.Session.Peer.Sentinel)

@@ -12,11 +12,11 @@ var slowShown = redact.Limits{Count: 32, Bytes: 128}
 
 // scopeID returns the key of the session's slow log, latency events and pauses. It is adminScope for an admin, and
 // otherwise the id of the session's namespace.
-func (s *Session) scopeID() uint64 {
-	if s.auth.grant.IsAdmin() {
+func (a *authState) scopeID() uint64 {
+	if a.grant.IsAdmin() {
 		return adminScope
 	}
-	return s.auth.grant.NamespaceID
+	return a.grant.NamespaceID
 }
 
 // adminScope takes the place of a namespace's id for the slow log, latency events and pauses of admins. No namespace
@@ -52,7 +52,7 @@ func slowlogGet(c *Ctx) {
 			return
 		}
 	}
-	c.ex.stats.slow.WriteReply(c.Out, c.Session.scopeID(), count, c.namespaceName)
+	c.ex.stats.slow.WriteReply(c.Out, c.Session.auth.scopeID(), count, c.namespaceName)
 }
 
 // namespaceName returns the name of a namespace, or "" if it has been deleted.
@@ -63,9 +63,9 @@ func (c *Ctx) namespaceName(id uint64) string {
 	return ""
 }
 
-func slowlogLen(c *Ctx) { c.Out.Int(int64(c.ex.stats.slow.Len(c.Session.scopeID()))) }
+func slowlogLen(c *Ctx) { c.Out.Int(int64(c.ex.stats.slow.Len(c.Session.auth.scopeID()))) }
 
 func slowlogReset(c *Ctx) {
-	c.ex.stats.slow.Reset(c.Session.scopeID())
+	c.ex.stats.slow.Reset(c.Session.auth.scopeID())
 	c.Out.OK()
 }

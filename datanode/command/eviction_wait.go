@@ -254,7 +254,7 @@ func (e *Executor) evictUntilReserved(ctx context.Context, s *Session, c *evicti
 			continue
 		case err == nil, errors.Is(err, store.ErrLocked):
 		case errors.Is(err, store.ErrNoVictim) && reserved != need && !forOthers: // Other writes may bring victims.
-		case errors.Is(err, eviction.ErrNotEvicting) && e.WritesPaused(s.ns.state.id) && !e.pauses.Applies(s.scopeID(), e.env.NowMS()):
+		case errors.Is(err, eviction.ErrNotEvicting) && e.WritesPaused(s.ns.state.id) && !e.pauses.Applies(s.auth.scopeID(), e.env.NowMS()):
 			// CLIENT PAUSE stops eviction but not an admin's session, so the write waits here for the pause to end.
 		default:
 			return err

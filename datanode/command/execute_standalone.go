@@ -13,7 +13,7 @@ func (e *Executor) executeStandalone(ctx context.Context, s *Session, handle Sto
 	began, sc := e.elapsed(), s.scratch.get()
 	if s.ns.restrictions != nil {
 		sc.nowNS = e.env.Clock().UnixNano()
-		e.checkLimits(sc, s, p, &cmds[0])
+		sc.checkLimits(s, p, &cmds[0])
 	}
 	c := Ctx{Env: e.env, ex: e, handle: handle, ctx: ctx}
 	c.Client = &c

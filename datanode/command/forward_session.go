@@ -41,14 +41,14 @@ type primarySessionState struct {
 
 // resetPrimarySession closes the client's session on the primary, and forgets the keys that it watched.
 func (s *Session) resetPrimarySession() {
-	s.closePrimarySession()
+	s.primary.closeSession()
 	s.primary.watches, s.primary.bytes, s.primary.lost = 0, 0, false
 }
 
-func (s *Session) closePrimarySession() {
-	if s.primary.session != nil {
-		s.primary.session.Close()
-		s.primary.session = nil
+func (p *primarySessionState) closeSession() {
+	if p.session != nil {
+		p.session.Close()
+		p.session = nil
 	}
 }
 
@@ -89,7 +89,7 @@ func (e *Executor) executeOnPrimary(ctx context.Context, s *Session, cmds []redc
 	}
 	s.resetClientCaching(p.cmd)
 	if s.primary.watches == 0 {
-		s.closePrimarySession()
+		s.primary.closeSession()
 	}
 	p.end = s.Out.Len()
 	if e.sessions.monitors.Active() {
@@ -173,7 +173,7 @@ func (e *Executor) shouldRetryCall(s *Session, p *planned, args [][]byte, g *ato
 		e.outage.End()
 		return false
 	}
-	s.closePrimarySession()
+	s.primary.closeSession()
 	s.primary.lost = s.primary.watches > 0
 	if errors.Is(err, ErrSessionsUnsupported) || isOverBudget(err) || s.conn.hurried.Load() || s.conn.closed.Load() || !e.isSafeToRepeat(s, p, args, err) {
 		return false

@@ -205,7 +205,7 @@ func (f *ForwardedSession) authenticate(from ForwardOrigin) (r ForwardReply, ok 
 	}
 	defer handle.Release()
 	v := handle.View()
-	grant, ok := f.ex.grantOf(v, from)
+	grant, ok := from.grantIn(v, f.ex.env.NowMS())
 	if !ok {
 		return errorReply(errRevoked), false
 	}

@@ -114,7 +114,7 @@ func (e *Executor) admitForwardedWrite(s *Session, handle StoreHandle, p *planne
 	switch {
 	case p.kind == kindStandalone || p.kind == kindPlain || p.kind == kindData && p.cmd.Flags&(family.FlagWrite|family.FlagScript) == 0:
 		s.forwarded.refused = refusedNotWrite
-	case e.pauses.Any() && e.pauses.Applies(s.scopeID(), e.env.NowMS()):
+	case e.pauses.Any() && e.pauses.Applies(s.auth.scopeID(), e.env.NowMS()):
 		s.forwarded.refused = refusedPaused
 	default:
 		s.forwarded.epoch = handle.Store().Applied().Epoch
@@ -134,7 +134,7 @@ func (f *Forwarder) authenticate(s *Session, from ForwardOrigin, args [][]byte) 
 	}
 	defer handle.Release()
 	v := handle.View()
-	g, ok := e.grantOf(v, from)
+	g, ok := from.grantIn(v, e.env.NowMS())
 	switch {
 	case !ok:
 		return errorReply(errRevoked), false
@@ -149,12 +149,12 @@ func (f *Forwarder) authenticate(s *Session, from ForwardOrigin, args [][]byte) 
 	return ForwardReply{}, true
 }
 
-// grantOf returns the rights that a forwarded client's token has in view v.
-func (e *Executor) grantOf(v *tenant.View, from ForwardOrigin) (g tenant.Grant, ok bool) {
+// grantIn returns the rights that a forwarded client's token has in view v.
+func (from ForwardOrigin) grantIn(v *tenant.View, nowMS int64) (g tenant.Grant, ok bool) {
 	if from.TokenID == "" {
 		g, ok = v.AnonymousGrant()
 	} else {
-		g, ok = v.TokenGrant(from.TokenID, e.env.NowMS())
+		g, ok = v.TokenGrant(from.TokenID, nowMS)
 	}
 	return g, ok && g.NamespaceID == from.NamespaceID
 }
@@ -178,7 +178,7 @@ type forwardedState struct {
 // command. client is nil if the replica runs an earlier release.
 func (s *Session) adoptClientState(client *atollpb.ForwardClient) {
 	s.Peer.Remote, s.forwarded.took, s.forwarded.scriptCost = client.GetAddr(), 0, ScriptCost{}
-	s.setName(client.GetName())
+	s.info.setName(client.GetName())
 	s.noTouch.Store(client.GetNoTouch())
 	if limit := int(min(client.GetReplyBytesMax(), math.MaxInt)); limit != s.output.bytesMax {
 		proto := s.Out.Proto()

@@ -127,7 +127,7 @@ func (r *quotaReservation) release() {
 
 // checkLimits checks a planned command against the namespace's limits and read-only state, and marks the command as
 // refused if it violates them.
-func (e *Executor) checkLimits(sc *scratch, s *Session, p *planned, cmd *redcon.Command) {
+func (sc *scratch) checkLimits(s *Session, p *planned, cmd *redcon.Command) {
 	refusal := noRefusal
 	switch {
 	case p.limitsChecked: // The batch was split and is being retried. The rates are already charged.
@@ -179,7 +179,7 @@ func (r *restrictions) chargeRates(s *Session, cmd *command, c *redcon.Command, 
 	// A forwarded command was charged on the client's node, and a blocked or queued command when it arrived. EXEC and
 	// DISCARD are covered by the commands that they have queued. A command that has waited for eviction was charged on
 	// its first attempt.
-	if !s.countsTowardsUsage() || s.prepaid || cmd.exemptFromRateLimits(len(c.Raw)) || s.block.waiter.Load() != nil || s.room.active || s.multi.running ||
+	if !s.kind.countsTowardsUsage() || s.prepaid || cmd.exemptFromRateLimits(len(c.Raw)) || s.block.waiter.Load() != nil || s.room.active || s.multi.running ||
 		s.multi.open && (cmd.Name == "exec" || cmd.Name == "discard") {
 		return noRefusal
 	}

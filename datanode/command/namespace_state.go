@@ -93,8 +93,8 @@ func (e *Executor) namespaceState(id uint64) *namespaceState {
 }
 
 // namespaceStates yields the states of all namespaces, in no particular order.
-func (e *Executor) namespaceStates(yield func(*namespaceState) bool) {
-	e.stats.namespaces.Range(func(_, st any) bool { return yield(st.(*namespaceState)) })
+func (n *nodeStats) namespaceStates(yield func(*namespaceState) bool) {
+	n.namespaces.Range(func(_, st any) bool { return yield(st.(*namespaceState)) })
 }
 
 // connectionsMax returns how many connections a namespace may have on this node, or 0 if only max-clients limits them.
@@ -110,10 +110,10 @@ func (e *Executor) connectionsMax(v *tenant.View, namespace uint64) uint64 {
 	return all - all/8
 }
 
-// joinNamespace adds the session to a namespace's connections, and removes it from its previous namespace. It returns
+// join adds the session to a namespace's connections, and removes it from its previous namespace. It returns
 // false if the namespace already has limit connections; 0 means no limit. Forwarded and internal sessions are not
 // counted.
-func (e *Executor) joinNamespace(s *Session, st *namespaceState, g *tenant.Grant, limit uint64) bool {
+func (st *namespaceState) join(s *Session, g *tenant.Grant, limit uint64) bool {
 	as := membership{g.TokenID, g.IsAdmin()}
 	if s.kind != sessionClient || (s.member.of == st && s.member.as == as) {
 		return true
@@ -224,8 +224,8 @@ func (e *Executor) CloseSessionsIfViewStale() {
 		return
 	}
 	ended := 0
-	for st := range e.namespaceStates {
-		for _, s := range st.sessionsWhere((*Session).hasToken) {
+	for st := range e.stats.namespaceStates {
+		for _, s := range st.sessionsWhere(func(s *Session) bool { return s.info.hasToken() }) {
 			s.Close()
 			ended++
 		}

@@ -293,7 +293,7 @@ func (e *Executor) HandleNamespaceMoves(v *tenant.View, namespaces []uint64, all
 		}
 	}
 	if all {
-		for st := range e.namespaceStates {
+		for st := range e.stats.namespaceStates {
 			e.handleNamespaceMove(v, st)
 		}
 	}

@@ -135,7 +135,7 @@ func (e *Executor) canRetry(s *Session, again time.Time) (yes bool, other <-chan
 	defer handle.Release()
 	_, other = handle.Store().WatchRole()
 	if handle.Primary() {
-		return s.acceptsWrites(handle.Store()), other
+		return s.ns.acceptsWrites(handle.Store()), other
 	}
 	return outage.TermOf(handle.Group()) != s.request.refusedBy || !e.env.Clock().Before(again), other
 }
@@ -155,7 +155,7 @@ func (e *Executor) awaitPromotion(ctx context.Context, s *Session) error {
 				return err
 			}
 			role, roleChanged := handle.Store().WatchRole()
-			primary, accepts := handle.Primary(), s.acceptsWrites(handle.Store())
+			primary, accepts := handle.Primary(), s.ns.acceptsWrites(handle.Store())
 			handle.Release()
 			switch {
 			case primary && accepts:
@@ -170,6 +170,6 @@ func (e *Executor) awaitPromotion(ctx context.Context, s *Session) error {
 }
 
 // acceptsWrites reports whether a primary's store is ready for the writes of the session's namespace.
-func (s *Session) acceptsWrites(st *store.Store) bool {
-	return !isPrimaryChange(st.CheckWritable()) && !st.AwaitingReplicas(s.ns.durability)
+func (b *boundNamespace) acceptsWrites(st *store.Store) bool {
+	return !isPrimaryChange(st.CheckWritable()) && !st.AwaitingReplicas(b.durability)
 }

@@ -98,7 +98,7 @@ type unconfirmedBatch struct {
 // should count as committed until the next epoch decides. The caller must then call resolveUnconfirmed after it has
 // released the store handle. A command that stays blocked is excluded: it has no reply yet, so an error would take the
 // place of its later reply.
-func (e *Executor) deferUnconfirmed(sc *scratch, parts []batchPart, handle StoreHandle, err error) bool {
+func (sc *scratch) deferUnconfirmed(parts []batchPart, handle StoreHandle, err error) bool {
 	s := parts[0].session
 	if sc.crossConnection || s.outcome.reason == waitKeys || !endedByEpochChange(handle, err) || sc.tx.LogIndex() == 0 {
 		return false

@@ -68,7 +68,7 @@ func (e *Executor) resumeSubscriptions(s *Session, v *tenant.View, list *atollpb
 		List: list, Placement: s.ns.homePlacement(), FromPreviousPlacement: formerGroup != 0 && formerPlacement == list.GetPlacedBy(),
 		Epoch: group.GetEpoch(), FromPreviousEpoch: position.IsPreviousEpoch(group, list.GetEpoch()),
 		Admit: func(kind pubsub.Kind, names [][]byte) bool {
-			return !s.place.foreign && s.maySubscribe(kind, names) && c.admitSubscriptions(h, kind, names) == ""
+			return !s.place.foreign && s.auth.maySubscribe(kind, names) && c.admitSubscriptions(h, kind, names) == ""
 		},
 	}
 	if !s.pubsub.ResumeSubscriptions(h, arrival) {

@@ -21,7 +21,7 @@ func (h sessionHandle) Closed() bool              { return h.s.conn.closed.Load(
 func (h sessionHandle) UsesTLS() bool             { return h.s.Peer.TLS }
 func (h sessionHandle) FollowsPrimary() bool      { return h.s.place.epoch.Load() != 0 }
 func (h sessionHandle) PlacementRevision() uint64 { return h.s.ns.homePlacement().GetPlacedBy() }
-func (h sessionHandle) NamespaceID() uint64       { return h.s.sharedGrant().NamespaceID }
+func (h sessionHandle) NamespaceID() uint64       { return h.s.info.sharedGrant().NamespaceID }
 func (h sessionHandle) Subscribed() bool          { return h.s.Subscribed() }
 
 func (h sessionHandle) Rules() *acl.Rules {
@@ -34,7 +34,7 @@ func (h sessionHandle) Rules() *acl.Rules {
 // EventsOnly is true for the subscriptions that the rules may have allowed only for the sake of Sentinel clients.
 func (h sessionHandle) EventsOnly(kind pubsub.Kind, name []byte) bool {
 	names := [][]byte{name}
-	return h.s.auth.grant.Rules != nil && (h.s.Peer.Sentinel || areSentinelEvents(names) && !h.s.maySubscribe(kind, names))
+	return h.s.auth.grant.Rules != nil && (h.s.Peer.Sentinel || areSentinelEvents(names) && !h.s.auth.maySubscribe(kind, names))
 }
 
 // initPushState gives the parts of a new session their handle.

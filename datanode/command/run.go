@@ -267,7 +267,7 @@ func (e *Executor) callSessionCommands(sc *scratch, part *batchPart, room int, o
 		}
 		p := &part.plan[i]
 		if s.ns.restrictions != nil && p.kind != kindRefused {
-			if e.checkLimits(sc, s, p, &part.cmds[i]); s.attemptStopped() {
+			if sc.checkLimits(s, p, &part.cmds[i]); s.attemptStopped() {
 				return false, nil
 			}
 			if part.isMulti && p.kind == kindRefused {

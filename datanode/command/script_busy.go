@@ -51,11 +51,6 @@ func (e *Executor) delayBehindBusyScripts(s *Session, plan []planned, cmds []red
 	return waitFor(s.ns.state.long.OldestStart(e.elapsed()), s.request.lockFreed, lockRetryInterval)
 }
 
-// busyReplyThreshold returns the busy-reply-threshold setting.
-func (e *Executor) busyReplyThreshold() time.Duration {
-	return time.Duration(e.tunables.BusyMS.Load()) * time.Millisecond
-}
-
 // findBlockingScript calls longscript.List.FindLockHolder for a command or, for EXEC, for each queued command.
 func (e *Executor) findBlockingScript(s *Session, p *planned, args [][]byte) (since time.Duration, changed <-chan struct{}) {
 	ls, shard := &s.ns.state.long, cmp.Or(p.shard, s.ns.shard).ID

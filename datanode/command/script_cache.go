@@ -10,6 +10,6 @@ func (st *namespaceState) scriptCaches() scriptcache.Caches {
 // newScriptPool returns the pool of the script caches of the executor's namespaces.
 func newScriptPool(e *Executor) scriptcache.Pool {
 	return scriptcache.Pool{Budget: e.budget, Bytes: &e.stats.scripts, Namespaces: func(yield func(scriptcache.Caches) bool) {
-		e.namespaceStates(func(st *namespaceState) bool { return yield(st.scriptCaches()) })
+		e.stats.namespaceStates(func(st *namespaceState) bool { return yield(st.scriptCaches()) })
 	}}
 }

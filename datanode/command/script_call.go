@@ -207,7 +207,7 @@ func (h *scriptCall) Call(args [][]byte, out *family.Reply) (err error) {
 	}
 	h.cmd.Args = args
 	if s.ns.restrictions != nil {
-		if c.ex.checkLimits(c.scratch, s, p, &h.cmd); p.kind == kindRefused {
+		if c.scratch.checkLimits(s, p, &h.cmd); p.kind == kindRefused {
 			return Error(p.refusal)
 		}
 	}

@@ -19,7 +19,7 @@ func (c *Ctx) chargeScript(called ScriptCost, reply int) {
 	switch s := c.Session; {
 	case s.kind == sessionRouted:
 		reportScriptCost(s, called)
-	case !s.countsTowardsUsage(): // A replica has forwarded the script. It gets the cost with the reply, and applies the rate limits.
+	case !s.kind.countsTowardsUsage(): // A replica has forwarded the script. It gets the cost with the reply, and applies the rate limits.
 		s.forwarded.scriptCost.add(called)
 	default:
 		c.ex.chargeScriptCost(s, called)

@@ -49,7 +49,7 @@ func (e *Executor) HandleTopologyChanges(v *tenant.View) {
 	for _, session := range e.sessions.All() {
 		// A demoted node can still answer Sentinel queries, so Sentinel clients stay connected. Sessions that follow
 		// the primary are handed off. The grant is read first, because that orders the check after the session's setup.
-		if g := session.sharedGrant(); cutOff || g.Valid() && !session.Peer.Sentinel && !session.followsPrimary(&g) {
+		if g := session.info.sharedGrant(); cutOff || g.Valid() && !session.Peer.Sentinel && !session.followsPrimary(&g) {
 			e.disconnector.CloseSoon(session, now)
 		}
 	}

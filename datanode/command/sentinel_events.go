@@ -17,7 +17,7 @@ func newAnnouncer(e *Executor) *sentinel.Announcer[*pubsub.Hub] {
 		MasterNames: e.limits.SentinelNames,
 		Status:      func() *topology.Status { return topologyStatus(e.node.Facts(), e.disconnector.IsLeaseLost()) },
 		Namespaces: func(yield func(uint64, sentinel.Audience[*pubsub.Hub]) bool) {
-			e.namespaceStates(func(st *namespaceState) bool { return yield(st.id, st.sentinelAudience()) })
+			e.stats.namespaceStates(func(st *namespaceState) bool { return yield(st.id, st.sentinelAudience()) })
 		},
 		NewHub: func() *pubsub.Hub {
 			h := new(pubsub.Hub)

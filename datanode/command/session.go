@@ -188,7 +188,7 @@ func (s *Session) Touch(now time.Time) { s.activity.lastActiveMS.Store(now.UnixM
 // token has expired, if the token or its namespace was deleted, or if the token's rules no longer allow a subscription, the
 // MONITOR mode or the export of the session. It is true for an unauthenticated session. Any goroutine may call CredentialsValid.
 func (s *Session) CredentialsValid(v *tenant.View, nowMS int64) bool {
-	g := s.sharedGrant()
+	g := s.info.sharedGrant()
 	if !g.Valid() || s.routed.servesAPI() {
 		return true
 	}
@@ -208,8 +208,8 @@ func (s *Session) group() *atollpb.Group {
 }
 
 // hasToken reports whether the session has authenticated with a token. Any goroutine may call it.
-func (s *Session) hasToken() bool {
-	g := s.sharedGrant()
+func (i *clientInfoState) hasToken() bool {
+	g := i.sharedGrant()
 	return g.Valid() && g.TokenID != ""
 }
 

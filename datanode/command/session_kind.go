@@ -28,4 +28,4 @@ func (s *Session) mayBlock() bool {
 }
 
 // countsTowardsUsage reports whether this node counts the session's commands towards the namespace's usage and rates.
-func (s *Session) countsTowardsUsage() bool { return s.kind == sessionClient || s.kind == sessionAPI }
+func (k sessionKind) countsTowardsUsage() bool { return k == sessionClient || k == sessionAPI }

@@ -115,7 +115,7 @@ func (e *Executor) applyGrant(s *Session, v *tenant.View, g tenant.Grant) {
 		s.ns.state = e.namespaceState(g.NamespaceID)
 		s.writes.clearReadBarrier()
 	}
-	e.joinNamespace(s, s.ns.state, &g, 0) // This does nothing if authenticate has already joined.
+	s.ns.state.join(s, &g, 0) // This does nothing if authenticate has already joined.
 	if g.Rules != nil && g.Rules != s.auth.grant.Rules {
 		e.warnOfInvalidRules(v.Token(g.TokenID))
 	}
@@ -124,7 +124,7 @@ func (e *Executor) applyGrant(s *Session, v *tenant.View, g tenant.Grant) {
 	s.ns.configure(ns)
 	s.ns.format, s.ns.clusterMode = v.FormatVersion(), s.usesClusterMode(ns)
 	e.applyPlacement(s, v, ns, entered)
-	e.shareGrant(s, g, ns.Name)
+	e.sessions.shareGrant(s, g, ns.Name)
 	if tracked != nil { // Tracking goes on, but the client's cache holds keys of the old namespace.
 		s.setTracking(tracked)
 		s.tracking.InvalidateAll()
@@ -134,13 +134,13 @@ func (e *Executor) applyGrant(s *Session, v *tenant.View, g tenant.Grant) {
 // shareGrant makes the session's new namespace and role visible to other goroutines. If the session is in MONITOR
 // mode, the lines that it was allowed to see so far are sent before the current command's reply. All later lines are
 // filtered by the new permissions.
-func (e *Executor) shareGrant(s *Session, g tenant.Grant, namespace string) {
+func (r *Registry) shareGrant(s *Session, g tenant.Grant, namespace string) {
 	s.info.mu.Lock()
 	entered := s.info.grant.NamespaceID != g.NamespaceID
 	s.info.grant, s.info.namespace, s.info.shards, s.info.revision = g, namespace, s.ns.shards, s.place.admission.Revision
 	s.info.mu.Unlock()
 	if s.monitoring.Load() {
-		e.sessions.monitors.SetGrant(&s.push, g)
+		r.monitors.SetGrant(&s.push, g)
 		if entered {
 			s.push.DrainAndPause(s.Out)
 		}

@@ -28,7 +28,7 @@ type routedState struct {
 func beginRouted(e *Executor, s *Session, v *tenant.View, state *atollpb.HandoffSession) error {
 	s.kind, s.handoff.allowed = sessionRouted, false
 	s.routed.origin.Store(state.Routed)
-	s.setName(state.GetName())
+	s.info.setName(state.GetName())
 	if api := state.Routed.Api; api != nil && v.Namespace(api.NamespaceId) != nil {
 		s.auth.signedIn = api.SignedIn
 		e.applyAPIGrant(s, v, tenant.Grant{NamespaceID: api.NamespaceId, TokenID: state.GetTokenId(), Role: api.Role})

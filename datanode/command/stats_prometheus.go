@@ -73,7 +73,7 @@ func NewNamespaceMetrics(source func() MetricsSource, limit int) *NamespaceMetri
 			return metrics.Source{}
 		}
 		namespaces := func(yield func(uint64, *metrics.Namespace) bool) {
-			s.Executor.namespaceStates(func(st *namespaceState) bool {
+			s.Executor.stats.namespaceStates(func(st *namespaceState) bool {
 				return yield(st.id, &metrics.Namespace{Counters: &st.counters, Sessions: st.sessionCount(), HeavyNanos: st.usage.HeavyNanos()})
 			})
 		}

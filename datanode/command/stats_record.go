@@ -57,7 +57,7 @@ func (n *nodeStats) countCommands(s *Session, plan []planned, each time.Duration
 // usageCounters returns the counters of the session's namespace, or nil if the session's commands don't count there.
 // If a replica has forwarded a command, the replica counts it for the namespace.
 func (s *Session) usageCounters() *stats.Namespace {
-	if s.ns.state == nil || !s.countsTowardsUsage() {
+	if s.ns.state == nil || !s.kind.countsTowardsUsage() {
 		return nil
 	}
 	return &s.ns.state.counters
@@ -119,7 +119,7 @@ func (n *nodeStats) countTraffic(s *Session, cmds []redcon.Command, out, refused
 		return
 	}
 	st.usage.MarkForReport()
-	if !s.countsTowardsUsage() {
+	if !s.kind.countsTowardsUsage() {
 		return
 	}
 	in := 0
@@ -203,13 +203,13 @@ func (n *nodeStats) recordSlow(s *Session, cmd *command, args [][]byte, took tim
 		for a := range slowShown.DisplayArgs(cmd.full, args) {
 			entry.Args = append(entry.Args, string(a))
 		}
-		n.slow.Add(s.scopeID(), entry, keep)
+		n.slow.Add(s.auth.scopeID(), entry, keep)
 	}
 	if ms := n.tunables.LatencyMS.Load(); ms > 0 && took.Milliseconds() >= ms {
 		event := "command"
 		if cmd.Flags&family.FlagFast != 0 {
 			event = "fast-command"
 		}
-		n.latency.Add(s.scopeID(), event, now, took.Milliseconds())
+		n.latency.Add(s.auth.scopeID(), event, now, took.Milliseconds())
 	}
 }

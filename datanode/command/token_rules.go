@@ -128,7 +128,7 @@ func (sc *scratch) flushDenials(e *Executor) {
 // logAuthFailure logs a refused AUTH or HELLO. The entry goes to the session's own namespace if it has one, and otherwise
 // to the namespace that the secret or the name belongs to. A user name doesn't tell, because namespaces may have the same.
 func (c *Ctx) logAuthFailure(v *tenant.View, name string, secret []byte) {
-	scope := c.Session.scopeID()
+	scope := c.Session.auth.scopeID()
 	if !c.Session.auth.grant.Valid() {
 		if t := v.TokenBySecret(secret); t != nil {
 			scope = t.NamespaceID
@@ -198,8 +198,8 @@ func checkNewRules(s *Session, g *tenant.Grant) Error {
 }
 
 // maySubscribe reports whether the session's rules allow subscriptions.
-func (s *Session) maySubscribe(kind pubsub.Kind, names [][]byte) bool {
-	return permission.CheckChannels(s.auth.grant.Rules, names, kind == pubsub.Pattern).Reason == permission.Allowed
+func (a *authState) maySubscribe(kind pubsub.Kind, names [][]byte) bool {
+	return permission.CheckChannels(a.grant.Rules, names, kind == pubsub.Pattern).Reason == permission.Allowed
 }
 
 // warnOfInvalidRules logs, once for each token, that this node can't parse its rules. t may be nil.

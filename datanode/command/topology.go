@@ -14,6 +14,6 @@ func topologyStatus(f Facts, cutOff bool) *topology.Status {
 }
 
 // primaryAddress returns the address at which the session's client reaches a group's primary, or "" if there is none.
-func (s *Session) primaryAddress(v *tenant.View, group *atollpb.Group) string {
-	return topology.ClientAddress(v.Node(group.GetPrimary()), s.Peer.TLS)
+func (p *Peer) primaryAddress(v *tenant.View, group *atollpb.Group) string {
+	return topology.ClientAddress(v.Node(group.GetPrimary()), p.TLS)
 }

@@ -81,9 +81,9 @@ func invalidateSessions(parts []batchPart) {
 
 // invalidateIfStoreReplaced tells all clients with CLIENT TRACKING to drop their caches if a full sync has replaced the
 // node's store. It must be called before any read from the new store.
-func (e *Executor) invalidateIfStoreReplaced(handle StoreHandle) {
-	if e.sessions.tracked.Active() {
-		e.sessions.tracked.InvalidateIfStoreReplaced(handle.Store())
+func (r *Registry) invalidateIfStoreReplaced(handle StoreHandle) {
+	if r.tracked.Active() {
+		r.tracked.InvalidateIfStoreReplaced(handle.Store())
 	}
 }
 
@@ -94,7 +94,7 @@ func (e *Executor) InvalidateAfterFullSync() {
 		return
 	}
 	if handle, err := e.node.Acquire(0); err == nil {
-		e.invalidateIfStoreReplaced(handle)
+		e.sessions.invalidateIfStoreReplaced(handle)
 		handle.Release()
 	}
 }

@@ -57,7 +57,7 @@ const briefWait = time.Second
 // waitRules has a row for each reason to wait.
 var waitRules = [stopReasons]waitRule{
 	waitPause:       {flags: notBegun | closeAtEOF | listed},
-	waitScript:      {timeout: (*Executor).busyReplyThreshold, afterTimeout: errBusy, atShutdown: errClosingSoon, flags: notBegun | listed},
+	waitScript:      {timeout: func(e *Executor) time.Duration { return e.tunables.BusyReplyThreshold() }, afterTimeout: errBusy, atShutdown: errClosingSoon, flags: notBegun | listed},
 	waitSubscribers: {flags: notBegun | brief}, // Package resp limits this wait.
 	waitRedirect:    {timeout: scaled(redirectDelay), flags: notBegun | closeAtEOF | listed},
 	waitPrimary:     {timeout: (*Executor).HoldTimeout, afterTimeout: errPromotion, atShutdown: errPromotion, flags: notBegun | closeAtEOF | listed},

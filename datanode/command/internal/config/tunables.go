@@ -79,3 +79,8 @@ func (t *Tunables) updateSlowThreshold() {
 	}
 	t.slowThreshold.Store(least)
 }
+
+// BusyReplyThreshold returns the busy-reply-threshold setting.
+func (t *Tunables) BusyReplyThreshold() time.Duration {
+	return time.Duration(t.BusyMS.Load()) * time.Millisecond
+}
