@@ -13,7 +13,6 @@ const (
 	errLibraryUnknown = Error("ERR Library not found")
 	errFunctionFlush  = Error("ERR FUNCTION FLUSH only supports SYNC|ASYNC option")
 	errRestorePolicy  = Error("ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.")
-	errFunctionList   = Error("ERR library name argument was not given")
 	errFunctionFormat = Error("ERR functions can't be loaded until every node of the cluster runs this version of Atoll: atoll status lists the nodes to upgrade")
 )
 

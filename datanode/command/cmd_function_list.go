@@ -1,8 +1,6 @@
 package command
 
 import (
-	"bytes"
-
 	"github.com/atolldb/atoll/datanode/command/internal/aggregate"
 	"github.com/atolldb/atoll/datanode/command/internal/functions"
 	"github.com/atolldb/atoll/datanode/command/internal/permission"
@@ -11,23 +9,10 @@ import (
 )
 
 func functionList(c *Ctx) {
-	var pattern []byte
-	code := false
-	for i := 2; i < len(c.Args); i++ {
-		switch {
-		case !code && is(c.Args[i], "withcode"):
-			code = true
-		case pattern == nil && is(c.Args[i], "libraryname"):
-			if i++; i == len(c.Args) {
-				c.Fail(errFunctionList)
-				return
-			}
-			c.Tx.ChargeWorking(6 * len(c.Args[i])) // Two copies are made, and ToLower may turn each invalid byte into three.
-			pattern = append([]byte{}, bytes.ToLower(c.Args[i])...)
-		default:
-			c.Out.Error("ERR Unknown argument " + printable(c.Args[i], 128))
-			return
-		}
+	pattern, code, refusal := functions.ParseListOptions(&c.Ctx)
+	if refusal != "" {
+		c.Fail(refusal)
+		return
 	}
 	c.functionsIn(c.Tx).WriteList(c.Out, pattern, code)
 }
