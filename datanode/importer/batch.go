@@ -151,55 +151,55 @@ func (b *batch) removeItem(i int) {
 }
 
 // sendOpenBatch sends the batch that is being filled.
-func (t *Target) sendOpenBatch(ctx context.Context) error {
-	t.sent = append(t.sent, t.open)
-	t.open = nil
-	return t.drain(ctx, batchesMax)
+func (w *shardWriter) sendOpenBatch(ctx context.Context) error {
+	w.sent = append(w.sent, w.open)
+	w.open = nil
+	return w.drain(ctx, batchesMax)
 }
 
 // drain sends the unsent batches, and waits until at most the given number are unanswered.
-func (t *Target) drain(ctx context.Context, most int) error {
+func (w *shardWriter) drain(ctx context.Context, most int) error {
 	for {
-		err := t.writeUnsentBatches(ctx)
-		if err == nil && len(t.sent) <= most {
+		err := w.writeUnsentBatches(ctx)
+		if err == nil && len(w.sent) <= most {
 			return nil
 		}
 		if err == nil {
-			err = t.readReply(ctx)
+			err = w.readReply(ctx)
 		} else {
-			err = t.readClosingError(ctx, err)
+			err = w.readClosingError(ctx, err)
 		}
 		if err == nil {
 			continue
 		}
-		if err := t.reconnect(ctx, err); err != nil {
+		if err := w.reconnect(ctx, err); err != nil {
 			return err
 		}
 	}
 }
 
-func (t *Target) writeUnsentBatches(ctx context.Context) error {
-	if t.written == len(t.sent) {
+func (w *shardWriter) writeUnsentBatches(ctx context.Context) error {
+	if w.written == len(w.sent) {
 		return nil
 	}
-	defer t.conn.bindToContext(ctx)()
-	for ; t.written < len(t.sent); t.written++ {
-		b := t.sent[t.written]
-		if _, err := t.conn.W.Write(b.commandPrefix(t.Name, t.Replace)); err != nil {
+	defer w.conn.bindToContext(ctx)()
+	for ; w.written < len(w.sent); w.written++ {
+		b := w.sent[w.written]
+		if _, err := w.conn.W.Write(b.commandPrefix(w.target.Name, w.target.Replace)); err != nil {
 			return err
 		}
-		if _, err := t.conn.W.Write(b.body); err != nil {
+		if _, err := w.conn.W.Write(b.body); err != nil {
 			return err
 		}
 	}
-	return t.conn.W.Flush()
+	return w.conn.W.Flush()
 }
 
 // readClosingError returns the error reply that the node sent before closing the connection, if there is one. Such a reply
 // explains why writing to the connection failed.
-func (t *Target) readClosingError(ctx context.Context, writeErr error) error {
-	for len(t.sent) > 0 {
-		err := t.readReply(ctx)
+func (w *shardWriter) readClosingError(ctx context.Context, writeErr error) error {
+	for len(w.sent) > 0 {
+		err := w.readReply(ctx)
 		if _, replied := errors.AsType[ReplyError](err); replied {
 			return err
 		}
@@ -212,28 +212,28 @@ func (t *Target) readClosingError(ctx context.Context, writeErr error) error {
 
 // readReply reads the reply to the oldest batch. After an error the connection is useless: the node rejects all later
 // batches too, because each starts at the position where the previous batch ends.
-func (t *Target) readReply(ctx context.Context) error {
-	defer t.conn.bindToContext(ctx)()
-	if _, err := t.conn.ReadReply(); err != nil {
+func (w *shardWriter) readReply(ctx context.Context) error {
+	defer w.conn.bindToContext(ctx)()
+	if _, err := w.conn.ReadReply(); err != nil {
 		return err
 	}
-	t.written--
-	t.removeApplied()
+	w.written--
+	w.removeApplied()
 	return nil
 }
 
 // removeApplied removes the oldest batch, which the node has applied.
-func (t *Target) removeApplied() {
-	b := t.sent[0]
-	t.retry.Reset()
+func (w *shardWriter) removeApplied() {
+	b := w.sent[0]
+	w.retry.Reset()
 	if b.kind == loadRedis || b.kind == loadValkey {
-		t.Done.Keys += int64(len(b.items) - b.uncounted)
+		w.target.Done.Keys += int64(len(b.items) - b.uncounted)
 	} else {
-		t.Done.Commands += int64(len(b.items) - b.uncounted)
+		w.target.Done.Commands += int64(len(b.items) - b.uncounted)
 	}
-	t.Done.Bytes += int64(len(b.body))
-	t.stored = b.to.String()
-	t.sent[0], t.sent = nil, t.sent[1:]
+	w.target.Done.Bytes += int64(len(b.body))
+	w.stored = b.to.String()
+	w.sent[0], w.sent = nil, w.sent[1:]
 }
 
 // tooLarge is the prefix of Refusal.Text for an item so large that the node closed the connection.
@@ -247,22 +247,22 @@ const (
 )
 
 // reconnect reconnects after an error, unless the error is fatal, and finds out which batches the node has applied.
-func (t *Target) reconnect(ctx context.Context, cause error) error {
-	t.Close()
-	t.retry.Peer, t.retry.Log, t.retry.Patience = "Atoll", t.Log, t.Patience
+func (w *shardWriter) reconnect(ctx context.Context, cause error) error {
+	w.close()
+	w.retry.Peer, w.retry.Log, w.retry.Patience = "Atoll", w.target.Log, w.target.Patience
 	reply, _ := errors.AsType[ReplyError](cause)
-	item, oversized := t.oversizedItem(reply)
+	item, oversized := w.oversizedItem(reply)
 	switch rest, refused := strings.CutPrefix(string(reply), codeRefused); {
 	case refused:
 		at, text, _ := strings.Cut(rest, " ")
 		if item, cause = strconv.Atoi(at); cause != nil {
 			return reply
 		}
-		if err := t.handleRefusal(ctx, item, text); err != nil {
+		if err := w.handleRefusal(ctx, item, text); err != nil {
 			return err
 		}
 	case oversized:
-		if err := t.handleRefusal(ctx, item, tooLarge+string(reply)); err != nil {
+		if err := w.handleRefusal(ctx, item, tooLarge+string(reply)); err != nil {
 			return err
 		}
 		cause = nil
@@ -273,60 +273,52 @@ func (t *Target) reconnect(ctx context.Context, cause error) error {
 	}
 	for {
 		if cause != nil {
-			if err := t.retry.Wait(ctx, cause); err != nil {
+			if err := w.retry.Wait(ctx, cause); err != nil {
 				return err
 			}
 		}
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		if cause = t.connect(ctx); cause == nil {
-			return t.dropAppliedBatches()
+		if cause = w.connect(ctx); cause == nil {
+			return w.dropAppliedBatches()
 		}
 	}
 }
 
 // connect opens a connection, and asks for the import's state.
-func (t *Target) connect(ctx context.Context) error {
-	c, err := t.Dial(ctx)
-	if err != nil && !t.reached && !busy(err) {
-		return unreachable("Atoll", err)
-	}
+func (w *shardWriter) connect(ctx context.Context) error {
+	c, err := w.Dial(ctx)
 	if err != nil {
 		return err
 	}
-	t.reached = true
 	v, err := c.Do(ctx, "IMPORT", "STATE")
-	if err == nil && !t.probed {
-		t.modules, err = StoresModules(ctx, c)
-		t.probed = err == nil
-	}
 	if err != nil {
 		_ = c.Close()
 		return err
 	}
-	t.conn = c
-	t.begun, t.stored = false, ""
+	w.conn = c
+	w.begun, w.stored = false, ""
 	for _, one := range listOf(v) {
-		if row := listOf(one); len(row) >= 3 && string(textOf(row[0])) == t.Name {
-			t.begun, t.stored = true, string(textOf(row[1]))
+		if row := listOf(one); len(row) >= 3 && string(textOf(row[0])) == w.target.Name {
+			w.begun, w.stored = true, string(textOf(row[1]))
 		}
 	}
 	return nil
 }
 
 // dropAppliedBatches removes the batches that the node has already applied.
-func (t *Target) dropAppliedBatches() error {
-	if len(t.sent) == 0 || t.begun && t.stored == t.sent[0].from {
+func (w *shardWriter) dropAppliedBatches() error {
+	if len(w.sent) == 0 || w.begun && w.stored == w.sent[0].from {
 		return nil
 	}
-	for i, b := range t.sent {
-		if t.begun && t.stored == b.to.String() {
+	for i, b := range w.sent {
+		if w.begun && w.stored == b.to.String() {
 			for range i + 1 {
-				t.removeApplied()
+				w.removeApplied()
 			}
 			return nil
 		}
 	}
-	return fmt.Errorf("%w (the stored position is %q, and %q was expected)", ErrElsewhere, t.stored, t.sent[0].from)
+	return fmt.Errorf("%w (the stored position is %q, and %q was expected)", ErrElsewhere, w.stored, w.sent[0].from)
 }

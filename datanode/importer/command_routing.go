@@ -109,10 +109,10 @@ func (f *follower) queue(target, db int, words [][]byte) {
 	f.queued[target] = append(f.queued[target], Command{db, words})
 }
 
-// sendQueued passes the queued commands to their namespaces. It skips a namespace whose position shows that it already has
+// sendQueued passes the queued commands to their namespaces. It skips a shard whose position shows that it already has
 // these commands.
 func (f *follower) sendQueued(ctx context.Context, lenient bool) error {
-	first, notes := f.Routes.Targets[0], f.notes
+	first, notes := f.Routes.Targets[0].firstWriter(), f.notes
 	f.notes = notes[:0]
 	fresh := len(notes) > 0 && (f.copying || first.isBehind(f.stream.at))
 	if fresh {
@@ -125,20 +125,22 @@ func (f *follower) sendQueued(ctx context.Context, lenient bool) error {
 		if f.queued[i] = commands[:0]; len(commands) == 0 {
 			continue
 		}
-		var err error
-		switch {
-		case f.copying:
-			err = t.Apply(ctx, lenient, commands...)
-		case t.isBehind(f.stream.at):
-			err = t.ApplyWithResumePoint(ctx, t.encodeResumePoint(f.stream.at), lenient, commands...)
-		}
+		err := t.divide(commands, func(w *shardWriter, part []Command) error {
+			switch {
+			case f.copying:
+				return w.apply(ctx, "", lenient, part...)
+			case w.isBehind(f.stream.at):
+				return w.apply(ctx, w.encodeResumePoint(f.stream.at), lenient, part...)
+			}
+			return nil
+		})
 		clear(commands)
 		if err != nil {
 			return err
 		}
 	}
 	if fresh && !f.copying { // Advance the position, so that the reported commands aren't counted again after a reconnect.
-		return first.SetResumePoint(ctx, first.encodeResumePoint(f.stream.at))
+		return first.advanceTo(ctx, first.encodeResumePoint(f.stream.at))
 	}
 	return nil
 }

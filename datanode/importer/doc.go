@@ -12,6 +12,9 @@
 // A source that can't do that, because it reads keys in no stable order, must make its units idempotent, such as a Load
 // that replaces or a DEL. It must only report marks from which it can resume.
 //
+// Each shard of a namespace stores its own position, and counts only the units that it gets. The Target divides the units by their keys'
+// slots. A source resumes from the oldest position.
+//
 // Anything that doesn't arrive unchanged is noted in the Target, which stores the counts with the position. See Report.
 //
 // Start reading at Target.

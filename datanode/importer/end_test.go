@@ -22,7 +22,7 @@ func TestEndAfterLoss(t *testing.T) {
 				t.Fatal(err)
 			}
 			target.Dial = next.dial
-			_ = target.conn.Close()
+			_ = target.writers[0].conn.Close()
 			if err := target.End(ctx); !errors.Is(err, ErrElsewhere) {
 				t.Errorf("the import ends with %v", err)
 			}
@@ -59,9 +59,9 @@ func TestLateBatchIsRefused(t *testing.T) {
 	}
 	for _, mode := range []Mode{Beside, Hold} {
 		for _, late := range [][]string{
-			{"IMPORT", "APPLY", "s", first.stored, "1", "STRICT", "0", "2", "INCR", "n"},
-			{"IMPORT", "BEGIN", "s", first.stored, "1", "HOLD"},
-			{"IMPORT", "END", "s", first.stored},
+			{"IMPORT", "APPLY", "s", first.writers[0].stored, "1", "STRICT", "0", "2", "INCR", "n"},
+			{"IMPORT", "BEGIN", "s", first.writers[0].stored, "1", "HOLD"},
+			{"IMPORT", "END", "s", first.writers[0].stored},
 		} {
 			if got := n.bench.Do(t, earlier, late...); !strings.HasPrefix(got, "-IMPORTPOS") {
 				t.Fatalf("%q is answered with %q", late, got)
@@ -71,7 +71,7 @@ func TestLateBatchIsRefused(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if second.stored == first.stored {
-		t.Errorf("both importers begin at %q", first.stored)
+	if second.writers[0].stored == first.writers[0].stored {
+		t.Errorf("both importers begin at %q", first.writers[0].stored)
 	}
 }

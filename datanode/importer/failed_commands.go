@@ -20,8 +20,8 @@ var trialEnd = Command{Args: [][]byte{[]byte("PING")}}
 
 // handleCommandFailure handles the failure of command i of the oldest batch, during the search for failing commands. It
 // prepares the batch for its next attempt.
-func (t *Target) handleCommandFailure(i int, r *Refusal) {
-	b := t.sent[0]
+func (w *shardWriter) handleCommandFailure(i int, r *Refusal) {
+	b := w.sent[0]
 	switch {
 	case b.whole == nil:
 		b.whole = &batch{body: slices.Clone(b.body), words: b.words, items: slices.Clone(b.items)}
@@ -32,5 +32,5 @@ func (t *Target) handleCommandFailure(i int, r *Refusal) {
 	}
 	b.removeItem(i)
 	b.uncounted++
-	t.reportForOldestBatch(newNote(LeftOut, "command of a transaction, which may have failed at the source too: "+r.Text, r.Command))
+	w.reportForOldestBatch(newNote(LeftOut, "command of a transaction, which may have failed at the source too: "+r.Text, r.Command))
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"slices"
 	"sync/atomic"
 
 	"github.com/atolldb/atoll/datanode/rdb"
@@ -101,7 +102,7 @@ func (i *File) beginOrResume(ctx context.Context, mark string) error {
 		if t.modules { // The position counts only the values that are sent.
 			mark += " modules"
 		}
-		if has, _ := t.ResumePoint(); has == mark {
+		if !slices.ContainsFunc(t.ResumePoints(), func(has string) bool { return has != mark }) {
 			i.Log.Info("the import goes on where it was", "file", i.Path)
 		} else if err := t.Begin(ctx, Hold, mark); err != nil {
 			return err

@@ -176,9 +176,11 @@ func (f *follower) reportSkipped(rec *rdb.Record) error {
 // commitOffset records the stream's current offset in all targets, and waits until the node has applied everything.
 func (f *follower) commitOffset(ctx context.Context) error {
 	for _, t := range f.Routes.Targets {
-		if t.isBehind(f.stream.at) {
-			if err := t.SetResumePoint(ctx, t.encodeResumePoint(f.stream.at)); err != nil {
-				return err
+		for _, w := range t.writers {
+			if w.isBehind(f.stream.at) {
+				if err := w.advanceTo(ctx, w.encodeResumePoint(f.stream.at)); err != nil {
+					return err
+				}
 			}
 		}
 		if err := t.Flush(ctx); err != nil {
@@ -191,16 +193,16 @@ func (f *follower) commitOffset(ctx context.Context) error {
 	return nil
 }
 
-// encodeResumePoint encodes a position in the replication stream as a mark, the string that the target stores so that the import
+// encodeResumePoint encodes a position in the replication stream as a mark, the string that the shard stores so that the import
 // can resume there.
-func (t *Target) encodeResumePoint(at streamPosition) string {
-	at.share = t.share
+func (w *shardWriter) encodeResumePoint(at streamPosition) string {
+	at.share = w.target.share
 	return at.String()
 }
 
-// isBehind reports whether the target has not yet reached a position in the stream.
-func (t *Target) isBehind(at streamPosition) bool {
-	has, ok := parseStreamPosition(t.given.mark)
+// isBehind reports whether the shard has not yet reached a position in the stream.
+func (w *shardWriter) isBehind(at streamPosition) bool {
+	has, ok := parseStreamPosition(w.given.mark)
 	return !ok || has.offset < at.offset
 }
 

@@ -31,31 +31,31 @@ func encodedSize(commands []Command) (n int) {
 }
 
 // addPiece adds piece i of a large value or transaction to a batch, unless the node already has that piece.
-func (t *Target) addPiece(ctx context.Context, i int, kind batchKind, add func(*batch)) error {
-	if i < t.given.pieces {
+func (w *shardWriter) addPiece(ctx context.Context, i int, kind batchKind, add func(*batch)) error {
+	if i < w.given.pieces {
 		return nil
 	}
-	b, err := t.currentBatch(ctx, kind)
+	b, err := w.currentBatch(ctx, kind)
 	if err != nil {
 		return err
 	}
 	add(b)
-	t.given.pieces++
-	b.to = t.given
-	return t.sendIfFull(ctx)
+	w.given.pieces++
+	b.to = w.given
+	return w.sendIfFull(ctx)
 }
 
 // applyInPieces sends the commands of a large transaction one by one, except for the last command, which it returns for
 // the caller to send.
-func (t *Target) applyInPieces(ctx context.Context, kind batchKind, commands []Command) (rest []Command, err error) {
-	if t.given.pieces > 0 && t.given.of != len(commands) {
+func (w *shardWriter) applyInPieces(ctx context.Context, kind batchKind, commands []Command) (rest []Command, err error) {
+	if w.given.pieces > 0 && w.given.of != len(commands) {
 		return nil, fmt.Errorf("%w: an earlier run stopped within a transaction of %d commands, which has %d commands in this run. Give the same --skip as before, or start over with --replace",
-			errCommand, t.given.of, len(commands))
+			errCommand, w.given.of, len(commands))
 	}
-	t.given.of = len(commands)
+	w.given.of = len(commands)
 	last := max(len(commands)-1, 0)
 	for i := range commands[:last] {
-		if err := t.addPiece(ctx, i, kind, func(b *batch) { b.addCommand(&commands[i]) }); err != nil {
+		if err := w.addPiece(ctx, i, kind, func(b *batch) { b.addCommand(&commands[i]) }); err != nil {
 			return nil, err
 		}
 	}
@@ -74,31 +74,31 @@ func (v *Value) parseIfLarge() (d datatype.Dump, ok bool) {
 
 // loadInPieces sends a large value. If the node rejects a piece, the whole key counts as rejected. If the key is then
 // skipped, the pieces already written are deleted.
-func (t *Target) loadInPieces(ctx context.Context, kind batchKind, v *Value, d datatype.Dump) error {
-	if err := t.Flush(ctx); err != nil { // Flush first, so that any later rejection is about this value.
+func (w *shardWriter) loadInPieces(ctx context.Context, kind batchKind, v *Value, d datatype.Dump) error {
+	if err := w.flush(ctx); err != nil { // Flush first, so that any later rejection is about this value.
 		return err
 	}
-	t.splitting = true
-	err := t.sendPieces(ctx, kind, v, &d)
-	t.splitting = false
+	w.splitting = true
+	err := w.sendPieces(ctx, kind, v, &d)
+	w.splitting = false
 	partial := false // The node has some pieces of a key that is skipped.
 	if r, refused := errors.AsType[*Refusal](err); refused {
-		if r = (&Refusal{Key: string(v.Key), Text: r.Text}); t.Refused == nil || !t.Refused(r) {
+		if r = (&Refusal{Key: string(v.Key), Text: r.Text}); w.target.Refused == nil || !w.target.Refused(r) {
 			return r
 		}
-		t.open, t.sent = nil, nil
-		partial = parsePosition(t.stored).pieces > 0
-		t.reportRejected(r)
-		if err = t.reconnect(ctx, nil); t.Replace && !partial {
-			t.prependKeyDeletion(v.DB, r)
+		w.open, w.sent = nil, nil
+		partial = parsePosition(w.stored).pieces > 0
+		w.reportRejected(r)
+		if err = w.reconnect(ctx, nil); w.target.Replace && !partial {
+			w.prependKeyDeletion(v.DB, r)
 		}
 	} else if err == nil {
-		t.Done.Keys++
+		w.target.Done.Keys++
 	}
 	if err != nil {
 		return err
 	}
-	b, err := t.currentBatch(ctx, apply)
+	b, err := w.currentBatch(ctx, apply)
 	if err != nil {
 		return err
 	}
@@ -106,15 +106,15 @@ func (t *Target) loadInPieces(ctx context.Context, kind batchKind, v *Value, d d
 		b.addCommand(deletion(v.DB, string(v.Key)))
 		b.uncounted++
 	}
-	return t.finishItem(ctx, b)
+	return w.finishItem(ctx, b)
 }
 
 // sendPieces sends the pieces of a value, and waits until the node has them.
-func (t *Target) sendPieces(ctx context.Context, kind batchKind, v *Value, d *datatype.Dump) error {
+func (w *shardWriter) sendPieces(ctx context.Context, kind batchKind, v *Value, d *datatype.Dump) error {
 	n := 0
 	next := func(kind batchKind, add func(*batch)) error {
 		n++
-		return t.addPiece(ctx, n-1, kind, func(b *batch) {
+		return w.addPiece(ctx, n-1, kind, func(b *batch) {
 			add(b)
 			b.uncounted++
 		})
@@ -130,7 +130,7 @@ func (t *Target) sendPieces(ctx context.Context, kind batchKind, v *Value, d *da
 	case err != nil:
 		return err
 	}
-	return t.Flush(ctx)
+	return w.flush(ctx)
 }
 
 // memoryRetriesMax is how often a batch is resent after the node ran out of client memory, before the batch is
@@ -139,12 +139,12 @@ const memoryRetriesMax = 5
 
 // oversizedItem returns the largest item of the oldest batch, if the reply means that the batch was too large for the node
 // to read.
-func (t *Target) oversizedItem(reply ReplyError) (item int, ok bool) {
+func (w *shardWriter) oversizedItem(reply ReplyError) (item int, ok bool) {
 	noMemory := isReply(reply, codeMemory)
-	if len(t.sent) == 0 || !noMemory && !isReply(reply, "ERR Protocol error") {
+	if len(w.sent) == 0 || !noMemory && !isReply(reply, "ERR Protocol error") {
 		return 0, false
 	}
-	b := t.sent[0]
+	b := w.sent[0]
 	if noMemory && b.memoryRetries < memoryRetriesMax {
 		b.memoryRetries++
 		return 0, false

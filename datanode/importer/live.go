@@ -8,6 +8,7 @@ import (
 	"hash/fnv"
 	"io"
 	"log/slog"
+	"strconv"
 	"strings"
 )
 
@@ -33,7 +34,8 @@ type Live struct {
 	// Finish makes the import end once it has caught up and the source has stopped writing.
 	Finish bool
 
-	oldSource   bool // The source is older than Redis 7, or its version is unknown.
+	oldSource   bool              // The source is older than Redis 7, or its version is unknown.
+	sourceInfo  map[string]string // From the last connection. Nil if the source refuses INFO.
 	progress    progress
 	scripts     scripts
 	retry       Retry
@@ -141,7 +143,7 @@ func (l *Live) importStandalone(ctx context.Context) error {
 	l.Routes.assignConfigDigests(nil)
 	defer l.Routes.close()
 	err := l.follow(ctx)
-	if errors.Is(err, errFullSync) {
+	for errors.Is(err, errFullSync) {
 		if err = l.beginFromScratch(ctx, Hold); err == nil {
 			err = l.follow(ctx)
 		}
@@ -208,16 +210,15 @@ func (l *Live) sourceReachable(ctx context.Context) bool {
 	return err == nil || busy(err)
 }
 
-// startOffset returns the offset to request from the source: the lowest of all targets, or the zero value if any target has
+// startOffset returns the offset to request from the source: the lowest of all targets' shards, or the zero value if any of them has
 // none.
 func (l *Live) startOffset() (from streamPosition) {
-	for _, t := range l.Routes.Targets {
-		mark, _ := t.ResumePoint()
-		at, ok := parseStreamPosition(mark)
+	for _, w := range writersOf(l.Routes.Targets) {
+		at, ok := parseStreamPosition(w.given.mark)
 		if !ok {
 			return streamPosition{}
 		}
-		if at.share != t.share {
+		if at.share != w.target.share {
 			l.Log.Warn("the source's slots or --map have changed since the earlier import, everything is copied again")
 			return streamPosition{}
 		}
@@ -226,6 +227,20 @@ func (l *Live) startOffset() (from streamPosition) {
 		}
 	}
 	return from
+}
+
+// continuesAllShards reports whether every stored position belongs to the history with the replication ID id. The source has only
+// confirmed that for from, the lowest. After a failover, a higher one may lie beyond what the new primary had received.
+func (l *Live) continuesAllShards(from streamPosition, id string) bool {
+	forkedAt, _ := strconv.ParseInt(l.sourceInfo["second_repl_offset"], 10, 64)
+	for _, w := range writersOf(l.Routes.Targets) {
+		at, _ := parseStreamPosition(w.given.mark)
+		beforeFork := l.sourceInfo["master_replid"] == id && l.sourceInfo["master_replid2"] == at.id && at.offset < forkedAt
+		if at.id != id && !beforeFork && (at.id != from.id || at.offset != from.offset) {
+			return false
+		}
+	}
+	return true
 }
 
 // runSession connects to the source, and imports until that connection ends.
@@ -246,6 +261,10 @@ func (l *Live) runSession(ctx context.Context) (err error) {
 		return err
 	}
 	defer r.close()
+	if !r.full && !l.continuesAllShards(from, r.at.id) {
+		l.Log.Warn("a failover of the source may have lost writes that some shards or namespaces already have, everything is copied again")
+		return errFullSync
+	}
 	l.retry.Reset()
 	defer context.AfterFunc(ctx, func() { s.discard(context.Cause(ctx)) })()
 	l.progress.begin(r)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"slices"
 	"strconv"
@@ -12,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/atolldb/atoll/internal/hashslot"
 	"github.com/atolldb/atoll/internal/retry"
 )
 
@@ -21,13 +23,16 @@ import (
 //   - All shards finish at the same moment, when none has writes left.
 //   - The import stops when slots move, and a position is only valid for the slot layout in which it was written. A
 //     slot migration arrives as a DEL from one shard and a RESTORE from another, in no defined order.
+//
+// If the namespace is sharded, each shard of the source has a position in every shard that has some of its slots. The first has one in
+// all of them, since it empties and locks the namespace.
 
 // shard is a primary of a Redis Cluster.
 type shard struct {
-	addr  string
-	slots string
-	first int
-	name  string // the host name that it announces, if any
+	addr   string
+	slots  string
+	ranges []hashslot.Range // slots, parsed
+	name   string           // the host name that it announces, if any
 }
 
 // address returns the shard's address, with the credentials and TLS settings of a, the address of another node. The
@@ -86,19 +91,22 @@ func parseShards(nodes, host string) (list []shard, err error) {
 		if i := strings.LastIndexByte(addr, ':'); i >= 0 { // IPv6 comes without brackets, and a node may not know its own host
 			addr = net.JoinHostPort(cmp.Or(addr[:i], host), addr[i+1:])
 		}
-		begin, _, _ := strings.Cut(words[8], "-")
-		first, err := strconv.Atoi(begin)
-		if err != nil {
-			return nil, fmt.Errorf("a node of the source cluster reports an invalid slot range, %.50q", words[8])
+		ranges := make([]hashslot.Range, len(words)-8)
+		for i, word := range words[8:] {
+			r := &ranges[i]
+			if n, _ := fmt.Sscanf(word, "%d-%d", &r.First, &r.Last); n == 0 || !hashslot.All().Contains(r.First) {
+				return nil, fmt.Errorf("a node of the source cluster reports an invalid slot range, %.50q", word)
+			}
+			r.Last = max(r.Last, r.First)
 		}
 		_, name, _ := strings.Cut(words[1], ",")
 		name, _, _ = strings.Cut(name, ",")
-		list = append(list, shard{addr: addr, name: name, slots: strings.Join(words[8:], " "), first: first})
+		list = append(list, shard{addr: addr, name: name, slots: strings.Join(words[8:], " "), ranges: ranges})
 	}
 	if len(list) == 0 {
 		return nil, errNoShards
 	}
-	slices.SortFunc(list, func(a, b shard) int { return cmp.Compare(a.first, b.first) })
+	slices.SortFunc(list, func(a, b shard) int { return cmp.Compare(a.ranges[0].First, b.ranges[0].First) })
 	return list, nil
 }
 
@@ -127,12 +135,14 @@ func (l *Live) importCluster(ctx context.Context) error {
 		one := &Live{Source: l.Source, Shard: true, Skip: l.Skip, SpoolDir: l.SpoolDir, SpoolMax: l.SpoolMax / int64(len(list)), ValueMax: l.ValueMax, Log: l.Log, Finish: l.Finish}
 		one.retry = Retry{Peer: "the shard " + s.addr, Log: l.Log, Patience: l.Source.Patience}
 		config := l.Routes.Targets[0].Config
-		config.Name += " " + strconv.Itoa(s.first)
-		one.Routes.Targets = []*Target{{Config: config}}
+		config.Name += " " + strconv.Itoa(s.ranges[0].First)
+		if one.Routes.Targets = []*Target{{Config: config}}; i > 0 {
+			one.Routes.Targets[0].slots = s.ranges
+		}
 		one.Routes.assignConfigDigests(layout(list))
 		defer one.Routes.close()
 		targets = append(targets, one.Routes.Targets...)
-		one.locate = func(ctx context.Context) (Address, error) { return l.primaryOf(ctx, s) }
+		one.locate = func(ctx context.Context) (Address, error) { return l.primaryOf(ctx, s, list) }
 		shards[i] = one
 	}
 	l.progress.mu.Lock()
@@ -172,12 +182,39 @@ func (l *Live) endClusterImport(ctx context.Context, slots string, targets []*Ta
 			return errSlots
 		}
 	}
+	if err := spreadLibraries(ctx, targets[0]); err != nil {
+		return fmt.Errorf("give all shards the same functions: %w", err)
+	}
 	return endAll(ctx, targets)
 }
 
-// primaryOf returns the address of the primary that now has a shard's slots.
-func (l *Live) primaryOf(ctx context.Context, s shard) (Address, error) {
+// spreadLibraries gives each shard the function libraries of the others. They differ if those of the source's primaries do.
+func spreadLibraries(ctx context.Context, t *Target) error {
+	if len(t.writers) == 1 {
+		return nil
+	}
+	all, byShard := map[string]string{}, map[hashslot.Range]map[string]string{}
+	err := ForEachShard(ctx, t.Dial, func(s Shard, c *Conn) (err error) {
+		byShard[s.Slots], err = ListLibraries(ctx, c)
+		maps.Copy(all, byShard[s.Slots])
+		return err
+	})
+	for _, w := range t.writers {
+		for name, code := range all {
+			if err == nil && byShard[w.Slots][name] != code {
+				err = w.apply(ctx, w.given.mark, false, Command{Args: [][]byte{[]byte("FUNCTION"), []byte("LOAD"), []byte("REPLACE"), []byte(code)}})
+			}
+		}
+	}
+	return err
+}
+
+// primaryOf returns the address of the primary that now has a shard's slots. It asks the known primaries if the given node is down.
+func (l *Live) primaryOf(ctx context.Context, s shard, known []shard) (Address, error) {
 	list, err := shardsOf(ctx, &l.Source)
+	for ; err != nil && !Permanent(err) && len(known) > 0; known = known[1:] {
+		list, err = shardsOf(ctx, new(known[0].address(l.Source)))
+	}
 	if err != nil {
 		return Address{}, err
 	}

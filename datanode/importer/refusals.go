@@ -13,60 +13,60 @@ import (
 
 // handleRefusal handles the node's refusal of item i of the oldest batch. It returns nil if the import continues without that
 // item. A key that is counted as left out is deleted, since the namespace may have an outdated value of it.
-func (t *Target) handleRefusal(ctx context.Context, i int, text string) error {
-	if len(t.sent) == 0 || i < 0 || i >= len(t.sent[0].items) {
+func (w *shardWriter) handleRefusal(ctx context.Context, i int, text string) error {
+	if len(w.sent) == 0 || i < 0 || i >= len(w.sent[0].items) {
 		return fmt.Errorf("%w: the node refused item %d, which was never sent, with %q", respclient.ErrProtocol, i, text)
 	}
-	b := t.sent[0]
+	b := w.sent[0]
 	r := b.refusal(i, text)
 	switch {
 	case b.reason != "" && b.reason == text: // The key can't exist, for example because the namespace lacks its database.
-		t.sent = t.sent[1:]
+		w.sent = w.sent[1:]
 		return nil
 	// Limit and size errors are specific to Atoll, so the command didn't fail this way at the source.
 	case b.kind == applyLenient && !strings.HasPrefix(text, "LIMIT") && !strings.HasPrefix(text, tooLarge):
-		t.handleCommandFailure(i, r)
+		w.handleCommandFailure(i, r)
 		return nil
-	case t.splitting || t.Refused == nil:
+	case w.splitting || w.target.Refused == nil:
 		return r
 	}
 	db, args := b.item(i)
 	if r.Command != "" && !sharedLimit(text) {
-		r.keys = new(t.writtenKeys(ctx, args))
+		r.keys = new(w.writtenKeys(ctx, args))
 	}
 	switch {
-	case !t.Refused(r):
+	case !w.target.Refused(r):
 		return r
 	case len(r.Keys()) > 0:
 		b.replace(i, deletion(db, r.Keys()...))
 		b.uncounted++
 		for _, key := range r.Keys() {
-			t.reportRejected(&Refusal{Key: key, Text: text})
+			w.reportRejected(&Refusal{Key: key, Text: text})
 		}
 		return nil
 	}
 	b.removeItem(i)
-	t.reportRejected(r)
-	if r.Command == "" && t.Replace {
+	w.reportRejected(r)
+	if r.Command == "" && w.target.Replace {
 		for i--; i >= 0; i-- { // The batch itself may have older values.
 			if other, args := b.item(i); other == db && string(args[0]) == r.Key {
 				b.removeItem(i)
 			}
 		}
-		t.prependKeyDeletion(db, r)
+		w.prependKeyDeletion(db, r)
 	}
 	return nil
 }
 
 // prependKeyDeletion deletes the key of a rejected value before all unanswered batches. A batch of values can't hold a command, so
 // the DEL gets its own batch. That batch doesn't advance the position, and is safe to repeat.
-func (t *Target) prependKeyDeletion(db int, r *Refusal) {
-	b := &batch{kind: apply, from: t.stored, to: parsePosition(t.stored), uncounted: 1, reason: r.Text}
+func (w *shardWriter) prependKeyDeletion(db int, r *Refusal) {
+	b := &batch{kind: apply, from: w.stored, to: parsePosition(w.stored), uncounted: 1, reason: r.Text}
 	b.addCommand(deletion(db, r.Key))
-	if len(t.sent) > 0 {
-		t.sent[0].from = b.to.String()
+	if len(w.sent) > 0 {
+		w.sent[0].from = b.to.String()
 	}
-	t.sent = slices.Insert(t.sent, 0, b)
+	w.sent = slices.Insert(w.sent, 0, b)
 }
 
 func deletion(db int, keys ...string) *Command {
@@ -85,11 +85,11 @@ func sharedLimit(text string) bool {
 
 // writtenKeys asks the node which keys a command writes. It returns nil if the node doesn't answer, or if deleting these keys
 // wouldn't make up for the command: a script may write any key, and MOVE and COPY may write in another database.
-func (t *Target) writtenKeys(ctx context.Context, args [][]byte) (keys []string) {
+func (w *shardWriter) writtenKeys(ctx context.Context, args [][]byte) (keys []string) {
 	if slices.Contains([]string{"DEL", "MOVE", "COPY", "EVAL", "EVALSHA", "FCALL"}, nameOf(args)) {
 		return nil
 	}
-	c, err := t.Dial(ctx)
+	c, err := w.Dial(ctx)
 	if err != nil {
 		return nil
 	}

@@ -70,8 +70,8 @@ func (r Report) Count(o Outcome) (n int64) {
 
 // ReportOf adds up the reports of several targets, including what earlier runs of the same import noted. No goroutine may be using the targets.
 func ReportOf(targets []*Target) (sum Report) {
-	for _, t := range targets {
-		for _, n := range t.given.report {
+	for _, w := range writersOf(targets) {
+		for _, n := range w.given.report {
 			sum = sum.withNote(n)
 		}
 	}
@@ -85,41 +85,45 @@ func ReportOf(targets []*Target) (sum Report) {
 // repeat its Note calls from there, just as it repeats its values and commands. The Target ignores the calls that it has
 // already counted. Calling [Target.Begin] with the mode [Hold] clears the report. With another mode, the report is kept,
 // and no repeated calls are expected.
-func (t *Target) ReportSkipped(kind, name string) { t.addToReport(LeftOut, kind, name) }
+func (t *Target) ReportSkipped(kind, name string) { t.firstWriter().addToReport(LeftOut, kind, name) }
 
 // ReportConverted adds an item that is imported in another form to the report. As with ReportSkipped, a source that resumes
 // must repeat the call.
-func (t *Target) ReportConverted(kind, name string) { t.addToReport(Converted, kind, name) }
+func (t *Target) ReportConverted(kind, name string) {
+	t.firstWriter().addToReport(Converted, kind, name)
+}
 
 // ReportUnselected adds an item that the user didn't select to the report, such as a key in a database that --map omits.
 // As with ReportSkipped, a source that resumes must repeat the call.
-func (t *Target) ReportUnselected(kind, name string) { t.addToReport(Unselected, kind, name) }
+func (t *Target) ReportUnselected(kind, name string) {
+	t.firstWriter().addToReport(Unselected, kind, name)
+}
 
-func (t *Target) addToReport(o Outcome, kind, name string) {
-	if t.skipNotes > 0 {
-		t.skipNotes--
+func (w *shardWriter) addToReport(o Outcome, kind, name string) {
+	if w.skipNotes > 0 {
+		w.skipNotes--
 		return
 	}
-	t.given.notes++
-	t.given.report = t.given.report.withNote(newNote(o, kind, name))
+	w.given.notes++
+	w.given.report = w.given.report.withNote(newNote(o, kind, name))
 }
 
 // reportRejected adds a rejected value or command of the oldest batch to the report, as left out.
-func (t *Target) reportRejected(r *Refusal) {
+func (w *shardWriter) reportRejected(r *Refusal) {
 	n := newNote(LeftOut, "key refused with "+r.Text, r.Key)
 	if r.Command != "" {
 		n = newNote(LeftOut, "command refused with "+r.Text, r.Command)
 	}
-	t.reportForOldestBatch(n)
+	w.reportForOldestBatch(n)
 }
 
 // reportForOldestBatch adds a note about the oldest unanswered batch to the report. Each batch's position has its own copy of the
 // report, so all pending batches are updated.
-func (t *Target) reportForOldestBatch(n Note) {
-	t.given.report = t.given.report.withNote(n)
-	pending := t.sent
-	if t.open != nil {
-		pending = append(slices.Clip(pending), t.open)
+func (w *shardWriter) reportForOldestBatch(n Note) {
+	w.given.report = w.given.report.withNote(n)
+	pending := w.sent
+	if w.open != nil {
+		pending = append(slices.Clip(pending), w.open)
 	}
 	for i, b := range pending {
 		if b.to.report = b.to.report.withNote(n); i > 0 {

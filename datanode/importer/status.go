@@ -141,7 +141,7 @@ func (l *Live) probeSource(ctx context.Context) error {
 	case info["kvrocks_version"] != "":
 		return fmt.Errorf("%w: it is a Kvrocks server, so import it with a kvrocks:// address or with --scan", errRefused)
 	}
-	l.oldSource = beforeRedis7(info["redis_version"])
+	l.oldSource, l.sourceInfo = beforeRedis7(info["redis_version"]), info
 	l.recordSourceKeyCount(info)
 	switch clustered, err := InCluster(ctx, c, info); {
 	case errors.Is(err, ErrUnknown) && !l.Finish: // This run can't finish the import, and the one that does asks again.

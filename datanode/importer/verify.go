@@ -60,7 +60,7 @@ func (l *Live) Verify(ctx context.Context, tell func(Difference)) (Verified, err
 		return c.sum, err
 	}
 	for i, t := range l.Routes.Targets {
-		if c.target, err = c.connect(t.Dial); err != nil {
+		if err := c.connectShards(t); err != nil {
 			return c.sum, err
 		}
 		c.at.Namespace = i
@@ -81,13 +81,45 @@ func (l *Live) Verify(ctx context.Context, tell func(Difference)) (Verified, err
 // comparison is the state of one Verify.
 type comparison struct {
 	*Live
-	ctx            context.Context
-	seed           maphash.Seed
-	conns          []*Conn
-	source, target *inspector
-	at             Difference // The database and namespace that are being compared.
-	tell           func(Difference)
-	sum            Verified
+	ctx     context.Context
+	seed    maphash.Seed
+	conns   []*Conn
+	source  *inspector
+	targets []shardInspector
+	at      Difference // The database and namespace that are being compared.
+	tell    func(Difference)
+	sum     Verified
+}
+
+// shardInspector reads one shard of the namespace.
+type shardInspector struct {
+	Shard
+	*inspector
+}
+
+func (c *comparison) connectShards(t *Target) error {
+	shards, err := ListShards(c.ctx, t.Dial)
+	c.targets = make([]shardInspector, len(shards))
+	for i := 0; i < len(shards) && err == nil; i++ {
+		c.targets[i].Shard = shards[i]
+		c.targets[i].inspector, err = c.connect(shards[i].Dial)
+	}
+	return err
+}
+
+// countTargetKeys returns the number of keys in each database of the namespace.
+func (c *comparison) countTargetKeys() (map[int]int64, error) {
+	sum := make(map[int]int64)
+	for _, target := range c.targets {
+		info, err := infoOf(c.ctx, target.conn)
+		if err != nil {
+			return nil, err
+		}
+		for db, keys := range keyspace(info) {
+			sum[db] += keys
+		}
+	}
+	return sum, nil
 }
 
 func (c *comparison) connect(dial func(context.Context) (*Conn, error)) (*inspector, error) {
@@ -125,9 +157,11 @@ func (c *comparison) compareLibraries() error {
 	if err != nil {
 		return fmt.Errorf("read the source's functions: %w", err)
 	}
-	got, err := ListLibraries(c.ctx, c.target.conn)
-	if err != nil {
-		return fmt.Errorf("read the namespace's functions: %w", err)
+	got := want // Becomes the libraries of the first shard that differs.
+	for i := 0; i < len(c.targets) && maps.Equal(got, want); i++ {
+		if got, err = ListLibraries(c.ctx, c.targets[i].conn); err != nil {
+			return fmt.Errorf("read the namespace's functions: %w", err)
+		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(want)) {
 		if got[name] != want[name] {
@@ -143,11 +177,10 @@ func (c *comparison) compareLibraries() error {
 
 // compareDatabases compares the databases of one namespace that have keys on either side.
 func (c *comparison) compareDatabases(atSource map[int]int64) error {
-	info, err := infoOf(c.ctx, c.target.conn)
+	here, err := c.countTargetKeys()
 	if err != nil {
 		return err
 	}
-	here := keyspace(info)
 	dbs := slices.Collect(maps.Keys(atSource))
 	dbs = slices.AppendSeq(slices.AppendSeq(dbs, maps.Keys(here)), maps.Keys(c.Routes.To))
 	slices.Sort(dbs)
@@ -167,8 +200,10 @@ func (c *comparison) compareDatabases(atSource map[int]int64) error {
 }
 
 func (c *comparison) compareDatabase(from, to int) error {
-	if _, err := c.target.conn.Do(c.ctx, "SELECT", strconv.Itoa(to)); err != nil {
-		return fmt.Errorf("select database %d of the namespace: %w", to, err)
+	for _, target := range c.targets {
+		if _, err := target.conn.Do(c.ctx, "SELECT", strconv.Itoa(to)); err != nil {
+			return fmt.Errorf("select database %d of the namespace: %w", to, err)
+		}
 	}
 	_, err := c.source.conn.Do(c.ctx, "SELECT", strconv.Itoa(from))
 	if reply, _ := errors.AsType[ReplyError](err); strings.Contains(string(reply), "out of range") {
@@ -178,10 +213,13 @@ func (c *comparison) compareDatabase(from, to int) error {
 	if err != nil {
 		return fmt.Errorf("select database %d of the source: %w", from, err)
 	}
-	if err := c.scanKeys(c.source, c.findDifferences); err != nil {
-		return err
+	err = c.scanKeys(c.source, c.findDifferences)
+	for _, target := range c.targets {
+		if err == nil {
+			err = c.scanKeys(target.inspector, func(keys []string) (map[string]string, error) { return c.findExtraKeys(target, keys) })
+		}
 	}
-	return c.scanKeys(c.target, c.findExtraKeys)
+	return err
 }
 
 // compareShards compares the keys of each Redis Cluster shard with the namespace. Keys that exist only in the namespace
@@ -200,9 +238,9 @@ func (c *comparison) compareShards() error {
 			return err
 		}
 	}
-	info, err := infoOf(c.ctx, c.target.conn)
+	here, err := c.countTargetKeys()
 	extra := -c.sum.Keys
-	for _, keys := range keyspace(info) {
+	for _, keys := range here {
 		extra += keys
 	}
 	if extra > 0 {
@@ -278,9 +316,16 @@ func (c *comparison) findDifferences(keys []string) (map[string]string, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the source: %w", err)
 	}
-	got, err := c.target.digestKeys(c.ctx, keys)
-	if err != nil {
-		return nil, fmt.Errorf("read the namespace: %w", err)
+	got := make(map[string]content, len(keys))
+	for _, target := range c.targets {
+		own := target.OwnKeys(keys)
+		contents, err := target.digestKeys(c.ctx, own)
+		if err != nil {
+			return nil, fmt.Errorf("read the namespace: %w", err)
+		}
+		for i, key := range own {
+			got[key] = contents[i]
+		}
 	}
 	slackMS := int64(0)
 	if !c.source.expireTime {
@@ -288,7 +333,7 @@ func (c *comparison) findDifferences(keys []string) (map[string]string, error) {
 	}
 	found := make(map[string]string)
 	for i, key := range keys {
-		switch a, b := want[i], got[i]; {
+		switch a, b := want[i], got[key]; {
 		case a.kind != b.kind || a.value != b.value:
 			found[key] = differsValue
 		case a.groups != b.groups:
@@ -303,12 +348,12 @@ func (c *comparison) findDifferences(keys []string) (map[string]string, error) {
 }
 
 // findExtraKeys returns the namespace's keys that the source lacks. Keys that exist on both sides were already compared.
-func (c *comparison) findExtraKeys(keys []string) (map[string]string, error) {
+func (c *comparison) findExtraKeys(target shardInspector, keys []string) (map[string]string, error) {
 	found := make(map[string]string)
 	for _, key := range keys {
 		c.source.queueRequest(func(atSource any) {
 			if atSource == "none" {
-				c.target.queueRequest(func(here any) {
+				target.queueRequest(func(here any) {
 					if here != "none" {
 						found[key] = differsExtra
 					}
@@ -319,5 +364,5 @@ func (c *comparison) findExtraKeys(keys []string) (map[string]string, error) {
 	if err := c.source.sendQueued(c.ctx); err != nil {
 		return nil, fmt.Errorf("read the source: %w", err)
 	}
-	return found, c.target.sendQueued(c.ctx)
+	return found, target.sendQueued(c.ctx)
 }

@@ -85,7 +85,8 @@ var layers = []layer{
 		"rpc/atomicfile", "datanode/internal/generation", "datanode/internal/job", "datanode/tenant", "datanode/store", "datanode/replog", "datanode/diskfile",
 	}},
 	{"datanode/lost", []string{"rpc/...", "datanode/internal/recipient", "datanode/internal/save", "datanode/internal/job", "datanode/tenant", "datanode/store", "datanode/replog", "datanode/diskfile"}},
-	{"datanode/importer", []string{"datanode/internal/jsondoc", "datanode/rdb", "datanode/datatype"}}, // a client of both source and target
+	{"datanode/importer/internal/commandkeys", []string{"datanode/command/family"}},
+	{"datanode/importer", []string{"datanode/importer/internal/commandkeys", "datanode/internal/jsondoc", "datanode/rdb", "datanode/datatype"}}, // a client of both source and target
 	{"datanode/importer/internal/library", []string{"datanode/script"}},
 	{"datanode/importer/scan", []string{"datanode/importer", "datanode/importer/internal/library", "datanode/rdb"}},
 	{"datanode/importer/kvrocks", []string{"datanode/importer", "datanode/importer/scan"}},

@@ -2,8 +2,6 @@ package kvrocks
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -43,15 +41,13 @@ func (t *tenant) close() {
 }
 
 // open opens the target and loads the position that an earlier attempt stored there.
-func (t *tenant) open(ctx context.Context) error {
+func (t *tenant) open(ctx context.Context) (err error) {
 	if err := t.target.Open(ctx); err != nil {
 		return err
 	}
 	t.reader.Modules = t.target.SupportsModuleTypes()
-	if mark, begun := t.target.ResumePoint(); begun && json.Unmarshal([]byte(mark), &t.position) != nil {
-		return fmt.Errorf("the namespace has a different unfinished import, at position %.100q: end that import with atoll ns end-import NAME, then repeat this command with --replace", mark)
-	}
-	return nil
+	t.position, err = commonPosition(t.target.ResumePoints())
+	return err
 }
 
 // startFromScratch empties the target and begins a new copy. seen is a sequence number of the source's log. Later changes are

@@ -3,6 +3,7 @@ package kvrocks
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/importer"
@@ -35,6 +36,31 @@ const positionVersion = 1
 func Ending(stored string) bool {
 	var p position
 	return json.Unmarshal([]byte(importer.MarkOf(stored)), &p) == nil && p.Ending
+}
+
+// commonPosition returns a position from which all shards of a namespace can resume, given their marks. Its Version is 0 if there is none.
+func commonPosition(marks []string) (common position, err error) {
+	for i, mark := range slices.DeleteFunc(slices.Clone(marks), func(mark string) bool { return mark == "" }) {
+		var p position
+		if json.Unmarshal([]byte(mark), &p) != nil {
+			return p, fmt.Errorf("the namespace has a different unfinished import, at position %.100q: end that import with atoll ns end-import NAME, then repeat this command with --replace", mark)
+		}
+		if p.Whole { // The shard may have any key, which matters if another shard makes the scan go on.
+			p.Last = prefixEnd(nil)
+		}
+		if i == 0 {
+			common = p
+		}
+		if p.Version != common.Version || !p.Process.same(common.Process) || slices.Contains(marks, "") {
+			common.Version = 0
+		}
+		if p.History.End > common.History.End {
+			common.History = p.History
+		}
+		common.At, common.Last = []byte(min(string(common.At), string(p.At))), []byte(max(string(common.Last), string(p.Last)))
+		common.Seen, common.Whole, common.Ending = min(common.Seen, p.Seen), common.Whole && p.Whole, common.Ending && p.Ending
+	}
+	return common, nil
 }
 
 // markKeyBytes is the length to which key names are truncated in the stored position.

@@ -63,12 +63,18 @@ func Look(ctx context.Context, c *importer.Conn) (*Server, error) {
 		}
 		s.OwnNamespaces = replicated != "yes"
 	}
-	_, err = c.Do(ctx, "POLLUPDATES", info["sequence"], "MAX", "1", "STRICT", "FORMAT", "RAW")
-	if err != nil && !importer.Refused(err) {
-		return nil, fmt.Errorf("POLLUPDATES: %w", err)
+	if s.Follows, err = canPollUpdates(ctx, c, info); err != nil {
+		return nil, err
 	}
-	s.Follows = err == nil
 	return s, nil
+}
+
+func canPollUpdates(ctx context.Context, c *importer.Conn, info scan.Info) (bool, error) {
+	_, err := c.Do(ctx, "POLLUPDATES", info["sequence"], "MAX", "1", "STRICT", "FORMAT", "RAW")
+	if err != nil && !importer.Refused(err) {
+		return false, fmt.Errorf("POLLUPDATES: %w", err)
+	}
+	return err == nil, nil
 }
 
 // asAdmin adds advice to an error that was caused by not being logged in as the admin.

@@ -39,8 +39,9 @@ type change struct {
 
 // decoder parses RocksDB write batches.
 type decoder struct {
-	b   []byte
-	bad bool
+	b         []byte
+	bad       bool
+	slotBytes int // In a cluster, the key's slot follows the namespace in each RocksDB key.
 }
 
 // decodeBatch decodes a hex-encoded write batch, and calls fn for each change.
@@ -113,10 +114,10 @@ func (d *decoder) readBytes() []byte {
 
 // decodeKey extracts the namespace and the Redis key from a RocksDB key.
 func (d *decoder) decodeKey(row []byte, family uint64) (c change, ok bool) {
-	if len(row) == 0 || len(row) < 1+int(row[0]) {
+	if len(row) == 0 || len(row) < 1+int(row[0])+d.slotBytes {
 		return c, false
 	}
-	c.namespace, row = string(row[1:][:row[0]]), row[1+int(row[0]):]
+	c.namespace, row = string(row[1:][:row[0]]), row[1+int(row[0])+d.slotBytes:]
 	if family != familyKeys {
 		if len(row) < 4 {
 			return c, false

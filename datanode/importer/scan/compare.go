@@ -75,23 +75,17 @@ func (s *side) Apply(_ context.Context, _ bool, deletes ...importer.Command) err
 // comparer compares one database.
 type comparer struct {
 	*Comparison
-	db             int
-	source, target *side
-	suspects       []importer.Difference
+	db       int
+	source   *side
+	shards   []importer.Shard
+	targets  []*side // One for each shard.
+	suspects []importer.Difference
 }
 
 // CompareDatabase compares the source's database number db with the target's database number to. The connection source must already
 // have selected db. If the source is a cluster node, keys that belong to other nodes are ignored.
 func (c *Comparison) CompareDatabase(ctx context.Context, source *importer.Conn, db int, t *importer.Target, to int) error {
-	target, err := t.Dial(ctx)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = target.Close() }()
-	if err := selectDB(ctx, target, to); err != nil {
-		return err
-	}
-	modules, err := importer.StoresModules(ctx, target)
+	shards, err := importer.ListShards(ctx, t.Dial)
 	if err != nil {
 		return err
 	}
@@ -100,23 +94,37 @@ func (c *Comparison) CompareDatabase(ctx context.Context, source *importer.Conn,
 		c.garbled = map[dbKey]string{}
 	}
 	result := *c // Work on a copy, so that c is unchanged after an error and the caller can retry.
-	x := &comparer{Comparison: &result, db: db, source: newSide(source, seed, modules), target: newSide(target, seed, modules)}
-	x.source.DB, x.source.garbled, x.target.strict = db, c.garbled, true
+	x := &comparer{Comparison: &result, db: db, source: newSide(source, seed, false), shards: shards}
+	x.source.DB, x.source.garbled = db, c.garbled
+	for i, shard := range shards {
+		target, err := shard.Dial(ctx)
+		if err != nil {
+			return err
+		}
+		defer func() { _ = target.Close() }()
+		if err := selectDB(ctx, target, to); err != nil {
+			return err
+		}
+		if x.source.Modules, err = importer.StoresModules(ctx, target); err != nil {
+			return err
+		}
+		x.targets = append(x.targets, newSide(target, seed, x.source.Modules))
+		x.targets[i].strict = true
+	}
 	err = x.source.walk(ctx, func(keys []string) error {
 		err := x.compare(ctx, keys)
 		x.Keys += int64(len(x.source.digests))
 		return err
 	})
-	if err != nil {
-		return err
+	for i := 0; err == nil && i < len(x.targets); i++ {
+		err = x.targets[i].walk(ctx, func(keys []string) error {
+			absent, err := x.source.missingKeys(ctx, keys)
+			if err != nil {
+				return err
+			}
+			return x.compare(ctx, absent)
+		})
 	}
-	err = x.target.walk(ctx, func(keys []string) error {
-		absent, err := x.source.missingKeys(ctx, keys)
-		if err != nil {
-			return err
-		}
-		return x.compare(ctx, absent)
-	})
 	for try := 0; err == nil && try < recheckTimes && len(x.suspects) > 0; try++ {
 		var keys []string
 		for _, d := range x.suspects {
@@ -137,17 +145,20 @@ func (c *Comparison) CompareDatabase(ctx context.Context, source *importer.Conn,
 }
 
 func (x *comparer) compare(ctx context.Context, keys []string) error {
-	x.source.digests, x.target.digests = map[string]digest{}, map[string]digest{}
+	x.source.digests = map[string]digest{}
 	if err := x.source.CopyKeys(ctx, keys); err != nil {
 		return err
 	}
 	keys = slices.DeleteFunc(keys, func(key string) bool { _, served := x.source.digests[key]; return !served })
-	x.target.noPending = x.source.noPending
-	if err := x.target.CopyKeys(ctx, keys); err != nil {
-		return err
+	found := map[string]digest{}
+	for i, target := range x.targets {
+		target.digests, target.noPending = found, x.source.noPending
+		if err := target.CopyKeys(ctx, x.shards[i].OwnKeys(keys)); err != nil {
+			return err
+		}
 	}
 	for _, key := range keys {
-		want, got := x.source.digests[key], x.target.digests[key]
+		want, got := x.source.digests[key], found[key]
 		if gap := time.Duration(want.expireMS-got.expireMS) * time.Millisecond; x.source.Relative && gap.Abs() < expirySlack {
 			got.expireMS = want.expireMS
 		}

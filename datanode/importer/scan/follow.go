@@ -72,6 +72,9 @@ func (s *Source) writeCounters(ctx context.Context) (string, error) {
 // runFinalPass makes the last pass over a source that seems idle. done is true if the source's write counters still equal
 // the argument before.
 func (s *Source) runFinalPass(ctx context.Context, before string) (done bool, err error) {
+	if err := s.checkLayout(ctx); err != nil {
+		return false, err
+	}
 	for _, n := range s.nodes {
 		if done, err := n.runFinalPass(ctx); err != nil || !done {
 			return false, err
@@ -87,17 +90,27 @@ func (s *Source) runFinalPass(ctx context.Context, before string) (done bool, er
 	return true, s.flush(ctx)
 }
 
+// checkLayout returns an error if a cluster has other primaries than at the start, or if a slot is migrating. No node serves
+// the keys that such a slot has already moved, and only the two nodes involved report it.
+func (s *Source) checkLayout(ctx context.Context) error {
+	if s.hosts == nil {
+		return nil
+	}
+	primaries, err := s.Primaries(ctx)
+	if err == nil && !slices.Equal(hostsOf(primaries), s.hosts) {
+		return errLayout
+	}
+	for i := 0; i < len(primaries) && err == nil; i++ {
+		_, err = primaries[i].Primaries(ctx)
+	}
+	return err
+}
+
 // copyLibrariesAndVerify copies the function libraries, and runs each target's CheckLibraries. After a failed check, the next import starts
 // over.
 func (s *Source) copyLibrariesAndVerify(ctx context.Context) error {
-	if s.hosts != nil {
-		primaries, err := s.Primaries(ctx)
-		if err != nil {
-			return err
-		}
-		if !slices.Equal(hostsOf(primaries), s.hosts) {
-			return errLayout
-		}
+	if err := s.checkLayout(ctx); err != nil {
+		return err
 	}
 	extras, err := s.readExtras(ctx)
 	for _, t := range s.Targets {

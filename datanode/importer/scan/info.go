@@ -103,6 +103,8 @@ const moduleReads = " cf.count cf.debug cf.exists cf.info cf.mexists cf.scandump
 // Unless jsonEvents is set, the writes to JSON documents count too.
 func (i Info) eventlessChangeFingerprint(jsonEvents bool) string {
 	prefixes := []string{"flushall", "flushdb", "swapdb", "bf.add", "bf.madd", "bf.insert", "bf.reserve", "bf.loadchunk", "cf.", "cms.", "topk.", "tdigest."}
+	// The events of a migrating slot are useless, because its keys can't be read from the node that publishes them.
+	prefixes = append(prefixes, "restore-asking", "cluster|setslot", "cluster|syncslots")
 	if !jsonEvents {
 		prefixes = append(prefixes, "json.")
 	}

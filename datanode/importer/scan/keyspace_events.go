@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/importer"
@@ -24,12 +23,9 @@ type events struct {
 	pattern string
 	log     *slog.Logger
 
-	mu      sync.Mutex
-	conn    *importer.Conn // the subscribed connection
-	changed map[dbKey]struct{}
-	missed  bool          // events may have been published while there was no subscription
-	failed  error         // the error that made listen give up
-	pong    chan struct{} // closed when the pending PING is answered
+	changedKeys                // Its mutex also guards the fields below.
+	conn        *importer.Conn // the subscribed connection
+	pong        chan struct{}  // closed when the pending PING is answered
 }
 
 // eventClasses are the notification classes that together report every change of a value, except those of consumer
@@ -167,19 +163,3 @@ func (e *events) awaitDelivered(ctx context.Context) error {
 }
 
 const heardWithin = 10 * time.Second
-
-// takeChangedKeys returns and clears the changed keys. missed reports that events may have been lost since the last call.
-func (e *events) takeChangedKeys() (changed map[dbKey]struct{}, missed bool, err error) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	changed, missed = e.changed, e.missed
-	e.changed, e.missed = map[dbKey]struct{}{}, false
-	return changed, missed, e.failed
-}
-
-// pendingCount returns how many changed keys have not been taken.
-func (e *events) pendingCount() int {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return len(e.changed)
-}

@@ -28,19 +28,16 @@ func (r *Reader) Prune(ctx context.Context, there *importer.Conn) error {
 
 // DeleteKeys deletes the keys of the target's database 0 for which match returns true.
 func DeleteKeys(ctx context.Context, t *importer.Target, match func(key string) bool) error {
-	there, err := t.Dial(ctx)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = there.Close() }()
-	r := Reader{Conn: there, Target: t, probed: true}
-	return r.walk(ctx, func(keys []string) error {
-		for _, key := range slices.DeleteFunc(keys, func(key string) bool { return !match(key) }) {
-			if err := r.deleteFromTarget(ctx, key); err != nil {
-				return err
+	return importer.ForEachShard(ctx, t.Dial, func(_ importer.Shard, there *importer.Conn) error {
+		r := Reader{Conn: there, Target: t, probed: true}
+		return r.walk(ctx, func(keys []string) error {
+			for _, key := range slices.DeleteFunc(keys, func(key string) bool { return !match(key) }) {
+				if err := r.deleteFromTarget(ctx, key); err != nil {
+					return err
+				}
 			}
-		}
-		return nil
+			return nil
+		})
 	})
 }
 
@@ -73,15 +70,10 @@ func (r *Reader) missingKeys(ctx context.Context, keys []string) (absent []strin
 	return absent, err
 }
 
-// PruneTarget flushes the pending writes to the target, and then runs Prune on a new connection to it.
+// PruneTarget flushes the pending writes to the target, and then runs Prune on each of its shards.
 func (r *Reader) PruneTarget(ctx context.Context, t *importer.Target) error {
 	if err := t.Flush(ctx); err != nil {
 		return targetError(err)
 	}
-	there, err := t.Dial(ctx)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = there.Close() }()
-	return r.Prune(ctx, there)
+	return importer.ForEachShard(ctx, t.Dial, func(_ importer.Shard, there *importer.Conn) error { return r.Prune(ctx, there) })
 }

@@ -21,7 +21,9 @@ type Source struct {
 	Dial func(context.Context) (*importer.Conn, error)
 	// Primaries returns the primaries of the cluster, if the server at Dial is one of its nodes.
 	Primaries func(context.Context) ([]importer.Address, error)
-	Targets   []*importer.Target
+	// OpenLog, if set, begins to follow the log of a cluster's primary, in place of its keyspace events. It returns nil if there is no log.
+	OpenLog func(ctx context.Context, link Link, now func() time.Time) (ChangeLog, error)
+	Targets []*importer.Target
 	// Route returns the index of the target that a database goes to, and the database there. A negative index leaves the database out.
 	Route func(db int) (target, to int, err error)
 	// Finish ends the import once the source has had no writes for a second and the targets have caught up. Otherwise
@@ -189,6 +191,9 @@ func hostsOf(list []importer.Address) (hosts []string) {
 func (s *Source) close() {
 	for _, n := range s.nodes {
 		n.link.Close()
+		if l, ok := n.heard.(*logListener); ok {
+			l.log.Close()
+		}
 	}
 }
 

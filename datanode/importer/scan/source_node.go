@@ -20,7 +20,7 @@ type node struct {
 	link       Link
 	selected   int // the database of the link's connection
 	readers    map[int]*Reader
-	heard      *events            // nil if the server publishes no events
+	heard      changeListener     // nil if the server doesn't tell which keys change
 	streams    map[dbKey]struct{} // stream keys, whose consumer groups can change without an event
 	postponed  map[dbKey]struct{} // large keys that have changed, and are not due yet
 	silent     string             // The result of eventlessChangeFingerprint before the last full pass.
@@ -60,8 +60,17 @@ func (n *node) info(ctx context.Context) (info Info, err error) {
 	return info, err
 }
 
-// subscribe subscribes to the server's events, if it publishes them.
+// subscribe subscribes to the server's events or opens its log, if it has either.
 func (n *node) subscribe(ctx context.Context) error {
+	if n.OpenLog != nil && n.hosts != nil {
+		switch log, err := n.OpenLog(ctx, Link{Dial: n.dial, Patience: n.Patience, Log: n.Log}, n.Now); {
+		case err != nil:
+			return err
+		case log != nil:
+			n.heard, n.jsonEvents = &logListener{log: log, changedKeys: changedKeys{changed: map[dbKey]struct{}{}}}, true
+			return nil
+		}
+	}
 	var setting string
 	err := n.link.DoWithRetry(ctx, func(c *importer.Conn) (err error) {
 		setting, err = Setting(ctx, c, "notify-keyspace-events")
@@ -74,7 +83,7 @@ func (n *node) subscribe(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	e := &events{dial: n.dial, pattern: patternOf(setting), log: n.Log, changed: map[dbKey]struct{}{}}
+	e := &events{dial: n.dial, pattern: patternOf(setting), log: n.Log, changedKeys: changedKeys{changed: map[dbKey]struct{}{}}}
 	if e.pattern == "" {
 		n.Log.Warn("the source publishes no events of its keys, so all is read twice: on Redis, notify-keyspace-events EA avoids that")
 		return nil

@@ -1,18 +1,14 @@
 package transfer
 
 import (
-	"bufio"
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"sync/atomic"
 
@@ -20,7 +16,9 @@ import (
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/datanode/importer"
 	"github.com/atolldb/atoll/datanode/rdb"
+	"github.com/atolldb/atoll/internal/hashslot"
 	"github.com/atolldb/atoll/internal/keytype"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atomicfile"
@@ -101,7 +99,7 @@ func ExportCommand(p *cli.Program) *cobra.Command {
 The file is a snapshot of all databases and functions of the namespace at the start of the export. Writes are not
 blocked. Redis 7.0 and later and Valkey can load it; if hash fields have expiry times, only Redis 7.4 and later can. JSON
 documents and Bloom filters need Redis 8, or the modules RedisJSON and RedisBloom. Any node of the group can serve the
-export, including a replica.
+export, including a replica. The shards of a sharded namespace are read from their primaries, one snapshot after the other.
 
 The token may be any token of the namespace, including a read-only one. With an admin token, a temporary token is
 created for the duration of the export.`
@@ -137,7 +135,8 @@ func (e *export) writeFile(ctx context.Context, name string) (done exportResult,
 	if err != nil {
 		return done, fmt.Errorf("export: %w", config.StripPath(err))
 	}
-	found, err := e.verifyRDB(ctx, f, "reading the file back", done.Keys)
+	var found exportResult
+	err = e.verifyRDB(ctx, f, "reading the file back", done.Keys, &found)
 	if err == nil && found != done {
 		err = errors.New("the file differs from what was written")
 	}
@@ -151,33 +150,38 @@ func (e *export) writeFile(ctx context.Context, name string) (done exportResult,
 	return done, atomicfile.SyncDir(filepath.Dir(name))
 }
 
-// writeTo writes the export to out.
+// writeTo writes the export to out. It joins the files of all shards, and ends the result only if it has them all.
 func (e *export) writeTo(ctx context.Context, out io.Writer) (done exportResult, err error) {
-	conn, in, err := e.dial(ctx)
-	if err != nil {
-		return done, err
-	}
-	defer conn.Close()
-	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	total, err := countKeys(conn, in)
+	file, total := &rdbJoiner{out: out}, 0
+	err = importer.ForEachShard(ctx, e.dial, func(s importer.Shard, c *importer.Conn) error {
+		keys, timed, err := countKeys(ctx, c)
+		if total += keys; timed && s.Slots.First > 0 { // The first shard's own header says what it needs.
+			file.version = rdb.VersionTimed
+		}
+		if _, replied := errors.AsType[importer.ReplyError](err); replied { // Both results are only hints.
+			return nil
+		}
+		return err
+	})
 	if err == nil {
-		err = expectOK(conn, in, "REPLCONF", "capa", "eof")
+		err = importer.ForEachShard(ctx, e.dial, func(s importer.Shard, c *importer.Conn) error {
+			defer context.AfterFunc(ctx, func() { _ = c.Close() })()
+			in, err := file.requestFile(ctx, c)
+			if err == nil {
+				err = e.verifyRDB(ctx, in, "exporting", total, &done)
+			}
+			if err == nil {
+				err = file.endFile(c.R)
+			}
+			// A node runs one export of a namespace at a time. Any answer shows that this one has ended there.
+			if err == nil && s.Slots.Last < hashslot.Count-1 {
+				_, _ = c.Do(ctx, "PING")
+			}
+			return err
+		})
 	}
-	if err != nil {
-		return done, fmt.Errorf("export %s: %w", e.namespace, err)
-	}
-	line, err := cli.AskRESP(conn, in, "SYNC")
-	mark, marked := strings.CutPrefix(line, "$EOF:")
-	if err == nil && !marked {
-		err = errors.New(strings.TrimPrefix(line, "-"))
-	}
-	if err != nil {
-		return done, fmt.Errorf("export %s: %w", e.namespace, err)
-	}
-	tail := &eofMarkWriter{out: out, mark: []byte(mark)}
-	done, err = e.verifyRDB(ctx, io.TeeReader(in, tail), "exporting", total)
 	if err == nil {
-		err = tail.finish(in)
+		done.Bytes, err = file.close()
 	}
 	if ctx.Err() != nil {
 		err = context.Cause(ctx)
@@ -192,45 +196,37 @@ func (e *export) writeTo(ctx context.Context, out io.Writer) (done exportResult,
 // are skipped by the reader, but are still exported.
 const exportValueMax = 64 << 20
 
-// countKeys returns how many keys the namespace has in all databases, for the progress display; 0 if the node refuses to say.
-func countKeys(conn net.Conn, in *bufio.Reader) (keys int, err error) {
-	line, err := cli.AskRESP(conn, in, "INFO", "keyspace")
-	size, bulk := strings.CutPrefix(line, "$")
-	n, bad := strconv.ParseUint(size, 10, 16)
-	if err != nil || !bulk || bad != nil {
-		return 0, err
-	}
-	info := make([]byte, n+2)
-	if _, err := io.ReadFull(in, info); err != nil {
-		return 0, err
-	}
+// countKeys returns how many keys a shard has in all databases, and whether any hash has fields that expire.
+func countKeys(ctx context.Context, c *importer.Conn) (keys int, timed bool, err error) {
+	reply, err := c.Do(ctx, "INFO", "keyspace")
+	info, _ := reply.([]byte)
 	for line := range strings.Lines(string(info)) {
 		var db, count int
 		if _, err := fmt.Sscanf(line, "db%d:keys=%d", &db, &count); err == nil {
-			keys += count
+			keys, timed = keys+count, timed || !strings.Contains(line, "subexpiry=0")
 		}
 	}
-	return keys, nil
+	return keys, timed, err
 }
 
-// verifyRDB reads an RDB file to its end, verifies the checksum, and shows the progress. total is the expected number of
-// keys.
-func (e *export) verifyRDB(ctx context.Context, in io.Reader, step string, total int) (found exportResult, err error) {
+// verifyRDB reads an RDB file to its end, verifies the checksum, adds its contents to found, and shows the progress. total is the
+// number of keys that found is expected to reach.
+func (e *export) verifyRDB(ctx context.Context, in io.Reader, step string, total int, found *exportResult) error {
 	var keysRead, bytesRead atomic.Int64
 	defer e.ShowProgress(ctx, func() cli.Progress {
 		n := keysRead.Load()
 		return cli.Progress{Text: fmt.Sprintf("%s: %d keys, %d MiB", step, n, bytesRead.Load()>>20), Done: n, Total: int64(total)}
 	})()
-	r := rdb.NewReader(in, exportValueMax)
+	r, before := rdb.NewReader(in, exportValueMax), found.Bytes
 	for {
 		rec, err := r.Next()
-		switch found.Bytes = r.Offset(); {
+		switch found.Bytes = before + r.Offset(); {
 		case errors.Is(err, io.EOF):
-			return found, nil
+			return nil
 		case err != nil:
-			return found, err
+			return err
 		case ctx.Err() != nil:
-			return found, context.Cause(ctx)
+			return context.Cause(ctx)
 		case rec.Kind == rdb.Key || rec.Kind == rdb.Skipped:
 			found.Keys++
 		}
@@ -238,63 +234,34 @@ func (e *export) verifyRDB(ctx context.Context, in io.Reader, step string, total
 			found.modules[t]++
 		}
 		keysRead.Store(int64(found.Keys))
-		bytesRead.Store(r.Offset())
+		bytesRead.Store(found.Bytes)
 	}
-}
-
-// eofMarkWriter passes an RDB stream through, but holds back the EOF mark that follows it in a diskless sync.
-type eofMarkWriter struct {
-	out  io.Writer
-	mark []byte
-	held []byte
-}
-
-func (w *eofMarkWriter) Write(b []byte) (int, error) {
-	w.held = append(w.held, b...)
-	n := max(0, len(w.held)-len(w.mark))
-	_, err := w.out.Write(w.held[:n])
-	w.held = append(w.held[:0], w.held[n:]...)
-	return len(b), err
-}
-
-// finish reads the rest of the EOF mark.
-func (w *eofMarkWriter) finish(in io.Reader) error {
-	for !bytes.Equal(w.held, w.mark) {
-		var next [1]byte
-		if _, err := io.ReadFull(in, next[:]); err != nil {
-			return fmt.Errorf("the export ended before the end of the RDB file: %w", err)
-		}
-		if _, err := w.Write(next[:]); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // dial connects to a data node and authenticates in the namespace. An admin token is valid only in the default
 // namespace, so for any other namespace dial creates a temporary token.
-func (e *export) dial(ctx context.Context) (net.Conn, *bufio.Reader, error) {
+func (e *export) dial(ctx context.Context) (*importer.Conn, error) {
 	if cli.IsOnlyForAPI(e.token) {
 		if err := e.createTemporaryToken(ctx); err != nil {
-			return nil, nil, err
+			return nil, err
 		}
 	}
 	for {
-		conn, err := cli.DialTrusted(ctx, e.Config)
+		raw, err := cli.DialTrusted(ctx, e.Config)
 		if err != nil {
-			return nil, nil, err
+			return nil, err
 		}
-		in := bufio.NewReaderSize(conn, 256<<10)
-		err = expectOK(conn, in, "AUTH", e.namespace, e.token)
+		conn := importer.NewConn(raw)
+		_, err = conn.Do(ctx, "AUTH", e.namespace, e.token)
 		if err == nil {
-			return conn, in, nil
+			return conn, nil
 		}
 		_ = conn.Close()
 		if e.tempToken != nil || !strings.HasPrefix(err.Error(), "WRONGPASS") {
-			return nil, nil, fmt.Errorf("export %s: %w", e.namespace, err)
+			return nil, err
 		}
 		if err := e.createTemporaryToken(ctx); err != nil {
-			return nil, nil, err
+			return nil, err
 		}
 	}
 }
@@ -318,13 +285,4 @@ func (e *export) revokeTemporaryToken(ctx context.Context) {
 	if e.admin != nil {
 		e.admin.Close()
 	}
-}
-
-// expectOK sends a command, and returns an error unless the reply is OK.
-func expectOK(conn net.Conn, in *bufio.Reader, words ...string) error {
-	line, err := cli.AskRESP(conn, in, words...)
-	if err == nil && line != "+OK" {
-		err = errors.New(strings.TrimPrefix(line, "-"))
-	}
-	return err
 }

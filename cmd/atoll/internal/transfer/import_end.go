@@ -3,6 +3,7 @@ package transfer
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
@@ -21,24 +22,33 @@ func EndImports(ctx context.Context, c *config.Config, admin *adminapi.Client, n
 	}
 	d := &destination{Config: c, namespace: namespace, token: token, admin: admin}
 	defer d.close(ctx)
-	conn, err := d.dial(ctx)
-	if err != nil {
-		return nil, fmt.Errorf("connect to a data node: %w", err)
-	}
-	defer func() { _ = conn.Close() }()
-	names, err := importNames(ctx, conn)
-	if err != nil {
-		return nil, fmt.Errorf("list the imports of %s: %w", namespace, err)
-	}
-	for _, name := range names {
-		if _, err := conn.Do(ctx, "IMPORT", "END", name); err != nil {
-			return nil, fmt.Errorf("end the import %q of %s: %w", name, namespace, err)
+	dial := func(ctx context.Context) (*importer.Conn, error) {
+		conn, err := d.dial(ctx)
+		if err != nil {
+			return nil, fmt.Errorf("connect to a data node: %w", err)
 		}
+		return conn, nil
 	}
-	return names, nil
+	names := []string{}
+	err = importer.ForEachShard(ctx, dial, func(_ importer.Shard, conn *importer.Conn) error {
+		positions, err := importPositions(ctx, conn)
+		if err != nil {
+			return fmt.Errorf("list the imports of %s: %w", namespace, err)
+		}
+		for name := range positions {
+			if _, err := conn.Do(ctx, "IMPORT", "END", name); err != nil {
+				return fmt.Errorf("end the import %q of %s: %w", name, namespace, err)
+			}
+			names = append(names, name)
+		}
+		return nil
+	})
+	slices.Sort(names)
+	return slices.Compact(names), err
 }
 
-func importNames(ctx context.Context, conn *importer.Conn) ([]string, error) {
+// importPositions returns the positions of a shard's unfinished imports, by their names.
+func importPositions(ctx context.Context, conn *importer.Conn) (map[string]string, error) {
 	reply, err := conn.Do(ctx, "IMPORT", "STATE")
 	if err != nil {
 		return nil, err
@@ -47,13 +57,13 @@ func importNames(ctx context.Context, conn *importer.Conn) ([]string, error) {
 	if !ok {
 		return nil, fmt.Errorf("unexpected reply %v", reply)
 	}
-	names := []string{}
+	positions := map[string]string{}
 	for _, row := range rows {
 		fields, _ := row.([]any) // The import's name, its position, and whether it keeps the namespace read-only.
-		if len(fields) == 0 {
+		if len(fields) < 2 {
 			return nil, fmt.Errorf("unexpected reply %v", reply)
 		}
-		names = append(names, fmt.Sprintf("%s", fields[0]))
+		positions[fmt.Sprintf("%s", fields[0])] = fmt.Sprintf("%s", fields[1])
 	}
-	return names, nil
+	return positions, nil
 }

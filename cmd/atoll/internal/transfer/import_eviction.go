@@ -12,6 +12,7 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/datanode/importer"
 	"github.com/atolldb/atoll/datanode/importer/scan"
+	"github.com/atolldb/atoll/internal/hashslot"
 	"github.com/atolldb/atoll/internal/units"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -87,13 +88,16 @@ func (m memorySettings) apply(ctx context.Context, f *importFlags, to []*destina
 	if n.Limits["bytes"] != (adminapi.Limit{}) || n.Limits["keys"] != (adminapi.Limit{}) {
 		return fmt.Errorf("the namespace has its own limit, with the policy %s", cmp.Or(n.Eviction, adminapi.NoEviction))
 	}
-	used, err := d.usedBytes(ctx)
+	used, needed, err := d.usedBytes(ctx)
 	if err != nil {
 		return fmt.Errorf("read the namespace's size: %w", err)
 	}
 	// Eviction begins a little below the limit. Redis' compact encodings can make data smaller there than it is here.
 	if used > m.bytes-m.bytes/20 {
 		return fmt.Errorf("the keys take %d bytes here, so some would be evicted at once", used)
+	}
+	if needed > m.bytes-m.bytes/20 {
+		return errors.New("a shard has more than its share of that limit, so some keys would be evicted at once")
 	}
 	update := adminapi.UpdateNamespace{Eviction: m.policy.Name(), Limits: map[string]*adminapi.SetLimit{"bytes": {Hard: uint64(m.bytes)}}}
 	_, err = d.admin.UpdateNamespace(ctx, d.namespace, update, cli.WithNewKey(), adminapi.WithIfMatch(n.ModifiedRevision), adminapi.WaitApplied(cli.TemporaryWait))
@@ -103,18 +107,19 @@ func (m memorySettings) apply(ctx context.Context, f *importFlags, to []*destina
 	return nil
 }
 
-// usedBytes asks a data node for the namespace's size. The admin API's figure can be a few seconds old.
-func (d *destination) usedBytes(ctx context.Context) (int64, error) {
-	c, err := d.dial(ctx)
-	if err != nil {
-		return 0, err
-	}
-	defer func() { _ = c.Close() }()
-	info, err := scan.ReadInfo(ctx, c)
-	if err != nil {
-		return 0, err
-	}
-	return strconv.ParseInt(info["namespace_bytes"], 10, 64)
+// usedBytes asks the data nodes for the namespace's size. The admin API's figure can be a few seconds old. needed is the lowest limit
+// of which every shard's share holds that shard.
+func (d *destination) usedBytes(ctx context.Context) (used, needed int64, err error) {
+	err = importer.ForEachShard(ctx, d.dial, func(s importer.Shard, c *importer.Conn) error {
+		info, err := scan.ReadInfo(ctx, c)
+		if err != nil {
+			return err
+		}
+		n, err := strconv.ParseInt(info["namespace_bytes"], 10, 64)
+		used, needed = used+n, max(needed, n*hashslot.Count/int64(s.Slots.Len()))
+		return err
+	})
+	return used, needed, err
 }
 
 // readMemorySettings returns the settings of a server, or those of all primaries of its Redis Cluster together.

@@ -160,28 +160,23 @@ func (m *migration) checkToken(ctx context.Context, made []adminapi.Token) (acce
 
 // inspectTarget asks a data node whether the namespace has an unfinished Kvrocks import, and if not, whether it has keys.
 func (m *migration) inspectTarget(ctx context.Context) error {
-	c, err := m.dial(ctx)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = c.Close() }()
-	v, err := c.Do(ctx, "IMPORT", "STATE")
-	if err != nil {
-		return err
-	}
-	imports, _ := v.([]any)
-	for _, one := range imports {
-		if row, _ := one.([]any); len(row) > 1 {
-			name, _ := row[0].([]byte)
-			if position, _ := row[1].([]byte); string(name) == kvrocksImport {
-				m.plan, m.ending = planContinue, kvrocks.Ending(string(position))
-				return nil
-			}
+	begun, ending, hasKeys := false, true, false
+	err := importer.ForEachShard(ctx, m.dial, func(_ importer.Shard, c *importer.Conn) error {
+		positions, err := importPositions(ctx, c)
+		if err != nil {
+			return err
 		}
+		if position, ok := positions[kvrocksImport]; ok {
+			begun, ending = true, ending && kvrocks.Ending(position)
+			return nil
+		}
+		keys, _, err := countKeys(ctx, c)
+		hasKeys = hasKeys || keys > 0
+		return err
+	})
+	if m.hasKeys = hasKeys && !begun; begun {
+		m.plan, m.ending = planContinue, ending
 	}
-	info, err := c.Do(ctx, "INFO", "keyspace")
-	text, _ := info.([]byte)
-	m.hasKeys = strings.Contains(string(text), "keys=")
 	return err
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/datanode/importer"
+	"github.com/atolldb/atoll/datanode/importer/kvrocks"
 	"github.com/atolldb/atoll/datanode/importer/scan"
 )
 
@@ -28,7 +29,7 @@ func importScan(ctx context.Context, p *cli.Program, l *importer.Live, f *import
 
 func scanSource(l *importer.Live) *scan.Source {
 	return &scan.Source{
-		Dial: l.Source.Dial, Primaries: l.Source.Primaries, Targets: l.Routes.Targets, Finish: l.Finish, Log: l.Log, Now: time.Now,
+		Dial: l.Source.Dial, Primaries: l.Source.Primaries, OpenLog: kvrocks.OpenClusterLog, Targets: l.Routes.Targets, Finish: l.Finish, Log: l.Log, Now: time.Now,
 		Route: func(db int) (target, to int, err error) {
 			route, wanted := l.Routes.To[db]
 			switch {
