@@ -27,6 +27,8 @@ func commands() map[string]command {
 		"info":           {1, false, 0, (*Server).info},
 		"namespace":      {3, true, 0, (*Server).namespaceCommand},
 		"config":         {3, true, 0, (*Server).config},
+		"cluster":        {2, false, 0, (*Server).clusterNodes},
+		"clusterx":       {3, true, 0, (*Server).setTopology},
 		"scan":           {2, false, 0, (*Server).scan},
 		"type":           {2, false, 0, onKey(func(_ *Server, c *client, r row, _ []string) { c.simple(r.value.kind) })},
 		"exists":         {2, false, 0, (*Server).exists},
@@ -71,6 +73,8 @@ func (s *Server) execute(c *client, args []string) {
 		c.fail("ERR wrong number of arguments")
 	case cmd.admin && !c.admin:
 		c.fail("ERR admin permission required to perform the command")
+	case s.topology.redirection(name, args) != "":
+		c.fail(s.topology.redirection(name, args))
 	default:
 		cmd.run(s, c, args)
 	}

@@ -252,6 +252,20 @@ func TestConformanceOfRoles(t *testing.T) {
 	}
 }
 
+// A node of a cluster lists the primaries, and redirects to them.
+func TestConformanceOfCluster(t *testing.T) {
+	nodes := kvrockstest.StartCluster(t, 2)
+	primaries, err := (&importer.Address{Network: "tcp", Host: nodes[1].Addr()}).Primaries(t.Context())
+	if err != nil || len(primaries) != 2 || primaries[0].Host != nodes[0].Addr() {
+		t.Errorf("the primaries are %v, %v", primaries, err)
+	}
+	for _, name := range []string{"TYPE", "EXISTS", "GET", "PEXPIRETIME"} {
+		if _, err := connect(t, nodes[0]).conn.Do(t.Context(), name, "a"); fmt.Sprint(err) != "MOVED 15495 "+nodes[1].Addr() {
+			t.Errorf("%s of another node's key: %v", name, err)
+		}
+	}
+}
+
 type client struct {
 	t      *testing.T
 	conn   *importer.Conn

@@ -3,6 +3,8 @@ package kvrockstest
 import (
 	"encoding/binary"
 	"slices"
+
+	"github.com/atolldb/atoll/internal/hashslot"
 )
 
 // batch is a RocksDB write batch: its first sequence number, its number of writes, and its encoded records.
@@ -52,14 +54,26 @@ func (b *batch) appendLogData(text string) {
 	b.records = appendString(append(b.records, tagLog), []byte(text))
 }
 
+func namespacePrefix(namespace string) []byte {
+	return append([]byte{byte(len(namespace))}, namespace...)
+}
+
+// keyPrefix returns what all RocksDB keys of a Redis key begin with. In a cluster it ends with the slot.
+func (s *Server) keyPrefix(namespace, key string) []byte {
+	if s.setting("cluster-enabled") == "yes" {
+		return binary.BigEndian.AppendUint16(namespacePrefix(namespace), uint16(hashslot.Of([]byte(key))))
+	}
+	return namespacePrefix(namespace)
+}
+
 // rowKey returns the RocksDB key of a Redis key in familyKeys.
 func (s *Server) rowKey(namespace, key string) []byte {
-	return append(append([]byte{byte(len(namespace))}, namespace...), key...)
+	return append(s.keyPrefix(namespace, key), key...)
 }
 
 // memberKey returns the RocksDB key of a collection's member in familyMembers or familyStreams.
 func (s *Server) memberKey(namespace, key, member string) []byte {
-	b := s.rowKey(namespace, "")
+	b := s.keyPrefix(namespace, key)
 	b = binary.BigEndian.AppendUint32(b, uint32(len(key)))
 	return append(binary.BigEndian.AppendUint64(append(b, key...), 7), member...)
 }

@@ -44,7 +44,8 @@ type Server struct {
 	commands   map[string]int
 	table      map[string]command
 	settings   map[string]string // configuration values
-	libraries  []string          // source code of the function libraries
+	topology   topology
+	libraries  []string // source code of the function libraries
 }
 
 // Fault is an injected failure that replaces a command. The zero value lets the command run.
@@ -191,7 +192,7 @@ func (s *Server) Flush(namespace string) {
 
 func (s *Server) flush(n *namespace) {
 	n.keys, n.rows = nil, map[string]row{}
-	b, from := &batch{}, s.rowKey(n.name, "")
+	b, from := &batch{}, namespacePrefix(n.name)
 	to := slices.Clone(from)
 	to[len(to)-1]++
 	b.appendRecord(tagDeleteRange, familyKeys, from, to)
