@@ -192,15 +192,8 @@ func TestKvrocksVerify(t *testing.T) {
 func TestKvrocksCluster(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
-	o := kvrockstest.Options{Config: map[string]string{"cluster-enabled": "yes"}}
-	nodes := []*kvrockstest.Instance{kvrockstest.StartReal(t, o), kvrockstest.StartReal(t, o)}
-	var layout strings.Builder
+	nodes := kvrockstest.StartCluster(t, 2)
 	for i, k := range nodes {
-		host, port, _ := net.SplitHostPort(k.Addr())
-		fmt.Fprintf(&layout, "%040d %s %s master - %d-%d\n", i, host, port, i*8192, i*8192+8191)
-	}
-	for i, k := range nodes {
-		k.Do("", []string{"CLUSTERX", "SETNODEID", fmt.Sprintf("%040d", i)}, []string{"CLUSTERX", "SETNODES", layout.String(), "1"})
 		var lines []string
 		for n := range 1500 {
 			lines = append(lines, fmt.Sprintf("SET {%c}%d 007", "ba"[i], n)) // the slots 3300 and 15495

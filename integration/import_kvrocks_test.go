@@ -75,6 +75,11 @@ func kvrocksTraffic(rng *rand.Rand, keys int) (lines []string) {
 
 // gatePolls forwards connections to addr, and holds the import's polls while gate is locked. The import can't finish without a poll.
 func gatePolls(t *testing.T, addr string, gate *sync.Mutex) string {
+	return interceptRequests(t, addr, func(server io.Writer) io.Writer { return gatedWriter{server, gate} })
+}
+
+// interceptRequests forwards connections to addr, and passes the clients' bytes through wrap. It returns its own address.
+func interceptRequests(t *testing.T, addr string, wrap func(server io.Writer) io.Writer) string {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -89,7 +94,7 @@ func gatePolls(t *testing.T, addr string, gate *sync.Mutex) string {
 				continue
 			}
 			work.Go(func() { _, _ = io.Copy(client, server); _ = client.Close() })
-			work.Go(func() { _, _ = io.Copy(gatedWriter{server, gate}, client); _ = server.Close() })
+			work.Go(func() { _, _ = io.Copy(wrap(server), client); _ = server.Close() })
 		}
 	})
 	return l.Addr().String()

@@ -1,6 +1,8 @@
 package command
 
 import (
+	"cmp"
+
 	"github.com/atolldb/atoll/datanode/command/internal/position"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
@@ -52,7 +54,15 @@ func (s *Session) mayFollow(g *tenant.Grant) bool {
 
 // mayBeOnWrongNode reports whether the session's commands may have to leave this node, or to wait until it is the primary.
 func (s *Session) mayBeOnWrongNode(handle StoreHandle) bool {
-	return s.place.foreign || s.followsPrimary(&s.auth.grant) && (!s.ns.shards.home().local || !handle.Primary() || handle.Store().Role() != store.Primary)
+	return s.place.foreign || s.followsPrimary(&s.auth.grant) && (!s.followedShard().local || !handle.Primary() || handle.Store().Role() != store.Primary)
+}
+
+// followedShard returns the shard whose primary the session follows, if it follows one.
+func (s *Session) followedShard() *activeShard {
+	if s.place.pinned == 0 {
+		return s.ns.shards.home()
+	}
+	return cmp.Or(s.ns.shards.find(s.place.pinned), s.ns.shards.home())
 }
 
 // recordPrimaryEpoch records the epoch of the owner's primary, for a session that follows it. followed is false if the session

@@ -46,7 +46,7 @@ func (s *Session) staysOnNode() bool { return s.ns.clusterMode || s.Peer.Sentine
 // usesClusterMode reports whether the session sees ns as a Redis Cluster. Admins work with individual nodes, and
 // forwarded and internal sessions have no client that could follow a redirection.
 func (s *Session) usesClusterMode(ns *tenant.Namespace) bool {
-	return ns.ClusterMode && !s.auth.grant.IsAdmin() && !s.Peer.Sentinel && s.kind == sessionClient
+	return ns.ClusterMode && !s.auth.grant.IsAdmin() && !s.Peer.Sentinel && s.kind == sessionClient && s.place.pinned == 0
 }
 
 // onNonOwnerShard reports whether the session is in cluster mode, and the handle's group owns no shard of its namespace.

@@ -4,13 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/rdb"
 	"github.com/atolldb/atoll/datanode/store"
-	"github.com/tidwall/redcon"
+	"github.com/atolldb/atoll/internal/hashslot"
+	"github.com/atolldb/atoll/internal/placement"
 )
 
 // Imports.
@@ -31,6 +31,8 @@ import (
 //     although clients don't see expired keys.
 //   - A worker could pop a job from a list here that a worker of the source pops too. So clients may read, but their
 //     writes are refused until the import ends. Blocked clients are served at that point.
+//
+// In a sharded namespace, all of this holds for each shard separately (cmd_namespace_shards.go).
 
 const (
 	errImportName   = Error("ERR the name of an import must be 1 to 128 bytes long, and its position at most 1024 bytes")
@@ -40,6 +42,8 @@ const (
 	errImportMany   = Error("ERR the namespace has the maximum number of unfinished imports: IMPORT STATE lists them, and IMPORT END ends one")
 	errImportDB     = Error("ERR only database 0 can be imported, because the namespace ignores SELECT and its clients couldn't reach other databases")
 	errImportFormat = Error("ERR data can't be imported until every node of the cluster runs this version of Atoll: atoll status lists the nodes to upgrade")
+	errImportSplit  = Error("ERR the namespace is being resharded, nothing was written: import when that has ended")
+	errImportSlot   = Error("CROSSSLOT a key or a pattern is outside this shard's slots")
 	errHeld         = Error("NSREADONLY the namespace is being imported, nothing was written: it accepts writes when the import ends; if the import has failed, run atoll ns end-import NAME")
 )
 
@@ -134,6 +138,9 @@ func importBegin(c *Ctx) {
 	case c.handle.View().FormatVersion() < importFormat:
 		c.Fail(errImportFormat)
 		return
+	case placement.Resharding(c.Session.ns.shards.of.OtherSettings()):
+		c.Fail(errImportSplit)
+		return
 	case name == "" || len(name) > store.ImportNameMax || len(to) > store.ImportPositionMax:
 		c.Fail(errImportName)
 		return
@@ -227,11 +234,11 @@ func stopImport(at int, text string) {
 	panic(store.Refusal{Err: Error(fmt.Sprintf("IMPORTAT %d %s", at, text))})
 }
 
-// nameTooLarge is deferred by IMPORT LOAD and APPLY. If the store panics because the transaction is too large,
-// nameTooLarge adds the index of the offending value or command, *at, to the error reply.
-func nameTooLarge(at *int) {
+// nameAbortedItem is deferred by IMPORT LOAD and APPLY. If the transaction is aborted because it is too large, or a script leaves the shard,
+// nameAbortedItem adds the index of the offending value or command, *at, to the error reply.
+func nameAbortedItem(at *int) {
 	r := recover()
-	if refused, ok := r.(store.Refusal); ok && errors.Is(refused.Err, store.ErrTooLarge) {
+	if refused, ok := r.(store.Refusal); ok && (errors.Is(refused.Err, store.ErrTooLarge) || errors.Is(refused.Err, errScriptSlot)) {
 		stopImport(*at, ErrorText(refused.Err))
 	}
 	if r != nil {
@@ -277,12 +284,15 @@ func importLoad(c *Ctx) {
 	l := loader{ctx: c, form: form, fresh: fresh}
 	l.Space = datatype.Space{Tx: c.Tx, Limits: c.Env.Data.SingleRowLimits(), Buf: new(datatype.Buffers), Events: c.Events, Longest: c.Longest, Format: c.Format}
 	n := 0
-	defer nameTooLarge(&n)
+	defer nameAbortedItem(&n)
 	for ; len(items) > 0; n, items = n+1, items[each:] {
 		db := c.parseImportDB(n, items[0])
 		at, ok := datatype.ParseInt(items[2])
 		if !ok || at < 0 || len(items[3]) == 0 {
 			stopImport(n, string(errImportShape))
+		}
+		if ns := &c.Session.ns; ns.sharded && !ns.shard.Slots.Contains(hashslot.Of(items[1])) {
+			stopImport(n, string(errImportSlot))
 		}
 		l.DB = c.Tx.DB(db)
 		if err := l.load(items[1], items[3], at); err != nil {
@@ -290,112 +300,4 @@ func importLoad(c *Ctx) {
 		}
 	}
 	c.Out.Int(int64(n))
-}
-
-// importApply implements IMPORT APPLY name from to (STRICT|LENIENT). For each command there follow its database, the
-// number of its arguments, and the arguments. A command that fails aborts the whole step, unless LENIENT is given and
-// the command was executed. LENIENT is for commands that failed on the source too and were replicated anyway, as Redis
-// before version 7 does inside a transaction.
-func importApply(c *Ctx) {
-	lenient := is(c.Args[5], "lenient")
-	if !lenient && !is(c.Args[5], "strict") {
-		c.Fail(errImportShape)
-		return
-	}
-	if !c.beginImportStep() {
-		return
-	}
-	a := applier{ctx: *c}
-	a.ctx.Client, a.ctx.slowThreshold = &a.ctx, timingOff
-	s := c.Session
-	db, running, scripted := s.DB, s.multi.running, s.script.running
-	s.multi.running, s.script.running = true, true // As inside MULTI, no command may block.
-	defer func() {
-		s.multi.running, s.script.running = running, scripted
-		s.selectDB(db)
-	}()
-	rest, n := c.Args[6:], 0
-	defer nameTooLarge(&n)
-	for ; len(rest) > 0; n++ {
-		if len(rest) < 3 {
-			stopImport(n, string(errImportShape))
-		}
-		words, ok := datatype.ParseInt(rest[1])
-		to := c.parseImportDB(n, rest[0])
-		if rest = rest[2:]; !ok || words < 1 || words > int64(len(rest)) {
-			stopImport(n, string(errImportShape))
-		}
-		if s.DB != to {
-			s.selectDB(to)
-		}
-		if refusal := a.apply(rest[:words]); refusal != "" && !(lenient && a.executed) {
-			stopImport(n, refusal)
-		}
-		rest = rest[words:]
-	}
-	c.Out.Int(int64(n))
-}
-
-// applier executes commands of the source's replication stream inside the transaction of IMPORT APPLY.
-type applier struct {
-	ctx      Ctx
-	executed bool // The last command was executed, rather than refused by a check.
-}
-
-// apply executes one command and discards its reply. It returns the command's error, or "".
-func (a *applier) apply(args [][]byte) (refusal string) {
-	c := &a.ctx
-	cand := &c.scratch.candidate
-	*cand = candidate{ex: c.ex, session: c.Session, args: args, primary: true}
-	defer func() { *cand = candidate{} }()
-	a.executed = false
-	for _, check := range [...]precheck{checkKnown, checkArity, checkScope, checkPermissions, checkNames, checkDatabases} {
-		if refusal := check(cand); refusal != "" {
-			cand.logRefusal(c.scratch, refusal)
-			return refusal
-		}
-	}
-	cmd := cand.cmd
-	if !cmd.usesStore() || strings.HasPrefix(cmd.full, importPrefix) || cmd.Flags&(family.FlagWrite|family.FlagScript|family.FlagNotes) == 0 {
-		return "ERR '" + cmd.full + "' is not allowed in an imported command stream"
-	}
-	p := planned{cmd: cmd, flags: cand.flags(c.handle.Store()) | family.FlagWrite | family.FlagExclusive, kind: kindData}
-	if cmd.Flags&family.FlagScript != 0 {
-		cand.prepareScript(&p)
-	}
-	if c.Session.ns.restrictions != nil {
-		c.scratch.checkLimits(c.Session, &p, &redcon.Command{Args: args})
-		if p.kind == kindRefused {
-			return p.refusal
-		}
-	}
-	// Redis before version 5 replicates scripts, which may set relative TTLs and so need the real time.
-	if cmd.Flags&family.FlagScript != 0 && c.Tx.ExpirySuspended() {
-		c.Tx.MarkImport(false)
-		defer c.Tx.MarkImport(true)
-	}
-	at := c.Out.Len()
-	a.executed = c.ex.invoke(c.scratch, c, &p, args) == noRefusal
-	switch {
-	case strings.HasPrefix(cmd.full, "bf."):
-		refusal = bloomFailure(string(c.Out.Bytes()[at:]))
-	case p.failed:
-		refusal = strings.TrimSpace(strings.TrimPrefix(string(c.Out.Bytes()[at:]), "-"))
-	}
-	c.Out.Truncate(at)
-	if c.Tx.Size() > store.MaxTxBytes {
-		a.executed, refusal = false, ErrorText(store.ErrTooLarge)
-	}
-	return refusal
-}
-
-// bloomFailure returns the first error in the reply of a write to a Bloom filter, or "". An item that wasn't added shows as
-// an error within an array. A full filter is no failure: Redis replicates the command although it got the same error.
-func bloomFailure(reply string) string {
-	for line := range strings.Lines(reply) {
-		if text, failed := strings.CutPrefix(strings.TrimSpace(line), "-"); failed && text != ErrorText(datatype.ErrBloomFull) {
-			return text
-		}
-	}
-	return ""
 }

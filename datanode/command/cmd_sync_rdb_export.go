@@ -45,7 +45,8 @@ func replconf(c *Ctx) {
 		case is(name, "capa"):
 			options.EndMarker = options.EndMarker || is(value, "eof")
 		case is(name, "rdb-filter-only"):
-			if options.FunctionsOnly = is(value, "functions"); !options.FunctionsOnly && len(value) > 0 {
+			options.FunctionsOnly, options.KeysOnly = is(value, "functions"), is(value, "keys") && c.Session.pinnedByClient()
+			if !options.FunctionsOnly && !options.KeysOnly && len(value) > 0 {
 				c.Out.Error("ERR Unsupported rdb-filter-only option: " + printable(value, 128))
 				return
 			}

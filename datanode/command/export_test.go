@@ -59,5 +59,5 @@ func (e *Executor) RunForOperator(ctx context.Context, namespace uint64, args ..
 // SetMeterLimit sets the limit on execution time as a view does that the session has not seen yet.
 func (s *Session) SetMeterLimit(limit uint64) { s.ns.state.execution.SetLimit(limit) }
 
-// SetPinnedShard makes the session's requests run on one shard.
-func (s *Session) SetPinnedShard(id placement.ShardID) { s.place.pinned = id }
+// SetPinnedShard makes the session's requests run on one shard, as an operator's do, without the restrictions of NAMESPACE PIN.
+func (s *Session) SetPinnedShard(id placement.ShardID) { s.place.pinned, s.kind = id, sessionInternal }

@@ -9,6 +9,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/internal/position"
 	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/tidwall/redcon"
 )
@@ -43,7 +44,7 @@ func (h *Handoff) Release() { h.namespace.proxies.Add(-1) }
 type handoffState struct {
 	allowed  bool        // The network layer can hand this session off.
 	balanced bool        // The client has connected to a listener for balancers, on this node or on its proxy.
-	atHome   atomic.Bool // The result of runsAtHome for the session's namespace.
+	atHome   atomic.Bool // The result of runsAtHome for the session's namespace, or true if the client has pinned a shard.
 	ready    *Handoff
 	requeue  uint32 // The number of coming commands that the previous node has already answered with QUEUED.
 	// proxyToken is the ID of the token that the session's proxy checks. It is empty if the client has connected to this node.
@@ -81,8 +82,8 @@ func (s *Session) TakeHandoff() *Handoff {
 // belongsElsewhere reports whether a session with grant g belongs on another node.
 func (e *Executor) belongsElsewhere(s *Session, v *tenant.View, g *tenant.Grant) bool {
 	ns := v.Namespace(g.NamespaceID)
-	if s.followsPrimaryIn(ns, g) {
-		return v.GroupOf(g.NamespaceID).GetPrimary() != e.nodeID()
+	if s.followsPrimaryIn(ns, g) || s.pinnedByClient() && g.NamespaceID == s.auth.grant.NamespaceID && s.mayFollow(g) {
+		return groupToFollow(v, g.NamespaceID, s.place.pinned).GetPrimary() != e.nodeID()
 	}
 	return s.handoff.allowed && ns.OwnerGroupID() != e.groupID() && !ns.ClusterMode && !s.Peer.Sentinel && !g.IsAnonymous() && !g.IsAdmin()
 }
@@ -177,6 +178,7 @@ func (s *Session) handoffSnapshot() *atollpb.HandoffSession {
 		Protocol: uint32(s.Out.Proto()), Db: uint32(s.DB), Name: s.info.name, LibName: s.info.libName, LibVersion: s.info.libVer,
 		ReplyMode: uint32(s.output.mode), NoTouch: s.noTouch.Load(), CapaRedirect: s.info.redirect, Balanced: s.handoff.balanced,
 		WatchLost:    s.place.watchLost || s.multi.watched.Len() > 0 || s.primary.watches > 0,
+		PinnedShard:  uint64(s.place.pinned),
 		RoutedWrites: s.route.written,
 		Writes:       s.writes.handoffPositions(s.ns.homePlacement()),
 	}
@@ -260,6 +262,7 @@ func (e *Executor) ResumeAfterHandoff(s *Session, v *tenant.View, state *atollpb
 		if e.viewIsStale() {
 			return errViewStale
 		}
+		s.place.pinned = placement.ShardID(state.GetPinnedShard())
 		e.applyGrant(s, v, g)
 		s.ns.countConnection()
 		e.restoreWritePositions(s, state.GetWrites())

@@ -74,7 +74,7 @@ type placeState struct {
 func (e *Executor) applyPlacement(s *Session, v *tenant.View, ns *tenant.Namespace, entered bool) {
 	p, was, now := &s.place, s.ns.shards, s.ns.state.shardMapOf(ns, e.groupID())
 	followed := s.followsPrimary(&s.auth.grant)
-	s.handoff.atHome.Store(s.runsAtHome(ns))
+	s.handoff.atHome.Store(s.runsAtHome(ns) || s.pinnedByClient())
 	if s.ns.shards = now; was != now {
 		if !entered {
 			e.followShards(s, v, was)

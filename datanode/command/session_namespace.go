@@ -107,6 +107,9 @@ func (s *Session) revoked() bool { return s.conn.closing && s.auth.view == nil }
 func (e *Executor) applyGrant(s *Session, v *tenant.View, g tenant.Grant) {
 	var tracked *tracking.Mode
 	entered := s.auth.grant.NamespaceID != g.NamespaceID
+	if entered && s.auth.grant.Valid() {
+		s.place.pinned = 0
+	}
 	if entered {
 		s.endNamespaceSubscriptions()
 		tracked = s.tracking.Reset()
@@ -172,5 +175,6 @@ func (s *Session) deauthenticate(now time.Time) {
 	s.writes.clearReadBarrier()
 	s.ns.shards, s.ns.shard, s.ns.sharded = nil, nil, false
 	s.ns.clusterMode, s.replicaReads, s.place.foreign = false, false, false
+	s.place.pinned = 0
 	s.discardMulti()
 }

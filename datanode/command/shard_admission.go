@@ -117,6 +117,9 @@ func (c *candidate) checkShard() string {
 	if s.multi.running || c.handle == nil || s.ns.shards == nil {
 		return ""
 	}
+	if refusal := c.checkPin(); refusal != noRefusal {
+		return string(refusal)
+	}
 	if c.routed, c.routedSlot = c.routesWithoutKeys(), noSlot; c.routed || !c.cmd.needsShard() {
 		s.bindShard(s.ns.shards.first)
 		return ""

@@ -113,7 +113,7 @@ func TestVerifyModules(t *testing.T) {
 	defer c.close()
 	var err error
 	if c.source, err = c.connect(source.node.dial); err == nil {
-		c.target, err = c.connect(m.node.dial)
+		err = c.connectShards(m.node.target("s"))
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -145,7 +145,7 @@ func TestVerifyEveryType(t *testing.T) {
 	defer c.close()
 	var err error
 	if c.source, err = c.connect(source.node.dial); err == nil {
-		c.target, err = c.connect(m.node.dial)
+		err = c.connectShards(m.node.target("s"))
 	}
 	if err != nil {
 		t.Fatal(err)

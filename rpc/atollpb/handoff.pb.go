@@ -185,6 +185,7 @@ type HandoffSession struct {
 	Writes        *HandoffWrites        `protobuf:"bytes,22,opt,name=writes,proto3" json:"writes,omitempty"`                                                                                                             // absent if the session has not written since its namespace last moved
 	Routed        *RouteOrigin          `protobuf:"bytes,23,opt,name=routed,proto3" json:"routed,omitempty"`                                                                                                             // since format version 4, as is the next; set if the stream starts a routed session
 	RoutedWrites  map[uint32]uint64     `protobuf:"bytes,24,rep,name=routed_writes,json=routedWrites,proto3" json:"routed_writes,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // for WAIT: the groups that the session has sent writes to, and their epochs then
+	PinnedShard   uint64                `protobuf:"varint,25,opt,name=pinned_shard,json=pinnedShard,proto3" json:"pinned_shard,omitempty"`                                                                               // since format version 4; the shard that the client has chosen with NAMESPACE PIN
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -385,6 +386,13 @@ func (x *HandoffSession) GetRoutedWrites() map[uint32]uint64 {
 		return x.RoutedWrites
 	}
 	return nil
+}
+
+func (x *HandoffSession) GetPinnedShard() uint64 {
+	if x != nil {
+		return x.PinnedShard
+	}
+	return 0
 }
 
 // HandoffWrites are the log positions from which WAIT learns whether a failover has lost a session's writes.
@@ -990,7 +998,7 @@ const file_atoll_v1_handoff_proto_rawDesc = "" +
 	"\n" +
 	"to_node_id\x18\x03 \x01(\tR\btoNodeId\x12!\n" +
 	"\fmin_revision\x18\x04 \x01(\x04R\vminRevision\x122\n" +
-	"\asession\x18\x05 \x01(\v2\x18.atoll.v1.HandoffSessionR\asession\"\x92\a\n" +
+	"\asession\x18\x05 \x01(\v2\x18.atoll.v1.HandoffSessionR\asession\"\xb5\a\n" +
 	"\x0eHandoffSession\x12\x19\n" +
 	"\btoken_id\x18\x01 \x01(\tR\atokenId\x12\x1d\n" +
 	"\n" +
@@ -1023,7 +1031,8 @@ const file_atoll_v1_handoff_proto_rawDesc = "" +
 	"\x03tls\x18\x15 \x01(\bR\x03tls\x12/\n" +
 	"\x06writes\x18\x16 \x01(\v2\x17.atoll.v1.HandoffWritesR\x06writes\x12-\n" +
 	"\x06routed\x18\x17 \x01(\v2\x15.atoll.v1.RouteOriginR\x06routed\x12O\n" +
-	"\rrouted_writes\x18\x18 \x03(\v2*.atoll.v1.HandoffSession.RoutedWritesEntryR\froutedWrites\x1a?\n" +
+	"\rrouted_writes\x18\x18 \x03(\v2*.atoll.v1.HandoffSession.RoutedWritesEntryR\froutedWrites\x12!\n" +
+	"\fpinned_shard\x18\x19 \x01(\x04R\vpinnedShard\x1a?\n" +
 	"\x11RoutedWritesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x8f\x01\n" +

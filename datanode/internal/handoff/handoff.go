@@ -101,7 +101,7 @@ func (s *Service) Send(ctx context.Context, h *command.Handoff, abandoned func()
 		if blocked > 0 {
 			h.Session.BlockedNs = blocked + int64(time.Since(began))
 		}
-		group := v.GroupOf(h.Grant.NamespaceID)
+		group := h.Group(v)
 		if ns := v.Namespace(h.Grant.NamespaceID); (h.Session.GetBalanced() || ns != nil && ns.Sharded()) && group.GetPrimary() == s.cfg.NodeID {
 			return nil, ErrHere
 		}

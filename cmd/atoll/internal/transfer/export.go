@@ -158,7 +158,7 @@ func (e *export) writeTo(ctx context.Context, out io.Writer) (done exportResult,
 		if total += keys; timed && s.Slots.First > 0 { // The first shard's own header says what it needs.
 			file.version = rdb.VersionTimed
 		}
-		if _, replied := errors.AsType[importer.ReplyError](err); replied { // Both results are only hints.
+		if importer.Refused(err) { // Both results are only hints.
 			return nil
 		}
 		return err

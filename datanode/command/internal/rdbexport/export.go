@@ -21,6 +21,7 @@ const idBytes = 40
 type Options struct {
 	EndMarker     bool // The client accepts a file that ends with a marker instead of starting with its length.
 	FunctionsOnly bool // The client wants only the functions, and no keys.
+	KeysOnly      bool // The client joins the files of several shards, and has all but the keys from the first.
 }
 
 // Export is one transfer of a namespace. The caller sets all exported fields, and calls Run once.
@@ -77,14 +78,8 @@ func (e *Export) write(out io.Writer) {
 		}
 	}
 	w := rdb.NewWriter(out, version)
-	w.Aux("redis-ver", e.RedisVersion)
-	w.Aux("redis-bits", "64")
-	w.Aux("ctime", strconv.FormatInt(e.Time.Unix(), 10))
-	libraries := e.space.Libraries()
-	for _, lib := range libraries.All() {
-		code, _ := libraries.Code(lib.Name)
-		w.Function(code)
-		e.Snapshot.FreeReadRows()
+	if !e.Options.KeysOnly {
+		e.writeAuxAndFunctions(w)
 	}
 	e.keys = 0
 	for db := range store.Databases {
@@ -94,6 +89,18 @@ func (e *Export) write(out io.Writer) {
 		}
 	}
 	_ = w.Close()
+}
+
+func (e *Export) writeAuxAndFunctions(w *rdb.Writer) {
+	w.Aux("redis-ver", e.RedisVersion)
+	w.Aux("redis-bits", "64")
+	w.Aux("ctime", strconv.FormatInt(e.Time.Unix(), 10))
+	libraries := e.space.Libraries()
+	for _, lib := range libraries.All() {
+		code, _ := libraries.Code(lib.Name)
+		w.Function(code)
+		e.Snapshot.FreeReadRows()
+	}
 }
 
 func (e *Export) writeDatabase(w *rdb.Writer, db int) {
