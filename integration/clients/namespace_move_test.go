@@ -27,9 +27,15 @@ type load struct {
 	do   func(n int) error
 }
 
-// moveUnderLoad moves the namespace shop, which group 1 owns, back and forth while every load runs. Each load completes
-// an operation between any two moves, and none may fail. It returns the number of operations of each load.
-func moveUnderLoad(t *testing.T, meta *cluster.Process, loads []load) map[string]int64 {
+// moveUnderLoad moves the namespace shop, which group 1 owns, back and forth while every load runs.
+func moveUnderLoad(t *testing.T, meta *cluster.Process, loads []load) {
+	t.Helper()
+	changeUnderLoad(t, loads, *moves, func(move int) { meta.MustCLI("ns", "move", "shop", "--to", strconv.Itoa(1+move%2)) })
+}
+
+// changeUnderLoad calls change with 1 to changes while every load runs. Each load completes an operation between any two
+// changes, and none may fail.
+func changeUnderLoad(t *testing.T, loads []load, changes int, change func(n int)) {
 	t.Helper()
 	var running sync.WaitGroup
 	var stop atomic.Bool
@@ -47,9 +53,9 @@ func moveUnderLoad(t *testing.T, meta *cluster.Process, loads []load) map[string
 	}
 	finish := func() { stop.Store(true); running.Wait() }
 	defer finish()
-	for move := 0; move <= *moves && !stop.Load(); move++ {
-		if move > 0 {
-			meta.MustCLI("ns", "move", "shop", "--to", strconv.Itoa(1+move%2))
+	for n := 0; n <= changes && !stop.Load(); n++ {
+		if n > 0 {
+			change(n)
 		}
 		for i := range loads {
 			for before := counts[i].Load(); counts[i].Load() < before+2 && !stop.Load(); { // Operations have their own timeouts.
@@ -62,8 +68,7 @@ func moveUnderLoad(t *testing.T, meta *cluster.Process, loads []load) map[string
 	for i, l := range loads {
 		done[l.name] = counts[i].Load()
 	}
-	t.Logf("operations during %d moves: %v", *moves, done)
-	return done
+	t.Logf("operations during %d changes: %v", changes, done)
 }
 
 // TestClusterClientsFollowMoves checks that Redis Cluster clients see no error during moves, and that no increment is

@@ -23,7 +23,7 @@ func TestWorkersFollowMoves(t *testing.T) {
 	groups := cluster.StartGroups(t, 1, 1)
 	at := sentinels{resp: []string{groups[0].Nodes[0].RESPAddr}, tenant: &redis.Options{Username: "shop", Password: groups[0].CreateNamespace("shop")}}
 	env, life := at.environ(at.resp), cluster.ClientWait+time.Duration(*moves)*cluster.ReadyWait
-	loads := []load{asynqLoad(t, at.resp[0], at.tenant.Password)}
+	loads := []load{asynqLoad(t, asynq.RedisClientOpt{Addr: at.resp[0], Password: at.tenant.Password, ReadTimeout: cluster.ReadyWait})}
 	jobs := func(name string, d *dialogue) load { return load{name, func(int) error { return d.ask("job") }} }
 	if cluster.Has(t, "python3-celery", pythonHas("celery")...) {
 		startWorkerFor(t, life, env, python, "-m", "celery", "-A", "move_celery", "worker", "-c", "2", "-l", "info")
@@ -37,9 +37,9 @@ func TestWorkersFollowMoves(t *testing.T) {
 }
 
 // asynqLoad starts an asynq worker. Each operation enqueues a task and waits until the worker has run it.
-func asynqLoad(t *testing.T, addr, token string) load {
+func asynqLoad(t *testing.T, opt asynq.RedisConnOpt) load {
 	t.Helper()
-	opt, ran := asynq.RedisClientOpt{Addr: addr, Password: token, ReadTimeout: cluster.ReadyWait}, make(chan string, 100)
+	ran := make(chan string, 100)
 	server := asynq.NewServer(opt, asynq.Config{Concurrency: 2, LogLevel: asynq.ErrorLevel, TaskCheckInterval: 5 * time.Millisecond})
 	cluster.Must(t, server.Start(asynq.HandlerFunc(func(_ context.Context, task *asynq.Task) error {
 		ran <- string(task.Payload())
