@@ -32,7 +32,7 @@ func (r *MoveRef) encodeOrDecode(f *fields) {
 func (r *MoveRef) findMovingShard(t *txn) (Shard, *Error) {
 	s := t.Shard(placement.ShardID(r.NamespaceID))
 	if !placement.Moving(s.Placement) || s.MoveRef() != *r {
-		return s, refuse(CodeConflict, "move", "the move of namespace %d has changed since this request was made", r.NamespaceID)
+		return s, refuse(CodeConflict, "move", "the move of namespace or shard %d has changed since this request was made", r.NamespaceID)
 	}
 	return s, nil
 }

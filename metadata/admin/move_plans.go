@@ -100,7 +100,7 @@ func (a *api) planMoves(ctx context.Context, drained uint32, in *PlanInput) (*mo
 	}
 	for n := range state.ReshardingNamespaces() {
 		for _, s := range raftfsm.ActiveShards(n) {
-			if s.Owner() == drained || placement.Splitting(s.Placement) && placement.Involves(s.Placement.Request, drained) {
+			if s.Owner() == drained || slices.ContainsFunc(placement.Planned(n.Reshard, s.Slots), func(l placement.Location) bool { return l.Group == drained }) {
 				plan.skipped = append(plan.skipped, skippedShard(s, drained, "the namespace is being resharded: drain the group afterwards"))
 			}
 		}
