@@ -21,6 +21,9 @@ const (
 	scriptsMax = 64
 )
 
+// outBuffers lets all sessions encode their commands in memory that is in the processor's cache.
+var outBuffers = sync.Pool{New: func() any { return new([bufferBytesKept]byte) }}
+
 // Why a link has ended.
 var (
 	errRefused = errors.New("the node no longer serves the shard")
@@ -35,7 +38,7 @@ type link struct {
 	ready  chan struct{} // Signals input while the link is busy.
 
 	// Only the session's goroutine uses these fields.
-	out         []byte
+	out         []byte   // From outBuffers while an attempt writes, and otherwise nil.
 	settings    Settings // As the routed session has them.
 	scripts     map[script.SHA]bool
 	attempt     uint64 // The last attempt that has used the link.
@@ -160,6 +163,17 @@ func (l *link) write(b []byte) {
 	}
 	l.flush()
 	_, _ = l.stream.Write(b)
+}
+
+// beginWriting takes a buffer. It never grows, since write fills only half of it.
+func (l *link) beginWriting() { l.out = outBuffers.Get().(*[bufferBytesKept]byte)[:0] }
+
+// endWriting sends what is buffered, and returns the buffer if the link has one.
+func (l *link) endWriting() {
+	if l.flush(); l.out != nil {
+		outBuffers.Put((*[bufferBytesKept]byte)(l.out[:bufferBytesKept]))
+		l.out = nil
+	}
 }
 
 func (l *link) flush() {

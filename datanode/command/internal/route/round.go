@@ -40,13 +40,14 @@ type round struct {
 	settings  Settings
 	ownShards bool
 
-	calls     []call
-	answered  int
-	parts     []part // Those of the current attempt, in the order of their calls.
-	used      []*link
-	heldBytes int
-	expired   bool  // The current attempt is the last one.
-	stopped   error // Why nothing more may be sent.
+	calls       []call
+	answered    int
+	parts       []part // Those of the current attempt, in the order of their calls.
+	used        []*link
+	unreachable map[uint32]error // The groups that the current attempt has failed to reach.
+	heldBytes   int
+	expired     bool  // The current attempt is the last one.
+	stopped     error // Why nothing more may be sent.
 }
 
 // call is a request in progress.
@@ -76,17 +77,17 @@ func (o *round) run() {
 		o.begin(&o.calls[i])
 	}
 	backoff := retry.Backoff{Min: backoffMin, Max: backoffMax}
-	began, blocked := o.cfg.Clock(), o.settings.Blocked
-	for failingSince := began; ; {
-		o.send()
-		var sent time.Time
-		if o.calls[0].Blocks {
+	var began, sent, failingSince time.Time // Most rounds never read the clock.
+	for blocked := o.settings.Blocked; ; {
+		if o.send(); o.calls[0].Blocks {
 			sent = o.cfg.Clock()
+			began = cmp.Or(began, sent)
 		}
 		again := o.receive()
 		if len(again) == 0 {
 			return
 		}
+		failingSince = cmp.Or(failingSince, o.cfg.Clock())
 		o.pause(min(backoff.Next(), o.cfg.HoldTimeout-o.cfg.Clock().Sub(failingSince)))
 		now := o.cfg.Clock()
 		if o.calls[0].Blocks {

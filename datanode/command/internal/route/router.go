@@ -115,7 +115,7 @@ func (r *Router) Run(ctx context.Context, v *tenant.View, s Settings, ownShards 
 	o.Router, o.ctx, o.settings, o.ownShards = r, ctx, s, ownShards
 	o.view, o.ns = v, v.Namespace(r.cfg.Namespace)
 	o.run()
-	if r.holdsRead.Store(false); r.overtaken.Swap(false) {
+	if r.holdsRead.Swap(false) && r.overtaken.Swap(false) {
 		r.client.Invalidate(nil)
 	}
 	for _, l := range o.used {
@@ -149,11 +149,7 @@ func (r *Router) Bytes() int {
 		return 0
 	}
 	o := &r.round
-	n := int(r.buffered.Load()) + o.heldBytes + cap(o.calls)*int(unsafe.Sizeof(call{})) + cap(o.parts)*int(unsafe.Sizeof(part{}))
-	for _, l := range r.links {
-		n += cap(l.out)
-	}
-	return n
+	return int(r.buffered.Load()) + o.heldBytes + cap(o.calls)*int(unsafe.Sizeof(call{})) + cap(o.parts)*int(unsafe.Sizeof(part{}))
 }
 
 // Close ends all routed sessions.

@@ -14,11 +14,11 @@ import (
 // send begins an attempt. Afterwards each part has a link, an error, or neither if it waits for the next attempt.
 func (o *round) send() {
 	o.attempts++
-	unreachable := map[uint32]error{}
+	o.unreachable = nil
 	for rest := o.parts; len(rest) > 0; {
 		parts := rest[:rest[0].call.pending]
 		rest = rest[len(parts):]
-		if !o.connect(parts, unreachable) && len(parts) > 1 {
+		if !o.connect(parts) && len(parts) > 1 {
 			break // Later requests would overtake this one in the groups that are reachable.
 		}
 		for i := range parts {
@@ -28,12 +28,12 @@ func (o *round) send() {
 		}
 	}
 	for _, l := range o.used {
-		l.flush()
+		l.endWriting()
 	}
 }
 
 // connect gives the parts of one call their links or errors. It returns false if they must wait for the next attempt.
-func (o *round) connect(parts []part, unreachable map[uint32]error) bool {
+func (o *round) connect(parts []part) bool {
 	var failure error
 	for i := range parts {
 		p := &parts[i]
@@ -41,13 +41,16 @@ func (o *round) connect(parts []part, unreachable map[uint32]error) bool {
 			p.err = cmp.Or(p.err, o.stopped)
 			continue
 		}
-		err := unreachable[p.group]
+		err := o.unreachable[p.group]
 		if err == nil {
 			if p.link, err = o.linkFor(p); err == nil {
 				continue
 			}
 		}
-		unreachable[p.group] = err
+		if o.unreachable == nil {
+			o.unreachable = make(map[uint32]error)
+		}
+		o.unreachable[p.group] = err
 		bestEffort := p.call.Rule != nil && p.call.Rule.bestEffort
 		if !isFinal(err) && (o.expired || bestEffort) {
 			err = Unavailable(p.group)
@@ -103,6 +106,7 @@ func (o *round) linkFor(p *part) (*link, error) {
 		l = newLink(o.Router, node, stream)
 		o.links[p.group] = l
 	}
+	l.beginWriting()
 	if l.attempt, l.lastWrite = o.attempts, -1; !slices.Contains(o.used, l) {
 		o.used = append(o.used, l)
 	}
