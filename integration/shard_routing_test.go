@@ -22,7 +22,7 @@ type routedNamespace struct {
 	name, token string
 	home, other *cluster.Group
 	farShard    adminapi.Shard    // A shard in the other group.
-	tags        *strings.Replacer // Gives {near} a slot in the home group, and {far} one in farShard.
+	tags        *strings.Replacer // Gives {near} and {beside} slots in the home group's two shards, and {far} one in farShard.
 }
 
 func newRoutedNamespace(t *testing.T, groups []*cluster.Group, name string) *routedNamespace {
@@ -40,7 +40,8 @@ func newRoutedNamespace(t *testing.T, groups []*cluster.Group, name string) *rou
 			}
 		}
 	}
-	n.tags = strings.NewReplacer("{near}", tagIn(shards[0]), "{far}", tagIn(n.farShard))
+	beside := shards[1+slices.IndexFunc(shards[1:], func(s adminapi.Shard) bool { return s.Group == shards[0].Group })]
+	n.tags = strings.NewReplacer("{beside}", tagIn(beside), "{near}", tagIn(shards[0]), "{far}", tagIn(n.farShard))
 	return n
 }
 
@@ -132,6 +133,13 @@ func routeScripts(n *routedNamespace) {
 		`EVAL "return redis.call('INCR', KEYS[1])" 1 {far}n`, "4", call, "5", "SCRIPT KILL", "-NOTBUSY",
 		`FUNCTION LOAD "#!lua name=lib\nredis.register_function('f', function(k) return redis.call('INCR', k[1]) end)"`, "lib",
 		"FCALL f 1 {far}n", "6", "FCALL f 1 {near}n", "1", "FUNCTION DELETE lib", "OK", "FCALL f 1 {far}n", "-ERR Function not found")
+	// A script that fails at the home must not change the shards of the commands before it, also in an event loop.
+	n.pipeline(s, "SCRIPT DEBUG YES", "OK")
+	for range 100 {
+		s.ask("PING")
+	}
+	n.pipeline(s, "SET {near}a 1", "OK", "SET {beside}a 2", "OK", "EVAL_RO return 1 {far}n", "-ERR Atoll has no script debugger")
+	n.pipeline(s, "MGET {near}a {beside}a", "1 2")
 	s.send(n.tags.Replace("EVAL \"while true do end\" 1 {far}n\r\n"))
 	n.open().await("SCRIPT KILL", "OK")
 	n.next(s, "-ERR")
@@ -173,6 +181,11 @@ func routeTracking(n *routedNamespace) {
 	n.pipeline(reader, "CLIENT TRACKING OFF", "OK", on+" BCAST", "OK")
 	expect("{near}b")
 	expect("{far}b")
+	// The first invalidation of a local key may overtake the value, so another follows.
+	n.pipeline(reader, "MGET {far}b {near}b", "1 1")
+	expect("{near}b")
+	n.pipeline(reader, "MGET {far}b {near}b", "1 1", "PUBLISH __redis__:invalidate end", "1")
+	n.next(listener, "message __redis__:invalidate {near}b")
 }
 
 // routeLargePipelines sends requests and gets replies that exceed the window of a stream.

@@ -70,7 +70,7 @@ func (c *candidate) planCommand() planned {
 	default:
 		if p.kind = kindData; c.cmd.Flags&family.FlagScript != 0 {
 			c.prepareScript(&p)
-			if c.session.kind == sessionRouted && p.script == nil && c.isEvalSHA() && !multi.running { // The Router then sends the source.
+			if c.session.kind == sessionRouted && p.script == nil && c.cmd.isEvalSHA() && !multi.running { // The Router then sends the source.
 				p.kind = kindRouted
 			}
 		}

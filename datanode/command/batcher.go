@@ -275,7 +275,7 @@ func (b *Batcher) mayShareBatch(s *Session) bool {
 	switch {
 	case b.handle.Newest() != b.handle.View(): // The newer view may have revoked the token before the commands were sent.
 		return false
-	case s.kind == sessionRouted && (s.auth.view != b.handle.View() || !s.routed.mayRun(b.handle) || !s.routed.blockedSince.IsZero()):
+	case s.kind == sessionRouted && (s.auth.view != b.handle.View() || !s.routeTarget.mayRun(b.handle) || !s.routeTarget.blockedSince.IsZero()):
 		return false
 	case !b.ex.renewGrant(s, b.handle.View(), b.nowMS) || !s.auth.grant.Valid() || s.mayBeOnWrongNode(b.handle):
 		return false

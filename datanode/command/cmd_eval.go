@@ -65,7 +65,7 @@ func (c *candidate) prepareScript(p *planned) {
 		p.refusal = errScriptMayWrite
 	}
 	// This replica got the script only after it had decided not to forward the call. It can't run a script that writes.
-	if !c.primary && c.isEvalSHA() && c.scriptWrites() {
+	if !c.primary && c.cmd.isEvalSHA() && c.scriptWrites() {
 		p.refusal = string(script.ErrUnknown)
 	}
 	p.flags |= c.session.request.scriptFlags
@@ -120,15 +120,15 @@ func (c *candidate) scriptWrites() bool {
 	if s == nil && strings.HasPrefix(c.cmd.Name, "fcall") && c.cachedFunctions() == nil {
 		return false // The functions aren't cached yet. The call loads them, and is planned again if needed.
 	}
-	if s == nil && c.isEvalSHA() && !c.primary && !(c.session.multi.open && c.ex.limits.ForwardWrites) {
+	if s == nil && c.cmd.isEvalSHA() && !c.primary && !(c.session.multi.open && c.ex.limits.ForwardWrites) {
 		// The replica replies NOSCRIPT. Inside MULTI it forwards instead, since an earlier command may load the script.
 		return false
 	}
 	return s == nil || s.Flags&script.NoWrites == 0
 }
 
-// isEvalSHA reports whether the call is EVALSHA or EVALSHA_RO.
-func (c *candidate) isEvalSHA() bool { return strings.HasPrefix(c.cmd.Name, "evalsha") }
+// isEvalSHA reports whether the command is EVALSHA or EVALSHA_RO.
+func (c *command) isEvalSHA() bool { return strings.HasPrefix(c.Name, "evalsha") }
 
 // eval implements EVAL, EVALSHA and their read-only variants.
 func eval(c *Ctx) {

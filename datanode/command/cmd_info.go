@@ -25,7 +25,7 @@ func infoCommand(c *Ctx) {
 	}
 	if s := c.Session; s.kind == sessionRouted && !s.multi.running {
 		counters := c.storedCounters()
-		if s.ns.shard == s.ns.shards.first && !s.routed.origin.Load().SameNode { // Each node's statistics count once.
+		if s.ns.shard == s.ns.shards.first && !s.routeTarget.origin.Load().SameNode { // Each node's statistics count once.
 			counters.IncludeStats(s.ns.state.counters.Counts())
 		}
 		counters.Write(c.Out)

@@ -44,7 +44,7 @@ func (s *Session) monitorCaller() monitor.Caller {
 
 // feedMonitors sends a command that the session has executed to the MONITOR clients that may see it.
 func (e *Executor) feedMonitors(s *Session, cmd *command, args [][]byte) {
-	if m := &e.sessions.monitors; cmd.showsInMonitor() && m.HasMonitorFor(&s.auth.grant) && !s.routed.origin.Load().GetSameNode() {
+	if m := &e.sessions.monitors; cmd.showsInMonitor() && m.HasMonitorFor(&s.auth.grant) && !s.routeTarget.origin.Load().GetSameNode() {
 		m.Send(monitor.NewLine(s.monitorCaller(), e.env.Clock(), cmd.full, args))
 	}
 }

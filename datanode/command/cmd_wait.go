@@ -28,6 +28,8 @@ func waitSpecs() []family.Spec {
 	}
 }
 
+func (c *command) isWait() bool { return c.Name == "wait" || c.Name == "waitaof" }
+
 // wait implements WAIT. It replies with the number of replicas that have written the session's last write, as soon as
 // that number reaches the requested one or the timeout expires.
 func wait(c *Ctx) {

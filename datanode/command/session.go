@@ -60,10 +60,10 @@ type Session struct {
 	forwarded   forwardedState      // On the primary, for the client of a replica.
 
 	// Groups.
-	place   placeState
-	handoff handoffState
-	route   routeState
-	routed  routedState
+	place       placeState
+	handoff     handoffState
+	route       routeState
+	routeTarget routeTargetState
 
 	// Execution.
 	outcome      outcome
@@ -189,7 +189,7 @@ func (s *Session) Touch(now time.Time) { s.activity.lastActiveMS.Store(now.UnixM
 // MONITOR mode or the export of the session. It is true for an unauthenticated session. Any goroutine may call CredentialsValid.
 func (s *Session) CredentialsValid(v *tenant.View, nowMS int64) bool {
 	g := s.info.sharedGrant()
-	if !g.Valid() || s.routed.servesAPI() {
+	if !g.Valid() || s.routeTarget.servesAPI() {
 		return true
 	}
 	g, ok := v.RenewGrant(g, nowMS)

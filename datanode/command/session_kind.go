@@ -24,7 +24,7 @@ func (k sessionKind) forwarded() bool { return k == sessionForwarded || k == ses
 
 // mayBlock reports whether a command such as BLPOP may wait for keys. If not, it replies at once, as inside MULTI.
 func (s *Session) mayBlock() bool {
-	return s.kind == sessionClient || s.kind == sessionForwarded || s.kind == sessionRouted && !s.routed.servesAPI()
+	return s.kind == sessionClient || s.kind == sessionForwarded || s.kind == sessionRouted && !s.routeTarget.servesAPI()
 }
 
 // countsTowardsUsage reports whether this node counts the session's commands towards the namespace's usage and rates.

@@ -147,7 +147,7 @@ func (s *Session) hasUnappliedWrite(handle StoreHandle) bool {
 // the view includes any failover before the reply. For a command that a replica has forwarded, the replica makes this
 // check.
 func (e *Executor) failWaitIfWritesLost(s *Session, p *planned, start int) {
-	if p.cmd.Name != "wait" && p.cmd.Name != "waitaof" || s.kind == sessionForwarded || p.failed || s.Out.Len() == start {
+	if !p.cmd.isWait() || s.kind == sessionForwarded || p.failed || s.Out.Len() == start {
 		return
 	}
 	g := s.group()

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
@@ -46,7 +47,7 @@ func (c *candidate) routesWithoutKeys() bool {
 		return false
 	case c.cmd.reportsCounters():
 		return s.request.counters == nil && (c.cmd.Name != "info" || info.NeedsCounters(c.args[1:]))
-	case c.cmd.Flags&family.FlagBlocking != 0: // WAIT and WAITAOF.
+	case c.cmd.isWait():
 		return len(s.route.written) > 0
 	default:
 		return !rule.AsksGroups() || !s.ns.clusterMode
@@ -84,8 +85,8 @@ func (c *candidate) planRouted(p *planned) {
 	c.prepareScript(p) // This also caches the script of an EVAL.
 	switch {
 	case c.session.kind == sessionRouted:
-	case c.session.script.debug, p.script == nil && c.isEvalSHA(): // The command fails before it touches a key.
-		p.kind = kindData
+	case c.session.script.debug && strings.HasPrefix(c.cmd.Name, "eval"), p.script == nil && c.cmd.isEvalSHA(): // The command fails before it touches a key.
+		p.kind, p.shard = kindData, c.session.ns.shards.first
 	case p.script == nil && c.cmd.Flags&family.FlagReadOnly == 0:
 		p.flags |= family.FlagWrite
 	}
@@ -122,7 +123,8 @@ func (c *routeClient) execute(ctx context.Context, handle StoreHandle, cmds []re
 			return c.refuse(first, Error(ErrorText(err)))
 		}
 	case first.mayBlock(cmds[0].Args):
-		if s.request.mayBlock, settings.Blocked = true, s.request.blockedFor(e.env.Clock()); first.cmd.route != nil && s.writes.last.Index > 0 {
+		s.request.mayBlock, settings.Blocked = true, s.request.blockedFor(e.env.Clock())
+		if first.cmd.isWait() && s.writes.last.Index > 0 {
 			s.route.written[e.groupID()] = 0 // WAIT also covers the writes that have bypassed the Router.
 		}
 	case first.flags&family.FlagExclusive != 0 && first.cmd.route != nil:
@@ -212,7 +214,7 @@ func (c *routeClient) request(p *planned, cmd *redcon.Command, queued [][][]byte
 	if !q.Blocks && len(cmd.Raw) > 0 && cmd.Raw[0] == '*' { // The arguments of a blocked command may have been replaced.
 		q.Encoded = cmd.Raw
 	}
-	if p.script != nil && (&candidate{cmd: p.cmd}).isEvalSHA() {
+	if p.script != nil && p.cmd.isEvalSHA() {
 		q.Script = p.script
 	}
 	return q
@@ -244,7 +246,7 @@ func (c *routeClient) Answer(i int, reply []byte, err error) {
 		c.writeReply(p, args, reply)
 	}
 	p.failed = s.Out.TakeErrorFlag()
-	if p.cmd.route != nil && s.Blocked() {
+	if p.cmd.isWait() {
 		c.failWaitAfterFailover(p, start)
 	}
 	if e.sessions.monitors.Active() {
@@ -278,6 +280,9 @@ func (c *routeClient) writeError(p *planned, err error) {
 		defer s.discardMulti()
 	}
 	refusal, _ := errors.AsType[Error](err)
+	if errors.Is(err, route.ErrUnknown) || strings.HasPrefix(string(refusal), "MAYBE ") {
+		c.ex.stats.recordFlushes(s, p.cmd, 1) // The audit must show a flush that may have emptied some shards.
+	}
 	switch by, isUnblocked := errors.AsType[*unblocked](err); {
 	case errors.Is(err, route.ErrUnknown):
 		// Job workers handle a closed connection better than an unknown error, and it also means that the outcome is unknown.

@@ -61,25 +61,30 @@ func (s *Session) TakeRouted() (routed bool) {
 	return routed
 }
 
-// Open gives up at once on a group that has been unreachable for HoldTimeout. Otherwise the commands for one group would occupy
-// all connections of an application's pool.
+// Open lets only one caller at a time try a group that has been unreachable for HoldTimeout. Otherwise the commands for that group
+// would occupy all connections of an application's pool.
 func (c *routeClient) Open(ctx context.Context, v *tenant.View, group uint32, node string) (*multiplex.Stream, error) {
 	e, s, g := c.ex, c.s, &c.s.auth.grant
 	origin := &atollpb.RouteOrigin{SameNode: node == e.nodeID(), AnyRole: s.ns.clusterMode && node == e.nodeID()}
 	if s.kind == sessionAPI {
 		origin.Api = &atollpb.RouteAPIGrant{NamespaceId: g.NamespaceID, Role: g.Role, SignedIn: s.auth.signedIn}
 	}
+	found, _ := e.routes.outages.LoadOrStore(group, new(outage.Tracker))
+	tracker, term := found.(*outage.Tracker), outage.TermOf(v.Group(group))
+	endProbe, ok := tracker.BeginProbe(term, e.env.Clock(), e.limits.HoldTimeout)
+	if !ok {
+		return nil, route.Unavailable(group)
+	}
+	defer endProbe()
 	stream, err := e.routes.open(ctx, v, node, &atollpb.HandoffSession{
 		TokenId: g.TokenID, TokenHash: g.SecretHash(), RemoteAddr: s.displayAddr(), LocalAddr: s.Peer.Local, Name: s.Name(), Routed: origin,
 	})
-	found, _ := e.routes.outages.LoadOrStore(group, new(outage.Tracker))
-	tracker, now := found.(*outage.Tracker), e.env.Clock()
 	if _, final := errors.AsType[Error](err); err == nil || final {
 		tracker.End()
 		return stream, err
 	}
 	e.log.Debug("a shard's primary can't be reached", "group", group, "err", err)
-	if now.Sub(tracker.RecordRefusal(outage.TermOf(v.Group(group)), now, e.limits.HoldTimeout)) >= e.limits.HoldTimeout {
+	if now := e.env.Clock(); now.Sub(tracker.RecordRefusal(term, now, e.limits.HoldTimeout)) >= e.limits.HoldTimeout {
 		return nil, route.Unavailable(group)
 	}
 	return nil, err
@@ -119,7 +124,8 @@ func (c *routeClient) ChargeScript(n *atollpb.RouteNotice) {
 // dropCacheOrClose deals with a client that may have missed invalidations. Its next reads are tracked again. But a client in BCAST
 // mode may never send another command, and would miss later invalidations too. Any goroutine may call dropCacheOrClose.
 func dropCacheOrClose(s *Session) {
-	if s.tracking.InvalidateAll(); s.tracking.Mode() != nil && s.tracking.Mode().Broadcast {
+	s.tracking.InvalidateAll()
+	if mode := s.tracking.Mode(); mode != nil && mode.Broadcast {
 		s.Close()
 	}
 }

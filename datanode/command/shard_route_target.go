@@ -17,8 +17,8 @@ import (
 // off or wait for a new primary, it refuses its remaining commands and ends. It counts neither as a connection nor towards the
 // rates, because the client's own session does.
 
-// routedState is the state of a routed session.
-type routedState struct {
+// routeTargetState is the state of a routed session.
+type routeTargetState struct {
 	origin       atomic.Pointer[atollpb.RouteOrigin] // Nil in other sessions.
 	interrupted  atomic.Bool
 	blockedSince time.Time // Of the next command, if it has been blocked on another node.
@@ -27,7 +27,7 @@ type routedState struct {
 // beginRouted turns a new session into a routed one. The error is for the client.
 func beginRouted(e *Executor, s *Session, v *tenant.View, state *atollpb.HandoffSession) error {
 	s.kind, s.handoff.allowed = sessionRouted, false
-	s.routed.origin.Store(state.Routed)
+	s.routeTarget.origin.Store(state.Routed)
 	s.info.setName(state.GetName())
 	if api := state.Routed.Api; api != nil && v.Namespace(api.NamespaceId) != nil {
 		s.auth.signedIn = api.SignedIn
@@ -47,21 +47,23 @@ func beginRouted(e *Executor, s *Session, v *tenant.View, state *atollpb.Handoff
 
 // servesAPI reports whether the session is routed for the admin API. Its grant must never be renewed by its token
 // (api_session.go). Any goroutine may call servesAPI.
-func (r *routedState) servesAPI() bool { return r.origin.Load().GetApi() != nil }
+func (r *routeTargetState) servesAPI() bool { return r.origin.Load().GetApi() != nil }
 
 // InterruptRouted makes a routed session refuse the commands that it has not executed, including a blocked one. WAIT replies with
 // its count so far. Any goroutine may call it.
 func (s *Session) InterruptRouted() {
-	s.routed.interrupted.Store(true)
+	s.routeTarget.interrupted.Store(true)
 	if w := s.block.waiter.Load(); w != nil {
 		w.Unblock(errMoved)
 	} else if w := s.conn.wait.Load(); w != nil && w.reason == waitReplicas {
 		w.cancel(&unblocked{})
+	} else if w.hasFlag(notBegun) && !w.hasFlag(brief) {
+		w.cancel(errShutdown)
 	}
 }
 
 // mayRun reports whether a routed session may execute commands on this node.
-func (r *routedState) mayRun(handle StoreHandle) bool {
+func (r *routeTargetState) mayRun(handle StoreHandle) bool {
 	return !r.interrupted.Load() && (handle.Primary() && handle.Store().Role() == store.Primary || r.origin.Load().AnyRole)
 }
 
@@ -69,17 +71,17 @@ func (r *routedState) mayRun(handle StoreHandle) bool {
 func admitRouted(e *Executor, s *Session, handle StoreHandle, args [][]byte) bool {
 	v := handle.View()
 	var valid bool
-	if !s.routed.servesAPI() {
+	if !s.routeTarget.servesAPI() {
 		valid = e.renewGrant(s, v, e.env.NowMS())
 	} else if valid = v.Namespace(s.auth.grant.NamespaceID) != nil; valid && v != s.auth.view {
 		e.applyAPIGrant(s, v, s.auth.grant)
 	}
-	if !valid || s.conn.closing || s.place.foreign || !s.ns.sharded || !s.routed.mayRun(handle) {
+	if !valid || s.conn.closing || s.place.foreign || !s.ns.sharded || !s.routeTarget.mayRun(handle) {
 		refuseRouted(e, s, args)
 		return false
 	}
-	if since := s.routed.blockedSince; !since.IsZero() {
-		s.request.blockedSince, s.routed.blockedSince = since, time.Time{}
+	if since := s.routeTarget.blockedSince; !since.IsZero() {
+		s.request.blockedSince, s.routeTarget.blockedSince = since, time.Time{}
 	}
 	if is(args[0], "wait") || is(args[0], "waitaof") {
 		// The client may have written through an earlier routed session, or through its own.
@@ -115,7 +117,8 @@ func applySettingsOrRefuse(e *Executor, s *Session, handle StoreHandle, args [][
 	s.Out.SetProto(set.Proto)
 	s.push.SetProto(3)
 	s.noTouch.Store(set.NoTouch)
-	if s.place.pinned, s.sharedFlush = set.Shard, nil; set.Flush.Number != 0 {
+	s.place.pinned, s.sharedFlush = set.Shard, nil
+	if set.Flush.Number != 0 {
 		s.sharedFlush = &set.Flush
 	}
 	if set.Tracking != nil {
@@ -123,11 +126,12 @@ func applySettingsOrRefuse(e *Executor, s *Session, handle StoreHandle, args [][
 		e.sessions.tracked.InvalidateIfStoreReplaced(handle.Store())
 	}
 	s.setTracking(set.Tracking)
-	if s.tracking.Caching = set.Caching; set.Unwatch {
+	s.tracking.Caching = set.Caching
+	if set.Unwatch {
 		s.unwatch()
 	}
 	if set.Blocked > 0 {
-		s.routed.blockedSince = e.env.Clock().Add(-set.Blocked)
+		s.routeTarget.blockedSince = e.env.Clock().Add(-set.Blocked)
 	}
 	return 1
 }

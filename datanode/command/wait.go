@@ -77,7 +77,7 @@ var waitRules = [stopReasons]waitRule{
 	waitReplicas:    {flags: closeAtEOF | listed | unblockable},
 	waitPrimaryCall: {flags: closeAtEOF | listed | unblockable},
 	waitForwarded:   {flags: brief | listed | holdsReplies},
-	waitShard:       {flags: listed}, // The Router limits this wait.
+	waitShard:       {flags: listed}, // The Router limits its retries, and a routed session its own waits.
 	waitNextEpoch:   {timeout: (*Executor).HoldTimeout, afterTimeout: errMaybe, atShutdown: errMaybe, flags: holdsReplies | listed},
 }
 

@@ -24,9 +24,10 @@ import (
 // its cursor is a shard's id, a dot, and the cursor within that shard.
 
 const (
-	shardRequestsMax = 8 // How many shards one request asks at a time.
-	// A page takes keys from further shards until it has pageKeys of them. The other two cut merged lists.
-	pageKeys, largestKeysMax, slowEntriesMax = 50, 20, 128
+	shardRequestsMax = 8   // How many shards one request asks at a time.
+	pageKeys         = 50  // A page takes keys from further shards until it has this many.
+	largestKeysMax   = 20  // The length of the merged list of the largest keys.
+	slowEntriesMax   = 128 // The length of the merged slow log.
 )
 
 // shardAccess is a request for a namespace's data.

@@ -23,6 +23,7 @@ func TermOf(g *atollpb.Group) Term {
 // Tracker tracks for how long the group has been refusing writes.
 type Tracker struct {
 	active      atomic.Bool // Writes are being refused. Successful writes only read this flag.
+	probing     atomic.Bool
 	mu          sync.Mutex
 	at          Term
 	since, last time.Time
@@ -39,6 +40,17 @@ func (t *Tracker) RecordRefusal(at Term, now time.Time, limit time.Duration) tim
 	}
 	t.last = now
 	return t.since
+}
+
+// BeginProbe reports whether the caller should try the group. Once an outage has lasted for limit, only one caller at a time does.
+// If ok is true, the caller must call end after its attempt.
+func (t *Tracker) BeginProbe(at Term, now time.Time, limit time.Duration) (end func(), ok bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.at != at || !t.active.Load() || now.Sub(t.last) > limit || t.last.Sub(t.since) < limit {
+		return func() {}, true
+	}
+	return func() { t.probing.Store(false) }, t.probing.CompareAndSwap(false, true)
 }
 
 // End records that a write was accepted.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"strconv"
 	"sync"
+	"time"
 
 	"github.com/atolldb/atoll/datanode/internal/multiplex"
 	"github.com/atolldb/atoll/datanode/script"
@@ -127,7 +128,8 @@ func (l *link) interrupt() {
 
 // configure sends the settings for the next request, unless the routed session has them.
 func (l *link) configure(s Settings) {
-	if s.Unwatch, l.unwatch = l.unwatch, false; s != l.settings {
+	s.Unwatch, l.unwatch = l.unwatch, false
+	if s != l.settings {
 		l.writeCommand(s.command())
 		s.Caching, s.Blocked, s.Unwatch = false, 0, false
 		l.settings, l.tracks = s, l.tracks || s.Tracking != nil
@@ -162,7 +164,35 @@ func (l *link) write(b []byte) {
 		return
 	}
 	l.flush()
-	_, _ = l.stream.Write(b)
+	l.transmit(b)
+}
+
+// transmit sends bytes. While the stream has no room, it buffers the replies, because the routed session may read nothing more
+// until those are sent.
+func (l *link) transmit(b []byte) {
+	n, err := l.stream.TryWrite(b)
+	if n == len(b) || err != nil {
+		return
+	}
+	sent := make(chan struct{})
+	go func() {
+		defer close(sent)
+		_, _ = l.stream.Write(b[n:])
+	}()
+	for {
+		for l.stream.BufferBytes() > 0 {
+			l.fill()
+		}
+		select {
+		case <-sent:
+			return
+		case <-l.ready:
+		case <-time.After(slowReply):
+			if l.router.client.Gone() || l.router.round.ctx.Err() != nil {
+				l.close(errBroken)
+			}
+		}
+	}
 }
 
 // beginWriting takes a buffer. It never grows, since write fills only half of it.
@@ -178,7 +208,7 @@ func (l *link) endWriting() {
 
 func (l *link) flush() {
 	if len(l.out) > 0 {
-		_, _ = l.stream.Write(l.out)
+		l.transmit(l.out)
 		l.out = l.out[:0]
 	}
 }

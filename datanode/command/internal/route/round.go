@@ -79,7 +79,8 @@ func (o *round) run() {
 	backoff := retry.Backoff{Min: backoffMin, Max: backoffMax}
 	var began, sent, failingSince time.Time // Most rounds never read the clock.
 	for blocked := o.settings.Blocked; ; {
-		if o.send(); o.calls[0].Blocks {
+		o.send()
+		if o.calls[0].Blocks {
 			sent = o.cfg.Clock()
 			began = cmp.Or(began, sent)
 		}
@@ -91,7 +92,8 @@ func (o *round) run() {
 		o.pause(min(backoff.Next(), o.cfg.HoldTimeout-o.cfg.Clock().Sub(failingSince)))
 		now := o.cfg.Clock()
 		if o.calls[0].Blocks {
-			if o.settings.Blocked = blocked + now.Sub(began); now.Sub(sent) > blockedMin {
+			o.settings.Blocked = blocked + now.Sub(began)
+			if now.Sub(sent) > blockedMin {
 				failingSince = now
 			}
 		}

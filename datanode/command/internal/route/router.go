@@ -9,6 +9,7 @@ import (
 	"unsafe"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/tracking"
 	"github.com/atolldb/atoll/datanode/internal/multiplex"
 	"github.com/atolldb/atoll/datanode/script"
 	"github.com/atolldb/atoll/datanode/tenant"
@@ -72,8 +73,8 @@ type Config struct {
 	Cursors     func() *family.Cursors
 	HoldTimeout time.Duration // How long a request is retried.
 	Clock       func() time.Time
-	// Written has the groups to which the client has sent writes, and the epoch of the first write that WAIT has not
-	// covered yet, or 0. The Router updates it.
+	// Written has the groups to which the client has sent writes, each with the epoch of the first write. WAIT sets that to 0
+	// once it has reported a later epoch. The Router updates it.
 	Written map[uint32]uint64
 }
 
@@ -93,6 +94,8 @@ type Router struct {
 	// holdsRead is true once the current round has held back a reply that the client may cache. An invalidation then sets
 	// overtaken.
 	holdsRead, overtaken atomic.Bool
+
+	trackReads tracking.Mode // The default mode.
 
 	round round
 }

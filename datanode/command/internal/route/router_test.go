@@ -38,6 +38,7 @@ type scene struct {
 	view        *tenant.View
 	conn        *multiplex.Conn
 	opening     chan uint32
+	memoryBytes int
 	failedOpens int // The number of coming attempts to reach group 2 that fail.
 
 	mu      sync.Mutex
@@ -48,7 +49,7 @@ type scene struct {
 func newScene(t *testing.T) (*scene, *route.Router) {
 	frame, _ := commandtest.ShardedView(1, 1, 1, 2, 2)
 	change, _ := new(tenant.Assembler).Add(frame)
-	s := &scene{t: t, view: change.View(), opening: make(chan uint32, 64)}
+	s := &scene{t: t, memoryBytes: 100_000, view: change.View(), opening: make(chan uint32, 64)}
 	var running sync.WaitGroup
 	near, far := net.Pipe()
 	s.conn = multiplex.New(near, multiplex.Config{Heartbeat: time.Minute, Held: new(atomic.Int64)})
@@ -130,7 +131,7 @@ func (s *scene) Wait(ctx context.Context, _ bool, until func(context.Context) er
 }
 func (s *scene) View() (*tenant.View, <-chan struct{}) { return s.view, nil }
 func (s *scene) Gone() bool                            { return false }
-func (s *scene) MayAllocate(n int) bool                { return n < 100_000 }
+func (s *scene) MayAllocate(n int) bool                { return n < s.memoryBytes }
 func (s *scene) Invalidate(keys [][]byte)              { s.note(fmt.Sprintf("invalidate %s", keys)) }
 func (s *scene) InvalidationsLost()                    { s.note("invalidations lost") }
 func (s *scene) ChargeScript(*atollpb.RouteNotice)     {}
@@ -199,6 +200,23 @@ func TestFailures(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A routed session may read nothing more until its replies are sent, as after a refusal.
+func TestRepliesAreReadDuringLargeWrite(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		s, r := newScene(t)
+		large := strings.Repeat("x", 1<<20)
+		s.memoryBytes = 10 * len(large)
+		s.scripts[2] = []string{"get a", "$1048576\r\n" + large + "\r\n", "set a " + large, "+OK\r\n"}
+		r.Add(request("get a"))
+		r.Add(request("set a " + large))
+		defer time.AfterFunc(time.Minute, s.conn.Shutdown).Stop()
+		r.Run(t.Context(), s.view, route.Settings{Proto: 2}, false)
+		if len(s.events) != 2 || s.events[1] != "+OK" {
+			t.Errorf("the client got %.80q", s.events)
+		}
+	})
 }
 
 // FuzzReplies checks that a request is answered whatever bytes its routed session sends.

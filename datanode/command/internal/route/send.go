@@ -123,8 +123,12 @@ func (o *round) write(p *part) {
 	}
 	s := o.settings
 	s.Shard, s.Caching = p.shard, s.Caching && c.index == 0
-	if s.Tracking != nil && (o.ownShards || s.Tracking.Broadcast && l.node == o.cfg.NodeID) {
-		s.Tracking = nil // The client's own session gets these invalidations.
+	switch {
+	case o.ownShards: // A cluster client reads no key through a link.
+		s.Tracking = nil
+	case s.Tracking != nil && s.Tracking.Broadcast && l.node == o.cfg.NodeID:
+		// The client's own session gets this node's broadcasts, but they may overtake the values on the link.
+		s.Tracking = &o.trackReads
 	}
 	l.configure(s)
 	for _, queued := range c.Queued {
