@@ -259,6 +259,9 @@ func (e *Executor) callSessionCommands(sc *scratch, part *batchPart, room int, o
 		if c.Tx != nil && s.multi.watched.Changed(c.Tx) {
 			return false, errChanged
 		}
+		if s.ns.sharded && c.Tx != nil && !s.multi.committedOnPrimary() && !s.multi.queuedSpan.Within(s.ns.shard.Slots) {
+			panic("command: a transaction has reached a shard that doesn't have its slot") // Its writes would be lost.
+		}
 		s.Out.Array(len(part.plan))
 	}
 	for i := range part.plan {
