@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/route"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/tidwall/redcon"
 )
@@ -54,6 +55,7 @@ type Batcher struct {
 	nowMS     int64
 	candidate candidate
 	preloader preloader
+	routing   *route.Router // Set if the last offer waits for its replies.
 	prefetch  store.KeyPrefetch
 	queueing  scratch      // For the commands that Offer executes itself.
 	groups    []batchGroup // The groups of this iteration. Elements beyond the length are retained for reuse.
@@ -134,7 +136,7 @@ const (
 	Refused Verdict = iota
 	// Added means that the commands, or the first of them, will be answered in this iteration.
 	Added
-	// OnDisk means that the commands need rows that aren't in memory. The caller must call Batcher.Preload next.
+	// OnDisk means that the commands need rows that aren't in memory, or replies from other shards. The caller must call Batcher.Preload next.
 	OnDisk
 	// Blocked means that the first command waits for keys. The caller offers the commands again after a call of
 	// Session.Suspension.Wake, or passes them to Executor.Execute.
@@ -143,12 +145,15 @@ const (
 
 // Offer adds a session's commands to the iteration, if they are short and don't have to wait for the disk or another
 // process. It may add only those up to the edge of a transaction or of a blocking command (see BatchResult.Rests). With any
-// other verdict than Added, none of the commands is executed.
+// other verdict than Added, none of the commands is answered.
 func (b *Batcher) Offer(s *Session, cmds []redcon.Command) Verdict {
 	preloads := s.batcher.preloads
 	s.batcher = batcherState{writes: s.batcher.writes[:0], replyStart: s.Out.Len()}
 	if s.outcome.reason == waitKeys {
 		return b.offerBlocked(s, cmds)
+	}
+	if s.outcome.reason == waitShard {
+		return b.pollRouted(s, cmds)
 	}
 	if !b.mayShareBatch(s) {
 		return Refused
@@ -162,9 +167,14 @@ func (b *Batcher) Offer(s *Session, cmds []redcon.Command) Verdict {
 	return verdict
 }
 
-// Preload reads, in the background, the rows for which Offer has just returned OnDisk. It then calls done from another
-// goroutine, possibly before it returns. done must not block. The caller offers the commands again in a later iteration.
+// Preload reads, in the background, the rows for which Offer has just returned OnDisk, or waits for the replies. It then calls
+// done, possibly before it returns. done must not block. The caller offers the commands again in a later iteration.
 func (b *Batcher) Preload(done func()) {
+	if r := b.routing; r != nil {
+		b.routing = nil
+		r.Notify(done)
+		return
+	}
 	b.preloader.Start(done)
 	b.preloader.Reset(nil)
 }
@@ -174,6 +184,9 @@ func (b *Batcher) Preload(done func()) {
 func (b *Batcher) offerPart(part *batchPart, cmds []redcon.Command, preloads int) Verdict {
 	s := part.session
 	admitted, queued := b.planAndAdmit(part, cmds), false
+	if admitted && part.plan[0].kind == kindRouted && part.mayRouteInLoop() {
+		return b.startRouted(part)
+	}
 	for admitted && b.executeQueueing(part) {
 		queued, cmds = true, cmds[part.done:]
 		admitted = len(cmds) > 0 && !s.conn.ending() && b.planAndAdmit(part, cmds)

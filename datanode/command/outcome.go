@@ -42,6 +42,7 @@ const (
 	waitOwnWrite    // This replica has not applied a write that it has forwarded (session_last_write.go).
 	waitExecution   // The namespace has passed its limit on execution time (execution_time.go).
 	waitKeys        // The command is blocked on keys (blocking_wait.go).
+	waitShard       // The command has been routed to other shards, or will be again (shard_route.go).
 
 	// The remaining waits are never an outcome.
 
@@ -49,7 +50,6 @@ const (
 	waitReplicas    // WAIT or WAITAOF counts acknowledgements (cmd_wait.go).
 	waitPrimaryCall // The command is blocked on the primary (forward_session.go).
 	waitForwarded   // The primary's limit on execution time may delay the forwarded commands (execution_time.go).
-	waitShard       // The command has been routed to other shards, or will be again (shard_route.go).
 	waitNextEpoch   // The epoch has ended before the write was confirmed (primary_change_unconfirmed_writes.go).
 
 	stopReasons

@@ -77,6 +77,8 @@ func (e *Executor) Execute(ctx context.Context, s *Session, cmds []redcon.Comman
 			e.awaitPrimary(ctx, s)
 		case waitSeal, waitArrival:
 			e.backOffDuringMove(ctx, s, last.reason)
+		case waitShard:
+			answered = s.route.client.finish(ctx)
 		case waitRoom:
 			e.evictUntilFits(ctx, s)
 		case waitOwnWrite:

@@ -16,6 +16,8 @@ type connState struct {
 	hurried atomic.Bool                        // The session must not wait any more, for example because the node is stopping.
 	wait    atomic.Pointer[activeWait]         // Set during a wait.
 	cancel  atomic.Pointer[context.CancelFunc] // Cancels the context of the current withTimeout.
+
+	awaitsShards atomic.Bool
 }
 
 // Closing reports whether the connection must be closed. If drop is also true, its buffered replies must be discarded

@@ -105,11 +105,8 @@ func (c *routeClient) execute(ctx context.Context, handle StoreHandle, cmds []re
 		settings.Flush = *c.newFlush(handle.Store())
 	}
 	handle.Release()
-	if s.ns.restrictions != nil && !first.cmd.reportsCounters() {
-		var refusal Error
-		if cmds, refusal = e.checkLimitsBeforeForward(s, plan, cmds); len(cmds) == 0 {
-			return c.refuse(first, refusal)
-		}
+	if cmds = c.checkLimits(plan, cmds); len(cmds) == 0 {
+		return 1
 	}
 	sources := newScriptSources(s)
 	defer sources.release()
@@ -134,19 +131,47 @@ func (c *routeClient) execute(ctx context.Context, handle StoreHandle, cmds []re
 		}
 		defer func() { <-s.ns.state.routedExclusive }()
 	}
-	for i := range cmds {
-		s.route.router.Add(c.request(&plan[i], &cmds[i], queued))
-	}
-	c.cmds, c.plan, c.answered, c.replyBytes = cmds, plan, 0, 0
-	began := e.elapsed()
+	c.addRequests(cmds, plan, queued)
 	c.run(ctx, settings)
+	return c.recordRound()
+}
+
+// checkLimits returns the leading commands that the namespace's limits admit. If there are none, it has answered the first.
+func (c *routeClient) checkLimits(plan []planned, cmds []redcon.Command) []redcon.Command {
+	if c.s.ns.restrictions == nil || plan[0].cmd.reportsCounters() {
+		return cmds
+	}
+	cmds, refusal := c.ex.checkLimitsBeforeForward(c.s, plan, cmds)
+	if len(cmds) == 0 {
+		c.refuse(&plan[0], refusal)
+	}
+	return cmds
+}
+
+func (c *routeClient) addRequests(cmds []redcon.Command, plan []planned, queued [][][]byte) {
+	for i := range cmds {
+		c.s.route.router.Add(c.request(&plan[i], &cmds[i], queued))
+	}
+	c.cmds, c.plan, c.answered, c.replyBytes, c.began = cmds, plan, 0, 0, c.ex.elapsed()
+}
+
+// finish finishes a round that an event loop has started, and returns the number of requests answered.
+func (c *routeClient) finish(ctx context.Context) int {
+	c.s.route.router.Finish(ctx)
+	c.s.conn.awaitsShards.Store(false)
+	return c.recordRound()
+}
+
+// recordRound counts the requests that a round has answered, and returns their number.
+func (c *routeClient) recordRound() int {
+	e, s := c.ex, c.s
 	if n := c.answered; n > 0 {
-		took := e.elapsed() - began
+		took := e.elapsed() - c.began
 		if s.Blocked() {
 			took = 0
 		}
-		e.stats.countCommands(s, plan[:n], took/time.Duration(n))
-		e.stats.countTraffic(s, cmds[:n], c.replyBytes, 0)
+		e.stats.countCommands(s, c.plan[:n], took/time.Duration(n))
+		e.stats.countTraffic(s, c.cmds[:n], c.replyBytes, 0)
 		s.resetClientCaching(nil)
 	}
 	c.cmds, c.plan = nil, nil
@@ -161,7 +186,6 @@ func (c *routeClient) settings() route.Settings {
 // run executes the requests that were added to the Router.
 func (c *routeClient) run(ctx context.Context, settings route.Settings) {
 	s, v := c.s, c.s.auth.view
-	c.used = true
 	s.route.router.Run(ctx, v, settings, s.ns.clusterMode)
 	if settings.Tracking == nil || s.ns.clusterMode {
 		return

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/command/internal/outage"
@@ -29,12 +30,13 @@ type routeClient struct {
 	ex        *Executor
 	s         *Session
 	namespace *namespaceState
-	used      bool // See Session.TakeRouted.
+	planCopy  []planned // For a round that outlasts its iteration of an event loop.
 
 	// The requests of the current round.
 	cmds                 []redcon.Command
 	plan                 []planned
 	answered, replyBytes int
+	began                time.Duration
 }
 
 // routeClientOf returns a session's routeClient, and creates its Router on first use.
@@ -53,13 +55,9 @@ func routeClientOf(e *Executor, s *Session) *routeClient {
 	return r.client
 }
 
-// TakeRouted reports whether the session has sent commands to other shards since the last call. An event loop can't do that.
-func (s *Session) TakeRouted() (routed bool) {
-	if c := s.route.client; c != nil {
-		routed, c.used = c.used, false
-	}
-	return routed
-}
+// AwaitsShards reports whether an event loop has sent commands to other shards that are not answered yet. The client must then not
+// be told that nothing was executed. Any goroutine may call it.
+func (s *Session) AwaitsShards() bool { return s.conn.awaitsShards.Load() }
 
 // Open lets only one caller at a time try a group that has been unreachable for HoldTimeout. Otherwise the commands for that group
 // would occupy all connections of an application's pool.

@@ -174,8 +174,8 @@ func (c *conn) serve(cmds []redcon.Command) {
 		if err != nil || !c.endPipeline() {
 			return
 		}
-		if c.session.TakeRouted() || c.reader.isOversized() {
-			c.parkDelay = parkAfter // Large commands, and those for other groups, would delay the other connections of an event loop.
+		if c.reader.isOversized() {
+			c.parkDelay = parkAfter // A client that sends large commands would delay the other connections of an event loop.
 		} else if !wasSubscriber && c.session.IsSubscriberOrMonitor() {
 			c.parkDelay = 0 // A new subscriber is unlikely to send more pipelines.
 		}

@@ -26,7 +26,7 @@ func (c *conn) closeWithError(err error) {
 			c.hangUpMidCommand(0)
 		}
 	case errors.Is(err, errEvicted):
-		if !c.session.RepliesSuppressed() {
+		if !c.session.RepliesSuppressed() && !c.session.AwaitsShards() {
 			c.session.Out.Error(errMemory)
 		}
 		rest := c.reader.freeBuffers()
@@ -112,7 +112,7 @@ func (c *conn) closeWriteAndDrain(left int64, wait time.Duration) {
 // trySendError writes a last error reply to an evicted connection without blocking. It does nothing with TLS, on a proxy, or if a
 // command is executing or other replies are unsent. It may be called from any goroutine.
 func (c *conn) trySendError(text string) {
-	if c.busy.Load() || !c.out.writeMu.TryLock() {
+	if c.busy.Load() || c.session.AwaitsShards() || !c.out.writeMu.TryLock() {
 		return
 	}
 	defer c.out.writeMu.Unlock()

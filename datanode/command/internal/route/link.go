@@ -1,6 +1,7 @@
 package route
 
 import (
+	"bytes"
 	"errors"
 	"strconv"
 	"sync"
@@ -44,6 +45,8 @@ type link struct {
 	scripts     map[script.SHA]bool
 	attempt     uint64 // The last attempt that has used the link.
 	lastWrite   int    // The index of the last request in that attempt that may write, or -1.
+	expected    int    // The number of parts in that attempt.
+	unsent      []byte // What an event loop could not send without waiting.
 	unwatch     bool   // The routed session watches keys that the client no longer does.
 	interrupted bool
 
@@ -79,6 +82,7 @@ func (l *link) onInput() {
 	case l.ready <- struct{}{}:
 	default:
 	}
+	l.router.notifier.signal()
 }
 
 // acquire reserves the link's input for the session's goroutine.
@@ -170,8 +174,17 @@ func (l *link) write(b []byte) {
 // transmit sends bytes. While the stream has no room, it buffers the replies, because the routed session may read nothing more
 // until those are sent.
 func (l *link) transmit(b []byte) {
+	inEventLoop := l.router.round.inEventLoop
+	if inEventLoop && l.unsent != nil {
+		l.unsent = append(l.unsent, b...)
+		return
+	}
 	n, err := l.stream.TryWrite(b)
 	if n == len(b) || err != nil {
+		return
+	}
+	if inEventLoop {
+		l.unsent = bytes.Clone(b[n:])
 		return
 	}
 	sent := make(chan struct{})

@@ -34,11 +34,12 @@ func Unavailable(group uint32) family.Error {
 // round is the execution of some consecutive requests of a pipeline.
 type round struct {
 	*Router
-	ctx       context.Context
-	view      *tenant.View
-	ns        *tenant.Namespace
-	settings  Settings
-	ownShards bool
+	ctx         context.Context
+	view        *tenant.View
+	ns          *tenant.Namespace
+	settings    Settings
+	ownShards   bool
+	inEventLoop bool // Sending must not wait.
 
 	calls       []call
 	answered    int
@@ -71,15 +72,11 @@ type part struct {
 	err   error
 }
 
-// run makes attempts until every request is answered.
+// run completes the first attempt, and makes more until every request is answered.
 func (o *round) run() {
-	for i := range o.calls {
-		o.begin(&o.calls[i])
-	}
 	backoff := retry.Backoff{Min: backoffMin, Max: backoffMax}
 	var began, sent, failingSince time.Time // Most rounds never read the clock.
-	for blocked := o.settings.Blocked; ; {
-		o.send()
+	for blocked := o.settings.Blocked; ; o.send() {
 		if o.calls[0].Blocks {
 			sent = o.cfg.Clock()
 			began = cmp.Or(began, sent)

@@ -87,6 +87,7 @@ type Router struct {
 	buffered atomic.Int64     // The memory of the links and their input, in bytes.
 	attempts uint64
 	timer    *time.Timer
+	notifier notifier
 
 	// watching is the link that watches the client's keys. watchLost is true if another link has watched some of them.
 	watching  *link
@@ -114,9 +115,31 @@ func (r *Router) Add(q Request) {
 // Run executes the requests that were added, and answers all of them. v is the view that has admitted them. If ownShards
 // is true, commands without keys cover only the shards of this node's group.
 func (r *Router) Run(ctx context.Context, v *tenant.View, s Settings, ownShards bool) {
+	r.start(ctx, v, s, ownShards)
+	r.Finish(ctx)
+}
+
+// start divides the requests, and begins the first attempt.
+func (r *Router) start(ctx context.Context, v *tenant.View, s Settings, ownShards bool) {
 	o := &r.round
 	o.Router, o.ctx, o.settings, o.ownShards = r, ctx, s, ownShards
 	o.view, o.ns = v, v.Namespace(r.cfg.Namespace)
+	for i := range o.calls {
+		o.begin(&o.calls[i])
+	}
+	o.send()
+}
+
+// Finish is the second half of Run. It follows Start.
+func (r *Router) Finish(ctx context.Context) {
+	o := &r.round
+	o.ctx = ctx
+	for _, l := range o.used {
+		if l.unsent != nil {
+			l.transmit(l.unsent)
+			l.unsent = nil
+		}
+	}
 	o.run()
 	if r.holdsRead.Swap(false) && r.overtaken.Swap(false) {
 		r.client.Invalidate(nil)

@@ -145,6 +145,26 @@ func request(line string) (q route.Request) {
 	return q
 }
 
+func (s *scene) openLinks(r *route.Router) {
+	s.scripts = [3][]string{1: {"PING", "+PONG\r\n"}, 2: {"PING", "+PONG\r\n"}}
+	r.Add(route.Connect())
+	s.run(r, route.Settings{Proto: 2})
+	s.events = nil
+}
+
+func (s *scene) run(r *route.Router, settings route.Settings) {
+	r.Run(s.t.Context(), s.view, settings, false)
+}
+
+func (s *scene) runInLoop(r *route.Router, settings route.Settings) {
+	for r.Start(s.view, settings); r.Poll() == route.Pending; {
+		due := make(chan struct{})
+		r.Notify(func() { close(due) })
+		<-due
+	}
+	r.Finish(s.t.Context())
+}
+
 func TestFailures(t *testing.T) {
 	const one, two, invalidateA = ":1\r\n", ":2\r\n", ">2\r\n$10\r\ninvalidate\r\n*1\r\n$1\r\na\r\n"
 	unknown := route.ErrUnknown.Error()
@@ -183,22 +203,27 @@ func TestFailures(t *testing.T) {
 			pipeline: list{"get a"}, tracking: new(tracking.Mode), group2: list{"get a", one + hangUp}, want: list{":1", "invalidations lost"},
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
-			bubbletest.Run(t, func(t *testing.T) {
-				s, r := newScene(t)
-				s.scripts, s.failedOpens = [3]list{1: tt.group1, 2: tt.group2}, tt.failedOpens
-				for _, line := range tt.pipeline {
-					r.Add(request(line))
-				}
-				r.Run(t.Context(), s.view, route.Settings{Proto: 2, Tracking: tt.tracking}, false)
-				time.Sleep(time.Second) // The fake clock advances once all goroutines wait.
-				s.mu.Lock()
-				defer s.mu.Unlock()
-				if !slices.EqualFunc(s.events, tt.want, strings.HasPrefix) || len(s.scripts[1])+len(s.scripts[2]) > 0 {
-					t.Errorf("the client got %.80q, want %q; the groups still expect %.40q", s.events, tt.want, s.scripts)
-				}
+		for mode, run := range map[string]func(*scene, *route.Router, route.Settings){"goroutine": (*scene).run, "event loop": (*scene).runInLoop} {
+			t.Run(name+"/"+mode, func(t *testing.T) {
+				bubbletest.Run(t, func(t *testing.T) {
+					s, r := newScene(t)
+					if tt.failedOpens == 0 {
+						s.openLinks(r)
+					}
+					s.scripts, s.failedOpens = [3]list{1: tt.group1, 2: tt.group2}, tt.failedOpens
+					for _, line := range tt.pipeline {
+						r.Add(request(line))
+					}
+					run(s, r, route.Settings{Proto: 2, Tracking: tt.tracking})
+					time.Sleep(time.Second) // The fake clock advances once all goroutines wait.
+					s.mu.Lock()
+					defer s.mu.Unlock()
+					if !slices.EqualFunc(s.events, tt.want, strings.HasPrefix) || len(s.scripts[1])+len(s.scripts[2]) > 0 {
+						t.Errorf("the client got %.80q, want %q; the groups still expect %.40q", s.events, tt.want, s.scripts)
+					}
+				})
 			})
-		})
+		}
 	}
 }
 
@@ -207,12 +232,13 @@ func TestRepliesAreReadDuringLargeWrite(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		s, r := newScene(t)
 		large := strings.Repeat("x", 1<<20)
+		s.openLinks(r)
 		s.memoryBytes = 10 * len(large)
 		s.scripts[2] = []string{"get a", "$1048576\r\n" + large + "\r\n", "set a " + large, "+OK\r\n"}
 		r.Add(request("get a"))
 		r.Add(request("set a " + large))
 		defer time.AfterFunc(time.Minute, s.conn.Shutdown).Stop()
-		r.Run(t.Context(), s.view, route.Settings{Proto: 2}, false)
+		s.runInLoop(r, route.Settings{Proto: 2})
 		if len(s.events) != 2 || s.events[1] != "+OK" {
 			t.Errorf("the client got %.80q", s.events)
 		}

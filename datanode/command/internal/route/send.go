@@ -99,6 +99,9 @@ func (o *round) linkFor(p *part) (*link, error) {
 		}
 	}
 	if l == nil || l.err != nil {
+		if o.inEventLoop {
+			return nil, errNotOpen
+		}
 		stream, err := o.client.Open(o.ctx, o.view, p.group, node)
 		if err != nil {
 			return nil, err
@@ -107,7 +110,8 @@ func (o *round) linkFor(p *part) (*link, error) {
 		o.links[p.group] = l
 	}
 	l.beginWriting()
-	if l.attempt, l.lastWrite = o.attempts, -1; !slices.Contains(o.used, l) {
+	l.attempt, l.lastWrite, l.expected = o.attempts, -1, 0
+	if !slices.Contains(o.used, l) {
 		o.used = append(o.used, l)
 	}
 	return l, nil
@@ -131,6 +135,7 @@ func (o *round) write(p *part) {
 		s.Tracking = &o.trackReads
 	}
 	l.configure(s)
+	l.expected++
 	for _, queued := range c.Queued {
 		if l.writeCommand(queued); bytes.EqualFold(queued[0], []byte("select")) {
 			l.settings.DB = -1 // It depends on the transaction's outcome.

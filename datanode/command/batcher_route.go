@@ -1,0 +1,62 @@
+package command
+
+import (
+	"context"
+
+	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/route"
+	"github.com/tidwall/redcon"
+)
+
+// An event loop sends short commands to other shards itself, and offers them again when replies arrive. In between, waitShard is
+// the session's outcome. If the round has to wait for more than its replies, Executor.Execute finishes it on a goroutine.
+
+// mayRouteInLoop reports whether an event loop may route the part's commands.
+func (part *batchPart) mayRouteInLoop() bool {
+	s := part.session
+	ok := s.kind == sessionClient && s.PushQueue() == nil && len(part.plan) <= retainCommands
+	for i := 0; ok && i < len(part.plan); i++ {
+		p := &part.plan[i]
+		ok = p.kind == kindRouted && !p.needsOwnRound() && p.flags&family.FlagBlocking == 0 && (p.flags&family.FlagShort != 0 || p.script != nil)
+	}
+	return ok
+}
+
+// startRouted implements Offer for a part for which mayRouteInLoop is true.
+func (b *Batcher) startRouted(part *batchPart) Verdict {
+	s, cmds := part.session, part.cmds
+	c := routeClientOf(b.ex, s)
+	admitted := c.checkLimits(part.plan, cmds[:len(part.plan)])
+	if len(admitted) == 0 {
+		return b.addAnswered(s, cmds, 1)
+	}
+	c.planCopy = append(c.planCopy[:0], part.plan...)
+	c.addRequests(admitted, c.planCopy, nil)
+	s.conn.awaitsShards.Store(true)
+	s.route.router.Start(s.auth.view, c.settings())
+	s.stopAttempt(waitShard)
+	return b.pollRouted(s, cmds)
+}
+
+// pollRouted implements Offer for a session whose commands have been sent.
+func (b *Batcher) pollRouted(s *Session, cmds []redcon.Command) Verdict {
+	switch progress := s.route.router.Poll(); {
+	case progress == route.MayWait || s.PushQueue() != nil:
+		return Refused
+	case progress == route.Pending:
+		b.routing = s.route.router
+		return OnDisk
+	}
+	s.stopAttempt(proceed)
+	s.output.flush = func() error { return nil } // The event loop sends all replies together.
+	return b.addAnswered(s, cmds, s.route.client.finish(context.Background()))
+}
+
+// addAnswered adds a session whose first n commands have their replies.
+func (b *Batcher) addAnswered(s *Session, cmds []redcon.Command, n int) Verdict {
+	b.ex.finishAttempt(context.Background(), s, cmds, n)
+	part := b.nextPart(len(b.groups))
+	part.session, part.offered, part.answered = s, cmds, n
+	b.add(part, groupAnswered)
+	return Added
+}
