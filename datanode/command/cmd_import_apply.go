@@ -82,6 +82,10 @@ func (a *applier) apply(args [][]byte) (refusal string) {
 		if s.addToSpan(&span, cmd, args); !span.Within(s.ns.shard.Slots) {
 			return string(errImportSlot)
 		}
+		// An importer sends flushes and the like to every shard, after locking them all. A script could call such commands too.
+		if cmd.full == "unflush" || !c.NS.IsImporting() && (span.Whole != nil || cmd.Flags&family.FlagScript != 0) {
+			return "ERR " + cmd.slots.Name + " is not allowed in this import, because it could change one shard without the others"
+		}
 	}
 	p := planned{cmd: cmd, flags: cand.flags(c.handle.Store()) | family.FlagWrite | family.FlagExclusive, kind: kindData}
 	if cmd.Flags&family.FlagScript != 0 {

@@ -273,7 +273,7 @@ func (w *shardWriter) reconnect(ctx context.Context, cause error) error {
 	}
 	for {
 		if cause != nil {
-			if err := w.retry.Wait(ctx, cause); err != nil {
+			if err := w.retry.Wait(ctx, w.target.explainConnectionLimit(cause)); err != nil {
 				return err
 			}
 		}

@@ -63,7 +63,7 @@ func (f *follower) route(name string, db int, words [][]byte) error {
 		return nil
 	// MIGRATE sends RESTORE-ASKING to another shard. Redis 8 sends TRIMSLOTS when a shard has given up slots.
 	case f.Shard && (name == "RESTORE-ASKING" || name == "TRIMSLOTS"):
-		return fmt.Errorf("%w: %w", errCommand, errSlots)
+		return fmt.Errorf("%w: %w", errCommand, ErrSlotsMigrating)
 	case f.Shard && (name == "FLUSHALL" || name == "FLUSHDB"), split && (name == "SWAPDB" || name == "MOVE" || name == "COPY" && len(words) > 4):
 		return fmt.Errorf("%w: %.200s affects more than one namespace or shard. When the source no longer runs such commands, start over with --replace", errCommand, bytes.Join(words, []byte(" ")))
 	case name == "FLUSHALL" && split:

@@ -43,10 +43,10 @@ type Live struct {
 	emptied     bool // this run has emptied the namespaces
 	// These fields are only set for one shard of a Redis Cluster.
 	locate func(context.Context) (Address, error) // finds the shard's current primary
-	all    *shardBarrier
+	all    *sourceShardBarrier
 	fresh  bool // The namespace was just emptied, so the shard may do a full sync.
 	// The imports of the individual shards, if the source is a Redis Cluster.
-	shards []*Live
+	sourceShards []*Live
 }
 
 // Routes say where the source's databases go.
@@ -129,10 +129,10 @@ func (l *Live) Run(ctx context.Context) error {
 
 // Targets returns the targets that the import has written to: for a Redis Cluster, one for each shard. It is for use after Run.
 func (l *Live) Targets() (all []*Target) {
-	if len(l.shards) == 0 {
+	if len(l.sourceShards) == 0 {
 		return l.Routes.Targets
 	}
-	for _, s := range l.shards {
+	for _, s := range l.sourceShards {
 		all = append(all, s.Routes.Targets...)
 	}
 	return all

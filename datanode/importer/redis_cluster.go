@@ -27,8 +27,8 @@ import (
 // If the namespace is sharded, each shard of the source has a position in every shard that has some of its slots. The first has one in
 // all of them, since it empties and locks the namespace.
 
-// shard is a primary of a Redis Cluster.
-type shard struct {
+// sourceShard is a primary of a Redis Cluster.
+type sourceShard struct {
 	addr   string
 	slots  string
 	ranges []hashslot.Range // slots, parsed
@@ -37,7 +37,7 @@ type shard struct {
 
 // address returns the shard's address, with the credentials and TLS settings of a, the address of another node. The
 // nodes may share one certificate, or each have their own.
-func (s shard) address(a Address) Address {
+func (s sourceShard) address(a Address) Address {
 	host, _, _ := net.SplitHostPort(s.addr)
 	a.Network, a.Host, a.aliases = "tcp", s.addr, []string{host}
 	if s.name != "" {
@@ -46,14 +46,16 @@ func (s shard) address(a Address) Address {
 	return a
 }
 
+// ErrSlotsMigrating means that slots of the source cluster are moving, or have moved, between its primaries.
+var ErrSlotsMigrating = errors.New("slots are migrating between the source's shards: wait until that has finished, and start over with --replace")
+
 var (
-	errFullSync = errors.New("the source has to be copied again from the start")
-	errSlots    = errors.New("slots are migrating between the source's shards: wait until that has finished, and start over with --replace")
-	errNoShards = errors.New("the source cluster has no primary that serves slots")
+	errFullSync       = errors.New("the source has to be copied again from the start")
+	errNoSourceShards = errors.New("the source cluster has no primary that serves slots")
 )
 
-// shardsOf asks a Redis Cluster node for the primaries that serve slots, sorted by their first slot.
-func shardsOf(ctx context.Context, a *Address) ([]shard, error) {
+// sourceShardsOf asks a Redis Cluster node for the primaries that serve slots, sorted by their first slot.
+func sourceShardsOf(ctx context.Context, a *Address) ([]sourceShard, error) {
 	c, err := a.Dial(ctx)
 	if err != nil {
 		return nil, err
@@ -64,12 +66,12 @@ func shardsOf(ctx context.Context, a *Address) ([]shard, error) {
 		return nil, err
 	}
 	host, _, _ := net.SplitHostPort(a.Host)
-	return parseShards(string(textOf(v)), host)
+	return parseSourceShards(string(textOf(v)), host)
 }
 
 // Primaries returns the addresses of all primaries in this server's Redis Cluster, sorted by their first slot.
 func (a *Address) Primaries(ctx context.Context) ([]Address, error) {
-	list, err := shardsOf(ctx, a)
+	list, err := sourceShardsOf(ctx, a)
 	var all []Address
 	for _, s := range list {
 		all = append(all, s.address(*a))
@@ -77,7 +79,7 @@ func (a *Address) Primaries(ctx context.Context) ([]Address, error) {
 	return all, err
 }
 
-func parseShards(nodes, host string) (list []shard, err error) {
+func parseSourceShards(nodes, host string) (list []sourceShard, err error) {
 	for line := range strings.Lines(nodes) {
 		words := strings.Fields(line)
 		// A failed primary is still included, until another node takes over its slots.
@@ -85,7 +87,7 @@ func parseShards(nodes, host string) (list []shard, err error) {
 			continue
 		}
 		if strings.Contains(line, "[") {
-			return nil, errSlots
+			return nil, ErrSlotsMigrating
 		}
 		addr, _, _ := strings.Cut(words[1], "@")
 		if i := strings.LastIndexByte(addr, ':'); i >= 0 { // IPv6 comes without brackets, and a node may not know its own host
@@ -101,17 +103,17 @@ func parseShards(nodes, host string) (list []shard, err error) {
 		}
 		_, name, _ := strings.Cut(words[1], ",")
 		name, _, _ = strings.Cut(name, ",")
-		list = append(list, shard{addr: addr, name: name, slots: strings.Join(words[8:], " "), ranges: ranges})
+		list = append(list, sourceShard{addr: addr, name: name, slots: strings.Join(words[8:], " "), ranges: ranges})
 	}
 	if len(list) == 0 {
-		return nil, errNoShards
+		return nil, errNoSourceShards
 	}
-	slices.SortFunc(list, func(a, b shard) int { return cmp.Compare(a.ranges[0].First, b.ranges[0].First) })
+	slices.SortFunc(list, func(a, b sourceShard) int { return cmp.Compare(a.ranges[0].First, b.ranges[0].First) })
 	return list, nil
 }
 
 // layout describes how the slots are grouped into shards.
-func layout(list []shard) string {
+func layout(list []sourceShard) string {
 	var all []string
 	for _, s := range list {
 		all = append(all, s.slots)
@@ -124,11 +126,15 @@ func (l *Live) importCluster(ctx context.Context) error {
 	if l.Routes.To != nil {
 		return errors.New("a Redis Cluster has one database: give --into, not --map")
 	}
-	list, err := shardsOf(ctx, &l.Source)
+	list, err := sourceShardsOf(ctx, &l.Source)
 	if err != nil {
 		return err
 	}
 	l.Log.Info("the source is a Redis Cluster", "shards", len(list))
+	ranges := 0
+	for _, s := range list {
+		ranges += len(s.ranges)
+	}
 	var targets []*Target
 	shards := make([]*Live, len(list))
 	for i, s := range list {
@@ -136,7 +142,7 @@ func (l *Live) importCluster(ctx context.Context) error {
 		one.retry = Retry{Peer: "the shard " + s.addr, Log: l.Log, Patience: l.Source.Patience}
 		config := l.Routes.Targets[0].Config
 		config.Name += " " + strconv.Itoa(s.ranges[0].First)
-		if one.Routes.Targets = []*Target{{Config: config}}; i > 0 {
+		if one.Routes.Targets = []*Target{{Config: config, sourceRanges: ranges}}; i > 0 {
 			one.Routes.Targets[0].slots = s.ranges
 		}
 		one.Routes.assignConfigDigests(layout(list))
@@ -146,10 +152,10 @@ func (l *Live) importCluster(ctx context.Context) error {
 		shards[i] = one
 	}
 	l.progress.mu.Lock()
-	l.shards = shards
+	l.sourceShards = shards
 	l.progress.mu.Unlock()
 	for {
-		err := l.runShards(ctx, layout(list))
+		err := l.runSourceShards(ctx, layout(list))
 		if err == nil {
 			return l.endClusterImport(ctx, layout(list), targets)
 		}
@@ -173,13 +179,13 @@ func (l *Live) importCluster(ctx context.Context) error {
 // endClusterImport ends the import of a Redis Cluster, unless slots are moving or have moved since the last check. It asks
 // every primary, because a primary only reports its own migrating slots.
 func (l *Live) endClusterImport(ctx context.Context, slots string, targets []*Target) error {
-	for _, s := range l.shards {
-		list, err := shardsOf(ctx, &s.Source)
+	for _, s := range l.sourceShards {
+		list, err := sourceShardsOf(ctx, &s.Source)
 		if err != nil {
 			return fmt.Errorf("check the slots at %s: %w", s.Source.Host, err)
 		}
 		if layout(list) != slots {
-			return errSlots
+			return ErrSlotsMigrating
 		}
 	}
 	if err := spreadLibraries(ctx, targets[0]); err != nil {
@@ -210,10 +216,10 @@ func spreadLibraries(ctx context.Context, t *Target) error {
 }
 
 // primaryOf returns the address of the primary that now has a shard's slots. It asks the known primaries if the given node is down.
-func (l *Live) primaryOf(ctx context.Context, s shard, known []shard) (Address, error) {
-	list, err := shardsOf(ctx, &l.Source)
+func (l *Live) primaryOf(ctx context.Context, s sourceShard, known []sourceShard) (Address, error) {
+	list, err := sourceShardsOf(ctx, &l.Source)
 	for ; err != nil && !Permanent(err) && len(known) > 0; known = known[1:] {
-		list, err = shardsOf(ctx, new(known[0].address(l.Source)))
+		list, err = sourceShardsOf(ctx, new(known[0].address(l.Source)))
 	}
 	if err != nil {
 		return Address{}, err
@@ -223,19 +229,19 @@ func (l *Live) primaryOf(ctx context.Context, s shard, known []shard) (Address, 
 			return now.address(l.Source), nil
 		}
 	}
-	return Address{}, errSlots
+	return Address{}, ErrSlotsMigrating
 }
 
 // slotsEvery is how often the import checks for slot migrations.
 const slotsEvery = 2 * time.Second
 
-// runShards imports from all shards, until one fails or all have caught up.
-func (l *Live) runShards(ctx context.Context, slots string) error {
+// runSourceShards imports from all shards, until one fails or all have caught up.
+func (l *Live) runSourceShards(ctx context.Context, slots string) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var runs, watches sync.WaitGroup
-	all := &shardBarrier{shards: len(l.shards), quiet: map[*Live]bool{}}
-	for _, s := range l.shards {
+	all := &sourceShardBarrier{shards: len(l.sourceShards), quiet: map[*Live]bool{}}
+	for _, s := range l.sourceShards {
 		s.all = all
 		runs.Go(func() {
 			if err := s.follow(ctx); err != nil {
@@ -246,8 +252,8 @@ func (l *Live) runShards(ctx context.Context, slots string) error {
 	watching, stop := context.WithCancel(ctx)
 	watches.Go(func() {
 		for range retry.Ticks(watching, slotsEvery) {
-			if list, err := shardsOf(watching, &l.Source); errors.Is(err, errSlots) || err == nil && layout(list) != slots {
-				cancel(errSlots)
+			if list, err := sourceShardsOf(watching, &l.Source); errors.Is(err, ErrSlotsMigrating) || err == nil && layout(list) != slots {
+				cancel(ErrSlotsMigrating)
 			}
 		}
 	})
@@ -257,8 +263,8 @@ func (l *Live) runShards(ctx context.Context, slots string) error {
 	return context.Cause(ctx)
 }
 
-// shardBarrier detects the moment at which all shards are caught up.
-type shardBarrier struct {
+// sourceShardBarrier detects the moment at which all shards are caught up.
+type sourceShardBarrier struct {
 	mu     sync.Mutex
 	shards int
 	quiet  map[*Live]bool
@@ -266,7 +272,7 @@ type shardBarrier struct {
 }
 
 // markCaughtUp records whether a shard is caught up, and reports whether all shards have been caught up at the same moment.
-func (t *shardBarrier) markCaughtUp(l *Live, quiet bool) bool {
+func (t *sourceShardBarrier) markCaughtUp(l *Live, quiet bool) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	delete(t.quiet, l)

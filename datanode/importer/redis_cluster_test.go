@@ -88,8 +88,8 @@ func TestClusterOpenSlot(t *testing.T) {
 }
 
 // A failed primary counts as a shard until another node owns its slots. CLUSTER NODES prints IPv6 addresses without brackets.
-func TestParseShards(t *testing.T) {
-	list, err := parseShards(`1 :7000@17000 myself,master - 0 0 1 connected 0-99
+func TestParseSourceShards(t *testing.T) {
+	list, err := parseSourceShards(`1 :7000@17000 myself,master - 0 0 1 connected 0-99
 2 192.0.2.2:7000@17000,two.example master,fail - 0 0 2 disconnected 100-199
 3 2001:db8::3:7000@17000 master - 0 0 3 connected 200-16383
 4 192.0.2.4:7000@17000 master,fail - 0 0 1 disconnected

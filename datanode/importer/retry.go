@@ -25,8 +25,8 @@ var ErrGaveUp = errors.New("the import gave up")
 // Permanent reports whether a retry would end with the same error.
 func Permanent(err error) bool {
 	for _, e := range []error{
-		ErrGaveUp, ErrEntry, ErrElsewhere, respclient.ErrProtocol, errRefused, errDatabase, errStream, errSpool, errSpoolFull, errFullSync, errSlots, errNoShards, errCommand,
-		rdb.ErrFormat, rdb.ErrVersion, rdb.ErrTooLarge, errors.ErrUnsupported,
+		ErrGaveUp, ErrEntry, ErrElsewhere, respclient.ErrProtocol, errRefused, errDatabase, errStream, errSpool, errSpoolFull, errFullSync, errCommand,
+		ErrSlotsMigrating, errNoSourceShards, rdb.ErrFormat, rdb.ErrVersion, rdb.ErrTooLarge, errors.ErrUnsupported,
 	} {
 		if errors.Is(err, e) {
 			return true

@@ -83,8 +83,8 @@ func (l *Live) Status() Status {
 	if p.comparing.Load() {
 		return Status{Phase: "comparing", Compared: p.compared.Load(), Keys: p.keys.Load()}
 	}
-	if len(l.shards) > 0 {
-		return sumOf(l.shards)
+	if len(l.sourceShards) > 0 {
+		return sumOf(l.sourceShards)
 	}
 	s := Status{Phase: "waiting", Done: p.done, Keys: p.keys.Load()}
 	if p.replica == nil {

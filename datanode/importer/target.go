@@ -28,6 +28,8 @@ type Target struct {
 	share   string            // A digest of the settings that determine which source data this target receives.
 	probed  bool              // The shards and modules are known.
 	modules bool              // See SupportsModuleTypes.
+	// sourceRanges is the number of slot ranges of a Redis Cluster whose primaries have one Target each, and otherwise 0.
+	sourceRanges int
 	// Done counts what the node has applied since Open.
 	Done Counts
 }
@@ -175,6 +177,10 @@ const (
 	Beside
 )
 
+// compareAdvice is for an import that may have ended in some shards. The others may have lost writes in a failover, which
+// "atoll ns end-import" would accept without notice.
+const compareAdvice = "start over with --replace, or compare with the source (--verify, for a server) and run atoll ns end-import NAME only if nothing differs"
+
 // Begin starts or restarts an import. mark is the source's initial resume point.
 //
 // If Open found no stored position, it could not fence off earlier importers, so a delayed Begin from one of them may
@@ -197,9 +203,12 @@ func (t *Target) Begin(ctx context.Context, mode Mode, mark string) error {
 				err = errors.Join(err, earlier.end(ctx))
 			}
 			if len(restarted) > 0 {
-				return fmt.Errorf("an earlier import is unfinished in only some shards: if it was interrupted while it finished, run atoll ns end-import NAME, "+
-					"and otherwise start over with --replace (%w)", err)
+				return fmt.Errorf("an earlier import is unfinished in only some shards: %s (%w)", compareAdvice, err)
 			}
+		}
+		if err != nil && i > 0 && mode == Hold && t.Replace {
+			return fmt.Errorf("%d of %d shards are already emptied and refuse writes: fix the cause and repeat the command, "+
+				"or run atoll ns end-import NAME and get the deleted keys back with atoll ns restore (the next shard failed: %w)", i, len(t.writers), err)
 		}
 		if err != nil {
 			return err
@@ -232,10 +241,15 @@ func endAll(ctx context.Context, targets []*Target) error {
 		}
 	}
 	for i, w := range writers {
-		if err := w.end(ctx); err != nil && i > 0 && !errors.Is(err, ErrElsewhere) {
-			return fmt.Errorf("all data is imported, but some shards or namespaces still refuse writes: run atoll ns end-import NAME (%w)", err)
-		} else if err != nil {
+		switch err := w.end(ctx); {
+		case err == nil:
+		case i == 0:
 			return err
+		case errors.Is(err, ErrElsewhere):
+			return fmt.Errorf("imported writes were lost, unless another process has taken over the import. It has already ended in some shards or namespaces, "+
+				"so start over with --replace (%w)", err)
+		default:
+			return fmt.Errorf("some shards or namespaces still refuse writes, and a failover may have lost some of their data: %s (%w)", compareAdvice, err)
 		}
 	}
 	return nil

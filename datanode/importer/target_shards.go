@@ -37,6 +37,14 @@ func ListShards(ctx context.Context, dial func(context.Context) (*Conn, error)) 
 // ForEachShard calls fn with a connection to one shard after the other, until there is an error.
 func ForEachShard(ctx context.Context, dial func(context.Context) (*Conn, error), fn func(Shard, *Conn) error) error {
 	shards, err := ListShards(ctx, dial)
+	if err != nil {
+		return err
+	}
+	return VisitShards(ctx, shards, fn)
+}
+
+// VisitShards is like ForEachShard, for shards that are already listed.
+func VisitShards(ctx context.Context, shards []Shard, fn func(Shard, *Conn) error) (err error) {
 	for i := 0; i < len(shards) && err == nil; i++ {
 		var c *Conn
 		if c, err = shards[i].Dial(ctx); err == nil {
@@ -96,7 +104,7 @@ func (t *Target) findShards(ctx context.Context) error {
 			err = unreachable(retry.Peer, err)
 		}
 		if t.probed = err == nil; !t.probed {
-			if err := retry.Wait(ctx, err); err != nil {
+			if err := retry.Wait(ctx, t.explainConnectionLimit(err)); err != nil {
 				return err
 			}
 		}
@@ -118,6 +126,22 @@ func (t *Target) createWriters(ctx context.Context, c *Conn) error {
 		}
 	}
 	t.modules, err = StoresModules(ctx, c)
+	return err
+}
+
+// sharded reports whether the namespace is known to have several shards.
+func (t *Target) sharded() bool { return t.keys != nil }
+
+// explainConnectionLimit replaces a refusal by the connection limit if the import's own connections may be the cause. The result
+// is not a ReplyError, so Retry gives up on it when its patience ends. Other errors are returned unchanged.
+func (t *Target) explainConnectionLimit(err error) error {
+	switch {
+	case !isReply(err, "LIMIT connections"):
+	case t.sourceRanges > 0: // The number of shards is unknown if the other targets have taken all connections.
+		return fmt.Errorf("the import needs up to %d connections, plus two for each shard of the namespace (%s)", t.sourceRanges, err.Error())
+	case t.sharded():
+		return fmt.Errorf("the import needs %d connections, one for each shard (%s)", len(t.writers), err.Error())
+	}
 	return err
 }
 
@@ -147,20 +171,20 @@ func (t *Target) eachWriter(ctx context.Context, fn func(*shardWriter, context.C
 
 // writerIndex returns the index of the writer for a key.
 func (t *Target) writerIndex(key []byte) (int, error) {
-	if t.keys == nil {
+	if !t.sharded() {
 		return 0, nil
 	}
 	slot := hashslot.Of(key)
 	i := sort.Search(len(t.writers), func(i int) bool { return t.writers[i].Slots.Last >= slot })
 	if i == len(t.writers) || !t.writers[i].Slots.Contains(slot) {
-		return 0, fmt.Errorf("%w: the key %.100q comes from a node that doesn't own its slot: %w", errCommand, key, errSlots)
+		return 0, fmt.Errorf("%w: the key %.100q comes from a node that doesn't own its slot: %w", errCommand, key, ErrSlotsMigrating)
 	}
 	return i, nil
 }
 
 // divide calls send with each shard's part of a transaction. It sends nothing if a command can't be divided.
 func (t *Target) divide(commands []Command, send func(*shardWriter, []Command) error) error {
-	if t.keys == nil {
+	if !t.sharded() {
 		return send(t.writers[0], commands)
 	}
 	parts := make(map[int][]Command)

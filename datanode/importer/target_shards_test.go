@@ -2,10 +2,15 @@ package importer
 
 import (
 	"bytes"
+	"context"
+	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/importer/internal/commandkeys"
 	"github.com/atolldb/atoll/internal/hashslot"
 )
@@ -57,6 +62,50 @@ func TestShardBeyondSourceFailover(t *testing.T) {
 		writers[0].given.mark, writers[1].given.mark = from.String(), "psync "+ahead+" 0 x"
 		if got := l.continuesAllShards(from, "new"); got != want {
 			t.Errorf("with a shard at %s, the import continues: %t", ahead, got)
+		}
+	}
+}
+
+// An import that fails at its second shard says what state it leaves, and what to do.
+func TestFailureAtLaterShard(t *testing.T) {
+	newNode := func() *node { return &node{tb: t, bench: commandtest.New(t)} }
+	failWith := func(err error) func(context.Context) (*Conn, error) {
+		return func(context.Context) (*Conn, error) { return nil, err }
+	}
+	first, second, behind := newNode(), newNode(), newNode()
+	behind.bench.Do(t, behind.bench.Session(t, commandtest.AWriteSecret), "IMPORT", "BEGIN", "s", "", "0", "HOLD")
+	for _, tt := range []struct {
+		step string
+		dial func(context.Context) (*Conn, error)
+		want string
+	}{
+		{"open", failWith(ReplyError("LIMIT connections: reached")), "needs 2 connections"},
+		{"begin", failWith(errors.New("down")), "1 of 2 shards are already emptied"},
+		{"end", failWith(errors.New("down")), "only if nothing differs"},
+		{"end", behind.dial, "imported writes were lost"},
+	} {
+		target := twoShards()
+		target.Config = Config{Name: "s", Replace: true, Patience: time.Millisecond, Log: slog.New(slog.DiscardHandler)}
+		target.probed, target.writers[0].Dial, target.writers[1].Dial = true, first.dial, second.dial
+		before := func(step string) {
+			if w := target.writers[1]; step == tt.step {
+				if w.Dial = tt.dial; w.conn != nil {
+					_ = w.conn.Close()
+				}
+			}
+		}
+		target.Check = func(context.Context) error { before("end"); return nil }
+		before("open")
+		err := target.Open(t.Context())
+		if err == nil {
+			before("begin")
+			err = target.Begin(t.Context(), Hold, "0")
+		}
+		if err == nil {
+			err = target.End(t.Context())
+		}
+		if target.Close(); err == nil || !strings.Contains(err.Error(), tt.want) {
+			t.Errorf("%s fails with %v, want %q", tt.step, err, tt.want)
 		}
 	}
 }

@@ -68,7 +68,7 @@ func (l *Live) Verify(ctx context.Context, tell func(Difference)) (Verified, err
 			return c.sum, err
 		}
 		if clustered {
-			err = c.compareShards()
+			err = c.compareSourceShards()
 			return c.sum, err
 		}
 		if err := c.compareDatabases(keyspace(info)); err != nil {
@@ -222,9 +222,9 @@ func (c *comparison) compareDatabase(from, to int) error {
 	return err
 }
 
-// compareShards compares the keys of each Redis Cluster shard with the namespace. Keys that exist only in the namespace
+// compareSourceShards compares the keys of each Redis Cluster shard with the namespace. Keys that exist only in the namespace
 // are counted, but not listed.
-func (c *comparison) compareShards() error {
+func (c *comparison) compareSourceShards() error {
 	primaries, err := c.Source.Primaries(c.ctx)
 	if err != nil {
 		return err

@@ -2,6 +2,7 @@ package scan
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -45,7 +46,12 @@ func (s *Source) followChanges(ctx context.Context) error {
 			since, last = s.Now(), writes
 		}
 		if s.Finish && s.Now().Sub(since) >= idleTime {
-			if done, err := s.runFinalPass(ctx, writes); err != nil || done {
+			if done, err := s.runFinalPass(ctx, writes); errors.Is(err, importer.ErrSlotsMigrating) {
+				s.Log.Warn("slots are migrating in the source: the import ends once that has finished")
+				for _, n := range s.nodes {
+					n.lost = true // Keys that had already moved couldn't be read when their events arrived.
+				}
+			} else if err != nil || done {
 				return err
 			}
 			since = s.Now()
@@ -84,6 +90,9 @@ func (s *Source) runFinalPass(ctx context.Context, before string) (done bool, er
 	if err != nil || after != before {
 		return false, err
 	}
+	if err := s.checkLayout(ctx); err != nil {
+		return false, err
+	}
 	if after == "" && slices.ContainsFunc(s.nodes, func(n *node) bool { return n.heard == nil }) {
 		s.Targets[0].ReportSkipped("any writes during the last pass, since the source's INFO has no counter of writes", "")
 	}
@@ -96,6 +105,19 @@ func (s *Source) checkLayout(ctx context.Context) error {
 	if s.hosts == nil {
 		return nil
 	}
+	retry := importer.Retry{Peer: "the source", Log: s.Log, Patience: s.Patience}
+	for {
+		err := s.checkLayoutOnce(ctx)
+		if !fromConnection(err) {
+			return err
+		}
+		if err := retry.Wait(ctx, err); err != nil {
+			return err
+		}
+	}
+}
+
+func (s *Source) checkLayoutOnce(ctx context.Context) error {
 	primaries, err := s.Primaries(ctx)
 	if err == nil && !slices.Equal(hostsOf(primaries), s.hosts) {
 		return errLayout
@@ -109,9 +131,6 @@ func (s *Source) checkLayout(ctx context.Context) error {
 // copyLibrariesAndVerify copies the function libraries, and runs each target's CheckLibraries. After a failed check, the next import starts
 // over.
 func (s *Source) copyLibrariesAndVerify(ctx context.Context) error {
-	if err := s.checkLayout(ctx); err != nil {
-		return err
-	}
 	extras, err := s.readExtras(ctx)
 	for _, t := range s.Targets {
 		if err == nil {

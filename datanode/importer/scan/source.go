@@ -77,6 +77,9 @@ func (s *Source) Run(ctx context.Context) error {
 	if err := s.connect(ctx); err != nil {
 		return err
 	}
+	if err := s.checkLayout(ctx); err != nil {
+		return err
+	}
 	if err := s.checkLibraries(ctx); err != nil {
 		return err
 	}

@@ -287,7 +287,7 @@ If atoll status lists namespace_conflict, you have to choose the copy, and need 
 group that serves it, suspend it first, and resume it afterwards.`
 	addShardFlag(c.Flags(), &shard)
 	c.Flags().Uint32Var(&in.To, "to", 0, "id of the group that is to own the namespace")
-	c.Flags().BoolVar(&in.Children, "children", false, "instead of --to: replace it by the children of splits that restored metadata doesn't know")
+	c.Flags().BoolVar(&in.Children, "children", false, "instead of --to: use the shards that were created by splits after the metadata backup")
 	c.Flags().BoolVar(&in.BeginEmpty, "begin-empty", false, "if the group has no complete copy, start the namespace without keys")
 	c.Flags().BoolVar(&in.Force, "force", false, "go ahead although another group has, or may have, a newer copy")
 	c.Flags().BoolVar(&dryRun, "dry-run", false, "check the request and change nothing")

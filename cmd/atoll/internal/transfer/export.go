@@ -113,6 +113,7 @@ type export struct {
 	namespace, token string
 	admin            *adminapi.Client
 	tempToken        *cli.TemporaryToken
+	loggedIn         bool // A login has shown that the token belongs to the namespace.
 }
 
 // writeFile exports to a temporary file next to name, verifies that file, and renames it to name.
@@ -153,18 +154,21 @@ func (e *export) writeFile(ctx context.Context, name string) (done exportResult,
 // writeTo writes the export to out. It joins the files of all shards, and ends the result only if it has them all.
 func (e *export) writeTo(ctx context.Context, out io.Writer) (done exportResult, err error) {
 	file, total := &rdbJoiner{out: out}, 0
-	err = importer.ForEachShard(ctx, e.dial, func(s importer.Shard, c *importer.Conn) error {
-		keys, timed, err := countKeys(ctx, c)
-		if total += keys; timed && s.Slots.First > 0 { // The first shard's own header says what it needs.
-			file.version = rdb.VersionTimed
-		}
-		if importer.Refused(err) { // Both results are only hints.
-			return nil
-		}
-		return err
-	})
+	shards, err := importer.ListShards(ctx, e.dial)
 	if err == nil {
-		err = importer.ForEachShard(ctx, e.dial, func(s importer.Shard, c *importer.Conn) error {
+		err = importer.VisitShards(ctx, shards, func(s importer.Shard, c *importer.Conn) error {
+			keys, timed, err := countKeys(ctx, c)
+			if total += keys; timed && s.Slots.First > 0 { // The first shard's own header says what it needs.
+				file.version = rdb.VersionTimed
+			}
+			if importer.Refused(err) { // Both results are only hints.
+				return nil
+			}
+			return err
+		})
+	}
+	if err == nil {
+		err = importer.VisitShards(ctx, shards, func(s importer.Shard, c *importer.Conn) error {
 			defer context.AfterFunc(ctx, func() { _ = c.Close() })()
 			in, err := file.requestFile(ctx, c)
 			if err == nil {
@@ -252,12 +256,16 @@ func (e *export) dial(ctx context.Context) (*importer.Conn, error) {
 			return nil, err
 		}
 		conn := importer.NewConn(raw)
-		_, err = conn.Do(ctx, "AUTH", e.namespace, e.token)
-		if err == nil {
+		login := []string{"AUTH", e.namespace, e.token}
+		if e.loggedIn { // The namespace may have been renamed since.
+			login = []string{"AUTH", e.token}
+		}
+		if _, err = conn.Do(ctx, login...); err == nil {
+			e.loggedIn = true
 			return conn, nil
 		}
 		_ = conn.Close()
-		if e.tempToken != nil || !strings.HasPrefix(err.Error(), "WRONGPASS") {
+		if e.loggedIn || e.tempToken != nil || !strings.HasPrefix(err.Error(), "WRONGPASS") {
 			return nil, err
 		}
 		if err := e.createTemporaryToken(ctx); err != nil {

@@ -107,8 +107,8 @@ func (m memorySettings) apply(ctx context.Context, f *importFlags, to []*destina
 	return nil
 }
 
-// usedBytes asks the data nodes for the namespace's size. The admin API's figure can be a few seconds old. needed is the lowest limit
-// of which every shard's share holds that shard.
+// usedBytes asks the data nodes for the namespace's size. The admin API's figure can be a few seconds old. needed is the smallest
+// namespace limit at which every shard fits into its share.
 func (d *destination) usedBytes(ctx context.Context) (used, needed int64, err error) {
 	err = importer.ForEachShard(ctx, d.dial, func(s importer.Shard, c *importer.Conn) error {
 		info, err := scan.ReadInfo(ctx, c)

@@ -21,7 +21,7 @@ const idBytes = 40
 type Options struct {
 	EndMarker     bool // The client accepts a file that ends with a marker instead of starting with its length.
 	FunctionsOnly bool // The client wants only the functions, and no keys.
-	KeysOnly      bool // The client joins the files of several shards, and has all but the keys from the first.
+	KeysOnly      bool // Omit AUX fields and functions, which the client got from the first shard.
 }
 
 // Export is one transfer of a namespace. The caller sets all exported fields, and calls Run once.
