@@ -317,7 +317,7 @@ func (b *Batcher) nextPart(i int) *batchPart {
 		g.parts = append(g.parts, batchPart{})[:n]
 	}
 	part := &g.parts[:n+1][n]
-	if part.session != nil { // A panic has interrupted an offer.
+	if part.session != nil { // An offer was answered without its plan, or a panic has interrupted it.
 		part.reset()
 	}
 	return part

@@ -11,7 +11,7 @@ import (
 // An event loop sends short commands to other shards itself, and offers them again when replies arrive. In between, waitShard is
 // the session's outcome. If the round has to wait for more than its replies, Executor.Execute finishes it on a goroutine.
 
-// mayRouteInLoop reports whether an event loop may route the part's commands.
+// mayRouteInLoop reports whether an event loop may route the part's commands. Tracking clients need routeClient.run.
 func (part *batchPart) mayRouteInLoop() bool {
 	s := part.session
 	ok := s.kind == sessionClient && s.PushQueue() == nil && len(part.plan) <= retainCommands
@@ -49,7 +49,9 @@ func (b *Batcher) pollRouted(s *Session, cmds []redcon.Command) Verdict {
 	}
 	s.stopAttempt(proceed)
 	s.output.flush = func() error { return nil } // The event loop sends all replies together.
-	return b.addAnswered(s, cmds, s.route.client.finish(context.Background()))
+	n := s.route.client.finish(context.Background())
+	s.output.flushed = 0
+	return b.addAnswered(s, cmds, n)
 }
 
 // addAnswered adds a session whose first n commands have their replies.

@@ -12,7 +12,7 @@ import (
 )
 
 // outcome says why the last attempt at a session's commands has stopped, and so what Execute does next. The command at
-// which it has stopped has had no effect and has no reply.
+// which it has stopped has no reply. It has had no effect either, except that after waitShard it has been sent.
 type outcome struct {
 	reason stopReason
 	// until ends a wait that admission has asked for, as Executor.wait describes. waited is the part of the wait's timeout

@@ -17,7 +17,7 @@ type connState struct {
 	wait    atomic.Pointer[activeWait]         // Set during a wait.
 	cancel  atomic.Pointer[context.CancelFunc] // Cancels the context of the current withTimeout.
 
-	awaitsShards atomic.Bool
+	awaitsShards atomic.Bool // See Session.AwaitsShards.
 }
 
 // Closing reports whether the connection must be closed. If drop is also true, its buffered replies must be discarded

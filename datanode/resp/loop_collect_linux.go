@@ -197,6 +197,9 @@ func (w *worker) addToBatches(c *conn, cmds []redcon.Command, ready bool) {
 		return
 	}
 	if verdict == command.OnDisk {
+		if c.session.AwaitsShards() {
+			w.commands += len(cmds)
+		}
 		c.pending = cmds
 		c.loop.preloads.Add(1)
 		w.batcher.Preload(func() {

@@ -49,7 +49,7 @@ const (
 //     replies that the socket doesn't accept at once.
 //   - A connection whose command is blocked on keys is released, and its waiter wakes it (loop.releaseBlocked).
 //   - A connection whose commands need rows from the disk stays claimed while the store preloads them, and is then
-//     requeued.
+//     requeued. The same holds while it awaits the replies of other shards.
 //   - Replies that must wait for an fsync or for replicas go to a commitWaiter.
 //   - If an iteration stalls anyway, a timer starts another worker. The new worker executes the batches that the
 //     stalled worker has not started, and then polls.

@@ -31,9 +31,10 @@ const (
 
 // notifier calls a function once there is a reason to poll.
 type notifier struct {
-	notify    atomic.Pointer[func()]
-	due, late atomic.Bool
-	timer     *time.Timer // Sets late.
+	notify atomic.Pointer[func()]
+	due    atomic.Bool // There was a signal since the last Poll.
+	late   atomic.Bool // The round has taken slowReply.
+	timer  *time.Timer // Sets late.
 }
 
 func (n *notifier) signal() {
@@ -43,7 +44,7 @@ func (n *notifier) signal() {
 	}
 }
 
-// Start is the first half of Run, for single commands with keys that don't block. It never waits.
+// Start is the first half of Run, for non-blocking commands that have keys and are outside a transaction. It never waits.
 func (r *Router) Start(v *tenant.View, s Settings) {
 	n := &r.notifier
 	if n.timer == nil {
@@ -52,8 +53,8 @@ func (r *Router) Start(v *tenant.View, s Settings) {
 			n.signal()
 		})
 	}
-	n.timer.Reset(slowReply)
 	n.late.Store(false)
+	n.timer.Reset(slowReply)
 	r.round.inEventLoop = true
 	r.start(context.Background(), v, s, false)
 	r.round.inEventLoop = false
@@ -71,7 +72,8 @@ func (r *Router) Poll() Progress {
 	r.notifier.due.Store(false)
 	o, progress, sent := &r.round, Complete, 0
 	for _, l := range o.used {
-		switch sent += l.expected; l.poll() {
+		sent += l.expected
+		switch l.poll() {
 		case MayWait:
 			return MayWait
 		case Pending:

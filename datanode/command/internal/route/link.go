@@ -1,7 +1,6 @@
 package route
 
 import (
-	"bytes"
 	"errors"
 	"strconv"
 	"sync"
@@ -176,7 +175,7 @@ func (l *link) write(b []byte) {
 func (l *link) transmit(b []byte) {
 	inEventLoop := l.router.round.inEventLoop
 	if inEventLoop && l.unsent != nil {
-		l.unsent = append(l.unsent, b...)
+		l.sendLater(b)
 		return
 	}
 	n, err := l.stream.TryWrite(b)
@@ -184,7 +183,7 @@ func (l *link) transmit(b []byte) {
 		return
 	}
 	if inEventLoop {
-		l.unsent = bytes.Clone(b[n:])
+		l.sendLater(b[n:])
 		return
 	}
 	sent := make(chan struct{})
@@ -206,6 +205,12 @@ func (l *link) transmit(b []byte) {
 			}
 		}
 	}
+}
+
+// sendLater leaves bytes for Router.Finish to send.
+func (l *link) sendLater(b []byte) {
+	l.unsent = append(l.unsent, b...)
+	l.router.round.heldBytes += len(b)
 }
 
 // beginWriting takes a buffer. It never grows, since write fills only half of it.

@@ -47,6 +47,7 @@ type round struct {
 	used        []*link
 	unreachable map[uint32]error // The groups that the current attempt has failed to reach.
 	heldBytes   int
+	skipPause   bool  // The current attempt has not tried to open a link that it needs.
 	expired     bool  // The current attempt is the last one.
 	stopped     error // Why nothing more may be sent.
 }
@@ -105,7 +106,7 @@ func (o *round) run() {
 // pause waits for a new view, for at most d.
 func (o *round) pause(d time.Duration) {
 	v, changed := o.client.View()
-	if v == o.view && o.stopped == nil {
+	if v == o.view && o.stopped == nil && !o.skipPause {
 		o.stopped = o.client.Wait(o.ctx, false, func(ctx context.Context) error {
 			select {
 			case <-changed:
@@ -116,6 +117,7 @@ func (o *round) pause(d time.Duration) {
 		})
 		v, _ = o.client.View()
 	}
+	o.skipPause = false
 	if ns := v.Namespace(o.cfg.Namespace); ns != nil {
 		o.view, o.ns = v, ns
 	}

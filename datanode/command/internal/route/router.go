@@ -134,6 +134,9 @@ func (r *Router) start(ctx context.Context, v *tenant.View, s Settings, ownShard
 func (r *Router) Finish(ctx context.Context) {
 	o := &r.round
 	o.ctx = ctx
+	if t := r.notifier.timer; t != nil {
+		t.Stop()
+	}
 	for _, l := range o.used {
 		if l.unsent != nil {
 			l.transmit(l.unsent)

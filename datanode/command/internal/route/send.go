@@ -100,6 +100,7 @@ func (o *round) linkFor(p *part) (*link, error) {
 	}
 	if l == nil || l.err != nil {
 		if o.inEventLoop {
+			o.skipPause = true
 			return nil, errNotOpen
 		}
 		stream, err := o.client.Open(o.ctx, o.view, p.group, node)
