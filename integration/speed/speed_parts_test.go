@@ -41,7 +41,7 @@ func timeParts() []timePart {
 			"net.(*conn).Read", "net.(*conn).Write", "net.(*rawConn).Read", "net.(*rawConn).Write"),
 		part("parse", "resp.(*Reader).Next"),
 		part("gates", "(*Executor).plan"),
-		part("locks", "(*Executor).buildTxOptions", "(*Namespace).lock", "(*Namespace).unlock"),
+		part("locks", "(*scratch).buildTxOptions", "(*Namespace).lock", "(*Namespace).unlock"),
 		part("read before write", "(*scratch).prefetchIntoCPUCache", "(*Tx).loadMeta", "(*Tx).loadKeyRow", "(*Tx).readMember", "(*Tx).memberSize"),
 		part("command", "(*Executor).callSessionCommands"),
 		part("encode", "(*Tx).encode", "(*Store).writeCommitGroup"),

@@ -13,7 +13,7 @@ import (
 // TestEverySetting in the command line, the admin API and the console then take every row through those.
 func TestEveryFieldHasARow(t *testing.T) {
 	for record, notSettings := range map[reflect.Type][]string{
-		reflect.TypeFor[adminapi.Namespace]():       {"ID", "Name", "State", "Importing", "Move", "CreatedAt", "ModifiedAt", "ModifiedRevision", "Usage", "ClientURL"},
+		reflect.TypeFor[adminapi.Namespace]():       {"ID", "Name", "State", "Importing", "Move", "Reshard", "CreatedAt", "ModifiedAt", "ModifiedRevision", "Usage", "ClientURL"},
 		reflect.TypeFor[adminapi.CreateNamespace](): {"Name", "Token"},
 		reflect.TypeFor[adminapi.UpdateNamespace](): {"Name"},
 	} {
