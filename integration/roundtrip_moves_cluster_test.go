@@ -79,8 +79,8 @@ func (c *recoveryCluster) client(namespace string) *redis.Client {
 	primary := c.owner(namespace).Primary()
 	client := primary.Redis(c.tokens[namespace], func(o *redis.Options) { o.Protocol = 2 })
 	primary.RetryUntil("serving "+namespace, func(ctx context.Context) error {
-return errors.Join(client.Del(ctx, "no such key"+firstSlotTag).Err(), client.DBSize(ctx).Err())
-})
+		return errors.Join(client.Del(ctx, "no such key"+firstSlotTag).Err(), client.DBSize(ctx).Err())
+	})
 	return client
 }
 
