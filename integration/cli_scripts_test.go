@@ -35,7 +35,7 @@ import (
 var quickScripts = []string{"audit", "backup", "login", "token"}
 
 // clusterScripts are the transcripts that start further nodes, and so need timeouts that outlast a busy machine's stalls.
-var clusterScripts = []string{"api", "cluster", "group", "meta", "tls"}
+var clusterScripts = []string{"api", "cluster", "group", "meta", "shards", "tls"}
 
 // signInScripts are the transcripts whose server has an identity provider.
 var signInScripts = []string{"api", "login"}

@@ -35,7 +35,7 @@ func examples() map[string]string {
 		"ns clone":      "atoll ns clone shop shop-test",
 		"ns restore":    "atoll ns restore shop --at 2026-12-22T09:30:00Z --into shop-then\natoll ns restore shop --at 15m --only 'user:*'\natoll ns restore shop --at 15m --yes",
 		"ns end-import": "atoll ns end-import acme",
-		"ns move":       "atoll ns move acme --to 2\natoll ns move acme --to 2 --rate 20MiB --no-wait\natoll ns move acme --rate 100MiB\natoll ns move acme --cancel\natoll ns move large --shard 17 --to 3",
+		"ns move":       "atoll ns move acme --to 2\natoll ns move acme --to 2 --rate 20MiB --no-wait\natoll ns move acme --rate 100MiB\natoll ns move acme --cancel\natoll ns move large --shard 17 --to 2",
 		"ns reshard":    "atoll ns reshard acme --shards 8 --dry-run\natoll ns reshard acme --shards 8 --rate 20MiB\natoll ns reshard acme --cancel",
 		"ns moves":      "atoll ns moves\natoll ns moves --all",
 		"ns assign":     "atoll ns assign acme --to 2",
