@@ -60,6 +60,22 @@ func TestShardsFailSeparately(t *testing.T) {
 	}
 }
 
+// A write that is too large for a store.CommitSet is committed by itself. If another shard fails afterwards, it must not run again.
+func TestShardsKeepAnEarlierCommit(t *testing.T) {
+	b := commandtest.New(t)
+	b.InstallShards(t, nil, 1, 1, 1, 1)
+	s := b.Session(t, commandtest.AWriteSecret)
+	if err := b.Node.Data.PurgeNamespace(firstShard+1, 100); err != nil {
+		t.Fatal(err)
+	}
+	length := fmt.Sprintf(":%d\r\n", store.SetTxBytesMax+1)
+	got := b.Pipeline(t, s, words("INCR c", "INCR d", "APPEND b "+strings.Repeat("v", store.SetTxBytesMax+1))...)
+	if failed, others, _ := strings.Cut(got, "\r\n"); !strings.HasPrefix(failed, "-ERR ") || others != ":1\r\n"+length {
+		t.Errorf("got %q", got)
+	}
+	expect(t, b, s, "STRLEN b", length, "INCR d", ":2", "EXISTS c", ":0")
+}
+
 // Namespace a has four shards, and namespace b one.
 func TestShardsAnswerLikeOneNamespace(t *testing.T) {
 	b := commandtest.NewFrozen(t)
