@@ -150,6 +150,8 @@ func (p *keysPage) load(r *request, q adminapi.KeyQuery) error {
 		if err != nil {
 			return err
 		}
+		// Several shards can have keys in the same folder.
+		list.Folders = slices.DeleteFunc(list.Folders, func(f adminapi.Text) bool { return !f.Truncated && slices.Contains(p.Table.Folders, f) })
 		p.Table.Keys, p.Table.Folders = append(p.Table.Keys, list.Keys...), append(p.Table.Folders, list.Folders...)
 		p.Databases, p.Restricted, p.Next, q.After = list.Databases, list.Restricted, "", list.Next
 		if q.After == "" {

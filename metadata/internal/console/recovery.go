@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/atolldb/atoll/internal/hashslot"
 	"github.com/atolldb/atoll/internal/units"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
@@ -106,6 +107,9 @@ func undoFlush(r *request) *form {
 		i := slices.IndexFunc(list.Flushes, func(flush adminapi.Flush) bool { return flush.ID == id })
 		if i < 0 {
 			return problem(http.StatusNotFound, "This flush was undone already, or its data is no longer kept.")
+		}
+		if slots := list.Flushes[i].Slots; slots != 0 {
+			f.Effects = append(f.Effects, fmt.Sprintf("This flush covered only %d of the %d slots, and only those are changed. If the others were flushed too, undo their flushes separately.", slots, hashslot.Count))
 		}
 		for _, db := range list.Flushes[i].Databases {
 			f.Effects = append(f.Effects, fmt.Sprintf("Database %d gets back the %s (%s) that it had at %s.", db.DB, plural(db.Keys, "key"), size(db.Bytes), utc(list.Flushes[i].At)))

@@ -159,7 +159,7 @@ func deleteNamespace(r *request) *form {
 // requestedShard returns the shard that a form's URL names, or a namespace's only shard with the id 0. It names the shard in the form.
 func (f *form) requestedShard(r *request) (adminapi.Shard, error) {
 	if len(r.Namespace.Shards) == 0 {
-		return adminapi.Shard{Group: r.Namespace.Group}, nil
+		return adminapi.Shard{Group: r.Namespace.Group, Move: r.Namespace.Move}, nil
 	}
 	for _, s := range r.Namespace.Shards {
 		if strconv.FormatUint(s.ID, 10) == r.URL.Query().Get("shard") {
@@ -221,7 +221,9 @@ func cancelMove(r *request) *form {
 	}
 	var shard adminapi.Shard
 	f.load = func() (err error) {
-		shard, err = f.requestedShard(r)
+		if shard, err = f.requestedShard(r); shard.Move != nil && shard.Move.Split != nil && !shard.Move.Ended() {
+			f.Effects = []string{"This move is a split. Cancelling it cancels the whole reshard, including the splits of other shards. The splits that are done stay."}
+		}
 		return err
 	}
 	f.submit = func() error {

@@ -3,6 +3,7 @@ package console
 import (
 	"fmt"
 	"net/http"
+	"strings"
 	"testing"
 
 	"github.com/atolldb/atoll/metadata/consensus"
@@ -51,5 +52,49 @@ func TestLimitThatEvictsFromOneShardNeedsConfirmation(t *testing.T) {
 		if in.Limits["keys"].Hard = hard; mayDeleteKeys(n, in) != want {
 			t.Errorf("a limit of %d keys: want %t", hard, want)
 		}
+	}
+}
+
+func TestCancellingSplitNamesTheWholeReshard(t *testing.T) {
+	t.Parallel()
+	n := newNode(t)
+	n.createNamespace("acme")
+	b := n.signIn("")
+	const split = `"move":{"state":"running","split":{}}`
+	for query, fields := range map[string]string{"": split, "?shard=7": `"shards":[{"id":7,` + split + `},{"id":8}]`} {
+		n.fakeReplies(map[string]string{"/v1/namespaces/acme": `{"name":"acme",` + fields + `}`})
+		if p := b.Get("/namespaces/acme/move/cancel"+query).Want(http.StatusOK, "cancels the whole reshard"); strings.Contains(p.Body, "applies only to") {
+			t.Errorf("%q: the form claims to affect one shard", query)
+		}
+	}
+}
+
+func TestUndoOfFlushOfSomeSlotsSaysSo(t *testing.T) {
+	t.Parallel()
+	n := newNode(t)
+	n.createNamespace("acme")
+	b := n.signIn("")
+	n.fakeReplies(map[string]string{"/v1/namespaces/acme/flushes": `{"flushes":[{"id":5,"slots":8192,"databases":[{"keys":3}]}]}`})
+	b.Get("/namespaces/acme/flushes/5/undo").Want(http.StatusOK, "only 8192 of the 16384 slots")
+}
+
+func TestPageOfKeysMergesStepsFromSeveralShards(t *testing.T) {
+	t.Parallel()
+	n := newNode(t)
+	n.createNamespace("acme")
+	b := n.signIn("")
+	n.interceptAPI(func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case !strings.HasSuffix(r.URL.Path, "/keys"):
+			n.api.ServeHTTP(w, r)
+		case r.URL.Query().Get("after") == "":
+			fmt.Fprint(w, `{"folders":[{"text":"cart:","bytes":5},{"text":"user:","bytes":5}],"next":"8.x"}`)
+		default:
+			fmt.Fprint(w, `{"folders":[{"text":"user:","bytes":5},{"text":"visit:","bytes":6}]}`)
+		}
+	})
+	body := b.Get("/namespaces/acme/keys").Want(http.StatusOK, "cart:", "visit:").Body
+	if got, once := strings.Count(body, "user%3A"), strings.Count(body, "cart%3A"); got != once || once == 0 {
+		t.Errorf("%d links to a folder in two shards, and %d to a folder in one", got, once)
 	}
 }
