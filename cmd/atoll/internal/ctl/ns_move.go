@@ -271,6 +271,9 @@ func nsAssign(p *cli.Program) *cobra.Command {
 				fmt.Fprintln(a.Stderr, "atoll: dry run: nothing was changed")
 			}
 			if in.Children {
+				if discarded != "" {
+					fmt.Fprintln(a.Stderr, "atoll: copies to drop:", discarded)
+				}
 				return a.print(out, childrenTable(out.Children, false))
 			}
 			return a.print(out, cli.Row([]string{"NAMESPACE", "GROUP", "DATA", "COPIES TO DROP"}, shardName(args[0], shard), out.Group, data, discarded))

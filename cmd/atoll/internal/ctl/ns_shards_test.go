@@ -29,3 +29,10 @@ func TestBoundsOfShardsFlag(t *testing.T) {
 		}
 	}
 }
+
+func TestAssigningChildrenNamesTheCopiesToDrop(t *testing.T) {
+	a := newAPI(t, answer(200, `{"children":[{"id":7,"group":1}],"discarded":[3],"drop_at":"2030-01-02T03:04:05Z"}`))
+	if stdout, stderr, code := a.cli("", "ns", "assign", "acme", "--children"); code != 0 || !strings.Contains(stderr, "groups [3]") {
+		t.Errorf("exit code %d, %s%s", code, stdout, stderr)
+	}
+}
