@@ -143,10 +143,7 @@ func (c *ConfigureGroup) encodeOrDecode(f *fields) {
 	enum(f, &c.Failover)
 	f.u64(&c.ExpectedRevision)
 	if f.version >= 2 {
-		labels := c.labels()
-		if list(f, &labels, func(l *SetLabel) { l.encodeOrDecode(f) }); f.reading && len(labels) > 0 {
-			c.Labels = &labels
-		}
+		optionalList(f, &c.Labels, func(l *SetLabel) { l.encodeOrDecode(f) })
 		enum(f, &c.Draining)
 	}
 }

@@ -21,7 +21,8 @@ type RestoreNamespace struct {
 	// SourceID, unless it is 0, lists the restore in the audit log of that namespace too. Added in version 3.
 	SourceID uint64
 	// Shards are those of the new namespace in the order of their slots, unless it has only one. Added in version 4.
-	Shards []RestoredShard
+	// A pointer keeps this released type comparable.
+	Shards *[]RestoredShard
 }
 
 // RestoredShard is a shard of a restore's new namespace. Its slots begin after those of the previous shard.
@@ -43,7 +44,7 @@ func (c *RestoreNamespace) encodeOrDecode(f *fields) {
 		f.u64(&c.SourceID)
 	}
 	if f.version >= 4 {
-		list(f, &c.Shards, func(s *RestoredShard) {
+		optionalList(f, &c.Shards, func(s *RestoredShard) {
 			s.encodeOrDecode(f)
 			enum(f, &s.LastSlot)
 		})
@@ -91,12 +92,12 @@ func (c *RestoreNamespace) apply(t *txn) (Result, *Error) {
 
 // addShards gives the new namespace its shards, if it is to have several.
 func (c *RestoreNamespace) addShards(t *txn, n *atollpb.Namespace) *Error {
-	if len(c.Shards) == 0 {
+	if c.Shards == nil {
 		return nil
 	}
 	var shards []NewShard
-	next, ordered := uint32(0), len(c.Shards) > 1
-	for _, s := range c.Shards {
+	next, ordered := uint32(0), len(*c.Shards) > 1
+	for _, s := range *c.Shards {
 		if t.Group(s.Group).GetPrimary() == "" {
 			return refuse(CodePrecondition, "group", "group %d doesn't exist, or has no nodes", s.Group)
 		}

@@ -131,6 +131,17 @@ func enum[E ~int32 | ~uint32](f *fields, v *E) {
 	}
 }
 
+// optionalList is like list, for a field that points to a slice. An empty list is decoded as a nil pointer.
+func optionalList[T any](f *fields, v **[]T, element func(*T)) {
+	var items []T
+	if *v != nil {
+		items = **v
+	}
+	if list(f, &items, element); f.reading && len(items) > 0 {
+		*v = &items
+	}
+}
+
 // list encodes or decodes a slice, calling element for each item.
 func list[T any](f *fields, v *[]T, element func(*T)) {
 	n := uint64(len(*v))

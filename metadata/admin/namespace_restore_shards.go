@@ -49,9 +49,11 @@ func (a *api) checkShardedRestore(ctx context.Context, c *raftfsm.RestoreNamespa
 		return a.checkRestoreTarget(ctx, ask, target)
 	}
 	_, shards, err := a.newShards(ctx, groups, TrialParams{})
+	restored := make([]raftfsm.RestoredShard, len(shards))
 	for i, s := range shards {
-		c.Shards = append(c.Shards, raftfsm.RestoredShard{NewShard: s, LastSlot: sources[i].LastSlot})
+		restored[i] = raftfsm.RestoredShard{NewShard: s, LastSlot: sources[i].LastSlot}
 	}
+	c.Shards = &restored
 	return err
 }
 
