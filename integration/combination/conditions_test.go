@@ -60,7 +60,7 @@ func conditions() []condition {
 		{name: "paused", begin: pauseWrites, holds: true, refuses: writes},
 		{name: "read-only", begin: readOnly, failures: []string{"-NSREADONLY "}, refuses: writes},
 		{name: "token revoked", begin: revoke, failures: []string{"-NOAUTH ", "-WRONGPASS ", closed, "-API " + adminapi.CodeUnauthorized, noRule}, refuses: func(form) bool { return true }},
-		{name: "restored by its owner", begin: restoreAsOwner},
+		{name: "restored by its owner", startSite: startSite, begin: restoreAsOwner},
 		{name: "rules narrowed", begin: narrowRules, tokensOnly: true, failures: []string{"-NOPERM ", closed}, refuses: func(f form) bool { return f.name != "scan" }},
 		{name: "client gone", begin: func(*run) func() { return nil }, hangsUp: true, failures: []string{hungUp}},
 		{name: "too few replicas", startSite: startSite, begin: loseReplica, holds: true, failures: []string{"-NOREPLICAS ", "-MAYBE ", "-TRYAGAIN "}, refuses: writes},

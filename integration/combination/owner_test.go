@@ -3,12 +3,14 @@ package combination
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
 // restoreAsOwner has the owner of each namespace restore one deleted key. There are more namespaces than the queue holds.
+// Each restore replays the log, which is much shorter in a cluster of its own.
 func restoreAsOwner(r *run) func() {
 	const key = "{c}deleted"
 	r.eachCell(func(c *cell) error {
@@ -26,6 +28,9 @@ func restoreAsOwner(r *run) func() {
 		cluster.Must(r.t, err)
 		meta.RetryUntil("queueing the restore of "+c.name, func(ctx context.Context) error {
 			_, err := owner.RestoreNamespace(ctx, c.name, adminapi.RestoreNamespace{At: &at, Only: key})
+			if err != nil {
+				time.Sleep(time.Second / 2) // Refused requests count towards the owner's 200 changes in a row.
+			}
 			return err
 		})
 		owner.Close()
