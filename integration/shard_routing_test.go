@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -88,12 +89,32 @@ func TestRouting(t *testing.T) {
 	for name, test := range map[string]func(*routedNamespace){
 		"commands": routeCommands, "transactions": routeTransactions, "scripts": routeScripts, "blocking": routeBlocking,
 		"tracking": routeTracking, "large": routeLargePipelines, "limits": routeAtLimits, "move": routeAcrossMove, "api": routeAdminAPI,
+		"api-limits": routeAdminAPIAtRateLimit,
 	} {
 		t.Run(name, func(t *testing.T) { test(newRoutedNamespace(t, groups, name)) })
 	}
 	for _, g := range groups { // No routed session outlives its client.
 		openSession(t, g.Nodes[0], g.Meta.AdminToken()).await("INFO clients", "connected_clients:1\r")
 	}
+}
+
+// A page of keys counts as one command, although it asks more shards than the rate allows commands.
+func routeAdminAPIAtRateLimit(n *routedNamespace) {
+	n.open().await(n.tags.Replace("MSET {near}a 1 {far}a 1"), "OK")
+	n.cli("ns", "reshard", n.name, "--shards", "16")
+	n.cli("ns", "update", n.name, "--limit", "commands_per_second=1", "--wait", "60s")
+	admin := n.meta.Admin()
+	n.meta.RetryUntil("listing the keys", func(ctx context.Context) error {
+		page, err := admin.Keys(ctx, n.name, adminapi.KeyQuery{})
+		if err == nil && len(page.Keys) != 2 {
+			n.t.Errorf("got %+v", page)
+		}
+		return err
+	})
+	cluster.WaitFor(n.t, func() bool {
+		_, err := admin.Keys(n.t.Context(), n.name, adminapi.KeyQuery{})
+		return err != nil && strings.Contains(err.Error(), "limit of commands per second")
+	})
 }
 
 func routeCommands(n *routedNamespace) {

@@ -58,7 +58,7 @@ func (e *Executor) ServeAPIRequest(ctx context.Context, r *atollpb.AccessRequest
 	defer cancel()
 	a := &apiSession{e.newInternalSession(ctx, int(r.GetDb())), r}
 	a.s.kind, a.s.Peer.Remote, a.s.Out = sessionAPI, r.GetSource(), family.NewReply(apiReplyBytesMax)
-	a.s.auth.signedIn, a.s.place.pinned = r.GetSignedIn(), placement.ShardID(r.GetShardId())
+	a.s.auth.signedIn, a.s.place.pinned, a.s.prepaid = r.GetSignedIn(), placement.ShardID(r.GetShardId()), r.GetAdmitted()
 	defer func() {
 		a.s.Out.ChargeTo(nil)
 		a.s.deauthenticate(e.env.Clock())
@@ -82,7 +82,7 @@ func (a *apiSession) serve(split func([]byte) ([]string, bool)) ([]byte, *apiPro
 		requests = &a.s.ns.state.apiOtherRequests
 	}
 	defer requests.Add(-1)
-	if requests.Add(1) > apiRequestsMax && !a.exemptFromLimit() {
+	if requests.Add(1) > apiRequestsMax && !a.r.GetAdmitted() && !a.exemptFromLimit() {
 		return nil, &apiProblem{adminapi.CodeTooMuch, fmt.Sprintf("the namespace already has %d admin API requests in progress, so this one was not executed: try again later", apiRequestsMax)}
 	}
 	switch op := a.r.GetOp(); op {

@@ -50,7 +50,10 @@ func (a *api) sendToShards(ctx context.Context, state *raftfsm.State, n *atollpb
 	switch r.Op {
 	case atollpb.AccessOp_ACCESS_OP_GET_KEY:
 		slot := hashslot.Of(r.Subject)
-		return x.sendPinned(x.shards[slices.IndexFunc(x.shards, func(s placement.Shard) bool { return s.Slots.Contains(slot) })], r.After)
+		s := x.shards[slices.IndexFunc(x.shards, func(s placement.Shard) bool { return s.Slots.Contains(slot) })]
+		pinned := proto.CloneOf(r)
+		pinned.ShardId = uint64(s.ID)
+		return x.send(s, pinned)
 	case atollpb.AccessOp_ACCESS_OP_LIST_KEYS:
 		return asJSON(x.listKeys())
 	case atollpb.AccessOp_ACCESS_OP_COUNT_KEYS, atollpb.AccessOp_ACCESS_OP_DELETE_KEYS:
@@ -68,27 +71,28 @@ func asJSON[T any](record T, p *problem) ([]byte, *problem) {
 	return b, p
 }
 
-func (x *shardAccess) sendPinned(s placement.Shard, after string) ([]byte, *problem) {
-	r := proto.CloneOf(x.request)
-	r.ShardId, r.After = uint64(s.ID), after
-	return x.send(s, r)
-}
-
-// askShards sends the request to shards, the first of which continues from a cursor. It fails if any shard does.
+// askShards sends the request to shards, and fails if any of them does. The first continues from a cursor, and alone applies the
+// namespace's limits. Otherwise a namespace with many shards and a low rate could never complete a request.
 func askShards[T any](x *shardAccess, shards []placement.Shard, after string) ([]T, *problem) {
 	results, problems := make([]T, len(shards)), make([]*problem, len(shards))
+	ask := func(i int, after string) {
+		r := proto.CloneOf(x.request)
+		r.ShardId, r.After, r.Admitted = uint64(shards[i].ID), after, i > 0
+		var result []byte
+		if result, problems[i] = x.send(shards[i], r); problems[i] == nil && json.Unmarshal(result, &results[i]) != nil {
+			problems[i] = newProblem(adminapi.CodeIndeterminate, "the answer of shard %d is malformed", shards[i].ID)
+		}
+	}
+	if ask(0, after); problems[0] != nil {
+		return results, problems[0]
+	}
 	limit := make(chan struct{}, shardRequestsMax)
 	var all sync.WaitGroup
-	for i, s := range shards {
-		cursor := after
-		after = ""
+	for i := 1; i < len(shards); i++ {
 		limit <- struct{}{}
 		all.Go(func() {
 			defer func() { <-limit }()
-			var result []byte
-			if result, problems[i] = x.sendPinned(s, cursor); problems[i] == nil && json.Unmarshal(result, &results[i]) != nil {
-				problems[i] = newProblem(adminapi.CodeIndeterminate, "the answer of shard %d is malformed", s.ID)
-			}
+			ask(i, "")
 		})
 	}
 	all.Wait()

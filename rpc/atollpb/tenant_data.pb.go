@@ -118,6 +118,7 @@ type AccessRequest struct {
 	Pattern       []byte `protobuf:"bytes,16,opt,name=pattern,proto3" json:"pattern,omitempty"`                    // only keys that match this glob-style pattern are listed, counted or deleted; empty: all
 	Folders       bool   `protobuf:"varint,17,opt,name=folders,proto3" json:"folders,omitempty"`                   // ACCESS_OP_LIST_KEYS lists the keys that have another ':' after the prefix as one folder
 	ShardId       uint64 `protobuf:"varint,18,opt,name=shard_id,json=shardId,proto3" json:"shard_id,omitempty"`    // the request covers only this shard; 0: the whole namespace
+	Admitted      bool   `protobuf:"varint,19,opt,name=admitted,proto3" json:"admitted,omitempty"`                 // the namespace's limits have admitted the same request for another shard
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -278,6 +279,13 @@ func (x *AccessRequest) GetShardId() uint64 {
 	return 0
 }
 
+func (x *AccessRequest) GetAdmitted() bool {
+	if x != nil {
+		return x.Admitted
+	}
+	return false
+}
+
 type AccessResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Result        []byte                 `protobuf:"bytes,1,opt,name=result,proto3" json:"result,omitempty"`                              // JSON
@@ -342,7 +350,7 @@ var File_atoll_v1_tenant_data_proto protoreflect.FileDescriptor
 
 const file_atoll_v1_tenant_data_proto_rawDesc = "" +
 	"\n" +
-	"\x1aatoll/v1/tenant_data.proto\x12\batoll.v1\"\xfa\x03\n" +
+	"\x1aatoll/v1/tenant_data.proto\x12\batoll.v1\"\x96\x04\n" +
 	"\rAccessRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1c\n" +
@@ -364,7 +372,8 @@ const file_atoll_v1_tenant_data_proto_rawDesc = "" +
 	"\x06tenant\x18\x0f \x01(\bR\x06tenant\x12\x18\n" +
 	"\apattern\x18\x10 \x01(\fR\apattern\x12\x18\n" +
 	"\afolders\x18\x11 \x01(\bR\afolders\x12\x19\n" +
-	"\bshard_id\x18\x12 \x01(\x04R\ashardId\"e\n" +
+	"\bshard_id\x18\x12 \x01(\x04R\ashardId\x12\x1a\n" +
+	"\badmitted\x18\x13 \x01(\bR\badmitted\"e\n" +
 	"\x0eAccessResponse\x12\x16\n" +
 	"\x06result\x18\x01 \x01(\fR\x06result\x12!\n" +
 	"\fproblem_code\x18\x02 \x01(\tR\vproblemCode\x12\x18\n" +
