@@ -36,7 +36,7 @@ func newRoutedNamespace(t *testing.T, groups []*cluster.Group, name string) *rou
 	n.token, n.home, n.other = out.Token.Secret, groups[shards[0].Group-1], groups[n.farShard.Group-1]
 	tagIn := func(s adminapi.Shard) string {
 		for i := 0; ; i++ {
-			if tag := fmt.Sprintf("{%d}", i); (hashslot.Range{First: int(s.FirstSlot), Last: int(s.LastSlot)}).Contains(hashslot.Of([]byte(tag))) {
+			if tag := fmt.Sprintf("{%d}", i); (hashslot.Range{First: s.FirstSlot, Last: s.LastSlot}).Contains(hashslot.Of([]byte(tag))) {
 				return tag
 			}
 		}

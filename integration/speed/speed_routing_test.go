@@ -33,7 +33,7 @@ func testSpeedRouting(t *testing.T) {
 	for _, to := range []struct {
 		name, target string
 		slots        hashslot.Range
-	}{{"one shard", "at most 1.3", hashslot.Range{First: int(far.FirstSlot), Last: int(far.LastSlot)}}, {"all shards", "none", hashslot.All()}} {
+	}{{"one shard", "at most 1.3", hashslot.Range{First: far.FirstSlot, Last: far.LastSlot}}, {"all shards", "none", hashslot.All()}} {
 		for _, l := range []routedLoad{{command: "SET", depth: 16}, {command: "GET", depth: 16}, {command: "SET", depth: 1}, {command: "GET", depth: 1}} {
 			l.entry, l.other = home.Nodes[0], other.Nodes[0]
 			for i := 0; len(l.keys) < 1000; i++ {

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/atolldb/atoll/internal/hashslot"
@@ -35,13 +36,13 @@ func TestMergeFlushes(t *testing.T) {
 		{"half undone", has(2, 1, all, 9), has(1, 0, all, 3), "1 [{0 3 0}] 0 2 "},
 		{"undone", has(2, 1, all, 9), has(2, 1, all, 0), "2 [{0 9 0}] 0 1024 "},
 	} {
-		got := ""
+		var got strings.Builder
 		for _, f := range mergeFlushes(shards, [][]*atollpb.Flushed{tt.a, tt.b}) {
 			undo, _ := f.undoIdentity(shards, f.ID, 0)
-			got += fmt.Sprint(f.ID, f.Databases, f.Slots, undo, " ", f.Incomplete)
+			fmt.Fprint(&got, f.ID, f.Databases, f.Slots, undo, " ", f.Incomplete)
 		}
-		if got != tt.want {
-			t.Errorf("%s: got %q, want %q", tt.name, got, tt.want)
+		if got.String() != tt.want {
+			t.Errorf("%s: got %q, want %q", tt.name, got.String(), tt.want)
 		}
 	}
 }
