@@ -322,3 +322,19 @@ func TestImportKvrocksIntoShards(t *testing.T) {
 	startImport(t, groups[0].Meta, append(args, "--finish", "--verify")...).expect(0, "1 values were written", "3 keys are compared, 0 differ")
 	d.expect(d.askEach("DBSIZE"), "[1 1 1 0]")
 }
+
+// A pinned connection refuses the keys of other shards. The comparison must not conclude that it lacks PEXPIRETIME, because
+// times that are derived from PTTL are off by the time that the replies take.
+func TestVerifyKvrocksExpiriesInShards(t *testing.T) {
+	sizetest.LongOnly(t)
+	t.Parallel()
+	cluster.TolerateStalls(t)
+	k := kvrockstest.Start(t, kvrockstest.Options{})
+	var lines []string
+	for i := range 3000 {
+		lines = append(lines, fmt.Sprintf("SET %d v", i), fmt.Sprintf("PEXPIREAT %d 33177117420000", i))
+	}
+	k.DoLines("", lines...)
+	d := newShardedDestination(t, cluster.StartGroups(t, 1, 1), "acme", false)
+	d.importFrom("redis://"+k.Addr(), "--scan", "--finish", "--verify").expect(0, "3000 keys are compared, 0 differ")
+}

@@ -109,7 +109,8 @@ func (c *Comparison) CompareDatabase(ctx context.Context, source *importer.Conn,
 			return err
 		}
 		x.targets = append(x.targets, newSide(target, seed, x.source.Modules))
-		x.targets[i].strict = true
+		// The target is known to be Atoll. A shard would refuse the key that detectServerKind asks about.
+		x.targets[i].strict, x.targets[i].probed = true, true
 	}
 	err = x.source.walk(ctx, func(keys []string) error {
 		err := x.compare(ctx, keys)
