@@ -90,7 +90,7 @@ func (s *Source) runFinalPass(ctx context.Context, before string) (done bool, er
 	if err != nil || after != before {
 		return false, err
 	}
-	if err := s.checkLayout(ctx); err != nil {
+	if err := s.checkLayout(ctx); err != nil || slices.ContainsFunc(s.nodes, func(n *node) bool { return n.lost }) {
 		return false, err
 	}
 	if after == "" && slices.ContainsFunc(s.nodes, func(n *node) bool { return n.heard == nil }) {
@@ -125,7 +125,10 @@ func (s *Source) checkLayoutOnce(ctx context.Context) error {
 	for i := 0; i < len(primaries) && err == nil; i++ {
 		_, err = primaries[i].Primaries(ctx)
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return s.checkKvrocksSlots(ctx)
 }
 
 // copyLibrariesAndVerify copies the function libraries, and runs each target's CheckLibraries. After a failed check, the next import starts

@@ -47,6 +47,9 @@ type Source struct {
 	nodes   []*node
 	hosts   []string // The addresses of the primaries, if the source is a cluster.
 	tallies []Tally  // by target
+
+	kvrocksCluster bool
+	slotOwners     []*node // By slot, as of the last checkKvrocksSlots.
 }
 
 // The progress markers that an import stores in its targets. Cursors and events are lost with the connection, so an
@@ -150,9 +153,10 @@ func (s *Source) connect(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.nodes, s.hosts = nil, hostsOf(primaries)
+	s.nodes, s.hosts, s.kvrocksCluster, s.slotOwners = nil, hostsOf(primaries), info.IsKvrocks(), nil
 	for _, a := range primaries {
 		n := s.newNode(a.Dial)
+		n.address = a
 		s.nodes = append(s.nodes, n)
 		if err := n.link.Open(ctx); err != nil {
 			return fmt.Errorf("connect to a primary of the source: %w", err)
@@ -212,6 +216,9 @@ func (s *Source) updateCopiedKeyCount() {
 func (s *Source) Compare(ctx context.Context, c *Comparison) error {
 	defer s.close()
 	if err := s.connect(ctx); err != nil {
+		return err
+	}
+	if err := s.checkKvrocksSlots(ctx); err != nil {
 		return err
 	}
 	for _, n := range s.nodes {

@@ -16,6 +16,7 @@ import (
 // node is one server of a source: the only one, or a primary of a cluster.
 type node struct {
 	*Source
+	address    importer.Address // Set only in a cluster.
 	dial       func(context.Context) (*importer.Conn, error)
 	link       Link
 	selected   int // the database of the link's connection

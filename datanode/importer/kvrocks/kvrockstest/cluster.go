@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -38,6 +39,7 @@ func SetTopology(nodes []*Instance, version int, addrs ...string) {
 type topology struct {
 	self      string
 	primaries []clusterNode
+	migrated  map[int]string // By slot, the id of the node that has taken it over since the last SETNODES.
 }
 
 type clusterNode struct {
@@ -46,15 +48,21 @@ type clusterNode struct {
 	slots    hashslot.Range
 }
 
-// setTopology implements CLUSTERX SETNODEID, and CLUSTERX SETNODES for primaries with one range each.
+// setTopology implements CLUSTERX SETNODEID, and CLUSTERX SETNODES for primaries with at most one range each. CLUSTERX MIGRATE
+// only makes this node redirect the slot, and sends nothing to the other node.
 func (s *Server) setTopology(c *client, args []string) {
 	if c.simple("OK"); strings.EqualFold(args[1], "setnodeid") {
 		s.topology.self = args[2]
 		return
 	}
-	s.topology.primaries = nil
+	if strings.EqualFold(args[1], "migrate") {
+		slot, _ := strconv.Atoi(args[2])
+		s.topology.migrated[slot] = args[3]
+		return
+	}
+	s.topology.primaries, s.topology.migrated = nil, map[int]string{}
 	for line := range strings.Lines(args[2]) {
-		var n clusterNode
+		n := clusterNode{slots: hashslot.Range{Last: -1}}
 		_, _ = fmt.Sscanf(line, "%s %s %d master - %d-%d", &n.id, &n.host, &n.port, &n.slots.First, &n.slots.Last)
 		s.topology.primaries = append(s.topology.primaries, n)
 	}
@@ -68,7 +76,11 @@ func (s *Server) clusterNodes(c *client, _ []string) {
 		if n.id == s.topology.self {
 			flags = "myself,master"
 		}
-		fmt.Fprintf(&b, "%s %s:%d@%d %s - 0 0 1 connected %v\n", n.id, n.host, n.port, n.port+10000, flags, n.slots)
+		fmt.Fprintf(&b, "%s %s:%d@%d %s - 0 0 1 connected", n.id, n.host, n.port, n.port+10000, flags)
+		if n.slots.Len() > 0 {
+			fmt.Fprintf(&b, " %v", n.slots)
+		}
+		b.WriteByte('\n')
 	}
 	c.bulk(b.String())
 }
@@ -77,8 +89,9 @@ func (s *Server) clusterNodes(c *client, _ []string) {
 // an import begins to read a key.
 func (t *topology) redirection(name string, args []string) string {
 	if slices.Contains([]string{"type", "exists", "get", "pexpiretime"}, name) {
+		slot := hashslot.Of([]byte(args[1]))
 		for _, n := range t.primaries {
-			if slot := hashslot.Of([]byte(args[1])); n.slots.Contains(slot) && n.id != t.self {
+			if to, migrated := t.migrated[slot]; to == n.id || !migrated && n.slots.Contains(slot) && n.id != t.self {
 				return fmt.Sprintf("MOVED %d %s:%d", slot, n.host, n.port)
 			}
 		}
