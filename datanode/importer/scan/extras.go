@@ -13,9 +13,9 @@ import (
 
 // Extras holds a source's data other than keys: function libraries and search indexes.
 type Extras struct {
-	libraries []string // the code to import
-	refused   []Left   // libraries that Atoll can't load
-	notes     []Left   // everything else that is left out or converted
+	libraries map[string]string // the code to import, by name
+	refused   []Left            // libraries that Atoll can't load
+	notes     []Left            // everything else that is left out or converted
 }
 
 // ReadExtras asks for the function libraries and search indexes that a connection sees.
@@ -24,6 +24,7 @@ func ReadExtras(ctx context.Context, c *importer.Conn) (e Extras, err error) {
 	if err := e.recordListingRefused("function libraries", "FUNCTION LIST", err); err != nil {
 		return e, err
 	}
+	e.libraries = map[string]string{}
 	for _, name := range slices.Sorted(maps.Keys(libraries)) {
 		code, err := library.Prepare(libraries[name])
 		if err != nil {
@@ -31,13 +32,34 @@ func ReadExtras(ctx context.Context, c *importer.Conn) (e Extras, err error) {
 		} else if code != libraries[name] {
 			e.notes = append(e.notes, Left{Key: name, Type: "function library that passes flags to register_function", As: "a library with an adapter for that call"})
 		}
-		e.libraries = append(e.libraries, code)
+		e.libraries[name] = code
 	}
 	indexes, err := importer.ListIndexes(ctx, c)
 	for _, name := range indexes {
 		e.notes = append(e.notes, Left{Key: name, Type: "search index"})
 	}
 	return e, e.recordListingRefused("search indexes", "FT._LIST", err)
+}
+
+// merge adds the extras of another primary of the same cluster. If a library has different code there, e keeps its own.
+func (e *Extras) merge(other Extras) {
+	for _, name := range slices.Sorted(maps.Keys(other.libraries)) {
+		if code, known := e.libraries[name]; !known {
+			e.libraries[name] = other.libraries[name]
+		} else if code != other.libraries[name] {
+			other.notes = append(other.notes, Left{Key: name, Type: "another primary's version of a function library"})
+		}
+	}
+	e.refused, e.notes = appendMissing(e.refused, other.refused), appendMissing(e.notes, other.notes)
+}
+
+func appendMissing(list, more []Left) []Left {
+	for _, l := range more {
+		if !slices.Contains(list, l) {
+			list = append(list, l)
+		}
+	}
+	return list
 }
 
 // recordListingRefused records that the source refuses to list something. It returns any other error of the command.
@@ -69,8 +91,8 @@ func (e Extras) LoadInto(ctx context.Context, t *importer.Target) error {
 	for _, l := range e.notes {
 		l.report(t)
 	}
-	for _, code := range e.libraries {
-		if err := t.Apply(ctx, false, importer.Command{Args: [][]byte{[]byte("FUNCTION"), []byte("LOAD"), []byte("REPLACE"), []byte(code)}}); err != nil {
+	for _, name := range slices.Sorted(maps.Keys(e.libraries)) {
+		if err := t.Apply(ctx, false, importer.Command{Args: [][]byte{[]byte("FUNCTION"), []byte("LOAD"), []byte("REPLACE"), []byte(e.libraries[name])}}); err != nil {
 			return err
 		}
 	}

@@ -179,12 +179,20 @@ func (s *Source) checkLibraries(ctx context.Context) error {
 	return extras.CheckLibraries(s.Left)
 }
 
-func (s *Source) readExtras(ctx context.Context) (extras Extras, err error) {
-	err = s.nodes[0].withDB(ctx, 0, func(c *importer.Conn) error {
-		extras, err = ReadExtras(ctx, c)
-		return err
-	})
-	return extras, err
+func (s *Source) readExtras(ctx context.Context) (Extras, error) {
+	all := Extras{libraries: map[string]string{}}
+	for _, n := range s.nodes {
+		var extras Extras
+		err := n.withDB(ctx, 0, func(c *importer.Conn) (err error) {
+			extras, err = ReadExtras(ctx, c)
+			return err
+		})
+		if err != nil {
+			return all, err
+		}
+		all.merge(extras)
+	}
+	return all, nil
 }
 
 func hostsOf(list []importer.Address) (hosts []string) {

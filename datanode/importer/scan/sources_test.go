@@ -149,3 +149,21 @@ func TestHiddenFunctions(t *testing.T) {
 		t.Errorf("the report is %v", report)
 	}
 }
+
+// FUNCTION LOAD reaches only one primary of a cluster, so each may have other libraries.
+func TestLibrariesOfAllPrimaries(t *testing.T) {
+	c := startKvrocksCluster(t)
+	for i, libraries := range []map[string]int{{"same": 1, "differs": 2}, {"same": 1, "differs": 3, "second": 4}} {
+		for name, result := range libraries {
+			c[i].Do("", []string{"FUNCTION", "LOAD", fmt.Sprintf("#!lua name=%s\nredis.register_function('%[1]s', function() return %d end)", name, result)})
+		}
+	}
+	s, to := c.source(t, func() {})
+	if err := s.Run(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	to.expect([][2]string{{"FCALL same 0", ":1"}, {"FCALL differs 0", ":2"}, {"FCALL second 0", ":4"}})
+	if report := importer.ReportOf(s.Targets); report.Count(importer.LeftOut) != 1 || !strings.Contains(fmt.Sprint(report), "differs") {
+		t.Errorf("the report is %v", report)
+	}
+}
