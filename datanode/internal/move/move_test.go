@@ -458,6 +458,20 @@ func TestTenantWritesFasterThanTheMove(t *testing.T) {
 	})
 }
 
+// A whole move can arrive while the worker is busy with a step for an earlier view.
+func TestCopyNewerThanTheWorkersViewIsNotStray(t *testing.T) {
+	runCluster(t, func(t *testing.T, c *testCluster) {
+		busy := NewWorker(c.nodes[2].worker.Load().cfg)
+		busy.queueChangedShards()
+		c.open(0)
+		c.awaitEnd()
+		busy.recordIfStray(acme)
+		if _, strays, _ := busy.Report(); len(strays) > 0 || c.nodes[2].keys() == 0 {
+			t.Errorf("%d keys have arrived, and the report has %v", c.nodes[2].keys(), strays)
+		}
+	})
+}
+
 // An owner without rows reports that, until an operator accepts an empty namespace.
 func TestAssignment(t *testing.T) {
 	runCluster(t, func(t *testing.T, c *testCluster) {

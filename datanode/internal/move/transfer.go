@@ -122,14 +122,20 @@ func (t *transfer) requestSwitch(ctx context.Context, sealedAt time.Time) error 
 }
 
 // recordIfStray records whether the group's copy of a shard disagrees with the view. Only Run calls it.
+//
+// A transfer may have changed the copy under a newer view than the worker's. So the copy is compared with the view that was
+// current while it was read.
 func (w *Worker) recordIfStray(id placement.ShardID) {
-	a, ok := w.primary.placementOf(id)
-	_, ns := w.primary.view.Shard(id)
-	c := w.primary.copyState(id)
+	p, c := w.primary, w.primary.copyState(id)
+	for v := w.cfg.Views.Current(); v != p.view; v = w.cfg.Views.Current() {
+		p.view, c = v, p.copyState(id)
+	}
+	a, ok := p.placementOf(id)
+	_, ns := p.view.Shard(id)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if ok && placement.Stray(a, c) || ns == nil && placement.Orphan(c) {
-		w.strays[id] = c.Report(id, uint64(max(w.primary.usage(id).Keys, 0)))
+		w.strays[id] = c.Report(id, uint64(max(p.usage(id).Keys, 0)))
 	} else {
 		delete(w.strays, id)
 	}
