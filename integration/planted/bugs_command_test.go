@@ -151,7 +151,7 @@ var commandBugs = []bug{
 	{"command/ruleswaiter", "a blocked command is served under its old rules", "datanode/command TestRulesChangeWhileBlocked", "", []edit{
 		{"datanode/command/token_rules.go", `if v.Revision() <= auth.view.Revision() {`, `if planted || v.Revision() <= auth.view.Revision() {`},
 	}},
-	{"combination/nopause", "CLIENT PAUSE holds nothing", "integration/combination TestCombinations", "the condition didn't refuse it", []edit{
+	{"combination/nopause", "CLIENT PAUSE holds nothing", "integration/combination TestCombinations/paused", "the condition didn't refuse it", []edit{
 		{"datanode/command/cmd_client_pause.go", `for n < len(plan) && !plan[n].pausable(all) {`, `for n < len(plan) && (planted || !plan[n].pausable(all)) {`},
 	}},
 	{"command/forgetwrites", "a session that follows the primary forgets where its writes are", "datanode/command TestWaitAfterFollowingThePrimary", "", []edit{

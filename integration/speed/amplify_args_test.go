@@ -38,7 +38,7 @@ func amplifyValues() map[string]string {
 		"0": "start cursor ttl min-idle-time ms index offset numreplicas numlocal from to database bitmap/start stream/threshold eval/numkeys " +
 			"eval_ro/numkeys evalsha/numkeys evalsha_ro/numkeys fcall/numkeys fcall_ro/numkeys id zrange/min zrangestore/min",
 		"1": "bit db destination-db index1 index2 increment decrement score longitude latitude weight rank frequency client-id port entries_read " +
-			"entries_added iterator words wait/timeout waitaof/timeout client/timeout setbit/value bitfield/value xread/milliseconds xreadgroup/milliseconds",
+			"entries_added shard-id iterator words wait/timeout waitaof/timeout client/timeout setbit/value bitfield/value xread/milliseconds xreadgroup/milliseconds",
 		"$[*]":          "json/path",
 		`"m"`:           "json/value",
 		"2":             "json.numincrby/value json.nummultby/value json.numpowby/value",
