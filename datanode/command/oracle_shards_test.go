@@ -73,8 +73,30 @@ type recordingConn struct {
 
 func (c *recordingConn) Do(commands ...[]string) (_ []compare.Value, err error) {
 	c.commands = commands
-	c.replies, err = c.Conn.Do(commands...)
+	c.replies, err = doWithWholeScans(c.Conn, commands)
 	return c.replies, err
+}
+
+// doWithWholeScans sends a pipeline, and follows each SCAN by type to its end. The generators expect one call to cover their few
+// keys, but a call visits only one shard.
+func doWithWholeScans(c compare.Conn, commands [][]string) ([]compare.Value, error) {
+	i := slices.IndexFunc(commands, func(args []string) bool { return args[0] == "SCAN" && slices.Contains(args, "TYPE") })
+	if i < 0 {
+		return c.Do(commands...)
+	}
+	replies, err := c.Do(commands[:i+1]...)
+	if err != nil {
+		return nil, err
+	}
+	for scan := replies[i].List; len(scan) == 2 && scan[0].Text != "0"; {
+		next, err := c.Do(append([]string{"SCAN", scan[0].Text}, commands[i][2:]...))
+		if err != nil || len(next[0].List) != 2 {
+			return nil, errors.Join(fmt.Errorf("the scan continued with %v", next), err)
+		}
+		scan[0], scan[1].List = next[0].List[0], append(scan[1].List, next[0].List[1].List...)
+	}
+	rest, err := doWithWholeScans(c, commands[i+1:])
+	return append(replies, rest...), err
 }
 
 // skippingConn is a connection to Redis that repeats Atoll's refusals of the same pipeline, in place of executing those requests.
