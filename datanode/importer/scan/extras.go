@@ -14,59 +14,67 @@ import (
 // Extras holds a source's data other than keys: function libraries and search indexes.
 type Extras struct {
 	libraries map[string]string // the code to import, by name
+	functions map[string]bool   // the names of their functions
 	refused   []Left            // libraries that Atoll can't load
 	notes     []Left            // everything else that is left out or converted
 }
 
 // ReadExtras asks for the function libraries and search indexes that a connection sees.
 func ReadExtras(ctx context.Context, c *importer.Conn) (e Extras, err error) {
+	err = e.addFrom(ctx, c)
+	return e, err
+}
+
+// addFrom adds the extras of one server. What has been added before, by a retry or from another primary, is not added again.
+func (e *Extras) addFrom(ctx context.Context, c *importer.Conn) error {
 	libraries, err := importer.ListLibraries(ctx, c)
 	if err := e.recordListingRefused("function libraries", "FUNCTION LIST", err); err != nil {
-		return e, err
+		return err
 	}
-	e.libraries = map[string]string{}
 	for _, name := range slices.Sorted(maps.Keys(libraries)) {
-		code, err := library.Prepare(libraries[name])
-		if err != nil {
-			e.refused = append(e.refused, Left{Key: name, Type: "function library", Reason: err.Error()})
-		} else if code != libraries[name] {
-			e.notes = append(e.notes, Left{Key: name, Type: "function library that passes flags to register_function", As: "a library with an adapter for that call"})
-		}
-		e.libraries[name] = code
+		e.addLibrary(name, libraries[name])
 	}
 	indexes, err := importer.ListIndexes(ctx, c)
 	for _, name := range indexes {
-		e.notes = append(e.notes, Left{Key: name, Type: "search index"})
+		e.addNote(Left{Key: name, Type: "search index"})
 	}
-	return e, e.recordListingRefused("search indexes", "FT._LIST", err)
+	return e.recordListingRefused("search indexes", "FT._LIST", err)
 }
 
-// merge adds the extras of another primary of the same cluster. If a library has different code there, e keeps its own.
-func (e *Extras) merge(other Extras) {
-	for _, name := range slices.Sorted(maps.Keys(other.libraries)) {
-		if code, known := e.libraries[name]; !known {
-			e.libraries[name] = other.libraries[name]
-		} else if code != other.libraries[name] {
-			other.notes = append(other.notes, Left{Key: name, Type: "another primary's version of a function library"})
-		}
+// addLibrary adds a library, unless an earlier one has its name or one of its functions' names.
+func (e *Extras) addLibrary(name, source string) {
+	if e.libraries == nil {
+		e.libraries, e.functions = map[string]string{}, map[string]bool{}
 	}
-	e.refused, e.notes = appendMissing(e.refused, other.refused), appendMissing(e.notes, other.notes)
+	code, functions, err := library.Prepare(source)
+	switch earlier, known := e.libraries[name]; {
+	case known && earlier == code:
+		return
+	case known, slices.ContainsFunc(functions, func(f string) bool { return e.functions[f] }):
+		e.addNote(Left{Key: name, Type: "function library that conflicts with another primary's"})
+		return
+	case err != nil:
+		e.refused = append(e.refused, Left{Key: name, Type: "function library", Reason: err.Error()})
+	case code != source:
+		e.addNote(Left{Key: name, Type: "function library that passes flags to register_function", As: "a library with an adapter for that call"})
+	}
+	e.libraries[name] = code
+	for _, f := range functions {
+		e.functions[f] = true
+	}
 }
 
-func appendMissing(list, more []Left) []Left {
-	for _, l := range more {
-		if !slices.Contains(list, l) {
-			list = append(list, l)
-		}
+func (e *Extras) addNote(l Left) {
+	if !slices.Contains(e.notes, l) {
+		e.notes = append(e.notes, l)
 	}
-	return list
 }
 
 // recordListingRefused records that the source refuses to list something. It returns any other error of the command.
 func (e *Extras) recordListingRefused(what, command string, err error) error {
 	if errors.Is(err, importer.ErrUnknown) {
 		refusal, _ := errors.AsType[importer.ReplyError](err)
-		e.notes = append(e.notes, Left{Key: string(refusal), Type: fmt.Sprintf("any %s, since the source refuses %s", what, command)})
+		e.addNote(Left{Key: string(refusal), Type: fmt.Sprintf("any %s, since the source refuses %s", what, command)})
 	} else if err != nil {
 		return fmt.Errorf("%s: %w", command, err)
 	}

@@ -47,7 +47,7 @@ func (s *Source) followChanges(ctx context.Context) error {
 		}
 		if s.Finish && s.Now().Sub(since) >= idleTime {
 			if done, err := s.runFinalPass(ctx, writes); errors.Is(err, importer.ErrSlotsMigrating) {
-				s.Log.Warn("slots are migrating in the source: the import ends once that has finished")
+				s.Log.Warn("slots are migrating in the source: the import ends once that has finished, and all nodes have the same slot map")
 				for _, n := range s.nodes {
 					n.lost = true // Keys that had already moved couldn't be read when their events arrived.
 				}

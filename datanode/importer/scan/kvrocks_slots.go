@@ -84,7 +84,7 @@ func (s *Source) findSlotOwners(ctx context.Context) ([]*node, error) {
 			return owners, nil
 		}
 	}
-	return nil, importer.ErrSlotsMigrating // Nodes redirect to each other while only some have the new topology.
+	return nil, fmt.Errorf("the source's nodes redirect to each other: either some lack the current topology (CLUSTERX SETNODES), or %w", importer.ErrSlotsMigrating)
 }
 
 // slotProbes returns a read command for each slot.

@@ -180,17 +180,11 @@ func (s *Source) checkLibraries(ctx context.Context) error {
 }
 
 func (s *Source) readExtras(ctx context.Context) (Extras, error) {
-	all := Extras{libraries: map[string]string{}}
+	var all Extras
 	for _, n := range s.nodes {
-		var extras Extras
-		err := n.withDB(ctx, 0, func(c *importer.Conn) (err error) {
-			extras, err = ReadExtras(ctx, c)
-			return err
-		})
-		if err != nil {
+		if err := n.withDB(ctx, 0, func(c *importer.Conn) error { return all.addFrom(ctx, c) }); err != nil {
 			return all, err
 		}
-		all.merge(extras)
 	}
 	return all, nil
 }

@@ -158,12 +158,16 @@ func TestLibrariesOfAllPrimaries(t *testing.T) {
 			c[i].Do("", []string{"FUNCTION", "LOAD", fmt.Sprintf("#!lua name=%s\nredis.register_function('%[1]s', function() return %d end)", name, result)})
 		}
 	}
+	for i, name := range []string{"v1", "v2"} {
+		c[i].Do("", []string{"FUNCTION", "LOAD", fmt.Sprintf("#!lua name=%s\nredis.register_function('both', function() return %d end)", name, 5+i)})
+	}
 	s, to := c.source(t, func() {})
 	if err := s.Run(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	to.expect([][2]string{{"FCALL same 0", ":1"}, {"FCALL differs 0", ":2"}, {"FCALL second 0", ":4"}})
-	if report := importer.ReportOf(s.Targets); report.Count(importer.LeftOut) != 1 || !strings.Contains(fmt.Sprint(report), "differs") {
+	to.expect([][2]string{{"FCALL same 0", ":1"}, {"FCALL differs 0", ":2"}, {"FCALL second 0", ":4"}, {"FCALL both 0", ":5"}})
+	if report := importer.ReportOf(s.Targets); report.Count(importer.LeftOut) != 2 || !strings.Contains(fmt.Sprint(report), "differs") ||
+		!strings.Contains(fmt.Sprint(report), "v2") {
 		t.Errorf("the report is %v", report)
 	}
 }

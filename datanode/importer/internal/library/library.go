@@ -25,23 +25,29 @@ const adapter = `local function global_redis() return redis end ` +
 const memoryBytes = 256 << 20
 
 // Prepare returns the code to import for a library: the code itself if Atoll loads it, and otherwise its converted form. If
-// Atoll loads neither, Prepare returns the code itself with the reason.
-func Prepare(code string) (string, error) {
+// Atoll loads neither, Prepare returns the code itself with the reason. functions are the names that the library registers.
+func Prepare(code string) (prepared string, functions []string, err error) {
 	engine := script.NewEngine(memoryBytes, runtime.Gosched)
 	load := func(code string) error {
-		_, err := engine.LoadLibrary([]byte(code), &script.Execution{Host: host{}})
-		return err
+		loaded, err := engine.LoadLibrary([]byte(code), &script.Execution{Host: host{}})
+		if err != nil {
+			return err
+		}
+		for _, f := range loaded.Functions {
+			functions = append(functions, f.Name)
+		}
+		return nil
 	}
-	err := load(code)
+	err = load(code)
 	if err == nil || !strings.Contains(err.Error(), "wrong number of arguments to redis.register_function") {
-		return code, err
+		return code, functions, err
 	}
 	header, body, _ := strings.Cut(code, "\n")
 	converted := header + "\n" + adapter + body
 	if err := load(converted); err != nil {
-		return code, err
+		return code, nil, err
 	}
-	return converted, nil
+	return converted, functions, nil
 }
 
 // host serves a library's top-level code, which can't call commands.

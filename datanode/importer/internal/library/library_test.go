@@ -16,7 +16,7 @@ func TestPrepare(t *testing.T) {
 		"local floor = math.floor":                                  "math",
 		"redis.register_function('f', function() end, {'nothing'})": "unknown flag",
 	} {
-		code, err := library.Prepare(header + body)
+		code, _, err := library.Prepare(header + body)
 		if code != header+body || (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%s becomes %q, %v", body, code, err)
 		}
@@ -25,7 +25,7 @@ func TestPrepare(t *testing.T) {
 
 // A converted library keeps its flags and its line numbers. It works in Redis too, so it can be exported.
 func TestConvertedInRedis(t *testing.T) {
-	code, err := library.Prepare(header + `local register = redis.register_function
+	code, _, err := library.Prepare(header + `local register = redis.register_function
 register('get', function(keys) return redis.call('GET', keys[1]) end, {'no-writes'})
 register('set', function(keys, args) return redis.call('SET', keys[1], args[1]) end)
 register('fail', function() error('here') end)`)
