@@ -97,7 +97,7 @@ type MoveList struct {
 // AssignNamespace names the group whose copy of a namespace counts.
 type AssignNamespace struct {
 	To         uint32 `json:"to,omitempty" minimum:"1" maximum:"2147483647" doc:"the group that is to own the namespace; required unless children is set" example:"1"`
-	Children   bool   `json:"children,omitempty" doc:"replace the shard by those into which it was split, which restored metadata doesn't know"`
+	Children   bool   `json:"children,omitempty" doc:"replace the shard with its children, if it was split after the restored metadata was saved"`
 	BeginEmpty bool   `json:"begin_empty,omitempty" doc:"if the group has no complete copy, start the namespace without keys"`
 	Force      bool   `json:"force,omitempty" doc:"go ahead although another group has, or may have, a newer copy"`
 }
