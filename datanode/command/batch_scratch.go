@@ -127,7 +127,7 @@ func (sc *scratch) endBatch(st *namespaceState, err error) {
 	sc.finishWaiters(err)
 	sc.diskReads += sc.tx.SlowReads()
 	sc.dependsOn = sc.tx.DependencyIndex()
+	sc.reserved.release() // Before the locks, or the next writer of these keys could be refused for quota that is free.
 	sc.tx.End()
-	sc.reserved.release()
 	sc.trimKeyBuffers()
 }
