@@ -76,6 +76,7 @@ var layers = []layer{
 	{"datanode/internal/jsondoc", nil},
 	{"datanode/internal/jsonpath", []string{"datanode/internal/jsondoc"}},
 	{"datanode/datatype", []string{"datanode/internal/jsondoc", "datanode/rdb", "datanode/store", "datanode/replog"}},
+	{"datanode/internal/search/...", []string{"datanode/internal/search/...", "datanode/internal/budget", "datanode/internal/jsondoc", "datanode/internal/jsonpath", "datanode/datatype", "datanode/store"}},
 	{"datanode/script/lua/...", []string{"datanode/script/lua/..."}}, // independent of Atoll
 	{"datanode/script", []string{"datanode/internal/budget", "datanode/script/lua", "datanode/command/family", "datanode/datatype"}},
 	{"datanode/tenant", []string{"rpc/...", "datanode/diskfile"}},
@@ -97,6 +98,7 @@ var layers = []layer{
 	// Command families have no access to sessions, store handles or other tenants.
 	{"datanode/command/family", []string{"datanode/internal/budget", "datanode/internal/jsondoc", "datanode/internal/jsonpath", "datanode/datatype", "datanode/store"}},
 	{"datanode/command/internal/blocking", []string{"datanode/command/family", "datanode/store"}},
+	{"datanode/command/internal/searchcmd", []string{"datanode/internal/search/...", "datanode/internal/budget", "datanode/internal/jsondoc", "datanode/command/family", "datanode/datatype", "datanode/store"}},
 	{"datanode/command/internal/ratelimit", []string{"datanode/tenant"}},
 	{"datanode/command/internal/outage", []string{"rpc/atollpb"}},
 	{"datanode/command/internal/longscript", []string{"datanode/command/family", "datanode/internal/budget", "datanode/store"}},

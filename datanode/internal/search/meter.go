@@ -1,0 +1,53 @@
+package search
+
+import (
+	"slices"
+	"unsafe"
+)
+
+// checkSteps is the number of steps between two calls of Meter.Check. They take about 100 microseconds.
+const checkSteps = 1024
+
+// Meter limits the time and memory of one command. The zero value limits nothing.
+type Meter struct {
+	// Check is called regularly. It may yield the CPU, and its error aborts the command.
+	Check func() error
+	// Memory is told about allocations before they are made. It refuses one by panicking.
+	Memory interface{ ChargeWorking(bytes int) }
+
+	steps int
+}
+
+// Spend counts n steps of work. A step takes about 100 nanoseconds, like scanning one row. Spend may call Abort.
+func (m *Meter) Spend(n int) {
+	if m.steps += n; m.steps >= checkSteps {
+		m.check()
+	}
+}
+
+func (m *Meter) check() {
+	if m.steps = 0; m.Check == nil {
+		return
+	}
+	if err := m.Check(); err != nil {
+		Abort(err)
+	}
+}
+
+// ChargeWorking must be called before the command allocates n bytes. They count until the command ends.
+func (m *Meter) ChargeWorking(n int) {
+	if m.Memory != nil {
+		m.Memory.ChargeWorking(n)
+	}
+}
+
+// Grow returns list with room for n more elements, and charges the added capacity to m.
+func Grow[T any](m *Meter, list []T, n int) []T {
+	if len(list)+n <= cap(list) {
+		return list
+	}
+	var element T
+	n = max(n, len(list), 8)
+	m.ChargeWorking(n * int(unsafe.Sizeof(element)))
+	return slices.Grow(list, n)
+}

@@ -1,0 +1,112 @@
+// Package schema describes a search index: the keys that it covers, and its fields. It reads and writes that description as the
+// arguments of FT.CREATE, which are also its stored form.
+package schema
+
+import "slices"
+
+// FieldsMax is the number of fields that an index may have.
+const FieldsMax = 1024
+
+// Index is the definition of an index. It isn't modified once it is in use.
+type Index struct {
+	Name     string
+	JSON     bool     // The documents are JSON values, not hashes.
+	Prefixes []string // At least one. The empty prefix covers all keys.
+	Filter   string   // An expression that a document must satisfy, or empty.
+
+	Language      string // In lower case, and never empty.
+	LanguageField string // The hash field or JSON path that overrides Language, or empty.
+	Score         float64
+	ScoreField    string   // The hash field or JSON path that overrides Score, or empty.
+	StopWords     []string // Nil for the default list.
+
+	Fields []Field // A field's position is its number in the index's rows, so fields are only ever appended.
+}
+
+// Type is the type of a field, as FT.CREATE spells it.
+type Type string
+
+// The types of fields.
+const (
+	Text    Type = "TEXT"
+	Tag     Type = "TAG"
+	Numeric Type = "NUMERIC"
+	Geo     Type = "GEO"
+	Vector  Type = "VECTOR"
+)
+
+// Field is one indexed attribute of the documents.
+type Field struct {
+	Path string // The hash field, or the JSON path.
+	Name string // The name in queries.
+	Type Type
+
+	Sortable     bool
+	Unnormalized bool // UNF: the value is sorted as it is, not in lower case.
+	NoIndex      bool
+	IndexMissing bool
+	IndexEmpty   bool
+
+	Weight float64 // Of a TEXT field.
+	NoStem bool
+
+	Separator     byte // Of a TAG field. With 0, a value is a single tag.
+	CaseSensitive bool
+
+	Vector VectorOptions
+}
+
+// VectorOptions are the attributes of a VECTOR field.
+type VectorOptions struct {
+	Algorithm  Algorithm
+	Element    Element
+	Dimensions int
+	Metric     Metric
+}
+
+// Algorithm is the kind of vector index that the client has asked for.
+type Algorithm string
+
+// The algorithms. Atoll builds no graph: a large HNSW field is divided into partitions.
+const (
+	Flat Algorithm = "FLAT"
+	HNSW Algorithm = "HNSW"
+)
+
+// Element is the type of a vector's elements.
+type Element string
+
+// The types of elements. All are little-endian.
+const (
+	Float32  Element = "FLOAT32"
+	Float64  Element = "FLOAT64"
+	Float16  Element = "FLOAT16"
+	BFloat16 Element = "BFLOAT16"
+	Int8     Element = "INT8"
+	Uint8    Element = "UINT8"
+)
+
+// Metric is the distance between two vectors.
+type Metric string
+
+// The metrics.
+const (
+	L2           Metric = "L2"     // The squared Euclidean distance.
+	InnerProduct Metric = "IP"     // One minus the inner product.
+	Cosine       Metric = "COSINE" // One minus the cosine of the angle.
+)
+
+// FieldNumber returns the position of the field with the given name, or -1.
+func (x *Index) FieldNumber(name string) int {
+	return slices.IndexFunc(x.Fields, func(f Field) bool { return f.Name == name })
+}
+
+// Covers reports whether key has one of the index's prefixes.
+func (x *Index) Covers(key []byte) bool {
+	for _, p := range x.Prefixes {
+		if len(key) >= len(p) && string(key[:len(p)]) == p {
+			return true
+		}
+	}
+	return false
+}
