@@ -1,0 +1,32 @@
+package searchcmd
+
+import (
+	"time"
+
+	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/internal/search"
+	"github.com/atolldb/atoll/internal/acl"
+)
+
+// Host is what a search command needs of the executor beyond its family.Ctx. It is valid until the command returns.
+type Host interface {
+	// Meter returns the meter that limits the command's time and memory.
+	Meter() *search.Meter
+	// SetTimeout replaces the default time limit by the command's TIMEOUT argument. Zero stands for the maximum, which also bounds
+	// any other value.
+	SetTimeout(d time.Duration)
+	// Allows reports whether the client's token has the access to all keys with these prefixes.
+	Allows(prefixes []string, need acl.Access) bool
+	// Authorize is like Allows, but returns the error reply for a denial, and adds it to ACL LOG.
+	Authorize(prefixes []string, need acl.Access) error
+	// CheckCreate returns the error reply if the namespace can't have indexes, because of its shards or the cluster's format version.
+	CheckCreate() error
+	// Fail ends the command with err, and discards the part of the reply that it has written. If the command has changed rows, or
+	// will be tried again after an index.BuildingError, Fail discards the transaction by panicking with a store.Refusal.
+	Fail(err error)
+	// Namespace returns the state that the namespace's sessions share on this node.
+	Namespace() *Namespace
+}
+
+// hostOf returns the Host of a command from Specs.
+func hostOf(c *family.Ctx) Host { return c.Client.(Host) }
