@@ -1,0 +1,93 @@
+// Package analysis turns the values of TEXT and TAG fields into the terms that an index stores, by the rules of Redis.
+//
+// Its output is part of the stored format: a query finds a document only if both were analysed alike. TestStoredFormat fails if
+// another version of Go or of the stemmers changes it.
+package analysis
+
+import (
+	"bytes"
+	"iter"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/atolldb/atoll/datanode/internal/search/schema"
+)
+
+// Tokens yields the words of text in lower case, without its stop words. A word is valid until the next one.
+//
+// Spaces, tabs and ASCII punctuation other than the underscore separate words, unless they follow a backslash. As in Redis, other
+// control characters, including line breaks, are dropped and separate nothing.
+func Tokens(text []byte, stop StopWords) iter.Seq[[]byte] {
+	return func(yield func([]byte) bool) {
+		var word, folded []byte
+		for rest := text; len(rest) > 0; {
+			word, rest = cutWord(word[:0], rest)
+			folded = Fold(folded[:0], word)
+			if len(folded) > 0 && !stop.Contains(folded) && !yield(folded) {
+				return
+			}
+		}
+	}
+}
+
+// cutWord appends the text before the first separator to dst, and also returns the text after it.
+func cutWord(dst, text []byte) (word, rest []byte) {
+	escaped := false
+	for i, c := range text {
+		if !escaped && c == '\\' {
+			escaped = true
+			continue
+		}
+		if !escaped && (c == ' ' || c == '\t' || IsPunctuation(c)) {
+			return dst, text[i+1:]
+		}
+		if escaped = false; c >= ' ' && c != unicode.MaxASCII {
+			dst = append(dst, c)
+		}
+	}
+	return dst, nil
+}
+
+// IsPunctuation reports whether c is ASCII punctuation. The underscore counts as a letter.
+func IsPunctuation(c byte) bool {
+	return '!' <= c && c <= '/' || ':' <= c && c <= '@' || '[' <= c && c <= '`' && c != '_' || '{' <= c && c <= '~'
+}
+
+// Fold appends s in lower case to dst, which must not overlap it. Bytes that aren't UTF-8 are copied.
+func Fold(dst, s []byte) []byte {
+	for len(s) > 0 {
+		r, size := utf8.DecodeRune(s)
+		switch {
+		case size > 1:
+			dst = utf8.AppendRune(dst, unicode.ToLower(r))
+		case 'A' <= r && r <= 'Z':
+			dst = append(dst, s[0]+'a'-'A')
+		default:
+			dst = append(dst, s[0])
+		}
+		s = s[size:]
+	}
+	return dst
+}
+
+// Tags yields the tags in a value of the field f, including repeated ones. A tag is valid until the next one. White space around
+// a tag is removed only if the field has a separator.
+func Tags(value []byte, f *schema.Field) iter.Seq[[]byte] {
+	return func(yield func([]byte) bool) {
+		var folded []byte
+		for rest, more := value, true; more; {
+			tag := rest
+			if more = false; f.Separator != 0 {
+				tag, rest, more = bytes.Cut(rest, []byte{f.Separator})
+				tag = bytes.Trim(tag, " \t\n\v\f\r")
+			}
+			if !f.CaseSensitive {
+				folded = Fold(folded[:0], tag)
+				tag = folded
+			}
+			if (len(tag) > 0 || f.IndexEmpty) && !yield(tag) {
+				return
+			}
+		}
+	}
+}
