@@ -4,8 +4,15 @@ package schema
 
 import "slices"
 
-// FieldsMax is the number of fields that an index may have.
-const FieldsMax = 1024
+// The limits of a definition.
+const (
+	FieldsMax     = 1024
+	PrefixesMax   = 1024
+	StopWordsMax  = 1024
+	DimensionsMax = 32768
+	NameBytesMax  = 1024      // Of the name of an index, alias or field, and of a path, prefix or stop word.
+	BytesMax      = 128 << 10 // Of all arguments together.
+)
 
 // Index is the definition of an index. It isn't modified once it is in use.
 type Index struct {
@@ -19,6 +26,11 @@ type Index struct {
 	Score         float64
 	ScoreField    string   // The hash field or JSON path that overrides Score, or empty.
 	StopWords     []string // Nil for the default list.
+	PayloadField  string   // The hash field that queries return only as the payload, or empty.
+
+	SkipInitialScan bool     // Keys that exist already are indexed only when they are next written.
+	Hints           []string // Flags that tune Redis' use of memory, such as NOHL. They have no effect.
+	IndexAll        bool     // It has no effect.
 
 	Fields []Field // A field's position is its number in the index's rows, so fields are only ever appended.
 }
@@ -46,9 +58,11 @@ type Field struct {
 	NoIndex      bool
 	IndexMissing bool
 	IndexEmpty   bool
+	SuffixTrie   bool // It has no effect.
 
-	Weight float64 // Of a TEXT field.
-	NoStem bool
+	Weight   float64 // Of a TEXT field.
+	NoStem   bool
+	Phonetic string // The phonetic matcher, or empty. It has no effect.
 
 	Separator     byte // Of a TAG field. With 0, a value is a single tag.
 	CaseSensitive bool
@@ -62,6 +76,14 @@ type VectorOptions struct {
 	Element    Element
 	Dimensions int
 	Metric     Metric
+	Tuning     Tuning
+}
+
+// Tuning has the attributes that tune Redis' vector indexes. They have no effect, and are 0 if the client didn't give them.
+type Tuning struct {
+	InitialCapacity, BlockSize   int
+	M, EFConstruction, EFRuntime int
+	Epsilon                      float64
 }
 
 // Algorithm is the kind of vector index that the client has asked for.
