@@ -9,6 +9,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/internal/exectime"
 	"github.com/atolldb/atoll/datanode/command/internal/longscript"
+	"github.com/atolldb/atoll/datanode/command/internal/position"
 	"github.com/atolldb/atoll/datanode/command/internal/pubsub"
 	"github.com/atolldb/atoll/datanode/command/internal/ratelimit"
 	"github.com/atolldb/atoll/datanode/command/internal/route"
@@ -37,7 +38,7 @@ type namespaceState struct {
 	proxies     atomic.Int64 // The number of connections that this node hands off, or has handed off, to the owner.
 	scripts     script.Cache
 	libraries   script.Cache // The compiled function libraries.
-	forwarded   forwardedWrite
+	forwarded   position.Forwarded
 	long        longscript.List
 	scriptTurns script.Turns
 	hub         pubsub.Hub

@@ -2,7 +2,6 @@ package command
 
 import (
 	"context"
-	"sync/atomic"
 
 	"github.com/atolldb/atoll/datanode/command/internal/position"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -34,46 +33,6 @@ func (w *sessionWrites) clearReadBarrier() {
 	w.awaited, w.shared, w.sharedKnown = position.Entry{}, position.Entry{}, false
 }
 
-// forwardedWrite is the last write that this node has forwarded for a namespace, on any connection.
-type forwardedWrite struct {
-	at atomic.Pointer[position.Entry] // Nil once the write is known to be applied, and so nearly always on a primary.
-}
-
-// record records a forwarded write. Replies arrive in any order, also across a failover.
-func (f *forwardedWrite) record(w position.Entry, g *atollpb.Group) {
-	for {
-		old, merged := f.at.Load(), w
-		if old != nil {
-			merged = old.MergeUnordered(w, g)
-		}
-		if f.at.CompareAndSwap(old, &merged) {
-			return
-		}
-	}
-}
-
-// forget ends the waiting for write w, unless a later write has been forwarded.
-func (f *forwardedWrite) forget(w position.Entry) {
-	if at := f.at.Load(); at != nil && *at == w {
-		f.at.CompareAndSwap(at, nil)
-	}
-}
-
-// unapplied returns the write if this node has yet to apply it, and otherwise the zero position.
-func (f *forwardedWrite) unapplied(handle StoreHandle) position.Entry {
-	at := f.at.Load()
-	if at == nil {
-		return position.Entry{}
-	}
-	if w := *at; isUnapplied(&w, handle) {
-		return w
-	}
-	if at.Epoch <= handle.Group().GetEpoch() { // An older view can't judge the write for sessions that have a newer one.
-		f.at.CompareAndSwap(at, nil)
-	}
-	return position.Entry{}
-}
-
 // recordWrite records the session's latest write. WAIT also covers all earlier writes, so the session remembers its
 // last write of the previous epoch too. If a failover has lost that earlier write, it is not overwritten until WAIT has
 // reported the loss.
@@ -93,7 +52,7 @@ func (s *Session) noteForwardedReply(r *ForwardReply, g *atollpb.Group, writes b
 	w := position.Entry{Index: r.Index, Epoch: r.Epoch, History: g.GetHistoryId()}
 	if s.writes.awaited = s.writes.awaited.MergeUnordered(w, g); writes {
 		s.recordWrite(w)
-		s.ns.state.forwarded.record(w, g)
+		s.ns.state.forwarded.Record(w, g)
 	}
 }
 
@@ -118,27 +77,13 @@ func (e *Executor) awaitApplied(ctx context.Context, s *Session, index uint64) e
 	}
 }
 
-// isUnapplied reports whether this node has yet to apply the write w, and resets w if not. There is no wait on the primary,
-// which has every write of its history, or for a write that a failover has lost.
-func isUnapplied(w *position.Entry, handle StoreHandle) bool {
-	if w.Index == 0 {
-		return false
-	}
-	g := handle.Group()
-	w.Index = w.SurvivingIndex(g)
-	if handle.Primary() || g.GetHistoryId() != w.History || position.Applied(handle.Store()).SurvivingIndex(g) >= w.Index {
-		*w = position.Entry{}
-	}
-	return w.Index != 0
-}
-
 // hasUnappliedWrite reports whether this node has yet to apply a forwarded write that the current pipeline's reads must see.
 func (s *Session) hasUnappliedWrite(handle StoreHandle) bool {
 	w := &s.writes
 	if !w.sharedKnown && s.ns.state != nil {
-		w.shared, w.sharedKnown = s.ns.state.forwarded.unapplied(handle), true
+		w.shared, w.sharedKnown = s.ns.state.forwarded.Unapplied(handle), true
 	}
-	own, shared := isUnapplied(&w.awaited, handle), isUnapplied(&w.shared, handle)
+	own, shared := position.IsUnapplied(&w.awaited, handle), position.IsUnapplied(&w.shared, handle)
 	return own || shared
 }
 
@@ -176,7 +121,7 @@ func (e *Executor) awaitForwardedWrites(ctx context.Context, s *Session) int {
 	// A primary that is gone may never send the write. The replica must then serve its data to the other connections,
 	// which would otherwise fail until an operator promotes a node.
 	if err == nil || !s.conn.hurried.Load() && !e.node.Facts().SourceUp {
-		s.ns.state.forwarded.forget(w.shared)
+		s.ns.state.forwarded.Forget(w.shared)
 	}
 	if err == nil {
 		w.awaited, w.shared = position.Entry{}, position.Entry{}
