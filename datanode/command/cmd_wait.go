@@ -3,6 +3,7 @@ package command
 import (
 	"context"
 	"errors"
+	"math"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
@@ -147,4 +148,12 @@ func waitAOF(c *Ctx) {
 	c.Out.Array(2)
 	c.Out.Int(bit(acks.LocalSynced))
 	c.Out.Int(int64(acks.Synced))
+}
+
+// nanoseconds converts n units to nanoseconds. On overflow it returns math.MaxInt64 - 1.
+func nanoseconds(n int64, unit time.Duration) int64 {
+	if n > (math.MaxInt64-1)/int64(unit) {
+		return math.MaxInt64 - 1
+	}
+	return n * int64(unit)
 }

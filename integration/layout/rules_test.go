@@ -108,6 +108,7 @@ var layers = []layer{
 	{"datanode/command/internal/clientfilter", []string{"datanode/command/internal/acluser", "datanode/command/internal/arg", "datanode/command/family", "datanode/datatype", "datanode/store", "datanode/tenant"}},
 	{"datanode/command/internal/rdbstring", []string{"datanode/rdb"}},
 	{"datanode/command/internal/lostvalue", []string{"rpc/atollpb"}},
+	{"datanode/command/internal/failover", []string{"datanode/command/internal/arg", "datanode/command/family", "datanode/datatype"}},
 	{"datanode/command/internal/pause", nil},
 	{"datanode/command/internal/position", []string{"rpc/atollpb", "datanode/store"}},
 	{"datanode/command/internal/cursors", []string{"datanode/command/family"}},
