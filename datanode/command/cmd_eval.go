@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/arg"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/script"
 )
@@ -194,13 +195,8 @@ func scriptShow(c *Ctx) {
 	c.Fail(errNoScript)
 }
 
-// isFlushMode reports whether the options are valid for SCRIPT FLUSH and FUNCTION FLUSH: none, ASYNC or SYNC.
-func isFlushMode(options [][]byte) bool {
-	return len(options) == 0 || len(options) == 1 && (is(options[0], "async") || is(options[0], "sync"))
-}
-
 func scriptFlush(c *Ctx) {
-	if !isFlushMode(c.Args[2:]) {
+	if !arg.IsFlushMode(c.Args[2:]) {
 		c.Fail(errFlushMode)
 		return
 	}

@@ -1,20 +1,16 @@
 package command
 
 import (
-	"strings"
-
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/aggregate"
 	"github.com/atolldb/atoll/datanode/command/internal/functions"
+	"github.com/atolldb/atoll/datanode/command/internal/permission"
+	"github.com/atolldb/atoll/datanode/internal/budget"
 	"github.com/atolldb/atoll/datanode/script"
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-const (
-	errLibraryUnknown = Error("ERR Library not found")
-	errFunctionFlush  = Error("ERR FUNCTION FLUSH only supports SYNC|ASYNC option")
-	errRestorePolicy  = Error("ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.")
-	errFunctionFormat = Error("ERR functions can't be loaded until every node of the cluster runs this version of Atoll: atoll status lists the nodes to upgrade")
-)
+const errFunctionFormat = Error("ERR functions can't be loaded until every node of the cluster runs this version of Atoll: atoll status lists the nodes to upgrade")
 
 // functionFormat is the lowest value of the cluster-wide format version at which all nodes support Redis functions.
 const functionFormat = 2
@@ -24,18 +20,18 @@ func functionSpecs() []family.Spec {
 	sub := func(name string, arity int, flags family.Flags, summary string, run func(*Ctx)) family.Spec {
 		return family.Spec{Name: name, Arity: arity, Flags: flags | family.FlagNoScript, Scope: family.ScopeTenant, Since: "7.0.0", Summary: summary, Run: onSession(run)}
 	}
-	restore := sub("restore", -3, changes|family.FlagDenyOOM, "Loads the libraries that FUNCTION DUMP serialized.", functionRestore)
-	restore.Unsent = restoreFunctionsUnsent
+	restore := sub("restore", -3, changes|family.FlagDenyOOM, "Loads the libraries that FUNCTION DUMP serialized.", onFunctions((*functions.Call).Restore))
+	restore.Unsent = functions.RestoreUnsent
 	return []family.Spec{
 		scriptSpec("fcall", "7.0.0", "Calls a function.", "2# RW access update", 0, fcall),
 		scriptSpec("fcall_ro", "7.0.0", "Calls a function that may not write.", "2# RO access", family.FlagReadOnly, fcall),
 		{Name: "function", Arity: -2, Scope: family.ScopeTenant, Group: "scripting", Since: "7.0.0", Summary: "Subcommands that load, list and kill functions.", Subs: []family.Spec{
-			sub("delete", 3, changes, "Deletes a library with its functions.", functionDelete),
-			sub("dump", 2, family.FlagReadOnly, "Serializes all libraries in a format that FUNCTION RESTORE accepts, in Atoll and in Redis.", functionDump),
-			sub("flush", -2, changes, "Deletes all libraries.", functionFlush),
+			sub("delete", 3, changes, "Deletes a library with its functions.", onFunctions((*functions.Call).Delete)),
+			sub("dump", 2, family.FlagReadOnly, "Serializes all libraries in a format that FUNCTION RESTORE accepts, in Atoll and in Redis.", onFunctions((*functions.Call).Dump)),
+			sub("flush", -2, changes, "Deletes all libraries.", onFunctions((*functions.Call).Flush)),
 			sub("kill", 2, family.FlagSession|family.FlagShared, "Aborts the longest-running function and discards its writes.", killLongest(true)),
-			sub("list", -2, family.FlagReadOnly, "Lists libraries and their functions.", functionList),
-			sub("load", -3, changes|family.FlagDenyOOM, "Adds a library of functions.", functionLoad),
+			sub("list", -2, family.FlagReadOnly, "Lists libraries and their functions.", onFunctions((*functions.Call).List)),
+			sub("load", -3, changes|family.FlagDenyOOM, "Adds a library of functions.", onFunctions((*functions.Call).Load)),
 			restore,
 			sub("stats", 2, family.FlagSession|family.FlagCounts, "Reports the running function and the number of functions.", functionStats),
 			family.Help("7.0.0"),
@@ -43,59 +39,20 @@ func functionSpecs() []family.Spec {
 	}
 }
 
+// onFunctions returns the handler of a subcommand that package functions implements.
+func onFunctions(run func(*functions.Call)) func(*Ctx) {
+	return func(c *Ctx) {
+		run(&functions.Call{Ctx: &c.Ctx, Store: c.functionsIn(c.Tx), Fail: c.Fail, LoadLibrary: c.loadLibrary, NoteSizes: func(codes [][]byte) {
+			if r := c.Session.ns.restrictions; r != nil {
+				r.checkValueSize(c.Session.ns.state, codes)
+			}
+		}})
+	}
+}
+
 // functionsIn returns the functions of the session's namespace, as tx sees them.
 func (c *Ctx) functionsIn(tx *store.Tx) functions.Store {
 	return functions.Store{Tx: tx, Packing: c.ex.env.Data.SingleRowLimits(), Compiled: &c.Session.ns.state.libraries}
-}
-
-func functionDelete(c *Ctx) {
-	if !c.functionsIn(c.Tx).Delete(c.Arg(2)) {
-		c.Fail(errLibraryUnknown)
-		return
-	}
-	c.Out.OK()
-}
-
-func functionFlush(c *Ctx) {
-	switch {
-	case len(c.Args) > 3:
-		c.failSubcommandArity()
-	case !isFlushMode(c.Args[2:]):
-		c.Fail(errFunctionFlush)
-	default:
-		if err := c.functionsIn(c.Tx).ReplaceAll(); err != nil {
-			c.Fail(err)
-			return
-		}
-		c.Out.OK()
-	}
-}
-
-// failSubcommandArity replies that a subcommand has too many arguments, for the cases that its arity doesn't catch.
-func (c *Ctx) failSubcommandArity() {
-	c.Out.Error("ERR unknown subcommand or wrong number of arguments for '" + printable(c.Args[1], 128) + "'. Try " + strings.ToUpper(string(c.Args[0])) + " HELP.")
-}
-
-// functionLoad implements FUNCTION LOAD. It makes all checks before it writes anything.
-func functionLoad(c *Ctx) {
-	replace, code := false, c.Args[len(c.Args)-1]
-	for _, option := range c.Args[2 : len(c.Args)-1] {
-		if !is(option, "replace") {
-			c.Out.Error("ERR Unknown option given: " + printable(option, 128))
-			return
-		}
-		replace = true
-	}
-	index := c.functionsIn(c.Tx).Index()
-	lib, err := c.loadLibrary(code, func(name string) bool { return !replace && index.HasLibrary(name) })
-	if err == nil {
-		err = c.functionsIn(c.Tx).AddOrReplace(lib)
-	}
-	if err != nil {
-		c.Fail(err)
-		return
-	}
-	c.Out.BulkString(lib.Name)
 }
 
 // loadLibrary runs a library's code to find out which functions it registers. It fails without running the code if
@@ -115,4 +72,60 @@ func (c *Ctx) loadLibrary(code []byte, taken func(name string) bool) (functions.
 	defer h.removeFromLongScripts()
 	lib, err := c.ex.scripts.LoadLibrary(code, c.fillScriptResources(script.Execution{Host: h}))
 	return functions.Loaded{Library: lib, Code: code}, err
+}
+
+// functions returns the namespace's Redis functions. Outside a transaction it must not wait for a script. So it returns
+// nil if the functions aren't cached and a script has locked the whole namespace.
+func (c *Ctx) functions() *functions.Index {
+	if c.Tx != nil {
+		return c.functionsIn(c.Tx).Index()
+	}
+	ns := c.Session.namespaceIn(c.handle.Store())
+	if index := functions.Cached(ns); index != nil {
+		return index
+	}
+	var tx store.Tx
+	if !ns.Begin(&tx, store.TxOptions{}) {
+		return nil
+	}
+	defer tx.End()
+	return c.functionsIn(&tx).Index()
+}
+
+// functionStats implements FUNCTION STATS. Several functions can run at once, so it reports the one that has run
+// longest.
+func functionStats(c *Ctx) {
+	out, set := c.Out, c.functions()
+	if set == nil {
+		c.Fail(errBusy)
+		return
+	}
+	var memory budget.Meter
+	memory.Reset(c.Session.MemoryAccount())
+	defer memory.Reset(nil)
+	name, args, on, err := c.Session.ns.state.long.LongestFunction(c.ex.elapsed(), &memory)
+	if err != nil {
+		c.Fail(err)
+		return
+	}
+	out.Map(2)
+	out.BulkString("running_script")
+	if name != "" {
+		out.Map(3)
+		aggregate.TextField(out, "name", name)
+		if !permission.MaySeeArguments(c.Session.auth.grant.Rules) {
+			args = append(args[:2], "(redacted)")
+		}
+		out.BulkString("command")
+		aggregate.Strings(out, args)
+		aggregate.IntField(out, "duration_ms", on.Milliseconds())
+	} else {
+		out.Null()
+	}
+	out.BulkString("engines")
+	out.Map(1)
+	out.BulkString("LUA")
+	out.Map(2)
+	aggregate.IntField(out, "libraries_count", int64(set.LibraryCount()))
+	aggregate.IntField(out, "functions_count", int64(set.FunctionCount()))
 }

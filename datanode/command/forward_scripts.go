@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 
+	"github.com/atolldb/atoll/datanode/command/internal/arg"
 	"github.com/atolldb/atoll/datanode/internal/budget"
 	"github.com/atolldb/atoll/datanode/script"
 	"github.com/tidwall/redcon"
@@ -40,7 +41,7 @@ func (f *scriptSources) trackScriptLoadOrFlush(cmd *command, args [][]byte) {
 			f.loaded[s.SHA] = true
 		}
 	case "script|flush":
-		if isFlushMode(args[2:]) {
+		if arg.IsFlushMode(args[2:]) {
 			f.loaded = make(map[script.SHA]bool)
 		}
 	}

@@ -1,9 +1,7 @@
 // Package arg compares and quotes a command's arguments, which may be of any length.
 package arg
 
-import (
-	"strings"
-)
+import "strings"
 
 // Is reports whether an argument equals a keyword, ignoring case.
 func Is(b []byte, word string) bool {
@@ -12,3 +10,8 @@ func Is(b []byte, word string) bool {
 
 // Printable returns at most the first n bytes of an argument, for example to quote it in an error.
 func Printable(b []byte, n int) string { return string(b[:min(len(b), n)]) }
+
+// IsFlushMode reports whether the options are valid for SCRIPT FLUSH and FUNCTION FLUSH: none, ASYNC or SYNC.
+func IsFlushMode(options [][]byte) bool {
+	return len(options) == 0 || len(options) == 1 && (Is(options[0], "async") || Is(options[0], "sync"))
+}
